@@ -12,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/sys/shortage"
 )
 
 // Run keeps this node's disk and the rows in step until ctx ends. Each duty has its own
@@ -44,7 +45,13 @@ func (s *Store) report(ctx context.Context, state *fsm.State) error {
 	if state.Artifacts.Len() == 0 || !state.Nodes.Has(s.cfg.Node) {
 		return nil
 	}
-	files, cmd := names(s.cfg.Dir), fsm.ReportArtifacts{Node: s.cfg.Node}
+
+	files, err := readNames(s.cfg.Dir)
+	if shortage.Is(err) { // what cannot be read for another reason is as good as lost
+		return err
+	}
+
+	cmd := fsm.ReportArtifacts{Node: s.cfg.Node}
 	for digest, a := range state.Artifacts.All() {
 		switch _, has := slices.BinarySearch(files, strings.TrimPrefix(digest, fsm.DigestPrefix)); {
 		case has == slices.Contains(a.Nodes, s.cfg.Node) || len(cmd.Has)+len(cmd.Lost) == maxReport:

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/sys/durable"
+	"github.com/pacelinehq/paceline/internal/sys/shortage"
 )
 
 // Cluster is what a store needs of the cluster.
@@ -78,13 +79,18 @@ func Open(cfg Config) *Store {
 	return s
 }
 
-// names lists a directory. What cannot be read is as good as lost.
-func names(dir string) (list []string) {
-	entries, _ := os.ReadDir(dir)
+// names lists as much of a directory as can be read.
+func names(dir string) []string {
+	list, _ := readNames(dir)
+	return list
+}
+
+func readNames(dir string) (list []string, err error) {
+	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
 		list = append(list, e.Name())
 	}
-	return list
+	return list, err
 }
 
 func (s *Store) file(digest string) string {
@@ -132,6 +138,8 @@ func (s *Store) blameNode(ctx context.Context, err error) error {
 		return known
 	case ctx.Err() != nil:
 		return fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "timed out receiving the artifact")
+	case shortage.Is(err):
+		return fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "cannot check or store the artifact now: %v", shortage.Cause(err))
 	}
 	return fsm.Errorf(fsm.Exhausted, "node", s.cfg.Node, "cannot store the artifact: %v", err).WithHint("check the node's disk")
 }
@@ -171,9 +179,13 @@ func (s *Store) commit(file, digest string) error {
 }
 
 // verify reports whether this node has an intact copy, and removes a damaged one. A copy that
-// cannot be read stays until a new one replaces it: it may be the last.
+// cannot be read stays until a new one replaces it: it may be the last. A shortage is an error, and no verdict.
 func (s *Store) verify(ctx context.Context, digest string) (bool, error) {
 	got, err := hashFile(ctx, s.file(digest))
+	if shortage.Is(err) {
+		return false, err
+	}
+
 	s.with(digest, func(e *entry) { e.hashed = time.Now() })
 	switch {
 	case err != nil:
@@ -203,7 +215,12 @@ func (s *Store) Dir(ctx context.Context, digest string) (string, error) {
 		if err == nil && stamp == e.stamp {
 			return nil
 		}
-		if tree, err := hashTree(ctx, dir); err != nil || tree != a.Tree {
+
+		tree, err := hashTree(ctx, dir)
+		if shortage.Is(err) {
+			return err
+		}
+		if err != nil || tree != a.Tree {
 			if err := s.install(ctx, a); err != nil {
 				return err
 			}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/shortage"
 )
 
 // The calls between stores.
@@ -50,6 +51,9 @@ func (s *Store) call(ctx context.Context, timeout time.Duration, node, method st
 
 func (s *Store) serveRead(_ context.Context, r request) ([]byte, error) {
 	f, err := os.Open(s.file(r.Digest))
+	if shortage.Is(err) {
+		return nil, fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "cannot read the artifact now: %v", shortage.Cause(err))
+	}
 	if err != nil {
 		return nil, fsm.Errorf(fsm.NotFound, "node", s.cfg.Node, "has no copy of the artifact")
 	}

@@ -52,6 +52,8 @@ func (v *view) earlyStops(room int) int {
 	switch {
 	case v.stopsFirst() && room > 0: // replace those that have terminated before stopping more
 		return 0
+	case v.surgesForRepair(), v.awaitsOtherChecks():
+		return 0
 	case v.drainSurge() > 0, isStuck: // those that serve wait until the surge is free again, or their node can stop them
 		return min(v.budget(true), len(v.leaving)-count(v.leaving, serves))
 	}

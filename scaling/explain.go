@@ -169,6 +169,7 @@ func (e *GroupExplanation) sentence(v *view, now time.Time) string {
 	say(unknown > 0, "%d not healthy yet", unknown)
 	say(e.Unhealthy > 0, "%d unhealthy", e.Unhealthy)
 	say(e.Suspect > 0, "%d of them not replaced because they pass health checks from another node", e.Suspect)
+	say(v.isMassFailure && !v.group.Deleting, "most instances fail together, so they are replaced slowly")
 	say(e.Outdated > 0 && !v.group.Deleting, "%d to be replaced by %s v%d", e.Outdated, v.group.Template, v.group.Version)
 	baking := slices.ContainsFunc(v.own.usable, func(i *fsm.Instance) bool { return serves(i) && !v.baked(i) })
 	say(v.stage() > 0, "the new version gets %d%% of the traffic", v.traffic.Share)

@@ -27,6 +27,12 @@ const (
 	minSlowTime = 10 * time.Second
 	// stopMargin is how much longer than its template says an instance may take to end.
 	stopMargin = 2 * time.Minute
+	// repairPause is the time after the launch of a replacement that did not help in a mass failure.
+	repairPause = time.Minute
+	// maxCheckRound is the longest wait for the next check of a group's other instances.
+	maxCheckRound = 10 * time.Second
+	// volumePatience is how long an instance with volumes may time out or flap before it is replaced.
+	volumePatience = 5 * time.Minute
 	// spreadAfter is how long a node must be back before instances move to it.
 	spreadAfter = 10 * time.Minute
 	// idsPerCommand bounds one StopInstances or ForgetInstances.

@@ -199,7 +199,7 @@ func TestPlanDrainsFirstAtTheMaximum(t *testing.T) {
 	s := newScene(t, group("web", 8, 1, 8))
 	s.step(0)
 	s.settle()
-	s.report("", fsm.Unhealthy, "", s.in(fsm.Running)[:6]...)
+	s.report("", fsm.Unhealthy, "", s.in(fsm.Running)[:4]...) // more would be a mass failure
 	p := s.step(0)
 	s.want("drains", p.Groups[0].Drains, 2) // a quarter of 8
 	s.want("launches", p.Groups[0].Launches, 2)
@@ -327,14 +327,14 @@ func TestPlanEmptiesAndRemovesADeletedGroup(t *testing.T) {
 	}
 }
 
-func TestPlanNeverExceedsTheMaximum(t *testing.T) {
+func TestPlanExceedsTheMaximumOnlyByTheSurge(t *testing.T) {
 	s := newScene(t, group("web", 4, 4, 4))
 	s.step(0)
 	s.settle()
 	s.report("", fsm.Unhealthy, "", s.in(fsm.Running)...)
 	for range 12 {
-		s.step(0)
-		if _, active, _ := tally(s.State(), "web"); active > 4 {
+		s.step(time.Minute)
+		if _, active, _ := tally(s.State(), "web"); active > 5 {
 			t.Fatalf("%d active", active)
 		}
 		s.settle()

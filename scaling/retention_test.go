@@ -176,7 +176,7 @@ func TestRestartGrace(t *testing.T) {
 // TestRetainedInstanceClaimsCapacityLikeALostOne: on a full fleet, its replacement displaces another group's surplus.
 func TestRetainedInstanceClaimsCapacityLikeALostOne(t *testing.T) {
 	inAbsence(t, []fsm.Command{template("app", 16), group("web", 1, 1, 1)}, func(a *absence) {
-		a.must(t, group("batch", 2, 0, 2))
+		a.must(a.t, group("batch", 2, 0, 2))
 		elapse(time.Minute)
 
 		a.leave(0)

@@ -70,7 +70,7 @@ func (v *view) fill(s *side) {
 	}
 
 	allowed, trial := v.heldBack(s.backoff, missing)
-	allowed = v.rateLimited(allowed)
+	allowed = v.rateLimited(v.repairLimited(allowed))
 	room, stopsFirst := v.room(s), v.stopsFirst()
 	early := min(max(0, allowed-room), v.earlyStops(room))
 	allowed = min(allowed, room+early)
@@ -98,10 +98,13 @@ func (v *view) fill(s *side) {
 }
 
 // ceiling is the most active instances that a launch may leave. The surge is for
-// instances that run beside those of another release, or of a draining node.
+// instances that run beside those of another release, of a draining node, or of a mass failure.
 func (v *view) ceiling(s *side) int {
 	if v.hasRollouts() && (s != &v.own || slices.ContainsFunc(slices.Concat(v.old.usable, v.leaving), v.outdated) || !v.traffic.IsZero()) {
 		return v.fleet.state.Ceiling(v.group, v.surge())
+	}
+	if v.surgesForRepair() {
+		return v.group.MaxSize + v.surge()
 	}
 	return v.group.MaxSize + v.drainSurge()
 }
@@ -161,7 +164,7 @@ func (v *view) budget(makesRoom bool) int {
 // own node can take the replacement once it is gone. What serves stays until
 // there is room.
 func (v *view) unblock(t *fsm.Template) {
-	if v.budget(true) == 0 {
+	if v.budget(true) == 0 || v.awaitsOtherChecks() {
 		return
 	}
 	for k, i := range v.leaving {

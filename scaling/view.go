@@ -29,6 +29,8 @@ type view struct {
 	// updating is set while instances of the group's release have to prove themselves: there
 	// are others, or there is a release to go back to.
 	updating bool
+	// isMassFailure is set while most of the group is unhealthy.
+	isMassFailure bool
 
 	// traffic is how the rollout divides the requests.
 	traffic fsm.TrafficSplit
@@ -80,6 +82,7 @@ func newView(f *Fleet, g *fsm.Group, p Planner) *view {
 	v.volumes = f.state.AttachedVolumes(g.Name)
 	v.sort()
 	v.sortIntoSlots()
+	v.isMassFailure = v.failsTogether()
 	v.back = v.wayBack()
 	v.updating = !v.back.IsZero() || slices.ContainsFunc(v.all, func(i *fsm.Instance) bool { return i.State.Active() && v.outdated(i) })
 	v.assign(&v.own, g.Release())
@@ -171,9 +174,9 @@ func (v *view) usable() int {
 // active is the number of instances that are planned, starting or running.
 func (v *view) active() int { return v.usable() + len(v.leaving) + v.lingering }
 
-// ready is how many of the usable instances serve. In an update, new ones count once they have baked.
+// ready is how many of the usable instances serve. In an update or a mass failure, new ones count once they have baked.
 func (v *view) ready() int {
-	if v.updating {
+	if v.updating || v.isMassFailure {
 		return count(v.old.usable, serves) + count(v.baseline.usable, serves) + count(v.own.usable, v.baked)
 	}
 	return count(v.own.usable, serves)

@@ -116,7 +116,7 @@ func (v *view) restartObstacle(r fsm.Release) string {
 // leavesVolumes reports whether an active instance of a group with volumes is to be replaced. A drain or a node
 // label does not move it, and an unhealthy one is better than none.
 func (v *view) leavesVolumes(i *fsm.Instance) bool {
-	return sick(i) && !v.spared(i) && v.restartObstacle(v.group.Release()) == ""
+	return sick(i) && !v.spared(i) && !v.mayRecover(i) && v.restartObstacle(v.group.Release()) == ""
 }
 
 // holdOldInstance keeps the old instance of a rollout while the new one could not start, or could not start at once.
@@ -216,6 +216,9 @@ func (v *view) volumeNotes() (notes []string) {
 		notes = append(notes, "the old instance stays, because the new one could not start: "+v.successorObstacle)
 	case v.awaitsPreparation():
 		notes = append(notes, v.preparationText())
+	case len(sickInstances) > 0 && v.mayRecover(sickInstances[0]):
+		left := sickInstances[0].HealthSince.Add(volumePatience).Sub(v.fleet.now)
+		notes = append(notes, fmt.Sprintf("it has volumes and may only be slow, so it gets %s more to recover", seconds(left)))
 	case len(sickInstances) > 0:
 		notes = append(notes, "it is not replaced, because no instance could start: "+v.restartObstacle(v.own.release))
 	}

@@ -29,7 +29,7 @@ func nodeReason(n *fsm.Node) string {
 var conditionTypes = []fsm.ConditionType{
 	fsm.ConditionDiskLow, fsm.ConditionDiskFull, fsm.ConditionDiskStalled, fsm.ConditionLogNotApplied,
 	fsm.ConditionStoreClosed, fsm.ConditionStoreDamaged, fsm.ConditionStoreFull, fsm.ConditionStoreSetAside,
-	fsm.ConditionDriverDown, fsm.ConditionPortNotOpen,
+	fsm.ConditionDriverDown, fsm.ConditionPortNotOpen, fsm.ConditionResourcesExhausted,
 	fsm.ConditionMemoryLow, fsm.ConditionMemoryFull,
 }
 

@@ -223,6 +223,8 @@ var conditionTexts = map[fsm.ConditionType]struct{ message, hint string }{
 	fsm.ConditionPortNotOpen:   {"a service is unreachable", "stop the program that uses the port on node NODE, or give the service another port"},
 	fsm.ConditionMemoryLow:     {"memory for keys is running low", memoryRemedy},
 	fsm.ConditionMemoryFull:    {"memory for keys is full, so writes that add data are refused", memoryRemedy},
+
+	fsm.ConditionResourcesExhausted: {"it cannot run its checks", "find what uses up the file descriptors, memory, processes or local ports of node NODE, or raise its limits"},
 }
 
 // diskFaults are the conditions that a node also states in Cluster.Problem.

@@ -41,6 +41,7 @@ var rules = []Rule{
 	{"feature_level_held", warning, client.ProblemQuorum, featureLevelHeld},
 	{"feature_level_not_held", warning, client.ProblemNode, featureLevelNotHeld},
 	{"all_nodes_drained", problem, client.ProblemNode, allNodesDrained},
+	{string(fsm.ConditionResourcesExhausted), problem, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionDiskFull), problem, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionDiskStalled), problem, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionDiskLow), warning, client.ProblemNode, nodeCondition},

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/pacelinehq/paceline/client"
@@ -8,6 +9,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node/conditions"
 	"github.com/pacelinehq/paceline/internal/node/remote"
+	"github.com/pacelinehq/paceline/internal/sys/shortage"
 )
 
 // newMonitor makes the checks of this node's conditions, and the leader's loop that records those of all nodes.
@@ -19,7 +21,7 @@ func (n *Node) newMonitor() error {
 	} else if n.env.Storage == nil { // or the data is not on this machine's disk
 		checks = append(checks, conditions.Disk(n.cfg.DataDir, conditions.ProbeDir))
 	}
-	checks = append(checks, conditions.Appends("the Raft log", n.cluster.AppendTime))
+	checks = append(checks, conditions.Appends("the Raft log", n.cluster.AppendTime), conditions.Shortage(n.shortage))
 	if n.store != nil {
 		checks = append(checks, conditions.Store(n.storeDir().Path(), n.store.Failure), conditions.Appends("the store", n.store.AppendTime), n.checkMemory)
 	}
@@ -44,6 +46,15 @@ func (n *Node) newMonitor() error {
 	})
 	n.cluster.WhileLeader("node conditions", conditions.NewRecorder(n.cluster, nodes, n.log).Run)
 	return nil
+}
+
+// shortage returns what this node has run out of, or nil. Below the level that knows the condition, it would keep
+// the node's other conditions from being recorded.
+func (n *Node) shortage() error {
+	if n.cluster.State().Level() < fsm.LevelSafeguards {
+		return nil
+	}
+	return cmp.Or(n.agent.Shortage(), shortage.Probe())
 }
 
 // conditions returns this node's current conditions, which its own state may not have.

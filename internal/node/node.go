@@ -59,6 +59,8 @@ type Environment struct {
 	// Witness asks instances of other nodes before they are replaced, instead
 	// of this node.
 	Witness scaling.Witness
+	// Activity takes the place of the proxies, which a node without the API lacks.
+	Activity func(ctx context.Context, node string) map[string]agent.Activity
 	// NoAPI leaves the HTTP API out.
 	NoAPI bool
 	// Clock is the machine's clock.
@@ -258,10 +260,14 @@ func (n *Node) newLoops() error {
 	if err != nil {
 		return err
 	}
+	activity := n.env.Activity
+	if activity == nil {
+		activity = n.remote.activity.Of
+	}
 	view := n.view()
 	n.agent = agent.New(agent.Config{
 		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: view, Drivers: n.drivers, StrongState: n.cluster.StrongState,
-		SecretsDir: filepath.Join(n.cfg.DataDir, "launch-secrets"), Proxies: n.remote.inFlight, InternalPorts: n.agentInternalPorts(), Volumes: n.agentVolumes(),
+		SecretsDir: filepath.Join(n.cfg.DataDir, "launch-secrets"), Proxies: n.remote.inFlight, Activity: activity, InternalPorts: n.agentInternalPorts(), Volumes: n.agentVolumes(),
 		Artifacts: n.agentArtifacts(), Secrets: n.cluster, Metrics: n.measured, Logger: n.log, Registerer: n.reg, SampleEvery: min(maxSampleEvery, n.cfg.EvaluationInterval/2),
 	})
 	newID := func() string { return ulid.Make().String() }

@@ -12,6 +12,7 @@ import (
 
 // remotes are the questions that this node asks other nodes, and responds to.
 type remotes struct {
+	activity     *remote.Activity
 	audit        remote.Audit
 	certificates *remote.Certificates
 	checks       *remote.Checks
@@ -35,6 +36,7 @@ type remotes struct {
 // after the parts that they read from.
 func (n *Node) newRemotes() error {
 	r := &n.remote
+	r.activity = remote.NewActivity(n.cluster)
 	r.certificates = remote.NewCertificates(n.cluster)
 	r.checks = remote.NewChecks(n.cluster)
 	r.images = remote.NewImages(n.cluster)
@@ -50,6 +52,7 @@ func (n *Node) newRemotes() error {
 // serveRemotes registers the handlers that every node has.
 func (n *Node) serveRemotes() error {
 	var dataPlane interface {
+		remote.ActivitySource
 		remote.DemandSource
 		remote.ReadingSource
 		remote.RequestCounter
@@ -73,6 +76,7 @@ func (n *Node) serveRemotes() error {
 	r.suspects = remote.NewSuspects(n.cfg.Name, n.cluster, n.reconciler)
 	r.traffic = remote.NewTraffic(n.cfg.Name, n.cluster, dataPlane)
 
+	r.activity.Serve(dataPlane)
 	r.certificates.Serve(certificates)
 	r.checks.Serve(n.agent)
 	r.consoles.Serve()

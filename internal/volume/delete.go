@@ -26,7 +26,10 @@ func (m *Manager) deletion(id Identity) step {
 		if err != nil {
 			return err
 		}
-		err = m.checkIdle(ctx, id.Group, []Directory{m.store.describe(id)})
+		dir, err := m.store.describe(id)
+		if err == nil {
+			err = m.checkIdle(ctx, id.Group, []Directory{dir})
+		}
 		isWanted := m.isToBeDeleted(id)
 		unlock() // no launch gets a copy, and the group's others need not wait for the disk
 
@@ -49,7 +52,11 @@ func (m *Manager) deletion(id Identity) step {
 
 // deleteCopy spares a held directory if the user may have meant another disk. The state forgets it all the same, so it can be adopted.
 func (m *Manager) deleteCopy(id Identity) error {
-	if m.store.isHeld(id) && !m.isDeletionOfThisDisk(id) {
+	dir, err := m.store.describe(id)
+	if err != nil {
+		return err
+	}
+	if dir.State == Held && !m.isDeletionOfThisDisk(id) {
 		m.log.Warn("keeping a held copy of a volume, whose deletion may have meant another disk; adopt it, or remove it by hand",
 			"volume", id.Title(), "directory", m.store.dirOf(id))
 		return nil

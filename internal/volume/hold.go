@@ -96,7 +96,11 @@ func (s *Store) finishHold(expected []Identity) error {
 	return os.Remove(s.holdFile())
 }
 
-func (s *Store) isHeld(id Identity) bool { return s.describe(id).State == Held }
+// isHeld reports whether a directory is known to be held.
+func (s *Store) isHeld(id Identity) bool {
+	dir, err := s.describe(id)
+	return err == nil && dir.State == Held
+}
 
 func errHeld(m marker) error { return fmt.Errorf("%s (%s)", client.ReasonOldDisk, m.Finding) }
 

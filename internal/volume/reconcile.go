@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/shortage"
 )
 
 // adoptionWindow is for how long, in the time of the log, an adoption overrides a marker. The state keeps its
@@ -113,6 +114,10 @@ func (m *Manager) checkVolumes(s *fsm.State, vs *fsm.VolumeSet, tasks map[string
 
 		report := reportOf(id)
 		err := m.activateAndCheck(s, id, v)
+		if shortage.Is(err) {
+			m.log.Debug("cannot check a volume; the next pass tries again", "volume", id.Title(), "error", err)
+			continue
+		}
 		if err != nil {
 			report.Problem = err.Error()
 		} else {
@@ -141,15 +146,20 @@ func isStoredAs(reason, problem string) bool {
 }
 
 func (m *Manager) activateAndCheck(s *fsm.State, id Identity, v fsm.Volume) error {
+	dir, err := m.store.describe(id)
+	if err != nil {
+		return err
+	}
+
 	// An earlier process may have carried the adoption out, on another directory than the one that is here now.
 	n, _ := s.Nodes.Get(m.cfg.Node)
 	adoptedAt := v.AdoptedAt
-	mayMeanAnotherDisk := m.store.isHeld(id) && !m.isAdoptionOfThisDisk(id.Group, v)
+	mayMeanAnotherDisk := dir.State == Held && !m.isAdoptionOfThisDisk(id.Group, v)
 	if s.Time().Sub(adoptedAt) > adoptionWindow || adoptedAt.Before(n.Since) || mayMeanAnotherDisk {
 		adoptedAt = time.Time{}
 	}
 
-	err := m.store.Activate(id, adoptedAt, m.enabledDrivers())
+	err = m.store.Activate(id, adoptedAt, m.enabledDrivers())
 	if err == nil && v.Reinstated {
 		err = m.store.reinstate(id)
 	}
@@ -173,7 +183,11 @@ func (m *Manager) check(id Identity) error {
 		return err
 	}
 
-	for _, name := range m.store.describe(id).drivers {
+	dir, err := m.store.describe(id)
+	if err != nil {
+		return err
+	}
+	for _, name := range dir.drivers {
 		if m.driver(name) == nil {
 			return errDisabled(name)
 		}

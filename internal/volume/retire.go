@@ -3,7 +3,10 @@ package volume
 // retireIfIdle retires a copy once nothing uses it: an instance that saves on its stop signal needs its directory to
 // the end. Otherwise a later pass tries again.
 func (m *Manager) retireIfIdle(id Identity) error {
-	dir := m.store.describe(id)
+	dir, err := m.store.describe(id)
+	if err != nil {
+		return err
+	}
 	if dir.State != Active {
 		return m.store.Retire(id)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/sys/durable"
+	"github.com/pacelinehq/paceline/internal/sys/shortage"
 )
 
 const dataDir = "data"
@@ -77,16 +78,26 @@ func (s *Store) list(group string) ([]Directory, error) {
 	var list []Directory
 	for _, e := range entries {
 		id, valid := parseIdentity(e.Name())
-		if valid && (group == "" || id.Group == group) {
-			list = append(list, s.describe(id))
+		if !valid || (group != "" && id.Group != group) {
+			continue
 		}
+
+		dir, err := s.describe(id)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, dir)
 	}
 	return list, nil
 }
 
-func (s *Store) describe(id Identity) Directory {
-	m, _ := s.readMarker(id) // Check reports the error
-	return Directory{Identity: id, State: m.State, Attempt: m.Attempt, drivers: m.Drivers, adoptedAt: m.AdoptedAt}
+// describe fails only for a shortage, in which a directory would pass for one that no driver uses. Check reports other errors.
+func (s *Store) describe(id Identity) (Directory, error) {
+	m, err := s.readMarker(id)
+	if shortage.Is(err) {
+		return Directory{}, err
+	}
+	return Directory{Identity: id, State: m.State, Attempt: m.Attempt, drivers: m.Drivers, adoptedAt: m.AdoptedAt}, nil
 }
 
 // Create makes the empty, active directory of a new volume, or finishes one that a crash has interrupted.

@@ -20,6 +20,7 @@ func (x *exchange) forward(c *upConn) bool {
 	x.status, x.latency = c.resp.Status, now-x.began
 	took := now - x.attemptAt // the instance is not to blame for what was before
 	c.inst.stats.count(x.status, took)
+	c.noteResponse(now)
 	c.inst.backlog.answered(took, x.alone)
 	if x.status == http.StatusSwitchingProtocols || isEventStream(&c.resp) {
 		x.becomeStream()

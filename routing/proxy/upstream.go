@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/shortage"
 	"github.com/pacelinehq/paceline/routing/balance"
 	"github.com/pacelinehq/paceline/routing/http1"
 )
@@ -37,6 +38,7 @@ type instance struct {
 	load            balance.Load
 	stats           counters
 	streams         atomic.Int64 // the tunnels, TCP connections and event streams among stats.inflight
+	completedAt     atomic.Int64 // see noteResponse; 0 for never
 	ejection        ejection
 	backlog         backlog
 	lastSample      reading  // Sample's own
@@ -123,10 +125,8 @@ func dialOutcome(err error) outcome {
 	if errors.Is(err, errUnresponsive) {
 		return unreachable
 	}
-	for _, cause := range []error{context.Canceled, syscall.EMFILE, syscall.ENFILE, syscall.EADDRNOTAVAIL, syscall.ENOBUFS, syscall.ENOMEM} {
-		if errors.Is(err, cause) {
-			return starved
-		}
+	if errors.Is(err, context.Canceled) || shortage.Is(err) {
+		return starved
 	}
 	return refused
 }

@@ -25,6 +25,8 @@ const (
 	maxChecks = 64
 	// maxQuestions is how many instances are asked at once for the leader.
 	maxQuestions = 64
+	// shortageLasts is how long a shortage is reported after the last check that it has prevented.
+	shortageLasts = 5 * time.Second
 	// maxBatch is how many reports one command carries.
 	maxBatch = 256
 	// maxReason is the most bytes of a reason that the state keeps.
@@ -67,6 +69,8 @@ type Config struct {
 	Artifacts Artifacts
 	// Proxies reports the requests in flight; without it a drain waits only for its grace.
 	Proxies Proxies
+	// Activity returns what the proxies have seen of a node's instances, by ID; without it every check that times out fails.
+	Activity func(ctx context.Context, node string) map[string]Activity
 	// InternalPorts serves the links of templates; without it instances that have some are not started.
 	InternalPorts InternalPorts
 	// Volumes keeps those of groups; without it instances that mount one are not started.
@@ -415,13 +419,22 @@ func (a *Agent) Heartbeat(ctx context.Context, id string, failure error) (time.D
 }
 
 // Ask makes one http, tcp or grpc check from this node, of an instance of any
-// node at its address, and says what is wrong with it.
+// node at its address, and says what is wrong with it. The error wraps [driver.ErrNotChecked] if this node could not make the check.
 func (a *Agent) Ask(ctx context.Context, address string, c fsm.HealthCheck) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout.Std())
 	defer cancel()
 	proxied := c.Type == fsm.CheckTCP && isContainerAt(a.cfg.Cluster.State(), address)
-	_, err := inTurn(ctx, a.prober.questions, func(ctx context.Context) (int, error) { return a.prober.ask(ctx, address, c, proxied) })
+	_, err := a.prober.inTurn(ctx, a.prober.questions, func(ctx context.Context) (int, error) { return a.prober.ask(ctx, address, c, proxied) })
 	return err
+}
+
+// Shortage returns the lack of descriptors, memory or the like that has just kept a check from running, or nil.
+func (a *Agent) Shortage() error {
+	seen := a.prober.shortage.Load()
+	if seen == nil || time.Since(seen.at) > shortageLasts {
+		return nil
+	}
+	return seen.cause
 }
 
 // isContainerAt reports whether the running instance at an address is a container.

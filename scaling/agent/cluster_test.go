@@ -169,6 +169,9 @@ type world struct {
 	started map[string]driver.Spec
 	atOnce  int
 	most    int
+	// check, if set, is that of every instance, and activity what the proxies see of i1.
+	check    func(context.Context) error
+	activity func() agent.Activity
 }
 
 // inBubble runs a test in virtual time, on a cluster with a group "web" of a
@@ -224,10 +227,31 @@ func (w *world) environment(id string) map[string]string {
 	return w.started[id].Environment
 }
 
-func (w *world) onCheck(_ context.Context, id string) error {
+func (w *world) onCheck(ctx context.Context, id string) error {
+	w.mu.Lock()
+	check, err := w.check, w.sick[id]
+	w.mu.Unlock()
+
+	if check != nil {
+		return check(ctx)
+	}
+	return err
+}
+
+func (w *world) setCheck(check func(context.Context) error, activity func() agent.Activity) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.sick[id]
+	w.check, w.activity = check, activity
+}
+
+func (w *world) onActivity(context.Context, string) map[string]agent.Activity {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	if w.activity == nil {
+		return nil
+	}
+	return map[string]agent.Activity{"i1": w.activity()}
 }
 
 func (w *world) setSick(id string, err error) {
@@ -254,7 +278,7 @@ func (w *world) start() {
 	done := make(chan error, 1)
 	a := agent.New(agent.Config{
 		Node: node, Incarnation: w.epoch, Cluster: w.cluster, Drivers: w.drivers, StrongState: w.strongState,
-		Secrets: plainSecrets{}, SecretsDir: w.secretsDir, Proxies: w.proxies, InternalPorts: w.internalPorts,
+		Secrets: plainSecrets{}, SecretsDir: w.secretsDir, Proxies: w.proxies, InternalPorts: w.internalPorts, Activity: w.onActivity,
 		Metrics: func(_, id, metric string, v float64) {
 			w.mu.Lock()
 			defer w.mu.Unlock()

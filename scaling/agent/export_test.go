@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -21,4 +22,11 @@ func (d *Damper) See(now time.Time, raw fsm.Health) (changed bool, shown fsm.Hea
 		held = d.d.hold
 	}
 	return changed, d.d.shown, held
+}
+
+// NewOverload returns overload.explainsTimeout for an instance with a check, of which the proxies always say the same.
+func NewOverload(check func(context.Context) (int, error), seen Activity) func(context.Context, time.Time) bool {
+	o := &overload{check: check, slots: make(chan struct{}, maxLateChecks), workedAt: time.Now()}
+	o.activity = func(context.Context) Activity { return seen }
+	return o.explainsTimeout
 }

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
@@ -71,6 +72,11 @@ type checker struct {
 	damp  damper
 	// urgent says that no other instance serves until this one is healthy.
 	urgent bool
+	// overtime is how long checks that time out extend the grace.
+	overtime time.Duration
+	overload *overload
+	// inconclusiveSince is the time of the first of the present inconclusive checks; zero after any other.
+	inconclusiveSince time.Time
 	// pauses delay checks, and count towards neither the grace nor the ttl.
 	pauses pauses
 	// probe asks the instance once; nil for one that sends heartbeats.
@@ -90,7 +96,7 @@ type checker struct {
 // newChecker goes on from what the row says.
 func newChecker(spec fsm.HealthCheck, row *fsm.Instance, log *checkLog, probe probeFunc) *checker {
 	return &checker{
-		id: row.ID, log: log, spec: spec, probe: probe, edges: make(chan edge),
+		id: row.ID, log: log, spec: spec, probe: probe, overload: &overload{}, edges: make(chan edge),
 		beats: make(chan error), done: make(chan struct{}),
 		failed: make(chan struct{}, 1), expired: make(chan struct{}),
 		track: tracker{health: row.Health, rise: spec.Rise, fall: spec.Fall},
@@ -101,6 +107,7 @@ func newChecker(spec fsm.HealthCheck, row *fsm.Instance, log *checkLog, probe pr
 // run checks until ctx ends or the grace expires.
 func (c *checker) run(ctx context.Context) {
 	defer close(c.done)
+	defer c.overload.wg.Wait()
 	if c.spec.Type == fsm.CheckTTL {
 		c.listen(ctx)
 		return
@@ -136,11 +143,13 @@ func (c *checker) awaitHealth(ctx context.Context) bool {
 		}
 
 		isOvertime = c.pauses.until(ctx, deadline) <= 0
-		passed := c.checkOnce(ctx)
+		v, timedOut := c.checkOnce(ctx)
 		if ctx.Err() != nil {
 			return false
 		}
-		if isOvertime && !passed {
+
+		mayBeSlow := timedOut && c.pauses.until(ctx, deadline.Add(c.overtime)) > 0
+		if isOvertime && v == failed && !mayBeSlow {
 			close(c.expired)
 			return false
 		}
@@ -148,18 +157,15 @@ func (c *checker) awaitHealth(ctx context.Context) bool {
 	return true
 }
 
-// checkOnce runs a check, records its result, and reports whether it passed.
-func (c *checker) checkOnce(ctx context.Context) bool {
+// checkOnce runs a check and records its result.
+func (c *checker) checkOnce(ctx context.Context) (v verdict, timedOut bool) {
 	_, release := c.pauses.prevent(ctx)
-	begun := time.Now()
-	status, err := c.ask(ctx)
+	r := c.ask(ctx)
 	release()
 	if ctx.Err() != nil {
-		return false
+		return inconclusive, false
 	}
-
-	c.take(ctx, time.Since(begun), status, err)
-	return err == nil
+	return c.take(ctx, r), r.timedOut
 }
 
 // listen takes heartbeats, and each ttl without one as a failed check. The
@@ -181,11 +187,12 @@ func (c *checker) listen(ctx context.Context) {
 		select {
 		case err = <-c.beats:
 		case <-timer.C:
-			if left := c.pauses.until(ctx, lastBeat.Add(ttl)); left > 0 {
+			left := c.pauses.until(ctx, lastBeat.Add(ttl))
+			if left > 0 {
 				timer.Reset(left)
 				continue
 			}
-			err = fmt.Errorf("no heartbeat for %s", c.spec.TTL)
+			err = c.missedHeartbeat(-left)
 		case <-grace:
 			if left := c.pauses.until(ctx, graceEnd); left > 0 {
 				grace = after(left)
@@ -202,7 +209,7 @@ func (c *checker) listen(ctx context.Context) {
 			return
 		}
 		timer.Reset(ttl)
-		c.take(ctx, 0, 0, err)
+		c.take(ctx, result{err: err})
 	}
 }
 
@@ -217,14 +224,32 @@ func (c *checker) beat(ctx context.Context, err error) bool {
 	return false
 }
 
-// take draws the conclusions from one answer.
-func (c *checker) take(ctx context.Context, took time.Duration, status int, err error) {
-	output, err := splitOutput(err) // the error goes into replicated reasons
-	c.log.add(c.id, took, status, err, output)
-	if err != nil {
+// take draws the conclusions from one result.
+func (c *checker) take(ctx context.Context, r result) verdict {
+	v := c.judge(ctx, r)
+	output, err := splitOutput(r.err) // the error goes into replicated reasons
+	if err != nil && v == passed {
+		c.log.add(c.id, r.took, r.status, fmt.Errorf("%w; not counted, because the instance is working off its requests", err), output)
+		err = nil
+	} else {
+		c.log.add(c.id, r.took, r.status, err, output)
+	}
+
+	if err != nil && r.timedOut {
+		err = timeoutError{err}
+	}
+	if v == failed || (v == inconclusive && c.track.health == fsm.Unknown) {
 		c.lastError.Store(&err)
 		notify(c.failed)
 	}
+	if v != inconclusive {
+		c.observe(ctx, err)
+	}
+	return v
+}
+
+// observe counts a check that has passed, or failed with an error, and announces a change of health.
+func (c *checker) observe(ctx context.Context, err error) {
 	c.track.observe(err == nil)
 	if !c.damp.see(time.Now(), c.track.health) {
 		return
@@ -239,12 +264,6 @@ func (c *checker) take(ctx context.Context, took time.Duration, status int, err 
 	}
 }
 
-func (c *checker) ask(ctx context.Context) (status int, err error) {
-	ctx, cancel := context.WithTimeout(ctx, c.spec.Timeout.Std())
-	defer cancel()
-	return c.probe(ctx)
-}
-
 // jitter spreads the checks of many instances that began together.
 func jitter(d time.Duration) time.Duration {
 	return d - d/10 + rand.N(d/5+1)
@@ -253,13 +272,22 @@ func jitter(d time.Duration) time.Duration {
 // reportHealth carries the state running as well: a change of health that
 // comes late must not touch an instance that drains already.
 func (w *worker) reportHealth(c *checker, e edge) {
-	r := fsm.InstanceReport{State: fsm.Running, Health: e.health, Reason: healthReason(c.spec, e)}
+	r := fsm.InstanceReport{State: fsm.Running, Health: e.health, Reason: healthReason(c.spec, e), HealthReason: w.timeoutReason(e.err)}
 	if e.held > 0 {
 		r.HealthReason = fsm.HealthFlapping
 	}
 	w.flapping(e.held > 0)
 	w.agent.met.edge(e)
 	w.report(r)
+}
+
+// timeoutReason is the health reason for the error of a check, or "".
+func (w *worker) timeoutReason(err error) string {
+	_, timedOut := errors.AsType[timeoutError](err)
+	if !timedOut || w.agent.cfg.Cluster.State().Level() < fsm.LevelSafeguards {
+		return ""
+	}
+	return fsm.HealthTimeout
 }
 
 // flapping keeps the agent's count of the instances that are held. Only the

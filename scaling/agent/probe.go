@@ -10,9 +10,11 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/shortage"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -32,14 +34,23 @@ type prober struct {
 	// questions are the slots of checks that the leader asks for: instances
 	// that hang elsewhere must not hold up the checks of this node's own.
 	questions chan struct{}
-	h2c       *http.Client
-	dialer    net.Dialer
+	// late are the slots of checks that go on beyond their timeout.
+	late   chan struct{}
+	h2c    *http.Client
+	dialer net.Dialer
+	// shortage is the newest that has kept a check from running; nil for none.
+	shortage atomic.Pointer[seenShortage]
+}
+
+type seenShortage struct {
+	cause error
+	at    time.Time
 }
 
 func newProber() *prober {
 	return &prober{
-		slots: make(chan struct{}, maxChecks),
-		h2c:   newGRPCClient(), questions: make(chan struct{}, maxQuestions),
+		slots: make(chan struct{}, maxChecks), late: make(chan struct{}, maxLateChecks),
+		h2c: newGRPCClient(), questions: make(chan struct{}, maxQuestions),
 	}
 }
 
@@ -51,29 +62,50 @@ type probeFunc func(context.Context) (status int, err error)
 // probe returns the check of an instance as a function.
 func (p *prober) probe(d driver.Driver, st driver.Status, c fsm.HealthCheck) probeFunc {
 	ask := p.check(d, st, c)
-	return func(ctx context.Context) (int, error) { return inTurn(ctx, p.slots, ask) }
+	return func(ctx context.Context) (int, error) { return p.inTurn(ctx, p.slots, ask) }
 }
 
 // inTurn makes a check when it is one of the few that run at once.
-func inTurn(ctx context.Context, slots chan struct{}, ask probeFunc) (status int, err error) {
+func (p *prober) inTurn(ctx context.Context, slots chan struct{}, ask probeFunc) (status int, err error) {
 	select {
 	case slots <- struct{}{}:
 		defer func() { <-slots }()
 	case <-ctx.Done():
-		return 0, errors.New("too many health checks are queued on this node")
+		return 0, notChecked(errors.New("too many health checks are queued"))
 	}
-	return ask(ctx)
+
+	status, err = ask(ctx)
+	if cause := shortage.Cause(err); cause != nil {
+		p.shortage.Store(&seenShortage{cause: cause, at: time.Now()})
+		return 0, notChecked(cause)
+	}
+	return status, err
 }
 
 func (p *prober) check(d driver.Driver, st driver.Status, c fsm.HealthCheck) probeFunc {
 	if c.Type == fsm.CheckExec {
-		return func(ctx context.Context) (int, error) { return 0, d.Exec(ctx, st.ID, c.Command) }
+		return func(ctx context.Context) (int, error) { return 0, p.exec(ctx, d, st, c) }
 	}
 
 	return func(ctx context.Context) (int, error) {
 		status, err := p.ask(ctx, st.Address, c, d.Name() == fsm.DriverDocker)
 		return status, withPort(err, portName(st, c))
 	}
+}
+
+// exec makes an exec check. While a container engine is away, its containers may have ended unseen, so one
+// whose port is closed has failed.
+func (p *prober) exec(ctx context.Context, d driver.Driver, st driver.Status, c fsm.HealthCheck) error {
+	err := d.Exec(ctx, st.ID, c.Command)
+	if !errors.Is(err, driver.ErrNotChecked) || d.Name() != fsm.DriverDocker {
+		return err
+	}
+
+	_, portErr := p.ask(ctx, st.Address, fsm.HealthCheck{Type: fsm.CheckTCP, Timeout: c.Timeout}, true)
+	if portErr == nil {
+		return err
+	}
+	return fmt.Errorf("the Docker engine is not responding, and neither is %s: %w", portName(st, c), portErr)
 }
 
 // ask makes one check that goes over the network. If proxied, a container engine may accept in the instance's place.
@@ -118,7 +150,7 @@ func (e noResponse) sentence(where string) string {
 // withPort adds the port to the error of a check that got no response, and returns other errors as they are.
 func withPort(err error, port string) error {
 	failure, ok := errors.AsType[noResponse](err)
-	if !ok {
+	if !ok || shortage.Is(err) {
 		return err
 	}
 

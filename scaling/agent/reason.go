@@ -65,7 +65,11 @@ func (w *worker) updateReason(u *reasonUpdates) {
 		return
 	}
 
-	w.report(fsm.InstanceReport{State: fsm.Running, Reason: reason})
+	r := fsm.InstanceReport{State: fsm.Running, Reason: reason}
+	if u.health == fsm.Unhealthy {
+		r.Health, r.HealthReason = fsm.Unhealthy, w.timeoutReason(err)
+	}
+	w.report(r)
 	u.reason = reason
 	u.paused = after(u.pause)
 	u.pause = reasonBackoff.Next(u.pause)

@@ -68,6 +68,16 @@ func (w *worker) acquireVolumes(ctx context.Context, t *fsm.Template) (release f
 // usesVolumes reports whether the instance has volumes, so that no other one can take its traffic.
 func (w *worker) usesVolumes() bool { return len(w.template().Volumes) > 0 }
 
+// overtime is how long checks that time out extend the instance's grace. A restart on a starved machine would only repeat the
+// recovery of its data. A new version gets none, because the group is down until it is rolled back.
+func (w *worker) overtime() time.Duration {
+	r := w.agent.cfg.Cluster.State().ActiveRollout(w.rowOrEmpty().Group)
+	if !w.usesVolumes() || (r != nil && !r.IsFirst()) {
+		return 0
+	}
+	return volumeOvertime
+}
+
 // rememberTemplate keeps a template for the stop of an instance whose row or version is gone by then, as after a restore.
 // If it is gone already, a server on a volume is better served by its group's stop signal and timeout than by the defaults.
 func (w *worker) rememberTemplate(group string) {

@@ -265,6 +265,8 @@ func (w *worker) supervise(ctx context.Context, st driver.Status, exit <-chan dr
 	row := w.rowOrEmpty()
 	c := newChecker(check, row, &w.agent.checks, w.agent.prober.probe(w.driver, st, check))
 	c.urgent = w.usesVolumes()
+	c.overtime = w.overtime()
+	c.overload = w.overloadOf(st, check)
 	c.pauses = w.pauses
 	w.checks.Store(c)
 	w.flapping(c.damp.held)

@@ -54,6 +54,7 @@ type Driver interface {
 	// Exec runs a command beside or inside a running instance, for a health
 	// check, and fails when its exit status is not 0. What the command has
 	// printed belongs in an [OutputError], because other errors are replicated.
+	// The error wraps [ErrNotChecked] if the node could not run the command.
 	Exec(ctx context.Context, id string, argv []string) error
 
 	// Remove forgets an ended instance with its logs.

@@ -1,5 +1,10 @@
 package driver
 
+import "errors"
+
+// ErrNotChecked marks the error of a health check that the node could not make. It says nothing about the instance.
+var ErrNotChecked = errors.New("this node cannot run the check")
+
 // OutputError is an error that quotes an instance, such as the output of a failed health check.
 // The quote may hold secrets: the agent replicates only Err, and keeps Output on the node.
 type OutputError struct {

@@ -46,6 +46,17 @@ func StoreSetAside(list func() []string) Check {
 	}
 }
 
+// Shortage checks for a lack of file descriptors, memory, processes or local ports. cause returns it, or nil.
+func Shortage(cause func() error) Check {
+	return func(context.Context) []fsm.NodeCondition {
+		err := cause()
+		if err == nil {
+			return nil
+		}
+		return fault(fsm.ConditionResourcesExhausted, "", err.Error())
+	}
+}
+
 // Pinger is a driver that depends on another program, such as the Docker engine.
 type Pinger interface {
 	Name() string

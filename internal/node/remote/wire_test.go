@@ -79,6 +79,11 @@ func (local) Lookup(_ context.Context, image string) (docker.Stored, error) {
 
 func (local) InternalPortOpen(_ netip.Addr, port int) bool { return port == 5432 }
 
+func (local) Activity(_ string, visit func(string, time.Duration, bool)) {
+	visit("web-1", time.Second, true)
+	visit("web-2", -1, false)
+}
+
 func (local) Keep(context.Context, docker.Stored) error { return nil }
 
 func (local) OpenSecret(_ context.Context, s *fsm.Secret) ([]byte, error) { return s.Sealed, nil }
@@ -105,6 +110,7 @@ func newWire() *wire {
 
 	echo := func(_ context.Context, request []byte) ([]byte, error) { return request, nil }
 	new(remote.Audit).Serve(w, echo)
+	remote.NewActivity(w).Serve(local{})
 	remote.NewBridges(w, "m1").Serve(local{})
 	remote.NewCertificates(w).Serve(local{})
 	remote.NewChecks(w).Serve(local{})
@@ -139,6 +145,7 @@ func TestWireFormat(t *testing.T) {
 	step := history.StepAt(noon.Add(-time.Second))
 
 	// The clients are those of n1. Their results are the business of the tests of package node.
+	remote.NewActivity(w).Of(ctx, "n2")
 	var audit remote.Audit
 	audit.Serve(w, w.handlers["audit"])
 	_, _ = audit.AskTrail(ctx, "n2", []byte("opaque"))
@@ -171,6 +178,7 @@ func TestWireFormat(t *testing.T) {
 	_, _ = remote.NewWitness("n1", w, nil, nil).Ask(ctx, &fsm.Instance{ID: "web-1", Node: "n1"}, fsm.HealthCheck{})
 
 	want := []string{
+		`activity "n2" -> {"web-1":{"idle":"1s","inUse":true},"web-2":{}}`,
 		`audit opaque -> opaque`,
 		`bridge-ports {"machine":"m1","gateway":"192.0.2.1","ports":[5432,6379]} -> [5432]`,
 		`certificates ["shop.example.com"] -> {"shop.example.com":{"fingerprint":"ab12","token":"tok"}}`,

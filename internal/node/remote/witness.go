@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node/config"
@@ -49,12 +50,13 @@ type Witness struct {
 	node         string
 	cluster      LivenessCluster
 	agent        Prober
+	activity     *Activity
 	instanceHost func() string
 }
 
 // NewWitness returns the client of a node whose own instances listen on instanceHost.
 func NewWitness(node string, c LivenessCluster, agent Prober, instanceHost func() string) *Witness {
-	return &Witness{node: node, cluster: c, agent: agent, instanceHost: instanceHost}
+	return &Witness{node: node, cluster: c, agent: agent, activity: NewActivity(c), instanceHost: instanceHost}
 }
 
 // Serve checks the instances that the leader names.
@@ -117,19 +119,26 @@ func judged(by string, a askAnswer) (string, error) {
 
 // askHere checks an instance of another node from here. A loopback address
 // means the same machine only where this node's own instances have one too;
-// anywhere else it would be answered by somebody else.
+// anywhere else it would be answered by somebody else. A timeout passes if the instance has completed a request meanwhile.
 func (w *Witness) askHere(ctx context.Context, i *fsm.Instance, c fsm.HealthCheck) askAnswer {
 	if i.Address == "" || (config.IsLoopback(i.Address) && !w.sharesLoopback()) {
 		return askAnswer{}
 	}
-	a := askAnswer{Asked: true}
-	if err := w.agent.Ask(ctx, i.Address, c); err != nil {
-		if quoting, ok := errors.AsType[*driver.OutputError](err); ok { // the leader logs the problem
-			err = quoting.Err
-		}
-		a.Problem = err.Error()
+
+	begun := time.Now()
+	err := w.agent.Ask(ctx, i.Address, c)
+	timedOut := c.Timeout > 0 && time.Since(begun) >= c.Timeout.Std()
+	switch {
+	case errors.Is(err, driver.ErrNotChecked):
+		return askAnswer{}
+	case err == nil, timedOut && w.activity.Of(ctx, i.Node)[i.ID].CompletedAt.After(begun):
+		return askAnswer{Asked: true}
 	}
-	return a
+
+	if quoting, ok := errors.AsType[*driver.OutputError](err); ok { // the leader logs the problem
+		err = quoting.Err
+	}
+	return askAnswer{Asked: true, Problem: err.Error()}
 }
 
 func (w *Witness) sharesLoopback() bool {

@@ -86,6 +86,7 @@ func (m *machine) recordLaunch(ctx context.Context, s driver.Spec) error {
 		index = c.State().Index()
 	}
 	m.w.launches.record(launch{id: s.ID, group: s.Group, node: m.name, term: s.Term, index: index, at: time.Since(m.w.began)})
+	m.w.programs.launch(s)
 	m.w.checkMigration(s)
 	m.launchCron(s)
 	if slices.Contains(s.Args, brokenVersion) || (s.Group == steadyGroup().Name && m.w.launchesFail.Load()) {

@@ -26,8 +26,10 @@ type invariants struct {
 	// claims holds the entry that made each instance starting.
 	claims map[string]claim
 	seen   map[string]bool // every instance so far
-	// drainSurged holds the groups that went above their maximum during a drain, until they are back within it.
-	drainSurged map[string]bool
+	// surged holds the groups that went above their maximum during a drain or a repair, until they are back within it.
+	// retained holds for as long how many of their instances were kept on down nodes.
+	surged   map[string]bool
+	retained map[string]int
 	// lastChange is the log time of each group's last change that makes a plan
 	// outdated: of a size, a health or a node. The key "" stands for all groups.
 	lastChange map[string]time.Time
@@ -76,7 +78,7 @@ func newInvariants(w *World) *invariants {
 		w: w, applied: map[string][]uint64{}, requests: map[string][]uint64{}, claims: map[string]claim{},
 		seen: map[string]bool{}, lastChange: map[string]time.Time{}, declared: map[string]fsm.Group{},
 		recovered: map[string]time.Time{}, lastLoss: map[string]time.Time{}, pastSizes: map[string][]pastSize{},
-		memories: map[string]fsm.Memory{}, drainSurged: map[string]bool{},
+		memories: map[string]fsm.Memory{}, surged: map[string]bool{}, retained: map[string]int{},
 	}
 	for _, g := range autoGroups() {
 		inv.declared[g.Name] = g
@@ -260,10 +262,10 @@ func onDrainedNode(s *fsm.State, i *fsm.Instance) bool {
 	return ok && n.State == fsm.NodeStateDraining
 }
 
-// runsOnDrainedNode reports whether a group has an active instance that must leave its node.
-func runsOnDrainedNode(s *fsm.State, group string) bool {
+// needsReplacement reports whether a group has an active instance that is unhealthy, or must leave its node.
+func needsReplacement(s *fsm.State, group string) bool {
 	for _, i := range s.InstancesOf(group) {
-		if i.State.Active() && onDrainedNode(s, i) {
+		if i.State.Active() && (onDrainedNode(s, i) || i.Health == fsm.Unhealthy) {
 			return true
 		}
 	}
@@ -353,6 +355,7 @@ func (inv *invariants) checkInstanceStep(s *fsm.State, id string, old, now *fsm.
 		if old.State != now.State && !fsm.CanStep(old.State, now.State) {
 			inv.w.violate("instance steps", "%s went from %s to %s at index %d", id, old.State, now.State, s.Index())
 		}
+		inv.checkRepair(s, old, now)
 		if old.Node != now.Node || old.Group != now.Group {
 			inv.w.violate("instance steps", "%s moved from %s/%s to %s/%s", id, old.Group, old.Node, now.Group, now.Node)
 		}
@@ -391,17 +394,21 @@ func (inv *invariants) checkState(prev, next *fsm.State) {
 		if r := next.LastRollout(name); r != nil && !r.IsFirst() {
 			surge = d.Update.Surge(d.MaxSize) + stageRoom(next, g, d.MaxSize)
 		}
-		inv.drainSurged[name] = n > d.MaxSize && (inv.drainSurged[name] || runsOnDrainedNode(next, name))
-		if inv.drainSurged[name] {
+		inv.surged[name] = n > d.MaxSize && (inv.surged[name] || needsReplacement(next, name))
+		if inv.surged[name] {
 			surge = max(surge, d.Update.Surge(d.MaxSize))
 		}
-		if n > d.MaxSize+surge {
+		if n <= d.MaxSize {
+			delete(inv.retained, name)
+		}
+		inv.retained[name] = max(inv.retained[name], countResponding(next, name))
+		if n > d.MaxSize+surge+inv.retained[name] {
 			inv.w.violate("I7 limits", "group %s has %d active instances at index %d, above its maximum %d", name, n, next.Index(), d.MaxSize)
 		}
 	}
 	for id, i := range next.Instances.All() {
 		n, ok := next.Nodes.Get(i.Node)
-		if !i.State.Terminal() && (!ok || (n.State == fsm.NodeStateDown && isReplaceable(next, i))) {
+		if !i.State.Terminal() && (!ok || (n.State == fsm.NodeStateDown && isReplaceable(next, i) && !isListedAsResponding(next, i))) {
 			inv.w.violate("instances live on nodes", "%s is %s on node %s, which is gone, at index %d", id, i.State, i.Node, next.Index())
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -45,6 +46,8 @@ type machine struct {
 	// lifecycle is held while the process is started or ended. It is a channel
 	// because virtual time stands still while a goroutine waits for a mutex.
 	lifecycle chan struct{}
+	// isAgentFrozen says that the cuts of its network spare the ports of its instances.
+	isAgentFrozen atomic.Bool
 
 	mu             sync.Mutex
 	ip             string
@@ -79,7 +82,7 @@ func (w *World) addMachineWith(prepare func(*machine)) *machine {
 		m.secrets.ClusterKey = newest
 		return nil
 	}
-	m.driver = fake.New(driverName, fake.Hooks{Start: m.recordLaunch, Check: w.launches.checkHealth, IgnoresStop: w.volumes.stopsSlowly})
+	m.driver = fake.New(driverName, fake.Hooks{Start: m.recordLaunch, Check: w.checkHealth, IgnoresStop: w.volumes.stopsSlowly})
 	m.disk.Observe(func(l *raft.Log) { w.checker.journal.add(m.name, l) })
 	m.disk.Plant(w.opt.Bug)
 
@@ -152,7 +155,7 @@ func (m *machine) start(ctx context.Context) {
 	env := node.Environment{
 		Network: m.w.net.Host(ip), Storage: m.disk, OpenStore: m.disk.OpenStore, Drivers: []driver.Driver{&crashableDriver{Driver: m.driver, m: m, epoch: epoch}},
 		AuditDir: filepath.Join(m.w.dir, m.name), NoAPI: true, Clock: m.clock, Timing: timing, Wrap: m.wrap, Keys: m.secrets,
-		ProbeDisk: m.disk.Probe, VolumeDir: m.volumeDir(),
+		ProbeDisk: m.disk.Probe, VolumeDir: m.volumeDir(), Witness: m, Activity: m.activity,
 	}
 	if m.w.customize != nil {
 		m.w.customize(m, &cfg, &env)

@@ -47,6 +47,9 @@ func (w *World) groups() []fsm.Group {
 	if w.opt.Outage != "" {
 		list = append(list, steadyGroup())
 	}
+	if w.opt.Repair != (Repair{}) {
+		list = append(list, repairedGroup())
+	}
 	if w.opt.Volumes {
 		list = append(list, groupWithVolume())
 	}

@@ -88,6 +88,14 @@ const (
 	BugRetiredCopy Bug = "a retired copy is used"
 	// BugIncompleteMove: a move loses the last write.
 	BugIncompleteMove Bug = "a move loses a write"
+	// BugUnaskedInstances: the instances of a down node are lost although they respond.
+	BugUnaskedInstances Bug = "instances that respond are lost"
+	// BugEarlyRetirement: a retained instance stops when its replacement is launched.
+	BugEarlyRetirement Bug = "a retained instance stops first"
+	// BugUnseenRequests: no proxy reports a completed request.
+	BugUnseenRequests Bug = "completed requests are not seen"
+	// BugImaginedRequests: the proxies report completed requests of an instance that hangs.
+	BugImaginedRequests Bug = "a hung instance seems to complete requests"
 )
 
 // Bugs lists every bug that can be planted.
@@ -98,6 +106,7 @@ func Bugs() []Bug {
 		BugWrongClocks, BugEarlyEnd, BugLostRecords, BugCachedKeys, BugRepeatedWrites, BugAgeless, BugForgedTrail, BugRepeatedRun,
 		BugSilentFollower, BugStuckProblem, BugUndoneWatch, BugRepeatedStart, BugSkippedStart,
 		BugSharedVolume, BugRecreatedVolume, BugRetiredCopy, BugIncompleteMove, BugTornTransaction, BugIgnoredWatch,
+		BugUnaskedInstances, BugEarlyRetirement, BugUnseenRequests, BugImaginedRequests,
 	}
 }
 
@@ -153,6 +162,8 @@ func (m *machine) wrap(c node.Cluster) node.Cluster {
 	switch m.w.opt.Bug {
 	case BugDoubleLaunch, BugAboveMax, BugEarlyEnd:
 		return &buggyLeader{Cluster: c, bug: m.w.opt.Bug}
+	case BugUnaskedInstances, BugEarlyRetirement:
+		return &hastyLeader{Cluster: c, bug: m.w.opt.Bug}
 	case BugUndoneWatch:
 		return &undoneWatch{Cluster: c}
 	case BugRepeatedStart, BugSkippedStart:

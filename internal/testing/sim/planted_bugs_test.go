@@ -56,6 +56,18 @@ var planted = []plantedBug{
 	{sim.BugRecreatedVolume, []sim.FaultKind{}, []string{"volume created once"}},
 	{sim.BugRetiredCopy, []sim.FaultKind{}, []string{"volume is the newest"}},
 	{sim.BugIncompleteMove, []sim.FaultKind{}, []string{"volume keeps its data"}},
+	{sim.BugUnaskedInstances, nil, []string{"repairs keep what serves"}},
+	{sim.BugEarlyRetirement, nil, []string{"repairs keep what serves"}},
+	{sim.BugUnseenRequests, nil, []string{"repairs keep what serves"}},
+	{sim.BugImaginedRequests, nil, []string{"repairs happen"}},
+}
+
+// repairs are the faults under which the bugs of repairs show.
+var repairs = map[sim.Bug]sim.Repair{
+	sim.BugUnaskedInstances: {Agent: sim.Dead, Instance: sim.Works},
+	sim.BugEarlyRetirement:  {Agent: sim.Frozen, Instance: sim.Works},
+	sim.BugUnseenRequests:   {Agent: sim.Works, Instance: sim.Slow},
+	sim.BugImaginedRequests: {Agent: sim.Works, Instance: sim.Frozen},
 }
 
 func TestPlantedBugs(t *testing.T) {
@@ -73,6 +85,10 @@ func TestPlantedBugs(t *testing.T) {
 				}
 				if strings.HasPrefix(p.seenBy[0], "volume") {
 					o.Volumes, o.Clients, o.Load = true, sim.NoClients, 2*time.Minute
+				}
+				if fault, is := repairs[p.bug]; is {
+					o = repairOptions(int(o.Seed), fault)
+					o.Bug = p.bug
 				}
 				if p.bug == sim.BugUndoneWatch {
 					o.Leaks, o.ConvergeWithin = true, time.Minute

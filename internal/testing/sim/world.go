@@ -66,6 +66,8 @@ type Options struct {
 	// Outage is one of [Outages], or empty. It is a long fault after the load, during and after
 	// which status is checked.
 	Outage FaultKind
+	// Repair is one of [Repairs], or zero. It is a long fault after the load, of an agent and one of its instances.
+	Repair Repair
 	// Bug is the planted bug, to prove that the checks find it.
 	Bug Bug
 	// Verbose is called with each line of the run's log, if it is not nil.
@@ -100,6 +102,7 @@ type World struct {
 	log            *runLog
 	checker        *checker
 	launches       *launches
+	programs       programs
 	migrations     *migrations
 	crons          *cronLedger
 	volumes        *volumeLedger
@@ -151,6 +154,9 @@ func Run(o Options) *Report {
 		if o.Outage != "" {
 			w.runOutage(ctx)
 		}
+		if o.Repair != (Repair{}) {
+			w.runRepair(ctx)
+		}
 
 		healedAt := time.Now()
 		hasConverged := w.converge(ctx)
@@ -171,6 +177,7 @@ func newWorld(o Options) *World {
 	w := &World{opt: o, net: NewNetwork(o.Seed), clusterKey: peer.NewSecret(), began: time.Now()}
 	w.log = &runLog{began: w.began, verbose: o.Verbose}
 	w.launches, w.migrations = newLaunches(w), newMigrations()
+	w.programs.byID = map[string]program{}
 	w.crons = newCronLedger()
 	w.volumes = &volumeLedger{launches: map[string]volumeLaunch{}}
 	w.history = &history{began: w.began}

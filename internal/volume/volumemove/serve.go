@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/shortage"
 	"github.com/pacelinehq/paceline/internal/volume"
 	"github.com/pacelinehq/paceline/internal/volume/volumecopy"
 )
@@ -57,7 +58,11 @@ func (m *Mover) serveBegin(ctx context.Context, request []byte) ([]byte, error) 
 
 	r := readiness{Ready: true, Owners: map[string]volumecopy.Owner{}}
 	for _, v := range vs.Volumes {
-		if err := m.cfg.Volumes.Store().Check(volume.IdentityOf(vs.Group, v)); err != nil {
+		err := m.cfg.Volumes.Store().Check(volume.IdentityOf(vs.Group, v))
+		if shortage.Is(err) {
+			return nil, fsm.Errorf(fsm.Unavailable, "", "", "volume %s cannot be checked on node %s: %v", vs.Title(v.Name), m.cfg.Node, err)
+		}
+		if err != nil {
 			return nil, fsm.Errorf(fsm.Invalid, "", "", "volume %s cannot be used on node %s: %v", vs.Title(v.Name), m.cfg.Node, err)
 		}
 		if owner, known := m.instanceOwner(v); known {

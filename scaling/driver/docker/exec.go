@@ -3,6 +3,8 @@ package docker
 import (
 	"bytes"
 	"context"
+	"errors"
+	"fmt"
 
 	"github.com/moby/moby/client"
 
@@ -37,8 +39,13 @@ func (d *Driver) Exec(ctx context.Context, id string, argv []string) error {
 		result, err = awaitExec(ctx, api, exec.ID)
 		return err
 	})
-	if err != nil {
+	_, isRefused := errors.AsType[*refusal](err)
+	switch {
+	case err == nil:
+	case isRefused, ctx.Err() != nil:
 		return err
+	default: // the engine is away
+		return fmt.Errorf("%w: %w", driver.ErrNotChecked, err)
 	}
 
 	var failure error

@@ -43,7 +43,7 @@ func (d *Driver) Exec(ctx context.Context, id string, argv []string) error {
 		err = u.checkReadable(argv[0], file)
 	}
 	if err != nil {
-		return err
+		return notChecked(err)
 	}
 	home := homeOf(i.dir)
 	if _, err := os.Lstat(home); errors.Is(err, fs.ErrNotExist) && !u.own() {
@@ -58,6 +58,9 @@ func (d *Driver) Exec(ctx context.Context, id string, argv []string) error {
 	cmd.Cancel = func() error { return unix.Kill(-cmd.Process.Pid, unix.SIGKILL) }
 	cmd.WaitDelay = time.Second
 	confined, err := d.confine(artifact, i.ownPaths()...)
+	if isNodeFault(err) {
+		return notChecked(err)
+	}
 	if err != nil {
 		return fsm.Errorf(fsm.Unavailable, "instance", id, "cannot be checked: %v", err)
 	}

@@ -5,6 +5,7 @@ package process
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -15,8 +16,19 @@ func execError(ctx context.Context, command string, err error, out *capped) erro
 	if ctx.Err() != nil {
 		return fsm.Errorf(fsm.Unavailable, "command", command, "timed out")
 	}
+	if isNodeFault(err) {
+		return notChecked(err)
+	}
 	failure := fsm.Errorf(fsm.Unavailable, "command", command, "failed: %v", err)
 	return &driver.OutputError{Err: failure, Output: strings.TrimSpace(out.kept.String())}
+}
+
+// notChecked marks an error that has kept a check from starting, if it is the node's fault.
+func notChecked(err error) error {
+	if !isNodeFault(err) && fsm.KindOf(err) != fsm.Unavailable {
+		return err
+	}
+	return fmt.Errorf("%w: %w", driver.ErrNotChecked, err)
 }
 
 // capped keeps the first bytes that are written to it.

@@ -123,7 +123,7 @@ func (d *portable) Exec(ctx context.Context, id string, argv []string) error {
 	out := &capped{limit: maxExecOutput}
 	g, err := startGuarded(&exec.Cmd{Path: file, Args: argv, Env: i.env, Dir: cmp.Or(artifact, homeOf(i.dir)), Stdout: out, Stderr: out, WaitDelay: time.Second})
 	if err != nil {
-		return err
+		return notChecked(err)
 	}
 
 	stop := context.AfterFunc(ctx, g.kill)

@@ -1,0 +1,101 @@
+package remote
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/agent"
+)
+
+const (
+	// activityTimeout bounds one round of questions, and activityMaxAge is how long its outcome is used.
+	activityTimeout = time.Second
+	activityMaxAge  = 500 * time.Millisecond
+)
+
+// ActivitySource is a proxy that reports what it has seen of a node's instances. idle is the time since one last
+// completed a request, and negative if it never has.
+type ActivitySource interface {
+	Activity(node string, visit func(instance string, idle time.Duration, inUse bool))
+}
+
+// instanceActivity is what one proxy has seen of an instance. It has no point in time, because clocks differ.
+type instanceActivity struct {
+	Idle  *fsm.Duration `json:"idle,omitempty"`
+	InUse bool          `json:"inUse,omitempty"`
+}
+
+// Activity asks all proxies about the instances of a node. The request is the node's name.
+type Activity struct {
+	cluster Cluster
+
+	// turn is a lock that respects a context. It guards the newest round, which the checks of many instances share.
+	turn    chan struct{}
+	node    string
+	endedAt time.Time
+	seen    map[string]agent.Activity
+}
+
+// NewActivity returns the client.
+func NewActivity(c Cluster) *Activity { return &Activity{cluster: c, turn: make(chan struct{}, 1)} }
+
+// Serve responds for this node's proxy, which is nil if it has none.
+func (a *Activity) Serve(proxy ActivitySource) {
+	handleJSON(a.cluster, callActivity, func(_ context.Context, node string) (any, error) {
+		seen := map[string]instanceActivity{}
+		if proxy == nil {
+			return seen, nil
+		}
+
+		proxy.Activity(node, func(instance string, idle time.Duration, inUse bool) {
+			one := instanceActivity{InUse: inUse}
+			if idle >= 0 {
+				one.Idle = new(fsm.Duration(idle))
+			}
+			seen[instance] = one
+		})
+		return seen, nil
+	})
+}
+
+// Of returns the activity of a node's instances, by ID. A proxy that does not respond, or is of an older release, has seen none.
+func (a *Activity) Of(ctx context.Context, node string) map[string]agent.Activity {
+	select {
+	case a.turn <- struct{}{}:
+		defer func() { <-a.turn }()
+	case <-ctx.Done():
+		return nil
+	}
+
+	if a.node != node || time.Since(a.endedAt) > activityMaxAge {
+		a.seen = a.gather(ctx, node)
+		a.node, a.endedAt = node, time.Now()
+	}
+	return a.seen
+}
+
+func (a *Activity) gather(ctx context.Context, node string) map[string]agent.Activity {
+	request, err := json.Marshal(node)
+	if err != nil {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, activityTimeout)
+	defer cancel()
+
+	askedAt := time.Now()
+	all := map[string]agent.Activity{}
+	for _, seen := range gather[map[string]instanceActivity](ctx, a.cluster, callActivity, request) {
+		for id, one := range seen {
+			sum := all[id]
+			sum.InUse = sum.InUse || one.InUse
+			if one.Idle != nil && askedAt.Add(-one.Idle.Std()).After(sum.CompletedAt) {
+				sum.CompletedAt = askedAt.Add(-one.Idle.Std())
+			}
+			all[id] = sum
+		}
+	}
+	return all
+}

@@ -1,0 +1,2 @@
+// Package nofiles lets a test run out of file descriptors.
+package nofiles

@@ -1,0 +1,31 @@
+package sim
+
+import (
+	"context"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node"
+)
+
+// hastyLeader gives up the instances of a down node too early.
+type hastyLeader struct {
+	node.Cluster
+	bug Bug
+}
+
+// Propose implements [scaling.Cluster].
+func (b *hastyLeader) Propose(ctx context.Context, c fsm.Command) (fsm.Result, error) {
+	if down, is := c.(fsm.NodeDown); is && b.bug == BugUnaskedInstances {
+		down.Responding = nil
+		return b.Cluster.Propose(ctx, down)
+	}
+
+	if launch, is := c.(fsm.LaunchInstances); is && b.bug == BugEarlyRetirement {
+		for id, i := range b.State().InstancesOf(launch.Group) {
+			if b.State().IsRetained(i) {
+				_, _ = b.Cluster.Propose(ctx, fsm.StopInstances{Instances: []string{id}, Term: launch.Term})
+			}
+		}
+	}
+	return b.Cluster.Propose(ctx, c)
+}

@@ -1,0 +1,50 @@
+//go:build linux
+
+package proxy_test
+
+import (
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+func TestOnlySuccessesCountAsCompleted(t *testing.T) {
+	var status atomic.Int64
+	f := newFleet(t, fsm.Service{})
+	f.handler("i1", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(int(status.Load())) })
+
+	for _, code := range []int{500, 429, 404, 200} {
+		status.Store(int64(code))
+		f.ask(get).want(t, code, "*")
+
+		hasCompleted := false
+		f.p.Activity("n1", func(id string, idle time.Duration, _ bool) { hasCompleted = id == "i1" && idle >= 0 })
+		if hasCompleted != (code == 200) {
+			t.Errorf("after status %d, it has completed a request: %t", code, hasCompleted)
+		}
+	}
+}
+
+func TestRejectedGRPCCallIsNotCompleted(t *testing.T) {
+	var status atomic.Value
+	f := newFleet(t, h2cService())
+	f.h2cHandler("i1", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/grpc")
+		w.Header().Set("Grpc-Status", status.Load().(string))
+	})
+
+	call := f.grpcCaller()
+	for _, code := range []string{"8", "0"} {
+		status.Store(code)
+		wantBody(t, call(t.Context(), unsized("")), 200, "")
+
+		hasCompleted := false
+		f.p.Activity("n1", func(_ string, idle time.Duration, _ bool) { hasCompleted = idle >= 0 })
+		if hasCompleted != (code == "0") {
+			t.Errorf("after gRPC status %s, it has completed a call: %t", code, hasCompleted)
+		}
+	}
+}

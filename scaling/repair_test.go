@@ -1,0 +1,165 @@
+package scaling_test
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/scaling"
+)
+
+// ward is the group web with a health check, its agents and a reconciler.
+type ward struct {
+	*cluster
+	t      *testing.T
+	agents *agents
+	// first are its first instances, all healthy.
+	first []string
+}
+
+func inWard(t *testing.T, level int, g fsm.PutGroup, test func(*ward)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		w := &ward{cluster: newClusterAt(level), t: t}
+		w.agents = &agents{c: w.cluster, sick: map[string]bool{}, slow: startUp}
+		w.fleet(t)
+
+		app := template("app", 0.1)
+		app.Template.HealthCheck = &httpCheck
+		w.must(t, app, g)
+
+		loops(t, w.agents.run, w.reconciler(t, scaling.ReconcilerConfig{}, fsmtest.Term))
+		elapse(time.Minute)
+
+		for id := range w.State().InstancesOf("web") {
+			w.first = append(w.first, id)
+		}
+		test(w)
+	})
+}
+
+func (w *ward) fail(ids ...string) {
+	w.with(func() {
+		for _, id := range ids {
+			w.agents.sick[id] = true
+		}
+	})
+}
+
+// expect checks how many of the first instances still run, and how many others are active.
+func (w *ward) expect(when string, old, replacements int) {
+	w.t.Helper()
+	_, active, _ := tally(w.State(), "web")
+
+	running := 0
+	for _, id := range w.first {
+		if i, exists := w.State().Instances.Get(id); exists && i.State == fsm.Running {
+			running++
+		}
+	}
+	if running != old || active-running != replacements {
+		w.t.Fatalf("%s: %d old instances and %d replacements, want %d and %d", when, running, active-running, old, replacements)
+	}
+}
+
+func TestMassFailureIsReplacedLikeARollout(t *testing.T) {
+	for _, maxSize := range []int{4, 20} {
+		t.Run(fmt.Sprint("max=", maxSize), func(t *testing.T) {
+			inWard(t, fsm.NewestLevel, group("web", 4, 1, maxSize), func(w *ward) {
+				w.fail(w.first...)
+				elapse(startUp - time.Second)
+				w.expect("while the first replacement starts", 4, 1)
+
+				elapse(10 * time.Second)
+				w.expect("while it bakes", 4, min(maxSize-3, 2))
+
+				elapse(3 * time.Minute)
+				w.expect("in the end", 0, 4)
+			})
+		})
+	}
+}
+
+func TestFirstOfAMassFailureIsNotStopped(t *testing.T) {
+	inWard(t, fsm.NewestLevel, group("web", 3, 3, 3), func(w *ward) {
+		for _, id := range w.first {
+			w.fail(id)
+			elapse(2 * time.Second)
+		}
+		w.expect("after one round of checks", 3, 1)
+
+		w.with(func() { clear(w.agents.sick) })
+		elapse(time.Minute)
+		w.expect("once they have recovered", 3, 0)
+	})
+}
+
+func TestSingleFailureAtTheMaximumStopsFirst(t *testing.T) {
+	inWard(t, fsm.NewestLevel, group("web", 3, 3, 3), func(w *ward) {
+		w.fail(w.first[0])
+		elapse(4 * time.Second)
+		w.expect("after one round of checks", 2, 1)
+	})
+}
+
+func TestReplacementsThatFailTooAreLaunchedOnceAMinute(t *testing.T) {
+	inWard(t, fsm.NewestLevel, group("web", 3, 3, 3), func(w *ward) {
+		before := w.proposed("LaunchInstances")
+		for range 5 * 60 {
+			for id := range w.State().InstancesOf("web") {
+				w.fail(id)
+			}
+			elapse(time.Second)
+		}
+
+		if n := w.proposed("LaunchInstances") - before; n < 4 || n > 6 {
+			t.Errorf("%d launches in 5 minutes", n)
+		}
+	})
+}
+
+func TestMassFailureDoesNotSlowAScaleOut(t *testing.T) {
+	inWard(t, fsm.NewestLevel, group("web", 8, 1, 20), func(w *ward) {
+		w.fail(w.first...)
+		elapse(time.Second)
+		w.expect("before", 8, 2)
+
+		w.must(w.t, fsm.SetDesired{Group: "web", To: 15})
+		elapse(time.Second)
+		w.expect("after", 8, 8)
+	})
+}
+
+// TestMassFailureWithoutASurge: an older level has none for repairs, and the group must still be repaired.
+func TestMassFailureWithoutASurge(t *testing.T) {
+	stopsFirst := group("web", 4, 4, 4)
+	stopsFirst.Group.Update = fsm.Update{MaxSurge: new(0), MaxUnavailable: 1}
+
+	for level, g := range map[int]fsm.PutGroup{fsm.LevelOperations: group("web", 4, 4, 4), fsm.NewestLevel: stopsFirst} {
+		inWard(t, level, g, func(w *ward) {
+			w.fail(w.first...)
+			elapse(startUp + 5*time.Second)
+			w.expect("while the first replacement bakes", 3, 1)
+
+			elapse(3 * time.Minute)
+			w.expect("in the end", 0, 4)
+		})
+	}
+}
+
+func TestInstanceWithVolumesGetsTimeToRecover(t *testing.T) {
+	for reason, patience := range map[string]time.Duration{fsm.HealthTimeout: 5 * time.Minute, fsm.HealthFlapping: 5 * time.Minute, "": 0} {
+		w := newVolumeWorld(t)
+		report := fsm.InstanceReport{ID: w.only().ID, State: fsm.Running, Health: fsm.Unhealthy, HealthReason: reason}
+		w.must(t, fsm.ReportInstances{Node: w.home, NodeIncarnation: 1, Reports: []fsm.InstanceReport{report}})
+
+		if patience > 0 {
+			w.want("stops within the patience", w.plan(patience - time.Second).Groups[0].Drains, 0)
+			w.explains("so it gets 5m0s more to recover")
+		}
+		w.want("stops after the patience", w.plan(patience).Groups[0].Drains, 1)
+	}
+}
