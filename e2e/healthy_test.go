@@ -5,7 +5,6 @@ package e2e_test
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -176,7 +175,7 @@ func (h *healthyRun) poll(n *node) {
 			h.sizes[change.At.UTC()] = change
 		}
 	}
-	for _, p := range slices.Concat(st.Problems, st.Warnings) {
+	for _, p := range findingsOfFaults(st) {
 		h.alarms[p.Code+" "+p.Name]++
 		h.failf("%s reports the %s %s: %s", n.name, p.Severity, p.Code, p.Message)
 	}

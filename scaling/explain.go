@@ -52,6 +52,8 @@ type GroupExplanation struct {
 	// Displaced is how many missing instances were stopped for other groups, and DisplacedBy names those.
 	Displaced   int    `json:"displaced,omitempty"`
 	DisplacedBy string `json:"displacedBy,omitempty"`
+	// Concentration says that one node has most of the instances, although another could take some; otherwise it is empty.
+	Concentration string `json:"concentration,omitempty"`
 	// Stalled is set while the group's rollout is stalled.
 	Stalled bool `json:"stalled,omitempty"`
 	// Sentence is all of it for a human.
@@ -69,11 +71,12 @@ func Explain(s *fsm.State, group string, now time.Time, lim Limits, spared map[s
 	p := Planner{Limits: lim.withDefaults(), NewID: func() string { return "" }, Spared: spared}
 	f := NewFleet(s, now, nil)
 	before := newView(f, g, p)
+	concentration := before.concentration() // before the plan changes the fleet
 	plan := p.planOf(f, g)
 	e := GroupExplanation{
 		Group: group, Desired: g.Desired, Active: before.active(), Draining: len(before.ending),
 		Protected: count(before.all, before.isProtected), Failures: plan.Backoff.Failures, LastFailure: plan.Backoff.Reason,
-		Unplaced: plan.Placement.Unplaced, UnplacedReason: plan.Placement.Reason,
+		Unplaced: plan.Placement.Unplaced, UnplacedReason: plan.Placement.Reason, Concentration: concentration,
 	}
 	e.count(before)
 	e.countDisplaced(before)

@@ -124,10 +124,11 @@ func (f *Fleet) occupy(i *fsm.Instance) {
 	}
 }
 
-// count adds an instance to the spread of its group, if it is active or has failed lately.
+// count adds an instance to the spread of its group, if it is active or has failed lately by itself.
 func (f *Fleet) count(i *fsm.Instance) {
 	p, ok := f.named[i.Node]
-	if !ok || !i.State.Active() && (i.State != fsm.Failed || f.now.Sub(i.Since) >= failurePenalty) {
+	hasFailedLately := i.State == fsm.Failed && !endedWithNode(i) && f.now.Sub(i.Since) < failurePenalty
+	if !ok || (!i.State.Active() && !hasFailedLately) {
 		return
 	}
 	p.counts[i.Group]++
@@ -137,6 +138,9 @@ func (f *Fleet) count(i *fsm.Instance) {
 		f.zones[groupZone{i.Group, p.node.Zone}]++
 	}
 }
+
+// endedWithNode reports whether an instance had started, and ended with its machine or its container engine.
+func endedWithNode(i *fsm.Instance) bool { return i.NodeFault && i.Incarnation > 0 }
 
 // spreadAmong makes a group's further placements spread among these instances only.
 func (f *Fleet) spreadAmong(group string, instances []*fsm.Instance) {
@@ -151,14 +155,18 @@ func (f *Fleet) spreadAmong(group string, instances []*fsm.Instance) {
 
 // shun marks the nodes where launches have failed lately, by the node's fault or twice, and
 // where none has worked since. The instances are those of one release, oldest first.
+// One restart of a machine or an engine is a passing fault, and does not count.
 func (f *Fleet) shun(instances []*fsm.Instance) {
 	const enough = 2
 	strikes := map[string]int{}
+	restartedAt := map[string]time.Time{}
 	for _, i := range instances {
 		switch {
 		case !i.StableAt.IsZero():
 			delete(strikes, i.Node)
 		case f.now.Sub(i.Since) >= failurePenalty:
+		case endedWithNode(i) && (restartedAt[i.Node].IsZero() || i.LaunchedAt.Before(restartedAt[i.Node])):
+			restartedAt[i.Node] = sooner(restartedAt[i.Node], i.Since)
 		case i.NodeFault:
 			strikes[i.Node] += enough
 		case hasFailed(i):

@@ -35,6 +35,11 @@ const (
 	volumePatience = 5 * time.Minute
 	// spreadAfter is how long a node must be back before instances move to it.
 	spreadAfter = 10 * time.Minute
+	// moveAfter is how long an instance must have run before it is moved.
+	moveAfter = 5 * time.Minute
+	// A moved instance that fails within moveProbation keeps its group's further moves off its node for failedMovePause.
+	moveProbation   = time.Hour
+	failedMovePause = 24 * time.Hour
 	// idsPerCommand bounds one StopInstances or ForgetInstances.
 	idsPerCommand = 500
 	// parallelProposals lets the cluster commit proposals of different

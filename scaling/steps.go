@@ -275,7 +275,7 @@ func (v *view) retire() {
 }
 
 // forget removes rows of ended instances: all but the newest few, and all that
-// are old. Rows that a back-off, a rollout, the launch rate or a claim on capacity still count stay.
+// are old. Rows that a back-off, a rollout, the launch rate, rebalancing or a claim on capacity still count stay.
 func (v *view) forget() {
 	newest := slices.SortedFunc(slices.Values(v.ended), func(a, b *fsm.Instance) int {
 		return cmp.Or(b.Since.Compare(a.Since), cmp.Compare(b.ID, a.ID))
@@ -286,7 +286,7 @@ func (v *view) forget() {
 		needed := v.own.backoff.evidence[i.ID] || v.old.backoff.evidence[i.ID] || v.isJudged(i) && hasFailed(i) ||
 			v.fleet.now.Sub(i.LaunchedAt) < v.Limits.LaunchWindow
 		old := v.fleet.now.Sub(i.Since) > v.Limits.KeepEndedFor
-		if (old || (k >= v.Limits.KeepEnded && !needed)) && !v.isHarmEvidence(i) && !gaps[i.ID] {
+		if (old || (k >= v.Limits.KeepEnded && !needed)) && !v.isHarmEvidence(i) && !gaps[i.ID] && !v.isFailedMove(i) {
 			gone = append(gone, i)
 		}
 	}

@@ -46,6 +46,8 @@ type Explanation struct {
 	Sentence string
 	// Unplaced is the number of instances for which no node has capacity.
 	Unplaced int
+	// Concentration says that one node has most of the instances, although another could take some; otherwise it is empty.
+	Concentration string
 }
 
 // Result is the outcome of a diagnosis.

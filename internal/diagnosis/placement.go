@@ -52,6 +52,51 @@ func instancesMisplaced(d *diagnosis) {
 	}
 }
 
+// instancesConcentrated reports groups that would lose most of their instances with one node, until they are spread again.
+func instancesConcentrated(d *diagnosis) {
+	for _, g := range d.groups {
+		if !d.mayBeConcentrated(g) {
+			continue
+		}
+
+		e := d.explain(g)
+		if g.explanation == nil {
+			d.markUnknown(g.Name)
+		}
+		if e.Concentration == "" {
+			continue
+		}
+
+		hint := "they are moved one at a time, once nothing has failed for 5 minutes and the other node has been ready for 10; to spread them now: "
+		if d.State.StopsFirst(g.Group) {
+			hint = "a group that stops first is not rebalanced; to spread them: "
+		}
+		d.report(g.Name, time.Time{}, hint+"paceline group restart "+g.Name, "group %s is unevenly spread: %s", g.Name, e.Concentration)
+	}
+}
+
+// mayBeConcentrated spares most groups a plan. It reports whether one node has most of a group's instances, and two
+// more than a ready node that the group allows.
+func (d *diagnosis) mayBeConcentrated(g *group) bool {
+	perNode, most := map[string]int{}, 0
+	for _, i := range g.instances {
+		if i.Serves() {
+			perNode[i.Node]++
+			most = max(most, perNode[i.Node])
+		}
+	}
+	if 2*most <= g.Desired {
+		return false
+	}
+
+	for name, n := range d.State.Nodes.All() {
+		if most-perNode[name] >= 2 && n.State == fsm.NodeStateReady && g.Allows(n) {
+			return true
+		}
+	}
+	return false
+}
+
 // isExposed reports whether an active instance of an internal service listens on a public address.
 func (d *diagnosis) isExposed(g *fsm.Group, instances []*fsm.Instance) bool {
 	return slices.ContainsFunc(instances, func(i *fsm.Instance) bool {

@@ -43,3 +43,19 @@ func TestNodeLabelsThatMatchNoNode(t *testing.T) {
 	c.Must(fsm.PutGroup{Group: g})
 	c.expect("no_eligible_node web")
 }
+
+func TestConcentratedInstances(t *testing.T) {
+	c := newCluster(t)
+	c.in.Explain = func(string) diagnosis.Explanation {
+		return diagnosis.Explanation{Concentration: "3 of its 5 instances run on node n1"}
+	}
+	c.expect()
+
+	c.Must(fsm.SetDesired{Group: "web", To: 5})
+	c.launch("n1")
+	c.launch("n1")
+	contains(t, c.expect("instances_concentrated web")[0].Message, "3 of its 5 instances run on node n1")
+
+	c.in.Explain = func(string) diagnosis.Explanation { return diagnosis.Explanation{} }
+	c.expect()
+}

@@ -93,6 +93,7 @@ var rules = []Rule{
 	{"watch_rolled_back", warning, client.ProblemGroup, watchRolledBack},
 	{"watch_reported", warning, client.ProblemGroup, watchReported},
 	{"group_degraded", warning, client.ProblemGroup, groupDegraded},
+	{"instances_concentrated", warning, client.ProblemGroup, instancesConcentrated},
 	{"instance_user_differs", warning, client.ProblemGroup, instanceUserDiffers},
 	{"group_in_maintenance", warning, client.ProblemGroup, groupInMaintenance},
 

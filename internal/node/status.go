@@ -78,7 +78,7 @@ func (n *Node) explainGroup(group string) diagnosis.Explanation {
 	if outlook := n.poolOutlook(s, group, e.Unplaced); outlook != "" {
 		parts = append(parts, outlook)
 	}
-	return diagnosis.Explanation{Sentence: strings.Join(parts, "; "), Unplaced: e.Unplaced}
+	return diagnosis.Explanation{Sentence: strings.Join(parts, "; "), Unplaced: e.Unplaced, Concentration: e.Concentration}
 }
 
 // ready adds the node's own checks to /readyz.

@@ -146,7 +146,7 @@ func (inv *invariants) checkCommand(prev, next *fsm.State, term uint64, c fsm.En
 		if inv.decode(c, &l) {
 			inv.launches += len(l.Launches)
 			inv.checkFencing(c.Name, l.Term, term, next)
-			inv.checkLaunchWanted(next, l.Group)
+			inv.checkLaunchWanted(next, l.Group, l.Moves != "")
 		}
 	case "StopInstances":
 		var d fsm.StopInstances
@@ -189,7 +189,7 @@ func (inv *invariants) checkFencing(name string, planned, term uint64, s *fsm.St
 // group does not have more than its desired size. The reconciler may have decided on
 // a slightly older state: the largest size of the last moments is allowed, and
 // instances that have just come back from the dead are not counted.
-func (inv *invariants) checkLaunchWanted(s *fsm.State, group string) {
+func (inv *invariants) checkLaunchWanted(s *fsm.State, group string, isMove bool) {
 	g, ok := s.Groups.Get(group)
 	if !ok {
 		return
@@ -216,6 +216,9 @@ func (inv *invariants) checkLaunchWanted(s *fsm.State, group string) {
 	}
 	if outdated > 0 || s.ActiveRollout(group) != nil && !s.ActiveRollout(group).IsFirst() {
 		wanted += g.Update.Surge(wanted) + stageRoom(s, g, wanted)
+	}
+	if isMove { // it starts before the instance that it moves stops
+		wanted++
 	}
 	if usable > wanted {
 		inv.w.violate("launches are wanted", "group %s has %d usable instances after a launch at index %d, at most %d were desired: %s",
