@@ -162,7 +162,7 @@ func (f *Fleet) shun(instances []*fsm.Instance) {
 	restartedAt := map[string]time.Time{}
 	for _, i := range instances {
 		switch {
-		case !i.StableAt.IsZero():
+		case !i.StableAt.IsZero() && !endedWithNode(i):
 			delete(strikes, i.Node)
 		case f.now.Sub(i.Since) >= failurePenalty:
 		case endedWithNode(i) && (restartedAt[i.Node].IsZero() || i.LaunchedAt.Before(restartedAt[i.Node])):

@@ -24,9 +24,10 @@ func (v *view) surgesForRepair() bool {
 	return v.isMassFailure && v.surge() > 0 && v.fleet.state.Level() >= fsm.LevelSafeguards
 }
 
-// repairLimited keeps n launches within the pace of a mass failure. Those that replace no instance are not held back.
-func (v *view) repairLimited(n int) int {
-	if !v.isMassFailure {
+// repairLimited keeps n launches within the pace of a mass failure. Those that replace no instance are not held back,
+// nor are those of a release that is not failing: it may be the remedy.
+func (v *view) repairLimited(s *side, n int) int {
+	if !v.isMassFailure || !slices.ContainsFunc(s.launched, sick) {
 		return n
 	}
 

@@ -163,3 +163,26 @@ func TestInstanceWithVolumesGetsTimeToRecover(t *testing.T) {
 		w.want("stops after the patience", w.plan(patience).Groups[0].Drains, 1)
 	}
 }
+
+func TestMassFailureDoesNotSlowAnotherVersion(t *testing.T) {
+	inWard(t, fsm.NewestLevel, group("web", 8, 1, 20), func(w *ward) {
+		w.fail(w.first...)
+		elapse(time.Second)
+		w.expect("before", 8, 2)
+
+		fixed := template("app", 0.2)
+		fixed.Template.HealthCheck = &httpCheck
+		w.must(w.t, fixed, group("web", 8, 1, 20))
+		elapse(time.Second)
+
+		started := 0
+		for _, i := range w.State().InstancesOf("web") {
+			if i.Version == 3 {
+				started++
+			}
+		}
+		if started != 2 {
+			w.t.Errorf("%d instances of the new version have started, want the surge of 2", started)
+		}
+	})
+}

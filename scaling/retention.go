@@ -18,7 +18,15 @@ func (v *view) awaitsRestart(i *fsm.Instance) bool {
 
 	n := v.fleet.named[i.Node].node
 	isRollingOut := v.rollout != nil && !v.rollout.IsFirst() // it would prove a version without any traffic
-	return !n.Drained() && !isRollingOut && !v.needsItsLinks(i) && v.isCheckedByLeader(i) && v.wakeAt(n.GraceUntil)
+	mayWait := !v.needsItsLinks(i) && v.isCheckedByLeader(i) && !v.overloadsOthers()
+	return !n.Drained() && !isRollingOut && mayWait && v.wakeAt(n.GraceUntil)
+}
+
+// overloadsOthers reports whether most of a service's instances are retained, so that the few others get all requests.
+func (v *view) overloadsOthers() bool {
+	retained := count(v.all, v.isRetained)
+	others := count(v.all, serves) - retained
+	return v.group.Service != nil && others > 0 && retained > others
 }
 
 // isCheckedByLeader reports whether the leader's probe says as much as the instance's own check. For an exec or ttl

@@ -184,3 +184,23 @@ func TestRetainedInstanceClaimsCapacityLikeALostOne(t *testing.T) {
 		a.expect("on a full fleet", fsm.Lost, 1)
 	})
 }
+
+// The proxies would send the requests of all to the few others.
+func TestNoGraceForMostOfAService(t *testing.T) {
+	g := group("web", 3, 3, 3)
+	g.Group.Service = &fsm.Service{}
+
+	inAbsence(t, []fsm.Command{g}, func(a *absence) {
+		a.leave(restartGrace)
+		a.expect("while one of three is retained", fsm.Running, 3)
+
+		for _, i := range a.State().InstancesOf("web") {
+			if !a.State().IsRetained(i) && i.Node != a.witness.by {
+				a.instance = i
+			}
+		}
+		a.leave(restartGrace)
+		elapse(time.Second)
+		a.expect("while two are", fsm.Running, 5)
+	})
+}

@@ -16,7 +16,7 @@ func (v *view) spread() {
 
 	v.fleet.shun(v.own.launched)
 	to, crowded := v.imbalance(func(p *place) bool {
-		return v.fleet.now.Sub(p.node.Since) >= spreadAfter && !v.hasFailedMove(p)
+		return v.fleet.now.Sub(p.node.Since) >= spreadAfter && !p.shunned && !v.hasFailedMove(p)
 	})
 	crowded = those(crowded, func(i *fsm.Instance) bool { return v.fleet.now.Sub(i.LaunchedAt) >= moveAfter })
 	if len(crowded) == 0 {
@@ -107,8 +107,13 @@ func (v *view) concentration() string {
 		if n < 2 || 2*n <= max(len(serving), v.group.Desired) {
 			continue
 		}
+
+		fact := fmt.Sprintf("%d of its %d instances run on node %s", n, len(serving), node)
 		if to, _ := v.imbalance(func(p *place) bool { return !v.hasFailedMove(p) }); to != nil {
-			return fmt.Sprintf("%d of its %d instances run on node %s", n, len(serving), node)
+			return fact
+		}
+		if to, _ := v.imbalance(v.hasFailedMove); to != nil {
+			return fmt.Sprintf("%s; a move to %s has failed, and is not repeated for a day", fact, to.node.Name)
 		}
 	}
 	return ""

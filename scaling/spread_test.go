@@ -74,6 +74,40 @@ func TestOneRestartOfEachEngineKeepsTheSpread(t *testing.T) {
 	w.expectSpread("after a second restart on n3", "3/3/0", false)
 }
 
+func TestAnEngineThatKeepsRestartingIsAvoided(t *testing.T) {
+	w := newWorld(t, 6, fsm.Update{})
+	for range 2 {
+		w.run(time.Minute)
+		w.restartEngine("n3")
+	}
+
+	w.run(time.Minute)
+	w.expectSpread("although its instances had become stable", "3/3/0", false)
+}
+
+func TestANodeThatClaimsNoLaunchGetsAMoveEveryFiveMinutes(t *testing.T) {
+	w := newConcentratedWorld(t)
+	w.setDriverDown(true, "n2")
+
+	canceled := 0
+	for range 14 * 60 {
+		w.tick()
+		for _, i := range w.in(fsm.Planned) {
+			w.must(t, fsm.CancelLaunches{Instances: []string{i.ID}, Term: fsmtest.Term})
+			canceled++
+		}
+	}
+	w.want("moves in 14 minutes", canceled, 3)
+}
+
+func TestAFailedMoveHidesNoConcentration(t *testing.T) {
+	w := newConcentratedWorld(t)
+	w.setDriverDown(true, "n3")
+	w.crashing = "n2"
+	w.run(30 * time.Minute)
+	w.expectSpread("after the failure", "6/0/0", true)
+}
+
 func TestInstancesSpreadAfterAPassingFault(t *testing.T) {
 	w := newConcentratedWorld(t)
 	w.fewest, w.most = 6, 6

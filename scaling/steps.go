@@ -70,7 +70,7 @@ func (v *view) fill(s *side) {
 	}
 
 	allowed, trial := v.heldBack(s.backoff, missing)
-	allowed = v.rateLimited(v.repairLimited(allowed))
+	allowed = v.rateLimited(v.repairLimited(s, allowed))
 	room, stopsFirst := v.room(s), v.stopsFirst()
 	early := min(max(0, allowed-room), v.earlyStops(room))
 	allowed = min(allowed, room+early)

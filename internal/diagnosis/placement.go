@@ -67,7 +67,7 @@ func instancesConcentrated(d *diagnosis) {
 			continue
 		}
 
-		hint := "they are moved one at a time, once nothing has failed for 5 minutes and the other node has been ready for 10; to spread them now: "
+		hint := "unless a move has failed, they are moved one at a time after 5 minutes without failures, to a node that has been ready for 10; to spread them now: "
 		if d.State.StopsFirst(g.Group) {
 			hint = "a group that stops first is not rebalanced; to spread them: "
 		}

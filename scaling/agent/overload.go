@@ -54,12 +54,25 @@ func (w *worker) overloadOf(st driver.Status, c fsm.HealthCheck) *overload {
 	a := w.agent
 	o := &overload{window: max(c.Interval.Std(), minCompletionWindow), slots: a.prober.late, workedAt: time.Now()}
 	if a.cfg.Activity != nil {
-		o.activity = func(ctx context.Context) Activity { return a.cfg.Activity(ctx, a.cfg.Node)[w.id] }
+		o.activity = func(ctx context.Context) Activity {
+			seen := a.cfg.Activity(ctx, a.cfg.Node)[w.id]
+			if w.isOnTrial() { // its check has to pass, if only late
+				seen.CompletedAt = time.Time{}
+			}
+			return seen
+		}
 	}
 	if c.Type != fsm.CheckExec { // its commands would pile up
 		o.check = a.prober.check(w.driver, st, c)
 	}
 	return o
+}
+
+// isOnTrial reports whether the instance is of a version that a rollout is trying in place of another.
+func (w *worker) isOnTrial() bool {
+	row := w.rowOrEmpty()
+	r := w.agent.cfg.Cluster.State().ActiveRollout(row.Group)
+	return r != nil && !r.IsFirst() && !r.Rollback && row.Release() == r.To
 }
 
 // explainsTimeout reports whether the instance is only slow. begun is the start of the check that has timed out.

@@ -73,6 +73,18 @@ func TestVerdicts(t *testing.T) {
 	}
 }
 
+func TestRequestsExcuseNoTimeoutOfAVersionOnTrial(t *testing.T) {
+	inBubble(t, nil, func(w *world) {
+		w.launchAndWait("old")
+		w.Must(fsm.RestartGroup{Group: "web"})
+		w.launchAndWait("i1")
+
+		w.setCheck(hangs, func() agent.Activity { return agent.Activity{CompletedAt: time.Now(), InUse: true} })
+		w.pass(time.Minute)
+		w.want(t, "i1", fsm.Running, fsm.Unhealthy)
+	})
+}
+
 func TestHealthReasonFollowsTheLastCheck(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
 		w.launchAndWait("i1")
