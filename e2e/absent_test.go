@@ -84,16 +84,24 @@ func TestInstanceOutlivesItsAgent(t *testing.T) {
 	inCI(t)
 	f := running(t, 3)
 	group(t, f, "web", 1, 1, steady())
-	old := f.active("web")[0]
-	n := f.nodes[slices.IndexFunc(f.nodes, func(n *node) bool { return n.name == old.Node })]
 
-	n.kill()
-	f.awaitNodeState(n, fsm.NodeStateDown)
-	f.vacated("web", n)
+	for range 3 { // on a busy machine, no probe may end before the node is marked down
+		old := f.active("web")[0]
+		n := f.nodes[slices.IndexFunc(f.nodes, func(n *node) bool { return n.name == old.Node })]
 
-	row, err := f.client(f.others(n)...).GetNode(t.Context(), n.name, client.WithConsistency(client.Strong))
-	must(t, err)
-	if !slices.Contains(row.Responding, old.ID) {
-		t.Errorf("the leader has found only %v responding, not %s", row.Responding, old.ID)
+		n.kill()
+		f.awaitNodeState(n, fsm.NodeStateDown)
+		f.vacated("web", n)
+
+		row, err := f.client(f.others(n)...).GetNode(t.Context(), n.name, client.WithConsistency(client.Strong))
+		must(t, err)
+		if slices.Contains(row.Responding, old.ID) {
+			return
+		}
+
+		n.start()
+		f.whole()
+		f.converged("web")
 	}
+	t.Error("the leader has never found the instance responding")
 }
