@@ -84,7 +84,7 @@ On Linux, node pools work too: their machines are agents on this machine, which 
 		},
 	}
 	cmd.Flags().IntVar(&o.nodes, "nodes", 3, "number of nodes")
-	cmd.Flags().IntVar(&o.base, "port-base", config.DefaultPortBase, "first of the 100 ports that the cluster uses")
+	cmd.Flags().IntVar(&o.base, "port-base", config.DefaultPortBase, "first of the 100 ports that the nodes listen on; instances and private services have others")
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "directory to store the data in (default: a temporary directory)")
 	cmd.Flags().StringVar(&o.backupDir, "backup-dir", "", "directory in which backup schedules may write; it is created if it does not exist")
 	cmd.Flags().StringSliceVar(&o.allow, "allow", nil, "executable that templates may run (repeatable)")

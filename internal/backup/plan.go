@@ -110,7 +110,7 @@ func checkOptions(o client.RestoreOptions, offered []string) error {
 	dumps := slices.Concat(o.LoadBeforeStart, o.SkipDumpCheck)
 	for _, name := range slices.Concat(o.Only, dumps) {
 		if !slices.Contains(offered, name) {
-			return fsm.Errorf(fsm.Invalid, "backup", "", "has no part %.100q", name).WithHint("it has: %s", strings.Join(offered, ", "))
+			return fsm.Errorf(fsm.Invalid, "backup", "", "has no part %.100q", name).WithHint("it has: %s; name a secret as secret/NAME", strings.Join(offered, ", "))
 		}
 	}
 	for _, name := range dumps {
