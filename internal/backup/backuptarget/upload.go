@@ -8,6 +8,7 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"fmt"
+	"io"
 
 	"github.com/minio/minio-go/v7"
 )
@@ -69,7 +70,9 @@ func (u *upload) sendPart() error {
 
 	var part minio.ObjectPart
 	err := retry(u.ctx, patience, isTransient, func() (err error) {
-		part, err = u.s3.PutObjectPart(u.ctx, u.bucket, u.key, u.id, number, bytes.NewReader(u.buffer), int64(len(u.buffer)), options)
+		// The library would rewind a reader that can seek for a try of its own, while the failed request may still read it.
+		body := struct{ io.Reader }{bytes.NewReader(u.buffer)}
+		part, err = u.s3.PutObjectPart(u.ctx, u.bucket, u.key, u.id, number, body, int64(len(u.buffer)), options)
 		return err
 	})
 	if err != nil {
