@@ -78,7 +78,7 @@ func (f *releaseFleet) operationsPaths() []response {
 		{Path: "/v1/backup-schedules", Survives: onDisk},
 		{Path: "/v1/backup-schedules", Survives: inBackup, Volatile: []string{"status"}}, // the files are the old cluster's
 		{Path: "/v1/certificates", Survives: inBackup, Volatile: []string{"servedBy"}},
-		{Path: "/v1/volumes", Survives: onDisk, Volatile: []string{"attached", "bytes", "directory", "instance", "revision", "unconfined"}},
+		{Path: "/v1/volumes", Survives: onDisk, Volatile: []string{"attached", "backup", "bytes", "directory", "instance", "revision", "unconfined"}},
 		{Path: "/v1/instances/" + f.ids("pinned")[0] + "/logs?timestamps=true", Survives: onDisk},
 	}
 }
