@@ -146,9 +146,9 @@ type NodeDown struct {
 	Node        string `json:"node"`
 	Incarnation uint64 `json:"incarnation"`
 	Reason      string `json:"reason,omitempty"`
-	// Responding becomes [Node.Responding]. It is used from [LevelSafeguards] on.
-	Responding []string `json:"responding,omitempty"`
-	Term       uint64   `json:"term"`
+	// Responding becomes [Node.Responding]. It is used from [LevelSafeguards] on, and is a pointer so that commands stay comparable.
+	Responding *[]string `json:"responding,omitempty"`
+	Term       uint64    `json:"term"`
 }
 
 // Name implements [Command].
@@ -174,7 +174,10 @@ func (c NodeDown) Apply(tx *Tx) (any, error) {
 			n.Drain, n.Stopping = n.drain(), false
 		}
 		n.State, n.Reason, n.Since = NodeStateDown, c.Reason, tx.Meta.Time
-		n.Responding = slices.Sorted(slices.Values(c.Responding))
+		n.Responding = nil
+		if c.Responding != nil {
+			n.Responding = slices.Sorted(slices.Values(*c.Responding))
+		}
 	})
 	return tx.loseInstances(c.Node, false)
 }

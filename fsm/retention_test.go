@@ -13,7 +13,7 @@ func goldenRetention(t *testing.T, index uint64) fsm.LogEntry {
 	const name = "restarting"
 	return entryOf(t, index, registration(name, 1),
 		fsm.NodeStopping{Node: name, Incarnation: 1, Grace: fsm.Duration(time.Minute)},
-		fsm.NodeDown{Node: name, Incarnation: 1, Responding: []string{"01J", "01K"}, Term: 1},
+		fsm.NodeDown{Node: name, Incarnation: 1, Responding: &[]string{"01J", "01K"}, Term: 1},
 		fsm.EndRetention{Node: name, Incarnation: 1, Instances: []string{"01J"}, Term: 1})
 }
 
@@ -42,7 +42,7 @@ func reportOfFirst(state fsm.InstanceState, health fsm.Health) fsm.Command {
 
 func TestRetention(t *testing.T) {
 	type steps = []fsm.Command
-	down := fsm.NodeDown{Node: "n1", Incarnation: 1, Responding: []string{"i9", "i1"}, Term: fsmtest.Term}
+	down := fsm.NodeDown{Node: "n1", Incarnation: 1, Responding: &[]string{"i9", "i1"}, Term: fsmtest.Term}
 	silent := fsm.EndRetention{Node: "n1", Incarnation: 1, Instances: []string{"i1"}, Term: fsmtest.Term}
 	owned := fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Owners: "web", Shards: 4}}
 	otherDown := fsm.NodeDown{Node: "n2", Incarnation: 1, Term: fsmtest.Term}
@@ -84,7 +84,7 @@ func TestRetention(t *testing.T) {
 
 func TestLateEndOfRetentionIsRefused(t *testing.T) {
 	c := withServingInstance(fsm.Update{})
-	c.Must(fsm.NodeDown{Node: "n1", Incarnation: 1, Responding: []string{"i1"}, Term: fsmtest.Term}, registration("n1", 1))
+	c.Must(fsm.NodeDown{Node: "n1", Incarnation: 1, Responding: &[]string{"i1"}, Term: fsmtest.Term}, registration("n1", 1))
 
 	_, err := c.Propose(t.Context(), fsm.EndRetention{Node: "n1", Incarnation: 1, Instances: []string{"i1"}, Term: fsmtest.Term})
 	if fsm.KindOf(err) != fsm.Conflict {

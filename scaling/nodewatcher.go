@@ -125,7 +125,11 @@ func (w *NodeWatcher) declare(ctx context.Context, s *fsm.State, silent map[stri
 		}
 		reason := fmt.Sprintf("the node did not respond for %s", seconds(quiet))
 		responding, _ := instances.verdicts(s, name)
-		_, err := w.cluster.Propose(ctx, fsm.NodeDown{Node: name, Incarnation: sus.incarnation, Reason: reason, Responding: responding, Term: term})
+		down := fsm.NodeDown{Node: name, Incarnation: sus.incarnation, Reason: reason, Term: term}
+		if len(responding) > 0 {
+			down.Responding = &responding
+		}
+		_, err := w.cluster.Propose(ctx, down)
 		if err != nil {
 			w.cfg.Metrics.failures.WithLabelValues(loopNodeWatcher).Inc()
 			w.cfg.Log.Warn("cannot mark an unresponsive node as down yet", "peer", name, "error", err)

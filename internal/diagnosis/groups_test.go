@@ -143,7 +143,7 @@ func TestRetainedInstanceWaitsForNoNode(t *testing.T) {
 	c.Node(fsm.Node{Name: "w1", Drivers: []string{"process"}})
 	c.Must(fsm.PutGroup{Group: fsm.Group{Name: "edge", Template: "web", MaxSize: 1, Desired: 1}})
 	c.Run("edge", "edge-1", "w1", "127.0.0.1:1", fsm.Healthy)
-	c.Must(fsm.NodeDown{Node: "w1", Incarnation: 1, Responding: []string{"edge-1"}, Term: 1})
+	c.Must(fsm.NodeDown{Node: "w1", Incarnation: 1, Responding: &[]string{"edge-1"}, Term: 1})
 	c.pass(time.Minute)
 
 	contains(t, c.expect("node_down w1", "group_degraded edge")[1].Message, "1 instance on unreachable nodes")

@@ -81,7 +81,7 @@ func TestRequestsDoNotWaitForADownNode(t *testing.T) {
 func (f *fleet) retain() {
 	f.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelSafeguards})
 	f.Node(fsm.Node{Name: "n3", Drivers: []string{"process"}})
-	f.Must(fsm.NodeDown{Node: "n2", Incarnation: 1, Responding: []string{"i2"}, Term: 1})
+	f.Must(fsm.NodeDown{Node: "n2", Incarnation: 1, Responding: &[]string{"i2"}, Term: 1})
 	f.sync()
 }
 
