@@ -336,7 +336,7 @@ func (inv *invariants) checkChange(s *fsm.State, c fsm.Change) {
 		if old != nil && now != nil && old.Version != now.Version { // the launch of a replacement may be under way
 			inv.pastSizes[c.Key] = append(inv.pastSizes[c.Key], pastSize{old.Desired + 1, s.Time()})
 		}
-		if _, auto := inv.declared[c.Key]; auto && old != nil && now != nil && old.Desired != now.Desired {
+		if old != nil && now != nil && old.Desired != now.Desired {
 			inv.pastSizes[c.Key] = append(inv.pastSizes[c.Key], pastSize{old.Desired, s.Time()})
 		}
 	}
