@@ -13,6 +13,9 @@ import (
 	"github.com/pacelinehq/paceline/internal/deploy"
 )
 
+// setByDeploy are the fields of a group that the body of a deploy must not have.
+var setByDeploy = []string{"template", "version"}
+
 // deployPatches reads the body of a deploy. Its fields are checked after the merge, as those of a PUT are.
 func (c *call) deployPatches() (patches client.DeployRequest, err error) {
 	var body struct {
@@ -32,7 +35,7 @@ func (c *call) deployPatches() (patches client.DeployRequest, err error) {
 		return patches, err
 	}
 
-	for _, field := range []string{"template", "version"} {
+	for _, field := range setByDeploy {
 		if _, isNamed := patches.Group[field]; isNamed {
 			return patches, invalidField("body", "", "group."+field, "is set by the deploy").
 				WithHint("to move a group to another template or version, use PATCH /v1/groups/{group}")

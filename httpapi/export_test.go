@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"maps"
 	"net/http"
 	"reflect"
 	"slices"
@@ -40,3 +41,12 @@ func PutBodies() (types []reflect.Type) {
 	}
 	return types
 }
+
+// Document renders the OpenAPI document.
+func Document() ([]byte, error) { return document(routes()) }
+
+// ExampleIDs returns the operations that have a row among the examples.
+func ExampleIDs() []string { return slices.Sorted(maps.Keys(examples)) }
+
+// PathExamples has the example of each parameter of a path.
+var PathExamples = pathExamples

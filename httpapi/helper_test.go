@@ -97,6 +97,10 @@ func connect(t *testing.T, endpoint, token string) *client.Client {
 
 // do sends a request; headers are "Name: value" lines.
 func (a *api) do(method, path, body string, headers ...string) *httptest.ResponseRecorder {
+	return a.send(newRequest(method, path, body, headers...))
+}
+
+func newRequest(method, path, body string, headers ...string) *http.Request {
 	var r io.Reader
 	if body != "" {
 		r = strings.NewReader(body)
@@ -110,7 +114,7 @@ func (a *api) do(method, path, body string, headers ...string) *httptest.Respons
 		name, value, _ := strings.Cut(h, ": ")
 		req.Header.Set(name, value)
 	}
-	return a.send(req)
+	return req
 }
 
 func (a *api) send(req *http.Request) *httptest.ResponseRecorder {

@@ -50,7 +50,7 @@ func instanceRoutes() []*route {
 		{id: "get-instance-logs", method: http.MethodGet, path: one + "/logs", tag: tag, summary: "Read an instance's output",
 			access: Operator, stream: true, produces: "text/plain", headers: []string{client.HeaderLogOffset}, handle: instanceLogs,
 			query: []param{
-				{name: "tail", kind: "integer", doc: "Number of lines from the end: 100 by default, at most 10000."},
+				{name: "tail", kind: "integer", most: maxTail, doc: "Number of lines from the end: 100 by default, at most 10000."},
 				{name: "offset", kind: "integer", doc: "Resume at this byte offset, as returned in Paceline-Log-Offset."},
 				{name: "follow", kind: "boolean", doc: "Keep streaming until the instance stops."},
 				{name: "since", kind: "integer", doc: "Only lines written after this time, in Unix milliseconds: all of them, unless tail is given. Lines of unknown time are included."},

@@ -32,7 +32,10 @@ func invitationRoutes() []*route {
 	}
 }
 
-const defaultInvitationTTL = time.Hour
+const (
+	defaultInvitationUses = 1
+	defaultInvitationTTL  = time.Hour
+)
 
 func createInvitation(c *call) error {
 	var req client.InvitationRequest
@@ -42,7 +45,7 @@ func createInvitation(c *call) error {
 	if c.s.cfg.Inviter == nil {
 		return errNoInviter()
 	}
-	made, err := c.s.cfg.Inviter.Invite(c.ctx, cmp.Or(req.Uses, 1), cmp.Or(req.TTL.Std(), defaultInvitationTTL))
+	made, err := c.s.cfg.Inviter.Invite(c.ctx, cmp.Or(req.Uses, defaultInvitationUses), cmp.Or(req.TTL.Std(), defaultInvitationTTL))
 	if err != nil {
 		return err
 	}

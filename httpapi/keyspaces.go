@@ -53,7 +53,7 @@ func keyspaceRoutes() []*route {
 			query: []param{{name: "shard", kind: "integer", doc: "List the shards in this shard's bucket instead of the busiest ones."}}},
 		{id: "lookup-key", method: http.MethodGet, path: one + "/lookup", tag: tag, summary: "Look up a key's shard and owner",
 			access: Viewer, own: "keyspace", read: true, answer: fsm.ShardView{}, handle: lookupKey,
-			query: []param{{name: "key", kind: "string", doc: "The key."}}},
+			query: []param{{name: "key", kind: "string", required: true, doc: "The key."}}},
 		{id: "get-instance-shards", method: http.MethodGet, path: own, tag: tag, summary: "List the shards that an instance owns and those it must release",
 			access: Viewer, own: "instance", read: true, answer: fsm.InstanceShards{}, handle: instanceShards},
 		{id: "release-shards", method: http.MethodPost, path: own + "/{keyspace}/release", tag: tag, summary: "Release an instance's shards after it has saved them",

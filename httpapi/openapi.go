@@ -21,6 +21,7 @@ import (
 var tags = []*huma.Tag{
 	{Name: "templates", Description: "Instance definitions: program, resources and health check."},
 	{Name: "groups", Description: "Sets of instances of a template, kept at a desired size."},
+	{Name: "rollouts", Description: "The replacement of a group's instances by a new version, and commands that run once."},
 	{Name: "policies", Description: "Rules that the autoscaler uses to resize a group."},
 	{Name: "files", Description: "Bulk operations on resources: plan, apply and export."},
 	{Name: "why", Description: "A group's scaling decisions and activities, with their reasons."},
@@ -31,6 +32,14 @@ var tags = []*huma.Tag{
 	{Name: "backups", Description: "Encrypted backups of the state, artifacts, keys and volumes."},
 	{Name: "certificates", Description: "The certificates of HTTPS services, and the CA that issues them."},
 	{Name: "sessions", Description: "Session affinity and shared session data."},
+	{Name: "secrets", Description: "Values that instances receive, and that the API never returns."},
+	{Name: "artifacts", Description: "Uploaded programs."},
+	{Name: "crons", Description: "Commands that run on a schedule."},
+	{Name: "notifiers", Description: "Webhooks that are called when a problem begins or ends."},
+	{Name: "shards", Description: "Keyspaces, and the instances or nodes that own their shards."},
+	{Name: "keys", Description: "The keys and values that the nodes store."},
+	{Name: "tokens", Description: "API tokens, and signing in to the web UI."},
+	{Name: "audit", Description: "Who has changed what."},
 	{Name: "nodes", Description: "The nodes of the cluster."},
 	{Name: "pools", Description: "Sets of machines that the cluster creates and deletes as its work requires."},
 	{Name: "cluster", Description: "Leader, members and snapshots."},
@@ -50,7 +59,8 @@ func newDocument() *huma.OpenAPI {
 		Info: &huma.Info{
 			Title: "Paceline", Version: "v1", License: &huma.License{Name: "Apache-2.0", Identifier: "Apache-2.0"},
 			Description: "Any node accepts requests; writes are forwarded to the leader. Every response reports which index of the replicated state it " +
-				"reflects (Paceline-Index), which node served it (Paceline-Served-By) and how old that state was (Paceline-Stale-Ms).",
+				"reflects (Paceline-Index), which node served it (Paceline-Served-By) and how old that state was (Paceline-Stale-Ms). " +
+				"Later releases may add fields to responses. A request with a field that the node does not know is refused.",
 		},
 		Servers: []*huma.Server{{URL: "/", Description: "The node that served this document; any other node works too."}},
 		Tags:    tags,
@@ -92,19 +102,35 @@ func operation(reg huma.Registry, r *route) *huma.Operation {
 		op.Security = []map[string][]string{{"token": {}}}
 	}
 	for _, name := range pathParams(r.path) {
-		op.Parameters = append(op.Parameters, &huma.Param{Name: name, In: "path", Required: true, Schema: &huma.Schema{Type: huma.TypeString}})
+		s := &huma.Schema{Type: huma.TypeString}
+		if slices.Contains(nameParams, name) {
+			isName(s)
+		}
+		op.Parameters = append(op.Parameters, &huma.Param{Name: name, In: "path", Required: true, Schema: s})
 	}
 	for _, p := range r.params() {
-		s := &huma.Schema{Type: p.kind}
-		for _, e := range p.enum {
-			s.Enum = append(s.Enum, e)
-		}
-		op.Parameters = append(op.Parameters, &huma.Param{Name: p.name, In: "query", Description: p.doc, Schema: s})
+		op.Parameters = append(op.Parameters, &huma.Param{Name: p.name, In: "query", Description: p.doc, Required: p.required, Schema: p.schema()})
 	}
 	op.Parameters = append(op.Parameters, headerParams(r)...)
+	op.Parameters = append(op.Parameters, recoveryKeyParam(r)...)
 	op.RequestBody = requestBody(reg, r)
 	describeAnswers(reg, r, op)
+	addExample(op, examples[r.id])
 	return op
+}
+
+// recoveryKeyParam returns the header of the operations that decrypt a file.
+func recoveryKeyParam(r *route) []*huma.Param {
+	p := &huma.Param{Name: client.HeaderRecoveryKey, In: "header", Schema: &huma.Schema{Type: huma.TypeString}}
+	switch r.id {
+	case "restore-backup", "drill-backup":
+		p.Description = "The recovery key of the cluster that saved the backup."
+	case "restore-snapshot":
+		p.Description = "The recovery key of the cluster that saved the snapshot, if that is another cluster and the snapshot has secrets."
+	default:
+		return nil
+	}
+	return []*huma.Param{p}
 }
 
 func pathParams(path string) []string {
@@ -149,8 +175,7 @@ func requestBody(reg huma.Registry, r *route) *huma.RequestBody {
 	case r.body == nil:
 		return nil
 	case media == mergePatch:
-		// Every field of a patch is optional, and may be null to remove it.
-		s := &huma.Schema{Type: huma.TypeObject, Description: "The fields of " + reflect.TypeOf(r.body).Name() + " to change; null removes one.", AdditionalProperties: true}
+		s := &huma.Schema{Ref: reg.Schema(reflect.TypeOf(r.body), true, "").Ref + patchSuffix}
 		return &huma.RequestBody{Required: true, Content: map[string]*huma.MediaType{media: {Schema: s}}}
 	}
 	return &huma.RequestBody{Required: !r.bodyOptional, Content: map[string]*huma.MediaType{media: {Schema: reg.Schema(reflect.TypeOf(r.body), true, "")}}}
@@ -183,6 +208,11 @@ func success(reg huma.Registry, r *route, status int) *huma.Response {
 		names = append(names, consulHeaders...)
 	}
 	resp := &huma.Response{Description: http.StatusText(status), Headers: headers(names...), Content: map[string]*huma.MediaType{}}
+	if r.produces == typeJSONLines {
+		line := reg.Schema(reflect.TypeOf(r.answer), true, "")
+		resp.Content[r.produces] = &huma.MediaType{Schema: &huma.Schema{Type: huma.TypeArray, Items: line, Description: "A stream with one JSON object per line."}}
+		return resp
+	}
 	if r.produces != "" {
 		s := &huma.Schema{Type: huma.TypeString}
 		if strings.HasSuffix(r.produces, "json") {
@@ -194,7 +224,7 @@ func success(reg huma.Registry, r *route, status int) *huma.Response {
 		resp.Content["application/json"] = &huma.MediaType{Schema: reg.Schema(reflect.TypeOf(r.answer), true, "")}
 	}
 	if r.id == "list-events" || r.id == "get-state" || r.id == "run-job" || r.service {
-		resp.Content["text/event-stream"] = &huma.MediaType{Schema: &huma.Schema{Type: huma.TypeString}}
+		resp.Content["text/event-stream"] = &huma.MediaType{Schema: &huma.Schema{Type: huma.TypeString, Description: "A stream of server-sent events, if the request accepts this type."}}
 	}
 	return resp
 }
@@ -212,6 +242,7 @@ var headerDocs = map[string]string{
 	client.HeaderExpiresAt:    "When the data expires, in RFC 3339 format.",
 	"ETag":                    "The revision of the resource, for If-Match and If-None-Match.",
 	"Retry-After":             "When to try again, in seconds.",
+	"Set-Cookie":              "The browser's half of the session.",
 	"WWW-Authenticate":        "How to authenticate.",
 	"X-Consul-Index":          "The same as Paceline-Index, for Consul clients.",
 	"X-Consul-KnownLeader":    "true while there is a leader.",
@@ -342,6 +373,8 @@ func document(routes []*route) ([]byte, error) {
 	}
 	doc.Components.Schemas.Map()["Problem"].Properties["code"].Enum = codes
 	for name, s := range doc.Components.Schemas.Map() {
+		openToNewFields(s)
+		dropNullOfOptionalLists(s)
 		n, ok := notes[name]
 		if !ok {
 			continue
@@ -361,11 +394,39 @@ func document(routes []*route) ([]byte, error) {
 	for name, field := range map[string]string{"Template": "environment", "HealthCheck": "headers"} { // null is a hidden value
 		doc.Components.Schemas.Map()[name].Properties[field].AdditionalProperties = &huma.Schema{Type: huma.TypeString, Nullable: true}
 	}
+	if err := addRules(doc.Components.Schemas.Map()); err != nil {
+		return nil, err
+	}
+
+	patches := patchSchemas(doc.Components.Schemas.Map())
+	for _, r := range routes {
+		if r.media == mergePatch {
+			patches.add(reflect.TypeOf(r.body).Name())
+		}
+	}
+	patches.addDeploy()
+
 	raw, err := json.MarshalIndent(doc, "", "  ")
 	if err != nil {
 		return nil, err
 	}
 	return append(raw, '\n'), nil
+}
+
+// openToNewFields lets a client that validates responses read those of later releases.
+func openToNewFields(s *huma.Schema) {
+	if s.AdditionalProperties == false {
+		s.AdditionalProperties = nil
+	}
+}
+
+// dropNullOfOptionalLists corrects the type of lists that are left out when they are empty.
+func dropNullOfOptionalLists(s *huma.Schema) {
+	for field, p := range s.Properties {
+		if p.Type == huma.TypeArray && !slices.Contains(s.Required, field) {
+			p.Nullable = false
+		}
+	}
 }
 
 // requiredOf keeps those of the fields that the schema calls required.

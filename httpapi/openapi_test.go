@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -51,6 +52,7 @@ func readContract(t *testing.T, a *api) *contract {
 	raw := a.do("GET", "/openapi.json", "").Body.Bytes()
 	doc, err := jsonschema.UnmarshalJSON(bytes.NewReader(raw))
 	must(t, err)
+	closeSchemas(t, doc)
 	c := &contract{compiler: jsonschema.NewCompiler()}
 	must(t, json.Unmarshal(raw, c))
 	must(t, c.compiler.AddResource("openapi.json", doc))
@@ -58,7 +60,7 @@ func readContract(t *testing.T, a *api) *contract {
 }
 
 // ownHeaders are those that HTTP itself describes.
-var ownHeaders = []string{"Content-Type", "Content-Length", "Cache-Control", "X-Content-Type-Options", "Content-Security-Policy", "Content-Disposition", "Vary"}
+var ownHeaders = []string{"Content-Type", "Content-Length", "Cache-Control", "X-Content-Type-Options", "Content-Security-Policy", "Content-Disposition", "Vary", "X-Accel-Buffering"}
 
 // escape makes a key a part of a JSON pointer in a URL.
 var escape = strings.NewReplacer("~", "~0", "/", "~1", "{", "%7B", "}", "%7D")
@@ -66,14 +68,20 @@ var escape = strings.NewReplacer("~", "~0", "/", "~1", "{", "%7B", "}", "%7D")
 // check compares an answer with what the document says of it.
 func (c *contract) check(t *testing.T, method, path string, w *httptest.ResponseRecorder) {
 	t.Helper()
+	if err := c.mismatch(method, path, w); err != nil {
+		t.Error(err)
+	}
+}
+
+// mismatch returns how a response differs from what the document says of it; nil if it fits.
+func (c *contract) mismatch(method, path string, w *httptest.ResponseRecorder) error {
 	status := strconv.Itoa(w.Code)
 	responses := c.Paths[path][strings.ToLower(method)].Responses
 	response, ok := responses[status]
 	if !ok {
 		status = "default"
 		if response, ok = responses[status]; !ok || w.Code < 400 {
-			t.Errorf("status %d is not described", w.Code)
-			return
+			return fmt.Errorf("status %d is not described", w.Code)
 		}
 	}
 	at := "/paths/" + escape.Replace(path) + "/" + strings.ToLower(method) + "/responses/" + status
@@ -83,23 +91,40 @@ func (c *contract) check(t *testing.T, method, path string, w *httptest.Response
 	for name := range w.Header() {
 		described := func(d string) bool { return strings.EqualFold(d, name) }
 		if !slices.ContainsFunc(ownHeaders, described) && !slices.ContainsFunc(slices.Collect(maps.Keys(response.Headers)), described) {
-			t.Errorf("header %s of status %d is not described", name, w.Code)
+			return fmt.Errorf("header %s of status %d is not described", name, w.Code)
 		}
 	}
 	media, _, _ := strings.Cut(w.Header().Get("Content-Type"), ";")
 	if _, ok := response.Content[media]; !ok && media != "" && response.Content["*/*"] == nil {
-		t.Errorf("status %d has media type %q, described are %v", w.Code, media, slices.Collect(maps.Keys(response.Content)))
-		return
+		return fmt.Errorf("status %d has media type %q, described are %v", w.Code, media, slices.Collect(maps.Keys(response.Content)))
 	}
 	if !strings.HasSuffix(media, "json") || response.Content[media] == nil {
-		return
+		return nil
 	}
+
 	schema, err := c.compiler.Compile("openapi.json#" + at + "/content/" + escape.Replace(media) + "/schema")
-	must(t, err)
-	body, err := jsonschema.UnmarshalJSON(w.Body)
-	must(t, err)
-	if err := schema.Validate(body); err != nil {
-		t.Errorf("the answer is not as described: %v", err)
+	if err != nil {
+		return err
+	}
+	text := w.Body.String()
+	if media == "application/x-ndjson" { // the document describes the lines as a list
+		text = "[" + strings.ReplaceAll(strings.TrimSpace(text), "\n", ",") + "]"
+	}
+	body, err := jsonschema.UnmarshalJSON(strings.NewReader(text))
+	if err != nil {
+		return err
+	}
+	return schema.Validate(body)
+}
+
+// closeSchemas forbids the fields that the document leaves room for: today's responses have only those that it names.
+func closeSchemas(t *testing.T, doc any) {
+	for name, s := range doc.(map[string]any)["components"].(map[string]any)["schemas"].(map[string]any) {
+		s := s.(map[string]any)
+		if s["additionalProperties"] == false {
+			t.Errorf("%s is closed to new fields", name)
+		}
+		s["additionalProperties"] = false
 	}
 }
 

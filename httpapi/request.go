@@ -51,10 +51,10 @@ func printable(s string) bool {
 // Query parameters that many routes share.
 var (
 	readParams = []param{
-		{name: "consistency", kind: "string", enum: []string{"stale", "leader", "strong"}, doc: "The read consistency; the default, stale, reads this node's local state."},
+		{name: "consistency", kind: "string", enum: []string{"stale", "leader", "strong"}, byDefault: "stale", doc: "The read consistency; the default, stale, reads this node's local state."},
 		{name: "maxStale", kind: "string", doc: "The maximum age of a stale read, such as 2s; if the local state is older, the node checks with the leader."},
 		{name: "index", kind: "integer", doc: "Block until the state is newer than this index or wait elapses."},
-		{name: "wait", kind: "string", doc: "How long a read with index may block: 30s by default, at most 10m."},
+		{name: "wait", kind: "string", byDefault: defaultWait.String(), doc: "How long a read with index may block: 30s by default, at most 10m."},
 	}
 	// serviceParams are readParams with the index of one service.
 	serviceParams = []param{
@@ -63,7 +63,7 @@ var (
 		readParams[3],
 	}
 	pageParams = []param{
-		{name: "limit", kind: "integer", doc: "Items per page: 1 to 1000, 100 by default."},
+		{name: "limit", kind: "integer", least: 1, most: MaxPage, byDefault: DefaultPage, doc: "Items per page: 1 to 1000, 100 by default."},
 		{name: "cursor", kind: "string", doc: "The page to fetch, from the next field of the previous response."},
 	}
 )

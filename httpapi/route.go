@@ -74,6 +74,11 @@ type param struct {
 	name, kind, doc string
 	enum            []string
 	repeated        bool // may be given more than once
+
+	// The rest declares in the OpenAPI document what the handler enforces.
+	required    bool
+	least, most int // the bounds of an integer; most is 0 for none
+	byDefault   any
 }
 
 // routes is the whole API.

@@ -50,7 +50,7 @@ var topLevel = []layer{
 	{dir: "httpapi", may: []string{
 		"fsm", "client", "sharding", "scaling/history", "scaling/policy", "internal/backup/backupschedule", "internal/backup/protection",
 		"internal/console", "internal/cron", "internal/deploy", "internal/diagnosis", "internal/node/nodeaddr", "internal/node/placement", "internal/whatif",
-	}},
+	}, testsMay: []string{"internal/audit"}},
 	{dir: "cmd", may: []string{"internal/app"}},
 	{dir: "e2e", may: []string{"fsm", "client", testTools}, testsMay: []string{"cluster/peer", "internal/audit", "internal/pool/provider", "routing/session", "scaling/history"}},
 	{dir: "examples", may: []string{"fsm", "client", "sharding"}},

@@ -25,7 +25,7 @@ type schema struct {
 	Required    []string
 	Properties  map[string]*schema
 	Items       *schema
-	// AdditionalProperties is false for a struct, and a schema for a map.
+	// AdditionalProperties is a schema for a map.
 	AdditionalProperties any
 }
 

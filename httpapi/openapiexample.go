@@ -1,0 +1,48 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"strconv"
+	"strings"
+
+	"github.com/danielgtaylor/huma/v2"
+)
+
+// addExample puts the example of an operation beside its parameters and its body.
+func addExample(op *huma.Operation, e example) {
+	for _, p := range op.Parameters {
+		value, isGiven := e.params[p.Name]
+		if !isGiven && p.In == "path" {
+			value, isGiven = pathExamples[p.Name]
+		}
+		if isGiven {
+			p.Example = typedValue(p.Schema.Type, value)
+		}
+	}
+
+	if op.RequestBody == nil {
+		return
+	}
+	for media, content := range op.RequestBody.Content {
+		switch {
+		case e.file != "":
+			content.Extensions = map[string]any{"x-paceline-example-file": e.file}
+		case e.body == "":
+		case strings.HasSuffix(media, "json"):
+			content.Example = json.RawMessage(e.body)
+		default:
+			content.Example = e.body
+		}
+	}
+}
+
+// typedValue returns the text of a parameter as a value of its schema's type.
+func typedValue(kind, text string) any {
+	if n, err := strconv.Atoi(text); err == nil && kind == huma.TypeInteger {
+		return n
+	}
+	if on, err := strconv.ParseBool(text); err == nil && kind == huma.TypeBoolean {
+		return on
+	}
+	return text
+}
