@@ -73,7 +73,7 @@ type TrafficStep struct {
 	// At is the end of the step, in milliseconds of Unix time.
 	At int64 `json:"at"`
 	InstanceTraffic
-	// Failures counts requests by cause: instance_5xx, no_instance, no_connection, timeout, broken,
+	// Failures counts requests by cause: instance_5xx, grpc_error, no_instance, no_connection, timeout, broken,
 	// connection_limit, no_quorum, unanswered, and rate_limit, which is not among the errors.
 	Failures map[string]uint64 `json:"failures,omitempty"`
 	// Latency is the histogram, as pairs of an index of boundsMs and a number of requests.

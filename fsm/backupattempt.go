@@ -24,12 +24,16 @@ type BackupStatus struct {
 	LastSuccess BackupAttempt `json:"lastSuccess,omitzero"`
 	// Failures is the number of attempts since then that have failed, or have saved an incomplete backup.
 	Failures int `json:"failures,omitempty"`
+	// FirstFailureAt is when the first of those attempts ended; omitted below feature level 12.
+	FirstFailureAt time.Time `json:"firstFailureAt,omitzero"`
 	// Files are the saved backups that have not been deleted, oldest first.
 	Files []BackupFile `json:"files,omitempty"`
 	// Leftovers are the ends of the names of files that failed attempts may have left. Only they and Files are ever deleted.
 	Leftovers []string `json:"leftovers,omitempty"`
 	// RetentionError is why old backups could not be deleted after the last success.
 	RetentionError string `json:"retentionError,omitempty"`
+	// FirstRetentionErrorAt is when deleting them began to fail; omitted below feature level 12.
+	FirstRetentionErrorAt time.Time `json:"firstRetentionErrorAt,omitzero"`
 }
 
 // BackupFile is a backup that a schedule has saved.
@@ -281,6 +285,9 @@ func (c EndBackupAttempt) Apply(tx *Tx) (any, error) {
 	return edit(tx, &tx.State.BackupSchedules, b, func(b *BackupSchedule) {
 		b.Status.end(tx.Meta.Time, outcome)
 		b.Status.count()
+		if tx.Level() >= LevelSafeguards {
+			b.Status.FirstFailureAt = onset(b.Status.FirstFailureAt, b.Status.Failures > 0, tx.Meta.Time)
+		}
 	}), nil
 }
 
@@ -308,6 +315,9 @@ func (c RecordBackupRetention) Apply(tx *Tx) (any, error) {
 		b.Status.Files = slices.DeleteFunc(slices.Clone(b.Status.Files), func(f BackupFile) bool { return slices.Contains(c.Gone, f.Name) })
 		b.Status.Leftovers = slices.DeleteFunc(slices.Clone(b.Status.Leftovers), func(suffix string) bool { return slices.Contains(c.Cleared, suffix) })
 		b.Status.RetentionError = boundedText(c.Error, maxBackupText)
+		if tx.Level() >= LevelSafeguards {
+			b.Status.FirstRetentionErrorAt = onset(b.Status.FirstRetentionErrorAt, c.Error != "", tx.Meta.Time)
+		}
 	})
 	return nil, nil
 }

@@ -255,6 +255,7 @@ func (c PutBackupSchedule) Apply(tx *Tx) (any, error) {
 		next.Status.LastSuccess = BackupAttempt{}
 		next.Status.Files, next.Status.Leftovers = nil, nil
 		next.Status.RetentionError = ""
+		next.Status.FirstRetentionErrorAt = time.Time{}
 	}
 
 	tx.created = !exists

@@ -159,7 +159,9 @@ func TestIncompleteBackupIsNoSuccess(t *testing.T) {
 // Nodes of 0.3.0 must compute the same row.
 func TestAttemptsAtLevel11EndAsReleased(t *testing.T) {
 	c := withSchedule(t, fsm.LevelOperations)
-	attempt(c, true, fsm.BackupOutcome{Error: "no bucket"})
+	if s := attempt(c, true, fsm.BackupOutcome{Error: "no bucket"}); !s.FirstFailureAt.IsZero() {
+		t.Errorf("after a failure, the status is %+v", s)
+	}
 	s := attempt(c, false, fsm.BackupOutcome{Location: "b", Incomplete: true})
 
 	want := fsm.BackupFile{Name: "b", Node: "n1", Incomplete: true, RecoveryKey: c.m.State().RecoveryKeyID()}

@@ -53,6 +53,10 @@ type CronStatus struct {
 	LastSuccessAt time.Time `json:"lastSuccessAt,omitzero"`
 	// LastFailure is the newest scheduled start that failed, was missed or has an unknown outcome.
 	LastFailure CronResult `json:"lastFailure,omitzero"`
+	// FirstFailureAt is when the problem began that LastFailure continues; omitted below feature level 12.
+	FirstFailureAt time.Time `json:"firstFailureAt,omitzero"`
+	// FirstSkipAt is when the newest results began to be skipped starts; omitted if they are not, and below feature level 12.
+	FirstSkipAt time.Time `json:"firstSkipAt,omitzero"`
 	// ResolvedAt is when LastFailure stops being a problem; omitted until a run succeeds or the cron is paused.
 	ResolvedAt time.Time `json:"resolvedAt,omitzero"`
 

@@ -127,13 +127,38 @@ func (s *CronStatus) add(r CronResult) {
 	}
 }
 
+// noteOnset records when a series of failures or of skipped starts began. It must be called before add.
+func (s *CronStatus) noteOnset(r CronResult) {
+	isFailure := r.Outcome.IsFailure() && !r.ScheduledAt.IsZero()
+	if isFailure && (!s.IsFailing(r.EndedAt) || s.FirstFailureAt.IsZero()) {
+		s.FirstFailureAt = r.EndedAt
+	}
+	s.FirstSkipAt = onset(s.FirstSkipAt, r.Outcome == CronSkipped, r.EndedAt)
+}
+
+// onset returns since when something has held, given whether it holds now; zero if it does not.
+func onset(since time.Time, holds bool, now time.Time) time.Time {
+	switch {
+	case !holds:
+		return time.Time{}
+	case since.IsZero():
+		return now
+	}
+	return since
+}
+
 // addCronResult records a result in the present row of a cron.
 func (tx *Tx) addCronResult(key string, r CronResult) {
 	r.Reason = truncateReason(r.Reason)
 	r.EndedAt = tx.Meta.Time
 
 	c, _ := tx.Crons.Get(key)
-	edit(tx, &tx.State.Crons, c, func(c *Cron) { c.Status.add(r) })
+	edit(tx, &tx.State.Crons, c, func(c *Cron) {
+		if tx.Level() >= LevelSafeguards {
+			c.Status.noteOnset(r)
+		}
+		c.Status.add(r)
+	})
 }
 
 // IsScheduled reports whether a cron has started the run by its schedule.

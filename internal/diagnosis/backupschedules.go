@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -36,7 +37,8 @@ func backupKeyMissing(d *diagnosis) {
 func backupFailed(d *diagnosis) {
 	for name, b := range d.State.BackupSchedules.All() {
 		if b.Status.Failures > 0 && !b.Status.Last.Incomplete && !b.Paused {
-			d.report(name, b.Status.Last.EndedAt, showSchedule(b), "backup schedule %s has failed %s, last on node %s; %s",
+			since := earliest(b.Status.FirstFailureAt, b.Status.Last.EndedAt)
+			d.report(name, since, showSchedule(b), "backup schedule %s has failed %s, last on node %s; %s",
 				name, format.Count(b.Status.Failures, "time"), b.Status.Last.Node, newestBackup(b))
 		}
 	}
@@ -72,7 +74,8 @@ func backupIncomplete(d *diagnosis) {
 		}
 
 		if newest.Incomplete && !b.Paused {
-			d.report(name, newest.EndedAt, showSchedule(b), "the newest backup of schedule %s lacks data that it should hold", name)
+			since := earliest(b.Status.FirstFailureAt, newest.EndedAt)
+			d.report(name, since, showSchedule(b), "the newest backup of schedule %s lacks data that it should hold", name)
 		}
 	}
 }
@@ -80,7 +83,8 @@ func backupIncomplete(d *diagnosis) {
 func backupRetentionFailed(d *diagnosis) {
 	for name, b := range d.State.BackupSchedules.All() {
 		if b.Status.RetentionError != "" && !b.Paused {
-			d.report(name, b.Status.LastSuccess.EndedAt, showSchedule(b), "backup schedule %s cannot delete its old backups", name)
+			since := earliest(b.Status.FirstRetentionErrorAt, b.Status.LastSuccess.EndedAt)
+			d.report(name, since, showSchedule(b), "backup schedule %s cannot delete its old backups", name)
 		}
 	}
 }
@@ -88,9 +92,21 @@ func backupRetentionFailed(d *diagnosis) {
 func backupUnverified(d *diagnosis) {
 	for name, b := range d.State.BackupSchedules.All() {
 		if newest := b.Status.LastSuccess; newest.Unverified != "" && !b.S3.UploadOnly && !b.Paused {
-			d.report(name, newest.EndedAt, showSchedule(b), "the newest backup of schedule %s was stored, but could not be read back", name)
+			d.report(name, unverifiedSince(b), showSchedule(b), "the newest backup of schedule %s was stored, but could not be read back", name)
 		}
 	}
+}
+
+// unverifiedSince returns the time of the first in the newest series of backups that were not read back.
+func unverifiedSince(b *fsm.BackupSchedule) time.Time {
+	since := b.Status.LastSuccess.EndedAt
+	for _, f := range slices.Backward(b.Status.Files) {
+		if !f.Unverified {
+			break
+		}
+		since = earliest(since, f.StartedAt)
+	}
+	return since
 }
 
 func backupPaused(d *diagnosis) {

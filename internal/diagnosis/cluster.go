@@ -61,8 +61,8 @@ func singleVoter(d *diagnosis) {
 		d.Cluster.Leader, len(d.Cluster.Members))
 }
 
-func frequentElections(d *diagnosis) {
-	var recent []time.Time
+// frequentElections returns the times of the recent unplanned elections if they are unusually many, or else nil.
+func (d *diagnosis) frequentElections() (recent []time.Time) {
 	for _, e := range d.History.elections {
 		if d.Now.Sub(e.at) <= electionWindow && !slices.Contains(d.TransferredTerms, e.endedTerm) {
 			recent = append(recent, e.at)
@@ -70,10 +70,18 @@ func frequentElections(d *diagnosis) {
 	}
 
 	if len(recent) <= usualElections || d.Now.Sub(recent[len(recent)-1]) > loopEndsAfter {
+		return nil
+	}
+	return recent
+}
+
+func frequentElections(d *diagnosis) {
+	recent := d.frequentElections()
+	if len(recent) == 0 {
 		return
 	}
 
-	d.report("", recent[0], "look for an overloaded machine, disk or network: paceline events --type leader",
+	d.report("", d.onset(losingLeader, "", recent[0]), "look for an overloaded machine, disk or network: paceline events --type leader",
 		"%d unplanned leader elections in the last 10 minutes: writes pause during each", len(recent))
 }
 

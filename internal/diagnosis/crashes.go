@@ -58,7 +58,7 @@ func crashLoop(d *diagnosis) {
 	for _, g := range d.groups {
 		f := g.recentFailures(d.Now, false)
 		if f.waves >= crashesInLoop {
-			d.report(g.Name, f.since, d.logsHint(g),
+			d.report(g.Name, d.onset(crashing, g.Name, f.since), d.logsHint(g),
 				"group %s is in a crash loop: at least %d instances failed in the last 5 minutes%s", g.Name, f.instances, because(f.reason))
 		}
 	}
@@ -76,7 +76,7 @@ func outOfMemoryLoop(d *diagnosis) {
 	for _, g := range d.groups {
 		f := g.recentFailures(d.Now, true)
 		if f.waves >= killsInLoop {
-			d.report(g.Name, f.since, d.memoryHint(g),
+			d.report(g.Name, d.onset(beingKilled, g.Name, f.since), d.memoryHint(g),
 				"group %s keeps running out of memory: at least %d instances were killed in the last 5 minutes", g.Name, f.instances)
 		}
 	}

@@ -33,6 +33,11 @@ func (d *diagnosis) failingCrons(outcome fsm.CronOutcome) (list []*fsm.Cron) {
 	return list
 }
 
+// failingSince returns the time of the first failure in a cron's series; below feature level 12, that of the last.
+func failingSince(c *fsm.Cron) time.Time {
+	return earliest(c.Status.FirstFailureAt, c.Status.LastFailure.EndedAt)
+}
+
 // cronCommand returns the command line of a verb of `paceline cron`.
 func cronCommand(verb string, c *fsm.Cron) string {
 	return fmt.Sprintf("paceline cron %s %s %s", verb, c.Group, c.Name)
@@ -52,14 +57,14 @@ func cronFailed(d *diagnosis) {
 	for _, c := range d.failingCrons(fsm.CronFailed) {
 		r := c.Status.LastFailure
 		hint := fmt.Sprintf("see: paceline runs logs %s %d; to run it again: %s", c.Group, r.Run, cronCommand("run", c))
-		d.report(c.Key(), r.EndedAt, hint, "cron %s failed in run %d, scheduled for %s%s", c.Key(), r.Run, utcMinute(r.ScheduledAt), because(r.Reason))
+		d.report(c.Key(), failingSince(c), hint, "cron %s failed in run %d, scheduled for %s%s", c.Key(), r.Run, utcMinute(r.ScheduledAt), because(r.Reason))
 	}
 }
 
 func cronUnknown(d *diagnosis) {
 	for _, c := range d.failingCrons(fsm.CronUnknown) {
 		r := c.Status.LastFailure
-		d.report(c.Key(), r.EndedAt, "it is not repeated; check what it has done, and if it must run again: "+cronCommand("run", c),
+		d.report(c.Key(), failingSince(c), "it is not repeated; check what it has done, and if it must run again: "+cronCommand("run", c),
 			"cron %s may not have finished run %d, scheduled for %s%s", c.Key(), r.Run, utcMinute(r.ScheduledAt), because(r.Reason))
 	}
 }
@@ -68,7 +73,7 @@ func cronMissed(d *diagnosis) {
 	for _, c := range d.failingCrons(fsm.CronMissed) {
 		r := c.Status.LastFailure
 		hint := fmt.Sprintf("see: %s; to run it now: %s", cronCommand("get", c), cronCommand("run", c))
-		d.report(c.Key(), r.EndedAt, hint, "cron %s missed %s%s", c.Key(), startsOf(r), because(r.Reason))
+		d.report(c.Key(), failingSince(c), hint, "cron %s missed %s%s", c.Key(), startsOf(r), because(r.Reason))
 	}
 }
 
@@ -97,6 +102,6 @@ func cronSkipped(d *diagnosis) {
 		}
 
 		r := c.Status.Results[0]
-		d.report(c.Key(), r.EndedAt, "see: "+cronCommand("get", c), "cron %s skipped %s%s", c.Key(), startsOf(r), because(r.Reason))
+		d.report(c.Key(), earliest(c.Status.FirstSkipAt, r.EndedAt), "see: "+cronCommand("get", c), "cron %s skipped %s%s", c.Key(), startsOf(r), because(r.Reason))
 	}
 }

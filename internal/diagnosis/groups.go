@@ -156,7 +156,7 @@ func tooFewHealthy(d *diagnosis) {
 		}
 
 		g.isShort = true
-		d.report(g.Name, since, hint, "group %s has %d of %d instances healthy%s",
+		d.report(g.Name, d.onset(tooFew, g.Name, since), hint, "group %s has %d of %d instances healthy%s",
 			g.Name, g.healthy, g.Desired, because(cmp.Or(failure, d.explain(g).Sentence)))
 	}
 }

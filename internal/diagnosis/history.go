@@ -24,25 +24,33 @@ type observation struct {
 	name string
 }
 
-// fact is something that is a fault only if it lasts.
+// fact is something that is a fault only if it lasts, or a series of failures whose first ones the state forgets.
 type fact int
 
 const (
 	unlaunched      fact = iota // a group has fewer active instances than it needs
 	underReplicated             // a keyspace has shards with fewer replicas than there are nodes for
+	unplaced                    // a keyspace has shards for whose missing replicas no node is planned
 	belowMinInSync              // a keyspace has shards with fewer replicas than a write needs
 	reshardBlocked              // a reshard has shards that can neither be filled nor switched to
 	notMember                   // a node is in the state, but not in Raft
+
+	tooFew       // a group has too few healthy instances
+	crashing     // a group's instances keep failing
+	beingKilled  // a group's instances keep running out of memory
+	losingLeader // unplanned elections keep happening
 )
 
 // Observe returns the history with one more observation. A node calls it once per [Step].
 func (h History) Observe(in Input) History {
 	next := History{since: map[observation]time.Time{}, term: h.term}
-	note := func(f fact, name string) {
+	noteSince := func(f fact, name string, since time.Time) {
 		key := observation{f, name}
-		next.since[key] = earliest(h.since[key], in.Now)
+		next.since[key] = earliest(h.since[key], since)
 	}
+	note := func(f fact, name string) { noteSince(f, name, in.Now) }
 
+	in.History = h
 	d := &diagnosis{Input: in}
 	d.collectNodes()
 	d.collectGroups()
@@ -52,10 +60,23 @@ func (h History) Observe(in Input) History {
 		if g.active < g.Desired {
 			note(unlaunched, g.Name)
 		}
+		if g.healthy < g.Desired {
+			since, _ := g.shortage(in.Now)
+			noteSince(tooFew, g.Name, since)
+		}
+		if f := g.recentFailures(in.Now, false); f.waves >= crashesInLoop {
+			noteSince(crashing, g.Name, f.since)
+		}
+		if f := g.recentFailures(in.Now, true); f.waves >= killsInLoop {
+			noteSince(beingKilled, g.Name, f.since)
+		}
 	}
 	for _, k := range d.keyspaces {
 		if k.missing+k.copying > 0 {
 			note(underReplicated, k.Name)
+		}
+		if k.unplaced > 0 {
+			note(unplaced, k.Name)
 		}
 		if k.unwritable > 0 {
 			note(belowMinInSync, k.Name)
@@ -66,6 +87,9 @@ func (h History) Observe(in Input) History {
 	}
 	for _, name := range nonMembers(in.State, in.Cluster) {
 		note(notMember, name)
+	}
+	if times := d.frequentElections(); len(times) > 0 {
+		noteSince(losingLeader, "", times[0])
 	}
 
 	next.elections = slices.DeleteFunc(slices.Clone(h.elections), func(e election) bool { return in.Now.Sub(e.at) > electionWindow })
@@ -88,4 +112,9 @@ func (d *diagnosis) lasted(f fact, name string, atLeast time.Duration) (since ti
 
 	d.markUnknown(name)
 	return time.Time{}, false
+}
+
+// onset returns when a series of failures began. since is the oldest of them that the state still shows.
+func (d *diagnosis) onset(f fact, name string, since time.Time) time.Time {
+	return earliest(d.History.since[observation{f, name}], since)
 }

@@ -45,7 +45,7 @@ func replicasUnplaced(d *diagnosis) {
 			continue
 		}
 
-		since, hasLasted := d.lasted(underReplicated, k.Name, usualCopy)
+		since, hasLasted := d.lasted(unplaced, k.Name, usualCopy)
 		if hasLasted {
 			d.report(k.Name, since, "delete keys, add a node, or raise --store-memory; "+k.statusHint(),
 				"keyspace %s has %d of %d shards with fewer than %d replicas, because no other node has the memory for them", k.Name, k.unplaced, k.Shards, k.Replicas)

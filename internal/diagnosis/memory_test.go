@@ -27,3 +27,15 @@ func TestReplicasThatFitNowhere(t *testing.T) {
 	c.pass(time.Minute)
 	contains(t, c.expect("replicas_unplaced carts")[0].Message, "no other node has the memory")
 }
+
+// The leader needs a moment to plan replicas on a node that has returned.
+func TestReturningNodeIsNoLackOfMemory(t *testing.T) {
+	c := newCluster(t)
+	c.addKeyspace(fsm.Keyspace{Replicas: 3}, "n1", "n2")
+	c.setConditions("n3", fsm.ConditionStoreClosed)
+	c.pass(time.Minute)
+
+	c.setConditions("n3")
+	c.expect()
+	c.expectQuiet(10 * time.Second)
+}

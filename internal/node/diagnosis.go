@@ -54,6 +54,7 @@ func (n *Node) recordDiagnosisHistory(ctx context.Context) {
 	for async.Sleep(ctx, diagnosis.Step) {
 		in := n.diagnosisInput()
 		in.Conditions = n.conditions()
+		in.TransferredTerms = n.cluster.TransferredTerms()
 
 		next := n.diagnostics.history.Load().Observe(in)
 		n.diagnostics.history.Store(&next)
