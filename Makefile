@@ -274,7 +274,7 @@ bench-rollout: ## Benchmark rollouts under load, with bad versions and with 500 
 bench-deploy: ## Benchmark how plain deploys of bad and good versions are judged under load; RUNS=10 of each (Linux, root for the memory case)
 	$(BENCH) -timeout 30m -run TestDeployFigures -v ./scaling/canary
 	$(GO) test -count=1 -tags '$(TAGS)' -run '^$$' -bench Comparison ./routing/proxy
-	$(BENCH) -timeout 30m -run TestPlainDeployFigures -v ./e2e -deploy-runs $(or $(RUNS),10)
+	$(BENCH) -timeout 45m -run 'TestPlainDeployFigures|TestPartialHarm' -v ./e2e -deploy-runs $(or $(RUNS),10)
 
 bench-canary: ## Benchmark canary analysis on 10,000 generated canaries, then bad versions and traffic splits on real proxies (Linux)
 	$(BENCH) -timeout 30m -run TestFigures -v ./scaling/canary

@@ -24,7 +24,7 @@ import (
 )
 
 var (
-	deployRuns     = flag.Int("deploy-runs", trials(10), "how many groups TestPlainDeployFigures deploys for each case")
+	deployRuns     = flag.Int("deploy-runs", trials(10), "how many groups TestPlainDeployFigures and TestPartialHarm deploy for each case")
 	deployParallel = flag.Int("deploy-parallel", 15, "how many of them run side by side")
 )
 
@@ -45,6 +45,8 @@ type deployCase struct {
 	// isGood says that the version must stay.
 	isGood    bool
 	hasOutage bool
+	// isOnOneNode confines the failures to a node, another one in each run. isGRPC sends calls of gRPC.
+	isOnOneNode, isGRPC bool
 	// needsCgroups says that the memory limit must be enforced.
 	needsCgroups bool
 	// maxFailed limits the median of failed requests, unless it is 0.
@@ -60,6 +62,12 @@ var deployCases = []deployCase{
 	{name: "outage", isGood: true, hasOutage: true},
 }
 
+var partialHarmCases = []deployCase{
+	{name: "one-node", env: []string{"FAIL_SHARE=1"}, isOnOneNode: true},
+	{name: "grpc", env: []string{"FAIL_SHARE=1"}, isGRPC: true},
+	{name: "rare", env: []string{"FAIL_SHARE=0.03"}},
+}
+
 // deployResult is what one deploy has cost.
 type deployResult struct {
 	isRolledBack bool
@@ -72,7 +80,13 @@ type deployResult struct {
 
 // TestPlainDeployFigures deploys bad and good versions with default settings, each to a group of its own under load.
 // It needs an otherwise idle machine: all instances together have half the CPU weight of one other process.
-func TestPlainDeployFigures(t *testing.T) {
+func TestPlainDeployFigures(t *testing.T) { runDeployCases(t, deployCases) }
+
+// TestPartialHarm deploys versions whose harm the group's HTTP error rate does not prove. All must be rolled back by
+// the end of their watch.
+func TestPartialHarm(t *testing.T) { runDeployCases(t, partialHarmCases) }
+
+func runDeployCases(t *testing.T, list []deployCase) {
 	full(t)
 	if *deployRuns < 1 || *deployParallel < 1 {
 		t.Fatal("-deploy-runs and -deploy-parallel must be at least 1")
@@ -84,7 +98,7 @@ func TestPlainDeployFigures(t *testing.T) {
 
 	// Subtests are started from goroutines, because t.Parallel would run only one per core.
 	var cases sync.WaitGroup
-	for _, c := range deployCases {
+	for _, c := range list {
 		cases.Go(func() {
 			t.Run(c.name, func(t *testing.T) { b.runCase(t, c) })
 		})
@@ -189,11 +203,16 @@ func (d *plainDeploy) deploy(args ...string) (out string, code int) {
 
 // create deploys the old version, and waits until it serves. Groups take turns at uploading the program.
 func (d *plainDeploy) create(program string, turn *sync.Mutex) {
+	args := []string{program, "--check-http", "/healthz", "--host", d.host(), "--min", "3", "--memory", "64",
+		"--env", "VERSION=old", "--env", "LATENCY=100ms", "--detach"}
+	if d.isGRPC {
+		args = append(args, "--instance-protocol", "h2c")
+	}
+
 	upload := func() (string, int) {
 		turn.Lock()
 		defer turn.Unlock()
-		return d.deploy(program, "--check-http", "/healthz", "--host", d.host(), "--min", "3", "--memory", "64",
-			"--env", "VERSION=old", "--env", "LATENCY=100ms", "--detach")
+		return d.deploy(args...)
 	}
 
 	out, code := upload()
@@ -222,6 +241,9 @@ func (d *plainDeploy) measure() *deployResult {
 	args := []string{"--wait-watch", "--env", "VERSION=new"}
 	for _, variable := range d.env {
 		args = append(args, "--env", variable)
+	}
+	if d.isOnOneNode {
+		args = append(args, "--env", "FAIL_NODE="+d.fleet.nodes[d.run%len(d.fleet.nodes)].name)
 	}
 	out, code := d.deploy(args...)
 	stop()
@@ -304,6 +326,11 @@ func (d *plainDeploy) request(n *node) (version string, err error) {
 		return "", err
 	}
 	req.Host = d.host()
+	if d.isGRPC {
+		req.Method = http.MethodPost
+		req.Header.Set("Content-Type", "application/grpc")
+		req.Header.Set("TE", "trailers")
+	}
 
 	resp, err := n.http.Do(req)
 	if err != nil {
@@ -312,6 +339,9 @@ func (d *plainDeploy) request(n *node) (version string, err error) {
 	body, err := readAll(resp.Body, nil)
 	if err == nil && resp.StatusCode != http.StatusOK {
 		err = fmt.Errorf("%s: %s", resp.Status, strings.TrimSpace(string(body)))
+	}
+	if status := resp.Trailer.Get("Grpc-Status"); err == nil && d.isGRPC && status != "0" {
+		err = fmt.Errorf("gRPC status %q", status)
 	}
 	return string(body), err
 }

@@ -37,7 +37,8 @@ func (r *Reconciler) gatherFindings(ctx context.Context, events chan<- struct{})
 
 // isSameResult reports whether two findings differ only in their figures.
 func isSameResult(a, b canary.Finding) bool {
-	return a.Comparison == b.Comparison && a.Harm == b.Harm && (a.Suspicion == "") == (b.Suspicion == "") && a.RestsOnGap == b.RestsOnGap
+	hasSameSuspicion := (a.Suspicion == "") == (b.Suspicion == "") && a.RestsOnGap == b.RestsOnGap && a.Node == b.Node
+	return a.Comparison == b.Comparison && a.Harm == b.Harm && hasSameSuspicion
 }
 
 // assessAll returns a finding for each group that has a comparison.

@@ -178,6 +178,13 @@ func (f *Fleet) shun(instances []*fsm.Instance) {
 	}
 }
 
+// prefer makes one node the first choice, until the next call of shun.
+func (f *Fleet) prefer(first *place) {
+	for _, p := range f.named {
+		p.shunned = p != first
+	}
+}
+
 // reserve takes what one instance of a template needs.
 func (p *place) reserve(t *fsm.Template) {
 	p.living++

@@ -28,6 +28,10 @@ type Planner struct {
 	Evidence map[string]*Evidence
 	// Findings are what the proxies' counts say of the other rollouts and of watches, by group.
 	Findings map[string]canary.Finding
+	// Problems are those that a status reports of watched groups, by group.
+	Problems map[string][]Problem
+	// ExpectsNode reports whether a pool will add a node for the instances that a group cannot place; nil for never.
+	ExpectsNode func(s *fsm.State, group string) bool
 }
 
 // Plan is what one reconcile pass wants done.

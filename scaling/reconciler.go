@@ -41,8 +41,12 @@ type ReconcilerConfig struct {
 	DoubtFor time.Duration
 	// Proxies measure canaries; without them no canary is judged. If they are also [Meters], so is every other rollout.
 	Proxies Proxies
-	Log     *slog.Logger
-	Metrics *Metrics
+	// Problems returns, by group, what a status reports now that a version may have caused; nil for nothing.
+	Problems func(ctx context.Context) map[string][]Problem
+	// ExpectsNode becomes [Planner.ExpectsNode].
+	ExpectsNode func(s *fsm.State, group string) bool
+	Log         *slog.Logger
+	Metrics     *Metrics
 }
 
 // Reconciler keeps what runs equal to what is wanted. It runs on the leader.
@@ -62,6 +66,7 @@ type Reconciler struct {
 	suspects atomic.Pointer[suspects] // of the term that runs
 	evidence atomic.Pointer[map[string]*Evidence]
 	findings atomic.Pointer[map[string]canary.Finding]
+	problems atomic.Pointer[map[string][]Problem]
 }
 
 // NewReconciler returns a reconciler. nodes may be nil when nothing is known
@@ -88,6 +93,7 @@ func (r *Reconciler) Run(ctx context.Context, term uint64) error {
 	watcher.Go(func() { r.watch(ctx, events) })
 	watcher.Go(func() { r.gatherEvidence(ctx, events) })
 	watcher.Go(func() { r.gatherFindings(ctx, events) })
+	watcher.Go(func() { r.gatherProblems(ctx, events) })
 	d := newSuspects(r.cfg, func() { notify(events) })
 	r.suspects.Store(d)
 	defer r.suspects.CompareAndSwap(d, nil)
@@ -132,9 +138,13 @@ func (r *Reconciler) pass(ctx context.Context, term uint64, d *suspects, seen *u
 	began := time.Now()
 	planner := Planner{
 		Limits: r.cfg.Limits, Term: term, NewID: r.cfg.NewID, InFlight: r.cfg.InFlight, Spared: d.look(ctx, s, began),
+		ExpectsNode: r.cfg.ExpectsNode,
 	}
 	if e := r.evidence.Load(); e != nil {
 		planner.Evidence = *e
+	}
+	if problems := r.problems.Load(); problems != nil {
+		planner.Problems = *problems
 	}
 	planner.Findings = r.currentFindings(s)
 	plan := r.plan(planner, s)

@@ -266,6 +266,9 @@ func (v *view) obstacle(progressAt time.Time) string {
 		}
 		return ""
 	case idle && v.out.Placement.Unplaced > 0 && len(v.Avoid) == 0: // a silent node answers soon, or is down
+		if v.ExpectsNode != nil && v.ExpectsNode(v.fleet.state, v.group.Name) && v.wakeAt(progressAt.Add(v.bake()+deadline)) {
+			return ""
+		}
 		return v.out.Placement.Reason + v.capacityAdvice()
 	case verdict != "":
 		return verdict

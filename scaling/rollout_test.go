@@ -137,6 +137,14 @@ func TestRolloutWithFixedPort(t *testing.T) {
 	w.want("fewest healthy", w.fewest, 2)
 }
 
+func TestRolloutWaitsForAPoolUntilItsDeadline(t *testing.T) {
+	w := newWorld(t, 3, fsm.Update{Deadline: fsm.Duration(time.Minute)}, func(w *world) { w.port = 8080 })
+	w.hasPool = true
+	w.deploy(good)
+	w.want("seconds until it stalls", int(w.until(fsm.RolloutStalled).Seconds()), 70)
+	w.says("no node has port 8080 free")
+}
+
 // Three instances fit, one on each node. Before the cluster is upgraded, a rollout has no base size.
 func TestRolloutOfAGroupThatDoesNotFit(t *testing.T) {
 	const advice = "shrink the group from 8 to what fits: paceline group update web --min 3 --max 3"

@@ -40,6 +40,9 @@ type world struct {
 	evidence                      scaling.Evidence
 	// proxies judge plain deploys; nil for none.
 	proxies *proxies
+	// problems are what a status reports of the group, and hasPool says that a node is on its way.
+	problems []scaling.Problem
+	hasPool  bool
 	// fewest and most are the numbers of healthy and of active instances since the last deploy.
 	fewest, most int
 }
@@ -97,7 +100,10 @@ func (w *world) tick() {
 	}
 	before := w.carrying()
 	main, served := len(w.pool(w.split().Main())), w.servedNodes()
-	p := scaling.Planner{Term: fsmtest.Term, NewID: w.id, Evidence: w.measure(), Findings: w.findings()}.Plan(w.State(), w.now)
+	planner := scaling.Planner{Term: fsmtest.Term, NewID: w.id, Evidence: w.measure(), Findings: w.findings()}
+	planner.Problems = map[string][]scaling.Problem{"web": w.problems}
+	planner.ExpectsNode = func(*fsm.State, string) bool { return w.hasPool }
+	p := planner.Plan(w.State(), w.now)
 	w.must(w.t, p.Commands()...)
 	g := w.group()
 	g.Update = w.State().StrategyOf(&g)

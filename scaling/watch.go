@@ -104,6 +104,9 @@ func (w *watcher) passedOutcome() string {
 	if w.v.fleet.state.Maintenances.Has(w.v.group.Name) {
 		return "the group is in maintenance, so its requests could not be watched"
 	}
+	if problem := w.newProblem(); problem != "" {
+		return "no harm was proven, but " + problem
+	}
 	if w.rollout.Watch.Comparisons > 0 {
 		return "no harm was proven; the last comparison: " + w.rollout.Watch.Outcome
 	}
@@ -121,7 +124,17 @@ func (w *watcher) signOfHarm() string {
 	if w.finding.Harm == canary.HarmProven {
 		return w.finding.Reason
 	}
-	return cmp.Or(w.v.memoryVerdict(w.rollout), w.finding.Suspicion)
+	if sign := cmp.Or(w.v.memoryVerdict(w.rollout), w.finding.Suspicion); sign != "" {
+		return sign
+	}
+
+	// A report is final, so it waits until the problem cannot be the rollout's own disruption.
+	problem := w.newProblem()
+	onlyReports := problem != "" && w.v.fleet.state.WatchObstacle(w.v.group, w.rollout) != ""
+	if onlyReports && w.v.wakeAt(w.rollout.EndedAt.Add(problemsLinger)) {
+		return ""
+	}
+	return problem
 }
 
 func (w *watcher) whileComparing() fsm.AdvanceWatch {
@@ -183,13 +196,18 @@ func (w *watcher) judge(control *fsm.Instance) fsm.AdvanceWatch {
 	if cleared := w.acquittal(control.HealthyAt); cleared != "" {
 		return w.resume(cleared)
 	}
+
+	canCompareAgain := w.v.fleet.now.Before(watch.Until)
+	if p := w.suspectPlace(); p != nil && p.node.Name != control.Node && canCompareAgain {
+		return w.resume(fmt.Sprintf("no verdict: the errors are on node %s, so %s must run there", p.node.Name, old))
+	}
 	if w.v.wakeAt(control.HealthyAt.Add(maxComparison)) {
 		return fsm.AdvanceWatch{}
 	}
 
 	inconclusive := fmt.Sprintf("the comparison with %s was inconclusive", old)
-	isUnresolved := w.finding.Suspicion != "" || w.finding.Harm == canary.HarmLikely
-	if isUnresolved && !w.v.fleet.now.Before(watch.Until) {
+	isUnresolved := w.finding.Suspicion != "" || w.finding.Harm == canary.HarmLikely || w.newProblem() != ""
+	if isUnresolved && !canCompareAgain {
 		return w.report(watch.Outcome, inconclusive)
 	}
 	return w.resume(inconclusive)
@@ -222,11 +240,14 @@ func (w *watcher) afterSwitch() fsm.AdvanceWatch {
 
 	if watch.State != fsm.WatchComparing {
 		isWatched := w.v.group.Update.WatchOrDefault() > 0
-		if !isWatched || w.finding.Suspicion == "" || len(kept) == 0 || w.v.stage() == 0 || w.pauses() {
+		sign := cmp.Or(w.finding.Suspicion, w.newProblem())
+		if !isWatched || sign == "" || len(kept) == 0 || w.v.stage() == 0 || w.pauses() {
 			return fsm.AdvanceWatch{}
 		}
-		step := w.step(fsm.WatchComparing, w.finding.Suspicion)
-		step.Instance = kept[0].ID
+
+		onSuspectNode := slices.IndexFunc(kept, func(i *fsm.Instance) bool { return i.Node == w.finding.Node })
+		step := w.step(fsm.WatchComparing, sign)
+		step.Instance = kept[max(0, onSuspectNode)].ID
 		return step
 	}
 
@@ -267,6 +288,11 @@ func (v *view) runControl() {
 func (w *watcher) launchControl() {
 	v, from := w.v, w.rollout.From
 	v.fleet.shun(those(v.all, func(i *fsm.Instance) bool { return i.Release() == from }))
+	if suspect := w.suspectPlace(); suspect != nil {
+		v.fleet.prefer(suspect)
+		defer v.fleet.shun(nil)
+	}
+
 	p := Place(v.fleet, v.group, v.fleet.template(from.Template, from.Version), 1)
 	if p.Unplaced > 0 {
 		w.lacksCapacity(p.Reason)
@@ -280,6 +306,26 @@ func (w *watcher) launchControl() {
 		Launches: []fsm.Launch{v.newLaunch(p.Nodes[0])},
 		Cause:    shorten(fmt.Sprintf("compares %s with %s: %s", w.rollout.To, w.rollout.FromName(), w.rollout.Watch.Outcome)),
 	})
+}
+
+// suspectPlace returns the node on which the new version's errors concentrate, if a control can start there; else nil.
+func (w *watcher) suspectPlace() *place {
+	if w.finding.Node == "" {
+		return nil
+	}
+
+	t := w.v.fleet.template(w.rollout.From.Template, w.rollout.From.Version)
+	for _, p := range w.v.fleet.candidates(w.v.group, t) {
+		if p.node.Name == w.finding.Node && p.fitsNow(needOf(t)) && !w.hasFailedToStartOn(p.node.Name) {
+			return p
+		}
+	}
+	return nil
+}
+
+// hasFailedToStartOn reports whether a node has been at fault for a control of this watch.
+func (w *watcher) hasFailedToStartOn(node string) bool {
+	return slices.ContainsFunc(w.v.all, func(i *fsm.Instance) bool { return i.ControlOf == w.rollout.ID && i.Node == node && i.NodeFault })
 }
 
 // lacksCapacity ends the watch with a report, unless instances that are ending may still make way.

@@ -39,7 +39,7 @@ type Sample struct {
 // Flow counts the requests to a group or an instance.
 type Flow struct {
 	Requests uint64 `json:"r,omitempty"`
-	// Errors counts 5xx responses, and requests without a response.
+	// Errors counts 5xx responses, server errors of gRPC, and requests without a response.
 	Errors uint64 `json:"e,omitempty"`
 	// Causes splits the errors by the proxy's names for their causes.
 	Causes map[string]uint64 `json:"c,omitempty"`

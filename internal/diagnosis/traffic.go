@@ -13,6 +13,7 @@ import (
 // causeTexts describes the causes that a proxy counts.
 var causeTexts = map[string]string{
 	"instance_5xx":     "its instances respond with 5xx",
+	"grpc_error":       "its instances end gRPC calls with server errors",
 	"timeout":          "they time out",
 	"no_instance":      "no instance is available",
 	"no_connection":    "its instances do not accept connections",

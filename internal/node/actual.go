@@ -22,5 +22,13 @@ func (n *Node) poolOutlook(s *fsm.State, group string, unplaced int) string {
 	if unplaced == 0 {
 		return ""
 	}
-	return poolplan.Outlook(s, group, n.cluster.Now())
+
+	text, _ := poolplan.Outlook(s, group, n.cluster.Now())
+	return text
+}
+
+// expectsNode reports whether a pool will add a node for the instances that a group cannot place.
+func (n *Node) expectsNode(s *fsm.State, group string) bool {
+	_, willGrow := poolplan.Outlook(s, group, n.cluster.Now())
+	return willGrow
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/node/remote"
+	"github.com/pacelinehq/paceline/scaling"
 )
 
 // diagnostics is what a node keeps for its diagnosis.
@@ -89,6 +90,17 @@ func (n *Node) diagnose(ctx context.Context) diagnosis.Result {
 	in := n.diagnosisInput()
 	in.Evidence = evidence
 	return diagnosis.Diagnose(in)
+}
+
+// problemsOfVersions returns, by group, the problems that a watch must not pass over.
+func (n *Node) problemsOfVersions(ctx context.Context) map[string][]scaling.Problem {
+	problems := map[string][]scaling.Problem{}
+	for _, p := range n.diagnose(ctx).Problems {
+		if is, isErrors := diagnosis.MayBeOfVersion(p.Code); is {
+			problems[p.Name] = append(problems[p.Name], scaling.Problem{Message: p.Message, Since: p.Since, IsErrors: isErrors})
+		}
+	}
+	return problems
 }
 
 // Diagnose returns what `paceline status` would report at this node; for tests and the simulation.

@@ -18,6 +18,9 @@ type Flow struct {
 	Failures map[string]uint64 `json:"f,omitempty"`
 }
 
+// causeGRPC is the name of [proxy.Count.GRPCErrors] among the failures.
+const causeGRPC = "grpc_error"
+
 // since is the flow between two readings of a counter. One that has fallen has begun
 // anew in between.
 func since(before, now proxy.Count) Flow {
@@ -34,6 +37,9 @@ func since(before, now proxy.Count) Flow {
 		if n > before.Failures[cause] {
 			f.Failures = addFailures(f.Failures, proxy.Cause(cause).String(), n-before.Failures[cause])
 		}
+	}
+	if now.GRPCErrors > before.GRPCErrors {
+		f.Failures = addFailures(f.Failures, causeGRPC, now.GRPCErrors-before.GRPCErrors)
 	}
 	return f
 }

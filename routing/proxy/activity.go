@@ -1,28 +1,12 @@
 package proxy
 
-import (
-	"net/http"
-	"slices"
-	"time"
+import "time"
 
-	"github.com/pacelinehq/paceline/routing/http1"
-)
+// noteCompleted records a sign that the instance works: a response below 400, or a gRPC call that has ended well. A client
+// error may come from a layer in front of what hangs, and an accepted TCP connection from the kernel, so neither counts.
+func (i *instance) noteCompleted(now time.Duration) { i.completedAt.Store(max(int64(now), 1)) }
 
-// noteResponse records the head of a response as a sign that the instance works. A client error may come from
-// a layer in front of what hangs, and an accepted TCP connection from the kernel, so neither counts.
-func (c *upConn) noteResponse(now time.Duration) {
-	isRejectedCall := c.call != nil && slices.ContainsFunc(c.resp.Fields, isGRPCError)
-	if c.resp.Status < http.StatusBadRequest && !isRejectedCall {
-		c.inst.completedAt.Store(max(int64(now), 1))
-	}
-}
-
-// isGRPCError reports whether a field of a response's head says that a gRPC call has failed.
-func isGRPCError(f http1.Field) bool {
-	return http1.EqualName(f.Name, "grpc-status") && string(f.Value) != "0"
-}
-
-// Activity calls visit for each instance on a node. idle is the time since it last responded with a status below 400,
+// Activity calls visit for each instance on a node. idle is the time since it last completed a request,
 // and negative if it never has. inUse is set while its service has requests in flight at this proxy.
 func (p *Proxy) Activity(node string, visit func(instance string, idle time.Duration, inUse bool)) {
 	for _, t := range p.plans.targets() {

@@ -27,24 +27,3 @@ func TestOnlySuccessesCountAsCompleted(t *testing.T) {
 		}
 	}
 }
-
-func TestRejectedGRPCCallIsNotCompleted(t *testing.T) {
-	var status atomic.Value
-	f := newFleet(t, h2cService())
-	f.h2cHandler("i1", func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "application/grpc")
-		w.Header().Set("Grpc-Status", status.Load().(string))
-	})
-
-	call := f.grpcCaller()
-	for _, code := range []string{"8", "0"} {
-		status.Store(code)
-		wantBody(t, call(t.Context(), unsized("")), 200, "")
-
-		hasCompleted := false
-		f.p.Activity("n1", func(_ string, idle time.Duration, _ bool) { hasCompleted = idle >= 0 })
-		if hasCompleted != (code == "0") {
-			t.Errorf("after gRPC status %s, it has completed a call: %t", code, hasCompleted)
-		}
-	}
-}

@@ -11,8 +11,10 @@ func LatencyBound(bucket int) time.Duration { return upperBound((bucket+1)*expor
 // Count is what was asked of a service or an instance since this node knows it.
 type Count struct {
 	Requests uint64
-	// Errors are the answers of class 5xx and the requests without any.
+	// Errors are the answers of class 5xx, the requests without any, and GRPCErrors.
 	Errors uint64
+	// GRPCErrors are the gRPC calls that ended with a server error.
+	GRPCErrors uint64
 	// Failures counts the errors of a service, and what its rate limit refused, by [Cause].
 	Failures [numCauses]uint64
 	// Latency counts the answers by the time until their head.
@@ -61,7 +63,8 @@ func (c *counters) total() Count {
 	for class := range c.codes {
 		out.Requests += c.codes[class].Load()
 	}
-	out.Errors = c.codes[0].Load() + c.codes[5].Load()
+	out.GRPCErrors = c.grpcErrors.Load()
+	out.Errors = c.codes[0].Load() + c.codes[5].Load() + out.GRPCErrors
 	for k, n := range c.latency.counts() {
 		out.Latency[k/exportEvery] += n
 	}

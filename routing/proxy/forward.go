@@ -20,7 +20,10 @@ func (x *exchange) forward(c *upConn) bool {
 	x.status, x.latency = c.resp.Status, now-x.began
 	took := now - x.attemptAt // the instance is not to blame for what was before
 	c.inst.stats.count(x.status, took)
-	c.noteResponse(now)
+	awaitsStatus := c.hasGRPCResponse()
+	if x.status < http.StatusBadRequest && !awaitsStatus {
+		c.inst.noteCompleted(now)
+	}
 	c.inst.backlog.answered(took, x.alone)
 	if x.status == http.StatusSwitchingProtocols || isEventStream(&c.resp) {
 		x.becomeStream()
@@ -60,6 +63,9 @@ func (x *exchange) forward(c *upConn) bool {
 	if _, ok := errors.AsType[*http1.ReadError](x.err); ok && c.resp.Status < http.StatusBadRequest && (x.upload == nil || x.upload.err == nil) {
 		x.t.tally.recordBrokenBody(x.up, x.splitPoint())
 		x.t.compared.recordBrokenBody(&x.picker, x.attemptAt)
+	}
+	if awaitsStatus && err == nil {
+		x.settleGRPCCall(c)
 	}
 	x.release(c, took)
 	// The connection of an answer that was not passed on as a whole ends, and

@@ -37,6 +37,8 @@ type h2cCall struct {
 	timeout time.Duration // for a connection
 
 	failure atomic.Pointer[h2cFailure] // set before the pipe ends without a response
+	// response is set before its head is written to the pipe. Its trailers are there when the end of its body is.
+	response *http.Response
 }
 
 // h2cFailure is why a call has got no response.
@@ -123,6 +125,7 @@ func (c *h2cCall) run(ctx context.Context, hc *h2cConn) {
 	var resp *http.Response
 	resp, hc = c.roundTrip(ctx, hc, req, body)
 	if resp != nil {
+		c.response = resp
 		_ = writeH2CResponse(c.far, resp) // the exchange sees the error as an early end of the pipe
 		c.cancel()
 		_ = resp.Body.Close()

@@ -29,7 +29,10 @@ func h2cService() fsm.Service {
 }
 
 // h2cHandler runs an instance that speaks only HTTP/2.
-func (f *fleet) h2cHandler(id string, h http.HandlerFunc) {
+func (f *fleet) h2cHandler(id string, h http.HandlerFunc) { f.instance(id, f.h2cServer(h)) }
+
+// h2cServer serves a handler, and returns its address.
+func (f *fleet) h2cServer(h http.HandlerFunc) string {
 	s := httptest.NewUnstartedServer(h)
 	s.Config.Protocols = new(http.Protocols)
 	s.Config.Protocols.SetUnencryptedHTTP2(true)
@@ -38,7 +41,7 @@ func (f *fleet) h2cHandler(id string, h http.HandlerFunc) {
 		f.stop()
 		s.Close()
 	})
-	f.instance(id, s.Listener.Addr().String())
+	return s.Listener.Addr().String()
 }
 
 // grpcCaller returns a function that begins calls of gRPC, all on one connection.

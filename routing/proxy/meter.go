@@ -81,6 +81,7 @@ func (p *planner) compareVersions(s *fsm.State, n *plan, t, before *target) *com
 	defer c.mu.Unlock()
 
 	nodes := slices.Sorted(maps.Keys(n.nodes))
+	c.counts.NameNodes(p.clock.now(), nodes)
 	warmUp := max(canary.WarmUp, t.spec.Balancer.SlowStart.Std())
 	serving := map[fsm.Release]int{}
 	for _, i := range s.InstancesOf(t.group) {
@@ -180,6 +181,22 @@ func (c *comparedVersions) recordBrokenBody(k *picker, began time.Duration) {
 		c.hold(k.up.instance, a)
 		return
 	}
+	c.counts.RecordBrokenBody(a)
+}
+
+// recordFailedCall turns the gRPC call at k.up, which was counted as a success, into an error. An instance that
+// has begun to drain meanwhile ends its streams on purpose.
+func (c *comparedVersions) recordFailedCall(k *picker, began time.Duration) {
+	if c == nil {
+		return
+	}
+	a, isCounted := c.describe(k, began, k.now())
+	if !isCounted || !k.stillServes() {
+		return
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.counts.RecordBrokenBody(a)
 }
 

@@ -21,6 +21,11 @@ func neverEjects() fsm.Service {
 
 // rollOut begins a rollout of a fleet that has its old instances, and starts the new instance n.
 func (f *fleet) rollOut(do func(*rawConn)) *fleet {
+	return f.rollOutTo(f.listenAt("127.0.0.1:0", do).addr)
+}
+
+// rollOutTo is rollOut with an instance that listens already.
+func (f *fleet) rollOutTo(addr string) *fleet {
 	f.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelOperations})
 	old, _ := f.State().Groups.Get("web")
 	g := *old
@@ -28,7 +33,7 @@ func (f *fleet) rollOut(do func(*rawConn)) *fleet {
 	next := fsm.Template{Name: g.Template, Driver: "process", Command: fsm.SampleCommand, Args: []string{"next"}}
 	f.Must(fsm.PutTemplate{Template: next}, fsm.PutGroup{Group: g})
 
-	f.RunIn(fsm.PoolCanary, "web", "n", "n1", f.listenAt("127.0.0.1:0", do).addr)
+	f.RunIn(fsm.PoolCanary, "web", "n", "n1", addr)
 	f.sync()
 	return f
 }

@@ -142,7 +142,7 @@ func collectService(t *target, count counterFunc, gauge gaugeFunc, ch chan<- pro
 		"queued": e.queued.Load(), "queue_full": e.queueFull.Load(), "queue_timeout": e.queueTimeouts.Load(), "wake": e.wakes.Load(),
 		"rate_limited": e.rateLimited.Load(), "connection_limited": e.connLimited.Load(), "body_too_large": e.tooLarge.Load(),
 		"upgrade": e.upgrades.Load(), "client_gone": e.clientGone.Load(), "cookie_refused": e.badCookies.Load(),
-		"failure": t.stats.failures.Load(), "maintenance": e.maintenance.Load(),
+		"failure": t.stats.failures.Load(), "maintenance": e.maintenance.Load(), "grpc_error": t.stats.grpcErrors.Load(),
 	} {
 		count(descEvents, v, t.group, name)
 	}

@@ -327,6 +327,7 @@ type counters struct {
 	latencySum atomic.Uint64
 	received   atomic.Uint64
 	sent       atomic.Uint64
+	grpcErrors atomic.Uint64 // calls that ended with a server error; they count as 2xx in codes
 }
 
 // begin counts a request as in flight, and reports false if the limit is reached.

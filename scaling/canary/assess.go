@@ -5,14 +5,26 @@ import (
 	"time"
 )
 
-// The thresholds of a plain deploy. Unlike those of a canary, they look only for gross harm.
-const (
-	// The new version's error rate must be higher by grossErrorMargin and by grossErrorFactor. If it is higher by
-	// failingMargin, the harm need not last.
-	grossErrorMargin = 0.05
-	grossErrorFactor = 1.5
-	failingMargin    = 0.5
+// threshold is by how much one error rate must exceed another: as a difference, and as a factor.
+type threshold struct{ margin, factor float64 }
 
+func (t threshold) isExceeded(rate, other fraction) bool {
+	return rate.rate() >= other.rate()+t.margin && rate.rate() >= t.factor*other.rate()
+}
+
+// The degrees of harm by errors. The smaller one is, the longer it must last.
+var (
+	// outrightErrors need not last.
+	outrightErrors = threshold{margin: 0.5, factor: 1.5}
+	// grossErrors must last for the time lasting, and so must grossErrorsOnNode, whose sample is smaller.
+	grossErrors       = threshold{margin: 0.05, factor: 1.5}
+	grossErrorsOnNode = threshold{margin: 0.05, factor: 2}
+	// slightErrors has the margin at which a status reports failing requests. It must last for slightLasting.
+	slightErrors = threshold{margin: 0.01, factor: 2}
+)
+
+// The other thresholds of a plain deploy. They are looser than those of a canary.
+const (
 	// The new version is slow if, for some latency, the share of its responses that take slowBuckets and
 	// grossLatencyMargin longer exceeds the old version's share above that latency by grossSlowMargin. Three buckets are
 	// a factor of 2.83.
@@ -21,7 +33,10 @@ const (
 	grossSlowMargin    = 0.2
 
 	// lasting is how long harm must be seen before it is more than a stall or a rough start.
-	lasting = 14 * time.Second
+	lasting       = 14 * time.Second
+	slightLasting = 45 * time.Second
+	// minErrors is the number of errors from which they are more than an accident.
+	minErrors = 5
 
 	// The odds that prove harm, and those that make it likely.
 	provenOdds     = 2000
@@ -38,15 +53,15 @@ const (
 // It may be called as often as the caller likes.
 func Assess(r *Reading, old string) Finding {
 	e := &r.evidence
-	f := Finding{Comparison: r.Comparison}
+	f := Finding{Comparison: r.Comparison, Node: e.suspectNode(), FailedBefore: e.hasFailedBefore()}
 
 	var suspected, concurrent *pair
-	f.Suspicion, suspected = e.suspicion(old)
+	f.Suspicion, suspected = e.suspicion(old, f.Node)
 	if f.Suspicion == "" {
-		f.Suspicion, suspected = e.withGap().suspicion(old)
+		f.Suspicion, suspected = e.withGap().suspicion(old, "")
 		f.RestsOnGap = f.Suspicion != ""
 	}
-	f.Harm, f.Reason, concurrent = e.harm(old, f.Suspicion != "")
+	f.Harm, f.Reason, concurrent = e.harm(old, f.Node, f.Suspicion != "")
 
 	switch {
 	case concurrent != nil:
@@ -58,7 +73,7 @@ func Assess(r *Reading, old string) Finding {
 }
 
 // harm judges concurrent traffic. It returns the counts that its reason rests on, if any.
-func (e *evidence) harm(old string, isSuspected bool) (Harm, string, *pair) {
+func (e *evidence) harm(old, suspectNode string, isSuspected bool) (Harm, string, *pair) {
 	if reason, by := e.provenHarm(old); by != nil {
 		if e.hasOldStoppedWorking(by) {
 			return HarmShared, fmt.Sprintf("%s does no better: %s of its responses are 4xx", old, percent(by.Old.clientErrors())), by
@@ -67,6 +82,10 @@ func (e *evidence) harm(old string, isSuspected bool) (Harm, string, *pair) {
 	}
 	if !e.hasBoth() {
 		return HarmUnknown, "", nil
+	}
+
+	if n := e.Nodes[suspectNode]; n.failsAlike() {
+		return HarmShared, describeRates("fails on node "+suspectNode+", but so does "+old, &n.Paired), &n.Paired.Raw
 	}
 
 	for k := range long {
@@ -80,15 +99,15 @@ func (e *evidence) harm(old string, isSuspected bool) (Harm, string, *pair) {
 
 	now := &e.Present
 	switch reversed := now.swapped(); {
-	case now.Span >= lasting && reversed.provesErrors(grossErrorMargin, minCohorts):
+	case now.Span >= lasting && reversed.provesErrors(grossErrors, minCohorts):
 		return HarmOld, describeRates("fails less than "+old, now), &now.Raw
-	case now.Span < lasting || now.mayHideErrors():
+	case now.Span < lasting || now.mayHideErrors() || e.mayHidePartialHarm(suspectNode):
 		return HarmUnknown, "", nil
 	case !isSuspected:
 		return HarmNone, describeRates("does as well as "+old, now), &now.Raw
 	case e.IsOldCold || e.looksWorseNow():
 		return HarmUnknown, "", nil
-	case now.Raw.New.errors().rate() >= grossErrorMargin:
+	case now.Raw.New.errors().rate() >= slightErrors.margin:
 		return HarmShared, describeRates("fails, but so does "+old, now), &now.Raw
 	}
 	return HarmShared, describeLatency("does no worse than "+old, &now.Raw), &now.Raw
@@ -99,22 +118,38 @@ func (e *evidence) provenHarm(old string) (string, *pair) {
 	for k := range numWindows {
 		s, established := &e.Concurrent[k], &e.Established[k]
 		switch {
-		case s.provesErrors(failingMargin, minFailingCohorts),
-			s.Span >= lasting && s.provesErrors(grossErrorMargin, minCohorts) && e.stillFails():
+		case s.provesErrors(outrightErrors, minFailingCohorts),
+			s.Span >= lasting && s.provesErrors(grossErrors, minCohorts) && e.stillFails(grossErrors):
 			return describeErrors("fails more than "+old, &s.Raw), &s.Raw
-		case established.provesErrors(failingMargin, minFailingCohorts):
+		case established.provesErrors(outrightErrors, minFailingCohorts):
 			return describeErrors("fails more than "+old, &established.Raw), &established.Raw
 		case s.TimedSpan >= lasting && s.isSlow(provenSlowOdds) && e.isStillSlow() && e.isLoadEven():
 			return describeLatency("is slower than "+old, &s.Raw), &s.Raw
 		}
 	}
+
+	if s := &e.Warm; s.Span >= slightLasting && s.provesErrors(slightErrors, minCohorts) && e.stillFails(slightErrors) {
+		return describeErrors("fails more than "+old, &s.Raw), &s.Raw
+	}
+	if node := e.harmOnNode(); node != "" {
+		// The measurements are those of all nodes, because they decide how fast the version is stopped.
+		there := e.Nodes[node].Paired.Raw
+		return describeErrors("fails more than "+old+" on node "+node, &there), &e.Completed[long]
+	}
 	return "", nil
 }
 
+// mayHidePartialHarm reports whether the new version has errors that the old one has not shown yet, on one node or in
+// a few requests. Proof of those takes a longer sample, so the comparison must go on.
+func (e *evidence) mayHidePartialHarm(suspectNode string) bool {
+	hasErrors := e.Completed[medium].New.errors().rate() >= slightErrors.margin
+	return suspectNode != "" || (hasErrors && !e.Present.sharesErrors())
+}
+
 // stillFails reports whether the new version's errors go on, as far as the short window shows.
-func (e *evidence) stillFails() bool {
+func (e *evidence) stillFails(t threshold) bool {
 	p := &e.Completed[short]
-	return p.New.Attempts == 0 || p.New.errors().rate()-p.Old.errors().rate() >= grossErrorMargin
+	return p.New.Attempts == 0 || p.New.errors().rate()-p.Old.errors().rate() >= t.margin
 }
 
 // isStillSlow is stillFails for latency.
@@ -130,7 +165,7 @@ func (e *evidence) isStillSlow() bool {
 
 // looksWorseNow compares the attempts that have just ended. They include the timeouts that concurrent traffic shows late.
 func (e *evidence) looksWorseNow() bool {
-	return e.stillFails() || (e.Completed[short].New.Timed > 0 && e.isStillSlow())
+	return e.stillFails(grossErrors) || (e.Completed[short].New.Timed > 0 && e.isStillSlow())
 }
 
 // isLoadEven reports whether an old instance gets at least half the requests of a new one. Sessions can leave it so
@@ -151,31 +186,33 @@ func (e *evidence) hasOldStoppedWorking(p *pair) bool {
 
 func errorsOf(c *counts) fraction { return c.errors() }
 
-// exceedsErrors reports whether one error rate is grossly higher than another.
-func exceedsErrors(rate, other fraction, margin float64) bool {
-	return rate.rate() >= other.rate()+margin && rate.rate() >= grossErrorFactor*other.rate()
+// provesErrors reports whether the new version fails more, and no luck of requests, sessions or nodes explains that.
+func (s *strata) provesErrors(t threshold, cohorts int) bool {
+	return s.failsMore(t) && s.errorsHoldAcrossNodes(min(t.margin, grossErrors.margin)/2) && s.Weighted.holdsAcrossSessions(part.errors, t.margin, cohorts)
 }
 
-// provesErrors reports whether the new version fails more, and no luck of requests, sessions or nodes explains that.
-func (s *strata) provesErrors(margin float64, cohorts int) bool {
-	w := &s.Weighted
-	return exceedsErrors(w.New.errors(), w.Old.errors(), margin) &&
-		s.odds(errorsOf, errorsOf) >= provenOdds &&
-		w.holdsAcrossNodes(part.errors, grossErrorMargin/2) &&
-		w.holdsAcrossSessions(part.errors, margin, cohorts)
+// failsMore reports whether the new version fails more, and no luck of requests explains that.
+func (s *strata) failsMore(t threshold) bool {
+	return t.isExceeded(s.Weighted.New.errors(), s.Weighted.Old.errors()) && s.odds(errorsOf, errorsOf) >= provenOdds
+}
+
+// sharesErrors reports whether the old version has had errors, at a rate that is not far below the new version's.
+func (s *strata) sharesErrors() bool {
+	return s.Raw.Old.Errors >= minErrors && !slightErrors.isExceeded(s.Weighted.New.errors(), s.Weighted.Old.errors())
 }
 
 func (s *strata) leansToErrors() bool {
 	w := &s.Weighted
-	return exceedsErrors(w.New.errors(), w.Old.errors(), grossErrorMargin) && s.odds(errorsOf, errorsOf) >= likelyOdds
+	return grossErrors.isExceeded(w.New.errors(), w.Old.errors()) && s.odds(errorsOf, errorsOf) >= likelyOdds
 }
 
 // mayHideErrors reports whether the counts are still compatible with a grossly higher error rate.
 func (s *strata) mayHideErrors() bool {
-	atWeightedRate := func(raw, weighted *counts) sample {
-		return sample{fraction: fraction{weighted.errors().rate() * raw.Attempts, raw.Attempts}}
+	w := &s.Weighted
+	c := comparison{
+		canary:   sample{fraction: atFullSize(w.New.errors(), &s.Raw.New, &w.New)},
+		baseline: sample{fraction: atFullSize(w.Old.errors(), &s.Raw.Old, &w.Old)},
 	}
-	c := comparison{atWeightedRate(&s.Raw.New, &s.Weighted.New), atWeightedRate(&s.Raw.Old, &s.Weighted.Old)}
 	return c.mayHideHarm()
 }
 
@@ -190,7 +227,7 @@ func (s *strata) isSlow(odds float64) bool {
 	slowNew := func(c *counts) fraction { return c.slowerThan(grosslySlower(bucket)) }
 	slowOld := func(c *counts) fraction { return c.slowerThan(bucket) }
 	return s.odds(slowNew, slowOld) >= odds &&
-		w.holdsAcrossNodes(part.meanBucket, 1) &&
+		w.latencyHoldsAcrossNodes() &&
 		w.holdsAcrossSessions(part.meanBucket, 1, minCohorts)
 }
 
@@ -215,10 +252,10 @@ func (p *pair) widestLatencyGap() (bucket int, gap float64) {
 	return bucket, gap - max(0, refused(&p.Old)-refused(&p.New))
 }
 
-// holdsAcrossNodes reports whether the new version is worse by a margin without its worst node, if it runs on several.
-func (p *pair) holdsAcrossNodes(rate func(part) fraction, margin float64) bool {
-	rest := sampleOf(p.New.Nodes, rate)
-	return rest.cohorts < 2 || rest.rate()-rate(p.Old.part).rate() >= margin
+// latencyHoldsAcrossNodes reports whether the new version is a bucket slower without its worst node, if it runs on several.
+func (p *pair) latencyHoldsAcrossNodes() bool {
+	rest := sampleOf(p.New.Nodes, part.meanBucket)
+	return rest.cohorts < 2 || rest.rate()-p.Old.meanBucket().rate() >= 1
 }
 
 // holdsAcrossSessions reports whether the difference stands out from that between sessions, if requests are pinned.

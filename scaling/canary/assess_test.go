@@ -20,6 +20,8 @@ type traffic struct {
 	sessions, brokenSessions int
 	isEstablished            bool
 	onFirstNode              bool
+	// node is where all requests go otherwise.
+	node int
 }
 
 type phase struct {
@@ -28,7 +30,7 @@ type phase struct {
 }
 
 func (l traffic) attempt(k int) canary.Attempt {
-	a := canary.Attempt{Status: 200, IsCold: l.isCold, Ended: 20 * time.Millisecond}
+	a := canary.Attempt{Status: 200, IsCold: l.isCold, Node: l.node, Ended: 20 * time.Millisecond}
 	if l.onFirstNode && k >= l.requests/2 {
 		a.Node = 1
 		return a
@@ -55,6 +57,8 @@ func (l traffic) attempt(k int) canary.Attempt {
 // play returns the first proof of harm, or else the finding at the end.
 func play(phases []phase) (canary.Finding, *canary.Reading) {
 	m := canary.NewMeter(fsm.Comparison{New: fsm.Release{Template: "web", Version: 8}})
+	m.NameNodes(0, []string{"n1", "n2", "n3"})
+
 	var now time.Duration
 	for _, p := range phases {
 		m.Reroute(now, min(p.new.requests, 1), min(p.old.requests, 1))
@@ -81,6 +85,9 @@ func TestAssess(t *testing.T) {
 	good, flaky, down := traffic{requests: 20}, traffic{requests: 20, errors: 4}, traffic{requests: 20, errors: 20}
 	slow, users := traffic{requests: 20, ms: 200}, traffic{requests: 32, sessions: 16}
 	slowUsers, past := traffic{requests: 32, sessions: 16, ms: 200}, phase{5, traffic{}, good}
+	halfOnFirst := traffic{requests: 20, errors: 8, onFirstNode: true}
+	many, few := traffic{requests: 100}, traffic{requests: 100, errors: 3}
+	longPast := phase{20, traffic{}, many}
 
 	for name, c := range map[string]struct {
 		phases      []phase
@@ -116,7 +123,20 @@ func TestAssess(t *testing.T) {
 		"old is cold":     {[]phase{past, {5, good, traffic{}}, {20, slow, traffic{requests: 20, ms: 200, isCold: true}}}, unknown, true, ""},
 		"a stall":         {[]phase{{5, slow, good}, {45, good, good}}, none, false, ""},
 
-		"one node fails":   {[]phase{{20, traffic{requests: 20, errors: 8, onFirstNode: true}, good}}, likely, true, ""},
+		"one node fails":             {[]phase{{20, halfOnFirst, traffic{requests: 20, node: 1}}}, likely, true, ""},
+		"old works on that node":     {[]phase{{20, halfOnFirst, good}}, proven, true, "fails more than v7 on node n1"},
+		"old fails on that node too": {[]phase{past, {5, good, traffic{}}, {20, halfOnFirst, traffic{requests: 10, errors: 8}}}, canary.HarmShared, true, "on node n1, but so does v7"},
+		"the only new node is sick":  {[]phase{{20, traffic{requests: 10, errors: 8}, halfOnFirst}}, likely, true, ""},
+		"one node, diluted":          {[]phase{longPast, {20, traffic{requests: 100, errors: 4, onFirstNode: true}, traffic{}}}, unknown, true, "on node n1 (8%)"},
+
+		"3 in 100":               {[]phase{{60, few, many}}, proven, true, "fails more than v7"},
+		"3 in 100, not for long": {[]phase{{30, few, many}}, unknown, false, ""},
+		"3 in 100 while cold":    {[]phase{{60, traffic{requests: 100, errors: 3, isCold: true}, many}, {50, many, many}}, none, false, ""},
+		"3 in 100 of both":       {[]phase{longPast, {1, many, traffic{}}, {60, few, few}}, canary.HarmShared, true, "so does v7"},
+		"3 in 100 alone":         {[]phase{longPast, {60, few, traffic{}}}, unknown, true, "(3%), against 0% for v7 before"},
+		"3 in 100, as always":    {[]phase{{60, traffic{}, few}, {60, few, traffic{}}}, unknown, false, ""},
+		"a burst of as many":     {[]phase{longPast, {50, many, traffic{}}, {5, traffic{requests: 100, errors: 30}, traffic{}}}, unknown, false, ""},
+
 		"one node is slow": {[]phase{{20, traffic{requests: 20, ms: 200, onFirstNode: true}, good}}, unknown, true, ""},
 
 		"all sessions fail":    {[]phase{{5, traffic{requests: 32, sessions: 16, brokenSessions: 16}, users}}, proven, true, ""},

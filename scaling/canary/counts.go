@@ -40,7 +40,8 @@ type counts struct {
 	ClientErrors float64 `json:"c,omitempty"`
 	// Latency counts the timed attempts by bucket. It ends with the last bucket that has any.
 	Latency []float64 `json:"l,omitempty"`
-	// Sessions divides the pinned attempts by cohort, and Nodes divides all by the node of their instance.
+	// Sessions divides the pinned attempts by cohort, and Nodes divides all by the node of their instance. Sums of
+	// intervals fold the nodes into cohorts too.
 	Sessions []part `json:"s,omitempty"`
 	Nodes    []part `json:"n,omitempty"`
 }
@@ -74,9 +75,8 @@ func (c *counts) count(a *Attempt, bucket int) {
 func (c *counts) addPart(p part, a *Attempt) {
 	c.part.add(p, unweighted())
 
-	node := a.Node % Cohorts
-	c.Nodes = grown(c.Nodes, node+1)
-	c.Nodes[node].add(p, unweighted())
+	c.Nodes = grown(c.Nodes, a.Node+1)
+	c.Nodes[a.Node].add(p, unweighted())
 
 	if a.Affinity != Unpinned {
 		c.Sessions = grown(c.Sessions, Cohorts)
@@ -103,12 +103,19 @@ func (c *counts) add(o *counts, w weights) {
 }
 
 func addParts(sums, more []part, w weights) []part {
-	more = more[:min(len(more), Cohorts)]
-	sums = grown(sums, len(more))
+	sums = grown(sums, min(len(more), Cohorts))
 	for k, p := range more {
-		sums[k].add(p, w)
+		sums[k%Cohorts].add(p, w)
 	}
 	return sums
+}
+
+// onNode returns the attempts and errors on one node.
+func (c *counts) onNode(node int) part {
+	if node >= len(c.Nodes) {
+		return part{}
+	}
+	return part{Attempts: c.Nodes[node].Attempts, Errors: c.Nodes[node].Errors}
 }
 
 func (c *counts) clientErrors() fraction { return fraction{c.ClientErrors, c.Attempts} }

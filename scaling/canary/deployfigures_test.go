@@ -20,7 +20,10 @@ type deployFigure struct {
 }
 
 var deployFigures = []deployFigure{
-	{deployScenario{name: "target/equal"}, 6, 10_000, 0, 1, 0},
+	{deployScenario{name: "target/equal"}, 6, 10_000, 0, 0.2, 0},
+	{deployScenario{name: "target/equal, a sick node", sickNode: true}, 3, 10_000, 0, 1, 0},
+	{deployScenario{name: "target/fails on one node", fails: 1, onOneNode: true, isCalm: true, isErrorFree: true, neverEjects: true}, 3, 1000, 100, 100, 0},
+	{deployScenario{name: "target/fails 3 in 100", fails: 0.03, isCalm: true, isErrorFree: true}, 2, 1000, 100, 100, 0},
 	{deployScenario{name: "target/fails everything", fails: 1, isCalm: true}, 9, 1000, 100, 100, 30},
 	{deployScenario{name: "target/fails one in five from its 30th second", fails: 0.2, from: 30 * time.Second, isCalm: true}, 2, 1000, 99, 100, 0},
 	{deployScenario{name: "target/ten times slower", slower: 10, isCalm: true}, 2, 1000, 99, 100, 0},
@@ -33,7 +36,11 @@ var deployFigures = []deployFigure{
 	{deployScenario{name: "twice as slow", slower: 2}, 0, 300, 0, 1, 0},
 	{deployScenario{name: "equal, one instance", size: 1}, 0, 500, 0, 1, 0},
 	{deployScenario{name: "equal, 40 sessions", sessions: 40}, 0, 500, 0, 1, 0},
-	{deployScenario{name: "equal, a sick node", sickNode: true}, 0, 500, 0, 5, 0},
+	{deployScenario{name: "equal, a sick node that is not ejected", sickNode: true, neverEjects: true}, 0, 500, 0, 1, 0},
+	{deployScenario{name: "fails on one node, and is ejected", fails: 1, onOneNode: true, isCalm: true, isErrorFree: true}, 0, 300, 90, 100, 0},
+	{deployScenario{name: "one in five on one node", fails: 0.2, onOneNode: true, isCalm: true, isErrorFree: true}, 0, 300, 90, 100, 0},
+	{deployScenario{name: "3 in 100, with outages and usual errors", fails: 0.03}, 0, 300, 40, 100, 0},
+	{deployScenario{name: "3 in 100, ten instances", fails: 0.03, size: 10, isCalm: true, isErrorFree: true}, 0, 300, 50, 100, 0},
 	{deployScenario{name: "equal, 1000 requests a second", rate: 1000, size: 10}, 0, 100, 0, 2, 0},
 }
 

@@ -24,6 +24,8 @@ const (
 	stopDelay = 200 * time.Millisecond
 )
 
+var modelNodes = []string{"n1", "n2", "n3"}
+
 // deployScenario describes generated deploys. The zero value is two equal versions on three instances, behind three
 // proxies with 30 requests a second. Each deploy draws its latency, its usual error rate, its cold start and its outages.
 type deployScenario struct {
@@ -31,12 +33,16 @@ type deployScenario struct {
 	// What the new version does worse from an age of its instances on: shares of its requests, and a factor on latency.
 	fails, hangs, slower float64
 	from                 time.Duration
+	// onOneNode confines its failures to a node, which each deploy draws.
+	onOneNode bool
 
 	size     int
 	rate     float64
 	sessions int // with a hash balancer; one of them always fails
 	// isCalm has no outages. sickNode fails a third of the requests on one node, from the end of the rollout on.
 	isCalm, sickNode bool
+	// isErrorFree has no usual errors. neverEjects is for failures that a proxy passes on, such as 500.
+	isErrorFree, neverEjects bool
 }
 
 // outage is a fault of a dependency. It hits the requests that begin within it, at either version.
@@ -70,6 +76,7 @@ type deployModel struct {
 	latency, sigma, errorRate, cold, coldIn float64
 	outages                                 []outage
 	sessionFactors                          []float64
+	badNode                                 int
 
 	now       time.Duration
 	instances []*modelInstance
@@ -80,6 +87,9 @@ type deployModel struct {
 	usable    []*modelInstance
 
 	succeededAt, comparingSince, pausedUntil time.Duration
+	control                                  *modelInstance
+	// failedBySecond has the number of failed requests so far at the end of each second.
+	failedBySecond []int
 	deployResult
 }
 
@@ -111,6 +121,13 @@ func newDeployModel(s deployScenario, r *rand.Rand) *deployModel {
 
 	for k := range m.meters {
 		m.meters[k] = canary.NewMeter(fsm.Comparison{})
+		m.meters[k].NameNodes(0, modelNodes)
+	}
+	if s.onOneNode {
+		m.badNode = r.IntN(len(modelNodes))
+	}
+	if s.isErrorFree {
+		m.errorRate = 0
 	}
 	for range s.size {
 		m.launch(false).healthyAt = -time.Hour
@@ -165,6 +182,7 @@ func (m *deployModel) run() deployResult {
 	for m.now < time.Hour {
 		m.admit()
 		m.serve(time.Second)
+		m.failedBySecond = append(m.failedBySecond, m.failed)
 
 		var sum canary.Reading
 		for _, meter := range m.meters {
@@ -219,15 +237,29 @@ func (m *deployModel) replace() {
 
 func (m *deployModel) watch(f canary.Finding) {
 	isSettled := f.Harm == canary.HarmNone || f.Harm == canary.HarmShared || f.Harm == canary.HarmOld
+	hasSign := f.Suspicion != "" || (m.hasFailingRequests() && !f.FailedBefore)
+	suspect := slices.Index(modelNodes, f.Node)
+
 	switch {
-	case m.comparingSince == 0 && f.Suspicion != "" && m.now >= m.pausedUntil:
+	case m.comparingSince == 0 && hasSign && m.now >= m.pausedUntil:
 		m.comparingSince = m.now
 		m.comparisons++
-		m.launch(false)
-	case m.comparingSince != 0 && (isSettled || m.now >= m.comparingSince+comparisonTime):
+		m.control = m.launch(false)
+		if suspect >= 0 {
+			m.control.node = suspect
+		}
+	case m.comparingSince == 0:
+	case isSettled, suspect >= 0 && suspect != m.control.node, m.now >= m.comparingSince+comparisonTime:
 		m.comparingSince, m.pausedUntil = 0, m.now+comparisonGap
 		m.keepOld(0)
 	}
+}
+
+// hasFailingRequests is about what a status reports: 1 % of the requests in the last 15 s have failed.
+func (m *deployModel) hasFailingRequests() bool {
+	const seconds = 15
+	before := m.failedBySecond[max(0, len(m.failedBySecond)-1-seconds)]
+	return float64(m.failed-before) >= 0.01*seconds*m.rate
 }
 
 // serve lets time pass, in which requests begin and end.
@@ -287,7 +319,7 @@ func (m *deployModel) faults(i *modelInstance) outage {
 	if age.Seconds() < m.coldIn {
 		o.slower, o.fails = m.cold, o.fails+0.01
 	}
-	if i.isNew && age >= m.from {
+	if i.isNew && age >= m.from && (!m.onOneNode || i.node == m.badNode) {
 		o.fails, o.hangs, o.slower = o.fails+m.fails, m.hangs, o.slower*cmp.Or(m.slower, 1)
 	}
 	if m.sickNode && m.succeededAt != 0 && i.node == 1 {
@@ -347,7 +379,7 @@ func (m *deployModel) end(f flight) {
 	m.failed++
 	seen.failures++
 	out := m.count(func(i *modelInstance) bool { return i.byProxy[f.proxy].backAt != 0 })
-	if seen.failures >= 5 && seen.backAt == 0 && 2*(out+1) <= m.count(func(i *modelInstance) bool { return i.serves }) {
+	if !m.neverEjects && seen.failures >= 5 && seen.backAt == 0 && 2*(out+1) <= m.count(func(i *modelInstance) bool { return i.serves }) {
 		seen.span = max(2*seen.span, firstEjection)
 		seen.backAt = m.now + seen.span
 		m.reroute(f.proxy)

@@ -9,7 +9,7 @@ type Harm int
 const (
 	// HarmUnknown means that there is too little concurrent traffic, or none.
 	HarmUnknown Harm = iota
-	// HarmNone means that enough recent concurrent traffic rules out gross harm, and both versions are well.
+	// HarmNone means that enough recent concurrent traffic rules out gross harm and shows no other, and both versions are well.
 	HarmNone
 	// HarmLikely means that the new version does worse, but that is not proven yet.
 	HarmLikely
@@ -34,6 +34,11 @@ type Finding struct {
 	// RestsOnGap says that there is a suspicion only because of requests that came while the group had no instance.
 	// The proxies cannot tell whose fault that was.
 	RestsOnGap bool
+	// Node is the node on which the new version's errors concentrate, or "". Only the old version on that node can
+	// show whether they are the version's.
+	Node string
+	// FailedBefore says that the old version used to fail one request in 200 or more.
+	FailedBefore bool
 	// New and Old are the measurements behind Reason, or else behind Suspicion.
 	New, Old fsm.Measurement
 }

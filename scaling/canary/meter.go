@@ -2,6 +2,7 @@ package canary
 
 import (
 	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -16,6 +17,8 @@ const (
 	shortWindow  = 10 * time.Second
 	mediumWindow = 40 * time.Second
 	longWindow   = 2 * time.Minute
+	// sampleWindow is for harm that takes a whole comparison to prove: on one node, or to a few requests.
+	sampleWindow = 3 * time.Minute
 )
 
 // The places of the windows in a reading.
@@ -48,7 +51,7 @@ type Attempt struct {
 	Began, Ended time.Duration
 	// Status is that of the response, or 0 if there was none.
 	Status int
-	// Node is a number from 0 on for the instance's node, the same in all proxies.
+	// Node is a number from 0 on for the instance's node, the same in all proxies. See [Meter.NameNodes].
 	Node     int
 	Affinity Affinity
 	// Session is a hash of the session or client, unless the attempt is [Unpinned].
@@ -62,7 +65,8 @@ type Meter struct {
 	// beside it. completed books all of them when they ended.
 	comparable, established, completed timeline
 	// gap books the requests that failed while neither version had an instance.
-	gap timeline
+	gap   timeline
+	nodes []string
 
 	lifetime, past counts
 	isPastClosed   bool // the old version has left once
@@ -92,6 +96,18 @@ func (m *Meter) RememberOld(total fsm.Measurement, latencies map[time.Duration]u
 	}
 }
 
+// NameNodes says which nodes the numbers in later attempts stand for. Only named nodes are judged one by one.
+// The meter keeps the slice.
+func (m *Meter) NameNodes(now time.Duration, names []string) {
+	if slices.Equal(names, m.nodes) {
+		return
+	}
+
+	m.nodes = names
+	m.comparable.cut(now, names)
+	m.completed.cut(now, names)
+}
+
 // Reroute must be called whenever the versions' shares may change, as when an instance comes, goes or is ejected.
 // The numbers are those of the instances that serve, ejected ones included.
 func (m *Meter) Reroute(now time.Duration, newInstances, oldInstances int) {
@@ -104,15 +120,15 @@ func (m *Meter) Reroute(now time.Duration, newInstances, oldInstances int) {
 	m.newInstances, m.oldInstances = newInstances, oldInstances
 	m.hasNewServed = m.hasNewServed || newInstances > 0
 
-	m.comparable.cut(now)
-	m.established.cut(now)
+	m.comparable.cut(now, m.nodes)
+	m.established.cut(now, m.nodes)
 }
 
 // Record counts an attempt.
 func (m *Meter) Record(a Attempt) {
 	bucket := LatencyBucket(a.Ended - a.Began)
 	m.begunWith(&a).count(&a, bucket)
-	m.completed.at(a.Ended, true).side(a.IsNew).count(&a, bucket)
+	m.completed.at(a.Ended, true, m.nodes).side(a.IsNew).count(&a, bucket)
 	if a.IsNew {
 		return
 	}
@@ -129,7 +145,7 @@ func (m *Meter) Record(a Attempt) {
 func (m *Meter) RecordBrokenBody(a Attempt) {
 	broken := part{Errors: 1}
 	m.begunWith(&a).addPart(broken, &a)
-	m.completed.at(a.Ended, true).side(a.IsNew).addPart(broken, &a)
+	m.completed.at(a.Ended, true, m.nodes).side(a.IsNew).addPart(broken, &a)
 	if !a.IsNew && !m.isPastClosed {
 		m.past.addPart(broken, &a)
 	}
@@ -146,7 +162,7 @@ func (m *Meter) RecordUnserved(now time.Duration) {
 	if m.newInstances == 0 {
 		line = &m.gap
 	}
-	line.at(now, true).New.part.add(part{Attempts: 1, Errors: 1}, unweighted())
+	line.at(now, true, m.nodes).New.part.add(part{Attempts: 1, Errors: 1}, unweighted())
 }
 
 // begunWith returns the counts of the attempts that began together with one.
@@ -155,7 +171,12 @@ func (m *Meter) begunWith(a *Attempt) *counts {
 	if a.Affinity == Established {
 		line = &m.established
 	}
-	return line.at(a.Began, false).side(a.IsNew)
+
+	i := line.at(a.Began, false, m.nodes)
+	if a.IsNew && a.IsCold {
+		i.hasColdNew = true
+	}
+	return i.side(a.IsNew)
 }
 
 // Read returns what the meter has counted within the windows that end now.
@@ -172,7 +193,9 @@ func (m *Meter) Read(now time.Duration) *Reading {
 	e.NewInstances, e.OldInstances = m.newInstances, m.oldInstances
 	if e.hasBoth() {
 		e.Present = m.comparable.since(max(m.bothSince, now-longWindow)).strata()
+		e.Warm = m.comparable.since(max(m.bothSince, now-sampleWindow)).warm().strata()
 	}
+	e.Nodes = m.readNodes(now)
 	e.IsOldCold = now < m.oldColdUntil
 	e.Lifetime.addTotals(&m.lifetime, unweighted())
 	e.Past.addTotals(&m.past, unweighted())
@@ -192,6 +215,10 @@ type evidence struct {
 	Established [numWindows]strata `json:"established,omitzero"`
 	// Present is Concurrent since both versions last came to serve together; empty if they do not now.
 	Present strata `json:"present,omitzero"`
+	// Warm is like Present, but longer, and without the intervals in which a new instance was cold.
+	Warm strata `json:"warm,omitzero"`
+	// Nodes has the errors on each node, by its name.
+	Nodes map[string]nodeEvidence `json:"nodes,omitempty"`
 	// Completed has all attempts that ended within each window.
 	Completed [numWindows]pair `json:"completed,omitzero"`
 	// Gap counts the requests that failed within each window while neither version had an instance.
@@ -221,6 +248,8 @@ func (r *Reading) Add(other *Reading) {
 		e.Gap[k] += o.Gap[k]
 	}
 	e.Present.add(&o.Present)
+	e.Warm.add(&o.Warm)
+	e.addNodes(o.Nodes)
 	e.Past.addTotals(&o.Past, unweighted())
 	e.Lifetime.addTotals(&o.Lifetime, unweighted())
 

@@ -17,17 +17,21 @@ const (
 type interval struct {
 	start time.Duration
 	pair
+	// nodes names the nodes by their numbers.
+	nodes []string
+	// hasColdNew says that a new instance within its warm-up had attempts.
+	hasColdNew bool
 }
 
 // timeline holds the intervals of the longest window, the oldest first. Each lasts until the next one starts.
 type timeline []*interval
 
 // cut starts an interval, and forgets those that no window reaches any more.
-func (t *timeline) cut(at time.Duration) {
-	list := append(*t, &interval{start: at})
+func (t *timeline) cut(at time.Duration, nodes []string) {
+	list := append(*t, &interval{start: at, nodes: nodes})
 
 	expired := max(0, len(list)-maxIntervals)
-	for expired+1 < len(list) && list[expired+1].start < at-longWindow {
+	for expired+1 < len(list) && list[expired+1].start < at-sampleWindow {
 		expired++
 	}
 	*t = slices.Delete(list, 0, expired)
@@ -35,9 +39,9 @@ func (t *timeline) cut(at time.Duration) {
 
 // at returns the interval of a moment, or the oldest one if that is forgotten. With endsEarly, an interval ends after
 // minInterval even if only one version had attempts.
-func (t *timeline) at(moment time.Duration, endsEarly bool) *interval {
+func (t *timeline) at(moment time.Duration, endsEarly bool, nodes []string) *interval {
 	if len(*t) == 0 || (*t)[len(*t)-1].isOver(moment, endsEarly) {
-		t.cut(moment)
+		t.cut(moment, nodes)
 	}
 
 	k := len(*t) - 1
@@ -69,33 +73,48 @@ func (t timeline) total() (sum pair) {
 	return sum
 }
 
+// warm returns the intervals in which no new instance was cold.
+func (t timeline) warm() timeline {
+	return slices.DeleteFunc(slices.Clone(t), func(i *interval) bool { return i.hasColdNew })
+}
+
 // strata sums up the intervals in which both versions had attempts.
-func (t timeline) strata() (s strata) {
-	var all, timed extent
+func (t timeline) strata() strata {
+	var sum stratifier
 	for _, i := range t {
-		if !i.hasBoth() {
-			continue
-		}
+		sum.include(i.start, &i.pair)
+	}
+	return sum.strata
+}
 
-		share := weights{attempts: i.New.Attempts / (i.New.Attempts + i.Old.Attempts)}
-		rest := weights{attempts: 1 - share.attempts}
-		raw := weights{attempts: 1}
-		all.include(i.start)
-		if i.New.Timed > 0 && i.Old.Timed > 0 {
-			share.timed = i.New.Timed / (i.New.Timed + i.Old.Timed)
-			rest.timed = 1 - share.timed
-			raw.timed = 1
-			timed.include(i.start)
-		}
+// stratifier makes strata of intervals that come in their order.
+type stratifier struct {
+	strata
+	all, timed extent
+}
 
-		s.Raw.New.addTotals(&i.New, raw)
-		s.Raw.Old.addTotals(&i.Old, raw)
-		s.Weighted.New.add(&i.New, rest)
-		s.Weighted.Old.add(&i.Old, share)
+// include adds an interval, if both versions had attempts in it.
+func (s *stratifier) include(start time.Duration, p *pair) {
+	if !p.hasBoth() {
+		return
 	}
 
-	s.Span, s.TimedSpan = all.length, timed.length
-	return s
+	share := weights{attempts: p.New.Attempts / (p.New.Attempts + p.Old.Attempts)}
+	rest := weights{attempts: 1 - share.attempts}
+	raw := weights{attempts: 1}
+	s.all.include(start)
+	if p.New.Timed > 0 && p.Old.Timed > 0 {
+		share.timed = p.New.Timed / (p.New.Timed + p.Old.Timed)
+		rest.timed = 1 - share.timed
+		raw.timed = 1
+		s.timed.include(start)
+	}
+
+	s.Raw.New.addTotals(&p.New, raw)
+	s.Raw.Old.addTotals(&p.Old, raw)
+	s.Weighted.New.add(&p.New, rest)
+	s.Weighted.Old.add(&p.Old, share)
+	s.Span, s.TimedSpan = s.all.length, s.timed.length
 }
 
 // extent is the distance between the first and the last of some ascending moments.
@@ -153,4 +172,13 @@ func (s *strata) odds(badNew, badOld func(*counts) fraction) float64 {
 		canary:   sample{fraction: fraction{ofNew, share}},
 		baseline: sample{fraction: fraction{ofOld, 1 - share}},
 	}.odds()
+}
+
+// atFullSize returns a weighted rate of one version as a fraction of about as many attempts as it rests on.
+func atFullSize(f fraction, raw, weighted *counts) fraction {
+	if weighted.Attempts <= 0 {
+		return fraction{}
+	}
+	scale := raw.Attempts / weighted.Attempts
+	return fraction{f.bad * scale, f.all * scale}
 }

@@ -15,8 +15,8 @@ const (
 )
 
 // suspicion says how the new version's recent traffic is worse than the old version's past, or "". It also returns
-// the counts of both.
-func (e *evidence) suspicion(old string) (string, *pair) {
+// the counts of both. suspectNode is the node on which its errors concentrate, or "".
+func (e *evidence) suspicion(old, suspectNode string) (string, *pair) {
 	for k := range numWindows {
 		recent := &e.Completed[k].New
 		if text, past := e.suspectErrors(recent, k == short, old); text != "" {
@@ -28,7 +28,56 @@ func (e *evidence) suspicion(old string) (string, *pair) {
 			return fmt.Sprintf("the new version has a %s for %s before", compareQuantiles(p), old), p
 		}
 	}
-	return "", nil
+	return e.suspectPartialHarm(old, suspectNode)
+}
+
+// suspectPartialHarm compares the past with errors that the group's whole traffic dilutes: few but steady ones, and
+// those on one node.
+func (e *evidence) suspectPartialHarm(old, node string) (string, *pair) {
+	usual, isKnown := e.usual(errorsOf)
+	if !isKnown {
+		return "", nil
+	}
+
+	recent, where := e.Completed[long].New.part, ""
+	switch there := e.Nodes[node].Recent; {
+	case grossErrorsOnNode.isExceeded(there.errors(), usual) && standsOut(there.errors(), usual):
+		recent, where = there, " on node "+node
+	case !e.failsSteadily(usual):
+		return "", nil
+	}
+
+	text := fmt.Sprintf("the new version failed %.0f of its last %.0f requests%s (%s), against %s for %s before",
+		recent.Errors, recent.Attempts, where, percent(recent.errors()), percent(usual), old)
+	return text, &pair{New: e.Completed[long].New, Old: *e.pastWith(usual)}
+}
+
+// failsSteadily reports whether the new version has failed slightly more than usual in every part of the long window.
+// A single burst of errors cannot do that.
+func (e *evidence) failsSteadily(usual fraction) bool {
+	var later fraction
+	for k := range numWindows {
+		window := withoutWorstSession(&e.Completed[k].New)
+		if !slightErrors.isExceeded(window.without(later), usual) {
+			return false
+		}
+		later = window
+	}
+	return standsOut(later, usual)
+}
+
+// hasFailedBefore reports whether the old version's errors alone could make a status report failing requests.
+func (e *evidence) hasFailedBefore() bool {
+	usual, isKnown := e.usual(errorsOf)
+	return isKnown && usual.rate() >= slightErrors.margin/slightErrors.factor
+}
+
+// pastWith returns the counts of the old version that have its usual errors.
+func (e *evidence) pastWith(usual fraction) *counts {
+	if usual == e.Past.errors() {
+		return &e.Past
+	}
+	return &e.Lifetime
 }
 
 // withGap returns a copy in which the requests of a gap are errors of the new version.
@@ -48,13 +97,13 @@ func (e *evidence) suspectErrors(recent *counts, isShort bool, old string) (text
 		usual = fraction{unknownPastErrors * minRequests, minRequests}
 	}
 
-	margin := grossErrorMargin
+	harm := grossErrors
 	if isShort {
-		margin = failingMargin
+		harm = outrightErrors
 	}
 	errs, latest := withoutWorstSession(recent), e.Completed[short].New.errors()
-	hasEnded := latest.all >= minPast && !exceedsErrors(latest, usual, grossErrorMargin)
-	if hasEnded || !exceedsErrors(errs, usual, margin) || !standsOut(errs, usual) {
+	hasEnded := latest.all >= minPast && !grossErrors.isExceeded(latest, usual)
+	if hasEnded || !harm.isExceeded(errs, usual) || !standsOut(errs, usual) {
 		return "", nil
 	}
 
@@ -63,17 +112,13 @@ func (e *evidence) suspectErrors(recent *counts, isShort bool, old string) (text
 		return text, &counts{}
 	}
 
-	past = &e.Past
-	if usual != past.errors() {
-		past = &e.Lifetime
-	}
 	text = fmt.Sprintf("%s, against %s for %s before", text, percent(usual), old)
 
 	during := e.Past.errors()
-	if during.all >= minPast && !exceedsErrors(errs, during, grossErrorMargin) {
+	if during.all >= minPast && !grossErrors.isExceeded(errs, during) {
 		text += fmt.Sprintf(", but %s during the rollout: the cause may be a dependency", percent(during))
 	}
-	return text, past
+	return text, e.pastWith(usual)
 }
 
 // withoutWorstSession returns the errors but for those of the worst cohort, so that one broken client raises no suspicion.

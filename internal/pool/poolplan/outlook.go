@@ -13,16 +13,17 @@ import (
 
 // Outlook says what the pools do about the instances of a group that find no node; "" if there is nothing to say.
 // It names the pools that help or, if none does, why each does not.
-func Outlook(s *fsm.State, group string, now time.Time) string {
+// It also reports whether one of them will add a node for it.
+func Outlook(s *fsm.State, group string, now time.Time) (text string, willGrow bool) {
 	if s.NodePools.Len() == 0 {
-		return ""
+		return "", false
 	}
 
 	p := &planner{Input: Input{State: s, Now: now}, sketch: scaling.NewSketch(s, now)}
 	unplaced := p.place(p.sketch.Missing())
 	k := slices.IndexFunc(unplaced, func(d scaling.Demand) bool { return d.Group.Name == group && !d.IsRun })
 	if k < 0 {
-		return ""
+		return "", false
 	}
 
 	var helping, others []string
@@ -36,9 +37,9 @@ func Outlook(s *fsm.State, group string, now time.Time) string {
 	}
 
 	if len(helping) > 0 {
-		return strings.Join(bounded(helping), "; ")
+		return strings.Join(bounded(helping), "; "), true
 	}
-	return strings.Join(bounded(others), "; ")
+	return strings.Join(bounded(others), "; "), false
 }
 
 // outlookOf says what one pool does about a need. It never quotes the provider, because viewers read it.

@@ -26,7 +26,10 @@ func TestOutlook(t *testing.T) {
 		w.web(1)
 		w.Store()
 
-		got := poolplan.Outlook(w.State(), "web", w.Now)
+		got, willGrow := poolplan.Outlook(w.State(), "web", w.Now)
+		if willGrow != strings.Contains(want, " add") {
+			t.Errorf("with %q, a pool will grow: %t", got, willGrow)
+		}
 		if !strings.HasPrefix(got, want) || (got == "") != (want == "") || strings.Contains(got, "secret") || strings.Contains(got, "tiny") {
 			t.Errorf("got %q, want %q", got, want)
 		}

@@ -8,6 +8,7 @@ import { instanceLink, paged, some, sum } from './common.js'
 
 const CAUSES = {
   instance_5xx: ['Instance returned an error', '5xx · check its logs'],
+  grpc_error: ['gRPC call ended with a server error', 'UNKNOWN, INTERNAL, UNAVAILABLE or the like · check its logs'],
   no_instance: ['No instance available', '503 · all are unhealthy or at capacity'],
   no_connection: ['Could not connect to any instance', '502 · check that instances listen on their port'],
   timeout: ['Instance timed out', '504 or 502 · it is overloaded or hung'],

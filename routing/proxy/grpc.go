@@ -1,0 +1,51 @@
+package proxy
+
+import (
+	"net/http"
+	"slices"
+)
+
+// A gRPC call that fails has the HTTP status 200. Its own status comes in the trailers, or in a head that ends the
+// stream. Server errors count in rollouts and in the diagnosis. They cause no retry or ejection, because the call may
+// have had an effect, and they change no label of an HTTP status.
+
+const (
+	grpcStatusField = "Grpc-Status"
+	grpcOK          = "0"
+)
+
+// grpcServerErrors are the statuses that google.rpc.Code maps to 5xx: UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED,
+// INTERNAL, UNAVAILABLE and DATA_LOSS.
+var grpcServerErrors = []string{"2", "4", "12", "13", "14", "15"}
+
+// hasGRPCResponse reports whether the head of the response says nothing about the outcome yet.
+func (c *upConn) hasGRPCResponse() bool {
+	return c.call != nil && c.resp.Status == http.StatusOK && isGRPC(c.call.response.Header.Get("Content-Type"))
+}
+
+// grpcStatus returns the status of a response whose body was read to its end; "" if it has none, as with gRPC-Web.
+func (c *h2cCall) grpcStatus() string {
+	if status := c.response.Header.Get(grpcStatusField); status != "" {
+		return status
+	}
+	return c.response.Trailer.Get(grpcStatusField)
+}
+
+// settleGRPCCall counts the outcome of a call whose response was passed on as a whole.
+func (x *exchange) settleGRPCCall(c *upConn) {
+	switch status := c.call.grpcStatus(); {
+	case status == grpcOK || status == "":
+		c.inst.noteCompleted(x.now())
+	case slices.Contains(grpcServerErrors, status):
+		c.inst.stats.grpcErrors.Add(1)
+		x.t.stats.grpcErrors.Add(1)
+		x.t.tally.recordBrokenBody(x.up, x.splitPoint())
+		x.t.compared.recordFailedCall(&x.picker, x.attemptAt)
+	}
+}
+
+// stillServes reports whether the newest plan has k.up, and it does not drain.
+func (k *picker) stillServes() bool {
+	t := k.newest()
+	return t != nil && t.all[k.up.id] != nil && !t.all[k.up.id].Draining
+}
