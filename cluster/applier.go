@@ -224,6 +224,20 @@ func (a *applier) heal(s *fsm.State) bool {
 	return true
 }
 
+// catchUpWith installs a peer's state, which covers the log up to a position, unless this node's is as new.
+func (a *applier) catchUpWith(s *fsm.State, position uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.stop.Load() != nil { // that is for the healer
+		return
+	}
+
+	if s.Index() > a.machine.State().Index() {
+		a.install(s)
+	}
+	a.advance(position)
+}
+
 // install replaces the state and moves the position to its index.
 func (a *applier) install(s *fsm.State) {
 	a.machine.Replace(s)

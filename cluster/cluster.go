@@ -66,7 +66,8 @@ func Open(cfg Config) (*Cluster, error) {
 		follower.run, c.reads.seekConfirmation, healer.watchDigests, c.leadership.run, failover.watchLeader, failover.watchDisk,
 		c.consensus.adjustTimers, c.consensus.watchLostVote, founding.run, c.admission.seek, c.admission.watchProgress, c.admission.endRecovery,
 		c.presence.watchIdentity, c.presence.recordLevel, c.presence.watchTwin, c.presence.gossip.keepJoining, c.foreign.watch,
-		c.consensus.stream.prepareFailover,
+		c.consensus.stream.prepareFailover, c.consensus.withdrawal.restartAfterRepair,
+		func(ctx context.Context) { c.consensus.withdrawal.mirror(ctx, c.applier) },
 	}
 	for range maxBatchesFlying {
 		c.loops = append(c.loops, c.writes.run)
@@ -175,6 +176,7 @@ func (c *Cluster) Kill() {
 
 // shutDown ends all parts of the node. With leave it says goodbye by gossip.
 func (c *Cluster) shutDown(leave bool) {
+	c.consensus.withdrawal.release()
 	c.writes.close()
 	c.peers.port.Close()
 	c.consensus.stop()

@@ -27,6 +27,7 @@ type consensus struct {
 	futures     async.Group   // ends with Raft
 	down        chan struct{} // closed when Raft has shut down
 
+	withdrawal   *withdrawal
 	caller       caller
 	transferring chan struct{} // holds a token during a transfer of leadership
 	refusing     refusalStreak
@@ -38,6 +39,8 @@ func newConsensus(p *process, state *raftState, peers *peers) *consensus {
 		leaderships: make(chan bool, 64), down: make(chan struct{}),
 		caller: peers, transferring: make(chan struct{}, 1),
 	}
+	c.withdrawal = newWithdrawal(p, state, peers, c.leaderships)
+	c.files.withdrawal = c.withdrawal
 	c.pacer = &pacer{node: p, raft: state, arrived: c.arrived}
 	return c
 }
@@ -45,10 +48,15 @@ func newConsensus(p *process, state *raftState, peers *peers) *consensus {
 // start starts Raft, and applies the entries that an earlier process of this node knew to be
 // committed. Raft applies them only after a leader has said how far the log is committed.
 func (c *consensus) start(a *applier) error {
+	stable, err := newStableStore(c.files.Stable, c.withdrawal)
+	if err != nil {
+		return errUnopened(c.cfg.DataDir, err)
+	}
+
 	c.trans = newRaftTransport(c.process, c.raftState, c.stream, c.pacer)
 	logs, snaps := c.files.logs, snapshotStore{c.files.Snapshots}
 	committed := logs.recall() // before Raft appends anything
-	r, err := raft.NewRaft(c.config(), raftFSM{a, logs}, logs, c.files.Stable, snaps, c.trans)
+	r, err := raft.NewRaft(c.config(), raftFSM{a, logs}, logs, stable, snaps, c.trans)
 	if err != nil {
 		return errors.Join(errUnusable(c.cfg.DataDir, err), c.trans.Close())
 	}
@@ -187,7 +195,9 @@ func (c *consensus) reconfigure(ctx context.Context, change raft.ConfigurationCh
 
 // bootstrap begins this node's log with a configuration.
 func (c *consensus) bootstrap(first servers) error {
-	return c.raft.Load().BootstrapCluster(raft.Configuration{Servers: first}).Error()
+	return c.await(c.withdrawal.released, func() error {
+		return awaitFuture(c.raft.Load().BootstrapCluster(raft.Configuration{Servers: first}), c.down)
+	})
 }
 
 // campaign makes this node a candidate at once, like the target of a leadership transfer.
@@ -253,7 +263,8 @@ func (c *consensus) stuckFor() time.Duration {
 // refusals returns how many appends this node has refused. excused is true while its disk is
 // busy or failing, or while it installs a snapshot.
 func (c *consensus) refusals() (count int64, excused bool) {
-	return c.trans.refused.Load(), c.stuckFor() > 0 || c.files.logs.failing.Load() || c.trans.installing.Load()
+	isDiskTroubled := c.stuckFor() > 0 || c.files.logs.failing.Load() || c.status().withdrawn
+	return c.trans.refused.Load(), isDiskTroubled || c.trans.installing.Load()
 }
 
 // patience returns how long this node currently waits for a leader. A node that cannot write its

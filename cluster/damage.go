@@ -103,14 +103,14 @@ func readEntry(log raft.LogStore, index uint64, l *raft.Log) (err error) {
 
 // checkVote checks that the stored term and vote are not older than the log.
 func checkVote(s Stores, last uint64) error {
-	number := func(key string) uint64 {
-		n, err := s.Stable.GetUint64([]byte(key))
+	number := func(key []byte) uint64 {
+		n, err := s.Stable.GetUint64(key)
 		if err != nil {
 			return 0 // the stores have no common error for a missing key
 		}
 		return n
 	}
-	if term, vote := number("CurrentTerm"), number("LastVoteTerm"); term < last || vote > term {
+	if term, vote := number(keyCurrentTerm), number(keyVoteTerm); term < last || vote > term {
 		return fmt.Errorf("inconsistent terms: current term %d, last vote in term %d, last entry in term %d", term, vote, last)
 	}
 	return nil

@@ -10,6 +10,9 @@ import (
 // errStalled is the answer of a leader whose disk has stalled.
 var errStalled = errors.New("this node's disk has stalled, so it cannot act as leader")
 
+// errNotInRaft is the response to a Raft message of a node that has withdrawn.
+var errNotInRaft = errors.New("the node has withdrawn from Raft because of its disk")
+
 // errMalformed is the error for a message of another node that cannot be decoded.
 var errMalformed = errors.New("malformed message")
 

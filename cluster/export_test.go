@@ -221,6 +221,7 @@ func NewLogStore(below raft.LogStore, snaps raft.SnapshotStore, lost func(error)
 type onLost func(error)
 
 func (f onLost) lostPlace(err error)  { f(err) }
+func (onLost) diskFailed(error)       {}
 func (onLost) appended(time.Duration) {}
 func (onLost) replaces(_, _ uint64)   {}
 
@@ -315,3 +316,11 @@ func (c *Cluster) RemoveUnchecked(ctx context.Context, name string) error {
 
 // BoundCommit corrects an append before Raft gets it.
 var BoundCommit = boundCommit
+
+// GrantsVote asks this node's Raft for its vote. last is both the index and the term of the candidate's last entry.
+func (c *Cluster) GrantsVote(ctx context.Context, candidate string, term, last uint64) bool {
+	r, err := c.consensus.trans.inject(ctx, &raft.RequestVoteRequest{
+		RPCHeader: header(candidate), Term: term, LastLogIndex: last, LastLogTerm: last, LeadershipTransfer: true,
+	})
+	return err == nil && r.Response.(*raft.RequestVoteResponse).Granted
+}

@@ -116,7 +116,7 @@ func (f *failover) peerAgrees(ctx context.Context, name string) bool {
 // by one, in case it is dead as well.
 func (f *failover) campaignAfterCrash(ctx context.Context, dead string) {
 	all, term := f.raft.servers(), f.raft.status().term
-	if !all.isVoter(f.cfg.Name) || f.replica.Halted() != nil {
+	if !all.isVoter(f.cfg.Name) || f.replica.Halted() != nil || f.raft.status().withdrawn {
 		f.waitTurn(ctx, dead, f.cfg.Timing.Heartbeat)
 		return
 	}

@@ -279,7 +279,7 @@ func (l *leadership) announceCommits(ctx context.Context, term uint64) error {
 func (l *leadership) standAgain(ctx context.Context, term uint64) {
 	able := func() bool {
 		s := l.raft.status()
-		return s.state == raft.Follower && s.term == term && !s.stalled && l.replica.Halted() == nil
+		return s.state == raft.Follower && s.term == term && !s.stalled && !s.withdrawn && l.replica.Halted() == nil
 	}
 	for !l.confirmTerm(ctx, l.peers, l.raft.servers().voters(), term, "") { // until Raft's own timer ends the wait
 		if !able() || !async.Sleep(ctx, retryWaitMax) {

@@ -59,6 +59,8 @@ type logStore struct {
 // logObserver is told what happens to the log.
 type logObserver interface {
 	appended(took time.Duration)
+	// diskFailed says that the disk is read-only or broken.
+	diskFailed(err error)
 	// lostPlace says that Raft has to be restarted: it and the store disagree about the log.
 	lostPlace(err error)
 	// replaces names the entries that Raft deletes to replace them.
@@ -97,6 +99,8 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	s.mu.Unlock()
 	if lost {
 		s.observer.lostPlace(err)
+	} else if isDiskFailure(err) {
+		s.observer.diskFailed(err)
 	}
 	return err
 }
@@ -214,6 +218,9 @@ func (s *logStore) DeleteRange(from, to uint64) error {
 	s.reset()
 	s.mu.Unlock()
 	if err := s.LogStore.DeleteRange(from, to); err != nil {
+		if isDiskFailure(err) {
+			s.observer.diskFailed(err)
+		}
 		return err
 	}
 	if to < last {

@@ -464,7 +464,7 @@ func (ms *members) leave(ctx context.Context) error {
 // serveRemoved stops this node after its removal. One that has asked for it stops by itself.
 func (ms *members) serveRemoved(context.Context, []byte) ([]byte, error) {
 	err := ms.markLeft()
-	if err == nil && ms.self.role() != roleLeaving {
+	if ms.self.role() != roleLeaving { // also if its disk cannot record that
 		ms.fail(fsm.Errorf(fsm.Conflict, "node", ms.cfg.Name, "was removed from the cluster").
 			WithHint("to rejoin, empty its directory %s except for volumes/, and start it with an invitation from `paceline node invite`, run on a member", ms.cfg.DataDir))
 	}

@@ -177,7 +177,7 @@ type progress struct {
 	// Clock is the machine's time in nanoseconds; nodes of the first release send
 	// 0.
 	Clock int64 `json:"clock,omitempty"`
-	// Outside says that the node takes no part in Raft yet.
+	// Outside says that the node takes no part in Raft.
 	Outside bool `json:"outside,omitempty"`
 	// Unreachable says that the node named in the request cannot be dialled.
 	Unreachable bool `json:"unreachable,omitempty"`
@@ -189,6 +189,9 @@ func (p *peers) serveStatus(ctx context.Context, req []byte) ([]byte, error) {
 	leader, _ := p.raft.leader()
 	s := p.raft.status()
 	mine := progress{Last: s.last, Position: p.replica.position(), Term: s.term, Leader: leader, Outside: !p.self.role().hears()}
+	if s.withdrawn { // without a log, it is the last choice in a failover, also for earlier releases
+		mine.Last, mine.Outside = 0, true
+	}
 	mine.Clock = p.replica.clock.wall().UnixNano()
 	if _, known := p.dir.get(string(req)); known {
 		_, err := p.probe(ctx, p.cfg.Timing.Redial, string(req))
@@ -217,8 +220,8 @@ func (p *peers) ask(ctx context.Context, limit time.Duration, node string) (its 
 
 // serveTerm is a voter's part of [process.confirmTerm].
 func (p *peers) serveTerm(context.Context, []byte) ([]byte, error) {
-	if !p.self.role().hears() {
-		return nil, peer.ErrNotLeader // it has forgotten its term
+	if !p.self.role().hears() || p.raft.status().withdrawn {
+		return nil, peer.ErrNotLeader // it has forgotten its term, or cannot store a newer one
 	}
 	return binary.AppendUvarint(nil, p.raft.status().term), nil
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -21,6 +22,8 @@ type raftFiles struct {
 	Stores
 	took atomic.Int64 // microseconds of the last append
 	logs *logStore    // wraps Stores.Log once the role is chosen
+
+	withdrawal *withdrawal
 }
 
 func errUnusable(dir string, err error) error {
@@ -114,8 +117,18 @@ func (f *raftFiles) appended(took time.Duration) {
 	f.took.Store(took.Microseconds())
 }
 
-// lostPlace implements [logObserver]. It restarts the node, so that Raft reads the log again.
+// diskFailed implements [logObserver].
+func (f *raftFiles) diskFailed(err error) {
+	f.withdrawal.begin(fmt.Errorf("cannot write the Raft log: %w", err))
+}
+
+// lostPlace implements [logObserver]. It restarts the node, so that Raft reads the log again. If the disk is at fault, the
+// restart waits for it.
 func (f *raftFiles) lostPlace(err error) {
+	if _, isErrno := errors.AsType[syscall.Errno](err); isErrno {
+		f.diskFailed(err)
+		return
+	}
 	f.fail(fmt.Errorf("%w: cannot write the Raft log while replacing entries: %v", ErrRestart, err))
 }
 

@@ -29,10 +29,21 @@ type raftState struct {
 	// successor is nil unless this node has given up leadership because its disk is stuck.
 	// Its Raft then hears nothing, and this is the leader that other nodes have named.
 	successor atomic.Pointer[string]
+	// withdrawn is nil unless the disk has failed; see [withdrawal].
+	withdrawn atomic.Pointer[withdrawn]
+}
+
+// withdrawn is why a node has withdrawn from Raft, and the leader that it has found since.
+type withdrawn struct {
+	cause  error
+	leader string
 }
 
 func (s *raftState) leader() (string, <-chan struct{}) {
 	changed := s.moved.Wait()
+	if now := s.withdrawn.Load(); now != nil {
+		return now.leader, changed
+	}
 	if name := s.successor.Load(); name != nil {
 		return *name, changed
 	}
@@ -52,7 +63,7 @@ func (s *raftState) leaderTerm() uint64 {
 
 func (s *raftState) status() (now raftStatus) {
 	if r := s.raft.Load(); r != nil {
-		now = raftStatus{true, r.State(), r.CommitIndex(), r.LastIndex(), r.CurrentTerm(), s.successor.Load() != nil}
+		now = raftStatus{true, r.State(), r.CommitIndex(), r.LastIndex(), r.CurrentTerm(), s.successor.Load() != nil, s.withdrawn.Load() != nil}
 	}
 	return now
 }
@@ -77,6 +88,14 @@ func (s *raftState) setSuccessor(name string) {
 	}
 }
 
+// follow names the leader while this node is withdrawn.
+func (s *raftState) follow(leader string) {
+	if was := s.withdrawn.Load(); was.leader != leader {
+		s.withdrawn.Store(&withdrawn{cause: was.cause, leader: leader})
+		s.moved.Fire()
+	}
+}
+
 // hasLeader reports whether this node knows a leader.
 func hasLeader(r raftView) bool {
 	name, _ := r.leader()
@@ -90,10 +109,12 @@ type raftStatus struct {
 	commit, last, term uint64
 	// stalled says that the node has given up leadership because its disk is stuck.
 	stalled bool
+	// withdrawn says that the node takes no part in Raft, because its disk has failed.
+	withdrawn bool
 }
 
 // leads reports whether Raft sees this node as the leader and its disk lets it act as one.
-func (s raftStatus) leads() bool { return s.state == raft.Leader && !s.stalled }
+func (s raftStatus) leads() bool { return s.state == raft.Leader && !s.stalled && !s.withdrawn }
 
 // servers is Raft's configuration.
 type servers []raft.Server

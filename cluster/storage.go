@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+	"github.com/shirou/gopsutil/v4/disk"
 	"go.etcd.io/bbolt"
 	bbolterrors "go.etcd.io/bbolt/errors"
 
@@ -212,9 +213,17 @@ func (d dirStorage) openLog(bolt *raftboltdb.BoltStore, s *Stores) error {
 }
 
 // failed returns the error for a directory that cannot be opened.
-func (d dirStorage) failed(err error) error {
-	return fsm.Errorf(fsm.Unavailable, "data directory", d.dir, "cannot be opened: %v", err).
+func (d dirStorage) failed(err error) error { return errUnopened(d.dir, err) }
+
+func errUnopened(dir string, err error) error {
+	return fsm.Errorf(fsm.Unavailable, "data directory", dir, "cannot be opened: %v", err).
 		WithHint("check that the directory is writable and the disk is not full")
+}
+
+// isFull reports whether the log has no space for another segment.
+func (d dirStorage) isFull() bool {
+	usage, err := disk.Usage(d.dir)
+	return err == nil && usage.Total > 0 && usage.Free < wal.SegmentSize
 }
 
 // SetAside implements [Storage]. It moves the files into a new directory beside

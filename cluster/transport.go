@@ -48,10 +48,10 @@ func newRaftStream(p *process, r raftView, port *peer.Port) *raftStream {
 // make the sender count this node. A peer may remember acknowledgements that are missing in
 // this node's log. The log is then an old copy, so the node restarts and stays outside.
 func (s *raftStream) hears(other peer.Hello) bool {
-	if !s.self.role().hears() {
+	now := s.raft.status()
+	if !s.self.role().hears() || now.withdrawn {
 		return false
 	}
-	now := s.raft.status()
 	if !now.started || other.Held <= max(now.last, s.self.identity().Since) {
 		return true
 	}
@@ -221,9 +221,14 @@ func (t *raftTransport) deliver(rpc raft.RPC) {
 // one message with the highest possible term would end the cluster for good.
 var errTerm = errors.New("the message's term is implausibly far ahead")
 
-// refuses reports whether a message has a term that is too far ahead to be real. If
+// refuses reports whether this node has withdrawn, or a message has a term that is too far ahead to be real. If
 // so, it answers with an error.
 func (t *raftTransport) refuses(rpc raft.RPC) bool {
+	if t.raft.status().withdrawn {
+		rpc.Respond(nil, errNotInRaft)
+		return true
+	}
+
 	var term uint64
 	switch m := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
@@ -300,7 +305,7 @@ func (t *raftTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, r
 	if heartbeat && !t.gate.isShut(id) {
 		t.pacer.holdHeartbeat(string(id))
 	}
-	if t.raft.status().stalled { // followers must not take a stuck leader for a healthy one
+	if now := t.raft.status(); now.stalled || now.withdrawn { // followers must not take a stuck leader for a healthy one
 		return errStalled
 	}
 	if !heartbeat {
@@ -440,6 +445,10 @@ func (t *raftTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, 
 
 // inject sends a message to this node's own Raft and returns its answer.
 func (t *raftTransport) inject(ctx context.Context, cmd any) (raft.RPCResponse, error) {
+	if t.raft.status().withdrawn {
+		return raft.RPCResponse{}, errNotInRaft
+	}
+
 	reply := make(chan raft.RPCResponse, 1)
 	select {
 	case t.inbox <- raft.RPC{Command: cmd, RespChan: reply}:

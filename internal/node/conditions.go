@@ -21,7 +21,7 @@ func (n *Node) newMonitor() error {
 	} else if n.env.Storage == nil { // or the data is not on this machine's disk
 		checks = append(checks, conditions.Disk(n.cfg.DataDir, conditions.ProbeDir))
 	}
-	checks = append(checks, conditions.Appends("the Raft log", n.cluster.AppendTime), conditions.Shortage(n.shortage))
+	checks = append(checks, conditions.Appends("the Raft log", n.cluster.AppendTime), conditions.Withdrawal(n.cluster.DiskFailure), conditions.Shortage(n.shortage))
 	if n.store != nil {
 		checks = append(checks, conditions.Store(n.storeDir().Path(), n.store.Failure), conditions.Appends("the store", n.store.AppendTime), n.checkMemory)
 	}

@@ -142,3 +142,14 @@ func Appends(log string, appendTime func() time.Duration) Check {
 		return fault(fsm.ConditionDiskStalled, "", fmt.Sprintf("an append to %s has not finished within %s", log, stallAfter))
 	}
 }
+
+// Withdrawal checks whether a failed write has taken the node out of Raft. failure returns that write's error, or nil.
+func Withdrawal(failure func() error) Check {
+	return func(context.Context) []fsm.NodeCondition {
+		err := failure()
+		if err == nil {
+			return nil
+		}
+		return fault(fsm.ConditionDiskStalled, "", "the node has withdrawn from Raft: "+err.Error())
+	}
+}

@@ -1,0 +1,168 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"syscall"
+	"time"
+
+	"github.com/pacelinehq/paceline/cluster/peer"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+)
+
+const (
+	// probesToRestart is how many writes in a row must succeed before a withdrawn node restarts.
+	probesToRestart = 3
+	// copyRest is how many times as long as a copy of the state has taken the leader is left alone afterwards.
+	copyRest = 20
+)
+
+// withdrawal takes a node whose disk has failed out of Raft, for the rest of this process's life. See ADR 77.
+//
+//	in Raft ──a write fails──► withdrawn ──the disk accepts writes again──► restart
+//
+// A withdrawn node stays a member, but exchanges no Raft messages. It copies the leader's state instead, so its proxy and
+// its agent go on, and it forwards writes like any follower.
+type withdrawal struct {
+	*process
+	raft  *raftState
+	peers stateSource
+	port  *peer.Port
+	// leaderships is told when a leader withdraws, because Raft's main loop may be held.
+	leaderships chan<- bool
+	begun       chan struct{}
+	// released ends when the node begins to shut down, and with it a main loop that is held.
+	released context.Context
+	release  context.CancelFunc
+}
+
+func newWithdrawal(p *process, state *raftState, peers *peers, leaderships chan<- bool) *withdrawal {
+	w := &withdrawal{process: p, raft: state, peers: peers, port: peers.port, leaderships: leaderships, begun: make(chan struct{})}
+	w.released, w.release = context.WithCancel(p.ctx)
+	return w
+}
+
+// isDiskFailure reports whether an append has failed because the disk is read-only or broken. Raft copes with a full one.
+func isDiskFailure(err error) bool {
+	return errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.EIO)
+}
+
+// cause returns why the node has withdrawn, or nil.
+func (w *withdrawal) cause() error {
+	if now := w.raft.withdrawn.Load(); now != nil {
+		return now.cause
+	}
+	return nil
+}
+
+func errWithdrawn(cause error) error {
+	return fsm.Errorf(fsm.Unavailable, "", "", "the node has withdrawn from Raft because of its disk: %v", cause).
+		WithHint("check the disk and the kernel log; the node rejoins by itself once the disk accepts writes")
+}
+
+// begin withdraws the node, unless it is withdrawn already.
+func (w *withdrawal) begin(cause error) {
+	if !w.raft.withdrawn.CompareAndSwap(nil, &withdrawn{cause: cause}) {
+		return
+	}
+	w.raft.moved.Fire()
+	w.port.Cut(kindRaft)
+	close(w.begun)
+
+	if w.raft.ready.Load() != 0 {
+		select {
+		case w.leaderships <- false:
+		case <-w.released.Done():
+		}
+	}
+	w.log.Error("withdrawing from Raft until the disk accepts writes; the proxy and the instances keep running", "error", cause)
+}
+
+// awaitBegin reports false if ctx ends before the node withdraws.
+func (w *withdrawal) awaitBegin(ctx context.Context) bool { return waitChange(ctx, w.begun, 0) }
+
+// restartAfterRepair restarts a withdrawn node when its disk works again.
+func (w *withdrawal) restartAfterRepair(ctx context.Context) {
+	if !w.awaitBegin(ctx) {
+		return
+	}
+
+	for passed := 0; passed < probesToRestart; {
+		if !async.Sleep(ctx, w.cfg.Timing.Patience) {
+			return
+		}
+		if w.acceptsWrites() {
+			passed++
+		} else {
+			passed = 0
+		}
+	}
+	w.fail(fmt.Errorf("%w: its disk accepts writes again", ErrRestart))
+}
+
+// acceptsWrites replaces the identity file, which takes a new file, a sync and a rename, as a start does.
+func (w *withdrawal) acceptsWrites() bool {
+	if dir, isDir := w.cfg.Storage.(dirStorage); isDir && dir.isFull() {
+		return false
+	}
+	return w.self.save(func(*identity) {}) == nil
+}
+
+// mirror keeps the state of a withdrawn node close to the leader's, until ctx ends.
+func (w *withdrawal) mirror(ctx context.Context, a *applier) {
+	if !w.awaitBegin(ctx) {
+		return
+	}
+
+	var restUntil time.Time
+	for async.Sleep(ctx, w.cfg.Timing.Patience) {
+		its := w.findLeader(ctx)
+		w.raft.follow(its.Leader)
+		if its.Leader == "" {
+			continue
+		}
+
+		w.replica.heard(notice{term: its.Term, index: its.Position})
+		if its.Position <= w.replica.position() || time.Now().Before(restUntil) {
+			continue
+		}
+
+		began := time.Now()
+		s, err := w.peers.fetchState(ctx, its.Leader)
+		if err != nil {
+			w.log.Warn("cannot fetch state from peer", "peer", its.Leader, "error", err)
+			continue
+		}
+		a.catchUpWith(s, its.Position)
+		restUntil = time.Now().Add(copyRest * time.Since(began))
+	}
+}
+
+// findLeader returns the progress of the leader that a voter names, or an empty one.
+func (w *withdrawal) findLeader(ctx context.Context) progress {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	voters := without(w.raft.servers().voters(), w.cfg.Name)
+	for its := range askAll(ctx, &w.wg, voters, func(node string) progress { return w.leaderOf(ctx, node) }) {
+		if its.Leader != "" {
+			return its
+		}
+	}
+	return progress{}
+}
+
+// leaderOf returns the progress of a node's leader if that confirms that it leads, and otherwise an empty one.
+func (w *withdrawal) leaderOf(ctx context.Context, node string) progress {
+	its, err := w.peers.ask(ctx, w.cfg.Timing.PeerTimeout, node)
+	if err == nil && its.Leader != "" && its.Leader != node { // it may have become a voter after this node withdrew
+		node = its.Leader
+		its, err = w.peers.ask(ctx, w.cfg.Timing.PeerTimeout, node)
+	}
+	if err != nil || its.Leader != node {
+		return progress{}
+	}
+	return its
+}

@@ -1,0 +1,172 @@
+package cluster_test
+
+import (
+	"errors"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pacelinehq/paceline/cluster"
+)
+
+// failingStorage is a node's directory whose writes can be made to fail.
+type failingStorage struct {
+	cluster.Storage
+	// failing has the beginning of the names of what cannot be written: "log", "identity", or a key of the stable store.
+	failing atomic.Pointer[string]
+}
+
+// mayBreak gives a node a failingStorage.
+func mayBreak(c *cluster.Config) {
+	c.Storage = &failingStorage{Storage: cluster.NewDirStorage(c.DataDir, c.LogStore, c.Logger)}
+}
+
+func breakDisk(n *node, what string) { n.cfg.Storage.(*failingStorage).failing.Store(&what) }
+func repairDisk(n *node)             { n.cfg.Storage.(*failingStorage).failing.Store(nil) }
+
+func (s *failingStorage) write(what string, do func() error) error {
+	if failing := s.failing.Load(); failing != nil && strings.HasPrefix(what, *failing) {
+		return syscall.EROFS
+	}
+	return do()
+}
+
+func (s *failingStorage) Open() (cluster.Stores, error) {
+	stores, err := s.Storage.Open()
+	stores.Log, stores.Stable = failingLog{stores.Log, s}, failingStable{stores.Stable, s}
+	return stores, err
+}
+
+func (s *failingStorage) WriteIdentity(b []byte) error {
+	return s.write("identity", func() error { return s.Storage.WriteIdentity(b) })
+}
+
+type failingLog struct {
+	raft.LogStore
+	disk *failingStorage
+}
+
+func (l failingLog) StoreLogs(logs []*raft.Log) error {
+	return l.disk.write("log", func() error { return l.LogStore.StoreLogs(logs) })
+}
+
+type failingStable struct {
+	raft.StableStore
+	disk *failingStorage
+}
+
+func (s failingStable) Set(key, value []byte) error {
+	return s.disk.write(string(key), func() error { return s.StableStore.Set(key, value) })
+}
+
+func (s failingStable) SetUint64(key []byte, value uint64) error {
+	return s.disk.write(string(key), func() error { return s.StableStore.SetUint64(key, value) })
+}
+
+func (f *fleet) awaitWithdrawal(n *node) {
+	f.t.Helper()
+	f.until(n.name+" withdraws", func() bool { return errors.Is(n.DiskFailure(), syscall.EROFS) })
+}
+
+func TestNodeWithAFailedDiskFollowsFromOutside(t *testing.T) {
+	t.Parallel()
+	for _, role := range []string{"leader", "follower"} {
+		t.Run(role, func(t *testing.T) {
+			t.Parallel()
+			f := running(t, 3, mayBreak)
+			followers := f.followers()
+			faulty, healthy := f.leader(), followers[0]
+			if role == "follower" {
+				faulty = followers[1]
+			}
+
+			breakDisk(faulty, "")
+			mustPut(t, healthy.Cluster, "elsewhere")
+			f.awaitWithdrawal(faulty)
+			if err := faulty.Ready(); err == nil || !strings.Contains(err.Error(), "read-only file system") {
+				t.Errorf("its readiness is %v", err)
+			}
+
+			// The others hold an election without it.
+			f.eventually("a transfer", func() error { return healthy.TransferLeadership(within(t), "") })
+			_, err := faulty.Propose(within(t), put("here"))
+			must(t, err)
+			for _, name := range []string{"elsewhere", "here"} {
+				if !faulty.State().Templates.Has(name) {
+					t.Errorf("after its own write, its state lacks %s", name)
+				}
+			}
+			if voters := healthy.Status().Quorum.Voters; voters != 3 {
+				t.Errorf("there are %d voters", voters)
+			}
+
+			repairDisk(faulty)
+			if err := f.ends(faulty); !errors.Is(err, cluster.ErrRestart) {
+				t.Fatalf("it has ended with %v", err)
+			}
+			f.start(faulty)
+			f.settled()
+			f.allSee("elsewhere", "here")
+		})
+	}
+}
+
+// TestVoteThatCannotBeStored fails each write of a vote, and asks for a vote in the same term after a restart.
+func TestVoteThatCannotBeStored(t *testing.T) {
+	t.Parallel()
+	const longLog, emptyLog = 1000, 0
+
+	for _, key := range []string{"CurrentTerm", "LastVoteCand", "LastVoteTerm"} {
+		t.Run(key, func(t *testing.T) {
+			t.Parallel()
+			f := running(t, 3, mayBreak)
+			voter := f.nodes[0]
+			f.kill(f.nodes[1])
+			f.kill(f.nodes[2])
+			term := voter.Status().Term + 10
+			if !voter.GrantsVote(within(t), "n2", term, longLog) {
+				t.Fatal("a healthy node has refused its vote")
+			}
+
+			breakDisk(voter, key)
+			granted := make(chan bool)
+			go func() { granted <- voter.GrantsVote(within(t), "n3", term+1, longLog) }()
+			f.awaitWithdrawal(voter)
+			f.stop(voter)
+			if <-granted {
+				t.Error("it has granted a vote that it could not store")
+			}
+
+			repairDisk(voter)
+			f.start(voter)
+			if voter.GrantsVote(within(t), "n2", term+1, emptyLog) {
+				t.Error("it has voted for its previous candidate, whose log is too short")
+			}
+		})
+	}
+}
+
+func TestSingleNodeWithAFailedDiskKeepsItsState(t *testing.T) {
+	t.Parallel()
+	f := running(t, 1, mayBreak)
+	n := f.nodes[0]
+	mustPut(t, n.Cluster, "before")
+
+	breakDisk(n, "")
+	go func() { _, _ = n.Propose(within(t), put("refused")) }()
+	f.awaitWithdrawal(n)
+	if s := n.State(); !s.Templates.Has("before") || s.Templates.Has("refused") {
+		t.Errorf("its state has %d templates", s.Templates.Len())
+	}
+
+	repairDisk(n)
+	if err := f.ends(n); !errors.Is(err, cluster.ErrRestart) {
+		t.Fatalf("it has ended with %v", err)
+	}
+	f.start(n)
+	mustPut(t, n.Cluster, "after")
+	sees(t, n, "before", "after")
+}
