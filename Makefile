@@ -244,7 +244,7 @@ bench-sharding: build ## Compare with Redis Cluster on a million keys while node
 	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
 	bin/paceline-bench sharding -paceline bin/paceline $(ARGS)
 
-bench-fleet: build ## Measure joins, idle cost, a rollout and failures with 3, 25 and 50 agents (Linux, root); ARGS="-nodes 25 -idle 1m" shortens it
+bench-fleet: build ## Measure joins, idle cost, a rollout and failures with 3, 25 and 50 agents (Linux, root); ARGS="-nodes 25 -idle 1m" shortens it, "-baseline BINARY" compares the idle cost
 	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
 	bin/paceline-bench fleet -paceline bin/paceline $(ARGS)
 

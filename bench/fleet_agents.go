@@ -55,7 +55,7 @@ func voterCount(size int) int { return min(defaultMaxVoters, size-1+size%2) }
 // nodes, a port that was free a moment ago would be taken by another node's outgoing connection.
 func newAgents(o *fleetOptions, size int) (*agents, error) {
 	a := &agents{
-		voters: voterCount(size), dir: filepath.Join(o.dir, strconv.Itoa(size)),
+		voters: voterCount(size), dir: filepath.Join(o.dir, o.logPrefix+strconv.Itoa(size)),
 		http: &http.Client{Timeout: attemptDeadline, Transport: &http.Transport{}}, log: o.log,
 	}
 
@@ -85,7 +85,7 @@ func newAgents(o *fleetOptions, size int) (*agents, error) {
 		n.proc = &proc{
 			binary: command[0], args: command[1:], session: true,
 			env: []string{"XDG_CONFIG_HOME=" + filepath.Join(a.dir, name+"-config")}, // each has its own, as on its own machine
-			log: filepath.Join(o.logDir(), fmt.Sprintf("%d-%s.log", size, name)),
+			log: filepath.Join(o.logDir(), fmt.Sprintf("%s%d-%s.log", o.logPrefix, size, name)),
 		}
 		if err := os.WriteFile(n.log, nil, 0o644); err != nil {
 			return nil, err

@@ -20,6 +20,9 @@ import (
 	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
+// baseline is the column of the binary that -baseline names.
+const baseline = "baseline"
+
 // Rows of the fleet benchmark.
 const (
 	rowReady          = "all nodes ready"
@@ -38,6 +41,7 @@ const (
 // fleetOptions are what the command line chooses.
 type fleetOptions struct {
 	paceline     string
+	baseline     string // another binary whose idle cost is measured too; may be empty
 	pacelineArgs []string
 	program      string // what instances run
 	sizes        []int  // ascending
@@ -53,6 +57,7 @@ type fleetOptions struct {
 	profiles     string
 	dir          string
 	out          string
+	logPrefix    string // of the names of the agents' logs
 	log          func(format string, args ...any)
 }
 
@@ -64,6 +69,7 @@ func parseFleet(args []string) (*fleetOptions, error) {
 
 	f := flag.NewFlagSet("fleet", flag.ContinueOnError)
 	f.StringVar(&o.paceline, "paceline", "bin/paceline", "the paceline binary")
+	f.StringVar(&o.baseline, "baseline", "", "another paceline binary, whose idle cost at each size is measured first and compared")
 	f.DurationVar(&o.idle, "idle", 10*time.Minute, "how long the idle fleet is measured")
 	f.DurationVar(&o.deadline, "deadline", 5*time.Minute, "how long each wait may take before it is reported as incomplete")
 	f.IntVar(&o.instances, "instances", 500, "instances of the group that is rolled out")
@@ -88,6 +94,10 @@ func parseFleet(args []string) (*fleetOptions, error) {
 		if !slices.ContainsFunc(fleetPhases, func(p fleetPhase) bool { return p.name == name }) {
 			errs = append(errs, fmt.Errorf("there is no phase %q; there are %s", name, f.Lookup("run").DefValue))
 		}
+	}
+
+	if o.baseline != "" && !slices.Contains(o.phases, "idle") {
+		errs = append(errs, errors.New("-baseline needs the phase idle"))
 	}
 
 	for text := range strings.SplitSeq(*sizes, ",") {
@@ -135,17 +145,34 @@ func runFleet(ctx context.Context, args []string) error {
 		r.note("the voters' priority cannot be raised without CAP_SYS_NICE: all agents run as other programs do")
 	}
 
-	for _, size := range o.sizes {
-		if err = measureFleet(ctx, o, r, size); err != nil {
-			break
-		}
-	}
+	err = measureSizes(ctx, o, r)
 
 	fmt.Println()
 	if printErr := r.print(os.Stdout); err != nil || printErr != nil {
 		return errors.Join(err, printErr)
 	}
 	return r.save(o.out)
+}
+
+// measureSizes measures a fleet of each size, after one of the baseline binary if there is one.
+func measureSizes(ctx context.Context, o *fleetOptions, r *fleetReport) error {
+	other, otherReport := *o, r.ofBaseline()
+	other.paceline, other.phases, other.profiles, other.logPrefix = o.baseline, []string{"idle"}, "", baseline+"-"
+	if o.baseline != "" {
+		r.peer = baseline
+	}
+
+	for _, size := range o.sizes {
+		if o.baseline != "" {
+			if err := measureFleet(ctx, &other, otherReport, size); err != nil {
+				return fmt.Errorf("%s: %w", baseline, err)
+			}
+		}
+		if err := measureFleet(ctx, o, r, size); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // prepare finds the instances' program, and makes the directories.
@@ -183,7 +210,8 @@ func (o *fleetOptions) logDir() string { return filepath.Join(filepath.Dir(o.out
 // fleetReport is the report of all sizes.
 type fleetReport struct {
 	*report
-	log func(format string, args ...any)
+	system string // whose figures are recorded
+	log    func(format string, args ...any)
 	// leaderCostPerNode is that of the last size whose idle cost was measured.
 	leaderCostPerNode float64
 }
@@ -191,11 +219,19 @@ type fleetReport struct {
 func newFleetReport(log func(format string, args ...any)) *fleetReport {
 	r := newReport()
 	r.peer = ""
-	return &fleetReport{report: r, log: log}
+	return &fleetReport{report: r, system: ours, log: log}
+}
+
+// ofBaseline returns a report that adds the figures of the baseline binary to the same rows.
+func (r *fleetReport) ofBaseline() *fleetReport {
+	return &fleetReport{report: r.report, system: baseline, log: r.log}
 }
 
 // note records what the figures do not show.
 func (r *fleetReport) note(format string, args ...any) {
+	if r.system == baseline {
+		format = baseline + ": " + format
+	}
 	r.log(format, args...)
 	r.notes = append(r.notes, fmt.Sprintf(format, args...))
 }
@@ -276,8 +312,8 @@ func (f *fleetRun) runPhase(ctx context.Context, phase fleetPhase) {
 
 // record adds a figure of the current phase.
 func (f *fleetRun) record(name, unit string, value float64) {
-	f.log("%s: %s: %s %s", f.section, name, figure(map[string]float64{ours: value}, ours), unit)
-	f.report.add(ours, key{f.section, name, unit, median}, value)
+	f.log("%s: %s: %s: %s %s", f.report.system, f.section, name, figure(map[string]float64{ours: value}, ours), unit)
+	f.report.add(f.report.system, key{f.section, name, unit, median}, value)
 }
 
 // await repeats check until it succeeds or the deadline has passed. Meanwhile it logs the error of check as progress,

@@ -20,6 +20,7 @@ import (
 func TestParseFleet(t *testing.T) {
 	for _, bad := range [][]string{
 		{"-nodes", "2"}, {"-nodes", "x"}, {"-nodes", "101"}, {"-run", "dance"}, {"-idle", "0s"}, {"-instances", "0"}, {"-port-base", "19900"},
+		{"-baseline", "old", "-run", "rollout"},
 	} {
 		if _, err := parseFleet(bad); err == nil {
 			t.Errorf("%v was accepted", bad)
@@ -109,6 +110,18 @@ func TestFleetIdleFigures(t *testing.T) {
 	if f.recordIdle(before, after, time.Second) == nil {
 		t.Error("an agent that exited went unnoticed")
 	}
+}
+
+func TestFleetComparesWithTheBaseline(t *testing.T) {
+	f := fakeFleet(t, http.NotFound)
+	f.report.peer = baseline
+	old := *f
+	old.report = f.report.ofBaseline()
+
+	old.record(rowLeaderCPU, "%", 4)
+	old.report.note("an election")
+	f.record(rowLeaderCPU, "%", 5)
+	wantRows(t, f.report, "paceline baseline ratio", "CPU of the leader % 5 4 1.25", "baseline: an election")
 }
 
 // TestFleetWaitsUntilALossIsNoticed has a cluster that still reports all as well, with the lost node in it.
