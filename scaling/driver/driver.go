@@ -78,6 +78,10 @@ type unknownLaunch struct{ error }
 // Unwrap returns the error that is marked, and the mark.
 func (e unknownLaunch) Unwrap() []error { return []error{e.error, ErrUnknownLaunch} }
 
+// OOMScoreAdj is the oom_score_adj of instances on Linux. When the machine runs out of memory, the kernel kills them before the
+// node, and before any other program that has less than half of the memory.
+const OOMScoreAdj = 500
+
 // Spec is one instance to run.
 type Spec struct {
 	// ID is the instance's id, and the intent of the Start.
@@ -190,6 +194,8 @@ type Usage struct {
 	// two looks.
 	CPUPercent float64
 	HasCPU     bool
+	// Cores is the same use as a number of cores.
+	Cores float64
 	// MemoryPercent is relative to the memory of the template, or to the
 	// node's memory when the template names none.
 	MemoryPercent float64

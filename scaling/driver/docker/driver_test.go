@@ -50,7 +50,7 @@ func TestContainerIsConfined(t *testing.T) {
 	st := n.run(t, s)
 	serves(t, st)
 	found, err := ask("GET", "/containers/"+n.nameOf("a")+"/json", nil)
-	for _, want := range []string{`"User":"65534:65534"`, `"CapAdd":null`, `"CapDrop":["ALL"]`, "no-new-privileges", `"NanoCpus":500000000`, `"` + own + `":{`, `"RW":false`} {
+	for _, want := range []string{`"User":"65534:65534"`, `"CapAdd":null`, `"CapDrop":["ALL"]`, "no-new-privileges", `"NanoCpus":500000000`, `"OomScoreAdj":500`, `"` + own + `":{`, `"RW":false`} {
 		if !strings.Contains(found, want) || strings.Contains(found, "canary") {
 			t.Errorf("want %s and no secret in %s, %v", want, found, err)
 		}

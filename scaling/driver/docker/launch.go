@@ -208,7 +208,8 @@ func (d *Driver) confine(s driver.Spec) *containertypes.HostConfig {
 			NanoCPUs: int64(s.Resources.CPU * 1e9), Memory: s.Resources.MemoryMiB << 20, MemorySwap: s.Resources.MemoryMiB << 20,
 			PidsLimit: new(int64(maxProcesses)),
 		},
-		LogConfig: containertypes.LogConfig{Type: "json-file", Config: map[string]string{"max-size": "2m", "max-file": "2"}},
+		OomScoreAdj: driver.OOMScoreAdj,
+		LogConfig:   containertypes.LogConfig{Type: "json-file", Config: map[string]string{"max-size": "2m", "max-file": "2"}},
 	}
 
 	if d.cfg.User == "" { // what an image needs that begins as root and then changes its user

@@ -300,19 +300,27 @@ func joinAfter(dirs []string, first int) {
 		return
 	}
 
-	moved := map[int]bool{}
+	visitSession(first, func(pid int) {
+		for _, dir := range dirs {
+			join(dir, pid)
+		}
+	})
+}
+
+// visitSession gives each process of a session something that its children inherit. It looks again for those that were
+// forked meanwhile.
+func visitSession(first int, visit func(pid int)) {
+	visited := map[int]bool{}
 	pending := []int{first}
 	for round := 0; round < sweepRounds && len(pending) > 0; round++ {
 		for _, pid := range pending {
-			moved[pid] = true
-			for _, dir := range dirs {
-				join(dir, pid)
-			}
+			visited[pid] = true
+			visit(pid)
 		}
 
 		pending = slices.DeleteFunc(pids(), func(pid int) bool {
 			session, err := unix.Getsid(pid)
-			return err != nil || session != first || moved[pid]
+			return err != nil || session != first || visited[pid]
 		})
 	}
 }
@@ -382,7 +390,7 @@ func removeCgroups(dirs []string) {
 }
 
 // outOfMemory reports whether the kernel has killed a process of a group
-// because of its memory limit.
+// for lack of memory.
 func outOfMemory(dirs []string) bool {
 	for _, dir := range dirs {
 		for _, file := range []string{"memory.events", "memory.oom_control"} {

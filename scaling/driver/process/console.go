@@ -129,6 +129,7 @@ func (d *Driver) spawnExec(i *instance, u user, file string, argv []string, attr
 	pid := p.Pid
 	_ = p.Release() // watchExec reaps it
 
+	visitSession(pid, raiseOOMScore)
 	d.lower(pid)
 	if !attr.Sys.UseCgroupFD {
 		joinAfter(r.Cgroup, pid)

@@ -67,6 +67,7 @@ func (d *Driver) Exec(ctx context.Context, id string, argv []string) error {
 	defer confined.close()
 	err = u.start(cmd.SysProcAttr, confined, cmd.Start)
 	if err == nil {
+		raiseOOMScore(cmd.Process.Pid)
 		d.lower(cmd.Process.Pid)
 		err = cmd.Wait()
 	}

@@ -212,6 +212,7 @@ func (d *Driver) spawn(i *instance, file string, argv []string, dir string, grou
 		return 0, err
 	}
 	pid := p.Pid
+	visitSession(pid, raiseOOMScore)
 	d.lower(pid)
 	// The driver waits for processes by itself, in one way for children and
 	// for adopted ones.

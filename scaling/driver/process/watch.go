@@ -117,6 +117,9 @@ func (d *Driver) conclude(i *instance, e driver.Exit) {
 	r := i.record()
 	if outOfMemory(r.Cgroup) {
 		e.Note = "exceeded its memory limit"
+		if r.Resources.MemoryMiB == 0 { // it was the machine's that ran out
+			e.Note = "out of memory"
+		}
 	}
 	allGone := d.killLeftovers(i.dir, &r)
 	if !allGone {
