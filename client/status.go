@@ -60,6 +60,7 @@ const (
 	ProblemQuarantined = "quarantined"
 	ProblemOldAnswer   = "old_answer"
 	ProblemNotifier    = "notifier"
+	ProblemToken       = "token"
 )
 
 // Severities of a [StatusProblem].
@@ -75,7 +76,7 @@ type StatusProblem struct {
 	// Severity is "problem" or "warning".
 	Severity string `json:"severity,omitempty"`
 	// Kind is "no_leader", "quorum", "state", "node", "keyspace", "group", "pool", "volume",
-	// "cron", "certificate", "quarantined", "old_answer" or "notifier".
+	// "cron", "certificate", "quarantined", "old_answer", "notifier" or "token".
 	Kind string `json:"kind"`
 	// Name is the name of the affected node, group, keyspace, pool, host or notifier. With Code, it identifies the problem.
 	Name string `json:"name,omitempty"`

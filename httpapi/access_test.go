@@ -56,6 +56,7 @@ var access = map[string]httpapi.Access{
 	"stop-instance": httpapi.Operator, "send-heartbeat": httpapi.Operator, "get-instance-logs": httpapi.Operator,
 	"get-instance-output": httpapi.Operator,
 	"preview-drain":       httpapi.Operator, "list-instance-checks": httpapi.Viewer,
+	"list-node-usage": httpapi.Viewer, "list-instance-usage": httpapi.Viewer,
 	"list-nodes": httpapi.Viewer, "get-node": httpapi.Viewer, "drain-node": httpapi.Operator, "undrain-node": httpapi.Operator,
 	"get-drain-status": httpapi.Operator, "leave-node": httpapi.Admin, "remove-node": httpapi.Admin,
 	"get-decision": httpapi.Viewer, "export-history": httpapi.Viewer, "import-history": httpapi.Operator,

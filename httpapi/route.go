@@ -86,7 +86,7 @@ func routes() []*route {
 	return slices.Concat(
 		kindRoutes(),
 		maintenanceRoutes(), historyRoutes(), metricsRoutes(),
-		instanceRoutes(), nodeRoutes(), invitationRoutes(), tokenRoutes(), auditRoutes(), clusterRoutes(), statusRoutes(), eventRoutes(), stateRoutes(), probeRoutes(),
+		instanceRoutes(), nodeRoutes(), usageRoutes(), invitationRoutes(), tokenRoutes(), auditRoutes(), clusterRoutes(), statusRoutes(), eventRoutes(), stateRoutes(), probeRoutes(),
 		rolloutRoutes(), deployRoutes(), templateVersionRoutes(), autoscalerRoutes(), applyRoutes(), runRoutes(), certificateRoutes(),
 		serviceRoutes(), consulRoutes(), trafficRoutes(), activityRoutes(), decisionRoutes(), seriesRoutes(),
 		consoleRoutes(),

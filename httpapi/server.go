@@ -54,6 +54,8 @@ type Config struct {
 	Actual func(s *fsm.State, group string) (policy.Actual, error)
 	// Fleet previews drains and reads health checks; nil refuses them as unavailable.
 	Fleet Fleet
+	// InstanceUsage asks nodes what their instances use, and returns that by ID; with nil, none is measured.
+	InstanceUsage func(ctx context.Context, nodes []string) map[string]client.ProcessUsage
 	// Images resolves the tags of images; nil stores them as they are.
 	Images Images
 	// Traffic tells what the proxies have counted; nil refuses it as unavailable.

@@ -37,7 +37,7 @@ func getStatus(c *call) error {
 	v := &overview{
 		// Without a leader since its start, a node's clock goes on from the newest entry.
 		state: s, now: latest(c.s.cfg.Cluster.Now(), s.Time().Add(c.stale)), age: c.stale, diagnosis: result,
-		groups: map[string]*groupTally{}, nodes: map[string]*client.NodeSummary{}, templates: map[string]*fsm.Template{},
+		groups: map[string]*groupTally{}, nodes: map[string]*client.NodeSummary{},
 	}
 	st := v.status(c.s.cfg.Node, cluster)
 
@@ -76,10 +76,9 @@ type overview struct {
 	age       time.Duration
 	diagnosis diagnosis.Result
 
-	out       client.Status
-	groups    map[string]*groupTally
-	nodes     map[string]*client.NodeSummary
-	templates map[string]*fsm.Template // by name and version: they are stored encoded
+	out    client.Status
+	groups map[string]*groupTally
+	nodes  map[string]*client.NodeSummary
 }
 
 // groupTally counts the instances of one group.
@@ -167,7 +166,9 @@ func (v *overview) addNodes() {
 	for _, i := range v.state.Instances.All() {
 		v.addInstance(i)
 	}
+	reserved := newReservations(v.state).byNode()
 	for _, n := range v.nodes {
+		n.Used = reserved[n.Name]
 		v.out.Nodes = append(v.out.Nodes, *n)
 	}
 	v.out.Totals.Nodes = len(v.out.Nodes)
@@ -193,21 +194,6 @@ func (v *overview) addInstance(i *fsm.Instance) {
 	if n.State == client.NodeUnreachable {
 		t.outOfReach++
 	}
-	if t := v.template(i.Template, i.Version); t != nil && t.Driver != fsm.DriverWebhook {
-		n.Used.CPU += t.Resources.CPU
-		n.Used.MemoryMiB += t.Resources.MemoryMiB
-		n.Used.StorageGiB += t.Resources.StorageGiB
-	}
-}
-
-func (v *overview) template(name string, version int) *fsm.Template {
-	key := fmt.Sprintf("%s/%d", name, version)
-	t, seen := v.templates[key]
-	if !seen {
-		t, _ = v.state.TemplateAt(name, version)
-		v.templates[key] = t
-	}
-	return t
 }
 
 // addGroups lists the groups, those with problems first.

@@ -131,7 +131,8 @@ const nodesScript = `
   state.nodes = nodes
 
   go('/ui/nodes')
-  await says('.verdict', /cores and .* free on 3 ready nodes/)
+  await says('.verdict', /cores and .* unreserved on 3 ready nodes/)
+  await says('tbody tr', /cores? of .* unreserved.*iB of .*iB unreserved/)
   await press('Drain n3')
   await says('#sheet', /1 instance will stay on this node/)
   type('#sheet input', 'new kernel')

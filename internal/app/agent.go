@@ -9,6 +9,7 @@ import (
 	"os/signal"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -21,7 +22,7 @@ import (
 
 // agentFlagGroups are the headings of the agent's help.
 var agentFlagGroups = []cli.FlagGroup{
-	{Title: "Node", Flags: []string{"config", "name", "zone", "label", "data-dir", "backup-dir", "store-memory"}},
+	{Title: "Node", Flags: []string{"config", "name", "zone", "label", "data-dir", "backup-dir", "store-memory", "pressure-after"}},
 	{Title: "Cluster", Flags: []string{"join", "bootstrap-expect", "non-voter", "max-voters", "dead-node-grace", "restart-grace", "hold-feature-level", "profile", "raft-log-store"}},
 	{Title: "Network", Flags: []string{
 		"bind", "advertise", "port-base", "api-addr", "public-api", "peer-addr", "gossip-addr", "redis-addr", "redis-cluster-addr",
@@ -85,6 +86,8 @@ they change. SIGHUP reloads them at once, and the token file too.`,
 			return errors.New("this binary has no xDS server; build paceline-xds with `make build-xds` and run that instead")
 		})
 	}
+	cmd.Flags().DurationVar(&cfg.PressureAfter, "pressure-after", time.Minute,
+		"how long this machine may be short of CPU, memory, file descriptors or disk space for Docker before that is a warning; 0 turns these warnings off")
 	cmd.Flags().StringVar(&file, "config", "", "YAML configuration file; its keys are the flag names")
 	cli.GroupFlags(cmd, agentFlagGroups)
 	return cmd

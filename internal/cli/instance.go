@@ -57,12 +57,17 @@ func instanceCommand(a *app) *cobra.Command {
 
 func instanceList(a *app) *cobra.Command {
 	filters := map[string]*string{}
-	cmd := listVerb(a, "list", "List instances", "paceline instance list\npaceline instance list --group web --state running -o wide", exactly(0), instanceView(a),
+	usage := usageCells{}
+	cmd := listVerb(a, "list", "List instances", "paceline instance list\npaceline instance list --group web --state running -o wide   # with reserved and used CPU and memory", exactly(0), withUsage(instanceView(a), usage),
 		func(ctx context.Context, c *client.Client, _ []string, opts ...client.Option) (*client.List[fsm.Instance], error) {
 			for name, v := range filters {
 				opts = append(opts, client.WithFilter(name, *v))
 			}
-			return c.ListInstances(ctx, opts...)
+			page, err := c.ListInstances(ctx, opts...)
+			if err == nil && a.output == "wide" {
+				usage.readInstances(ctx, c, opts...)
+			}
+			return page, err
 		})
 	for _, name := range []string{"group", "node", "zone", "template", "state", "health"} {
 		filters[name] = cmd.Flags().String(name, "", "filter by "+name)
@@ -78,7 +83,12 @@ func instanceGet(a *app) *cobra.Command {
 				return err
 			}
 
-			err = showOne(a, a.Out, instanceView(a), i)
+			usage := usageCells{}
+			if a.human() {
+				usage.readInstances(ctx, c, client.WithFilter("id", i.ID))
+			}
+
+			err = showOne(a, a.Out, withUsage(instanceView(a), usage), i)
 			a.readFailedOutput(ctx, c, i).section(a.Out)
 			return err
 		})

@@ -56,7 +56,8 @@ func nodeCommand(a *app) *cobra.Command {
 
 func nodeList(a *app) *cobra.Command {
 	var pools map[string]string
-	v := nodeView(a)
+	usage := usageCells{}
+	v := withUsage(nodeView(a), usage)
 	v.columns = slices.Insert(v.columns, 2, column[fsm.Node]{
 		title: "POOL", when: func() bool { return len(pools) > 0 }, cell: func(n *fsm.Node) string { return dash(pools[n.Name]) },
 	})
@@ -65,6 +66,7 @@ func nodeList(a *app) *cobra.Command {
 		nodes, err := c.ListNodes(ctx, opts...)
 		if err == nil && a.human() {
 			pools = poolsOfNodes(ctx, c)
+			usage.readNodes(ctx, c)
 		}
 		return nodes, err
 	}
@@ -72,13 +74,21 @@ func nodeList(a *app) *cobra.Command {
 }
 
 func nodeGet(a *app) *cobra.Command {
+	usage := usageCells{}
 	cmd := a.verb("get NAME", "Show a node", "paceline node get n1 -o yaml", exactly(1),
-		showing(a, nodeViewWith(a, true), func(ctx context.Context, c *client.Client, args []string) (*fsm.Node, error) {
-			return c.GetNode(ctx, args[0])
+		showing(a, withUsage(nodeViewWith(a, true), usage), func(ctx context.Context, c *client.Client, args []string) (*fsm.Node, error) {
+			n, err := c.GetNode(ctx, args[0])
+			if err == nil && a.human() {
+				usage.readNodes(ctx, c)
+			}
+			return n, err
 		}))
 	cmd.Long = `Show a node and its listeners: TRAFFIC, HTTP and HTTPS are those of --traffic-addr, --http-addr and --https-addr.
 INTERNAL says whether instances of internal services may run there. They are refused if instances listen on a public
-address and the node lacks --allow-public-instances.`
+address and the node lacks --allow-public-instances.
+
+CPU and MEMORY are the node's capacity, and RESERVED is what the templates of its instances take of it. USED is measured,
+and includes the machine's other programs.`
 	return a.live(cmd, nodeNames)
 }
 

@@ -246,8 +246,8 @@ func nodeSummaryView(a *app, st *client.Status) view[client.NodeSummary] {
 			{title: "POOL", when: func() bool { return len(st.Pools) > 0 }, cell: func(n *client.NodeSummary) string { return dash(n.Pool) }},
 			{title: "VERSION", cell: func(n *client.NodeSummary) string { return dash(n.Version) }},
 			{title: "INSTANCES", cell: func(n *client.NodeSummary) string { return strconv.Itoa(n.Instances) }},
-			{title: "CPU", cell: func(n *client.NodeSummary) string { return plain(n.Used.CPU) + "/" + plain(n.Resources.CPU) }},
-			{title: "MEMORY", cell: func(n *client.NodeSummary) string {
+			{title: "CPU RESERVED", cell: func(n *client.NodeSummary) string { return plain(n.Used.CPU) + "/" + plain(n.Resources.CPU) }},
+			{title: "MEMORY RESERVED", cell: func(n *client.NodeSummary) string {
 				return fmt.Sprintf("%d/%dMiB", n.Used.MemoryMiB, n.Resources.MemoryMiB)
 			}},
 		},

@@ -34,6 +34,19 @@ const (
 	maxNames     = 3  // names in one message
 )
 
+// The thresholds of machines and tokens.
+const (
+	busyShare       = 0.9 // of a machine's cores or memory, or of Docker's disk, are in use
+	descriptorShare = 0.8
+	ampleDisk       = 10 << 30         // bytes; so much free space is never low
+	reliefAfter     = 30 * time.Second // a reported pressure ends when it has been absent for so long
+
+	usualSkew = 2 * time.Second // clocks may differ by so much
+
+	tokenNotice = 7 * 24 * time.Hour // a token is reported for so long before it expires, or for the last quarter of its life
+	briefToken  = 24 * time.Hour     // a token that is valid for no longer is meant to expire
+)
+
 // The thresholds of traffic. A step is the time of one [Sample].
 const (
 	// Step is the time between two samples, and between two calls of [History.Observe].

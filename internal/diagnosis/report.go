@@ -18,7 +18,15 @@ type Report struct {
 	Conditions []fsm.NodeCondition `json:"conditions,omitempty"`
 	// Users has the instances, by ID, that run as another user than new ones will.
 	Users map[string]UserChange `json:"users,omitempty"`
+	// Machine is nil unless the node has measured its machine recently.
+	Machine *Machine `json:"machine,omitempty"`
+	// Clock is the time of the node's machine. ClockAhead is how far that is at least ahead of the clock of the node that asked.
+	Clock      time.Time     `json:"clock,omitzero"`
+	ClockAhead time.Duration `json:"-"`
 }
+
+// IsRecent reports whether a report still describes its node at a cluster time.
+func (r Report) IsRecent(now time.Time) bool { return now.Sub(r.At) <= reportMaxAge }
 
 // UserChange has the user ID of a running instance, and that of the next launch on its node.
 type UserChange struct {
@@ -101,7 +109,7 @@ func (d *diagnosis) collectReports() {
 		r, has := d.Reports[name]
 		d.noteTrouble(r.Samples)
 
-		isRecent := has && d.Now.Sub(r.At) <= reportMaxAge
+		isRecent := has && r.IsRecent(d.Now)
 
 		if isRecent && name != d.Node {
 			d.nodeNamed[name].addConditions(fsm.NormalizeConditions(r.Conditions))

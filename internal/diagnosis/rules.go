@@ -54,6 +54,11 @@ var rules = []Rule{
 	{string(fsm.ConditionStoreSetAside), warning, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionDriverDown), problem, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionPortNotOpen), problem, client.ProblemNode, nodeCondition},
+	{cpuPressure, warning, client.ProblemNode, nodePressure},
+	{memoryPressure, warning, client.ProblemNode, nodePressure},
+	{descriptorPressure, warning, client.ProblemNode, nodePressure},
+	{dockerDiskLow, warning, client.ProblemNode, nodePressure},
+	{"clock_skew", warning, client.ProblemNode, clockSkew},
 
 	{"last_copy_damaged", problem, client.ProblemKeyspace, lastCopyDamaged},
 	{"shards_unavailable", problem, client.ProblemKeyspace, shardsUnavailable},
@@ -141,6 +146,8 @@ var rules = []Rule{
 	{fsm.CodeNotifierFailing, warning, client.ProblemNotifier, notifierFailing},
 	{"heartbeat_failing", warning, client.ProblemNotifier, heartbeatFailing},
 	{"notifier_paused", warning, client.ProblemNotifier, notifierPaused},
+
+	{"token_expiring", warning, client.ProblemToken, tokenExpiring},
 }
 
 // Rules returns all rules.

@@ -14,6 +14,7 @@ import (
 type diagnostics struct {
 	reports *remote.Reports
 	history atomic.Pointer[diagnosis.History]
+	machine atomic.Pointer[measurement]
 	// users does not change: only instances that were adopted at the start can have another user.
 	users map[string]diagnosis.UserChange
 }
@@ -39,7 +40,7 @@ func (n *Node) newDiagnostics() error {
 		}
 	}
 
-	n.diagnostics.reports = remote.NewReports(n.cfg.Name, n.cluster, n.ownReport)
+	n.diagnostics.reports = remote.NewReports(n.cfg.Name, n.cluster, n.ownReport, n.wallClock)
 	n.diagnostics.reports.Serve()
 	return nil
 }
@@ -47,6 +48,9 @@ func (n *Node) newDiagnostics() error {
 func (n *Node) startDiagnostics(ctx context.Context) {
 	n.wg.Go(func() { n.diagnostics.reports.Run(ctx) })
 	n.wg.Go(func() { n.recordDiagnosisHistory(ctx) })
+	if n.env.Storage == nil { // or it does not run on this machine
+		n.wg.Go(func() { n.measureMachine(ctx) })
+	}
 }
 
 // recordDiagnosisHistory runs on every node, so that the first request for a status already knows how
@@ -63,7 +67,10 @@ func (n *Node) recordDiagnosisHistory(ctx context.Context) {
 }
 
 func (n *Node) ownReport() diagnosis.Report {
-	return diagnosis.Report{Samples: n.remote.traffic.Samples(), Conditions: n.conditions(), Users: n.diagnostics.users}
+	return diagnosis.Report{
+		Samples: n.remote.traffic.Samples(), Conditions: n.conditions(), Users: n.diagnostics.users,
+		Machine: n.machine(), Clock: n.wallClock(),
+	}
 }
 
 // evidence gathers what the diagnosis needs besides the state. It waits briefly for the other nodes.

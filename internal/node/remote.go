@@ -28,6 +28,7 @@ type remotes struct {
 	suspects     *remote.Suspects
 	tallies      *remote.Tallies
 	traffic      *remote.Traffic
+	usage        *remote.Usage
 	volumes      *remote.Volumes
 	witness      *remote.Witness
 }
@@ -45,6 +46,7 @@ func (n *Node) newRemotes() error {
 	r.redis = remote.NewRedisAddresses(n.cfg.Name, n.cluster, n.ownRedisAddress)
 	r.samples = remote.NewSamples(n.cluster)
 	r.tallies = remote.NewTallies(n.cluster)
+	r.usage = remote.NewUsage(n.cluster)
 	r.volumes = remote.NewVolumes(n.cluster)
 	return nil
 }
@@ -92,6 +94,7 @@ func (n *Node) serveRemotes() error {
 	r.tallies.Serve(dataPlane)
 	r.tallies.ServeReadings(dataPlane)
 	r.traffic.Serve()
+	r.usage.Serve(n.agent)
 	r.witness.Serve()
 	if n.trail != nil {
 		r.audit.Serve(n.cluster, n.trail.Serve)

@@ -2,9 +2,13 @@ package agent
 
 import (
 	"context"
+	"iter"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
 // measure hands what running instances use to the sink, until ctx ends.
@@ -43,6 +47,24 @@ func (a *Agent) measureOne(ctx context.Context, id string) {
 	a.cfg.Metrics(row.Group, id, "memory", u.MemoryPercent)
 }
 
+// Usage yields what the running instances of this node used when they were last measured.
+func (a *Agent) Usage() iter.Seq2[*fsm.Instance, driver.Usage] {
+	return func(yield func(*fsm.Instance, driver.Usage) bool) {
+		for _, id := range a.known() {
+			w := a.worker(id)
+			if w == nil {
+				continue
+			}
+
+			row, u := w.row(), w.usage.Load()
+			isMeasured := row != nil && u != nil && w.serving.Load() != nil
+			if isMeasured && !yield(row, *u) {
+				return
+			}
+		}
+	}
+}
+
 var (
 	usageLabels = []string{"group", "instance"}
 	cpuUsed     = prometheus.NewDesc("paceline_instance_cpu_percent", "CPU usage of an instance on this node, as seen by scaling policies.", usageLabels, nil)
@@ -56,17 +78,9 @@ func (a *Agent) Describe(to chan<- *prometheus.Desc) { prometheus.DescribeByColl
 // Collect implements [prometheus.Collector] for what the instances used when
 // they were last measured.
 func (a *Agent) Collect(to chan<- prometheus.Metric) {
-	for _, id := range a.known() {
-		w := a.worker(id)
-		if w == nil {
-			continue
-		}
-		row, u := w.row(), w.usage.Load()
-		if row == nil || u == nil || w.serving.Load() == nil {
-			continue
-		}
+	for row, u := range a.Usage() {
 		gauge := func(d *prometheus.Desc, v float64) {
-			to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, row.Group, id)
+			to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, row.Group, row.ID)
 		}
 		if u.HasCPU {
 			gauge(cpuUsed, u.CPUPercent)

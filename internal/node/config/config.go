@@ -104,6 +104,7 @@ type Config struct {
 	EvaluationInterval time.Duration
 	ShutdownDelay      time.Duration
 	RestartGrace       *time.Duration // a pointer, so that WithDefaults keeps a 0
+	PressureAfter      time.Duration  // 0 for no warnings, as in nodes that share a process
 	DebugAddr          string
 	LogLevel           string
 	LogFormat          string

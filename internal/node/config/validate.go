@@ -52,6 +52,9 @@ func (c *Config) Normalise() error {
 	if c.RestartGrace != nil && (*c.RestartGrace < 0 || *c.RestartGrace > fsm.MaxRestartGrace) {
 		bad("restart-grace", "must be between 0 and 1h")
 	}
+	if c.PressureAfter < 0 {
+		bad("pressure-after", "must not be negative")
+	}
 	if c.StoreMemoryMiB < 0 || c.StoreMemoryMiB > maxStoreMemoryMiB {
 		bad("store-memory", "must be between 0 (the default) and %d MiB", maxStoreMemoryMiB)
 	}

@@ -41,6 +41,7 @@ const (
 	callTallies        = "tallies"
 	callTraffic        = "traffic"
 	callTrafficDetails = "traffic-details"
+	callUsage          = "instance-usage"
 	callVolumes        = "volumes"
 )
 

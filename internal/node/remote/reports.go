@@ -36,6 +36,7 @@ type Reports struct {
 	node    string
 	cluster ReportCluster
 	own     func() diagnosis.Report
+	wall    func() time.Time
 	rounds  chan *reportRound
 
 	mu      sync.Mutex
@@ -57,10 +58,11 @@ type reportRequest struct {
 	Last  int64 `json:"last"`
 }
 
-// NewReports returns the client of a node. own returns that node's report, and must not block.
-func NewReports(node string, c ReportCluster, own func() diagnosis.Report) *Reports {
+// NewReports returns the client of a node. own returns that node's report, and must not block. wall is
+// its machine's clock.
+func NewReports(node string, c ReportCluster, own func() diagnosis.Report, wall func() time.Time) *Reports {
 	return &Reports{
-		node: node, cluster: c, own: own, rounds: make(chan *reportRound, 1),
+		node: node, cluster: c, own: own, wall: wall, rounds: make(chan *reportRound, 1),
 		reports: map[string]diagnosis.Report{}, failed: map[string]bool{},
 	}
 }
@@ -176,7 +178,9 @@ func (r *Reports) update(ctx context.Context, node string, before diagnosis.Repo
 		q.After = stepOf(kept[len(kept)-1])
 	}
 
+	sent := r.wall()
 	report, err := r.ask(ctx, node, q)
+	report.CompareClock(sent, r.wall())
 	report.At = r.cluster.Now()
 	report.Samples = append(kept, q.trim(report).Samples...)
 

@@ -68,7 +68,7 @@ func TestReports(t *testing.T) {
 		}
 
 		p := &peers{state: c.State()}
-		reports := remote.NewReports("n1", p, own)
+		reports := remote.NewReports("n1", p, own, time.Now)
 		reports.Serve()
 		go reports.Run(t.Context())
 

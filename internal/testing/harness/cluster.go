@@ -48,13 +48,16 @@ func NewClusterIn(tb testing.TB, dir string) *Cluster {
 // Log returns the path of a process's log.
 func (c *Cluster) Log(name string) string { return filepath.Join(c.Dir, name+".log") }
 
+// noPressureWarnings keeps the load of other tests out of a cluster's status. A test of these warnings passes the flag.
+const noPressureWarnings = "PACELINE_PRESSURE_AFTER=0"
+
 // Start runs a program until the cluster is closed. Without an environment of its own, it gets [Environment].
 func (c *Cluster) Start(name string, cmd *exec.Cmd) *Process {
 	c.tb.Helper()
 	if cmd.Env == nil {
 		cmd.Env = Environment()
 	}
-	cmd.Env = slices.Concat(cmd.Env, c.Outside.Environment())
+	cmd.Env = slices.Concat(cmd.Env, c.Outside.Environment(), []string{noPressureWarnings})
 
 	p, err := Start(cmd, c.Log(name))
 	must(c.tb, err)

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/moby/moby/client"
@@ -67,6 +68,7 @@ type Driver struct {
 	tasks  async.Group
 	// starting is shared by launches, so that no image is removed between its loading and its use.
 	starting sync.RWMutex
+	rootDir  atomic.Pointer[string] // of the engine, once it is known
 
 	mu         sync.Mutex
 	containers map[string]*container

@@ -28,7 +28,8 @@ func (s sample) since(before sample, cores float64) *driver.Usage {
 	u.HasCPU = !before.Read.IsZero() && s.Read.After(before.Read)
 	if u.HasCPU {
 		busy := time.Duration(s.CPUStats.CPUUsage.TotalUsage) - time.Duration(before.CPUStats.CPUUsage.TotalUsage)
-		u.CPUPercent = 100 * max(0, busy).Seconds() / s.Read.Sub(before.Read).Seconds() / cmp.Or(cores, 1)
+		u.Cores = max(0, busy).Seconds() / s.Read.Sub(before.Read).Seconds()
+		u.CPUPercent = 100 * u.Cores / cmp.Or(cores, 1)
 	}
 	return u
 }

@@ -40,7 +40,7 @@ func (s *usageSample) observe(cpu time.Duration, at time.Time) {
 // measure relates what an instance uses to its template, or else to the node's memory. The caller holds i.mu.
 func (i *instance) measure(use sessionUse, nodeMemory int64) driver.Usage {
 	i.usage.observe(use.cpu, time.Now())
-	u := driver.Usage{HasCPU: i.usage.hasCPU, RSSBytes: use.rss, Processes: use.processes}
+	u := driver.Usage{HasCPU: i.usage.hasCPU, Cores: i.usage.rate, RSSBytes: use.rss, Processes: use.processes}
 	cores := cmp.Or(i.rec.Resources.CPU, 1)
 	u.CPUPercent = i.usage.rate / cores * 100
 	limit := cmp.Or(i.rec.Resources.MemoryMiB<<20, nodeMemory)

@@ -1,0 +1,73 @@
+package client
+
+import (
+	"context"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// NodeUsage compares what is reserved on a node with what its machine uses.
+type NodeUsage struct {
+	// Node is the node's name.
+	Node string `json:"node"`
+	// Resources is the node's capacity for instances.
+	Resources fsm.Resources `json:"resources"`
+	// Reserved is the part of Resources that the instances' templates reserve. Placement considers only this.
+	Reserved fsm.Resources `json:"reserved"`
+	// Measured is omitted if the node does not respond, has just started, or runs a version that does not measure.
+	Measured *MachineUsage `json:"measured,omitempty"`
+}
+
+// MachineUsage is what all programs on a node's machine use, measured every 10 seconds. If the node runs in a container or
+// cgroup with a CPU or memory limit, the figures for that resource are those of the cgroup.
+type MachineUsage struct {
+	// CPU is the average number of busy cores since the previous measurement.
+	CPU float64 `json:"cpu"`
+	// CPUTotal is the number of cores.
+	CPUTotal float64 `json:"cpuTotal"`
+	// MemoryBytes is the memory in use, without cached files that the kernel can drop.
+	MemoryBytes int64 `json:"memoryBytes"`
+	// MemoryTotalBytes is the size of the memory.
+	MemoryTotalBytes int64 `json:"memoryTotalBytes"`
+	// OpenFiles is the number of the agent's file descriptors; Linux only.
+	OpenFiles int64 `json:"openFiles,omitempty"`
+	// OpenFilesLimit is the number of file descriptors that the agent may have; Linux only.
+	OpenFilesLimit int64 `json:"openFilesLimit,omitempty"`
+	// DockerDiskBytes is the unavailable space on the file system with Docker's images; omitted if the node cannot see it.
+	DockerDiskBytes int64 `json:"dockerDiskBytes,omitempty"`
+	// DockerDiskTotalBytes is the size of that file system.
+	DockerDiskTotalBytes int64 `json:"dockerDiskTotalBytes,omitempty"`
+}
+
+// InstanceUsage compares what an instance reserves with what it uses.
+type InstanceUsage struct {
+	// Instance is the instance's ID.
+	Instance string `json:"instance"`
+	// Group is the name of its group.
+	Group string `json:"group"`
+	// Node is the name of its node.
+	Node string `json:"node"`
+	// Reserved is what its template reserves, which is also its limit.
+	Reserved fsm.Resources `json:"reserved"`
+	// Measured is omitted if the instance is not running or has just started, or if its node does not respond.
+	Measured *ProcessUsage `json:"measured,omitempty"`
+}
+
+// ProcessUsage is what the processes of an instance use, measured every 2 seconds.
+type ProcessUsage struct {
+	// CPU is the average number of busy cores since the previous measurement.
+	CPU float64 `json:"cpu"`
+	// MemoryBytes is the resident memory.
+	MemoryBytes int64 `json:"memoryBytes"`
+}
+
+// ListNodeUsage lists a page of the nodes, with their reserved and measured CPU and memory.
+func (c *Client) ListNodeUsage(ctx context.Context, opts ...Option) (*List[NodeUsage], error) {
+	return get[List[NodeUsage]](ctx, c, path("usage", "nodes"), opts)
+}
+
+// ListInstanceUsage lists a page of the instances, with their reserved and measured CPU and memory. It accepts the
+// filters of [Client.ListInstances].
+func (c *Client) ListInstanceUsage(ctx context.Context, opts ...Option) (*List[InstanceUsage], error) {
+	return get[List[InstanceUsage]](ctx, c, path("usage", "instances"), opts)
+}

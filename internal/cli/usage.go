@@ -1,0 +1,85 @@
+package cli
+
+import (
+	"context"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
+)
+
+// usageCells has the columns RESERVED and USED of nodes or instances, by name. A table goes without them if the usage
+// cannot be read, as from an older node.
+type usageCells map[string]struct{ reserved, used string }
+
+// withUsage adds the columns to a view, before SINCE. They are shown once something is measured.
+func withUsage[T any](v view[T], cells usageCells) view[T] {
+	isMeasured := func() bool {
+		for _, c := range cells {
+			if c.used != "" {
+				return true
+			}
+		}
+		return false
+	}
+
+	at := slices.IndexFunc(v.columns, func(c column[T]) bool { return c.title == "SINCE" })
+	v.columns = slices.Insert(v.columns, at,
+		column[T]{title: "RESERVED", when: isMeasured, cell: func(row *T) string { return dash(cells[v.name(row)].reserved) }},
+		column[T]{title: "USED", when: isMeasured, cell: func(row *T) string { return dash(cells[v.name(row)].used) }},
+	)
+	return v
+}
+
+func (cells usageCells) readNodes(ctx context.Context, c *client.Client) {
+	for n, err := range client.Pages(ctx, c.ListNodeUsage, client.WithLimit(maxPage)) {
+		if err != nil {
+			return
+		}
+
+		row := cells[n.Node]
+		row.reserved, row.used = reservedText(n.Reserved), ""
+		if m := n.Measured; m != nil {
+			row.used = usedText(m.CPU, m.MemoryBytes)
+		}
+		cells[n.Node] = row
+	}
+}
+
+// readInstances reads the page that the options select.
+func (cells usageCells) readInstances(ctx context.Context, c *client.Client, opts ...client.Option) {
+	// A watch has to go on from the index of the instances, not from that of their usage.
+	page, err := c.ListInstanceUsage(ctx, append(slices.Clone(opts), client.Capture(&client.Meta{}))...)
+	if err != nil {
+		return
+	}
+
+	for _, i := range page.Items {
+		row := cells[i.Instance]
+		row.reserved, row.used = reservedText(i.Reserved), ""
+		if m := i.Measured; m != nil {
+			row.used = usedText(m.CPU, m.MemoryBytes)
+		}
+		cells[i.Instance] = row
+	}
+}
+
+func reservedText(r fsm.Resources) string {
+	var parts []string
+	if r.CPU > 0 {
+		parts = append(parts, coresText(r.CPU))
+	}
+	if r.MemoryMiB > 0 {
+		parts = append(parts, format.Bytes(r.MemoryMiB<<20))
+	}
+	return strings.Join(parts, ", ")
+}
+
+func usedText(cores float64, bytes int64) string {
+	return coresText(cores) + ", " + format.Bytes(bytes)
+}
+
+func coresText(cores float64) string { return plain(math.Round(cores*100)/100) + " CPU" }
