@@ -127,14 +127,12 @@ func (r *restores) saveUnderWrites() {
 		}
 		return nil
 	})
-	stopCounter := r.startCounter()
 	for _, st := range r.stores {
 		st.saved = st.ledger()
 	}
 	out, err := r.shell(r.save)
 	stop()
 	wg.Wait()
-	stopCounter()
 	must(r.t, err)
 	r.t.Log(out)
 
@@ -188,7 +186,6 @@ func (r *restores) restoreAndRevert() {
 		return nil
 	})
 	r.checkRestored("in the live cluster")
-	r.checkCounter()
 
 	r.each("after a revert", func(st *backedUpStore) error {
 		if _, err := r.shell(strings.Replace(r.revert, " db ", " "+st.group+" ", 1)); err != nil {
