@@ -20,6 +20,7 @@ func (m *Manager) LockToFill(ctx context.Context, id Identity) (unlock func(), e
 	}
 	return func() {
 		m.store.endFilling(id)
+		m.sizes.forget(id)
 		unlockDirectory()
 	}, nil
 }

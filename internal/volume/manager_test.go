@@ -184,3 +184,24 @@ func TestTheSizeIsTheSpaceOnTheDisk(t *testing.T) {
 		}
 	})
 }
+
+func TestARestoredVolumeIsMeasuredAgain(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		size := func() int64 {
+			view, err := w.manager.Volumes(t.Context())
+			must(t, err)
+			return *view.Directories[0].Bytes
+		}
+
+		must(t, w.store.Create(data))
+		unlock, err := w.manager.LockToFill(t.Context(), data)
+		must(t, err)
+		empty := size()
+		must(t, os.WriteFile(w.store.DataDir(data)+"/rows", []byte(strings.Repeat("x", 1<<20)), 0o600))
+		unlock()
+
+		if filled := size(); filled <= empty {
+			t.Errorf("it has %d bytes, and had %d when it was empty", filled, empty)
+		}
+	})
+}

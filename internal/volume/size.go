@@ -105,6 +105,14 @@ func (z *sizes) usageOf(id Identity) *usage {
 	return last.usage
 }
 
+// forget has a directory measured again at the next request.
+func (z *sizes) forget(id Identity) {
+	z.mu.Lock()
+	defer z.mu.Unlock()
+
+	delete(z.last, id)
+}
+
 // keepOnly forgets the directories that are gone.
 func (z *sizes) keepOnly(dirs []Directory) {
 	z.mu.Lock()
