@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -281,6 +282,12 @@ func TestConfirmedBackupProtectsAVolume(t *testing.T) {
 		t.Errorf("before a backup: %+v", v.Backup)
 	}
 
+	const state, savedAt = `paceline_volume_backup_info{group="db",state=%q,volume="data"} 1`, `paceline_volume_last_backup_timestamp_seconds{group="db",volume="data"} `
+	metrics := a.do(http.MethodGet, "/metrics", "").Body.String()
+	if !strings.Contains(metrics, fmt.Sprintf(state, client.BackupUnprotected)) || strings.Contains(metrics, savedAt) {
+		t.Errorf("the metrics before a backup:\n%s", metrics)
+	}
+
 	problem(t, a.do(http.MethodPost, "/v1/backup/confirm", `{"volumeIds":["`+v.ID+`"]}`), 422, fsm.Invalid)
 	a.do(http.MethodPost, "/v1/backup/confirm", `{"volumeIds":["`+v.ID+`"],"createdAt":"2200-01-01T00:00:00Z"}`)
 
@@ -288,5 +295,12 @@ func TestConfirmedBackupProtectsAVolume(t *testing.T) {
 	status := want[client.Status](t, a.do(http.MethodGet, "/v1/status", ""), 200)
 	if b.State != client.BackupSaved || len(status.Volumes) != 1 || status.Volumes[0].Backup != b {
 		t.Errorf("the volume has %+v, and the status %+v", b, status.Volumes)
+	}
+
+	metrics = a.do(http.MethodGet, "/metrics", "").Body.String()
+	for _, line := range []string{fmt.Sprintf(state, client.BackupSaved), fmt.Sprint(savedAt, float64(b.SavedAt.Unix()))} {
+		if !strings.Contains(metrics, line) {
+			t.Errorf("the metrics lack %s", line)
+		}
 	}
 }
