@@ -3,208 +3,93 @@
 package e2e_test
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"regexp"
-	"slices"
-	"strings"
 	"syscall"
 	"testing"
-
-	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/fsm"
 )
 
-func runTool(t testing.TB, argv ...string) string {
-	t.Helper()
-	out, err := exec.Command(argv[0], argv[1:]...).CombinedOutput()
-	if err != nil {
-		t.Fatalf("%s: %v: %s", strings.Join(argv, " "), err, out)
-	}
-	return strings.TrimSpace(string(out))
+// machine is a stand-in for a computer with systemd. It has its own network, processes and
+// users. What it writes to /etc, /usr/local, /var and /run is gone when the test ends, and
+// it cannot write to anything else of the real computer.
+type machine struct {
+	*node
+	// ssh is a program that runs its last argument in the machine, as root.
+	ssh string
+	// halt ends the machine, and with it all that it has written.
+	halt func()
 }
 
-// turnReadOnly makes the kernel find an error in a node's file system, which then refuses all writes.
-func turnReadOnly(t testing.TB, n *node) {
-	t.Helper()
-	runTool(t, "mount", "-o", "remount,errors=remount-ro", n.dir)
-	device := filepath.Base(runTool(t, "findmnt", "-n", "-o", "SOURCE", n.dir))
-	must(t, os.WriteFile(filepath.Join("/sys/fs/ext4", device, "trigger_fs_error"), []byte("test"), 0))
+// bootScript is the first process of a machine. Its arguments are the machine's name, a
+// directory for what it writes, and the program that stands in for systemctl. It ends with
+// its input, which is when the test ends, and the kernel ends all others with it.
+const bootScript = `set -e
+hostname "$1"
+mount -t proc proc /proc
+mounts=$(cat /proc/mounts)
+echo "$mounts" | while read -r _ dir _; do
+	case "$dir" in /proc*|/sys*|/dev*) ;; *) mount -o remount,bind,ro "$dir" 2>/dev/null || : ;; esac
+done
+for dir in / /tmp /root .; do
+	if [ -w "$dir" ]; then echo "can write to the real $dir"; exit 1; fi
+done
+mount --bind "${2%/*}" "${2%/*}"
+mount -o remount,bind,rw "${2%/*}"
+mount -t tmpfs tmpfs "$2"
+for dir in etc usr/local var; do
+	mkdir -p "$2/$dir/new" "$2/$dir/work"
+	mount -t overlay -o "lowerdir=/$dir,upperdir=$2/$dir/new,workdir=$2/$dir/work" overlay "/$dir"
+done
+mount -t tmpfs tmpfs /run
+mkdir -p /usr/local/sbin
+ln -sf "$3" /usr/local/sbin/systemctl
+ln -s "$2.log" ` + serviceLog + `
+ln -s "${2%/*}/service-events" ` + serviceEvents + `
+echo up
+cat # and not exec: the shell reaps orphans meanwhile
+exit`
 
-	if err := os.WriteFile(filepath.Join(n.dir, "written"), nil, 0o600); !errors.Is(err, syscall.EROFS) {
-		t.Fatalf("a write gives %v", err)
-	}
-}
-
-// serveOnEachNode deploys the group web with a route, and three instances.
-func (f *fleet) serveOnEachNode() {
-	f.t.Helper()
-	f.cli("deploy", "web", "--command", fsm.SampleCommand, "--route", "--min", "3", "--check", "tcp", "--check-timeout", "5s", "--watch", "0")
-	f.converged("web")
-}
-
-// TestReadOnlyDisk takes a disk away under a leader and a follower. The node's proxy must serve through an election, the crash of
-// its own instance, and the replacement of all others.
-func TestReadOnlyDisk(t *testing.T) {
-	full(t)
-	needs(t, "findmnt")
-	for _, role := range []string{"leader", "follower"} {
-		t.Run(role, func(t *testing.T) {
-			f := loopFleet(t, 3)
-			f.serveOnEachNode()
-			faulty := f.leader()
-			if role == "follower" {
-				faulty = f.others(faulty)[0]
-			}
-			healthy := f.others(faulty)
-			c := f.client(healthy...)
-
-			f.withoutFailures([]*node{faulty}, getOK("/"), func() {
-				turnReadOnly(t, faulty)
-				mustPut(t, c, "after", "the failure")
-				f.transferAmong(healthy)
-				statusNames(t, f.nodes, about(faulty.name, "disk_stalled"))
-			})
-			must(t, faulty.complains("read-only file system"))
-
-			before := f.active("web")
-			own := before[slices.IndexFunc(before, func(i fsm.Instance) bool { return i.Node == faulty.name })]
-			must(t, syscall.Kill(own.PID, syscall.SIGKILL))
-			f.vacated("web", faulty)
-
-			out, code := paceline(t.Context(), "-e", faulty.api(), "group", "restart", "web")
-			if code != 0 {
-				t.Fatalf("a restart of the group at the node: exit status %d: %s", code, out)
-			}
-			eventually(t, settleDeadline, "a response from a new instance", func() error { return getOK("/")(t.Context(), faulty) })
-			t.Log(paceline(t.Context(), "-e", faulty.api(), "status"))
-			faulty.term()
-		})
-	}
-}
-
-// transferAmong makes the other one of two nodes the leader.
-func (f *fleet) transferAmong(two []*node) {
-	f.t.Helper()
-	leader := f.leaderAmong(two...)
-	eventually(f.t, settleDeadline, "an election", func() error {
-		if f.leaderAmong(two...) != leader {
-			return nil
-		}
-		out, _ := paceline(f.t.Context(), "-e", leader.api(), "cluster", "transfer-leadership")
-		return errors.New(out)
-	})
-}
-
-// TestNodeReturnsWithItsDisk makes the files with term and vote immutable for one election. The same process must rejoin.
-func TestNodeReturnsWithItsDisk(t *testing.T) {
-	full(t)
-	needs(t, "chattr")
-	f := loopFleet(t, 3)
-	faulty := f.others(f.leader())[0]
-	files := []string{filepath.Join(faulty.dir, "raft"), filepath.Join(faulty.dir, "raft", "raft.db")}
-
-	runTool(t, append([]string{"chattr", "+i"}, files...)...)
-	f.transferAmong(f.others(faulty))
-	mustPut(t, f.client(f.others(faulty)...), "during", "the failure")
-	f.awaitConditions(faulty, fsm.ConditionDiskStalled)
-
-	runTool(t, append([]string{"chattr", "-i"}, files...)...)
-	f.whole()
-	f.equalStates()
-	f.awaitConditions(faulty)
-}
-
-// limitMemory makes a node start in a cgroup with a limit and without swap.
-func (n *node) limitMemory(mib int) {
-	t := n.f.t
-	t.Helper()
-	dir := filepath.Join("/sys/fs/cgroup/memory", filepath.Base(n.f.dir))
-	if err := os.Mkdir(dir, 0o755); err != nil {
-		t.Skipf("needs the memory controller of cgroup v1: %v", err)
-	}
-	t.Cleanup(func() {
-		n.f.shutDown()
-		eventually(t, exitDeadline, "an empty cgroup", func() error { return exec.Command("find", dir, "-depth", "-type", "d", "-delete").Run() })
-	})
-
-	must(t, os.WriteFile(filepath.Join(dir, "memory.limit_in_bytes"), fmt.Append(nil, mib<<20), 0))
-	must(t, os.WriteFile(filepath.Join(dir, "memory.swappiness"), []byte("0"), 0))
-	n.under = []string{"sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, dir}
-}
-
-// forkingHog wants 480 MiB in processes that are each smaller than an agent.
-const forkingHog = `
-import os, time
-for _ in range(80):
-    if os.fork() == 0:
-        block = b"x" * (6 << 20)
-        break
-    time.sleep(0.05)
-else:
-    print("all forked", flush=True)
-time.sleep(600)
+// sshScript stands in for ssh, which gets a host and a command as its last arguments.
+const sshScript = `#!/bin/sh
+for command; do :; done
+exec nsenter -t %d -m -n -p -u env -i HOME=/run GORACE=atexit_sleep_ms=0 \
+	PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin sh -c "$command"
 `
 
-// TestAgentOutlivesOutOfMemory runs a program without a memory limit on a machine that is too small for it.
-func TestAgentOutlivesOutOfMemory(t *testing.T) {
-	full(t)
-	needs(t, python)
-	const machineMiB = 256
-
-	f := newFleet(t, 1, "--allow", python, "--pressure-after", "1s")
-	n := f.nodes[0]
-	n.limitMemory(machineMiB)
-	f.startAll()
-	f.whole()
-
-	declare(t, f, "hog", 1, 1, fsm.Template{Driver: "process", Command: python, Args: []string{"-c", forkingHog}})
-	eventually(t, settleDeadline, "the end of the forks", func() error {
-		if !n.runs() {
-			t.Fatal("the agent was killed")
-		}
-		if out, _ := paceline(t.Context(), "-e", n.api(), "logs", "hog"); !strings.Contains(out, "all forked") {
-			return errors.New(out)
-		}
-		return nil
-	})
-
-	awaitStatus(t, "named", settleDeadline, f.nodes, about(n.name, "memory_pressure").named)
-	usage, err := n.cli().ListNodeUsage(t.Context())
+// boot starts the machine of a node that has a network namespace.
+func boot(t *testing.T, n *node) *machine {
+	t.Helper()
+	self, err := os.Executable()
 	must(t, err)
-	if total := usage.Items[0].Measured.MemoryTotalBytes; total != machineMiB<<20 {
-		t.Errorf("the machine has %d bytes", total)
+	must(t, os.MkdirAll(n.dir, 0o755))
+	cmd := exec.Command("ip", "netns", "exec", n.ns, "sh", "-c", bootScript, "sh", n.name, n.dir, self)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID | syscall.CLONE_NEWUTS}
+	cmd.Stderr = os.Stderr
+	in, err := cmd.StdinPipe()
+	must(t, err)
+	out, err := cmd.StdoutPipe()
+	must(t, err)
+	must(t, cmd.Start())
+	m := &machine{node: n, ssh: n.dir + "-ssh", halt: func() {
+		_ = in.Close()
+		_ = cmd.Wait()
+	}}
+	t.Cleanup(m.halt)
+	if line, err := bufio.NewReader(out).ReadString('\n'); line != "up\n" {
+		t.Fatalf("machine %s does not start: %q, %v", n.name, line, err)
 	}
+	must(t, os.WriteFile(m.ssh, fmt.Appendf(nil, sshScript, cmd.Process.Pid), 0o755))
+	return m
 }
 
-// TestUsageIsShown asks one node for what another one and its instance use.
-func TestUsageIsShown(t *testing.T) {
-	t.Parallel()
-	inCI(t)
-	f := running(t, 2)
-	reserving := steady()
-	reserving.Resources.MemoryMiB = 300
-	group(t, f, "web", 2, 2, reserving)
-
-	cells := regexp.MustCompile(`300\.0 MiB +[\d.]+ CPU, [1-9][\d.]* [MG]iB`)
-	for _, command := range []string{"node list", "instance list -o wide"} {
-		eventually(t, settleDeadline, "two measured rows in "+command, func() error {
-			out, _ := paceline(t.Context(), append(strings.Fields(command), "-e", f.nodes[0].api())...)
-			if len(cells.FindAllString(out, -1)) != 2 {
-				return errors.New(out)
-			}
-			t.Log("\n" + out)
-			return nil
-		})
+// run runs a line of shell in the machine, as root.
+func (m *machine) run(line string) (string, error) {
+	out, err := exec.CommandContext(m.f.t.Context(), m.ssh, line).CombinedOutput()
+	if err != nil {
+		err = errors.Join(err, errors.New(string(out)))
 	}
-
-	one := f.active("web")[0]
-	page, err := f.any().ListInstanceUsage(t.Context(), client.WithFilter("id", one.ID))
-	must(t, err)
-	if len(page.Items) != 1 || page.Items[0].Node != one.Node {
-		t.Errorf("got %+v", page.Items)
-	}
+	return string(out), err
 }
