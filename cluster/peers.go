@@ -84,6 +84,9 @@ func (p *peers) CallFiles(ctx context.Context, node, method string, req []byte) 
 // Disconnected reports whether this node has lost all its connections for calls to another. It sends nothing.
 func (p *peers) Disconnected(node string) bool { return p.port.Disconnected(node) }
 
+// BrokenLinks returns the nodes that run, but that this one has not reached directly for a while. It sends nothing.
+func (p *peers) BrokenLinks() []peer.BrokenLink { return p.port.BrokenLinks() }
+
 // HeardWithin reports whether anything has come from a node lately, even a response that was too late for its call.
 func (p *peers) HeardWithin(node string, d time.Duration) bool {
 	row, _ := p.dir.get(node)

@@ -15,6 +15,9 @@ import (
 // was done.
 var ErrNotSent = errors.New("the node could not be reached")
 
+// errRetired is a call that came too late for a stream whose lane is changing its route.
+var errRetired = errors.Join(ErrNotSent, errors.New("the route to the node has changed"))
+
 func errUnknown(node string) error {
 	return errors.Join(ErrNotSent, fsm.Errorf(fsm.NotFound, "node", node, "is not known"))
 }
@@ -26,7 +29,7 @@ type Lane byte
 // Each lane has a stream of its own.
 const (
 	Core  Lane = iota // writes, read indexes, votes of confidence
-	Bulk              // what the layers above send
+	Bulk              // what the layers above send; it takes a detour around a broken link
 	Data              // what stores send each other
 	Files             // artifacts
 )
@@ -46,6 +49,12 @@ func (p *Port) Call(ctx context.Context, node string, lane Lane, method string, 
 		return nil, err
 	}
 	resp, err := c.call(ctx, method, req)
+	if errors.Is(err, errRetired) {
+		if c, err = p.caller(ctx, node, lane); err != nil {
+			return nil, err
+		}
+		resp, err = c.call(ctx, method, req)
+	}
 	if err != nil && ctx.Err() != nil && c.silentFor(p.silence(node)) {
 		c.f.close() // a partition may have left it hanging; the next call dials anew
 	}
@@ -67,15 +76,16 @@ type laneKey struct {
 type laneConn struct {
 	busy chan struct{} // a lock that respects a context
 	cur  *caller
-	addr string
-	// last is the newest stream, also after its end, for those without the lock.
+	// route is that of cur, or of the last dial.
+	route route
+	// last is the newest direct stream, also after its end, for those without the lock.
 	last atomic.Pointer[frameConn]
 	// dial is the dial under way, nil for none.
 	dial atomic.Pointer[laneDial]
 }
 
 type laneDial struct {
-	addr   string
+	route  route
 	cancel context.CancelFunc
 }
 
@@ -114,8 +124,8 @@ func (p *Port) caller(ctx context.Context, node string, lane Lane) (*caller, err
 		found, _ = p.lanes.LoadOrStore(laneKey{node, lane}, &laneConn{busy: make(chan struct{}, 1)})
 	}
 	l := found.(*laneConn)
-	if d := l.dial.Load(); d != nil && d.addr != addr {
-		d.cancel() // the node has moved
+	if d := l.dial.Load(); d != nil && (d.route.addr != addr || d.route.via != p.relayTo(node, lane)) {
+		d.cancel() // the node has moved, or the way to it
 	}
 
 	select {
@@ -123,7 +133,8 @@ func (p *Port) caller(ctx context.Context, node string, lane Lane) (*caller, err
 	case <-ctx.Done():
 		return nil, errors.Join(ErrNotSent, ctx.Err())
 	}
-	if cur := l.liveTo(addr); cur != nil {
+	via := p.relayTo(node, lane) // with the lock, or a caller that has waited for it would undo a change
+	if cur := l.liveTo(addr); cur != nil && l.route.via == via {
 		<-l.busy
 		return cur, nil
 	}
@@ -137,7 +148,7 @@ func (p *Port) caller(ctx context.Context, node string, lane Lane) (*caller, err
 	done := make(chan dialled, 1)
 	started := p.callers.Go(func() {
 		defer func() { <-l.busy }()
-		cur, err := p.dialLane(ctx, l, addr, node)
+		cur, err := p.dialLane(ctx, l, laneKey{node, lane}, route{addr: addr, via: via})
 		done <- dialled{cur, err}
 	})
 	if !started {
@@ -166,7 +177,7 @@ func (l *laneConn) liveTo(addr string) *caller {
 	select {
 	case <-l.cur.f.done:
 	default:
-		if l.addr == addr {
+		if l.route.addr == addr {
 			return l.cur
 		}
 		l.cur.f.close()
@@ -176,37 +187,76 @@ func (l *laneConn) liveTo(addr string) *caller {
 }
 
 // dialLane gives a lane a new stream. ctx limits only the wait for the connection. The caller has the lock.
-func (p *Port) dialLane(ctx context.Context, l *laneConn, addr, node string) (*caller, error) {
+func (p *Port) dialLane(ctx context.Context, l *laneConn, key laneKey, r route) (*caller, error) {
+	if l.cur != nil {
+		l.cur.retire(p.silence(key.node))
+		l.cur = nil
+	}
+	if key.lane == Bulk {
+		r.seq = max(l.route.seq+1, uint64(time.Now().UnixNano())) // also above those of an earlier process
+	}
+	l.route = r
+
 	whole, cancel := context.WithCancel(p.ctx)
 	defer cancel()
-	l.dial.Store(&laneDial{addr, cancel})
+	l.dial.Store(&laneDial{r, cancel})
 	defer l.dial.Store(nil)
 
-	s, err := p.dialWithin(whole, ctx, addr, node, calls)
+	s, err := p.dialWithin(whole, ctx, r, key.node, calls)
 	if err != nil {
+		p.suspect(key.node)
 		return nil, errors.Join(ErrNotSent, err)
 	}
 
-	cur, ok := newCaller(s, &p.callers, func() { p.cfg.Members.Heard(node) })
+	cur, ok := newCaller(s, &p.callers, p.eventsOf(key.node, r))
 	if !ok {
 		return nil, errShuttingDown()
 	}
-	l.cur, l.addr = cur, addr
-	l.last.Store(cur.f)
+	l.cur = cur
+	if r.via == "" {
+		l.last.Store(cur.f)
+	}
 	return cur, nil
+}
+
+// callerEvents is what a [caller] reports.
+type callerEvents struct {
+	heard func()
+	// overdue is called when nothing has come back within dueWithin after a request.
+	overdue   func()
+	dueWithin time.Duration
+}
+
+func (p *Port) eventsOf(node string, r route) callerEvents {
+	l := p.linkTo(node)
+	heard := func() {
+		if r.via != "" {
+			return
+		}
+		p.cfg.Members.Heard(node)
+		if l != nil {
+			l.heard.Store(int64(p.uptime()))
+		}
+	}
+	return callerEvents{heard: heard, overdue: func() { p.suspect(node) }, dueWithin: p.silence(node)}
 }
 
 // caller is the asking side of one stream.
 type caller struct {
-	f    *frameConn
+	f         *frameConn
+	dueWithin time.Duration
+
 	mu   sync.Mutex
 	next uint64
 	wait map[uint64]chan callReply
 	lost bool
+	// drained is set when the stream accepts no more calls, and is told when the last one has ended.
+	drained chan struct{}
 
-	heard    time.Time // of the last frame
-	asked    time.Time // of the first request after a frame
-	awaiting bool      // a request was sent since the last frame
+	heard    time.Time   // of the last frame
+	asked    time.Time   // of the first request after a frame
+	awaiting bool        // a request was sent since the last frame
+	overdue  *time.Timer // runs while awaiting
 }
 
 type callReply struct {
@@ -216,8 +266,10 @@ type callReply struct {
 
 // newCaller reads and writes a stream until it ends, and reports false when
 // the port is closed.
-func newCaller(s *Stream, wg *async.Group, heard func()) (*caller, bool) {
-	c := &caller{f: newFrameConn(s), wait: map[uint64]chan callReply{}, heard: time.Now()}
+func newCaller(s *Stream, wg *async.Group, on callerEvents) (*caller, bool) {
+	c := &caller{f: newFrameConn(s), wait: map[uint64]chan callReply{}, heard: time.Now(), dueWithin: on.dueWithin}
+	c.overdue = time.AfterFunc(c.dueWithin, on.overdue)
+	c.overdue.Stop()
 	ok := wg.Go(c.f.writeLoop) && wg.Go(func() {
 		c.f.readLoop(func(frame []byte) error {
 			id, status, payload, err := splitReply(frame)
@@ -225,11 +277,11 @@ func newCaller(s *Stream, wg *async.Group, heard func()) (*caller, bool) {
 				return err
 			}
 			now := time.Now()
-			heard()
+			on.heard()
 			c.mu.Lock()
 			c.heard, c.awaiting = now, false
-			ch := c.wait[id]
-			delete(c.wait, id)
+			c.overdue.Stop()
+			ch := c.take(id)
 			c.mu.Unlock()
 			if ch != nil {
 				ch <- callReply{status, payload}
@@ -255,12 +307,17 @@ func (c *caller) call(ctx context.Context, method string, req []byte) ([]byte, e
 	defer c.f.calls.Add(-1)
 	ch := make(chan callReply, 1)
 	c.mu.Lock()
+	if c.drained != nil {
+		c.mu.Unlock()
+		return nil, errRetired
+	}
 	if c.lost {
 		c.mu.Unlock()
 		return nil, errConnLost
 	}
 	if !c.awaiting {
 		c.asked, c.awaiting = time.Now(), true
+		c.overdue.Reset(c.dueWithin)
 	}
 	c.next++
 	id := c.next
@@ -284,8 +341,40 @@ func (c *caller) call(ctx context.Context, method string, req []byte) ([]byte, e
 
 func (c *caller) forget(id uint64) {
 	c.mu.Lock()
-	delete(c.wait, id)
+	c.take(id)
 	c.mu.Unlock()
+}
+
+// take ends the wait for a reply, and returns its channel or nil. The caller has the lock.
+func (c *caller) take(id uint64) chan callReply {
+	ch := c.wait[id]
+	delete(c.wait, id)
+	if ch != nil && c.drained != nil && len(c.wait) == 0 {
+		close(c.drained)
+	}
+	return ch
+}
+
+// retire ends the stream. Unless that has been silent, the calls under way get some time to end, so that their outcome is known.
+func (c *caller) retire(silence time.Duration) {
+	defer c.f.close()
+
+	drained := make(chan struct{})
+	c.mu.Lock()
+	c.drained = drained
+	isIdle := len(c.wait) == 0
+	c.mu.Unlock()
+	if isIdle || c.silentFor(silence) {
+		return
+	}
+
+	limit := time.NewTimer(silence / 2)
+	defer limit.Stop()
+	select {
+	case <-drained:
+	case <-c.f.done:
+	case <-limit.C:
+	}
 }
 
 // silentFor reports that nothing has come back for so long, although a reply was due for

@@ -16,7 +16,7 @@ import (
 var ErrNotLeader = errors.New("the node is not the leader")
 
 // Handler answers one method of the peer port. Its errors travel as
-// [fsm.Error] values.
+// [fsm.Error] values. ctx is cancelled when the caller's stream ends, and before a later stream of its [Bulk] lane is served.
 type Handler func(ctx context.Context, req []byte) ([]byte, error)
 
 type callerKey struct{}
@@ -59,6 +59,19 @@ func (p *Port) run(ctx context.Context, method string, req []byte) (resp []byte,
 func (p *Port) serveCalls(s *Stream) {
 	f := newFrameConn(s)
 	ctx, cancel := context.WithCancel(WithCaller(p.ctx, s.Peer))
+	end := func() {
+		cancel()
+		f.close()
+	}
+	from := p.linkTo(s.Peer.From)
+	if from != nil && s.Peer.Seq != 0 {
+		if !from.fence.pass(s.Peer, end) { // its dial was given up
+			end()
+			return
+		}
+		defer from.fence.leave(s.Peer)
+	}
+
 	var wg sync.WaitGroup
 	wg.Go(f.writeLoop)
 	handlers := newWorkers(f.done)
@@ -67,6 +80,12 @@ func (p *Port) serveCalls(s *Stream) {
 		id, method, req, err := splitRequest(frame)
 		if err != nil {
 			return err
+		}
+		if ctx.Err() != nil { // it was buffered when the stream ended
+			return errConnLost
+		}
+		if from != nil && s.Peer.Via == "" {
+			from.heard.Store(int64(p.uptime()))
 		}
 		select {
 		case places <- struct{}{}:

@@ -10,6 +10,8 @@ import (
 	"net"
 	"strings"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 )
 
 // The dialling side of a stream says first what it wants:
@@ -67,6 +69,10 @@ type Hello struct {
 	// acknowledged. It is old news for a node that runs; one that starts finds
 	// out by it that it has forgotten something.
 	Held uint64 `json:"h,omitempty"`
+	// Via is the relay through which the dialling side has come, or "".
+	Via string `json:"v,omitempty"`
+	// Seq numbers the streams of the dialling side's [Bulk] lane, each of which ends the one before; 0 for others.
+	Seq uint64 `json:"s,omitempty"`
 }
 
 // refusedError is a handshake that the other side turned down.
@@ -117,7 +123,7 @@ func (p *Port) welcome(c *conn) {
 		return
 	}
 	if s.proof.member {
-		p.cfg.Members.Heard(s.Peer.From)
+		p.noteHandshake(s.Peer, s.Peer.Via)
 	}
 	if kind != Idle && kind != Gossip && kind != Join {
 		select {
@@ -128,6 +134,17 @@ func (p *Port) welcome(c *conn) {
 		}
 	}
 	p.handler(kind)(s)
+}
+
+// noteHandshake records that a member's process runs. Through a relay that is no sign of life, because whoever asks
+// for one wants to know whether this node reaches the other.
+func (p *Port) noteHandshake(other Hello, via string) {
+	if via == "" {
+		p.cfg.Members.Heard(other.From)
+	}
+	if l := p.linkTo(other.From); l != nil {
+		l.incarnation.Store(other.Inc)
+	}
 }
 
 func (p *Port) greet(c *conn) (kind Kind, s *Stream, err error) {
@@ -259,23 +276,27 @@ func (p *Port) Dial(ctx context.Context, node string, kind Kind) (*Stream, error
 // DialAddr opens a stream of a kind to an address. The node's name may be ""
 // when anybody there will do.
 func (p *Port) DialAddr(ctx context.Context, addr, node string, kind Kind) (*Stream, error) {
-	return p.dialWithin(ctx, ctx, addr, node, kind)
+	s, err := p.dialWithin(ctx, ctx, route{addr: addr}, node, kind)
+	if err != nil {
+		p.suspect(node)
+	}
+	return s, err
 }
 
 // dialWithin is [Port.DialAddr] with one context for connecting, and another for the whole.
-func (p *Port) dialWithin(ctx, connect context.Context, addr, node string, kind Kind) (*Stream, error) {
-	s, err := p.dial(ctx, connect, addr, node, kind, false)
+func (p *Port) dialWithin(ctx, connect context.Context, r route, node string, kind Kind) (*Stream, error) {
+	s, err := p.dial(ctx, connect, r, node, kind, false)
 	if id := p.cfg.Identity; id == nil || !id.TakesPlain() || kind == Gossip || !IsKeyless(err) {
 		return s, err
 	}
-	plain, again := p.dial(ctx, connect, addr, node, kind, true)
+	plain, again := p.dial(ctx, connect, r, node, kind, true)
 	if refused := (*refusedError)(nil); errors.As(again, &refused) && refused.code == helloNoKey {
 		return nil, err // it has a key, and another one
 	}
 	return plain, again
 }
 
-func (p *Port) dial(ctx, connect context.Context, addr, node string, kind Kind, plain bool) (*Stream, error) {
+func (p *Port) dial(ctx, connect context.Context, r route, node string, kind Kind, plain bool) (*Stream, error) {
 	limit := handshakeTimeout
 	if kind == calls || (node != "" && p.isMinor(node)) {
 		limit = longestHandshake
@@ -283,9 +304,12 @@ func (p *Port) dial(ctx, connect context.Context, addr, node string, kind Kind, 
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	defer context.AfterFunc(p.ctx, cancel)()
-	raw, err := p.connect(ctx, connect, addr)
+	raw, err := p.follow(ctx, connect, r, node)
 	if err != nil {
 		return nil, err
+	}
+	if kind == calls || kind == tunnel {
+		socket.ResetOnClose(raw) // a request that was given up must not arrive when the link heals
 	}
 	c := p.conns.track(raw, kind, false)
 	if c == nil {
@@ -295,7 +319,7 @@ func (p *Port) dial(ctx, connect context.Context, addr, node string, kind Kind, 
 		defer p.awaitTurn(ctx)()
 	}
 	stop := context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
-	s, err := p.introduce(c, kind, node, plain)
+	s, err := p.introduce(c, r, kind, node, plain)
 	if !stop() && err == nil {
 		err = ctx.Err()
 	}
@@ -309,8 +333,17 @@ func (p *Port) dial(ctx, connect context.Context, addr, node string, kind Kind, 
 		}
 		return nil, err
 	}
-	p.cfg.Members.Heard(s.Peer.From)
+	p.noteHandshake(s.Peer, r.via)
+	c.timedOut = func() { p.suspect(node) }
 	return s, nil
+}
+
+// follow opens a connection to a node along a route. A relay's handshake is part of the whole, not of connecting.
+func (p *Port) follow(ctx, connect context.Context, r route, node string) (net.Conn, error) {
+	if r.via != "" {
+		return p.openTunnel(ctx, r.via, node)
+	}
+	return p.connect(ctx, connect, r.addr)
 }
 
 // connect opens a connection, unless one of two contexts ends first.
@@ -332,12 +365,13 @@ func (p *Port) Probe(ctx context.Context, addr, node string) (Hello, error) {
 }
 
 // introduce does the dialling side of the handshake.
-func (p *Port) introduce(c *conn, kind Kind, to string, plain bool) (*Stream, error) {
+func (p *Port) introduce(c *conn, r route, kind Kind, to string, plain bool) (*Stream, error) {
 	s, err := p.secure(c, true, plain)
 	if err != nil {
 		return nil, err
 	}
 	mine := p.cfg.Members.Hello(to)
+	mine.Via, mine.Seq = r.via, r.seq
 	body, err := json.Marshal(mine)
 	if err != nil {
 		return nil, err

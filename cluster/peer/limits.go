@@ -14,6 +14,14 @@ const (
 	maxVisitors   = 16       // nodes of other clusters that are remembered
 	maxProof      = 32 << 10 // what one sends until then
 
+	maxTunnels         = 256 // that this node relays
+	maxProbes          = 4   // of links, at once
+	maxRelayCandidates = 3   // in one probe
+	relayMemory        = time.Minute
+
+	smallKnock = 6        // the head of a hello
+	largeProbe = 20 << 10 // fills the largest packets
+
 	tlsRecord      = 16 << 10
 	plainBuffer    = 64 << 10
 	firstBodyBytes = 256 << 10 // what a frame may take before its bytes have arrived

@@ -1,12 +1,14 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"errors"
 	"io"
 	"log/slog"
 	"net"
+	"os"
 	"sync"
 	"time"
 
@@ -29,6 +31,8 @@ const (
 	Join Kind = 'j'
 	// calls are streams of requests and replies.
 	calls Kind = 'c'
+	// tunnel streams are relayed to a third node.
+	tunnel Kind = 't'
 )
 
 // Stream is a connection to another node, after the handshake.
@@ -128,7 +132,7 @@ type Config struct {
 	// port is open to everybody.
 	Identity *Identity
 	// Silence is how long a stream of calls may be without a reply before one
-	// that was not answered in time ends it.
+	// that was not answered in time ends it, and before its link is probed.
 	Silence time.Duration
 	// Minors is nil if no node is minor.
 	Minors Minors
@@ -150,11 +154,15 @@ type Port struct {
 	greeting handshakes
 	turns    chan struct{} // holds a token for each handshake whose turn it is
 	visitors visitors
+	started  time.Time
+	probes   chan struct{} // holds a token for each probe of a link
+	tunnels  chan struct{} // and for each tunnel through this node
 
 	mu      sync.RWMutex
 	methods map[string]Handler
 	streams map[Kind]func(*Stream)
 	lanes   sync.Map // laneKey to *laneConn
+	links   sync.Map // node to *link
 }
 
 // New returns a port that does not listen yet.
@@ -163,12 +171,16 @@ func New(cfg Config) *Port {
 		cfg.Network = TCP{}
 	}
 	p := &Port{
-		cfg: cfg, log: cfg.Logger, open: make(chan struct{}), turns: make(chan struct{}, maxTurns),
+		cfg: cfg, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), open: make(chan struct{}), turns: make(chan struct{}, maxTurns),
+		started: time.Now(), probes: make(chan struct{}, maxProbes), tunnels: make(chan struct{}, maxTunnels),
 		methods: map[string]Handler{}, streams: map[Kind]func(*Stream){}, conns: connSet{all: map[*conn]struct{}{}},
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.HandleStream(Idle, (*Stream).WaitEnd)
 	p.HandleStream(calls, p.serveCalls)
+	p.HandleStream(tunnel, p.serveTunnel)
+	p.Handle(methodEcho, serveEcho)
+	p.Handle(methodKnock, p.serveKnock)
 	return p
 }
 
@@ -296,6 +308,16 @@ type conn struct {
 	kind     Kind              // of a dialled stream
 	key      ed25519.PublicKey // of the other side, guarded by set.mu
 	once     sync.Once
+	timedOut func() // is told when a read times out; may be nil
+}
+
+// Read implements [net.Conn].
+func (c *conn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if err != nil && c.timedOut != nil && os.IsTimeout(err) {
+		c.timedOut()
+	}
+	return n, err
 }
 
 // track registers a connection, or ends it when the port is closed or full.

@@ -276,7 +276,7 @@ func (e *engine) beginMulti(ctx context.Context, s *shard, b *begun) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.multi.Serves() || !r.reads() && !s.multi.TakesWrites() {
+	if !s.multi.Serves() || !r.reads() && !s.multi.TakesWrites() || r.isAbandoned(ctx) {
 		b.reply = e.behind()
 		return
 	}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -43,6 +44,14 @@ type request struct {
 	floor replica.Number
 	tried int    // how many nodes were asked, if any replica may answer
 	node  string // to which it goes in this round
+	// isForwarded says that another node has sent it.
+	isForwarded bool
+}
+
+// isAbandoned reports whether the stream on which a request came has ended. Its sender has given up on it, and later writes
+// may have come by another route. A write has to ask with the shard's lock, so that it cannot follow one of those.
+func (r *request) isAbandoned(ctx context.Context) bool {
+	return r.isForwarded && errors.Is(ctx.Err(), context.Canceled)
 }
 
 // reads reports whether a request changes nothing, so that it can be sent again.

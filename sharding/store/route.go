@@ -433,6 +433,7 @@ func (s *Store) serveKeys(ctx context.Context, raw []byte) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
+		r.isForwarded = true
 		list = append(list, r)
 	}
 	out := slices.Repeat([]reply{{behind: 1}}, len(list))

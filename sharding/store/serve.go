@@ -185,6 +185,9 @@ func (e *engine) lockAndCarryOut(ctx context.Context, s *shard, b *begun) {
 	case s.isStaged(): // this store has not seen the switch, or the commit of the restore, yet
 		s.mu.Unlock()
 		b.reply = e.behind()
+	case b.isAbandoned(ctx):
+		s.mu.Unlock()
+		b.reply = e.behind()
 	default:
 		e.carryOut(s, b, false)
 	}

@@ -14,7 +14,7 @@ import (
 func Direct(c net.Conn) net.Conn {
 	if tcp, is := c.(*net.TCPConn); is {
 		if raw, err := tcp.SyscallConn(); err == nil {
-			return &direct{c, raw}
+			return &direct{c, tcp, raw}
 		}
 	}
 	return c
@@ -22,6 +22,7 @@ func Direct(c net.Conn) net.Conn {
 
 type direct struct {
 	net.Conn
+	lingerer
 	raw syscall.RawConn
 }
 

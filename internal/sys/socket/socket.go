@@ -23,3 +23,12 @@ func (l listener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	return Direct(c), err
 }
+
+// ResetOnClose has Close drop what a TCP connection has not sent yet. Otherwise the kernel goes on trying for minutes.
+func ResetOnClose(c net.Conn) {
+	if tcp, is := c.(lingerer); is {
+		_ = tcp.SetLinger(0) // it fails only for a connection that has ended
+	}
+}
+
+type lingerer interface{ SetLinger(seconds int) error }
