@@ -114,6 +114,10 @@ func runAgent(ctx context.Context, cfg config.Config, warnings []string) (err er
 	if err := credentials.AcceptInvitation(ctx, &cfg); err != nil {
 		return err
 	}
+	node.AwaitAddress(ctx, cfg)
+	if ctx.Err() != nil {
+		return nil
+	}
 	n, err := node.New(cfg, node.Environment{})
 	if err != nil {
 		return err

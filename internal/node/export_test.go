@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"log/slog"
+	"net"
 	"net/netip"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -51,3 +52,10 @@ var SeemsAlive = seemsAlive
 
 // DataDir returns the node's data directory.
 func (n *Node) DataDir() string { return n.cfg.DataDir }
+
+// LacksInterface reports whether a node waits for its previous address on a machine with one interface.
+func LacksInterface(previous, toPeers, byDefault, cidr string) bool {
+	ip, subnet, _ := net.ParseCIDR(cidr)
+	subnet.IP = ip
+	return routes{toPeers, byDefault, []*net.IPNet{subnet}}.lackInterfaceOf(previous)
+}

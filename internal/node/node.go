@@ -128,6 +128,7 @@ type Node struct {
 	access     *credentials.Access
 
 	diagnostics diagnostics
+	routes      routes // at the start, if the node detects its address
 
 	registered atomic.Bool
 	left       atomic.Bool // it has left the cluster, and nobody else knows its instances any more
@@ -151,6 +152,9 @@ func New(cfg config.Config, env Environment) (n *Node, err error) {
 	}
 	n.base = n.log
 	n.log = n.log.With("node", cfg.Name)
+	if detectsAddress(&cfg) {
+		n.routes = readRoutes(&cfg)
+	}
 	made := n // a return of nil and an error sets n before this runs
 	defer func() {
 		if err != nil {
@@ -388,6 +392,9 @@ func (n *Node) Start(ctx context.Context) error {
 	n.wg.Go(func() { n.watchCluster(run) })
 	n.wg.Go(func() { n.endOpenTimes(run) })
 	n.wg.Go(func() { n.keepRegistered(run) })
+	if detectsAddress(&n.cfg) {
+		n.wg.Go(func() { n.keepAddress(run) })
+	}
 	n.wg.Go(func() {
 		defer n.volumes.Close()
 		defer n.mover.Close()
