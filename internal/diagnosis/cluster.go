@@ -25,6 +25,9 @@ func noLeader(d *diagnosis) {
 	case d.State.Index() == 0:
 		d.report("", d.lastHeard(), "start the other nodes, and check this node's --join and --bootstrap-expect",
 			"node %s has no leader and no state: it has not joined a cluster yet%s", d.Node, because(d.Cluster.Problem))
+	case len(d.unreachedVoters()) > 0:
+		d.report("", d.lastHeard(), "repair the network; the other nodes may have a leader: paceline status --endpoint ADDRESS",
+			"%s; node %s is cut off from running voters (%s)", effect, d.Node, listNames(d.unreachedVoters()))
 	case q.CanLose >= 0: // a quorum is up, so an election should end within a second
 		d.report("", d.lastHeard(), "check again in a few seconds",
 			"%s; an election is in progress, or node %s has not yet detected which voters are down", effect, d.Node)

@@ -121,6 +121,7 @@ type diagnosis struct {
 	// troubledGroups and troubledInstances have those with errors or waiting requests in any sample. The
 	// traffic of all others need not be added up.
 	troubledGroups, troubledInstances map[string]bool
+	nodesWithBrokenLinks              []string
 
 	rule   Rule // the one that is being checked
 	found  map[identity]bool

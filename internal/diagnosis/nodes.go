@@ -99,6 +99,10 @@ func restartHint(name string) string {
 
 // absentHint is the remedy for a node that is down or unreachable. A restart alone does not always bring it back.
 func (d *diagnosis) absentHint(n *node) string {
+	if hint := d.cutOffHint(n.name); hint != "" {
+		return hint
+	}
+
 	restart := cmp.Or(d.holderHint(n), d.discardHint(n.name), restartHint(n.name))
 	successor := d.successorOf(n)
 	if held := d.State.VolumesOn(n.name); successor != "" && len(held) > 0 {

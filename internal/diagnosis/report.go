@@ -23,6 +23,8 @@ type Report struct {
 	// Clock is the time of the node's machine. ClockAhead is how far that is at least ahead of the clock of the node that asked.
 	Clock      time.Time     `json:"clock,omitzero"`
 	ClockAhead time.Duration `json:"-"`
+	// Links are the broken ones from this node to others.
+	Links []BrokenLink `json:"links,omitempty"`
 }
 
 // IsRecent reports whether a report still describes its node at a cluster time.
@@ -113,6 +115,9 @@ func (d *diagnosis) collectReports() {
 
 		if isRecent && name != d.Node {
 			d.nodeNamed[name].addConditions(fsm.NormalizeConditions(r.Conditions))
+		}
+		if isRecent && len(r.Links) > 0 {
+			d.nodesWithBrokenLinks = append(d.nodesWithBrokenLinks, name)
 		}
 		if !isRecent && row.State != fsm.NodeStateDown && d.getsRequests(row) && !d.isBeingRemoved(name) {
 			d.result.Unreported = append(d.result.Unreported, name)

@@ -31,6 +31,9 @@ var rules = []Rule{
 	{"command_quarantined", problem, client.ProblemQuarantined, commandQuarantined},
 	{"stale_state", problem, client.ProblemOldAnswer, staleState},
 
+	{string(PeerPortBlocked), problem, client.ProblemNode, linkBroken},
+	{string(LargePacketsLost), problem, client.ProblemNode, linkBroken},
+	{string(InstancePortBlocked), problem, client.ProblemNode, linkBroken},
 	{"node_down", problem, client.ProblemNode, nodeDown},
 	{"node_unreachable", problem, client.ProblemNode, nodeUnreachable},
 	{"node_not_member", warning, client.ProblemNode, nodeNotMember},

@@ -3,7 +3,9 @@ package node
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
+	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/node/remote"
@@ -13,6 +15,7 @@ import (
 // diagnostics is what a node keeps for its diagnosis.
 type diagnostics struct {
 	reports *remote.Reports
+	ports   *remote.InstancePorts
 	history atomic.Pointer[diagnosis.History]
 	machine atomic.Pointer[measurement]
 	// users does not change: only instances that were adopted at the start can have another user.
@@ -42,6 +45,8 @@ func (n *Node) newDiagnostics() error {
 
 	n.diagnostics.reports = remote.NewReports(n.cfg.Name, n.cluster, n.ownReport, n.wallClock)
 	n.diagnostics.reports.Serve()
+	n.diagnostics.ports = remote.NewInstancePorts(n.cfg.Name, n.cluster, peer.TCP{}.Dial)
+	n.diagnostics.ports.Serve()
 	return nil
 }
 
@@ -50,6 +55,9 @@ func (n *Node) startDiagnostics(ctx context.Context) {
 	n.wg.Go(func() { n.recordDiagnosisHistory(ctx) })
 	if n.env.Storage == nil { // or it does not run on this machine
 		n.wg.Go(func() { n.measureMachine(ctx) })
+	}
+	if n.proxy != nil {
+		n.wg.Go(func() { n.diagnostics.ports.Run(ctx, n.proxy) })
 	}
 }
 
@@ -69,8 +77,21 @@ func (n *Node) recordDiagnosisHistory(ctx context.Context) {
 func (n *Node) ownReport() diagnosis.Report {
 	return diagnosis.Report{
 		Samples: n.remote.traffic.Samples(), Conditions: n.conditions(), Users: n.diagnostics.users,
-		Machine: n.machine(), Clock: n.wallClock(),
+		Machine: n.machine(), Clock: n.wallClock(), Links: n.brokenLinks(),
 	}
+}
+
+func (n *Node) brokenLinks() (list []diagnosis.BrokenLink) {
+	for _, l := range n.cluster.BrokenLinks() {
+		fault := diagnosis.PeerPortBlocked
+		if l.OnlyLarge {
+			fault = diagnosis.LargePacketsLost
+		}
+
+		since := n.cluster.Now().Add(-time.Since(l.Since))
+		list = append(list, diagnosis.BrokenLink{To: l.Node, Addr: l.Addr, Fault: fault, Since: since, Via: l.Via})
+	}
+	return append(list, n.diagnostics.ports.Blocked()...)
 }
 
 // evidence gathers what the diagnosis needs besides the state. It waits briefly for the other nodes.

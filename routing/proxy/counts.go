@@ -58,6 +58,18 @@ func (p *Proxy) Ejections(visit func(group, instance, why string, age time.Durat
 	}
 }
 
+// Failures calls visit for each instance at which attempts have failed, with their number, or that this node has ejected.
+func (p *Proxy) Failures(visit func(instance string, attempts uint64, isEjected bool)) {
+	for _, t := range p.plans.targets() {
+		for _, u := range t.all {
+			attempts, isEjected := u.stats.failures.Load(), u.ejection.out.Load()
+			if attempts > 0 || isEjected {
+				visit(u.id, attempts, isEjected)
+			}
+		}
+	}
+}
+
 func (c *counters) total() Count {
 	var out Count
 	for class := range c.codes {

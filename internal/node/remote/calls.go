@@ -20,6 +20,7 @@ const (
 	callCertificates   = "certificates"
 	callChecks         = "checks"
 	callConditions     = "conditions"
+	callConnect        = "connect"
 	callDemand         = "demand"
 	callHistory        = "group-history"
 	callImage          = "image"

@@ -151,23 +151,33 @@ func (r *Reports) collect(ctx context.Context, round *reportRound) {
 	r.failed = map[string]bool{}
 	r.mu.Unlock()
 
-	var awaited, others sync.WaitGroup
+	var awaited, calls sync.WaitGroup
 	for name := range state.Nodes.All() {
 		if !isAsked(name) {
 			continue
 		}
 
-		calls := &awaited
-		alive, isKnown := r.cluster.Alive(name)
-		if failed[name] || (isKnown && !alive) {
-			calls = &others
-		}
-		calls.Go(func() { r.update(ctx, name, known[name], round.last) })
+		awaited.Add(1)
+		stopWaiting := sync.OnceFunc(awaited.Done)
+		calls.Go(func() {
+			defer stopWaiting()
+			r.update(ctx, name, known[name], round.last)
+		})
+		calls.Go(func() { // beside the call, because Alive takes seconds over a broken link
+			if failed[name] || r.isDead(name) {
+				stopWaiting()
+			}
+		})
 	}
 
 	awaited.Wait()
 	close(round.ready)
-	others.Wait()
+	calls.Wait()
+}
+
+func (r *Reports) isDead(node string) bool {
+	alive, isKnown := r.cluster.Alive(node)
+	return isKnown && !alive
 }
 
 // update adds a node's new samples to those that it has reported before.

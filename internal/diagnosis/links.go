@@ -1,0 +1,115 @@
+package diagnosis
+
+import (
+	"fmt"
+	"net"
+	"slices"
+	"time"
+)
+
+// LinkFault is the way in which a link between two nodes is broken. It is also the code of its finding.
+type LinkFault string
+
+// The faults of a link.
+const (
+	PeerPortBlocked     LinkFault = "peer_port_blocked"
+	LargePacketsLost    LinkFault = "large_packets_lost"
+	InstancePortBlocked LinkFault = "instance_port_blocked"
+)
+
+// BrokenLink is an address of a running node that the reporting node cannot reach.
+type BrokenLink struct {
+	To    string    `json:"to"`
+	Addr  string    `json:"addr"`
+	Fault LinkFault `json:"fault"`
+	Since time.Time `json:"since"`
+	// Via is the node through which key requests go meanwhile, or "".
+	Via string `json:"via,omitempty"`
+}
+
+// brokenLinks sums up the links to one node that have one fault.
+type brokenLinks struct {
+	BrokenLink // the first one's, but for Since
+	from       []string
+}
+
+// linksTo returns the links to a node that recent reports have with a fault.
+func (d *diagnosis) linksTo(node string, fault LinkFault) (sum brokenLinks) {
+	for _, from := range d.nodesWithBrokenLinks {
+		links := d.Reports[from].Links
+		k := slices.IndexFunc(links, func(l BrokenLink) bool { return l.To == node && l.Fault == fault })
+		if k < 0 {
+			continue
+		}
+
+		if len(sum.from) == 0 {
+			sum.BrokenLink = links[k]
+		}
+		sum.Since = earliest(sum.Since, links[k].Since)
+		sum.from = append(sum.from, from)
+	}
+	return sum
+}
+
+// linkBroken reports the links whose fault is the rule's code, by the node that is not reached.
+func linkBroken(d *diagnosis) {
+	for _, n := range d.nodes {
+		links := d.linksTo(n.name, LinkFault(d.rule.Code))
+		if len(links.from) > 0 {
+			d.report(n.name, links.Since, links.hint(), "%s", links.message())
+		} else if len(d.result.Unreported) > 0 {
+			d.markUnknown(n.name)
+		}
+	}
+}
+
+func (l brokenLinks) message() string {
+	from := listNames(l.from)
+	_, port, _ := net.SplitHostPort(l.Addr)
+
+	var text string
+	switch l.Fault {
+	case InstancePortBlocked:
+		return fmt.Sprintf("%s cannot reach instances on %s, such as on port %s, although they accept connections there", from, l.To, port)
+	case LargePacketsLost:
+		text = fmt.Sprintf("%s cannot reach %s on port %s with large packets; small ones arrive", from, l.To, port)
+	default:
+		text = fmt.Sprintf("%s cannot reach %s on port %s", from, l.To, port)
+	}
+
+	if l.Via != "" && len(l.from) == 1 {
+		text += "; its key requests go through " + l.Via
+	}
+	return text
+}
+
+func (l brokenLinks) hint() string {
+	from := listNames(l.from)
+	switch l.Fault {
+	case InstancePortBlocked:
+		return fmt.Sprintf("allow TCP from %s to the --instance-ports of node %s, such as %s, in all firewalls on the way", from, l.To, l.Addr)
+	case LargePacketsLost:
+		return fmt.Sprintf("lower the MTU of the interfaces of %s and %s to that of the path between them, or let ICMP \"fragmentation needed\" pass", from, l.To)
+	}
+	return fmt.Sprintf("check the firewalls and routes from %s to %s, and that this is the right --advertise address of node %s", from, l.Addr, l.To)
+}
+
+// cutOffHint is the remedy for a node that seems absent but runs; "" if no broken link to it is known.
+func (d *diagnosis) cutOffHint(node string) string {
+	for _, fault := range []LinkFault{PeerPortBlocked, LargePacketsLost} {
+		if links := d.linksTo(node, fault); len(links.from) > 0 {
+			return "it is running: " + links.hint()
+		}
+	}
+	return ""
+}
+
+// unreachedVoters returns the voters whose peer port this node cannot reach, although they run.
+func (d *diagnosis) unreachedVoters() (names []string) {
+	for _, l := range d.Reports[d.Node].Links {
+		if n := d.nodeNamed[l.To]; n != nil && n.isVoter && l.Fault != InstancePortBlocked {
+			names = append(names, l.To)
+		}
+	}
+	return names
+}

@@ -1,0 +1,164 @@
+package remote
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/internal/sys/shortage"
+)
+
+const (
+	// connectTimeout allows for one lost packet. The instance's own node has less time, so that a full backlog fails both.
+	connectTimeout    = 2 * time.Second
+	ownConnectTimeout = 500 * time.Millisecond
+	// blockedAfter is how many probes in a row must find a port blocked.
+	blockedAfter = 3
+	// maxProbedInstances bounds the probes of one step.
+	maxProbedInstances = 16
+)
+
+// FailureSource is a proxy that counts its failed attempts at each instance.
+type FailureSource interface {
+	Failures(visit func(instance string, attempts uint64, isEjected bool))
+}
+
+// Dialer opens a TCP connection.
+type Dialer func(ctx context.Context, addr string) (net.Conn, error)
+
+// InstancePorts finds the instances of other nodes that this node cannot connect to, although their own node can.
+// It probes only those at which the proxy has failed.
+type InstancePorts struct {
+	node    string
+	cluster ClockCluster
+	dial    Dialer
+	blocked atomic.Pointer[[]diagnosis.BrokenLink]
+
+	// Only Run uses these.
+	attempts map[string]uint64
+	suspects map[string]portSuspect
+}
+
+// portSuspect is an instance whose port the last probes have found blocked.
+type portSuspect struct {
+	since  time.Time
+	probes int
+}
+
+// NewInstancePorts returns the prober of a node.
+func NewInstancePorts(node string, c ClockCluster, dial Dialer) *InstancePorts {
+	return &InstancePorts{node: node, cluster: c, dial: dial}
+}
+
+// Serve connects to the instance of this node that the request names, and responds whether that has worked.
+func (p *InstancePorts) Serve() {
+	p.cluster.Handle(callConnect, func(ctx context.Context, id []byte) ([]byte, error) {
+		i, exists := p.cluster.State().Instances.Get(string(id))
+		accepts := exists && i.Node == p.node && p.connect(ctx, i, ownConnectTimeout) == nil
+		return strconv.AppendBool(nil, accepts), nil
+	})
+}
+
+// Blocked returns one entry for each node with such instances. The caller must not change it.
+func (p *InstancePorts) Blocked() []diagnosis.BrokenLink {
+	if list := p.blocked.Load(); list != nil {
+		return *list
+	}
+	return nil
+}
+
+// Run probes in each step of the diagnosis, until ctx ends.
+func (p *InstancePorts) Run(ctx context.Context, proxy FailureSource) {
+	for async.Tick(ctx, diagnosis.Step) {
+		due := p.due(proxy)
+
+		isBlocked := make([]bool, len(due))
+		var wg sync.WaitGroup
+		for k, i := range due {
+			wg.Go(func() { isBlocked[k] = p.isBlocked(ctx, i) })
+		}
+		wg.Wait()
+
+		p.record(due, isBlocked)
+	}
+}
+
+// due returns the serving instances of other nodes that are suspects, and then those at which the proxy has failed lately.
+func (p *InstancePorts) due(proxy FailureSource) (list []*fsm.Instance) {
+	ids := slices.Sorted(maps.Keys(p.suspects))
+	attempts := map[string]uint64{}
+	proxy.Failures(func(id string, failed uint64, isEjected bool) {
+		_, isSuspect := p.suspects[id]
+		if !isSuspect && (isEjected || failed > p.attempts[id]) {
+			ids = append(ids, id)
+		}
+		attempts[id] = failed
+	})
+	p.attempts = attempts
+
+	s := p.cluster.State()
+	for _, id := range ids {
+		i, exists := s.Instances.Get(id)
+		if exists && i.Node != p.node && i.Serves() && !s.IsOnDownNode(i) && len(list) < maxProbedInstances {
+			list = append(list, i)
+		}
+	}
+	return list
+}
+
+func (p *InstancePorts) isBlocked(ctx context.Context, i *fsm.Instance) bool {
+	err := p.connect(ctx, i, connectTimeout)
+	if err == nil || shortage.Is(err) {
+		return false
+	}
+
+	accepts, err := p.cluster.Call(ctx, i.Node, callConnect, []byte(i.ID))
+	return err == nil && string(accepts) == "true"
+}
+
+func (p *InstancePorts) connect(ctx context.Context, i *fsm.Instance, limit time.Duration) error {
+	if i.Address == "" {
+		return errors.New("the instance has no address")
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	c, err := p.dial(ctx, i.Address)
+	if err == nil {
+		_ = c.Close() // nothing was sent
+	}
+	return err
+}
+
+func (p *InstancePorts) record(probed []*fsm.Instance, isBlocked []bool) {
+	suspects := map[string]portSuspect{}
+	var blocked []diagnosis.BrokenLink
+	for k, i := range probed {
+		if !isBlocked[k] {
+			continue
+		}
+
+		suspect := p.suspects[i.ID]
+		suspect.since = cmp.Or(suspect.since, p.cluster.Now())
+		suspect.probes++
+		suspects[i.ID] = suspect
+
+		isListed := slices.ContainsFunc(blocked, func(l diagnosis.BrokenLink) bool { return l.To == i.Node })
+		if suspect.probes >= blockedAfter && !isListed {
+			blocked = append(blocked, diagnosis.BrokenLink{To: i.Node, Addr: i.Address, Fault: diagnosis.InstancePortBlocked, Since: suspect.since})
+		}
+	}
+
+	p.suspects = suspects
+	p.blocked.Store(&blocked)
+}
