@@ -39,8 +39,7 @@ func (c *conn) Read(b []byte) (int, error) {
 		if c.read.expired() {
 			return 0, os.ErrDeadlineExceeded
 		}
-		cut := c.net.path(c.remoteHost, c.localHost).CutStreams
-		n, wait, err := c.in.take(b, cut)
+		n, wait, err := c.in.take(b, c.net.path(c.remoteHost, c.localHost))
 		if n > 0 || err != nil {
 			return n, err
 		}
@@ -166,7 +165,8 @@ func (s *stream) add(b []byte, at time.Time) (bool, error) {
 
 // take reads bytes that have arrived. When there are none it returns how long to
 // wait for the next ones; 0 means until the stream wakes the reader.
-func (s *stream) take(b []byte, cut bool) (n int, wait time.Duration, err error) {
+func (s *stream) take(b []byte, path Path) (n int, wait time.Duration, err error) {
+	cut := path.CutStreams
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.err == net.ErrClosed || (s.err != nil && len(s.chunks) == 0 && !cut) {
@@ -177,6 +177,9 @@ func (s *stream) take(b []byte, cut bool) (n int, wait time.Duration, err error)
 		return 0, 0, nil
 	}
 	first := &s.chunks[0]
+	if path.MaxWrite > 0 && len(first.data) > path.MaxWrite {
+		return 0, 0, nil
+	}
 	if d := time.Until(first.at); d > 0 {
 		return 0, d, nil
 	}

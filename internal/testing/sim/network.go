@@ -28,6 +28,8 @@ type Path struct {
 	CutStreams bool
 	// CutPackets drops every packet (gossip).
 	CutPackets bool
+	// MaxWrite, unless 0, holds a stream back from its first larger write on, as a path with a wrong MTU does.
+	MaxWrite int
 	// Loss drops packets with this probability.
 	Loss float64
 	// StreamLoss is the probability that a part of a stream is lost and sent
@@ -357,6 +359,7 @@ func (p Path) combine(q Path) Path {
 	return Path{
 		CutStreams: p.CutStreams || q.CutStreams,
 		CutPackets: p.CutPackets || q.CutPackets,
+		MaxWrite:   max(p.MaxWrite, q.MaxWrite),
 		Loss:       1 - (1-p.Loss)*(1-q.Loss),
 		StreamLoss: 1 - (1-p.StreamLoss)*(1-q.StreamLoss),
 		Delay:      p.Delay + q.Delay,

@@ -68,7 +68,7 @@ func (w *World) runOutage(ctx context.Context) {
 		wg.Go(func() { w.newKeyClient(keyClients).run(load) })
 	}
 	wg.Go(func() { w.pushMetrics(load) })
-	wg.Go(func() { w.watchStatus(load) })
+	wg.Go(func() { w.watchStatus(load, w.outageTroubles) })
 
 	w.injectFaults(ctx, []Fault{w.drawOutage(w.newRand(3))})
 	wg.Wait()

@@ -96,6 +96,14 @@ const (
 	BugUnseenRequests Bug = "completed requests are not seen"
 	// BugImaginedRequests: the proxies report completed requests of an instance that hangs.
 	BugImaginedRequests Bug = "a hung instance seems to complete requests"
+	// BugNoDetour: key requests insist on the direct link.
+	BugNoDetour Bug = "key requests take no detour"
+	// BugSilentLinks: no diagnosis has a finding about a link.
+	BugSilentLinks Bug = "broken links are not named"
+	// BugBlamedLink: a node that is down is reported as a broken link.
+	BugBlamedLink Bug = "a link is blamed for a dead node"
+	// BugSilentDisks: no diagnosis names a node whose disk has failed.
+	BugSilentDisks Bug = "the node of a failed disk is not named"
 )
 
 // Bugs lists every bug that can be planted.
@@ -107,6 +115,7 @@ func Bugs() []Bug {
 		BugSilentFollower, BugStuckProblem, BugUndoneWatch, BugRepeatedStart, BugSkippedStart,
 		BugSharedVolume, BugRecreatedVolume, BugRetiredCopy, BugIncompleteMove, BugTornTransaction, BugIgnoredWatch,
 		BugUnaskedInstances, BugEarlyRetirement, BugUnseenRequests, BugImaginedRequests,
+		BugNoDetour, BugSilentLinks, BugBlamedLink, BugSilentDisks,
 	}
 }
 
@@ -325,6 +334,16 @@ func (m *machine) plantInDiagnosis(r diagnosis.Result) diagnosis.Result {
 		if m != m.w.leader() {
 			r.Problems = slices.DeleteFunc(r.Problems, func(p client.StatusProblem) bool { return p.Kind == client.ProblemNode })
 		}
+	case BugSilentLinks:
+		r.Problems = slices.DeleteFunc(r.Problems, isAboutALink)
+	case BugBlamedLink:
+		for k, p := range r.Problems {
+			if p.Code == "node_down" {
+				r.Problems[k].Code = string(diagnosis.PeerPortBlocked)
+			}
+		}
+	case BugSilentDisks:
+		r.Problems = slices.DeleteFunc(r.Problems, func(p client.StatusProblem) bool { return p.Name != "" })
 	case BugStuckProblem:
 		for _, p := range r.Problems {
 			if p.Kind == client.ProblemNode {

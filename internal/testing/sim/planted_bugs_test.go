@@ -60,14 +60,22 @@ var planted = []plantedBug{
 	{sim.BugEarlyRetirement, nil, []string{"repairs keep what serves"}},
 	{sim.BugUnseenRequests, nil, []string{"repairs keep what serves"}},
 	{sim.BugImaginedRequests, nil, []string{"repairs happen"}},
+	{sim.BugNoDetour, nil, []string{"keys take a detour"}},
+	{sim.BugSilentLinks, nil, []string{"status names trouble"}},
+	{sim.BugBlamedLink, nil, []string{"status blames no working link"}},
+	{sim.BugSilentDisks, nil, []string{"status names trouble"}},
 }
 
 // repairs are the faults under which the bugs of repairs show.
 var repairs = map[sim.Bug]sim.Repair{
-	sim.BugUnaskedInstances: {Agent: sim.Dead, Instance: sim.Works},
-	sim.BugEarlyRetirement:  {Agent: sim.Frozen, Instance: sim.Works},
-	sim.BugUnseenRequests:   {Agent: sim.Works, Instance: sim.Slow},
-	sim.BugImaginedRequests: {Agent: sim.Works, Instance: sim.Frozen},
+	sim.BugUnaskedInstances: {Agent: sim.Dead},
+	sim.BugEarlyRetirement:  {Agent: sim.Frozen},
+	sim.BugUnseenRequests:   {Instance: sim.Slow},
+	sim.BugImaginedRequests: {Instance: sim.Frozen},
+	sim.BugNoDetour:         {Link: sim.Dead, Wire: betweenFollowers},
+	sim.BugSilentLinks:      {Link: sim.Frozen, Wire: betweenFollowers},
+	sim.BugBlamedLink:       {Agent: sim.Dead},
+	sim.BugSilentDisks:      {Disk: sim.Dead},
 }
 
 func TestPlantedBugs(t *testing.T) {

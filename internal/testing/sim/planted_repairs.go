@@ -5,6 +5,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/sharding/store"
 )
 
 // hastyLeader gives up the instances of a down node too early.
@@ -28,4 +29,19 @@ func (b *hastyLeader) Propose(ctx context.Context, c fsm.Command) (fsm.Result, e
 		}
 	}
 	return b.Cluster.Propose(ctx, c)
+}
+
+// withoutDetour sends key requests on the lane of replication, which takes no detour.
+type withoutDetour struct{ store.Cluster }
+
+// Call implements [store.Cluster].
+func (b withoutDetour) Call(ctx context.Context, node, method string, req []byte) ([]byte, error) {
+	return b.CallData(ctx, node, method, req)
+}
+
+func (m *machine) wrapStore(c store.Cluster) store.Cluster {
+	if m.w.opt.Bug == BugNoDetour {
+		return withoutDetour{c}
+	}
+	return c
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -11,31 +12,64 @@ import (
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
-// Failure is a way in which an agent or an instance fails.
+// Failure is a way in which an agent, an instance, a disk or a link fails.
 type Failure string
 
 // The failures.
 const (
-	Works     Failure = "works"
+	Works     Failure = ""
 	Dead      Failure = "dead"
 	Frozen    Failure = "frozen"
 	Slow      Failure = "slow"
 	Returning Failure = "returning"
 )
 
-// Repair is a long fault of an instance and of its node's agent at once.
-type Repair struct{ Agent, Instance Failure }
+var failures = []Failure{Works, Dead, Frozen, Slow, Returning}
 
-// Repairs lists the product of the failures of both.
+// Repair is a long fault of an instance, of its node's agent and disk, and of any link, all at once.
+type Repair struct {
+	Agent, Instance, Disk, Link Failure
+	// Wire is where Link fails.
+	Wire Wire
+}
+
+// Repairs lists the product of the failures of all parts, but for the one in which everything works.
 func Repairs() (list []Repair) {
-	failures := []Failure{Works, Dead, Frozen, Slow, Returning}
-	for _, agent := range failures {
-		for _, instance := range failures {
-			list = append(list, Repair{Agent: agent, Instance: instance})
+	links := []Repair{{}}
+	for _, wire := range Wires() {
+		for _, failure := range failures[1:] {
+			links = append(links, Repair{Link: failure, Wire: wire})
+		}
+	}
+
+	for _, r := range links {
+		for _, r.Disk = range failures {
+			for _, r.Agent = range failures {
+				for _, r.Instance = range failures {
+					list = append(list, r)
+				}
+			}
 		}
 	}
 	return list[1:]
 }
+
+// Parts describes the parts that fail.
+func (r Repair) Parts() (list []string) {
+	names := []string{"agent", "instance", "disk", r.Wire.String()}
+	for k, failure := range []Failure{r.Agent, r.Instance, r.Disk, r.Link} {
+		if failure != Works {
+			list = append(list, fmt.Sprintf("%s=%s", names[k], failure))
+		}
+	}
+	return list
+}
+
+// String lists the parts that fail.
+func (r Repair) String() string { return strings.Join(r.Parts(), ",") }
+
+// slowPath is what a slow agent or link adds.
+var slowPath = Path{Delay: 200 * time.Millisecond, Jitter: 200 * time.Millisecond}
 
 const (
 	// startUpTime is how long an instance of repairedGroup fails its checks after its launch.
@@ -47,6 +81,8 @@ const (
 	noticeTime = 10 * time.Second
 	// deadMachineTime is how soon the replacement for a dead machine's instance must be launched.
 	deadMachineTime = 15 * time.Second
+	// slowWrite is how long a slow disk, or a slow agent, takes for a write.
+	slowWrite = 150 * time.Millisecond
 )
 
 // repairedGroup is the group that a [Repair] hits. It is at its maximum, and no client, policy or rollout changes it.
@@ -54,21 +90,53 @@ func repairedGroup() fsm.Group {
 	return fsm.Group{Name: "repaired", Template: "repaired", MinSize: 2, MaxSize: 2, Desired: 2}
 }
 
-// runRepair creates the group, injects the fault, and checks that the group is whole again while the fault lasts.
+// runRepair creates the group and injects the fault. While that lasts, it checks status, and that the group is whole again.
 func (w *World) runRepair(ctx context.Context) {
-	victim := w.createRepairedGroup(ctx)
-	if victim == nil {
+	victim, leader := w.createRepairedGroup(ctx), w.leader()
+	if victim == nil || leader == nil {
 		w.violate("liveness", "the group to repair has not started")
 		return
 	}
 
 	fault, m := w.opt.Repair, w.liveMachine(victim.Node)
-	w.log.add("fault", fmt.Sprintf("begin %+v on %s and %s", fault, m.name, victim.ID))
+	link := w.newLinkFault(fault.Link, fault.Wire, leader)
+	w.linkFault.Store(link)
+	w.log.add("fault", fmt.Sprintf("begin %s on %s and %s; %s leads", fault, m.name, victim.ID, leader.name))
+
+	// The clients and the checks end before the fault does, so they never see its recovery.
+	during, cancel := context.WithTimeout(ctx, repairTime-opTimeout)
+	defer cancel()
 
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { w.failAgent(ctx, m, fault.Agent) })
 	wg.Go(func() { w.failInstance(m, victim, fault.Instance) })
+	wg.Go(func() { m.failDisk(fault.Disk) })
+	wg.Go(func() { w.failLink(link) })
+	wg.Go(func() { w.newKeyClient(keyClients).run(during) })
+
+	isNodeSound := fault.Agent == Works && fault.Disk == Works
+	isOnlyLinkBroken := isNodeSound && link.breaks()
+	wg.Go(func() {
+		w.watchStatus(during, func([]*machine) []trouble {
+			if isOnlyLinkBroken && link.failure != Returning {
+				return []trouble{{kind: LinkIsBroken}}
+			}
+			return nil
+		})
+	})
+	if isOnlyLinkBroken && !link.touches(leader) {
+		wg.Go(func() { w.checkDetour(during) })
+	}
+
+	mayLackQuorum := !isNodeSound && link.failure != Works && m != link.from && m != link.to
+	if !mayLackQuorum {
+		w.checkRepairHappens(victim)
+	}
+}
+
+func (w *World) checkRepairHappens(victim *fsm.Instance) {
+	fault := w.opt.Repair
 
 	time.Sleep(deadMachineTime)
 	isMachineDead := fault.Instance == Dead && (fault.Agent == Dead || fault.Agent == Returning)
@@ -78,7 +146,7 @@ func (w *World) runRepair(ctx context.Context) {
 
 	time.Sleep(repairTime - deadMachineTime - time.Second)
 	if n := w.countSupervised(w.committedState()); n < repairedGroup().Desired {
-		w.violate("repairs happen", "only %d instances serve on nodes that are up, %s after %+v began", n, repairTime, fault)
+		w.violate("repairs happen", "only %d instances serve on nodes that are up, %s after %s began", n, repairTime, fault)
 	}
 }
 
@@ -133,16 +201,38 @@ func (w *World) failAgent(ctx context.Context, m *machine, failure Failure) {
 		m.disk.Resume()
 		m.isAgentFrozen.Store(false)
 	case Slow:
-		m.disk.SetLatency(150 * time.Millisecond)
+		m.disk.SetLatency(slowWrite)
 		end := w.netFaults.add(func(from, to *machine) Path {
 			if touches(from, to) {
-				return Path{Delay: 200 * time.Millisecond, Jitter: 200 * time.Millisecond}
+				return slowPath
 			}
 			return Path{}
 		})
 		time.Sleep(repairTime)
 		end()
 		m.disk.SetLatency(0)
+	}
+}
+
+// failDisk returns when the disk works again. A dead one refuses all writes.
+func (m *machine) failDisk(failure Failure) {
+	switch failure {
+	case Dead:
+		m.disk.SetFull(true)
+		time.Sleep(repairTime)
+		m.disk.SetFull(false)
+	case Frozen:
+		m.disk.Stall()
+		time.Sleep(repairTime)
+		m.disk.Resume()
+	case Slow:
+		m.disk.SetLatency(slowWrite)
+		time.Sleep(repairTime)
+		m.disk.SetLatency(0)
+	case Returning:
+		m.disk.Stall()
+		time.Sleep(absenceTime)
+		m.disk.Resume()
 	}
 }
 
@@ -179,11 +269,15 @@ func (w *World) countSupervised(s *fsm.State) (n int) {
 	return n
 }
 
-// checkRepair checks that an instance which serves leaves only when enough others serve in its place. None of the
-// exceptions applies to repairedGroup: it owns no shards, does not stop first, and the leader reaches its instances.
+// checkRepair checks that an instance which serves leaves only when enough others serve in its place. repairedGroup owns
+// no shards and does not stop first, so the only exception is an instance that the leader could not reach.
 func (inv *invariants) checkRepair(s *fsm.State, old, now *fsm.Instance) {
 	leaves := old.State == fsm.Running && now.State != fsm.Running
 	if !leaves || now.Group != repairedGroup().Name || !inv.w.programs.hasServedFor(now.ID, noticeTime) {
+		return
+	}
+
+	if far := inv.w.linkFault.Load().cutsOff(now.Node); far != "" && inv.w.checker.leaders[s.Term()] == far {
 		return
 	}
 

@@ -2,7 +2,7 @@ package sim_test
 
 import (
 	"fmt"
-	"slices"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -11,31 +11,48 @@ import (
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
+var betweenFollowers = sim.Wire{From: sim.Follower1, To: sim.Follower2, IsBoth: true}
+
 func repairOptions(seed int, fault sim.Repair) sim.Options {
-	return sim.Options{Seed: uint64(seed), Nodes: 3, Clients: sim.NoClients, Load: time.Second, Faults: []sim.FaultKind{}, Repair: fault}
+	return sim.Options{Seed: uint64(seed), Nodes: 3, Clients: sim.NoClients, Keyspace: true, Load: time.Second, Faults: []sim.FaultKind{}, Repair: fault}
 }
 
-// TestRepairs fails an agent and one of its instances. The nightly tier tries each way for both, with several seeds.
-func TestRepairs(t *testing.T) {
-	onlyInSim(t)
-	inCI := []sim.Repair{
-		{Agent: sim.Dead, Instance: sim.Works}, {Agent: sim.Works, Instance: sim.Slow},
-		{Agent: sim.Returning, Instance: sim.Dead}, {Agent: sim.Slow, Instance: sim.Frozen},
+// repairsToTry returns a few faults in CI. The nightly tier has each fault of one part and of an agent with its instance,
+// and draws others from the whole product.
+func repairsToTry() []sim.Repair {
+	if !tier.Includes(tier.Nightly) {
+		return []sim.Repair{
+			{Agent: sim.Dead}, {Instance: sim.Slow, Link: sim.Dead, Wire: betweenFollowers},
+			{Agent: sim.Returning, Instance: sim.Dead}, {Agent: sim.Slow, Instance: sim.Frozen},
+			{Disk: sim.Frozen, Link: sim.Frozen, Wire: sim.Wire{From: sim.Leader, To: sim.Follower1}},
+		}
 	}
 
-	for _, fault := range sim.Repairs() {
-		if !tier.Includes(tier.Nightly) && !slices.Contains(inCI, fault) {
-			continue
+	var list, others []sim.Repair
+	for _, r := range sim.Repairs() {
+		if len(r.Parts()) == 1 || (r.Disk == sim.Works && r.Link == sim.Works) {
+			list = append(list, r)
+		} else {
+			others = append(others, r)
 		}
+	}
 
-		for seed := range min(tier.Seeds(1, 1, 10), 10) {
-			t.Run(fmt.Sprintf("agent=%s/instance=%s/seed=%d", fault.Agent, fault.Instance, *firstSeed+seed), func(t *testing.T) {
-				t.Parallel()
-				r := simulate(t, repairOptions(*firstSeed+seed, fault))
-				if len(r.Violations) > 0 {
-					t.Errorf("%s\nsee %s", strings.Join(r.Violations, "\n"), dump(t, r))
-				}
-			})
-		}
+	rng := rand.New(rand.NewPCG(uint64(*firstSeed), 0))
+	rng.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
+	return append(list, others[:min(tier.Seeds(0, 0, 300), 300)]...)
+}
+
+// TestRepairs fails an instance, its node's agent and disk, and a link.
+func TestRepairs(t *testing.T) {
+	onlyInSim(t)
+	for k, fault := range repairsToTry() {
+		seed := *firstSeed + k
+		t.Run(fmt.Sprintf("%s/seed=%d", fault, seed), func(t *testing.T) {
+			t.Parallel()
+			r := simulate(t, repairOptions(seed, fault))
+			if len(r.Violations) > 0 {
+				t.Errorf("%s\nsee %s", strings.Join(r.Violations, "\n"), dump(t, r))
+			}
+		})
 	}
 }

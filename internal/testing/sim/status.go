@@ -50,7 +50,8 @@ func (o onsets[T]) lasted(x T, while time.Duration, at time.Time) bool {
 
 // watchStatus checks, until ctx ends, that every lasting trouble is named. Each round first asks the
 // nodes and then observes, so it judges only troubles that were there before and after the diagnosis.
-func (w *World) watchStatus(ctx context.Context) {
+// observe returns the troubles beside the errors of clients.
+func (w *World) watchStatus(ctx context.Context, observe func(members []*machine) []trouble) {
 	troubles := onsets[trouble]{}
 	// The majority is the nodes that accept writes.
 	majority := onsets[*machine]{}
@@ -59,9 +60,12 @@ func (w *World) watchStatus(ctx context.Context) {
 		members := w.members()
 		askedAt := time.Now()
 		results := w.diagnoseAll(ctx, members)
+		for m, result := range results {
+			w.checkLinkFindings(m, result)
+		}
 
 		observedAt := time.Now()
-		observed := slices.Concat(w.machineTroubles(members), w.groupTroubles())
+		observed := observe(members)
 		probes := w.probeNodes(members)
 		if ctx.Err() != nil {
 			return
@@ -97,7 +101,7 @@ func (w *World) checkNamed(t trouble, age time.Duration, m *machine, r diagnosis
 	w.stats.countNamed(t.kind, 1)
 	w.mu.Unlock()
 
-	if !t.isNamedIn(r, m.name) {
+	if !t.isNamedIn(r, m.name) && !t.isExplainedBy(w.linkFault.Load(), r) {
 		w.violate("status names trouble", "node %s is silent about %q after %s; it reports %q",
 			m.name, t, age.Round(time.Second), describeFindings(slices.Concat(r.Problems, r.Warnings)))
 	}

@@ -25,6 +25,7 @@ const (
 	ReplicasMissing  TroubleKind = "fewer machines work than a shard has replicas"
 	WritesFail       TroubleKind = "writes fail"
 	KeysFail         TroubleKind = "writes of a key fail"
+	LinkIsBroken     TroubleKind = "the link between two working nodes is broken"
 )
 
 // trouble is something that is really wrong with a node, a group, a keyspace, or the cluster ("").
@@ -41,6 +42,12 @@ func (t trouble) isNamedIn(r diagnosis.Result, at string) bool {
 		return true
 	}
 	return slices.ContainsFunc(r.Problems, func(p client.StatusProblem) bool { return t.isNamedBy(p, at) })
+}
+
+// isExplainedBy reports whether a diagnosis names the broken link, and the trouble is that or an error at one of its ends.
+func (t trouble) isExplainedBy(f *linkFault, r diagnosis.Result) bool {
+	isRelated := t.kind == LinkIsBroken || f.otherEnd(t.subject) != ""
+	return isRelated && slices.ContainsFunc(r.Problems, func(p client.StatusProblem) bool { return isAboutALink(p) && f.isNamedBy(p) })
 }
 
 func (t trouble) isNamedBy(p client.StatusProblem, at string) bool {
@@ -128,6 +135,10 @@ func (w *World) members() []*machine {
 		_, hasJoined := s.Nodes.Get(m.name)
 		return !hasJoined
 	})
+}
+
+func (w *World) outageTroubles(members []*machine) []trouble {
+	return slices.Concat(w.machineTroubles(members), w.groupTroubles())
 }
 
 // machineTroubles returns the faulty machines among the members, and the redundancy that they cost.

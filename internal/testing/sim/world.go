@@ -66,7 +66,7 @@ type Options struct {
 	// Outage is one of [Outages], or empty. It is a long fault after the load, during and after
 	// which status is checked.
 	Outage FaultKind
-	// Repair is one of [Repairs], or zero. It is a long fault after the load, of an agent and one of its instances.
+	// Repair, unless zero, is a long fault after the load. It needs three nodes and a Keyspace.
 	Repair Repair
 	// Bug is the planted bug, to prove that the checks find it.
 	Bug Bug
@@ -94,8 +94,9 @@ func (o Options) withDefaults() Options {
 
 // World is one simulated cluster with its network, machines, clients and checks.
 type World struct {
-	removalPending atomic.Bool // a removal has begun whose outcome is not known
-	launchesFail   atomic.Bool // instances of steadyGroup cannot start
+	removalPending atomic.Bool               // a removal has begun whose outcome is not known
+	launchesFail   atomic.Bool               // instances of steadyGroup cannot start
+	linkFault      atomic.Pointer[linkFault] // that of the Repair, once it has begun
 	opt            Options
 	net            *Network
 	machines       []*machine
