@@ -15,7 +15,8 @@ import (
 // feature level 11.
 type BackupSchedule struct {
 	Name string `json:"name"`
-	// At is a cron expression: minute, hour, day of month, month and day of week, such as "0 3 * * *".
+	// At is a cron expression: minute, hour, day of month, month and day of week, such as "0 3 * * *". A name such
+	// as "@daily" is stored as its five fields.
 	At string `json:"at"`
 	// TimeZone is the time zone of At, such as "Europe/Berlin"; UTC by default.
 	TimeZone string `json:"timeZone,omitempty"`

@@ -13,7 +13,8 @@ import (
 type Cron struct {
 	Group string `json:"group"`
 	Name  string `json:"name"`
-	// At is a cron expression: minute, hour, day of month, month and day of week, such as "0 3 * * *".
+	// At is a cron expression: minute, hour, day of month, month and day of week, such as "0 3 * * *". A name such
+	// as "@daily" is stored as its five fields.
 	At string `json:"at"`
 	// TimeZone is the time zone of At, such as "Europe/Berlin"; UTC by default.
 	TimeZone string `json:"timeZone,omitempty"`
@@ -60,7 +61,8 @@ type CronStatus struct {
 	// ResolvedAt is when LastFailure stops being a problem; omitted until a run succeeds or the cron is paused.
 	ResolvedAt time.Time `json:"resolvedAt,omitzero"`
 
-	// Author is the name of the token that wrote the command, if that token is limited to some groups.
+	// Author is the name of the token that wrote the command. Below feature level 12, it is recorded only for a token
+	// that is limited to some groups.
 	Author string `json:"author,omitempty"`
 	// Scope has that token's name patterns. The command only runs with templates and secrets that they cover.
 	Scope []string `json:"scope,omitempty"`
@@ -262,7 +264,7 @@ func (tx *Tx) statusAfterWrite(next, old *Cron) CronStatus {
 
 	if !slices.Equal(next.Command, old.Command) {
 		status.Author, status.Scope = "", nil
-		if tx.caller != nil && len(tx.caller.Groups) > 0 {
+		if tx.caller != nil && (len(tx.caller.Groups) > 0 || tx.Level() >= LevelSafeguards) {
 			status.Author, status.Scope = tx.caller.Name, tx.caller.Groups
 		}
 	}

@@ -160,7 +160,8 @@ func (f *Fallback) AfterOrDefault() time.Duration { return f.After.Or(5 * time.M
 
 // Schedule limits a group's size during a recurring period.
 type Schedule struct {
-	// Cron is a cron expression for the start of each period: minute, hour, day of month, month, day of week.
+	// Cron is a cron expression for the start of each period: minute, hour, day of month, month, day of week. A name
+	// such as "@daily" is stored as its five fields.
 	Cron string `json:"cron"`
 	// TimeZone is the time zone of Cron, such as "Europe/Berlin"; UTC by default.
 	TimeZone string `json:"timeZone,omitempty"`

@@ -7,6 +7,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/backup/backupschedule"
+	"github.com/pacelinehq/paceline/internal/cron/calendar"
 )
 
 const nounBackupSchedule = "backup schedule"
@@ -70,6 +71,7 @@ func readBackupSchedule(c *call, body decoder) (func(*uint64) fsm.Command, error
 	err := body(&b, func() {
 		sent, b.Name = b.Name, name
 		b.Status, b.CreatedAt, b.Revision = fsm.BackupStatus{}, time.Time{}, 0
+		b.At = calendar.Expand(b.At)
 	})
 	if err := sameName(nounBackupSchedule, "name", name, sent, err); err != nil {
 		return nil, err

@@ -90,6 +90,7 @@ func readCron(c *call, body decoder) (func(*uint64) fsm.Command, error) {
 		sentName, sentGroup = row.Name, row.Group
 		row.Group, row.Name = c.param("group"), c.param("cron")
 		row.Status, row.CreatedAt, row.Revision = fsm.CronStatus{}, time.Time{}, 0
+		row.At = calendar.Expand(row.At)
 	})
 	err = sameName("cron", "name", c.param("cron"), sentName, err)
 	err = sameName("cron", "group", c.param("group"), sentGroup, err)

@@ -1,8 +1,10 @@
 package httpapi_test
 
 import (
+	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/pacelinehq/paceline/client"
@@ -55,4 +57,56 @@ func TestACronTakesTheRightToTheTemplate(t *testing.T) {
 	problem(t, a.do("PUT", cronPath, cronBody, shop), http.StatusForbidden, fsm.Forbidden)
 	problem(t, a.do("PUT", "/v1/groups/shop/crons/nightly", cronBody, shop), http.StatusForbidden, fsm.Forbidden)
 	problem(t, a.do("POST", "/v1/groups/shop/crons/admins/run", "", shop), http.StatusForbidden, fsm.Forbidden)
+}
+
+// Nodes of earlier releases know no names, so every kind stores the five fields, at every level.
+func TestNamesOfSchedulesAreStoredAsFields(t *testing.T) {
+	kinds := map[string]string{
+		cronPath:                        `{"at":%q,"command":["/bin/true"]}`,
+		"/v1/groups/web/policies/night": `{"type":"schedule","schedule":{"cron":%q,"duration":"30m","floor":2}}`,
+		"/v1/backup-schedules/nightly":  `{"at":%q,"paused":true,"dir":"/mnt/backups"}`,
+	}
+	names := map[string]string{
+		"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@weekly": "0 0 * * 0",
+		"@monthly": "0 0 1 * *", "@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *", " @Daily ": "0 0 * * *",
+	}
+
+	for _, level := range []int{fsm.LevelOperations, fsm.NewestLevel} {
+		a := newAPI(t)
+		a.cluster.Replace(httpapitest.NewAt("n1", level).State())
+		httpapitest.Web(a.cluster)
+		a.cluster.Secure()
+
+		for path, body := range kinds {
+			for name, fields := range names {
+				res := a.do("PUT", path, fmt.Sprintf(body, name))
+				if res.Code >= http.StatusMultipleChoices || !strings.Contains(res.Body.String(), `"`+fields+`"`) {
+					t.Errorf("level %d, %s, %q: %d %s", level, path, name, res.Code, res.Body)
+				}
+			}
+			for _, name := range []string{"@reboot", "@every 5m", "@daily 3", "@"} {
+				res := a.do("PUT", path, fmt.Sprintf(body, name))
+				if res.Code != http.StatusUnprocessableEntity || !strings.Contains(res.Body.String(), "one of @hourly") {
+					t.Errorf("level %d, %s, %q: %d %s", level, path, name, res.Code, res.Body)
+				}
+			}
+		}
+	}
+}
+
+func TestACronRecordsEveryTokenFromLevel12(t *testing.T) {
+	for level, author := range map[int]string{fsm.LevelOperations: "", fsm.LevelSafeguards: "ci"} {
+		c := httpapitest.NewAt("n1", level)
+		httpapitest.Web(c)
+		c.Secure()
+		token := fsm.Token{Name: "ci", Role: fsm.RoleDeployer, Hash: make([]byte, 32)}
+		c.Must(fsm.CreateToken{Token: token})
+
+		cron := fsm.Cron{Group: "web", Name: "nightly", At: "0 3 * * *", Command: []string{"/bin/true"}}
+		res, err := c.Propose(fsm.WithActor(t.Context(), token.Actor()), fsm.PutCron{Cron: cron})
+		must(t, err)
+		if status := res.Value.(*fsm.Cron).Status; status.Author != author || status.Scope != nil {
+			t.Errorf("level %d: %+v", level, status)
+		}
+	}
 }

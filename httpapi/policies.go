@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cron/calendar"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
@@ -73,6 +74,9 @@ var policyResource = resource[fsm.Policy]{
 			p.Revision, p.LastTriggeredAt = 0, time.Time{}
 			if usual = p.Cooldown == absent; usual {
 				p.Cooldown = 0
+			}
+			if p.Schedule != nil {
+				p.Schedule.Cron = calendar.Expand(p.Schedule.Cron)
 			}
 		})
 		if err == nil {

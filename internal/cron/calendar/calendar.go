@@ -34,9 +34,13 @@ func Check(expression, zone string, now time.Time) (expressionErr, zoneErr error
 	return expressionErr, zoneErr
 }
 
-// Parse reads the five fields of a cron expression, and the name of a time zone; "" is UTC.
+// Parse reads the five fields of a cron expression or a name that [Expand] knows, and a time zone; "" is UTC.
 func Parse(expression, zone string) (*Calendar, error) {
 	const form = `must be minute, hour, day of month, month and day of week, such as "0 8 * * mon-fri"`
+	expression = Expand(expression)
+	if strings.HasPrefix(strings.TrimSpace(expression), "@") {
+		return nil, errors.New(form + ", or one of @hourly, @daily, @weekly, @monthly and @yearly")
+	}
 	if len(strings.Fields(expression)) != 5 || strings.ContainsAny(expression, "=@#") {
 		return nil, errors.New(form)
 	}
