@@ -64,7 +64,7 @@ func inspect(ctx context.Context, dir string, a *fsm.Artifact) (err error) {
 		case err != nil: // a link to nothing
 		case info.IsDir() && link != "", len(name) > maxName: // programs have names that are not listed
 			a.MorePrograms = true
-		case !info.IsDir() && info.Mode()&0o111 != 0:
+		case !info.IsDir() && packedMode(filepath.Join(dir, name), info)&0o111 != 0:
 			programs = append(programs, name)
 		}
 		return nil

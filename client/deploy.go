@@ -19,6 +19,16 @@ type DeployRequest struct {
 	Group map[string]any `json:"group,omitempty"`
 }
 
+// DeployPlanRequest asks what a deploy would change.
+type DeployPlanRequest struct {
+	// Template is as in a deploy.
+	Template map[string]any `json:"template,omitempty"`
+	// Group is as in a deploy.
+	Group map[string]any `json:"group,omitempty"`
+	// Upload is an artifact that the plan assumes to exist. Only its digest, executables and image are read.
+	Upload *fsm.Artifact `json:"upload,omitempty"`
+}
+
 // Deployment is the result of a deploy.
 type Deployment struct {
 	// Group is the group after the deploy.
@@ -56,4 +66,10 @@ func (c *Client) Deploy(ctx context.Context, group string, req DeployRequest, op
 		}
 	}
 	return done, err
+}
+
+// PlanDeploy returns what [Client.Deploy] would change, and changes nothing. It accepts [ScaleOn] and
+// [WithChangeVolumes]. Package artifact has Describe, which makes the request's Upload of a local path.
+func (c *Client) PlanDeploy(ctx context.Context, group string, req DeployPlanRequest, opts ...Option) (*fsm.Plan, error) {
+	return send[fsm.Plan](ctx, c, http.MethodPost, path("groups", group, "deploy", "plan"), req, opts)
 }

@@ -91,14 +91,21 @@ func locate(err error, cause Ref) error {
 
 // Preview returns what the command would do to a state if an actor proposed it.
 func (c ApplyDescriptions) Preview(s *State, actor string) (*Plan, error) {
-	sealed, err := Seal(c, actor, "") // the limit of size, and the same values as from the log
-	if err != nil {
-		return nil, err
-	}
-	tx := &Tx{State: s.fork(), Meta: Meta{Index: s.index + 1, Term: s.term, Time: s.time}}
-	res, err := tx.applyOne(sealed)
+	_, res, err := s.rehearse(c, actor)
 	plan, _ := res.Value.(*Plan)
 	return plan, err
+}
+
+// rehearse applies a command to a copy of the state, and returns the copy.
+func (s *State) rehearse(c Command, actor string) (*State, Result, error) {
+	sealed, err := Seal(c, actor, "") // the limit of size, and the same values as from the log
+	if err != nil {
+		return nil, Result{}, err
+	}
+
+	tx := &Tx{State: s.fork(), Meta: Meta{Index: s.index + 1, Term: s.term, Time: s.time}}
+	res, err := tx.applyOne(sealed)
+	return tx.State, res, err
 }
 
 // steps puts the writes and deletions in order, whatever their order in the files.
@@ -230,12 +237,17 @@ func (a applier) write(put write, i *PlanItem, ignored string) error {
 		a.tx.rollback(mark, revision)
 		return nil
 	}
+	i.noteWrite(old, row, before, after)
+	return nil
+}
+
+// noteWrite records that row has replaced old, which is nil for a new resource. before and after describe them.
+func (i *PlanItem) noteWrite(old, row any, before, after map[string]any) {
 	i.Result, i.Changes, i.facts = PlanChanged, Compare(before, after), []any{before, after}
 	if old == nil {
 		i.Result = PlanCreated
 	}
-	k.explainWrite(i, old, row)
-	return nil
+	describedKind(i.Kind).explainWrite(i, old, row)
 }
 
 func (a applier) writeGroup(put PutGroup, i *PlanItem) error {

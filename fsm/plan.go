@@ -15,7 +15,7 @@ import (
 type Plan struct {
 	// Items has one entry for each declared or pruned resource.
 	Items []PlanItem `json:"items,omitempty"`
-	// Hash identifies the changes, including hidden values. It is omitted if nothing changes.
+	// Hash identifies the changes, including hidden values. It is omitted if nothing changes, and in the plan of a deploy.
 	Hash string `json:"hash,omitempty"`
 }
 

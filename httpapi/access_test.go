@@ -45,6 +45,7 @@ var access = map[string]httpapi.Access{
 	"list-all-rollouts": httpapi.Viewer, "list-rollouts": httpapi.Viewer, "get-rollout": httpapi.Viewer,
 	"get-group-image": httpapi.Viewer,
 	"deploy-group":    httpapi.Deployer,
+	"plan-deploy":     httpapi.Deployer,
 	"rollback-group":  httpapi.Operator, "restart-group": httpapi.Operator, "pause-group": httpapi.Operator, "promote-group": httpapi.Operator, "resume-group": httpapi.Operator,
 	"list-template-versions": httpapi.Viewer, "get-template-version": httpapi.Viewer, "diff-template-versions": httpapi.Viewer,
 	"open-console": httpapi.Deployer, "open-group-console": httpapi.Deployer,

@@ -16,13 +16,21 @@ func deployRoutes() []*route {
 			summary: "Update or create a group and its template atomically, and start the rollout",
 			access:  Deployer, write: true, conditional: true, body: client.DeployRequest{}, answer: client.Deployment{}, handle: deployGroup,
 			query: []param{rolloutReason, scaleOnParam, changeVolumesParam}},
+		{id: "plan-deploy", method: http.MethodPost, path: "/v1/groups/{group}/deploy/plan", tag: "rollouts",
+			summary: "Show what a deploy would change",
+			access:  Deployer, body: client.DeployPlanRequest{}, answer: fsm.Plan{}, handle: planDeploy,
+			query: []param{scaleOnParam, changeVolumesParam}},
 	}
 }
 
 // deployGroup merges the request into the rows of a strong state, and proposes the result on the condition
 // that they are still the same. If they are not, it merges again. Preconditions are those of the group.
 func deployGroup(c *call) error {
-	patches, err := c.deployPatches()
+	var body deployBody
+	if err := c.body(&body, nil); err != nil {
+		return err
+	}
+	patches, err := body.patches()
 	if err != nil {
 		return err
 	}
@@ -43,13 +51,9 @@ func deployGroup(c *call) error {
 
 // deployOnce makes one attempt, and responds unless another write has come between its read and its own.
 func (c *call) deployOnce(patches client.DeployRequest, want *uint64) (isOvertaken bool, err error) {
-	s, err := c.fresh(c.s.cfg.Cluster.StrongState)
+	s, err := c.deployState()
 	if err != nil {
 		return false, err
-	}
-	if s.Level() < fsm.LevelOperations { // not Unavailable, which clients retry and cannot tell from an outage
-		return false, fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but deploying in one call needs level %d", s.Level(), fsm.LevelOperations).
-			WithHint("upgrade every node first, or use paceline deploy, which then writes the template and the group separately")
 	}
 
 	id, answered, err := patchRequest(c.ctx, s, fsm.Deploy{}.Name(), true)
@@ -78,6 +82,19 @@ func (c *call) deployOnce(patches client.DeployRequest, want *uint64) (isOvertak
 		return false, errOutcomeLost()
 	}
 	return false, c.replyDeployedBefore(s, id)
+}
+
+// deployState returns a strong state, if the cluster can deploy in one call.
+func (c *call) deployState() (*fsm.State, error) {
+	s, err := c.fresh(c.s.cfg.Cluster.StrongState)
+	if err != nil {
+		return nil, err
+	}
+	if s.Level() < fsm.LevelOperations { // not Unavailable, which clients retry and cannot tell from an outage
+		return nil, fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but deploying in one call needs level %d", s.Level(), fsm.LevelOperations).
+			WithHint("upgrade every node first, or use paceline deploy, which then writes the template and the group separately")
+	}
+	return s, nil
 }
 
 func (c *call) replyDeployed(d *deployDraft, done *fsm.Deployed, res fsm.Result) error {

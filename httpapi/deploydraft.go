@@ -16,16 +16,14 @@ import (
 // setByDeploy are the fields of a group that the body of a deploy must not have.
 var setByDeploy = []string{"template", "version"}
 
-// deployPatches reads the body of a deploy. Its fields are checked after the merge, as those of a PUT are.
-func (c *call) deployPatches() (patches client.DeployRequest, err error) {
-	var body struct {
-		Template json.RawMessage `json:"template"`
-		Group    json.RawMessage `json:"group"`
-	}
-	if err := c.body(&body, nil); err != nil {
-		return patches, err
-	}
+// deployBody is a [client.DeployRequest] whose patches have not been read yet.
+type deployBody struct {
+	Template json.RawMessage `json:"template"`
+	Group    json.RawMessage `json:"group"`
+}
 
+// patches reads the patches of a deploy. Their fields are checked after the merge, as those of a PUT are.
+func (body deployBody) patches() (patches client.DeployRequest, err error) {
 	patches.Template, err = readPatch[fsm.Template]("template", body.Template)
 	if err != nil {
 		return patches, err

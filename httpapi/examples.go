@@ -61,6 +61,7 @@ var examples = map[string]example{
 	"put-group":         {body: `{"template": "web", "minSize": 2, "maxSize": 6, "service": {"stickiness": {"strategy": "sticky"}}}`},
 	"patch-group":       {body: `{"maxSize": 8}`},
 	"deploy-group":      {body: `{"template": {"command": "@sample", "environment": {"LOG_LEVEL": "info"}}, "group": {"minSize": 2, "maxSize": 6}}`},
+	"plan-deploy":       {body: `{"group": {"maxSize": 8}}`},
 	"scale-group":       {body: `{"desired": 4, "reason": "sale"}`},
 	"launch-instance":   {body: `{"environment": {"LOG_LEVEL": "debug"}}`},
 	"start-maintenance": {body: `{"retryAfter": "10m"}`},

@@ -65,8 +65,10 @@ func (all patchSchemas) addDeploy() {
 	all["DeployGroup"+patchSuffix] = &group
 	all.add("Template")
 
-	parts := all["DeployRequest"].Properties
-	for field, name := range map[string]string{"group": "DeployGroup", "template": "Template"} {
-		parts[field] = &huma.Schema{Ref: schemaPrefix + name + patchSuffix, Description: parts[field].Description}
+	for _, request := range []string{"DeployRequest", "DeployPlanRequest"} {
+		parts := all[request].Properties
+		for field, name := range map[string]string{"group": "DeployGroup", "template": "Template"} {
+			parts[field] = &huma.Schema{Ref: schemaPrefix + name + patchSuffix, Description: parts[field].Description}
+		}
 	}
 }

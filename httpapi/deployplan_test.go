@@ -1,0 +1,87 @@
+package httpapi_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// planShop returns the plan of a deploy as text, and checks that it has written nothing.
+func (a *api) planShop(query, body string, headers ...string) string {
+	a.t.Helper()
+	index := a.cluster.State().Index()
+	plan := want[fsm.Plan](a.t, a.do("POST", deployShop+"/plan"+query, body, headers...), http.StatusOK)
+	if a.cluster.State().Index() != index {
+		a.t.Errorf("the plan of %s has written", body)
+	}
+
+	var text strings.Builder
+	for _, i := range plan.Items {
+		fmt.Fprintln(&text, i.Ref, i.Result, i.Changes, i.Consequences)
+	}
+	return text.String()
+}
+
+func TestThePlanOfADeploy(t *testing.T) {
+	a := newAPI(t)
+	expect := func(query, body string, parts ...string) {
+		t.Helper()
+		plan := a.planShop(query, body)
+		for _, part := range parts {
+			if !strings.Contains(plan, part) {
+				t.Errorf("the plan of %s lacks %q:\n%s", body, part, plan)
+			}
+		}
+	}
+
+	expect("", firstShop, "template/shop created", "group/shop created", "starts 1 instance of shop v1")
+	a.deploy(firstShop, http.StatusCreated)
+	a.advanceShop(fsm.RolloutSucceeded)
+
+	expect("", firstShop, "template/shop unchanged [] []", "group/shop unchanged [] []")
+	expect("", `{"group":{"service":{"internal":{}}}}`, "gets a free internal port")
+	expect("?scaleOn=cpu=50", `{"group":{"maxSize":3}}`, "maxSize 1 → 3", "policy/shop/")
+	expect("", `{"template":{"environment":{"A":"2"}}}`, "template/shop changed [environment.A (not shown)]", "starts a rollout of 1 instance")
+
+	// After a rollback, the changes are those from the version that runs.
+	const bad = `{"template":{"resources":{"memoryMiB":64}}}`
+	a.deploy(bad, http.StatusOK)
+	a.advanceShop(fsm.RolloutRollingBack, fsm.RolloutRolledBack)
+	expect("", bad, "template/shop changed [resources", "which was rolled back")
+	expect("", `{"template":{"userData":"x"}}`, "template/shop changed [userData (not shown)] [using the settings of v1")
+
+	a.deploy(`{"template":{"userData":"x"}}`, http.StatusOK)
+	a.advanceShop(fsm.RolloutFailed)
+	expect("", `{}`, "resumes rollout")
+
+	problem(t, a.do("POST", deployShop+"/plan", `{"group":{"minSize":3,"maxSize":2}}`), http.StatusUnprocessableEntity, fsm.Invalid)
+}
+
+func TestThePlanOfADeployAssumesAnUpload(t *testing.T) {
+	a := newAPI(t)
+	digest := fsm.DigestPrefix + strings.Repeat("ab", 32)
+	template := `"template":{"artifact":"` + digest + `"}`
+
+	plan := a.planShop("", `{`+template+`,"upload":{"digest":"`+digest+`","programs":{"bin/shop":""}}}`)
+	if !strings.Contains(plan, "command - → bin/shop") {
+		t.Errorf("the only executable is not the command:\n%s", plan)
+	}
+
+	if res := a.do("POST", deployShop+"/plan", `{`+template+`}`); res.Code < http.StatusBadRequest {
+		t.Errorf("an artifact that does not exist was planned: %s", res.Body)
+	}
+	problem(t, a.do("POST", deployShop+"/plan", `{`+template+`,"upload":{"digest":"x"}}`), http.StatusUnprocessableEntity, fsm.Invalid)
+}
+
+func TestThePlanOfADeployTakesTheRightsOfTheDeploy(t *testing.T) {
+	a := newClosed(t)
+	shop := a.makeToken(`{"name":"shop","role":"deployer","groups":["shop"]}`)
+	operator := a.makeToken(`{"name":"ops","role":"operator"}`)
+
+	a.planShop("", firstShop, shop)
+	problem(t, a.do("POST", "/v1/groups/web/deploy/plan", firstShop, shop), http.StatusForbidden, fsm.Forbidden)
+	problem(t, a.do("POST", deployShop+"/plan", firstShop, operator), http.StatusForbidden, fsm.Forbidden)
+}
