@@ -8,5 +8,5 @@
 // takes over; a write is sent again under the same Idempotency-Key, so that it
 // applies once. Every error is a [*Problem].
 //
-// See DESIGN.md beside this file.
+// The manual has a guide, docs/go-client.md. DESIGN.md beside this file has the invariants.
 package client
