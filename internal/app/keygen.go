@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli"
 	"github.com/pacelinehq/paceline/internal/node/credentials"
 )
 
@@ -29,13 +30,16 @@ Nodes that all run on one machine do not need a key file: they share a key that 
 			switch {
 			case err != nil:
 				return err
-			case made:
-				fmt.Fprintf(cmd.OutOrStdout(), "created %s; start each node with --cluster-key-file %s\n", args[0], args[0])
-			case !ifMissing:
+			case !made && !ifMissing:
 				return fsm.Errorf(fsm.Conflict, "file", args[0], "already exists").
 					WithHint("a running cluster may depend on this key; use a different file name, or pass --if-missing to keep it")
 			}
-			return nil
+
+			isWritten, err := cli.Encode(cmd, map[string]any{"file": args[0], "created": made})
+			if made && !isWritten {
+				fmt.Fprintf(cmd.OutOrStdout(), "created %s; start each node with --cluster-key-file %s\n", args[0], args[0])
+			}
+			return err
 		},
 	}
 	cmd.Flags().BoolVar(&ifMissing, "if-missing", false, "do nothing if FILE exists")

@@ -1,7 +1,6 @@
 package app
 
 import (
-	"encoding/json"
 	"fmt"
 	"strings"
 
@@ -45,8 +44,8 @@ Follow ` + recoveryProcedure + `.`,
 			if err != nil {
 				return err
 			}
-			if cmd.Flag("output").Value.String() == "json" {
-				return json.NewEncoder(cmd.OutOrStdout()).Encode(report)
+			if isWritten, err := cli.Encode(cmd, report); isWritten {
+				return err
 			}
 			w := cmd.OutOrStdout()
 			fmt.Fprintf(w, "node        %s of cluster %s\n", report.Name, report.ClusterID)

@@ -50,7 +50,12 @@ func artifactCommand(a *app) *cobra.Command {
 			}
 			return a.said("artifact %s deleted; nodes will remove its files within about two hours", fsm.ShortDigest(args[0]))
 		})
-	return noun("artifact", "Manage uploaded programs", upload, list, remove)
+	get := getListed(a, "artifact", "get DIGEST", "Show an artifact", "paceline artifact get sha256:3f1c… -o yaml",
+		artifactView(a), (*client.Client).ListArtifacts)
+
+	upload.Aliases = []string{"create"}
+	a.live(remove, listedNames(artifactView(a), (*client.Client).ListArtifacts))
+	return noun("artifact", "Manage uploaded programs", upload, list, get, remove)
 }
 
 // uploaded is an artifact that the cluster has. Its Image is set for an archive of `docker save`.
@@ -70,10 +75,8 @@ func (a *app) uploadArtifact(ctx context.Context, c *client.Client, path string)
 	defer func() { _ = packed.Close() }()
 	_ = os.Remove(packed.Name()) // now, so that nothing is left after a kill
 	digest, err := artifact.Pack(ctx, packed, path)
-	if bad, is := errors.AsType[*fsm.Error](err); is {
-		return up, &usageError{text: path + " " + bad.Message, hint: bad.Hint}
-	} else if err != nil {
-		return up, usagef("cannot archive %s: %v", path, err)
+	if err != nil {
+		return up, errPacking(path, err)
 	}
 	size, err := packed.Seek(0, io.SeekCurrent)
 	if err != nil {
@@ -106,6 +109,22 @@ func (a *app) uploadArtifact(ctx context.Context, c *client.Client, path string)
 	}
 	_, err = printf(out, line, name, format.Bytes(size), fsm.ShortDigest(digest), format.Count(len(up.Nodes), "node"))
 	return up, err
+}
+
+// describeArtifact is [app.uploadArtifact] for a dry run: it only reads the path.
+func describeArtifact(ctx context.Context, path string) (up uploaded, err error) {
+	up.Artifact, err = artifact.Describe(ctx, path)
+	if err != nil {
+		return up, errPacking(path, err)
+	}
+	return up, nil
+}
+
+func errPacking(path string, err error) error {
+	if bad, is := errors.AsType[*fsm.Error](err); is {
+		return &usageError{text: path + " " + bad.Message, hint: bad.Hint}
+	}
+	return usagef("cannot archive %s: %v", path, err)
 }
 
 const eraseLine = "\r\x1b[K"

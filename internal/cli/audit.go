@@ -67,7 +67,7 @@ func auditedRows(r *fsm.AuditRecord) string {
 }
 
 func auditCommand(a *app) *cobra.Command {
-	return noun("audit", "Inspect the audit log", auditList(a), auditVerify(a))
+	return noun("audit", "Inspect the audit log", a.live(auditList(a), groupNames), auditVerify(a))
 }
 
 func auditList(a *app) *cobra.Command {

@@ -91,6 +91,9 @@ func recoveryKeyFlag(cmd *cobra.Command) *string {
 
 // openBackup opens a backup and reads its recovery key.
 func (a *app) openBackup(path, keyFile string) (io.ReadCloser, string, error) {
+	if err := checkArchiveAndKey(path, keyFile); err != nil {
+		return nil, "", err
+	}
 	if keyFile == "" {
 		return nil, "", &usageError{text: "--recovery-key-file is required", hint: "it is the file that `paceline cluster recovery-key` has written"}
 	}

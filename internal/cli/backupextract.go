@@ -33,6 +33,9 @@ func backupExtract(a *app) *cobra.Command {
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		x := &extraction{app: a, part: args[1], to: *to}
+		if strings.HasPrefix(args[0], archive.Volume) && !strings.HasPrefix(args[1], archive.Volume) {
+			return &usageError{text: "the arguments are swapped: the backup comes first", hint: "use " + shellWord(args[1]) + " " + shellWord(args[0])}
+		}
 		if err := cmp.Or(a.checkOutput(), x.checkArguments()); err != nil {
 			return err
 		}

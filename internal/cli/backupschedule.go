@@ -32,7 +32,7 @@ func backupScheduleNames(ctx context.Context, c *client.Client, _ []string) ([]s
 
 func backupScheduleFields(cmd *cobra.Command) *fields {
 	f := &fields{}
-	f.text(cmd, "at", "at", "cron `expression`: minute, hour, day of month, month and day of week, such as '0 3 * * *'")
+	f.text(cmd, "at", "at", "cron `expression`: minute, hour, day of month, month and day of week, such as '0 3 * * *'; or a name such as @daily")
 	f.text(cmd, "time-zone", "timeZone", "time zone of --at, such as Europe/Berlin (default UTC)")
 	f.text(cmd, "dir", "dir", "`directory` on the leading node, at or below the --backup-dir of its agent")
 	cmd.Flags().String("s3", "", "bucket and folder in S3-compatible storage, as s3://BUCKET/FOLDER")
@@ -199,7 +199,6 @@ func backupScheduleShow(a *app) *cobra.Command {
 			}
 			return a.describeBackupSchedule(b)
 		})
-	cmd.Aliases = []string{"get"}
 	return a.live(cmd, backupScheduleNames)
 }
 

@@ -106,6 +106,7 @@ func New(o Options) *cobra.Command {
 	)
 	root.AddCommand(backtestCommand(a), costCommand(a), planCommand(a), exportCommand(a), runCommand(a), runsCommand(a), cronCommand(a), notifierCommand(a), certificateCommand(a))
 	root.AddCommand(execCommand(a), volumeCommand(a), backupCommand(a), poolCommand(a))
+	a.regularize(root)
 	return root
 }
 

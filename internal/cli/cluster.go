@@ -155,6 +155,9 @@ func snapshotRestore(a *app) *cobra.Command {
 			if !yes {
 				return &usageError{text: "restoring a snapshot replaces the entire cluster state", hint: "add --yes to confirm"}
 			}
+			if err := checkArchiveAndKey(args[0], keyFile); err != nil {
+				return err
+			}
 			f, err := textfile.Open(args[0])
 			if err != nil {
 				return err

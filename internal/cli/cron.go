@@ -26,15 +26,14 @@ missed start is made up, unless it is older than --deadline. Failed runs and mis
 		"paceline cron update web nightly --at '30 2 * * *'\npaceline cron update web nightly -- bin/manage nightly --all\n"+
 			"paceline cron update web nightly --paused\npaceline cron update web nightly --paused=false")
 
-	cmd := noun("cron", "Manage scheduled runs", acceptCronKey(create), cronList(a), acceptCronKey(cronGet(a)), acceptCronKey(update),
-		acceptCronKey(cronDelete(a)), acceptCronKey(cronRun(a)), acceptCronKey(cronReset(a)))
+	cmd := noun("cron", "Manage scheduled runs", create, cronList(a), cronGet(a), update, cronDelete(a), cronRun(a), cronReset(a))
 	cmd.Long = cmd.Short + ".\n\nName a cron as GROUP NAME or as GROUP/NAME."
 	return cmd
 }
 
 func cronFields(cmd *cobra.Command) *fields {
 	f := &fields{}
-	f.text(cmd, "at", "at", "cron `expression`: minute, hour, day of month, month and day of week, such as '0 3 * * *'")
+	f.text(cmd, "at", "at", "cron `expression`: minute, hour, day of month, month and day of week, such as '0 3 * * *'; or a name such as @daily")
 	f.text(cmd, "time-zone", "timeZone", "time zone of --at, such as Europe/Berlin (default UTC)")
 	f.span(cmd, "timeout", "timeout", "stop a run after this long (default 1h)")
 	f.span(cmd, "deadline", "deadline", "how late a run may start; after that the start is missed (default 1h)")
@@ -47,7 +46,7 @@ func cronFields(cmd *cobra.Command) *fields {
 func cronArgs(cmd *cobra.Command, args []string) error {
 	names := len(args)
 	if dash := cmd.ArgsLenAtDash(); dash >= 0 {
-		names -= cmd.Flags().NArg() - dash // args may have one more than was typed; see acceptCronKey
+		names -= cmd.Flags().NArg() - dash // args may have one more than was typed; see splitName
 	}
 
 	if names != 2 {
@@ -165,7 +164,6 @@ func cronGet(a *app) *cobra.Command {
 			}
 			return a.describeCron(item)
 		})
-	cmd.Aliases = []string{"show"}
 	return a.live(cmd, groupNames, cronNames)
 }
 

@@ -97,7 +97,7 @@ func decisionReplay(a *app) *cobra.Command {
 		})
 	filter.add(cmd)
 	cmd.Flags().StringVarP(&file, "file", "f", "", "file of exported decisions, or - for standard input")
-	return a.live(cmd, groupNames)
+	return a.live(cmd, groupNames, decisionIDs)
 }
 
 // replay is the outcome of deciding again.

@@ -27,6 +27,8 @@ type deployment struct {
 	upload uploaded
 	// imageIsUnknown says that no node could inspect the image at the deploy.
 	imageIsUnknown bool
+	// isDryRun says that nothing is uploaded or written.
+	isDryRun bool
 }
 
 func deployCommand(a *app) *cobra.Command {
@@ -34,11 +36,12 @@ func deployCommand(a *app) *cobra.Command {
 	var ofTemplate *fields
 	var ofGroup fields
 	var reason *string
-	var detach *bool
+	var detach, dryRun *bool
 	cmd = a.verb("deploy GROUP [PATH]", "Upload a program and roll it out, rolling back if it fails",
 		"paceline deploy web ./build/web --check-http /healthz --route --min 3\n"+
 			"paceline deploy web ./build/web                  # new version, same settings\n"+
 			"paceline deploy web ./build/web --canary 5%,25%  # compare it with the old one first\n"+
+			"paceline deploy web ./build/web --dry-run        # show what would change\n"+
 			"paceline deploy web ./dist --command bin/web     # a directory, tar or tar.gz\n"+
 			"paceline deploy web ./build/web --host shop.example.com --https\n"+
 			"paceline deploy web --env COLOR=blue             # same program, new setting\n"+
@@ -47,7 +50,7 @@ func deployCommand(a *app) *cobra.Command {
 			"paceline deploy db --image postgres:17 --volume data:/var/lib/postgresql/data --internal=5432/tcp\n"+
 			"paceline deploy web --env-file .env --check-host example.org --buffer-requests",
 		checked(cobra.RangeArgs(1, 2)), func(ctx context.Context, c *client.Client, args []string) error {
-			d := &deployment{app: a, c: c, name: args[0], template: document{}, group: document{}}
+			d := &deployment{app: a, c: c, name: args[0], template: document{}, group: document{}, isDryRun: *dryRun}
 			if err := cmp.Or(ofTemplate.fill(cmd, d.template), ofGroup.fill(cmd, d.group)); err != nil {
 				return err
 			}
@@ -61,7 +64,12 @@ func deployCommand(a *app) *cobra.Command {
 				return err
 			}
 			a.tellPushedMetric(cmd, d.name)
+			a.warnOfCommands(fsm.KindTemplate, d.name, d.template)
 			opts := slices.Concat(scaleOn(cmd), changeVolumes(cmd))
+			if d.isDryRun {
+				return d.plan(ctx, opts)
+			}
+
 			g, err := d.write(ctx, append(opts, client.WithReason(cmp.Or(*reason, "deploy"))))
 			if err != nil {
 				return err
@@ -100,10 +108,11 @@ interrupted, 5 a newer deploy superseded it, 8 the version is rolled out but a c
 	_ = cmd.Flags().MarkHidden("artifact") // PATH says it
 	settingFields(cmd, &ofGroup)
 	reason, detach = reasonFlag(cmd), detachFlag(cmd)
+	dryRun = cmd.Flags().Bool("dry-run", false, "show what would change, without uploading or changing anything")
 	a.waitWatchFlag(cmd)
 	httpsWaitFlag(cmd)
 	GroupFlags(cmd, deployFlagGroups)
-	return cmd
+	return a.live(cmd, groupNames)
 }
 
 var strong = client.WithConsistency(client.Strong)
@@ -117,7 +126,12 @@ func (d *deployment) prepare(ctx context.Context, cmd *cobra.Command, paths []st
 		return err
 	}
 	if len(paths) > 0 {
-		if d.upload, err = d.uploadArtifact(ctx, d.c, paths[0]); err != nil {
+		if d.isDryRun {
+			d.upload, err = describeArtifact(ctx, paths[0])
+		} else {
+			d.upload, err = d.uploadArtifact(ctx, d.c, paths[0])
+		}
+		if err != nil {
 			return err
 		}
 		d.template["artifact"] = d.upload.Digest
@@ -236,7 +250,7 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 	if g.Service.HasHTTPS() {
 		return d.said("this group is routed at %s", cleanField(routes(g.Service)))
 	}
-	return d.said("every node routes to this group: %s (the shared port is 7780 by default)", cleanField(routes(g.Service)))
+	return d.printRoute(ctx, g.Service)
 }
 
 // confirm says that a group has the version already, once its instances are healthy.

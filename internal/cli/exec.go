@@ -48,6 +48,7 @@ func execCommand(a *app) *cobra.Command {
 			if err := a.checkConsole(flags); err != nil {
 				return err
 			}
+			a.warnOfShellSyntax("the command", args[1:])
 			instance, err := findExecTarget(ctx, c, args[0])
 			if err != nil {
 				return err

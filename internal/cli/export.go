@@ -20,14 +20,19 @@ func exportCommand(a *app) *cobra.Command {
 	cmd := a.verb("export [DIRECTORY]", "Export the resources that files describe as YAML",
 		"paceline export\npaceline export fleet/", checked(cobra.MaximumNArgs(1)),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			if !a.human() && a.output != "yaml" {
-				return &usageError{text: "export only supports YAML", hint: "for JSON: paceline api GET /v1/export"}
+			if a.output == "name" {
+				return usagef("export writes YAML or JSON, not names")
 			}
 			all, err := c.Export(ctx, strong)
 			if err != nil {
 				return err
 			}
 			a.noteUnexportedKinds(ctx, c)
+
+			hasDirectory := len(args) > 0 && args[0] != "-"
+			if (a.output == "json" || a.output == "jsonl") && !hasDirectory {
+				return a.exportJSON(all.Items)
+			}
 
 			files := map[string][]byte{}
 			for _, d := range all.Items {
@@ -38,7 +43,7 @@ func exportCommand(a *app) *cobra.Command {
 				name := exportFile(d)
 				files[name] = append(files[name], text...)
 			}
-			if len(args) > 0 && args[0] != "-" {
+			if hasDirectory {
 				return a.writeExport(args[0], files)
 			}
 			for _, name := range slices.Sorted(maps.Keys(files)) {
@@ -53,7 +58,10 @@ func exportCommand(a *app) *cobra.Command {
 The output goes to standard output, or to a directory that contains no YAML or JSON files yet.
 Running "paceline plan" on it shows no changes. It includes the values of environment variables and
 health check headers, but not secrets, keys, artifacts or the data of keyspaces and volumes.
-Notifiers, pools, backup schedules and the ACME settings are exported only for admins.`
+Notifiers, pools, backup schedules and the ACME settings are exported only for admins.
+
+With -o json, the output is one JSON array, which plan and apply also read. A directory always
+gets YAML files; -o json then lists them.`
 	return cmd
 }
 
@@ -88,19 +96,8 @@ func (a *app) exportDocument(d client.Description) ([]byte, error) {
 		return nil, err
 	}
 	out := bytes.NewBufferString("---\n")
-	warn := func(text string) {
-		_, _ = printf(out, "# %s %s %s\n", d.Kind, d.Name, text)
-		_, _ = printf(a.Err, "warning: %s %s %s\n", d.Kind, d.Name, text)
-	}
-	check, _ := fields["healthCheck"].(map[string]any)
-	if hasNull(fields["environment"]) || hasNull(check["headers"]) {
-		warn("has null in place of values that this token may not read; fill them in before running plan or apply")
-	}
-	if d.Kind == fsm.KindGroup && fields["version"] != nil {
-		warn("is pinned to an older template version that exists only in this cluster")
-	}
-	if d.Kind == fsm.KindACME && fields["eabKeyId"] != nil {
-		warn("lacks the key of its external account; in another cluster, first store that with paceline certificate configure")
+	for _, text := range a.warnOfExport(d, fields) {
+		_, _ = printf(out, "# %s\n", text)
 	}
 	if d.Kind == fsm.KindBackupSchedule && fields["paused"] == nil {
 		_, _ = printf(out, "# in another cluster, first create a recovery key: paceline cluster recovery-key FILE\n")
@@ -124,6 +121,45 @@ func (a *app) exportDocument(d client.Description) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
+// exportJSON writes descriptions as the documents of a file.
+func (a *app) exportJSON(items []client.Description) error {
+	documents := make([]map[string]any, len(items))
+	for k, d := range items {
+		decoder := json.NewDecoder(bytes.NewReader(d.Fields))
+		decoder.UseNumber()
+		if err := decoder.Decode(&documents[k]); err != nil {
+			return err
+		}
+
+		a.warnOfExport(d, documents[k])
+		documents[k]["kind"] = d.Kind
+	}
+
+	if a.output == "jsonl" {
+		return showRows(a, a.Out, view[map[string]any]{}, documents)
+	}
+	return a.encode(a.Out, documents)
+}
+
+// warnOfExport prints and returns what a description cannot carry.
+func (a *app) warnOfExport(d client.Description, fields map[string]any) (warnings []string) {
+	warn := func(text string) { warnings = append(warnings, d.Kind+" "+d.Name+" "+text) }
+
+	check, _ := fields["healthCheck"].(map[string]any)
+	if hasNull(fields["environment"]) || hasNull(check["headers"]) {
+		warn("has null in place of values that this token may not read; fill them in before running plan or apply")
+	}
+	if d.Kind == fsm.KindGroup && fields["version"] != nil {
+		warn("is pinned to an older template version that exists only in this cluster")
+	}
+	if d.Kind == fsm.KindACME && fields["eabKeyId"] != nil {
+		warn("lacks the key of its external account; in another cluster, first store that with paceline certificate configure")
+	}
+
+	a.printWarnings(warnings)
+	return warnings
+}
+
 // hasNull reports whether a field is an object with a null value.
 func hasNull(field any) bool {
 	object, _ := field.(map[string]any)
@@ -143,12 +179,22 @@ func (a *app) writeExport(dir string, files map[string][]byte) error {
 	if len(old.files) > 0 {
 		return &usageError{text: old.files[0] + " already exists", hint: "export to a new directory"}
 	}
+
+	isListed := a.output == "json" || a.output == "jsonl"
+	paths := []string{}
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		path := filepath.Join(dir, name)
 		if err := userfile.Write(path, userfile.New, files[name]); err != nil {
 			return fmt.Errorf("the export is incomplete: %w", asWriteFailure(err))
 		}
-		_, _ = fmt.Fprintln(a.Out, path)
+		paths = append(paths, path)
+		if !isListed {
+			_, _ = fmt.Fprintln(a.Out, path)
+		}
+	}
+
+	if isListed {
+		return a.encodeLine(a.Out, map[string][]string{"files": paths})
 	}
 	return nil
 }

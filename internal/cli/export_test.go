@@ -23,3 +23,12 @@ var (
 
 // IsUnderWay chooses the first line of `pool why`.
 var IsUnderWay = isUnderWay
+
+// ShellSyntaxIn and CommandFields decide on the warning about shell syntax.
+var (
+	ShellSyntaxIn = shellSyntaxIn
+	CommandFields = commandFields
+)
+
+// DescribeSharedPorts is part of the last line of a first deploy.
+var DescribeSharedPorts = describeSharedPorts

@@ -66,7 +66,7 @@ func groupedUsage(c *cobra.Command, groups []FlagGroup) string {
 	return b.String()
 }
 
-var generalFlags = FlagGroup{"General", []string{"file", "label", "reason", "detach", "wait", "wait-watch", "if-revision", "create-only", "idempotency-key"}}
+var generalFlags = FlagGroup{"General", []string{"file", "label", "reason", "dry-run", "detach", "wait", "wait-watch", "if-revision", "create-only", "idempotency-key"}}
 
 // deployFlagGroups are those of deploy, and of the commands that write a template or a group.
 var deployFlagGroups = []FlagGroup{

@@ -56,7 +56,6 @@ func groupFields(cmd *cobra.Command) *fields {
 	f.integer(cmd, "desired", "desired", "desired number of instances")
 	f.pairs(cmd, "label", "labels", "label to set")
 	settingFields(cmd, f)
-	_ = cmd.RegisterFlagCompletionFunc("template", cobra.NoFileCompletions)
 	return f
 }
 
@@ -109,7 +108,6 @@ func groupGet(a *app) *cobra.Command {
 			}
 			return cmp.Or(a.printInternal(g), a.printLinks(ctx, c, g))
 		})
-	cmd.Aliases = []string{"show"}
 	return a.live(cmd, groupNames)
 }
 

@@ -3,6 +3,8 @@ package cli
 import (
 	"cmp"
 	"context"
+	"encoding/csv"
+	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
@@ -34,6 +36,9 @@ func historyExport(a *app) *cobra.Command {
 				return err
 			}
 			defer func() { _ = csv.Close() }()
+			if a.forPrograms() {
+				return a.showHistory(csv)
+			}
 			_, err = io.Copy(a.dataOut(), csv)
 			return err
 		})
@@ -41,6 +46,32 @@ func historyExport(a *app) *cobra.Command {
 	cmd.Flags().StringVar(&step, "step", "1m", "resolution: 1m (kept for 15 days) or 10s (kept for 1 day)")
 	cmd.Flags().StringSliceVar(&metrics, "metric", nil, "only export these metrics")
 	return a.live(cmd, groupNames)
+}
+
+// historyRow is a row of an export for programs. Values has its columns, except those that are unknown at the time.
+type historyRow struct {
+	Time   string                 `json:"time"`
+	Values map[string]json.Number `json:"values"`
+}
+
+// showHistory writes the API's CSV in a format for programs.
+func (a *app) showHistory(export io.Reader) error {
+	lines, err := csv.NewReader(export).ReadAll()
+	if err != nil {
+		return err
+	}
+
+	var rows []historyRow
+	for k := 1; k < len(lines); k++ {
+		row := historyRow{Time: lines[k][0], Values: map[string]json.Number{}}
+		for column, value := range lines[k][1:] {
+			if value != "" {
+				row.Values[lines[0][column+1]] = json.Number(value)
+			}
+		}
+		rows = append(rows, row)
+	}
+	return showList(a, a.Out, view[historyRow]{}, rows, "")
 }
 
 func historyImport(a *app) *cobra.Command {

@@ -51,15 +51,17 @@ func protectionNote(p *fsm.Protection, now time.Time) string {
 }
 
 func instanceCommand(a *app) *cobra.Command {
-	return noun("instance", "Manage the running instances of groups", instanceList(a), instanceGet(a), instanceLaunch(a), instanceStop(a), instanceLogs(a), instanceHeartbeat(a),
+	return noun("instance", "Manage the running instances of groups", a.live(instanceList(a), groupNames), instanceGet(a), instanceLaunch(a), instanceStop(a), instanceLogs(a), instanceHeartbeat(a),
 		instanceProtect(a), instanceUnprotect(a))
 }
 
 func instanceList(a *app) *cobra.Command {
 	filters := map[string]*string{}
 	usage := usageCells{}
-	cmd := listVerb(a, "list", "List instances", "paceline instance list\npaceline instance list --group web --state running -o wide   # with reserved and used CPU and memory", exactly(0), withUsage(instanceView(a), usage),
-		func(ctx context.Context, c *client.Client, _ []string, opts ...client.Option) (*client.List[fsm.Instance], error) {
+	cmd := listVerb(a, "list [GROUP]", "List instances", "paceline instance list\npaceline instance list web --state running -o wide   # with reserved and used CPU and memory",
+		checked(cobra.MaximumNArgs(1)), withUsage(instanceView(a), usage),
+		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[fsm.Instance], error) {
+			opts = append(opts, groupFilter(args))
 			for name, v := range filters {
 				opts = append(opts, client.WithFilter(name, *v))
 			}
@@ -69,7 +71,7 @@ func instanceList(a *app) *cobra.Command {
 			}
 			return page, err
 		})
-	for _, name := range []string{"group", "node", "zone", "template", "state", "health"} {
+	for _, name := range []string{"node", "zone", "template", "state", "health"} {
 		filters[name] = cmd.Flags().String(name, "", "filter by "+name)
 	}
 	return watchable(cmd)

@@ -109,7 +109,6 @@ func keyspaceGet(a *app) *cobra.Command {
 			}
 			return showOne(a, a.Out, keyspaceViewOf(k), k)
 		})
-	cmd.Aliases = []string{"show"}
 	return a.live(cmd, keyspaceNames)
 }
 
@@ -351,7 +350,19 @@ With --top, IDLE is the time since the last request; a dash if the present leade
 	list.Flags().StringVar(&top, "top", "", "show the top shards by requests (per second, over the last 10s), keys or bytes; only for data stored on nodes")
 	p.add(list)
 	again = watchFlag(list)
-	return noun("shard", "Inspect and pin the shards of a keyspace", a.live(list, keyspaceNames), shardPin(a), shardUnpin(a))
+	return noun("shard", "Inspect and pin the shards of a keyspace", a.live(list, keyspaceNames), shardGet(a), shardPin(a), shardUnpin(a))
+}
+
+func shardGet(a *app) *cobra.Command {
+	cmd := a.verb("get KEYSPACE SHARD", "Show a shard and its owner", "paceline shard get orders 17", exactly(2),
+		showing(a, shardView, func(ctx context.Context, c *client.Client, args []string) (*fsm.ShardView, error) {
+			n, err := shardNumber(args[0], args[1])
+			if err != nil {
+				return nil, err
+			}
+			return c.GetShard(ctx, args[0], n)
+		}))
+	return a.live(cmd, keyspaceNames, shardNumbers)
 }
 
 // topShards shows the greatest shards of a keyspace.

@@ -72,7 +72,8 @@ func onLine(text string) string {
 }
 
 func kvCommand(a *app) *cobra.Command {
-	return noun("kv", "Read and write the key-value store", kvPut(a), kvGet(a), kvDelete(a), kvList(a), kvExport(a), kvImport(a))
+	return noun("kv", "Read and write the key-value store", a.completeKeys(kvPut(a)), a.completeKeys(kvGet(a)), a.completeKeys(kvDelete(a)),
+		kvList(a), kvExport(a), kvImport(a))
 }
 
 // splitKey takes KEYSPACE/KEY apart.

@@ -71,7 +71,15 @@ func (a *app) instanceLog(ctx context.Context, c *client.Client, id string, o cl
 		return err
 	}
 	defer func() { _ = r.Close() }()
-	_, err = io.Copy(a.logOutput(a.Out), r)
+
+	out := a.logOutput(a.Out)
+	if a.forPrograms() {
+		records := a.logRecords(a.Out, func() logRecord { return logRecord{Instance: id} }, o.Timestamps)
+		defer records.end()
+		out = records
+	}
+
+	_, err = io.Copy(out, r)
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -225,8 +233,15 @@ func (g *groupLogs) read(ctx context.Context, i fsm.Instance, o client.LogOption
 		return o.Offset
 	}
 	defer func() { _ = r.Close() }()
-	lines := &lineWriter{to: g, prefix: fmt.Sprintf("%s %s | ", shortID(i.ID), i.Node)}
-	_, err = io.Copy(g.logOutput(lines), r)
+
+	lines := prefixedLines(g, fmt.Sprintf("%s %s | ", shortID(i.ID), i.Node))
+	out := g.logOutput(lines)
+	if g.forPrograms() {
+		lines = g.logRecords(g, func() logRecord { return logRecord{Instance: i.ID, Node: i.Node} }, o.Timestamps)
+		out = lines
+	}
+
+	_, err = io.Copy(out, r)
 	lines.end()
 	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) && ctx.Err() == nil {
 		g.say("the log stream of %s on %s was interrupted: %v", shortID(i.ID), i.Node, err)
@@ -252,14 +267,23 @@ func (g *groupLogs) say(format string, args ...any) {
 func (g *groupLogs) Write(p []byte) (int, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if g.forPrograms() {
+		return g.Out.Write(p)
+	}
 	return unguarded(g.Out).Write(p)
 }
 
-// lineWriter writes whole lines with a prefix.
+// lineWriter writes whole lines, as render formats them.
 type lineWriter struct {
 	to     io.Writer
-	prefix string
+	render func(out io.Writer, line []byte)
 	held   []byte // a line that has not ended
+}
+
+func prefixedLines(to io.Writer, prefix string) *lineWriter {
+	return &lineWriter{to: to, render: func(out io.Writer, line []byte) {
+		_, _ = printf(out, "%s%s\n", verbatim(prefix), verbatim(line))
+	}}
 }
 
 // Write implements [io.Writer].
@@ -269,7 +293,7 @@ func (w *lineWriter) Write(p []byte) (int, error) {
 		line, more, whole := bytes.Cut(rest, []byte("\n"))
 		w.held, rest = append(w.held, line...), more
 		if whole || len(w.held) >= maxLogLine {
-			_, _ = printf(&out, "%s%s\n", verbatim(w.prefix), verbatim(w.held))
+			w.render(&out, w.held)
 			w.held = w.held[:0]
 		}
 	}

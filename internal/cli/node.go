@@ -51,7 +51,7 @@ func nodeViewWith(a *app, listeners bool) view[fsm.Node] {
 
 func nodeCommand(a *app) *cobra.Command {
 	return noun("node", "Manage the cluster's nodes", nodeList(a), nodeGet(a), nodeDrain(a), nodeUndrain(a), nodeRemove(a), nodeLeave(a),
-		nodeInvite(a), nodeInvitations(a), nodeUninvite(a))
+		nodeInvite(a), nodeInvitations(a), a.live(nodeUninvite(a), listedNames(invitationView(a), (*client.Client).ListInvitations)))
 }
 
 func nodeList(a *app) *cobra.Command {
@@ -125,6 +125,7 @@ func nodeRemove(a *app) *cobra.Command {
 			}
 			return a.said("node %s removed", args[0])
 		})
+	cmd.Aliases = []string{"delete"}
 	cmd.Flags().BoolVar(&force, "force", false, "remove the node even if it is alive; its instances are lost and replaced on other nodes")
 	wait = waitFlag(cmd, "the node is removed")
 	return a.live(cmd, nodeNames)

@@ -114,7 +114,6 @@ func notifierGet(a *app) *cobra.Command {
 		showing(a, notifierView, func(ctx context.Context, c *client.Client, args []string) (*fsm.Notifier, error) {
 			return c.GetNotifier(ctx, args[0])
 		}))
-	cmd.Aliases = []string{"show"}
 	return a.live(cmd, notifierNames)
 }
 

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v4"
 
 	"github.com/pacelinehq/paceline/client"
@@ -159,6 +160,27 @@ func (a *app) encode(w io.Writer, v any) error {
 		return err
 	}
 	return a.encodeRaw(w, raw)
+}
+
+// encodeStreamed writes one value of a stream: a line of JSON, or a document of YAML.
+func (a *app) encodeStreamed(w io.Writer, v any) error {
+	if a.output != "yaml" {
+		return json.NewEncoder(w).Encode(v)
+	}
+
+	if _, err := io.WriteString(w, "---\n"); err != nil {
+		return err
+	}
+	return a.encode(w, v)
+}
+
+// Encode writes the result of a command that [New] has not made, if --output names a format for programs.
+func Encode(cmd *cobra.Command, result any) (isWritten bool, err error) {
+	a := &app{output: cmd.Flag("output").Value.String()}
+	if !a.forPrograms() {
+		return false, nil
+	}
+	return true, a.encodeLine(cmd.OutOrStdout(), result)
 }
 
 func (a *app) encodeRaw(w io.Writer, raw []byte) error {

@@ -90,6 +90,7 @@ func (f *fileFlags) request(ctx context.Context, a *app) (req client.ApplyReques
 		if err != nil {
 			return req, usagef("%s: %v", i.source, err)
 		}
+		a.warnOfCommands(i.kind, strings.Join(i.names, "/"), i.fields)
 		req.Items = append(req.Items, client.Description{Kind: i.kind, Name: strings.Join(i.names, "/"), Source: i.source, Fields: raw})
 	}
 	return req, nil
@@ -129,6 +130,14 @@ var planSigns = map[string]string{fsm.PlanCreated: "+", fsm.PlanChanged: "~", fs
 
 // showPlan writes a plan as a diff.
 func (a *app) showPlan(plan *fsm.Plan) error {
+	if plan.Hash == "" {
+		return a.showDiff(plan, "no changes")
+	}
+	return a.showDiff(plan, "plan "+plan.Hash)
+}
+
+// showDiff writes the items of a plan, and for people a last line.
+func (a *app) showDiff(plan *fsm.Plan, lastLine string) error {
 	if a.output == "json" || a.output == "yaml" {
 		return a.encode(a.Out, plan)
 	}
@@ -151,11 +160,7 @@ func (a *app) showPlan(plan *fsm.Plan) error {
 		text := strings.ReplaceAll(strings.Join(lines, "\n"), "\n", "\n"+strings.Repeat(" ", width+5))
 		fmt.Fprintln(&b, strings.TrimSpace(fmt.Sprintf("%s %-*s   %s", planSigns[i.Result], width, i.Kind+" "+i.Name, text)))
 	}
-	if plan.Hash == "" {
-		fmt.Fprintln(&b, "no changes")
-	} else {
-		_, _ = printf(&b, "plan %s\n", plan.Hash)
-	}
+	_, _ = printf(&b, "%s\n", lastLine)
 	_, err := io.WriteString(a.Out, clean(b.String()))
 	return err
 }

@@ -22,14 +22,14 @@ func policyView(a *app, status map[string]fsm.PolicyStatus) view[fsm.Policy] {
 			{title: "NAME", cell: func(p *fsm.Policy) string { return p.Name }},
 			{title: "TYPE", cell: func(p *fsm.Policy) string { return string(p.Type) }},
 			{title: "MODE", cell: func(p *fsm.Policy) string {
-				if status[p.Name].Verdict == fsm.VerdictSuspended {
+				if status[p.Group+"/"+p.Name].Verdict == fsm.VerdictSuspended {
 					return string(fsm.VerdictSuspended)
 				}
 				return string(p.ModeInForce())
 			}},
 			{title: "RULE", cell: policy.Rule},
 			{title: "COOLDOWN", cell: func(p *fsm.Policy) string {
-				if left := status[p.Name].CooldownLeft; left > 0 {
+				if left := status[p.Group+"/"+p.Name].CooldownLeft; left > 0 {
 					return left.String() + " left"
 				}
 				if !p.IsStep() {
@@ -82,7 +82,7 @@ func policyFields(cmd *cobra.Command) *fields {
 	f.span(cmd, "fallback-after", "fallback.after", "how long the metric must be missing before --fallback applies (default 5m)")
 	f.number(cmd, "target", "target", "capacity per instance, in units of the metric; headroom is added")
 	f.percent(cmd, "above", "above", "predictive only: acceptable share of time with load above capacity (default 1%)")
-	f.text(cmd, "cron", "schedule.cron", "start of each period, as a cron expression: minute, hour, day of month, month, day of week")
+	f.text(cmd, "cron", "schedule.cron", "start of each period, as a cron expression: minute, hour, day of month, month, day of week; or a name such as @daily")
 	f.text(cmd, "time-zone", "schedule.timeZone", "time zone of --cron, such as Europe/Berlin (default UTC)")
 	f.span(cmd, "duration", "schedule.duration", "length of each period")
 	f.integer(cmd, "floor", "schedule.floor", "minimum size during a period")
@@ -177,26 +177,25 @@ func policyGet(a *app) *cobra.Command {
 		showing(a, policyView(a, nil), func(ctx context.Context, c *client.Client, args []string) (*fsm.Policy, error) {
 			return c.GetPolicy(ctx, args[0], args[1])
 		}))
-	cmd.Aliases = []string{"show"}
 	return a.live(cmd, groupNames, policyNames)
 }
 
 func policyList(a *app) *cobra.Command {
 	status := map[string]fsm.PolicyStatus{}
-	cmd := listVerb(a, "list GROUP", "List a group's policies", "paceline policy list web", exactly(1), policyView(a, status),
-		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[fsm.Policy], error) {
-			list, err := c.ListPolicies(ctx, args[0], opts...)
-			if err != nil || !a.human() {
-				return list, err
+	read := func(c *client.Client, ctx context.Context, group string, opts ...client.Option) (*client.List[fsm.Policy], error) {
+		list, err := c.ListPolicies(ctx, group, opts...)
+		if err != nil || !a.human() || len(list.Items) == 0 {
+			return list, err
+		}
+		if why, err := c.Why(ctx, group); err == nil { // a node of the release before cannot tell
+			for _, st := range why.Policies {
+				status[group+"/"+st.Policy] = st
 			}
-			if why, err := c.Why(ctx, args[0]); err == nil { // a node of the release before cannot tell
-				for _, st := range why.Policies {
-					status[st.Policy] = st
-				}
-			}
-			return list, nil
-		})
-	return a.live(watchable(cmd), groupNames)
+		}
+		return list, nil
+	}
+	return listByGroup(a, "List the policies of a group or of all groups", "paceline policy list web\npaceline policy list", policyView(a, status),
+		func(p *fsm.Policy) string { return p.Group }, read)
 }
 
 func policyDelete(a *app) *cobra.Command {

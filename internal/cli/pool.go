@@ -210,7 +210,7 @@ A pool keeps such a machine while it may hold the only copy of some data, or whi
 Discard it only if it will not come back: its shard replicas are lost. Abandon its volumes first.`
 	wait = waitFlag(cmd, "the machine is deleted")
 	cmd.Flags().Lookup("wait").NoOptDefVal = poolWait
-	return a.live(cmd, poolNames, nodeNames)
+	return a.live(cmd, poolNames, machineIDs)
 }
 
 // machineState returns the state of a pool's machine. One that is no longer recorded was deleted.

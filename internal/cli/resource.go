@@ -162,6 +162,7 @@ func (r resource[T]) write(ctx context.Context, c *client.Client, verb string, n
 	case "put":
 		_, _ = printf(r.app.Err, "note: put is deprecated; use paceline %[1]s create, paceline %[1]s update or paceline apply -f\n", r.kind)
 	}
+	r.app.warnOfCommands(r.kind, strings.Join(names, "/"), d)
 	done, err := submit(ctx, c, method, pathOf(r.kind, names...), d, opts...)
 	if p, is := errors.AsType[*client.Problem](err); is && verb == "create" && strings.Contains(p.Hint, "If-None-Match") {
 		todo, with := "change", "update"

@@ -34,7 +34,7 @@ func rolloutView(a *app) view[fsm.Rollout] {
 }
 
 func rolloutCommand(a *app) *cobra.Command {
-	cmd := noun("rollout", "Inspect rollouts; to promote, pause or roll back, see `paceline group`", rolloutList(a), rolloutStatus(a))
+	cmd := noun("rollout", "Inspect rollouts; to promote, pause or roll back, see `paceline group`", rolloutList(a), rolloutGet(a), rolloutStatus(a))
 	cmd.RunE = func(c *cobra.Command, args []string) error {
 		if len(args) > 0 && slices.Contains([]string{"promote", "pause", "resume", "rollback", "restart"}, args[0]) {
 			return &usageError{text: args[0] + " is a subcommand of `paceline group`", hint: "paceline group " + strings.Join(args, " ")}
@@ -54,6 +54,18 @@ func rolloutList(a *app) *cobra.Command {
 			return c.Rollouts(ctx, args[0], opts...)
 		})
 	return a.live(watchable(cmd), groupNames)
+}
+
+func rolloutGet(a *app) *cobra.Command {
+	cmd := a.verb("get GROUP ID", "Show a rollout", "paceline rollout get web 3 -o yaml", exactly(2),
+		showing(a, rolloutView(a), func(ctx context.Context, c *client.Client, args []string) (*fsm.Rollout, error) {
+			id, err := strconv.Atoi(args[1])
+			if err != nil {
+				return nil, &usageError{text: "invalid rollout ID " + strconv.Quote(args[1]), hint: "see: paceline rollout list " + args[0]}
+			}
+			return c.GetRollout(ctx, args[0], id)
+		}))
+	return a.live(cmd, groupNames, rolloutIDs)
 }
 
 func rolloutStatus(a *app) *cobra.Command {

@@ -79,6 +79,7 @@ func runCommand(a *app) *cobra.Command {
 			}
 
 			req.Command = args[1:]
+			a.warnOfShellSyntax("the command", req.Command)
 			if console.isSet() {
 				return a.runWithConsole(ctx, c, args[0], req, console)
 			}
@@ -162,13 +163,18 @@ type runReader struct {
 	offset int64
 	// printedWait is the last reason for waiting that was printed.
 	printedWait string
+	// records, if set, gets the output instead.
+	records *lineWriter
 }
 
 // read copies what the run has printed; with follow, until it has ended. It looks at the state
 // first, so it has all output of a run that it sees ended.
 func (f *runReader) read(ctx context.Context, follow bool) error {
 	out := f.logOutput(f.Out)
-	if !f.human() {
+	switch {
+	case f.records != nil:
+		out = f.records
+	case !f.human():
 		out = termtext.NewLogWriter(unguarded(f.Err))
 	}
 	for {
@@ -241,15 +247,28 @@ func runsCommand(a *app) *cobra.Command {
 		}
 		return showOne(a, a.Out, runView(a), r)
 	})
+	get := a.runVerb("get", "Show a run", func(ctx context.Context, c *client.Client, group string, id int) error {
+		r, err := c.GetRun(ctx, group, id)
+		if err != nil {
+			return err
+		}
+		return showOne(a, a.Out, runView(a), r)
+	})
 	var follow bool
 	logs := a.runVerb("logs", "Show a run's logs", func(ctx context.Context, c *client.Client, group string, id int) error {
-		if err := (&runReader{app: a, c: c, run: &fsm.Run{Group: group, ID: id}}).read(ctx, follow); ctx.Err() == nil {
+		reader := &runReader{app: a, c: c, run: &fsm.Run{Group: group, ID: id}}
+		if a.forPrograms() {
+			reader.records = a.logRecords(a.Out, func() logRecord { return logRecord{Instance: reader.run.Instance} }, false)
+			defer reader.records.end()
+		}
+
+		if err := reader.read(ctx, follow); ctx.Err() == nil {
 			return err
 		}
 		return nil
 	})
 	logs.Flags().BoolVarP(&follow, "follow", "f", false, "stream logs until the run finishes")
-	return noun("runs", "Manage one-off commands, such as migrations", runsList(a), logs, stop,
+	return noun("runs", "Manage one-off commands, such as migrations", runsList(a), get, logs, stop,
 		runsAnswer(a, fsm.RetryRun, "Retry a migration that is blocking a rollout"),
 		runsAnswer(a, fsm.AcceptRun, "Mark a migration that is blocking a rollout as done"))
 }
@@ -262,15 +281,12 @@ func (a *app) runVerb(verb, short string, do func(ctx context.Context, c *client
 			return &usageError{text: fmt.Sprintf("invalid run ID %q", args[1]), hint: fmt.Sprintf("see: paceline runs list %s", args[0])}
 		}
 		return do(ctx, c, args[0], id)
-	}), groupNames)
+	}), groupNames, runIDs)
 }
 
 func runsList(a *app) *cobra.Command {
-	cmd := listVerb(a, "list GROUP", "List a group's runs, newest first", "paceline runs list web", exactly(1), runView(a),
-		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[fsm.Run], error) {
-			return c.Runs(ctx, args[0], opts...)
-		})
-	return a.live(watchable(cmd), groupNames)
+	return listByGroup(a, "List the runs of a group or of all groups, newest first", "paceline runs list web\npaceline runs list", runView(a),
+		func(r *fsm.Run) string { return r.Group }, (*client.Client).Runs)
 }
 
 func runsAnswer(a *app, answer fsm.RunAnswer, short string) *cobra.Command {

@@ -31,18 +31,47 @@ func secretView(a *app) view[fsm.Secret] {
 }
 
 func secretCommand(a *app) *cobra.Command {
-	return noun("secret", "Manage secrets for instances, certificates and notifiers", secretSet(a), secretList(a), secretDelete(a))
+	set := secretWriter(a, "set", "Set a secret from standard input; instances that use it are replaced one by one")
+	create := secretWriter(a, "create", "Set a secret that does not exist yet")
+	update := secretWriter(a, "update", "Set a secret that exists")
+	get := getListed(a, "secret", "get NAME", "Show a secret's version and author, without its value", "paceline secret get shop-db",
+		secretView(a), (*client.Client).ListSecrets)
+
+	return noun("secret", "Manage secrets for instances, certificates and notifiers",
+		a.live(set, secretNames), create, a.live(update, secretNames), secretList(a), get, a.live(secretDelete(a), secretNames))
 }
 
-func secretSet(a *app) *cobra.Command {
-	return a.verb("set NAME", "Set a secret from standard input; instances that use it are replaced one by one",
-		"paceline secret set shop-db < password-file\npaceline secret set shop-db      # prompts for the value", exactly(1),
+// secretCondition returns the options with which a verb writes a secret. It also checks them itself: before the user
+// types a value, and because nodes of earlier releases ignore them.
+func (a *app) secretCondition(ctx context.Context, c *client.Client, verb, name string) ([]client.Option, error) {
+	if verb == "set" {
+		return nil, nil
+	}
+
+	_, err := findListed(ctx, c, "secret", name, secretView(a), (*client.Client).ListSecrets)
+	switch {
+	case verb == "update":
+		return nil, err
+	case err == nil:
+		return nil, fsm.Errorf(fsm.Conflict, "secret", name, "already exists").WithHint("to change it: paceline secret update %s", name)
+	}
+	return []client.Option{client.IfAbsent()}, ignoreNotFound(err)
+}
+
+// secretWriter makes set, create or update.
+func secretWriter(a *app, verb, short string) *cobra.Command {
+	example := "paceline secret " + verb + " shop-db"
+	return a.verb(verb+" NAME", short, example+" < password-file\n"+example+"      # prompts for the value", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
+			opts, err := a.secretCondition(ctx, c, verb, args[0])
+			if err != nil {
+				return err
+			}
 			value, err := a.secretValue(args[0])
 			if err != nil {
 				return err
 			}
-			s, err := c.PutSecret(ctx, args[0], value)
+			s, err := c.PutSecret(ctx, args[0], value, opts...)
 			if err != nil {
 				return err
 			}

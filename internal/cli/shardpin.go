@@ -46,7 +46,7 @@ func shardPin(a *app) *cobra.Command {
 
 	addGenerationFlag(cmd)
 	wait = waitFlag(cmd, "the instance owns the shard")
-	return a.live(cmd, keyspaceNames, nil, instanceIDs)
+	return a.live(cmd, keyspaceNames, shardNumbers, instanceIDs)
 }
 
 // awaitHandover returns a shard once the instance that it was pinned to owns it.
@@ -89,7 +89,7 @@ func shardUnpin(a *app) *cobra.Command {
 		})
 
 	addGenerationFlag(cmd)
-	return a.live(cmd, keyspaceNames)
+	return a.live(cmd, keyspaceNames, shardNumbers)
 }
 
 func shardNumber(keyspace, typed string) (int, error) {

@@ -201,7 +201,6 @@ func templateGet(a *app) *cobra.Command {
 		showing(a, templateView(a), func(ctx context.Context, c *client.Client, args []string) (*fsm.Template, error) {
 			return c.GetTemplate(ctx, args[0])
 		}))
-	cmd.Aliases = []string{"show"}
 	return a.live(cmd, templateNames)
 }
 

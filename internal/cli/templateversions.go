@@ -43,5 +43,5 @@ func templateDiff(a *app) *cobra.Command {
 			}
 			return nil
 		})
-	return a.live(cmd, templateNames)
+	return a.live(cmd, templateNames, versionNumbers, versionNumbers)
 }

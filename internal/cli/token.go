@@ -43,7 +43,8 @@ func tokenView(a *app) view[fsm.Token] {
 }
 
 func tokenCommand(a *app) *cobra.Command {
-	return noun("token", "Manage API tokens", tokenCreate(a), tokenList(a), tokenDelete(a))
+	get := getListed(a, "token", "get TOKEN", "Show a token, without its secret", "paceline token get ci", tokenView(a), (*client.Client).ListTokens)
+	return noun("token", "Manage API tokens", tokenCreate(a), tokenList(a), get, tokenDelete(a))
 }
 
 func tokenCreate(a *app) *cobra.Command {
@@ -96,29 +97,6 @@ func tokenList(a *app) *cobra.Command {
 		tokenView(a), (*client.Client).ListTokens)
 }
 
-func tokenDelete(a *app) *cobra.Command {
-	return a.verb("delete TOKEN", "Revoke a token and close its open sessions and streams", "paceline token delete ci", exactly(1),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			if err := c.DeleteToken(ctx, args[0]); err != nil {
-				return err
-			}
-			list, err := c.ListTokens(ctx)
-			if err != nil {
-				return err
-			}
-			var others []string
-			for _, t := range list.Items {
-				if t.CreatedBy == "token "+args[0] {
-					others = append(others, t.Name)
-				}
-			}
-			if len(others) > 0 {
-				_, _ = printf(a.Err, "note: tokens created with this token remain valid: %s\n", strings.Join(others, ", "))
-			}
-			return a.said("token %s revoked", args[0])
-		})
-}
-
 func clusterAuthority(a *app) *cobra.Command {
 	return a.verb("authority", "Print the cluster's CA certificate, for browsers and other clients",
 		"paceline cluster authority > paceline-ca.pem\ncurl --cacert paceline-ca.pem https://10.0.0.1:7700/readyz", exactly(0),
@@ -126,6 +104,9 @@ func clusterAuthority(a *app) *cobra.Command {
 			answer, err := c.Raw(ctx, http.MethodGet, "/v1/cluster/authority", nil)
 			if err != nil {
 				return err
+			}
+			if a.forPrograms() {
+				return a.encodeLine(a.Out, map[string]string{"certificate": string(answer.Body)})
 			}
 			_, err = a.dataOut().Write(answer.Body)
 			return err

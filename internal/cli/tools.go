@@ -2,9 +2,7 @@ package cli
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"runtime"
@@ -125,12 +123,8 @@ func (a *app) follow(ctx context.Context, events func(func(client.Event, error) 
 			return err
 		}
 		switch a.output {
-		case "json", "jsonl":
-			line, _ := json.Marshal(e)
-			_, err = printf(a.Out, "%s\n", verbatim(line))
-		case "yaml":
-			_, _ = io.WriteString(a.Out, "---\n")
-			err = a.encode(a.Out, e)
+		case "json", "jsonl", "yaml":
+			err = a.encodeStreamed(a.Out, e)
 		case "name":
 			_, err = fmt.Fprintln(a.Out, e.ID)
 		default:
@@ -220,7 +214,8 @@ func apiCommand(a *app) *cobra.Command {
 	cmd.Flags().StringVarP(&data, "data", "d", "", "request body; @FILE reads a file, @- reads standard input")
 	cmd.Flags().StringArrayVarP(&headers, "header", "H", nil, "request header as 'Name: value' (repeatable)")
 	cmd.Flags().BoolVarP(&include, "include", "i", false, "also print the response's status, index, serving node and age")
-	return cmd
+	methods := fixedNames(http.MethodGet, http.MethodPut, http.MethodPost, http.MethodPatch, http.MethodDelete)
+	return a.live(cmd, methods, fixedNames())
 }
 
 func (a *app) answer(r *client.Answer, include bool) error {

@@ -103,19 +103,18 @@ func readVolume(ctx context.Context, c *client.Client, title string, opts ...cli
 }
 
 func volumeList(a *app) *cobra.Command {
-	var group, node string
-	cmd := listVerb(a, "list", "List volumes, their retired copies, and directories that the cluster does not know",
-		"paceline volume list\npaceline volume list --node n1 -o wide", exactly(0), volumeView(a),
-		func(ctx context.Context, c *client.Client, _ []string, opts ...client.Option) (*client.List[client.Volume], error) {
-			l, err := c.ListVolumes(ctx, append(opts, client.WithFilter("group", group), client.WithFilter("node", node))...)
+	var node string
+	cmd := listVerb(a, "list [GROUP]", "List volumes, their retired copies, and directories that the cluster does not know",
+		"paceline volume list\npaceline volume list --node n1 -o wide", checked(cobra.MaximumNArgs(1)), volumeView(a),
+		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[client.Volume], error) {
+			l, err := c.ListVolumes(ctx, append(opts, groupFilter(args), client.WithFilter("node", node))...)
 			if err == nil && a.human() {
 				l.Items = directoryRows(l.Items)
 			}
 			return l, err
 		})
-	cmd.Flags().StringVar(&group, "group", "", "only show volumes of this group")
 	cmd.Flags().StringVar(&node, "node", "", "only show volumes that are on this node, or have a copy there")
-	return watchable(cmd)
+	return a.live(watchable(cmd), groupNames)
 }
 
 // directoryRows gives each copy of a volume a row of its own.
@@ -151,7 +150,6 @@ func volumeGet(a *app) *cobra.Command {
 			}
 			return a.describeVolume(a.Out, v)
 		})
-	cmd.Aliases = []string{"show"}
 	return a.live(cmd, volumeNames)
 }
 

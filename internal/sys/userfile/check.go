@@ -164,3 +164,15 @@ func isStandardStream(path string) bool {
 		return err == nil && os.SameFile(info, target)
 	})
 }
+
+// IsArchive reports whether a path is a backup or a snapshot.
+func IsArchive(path string) bool {
+	found, _ := inspect(path)
+	return found == backup || found == snapshot
+}
+
+// IsRecoveryKey reports whether a path is a file with a recovery key.
+func IsRecoveryKey(path string) bool {
+	found, _ := inspect(path)
+	return found == recoveryKey
+}

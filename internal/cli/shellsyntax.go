@@ -1,0 +1,108 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// commandFields are the fields that take a command, by kind. A template's command continues in its args.
+var commandFields = map[string][]string{
+	fsm.KindTemplate: {"command", "runFirst.command", "healthCheck.command", "backup.dump", "backup.restore"},
+	fsm.KindCron:     {"command"},
+}
+
+var (
+	// shellOperator matches a word that joins commands or redirects a stream.
+	shellOperator = regexp.MustCompile(`^(&&?|\|\|?|;|<|[12&]?>>?(&[12]|[A-Za-z./][\w./-]*)?)$`)
+	// shellExpansion matches a word with $(COMMAND), or with a variable, whose name it captures.
+	shellExpansion = regexp.MustCompile(`^[\w./=:-]*\$(?:\(|\{?([A-Z_][A-Z0-9_]*)\}?[\w./-]*$)`)
+
+	// expandedByDrivers are the variables that arguments may use without a shell.
+	expandedByDrivers = []string{"PORT", "PACELINE_VOLUMES"}
+	shells            = []string{"sh", "ash", "bash", "dash", "ksh", "zsh"}
+)
+
+// shellSyntaxIn returns the first word of a command that only a shell would understand; "" for none.
+// The executable, words[0], may be empty.
+func shellSyntaxIn(words []string) string {
+	if len(words) == 0 {
+		return ""
+	}
+	if strings.ContainsAny(words[0], " \t\n") || assignment.MatchString(words[0]) {
+		return words[0]
+	}
+
+	hasScript := slices.ContainsFunc(words, func(w string) bool { return w == "-c" || slices.Contains(shells, path.Base(w)) })
+	isFind := slices.Contains(words, "-exec") || slices.Contains(words, "-execdir") // these end with a semicolon
+	for _, word := range words {
+		if shellOperator.MatchString(word) && (word != ";" || !isFind) {
+			return word
+		}
+
+		match := shellExpansion.FindStringSubmatch(word)
+		if match != nil && !hasScript && !slices.Contains(expandedByDrivers, match[1]) {
+			return word
+		}
+	}
+	return ""
+}
+
+// warnOfShellSyntax warns of a command that seems written for a shell. It is no error: any word can be a valid argument.
+func (a *app) warnOfShellSyntax(subject string, words []string) {
+	word := shellSyntaxIn(words)
+	if word == "" {
+		return
+	}
+
+	if name := assignment.FindString(word); name != "" { // the value may be a secret
+		word = name + "..."
+	}
+	_, _ = printf(a.Err, "warning: %s runs without a shell, so %.60q is used as it is; for shell syntax, run a script or sh -c 'COMMAND LINE'\n", subject, word)
+}
+
+// warnOfCommands is [app.warnOfShellSyntax] for each command in the description of a resource, or in a patch.
+func (a *app) warnOfCommands(kind, name string, d document) {
+	if commandFields[kind] == nil {
+		return
+	}
+
+	// Flags and files have put lists and objects of several types into it.
+	var fields map[string]any
+	raw, err := d.json()
+	if err != nil || json.Unmarshal(raw, &fields) != nil {
+		return // sending it reports that
+	}
+
+	for _, field := range commandFields[kind] {
+		words := wordsAt(fields, field)
+		if kind == fsm.KindTemplate && field == "command" {
+			words = append([]string{strings.Join(words, " ")}, wordsAt(fields, "args")...)
+		}
+		a.warnOfShellSyntax(fmt.Sprintf("%s %s: %s", kind, name, field), words)
+	}
+}
+
+// wordsAt returns the text, or the texts of the list, at a dotted path.
+func wordsAt(fields map[string]any, field string) (words []string) {
+	var value any = fields
+	for name := range strings.SplitSeq(field, ".") {
+		object, _ := value.(map[string]any)
+		value = object[name]
+	}
+
+	switch value := value.(type) {
+	case string:
+		return []string{value}
+	case []any:
+		for _, word := range value {
+			words = append(words, fmt.Sprint(word))
+		}
+	}
+	return words
+}
