@@ -31,6 +31,8 @@ type AuditList struct {
 	// Missing lists the nodes that did not respond. Items lacks the sign-ins and rejected requests that only they
 	// recorded.
 	Missing []string `json:"missing,omitempty"`
+	// Next is the cursor of the next page; empty on the last one.
+	Next string `json:"next,omitempty"`
 }
 
 // AuditReport is the result of comparing the nodes' audit trails.

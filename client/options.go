@@ -28,6 +28,8 @@ type Meta struct {
 	// was changed or removed since; see [HeaderSuperseded].
 	Superseded bool
 	RequestID  string
+	// Warning is the first [HeaderWarning] of a write that has succeeded; empty for none.
+	Warning string
 }
 
 // Consistency says how fresh a read must be.
@@ -89,6 +91,12 @@ func WithCursor(next string) Option { return query("cursor", next) }
 // An empty value filters nothing.
 func WithFilter(field, value string) Option { return query(field, value) }
 
+// WithLabel keeps the templates, groups, nodes or pools that have a label, given as "KEY=VALUE" or "KEY".
+// If it is repeated, all labels must match.
+func WithLabel(label string) Option {
+	return func(r *request) { r.query.Add("label", label) }
+}
+
 // WithForce removes a node that is alive.
 func WithForce() Option { return query("force", "true") }
 
@@ -98,7 +106,7 @@ func WithReason(reason string) Option { return query("reason", reason) }
 // IfRollout makes a pause, resume or rollback conditional on the id of the group's newest rollout; 0 is any.
 func IfRollout(id int) Option { return query("rollout", strconv.Itoa(id)) }
 
-// IfRevision makes a write conditional on the row's revision.
+// IfRevision makes a write conditional on the row's revision. A write that acts on no single resource refuses it.
 func IfRevision(revision uint64) Option {
 	return header("If-Match", `"`+strconv.FormatUint(revision, 10)+`"`)
 }
@@ -169,6 +177,7 @@ func metaOf(resp *http.Response) Meta {
 		Status: resp.StatusCode, Index: index, ServedBy: resp.Header.Get(HeaderServedBy),
 		Stale: time.Duration(stale) * time.Millisecond, RequestID: resp.Header.Get(HeaderRequestID),
 		Superseded: resp.Header.Get(HeaderSuperseded) == "true",
+		Warning:    resp.Header.Get(HeaderWarning),
 	}
 	if tag := resp.Header.Get("ETag"); len(tag) > 2 {
 		m.Revision, _ = strconv.ParseUint(tag[1:len(tag)-1], 10, 64)

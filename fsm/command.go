@@ -73,6 +73,8 @@ type Envelope struct {
 	Ignorable bool
 	// Client is where the request came from that the command is for, if a client sent one.
 	Client Client
+	// Precondition must hold for the command to be applied; zero for none.
+	Precondition Precondition
 }
 
 // Client says where a request came from. Commands carry it from [LevelAudit] on.
@@ -92,6 +94,10 @@ func Seal(c Command, actor, requestID string) (Envelope, error) {
 	if len(requestID) > maxRequestID {
 		return Envelope{}, Errorf(Invalid, "request", "", "has an id of %d bytes, at most %d are allowed", len(requestID), maxRequestID)
 	}
+	var precondition Precondition
+	if g, is := c.(guarded); is {
+		c, precondition = g.Command, g.precondition
+	}
 	if raise, is := c.(RaiseLevel); is && raise.To > NewestLevel { // it would stop every node
 		return Envelope{}, raise.errUnknown()
 	}
@@ -102,7 +108,7 @@ func Seal(c Command, actor, requestID string) (Envelope, error) {
 	if len(body) > MaxCommandBytes {
 		return Envelope{}, Errorf(TooLarge, "command", c.Name(), "has %d bytes, at most %d are allowed", len(body), MaxCommandBytes)
 	}
-	return Envelope{Name: c.Name(), Body: body, Actor: actor, RequestID: requestID}, nil
+	return Envelope{Name: c.Name(), Body: body, Actor: actor, RequestID: requestID, Precondition: precondition}, nil
 }
 
 // bodyOf returns the value that the log has of a command.

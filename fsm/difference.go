@@ -26,6 +26,10 @@ func (c Difference) String() string {
 
 // Warnings returns the effects of the difference that may cut clients off.
 func (c Difference) Warnings() []string {
+	if c.Field == "service.hosts" && c.From != nil && c.To == nil {
+		return []string{"the service no longer has hosts: unless it is internal, it responds to any host"}
+	}
+
 	old, hadObject := c.From.(map[string]any)
 	if c.Field != "service.https" || !hadObject || c.To != nil {
 		return nil

@@ -13,17 +13,19 @@ import (
 //	time (unix ns) | origin node, boot, seq | number of commands
 //	then for each: flags, name, actor, request id, body (each with its length),
 //	its fingerprint if a flag says so, which needs a reader of version 2,
-//	and its client if another flag says so, which needs one of version 3
+//	its client if another flag says so, which needs one of version 3,
+//	and its precondition if a third flag says so, which needs one of version 4
 //
 // The CRC is ours because the log store has none: a bit that flips on disk
 // would otherwise be applied by one replica only.
 const (
-	entryMagic      = 0x9C
-	entryVersion    = 3
-	entryHeader     = 8
-	flagIgnore      = 1
-	flagFingerprint = 2
-	flagClient      = 4
+	entryMagic       = 0x9C
+	entryVersion     = 4
+	entryHeader      = 8
+	flagIgnore       = 1
+	flagFingerprint  = 2
+	flagClient       = 4
+	flagPrecondition = 8
 
 	// MaxBatch is the most commands that one entry may hold.
 	MaxBatch = 4096
@@ -82,10 +84,12 @@ func (e *Entry) version() byte {
 	version := byte(1)
 	for _, c := range e.Commands {
 		switch {
+		case c.Precondition != Precondition{}:
+			return 4
 		case c.Client != Client{}:
-			return 3
+			version = 3
 		case c.Fingerprint != 0:
-			version = 2
+			version = max(version, 2)
 		}
 	}
 	return version
@@ -158,6 +162,9 @@ func appendCommands(b []byte, list []Envelope) []byte {
 		if c.Client != (Client{}) {
 			flags |= flagClient
 		}
+		if c.Precondition != (Precondition{}) {
+			flags |= flagPrecondition
+		}
 		b = append(b, flags)
 		b = appendBytes(b, c.Name)
 		b = appendBytes(b, c.Actor)
@@ -171,6 +178,11 @@ func appendCommands(b []byte, list []Envelope) []byte {
 			b = appendBytes(b, c.Client.Route)
 			b = appendBytes(b, c.Client.Request)
 			b = appendBytes(b, c.Client.Name)
+		}
+		if c.Precondition != (Precondition{}) {
+			b = appendBytes(b, c.Precondition.Table)
+			b = appendBytes(b, c.Precondition.Key)
+			b = binary.AppendUvarint(b, c.Precondition.Revision)
 		}
 	}
 	return b
@@ -243,6 +255,9 @@ func (r *reader) commands() []Envelope {
 		}
 		if flags&flagClient != 0 {
 			c.Client = Client{Address: r.text(last.Client.Address), Route: r.text(last.Client.Route), Request: string(r.bytes()), Name: string(r.bytes())}
+		}
+		if flags&flagPrecondition != 0 {
+			c.Precondition = Precondition{Table: string(r.bytes()), Key: string(r.bytes()), Revision: r.uvarint()}
 		}
 		list, last = append(list, c), c
 		if r.bad {

@@ -15,7 +15,8 @@ import (
 type Group struct {
 	Name     string `json:"name"`
 	Template string `json:"template"`
-	// Version is the template version of new instances. In a request, 0 selects the template's current version.
+	// Version is the template version of new instances. In a request, 0 selects the template's current version,
+	// unless the group has rolled that one back.
 	Version int `json:"version,omitempty"`
 	// MinSize is the minimum desired size. A request must have it unless EveryNode is set; a response always has it.
 	MinSize int `json:"minSize"`

@@ -30,6 +30,10 @@ type requirement struct {
 
 func requirementOf(c Command) requirement {
 	var need requirement
+	if g, is := c.(guarded); is {
+		c = g.Command
+		need.include("field Envelope.Precondition")
+	}
 	need.include("command " + c.Name())
 	need.walk(reflect.ValueOf(bodyOf(c)))
 	return need

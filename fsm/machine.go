@@ -186,6 +186,12 @@ func (tx *Tx) applyOne(c Envelope) (Result, error) {
 		}
 		return res, err
 	}
+	if c.Precondition != (Precondition{}) {
+		// The refusal is not remembered: the hash does not cover the precondition, which a retry may have corrected.
+		if err := c.Precondition.Check(tx.State, tx.Meta.Time); err != nil {
+			return res, err
+		}
+	}
 	mark, revision := len(tx.changes), tx.State.revision
 	tx.created = false
 	res.Value, err = cmd.Apply(tx)

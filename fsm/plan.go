@@ -221,6 +221,11 @@ func (i *PlanItem) explainRunFirst(s *State, group string) {
 	}
 }
 
+// RejectedBy returns the rollout in which a group rolled back its newest attempt at a template's content; nil for none.
+func (s *State) RejectedBy(group string, t *Template) *Rollout {
+	return s.takenBackBy(t, s.LastRollout(group))
+}
+
 // takenBackBy returns the rollout, up to last, that took back the newest attempt at a template's
 // content; nil for none. Numbers cannot tell: an old file makes a new version after a hotfix.
 func (s *State) takenBackBy(t *Template, last *Rollout) *Rollout {

@@ -297,12 +297,28 @@ func (s *State) changesBetween(from, to Release) (changes []string) {
 	return changes
 }
 
-// dropOldRollouts keeps a group's newest rollouts, and those of its last good versions.
+// rejectionOfCurrent returns the rollout that shows that a group has rolled back the current version of its
+// template; nil for none, and below [LevelSafeguards].
+func (s *State) rejectionOfCurrent(newest *Rollout) *Rollout {
+	if s.Level() < LevelSafeguards || newest.ID <= keptRollouts {
+		return nil
+	}
+	t, exists := s.Templates.Get(newest.To.Template)
+	if !exists {
+		return nil
+	}
+	return s.takenBackBy(t, newest)
+}
+
+// dropOldRollouts keeps a group's newest rollouts, those of its last good versions, and those that keep a
+// rejected version from returning.
 func (tx *Tx) dropOldRollouts(newest *Rollout) {
 	var good []Release
 	var old []string
+	rejection := tx.rejectionOfCurrent(newest)
 	for key, r := range tx.Rollouts.Backward(newest.Group + "/") {
 		switch {
+		case rejection != nil && (r.ID == rejection.ID || r.Supersedes == rejection.ID):
 		case r.State == RolloutSucceeded && !r.Rollback && len(good) < keptRollouts && !slices.ContainsFunc(good, r.To.SameVersion):
 			good = append(good, r.To)
 		case r.ID <= newest.ID-keptRollouts && r.ID != newest.From.Rollout && r.ID != newest.To.Rollout:

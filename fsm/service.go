@@ -321,6 +321,9 @@ func (s *Service) validateRoute(f *fieldErrors, level int) {
 		ports[l.Port] = true
 	}
 	f.check(len(s.Hosts) <= maxHosts, "service.hosts", "has %d entries, at most %d are allowed", len(s.Hosts), maxHosts)
+	if len(s.Hosts) > maxHosts && level >= LevelSafeguards { // comparing them takes quadratic time
+		return
+	}
 	for k, h := range s.Hosts {
 		f.check(len(h) <= 253 && hostPattern.MatchString(h), "service.hosts", "has %.64q, which is not a host name in lower case", h)
 		f.check(!slices.Contains(s.Hosts[:k], h), "service.hosts", "names %.64q twice", h)

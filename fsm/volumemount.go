@@ -191,10 +191,22 @@ func (tx *Tx) checkAttach(g *Group, old *VolumeSet, to Release, change bool) err
 		return Errorf(Conflict, "group", g.Name, "would no longer find its data: %s %s", to, how).
 			WithHint("keep the volume as it is, or add --change-volumes; the data is not deleted either way")
 	}
-	if !tx.Groups.Has(g.Name) && len(old.Volumes) > 0 { // the data was written under that template
-		return tx.mayTouch("template", old.Template)
+	return tx.checkReachesData(old, to)
+}
+
+// checkReachesData refuses to give a group's data to another template, unless the token covers the templates that
+// may have written it. These differ after an automatic rollback.
+func (tx *Tx) checkReachesData(vs *VolumeSet, to Release) error {
+	stored, exists := tx.Groups.Get(vs.Group)
+	switch {
+	case len(vs.Volumes) == 0:
+		return nil
+	case !exists:
+		return tx.mayTouch("template", vs.Template)
+	case to.Template == stored.Template || tx.Level() < LevelSafeguards:
+		return nil
 	}
-	return nil
+	return cmp.Or(tx.mayTouch("template", stored.Template), tx.mayTouch("template", vs.Template))
 }
 
 func (tx *Tx) storeAttached(vs, old *VolumeSet) error {

@@ -191,6 +191,9 @@ func (t *Rows) Get(key string) any {
 	return nil
 }
 
+// Noun returns the word for a row in error messages.
+func (t *Rows) Noun() string { return t.spec.noun }
+
 // Name returns the table's name, as it appears in changes and snapshots.
 func (t *table) Name() string { return t.spec.name }
 
