@@ -22,9 +22,9 @@ func acmeRoutes() []*route {
 	const tag, one = "certificates", "/v1/acme"
 	return []*route{
 		{id: "get-acme", method: http.MethodGet, path: one, tag: tag, summary: "Read the ACME settings and the state of the account",
-			access: Viewer, read: true, answer: client.ACMEStatus{}, handle: getACME},
+			access: Viewer, read: true, answer: client.ACMEStatus{}, etag: etagOfSettings, handle: getACME},
 		{id: "configure-acme", method: http.MethodPost, path: one, tag: tag, summary: "Change the ACME settings, and accept the CA's terms of service",
-			access: Admin, write: true, conditional: true, body: client.ACMERequest{}, answer: client.ACMEStatus{}, handle: configureACME},
+			access: Admin, write: true, conditional: true, body: client.ACMERequest{}, answer: client.ACMEStatus{}, etag: etagOfSettings, handle: configureACME},
 	}
 }
 
@@ -85,7 +85,7 @@ func configureACME(c *call) error {
 		old = &fsm.ACMESettings{}
 	}
 	if err := s.CheckRevision(acmeNoun, "", want, old.Revision); err != nil {
-		return c.failedCondition(err)
+		return err
 	}
 
 	settings, err := mergeACME(old, req)

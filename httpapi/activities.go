@@ -11,9 +11,9 @@ import (
 
 func activityRoutes() []*route {
 	return []*route{{
-		id: "list-all-activities", method: http.MethodGet, path: "/v1/activities", tag: "why", access: Viewer, read: true,
+		id: "list-all-activities", method: http.MethodGet, path: "/v1/activities", tag: "why", access: Viewer, read: true, paged: true,
 		summary: "List the activities of all groups, newest first",
-		query:   []param{sinceParam, {name: "limit", kind: "integer", doc: "Maximum number of activities: 1 to 1000, 100 by default."}},
+		query:   []param{sinceParam},
 		answer:  client.List[fsm.Activity]{}, handle: listAllActivities,
 	}}
 }
@@ -25,18 +25,29 @@ func listAllActivities(c *call) error {
 	if err != nil {
 		return err
 	}
-	items := newestActivities(s, c.since(), p.limit)
+
+	timeOf := func(a *fsm.Activity) time.Time { return a.At }
+	items, next, err := newestFirst(p, timeOf, func(before time.Time, limit int) ([]*fsm.Activity, error) {
+		return newestActivities(s, c.since(), before, limit), nil
+	})
+	if err != nil {
+		return err
+	}
 	if err := c.found(len(items)); err != nil {
 		return err
 	}
-	return c.json(http.StatusOK, client.List[*fsm.Activity]{Items: items})
+	return c.json(http.StatusOK, client.List[*fsm.Activity]{Items: items, Next: next})
 }
 
-func newestActivities(s *fsm.State, since time.Time, limit int) []*fsm.Activity {
+// newestActivities returns the newest ones between two times. A zero time is no bound.
+func newestActivities(s *fsm.State, since, before time.Time, limit int) []*fsm.Activity {
 	items := []*fsm.Activity{}
 	for name := range s.Groups.All() {
 		n := 0
 		for _, a := range s.Activities.Backward(name + "/") {
+			if !before.IsZero() && !a.At.Before(before) {
+				continue
+			}
 			if n++; n > limit || !a.At.After(since) {
 				break
 			}

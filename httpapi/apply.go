@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/deploy"
 	"github.com/pacelinehq/paceline/internal/text/errtext"
 )
 
@@ -61,10 +62,10 @@ func applyDescriptions(c *call) error {
 		if err := b.draft(c); err != nil {
 			return err
 		}
-		if len(b.newer) == 0 || req.Plan != "" {
+		if req.Plan != "" {
 			return b.apply(c)
 		}
-		if err := b.applyAsPlanned(c); !isOvertaken(err) {
+		if err := b.applyUnreviewed(c); !isOvertaken(err) {
 			return err
 		}
 	}
@@ -81,9 +82,9 @@ func (b *batch) apply(c *call) error {
 	return c.json(http.StatusOK, b.withNotes(cmp.Or(plan, &fsm.Plan{Hash: b.request.Plan})))
 }
 
-// applyAsPlanned applies the command only if it changes what it would change in the state from which it
-// has the newer fields. Otherwise it could undo another client's write of such a field.
-func (b *batch) applyAsPlanned(c *call) error {
+// applyUnreviewed applies a request without the hash of a plan. It makes the plan itself, refuses what needs a
+// review, and applies exactly that plan. Otherwise it could undo a rollback, or another client's write of a newer field.
+func (b *batch) applyUnreviewed(c *call) error {
 	id, answered, err := patchRequest(c.ctx, b.state, b.command.Name(), true)
 	if err != nil {
 		return err
@@ -94,14 +95,41 @@ func (b *batch) applyAsPlanned(c *call) error {
 
 	// A command whose preview fails is proposed as well, so that its refusal is audited.
 	plan, err := b.command.Preview(b.state, c.caller.Actor())
-	b.command.Plan = "unchanged" // only an empty plan, which has no hash, passes this one
+	hash := "unchanged" // only an empty plan, which has no hash, passes this one
 	if err == nil && plan.Hash != "" {
-		b.command.Plan = plan.Hash
+		hash = plan.Hash
+		if err := b.checkNeedsNoReview(plan); err != nil {
+			c.note(err)
+			return err
+		}
+	}
+	// Nodes of level 11 do not look for further attempts of an apply, and would give its retry the refusal of the first.
+	if len(b.newer) > 0 || b.state.Level() >= fsm.LevelSafeguards {
+		b.command.Plan = hash
 	}
 
 	attempt := *c
 	attempt.ctx = fsm.WithRequestID(c.ctx, id)
 	return b.apply(&attempt)
+}
+
+// checkNeedsNoReview refuses the changes that the CLI refuses without --plan, unless the request names their value.
+func (b *batch) checkNeedsNoReview(plan *fsm.Plan) error {
+	fields := map[fsm.Ref]json.RawMessage{}
+	for _, d := range b.request.Items {
+		fields[d.Ref()] = d.Fields
+	}
+
+	for _, item := range plan.Items {
+		item.Retries = item.Retries && followsTemplate(fields[item.Ref])
+		why := deploy.ReasonToReview(item)
+		if why == "" || (item.Kind == fsm.KindBackupSchedule && objectOf(fields[item.Ref])["keep"] != nil) {
+			continue
+		}
+		return fsm.Errorf(fsm.Conflict, "", "", "nothing was changed: %s", why).
+			WithHint("to apply it anyway, review it with POST /v1/plan, and send its hash as \"plan\"")
+	}
+	return nil
 }
 
 // withNotes returns a copy of a plan with the consequences that the command does not know.

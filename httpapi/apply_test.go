@@ -222,7 +222,7 @@ func TestPlanKnowsWhatWasTakenBack(t *testing.T) {
 		for step := range strings.FieldsSeq("good succeeded bad " + history) {
 			switch step {
 			case "good", "bad", "fix":
-				a.apply(200, version(step)...)
+				want[fsm.Plan](t, a.do("POST", "/v1/apply", a.reviewed(files(version(step)...))), 200)
 			case "back":
 				a.cluster.Must(fsm.RollBackGroup{Group: "shop"})
 			case "restart":

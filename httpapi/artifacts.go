@@ -30,7 +30,7 @@ func artifactRoutes() []*route {
 		{id: "keep-artifact", method: http.MethodPost, path: one + "/keep", tag: tag, summary: "Check an artifact's copies and keep it for another day; 404 means that it must be uploaded",
 			access: Deployer, anyGroup: true, write: true, timeout: uploadTimeout, answer: fsm.Artifact{}, handle: keepArtifact},
 		{id: "delete-artifact", method: http.MethodDelete, path: one, tag: tag, summary: "Delete an artifact that no template version uses",
-			access: Admin, write: true, status: http.StatusNoContent, handle: deleteArtifact},
+			access: Admin, write: true, status: http.StatusNoContent, target: artifactTarget, handle: deleteArtifact},
 		{id: "list-artifacts", method: http.MethodGet, path: "/v1/artifacts", tag: tag, summary: "List the artifacts",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Artifact]{}, handle: listArtifacts},
 	}

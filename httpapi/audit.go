@@ -22,14 +22,13 @@ type AuditTrail interface {
 func auditRoutes() []*route {
 	const tag = "audit"
 	return []*route{
-		{id: "list-audit", method: http.MethodGet, path: "/v1/audit", tag: tag, summary: "List audit records, newest first", access: Admin,
+		{id: "list-audit", method: http.MethodGet, path: "/v1/audit", tag: tag, summary: "List audit records, newest first", access: Admin, paged: true,
 			query: []param{
-				sinceParam, {name: "until", kind: "integer", doc: "Only records before this time, in Unix milliseconds."},
+				sinceParam, {name: "until", kind: "integer", isTime: true, doc: "Only records before this time, in Unix milliseconds."},
 				{name: "actor", kind: "string", doc: "Only actions of this token or cluster component."},
 				{name: "via", kind: "string", doc: "Only requests received by this node."},
 				{name: "name", kind: "string", doc: "Only changes to the group, template, node or other resource with this name."},
 				{name: "refused", kind: "boolean", doc: "Only rejected requests."},
-				{name: "limit", kind: "integer", doc: "Maximum number of records: 1 to 1000, 100 by default."},
 			},
 			answer: client.AuditList{}, handle: listAudit},
 		{id: "verify-audit", method: http.MethodGet, path: "/v1/audit/verify", tag: tag, summary: "Compare the audit trails of all nodes", access: Admin,
@@ -46,12 +45,27 @@ func listAudit(c *call) error {
 		return err
 	}
 	q := client.AuditQuery{
-		Since: c.since(), Actor: c.query.Get("actor"), Via: c.query.Get("via"), Name: c.query.Get("name"), Refused: c.flag("refused"), Limit: p.limit,
+		Since: c.since(), Actor: c.query.Get("actor"), Via: c.query.Get("via"), Name: c.query.Get("name"), Refused: c.flag("refused"),
 	}
 	if until := c.number64("until"); until != 0 {
 		q.Until = time.UnixMilli(until)
 	}
-	return c.result(c.s.cfg.Audit.List(c.ctx, q))
+
+	var out client.AuditList
+	timeOf := func(r fsm.AuditRecord) time.Time { return r.Time }
+	out.Items, out.Next, err = newestFirst(p, timeOf, func(before time.Time, limit int) ([]fsm.AuditRecord, error) {
+		q.Limit = limit
+		if !before.IsZero() && (q.Until.IsZero() || before.Before(q.Until)) {
+			q.Until = before
+		}
+		found, err := c.s.cfg.Audit.List(c.ctx, q)
+		if err != nil {
+			return nil, err
+		}
+		out.Missing = found.Missing
+		return found.Items, nil
+	})
+	return c.result(out, err)
 }
 
 func verifyAudit(c *call) error {

@@ -26,9 +26,9 @@ func autoscalerRoutes() []*route {
 	} {
 		list = append(list,
 			&route{id: "suspend-" + scope.id, method: http.MethodPut, path: scope.path + "/suspension", tag: tag, summary: "Suspend " + scope.what,
-				access: Operator, write: true, body: client.SuspendRequest{}, answer: fsm.Suspension{}, handle: suspendScaling},
+				access: Operator, write: true, body: client.SuspendRequest{}, answer: fsm.Suspension{}, target: suspensionTarget, etag: etagOfRow, handle: suspendScaling},
 			&route{id: "resume-" + scope.id, method: http.MethodDelete, path: scope.path + "/suspension", tag: tag, summary: "Resume " + scope.what,
-				access: Operator, write: true, status: http.StatusNoContent, handle: resumeScaling})
+				access: Operator, write: true, status: http.StatusNoContent, target: suspensionTarget, handle: resumeScaling})
 	}
 	return list
 }

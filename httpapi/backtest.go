@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"errors"
+	"math"
 	"net/http"
 	"time"
 
@@ -58,7 +59,7 @@ func (c *call) simulate(in client.BacktestInput, run func(context.Context, whati
 		}
 		defer c.s.simulating.Unlock()
 		subject := whatif.Subject{Group: g.Name, Basis: s.BasisOf(g)}
-		subject.Basis.Price = s.PriceOf(g)
+		subject.Basis.Price = min(s.PriceOf(g), math.MaxFloat32) // a stored one may be above maxPrice, and its sums must be finite
 		if subject.Series, err = c.recordedLoad(ctx, g, &subject.Basis, in); err != nil {
 			return nil, err
 		}

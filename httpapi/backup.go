@@ -73,7 +73,7 @@ func backupRoutes() []*route {
 			media: octets, answer: client.BackupMessage{}, produces: typeJSONLines, handle: drillBackup,
 			query: append([]param{{name: "only", kind: "string", doc: "The volumes to load, as volume/GROUP, separated by commas; all by default."}}, loadParams...)},
 		{id: "skip-dump", method: http.MethodPost, path: "/v1/groups/{group}/skip-dump", tag: tag, summary: "Let a group serve without the dump that it awaits after a restore",
-			access: Admin, write: true, answer: client.Done{}, handle: skipDump},
+			access: Admin, write: true, answer: client.Done{}, target: groupTarget, handle: skipDump},
 	}
 }
 

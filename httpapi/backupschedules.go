@@ -27,15 +27,15 @@ func backupScheduleRoutes() []*route {
 		{id: "list-backup-schedules", method: http.MethodGet, path: all, tag: tag, summary: "List the backup schedules with their next starts",
 			access: Admin, read: true, paged: true, answer: client.List[client.BackupScheduleItem]{}, handle: listBackupSchedules},
 		{id: "get-backup-schedule", method: http.MethodGet, path: one, tag: tag, summary: "Read a backup schedule with its backups",
-			access: Admin, read: true, answer: fsm.BackupSchedule{}, handle: getBackupSchedule},
+			access: Admin, read: true, answer: fsm.BackupSchedule{}, etag: etagOfRow, handle: getBackupSchedule},
 		{id: "put-backup-schedule", method: http.MethodPut, path: one, tag: tag, summary: "Create or replace a backup schedule",
-			access: Admin, write: true, conditional: true, body: fsm.BackupSchedule{}, answer: fsm.BackupSchedule{}, handle: backupScheduleResource.put},
+			access: Admin, write: true, conditional: true, body: fsm.BackupSchedule{}, answer: fsm.BackupSchedule{}, etag: etagOfRow, handle: backupScheduleResource.put},
 		{id: "patch-backup-schedule", method: http.MethodPatch, path: one, tag: tag, summary: "Update fields of a backup schedule (JSON merge patch)",
-			access: Admin, write: true, conditional: true, body: fsm.BackupSchedule{}, media: mergePatch, answer: fsm.BackupSchedule{}, handle: backupScheduleResource.patch},
+			access: Admin, write: true, conditional: true, body: fsm.BackupSchedule{}, media: mergePatch, answer: fsm.BackupSchedule{}, etag: etagOfRow, handle: backupScheduleResource.patch},
 		{id: "delete-backup-schedule", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a backup schedule; its backups stay",
 			access: Admin, write: true, conditional: true, status: http.StatusNoContent, handle: deleteBackupSchedule},
 		{id: "run-backup-schedule", method: http.MethodPost, path: one + "/run", tag: tag, summary: "Have a schedule save a backup now; its status shows the outcome",
-			access: Admin, write: true, answer: fsm.BackupSchedule{}, handle: runBackupSchedule},
+			access: Admin, write: true, answer: fsm.BackupSchedule{}, target: backupScheduleTarget, etag: etagOfRow, handle: runBackupSchedule},
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	jsonv2 "github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/text/spell"
 )
@@ -119,6 +120,10 @@ func (r *bodyReader) fields(v reflect.Value, s *shape, kind jsontext.Kind) {
 	for kind == '{' && r.more('}') {
 		name := r.token().String()
 		n, known := s.byName[name]
+		if !known && slices.Contains(responseOnly[v.Type()], name) {
+			r.skip()
+			continue
+		}
 		if !known {
 			near := ""
 			if len(r.list) < MaxFieldErrors { // further errors are not shown
@@ -155,6 +160,12 @@ func (r *bodyReader) fields(v reflect.Value, s *shape, kind jsontext.Kind) {
 		}
 		r.partial = true
 	}
+}
+
+// responseOnly are the fields that a GET adds to the body of its PUT. They are ignored, so that what was read can be put back.
+var responseOnly = map[reflect.Type][]string{
+	reflect.TypeFor[fsm.NodePool]():              {"counts", "machines"},
+	reflect.TypeFor[client.MaintenanceRequest](): {"group", "since", "actor", "revision"},
 }
 
 // serviceSwitches are the fields of a service that turn something on by being present, each with its remedy. A bare

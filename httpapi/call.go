@@ -37,6 +37,12 @@ type call struct {
 	// complete says that a leader has confirmed the state that the request looks
 	// at: what is not there does not exist.
 	complete bool
+	// hasLiveData says that the response can differ from an earlier one with the same revision.
+	hasLiveData bool
+	// replayed says that the log knew the write already. The row as it is now may have changes that the client has not seen.
+	replayed bool
+	// warning goes with the response if the write succeeds.
+	warning string
 
 	index  uint64        // that the answer reflects; 0 for the present one
 	stale  time.Duration // age of that state; ageless if nobody can say
@@ -110,7 +116,7 @@ func (c *call) handle() (err error) {
 		}
 	}
 	if !c.route.write {
-		return c.route.handle(c)
+		return c.handleConditionally()
 	}
 	ctx := fsm.WithActor(c.ctx, c.caller.Actor())
 	if c.s.cfg.Cluster.State().Level() >= fsm.LevelAudit && Access(c.caller.Role) != Instance {
@@ -126,7 +132,7 @@ func (c *call) handle() (err error) {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(c.route.timeout, c.s.cfg.WriteTimeout))
 	defer cancel()
 	c.ctx = ctx
-	return c.route.handle(c)
+	return c.handleConditionally()
 }
 
 // credentials are the request's headers. The token of Consul's clients, which has a

@@ -28,17 +28,17 @@ func cronRoutes() []*route {
 		{id: "list-group-crons", method: http.MethodGet, path: all, tag: tag, summary: "List a group's crons, with their next starts",
 			access: Viewer, read: true, paged: true, answer: client.List[client.CronItem]{}, handle: listGroupCrons},
 		{id: "get-cron", method: http.MethodGet, path: one, tag: tag, summary: "Read a cron with its last results",
-			access: Viewer, read: true, answer: fsm.Cron{}, handle: getCron},
+			access: Viewer, read: true, answer: fsm.Cron{}, etag: etagOfRow, handle: getCron},
 		{id: "put-cron", method: http.MethodPut, path: one, tag: tag, summary: "Create or replace a cron",
-			access: Deployer, write: true, conditional: true, body: fsm.Cron{}, answer: fsm.Cron{}, handle: cronResource.put},
+			access: Deployer, write: true, conditional: true, body: fsm.Cron{}, answer: fsm.Cron{}, etag: etagOfRow, handle: cronResource.put},
 		{id: "patch-cron", method: http.MethodPatch, path: one, tag: tag, summary: "Update fields of a cron (JSON merge patch)",
-			access: Deployer, write: true, conditional: true, body: fsm.Cron{}, media: mergePatch, answer: fsm.Cron{}, handle: cronResource.patch},
+			access: Deployer, write: true, conditional: true, body: fsm.Cron{}, media: mergePatch, answer: fsm.Cron{}, etag: etagOfRow, handle: cronResource.patch},
 		{id: "delete-cron", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a cron; a run that has begun continues",
 			access: Deployer, write: true, conditional: true, status: http.StatusNoContent, handle: deleteCron},
 		{id: "run-cron", method: http.MethodPost, path: one + "/run", tag: tag, summary: "Run a cron's command now",
-			access: Deployer, write: true, answer: fsm.Run{}, status: http.StatusAccepted, handle: runCron},
+			access: Deployer, write: true, answer: fsm.Run{}, status: http.StatusAccepted, target: cronTarget, handle: runCron},
 		{id: "reset-cron", method: http.MethodPost, path: one + "/reset", tag: tag, summary: "Set back a schedule that is ahead of the nodes' clocks",
-			access: Deployer, write: true, answer: fsm.Cron{}, handle: resetCron},
+			access: Deployer, write: true, answer: fsm.Cron{}, target: cronTarget, etag: etagOfRow, handle: resetCron},
 	}
 }
 

@@ -57,7 +57,7 @@ func listDecisions(c *call) error {
 	q := history.DecisionQuery{Since: c.since(), Changed: c.flag("changed"), Limit: p.limit + 1}
 	if p.after != "" {
 		if q.Below, err = strconv.ParseUint(strings.TrimPrefix(p.after, g.Name+"/"), 10, 64); err != nil {
-			return invalidField("query", "", "cursor", "is not a valid cursor")
+			return errBadCursor()
 		}
 	}
 	found, err := c.decisions(s, g, q)

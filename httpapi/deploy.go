@@ -14,7 +14,7 @@ func deployRoutes() []*route {
 	return []*route{
 		{id: "deploy-group", method: http.MethodPost, path: "/v1/groups/{group}/deploy", tag: "rollouts",
 			summary: "Update or create a group and its template atomically, and start the rollout",
-			access:  Deployer, write: true, conditional: true, body: client.DeployRequest{}, answer: client.Deployment{}, handle: deployGroup,
+			access:  Deployer, write: true, conditional: true, body: client.DeployRequest{}, answer: client.Deployment{}, etag: etagOfRow, handle: deployGroup,
 			query: []param{rolloutReason, scaleOnParam, changeVolumesParam}},
 		{id: "plan-deploy", method: http.MethodPost, path: "/v1/groups/{group}/deploy/plan", tag: "rollouts",
 			summary: "Show what a deploy would change",
@@ -66,7 +66,7 @@ func (c *call) deployOnce(patches client.DeployRequest, want *uint64) (isOvertak
 
 	d, err := c.draftDeploy(s, patches, want)
 	if err != nil {
-		return false, c.failedCondition(err)
+		return false, err
 	}
 	res, err := c.s.cfg.Cluster.Propose(fsm.WithRequestID(c.ctx, id), d.command)
 	if err != nil {

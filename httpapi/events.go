@@ -40,7 +40,7 @@ func events(c *call) error {
 		return err
 	}
 	sets, keep := c.s.hub.recent(), c.keepEvent()
-	newestFirst := func(yield func(string, *client.Event) bool) {
+	backward := func(yield func(string, *client.Event) bool) {
 		for _, set := range slices.Backward(sets) {
 			for _, e := range slices.Backward(eventsOf(set)) {
 				if !yield(e.ID, &e) {
@@ -54,7 +54,7 @@ func events(c *call) error {
 		at, _ := placeOf(id)
 		return !at.before(seen)
 	}
-	return list(c, p, newestFirst, skip, keep)
+	return list(c, p, backward, skip, keep)
 }
 
 const typeEvents = "text/event-stream"

@@ -25,22 +25,22 @@ func groupRoutes() []*route {
 	const tag, one = "groups", "/v1/groups/{group}"
 	return []*route{
 		{id: "list-groups", method: http.MethodGet, path: "/v1/groups", tag: tag, summary: "List the groups",
-			access: Viewer, read: true, paged: true, answer: client.List[client.GroupItem]{}, handle: listGroups,
+			access: Viewer, read: true, paged: true, answer: client.List[client.GroupItem]{}, labelled: true, handle: listGroups,
 			query: []param{{name: "template", kind: "string", doc: "Only groups of this template."}}},
 		{id: "get-group", method: http.MethodGet, path: one, tag: tag, summary: "Read a group",
-			access: Viewer, read: true, answer: fsm.Group{}, handle: getGroup},
+			access: Viewer, read: true, answer: fsm.Group{}, etag: etagOfRow, handle: getGroup},
 		{id: "put-group", method: http.MethodPut, path: one, tag: tag, summary: "Create or replace a group",
-			access: Deployer, write: true, conditional: true, body: fsm.Group{}, answer: fsm.Group{}, handle: groupResource.put, query: []param{rolloutReason, scaleOnParam, changeVolumesParam}},
+			access: Deployer, write: true, conditional: true, body: fsm.Group{}, answer: fsm.Group{}, etag: etagOfRow, headers: []string{client.HeaderWarning}, handle: groupResource.put, query: []param{rolloutReason, scaleOnParam, changeVolumesParam}},
 		{id: "patch-group", method: http.MethodPatch, path: one, tag: tag, summary: "Update fields of a group (JSON merge patch)",
-			access: Deployer, write: true, conditional: true, body: fsm.Group{}, media: mergePatch, answer: fsm.Group{}, handle: groupResource.patch, query: []param{rolloutReason, scaleOnParam, changeVolumesParam}},
+			access: Deployer, write: true, conditional: true, body: fsm.Group{}, media: mergePatch, answer: fsm.Group{}, etag: etagOfRow, handle: groupResource.patch, query: []param{rolloutReason, scaleOnParam, changeVolumesParam}},
 		{id: "delete-group", method: http.MethodDelete, path: one, tag: tag, summary: "Drain a group's instances, then delete it",
-			access: Deployer, write: true, conditional: true, answer: fsm.Group{}, status: http.StatusAccepted, handle: deleteGroup},
+			access: Deployer, write: true, conditional: true, answer: fsm.Group{}, status: http.StatusAccepted, etag: etagOfRow, handle: deleteGroup},
 		{id: "scale-group", method: http.MethodPost, path: one + "/scale", tag: tag, summary: "Set a group's desired size",
-			access: Operator, write: true, body: client.ScaleRequest{}, answer: fsm.Group{}, handle: scaleGroup},
+			access: Operator, write: true, body: client.ScaleRequest{}, answer: fsm.Group{}, target: groupTarget, etag: etagOfRow, handle: scaleGroup},
 		{id: "retry-group", method: http.MethodPost, path: one + "/retry", tag: tag, summary: "Launch missing instances now, skipping the backoff from earlier failures",
-			access: Operator, write: true, answer: fsm.Group{}, handle: retryGroup},
+			access: Operator, write: true, answer: fsm.Group{}, target: groupTarget, etag: etagOfRow, handle: retryGroup},
 		{id: "get-group-status", method: http.MethodGet, path: one + "/status", tag: tag, summary: "Get a group's desired and actual state, with an explanation",
-			access: Viewer, read: true, answer: client.GroupStatus{}, handle: groupStatus},
+			access: Viewer, read: true, answer: client.GroupStatus{}, etag: etagOfSettings, handle: groupStatus},
 		{id: "get-group-image", method: http.MethodGet, path: one + "/image", tag: tag, summary: "List the VOLUME paths of a group's image at which it mounts no volume",
 			access: Viewer, read: true, answer: client.ImageReport{}, handle: groupImage},
 	}
@@ -103,6 +103,7 @@ var groupResource = resource[fsm.Group]{
 			delete(row, "desired") // it stays, or moves into new limits
 		}
 	},
+	guard: guard{concerns: followsTemplate, check: keepRunningVersion},
 }
 
 // requiredOfGroup names the sizes that a group must have, unless the cluster sets them.

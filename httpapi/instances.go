@@ -31,16 +31,16 @@ func instanceRoutes() []*route {
 		{id: "list-group-instances", method: http.MethodGet, path: "/v1/groups/{group}/instances", tag: tag, summary: "List a group's instances",
 			access: Viewer, read: true, paged: true, query: instanceFilters, answer: client.List[fsm.Instance]{}, handle: listGroupInstances},
 		{id: "launch-instance", method: http.MethodPost, path: "/v1/groups/{group}/instances", tag: tag, summary: "Launch one instance, and raise the group's desired size by one",
-			access: Operator, write: true, body: client.LaunchRequest{}, bodyOptional: true, answer: fsm.Instance{}, status: http.StatusCreated, handle: launchInstance},
+			access: Operator, write: true, body: client.LaunchRequest{}, bodyOptional: true, answer: fsm.Instance{}, status: http.StatusCreated, etag: etagOfRow, handle: launchInstance},
 		{id: "get-instance", method: http.MethodGet, path: one, tag: tag, summary: "Read an instance",
-			access: Viewer, read: true, answer: fsm.Instance{}, handle: getInstance},
+			access: Viewer, read: true, answer: fsm.Instance{}, etag: etagOfRow, handle: getInstance},
 		{id: "stop-instance", method: http.MethodDelete, path: one, tag: tag, summary: "Drain and stop an instance",
-			access: Operator, write: true, answer: fsm.Instance{}, status: http.StatusAccepted, handle: stopInstance,
+			access: Operator, write: true, answer: fsm.Instance{}, status: http.StatusAccepted, target: instanceTarget, etag: etagOfRow, handle: stopInstance,
 			query: []param{{name: "reason", kind: "string", doc: "The reason, shown in the group's activities."}}},
 		{id: "protect-instance", method: http.MethodPut, path: one + "/protection", tag: tag, summary: "Protect an instance from scale-in and rollouts",
-			access: Operator, own: "instance", write: true, body: client.ProtectRequest{}, bodyOptional: true, answer: fsm.Instance{}, handle: protectInstance},
+			access: Operator, own: "instance", write: true, body: client.ProtectRequest{}, bodyOptional: true, answer: fsm.Instance{}, target: instanceTarget, etag: etagOfRow, handle: protectInstance},
 		{id: "unprotect-instance", method: http.MethodDelete, path: one + "/protection", tag: tag, summary: "Remove an instance's protection from scale-in and rollouts",
-			access: Operator, own: "instance", write: true, answer: fsm.Instance{}, handle: unprotectInstance},
+			access: Operator, own: "instance", write: true, answer: fsm.Instance{}, target: instanceTarget, etag: etagOfRow, handle: unprotectInstance},
 		{id: "send-heartbeat", method: http.MethodPut, path: one + "/health", tag: tag, summary: "Report the health of an instance that has a ttl check",
 			access: Operator, own: "instance", body: client.Heartbeat{}, answer: client.HeartbeatTaken{}, handle: sendHeartbeat},
 		{id: "list-instance-checks", method: http.MethodGet, path: one + "/checks", tag: tag, summary: "List an instance's recent health checks, as recorded by its node",
@@ -53,7 +53,7 @@ func instanceRoutes() []*route {
 				{name: "tail", kind: "integer", most: maxTail, doc: "Number of lines from the end: 100 by default, at most 10000."},
 				{name: "offset", kind: "integer", doc: "Resume at this byte offset, as returned in Paceline-Log-Offset."},
 				{name: "follow", kind: "boolean", doc: "Keep streaming until the instance stops."},
-				{name: "since", kind: "integer", doc: "Only lines written after this time, in Unix milliseconds: all of them, unless tail is given. Lines of unknown time are included."},
+				{name: "since", kind: "integer", isTime: true, doc: "Only lines written after this time, in Unix milliseconds: all of them, unless tail is given. Lines of unknown time are included."},
 				{name: "timestamps", kind: "boolean", doc: "Begin each line with its time (RFC 3339, UTC) and a space; the time is - if it is unknown. Offsets do not count these."},
 			}},
 	}
@@ -98,6 +98,8 @@ func (c *call) instance(s *fsm.State) (*fsm.Instance, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	c.hasLiveData = s.IsOnDownNode(i)
 	return shownInstance(s, i), nil
 }
 
@@ -116,7 +118,9 @@ func stopInstance(c *call) error {
 	if !ok { // it has ended and was forgotten meanwhile
 		return c.empty(http.StatusNoContent)
 	}
-	c.etag(i.Revision)
+	if !c.replayed {
+		c.etag(i.Revision)
+	}
 	return c.json(http.StatusAccepted, shownInstance(c.s.cfg.Cluster.State(), i))
 }
 

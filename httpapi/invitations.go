@@ -28,7 +28,7 @@ func invitationRoutes() []*route {
 		{id: "list-invitations", method: http.MethodGet, path: "/v1/invitations", tag: tag, summary: "List open invitations and the nodes that used them",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Invitation]{}, handle: listInvitations},
 		{id: "delete-invitation", method: http.MethodDelete, path: one, tag: tag, summary: "Revoke an invitation; nodes that already joined are not affected",
-			access: Admin, write: true, status: http.StatusNoContent, handle: deleteInvitation},
+			access: Admin, write: true, status: http.StatusNoContent, target: invitationTarget, handle: deleteInvitation},
 	}
 }
 

@@ -48,10 +48,10 @@ func keyRoutes() []*route {
 	// Values may be secrets, and are no business of a dashboard.
 	return []*route{
 		{id: "get-key", method: http.MethodGet, path: one, tag: tag, summary: "Read the value of a key",
-			access: Viewer, data: dataRead, produces: "*/*", headers: []string{"ETag", client.HeaderExpiresAt}, handle: withKeys(getKey),
+			access: Viewer, data: dataRead, produces: "*/*", headers: []string{client.HeaderExpiresAt}, etag: etagOfRow, handle: withKeys(getKey),
 			query: []param{level, {name: "maxStale", kind: "string", doc: "Allow any replica that is at most this far behind to respond, such as 5s. Without it, the response reflects every acknowledged write."}}},
 		{id: "put-key", method: http.MethodPut, path: one, tag: tag, summary: "Write the value of a key, up to 1 MiB of any type",
-			access: Viewer, data: dataWrite, conditional: true, media: octets, answer: client.KeyInfo{}, headers: []string{"ETag"}, handle: withKeys(putKey),
+			access: Viewer, data: dataWrite, conditional: true, media: octets, answer: client.KeyInfo{}, etag: etagOfRow, handle: withKeys(putKey),
 			query: []param{level, {name: "ttl", kind: "string", doc: "How long the value is kept, such as 30m. By default it does not expire."},
 				{name: "keyEncoding", kind: "string", enum: []string{"base64url"}, doc: "The key in the path is encoded, without padding, and may be any bytes."}}},
 		{id: "delete-key", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a key",
@@ -135,7 +135,7 @@ func getKey(ctx context.Context, c *call, keys Keys) error {
 	if !v.Expires.IsZero() {
 		h.Set(client.HeaderExpiresAt, v.Expires.Format(time.RFC3339Nano))
 	}
-	if c.gin.Request.Header.Get("If-None-Match") == h.Get("ETag") {
+	if c.hasTag(v.Revision) {
 		return c.empty(http.StatusNotModified)
 	}
 	c.foreign()
@@ -158,12 +158,9 @@ func putKey(ctx context.Context, c *call, keys Keys) error {
 	if err != nil {
 		return err
 	}
-	condition, err := c.condition(nil)
+	condition, err := c.wantedRevision()
 	if err != nil {
 		return err
-	}
-	if c.gin.Request.Header.Get("If-Match") == "*" {
-		condition = new(uint64(fsm.AnyRevision))
 	}
 	age, err := c.keyAge(ctx, keys)
 	if err != nil {
@@ -171,7 +168,7 @@ func putKey(ctx context.Context, c *call, keys Keys) error {
 	}
 	v, err := c.putEncodedKey(ctx, keys, body, ttl, condition)
 	if err != nil {
-		return c.failedCondition(err)
+		return err
 	}
 	c.stale = age
 	c.etag(v.Revision)

@@ -30,11 +30,11 @@ func keyspaceRoutes() []*route {
 		{id: "list-keyspaces", method: http.MethodGet, path: all, tag: tag, summary: "List the keyspaces",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Keyspace]{}, handle: listKeyspaces},
 		{id: "get-keyspace", method: http.MethodGet, path: one, tag: tag, summary: "Read a keyspace",
-			access: Viewer, read: true, answer: fsm.Keyspace{}, handle: getKeyspace},
+			access: Viewer, read: true, answer: fsm.Keyspace{}, etag: etagOfRow, handle: getKeyspace},
 		{id: "put-keyspace", method: http.MethodPut, path: one, tag: tag, summary: "Create a keyspace, or change how its shards are placed",
-			access: Deployer, write: true, conditional: true, body: fsm.Keyspace{}, answer: fsm.Keyspace{}, headers: []string{client.HeaderWarning}, handle: keyspaceResource.put},
+			access: Deployer, write: true, conditional: true, body: fsm.Keyspace{}, answer: fsm.Keyspace{}, headers: []string{client.HeaderWarning}, etag: etagOfRow, handle: keyspaceResource.put},
 		{id: "patch-keyspace", method: http.MethodPatch, path: one, tag: tag, summary: "Update fields of a keyspace (JSON merge patch)",
-			access: Deployer, write: true, conditional: true, body: fsm.Keyspace{}, media: mergePatch, answer: fsm.Keyspace{}, handle: keyspaceResource.patch},
+			access: Deployer, write: true, conditional: true, body: fsm.Keyspace{}, media: mergePatch, answer: fsm.Keyspace{}, etag: etagOfRow, handle: keyspaceResource.patch},
 		{id: "delete-keyspace", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a keyspace; data stored by its owner instances is not deleted",
 			access: Deployer, data: dataWrite, write: true, conditional: true, status: http.StatusNoContent, handle: deleteKeyspace},
 		{id: "get-keyspace-status", method: http.MethodGet, path: one + "/status", tag: tag, summary: "Get a keyspace's shard placement and pending changes",
@@ -55,9 +55,9 @@ func keyspaceRoutes() []*route {
 			access: Viewer, own: "keyspace", read: true, answer: fsm.ShardView{}, handle: lookupKey,
 			query: []param{{name: "key", kind: "string", required: true, doc: "The key."}}},
 		{id: "get-instance-shards", method: http.MethodGet, path: own, tag: tag, summary: "List the shards that an instance owns and those it must release",
-			access: Viewer, own: "instance", read: true, answer: fsm.InstanceShards{}, handle: instanceShards},
+			access: Viewer, own: "instance", read: true, answer: fsm.InstanceShards{}, etag: etagOfRow, handle: instanceShards},
 		{id: "release-shards", method: http.MethodPost, path: own + "/{keyspace}/release", tag: tag, summary: "Release an instance's shards after it has saved them",
-			access: Operator, own: "instance", write: true, body: client.ReleaseRequest{}, answer: fsm.InstanceShards{}, handle: releaseShards},
+			access: Operator, own: "instance", write: true, body: client.ReleaseRequest{}, answer: fsm.InstanceShards{}, etag: etagOfRow, handle: releaseShards},
 	}
 }
 

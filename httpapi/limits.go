@@ -77,6 +77,9 @@ const (
 	patchAttempts    = 5
 	replaceAttempts  = 100 // many, because the client has set no condition and expects no conflict
 
+	maxUnixMilli = 253_402_214_399_999 // the last that JSON can have in every time zone, in the year 9999
+	maxPrice     = 1e9                 // of an instance for an hour
+
 	maxStatusRows = 100 // rows in each list of a status
 	recentChanges = 5   // changes of size of a status
 

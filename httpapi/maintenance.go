@@ -13,11 +13,11 @@ func maintenanceRoutes() []*route {
 	const tag, one = "groups", "/v1/groups/{group}/maintenance"
 	return []*route{
 		{id: "get-maintenance", method: http.MethodGet, path: one, tag: tag, summary: "Read a group's maintenance; 404 if it is not in maintenance",
-			access: Viewer, read: true, answer: fsm.Maintenance{}, handle: getMaintenance},
+			access: Viewer, read: true, answer: fsm.Maintenance{}, etag: etagOfRow, handle: getMaintenance},
 		{id: "start-maintenance", method: http.MethodPut, path: one, tag: tag, summary: "Respond to a group's requests with 503 and a maintenance page",
-			access: Operator, write: true, body: client.MaintenanceRequest{}, bodyOptional: true, answer: fsm.Maintenance{}, handle: startMaintenance},
+			access: Operator, write: true, body: client.MaintenanceRequest{}, bodyOptional: true, answer: fsm.Maintenance{}, target: maintenanceTarget, etag: etagOfRow, handle: startMaintenance},
 		{id: "end-maintenance", method: http.MethodDelete, path: one, tag: tag, summary: "End a group's maintenance",
-			access: Operator, write: true, status: http.StatusNoContent, handle: endMaintenance},
+			access: Operator, write: true, status: http.StatusNoContent, target: maintenanceTarget, handle: endMaintenance},
 	}
 }
 

@@ -18,23 +18,23 @@ func nodeRoutes() []*route {
 	const tag, one = "nodes", "/v1/nodes/{node}"
 	return []*route{
 		{id: "list-nodes", method: http.MethodGet, path: "/v1/nodes", tag: tag, summary: "List the nodes",
-			access: Viewer, read: true, paged: true, answer: client.List[fsm.Node]{}, handle: listNodes},
+			access: Viewer, read: true, paged: true, answer: client.List[fsm.Node]{}, labelled: true, handle: listNodes},
 		{id: "get-node", method: http.MethodGet, path: one, tag: tag, summary: "Read a node",
-			access: Viewer, read: true, answer: fsm.Node{}, handle: getNode},
+			access: Viewer, read: true, answer: fsm.Node{}, etag: etagOfRow, handle: getNode},
 		{id: "drain-node", method: http.MethodPost, path: one + "/drain", tag: tag, summary: "Move a node's instances elsewhere and stop placing new ones on it",
-			access: Operator, write: true, body: client.DrainRequest{}, bodyOptional: true, answer: fsm.Node{}, handle: drainNode(true)},
+			access: Operator, write: true, body: client.DrainRequest{}, bodyOptional: true, answer: fsm.Node{}, target: nodeTarget, etag: etagOfRow, handle: drainNode(true)},
 		{id: "preview-drain", method: http.MethodGet, path: one + "/drain", tag: tag, summary: "Preview a drain: what would move where, and what could not be placed",
 			access: Operator, read: true, answer: client.List[client.DrainMove]{}, handle: previewDrain},
 		{id: "get-drain-status", method: http.MethodGet, path: one + "/drain/status", tag: tag, summary: "Get what a drain still waits for: instances, their replacements, runs and shards",
 			access: Operator, read: true, answer: client.DrainStatus{}, handle: getDrainStatus},
 		{id: "undrain-node", method: http.MethodPost, path: one + "/undrain", tag: tag, summary: "Allow instances to be placed on a node again",
-			access: Operator, write: true, body: client.DrainRequest{}, bodyOptional: true, answer: fsm.Node{}, handle: drainNode(false)},
+			access: Operator, write: true, body: client.DrainRequest{}, bodyOptional: true, answer: fsm.Node{}, target: nodeTarget, etag: etagOfRow, handle: drainNode(false)},
 		{id: "leave-node", noted: true, method: http.MethodPost, path: one + "/leave", tag: tag, summary: "Make a running node leave the cluster",
-			access: Admin, write: true, timeout: leaveTimeout, answer: client.Done{}, handle: leaveNode},
+			access: Admin, write: true, timeout: leaveTimeout, answer: client.Done{}, target: nodeTarget, handle: leaveNode},
 		{id: "remove-node", noted: true, method: http.MethodDelete, path: one, tag: tag, summary: "Remove a node that is permanently gone",
 			access: Admin, write: true,
 			query:   []param{{name: "force", kind: "boolean", doc: "Remove the node even if it is still running. Its instances are marked lost and replaced."}},
-			timeout: leaveTimeout, status: http.StatusNoContent, handle: removeNode},
+			timeout: leaveTimeout, status: http.StatusNoContent, target: nodeTarget, handle: removeNode},
 	}
 }
 

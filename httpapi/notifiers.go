@@ -35,15 +35,15 @@ func notifierRoutes() []*route {
 		{id: "list-notifiers", method: http.MethodGet, path: all, tag: tag, summary: "List the notifiers with the state of their deliveries",
 			access: Viewer, read: true, paged: true, answer: client.List[client.NotifierItem]{}, handle: listNotifiers},
 		{id: "get-notifier", method: http.MethodGet, path: one, tag: tag, summary: "Read a notifier",
-			access: Viewer, read: true, answer: fsm.Notifier{}, handle: getNotifier},
+			access: Viewer, read: true, answer: fsm.Notifier{}, etag: etagOfRow, handle: getNotifier},
 		{id: "put-notifier", method: http.MethodPut, path: one, tag: tag, summary: "Create or replace a notifier",
-			access: Admin, write: true, conditional: true, body: fsm.Notifier{}, answer: fsm.Notifier{}, handle: notifierResource.put},
+			access: Admin, write: true, conditional: true, body: fsm.Notifier{}, answer: fsm.Notifier{}, etag: etagOfRow, handle: notifierResource.put},
 		{id: "patch-notifier", method: http.MethodPatch, path: one, tag: tag, summary: "Update fields of a notifier (JSON merge patch)",
-			access: Admin, write: true, conditional: true, body: fsm.Notifier{}, media: mergePatch, answer: fsm.Notifier{}, handle: notifierResource.patch},
+			access: Admin, write: true, conditional: true, body: fsm.Notifier{}, media: mergePatch, answer: fsm.Notifier{}, etag: etagOfRow, handle: notifierResource.patch},
 		{id: "delete-notifier", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a notifier with its undelivered events",
 			access: Admin, write: true, conditional: true, status: http.StatusNoContent, handle: deleteNotifier},
 		{id: "test-notifier", method: http.MethodPost, path: one + "/test", tag: tag, summary: "Send a test message and a heartbeat from the node that receives this request",
-			access: Admin, write: true, noted: true, timeout: notifierTestTimeout, answer: client.NotifierTest{}, handle: testNotifier},
+			access: Admin, write: true, noted: true, timeout: notifierTestTimeout, answer: client.NotifierTest{}, target: notifierTarget, handle: testNotifier},
 	}
 }
 

@@ -236,7 +236,7 @@ func TestOlderClientRepeatsARejectedApply(t *testing.T) {
 	body := files(templateLine("shop", `,"args":["bad"]`), groupLine("shop", "shop", 1, ""))
 
 	for _, isRetry := range []bool{false, true, true} {
-		plan := want[fsm.Plan](t, a.do("POST", "/v1/apply", body, asSecondCLI), 200)
+		plan := want[fsm.Plan](t, a.do("POST", "/v1/apply", a.reviewed(body, asSecondCLI), asSecondCLI), 200)
 		newest, _ := a.cluster.State().Templates.Get("shop")
 		if plan.Items[1].Retries != isRetry || newest.Version != 2 || newest.Stop == nil {
 			t.Fatalf("%s has left %+v", jsonText(plan), newest)

@@ -151,9 +151,12 @@ func headerParams(r *route) []*huma.Param {
 	if r.write && !r.stream {
 		list = add(list, client.HeaderIdempotencyKey, "Makes a retried write apply only once, for 24 hours. The ETag is that of the first response; Paceline-Superseded: true means that the resource has since been changed or deleted.")
 	}
-	if r.conditional {
+	if r.acceptsPreconditions() {
 		list = add(list, "If-Match", "Write only if the resource still has this ETag, or, with *, if it exists.")
 		list = add(list, "If-None-Match", "With *, write only if the resource does not exist.")
+	}
+	if r.revalidates() {
+		list = add(list, "If-None-Match", "Respond with 304 if the resource still has this ETag.")
 	}
 	if (r.conditional && r.body != nil && r.id != "configure-acme") || r.id == "plan" || r.id == "apply" {
 		list = add(list, client.HeaderFeatureLevel, "The newest feature level that the client knows, 11 by default. Omitted fields above it keep their values.")
@@ -187,7 +190,7 @@ func describeAnswers(reg huma.Registry, r *route, op *huma.Operation) {
 	if r.id == "start-maintenance" || (r.write && r.conditional && (r.method == http.MethodPut || r.id == "deploy-group")) {
 		op.Responses["201"] = success(reg, r, http.StatusCreated)
 	}
-	if (r.read || r.service) && r.answer != nil && !r.paged {
+	if r.revalidates() {
 		op.Responses["304"] = &huma.Response{Description: "The resource still has the ETag in If-None-Match.", Headers: headers("ETag")}
 	}
 	op.Responses["default"] = &huma.Response{Ref: "#/components/responses/Problem"}
@@ -198,7 +201,7 @@ func success(reg huma.Registry, r *route, status int) *huma.Response {
 	if r.write && !r.stream {
 		names = append(names, client.HeaderSuperseded)
 	}
-	if (r.write || r.read || r.service) && !r.paged {
+	if r.etag != 0 {
 		names = append(names, "ETag")
 	}
 	if r.service {

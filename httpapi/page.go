@@ -25,12 +25,14 @@ func (c *call) page() (page, error) {
 	if cursor := c.query.Get("cursor"); cursor != "" {
 		key, err := base64.RawURLEncoding.DecodeString(cursor)
 		if err != nil || len(key) < 2 || key[0] != cursorVersion {
-			return p, invalidField("query", "", "cursor", "is not a valid cursor")
+			return p, errBadCursor()
 		}
 		p.after = string(key[1:])
 	}
-	return p, nil
+	return p, c.checkLabelFilter()
 }
+
+func errBadCursor() error { return invalidField("query", "", "cursor", "is not a valid cursor") }
 
 // statePage is what a listing of the state begins with.
 func (c *call) statePage() (page, *fsm.State, error) {
@@ -68,7 +70,7 @@ func (p page) from() string {
 	return p.after + "\x00"
 }
 
-// list answers with a page of rows that keep passes. The rows come from seq in
+// list answers with a page of rows that keep and the label filter pass. The rows come from seq in
 // the order that the cursor follows; skip says that a key was on an earlier
 // page.
 func list[T any](c *call, p page, seq iter.Seq2[string, *T], skip func(key string) bool, keep func(*T) bool) error {
@@ -78,7 +80,7 @@ func list[T any](c *call, p page, seq iter.Seq2[string, *T], skip func(key strin
 		if skip != nil && p.after != "" && skip(key) {
 			continue
 		}
-		if keep != nil && !keep(row) {
+		if (keep != nil && !keep(row)) || !c.hasWantedLabels(row) {
 			continue
 		}
 		if len(out.Items) == p.limit {

@@ -27,6 +27,19 @@ type resource[T any] struct {
 	keep func(row, patch map[string]any)
 	// inherit returns the stored fields that an older client's description may keep; nil for all of the row.
 	inherit func(c *call, s *fsm.State, old *T, sent map[string]any) map[string]any
+	guard   guard
+}
+
+// guard keeps a PUT or a PATCH from making a change that it does not name. The zero value does nothing.
+type guard struct {
+	// concerns reports whether a description leaves out what the guard is about.
+	concerns func(description []byte) bool
+	// check returns the command that may be proposed on a strong state, with a warning if it is another one.
+	check func(c *call, s *fsm.State, cmd fsm.Command) (guarded fsm.Command, warning string, err error)
+}
+
+func (g guard) isNeededFor(description []byte) bool {
+	return g.concerns != nil && g.concerns(description)
 }
 
 // decoder decodes a description as [call.body] does.
@@ -58,7 +71,7 @@ func (r resource[T]) patch(c *call) error {
 		case err == nil:
 			return reply(c, w, func(row *T) any { return row })
 		case want != nil || fsm.KindOf(err) != fsm.StaleRevision:
-			return c.failedCondition(err)
+			return err
 		}
 	}
 	return fsm.Errorf(fsm.Conflict, r.noun, r.key(c), "changed %d times while it was being patched", patchAttempts).
@@ -97,7 +110,17 @@ func (r resource[T]) patchOnce(c *call, s *fsm.State, patch map[string]any, want
 	if err != nil {
 		return w, err
 	}
-	return propose(fsm.WithRequestID(c.ctx, id), c.s.cfg.Cluster, command(&revision), r.table, key)
+
+	cmd := command(&revision)
+	if r.guard.isNeededFor(raw) {
+		if s, err = c.fresh(c.s.cfg.Cluster.StrongState); err != nil {
+			return w, err
+		}
+		if cmd, _, err = r.guard.check(c, s, cmd); err != nil {
+			return w, err
+		}
+	}
+	return propose(fsm.WithRequestID(c.ctx, id), c.s.cfg.Cluster, cmd, r.table, key)
 }
 
 // merged returns the row with the patch merged in, as a description.

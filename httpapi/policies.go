@@ -27,11 +27,11 @@ func policyRoutes() []*route {
 		{id: "list-policies", method: http.MethodGet, path: all, tag: tag, summary: "List a group's policies",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Policy]{}, handle: listPolicies},
 		{id: "get-policy", method: http.MethodGet, path: one, tag: tag, summary: "Read a policy",
-			access: Viewer, read: true, answer: fsm.Policy{}, handle: getPolicy},
+			access: Viewer, read: true, answer: fsm.Policy{}, etag: etagOfRow, handle: getPolicy},
 		{id: "put-policy", method: http.MethodPut, path: one, tag: tag, summary: "Create or replace a policy",
-			access: Operator, write: true, conditional: true, body: fsm.Policy{}, answer: fsm.Policy{}, handle: policyResource.put},
+			access: Operator, write: true, conditional: true, body: fsm.Policy{}, answer: fsm.Policy{}, etag: etagOfRow, handle: policyResource.put},
 		{id: "patch-policy", method: http.MethodPatch, path: one, tag: tag, summary: "Update fields of a policy (JSON merge patch)",
-			access: Operator, write: true, conditional: true, body: fsm.Policy{}, media: mergePatch, answer: fsm.Policy{}, handle: policyResource.patch},
+			access: Operator, write: true, conditional: true, body: fsm.Policy{}, media: mergePatch, answer: fsm.Policy{}, etag: etagOfRow, handle: policyResource.patch},
 		{id: "delete-policy", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a policy",
 			access: Operator, write: true, conditional: true, status: http.StatusNoContent, handle: deletePolicy},
 	}
@@ -127,7 +127,7 @@ func replyIfStored(c *call, put fsm.PutPolicy, refusal error) error {
 		return refusal
 	}
 	if err := s.CheckRevision("policy", c.policyKey(), put.IfRevision, stored.Revision); err != nil {
-		return c.failedCondition(err)
+		return err
 	}
 	return reply(c, Written[fsm.Policy]{Row: stored, Index: s.Index()}, func(row *fsm.Policy) any { return row })
 }

@@ -22,17 +22,17 @@ func poolRoutes() []*route {
 	const one = all + "/{pool}"
 	return []*route{
 		{id: "list-pools", method: http.MethodGet, path: all, tag: tag, summary: "List the node pools with their machines",
-			access: Viewer, read: true, paged: true, answer: client.List[client.Pool]{}, handle: listPools},
+			access: Viewer, read: true, paged: true, answer: client.List[client.Pool]{}, labelled: true, handle: listPools},
 		{id: "get-pool", method: http.MethodGet, path: one, tag: tag, summary: "Read a node pool with its decisions and machines, including recently deleted ones",
-			access: Viewer, read: true, answer: client.Pool{}, handle: getPool},
+			access: Viewer, read: true, answer: client.Pool{}, etag: etagOfSettings, handle: getPool},
 		{id: "put-pool", method: http.MethodPut, path: one, tag: tag, summary: "Create or replace a node pool",
-			access: Admin, write: true, conditional: true, body: fsm.NodePool{}, answer: fsm.NodePool{}, handle: poolResource.put},
+			access: Admin, write: true, conditional: true, body: fsm.NodePool{}, answer: fsm.NodePool{}, etag: etagOfRow, handle: poolResource.put},
 		{id: "patch-pool", method: http.MethodPatch, path: one, tag: tag, summary: "Update fields of a node pool (JSON merge patch)",
-			access: Admin, write: true, conditional: true, body: fsm.NodePool{}, media: mergePatch, answer: fsm.NodePool{}, handle: poolResource.patch},
+			access: Admin, write: true, conditional: true, body: fsm.NodePool{}, media: mergePatch, answer: fsm.NodePool{}, etag: etagOfRow, handle: poolResource.patch},
 		{id: "delete-pool", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a node pool; it exists until its nodes are drained and their machines deleted",
 			access: Admin, write: true, conditional: true, status: http.StatusNoContent, handle: deletePool},
 		{id: "undelete-pool", method: http.MethodPost, path: one + "/undelete", tag: tag, summary: "Cancel the deletion of a node pool, and undrain its nodes",
-			access: Admin, write: true, status: http.StatusNoContent, handle: undeletePool},
+			access: Admin, write: true, status: http.StatusNoContent, target: poolTarget, handle: undeletePool},
 		{id: "discard-pool-machine", method: http.MethodPost, path: one + "/machines/{machine}/discard", tag: tag, summary: "Delete a machine whose node is down, with all data on it",
 			access: Admin, write: true, status: http.StatusNoContent, handle: discardPoolMachine},
 	}

@@ -20,12 +20,13 @@ func (r resource[T]) put(c *call) error {
 	}
 
 	createsOnly := want != nil && *want == 0
-	if createsOnly || !r.mayOmitNewer(c, fsm.NewestLevel) {
+	dependsOnState := r.mayOmitNewer(c, fsm.NewestLevel) || r.guard.isNeededFor(raw)
+	if createsOnly || !dependsOnState {
 		return r.putAsSent(c, raw, want)
 	}
 
 	for range replaceAttempts {
-		again, err := r.putKeepingNewer(c, raw, want)
+		again, err := r.putOnState(c, raw, want)
 		if !again {
 			return err
 		}
@@ -41,13 +42,15 @@ func (r resource[T]) putAsSent(c *call, raw []byte, want *uint64) error {
 	return r.save(c, command(want))
 }
 
-// putKeepingNewer makes one attempt, and responds unless another write has come between its read and its own.
-func (r resource[T]) putKeepingNewer(c *call, raw []byte, want *uint64) (again bool, err error) {
+// putOnState completes the description from a strong state, and proposes it if the row is still the same. It makes
+// one attempt, and responds unless another write has come between its read and its own.
+func (r resource[T]) putOnState(c *call, raw []byte, want *uint64) (again bool, err error) {
 	s, err := c.fresh(c.s.cfg.Cluster.StrongState)
 	if err != nil {
 		return false, err
 	}
-	if !r.mayOmitNewer(c, s.Level()) {
+	isGuarded := r.guard.isNeededFor(raw)
+	if !isGuarded && !r.mayOmitNewer(c, s.Level()) {
 		return false, r.putAsSent(c, raw, want)
 	}
 
@@ -72,9 +75,21 @@ func (r resource[T]) putKeepingNewer(c *call, raw []byte, want *uint64) (again b
 		return false, err
 	}
 
+	cmd, warning := command(&revision), ""
+	if isGuarded {
+		if cmd, warning, err = r.guard.check(c, s, cmd); err != nil {
+			return false, err
+		}
+	}
+	// Nodes of level 11 do not look for further attempts of a PUT, and would give its retry the refusal of the first.
+	if warning == "" && s.Level() < fsm.LevelSafeguards && !r.mayOmitNewer(c, s.Level()) {
+		cmd = command(want)
+	}
+
 	attempt := *c
 	attempt.ctx = fsm.WithRequestID(c.ctx, id)
-	err = r.save(&attempt, command(&revision))
+	attempt.warning = warning
+	err = r.save(&attempt, cmd)
 	return isOvertaken(err), newer.explain(err)
 }
 

@@ -170,10 +170,6 @@ func show[T any](c *call, find func(*fsm.State) (*T, error)) error {
 
 // showAs is show for a row that is not told as JSON.
 func showAs[T any](c *call, find func(*fsm.State) (*T, error), tell func(*T) error) error {
-	have, known := uint64(0), false
-	if tag := c.gin.Request.Header.Get("If-None-Match"); tag != "" {
-		have, known = parseTag(tag)
-	}
 	wait, err := c.span("wait", defaultWait, maxWait)
 	if err != nil {
 		return err
@@ -186,7 +182,7 @@ func showAs[T any](c *call, find func(*fsm.State) (*T, error), tell func(*T) err
 		}
 		revision := fsm.RevisionOf(row)
 		c.etag(revision)
-		if !known || revision != have {
+		if c.hasLiveData || !c.hasTag(revision) {
 			return tell(row)
 		}
 		if !c.again(s.Index(), until) {

@@ -71,6 +71,9 @@ var (
 // params lists the query parameters of a route.
 func (r *route) params() []param {
 	list := slices.Clone(r.query)
+	if r.labelled {
+		list = append(list, labelParam)
+	}
 	if r.paged {
 		list = append(list, pageParams...)
 	}
@@ -131,6 +134,10 @@ func checkParam(known []param, name string, values []string) string {
 		return "is set more than once"
 	case len(p.enum) > 0 && !slices.Contains(p.enum, values[0]):
 		return "must be one of " + strings.Join(p.enum, ", ")
+	case p.isTime:
+		if millis, err := strconv.ParseUint(values[0], 10, 63); err != nil || millis > maxUnixMilli {
+			return "must be a time in Unix milliseconds"
+		}
 	case p.kind == "integer":
 		if _, err := strconv.ParseUint(values[0], 10, 63); err != nil {
 			return "must be a non-negative integer"
@@ -194,6 +201,16 @@ func wellFormedTag(tag string) bool {
 	opaque, opens := strings.CutPrefix(strings.TrimPrefix(strings.TrimSpace(tag), "W/"), `"`)
 	_, rest, closes := strings.Cut(opaque, `"`)
 	return opens && closes && rest == ""
+}
+
+// hasTag reports whether If-None-Match lists the ETag of a revision.
+func (c *call) hasTag(revision uint64) bool {
+	for tag := range strings.SplitSeq(headerLines(c.gin.Request.Header, "If-None-Match"), ",") {
+		if have, ok := parseTag(tag); ok && have == revision {
+			return true
+		}
+	}
+	return false
 }
 
 func parseTag(tag string) (uint64, bool) {

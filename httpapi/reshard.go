@@ -29,13 +29,13 @@ func reshardRoutes() []*route {
 	const tag, path = "keys", "/v1/keyspaces/{keyspace}/reshard"
 	return []*route{
 		{id: "reshard-keyspace", method: http.MethodPost, path: path, tag: tag, summary: "Begin to change a keyspace's layout online: its number of shards, ranges, directory or strategy",
-			access: Operator, conditional: true, body: client.ReshardRequest{}, answer: fsm.Keyspace{}, headers: []string{"ETag", client.HeaderWarning}, handle: withKeys(reshardKeyspace)},
+			access: Operator, conditional: true, body: client.ReshardRequest{}, answer: fsm.Keyspace{}, headers: []string{client.HeaderWarning}, etag: etagOfRow, handle: withKeys(reshardKeyspace)},
 		{id: "plan-reshard", method: http.MethodPost, path: path + "/plan", tag: tag, summary: "Show which shards, keys and bytes a reshard would move, and whether it fits in memory",
-			access: Operator, body: client.ReshardRequest{}, answer: client.ReshardPlan{}, handle: withKeys(dryRunReshard)},
+			access: Operator, body: client.ReshardRequest{}, answer: client.ReshardPlan{}, target: keyspaceTarget, handle: withKeys(dryRunReshard)},
 		{id: "get-reshard", method: http.MethodGet, path: path, tag: tag, summary: "Get the progress of a keyspace's reshard, or the outcome of its last one",
 			access: Viewer, read: true, answer: client.ReshardStatus{}, handle: getReshard},
 		{id: "abort-reshard", method: http.MethodPost, path: path + "/abort", tag: tag, summary: "Stop a reshard and delete what it has copied",
-			access: Operator, write: true, answer: fsm.Keyspace{}, handle: abortReshard},
+			access: Operator, write: true, answer: fsm.Keyspace{}, target: keyspaceTarget, etag: etagOfRow, handle: abortReshard},
 	}
 }
 

@@ -14,7 +14,7 @@ func rolloutRoutes() []*route {
 	const tag, group = "rollouts", "/v1/groups/{group}"
 	act := func(verb, summary string, command func(c *call, group string, rollout int) fsm.Command, query ...param) *route {
 		return &route{id: verb + "-group", method: http.MethodPost, path: group + "/" + verb, tag: tag, summary: summary, query: query,
-			access: Operator, write: true, answer: fsm.Rollout{},
+			access: Operator, write: true, target: groupTarget, answer: fsm.Rollout{},
 			handle: func(c *call) error {
 				id, err := c.expectedRollout()
 				if err != nil {
@@ -29,7 +29,7 @@ func rolloutRoutes() []*route {
 		{id: "list-rollouts", method: http.MethodGet, path: group + "/rollouts", tag: tag, summary: "List a group's rollouts, newest first",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Rollout]{}, handle: listRollouts},
 		{id: "get-rollout", method: http.MethodGet, path: group + "/rollouts/{rollout}", tag: tag, summary: "Read a rollout",
-			access: Viewer, read: true, answer: fsm.Rollout{}, handle: getRollout},
+			access: Viewer, read: true, answer: fsm.Rollout{}, etag: etagOfRow, handle: getRollout},
 		act("rollback", "Roll back the rollout in progress, or return to the previous good version",
 			func(c *call, g string, id int) fsm.Command {
 				return fsm.RollBackGroup{Group: g, Rollout: id, Version: c.number("version", 0), Reason: c.query.Get("reason"), ChangeVolumes: c.flag(changeVolumesParam.name)}
@@ -39,7 +39,7 @@ func rolloutRoutes() []*route {
 				return fsm.RestartGroup{Group: g, Reason: c.query.Get("reason")}
 			}, rolloutReason),
 		{id: "promote-group", method: http.MethodPost, path: group + "/promote", tag: tag, summary: "Skip a canary step, or stop the old instances after a blue/green switch",
-			access: Operator, write: true, body: client.PromoteRequest{}, bodyOptional: true, answer: fsm.Rollout{}, handle: promoteRollout},
+			access: Operator, write: true, body: client.PromoteRequest{}, bodyOptional: true, answer: fsm.Rollout{}, target: groupTarget, handle: promoteRollout},
 		act("pause", "Pause the rollout at its current step",
 			func(_ *call, g string, id int) fsm.Command { return fsm.PauseRollout{Group: g, Rollout: id} }, ifRollout),
 		act("resume", "Resume a paused, stalled or failed rollout",

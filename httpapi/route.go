@@ -46,14 +46,19 @@ type route struct {
 	read bool
 	// write changes the state: it has a deadline and an Idempotency-Key.
 	write bool
-	// conditional takes If-Match and If-None-Match.
+	// conditional has a handler that passes If-Match and If-None-Match on: see [call.condition].
 	conditional bool
+	// target is the row against which they are checked for any other handler. A write with neither refuses them.
+	target *target
+	etag   etagUse
 	// service reads one service: it blocks for that service's own index.
 	service bool
 	// consul has the parameters of Consul's reads, and takes its token.
 	consul bool
 	// paged has limit and cursor.
 	paged bool
+	// labelled lists things with labels, and filters by them.
+	labelled bool
 	// stream runs for as long as the client wants.
 	stream  bool
 	timeout time.Duration
@@ -61,6 +66,19 @@ type route struct {
 	noted  bool
 	handle func(*call) error
 }
+
+// etagUse says what the ETag of a route's response stands for; 0 if it has none.
+type etagUse int
+
+const (
+	// etagOfRow changes whenever the response does.
+	etagOfRow etagUse = iota + 1
+	// etagOfSettings is only for If-Match: the response also has data that changes without it.
+	etagOfSettings
+)
+
+// revalidates reports whether a route responds to If-None-Match with 304.
+func (r *route) revalidates() bool { return r.method == http.MethodGet && r.etag == etagOfRow }
 
 type dataUse string
 
@@ -74,6 +92,7 @@ type param struct {
 	name, kind, doc string
 	enum            []string
 	repeated        bool // may be given more than once
+	isTime          bool // in Unix milliseconds
 
 	// The rest declares in the OpenAPI document what the handler enforces.
 	required    bool

@@ -13,7 +13,7 @@ func runRoutes() []*route {
 	const tag, all, one = "rollouts", "/v1/groups/{group}/runs", "/v1/groups/{group}/runs/{run}"
 	answer := func(a fsm.RunAnswer, summary string) *route {
 		return &route{id: string(a) + "-run", method: http.MethodPost, path: one + "/" + string(a), tag: tag, summary: summary,
-			access: Deployer, write: true, answer: fsm.Rollout{},
+			access: Deployer, write: true, target: runTarget, answer: fsm.Rollout{},
 			handle: func(c *call) error {
 				return steerRollout(c, fsm.AnswerRun{Group: c.param("group"), Run: c.runID(), Answer: a})
 			}}
@@ -22,11 +22,11 @@ func runRoutes() []*route {
 		{id: "list-runs", method: http.MethodGet, path: all, tag: tag, summary: "List a group's runs, newest first",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Run]{}, handle: listRuns},
 		{id: "start-run", method: http.MethodPost, path: all, tag: tag, summary: "Run a command once, with the program, settings and secrets of the group's version",
-			access: Deployer, write: true, body: client.RunRequest{}, answer: fsm.Run{}, status: http.StatusAccepted, handle: startRun},
+			access: Deployer, write: true, body: client.RunRequest{}, answer: fsm.Run{}, status: http.StatusAccepted, target: groupTarget, handle: startRun},
 		{id: "get-run", method: http.MethodGet, path: one, tag: tag, summary: "Read a run",
-			access: Viewer, read: true, answer: fsm.Run{}, handle: func(c *call) error { return show(c, c.findRun) }},
+			access: Viewer, read: true, answer: fsm.Run{}, etag: etagOfRow, handle: func(c *call) error { return show(c, c.findRun) }},
 		{id: "stop-run", method: http.MethodPost, path: one + "/stop", tag: tag, summary: "Stop a run",
-			access: Operator, write: true, answer: fsm.Run{}, status: http.StatusAccepted, handle: stopRun},
+			access: Operator, write: true, answer: fsm.Run{}, status: http.StatusAccepted, target: runTarget, handle: stopRun},
 		answer(fsm.RetryRun, "Retry the runFirst command that a paused rollout is waiting on"),
 		answer(fsm.AcceptRun, "Accept as successful the runFirst command that a paused rollout is waiting on"),
 	}
@@ -36,6 +36,8 @@ func (c *call) runID() int {
 	id, _ := strconv.Atoi(c.param("run")) // no run has the id 0
 	return id
 }
+
+func (c *call) runKey() string { return fmt.Sprintf("%s/%016d", c.param("group"), c.runID()) }
 
 func (c *call) findRun(s *fsm.State) (*fsm.Run, error) {
 	return s.LookupRun(c.param("group"), c.runID())

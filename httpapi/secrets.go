@@ -27,11 +27,11 @@ func secretRoutes() []*route {
 	const tag, one = "secrets", "/v1/secrets/{secret}"
 	return []*route{
 		{id: "put-secret", method: http.MethodPut, path: one, tag: tag, summary: "Set a secret's value, up to 64 KiB; instances that use it are replaced one by one",
-			access: Admin, write: true, media: octets, answer: fsm.Secret{}, handle: putSecret},
+			access: Admin, write: true, media: octets, answer: fsm.Secret{}, target: secretTarget, etag: etagOfRow, handle: putSecret},
 		{id: "list-secrets", method: http.MethodGet, path: "/v1/secrets", tag: tag, summary: "List the secrets, without their values",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Secret]{}, handle: listSecrets},
 		{id: "delete-secret", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a secret that no template, service or notifier uses",
-			access: Admin, write: true, status: http.StatusNoContent, handle: deleteSecret},
+			access: Admin, write: true, status: http.StatusNoContent, target: secretTarget, handle: deleteSecret},
 		{id: "create-recovery-key", method: http.MethodPost, path: "/v1/cluster/recovery-key", tag: tag, summary: "Create the key that decrypts a snapshot's secrets in another cluster",
 			access: Admin, write: true, answer: client.RecoveryKey{}, status: http.StatusCreated, handle: createRecoveryKey,
 			query: []param{{name: "replace", kind: "boolean", doc: "Replace an existing key; the old key then decrypts only earlier snapshots."}}},
@@ -81,7 +81,7 @@ func putSecret(c *call) error {
 	}
 	if old, exists := s.Secrets.Get(name); exists {
 		if have, err := c.s.cfg.Secrets.OpenSecret(c.ctx, old); err == nil && bytes.Equal(have, value) {
-			return c.json(http.StatusOK, hideSecret(old))
+			return c.replySecret(Written[fsm.Secret]{Row: old, Index: s.Index()})
 		}
 	}
 	if err := c.checkCertificateValue(s, name, value); err != nil {
@@ -91,17 +91,18 @@ func putSecret(c *call) error {
 	if err != nil {
 		return err
 	}
-	res, err := c.s.cfg.Cluster.Propose(c.ctx, cmd)
+	w, err := propose(c.ctx, c.s.cfg.Cluster, cmd, secrets, name)
 	if err != nil {
 		return err
 	}
-	row, is := res.Value.(*fsm.Secret)
-	if !is { // the request was answered before
-		if row, err = c.s.cfg.Cluster.State().Secrets.Lookup(name); err != nil {
-			return err
-		}
-	}
-	return c.json(http.StatusOK, hideSecret(row))
+	return c.replySecret(w)
+}
+
+func secrets(s *fsm.State) *fsm.Table[fsm.Secret] { return &s.Secrets }
+
+func (c *call) replySecret(w Written[fsm.Secret]) error {
+	w.Created = false // clients expect 200 for a new secret too
+	return reply(c, w, func(row *fsm.Secret) any { return hideSecret(row) })
 }
 
 // hideSecret leaves out what only nodes have a use for.

@@ -170,6 +170,7 @@ func New(cfg Config) (*Server, error) {
 		own := prometheus.NewRegistry()
 		cfg.Registerer, cfg.Gatherer = own, own
 	}
+	cfg.Cluster = guardedCluster{cfg.Cluster}
 	cfg.sessionDefaults()
 	s := &Server{cfg: cfg, log: cfg.Logger, ids: newRequestIDs(), pages: http.NewCrossOriginProtection()}
 	s.life, s.end = context.WithCancel(context.Background())

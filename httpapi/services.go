@@ -23,7 +23,7 @@ func serviceRoutes() []*route {
 			access: Viewer, read: true, paged: true, answer: client.List[client.ServiceSummary]{}, handle: listServices},
 		{id: "get-service", method: http.MethodGet, path: "/v1/services/{group}", tag: tag,
 			summary: "Read a service's endpoints, or stream them with Accept: text/event-stream",
-			access:  Viewer, service: true, answer: client.ServiceView{}, handle: getService,
+			access:  Viewer, service: true, answer: client.ServiceView{}, etag: etagOfRow, handle: getService,
 			query: []param{
 				{name: "passing", kind: "boolean", doc: "Only endpoints that are healthy and not draining."},
 				{name: "zone", kind: "string", doc: "Only endpoints in this zone."},
@@ -211,7 +211,7 @@ func getService(c *call) error {
 	frame, index := c.s.serviceFrame(s, group, filter)
 	c.etag(index)
 	c.gin.Writer.Header()[client.HeaderServiceIndex] = []string{strconv.FormatUint(index, 10)}
-	if have, ok := parseTag(c.gin.Request.Header.Get("If-None-Match")); ok && have == index {
+	if c.hasTag(index) {
 		return c.empty(http.StatusNotModified)
 	}
 	c.send(http.StatusOK, typeJSON, bodyOf(frame))

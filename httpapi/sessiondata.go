@@ -53,9 +53,9 @@ func sessionDataRoutes() []*route {
 	return []*route{
 		// What a session holds is its client's, and no business of a dashboard.
 		{id: "get-session-data", method: http.MethodGet, path: one, tag: sessionTag, summary: "Read the data of a shared session",
-			access: Operator, own: "group", read: true, produces: "*/*", headers: []string{client.HeaderExpiresAt}, handle: getSessionData},
+			access: Operator, own: "group", read: true, produces: "*/*", headers: []string{client.HeaderExpiresAt}, etag: etagOfRow, handle: getSessionData},
 		{id: "put-session-data", method: http.MethodPut, path: one, tag: sessionTag, summary: "Write the data of a shared session, up to 4 KiB of any type",
-			access: Operator, own: "group", write: true, conditional: true, media: octets, answer: client.SessionDataInfo{}, handle: putSessionData,
+			access: Operator, own: "group", write: true, conditional: true, media: octets, answer: client.SessionDataInfo{}, etag: etagOfRow, handle: putSessionData,
 			query: []param{{name: "ttl", kind: "string", doc: "How long the data is kept, 1s to 720h; the service's session TTL by default."}}},
 		{id: "delete-session-data", method: http.MethodDelete, path: one, tag: sessionTag, summary: "Delete the data of a shared session",
 			access: Operator, own: "group", write: true, conditional: true, status: http.StatusNoContent, handle: deleteSessionData},
@@ -140,7 +140,7 @@ func putSessionData(c *call) error {
 	}
 	w, err := c.s.cfg.SessionData.Put(c.ctx, cmd)
 	if err != nil {
-		return c.failedCondition(err)
+		return err
 	}
 	return reply(c, w, func(d *affinity.SessionData) any {
 		return &client.SessionDataInfo{

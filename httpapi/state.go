@@ -122,7 +122,7 @@ func allRows(s *fsm.State) (*client.StateUpdate, stateCursor) {
 		Index: s.Index(), Full: true,
 		Nodes: maps.Collect(s.Nodes.All()), Groups: maps.Collect(s.Groups.All()), Instances: maps.Collect(s.Instances.All()),
 		Keyspaces: maps.Collect(s.ListedKeyspaces()), Rollouts: maps.Collect(s.Rollouts.All()), Maintenances: maps.Collect(s.Maintenances.All()),
-		Activities: newestActivities(s, time.Time{}, DefaultPage), Volumes: volumeViews(s, "", volumeDisks{}),
+		Activities: newestActivities(s, time.Time{}, time.Time{}, DefaultPage), Volumes: volumeViews(s, "", volumeDisks{}),
 	}, stateCursor{s.Index(), s.Time().UnixMilli()}
 }
 

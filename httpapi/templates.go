@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"cmp"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -26,13 +27,13 @@ func templateRoutes() []*route {
 	const tag = "templates"
 	return []*route{
 		{id: "list-templates", method: http.MethodGet, path: "/v1/templates", tag: tag, summary: "List the templates",
-			access: Viewer, read: true, paged: true, answer: client.List[fsm.Template]{}, handle: listTemplates},
+			access: Viewer, read: true, paged: true, answer: client.List[fsm.Template]{}, labelled: true, handle: listTemplates},
 		{id: "get-template", method: http.MethodGet, path: "/v1/templates/{template}", tag: tag, summary: "Read a template's current version",
-			access: Viewer, read: true, answer: fsm.Template{}, handle: getTemplate},
+			access: Viewer, read: true, answer: fsm.Template{}, etag: etagOfRow, handle: getTemplate},
 		{id: "put-template", method: http.MethodPut, path: "/v1/templates/{template}", tag: tag, summary: "Create a template or a new version of it",
-			access: Deployer, write: true, conditional: true, body: fsm.Template{}, answer: fsm.Template{}, handle: templateResource.put},
+			access: Deployer, write: true, conditional: true, body: fsm.Template{}, answer: fsm.Template{}, etag: etagOfRow, handle: templateResource.put},
 		{id: "patch-template", method: http.MethodPatch, path: "/v1/templates/{template}", tag: tag, summary: "Create a new template version by updating fields (JSON merge patch)",
-			access: Deployer, write: true, conditional: true, body: fsm.Template{}, media: mergePatch, answer: fsm.Template{}, handle: templateResource.patch},
+			access: Deployer, write: true, conditional: true, body: fsm.Template{}, media: mergePatch, answer: fsm.Template{}, etag: etagOfRow, handle: templateResource.patch},
 		{id: "delete-template", method: http.MethodDelete, path: "/v1/templates/{template}", tag: tag, summary: "Delete a template that no group uses",
 			access: Deployer, write: true, conditional: true, status: http.StatusNoContent, handle: deleteTemplate},
 	}
@@ -119,6 +120,9 @@ var templateResource = resource[fsm.Template]{
 		if err := sameName("template", "name", name, sent, err); err != nil {
 			return nil, err
 		}
+		if err := c.checkPrice(&t); err != nil {
+			return nil, err
+		}
 		if err := c.prepareForDriver(&t); err != nil {
 			return nil, err
 		}
@@ -133,6 +137,25 @@ var templateResource = resource[fsm.Template]{
 		dropProgram(row, patch)
 	},
 	inherit: inheritTemplate,
+}
+
+// checkPrice refuses a price whose sums could overflow. One that a version has already passes.
+func (c *call) checkPrice(t *fsm.Template) error {
+	if t.PricePerHour <= maxPrice {
+		return nil
+	}
+
+	return c.confirmRefusal(func(s *fsm.State) error {
+		if current, exists := s.Templates.Get(t.Name); exists && current.PricePerHour == t.PricePerHour {
+			return nil
+		}
+		for _, earlier := range s.TemplateVersions.Prefix(t.Name + "/") {
+			if earlier.PricePerHour == t.PricePerHour {
+				return nil
+			}
+		}
+		return invalidField("template", t.Name, "pricePerHour", fmt.Sprintf("must be between 0 and %.0f", maxPrice))
+	})
 }
 
 // judgeLoaders notes in a command which of the template's variables that make

@@ -13,9 +13,9 @@ func templateVersionRoutes() []*route {
 	const tag, one = "templates", "/v1/templates/{template}"
 	return []*route{
 		{id: "list-template-versions", method: http.MethodGet, path: one + "/versions", tag: tag, summary: "List a template's retained versions, newest first",
-			access: Viewer, read: true, paged: true, answer: client.List[fsm.Template]{}, handle: listTemplateVersions},
+			access: Viewer, read: true, paged: true, answer: client.List[fsm.Template]{}, labelled: true, handle: listTemplateVersions},
 		{id: "get-template-version", method: http.MethodGet, path: one + "/versions/{version}", tag: tag, summary: "Read one version of a template",
-			access: Viewer, read: true, answer: fsm.Template{}, handle: getTemplateVersion},
+			access: Viewer, read: true, answer: fsm.Template{}, etag: etagOfRow, handle: getTemplateVersion},
 		{id: "diff-template-versions", method: http.MethodGet, path: one + "/diff", tag: tag, summary: "List the fields that differ between two versions, omitting the values of environment variables",
 			access: Viewer, read: true, answer: client.List[fsm.Difference]{}, handle: diffTemplateVersions,
 			query: []param{{name: "from", kind: "integer", doc: "The version to compare from; the current one by default."}, {name: "to", kind: "integer", doc: "The version to compare to; the current one by default."}}},

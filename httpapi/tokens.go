@@ -20,7 +20,7 @@ func tokenRoutes() []*route {
 		{id: "list-tokens", method: http.MethodGet, path: "/v1/tokens", tag: tag, summary: "List the tokens, without their secrets",
 			access: Admin, read: true, paged: true, answer: client.List[fsm.Token]{}, handle: listTokens},
 		{id: "delete-token", method: http.MethodDelete, path: one, tag: tag, summary: "Revoke a token and close its streams",
-			access: Admin, write: true, status: http.StatusNoContent, handle: deleteToken},
+			access: Admin, write: true, status: http.StatusNoContent, target: tokenTarget, handle: deleteToken},
 		{id: "reset-access", noted: true, method: http.MethodPost, path: "/v1/cluster/reset-access", tag: tag, summary: "Revoke all tokens and invitations, and replace the cluster key and CA",
 			access: Admin, write: true, status: http.StatusNoContent, handle: resetAccess},
 		{id: "get-authority", method: http.MethodGet, path: "/v1/cluster/authority", tag: tag, summary: "Get the cluster's CA certificate in PEM format",

@@ -29,7 +29,7 @@ func trafficRoutes() []*route {
 }
 
 // sinceParam lets a reader fetch only what is new. It is never changed.
-var sinceParam = param{name: "since", kind: "integer", doc: "Only data after this time, in Unix milliseconds."}
+var sinceParam = param{name: "since", kind: "integer", isTime: true, doc: "Only data after this time, in Unix milliseconds."}
 
 // since is the time of the parameter; zero without one.
 func (c *call) since() time.Time {

@@ -31,18 +31,18 @@ func volumeRoutes() []*route {
 				sizesParam,
 			}},
 		{id: "get-volume", method: http.MethodGet, path: one, tag: tag, summary: "Read a volume",
-			access: Viewer, read: true, answer: client.Volume{}, handle: getVolume, query: []param{sizesParam}},
+			access: Viewer, read: true, answer: client.Volume{}, etag: etagOfSettings, handle: getVolume, query: []param{sizesParam}},
 		{id: "delete-volume", method: http.MethodDelete, path: one, tag: tag, summary: "Delete the data of a volume, or its retired copies; requires If-Match",
-			access: Admin, write: true, conditional: true, answer: client.Volume{}, status: http.StatusAccepted, handle: deleteVolume,
+			access: Admin, write: true, conditional: true, answer: client.Volume{}, status: http.StatusAccepted, etag: etagOfSettings, handle: deleteVolume,
 			query: []param{{name: "copy", kind: "string", doc: "Delete only the retired copies on this node."}}},
 		{id: "move-volume", method: http.MethodPost, path: one + "/move", tag: tag, summary: "Move all volumes of a group to another node, or resume a failed move",
-			access: Operator, write: true, body: client.MoveVolumeRequest{}, answer: client.Volume{}, status: http.StatusAccepted, handle: moveVolume},
+			access: Operator, write: true, body: client.MoveVolumeRequest{}, answer: client.Volume{}, status: http.StatusAccepted, target: volumeTarget, etag: etagOfSettings, handle: moveVolume},
 		{id: "cancel-volume-move", method: http.MethodDelete, path: one + "/move", tag: tag, summary: "Cancel a move that has not switched to its target yet",
-			access: Operator, write: true, answer: client.Volume{}, handle: cancelVolumeMove},
+			access: Operator, write: true, answer: client.Volume{}, target: volumeTarget, etag: etagOfSettings, handle: cancelVolumeMove},
 		{id: "abandon-volume", method: http.MethodPost, path: one + "/abandon", tag: tag, summary: "Replace a volume that is missing, or whose node is down, with an empty one; requires If-Match",
-			access: Admin, write: true, conditional: true, answer: client.Volume{}, handle: abandonVolume},
+			access: Admin, write: true, conditional: true, answer: client.Volume{}, etag: etagOfSettings, handle: abandonVolume},
 		{id: "adopt-volume", method: http.MethodPost, path: one + "/adopt", tag: tag, summary: "Make a directory on a node the current copy of a volume; requires If-Match",
-			access: Admin, write: true, conditional: true, body: client.AdoptVolumeRequest{}, answer: client.Volume{}, handle: adoptVolume},
+			access: Admin, write: true, conditional: true, body: client.AdoptVolumeRequest{}, answer: client.Volume{}, etag: etagOfSettings, handle: adoptVolume},
 		{id: "revert-volumes", method: http.MethodPost, path: "/v1/groups/{group}/revert-volumes", tag: tag,
 			summary: "Return a group to its volumes from before a restore, and keep the present ones; requires If-Match with a volume's ETag",
 			access:  Admin, write: true, conditional: true, body: client.RevertVolumesRequest{}, bodyOptional: true,
@@ -110,7 +110,7 @@ func (c *call) volumeView(s *fsm.State, disks volumeDisks) (v client.Volume, exi
 }
 
 func (c *call) showVolume(v client.Volume) error {
-	if v.Revision != 0 {
+	if v.Revision != 0 && !c.replayed {
 		c.etag(v.Revision)
 	}
 	return c.json(max(c.route.status, http.StatusOK), v)

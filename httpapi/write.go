@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"context"
-	"errors"
 	"net/http"
 
 	"github.com/pacelinehq/paceline/client"
@@ -29,7 +28,7 @@ func (c *call) write(cmd fsm.Command) (fsm.Result, error) {
 	if err != nil {
 		return res, err
 	}
-	c.index, c.stale = res.Index, 0
+	c.index, c.stale, c.replayed = res.Index, 0, res.Replayed
 	return res, nil
 }
 
@@ -47,7 +46,7 @@ func (c *call) remove(cmd fsm.Command) error {
 func save[T any](c *call, cmd fsm.Command, table func(*fsm.State) *fsm.Table[T], key string) error {
 	w, err := propose(c.ctx, c.s.cfg.Cluster, cmd, table, key)
 	if err != nil {
-		return c.failedCondition(err)
+		return err
 	}
 	return reply(c, w, func(row *T) any { return row })
 }
@@ -108,6 +107,9 @@ func reply[T any](c *call, w Written[T], body func(*T) any) error {
 	if row, canWarn := any(w.Row).(interface{ Warnings() []string }); canWarn && w.Created {
 		c.warn(row.Warnings())
 	}
+	if c.warning != "" {
+		c.warn([]string{c.warning})
+	}
 	return c.json(status, body(w.Row))
 }
 
@@ -138,54 +140,4 @@ func (c *call) confirmRefusal(try func(*fsm.State) error) error {
 // has looks for the row of a table with a key.
 func has[T any](table func(*fsm.State) *fsm.Table[T], key string) func(*fsm.State) bool {
 	return func(s *fsm.State) bool { return table(s).Has(key) }
-}
-
-// condition returns the revision that If-Match and If-None-Match ask for: nil
-// for none, 0 for "must not exist". A write that fails without its row anyway
-// needs no exists.
-func (c *call) condition(exists func(*fsm.State) bool) (*uint64, error) {
-	h := c.gin.Request.Header
-	match, none := h.Get("If-Match"), h.Get("If-None-Match")
-	switch {
-	case match == "" && none == "":
-		return nil, nil
-	case match != "" && none != "":
-		return nil, invalidField("request", "", "If-Match", "cannot be combined with If-None-Match")
-	case none == "*":
-		return new(uint64), nil
-	case none != "":
-		return nil, invalidField("request", "", "If-None-Match", "must be * on a write (create only)")
-	case match == "*" && exists == nil:
-		return nil, nil
-	case match == "*" && c.s.cfg.Cluster.State().Level() < fsm.LevelTruth: // its nodes do not know AnyRevision
-		return nil, c.confirmRefusal(func(s *fsm.State) error {
-			if exists(s) {
-				return nil
-			}
-			return fsm.Errorf(fsm.StaleRevision, "resource", "", "does not exist").WithHint("omit If-Match to create it")
-		})
-	case match == "*":
-		return new(uint64(fsm.AnyRevision)), nil
-	}
-	revision, ok := parseTag(match)
-	switch {
-	case ok && revision != 0 && revision != fsm.AnyRevision:
-		return &revision, nil
-	case wellFormedTag(match):
-		return nil, fsm.Errorf(fsm.StaleRevision, "resource", "", "does not match the ETag %s", match).
-			WithHint("read it again and send its current ETag")
-	}
-	return nil, invalidField("request", "", "If-Match", `must be * or one ETag of this resource, such as "42"`)
-}
-
-// failedCondition turns "it exists already" into a failed precondition (412) if the request
-// has an If-None-Match.
-func (c *call) failedCondition(err error) error {
-	var e *fsm.Error
-	if !errors.As(err, &e) || e.Kind != fsm.Conflict || e.Message != "exists already" || c.gin.Request.Header.Get("If-None-Match") == "" {
-		return err
-	}
-	refined := *e
-	refined.Kind = fsm.StaleRevision
-	return &refined
 }

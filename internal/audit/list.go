@@ -3,6 +3,7 @@ package audit
 import (
 	"context"
 	"encoding/json"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -22,8 +23,8 @@ func (t *Trail) List(ctx context.Context, q client.AuditQuery) (*client.AuditLis
 	if err != nil {
 		return nil, err
 	}
-	for _, records := range own {
-		found = append(found, records...)
+	for _, node := range slices.Sorted(maps.Keys(own)) { // a cursor counts the records of one time
+		found = append(found, own[node]...)
 	}
 	slices.SortStableFunc(found, func(a, b fsm.AuditRecord) int { return a.Time.Compare(b.Time) })
 	found = newest(found, q.Limit)

@@ -65,5 +65,11 @@ func Cost(s *fsm.State, g *fsm.Group, used history.Usage, now time.Time) client.
 	} else if price > 0 && used.Covered > 0 && used.InstanceHours == 0 {
 		c.Month, c.Fixed = new(0.0), new(0.0)
 	}
+
+	isFinite := func(v *float64) bool { return v == nil || (!math.IsInf(*v, 0) && !math.IsNaN(*v)) }
+	if !isFinite(c.PerHour) || !isFinite(&used.Cost) || !isFinite(c.Fixed) { // earlier releases accepted any price
+		c.PerHour, c.Month, c.Fixed = nil, nil, nil
+		note("the costs are too large to add up; check the pricePerHour of template %s", g.Template)
+	}
 	return c
 }

@@ -192,6 +192,7 @@ func TestCost(t *testing.T) {
 		{2, history.Usage{Covered: 10 * time.Hour, InstanceHours: 30, Cost: 60, Peak: 4}, "2.00 60.00 80.00 25.0%", ""},
 		{2, history.Usage{Covered: 4 * time.Hour, InstanceHours: 8, Cost: 16, Peak: 4}, "2.00 16.00 32.00 50.0%", "no history for the other 6h"},
 		{2, history.Usage{Covered: 10 * time.Hour, InstanceHours: 30, Cost: 30, Peak: 3}, "2.00 30.00 30.00 0%", "price changed"},
+		{1e308, history.Usage{Covered: 10 * time.Hour, InstanceHours: 30, Cost: math.Inf(1), Peak: 4}, "- - - 25.0%", "too large"},
 		{2, history.Usage{}, "2.00 - - 0%", "no history"},
 		{0, history.Usage{Covered: 10 * time.Hour, InstanceHours: 30, Peak: 4}, "- - - 25.0%", "no pricePerHour"},
 	} {

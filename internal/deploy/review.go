@@ -1,0 +1,35 @@
+package deploy
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// ReasonToReview says why a change may only be applied with the hash of its plan, or "". An old file can ask
+// for each of these changes without anybody meaning it.
+func ReasonToReview(i fsm.PlanItem) string {
+	switch {
+	case i.Retries:
+		return "group " + i.Name + " would get a version that was rolled back; fix its template, or pin the group with the version field"
+	case i.Publishes:
+		return "the internal service of group " + i.Name + " would become public; to keep it internal, replace its listeners with service.internal"
+	case i.Kind == fsm.KindBackupSchedule && slices.ContainsFunc(i.Changes, keepsFewer):
+		return "backup schedule " + i.Name + " would keep fewer backups, and delete the others"
+	case i.Kind == fsm.KindACME && slices.ContainsFunc(i.Changes, dropsExternalAccount):
+		return "the key of the ACME external account would be deleted; to keep it, add its eabKeyId"
+	}
+	return ""
+}
+
+func keepsFewer(c fsm.Difference) bool { return c.Field == "keep" && number(c.To) < number(c.From) }
+
+// number returns a value of a difference, which is a float64 only once it has been through the API.
+func number(v any) float64 {
+	n, _ := strconv.ParseFloat(fmt.Sprint(v), 64) // an absent value is 0
+	return n
+}
+
+func dropsExternalAccount(c fsm.Difference) bool { return c.Field == "eabKeyId" && c.To == nil }
