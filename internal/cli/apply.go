@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/deploy"
 )
 
 var appliedView = view[fsm.PlanItem]{
@@ -147,29 +148,15 @@ func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyReque
 // reasonToReview says why a plan may only be applied with its hash; "" if it needs none.
 func reasonToReview(plan *fsm.Plan, prunesAll bool) string {
 	for _, i := range plan.Items {
-		switch {
-		case prunesAll && i.Result == fsm.PlanDeleted:
+		if prunesAll && i.Result == fsm.PlanDeleted {
 			return "--prune requires a reviewed plan or a list of names"
-		case i.Retries:
-			return "group " + i.Name + " would get a version that was rolled back; fix its template, or pin the group with the version field"
-		case i.Publishes: // the file may be from before the service was internal
-			return "the internal service of group " + i.Name + " would become public; to keep it internal, replace its listeners with service.internal"
-		case i.Kind == fsm.KindBackupSchedule && slices.ContainsFunc(i.Changes, keepsFewer):
-			return "backup schedule " + i.Name + " would keep fewer backups, and delete the others"
-		case i.Kind == fsm.KindACME && slices.ContainsFunc(i.Changes, dropsExternalAccount):
-			return "the key of the ACME external account would be deleted; to keep it, add its eabKeyId"
+		}
+		if why := deploy.ReasonToReview(i); why != "" {
+			return why
 		}
 	}
 	return ""
 }
-
-func keepsFewer(c fsm.Difference) bool {
-	from, _ := c.From.(float64)
-	to, _ := c.To.(float64)
-	return c.Field == "keep" && to < from
-}
-
-func dropsExternalAccount(c fsm.Difference) bool { return c.Field == "eabKeyId" && c.To == nil }
 
 // awaitApplied follows a group's rollout on standard error, and waits until the group is healthy or gone.
 func (a *app) awaitApplied(ctx context.Context, c *client.Client, i fsm.PlanItem, deadline time.Time, wait time.Duration, index uint64) error {

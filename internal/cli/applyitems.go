@@ -174,7 +174,7 @@ func (a *app) addFile(f *fleet, file string) error {
 		if err := f.add(file, from, source); err != nil {
 			return err
 		}
-		a.warnOfBareService(from, documentKind(from.value))
+		a.warnOfBlanks(from)
 	}
 	return nil
 }

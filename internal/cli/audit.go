@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -73,6 +74,7 @@ func auditCommand(a *app) *cobra.Command {
 func auditList(a *app) *cobra.Command {
 	var q client.AuditQuery
 	var since, until string
+	var p pageFlags
 	cmd := a.verb("list [NAME]", "List audit records, newest first; NAME filters by group, template, node or other resource",
 		"paceline audit list --since 1h --actor ci\npaceline audit list web\npaceline audit list --refused --since 7d", checked(cobra.MaximumNArgs(1)),
 		func(ctx context.Context, c *client.Client, args []string) (err error) {
@@ -83,14 +85,25 @@ func auditList(a *app) *cobra.Command {
 			if q.Until, err = a.ago("until", until); err != nil {
 				return err
 			}
-			list, err := c.ListAudit(ctx, q)
+
+			var missing []string
+			list, err := pages(&p, func(ctx context.Context, opts ...client.Option) (*client.List[fsm.AuditRecord], error) {
+				page, err := c.ListAudit(ctx, q, opts...)
+				if err != nil {
+					return nil, err
+				}
+				missing = append(missing, page.Missing...)
+				return &client.List[fsm.AuditRecord]{Items: page.Items, Next: page.Next}, nil
+			})(ctx)
 			if err != nil {
 				return err
 			}
-			if len(list.Missing) > 0 && a.human() {
-				_, _ = printf(a.Err, "no response from %s; sign-ins and refused requests recorded there are not shown\n", strings.Join(list.Missing, ", "))
+
+			if len(missing) > 0 {
+				slices.Sort(missing)
+				_, _ = printf(a.Err, "no response from %s; sign-ins and refused requests recorded there are not shown\n", strings.Join(slices.Compact(missing), ", "))
 			}
-			return showList(a, a.Out, auditView(a), list.Items, "")
+			return showList(a, a.Out, auditView(a), list.Items, list.Next)
 		})
 	f := cmd.Flags()
 	f.StringVar(&since, "since", "", "only show records after this time, such as 1h, 7d or 2026-05-01")
@@ -98,7 +111,7 @@ func auditList(a *app) *cobra.Command {
 	f.StringVar(&q.Actor, "actor", "", "only show records of this token or cluster component")
 	f.StringVar(&q.Via, "via", "", "only show requests received by this node")
 	f.BoolVar(&q.Refused, "refused", false, "only show refused requests")
-	f.IntVar(&q.Limit, "limit", 0, "maximum number of records (default 100)")
+	p.add(cmd)
 	return cmd
 }
 

@@ -174,7 +174,7 @@ func backupScheduleItem(ctx context.Context, c *client.Client, name string) (*cl
 	if err != nil {
 		return nil, err
 	}
-	list, err := c.ListBackupSchedules(ctx, strong)
+	list, err := wholeList(ctx, c.ListBackupSchedules, strong)
 	if err != nil {
 		return nil, err
 	}

@@ -162,7 +162,7 @@ const listenerHint = "start the nodes with --http-addr :80 --https-addr :443"
 
 // certificatesOf reads the certificates of a group's hosts.
 func certificatesOf(ctx context.Context, c *client.Client, group string) ([]client.Certificate, error) {
-	l, err := c.ListCertificates(ctx, strong, client.WithFilter("group", group))
+	l, err := wholeList(ctx, c.ListCertificates, strong, client.WithFilter("group", group))
 	if err != nil {
 		return nil, err
 	}

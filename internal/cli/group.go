@@ -118,7 +118,7 @@ func groupList(a *app) *cobra.Command {
 			return c.ListGroups(ctx, append(opts, client.WithFilter("template", template))...)
 		})
 	cmd.Flags().StringVar(&template, "template", "", "only show groups that use this template")
-	return watchable(cmd)
+	return watchable(labelled(cmd))
 }
 
 func groupDelete(a *app) *cobra.Command {

@@ -34,9 +34,10 @@ func documentType(kind string) reflect.Type {
 
 // origin is a document as its file has it. A nil origin is that of a command without a file.
 type origin struct {
-	file  string // for people
-	value *yamlfile.Value
-	base  *origin // of the template that it extends
+	file   string // for people
+	value  *yamlfile.Value
+	base   *origin // of the template that it extends
+	blanks []yamlfile.Blank
 	// explanations are those of [yamlfile.Decoder].
 	explanations map[string]string
 }
@@ -107,7 +108,7 @@ func (a *app) readDocument(path, kind string) (document, *origin, error) {
 		delete(d, "kind")
 	}
 
-	a.warnOfBareService(docs[0], kind)
+	a.warnOfBlanks(docs[0])
 	return d, docs[0], nil
 }
 
@@ -115,7 +116,7 @@ func (a *app) readDocument(path, kind string) (document, *origin, error) {
 func (o *origin) decode(decoder *yamlfile.Decoder, kind string) (document, error) {
 	decoder.Name = o.file
 	fields, err := decoder.Decode(o.value, documentType(kind))
-	o.explanations = decoder.Explanations
+	o.explanations, o.blanks = decoder.Explanations, decoder.BlankSections
 	return fields, errInput(err)
 }
 
@@ -132,11 +133,14 @@ func (o *origin) decodeLocally(v any, d document, kind string) error {
 	return &usageError{text: o.String() + ": a number or a time is out of range or malformed", hint: "write times as in 2026-01-31T12:00:00Z"}
 }
 
-// warnOfBareService warns of a service: with nothing under it. Reading it as {} would publish a private program.
-func (a *app) warnOfBareService(o *origin, kind string) {
-	service := o.value.Get("service")
-	if kind == fsm.KindGroup && service != nil && service.Kind == yamlfile.Null && service.Text == "" {
-		a.notef("warning: %s: service has no value, so the group has no route; write service: {} to give it one, or remove the line", o.placeOf("service"))
+// warnOfBlanks warns of objects with nothing under them. Reading service: as {} would publish a private program.
+func (a *app) warnOfBlanks(o *origin) {
+	for _, blank := range o.blanks {
+		effect := "none of its settings apply; write null if you mean that"
+		if blank.Field == "service" {
+			effect = "the group has no route; write service: {} to give it one"
+		}
+		a.notef("warning: %s:%d: %s has no value, so %s, or remove the line", o.file, blank.Line, blank.Field, effect)
 	}
 }
 

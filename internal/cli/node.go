@@ -70,7 +70,7 @@ func nodeList(a *app) *cobra.Command {
 		}
 		return nodes, err
 	}
-	return watchable(listAll(a, "list", "List nodes", "paceline node list -o wide", v, list))
+	return watchable(labelled(listAll(a, "list", "List nodes", "paceline node list -o wide", v, list)))
 }
 
 func nodeGet(a *app) *cobra.Command {

@@ -78,6 +78,16 @@ func (v view[T]) documentOf(item *T) any {
 
 // showList writes a listing in the asked format.
 func showList[T any](a *app, w io.Writer, v view[T], items []T, next string) error {
+	if err := showPage(a, w, v, items, next); err != nil {
+		return err
+	}
+	if next != "" {
+		_, _ = printf(a.Err, "more results available: --cursor %s, or --all\n", next)
+	}
+	return nil
+}
+
+func showPage[T any](a *app, w io.Writer, v view[T], items []T, next string) error {
 	switch a.output {
 	case "json", "yaml":
 		list := client.List[any]{Items: make([]any, len(items)), Next: next}
@@ -86,13 +96,7 @@ func showList[T any](a *app, w io.Writer, v view[T], items []T, next string) err
 		}
 		return a.encode(w, list)
 	}
-	if err := showRows(a, w, v, items); err != nil {
-		return err
-	}
-	if next != "" && a.output != "jsonl" && a.output != "name" {
-		_, _ = printf(a.Err, "more results available: --cursor %s\n", next)
-	}
-	return nil
+	return showRows(a, w, v, items)
 }
 
 // showOne writes one noun in the asked format.

@@ -41,7 +41,7 @@ The provider "command" runs the executable that the leader's --pool-command name
 with that flag. Only admins can change pools.`
 
 	update := r.update("paceline pool update workers --max 40\npaceline pool update workers --min 3 --wait")
-	list := listAll(a, "list", "List node pools", "paceline pool list", poolView, (*client.Client).ListPools)
+	list := labelled(listAll(a, "list", "List node pools", "paceline pool list", poolView, (*client.Client).ListPools))
 
 	return noun("pool", "Manage node pools, which add and remove machines",
 		create, update, watchable(list), poolGet(a), poolShow(a), poolWhy(a), poolSuspend(a), poolResume(a), poolDelete(a), poolUndelete(a), poolDiscard(a))

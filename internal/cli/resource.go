@@ -178,6 +178,9 @@ func (r resource[T]) write(ctx context.Context, c *client.Client, verb string, n
 	if err := json.Unmarshal(done.answer.Body, row); err != nil {
 		return err
 	}
+	if warning := done.answer.Warning; warning != "" && r.kind == fsm.KindGroup { // those of keyspaces come from their rows
+		r.app.printWarnings([]string{warning})
+	}
 	for _, x := range done.changes {
 		r.app.printChange(x)
 	}

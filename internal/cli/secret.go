@@ -90,7 +90,7 @@ func holdsCertificate(ctx context.Context, c *client.Client, name string, value 
 	if !bytes.Contains(value, []byte("CERTIFICATE")) {
 		return false
 	}
-	l, err := c.ListCertificates(ctx, client.WithLimit(maxPage))
+	l, err := wholeList(ctx, c.ListCertificates)
 	return err == nil && slices.ContainsFunc(l.Items, func(cert client.Certificate) bool { return cert.Secret == name })
 }
 

@@ -205,8 +205,8 @@ func templateGet(a *app) *cobra.Command {
 }
 
 func templateList(a *app) *cobra.Command {
-	return watchable(listAll(a, "list", "List templates", "paceline template list\npaceline template list -o name",
-		templateView(a), (*client.Client).ListTemplates))
+	return watchable(labelled(listAll(a, "list", "List templates", "paceline template list\npaceline template list -o name",
+		templateView(a), (*client.Client).ListTemplates)))
 }
 
 // listing shows a listing, and again while watched.

@@ -336,7 +336,7 @@ func listVerb[T any](a *app, use, short, example string, args cobra.PositionalAr
 	cmd = a.verb(use, short, example, args, func(ctx context.Context, c *client.Client, args []string) error {
 		again, _ := cmd.Flags().GetBool("watch") // only a watchable list has the flag
 		return listing(ctx, a, again, v, pages(&p, func(ctx context.Context, opts ...client.Option) (*client.List[T], error) {
-			return list(ctx, c, args, opts...)
+			return list(ctx, c, args, append(labelFilters(cmd), opts...)...)
 		}))
 	})
 	p.add(cmd)
@@ -348,6 +348,28 @@ func listAll[T any](a *app, use, short, example string, v view[T], list func(*cl
 	return listVerb(a, use, short, example, exactly(0), v, func(ctx context.Context, c *client.Client, _ []string, opts ...client.Option) (*client.List[T], error) {
 		return list(c, ctx, opts...)
 	})
+}
+
+// labelled gives --label to a command that [listVerb] has made.
+func labelled(list *cobra.Command) *cobra.Command {
+	list.Flags().StringArray("label", nil, "only show those with this label, as `KEY=VALUE` or KEY; if repeated, all must match")
+	return list
+}
+
+func labelFilters(list *cobra.Command) (opts []client.Option) {
+	flag := list.Flags().Lookup("label")
+	if flag == nil {
+		return nil
+	}
+	for _, label := range flag.Value.(pflag.SliceValue).GetSlice() {
+		opts = append(opts, client.WithLabel(label))
+	}
+	return opts
+}
+
+// wholeList reads all pages of a list.
+func wholeList[T any](ctx context.Context, list func(context.Context, ...client.Option) (*client.List[T], error), opts ...client.Option) (*client.List[T], error) {
+	return pages(&pageFlags{all: true}, list)(ctx, opts...)
 }
 
 // watchable gives --watch to a command that [listVerb] has made.

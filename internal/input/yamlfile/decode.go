@@ -25,14 +25,23 @@ type Decoder struct {
 	// Explanations say, by field, what is wrong with values that the last Decode let pass. A node
 	// will refuse them, but cannot name the units, the syntax and the habits that only files have.
 	Explanations map[string]string
+	// BlankSections are the objects that the last Decode found without a value, and took for null.
+	BlankSections []Blank
 
 	shapes map[reflect.Type]map[string]reflect.Type
+}
+
+// Blank is a field with nothing after its colon.
+type Blank struct {
+	// Field is its path, as in "service.limits".
+	Field string
+	Line  int
 }
 
 // Decode returns a document as the fields of a struct type. Text fields get what was written,
 // values with units are converted, and x- keys are left out. Nothing is shared with the document.
 func (d *Decoder) Decode(doc *Value, t reflect.Type) (map[string]any, error) {
-	d.Explanations = nil
+	d.Explanations, d.BlankSections = nil, nil
 	return d.object(doc, t, place{line: doc.Line})
 }
 
@@ -134,6 +143,9 @@ func (d *Decoder) object(v *Value, t reflect.Type, at place) (map[string]any, er
 				return nil, err
 			}
 		}
+		if err := d.checkBlank(f.Value, types[f.Key], here); err != nil {
+			return nil, err
+		}
 
 		var err error
 		if isPercentage(f.Value) && types[f.Key+percentSuffix] != nil {
@@ -146,6 +158,23 @@ func (d *Decoder) object(v *Value, t reflect.Type, at place) (map[string]any, er
 		}
 	}
 	return out, nil
+}
+
+// checkBlank refuses a field without a value, as an unset variable leaves it in a generated file: taking it for
+// null would remove a limit or a host. An object passes and is noted, because its fields may be commented out.
+func (d *Decoder) checkBlank(v *Value, t reflect.Type, at place) error {
+	if t == nil || v.Kind != Null || v.Text != "" || v.isJSON {
+		return nil
+	}
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+
+	if t.Kind() == reflect.Struct || t.Kind() == reflect.Map {
+		d.BlankSections = append(d.BlankSections, Blank{Field: at.String(), Line: at.line})
+		return nil
+	}
+	return d.mistake(at, "has no value", "give it one, remove the line, or write null if you mean none")
 }
 
 // unknown handles the field k of an object, which its type lacks.
