@@ -14,19 +14,11 @@ type Audit struct {
 	noted []fsm.AuditRecord
 }
 
-// List implements [httpapi.AuditTrail]. It filters only by Until and Limit.
-func (a *Audit) List(_ context.Context, q client.AuditQuery) (*client.AuditList, error) {
+// List implements [httpapi.AuditTrail]. It returns all records.
+func (a *Audit) List(context.Context, client.AuditQuery) (*client.AuditList, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-
-	list := &client.AuditList{Items: []fsm.AuditRecord{}}
-	for _, r := range a.noted {
-		hasRoom := q.Limit == 0 || len(list.Items) < q.Limit
-		if hasRoom && (q.Until.IsZero() || r.Time.Before(q.Until)) {
-			list.Items = append(list.Items, r)
-		}
-	}
-	return list, nil
+	return &client.AuditList{Items: append([]fsm.AuditRecord{}, a.noted...)}, nil
 }
 
 // Verify implements [httpapi.AuditTrail].
