@@ -40,10 +40,10 @@ func startDiskCluster(t *testing.T) *diskCluster {
 	return c
 }
 
-// mountImage uses a new loop device. `mount -o loop` would find the file system that was shut down, while a mount
-// namespace of another program still has it.
+// mountImage mounts a new copy of the image. A mount namespace of another program may still have the file system that
+// was shut down, and its device would later write old blocks over the new ones.
 func mountImage(dir string) string {
-	return fmt.Sprintf(`device=$(losetup --find --show %s.img); trap 'losetup --detach $device' EXIT; mount $device %[1]s`, dir)
+	return fmt.Sprintf("cp --sparse=always %s.img %[1]s.next; mv %[1]s.next %[1]s.img; mount -o loop %[1]s.img %[1]s", dir)
 }
 
 // loseUnsynced cuts a node's power, and mounts its disk as the next boot would find it.
