@@ -4,6 +4,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/chromedp/chromedp"
 )
 
 // An operation is found, tried, and its line for curl gets the same answer.
@@ -16,7 +18,8 @@ func TestExplorer(t *testing.T) {
 	  for (const href of [...document.querySelectorAll('.operations a')].map(a => a.pathname)) {
 	    go(href, { replace: true })
 	    if (!$('.curl') || /undefined|\[object/.test($('.view').textContent)) throw new Error(href + ' is not drawn')
-	    if ($('.api .apply') && $('.curl').textContent.includes('-X')) throw new Error(href + ' offers to send a change')
+	    if ($('.api .apply') && $('.curl').textContent.includes('-X')) throw new Error(href + ' sends a change without the sheet')
+	    if (/body\.json|@FILE/.test($('.curl').textContent)) throw new Error(href + ' has no example')
 	  }
 	  go('/ui/api')
 	  type($('.api input'), 'GET groups viewer')
@@ -40,4 +43,59 @@ func TestExplorer(t *testing.T) {
 	if out, err := exec.CommandContext(ctx, "sh", "-c", line).Output(); err != nil || !strings.Contains(string(out), "it's") {
 		t.Errorf("%s: %v: %s", line, err, out)
 	}
+}
+
+// The line of an example works in a shell as it is. A write is sent from its sheet, which shows a refusal.
+func TestExplorerSendsExamples(t *testing.T) {
+	n := newNode(t)
+	ctx := browser(t)
+	must(t, chromedp.Do(ctx, chromedp.Navigate(n.base+"/ui/api"), chromedp.WaitReady(".view")))
+	paste := func(path, edit, want string) {
+		t.Helper()
+		line := drive(t, ctx, `await visit('`+path+`', '.curl');`+edit+`; return text('.curl')`)
+		if out, err := exec.CommandContext(ctx, "sh", "-c", line).Output(); err != nil || !strings.Contains(string(out), want) {
+			t.Fatalf("%s: %v: %s", line, err, out)
+		}
+	}
+	if _, err := exec.LookPath("curl"); err != nil {
+		t.Skip("needs curl")
+	}
+
+	paste("/ui/api/put-template", "", `"path":"/healthz"`)
+	paste("/ui/api/put-group", "", `"maxSize":6`)
+	paste("/ui/api/patch-group", `type('[name=body]', '{"labels": {"a": "it\'s $HOME"}}')`, `"a":"it's $HOME"`)
+
+	drive(t, ctx, `
+	  const maxSize = async () => (await (await fetch('/v1/groups/web?consistency=strong')).json()).maxSize
+	  type('[name=body]', '{"maxSize": "many"}')
+	  await openSheet('patch-group')
+	  confirm()
+	  await until('the refusal', () => /Nothing was changed.*maxSize must be an integer/.test(text('#sheet')))
+	  $('#sheet .acts .act').click()
+
+	  type('[name=body]', '{"maxSize": 7}')
+	  await openSheet('patch-group')
+	  same([await maxSize(), location.search], [6, ''])
+	  confirm()
+	  await until('the response', () => !$('#sheet').open && /^200/.test(text('.api [role=status]')) && text('.answer').includes('"maxSize": 7'))
+
+	  await visit('/ui/api/put-keyspace?keyspace=carts', '.curl')
+	  type('[name=body]', '{"shards": 1}')
+	  await openSheet('put-keyspace')
+	  confirm()
+	  await until('the keyspace', () => /^201/.test(text('.api [role=status]')))
+
+	  // A key's value is no JSON of the API, and its write takes no Idempotency-Key.
+	  await visit('/ui/api/put-key?keyspace=carts', '.curl')
+	  type('[name=body]', '@text')
+	  await openSheet('put-key')
+	  confirm()
+	  await until('the key', () => !$('#sheet').open)
+	  same([text('.api [role=status]').slice(0, 3), await (await fetch('/v1/keyspaces/carts/keys/alice')).text()], ['200', '@text'])
+
+	  for (const path of ['restore-backup', 'sign-in', 'delete-policy?policy=..']) {
+	    await visit('/ui/api/' + path, '.curl')
+	    same([path, $('.api [data-route]')], [path, null])
+	  }`)
+	paste("/ui/api/put-key?keyspace=carts&key=bob", "", `"key":"bob"`)
 }

@@ -35,6 +35,7 @@ export const leftActs = () => Object.entries(unsettled).filter(([key]) => key !=
  *   label, title   the text of the button, and the heading of the sheet
  *   says()         what will happen; it may hold a form, whose controls are named as the API's fields
  *   request()      { method, path, body, headers, cli, piped }; cli lists the arguments of paceline
+ *   send(request)  sends it in place of net.js, for a request that is no JSON or has no command
  *   done(answer)   is called after a success
  *   remedy(error)  what to show below a refusal, if there is a way on that the page does not offer
  */
@@ -56,7 +57,8 @@ async function submit(a) {
   remember(r.key, `“${a.title}” was sent, but its outcome is unknown. Check the events before retrying.`)
   dialog.querySelector('[type=submit]').focus() // the fields are about to be disabled
   draw()
-  await send(r.method, r.path, r.body, { ...r.headers, 'Idempotency-Key': r.key }).then(answer => {
+  const sending = a.send?.(r) ?? send(r.method, r.path, r.body, { ...r.headers, 'Idempotency-Key': r.key })
+  await sending.then(answer => {
     remember(r.key)
     if (open !== a) return
     closeSheet()
@@ -81,7 +83,7 @@ function form(a) {
       h('button', { type: 'button', class: 'act', onclick: closeSheet }, a.phase === 'editing' ? 'Cancel' : 'Close'),
       h('button', { type: 'submit', class: 'apply', 'aria-disabled': String(a.phase === 'sending') },
         { editing: a.label, sending: 'Sending…', unknown: 'Retry' }[a.phase])),
-    h('footer', { key: 'lines' }, line(a, 'CLI', asCLI(r)), line(a, 'curl', asCurl(r, apiOrigin(), signedIn()))))
+    h('footer', { key: 'lines' }, r.cli && line(a, 'CLI', asCLI(r)), line(a, 'curl', asCurl(r, apiOrigin(), signedIn()))))
 }
 
 function failure({ phase, error, remedy }) {

@@ -1,46 +1,87 @@
-// The parameters of an operation as a form, the request as a line for curl, and for a GET its answer.
-// The values are in the address, but for the id of a session; nothing is sent before a click.
+// The parameters and the body of an operation as a form, the request as a line for curl, and its response. What is left
+// empty has the document's example. The values are in the address, but for credentials; nothing is sent before a click.
 import { h } from '../dom.js'
-import { apiOrigin } from '../act.js'
-import { call, signedIn } from '../net.js'
+import { act, apiOrigin } from '../act.js'
+import { call, problem, signedIn } from '../net.js'
 import { asCurl } from '../shell.js'
 import { param, setParams } from '../parts.js'
 import { may, onForget, state } from '../store.js'
 import { ms } from '../words.js'
+import { bodyField, bodyOf } from './example.js'
 import { typeName } from './schema.js'
 
 const MAX_CHARS = 50_000
 const MAX_MS = 10_000 // streams and blocking reads do not end by themselves
 let answer = null // to the last try
-let session = '' // it may be a credential or a person's name
-onForget(() => { answer?.stop.abort(); answer = null; session = '' })
+const unlisted = new Map([['session', ''], ['Paceline-Recovery-Key', '']]) // credentials, or a person's name
+onForget(() => {
+  answer?.stop.abort()
+  answer = null
+  for (const name of unlisted.keys()) unlisted.set(name, '')
+})
 
-const valueOf = name => name === 'session' ? session : param(name)
+const valueOf = name => unlisted.get(name) ?? param(name)
+const valueOrExample = p => valueOf(p.name) || String(p.example ?? '')
 
 export function request(op, draw) {
-  const given = where => op.parameters.filter(p => p.in === where && valueOf(p.name)).map(p => [p.name, valueOf(p.name)])
-  const query = String(new URLSearchParams(given('query')))
-  const path = op.path.replace(/{(\w+)}/g, (_, name) => encodeURIComponent(valueOf(name)) || name.toUpperCase()) + (query && '?' + query)
+  const given = where => op.parameters.filter(p => p.in === where && valueOrExample(p)).map(p => [p.name, valueOrExample(p)])
+  const inPath = Object.fromEntries(given('path')), query = String(new URLSearchParams(given('query')))
+  const path = op.path.replace(/{(\w+)}/g, (_, name) => encodeURIComponent(inPath[name])) + (query && '?' + query)
   const types = Object.keys(op.responses[200]?.content ?? {}), accept = types.find(t => t === 'application/json') ?? types[0] ?? '*/*'
-  const isFile = accept === 'application/octet-stream', line = curl(op, path, given('header'), isFile)
-  const canTry = op.method === 'GET' && !isFile && (op.role === 'public' || may(op.operationId, param('group') || param('keyspace') || param('template')))
+  const body = bodyOf(op), isRead = op.method === 'GET'
+  const headers = { ...(body && { 'Content-Type': body.type }), ...Object.fromEntries(given('header')) }
+  const r = { method: op.method, path, headers, text: body?.text, file: body?.file }
+
+  const isFile = accept === 'application/octet-stream' || op.operationId === 'save-backup'
+  const line = asCurl(r, apiOrigin(), op.role !== 'public' && signedIn()) + (isFile ? ' -o FILE' : '')
+  const leavesPath = Object.values(inPath).some(value => /^\.\.?$/.test(value)) // a browser would resolve it, and call another operation
+  const needsCurl = isFile || r.file || op.path === '/v1/session' // the page would lose its own session
+  const subject = inPath.group ?? inPath.keyspace ?? inPath.template ?? param('group')
+  const canTry = !needsCurl && !leavesPath && (op.role === 'public' || may(op.operationId, subject))
+
   const copy = () => navigator.clipboard.writeText(line).catch(() => {}) // the line can still be selected
   const onsubmit = e => {
     e.preventDefault()
-    if (canTry) send(op.operationId, path, { Accept: accept, ...Object.fromEntries(given('header')) }, draw)
+    if (canTry && isRead) send(op.operationId, path, { Accept: accept, ...headers }, draw)
   }
-  return h('form', { onsubmit }, h('h2', null, 'Request'), op.parameters.map(p => input(p, draw)),
+  return h('form', { onsubmit }, h('h2', null, 'Request'),
     h('pre', { class: 'curl' }, line),
-    h('div', { class: 'acts' }, canTry && h('button', { class: 'apply' }, 'Send'),
+    h('div', { class: 'acts' }, canTry && (isRead ? h('button', { class: 'apply' }, 'Send') : confirmedWrite(op, r, subject)),
       navigator.clipboard && h('button', { type: 'button', class: 'act', onclick: copy }, 'Copy as curl')),
     h('p', { role: 'status' }, answer?.id === op.operationId && answer.says),
-    answer?.id === op.operationId && answer.text && h('pre', { class: 'answer', tabindex: 0 }, answer.text))
+    answer?.id === op.operationId && answer.text && h('pre', { key: 'answer', class: 'answer', tabindex: 0 }, answer.text),
+    bodyField(op, draw), op.parameters.map(p => input(p, draw)))
+}
+
+/** The button that opens the sheet for a request other than GET. */
+function confirmedWrite(op, r, subject) {
+  return act({
+    route: op.operationId, group: subject, label: 'Send', title: `Send ${op.method} ${r.path}`,
+    says: () => [h('p', null, op.summary + '.'), h('p', null, 'The request goes to this cluster, and takes effect at once.')],
+    request: () => r,
+    send: sent => write(op, sent),
+  })
+}
+
+/** Sends a confirmed request. A refusal is thrown, for the sheet to show. */
+async function write(op, { method, path, headers, text, key }) {
+  const isRepeatable = op.parameters.some(p => p.name === 'Idempotency-Key'), began = performance.now()
+  answer?.stop.abort()
+  const a = answer = { id: op.operationId, says: '', text: '', stop: new AbortController() }
+  try {
+    const res = await call(path, { method, body: text, headers: { ...(isRepeatable && { 'Idempotency-Key': key }), ...headers } })
+    if (!res.ok) throw await problem(res)
+    await receive(a, res, began)
+  } catch (err) {
+    if (isRepeatable || err.status < 500) throw err
+    a.says = `The outcome is unknown, and sending the request again may repeat it: ${err.message}`
+  }
 }
 
 function input(p, draw) {
   const oninput = e => {
-    if (p.name !== 'session') return setParams({ [p.name]: e.target.value })
-    session = e.target.value
+    if (!unlisted.has(p.name)) return setParams({ [p.name]: e.target.value })
+    unlisted.set(p.name, e.target.value)
     draw()
   }
   const rows = { group: state.groups, node: state.nodes, keyspace: state.keyspaces }[p.name]
@@ -48,20 +89,11 @@ function input(p, draw) {
   return h('label', { key: p.name, class: 'field' },
     h('span', null, h('code', null, p.name), ' ', h('small', null, `${typeName(p.schema)}, ${p.in} parameter`, p.required && ', required')),
     h('input', {
-      name: p.name, 'aria-label': p.name, required: p.required, autocomplete: 'off', list: choices && 'choices-' + p.name,
+      name: p.name, 'aria-label': p.name, placeholder: p.example ?? p.schema.default, autocomplete: 'off', list: choices && 'choices-' + p.name,
       value: valueOf(p.name), oninput,
     }),
     choices && h('datalist', { id: 'choices-' + p.name }, choices.map(c => h('option', null, c))),
     p.description && h('small', null, p.description))
-}
-
-function curl(op, path, headers, isFile) {
-  const types = Object.keys(op.requestBody?.content ?? {}), type = types.find(t => t.endsWith('json')) ?? types[0]
-  return [
-    asCurl({ method: op.method, path, headers: Object.fromEntries(headers) }, apiOrigin(), op.role !== 'public' && signedIn()),
-    type && `-H 'Content-Type: ${type}' --data-binary @${type.endsWith('json') ? 'body.json' : 'FILE'}`,
-    isFile && '-o FILE',
-  ].filter(Boolean).join(' \\\n  ')
 }
 
 async function send(id, path, headers, draw) {
@@ -70,18 +102,22 @@ async function send(id, path, headers, draw) {
   const timer = setTimeout(() => a.stop.abort(), MAX_MS)
   draw()
   try {
-    const res = await call(path, { headers, signal: a.stop.signal })
-    a.says = `${res.status} ${res.statusText} from ${res.headers.get('Paceline-Served-By') ?? '–'} in ${ms(performance.now() - began)}.`
-    const reader = res.body?.pipeThrough(new TextDecoderStream()).getReader()
-    for (let part; reader && a.text.length <= MAX_CHARS && !(part = await reader.read()).done;) a.text += part.value
-    if (a.text.length > MAX_CHARS) a.says += ' Response truncated; use curl to get all of it.'
-    a.text = indent(a.text.slice(0, MAX_CHARS))
+    await receive(a, await call(path, { headers, signal: a.stop.signal }), began)
   } catch (err) {
     a.says = a.stop.signal.aborted ? `${a.says} Stopped after ${MAX_MS / 1000} s; use curl to keep the connection open.` : `Request failed: ${err.message}`
   }
   clearTimeout(timer)
   a.stop.abort()
   draw()
+}
+
+/** Fills in the status and the text of a response. */
+async function receive(a, res, began) {
+  a.says = `${res.status} ${res.statusText} from ${res.headers.get('Paceline-Served-By') ?? '–'} in ${ms(performance.now() - began)}.`
+  const reader = res.body?.pipeThrough(new TextDecoderStream()).getReader()
+  for (let part; reader && a.text.length <= MAX_CHARS && !(part = await reader.read()).done;) a.text += part.value
+  if (a.text.length > MAX_CHARS) a.says += ' Response truncated; use curl to get all of it.'
+  a.text = indent(a.text.slice(0, MAX_CHARS))
 }
 
 /** Indents JSON, unless that would round one of its numbers. */

@@ -18,13 +18,23 @@ export function typeName(schema) {
   return schema.examples ? `${type}, e.g. ${schema.examples[0]}` : type
 }
 
+/** The bounds and the default of a field in words, each after a comma. */
+function limits({ minimum, maximum, maxLength, maxItems, maxProperties, default: usual }) {
+  const length = maxLength ?? maxItems ?? maxProperties
+  return [
+    maximum !== undefined && `, ${minimum === undefined ? 'up' : minimum} to ${maximum}`,
+    length && `, at most ${length} ${maxLength ? 'bytes' : 'entries'}`,
+    usual !== undefined && `, default ${JSON.stringify(usual)}`,
+  ]
+}
+
 /** A body in each of its media types. One that is sent leaves out the fields that only nodes write. */
 export const content = (doc, types = {}, at) => h('ul', { class: 'schema' }, Object.entries(types).map(([type, c]) => field(doc, type, c.schema ?? {}, at)))
 
 function field(doc, name, schema, at) {
   const { properties, required = [] } = innermost(doc, schema), id = `${at.id}/${name}`
   const about = resolve(doc, schema).description
-  const head = [h('code', null, name), ' ', h('small', null, typeName(schema), at.required && at.sent && ', required')]
+  const head = [h('code', null, name), ' ', h('small', null, typeName(schema), at.sent && limits(schema), at.required && at.sent && ', required')]
   if (!properties) return h('li', { key: name }, head, about && h('p', null, about))
   const open = unfolded.get(id) ?? at.open
   const onclick = e => { e.preventDefault(); unfolded.set(id, !open); at.draw() }
