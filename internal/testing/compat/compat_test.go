@@ -75,6 +75,23 @@ func build(t *testing.T, dir string, edits *strings.Replacer, earlier []compat.S
 	return p
 }
 
+// judgeReleases compares the facts that begin with a prefix with those of every release.
+func judgeReleases(t *testing.T, lists []compat.Surface, present compat.Surface, prefix string) (problems []string) {
+	t.Helper()
+	corrected, err := compat.ReadCorrected("testdata/corrected.txt", lists)
+	must(t, err)
+
+	isOther := func(fact string) bool { return !strings.HasPrefix(fact, prefix) }
+	for k, r := range release.List() {
+		missing := slices.DeleteFunc(lists[k].Missing(present), isOther)
+		allowed := slices.DeleteFunc(slices.Concat(accepted(t, r, "accepted.txt"), corrected[k]), isOther)
+		for _, problem := range compat.Judge(missing, allowed) {
+			problems = append(problems, r.Name()+": "+problem)
+		}
+	}
+	return problems
+}
+
 // surfaceProblems compares the working tree, with edits, with every release. It runs the
 // scenario again, with the next of pauses, while there are problems.
 func surfaceProblems(t *testing.T, edits *strings.Replacer, pauses []time.Duration) []string {
@@ -92,12 +109,7 @@ func surfaceProblems(t *testing.T, edits *strings.Replacer, pauses []time.Durati
 		}
 		maps.Copy(present, observed)
 
-		problems = nil
-		for k, r := range release.List() {
-			for _, problem := range compat.Judge(lists[k].Missing(present), accepted(t, r, "accepted.txt")) {
-				problems = append(problems, r.Name()+": "+problem)
-			}
-		}
+		problems = judgeReleases(t, lists, present, "")
 		if len(problems) == 0 {
 			break
 		}

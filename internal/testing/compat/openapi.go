@@ -9,6 +9,9 @@ import (
 	"strings"
 )
 
+// jsonLines is the media type of a stream with one JSON object per line.
+const jsonLines = "application/x-ndjson"
+
 // document is what the check reads of an OpenAPI document.
 type document struct {
 	Paths      map[string]map[string]operation
@@ -91,6 +94,9 @@ func (d *document) addOperation(s Surface, name string, op operation) {
 		}
 		for media, body := range response.Content {
 			s.add("http", subject, "media="+media)
+			if media == jsonLines && body.Schema.Items != nil { // the schema is that of all lines together
+				body.Schema = body.Schema.Items
+			}
 			fields{d, s, subject, false}.add("", body.Schema, nil)
 		}
 	}
