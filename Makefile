@@ -177,6 +177,9 @@ test-compose: bin/testsum ## Test docker-compose.yml under faults; needs a Docke
 test-ui: ## Test the web UI in a real browser; needs Chromium
 	cd e2e/browser && $(GO) test -count=1 ./...
 
+test-openapi: ## Validate the OpenAPI document, generate a client from it, and take the tour with that
+	cd e2e/openapi && $(GO) test -count=1 -vet=off -timeout $(TIMEOUT) ./...
+
 compat: bin/testsum ## Compare the Go API and the other public names with each release; a shallow clone skips the Go API
 	@$(TEST) -count=1 ./internal/testing/compat
 
