@@ -16,7 +16,7 @@ import (
 // Values for each type: those that users mean, and those that they send by mistake.
 var (
 	ordinaryTexts = []any{
-		"web", "db", "orders", "n1", "n3", "a", "cpu", "requests", "alice", "db-password", "chat-url", httpapitest.InstanceID(1),
+		"web", "db", "orders", "n1", "n3", "a", "cpu", "requests", "alice", "example-password", "chat-url", httpapitest.InstanceID(1),
 		"process", "@sample", "/healthz", "shop.example.com", "0 3 * * *", "Europe/Berlin", "30s", "hash", "range", "requests=100", "keyspace/orders",
 	}
 	oddTexts = []any{

@@ -4,6 +4,7 @@ package httpapi
 // An operation without a row in [examples] has an example too: its path, filled in from [pathExamples].
 type example struct {
 	// params has the values of parameters by name, wherever they stand: path, query or header.
+	// A header is there only if the operation requires it.
 	params map[string]string
 	// body is the text of the body. file names a file instead, for a body that nobody types.
 	body, file string
@@ -27,7 +28,7 @@ var pathExamples = map[string]string{
 	"rollout":    "1",
 	"run":        "1",
 	"schedule":   "nightly",
-	"secret":     "db-password",
+	"secret":     "example-password",
 	"service":    "web",
 	"session":    "alice",
 	"sha256":     "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08",
@@ -40,7 +41,9 @@ var pathExamples = map[string]string{
 
 const (
 	exampleInstance = "01JGXQ4M8ZT5V2K7N3R9B6C1DW"
-	exampleFiles    = `{"items": [
+	// exampleETag fails when it is pasted, as it must where If-Match confirms that data may be lost.
+	exampleETag  = `"1"`
+	exampleFiles = `{"items": [
 		{"kind": "template", "name": "api", "fields": {"driver": "process", "command": "@sample"}},
 		{"kind": "group", "name": "api", "fields": {"template": "api", "minSize": 2, "maxSize": 4}}]}`
 	exampleSuspension = `{"reason": "load test", "for": "2h"}`
@@ -48,7 +51,7 @@ const (
 
 var (
 	ofVolume          = map[string]string{"group": "db"}
-	ofConfirmedVolume = map[string]string{"group": "db", "If-Match": "*"}
+	ofConfirmedVolume = map[string]string{"group": "db", "If-Match": exampleETag}
 	withRecoveryKey   = map[string]string{"Paceline-Recovery-Key": "RECOVERY-KEY"}
 )
 

@@ -39,7 +39,11 @@ func newFixture(t *testing.T, id string, change ...func(*httpapi.Config)) *fixtu
 	f := &fixture{disks: &httpapitest.Disks{}}
 	f.api = newAPI(t, append([]func(*httpapi.Config){withAllParts(t, f.disks)}, change...)...)
 	machine := f.populate()
-	f.renamed = strings.NewReplacer(httpapi.PathExamples["instance"], httpapitest.InstanceID(1), httpapi.PathExamples["machine"], machine)
+	f.renamed = strings.NewReplacer(
+		httpapi.PathExamples["instance"], httpapitest.InstanceID(1),
+		httpapi.PathExamples["machine"], machine,
+		`If-Match: "1"`, anyRevision,
+	)
 
 	for _, p := range preparations {
 		if slices.Contains(strings.Fields(p.operations), id) {
@@ -81,7 +85,7 @@ func (f *fixture) readExample(op documented) {
 		case "query":
 			query.Set(p.Name, value)
 		case "header":
-			f.headers = append(f.headers, p.Name+": "+value)
+			f.headers = append(f.headers, f.renamed.Replace(p.Name+": "+value))
 		}
 	}
 	f.method = op.Method
@@ -133,7 +137,7 @@ func (f *fixture) populate() (machine string) {
 	c.Must(fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/bin/true"}}})
 
 	const bytesBody = "Content-Type: application/octet-stream"
-	f.succeed(http.MethodPut, "/v1/secrets/db-password", "first", bytesBody)
+	f.succeed(http.MethodPut, "/v1/secrets/example-password", "first", bytesBody)
 	f.succeed(http.MethodPut, "/v1/secrets/chat-url", "https://chat.example.com/hook", bytesBody)
 	f.succeed(http.MethodPut, "/v1/artifacts/"+httpapi.PathExamples["sha256"], f.file("app.tar.gz"), bytesBody)
 	f.succeed(http.MethodPut, "/v1/notifiers/ops", `{"urlSecret":"chat-url"}`)

@@ -193,7 +193,11 @@ func describeAnswers(reg huma.Registry, r *route, op *huma.Operation) {
 	if r.revalidates() {
 		op.Responses["304"] = &huma.Response{Description: "The resource still has the ETag in If-None-Match.", Headers: headers("ETag")}
 	}
-	op.Responses["default"] = &huma.Response{Ref: "#/components/responses/Problem"}
+
+	// Not "default": oapi-codegen would decode a successful stream of JSON lines as that.
+	for _, statuses := range []string{"4XX", "5XX"} {
+		op.Responses[statuses] = &huma.Response{Ref: "#/components/responses/Problem"}
+	}
 }
 
 func success(reg huma.Registry, r *route, status int) *huma.Response {

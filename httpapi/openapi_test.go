@@ -79,8 +79,8 @@ func (c *contract) mismatch(method, path string, w *httptest.ResponseRecorder) e
 	responses := c.Paths[path][strings.ToLower(method)].Responses
 	response, ok := responses[status]
 	if !ok {
-		status = "default"
-		if response, ok = responses[status]; !ok || w.Code < 400 {
+		status = status[:1] + "XX"
+		if response, ok = responses[status]; !ok {
 			return fmt.Errorf("status %d is not described", w.Code)
 		}
 	}

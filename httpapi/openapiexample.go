@@ -17,6 +17,7 @@ func addExample(op *huma.Operation, e example) {
 		}
 		if isGiven {
 			p.Example = typedValue(p.Schema.Type, value)
+			p.Required = p.Required || p.In == "header"
 		}
 	}
 

@@ -11,6 +11,11 @@ import (
 // patchSuffix turns the name of a schema into that of its merge patch.
 const patchSuffix = "Patch"
 
+// patchWording corrects what descriptions say of whole resources.
+var patchWording = strings.NewReplacer(
+	"If omitted,", "If null,", "; null is rejected in writes", "", "A request must have it", "A group must have it",
+)
+
 // patchSchemas derives the schemas of JSON merge patches from those of whole resources, and adds them.
 type patchSchemas map[string]*huma.Schema
 
@@ -28,7 +33,10 @@ func (all patchSchemas) add(name string) *huma.Schema {
 	all[name+patchSuffix] = patch
 	for field, s := range all[name].Properties {
 		if !s.ReadOnly {
-			patch.Properties[field] = all.member(s)
+			member := all.member(s)
+			member.Description = patchWording.Replace(member.Description)
+			member.Extensions = map[string]any{"x-omitempty": true} // or oapi-codegen sends null for each field that is not set
+			patch.Properties[field] = member
 		}
 	}
 	return patch

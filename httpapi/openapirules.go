@@ -123,11 +123,13 @@ func fieldRules() map[string]rule {
 		"MetricsRequest.samples":   atMost(MaxSamples),
 		"BacktestRequest.points":   between(0, 2000),
 
-		"Keyspace.database": between(0, fsm.MaxDatabase),
-		"Keyspace.quotaMiB": limit,
-		"Keyspace.shards":   between(0, fsm.HashSlots),
-		"KeyBatch.items":    atMost(client.MaxBatchKeys),
-		"Job.limit":         between(0, job.MaxTop),
+		"Keyspace.database":  between(0, fsm.MaxDatabase),
+		"Keyspace.quotaMiB":  limit,
+		"Keyspace.shards":    between(0, fsm.HashSlots),
+		"Keyspace.placement": oneOf(fsm.Balanced, fsm.Ring),
+		"Keyspace.strategy":  oneOf(fsm.ByHash, fsm.ByRange, fsm.ByDirectory),
+		"KeyBatch.items":     atMost(client.MaxBatchKeys),
+		"Job.limit":          between(0, job.MaxTop),
 
 		"NodePool.labels": labels,
 		"NodePool.max":    between(0, 1000),
@@ -155,13 +157,17 @@ func fieldRules() map[string]rule {
 func defaults() []any {
 	service := fsm.Service{}.WithDefaults()
 	internal := fsm.Service{Internal: &fsm.InternalListener{}}.WithDefaults().Internal
+	template := fsm.Template{HealthCheck: &fsm.HealthCheck{}}
+	stop, check := template.StopOrDefault(), template.CheckOrDefault()
 	var update fsm.Update
 	var cron fsm.Cron
 	var pool fsm.NodePool
 
 	return []any{
 		service.Balancer, service.Health, service.Limits, service.Listeners[0], service.Retry, service.Stickiness, service.Timeouts, *internal,
-		new(fsm.Template).StopOrDefault(),
+		fsm.Stop{Timeout: stop.Timeout, Drain: stop.Drain}, // without a signal, a container gets that of its image
+		fsm.HealthCheck{Timeout: check.Timeout, Rise: check.Rise},
+		fsm.GroupBackup{MaxPause: fsm.Duration(fsm.GroupBackup{}.MaxPauseOrDefault())},
 		fsm.Update{
 			Bake: new(fsm.Duration(update.BakeOrDefault())), Deadline: fsm.Duration(update.DeadlineOrDefault()), Watch: new(fsm.Duration(update.WatchOrDefault())),
 		},

@@ -151,13 +151,15 @@ func hasNewComplaint(w, other *httptest.ResponseRecorder) bool {
 }
 
 // ruleErrors compares the rules of a schema with the responses to send, which leaves the value out for nil.
-func ruleErrors(s *schema, send func(value any) *httptest.ResponseRecorder) (errs []string) {
+func ruleErrors(name string, s *schema, send func(value any) *httptest.ResponseRecorder) (errs []string) {
 	for _, e := range s.edges() {
 		if e.inside == "collect" { // only a job with a group may, and that of the example has none
 			continue
 		}
 		outside, inside := send(e.outside), send(e.inside)
-		if outside.Code/100 != 4 || !hasNewComplaint(outside, inside) {
+		_, isNumber := e.inside.(int64)
+		isOutOfRange := isNumber && slices.ContainsFunc(complaints(inside), func(c string) bool { return strings.HasPrefix(c, name+" must be") })
+		if outside.Code/100 != 4 || !hasNewComplaint(outside, inside) || isOutOfRange {
 			errs = append(errs, fmt.Sprintf("the bound is not between %.40s and %.40s:\n%.300s\n%.300s", fmt.Sprint(e.inside), fmt.Sprint(e.outside), inside.Body, outside.Body))
 		}
 	}
@@ -250,12 +252,16 @@ func (f *fixture) tryQuery(name string, value any) *httptest.ResponseRecorder {
 // Each bound, pattern and list of words in the document is where the API begins to refuse, and each default is accepted.
 func TestDeclaredRulesAreEnforced(t *testing.T) {
 	seen := map[string]bool{}
+	for name := range documentedSchemas() {
+		seen["#/components/schemas/"+name] = strings.HasSuffix(name, "Patch") // a patch copies the rules of its resource
+	}
+
 	for _, r := range httpapi.Routes() {
 		t.Run(r.ID, func(t *testing.T) {
 			op := operationOf(t, r.ID)
 			fixture := sync.OnceValue(func() *fixture { return newFixture(t, r.ID) })
 			check := func(name string, s *schema, send func(any) *httptest.ResponseRecorder) {
-				for _, text := range ruleErrors(s, send) {
+				for _, text := range ruleErrors(name, s, send) {
 					t.Errorf("%s: %s", name, text)
 				}
 			}
@@ -268,6 +274,10 @@ func TestDeclaredRulesAreEnforced(t *testing.T) {
 					if p.Required && send(nil).Code != http.StatusUnprocessableEntity {
 						t.Errorf("%s is not required", p.Name)
 					}
+				case p.Name == "If-Match" && p.Required:
+					if fixture().try("If-Match: ").Code != http.StatusUnprocessableEntity {
+						t.Errorf("%s is not required", p.Name)
+					}
 				case p.In == "path" && op.Method == http.MethodPut && strings.HasSuffix(op.Path, "{"+p.Name+"}"):
 					check(p.Name, p.Schema, func(value any) *httptest.ResponseRecorder {
 						f := fixture()
@@ -276,7 +286,7 @@ func TestDeclaredRulesAreEnforced(t *testing.T) {
 				}
 			}
 
-			if body, isJSON := op.RequestBody.Content["application/json"]; isJSON && r.ID != "deploy-group" { // patches copy their rules
+			if body, isJSON := op.RequestBody.Content["application/json"]; isJSON {
 				eachField(body.Schema, nil, seen, func(at []string, s *schema) {
 					check(strings.Join(at, "."), s, func(value any) *httptest.ResponseRecorder { return fixture().tryField(at, value) })
 				})
@@ -295,9 +305,15 @@ func TestAFalseRuleIsFound(t *testing.T) {
 		"no such minimum": {Minimum: new(1.0)},
 		"invalid default": {Default: -1},
 	} {
-		if ruleErrors(planted, send) == nil {
+		if ruleErrors("priority", planted, send) == nil {
 			t.Errorf("%s: accepted", name)
 		}
+	}
+
+	f = newFixture(t, "list-groups")
+	send = func(value any) *httptest.ResponseRecorder { return f.tryQuery("limit", value) }
+	if ruleErrors("limit", &schema{Minimum: new(0.0)}, send) == nil {
+		t.Error("accepted a bound whose sides are both refused, in different words")
 	}
 }
 

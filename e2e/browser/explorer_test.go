@@ -47,9 +47,9 @@ func TestExplorer(t *testing.T) {
 
 // The line of an example works in a shell as it is. A write is sent from its sheet, which shows a refusal.
 func TestExplorerSendsExamples(t *testing.T) {
-	n := newNode(t)
 	ctx := browser(t)
-	must(t, chromedp.Do(ctx, chromedp.Navigate(n.base+"/ui/api"), chromedp.WaitReady(".view")))
+	api := newHome(t).host.StartNodes(binary, 1, "--open-api")[0].API()
+	must(t, chromedp.Do(ctx, chromedp.Navigate("http://"+api+"/ui/api"), chromedp.WaitReady(".view")))
 	paste := func(path, edit, want string) {
 		t.Helper()
 		line := drive(t, ctx, `await visit('`+path+`', '.curl');`+edit+`; return text('.curl')`)

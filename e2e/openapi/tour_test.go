@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -52,6 +53,20 @@ func buildTour(t *testing.T) (program string) {
 	program = filepath.Join(dir, "tour")
 	run(t, "go", "build", "-overlay", overlayFile, "-gcflags", "./testdata/api=-N -l -dwarf=false", "-o", program, "./testdata/tour")
 	return program
+}
+
+// With the generator's default settings, a patch must not send null for the fields that are not set: that removes them.
+func TestPatchesOmitUnsetFields(t *testing.T) {
+	models := run(t, "go", "tool", "oapi-codegen", "-generate", "models", "-package", "api", documentFile)
+	patches := regexp.MustCompile(`(?ms)^type \w+Patch struct \{$.*?^\}$`).FindAllString(models, -1)
+	if len(patches) == 0 {
+		t.Fatal("there is no type of a patch")
+	}
+	for _, patch := range patches {
+		if strings.Count(patch, "`json:") != strings.Count(patch, `,omitempty"`) {
+			t.Errorf("a field lacks omitempty: %s", patch)
+		}
+	}
 }
 
 // The steps of docs/tour.md work through a generated client, and so do a patch, a deploy, streams and errors.

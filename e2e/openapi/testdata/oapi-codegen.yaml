@@ -3,5 +3,5 @@ generate:
   models: true
   client: true
 output-options:
-  # Without it, a patch sends null for each field that is not set, and so removes it.
+  # Without it, a patch cannot send null to remove a field.
   nullable-type: true

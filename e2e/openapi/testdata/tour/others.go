@@ -37,7 +37,7 @@ func (t tour) deployAndPatch() {
 	group.Priority = new(int64(-1))
 	refused, err := t.PutGroupWithResponse(t.ctx, "idle", nil, *group)
 	check(err == nil && refused.StatusCode() == http.StatusUnprocessableEntity, "got %+v, %v", refused, err)
-	problem := refused.ApplicationproblemJSONDefault
+	problem := refused.ApplicationproblemJSON4XX
 	check(problem.Code == "invalid" && (*problem.Errors)[0].Field == "priority", "refused with %s", refused.Body)
 }
 

@@ -39,7 +39,7 @@ const row = op => h('li', { key: op.operationId }, h('a', { href: '/ui/api/' + o
 function operation(doc, op, draw) {
   const back = h('p', null, h('a', { href: '/ui/api' }, 'All operations'))
   if (!op) return [h('h1', null, 'Operation not found'), back]
-  const answers = Object.entries(op.responses).map(([status, r]) => ({ status: status === 'default' ? 'Default' : status, ...resolve(doc, r) }))
+  const answers = Object.entries(op.responses).map(([status, r]) => ({ status, ...resolve(doc, r) }))
   return [back, h('h1', null, op.summary),
     h('p', null, h('code', null, `${op.method} ${op.path}`), ' · ', op.role === 'public' ? 'no token required' : ['required role: ', h('b', null, op.role)]),
     h('div', { class: 'halves' }, request(op, draw), h('section', null,
