@@ -139,13 +139,15 @@ func (n *node) limitMemory(mib int) {
 // forkingHog wants 480 MiB in processes that are each smaller than an agent.
 const forkingHog = `
 import os, time
+parent_ended, held = os.pipe()
 for _ in range(80):
     if os.fork() == 0:
+        os.close(held)
         block = b"x" * (6 << 20)
-        break
+        os.read(parent_ended, 1)
+        os._exit(0)
     time.sleep(0.05)
-else:
-    print("all forked", flush=True)
+print("all forked", flush=True)
 time.sleep(600)
 `
 
