@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -38,6 +39,8 @@ type applier struct {
 	trail    Trail
 	settler  settler
 	observer applyObserver
+	// isCopy says that the state was copied by a withdrawn node, and is ahead of its log.
+	isCopy atomic.Bool
 
 	mu        sync.Mutex // apply, restore and heal exclude each other
 	held      []fsm.LogEntry
@@ -224,8 +227,8 @@ func (a *applier) heal(s *fsm.State) bool {
 	return true
 }
 
-// catchUpWith installs a peer's state, which covers the log up to a position, unless this node's is as new.
-func (a *applier) catchUpWith(s *fsm.State, position uint64) {
+// catchUpWith installs a leader's state, unless this node's is as new. applied is what that leader had applied before the copy.
+func (a *applier) catchUpWith(s *fsm.State, applied notice) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.stop.Load() != nil { // that is for the healer
@@ -233,9 +236,12 @@ func (a *applier) catchUpWith(s *fsm.State, position uint64) {
 	}
 
 	if s.Index() > a.machine.State().Index() {
+		a.isCopy.Store(true)
 		a.install(s)
 	}
-	a.advance(position)
+	if s.Term() >= applied.term { // the position also counts Raft's own entries
+		a.advance(applied.index)
+	}
 }
 
 // install replaces the state and moves the position to its index.
@@ -308,7 +314,11 @@ func (f raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if why := f.stop.Load(); why != nil {
 		return nil, why.err
 	}
-	return raftSnapshot{f.machine.State(), f.trail}, nil
+	s := f.machine.State()
+	if f.isCopy.Load() {
+		return nil, errNotInRaft
+	}
+	return raftSnapshot{s, f.trail}, nil
 }
 
 // raftSnapshot writes an immutable state while later entries are applied.

@@ -80,6 +80,9 @@ type Config struct {
 	// a cloned or reverted disk. last is the log's last index. The log is given up only after the call has succeeded;
 	// an error stops the node. It may be nil.
 	OnOldLog func(last uint64) error
+	// DiskRestartDelay is how long a node whose disk has failed waits before it tests whether it can restart. Raise it
+	// after each such restart: a disk may pass the test and fail again.
+	DiskRestartDelay time.Duration
 
 	// Logger takes the node's log; nil discards it.
 	Logger *slog.Logger

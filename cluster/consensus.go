@@ -263,7 +263,7 @@ func (c *consensus) stuckFor() time.Duration {
 // refusals returns how many appends this node has refused. excused is true while its disk is
 // busy or failing, or while it installs a snapshot.
 func (c *consensus) refusals() (count int64, excused bool) {
-	isDiskTroubled := c.stuckFor() > 0 || c.files.logs.failing.Load() || c.status().withdrawn
+	isDiskTroubled := c.stuckFor() > 0 || c.files.logs.failing.Load() || c.status().isWithdrawn()
 	return c.trans.refused.Load(), isDiskTroubled || c.trans.installing.Load()
 }
 

@@ -116,7 +116,7 @@ func (f *failover) peerAgrees(ctx context.Context, name string) bool {
 // by one, in case it is dead as well.
 func (f *failover) campaignAfterCrash(ctx context.Context, dead string) {
 	all, term := f.raft.servers(), f.raft.status().term
-	if !all.isVoter(f.cfg.Name) || f.replica.Halted() != nil || f.raft.status().withdrawn {
+	if !all.isVoter(f.cfg.Name) || f.replica.Halted() != nil || f.raft.status().isWithdrawn() {
 		f.waitTurn(ctx, dead, f.cfg.Timing.Heartbeat)
 		return
 	}
@@ -184,7 +184,7 @@ func (f *failover) watchDisk(ctx context.Context) {
 			f.handOver(ctx, stuck)
 		case stuck > f.cfg.Timing.DiskStall && s.stalled:
 			f.findLeader(ctx)
-		case stuck == 0 && s.stalled:
+		case stuck == 0 && s.stalled && !s.isWithdrawn():
 			f.log.Info("the disk has recovered")
 			f.raft.stall(false)
 		}

@@ -67,8 +67,10 @@ func (l *leadership) run(ctx context.Context) {
 	close(idle)
 	end := func() {}
 	var since time.Time
+	leads := false
 	for ctx.Err() == nil {
-		leads := false
+		led := leads
+		leads = false
 		select {
 		case leads = <-l.raft.elections():
 		case <-ctx.Done():
@@ -82,7 +84,7 @@ func (l *leadership) run(ctx context.Context) {
 		case leads:
 			since = time.Now()
 			end, idle = l.begin(ctx, idle)
-		case ctx.Err() == nil:
+		case ctx.Err() == nil && led:
 			l.log.Info("leadership lost")
 			// After a very short term the node would only lose it again, as with a full disk.
 			if term != 0 && time.Since(since) >= steadyTerm {
@@ -279,7 +281,7 @@ func (l *leadership) announceCommits(ctx context.Context, term uint64) error {
 func (l *leadership) standAgain(ctx context.Context, term uint64) {
 	able := func() bool {
 		s := l.raft.status()
-		return s.state == raft.Follower && s.term == term && !s.stalled && !s.withdrawn && l.replica.Halted() == nil
+		return s.state == raft.Follower && s.term == term && !s.stalled && !s.isWithdrawn() && l.replica.Halted() == nil
 	}
 	for !l.confirmTerm(ctx, l.peers, l.raft.servers().voters(), term, "") { // until Raft's own timer ends the wait
 		if !able() || !async.Sleep(ctx, retryWaitMax) {

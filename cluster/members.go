@@ -458,24 +458,24 @@ func (ms *members) leave(ctx context.Context) error {
 		ms.self.on(stays)
 		return err
 	}
-	return ms.markLeft()
+	ms.markLeft()
+	return nil
 }
 
 // serveRemoved stops this node after its removal. One that has asked for it stops by itself.
 func (ms *members) serveRemoved(context.Context, []byte) ([]byte, error) {
-	err := ms.markLeft()
-	if ms.self.role() != roleLeaving { // also if its disk cannot record that
+	ms.markLeft()
+	if ms.self.role() != roleLeaving {
 		ms.fail(fsm.Errorf(fsm.Conflict, "node", ms.cfg.Name, "was removed from the cluster").
 			WithHint("to rejoin, empty its directory %s except for volumes/, and start it with an invitation from `paceline node invite`, run on a member", ms.cfg.DataDir))
 	}
-	return nil, err
+	return nil, nil
 }
 
-// markLeft records in the data directory that this node has left its cluster.
-func (ms *members) markLeft() error {
+// markLeft records that this node has left its cluster. The node has to stop also if its disk cannot record that.
+func (ms *members) markLeft() {
+	ms.hasLeft.Store(true)
 	if err := ms.self.save(func(id *identity) { id.Left = true }); err != nil {
-		return fsm.Errorf(fsm.Unavailable, "data directory", ms.cfg.DataDir, "cannot record that the node has left: %v", err).
-			WithHint("empty the directory, except for volumes/, before restarting the node")
+		ms.log.Error("cannot record that the node has left; empty its directory, except for volumes/, before restarting it", "directory", ms.cfg.DataDir, "error", err)
 	}
-	return nil
 }

@@ -192,7 +192,7 @@ func (p *peers) serveStatus(ctx context.Context, req []byte) ([]byte, error) {
 	leader, _ := p.raft.leader()
 	s := p.raft.status()
 	mine := progress{Last: s.last, Position: p.replica.position(), Term: s.term, Leader: leader, Outside: !p.self.role().hears()}
-	if s.withdrawn { // without a log, it is the last choice in a failover, also for earlier releases
+	if s.isWithdrawn() { // without a log, it is the last choice in a failover, also for earlier releases
 		mine.Last, mine.Outside = 0, true
 	}
 	mine.Clock = p.replica.clock.wall().UnixNano()
@@ -223,7 +223,7 @@ func (p *peers) ask(ctx context.Context, limit time.Duration, node string) (its 
 
 // serveTerm is a voter's part of [process.confirmTerm].
 func (p *peers) serveTerm(context.Context, []byte) ([]byte, error) {
-	if !p.self.role().hears() || p.raft.status().withdrawn {
+	if !p.self.role().hears() || p.raft.status().isWithdrawn() {
 		return nil, peer.ErrNotLeader // it has forgotten its term, or cannot store a newer one
 	}
 	return binary.AppendUvarint(nil, p.raft.status().term), nil

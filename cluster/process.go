@@ -32,6 +32,7 @@ type process struct {
 	cancel   context.CancelFunc
 	wg       async.Group // ends with ctx
 	stopping atomic.Bool
+	hasLeft  atomic.Bool
 	stopped  chan struct{} // closed when everything has ended
 	// failure ends, with its cause, when the node must not continue.
 	failure    context.Context
@@ -101,7 +102,7 @@ func (p *process) Done() <-chan struct{} { return p.stopped }
 func (p *process) Err() error { return context.Cause(p.failure) }
 
 // Left reports whether the node is no longer a member: it has left, or was removed.
-func (p *process) Left() bool { return p.self.identity().Left }
+func (p *process) Left() bool { return p.hasLeft.Load() }
 
 // reportOldLog calls [Config.OnOldLog]. An empty log is no copy of anything.
 func (p *process) reportOldLog(last uint64) error {

@@ -63,7 +63,7 @@ func (s *raftState) leaderTerm() uint64 {
 
 func (s *raftState) status() (now raftStatus) {
 	if r := s.raft.Load(); r != nil {
-		now = raftStatus{true, r.State(), r.CommitIndex(), r.LastIndex(), r.CurrentTerm(), s.successor.Load() != nil, s.withdrawn.Load() != nil}
+		now = raftStatus{true, r.State(), r.CommitIndex(), r.LastIndex(), r.CurrentTerm(), s.successor.Load() != nil, s.diskFailure()}
 	}
 	return now
 }
@@ -88,6 +88,14 @@ func (s *raftState) setSuccessor(name string) {
 	}
 }
 
+// diskFailure returns why the node has withdrawn, or nil.
+func (s *raftState) diskFailure() error {
+	if now := s.withdrawn.Load(); now != nil {
+		return now.cause
+	}
+	return nil
+}
+
 // follow names the leader while this node is withdrawn.
 func (s *raftState) follow(leader string) {
 	if was := s.withdrawn.Load(); was.leader != leader {
@@ -109,12 +117,14 @@ type raftStatus struct {
 	commit, last, term uint64
 	// stalled says that the node has given up leadership because its disk is stuck.
 	stalled bool
-	// withdrawn says that the node takes no part in Raft, because its disk has failed.
-	withdrawn bool
+	// diskFailure is why the node has withdrawn from Raft, or nil.
+	diskFailure error
 }
 
+func (s raftStatus) isWithdrawn() bool { return s.diskFailure != nil }
+
 // leads reports whether Raft sees this node as the leader and its disk lets it act as one.
-func (s raftStatus) leads() bool { return s.state == raft.Leader && !s.stalled && !s.withdrawn }
+func (s raftStatus) leads() bool { return s.state == raft.Leader && !s.stalled && !s.isWithdrawn() }
 
 // servers is Raft's configuration.
 type servers []raft.Server

@@ -69,7 +69,7 @@ func (s *stableStore) Set(key, value []byte) error {
 // write returns only after a success. Otherwise it holds Raft's main loop until the node stops, and then ends that goroutine.
 // Raft's deferred calls refuse the message that it was handling.
 func (s *stableStore) write(what string, do func() error) {
-	if s.withdrawal.cause() == nil {
+	if s.withdrawal.raft.diskFailure() == nil {
 		err := do()
 		if err == nil {
 			return

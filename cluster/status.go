@@ -102,8 +102,8 @@ func (c *Cluster) trouble() string {
 		return c.self.damage.Error() + "; waiting for a leader that has a quorum without this node"
 	case stop != nil:
 		return "the node has stopped applying the log: " + stop.err.Error()
-	case now.withdrawn:
-		return "the disk has stalled, so the node has withdrawn from Raft: " + c.DiskFailure().Error()
+	case now.isWithdrawn():
+		return "the disk has stalled, so the node has withdrawn from Raft: " + now.diskFailure.Error()
 	case now.stalled:
 		return "the disk has stalled"
 	case hasLeader(c.consensus):
@@ -157,7 +157,7 @@ func (c *Cluster) Ready() error {
 
 // DiskFailure returns the error of the write that has taken this node out of Raft, or nil. Once the disk accepts writes
 // again, the node stops with [ErrRestart].
-func (c *Cluster) DiskFailure() error { return c.consensus.withdrawal.cause() }
+func (c *Cluster) DiskFailure() error { return c.consensus.diskFailure() }
 
 // register adds the node's metrics to a registry, unless that is nil.
 func (c *Cluster) register(r prometheus.Registerer) error {

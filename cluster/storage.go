@@ -220,10 +220,22 @@ func errUnopened(dir string, err error) error {
 		WithHint("check that the directory is writable and the disk is not full")
 }
 
-// isFull reports whether the log has no space for another segment.
-func (d dirStorage) isFull() bool {
+// isWritable reports whether there is space for a segment of the log, and Raft's files can be opened for writing. It
+// changes none of them.
+func (d dirStorage) isWritable() bool {
 	usage, err := disk.Usage(d.dir)
-	return err == nil && usage.Total > 0 && usage.Free < wal.SegmentSize
+	if err == nil && usage.Total > 0 && usage.Free < wal.SegmentSize {
+		return false
+	}
+
+	segments, _ := filepath.Glob(filepath.Join(d.dir, dirWAL, "*")) // the log may be in the other file
+	for _, path := range append(segments, filepath.Join(d.dir, fileBolt)) {
+		f, err := os.OpenFile(path, os.O_WRONLY, 0) //archtest:ok a probe of the disk
+		if err != nil || errors.Join(f.Sync(), f.Close()) != nil {
+			return false
+		}
+	}
+	return true
 }
 
 // SetAside implements [Storage]. It moves the files into a new directory beside

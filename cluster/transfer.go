@@ -133,7 +133,7 @@ func (c *consensus) checkTarget(ctx context.Context, node string) error {
 		case err != nil:
 			return unready
 		case its.Outside:
-			return fmt.Errorf("node %s has not rejoined yet", node)
+			return fmt.Errorf("node %s has not rejoined yet, or its disk has failed", node)
 		case its.Last >= last:
 			return nil
 		}

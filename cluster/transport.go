@@ -49,7 +49,7 @@ func newRaftStream(p *process, r raftView, port *peer.Port) *raftStream {
 // this node's log. The log is then an old copy, so the node restarts and stays outside.
 func (s *raftStream) hears(other peer.Hello) bool {
 	now := s.raft.status()
-	if !s.self.role().hears() || now.withdrawn {
+	if !s.self.role().hears() || now.isWithdrawn() {
 		return false
 	}
 	if !now.started || other.Held <= max(now.last, s.self.identity().Since) {
@@ -117,7 +117,7 @@ func (s *raftStream) dial(name string, timeout time.Duration) (*peer.Stream, err
 	if !known {
 		at = s.raft.servers().addr(name)
 	}
-	if at == "" {
+	if at == "" || s.raft.status().isWithdrawn() {
 		return nil, peer.ErrNotSent
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
@@ -224,7 +224,7 @@ var errTerm = errors.New("the message's term is implausibly far ahead")
 // refuses reports whether this node has withdrawn, or a message has a term that is too far ahead to be real. If
 // so, it answers with an error.
 func (t *raftTransport) refuses(rpc raft.RPC) bool {
-	if t.raft.status().withdrawn {
+	if t.raft.status().isWithdrawn() {
 		rpc.Respond(nil, errNotInRaft)
 		return true
 	}
@@ -305,7 +305,7 @@ func (t *raftTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, r
 	if heartbeat && !t.gate.isShut(id) {
 		t.pacer.holdHeartbeat(string(id))
 	}
-	if now := t.raft.status(); now.stalled || now.withdrawn { // followers must not take a stuck leader for a healthy one
+	if now := t.raft.status(); now.stalled || now.isWithdrawn() { // followers must not take a stuck leader for a healthy one
 		return errStalled
 	}
 	if !heartbeat {
@@ -445,7 +445,7 @@ func (t *raftTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, 
 
 // inject sends a message to this node's own Raft and returns its answer.
 func (t *raftTransport) inject(ctx context.Context, cmd any) (raft.RPCResponse, error) {
-	if t.raft.status().withdrawn {
+	if t.raft.status().isWithdrawn() {
 		return raft.RPCResponse{}, errNotInRaft
 	}
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"slices"
 	"syscall"
 	"time"
 
@@ -15,8 +17,10 @@ import (
 const (
 	// probesToRestart is how many writes in a row must succeed before a withdrawn node restarts.
 	probesToRestart = 3
-	// copyRest is how many times as long as a copy of the state has taken the leader is left alone afterwards.
-	copyRest = 20
+	// After a copy of the state, the leader is left alone for copyRest times as long as it took, but for no longer
+	// than maxCopyRest: writes, reads and tokens at this node wait for the next one.
+	copyRest    = 20
+	maxCopyRest = 2 * time.Second
 )
 
 // withdrawal takes a node whose disk has failed out of Raft, for the rest of this process's life. See ADR 77.
@@ -24,13 +28,13 @@ const (
 //	in Raft ──a write fails──► withdrawn ──the disk accepts writes again──► restart
 //
 // A withdrawn node stays a member, but exchanges no Raft messages. It copies the leader's state instead, so its proxy and
-// its agent go on, and it forwards writes like any follower.
+// its agent go on, and it forwards their writes like any follower.
 type withdrawal struct {
 	*process
 	raft  *raftState
 	peers stateSource
 	port  *peer.Port
-	// leaderships is told when a leader withdraws, because Raft's main loop may be held.
+	// leaderships is told that the node does not lead, because Raft's main loop may be held.
 	leaderships chan<- bool
 	begun       chan struct{}
 	// released ends when the node begins to shut down, and with it a main loop that is held.
@@ -49,17 +53,9 @@ func isDiskFailure(err error) bool {
 	return errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.EIO)
 }
 
-// cause returns why the node has withdrawn, or nil.
-func (w *withdrawal) cause() error {
-	if now := w.raft.withdrawn.Load(); now != nil {
-		return now.cause
-	}
-	return nil
-}
-
 func errWithdrawn(cause error) error {
 	return fsm.Errorf(fsm.Unavailable, "", "", "the node has withdrawn from Raft because of its disk: %v", cause).
-		WithHint("check the disk and the kernel log; the node rejoins by itself once the disk accepts writes")
+		WithHint("check the disk and the kernel log; the node rejoins by itself once the disk accepts writes. Meanwhile, use another node")
 }
 
 // begin withdraws the node, unless it is withdrawn already.
@@ -71,11 +67,9 @@ func (w *withdrawal) begin(cause error) {
 	w.port.Cut(kindRaft)
 	close(w.begun)
 
-	if w.raft.ready.Load() != 0 {
-		select {
-		case w.leaderships <- false:
-		case <-w.released.Done():
-		}
+	select {
+	case w.leaderships <- false:
+	case <-w.released.Done():
 	}
 	w.log.Error("withdrawing from Raft until the disk accepts writes; the proxy and the instances keep running", "error", cause)
 }
@@ -85,7 +79,7 @@ func (w *withdrawal) awaitBegin(ctx context.Context) bool { return waitChange(ct
 
 // restartAfterRepair restarts a withdrawn node when its disk works again.
 func (w *withdrawal) restartAfterRepair(ctx context.Context) {
-	if !w.awaitBegin(ctx) {
+	if !w.awaitBegin(ctx) || !async.Sleep(ctx, w.cfg.DiskRestartDelay) {
 		return
 	}
 
@@ -104,7 +98,7 @@ func (w *withdrawal) restartAfterRepair(ctx context.Context) {
 
 // acceptsWrites replaces the identity file, which takes a new file, a sync and a rename, as a start does.
 func (w *withdrawal) acceptsWrites() bool {
-	if dir, isDir := w.cfg.Storage.(dirStorage); isDir && dir.isFull() {
+	if dir, isDir := w.cfg.Storage.(dirStorage); isDir && !dir.isWritable() {
 		return false
 	}
 	return w.self.save(func(*identity) {}) == nil
@@ -117,7 +111,7 @@ func (w *withdrawal) mirror(ctx context.Context, a *applier) {
 	}
 
 	var restUntil time.Time
-	for async.Sleep(ctx, w.cfg.Timing.Patience) {
+	for async.Sleep(ctx, w.cfg.Timing.Reconcile) {
 		its := w.findLeader(ctx)
 		w.raft.follow(its.Leader)
 		if its.Leader == "" {
@@ -135,12 +129,12 @@ func (w *withdrawal) mirror(ctx context.Context, a *applier) {
 			w.log.Warn("cannot fetch state from peer", "peer", its.Leader, "error", err)
 			continue
 		}
-		a.catchUpWith(s, its.Position)
-		restUntil = time.Now().Add(copyRest * time.Since(began))
+		a.catchUpWith(s, notice{term: its.Term, index: its.Position})
+		restUntil = time.Now().Add(min(copyRest*time.Since(began), maxCopyRest))
 	}
 }
 
-// findLeader returns the progress of the leader that a voter names, or an empty one.
+// findLeader returns the progress of the leader that another node names, or an empty one.
 func (w *withdrawal) findLeader(ctx context.Context) progress {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -151,7 +145,13 @@ func (w *withdrawal) findLeader(ctx context.Context) progress {
 			return its
 		}
 	}
-	return progress{}
+
+	// All voters that this node's Raft knows may have been replaced.
+	others := slices.DeleteFunc(w.dir.all(), func(row peerRow) bool { return !w.isAlive(row) || slices.Contains(voters, row.Name) })
+	if len(others) == 0 {
+		return progress{}
+	}
+	return w.leaderOf(ctx, others[rand.IntN(len(others))].Name)
 }
 
 // leaderOf returns the progress of a node's leader if that confirms that it leads, and otherwise an empty one.

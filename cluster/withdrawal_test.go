@@ -2,14 +2,18 @@ package cluster_test
 
 import (
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/fsm"
 )
 
 // failingStorage is a node's directory whose writes can be made to fail.
@@ -88,6 +92,11 @@ func TestNodeWithAFailedDiskFollowsFromOutside(t *testing.T) {
 			f.awaitWithdrawal(faulty)
 			if err := faulty.Ready(); err == nil || !strings.Contains(err.Error(), "read-only file system") {
 				t.Errorf("its readiness is %v", err)
+			}
+
+			fromAPI := fsm.WithClient(within(t), fsm.Client{Route: "put-template"})
+			if _, err := faulty.Propose(fromAPI, put("refused")); fsm.KindOf(err) != fsm.Unavailable {
+				t.Errorf("a write of the API gives %v", err)
 			}
 
 			// The others hold an election without it.
@@ -169,4 +178,67 @@ func TestSingleNodeWithAFailedDiskKeepsItsState(t *testing.T) {
 	f.start(n)
 	mustPut(t, n.Cluster, "after")
 	sees(t, n, "before", "after")
+}
+
+// withdrawFollower returns the leader, a withdrawn follower and a healthy one.
+func (f *fleet) withdrawFollower() (leader, faulty, healthy *node) {
+	f.t.Helper()
+	faulty = f.followers()[0]
+	breakDisk(faulty, "")
+	mustPut(f.t, f.leader().Cluster, "unstored")
+	f.awaitWithdrawal(faulty)
+	sees(f.t, faulty, "unstored")
+
+	leader = f.leader()
+	at := slices.IndexFunc(f.nodes, func(n *node) bool { return n != leader && n != faulty })
+	return leader, faulty, f.nodes[at]
+}
+
+func TestWithdrawnNodeIsNoPartOfAQuorum(t *testing.T) {
+	t.Parallel()
+	f := running(t, 3, mayBreak)
+	leader, faulty, healthy := f.withdrawFollower()
+	f.eventually("a transfer to it is refused", func() error {
+		if err := leader.TransferLeadership(within(t), faulty.name); err == nil || !strings.Contains(err.Error(), "its disk has failed") {
+			return fmt.Errorf("got %v", err)
+		}
+		return nil
+	})
+
+	f.kill(healthy)
+	if _, err := leader.StrongState(t.Context()); err == nil {
+		t.Error("it has confirmed a read")
+	}
+	f.until("the leader steps down", func() bool { return leader.Status().Leader != leader.name })
+}
+
+func TestWithdrawnNodeLeaves(t *testing.T) {
+	t.Parallel()
+	f := running(t, 3, mayBreak)
+	_, faulty, _ := f.withdrawFollower()
+
+	must(t, faulty.Leave(within(t)))
+	if err := f.ends(faulty); err != nil || !faulty.Left() {
+		t.Errorf("it has ended with %v, and has left: %t", err, faulty.Left())
+	}
+}
+
+// TestRestartOfAWithdrawnNodeIsDelayed has a disk that passes the test for a restart, and one node that waits before it.
+func TestRestartOfAWithdrawnNodeIsDelayed(t *testing.T) {
+	t.Parallel()
+	patient := running(t, 1, mayBreak, func(c *cluster.Config) { c.DiskRestartDelay = time.Hour })
+	eager := running(t, 1, mayBreak)
+	for _, f := range []*fleet{patient, eager} {
+		n := f.nodes[0]
+		breakDisk(n, "log")
+		go func() { _, _ = n.Propose(within(t), put("refused")) }()
+		f.awaitWithdrawal(n)
+	}
+
+	if err := eager.ends(eager.nodes[0]); !errors.Is(err, cluster.ErrRestart) {
+		t.Errorf("without a delay, it has ended with %v", err)
+	}
+	if err := patient.nodes[0].Err(); err != nil {
+		t.Errorf("with a delay, it has ended with %v", err)
+	}
 }

@@ -76,6 +76,10 @@ func (w *writes) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, erro
 		return fsm.Result{}, err
 	}
 	env.Fingerprint, env.Client = fsm.FingerprintFrom(ctx), fsm.ClientFrom(ctx)
+	// A withdrawn node does not apply its commands, so it would lack the results that the API returns.
+	if cause := w.raft.status().diskFailure; cause != nil && env.Client.Route != "" {
+		return fsm.Result{}, errWithdrawn(cause)
+	}
 	ctx, cancel := withDeadline(ctx, defaultProposeWait)
 	defer cancel()
 	if err := w.checkLevel(ctx, cmd); err != nil {

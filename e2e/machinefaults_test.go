@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -75,13 +76,16 @@ func TestReadOnlyDisk(t *testing.T) {
 			must(t, syscall.Kill(own.PID, syscall.SIGKILL))
 			f.vacated("web", faulty)
 
-			out, code := paceline(t.Context(), "-e", faulty.api(), "group", "restart", "web")
+			out, code := paceline(t.Context(), "-e", faulty.api(), "-e", healthy[0].api(), "group", "restart", "web")
 			if code != 0 {
-				t.Fatalf("a restart of the group at the node: exit status %d: %s", code, out)
+				t.Fatalf("a restart of the group, first asked of the node: exit status %d: %s", code, out)
 			}
 			eventually(t, settleDeadline, "a response from a new instance", func() error { return getOK("/")(t.Context(), faulty) })
-			t.Log(paceline(t.Context(), "-e", faulty.api(), "status"))
-			faulty.term()
+
+			f.cli("node", "leave", faulty.name)
+			if code := faulty.gone(); code != 0 {
+				t.Errorf("after leaving, it has exited with %d", code)
+			}
 		})
 	}
 }
@@ -99,20 +103,21 @@ func (f *fleet) transferAmong(two []*node) {
 	})
 }
 
-// TestNodeReturnsWithItsDisk makes the files with term and vote immutable for one election. The same process must rejoin.
+// TestNodeReturnsWithItsDisk makes the file with term and vote immutable for one election. The same process must rejoin.
 func TestNodeReturnsWithItsDisk(t *testing.T) {
 	full(t)
 	needs(t, "chattr")
 	f := loopFleet(t, 3)
 	faulty := f.others(f.leader())[0]
-	files := []string{filepath.Join(faulty.dir, "raft"), filepath.Join(faulty.dir, "raft", "raft.db")}
+	file := filepath.Join(faulty.dir, "raft", "raft.db")
 
-	runTool(t, append([]string{"chattr", "+i"}, files...)...)
+	runTool(t, "chattr", "+i", file)
 	f.transferAmong(f.others(faulty))
 	mustPut(t, f.client(f.others(faulty)...), "during", "the failure")
 	f.awaitConditions(faulty, fsm.ConditionDiskStalled)
+	time.Sleep(5 * time.Second) //archtest:ok the length of the fault, during which the other files are writable
 
-	runTool(t, append([]string{"chattr", "-i"}, files...)...)
+	runTool(t, "chattr", "-i", file)
 	f.whole()
 	f.equalStates()
 	f.awaitConditions(faulty)

@@ -79,6 +79,9 @@ type Environment struct {
 	Wrap func(Cluster) Cluster
 	// WrapStore does the same for the store.
 	WrapStore func(store.Cluster) store.Cluster
+
+	// diskRestartDelay is what the earlier nodes of this process have learnt about its disk.
+	diskRestartDelay time.Duration
 }
 
 // Cluster is what the loops and the agent need of the cluster.
@@ -130,6 +133,7 @@ type Node struct {
 	diagnostics diagnostics
 	routes      routes // at the start, if the node detects its address
 
+	created    time.Time
 	registered atomic.Bool
 	left       atomic.Bool // it has left the cluster, and nobody else knows its instances any more
 	known      bool        // the cluster has known this process; for keepRegistered
@@ -144,7 +148,7 @@ func New(cfg config.Config, env Environment) (n *Node, err error) {
 	if err := cfg.Normalise(); err != nil {
 		return nil, err
 	}
-	n = &Node{cfg: cfg, env: env, log: cfg.Logger, reg: prometheus.NewRegistry(), failed: make(chan error, 1)}
+	n = &Node{cfg: cfg, env: env, log: cfg.Logger, reg: prometheus.NewRegistry(), failed: make(chan error, 1), created: time.Now()}
 	if n.log == nil {
 		if n.log, err = cfg.NewLogger(); err != nil {
 			return nil, err
@@ -218,7 +222,7 @@ func (n *Node) newCluster() (err error) {
 		AdvertisePeer: n.cfg.Advertise, AdvertiseGossip: n.cfg.Advertise, APIAddr: n.cfg.AdvertisedAPI(),
 		BootstrapExpect: n.cfg.BootstrapExpect, Join: n.cfg.Join,
 		NonVoter: n.cfg.NonVoter, MaxVoters: n.cfg.MaxVoters, DeadVoterGrace: n.cfg.DeadNodeGrace, HoldFeatureLevel: n.cfg.HoldFeatureLevel, Keys: keys,
-		Timing: timing, LogStore: n.cfg.LogStore, OnOldLog: n.holdVolumes,
+		Timing: timing, LogStore: n.cfg.LogStore, OnOldLog: n.holdVolumes, DiskRestartDelay: n.env.diskRestartDelay,
 		Logger: n.base, Metrics: n.reg, Network: n.env.Network, Storage: n.env.Storage, Clock: n.env.Clock,
 	}
 	if n.trail != nil {
@@ -468,7 +472,9 @@ func (n *Node) Restart(ctx context.Context) (*Node, error) {
 	if err := n.Stop(end); err != nil {
 		n.log.Warn("the node did not shut down gracefully", "err", err)
 	}
-	next, err := New(cfg, n.env)
+	env := n.env
+	env.diskRestartDelay = n.nextDiskRestartDelay()
+	next, err := New(cfg, env)
 	if err != nil {
 		return nil, err
 	}

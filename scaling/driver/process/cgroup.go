@@ -389,17 +389,27 @@ func removeCgroups(dirs []string) {
 	}
 }
 
-// outOfMemory reports whether the kernel has killed a process of a group
-// for lack of memory.
-func outOfMemory(dirs []string) bool {
+// outOfMemory returns the note for an instance of which the kernel has killed a process for lack of memory, or "". The
+// kernel also counts the kills when the machine has run out, which no higher limit would prevent.
+func outOfMemory(dirs []string) string {
 	for _, dir := range dirs {
-		for _, file := range []string{"memory.events", "memory.oom_control"} {
-			b, _ := os.ReadFile(filepath.Join(dir, file))
-			for line := range strings.Lines(string(b)) {
-				if n, ok := strings.CutPrefix(strings.TrimSpace(line), "oom_kill "); ok && n != "0" {
-					return true
-				}
-			}
+		if !hasCounted(dir, "memory.events", "oom_kill ") && !hasCounted(dir, "memory.oom_control", "oom_kill ") {
+			continue
+		}
+		if hasCounted(dir, "memory.events", "oom ") || hasCounted(dir, "memory.failcnt", "") || hasCounted(dir, "memory.memsw.failcnt", "") {
+			return "exceeded its memory limit"
+		}
+		return "out of memory"
+	}
+	return ""
+}
+
+// hasCounted reports whether a group's file has a counter above 0 after a prefix.
+func hasCounted(dir, file, prefix string) bool {
+	b, _ := os.ReadFile(filepath.Join(dir, file))
+	for line := range strings.Lines(string(b)) {
+		if n, ok := strings.CutPrefix(strings.TrimSpace(line), prefix); ok && n != "0" {
+			return true
 		}
 	}
 	return false

@@ -115,11 +115,8 @@ func reap(pid int) driver.Exit {
 // who wait.
 func (d *Driver) conclude(i *instance, e driver.Exit) {
 	r := i.record()
-	if outOfMemory(r.Cgroup) {
-		e.Note = "exceeded its memory limit"
-		if r.Resources.MemoryMiB == 0 { // it was the machine's that ran out
-			e.Note = "out of memory"
-		}
+	if note := outOfMemory(r.Cgroup); note != "" {
+		e.Note = note
 	}
 	allGone := d.killLeftovers(i.dir, &r)
 	if !allGone {
