@@ -19,7 +19,7 @@ type NodeUsage struct {
 }
 
 // MachineUsage is what all programs on a node's machine use, measured every 10 seconds. If the node runs in a container or
-// cgroup with a CPU or memory limit, the figures for that resource are those of the cgroup.
+// cgroup with a limit, the figures for that resource are those of the cgroup or the machine, whichever is fuller.
 type MachineUsage struct {
 	// CPU is the average number of busy cores since the previous measurement.
 	CPU float64 `json:"cpu"`

@@ -194,7 +194,8 @@ func TestUsageIsShown(t *testing.T) {
 	f := running(t, 2)
 	reserving := steady()
 	reserving.Resources.MemoryMiB = 300
-	group(t, f, "web", 2, 2, reserving)
+	reserving.Name = "web"
+	define(t, f, reserving, fsm.Group{Name: "web", Template: "web", EveryNode: true})
 
 	cells := regexp.MustCompile(`300\.0 MiB +[\d.]+ CPU, [1-9][\d.]* [MG]iB`)
 	for _, command := range []string{"node list", "instance list -o wide"} {

@@ -50,11 +50,16 @@ func listInstanceUsage(c *call) error {
 		return err
 	}
 
+	all := s.Instances.From(p.from())
+	if group := c.query.Get("group"); group != "" {
+		all = s.InstancesOf(group)
+	}
+
 	// One more than a page, to know whether another follows. Only their nodes are asked.
 	rows := func(yield func(string, *fsm.Instance) bool) {
 		count, keep := 0, c.keepInstance()
-		for id, i := range shownInstances(s, s.Instances.From(p.from())) {
-			if !keep(i) {
+		for id, i := range shownInstances(s, all) {
+			if id <= p.after || !keep(i) {
 				continue
 			}
 			count++

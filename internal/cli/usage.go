@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -51,8 +52,8 @@ func (cells usageCells) readNodes(ctx context.Context, c *client.Client) {
 
 // readInstances reads the page that the options select.
 func (cells usageCells) readInstances(ctx context.Context, c *client.Client, opts ...client.Option) {
-	// A watch has to go on from the index of the instances, not from that of their usage.
-	page, err := c.ListInstanceUsage(ctx, append(slices.Clone(opts), client.Capture(&client.Meta{}))...)
+	// In a watch, only the read of the instances blocks, and gives the next index.
+	page, err := c.ListInstanceUsage(ctx, append(slices.Clone(opts), client.WithIndex(0, time.Second), client.Capture(&client.Meta{}))...)
 	if err != nil {
 		return
 	}

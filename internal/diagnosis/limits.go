@@ -44,6 +44,7 @@ const (
 	usualSkew = 2 * time.Second // clocks may differ by so much
 
 	tokenNotice = 7 * 24 * time.Hour // a token is reported for so long before it expires, or for the last quarter of its life
+	expiryTold  = 24 * time.Hour     // and for so long afterwards
 	briefToken  = 24 * time.Hour     // a token that is valid for no longer is meant to expire
 )
 

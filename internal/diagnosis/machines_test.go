@@ -104,6 +104,14 @@ func TestClockSkew(t *testing.T) {
 	}
 }
 
+func TestSkewOfTwoClocks(t *testing.T) {
+	c := newCluster(t)
+	for node, ahead := range map[string]time.Duration{"n1": 0, "n3": -time.Hour} {
+		c.in.Reports[node] = diagnosis.Report{At: c.in.Now, Clock: c.in.Now.Add(ahead), ClockAhead: ahead}
+	}
+	c.expect("clock_skew n3")
+}
+
 func TestTokenExpiring(t *testing.T) {
 	const day = 24 * time.Hour
 	for _, c := range []struct {
@@ -114,7 +122,8 @@ func TestTokenExpiring(t *testing.T) {
 		{day, 23 * time.Hour, ""},
 		{90 * day, 82 * day, ""},
 		{90 * day, 84 * day, "an API token expires in 6d"},
-		{90 * day, 90 * day, ""},
+		{90 * day, 90*day + 2*time.Hour, "an API token expired 2h ago"},
+		{90 * day, 91 * day, ""},
 		{4 * day, 2 * day, ""},
 		{4 * day, 3 * day, "an API token expires in 24h"},
 	} {

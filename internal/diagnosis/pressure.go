@@ -102,6 +102,15 @@ func (m Machine) Observe(u client.MachineUsage, now time.Time, after time.Durati
 	return next
 }
 
+// In returns the machine with its times converted from the clock of its measurements to another one.
+func (m Machine) In(convert func(time.Time) time.Time) *Machine {
+	converted := &Machine{Usage: m.Usage, Pressure: map[string]time.Time{}}
+	for code, since := range m.Pressure {
+		converted.Pressure[code] = convert(since)
+	}
+	return converted
+}
+
 // nodePressure reports the pressures whose code is the rule's.
 func nodePressure(d *diagnosis) {
 	p := pressures[d.rule.Code]

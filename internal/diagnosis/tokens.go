@@ -1,33 +1,43 @@
 package diagnosis
 
 import (
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
-// tokenExpiring reports all tokens in one finding. It does not name them, because only admins may list tokens.
+// tokenExpiring has one finding for each date on which tokens expire. It does not name them, because only admins may list tokens.
 func tokenExpiring(d *diagnosis) {
-	var count int
-	var since, first time.Time
+	type expiry struct {
+		count        int
+		since, first time.Time
+	}
+
+	byDate := map[string]expiry{}
 	for _, t := range d.State.Tokens.All() {
 		lifetime := t.ExpiresAt.Sub(t.CreatedAt)
-		if t.ExpiresAt.IsZero() || t.Expired(d.Now) || lifetime <= briefToken {
+		from := t.ExpiresAt.Add(-min(tokenNotice, lifetime/4))
+		if t.ExpiresAt.IsZero() || lifetime <= briefToken || d.Now.Before(from) || d.Now.Sub(t.ExpiresAt) >= expiryTold {
 			continue
 		}
 
-		if from := t.ExpiresAt.Add(-min(tokenNotice, lifetime/4)); !d.Now.Before(from) {
-			count++
-			since = earliest(since, from)
-			first = earliest(first, t.ExpiresAt)
-		}
+		date := t.ExpiresAt.UTC().Format(time.DateOnly)
+		e := byDate[date]
+		byDate[date] = expiry{count: e.count + 1, since: earliest(e.since, from), first: earliest(e.first, t.ExpiresAt)}
 	}
 
-	const hint = "see paceline token list; create a replacement for each, and delete the old one once nothing uses it"
-	left := format.Age(first.Sub(d.Now))
-	if count == 1 {
-		d.report("", since, hint, "an API token expires in %s", left)
-	} else if count > 1 {
-		d.report("", since, hint, "%d API tokens expire soon, the first in %s", count, left)
+	for _, date := range slices.Sorted(maps.Keys(byDate)) {
+		e := byDate[date]
+		subject := "an API token"
+		if e.count > 1 {
+			subject = "the first of " + format.Count(e.count, "API token")
+		}
+		event := "expires in " + format.Age(e.first.Sub(d.Now))
+		if !d.Now.Before(e.first) {
+			event = "expired " + format.Age(d.Now.Sub(e.first)) + " ago"
+		}
+		d.report(date, e.since, "as an admin, see paceline token list; create a replacement, and delete the old token once nothing uses it", "%s %s", subject, event)
 	}
 }

@@ -40,7 +40,8 @@ func (n *Node) measureMachine(ctx context.Context) {
 			continue
 		}
 
-		machine = machine.Observe(usage, n.cluster.Now(), n.cfg.PressureAfter)
+		// The cluster's time would jump by the length of an outage when a leader is first heard.
+		machine = machine.Observe(usage, time.Now(), n.cfg.PressureAfter)
 		n.diagnostics.machine.Store(&measurement{machine: machine, at: time.Now()})
 	}
 }
@@ -61,7 +62,7 @@ func (n *Node) machine() *diagnosis.Machine {
 	if last == nil || time.Since(last.at) > measurementLasts {
 		return nil
 	}
-	return &last.machine
+	return last.machine.In(func(t time.Time) time.Time { return n.cluster.Now().Add(-time.Since(t)) })
 }
 
 // wallClock returns the time of the machine's clock, which may be wrong.

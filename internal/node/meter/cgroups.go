@@ -100,6 +100,7 @@ func (c cgroups) limitedMemory(machineBytes int64) (used, limit int64) {
 
 	stat := readText(dir, "memory.stat")
 	cached := cmp.Or(field(stat, "total_inactive_file")+field(stat, "total_active_file"), field(stat, "inactive_file")+field(stat, "active_file"))
+	cached += field(stat, "slab_reclaimable")
 	return max(number(readFirst(dir, "memory.current", "memory.usage_in_bytes"))-cached, 0), limit
 }
 

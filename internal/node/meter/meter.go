@@ -1,12 +1,14 @@
 // Package meter measures what the programs on a node's machine use. Where a cgroup limits the node, as in a container,
-// that cgroup is its machine.
+// it reports whichever of the two is closer to its limit: containers of Docker and other programs are outside of it.
 package meter
 
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
-	"time"
+	"slices"
+	"strings"
 
 	"github.com/shirou/gopsutil/v4/common"
 	"github.com/shirou/gopsutil/v4/cpu"
@@ -21,22 +23,23 @@ type Meter struct {
 	// files tells gopsutil where /proc is.
 	files   context.Context
 	cgroups cgroups
+	// allowed are the names of the cores that this process may use; nil for all.
+	allowed map[string]bool
 	last    cpuTime
 }
 
-// cpuTime is a reading of the CPU time that a machine or a cgroup has used, and could have used.
+// cpuTime is a reading of the CPU time that was used. Times are in seconds, and count from any beginning.
 type cpuTime struct {
-	// cgroup is empty for the machine.
-	cgroup string
-	cores  float64
-	// busy and elapsed are in seconds, and count from any beginning. elapsed is that of one core.
-	busy, elapsed float64
+	elapsed, cores, busy float64
+	// cgroup is the directory of the one that limits this process, if any.
+	cgroup                  string
+	cgroupCores, cgroupBusy float64
 }
 
 // New returns a meter that finds proc and sys below a directory.
 func New(root string) *Meter {
 	files := context.WithValue(context.Background(), common.EnvKey, common.EnvMap{common.HostProcEnvKey: filepath.Join(root, "proc")})
-	m := &Meter{files: files, cgroups: findCgroups(root)}
+	m := &Meter{files: files, cgroups: findCgroups(root), allowed: allowedCores(root)}
 	m.last, _ = m.readCPU() // without it, the first Read fails
 	return m
 }
@@ -49,11 +52,10 @@ func (m *Meter) Read(dockerDir string) (u client.MachineUsage, err error) {
 	}
 	before := m.last
 	m.last = now
-	if before.cores == 0 || before.cgroup != now.cgroup || now.elapsed <= before.elapsed {
+	if before.cores != now.cores || now.elapsed <= before.elapsed {
 		return u, errors.New("there is no earlier reading of the CPU")
 	}
-	u.CPUTotal = now.cores
-	u.CPU = min(max(now.busy-before.busy, 0)/(now.elapsed-before.elapsed), now.cores)
+	u.CPU, u.CPUTotal = now.since(before)
 
 	u.MemoryBytes, u.MemoryTotalBytes, err = m.readMemory()
 	if err != nil {
@@ -70,35 +72,71 @@ func (m *Meter) Read(dockerDir string) (u client.MachineUsage, err error) {
 	return u, nil
 }
 
+// since returns the busy and all cores of the machine or the cgroup, whichever has used the larger share since a reading.
+func (t cpuTime) since(before cpuTime) (busy, cores float64) {
+	rate := func(from, to, most float64) float64 { return min(max(to-from, 0)/(t.elapsed-before.elapsed), most) }
+
+	busy = rate(before.busy, t.busy, t.cores)
+	if t.cgroup == "" || t.cgroup != before.cgroup {
+		return busy, t.cores
+	}
+	if own := rate(before.cgroupBusy, t.cgroupBusy, t.cgroupCores); own/t.cgroupCores >= busy/t.cores {
+		return own, t.cgroupCores
+	}
+	return busy, t.cores
+}
+
 func (m *Meter) readCPU() (cpuTime, error) {
 	all, err := cpu.TimesWithContext(m.files, true)
+	if m.allowed != nil {
+		all = slices.DeleteFunc(all, func(t cpu.TimesStat) bool { return !m.allowed[t.CPU] })
+	}
 	if err != nil || len(all) == 0 {
 		return cpuTime{}, errors.Join(errors.New("cannot read the CPU times"), err)
 	}
 
-	machine := cpuTime{cores: float64(len(all))}
+	now := cpuTime{cores: float64(len(all))}
 	for _, t := range all {
 		// A core that the hypervisor has taken away is not available either.
 		busy := t.User + t.Nice + t.System + t.Irq + t.Softirq + t.Steal
-		machine.busy += busy
-		machine.elapsed += (busy + t.Idle + t.Iowait) / machine.cores
+		now.busy += busy
+		now.elapsed += (busy + t.Idle + t.Iowait) / now.cores
 	}
 
-	dir, cores, busy := m.cgroups.limitedCPU(machine.cores)
-	if dir == "" {
-		return machine, nil
-	}
-	return cpuTime{cgroup: dir, cores: cores, busy: float64(busy) / float64(time.Second), elapsed: machine.elapsed}, nil
+	dir, cores, busy := m.cgroups.limitedCPU(now.cores)
+	now.cgroup, now.cgroupCores, now.cgroupBusy = dir, cores, busy.Seconds()
+	return now, nil
 }
 
+// allowedCores reads this process's affinity, such as "0-3,8". It returns nil if there is none.
+func allowedCores(root string) map[string]bool {
+	_, rest, found := strings.Cut(readText(root, "proc/self/status"), "Cpus_allowed_list:")
+	if !found {
+		return nil
+	}
+
+	allowed := map[string]bool{}
+	list, _, _ := strings.Cut(rest, "\n")
+	for span := range strings.SplitSeq(list, ",") {
+		first, last, _ := strings.Cut(span, "-")
+		for core := number(first); core <= max(number(first), number(last)); core++ {
+			allowed[fmt.Sprint("cpu", core)] = true
+		}
+	}
+	return allowed
+}
+
+// readMemory returns the figures of the machine or the cgroup, whichever is fuller.
 func (m *Meter) readMemory() (used, total int64, err error) {
 	machine, err := mem.VirtualMemoryWithContext(m.files)
 	if err != nil {
 		return 0, 0, err
 	}
+	used, total = int64(machine.Total-machine.Available), int64(machine.Total)
 
-	if used, limit := m.cgroups.limitedMemory(int64(machine.Total)); limit > 0 {
-		return used, limit, nil
+	own, limit := m.cgroups.limitedMemory(total)
+	if limit > 0 && float64(own)/float64(limit) >= float64(used)/float64(total) {
+		return own, limit, nil
 	}
-	return int64(machine.Total - machine.Available), int64(machine.Total), nil
+	return used, total, nil
 }

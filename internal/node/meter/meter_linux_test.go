@@ -60,6 +60,18 @@ func TestRead(t *testing.T) {
 			after: files{v2 + "unit/cpu.stat": "usage_usec 5000000"},
 			cpu:   0.4, cores: 0.5, memoryMiB: 200, memoryMax: 512,
 		},
+		"a machine that is fuller than the cgroup": {
+			before: files{
+				"proc/self/cgroup": "0::/", v2 + "cpu.max": "100000 100000", v2 + "cpu.stat": "usage_usec 1",
+				v2 + "memory.max": "1073741824", v2 + "memory.current": "1048576",
+			},
+			after: files{v2 + "cpu.stat": "usage_usec 1000000"},
+			cpu:   1.5, cores: 2, memoryMiB: 1000, memoryMax: 4000,
+		},
+		"bound to some cores": {
+			before: files{"proc/self/status": "Name:\tpaceline\nCpus_allowed_list:\t1,4-7\nMems_allowed_list:\t0"},
+			cpu:    0.5, cores: 1, memoryMiB: 1000, memoryMax: 4000,
+		},
 		"version 1, in a container": {
 			before: files{
 				"proc/self/cgroup":          "3:cpu,cpuacct:/docker/abc\n2:memory:/docker/abc\n0::/",
@@ -67,8 +79,8 @@ func TestRead(t *testing.T) {
 				v1 + "memory.limit_in_bytes": "268435456", v1 + "memory.usage_in_bytes": "209715200",
 				v1 + "memory.stat": "inactive_file 1\ntotal_inactive_file 104857600",
 			},
-			after: files{v2 + "cpuacct/cpuacct.usage": "3500000000"},
-			cpu:   0.25, cores: 1, memoryMiB: 100, memoryMax: 256,
+			after: files{v2 + "cpuacct/cpuacct.usage": "9000000000"},
+			cpu:   0.8, cores: 1, memoryMiB: 100, memoryMax: 256,
 		},
 	} {
 		root := t.TempDir()
