@@ -103,3 +103,21 @@ func TestReports(t *testing.T) {
 		}
 	})
 }
+
+func TestReportsCompareClocks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := fsmtest.New()
+		c.Node(fsm.Node{Name: "n1"})
+		c.Node(fsm.Node{Name: "current"})
+
+		own := func() diagnosis.Report { return diagnosis.Report{Clock: time.Now()} }
+		slowClock := func() time.Time { return time.Now().Add(-time.Minute) }
+		reports := remote.NewReports("n1", &peers{state: c.State()}, own, slowClock)
+		reports.Serve()
+		go reports.Run(t.Context())
+
+		if got := reports.Recent(t.Context())["current"].ClockAhead; got != time.Minute {
+			t.Errorf("its clock is %s ahead", got)
+		}
+	})
+}

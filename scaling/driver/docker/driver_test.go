@@ -71,6 +71,15 @@ func TestContainerIsConfined(t *testing.T) {
 	}
 }
 
+func TestRootDir(t *testing.T) {
+	dir := open(t).RootDir(t.Context())
+	info, err := ask("GET", "/info", nil)
+	must(t, err)
+	if dir == "" || !strings.Contains(string(info), fmt.Sprintf(`"DockerRootDir":%q`, dir)) {
+		t.Errorf("got %q", dir)
+	}
+}
+
 func TestOutOfMemory(t *testing.T) {
 	n, s := open(t), app("a", "hoard")
 	if info, _ := ask("GET", "/info", nil); !strings.Contains(info, `"MemoryLimit":true,"SwapLimit":true`) {
