@@ -203,10 +203,14 @@ func (tx *Tx) checkReachesData(vs *VolumeSet, to Release) error {
 		return nil
 	case !exists:
 		return tx.mayTouch("template", vs.Template)
-	case to.Template == stored.Template || tx.Level() < LevelSafeguards:
+	case tx.Level() < LevelSafeguards:
 		return nil
+	case to.Template != stored.Template:
+		return cmp.Or(tx.mayTouch("template", stored.Template), tx.mayTouch("template", vs.Template))
+	case len(vs.Attached()) < len(vs.Volumes) && len(tx.MountsOf(to)) > 0: // it could mount a detached one, now or next
+		return tx.mayTouch("template", vs.Template)
 	}
-	return cmp.Or(tx.mayTouch("template", stored.Template), tx.mayTouch("template", vs.Template))
+	return nil
 }
 
 func (tx *Tx) storeAttached(vs, old *VolumeSet) error {
