@@ -113,7 +113,7 @@ func (b *batch) applyUnreviewed(c *call) error {
 	return b.apply(&attempt)
 }
 
-// checkNeedsNoReview refuses the changes that the CLI refuses without --plan, unless the request names their value.
+// checkNeedsNoReview refuses the changes that the CLI refuses without --plan, except a version that the request names.
 func (b *batch) checkNeedsNoReview(plan *fsm.Plan) error {
 	fields := map[fsm.Ref]json.RawMessage{}
 	for _, d := range b.request.Items {
@@ -122,12 +122,10 @@ func (b *batch) checkNeedsNoReview(plan *fsm.Plan) error {
 
 	for _, item := range plan.Items {
 		item.Retries = item.Retries && followsTemplate(fields[item.Ref])
-		why := deploy.ReasonToReview(item)
-		if why == "" || (item.Kind == fsm.KindBackupSchedule && objectOf(fields[item.Ref])["keep"] != nil) {
-			continue
+		if why := deploy.ReasonToReview(item); why != "" {
+			return fsm.Errorf(fsm.Conflict, "", "", "nothing was changed: %s", why).
+				WithHint("to apply it anyway, review it with POST /v1/plan, and send its hash as \"plan\"")
 		}
-		return fsm.Errorf(fsm.Conflict, "", "", "nothing was changed: %s", why).
-			WithHint("to apply it anyway, review it with POST /v1/plan, and send its hash as \"plan\"")
 	}
 	return nil
 }

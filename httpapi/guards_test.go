@@ -256,3 +256,23 @@ func TestConditionalActionAtBothLevels(t *testing.T) {
 		problem(t, a.do("POST", "/v1/groups/none/retry", "", tag), http.StatusNotFound, fsm.NotFound)
 	}
 }
+
+func TestApplyWithoutAPlanDeletesNoBackups(t *testing.T) {
+	const fewer = `{"at":"0 4 * * *","dir":"backups","keep":1}`
+	f := newFixture(t, "apply")
+	problem(t, f.applyOne("backup-schedule", "nightly", fewer, false), http.StatusConflict, fsm.Conflict)
+	want[fsm.Plan](t, f.applyOne("backup-schedule", "nightly", fewer, true), http.StatusOK)
+}
+
+func TestTokenCannotMountADetachedVolume(t *testing.T) {
+	a := apiAtLevel(t, fsm.NewestLevel)
+	a.cluster.Secure()
+	want[fsm.Template](t, a.do("PUT", "/v1/templates/pg", `{"command":"@sample","volumes":[{"name":"data"}]}`), http.StatusCreated)
+	want[fsm.Template](t, a.do("PUT", "/v1/templates/mine", `{"command":"@sample"}`), http.StatusCreated)
+	token := a.makeToken(`{"name":"team","role":"deployer","groups":["db","mine"]}`)
+	want[fsm.Group](t, a.do("PUT", "/v1/groups/db", `{"template":"pg","minSize":1,"maxSize":1}`), http.StatusCreated)
+	want[fsm.Group](t, a.do("PATCH", "/v1/groups/db?changeVolumes=true", `{"template":"mine"}`), http.StatusOK)
+
+	want[client.Deployment](t, a.do("POST", "/v1/groups/db/deploy", `{"template":{"args":["x"]}}`, token), http.StatusOK)
+	problem(t, a.do("POST", "/v1/groups/db/deploy", `{"template":{"volumes":[{"name":"data"}]}}`, token), http.StatusForbidden, fsm.Forbidden)
+}

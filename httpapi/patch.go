@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"reflect"
 
@@ -38,6 +39,12 @@ type guard struct {
 	check func(c *call, s *fsm.State, cmd fsm.Command) (guarded fsm.Command, warning string, err error)
 }
 
+// guardRefusal is the error of a guard, which no command brings into the audit trail.
+type guardRefusal struct{ error }
+
+// Unwrap returns the guard's own error.
+func (r guardRefusal) Unwrap() error { return r.error }
+
 func (g guard) isNeededFor(description []byte) bool {
 	return g.concerns != nil && g.concerns(description)
 }
@@ -67,6 +74,9 @@ func (r resource[T]) patch(c *call) error {
 			w, err = r.patchOnce(c, s, patch, want)
 			return err
 		})
+		if _, isRefused := errors.AsType[guardRefusal](err); isRefused {
+			c.note(err)
+		}
 		switch {
 		case err == nil:
 			return reply(c, w, func(row *T) any { return row })
@@ -117,7 +127,7 @@ func (r resource[T]) patchOnce(c *call, s *fsm.State, patch map[string]any, want
 			return w, err
 		}
 		if cmd, _, err = r.guard.check(c, s, cmd); err != nil {
-			return w, err
+			return w, guardRefusal{err}
 		}
 	}
 	return propose(fsm.WithRequestID(c.ctx, id), c.s.cfg.Cluster, cmd, r.table, key)

@@ -72,12 +72,14 @@ func (r resource[T]) putOnState(c *call, raw []byte, want *uint64) (again bool, 
 		revision = fsm.RevisionFor(old, want)
 	}
 	if err := s.CheckRevision(r.noun, key, want, revision); err != nil {
+		c.note(c.failedCondition(err))
 		return false, err
 	}
 
 	cmd, warning := command(&revision), ""
 	if isGuarded {
 		if cmd, warning, err = r.guard.check(c, s, cmd); err != nil {
+			c.note(err)
 			return false, err
 		}
 	}

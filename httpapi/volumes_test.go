@@ -217,6 +217,9 @@ func TestInstanceOnADownNodeIsNotHealthy(t *testing.T) {
 			t.Errorf("%s: %+v", path, l.Items)
 		}
 	}
+	if tag := a.do(http.MethodGet, "/v1/instances/db-1", "").Header().Get("ETag"); tag != "" {
+		t.Errorf("the ETag %s would still match when the node is back", tag)
+	}
 	if i := want[fsm.Instance](t, a.do(http.MethodGet, "/v1/instances/db-1", ""), 200); i.HealthReason != client.HealthNodeDown {
 		t.Errorf("instance: %+v", i)
 	}

@@ -136,9 +136,12 @@ func (o *origin) decodeLocally(v any, d document, kind string) error {
 // warnOfBlanks warns of objects with nothing under them. Reading service: as {} would publish a private program.
 func (a *app) warnOfBlanks(o *origin) {
 	for _, blank := range o.blanks {
-		effect := "none of its settings apply; write null if you mean that"
-		if blank.Field == "service" {
+		effect := "it counts as null, which removes what it had; write null if you mean that"
+		switch blank.Field {
+		case "service":
 			effect = "the group has no route; write service: {} to give it one"
+		case "service.https", "service.internal": // a node refuses them, or the change has a warning of its own
+			continue
 		}
 		a.notef("warning: %s:%d: %s has no value, so %s, or remove the line", o.file, blank.Line, blank.Field, effect)
 	}

@@ -25,7 +25,7 @@ type Decoder struct {
 	// Explanations say, by field, what is wrong with values that the last Decode let pass. A node
 	// will refuse them, but cannot name the units, the syntax and the habits that only files have.
 	Explanations map[string]string
-	// BlankSections are the objects that the last Decode found without a value, and took for null.
+	// BlankSections are the objects and lists that the last Decode found without a value, and took for null.
 	BlankSections []Blank
 
 	shapes map[reflect.Type]map[string]reflect.Type
@@ -161,7 +161,7 @@ func (d *Decoder) object(v *Value, t reflect.Type, at place) (map[string]any, er
 }
 
 // checkBlank refuses a field without a value, as an unset variable leaves it in a generated file: taking it for
-// null would remove a limit or a host. An object passes and is noted, because its fields may be commented out.
+// null would remove a limit or a host. An object or another list passes and is noted: its entries may be commented out.
 func (d *Decoder) checkBlank(v *Value, t reflect.Type, at place) error {
 	if t == nil || v.Kind != Null || v.Text != "" || v.isJSON {
 		return nil
@@ -170,7 +170,8 @@ func (d *Decoder) checkBlank(v *Value, t reflect.Type, at place) error {
 		t = t.Elem()
 	}
 
-	if t.Kind() == reflect.Struct || t.Kind() == reflect.Map {
+	isRoute := at.key == "hosts" || at.key == "listeners"
+	if t.Kind() == reflect.Struct || t.Kind() == reflect.Map || (t.Kind() == reflect.Slice && !isRoute) {
 		d.BlankSections = append(d.BlankSections, Blank{Field: at.String(), Line: at.line})
 		return nil
 	}

@@ -118,7 +118,7 @@ var mistakes = map[string]string{
 	"{\n\"a\": \"C:\\dir\"}":            "f:2: a backslash",
 	`{"args": [null]}`:                  "args contains null",
 	"name: a\nresources:\n  memoryMiB:": "f:3: resources.memoryMiB has no value",
-	"args:\nname: a":                    "f:1: args has no value",
+	"version:\nname: a":                 "f:1: version has no value",
 	"stop: {grace: }":                   "f:1: stop.grace has no value",
 	"name: a\ncomand: b":                "f:2: comand is not a known field; did you mean command?",
 	"stop:\n  grace: 5":                 `f:2: stop.grace must be a duration`,
