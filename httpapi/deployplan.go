@@ -2,6 +2,8 @@ package httpapi
 
 import (
 	"net/http"
+	"slices"
+	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -28,6 +30,9 @@ func planDeploy(c *call) error {
 		if !fsm.ValidDigest(body.Upload.Digest) {
 			return invalidField("body", "", "upload.digest", "must be the digest of an artifact")
 		}
+		if err := s.AdmitArtifact(c.caller.Actor(), body.Upload.Digest, min(max(body.Upload.Size, 1), fsm.MaxArtifact)); err != nil {
+			return err
+		}
 		s, err = s.AssumingUpload(c.caller.Actor(), *body.Upload)
 		if err != nil {
 			return err
@@ -46,8 +51,15 @@ func planDeploy(c *call) error {
 		return err
 	}
 
-	template := &plan.Items[0]
+	template, group := &plan.Items[0], &plan.Items[1]
 	template.Consequences = append(template.Consequences, d.notes...)
+
+	// It launches instances although no setting changes, which programs must be able to see.
+	isResumption := func(text string) bool { return strings.HasPrefix(text, "resumes rollout") }
+	if slices.ContainsFunc(group.Consequences, isResumption) {
+		group.Result = fsm.PlanChanged
+	}
+
 	c.inspectPlannedImages(plan)
 	return c.json(http.StatusOK, plan)
 }

@@ -55,7 +55,7 @@ func TestThePlanOfADeploy(t *testing.T) {
 
 	a.deploy(`{"template":{"userData":"x"}}`, http.StatusOK)
 	a.advanceShop(fsm.RolloutFailed)
-	expect("", `{}`, "resumes rollout")
+	expect("", `{}`, "group/shop changed [] [resumes rollout")
 
 	problem(t, a.do("POST", deployShop+"/plan", `{"group":{"minSize":3,"maxSize":2}}`), http.StatusUnprocessableEntity, fsm.Invalid)
 }
@@ -84,4 +84,26 @@ func TestThePlanOfADeployTakesTheRightsOfTheDeploy(t *testing.T) {
 	a.planShop("", firstShop, shop)
 	problem(t, a.do("POST", "/v1/groups/web/deploy/plan", firstShop, shop), http.StatusForbidden, fsm.Forbidden)
 	problem(t, a.do("POST", deployShop+"/plan", firstShop, operator), http.StatusForbidden, fsm.Forbidden)
+}
+
+func TestThePlanOfADeployChecksTheQuotaOfUploads(t *testing.T) {
+	a := newClosed(t)
+	shop := a.makeToken(`{"name":"shop","role":"deployer","groups":["shop"]}`)
+	token, err := a.cluster.State().Tokens.Lookup("shop")
+	must(t, err)
+
+	for n := range 1000 {
+		artifact := fsm.Artifact{Digest: fmt.Sprintf("%s%064x", fsm.DigestPrefix, n), Size: fsm.MaxArtifact}
+		body := fmt.Sprintf(`{"template":{"artifact":%[1]q},"upload":{"digest":%[1]q,"size":%d,"programs":{"shop":""}}}`, artifact.Digest, artifact.Size)
+		res := a.do("POST", deployShop+"/plan", body, shop)
+
+		_, err := a.cluster.Propose(fsm.WithActor(t.Context(), token.Actor()), fsm.PutArtifact{Artifact: artifact, Sent: true})
+		if isPlanned := res.Code == http.StatusOK; isPlanned != (err == nil) {
+			t.Fatalf("upload %d: %v, but its plan has status %d", n, err, res.Code)
+		}
+		if err != nil {
+			return
+		}
+	}
+	t.Error("no quota was reached")
 }

@@ -79,4 +79,11 @@ func (all patchSchemas) addDeploy() {
 			parts[field] = &huma.Schema{Ref: schemaPrefix + name + patchSuffix, Description: parts[field].Description}
 		}
 	}
+
+	// An upload that is only planned lacks what the cluster records.
+	upload := *all["Artifact"]
+	upload.Required = []string{"digest"}
+	all["PlannedUpload"] = &upload
+	parts := all["DeployPlanRequest"].Properties
+	parts["upload"] = &huma.Schema{Ref: schemaPrefix + "PlannedUpload", Description: parts["upload"].Description}
 }
