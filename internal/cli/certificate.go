@@ -74,14 +74,12 @@ func certificateNames(ctx context.Context, c *client.Client, _ []string) ([]stri
 }
 
 func certificateList(a *app) *cobra.Command {
-	var group string
-	cmd := listVerb(a, "list", "List the HTTPS hosts with the state of their certificates",
-		"paceline certificate list\npaceline certificate list --group web -o wide", exactly(0), certificateView(a),
-		func(ctx context.Context, c *client.Client, _ []string, opts ...client.Option) (*client.List[client.Certificate], error) {
-			return c.ListCertificates(ctx, append(opts, client.WithFilter("group", group))...)
+	cmd := listVerb(a, "list [GROUP]", "List the HTTPS hosts with the state of their certificates",
+		"paceline certificate list\npaceline certificate list web -o wide", checked(cobra.MaximumNArgs(1)), certificateView(a),
+		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[client.Certificate], error) {
+			return c.ListCertificates(ctx, append(opts, groupFilter(args))...)
 		})
-	cmd.Flags().StringVar(&group, "group", "", "only show hosts of this group")
-	return watchable(cmd)
+	return a.live(watchable(cmd), groupNames)
 }
 
 func certificateGet(a *app) *cobra.Command {

@@ -108,7 +108,7 @@ interrupted, 5 a newer deploy superseded it, 8 the version is rolled out but a c
 	_ = cmd.Flags().MarkHidden("artifact") // PATH says it
 	settingFields(cmd, &ofGroup)
 	reason, detach = reasonFlag(cmd), detachFlag(cmd)
-	dryRun = cmd.Flags().Bool("dry-run", false, "show what would change, without uploading or changing anything")
+	dryRun = cmd.Flags().Bool("dry-run", false, "show what would change, without uploading or changing anything; unlike plan, it exits with 0 if there are changes")
 	a.waitWatchFlag(cmd)
 	httpsWaitFlag(cmd)
 	GroupFlags(cmd, deployFlagGroups)

@@ -79,14 +79,6 @@ func (list groupLister[T]) across(ctx context.Context, c *client.Client, groups 
 func listByGroup[T any](a *app, short, example string, v view[T], groupOf func(*T) string, list groupLister[T]) *cobra.Command {
 	var isOfAll bool
 
-	ownName := v.name
-	v.name = func(item *T) string {
-		if isOfAll {
-			return groupOf(item) + "/" + ownName(item)
-		}
-		return ownName(item)
-	}
-
 	isWideColumn := v.columns[0].title == "GROUP"
 	if isWideColumn {
 		v.columns = v.columns[1:]
@@ -94,11 +86,19 @@ func listByGroup[T any](a *app, short, example string, v view[T], groupOf func(*
 	isShown := func() bool { return isOfAll || (isWideColumn && a.output == "wide") }
 	v.columns = slices.Concat([]column[T]{{title: "GROUP", cell: groupOf, when: isShown}}, v.columns)
 
-	cmd := listVerb(a, "list [GROUP]", short, example, checked(cobra.MaximumNArgs(1)), v,
+	var cmd *cobra.Command
+	cmd = listVerb(a, "list [GROUP]", short, example, checked(cobra.MaximumNArgs(1)), v,
 		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[T], error) {
 			isOfAll = len(args) == 0
 			if !isOfAll {
 				return list(c, ctx, args[0], opts...)
+			}
+
+			// Names go to commands that delete or stop, and an unset variable must not make those of all groups.
+			// Watching would read every group again at each change of the cluster.
+			isWatched, _ := cmd.Flags().GetBool("watch")
+			if a.output == "name" || isWatched {
+				return nil, usagef("missing argument: GROUP, which -o name and --watch require")
 			}
 
 			groups, err := c.ListGroups(ctx, opts...)
@@ -108,7 +108,7 @@ func listByGroup[T any](a *app, short, example string, v view[T], groupOf func(*
 			items, err := list.across(ctx, c, groups.Items)
 			return &client.List[T]{Items: items, Next: groups.Next}, err
 		})
-	cmd.Long = cmd.Short + ".\n\nWithout GROUP, the groups are read one by one, and --limit and --cursor count groups."
+	cmd.Long = cmd.Short + ".\n\nWithout GROUP, the groups are read one by one, and --limit and --cursor count groups.\n-o name and --watch require a group."
 	return a.live(watchable(cmd), groupNames)
 }
 

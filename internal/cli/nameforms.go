@@ -46,7 +46,7 @@ func splitName(cmd *cobra.Command, args []string) []string {
 // joinName makes one argument of OWNER NAME.
 func joinName(cmd *cobra.Command, args []string) []string {
 	// In "kv put orders alice", alice may be a value whose key was forgotten.
-	mayBeValue := len(args) == 2 && slices.Contains(placeholders(cmd), "VALUE")
+	mayBeValue := len(args) == 2 && slices.Contains(placeholders(cmd), "VALUE") && !cmd.Flags().Changed("file")
 	if len(args) < 2 || strings.Contains(args[0], "/") || mayBeValue {
 		return args
 	}

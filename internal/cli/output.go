@@ -179,12 +179,13 @@ func (a *app) encodeStreamed(w io.Writer, v any) error {
 }
 
 // Encode writes the result of a command that [New] has not made, if --output names a format for programs.
+// JSON is on one line.
 func Encode(cmd *cobra.Command, result any) (isWritten bool, err error) {
 	a := &app{output: cmd.Flag("output").Value.String()}
 	if !a.forPrograms() {
 		return false, nil
 	}
-	return true, a.encodeLine(cmd.OutOrStdout(), result)
+	return true, a.encodeStreamed(cmd.OutOrStdout(), result)
 }
 
 func (a *app) encodeRaw(w io.Writer, raw []byte) error {

@@ -59,6 +59,8 @@ func acceptGroupFlag(cmd *cobra.Command) {
 
 	cmd.RunE = func(c *cobra.Command, args []string) error {
 		switch {
+		case slices.Contains(args, ""): // an unset variable must not select all groups
+			return usagef("GROUP is empty")
 		case *group == "":
 			return run(c, args)
 		case len(args) > 0 && args[0] != *group:

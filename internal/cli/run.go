@@ -285,7 +285,7 @@ func (a *app) runVerb(verb, short string, do func(ctx context.Context, c *client
 }
 
 func runsList(a *app) *cobra.Command {
-	return listByGroup(a, "List the runs of a group or of all groups, newest first", "paceline runs list web\npaceline runs list", runView(a),
+	return listByGroup(a, "List the runs of a group, newest first, or of each group", "paceline runs list web\npaceline runs list", runView(a),
 		func(r *fsm.Run) string { return r.Group }, (*client.Client).Runs)
 }
 

@@ -54,20 +54,24 @@ func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir:                 dir,
 		RequireExplicitExec: true,
-		Setup:               setup,
-		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"pricedpool": pricedPool, "reshard": reshard,
-
-			"advance": advance, "rounds": rounds, "report": report, "launch": launch, "forget": forget, "broken": broken, "run": run, "code": code, "follows": follows, "unheard": unheard,
-			"webhooks": webhooks, "undelivered": undelivered, "watch": advanceWatch, "ca": ca, "oldnode": oldnode,
-			"volumes": volumes, "image": image, "hostile": hostile, "tame": tame, "sweep": sweep, "machines": machines, "planned": planned,
-		},
+		Setup:               func(e *testscript.Env) error { return setup(e, func(*httpapi.Config) {}) },
+		Cmds:                scriptCommands(),
 	})
+}
+
+func scriptCommands() map[string]func(*testscript.TestScript, bool, []string) {
+	return map[string]func(*testscript.TestScript, bool, []string){
+		"pricedpool": pricedPool, "reshard": reshard,
+
+		"advance": advance, "rounds": rounds, "report": report, "launch": launch, "forget": forget, "broken": broken, "run": run, "code": code, "follows": follows, "unheard": unheard,
+		"webhooks": webhooks, "undelivered": undelivered, "watch": advanceWatch, "ca": ca, "oldnode": oldnode,
+		"volumes": volumes, "image": image, "hostile": hostile, "tame": tame, "sweep": sweep, "machines": machines, "planned": planned,
+	}
 }
 
 type clusterKey struct{}
 
-func setup(e *testscript.Env) error {
+func setup(e *testscript.Env, change func(*httpapi.Config)) error {
 	cluster := httpapitest.New("n1")
 	httpapitest.Web(cluster)
 	cluster.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))
@@ -90,12 +94,14 @@ func setup(e *testscript.Env) error {
 		if tokenFile == "" {
 			open = httpapitest.Open
 		}
-		s, err := httpapi.New(httpapi.Config{
+		config := httpapi.Config{
 			Open: open, Served: issuer, Secrets: unsealed{}, History: past, Notifiers: notify.NewSender("n1", plainSecrets{}, nil),
 			Keys: httpapitest.Keys{}, Jobs: httpapitest.Jobs{}, Artifacts: recordedUploads{cluster}, Volumes: disks, Images: images, Audit: trail,
 			Node: "n1", Version: "test", Cluster: cluster, Status: cluster.Status,
 			Metrics: &httpapitest.Sink{}, Logs: httpapitest.Logs{Text: "one\ntwo\nthree\n"}, Heartbeats: &httpapitest.Hearts{}, TokenFile: tokenFile,
-		})
+		}
+		change(&config)
+		s, err := httpapi.New(config)
 		if err != nil {
 			return nil, err
 		}

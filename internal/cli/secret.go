@@ -51,7 +51,7 @@ func (a *app) secretCondition(ctx context.Context, c *client.Client, verb, name 
 	_, err := findListed(ctx, c, "secret", name, secretView(a), (*client.Client).ListSecrets)
 	switch {
 	case verb == "update":
-		return nil, err
+		return []client.Option{client.WithHeader("If-Match", "*")}, err
 	case err == nil:
 		return nil, fsm.Errorf(fsm.Conflict, "secret", name, "already exists").WithHint("to change it: paceline secret update %s", name)
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"strconv"
 	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -150,34 +149,10 @@ func dataGet(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if a.forPrograms() {
-				return a.encodeLine(a.Out, sessionValueOf(args[0], args[1], d))
-			}
 			_, err = a.dataOut().Write(d.Data)
 			return err
 		})
 	return a.live(cmd, groupNames)
-}
-
-// sessionValue is a session's data for programs. As for a key, data that is not text is in Base64.
-type sessionValue struct {
-	Group       string    `json:"group"`
-	Session     string    `json:"session"`
-	ContentType string    `json:"contentType,omitempty"`
-	ExpiresAt   time.Time `json:"expiresAt,omitzero"`
-	Revision    uint64    `json:"revision"`
-	Value       string    `json:"value,omitempty"`
-	Base64      []byte    `json:"base64,omitempty"`
-}
-
-func sessionValueOf(group, session string, d *client.SessionData) sessionValue {
-	v := sessionValue{Group: group, Session: session, ContentType: d.ContentType, ExpiresAt: d.ExpiresAt, Revision: d.Revision}
-	if utf8.Valid(d.Data) {
-		v.Value = string(d.Data)
-	} else {
-		v.Base64 = d.Data
-	}
-	return v
 }
 
 func dataInfoView(a *app) view[client.SessionDataInfo] {

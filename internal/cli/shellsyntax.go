@@ -38,7 +38,9 @@ func shellSyntaxIn(words []string) string {
 		return words[0]
 	}
 
-	hasScript := slices.ContainsFunc(words, func(w string) bool { return w == "-c" || slices.Contains(shells, path.Base(w)) })
+	namesShell := slices.ContainsFunc(words, func(w string) bool { return slices.Contains(shells, path.Base(w)) })
+	mayBeForShell := words[0] == "" && len(words) > 1 && words[1] == "-c" // the executable is an image's, or stays
+	hasScript := namesShell || mayBeForShell
 	isFind := slices.Contains(words, "-exec") || slices.Contains(words, "-execdir") // these end with a semicolon
 	for _, word := range words {
 		if shellOperator.MatchString(word) && (word != ";" || !isFind) {
@@ -60,8 +62,8 @@ func (a *app) warnOfShellSyntax(subject string, words []string) {
 		return
 	}
 
-	if name := assignment.FindString(word); name != "" { // the value may be a secret
-		word = name + "..."
+	if end := strings.IndexAny(word, "= \t\n"); end >= 0 && word == words[0] { // the rest may have a password
+		word = word[:end+1] + "..."
 	}
 	_, _ = printf(a.Err, "warning: %s runs without a shell, so %.60q is used as it is; for shell syntax, run a script or sh -c 'COMMAND LINE'\n", subject, word)
 }
