@@ -114,7 +114,15 @@ func checkRoles(w *kindWorld, s kindtest.Sample) {
 	}
 
 	if s.Kind.Level != 0 {
-		body, _ := json.Marshal(client.ApplyRequest{Items: []client.Description{{Kind: s.Kind.Name, Name: s.Name, Fields: s.Fields}}})
+		req := client.ApplyRequest{Items: []client.Description{{Kind: s.Kind.Name, Name: s.Name, Fields: s.Fields}}}
+		body, _ := json.Marshal(req)
+
+		var plan fsm.Plan // undoing the change may need a review
+		res := w.want(http.StatusOK, fsm.RoleAdmin, request(http.MethodPost, "/v1/plan", body...))
+		expect(json.Unmarshal(res.Body.Bytes(), &plan) == nil, "the plan is no object: %s", res.Body)
+		req.Plan = plan.Hash
+		body, _ = json.Marshal(req)
+
 		w.want(http.StatusForbidden, roleBelow[s.Writer], request(http.MethodPost, "/v1/apply", body...))
 		w.want(http.StatusOK, s.Writer, request(http.MethodPost, "/v1/apply", body...))
 	}
