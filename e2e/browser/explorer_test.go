@@ -93,9 +93,14 @@ func TestExplorerSendsExamples(t *testing.T) {
 	  await until('the key', () => !$('#sheet').open)
 	  same([text('.api [role=status]').slice(0, 3), await (await fetch('/v1/keyspaces/carts/keys/alice')).text()], ['200', '@text'])
 
-	  for (const path of ['restore-backup', 'sign-in', 'delete-policy?policy=..']) {
+	  for (const path of ['restore-backup', 'sign-in']) {
 	    await visit('/ui/api/' + path, '.curl')
 	    same([path, $('.api [data-route]')], [path, null])
+	  }
+
+	  for (const path of ['suspend-policy?policy=..', 'put-group?If-Match=%03x%0A']) {
+	    await visit('/ui/api/' + path, '.curl')
+	    same([path, text('.curl').startsWith('# '), $('.api [data-route]')], [path, true, null])
 	  }`)
 	paste("/ui/api/put-key?keyspace=carts&key=bob", "", `"key":"bob"`)
 }

@@ -33,11 +33,13 @@ export function request(op, draw) {
   const r = { method: op.method, path, headers, text: body?.text, file: body?.file }
 
   const isFile = accept === 'application/octet-stream' || op.operationId === 'save-backup'
-  const line = asCurl(r, apiOrigin(), op.role !== 'public' && signedIn()) + (isFile ? ' -o FILE' : '')
-  const leavesPath = Object.values(inPath).some(value => /^\.\.?$/.test(value)) // a browser would resolve it, and call another operation
+  const leavesPath = Object.values(inPath).some(value => /^\.\.?$/.test(value)) // the URL would resolve it, and call another operation
+  const hasControls = Object.values(headers).some(value => /[^ -~]/.test(value)) // a link could bring them, and a terminal would obey them
+  const invalid = leavesPath ? '# A name in the path cannot be "." or "..".' : hasControls && '# A header can have only printable ASCII characters.'
+  const line = invalid || asCurl(r, apiOrigin(), op.role !== 'public' && signedIn()) + (isFile ? ' -o FILE' : '')
   const needsCurl = isFile || r.file || op.path === '/v1/session' // the page would lose its own session
   const subject = inPath.group ?? inPath.keyspace ?? inPath.template ?? param('group')
-  const canTry = !needsCurl && !leavesPath && (op.role === 'public' || may(op.operationId, subject))
+  const canTry = !needsCurl && !invalid && (op.role === 'public' || may(op.operationId, subject))
 
   const copy = () => navigator.clipboard.writeText(line).catch(() => {}) // the line can still be selected
   const onsubmit = e => {
