@@ -18,6 +18,8 @@ import (
 const (
 	// checkEvery is how often the node looks whether its writer lives.
 	checkEvery = 250 * time.Millisecond
+	// stalledAfter is how long output may wait while its log does not grow. An instance whose FIFO is full blocks.
+	stalledAfter = 3 * time.Second
 	// warnEvery bounds the warnings about a writer that keeps failing.
 	warnEvery = time.Minute
 
@@ -38,6 +40,10 @@ type Supervisor struct {
 	pipes  map[string]*Pipe
 	writer *child // nil if none runs
 	warned time.Time
+
+	// waiting has the length of each log whose FIFO held bytes at the last look for a stall.
+	waiting  map[string]int64
+	lookedAt time.Time
 }
 
 // NewSupervisor returns the supervisor of the instances below limits.Dir, whose logs get
@@ -107,13 +113,37 @@ func (s *Supervisor) Finish(id string) {
 	}
 }
 
-// Run restarts the writer whenever it has died, until ctx ends.
+// Run restarts the writer whenever it has died or stalled, until ctx ends.
 func (s *Supervisor) Run(ctx context.Context) {
 	for ok := true; ok; ok = async.Tick(ctx, checkEvery) {
 		s.mu.Lock()
+		if s.hasStalled() {
+			s.stopWriter()
+			s.takeOver(errors.New("it has stopped storing output"))
+		}
 		s.ensureWriter()
 		s.mu.Unlock()
 	}
+}
+
+// hasStalled reports whether output has waited in a FIFO at two looks, between which its log has not grown.
+func (s *Supervisor) hasStalled() (has bool) {
+	if time.Since(s.lookedAt) < stalledAfter {
+		return false
+	}
+
+	before := s.waiting
+	s.waiting, s.lookedAt = map[string]int64{}, time.Now()
+	for id, p := range s.pipes {
+		if p.waiting() == 0 {
+			continue
+		}
+
+		s.waiting[id] = p.log.base() + fileSize(p.log.path(TextFile))
+		length, hasWaited := before[id]
+		has = has || (hasWaited && length == s.waiting[id])
+	}
+	return has
 }
 
 // Close leaves the instances to the writer, which outlives the node.

@@ -249,7 +249,7 @@ func (d *Driver) start(ctx context.Context, c *container, console *driver.Consol
 		return err
 	}
 	if console == nil {
-		return d.engine.call(ctx, start)
+		return d.launchCall(ctx, c, start)
 	}
 
 	s, err := d.newSession(ctx, *console, containerTarget{c}, func(ctx context.Context, api *client.Client) (client.HijackedResponse, error) {

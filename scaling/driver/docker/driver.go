@@ -69,6 +69,7 @@ type Driver struct {
 	// starting is shared by launches, so that no image is removed between its loading and its use.
 	starting sync.RWMutex
 	rootDir  atomic.Pointer[string] // of the engine, once it is known
+	launches launchCalls
 
 	mu         sync.Mutex
 	containers map[string]*container
@@ -83,6 +84,7 @@ func New(cfg Config) (*Driver, error) {
 		cfg: cfg, engine: engine{socket: cfg.Socket},
 		ports:      driver.NewPorts(cfg.Host, cfg.PortMin, cfg.PortMax, rand.Int()),
 		containers: map[string]*container{}, busy: map[string]bool{},
+		launches: launchCalls{hungAfter: launchHungAfter, begun: map[*container]time.Time{}},
 	}
 	err := os.MkdirAll(cfg.Dir, 0o700)
 	files, unread := os.ReadDir(cfg.Dir)

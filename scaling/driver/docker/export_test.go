@@ -22,3 +22,6 @@ func QueueOutput(ctx context.Context, from io.Reader, isRunning func() bool) (co
 	go q.fill(from, true)
 	return q.copyTo
 }
+
+// TakeEveryLaunchForHung must be called before the first launch.
+func TakeEveryLaunchForHung(d *Driver) { d.launches.hungAfter = 0 }

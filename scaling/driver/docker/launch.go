@@ -118,12 +118,12 @@ func (d *Driver) run(ctx context.Context, c *container, s driver.Spec, req clien
 		_, err := api.ContainerCreate(ctx, req)
 		return err
 	}
-	err := d.engine.call(ctx, create)
+	err := d.launchCall(ctx, c, create)
 	if mentions(err, "storage-opt", "storage opt", "quota") {
 		d.cfg.Logger.Warn("the docker engine cannot limit the disk of an instance", "instance", s.ID, "error", err)
 		req.HostConfig.StorageOpt = nil
 		req.Config.Labels[labelLimits] += ", except disk"
-		err = d.engine.call(ctx, create)
+		err = d.launchCall(ctx, c, create)
 	}
 
 	for k := 1; k < len(s.SecurityGroups) && err == nil; k++ {

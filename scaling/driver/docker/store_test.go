@@ -18,6 +18,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/driver/docker"
 	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
 )
 
@@ -212,6 +213,32 @@ func TestAPIVersionFollowsAnUpgradeOfTheEngine(t *testing.T) {
 		_, err := n.Resolve(t.Context(), own+"/app")
 		must(t, err)
 	}
+}
+
+func TestEngineThatHangsInALaunchIsDown(t *testing.T) {
+	s, release := classic(), make(chan struct{})
+	n := openAt(t, standIn(t, oldestAPI, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/containers/create" {
+			select {
+			case <-release:
+			case <-t.Context().Done():
+			}
+		}
+		s.serve(w, r)
+	}))
+	n.cfg.Images = []string{"shop/"}
+	n.reopen(t)
+	docker.TakeEveryLaunchForHung(n.Driver)
+
+	var launch sync.WaitGroup
+	launch.Go(func() { _, _ = n.Start(t.Context(), driver.Spec{ID: "a", Image: "shop/web:1.4@" + configID}) })
+	drivertest.Eventually(t, "the launch is named", func() bool {
+		return strings.Contains(fmt.Sprint(n.Ping(t.Context())), "has not created or started a container")
+	})
+
+	close(release)
+	launch.Wait()
+	drivertest.Eventually(t, "the engine is up again", func() bool { return n.Ping(t.Context()) == nil })
 }
 
 func TestSocketProxyThatRefusesPings(t *testing.T) {

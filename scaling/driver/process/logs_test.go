@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
@@ -172,6 +173,19 @@ func TestTheWriterIsReplaced(t *testing.T) {
 	if err != nil || len(c.Times) != 3 || c.Times[2].Offset != int64(len("one\ntwo\n")) {
 		t.Errorf("the times: %v, %v", c.Times, err)
 	}
+}
+
+func TestAFrozenWriterIsReplaced(t *testing.T) {
+	tier.Require(t, tier.CI)
+	n := open(t, allowShell)
+	n.run(t, shell("a", awaitFile+`echo one; await 2; echo two; await never`))
+	n.output(t, "a", "one")
+
+	frozen := n.writer(t, 0)
+	must(t, syscall.Kill(frozen, syscall.SIGSTOP))
+	n.touch(t, "a", "2")
+	n.writer(t, frozen)
+	n.output(t, "a", "one\ntwo\n")
 }
 
 func TestAnAdoptedPlainLogIsRotatedInPlace(t *testing.T) {
