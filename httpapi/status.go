@@ -30,13 +30,14 @@ func getStatus(c *call) error {
 		return err
 	}
 
+	evidence := c.s.evidence(c.ctx)
 	result := diagnosis.Diagnose(diagnosis.Input{
-		Node: c.s.cfg.Node, State: s, Now: c.s.cfg.Cluster.Now(), Age: c.stale, Cluster: cluster, Evidence: c.s.evidence(c.ctx),
+		Node: c.s.cfg.Node, State: s, Now: c.s.cfg.Cluster.Now(), Age: c.stale, Cluster: cluster, Evidence: evidence,
 	})
 
 	v := &overview{
 		// Without a leader since its start, a node's clock goes on from the newest entry.
-		state: s, now: latest(c.s.cfg.Cluster.Now(), s.Time().Add(c.stale)), age: c.stale, diagnosis: result,
+		state: s, now: latest(c.s.cfg.Cluster.Now(), s.Time().Add(c.stale)), age: c.stale, diagnosis: result, unreached: evidence.Unreached,
 		groups: map[string]*groupTally{}, nodes: map[string]*client.NodeSummary{},
 	}
 	st := v.status(c.s.cfg.Node, cluster)
@@ -75,6 +76,7 @@ type overview struct {
 	// age is how old the state is.
 	age       time.Duration
 	diagnosis diagnosis.Result
+	unreached map[string]bool // see [diagnosis.Evidence]
 
 	out    client.Status
 	groups map[string]*groupTally
@@ -180,6 +182,9 @@ func (v *overview) addInstance(i *fsm.Instance) {
 	if t == nil {
 		t = &groupTally{}
 		v.groups[i.Group] = t
+	}
+	if v.unreached[i.ID] {
+		i = diagnosis.WithUnknownHealth(i)
 	}
 	countInstance(&t.GroupCounts, v.state, i)
 	if i.State.Terminal() {

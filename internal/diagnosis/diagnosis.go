@@ -33,6 +33,8 @@ type Evidence struct {
 	Reports map[string]Report
 	// History is what this node has observed over time.
 	History History
+	// Unreached has the instances that a state from before the node's start calls healthy, and that the node cannot reach.
+	Unreached map[string]bool
 	// TransferredTerms are the recent terms that ended with a requested transfer of leadership.
 	TransferredTerms []uint64
 	// KeyspaceBytes has what one copy of each keyspace takes in memory, without the keys that it may evict.

@@ -21,6 +21,8 @@ type group struct {
 	unhealthy int
 	// unreachable counts the healthy instances on nodes that do not respond.
 	unreachable int
+	// unreached counts those of [Evidence.Unreached]. They do not count as healthy.
+	unreached int
 	// stranded is an instance that waits for its node, which is down. Such instances never count as healthy.
 	stranded    *fsm.Instance
 	explanation *Explanation // nil until it is needed
@@ -44,10 +46,22 @@ func (d *diagnosis) collectGroups() {
 
 		g := named[i.Group]
 		if g != nil && !i.IsControl() {
+			if d.Unreached[i.ID] {
+				g.unreached++
+				i = WithUnknownHealth(i)
+			}
+
 			isRetained := d.State.IsRetained(i)
 			g.add(i, isRetained || (n != nil && n.isUnreachable()), d.State.IsOnDownNode(i) && !isRetained)
 		}
 	}
+}
+
+// WithUnknownHealth returns a copy of an instance that does not count as healthy.
+func WithUnknownHealth(i *fsm.Instance) *fsm.Instance {
+	unknown := *i
+	unknown.Health = fsm.Unknown
+	return &unknown
 }
 
 func (g *group) add(i *fsm.Instance, isUnreachable, isStranded bool) {
@@ -136,6 +150,13 @@ func tooFewHealthy(d *diagnosis) {
 		}
 		if g.lacksRoom || g.isBlocked {
 			d.markUnknown(g.Name) // it has not ended, but another finding names its cause
+			continue
+		}
+
+		if g.unreached > 0 {
+			g.isShort = true
+			d.report(g.Name, time.Time{}, "instances are started again once there is a leader; bring a majority of the voters back",
+				"group %s has %d of %d instances healthy: node %s cannot reach %d that ran before it started", g.Name, g.healthy, g.Desired, d.Node, g.unreached)
 			continue
 		}
 

@@ -148,3 +148,13 @@ func TestRetainedInstanceWaitsForNoNode(t *testing.T) {
 
 	contains(t, c.expect("node_down w1", "group_degraded edge")[1].Message, "1 instance on unreachable nodes")
 }
+
+func TestInstancesThatAStartingNodeCannotReach(t *testing.T) {
+	c := newCluster(t)
+	c.in.Unreached = map[string]bool{"web-1": true, "web-3": true}
+	contains(t, c.expect("too_few_healthy web")[0].Message, "1 of 3 instances healthy: node n1 cannot reach 2 that ran before it started")
+
+	c.pass(time.Minute)
+	c.in.Unreached = nil
+	c.expect()
+}

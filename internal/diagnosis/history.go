@@ -60,7 +60,7 @@ func (h History) Observe(in Input) History {
 		if g.active < g.Desired {
 			note(unlaunched, g.Name)
 		}
-		if g.healthy < g.Desired {
+		if g.healthy < g.Desired && g.unreached == 0 {
 			since, _ := g.shortage(in.Now)
 			noteSince(tooFew, g.Name, since)
 		}

@@ -18,6 +18,8 @@ type diagnostics struct {
 	ports   *remote.InstancePorts
 	history atomic.Pointer[diagnosis.History]
 	machine atomic.Pointer[measurement]
+	// unreached has the result of the last [Node.findUnreached].
+	unreached atomic.Pointer[map[string]bool]
 	// users does not change: only instances that were adopted at the start can have another user.
 	users map[string]diagnosis.UserChange
 }
@@ -65,7 +67,11 @@ func (n *Node) startDiagnostics(ctx context.Context) {
 // long a fault has lasted.
 func (n *Node) recordDiagnosisHistory(ctx context.Context) {
 	for async.Sleep(ctx, diagnosis.Step) {
+		unreached := n.findUnreached(ctx)
+		n.diagnostics.unreached.Store(&unreached)
+
 		in := n.diagnosisInput()
+		in.Unreached = n.unreached()
 		in.Conditions = n.conditions()
 		in.TransferredTerms = n.cluster.TransferredTerms()
 
@@ -101,6 +107,7 @@ func (n *Node) evidence(ctx context.Context) diagnosis.Evidence {
 		Reports:    n.diagnostics.reports.Recent(ctx),
 		History:    *n.diagnostics.history.Load(),
 		Explain:    n.explainGroup,
+		Unreached:  n.unreached(),
 
 		TransferredTerms: n.cluster.TransferredTerms(),
 		KeyspaceBytes:    n.keyspaceBytes(),

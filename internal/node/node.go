@@ -283,10 +283,7 @@ func (n *Node) newLoops() error {
 		Interval: n.cfg.EvaluationInterval, Querier: querier, Forecaster: n.newHistory(), Log: n.log, Metrics: metrics,
 	}, view, n.remote.samples)
 	n.remote.witness = remote.NewWitness(n.cfg.Name, n.cluster, n.agent, n.cfg.InstanceHost)
-	witness := n.env.Witness
-	if witness == nil {
-		witness = n.remote.witness
-	}
+	witness := n.witness()
 	watcher := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{Witness: witness, Log: n.log, Metrics: metrics}, view, view)
 	n.reconciler = scaling.NewReconciler(scaling.ReconcilerConfig{
 		NewID: newID, InFlight: autoscaler.InFlight, Witness: witness, Proxies: n.remote.tallies, Log: n.log, Metrics: metrics,
@@ -305,6 +302,14 @@ func (n *Node) newLoops() error {
 	n.cluster.WhileLeader("shard coordinator", shards.Run)
 	n.cluster.WhileLeader("session keeper", session.NewKeeper(n.cluster, n.log).Run)
 	return nil
+}
+
+// witness returns what checks the instances of other nodes.
+func (n *Node) witness() scaling.Witness {
+	if n.env.Witness != nil {
+		return n.env.Witness
+	}
+	return n.remote.witness
 }
 
 func (n *Node) newAPI() (err error) {

@@ -78,6 +78,7 @@ type Proxy struct {
 	stats   proxyCounters
 
 	notReady atomic.Bool
+	contact  firstContact
 	// starting keeps Run from starting goroutines once Shutdown waits for them.
 	starting sync.Mutex
 	// stopping guards quiet, which only Finish and Shutdown use.

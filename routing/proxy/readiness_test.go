@@ -12,10 +12,33 @@ import (
 
 const readyCheck = "GET " + proxy.ReadyPath + " HTTP/1.1\r\nHost: balancer.example\r\n\r\n"
 
+func (f *fleet) awaitReady() {
+	f.t.Helper()
+	eventually(f.t, "the node is ready", func() bool { return f.ask(readyCheck).StatusCode == http.StatusOK })
+}
+
+func TestNotReadyUntilAnInstanceIsReached(t *testing.T) {
+	f := newFleet(t, fsm.Service{})
+	f.instance("dead", refusing(t))
+	f.ask(readyCheck).want(t, http.StatusServiceUnavailable, "*")
+
+	f.script("i1", answers(ok))
+	f.awaitReady()
+
+	f.Report("i1", fsm.Failed, "")
+	f.sync()
+	f.ask(readyCheck).want(t, 200, "ok\n")
+}
+
+// Requests must reach a service that has scaled to zero, but only a leader can wake it.
+func TestReadinessWithoutInstances(t *testing.T) {
+	newFleet(t, fsm.Service{}).ask(readyCheck).want(t, 200, "ok\n")
+}
+
 func TestReadiness(t *testing.T) {
 	f := newFleet(t, fsm.Service{Hosts: []string{"a.test"}})
 	f.script("i1", answers(ok))
-	f.ask(readyCheck).want(t, 200, "ok\n")
+	f.awaitReady()
 	f.ask("OPTIONS "+proxy.ReadyPath+" HTTP/1.0\r\n\r\n").want(t, 200, "ok\n") // as HAProxy asks
 	head := f.begin(strings.Replace(readyCheck, "GET", "HEAD", 1))
 	head.read("HEAD").want(t, 200, "")

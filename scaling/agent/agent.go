@@ -371,6 +371,12 @@ func (a *Agent) runsHere(ctx context.Context, id string) bool {
 	return st.Phase == driver.Running
 }
 
+// IsGone reports whether an instance of this node certainly does not run. It needs no state that can be trusted.
+func (a *Agent) IsGone(ctx context.Context, id string) bool {
+	_, st, err := a.find(ctx, id)
+	return err == nil && st.Phase != driver.Running
+}
+
 // Logs reads the log of an instance of this node.
 func (a *Agent) Logs(ctx context.Context, id string, q driver.LogQuery) (driver.LogChunk, error) {
 	var failure error
