@@ -21,6 +21,8 @@ func nodeRoutes() []*route {
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Node]{}, labelled: true, handle: listNodes},
 		{id: "get-node", method: http.MethodGet, path: one, tag: tag, summary: "Read a node",
 			access: Viewer, read: true, answer: fsm.Node{}, etag: etagOfRow, handle: getNode},
+		{id: "get-node-metrics", method: http.MethodGet, path: one + "/metrics", tag: tag, summary: "Get a node's Prometheus metrics through any node",
+			access: Viewer, read: true, produces: "text/plain", handle: getNodeMetrics},
 		{id: "drain-node", method: http.MethodPost, path: one + "/drain", tag: tag, summary: "Move a node's instances elsewhere and stop placing new ones on it",
 			access: Operator, write: true, body: client.DrainRequest{}, bodyOptional: true, answer: fsm.Node{}, target: nodeTarget, etag: etagOfRow, handle: drainNode(true)},
 		{id: "preview-drain", method: http.MethodGet, path: one + "/drain", tag: tag, summary: "Preview a drain: what would move where, and what could not be placed",

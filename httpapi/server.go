@@ -52,6 +52,8 @@ type Config struct {
 	Output func(ctx context.Context, i *fsm.Instance) (client.InstanceOutput, error)
 	// Actual says what keeps a group below its desired size; nil explains only the desired size.
 	Actual func(s *fsm.State, group string) (policy.Actual, error)
+	// NodeMetrics returns the metrics of any node, in Prometheus's text format; nil refuses them as unavailable.
+	NodeMetrics func(ctx context.Context, node string) ([]byte, error)
 	// Fleet previews drains and reads health checks; nil refuses them as unavailable.
 	Fleet Fleet
 	// InstanceUsage asks nodes what their instances use, and returns that by ID; with nil, none is measured.

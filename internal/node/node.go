@@ -333,13 +333,14 @@ func (n *Node) newAPI() (err error) {
 		Ready: n.ready, Metrics: n, Logs: n.remote.logs, Traffic: n.remote.traffic, Heartbeats: n.remote.heartbeats, Sessions: n.sessions,
 		Keys: n.Keys(), Jobs: n.Jobs(), Inviter: credentials.Inviter{Cluster: n.cluster, Config: &n.cfg}, Secrets: n.cluster, Registerer: n.reg, Gatherer: n.reg,
 		TokenFile: n.cfg.TokenFile, OwnToken: own, Open: n.access.IsOpen, Authority: authority,
-		Secure:     n.access.SecureHTTP,
-		Consoles:   n.remote.consoles,
-		Notifiers:  n.newSender(),
-		Served:     n.remote.certificates,
-		Volumes:    n.remote.volumes,
-		AskToLeave: n.cluster.AskToLeave,
-		AllowHosts: n.cfg.AllowHosts, AllowEnv: n.cfg.AllowEnv, Images: n.remote.images, Fleet: fleet{n.cluster, n.remote.checks}, Logger: n.log,
+		Secure:      n.access.SecureHTTP,
+		Consoles:    n.remote.consoles,
+		Notifiers:   n.newSender(),
+		Served:      n.remote.certificates,
+		Volumes:     n.remote.volumes,
+		NodeMetrics: n.remote.metrics.Of,
+		AskToLeave:  n.cluster.AskToLeave,
+		AllowHosts:  n.cfg.AllowHosts, AllowEnv: n.cfg.AllowEnv, Images: n.remote.images, Fleet: fleet{n.cluster, n.remote.checks}, Logger: n.log,
 	}
 	if n.trail != nil {
 		cfg.Audit = n.trail

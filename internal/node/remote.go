@@ -27,6 +27,7 @@ type remotes struct {
 	samples      *remote.Samples
 	suspects     *remote.Suspects
 	tallies      *remote.Tallies
+	metrics      *remote.Metrics
 	traffic      *remote.Traffic
 	usage        *remote.Usage
 	volumes      *remote.Volumes
@@ -42,6 +43,7 @@ func (n *Node) newRemotes() error {
 	r.checks = remote.NewChecks(n.cluster)
 	r.images = remote.NewImages(n.cluster)
 	r.inFlight = remote.NewInFlight(n.cluster)
+	r.metrics = remote.NewMetrics(n.cluster)
 	r.ports = remote.NewPorts(n.cluster)
 	r.redis = remote.NewRedisAddresses(n.cfg.Name, n.cluster, n.ownRedisAddress)
 	r.samples = remote.NewSamples(n.cluster)
@@ -85,6 +87,7 @@ func (n *Node) serveRemotes() error {
 	r.heartbeats.Serve()
 	r.inFlight.Serve(dataPlane)
 	r.logs.Serve()
+	r.metrics.Serve(n.reg)
 	r.output.Serve(n.agent)
 	r.ports.Serve(&n.cfg, n.portOpener())
 	r.redis.Serve()

@@ -30,6 +30,7 @@ const (
 	callImageLookup    = "image-lookup"
 	callImageVolumes   = "image-volumes"
 	callLogs           = "logs"
+	callMetrics        = "metrics"
 	callOutput         = "output"
 	callOwnPort        = "own-port"
 	callPorts          = "ports"

@@ -203,6 +203,9 @@ type answer struct {
 // that does not answer, the endpoints of the user may: the addresses of nodes
 // in containers often mean nothing outside.
 func (k *Collector) scrapeAll(ctx context.Context, nodes []fsm.Node) []top.NodeReading {
+	ctx, cancel := context.WithTimeout(ctx, k.cfg.Within)
+	defer cancel()
+
 	var ask []string
 	if k.lost {
 		ask = append(ask, k.cfg.Endpoints...)
@@ -227,7 +230,38 @@ func (k *Collector) scrapeAll(ctx context.Context, nodes []fsm.Node) []top.NodeR
 		}
 		out = append(out, row)
 	}
+
+	k.relay(ctx, out)
 	return out
+}
+
+// relay fetches the metrics that are still missing through the node that has told the cluster's part. A node's own
+// token is valid nowhere else.
+func (k *Collector) relay(ctx context.Context, rows []top.NodeReading) {
+	c, err := k.client(k.order[0])
+	if err != nil {
+		return
+	}
+
+	slots := make(chan struct{}, maxScrapes)
+	var wg sync.WaitGroup
+	for i := range rows {
+		row := &rows[i]
+		if row.Sample != nil || row.State == string(fsm.NodeStateDown) {
+			continue
+		}
+
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			var a answer
+			a.scrape(ctx, c, "/v1/nodes/"+row.Name+"/metrics", k.cfg.Now)
+			if a.err == nil {
+				row.Sample, row.Problem = a.sample, ""
+			}
+		})
+	}
+	wg.Wait()
 }
 
 // answerOf finds the answer of a node, and remembers where it was.
@@ -261,9 +295,9 @@ func problemOf(a *answer) string {
 	return fmt.Sprintf("%s is the address of node %q", a.endpoint, a.servedBy)
 }
 
-// fetch asks endpoints for their metrics, all at once.
+// fetch asks endpoints for their metrics, all at once. It leaves a quarter of the time to relay.
 func (k *Collector) fetch(ctx context.Context, endpoints []string) map[string]*answer {
-	ctx, cancel := context.WithTimeout(ctx, k.cfg.Within)
+	ctx, cancel := context.WithTimeout(ctx, k.cfg.Within*3/4)
 	defer cancel()
 	out := make(map[string]*answer, len(endpoints))
 	slots := make(chan struct{}, maxScrapes)
@@ -280,7 +314,7 @@ func (k *Collector) fetch(ctx context.Context, endpoints []string) map[string]*a
 			select {
 			case slots <- struct{}{}:
 				defer func() { <-slots }()
-				a.scrape(ctx, c, k.cfg.Now)
+				a.scrape(ctx, c, "/metrics", k.cfg.Now)
 			case <-ctx.Done():
 				a.err = ctx.Err()
 			}
@@ -290,8 +324,8 @@ func (k *Collector) fetch(ctx context.Context, endpoints []string) map[string]*a
 	return out
 }
 
-func (a *answer) scrape(ctx context.Context, c *client.Client, now func() time.Time) {
-	got, err := c.Raw(ctx, http.MethodGet, "/metrics", nil, client.Once())
+func (a *answer) scrape(ctx context.Context, c *client.Client, path string, now func() time.Time) {
+	got, err := c.Raw(ctx, http.MethodGet, path, nil, client.Once())
 	if err != nil {
 		a.err = err
 		return

@@ -29,6 +29,8 @@ type fleet struct {
 	hosts map[string]string // host to what it is: a node's name, "hangs" or "refuses"
 	asked map[string]int    // host and path
 	nodes []fsm.Node
+	// relays is false for nodes of earlier releases.
+	relays bool
 }
 
 func newFleet(names ...string) *fleet {
@@ -59,8 +61,13 @@ func (f *fleet) RoundTrip(r *http.Request) (*http.Response, error) {
 	case "refuses", "":
 		return nil, errors.New("connection refused")
 	}
-	body := ""
+	status, body := http.StatusOK, ""
 	switch r.URL.Path {
+	default:
+		status = http.StatusNotFound
+		if f.relays {
+			status, body = http.StatusOK, "paceline_proxy_requests_total{group=\"web\",code=\"2xx\"} "+strings.TrimSuffix(strings.TrimPrefix(r.URL.Path, "/v1/nodes/n"), "/metrics")+"\n"
+		}
 	case "/metrics":
 		body = "paceline_proxy_requests_total{group=\"web\",code=\"2xx\"} 7\n"
 	case "/v1/status":
@@ -78,7 +85,7 @@ func (f *fleet) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 	}
 	return &http.Response{
-		StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(body)), Request: r,
+		StatusCode: status, Body: io.NopCloser(strings.NewReader(body)), Request: r,
 		Header: http.Header{client.HeaderServedBy: {what}},
 	}, nil
 }
@@ -159,6 +166,21 @@ func TestSilentNodes(t *testing.T) {
 		read(t, k)
 		if took := time.Since(from); took > 3*time.Second {
 			t.Errorf("the next reading took %s", took)
+		}
+	})
+}
+
+func TestMetricsAreRelayed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet("n1", "n2", "n3")
+		f.relays = true
+		f.set("n2:7700", "refuses")
+		f.set("n3:7700", "hangs")
+		k := f.collector("http://n1:7700")
+		defer k.Close()
+
+		if got := show(read(t, k)); got != "n1 7, n2 2, n3 3" {
+			t.Error(got)
 		}
 	})
 }
