@@ -27,7 +27,7 @@ type Traffic struct {
 type TrafficSeries struct {
 	// Requests is the number of requests per second. A group without a service has no request figures.
 	Requests []float64 `json:"requests,omitempty"`
-	// Errors is the number of requests per second with a 5xx response or no response.
+	// Errors is the number of requests per second with a 5xx response, a server error of gRPC or no response.
 	Errors []float64 `json:"errors,omitempty"`
 	// P50Ms is the median latency, in milliseconds.
 	P50Ms []*float64 `json:"p50Ms,omitempty"`
@@ -41,7 +41,7 @@ type TrafficSeries struct {
 type InstanceTraffic struct {
 	// Requests is the number of requests per second.
 	Requests float64 `json:"requests"`
-	// Errors is the number of requests per second with a 5xx response or no response.
+	// Errors is the number of requests per second with a 5xx response, a server error of gRPC or no response.
 	Errors float64 `json:"errors"`
 	// P50Ms is the median latency, in milliseconds.
 	P50Ms *float64 `json:"p50Ms"`

@@ -24,7 +24,7 @@ type BackupStatus struct {
 	LastSuccess BackupAttempt `json:"lastSuccess,omitzero"`
 	// Failures is the number of attempts since then that have failed, or have saved an incomplete backup.
 	Failures int `json:"failures,omitempty"`
-	// FirstFailureAt is when the first of those attempts ended; omitted below feature level 12.
+	// FirstFailureAt is when the first attempt that Failures counts ended; omitted below feature level 12.
 	FirstFailureAt time.Time `json:"firstFailureAt,omitzero"`
 	// Files are the saved backups that have not been deleted, oldest first.
 	Files []BackupFile `json:"files,omitempty"`
@@ -32,7 +32,7 @@ type BackupStatus struct {
 	Leftovers []string `json:"leftovers,omitempty"`
 	// RetentionError is why old backups could not be deleted after the last success.
 	RetentionError string `json:"retentionError,omitempty"`
-	// FirstRetentionErrorAt is when deleting them began to fail; omitted below feature level 12.
+	// FirstRetentionErrorAt is when deleting old backups began to fail; omitted below feature level 12.
 	FirstRetentionErrorAt time.Time `json:"firstRetentionErrorAt,omitzero"`
 }
 

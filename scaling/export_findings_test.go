@@ -14,3 +14,9 @@ func (r *Reconciler) GatherFindings(ctx context.Context) { r.gatherFindings(ctx,
 func (r *Reconciler) CurrentFindings(s *fsm.State) map[string]canary.Finding {
 	return r.currentFindings(s)
 }
+
+// GatherProblems runs only the loop that asks for the problems.
+func (r *Reconciler) GatherProblems(ctx context.Context) { r.gatherProblems(ctx, nil) }
+
+// CurrentProblems returns what a pass would get.
+func (r *Reconciler) CurrentProblems() (map[string][]Problem, bool) { return r.currentProblems() }

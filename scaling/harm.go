@@ -33,7 +33,7 @@ func (v *view) finding() (canary.Finding, bool) {
 	return f, true
 }
 
-// harmVerdict says what gross harm the version of the rollout under way does, or "". It writes the measurements that
+// harmVerdict says what harm the version of the rollout under way does, or "". It writes the measurements that
 // show it into p. The traffic of canary steps is left to the canary's judge.
 func (v *view) harmVerdict(p *fsm.RolloutProgress) string {
 	if v.fleet.state.Comparison(v.group.Name).IsZero() {

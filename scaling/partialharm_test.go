@@ -1,10 +1,13 @@
 package scaling_test
 
 import (
+	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/scaling"
 	"github.com/pacelinehq/paceline/scaling/canary"
 )
@@ -12,10 +15,6 @@ import (
 // suspect makes the new version's errors concentrate on a node, without a verdict.
 func (w *world) suspect(node string) {
 	w.proxies.override = func(f *canary.Finding) { f.Harm, f.Suspicion, f.Node = canary.HarmUnknown, "it fails", node }
-}
-
-func (w *world) reportProblem(since time.Time, isErrors bool) {
-	w.problems = []scaling.Problem{{Message: "web is in trouble", Since: since, IsErrors: isErrors}}
 }
 
 func TestWatchComparesOnTheSuspectNode(t *testing.T) {
@@ -66,34 +65,40 @@ func TestHarmOnOneNodeAfterABlueGreenSwitch(t *testing.T) {
 	}
 }
 
+func withService(w *world) { w.hasService = true }
+
 func TestWatchAndTheProblemsOfItsGroup(t *testing.T) {
+	const failing, queue, loop = scaling.ProblemErrors, scaling.ProblemQueue, scaling.ProblemLoop
+	const passed, reported, named = fsm.WatchPassed, fsm.WatchReported, "no harm was proven, but web is in trouble"
 	onlyReports := quickWith(func(u *fsm.Update) { u.AutoRollback = new(false) })
 	briefly := onlyReports
 	briefly.Watch = new(fsm.Duration(10 * time.Second))
 
 	for name, c := range map[string]struct {
 		update fsm.Update
+		kind   scaling.ProblemKind
 		// begins is counted from the start of the rollout, and lasts from its end.
-		begins, lasts          time.Duration
-		isErrors, failedBefore bool
+		begins, lasts time.Duration
+		failedBefore  bool
 
 		state       fsm.WatchState
 		outcome     string
 		hasCompared bool
 	}{
-		"it has ended":        {quick, 0, 5 * time.Second, true, false, fsm.WatchPassed, "no harm was proven; the last comparison", true},
-		"it goes on":          {quick, 0, time.Hour, false, false, fsm.WatchPassed, "no harm was proven, but web is in trouble", true},
-		"it is older":         {quick, -time.Minute, time.Hour, true, false, fsm.WatchPassed, "no sign of harm", false},
-		"the usual errors":    {quick, 0, time.Hour, true, true, fsm.WatchPassed, "no sign of harm", false},
-		"not the usual":       {quick, 0, time.Hour, false, true, fsm.WatchPassed, "web is in trouble", true},
-		"no comparison":       {onlyReports, 0, time.Hour, true, false, fsm.WatchReported, "web is in trouble; not rolled back", false},
-		"the rollout's own":   {onlyReports, 0, 35 * time.Second, true, false, fsm.WatchPassed, "no sign of harm", false},
-		"too early to report": {briefly, 0, time.Hour, true, false, fsm.WatchPassed, "but web is in trouble", false},
+		"it has ended":        {quick, failing, 0, 5 * time.Second, false, passed, "no harm was proven; the last comparison", true},
+		"a stray error first": {quick, failing, -20 * time.Second, time.Hour, false, passed, named, true},
+		"a queue goes on":     {quick, queue, 0, time.Hour, true, passed, named, true},
+		"a loop goes on":      {quick, loop, 0, time.Hour, false, reported, "web is in trouble; not rolled back", true},
+		"it is older":         {quick, failing, -time.Minute, time.Hour, false, passed, named, false},
+		"the usual errors":    {quick, failing, 0, time.Hour, true, passed, named, false},
+		"no comparison":       {onlyReports, failing, 0, time.Hour, false, reported, "web is in trouble; not rolled back", false},
+		"the rollout's own":   {onlyReports, failing, 0, 35 * time.Second, false, passed, "no sign of harm", false},
+		"too early to report": {briefly, failing, 0, time.Hour, false, passed, named, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := watched(t, c.update)
+			w := watched(t, c.update, withService)
 			w.proxies.override = func(f *canary.Finding) { f.FailedBefore = c.failedBefore }
-			w.reportProblem(w.rollout().StartedAt.Add(c.begins), c.isErrors)
+			w.problems = []scaling.Problem{{Kind: c.kind, Message: "web is in trouble", Since: w.rollout().StartedAt.Add(c.begins)}}
 			if c.lasts < time.Hour {
 				w.run(c.lasts)
 				w.problems = nil
@@ -105,4 +110,44 @@ func TestWatchAndTheProblemsOfItsGroup(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestWatchReportsALoopWithoutTraffic(t *testing.T) {
+	w := watched(t, quick)
+	w.problems = []scaling.Problem{{Kind: scaling.ProblemLoop, Message: "web is in a loop", Since: w.now}}
+	w.untilWatch(fsm.WatchReported, "no traffic to compare")
+	w.want("comparisons", w.watch().Comparisons, 0)
+}
+
+func TestWatchWaitsForANewLeadersProblems(t *testing.T) {
+	w := watched(t, quick)
+	w.awaitsProblems = true
+	w.want("seconds of the watch", int(w.untilWatch(fsm.WatchPassed, "").Seconds()), 160)
+}
+
+func TestProblemsAreGatheredOnlyWhileVersionsAreCompared(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := fsmtest.New()
+		c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelOperations})
+		c.Group("web", &fsm.Service{})
+		diagnose := func(context.Context) map[string][]scaling.Problem { return map[string][]scaling.Problem{"web": {{}}} }
+		r := scaling.NewReconciler(scaling.ReconcilerConfig{Problems: diagnose}, c, nil)
+
+		expect := func(groups int, wantAwaited bool) {
+			t.Helper()
+			if problems, areAwaited := r.CurrentProblems(); len(problems) != groups || areAwaited != wantAwaited {
+				t.Errorf("the problems are %v; awaited: %t", problems, areAwaited)
+			}
+		}
+		expect(0, true)
+
+		stop := loops(t, r.GatherProblems)
+		defer stop()
+		elapse(time.Second)
+		expect(0, false)
+
+		c.BeginRollout("web")
+		elapse(5 * time.Second)
+		expect(1, false)
+	})
 }

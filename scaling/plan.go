@@ -29,7 +29,9 @@ type Planner struct {
 	// Findings are what the proxies' counts say of the other rollouts and of watches, by group.
 	Findings map[string]canary.Finding
 	// Problems are those that a status reports of watched groups, by group.
-	Problems map[string][]Problem
+	// AwaitsProblems says that they are not known yet.
+	Problems       map[string][]Problem
+	AwaitsProblems bool
 	// ExpectsNode reports whether a pool will add a node for the instances that a group cannot place; nil for never.
 	ExpectsNode func(s *fsm.State, group string) bool
 }

@@ -143,9 +143,7 @@ func (r *Reconciler) pass(ctx context.Context, term uint64, d *suspects, seen *u
 	if e := r.evidence.Load(); e != nil {
 		planner.Evidence = *e
 	}
-	if problems := r.problems.Load(); problems != nil {
-		planner.Problems = *problems
-	}
+	planner.Problems, planner.AwaitsProblems = r.currentProblems()
 	planner.Findings = r.currentFindings(s)
 	plan := r.plan(planner, s)
 	r.cfg.Metrics.planned(&plan, time.Since(began))

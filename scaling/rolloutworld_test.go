@@ -41,8 +41,10 @@ type world struct {
 	// proxies judge plain deploys; nil for none.
 	proxies *proxies
 	// problems are what a status reports of the group, and hasPool says that a node is on its way.
-	problems []scaling.Problem
-	hasPool  bool
+	problems                []scaling.Problem
+	awaitsProblems, hasPool bool
+	// hasService gives the group one, even if it has no stages.
+	hasService bool
 	// fewest and most are the numbers of healthy and of active instances since the last deploy.
 	fewest, most int
 }
@@ -56,7 +58,7 @@ func newWorld(t *testing.T, size int, u fsm.Update, prepare ...func(*world)) *wo
 		f(w)
 	}
 	g := group("web", size, 0, max(size, 1))
-	if g.Group.Update = u; u.UsesStages() {
+	if g.Group.Update = u; u.UsesStages() || w.hasService {
 		g.Group.Service = &fsm.Service{}
 	}
 	w.must(t, w.version(good), g)
@@ -102,6 +104,7 @@ func (w *world) tick() {
 	main, served := len(w.pool(w.split().Main())), w.servedNodes()
 	planner := scaling.Planner{Term: fsmtest.Term, NewID: w.id, Evidence: w.measure(), Findings: w.findings()}
 	planner.Problems = map[string][]scaling.Problem{"web": w.problems}
+	planner.AwaitsProblems = w.awaitsProblems
 	planner.ExpectsNode = func(*fsm.State, string) bool { return w.hasPool }
 	p := planner.Plan(w.State(), w.now)
 	w.must(w.t, p.Commands()...)

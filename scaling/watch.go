@@ -82,18 +82,18 @@ func (w *watcher) nextStep() fsm.AdvanceWatch {
 func (w *watcher) whileWatching() fsm.AdvanceWatch {
 	watch := w.rollout.Watch
 	isOver := !w.v.wakeAt(watch.Until)
-	sign := w.signOfHarm()
+	sign, obstacle := w.signOfHarm()
 
 	inGrace := isOver && w.v.wakeAt(watch.Until.Add(findingGrace))
 	isLastChance := inGrace && watch.Since.Before(watch.Until)
 	if sign != "" && w.v.group.Desired > 0 && (isLastChance || (!isOver && !w.pauses())) {
-		if obstacle := w.v.fleet.state.WatchObstacle(w.v.group, w.rollout); obstacle != "" {
+		if obstacle != "" {
 			return w.report(sign, obstacle)
 		}
 		return w.step(fsm.WatchComparing, sign)
 	}
 
-	awaitsFinding := w.v.group.Service != nil && !w.hasFinding
+	awaitsFinding := (w.v.group.Service != nil && !w.hasFinding) || w.v.AwaitsProblems
 	if !isOver || (awaitsFinding && inGrace) {
 		return fsm.AdvanceWatch{}
 	}
@@ -104,8 +104,8 @@ func (w *watcher) passedOutcome() string {
 	if w.v.fleet.state.Maintenances.Has(w.v.group.Name) {
 		return "the group is in maintenance, so its requests could not be watched"
 	}
-	if problem := w.newProblem(); problem != "" {
-		return "no harm was proven, but " + problem
+	if problems := w.v.Problems[w.v.group.Name]; len(problems) > 0 {
+		return "no harm was proven, but " + problems[0].Message
 	}
 	if w.rollout.Watch.Comparisons > 0 {
 		return "no harm was proven; the last comparison: " + w.rollout.Watch.Outcome
@@ -119,22 +119,31 @@ func (w *watcher) pauses() bool {
 	return w.rollout.Watch.Comparisons > 0 && w.v.wakeAt(w.rollout.Watch.Since.Add(pause))
 }
 
-// signOfHarm says what justifies a comparison, or "". Proof from the rollout's last moments counts too.
-func (w *watcher) signOfHarm() string {
+// signOfHarm says what justifies a comparison, or "", and then what rules one out, or "". Proof from the rollout's last
+// moments counts too.
+func (w *watcher) signOfHarm() (sign, obstacle string) {
+	sign = cmp.Or(w.v.memoryVerdict(w.rollout), w.finding.Suspicion)
 	if w.finding.Harm == canary.HarmProven {
-		return w.finding.Reason
+		sign = w.finding.Reason
 	}
-	if sign := cmp.Or(w.v.memoryVerdict(w.rollout), w.finding.Suspicion); sign != "" {
-		return sign
+	problem := w.newProblem().Message
+	if sign == "" && problem == "" {
+		return "", ""
+	}
+
+	obstacle = w.v.fleet.state.WatchObstacle(w.v.group, w.rollout)
+	if sign != "" {
+		return sign, obstacle
+	}
+	if obstacle == "" && w.v.group.Service == nil {
+		obstacle = "the group has no traffic to compare"
 	}
 
 	// A report is final, so it waits until the problem cannot be the rollout's own disruption.
-	problem := w.newProblem()
-	onlyReports := problem != "" && w.v.fleet.state.WatchObstacle(w.v.group, w.rollout) != ""
-	if onlyReports && w.v.wakeAt(w.rollout.EndedAt.Add(problemsLinger)) {
-		return ""
+	if obstacle != "" && w.v.wakeAt(w.rollout.EndedAt.Add(problemsLinger)) {
+		return "", ""
 	}
-	return problem
+	return problem, obstacle
 }
 
 func (w *watcher) whileComparing() fsm.AdvanceWatch {
@@ -193,11 +202,15 @@ func (w *watcher) judge(control *fsm.Instance) fsm.AdvanceWatch {
 		return w.rollBack(kills)
 	}
 
+	problem, canCompareAgain := w.newProblem(), w.v.fleet.now.Before(watch.Until)
 	if cleared := w.acquittal(control.HealthyAt); cleared != "" {
+		// Retries can hide a loop from clients, so good traffic does not explain it.
+		if problem.Kind == ProblemLoop && w.finding.Harm == canary.HarmNone && !canCompareAgain {
+			return w.report(problem.Message, "its requests do as well as those of "+old)
+		}
 		return w.resume(cleared)
 	}
 
-	canCompareAgain := w.v.fleet.now.Before(watch.Until)
 	if p := w.suspectPlace(); p != nil && p.node.Name != control.Node && canCompareAgain {
 		return w.resume(fmt.Sprintf("no verdict: the errors are on node %s, so %s must run there", p.node.Name, old))
 	}
@@ -206,7 +219,7 @@ func (w *watcher) judge(control *fsm.Instance) fsm.AdvanceWatch {
 	}
 
 	inconclusive := fmt.Sprintf("the comparison with %s was inconclusive", old)
-	isUnresolved := w.finding.Suspicion != "" || w.finding.Harm == canary.HarmLikely || w.newProblem() != ""
+	isUnresolved := w.finding.Suspicion != "" || w.finding.Harm == canary.HarmLikely || problem.Message != ""
 	if isUnresolved && !canCompareAgain {
 		return w.report(watch.Outcome, inconclusive)
 	}
@@ -240,7 +253,7 @@ func (w *watcher) afterSwitch() fsm.AdvanceWatch {
 
 	if watch.State != fsm.WatchComparing {
 		isWatched := w.v.group.Update.WatchOrDefault() > 0
-		sign := cmp.Or(w.finding.Suspicion, w.newProblem())
+		sign := cmp.Or(w.finding.Suspicion, w.newProblem().Message)
 		if !isWatched || sign == "" || len(kept) == 0 || w.v.stage() == 0 || w.pauses() {
 			return fsm.AdvanceWatch{}
 		}

@@ -434,8 +434,8 @@ func TestWatchRules(t *testing.T) {
 		{Name: "pauses", File: "watch.go", With: "(!isOver && !w.pauses())", Without: "!isOver"},
 		{Name: "a healthy control first", File: "watch.go", With: "control == nil || control.HealthyAt.IsZero()", Without: "control == nil"},
 		{Name: "the control joins the errors", File: "watch.go", With: "v.fleet.prefer(suspect)", Without: ""},
-		{Name: "older problems", File: "problems.go", With: "p.Since.After(begun) &&", Without: "!begun.IsZero() &&"},
-		{Name: "a rollout's own disruption", File: "watch.go", With: "if onlyReports &&", Without: "if false && onlyReports &&"},
+		{Name: "older problems", File: "problems.go", With: "!p.Since.Before(begun) &&", Without: "!begun.IsZero() &&"},
+		{Name: "a rollout's own disruption", File: "watch.go", With: "w.rollout.EndedAt.Add(problemsLinger)", Without: "w.rollout.EndedAt"},
 		{Name: "the control yields", File: "watch.go", With: "v.control != nil && (isFull ||", Without: "v.control != nil && (false ||"},
 	}, "^TestWatch|^TestHarm|^TestMemoryKills")
 }

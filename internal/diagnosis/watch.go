@@ -25,13 +25,6 @@ func WatchedRollout(s *fsm.State, group string) *fsm.Rollout {
 	return nil
 }
 
-// MayBeOfVersion reports whether a group's version can cause the problem with a code, and whether that is one of failing
-// requests. A lack of healthy instances is left out: nodes cause it too, and a version that does ends in a loop.
-func MayBeOfVersion(code string) (is, isErrors bool) {
-	isErrors = code == "requests_failing"
-	return isErrors || code == "requests_waiting" || code == "crash_loop" || code == "out_of_memory_loop", isErrors
-}
-
 // DescribeWatch says in a sentence what the watch of a rollout does or has found.
 func DescribeWatch(r *fsm.Rollout) string {
 	var text string

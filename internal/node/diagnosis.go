@@ -127,12 +127,21 @@ func (n *Node) diagnose(ctx context.Context) diagnosis.Result {
 	return diagnosis.Diagnose(in)
 }
 
+// versionProblems has the codes of the problems that a group's version can cause. A lack of healthy instances is left
+// out: nodes cause it too, and a version that does ends in a loop.
+var versionProblems = map[string]scaling.ProblemKind{
+	"requests_failing":   scaling.ProblemErrors,
+	"requests_waiting":   scaling.ProblemQueue,
+	"crash_loop":         scaling.ProblemLoop,
+	"out_of_memory_loop": scaling.ProblemLoop,
+}
+
 // problemsOfVersions returns, by group, the problems that a watch must not pass over.
 func (n *Node) problemsOfVersions(ctx context.Context) map[string][]scaling.Problem {
 	problems := map[string][]scaling.Problem{}
 	for _, p := range n.diagnose(ctx).Problems {
-		if is, isErrors := diagnosis.MayBeOfVersion(p.Code); is {
-			problems[p.Name] = append(problems[p.Name], scaling.Problem{Message: p.Message, Since: p.Since, IsErrors: isErrors})
+		if kind, has := versionProblems[p.Code]; has {
+			problems[p.Name] = append(problems[p.Name], scaling.Problem{Kind: kind, Message: p.Message, Since: p.Since})
 		}
 	}
 	return problems

@@ -1,17 +1,22 @@
 package proxy
 
 import (
+	"io"
 	"net/http"
 	"slices"
+	"time"
 )
 
 // A gRPC call that fails has the HTTP status 200. Its own status comes in the trailers, or in a head that ends the
-// stream. Server errors count in rollouts and in the diagnosis. They cause no retry or ejection, because the call may
+// stream. Server errors count in rollouts and in the diagnosis, and other errors count in rollouts like a 4xx.
+// They cause no retry or ejection, because the call may
 // have had an effect, and they change no label of an HTTP status.
 
 const (
 	grpcStatusField = "Grpc-Status"
 	grpcOK          = "0"
+	// streamsAfter is how long after its head a response that still has messages is taken for a stream.
+	streamsAfter = 250 * time.Millisecond
 )
 
 // grpcServerErrors are the statuses that google.rpc.Code maps to 5xx: UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED,
@@ -40,8 +45,28 @@ func (x *exchange) settleGRPCCall(c *upConn) {
 		c.inst.stats.grpcErrors.Add(1)
 		x.t.stats.grpcErrors.Add(1)
 		x.t.tally.recordBrokenBody(x.up, x.splitPoint())
-		x.t.compared.recordFailedCall(&x.picker, x.attemptAt)
+		x.t.compared.recordFailedCall(&x.picker, x.attemptAt, true)
+	default:
+		x.t.tally.recordRefusal(x.up, x.splitPoint())
+		x.t.compared.recordFailedCall(&x.picker, x.attemptAt, false)
 	}
+}
+
+// streamBody is the body of a gRPC response. A stream may never end well, so a message that comes after
+// streamsAfter is a sign that the instance works. An earlier one may precede an error.
+type streamBody struct {
+	io.ReadCloser
+	call  *h2cCall
+	since time.Duration
+}
+
+// Read implements [io.Reader].
+func (b *streamBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if now := b.call.env.clock.now(); n > 0 && now-b.since >= streamsAfter {
+		b.call.inst.noteCompleted(now)
+	}
+	return n, err
 }
 
 // stillServes reports whether the newest plan has k.up, and it does not drain.

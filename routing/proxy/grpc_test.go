@@ -11,11 +11,12 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/scaling/canary"
 )
 
-// endsWith responds with a gRPC status: in the trailers after a message, or in a head that ends the stream.
+// endsWith responds with a gRPC status: in the trailers, or in a head that ends the stream.
 func endsWith(status string, isInTrailers bool) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/grpc")
@@ -24,7 +25,6 @@ func endsWith(status string, isInTrailers bool) http.HandlerFunc {
 			return
 		}
 
-		_, _ = io.WriteString(w, "message")
 		w.(http.Flusher).Flush()
 		w.Header().Set(http.TrailerPrefix+"Grpc-Status", status)
 	}
@@ -92,4 +92,80 @@ func TestGRPCErrorsCountAgainstAVersion(t *testing.T) {
 			t.Errorf("with status %s: %+v", status, got)
 		}
 	}
+}
+
+func TestOldVersionThatRefusesGRPCCallsIsNoBetter(t *testing.T) {
+	var status atomic.Value
+	status.Store("0")
+	service := h2cService()
+	service.Balancer.Policy = fsm.BalanceRoundRobin
+	f := newFleet(t, service, withoutProbes())
+	f.h2cHandler("o", func(w http.ResponseWriter, r *http.Request) { endsWith(status.Load().(string), true)(w, r) })
+	f.callTimes(25)
+
+	status.Store("7")
+	f.rollOutTo(f.h2cServer(endsWith("13", true)))
+	f.callTimes(40)
+	if got := f.finding(); got.Harm != canary.HarmShared {
+		t.Errorf("got %+v", got)
+	}
+}
+
+// A dependency hangs, and all calls in flight fail after one of the instances has begun to drain.
+func TestGRPCErrorsOfADrainingInstance(t *testing.T) {
+	const calls = 40
+	for _, draining := range []string{"o", "n"} {
+		release := make(chan struct{})
+		failsLate := func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Content-Type", "application/grpc")
+			w.(http.Flusher).Flush()
+			select {
+			case <-release:
+			case <-r.Context().Done():
+			}
+			w.Header().Set(http.TrailerPrefix+"Grpc-Status", "14")
+		}
+
+		service := h2cService()
+		service.Balancer.Policy = fsm.BalanceRoundRobin
+		f := newFleet(t, service, withoutProbes())
+		f.h2cHandler("o", failsLate)
+		f.rollOutTo(f.h2cServer(failsLate))
+
+		call := f.grpcCaller()
+		var responses []*http.Response
+		for range calls {
+			responses = append(responses, call(t.Context(), unsized("")))
+		}
+		f.Must(fsm.StopInstances{Instances: []string{draining}, Cause: "test"})
+		f.sync()
+		close(release)
+		for _, resp := range responses {
+			wantBody(t, resp, http.StatusOK, "")
+		}
+		f.quiet()
+
+		got := f.finding()
+		if got.Harm == canary.HarmProven || (got.Suspicion == "") != (draining == "n") {
+			t.Errorf("while %s drains: %+v", draining, got)
+		}
+	}
+}
+
+func TestMessagesOfAStreamCountAsCompleted(t *testing.T) {
+	f := newFleet(t, h2cService())
+	f.h2cHandler("i1", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/grpc")
+		for async.Sleep(r.Context(), 20*time.Millisecond) {
+			_, _ = io.WriteString(w, "message")
+			w.(http.Flusher).Flush()
+		}
+	})
+
+	resp := f.grpcCaller()(t.Context(), unsized(""))
+	eventually(t, "the stream is a sign of life", func() (hasCompleted bool) {
+		f.p.Activity("n1", func(_ string, idle time.Duration, _ bool) { hasCompleted = idle >= 0 })
+		return hasCompleted
+	})
+	must(t, resp.Body.Close())
 }

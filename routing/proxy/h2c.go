@@ -126,6 +126,9 @@ func (c *h2cCall) run(ctx context.Context, hc *h2cConn) {
 	resp, hc = c.roundTrip(ctx, hc, req, body)
 	if resp != nil {
 		c.response = resp
+		if isGRPC(resp.Header.Get("Content-Type")) {
+			resp.Body = &streamBody{ReadCloser: resp.Body, call: c, since: c.env.clock.now()}
+		}
 		_ = writeH2CResponse(c.far, resp) // the exchange sees the error as an early end of the pipe
 		c.cancel()
 		_ = resp.Body.Close()

@@ -184,20 +184,24 @@ func (c *comparedVersions) recordBrokenBody(k *picker, began time.Duration) {
 	c.counts.RecordBrokenBody(a)
 }
 
-// recordFailedCall turns the gRPC call at k.up, which was counted as a success, into an error. An instance that
-// has begun to drain meanwhile ends its streams on purpose.
-func (c *comparedVersions) recordFailedCall(k *picker, began time.Duration) {
+// recordFailedCall corrects the gRPC call at k.up, which was counted as a success. A new instance that has begun to
+// drain meanwhile ends its streams on purpose. An old one is not excused, for the reason that record gives.
+func (c *comparedVersions) recordFailedCall(k *picker, began time.Duration, isServerError bool) {
 	if c == nil {
 		return
 	}
 	a, isCounted := c.describe(k, began, k.now())
-	if !isCounted || !k.stillServes() {
+	if !isCounted || (a.IsNew && !k.stillServes()) {
 		return
 	}
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.counts.RecordBrokenBody(a)
+	if isServerError {
+		c.counts.RecordBrokenBody(a)
+	} else {
+		c.counts.RecordRefusal(a)
+	}
 }
 
 // recordUnserved counts a request that has waited for an instance in vain.

@@ -89,9 +89,14 @@ func (t *tally) recordAttempt(u *upstream, point uint64, status int, took time.D
 	})
 }
 
-// recordBrokenBody turns an answer that was counted as good into an error.
+// recordBrokenBody turns an answer that was counted as good into an error: its body broke off, or its trailers say so.
 func (t *tally) recordBrokenBody(u *upstream, point uint64) {
 	t.record(u, func(s *canary.Side) { s.Cohorts[point%canary.Cohorts].Errors++ })
+}
+
+// recordRefusal makes a response that was counted as good count like a 4xx.
+func (t *tally) recordRefusal(u *upstream, point uint64) {
+	t.record(u, func(s *canary.Side) { s.Cohorts[point%canary.Cohorts].ClientErrors++ })
 }
 
 // recordEjection leaves an ejection to confirmEjections.

@@ -38,7 +38,7 @@ type instance struct {
 	load            balance.Load
 	stats           counters
 	streams         atomic.Int64 // the tunnels, TCP connections and event streams among stats.inflight
-	completedAt     atomic.Int64 // see noteResponse; 0 for never
+	completedAt     atomic.Int64 // see noteCompleted; 0 for never
 	ejection        ejection
 	backlog         backlog
 	lastSample      reading  // Sample's own

@@ -28,7 +28,7 @@ const (
 
 // Activity is what the proxies of all nodes have seen of an instance.
 type Activity struct {
-	// CompletedAt is when it last responded to a request with a status below 400; zero for never.
+	// CompletedAt is when it last responded with a status below 400, or served a gRPC call well; zero for never.
 	CompletedAt time.Time
 	// InUse is set while its service has requests in flight.
 	InUse bool

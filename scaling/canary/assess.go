@@ -84,7 +84,7 @@ func (e *evidence) harm(old, suspectNode string, isSuspected bool) (Harm, string
 		return HarmUnknown, "", nil
 	}
 
-	if n := e.Nodes[suspectNode]; n.failsAlike() {
+	if n := e.node(suspectNode); n.failsAlike() {
 		return HarmShared, describeRates("fails on node "+suspectNode+", but so does "+old, &n.Paired), &n.Paired.Raw
 	}
 
@@ -133,7 +133,7 @@ func (e *evidence) provenHarm(old string) (string, *pair) {
 	}
 	if node := e.harmOnNode(); node != "" {
 		// The measurements are those of all nodes, because they decide how fast the version is stopped.
-		there := e.Nodes[node].Paired.Raw
+		there := e.node(node).Paired.Raw
 		return describeErrors("fails more than "+old+" on node "+node, &there), &e.Completed[long]
 	}
 	return "", nil

@@ -87,6 +87,7 @@ func TestAssess(t *testing.T) {
 	slowUsers, past := traffic{requests: 32, sessions: 16, ms: 200}, phase{5, traffic{}, good}
 	halfOnFirst := traffic{requests: 20, errors: 8, onFirstNode: true}
 	many, few := traffic{requests: 100}, traffic{requests: 100, errors: 3}
+	calmOnBoth := traffic{requests: 200, onFirstNode: true}
 	longPast := phase{20, traffic{}, many}
 
 	for name, c := range map[string]struct {
@@ -127,7 +128,13 @@ func TestAssess(t *testing.T) {
 		"old works on that node":     {[]phase{{20, halfOnFirst, good}}, proven, true, "fails more than v7 on node n1"},
 		"old fails on that node too": {[]phase{past, {5, good, traffic{}}, {20, halfOnFirst, traffic{requests: 10, errors: 8}}}, canary.HarmShared, true, "on node n1, but so does v7"},
 		"the only new node is sick":  {[]phase{{20, traffic{requests: 10, errors: 8}, halfOnFirst}}, likely, true, ""},
-		"one node, diluted":          {[]phase{longPast, {20, traffic{requests: 100, errors: 4, onFirstNode: true}, traffic{}}}, unknown, true, "on node n1 (8%)"},
+		"a burst on one node": {[]phase{
+			{3, traffic{requests: 200, errors: 40, onFirstNode: true}, many}, {17, calmOnBoth, many}, {150, calmOnBoth, traffic{}},
+		}, unknown, false, ""},
+		"a burst on one node, then an outage": {[]phase{
+			{3, traffic{requests: 200, errors: 40, onFirstNode: true}, many}, {17, calmOnBoth, many}, {20, calmOnBoth, traffic{}}, {20, down, traffic{}},
+		}, unknown, true, ""},
+		"one node, diluted": {[]phase{longPast, {20, traffic{requests: 100, errors: 4, onFirstNode: true}, traffic{}}}, unknown, true, "on node n1 (8%)"},
 
 		"3 in 100":               {[]phase{{60, few, many}}, proven, true, "fails more than v7"},
 		"3 in 100, not for long": {[]phase{{30, few, many}}, unknown, false, ""},

@@ -29,6 +29,8 @@ const (
 	numWindows
 )
 
+var windows = [numWindows]time.Duration{shortWindow, mediumWindow, longWindow}
+
 // Affinity says why an attempt went to its instance.
 type Affinity uint8
 
@@ -141,13 +143,22 @@ func (m *Meter) Record(a Attempt) {
 	}
 }
 
-// RecordBrokenBody turns an attempt that was counted as a success into an error.
+// RecordBrokenBody turns an attempt that was counted as a success into an error: its body broke off, or its trailers say so.
 func (m *Meter) RecordBrokenBody(a Attempt) {
 	broken := part{Errors: 1}
 	m.begunWith(&a).addPart(broken, &a)
 	m.completed.at(a.Ended, true, m.nodes).side(a.IsNew).addPart(broken, &a)
 	if !a.IsNew && !m.isPastClosed {
 		m.past.addPart(broken, &a)
+	}
+}
+
+// RecordRefusal makes an attempt that was counted as a success count like a 4xx response too.
+func (m *Meter) RecordRefusal(a Attempt) {
+	m.begunWith(&a).ClientErrors++
+	m.completed.at(a.Ended, true, m.nodes).side(a.IsNew).ClientErrors++
+	if !a.IsNew && !m.isPastClosed {
+		m.past.ClientErrors++
 	}
 }
 
@@ -183,7 +194,7 @@ func (m *Meter) begunWith(a *Attempt) *counts {
 func (m *Meter) Read(now time.Duration) *Reading {
 	r := &Reading{Comparison: m.comparison}
 	e := &r.evidence
-	for k, length := range [numWindows]time.Duration{shortWindow, mediumWindow, longWindow} {
+	for k, length := range windows {
 		e.Concurrent[k] = m.comparable.since(now - length).strata()
 		e.Established[k] = m.established.since(now - length).strata()
 		e.Completed[k] = m.completed.since(now - length).total()
@@ -218,7 +229,7 @@ type evidence struct {
 	// Warm is like Present, but longer, and without the intervals in which a new instance was cold.
 	Warm strata `json:"warm,omitzero"`
 	// Nodes has the errors on each node, by its name.
-	Nodes map[string]nodeEvidence `json:"nodes,omitempty"`
+	Nodes map[string]*nodeEvidence `json:"nodes,omitempty"`
 	// Completed has all attempts that ended within each window.
 	Completed [numWindows]pair `json:"completed,omitzero"`
 	// Gap counts the requests that failed within each window while neither version had an instance.
@@ -249,7 +260,7 @@ func (r *Reading) Add(other *Reading) {
 	}
 	e.Present.add(&o.Present)
 	e.Warm.add(&o.Warm)
-	e.addNodes(o.Nodes)
+	e.addNodes(o)
 	e.Past.addTotals(&o.Past, unweighted())
 	e.Lifetime.addTotals(&o.Lifetime, unweighted())
 

@@ -10,73 +10,98 @@ import (
 
 // nodeEvidence is the part of a reading that concerns the instances on one node. It has no latencies.
 type nodeEvidence struct {
-	// Recent has the attempts at the new version that ended within the long window, and Latest those within the short one.
-	Recent part `json:"recent,omitzero"`
-	Latest part `json:"latest,omitzero"`
+	// New has the attempts at the new version that ended within each window, and Old those at the old one within the short window.
+	New [numWindows]part `json:"new,omitzero"`
+	Old part             `json:"old,omitzero"`
 	// Paired has the attempts that began while both versions had some on the node.
 	Paired strata `json:"paired,omitzero"`
 }
 
-// readNodes returns the evidence of each node on which the new version has had attempts.
-func (m *Meter) readNodes(now time.Duration) map[string]nodeEvidence {
-	recent := m.completed.since(now - longWindow).newByNode()
-	latest := m.completed.since(now - shortWindow).newByNode()
-	paired := m.comparable.since(now - sampleWindow).strataByNode()
-
-	nodes := make(map[string]nodeEvidence, len(recent))
-	for name, p := range recent {
-		n := nodeEvidence{Recent: p, Latest: latest[name]}
-		if s := paired[name]; s != nil {
-			n.Paired = s.strata
-		}
-		nodes[name] = n
-	}
-	return nodes
+// nodeSums has a sum for each node. It looks a name up only when the nodes' numbers change.
+type nodeSums[T any] struct {
+	named    map[string]*T
+	names    []string
+	numbered []*T
 }
 
-// newByNode sums up the attempts at the new version.
-func (t timeline) newByNode() map[string]part {
-	sums := map[string]part{}
-	for _, i := range t {
-		for node, name := range i.nodes {
-			if here := i.New.onNode(node); here != (part{}) {
-				sum := sums[name]
-				sum.add(here, unweighted())
-				sums[name] = sum
+func (s *nodeSums[T]) of(i *interval, node int) *T {
+	isSameNumbering := len(s.names) == len(i.nodes) && &s.names[0] == &i.nodes[0]
+	if !isSameNumbering {
+		s.names, s.numbered = i.nodes, make([]*T, len(i.nodes))
+	}
+
+	if s.numbered[node] == nil {
+		name := i.nodes[node]
+		if s.named[name] == nil {
+			s.named[name] = new(T)
+		}
+		s.numbered[node] = s.named[name]
+	}
+	return s.numbered[node]
+}
+
+// readNodes returns the evidence of each node on which the new version has had attempts.
+func (m *Meter) readNodes(now time.Duration) map[string]*nodeEvidence {
+	sums := nodeSums[nodeEvidence]{named: map[string]*nodeEvidence{}}
+	for k, length := range windows {
+		for _, i := range m.completed.since(now - length) {
+			for node := range min(len(i.nodes), len(i.New.Nodes)) {
+				if here := i.New.onNode(node); here != (part{}) {
+					sums.of(i, node).New[k].add(here, unweighted())
+				}
 			}
 		}
 	}
-	return sums
+
+	for _, i := range m.completed.since(now - shortWindow) {
+		for node := range min(len(i.nodes), len(i.Old.Nodes)) {
+			if n := sums.named[i.nodes[node]]; n != nil {
+				n.Old.add(i.Old.onNode(node), unweighted())
+			}
+		}
+	}
+
+	for name, paired := range m.comparable.since(now - sampleWindow).strataByNode() {
+		if n := sums.named[name]; n != nil {
+			n.Paired = paired.strata
+		}
+	}
+	return sums.named
 }
 
 // strataByNode sums up the intervals in which both versions had attempts on a node.
 func (t timeline) strataByNode() map[string]*stratifier {
-	sums := map[string]*stratifier{}
+	sums := nodeSums[stratifier]{named: map[string]*stratifier{}}
 	for _, i := range t {
-		for node, name := range i.nodes[:min(len(i.nodes), len(i.Old.Nodes))] {
-			here := pair{New: counts{part: i.New.onNode(node)}, Old: counts{part: i.Old.onNode(node)}}
-			if !here.hasBoth() {
-				continue
+		for node := range min(len(i.nodes), len(i.Old.Nodes), len(i.New.Nodes)) {
+			if i.New.Nodes[node].Attempts > 0 && i.Old.Nodes[node].Attempts > 0 {
+				here := pair{New: counts{part: i.New.onNode(node)}, Old: counts{part: i.Old.onNode(node)}}
+				sums.of(i, node).include(i.start, &here)
 			}
-
-			if sums[name] == nil {
-				sums[name] = &stratifier{}
-			}
-			sums[name].include(i.start, &here)
 		}
 	}
-	return sums
+	return sums.named
 }
 
-func (e *evidence) addNodes(nodes map[string]nodeEvidence) {
+// node returns the evidence of a node, which is empty if there is none.
+func (e *evidence) node(name string) *nodeEvidence {
+	if n := e.Nodes[name]; n != nil {
+		return n
+	}
+	return &nodeEvidence{}
+}
+
+func (e *evidence) addNodes(other *evidence) {
 	if e.Nodes == nil {
-		e.Nodes = map[string]nodeEvidence{}
+		e.Nodes = map[string]*nodeEvidence{}
 	}
 
-	for name, o := range nodes {
-		n := e.Nodes[name]
-		n.Recent.add(o.Recent, unweighted())
-		n.Latest.add(o.Latest, unweighted())
+	for name := range other.Nodes {
+		n, o := e.node(name), other.node(name)
+		for k := range numWindows {
+			n.New[k].add(o.New[k], unweighted())
+		}
+		n.Old.add(o.Old, unweighted())
 		n.Paired.add(&o.Paired)
 		e.Nodes[name] = n
 	}
@@ -85,17 +110,18 @@ func (e *evidence) addNodes(nodes map[string]nodeEvidence) {
 // suspectNode returns the node on which the new version keeps failing far more than on all others together, or "".
 func (e *evidence) suspectNode() (suspect string) {
 	var total part
-	for _, n := range e.Nodes {
-		total.add(n.Recent, unweighted())
+	for name := range e.Nodes {
+		total.add(e.node(name).New[long], unweighted())
 	}
 
 	var most float64
 	for _, name := range slices.Sorted(maps.Keys(e.Nodes)) {
-		n := e.Nodes[name]
-		here := n.Recent.errors()
+		n := e.node(name)
+		here, lately := n.New[long].errors(), n.New[medium].errors()
 		elsewhere := total.errors().without(here)
 		isWorse := elsewhere.all >= minPast && slightErrors.isExceeded(here, elsewhere) && standsOut(here, elsewhere)
-		if isWorse && here.bad > most && !n.hasRecovered() {
+		hasRecovered := lately.all >= minPast && !slightErrors.isExceeded(lately, elsewhere) // an ejected instance has not
+		if isWorse && here.bad > most && !hasRecovered {
 			suspect, most = name, here.bad
 		}
 	}
@@ -107,10 +133,9 @@ func (e *evidence) suspectNode() (suspect string) {
 	return suspect
 }
 
-// hasRecovered reports whether the node has had enough attempts just now to show several errors, and has shown few.
-func (n *nodeEvidence) hasRecovered() bool {
-	expected := n.Latest.Attempts * n.Recent.errors().rate()
-	return expected >= minErrors && n.Latest.Errors < expected/4
+// stillFails reports whether the new version fails more than the old one on the node now. The old one must be there.
+func (n *nodeEvidence) stillFails() bool {
+	return n.Old.Attempts > 0 && grossErrorsOnNode.isExceeded(n.New[short].errors(), n.Old.errors())
 }
 
 // harmOnNode returns a node on which the new version is proven to fail more than the old one there, or "".
@@ -120,8 +145,8 @@ func (e *evidence) harmOnNode() string {
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(e.Nodes)) {
-		n := e.Nodes[name]
-		if n.Paired.Span >= lasting && n.Paired.failsMore(grossErrorsOnNode) && !n.hasRecovered() {
+		n := e.node(name)
+		if n.Paired.Span >= lasting && n.stillFails() && n.Paired.failsMore(grossErrorsOnNode) {
 			return name
 		}
 	}

@@ -40,7 +40,7 @@ func (e *evidence) suspectPartialHarm(old, node string) (string, *pair) {
 	}
 
 	recent, where := e.Completed[long].New.part, ""
-	switch there := e.Nodes[node].Recent; {
+	switch there := e.node(node).New[long]; {
 	case grossErrorsOnNode.isExceeded(there.errors(), usual) && standsOut(there.errors(), usual):
 		recent, where = there, " on node "+node
 	case !e.failsSteadily(usual):
