@@ -177,8 +177,8 @@ func (p *Proxy) Panics(group string) (bool, int) {
 	return t.panic, len(t.ups)
 }
 
-// Failures is how many attempts at an instance have failed.
-func (p *Proxy) Failures(group, id string) uint64 {
+// FailuresAt is how many attempts at an instance have failed.
+func (p *Proxy) FailuresAt(group, id string) uint64 {
 	return p.plans.targets()[group].all[id].stats.failures.Load()
 }
 

@@ -222,7 +222,7 @@ func (f *fleet) wantEvents(name string, want uint64) {
 // wantFailures checks how many attempts are held against an instance.
 func (f *fleet) wantFailures(id string, want uint64) {
 	f.t.Helper()
-	if got := f.p.Failures("web", id); got != want {
+	if got := f.p.FailuresAt("web", id); got != want {
 		f.t.Errorf("%d failures are held against %s, want %d", got, id, want)
 	}
 }

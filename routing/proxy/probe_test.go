@@ -204,7 +204,7 @@ func TestSlowIsNotUnresponsive(t *testing.T) {
 	eventually(t, "it is probed twice", func() bool { return f.p.Probes("open") > 1 })
 	close(release)
 	c.read("GET").want(t, 200, "ok")
-	if f.p.Event("web", "ejection")+f.p.Event("web", "moved")+f.p.Failures("web", "i2") != 0 {
+	if f.p.Event("web", "ejection")+f.p.Event("web", "moved")+f.p.FailuresAt("web", "i2") != 0 {
 		t.Error("a slow answer was held against the instance")
 	}
 }

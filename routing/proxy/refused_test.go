@@ -54,7 +54,7 @@ func TestTCPGoesElsewhere(t *testing.T) {
 		c.expect("hello")
 		c.Close()
 	}
-	if failures, queued := f.p.Failures("web", "i2"), f.p.Event("web", "queued"); failures <= 10 || queued != 0 {
+	if failures, queued := f.p.FailuresAt("web", "i2"), f.p.Event("web", "queued"); failures <= 10 || queued != 0 {
 		t.Errorf("%d were refused and %d have waited; want more than a budget of 10, and none", failures, queued)
 	}
 }
@@ -91,7 +91,7 @@ func TestRefusedIsBounded(t *testing.T) {
 	}
 	f.wantEvents("queue_timeout", n)
 	// The first, after 20, 40, 80, 160 and 320 ms, and at the end.
-	if asked := f.p.Failures("web", "i1"); asked > 7*n {
+	if asked := f.p.FailuresAt("web", "i1"); asked > 7*n {
 		t.Errorf("the instance was asked %d times", asked)
 	}
 }

@@ -282,13 +282,13 @@ func TestStickyEjected(t *testing.T) {
 	})
 	cookie, _ := f.atE(func() { f.instance("e", refusing(t)) })
 	f.visit(cookie) // on a busy machine, only this request finds out that it refuses connections
-	before, others := f.p.Failures("web", "e"), map[string]bool{}
+	before, others := f.p.FailuresAt("web", "e"), map[string]bool{}
 	for range 20 {
 		r, _ := f.visit(cookie)
 		r.want(t, 200, "*")
 		others[r.body] = true
 	}
-	if n := f.p.Failures("web", "e") - before; n != 0 || len(others) != 1 {
+	if n := f.p.FailuresAt("web", "e") - before; n != 0 || len(others) != 1 {
 		t.Errorf("it was asked %d times, and its session was answered by %v", n, others)
 	}
 }
@@ -302,7 +302,7 @@ func TestStickyRetry(t *testing.T) {
 	})
 	cookie, answered := f.atE(func() { f.script("e", func(c *rawConn) { c.head(); c.reset() }) })
 	f.served(cookie, 200, "*")
-	if n := f.p.Failures("web", "e"); n != 2 || answered == "e" {
+	if n := f.p.FailuresAt("web", "e"); n != 2 || answered == "e" {
 		t.Errorf("%d attempts at the session's instance in two requests; the first was answered by %s", n, answered)
 	}
 }
