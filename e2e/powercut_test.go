@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
 // TestOneNodeAfterAPowerCut starts one node of three, whose state lists instances that no longer run.
@@ -17,7 +16,7 @@ func TestOneNodeAfterAPowerCut(t *testing.T) {
 	full(t)
 	f := running(t, 3)
 	services(t, f)
-	isReady := getOK(proxy.ReadyPath)
+	isReady := getOK("/.well-known/paceline/ready")
 
 	for _, n := range f.nodes {
 		n.kill()

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"slices"
@@ -6,10 +6,11 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/internal/node"
 )
 
 func TestVersionProblemsAreProblemsOfGroups(t *testing.T) {
-	for code := range versionProblems {
+	for code := range node.VersionProblems {
 		isRule := func(r diagnosis.Rule) bool {
 			return r.Code == code && r.Kind == client.ProblemGroup && r.Severity == client.SeverityProblem
 		}
