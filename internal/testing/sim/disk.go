@@ -38,6 +38,8 @@ type Disk struct {
 	records  records // of the node's part of the data
 	// losesRecords plants a bug: a crash takes the newest of them.
 	losesRecords bool
+	// failure is the error of every write; nil while the disk works.
+	failure error
 	// observer is called with every entry that is written.
 	observer func(*raft.Log)
 }
@@ -80,6 +82,19 @@ func (d *Disk) SetFull(full bool) {
 	d.full, d.healthySince = full, time.Now()
 }
 
+// SetFailure makes every further write fail with an error, or work again with nil.
+func (d *Disk) SetFailure(err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.failure, d.healthySince = err, time.Now()
+}
+
+func (d *Disk) hasFailed() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.failure != nil
+}
+
 // faults reports whether the disk is full, and whether it is stalled.
 func (d *Disk) faults() (isFull, isStalled bool) {
 	d.mu.Lock()
@@ -93,7 +108,7 @@ const diskSize = 100 << 30
 // Probe takes the place of [conditions.ProbeDir]. It hangs while the disk is stalled.
 func (d *Disk) Probe(string) (conditions.Space, error) {
 	d.mu.Lock()
-	full, stalled := d.full, d.stalled
+	full, stalled, failure := d.full, d.stalled, d.failure
 	d.mu.Unlock()
 
 	if stalled != nil {
@@ -102,7 +117,7 @@ func (d *Disk) Probe(string) (conditions.Space, error) {
 	if full {
 		return conditions.Space{Total: diskSize}, syscall.ENOSPC
 	}
-	return conditions.Space{Total: diskSize, Free: diskSize / 2}, nil
+	return conditions.Space{Total: diskSize, Free: diskSize / 2}, failure
 }
 
 // recentlySlow reports whether the disk is slow, stalled or full, or was until a moment
@@ -110,7 +125,7 @@ func (d *Disk) Probe(string) (conditions.Space, error) {
 func (d *Disk) recentlySlow() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.stalled != nil || d.full || d.latency > 0 || time.Since(d.healthySince) < slowAftermath
+	return d.stalled != nil || d.full || d.failure != nil || d.latency > 0 || time.Since(d.healthySince) < slowAftermath
 }
 
 // Crash drops all writes that are not durable. It also ends a Stall.
@@ -159,6 +174,9 @@ func (d *Disk) ReadIdentity() ([]byte, error) {
 func (d *Disk) WriteIdentity(b []byte) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if d.failure != nil {
+		return d.failure
+	}
 	d.identity = append([]byte(nil), b...)
 	return nil
 }
@@ -195,6 +213,9 @@ func (v *processDisk) write(do func() error) error {
 	defer d.mu.Unlock()
 	if v.epoch != d.epoch {
 		return nil
+	}
+	if d.failure != nil {
+		return d.failure
 	}
 	return do()
 }

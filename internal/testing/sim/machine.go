@@ -139,8 +139,14 @@ func (m *machine) lock() (release func()) {
 	return func() { <-m.lifecycle }
 }
 
-// start starts the node process, unless it runs or the machine is retired.
+// start starts the node process, unless it runs or the machine is retired. On a failed disk, a supervisor would try until that works.
 func (m *machine) start(ctx context.Context) {
+	for m.disk.hasFailed() {
+		if pause(ctx, restartDelay) != nil {
+			return
+		}
+	}
+
 	defer m.lock()()
 	m.mu.Lock()
 	if m.proc != nil || m.retired {

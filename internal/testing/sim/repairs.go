@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -214,13 +215,13 @@ func (w *World) failAgent(ctx context.Context, m *machine, failure Failure) {
 	}
 }
 
-// failDisk returns when the disk works again. A dead one refuses all writes.
+// failDisk returns when the disk works again.
 func (m *machine) failDisk(failure Failure) {
 	switch failure {
 	case Dead:
-		m.disk.SetFull(true)
+		m.disk.SetFailure(syscall.EIO)
 		time.Sleep(repairTime)
-		m.disk.SetFull(false)
+		m.disk.SetFailure(nil)
 	case Frozen:
 		m.disk.Stall()
 		time.Sleep(repairTime)
@@ -230,9 +231,9 @@ func (m *machine) failDisk(failure Failure) {
 		time.Sleep(repairTime)
 		m.disk.SetLatency(0)
 	case Returning:
-		m.disk.Stall()
+		m.disk.SetFailure(syscall.EROFS)
 		time.Sleep(absenceTime)
-		m.disk.Resume()
+		m.disk.SetFailure(nil)
 	}
 }
 
