@@ -8,9 +8,9 @@ import (
 )
 
 // journal is the cluster's log, merged from the entries that all nodes write to
-// their disks. Where nodes differ at an index, the entry of the highest term
-// counts: every leader after a commit has the committed entry, so a different one
-// is of an earlier term.
+// their disks. Where nodes differ at an index, the log of the newest leader
+// counts, because it has every committed entry. Its entry may be of a lower term
+// than one that another leader has written and never replicated.
 type journal struct {
 	w  *World
 	mu sync.Mutex
@@ -18,6 +18,14 @@ type journal struct {
 	// committed is the highest index that is known to be committed. No entry up
 	// to it may change.
 	committed uint64
+	// term is the highest of any entry. byNode has the entry that each node has written last at each index.
+	term   uint64
+	byNode map[position]*raft.Log
+}
+
+type position struct {
+	node  string
+	index uint64
 }
 
 // add merges an entry that a node writes, and checks it against the entries of
@@ -27,8 +35,13 @@ func (j *journal) add(node string, l *raft.Log) {
 	have := j.at[l.Index]
 	overwrites := have != nil && l.Term > have.Term && l.Index <= j.committed
 	differs := have != nil && l.Term == have.Term && (l.Type != have.Type || !bytes.Equal(l.Data, have.Data))
-	if have == nil || l.Term > have.Term && !overwrites {
+	if have == nil || l.Term > have.Term && l.Term >= j.term && !overwrites {
 		j.at[l.Index] = l
+	}
+	j.byNode[position{node, l.Index}] = l
+	if l.Term > j.term {
+		j.term = l.Term
+		j.adopt(node, l.Index)
 	}
 	j.mu.Unlock()
 	switch {
@@ -36,6 +49,15 @@ func (j *journal) add(node string, l *raft.Log) {
 		j.w.violate("I3 committed stays", "node %s writes an entry of term %d at index %d, where one of term %d was committed", node, l.Term, l.Index, have.Term)
 	case differs:
 		j.w.violate("log matching", "node %s writes another entry than the others at index %d, term %d", node, l.Index, l.Term)
+	}
+}
+
+// adopt takes over a new leader's uncommitted entries before an index. The caller has the lock.
+func (j *journal) adopt(leader string, before uint64) {
+	for index := j.committed + 1; index < before; index++ {
+		if own := j.byNode[position{leader, index}]; own != nil {
+			j.at[index] = own
+		}
 	}
 }
 

@@ -115,17 +115,24 @@ func (w *World) failLink(f *linkFault) {
 	end()
 }
 
-// checkDetour checks that every node writes to every shard, until ctx ends.
-func (w *World) checkDetour(ctx context.Context) {
-	for wait := detourWithin; pause(ctx, wait) == nil; wait = 3 * time.Second {
+// writeLargeKeys sends large packets over every link, until ctx ends. With a detour, all writes must succeed after detourWithin.
+func (w *World) writeLargeKeys(ctx context.Context, hasDetour bool) {
+	for began := time.Now(); pause(ctx, time.Second) == nil; {
+		mustSucceed := hasDetour && time.Since(began) >= detourWithin
+
 		var wg sync.WaitGroup
 		for _, m := range w.liveMachines() {
 			keys, _ := m.keys()
+			if keys == nil {
+				continue
+			}
+
 			for k := range keyspaceShards {
 				wg.Go(func() {
 					try, cancel := context.WithTimeout(context.Background(), opTimeout)
 					defer cancel()
-					if _, err := keys.Put(try, keyspace, fmt.Sprint("detour-", k), make([]byte, 2*smallPacket), 0, nil); err != nil {
+					_, err := keys.Put(try, keyspace, fmt.Sprint("large-", k), make([]byte, 2*smallPacket), 0, nil)
+					if err != nil && mustSucceed {
 						w.violate("keys take a detour", "a write at %s has failed: %v", m.name, err)
 					}
 				})

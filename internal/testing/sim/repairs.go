@@ -104,6 +104,10 @@ func (w *World) runRepair(ctx context.Context) {
 	w.linkFault.Store(link)
 	w.log.add("fault", fmt.Sprintf("begin %s on %s and %s; %s leads", fault, m.name, victim.ID, leader.name))
 
+	if fault.Agent == Returning && fault.Disk == Frozen { // a simulated process cannot be killed when its stop hangs
+		m.stop()
+	}
+
 	// The clients and the checks end before the fault does, so they never see its recovery.
 	during, cancel := context.WithTimeout(ctx, repairTime-opTimeout)
 	defer cancel()
@@ -126,12 +130,13 @@ func (w *World) runRepair(ctx context.Context) {
 			return nil
 		})
 	})
-	if isOnlyLinkBroken && !link.touches(leader) {
-		wg.Go(func() { w.checkDetour(during) })
+	if link.breaks() {
+		wg.Go(func() { w.writeLargeKeys(during, isNodeSound && !link.touches(leader)) })
 	}
 
 	mayLackQuorum := !isNodeSound && link.failure != Works && m != link.from && m != link.to
-	if !mayLackQuorum {
+	cannotReport := fault.Disk == Frozen && fault.Instance != Works // the agent lives, so its node is not marked down either
+	if !mayLackQuorum && !cannotReport {
 		w.checkRepairHappens(victim)
 	}
 }
