@@ -70,11 +70,18 @@ func TestFollowersCutApart(t *testing.T) {
 			}
 			f, w := cutFleet(t, 3)
 			f.keyspace(fsm.Keyspace{Name: "orders", Shards: 8})
-			followers := f.others(f.leader())
+			leader := f.leader()
+			followers := f.others(leader)
 			a, b := followers[0], followers[1]
 
 			value := bytes.Repeat([]byte("v"), 4000)
 			writeEverywhere := func() error {
+				if st, err := leader.status(); err == nil && st.Leader != leader.name { // a busy machine has cost it the lead
+					ctx, cancel := leader.ctx(attemptDeadline)
+					defer cancel()
+					_, _ = leader.cli().TransferLeadership(ctx, leader.name)
+				}
+
 				errs := make([]error, len(f.nodes))
 				var wg sync.WaitGroup
 				for k, n := range f.nodes {
@@ -108,7 +115,7 @@ func TestInstancePortsBlocked(t *testing.T) {
 	from, to := f.nodes[0], f.nodes[1]
 
 	w.drop(from, to, "-p", "tcp", "--dport", "20000:32767")
-	for range 6 {
+	for range 60 { // enough for the balancer to choose an instance there
 		visit(from, "web", new(string))
 	}
 	awaitStatus(t, "named", namedWithin, f.nodes, says("instance_port_blocked", "n1 cannot reach instances on n2"))

@@ -368,7 +368,7 @@ func (c *caller) retire(silence time.Duration) {
 		return
 	}
 
-	limit := time.NewTimer(silence / 2)
+	limit := time.NewTimer(min(silence/2, longestDrain))
 	defer limit.Stop()
 	select {
 	case <-drained:

@@ -14,9 +14,10 @@ const (
 	maxVisitors   = 16       // nodes of other clusters that are remembered
 	maxProof      = 32 << 10 // what one sends until then
 
-	maxTunnels         = 256 // that this node relays
-	maxProbes          = 4   // of links, at once
-	maxRelayCandidates = 3   // in one probe
+	maxTunnels         = 256         // that this node relays
+	maxProbes          = 4           // of links, at once
+	maxRelayCandidates = 3           // in one probe
+	longestDrain       = time.Second // new calls wait for so long at most while a lane changes its route
 	relayMemory        = time.Minute
 
 	smallKnock = 6        // the head of a hello

@@ -67,7 +67,7 @@ func TestBrokenLinks(t *testing.T) {
 					w.set(pair[0], pair[1], f)
 				}
 
-				w.talk(6*time.Second, ab, ac, ba)
+				w.talk(7*time.Second, ab, ac, ba)
 				if err := w.call("a", "b", peer.Bulk, "echo", largeRequest); (err == nil) != (c.want.Via != "") {
 					t.Errorf("a call after the first probe: %v", err)
 				}
@@ -75,7 +75,7 @@ func TestBrokenLinks(t *testing.T) {
 					t.Error("another lane takes the detour")
 				}
 
-				w.talk(10*time.Second, ab, ac, ba)
+				w.talk(15*time.Second, ab, ac, ba)
 				got := w.port("a").BrokenLinks()
 				if len(got) != 1 {
 					t.Fatalf("broken links: %+v", got)
@@ -153,6 +153,27 @@ func TestFaultOfANodeIsNoBrokenLink(t *testing.T) {
 					}
 				}
 			})
+		})
+	}
+}
+
+// A node that begins to respond in the middle of a probe passes the controls after it has failed the echo.
+func TestEndOfAPauseStartsNoDetour(t *testing.T) {
+	for pause := 2 * time.Second; pause < 8*time.Second; pause += 100 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWires(t, "a", "b", "c")
+			w.talk(time.Second, ab, ac)
+
+			w.port("b").Close()
+			b := w.start("b")
+			b.Handle("echo", func(ctx context.Context, _ []byte) ([]byte, error) {
+				if via := peer.CallerFrom(ctx).Via; via != "" {
+					t.Errorf("after a pause of %s, a call has come through %s", pause, via)
+				}
+				return nil, nil
+			})
+			time.AfterFunc(pause, b.Open)
+			w.talk(15*time.Second, ab, ac)
 		})
 	}
 }

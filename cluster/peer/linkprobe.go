@@ -14,7 +14,7 @@ import (
 )
 
 // A failed probe alone says nothing about a link: the node may be dead, frozen, starting or busy, and so may this one.
-// The link is broken only if a control passes, which costs both processes as much as the probe or more:
+// The link is broken only if a control passes, which costs both processes as much as the probe or more, and the echo then fails again:
 //
 //	what fails               control                                        verdict
 //	an echo                  the same echo through another node             cut, or loses large packets
@@ -87,6 +87,22 @@ func (p *Port) judgeLink(l *link, addr string, heardBefore time.Duration) (verdi
 		return linkUnclear, ""
 	}
 	hasStalled := errors.Is(err, ErrSlow) || errors.Is(err, errNoEcho)
+
+	verdict, via = p.runControls(l, addr, hasStalled, heardBefore)
+	// A pause or a start may have ended meanwhile. A link that is only slow may take the detour, but is not reported.
+	patience := limit / 2
+	if s := l.currentState(); s.broken >= probesToReport-1 && !s.isReported {
+		patience = 2 * limit
+	}
+	if verdict != linkUnclear && p.echo(route{addr: addr}, l.node, patience) == nil {
+		return linkWorks, ""
+	}
+	return verdict, via
+}
+
+// runControls looks for proof that a node runs, after its echo has failed. hasStalled says that connecting has worked.
+func (p *Port) runControls(l *link, addr string, hasStalled bool, heardBefore time.Duration) (verdict linkVerdict, via string) {
+	limit := p.silence(l.node)
 
 	via = p.findRelay(l, limit/2)
 	isReached := via != ""

@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -24,14 +25,15 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // book is an address book that the tests write.
 type book struct {
-	name  string
-	mu    sync.Mutex
-	addrs map[string]string
-	heard []string
+	name     string
+	mu       sync.Mutex
+	addrs    map[string]string
+	heard    []string
+	restarts atomic.Uint64
 }
 
 func (b *book) Hello(to string) peer.Hello {
-	return peer.Hello{Cluster: "c", From: b.name, To: to, Inc: 7}
+	return peer.Hello{Cluster: "c", From: b.name, To: to, Inc: 7 + b.restarts.Load()}
 }
 func (b *book) Heard(node string) {
 	b.mu.Lock()

@@ -66,7 +66,8 @@ func (p *Port) serveTunnel(s *Stream) {
 		_, _ = io.Copy(s, far) // both ends learn of an error by the end of their streams
 		s.Discard()
 	}()
-	_, _ = io.Copy(far, s)
+	// With a write that hangs, the caller's hang-up would go unseen, and its requests would arrive when the link heals.
+	_, _ = io.Copy((&Stream{Conn: far}).Moving(p.silence(s.Peer.From)), s)
 	discard(far)
 	<-done
 }

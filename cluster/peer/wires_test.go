@@ -61,6 +61,7 @@ const silence = 2 * time.Second
 
 // start replaces a host's port by one that is not open yet.
 func (w *wires) start(name string) *peer.Port {
+	w.books[name].restarts.Add(1)
 	p := peer.New(peer.Config{Name: name, Members: w.books[name], Network: host{w, name}, Silence: silence, Logger: slog.New(slog.DiscardHandler)})
 	p.Handle("echo", func(_ context.Context, req []byte) ([]byte, error) { return req, nil })
 	w.t.Cleanup(p.Close)
@@ -169,6 +170,7 @@ func (e *end) Close() error {
 func (e *end) SetLinger(int) error               { return e.change(func() { e.isResets = true }) }
 func (e *end) SetDeadline(t time.Time) error     { return e.change(func() { e.deadline = t }) }
 func (e *end) SetReadDeadline(t time.Time) error { return e.SetDeadline(t) }
+func (e *end) SetWriteDeadline(time.Time) error  { return nil }
 func (e *end) RemoteAddr() net.Addr              { return &net.TCPAddr{} }
 
 func (e *end) Read(b []byte) (int, error) {

@@ -53,11 +53,13 @@ func (d *diagnosis) linksTo(node string, fault LinkFault) (sum brokenLinks) {
 
 // linkBroken reports the links whose fault is the rule's code, by the node that is not reached.
 func linkBroken(d *diagnosis) {
+	isAnySilent := slices.ContainsFunc(d.nodes, func(n *node) bool { return !n.isDown() && !d.Reports[n.name].IsRecent(d.Now) })
+
 	for _, n := range d.nodes {
 		links := d.linksTo(n.name, LinkFault(d.rule.Code))
 		if len(links.from) > 0 {
 			d.report(n.name, links.Since, links.hint(), "%s", links.message())
-		} else if len(d.result.Unreported) > 0 {
+		} else if isAnySilent {
 			d.markUnknown(n.name)
 		}
 	}

@@ -21,8 +21,10 @@ import (
 const (
 	// fileAddress has the detected address with which the node last registered.
 	fileAddress = "address"
-	// addressWait is how long a start waits for the interface. After a real move it delays one start.
+	// addressWait is how long a start waits for the interface.
 	addressWait = 30 * time.Second
+	// addressSettles is how long a node must have run without that interface before it counts as moved.
+	addressSettles = 10 * time.Minute
 )
 
 // addressBackoff is the pause between two looks at the routes.
@@ -93,22 +95,29 @@ func AwaitAddress(ctx context.Context, cfg config.Config) {
 	}
 }
 
-// keepAddress records the node's address once the cluster has reached it there. If the node has started without its interface,
-// it restarts when that is up.
+// keepAddress records the node's address once the cluster has reached it there. If the node may have started without its
+// interface, it restarts when that is up.
 func (n *Node) keepAddress(ctx context.Context) {
 	started, previous := n.routes, previousAddress(&n.cfg)
 	isRecorded := previous == started.toPeers
 	isAwaited := started.lackInterfaceOf(previous)
+	// Without a record, as after an upgrade, an address of the default route may be the wrong one, too.
+	isDoubted := previous == "" && started.toPeers == started.byDefault
+	settles := time.Now().Add(addressSettles)
 
-	for pause := addressBackoff.First; (isAwaited || !isRecorded) && async.Sleep(ctx, pause); pause = addressBackoff.Next(pause) {
-		if !isRecorded && n.registered.Load() {
+	for pause := addressBackoff.First; (isAwaited || isDoubted || !isRecorded) && async.Sleep(ctx, pause); pause = addressBackoff.Next(pause) {
+		isSettled := time.Now().After(settles)
+		isDoubted = isDoubted && !isSettled
+		if !isRecorded && n.registered.Load() && (!isAwaited || isSettled) {
 			isRecorded = durable.WriteFile(filepath.Join(n.cfg.DataDir, fileAddress), []byte(started.toPeers+"\n")) == nil
 		}
-		if !isAwaited {
+		if !isAwaited && !isDoubted {
 			continue
 		}
 
-		if now := readRoutes(&n.cfg); now.toPeers != started.toPeers && !now.lackInterfaceOf(previous) {
+		now := readRoutes(&n.cfg)
+		isBetter := now.toPeers == previous || now.toPeers != now.byDefault
+		if isBetter && now.toPeers != "" && now.toPeers != started.toPeers {
 			n.log.Warn("the network interface has come up; restarting with its address", "address", now.toPeers, "was", started.toPeers)
 			n.fail(fmt.Errorf("%w: its address has changed to %s", ErrRestart, now.toPeers))
 			return

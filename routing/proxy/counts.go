@@ -58,13 +58,14 @@ func (p *Proxy) Ejections(visit func(group, instance, why string, age time.Durat
 	}
 }
 
-// Failures calls visit for each instance at which attempts have failed, with their number, or that this node has ejected.
-func (p *Proxy) Failures(visit func(instance string, attempts uint64, isEjected bool)) {
+// Failures calls visit for each instance at which attempts have failed, or that this node has ejected. It passes
+// the numbers of failed attempts and of responses.
+func (p *Proxy) Failures(visit func(instance string, failed, responses uint64, isEjected bool)) {
 	for _, t := range p.plans.targets() {
 		for _, u := range t.all {
-			attempts, isEjected := u.stats.failures.Load(), u.ejection.out.Load()
-			if attempts > 0 || isEjected {
-				visit(u.id, attempts, isEjected)
+			failed, isEjected := u.stats.failures.Load(), u.ejection.out.Load()
+			if failed > 0 || isEjected {
+				visit(u.id, failed, u.stats.requests.Load(), isEjected)
 			}
 		}
 	}

@@ -5,12 +5,13 @@ import (
 	"context"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
 
-// A write whose stream has ended may have been overtaken by a later one on a detour.
+// A write whose time or stream has ended may have been overtaken by a later one on a detour.
 func TestAbandonedWriteIsNotCarriedOut(t *testing.T) {
 	for name, k := range map[string]fsm.Keyspace{
 		"primary": {Name: "carts", Shards: shards, Replicas: 2},
@@ -28,15 +29,21 @@ func TestAbandonedWriteIsNotCarriedOut(t *testing.T) {
 				})
 
 				abandoned := bytes.Repeat([]byte("x"), 10_000)
-				ctx, endStream := context.WithCancel(t.Context())
-				defer endStream()
-				entry.Transfer.Store(new(func(size int) {
-					if size >= len(abandoned) {
+				for _, timesOut := range []bool{false, true} {
+					ctx, endStream := context.WithTimeout(t.Context(), time.Second)
+					entry.Transfer.Store(new(func(size int) {
+						if size < len(abandoned) {
+							return
+						}
+						if timesOut {
+							<-ctx.Done()
+						}
 						endStream()
+					}))
+					if _, err := entry.Store.Put(ctx, "carts", "k", abandoned, 0, nil); err == nil {
+						t.Error("the write was acknowledged")
 					}
-				}))
-				if _, err := entry.Store.Put(ctx, "carts", "k", abandoned, 0, nil); err == nil {
-					t.Error("the write was acknowledged")
+					endStream()
 				}
 
 				synctest.Wait()

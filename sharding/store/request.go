@@ -48,10 +48,10 @@ type request struct {
 	isForwarded bool
 }
 
-// isAbandoned reports whether the stream on which a request came has ended. Its sender has given up on it, and later writes
+// isAbandoned reports whether a forwarded request has timed out, or its stream has ended. Its sender has given up on it, and later writes
 // may have come by another route. A write has to ask with the shard's lock, so that it cannot follow one of those.
 func (r *request) isAbandoned(ctx context.Context) bool {
-	return r.isForwarded && errors.Is(ctx.Err(), context.Canceled)
+	return r.isForwarded && ctx.Err() != nil
 }
 
 // reads reports whether a request changes nothing, so that it can be sent again.

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// connectTimeout allows for one lost packet. The instance's own node has less time, so that a full backlog fails both.
+	// connectTimeout allows for one lost packet. The instance's own node has no time for one.
 	connectTimeout    = 2 * time.Second
 	ownConnectTimeout = 500 * time.Millisecond
 	// blockedAfter is how many probes in a row must find a port blocked.
@@ -30,7 +30,7 @@ const (
 
 // FailureSource is a proxy that counts its failed attempts at each instance.
 type FailureSource interface {
-	Failures(visit func(instance string, attempts uint64, isEjected bool))
+	Failures(visit func(instance string, failed, responses uint64, isEjected bool))
 }
 
 // Dialer opens a TCP connection.
@@ -45,9 +45,19 @@ type InstancePorts struct {
 	blocked atomic.Pointer[[]diagnosis.BrokenLink]
 
 	// Only Run uses these.
-	attempts map[string]uint64
+	counts   map[string]attemptCounts
 	suspects map[string]portSuspect
 }
+
+type attemptCounts struct{ failed, responses uint64 }
+
+type portVerdict int
+
+const (
+	portUnchecked portVerdict = iota
+	portNotBlocked
+	portBlocked
+)
 
 // portSuspect is an instance whose port the last probes have found blocked.
 type portSuspect struct {
@@ -82,32 +92,38 @@ func (p *InstancePorts) Run(ctx context.Context, proxy FailureSource) {
 	for async.Tick(ctx, diagnosis.Step) {
 		due := p.due(proxy)
 
-		isBlocked := make([]bool, len(due))
+		verdicts := make([]portVerdict, len(due))
 		var wg sync.WaitGroup
 		for k, i := range due {
-			wg.Go(func() { isBlocked[k] = p.isBlocked(ctx, i) })
+			wg.Go(func() { verdicts[k] = p.probe(ctx, i) })
 		}
 		wg.Wait()
 
-		p.record(due, isBlocked)
+		p.record(due, verdicts)
 	}
 }
 
 // due returns the serving instances of other nodes that are suspects, and then those at which the proxy has failed lately.
+// A suspect that has responded meanwhile is only overloaded.
 func (p *InstancePorts) due(proxy FailureSource) (list []*fsm.Instance) {
-	ids := slices.Sorted(maps.Keys(p.suspects))
-	attempts := map[string]uint64{}
-	proxy.Failures(func(id string, failed uint64, isEjected bool) {
-		_, isSuspect := p.suspects[id]
-		if !isSuspect && (isEjected || failed > p.attempts[id]) {
-			ids = append(ids, id)
+	var fresh []string
+	counts := map[string]attemptCounts{}
+	proxy.Failures(func(id string, failed, responses uint64, isEjected bool) {
+		before := p.counts[id]
+		if responses > before.responses {
+			delete(p.suspects, id)
 		}
-		attempts[id] = failed
+
+		_, isSuspect := p.suspects[id]
+		if !isSuspect && (isEjected || failed > before.failed) {
+			fresh = append(fresh, id)
+		}
+		counts[id] = attemptCounts{failed, responses}
 	})
-	p.attempts = attempts
+	p.counts = counts
 
 	s := p.cluster.State()
-	for _, id := range ids {
+	for _, id := range append(slices.Sorted(maps.Keys(p.suspects)), fresh...) {
 		i, exists := s.Instances.Get(id)
 		if exists && i.Node != p.node && i.Serves() && !s.IsOnDownNode(i) && len(list) < maxProbedInstances {
 			list = append(list, i)
@@ -116,14 +132,24 @@ func (p *InstancePorts) due(proxy FailureSource) (list []*fsm.Instance) {
 	return list
 }
 
-func (p *InstancePorts) isBlocked(ctx context.Context, i *fsm.Instance) bool {
+// probe calls a port blocked if this node cannot connect before and after the instance's own node has.
+func (p *InstancePorts) probe(ctx context.Context, i *fsm.Instance) portVerdict {
 	err := p.connect(ctx, i, connectTimeout)
-	if err == nil || shortage.Is(err) {
-		return false
+	if err == nil {
+		return portNotBlocked
+	}
+	if shortage.Is(err) {
+		return portUnchecked
 	}
 
 	accepts, err := p.cluster.Call(ctx, i.Node, callConnect, []byte(i.ID))
-	return err == nil && string(accepts) == "true"
+	if err != nil {
+		return portUnchecked
+	}
+	if string(accepts) != "true" || p.connect(ctx, i, connectTimeout) == nil {
+		return portNotBlocked
+	}
+	return portBlocked
 }
 
 func (p *InstancePorts) connect(ctx context.Context, i *fsm.Instance, limit time.Duration) error {
@@ -140,17 +166,18 @@ func (p *InstancePorts) connect(ctx context.Context, i *fsm.Instance, limit time
 	return err
 }
 
-func (p *InstancePorts) record(probed []*fsm.Instance, isBlocked []bool) {
+func (p *InstancePorts) record(probed []*fsm.Instance, verdicts []portVerdict) {
 	suspects := map[string]portSuspect{}
 	var blocked []diagnosis.BrokenLink
 	for k, i := range probed {
-		if !isBlocked[k] {
+		suspect := p.suspects[i.ID]
+		if verdicts[k] == portBlocked {
+			suspect.since = cmp.Or(suspect.since, p.cluster.Now())
+			suspect.probes++
+		}
+		if verdicts[k] == portNotBlocked || suspect.probes == 0 {
 			continue
 		}
-
-		suspect := p.suspects[i.ID]
-		suspect.since = cmp.Or(suspect.since, p.cluster.Now())
-		suspect.probes++
 		suspects[i.ID] = suspect
 
 		isListed := slices.ContainsFunc(blocked, func(l diagnosis.BrokenLink) bool { return l.To == i.Node })

@@ -18,7 +18,17 @@ import (
 // failedOnce is a proxy with so many failed attempts at web-1.
 type failedOnce uint64
 
-func (n failedOnce) Failures(visit func(string, uint64, bool)) { visit("web-1", uint64(n), false) }
+func (n failedOnce) Failures(visit func(string, uint64, uint64, bool)) {
+	visit("web-1", uint64(n), 0, false)
+}
+
+// overloaded is a proxy at which web-1 keeps failing some attempts, and responding to others.
+type overloaded struct{ steps uint64 }
+
+func (o *overloaded) Failures(visit func(string, uint64, uint64, bool)) {
+	o.steps++
+	visit("web-1", o.steps, o.steps, false)
+}
 
 func dialerWith(dials *atomic.Int32, err error) remote.Dialer {
 	return func(context.Context, string) (net.Conn, error) {
@@ -30,18 +40,19 @@ func dialerWith(dials *atomic.Int32, err error) remote.Dialer {
 
 func TestBlockedInstancePorts(t *testing.T) {
 	for name, tt := range map[string]struct {
-		failures      failedOnce
+		failures      remote.FailureSource
 		health        fsm.Health
 		fromHere, own error
 		wantDials     int32
 		wantBlocked   bool
 	}{
-		"a firewall":                      {1, fsm.Healthy, syscall.ETIMEDOUT, nil, 6, true},
-		"no request has failed":           {0, fsm.Healthy, syscall.ETIMEDOUT, nil, 0, false},
-		"the program has failed one":      {1, fsm.Healthy, nil, nil, 1, false},
-		"it accepts no connection":        {1, fsm.Healthy, syscall.ECONNREFUSED, syscall.ECONNREFUSED, 1, false},
-		"this node is out of ports":       {1, fsm.Healthy, syscall.EADDRNOTAVAIL, nil, 1, false},
-		"its own node calls it unhealthy": {1, fsm.Unhealthy, syscall.ETIMEDOUT, nil, 0, false},
+		"a firewall":                      {failedOnce(1), fsm.Healthy, syscall.ETIMEDOUT, nil, 12, true},
+		"it responds now and then":        {&overloaded{}, fsm.Healthy, syscall.ETIMEDOUT, nil, 12, false},
+		"no request has failed":           {failedOnce(0), fsm.Healthy, syscall.ETIMEDOUT, nil, 0, false},
+		"the program has failed one":      {failedOnce(1), fsm.Healthy, nil, nil, 1, false},
+		"it accepts no connection":        {failedOnce(1), fsm.Healthy, syscall.ECONNREFUSED, syscall.ECONNREFUSED, 1, false},
+		"this node is out of ports":       {failedOnce(1), fsm.Healthy, syscall.EADDRNOTAVAIL, nil, 1, false},
+		"its own node calls it unhealthy": {failedOnce(1), fsm.Unhealthy, syscall.ETIMEDOUT, nil, 0, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
