@@ -180,13 +180,10 @@ func showAs[T any](c *call, find func(*fsm.State) (*T, error), tell func(*T) err
 		if err != nil {
 			return err
 		}
-		if c.hasLiveData {
-			return tell(row)
-		}
 
 		revision := fsm.RevisionOf(row)
 		c.etag(revision)
-		if !c.hasTag(revision) {
+		if c.hasLiveData || !c.hasTag(revision) {
 			return tell(row)
 		}
 		if !c.again(s.Index(), until) {

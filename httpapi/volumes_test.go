@@ -217,8 +217,9 @@ func TestInstanceOnADownNodeIsNotHealthy(t *testing.T) {
 			t.Errorf("%s: %+v", path, l.Items)
 		}
 	}
-	if tag := a.do(http.MethodGet, "/v1/instances/db-1", "").Header().Get("ETag"); tag != "" {
-		t.Errorf("the ETag %s would still match when the node is back", tag)
+	tag := a.do(http.MethodGet, "/v1/instances/db-1", "").Header().Get("ETag")
+	if again := a.do(http.MethodGet, "/v1/instances/db-1", "", "If-None-Match", tag); tag == "" || again.Code != http.StatusOK {
+		t.Errorf("a read with the ETag %q got %d", tag, again.Code)
 	}
 	if i := want[fsm.Instance](t, a.do(http.MethodGet, "/v1/instances/db-1", ""), 200); i.HealthReason != client.HealthNodeDown {
 		t.Errorf("instance: %+v", i)
