@@ -119,6 +119,32 @@ func TestWatchReportsALoopWithoutTraffic(t *testing.T) {
 	w.want("comparisons", w.watch().Comparisons, 0)
 }
 
+func TestALoopOnOneNodeLeavesTimeForAVerdictOnMemory(t *testing.T) {
+	w := watched(t, quick)
+	w.kill(w.in(fsm.Running)[0])
+	w.problems = []scaling.Problem{{Kind: scaling.ProblemLoop, Message: "web is in a loop", Since: w.now}}
+
+	w.run(time.Minute)
+	if watch := w.watch(); watch.State != fsm.WatchWatching {
+		t.Fatalf("the watch has not waited: %+v", watch)
+	}
+	w.untilWatch(fsm.WatchReported, "no traffic to compare")
+}
+
+func TestComparisonWaitsForANewLeadersProblems(t *testing.T) {
+	w := watched(t, quick)
+	w.untilControlServes()
+	w.awaitsProblems = true
+	w.proxies.override = func(f *canary.Finding) { f.Harm = canary.HarmNone }
+
+	w.run(12 * time.Second)
+	if watch := w.watch(); watch.State != fsm.WatchComparing {
+		t.Fatalf("the watch has not waited: %+v", watch)
+	}
+	w.awaitsProblems = false
+	w.untilWatch(fsm.WatchWatching, "")
+}
+
 func TestWatchWaitsForANewLeadersProblems(t *testing.T) {
 	w := watched(t, quick)
 	w.awaitsProblems = true

@@ -136,6 +136,10 @@ func (w *watcher) signOfHarm() (sign, obstacle string) {
 		return sign, obstacle
 	}
 	if obstacle == "" && w.v.group.Service == nil {
+		wasKilled := func(i *fsm.Instance) bool { return i.Release() == w.rollout.To && i.RanOutOfMemory() }
+		if slices.ContainsFunc(w.v.all, wasKilled) && w.v.wakeAt(w.rollout.Watch.Until) {
+			return "", "" // a kill on another node would still be a verdict
+		}
 		obstacle = "the group has no traffic to compare"
 	}
 
@@ -200,6 +204,9 @@ func (w *watcher) judge(control *fsm.Instance) fsm.AdvanceWatch {
 	}
 	if kills := w.v.memoryVerdict(w.rollout); kills != "" && w.finding.Harm != canary.HarmOld {
 		return w.rollBack(kills)
+	}
+	if w.v.AwaitsProblems {
+		return fsm.AdvanceWatch{}
 	}
 
 	problem, canCompareAgain := w.newProblem(), w.v.fleet.now.Before(watch.Until)
