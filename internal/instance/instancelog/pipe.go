@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -189,6 +190,7 @@ func (p *Pipe) move(f *os.File, offset int64, n int) (int, error) {
 // drop discards up to n bytes of the FIFO.
 func (p *Pipe) drop(n int, cause error) {
 	p.dropCause = cause
+	_ = os.Chtimes(p.log.path(lockFile), time.Time{}, time.Now()) // a sign of progress that needs no space
 
 	buffer := make([]byte, min(n, copyBuffer))
 	for n > 0 {

@@ -41,8 +41,8 @@ type Supervisor struct {
 	writer *child // nil if none runs
 	warned time.Time
 
-	// waiting has the length of each log whose FIFO held bytes at the last look for a stall.
-	waiting  map[string]int64
+	// waiting has the progress of each log whose FIFO held bytes at the last look for a stall.
+	waiting  map[string]progress
 	lookedAt time.Time
 }
 
@@ -126,24 +126,35 @@ func (s *Supervisor) Run(ctx context.Context) {
 	}
 }
 
-// hasStalled reports whether output has waited in a FIFO at two looks, between which its log has not grown.
+// hasStalled reports whether output has waited in a FIFO at two looks, between which the writer has made no progress.
 func (s *Supervisor) hasStalled() (has bool) {
 	if time.Since(s.lookedAt) < stalledAfter {
 		return false
 	}
 
 	before := s.waiting
-	s.waiting, s.lookedAt = map[string]int64{}, time.Now()
+	s.waiting, s.lookedAt = map[string]progress{}, time.Now()
 	for id, p := range s.pipes {
 		if p.waiting() == 0 {
 			continue
 		}
 
-		s.waiting[id] = p.log.base() + fileSize(p.log.path(TextFile))
-		length, hasWaited := before[id]
-		has = has || (hasWaited && length == s.waiting[id])
+		s.waiting[id] = progressOf(p.log)
+		earlier, hasWaited := before[id]
+		has = has || (hasWaited && earlier == s.waiting[id])
 	}
 	return has
+}
+
+// progress changes whenever a writer stores output, or drops it because the disk is full.
+type progress struct{ length, droppedAt int64 }
+
+func progressOf(l Log) progress {
+	p := progress{length: l.base() + fileSize(l.path(TextFile))}
+	if lock, err := os.Stat(l.path(lockFile)); err == nil {
+		p.droppedAt = lock.ModTime().UnixNano()
+	}
+	return p
 }
 
 // Close leaves the instances to the writer, which outlives the node.
