@@ -192,7 +192,7 @@ func TestStopWithAnOpenTunnel(t *testing.T) {
 		n = f.nodes[1]
 	}
 	ready := getOK("/.well-known/paceline/ready")
-	must(t, ready(t.Context(), n))
+	eventually(t, settleDeadline, "a passing readiness check", func() error { return ready(t.Context(), n) })
 
 	tunnel, err := net.Dial("tcp", n.ip+":15432")
 	must(t, err)

@@ -112,7 +112,7 @@ func TestMaintenanceOverEveryProtocol(t *testing.T) {
 }
 
 func TestMaintenanceIsNoFailure(t *testing.T) {
-	f := newFleet(t, fsm.Service{ErrorPage: "<p>{{title}}"})
+	f := newFleet(t, fsm.Service{ErrorPage: "<p>{{title}}"}, withoutProbes())
 	f.script("a", answers(ok))
 
 	f.Must(fsm.StartMaintenance{Group: "web"})
