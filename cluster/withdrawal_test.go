@@ -228,15 +228,23 @@ func TestRestartOfAWithdrawnNodeIsDelayed(t *testing.T) {
 	t.Parallel()
 	patient := running(t, 1, mayBreak, func(c *cluster.Config) { c.DiskRestartDelay = time.Hour })
 	eager := running(t, 1, mayBreak)
-	for _, f := range []*fleet{patient, eager} {
+	withdraw := func(f *fleet) {
 		n := f.nodes[0]
+		c := n.Cluster
 		breakDisk(n, "log")
-		go func() { _, _ = n.Propose(within(t), put("refused")) }()
+		go func() { _, _ = c.Propose(within(t), put("refused")) }()
 		f.awaitWithdrawal(n)
 	}
 
-	if err := eager.ends(eager.nodes[0]); !errors.Is(err, cluster.ErrRestart) {
-		t.Errorf("without a delay, it has ended with %v", err)
+	withdraw(patient)
+	for range 2 { // the second round outlasts a restart that has ignored the delay
+		n := eager.nodes[0]
+		withdraw(eager)
+		if err := eager.ends(n); !errors.Is(err, cluster.ErrRestart) {
+			t.Fatalf("without a delay, it has ended with %v", err)
+		}
+		repairDisk(n)
+		eager.start(n)
 	}
 	if err := patient.nodes[0].Err(); err != nil {
 		t.Errorf("with a delay, it has ended with %v", err)
