@@ -102,6 +102,9 @@ func (d *Driver) started(i *instance) {
 		d.log.Warn("cannot write instance record", "instance", i.id, "error", err)
 	}
 	d.follow(i)
+
+	session := r.PID
+	d.wg.Go(func() { d.raiseOOMScoresAgain(session) })
 }
 
 // follow watches a process from now on.

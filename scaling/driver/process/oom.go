@@ -8,7 +8,11 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -37,4 +41,17 @@ func raiseOOMScore(pid int) {
 
 	dir := filepath.Join("/proc", strconv.Itoa(pid))
 	_ = asOwner(dir, func() error { return setExisting(dir, "oom_score_adj", strconv.Itoa(want)) }) // it may have ended
+}
+
+// raiseOOMScoresAgain covers a child whose fork was under way at the launch: it has copied the old value, but was not listed yet.
+func (d *Driver) raiseOOMScoresAgain(session int) {
+	if !async.Sleep(d.ctx, time.Second) {
+		return
+	}
+
+	for _, pid := range pids() {
+		if own, err := unix.Getsid(pid); err == nil && own == session {
+			raiseOOMScore(pid)
+		}
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
 )
 
 func oomScoreAdj(t *testing.T, pid int) int {
@@ -38,7 +39,7 @@ func TestInstancesAreKilledBeforeTheNode(t *testing.T) {
 		}
 	}
 	expect("the instance", first, want)
-	expect("its child", child, want)
+	drivertest.Eventually(t, "its child has the score", func() bool { return oomScoreAdj(t, child) == want })
 	expect("the node", os.Getpid(), own)
 	expect("the log writer", n.writer(t, 0), own)
 
