@@ -130,7 +130,10 @@ func closeSchemas(t *testing.T, doc any) {
 
 // The answers to every GET, and to requests that fail, are as the document says.
 func TestAnswersAreAsDescribed(t *testing.T) {
-	a := newAPI(t, withHistory(t), func(c *httpapi.Config) { c.Fleet, c.Notifiers = fakeFleet{}, anyURL{} })
+	a := newAPI(t, withHistory(t), func(c *httpapi.Config) {
+		c.Fleet, c.Notifiers = fakeFleet{}, anyURL{}
+		c.NodeMetrics = func(context.Context, string) ([]byte, error) { return []byte("up 1\n"), nil }
+	})
 	want[any](t, a.do("POST", "/v1/groups/web/history", "t_seconds,cpu\n0,1\n60,2", "Content-Type: text/csv"), 200)
 	routeSession(t, a, "shared")
 	want[any](t, a.do("PUT", "/v1/groups/web/sessions/alice/data", "x", "Content-Type: application/octet-stream"), 201)
