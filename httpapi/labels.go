@@ -11,10 +11,11 @@ import (
 var labelParam = param{name: "label", kind: "string", repeated: true,
 	doc: "Only items with this label, as KEY=VALUE or just KEY. If repeated, all must match."}
 
-// checkLabelFilter refuses a filter without a key, as an unset variable leaves it.
+// checkLabelFilter refuses a filter without a key, as an unset variable leaves it, and KEY!=VALUE, which would match nothing.
 func (c *call) checkLabelFilter() error {
 	for _, filter := range c.query[labelParam.name] {
-		if filter == "" || filter[0] == '=' {
+		key, _, hasValue := strings.Cut(filter, "=")
+		if key == "" || (hasValue && strings.HasSuffix(key, "!")) {
 			return invalidField("query", "", labelParam.name, "must be KEY=VALUE or KEY")
 		}
 	}
