@@ -20,8 +20,10 @@ var commandFields = map[string][]string{
 var (
 	// shellOperator matches a word that joins commands or redirects a stream.
 	shellOperator = regexp.MustCompile(`^(&&?|\|\|?|;|<|[12&]?>>?(&[12]|[A-Za-z./][\w./-]*)?)$`)
-	// shellExpansion matches a word with $(COMMAND), or with a variable, whose name it captures.
-	shellExpansion = regexp.MustCompile(`^[\w./=:-]*\$(?:\(|\{?([A-Z_][A-Z0-9_]*)\}?[\w./-]*$)`)
+	// shellExpansion matches a word with $(COMMAND), or one of plain text and variables, unlike a script or a query.
+	shellExpansion = regexp.MustCompile(`^[\w./=:@-]*(\$\(|(\$\{?[A-Z_][A-Z0-9_]*\}?[\w./:@-]*)+$)`)
+	// shellVariable captures the name of a variable.
+	shellVariable = regexp.MustCompile(`\$\{?([A-Z_][A-Z0-9_]*)`)
 
 	// expandedByDrivers are the variables that arguments may use without a shell.
 	expandedByDrivers = []string{"PORT", "PACELINE_VOLUMES"}
@@ -47,12 +49,21 @@ func shellSyntaxIn(words []string) string {
 			return word
 		}
 
-		match := shellExpansion.FindStringSubmatch(word)
-		if match != nil && !hasScript && !slices.Contains(expandedByDrivers, match[1]) {
+		if !hasScript && needsExpansion(word) {
 			return word
 		}
 	}
 	return ""
+}
+
+// needsExpansion reports whether a word has a command or a variable that no driver expands.
+func needsExpansion(word string) bool {
+	if !shellExpansion.MatchString(word) {
+		return false
+	}
+
+	isLeft := func(match []string) bool { return !slices.Contains(expandedByDrivers, match[1]) }
+	return strings.Contains(word, "$(") || slices.ContainsFunc(shellVariable.FindAllStringSubmatch(word, -1), isLeft)
 }
 
 // warnOfShellSyntax warns of a command that seems written for a shell. It is no error: any word can be a valid argument.

@@ -28,6 +28,8 @@ func TestShellSyntax(t *testing.T) {
 		"psql,$DATABASE_URL,-c,select 1": "$DATABASE_URL",
 		"a,--dir=${HOME}/x":              "--dir=${HOME}/x",
 		"tar,cf,site-$(date +%F).tar":    "site-$(date +%F).tar",
+		"httpd,$HOST:$PORT":              "$HOST:$PORT",
+		"a,$PORT:$OTHER":                 "$PORT:$OTHER",
 		"sh,-c,a,&&,b":                   "&&",
 		",--verbose,|,tee":               "|",
 		"find,/tmp,-exec,rm,{},;,&&,b":   "&&",
