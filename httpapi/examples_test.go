@@ -103,7 +103,7 @@ func TestEveryExampleSucceeds(t *testing.T) {
 		})
 	}
 
-	for _, id := range httpapi.ExampleIDs() {
+	for _, id := range httpapi.IDsOfExamples() {
 		operationOf(t, id)
 	}
 }

@@ -45,8 +45,8 @@ func PutBodies() (types []reflect.Type) {
 // Document renders the OpenAPI document.
 func Document() ([]byte, error) { return document(routes()) }
 
-// ExampleIDs returns the operations that have a row among the examples.
-func ExampleIDs() []string { return slices.Sorted(maps.Keys(examples)) }
+// IDsOfExamples returns the operations that have a row among the examples.
+func IDsOfExamples() []string { return slices.Sorted(maps.Keys(examples)) }
 
 // PathExamples has the example of each parameter of a path.
 var PathExamples = pathExamples
