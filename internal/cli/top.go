@@ -24,7 +24,7 @@ const (
 	// How long a node that does not answer is waited for. A live view is held
 	// up by it.
 	topLivePatience = time.Second
-	topPatience     = 2 * time.Second
+	topPatience     = 6 * time.Second
 )
 
 func topCommand(a *app) *cobra.Command {
