@@ -75,7 +75,7 @@ var repairs = map[sim.Bug]sim.Repair{
 	sim.BugNoDetour:         {Link: sim.Dead, Wire: betweenFollowers},
 	sim.BugSilentLinks:      {Link: sim.Frozen, Wire: betweenFollowers},
 	sim.BugBlamedLink:       {Agent: sim.Dead},
-	sim.BugSilentDisks:      {Disk: sim.Dead},
+	sim.BugSilentDisks:      {Disk: sim.Frozen},
 }
 
 func TestPlantedBugs(t *testing.T) {
