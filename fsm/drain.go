@@ -124,6 +124,9 @@ type NodeStopping struct {
 	Incarnation uint64 `json:"incarnation"`
 	// Grace sets [Node.GraceUntil]. It is used from [LevelSafeguards] on.
 	Grace Duration `json:"grace,omitzero"`
+	// Serving says that the node's proxy goes on, as in an upgrade in place, so that others need not avoid its instances.
+	// It is used from [LevelSafeguards] on.
+	Serving bool `json:"serving,omitempty"`
 }
 
 // Name implements [Command].
@@ -142,7 +145,7 @@ func (c NodeStopping) Apply(tx *Tx) (any, error) {
 		return n, nil
 	}
 	return edit(tx, &tx.State.Nodes, n, func(n *Node) {
-		n.Stopping = true
+		n.Stopping = !c.Serving
 		if c.Grace > 0 {
 			n.GraceUntil = tx.Meta.Time.Add(min(c.Grace.Std(), MaxRestartGrace))
 		}

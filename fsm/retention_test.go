@@ -108,6 +108,16 @@ func TestRestartGraceLastsUntilTheNodeRegisters(t *testing.T) {
 	}
 }
 
+func TestServingNodeGetsItsGraceAndIsNotAvoided(t *testing.T) {
+	c := withServingInstance(fsm.Update{})
+	c.Must(fsm.NodeStopping{Node: "n1", Incarnation: 1, Grace: fsm.Duration(time.Minute), Serving: true})
+
+	want := c.State().Time().Add(time.Minute)
+	if n, _ := c.State().Nodes.Get("n1"); n.Stopping || !n.GraceUntil.Equal(want) {
+		t.Errorf("stopping is %t and the grace ends at %s, want false and %s", n.Stopping, n.GraceUntil, want)
+	}
+}
+
 func TestSurgeForAnUnhealthyInstance(t *testing.T) {
 	c := withServingInstance(fsm.Update{})
 	isAllowed := func(id string) bool {
