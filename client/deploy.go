@@ -27,6 +27,8 @@ type DeployPlanRequest struct {
 	Group map[string]any `json:"group,omitempty"`
 	// Upload is an artifact that the plan assumes to exist. Only its digest, executables and image are read.
 	Upload *fsm.Artifact `json:"upload,omitempty"`
+	// MountedUploads are the digests of further artifacts that the plan assumes to exist: the files that it mounts.
+	MountedUploads []string `json:"mountedUploads,omitempty"`
 }
 
 // Deployment is the result of a deploy.

@@ -36,6 +36,9 @@ type Volume struct {
 	Bytes *int64 `json:"bytes,omitempty"`
 	// Instance is the instance that uses the volume.
 	Instance string `json:"instance,omitempty"`
+	// Shared is true if other groups may mount the volume, and Guests are those that do.
+	Shared bool     `json:"shared,omitempty"`
+	Guests []string `json:"guests,omitempty"`
 	// Held says why nothing is launched on the volume until a user deploys, restarts or rolls back the group.
 	Held string `json:"held,omitempty"`
 	// CopyOf is set if the group is an isolated copy from a backup. The volume is deleted with it.

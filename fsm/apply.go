@@ -71,7 +71,7 @@ func (c ApplyDescriptions) Apply(tx *Tx) (any, error) {
 			return nil, locate(err, Ref{KindGroup, before.group})
 		}
 	}
-	if err := plan.checkLinks(tx.State); err != nil {
+	if err := cmp.Or(plan.checkLinks(tx.State), c.checkPrunedOwners(tx.State)); err != nil {
 		return nil, err
 	}
 	for k, i := range plan.Items {

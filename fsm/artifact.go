@@ -97,15 +97,20 @@ func InArtifact(command string) bool {
 // ArtifactObstacle says what keeps a node from running the artifact of a template, as in
 // "does not allow …"; "" if nothing does.
 func (s *State) ArtifactObstacle(n *Node, t *Template) string {
-	if t.Artifact == "" {
-		return ""
+	for _, digest := range t.Artifacts() {
+		switch {
+		case n.ArtifactPlatform == "" && digest == t.Artifact:
+			return "does not allow uploaded programs (--allow-artifacts)"
+		case n.ArtifactPlatform == "":
+			return "does not allow uploaded files (--allow-artifacts)"
+		case !s.Artifacts.Has(digest) && slices.Contains(t.LaunchArtifacts(), digest): // the template is from a snapshot
+			return fmt.Sprintf("does not have artifact %s (upload it again)", ShortDigest(digest))
+		}
 	}
-	if n.ArtifactPlatform == "" {
-		return "does not allow uploaded programs (--allow-artifacts)"
-	}
+
 	a, has := s.Artifacts.Get(t.Artifact)
-	if !has { // the template is from a snapshot
-		return fmt.Sprintf("does not have artifact %s (upload it again)", ShortDigest(t.Artifact))
+	if !has {
+		return ""
 	}
 	need, have := a.Programs[path.Clean(t.Command)], n.ArtifactPlatform
 	if t.Driver != "process" && a.Image != nil {
@@ -120,10 +125,15 @@ func (s *State) ArtifactObstacle(n *Node, t *Template) string {
 // ArtifactUsers returns for each artifact the templates of which a version names it, including those that a revert of volumes would run.
 func (s *State) ArtifactUsers() map[string][]string {
 	users := map[string][]string{}
+	add := func(t *Template) {
+		for _, digest := range t.Artifacts() {
+			users[digest] = append(users[digest], t.Name)
+		}
+	}
+
 	for _, versions := range []*Table[Template]{&s.Templates, &s.TemplateVersions} {
-		for row := range table.Of(versions).Containing(`"artifact":`) {
-			t := row.(*Template)
-			users[t.Artifact] = append(users[t.Artifact], t.Name)
+		for row := range table.Of(versions).Containing(`"` + DigestPrefix) {
+			add(row.(*Template))
 		}
 	}
 
@@ -134,8 +144,8 @@ func (s *State) ArtifactUsers() map[string][]string {
 		}
 
 		for _, e := range earlier {
-			if t := e.Template; t != nil && t.Artifact != "" {
-				users[t.Artifact] = append(users[t.Artifact], t.Name)
+			if e.Template != nil {
+				add(e.Template)
 			}
 		}
 	}
@@ -148,14 +158,20 @@ func (s *State) MayUseArtifact(t *Token, a *Artifact) bool {
 	return t == nil || len(t.Groups) == 0 || slices.Contains(a.Senders, t.Actor()) || slices.ContainsFunc(s.ArtifactUsers()[a.Digest], t.Covers)
 }
 
-// useArtifact refuses a template that cannot run its artifact, and marks the artifact as used.
+// useArtifact refuses a template that cannot have its artifacts or run its program, and marks them as used.
 func (tx *Tx) useArtifact(t *Template) error {
-	if t.Artifact == "" {
-		return nil
+	for _, digest := range t.Artifacts() {
+		if err := tx.useOneArtifact(t, digest); err != nil {
+			return err
+		}
 	}
-	a, has := tx.Artifacts.Get(t.Artifact)
+	return nil
+}
+
+func (tx *Tx) useOneArtifact(t *Template, digest string) error {
+	a, has := tx.Artifacts.Get(digest)
 	if !has {
-		return ErrNoArtifact(t.Artifact)
+		return ErrNoArtifact(digest)
 	}
 	if !tx.MayUseArtifact(tx.caller, a) {
 		return ErrNotCovered(tx.caller, "artifact", a.Digest).WithHint("upload it with this token: paceline artifact upload FILE")

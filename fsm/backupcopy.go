@@ -166,6 +166,11 @@ func isolatedTemplate(g *Group, saved *Template) *Template {
 	t.Secrets = maps.Clone(saved.Secrets)
 	t.HealthCheck = isolatedCheck(g, saved)
 
+	t.Volumes = slices.DeleteFunc(slices.Clone(saved.Volumes), VolumeMount.IsGuest) // they would be the live ones
+	for k := range t.Volumes {
+		t.Volumes[k].Shared, t.Volumes[k].Seed = false, ""
+	}
+
 	networking := valueOr(saved.Networking, Networking{})
 	if port := cmp.Or(networking.ContainerPort, networking.Port); port != 0 && t.Driver == DriverDocker {
 		t.Networking = &Networking{ContainerPort: port}

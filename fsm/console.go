@@ -99,7 +99,7 @@ func (c OpenConsole) exec(tx *Tx, t *Template, i *Instance) (any, error) {
 	f.check(len(c.Program) <= maxArg, "command", "must be at most %d bytes", maxArg)
 	f.check(t.Driver == "process" || t.Driver == DriverDocker, "command", "needs the driver process or docker; the driver %s has no console", t.Driver)
 
-	if err := cmp.Or(f.err("console", ""), tx.CheckExec(i)); err != nil {
+	if err := cmp.Or(f.err("console", ""), tx.mayReachSharedData(i.Group), tx.CheckExec(i)); err != nil {
 		return nil, err
 	}
 	row := AuditRow{Table: TableInstances, Key: i.ID, Before: i.Revision, After: i.Revision}
@@ -120,8 +120,10 @@ func (s *State) checkExecOnVolumes(i *Instance) error {
 	if s.Level() < LevelSafeguards {
 		return s.CheckRunMayUseVolumes(i.Group, i.Release())
 	}
-	if vs, _ := s.VolumeSets.Get(i.Group); vs.IsFrozen() {
-		return errMoving(vs)
+	for _, owner := range append([]string{i.Group}, ownersOf(s.guestMountsOf(i.Release()))...) {
+		if vs, _ := s.VolumeSets.Get(owner); vs.IsFrozen() {
+			return errMoving(vs)
+		}
 	}
 	return nil
 }

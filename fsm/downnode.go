@@ -19,7 +19,7 @@ func (s *State) RunObstacle(g *Group, r Release, n *Node) string {
 		return ""
 	case !slices.Contains(n.Drivers, t.Driver):
 		return "it does not have the driver " + t.Driver
-	case t.Artifact != "" && n.ArtifactPlatform == "":
+	case len(t.Artifacts()) > 0 && n.ArtifactPlatform == "":
 		return "it does not allow artifacts"
 	}
 	return ""
@@ -92,8 +92,11 @@ func (s *State) isIrreplaceable(i *Instance) bool {
 		return false
 	}
 	if s.UsesVolumes(i) {
-		vs, _ := s.VolumeSets.Get(i.Group)
-		return vs.Node == i.Node
+		sets := s.MountedSets(i.Group, i.Release())
+		if own, exists := s.VolumeSets.Get(i.Group); exists && len(s.MountsOf(i.Release())) > 0 {
+			sets = append(sets, own) // they may be detached by now
+		}
+		return slices.ContainsFunc(sets, func(vs *VolumeSet) bool { return vs.Node == i.Node })
 	}
 
 	g, exists := s.Groups.Get(i.Group)

@@ -372,7 +372,7 @@ func (c DeleteGroup) Apply(tx *Tx) (any, error) {
 			WithHint("delete that first: paceline keyspace delete %s", owned[0])
 	}
 	if tx.pending == nil { // an apply checks this before its first write
-		if err := tx.checkKeepsAddress(g.Name, nil, []string{g.Name}); err != nil {
+		if err := cmp.Or(tx.checkKeepsAddress(g.Name, nil, []string{g.Name}), tx.checkKeepsShares(g.Name, Release{})); err != nil {
 			return nil, err
 		}
 	}
@@ -432,6 +432,7 @@ func (tx *Tx) removeGroup(g *Group) {
 	tx.deleteResources((*kind).isOfGroup, prefix)
 	delPrefix(tx, &tx.State.heldSecrets, prefix)
 	tx.sessions().Drop(g.Name)
+	tx.forgetGuest(g.Name)
 	del(tx, &tx.State.Groups, g.Name)
 	tx.dropUnusedVersions(g.Template)
 

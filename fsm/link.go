@@ -164,7 +164,7 @@ func (s *State) checkRelease(g *Group, r Release) error {
 
 // checkReleases applies checkRelease to what a group launches, and to what its rollout would roll back to.
 func (s *State) checkReleases(g *Group) error {
-	err := s.checkRelease(g, g.Release())
+	err := cmp.Or(s.checkRelease(g, g.Release()), s.checkShares(g.Name))
 	r := s.ActiveRollout(g.Name)
 	if err != nil || r == nil {
 		return err

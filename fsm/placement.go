@@ -75,7 +75,7 @@ func (s *State) StopsFirst(g *Group) bool {
 	}
 
 	r := s.ActiveRollout(g.Name)
-	return r == nil || len(r.Shares) == 0 || s.AttachedVolumes(g.Name) != nil
+	return r == nil || len(r.Shares) == 0 || s.NeedsVolumes(g)
 }
 
 // checkSize refuses launches that would give a group too many instances.

@@ -97,6 +97,9 @@ func (c RollBackGroup) Apply(tx *Tx) (any, error) {
 			return nil, err
 		}
 		tx.giveRelease(g, r.From)
+		if err := tx.checkShares(g.Name); err != nil {
+			return nil, err
+		}
 		return tx.moveRollout(r, RolloutRollingBack, tx.byActor("taken back", c.Reason)), nil
 	}
 	to, err := tx.earlierRelease(g, c.Version)
@@ -109,7 +112,7 @@ func (c RollBackGroup) Apply(tx *Tx) (any, error) {
 	ports := tx.portsOf(g.Name)
 	r := tx.beginRollout(g, Rollout{From: tx.LastGood(g), To: to, Rollback: true, Reason: cmp.Or(c.Reason, "a rollback")})
 	tx.giveRelease(g, to)
-	if err := tx.checkNewPorts(ports); err != nil { // another group may have taken the old version's port
+	if err := cmp.Or(tx.checkNewPorts(ports), tx.checkShares(g.Name)); err != nil { // another group may have taken the old version's port
 		return nil, err
 	}
 	return r, nil

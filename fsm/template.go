@@ -55,6 +55,8 @@ type Template struct {
 	Links []Link `json:"links,omitempty"`
 	// Volumes are directories on one node that outlive the instance. A group with volumes has at most one instance.
 	Volumes []VolumeMount `json:"volumes,omitempty"`
+	// Files are uploaded files and directories that a container mounts read-only, such as its configuration.
+	Files []FileMount `json:"files,omitempty"`
 	// Backup has the commands that dump the volumes into a backup and load them again. Without it, backups leave them out.
 	Backup *BackupCommands `json:"backup,omitempty"`
 	// SecurityGroups are a container's networks, or the security groups that the provisioner assigns to a machine.
@@ -176,7 +178,8 @@ func (t *Template) validateAt(level int) error {
 	f.secrets("secrets", t.Secrets, t.Environment)
 	f.registrySecret(t)
 	t.validateLinks(&f)
-	t.validateVolumes(&f)
+	t.validateVolumes(&f, level)
+	t.validateFiles(&f)
 	t.validateBackup(&f)
 	if t.HealthCheck != nil {
 		t.HealthCheck.validate(&f)
@@ -191,7 +194,7 @@ func (t *Template) validateAt(level int) error {
 }
 
 func (t *Template) validateCommand(f *fieldErrors) {
-	f.check(t.Artifact == "" || ValidDigest(t.Artifact), "artifact", "must be sha256: and 64 hex digits, as `paceline artifact list` shows it")
+	f.check(t.Artifact == "" || ValidDigest(t.Artifact), "artifact", digestRule)
 	if t.Driver == "process" && t.Artifact != "" {
 		f.check(InArtifact(t.Command) || filepath.IsAbs(t.Command), "command", "must be the path of an executable in the artifact, such as bin/web, or an absolute path")
 	} else if t.Driver == "process" {
@@ -312,7 +315,7 @@ func (c PutTemplate) put(tx *Tx) (*Template, error) {
 	if tx.IsCopy(t.Name) { // before its secrets' names are found invalid
 		return nil, errCopyRule(t.Name, fixedTemplateRule)
 	}
-	if err := cmp.Or(t.validateAt(tx.Level()), tx.mayJoin(t.SecurityGroups), tx.mayLink(&t)); err != nil {
+	if err := cmp.Or(t.validateAt(tx.Level()), tx.mayJoin(t.SecurityGroups), tx.mayLink(&t), tx.mayNameOwners(&t)); err != nil {
 		return nil, err
 	}
 	if err := tx.secretsExist(&t); err != nil {

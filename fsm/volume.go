@@ -14,8 +14,9 @@ const TableVolumeSets = "volumeSets"
 
 // The limits of volumes.
 const (
-	// MaxVolumeMounts is how many volumes a template may mount.
-	MaxVolumeMounts = 8
+	// MaxVolumeMounts is how many volumes a template may mount below feature level 12, and MaxMountedVolumes from then on.
+	MaxVolumeMounts   = 8
+	MaxMountedVolumes = 16
 	// MaxVolumes is how many volumes a group may have, including detached ones.
 	MaxVolumes = 32
 	// MaxVolumeCopies is how many retired copies a group may have before a move or an abandon is refused.
@@ -65,6 +66,8 @@ type Volume struct {
 	AdoptedAt time.Time `json:"adoptedAt,omitzero"`
 	// SavedAt is when the newest backup of the volume began that a user has saved without a schedule.
 	SavedAt time.Time `json:"savedAt,omitzero"`
+	// Started is true once the owner has started on a volume that is shared or has a seed, or its files were restored.
+	Started bool `json:"started,omitempty"`
 	// Reinstated is true if the volume has returned from the retired copies, so that its node may undo the retirement.
 	Reinstated bool      `json:"reinstated,omitempty"`
 	CreatedAt  time.Time `json:"createdAt"`
@@ -129,6 +132,8 @@ type VolumeSet struct {
 	FilesByDefault bool `json:"filesByDefault,omitempty"`
 	// CopyOf is set if the group is a copy from a backup. Its volumes are deleted with it.
 	CopyOf *CopySource `json:"copyOf,omitempty"`
+	// Guests has what is remembered of the groups that mount the shared volumes.
+	Guests []VolumeGuest `json:"guests,omitempty"`
 	// LastGeneration is the highest generation that a move has used.
 	LastGeneration int64  `json:"lastGeneration,omitempty"`
 	Revision       uint64 `json:"revision"`
@@ -198,6 +203,7 @@ func (vs *VolumeSet) clone() *VolumeSet {
 		c.Load = new(*vs.Load)
 	}
 	c.Earlier = slices.Clone(vs.Earlier)
+	c.Guests = slices.Clone(vs.Guests)
 	return &c
 }
 
@@ -294,7 +300,7 @@ func (tx *Tx) storeVolumes(vs *VolumeSet) *VolumeSet {
 
 	isBound := slices.ContainsFunc(vs.Volumes, func(v Volume) bool { return v.State != VolumePending })
 	if !isBound {
-		vs.Node, vs.Held = "", ""
+		vs.Node, vs.Held, vs.Guests = "", "", nil
 		vs.Healthy, vs.Prepared = Release{}, VolumePreparation{}
 	}
 	if vs.Held == "" {

@@ -136,7 +136,7 @@ const readyOnN1 = "on n1: data ready attached=true"
 
 func TestBadVolumeMounts(t *testing.T) {
 	for want, mounts := range map[string][]fsm.VolumeMount{
-		"belongs to one group":      {{Name: "other/data", Path: "/d"}},
+		"as its owner":              {{Name: "other/data", Path: "/d"}},
 		"volumes[0].name":           {{Name: "..", Path: "/d"}},
 		"is required":               {{Name: "data"}},
 		"must be an absolute path":  {{Name: "data", Path: "/d/../../etc"}},
@@ -144,8 +144,8 @@ func TestBadVolumeMounts(t *testing.T) {
 		"/run/paceline-secrets":     {{Name: "data", Path: "/run"}},
 		"options are not supported": {{Name: "data", Path: "/d:ro"}},
 		"is used twice":             {{Name: "data", Path: "/a"}, {Name: "data", Path: "/b"}},
-		"overlaps":                  {{Name: "a", Path: "/d"}, {Name: "b", Path: "/d/b"}},
-		"at most 8":                 make([]fsm.VolumeMount, fsm.MaxVolumeMounts+1),
+		"overlaps":                  {{Name: "a", Path: "/d"}, {Name: "b", Path: "/d"}},
+		"at most 16":                make([]fsm.VolumeMount, fsm.MaxMountedVolumes+1),
 	} {
 		emptyVolumeCluster(t).refuses(dbTemplate("1", mounts...), want)
 	}

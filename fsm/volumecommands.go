@@ -85,17 +85,13 @@ func (s *State) checkDeletable(vs *VolumeSet, v Volume) error {
 			WithHint("delete the group first, or deploy it without the volume and with --change-volumes")
 	}
 
-	instances, runs := s.VolumeUsers(vs.Group)
-	var releases []Release
-	for _, i := range instances {
-		releases = append(releases, i.Release())
-	}
+	users, runs := s.VolumeUsers(vs.Group)
 	for _, r := range runs {
-		releases = append(releases, r.Release)
+		users = append(users, &Instance{Group: r.Group, Template: r.Release.Template, Version: r.Release.Version})
 	}
-	for _, r := range releases {
-		if slices.ContainsFunc(s.MountsOf(r), func(m VolumeMount) bool { return m.Name == v.Name }) {
-			return Errorf(Conflict, "volume", vs.Title(v.Name), "is still in use by %s", r).WithHint("wait until its instance and runs have ended")
+	for _, u := range users {
+		if slices.ContainsFunc(s.MountsFrom(vs.Group, u.Group, u.Release()), func(m VolumeMount) bool { return m.Name == v.Name }) {
+			return Errorf(Conflict, "volume", vs.Title(v.Name), "is still in use by %s", u.Release()).WithHint("wait until its instance and runs have ended")
 		}
 	}
 	return nil

@@ -30,7 +30,7 @@ func (t *Template) validateBackup(f *fieldErrors) {
 	if t.Backup == nil {
 		return
 	}
-	f.check(len(t.Volumes) > 0, "backup", "needs a volume")
+	f.check(slices.ContainsFunc(t.Volumes, func(m VolumeMount) bool { return !m.IsGuest() }), "backup", "needs a volume")
 	f.span("backup.timeout", t.Backup.Timeout, maxRunTimeout)
 
 	check := func(field string, command []string) {
@@ -73,7 +73,8 @@ func (s *State) IsLoading(group string) bool {
 	return vs != nil && vs.Loading != ""
 }
 
-// LinkedGroups returns the groups that a group links, directly or through others, in any version that it uses.
+// LinkedGroups returns the groups that a group links or whose volumes it mounts, directly or through others, in any
+// version that it uses.
 func (s *State) LinkedGroups(group string) []string {
 	found := []string{group}
 	for k := 0; k < len(found); k++ {
@@ -90,6 +91,11 @@ func (s *State) LinkedGroups(group string) []string {
 			for _, l := range t.Links {
 				if !slices.Contains(found, l.Group) {
 					found = append(found, l.Group)
+				}
+			}
+			for _, owner := range t.VolumeOwners() {
+				if !slices.Contains(found, owner) {
+					found = append(found, owner)
 				}
 			}
 		}
@@ -169,6 +175,8 @@ func (tx *Tx) renewVolumes(group, backup string) *VolumeSet {
 		}
 	}
 
+	tx.loseGuests(group, "the volumes of group "+group+" were replaced by a restore")
+
 	vs := &VolumeSet{Group: group}
 	if old, exists := tx.VolumeSets.Get(group); exists {
 		vs = old.clone()
@@ -195,7 +203,7 @@ func (tx *Tx) renewVolumes(group, backup string) *VolumeSet {
 	}
 
 	vs.Template, vs.Loading, vs.Held = g.Template, backup, ""
-	vs.Healthy, vs.Prepared = Release{}, VolumePreparation{}
+	vs.Healthy, vs.Prepared, vs.Guests = Release{}, VolumePreparation{}, nil
 	tx.recordVolume(group, "it has new volumes, which await the dump of backup %s", backup)
 	return tx.storeVolumes(vs)
 }

@@ -140,7 +140,11 @@ func (c ConfirmFiles) Apply(tx *Tx) (any, error) {
 	}
 
 	vs.Load.Extracted = true
-	return tx.storeVolumes(vs), nil
+	tx.storeVolumes(vs)
+	if g, exists := tx.Groups.Get(c.Group); exists {
+		tx.markStarted(g.Name, g.Release())
+	}
+	return tx.VolumeSets.Lookup(c.Group)
 }
 
 // isPartial reports whether a volume has at most a part of a backup's files, which no program has seen. That is not

@@ -10,25 +10,55 @@ import (
 	"unicode"
 )
 
-// VolumeMount gives the instance of a group one of the group's volumes.
+// VolumeMount gives the instance of a group one of the group's volumes, or a shared one of another group. All fields
+// but Name and Path require feature level 12.
 type VolumeMount struct {
 	// Name is the volume's name within its group. A process finds it at $PACELINE_VOLUMES/NAME.
 	Name string `json:"name"`
 	// Path is where a container mounts the volume. It is required for containers, and not allowed for processes.
 	Path string `json:"path,omitempty"`
+	// Owner is the group that has the volume, if that is another one. This group is then its guest, and runs on its node.
+	Owner string `json:"owner,omitempty"`
+	// Shared lets other groups mount the volume as guests.
+	Shared bool `json:"shared,omitempty"`
+	// Overlap lets the group's next instance start on the volume before the last one has stopped. It takes effect if
+	// all volumes of both versions have it. It corrupts the files of a database.
+	Overlap bool `json:"overlap,omitempty"`
+	// ReadOnly keeps a container from writing to the volume.
+	ReadOnly bool `json:"readOnly,omitempty"`
+	// Seed is the digest of an artifact whose files are copied into a container's volume once, when that is new.
+	Seed string `json:"seed,omitempty"`
+	// NoCopy keeps the image's files out of a new volume, despite container.imageDefaults.
+	NoCopy bool `json:"noCopy,omitempty"`
+	// MayBeEmpty says that the programs empty the volume on purpose, as one of sockets. Other volumes are reported as
+	// missing when they lose all their files.
+	MayBeEmpty bool `json:"mayBeEmpty,omitempty"`
 }
+
+// IsGuest reports whether the volume is another group's.
+func (m VolumeMount) IsGuest() bool { return m.Owner != "" }
+
+// title names the volume of a guest mount as users do, as in "db/data".
+func (m VolumeMount) title() string { return m.Owner + "/" + m.Name }
 
 const maxMountPath = 512
 
-// reservedMountPaths belong to the engine or hold the instance's secrets. No volume may be at, in or above one.
+// reservedMountPaths belong to the engine or hold the instance's secrets. No mount may be at, in or above one.
 var reservedMountPaths = []string{"/proc", "/sys", "/dev", "/run/paceline-secrets"}
 
-func (t *Template) validateVolumes(f *fieldErrors) {
+func (t *Template) validateVolumes(f *fieldErrors, level int) {
 	if len(t.Volumes) == 0 {
 		return
 	}
-	if len(t.Volumes) > MaxVolumeMounts {
-		f.add("volumes", "has %d entries, at most %d are allowed", len(t.Volumes), MaxVolumeMounts)
+
+	limit, collide := MaxMountedVolumes, func(a, b string) bool { return a == b }
+	slashRule := "must not contain a slash; another group's volume has that group as its owner"
+	if level < LevelSafeguards {
+		limit, collide = MaxVolumeMounts, pathsOverlap
+		slashRule = "must not contain a slash; a volume belongs to one group, and no other group can mount it"
+	}
+	if len(t.Volumes) > limit {
+		f.add("volumes", "has %d entries, at most %d are allowed", len(t.Volumes), limit)
 		return
 	}
 	f.check(t.Driver != DriverWebhook, "volumes", "needs the driver process or docker; machines do not run on nodes")
@@ -36,30 +66,56 @@ func (t *Template) validateVolumes(f *fieldErrors) {
 	for k, m := range t.Volumes {
 		field := fmt.Sprintf("volumes[%d].", k)
 		if strings.Contains(m.Name, "/") {
-			f.add(field+"name", "must not contain a slash; a volume belongs to one group, and no other group can mount it")
+			f.add(field+"name", "%s", slashRule)
 		} else {
 			f.name(field+"name", m.Name)
 		}
 		m.validatePath(f, field+"path", t.Driver)
+		m.validateOptions(f, field, t)
 
 		for _, earlier := range t.Volumes[:k] {
 			f.check(earlier.Name != m.Name, field+"name", "is used twice")
-			f.check(m.Path == "" || earlier.Path == "" || !pathsOverlap(m.Path, earlier.Path), field+"path", "overlaps that of another volume")
+			f.check(m.Path == "" || earlier.Path == "" || !collide(m.Path, earlier.Path), field+"path", "overlaps that of another volume")
 		}
 	}
 }
 
 func (m VolumeMount) validatePath(f *fieldErrors, field, driver string) {
-	isReserved := func(reserved string) bool { return pathsOverlap(m.Path, reserved) }
-
 	switch {
 	case driver != DriverDocker:
 		f.check(m.Path == "", field, "is for containers only; a process finds the volume at $PACELINE_VOLUMES/NAME")
 	case m.Path == "":
 		f.add(field, "is required for a container, as in --volume data:/var/lib/data")
-	case len(m.Path) > maxMountPath || strings.ContainsFunc(m.Path, unicode.IsControl) || strings.Contains(m.Path, ":"):
+	default:
+		f.mountPath(field, m.Path)
+	}
+}
+
+func (m VolumeMount) validateOptions(f *fieldErrors, field string, t *Template) {
+	const forOwner = "is for the group that owns the volume"
+
+	if m.IsGuest() {
+		f.name(field+"owner", m.Owner)
+		f.check(!m.Shared, field+"shared", forOwner)
+		f.check(m.Seed == "", field+"seed", forOwner)
+		f.check(!m.MayBeEmpty, field+"mayBeEmpty", forOwner)
+	}
+	f.check(!m.ReadOnly || t.Driver == DriverDocker, field+"readOnly", "is for containers only")
+	f.check(m.Seed == "" || t.Driver == DriverDocker, field+"seed", "is for containers only")
+	f.check(m.Seed == "" || ValidDigest(m.Seed), field+"seed", digestRule)
+
+	hasFixedPort := valueOr(t.Networking, Networking{}).Port != 0
+	f.check(!m.Overlap || !hasFixedPort, field+"overlap", "cannot be used with a fixed port, which only one instance on the volume's node can have")
+}
+
+// mountPath checks a path in a container at which something is mounted.
+func (f *fieldErrors) mountPath(field, at string) {
+	isReserved := func(reserved string) bool { return pathsOverlap(at, reserved) }
+
+	switch {
+	case len(at) > maxMountPath || strings.ContainsFunc(at, unicode.IsControl) || strings.Contains(at, ":"):
 		f.add(field, "must be at most %d bytes, without control characters or colons; mount options are not supported", maxMountPath)
-	case !path.IsAbs(m.Path) || path.Clean(m.Path) != m.Path:
+	case !path.IsAbs(at) || path.Clean(at) != at:
 		f.add(field, "must be an absolute path without ., .. or a trailing slash")
 	case slices.ContainsFunc(reservedMountPaths, isReserved):
 		f.add(field, "must not be in or above %s", strings.Join(reservedMountPaths, ", "))
@@ -73,13 +129,9 @@ func pathsOverlap(a, b string) bool {
 	return strings.HasPrefix(a, b) || strings.HasPrefix(b, a)
 }
 
-// MountsOf returns the volumes that a release mounts; none if its version is gone.
+// MountsOf returns the volumes of its own group that a release mounts; none if its version is gone.
 func (s *State) MountsOf(r Release) []VolumeMount {
-	t, err := s.TemplateAt(r.Template, r.Version)
-	if err != nil {
-		return nil
-	}
-	return t.Volumes
+	return s.mountsWhere(r, func(m VolumeMount) bool { return !m.IsGuest() })
 }
 
 // mountChange says how some mounts would drop or remount an attached volume, or "". The set may be nil.
@@ -97,7 +149,7 @@ func (vs *VolumeSet) mountChange(mounts []VolumeMount) string {
 	return ""
 }
 
-// CheckMounts refuses a release that does not mount exactly the attached volumes of a group.
+// CheckMounts refuses a release that does not mount exactly the attached volumes of a group, and those of which it is a guest.
 func (s *State) CheckMounts(group string, r Release) error {
 	vs, _ := s.VolumeSets.Get(group)
 	if vs == nil && s.Level() < LevelOperations {
@@ -109,15 +161,29 @@ func (s *State) CheckMounts(group string, r Release) error {
 	if change == "" && len(mounts) != len(vs.Attached()) {
 		change = "mounts a volume that is not attached"
 	}
+	if g, exists := s.Groups.Get(group); exists && change == "" {
+		change = guestChange(s.guestMountsOf(g.Release()), s.guestMountsOf(r))
+	}
 	if change == "" {
-		return nil
+		return s.checkGuestMounts(group, r)
 	}
 	return Errorf(Conflict, "group", group, "cannot run %s, which %s", r, change).
 		WithHint("deploy it with the volumes that `paceline volume list` shows, or add --change-volumes")
 }
 
-// checkSingleton refuses what would need a second instance of a group with volumes.
-func (g *Group) checkSingleton() error {
+// guestChange says how some guest mounts differ from those that a group has, or "".
+func guestChange(present, mounts []VolumeMount) string {
+	if m, has := firstAbsent(present, mounts); has {
+		return "does not mount volume " + m.title() + " where the group does"
+	}
+	if m, has := firstAbsent(mounts, present); has {
+		return "mounts volume " + m.title() + ", unlike the group"
+	}
+	return ""
+}
+
+// checkSingleton refuses what would need a second instance of a group with volumes, beyond the overlap of a rollout.
+func (g *Group) checkSingleton(mayOverlap bool) error {
 	const why = "cannot be used with volumes, which only one instance may use at a time"
 
 	var f fieldErrors
@@ -125,7 +191,7 @@ func (g *Group) checkSingleton() error {
 	f.check(!g.EveryNode, "everyNode", why)
 	f.check(len(g.Update.Canary) == 0, "update.canary", why)
 	f.check(!g.Update.BlueGreen, "update.blueGreen", why)
-	f.check(valueOr(g.Update.MaxSurge, 0) == 0, "update.maxSurge", "must be 0 for a group with volumes: its instance stops before the next one starts")
+	f.check(mayOverlap || valueOr(g.Update.MaxSurge, 0) == 0, "update.maxSurge", "must be 0 for a group with volumes: its instance stops before the next one starts")
 	return f.err("group", g.Name)
 }
 
@@ -137,11 +203,11 @@ func (tx *Tx) attachVolumes(g *Group, to Release, change bool) error {
 	}
 	old, _ := tx.VolumeSets.Get(g.Name)
 	mounts := tx.MountsOf(to)
+	if err := cmp.Or(tx.checkAttach(g, old, to, change), tx.checkGuestChange(g.Name, to, change)); err != nil {
+		return err
+	}
 	if old == nil && len(mounts) == 0 {
 		return nil
-	}
-	if err := tx.checkAttach(g, old, to, change); err != nil {
-		return err
 	}
 
 	vs := &VolumeSet{Group: g.Name}
@@ -173,8 +239,8 @@ func (tx *Tx) attachVolumes(g *Group, to Release, change bool) error {
 
 func (tx *Tx) checkAttach(g *Group, old *VolumeSet, to Release, change bool) error {
 	mounts := tx.MountsOf(to)
-	if len(mounts) > 0 {
-		if err := g.checkSingleton(); err != nil {
+	if len(mounts) > 0 || len(tx.guestMountsOf(to)) > 0 {
+		if err := g.checkSingleton(tx.MayOverlap(to)); err != nil {
 			return err
 		}
 	}
@@ -235,14 +301,17 @@ func (tx *Tx) releaseHold(group string) {
 }
 
 // AutoRollbackObstacle says why only a user may roll a group back to a release, or "". Another
-// version that was healthy on the data may have converted the files.
+// version that was healthy on the data may have converted the files, unless both are made to run side by side.
 func (s *State) AutoRollbackObstacle(group string, to Release) string {
-	vs, exists := s.VolumeSets.Get(group)
-	switch {
-	case s.CheckMounts(group, to) != nil:
+	if s.CheckMounts(group, to) != nil || s.checkKeepsShares(group, to) != nil {
 		return fmt.Sprintf("%s has other volumes", to)
-	case exists && len(vs.Attached()) > 0 && !vs.Healthy.IsZero() && !vs.Healthy.SameVersion(to):
-		return fmt.Sprintf("%s has been healthy on the volume, and may have converted its data", vs.Healthy)
+	}
+
+	for _, vs := range s.MountedSets(group, to) {
+		healthy := vs.HealthyOf(group)
+		if !healthy.IsZero() && !healthy.SameVersion(to) && (!s.MayOverlap(healthy) || !s.MayOverlap(to)) {
+			return fmt.Sprintf("%s has been healthy on the volume, and may have converted its data", healthy)
+		}
 	}
 	return ""
 }
@@ -254,8 +323,8 @@ func (c PutGroup) writeVolumes(tx *Tx, g, old *Group) error {
 		return tx.attachVolumes(g, g.Release(), c.ChangeVolumes)
 	}
 
-	if tx.VolumeSets.Has(g.Name) && len(tx.MountsOf(g.Release())) > 0 {
-		return g.checkSingleton()
+	if tx.mountsVolumes(g.Name, g.Release()) {
+		return g.checkSingleton(tx.MayOverlap(g.Release()))
 	}
 	return nil
 }

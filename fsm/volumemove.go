@@ -42,6 +42,8 @@ type VolumeMove struct {
 	Attempt int `json:"attempt"`
 	// Stops is how often the instance was stopped since a user began or resumed the move.
 	Stops int `json:"stops,omitempty"`
+	// Complete is true while the verified copy waits for the volumes that move with it. It requires feature level 12.
+	Complete bool `json:"complete,omitempty"`
 	// Reason says why the move was last interrupted, or has failed.
 	Reason string `json:"reason,omitempty"`
 	// Actor identifies who requested the move.
@@ -72,7 +74,7 @@ func (vs *VolumeSet) thaw(reason string) {
 		return
 	}
 
-	m.Phase, m.Reason = MoveCopying, truncateReason(reason)
+	m.Phase, m.Reason, m.Complete = MoveCopying, truncateReason(reason), false
 	m.Attempt++
 	if m.Stops >= maxMoveStops {
 		m.Phase = MoveFailed
@@ -100,7 +102,8 @@ func (vs *VolumeSet) dropMove(reason string, deleting bool, now time.Time) {
 	vs.Move = nil
 }
 
-// MoveVolumes begins to move all volumes of a group to a node, or resumes a failed move to that node.
+// MoveVolumes begins to move all volumes of a group to a node, or resumes a failed move to that node. The volumes
+// of the groups that it shares any with move too.
 type MoveVolumes struct {
 	Group string `json:"group"`
 	To    string `json:"to"`
@@ -111,6 +114,25 @@ func (MoveVolumes) Name() string { return "MoveVolumes" }
 
 // Apply implements [Command]; its value is the [*VolumeSet]. Repeated during the move, it changes nothing.
 func (c MoveVolumes) Apply(tx *Tx) (any, error) {
+	vs, err := c.begin(tx)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, other := range tx.companions(c.Group, c.To) {
+		if _, err := (MoveVolumes{Group: other.Group, To: c.To}).begin(tx); err != nil {
+			return nil, err
+		}
+	}
+	return vs, nil
+}
+
+// companions returns the sets that must follow those of a group to a node.
+func (s *State) companions(group, to string) []*VolumeSet {
+	return slices.DeleteFunc(s.ConnectedSets(group), func(vs *VolumeSet) bool { return vs.Node == "" || vs.Node == to })
+}
+
+func (c MoveVolumes) begin(tx *Tx) (*VolumeSet, error) {
 	vs, err := tx.volumesToChange(c.Group)
 	if err != nil {
 		return nil, err
@@ -140,7 +162,7 @@ func (c MoveVolumes) Apply(tx *Tx) (any, error) {
 
 // volumesToChange returns a copy of a group's set for a user's command.
 func (tx *Tx) volumesToChange(group string) (*VolumeSet, error) {
-	if err := tx.mayTouch("group", group); err != nil {
+	if err := cmp.Or(tx.mayTouch("group", group), tx.mayReachSharedData(group)); err != nil {
 		return nil, err
 	}
 
@@ -189,7 +211,7 @@ func (s *State) isUp(node string) bool {
 	return exists && n.State != NodeStateDown
 }
 
-// checkMoveTarget refuses a node on which the group could not run.
+// checkMoveTarget refuses a node on which the group and its guests could not run.
 func (s *State) checkMoveTarget(vs *VolumeSet, to string) error {
 	n, err := s.Nodes.Lookup(to)
 	if err != nil {
@@ -206,13 +228,25 @@ func (s *State) checkMoveTarget(vs *VolumeSet, to string) error {
 	if !exists || g.Deleting || len(vs.Attached()) == 0 {
 		return nil
 	}
-	if obstacle := cmp.Or(s.RunObstacle(g, g.Release(), n), s.launchObstacle(g, n)); obstacle != "" {
-		return Errorf(Conflict, "node", to, "cannot run group %s: %s", g.Name, obstacle).WithHint("see: paceline node list -o wide")
+
+	var others []Resources
+	for _, name := range append([]string{g.Name}, s.GuestsOf(g.Name)...) {
+		g, err := s.livingGroup(name)
+		if err != nil {
+			continue
+		}
+		if obstacle := cmp.Or(s.RunObstacle(g, g.Release(), n), s.launchObstacle(g, n, others...)); obstacle != "" {
+			return Errorf(Conflict, "node", to, "cannot run group %s: %s", g.Name, obstacle).WithHint("see: paceline node list -o wide")
+		}
+
+		if t, err := s.TemplateAt(g.Template, g.Version); err == nil && g.Desired > 0 {
+			others = append(others, t.Resources)
+		}
 	}
 	return nil
 }
 
-// CancelVolumeMove gives up a move that has not switched yet. The target deletes what it has copied.
+// CancelVolumeMove gives up a move that has not switched yet, and those that belong to it. The target deletes what it has copied.
 type CancelVolumeMove struct {
 	Group string `json:"group"`
 }
@@ -230,11 +264,20 @@ func (c CancelVolumeMove) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(Conflict, "group", c.Group, "has no volume move to cancel").WithHint("see where its volumes are: paceline volume list")
 	}
 
+	for _, other := range tx.companions(c.Group, vs.Move.To) {
+		if other.Move != nil {
+			tx.cancelMove(other.clone())
+		}
+	}
+	return tx.cancelMove(vs), nil
+}
+
+func (tx *Tx) cancelMove(vs *VolumeSet) *VolumeSet {
 	// Beside a missing source, even a part of the data is worth keeping.
 	sourceIsWhole := tx.isUp(vs.Node) && !slices.ContainsFunc(vs.Volumes, func(v Volume) bool { return v.State == VolumeMissing })
-	tx.recordVolume(c.Group, "%s", tx.byActor("the move of its volumes to node "+vs.Move.To+" was canceled", ""))
+	tx.recordVolume(vs.Group, "%s", tx.byActor("the move of its volumes to node "+vs.Move.To+" was canceled", ""))
 	vs.dropMove("the partial copy of a canceled move", sourceIsWhole, tx.Meta.Time)
-	return tx.storeVolumes(vs), nil
+	return tx.storeVolumes(vs)
 }
 
 // MoveAttempt identifies one attempt of a move.
@@ -253,8 +296,8 @@ func (s *State) LookupMove(a MoveAttempt) (*VolumeSet, error) {
 	return vs, nil
 }
 
-// FreezeVolumes stops the group for the final pass of a move. While runs use the volumes it only
-// keeps new ones from starting, and the target proposes it again after their end.
+// FreezeVolumes stops the group for the final pass of a move. While [State.FreezeWaits] it only
+// keeps new runs from starting, and the target proposes it again afterwards.
 type FreezeVolumes struct {
 	MoveAttempt
 }
@@ -276,13 +319,12 @@ func (c FreezeVolumes) Apply(tx *Tx) (any, error) {
 	}
 
 	vs := old.clone()
-	_, runs := tx.VolumeUsers(c.Group)
-	switch err := tx.checkMoveTarget(vs, vs.Move.To); {
+	switch err := cmp.Or(tx.checkMoveTarget(vs, vs.Move.To), tx.checkCompanionsFollow(vs)); {
 	case err != nil && !tx.isUp(vs.Move.To):
 		return nil, err
 	case err != nil:
 		vs.failMove(err.Error())
-	case len(runs) > 0:
+	case tx.FreezeWaits(c.Group):
 		vs.Move.Phase = MoveWaiting
 	default:
 		vs.Move.Phase = MoveFrozen
@@ -293,6 +335,23 @@ func (c FreezeVolumes) Apply(tx *Tx) (any, error) {
 		return old, nil
 	}
 	return tx.storeVolumes(vs), nil
+}
+
+// FreezeWaits reports whether the move of a group's volumes must not stop their users yet: runs use them, or volumes
+// that move with them are still being copied.
+func (s *State) FreezeWaits(group string) bool {
+	_, runs := s.VolumeUsers(group)
+	return len(runs) > 0 || slices.ContainsFunc(s.ConnectedSets(group), (*VolumeSet).isCopying)
+}
+
+// checkCompanionsFollow refuses a move that would leave behind volumes which some group needs beside these.
+func (s *State) checkCompanionsFollow(vs *VolumeSet) error {
+	for _, other := range s.companions(vs.Group, vs.Move.To) {
+		if other.Move == nil || other.Move.To != vs.Move.To || other.Move.Phase == MoveFailed {
+			return Errorf(Conflict, "volume", other.firstTitle(), "must be on the same node, and is not moving there")
+		}
+	}
+	return nil
 }
 
 // ThawVolumes ends an attempt of a move, so that the instance can run at the source again.
@@ -326,7 +385,8 @@ func (c ThawVolumes) Apply(tx *Tx) (any, error) {
 }
 
 // SwitchVolumes makes the target's copies the volumes. The target proposes it once they are verified
-// and synced. Nothing but another move leads back.
+// and synced. Nothing but another move leads back. Volumes that move together switch in one entry, when the last
+// of them is complete; the target repeats the command until then.
 type SwitchVolumes struct {
 	MoveAttempt
 }
@@ -347,12 +407,48 @@ func (c SwitchVolumes) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 
-	vs = vs.clone()
+	companions := tx.companions(c.Group, vs.Move.To)
+	if held := tx.holdForCompanions(vs, companions); held != nil {
+		return held, nil
+	}
+	for _, other := range companions {
+		if err := cmp.Or(tx.checkUnused(other.Group), tx.checkMoveTarget(other, other.Move.To)); err != nil {
+			return nil, err
+		}
+	}
+
+	for _, other := range companions {
+		tx.switchVolumes(other.clone())
+	}
+	return tx.switchVolumes(vs.clone()), nil
+}
+
+// holdForCompanions returns nil if a complete set may switch. Otherwise it lets the set wait, or share the setback of a companion.
+func (tx *Tx) holdForCompanions(old *VolumeSet, companions []*VolumeSet) *VolumeSet {
+	vs := old.clone()
+	switch err := tx.checkCompanionsFollow(vs); {
+	case err != nil:
+		vs.failMove(err.Error())
+	case slices.ContainsFunc(companions, (*VolumeSet).isCopying):
+		vs.thaw("the volumes that move with it were interrupted")
+	case !slices.ContainsFunc(companions, func(other *VolumeSet) bool { return !other.Move.Complete }):
+		return nil
+	case vs.Move.Complete:
+		return old
+	default:
+		vs.Move.Complete = true
+	}
+	return tx.storeVolumes(vs)
+}
+
+func (vs *VolumeSet) isCopying() bool { return vs.Move != nil && vs.Move.Phase == MoveCopying }
+
+func (tx *Tx) switchVolumes(vs *VolumeSet) *VolumeSet {
 	for k, v := range vs.Volumes {
 		vs.retire(v, fmt.Sprintf("moved to node %s", vs.Move.To), false, tx.Meta.Time)
 		vs.Volumes[k].Generation = vs.Move.Generation
 	}
-	tx.recordVolume(c.Group, "its volumes have moved from node %s to %s", vs.Node, vs.Move.To)
+	tx.recordVolume(vs.Group, "its volumes have moved from node %s to %s", vs.Node, vs.Move.To)
 	vs.Node, vs.Move, vs.Prepared = vs.Move.To, nil, VolumePreparation{}
-	return tx.storeVolumes(vs), nil
+	return tx.storeVolumes(vs)
 }

@@ -10,13 +10,38 @@ import (
 // and ends by itself if the removal is given up.
 const removalTime = 5 * time.Minute
 
-// VolumeNode returns the node that a group must run on because its volumes are there, or "".
+// VolumeNode returns the node that a group must run on because its volumes are there, or "". Pending volumes follow
+// those of the groups that they are shared with, unless that node is down.
 func (s *State) VolumeNode(group string) string {
-	vs := s.AttachedVolumes(group)
-	if vs == nil {
+	sets := s.setsOfGroup(group)
+	if len(sets) == 0 {
 		return ""
 	}
-	return vs.Node
+
+	for _, vs := range sets {
+		if vs.Node != "" {
+			return vs.Node
+		}
+	}
+	for _, vs := range s.ConnectedSets(group) {
+		if s.isUp(vs.Node) {
+			return vs.Node
+		}
+	}
+	return ""
+}
+
+// setsOfGroup returns the [State.MountedSets] of a group's release; for a group that is gone, its own.
+func (s *State) setsOfGroup(group string) []*VolumeSet {
+	if s.VolumeSets.Len() == 0 {
+		return nil
+	}
+
+	var r Release
+	if g, exists := s.Groups.Get(group); exists {
+		r = g.Release()
+	}
+	return s.MountedSets(group, r)
 }
 
 // AcceptsLaunches reports whether a node's state allows a new instance or run of a group. A draining node
@@ -62,8 +87,8 @@ func (c BeginRemoval) Apply(tx *Tx) (any, error) {
 	return nil, nil
 }
 
-// launchObstacle says why a node cannot start one more instance of a group at present, or "".
-func (s *State) launchObstacle(g *Group, n *Node) string {
+// launchObstacle says why a node cannot start one more instance of a group at present, or "". others is what must fit beside it.
+func (s *State) launchObstacle(g *Group, n *Node, others ...Resources) string {
 	t, err := s.TemplateAt(g.Template, g.Version)
 	if err != nil || g.Desired == 0 {
 		return ""
@@ -74,6 +99,11 @@ func (s *State) launchObstacle(g *Group, n *Node) string {
 	}
 
 	cpu, memory := s.freeCapacity(n)
+	for _, other := range others {
+		cpu -= millicores(other.CPU)
+		memory -= other.MemoryMiB
+	}
+
 	switch need := t.Resources; {
 	case need.CPU > 0 && cpu < millicores(need.CPU):
 		return fmt.Sprintf("it does not have %.4g cores free", need.CPU)

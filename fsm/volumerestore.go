@@ -70,7 +70,9 @@ func (tx *Tx) mergeRestoredVolumes(old, saved *State) {
 			vs = tx.rollBackLoad(vs.clone())
 		}
 
-		tx.loseRestoredUsers(old, vs.Group)
+		for _, user := range append([]string{vs.Group}, tx.GuestsOf(vs.Group)...) {
+			tx.loseRestoredUsers(old, user)
+		}
 		tx.holdRestoredGroup(old, vs.clone())
 		tx.markLoadingInstances(vs.Group)
 	}
@@ -91,16 +93,20 @@ func (tx *Tx) loseRestoredUsers(old *State, group string) {
 func (tx *Tx) holdRestoredGroup(old *State, vs *VolumeSet) {
 	vs.thaw("the state was restored from a snapshot")
 	vs.Prepared = VolumePreparation{}
+	tx.holdRestoredGuests(old, vs)
 
 	g, exists := tx.Groups.Get(vs.Group)
-	if exists && !vs.Healthy.IsZero() && old.VolumeSets.Has(vs.Group) {
-		last, errLast := old.TemplateAt(vs.Healthy.Template, vs.Healthy.Version)
-		restored, errRestored := tx.TemplateAt(g.Template, g.Version)
-		if errLast != nil || errRestored != nil || !restored.sameSpec(last) {
-			vs.Held = fmt.Sprintf("a restore set it to %s, but another version was last healthy on its volumes", g.Release())
-		}
+	if exists && !vs.Healthy.IsZero() && old.VolumeSets.Has(vs.Group) && !tx.runsAsBefore(g, old, vs.Healthy) {
+		vs.Held = fmt.Sprintf("a restore set it to %s, but another version was last healthy on its volumes", g.Release())
 	}
 	tx.storeVolumes(vs)
+}
+
+// runsAsBefore reports whether a restored group has the settings of a release in the state before the restore.
+func (s *State) runsAsBefore(g *Group, old *State, r Release) bool {
+	last, errLast := old.TemplateAt(r.Template, r.Version)
+	restored, errRestored := s.TemplateAt(g.Template, g.Version)
+	return errLast == nil && errRestored == nil && restored.sameSpec(last)
 }
 
 // forgetDirectories drops all that a restored set says about disks, before a load gives it new volumes.

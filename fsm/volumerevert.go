@@ -16,6 +16,8 @@ type EarlierVolumes struct {
 	Template *Template `json:"template,omitempty"`
 	// Secrets has the [SecretHash] of each secret that this version had. The data may be encrypted with one.
 	Secrets map[string]string `json:"secrets,omitempty"`
+	// Guests has a hash of the settings with which each writing guest was last healthy on them.
+	Guests map[string]string `json:"guests,omitempty"`
 }
 
 // ID identifies the entry by its first volume.
@@ -43,9 +45,9 @@ func (s *State) asEarlier(vs *VolumeSet) *EarlierVolumes {
 		return nil
 	}
 
-	e := &EarlierVolumes{Node: vs.Node, Volumes: slices.DeleteFunc(slices.Clone(vs.Volumes), isNotReady)}
+	e := &EarlierVolumes{Node: vs.Node, Volumes: slices.DeleteFunc(slices.Clone(vs.Volumes), isNotReady), Guests: s.guestVersions(vs)}
 	if vs.HeldFor != nil {
-		e.Template, e.Secrets = vs.HeldFor.Template, vs.HeldFor.Secrets
+		e.Template, e.Secrets, e.Guests = vs.HeldFor.Template, vs.HeldFor.Secrets, vs.HeldFor.Guests
 		return e
 	}
 
@@ -127,6 +129,7 @@ func (tx *Tx) reinstate(vs *VolumeSet, to EarlierVolumes, cause string) {
 			tx.loseInstance(i, cause)
 		}
 	}
+	tx.loseGuests(vs.Group, "the volumes of group "+vs.Group+" were replaced: "+cause)
 	vs.dropMove("the partial copy of a move that was canceled when "+cause, false, tx.Meta.Time)
 
 	var kept []Volume
@@ -149,11 +152,11 @@ func (tx *Tx) reinstate(vs *VolumeSet, to EarlierVolumes, cause string) {
 	vs.Copies = slices.DeleteFunc(vs.Copies, to.Has)
 
 	vs.Loading, vs.Load, vs.Held = "", nil, ""
-	vs.Healthy, vs.Prepared = Release{}, VolumePreparation{}
+	vs.Healthy, vs.Prepared, vs.Guests = Release{}, VolumePreparation{}, nil
 }
 
 // startOnEarlier stores a set with reinstated volumes, and gives its group their version. If that is impossible, the
-// group is held: another version may convert the files. So is one whose secrets have changed.
+// group is held: another version may convert the files. So is one whose secrets or guests have changed.
 func (tx *Tx) startOnEarlier(vs *VolumeSet, to EarlierVolumes, cause string) *VolumeSet {
 	stored := tx.storeVolumes(vs)
 	g, err := tx.livingGroup(vs.Group)
@@ -174,6 +177,10 @@ func (tx *Tx) startOnEarlier(vs *VolumeSet, to EarlierVolumes, cause string) *Vo
 		}
 
 		vs.Healthy = g.Release()
+		if name := tx.changedGuest(g.Name, to); name != "" {
+			vs.Held = truncateReason(fmt.Sprintf("%s, but its guest %s has another version than when these volumes last served", cause, name))
+			vs.HeldFor = &to
+		}
 		if name := tx.changedSecret(g, to); name != "" {
 			vs.Held = truncateReason(fmt.Sprintf("%s, but secret %s was replaced since these volumes last served, and their data may need its earlier value", cause, name))
 			vs.HeldFor = &to
@@ -190,7 +197,7 @@ func (tx *Tx) returnToVersion(g *Group, earlier *Template, cause string) error {
 
 	vs, _ := tx.VolumeSets.Get(g.Name)
 	for _, m := range earlier.Volumes {
-		if vs.indexOf(m.Name) < 0 {
+		if !m.IsGuest() && vs.indexOf(m.Name) < 0 {
 			return errNoVolume(vs.Title(m.Name))
 		}
 	}

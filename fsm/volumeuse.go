@@ -5,34 +5,29 @@ import (
 	"strings"
 )
 
-// StrategyOf returns the rollout strategy that applies to a group. One with volumes stops its instance first.
+// StrategyOf returns the rollout strategy that applies to a group. One with volumes stops its instance first, unless
+// they allow an overlap.
 func (s *State) StrategyOf(g *Group) Update {
 	u := g.Strategy()
-	if s.AttachedVolumes(g.Name) != nil {
+	if s.NeedsVolumes(g) && !s.overlaps(g) {
 		u.MaxSurge, u.MaxUnavailable = new(0), 1
 	}
 	return u
 }
 
 // UsesVolumes reports whether an instance, or a run in the form of one, mounts a volume.
-func (s *State) UsesVolumes(i *Instance) bool {
-	return s.VolumeSets.Has(i.Group) && len(s.MountsOf(i.Release())) > 0
+func (s *State) UsesVolumes(i *Instance) bool { return s.mountsVolumes(i.Group, i.Release()) }
+
+func (s *State) mountsVolumes(group string, r Release) bool {
+	return (s.VolumeSets.Has(group) && len(s.MountsOf(r)) > 0) || len(s.guestMountsOf(r)) > 0
 }
 
-// VolumeUsers returns the instances of a group that have not terminated and the runs that have a
-// node and have not ended, if they mount a volume.
+// VolumeUsers returns the instances that have not terminated and the runs that have a node and have
+// not ended, if they mount a volume of a group: its own first, then those of its guests.
 func (s *State) VolumeUsers(group string) (instances []*Instance, runs []*Run) {
-	for _, i := range s.InstancesOf(group) {
-		if !i.State.Terminal() && s.UsesVolumes(i) {
-			instances = append(instances, i)
-		}
-	}
-	for _, r := range s.LivingRuns(group) {
-		if r.Node != "" && len(s.MountsOf(r.Release)) > 0 {
-			runs = append(runs, r)
-		}
-	}
-	return instances, runs
+	instances, runs = s.usersAmong(group, group)
+	guestInstances, guestRuns := s.guestUsers(group)
+	return append(instances, guestInstances...), append(runs, guestRuns...)
 }
 
 // checkUnused refuses while something may write to the volumes of a group.
@@ -40,7 +35,7 @@ func (s *State) checkUnused(group string) error {
 	instances, _ := s.VolumeUsers(group)
 	if len(instances) > 0 {
 		return Errorf(Conflict, "group", group, "still has instance %s on its volumes, which is %s on node %s", instances[0].ID, instances[0].State, instances[0].Node).
-			WithHint("wait until it has stopped; to stop it: paceline group update %s --min 0 --max 0", group)
+			WithHint("wait until it has stopped; to stop it: paceline group update %s --min 0 --max 0", instances[0].Group)
 	}
 	return s.checkNoRunOnVolumes(group)
 }
@@ -51,11 +46,20 @@ func (s *State) CheckVolumesUsable(group string, r Release) error {
 	if err := s.CheckMounts(group, r); err != nil {
 		return err
 	}
-	vs := s.AttachedVolumes(group)
-	if vs == nil {
-		return nil
-	}
 
+	sets := s.MountedSets(group, r)
+	for _, vs := range sets {
+		if err := vs.checkUsable(); err != nil {
+			return err
+		}
+	}
+	if wait := s.SharingWait(group, r); wait != "" {
+		return Errorf(Conflict, "group", group, "%s", wait)
+	}
+	return checkOneNode(group, sets)
+}
+
+func (vs *VolumeSet) checkUsable() error {
 	for _, v := range vs.Attached() {
 		if v.State == VolumeMissing {
 			return Errorf(Conflict, "volume", vs.Title(v.Name), "is missing: %s", v.Reason).
@@ -64,8 +68,8 @@ func (s *State) CheckVolumesUsable(group string, r Release) error {
 	}
 	switch {
 	case vs.Held != "":
-		return Errorf(Conflict, "group", group, "is held: %s", vs.Held).
-			WithHint("deploy the version that fits the data, or start this one: paceline group restart %s", group)
+		return Errorf(Conflict, "group", vs.Group, "is held: %s", vs.Held).
+			WithHint("deploy the version that fits the data, or start this one: paceline group restart %s", vs.Group)
 	case vs.IsFrozen():
 		return errMoving(vs)
 	}
@@ -75,9 +79,10 @@ func (s *State) CheckVolumesUsable(group string, r Release) error {
 // CheckRunMayUseVolumes is [State.CheckVolumesUsable] for a run, which also waits
 // while a move waits for the end of earlier runs.
 func (s *State) CheckRunMayUseVolumes(group string, r Release) error {
-	vs := s.AttachedVolumes(group)
-	if vs != nil && vs.Move != nil && vs.Move.Phase == MoveWaiting {
-		return errMoving(vs)
+	for _, vs := range s.MountedSets(group, r) {
+		if vs.Move != nil && vs.Move.Phase == MoveWaiting {
+			return errMoving(vs)
+		}
 	}
 	return s.CheckVolumesUsable(group, r)
 }
@@ -87,7 +92,7 @@ func (tx *Tx) checkVolumeLaunch(c LaunchInstances) error {
 	if err := tx.CheckVolumesUsable(c.Group, c.Release); err != nil {
 		return err
 	}
-	if tx.AttachedVolumes(c.Group) == nil || len(c.Launches) == 0 {
+	if len(tx.MountedSets(c.Group, c.Release)) == 0 || len(c.Launches) == 0 {
 		return nil
 	}
 
@@ -103,28 +108,40 @@ func (tx *Tx) checkVolumeLaunch(c LaunchInstances) error {
 			living++
 		}
 	}
-	if living > 1 {
+	if living > 1 && (!tx.overlaps(g) || !tx.MayOverlap(c.Release)) {
 		return Errorf(Conflict, "group", c.Group, "has volumes, and would have %d instances that have not terminated", living)
 	}
-	return tx.placeOnVolumes(c.Group, c.Launches[0].Node)
+
+	for _, l := range c.Launches {
+		if err := tx.placeOnVolumes(c.Group, l.Node); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// placeOnVolumes refuses another node than that of a group's volumes. The first placement chooses it.
+// placeOnVolumes refuses another node than that of a group's volumes. The first placement chooses it, also for the
+// groups that share volumes with this one.
 func (tx *Tx) placeOnVolumes(group, node string) error {
-	vs := tx.AttachedVolumes(group)
-	switch {
-	case vs == nil || vs.Node == node:
+	if home := tx.VolumeNode(group); home != "" && home != node {
+		return Errorf(Conflict, "group", group, "has its volumes on node %s, not on %s", home, node)
+	}
+
+	isPending := func(vs *VolumeSet) bool { return vs.Node == "" }
+	if !slices.ContainsFunc(tx.setsOfGroup(group), isPending) {
 		return nil
-	case vs.Node != "":
-		return Errorf(Conflict, "group", group, "has its volumes on node %s, not on %s", vs.Node, node)
 	}
 	if err := tx.checkNotBeingRemoved(node); err != nil {
 		return err
 	}
 
-	vs = vs.clone()
-	vs.bind(node)
-	tx.storeVolumes(vs)
+	for _, name := range tx.SharingGroups(group) {
+		if vs := tx.AttachedVolumes(name); vs != nil && isPending(vs) {
+			vs = vs.clone()
+			vs.bind(node)
+			tx.storeVolumes(vs)
+		}
+	}
 	return nil
 }
 
@@ -133,13 +150,17 @@ func (tx *Tx) noteHealthyOnVolumes(id string) {
 	if tx.VolumeSets.Len() == 0 {
 		return
 	}
+	tx.noteStartedOnVolumes(id)
+
 	i, exists := tx.Instances.Get(id)
 	if !exists || i.Health != Healthy {
 		return
 	}
 
+	tx.noteHealthyGuest(i)
+
 	vs, exists := tx.VolumeSets.Get(i.Group)
-	if exists && vs.Healthy != i.Release() && tx.UsesVolumes(i) {
+	if exists && vs.Healthy != i.Release() && len(tx.MountsOf(i.Release())) > 0 {
 		edit(tx, &tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.Healthy = i.Release() })
 	}
 }
@@ -245,8 +266,17 @@ func (c ReportPrepared) Apply(tx *Tx) (any, error) {
 
 	prepared := VolumePreparation{Release: c.Release, Error: truncateReason(c.Error)}
 	g, exists := tx.Groups.Get(c.Group)
-	vs := tx.AttachedVolumes(c.Group)
-	if exists && g.Release() == c.Release && vs != nil && vs.Node == c.Node && vs.Prepared != prepared {
+	sets := tx.MountedSets(c.Group, c.Release)
+	if !exists || g.Release() != c.Release || len(sets) == 0 || sets[0].Node != c.Node {
+		return nil, nil
+	}
+
+	switch vs := sets[0]; {
+	case vs.Group != c.Group:
+		guest := vs.guest(c.Group)
+		guest.Prepared, guest.Node = prepared, c.Node
+		tx.storeGuest(vs, guest)
+	case vs.Prepared != prepared:
 		edit(tx, &tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.Prepared = prepared })
 	}
 	return nil, nil

@@ -89,7 +89,7 @@ func (s *State) WatchObstacle(g *Group, r *Rollout) string {
 		return r.Watch.ReportOnly
 	case !g.Update.RollsBack():
 		return "autoRollback is false"
-	case s.AttachedVolumes(g.Name) != nil:
+	case s.NeedsVolumes(g):
 		return "the new version may have converted the data on its volume"
 	case s.CheckMounts(g.Name, r.From) != nil:
 		return fmt.Sprintf("%s has other volumes", r.FromName())

@@ -12,7 +12,8 @@ import (
 func planDeploy(c *call) error {
 	var body struct {
 		deployBody
-		Upload *fsm.Artifact `json:"upload"`
+		Upload         *fsm.Artifact `json:"upload"`
+		MountedUploads []string      `json:"mountedUploads"`
 	}
 	if err := c.body(&body, nil); err != nil {
 		return err
@@ -25,6 +26,15 @@ func planDeploy(c *call) error {
 	s, err := c.deployState()
 	if err != nil {
 		return err
+	}
+	if len(body.MountedUploads) > 0 {
+		isInvalid := func(digest string) bool { return !fsm.ValidDigest(digest) }
+		if len(body.MountedUploads) > fsm.MaxFileMounts || slices.ContainsFunc(body.MountedUploads, isInvalid) {
+			return invalidField("body", "", "mountedUploads", "must be the digests of the artifacts that the template mounts")
+		}
+		if s, err = s.AssumingUploads(c.caller.Actor(), body.MountedUploads); err != nil {
+			return err
+		}
 	}
 	if body.Upload != nil {
 		if !fsm.ValidDigest(body.Upload.Digest) {

@@ -67,7 +67,7 @@ func fieldRules() map[string]rule {
 		"Template.secrets":        atMost(64),
 		"Template.securityGroups": atMost(16),
 		"Template.userData":       atMost(16 << 10),
-		"Template.volumes":        atMost(fsm.MaxVolumeMounts),
+		"Template.volumes":        atMost(fsm.MaxMountedVolumes),
 
 		"HealthCheck.fall":         between(0, 100),
 		"HealthCheck.headers":      atMost(16),

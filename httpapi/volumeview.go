@@ -171,10 +171,21 @@ func viewOfVolume(s *fsm.State, vs *fsm.VolumeSet, v fsm.Volume) *client.Volume 
 	if view.Attached {
 		view.Held, view.CopyOf = vs.Held, vs.CopyOf
 	}
+
+	isMount := func(m fsm.VolumeMount) bool { return m.Name == v.Name }
 	instances, _ := s.VolumeUsers(vs.Group)
 	for _, i := range instances {
-		if slices.ContainsFunc(s.MountsOf(i.Release()), func(m fsm.VolumeMount) bool { return m.Name == v.Name }) {
+		if i.Group == vs.Group && slices.ContainsFunc(s.MountsOf(i.Release()), isMount) {
 			view.Instance = i.ID
+		}
+	}
+
+	if owner, exists := s.Groups.Get(vs.Group); exists {
+		view.Shared = slices.ContainsFunc(s.MountsOf(owner.Release()), func(m fsm.VolumeMount) bool { return isMount(m) && m.Shared })
+	}
+	for _, name := range s.GuestsOf(vs.Group) {
+		if guest, _ := s.Groups.Get(name); slices.ContainsFunc(s.MountsFrom(vs.Group, name, guest.Release()), isMount) {
+			view.Guests = append(view.Guests, name)
 		}
 	}
 	return view

@@ -156,6 +156,12 @@ func (t *Rows) Containing(text string) iter.Seq[any] {
 	}
 }
 
+// RowContains reports whether an encoded table has a row with a key whose encoded form contains a text.
+func (t *Rows) RowContains(key, text string) bool {
+	r, exists := t.rows.Get(key)
+	return exists && strings.Contains(r.raw, text)
+}
+
 // span selects the rows whose key begins with prefix: upward from a key, or backward from the last.
 type span struct {
 	from, prefix string
