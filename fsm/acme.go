@@ -38,6 +38,10 @@ type ACMEAccount struct {
 	// Email and EABKeyID are the settings with which it was registered or last updated.
 	Email    string `json:"email,omitempty"`
 	EABKeyID string `json:"eabKeyId,omitempty"`
+	// Exposed is true from `paceline cluster reset-access` until the CA no longer accepts Key.
+	Exposed bool `json:"exposed,omitempty"`
+	// NextKey replaces an exposed key. It is stored before the CA learns it.
+	NextKey *Sealed `json:"nextKey,omitempty"`
 	// BudgetFullAt is when the budget of first orders will be whole again.
 	BudgetFullAt time.Time `json:"budgetFullAt,omitzero"`
 	// Failure holds back all orders, such as when the CA is unreachable or refuses the account.
@@ -300,7 +304,8 @@ func (c RecordACMEAccount) Apply(tx *Tx) (any, error) {
 	if settings, has := tx.ACME(); !has || settings.Directory != account.Directory {
 		return nil, Errorf(Conflict, noun, "", "is not at the configured directory")
 	}
-	if !exists || !account.Key.equal(old.Key) {
+	isNext := old.NextKey != nil && account.Key.equal(*old.NextKey) // the CA has it, however it is sealed
+	if !isNext && (!exists || !account.Key.equal(old.Key)) {
 		if err := tx.checkDataKey(noun, "", account.Key); err != nil {
 			return nil, err
 		}

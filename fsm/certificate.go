@@ -119,6 +119,10 @@ type CertificateFailure struct {
 	RetryAfter time.Time `json:"retryAfter,omitzero"`
 	// Waiting is true if nothing failed for this host, but its order cannot be placed yet.
 	Waiting bool `json:"waiting,omitempty"`
+	// Challenge is the type of the challenge that failed, if one did.
+	Challenge string `json:"challenge,omitempty"`
+	// OtherChallenge is the type of the other challenge and why it failed, if it was tried before this one.
+	OtherChallenge string `json:"otherChallenge,omitempty"`
 }
 
 // The codes of a [CertificateFailure] that are the cluster's own.

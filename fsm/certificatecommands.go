@@ -13,12 +13,12 @@ const (
 	MaxChain = MaxSecret
 
 	maxFailureCode = 64
-	// stuckOrderAge is the age from which [RenewCertificate] gives up an order whose last attempt failed.
+	// stuckOrderAge is the age from which [RenewCertificate] gives up an order even if the last failure is an earlier one's.
 	stuckOrderAge = 10 * time.Minute
 )
 
-// RenewCertificate makes the leader order a host's certificate now. It ends the back-off
-// of the host and of the account, but not a wait that the CA has asked for.
+// RenewCertificate makes the leader order a host's certificate now, and replaces an order that is failing. It ends the
+// back-off of the host and of the account, but not a wait that the CA has asked for.
 type RenewCertificate struct {
 	Host string `json:"host"`
 }
@@ -54,7 +54,7 @@ func (c RenewCertificate) Apply(tx *Tx) (any, error) {
 		edit(tx, &tx.State.ACMEAccounts, account, func(a *ACMEAccount) { a.Failure = &failure })
 	}
 
-	if row.Order != nil && row.Failure != nil && now.Sub(row.Order.StartedAt) >= stuckOrderAge {
+	if row.hasFailingOrder(now, tx.Level()) {
 		row.Order = nil
 	}
 
@@ -62,6 +62,17 @@ func (c RenewCertificate) Apply(tx *Tx) (any, error) {
 	row.Failure = row.Failure.withoutBackoff(now)
 	row.FailedOrders = 0
 	return put(tx, &tx.State.Certificates, &row), nil
+}
+
+// hasFailingOrder reports whether an attempt at the order in progress has failed.
+func (c *Certificate) hasFailingOrder(now time.Time, level int) bool {
+	switch {
+	case c.Order == nil || c.Failure == nil:
+		return false
+	case now.Sub(c.Order.StartedAt) >= stuckOrderAge:
+		return true
+	}
+	return level >= LevelSafeguards && !c.Failure.At.Before(c.Order.StartedAt)
 }
 
 // certificateRow returns a copy of the row of a host that a service names, or a new row.
@@ -277,9 +288,27 @@ func (c RecordCertificateFailure) Apply(tx *Tx) (any, error) {
 		row.FailedOrders++
 	}
 
+	failure := c.Failure
+	if c.Challenge != "" && tx.Level() >= LevelSafeguards {
+		failure.Challenge = c.Challenge
+		failure.OtherChallenge = row.Failure.besides(c.Challenge)
+	}
+
 	row.FailedChallenge = cmp.Or(c.Challenge, row.FailedChallenge)
-	row.Failure = c.Failure.bounded()
+	row.Failure = failure.bounded()
 	return put(tx, &tx.State.Certificates, &row), nil
+}
+
+// besides returns what a failure, which may be nil, says of the other type of challenge. Behind a CDN one type always
+// fails, and only the other's error helps.
+func (f *CertificateFailure) besides(challenge string) string {
+	switch {
+	case f == nil || f.Challenge == "":
+		return ""
+	case f.Challenge == challenge:
+		return f.OtherChallenge
+	}
+	return f.Challenge + ": " + f.Reason
 }
 
 // bounded returns a copy of a failure whose texts are within their limits.
@@ -292,6 +321,7 @@ func (f *CertificateFailure) bounded() *CertificateFailure {
 	cut.Code = fmt.Sprintf("%.*s", maxFailureCode, f.Code)
 	cut.Reason = fmt.Sprintf("%.*s", MaxFailureText, f.Reason)
 	cut.Remedy = fmt.Sprintf("%.*s", MaxFailureText, f.Remedy)
+	cut.OtherChallenge = fmt.Sprintf("%.*s", MaxFailureText, f.OtherChallenge)
 	return &cut
 }
 

@@ -75,7 +75,7 @@ var groupKind = declare(kindSpec[Group]{
 	table:    &groupTable,
 	rows:     func(s *State) *Table[Group] { return &s.Groups },
 	commands: []commandEntry{entry[PutGroup](), entry[DeleteGroup]()},
-	restore:  restoreRule{order: 4, merge: (*Tx).keepServicesPrivate, quiet: (*Tx).quietGroups},
+	restore:  restoreRule{order: 4, merge: (*Tx).mergeRestoredGroups, quiet: (*Tx).quietGroups},
 
 	puts: func(c *ApplyDescriptions) []applyStep {
 		return putsOf(c.Groups, func(p PutGroup) string { return p.Group.Name })
@@ -292,6 +292,9 @@ func (tx *Tx) checkService(g, old *Group) error {
 		}
 	}
 	if err := tx.assignInternalPort(g, old); err != nil {
+		return err
+	}
+	if err := cmp.Or(tx.checkPasswordSecret(g, old), tx.checkCanBeRestricted(g, old)); err != nil {
 		return err
 	}
 	return tx.checkRoutes(g)

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -112,10 +111,11 @@ func (tx *Tx) checkHTTPS(g *Group) error {
 	if err := tx.checkTLSHostLimit(g); err != nil {
 		return err
 	}
-	return tx.checkTLSNames(g, !reflect.DeepEqual(old, g.Service))
+	return tx.checkTLSNames(g)
 }
 
-func (tx *Tx) checkTLSNames(g *Group, isChanged bool) error {
+func (tx *Tx) checkTLSNames(g *Group) error {
+	claims := tx.newClaims(g)
 	for name, other := range tx.Groups.All() {
 		if name == g.Name || other.Service == nil || tx.pending[Ref{KindGroup, name}] {
 			continue
@@ -124,7 +124,7 @@ func (tx *Tx) checkTLSNames(g *Group, isChanged bool) error {
 			continue
 		}
 
-		if isChanged && tx.mayTouch("group", name) != nil && g.Service.overlapsHosts(other.Service) {
+		if claims != nil && tx.mayTouch("group", name) != nil && claims.overlapsHosts(other.Service) {
 			return ErrNotCovered(tx.caller, "group", name).
 				WithHint("its hosts overlap with those of group %s, and an HTTPS host has one owner on all ports; choose another host", g.Name)
 		}

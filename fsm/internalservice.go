@@ -54,6 +54,8 @@ func (s *Service) validateInternal(f *fieldErrors) {
 	f.check(len(s.Hosts) == 0, "service.hosts", excluded)
 	f.check(s.PathPrefix == "", "service.pathPrefix", excluded)
 	f.check(s.HTTPS == nil, "service.https", excluded)
+	f.check(len(s.AllowFrom) == 0, "service.allowFrom", excluded)
+	f.check(s.BasicAuthSecret == "", "service.basicAuthSecret", excluded)
 }
 
 // checkInternalPort refuses two services that need the same port, if one of them is internal. A public listener on
@@ -172,10 +174,14 @@ func (c ApplyDescriptions) declaredPorts() (ports []int) {
 	return ports
 }
 
-// checkPrivateDriver refuses machines behind an internal service: no node can tell who reaches their addresses.
+// checkPrivateDriver refuses machines behind an internal or restricted service: no node can tell who reaches their addresses.
 func checkPrivateDriver(g *Group, t *Template) error {
-	if !g.Service.IsInternal() || t.Driver != DriverWebhook {
+	if !g.Service.NeedsPrivateNodes() || t.Driver != DriverWebhook {
 		return nil
+	}
+	if !g.Service.IsInternal() {
+		return Errorf(Invalid, "group", g.Name, "cannot have access rules with %s v%d: clients could bypass them at the machines' own addresses", t.Name, t.Version).
+			WithHint("use the driver process or docker, or restrict the machines with security groups")
 	}
 	return Errorf(Invalid, "group", g.Name, "cannot have an internal service with %s v%d: the machines of the webhook driver have addresses of their own", t.Name, t.Version).
 		WithHint("use the driver process or docker, or restrict the machines with security groups")

@@ -208,7 +208,8 @@ type RenewClusterKey struct {
 	DataKey string `json:"dataKey"`
 	// Replaces is the revision of the row that Vault was made from, from [LevelAudit] on.
 	Replaces uint64 `json:"replaces,omitempty"`
-	// Reset also revokes all tokens, the founders' key file and the recovery key.
+	// Reset also revokes all tokens, the founders' key file and the recovery key. From [LevelSafeguards] on it has the
+	// keys of session cookies, of the ACME accounts and of their certificates replaced.
 	Reset bool `json:"reset,omitempty"`
 	// SparesInvitations refuses the renewal while it would void an invitation that is still needed.
 	SparesInvitations bool `json:"sparesInvitations,omitempty"`
@@ -258,7 +259,7 @@ func (c RenewClusterKey) Apply(tx *Tx) (any, error) {
 	put(tx, &tx.State.KeyChains, next)
 	tx.dropInvitations(func(i *Invitation) bool { return c.Reset || i.ID != KeyFileInvitation })
 	if c.Reset {
-		delPrefix(tx, &tx.State.Tokens, "")
+		tx.resetAccess()
 	}
 	return nil, nil
 }

@@ -41,7 +41,7 @@ type Node struct {
 	HTTP string `json:"http,omitempty"`
 	// HTTPS is the address of the listener for services with HTTPS; empty if there is none.
 	HTTPS string `json:"https,omitempty"`
-	// PrivateInstances is true if the node may run instances of internal services: its instances listen on a private
+	// PrivateInstances is true if the node may run instances of internal or restricted services: its instances listen on a private
 	// address, or it has --allow-public-instances. If false, such instances are moved off it. It is omitted until the
 	// node has reported it, at feature level 11; until then the node gets no such instances, and keeps those it has.
 	PrivateInstances *bool  `json:"privateInstances,omitempty"`

@@ -35,7 +35,7 @@ type PlanItem struct {
 	RollsBack bool `json:"rollsBack,omitempty"`
 	// Retries is true if the group gets a version that was previously rolled back.
 	Retries bool `json:"retries,omitempty"`
-	// Publishes is true if the group's internal service becomes public.
+	// Publishes is true if the group's internal service becomes public, or its service loses allowFrom or basicAuthSecret.
 	Publishes bool `json:"publishes,omitempty"`
 	// Reshards is true if the keyspace gets another layout, which an apply must allow.
 	Reshards bool `json:"reshards,omitempty"`
@@ -123,6 +123,7 @@ func (i *PlanItem) explainGroupWrite(old, g *Group) {
 	if old.Service != nil && g.Service == nil {
 		i.say("no longer gets requests")
 	}
+	i.explainAccess(old.Service, g.Service)
 	for _, c := range i.Changes {
 		i.Consequences = append(i.Consequences, c.Warnings()...)
 	}

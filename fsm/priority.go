@@ -58,6 +58,8 @@ func (tx *Tx) checkScopedGroup(c Change) error {
 		return tx.errPrioritized(g, "change its zones or nodeLabels")
 	case g.Service.IsInternal() != old.Service.IsInternal(): // it decides on which nodes the group may run
 		return tx.errPrioritized(g, "change whether it is internal")
+	case g.Service.IsRestricted() != old.Service.IsRestricted(): // likewise
+		return tx.errPrioritized(g, "change whether it has access rules")
 	}
 
 	// The release that an unfinished rollout returns to is still running, so it is no increase.

@@ -300,6 +300,10 @@ func (c DeleteSecret) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(Conflict, "secret", c.Secret, "holds the certificate of group %s", strings.Join(groups, ", ")).
 			WithHint("give the service another certificate first: paceline group update %s --https-secret NAME", groups[0])
 	}
+	if groups := tx.PasswordUsers(c.Secret); len(groups) > 0 {
+		return nil, Errorf(Conflict, "secret", c.Secret, "holds the passwords of group %s", strings.Join(groups, ", ")).
+			WithHint("give the service of group %s another secret first, with --basic-auth", groups[0])
+	}
 	var users []string
 	for _, group := range tx.groupsLaunching(func(t *Template) bool { return t.usesSecret(c.Secret) }) {
 		users = append(users, "group "+group)

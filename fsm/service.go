@@ -3,7 +3,6 @@ package fsm
 import (
 	"cmp"
 	"fmt"
-	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -25,10 +24,30 @@ type Service struct {
 	PathPrefix string `json:"pathPrefix,omitempty"`
 	// HTTPS also serves the hosts on the nodes' HTTPS listeners.
 	HTTPS *HTTPS `json:"https,omitempty"`
-	// Internal makes the service private. It excludes Listeners, Hosts, PathPrefix and HTTPS.
+	// Internal makes the service private. It excludes Listeners, Hosts, PathPrefix, HTTPS, AllowFrom and BasicAuthSecret.
 	Internal *InternalListener `json:"internal,omitempty"`
 	// ErrorPage is the HTML that browsers get instead of the built-in page when the proxy itself responds with an error.
 	ErrorPage string `json:"errorPage,omitempty"`
+	// CanonicalHost is one of Hosts. Requests for the others are redirected to it with 308.
+	CanonicalHost string `json:"canonicalHost,omitempty"`
+	// StripPathPrefix removes PathPrefix from the path that instances get, and passes it in X-Forwarded-Prefix.
+	StripPathPrefix bool `json:"stripPathPrefix,omitempty"`
+	// ResponseHeaders are set on every response, and replace the instance's headers of the same name. An empty value
+	// only removes the instance's header.
+	ResponseHeaders map[string]string `json:"responseHeaders,omitempty"`
+	// AllowFrom lists the addresses and CIDR ranges of the clients that may use the service. Others get 403, or their
+	// TCP connection is closed. If omitted, all may.
+	AllowFrom []string `json:"allowFrom,omitempty"`
+	// BasicAuthSecret is the name of a secret with lines of USER:PASSWORD, where the password may be a bcrypt hash.
+	// Requests must have one of these logins, or get 401.
+	BasicAuthSecret string `json:"basicAuthSecret,omitempty"`
+	// Compress compresses text responses with zstd or gzip for clients that accept it.
+	Compress bool `json:"compress,omitempty"`
+	// AssetPaths are the path prefixes of files that differ between versions, such as /assets. While several versions
+	// run, a GET or HEAD request below them that gets 404 is tried on the other versions.
+	AssetPaths []string `json:"assetPaths,omitempty"`
+	// AccessLog makes each node keep a log of the service's recent HTTP requests on its disk; true by default.
+	AccessLog *bool `json:"accessLog,omitempty"`
 
 	Balancer   Balancer   `json:"balancer,omitzero"`
 	Stickiness Stickiness `json:"stickiness,omitzero"`
@@ -283,6 +302,8 @@ func (s *Service) validate(f *fieldErrors, level int) {
 	s.validateForwarding(f)
 	s.validateHTTPS(f)
 	s.validateErrorPage(f)
+	s.validateSite(f)
+	s.validateAccess(f)
 	if s.hasTCP() {
 		f.check(len(s.Hosts) == 0 && s.PathPrefix == "", "service.hosts", "and pathPrefix need HTTP; a tcp listener passes bytes through")
 		ok := s.Stickiness.Strategy == "" || s.Stickiness.Strategy == StickyStateless
@@ -396,8 +417,7 @@ func (tx *Tx) checkRoutes(g *Group) error {
 	if g.Service == nil {
 		return nil
 	}
-	old, exists := tx.Groups.Get(g.Name)
-	changed := !exists || !reflect.DeepEqual(old.Service, g.Service)
+	claims := tx.newClaims(g)
 	services := 0
 	for name, other := range tx.Groups.All() {
 		if name == g.Name || other.Service == nil {
@@ -413,13 +433,8 @@ func (tx *Tx) checkRoutes(g *Group) error {
 			return Errorf(Conflict, "group", g.Name, "has a service that overlaps with that of group %q: %s", name, why).
 				WithHint("give one of them another host, path prefix or port")
 		}
-		if changed && g.Service.sharesHost(other.Service) {
-			if err := tx.mayTouch("group", name); err != nil { // it would lose requests
-				if tx.Level() >= LevelDeployments { // errors become rows
-					return ErrNotCovered(tx.caller, "group", name).WithHint("group %s would take requests from it; choose another host or port", g.Name)
-				}
-				return err
-			}
+		if claims != nil && claims.sharesHost(other.Service) && tx.mayTouch("group", name) != nil {
+			return tx.errTakesRequests(g, other)
 		}
 	}
 	if services >= maxServices {

@@ -105,3 +105,6 @@ func (c RotateSessionKeys) Apply(tx *Tx) (any, error) {
 	table.Of(&tx.keys).Put(tx.Journal, ring)
 	return c.ID, nil
 }
+
+// DropCookieKeys forgets all keys, so that the next one opens no earlier cookie.
+func (tx *Tx) DropCookieKeys() { table.Of(&tx.keys).DeletePrefix(tx.Journal, onlyRow) }

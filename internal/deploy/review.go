@@ -14,6 +14,8 @@ func ReasonToReview(i fsm.PlanItem) string {
 	switch {
 	case i.Retries:
 		return "group " + i.Name + " would get a version that was rolled back; fix its template, or pin the group with the version field"
+	case i.Publishes && slices.ContainsFunc(i.Changes, dropsAccessRule):
+		return "the service of group " + i.Name + " would lose an access rule; to keep it, add its allowFrom or basicAuthSecret"
 	case i.Publishes:
 		return "the internal service of group " + i.Name + " would become public; to keep it internal, replace its listeners with service.internal"
 	case i.Kind == fsm.KindBackupSchedule && slices.ContainsFunc(i.Changes, keepsFewer):
@@ -22,6 +24,10 @@ func ReasonToReview(i fsm.PlanItem) string {
 		return "the key of the ACME external account would be deleted; to keep it, add its eabKeyId"
 	}
 	return ""
+}
+
+func dropsAccessRule(c fsm.Difference) bool {
+	return c.To == nil && (c.Field == "service.allowFrom" || c.Field == "service.basicAuthSecret")
 }
 
 func keepsFewer(c fsm.Difference) bool { return c.Field == "keep" && number(c.To) < number(c.From) }

@@ -14,6 +14,8 @@ func capacityHint(g *fsm.Group) string {
 	switch {
 	case g.Service.IsInternal():
 		return "an internal service needs capacity on nodes that allow it; see INTERNAL in: paceline node list -o wide"
+	case g.Service.IsRestricted():
+		return "a service with access rules needs capacity on nodes that allow internal services; see INTERNAL in: paceline node list -o wide"
 	case g.EveryNode:
 		return "free capacity on these nodes, lower the template's resources, or leave them out with --node-label"
 	case len(g.NodeLabels) > 0:
@@ -45,7 +47,7 @@ func instancesMisplaced(d *diagnosis) {
 			d.markUnknown(g.Name)
 		}
 		if e.Unplaced > 0 && d.isExposed(g.Group, g.instances) {
-			d.report(g.Name, time.Time{}, privateNodeHint, "group %s is internal, but still runs on a public address: %s", g.Name, e.Sentence)
+			d.report(g.Name, time.Time{}, privateNodeHint, "group %s is %s, but still runs on a public address: %s", g.Name, privacyOf(g.Service), e.Sentence)
 		} else if e.Unplaced > 0 {
 			d.report(g.Name, time.Time{}, labelHint, "group %s still runs on nodes that lack its node labels: %s", g.Name, e.Sentence)
 		}

@@ -15,11 +15,11 @@ func groupInMaintenance(d *diagnosis) {
 	}
 }
 
-// noPrivateNode reports an internal service whose group selects only nodes that would expose its instances. More
-// capacity would not help, so it takes the place of no_capacity.
+// noPrivateNode reports an internal or restricted service whose group selects only nodes that would expose its
+// instances. More capacity would not help, so it takes the place of no_capacity.
 func noPrivateNode(d *diagnosis) {
 	for _, g := range d.groups {
-		if !g.Service.IsInternal() || g.Deleting || (g.MaxSize == 0 && !g.EveryNode) {
+		if !g.Service.NeedsPrivateNodes() || g.Deleting || (g.MaxSize == 0 && !g.EveryNode) {
 			continue
 		}
 
@@ -34,8 +34,16 @@ func noPrivateNode(d *diagnosis) {
 		}
 
 		g.lacksRoom = true
-		d.report(g.Name, time.Time{}, privateNodeHint, "no node may run the internal service of group %s: %s", g.Name, detail)
+		d.report(g.Name, time.Time{}, privateNodeHint, "no node may run the %s service of group %s: %s", privacyOf(g.Service), g.Name, detail)
 	}
+}
+
+// privacyOf says why a service needs nodes with private instance addresses.
+func privacyOf(s *fsm.Service) string {
+	if s.IsInternal() {
+		return "internal"
+	}
+	return "restricted"
 }
 
 // nodesFor lists the ready nodes that a group selects but that would expose it, and reports whether it selects others.

@@ -99,10 +99,11 @@ func (z *zone) find(s *fsm.State, name []string) records {
 	return r
 }
 
-// isListed reports whether DNS shows a group. Queries need no token, so an internal service is like one that does not exist.
+// isListed reports whether DNS shows a group. Queries need no token, so an internal or restricted service is like
+// one that does not exist.
 func isListed(s *fsm.State, group string) bool {
 	g, exists := s.Groups.Get(group)
-	return exists && !g.Service.IsInternal()
+	return exists && !g.Service.NeedsPrivateNodes()
 }
 
 func (z *zone) findGroup(r *records, group string) {

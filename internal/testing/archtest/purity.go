@@ -22,7 +22,7 @@ var impureImports = []string{
 }
 
 // pureImports are exceptions from impureImports.
-var pureImports = []string{"sync/atomic"}
+var pureImports = []string{"sync/atomic", "net/netip"}
 
 // clockCalls are the names of package time that read a clock or wait.
 var clockCalls = []string{

@@ -1,0 +1,27 @@
+package fsm
+
+// resetAccess revokes what a compromised machine may know. The leader's loops replace the keys, so that a new leader
+// continues where the last one stopped.
+func (tx *Tx) resetAccess() {
+	delPrefix(tx, &tx.State.Tokens, "")
+	if tx.Level() < LevelSafeguards {
+		return
+	}
+
+	tx.sessions().DropCookieKeys()
+	for _, account := range collect(tx.ACMEAccounts.All()) {
+		edit(tx, &tx.State.ACMEAccounts, account, func(a *ACMEAccount) { a.Exposed = true })
+	}
+	for _, row := range collect(tx.Certificates.All()) {
+		edit(tx, &tx.State.Certificates, row, (*Certificate).abandonKeys)
+	}
+}
+
+// abandonKeys asks for a certificate with a new key, and drops the keys that are not being served.
+func (c *Certificate) abandonKeys() {
+	c.Order = nil
+	c.RenewRequested = c.Secret == ""
+	if c.Standby != nil {
+		c.Standby = &CertificateStandby{Failure: c.Standby.Failure}
+	}
+}
