@@ -14,6 +14,8 @@ type RunRequest struct {
 	Command []string `json:"command"`
 	// Timeout is how long it may take before it is stopped; 1h by default, 24h at most.
 	Timeout fsm.Duration `json:"timeout,omitzero"`
+	// Resources are the run's limits, which it also reserves on its node. Omitted ones are the template's.
+	Resources fsm.Resources `json:"resources,omitzero"`
 	// Version is a version of the group's template; the group's current version by default.
 	Version int `json:"version,omitempty"`
 	// Interactive connects the command to a console. It starts only if its creator attaches within 30 seconds of its placement.

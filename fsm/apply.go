@@ -268,6 +268,11 @@ func (a applier) writeGroup(put PutGroup, i *PlanItem) error {
 	g, _ := a.tx.Groups.Get(i.Name)
 	a.resized[i.Name] = exists && (g.MinSize != old.MinSize || g.MaxSize != old.MaxSize)
 	i.explainInternal(old, g, put.Group.Service)
+	i.explainProject(old, g)
+	if failed := a.tx.retryUnbegunRun(i.Name); failed != nil {
+		i.explainRetry(failed)
+		last = a.tx.LastRollout(i.Name)
+	}
 	i.explainRollout(a.tx.State, g, last)
 	i.explainVolumes(a.tx.State, old, volumes)
 	if i.Result != PlanUnchanged {

@@ -22,6 +22,8 @@ type Cron struct {
 	Command []string `json:"command"`
 	// Timeout is how long the command may run before it is stopped; 1h by default, 24h at most.
 	Timeout Duration `json:"timeout,omitzero"`
+	// Resources are the limits of each run, which it also reserves on its node. Omitted ones are the template's.
+	Resources Resources `json:"resources,omitzero"`
 	// Deadline is how late a run may start, from 10s to 24h; 1h by default. After that the start is missed.
 	Deadline Duration `json:"deadline,omitzero"`
 	// Overlap lets a run start while an earlier one is still running. By default such a start is skipped.
@@ -117,7 +119,9 @@ func (c *Cron) DeadlineOrDefault() time.Duration { return c.Deadline.Or(defaultC
 // TimeoutOrDefault returns how long the command may run.
 func (c *Cron) TimeoutOrDefault() time.Duration { return c.Timeout.Or(defaultRunTimeout).Std() }
 
-func (c *Cron) runSpec() RunSpec { return RunSpec{Command: c.Command, Timeout: c.Timeout} }
+func (c *Cron) runSpec() RunSpec {
+	return RunSpec{Command: c.Command, Timeout: c.Timeout, Resources: c.Resources}
+}
 
 // NotBefore returns the time after which the cron's next run can be scheduled.
 func (s *CronStatus) NotBefore() time.Time { return later(s.ScheduledUntil, s.RestoredAt) }

@@ -166,7 +166,7 @@ func (tx *Tx) updateWaitingRun(r *Run) {
 
 	g, _ := tx.Groups.Get(r.Group)
 	timeout := Duration(c.TimeoutOrDefault())
-	if r.Release == tx.LastGood(g) && slices.Equal(r.Command, c.Command) && r.Timeout == timeout {
+	if r.Release == tx.LastGood(g) && slices.Equal(r.Command, c.Command) && r.Timeout == timeout && r.Resources == c.Resources {
 		return
 	}
 
@@ -177,7 +177,7 @@ func (tx *Tx) updateWaitingRun(r *Run) {
 	}
 	edit(tx, &tx.State.Runs, r, func(r *Run) {
 		r.Release = release
-		r.RunSpec = RunSpec{Command: c.Command, Timeout: timeout}
+		r.RunSpec = RunSpec{Command: c.Command, Timeout: timeout, Resources: c.Resources}
 	})
 }
 

@@ -47,6 +47,7 @@ func (c Deploy) Apply(tx *Tx) (any, error) {
 	if done.Started {
 		done.Rollout = last
 	} else {
+		tx.retryUnbegunRun(name)
 		tx.resumeStopped(name)
 		done.Rollout = tx.ActiveRollout(name)
 	}

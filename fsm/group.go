@@ -38,6 +38,13 @@ type Group struct {
 	Priority int `json:"priority,omitempty"`
 	// Service configures routing to the group's instances. If omitted, no traffic is routed.
 	Service *Service `json:"service,omitempty"`
+	// Project lets the containers of all groups with this value reach each other by name, on the ports that their
+	// templates and images declare. The group's name must be PROJECT-NAME. A group cannot leave its project.
+	Project string `json:"project,omitempty"`
+	// Aliases are further host names of the group in its project.
+	Aliases []string `json:"aliases,omitempty"`
+	// StartAfter are the groups that a new version waits for before its runFirst and its first instance.
+	StartAfter []Dependency `json:"startAfter,omitempty"`
 	// Update is the rollout strategy.
 	Update Update `json:"update,omitzero"`
 	// Scaling limits how policies resize the group.
@@ -153,6 +160,8 @@ func (g *Group) validate(level int) error {
 	}
 	f.labels("labels", g.Labels)
 	g.validatePlacement(&f)
+	g.validateProject(&f)
+	g.validateStartAfter(&f)
 	f.check(g.Priority >= 0 && g.Priority <= maxPriority, "priority", "must be between 0 and %d", maxPriority)
 	g.Update.validate(&f)
 	f.check(len(g.Update.Canary) == 0 || g.Service != nil, "update.canary", "needs a service (--route): a canary is judged by the requests that proxies send it")
@@ -247,6 +256,9 @@ func (c PutGroup) put(tx *Tx) (*Group, error) {
 		return nil, err
 	}
 	if err := tx.resolveVersion(&g); err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(tx.checkProject(&g, old), tx.checkStartAfter(&g, old)); err != nil {
 		return nil, err
 	}
 	if err := tx.sizeToNodes(&g); err != nil {

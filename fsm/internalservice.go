@@ -176,8 +176,11 @@ func (c ApplyDescriptions) declaredPorts() (ports []int) {
 
 // checkPrivateDriver refuses machines behind an internal or restricted service: no node can tell who reaches their addresses.
 func checkPrivateDriver(g *Group, t *Template) error {
-	if !g.Service.NeedsPrivateNodes() || t.Driver != DriverWebhook {
+	if !g.IsPrivate() || t.Driver != DriverWebhook {
 		return nil
+	}
+	if g.Project != "" {
+		return Errorf(Invalid, "group", g.Name, "cannot be in a project with %s v%d: the machines of the webhook driver have addresses of their own", t.Name, t.Version)
 	}
 	if !g.Service.IsInternal() {
 		return Errorf(Invalid, "group", g.Name, "cannot have access rules with %s v%d: clients could bypass them at the machines' own addresses", t.Name, t.Version).

@@ -148,18 +148,20 @@ func (s *State) checkLinks(t *Template) error {
 		}
 		if g.Service.Internal.protocol() == ProtocolHTTP { // beside a TCP link, NAME_URL is free for a connection string
 			t.checkUnset(&f, fmt.Sprintf("links.%d", k), l, l.Prefix()+urlSuffix)
+		} else {
+			t.checkNoReference(&f, l.Prefix()+urlSuffix)
 		}
 	}
 	return f.err("template", t.Name)
 }
 
-// checkRelease refuses a release that does not fit the internal services: those that it links, and the group's own.
+// checkRelease refuses a release that does not fit its group, or the internal services that it links.
 func (s *State) checkRelease(g *Group, r Release) error {
 	t, err := s.TemplateAt(r.Template, r.Version)
 	if err != nil {
 		return nil // the caller reports a missing version
 	}
-	return cmp.Or(checkPrivateDriver(g, t), s.checkLinks(t))
+	return cmp.Or(checkPrivateDriver(g, t), checkJob(g, t), s.checkLinks(t))
 }
 
 // checkReleases applies checkRelease to what a group launches, and to what its rollout would roll back to.

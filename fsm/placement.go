@@ -9,10 +9,10 @@ func (g *Group) Allows(n *Node) bool { return g.Selects(n) && !g.IsExposedOn(n) 
 // Selects reports whether a node is in one of the group's zones and has all of its node labels.
 func (g *Group) Selects(n *Node) bool { return g.InZone(n.Zone) && g.matchesLabels(n) }
 
-// IsExposedOn reports whether the group has an internal or restricted service and the node has reported that its
-// instances listen on a public address.
+// IsExposedOn reports whether the group is private and the node has reported that its instances listen on
+// a public address.
 func (g *Group) IsExposedOn(n *Node) bool {
-	return g.Service.NeedsPrivateNodes() && n.PrivateInstances != nil && !*n.PrivateInstances
+	return g.IsPrivate() && n.PrivateInstances != nil && !*n.PrivateInstances
 }
 
 func (g *Group) matchesLabels(n *Node) bool {
@@ -48,7 +48,7 @@ func (g *Group) validatePlacement(f *fieldErrors) {
 // IsMisplaced reports whether an instance is on a node that lacks one of its group's node labels, or that exposes it.
 // A machine does not run on its node, and only a user moves a volume, so their instances never are.
 func (s *State) IsMisplaced(g *Group, i *Instance) bool {
-	if len(g.NodeLabels) == 0 && !g.Service.NeedsPrivateNodes() {
+	if len(g.NodeLabels) == 0 && !g.IsPrivate() {
 		return false
 	}
 
@@ -193,7 +193,7 @@ func checkKeepsANode(g, old *Group) error {
 	if !g.EveryNode || g.Desired > 0 || old == nil || old.Desired == 0 {
 		return nil
 	}
-	if g.Service.NeedsPrivateNodes() {
+	if g.IsPrivate() {
 		return Errorf(Conflict, "group", g.Name, "would stop all its instances: no ready node has its zones, node labels and driver, and a private instance address").
 			WithHint("an internal service needs nodes with a private address or --allow-public-instances; see: paceline node list -o wide")
 	}

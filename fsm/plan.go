@@ -196,6 +196,9 @@ func (i *PlanItem) explainRollout(s *State, g *Group, last *Rollout) {
 			i.say("supersedes rollout %d (%s), which is %s", last.ID, last.Title(), last.State)
 		}
 	}
+	if len(g.StartAfter) > 0 && !i.RollsBack {
+		i.say("starts after %s", nameGroups(g.dependencies()))
+	}
 	i.explainRunFirst(s, g.Name)
 	if back := s.takenBackBy(t, last); back != nil {
 		i.Retries = true
@@ -218,7 +221,7 @@ func (i *PlanItem) explainRunFirst(s *State, group string) {
 		i.say("does not repeat %s, which is done", own.Title())
 	case own.State.Unclaimed():
 		i.facts = append(i.facts, own.Command)
-		i.say("runs %.80q first; a rollback does not undo that", strings.Join(own.Command, " "))
+		i.say("runs %.80q first; a rollback does not undo that", own.CommandLine())
 	}
 }
 
@@ -245,6 +248,8 @@ func (s *State) takenBackBy(t *Template, last *Rollout) *Rollout {
 		isRestart, isUndone := r.From.SameVersion(r.To), r.State == RolloutRollingBack || r.State == RolloutRolledBack
 		switch {
 		case isRestart:
+		case isSame(r.To) && isUndone && s.failedToBegin(r): // nothing of the version was tried
+			return nil
 		case isSame(r.To) && (isUndone || r.ID == leftBehind):
 			return r
 		case isSame(r.To):

@@ -56,7 +56,7 @@ func (tx *Tx) checkScopedGroup(c Change) error {
 		return tx.errPrioritized(g, "raise its minSize")
 	case !maps.Equal(g.NodeLabels, old.NodeLabels) || !slices.Equal(g.Zones, old.Zones):
 		return tx.errPrioritized(g, "change its zones or nodeLabels")
-	case g.Service.IsInternal() != old.Service.IsInternal(): // it decides on which nodes the group may run
+	case g.IsPrivate() != old.IsPrivate(): // it decides on which nodes the group may run
 		return tx.errPrioritized(g, "change whether it is internal")
 	case g.Service.IsRestricted() != old.Service.IsRestricted(): // likewise
 		return tx.errPrioritized(g, "change whether it has access rules")
@@ -133,6 +133,16 @@ func (tx *Tx) checkScopedResources(g *Group, old, next *Template) error {
 
 // raisedResource says how one template takes more of a node than another, or "". Removing a limit counts as raising it.
 func raisedResource(old, next *Template) string {
+	if next.RunFirst != nil && next.RunFirst.Resources != (Resources{}) { // a rollout claims capacity for its run too
+		run, before := next.RunFirst.Template(next), old
+		if old.RunFirst != nil && raisedResource(old.RunFirst.Template(old), run) == "" {
+			before = old.RunFirst.Template(old)
+		}
+		if raised := raisedResource(before, run); raised != "" {
+			return raised + " for runFirst"
+		}
+	}
+
 	port := func(t *Template) int { return cmp.Or(t.Networking, &Networking{}).Port }
 	a, b := old.Resources, next.Resources
 	switch {

@@ -58,25 +58,48 @@ const (
 // RunSpec is a command that runs once, with the program, settings and secrets of a template version.
 type RunSpec struct {
 	// Command is the executable, specified as in a template, and its arguments. It runs without a shell.
-	Command []string `json:"command"`
+	Command []string `json:"command,omitempty"`
+	// OwnCommand takes the place of Command: it runs what an instance would run, such as the image's own command. It
+	// is for the runFirst of a job: a group with maxSize 0, which runs once for each version.
+	OwnCommand bool `json:"ownCommand,omitempty"`
 	// Timeout is how long the command may run before it is stopped; 1h by default, 24h at most.
 	Timeout Duration `json:"timeout,omitzero"`
+	// Resources are the run's limits, which it also reserves on its node. Omitted ones are the template's.
+	Resources Resources `json:"resources,omitzero"`
+}
+
+// CommandLine returns the command for people to read.
+func (s RunSpec) CommandLine() string {
+	if s.OwnCommand {
+		return "the template's own command"
+	}
+	return strings.Join(s.Command, " ")
 }
 
 // Template returns a template that runs the command in the place of t's own, without a check or a fixed port.
 func (s RunSpec) Template(t *Template) *Template {
 	once := *t
-	once.Command, once.Args = s.Command[0], s.Command[1:]
+	if !s.OwnCommand {
+		once.Command, once.Args = s.Command[0], s.Command[1:]
+	}
 	once.HealthCheck, once.Networking, once.RunFirst = nil, nil, nil
+	once.Resources = Resources{
+		CPU:        cmp.Or(s.Resources.CPU, t.Resources.CPU),
+		MemoryMiB:  cmp.Or(s.Resources.MemoryMiB, t.Resources.MemoryMiB),
+		StorageGiB: cmp.Or(s.Resources.StorageGiB, t.Resources.StorageGiB),
+	}
 	return &once
 }
 
 // validate checks the command by the rules for t's own. prefix stands before the names of its fields.
 func (s RunSpec) validate(f *fieldErrors, prefix string, t *Template) {
 	f.span(prefix+"timeout", s.Timeout, maxRunTimeout)
+	f.resources(prefix+"resources", s.Resources)
 	switch {
 	case t.Driver != "process" && t.Driver != DriverDocker:
 		f.add(prefix+"command", "needs the driver process or docker; the driver %s cannot tell how a command has ended", t.Driver)
+	case s.OwnCommand:
+		f.check(len(s.Command) == 0, prefix+"command", "cannot be combined with ownCommand")
 	case len(s.Command) == 0 || s.Command[0] == "":
 		f.add(prefix+"command", "is required")
 	default:
@@ -115,6 +138,9 @@ type Run struct {
 	Reason string `json:"reason,omitempty"`
 	// ExitCode is the exit status, or 128 plus the number of a signal; absent if there is none.
 	ExitCode *int `json:"exitCode,omitempty"`
+	// NotBegun is true if the cluster could not start the command, so it has done nothing. It is recorded at feature
+	// level 12 and later.
+	NotBegun bool `json:"notBegun,omitempty"`
 	// Answer is the user's decision on a runFirst that did not succeed: retry or accept.
 	Answer RunAnswer `json:"answer,omitempty"`
 	// Node is where it runs.
@@ -143,7 +169,7 @@ func (r *Run) revision() *uint64 { return &r.Revision }
 
 // Title names the run and its command, as in "run 3 (bin/web migrate)".
 func (r *Run) Title() string {
-	return fmt.Sprintf("run %d (%.80s)", r.ID, strings.Join(r.Command, " "))
+	return fmt.Sprintf("run %d (%.80s)", r.ID, r.CommandLine())
 }
 
 func (r *Run) stopHint() string {
@@ -258,7 +284,7 @@ func (tx *Tx) endRun(r Run, report InstanceReport) {
 	case report.NotBegun && report.NodeFault && r.State == RunStarting && len(r.FaultyNodes) < maxRunFaults:
 		to, r.FaultyNodes = RunPending, append([]string{r.Node}, r.FaultyNodes...)
 	case report.NotBegun, r.ExitCode != nil && *r.ExitCode != 0:
-		to = RunFailed
+		to, r.NotBegun = RunFailed, report.NotBegun && !stopped && tx.Level() >= LevelSafeguards
 	case r.ExitCode != nil && !stopped: // many programs answer a signal with status 0, finished or not
 		to = RunSucceeded
 	}
@@ -296,6 +322,12 @@ func (tx *Tx) loseRestoredRuns() {
 			tx.moveRun(r, RunUnknown, "the state was restored from a snapshot")
 		}
 	}
+
+	for _, r := range collect(tx.Runs.All()) {
+		if r.NotBegun { // it may have been retried since
+			edit(tx, &tx.State.Runs, r, func(r *Run) { r.NotBegun = false })
+		}
+	}
 }
 
 // StartRun asks for a run. It takes the right to change the group's template, whose secrets the command can read.
@@ -327,6 +359,7 @@ func (c StartRun) Apply(tx *Tx) (any, error) {
 	}
 	var f fieldErrors
 	c.validate(&f, "", t)
+	f.check(!c.OwnCommand, "ownCommand", "is only for runFirst")
 	if err := cmp.Or(f.err("run", ""), tx.mayJoin(t.SecurityGroups), tx.secretsExist(t), tx.checkLinks(t), tx.CheckMounts(g.Name, release)); err != nil {
 		return nil, err
 	}
@@ -404,10 +437,12 @@ func (c StopRun) Apply(tx *Tx) (any, error) {
 	case err != nil:
 		return nil, err
 	case r.State.Unclaimed():
+		next := *r
 		if c.Term != 0 {
 			tx.notifyOfRun(r, "did not start", cause)
+			next.NotBegun = tx.Level() >= LevelSafeguards
 		}
-		return tx.moveRun(r, RunCanceled, cause), nil
+		return tx.moveRun(&next, RunCanceled, cause), nil
 	case r.State == RunStarting, r.State == RunRunning:
 		return tx.moveRun(r, RunStopping, cause), nil
 	}

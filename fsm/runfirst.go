@@ -115,6 +115,35 @@ func (tx *Tx) cancelUnwantedRuns() {
 	}
 }
 
+// failedToBegin reports whether a rollout's runFirst has ended without ever starting.
+func (s *State) failedToBegin(r *Rollout) bool {
+	run, err := s.LookupRun(r.Group, r.Run)
+	return err == nil && run.NotBegun && !run.IsDone()
+}
+
+// retryUnbegunRun runs a group's runFirst again if its rollout has failed only because that never started. It returns
+// the failed run, or nil. A command that may have begun needs an answer from a person.
+func (tx *Tx) retryUnbegunRun(group string) *Run {
+	rollout, r := tx.forwardRollout(group), tx.AwaitedRun(group)
+	if r == nil || !r.NotBegun || rollout.State == RolloutPaused {
+		return nil
+	}
+
+	if _, err := (AnswerRun{Group: group, Run: r.ID, Answer: RetryRun}).Apply(tx); err != nil {
+		return nil
+	}
+	return r
+}
+
+// explainRetry notes that an apply has retried a runFirst, which is a change even if the group's description is the same.
+func (i *PlanItem) explainRetry(failed *Run) {
+	if i.Result == PlanUnchanged {
+		i.Result = PlanChanged
+	}
+	i.facts = append(i.facts, failed.ID)
+	i.say("retries %s, which never started: %s", failed.Title(), WithoutOutput(failed.Reason))
+}
+
 // RunAnswer is a person's decision about a runFirst that has not succeeded.
 type RunAnswer string
 

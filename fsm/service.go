@@ -78,6 +78,9 @@ type Listener struct {
 	Port int `json:"port,omitempty"`
 	// Protocol is "http" (the default) or "tcp". A TCP listener forwards raw bytes and cannot share its port.
 	Protocol string `json:"protocol,omitempty"`
+	// TargetPort makes a TCP listener lead to another port of the container than its main one: one of the template's
+	// container.ports.
+	TargetPort int `json:"targetPort,omitempty"`
 }
 
 // Protocols of a [Listener].
@@ -324,11 +327,15 @@ func (s *Service) validateForwarding(f *fieldErrors) {
 	}
 }
 
+// hasTCP reports whether the service's main port is not HTTP alone. A listener for another port of the container can
+// stand beside a site, whose settings do not apply to it.
 func (s *Service) hasTCP() bool {
 	if s.Internal != nil {
 		return s.Internal.Protocol == ProtocolTCP
 	}
-	return slices.ContainsFunc(s.Listeners, func(l Listener) bool { return l.Protocol == ProtocolTCP })
+
+	hasHTTP := slices.ContainsFunc(s.Listeners, func(l Listener) bool { return l.Protocol != ProtocolTCP })
+	return slices.ContainsFunc(s.Listeners, func(l Listener) bool { return l.Protocol == ProtocolTCP && (l.TargetPort == 0 || !hasHTTP) })
 }
 
 func (s *Service) validateRoute(f *fieldErrors, level int) {
@@ -338,6 +345,8 @@ func (s *Service) validateRoute(f *fieldErrors, level int) {
 		f.port("service.listeners.port", l.Port)
 		f.check(slices.Contains([]string{"", ProtocolHTTP, ProtocolTCP}, l.Protocol), "service.listeners.protocol", "must be http or tcp")
 		f.check(l.Protocol != ProtocolTCP || l.Port != 0, "service.listeners.port", "is required for tcp; the shared listener speaks HTTP")
+		f.port("service.listeners.targetPort", l.TargetPort)
+		f.check(l.TargetPort == 0 || l.Protocol == ProtocolTCP, "service.listeners.targetPort", "needs the protocol tcp")
 		f.check(!ports[l.Port], "service.listeners.port", "names port %d twice", l.Port)
 		ports[l.Port] = true
 	}

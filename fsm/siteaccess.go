@@ -146,6 +146,7 @@ func (i *PlanItem) explainAccess(old, s *Service) {
 // mergeRestoredGroups runs after a restore, so that an old snapshot publishes nothing.
 func (tx *Tx) mergeRestoredGroups(live *State) {
 	tx.keepServicesPrivate(live)
+	tx.keepProjectsPrivate(live)
 
 	for name, before := range live.Groups.All() {
 		g, isRestored := tx.Groups.Get(name)

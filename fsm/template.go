@@ -46,6 +46,9 @@ type Template struct {
 	// Environment sets environment variables in addition to the built-in ones. Roles below operator read the values as
 	// null; null is rejected in writes.
 	Environment map[string]string `json:"environment,omitempty"`
+	// Expand names the variables of Environment in which $NAME and ${NAME} stand for another variable, a secret's or a
+	// link's, ${NAME:url} for its value escaped for a URL, and $$ for a dollar sign. All other values are literal.
+	Expand []string `json:"expand,omitempty"`
 	// Secrets are the secrets to provide to the instance, keyed by environment variable or file name.
 	Secrets     map[string]SecretUse `json:"secrets,omitempty"`
 	HealthCheck *HealthCheck         `json:"healthCheck,omitempty"`
@@ -190,6 +193,7 @@ func (t *Template) validateAt(level int) error {
 	if t.Networking != nil {
 		t.Networking.validate(&f, t.Driver)
 	}
+	t.validateExpand(&f)
 	return f.err("template", t.Name)
 }
 

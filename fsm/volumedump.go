@@ -73,8 +73,8 @@ func (s *State) IsLoading(group string) bool {
 	return vs != nil && vs.Loading != ""
 }
 
-// LinkedGroups returns the groups that a group links or whose volumes it mounts, directly or through others, in any
-// version that it uses.
+// LinkedGroups returns the groups that a group starts after, links or whose volumes it mounts, directly or through others,
+// in any version that it uses.
 func (s *State) LinkedGroups(group string) []string {
 	found := []string{group}
 	for k := 0; k < len(found); k++ {
@@ -83,20 +83,13 @@ func (s *State) LinkedGroups(group string) []string {
 			continue
 		}
 
+		needed := g.dependencies()
 		for _, r := range s.releasesInUse(g) {
-			t, err := s.TemplateAt(r.Template, r.Version)
-			if err != nil {
-				continue
-			}
-			for _, l := range t.Links {
-				if !slices.Contains(found, l.Group) {
-					found = append(found, l.Group)
-				}
-			}
-			for _, owner := range t.VolumeOwners() {
-				if !slices.Contains(found, owner) {
-					found = append(found, owner)
-				}
+			needed = slices.Concat(needed, s.linksOf(r), s.volumeOwnersOf(r))
+		}
+		for _, name := range needed {
+			if !slices.Contains(found, name) {
+				found = append(found, name)
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"time"
@@ -116,22 +117,22 @@ func (s *State) launchObstacle(g *Group, n *Node, others ...Resources) string {
 // freeCapacity returns what a node's instances and runs leave of its millicores and MiB of memory.
 func (s *State) freeCapacity(n *Node) (cpu, memory int64) {
 	cpu, memory = millicores(n.Resources.CPU), n.Resources.MemoryMiB
-	take := func(r Release) {
+	take := func(r Release, own Resources) {
 		t, err := s.TemplateAt(r.Template, r.Version)
 		if err == nil && t.Driver != DriverWebhook {
-			cpu -= millicores(t.Resources.CPU)
-			memory -= t.Resources.MemoryMiB
+			cpu -= millicores(cmp.Or(own.CPU, t.Resources.CPU))
+			memory -= cmp.Or(own.MemoryMiB, t.Resources.MemoryMiB)
 		}
 	}
 
 	for _, i := range s.Instances.All() {
 		if i.Node == n.Name && !i.State.Terminal() {
-			take(i.Release())
+			take(i.Release(), Resources{})
 		}
 	}
 	for _, r := range s.Runs.All() {
 		if r.Node == n.Name && !r.State.Terminal() {
-			take(r.Release)
+			take(r.Release, r.Resources)
 		}
 	}
 	return cpu, memory

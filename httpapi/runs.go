@@ -56,9 +56,8 @@ func startRun(c *call) error {
 	if err := c.body(&req, nil); err != nil {
 		return err
 	}
-	return c.createRun(fsm.StartRun{
-		Group: c.param("group"), RunSpec: fsm.RunSpec{Command: req.Command, Timeout: req.Timeout}, Version: req.Version, Interactive: req.Interactive,
-	})
+	spec := fsm.RunSpec{Command: req.Command, Timeout: req.Timeout, Resources: req.Resources}
+	return c.createRun(fsm.StartRun{Group: c.param("group"), RunSpec: spec, Version: req.Version, Interactive: req.Interactive})
 }
 
 // createRun proposes a command that creates a run. A request that is sent again gets the run that it has made.

@@ -12,7 +12,7 @@ import (
 
 // isReplacing reports whether a rollout with a base size is replacing instances, and is not in a stage or waiting for a person.
 func (v *view) isReplacing() bool {
-	if v.rollout == nil || v.rollout.BaseSize == 0 || v.awaitedRun != nil {
+	if v.rollout == nil || v.rollout.BaseSize == 0 || v.isHeld() {
 		return false
 	}
 

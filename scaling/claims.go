@@ -95,8 +95,8 @@ func newClaimant(v *view) *claimant {
 
 	var sides []*side
 	for _, s := range []*side{&v.own, &v.old, &v.baseline} {
-		isHeldByRun := s != &v.old && v.awaitedRun != nil
-		if v.missing(s) > 0 && needOf(s.template) != (need{}) && !isHeldByRun {
+		isHeld := s != &v.old && v.isHeld()
+		if v.missing(s) > 0 && needOf(s.template) != (need{}) && !isHeld {
 			sides = append(sides, s)
 		}
 	}
@@ -258,7 +258,7 @@ func (c *claimant) bestNode(s *side) *place {
 
 // reserveForRun reserves a node for the run that a rollout waits for.
 func (c *claimant) reserveForRun() {
-	if c.awaitedRun == nil || !c.fleet.state.MayPlace(c.awaitedRun) {
+	if c.awaitedRun == nil || c.startWait != "" || !c.fleet.state.MayPlace(c.awaitedRun) {
 		return
 	}
 

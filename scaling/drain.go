@@ -16,7 +16,7 @@ func (v *view) isOnDrainingNode(i *fsm.Instance) bool {
 // isMisplaced reports whether an instance's node lacks one of the group's node labels, or exposes it.
 func (v *view) isMisplaced(i *fsm.Instance) bool { return v.fleet.state.IsMisplaced(v.group, i) }
 
-// isExposed reports whether an instance of an internal service listens on a public address.
+// isExposed reports whether an instance of a private group listens on a public address.
 func (v *view) isExposed(i *fsm.Instance) bool {
 	p, ok := v.fleet.named[i.Node]
 	return ok && v.group.IsExposedOn(p.node)

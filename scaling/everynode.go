@@ -256,7 +256,7 @@ func (e *everyNode) advice() string {
 
 // noEligibleNode says why an every-node group has size 0.
 func noEligibleNode(g *fsm.Group) string {
-	if g.Service.NeedsPrivateNodes() {
+	if g.IsPrivate() {
 		return shorten(fmt.Sprintf("there is no ready node%s that can run it and has a private instance address", whereText(g)))
 	}
 	return shorten(fmt.Sprintf("there is no ready node%s that can run it", whereText(g)))

@@ -87,7 +87,7 @@ func (p *place) barred(g *fsm.Group, t *fsm.Template) string {
 		return "is in a pool (new volumes go there only with --node-label)"
 	case g.IsExposedOn(p.node):
 		return "does not have a private instance address or --allow-public-instances"
-	case g.Service.NeedsPrivateNodes() && p.node.PrivateInstances == nil:
+	case g.IsPrivate() && p.node.PrivateInstances == nil:
 		return "is not yet known to have a private instance address"
 	case !slices.Contains(p.node.Drivers, t.Driver):
 		return fmt.Sprintf("does not have the %s driver", t.Driver)

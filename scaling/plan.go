@@ -141,7 +141,7 @@ func (v *view) planStops() {
 	case v.group.Deleting:
 		v.remove()
 		v.isSettled = true
-	case v.awaitedRun != nil: // the old release holds the whole size meanwhile
+	case v.isHeld(): // the old release holds the whole size meanwhile
 		v.old.want, v.old.keep = v.group.Desired, v.group.Desired
 		v.own.want = 0
 		if v.perNode == nil {
@@ -162,8 +162,8 @@ func (v *view) planStops() {
 func (v *view) planLaunches() {
 	switch {
 	case v.isSettled:
-	case v.awaitedRun != nil:
-		v.awaitRun()
+	case v.isHeld():
+		v.awaitStart()
 	case v.perNode != nil:
 		v.perNode.planWithReserved()
 		v.advance()

@@ -183,7 +183,9 @@ func (v *view) conclude() bool {
 }
 
 // cannotTry reports whether a new version waits for the group to allow an instance.
-func (v *view) cannotTry() bool { return v.group.Closed() && v.isTrying() && !v.back.IsZero() }
+func (v *view) cannotTry() bool {
+	return v.group.Closed() && v.isTrying() && !v.back.IsZero() && !v.isJob()
+}
 
 // advance records the progress of a rollout that goes on, and whether it has stalled.
 func (v *view) advance() {

@@ -76,9 +76,8 @@ func (v *view) placeRun(r *fsm.Run) (obstacle string) {
 	return obstacle
 }
 
-// awaitRun plans the launches of a group whose rollout waits for a run.
-func (v *view) awaitRun() {
-	r := v.awaitedRun
+// awaitStart plans the launches of a group whose rollout waits for a run or for another group.
+func (v *view) awaitStart() {
 	if v.perNode != nil {
 		v.perNode.planWithReserved()
 	} else {
@@ -86,12 +85,18 @@ func (v *view) awaitRun() {
 		v.retire()
 	}
 	v.forget()
-	obstacle := ""
-	if v.fleet.state.MayPlace(r) && v.runWait() == "" {
-		obstacle = v.placeAwaitedRun()
+
+	var p fsm.RolloutProgress
+	switch r := v.awaitedRun; {
+	case v.startWait != "":
+		p = v.progressBehindGroup()
+	case v.fleet.state.MayPlace(r) && v.runWait() == "":
+		p = v.progressAt(r, v.placeAwaitedRun())
+	default:
+		p = v.progressAt(r, "")
 	}
-	if p := v.progressAt(r, obstacle); p != v.rollout.RolloutProgress {
-		c := fsm.AdvanceRollout{Group: r.Group, Revision: v.rollout.Revision, Term: v.Term, RolloutProgress: p}
+	if p != v.rollout.RolloutProgress {
+		c := fsm.AdvanceRollout{Group: v.group.Name, Revision: v.rollout.Revision, Term: v.Term, RolloutProgress: p}
 		v.out.Commands = append(v.out.Commands, c)
 	}
 }

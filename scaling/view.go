@@ -22,6 +22,8 @@ type view struct {
 	// awaitedRun is the run that the rollout waits for, or nil. run has its reservation, and no instances.
 	awaitedRun *fsm.Run
 	run        side
+	// startWait says which other group the rollout waits for, or is "".
+	startWait string
 	// isSettled is set once the pass has nothing more to plan for the group's instances.
 	isSettled bool
 	// back is the release that the group would go back to; zero for none.
@@ -79,6 +81,7 @@ func newView(f *Fleet, g *fsm.Group, p Planner) *view {
 	v.all, v.control = withoutControl(v.all)
 	v.traffic = f.state.TrafficSplit(g.Name)
 	v.awaitedRun = f.state.AwaitedRun(g.Name)
+	v.startWait = v.findStartWait()
 	v.volumes = f.state.AttachedVolumes(g.Name)
 	v.sort()
 	v.sortIntoSlots()

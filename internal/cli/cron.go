@@ -36,6 +36,8 @@ func cronFields(cmd *cobra.Command) *fields {
 	f.text(cmd, "at", "at", "cron `expression`: minute, hour, day of month, month and day of week, such as '0 3 * * *'; or a name such as @daily")
 	f.text(cmd, "time-zone", "timeZone", "time zone of --at, such as Europe/Berlin (default UTC)")
 	f.span(cmd, "timeout", "timeout", "stop a run after this long (default 1h)")
+	f.number(cmd, "cpu", "resources.cpu", "CPU cores of each run, such as 0.5 or 500m (default: those of an instance)")
+	f.integer(cmd, "memory", "resources.memoryMiB", "memory of each run, in MiB or with a unit (default: that of an instance)")
 	f.span(cmd, "deadline", "deadline", "how late a run may start; after that the start is missed (default 1h)")
 	f.boolean(cmd, "overlap", "overlap", "start a run even if an earlier one is still running")
 	f.boolean(cmd, "paused", "paused", "start no scheduled runs")

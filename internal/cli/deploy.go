@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -58,6 +59,9 @@ func deployCommand(a *app) *cobra.Command {
 				return err
 			}
 			if err := d.completeLinks(ctx, cmd); err != nil {
+				return err
+			}
+			if err := d.completeVariables(ctx, cmd); err != nil {
 				return err
 			}
 			if err := d.completeMounts(ctx, cmd); err != nil {
@@ -243,6 +247,9 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 	}
 	if g.Service.IsInternal() { // printPrivateServices says how to reach it
 		return nil
+	}
+	if g.Service == nil && g.Project != "" {
+		return d.said("the containers of project %s reach it as %s", g.Project, strings.Join(g.HostNames(), ", "))
 	}
 	if g.Service == nil {
 		return d.said("no traffic is routed to this group; to enable routing: paceline deploy %s --route", g.Name)

@@ -71,8 +71,8 @@ var generalFlags = FlagGroup{"General", []string{"file", "label", "reason", "dry
 // deployFlagGroups are those of deploy, and of the commands that write a template or a group.
 var deployFlagGroups = []FlagGroup{
 	{"Template", []string{"template", "version"}},
-	{"Program", []string{"artifact", "command", "arg", "image", "registry-secret", "driver", "port", "container-port", "run-first", "run-first-timeout"}},
-	{"Environment", []string{"env", "env-file", "secret", "secret-file", "link", "unlink", "user-data"}},
+	{"Program", []string{"artifact", "command", "arg", "image", "registry-secret", "driver", "port", "container-port", "run-first", "run-first-timeout", "run-first-cpu", "run-first-memory"}},
+	{"Environment", []string{"env", "env-file", "unset-env", "expand", "no-expand", "secret", "secret-file", "link", "unlink", "user-data"}},
 	{"Volume", []string{"volume", "detach-volume", "change-volumes", "backup", "backup-max-pause", "backup-dump", "backup-restore", "backup-restore-before-start"}},
 	{"Resource", []string{"cpu", "memory", "storage", "instance-type", "security-group", "price"}},
 	{"Health Check", []string{
@@ -81,6 +81,7 @@ var deployFlagGroups = []FlagGroup{
 	}},
 	{"Shutdown", []string{"stop-grace", "stop-drain", "stop-signal", "stop-signal-all", "stop-timeout"}},
 	{"Size and Placement", []string{"desired", "min", "max", "priority", "zone", "node-label", "every-node"}},
+	{"Project", []string{"project", "alias", "start-after"}},
 	{"Routing", []string{"route", "internal", "listen", "host", "path-prefix", "balancer", "hash-on", "sessions", "session-ttl", "error-page", "buffer-requests", "instance-protocol", "no-service"}},
 	{"HTTPS", []string{"https", "https-secret", "allow-http", "hsts", "https-wait"}},
 	{"Rollout", []string{"max-surge", "max-unavailable", "bake", "deadline", "auto-rollback", "watch", "canary", "canary-time", "blue-green", "keep"}},

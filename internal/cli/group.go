@@ -65,6 +65,7 @@ func settingFields(cmd *cobra.Command, f *fields) {
 	f.integer(cmd, "max", "maxSize", "maximum number of instances")
 	f.list(cmd, "zone", "zones", "zone to place instances in (repeatable)")
 	placementFields(cmd, f)
+	projectFields(cmd, f)
 	f.integer(cmd, "priority", "priority", "priority for scarce capacity, from 0 to 1000; below --min, the group may displace instances of lower ones")
 	serviceFields(cmd, f)
 	httpsFields(cmd, f)

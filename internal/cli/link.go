@@ -100,12 +100,15 @@ func linksTo(group string) func(fsm.Link) bool {
 
 // completeTemplatePatch completes the fields of an update, by the template as it is.
 func (a *app) completeTemplatePatch(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, patch document) error {
-	if !changesLinks(cmd) && !changesMounts(cmd) {
+	if !changesLinks(cmd) && !changesMounts(cmd) && !dependsOnVariables(cmd, patch) {
 		return nil
 	}
 
 	t, err := c.GetTemplate(ctx, name, strong)
 	if err != nil {
+		return err
+	}
+	if err := a.keepVariables(cmd, t, patch); err != nil {
 		return err
 	}
 	if err := a.keepMounts(cmd, t, patch); err != nil || !changesLinks(cmd) {

@@ -17,6 +17,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/input/units"
 	"github.com/pacelinehq/paceline/internal/text/termtext"
 )
 
@@ -51,7 +52,7 @@ func runView(a *app) view[fsm.Run] {
 		columns: []column[fsm.Run]{
 			{title: "ID", cell: func(r *fsm.Run) string { return strconv.Itoa(r.ID) }},
 			{title: "VERSION", cell: func(r *fsm.Run) string { return r.Release.String() }},
-			{title: "COMMAND", cell: func(r *fsm.Run) string { return strings.Join(r.Command, " ") }},
+			{title: "COMMAND", cell: func(r *fsm.Run) string { return r.CommandLine() }},
 			{title: "STATE", cell: func(r *fsm.Run) string { return string(r.State) }},
 			{title: "CRON", cell: func(r *fsm.Run) string { return dash(r.Cron) }},
 			{title: "FIRST", wide: true, cell: func(r *fsm.Run) string { return strconv.FormatBool(r.First) }},
@@ -66,6 +67,7 @@ func runView(a *app) view[fsm.Run] {
 
 func runCommand(a *app) *cobra.Command {
 	var req client.RunRequest
+	var memory int
 	var detach bool
 	var console consoleFlags
 	cmd := a.verb("run GROUP -- COMMAND [ARG...]", "Run a one-off command with a group's program, settings and secrets",
@@ -78,7 +80,7 @@ func runCommand(a *app) *cobra.Command {
 				return err
 			}
 
-			req.Command = args[1:]
+			req.Command, req.Resources.MemoryMiB = args[1:], int64(memory)
 			a.warnOfShellSyntax("the command", req.Command)
 			if console.isSet() {
 				return a.runWithConsole(ctx, c, args[0], req, console)
@@ -102,6 +104,10 @@ The exit code is 125 if the command could not start or its outcome is unknown.
 With -i the command gets standard input, and with -it a terminal. It then keeps no log, and is killed when this
 program is interrupted or the connection is lost. See also "paceline exec" and "paceline runs".`
 	cmd.Flags().DurationVar((*time.Duration)(&req.Timeout), "timeout", 0, "stop the command after this long (default 1h)")
+	cmd.Flags().Float64Var(&req.Resources.CPU, "cpu", 0, "CPU cores of the command, such as 0.5 or 500m (default: those of an instance)")
+	units.AcceptCPU(cmd.Flag("cpu"))
+	cmd.Flags().IntVar(&memory, "memory", 0, "memory of the command, in MiB or with a unit (default: that of an instance)")
+	units.AcceptSize(cmd.Flag("memory"), units.MiB)
 	cmd.Flags().IntVar(&req.Version, "version", 0, "template version to run (default: the group's current version)")
 	cmd.Flags().BoolVarP(&detach, "detach", "d", false, "return immediately instead of waiting for the command to finish")
 	console.add(cmd)
@@ -319,4 +325,6 @@ func runFirstFields(cmd *cobra.Command, f *fields) {
 		return nil, nil
 	})
 	f.span(cmd, "run-first-timeout", "runFirst.timeout", "stop the --run-first command after this long (default 1h)")
+	f.number(cmd, "run-first-cpu", "runFirst.resources.cpu", "CPU cores of the --run-first command (default: those of an instance)")
+	f.integer(cmd, "run-first-memory", "runFirst.resources.memoryMiB", "memory of the --run-first command, in MiB or with a unit (default: that of an instance)")
 }

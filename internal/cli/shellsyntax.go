@@ -80,7 +80,11 @@ func (a *app) warnOfShellSyntax(subject string, words []string) {
 }
 
 // warnOfCommands is [app.warnOfShellSyntax] for each command in the description of a resource, or in a patch.
+// It also notes variables that no shell will expand.
 func (a *app) warnOfCommands(kind, name string, d document) {
+	if kind == fsm.KindTemplate {
+		a.tellLiteralReferences(name, d)
+	}
 	if commandFields[kind] == nil {
 		return
 	}

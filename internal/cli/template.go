@@ -111,6 +111,7 @@ func templateFields(cmd *cobra.Command) *fields {
 	f.list(cmd, "security-group", "securityGroups", "container network or machine security group (repeatable)")
 	f.pairs(cmd, "env", "environment", "environment variable")
 	envFileField(cmd, f)
+	variableFields(cmd, f)
 	cmd.Flags().StringArray("secret", nil, "expose a secret as an environment variable (VARIABLE=SECRET, repeatable)")
 	cmd.Flags().StringArray("secret-file", nil, "expose a secret as a file in $PACELINE_SECRETS (FILE=SECRET, repeatable)")
 	f.tie(cmd, "secret", "secrets", secretUses)

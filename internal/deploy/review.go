@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -16,6 +17,8 @@ func ReasonToReview(i fsm.PlanItem) string {
 		return "group " + i.Name + " would get a version that was rolled back; fix its template, or pin the group with the version field"
 	case i.Publishes && slices.ContainsFunc(i.Changes, dropsAccessRule):
 		return "the service of group " + i.Name + " would lose an access rule; to keep it, add its allowFrom or basicAuthSecret"
+	case i.Publishes && !slices.ContainsFunc(i.Changes, dropsInternal):
+		return "a port of group " + i.Name + " that is private now would become public"
 	case i.Publishes:
 		return "the internal service of group " + i.Name + " would become public; to keep it internal, replace its listeners with service.internal"
 	case i.Kind == fsm.KindBackupSchedule && slices.ContainsFunc(i.Changes, keepsFewer):
@@ -29,6 +32,8 @@ func ReasonToReview(i fsm.PlanItem) string {
 func dropsAccessRule(c fsm.Difference) bool {
 	return c.To == nil && (c.Field == "service.allowFrom" || c.Field == "service.basicAuthSecret")
 }
+
+func dropsInternal(c fsm.Difference) bool { return strings.HasPrefix(c.Field, "service.internal") }
 
 func keepsFewer(c fsm.Difference) bool { return c.Field == "keep" && number(c.To) < number(c.From) }
 

@@ -16,6 +16,8 @@ func capacityHint(g *fsm.Group) string {
 		return "an internal service needs capacity on nodes that allow it; see INTERNAL in: paceline node list -o wide"
 	case g.Service.IsRestricted():
 		return "a service with access rules needs capacity on nodes that allow internal services; see INTERNAL in: paceline node list -o wide"
+	case g.Project != "":
+		return "a project needs capacity on nodes with a private address; see INTERNAL in: paceline node list -o wide"
 	case g.EveryNode:
 		return "free capacity on these nodes, lower the template's resources, or leave them out with --node-label"
 	case len(g.NodeLabels) > 0:

@@ -15,11 +15,11 @@ func groupInMaintenance(d *diagnosis) {
 	}
 }
 
-// noPrivateNode reports an internal or restricted service whose group selects only nodes that would expose its
-// instances. More capacity would not help, so it takes the place of no_capacity.
+// noPrivateNode reports a private group that selects only nodes that would expose its instances. More
+// capacity would not help, so it takes the place of no_capacity.
 func noPrivateNode(d *diagnosis) {
 	for _, g := range d.groups {
-		if !g.Service.NeedsPrivateNodes() || g.Deleting || (g.MaxSize == 0 && !g.EveryNode) {
+		if !g.IsPrivate() || g.Deleting || (g.MaxSize == 0 && !g.EveryNode) {
 			continue
 		}
 
@@ -33,8 +33,13 @@ func noPrivateNode(d *diagnosis) {
 			detail += ", and the group still has " + format.Count(g.active, "instance")
 		}
 
+		what := "the " + privacyOf(g.Service) + " service of group " + g.Name
+		if !g.Service.NeedsPrivateNodes() {
+			what = "group " + g.Name + ", whose ports are for project " + g.Project
+		}
+
 		g.lacksRoom = true
-		d.report(g.Name, time.Time{}, privateNodeHint, "no node may run the %s service of group %s: %s", privacyOf(g.Service), g.Name, detail)
+		d.report(g.Name, time.Time{}, privateNodeHint, "no node may run %s: %s", what, detail)
 	}
 }
 

@@ -103,7 +103,7 @@ func (z *zone) find(s *fsm.State, name []string) records {
 // one that does not exist.
 func isListed(s *fsm.State, group string) bool {
 	g, exists := s.Groups.Get(group)
-	return exists && !g.Service.NeedsPrivateNodes()
+	return exists && !g.IsUnlisted()
 }
 
 func (z *zone) findGroup(r *records, group string) {

@@ -88,7 +88,7 @@ func (b *book) renew() error {
 	}
 	var changed [len(kinds)]map[string]types.Resource
 	for name, g := range s.Groups.All() {
-		if g.Service.NeedsPrivateNodes() { // clients are not authenticated
+		if g.IsUnlisted() { // clients are not authenticated
 			continue
 		}
 		before := b.made[name]
@@ -117,7 +117,7 @@ func (b *book) renew() error {
 	var gone []string
 	for name := range b.made {
 		g, exists := s.Groups.Get(name)
-		if !exists || g.Service.NeedsPrivateNodes() {
+		if !exists || g.IsUnlisted() {
 			gone = append(gone, name)
 			delete(b.made, name)
 		}

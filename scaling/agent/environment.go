@@ -18,6 +18,7 @@ func (a *Agent) addExtraEnvironment(s *driver.Spec) (values [][]byte) {
 	maps.Copy(env, s.Environment)
 	maps.Copy(env, extra)
 	s.Environment = env
+	s.Expand = slices.DeleteFunc(slices.Clone(s.Expand), func(name string) bool { _, isExtra := extra[name]; return isExtra })
 
 	// A driver applies its node's --allow-env only to the names that the accepting node has allowed.
 	s.AllowedEnv = slices.Concat(s.AllowedEnv, slices.Sorted(maps.Keys(extra)))

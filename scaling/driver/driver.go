@@ -96,6 +96,8 @@ type Spec struct {
 	Args        []string
 	Image       string
 	Environment map[string]string
+	// Expand names the variables of Environment that refer to others, also to the driver's own; see [fsm.ExpandVariables].
+	Expand []string
 	// Console connects the instance to a user instead of a log; nil for none. Only a driver with [Consoles] gets one.
 	Console *Console
 	// ArtifactDir is the read-only directory with the files of the template's
@@ -128,7 +130,7 @@ func SpecOf(i *fsm.Instance, t *fsm.Template) Spec {
 	s := Spec{
 		ID: i.ID, Group: i.Group, Node: i.Node, Zone: i.Zone, Term: i.Term,
 		Command: t.Command, Args: t.Args, Image: t.Image, InstanceType: t.InstanceType, SecurityGroups: t.SecurityGroups,
-		Environment: t.Environment, AllowedEnv: t.AllowedEnv, UserData: t.UserData, Resources: t.Resources, Isolated: t.CopyOf != "",
+		Environment: t.Environment, Expand: t.Expand, AllowedEnv: t.AllowedEnv, UserData: t.UserData, Resources: t.Resources, Isolated: t.CopyOf != "",
 	}
 	if t.Networking != nil {
 		s.Port = t.Networking.Port

@@ -76,6 +76,9 @@ func (d *Driver) launch(ctx context.Context, s driver.Spec) (*container, error) 
 	if err != nil {
 		return nil, err
 	}
+	if req.Config.Env, err = s.Expanded(req.Config.Env); err != nil {
+		return nil, err
+	}
 	if s.Isolated {
 		isolate(req, s)
 	}

@@ -186,7 +186,7 @@ func (d *Driver) consoleEnvironment(ctx context.Context, i *instance, e driver.C
 	if secrets, err := os.Readlink(filepath.Join(i.dir, secretsLink)); err == nil {
 		env = append(env, secretsVariable+"="+secrets)
 	}
-	return env, nil
+	return spec.Expanded(env)
 }
 
 // findCommand is resolve, and also finds a bare name: in the artifact, on the instance's PATH, or on the allow-list.

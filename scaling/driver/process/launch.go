@@ -65,6 +65,9 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 	if secrets != "" {
 		i.env = append(i.env, secretsVariable+"="+secrets)
 	}
+	if i.env, err = s.Expanded(i.env); err != nil {
+		return err
+	}
 	if err := d.openOwnConsole(i, s, &undo); err != nil {
 		return cannotLaunch(i.id, err)
 	}

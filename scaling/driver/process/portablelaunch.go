@@ -100,7 +100,10 @@ func (d *portable) spawn(i *instance, s driver.Spec, file string) (*guardedGroup
 	}
 	defer out.Close() //nolint:errcheck // the process writes it
 
-	i.env = environment(s, hostPort(d.cfg.Host, i.rec.Port), i.dir, home, temp, d.cfg.API)
+	i.env, err = s.Expanded(environment(s, hostPort(d.cfg.Host, i.rec.Port), i.dir, home, temp, d.cfg.API))
+	if err != nil {
+		return nil, err
+	}
 	return startGuarded(&exec.Cmd{Path: file, Args: i.rec.Argv, Env: i.env, Dir: cmp.Or(s.ArtifactDir, home), Stdout: out, Stderr: out})
 }
 

@@ -102,7 +102,9 @@ func withVolumesExpanded(s driver.Spec) driver.Spec {
 
 	s.Environment = maps.Clone(s.Environment)
 	for name, value := range s.Environment {
-		s.Environment[name] = expandVolumes(value, s.Mounts.Dir)
+		if !slices.Contains(s.Expand, name) { // those are expanded later, and only once
+			s.Environment[name] = expandVolumes(value, s.Mounts.Dir)
+		}
 	}
 	return s
 }
