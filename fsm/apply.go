@@ -276,6 +276,7 @@ func (a applier) writeGroup(put PutGroup, i *PlanItem) error {
 	i.explainRollout(a.tx.State, g, last)
 	i.explainVolumes(a.tx.State, old, volumes)
 	if i.Result != PlanUnchanged {
+		i.group = g
 		i.template, _ = a.tx.TemplateAt(g.Template, g.Version) // the write has found it
 	}
 	return nil

@@ -62,6 +62,7 @@ func (c CreateCopy) Apply(tx *Tx) (any, error) {
 	// At size 0, its first rollout ends at once, and does not judge the instances of the load.
 	g, err := PutGroup{Group: Group{
 		Name: name, Template: name, MaxSize: 1, Zones: c.Group.Zones, NodeLabels: c.Group.NodeLabels, Backup: GroupBackup{Method: BackupExcluded},
+		ImageUser: c.Group.ImageUser,
 	}}.put(tx)
 	if err != nil {
 		return nil, err

@@ -20,7 +20,7 @@ func (c Deploy) Preview(s *State, actor string) (*Plan, error) {
 	group.explainRollout(after, g, s.LastRollout(name))
 	group.explainVolumes(after, old, volumes)
 	if group.Result != PlanUnchanged {
-		group.template = next
+		group.template, group.group = next, g
 	}
 
 	// The group may run another version than the template's newest, and the deploy changes that one.

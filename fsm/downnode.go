@@ -21,6 +21,10 @@ func (s *State) RunObstacle(g *Group, r Release, n *Node) string {
 		return "it does not have the driver " + t.Driver
 	case len(t.Artifacts()) > 0 && n.ArtifactPlatform == "":
 		return "it does not allow artifacts"
+	case n.RefusesRoot(t):
+		return "it does not allow root in containers"
+	case s.mayNeedRoot(g, t, n):
+		return "it does not allow root in containers, as the node of the volumes does; set container.user if the image needs no root"
 	}
 	return ""
 }

@@ -54,6 +54,10 @@ type Group struct {
 
 	// Rollout is the ID of the rollout that introduced the group's version.
 	Rollout int `json:"rollout,omitempty"`
+	// ImageUser is true if containers keep their image's user, and with volumes have the group's name as their host
+	// name. The cluster sets it for a group of containers that is created at feature level 12, unless that takes over
+	// the volumes of a group without it. It never changes.
+	ImageUser bool `json:"imageUser,omitempty"`
 	// Deleting is true while the instances of a deleted group are draining.
 	Deleting bool `json:"deleting,omitempty"`
 	// LastScaledAt is when Desired last changed.
@@ -77,7 +81,7 @@ var groupTable = tableSpec[Group]{
 
 var groupKind = declare(kindSpec[Group]{
 	name: KindGroup, path: "/v1/groups/{group}", role: RoleDeployer, level: LevelCanaries,
-	status:   []string{"rollout", "deleting", "lastScaledAt", "wokenAt", "retriedAt", "secretsAt", "createdAt", "updatedAt", "revision"},
+	status:   []string{"rollout", "imageUser", "deleting", "lastScaledAt", "wokenAt", "retriedAt", "secretsAt", "createdAt", "updatedAt", "revision"},
 	volatile: []string{"rollout", "lastScaledAt", "wokenAt", "retriedAt", "secretsAt", "updatedAt"},
 	table:    &groupTable,
 	rows:     func(s *State) *Table[Group] { return &s.Groups },
@@ -107,7 +111,11 @@ func (g *Group) setRelease(r Release) {
 // gets a tcp check if the template names none, so that no request meets a closed port.
 func (g *Group) Check(t *Template) HealthCheck {
 	if t.HealthCheck == nil && g != nil && g.Service != nil && g.Rollout > 0 {
-		t = &Template{HealthCheck: &HealthCheck{Type: CheckTCP}}
+		check := HealthCheck{Type: CheckTCP}
+		if t.ContainerOrDefault().ImageDefaults {
+			check.Grace = Duration(ImageGrace)
+		}
+		t = &Template{HealthCheck: &check}
 	}
 	return t.CheckOrDefault()
 }
@@ -270,6 +278,7 @@ func (c PutGroup) put(tx *Tx) (*Group, error) {
 	if err := checkKeepsANode(&g, old); err != nil {
 		return nil, err
 	}
+	g.ImageUser = tx.imageUserOf(&g, old)
 	if err := c.writeVolumes(tx, &g, old); err != nil {
 		return nil, err
 	}

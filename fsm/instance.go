@@ -137,6 +137,8 @@ type Instance struct {
 	Address string `json:"address,omitempty"`
 	// PublicAddress is the machine's public IP address, if any.
 	PublicAddress string `json:"publicAddress,omitempty"`
+	// Ports are all published ports of a container, including that of Address. They are recorded at feature level 12.
+	Ports *PublishedPorts `json:"ports,omitempty"`
 	// PID is the process ID on the node.
 	PID int `json:"pid,omitempty"`
 	// Reason says why the instance is in its state.
@@ -301,6 +303,8 @@ type InstanceReport struct {
 	Reason      string        `json:"reason,omitempty"`
 	// PublicAddress goes with Address. It is used from [LevelDeployments] on.
 	PublicAddress string `json:"publicAddress,omitempty"`
+	// Ports goes with Address. It is used from [LevelSafeguards] on.
+	Ports *PublishedPorts `json:"ports,omitempty"`
 	// HealthReason goes with Health, also when it is empty.
 	HealthReason string `json:"healthReason,omitempty"`
 	// NodeFault goes with [Failed]. It is used from [LevelDeployments] on.
@@ -350,7 +354,7 @@ func (c ReportInstances) Apply(tx *Tx) (any, error) {
 func (tx *Tx) report(i *Instance, r InstanceReport) bool {
 	fill := func(i *Instance) {
 		if r.Address != "" && !tx.IsCopy(i.Group) { // without one, neither proxies nor discovery know it
-			i.Address, i.PublicAddress = r.Address, r.PublicAddress
+			i.Address, i.PublicAddress, i.Ports = r.Address, r.PublicAddress, r.Ports
 		}
 		if r.PID != 0 {
 			i.PID = r.PID

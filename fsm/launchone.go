@@ -97,7 +97,7 @@ func (c LaunchOneInstance) Check(s *State) (*Group, *Template, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	return g, t, cmp.Or(c.validateEnvironment(t), g.checkScalable(), s.checkOneMore(g, t), c.checkWatch(s))
+	return g, t, cmp.Or(c.validateEnvironment(t, s.Level()), g.checkScalable(), s.checkOneMore(g, t), c.checkWatch(s))
 }
 
 // checkOneMore refuses a group that cannot get one more instance now, or would stop it at once.
@@ -133,13 +133,13 @@ func (c LaunchOneInstance) checkWatch(s *State) error {
 }
 
 // validateEnvironment applies a template's rules, and protects the variables that the node sets.
-func (c LaunchOneInstance) validateEnvironment(t *Template) error {
+func (c LaunchOneInstance) validateEnvironment(t *Template, level int) error {
 	merged := map[string]string{}
 	maps.Copy(merged, t.Environment)
 	maps.Copy(merged, c.Environment)
 
 	var f fieldErrors
-	f.environment("environment", merged)
+	f.environment("environment", merged, t.environmentRules(level))
 	for _, name := range sortedKeys(c.Environment) {
 		field := "environment." + name
 		f.check(name != "PORT" && !strings.HasPrefix(name, "PACELINE_"), field, "is reserved for built-in variables")

@@ -39,8 +39,8 @@ func Loaders(environment map[string]string) (names []string) {
 
 // checkLoaders refuses a new version with variables that the node which
 // accepted the command does not allow.
-func (c PutTemplate) checkLoaders() error {
-	if len(c.RefusedEnv) == 0 {
+func (c PutTemplate) checkLoaders(level int) error {
+	if len(c.RefusedEnv) == 0 || c.Template.environmentRules(level).loadersAreSafe {
 		return nil
 	}
 	err := Errorf(Invalid, "template", c.Template.Name, "is not valid").

@@ -31,6 +31,8 @@ type Node struct {
 	// ArtifactPlatform is the platform that artifacts must be built for, such as "linux/amd64"; empty if the node does
 	// not allow artifacts.
 	ArtifactPlatform string `json:"artifactPlatform,omitempty"`
+	// Allows is what the node's flags let templates run. It is omitted until the node has reported it, at feature level 12.
+	Allows *NodeAllows `json:"allows,omitempty"`
 	// Resources is the node's capacity for instances.
 	Resources Resources `json:"resources"`
 	// API is the address that clients reach, such as "10.0.0.1:7700".
@@ -68,6 +70,20 @@ type Node struct {
 	// Conditions are the node's current faults, such as a full disk.
 	Conditions []NodeCondition `json:"conditions,omitempty"`
 	Revision   uint64          `json:"revision"`
+}
+
+// NodeAllows is what the owner of a node lets templates run, beside artifacts.
+type NodeAllows struct {
+	// Programs are the executables and directories of --allow.
+	Programs []string `json:"programs,omitempty"`
+	// Environment are the variables of --allow-env, which make processes load code; "*" stands for all.
+	Environment []string `json:"environment,omitempty"`
+	// Images are the patterns of --docker-allow-image.
+	Images []string `json:"images,omitempty"`
+	// Networks are those of --docker-allow-network.
+	Networks []string `json:"networks,omitempty"`
+	// Root is true if containers may run as root.
+	Root bool `json:"root,omitempty"`
 }
 
 var nodeTable = tableSpec[Node]{

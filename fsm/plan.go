@@ -41,12 +41,20 @@ type PlanItem struct {
 	Reshards bool `json:"reshards,omitempty"`
 	// Image is set in the response to a plan, for a new or changed group of containers. It is not part of the hash.
 	Image *ImageReport `json:"image,omitempty"`
+	// Unlaunchable is set in the response to a plan, for a group that no node may launch, and says why. It is not part
+	// of the hash.
+	Unlaunchable string `json:"unlaunchable,omitempty"`
 
 	// facts are what the hash covers if the item changes anything.
 	facts []any
 	// template is the version that a new or changed group runs.
 	template *Template
+	// group is that group as it would be.
+	group *Group
 }
+
+// PlannedGroup returns a new or changed group as it would be; nil whenever [PlanItem.GroupTemplate] is.
+func (i *PlanItem) PlannedGroup() *Group { return i.group }
 
 // GroupTemplate returns the template version that a new or changed group runs; nil for other items, and for one that was decoded.
 func (i *PlanItem) GroupTemplate() *Template { return i.template }

@@ -64,20 +64,20 @@ const (
 func (u SecretUse) InFile() bool { return u.As == SecretAsFile }
 
 // secrets checks which secrets a template uses, and under which names.
-func (f *fieldErrors) secrets(field string, uses map[string]SecretUse, env map[string]string) {
+func (f *fieldErrors) secrets(field string, uses map[string]SecretUse, env map[string]string, rules environmentRules) {
 	f.check(len(uses) <= maxTemplateSecrets, field, "has more than %d entries", maxTemplateSecrets)
 	for _, as := range sortedKeys(uses) {
 		at, u := field+"."+as, uses[as]
 		f.check(ValidName(u.Secret), at+".secret", "must be the name of a secret")
 		switch u.As {
 		case "", SecretAsVariable:
-			f.check(envPattern.MatchString(as), at, "is not a name of an environment variable; a file needs `as: file`")
+			f.check(rules.names.MatchString(as), at, "is not a name of an environment variable; a file needs `as: file`")
 		case SecretAsFile:
 			f.check(fileName(as), at, "must be a file's name of at most 64 letters, digits, dots, dashes and underscores")
 		default:
 			f.add(at+".as", "must be %q or %q", SecretAsVariable, SecretAsFile)
 		}
-		f.check(len(Loaders(map[string]string{as: ""})) == 0, at, "makes programs load code, and cannot be a secret")
+		f.check(rules.loadersAreSafe || len(Loaders(map[string]string{as: ""})) == 0, at, "makes programs load code, and cannot be a secret")
 		if _, twice := env[as]; twice {
 			f.add(at, "is in the environment as well")
 		}

@@ -54,6 +54,8 @@ type Template struct {
 	HealthCheck *HealthCheck         `json:"healthCheck,omitempty"`
 	Stop        *Stop                `json:"stop,omitempty"`
 	Networking  *Networking          `json:"networking,omitempty"`
+	// Container has the settings that only containers have, such as their user.
+	Container *Container `json:"container,omitempty"`
 	// Links give instances and runs the addresses of internal services, as environment variables.
 	Links []Link `json:"links,omitempty"`
 	// Volumes are directories on one node that outlive the instance. A group with volumes has at most one instance.
@@ -177,8 +179,9 @@ func (t *Template) validateAt(level int) error {
 	f.labels("labels", t.Labels)
 	f.securityGroups("securityGroups", t.SecurityGroups)
 	f.resources("resources", t.Resources)
-	f.environment("environment", t.Environment)
-	f.secrets("secrets", t.Secrets, t.Environment)
+	f.environment("environment", t.Environment, t.environmentRules(level))
+	f.secrets("secrets", t.Secrets, t.Environment, t.environmentRules(level))
+	t.validateContainer(&f)
 	f.registrySecret(t)
 	t.validateLinks(&f)
 	t.validateVolumes(&f, level)
@@ -221,13 +224,13 @@ func (f *fieldErrors) resources(field string, r Resources) {
 	f.check(r.StorageGiB >= 0, field+".storageGiB", "must be 0 or more")
 }
 
-func (f *fieldErrors) environment(field string, env map[string]string) {
+func (f *fieldErrors) environment(field string, env map[string]string, rules environmentRules) {
 	if len(env) == 0 {
 		return
 	}
-	f.check(len(env) <= maxEnvironment, field, "has more than %d entries", maxEnvironment)
+	f.check(len(env) <= rules.most, field, "has more than %d entries", rules.most)
 	for _, k := range sortedKeys(env) {
-		if !envPattern.MatchString(k) {
+		if !rules.names.MatchString(k) {
 			f.add(field+"."+k, "is not a name of an environment variable")
 		}
 		if len(env[k]) > maxArg || strings.ContainsRune(env[k], 0) {
@@ -336,7 +339,7 @@ func (c PutTemplate) put(tx *Tx) (*Template, error) {
 	t.Version, t.CreatedAt = 1, tx.Meta.Time
 	old, exists := tx.Templates.Get(t.Name)
 	if !exists {
-		if err := cmp.Or(tx.checkRevision("template", t.Name, c.IfRevision, 0), c.checkLoaders()); err != nil {
+		if err := cmp.Or(tx.checkRevision("template", t.Name, c.IfRevision, 0), c.checkLoaders(tx.Level())); err != nil {
 			return nil, err
 		}
 		tx.created = true
@@ -348,7 +351,7 @@ func (c PutTemplate) put(tx *Tx) (*Template, error) {
 	if t.sameSpec(old) {
 		return old, nil
 	}
-	if err := c.checkLoaders(); err != nil {
+	if err := c.checkLoaders(tx.Level()); err != nil {
 		return nil, err
 	}
 	if tx.versionsInUse(t.Name)[old.Version] {

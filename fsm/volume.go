@@ -130,6 +130,11 @@ type VolumeSet struct {
 	// FilesByDefault is true if the files are backed up unless the group or its template says otherwise. It is false
 	// for a group that had its volumes before feature level 12, so that an upgrade pauses no program.
 	FilesByDefault bool `json:"filesByDefault,omitempty"`
+	// ImageUser is that of the group for which the volumes were created. A group that takes them over gets it.
+	ImageUser bool `json:"imageUser,omitempty"`
+	// KeepsOwners is true once a version has had the volumes whose user the node did not choose. Moves and restores then
+	// keep the numeric owners of the files.
+	KeepsOwners bool `json:"keepsOwners,omitempty"`
 	// CopyOf is set if the group is a copy from a backup. Its volumes are deleted with it.
 	CopyOf *CopySource `json:"copyOf,omitempty"`
 	// Guests has what is remembered of the groups that mount the shared volumes.

@@ -195,6 +195,8 @@ func (tx *Tx) renewVolumes(group, backup string) *VolumeSet {
 		vs.Volumes = append(vs.Volumes, v)
 	}
 
+	vs.ImageUser = g.ImageUser
+	vs.KeepsOwners = vs.KeepsOwners || tx.hasOwnUser(g, g.Release())
 	vs.Template, vs.Loading, vs.Held = g.Template, backup, ""
 	vs.Healthy, vs.Prepared, vs.Guests = Release{}, VolumePreparation{}, nil
 	tx.recordVolume(group, "it has new volumes, which await the dump of backup %s", backup)

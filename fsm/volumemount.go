@@ -218,10 +218,14 @@ func (tx *Tx) attachVolumes(g *Group, to Release, change bool) error {
 		vs.Healthy, vs.Prepared = Release{}, VolumePreparation{}
 	}
 	vs.Held = ""
+	if len(vs.Volumes) == 0 && len(mounts) > 0 {
+		vs.ImageUser = g.ImageUser
+	}
 	if len(mounts) > 0 {
 		isNew := len(vs.Volumes) == 0 || !tx.Groups.Has(g.Name)
 		vs.FilesByDefault = vs.FilesByDefault || (isNew && tx.Level() >= LevelSafeguards)
 		vs.Template = to.Template
+		vs.KeepsOwners = vs.KeepsOwners || tx.hasOwnUser(g, to)
 	}
 
 	for k := range vs.Volumes {

@@ -13,6 +13,9 @@ type ImageReport struct {
 	// UnmountedVolumes are the paths that the image declares as a VOLUME, and at which the group mounts no volume.
 	// What a container writes there is deleted with it.
 	UnmountedVolumes []string `json:"unmountedVolumes,omitempty"`
+	// IgnoredHealthCheck is true if the image has a HEALTHCHECK, and the template has neither a health check nor
+	// container.imageDefaults.
+	IgnoredHealthCheck bool `json:"ignoredHealthCheck,omitempty"`
 }
 
 // VolumeChanges says in sentences how the volumes of a group differ from those in an earlier state: which are

@@ -18,6 +18,8 @@ type EarlierVolumes struct {
 	Secrets map[string]string `json:"secrets,omitempty"`
 	// Guests has a hash of the settings with which each writing guest was last healthy on them.
 	Guests map[string]string `json:"guests,omitempty"`
+	// ImageUser is that of the set when it had them.
+	ImageUser bool `json:"imageUser,omitempty"`
 }
 
 // ID identifies the entry by its first volume.
@@ -45,7 +47,7 @@ func (s *State) asEarlier(vs *VolumeSet) *EarlierVolumes {
 		return nil
 	}
 
-	e := &EarlierVolumes{Node: vs.Node, Volumes: slices.DeleteFunc(slices.Clone(vs.Volumes), isNotReady), Guests: s.guestVersions(vs)}
+	e := &EarlierVolumes{Node: vs.Node, Volumes: slices.DeleteFunc(slices.Clone(vs.Volumes), isNotReady), Guests: s.guestVersions(vs), ImageUser: vs.ImageUser}
 	if vs.HeldFor != nil {
 		e.Template, e.Secrets, e.Guests = vs.HeldFor.Template, vs.HeldFor.Secrets, vs.HeldFor.Guests
 		return e
@@ -143,7 +145,7 @@ func (tx *Tx) reinstate(vs *VolumeSet, to EarlierVolumes, cause string) {
 		}
 	}
 
-	vs.Node, vs.Volumes = to.Node, nil
+	vs.Node, vs.Volumes, vs.ImageUser = to.Node, nil, to.ImageUser
 	for _, v := range to.Volumes {
 		v.Reinstated = true
 		vs.Volumes = append(vs.Volumes, v)

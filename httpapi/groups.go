@@ -83,7 +83,7 @@ var groupResource = resource[fsm.Group]{
 			}
 			// What the server sets is dropped, so that a row that was read can be
 			// edited and put back.
-			g.Revision, g.Rollout, g.Deleting = 0, 0, false
+			g.Revision, g.Rollout, g.Deleting, g.ImageUser = 0, 0, false, false
 			g.CreatedAt, g.UpdatedAt = time.Time{}, time.Time{}
 			g.LastScaledAt, g.WokenAt, g.RetriedAt, g.SecretsAt = time.Time{}, time.Time{}, time.Time{}, 0
 		})

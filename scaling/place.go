@@ -91,6 +91,8 @@ func (p *place) barred(g *fsm.Group, t *fsm.Template) string {
 		return "is not yet known to have a private instance address"
 	case !slices.Contains(p.node.Drivers, t.Driver):
 		return fmt.Sprintf("does not have the %s driver", t.Driver)
+	case p.node.RefusesRoot(t):
+		return "does not allow root in containers (--trust-deployers or --docker-allow-root)"
 	}
 	if c, has := p.node.LaunchObstacle(t.Driver); has {
 		return conditionText(c)

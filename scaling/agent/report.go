@@ -73,7 +73,7 @@ func merge(old, n fsm.InstanceReport) fsm.InstanceReport {
 		n.Health, n.HealthReason = old.Health, old.HealthReason
 	}
 	if n.Address == "" {
-		n.Address, n.PublicAddress = old.Address, old.PublicAddress
+		n.Address, n.PublicAddress, n.Ports = old.Address, old.PublicAddress, old.Ports
 	}
 	n.PID = cmp.Or(n.PID, old.PID)
 	n.Incarnation = cmp.Or(n.Incarnation, old.Incarnation)

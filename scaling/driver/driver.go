@@ -123,6 +123,14 @@ type Spec struct {
 	// Isolated asks for an instance without a network and without an address. Only containers can be; for other drivers,
 	// a user has agreed to go without.
 	Isolated bool
+	// Container is that of the template; nil for none.
+	Container *fsm.Container
+	// ImageUser is [fsm.State.KeepsImageUser] of the group.
+	ImageUser bool
+	// CopyOf is the saved group, if the instance is that of a copy from a backup.
+	CopyOf string
+	// PublishExposed publishes the TCP ports that a container's image exposes, too.
+	PublishExposed bool
 }
 
 // SpecOf returns what is needed to run an instance of a template.
@@ -131,6 +139,7 @@ func SpecOf(i *fsm.Instance, t *fsm.Template) Spec {
 		ID: i.ID, Group: i.Group, Node: i.Node, Zone: i.Zone, Term: i.Term,
 		Command: t.Command, Args: t.Args, Image: t.Image, InstanceType: t.InstanceType, SecurityGroups: t.SecurityGroups,
 		Environment: t.Environment, Expand: t.Expand, AllowedEnv: t.AllowedEnv, UserData: t.UserData, Resources: t.Resources, Isolated: t.CopyOf != "",
+		Container: t.Container, CopyOf: t.CopyOf,
 	}
 	if t.Networking != nil {
 		s.Port = t.Networking.Port
@@ -185,6 +194,13 @@ type Status struct {
 	// PortName describes the port that Address leads to, if the driver maps it to another one. The
 	// reason of a check that gets no response quotes it.
 	PortName string
+	// Ports are all published ports of a container; nil for none.
+	Ports *fsm.PublishedPorts
+	// Check is the health check that the program declares, if its template asks for that; nil for none.
+	Check *fsm.HealthCheck
+	// UserNote says that the instance runs as another user than its program expects, and how to change that. The reason
+	// of a failure quotes it.
+	UserNote string
 	// Exit is set when Phase is Ended.
 	Exit *Exit
 }

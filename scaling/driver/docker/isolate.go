@@ -1,10 +1,8 @@
 package docker
 
 import (
-	"archive/tar"
 	"context"
 	"io"
-	"os"
 	"path"
 
 	"github.com/moby/moby/client"
@@ -34,34 +32,10 @@ func (c *container) addProbe(ctx context.Context, s driver.Spec) error {
 		return nil
 	}
 
-	binary, err := os.Open(ownBinary)
-	if err != nil {
-		return unavailable("cannot check a container without a network: %v", err)
-	}
-	defer binary.Close() //nolint:errcheck // only read
-
-	content, w := io.Pipe()
-	defer content.Close() //nolint:errcheck // it ends the writer
-	go func() { w.CloseWithError(writeProbe(w, binary)) }()
-
-	return c.engine.stream(ctx, func(ctx context.Context, api *client.Client) error {
-		_, err := api.CopyToContainer(ctx, c.name, client.CopyToContainerOptions{DestinationPath: path.Dir(innerprobe.Path), Content: content})
-		return err
+	return withOwnBinary(innerprobe.Path, func(archive io.Reader) error {
+		return c.engine.stream(ctx, func(ctx context.Context, api *client.Client) error {
+			_, err := api.CopyToContainer(ctx, c.name, client.CopyToContainerOptions{DestinationPath: path.Dir(innerprobe.Path), Content: archive})
+			return err
+		})
 	})
-}
-
-func writeProbe(w io.Writer, binary *os.File) error {
-	info, err := binary.Stat()
-	if err != nil {
-		return err
-	}
-
-	archive := tar.NewWriter(w)
-	if err := archive.WriteHeader(&tar.Header{Name: path.Base(innerprobe.Path), Mode: 0o555, Size: info.Size()}); err != nil {
-		return err
-	}
-	if _, err := io.Copy(archive, binary); err != nil {
-		return err
-	}
-	return archive.Close()
 }

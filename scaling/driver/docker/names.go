@@ -81,6 +81,8 @@ func (d *Driver) allowedImage(text string) (imageRef, error) {
 	case err != nil:
 	case strings.HasSuffix(ref.repository.Name(), "/"+artifactImages):
 		err = fsm.Errorf(fsm.Forbidden, "image", ref.Name, "is reserved for artifacts; set the template's artifact instead")
+	case strings.HasSuffix(ref.repository.Name(), "/"+ownImages):
+		err = fsm.Errorf(fsm.Forbidden, "image", ref.Name, "is reserved for the node's own helpers; use another name")
 	case !slices.ContainsFunc(d.cfg.Images, ref.matches):
 		err = fsm.Errorf(fsm.Forbidden, "image", ref.Name, "is not allowed on node %s; start the node with --docker-allow-image %s", d.cfg.Node, ref.Name)
 	}

@@ -1,0 +1,96 @@
+package fsm_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+func TestContainerSettingsAreValidated(t *testing.T) {
+	tmpfs := func(m fsm.Tmpfs) fsm.Container { return fsm.Container{Tmpfs: []fsm.Tmpfs{m}} }
+	for _, c := range []struct {
+		settings fsm.Container
+		refused  string
+	}{
+		{fsm.Container{User: "www-data:33", Hostname: "mq_1.local", WorkingDir: "/app/", Entrypoint: []string{""}, Ports: []int{22, 65535}}, ""},
+		{tmpfs(fsm.Tmpfs{Path: "/run", SizeMiB: 8, Mode: "1777"}), ""},
+		{tmpfs(fsm.Tmpfs{Path: "/data/cache"}), ""},
+		{fsm.Container{User: "-1"}, "container.user"},
+		{fsm.Container{User: ":0"}, "container.user"},
+		{fsm.Container{Hostname: "a\nb"}, "container.hostname"},
+		{fsm.Container{SharedMemoryMiB: -1}, "container.sharedMemoryMiB"},
+		{fsm.Container{WorkingDir: "app"}, "container.workingDir"},
+		{fsm.Container{Entrypoint: []string{"", "sh"}}, "container.entrypoint"},
+		{fsm.Container{Ports: []int{0}}, "container.ports"},
+		{fsm.Container{Ports: []int{22, 22}}, "twice"},
+		{tmpfs(fsm.Tmpfs{Path: "/data"}), "also that of a volume"},
+		{tmpfs(fsm.Tmpfs{Path: "/proc/sys"}), "must not be in or above"},
+		{tmpfs(fsm.Tmpfs{Path: "/tmp", Mode: "777,dev"}), "octal"},
+	} {
+		template := fsm.Template{Name: "db", Driver: fsm.DriverDocker, Image: "db", Container: &c.settings, Volumes: []fsm.VolumeMount{{Name: "data", Path: "/data"}}}
+		err := template.Validate()
+		if (err == nil) != (c.refused == "") || !strings.Contains(fmt.Sprint(err), c.refused) {
+			t.Errorf("%+v: got %v, want %q", c.settings, err, c.refused)
+		}
+	}
+}
+
+func TestOnlyContainersTakeDottedVariables(t *testing.T) {
+	template := fsm.Template{Name: "es", Driver: fsm.DriverDocker, Image: "es", Environment: map[string]string{"discovery.type": "single-node"}}
+	if err := template.Validate(); err != nil {
+		t.Error(err)
+	}
+
+	template.Driver, template.Command = "process", fsm.SampleCommand
+	if template.Validate() == nil {
+		t.Error("a process takes a dotted name")
+	}
+}
+
+func TestAHostNameCannotBeThatOfAnotherGroupOnANetwork(t *testing.T) {
+	for hostname, isValid := range map[string]bool{"web": true, "web-1": true, "webmail": false, "postgres": false} {
+		template := fsm.Template{Name: "web", Driver: fsm.DriverDocker, Image: "web", SecurityGroups: []string{"backend"}, Container: &fsm.Container{Hostname: hostname}}
+		if err := template.Validate(); (err == nil) != isValid {
+			t.Errorf("%s: %v", hostname, err)
+		}
+	}
+}
+
+func TestLoaderVariablesDoNotFollowATemplateToAProcess(t *testing.T) {
+	c := emptyVolumeCluster(t)
+	put := dbTemplate("1")
+	put.Template.Environment, put.RefusedEnv = map[string]string{"NODE_OPTIONS": "-r x"}, []string{"NODE_OPTIONS"}
+	c.must(put)
+
+	put.Template.Driver, put.Template.Command = "process", fsm.SampleCommand
+	c.refuses(put, "makes programs load code")
+}
+
+func TestAVolumeDoesNotMoveToANodeThatRefusesItsRoot(t *testing.T) {
+	c := newVolumeCluster(t)
+	for name, root := range map[string]bool{"n1": true, "n2": false, "n3": true} {
+		register := registerNode(name, 1)
+		register.Node.Allows = &fsm.NodeAllows{Root: root}
+		c.must(register)
+	}
+
+	s := c.m.State()
+	g, _ := s.Groups.Get("db")
+	for name, isRefused := range map[string]bool{"n1": false, "n2": true, "n3": false} {
+		n, _ := s.Nodes.Get(name)
+		if obstacle := s.RunObstacle(g, g.Release(), n); strings.Contains(obstacle, "root") != isRefused {
+			t.Errorf("%s: %q", name, obstacle)
+		}
+	}
+}
+
+func TestAddressOfAPublishedPort(t *testing.T) {
+	i := fsm.Instance{Address: "[fd00::1]:20001", Ports: &fsm.PublishedPorts{{Container: 22, Node: 20002}, {Container: 80, Node: 20001}}}
+	for port, want := range map[int]string{0: "[fd00::1]:20001", 22: "[fd00::1]:20002", 80: "[fd00::1]:20001", 81: ""} {
+		if got := i.AddressOf(port); got != want {
+			t.Errorf("port %d: got %q, want %q", port, got, want)
+		}
+	}
+}
