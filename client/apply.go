@@ -35,6 +35,9 @@ type ApplyRequest struct {
 	// Uploads are the digests of artifacts that the client will upload before it applies. A plan assumes that they
 	// exist; an apply ignores this field.
 	Uploads []string `json:"uploads,omitempty"`
+	// Secrets are the names of secrets that the client will create before it applies. A plan assumes that they exist;
+	// an apply ignores this field.
+	Secrets []string `json:"secrets,omitempty"`
 	// Plan is the hash of a plan. If set, changes that differ from that plan are rejected.
 	Plan string `json:"plan,omitempty"`
 	// ChangeVolumes allows groups a version that drops or remounts a volume. No data is deleted.

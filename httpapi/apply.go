@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 
@@ -42,7 +43,7 @@ func planDescriptions(c *call) error {
 	if err != nil {
 		return err
 	}
-	plan, err := b.command.Preview(assumed, c.caller.Actor())
+	plan, err := b.command.Preview(assumed.AssumingSecrets(b.request.Secrets), c.caller.Actor())
 	if err != nil {
 		return b.locate(err)
 	}
@@ -189,8 +190,10 @@ func (b *batch) draft(c *call) (err error) {
 	switch {
 	case req.Prune && (len(req.Items) == 0 || len(req.Delete) > 0):
 		return invalidField("body", "", "prune", "requires items and cannot be combined with delete")
-	case len(req.Uploads) > len(req.Items) || slices.ContainsFunc(req.Uploads, func(d string) bool { return !fsm.ValidDigest(d) }):
-		return invalidField("body", "", "uploads", "must be digests of artifacts, at most one for each item")
+	case len(req.Uploads) > fsm.MaxApplied || slices.ContainsFunc(req.Uploads, func(d string) bool { return !fsm.ValidDigest(d) }):
+		return invalidField("body", "", "uploads", fmt.Sprintf("must be digests of artifacts, at most %d", fsm.MaxApplied))
+	case len(req.Secrets) > fsm.MaxApplied || slices.ContainsFunc(req.Secrets, func(name string) bool { return !fsm.ValidName(name) }):
+		return invalidField("body", "", "secrets", fmt.Sprintf("must be names of secrets, at most %d", fsm.MaxApplied))
 	case req.Prune && req.Plan == "" && c.route.write:
 		return invalidField("body", "", "plan", "is required with prune, so that only reviewed deletions are applied")
 	}

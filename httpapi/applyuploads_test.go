@@ -34,3 +34,19 @@ func TestOnlyAPlanAssumesUploads(t *testing.T) {
 		t.Error(response.Body)
 	}
 }
+
+func TestOnlyAPlanAssumesSecrets(t *testing.T) {
+	a := newClosed(t)
+	a.cluster.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: []byte("0123456789abcdef")}))
+	token := a.makeToken(`{"name":"ci","role":"deployer","groups":["shop*"]}`)
+
+	request := func(used, assumed string) string {
+		return `{"secrets":["` + assumed + `"],"items":[{"kind":"template","name":"shop",` +
+			`"fields":{"command":"@sample","secrets":{"KEY":{"secret":"` + used + `"}}}}]}`
+	}
+
+	want[fsm.Plan](t, a.do("POST", "/v1/plan", request("shop-key", "shop-key"), token), http.StatusOK)
+	problem(t, a.do("POST", "/v1/plan", request("bank-key", "bank-key"), token), http.StatusForbidden, fsm.Forbidden)
+	problem(t, a.do("POST", "/v1/plan", request("shop-key", "shop-other"), token), http.StatusNotFound, fsm.NotFound)
+	problem(t, a.do("POST", "/v1/apply", request("shop-key", "shop-key"), token), http.StatusNotFound, fsm.NotFound)
+}
