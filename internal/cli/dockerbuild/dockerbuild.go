@@ -1,0 +1,200 @@
+// Package dockerbuild builds and inspects images with the user's own docker command, so that its contexts, logins,
+// builders and .dockerignore files work as they do in a shell.
+package dockerbuild
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// ErrNoDocker is the error on a machine without the docker command.
+var ErrNoDocker = errors.New("building an image needs the docker command, which is not on PATH")
+
+// stopTimeout is how long docker has to clean up after an interrupt.
+const stopTimeout = 10 * time.Second
+
+// Options describe a build.
+type Options struct {
+	// Context is the directory to build.
+	Context string
+	// Dockerfile is a path, absolute or in Context, and Inline the text of one. Without both, Context has a Dockerfile.
+	Dockerfile, Inline string
+	// Target is the stage to build, and Platform is such as linux/arm64.
+	Target, Platform string
+	Args, Labels     map[string]string
+	// Name is that of the archive's file, without its extension; "image" by default.
+	Name string
+	// Progress gets docker's output; nil discards it.
+	Progress io.Writer
+}
+
+// Image is what an image says about itself.
+type Image struct {
+	ID, User string
+	// Ports are the TCP ports of its EXPOSE, and Volumes the paths of its VOLUME, in order.
+	Ports          []int
+	Volumes        []string
+	HasHealthCheck bool
+}
+
+// Built is an image that was built, with its archive.
+type Built struct {
+	Image
+	// Archive is the path of the output of docker save, until Close.
+	Archive string
+}
+
+// Close removes the archive. The image stays in the user's engine, as the cache of the next build.
+func (b *Built) Close() { _ = os.RemoveAll(filepath.Dir(b.Archive)) }
+
+// Build builds an image and saves it. The image gets no tag, so it replaces none of the user's.
+func Build(ctx context.Context, o Options) (*Built, error) {
+	dir, err := os.MkdirTemp("", "paceline-build-")
+	if err != nil {
+		return nil, err
+	}
+
+	b := &Built{Archive: filepath.Join(dir, filepath.Base(cmp.Or(o.Name, "image"))+".tar")}
+	if err := b.build(ctx, o, filepath.Join(dir, "id")); err != nil {
+		b.Close()
+		return nil, err
+	}
+	return b, nil
+}
+
+func (b *Built) build(ctx context.Context, o Options, idFile string) error {
+	cmd := command(ctx, o.arguments(idFile)...)
+	cmd.Stdout, cmd.Stderr = o.Progress, o.Progress
+	if o.Inline != "" {
+		cmd.Stdin = strings.NewReader(o.Inline)
+	}
+
+	// With an attestation, which has the time of the build, an unchanged build would be a new image.
+	cmd.Env = append([]string{"BUILDX_NO_DEFAULT_ATTESTATIONS=1"}, os.Environ()...)
+	if err := explain(ctx, cmd.Run(), "build", ""); err != nil {
+		return err
+	}
+
+	id, err := os.ReadFile(idFile) //archtest:ok docker has written it
+	if err != nil {
+		return fmt.Errorf("docker build has reported no image: %w", err)
+	}
+
+	var found bool
+	b.Image, found, err = Inspect(ctx, strings.TrimSpace(string(id)))
+	if err != nil {
+		return err
+	}
+	if !found {
+		return errors.New("the builder has not loaded the image into the engine; select the default one: docker buildx use default")
+	}
+
+	_, err = output(ctx, "save", "--output", b.Archive, b.ID)
+	return err
+}
+
+// arguments keeps each value in one word with its flag, so that none can pass for another flag.
+func (o Options) arguments(idFile string) []string {
+	args := []string{"build", "--iidfile=" + idFile}
+	add := func(flag, value string) {
+		if value != "" {
+			args = append(args, "--"+flag+"="+value)
+		}
+	}
+
+	switch {
+	case o.Inline != "":
+		add("file", "-")
+	case filepath.IsAbs(o.Dockerfile):
+		add("file", o.Dockerfile)
+	case o.Dockerfile != "":
+		add("file", filepath.Join(o.Context, o.Dockerfile))
+	}
+	add("target", o.Target)
+	add("platform", o.Platform)
+	for _, name := range slices.Sorted(maps.Keys(o.Args)) {
+		add("build-arg", name+"="+o.Args[name])
+	}
+	for _, name := range slices.Sorted(maps.Keys(o.Labels)) {
+		add("label", name+"="+o.Labels[name])
+	}
+	return append(args, "--", o.Context)
+}
+
+// inspection is the part of docker's description of an image that is read.
+type inspection struct {
+	ID     string
+	Config struct {
+		User                  string
+		ExposedPorts, Volumes map[string]struct{}
+		Healthcheck           struct{ Test []string }
+	}
+}
+
+// Inspect describes an image that the user's engine has. It pulls nothing.
+func Inspect(ctx context.Context, reference string) (img Image, found bool, err error) {
+	raw, err := output(ctx, "image", "inspect", "--", reference)
+	if err != nil && strings.Contains(strings.ToLower(err.Error()), "no such image") {
+		return Image{}, false, nil
+	}
+	if err != nil {
+		return Image{}, false, err
+	}
+
+	var list []inspection
+	if json.Unmarshal(raw, &list) != nil || len(list) != 1 {
+		return Image{}, false, errors.New("docker image inspect has not described one image")
+	}
+
+	config := list[0].Config
+	img = Image{ID: list[0].ID, User: config.User, Volumes: slices.Sorted(maps.Keys(config.Volumes)), HasHealthCheck: len(config.Healthcheck.Test) > 1}
+	for text := range config.ExposedPorts {
+		if port, err := strconv.Atoi(strings.TrimSuffix(text, "/tcp")); err == nil {
+			img.Ports = append(img.Ports, port)
+		}
+	}
+	slices.Sort(img.Ports)
+	return img, true, nil
+}
+
+func command(ctx context.Context, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, "docker", args...)
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	cmd.WaitDelay = stopTimeout
+	return cmd
+}
+
+func output(ctx context.Context, args ...string) ([]byte, error) {
+	var said bytes.Buffer
+	cmd := command(ctx, args...)
+	cmd.Stderr = &said
+
+	raw, err := cmd.Output()
+	return raw, explain(ctx, err, args[0], strings.TrimSpace(said.String()))
+}
+
+// explain describes the failure of a docker command, with what it has printed if the user has not seen that.
+func explain(ctx context.Context, err error, verb, said string) error {
+	switch {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case errors.Is(err, exec.ErrNotFound):
+		return ErrNoDocker
+	}
+	return fmt.Errorf("docker %s failed: %.500s", verb, cmp.Or(said, err.Error()))
+}
