@@ -3,6 +3,8 @@
 // A socket of package net never blocks, but the runtime treats each call as if it might: it wakes
 // its monitor thread, which then looks every 20 µs for a call to take the processor from. A busy
 // node that sends small messages spends about a tenth of its time on that (ADR 26).
+//
+// A [Set] keeps listening sockets open from one server to the next.
 package socket
 
 import "net"
