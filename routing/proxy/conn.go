@@ -102,6 +102,10 @@ func (c *conn) serve() {
 		if !c.p.dispatch(&c.party, c, c.w, &c.quota) || c.w.req.Close {
 			return
 		}
+		if c.p.retired.Load() { // the response began before that, and has not announced it
+			c.mustLinger = true
+			return
+		}
 	}
 }
 

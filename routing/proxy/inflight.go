@@ -13,6 +13,9 @@ import (
 // routed reports whether the proxy may still send the instance new requests: it is running, or it drains
 // and still has sticky sessions. Once routed is false and requests is 0, the instance can stop without loss.
 func (p *Proxy) InFlight(instance string) (requests int, routed bool) {
+	earlier := p.predecessors()
+	requests, routed = earlier.Instances[instance].Requests, earlier.Instances[instance].Routed || earlier.IsUnknown
+
 	p.plans.mu.Lock()
 	defer p.plans.mu.Unlock()
 

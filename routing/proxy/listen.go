@@ -62,12 +62,13 @@ func (s *ports) openFixed() error {
 		if want.kind == kindHTTPS {
 			config = tlsListenConfig()
 		}
-		nl, err := config.Listen(s.p.life, "tcp", want.addr)
+		at := endpoint{kind: want.kind, port: routing.Shared, protocol: fsm.ProtocolHTTP}
+		nl, err := s.p.listenAt(at, want.addr, func() (net.Listener, error) { return config.Listen(s.p.life, "tcp", want.addr) })
 		if err != nil {
 			s.closeFixed()
 			return fixedListenError(want.kind, want.addr, err)
 		}
-		s.fixed[want.kind] = &listener{p: s.p, l: nl, endpoint: endpoint{kind: want.kind, port: routing.Shared, protocol: fsm.ProtocolHTTP}}
+		s.fixed[want.kind] = &listener{p: s.p, l: nl, endpoint: at}
 	}
 	return nil
 }

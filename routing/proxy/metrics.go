@@ -187,12 +187,14 @@ func (p *Proxy) Sample(node string, push func(group, instance, metric string, va
 		return
 	}
 	pending, isUpgrading := p.pending(), p.cfg.Cluster.State().Level() < fsm.LevelAutoscaling
+	earlier := p.predecessors().Instances
 	for _, t := range pl.targets {
 		t.arrivals.mark(now)
 		t.markOutcomes(now)
 		share := t.waitingShare()
 		for _, u := range t.all {
 			total, inFlight := u.stats.requests.Load(), float64(u.stats.inflight.Load())
+			inFlight += float64(earlier[u.id].Requests + earlier[u.id].Streams)
 			if share > 0 && slices.Contains(t.ups, u) {
 				inFlight += share
 			}

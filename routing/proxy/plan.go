@@ -61,6 +61,7 @@ type planner struct {
 	mu       sync.Mutex // held while a plan is made
 	services map[string]*service
 	departed []*instance // in no plan any more, but with something in flight
+	followed *Endpoints  // nil while the state itself is followed
 }
 
 // targets returns the targets of the newest plan, by group.
@@ -196,7 +197,7 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 		svc.arrivals.mark(p.clock.now())
 		p.services[g.Name] = svc
 	}
-	stamp := targetStamp{nodes: n.nodesSum, ejected: svc.ejected.Load(), comparison: s.Comparison(g.Name)}
+	stamp := targetStamp{nodes: n.nodesSum, ejected: svc.ejected.Load(), comparison: s.Comparison(g.Name), followed: p.followed}
 	if row, ok := s.ServiceIndexes.Get(g.Name); ok {
 		stamp.index = row.Index
 	}
@@ -210,6 +211,9 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 	t.hash = newHashSource(&t.spec)
 	t.hsts = hstsValue(t.spec.HTTPS)
 	t.exposure = exposureOf(&t.spec, before)
+	if p.isRestricted(g) {
+		t.exposure.end()
+	}
 	usable, steady := p.findUpstreams(s, t, before)
 	usable, steady = t.withoutDownNodes(usable, steady)
 	if t.spec.Stickiness.Strategy != fsm.StickyHash { // its sessions would move there and back
@@ -226,7 +230,7 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 // and not ejected, and all that do not drain.
 func (p *planner) findUpstreams(s *fsm.State, t, before *target) (usable, steady []*upstream) {
 	now := p.clock.now()
-	for _, i := range s.InstancesOf(t.group) {
+	for _, i := range p.instancesOf(s, t.group) {
 		e, ok := i.Endpoint()
 		if !ok {
 			continue

@@ -110,15 +110,18 @@ func (s *ports) listen(e endpoint) error {
 }
 
 func (s *ports) bind(e endpoint) (net.Listener, error) {
-	if e.device != "" {
-		return listenOnDevice(s.p.life, netip.AddrPortFrom(e.addr, uint16(e.port)), e.device)
-	}
-
 	host, _, _ := net.SplitHostPort(s.p.cfg.Addr)
 	if e.kind == kindInternal {
 		host = e.addr.String()
 	}
-	return new(net.ListenConfig).Listen(s.p.life, "tcp", net.JoinHostPort(host, strconv.Itoa(e.port)))
+	addr := net.JoinHostPort(host, strconv.Itoa(e.port))
+
+	return s.p.listenAt(e, addr, func() (net.Listener, error) {
+		if e.device != "" {
+			return listenOnDevice(s.p.life, netip.AddrPortFrom(e.addr, uint16(e.port)), e.device)
+		}
+		return new(net.ListenConfig).Listen(s.p.life, "tcp", addr)
+	})
 }
 
 // each calls do for every listener. s.mu is held.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"log/slog"
+	"net"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -54,6 +55,11 @@ type Config struct {
 	Connections int
 	// Buffers holds the request bodies of services with bufferRequests.
 	Buffers BufferConfig
+	// Listen, if given, is asked for every listener. It returns what open does, or a socket that an
+	// earlier proxy has had under that name and address; see [Proxy.Retire].
+	Listen func(name, addr string, open func() (net.Listener, error)) (net.Listener, error)
+	// Predecessors returns what those earlier proxies still have open; nil for none.
+	Predecessors func() Usage
 	// Registerer takes the metrics; nil for none.
 	Registerer prometheus.Registerer
 	Logger     *slog.Logger
@@ -78,9 +84,11 @@ type Proxy struct {
 	stats   proxyCounters
 
 	notReady atomic.Bool
+	retired  atomic.Bool // no further request is accepted
 	contact  firstContact
 	// starting keeps Run from starting goroutines once Shutdown waits for them.
 	starting sync.Mutex
+	started  bool
 	// stopping guards quiet, which only Finish and Shutdown use.
 	stopping sync.Mutex
 	quiet    map[*conn]quietness
@@ -195,19 +203,24 @@ func (p *Proxy) PortErrors() map[int]string { return p.ports.problems() }
 // Run routes until ctx ends, then until Shutdown has ended the connections.
 // The first plan is made before the first connection is accepted.
 func (p *Proxy) Run(ctx context.Context) {
-	if p.start() {
+	if p.Start() {
 		routing.Follow(ctx, p.cfg.Cluster, func(*fsm.State) { p.plans.replanNow() })
 	}
 }
 
-// start begins to accept connections. It reports false if the proxy was shut down first.
-func (p *Proxy) start() bool {
+// Start opens the services' ports and begins to accept connections, unless it has done so. Run calls it too.
+// It reports false if the proxy was shut down first.
+func (p *Proxy) Start() bool {
 	p.starting.Lock()
 	defer p.starting.Unlock()
 	if p.life.Err() != nil {
 		return false
 	}
+	if p.started {
+		return true
+	}
 
+	p.started = true
 	p.plans.replanNow()
 	p.h2.start()
 	for _, l := range p.ports.fixed {

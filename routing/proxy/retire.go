@@ -1,0 +1,115 @@
+package proxy
+
+import (
+	"context"
+	"fmt"
+	"net"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+)
+
+// In an upgrade in place, two proxies share the listening sockets for a moment. The older one then retires: it keeps
+// its connections, but its state is frozen, so it soon accepts no request any more.
+//
+//	serving ── Retire ──► listeners closed, no keep-alive ── timing.drain ──► retired: only what is under way ──► Shutdown
+
+// Usage is what a proxy has open. Proxies of different versions exchange it.
+type Usage struct {
+	Connections int `json:"connections"`
+	// MemoryBytes is what the proxy's process occupies. [Proxy.Usage] leaves it to the caller.
+	MemoryBytes int64 `json:"memoryBytes"`
+	// IsUnknown stands for a proxy that has not reported yet, and may use any instance.
+	IsUnknown bool `json:"-"`
+	// Instances has those that are in use or routed to, by ID.
+	Instances map[string]InstanceUsage `json:"instances"`
+}
+
+// InstanceUsage is what a proxy has open at one instance.
+type InstanceUsage struct {
+	// Requests and Routed are as in [Proxy.InFlight]. Streams are tunnels, TCP connections and event streams.
+	Requests int  `json:"requests,omitempty"`
+	Routed   bool `json:"routed,omitempty"`
+	Streams  int  `json:"streams,omitempty"`
+}
+
+// Usage returns what the proxy has open, without that of [Config].Predecessors.
+func (p *Proxy) Usage() Usage {
+	usage := Usage{Connections: p.conns.len(), Instances: map[string]InstanceUsage{}}
+	add := func(i *instance, isRouted bool) {
+		sum := usage.Instances[i.id]
+		sum.Requests += i.requestsInFlight()
+		sum.Streams += int(i.streams.Load())
+		sum.Routed = sum.Routed || isRouted
+		usage.Instances[i.id] = sum
+	}
+
+	p.plans.mu.Lock()
+	defer p.plans.mu.Unlock()
+	for _, i := range p.plans.departed {
+		add(i, false)
+	}
+	for _, t := range p.plans.targets() {
+		for _, u := range t.all {
+			add(u.instance, !u.Draining)
+		}
+	}
+	return usage
+}
+
+// predecessors returns what the retiring proxies of this node have open.
+func (e *env) predecessors() Usage {
+	if e.cfg.Predecessors == nil {
+		return Usage{}
+	}
+	return e.cfg.Predecessors()
+}
+
+// Retire leaves the listening sockets to another proxy that has them too, and returns when the last connection or ctx
+// has ended. Requests under way, tunnels and streams go on; Shutdown ends those that are left.
+func (p *Proxy) Retire(ctx context.Context) {
+	p.ports.drain()
+	async.Sleep(ctx, p.timing.drain)
+	p.awaitFirstRequests(ctx)
+
+	p.wg.Go(func() { _ = p.h2.shutdown(p.life) }) // sends GOAWAY; its error says only that streams were left
+	p.retired.Store(true)
+	p.conns.wait(ctx)
+}
+
+// awaitFirstRequests gives clients that are still in their handshake the time to send a request.
+func (p *Proxy) awaitFirstRequests(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, p.timing.head)
+	defer cancel()
+
+	for {
+		isAwaited := false
+		p.conns.each(func(c *conn) {
+			isAwaited = isAwaited || (c.l.protocol != fsm.ProtocolTCP && c.requests.begun.Load() == 0)
+		})
+		if !isAwaited || !async.Sleep(ctx, 10*shutdownPoll) {
+			return
+		}
+	}
+}
+
+// socketName identifies an endpoint to [Config].Listen. Later versions must keep these names.
+func (e endpoint) socketName() string {
+	switch {
+	case e.kind == kindHTTP:
+		return "proxy http"
+	case e.kind == kindHTTPS:
+		return "proxy https"
+	case e.kind == kindInternal:
+		return fmt.Sprintf("proxy internal %s:%d device %d", e.addr, e.port, e.deviceIndex)
+	}
+	return fmt.Sprintf("proxy public %d", e.port)
+}
+
+// listenAt opens the socket of an endpoint, or takes it over.
+func (e *env) listenAt(at endpoint, addr string, open func() (net.Listener, error)) (net.Listener, error) {
+	if e.cfg.Listen == nil {
+		return open()
+	}
+	return e.cfg.Listen(at.socketName(), addr, open)
+}
