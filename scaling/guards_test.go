@@ -129,6 +129,26 @@ func TestTheFirstCollectionLooksBackOneInterval(t *testing.T) {
 	})
 }
 
+func TestANodeThatIsBeingUpgradedGetsAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFleet(t)
+		row, _ := c.State().Nodes.Get("n2")
+		c.must(t, fsm.NodeStopping{Node: "n2", Incarnation: row.Incarnation, Grace: fsm.Duration(time.Minute), Serving: true})
+		c.with(func() { c.dead["n2"] = true })
+		w := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{}, c, c)
+		loops(t, func(ctx context.Context) { _ = w.Run(ctx, 1) })
+
+		elapse(59 * time.Second)
+		if c.proposed("NodeDown") != 0 {
+			t.Error("declared down before the minute was over")
+		}
+		elapse(2 * time.Second)
+		if n := c.proposed("NodeDown"); n != 1 {
+			t.Errorf("NodeDown proposed %d times, want 1", n)
+		}
+	})
+}
+
 // TestAnUnknownNodeThatTurnsSilent: an hour of knowing nothing is not an hour
 // of silence.
 func TestAnUnknownNodeThatTurnsSilent(t *testing.T) {

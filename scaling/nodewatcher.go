@@ -19,7 +19,8 @@ type NodeWatcherConfig struct {
 	Confirm time.Duration
 	// ConfirmSlow replaces Confirm for a node of which nothing is known (it
 	// never came back after the leader's own start), and while more than half
-	// of the nodes look silent: then the fault is more likely in the view.
+	// of the nodes look silent: then the fault is more likely in the view. It also holds
+	// for a node that has announced an upgrade in place.
 	ConfirmSlow time.Duration
 	// Witness checks the instances of silent nodes. Those that respond are retained; without it, none is.
 	Witness Witness
@@ -116,7 +117,7 @@ func (w *NodeWatcher) declare(ctx context.Context, s *fsm.State, silent map[stri
 	}
 	for name, sus := range silent {
 		needed := w.cfg.Confirm
-		if !sus.known || len(silent)*2 > up {
+		if !sus.known || len(silent)*2 > up || isUpgrading(s, name) {
 			needed = w.cfg.ConfirmSlow
 		}
 		quiet := time.Since(sus.since)
@@ -138,6 +139,12 @@ func (w *NodeWatcher) declare(ctx context.Context, s *fsm.State, silent map[stri
 		w.cfg.Metrics.nodesDown.Inc()
 		w.cfg.Log.Warn("node declared down", "peer", name, "reason", reason, "responding_instances", len(responding))
 	}
+}
+
+// isUpgrading reports whether a node has announced an upgrade in place, during which its proxy and instances serve.
+func isUpgrading(s *fsm.State, name string) bool {
+	n, exists := s.Nodes.Get(name)
+	return exists && !n.Stopping && !n.GraceUntil.IsZero()
 }
 
 // endRetention gives up the instances of down nodes that have ceased to respond.

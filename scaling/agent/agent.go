@@ -116,6 +116,8 @@ type Agent struct {
 	wg      sync.WaitGroup
 	mu      sync.Mutex
 	workers map[string]*worker
+	// runsHeld is closed when runs may begin again; nil while they may.
+	runsHeld chan struct{}
 }
 
 // New returns an agent that does nothing until it is Run.

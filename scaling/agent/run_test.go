@@ -40,3 +40,30 @@ func TestARunEndsWhileItsNodeRestarts(t *testing.T) {
 		})
 	}
 }
+
+func TestHeldRunsBeginAfterTheRelease(t *testing.T) {
+	inBubble(t, func(t *fsm.Template) { t.Driver, t.Command = "process", "/web" }, func(w *world) {
+		w.stop()
+		w.driver = fake.New("process", fake.Hooks{})
+		w.drivers = []driver.Driver{w.driver}
+		w.start()
+		expect := func(state fsm.RunState, own int) {
+			t.Helper()
+			w.pass(time.Second)
+			if r := w.State().RunByInstance("r1"); r.State != state || len(w.agent.OwnRuns()) != own {
+				t.Errorf("the run is %s and the agent has %q, want %s and %d", r.State, w.agent.OwnRuns(), state, own)
+			}
+		}
+
+		release := w.agent.HoldRuns()
+		w.Must(fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/migrate"}}},
+			fsm.PlaceRun{Group: "web", Run: 1, Term: 1, Launch: fsm.Launch{ID: "r1", Node: "n1"}})
+		expect(fsm.RunPlanned, 0)
+
+		release()
+		expect(fsm.RunRunning, 1)
+
+		w.driver.End("r1", driver.Exit{Known: true}, "")
+		expect(fsm.RunSucceeded, 0)
+	})
+}

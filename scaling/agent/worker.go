@@ -66,6 +66,8 @@ type worker struct {
 	once     *fsm.Run
 	exitCode *int
 	notBegun bool
+	// isOwnRun is set once this agent begins the run. The agent's mu guards it.
+	isOwnRun bool
 	// client is that of an interactive run. wasStopped is set before a run gets its stop signal.
 	client     atomic.Pointer[runClient]
 	wasStopped atomic.Bool
@@ -148,6 +150,10 @@ func (w *worker) claimAndStart(ctx context.Context) (driver.Status, bool) {
 // so that one whose claim never came through, because it was replaced or the
 // node was declared dead, is not launched at all.
 func (w *worker) claim(ctx context.Context) bool {
+	if w.once != nil && !w.admitRun(ctx) {
+		return false
+	}
+
 	w.report(fsm.InstanceReport{State: fsm.Starting, TokenSHA256: w.makeToken()})
 	for w.row() != nil && w.row().State == fsm.Planned {
 		select {
