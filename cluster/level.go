@@ -56,6 +56,12 @@ func (w *writes) allowedLevel() (level int, holders []string) {
 	return level, holders
 }
 
+// AllowFeatureLevel raises the level that [Config].HoldFeatureLevel holds. It cannot lower it.
+func (p *presence) AllowFeatureLevel(level int) {
+	p.dir.setSelf(func(i *peerInfo) { i.Level = max(i.Level, min(level, fsm.NewestLevel)) })
+	p.gossip.announce()
+}
+
 // recordLevel keeps the state's feature level in the identity file, so that a version which does
 // not know the level refuses the data directory before it opens anything in it.
 func (p *presence) recordLevel(ctx context.Context) {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/credentials"
 	"github.com/pacelinehq/paceline/internal/node/memlimit"
+	"github.com/pacelinehq/paceline/internal/node/upgrade"
 )
 
 // agentFlagGroups are the headings of the agent's help.
@@ -51,7 +51,8 @@ func agentCommand(version string, added []*config.AddedServer) *cobra.Command {
 Start every founding node with the same --bootstrap-expect and --join; no node
 is special. Stopping a node does not remove it from the cluster: it transfers
 leadership, leaves its instances running, and adopts them again when it
-restarts. To remove a node permanently, use "paceline node leave".
+restarts. To remove a node permanently, use "paceline node leave". To change
+its binary without dropping a connection, use "paceline upgrade".
 
 Every flag can also be set with an environment variable (--data-dir becomes
 PACELINE_DATA_DIR) or with a key of the same name in the --config YAML file.
@@ -102,12 +103,17 @@ func runAgent(ctx context.Context, cfg config.Config, warnings []string) (err er
 	for _, w := range warnings {
 		cfg.Logger.Warn(w)
 	}
+	predecessor, _ := ctx.Value(predecessorKey{}).(*upgrade.Predecessor)
+	p := upgrade.NewProcess(cfg, predecessor)
+	if err := p.AwaitTurn(); err != nil {
+		return err
+	}
+
 	ctx, cancel := signal.NotifyContext(ctx, syscall.SIGTERM, os.Interrupt)
 	defer cancel()
 	memlimit.Detect().LimitRuntime()
-	var running atomic.Pointer[node.Node]
 	go tuneGC(ctx, func() bool {
-		n := running.Load()
+		n := p.Node()
 		return n != nil && n.IsCopyingShards()
 	})
 	_ = node.Prioritise() // most nodes may not, and run as any program does
@@ -118,19 +124,17 @@ func runAgent(ctx context.Context, cfg config.Config, warnings []string) (err er
 	if ctx.Err() != nil {
 		return nil
 	}
-	n, err := node.New(cfg, node.Environment{})
-	if err != nil {
-		return err
-	}
+
 	hup := make(chan os.Signal, 1)
 	signal.Notify(hup, syscall.SIGHUP)
 	defer signal.Stop(hup)
-	if err := n.Start(ctx); err != nil {
+	if err := p.Start(ctx, cfg); err != nil {
 		return err
 	}
-	notify("READY=1")
+	defer p.Close()
+
 	for {
-		running.Store(n)
+		n := p.Node()
 		select {
 		case <-hup:
 			if err := n.Reload(); err != nil {
@@ -140,12 +144,16 @@ func runAgent(ctx context.Context, cfg config.Config, warnings []string) (err er
 			if !errors.Is(err, node.ErrRestart) {
 				return withStop(n, err)
 			}
-			if n, err = n.Restart(ctx); err != nil {
+			if err := p.Restart(ctx); err != nil {
+				return err
+			}
+		case call := <-p.Calls():
+			if hasEnded, err := p.Upgrade(ctx, call); hasEnded {
 				return err
 			}
 		case <-ctx.Done():
 			cancel() // a second signal ends the process at once
-			notify("STOPPING=1")
+			p.Stopping()
 			return withStop(n, nil)
 		}
 	}

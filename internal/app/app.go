@@ -5,6 +5,7 @@ package app
 
 import (
 	"context"
+	"io"
 	"os"
 	"runtime"
 
@@ -16,7 +17,11 @@ import (
 	"github.com/pacelinehq/paceline/internal/instance/resumer"
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/internal/node/config"
+	"github.com/pacelinehq/paceline/internal/node/upgrade"
 )
+
+// predecessorKey is the key of the [*upgrade.Predecessor] in the context of an agent that takes over.
+type predecessorKey struct{}
 
 // Main runs the program with the arguments of the process and returns its exit
 // code. `paceline agent` runs the added servers, too.
@@ -24,6 +29,7 @@ func Main(version string, added ...*config.AddedServer) int {
 	instancelog.InitWriter()
 	resumer.Init()
 	node.InitProbe()
+	upgrade.InitLauncher()
 
 	ctx, args := context.Background(), os.Args[1:]
 	// Nodes start many samples: they skip the making of the command tree.
@@ -33,6 +39,12 @@ func Main(version string, added ...*config.AddedServer) int {
 
 	o := cli.Options{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Version: buildVersion(version)}
 	o.OmitVerbs = len(args) > 0 && args[0] == "agent"
+
+	predecessor, args := upgrade.Inherit(args)
+	if predecessor != nil {
+		ctx = context.WithValue(ctx, predecessorKey{}, predecessor)
+		o.Err = io.MultiWriter(o.Err, predecessor) // so that the upgrade's command shows why this one has failed
+	}
 	return cli.Run(ctx, newRoot(o, added...), args)
 }
 
@@ -42,11 +54,12 @@ func newRoot(o cli.Options, added ...*config.AddedServer) *cobra.Command {
 	root := cli.New(o)
 
 	agent, dev, demo, recovery := agentCommand(o.Version, added), devCommand(o.Version), demoCommand(), recoverCommand()
+	inPlace := upgradeCommand(o.Version)
 	if runtime.GOOS == "windows" {
-		refuseOnWindows(agent, dev, demo, recovery)
+		refuseOnWindows(agent, dev, demo, recovery, inPlace)
 	}
 
-	root.AddCommand(agent, keygenCommand(), dev, demo, recovery, sampleCommand())
+	root.AddCommand(agent, keygenCommand(), dev, demo, recovery, inPlace, sampleCommand())
 	groupCommands(root)
 	return root
 }

@@ -52,7 +52,7 @@ var exceptions = []struct{ commands, lacks, reason string }{
 
 	{"agent dev sample ui", "JSON", "a server, which has no result"},
 	{"demo demo.compose demo.fleet demo.locks demo.shards", "JSON", "a presentation for people"},
-	{"recover", "JSON", "it has JSON as keygen does, but cannot run here without the data directory of a node"},
+	{"recover upgrade", "JSON", "it has JSON as keygen does, but cannot run here without the data directory of a node"},
 	{"exec session.data.get", "JSON", "the output is the user's own, byte for byte"},
 }
 

@@ -15,7 +15,7 @@ func (n *Node) listenAdded() error {
 		if a.Addr == config.Off {
 			continue
 		}
-		l, err := net.Listen("tcp", a.Addr)
+		l, err := n.env.Sockets.Listen(a.Flag, a.Addr, func() (net.Listener, error) { return net.Listen("tcp", a.Addr) })
 		if err != nil {
 			return config.ListenError(a.Use+" address", a.Flag, a.Addr, err)
 		}

@@ -32,7 +32,7 @@ func (n *Node) newDNS() error {
 	if err != nil {
 		return err
 	}
-	pc, l, err := discovery.Listen(context.Background(), n.cfg.DNSAddr)
+	pc, l, err := n.listenDNS()
 	if err != nil {
 		return config.ListenError("DNS address", "dns-addr", n.cfg.DNSAddr, err)
 	}
@@ -40,12 +40,36 @@ func (n *Node) newDNS() error {
 	return nil
 }
 
+// listenDNS opens the address for UDP and TCP, or takes both over.
+func (n *Node) listenDNS() (net.PacketConn, net.Listener, error) {
+	var opened net.PacketConn
+	l, err := n.env.Sockets.Listen("dns tcp", n.cfg.DNSAddr, func() (l net.Listener, err error) {
+		opened, l, err = discovery.Listen(context.Background(), n.cfg.DNSAddr)
+		return l, err
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+
+	pc, err := n.env.Sockets.ListenPacket("dns udp", l.Addr().String(), func() (net.PacketConn, error) {
+		if opened != nil {
+			return opened, nil
+		}
+		return net.ListenPacket("udp", l.Addr().String())
+	})
+	if err != nil {
+		_ = l.Close()
+		return nil, nil, err
+	}
+	return pc, l, nil
+}
+
 // startDNS begins to answer.
 func (n *Node) startDNS() {
 	if n.dns == nil {
 		return
 	}
-	n.wg.Go(func() {
+	n.dataPlane.Go(func() {
 		if err := n.dns.Serve(n.dns.packets, n.dns.conns); err != nil {
 			n.fail(fmt.Errorf("the DNS server stopped: %w", err))
 		}

@@ -80,6 +80,14 @@ type Environment struct {
 	// WrapStore does the same for the store.
 	WrapStore func(store.Cluster) store.Cluster
 
+	// Sockets gives the node its listeners, and Takeover says that another node still serves on them.
+	Sockets  *socket.Set
+	Takeover *Takeover
+	// Predecessors returns what the nodes that this one has replaced still have open.
+	Predecessors func() proxy.Usage
+	// Collectors add to the node's metrics.
+	Collectors []prometheus.Collector
+
 	// diskRestartDelay is what the earlier nodes of this process have learnt about its disk.
 	diskRestartDelay time.Duration
 }
@@ -129,6 +137,7 @@ type Node struct {
 	added      map[*config.AddedServer]net.Listener // of those that are on
 	certs      *credentials.Certificates
 	access     *credentials.Access
+	localToken string
 
 	diagnostics diagnostics
 	routes      routes // at the start, if the node detects its address
@@ -140,6 +149,11 @@ type Node struct {
 	stop       context.CancelFunc
 	wg         sync.WaitGroup
 	failed     chan error
+
+	// The data plane has goroutines of its own, because it outlasts the rest in an upgrade in place.
+	stopSessions context.CancelFunc
+	dataPlane    sync.WaitGroup
+	relay        atomic.Pointer[Relay] // set once the node has yielded
 }
 
 // New makes a node. It opens its data directory and listens on its API
@@ -166,7 +180,7 @@ func New(cfg config.Config, env Environment) (n *Node, err error) {
 		}
 	}()
 	if !env.NoAPI {
-		if n.listen, err = socket.Listen(cfg.APIAddr); err != nil {
+		if n.listen, err = env.Sockets.ListenDirect("api", cfg.APIAddr); err != nil {
 			return nil, config.ListenError("API address", "api-addr", cfg.APIAddr, err)
 		}
 		n.cfg.APIAddr = n.listen.Addr().String()
@@ -191,6 +205,7 @@ func (n *Node) newCluster() (err error) {
 	}
 	if !n.env.NoAPI {
 		n.reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+		n.reg.MustRegister(n.env.Collectors...)
 	}
 	timing := cluster.LAN()
 	if n.cfg.Profile == "wan" {
@@ -221,7 +236,7 @@ func (n *Node) newCluster() (err error) {
 		PeerAddr: n.cfg.PeerAddr, GossipAddr: n.cfg.GossipAddr,
 		AdvertisePeer: n.cfg.Advertise, AdvertiseGossip: n.cfg.Advertise, APIAddr: n.cfg.AdvertisedAPI(),
 		BootstrapExpect: n.cfg.BootstrapExpect, Join: n.cfg.Join,
-		NonVoter: n.cfg.NonVoter, MaxVoters: n.cfg.MaxVoters, DeadVoterGrace: n.cfg.DeadNodeGrace, HoldFeatureLevel: n.cfg.HoldFeatureLevel, Keys: keys,
+		NonVoter: n.cfg.NonVoter, MaxVoters: n.cfg.MaxVoters, DeadVoterGrace: n.cfg.DeadNodeGrace, HoldFeatureLevel: n.heldLevel(), Keys: keys,
 		Timing: timing, LogStore: n.cfg.LogStore, OnOldLog: n.holdVolumes, DiskRestartDelay: n.env.diskRestartDelay,
 		Logger: n.base, Metrics: n.reg, Network: n.env.Network, Storage: n.env.Storage, Clock: n.env.Clock,
 	}
@@ -319,7 +334,11 @@ func (n *Node) newAPI() (err error) {
 	if err := n.certs.Load(); err != nil {
 		return err
 	}
-	own, err := credentials.NewLocalToken(&n.cfg, n.log)
+	localToken := credentials.NewLocalToken
+	if n.env.Takeover != nil { // clients that wait have read it already
+		localToken = credentials.KeepLocalToken
+	}
+	n.localToken, err = localToken(&n.cfg, n.log)
 	if err != nil {
 		return err
 	}
@@ -332,7 +351,7 @@ func (n *Node) newAPI() (err error) {
 		Output: n.remote.output.Of, Actual: n.actual, InstanceUsage: n.remote.usage.Of,
 		Ready: n.ready, Metrics: n, Logs: n.remote.logs, Traffic: n.remote.traffic, Heartbeats: n.remote.heartbeats, Sessions: n.sessions,
 		Keys: n.Keys(), Jobs: n.Jobs(), Inviter: credentials.Inviter{Cluster: n.cluster, Config: &n.cfg}, Secrets: n.cluster, Registerer: n.reg, Gatherer: n.reg,
-		TokenFile: n.cfg.TokenFile, OwnToken: own, Open: n.access.IsOpen, Authority: authority,
+		TokenFile: n.cfg.TokenFile, OwnToken: n.localToken, Open: n.access.IsOpen, Authority: authority,
 		Secure:      n.access.SecureHTTP,
 		Consoles:    n.remote.consoles,
 		Notifiers:   n.newSender(),
@@ -358,18 +377,42 @@ func (n *Node) newAPI() (err error) {
 	return err
 }
 
-// Start joins the cluster and begins to work. It returns at once; what goes
-// wrong later arrives at Failed.
+// Start joins the cluster and begins to work. It returns at once, or in a takeover when the
+// node has caught up; what goes wrong later arrives at Failed. When it fails nothing is left open.
 func (n *Node) Start(ctx context.Context) error {
 	run, stop := context.WithCancel(context.WithoutCancel(ctx))
 	n.stop = stop
 	if err := n.cluster.Start(ctx); err != nil {
 		stop()
+		n.close()
 		return err
 	}
 	for _, door := range n.insecure() {
 		n.log.Log(ctx, n.doorLevel(), "INSECURE: "+door)
 	}
+	if n.store != nil {
+		n.wg.Go(func() { n.store.Run(run) })
+	}
+	if n.trail != nil {
+		n.wg.Go(func() { n.trail.Run(run) })
+	}
+	n.wg.Go(func() { n.watchCluster(run) })
+	n.wg.Go(func() { n.keepRegistered(run) })
+
+	if n.env.Takeover != nil {
+		if err := n.catchUp(ctx); err != nil {
+			stop()
+			n.wg.Wait()
+			n.close()
+			return err
+		}
+	}
+	n.serve(run)
+	return nil
+}
+
+// serve starts the servers and the agent.
+func (n *Node) serve(run context.Context) {
 	n.startTraffic(run)
 	n.startDiagnostics(run)
 	n.startDNS()
@@ -386,12 +429,6 @@ func (n *Node) Start(ctx context.Context) error {
 	if n.cfg.DebugAddr != "" {
 		n.wg.Go(func() { n.serveProfiles(run) })
 	}
-	if n.store != nil {
-		n.wg.Go(func() { n.store.Run(run) })
-	}
-	if n.trail != nil {
-		n.wg.Go(func() { n.trail.Run(run) })
-	}
 	if n.artifacts != nil {
 		n.wg.Go(func() { n.artifacts.Run(run) })
 	}
@@ -399,9 +436,7 @@ func (n *Node) Start(ctx context.Context) error {
 		n.wg.Go(func() { n.history.Run(run) })
 	}
 	n.wg.Go(func() { n.monitor.Run(run) })
-	n.wg.Go(func() { n.watchCluster(run) })
 	n.wg.Go(func() { n.endOpenTimes(run) })
-	n.wg.Go(func() { n.keepRegistered(run) })
 	if detectsAddress(&n.cfg) {
 		n.wg.Go(func() { n.keepAddress(run) })
 	}
@@ -413,7 +448,6 @@ func (n *Node) Start(ctx context.Context) error {
 			n.fail(fmt.Errorf("the agent stopped: %w", err))
 		}
 	})
-	return nil
 }
 
 // doorLevel is how loudly the log tells of open doors: one that was left open on purpose for
@@ -479,13 +513,13 @@ func (n *Node) Restart(ctx context.Context) (*Node, error) {
 		n.log.Warn("the node did not shut down gracefully", "err", err)
 	}
 	env := n.env
+	env.Takeover = nil
 	env.diskRestartDelay = n.nextDiskRestartDelay()
 	next, err := New(cfg, env)
 	if err != nil {
 		return nil, err
 	}
 	if err := next.Start(ctx); err != nil {
-		next.close()
 		return nil, err
 	}
 	return next, nil

@@ -9,7 +9,6 @@ import (
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/sys/secureport"
-	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/sharding/resp"
 )
 
@@ -40,7 +39,7 @@ func (n *Node) newRedis() error {
 		if *port.addr == config.Off {
 			continue
 		}
-		l, err := socket.Listen(*port.addr)
+		l, err := n.env.Sockets.ListenDirect(port.flag, *port.addr)
 		if err != nil && n.cfg.IsImplicit(port.flag) {
 			n.log.Warn("Redis listener disabled: cannot listen on its default address; set another with the flag", "flag", "--"+port.flag, "error", err)
 			*port.addr = config.Off

@@ -73,10 +73,7 @@ func (n *Node) announceStop(ctx context.Context) time.Time {
 	if !needsRerouting && grace == 0 {
 		return delayed
 	}
-	err := within(fsm.WithActor(ctx, "node "+n.cfg.Name), announceTimeout, func(ctx context.Context) error {
-		_, err := n.cluster.Propose(ctx, fsm.NodeStopping{Node: n.cfg.Name, Incarnation: n.row.Incarnation, Grace: fsm.Duration(grace)})
-		return err
-	})
+	err := n.announce(ctx, fsm.NodeStopping{Grace: fsm.Duration(grace)})
 	if err != nil {
 		n.log.Warn("cannot announce the stop; other nodes keep using this node's instances", "err", err)
 	}
@@ -84,6 +81,15 @@ func (n *Node) announceStop(ctx context.Context) time.Time {
 		return delayed
 	}
 	return time.Now().Add(max(rerouteTime, time.Until(delayed)))
+}
+
+// announce proposes the stop of this process.
+func (n *Node) announce(ctx context.Context, stop fsm.NodeStopping) error {
+	stop.Node, stop.Incarnation = n.cfg.Name, n.row.Incarnation
+	return within(fsm.WithActor(ctx, "node "+n.cfg.Name), announceTimeout, func(ctx context.Context) error {
+		_, err := n.cluster.Propose(ctx, stop)
+		return err
+	})
 }
 
 // restartGrace is how long the leader is to wait for this node's return; 0 if no instance could wait, or it cannot be told.
@@ -182,21 +188,20 @@ func (n *Node) endWork(ctx context.Context) {
 		cancel()
 	}
 	n.remote.consoles.Close()
-	if n.api != nil && within(ctx, requestsTimeout, n.api.Shutdown) != nil {
-		n.log.Warn("API requests did not finish in time; closing their connections", "waited", requestsTimeout)
-	}
-	if n.proxy != nil && within(ctx, lastRequestsTimeout, n.proxy.Shutdown) != nil {
-		n.log.Warn("proxied requests did not finish in time; their connections were closed")
-	}
-	if err := n.stopDNS(context.WithoutCancel(ctx)); err != nil {
-		n.log.Warn("the DNS server did not shut down gracefully", "err", err)
-	}
+	n.stopAPI(ctx)
+	n.stopTraffic(ctx, lastRequestsTimeout)
 
 	n.stopRedis()
 	if n.stop != nil {
 		n.stop()
 	}
 	n.wg.Wait()
+}
+
+func (n *Node) stopAPI(ctx context.Context) {
+	if n.api != nil && within(ctx, requestsTimeout, n.api.Shutdown) != nil {
+		n.log.Warn("API requests did not finish in time; closing their connections", "waited", requestsTimeout)
+	}
 }
 
 // reportEnded says that all instances of this node were told to end and have.

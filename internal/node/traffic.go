@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"path/filepath"
+	"time"
 
 	"github.com/pacelinehq/paceline/internal/cert/certstore"
 	"github.com/pacelinehq/paceline/internal/node/config"
@@ -15,7 +16,8 @@ func (n *Node) newProxy() error {
 	if n.env.NoAPI {
 		return nil
 	}
-	n.sessions = session.NewManager(n.cluster, n.log)
+	proposer := dataPlaneCluster{portGuard{n.cluster, n.remote.ports}, &n.relay}
+	n.sessions = session.NewManager(proposer, n.log)
 
 	trusted, err := n.cfg.TrustedNetworks()
 	if err != nil {
@@ -26,10 +28,11 @@ func (n *Node) newProxy() error {
 	}
 
 	cfg := proxy.Config{
-		Node: n.cfg.Name, Zone: n.cfg.Zone, Cluster: n.cluster, Proposer: portGuard{n.cluster, n.remote.ports}, Sessions: n.sessions,
+		Node: n.cfg.Name, Zone: n.cfg.Zone, Cluster: n.cluster, Proposer: proposer, Sessions: n.sessions,
 		Addr: unlessOff(n.cfg.TrafficAddr), HTTPAddr: unlessOff(n.cfg.HTTPAddr), HTTPSAddr: unlessOff(n.cfg.HTTPSAddr), InternalAddr: n.cfg.InternalAddr,
 		Trusted: trusted, ProxyProtocol: n.cfg.ProxyProtocol, AccessLog: n.cfg.AccessLog, Registerer: n.reg, Logger: n.log,
 		Buffers: proxy.BufferConfig{Dir: filepath.Join(n.cfg.DataDir, "buffers"), FreeBytes: n.freeBytes},
+		Listen:  n.env.Sockets.Listen, Predecessors: n.env.Predecessors,
 	}
 	if n.cfg.TrafficCert != "" && cfg.Addr != "" {
 		if err := n.certs.LoadTraffic(); err != nil {
@@ -83,7 +86,12 @@ func (n *Node) startTraffic(ctx context.Context) {
 		n.wg.Go(func() { n.certstore.Run(ctx) })
 	}
 	n.wg.Go(func() { n.certs.WatchFiles(ctx) })
-	n.wg.Go(func() { n.sessions.Run(ctx) })
+
+	sessions, stopSessions := context.WithCancel(context.WithoutCancel(ctx))
+	n.stopSessions = stopSessions
+	n.dataPlane.Go(func() { n.sessions.Run(sessions) })
+
+	n.proxy.Start() // a takeover must have claimed all its sockets when the node's Start returns
 	n.wg.Go(func() { n.proxy.Run(ctx) })
 	n.wg.Go(func() { n.internal.run(ctx) })
 	n.wg.Go(func() { n.sampleTraffic(ctx) })
@@ -114,6 +122,26 @@ func (n *Node) endTraffic() {
 		_ = n.proxy.Shutdown(ended)
 	}
 	_ = n.stopDNS(ended)
+	n.awaitDataPlane()
+}
+
+// stopTraffic closes the service ports and the DNS server, and waits for the last requests.
+func (n *Node) stopTraffic(ctx context.Context, timeout time.Duration) {
+	if n.proxy != nil && within(ctx, timeout, n.proxy.Shutdown) != nil {
+		n.log.Warn("proxied requests did not finish in time; their connections were closed")
+	}
+	if err := n.stopDNS(context.WithoutCancel(ctx)); err != nil {
+		n.log.Warn("the DNS server did not shut down gracefully", "err", err)
+	}
+	n.awaitDataPlane()
+}
+
+// awaitDataPlane ends the goroutines that are left once the proxy and the DNS server have shut down.
+func (n *Node) awaitDataPlane() {
+	if n.stopSessions != nil {
+		n.stopSessions()
+	}
+	n.dataPlane.Wait()
 }
 
 // Traffic is the address of the shared traffic listener, or "".

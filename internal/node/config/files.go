@@ -3,8 +3,10 @@ package config
 import (
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
+	"sync"
 )
 
 // unitEnvFile is the EnvironmentFile of the systemd unit.
@@ -45,8 +47,28 @@ func (c *Config) HiddenPaths() []string {
 // ReadOnlyPaths lists what instances must not change, because the node executes or trusts it.
 func (c *Config) ReadOnlyPaths() []string {
 	binary, _ := os.Executable() // "" if it is not known
-	return regularFiles(binary, c.Pools.Command, c.APICert, c.TrafficCert, c.Webhook.CAFile, c.Prometheus.CAFile)
+	return regularFiles(binary, InstalledPath(), c.Pools.Command, c.APICert, c.TrafficCert, c.Webhook.CAFile, c.Prometheus.CAFile)
 }
+
+// InstalledPath returns the path by which this program was started, with its links: what a restart would execute.
+// It must first be called before the file is replaced.
+func InstalledPath() string { return installedPath() }
+
+var installedPath = sync.OnceValue(func() string {
+	resolved, _ := os.Executable() // "" if it is not known
+	path, err := exec.LookPath(os.Args[0])
+	if err == nil {
+		path, err = filepath.Abs(path)
+	}
+	if err != nil {
+		return resolved
+	}
+
+	if target, err := filepath.EvalSymlinks(path); err != nil || target != resolved {
+		return resolved
+	}
+	return path
+})
 
 // regularFiles leaves out what is missing, and pipes and devices such as /dev/null.
 func regularFiles(paths ...string) []string {

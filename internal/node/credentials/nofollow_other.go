@@ -1,0 +1,5 @@
+//go:build !unix
+
+package credentials
+
+const noFollow = 0

@@ -1,0 +1,215 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/routing/proxy"
+)
+
+// This file has a node's two parts in an upgrade in place; package upgrade puts them in order.
+//
+//	old: running ── Yield ──► only the proxy and DNS ── Retire ──► only open connections ── EndTraffic
+//	new:                      New ── Start: catches up, then serves ── CompleteTakeover
+
+const (
+	// acceptedTime is how long the API's last connections have to send their requests.
+	acceptedTime = 100 * time.Millisecond
+	// bridgesTimeout bounds the questions to Docker in a takeover.
+	bridgesTimeout = 5 * time.Second
+	// takeoverGrace is the least grace that a node asks for when it yields.
+	takeoverGrace = time.Minute
+	takeoverPoll  = 5 * time.Millisecond
+)
+
+// Takeover makes a node the successor of one that still serves on the same sockets.
+type Takeover struct {
+	// Level is the newest feature level that the predecessor knows. The node holds it until
+	// [Node.CompleteTakeover], so that the predecessor can return.
+	Level int
+	// Patience is how long Start waits for a leader before it serves without one; 0 for no limit.
+	Patience time.Duration
+}
+
+// Relay proposes a command through the node that has the data directory now.
+type Relay func(context.Context, fsm.Command) (fsm.Result, error)
+
+// dataPlaneCluster is the cluster for the proxy and its sessions, which outlast the node's part in it.
+type dataPlaneCluster struct {
+	portGuard
+	relay *atomic.Pointer[Relay]
+}
+
+// Propose implements [proxy.Proposer].
+func (c dataPlaneCluster) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
+	if relay := c.relay.Load(); relay != nil {
+		return (*relay)(ctx, cmd)
+	}
+	return c.portGuard.Propose(ctx, cmd)
+}
+
+// heldLevel is the feature level that the node holds when it starts, or 0.
+func (n *Node) heldLevel() int {
+	t := n.env.Takeover
+	if t == nil || t.Level >= fsm.NewestLevel {
+		return n.cfg.HoldFeatureLevel
+	}
+	return min(t.Level, cmp.Or(n.cfg.HoldFeatureLevel, t.Level))
+}
+
+// catchUp waits until the node has a state that is no older than its predecessor's, and has its bridges open.
+func (n *Node) catchUp(ctx context.Context) error {
+	began, patience := time.Now(), n.env.Takeover.Patience
+	for !n.registered.Load() || !n.cluster.Confirmed() {
+		if patience > 0 && time.Since(began) > patience {
+			break
+		}
+
+		select {
+		case err := <-n.failed:
+			return cmp.Or(err, errors.New("the node is no longer a cluster member"))
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(takeoverPoll):
+		}
+	}
+
+	if n.internal != nil && n.internal.engine != nil {
+		ctx, cancel := context.WithTimeout(ctx, bridgesTimeout)
+		defer cancel()
+		n.internal.openMissing(ctx, nil)
+	}
+	return nil
+}
+
+// CompleteTakeover lets the feature level rise, and closes the predecessor's sockets that this node does not use.
+func (n *Node) CompleteTakeover() {
+	if n.heldLevel() != n.cfg.HoldFeatureLevel {
+		n.cluster.AllowFeatureLevel(cmp.Or(n.cfg.HoldFeatureLevel, fsm.NewestLevel))
+	}
+	n.env.Sockets.Release()
+}
+
+// HoldRuns keeps the node from beginning runs until release is called.
+func (n *Node) HoldRuns() (release func()) { return n.agent.HoldRuns() }
+
+// Obstacle says what the node has to wait for before it yields, or "". With force, that is only what a successor needs.
+func (n *Node) Obstacle(force bool) string {
+	status := n.status()
+	switch {
+	case len(n.failed) > 0:
+		return "the node to restart"
+	case status.Leader == "" || !n.registered.Load() || !n.cluster.Confirmed():
+		return "the cluster to have a leader"
+	case force:
+		return ""
+	case status.Quorum.Voters > 2 && status.Quorum.CanLose < 1 && n.isVoter():
+		return "the other nodes to have a quorum without this one"
+	}
+
+	s := n.cluster.State()
+	for _, id := range slices.Sorted(slices.Values(n.agent.OwnRuns())) {
+		if r := s.RunByInstance(id); r != nil && !r.State.Terminal() {
+			return fmt.Sprintf("run %d of group %s to end", r.ID, r.Group)
+		}
+	}
+	if keyspace := onlyInMemoryOn(s, n.cfg.Name); keyspace != "" {
+		return fmt.Sprintf("another replica of the in-memory keyspace %s, which would lose keys", keyspace)
+	}
+	return ""
+}
+
+// onlyInMemoryOn returns an in-memory keyspace with a shard that only one node has, or "".
+func onlyInMemoryOn(s *fsm.State, node string) string {
+	for _, row := range s.Replicas.All() {
+		k, exists := s.Keyspaces.Get(row.Keyspace)
+		if !exists || !k.InMemory {
+			continue
+		}
+
+		for _, r := range row.Shards {
+			var isHere, isElsewhere bool
+			for _, store := range r.InSync {
+				holder, known := s.Nodes.Get(s.NodeWith(store))
+				isHere = isHere || (known && holder.Name == node)
+				isElsewhere = isElsewhere || (known && holder.Name != node && holder.State != fsm.NodeStateDown)
+			}
+			if isHere && !isElsewhere {
+				return k.Name
+			}
+		}
+	}
+	return ""
+}
+
+func (n *Node) isVoter() bool {
+	return slices.ContainsFunc(n.cluster.Status().Members, func(m cluster.Member) bool {
+		return m.Name == n.cfg.Name && m.Role == cluster.RoleVoter
+	})
+}
+
+// Unready says why the node's own checks of /readyz fail, or "".
+func (n *Node) Unready() string {
+	for _, check := range n.ready() {
+		if !check.OK {
+			return check.Reason
+		}
+	}
+	return ""
+}
+
+// Yield ends everything that uses the data directory, and returns when that has happened. The proxy and DNS go on with the
+// last state. The caller holds [Environment].Sockets, so clients of the API and of Redis wait.
+func (n *Node) Yield(relay Relay) error {
+	ctx := context.Background()
+	if n.cluster.State().Level() >= fsm.LevelSafeguards {
+		err := n.announce(ctx, fsm.NodeStopping{Grace: fsm.Duration(max(n.restartGrace(), takeoverGrace)), Serving: true})
+		if err != nil {
+			n.log.Warn("cannot announce the upgrade; if it is slow, this node's instances are replaced", "err", err)
+		}
+	}
+	n.handOver(ctx)
+
+	n.remote.consoles.Close()
+	_ = n.listen.Close()
+	async.Sleep(ctx, acceptedTime)
+	n.stopAPI(ctx)
+	n.stopRedis()
+	n.stop()
+	n.wg.Wait()
+
+	n.relay.Store(&relay)
+	return errors.Join(within(ctx, clusterTimeout, n.cluster.Stop), n.closeDrivers())
+}
+
+// Successor returns a node for this process that takes the place of one that has yielded.
+func (n *Node) Successor(t Takeover) (*Node, error) {
+	env := n.env
+	env.Takeover = &t
+	return New(n.cfg, env)
+}
+
+// Retire leaves the sockets of a node that has yielded to its successor, and returns when its last connection or ctx has ended.
+func (n *Node) Retire(ctx context.Context) {
+	_ = n.stopDNS(context.WithoutCancel(ctx)) // the successor has the socket, and with it the queries that wait
+	n.proxy.Retire(ctx)
+}
+
+// EndTraffic ends a node that has yielded. Requests under way get the time that they have in a stop.
+func (n *Node) EndTraffic() {
+	n.stopTraffic(context.Background(), requestsTimeout)
+}
+
+// Proxy is the node's data plane; nil without the API.
+func (n *Node) Proxy() *proxy.Proxy { return n.proxy }
+
+// LocalToken is the token that the node has written into its data directory.
+func (n *Node) LocalToken() string { return n.localToken }

@@ -1,0 +1,88 @@
+package upgrade
+
+import (
+	"context"
+	"os"
+	"runtime"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/text/format"
+)
+
+// maxOldProxies bounds the proxies that keep connections beside the node's.
+const maxOldProxies = 4
+
+const hintRestart = "restart the node instead"
+
+// runsInstalled reports whether this process executes the installed file.
+func (p *Process) runsInstalled() bool {
+	running, err := os.Stat(ownBinary)
+	if err != nil {
+		return false
+	}
+	installed, err := os.Stat(p.path)
+	return err == nil && os.SameFile(running, installed)
+}
+
+// checkProcess refuses an upgrade that this process, or its exit, would spoil.
+func (p *Process) checkProcess(r Request) error {
+	switch {
+	case os.Getpid() == 1:
+		return p.refusal("is the first process of its container, which would end with it").WithHint("replace the container instead")
+	case p.cfg.UsesPortableDriver(runtime.GOOS):
+		return p.refusal("uses the portable driver, whose instances end with it").WithHint(hintRestart)
+	case !isUnderSystemd() && !r.Unsupervised:
+		return p.refusal("does not run in a systemd unit of Type=notify; another supervisor would take the exit of its old process for a crash").
+			WithHint("%s, or pass --unsupervised if it has no supervisor and no container", hintRestart)
+	case p.old.count() >= maxOldProxies:
+		return p.refusal("still has connections from before %d earlier upgrades", p.old.count()).WithHint("wait until they have ended, or %s", hintRestart)
+	}
+	return nil
+}
+
+// checkVersion refuses an upgrade to another binary than the one that the operator has run.
+func (p *Process) checkVersion(r Request, installed string) error {
+	if r.Version == installed {
+		return nil
+	}
+	return p.refusal("would run %s, which is version %s, but this command is version %s", p.path, installed, r.Version).
+		WithHint("install the new binary at that path, and run the command from there")
+}
+
+// checkSuccessor refuses a successor that cannot use the data directory, or after which this process could not.
+func (p *Process) checkSuccessor(r Request, hello message) error {
+	if err := p.checkVersion(r, hello.Version); err != nil {
+		return err
+	}
+	if level := p.Node().Cluster().State().Level(); hello.Level < level {
+		return p.refusal("is at feature level %d, but %s supports only up to %d", level, p.path, hello.Level).
+			WithHint("a cluster cannot be downgraded once its feature level has risen")
+	}
+	if hello.Settings != p.settings {
+		return p.refusal("has another name, data directory, Raft log store or cluster key file in its configuration now").WithHint(hintRestart)
+	}
+	return nil
+}
+
+// awaitMoment waits until the node can yield without harm.
+func (p *Process) awaitMoment(ctx context.Context, c *Call) error {
+	limited, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+
+	for last := ""; ; {
+		obstacle := p.Node().Obstacle(c.Force)
+		if obstacle == "" {
+			return ctx.Err()
+		}
+		if obstacle != last {
+			last = obstacle
+			c.step("waiting for " + obstacle)
+		}
+
+		if !async.Sleep(limited, pollEvery) {
+			return fsm.Errorf(fsm.Unavailable, "node", p.settings.Name, "was not upgraded: it has waited up to %s for %s", format.Duration(c.Timeout), obstacle).
+				WithHint("try again later or with a longer --timeout; --force waits only for a leader")
+		}
+	}
+}
