@@ -66,8 +66,8 @@
           PACELINE_ZONE: "{{ paceline_zone | default('') }}"
           PACELINE_ADVERTISE: auto
 
-    # A node writes admin.json when it starts; a new machine has none. Unlike a handler,
-    # this also finds what an interrupted run has installed.
+    # A node writes admin.json when it starts, but not in an upgrade in place; a new machine has
+    # none. Unlike a handler, this also finds what an interrupted run has installed.
     - name: Check for files newer than the running node
       ansible.builtin.command:
         cmd: find /usr/local/bin/paceline /etc/systemd/system/paceline.service -newer /var/lib/paceline/admin.json
@@ -80,8 +80,18 @@
         key: "{{ 'paceline_nodes' if newer.rc == 0 else 'paceline_new' }}"
       changed_when: false
 
+    # It waits for a quorum and for the node's shards, and does nothing if the node runs this binary.
+    # Exit codes 4 and 2: the node is stopped, or the old or the new binary is 0.3.0 or earlier.
+    - name: Upgrade the node in place
+      ansible.builtin.command:
+        cmd: /usr/local/bin/paceline upgrade -o json
+      register: in_place
+      when: newer.stdout_lines == ['/usr/local/bin/paceline']
+      changed_when: in_place.rc == 0 and (in_place.stdout | from_json).upgraded
+      failed_when: in_place.rc not in [0, 2, 4]
+
     - name: Restart the node
-      when: newer.stdout != ""
+      when: newer.stdout != "" and in_place.rc | default(4) != 0
       block:
         # There is nothing to wait for if the node does not respond, or if the quorum is
         # already lost. A cluster of one or two voters cannot spare any.
