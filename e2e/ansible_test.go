@@ -97,7 +97,7 @@ func (p *playbook) joined() {
 }
 
 // TestAnsible installs a cluster as deploy/ansible/README.md says, runs the playbook again,
-// changes the binary while a client writes, replaces a machine and adds one.
+// changes the binary while a client writes, changes a setting, replaces a machine and adds one.
 func TestAnsible(t *testing.T) {
 	full(t)
 	needs(t, "ansible-playbook", "nsenter", machinePython)
@@ -129,8 +129,19 @@ func TestAnsible(t *testing.T) {
 	p.variables = p.serve(w, bin)
 	p.run()
 	stop()
-	if got, want := p.events(), "n1 stop, n1 start, n2 stop, n2 start, n3 stop, n3 start"; got != want {
+	if got, want := p.events(), "n1 upgrade, n2 upgrade, n3 upgrade"; got != want {
 		t.Errorf("a changed binary: %s, want %s", got, want)
+	}
+	p.joined()
+
+	if out := p.run(); strings.Count(out, " changed=0 ") != 3 || p.events() != "" {
+		t.Errorf("a run after the upgrade changes something: %s", out)
+	}
+
+	p.variables = append(p.variables, "paceline_zone=z")
+	p.run()
+	if got, want := p.events(), "n1 stop, n1 start, n2 stop, n2 start, n3 stop, n3 start"; got != want {
+		t.Errorf("a changed setting: %s, want %s", got, want)
 	}
 	p.joined()
 

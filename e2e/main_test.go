@@ -35,6 +35,10 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
+	if filepath.Base(os.Args[0]) == streamServer { // as an instance
+		fmt.Fprintln(os.Stderr, serveStreams())
+		os.Exit(1)
+	}
 	if !isFull() {
 		_ = flag.Set("test.parallel", "4") // whatever the number of cores: the parallel tests mostly wait
 	}

@@ -23,7 +23,7 @@ import (
 const (
 	unitDir        = "/etc/systemd/system"        // where administrators put units
 	serviceLog     = "/var/log/service.log"       // what the service prints
-	serviceEvents  = "/var/log/service-events"    // starts and stops, of all machines of a test
+	serviceEvents  = "/var/log/service-events"    // starts, stops and upgrades, of all machines of a test
 	servicePID     = "/run/service.pid"           // its process
 	serviceEnabled = "/run/service-enabled"       // exists if it is to start at boot
 	notifySocket   = "/run/service-notify.socket" // where it says that it is ready
@@ -37,6 +37,9 @@ type service map[string][]string
 func systemctl(args []string) error {
 	if args[0] == "daemon-reload" {
 		return nil
+	}
+	if args[0] == "follow" {
+		return followMainPID()
 	}
 	raw, err := os.ReadFile(filepath.Join(unitDir, args[1]+".service"))
 	if err != nil {
@@ -84,11 +87,11 @@ func (s service) pid() int {
 
 // start runs the service, and waits until it is ready.
 func (s service) start() error {
+	_ = os.Remove(notifySocket) // the listen says so if it is left
 	ready, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: notifySocket, Net: "unixgram"})
 	if err != nil {
 		return err
 	}
-	defer os.Remove(notifySocket) //nolint:errcheck // the next start would say so
 	cmd, err := s.command()
 	if err != nil {
 		return err
@@ -109,7 +112,30 @@ func (s service) start() error {
 			return fmt.Errorf("the service has ended, or is not ready: %w", err)
 		}
 	}
-	return os.WriteFile(servicePID, []byte(strconv.Itoa(cmd.Process.Pid)), 0o644)
+
+	socket, err := ready.File()
+	if err != nil {
+		return err
+	}
+	follower := exec.Command("systemctl", "follow")
+	follower.Stdin, follower.SysProcAttr = socket, &syscall.SysProcAttr{Setsid: true}
+	return errors.Join(os.WriteFile(servicePID, []byte(strconv.Itoa(cmd.Process.Pid)), 0o644), follower.Start())
+}
+
+// followMainPID reads the service's notifications from its input, until the service stops.
+func followMainPID() error {
+	notifications, err := net.FileConn(os.Stdin)
+	for buf := make([]byte, 64); err == nil; {
+		var n int
+		n, err = notifications.Read(buf)
+		if string(buf[:n]) == "STOPPING=1" {
+			return nil
+		}
+		if pid, ok := strings.CutPrefix(string(buf[:n]), "MAINPID="); ok {
+			err = errors.Join(os.WriteFile(servicePID, []byte(pid), 0o644), event("upgrade"))
+		}
+	}
+	return err
 }
 
 // command prepares the service's process, with its user, directories and environment.

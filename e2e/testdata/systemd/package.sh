@@ -26,12 +26,13 @@ eventually paceline health --ready
 paceline deploy web --command @sample --check-http /healthz --check-grace 5m --route --min 1 --max 1 --timeout 5m
 eventually serves 7780
 
-step "an upgrade keeps the settings, and leaves the restart to the operator"
+step "an upgrade keeps the settings, and leaves the command to the operator"
 node=$(property MainPID)
-dpkg --install /check/paceline.deb
+dpkg --install /check/paceline.deb | grep 'one node at a time: paceline upgrade'
 equal "$(property MainPID)" "$node"
 grep -q 127.0.0.1 /etc/paceline/paceline.env
-systemctl restart paceline
+paceline upgrade
+test "$(property MainPID)" != "$node"
 eventually serves 7780
 
 step "a purge stops the node and its instances, and keeps the data"
