@@ -39,6 +39,7 @@ func TestUpgradeInPlace(t *testing.T) {
 	setExpiringCertificate(t, s.nodes[0], "tls", webHost)
 	s.deploy("db", "command: "+s.files+"/programs/postgres, stop: {signal: INT}, healthCheck: {type: exec, timeout: 30s, grace: 5m, "+
 		"command: [/bin/sh, -c, '"+postgresBin+"/psql -h $PACELINE_ADDRESS -p $PORT -U test -l']}", 1, "internal: {protocol: tcp}")
+	defer s.stopDatabase()
 	s.deploy("web", s.streamTemplate()+", links: [{group: db}]", 3, "hosts: ["+webHost+"], https: {secret: tls}")
 	s.deploy("sticky", s.streamTemplate(), 1, "hosts: ["+stickyHost+"], stickiness: {strategy: sticky}")
 	instances := s.processIDs()
@@ -78,8 +79,15 @@ func TestUpgradeInPlace(t *testing.T) {
 	if *unitFile != "" {
 		s.checkSupervision(s.nodes[0])
 	}
-	s.run("group", "delete", "web")
-	s.run("group", "delete", "db", "--wait=1m") // PostgreSQL frees its shared memory
+}
+
+// stopDatabase lets PostgreSQL free its shared memory, which would outlast SIGKILL.
+func (s *installation) stopDatabase() {
+	for _, group := range []string{"web", "db"} {
+		if out, code := paceline(s.t.Context(), "--endpoint", s.nodes[1].api(), "group", "delete", group, "--wait=1m"); code != 0 {
+			s.t.Logf("cannot delete %s: %s", group, out)
+		}
+	}
 }
 
 // processIDs returns those of the instances that run.
