@@ -15,6 +15,8 @@ type CopyOptions struct {
 	Rechunk bool
 	// MaxBytes bounds the body. A larger one is refused; 0 is no bound.
 	MaxBytes int64
+	// NoSplice keeps the copy from opening a pipe, which takes two file descriptors.
+	NoSplice bool
 	// Progress, where given, is called after each write with the bytes of the
 	// body that were written so far, so that deadlines can be moved. An error
 	// ends the copy and is returned as it is.
@@ -87,8 +89,8 @@ func (r *Reader) copyLength(s *sink, left int64) error {
 	if err := r.allow(s, left); err != nil {
 		return err
 	}
-	for tried := s.o.Rechunk; left > 0; {
-		if r.Buffered() == 0 && r.err == nil && left >= spliceFrom && !tried {
+	for tried := s.o.Rechunk || s.o.NoSplice; left > 0; {
+		if r.Buffered() == 0 && r.err == nil && left >= SpliceFrom && !tried {
 			tried = true
 			if done, err := r.spliceTo(s, left); done {
 				return err
@@ -138,13 +140,15 @@ func (r *Reader) spliceTo(s *sink, n int64) (done bool, err error) {
 	return splice(dst, src, n, s)
 }
 
-// copyUntilClose gives the buffer back, and the head with it, before it waits.
+// copyUntilClose gives the buffers back, and the head with them, before it waits.
 func (r *Reader) copyUntilClose(s *sink) error {
 	for {
 		if r.Buffered() == 0 {
 			if err := s.flush(false); err != nil {
 				return err
 			}
+			putBuffer(s.buf)
+			s.buf = nil
 			r.drop()
 			if err := r.wake(copyBuffer); err == io.EOF {
 				return nil

@@ -59,11 +59,12 @@ const (
 	// headStep is how many bytes without a line break are worth another look at
 	// an incomplete head.
 	headStep = 1 << 10
-	// spliceFrom is the rest of a body from which two pipes pay for themselves.
-	spliceFrom = 64 << 10
 	// pipeSize is what the kernel may hold between two connections.
 	pipeSize = 256 << 10
 )
+
+// SpliceFrom is the rest of a body from which [Reader.CopyBody] moves it between two sockets through a pipe.
+const SpliceFrom = 64 << 10
 
 // standard limits hold for ParseRequest and ParseResponse. Nobody changes them.
 var standard = Limits{}.withDefaults()

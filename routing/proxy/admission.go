@@ -18,11 +18,16 @@ type bucket struct{ full atomic.Int64 }
 
 // take takes one request from the bucket, or tells how long to wait for the next.
 func (b *bucket) take(now time.Duration, perSecond int) (wait time.Duration, ok bool) {
+	return b.takeWithin(now, perSecond, time.Second)
+}
+
+// takeWithin is take with a burst of another time's worth.
+func (b *bucket) takeWithin(now time.Duration, perSecond int, burst time.Duration) (wait time.Duration, ok bool) {
 	interval := int64(time.Second) / int64(perSecond)
 	for {
 		old := b.full.Load()
 		next := max(old, int64(now)) + interval
-		if over := next - int64(now) - int64(time.Second); over > 0 {
+		if over := next - int64(now) - int64(burst); over > 0 {
 			return time.Duration(over), false
 		}
 		if b.full.CompareAndSwap(old, next) {
@@ -112,55 +117,61 @@ func (l *clientLimits) close(a netip.Addr) {
 // connQuota is the service whose connection limits a client's connection counts towards. A
 // stream of HTTP/2 counts as a connection for as long as its request takes.
 type connQuota struct {
-	of      *service // whose limits
-	perPeer bool     // and those of the client there
+	of     *service   // whose limits
+	client netip.Addr // and those of this client there, if it is valid
 }
 
-// take makes the connection count towards a service, in the place of the one before. It
+// take makes the connection count towards a service and a client, in the place of those before. It
 // reports whether the service's limits allow that.
-func (q *connQuota) take(t *target, peer netip.Addr, now time.Duration) bool {
-	if q.of == t.service {
-		return true
-	}
-	q.give(peer)
+func (q *connQuota) take(t *target, client netip.Addr, now time.Duration) bool {
 	limits := &t.spec.Limits
-	if n := t.conns.Add(1); limits.MaxConnections > 0 && n > int64(limits.MaxConnections) {
-		t.conns.Add(-1)
-		return false
-	}
-	if limits.MaxConnectionsPerClient > 0 {
-		if !t.clients.open(peer, now, limits.MaxConnectionsPerClient) {
+	if q.of != t.service {
+		q.give()
+		if n := t.conns.Add(1); limits.MaxConnections > 0 && n > int64(limits.MaxConnections) {
 			t.conns.Add(-1)
 			return false
 		}
-		q.perPeer = true
+		q.of = t.service
 	}
-	q.of = t.service
+
+	if limits.MaxConnectionsPerClient > 0 && q.client != client {
+		q.giveClient()
+		if !t.clients.open(client, now, limits.MaxConnectionsPerClient) {
+			q.give()
+			return false
+		}
+		q.client = client
+	}
 	return true
 }
 
-// give stops counting the connection.
-func (q *connQuota) give(peer netip.Addr) {
-	if q.of == nil {
-		return
+// giveClient stops counting the connection towards its client.
+func (q *connQuota) giveClient() {
+	if q.client.IsValid() {
+		q.of.clients.close(q.client)
+		q.client = netip.Addr{}
 	}
-	q.of.conns.Add(-1)
-	if q.perPeer {
-		q.of.clients.close(peer)
-	}
-	q.of, q.perPeer = nil, false
 }
 
-// admit applies the service's limits to a request. If they refuse it, it returns the
-// answer.
+// give stops counting the connection.
+func (q *connQuota) give() {
+	if q.of != nil {
+		q.giveClient()
+		q.of.conns.Add(-1)
+		q.of = nil
+	}
+}
+
+// admit applies the service's limits to a request. If they refuse it, it returns the answer.
+// The client's own rate comes first: what that refuses must not use up the rate of all.
 func admit(t *target, client netip.Addr, req *http1.Request, now time.Duration) (problem, bool) {
 	limits := &t.spec.Limits
 	wait, ok := time.Duration(0), true
-	if limits.RequestsPerSecond != 0 {
-		wait, ok = t.rate.take(now, limits.RequestsPerSecond)
-	}
-	if ok && limits.RequestsPerSecondPerClient != 0 {
+	if limits.RequestsPerSecondPerClient != 0 {
 		wait, ok = t.clients.take(client, now, limits.RequestsPerSecondPerClient)
+	}
+	if ok && limits.RequestsPerSecond != 0 {
+		wait, ok = t.rate.take(now, limits.RequestsPerSecond)
 	}
 	if !ok {
 		t.events.rateLimited.Add(1)

@@ -80,7 +80,7 @@ const (
 type allowance struct {
 	attempts   int  // in one round
 	hasUntried bool // an instance is left that was not tried
-	budget     *budget
+	budget     *retryBudget
 	isTooLate  bool // timeouts.request is used up, or the client has left
 }
 
@@ -163,10 +163,10 @@ func (a *attempts) mayRetry(left allowance, isFree bool) bool {
 	return true
 }
 
-// budget bounds retries to a share of the requests, so that they cannot
+// retryBudget bounds retries to a share of the requests, so that they cannot
 // double the load on a service that is failing. It starts with a few, for
 // services with little traffic, and never saves up more than it may hold.
-type budget struct {
+type retryBudget struct {
 	tokens                atomic.Int64
 	granted, free, denied atomic.Uint64 // retries; the free ones are among the granted
 }
@@ -178,7 +178,7 @@ const (
 )
 
 // earn is called for each request that is not a retry.
-func (b *budget) earn(percent int) {
+func (b *retryBudget) earn(percent int) {
 	if b.tokens.Load() < budgetMax-budgetFirst {
 		b.tokens.Add(int64(percent))
 	}
@@ -186,7 +186,7 @@ func (b *budget) earn(percent int) {
 
 // spend takes a retry from the budget, if it has one. A retry after an unresponsive instance
 // is free: it is load that another instance must take in any case.
-func (b *budget) spend(isFree bool) bool {
+func (b *retryBudget) spend(isFree bool) bool {
 	if isFree {
 		b.free.Add(1)
 	} else if b.tokens.Add(-budgetUnit) < -budgetFirst {

@@ -21,13 +21,15 @@ func (x *exchange) mustBuffer() bool {
 
 // bufferBody receives the whole body into x.spool, and turns the request into one with a Content-Length.
 func (x *exchange) bufferBody() error {
-	x.spool = &spool{space: x.p.spools, group: x.t.group}
+	x.spool = &spool{
+		space: x.p.spools, from: uploader{x.t.group, clientKey(x.client)}, claim: x.claim, pace: newPace(x.p.clock, x.t.spec.Timeouts.Stall.Std()),
+	}
 	limit := int64(min(cmp.Or(x.t.spec.Limits.MaxBodyMiB, defaultBufferedBodyMiB), x.p.spools.shareMiB())) << 20
 	if x.req.Length > limit {
 		return errBodyTooLarge()
 	}
 
-	err := x.to.receiveBody(x.spool, x.req, x.t.spec.Timeouts.Stall.Std(), limit)
+	err := x.to.receiveBody(x.spool, x.req, limit)
 	if err != nil {
 		x.spool.close() // now, because the response may wait for the client
 		return err
@@ -62,43 +64,46 @@ func (x *exchange) bodySource() bodySource {
 // replySpoolError answers a request whose body this node cannot keep.
 func (x *exchange) replySpoolError(failure *spoolError) bool {
 	x.err = failure
-	message := failure.Error()
-	if !errors.Is(failure.err, errBuffersFull) && !errors.Is(failure.err, errDiskLow) { // it may name a path
+	message, cause := failure.Error(), causeDisk
+	if errors.Is(failure.err, errBuffersFull) || errors.Is(failure.err, errNoFile) {
+		cause = causeConnectionLimit
+	} else if !errors.Is(failure.err, errDiskLow) { // it may name a path
 		x.p.log.Warn("cannot buffer a request body", "group", x.t.group, "err", failure.err)
 		message = "cannot buffer the request body: see the node's log"
 	}
 	return x.replyError(problem{
-		status: http.StatusServiceUnavailable, code: "exhausted", cause: causeConnectionLimit, message: message, retryAfter: time.Second, close: true,
+		status: http.StatusServiceUnavailable, code: "exhausted", cause: cause, message: message, retryAfter: time.Second, close: true,
 	})
 }
 
 // receiveBody implements [downstream]. Trailers are dropped: a body with a length has none.
-func (c *conn) receiveBody(w io.Writer, req *http1.Request, stall time.Duration, limit int64) error {
+func (c *conn) receiveBody(to *spool, req *http1.Request, limit int64) error {
 	if req.ExpectContinue {
-		c.writeIn(c.now(), stall)
+		c.writeIn(c.now(), to.stall)
 		_, err := io.WriteString(c.Conn, "HTTP/1.1 100 Continue\r\n\r\n")
 		if err != nil {
 			return err
 		}
 	}
 
-	c.phase = phaseBody
-	_, err := c.w.reader.CopyBody(w, req.Body, req.Length, http1.CopyOptions{MaxBytes: limit})
+	c.phase, c.spooling = phaseBody, to
+	_, err := c.w.reader.CopyBody(to, req.Body, req.Length, http1.CopyOptions{MaxBytes: limit})
+	c.spooling = nil
 	return err
 }
 
 // receiveBody implements [downstream].
-func (s *h2stream) receiveBody(w io.Writer, _ *http1.Request, stall time.Duration, limit int64) error {
+func (s *h2stream) receiveBody(to *spool, _ *http1.Request, limit int64) error {
 	buf := make([]byte, 16<<10)
 	for {
-		_ = s.ctl.SetReadDeadline(time.Now().Add(stall))
+		_ = s.ctl.SetReadDeadline(time.Now().Add(to.timeLeft()))
 		n, readErr := s.r.Body.Read(buf)
 		limit -= int64(n)
 		if limit < 0 {
 			return errBodyTooLarge()
 		}
 
-		_, err := w.Write(buf[:n])
+		_, err := to.Write(buf[:n])
 		if err != nil || readErr == io.EOF {
 			return err
 		}

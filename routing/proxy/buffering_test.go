@@ -7,8 +7,10 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/routing/proxy"
@@ -147,4 +149,62 @@ func TestOneServiceCannotTakeAllBuffers(t *testing.T) {
 	slow.read("POST").want(t, 200, "*")
 	f.wantBuffered(0)
 	f.ask(upload+chunkOf(0)).want(t, 200, "*")
+}
+
+func TestOneClientCannotTakeAllBuffers(t *testing.T) {
+	f := newFleet(t, fsm.Service{BufferRequests: true}, withBuffers(proxy.BufferConfig{MaxMiB: 16}), withTrust(true))
+	f.handler("i1", describeBody)
+
+	upload := chunkedPost + chunkOf(20_000)
+	for n := range 4 { // half of the service's share
+		slow := f.begin(forwardedFor(1, upload))
+		defer func() { _ = slow.Close() }()
+		f.wantBuffered(n + 1)
+	}
+	f.ask(forwardedFor(1, upload)).wantProblem(t, 503, "too many uploads")
+	f.ask(forwardedFor(2, upload+chunkOf(3<<20)+chunkOf(0))).want(t, 200, "*")
+}
+
+// A byte arrives more often than the stall timeout demands, and a fast beginning does not pay for that.
+func TestBufferedUploadNeedsAMinimumRate(t *testing.T) {
+	s := fsm.Service{BufferRequests: true, Timeouts: fsm.Timeouts{Stall: fsm.Duration(200 * time.Millisecond)}}
+	eachProtocol(t, s, func(t *testing.T, f *fleet, do func(method, path string, body io.Reader) (*http.Response, error), _ roundTripper) {
+		f.handler("i1", describeBody)
+		tick := time.NewTicker(10 * time.Millisecond)
+		defer tick.Stop()
+
+		body := io.MultiReader(strings.NewReader(strings.Repeat("x", 100_000)), io.LimitReader(trickle(tick.C), 500))
+		resp, err := do("POST", "/", body)
+		must(t, err)
+		must(t, resp.Body.Close())
+		if resp.StatusCode != http.StatusRequestTimeout {
+			t.Errorf("got %d, want 408", resp.StatusCode)
+		}
+	})
+}
+
+// trickle is a body with one byte for each tick.
+type trickle <-chan time.Time
+
+func (ticks trickle) Read(b []byte) (int, error) {
+	select {
+	case <-ticks:
+		return copy(b, "x"), nil
+	case <-time.After(time.Second): // the ticker was stopped
+		return 0, io.EOF
+	}
+}
+
+func TestLowDiskIsNamed(t *testing.T) {
+	f := newFleet(t, fsm.Service{BufferRequests: true}, withBuffers(proxy.BufferConfig{FreeBytes: func() (int64, error) { return 0, nil }}))
+	f.ask(chunkedPost+chunkOf(20_000)).want(t, 503, "*")
+	eventually(t, "it is counted", func() bool {
+		var causes []string
+		f.p.Counts(func(_, _ string, c proxy.Count) {
+			for cause, n := range c.Failures {
+				causes = append(causes, slices.Repeat([]string{proxy.Cause(cause).String()}, int(n))...)
+			}
+		})
+		return slices.Equal(causes, []string{"buffer_disk"})
+	})
 }

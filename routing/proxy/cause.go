@@ -16,13 +16,15 @@ const (
 	causeInstance
 	causeUnanswered
 	causeRateLimit
+	// causeDisk is counted by the proxy, as the first ones are.
+	causeDisk
 	numCauses
 )
 
 // String returns the name of the cause in the API.
 func (c Cause) String() string {
 	return [numCauses]string{
-		"", "no_instance", "no_connection", "timeout", "broken", "connection_limit", "no_quorum", "instance_5xx", "unanswered", "rate_limit",
+		"", "no_instance", "no_connection", "timeout", "broken", "connection_limit", "no_quorum", "instance_5xx", "unanswered", "rate_limit", "buffer_disk",
 	}[c]
 }
 
@@ -31,7 +33,10 @@ func failuresByCause(s *service) (out [numCauses]uint64) {
 	// A cause is counted before its status and read after it. The rest can therefore be too
 	// small for a moment, but never too large: its maximum blames no instance wrongly.
 	rest := s.stats.codes[5].Load()
-	for c := causeNoInstance; c < causeInstance; c++ {
+	for c := causeNoInstance; c < numCauses; c++ {
+		if causeInstance <= c && c <= causeRateLimit {
+			continue
+		}
 		out[c] = s.events.failed[c].Load()
 		rest -= min(rest, out[c])
 	}

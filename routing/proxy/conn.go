@@ -10,7 +10,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pacelinehq/paceline/routing"
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/budget"
 )
 
 // conn is one connection of a client.
@@ -33,6 +35,14 @@ type conn struct {
 	cold  atomic.Bool // and has no buffer
 	quota connQuota   // what it counts for
 	cut   atomic.Bool // the body that is being read is of no use any more
+
+	claim     budget.Claim
+	lastUsed  atomic.Int64 // when its last request ended, or it began to wait for the first
+	lingering atomic.Bool
+	h2        atomic.Pointer[h2conn] // nil unless it speaks HTTP/2
+	headSize  int                    // see chargeHead
+	idleFor   time.Duration          // the idle timeout of its last request's service; 0 before the first
+	spooling  *spool                 // where the body that is being read goes, if it is buffered
 
 	mustLinger bool // the last response was sent while its request may still be arriving
 }
@@ -59,6 +69,7 @@ type work struct {
 	hsts       string // the Strict-Transport-Security of the response, if any
 	x          exchange
 	stream     h2stream
+	claim      budget.Claim // of the stream
 }
 
 var workPool = sync.Pool{New: func() any { return &work{reader: http1.NewReader(nil, requestLimits())} }}
@@ -66,6 +77,7 @@ var workPool = sync.Pool{New: func() any { return &work{reader: http1.NewReader(
 func (c *conn) getWork() {
 	c.w = workPool.Get().(*work)
 	c.w.reader.Reset(c)
+	c.claim.Set(c.ownCost())
 }
 
 // forget drops the last request: its slices point into a buffer that is about to be
@@ -81,6 +93,7 @@ func (c *conn) putWork() {
 	w.reader.Release()
 	w.reader.Reset(nil)
 	w.put()
+	c.claim.Set(c.ownCost())
 }
 
 func (w *work) put() {
@@ -106,11 +119,15 @@ func (c *conn) serve() {
 			c.mustLinger = true
 			return
 		}
+		c.claim.Set(c.ownCost())
+		if c.trusted { // its next request may be another client's
+			c.quota.giveClient()
+		}
 	}
 }
 
 func (c *conn) end() {
-	c.quota.give(c.peer)
+	c.quota.give()
 	if c.w != nil {
 		c.putWork()
 	}
@@ -124,6 +141,8 @@ func (c *conn) end() {
 // the connection is to be closed.
 func (c *conn) nextRequest() bool {
 	idleSince := c.now()
+	c.lastUsed.Store(int64(idleSince))
+	c.headSize = 0
 	for {
 		c.phase = phaseIdle
 		c.idle.Store(true)
@@ -170,12 +189,16 @@ func (c *conn) Read(b []byte) (int, error) {
 			c.idle.Store(false)
 			c.phase = phaseHead
 			c.readBy = 0 // the rest of the head, if any is missing, has its own time
+			c.chargeHead(n)
 		}
 		return n, err
 	case phaseHead:
 		if c.readBy == 0 {
 			c.readIn(c.now(), c.p.timing.head)
 		}
+		n, err := c.Conn.Read(b)
+		c.chargeHead(n)
+		return n, err
 	case phaseBody:
 		c.readIn(c.now(), c.stallTimeout())
 		if c.cut.Load() { // after arming, so that the interruption is not lost
@@ -191,7 +214,7 @@ func (c *conn) waitReadable(since time.Duration) bool {
 	if c.raw == nil {
 		return true
 	}
-	left := min(since+c.l.idleTimeout()-c.now(), c.idleWait())
+	left := min(since+c.idleTimeout()-c.now(), c.idleWait())
 	if left <= 0 {
 		return false
 	}
@@ -202,13 +225,27 @@ func (c *conn) waitReadable(since time.Duration) bool {
 // idleWait is how long the connection may wait for a request from now on.
 func (c *conn) idleWait() time.Duration {
 	if c.l.draining.Load() {
-		return min(c.l.idleTimeout(), c.p.timing.drain)
+		return min(c.idleTimeout(), c.p.timing.drain)
+	}
+	return c.idleTimeout()
+}
+
+// idleTimeout is that of the last request's service. Before the first, no service can raise it for a shared listener.
+func (c *conn) idleTimeout() time.Duration {
+	switch {
+	case c.idleFor > 0:
+		return c.idleFor
+	case c.l.port == routing.Shared && !c.trusted:
+		return min(c.l.idleTimeout(), defaultIdle)
 	}
 	return c.l.idleTimeout()
 }
 
 // stallTimeout is how long the client may pause within a body.
 func (c *conn) stallTimeout() time.Duration {
+	if c.spooling != nil {
+		return c.spooling.timeLeft()
+	}
 	if c.quota.of != nil {
 		if t := c.p.plans.targets()[c.quota.of.group]; t != nil {
 			return t.spec.Timeouts.Stall.Std()

@@ -43,6 +43,9 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) 
 	}
 
 	t := pl.targets[group]
+	from.completeRequest(req)
+	client := from.clientOf(req)
+	claim := to.assign(t, client)
 	if from.proto == "https" {
 		w.hsts = t.hsts
 	}
@@ -54,9 +57,7 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) 
 		return decline(to, w, t, problem{status: http.StatusBadRequest, code: "invalid",
 			message: "the path contains a . or .. segment, which could escape the service's path prefix"})
 	}
-	from.completeRequest(req)
-	client := from.clientOf(req)
-	if !quota.take(t, from.peer, now) {
+	if !quota.take(t, client, now) {
 		t.events.connLimited.Add(1)
 		return decline(to, w, t, problem{status: http.StatusServiceUnavailable, code: "exhausted", cause: causeConnectionLimit,
 			message: "the service has reached its connection limit", retryAfter: time.Second, close: true})
@@ -64,10 +65,13 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) 
 	if a, isOver := admit(t, client, req, now); isOver {
 		return decline(to, w, t, a)
 	}
+	if !claim.Take(requestCost(req)) {
+		return decline(to, w, t, overloaded())
+	}
 	t.budget.earn(t.spec.Retry.BudgetPercent)
 	t.stats.inflight.Add(1)
 	x := &w.x // empty, see work.forget
-	x.to, x.w, x.began = to, w, now
+	x.to, x.w, x.began, x.claim = to, w, now, claim
 	x.begin(from, t, req, client, now)
 	from.requests.begun.Add(1)
 	again := x.run()

@@ -1,12 +1,13 @@
 package proxy
 
 import (
-	"io"
 	"net"
 	"net/netip"
+	"sync/atomic"
 	"time"
 
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/budget"
 )
 
 // party is the client side of a request, in any protocol.
@@ -19,7 +20,8 @@ type party struct {
 	tlsHost string     // on the HTTPS listener, whose certificate the client has got
 	trusted bool       // the peer is a proxy whose forwarding fields are believed
 
-	requests requestCount
+	requests  requestCount
+	unbounded atomic.Pointer[net.TCPConn] // its socket, until boundSockets
 }
 
 func (c *party) now() time.Duration { return c.p.clock.now() }
@@ -27,6 +29,8 @@ func (c *party) now() time.Duration { return c.p.clock.now() }
 // downstream is the client's side of an exchange: a connection of HTTP/1, or a
 // stream of HTTP/2.
 type downstream interface {
+	// assign charges the client's side to a service and a client, and returns the claim of the request.
+	assign(t *target, client netip.Addr) *budget.Claim
 	// readSmall reads a body of a known length that is to be kept. It is
 	// valid until the exchange ends.
 	readSmall(n int64) ([]byte, error)
@@ -35,8 +39,8 @@ type downstream interface {
 	sendBody(to *upConn, req *http1.Request, stall time.Duration, limit int64) (n int64, gone bool, err error)
 	// interruptBody ends a sendBody that waits for the client.
 	interruptBody()
-	// receiveBody writes the whole body to w, without framing. It invites a client that expects 100 Continue.
-	receiveBody(w io.Writer, req *http1.Request, stall time.Duration, limit int64) error
+	// receiveBody writes the whole body to a spool, without framing. It invites a client that expects 100 Continue.
+	receiveBody(to *spool, req *http1.Request, limit int64) error
 	// hasLeft reports whether the client has closed its connection or cancelled its stream.
 	hasLeft() bool
 	// interim passes a 1xx answer on.

@@ -76,6 +76,7 @@ func (x *exchange) attempt() (*upConn, outcome, error) {
 	if err != nil {
 		return nil, dialOutcome(err), err
 	}
+	x.claim.Watch(c)
 	var o outcome
 	if c.call != nil {
 		o, err = x.exchangeH2CHeads(c)
@@ -104,7 +105,7 @@ func (x *exchange) connect() (*upConn, error) {
 	if x.t.speaksH2C() {
 		return x.connectH2C()
 	}
-	return x.t.connect(x.p.env, x.up, x.attemptAt, x.reuse())
+	return x.connectTo(x.up, x.attemptAt, x.reuse())
 }
 
 // stall is how long a body may make no progress.
@@ -207,6 +208,7 @@ func (x *exchange) drop(c *upConn, latency time.Duration) {
 
 // release stops counting the request as in flight at an instance.
 func (x *exchange) release(c *upConn, latency time.Duration) {
+	x.claim.Watch(nil)
 	if x.isStream {
 		x.isStream = false
 		c.inst.streams.Add(-1)

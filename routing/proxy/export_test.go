@@ -256,7 +256,7 @@ func (b *Bucket) Take(now time.Duration, perSecond int) (time.Duration, bool) {
 }
 
 // Budget is the share of requests that may be tried again.
-type Budget = budget
+type Budget = retryBudget
 
 // Earn is budget.earn.
 func (b *Budget) Earn(percent int) { b.earn(percent) }
@@ -270,9 +270,6 @@ func UpperBound(bucket int) time.Duration { return upperBound(bucket) }
 
 // Buckets is how many buckets a histogram has.
 const Buckets = numBuckets
-
-// ConnectionLimit is how many connections fit in a limit of open files.
-func ConnectionLimit(files uint64) int { return connectionLimit(files) }
 
 // TimesOut returns for how long each of some failed probes in a row, and a new
 // ejection after them, keep an instance out.
@@ -343,7 +340,7 @@ func LatestRates(counts ...uint64) (rates []float64) {
 // Attempts is the machine of retries with a budget of its own. It speaks in the names of outcomes and steps.
 type Attempts struct {
 	a attempts
-	b budget
+	b retryBudget
 }
 
 var (

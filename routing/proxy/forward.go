@@ -50,9 +50,12 @@ func (x *exchange) forward(c *upConn) bool {
 	if x.isStream || c.call != nil { // it may never end
 		unwatch = x.closeWhenInternal(x.t, c)
 	}
+	if !hasArrived(c) {
+		x.chargeTransfer(c)
+	}
 	again, err := x.to.reply(x, c, early && !x.isBuffered)
 	x.upload.stop()
-	isClosed := !unwatch()
+	isClosed := !unwatch() || x.claim.IsShed()
 	c.mustClose = c.mustClose || isClosed
 	hasLeft := err != nil && c.call != nil && x.to.hasLeft() // which has ended the instance's stream
 	isCancelled := hasLeft || (err != nil && isClosed)
@@ -76,6 +79,11 @@ func (x *exchange) forward(c *upConn) bool {
 	}
 	c.inst.park(c, x.now())
 	return again
+}
+
+// hasArrived reports whether the whole response is in the connection's buffer.
+func hasArrived(c *upConn) bool {
+	return c.resp.Body == http1.BodyNone || (c.resp.Body == http1.BodyLength && c.resp.Length <= int64(c.reader.Buffered()))
 }
 
 // clientError marks an error of the client's side, which says nothing about

@@ -41,7 +41,7 @@ func (c *conn) readSmall(n int64) ([]byte, error) {
 func (c *conn) sendBody(to *upConn, req *http1.Request, stall time.Duration, limit int64) (int64, bool, error) {
 	c.phase = phaseBody
 	n, err := c.w.reader.CopyBody(to.Conn, req.Body, req.Length, http1.CopyOptions{
-		Rechunk: req.Body == http1.BodyChunked, MaxBytes: limit, Trailer: requestTrailerFilter(req),
+		Rechunk: req.Body == http1.BodyChunked, MaxBytes: limit, Trailer: requestTrailerFilter(req), NoSplice: !c.maySplice(req.Length),
 		Progress: func(int64) error {
 			to.moves(stall)
 			return nil
@@ -118,7 +118,7 @@ func (c *conn) replyBody(x *exchange, uc *upConn, framing bodyFraming, closing b
 	}
 	uc.readIn(now, stall)
 	n, err := uc.reader.CopyBody(c.Conn, resp.Body, resp.Length, http1.CopyOptions{
-		Head: out, Rechunk: framing == framingChunked, Trailer: keepResponseTrailer,
+		Head: out, Rechunk: framing == framingChunked, Trailer: keepResponseTrailer, NoSplice: !c.maySplice(resp.Length),
 		Progress: func(int64) error {
 			now := c.now()
 			uc.readIn(now, stall)
@@ -176,9 +176,10 @@ func (c *conn) upgrade(x *exchange, uc *upConn) error {
 			return err
 		}
 	}
+	c.shrinkForTunnel(uc)
 	c.p.tunnels.Add(1)
 	defer c.p.tunnels.Add(-1)
-	x.received = relay(&c.timedConn, &uc.timedConn, x.t.spec.Timeouts.Tunnel.Std())
+	x.received = c.relay(uc, x.t.spec.Timeouts.Tunnel.Std())
 	return nil
 }
 

@@ -241,8 +241,7 @@ func (s *h2stream) reply(x *exchange, c *upConn, _ bool) (bool, error) {
 
 // isSmallResponse reports whether the whole response has arrived, and fits in net/http's buffer.
 func isSmallResponse(c *upConn) bool {
-	hasArrived := c.resp.Body == http1.BodyLength && c.resp.Length <= int64(c.reader.Buffered())
-	return c.resp.Body == http1.BodyNone || (hasArrived && c.resp.Length <= smallStreamBody)
+	return c.resp.Body == http1.BodyNone || (hasArrived(c) && c.resp.Length <= smallStreamBody)
 }
 
 // replySmall leaves a small body in net/http's buffer, which sends it and ends the stream when the

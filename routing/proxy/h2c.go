@@ -48,7 +48,7 @@ type h2cFailure struct {
 	unsendable  bool // the request itself is at fault
 }
 
-// connectH2C returns a connection for one attempt, or else releases the instance, as [target.connect] does.
+// connectH2C returns a connection for one attempt, or else releases the instance, as [picker.connectTo] does.
 func (x *exchange) connectH2C() (*upConn, error) {
 	e, i, timeout := x.p.env, x.up.instance, x.t.spec.Timeouts.Connect.Std()
 	hc, isNew, err := i.reserveStream(e, timeout)

@@ -20,6 +20,7 @@ type h2conn struct {
 
 	// handlers counts the streams whose handler has begun, and finished.
 	handlers requestCount
+	streams  openStreams
 	// bodyFollows is set by a stream that is about to send a small response, and cleared by the next write.
 	bodyFollows atomic.Bool
 
@@ -30,13 +31,15 @@ type h2conn struct {
 }
 
 // Read implements [net.Conn].
-func (h *h2conn) Read(b []byte) (int, error) {
+func (h *h2conn) Read(b []byte) (n int, err error) {
 	if len(h.early) > 0 {
-		n := copy(b, h.early)
+		n = copy(b, h.early)
 		h.early = h.early[n:]
-		return n, nil
+	} else {
+		n, err = h.Conn.Read(b)
 	}
-	return h.Conn.Read(b)
+	h.streams.received(b[:n])
+	return n, err
 }
 
 // Write implements [net.Conn].
@@ -61,6 +64,11 @@ func (h *h2conn) Write(b []byte) (int, error) {
 		return 0, err
 	}
 	return len(b), nil
+}
+
+func (h *h2conn) finishHandler() {
+	h.c.lastUsed.Store(int64(h.c.now()))
+	h.handlers.finished.Add(1)
 }
 
 // hold keeps a frame for the next write. h.mu is held.
@@ -95,6 +103,7 @@ func (h *h2conn) send(b []byte) error {
 	if err != nil {
 		h.abort()
 	}
+	h.streams.sent(b)
 	return err
 }
 
@@ -135,19 +144,12 @@ func (h *h2conn) wait() {
 	}
 }
 
-// The layout of a frame of HTTP/2 (RFC 9113, 4.1 and 6.2).
-const (
-	frameHeadSize = 9
-	frameHeaders  = 0x1
-	flagEndStream = 0x1
-)
-
 // isHeadWithoutBody reports whether b is exactly one HEADERS frame that does not end its stream. Other
 // frames are never held back: the client may need them before it opens its window.
 func isHeadWithoutBody(b []byte) bool {
 	if len(b) < frameHeadSize {
 		return false
 	}
-	length := int(b[0])<<16 | int(b[1])<<8 | int(b[2])
-	return len(b) == frameHeadSize+length && b[3] == frameHeaders && b[4]&flagEndStream == 0
+	f := (*frameHead)(b)
+	return len(b) == frameHeadSize+f.length() && f.kind() == frameHeaders && !f.endsStream()
 }

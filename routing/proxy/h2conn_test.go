@@ -54,9 +54,11 @@ func (c *frames) await(kind http2.FrameType, flags http2.Flags) {
 	}
 }
 
-func (c *frames) get() {
+func (c *frames) get() { c.getWith("user-agent", "test") }
+
+func (c *frames) getWith(name, value string) {
 	c.block.Reset()
-	for _, f := range [][2]string{{":method", "GET"}, {":scheme", "https"}, {":path", "/"}, {":authority", "a.test"}, {"user-agent", "test"}} {
+	for _, f := range [][2]string{{":method", "GET"}, {":scheme", "https"}, {":path", "/"}, {":authority", "a.test"}, {name, value}} {
 		_ = c.encoder.WriteField(hpack.HeaderField{Name: f[0], Value: f[1]})
 	}
 	err := c.fr.WriteHeaders(http2.HeadersFrameParam{StreamID: c.stream, BlockFragment: c.block.Bytes(), EndHeaders: true, EndStream: true})

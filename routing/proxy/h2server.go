@@ -35,7 +35,9 @@ func newH2Server(p *Proxy) *h2server {
 		Handler: s, Protocols: &protocols, ReadHeaderTimeout: p.timing.head, IdleTimeout: defaultIdle, MaxHeaderBytes: maxHead,
 		ErrorLog:                     slog.NewLogLogger(p.log.Handler(), slog.LevelDebug),
 		DisableGeneralOptionsHandler: true,
-		HTTP2:                        &http.HTTP2Config{MaxConcurrentStreams: maxStreams, MaxReceiveBufferPerStream: streamWindow},
+		HTTP2: &http.HTTP2Config{
+			MaxConcurrentStreams: maxStreams, MaxReadFrameSize: maxFrame, MaxReceiveBufferPerStream: streamWindow, MaxReceiveBufferPerConnection: connWindow,
+		},
 		ConnContext: func(ctx context.Context, nc net.Conn) context.Context {
 			return context.WithValue(ctx, connKey{}, nc.(*h2conn))
 		},
@@ -51,6 +53,11 @@ func (s *h2server) start() {
 // serve gives a connection to net/http and waits for its end; early is what was read of it.
 func (s *h2server) serve(c *conn, early []byte) {
 	h := &h2conn{Conn: c.Conn, c: c, early: bytes.Clone(early), ended: make(chan struct{})}
+	h.streams = openStreams{claim: &c.claim, handlers: &h.handlers, in: frameScanner{skip: prefaceSize}, ids: map[uint32]struct{}{}}
+	c.lastUsed.Store(int64(c.now()))
+	c.h2.Store(h)
+	c.claim.Set(c.ownCost().Plus(memory(h2Bytes)))
+
 	_ = c.SetDeadline(time.Time{}) // net/http sets its own
 	select {
 	case s.conns <- h:
@@ -91,20 +98,33 @@ func (s *h2server) shutdown(ctx context.Context) error {
 func (*h2server) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	h := r.Context().Value(connKey{}).(*h2conn)
 	h.handlers.begun.Add(1)
-	defer h.handlers.finished.Add(1)
+	defer h.finishHandler()
+	h.streams.started()
+	if window := windowFor(r.ContentLength); window > 0 {
+		h.streams.addWindow(window)
+		defer h.streams.addWindow(-window)
+	}
 
 	c, w := h.c, workPool.Get().(*work)
 	defer w.put()
 	s := &w.stream
 	*s = h2stream{rw: rw, ctl: *http.NewResponseController(rw), r: r, w: w, conn: h}
+	c.p.budget.Open(&w.claim, s, c.owner("", c.peer))
+	defer w.claim.Close()
+
 	bad := w.fillRequest(r)
+	excess := int64(max(headSizeOf(r)-smallHead, 0))
+	w.claim.Charge(memory(workBytes + headCopies*excess))
+	if excess > smallHead {
+		defer s.flushLargeHead()
+	}
 	if bad != nil {
 		s.sendProblem(problem{status: bad.Status, code: "invalid", message: bad.Reason})
 		s.linger(c.p.timing.lingerStream)
 		return
 	}
 	var quota connQuota
-	defer quota.give(c.peer)
+	defer quota.give()
 	c.p.dispatch(&c.party, s, w, &quota)
 	if s.broken || !s.answered { // the client must not take a part for the whole, or nothing for an answer
 		panic(http.ErrAbortHandler)

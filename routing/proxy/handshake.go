@@ -149,15 +149,30 @@ func (p *Proxy) refuse(h *handshake, why handshakeFailure) (*tls.Config, error) 
 
 // serveTLS makes the TLS handshake and serves the connection in the protocol that the client has chosen.
 func (c *conn) serveTLS(config *tls.Config) {
+	switch protocol, ok := c.handshake(config); {
+	case !ok:
+	case protocol == alpnHTTP2:
+		c.p.h2.serve(c, nil)
+	default:
+		c.getWork() // TLS may have read the first request already, which polling the socket would miss
+		c.serve()
+	}
+}
+
+// handshake returns the protocol of ALPN, or reports false after closing the connection. Its large
+// frame must not stay below a tunnel, whose stack would then be twice as large.
+func (c *conn) handshake(config *tls.Config) (protocol string, ok bool) {
 	// A deadline bounds the handshake, and a shutdown closes the socket. A context that
 	// can end would add a timer and a lock that all handshakes share.
 	c.limit(c.now(), c.p.timing.head)
 	h := new(handshake)
-	t := tls.Server(c.Conn, config)
+	gate := &handshakeGate{Conn: c.Conn, c: c}
+	t := tls.Server(gate, config)
 	err := t.HandshakeContext(context.WithValue(context.Background(), handshakeKey{}, h))
+	gate.open()
 	if err != nil {
 		c.failHandshake(h, err)
-		return
+		return "", false
 	}
 
 	state, counts := t.ConnectionState(), &c.p.stats.handshakes
@@ -165,7 +180,7 @@ func (c *conn) serveTLS(config *tls.Config) {
 	case state.NegotiatedProtocol == alpnACME: // the handshake was the response
 		counts.challenges.Add(1)
 		_ = t.Close()
-		return
+		return "", false
 	case state.DidResume:
 		counts.resumed.Add(1)
 	default:
@@ -174,12 +189,7 @@ func (c *conn) serveTLS(config *tls.Config) {
 
 	c.proto, c.tlsHost = "https", h.host
 	c.Conn = t
-	if state.NegotiatedProtocol == alpnHTTP2 {
-		c.p.h2.serve(c, nil)
-		return
-	}
-	c.getWork() // TLS may have read the first request already, which polling the socket would miss
-	c.serve()
+	return state.NegotiatedProtocol, true
 }
 
 // failHandshake counts a failed handshake and ends its connection.

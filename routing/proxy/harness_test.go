@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/routing/internal/budget"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
@@ -139,6 +140,10 @@ func newFleetOf(t testing.TB, c *cluster, opts ...option) *fleet {
 		}
 		if c := p.UnderWay(); c.Conns != 0 {
 			t.Errorf("connections are left after the shutdown: %+v", c)
+		}
+		p.ForgetPredecessors()
+		if !comesTrue(func() bool { return p.Used() == budget.Cost{} }) {
+			t.Errorf("the budget is still charged after the shutdown: %+v", p.Used())
 		}
 	})
 	t.Cleanup(f.stop)

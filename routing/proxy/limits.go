@@ -53,14 +53,13 @@ const (
 	// it while it has no leader.
 	maxWakings     = 64
 	proposeTimeout = 5 * time.Second
-	// maxConnections bounds the client connections of a node, however many
-	// descriptors it may have; see connectionLimit.
-	maxConnections = 65536
-	// reservedDescriptors are kept back for all but the proxy: the API, Raft and
-	// the instances' logs go on when strangers open connections and say nothing.
+	// maxDescriptors is what an unlimited number of open files counts as.
+	maxDescriptors = 1 << 30
+	// reservedDescriptors are kept from traffic, so that Raft, the API, checks and
+	// the instances' logs go on under any crowd; see capacityOf.
 	reservedDescriptors = 4096
-	// clientShare is the part of the connections that one client may have.
-	clientShare = 4
+	// defaultMemory stands in for [Config].MemoryBytes.
+	defaultMemory = 4 << 30
 	// acceptPause is the pause after a failed accept, so that a machine out of
 	// descriptors does not spin.
 	acceptPause = 20 * time.Millisecond
@@ -72,9 +71,14 @@ const (
 	// than the loss of a leader takes, so that it shows as latency only.
 	assignTimeout = 2 * time.Second
 	// maxStreams bounds the streams of a connection of HTTP/2, streamWindow
-	// what each may have sent before it is read.
+	// what each may have sent before it is read, and connWindow all of them.
 	maxStreams   = 250
 	streamWindow = 256 << 10
+	connWindow   = 1 << 20
+	// maxFrame is the smallest limit that HTTP/2 allows. A connection keeps a buffer as large as its largest frame.
+	maxFrame = 16 << 10
+	// minUploadRate is the least that a buffered body must bring in a second, in bytes.
+	minUploadRate = 1 << 10
 	// smallStreamBody is what net/http buffers of a response of HTTP/2, so that writing it cannot block.
 	smallStreamBody = 4 << 10
 	// answerTimeout bounds the writing of an answer of the proxy itself.

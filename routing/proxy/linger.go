@@ -14,6 +14,7 @@ func (c *conn) linger() {
 		_ = half.CloseWrite()
 	}
 
+	c.lingering.Store(true)
 	end := c.now() + c.p.timing.linger
 	c.readBy = 0
 	_, _ = io.CopyN(io.Discard, lingerReader{c, end}, lingerBytes)

@@ -46,8 +46,7 @@ type listener struct {
 	idle     atomic.Int64 // the idle timeout, of the newest plan
 }
 
-// idleTimeout is how long a client's connection may wait for its next request.
-// Services that share the listener share the longest.
+// idleTimeout is the longest idle timeout of the listener's services.
 func (l *listener) idleTimeout() time.Duration {
 	if d := l.idle.Load(); d > 0 {
 		return time.Duration(d)
@@ -71,66 +70,45 @@ func (l *listener) accept() {
 		}
 		l.p.stats.accepted.Add(1)
 		c := newConn(l, nc)
-		leave, ok := l.p.takeIn(c)
-		if !ok {
+		if !l.p.takeIn(c) {
 			l.p.stats.turnedAway.Add(1)
 			_ = nc.Close()
 			continue
 		}
 		go func() {
-			defer leave()
+			defer l.p.conns.remove(c)
+			defer c.claim.Close()
 			l.serve(c)
 		}()
 	}
 }
 
-// takeIn counts a new connection, and returns what ends that. It reports false when the
-// node has no room for one more connection, or for one more of this client.
-func (p *Proxy) takeIn(c *conn) (leave func(), ok bool) {
-	// All processes of a node reach an internal port from one address.
-	peer, limited := c.peer, !c.trusted && c.at.kind != kindInternal
-	if limited && !p.clients.open(peer, p.clock.now(), max(1, p.cfg.Connections/clientShare)) {
-		return nil, false
+// takeIn counts a new connection, or reports false if it is refused.
+func (p *Proxy) takeIn(c *conn) bool {
+	p.budget.Open(&c.claim, c, c.owner("", c.peer))
+	isAdmitted := c.claim.Take(c.ownCost()) && p.conns.add(c, p.cfg.Connections)
+	if !isAdmitted {
+		c.claim.Close()
 	}
-	ok = p.conns.add(c, p.cfg.Connections)
-	leave = func() {
-		if ok {
-			p.conns.remove(c)
-		}
-		if limited {
-			p.clients.close(peer)
-		}
-	}
-	if !ok {
-		leave()
-	}
-	return leave, ok
-}
-
-// connectionLimit is how many connections of clients fit in a limit of open
-// files, each with one to an instance.
-func connectionLimit(files uint64) int {
-	return int(min(maxConnections, (files-min(reservedDescriptors, files/4))/2))
+	return isAdmitted
 }
 
 func newConn(l *listener, nc net.Conn) *conn {
 	peer := addrOf(nc.RemoteAddr())
 	trusted := l.kind != kindInternal && l.p.trusts(peer)
-	return &conn{
+	c := &conn{
 		timedConn: timedConn{Conn: nc, clk: l.p.clock}, l: l, nc: nc,
 		party: party{p: l.p, at: &l.endpoint, peer: peer, local: nc.LocalAddr(), proto: "http", trusted: trusted},
 	}
+	tcp, _ := nc.(*net.TCPConn)
+	c.unbounded.Store(tcp)
+	return c
 }
 
 // serve answers one connection.
 func (l *listener) serve(c *conn) {
-	if c.trusted && l.p.cfg.ProxyProtocol {
-		if err := c.readProxyHeader(); err != nil {
-			l.p.stats.malformed.Add(1)
-			l.p.log.Debug("invalid PROXY protocol header", "peer", c.peer, "err", err)
-			_ = c.Close()
-			return
-		}
+	if c.trusted && l.p.cfg.ProxyProtocol && !c.acceptProxyHeader() {
+		return
 	}
 	if l.protocol == fsm.ProtocolTCP {
 		c.passThrough()

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/routing/internal/budget"
 )
 
 // collector gives the counters to Prometheus. They are kept as plain atomics,
@@ -20,12 +21,16 @@ var (
 	descConnections = desc("connections", "Open client connections.")
 	descTunnels     = desc("tunnels", "Open upgraded and TCP connections.")
 	descAccepted    = desc("accepted_total", "Connections accepted.")
-	descRefused     = desc("connections_refused_total", "Connections refused because the node reached its connection limit.")
+	descRefused     = desc("connections_refused_total", "Connections closed at once because traffic has used up its budget.")
 	descMalformed   = desc("malformed_requests_total", "Requests rejected as invalid HTTP.")
 	descSlowHeads   = desc("slow_heads_total", "Requests whose headers did not arrive in time.")
 	descUnrouted    = desc("unrouted_requests_total", "Requests that matched no service.")
 	descProbes      = desc("node_probes_total", "Probes of nodes with suspect instances, by result.", "result")
 	descPlanIndex   = desc("plan_index", "Index of the replicated state used to route requests.")
+
+	descBudgetUsed  = desc("budget_used", "What traffic takes of its budget, by resource: files or bytes.", "resource")
+	descBudgetLimit = desc("budget_limit", "The budget of traffic, by resource. Shedding begins at seven eighths of it.", "resource")
+	descShed        = desc("shed_total", "Connections and requests shed for the budget, by action: idle_closed, refused or cut_off.", "action")
 
 	descHandshakes       = desc("tls_handshakes_total", "Completed TLS handshakes, by type: full or resumed.", "type")
 	descFailedHandshakes = desc("tls_handshake_failures_total", "Failed TLS handshakes, by reason.", "reason")
@@ -74,6 +79,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	count(descSlowHeads, p.stats.slowHeads.Load())
 	count(descUnrouted, p.stats.unrouted.Load())
 	collectHTTPS(&p.stats, count)
+	collectBudget(p.budget, count, gauge)
 	for result, name := range probeResults {
 		probes := p.prober.results[result].Load()
 		count(descProbes, probes, name)
@@ -111,6 +117,17 @@ type (
 	counterFunc func(d *prometheus.Desc, v uint64, labels ...string)
 	gaugeFunc   func(d *prometheus.Desc, v int64, labels ...string)
 )
+
+func collectBudget(b *budget.Budget, count counterFunc, gauge gaugeFunc) {
+	used, limit := b.Used(), b.Limit()
+	gauge(descBudgetUsed, used.Files, "files")
+	gauge(descBudgetUsed, used.Bytes, "bytes")
+	gauge(descBudgetLimit, limit.Files, "files")
+	gauge(descBudgetLimit, limit.Bytes, "bytes")
+	for action := range budget.NumActions {
+		count(descShed, b.Count(action), action.String())
+	}
+}
 
 func collectHTTPS(stats *proxyCounters, count counterFunc) {
 	count(descHandshakes, stats.handshakes.full.Load(), "full")

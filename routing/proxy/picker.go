@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/routing/balance"
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/budget"
 )
 
 // picker finds the instances for a request or a TCP connection. It carries out the steps of its
@@ -27,6 +28,7 @@ type picker struct {
 	req     *http1.Request // nil for a TCP connection
 	client  netip.Addr     // the user's address, if a trusted proxy names it
 	watched downstream     // nil for a TCP connection, whose client may well send its end first
+	claim   *budget.Claim
 	session sessionState
 	point   uint64 // see splitPoint; 0 until it is drawn
 
@@ -77,7 +79,8 @@ func (k *picker) find() bool {
 				o = pauseOver
 			}
 		}
-		if (k.step == waitForInstance || k.step == waitForCapacity) && (u != nil || o == pauseOver) && k.hasClientLeft() {
+		hasWaited := (k.step == waitForInstance || k.step == waitForCapacity) && (u != nil || o == pauseOver)
+		if k.claim.IsShed() || (hasWaited && k.hasClientLeft()) {
 			k.giveUp(u)
 			return false
 		}
@@ -103,7 +106,7 @@ func (k *picker) find() bool {
 // hasClientLeft reports whether nobody waits for the response any more.
 func (k *picker) hasClientLeft() bool { return k.watched != nil && k.watched.hasLeft() }
 
-// giveUp ends a request whose client has left during a wait. u is the instance that it has found, or nil.
+// giveUp ends a request that was shed, or whose client has left during a wait. u is the instance that it has found, or nil.
 func (k *picker) giveUp(u *upstream) {
 	if u != nil {
 		k.t.release(u.instance, k.now(), unknownLatency) // which passes the turn on
@@ -166,6 +169,10 @@ func (k *picker) splitPoint() uint64 {
 // settle takes the outcome of the attempt at k.up: it gets the next step, and notes what the outcome
 // says of the instance. status is that of the answer, or 0, and took the time until its head or the failure.
 func (k *picker) settle(o outcome, status int, took time.Duration) {
+	if k.claim.IsShed() && status == 0 { // which has caused the failure
+		o = clientGone
+	}
+
 	t, u, point := k.t, k.up, k.splitPoint()
 	var left allowance
 	if o != answered && o != stale { // no other instance is asked after these
@@ -223,6 +230,9 @@ func (k *picker) waitForInstance() (u *upstream) {
 		u = k.choose(bySession)
 		return u != nil || k.session.noQuorum
 	}
+
+	ctx, cancel := k.untilShed()
+	defer cancel()
 	for {
 		turn := t.join(&t.queue)
 		if turn == nil {
@@ -234,8 +244,10 @@ func (k *picker) waitForInstance() (u *upstream) {
 		}
 		left := k.waitLeft(t)
 		k.p.waker.request(t.service)
-		if !t.queue.wait(k.p.life, turn, left) {
-			t.events.queueTimeouts.Add(1)
+		if !t.queue.wait(ctx, turn, left) {
+			if !k.claim.IsShed() {
+				t.events.queueTimeouts.Add(1)
+			}
 			return nil
 		}
 		if isOver(true) { // a new session gets its place now, or its second request would go elsewhere

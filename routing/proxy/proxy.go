@@ -5,8 +5,10 @@ import (
 	"context"
 	"crypto/tls"
 	"log/slog"
+	"math"
 	"net"
 	"net/netip"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,6 +18,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/routing"
+	"github.com/pacelinehq/paceline/routing/internal/budget"
 )
 
 // Config is what a [Proxy] is made of. It needs a Cluster and at least one address.
@@ -51,8 +54,10 @@ type Config struct {
 	// that failed are logged always when it is above 0.
 	AccessLog float64
 	// Connections bounds the clients' connections; 0 for as many as the limit of
-	// open files of the process has room for.
+	// open files of the process and MemoryBytes allow.
 	Connections int
+	// MemoryBytes bounds the memory of all connections and requests; 4 GiB by default.
+	MemoryBytes int64
 	// Buffers holds the request bodies of services with bufferRequests.
 	Buffers BufferConfig
 	// Listen, if given, is asked for every listener. It returns what open does, or a socket that an
@@ -76,12 +81,17 @@ type Proxy struct {
 	h2      *h2server
 	tls     tlsConfigs
 	spools  *spoolSpace
+	budget  *budget.Budget
+	commits sessionCommits
+
+	handshakeTurns chan struct{} // see handshakeGate
 
 	conns   connSet[*conn]
-	clients clientLimits     // connections of each client, trusted proxies apart
 	dialled connSet[*upConn] // to instances, used or idle
 	tunnels atomic.Int64
 	stats   proxyCounters
+
+	wasRefusing bool // see logOverload
 
 	notReady atomic.Bool
 	retired  atomic.Bool // no further request is accepted
@@ -107,6 +117,7 @@ type env struct {
 	life   context.Context // ends every wait
 	end    context.CancelFunc
 	wg     sync.WaitGroup
+	idle   idleCount
 }
 
 // spawn runs a job in one of a bounded number of slots, or reports false when none is free.
@@ -155,9 +166,7 @@ func New(cfg Config) (*Proxy, error) {
 	if err != nil {
 		return nil, err
 	}
-	if cfg.Connections == 0 {
-		cfg.Connections = connectionLimit(openFileLimit())
-	}
+	cfg.Connections = cmp.Or(cfg.Connections, math.MaxInt)
 	if cfg.Certificates == nil {
 		cfg.Certificates = noCertificates{}
 	}
@@ -172,6 +181,8 @@ func New(cfg Config) (*Proxy, error) {
 		return nil, err
 	}
 
+	limit, idle := capacityOf(openFileLimit(), cfg.MemoryBytes)
+	p.budget, e.idle.most = budget.New(limit, e.clock.now), idle
 	p.spools = newSpoolSpace(cfg.Buffers)
 	p.plans = &planner{env: e, ports: p.ports, dialled: &p.dialled, outdated: make(chan struct{}, 1), services: map[string]*service{}}
 	p.ejector = &ejector{env: e, plans: p.plans}
@@ -179,6 +190,7 @@ func New(cfg Config) (*Proxy, error) {
 	p.waker = &waker{env: e, wanted: make(chan *service, maxWakings), slots: make(chan struct{}, maxWakings)}
 	p.h2 = newH2Server(p)
 	p.tls = newTLSConfigs(p)
+	p.handshakeTurns = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)-1))
 	if cfg.Registerer != nil {
 		if err := cfg.Registerer.Register(collector{p}); err != nil {
 			p.ports.closeFixed()
@@ -269,6 +281,8 @@ func (p *Proxy) janitor() {
 			p.waker.wake(s)
 		case <-tick.C:
 			p.tidy()
+			p.budget.SetAside(p.predecessors().MemoryBytes)
+			p.logOverload()
 			tick.Reset(async.UntilTick(janitorEvery))
 		case <-ports.C:
 			p.ports.adjust() // tries again those that are not open

@@ -10,14 +10,15 @@ import (
 
 // service is the part of a service's state that survives a new plan.
 type service struct {
-	group    string
-	arrivals arrivals
-	outcomes []outcomeMark // oldest first; [Proxy.sampling] guards them
-	stats    counters
-	events   eventCounters
-	budget   budget
-	rate     bucket
-	clients  clientLimits
+	group       string
+	arrivals    arrivals
+	outcomes    []outcomeMark // oldest first; [Proxy.sampling] guards them
+	stats       counters
+	events      eventCounters
+	budget      retryBudget
+	rate        bucket
+	newSessions bucket // see ownRate
+	clients     clientLimits
 	// queue is for waitForInstance, paused for waitForCapacity. They are apart because a refused attempt
 	// releases its instance, which is a turn in queue; it must not end the pause of the next refused request.
 	queue, paused queue

@@ -41,7 +41,7 @@ const provisionalTTL = 30 * time.Second
 // sessionState is what one request knows of its session.
 //
 //	no cookie ──► assigned by the cluster ──► cookie
-//	                 └─ no quorum ──► hashed ──► provisional cookie ──► assigned later
+//	                 └─ no quorum, or too many ──► hashed ──► provisional cookie ──► assigned later
 //	cookie ──► its instance lives ──► that instance
 //	              ├─ it does not answer ──► its successor, if it has stopped; else a stand-in
 //	              └─ it has ended ──► assigned anew ──► cookie
@@ -52,6 +52,7 @@ type sessionState struct {
 	known    bool   // the ticket names a session
 	placed   bool   // the ticket names an instance
 	seal     bool   // the answer carries a new cookie
+	deferred bool   // it is not committed by this request; see sessionCommits
 	noQuorum bool   // it cannot be placed, and the service wants none without
 
 	proposed *upstream // for a new session that is compared; nil leaves the choice to the cluster
@@ -186,11 +187,21 @@ func (s *sessionState) assign() *upstream {
 		_, _ = rand.Read(s.ticket.Session[:]) // never fails: it ends the process instead
 		s.known = true
 		s.proposed = s.k.t.enrollSession(&s.ticket.Session)
+		s.deferred = s.mustDefer(len(upgradeOf(s.k.req)) > 0)
+	} else if a, ok := s.committed(); ok {
+		return s.adopt(a)
+	} else if s.ticket.Provisional && !s.deferred {
+		s.deferred = s.mustDefer(true)
 	}
+	if s.deferred {
+		return s.placeLocally(s.ttl())
+	}
+
 	a, err := s.askCluster()
 	if err != nil {
 		return s.provisional(err)
 	}
+	s.k.p.commits.agreed(s.k.now())
 	return s.adopt(a)
 }
 
@@ -241,6 +252,11 @@ func (s *sessionState) provisional(err error) *upstream {
 		s.noQuorum = true
 		return nil
 	}
+	return s.placeLocally(uint32(provisionalTTL / time.Second))
+}
+
+// placeLocally gives the session a provisional cookie for at least so many seconds, and returns its instance.
+func (s *sessionState) placeLocally(ttl uint32) *upstream {
 	u := s.instanceOfCookie()
 	if u == nil { // it has no place yet
 		u = s.k.t.hashed(s.ticket.Session, s.k.t.poolFor(s.k.splitPoint(), s.placed))
@@ -249,7 +265,10 @@ func (s *sessionState) provisional(err error) *upstream {
 		return nil
 	}
 	s.ticket.Instance, s.ticket.Incarnation = session.InstanceTag(u.Instance), uint32(u.Incarnation)
-	s.ticket.Expires = s.k.p.unix() + uint32(provisionalTTL/time.Second)
+	expires := s.k.p.unix() + ttl
+	if !s.ticket.Provisional || s.ticket.Expires < expires {
+		s.ticket.Expires = expires
+	}
 	s.ticket.Provisional, s.placed, s.seal = true, true, true
 	return u
 }

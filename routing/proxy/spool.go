@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"sync"
 	"time"
 
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/budget"
 )
 
 // BufferConfig says where the proxy keeps request bodies for services with bufferRequests. The zero value is valid.
@@ -29,6 +31,7 @@ const (
 
 var (
 	errBuffersFull = errors.New("too many uploads are being buffered")
+	errNoFile      = errors.New("the node is at its capacity for traffic")
 	errDiskLow     = errors.New("the disk is almost full")
 )
 
@@ -39,26 +42,34 @@ type spoolError struct{ err error }
 func (e *spoolError) Error() string { return "cannot buffer the request body: " + e.err.Error() }
 
 // spoolSpace accounts for the files of buffered bodies. A file is charged as it grows, not by the length that its
-// client announces, and in whole MiB, which also bounds the number of descriptors.
+// client announces, and in whole MiB.
 type spoolSpace struct {
 	cfg BufferConfig
 
-	mu      sync.Mutex
-	total   int
-	byGroup map[string]int
+	mu       sync.Mutex
+	total    int
+	byGroup  map[string]int
+	byClient map[uploader]int
+}
+
+// uploader is a client of a service.
+type uploader struct {
+	group  string
+	client netip.Addr
 }
 
 func newSpoolSpace(cfg BufferConfig) *spoolSpace {
 	cfg.Dir = cmp.Or(cfg.Dir, os.TempDir())
 	cfg.MaxMiB = cmp.Or(cfg.MaxMiB, defaultBufferMiB)
-	return &spoolSpace{cfg: cfg, byGroup: map[string]int{}}
+	return &spoolSpace{cfg: cfg, byGroup: map[string]int{}, byClient: map[uploader]int{}}
 }
 
 // shareMiB is what one service may hold.
 func (s *spoolSpace) shareMiB() int { return max(s.cfg.MaxMiB/2, 1) }
 
-// take charges one MiB to a group.
-func (s *spoolSpace) take(group string) error {
+// take charges one more MiB of a body that has some. The second half of a service's share is not
+// for a client whose other bodies have a quarter of it.
+func (s *spoolSpace) take(u uploader, has int) error {
 	if s.cfg.FreeBytes != nil {
 		free, err := s.cfg.FreeBytes()
 		if err == nil && free < minFreeBytes { // without an answer, the write itself will tell
@@ -68,29 +79,39 @@ func (s *spoolSpace) take(group string) error {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.total >= s.cfg.MaxMiB || s.byGroup[group] >= s.shareMiB() {
+	share := s.shareMiB()
+	hasEnough := 2*s.byGroup[u.group] >= share && 4*(s.byClient[u]-has) >= share
+	if s.total >= s.cfg.MaxMiB || s.byGroup[u.group] >= share || hasEnough {
 		return errBuffersFull
 	}
 	s.total++
-	s.byGroup[group]++
+	s.byGroup[u.group]++
+	s.byClient[u]++
 	return nil
 }
 
-// give returns what a group has taken.
-func (s *spoolSpace) give(group string, mib int) {
+// give returns what a body has taken.
+func (s *spoolSpace) give(u uploader, mib int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.total -= mib
-	s.byGroup[group] -= mib
-	if s.byGroup[group] == 0 {
-		delete(s.byGroup, group)
+	subtract(s.byGroup, u.group, mib)
+	subtract(s.byClient, u, mib)
+}
+
+func subtract[K comparable](counts map[K]int, key K, n int) {
+	counts[key] -= n
+	if counts[key] == 0 {
+		delete(counts, key)
 	}
 }
 
 // spool holds one request body: in memory up to replayLimit, and beyond that in a file.
 type spool struct {
 	space *spoolSpace
-	group string
+	from  uploader
+	claim *budget.Claim
+	pace
 
 	memory     []byte
 	file       *os.File
@@ -100,6 +121,7 @@ type spool struct {
 
 // Write implements [io.Writer]. Its errors are of type *spoolError.
 func (s *spool) Write(p []byte) (int, error) {
+	defer s.earn(len(p), s.timeLeft())
 	s.size += int64(len(p))
 	if s.size <= replayLimit {
 		s.memory = append(s.memory, p...)
@@ -116,7 +138,7 @@ func (s *spool) Write(p []byte) (int, error) {
 // spill appends to the file, which it first creates from what is in memory.
 func (s *spool) spill(p []byte) error {
 	for s.size > int64(s.chargedMiB)<<20 {
-		err := s.space.take(s.group)
+		err := s.space.take(s.from, s.chargedMiB)
 		if err != nil {
 			return err
 		}
@@ -124,6 +146,9 @@ func (s *spool) spill(p []byte) error {
 	}
 
 	if s.file == nil {
+		if !s.claim.Take(budget.Cost{Files: 1}) {
+			return errNoFile
+		}
 		file, err := createUnlinked(s.space.cfg.Dir)
 		if err != nil {
 			return err
@@ -161,7 +186,7 @@ func (s *spool) close() {
 		_ = s.file.Close()
 	}
 	if s.chargedMiB > 0 {
-		s.space.give(s.group, s.chargedMiB)
+		s.space.give(s.from, s.chargedMiB)
 	}
 	s.chargedMiB = 0
 }

@@ -28,6 +28,10 @@ func (c *conn) passThrough() {
 		t.events.connLimited.Add(1)
 		return
 	}
+	if !c.assign(t, c.peer).Take(tunnelCost) {
+		c.p.stats.turnedAway.Add(1)
+		return
+	}
 	t.stats.inflight.Add(1)
 	defer t.stats.inflight.Add(-1)
 	uc := c.connect(t, began)
@@ -37,10 +41,11 @@ func (c *conn) passThrough() {
 		t.stats.failures.Add(1)
 		return
 	}
+	c.claim.Watch(uc)
 	c.p.tunnels.Add(1)
 	uc.inst.streams.Add(1)
 	stop := c.closeWhenInternal(t, uc)
-	received := relay(&c.timedConn, &uc.timedConn, t.spec.Timeouts.Tunnel.Std())
+	received := c.relay(uc, t.spec.Timeouts.Tunnel.Std())
 	stop()
 	uc.inst.streams.Add(-1)
 	c.p.tunnels.Add(-1)
@@ -53,10 +58,10 @@ func (c *conn) passThrough() {
 
 // connect returns a new connection to an instance, or nil when there is none in time.
 func (c *conn) connect(t *target, now time.Duration) *upConn {
-	var k picker
+	k := picker{claim: &c.claim}
 	for k.begin(&c.party, t, nil, c.peer, now); k.find(); {
 		began := c.now()
-		uc, err := k.t.connect(c.p.env, k.up, began, reuseNone)
+		uc, err := k.connectTo(k.up, began, reuseNone)
 		if err == nil {
 			k.settle(answered, http.StatusOK, c.now()-began)
 			return uc
@@ -74,6 +79,18 @@ const (
 )
 
 var errProxyHeader = errors.New("the connection does not start with a PROXY protocol v2 header")
+
+// acceptProxyHeader charges the connection to the client that its PROXY protocol header names, or else closes it.
+func (c *conn) acceptProxyHeader() bool {
+	if err := c.readProxyHeader(); err != nil {
+		c.p.stats.malformed.Add(1)
+		c.p.log.Debug("invalid PROXY protocol header", "peer", c.peer, "err", err)
+		_ = c.Close()
+		return false
+	}
+	c.claim.Assign(c.owner("", c.peer))
+	return true
+}
 
 // readProxyHeader takes the client's address from the PROXY protocol header that a proxy
 // in front of this one sends first. It reads exactly the header.

@@ -44,6 +44,7 @@ type instance struct {
 	lastSample      reading  // Sample's own
 	progress        progress // the janitor's own
 	dialled         *connSet[*upConn]
+	allIdle         *idleCount
 	h2c             h2cPool
 
 	mu    sync.Mutex
@@ -63,6 +64,7 @@ type upConn struct {
 	parked    time.Duration
 	idleLimit time.Duration // see keepAliveLimit
 	mustClose bool          // something before the final response rules out another request
+	isBounded bool          // see boundSockets
 	raw       syscall.RawConn
 	peek      func(fd uintptr) // sets unread; kept because making it anew allocates
 	unread    bool             // bytes or an end have come
@@ -104,14 +106,17 @@ const (
 	reuseNone
 )
 
-// connect returns a connection for an attempt, idle or new, or else releases the instance.
+// connectTo returns a connection for an attempt, idle or new, or else releases the instance.
 // A new connection shows that instances accept them again, so it ends all pauses.
-func (t *target) connect(e *env, u *upstream, now time.Duration, which reuse) (*upConn, error) {
+func (k *picker) connectTo(u *upstream, now time.Duration, which reuse) (*upConn, error) {
+	t, e := k.t, k.p.env
 	if c := u.idleConn(e, now, which); c != nil {
 		return c, nil
 	}
 
-	c, err := u.connect(e.life, e.clock, t.spec.Timeouts.Connect.Std())
+	ctx, cancel := k.untilShed()
+	defer cancel()
+	c, err := u.connect(ctx, e.clock, t.spec.Timeouts.Connect.Std())
 	if err != nil {
 		t.release(u.instance, e.clock.now(), unknownLatency)
 	} else {
@@ -260,6 +265,7 @@ func (i *instance) takeIdle() *upConn {
 	c := i.idle[n-1]
 	i.idle[n-1] = nil
 	i.idle = i.idle[:n-1]
+	i.allIdle.remove(1)
 	return c
 }
 
@@ -268,7 +274,7 @@ func (i *instance) park(c *upConn, now time.Duration) {
 	c.used, c.parked, c.idleLimit = true, now, keepAliveLimit(&c.resp)
 	c.reader.Release()
 	i.mu.Lock()
-	keep := !i.gone && len(i.idle) < maxIdlePerInstance
+	keep := !i.gone && len(i.idle) < maxIdlePerInstance && i.allIdle.add()
 	if keep {
 		i.idle = append(i.idle, c)
 	}
@@ -292,6 +298,7 @@ func (i *instance) expire(before time.Duration) int {
 	i.idle = append(i.idle[:0], i.idle[old:]...)
 	clear(i.idle[len(i.idle):cap(i.idle)])
 	left := len(i.idle)
+	i.allIdle.remove(old)
 	i.mu.Unlock()
 	for _, c := range closing {
 		_ = c.Close()
@@ -306,6 +313,7 @@ func (i *instance) retire() {
 	i.gone = true
 	idle := i.idle
 	i.idle = nil
+	i.allIdle.remove(len(idle))
 	i.mu.Unlock()
 	for _, c := range idle {
 		_ = c.Close()

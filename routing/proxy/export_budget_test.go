@@ -1,0 +1,65 @@
+package proxy
+
+import (
+	"time"
+
+	"github.com/pacelinehq/paceline/routing/internal/budget"
+)
+
+// CapacityOf is capacityOf.
+var CapacityOf = capacityOf
+
+// LimitTo replaces the budget, and the number of idle connections to instances. It is called before Run.
+func (p *Proxy) LimitTo(limit budget.Cost, idle int64) {
+	p.budget, p.idle.most = budget.New(limit, p.clock.now), idle
+}
+
+// Used is what traffic takes of the budget.
+func (p *Proxy) Used() budget.Cost { return p.budget.Used() }
+
+// ForgetPredecessors gives their memory back. It is called after Shutdown.
+func (p *Proxy) ForgetPredecessors() { p.budget.SetAside(0) }
+
+// IdleCounted is how many connections to instances count as idle.
+func (p *Proxy) IdleCounted() int64 { return p.idle.n.Load() }
+
+// AgeConnections makes the clients' connections look as if their last request had ended earlier.
+func (p *Proxy) AgeConnections(by time.Duration) {
+	p.conns.each(func(c *conn) { c.lastUsed.Add(-int64(by)) })
+}
+
+// UseUpCommits makes all new sessions exceed the rate at which they are committed.
+func (p *Proxy) UseUpCommits() {
+	p.commits.unproven.full.Store(int64(24 * time.Hour))
+	for _, t := range p.plans.targets() {
+		t.newSessions.full.Store(int64(24 * time.Hour))
+	}
+}
+
+// RefillCommits allows another burst of new sessions.
+func (p *Proxy) RefillCommits() { p.commits.unproven.full.Store(0) }
+
+// CommitsAmong returns how many of the new sessions that arrive at some times are committed at once.
+func CommitsAmong(arrivals []time.Duration, needsQuorum, hasQuorum bool) (n int) {
+	var c sessionCommits
+	var own bucket
+	for _, now := range arrivals {
+		if c.mustDefer(now, &own, false, needsQuorum) {
+			continue
+		}
+		n++
+		if hasQuorum {
+			c.agreed(now)
+		}
+	}
+	return n
+}
+
+// FramesIn returns the streams of the frames in some pieces of a connection.
+func FramesIn(pieces [][]byte) (streams []uint32) {
+	var s frameScanner
+	for _, piece := range pieces {
+		s.scan(piece, func(f *frameHead) { streams = append(streams, f.stream()) })
+	}
+	return streams
+}

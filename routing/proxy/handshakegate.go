@@ -1,0 +1,58 @@
+package proxy
+
+import "net"
+
+// handshakeGate is a connection below its TLS. During the handshake it charges what the client sends, and takes a turn
+// for the computing between a read and the next read or write. So a crowd of handshakes leaves a processor to Raft.
+type handshakeGate struct {
+	net.Conn
+	c       *conn
+	isOpen  bool // the handshake is over
+	hasTurn bool
+	hasRead bool
+}
+
+// Read implements [net.Conn].
+func (g *handshakeGate) Read(b []byte) (int, error) {
+	if g.isOpen {
+		return g.Conn.Read(b)
+	}
+
+	g.endTurn()
+	n, err := g.Conn.Read(b)
+	if err != nil {
+		return n, err
+	}
+
+	g.c.chargeHead(n)
+	if !g.hasRead {
+		g.hasRead = true
+		g.c.claim.Charge(memory(tlsBytes))
+	}
+
+	g.c.p.handshakeTurns <- struct{}{}
+	g.hasTurn = true
+	if g.c.claim.IsShed() {
+		return 0, net.ErrClosed
+	}
+	return n, nil
+}
+
+// Write implements [net.Conn].
+func (g *handshakeGate) Write(b []byte) (int, error) {
+	g.endTurn()
+	return g.Conn.Write(b)
+}
+
+// open ends the handshake.
+func (g *handshakeGate) open() {
+	g.endTurn()
+	g.isOpen = true
+}
+
+func (g *handshakeGate) endTurn() {
+	if g.hasTurn {
+		g.hasTurn = false
+		<-g.c.p.handshakeTurns
+	}
+}
