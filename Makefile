@@ -254,7 +254,7 @@ bench-fleet: build ## Measure joins, idle cost, a rollout and failures with 3, 2
 bench-sim-fleet: ## Simulate 200 nodes with 10,000 instances in one process; NODES=50 for fewer
 	$(BENCH) -timeout 2h -run TestLargeFleet -v ./internal/testing/sim -nodes $(or $(NODES),200)
 
-bench-routing: build ## Compare the proxy with haproxy, nginx and caddy, with and without TLS (Linux); tools/install-bench-peers.sh installs them
+bench-routing: build ## Compare the proxy with the last release, haproxy, nginx and caddy (Linux); tools/install-bench-peers.sh installs the peers
 	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
 	bin/paceline-bench routing -paceline bin/paceline -out bench/results/routing.json $(ARGS)
 

@@ -43,7 +43,7 @@ const fleetGroup = "origins"
 
 // launchFleet starts the node, and the origins as a group's instances. The
 // origins inherit the node's processors, so those are the load's at first.
-func launchFleet(ctx context.Context, o *routeOptions, dir string, traffic, https bool) (*fleet, error) {
+func launchFleet(ctx context.Context, o *routeOptions, binary, dir string, traffic, https bool) (*fleet, error) {
 	ports, err := freePorts(6)
 	if err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func launchFleet(ctx context.Context, o *routeOptions, dir string, traffic, http
 		args = append(args, "--debug-addr", f.debug)
 	}
 	f.agent = &proc{
-		binary: o.paceline, args: append(args, o.pacelineArgs...), log: filepath.Join(dir, "paceline.log"),
+		binary: binary, args: append(args, o.pacelineArgs...), log: filepath.Join(dir, "paceline.log"),
 		env: []string{"GOMAXPROCS=1"},
 	}
 	if err := f.agent.start(); err != nil {

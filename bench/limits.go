@@ -42,6 +42,8 @@ const (
 	maxLoopSamples = 2_000_000 // latencies kept by one loop
 	idlePerSource  = 8000      // connections from one loopback address
 	maxIdle        = 100_000
+	webSockets     = 1500
+	settleMemory   = 15 * time.Second // until a node has given back what a load has left
 
 	saturationConns = 64 // keep-alive connections, as of the fixed rate
 	largeConns      = 16

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"strings"
@@ -27,7 +28,7 @@ func newOrigin(name string) *origin {
 	return &origin{body: []byte(body), big: make([]byte, maxBigKiB<<10)}
 }
 
-// handle answers "/", "/slow?ms=N" and "/big?kb=N".
+// handle answers "/", "/slow?ms=N" and "/big?kb=N", and echoes after an upgrade at "/echo".
 func (o *origin) handle(c *fasthttp.RequestCtx) {
 	c.SetContentType("application/json")
 	switch string(c.Path()) {
@@ -47,6 +48,11 @@ func (o *origin) handle(c *fasthttp.RequestCtx) {
 		}
 		c.SetContentType("application/octet-stream")
 		c.Response.SetBodyRaw(o.big[:kb<<10])
+	case "/echo":
+		c.SetStatusCode(fasthttp.StatusSwitchingProtocols)
+		c.Response.Header.Set("Connection", "Upgrade")
+		c.Response.Header.Set("Upgrade", "websocket")
+		c.Hijack(func(conn net.Conn) { _, _ = io.Copy(conn, conn) })
 	default:
 		c.Response.SetBodyRaw(o.body)
 	}

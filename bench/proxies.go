@@ -73,7 +73,11 @@ func openStage(ctx context.Context, o *routeOptions, p proxy, s setup) (*stage, 
 		}
 		s.certs = st.certs
 	}
-	if st.fleet, err = launchFleet(ctx, o, dir, p.fronts(), s.certs != nil); err != nil {
+	binary := o.paceline
+	if own, ok := p.(*paceProxy); ok {
+		binary = own.path
+	}
+	if st.fleet, err = launchFleet(ctx, o, binary, dir, p.fronts(), s.certs != nil); err != nil {
 		return nil, err
 	}
 	if st.front, err = p.start(ctx, dir, st.fleet, s); err != nil {
@@ -193,9 +197,9 @@ func loopback() (string, error) {
 
 // paceProxy is the proxy of this repository: the node that runs the origins,
 // with its traffic listener on, and a service in the group.
-type paceProxy struct{ path string }
+type paceProxy struct{ system, path string }
 
-func (p *paceProxy) name() string       { return ours }
+func (p *paceProxy) name() string       { return p.system }
 func (p *paceProxy) fronts() bool       { return true }
 func (p *paceProxy) lacks(setup) string { return "" }
 

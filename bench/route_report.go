@@ -20,6 +20,8 @@ type RouteRow struct {
 	Result    map[string]float64   `json:"result"`
 	// Ratio is each system's result over HAProxy's, where both are above zero.
 	Ratio map[string]float64 `json:"ratioToHAProxy,omitempty"`
+	// Change is Paceline's result over the baseline's, where both are above zero.
+	Change float64 `json:"ratioToBaseline,omitempty"`
 }
 
 // routeRows sums up every key.
@@ -38,14 +40,17 @@ func routeRows(r *report) []RouteRow {
 				row.Ratio[system] = v / base
 			}
 		}
+		if base := row.Result[baseline]; base > 0 {
+			row.Change = row.Result[ours] / base
+		}
 		rows = append(rows, row)
 	}
 	return rows
 }
 
-// printRoutes writes the table: each result with its ratio to HAProxy's.
+// printRoutes writes the table: each result with its ratio to HAProxy's, and Paceline's to the baseline's.
 func printRoutes(w io.Writer, o *routeOptions, r *report) error {
-	columns := []string{ours, peerHAProxy, peerNginx, peerCaddy}
+	columns := []string{ours, baseline, peerHAProxy, peerNginx, peerCaddy}
 	columns = slices.DeleteFunc(columns, func(c string) bool { return r.env.Systems[c] == "" })
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	_, _ = fmt.Fprint(t, "section\twhat\tunit\t")
@@ -61,6 +66,9 @@ func printRoutes(w io.Writer, o *routeOptions, r *report) error {
 				cell += fmt.Sprintf(" (%.2f×)", ratio)
 			}
 			_, _ = fmt.Fprintf(t, "%s\t", cell)
+		}
+		if row.Change > 0 && row.Unit != "" {
+			_, _ = fmt.Fprintf(t, "%.2f× the baseline", row.Change)
 		}
 		_, _ = fmt.Fprintln(t)
 	}

@@ -16,7 +16,8 @@ import (
 // routeSection is one part of the comparison of proxies.
 type routeSection struct {
 	name    string
-	tool    string // the load generator that it needs, if any
+	tool    string   // the load generator that it needs, if any
+	systems []string // those that it measures; nil for all
 	setup   func(o *routeOptions) setup
 	measure func(ctx context.Context, o *routeOptions, st *stage, r *report) error
 }
@@ -26,18 +27,20 @@ func routeSections() []routeSection {
 		s.clients = 4 * saturationConns
 		return func(*routeOptions) setup { return s }
 	}
+	withoutBaseline := []string{ours, peerHAProxy, peerNginx, peerCaddy} // 0.3.0 refuses so many connections of one address
 	return []routeSection{
-		{"saturation", "wrk", with(setup{}), measureSaturation},
-		{"sticky", "wrk", with(setup{sticky: true}), measureSticky},
-		{"rate", "", with(setup{}), measureRate},
-		{"idle", "", func(o *routeOptions) setup { return setup{clients: o.idle} }, measureIdle},
-		{"churn", "", with(setup{retry: true, dynamic: true}), measureChurn},
-		{"kill", "", with(setup{retry: true}), measureKill},
-		{"large", "wrk", with(setup{}), measureLarge},
-		{"tls", "h2load", with(setup{certificates: 1}), measureTLS},
-		{"handshake", "", with(setup{certificates: 1}), measureHandshake},
-		{"http2", "h2load", with(setup{certificates: 1}), measureHTTP2},
-		{"certificates", "", with(setup{certificates: manyCertificates}), measureCertificates},
+		{"saturation", "wrk", nil, with(setup{}), measureSaturation},
+		{"sticky", "wrk", nil, with(setup{sticky: true}), measureSticky},
+		{"rate", "", nil, with(setup{}), measureRate},
+		{"idle", "", withoutBaseline, func(o *routeOptions) setup { return setup{clients: o.idle} }, measureIdle},
+		{"churn", "", nil, with(setup{retry: true, dynamic: true}), measureChurn},
+		{"kill", "", nil, with(setup{retry: true}), measureKill},
+		{"large", "wrk", nil, with(setup{}), measureLarge},
+		{"tls", "h2load", nil, with(setup{certificates: 1}), measureTLS},
+		{"handshake", "", nil, with(setup{certificates: 1}), measureHandshake},
+		{"http2", "h2load", nil, with(setup{certificates: 1}), measureHTTP2},
+		{"websocket", "", []string{ours, baseline}, with(setup{certificates: 1}), measureWebSockets},
+		{"certificates", "", []string{ours}, with(setup{certificates: manyCertificates}), measureCertificates},
 	}
 }
 
@@ -127,9 +130,31 @@ func gatherCookies(addr string, n int) ([]string, error) {
 		if err != nil {
 			return nil, err
 		}
+		c, err = returnCookie(cli, "http://"+addr+"/", c)
+		if err != nil {
+			return nil, err
+		}
 		cookies = append(cookies, c)
 	}
 	return cookies, nil
+}
+
+// returnCookie sends a cookie back as a browser does, and returns the one that it has then.
+func returnCookie(cli *http.Client, url, cookie string) (string, error) {
+	req, err := http.NewRequest(http.MethodGet, url, nil)
+	if err != nil {
+		return "", err
+	}
+	req.Header.Set("Cookie", cookie)
+	res, err := cli.Do(req)
+	if err != nil {
+		return "", err
+	}
+
+	for _, c := range res.Cookies() {
+		cookie = c.Name + "=" + c.Value
+	}
+	return cookie, res.Body.Close()
 }
 
 // strays counts the sessions that do not get the same origin each time.

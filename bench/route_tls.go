@@ -68,7 +68,7 @@ func loadHandshakes(ctx context.Context, o *routeOptions, st *stage) (count int,
 // measureCertificates compares a node that has many certificates with a second one that has one.
 // They take turns as ABBA, which cancels a steady drift of the machine's speed.
 func measureCertificates(ctx context.Context, o *routeOptions, many *stage, r *report) error {
-	one, err := openStage(ctx, o, &paceProxy{o.paceline}, setup{certificates: 1})
+	one, err := openStage(ctx, o, &paceProxy{ours, o.paceline}, setup{certificates: 1})
 	if err != nil {
 		return err
 	}

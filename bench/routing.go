@@ -14,12 +14,14 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/testing/harness"
+	"github.com/pacelinehq/paceline/internal/testing/release"
 )
 
 // routeOptions are what the command line of "routing" chooses.
 type routeOptions struct {
 	paceline     string
 	pacelineArgs []string
+	baseline     *paceProxy // its path may still be the name of a release
 	proxies      []proxy
 	sections     []string
 	reps         int
@@ -53,6 +55,7 @@ func runRouting(ctx context.Context, args []string) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(o.dir) }()
+	o.findBaseline(ctx)
 	r := newReport()
 	if r.env, err = prepare(o); err != nil {
 		return err
@@ -71,10 +74,11 @@ func parseRouting(args []string) (*routeOptions, error) {
 	var (
 		binary  = f.String("paceline", "bin/paceline", "the paceline binary; it also runs the origins of the peers")
 		ourArgs = f.String("paceline-args", "", "more arguments of the paceline agent, separated by spaces")
+		base    = f.String("baseline", release.Latest().Name(), "the system \"baseline\": a release, which is built from the git history, or another binary")
 		haPath  = f.String("haproxy", "haproxy", "the haproxy binary")
 		ngPath  = f.String("nginx", "nginx", "the nginx binary")
 		caPath  = f.String("caddy", "caddy", "the caddy binary")
-		systems = f.String("systems", "paceline,haproxy,nginx,caddy", "what to measure")
+		systems = f.String("systems", "paceline,baseline,haproxy,nginx,caddy", "what to measure")
 		parts   = f.String("run", strings.Join(sectionNames(), ","), "which sections to run")
 		reps    = f.Int("reps", 5, "how often each section is measured")
 		window  = f.Duration("dur", 5*time.Second, "how long each load is measured; wrk knows whole seconds")
@@ -93,8 +97,10 @@ func parseRouting(args []string) (*routeOptions, error) {
 		warm: *warm, window: *window, rate: *rate, idle: *idle, out: *out, dir: *dir, profiles: *profile,
 		log: func(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) },
 	}
+	o.baseline = &paceProxy{baseline, *base}
 	known := map[string]proxy{
-		ours: &paceProxy{*binary}, peerHAProxy: &haproxy{*haPath}, peerNginx: &nginx{*ngPath}, peerCaddy: &caddy{*caPath},
+		ours: &paceProxy{ours, *binary}, baseline: o.baseline,
+		peerHAProxy: &haproxy{*haPath}, peerNginx: &nginx{*ngPath}, peerCaddy: &caddy{*caPath},
 	}
 	var errs []error
 	for name := range strings.SplitSeq(*systems, ",") {
@@ -116,6 +122,21 @@ func parseRouting(args []string) (*routeOptions, error) {
 		errs = append(errs, fmt.Errorf("a rate and a time of more than %d requests", maxLoopSamples))
 	}
 	return o, errors.Join(errs...)
+}
+
+// findBaseline builds the baseline if it is wanted, and is a release.
+func (o *routeOptions) findBaseline(ctx context.Context) {
+	r, err := release.Find(o.baseline.path)
+	k := slices.Index(o.proxies, proxy(o.baseline))
+	if err != nil || k < 0 {
+		return
+	}
+
+	o.baseline.path, err = r.Binary(ctx)
+	if err != nil {
+		o.note("%s: %v", baseline, err)
+		o.proxies = slices.Delete(o.proxies, k, k+1)
+	}
 }
 
 // prepare divides the machine, finds out which of the systems can be measured
@@ -220,8 +241,8 @@ func measureRoutes(ctx context.Context, o *routeOptions, r *report) error {
 		for rep := range o.reps {
 			for k := range o.proxies {
 				p := o.proxies[(k+rep)%len(o.proxies)]
-				if s.certificates > 1 && !p.fronts() {
-					continue // Paceline is compared with itself
+				if len(sec.systems) > 0 && !slices.Contains(sec.systems, p.name()) {
+					continue
 				}
 				if why := p.lacks(s); why != "" {
 					o.note("%s of %s: %s", sec.name, p.name(), why)
@@ -252,7 +273,7 @@ func measureRoute(ctx context.Context, o *routeOptions, sec routeSection, p prox
 	}
 	defer st.close()
 
-	if o.profiles != "" && p.fronts() {
+	if o.profiles != "" && p.name() == ours {
 		st.profile = filepath.Join(o.profiles, sec.name+".pprof")
 	}
 	return sec.measure(ctx, o, st, r)

@@ -375,10 +375,11 @@ func TestFleetWaits(t *testing.T) {
 
 func TestRouteReport(t *testing.T) {
 	r := newReport()
-	r.env.Systems = map[string]string{ours: "1", peerHAProxy: "2", peerCaddy: "3"}
+	r.env.Systems = map[string]string{ours: "1", baseline: "0", peerHAProxy: "2", peerCaddy: "3"}
 	cpu := key{"saturation", "CPU a request", "µs", median}
 	for _, v := range []float64{9, 10, 11} {
 		r.add(ours, cpu, v*1.2)
+		r.add(baseline, cpu, v*1.5)
 		r.add(peerHAProxy, cpu, v)
 		r.add(peerCaddy, cpu, v*4)
 	}
@@ -390,7 +391,7 @@ func TestRouteReport(t *testing.T) {
 	var out bytes.Buffer
 	must(t, printRoutes(&out, o, r))
 	for _, want := range []string{
-		"12 (1.20×)", "40 (4.00×)", "149", "not measured: nginx: gone",
+		"12 (1.20×)", "0.80× the baseline", "40 (4.00×)", "149", "not measured: nginx: gone",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the table lacks %q:\n%s", want, out.String())

@@ -54,7 +54,7 @@ var topLevel = []layer{
 	{dir: "cmd", may: []string{"internal/app"}},
 	{dir: "e2e", may: []string{"fsm", "client", testTools}, testsMay: []string{"cluster/peer", "internal/audit", "internal/pool/provider", "routing/session", "scaling/history"}},
 	{dir: "examples", may: []string{"fsm", "client", "sharding"}},
-	{dir: "bench", may: []string{harnessDir}},
+	{dir: "bench", may: []string{harnessDir, testTools + "/release"}},
 	{dir: "tools"},
 	// The program of a separate module: internal/app with the xDS server.
 	{dir: "routing/xds/cmd", may: []string{"cluster", "routing/xds", "internal/app", "internal/node"}, testsMay: []string{"fsm", "scaling/driver"}},
