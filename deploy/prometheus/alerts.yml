@@ -126,6 +126,13 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of requests to {{ $labels.group }} are failing"
           description: "Run `paceline top` to find the failing instances."
+      - alert: PacelineTrafficRefused
+        expr: sum by (job, instance) (rate(paceline_proxy_shed_total{action=~"refused|cut_off"}[2m])) > 0
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is refusing traffic for lack of file descriptors or memory"
+          description: "Run `paceline status` to see which service or client has the most."
       - alert: PacelineShardsUnserved
         expr: max by (job, keyspace) (paceline_keyspace_shards{state=~"unowned|leaderless"}) > 0
         for: 2m

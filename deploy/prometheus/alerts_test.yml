@@ -137,6 +137,14 @@ tests:
       - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineRequestsFail"})', eval_time: 1h, exp_samples: [{value: 1}]}
   - interval: 1m
     input_series:
+      - {series: 'paceline_proxy_shed_total{action="idle_closed"}', values: 0+60x60}
+      - {series: 'paceline_proxy_shed_total{action="refused"}', values: 0x30 0+60x30}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineTrafficRefused"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
       - {series: 'paceline_keyspace_shards{keyspace="carts",state="settled"}', values: 16x61}
       - {series: 'paceline_keyspace_shards{keyspace="carts",state="leaderless"}', values: 0x30 1x30}
       - *up

@@ -25,6 +25,8 @@ type Report struct {
 	ClockAhead time.Duration `json:"-"`
 	// Links are the broken ones from this node to others.
 	Links []BrokenLink `json:"links,omitempty"`
+	// Shedding is nil while the node's traffic is within its budget.
+	Shedding *Shedding `json:"shedding,omitempty"`
 }
 
 // IsRecent reports whether a report still describes its node at a cluster time.

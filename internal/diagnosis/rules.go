@@ -57,6 +57,8 @@ var rules = []Rule{
 	{string(fsm.ConditionStoreSetAside), warning, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionDriverDown), problem, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionPortNotOpen), problem, client.ProblemNode, nodeCondition},
+	{trafficRefused, problem, client.ProblemNode, trafficShed},
+	{trafficBudgetLow, warning, client.ProblemNode, trafficShed},
 	{cpuPressure, warning, client.ProblemNode, nodePressure},
 	{memoryPressure, warning, client.ProblemNode, nodePressure},
 	{descriptorPressure, warning, client.ProblemNode, nodePressure},

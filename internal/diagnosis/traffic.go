@@ -18,7 +18,8 @@ var causeTexts = map[string]string{
 	"no_instance":      "no instance is available",
 	"no_connection":    "its instances do not accept connections",
 	"broken":           "its instances break off their responses",
-	"connection_limit": "the proxy has reached its connection limit",
+	"connection_limit": "the service or a node has reached its limit of connections or uploads",
+	"buffer_disk":      "a node's disk is too full to buffer uploads, or fails",
 	"no_quorum":        "sessions cannot be assigned without a quorum",
 	causeUnanswered:    "they end without a response",
 }

@@ -83,8 +83,19 @@ func (n *Node) recordDiagnosisHistory(ctx context.Context) {
 func (n *Node) ownReport() diagnosis.Report {
 	return diagnosis.Report{
 		Samples: n.remote.traffic.Samples(), Conditions: n.conditions(), Users: n.diagnostics.users,
-		Machine: n.machine(), Clock: n.wallClock(), Links: n.brokenLinks(),
+		Machine: n.machine(), Clock: n.wallClock(), Links: n.brokenLinks(), Shedding: n.shedding(),
 	}
+}
+
+func (n *Node) shedding() *diagnosis.Shedding {
+	if n.proxy == nil {
+		return nil
+	}
+	o, isShedding := n.proxy.Overload()
+	if !isShedding {
+		return nil
+	}
+	return &diagnosis.Shedding{Since: n.cluster.Now().Add(-o.Age), IsRefusing: o.IsRefusing, IsMemory: o.IsMemory, Group: o.Group, IsOneClient: o.Client.IsValid()}
 }
 
 func (n *Node) brokenLinks() (list []diagnosis.BrokenLink) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/cert/certstore"
 	"github.com/pacelinehq/paceline/internal/node/config"
+	"github.com/pacelinehq/paceline/internal/node/memlimit"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/routing/session"
 )
@@ -33,6 +34,9 @@ func (n *Node) newProxy() error {
 		Trusted: trusted, ProxyProtocol: n.cfg.ProxyProtocol, AccessLog: n.cfg.AccessLog, Registerer: n.reg, Logger: n.log,
 		Buffers: proxy.BufferConfig{Dir: filepath.Join(n.cfg.DataDir, "buffers"), FreeBytes: n.freeBytes},
 		Listen:  n.env.Sockets.Listen, Predecessors: n.env.Predecessors,
+	}
+	if n.env.Storage == nil { // or it does not run on this machine
+		cfg.MemoryBytes = memlimit.Detect().TrafficLimit(n.cfg.StoreMemoryMiB << 20)
 	}
 	if n.cfg.TrafficCert != "" && cfg.Addr != "" {
 		if err := n.certs.LoadTraffic(); err != nil {

@@ -1,2 +1,2 @@
-// Package memlimit finds out how much memory this process may use, and divides it between the store and everything else.
+// Package memlimit finds out how much memory this process may use, and divides it between the store, traffic and everything else.
 package memlimit

@@ -65,5 +65,15 @@ func (l Limits) RuntimeLimit() int64 {
 	return min(l.Physical/10*9, l.Mapped/8*5)
 }
 
+// TrafficLimit is the memory for the proxy's connections and requests: a quarter of the runtime's limit, or less
+// beside a store whose limit was raised. It is 0 if no limit is known.
+func (l Limits) TrafficLimit(store int64) int64 {
+	available := min(l.RuntimeLimit(), l.Hard())
+	if available == None {
+		return 0
+	}
+	return max(min(available/4, available-store-store/4), available/16)
+}
+
 // LimitRuntime has the garbage collector keep the process below its limits.
 func (l Limits) LimitRuntime() { debug.SetMemoryLimit(l.RuntimeLimit()) }

@@ -22,6 +22,9 @@ func TestLimits(t *testing.T) {
 		if store != c.store || runtime != c.runtime {
 			t.Errorf("%s: the store gets %d bytes and the runtime %d, want %d and %d", name, store, runtime, c.store, c.runtime)
 		}
+		if traffic := c.limits.TrafficLimit(store); (traffic == 0) != (runtime == none) || store+traffic > runtime {
+			t.Errorf("%s: traffic gets %d bytes", name, traffic)
+		}
 		if most := c.limits.MaxStoreLimit(); most < store || most >= c.limits.Hard() {
 			t.Errorf("%s: the store may get %d bytes at most", name, most)
 		}
