@@ -65,7 +65,7 @@ var families = []layer{
 	{dir: "internal/app", may: []string{"fsm", "client", "internal/cli", "internal/instance", "internal/node", "internal/pool/provider/local"},
 		testsMay: []string{"cluster/peer", "internal/backup/archive", "internal/volume/volumecopy"}},
 	{dir: "internal/cli", may: []string{"fsm", "artifact", "client", "scaling/history", "scaling/policy", "internal/backup/archive", "internal/deploy", "internal/whatif",
-		"internal/volume/volumecopy"},
+		"internal/compose", "internal/volume/volumecopy"},
 		testsMay: []string{"cluster/peer", "httpapi", "internal/app", "internal/notify", "sharding/store"}},
 	{dir: "internal/node", may: nodeParts},
 
@@ -73,6 +73,7 @@ var families = []layer{
 	{dir: "internal/backup", may: []string{"fsm", "client", "sharding", "cluster/peer", "internal/console", "internal/cron/calendar", "internal/instance/redact"},
 		testsMay: []string{"scaling", "internal/volume/volumecopy"}},
 	{dir: "internal/cert", may: []string{"fsm"}},
+	{dir: "internal/compose", may: []string{"fsm", "client"}},
 	{dir: "internal/console", may: []string{"fsm"}},
 	{dir: "internal/cron", may: []string{"fsm"}},
 	{dir: "internal/deploy", may: []string{"fsm", "client"}},
@@ -89,7 +90,7 @@ var families = []layer{
 	{dir: "internal/sys"},
 	{dir: "internal/text", may: []string{"fsm"}},
 	{dir: fsmTest, may: []string{"fsm"}},
-	{dir: testTools, may: append([]string{"internal/cli", "internal/node"}, nodeParts...), testsMay: []string{"internal/app"}},
+	{dir: testTools, may: append([]string{"internal/cli", "internal/compose", "internal/node"}, nodeParts...), testsMay: []string{"internal/app"}},
 }
 
 // narrower has the packages that must know less than their family.
@@ -131,6 +132,7 @@ var owners = []struct {
 	{"github.com/gin-gonic/gin", []string{"httpapi"}},
 	{"github.com/danielgtaylor/huma", []string{"httpapi"}},
 	{"github.com/minio", []string{"internal/backup/backuptarget"}},
+	{"github.com/compose-spec", []string{"internal/compose"}},
 	{"github.com/moby", []string{"scaling/driver/docker"}},
 	{"charm.land/bubbletea", []string{"internal/cli/top"}},
 	{"charm.land/lipgloss", []string{"internal/cli/top"}},

@@ -1,0 +1,129 @@
+package compose
+
+import (
+	"bytes"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/dotenv"
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/pacelinehq/paceline/internal/input/textfile"
+	"github.com/pacelinehq/paceline/internal/input/yamlfile"
+)
+
+// readVariables collects the variables for interpolation: those of the shell, and then of the env files.
+func (r *reader) readVariables(o Options) error {
+	for name, value := range o.Environment {
+		if !strings.HasPrefix(name, "PACELINE_") { // the file may be someone else's
+			r.variables[name] = value
+		}
+	}
+
+	files := o.EnvFiles
+	if len(files) == 0 {
+		exists, err := r.hasDefaultEnvFile(r.project.Dir)
+		if !exists {
+			return err
+		}
+		files = []string{filepath.Join(r.project.Dir, ".env")}
+	}
+
+	fromFiles := map[string]string{}
+	for _, file := range files {
+		if err := r.readEnvFile(types.EnvFile{Path: file}, fromFiles, r.variables.Resolve); err != nil {
+			return err
+		}
+		if target, err := realPath(file); err == nil {
+			r.envFiles = append(r.envFiles, target)
+		}
+	}
+	r.variables.Merge(fromFiles)
+	return nil
+}
+
+// hasDefaultEnvFile reports whether a directory has a .env, and refuses one that is not the project's.
+func (r *reader) hasDefaultEnvFile(dir string) (bool, error) {
+	path := filepath.Join(dir, ".env")
+	kind := r.project.examine(path).kind
+	if kind == pathOutside || kind == pathUnreadable {
+		return false, refusal(Place{File: r.display(path)}, "copy it into the project, or name it with --env-file", "is not a file inside the project")
+	}
+	return kind == pathFile, nil
+}
+
+// addEnvFiles puts the variables of a service's env files into its environment, which takes precedence.
+func (r *reader) addEnvFiles(s *types.ServiceConfig) error {
+	own := s.Environment.Resolve(r.variables.Resolve)
+	lookup := func(name string) (string, bool) {
+		if value, isSet := r.variables[name]; isSet || own[name] == nil {
+			return value, isSet
+		}
+		return *own[name], true
+	}
+
+	variables := own.ToMapping()
+	for _, file := range s.EnvFiles {
+		at := r.project.documents.at("services", s.Name, "env_file", filepath.Base(file.Path))
+		kind := r.project.examine(file.Path).kind
+		if target, err := realPath(file.Path); err == nil && slices.Contains(r.envFiles, target) {
+			kind = pathFile
+		}
+
+		switch {
+		case kind == pathOutside:
+			return refusal(at, moveInside, "env_file %s is outside the project", r.display(file.Path))
+		case kind == pathAbsent && !bool(file.Required):
+			continue
+		case kind != pathFile:
+			return refusal(at, "create it, or give it required: false", "env_file %s does not exist, or cannot be read", r.display(file.Path))
+		case file.Format != "" && file.Format != "raw":
+			return refusal(at, "write raw, or remove it", "env_file has the unknown format %q", file.Format)
+		}
+
+		if err := r.readEnvFile(file, variables, lookup); err != nil {
+			return err
+		}
+	}
+
+	s.Environment = variables.ToMappingWithEquals()
+	maps.Copy(s.Environment, own)
+	return nil
+}
+
+func (r *reader) readEnvFile(file types.EnvFile, into map[string]string, lookup dotenv.LookupFn) error {
+	name := r.display(file.Path)
+	text, err := textfile.ReadFile(file.Path, yamlfile.MaxFileBytes)
+	if err != nil {
+		return errReading(name, err)
+	}
+
+	if file.Format == "raw" {
+		parseRaw(string(text), into)
+		return nil
+	}
+	if err := dotenv.ParseWithFormat(bytes.NewReader(text), name, into, lookup, ""); err != nil {
+		return errEnvFile(name, err)
+	}
+	return nil
+}
+
+// parseRaw reads NAME=VALUE lines without quotes or interpolation, which the library leaves to its users.
+func parseRaw(text string, into map[string]string) {
+	for line := range strings.SplitSeq(text, "\n") {
+		name, value, hasValue := strings.Cut(strings.TrimLeft(line, " \t"), "=")
+		if hasValue && !strings.HasPrefix(name, "#") {
+			into[name] = value
+		}
+	}
+}
+
+func realPath(path string) (string, error) {
+	full, err := filepath.Abs(path)
+	if err != nil {
+		return "", err
+	}
+	return filepath.EvalSymlinks(full)
+}

@@ -1,0 +1,207 @@
+package compose
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/loader"
+	"github.com/compose-spec/compose-go/v2/types"
+)
+
+// Options say which project to load.
+type Options struct {
+	// Files are a Compose file, and those that override it.
+	Files []string
+	// EnvFiles replace the project's .env.
+	EnvFiles []string
+	Profiles []string
+	// Name replaces the project's name.
+	Name string
+	// Environment has the variables of the user's shell.
+	Environment map[string]string
+}
+
+// Project is everything that [Translate] needs to know of the user's files.
+type Project struct {
+	// Name begins the names of its resources.
+	Name string
+	// Dir is the directory of the first file, without links. No other is read.
+	Dir string
+
+	model     *types.Project
+	keys      []usedKey
+	documents documents
+	paths     map[string]localPath // by the model's absolute paths
+	variables types.Mapping
+	unset     []string // variables that were interpolated as ""
+	file      Place    // the first one
+	home      string   // the user's directory, without links
+	isNamed   bool     // by more than its directory
+	notes     messages
+}
+
+// reader loads one project.
+type reader struct {
+	project   *Project
+	shownDir  string // the project's directory as the user wrote it
+	variables types.Mapping
+	envFiles  []string // the user has named them, so they may be anywhere
+	visited   map[visit]bool
+}
+
+// Load reads a project as `docker compose -f FILE…` does. An error is a [*Refusal].
+func Load(ctx context.Context, o Options) (*Project, error) {
+	first := Place{File: o.Files[0]}
+	dir, err := realPath(filepath.Dir(first.File))
+	if err != nil {
+		return nil, errReading(first.File, err)
+	}
+
+	p := &Project{Dir: dir, file: first, variables: types.Mapping{}, paths: map[string]localPath{}}
+	r := &reader{project: p, shownDir: filepath.Dir(first.File), variables: p.variables, visited: map[visit]bool{}}
+	defer p.listen()()
+
+	if home := cmp.Or(o.Environment["HOME"], o.Environment["USERPROFILE"]); home != "" {
+		p.home, _ = realPath(home) // one that does not exist has nothing to protect
+	}
+
+	if err := r.readVariables(o); err != nil {
+		return nil, err
+	}
+
+	details := types.ConfigDetails{WorkingDir: dir, Environment: r.variables}
+	for _, file := range o.Files {
+		text, err := r.readFile(file, fileRole{base: dir})
+		if err != nil {
+			return nil, err
+		}
+		if text != nil {
+			details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: file, Content: text})
+		}
+	}
+
+	if err := r.loadModel(ctx, details, o); err != nil {
+		return nil, r.errLibrary(err)
+	}
+	p.Name = slug(p.model.Name)
+
+	for _, name := range p.model.ServiceNames() {
+		s := p.model.Services[name]
+		if err := r.addEnvFiles(&s); err != nil {
+			return nil, err
+		}
+		p.model.Services[name] = s
+	}
+
+	r.examinePaths()
+	r.noteOverrideFile(o.Files)
+	return p, nil
+}
+
+func (r *reader) loadModel(ctx context.Context, details types.ConfigDetails, o Options) (err error) {
+	defer func() { // the library asserts types that its schema does not demand
+		if problem := recover(); problem != nil {
+			err = fmt.Errorf("a key has a value of the wrong type: %v", problem)
+		}
+	}()
+	if len(r.project.documents) == 0 {
+		return errors.New("the file is empty")
+	}
+
+	var options *loader.Options
+	model, err := loader.LoadModelWithContext(ctx, details, func(l *loader.Options) {
+		options = l
+		l.SkipResolveEnvironment = true // it would read env files wherever they are
+		l.SkipResolveLabels = true
+		l.Profiles = o.Profiles
+		if listed := r.variables["COMPOSE_PROFILES"]; len(o.Profiles) == 0 && listed != "" {
+			l.Profiles = strings.Split(strings.ReplaceAll(listed, " ", ""), ",")
+		}
+
+		named := cmp.Or(o.Name, r.variables["COMPOSE_PROJECT_NAME"])
+		l.SetProjectName(cmp.Or(named, r.directoryName()), named != "")
+		_, hasName := r.project.documents.find([]string{"name"})
+		r.project.isNamed = named != "" || hasName
+	})
+	if err != nil {
+		return err
+	}
+
+	r.project.keys = keysOf(model)
+	r.project.model, err = loader.ModelToProject(model, options, details)
+	return err
+}
+
+// directoryName is the default name of the project. As in Docker Compose, it is that of a link, not of its target.
+func (r *reader) directoryName() string {
+	dir, err := filepath.Abs(r.shownDir)
+	if err != nil {
+		dir = r.project.Dir
+	}
+	return loader.NormalizeProjectName(filepath.Base(dir))
+}
+
+func (r *reader) examinePaths() {
+	p := r.project
+	add := func(path string) { p.paths[path] = p.examine(path) }
+
+	add(filepath.Join(p.Dir, ".env"))
+	for _, s := range p.model.Services {
+		for _, v := range s.Volumes {
+			if v.Type == types.VolumeTypeBind {
+				add(v.Source)
+			}
+		}
+		for _, file := range s.EnvFiles {
+			add(file.Path)
+		}
+		if s.Build != nil {
+			add(s.Build.Context)
+			add(dockerfileOf(s.Build))
+		}
+	}
+	for _, c := range p.model.Configs {
+		add(c.File)
+	}
+	for _, s := range p.model.Secrets {
+		add(s.File)
+	}
+}
+
+// noteOverrideFile names the file that Docker Compose reads only without -f.
+func (r *reader) noteOverrideFile(files []string) {
+	extension := filepath.Ext(files[0])
+	for _, other := range []string{".yaml", ".yml"} {
+		override := strings.TrimSuffix(files[0], extension) + ".override" + other
+		isNamed := slices.ContainsFunc(files, func(file string) bool { return filepath.Clean(file) == filepath.Clean(override) })
+		if _, err := os.Lstat(override); err == nil && !isNamed {
+			r.project.notes.add(Place{File: override}, "is not read, as with `docker compose -f`", "to apply it, add a second -f")
+		}
+	}
+}
+
+// display returns a path of the project as the user would write it.
+func (r *reader) display(path string) string {
+	inside, err := filepath.Rel(r.project.Dir, path)
+	if err != nil {
+		return path
+	}
+	return filepath.Join(r.shownDir, inside)
+}
+
+// Images returns the images that services run without building them.
+func (p *Project) Images() (images []string) {
+	for _, s := range p.model.Services {
+		if s.Image != "" {
+			images = append(images, s.Image)
+		}
+	}
+	slices.Sort(images)
+	return slices.Compact(images)
+}

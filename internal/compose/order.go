@@ -1,0 +1,98 @@
+package compose
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// orderServices finds the tasks, and sorts the services so that each follows those that it depends on. The first one
+// that mounts a volume owns it, so servers come before tasks, and writers before readers.
+func (t *translation) orderServices() {
+	for _, s := range t.services {
+		s.isTask = t.isTask(s)
+	}
+
+	rank := func(s *service) int {
+		isReadOnly := func(v types.ServiceVolumeConfig) bool { return v.ReadOnly && v.Type == types.VolumeTypeVolume }
+		switch {
+		case s.isTask || s.GetScale() == 0:
+			return 3
+		case slices.ContainsFunc(s.Volumes, isReadOnly):
+			return 2
+		case s.Build == nil: // the project's own image is more likely to have the files
+			return 1
+		}
+		return 0
+	}
+	preferred := slices.SortedStableFunc(slices.Values(t.services), func(a, b *service) int { return cmp.Compare(rank(a), rank(b)) })
+
+	var ordered []*service
+	isVisited := map[*service]bool{}
+	var visit func(s *service)
+	visit = func(s *service) {
+		if isVisited[s] {
+			return
+		}
+		isVisited[s] = true
+
+		for _, other := range preferred {
+			if _, isNeeded := s.DependsOn[other.Name]; isNeeded {
+				visit(other)
+			}
+		}
+		ordered = append(ordered, s)
+	}
+
+	for _, s := range preferred {
+		visit(s)
+	}
+	t.services = ordered
+}
+
+// isTask reports whether a service is meant to end. Compose does not say so, and a task that is restarted would repeat its work.
+func (t *translation) isTask(s *service) bool {
+	if s.extension.Once != nil {
+		return *s.extension.Once
+	}
+
+	isNeeded := false
+	for _, other := range t.services {
+		dependency, depends := other.DependsOn[s.Name]
+		if dependency.Condition == types.ServiceConditionCompletedSuccessfully {
+			return true
+		}
+		isNeeded = isNeeded || depends
+	}
+
+	policy := cmp.Or(deployOf(s).RestartPolicy, &types.RestartPolicy{})
+	staysDown := s.Restart == types.RestartPolicyNo || policy.Condition == "none"
+	mayServe := isNeeded || s.HealthCheck != nil || len(s.Ports)+len(s.Expose)+len(s.extension.Hosts) > 0 || s.GetScale() != 1
+	hasCommand := len(s.Command)+len(s.Entrypoint) > 0
+	return deployOf(s).Mode == "replicated-job" || (staysDown && hasCommand && !mayServe)
+}
+
+func (t *translation) setDependencies(s *service) {
+	for _, name := range slices.Sorted(maps.Keys(s.DependsOn)) {
+		other := t.service(name)
+		if other == nil { // it is not required, and its profile is off
+			continue
+		}
+
+		until := fsm.UntilStarted
+		switch {
+		case other.isTask:
+			until = fsm.UntilCompleted
+		case s.DependsOn[name].Condition == types.ServiceConditionHealthy:
+			until = fsm.UntilHealthy
+		}
+		if !s.DependsOn[name].Required {
+			t.note(t.at(s, "depends_on", name, "required"), "service %s waits for %s also if that fails, although it is not required", s.Name, name)
+		}
+		s.group.StartAfter = append(s.group.StartAfter, fsm.Dependency{Group: other.group.Name, Until: until})
+	}
+}

@@ -1,0 +1,204 @@
+package compose
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// mapping is an entry of `ports` with a fixed port on the host.
+type mapping struct {
+	at                Place
+	published, target int
+	isHTTP            bool
+}
+
+// servicePorts are the TCP ports of a service.
+type servicePorts struct {
+	// declared are all that the file names, inside the container.
+	declared []int
+	// public are those that Docker Compose opens on all addresses of its machine, and bound those on one address.
+	public, bound []mapping
+}
+
+func (t *translation) setPorts(s *service) {
+	ports := t.readPorts(s)
+	route, main := t.routeHosts(s, ports.declared)
+	for _, m := range ports.public {
+		if len(s.extension.Hosts) > 0 && m.target == main { // or it would be a way around HTTPS
+			t.note(m.at, "port %d is not published: x-paceline.hosts takes its place", m.published)
+			continue
+		}
+
+		route = cmp.Or(route, &fsm.Service{})
+		main = cmp.Or(main, m.target)
+		t.publish(route, main, m)
+	}
+
+	for _, m := range ports.bound {
+		if route != nil {
+			t.note(m.at, "port %d is not published on its address: the project reaches it as %s:%d", m.published, s.Name, m.target)
+			continue
+		}
+		route, main = &fsm.Service{Internal: &fsm.InternalListener{Port: m.published, Protocol: fsm.ProtocolTCP}}, m.target
+		t.note(m.at, "port %d stays private: the nodes reach it at 127.0.0.1, and so can the containers of all projects; to publish a site, add x-paceline.hosts", m.published)
+	}
+
+	s.group.Service = route
+	if main != 0 {
+		s.template.Networking = &fsm.Networking{ContainerPort: main}
+	}
+
+	others := append(ports.declared, t.mentionedPorts(s)...)
+	slices.Sort(others)
+	s.template.Container.Ports = slices.DeleteFunc(slices.Compact(others), func(port int) bool { return port == main })
+}
+
+func (t *translation) publish(route *fsm.Service, main int, m mapping) {
+	if slices.ContainsFunc(route.Listeners, func(l fsm.Listener) bool { return l.Port == m.published }) { // for IPv4, and for IPv6
+		return
+	}
+	if len(route.Hosts) > 0 && len(route.Listeners) == 0 {
+		route.Listeners = []fsm.Listener{{}}
+	}
+
+	listener := fsm.Listener{Port: m.published, Protocol: fsm.ProtocolTCP}
+	switch {
+	case m.target != main:
+		listener.TargetPort = m.target
+	case m.isHTTP:
+		listener.Protocol = fsm.ProtocolHTTP
+	}
+	route.Listeners = append(route.Listeners, listener)
+
+	t.note(m.at, "port %d is PUBLIC on every node", m.published)
+	if m.published == 80 || m.published == 443 {
+		t.note(m.at, "nodes that serve HTTPS have ports 80 and 443 themselves, and refuse these; there, use x-paceline.hosts")
+	}
+	if listener.Protocol == fsm.ProtocolTCP {
+		t.note(m.at, "a published port is raw TCP, without the client's address; with x-paceline.hosts or app_protocol: http, requests are logged, judged and get X-Forwarded-For")
+	}
+}
+
+func (t *translation) readPorts(s *service) (ports servicePorts) {
+	isReachable := t.hasOpenNetwork(s)
+	for _, p := range s.Ports {
+		target := int(p.Target)
+		at := t.at(s, "ports", cmp.Or(p.Published, strconv.Itoa(target)))
+		if protocol := strings.ToLower(p.Protocol); protocol != "" && protocol != fsm.ProtocolTCP {
+			t.refuse(t.at(s, "ports", p.Protocol), "remove the port, or run this service outside Paceline", "only TCP is supported, and service %s has a %s port", s.Name, protocol)
+			continue
+		}
+		ports.declared = append(ports.declared, target)
+
+		first, _, isRange := strings.Cut(p.Published, "-")
+		published, err := strconv.ParseUint(cmp.Or(first, "0"), 10, 16)
+		m := mapping{at: at, published: int(published), target: target, isHTTP: p.AppProtocol == fsm.ProtocolHTTP}
+		switch {
+		case err != nil:
+			t.refuse(at, "write a number from 1 to 65535", "%q is not a port", p.Published)
+		case published == 0 || isRange:
+			t.note(at, "port %d of service %s is not published, because it has no fixed port on the host", target, s.Name)
+		case !isReachable:
+			t.note(at, "port %d is not published, as under Docker Compose: service %s has only internal networks", published, s.Name)
+		case isEveryAddress(p.HostIP):
+			ports.public = append(ports.public, m)
+		default:
+			ports.bound = append(ports.bound, m)
+		}
+	}
+
+	for _, written := range s.Expose {
+		ports.declared = append(ports.declared, t.exposed(s, written)...)
+	}
+	return ports
+}
+
+func isEveryAddress(hostIP string) bool {
+	address, err := netip.ParseAddr(strings.Trim(hostIP, "[]"))
+	return hostIP == "" || (err == nil && address.IsUnspecified())
+}
+
+// hasOpenNetwork reports whether Docker would publish the ports of a service.
+func (t *translation) hasOpenNetwork(s *service) bool {
+	isOpen := func(name string) bool { return !t.model.Networks[name].Internal }
+	if len(s.Networks) == 0 || slices.ContainsFunc(slices.Collect(maps.Keys(s.Networks)), isOpen) {
+		return true
+	}
+
+	t.note(t.at(s, "networks"), "an internal network does not block outgoing connections")
+	return false
+}
+
+// exposed returns the TCP ports of an entry of `expose`.
+func (t *translation) exposed(s *service, written string) (ports []int) {
+	at := t.at(s, "expose", written)
+	parsed, err := types.ParsePortConfig(written)
+	if err != nil {
+		t.refuse(at, "write a number from 1 to 65535", "%q is not a port", written)
+	}
+
+	for _, p := range parsed {
+		if p.Protocol == fsm.ProtocolTCP {
+			ports = append(ports, int(p.Target))
+		} else {
+			t.note(at, "expose has no effect for %s: services reach each other only over TCP", p.Protocol)
+		}
+	}
+	return ports
+}
+
+// routeHosts returns the route for x-paceline.hosts, and the container's port that serves it; nil and 0 without hosts.
+func (t *translation) routeHosts(s *service, declared []int) (route *fsm.Service, main int) {
+	own := s.extension
+	if len(own.Hosts) == 0 {
+		if own.HTTPS || own.Port != 0 {
+			t.refuse(t.at(s, extensionKey), "add hosts, such as [shop.example.com]", "x-paceline.https and x-paceline.port need hosts")
+		}
+		return nil, 0
+	}
+
+	main = own.Port
+	if distinct := slices.Compact(slices.Sorted(slices.Values(declared))); main == 0 && len(distinct) == 1 {
+		main = distinct[0]
+	}
+	if main == 0 {
+		t.refuse(t.at(s, extensionKey, "hosts"), "name the container's HTTP port with x-paceline.port", "service %s does not have exactly one port", s.Name)
+	}
+
+	route = &fsm.Service{}
+	for _, host := range own.Hosts {
+		route.Hosts = append(route.Hosts, strings.ToLower(host))
+	}
+	if own.HTTPS {
+		route.HTTPS = &fsm.HTTPS{}
+	}
+	return route, main
+}
+
+// checkPublishedPorts refuses a port of the nodes that the project needs twice.
+func (t *translation) checkPublishedPorts() {
+	holders := map[int]string{}
+	if slices.ContainsFunc(t.services, func(s *service) bool { return s.extension.HTTPS }) {
+		holders[80], holders[443] = "x-paceline.https", "x-paceline.https"
+	}
+
+	for _, s := range t.services {
+		if s.group.Service == nil {
+			continue
+		}
+		for _, port := range s.group.Service.NodePorts() {
+			if holder := holders[port]; holder != "" {
+				t.refuse(t.at(s, "ports", strconv.Itoa(port)), "remove it, or publish another port", "service %s cannot publish port %d, which %s needs", s.Name, port, holder)
+			}
+			holders[port] = "service " + s.Name
+		}
+	}
+}

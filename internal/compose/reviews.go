@@ -1,0 +1,133 @@
+package compose
+
+import (
+	"fmt"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// An old checkout, a laptop's .env or another repository in a directory of the same name can ask for each of the
+// changes here without anybody meaning it. So they are applied only with the hash of their plan.
+
+func (t *translation) review(format string, args ...any) {
+	if reason := fmt.Sprintf(format, args...); !slices.Contains(t.result.Reviews, reason) {
+		t.result.Reviews = append(t.result.Reviews, reason)
+	}
+}
+
+func (t *translation) findReviews() {
+	for _, s := range t.services {
+		t.reviewSecrets(s)
+		if old := t.facts.Groups[s.group.Name]; old != nil {
+			t.reviewPorts(s, old.Service)
+			t.reviewPasswords(s, t.runningTemplate(s))
+			t.reviewImage(s, t.runningTemplate(s))
+		}
+	}
+
+	for _, ref := range t.result.Leftovers {
+		if ref.Kind == fsm.KindGroup && !t.isNamed {
+			t.review("group %s is not in these files, and %s", ref.Name, unnamed)
+		}
+	}
+
+	isOthers := func(g *fsm.Group) bool { return g.Project != t.Name }
+	for _, r := range t.result.Resources {
+		if r.Kind == fsm.KindBackupSchedule && !slices.Contains(t.facts.Resources, r.Ref) && slices.ContainsFunc(slices.Collect(maps.Values(t.facts.Groups)), isOthers) {
+			t.review("backup schedule %s would also save the data of other projects", r.Name)
+		}
+	}
+}
+
+const unnamed = "the project is named only by its directory; if it is another project, add name: to the file"
+
+func (t *translation) reviewPorts(s *service, old *fsm.Service) {
+	if s.group.Service == nil {
+		return
+	}
+
+	for _, l := range s.group.Service.Listeners {
+		if l.Port != 0 && (old == nil || !slices.Contains(old.Listeners, l)) {
+			t.review("group %s would get the public port %d", s.group.Name, l.Port)
+		}
+	}
+}
+
+func (t *translation) reviewPasswords(s *service, old *fsm.Template) {
+	own := s.extension.written.object("template").object("environment")
+	for _, name := range slices.Sorted(maps.Keys(old.Environment)) {
+		before, after := old.Environment[name], s.template.Environment[name]
+		if _, isOwn := own[name]; isOwn || before == "" || before == after {
+			continue
+		}
+		if isPassword(name, before) || len(t.unset) > 0 {
+			t.review("the variable %s of group %s would change; check that this is the cluster's .env", name, s.group.Name)
+		}
+	}
+
+	command := func(template *fsm.Template) string {
+		words := template.Args
+		if template.Container != nil {
+			words = slices.Concat(template.Container.Entrypoint, words)
+		}
+		return strings.Join(words, " ")
+	}
+	if before := command(old); before != command(&s.template) && (isPassword(before, before) || len(t.unset) > 0) {
+		t.review("the command of group %s would change, and may hold a password; check that this is the cluster's .env", s.group.Name)
+	}
+}
+
+// The patterns are compiled at their first use, because a node needs neither.
+var (
+	passwordName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`(?i)PASS|SECRET|TOKEN|KEY(\b|_)|_PW`) })
+	passwordURL  = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`://[^/\s]*:[^/\s]+@`) })
+)
+
+// isPassword reports whether a variable seems to hold a password, by its name or as a part of a URL.
+func isPassword(name, value string) bool {
+	return passwordName().MatchString(name) || passwordURL().MatchString(value)
+}
+
+func (t *translation) reviewImage(s *service, old *fsm.Template) {
+	switch {
+	case old.Artifact != "" && s.template.Image != "":
+		t.review("group %s was built, and would run %s from a registry", s.group.Name, s.Image)
+	case !t.isNamed && len(old.Volumes) > 0 && old.Artifact == "" && repositoryOf(old.Image) != repositoryOf(s.template.Image):
+		t.review("another image would get the volumes of group %s, and %s", s.group.Name, unnamed)
+	}
+}
+
+// repositoryOf returns the name of an image without its tag and digest.
+func repositoryOf(image string) string {
+	image, _, _ = strings.Cut(image, "@")
+	dir, last := path.Split(image)
+	last, _, _ = strings.Cut(last, ":")
+	return dir + last
+}
+
+// reviewSecrets looks for a secret that so far only others use. Its name may be ours by chance.
+func (t *translation) reviewSecrets(s *service) {
+	for _, key := range slices.Sorted(maps.Keys(s.template.Secrets)) {
+		secret := s.template.Secrets[key].Secret
+		isOurs, isOthers := false, false
+
+		for name, template := range t.facts.Templates {
+			if !slices.ContainsFunc(slices.Collect(maps.Values(template.Secrets)), func(u fsm.SecretUse) bool { return u.Secret == secret }) {
+				continue
+			}
+			group := t.facts.Groups[name]
+			isMember := name == s.template.Name || (group != nil && group.Project == t.Name)
+			isOurs, isOthers = isOurs || isMember, isOthers || !isMember
+		}
+
+		if isOthers && !isOurs {
+			t.review("group %s would get the secret %s, which only other projects use", s.group.Name, secret)
+		}
+	}
+}

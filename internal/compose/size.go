@@ -1,0 +1,84 @@
+package compose
+
+import (
+	"cmp"
+	"strconv"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+func deployOf(s *service) *types.DeployConfig { return cmp.Or(s.Deploy, &types.DeployConfig{}) }
+
+func (t *translation) setSize(s *service) {
+	t.setResources(s)
+	t.setConstraints(s)
+
+	g, own := &s.group, s.extension
+	g.MinSize = *cmp.Or(own.MinSize, new(s.GetScale()))
+	g.MaxSize = *cmp.Or(own.MaxSize, &g.MinSize)
+
+	mode := deployOf(s).Mode
+	switch {
+	case mode != "" && mode != "replicated" && mode != "global" && mode != "replicated-job":
+		t.refuse(t.at(s, "deploy", "mode"), "write replicated, global or replicated-job", "deploy.mode: %s is not supported", mode)
+	case s.isTask && (g.MaxSize != 1 || mode == "global"):
+		t.refuse(t.at(s), "remove its size", "service %s runs once, so it must have one replica", s.Name)
+	case s.isTask:
+		g.MinSize, g.MaxSize = 0, 0
+		s.template.RunFirst = &fsm.RunSpec{OwnCommand: true}
+		t.note(t.at(s), "service %s is a task: it runs once for each of its versions, for at most an hour; if it is a server, set x-paceline.once to false", s.Name)
+	case mode == "global":
+		g.MinSize, g.MaxSize, g.EveryNode = 0, 0, true
+	}
+
+	const always = "a container is replaced also if it exits with status 0; for a task that ends, set x-paceline.once"
+	if !s.isTask && (s.Restart == types.RestartPolicyNo || strings.HasPrefix(s.Restart, types.RestartPolicyOnFailure)) {
+		t.note(t.at(s, "restart"), always)
+	}
+	if policy := deployOf(s).RestartPolicy; !s.isTask && policy != nil && policy.Condition != "" && policy.Condition != "any" {
+		t.note(t.at(s, "deploy", "restart_policy", "condition"), always)
+	}
+}
+
+func (t *translation) setResources(s *service) {
+	limits := cmp.Or(deployOf(s).Resources.Limits, &types.Resource{})
+	cores := cmp.Or(s.CPUS, limits.NanoCPUs.Value())
+
+	// Converted directly, 0.1 would become 0.10000000149.
+	s.template.Resources.CPU, _ = strconv.ParseFloat(strconv.FormatFloat(float64(cores), 'f', -1, 32), 64)
+	s.template.Resources.MemoryMiB = mebibytes(cmp.Or(s.MemLimit, limits.MemoryBytes))
+	if s.template.Resources != (fsm.Resources{}) {
+		t.note(t.at(s), "a limit of CPU or memory also reserves that much: the container starts only on a node that has it free")
+	}
+}
+
+func (t *translation) setConstraints(s *service) {
+	for _, constraint := range deployOf(s).Placement.Constraints {
+		left, value, isEqual := strings.Cut(constraint, "==")
+		label, isLabel := strings.CutPrefix(strings.TrimSpace(left), "node.labels.")
+		if !isEqual || !isLabel {
+			t.refuse(t.at(s, "deploy", "placement", "constraints", constraint), "label the nodes, and write node.labels.NAME == VALUE", "the constraint %q is not supported", constraint)
+			continue
+		}
+
+		if s.group.NodeLabels == nil {
+			s.group.NodeLabels = map[string]string{}
+		}
+		s.group.NodeLabels[label] = strings.TrimSpace(value)
+	}
+}
+
+// setUpdate keeps Docker Compose's order for a single private container, which may be a scheduler or a cache.
+func (t *translation) setUpdate(s *service) {
+	order := cmp.Or(deployOf(s).UpdateConfig, &types.UpdateConfig{}).Order
+	isPublic := s.group.Service != nil && !s.group.Service.IsInternal()
+	staysSingle := order == "" && !isPublic && s.group.MaxSize == 1 && !s.extension.Overlap
+
+	if order == "stop-first" || staysSingle {
+		s.group.Update.MaxSurge = new(0)
+		s.group.Update.MaxUnavailable = 1
+	}
+}

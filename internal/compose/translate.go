@@ -1,0 +1,218 @@
+package compose
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Facts are what a translation knows beside the files. The zero value is an empty cluster, and no known image.
+type Facts struct {
+	// Groups and Templates are those of the cluster, by name.
+	Groups    map[string]*fsm.Group
+	Templates map[string]*fsm.Template
+	// Resources are all of the cluster that files can describe.
+	Resources []fsm.Ref
+	// Volumes has the names of each group's volumes, also of a group that was deleted.
+	Volumes map[string][]string
+	// IsRestricted is true if the token is not an admin's.
+	IsRestricted bool
+	// Pull resolves tags again, instead of keeping the digests that the cluster has.
+	Pull bool
+	// EmptyArtifact is the digest of the artifact that has only an [EmptyFile].
+	EmptyArtifact string
+	// ImageVolumes has the paths that an image declares as VOLUME, by its name or the ID of its [Upload].
+	ImageVolumes map[string][]string
+}
+
+// Result is a project as Paceline's resources.
+type Result struct {
+	Resources []Resource
+	// Uploads are the artifacts that the resources need.
+	Uploads []Upload
+	// Secrets are those whose values the project has.
+	Secrets []Secret
+	// Leftovers are the project's resources in the cluster that its files no longer describe.
+	Leftovers []fsm.Ref
+	// Reviews are the reasons why it may be applied only with the hash of its plan.
+	Reviews []string
+	// Notes name every difference from Docker Compose.
+	Notes []Message
+}
+
+// service is a Compose service, and what it becomes.
+type service struct {
+	types.ServiceConfig
+	// suffix follows the project in the name of its group.
+	suffix    string
+	extension serviceExtension
+	// isTask is true if it runs to its end, once for each version.
+	isTask   bool
+	template fsm.Template
+	group    fsm.Group
+}
+
+// translation is one call of [Translate].
+type translation struct {
+	*Project
+	facts     Facts
+	extension projectExtension
+	// services are in an order in which they can start.
+	services []*service
+
+	result          Result
+	notes, refusals messages
+}
+
+// Translate returns the resources of a project, all of them valid. An error is a [*Refusal].
+func Translate(p *Project, facts Facts) (*Result, error) {
+	t := &translation{Project: p, facts: facts, notes: slices.Clone(p.notes)}
+
+	t.judgeKeys()
+	t.readProjectExtension()
+	t.addServices()
+	t.orderServices()
+	for _, s := range t.services {
+		t.setImage(s)
+		t.setContainer(s)
+		t.setCheck(s)
+		t.setSize(s)
+		t.setDependencies(s)
+		t.setPorts(s)
+		t.setUpdate(s)
+		t.mountConfigs(s)
+		t.mountSecrets(s)
+	}
+	t.setAliases()
+	t.checkPublishedPorts()
+	t.mountVolumes()
+	t.notePrivateUploads()
+	t.noteProject()
+
+	if len(t.refusals) == 0 { // or validation would repeat them in other words
+		t.addResources()
+	}
+	if len(t.refusals) > 0 {
+		return nil, &Refusal{Reasons: t.refusals.sorted()}
+	}
+
+	t.findLeftovers()
+	t.findReviews()
+	t.result.Notes = t.notes.sorted()
+	return &t.result, nil
+}
+
+func (t *translation) note(at Place, format string, args ...any) {
+	t.notes.add(at, fmt.Sprintf(format, args...), "")
+}
+
+func (t *translation) refuse(at Place, remedy, format string, args ...any) {
+	t.refusals.add(at, fmt.Sprintf(format, args...), remedy)
+}
+
+// at returns where a key of a service is written.
+func (t *translation) at(s *service, path ...string) Place {
+	return t.documents.at(append([]string{"services", s.Name}, path...)...)
+}
+
+// service returns the service of a name, or nil if it is not active.
+func (t *translation) service(name string) *service {
+	k := slices.IndexFunc(t.services, func(s *service) bool { return s.Name == name })
+	if k < 0 {
+		return nil
+	}
+	return t.services[k]
+}
+
+// addServices names the group of each service.
+func (t *translation) addServices() {
+	if len(t.model.Services) == 0 {
+		t.refuse(t.documents.at("services"), "add one, or select a profile with --profile", "the project has no active service")
+	}
+
+	taken := map[string]string{}
+	for _, name := range t.model.ServiceNames() {
+		s := &service{ServiceConfig: t.model.Services[name]}
+		t.readServiceExtension(s)
+
+		s.suffix = slug(s.Name)
+		if s.extension.Name != "" {
+			s.suffix = s.extension.Name
+		}
+		group := t.Name + "-" + s.suffix
+
+		const rename = "choose another with x-paceline.name, or another --project-name"
+		existing := t.facts.Groups[group]
+		switch {
+		case !fsm.ValidName(group):
+			t.refuse(t.at(s), rename, "%q is not the name of a group, which has at most 63 lower-case letters, digits and dashes", group)
+		case taken[group] != "":
+			t.refuse(t.at(s), rename, "the services %s and %s would both be the group %s", taken[group], name, group)
+		case existing != nil && existing.Project != t.Name:
+			t.refuse(t.at(s), rename, "the cluster has a group %s that does not belong to project %s", group, t.Name)
+		case existing == nil && t.isOthersTemplate(group):
+			t.refuse(t.at(s), rename, "the cluster has a template %s that does not belong to project %s", group, t.Name)
+		}
+		taken[group] = name
+
+		s.template = fsm.Template{Name: group, Driver: fsm.DriverDocker, Backup: s.extension.Backup}
+		s.group = fsm.Group{Name: group, Template: group, Project: t.Name}
+		t.services = append(t.services, s)
+	}
+}
+
+// isOthersTemplate is false for the template that a deleted service has left.
+func (t *translation) isOthersTemplate(name string) bool {
+	template := t.facts.Templates[name]
+	if template != nil && (template.Container == nil || !template.Container.NoPortVariable) {
+		return true
+	}
+	return slices.ContainsFunc(slices.Collect(maps.Values(t.facts.Groups)), func(g *fsm.Group) bool { return g.Template == name })
+}
+
+// noteProject names the differences that concern all services.
+func (t *translation) noteProject() {
+	t.note(t.file, "project %s: its containers are spread over the nodes, and replaced when they exit or fail their check", t.Name)
+	if len(t.unset) > 0 {
+		t.note(t.file, "these variables are not set, and count as empty: %s", strings.Join(t.unset, ", "))
+	}
+	if len(t.model.WithoutUnnecessaryResources().Networks) > 1 {
+		t.note(t.documents.at("networks"), "networks do not separate services: each reaches all others of the project")
+	}
+}
+
+// findLeftovers names what the files no longer describe. A service whose profile is off is none.
+func (t *translation) findLeftovers() {
+	var spared []string
+	for name, s := range t.model.DisabledServices {
+		own, _ := s.Extensions[extensionKey].(map[string]any)
+		suffix, _ := own["name"].(string)
+		spared = append(spared, t.Name+"-"+cmp.Or(suffix, slug(name)))
+	}
+
+	for _, ref := range t.facts.Resources {
+		group := t.facts.Groups[ref.Scope()]
+		isOfGroup := slices.Contains([]string{fsm.KindGroup, fsm.KindTemplate, fsm.KindPolicy, fsm.KindCron}, ref.Kind) && group != nil && group.Project == t.Name
+		isDescribed := slices.ContainsFunc(t.result.Resources, func(r Resource) bool { return r.Ref == ref })
+		if isDescribed || !isOfGroup || slices.Contains(spared, group.Name) {
+			continue
+		}
+
+		t.result.Leftovers = append(t.result.Leftovers, ref)
+		if ref.Kind != fsm.KindTemplate {
+			t.note(t.file, "%s %s is no longer in these files; only --prune deletes it", ref.Kind, ref.Name)
+		}
+	}
+}
+
+// slug returns a text in the letters of a name.
+func slug(text string) string {
+	isSeparator := func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') }
+	return strings.Join(strings.FieldsFunc(strings.ToLower(text), isSeparator), "-")
+}

@@ -1,0 +1,277 @@
+package compose_test
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/compose"
+)
+
+type translationCase struct {
+	name  string
+	files files
+	want  want
+}
+
+func runCases(t *testing.T, cases []translationCase) {
+	for _, c := range cases {
+		t.Run(c.name, func(t *testing.T) { c.files.translate(t, compose.Facts{}).expect(t, c.want) })
+	}
+}
+
+const (
+	route   = "group/shop-web service"
+	volumes = "template/shop-web volumes"
+	mounted = "template/shop-web files"
+	ports   = "template/shop-web container.ports"
+)
+
+func TestPrivatePortsStayPrivate(t *testing.T) {
+	const internal = `{"internal":{"port":5432,"protocol":"tcp"}}`
+	runCases(t, []translationCase{
+		{"all addresses", web(`ports: ["8080:80"]`), want{fields: is(route, `{"listeners":[{"port":8080,"protocol":"tcp"}]}`), note: "compose.yaml:4: port 8080 is PUBLIC"}},
+		{"IPv4 and IPv6", web(`ports: ["0.0.0.0:81:80", "[::]:81:80"]`), want{fields: is(route, `{"listeners":[{"port":81,"protocol":"tcp"}]}`)}},
+		{"two ports", web(`ports: ["3000:3000", "222:22"]`), want{fields: is(ports, "[22]",
+			route, `{"listeners":[{"port":3000,"protocol":"tcp"},{"port":222,"protocol":"tcp","targetPort":22}]}`)}},
+		{"loopback", web(`ports: ["127.0.0.1:5432:5432"]`), want{fields: is(route, internal)}},
+		{"IPv6 loopback", web(`ports: ["[::1]:5432:5432"]`), want{fields: is(route, internal)}},
+		{"a private address", web(`ports: [{host_ip: 10.8.0.1, published: 5432, target: 5432}]`), want{fields: is(route, internal)}},
+		{"loopback beside a public port", web(`ports: ["127.0.0.1:9090:9090", "81:80"]`),
+			want{fields: is(route, `{"listeners":[{"port":81,"protocol":"tcp"}]}`, ports, "[9090]")}},
+		{"no port on the host", web(`ports: ["5432", "9000-9010:80"]`), want{fields: is(route, "null", ports, "[80,5432]")}},
+		{"expose", web(`expose: [5432, 70-71/tcp]`), want{fields: is(route, "null", ports, "[70,71,5432]")}},
+		{"an internal network", web(`ports: ["5432:5432"]`, "networks: {default: {internal: true}}"), want{fields: is(route, "null")}},
+		{"hosts replace the port", web(`ports: ["8080:80"]`, "    x-paceline: {hosts: [Shop.example], https: true}"),
+			want{fields: is(route, `{"hosts":["shop.example"],"https":{}}`, "template/shop-web networking", `{"containerPort":80}`)}},
+		{"hosts beside SSH", web(`ports: ["3000:3000", "222:22"]`, "    x-paceline: {hosts: [git.example], https: true, port: 3000}"),
+			want{fields: is(route+".listeners", `[{},{"port":222,"protocol":"tcp","targetPort":22}]`)}},
+		{"hosts guess no port", web(`expose: [80, 9090]`, "    x-paceline: {hosts: [a.example]}"), want{refusal: "compose.yaml:5: service web does not have exactly one port"}},
+		{"settings of no service", web(`x-paceline: {group: {service: {bufferRequests: true}}}`), want{refusal: "publishes no port"}},
+		{"UDP", web(`ports: ["53:53/udp"]`), want{refusal: "compose.yaml:4: only TCP is supported"}},
+		{"the host's network", web(`network_mode: host`), want{refusal: "compose.yaml:4: network_mode: host is not supported; remove it"}},
+		{"a port twice", web(`ports: ["81:80"]`, `  api: {image: api, ports: ["81:80"]}`), want{refusal: "cannot publish port 81, which service api needs"}},
+		{"ports that others mention", web(`container_name: Shop_Web`,
+			`  api: {image: api, environment: {A: "http://shop_web:8000/x", B: "pg://web:1234@db", C_HOST: web, C_PORT: 9000, D: "myweb:77"}}`),
+			want{fields: is(route, "null", ports, "[8000,9000]", "group/shop-web aliases", `["shop_web"]`)}},
+	})
+}
+
+func TestMounts(t *testing.T) {
+	runCases(t, []translationCase{
+		{"a file", web(`volumes: [./a.conf:/etc/a.conf]`).with("a.conf", "x"),
+			want{fields: is(mounted, `[{"artifact":"<a.conf>","file":"a.conf","path":"/etc/a.conf"}]`), note: "mounted read-only"}},
+		{"a read-only directory", web(`volumes: ["./site:/srv:ro"]`).with("site/a", "x"), want{fields: is(mounted, `[{"artifact":"<site>","path":"/srv"}]`)}},
+		{"an absent directory", web(`volumes: [./data/db:/data]`), want{fields: is(volumes, `[{"mayBeEmpty":true,"name":"dir-data-db","noCopy":true,"path":"/data"}]`)}},
+		{"a directory that Git keeps", web(`volumes: [./data:/data]`).with("data/.gitkeep", ""), want{note: "./data becomes the volume dir-data"}},
+		{"a writable directory with files", web(`volumes: [./data:/data]`).with("data/a", "x"), want{refusal: "compose.yaml:4: ./data has files"}},
+		{"an import", web(`volumes: [./data:/data]`, "x-paceline: {mounts: {./data/: import}}").with("data/a", "x"),
+			want{fields: is(volumes, `[{"mayBeEmpty":true,"name":"dir-data","path":"/data","seed":"<data>"}]`)}},
+		{"nothing to import", web(`volumes: [./data:/data]`, "x-paceline: {mounts: {./data: import}}"), want{refusal: "is to be imported"}},
+		{"a part of a volume", web(`volumes: [./data:/data, ./data/logs:/logs]`), want{refusal: "a part of a volume cannot be mounted"}},
+		{"a part where it is anyway", web(`volumes: [./data:/data, ./data/logs:/data/logs]`), want{fields: is(volumes, `[{"mayBeEmpty":true,"name":"dir-data","noCopy":true,"path":"/data"}]`)}},
+		{"two names for one volume", web(`volumes: [a_b:/a, a-b:/b]`, "volumes: {a_b: , a-b: }"), want{refusal: "would both be the volume a-b"}},
+		{"the time zone", web(`volumes: ["/etc/localtime:/etc/localtime:ro"]`), want{fields: is(volumes, "null", mounted, "null"), note: "set TZ"}},
+		{"the first to start owns it", web(`volumes: ["html:/www:ro"]`, "    depends_on: [wp]", "  wp: {image: wp, volumes: [html:/html]}", "volumes: {html: }"),
+			want{fields: is(volumes, `[{"name":"html","owner":"shop-wp","path":"/www","readOnly":true}]`,
+				"template/shop-wp volumes", `[{"mayBeEmpty":true,"name":"html","path":"/html","shared":true}]`)}},
+		{"replicas with a volume", web(`volumes: [/data]`, "    scale: 2"), want{refusal: "several replicas"}},
+		{"a database without a volume", files{"compose.yaml": "services: {web: {image: 'postgres:16-alpine'}}"},
+			want{fields: is(volumes, `[{"name":"web-at-var-lib-postgresql-data","path":"/var/lib/postgresql/data"}]`)}},
+		{"an external volume", web(`volumes: [data:/data]`, "volumes: {data: {external: true}}"), want{review: "would start empty"}},
+		{"a secret", web(`secrets: [db_pw]`, "secrets: {db_pw: {file: ./pw}}"),
+			want{fields: is("template/shop-web secrets", `{"file.db-pw":{"as":"file","path":"/run/secrets/db_pw","secret":"shop-db-pw"}}`)}},
+		{"an uploaded .env", web(`volumes: [".:/app:ro"]`).with(".env", "A=1"), want{note: "./.env is UPLOADED"}},
+	})
+}
+
+func TestServices(t *testing.T) {
+	runCases(t, []translationCase{
+		{"a migration", web(`depends_on: {migrate: {condition: service_completed_successfully}}`, "  migrate: {image: app, command: up}"),
+			want{fields: is("group/shop-web startAfter", `[{"group":"shop-migrate","until":"completed"}]`,
+				"group/shop-migrate maxSize", "0", "template/shop-migrate runFirst.ownCommand", "true")}},
+		{"a seed that nobody awaits", web(`command: seed`, `    restart: "no"`), want{fields: is("group/shop-web maxSize", "0")}},
+		{"a server that is not restarted", web(`command: serve`, `    restart: "no"`, "    expose: [80]"), want{fields: is("group/shop-web maxSize", "1")}},
+		{"a check", web(`healthcheck: {test: "curl $$URL", start_period: 10m, interval: 10s}`), want{fields: is("template/shop-web healthCheck",
+			`{"command":["/bin/sh","-c","curl $URL"],"fall":3,"grace":"10m30s","interval":"10s","timeout":"30s","type":"exec"}`)}},
+		{"limits", web(`deploy: {resources: {limits: {cpus: "0.1", memory: 1g}}}`), want{fields: is("template/shop-web resources", `{"cpu":0.1,"memoryMiB":1024}`)}},
+		{"another service's build", web(`command: work`, "  app: {image: 'app:1', build: .}").with("Dockerfile", "FROM scratch"),
+			want{fields: is("template/shop-web artifact", `"<build>"`, "template/shop-web image", "null")}},
+		{"the build of an inactive service", web(`command: work`, "  app: {image: 'app:1', build: ., profiles: [x]}"), want{refusal: "whose profile is off"}},
+		{"variables", web(`env_file: [a.env, {path: b.env, required: false}]`, "    environment: {B: own, C: '${C:-c}', D: , E: }").
+			with("a.env", "\ufeffA=\"${E} x\"\r\nB=file\r\n").with(".env", "E=e\n"),
+			want{fields: is("template/shop-web environment", `{"A":"e x","B":"own","C":"c","E":"e"}`)}},
+		{"a variable that is not set", web(`command: ${A} ${B:-}`), want{note: "count as empty: A\n"}},
+		{"a required variable", web(`user: ${A:?say who}`), want{refusal: "compose.yaml:4: the variable A is required: say who"}},
+		{"a misspelled key", web(`comand: x`), want{refusal: "compose.yaml:4: "}},
+		{"bad YAML", web(`command: [`, "  x: ]]"), want{refusal: "invalid YAML"}},
+		{"a misspelled extension", web(`x-paceline:`, "      host: a"), want{refusal: "compose.yaml:5: x-paceline: "}},
+		{"a misplaced extension", web(`deploy: {x-paceline: {https: true}}`), want{refusal: "it belongs to a service"}},
+		{"volumes behind its back", web(`x-paceline: {template: {volumes: []}}`), want{refusal: "cannot set volumes"}},
+		{"an invalid result", web(`stop_signal: SIGRTMIN+3`), want{refusal: "compose.yaml:4: template shop-web: stop.signal must be"}},
+		{"what is off", web(`privileged: false`, "  gpu: {image: x, privileged: true, profiles: [gpu]}"), want{}},
+		{"an inherited key", web(`extends: {file: sub/base.yaml, service: base}`).with("sub/base.yaml", "services:\n  base:\n    privileged: true"),
+			want{refusal: "sub/base.yaml:3: privileged is not supported"}},
+		{"two services for one group", web(`tty: true`, "  WEB: {image: x}"), want{refusal: "would both be the group shop-web"}},
+		{"x-paceline", web(`x-paceline: {minSize: "${N:-2}", maxSize: 5, policies: {busy: {type: target, metric: cpu, target: 50}},`,
+			`      crons: {report: {at: "@daily", command: [report], timeout: 1d}}, group: {priority: 7}}`,
+			"x-paceline: {acme: {email: a@example.com}, backups: {nightly: {at: '@daily', dir: shop}}}"),
+			want{fields: is("group/shop-web minSize", "2", "group/shop-web priority", "7", "policy/shop-web/busy target", "50",
+				"cron/shop-web/report timeout", `"24h0m0s"`, "backup-schedule/shop-nightly dir", `"shop"`, "acme/cluster email", `"a@example.com"`)}},
+	})
+}
+
+func TestOverrideFilesAndProfiles(t *testing.T) {
+	dir := web(`ports: ["81:80"]`, "  debug: {image: x, profiles: [debug]}").
+		with("compose.override.yaml", "services:\n  web:\n    ports: !override ['5432:5432']\n    tty: true").write(t)
+
+	translateIn(t, dir, compose.Options{}, compose.Facts{}).expect(t, want{
+		fields: is(route, `{"listeners":[{"port":81,"protocol":"tcp"}]}`, "group/shop-debug name", "null"), note: "compose.override.yaml: is not read"})
+
+	o := compose.Options{Files: []string{filepath.Join(dir, "compose.override.yaml")}, Profiles: []string{"debug"}}
+	translateIn(t, dir, o, compose.Facts{}).expect(t, want{
+		fields: is(route, `{"listeners":[{"port":5432,"protocol":"tcp"}]}`, "group/shop-debug name", `"shop-debug"`), note: "compose.override.yaml:4: tty has no effect"})
+}
+
+func TestNothingOutsideTheProjectIsRead(t *testing.T) {
+	const secret, base = "../outside/secret.env", "../outside/compose.yaml"
+	including := func(entry string) files {
+		return web("tty: true", "include: ["+entry+"]").with("sub/ok.yaml", "services: {}")
+	}
+
+	for name, f := range map[string]files{
+		"a mount":                     web(`volumes: ["../outside:/x:ro"]`),
+		"an absolute mount":           web(`volumes: ["PARENT/outside:/x:ro"]`),
+		"a mount in the home":         web(`volumes: ["~/x:/x"]`),
+		"a linked mount":              web(`volumes: ["./l:/x:ro"]`).with("l", "-> ../outside"),
+		"a mount below a link":        web(`volumes: ["./l/new:/x"]`).with("l", "-> ../outside"),
+		"dots after a link":           web(`volumes: ["PARENT/shop/l/../outside:/x:ro"]`).with("l", "-> ../outside"),
+		"a dangling link":             web(`volumes: ["./l:/x"]`).with("l", "-> ../none"),
+		"an env file":                 web(`env_file: ` + secret),
+		"a linked env file":           web(`env_file: l`).with("l", "-> "+secret),
+		"a linked .env":               web(`command: $STOLEN`).with(".env", "-> "+secret),
+		"a secret":                    web(`secrets: [s]`, "secrets: {s: {file: "+secret+"}}"),
+		"a config":                    web(`configs: [c]`, "configs: {c: {file: ./l}}").with("l", "-> "+secret),
+		"a context":                   web(`build: ../outside`),
+		"a Dockerfile":                web(`build: {dockerfile: ` + secret + `}`),
+		"extends":                     web(`extends: {file: ` + base + `, service: base}`),
+		"extends in a merge":          web(`<<: {extends: !override {file: ` + base + `, service: base}}`),
+		"extends by a variable":       web(`extends: {file: "${F:-` + base + `}", service: base}`),
+		"extends in an extended file": web(`extends: {file: sub/a.yaml, service: a}`).with("sub/a.yaml", "services: {a: {extends: {file: ../"+base+", service: base}}}"),
+		"an include":                  including(base),
+		"an include's second path":    including("{path: [sub/ok.yaml, " + base + "]}"),
+		"an include's Env_File":       including("{path: sub/ok.yaml, Env_File: " + secret + "}"),
+		"an include's directory":      including("{path: sub/ok.yaml, project_directory: ../outside}"),
+		"an include's .env":           including("sub/ok.yaml").with("sub/.env", "-> ../"+secret),
+		"an include in an include":    including("sub/a.yaml").with("sub/a.yaml", "include: [../"+base+"]"),
+		"a second document":           web("tty: true", "---", "include: ["+base+"]"),
+		"an include's mount":          including("sub/a.yaml").with("sub/a.yaml", "services: {a: {image: a, volumes: ['../../outside:/x:ro']}}"),
+	} {
+		t.Run(name, func(t *testing.T) {
+			refusal := f.translate(t, compose.Facts{}).refusal
+			isForIt := strings.Contains(refusal, "side the project") || strings.Contains(refusal, "need a relative path")
+			if !isForIt || strings.Contains(refusal, "hunter22") {
+				t.Errorf("the refusal is %q", refusal)
+			}
+		})
+	}
+
+	t.Run("keys in the home directory", func(t *testing.T) {
+		dir := web(`volumes: ["./.ssh/id:/x:ro"]`).with(".ssh/id", "key").write(t)
+		translateIn(t, dir, compose.Options{Environment: map[string]string{"HOME": dir}}, compose.Facts{}).expect(t, want{refusal: "outside the project"})
+	})
+	t.Run("the CLI's token", func(t *testing.T) {
+		o := compose.Options{Environment: map[string]string{"PACELINE_TOKEN": "x"}}
+		translateIn(t, web(`environment: [PACELINE_TOKEN]`).write(t), o, compose.Facts{}).expect(t, want{fields: is("template/shop-web environment", "null")})
+	})
+}
+
+func TestMessagesHaveNoPasswords(t *testing.T) {
+	for name, f := range map[string]files{
+		"an open quote":       web(`env_file: a.env`).with("a.env", "A=\"hunter22\n"),
+		"a bad name":          web(`tty: true`).with(".env", "A!hunter22\n"),
+		"an include's .env":   web(`tty: true`, "include: [sub/a.yaml]").with("sub/a.yaml", "services: {}").with("sub/.env", "A='hunter22"),
+		"a stray dollar":      web(`environment: {A: "hunter22${"}`),
+		"an alias":            web(`environment: {A: *hunter22}`),
+		"in another key":      web(`ports: ["${DB_PASSWORD}"]`).with(".env", "DB_PASSWORD=hunter22"),
+		"a URL in a command":  web(`command: ${URL}`, "    privileged: true").with(".env", "URL=pg://a:hunter22@db"),
+		"a note of a command": web(`command: --pass ${DB_PASSWORD}`).with(".env", "DB_PASSWORD=hunter22"),
+	} {
+		out := f.translate(t, compose.Facts{})
+		if strings.Contains(out.notes+out.refusal, "hunter22") || (out.refusal == "" && !strings.Contains(out.notes, "every token of the cluster can read")) {
+			t.Errorf("%s: %s%s", name, out.notes, out.refusal)
+		}
+	}
+}
+
+func TestALaterApply(t *testing.T) {
+	const define = "volumes: {data: }"
+	const dirVolume = `[{"mayBeEmpty":true,"name":"dir-data","noCopy":true,"path":"/data"}]`
+	renamed := func(keys string, more ...string) files {
+		return files{"compose.yaml": "name: shop\nservices:\n  site: {image: 'app:1', volumes: [data:/data], " + keys + "}\n" + define + "\n" + strings.Join(more, "\n")}
+	}
+	withPassword := func() files { return web(`environment: {DB_PASSWORD: "${PW:-postgres}"}`) }
+
+	for _, c := range []struct {
+		name          string
+		before, after files
+		want          want
+	}{
+		{"keeps the digest", web(`tty: true`), web(`command: new`), want{fields: is("template/shop-web image", `"app:1@`+pinned+`"`)}},
+		{"pulls always", web(`tty: true`), web(`pull_policy: always`), want{fields: is("template/shop-web image", `"app:1"`)}},
+		{"keeps the owner", web(`volumes: [data:/data]`, define), web(`volumes: [data:/data]`, "    depends_on: [api]", "  api: {image: api, volumes: [data:/d]}", define),
+			want{fields: is("template/shop-api volumes", `[{"name":"data","owner":"shop-web","path":"/d"}]`)}},
+		{"a renamed owner", web(`volumes: [data:/data]`, define), renamed("tty: true"), want{refusal: "belongs to group shop-web"}},
+		{"a renamed owner keeps its group", web(`volumes: [data:/data]`, define), renamed("x-paceline: {name: web}"),
+			want{fields: is(volumes, `[{"name":"data","path":"/data"}]`, "group/shop-web aliases", `["site"]`)}},
+		{"a new owner on purpose", web(`volumes: [data:/data]`, define), renamed("tty: true", "x-paceline: {owners: {data: site}}"), want{note: "starts EMPTY"}},
+		{"local files replace no volume", web(`volumes: [./data:/data]`), web(`volumes: ["./data:/data"]`).with("data/a", "x"), want{fields: is(volumes, dirVolume)}},
+		{"an import is not repeated", web(`volumes: [./data:/data]`), web(`volumes: [./data:/data]`, "x-paceline: {mounts: {data: import}}").with("data/a", "x"),
+			want{fields: is(volumes, dirVolume)}},
+		{"a clone without the file", web(`volumes: [./a.conf:/a.conf]`).with("a.conf", "x"), web(`volumes: [./a.conf:/a.conf]`), want{refusal: "the cluster has its files"}},
+		{"an anonymous volume stays", web(`volumes: [/data]`), web(`tty: true`), want{fields: is(volumes, `[{"name":"web-at-data","path":"/data"}]`)}},
+		{"no volume for a running group", web(`tty: true`), files{"compose.yaml": "services: {web: {image: redis}}"}, want{fields: is(volumes, "null")}},
+		{"a new public port", web(`expose: [5432]`), web(`ports: ["5432:5432"]`), want{review: "would get the public port 5432"}},
+		{"the same public port", web(`ports: ["81:80"]`), web(`ports: ["81:80"]`, "    command: new"), want{}},
+		{"a clone without .env", withPassword().with(".env", "PW=real"), withPassword(), want{review: "the variable DB_PASSWORD"}},
+		{"a command without .env", web(`command: -a "${A}"`).with(".env", "A=real"), web(`command: -a "${A}"`), want{review: "the command of group"}},
+		{"an ordinary variable", web(`environment: {MODE: a}`), web(`environment: {MODE: b}`), want{}},
+		{"a build is not replaced by a stranger's image", web(`build: .`).with("Dockerfile", ""), web(`build: .`), want{review: "was built"}},
+		{"another project of this name", web(`tty: true`), files{"compose.yaml": "services: {api: {image: api}}"}, want{review: "named only by its directory"}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			c.after.translate(t, c.before.translate(t, compose.Facts{}).applied(t)).expect(t, c.want)
+		})
+	}
+}
+
+func TestOtherProjectsAreLeftAlone(t *testing.T) {
+	const other = "name: shop-eu\nservices: {db: {image: db, volumes: [data:/data], secrets: [pw]}, api: {image: api}}\nvolumes: {data: }\nsecrets: {pw: {file: pw}}"
+	facts := files{"compose.yaml": other}.translate(t, compose.Facts{}).applied(t)
+
+	files{"compose.yaml": "services: {eu-db: {image: x}}"}.translate(t, facts).expect(t, want{refusal: "does not belong to project shop"})
+	web(`secrets: [eu-pw]`, "secrets: {eu-pw: {file: pw}}").translate(t, facts).expect(t, want{review: "only other projects use"})
+	web(`tty: true`, "x-paceline: {backups: {all: {at: '@daily', dir: x}}}").translate(t, facts).expect(t, want{review: "other projects"})
+
+	delete(facts.Groups, "shop-eu-db") // its volume stays
+	out := web(`volumes: [data:/data]`, "volumes: {data: }").translate(t, facts)
+	out.expect(t, want{fields: is(volumes, `[{"name":"data","path":"/data"}]`)})
+	if len(out.Leftovers) > 0 {
+		t.Errorf("--prune would delete %v", out.Leftovers)
+	}
+}
+
+func TestLeftovers(t *testing.T) {
+	facts := web(`x-paceline: {crons: {old: {at: "@daily", command: [x]}}}`, "  gone: {image: x}", "  off: {image: x}").translate(t, compose.Facts{}).applied(t)
+	out := web(`tty: true`, "  off: {image: x, profiles: [off]}", "name: shop").translate(t, facts)
+	out.expect(t, want{note: "group shop-gone is no longer in these files"})
+
+	var names []string
+	for _, ref := range out.Leftovers {
+		names = append(names, ref.Kind+"/"+ref.Name)
+	}
+	if got := strings.Join(names, " "); got != fsm.KindTemplate+"/shop-gone group/shop-gone cron/shop-web/old" {
+		t.Errorf("the leftovers are %s", got)
+	}
+}
