@@ -35,7 +35,7 @@ func applyCommand(a *app) *cobra.Command {
 	var wait *time.Duration
 	var cmd *cobra.Command
 	cmd = a.verb("apply -f FILE", "Create or update resources from files",
-		"paceline apply -f web.yaml\npaceline apply -f fleet/ --wait=10m\npaceline apply -f fleet/ --prune=policy/web/night\n"+
+		"paceline apply -f web.yaml\npaceline apply -f compose.yaml --wait\npaceline apply -f fleet/ --wait=10m\npaceline apply -f fleet/ --prune=policy/web/night\n"+
 			"paceline template get web -o yaml | sed s/v1/v2/ | paceline apply -f -", f.noArgs,
 		func(ctx context.Context, c *client.Client, _ []string) error {
 			if strings.Trim(hash, "0123456789abcdef") != "" {
@@ -44,7 +44,8 @@ func applyCommand(a *app) *cobra.Command {
 			if hash == "" && cmd.Flags().Changed("plan") { // an unset variable must not switch the check off
 				return usagef("--plan is empty; use the hash from the last line of `paceline plan`")
 			}
-			req, err := f.request(ctx, a)
+			defer f.stage.close()
+			req, err := f.request(ctx, a, c)
 			if err != nil {
 				return err
 			}
@@ -52,7 +53,7 @@ func applyCommand(a *app) *cobra.Command {
 			if a.waitsForWatch && *wait == 0 {
 				*wait = noTimeLimit
 			}
-			return f.fleet.locate(cmd, a.apply(ctx, c, req, f.programs, *wait))
+			return f.fleet.locate(cmd, a.apply(ctx, c, req, &f, *wait))
 		})
 	cmd.Long = `Create or update the resources defined in files. Either all changes are applied or none are.
 
@@ -82,6 +83,10 @@ settings never are. For example:
 A template with "extends: NAME" inherits the fields of another template in the files; null removes
 one. Its artifact may be a path inside the file's directory, such as ./app, which is uploaded.
 
+A Docker Compose file becomes a template and a group for each service; further files override it.
+Its images are built with your Docker, its missing secrets are created, and --prune deletes only
+within its project. See "paceline convert".
+
 A keyspace with another layout than in the cluster is rejected without --reshard.
 
 Keys that begin with x- are ignored, so they can hold anchors for the rest of their file. In a
@@ -95,30 +100,34 @@ directory, hidden files and those not named .yaml, .yml or .json are skipped.`
 }
 
 // apply makes a plan and applies exactly that one, so it knows what was done even if the first answer is lost.
-func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyRequest, programs []localProgram, wait time.Duration) error {
+func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyRequest, f *fileFlags, wait time.Duration) error {
 	var meta client.Meta
-	plan, err := c.Plan(ctx, req, client.Capture(&meta))
+	plan, err := f.shown(c.Plan(ctx, req, client.Capture(&meta)))
 	if err != nil {
 		return err
 	}
 
 	planned := plan // only it has the images
 	a.warnOfPlannedImages(planned)
-	if why := reasonToReview(plan, req.Prune); why != "" && req.Plan == "" {
+	if why := f.reasonToReview(plan); why != "" && req.Plan == "" {
 		if err := a.showPlan(plan); err != nil {
 			return err
 		}
 		return &usageError{text: "nothing was changed: " + why, hint: "to apply this plan, add --plan " + plan.Hash}
 	}
 	if !req.Reshard && slices.ContainsFunc(plan.Items, func(i fsm.PlanItem) bool { return i.Reshards }) {
-		programs = nil // the node is going to reject the request
+		f.programs = nil // the node is going to reject the request
 	}
-	if err := a.uploadPrograms(ctx, c, programs); err != nil {
+	if err := a.uploadPrograms(ctx, c, f.programs); err != nil {
+		return err
+	}
+	if err := createSecrets(ctx, c, f.secrets); err != nil {
 		return err
 	}
 	if req.Plan = plan.Hash; plan.Hash != "" {
-		done, err := c.Apply(ctx, req, client.Capture(&meta))
+		done, err := f.shown(c.Apply(ctx, req, client.Capture(&meta)))
 		if err != nil {
+			dropSecrets(ctx, c, f.secrets)
 			return err
 		}
 		if len(done.Items) > 0 {
@@ -134,15 +143,31 @@ func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyReque
 		}
 	}
 	a.warnUntold(a.checkAppliedCertificates(ctx, c, plan))
+
+	items := plan.Items
+	if f.isCompose {
+		items = inOrderOf(req, items)
+	}
 	deadline := time.Now().Add(wait)
-	for _, i := range plan.Items {
+	for _, i := range items {
 		if wait > 0 && i.Kind == fsm.KindGroup {
 			err = cmp.Or(err, a.awaitApplied(ctx, c, i, deadline, wait, meta.Index))
+		}
+		if err != nil && f.isCompose { // later services may be waiting for this one
+			break
 		}
 	}
 
 	a.warnOfAppliedImages(ctx, c, planned)
 	return err
+}
+
+// inOrderOf sorts the items of a plan as its request has them, after the deletions.
+func inOrderOf(req client.ApplyRequest, items []fsm.PlanItem) []fsm.PlanItem {
+	position := func(i fsm.PlanItem) int {
+		return slices.IndexFunc(req.Items, func(d client.Description) bool { return d.Ref() == i.Ref })
+	}
+	return slices.SortedStableFunc(slices.Values(items), func(x, y fsm.PlanItem) int { return position(x) - position(y) })
 }
 
 // reasonToReview says why a plan may only be applied with its hash; "" if it needs none.

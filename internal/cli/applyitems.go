@@ -106,6 +106,9 @@ func (f *fleet) add(file string, from *origin, source string) error {
 func errKind(from *origin) error {
 	known := kindChoice()
 	said := from.value.Get("kind")
+	if said == nil && from.value.Get("services") != nil {
+		return &usageError{text: from.String() + ": this is a Compose file", hint: "name it with the first -f, by its path, and without Paceline's own files"}
+	}
 	if said == nil {
 		return &usageError{text: from.String() + ": the document does not specify a kind", hint: "add a kind field: " + known}
 	}

@@ -4,14 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"github.com/pacelinehq/paceline/artifact"
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -25,30 +23,67 @@ type localProgram struct {
 	digest string
 }
 
+// artifactUse is a field of a template that names an artifact.
+type artifactUse struct {
+	object map[string]any
+	key    string
+	// within is the template's field that has the object, or "".
+	within string
+}
+
+func artifactUses(template document) []artifactUse {
+	uses := []artifactUse{{object: template, key: artifactField}}
+	for _, list := range []artifactUse{{within: "files", key: artifactField}, {within: "volumes", key: "seed"}} {
+		entries, _ := template[list.within].([]any)
+		for _, entry := range entries {
+			list.object, _ = entry.(map[string]any)
+			uses = append(uses, list)
+		}
+	}
+	return uses
+}
+
 // hashPrograms replaces the paths of artifacts with their digests, and returns each program once.
-func hashPrograms(ctx context.Context, list []item) ([]localProgram, error) {
+func hashPrograms(ctx context.Context, staged *stage, list []item) ([]localProgram, error) {
+	type source struct {
+		path    string
+		isMount bool
+	}
 	var programs []localProgram
+	digests := map[source]string{}
+
 	for _, i := range list {
-		written, _ := i.fields[artifactField].(string)
-		if i.kind != fsm.KindTemplate || written == "" || strings.HasPrefix(written, fsm.DigestPrefix) {
-			continue
-		}
-
-		path, err := programPath(i.artifactFile, written)
-		if err != nil {
-			return nil, errProgram(i, written, err)
-		}
-
-		k := slices.IndexFunc(programs, func(p localProgram) bool { return p.path == path })
-		if k < 0 {
-			digest, err := artifact.Pack(ctx, io.Discard, path)
-			if err != nil {
-				return nil, errProgram(i, written, err)
+		for _, use := range artifactUses(i.fields) {
+			written, _ := use.object[use.key].(string)
+			if i.kind != fsm.KindTemplate || written == "" || strings.HasPrefix(written, fsm.DigestPrefix) {
+				continue
 			}
-			k = len(programs)
-			programs = append(programs, localProgram{path: path, digest: digest})
+
+			file, field := i.artifactFile, artifactField
+			if use.within != "" {
+				file, field = i.origin.ownerOf(use.within).file, use.within
+			}
+			path, err := programPath(file, written)
+			if err != nil {
+				return nil, errProgram(i, field, written, err)
+			}
+
+			from := source{path: path, isMount: use.within != "" && !isDirectory(path)}
+			if digests[from] == "" {
+				var program localProgram
+				if from.isMount {
+					program, err = staged.file(ctx, filepath.Base(path), path)
+				} else {
+					program, err = hashProgram(ctx, path)
+				}
+				if err != nil {
+					return nil, errProgram(i, field, written, err)
+				}
+				programs = append(programs, program)
+				digests[from] = program.digest
+			}
+			use.object[use.key] = digests[from]
 		}
-		i.fields[artifactField] = programs[k].digest
 	}
 	return programs, nil
 }
@@ -103,8 +138,8 @@ func isStream(file string) bool {
 	return err != nil || !info.Mode().IsRegular()
 }
 
-func errProgram(i item, written string, err error) error {
-	subject := fmt.Sprintf("%s: artifact %q", i.origin.placeOf(artifactField), written)
+func errProgram(i item, field, written string, err error) error {
+	subject := fmt.Sprintf("%s: artifact %q", i.origin.placeOf(field), written)
 
 	bad, isKnown := errors.AsType[*fsm.Error](err)
 	if isKnown {

@@ -105,7 +105,7 @@ func New(o Options) *cobra.Command {
 		nodeCommand(a), artifactCommand(a), secretCommand(a), tokenCommand(a), auditCommand(a), historyCommand(a), decisionCommand(a), loginCommand(a), logoutCommand(a), uiCommand(a), clusterCommand(a), metricsCommand(a), topCommand(a), applyCommand(a), eventsCommand(a), healthCommand(a), apiCommand(a), versionCommand(a),
 	)
 	root.AddCommand(backtestCommand(a), costCommand(a), planCommand(a), exportCommand(a), runCommand(a), runsCommand(a), cronCommand(a), notifierCommand(a), certificateCommand(a))
-	root.AddCommand(execCommand(a), volumeCommand(a), backupCommand(a), poolCommand(a))
+	root.AddCommand(execCommand(a), volumeCommand(a), backupCommand(a), poolCommand(a), convertCommand(a))
 	a.regularize(root)
 	return root
 }

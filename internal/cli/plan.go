@@ -12,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/compose"
 )
 
 // errDiffers ends a plan that has changes. It is an exit code without a message.
@@ -25,18 +26,27 @@ type fileFlags struct {
 	files, prune  []string
 	changeVolumes bool
 	reshard       bool
-	// programs are those that the files name by path; request finds them.
-	programs []localProgram
-	fleet    *fleet
+	pull          bool
+	compose       composeFlags
+
+	// programs are those that the files name by path; request finds them, and all below.
+	programs  []localProgram
+	stage     stage
+	fleet     fleet
+	isCompose bool
+	secrets   []localSecret
+	reviews   []string
 }
 
 func (f *fileFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringArrayVarP(&f.files, "file", "f", nil, "YAML or JSON file, a directory of such files, or - for standard input (repeatable)")
+	cmd.Flags().StringArrayVarP(&f.files, "file", "f", nil, "YAML or JSON file, a directory of such files, - for standard input, or a Compose file (repeatable)")
 	cmd.Flags().StringSliceVar(&f.prune, "prune", nil, "delete all resources that the files do not define, or only those in a `list`: --prune=group/old,policy/web/night")
 	cmd.Flags().Lookup("prune").NoOptDefVal = pruneAll
 	cmd.Flags().BoolVar(&f.changeVolumes, "change-volumes", false, changeVolumesHelp)
 	cmd.Flags().BoolVar(&f.reshard, "reshard", false, "allow keyspaces to get other shards, splits or directory entries, which moves their keys")
 	_ = cmd.Flags().SetAnnotation("reshard", pathOfFlag, []string{"reshard"})
+	cmd.Flags().BoolVar(&f.pull, "pull", false, "resolve the image tags of a Compose project again, instead of keeping their digests")
+	f.compose.add(cmd)
 }
 
 // noArgs refuses an argument, and names the flag that it was probably meant for.
@@ -51,12 +61,14 @@ func (f *fileFlags) noArgs(cmd *cobra.Command, args []string) error {
 	return err
 }
 
-// request reads the files.
-func (f *fileFlags) request(ctx context.Context, a *app) (req client.ApplyRequest, err error) {
+func (f *fileFlags) prunesAll() bool { return slices.Equal(f.prune, []string{pruneAll}) }
+
+// request reads the files. The caller closes the stage.
+func (f *fileFlags) request(ctx context.Context, a *app, c *client.Client) (req client.ApplyRequest, err error) {
 	if len(f.files) == 0 {
 		return req, &usageError{text: "no file specified", hint: "pass a file or directory with -f"}
 	}
-	if req.Prune = slices.Equal(f.prune, []string{pruneAll}); !req.Prune {
+	if req.Prune = f.prunesAll(); !req.Prune {
 		for _, text := range f.prune {
 			kind, name, _ := strings.Cut(text, "/")
 			if name == "" {
@@ -68,16 +80,25 @@ func (f *fileFlags) request(ctx context.Context, a *app) (req client.ApplyReques
 	req.ChangeVolumes = f.changeVolumes
 	req.Reshard = f.reshard
 
-	f.fleet, err = a.readFleet(f.files)
+	f.isCompose = compose.IsFile(f.files[0])
+	if f.isCompose {
+		return f.composeRequest(ctx, a, c, req)
+	}
+	if f.compose.isGiven() || f.pull {
+		return req, usagef("--project-name, --env-file, --profile and --pull are for Compose files, and %s is none", f.files[0])
+	}
+
+	read, err := a.readFleet(f.files)
 	if err == nil && req.Prune {
-		err = checkSkipped(f.fleet)
+		err = checkSkipped(read)
 	}
 	if err != nil {
 		return req, err
 	}
+	f.fleet = *read
 
 	items := f.fleet.items
-	f.programs, err = hashPrograms(ctx, items)
+	f.programs, err = hashPrograms(ctx, &f.stage, items)
 	if err != nil {
 		return req, err
 	}
@@ -96,16 +117,25 @@ func (f *fileFlags) request(ctx context.Context, a *app) (req client.ApplyReques
 	return req, nil
 }
 
+// shown returns a node's plan without what must not be printed.
+func (f *fileFlags) shown(plan *fsm.Plan, err error) (*fsm.Plan, error) {
+	if err == nil && f.isCompose {
+		hideCommands(plan)
+	}
+	return plan, err
+}
+
 func planCommand(a *app) *cobra.Command {
 	var f fileFlags
 	var cmd *cobra.Command
-	cmd = a.verb("plan -f FILE", "Show what apply would change", "paceline plan -f fleet/\npaceline plan -f fleet/ --prune", f.noArgs,
+	cmd = a.verb("plan -f FILE", "Show what apply would change", "paceline plan -f fleet/\npaceline plan -f fleet/ --prune\npaceline plan -f compose.yaml", f.noArgs,
 		func(ctx context.Context, c *client.Client, _ []string) error {
-			req, err := f.request(ctx, a)
+			defer f.stage.close()
+			req, err := f.request(ctx, a, c)
 			if err != nil {
 				return err
 			}
-			plan, err := c.Plan(ctx, req)
+			plan, err := f.shown(c.Plan(ctx, req))
 			if err != nil {
 				return f.fleet.locate(cmd, err)
 			}
@@ -121,7 +151,8 @@ func planCommand(a *app) *cobra.Command {
 Exits with code 10 if there are changes and 0 if there are none. The last line is the plan's
 hash: pass it to apply as --plan HASH to make exactly these changes and no others.
 Use -o wide to also show the fields of new resources. Programs that the files name by path are
-hashed, but not uploaded.`
+hashed, but not uploaded. For a Compose file, it builds the images with your Docker, and names each
+difference from Docker Compose on standard error.`
 	f.add(cmd)
 	return cmd
 }

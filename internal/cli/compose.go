@@ -1,0 +1,252 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/dockerbuild"
+	"github.com/pacelinehq/paceline/internal/compose"
+)
+
+// composeFlags are the flags that Docker Compose has for reading a project.
+type composeFlags struct {
+	name               string
+	envFiles, profiles []string
+}
+
+func (f *composeFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.name, "project-name", "", "`name` of a Compose project, instead of its own or its directory's")
+	cmd.Flags().StringArrayVar(&f.envFiles, "env-file", nil, "`file` with the variables of a Compose project, instead of its .env (repeatable)")
+	cmd.Flags().StringArrayVar(&f.profiles, "profile", nil, "include the Compose services of a `profile` (repeatable)")
+}
+
+func (f *composeFlags) isGiven() bool { return f.name != "" || len(f.envFiles)+len(f.profiles) > 0 }
+
+func (f *composeFlags) load(ctx context.Context, files []string) (*compose.Project, error) {
+	environment := map[string]string{}
+	for _, variable := range os.Environ() {
+		name, value, _ := strings.Cut(variable, "=")
+		environment[name] = value
+	}
+
+	project, err := compose.Load(ctx, compose.Options{Files: files, EnvFiles: f.envFiles, Profiles: f.profiles, Name: f.name, Environment: environment})
+	return project, errCompose(err)
+}
+
+// errCompose makes a refusal a usage error, with one line for each reason.
+func errCompose(err error) error {
+	refusal, isRefusal := errors.AsType[*compose.Refusal](err)
+	if !isRefusal {
+		return err
+	}
+
+	if len(refusal.Reasons) == 1 {
+		only := refusal.Reasons[0]
+		return &usageError{text: compose.Message{Places: only.Places, Text: only.Text}.String(), hint: only.Remedy}
+	}
+
+	text := "the project cannot run as it is:"
+	for _, reason := range refusal.Reasons {
+		text += "\n  " + cleanField(reason.String())
+	}
+	return &usageError{text: text}
+}
+
+func (a *app) printComposeNotes(notes []compose.Message) {
+	for _, note := range notes {
+		_, _ = printf(a.Err, "note: %s\n", note.String())
+	}
+}
+
+// composeRequest translates a Compose project for the cluster as it is. It builds images, and changes nothing there.
+func (f *fileFlags) composeRequest(ctx context.Context, a *app, c *client.Client, req client.ApplyRequest) (client.ApplyRequest, error) {
+	project, err := f.compose.load(ctx, f.files)
+	if err != nil {
+		return req, err
+	}
+	facts, err := f.factsOf(ctx, c, project)
+	if err != nil {
+		return req, err
+	}
+
+	// The first translation says what to build, and refuses a project before that time is spent.
+	result, err := compose.Translate(project, facts)
+	if err != nil {
+		return req, errCompose(err)
+	}
+	secretNotes, err := f.findSecrets(ctx, c, project, result.Secrets, facts.IsRestricted)
+	if err != nil {
+		return req, err
+	}
+	digests, err := f.makeArtifacts(ctx, a, project, result.Uploads, facts.ImageVolumes)
+	if err != nil {
+		return req, err
+	}
+
+	result, err = compose.Translate(project, facts)
+	if err != nil {
+		return req, errCompose(err)
+	}
+	a.printComposeNotes(append(result.Notes, secretNotes...))
+	f.reviews = result.Reviews
+	for _, reason := range f.reviews {
+		_, _ = printf(a.Err, "warning: %s\n", reason)
+	}
+
+	for _, u := range result.Uploads {
+		result.SetArtifact(u.ID, digests[u.ID])
+		req.Uploads = append(req.Uploads, digests[u.ID])
+	}
+	for _, s := range f.secrets {
+		req.Secrets = append(req.Secrets, s.name)
+	}
+	if req.Prune { // of this project only
+		req.Prune, req.Delete = false, result.Leftovers
+	}
+
+	for _, r := range result.Resources {
+		raw, err := json.Marshal(r.Fields)
+		if err != nil {
+			return req, err
+		}
+		req.Items = append(req.Items, client.Description{Kind: r.Kind, Name: r.Name, Source: r.Source.String(), Fields: raw})
+	}
+	return req, nil
+}
+
+// factsOf asks the cluster for what a project has there, and the user's Docker for its images.
+func (f *fileFlags) factsOf(ctx context.Context, c *client.Client, project *compose.Project) (compose.Facts, error) {
+	facts := compose.Facts{
+		Groups: map[string]*fsm.Group{}, Templates: map[string]*fsm.Template{},
+		Volumes: map[string][]string{}, ImageVolumes: map[string][]string{}, Pull: f.pull,
+	}
+
+	_, err := c.ListBackupSchedules(ctx) // which only an admin may
+	facts.IsRestricted = client.CodeOf(err) == fsm.Forbidden
+
+	all, err := c.Export(ctx, strong)
+	if err != nil {
+		return facts, err
+	}
+	for _, d := range all.Items {
+		facts.Resources = append(facts.Resources, d.Ref())
+		switch d.Kind {
+		case fsm.KindGroup:
+			facts.Groups[d.Name] = new(fsm.Group)
+			err = json.Unmarshal(d.Fields, facts.Groups[d.Name])
+		case fsm.KindTemplate:
+			facts.Templates[d.Name] = new(fsm.Template)
+			err = json.Unmarshal(d.Fields, facts.Templates[d.Name])
+		}
+		if err != nil {
+			return facts, err
+		}
+	}
+
+	volumes, err := wholeList(ctx, c.ListVolumes, strong)
+	if err != nil {
+		return facts, err
+	}
+	for _, v := range volumes.Items {
+		if v.State != "deleted" && v.CopyOf == nil {
+			facts.Volumes[v.Group] = append(facts.Volumes[v.Group], v.Name)
+		}
+	}
+
+	for _, name := range project.Images() {
+		// Without Docker or the image, the nodes warn of its volumes.
+		if image, isLocal, err := dockerbuild.Inspect(ctx, name); err == nil && isLocal {
+			facts.ImageVolumes[name] = image.Volumes
+		}
+	}
+
+	empty, err := f.stage.content(ctx, compose.EmptyFile, "")
+	facts.EmptyArtifact = empty.digest
+	return facts, err
+}
+
+// makeArtifacts builds and hashes the uploads, and returns their digests by ID. It adds the volumes of the images that it builds.
+func (f *fileFlags) makeArtifacts(ctx context.Context, a *app, project *compose.Project, uploads []compose.Upload, imageVolumes map[string][]string) (map[string]string, error) {
+	digests := map[string]string{}
+	for _, u := range uploads {
+		var made localProgram
+		var err error
+
+		switch path := filepath.Join(project.Dir, filepath.FromSlash(u.Path)); {
+		case u.Build != nil:
+			made, imageVolumes[u.ID], err = f.stage.image(ctx, a, u.Build)
+		case u.Path == "":
+			made, err = f.stage.content(ctx, u.Name, u.Content)
+		case u.Name != "":
+			made, err = f.stage.file(ctx, u.Name, path)
+		default:
+			made, err = hashProgram(ctx, path)
+		}
+		if err != nil {
+			return nil, errUpload(u, err)
+		}
+
+		digests[u.ID] = made.digest
+		f.programs = append(f.programs, made)
+	}
+	return digests, nil
+}
+
+func errUpload(u compose.Upload, err error) error {
+	if u.Build == nil {
+		err = errPacking("./"+u.Path, err)
+	}
+
+	located := usagef("%s: %v", u.Source, err)
+	if usage, hasHint := errors.AsType[*usageError](err); hasHint {
+		located.hint = usage.hint
+	}
+	return located
+}
+
+// reasonToReview adds what a Compose project must not change without the hash of its plan.
+func (f *fileFlags) reasonToReview(plan *fsm.Plan) string {
+	why := reasonToReview(plan, f.prunesAll())
+	if why != "" || !f.isCompose || plan.Hash == "" {
+		return why
+	}
+
+	for _, i := range plan.Items {
+		if fsm.IsAdminKind(i.Kind) && i.Result == fsm.PlanChanged {
+			return "x-paceline would change " + i.String() + ", which concerns the whole cluster"
+		}
+	}
+	if len(f.reviews) > 0 {
+		return f.reviews[0]
+	}
+	return ""
+}
+
+// hiddenFields hold commands, into which a Compose file may have interpolated a password.
+var hiddenFields = []string{"args", "command", "container.entrypoint", "healthCheck.command", "runFirst.command", "backup.dump", "backup.restore"}
+
+// hideCommands removes the commands from a plan, as the node has removed the values of variables.
+func hideCommands(plan *fsm.Plan) {
+	for k := range plan.Items {
+		item := &plan.Items[k]
+		for n, change := range item.Changes {
+			if slices.Contains(hiddenFields, change.Field) {
+				item.Changes[n] = fsm.Difference{Field: change.Field}
+			}
+		}
+		for n, text := range item.Consequences {
+			if strings.HasPrefix(text, `runs "`) {
+				item.Consequences[n] = "runs its command first; a rollback does not undo that"
+			}
+		}
+	}
+}
