@@ -1,0 +1,29 @@
+#!/usr/bin/env bash
+# Stands in for `systemctl enable --now paceline` and `systemctl restart paceline` on a machine of
+# host.sh. The node gets the unit's variables, user, capability, umask and directories.
+set -euo pipefail
+
+if [[ -e /run/node.pid ]]; then
+  kill "$(</run/node.pid)"
+  timeout 90 tail --pid "$(</run/node.pid)" -s 0.2 -f /dev/null
+fi
+
+install -d -o paceline -g paceline -m 700 /var/lib/paceline
+install -d -o paceline -g paceline -m 711 /run/paceline
+mapfile -t variables </etc/paceline/paceline.env
+
+cd /
+umask 077
+setsid env "${variables[@]}" HOME=/var/lib/paceline RUNTIME_DIRECTORY=/run/paceline \
+  setpriv --reuid paceline --regid paceline --init-groups --no-new-privs \
+  --bounding-set -all,+net_bind_service --inh-caps +net_bind_service --ambient-caps +net_bind_service \
+  paceline agent --data-dir /var/lib/paceline --profile wan >>"$NODE_LOG" 2>&1 </dev/null &
+echo $! >/run/node.pid
+
+# The unit's type is notify.
+for _ in {1..600}; do
+  kill -0 $!
+  curl -fs -o /dev/null http://127.0.0.1:7700/readyz && exit
+  sleep 0.2
+done
+exit 1
