@@ -40,6 +40,7 @@ func Generate(repo fs.FS, root *cobra.Command) (map[string]string, error) {
 	set, err := template.New("").Funcs(template.FuncMap{
 		"commands":       func() string { return commands(root) },
 		"settings":       func() (string, error) { return settings(root) },
+		"composeKeys":    composeKeys,
 		"metrics":        func() (string, error) { return metrics(src) },
 		"resource":       resources.resource,
 		"kinds":          resources.names,
