@@ -17,6 +17,7 @@ const (
 	maxTunnels         = 256         // that this node relays
 	maxProbes          = 4           // of links, at once
 	maxRelayCandidates = 3           // in one probe
+	relayPatience      = 4           // times as long may an echo take through a relay, with its second handshake
 	longestDrain       = time.Second // new calls wait for so long at most while a lane changes its route
 	relayMemory        = time.Minute
 

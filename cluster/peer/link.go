@@ -19,12 +19,12 @@ import (
 
 // How many probes in a row it takes to change a link's state.
 const (
-	probesToReport = 3 // that find it broken, and over at least silencesToReport
 	probesToHeal   = 2 // that pass
 	probesToForget = 3 // that show nothing
-
-	silencesToReport = 5
 )
+
+// silencesToReport is how long probes must have found a link broken before it is reported.
+const silencesToReport = 5
 
 // BrokenLink is a node that runs, but that this one cannot reach directly.
 type BrokenLink struct {
@@ -55,36 +55,41 @@ type link struct {
 
 // linkState sums up the recent probes of a link. The zero value is a link without a known fault.
 type linkState struct {
-	fault      probeResult // the last one that found the link broken
+	last       linkVerdict
+	fault      probeResult // the last one that found the link broken; once reported, the last that repeated a verdict
 	since      time.Time
 	isReported bool
 	via        string
 
 	// Counts of probes in a row.
-	broken, passed, unclear, withoutRelay int
+	passed, unclear, withoutRelay int
 }
 
-// after returns the state after one more probe. reportAfter is how long a fault must have lasted to be reported.
-func (s linkState) after(r probeResult, now time.Time, reportAfter time.Duration) linkState {
+// after returns the state after one more probe. A verdict counts only when it is repeated, because a node that
+// stops or starts during a probe makes one kind of fault look like the other.
+func (s linkState) after(r probeResult) linkState {
 	s.via, s.withoutRelay = s.relayAfter(r)
 
 	switch r.verdict {
 	case linkWorks:
-		s.broken, s.unclear = 0, 0
+		s.unclear = 0
 		s.passed++
 	case linkUnclear:
-		s.broken, s.passed = 0, 0
+		s.passed = 0
 		s.unclear++
 	default:
 		isSameProcess := r.incarnation == s.fault.incarnation && r.addr == s.fault.addr
-		if !s.isReported && (s.broken == 0 || !isSameProcess) {
-			s.since, s.broken = now, 0
+		isRepeated := isSameProcess && r.verdict == s.last
+		if !s.isReported && (!isSameProcess || !s.last.isBroken()) {
+			s.since = r.began
 		}
-		s.fault = r
+		if !s.isReported || r.verdict == s.last {
+			s.fault = r
+		}
 		s.passed, s.unclear = 0, 0
-		s.broken++
-		s.isReported = s.isReported || (s.broken >= probesToReport && now.Sub(s.since) >= reportAfter)
+		s.isReported = s.isReported || (isRepeated && r.isDecisive)
 	}
+	s.last = r.verdict
 
 	if s.passed >= probesToHeal || s.unclear >= probesToForget {
 		return linkState{}
@@ -104,7 +109,7 @@ func (s linkState) relayAfter(r probeResult) (via string, withoutRelay int) {
 }
 
 // isFaulty reports whether the link needs further probes, also without traffic.
-func (s linkState) isFaulty() bool { return s.broken > 0 || s.isReported || s.via != "" }
+func (s linkState) isFaulty() bool { return s.last.isBroken() || s.isReported || s.via != "" }
 
 // linkTo returns the link to another node, or nil for a name that is not in the address book.
 func (p *Port) linkTo(node string) *link {
@@ -210,11 +215,9 @@ func (l *link) needsProbe() bool {
 
 // record notes the result of a probe, and moves the Bulk lane if its route has changed.
 func (p *Port) record(l *link, result probeResult) linkState {
-	reportAfter := silencesToReport * p.cfg.Silence
-
 	l.mu.Lock()
 	before := l.state
-	after := before.after(result, time.Now(), reportAfter)
+	after := before.after(result)
 	l.state, l.hasFailed = after, false
 	l.via.Store(&after.via)
 	l.mu.Unlock()

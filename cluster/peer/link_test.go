@@ -120,6 +120,9 @@ func TestFaultOfANodeIsNoBrokenLink(t *testing.T) {
 		"too busy to respond": func(w *wires) {
 			for _, method := range []string{"echo", "link.echo"} {
 				w.port("b").Handle(method, func(ctx context.Context, _ []byte) ([]byte, error) {
+					if via := peer.CallerFrom(ctx).Via; via != "" && method == "echo" {
+						t.Errorf("a call to a busy node has come through %s", via)
+					}
 					select {
 					case <-time.After(rand.N(3*silence) + silence/2):
 					case <-ctx.Done():

@@ -38,9 +38,14 @@ const (
 	linkLosesLarge
 )
 
+func (v linkVerdict) isBroken() bool { return v == linkCut || v == linkLosesLarge }
+
 // probeResult is the outcome of one probe of a link.
 type probeResult struct {
-	verdict     linkVerdict
+	verdict linkVerdict
+	// isDecisive says that the fault is old enough to be reported, and that a patient echo has failed too.
+	isDecisive  bool
+	began       time.Time
 	via         string // a node that can relay, or ""
 	addr        string
 	incarnation uint64
@@ -70,70 +75,96 @@ func (p *Port) probeLink(l *link, heardBefore time.Duration) probeResult {
 		return probeResult{}
 	}
 
-	result := probeResult{addr: addr}
-	result.verdict, result.via = p.judgeLink(l, addr, heardBefore)
-	result.incarnation = l.incarnation.Load()
+	began := time.Now()
+	result := p.judgeLink(l, addr, heardBefore)
+	result.began, result.addr, result.incarnation = began, addr, l.incarnation.Load()
 	return result
 }
 
-func (p *Port) judgeLink(l *link, addr string, heardBefore time.Duration) (verdict linkVerdict, via string) {
+func (p *Port) judgeLink(l *link, addr string, heardBefore time.Duration) probeResult {
 	limit := p.silence(l.node)
 
 	err := p.echo(route{addr: addr}, l.node, limit)
 	if err == nil {
-		return linkWorks, ""
+		return probeResult{verdict: linkWorks}
 	}
 	if _, isRefused := errors.AsType[*refusedError](err); isRefused || shortage.Is(err) {
-		return linkUnclear, ""
+		return probeResult{}
 	}
 	hasStalled := errors.Is(err, ErrSlow) || errors.Is(err, errNoEcho)
 
-	verdict, via = p.runControls(l, addr, hasStalled, heardBefore)
+	via, relayTime := p.findRelay(l, limit)
+	verdict := p.runControls(l, addr, controls{hasStalled: hasStalled, isRelayed: via != "", relayTime: relayTime, heardBefore: heardBefore})
+	if verdict == linkUnclear {
+		return probeResult{}
+	}
+
 	// A pause or a start may have ended meanwhile. A link that is only slow may take the detour, but is not reported.
-	patience := limit / 2
-	if s := l.currentState(); s.broken >= probesToReport-1 && !s.isReported {
-		patience = 2 * limit
+	s := l.currentState()
+	isDecisive := !s.isReported && s.last.isBroken() && time.Since(s.since) >= silencesToReport*p.cfg.Silence
+	if p.echo(route{addr: addr}, l.node, lastEchoTime(limit, relayTime, isDecisive)) == nil {
+		return probeResult{verdict: linkWorks}
 	}
-	if verdict != linkUnclear && p.echo(route{addr: addr}, l.node, patience) == nil {
-		return linkWorks, ""
-	}
-	return verdict, via
+	return probeResult{verdict: verdict, via: via, isDecisive: isDecisive}
 }
 
-// runControls looks for proof that a node runs, after its echo has failed. hasStalled says that connecting has worked.
-func (p *Port) runControls(l *link, addr string, hasStalled bool, heardBefore time.Duration) (verdict linkVerdict, via string) {
+// lastEchoTime is how long the echo after the controls may take. A node that was slow through the relay may be busy,
+// so it gets all the time that it had there.
+func lastEchoTime(limit, relayTime time.Duration, isDecisive bool) time.Duration {
+	switch {
+	case relayTime > limit/2:
+		return relayPatience * limit
+	case isDecisive:
+		return 2 * limit
+	}
+	return limit / 2
+}
+
+// controls is what is known of a node whose echo has failed.
+type controls struct {
+	hasStalled bool // connecting has worked
+	isRelayed  bool // the echo has passed through another node
+	// relayTime is how long that took. A slow node gets as much time for a knock, which costs less.
+	relayTime time.Duration
+	// heardBefore is the time up to which its requests prove nothing.
+	heardBefore time.Duration
+}
+
+// runControls looks for proof that a node runs, after its echo has failed.
+func (p *Port) runControls(l *link, addr string, c controls) linkVerdict {
+	if c.isRelayed && !c.hasStalled {
+		return linkCut
+	}
+
 	limit := p.silence(l.node)
-
-	via = p.findRelay(l, limit/2)
-	isReached := via != ""
-
-	small := p.knock(p.ctx, addr, smallKnock, limit/4)
-	if hasStalled && small == knockAnswered {
-		if isReached || p.knock(p.ctx, addr, largeProbe, limit) == knockIgnored {
-			return linkLosesLarge, via
+	small := p.knock(p.ctx, addr, smallKnock, max(limit/4, c.relayTime))
+	if c.hasStalled && small == knockAnswered {
+		if c.isRelayed || p.knock(p.ctx, addr, largeProbe, limit) == knockIgnored {
+			return linkLosesLarge
 		}
 	}
 
-	isHeard := time.Duration(l.heard.Load()) > heardBefore
-	if isReached || (isHeard && small == knockNotConnected && !hasStalled) {
-		return linkCut, via
+	isHeard := time.Duration(l.heard.Load()) > c.heardBefore
+	if c.isRelayed || (isHeard && small == knockNotConnected && !c.hasStalled) {
+		return linkCut
 	}
-	return linkUnclear, ""
+	return linkUnclear
 }
 
-// findRelay returns a node through which a link's node responds, or "".
-func (p *Port) findRelay(l *link, limit time.Duration) string {
+// findRelay returns a node through which a link's node responds, or "", and how long the echo took.
+func (p *Port) findRelay(l *link, limit time.Duration) (via string, took time.Duration) {
 	for _, relay := range p.relayCandidates(l) {
 		// A knock takes no handshake, which matters when all nodes of a large cluster ask about a dead one.
 		ctx, cancel := context.WithTimeout(p.ctx, limit)
 		_, err := p.Call(ctx, relay, Core, methodKnock, []byte(l.node))
 		cancel()
 
-		if err == nil && p.echo(route{via: relay}, l.node, limit) == nil {
-			return relay
+		began := time.Now()
+		if err == nil && p.echo(route{via: relay}, l.node, relayPatience*limit) == nil {
+			return relay, time.Since(began)
 		}
 	}
-	return ""
+	return "", 0
 }
 
 // relayCandidates returns the present relay, the node that was heard last, and some of the others that were heard lately.
@@ -223,8 +254,9 @@ func (p *Port) knock(ctx context.Context, addr string, size int, limit time.Dura
 
 func (p *Port) serveKnock(ctx context.Context, req []byte) ([]byte, error) {
 	node := string(req)
+	limit := p.cfg.Silence * 3 / 4 // a later reply would be overdue, and the caller would suspect this node
 	addr, known := p.cfg.Members.Addr(node)
-	if !known || p.knock(ctx, addr, smallKnock, p.silence(node)/4) != knockAnswered {
+	if !known || p.knock(ctx, addr, smallKnock, limit) != knockAnswered {
 		return nil, fsm.Errorf(fsm.Unavailable, "node", node, "does not respond to %s", p.cfg.Name)
 	}
 	return nil, nil
