@@ -31,6 +31,8 @@ const (
 	repairPause = time.Minute
 	// maxCheckRound is the longest wait for the next check of a group's other instances.
 	maxCheckRound = 10 * time.Second
+	// reportTime is how long agents may need to send a new leader the reports that waited for one.
+	reportTime = 4 * time.Second
 	// volumePatience is how long an instance with volumes may time out or flap before it is replaced.
 	volumePatience = 5 * time.Minute
 	// spreadAfter is how long a node must be back before instances move to it.

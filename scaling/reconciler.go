@@ -96,6 +96,7 @@ func (r *Reconciler) Run(ctx context.Context, term uint64) error {
 	watcher.Go(func() { r.gatherProblems(ctx, events) })
 	d := newSuspects(r.cfg, func() { notify(events) })
 	r.suspects.Store(d)
+	defer time.AfterFunc(reportTime, d.news).Stop()
 	defer r.suspects.CompareAndSwap(d, nil)
 	defer func() { cancel(); watcher.Wait(); d.wg.Wait() }()
 	var seen uint64

@@ -24,11 +24,14 @@ type Witness interface {
 //	                    │                      replaced after SuspectFor all the same
 //	                    └─ fails, or nobody ─► replaced
 //	                       could ask
+//
+// Without a leader, a node could not report a recovery. So its word alone replaces nothing in the first reportTime of a term.
 type suspects struct {
 	witness         Witness
 	every, patience time.Duration
 	met             *Metrics
 	log             *slog.Logger
+	began           time.Time
 	// news is called when an answer has come in.
 	news func()
 	wg   sync.WaitGroup
@@ -67,7 +70,7 @@ func episodeOf(i *fsm.Instance) episode {
 
 func newSuspects(cfg ReconcilerConfig, news func()) *suspects {
 	return &suspects{
-		witness: cfg.Witness, every: cfg.AskEvery, patience: cfg.SuspectFor, met: cfg.Metrics, log: cfg.Log, news: news,
+		witness: cfg.Witness, every: cfg.AskEvery, patience: cfg.SuspectFor, met: cfg.Metrics, log: cfg.Log, began: time.Now(), news: news,
 		known: map[string]*suspect{}, spared: map[string]string{},
 	}
 }
@@ -100,6 +103,11 @@ func (d *suspects) look(ctx context.Context, s *fsm.State, now time.Time) map[st
 			if by, yes := d.consider(ctx, i, g.Check(t), now); yes {
 				spared[id] = by
 			}
+		}
+
+		hasSecondOpinion := suspected[id] && d.known[id].by != ""
+		if !hasSecondOpinion && now.Sub(d.began) < reportTime {
+			spared[id] = ""
 		}
 	}
 	maps.DeleteFunc(d.known, func(id string, q *suspect) bool {

@@ -90,7 +90,7 @@ func inCourt(t *testing.T, check fsm.HealthCheck, w *witness, test func(*court))
 		}, c, c)
 		c.begin()
 		defer func() { c.stop() }()
-		elapse(2 * time.Second)
+		elapse(7 * time.Second) // the leader is no longer new
 		if _, _, healthy := tally(c.State(), "web"); healthy != 3 {
 			t.Fatalf("%d healthy, want 3", healthy)
 		}
@@ -419,4 +419,33 @@ func TestANewReasonDoesNotProlongASuspicion(t *testing.T) {
 			t.Errorf("%d launches after the patience, want 1", n)
 		}
 	})
+}
+
+func TestNewLeaderWaitsForReportsOfRecovery(t *testing.T) {
+	for name, hasRecovered := range map[string]bool{"recovered": true, "still unhealthy": false} {
+		t.Run(name, func(t *testing.T) {
+			inCourt(t, fsm.HealthCheck{Type: fsm.CheckExec, Command: []string{"/bin/true"}}, &witness{}, func(c *court) {
+				i := c.first()
+				report := func(health fsm.Health) {
+					reports := []fsm.InstanceReport{{ID: i.ID, State: fsm.Running, Health: health}}
+					c.must(c.t, fsm.ReportInstances{Node: i.Node, NodeIncarnation: 1, Reports: reports})
+				}
+
+				c.stop()
+				report(fsm.Unhealthy)
+				elapse(time.Minute)
+				before := c.proposed("LaunchInstances")
+				c.stop = loops(c.t, func(ctx context.Context) { _ = c.r.Run(ctx, fsmtest.Term) })
+
+				elapse(2 * time.Second)
+				if hasRecovered {
+					report(fsm.Healthy)
+				}
+				elapse(10 * time.Second)
+				if isReplaced := c.proposed("LaunchInstances") > before; isReplaced == hasRecovered {
+					c.t.Errorf("it is replaced: %t", isReplaced)
+				}
+			})
+		})
+	}
 }
