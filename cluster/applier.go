@@ -39,7 +39,7 @@ type applier struct {
 	trail    Trail
 	settler  settler
 	observer applyObserver
-	// isCopy says that the state was copied by a withdrawn node, and is ahead of its log.
+	// isCopy says that the state was copied by the [mirror], and is ahead of the log.
 	isCopy atomic.Bool
 
 	mu        sync.Mutex // apply, restore and heal exclude each other
@@ -78,6 +78,9 @@ func (a *applier) apply(logs []*raft.Log) []any {
 	}
 	if last := logs[len(logs)-1].Index; err == nil {
 		a.advance(last)
+		if last >= a.machine.State().Index() {
+			a.isCopy.Store(false)
+		}
 	} else {
 		a.heldPos = max(a.heldPos, last)
 	}
@@ -265,6 +268,11 @@ func (a *applier) restore(r io.Reader) error {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if a.isCopy.Load() && a.stop.Load() == nil && a.machine.State().Index() > max(index, s.Index()) {
+		return nil // what has been read from the copy must not be taken back
+	}
+
+	a.isCopy.Store(false)
 	a.held, a.heldBytes = nil, 0
 	// After healing, the state may be newer than the snapshot's position. It
 	// must not move back, or the entries in between would be applied twice.
@@ -316,7 +324,7 @@ func (f raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 	}
 	s := f.machine.State()
 	if f.isCopy.Load() {
-		return nil, errNotInRaft
+		return nil, errAheadOfLog
 	}
 	return raftSnapshot{s, f.trail}, nil
 }

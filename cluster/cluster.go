@@ -61,13 +61,13 @@ func Open(cfg Config) (*Cluster, error) {
 	c.admission = newAdmission(p, c.consensus, c.peers, c.reads)
 	c.members = newMembers(p, c.consensus, c.peers, c.writes, c.keyring)
 	c.foreign = newForeignPeers(c.keyring)
+	mirror := &mirror{process: p, raft: c.consensus.withdrawal.raft, peers: c.peers, applier: c.applier, writeTime: c.consensus.writeTime}
 
 	c.loops = []func(context.Context){
 		follower.run, c.reads.seekConfirmation, healer.watchDigests, c.leadership.run, failover.watchLeader, failover.watchDisk,
 		c.consensus.adjustTimers, c.consensus.watchLostVote, founding.run, c.admission.seek, c.admission.watchProgress, c.admission.endRecovery,
 		c.presence.watchIdentity, c.presence.recordLevel, c.presence.watchTwin, c.presence.gossip.keepJoining, c.foreign.watch,
-		c.consensus.stream.prepareFailover, c.consensus.withdrawal.restartAfterRepair,
-		func(ctx context.Context) { c.consensus.withdrawal.mirror(ctx, c.applier) },
+		c.consensus.stream.prepareFailover, c.consensus.withdrawal.restartAfterRepair, mirror.run,
 	}
 	for range maxBatchesFlying {
 		c.loops = append(c.loops, c.writes.run)

@@ -255,10 +255,16 @@ func (c *consensus) tellToCampaign(name string) error {
 	return c.trans.NetworkTransport.TimeoutNow(raft.ServerID(name), raftAddress(name), req, &raft.TimeoutNowResponse{})
 }
 
-// stuckFor returns how long the append or the apply has been running, 0 when none is.
-func (c *consensus) stuckFor() time.Duration {
-	return max(c.files.logs.watch.running(), c.replica.watch.running())
+// writeTime returns how long the write of entries, the term or a vote has been running, 0 when none is.
+func (c *consensus) writeTime() time.Duration {
+	if !c.status().started {
+		return 0
+	}
+	return max(c.files.logs.watch.running(), c.withdrawal.voteWatch.running())
 }
+
+// stuckFor returns how long the write or the apply has been running, 0 when none is.
+func (c *consensus) stuckFor() time.Duration { return max(c.writeTime(), c.replica.watch.running()) }
 
 // refusals returns how many appends this node has refused. excused is true while its disk is
 // busy or failing, or while it installs a snapshot.

@@ -10,6 +10,9 @@ import (
 // errStalled is the answer of a leader whose disk has stalled.
 var errStalled = errors.New("this node's disk has stalled, so it cannot act as leader")
 
+// errAheadOfLog is why a copied state is not saved as a snapshot.
+var errAheadOfLog = errors.New("the state is a copy of the leader's, and ahead of this node's log")
+
 // errNotInRaft is the response to a Raft message of a node that has withdrawn.
 var errNotInRaft = errors.New("the node has withdrawn from Raft because of its disk")
 

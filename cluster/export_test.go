@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -323,4 +324,13 @@ func (c *Cluster) GrantsVote(ctx context.Context, candidate string, term, last u
 		RPCHeader: header(candidate), Term: term, LastLogIndex: last, LastLogTerm: last, LeadershipTransfer: true,
 	})
 	return err == nil && r.Response.(*raft.RequestVoteResponse).Granted
+}
+
+// InstallSnapshot gives the node a state as Raft does with a leader's snapshot.
+func (c *Cluster) InstallSnapshot(s *fsm.State) error {
+	var b bytes.Buffer
+	if err := writePositioned(&b, s); err != nil {
+		return err
+	}
+	return c.applier.restore(&b)
 }

@@ -26,11 +26,13 @@ type raftState struct {
 	raft  atomic.Pointer[raft.Raft]
 	moved async.Signal  // fires when the leader may have changed
 	ready atomic.Uint64 // see leaderTerm
-	// successor is nil unless this node has given up leadership because its disk is stuck.
+	// successor is nil unless this node's disk is stuck, and it has given up leadership or missed an election.
 	// Its Raft then hears nothing, and this is the leader that other nodes have named.
 	successor atomic.Pointer[string]
 	// withdrawn is nil unless the disk has failed; see [withdrawal].
 	withdrawn atomic.Pointer[withdrawn]
+	// isMirrored says that the state comes from the [mirror].
+	isMirrored atomic.Bool
 }
 
 // withdrawn is why a node has withdrawn from Raft, and the leader that it has found since.
@@ -63,7 +65,7 @@ func (s *raftState) leaderTerm() uint64 {
 
 func (s *raftState) status() (now raftStatus) {
 	if r := s.raft.Load(); r != nil {
-		now = raftStatus{true, r.State(), r.CommitIndex(), r.LastIndex(), r.CurrentTerm(), s.successor.Load() != nil, s.diskFailure()}
+		now = raftStatus{true, r.State(), r.CommitIndex(), r.LastIndex(), r.CurrentTerm(), s.successor.Load() != nil, s.diskFailure(), s.isMirrored.Load()}
 	}
 	return now
 }
@@ -83,7 +85,7 @@ func (s *raftState) setLeaderTerm(term uint64) uint64 {
 
 // setSuccessor names the leader while this node is stalled.
 func (s *raftState) setSuccessor(name string) {
-	if was := s.successor.Swap(&name); *was != name {
+	if was := s.successor.Swap(&name); was == nil || *was != name {
 		s.moved.Fire()
 	}
 }
@@ -96,11 +98,17 @@ func (s *raftState) diskFailure() error {
 	return nil
 }
 
-// follow names the leader while this node is withdrawn.
+// follow names the leader that other nodes know, or "", while this node's Raft cannot learn of one.
 func (s *raftState) follow(leader string) {
-	if was := s.withdrawn.Load(); was.leader != leader {
+	if known, _ := s.leader(); known == leader {
+		return
+	}
+
+	if was := s.withdrawn.Load(); was != nil {
 		s.withdrawn.Store(&withdrawn{cause: was.cause, leader: leader})
 		s.moved.Fire()
+	} else if leader != "" && !s.status().leads() {
+		s.setSuccessor(leader)
 	}
 }
 
@@ -115,10 +123,11 @@ type raftStatus struct {
 	started            bool
 	state              raft.RaftState
 	commit, last, term uint64
-	// stalled says that the node has given up leadership because its disk is stuck.
+	// stalled says that the node's disk is stuck, and it has given up leadership or missed an election.
 	stalled bool
 	// diskFailure is why the node has withdrawn from Raft, or nil.
 	diskFailure error
+	isMirrored  bool
 }
 
 func (s raftStatus) isWithdrawn() bool { return s.diskFailure != nil }

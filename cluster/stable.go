@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"runtime"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -70,7 +71,9 @@ func (s *stableStore) Set(key, value []byte) error {
 // Raft's deferred calls refuse the message that it was handling.
 func (s *stableStore) write(what string, do func() error) {
 	if s.withdrawal.raft.diskFailure() == nil {
+		s.withdrawal.voteWatch.begin(time.Now())
 		err := do()
+		s.withdrawal.voteWatch.end()
 		if err == nil {
 			return
 		}

@@ -76,9 +76,13 @@ func (w *writes) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, erro
 		return fsm.Result{}, err
 	}
 	env.Fingerprint, env.Client = fsm.FingerprintFrom(ctx), fsm.ClientFrom(ctx)
-	// A withdrawn node does not apply its commands, so it would lack the results that the API returns.
-	if cause := w.raft.status().diskFailure; cause != nil && env.Client.Route != "" {
-		return fsm.Result{}, errWithdrawn(cause)
+	// A node that copies the state does not apply its commands, so it would lack the results that the API returns.
+	switch now := w.raft.status(); {
+	case env.Client.Route == "":
+	case now.isWithdrawn():
+		return fsm.Result{}, errWithdrawn(now.diskFailure)
+	case now.isMirrored:
+		return fsm.Result{}, errHanging()
 	}
 	ctx, cancel := withDeadline(ctx, defaultProposeWait)
 	defer cancel()
@@ -184,7 +188,7 @@ func (w *writes) attempt(ctx context.Context, b *batch, leader string) {
 // conclude waits until this node has applied a committed batch, which settles it. The leader's
 // reply settles it instead when this node cannot apply it, or a snapshot has covered the entry.
 func (w *writes) conclude(ctx context.Context, id fsm.BatchID, size int, leader string, r batchReply) {
-	if !w.raft.status().stalled {
+	if now := w.raft.status(); !now.stalled || now.isMirrored {
 		_ = w.follower.catchUp(ctx, notice{leader: leader, term: r.Term, index: r.Index})
 	}
 	if ctx.Err() != nil {

@@ -135,8 +135,9 @@ func (w *World) runRepair(ctx context.Context) {
 	}
 
 	mayLackQuorum := !isNodeSound && link.failure != Works && m != link.from && m != link.to
-	cannotReport := fault.Disk == Frozen && fault.Instance != Works // the agent lives, so its node is not marked down either
-	if !mayLackQuorum && !cannotReport {
+	// Over both delays, Raft's handshakes time out, so the node may hear of no leader to report to.
+	isTooSlowForRaft := fault.Agent == Slow && fault.Link == Slow
+	if !mayLackQuorum && !isTooSlowForRaft {
 		w.checkRepairHappens(victim)
 	}
 }

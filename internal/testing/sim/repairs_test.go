@@ -25,6 +25,7 @@ func repairsToTry() []sim.Repair {
 			{Agent: sim.Dead}, {Instance: sim.Slow, Link: sim.Dead, Wire: betweenFollowers},
 			{Agent: sim.Returning, Instance: sim.Dead}, {Agent: sim.Slow, Instance: sim.Frozen},
 			{Disk: sim.Frozen, Link: sim.Frozen, Wire: sim.Wire{From: sim.Leader, To: sim.Follower1}},
+			{Instance: sim.Frozen, Disk: sim.Frozen}, {Agent: sim.Slow, Link: sim.Dead, Wire: betweenFollowers},
 		}
 	}
 
