@@ -160,6 +160,11 @@ func (s *installation) beginLoad() (end func()) {
 	return func() {
 		cancel()
 		clients.Wait()
+		for kind := range s.kindsOfRequests(s.nodes[0]) {
+			if requests[kind] < 10*len(s.nodes) {
+				s.t.Errorf("%s: only %d requests were sent", kind, requests[kind])
+			}
+		}
 		s.t.Logf("requests: %v\nthe longest: %v", requests, longest)
 	}
 }
@@ -272,7 +277,7 @@ func TestUpgradeInPlaceRefusals(t *testing.T) {
 
 	s.run("keyspace", "create", "cache", "--in-memory", "--shards", "1", "--replicas", "1")
 	s.run("kv", "put", "cache/key", "value")
-	s.refuses(n, 6, "in-memory keyspace cache", "--timeout", "1s")
+	s.refuses(n, 5, "in-memory keyspace cache", "--force")
 	if got := s.run("kv", "get", "cache/key"); !strings.Contains(got, "value") {
 		t.Errorf("after the refusal, the key is %q", got)
 	}
@@ -285,9 +290,9 @@ func TestUpgradeInPlaceRefusals(t *testing.T) {
 		}
 		return nil
 	})
-	s.refuses(n, 6, "run 1 of group web to end", "--timeout", "1s")
+	s.refuses(n, 6, "run 1 of group web to end", "--timeout", "1s", "--discard-memory")
 
-	s.upgrade(n, "--force")
+	s.upgrade(n, "--force", "--discard-memory")
 	if code := n.gone(); code != 0 {
 		t.Errorf("the old process has exited with %d", code)
 	}
@@ -331,6 +336,7 @@ func TestOldProcessEnds(t *testing.T) {
 	turnsInternal.awaitCut("of a service that has turned internal")
 	must(t, socket.echo())
 
+	s.expectNoSuccessorWithoutStore(n)
 	s.deploy("later", s.streamTemplate(), 1, "hosts: [later.test]")
 	s.expectNothingInherited()
 
@@ -348,6 +354,19 @@ func TestOldProcessEnds(t *testing.T) {
 	must(t, syscall.Kill(result.PID, syscall.SIGKILL))
 	socket.awaitCut("after the node has died")
 	s.awaitExit(result.PreviousPID)
+}
+
+// expectNoSuccessorWithoutStore puts a file in the place of the store's directory, which the running node has open.
+func (s *installation) expectNoSuccessorWithoutStore(n *node) {
+	s.run("keyspace", "create", "orders", "--shards", "1")
+	s.run("kv", "put", "orders/key", "value")
+	store := filepath.Join(n.dir, "store")
+	must(s.t, errors.Join(os.Rename(store, store+".kept"), os.WriteFile(store, nil, 0o600)))
+
+	s.reinstall(n)
+	s.refuses(n, 1, "its store does not open")
+	must(s.t, errors.Join(os.Remove(store), os.Rename(store+".kept", store)))
+	eventually(s.t, settleDeadline, "the node has its shards", n.ready)
 }
 
 // expectNothingInherited checks that no instance has a socket that the node has been passed.

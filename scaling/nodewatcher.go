@@ -144,7 +144,7 @@ func (w *NodeWatcher) declare(ctx context.Context, s *fsm.State, silent map[stri
 // isUpgrading reports whether a node has announced an upgrade in place, during which its proxy and instances serve.
 func isUpgrading(s *fsm.State, name string) bool {
 	n, exists := s.Nodes.Get(name)
-	return exists && !n.Stopping && !n.GraceUntil.IsZero()
+	return exists && !n.Stopping && n.GraceUntil.After(s.Time())
 }
 
 // endRetention gives up the instances of down nodes that have ceased to respond.

@@ -132,14 +132,11 @@ func runAgent(ctx context.Context, cfg config.Config, warnings []string) (err er
 		return err
 	}
 	defer p.Close()
+	go reloadOn(ctx, hup, p)
 
 	for {
 		n := p.Node()
 		select {
-		case <-hup:
-			if err := n.Reload(); err != nil {
-				fmt.Fprintln(os.Stderr, "paceline: cannot reload a file, keeping its previous content:", err)
-			}
 		case err := <-n.Failed():
 			if !errors.Is(err, node.ErrRestart) {
 				return withStop(n, err)
@@ -155,6 +152,20 @@ func runAgent(ctx context.Context, cfg config.Config, warnings []string) (err er
 			cancel() // a second signal ends the process at once
 			p.Stopping()
 			return withStop(n, nil)
+		}
+	}
+}
+
+// reloadOn reads the node's files again at each signal, also while an upgrade waits.
+func reloadOn(ctx context.Context, signals <-chan os.Signal, p *upgrade.Process) {
+	for {
+		select {
+		case <-signals:
+			if err := p.Node().Reload(); err != nil {
+				fmt.Fprintln(os.Stderr, "paceline: cannot reload a file, keeping its previous content:", err)
+			}
+		case <-ctx.Done():
+			return
 		}
 	}
 }

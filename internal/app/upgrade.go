@@ -64,7 +64,8 @@ release 0.3.0 or earlier. The exit code is 4 if no node can be upgraded in place
 	f.StringVar(&dir, "data-dir", "", "data directory of the node (default "+unitDataDir+") [PACELINE_DATA_DIR]")
 	f.DurationVar(&request.Drain, "drain", time.Hour, "how long the old process may keep its open connections")
 	f.DurationVar(&request.Timeout, "timeout", 5*time.Minute, "how long to wait before the upgrade, and for the node's shards after it")
-	f.BoolVar(&request.Force, "force", false, "do not wait for runs, for a quorum or for replicas; in-memory keyspaces may lose their keys")
+	f.BoolVar(&request.Force, "force", false, "do not wait for runs or for a quorum without this node, and go on if its store or Docker does not work")
+	f.BoolVar(&request.DiscardMemory, "discard-memory", false, "accept that in-memory keyspaces lose the keys that only this node has")
 	f.BoolVar(&request.Unsupervised, "unsupervised", false, "confirm that nothing restarts the node or stops its container when its first process exits; not needed with the systemd unit")
 	return cmd
 }

@@ -24,7 +24,7 @@ const (
 	// acceptedTime is how long the API's last connections have to send their requests.
 	acceptedTime = 100 * time.Millisecond
 	// bridgesTimeout bounds the questions to Docker in a takeover.
-	bridgesTimeout = 5 * time.Second
+	bridgesTimeout = 10 * time.Second
 	// takeoverGrace is the least grace that a node asks for when it yields.
 	takeoverGrace = time.Minute
 	takeoverPoll  = 5 * time.Millisecond
@@ -37,6 +37,8 @@ type Takeover struct {
 	Level int
 	// Patience is how long Start waits for a leader before it serves without one; 0 for no limit.
 	Patience time.Duration
+	// Force has the node start although its store or a bridge does not open.
+	Force bool
 }
 
 // Relay proposes a command through the node that has the data directory now.
@@ -82,53 +84,103 @@ func (n *Node) catchUp(ctx context.Context) error {
 		}
 	}
 
-	if n.internal != nil && n.internal.engine != nil {
-		ctx, cancel := context.WithTimeout(ctx, bridgesTimeout)
-		defer cancel()
-		n.internal.openMissing(ctx, nil)
+	if n.registered.Load() { // which has ended the grace
+		n.announceUpgrade(ctx)
+	}
+	n.releaseRuns = n.agent.HoldRuns() // this process may still be killed
+
+	if n.internal == nil || n.internal.engine == nil {
+		return nil
+	}
+	limited, cancel := context.WithTimeout(ctx, bridgesTimeout)
+	defer cancel()
+	failures := n.internal.openMissing(limited, nil)
+	if (len(failures) > 0 || limited.Err() != nil) && !n.env.Takeover.Force {
+		return errors.New("cannot open the links of containers; check that Docker responds")
 	}
 	return nil
 }
 
-// CompleteTakeover lets the feature level rise, and closes the predecessor's sockets that this node does not use.
-func (n *Node) CompleteTakeover() {
+// AwaitStore returns the error of a store that cannot open. It gives up without one when ctx ends: a large store takes time.
+func (n *Node) AwaitStore(ctx context.Context) error {
+	if n.store == nil || n.env.Takeover.Force {
+		return nil
+	}
+	for n.store.Failure() == nil && !n.store.CaughtUp() && async.Sleep(ctx, takeoverPoll) {
+	}
+	return n.store.Failure()
+}
+
+// CompleteTakeover lets the feature level rise and runs begin, and closes the predecessor's sockets that this node does not use.
+func (n *Node) CompleteTakeover(ctx context.Context) {
 	if n.heldLevel() != n.cfg.HoldFeatureLevel {
 		n.cluster.AllowFeatureLevel(cmp.Or(n.cfg.HoldFeatureLevel, fsm.NewestLevel))
 	}
 	n.env.Sockets.Release()
+	n.releaseRuns()
+
+	if n.registered.Load() {
+		n.register(fsm.WithActor(ctx, "node "+n.cfg.Name)) // ends the grace, which otherwise runs out
+	}
+}
+
+// announceUpgrade asks the leader to wait for this node if it falls silent.
+func (n *Node) announceUpgrade(ctx context.Context) {
+	if n.cluster.State().Level() < fsm.LevelSafeguards {
+		return
+	}
+	err := n.announce(ctx, fsm.NodeStopping{Grace: fsm.Duration(max(n.restartGrace(), takeoverGrace)), Serving: true})
+	if err != nil {
+		n.log.Warn("cannot announce the upgrade; if it is slow, this node's instances are replaced", "err", err)
+	}
 }
 
 // HoldRuns keeps the node from beginning runs until release is called.
 func (n *Node) HoldRuns() (release func()) { return n.agent.HoldRuns() }
 
-// Obstacle says what the node has to wait for before it yields, or "". With force, that is only what a successor needs.
-func (n *Node) Obstacle(force bool) string {
-	status := n.status()
-	switch {
-	case len(n.failed) > 0:
-		return "the node to restart"
-	case status.Leader == "" || !n.registered.Load() || !n.cluster.Confirmed():
-		return "the cluster to have a leader"
-	case force:
-		return ""
-	case status.Quorum.Voters > 2 && status.Quorum.CanLose < 1 && n.isVoter():
-		return "the other nodes to have a quorum without this one"
-	}
-
-	s := n.cluster.State()
-	for _, id := range slices.Sorted(slices.Values(n.agent.OwnRuns())) {
-		if r := s.RunByInstance(id); r != nil && !r.State.Terminal() {
-			return fmt.Sprintf("run %d of group %s to end", r.ID, r.Group)
-		}
-	}
-	if keyspace := onlyInMemoryOn(s, n.cfg.Name); keyspace != "" {
-		return fmt.Sprintf("another replica of the in-memory keyspace %s, which would lose keys", keyspace)
-	}
-	return ""
+// Obstacle is what keeps a node from yielding.
+type Obstacle struct {
+	// Awaited is what has to happen first, or "".
+	Awaited string
+	// Refusal says why waiting would not help.
+	Refusal *fsm.Error
 }
 
-// onlyInMemoryOn returns an in-memory keyspace with a shard that only one node has, or "".
-func onlyInMemoryOn(s *fsm.State, node string) string {
+// Obstacle returns the first one. force leaves out the quorum and runs, and discardMemory in-memory keyspaces.
+func (n *Node) Obstacle(force, discardMemory bool) Obstacle {
+	status, s := n.status(), n.cluster.State()
+	switch {
+	case len(n.failed) > 0:
+		return Obstacle{Refusal: fsm.Errorf(fsm.Conflict, "node", n.cfg.Name, "is about to stop or restart").WithHint("see its log, and try again")}
+	case status.Leader == "" || !n.registered.Load() || !n.cluster.Confirmed():
+		return Obstacle{Awaited: "the cluster to have a leader"}
+	}
+
+	switch keyspace, isOnlyTarget := onlyInMemoryOn(s, n.cfg.Name); {
+	case keyspace == "" || discardMemory:
+	case isOnlyTarget:
+		return Obstacle{Refusal: fsm.Errorf(fsm.Conflict, "node", n.cfg.Name, "has the only replica of keys of the in-memory keyspace %s", keyspace).
+			WithHint("an upgrade loses them, as a restart does; pass --discard-memory to accept that")}
+	default:
+		return Obstacle{Awaited: "another replica of the in-memory keyspace " + keyspace}
+	}
+
+	if force {
+		return Obstacle{}
+	}
+	if status.Quorum.Voters > 2 && status.Quorum.CanLose < 1 && n.isVoter() {
+		return Obstacle{Awaited: "the other nodes to have a quorum without this one"}
+	}
+	for _, id := range slices.Sorted(slices.Values(n.agent.OwnRuns())) {
+		if r := s.RunByInstance(id); r != nil && !r.State.Terminal() {
+			return Obstacle{Awaited: fmt.Sprintf("run %d of group %s to end", r.ID, r.Group)}
+		}
+	}
+	return Obstacle{}
+}
+
+// onlyInMemoryOn returns an in-memory keyspace with a shard that only one node has, or "", and whether no other is meant to get it.
+func onlyInMemoryOn(s *fsm.State, node string) (keyspace string, isOnlyTarget bool) {
 	for _, row := range s.Replicas.All() {
 		k, exists := s.Keyspaces.Get(row.Keyspace)
 		if !exists || !k.InMemory {
@@ -143,11 +195,11 @@ func onlyInMemoryOn(s *fsm.State, node string) string {
 				isElsewhere = isElsewhere || (known && holder.Name != node && holder.State != fsm.NodeStateDown)
 			}
 			if isHere && !isElsewhere {
-				return k.Name
+				return k.Name, slices.Equal(r.Target, []string{node})
 			}
 		}
 	}
-	return ""
+	return "", false
 }
 
 func (n *Node) isVoter() bool {
@@ -170,12 +222,7 @@ func (n *Node) Unready() string {
 // last state. The caller holds [Environment].Sockets, so clients of the API and of Redis wait.
 func (n *Node) Yield(relay Relay) error {
 	ctx := context.Background()
-	if n.cluster.State().Level() >= fsm.LevelSafeguards {
-		err := n.announce(ctx, fsm.NodeStopping{Grace: fsm.Duration(max(n.restartGrace(), takeoverGrace)), Serving: true})
-		if err != nil {
-			n.log.Warn("cannot announce the upgrade; if it is slow, this node's instances are replaced", "err", err)
-		}
-	}
+	n.announceUpgrade(ctx)
 	n.handOver(ctx)
 
 	n.remote.consoles.Close()

@@ -2,6 +2,8 @@ package node_test
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -32,6 +34,22 @@ func TestTakeoverHoldsTheFeatureLevel(t *testing.T) {
 		t.Fatal("the level has risen before the takeover was complete")
 	}
 
-	successor.CompleteTakeover()
+	successor.CompleteTakeover(t.Context())
 	eventually(t, "the level has risen", func() bool { return others[0].Cluster().State().Level() == fsm.NewestLevel })
+}
+
+// A later version takes the sockets by these names.
+func TestSocketNames(t *testing.T) {
+	sockets := socket.NewSet(nil)
+	startWith(t, true, threeConfigs(t)[:1], func(cfg *config.Config, env *node.Environment) {
+		cfg.DNSAddr, env.Sockets = "127.0.0.1:0", sockets
+	})
+
+	held, err := sockets.Hold()
+	must(t, err)
+	defer sockets.Release()
+	want := []string{"api", "dns tcp", "dns udp", "proxy public 0", "redis-addr", "redis-cluster-addr"}
+	if got := slices.Sorted(maps.Keys(held)); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/node/conditions"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/credentials"
+	"github.com/pacelinehq/paceline/internal/node/oldproxy"
 	"github.com/pacelinehq/paceline/internal/node/remote"
 	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/internal/volume"
@@ -84,7 +85,7 @@ type Environment struct {
 	Sockets  *socket.Set
 	Takeover *Takeover
 	// Predecessors returns what the nodes that this one has replaced still have open.
-	Predecessors func() proxy.Usage
+	Predecessors func() oldproxy.Usage
 	// Collectors add to the node's metrics.
 	Collectors []prometheus.Collector
 
@@ -154,6 +155,7 @@ type Node struct {
 	stopSessions context.CancelFunc
 	dataPlane    sync.WaitGroup
 	relay        atomic.Pointer[Relay] // set once the node has yielded
+	releaseRuns  func()                // for CompleteTakeover
 }
 
 // New makes a node. It opens its data directory and listens on its API

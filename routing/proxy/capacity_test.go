@@ -13,6 +13,7 @@ import (
 	"golang.org/x/net/http2"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/oldproxy"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
@@ -38,7 +39,7 @@ func TestCapacity(t *testing.T) {
 
 func TestPredecessorsTakeFromTheBudget(t *testing.T) {
 	f := newFleet(t, fsm.Service{}, withConfig(func(c *proxy.Config) {
-		c.Predecessors = func() proxy.Usage { return proxy.Usage{MemoryBytes: 1000} }
+		c.Predecessors = func() oldproxy.Usage { return oldproxy.Usage{MemoryBytes: 1000} }
 	}))
 	eventually(t, "their memory is set aside", func() bool { return f.p.Used().Bytes == 1000 })
 }

@@ -1,4 +1,14 @@
 package proxy
 
+import "net/netip"
+
+// AdmitsFewer is admitsFewer.
+var AdmitsFewer = admitsFewer
+
+// InternalSocketName is the name of an internal port's socket.
+func InternalSocketName(addr string, port, deviceIndex int) string {
+	return endpoint{kind: kindInternal, addr: netip.MustParseAddr(addr), port: port, deviceIndex: deviceIndex}.socketName()
+}
+
 // IsRetired reports whether Retire has ended the acceptance of requests.
 func (p *Proxy) IsRetired() bool { return p.retired.Load() }

@@ -2,62 +2,77 @@ package proxy
 
 import (
 	"iter"
-	"time"
+	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/oldproxy"
 )
 
 // The state of a retiring proxy is frozen, but a slow upload or a retry picks its instance late, when the port of one
-// that has stopped may belong to another program. So the proxy learns the present instances from its successor.
+// that has stopped may belong to another program. And its tunnels must end when their clients are locked out. So it
+// learns from its successor which instances there are, and which groups have been restricted.
 
-// Endpoints is the part of a state that a retiring proxy follows. Proxies of different versions exchange it.
-type Endpoints struct {
-	Groups map[string]GroupEndpoints `json:"groups"`
+// followed is what a retiring proxy has been told last.
+type followed struct {
+	endpoints  *oldproxy.Endpoints
+	restricted []string
 }
 
-// GroupEndpoints is a service with the instances that are routed to.
-type GroupEndpoints struct {
-	// CreatedAt tells a group from an earlier one of its name.
-	CreatedAt time.Time       `json:"createdAt"`
-	Service   *fsm.Service    `json:"service"`
-	Instances []*fsm.Instance `json:"instances"`
-}
-
-// EndpointsOf returns those of a state.
-func EndpointsOf(s *fsm.State) *Endpoints {
-	all := &Endpoints{Groups: map[string]GroupEndpoints{}}
+// Access returns the rules by which the proxy's state admits clients, by group.
+func (p *Proxy) Access() map[string]oldproxy.Access {
+	s, all := p.cfg.Cluster.State(), map[string]oldproxy.Access{}
 	for name, g := range s.Groups.All() {
-		if g.Service == nil {
-			continue
+		if g.Service != nil {
+			all[name] = accessOf(s, g)
 		}
-
-		one := GroupEndpoints{CreatedAt: g.CreatedAt, Service: g.Service}
-		for _, i := range s.InstancesOf(name) {
-			if _, isRouted := i.Endpoint(); isRouted {
-				one.Instances = append(one.Instances, i)
-			}
-		}
-		all.Groups[name] = one
 	}
 	return all
 }
 
-// Follow replaces the instances of the proxy's frozen state. A service that has since been closed to some of its
-// clients gets none, and loses its tunnels and streams: the proxy does not know the new rules.
-func (p *Proxy) Follow(e *Endpoints) {
+func accessOf(s *fsm.State, g *fsm.Group) oldproxy.Access {
+	access := oldproxy.Access{CreatedAt: g.CreatedAt, Service: g.Service}
+	if secret, exists := s.Secrets.Get(g.Service.BasicAuthSecret); exists {
+		access.Passwords = secret.Name + "/" + fsm.SecretHash(secret)
+	}
+	return access
+}
+
+// Restricted returns the sorted groups that no longer admit all clients whom an earlier proxy's [Proxy.Access] has admitted.
+func (p *Proxy) Restricted(earlier map[string]oldproxy.Access) (groups []string) {
+	s := p.cfg.Cluster.State()
+	for name, before := range earlier {
+		g, exists := s.Groups.Get(name)
+		if !exists || g.Service == nil || before.Service == nil || admitsFewer(before, accessOf(s, g)) {
+			groups = append(groups, name)
+		}
+	}
+	slices.Sort(groups)
+	return groups
+}
+
+func admitsFewer(before, now oldproxy.Access) bool {
+	switch {
+	case !now.CreatedAt.Equal(before.CreatedAt):
+		return true
+	case before.Service.IsInternal():
+		return false
+	case now.Service.BasicAuthSecret != "" && now.Passwords != before.Passwords:
+		return true
+	}
+	return now.Service.IsInternal() || (len(now.Service.AllowFrom) > 0 && !slices.Equal(now.Service.AllowFrom, before.Service.AllowFrom))
+}
+
+// Follow replaces the instances of the proxy's frozen state. The restricted groups get none, and lose their tunnels and streams.
+func (p *Proxy) Follow(endpoints *oldproxy.Endpoints, restricted []string) {
 	p.plans.mu.Lock()
 	defer p.plans.mu.Unlock()
-	p.plans.followed = e
+	p.plans.followed = &followed{endpoints, restricted}
 	p.plans.replanLocked()
 }
 
-// isRestricted reports whether the followed endpoints give fewer clients access to a group than the state does. p.mu is held.
-func (p *planner) isRestricted(g *fsm.Group) bool {
-	if p.followed == nil {
-		return false
-	}
-	now, exists := p.followed.Groups[g.Name]
-	return !exists || !now.CreatedAt.Equal(g.CreatedAt) || (now.Service.IsInternal() && !g.Service.IsInternal())
+// isRestricted reports whether Follow has named a group. p.mu is held.
+func (p *planner) isRestricted(group string) bool {
+	return p.followed != nil && slices.Contains(p.followed.restricted, group)
 }
 
 // instancesOf returns the instances of a group, by ID. p.mu is held.
@@ -67,10 +82,10 @@ func (p *planner) instancesOf(s *fsm.State, group string) iter.Seq2[string, *fsm
 	}
 
 	return func(yield func(string, *fsm.Instance) bool) {
-		if g, exists := s.Groups.Get(group); !exists || p.isRestricted(g) {
+		if p.isRestricted(group) {
 			return
 		}
-		for _, i := range p.followed.Groups[group].Instances {
+		for _, i := range p.followed.endpoints.Groups[group] {
 			if !yield(i.ID, i) {
 				return
 			}

@@ -61,7 +61,7 @@ type planner struct {
 	mu       sync.Mutex // held while a plan is made
 	services map[string]*service
 	departed []*instance // in no plan any more, but with something in flight
-	followed *Endpoints  // nil while the state itself is followed
+	followed *followed   // nil while the state itself is followed
 }
 
 // targets returns the targets of the newest plan, by group.
@@ -211,7 +211,7 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 	t.hash = newHashSource(&t.spec)
 	t.hsts = hstsValue(t.spec.HTTPS)
 	t.exposure = exposureOf(&t.spec, before)
-	if p.isRestricted(g) {
+	if p.isRestricted(g.Name) {
 		t.exposure.end()
 	}
 	usable, steady := p.findUpstreams(s, t, before)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/node/oldproxy"
 	"github.com/pacelinehq/paceline/routing"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
 )
@@ -64,7 +65,7 @@ type Config struct {
 	// earlier proxy has had under that name and address; see [Proxy.Retire].
 	Listen func(name, addr string, open func() (net.Listener, error)) (net.Listener, error)
 	// Predecessors returns what those earlier proxies still have open; nil for none.
-	Predecessors func() Usage
+	Predecessors func() oldproxy.Usage
 	// Registerer takes the metrics; nil for none.
 	Registerer prometheus.Registerer
 	Logger     *slog.Logger

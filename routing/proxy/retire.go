@@ -7,6 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/node/oldproxy"
 )
 
 // In an upgrade in place, two proxies share the listening sockets for a moment. The older one then retires: it keeps
@@ -14,28 +15,9 @@ import (
 //
 //	serving ── Retire ──► listeners closed, no keep-alive ── timing.drain ──► retired: only what is under way ──► Shutdown
 
-// Usage is what a proxy has open. Proxies of different versions exchange it.
-type Usage struct {
-	Connections int `json:"connections"`
-	// MemoryBytes is what the proxy's process occupies. [Proxy.Usage] leaves it to the caller.
-	MemoryBytes int64 `json:"memoryBytes"`
-	// IsUnknown stands for a proxy that has not reported yet, and may use any instance.
-	IsUnknown bool `json:"-"`
-	// Instances has those that are in use or routed to, by ID.
-	Instances map[string]InstanceUsage `json:"instances"`
-}
-
-// InstanceUsage is what a proxy has open at one instance.
-type InstanceUsage struct {
-	// Requests and Routed are as in [Proxy.InFlight]. Streams are tunnels, TCP connections and event streams.
-	Requests int  `json:"requests,omitempty"`
-	Routed   bool `json:"routed,omitempty"`
-	Streams  int  `json:"streams,omitempty"`
-}
-
-// Usage returns what the proxy has open, without that of [Config].Predecessors.
-func (p *Proxy) Usage() Usage {
-	usage := Usage{Connections: p.conns.len(), Instances: map[string]InstanceUsage{}}
+// Usage returns what the proxy has open, without that of [Config].Predecessors, and without its memory.
+func (p *Proxy) Usage() oldproxy.Usage {
+	usage := oldproxy.Usage{Connections: p.conns.len(), Instances: map[string]oldproxy.InstanceUsage{}}
 	add := func(i *instance, isRouted bool) {
 		sum := usage.Instances[i.id]
 		sum.Requests += i.requestsInFlight()
@@ -58,9 +40,9 @@ func (p *Proxy) Usage() Usage {
 }
 
 // predecessors returns what the retiring proxies of this node have open.
-func (e *env) predecessors() Usage {
+func (e *env) predecessors() oldproxy.Usage {
 	if e.cfg.Predecessors == nil {
-		return Usage{}
+		return oldproxy.Usage{}
 	}
 	return e.cfg.Predecessors()
 }

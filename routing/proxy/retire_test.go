@@ -1,12 +1,16 @@
 package proxy_test
 
 import (
+	"fmt"
 	"io"
+	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/oldproxy"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
@@ -47,56 +51,92 @@ func TestRetiredProxyFinishesResponsesAndAcceptsNoFurtherRequest(t *testing.T) {
 }
 
 func TestFrozenProxyFollowsEndpoints(t *testing.T) {
+	f := newFleet(t, fsm.Service{Timeouts: fsm.Timeouts{Queue: fsm.Duration(10 * time.Millisecond)}})
+	f.script("i1", switches(func(c *rawConn) { _, _ = io.Copy(c, c) }))
+	tunnel := f.begin(upgrade)
+	tunnel.expect(switched)
+
+	now := oldproxy.EndpointsOf(f.State())
+	replacement := *now.Groups["web"][0]
+	replacement.ID, replacement.Address = "i2", f.server(echo)
+	now.Groups["web"] = []*fsm.Instance{&replacement}
+
+	f.p.Follow(now, []string{"other"})
+	f.ask(get).want(t, 200, "*")
+	tunnel.send("ping")
+	tunnel.expect("ping")
+	if usage := f.p.Usage().Instances; usage["i1"].Streams != 1 || usage["i1"].Routed || !usage["i2"].Routed {
+		t.Errorf("the usage is %+v, want a stream at i1, and only i2 routed", usage)
+	}
+
+	f.p.Follow(now, []string{"web"})
+	f.ask(get).want(t, 503, "*")
+	tunnel.ended()
+}
+
+func TestRestrictionsSinceAnEarlierProxy(t *testing.T) {
+	created := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	access := func(s fsm.Service, passwords string) oldproxy.Access {
+		return oldproxy.Access{CreatedAt: created, Service: &s, Passwords: passwords}
+	}
+	public, internal := access(fsm.Service{}, ""), access(fsm.Service{Internal: &fsm.InternalListener{Port: 17000}}, "")
+	office, offices := access(fsm.Service{AllowFrom: []string{"10.0.0.1"}}, ""), access(fsm.Service{AllowFrom: []string{"10.0.0.1", "10.0.0.2"}}, "")
+	password, rotated := access(fsm.Service{BasicAuthSecret: "users"}, "users/1"), access(fsm.Service{BasicAuthSecret: "users"}, "users/2")
+
 	for name, c := range map[string]struct {
-		change       func(groups map[string]proxy.GroupEndpoints, web proxy.GroupEndpoints)
-		isRestricted bool
+		before, now oldproxy.Access
+		want        bool
 	}{
-		"the same service": {func(map[string]proxy.GroupEndpoints, proxy.GroupEndpoints) {}, false},
-		"deleted":          {func(groups map[string]proxy.GroupEndpoints, _ proxy.GroupEndpoints) { delete(groups, "web") }, true},
-		"created anew": {func(groups map[string]proxy.GroupEndpoints, web proxy.GroupEndpoints) {
-			web.CreatedAt = web.CreatedAt.Add(time.Second)
-			groups["web"] = web
-		}, true},
-		"internal": {func(groups map[string]proxy.GroupEndpoints, web proxy.GroupEndpoints) {
-			web.Service = &fsm.Service{Internal: &fsm.InternalListener{Port: 17000}}
-			groups["web"] = web
-		}, true},
+		"public":             {public, public, false},
+		"internal":           {internal, internal, false},
+		"the same range":     {office, office, false},
+		"the same password":  {password, password, false},
+		"no range any more":  {office, public, false},
+		"no password":        {password, public, false},
+		"created anew":       {public, oldproxy.Access{CreatedAt: created.Add(time.Second), Service: public.Service}, true},
+		"turned internal":    {public, internal, true},
+		"a first range":      {public, office, true},
+		"a range is dropped": {offices, office, true},
+		"a first password":   {public, password, true},
+		"a rotated password": {password, rotated, true},
 	} {
-		t.Run(name, func(t *testing.T) {
-			f := newFleet(t, fsm.Service{Timeouts: fsm.Timeouts{Queue: fsm.Duration(10 * time.Millisecond)}})
-			f.script("i1", switches(func(c *rawConn) { _, _ = io.Copy(c, c) }))
-			tunnel := f.begin(upgrade)
-			tunnel.expect(switched)
+		if got := proxy.AdmitsFewer(c.before, c.now); got != c.want {
+			t.Errorf("%s: got %t", name, got)
+		}
+	}
 
-			now := proxy.EndpointsOf(f.State())
-			web := now.Groups["web"]
-			replacement := *web.Instances[0]
-			replacement.ID, replacement.Address = "i2", f.server(echo)
-			web.Instances = []*fsm.Instance{&replacement}
-			now.Groups["web"] = web
-			c.change(now.Groups, web)
-			f.p.Follow(now)
+	f := newFleet(t, fsm.Service{})
+	earlier := f.p.Access()
+	earlier["deleted"] = public
+	if got := f.p.Restricted(earlier); len(got) != 1 || got[0] != "deleted" {
+		t.Errorf("got %q, want only the deleted group", got)
+	}
+}
 
-			if c.isRestricted {
-				f.ask(get).want(t, 503, "*")
-				tunnel.ended()
-				return
-			}
+// A later version takes the sockets by these names.
+func TestSocketNames(t *testing.T) {
+	port, addr := tcpPort(t)
+	names := make(chan string, 4)
+	f := newFleet(t, fsm.Service{Listeners: []fsm.Listener{{Port: port}}}, withConfig(func(c *proxy.Config) {
+		c.HTTPAddr, c.HTTPSAddr = "127.0.0.1:0", "127.0.0.1:0"
+		c.Listen = func(name, _ string, open func() (net.Listener, error)) (net.Listener, error) {
+			names <- name
+			return open()
+		}
+	}))
+	f.handler("i1", echo)
+	dial(t, addr).ask(get).want(t, 200, "*")
 
-			f.ask(get).want(t, 200, "*")
-			tunnel.send("ping")
-			tunnel.expect("ping")
-			if usage := f.p.Usage().Instances; usage["i1"] != (proxy.InstanceUsage{Streams: 1}) || !usage["i2"].Routed {
-				t.Errorf("the usage is %+v, want a stream at i1, and only i2 routed", usage)
-			}
-			must(t, tunnel.Close())
-		})
+	got := []string{<-names, <-names, <-names, <-names, proxy.InternalSocketName("172.17.0.1", 17000, 3)}
+	want := []string{"proxy public 0", "proxy http", "proxy https", fmt.Sprint("proxy public ", port), "proxy internal 172.17.0.1:17000 device 3"}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
 func TestPredecessorsCountAsInFlight(t *testing.T) {
-	earlier := proxy.Usage{Instances: map[string]proxy.InstanceUsage{"i1": {Requests: 2, Streams: 3}, "gone": {Routed: true}}}
-	f := newFleet(t, fsm.Service{}, withConfig(func(c *proxy.Config) { c.Predecessors = func() proxy.Usage { return earlier } }))
+	earlier := oldproxy.Usage{Instances: map[string]oldproxy.InstanceUsage{"i1": {Requests: 2, Streams: 3}, "gone": {Routed: true}}}
+	f := newFleet(t, fsm.Service{}, withConfig(func(c *proxy.Config) { c.Predecessors = func() oldproxy.Usage { return earlier } }))
 	f.handler("i1", echo)
 
 	f.wantInFlight("i1", 2, true)

@@ -90,7 +90,7 @@ type targetStamp struct {
 
 	comparison  fsm.Comparison
 	maintenance *fsm.Maintenance // nil for none; a change makes a new row
-	followed    *Endpoints
+	followed    *followed
 }
 
 // join adds a waiter to one of the service's queues; nil when both together are full.

@@ -71,18 +71,20 @@ func (p *Process) awaitMoment(ctx context.Context, c *Call) error {
 	defer cancel()
 
 	for last := ""; ; {
-		obstacle := p.Node().Obstacle(c.Force)
-		if obstacle == "" {
+		obstacle := p.Node().Obstacle(c.Force, c.DiscardMemory)
+		switch {
+		case obstacle.Refusal != nil:
+			return obstacle.Refusal
+		case obstacle.Awaited == "":
 			return ctx.Err()
-		}
-		if obstacle != last {
-			last = obstacle
-			c.step("waiting for " + obstacle)
+		case obstacle.Awaited != last:
+			last = obstacle.Awaited
+			c.step("waiting for " + last)
 		}
 
 		if !async.Sleep(limited, pollEvery) {
-			return fsm.Errorf(fsm.Unavailable, "node", p.settings.Name, "was not upgraded: it has waited up to %s for %s", format.Duration(c.Timeout), obstacle).
-				WithHint("try again later or with a longer --timeout; --force waits only for a leader")
+			return fsm.Errorf(fsm.Unavailable, "node", p.settings.Name, "was not upgraded: it has waited up to %s for %s", format.Duration(c.Timeout), last).
+				WithHint("try again later, or see --timeout, --force and --discard-memory")
 		}
 	}
 }

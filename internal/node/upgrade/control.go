@@ -8,11 +8,14 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"strings"
 	"time"
+
+	"github.com/zeebo/xxh3"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
-	"github.com/pacelinehq/paceline/routing/proxy"
+	"github.com/pacelinehq/paceline/internal/node/oldproxy"
 )
 
 const (
@@ -158,12 +161,12 @@ func (p *Process) serveReport(w http.ResponseWriter, r *http.Request) {
 	p.old.note(got)
 
 	answer := reply{Digest: got.Seen, Stop: p.isClosing.Load()}
-	c := p.Node().Cluster()
-	if isCurrent := !p.hasYielded.Load() && c.Confirmed(); isCurrent {
-		s := c.State()
-		answer.Digest = s.ServiceIndexes.Digest()
+	if n := p.Node(); !p.hasYielded.Load() && n.Cluster().Confirmed() {
+		s := n.Cluster().State() // first, so that an instance is never newer than the rules
+		answer.Restricted = n.Proxy().Restricted(got.Access)
+		answer.Digest = s.ServiceIndexes.Digest() ^ xxh3.HashString(strings.Join(answer.Restricted, " "))
 		if answer.Digest != got.Seen {
-			answer.Endpoints = proxy.EndpointsOf(s)
+			answer.Endpoints = oldproxy.EndpointsOf(s)
 		}
 	}
 	respond(w, answer)

@@ -12,5 +12,11 @@ type Protocol struct {
 	Messages  []message
 }
 
+// Words are the constants that versions share.
+var Words = []string{
+	takeOverFlag, socketFile, pathUpgrade, pathReady, pathReport, pathPropose,
+	kindHello, kindSocket, kindStart, kindReady, kindCommit, kindDone, kindOutput,
+}
+
 // WrittenFile is writtenFile.
 var WrittenFile = writtenFile

@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/pacelinehq/paceline/routing/proxy"
+	"github.com/pacelinehq/paceline/internal/node/oldproxy"
 )
 
 // reportLasts is how long a report counts. A proxy that is silent for longer has been killed.
@@ -22,7 +22,7 @@ type oldProxies struct {
 }
 
 type notedReport struct {
-	usage proxy.Usage
+	usage oldproxy.Usage
 	at    time.Time
 }
 
@@ -57,12 +57,12 @@ func (o *oldProxies) count() int {
 }
 
 // usage adds up what they have open.
-func (o *oldProxies) usage() proxy.Usage {
+func (o *oldProxies) usage() oldproxy.Usage {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.forgetSilent()
 
-	sum := proxy.Usage{IsUnknown: time.Now().Before(o.unknownUntil), Instances: map[string]proxy.InstanceUsage{}}
+	sum := oldproxy.Usage{IsUnknown: time.Now().Before(o.unknownUntil), Instances: map[string]oldproxy.InstanceUsage{}}
 	for _, r := range o.reports {
 		sum.Connections += r.usage.Connections
 		sum.MemoryBytes += r.usage.MemoryBytes

@@ -6,7 +6,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
-	"github.com/pacelinehq/paceline/routing/proxy"
+	"github.com/pacelinehq/paceline/internal/node/oldproxy"
 )
 
 // Different versions exchange everything in this file. Add to it, and never rename or remove.
@@ -32,8 +32,10 @@ type Request struct {
 	// Drain bounds the time in which the old process keeps its connections, and Timeout each wait for the cluster.
 	Drain   time.Duration `json:"drain"`
 	Timeout time.Duration `json:"timeout"`
-	// Force skips the waits that protect runs, the quorum and in-memory keyspaces.
+	// Force skips the waits for runs and the quorum, and accepts a successor whose store or bridges do not open.
 	Force bool `json:"force"`
+	// DiscardMemory accepts that in-memory keyspaces lose the keys that only this node has.
+	DiscardMemory bool `json:"discardMemory"`
 	// Unsupervised confirms that nothing but systemd reacts to the exit of the old process.
 	Unsupervised bool `json:"unsupervised"`
 }
@@ -67,8 +69,10 @@ type readiness struct {
 
 // report is what a retiring proxy keeps telling the node.
 type report struct {
-	ID    string      `json:"id"`
-	Usage proxy.Usage `json:"usage"`
+	ID    string         `json:"id"`
+	Usage oldproxy.Usage `json:"usage"`
+	// Access is that of its frozen state, by group.
+	Access map[string]oldproxy.Access `json:"access"`
 	// Seen is the digest of the last endpoints that it has got.
 	Seen uint64 `json:"seen"`
 	// IsLast says that it has shut down.
@@ -77,9 +81,11 @@ type report struct {
 
 // reply is the response to a report.
 type reply struct {
-	// Endpoints are left out while their digest is the one seen.
-	Endpoints *proxy.Endpoints `json:"endpoints,omitempty"`
-	Digest    uint64           `json:"digest"`
+	// Endpoints are left out while the digest, which covers them and Restricted, is the one seen.
+	Endpoints *oldproxy.Endpoints `json:"endpoints,omitempty"`
+	// Restricted are the groups that admit fewer clients than the report says.
+	Restricted []string `json:"restricted,omitempty"`
+	Digest     uint64   `json:"digest"`
 	// Stop says that the node is stopping.
 	Stop bool `json:"stop"`
 }
@@ -113,8 +119,10 @@ type message struct {
 	// Text is the name of a socket, or output.
 	Text string `json:"text,omitempty"`
 	// Level is the newest feature level of the sender.
-	Level    int      `json:"level,omitempty"`
-	Version  string   `json:"version,omitempty"`
+	Level   int    `json:"level,omitempty"`
+	Version string `json:"version,omitempty"`
+	// Force is that of the request.
+	Force    bool     `json:"force,omitempty"`
 	Settings settings `json:"settings,omitzero"`
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/node"
-	"github.com/pacelinehq/paceline/routing/proxy"
+	"github.com/pacelinehq/paceline/internal/node/oldproxy"
 )
 
 const (
@@ -67,12 +67,13 @@ func (p *Process) ownConnections() (sum int) {
 // keepReporting tells the node what the proxy has open, and does what it replies, until ctx ends.
 func (r *retiree) keepReporting(ctx context.Context) {
 	var seen uint64
+	access := r.node.Proxy().Access()
 	defer func() { _, _ = r.report(report{IsLast: true}) }() // without it, the node forgets the proxy a little later
 
 	for present := time.Now(); ; {
-		answer, err := r.report(report{Usage: r.usage(), Seen: seen})
+		answer, err := r.report(report{Usage: r.usage(), Access: access, Seen: seen})
 		if answer.Endpoints != nil {
-			r.node.Proxy().Follow(answer.Endpoints)
+			r.node.Proxy().Follow(answer.Endpoints, answer.Restricted)
 			seen = answer.Digest
 		}
 
@@ -97,7 +98,7 @@ func (r *retiree) isReplaced() bool {
 	}
 }
 
-func (r *retiree) usage() proxy.Usage {
+func (r *retiree) usage() oldproxy.Usage {
 	usage := r.node.Proxy().Usage()
 	if r.p.last.Load() == r { // otherwise a later node of this process accounts for its memory
 		usage.MemoryBytes = residentBytes()

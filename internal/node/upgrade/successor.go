@@ -53,6 +53,12 @@ func InitLauncher() {
 	os.Exit(0)
 }
 
+// startError is a fault of a successor, as opposed to one of this process.
+type startError string
+
+// Error implements error.
+func (e startError) Error() string { return string(e) }
+
 // successor is a process that is to take over from this one.
 type successor struct {
 	process *os.Process
@@ -104,7 +110,7 @@ func launch(path string, args []string, channel *os.File) (*os.Process, error) {
 	text, _ := io.ReadAll(output) // what is missing is no pid
 	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
 	if err != nil {
-		return nil, errors.New(cmp.Or(strings.TrimSpace(string(text)), "its launcher has failed"))
+		return nil, startError(cmp.Or(strings.TrimSpace(string(text)), "its launcher has failed"))
 	}
 	return os.FindProcess(pid)
 }
@@ -140,18 +146,18 @@ func (s *successor) await(ctx context.Context, kind string, timeout time.Duratio
 				return m, nil
 			}
 		case <-expired:
-			return message{}, fmt.Errorf("it was not ready within %s", format.Duration(timeout))
+			return message{}, startError("it was not ready within " + format.Duration(timeout))
 		case <-ctx.Done():
-			return message{}, context.Cause(ctx)
+			return message{}, errors.New("it or the command was stopped")
 		}
 	}
 }
 
 func (s *successor) exitError() error {
 	if said := strings.Join(strings.Fields(s.output.String()), " "); said != "" {
-		return fmt.Errorf("it has exited: %s", said)
+		return startError("it has exited: " + said)
 	}
-	return errors.New("it has exited; its output is in the node's log")
+	return startError("it has exited; its output is in the node's log")
 }
 
 // kill ends the successor, and waits until the kernel has closed its files.

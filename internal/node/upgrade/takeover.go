@@ -17,10 +17,14 @@ import (
 // covers its agent's first pass and its first requests, and lets the old proxies report.
 const probation = time.Second
 
+// storePatience is how long it waits for its store to open or fail. Both processes serve meanwhile.
+const storePatience = 15 * time.Second
+
 // Predecessor is the process that this one takes over from.
 type Predecessor struct {
 	channel channel
-	level   int
+	// start is its message that has let this process begin.
+	start message
 	// committed is closed when it will not return.
 	committed chan struct{}
 }
@@ -66,7 +70,7 @@ func (p *Process) AwaitTurn() error {
 		case m.Kind == kindSocket && file != nil:
 			sockets[m.Text] = file
 		case m.Kind == kindStart:
-			p.sockets, p.predecessor.level = socket.NewSet(sockets), m.Level
+			p.sockets, p.predecessor.start = socket.NewSet(sockets), m
 			go p.awaitCommit()
 			return nil
 		}
@@ -91,7 +95,7 @@ func (p *Process) awaitCommit() {
 
 // takeOver starts the node on the predecessor's sockets. After an error the process must exit at once.
 func (p *Process) takeOver(ctx context.Context, cfg config.Config, env node.Environment) error {
-	env.Takeover = &node.Takeover{Level: p.predecessor.level}
+	env.Takeover = &node.Takeover{Level: p.predecessor.start.Level, Force: p.predecessor.start.Force}
 	p.isBusy.Store(true)
 	p.old.expect(startTimeout)
 
@@ -108,6 +112,12 @@ func (p *Process) takeOver(ctx context.Context, cfg config.Config, env node.Envi
 	}
 	p.old.expect(probation)
 
+	opening, cancel := context.WithTimeout(ctx, storePatience)
+	defer cancel()
+	if err := n.AwaitStore(opening); err != nil {
+		return fmt.Errorf("its store does not open: %w", err)
+	}
+
 	select {
 	case err := <-n.Failed():
 		return errors.Join(errors.New("the node has stopped"), err)
@@ -121,7 +131,7 @@ func (p *Process) takeOver(ctx context.Context, cfg config.Config, env node.Envi
 		return err
 	}
 	<-p.predecessor.committed
-	p.complete(n)
+	p.complete(ctx, n)
 	p.isBusy.Store(false)
 	_ = c.send(message{Kind: kindDone}, nil) // the node is this process's, whatever has become of the other
 	c.close()
@@ -129,8 +139,8 @@ func (p *Process) takeOver(ctx context.Context, cfg config.Config, env node.Envi
 }
 
 // complete ends a takeover.
-func (p *Process) complete(n *node.Node) {
-	n.CompleteTakeover()
+func (p *Process) complete(ctx context.Context, n *node.Node) {
+	n.CompleteTakeover(ctx)
 	if err := n.Reload(); err != nil { // a SIGHUP may have gone to the node before
 		p.log.Warn("cannot reload a file, keeping its previous content", "err", err)
 	}

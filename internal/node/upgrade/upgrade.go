@@ -52,9 +52,9 @@ func (p *Process) Upgrade(ctx context.Context, c *Call) (hasEnded bool, err erro
 	}
 	old := p.retire(ctx, p.Node(), c.Drain)
 
-	if err := p.handOver(ctx, next); err != nil {
+	if err := p.handOver(ctx, next, c.Force); err != nil {
 		next.kill()
-		return p.comeBack(ctx, c, old, p.cannotStart(err))
+		return p.comeBack(ctx, c, old, p.explain(err))
 	}
 
 	result := &Result{
@@ -87,7 +87,7 @@ func (p *Process) prepare(ctx context.Context, c *Call) (_ *successor, version s
 	c.step("checking " + p.path)
 	next, err := startSuccessor(p.path)
 	if err != nil {
-		return nil, "", p.cannotStart(err)
+		return nil, "", p.explain(err)
 	}
 	release := p.Node().HoldRuns()
 	defer func() {
@@ -98,9 +98,9 @@ func (p *Process) prepare(ctx context.Context, c *Call) (_ *successor, version s
 		}
 	}()
 
-	hello, err := next.await(ctx, kindHello, min(startTimeout, c.Timeout))
+	hello, err := next.await(ctx, kindHello, startTimeout)
 	if err != nil {
-		return nil, "", p.cannotStart(err)
+		return nil, "", p.explain(err)
 	}
 	if err := p.checkSuccessor(c.Request, hello); err != nil {
 		return nil, "", err
@@ -114,9 +114,13 @@ func (p *Process) prepare(ctx context.Context, c *Call) (_ *successor, version s
 	return next, hello.Version, nil
 }
 
-func (p *Process) cannotStart(cause error) *fsm.Error {
+// explain returns the error of an upgrade that has not come about.
+func (p *Process) explain(cause error) *fsm.Error {
+	if _, isOfBinary := errors.AsType[startError](cause); !isOfBinary {
+		return fsm.Errorf(fsm.Internal, "node", p.settings.Name, "was not upgraded: %v", cause).WithHint("see its log; try again, or %s", hintRestart)
+	}
 	return fsm.Errorf(fsm.Internal, "node", p.settings.Name, "was not upgraded, because %s cannot start: %v", p.path, cause).
-		WithHint("version %s keeps running, but a restart would run the installed binary; install one that works", p.cfg.Version)
+		WithHint("version %s keeps running; repair the binary or the configuration soon, because a restart would use them too", p.cfg.Version)
 }
 
 // yield has the node give up its data directory. After an error nobody may use that while this process lives.
@@ -139,7 +143,7 @@ func (p *Process) yield() error {
 }
 
 // handOver gives the sockets and the data directory to the successor, and makes it the service's main process when it serves.
-func (p *Process) handOver(ctx context.Context, next *successor) error {
+func (p *Process) handOver(ctx context.Context, next *successor, force bool) error {
 	if err := p.awaitWriters(ctx); err != nil {
 		return err
 	}
@@ -153,7 +157,7 @@ func (p *Process) handOver(ctx context.Context, next *successor) error {
 			return err
 		}
 	}
-	if err := next.channel.send(message{Kind: kindStart, Level: fsm.NewestLevel}, nil); err != nil {
+	if err := next.channel.send(message{Kind: kindStart, Level: fsm.NewestLevel, Force: force}, nil); err != nil {
 		return err
 	}
 
@@ -237,7 +241,7 @@ func (p *Process) comeBack(ctx context.Context, c *Call, old *retiree, failure *
 
 	p.node.Store(n)
 	p.hasYielded.Store(false)
-	p.complete(n)
+	p.complete(ctx, n)
 	close(old.replaced)
 	p.isBusy.Store(false)
 	c.finish(nil, failure)
@@ -248,7 +252,7 @@ func (p *Process) comeBack(ctx context.Context, c *Call, old *retiree, failure *
 func (p *Process) startAgain(ctx context.Context, c *Call, old *retiree, failure *fsm.Error) (*node.Node, error) {
 	began := time.Now()
 	for pause := returnBackoff.First; ctx.Err() == nil; pause = returnBackoff.Next(pause) {
-		n, err := old.node.Successor(node.Takeover{Level: fsm.NewestLevel, Patience: returnPatience})
+		n, err := old.node.Successor(node.Takeover{Level: fsm.NewestLevel, Patience: returnPatience, Force: true})
 		if err == nil {
 			err = n.Start(ctx)
 		}

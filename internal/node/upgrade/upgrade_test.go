@@ -31,6 +31,11 @@ func TestProtocolKeepsItsFields(t *testing.T) {
 	decoder := json.NewDecoder(bytes.NewReader(recorded))
 	decoder.DisallowUnknownFields()
 	must(t, decoder.Decode(new(upgrade.Protocol)))
+
+	const want = "--take-over upgrade.sock /upgrade /ready /report /propose hello socket start ready commit done output"
+	if got := strings.Join(upgrade.Words, " "); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
 }
 
 func TestWrittenFile(t *testing.T) {

@@ -45,7 +45,7 @@ var topLevel = []layer{
 	{dir: "cluster", may: []string{"fsm"}},
 	{dir: "scaling", may: []string{"fsm", "internal/cron/calendar", "internal/instance"}, testsMay: []string{"internal/pool/poolplan/plantest"}},
 	{dir: "sharding", may: []string{"fsm"}},
-	{dir: "routing", may: []string{"fsm", "scaling/canary", "internal/node/nodeaddr"}, testsMay: []string{"scaling/agent"}},
+	{dir: "routing", may: []string{"fsm", "scaling/canary", "internal/node/nodeaddr", "internal/node/oldproxy"}, testsMay: []string{"scaling/agent"}},
 	{dir: "client", may: []string{"fsm", "internal/console"}, testsMay: []string{"httpapi"}},
 	{dir: "httpapi", may: []string{
 		"fsm", "client", "sharding", "scaling/history", "scaling/policy", "internal/backup/backupschedule", "internal/backup/protection",
@@ -104,6 +104,7 @@ var narrower = []layer{
 	{dir: "internal/cron/calendar"},
 	{dir: "internal/instance/redact", testsMay: []string{"fsm"}},
 	{dir: "internal/node/nodeaddr", may: []string{"fsm"}},
+	{dir: "internal/node/oldproxy", may: []string{"fsm"}},
 	{dir: "internal/node/placement", may: []string{"fsm", "client", "scaling"}},
 	{dir: "internal/pool/provider", may: []string{"fsm", "internal/instance/redact"}},
 	{dir: harnessDir, may: []string{testTools + "/egress", testTools + "/tier"}},

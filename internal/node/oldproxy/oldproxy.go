@@ -1,0 +1,57 @@
+// Package oldproxy has what a proxy from before an upgrade in place exchanges with its node. The two
+// may be of different versions: add to these types, and never rename or remove.
+package oldproxy
+
+import (
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Usage is what a proxy has open.
+type Usage struct {
+	Connections int `json:"connections"`
+	// MemoryBytes is what the proxy's process occupies.
+	MemoryBytes int64 `json:"memoryBytes"`
+	// IsUnknown stands for a proxy that has not reported yet, and may use any instance.
+	IsUnknown bool `json:"-"`
+	// Instances has those that are in use or routed to, by ID.
+	Instances map[string]InstanceUsage `json:"instances"`
+}
+
+// InstanceUsage is what a proxy has open at one instance.
+type InstanceUsage struct {
+	// Requests delay the stop of the instance. Streams are tunnels, TCP connections and event streams, which do not.
+	Requests int `json:"requests,omitempty"`
+	Streams  int `json:"streams,omitempty"`
+	// Routed is set while the instance may get new requests.
+	Routed bool `json:"routed,omitempty"`
+}
+
+// Access is what has decided, in a proxy's frozen state, which clients a group admits. The node
+// judges whether that still holds, because only it knows the rules of later versions.
+type Access struct {
+	// CreatedAt tells a group from a later one of its name.
+	CreatedAt time.Time    `json:"createdAt"`
+	Service   *fsm.Service `json:"service"`
+	// Passwords changes with the value of the service's secret for basic authentication.
+	Passwords string `json:"passwords,omitempty"`
+}
+
+// Endpoints are the instances that a state routes to.
+type Endpoints struct {
+	Groups map[string][]*fsm.Instance `json:"groups"`
+}
+
+// EndpointsOf returns those of a state.
+func EndpointsOf(s *fsm.State) *Endpoints {
+	all := &Endpoints{Groups: map[string][]*fsm.Instance{}}
+	for name, g := range s.Groups.All() {
+		for _, i := range s.InstancesOf(name) {
+			if _, isRouted := i.Endpoint(); isRouted && g.Service != nil {
+				all.Groups[name] = append(all.Groups[name], i)
+			}
+		}
+	}
+	return all
+}
