@@ -31,7 +31,7 @@ const harnessDir = testTools + "/harness"
 var nodeParts = []string{
 	"fsm", "artifact", "cluster", "scaling", "sharding", "routing", "httpapi", "client",
 	"internal/app/sample", "internal/audit", "internal/backup", "internal/cert", "internal/console", "internal/cron",
-	"internal/diagnosis", "internal/notify", "internal/pool", "internal/volume",
+	"internal/deploy/permit", "internal/diagnosis", "internal/notify", "internal/pool", "internal/volume",
 }
 
 // layers is the import matrix. The longest directory that fits a package
@@ -43,7 +43,7 @@ var topLevel = []layer{
 	{dir: "fsm"},
 	{dir: "artifact", may: []string{"fsm"}},
 	{dir: "cluster", may: []string{"fsm"}},
-	{dir: "scaling", may: []string{"fsm", "internal/cron/calendar", "internal/instance"}, testsMay: []string{"internal/pool/poolplan/plantest"}},
+	{dir: "scaling", may: []string{"fsm", "internal/cron/calendar", "internal/deploy/permit", "internal/instance"}, testsMay: []string{"internal/pool/poolplan/plantest"}},
 	{dir: "sharding", may: []string{"fsm"}},
 	{dir: "routing", may: []string{"fsm", "scaling/canary", "internal/node/nodeaddr", "internal/node/oldproxy"}, testsMay: []string{"scaling/agent"}},
 	{dir: "client", may: []string{"fsm", "internal/console"}, testsMay: []string{"httpapi"}},
@@ -77,7 +77,7 @@ var families = []layer{
 	{dir: "internal/console", may: []string{"fsm"}},
 	{dir: "internal/cron", may: []string{"fsm"}},
 	{dir: "internal/deploy", may: []string{"fsm", "client"}},
-	{dir: "internal/diagnosis", may: []string{"fsm", "client", "internal/backup/backupschedule", "internal/backup/protection"}},
+	{dir: "internal/diagnosis", may: []string{"fsm", "client", "internal/backup/backupschedule", "internal/backup/protection", "internal/deploy/permit"}},
 	{dir: "internal/instance", may: []string{"scaling/driver"}, testsMay: []string{"fsm"}},
 	{dir: "internal/notify", may: []string{"fsm", "client"}},
 	{dir: "internal/pool", may: []string{"fsm", "scaling", "sharding", "internal/instance/redact"}},
@@ -102,6 +102,7 @@ var narrower = []layer{
 	{dir: "internal/backup/protection", may: []string{"fsm", "client"}},
 	{dir: "internal/cert/pemcert"},
 	{dir: "internal/cron/calendar"},
+	{dir: "internal/deploy/permit", may: []string{"fsm"}},
 	{dir: "internal/instance/redact", testsMay: []string{"fsm"}},
 	{dir: "internal/node/nodeaddr", may: []string{"fsm"}},
 	{dir: "internal/node/oldproxy", may: []string{"fsm"}},
