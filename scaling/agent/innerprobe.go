@@ -56,7 +56,7 @@ func InitProbe() {
 		return
 	}
 
-	if err := probeOwnPort(os.Getenv(innerprobe.Variable), os.Getenv("PORT")); err != nil {
+	if err := probeOwnPort(os.Getenv(innerprobe.Variable), os.Getenv(innerprobe.PortVariable)); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}

@@ -26,6 +26,7 @@ func (w *worker) start(ctx context.Context, row *fsm.Instance, t *fsm.Template) 
 	spec = withInnerProbe(spec, t)
 	spec.ArtifactDir, spec.Mounts = w.artifactDir, w.mounts
 	spec.Console = w.console()
+	spec.ImageUser = w.agent.cfg.Cluster.State().KeepsImageUser(row.Group)
 	if len(spec.Mounts.Volumes) != len(t.Volumes) { // the version was not in the state when the launch began
 		return driver.Status{}, fsm.Errorf(fsm.Unavailable, "instance", w.id, "has not got its volumes")
 	}

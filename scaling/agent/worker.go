@@ -219,6 +219,7 @@ func (w *worker) keep(ctx context.Context, st driver.Status) {
 		return
 	}
 	why, reason := w.supervise(ctx, st, exit)
+	reason = w.withUserNote(reason, st)
 	switch why {
 	case exited:
 		w.settle(ctx, w.endState(), reason)
@@ -260,7 +261,7 @@ func (w *worker) supervise(ctx context.Context, st driver.Status, exit <-chan dr
 	if st.Phase == driver.Ended {
 		return exited, reasonOf(st)
 	}
-	check := reachableCheck(w.group().Check(w.template()), w.template())
+	check := w.checkOf(st)
 	w.reportRunning(st, check)
 	w.serving.Store(&w.driver)
 	defer w.serving.Store(nil)
@@ -408,7 +409,10 @@ func (w *worker) reportRunning(st driver.Status, check fsm.HealthCheck) {
 	if check.Type == fsm.CheckNone {
 		r.Health = fsm.Healthy
 	}
-	same := row.State == fsm.Running && row.Address == st.Address && row.PID == st.PID
+	if w.agent.cfg.Cluster.State().Level() >= fsm.LevelSafeguards {
+		r.Ports = st.Ports
+	}
+	same := row.State == fsm.Running && row.Address == st.Address && row.PID == st.PID && (row.Ports == nil) == (r.Ports == nil)
 	if !same || (r.Health != "" && row.Health != r.Health) {
 		w.report(r)
 	}

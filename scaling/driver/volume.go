@@ -17,10 +17,18 @@ type Volume struct {
 	Dir string
 	// Path is where a container mounts it; empty for a process.
 	Path string
+	// KnownEmpty says that the directory has no files, which the node's own user may be unable to see.
+	KnownEmpty bool
+	// New is set if the volume has never had files, and nothing uses it.
+	New Filler
 }
 
 // IsEmpty reports whether the volume is known to have no more than a new file system has.
 func (v Volume) IsEmpty() bool {
+	if v.KnownEmpty {
+		return true
+	}
+
 	dir, err := os.Open(v.Dir)
 	if err != nil {
 		return false

@@ -7,4 +7,6 @@ const (
 	Path = "/.paceline-probe"
 	// Variable has the check as JSON. The driver adds the binary only to a container that gets it.
 	Variable = "PACELINE_HEALTH_CHECK"
+	// PortVariable has the port to check, also where $PORT is not set.
+	PortVariable = "PACELINE_HEALTH_PORT"
 )

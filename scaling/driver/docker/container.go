@@ -30,6 +30,8 @@ const (
 	labelAddress  = "paceline.address"
 	labelLimits   = "paceline.limits"
 	labelPortName = "paceline.port-name"
+	labelUserNote = "paceline.user-note"
+	labelCheck    = "paceline.check"
 )
 
 const (
@@ -152,9 +154,16 @@ func (c *container) begin(found inspection, adopted bool) {
 		r.Status = driver.Status{
 			ID: c.id, Group: labels[labelGroup], Term: term, Phase: driver.Running, PID: found.State.Pid,
 			Address: labels[labelAddress], StartedAt: parseTime(found.State.StartedAt), Adopted: adopted, Limits: labels[labelLimits],
-			PortName: labels[labelPortName],
+			PortName: labels[labelPortName], Ports: found.publishedPorts(), Check: checkOfLabel(labels[labelCheck]), UserNote: labels[labelUserNote],
 		}
 	})
+}
+
+// notePorts completes the record of an earlier release.
+func (c *container) notePorts(found inspection) {
+	if c.current().Ports == nil {
+		c.edit(func(r *record) { r.Ports = found.publishedPorts() })
+	}
 }
 
 // end records an exit, unless it is nil.

@@ -45,11 +45,15 @@ type Config struct {
 	Images []string
 	// Networks may be named as security groups.
 	Networks []string
-	// User is the "uid:gid" of all containers, which then have no capabilities. If it is empty,
-	// they have their image's user, who may be root.
+	// User is the "uid:gid" of containers that keep neither their image's user nor their template's, and of those
+	// that would be root. If it is empty, all have the user that they ask for, who may be root.
 	User string
 	// VolumeUser takes the place of User for containers with volumes.
 	VolumeUser string
+	// TrustsDeployers allows root for containers that keep their image's user, or whose template names one.
+	TrustsDeployers bool
+	// HostIsPublic refuses to publish more than one port of a container.
+	HostIsPublic bool
 	// Host is the IP address on which ports from PortMin to PortMax are published.
 	Host             string
 	PortMin, PortMax int
@@ -123,6 +127,7 @@ func (d *Driver) recordEnds(ctx context.Context) {
 		}
 		if found, err := c.inspect(ctx); err == nil {
 			c.end(found.exit())
+			c.notePorts(found)
 		} else if !isNotFound(err) {
 			c.outOfReach.Store(true)
 		}
@@ -169,6 +174,7 @@ func (d *Driver) sweep(ctx context.Context) error {
 			err = cmp.Or(err, failed)
 		}
 		d.endStalePause(ctx, found)
+		d.removeStaleHelper(ctx, id)
 	}
 	return err
 }

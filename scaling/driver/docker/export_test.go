@@ -3,6 +3,10 @@ package docker
 import (
 	"context"
 	"io"
+
+	"github.com/moby/moby/client"
+
+	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
 // UplinkOf returns the port of a bridge that leads out of the machine.
@@ -11,9 +15,9 @@ var UplinkOf = uplinkOf
 // ContainerName is what the engine calls the container of an instance.
 func ContainerName(d *Driver, id string) string { return d.newContainer(id).name }
 
-// ChownByEngine changes the owner of a mount as a node does that is not root.
-func ChownByEngine(ctx context.Context, d *Driver, id, dir string, uid int) error {
-	return d.newContainer(id).chown(ctx, dir, owner{uid, uid})
+// ChownByEngine changes the owner of a directory as a node does that is not root.
+func ChownByEngine(ctx context.Context, d *Driver, anyImage, dir string, uid int) error {
+	return d.chown(ctx, image{reference: anyImage}, dir, owner{uid, uid})
 }
 
 // QueueOutput reads the engine's stream of a command, and returns the function that passes it on to a client.
@@ -25,3 +29,28 @@ func QueueOutput(ctx context.Context, from io.Reader, isRunning func() bool) (co
 
 // TakeEveryLaunchForHung must be called before the first launch.
 func TakeEveryLaunchForHung(d *Driver) { d.launches.hungAfter = 0 }
+
+// ChooseUser returns the user of a container on a node with another configuration, if its image had a USER.
+func ChooseUser(ctx context.Context, d *Driver, cfg Config, s driver.Spec, imageUser string) (user string, mayBeRoot bool, err error) {
+	img, err := d.obtainImage(ctx, s)
+	if err != nil {
+		return "", false, err
+	}
+	img.Config.User = imageUser
+
+	other := &Driver{cfg: cfg, owner: d.owner + "-other", engine: d.engine, busy: map[string]bool{}}
+	who, err := other.chooseUser(ctx, s, img)
+	return who.user, who.mayBeRoot, err
+}
+
+// RemoveImageOf removes the image that an artifact was loaded as.
+func RemoveImageOf(ctx context.Context, d *Driver, s driver.Spec) error {
+	img, err := d.obtainImage(ctx, s)
+	if err != nil {
+		return err
+	}
+	return d.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
+		_, err := api.ImageRemove(ctx, img.reference, client.ImageRemoveOptions{PruneChildren: true})
+		return err
+	})
+}

@@ -20,43 +20,49 @@ const (
 
 // ImageVolumes returns the VOLUME paths of an image that the engine has, or of the one in an unpacked archive. It pulls and loads nothing.
 func (d *Driver) ImageVolumes(ctx context.Context, name, artifactDir string) ([]string, error) {
-	if artifactDir != "" {
-		return archiveVolumes(artifactDir, name)
-	}
-
-	ref, err := d.allowedImage(name)
-	if err != nil {
-		return nil, err
-	}
-
-	var img image
-	if ref.Digest == "" {
-		img, err = d.inspectImage(ctx, ref.byTag())
-	} else {
-		img, err = d.findPinned(ctx, ref)
-	}
+	img, err := d.peek(ctx, name, artifactDir)
 	return img.volumes(), err
 }
 
-func archiveVolumes(dir, name string) ([]string, error) {
+// ImageHasHealthCheck reports whether such an image has a HEALTHCHECK.
+func (d *Driver) ImageHasHealthCheck(ctx context.Context, name, artifactDir string) (bool, error) {
+	img, err := d.peek(ctx, name, artifactDir)
+	return img.healthCheck() != nil, err
+}
+
+// peek returns an image with at least its configuration.
+func (d *Driver) peek(ctx context.Context, name, artifactDir string) (image, error) {
+	if artifactDir != "" {
+		return peekArchive(artifactDir, name)
+	}
+
+	ref, err := d.allowedImage(name)
+	switch {
+	case err != nil:
+		return image{}, err
+	case ref.Digest == "":
+		return d.inspectImage(ctx, ref.byTag())
+	}
+	return d.findPinned(ctx, ref)
+}
+
+func peekArchive(dir, name string) (img image, _ error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
-		return nil, fsm.Errorf(fsm.Unavailable, "artifact", "", "cannot be read: %v", err)
+		return image{}, fsm.Errorf(fsm.Unavailable, "artifact", "", "cannot be read: %v", err)
 	}
 	defer root.Close() //nolint:errcheck // only read
 
 	a := &archive{root: root}
 	if err := a.choose(name); err != nil {
-		return nil, badArchive(err)
+		return image{}, badArchive(err)
 	}
 
-	var img struct {
-		Config struct{ Volumes map[string]struct{} }
+	file := struct{ Config any }{&img.Config}
+	if err := json.Unmarshal(a.config, &file); err != nil {
+		return image{}, badArchive(err)
 	}
-	if err := json.Unmarshal(a.config, &img); err != nil {
-		return nil, badArchive(err)
-	}
-	return cleanPaths(img.Config.Volumes), nil
+	return img, nil
 }
 
 func (i image) volumes() []string {

@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"path"
@@ -21,8 +22,8 @@ func isolate(req client.ContainerCreateOptions, s driver.Spec) {
 	req.Config.Labels[labelAddress] = ""
 
 	// Programs such as the JVM fail if their host's name does not resolve.
-	req.Config.Hostname = s.Group
-	req.HostConfig.ExtraHosts = []string{s.Group + ":127.0.0.1"}
+	req.Config.Hostname = cmp.Or(req.Config.Hostname, s.Group)
+	req.HostConfig.ExtraHosts = []string{req.Config.Hostname + ":127.0.0.1"}
 }
 
 // addProbe copies the node's binary into a container that is checked from inside. A mount would fail for a node that

@@ -4,17 +4,16 @@ import (
 	"context"
 	"maps"
 	"net"
-	"net/netip"
 	"slices"
 	"strconv"
 
 	"github.com/containerd/errdefs"
 	containertypes "github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
-	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/instance/innerprobe"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -65,14 +64,25 @@ func (d *Driver) launch(ctx context.Context, s driver.Spec) (*container, error) 
 	}
 	d.warnOfAnonymousVolumes(s, img)
 
-	// The engine is root, and may publish a port by a packet filter: it must get none that is in use, or that the node could not open.
-	port, err := d.ports.Take(s.Port)
+	who, err := d.chooseUser(ctx, s, img)
 	if err != nil {
 		return nil, err
 	}
-	defer d.ports.Release(port) // the engine listens on it by then
+	s.Mounts.Volumes, err = d.fillVolumes(ctx, s, img, who)
+	if err == nil {
+		err = d.openVolumes(ctx, s, img, who)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	ports, err := d.takePorts(s, img)
+	if err != nil {
+		return nil, err
+	}
+	defer d.releasePorts(ports) // the engine listens on them by then
 	c := d.newContainer(s.ID)
-	req, err := d.describe(s, img, port)
+	req, err := d.describe(s, img, who, ports)
 	if err != nil {
 		return nil, err
 	}
@@ -94,9 +104,9 @@ func (d *Driver) launch(ctx context.Context, s driver.Spec) (*container, error) 
 	}
 	switch {
 	case mentions(err, "address already in use", "port is already allocated"):
-		err = fsm.Errorf(fsm.Unavailable, "port", strconv.Itoa(port), "is in use on %s", d.cfg.Host)
+		err = fsm.Errorf(fsm.Unavailable, "port", portsText(ports), "is in use on %s", d.cfg.Host)
 	case mentions(err, "no space left", "bind source path"):
-	case refusedAs(err, errdefs.ErrInvalidArgument), mentions(err, "no command specified", "unable to find user"):
+	case refusedAs(err, errdefs.ErrInvalidArgument), mentions(err, "no command specified", "unable to find user", "unable to find group"):
 		err = fsm.Errorf(fsm.Invalid, "container", "", "cannot start: %v", err)
 	case refusedAs(err, errdefs.ErrInternal):
 		err = driver.UnknownLaunch(err)
@@ -136,9 +146,6 @@ func (d *Driver) run(ctx context.Context, c *container, s driver.Spec, req clien
 		})
 	}
 	if err == nil {
-		err = d.openVolumes(ctx, c, s.Mounts.Volumes)
-	}
-	if err == nil {
 		err = c.addProbe(ctx, s)
 	}
 	if err == nil {
@@ -173,40 +180,30 @@ func (d *Driver) checkNetworks(ctx context.Context, names []string) error {
 
 // describe returns the container of an instance. Of all that concerns the host, a template
 // decides only its limits, its port and its checked networks.
-func (d *Driver) describe(s driver.Spec, img image, published int) (client.ContainerCreateOptions, error) {
+func (d *Driver) describe(s driver.Spec, img image, who runAs, ports fsm.PublishedPorts) (client.ContainerCreateOptions, error) {
 	inner, portName := innerPort(s, img)
-	port, err := network.ParsePort(strconv.Itoa(inner))
-	if err != nil {
-		return client.ContainerCreateOptions{}, fsm.Errorf(fsm.Invalid, "container", "", "cannot publish port %d; set another with --container-port", inner)
-	}
-	address, err := net.ResolveIPAddr("ip", d.cfg.Host)
-	if err != nil { // without an address, the engine would publish on all of them
-		return client.ContainerCreateOptions{}, unavailable("cannot publish ports: %v", err)
-	}
-	ip, _ := netip.AddrFromSlice(address.IP)
-
 	config := &containertypes.Config{
-		Image: img.reference, User: d.cfg.User, Cmd: slices.Clone(s.Args), Env: environment(s, inner),
-		ExposedPorts: network.PortSet{port: {}}, Healthcheck: &containertypes.HealthConfig{Test: []string{"NONE"}},
+		Image: img.reference, User: who.user, Cmd: slices.Clone(s.Args), Env: environment(s, inner),
+		Healthcheck: &containertypes.HealthConfig{Test: []string{"NONE"}},
 		Labels: map[string]string{
 			labelOwner: d.owner, labelInstance: s.ID, labelGroup: s.Group, labelTerm: strconv.FormatUint(s.Term, 10),
-			labelAddress: net.JoinHostPort(d.cfg.Host, strconv.Itoa(published)), labelLimits: "docker engine", labelPortName: portName,
+			labelAddress: net.JoinHostPort(d.cfg.Host, strconv.Itoa(ports[0].Node)), labelLimits: "docker engine", labelPortName: portName,
+			labelUserNote: who.note, labelCheck: checkLabel(s, img),
 		},
 	}
-	driver.ExpandPort(config.Cmd, inner)
-	if s.Command != "" {
-		config.Entrypoint = []string{s.Command}
+	if !settingsOf(s).NoPortVariable {
+		driver.ExpandPort(config.Cmd, inner)
 	}
 
-	host := d.confine(s)
-	host.PortBindings = network.PortMap{port: {{HostIP: ip.Unmap(), HostPort: strconv.Itoa(published)}}}
-	return client.ContainerCreateOptions{Config: config, HostConfig: host}, nil
+	req := client.ContainerCreateOptions{Config: config, HostConfig: d.confine(s, who)}
+	applySettings(req, s)
+	return req, d.publish(req, ports)
 }
 
 // confine returns the privileges and limits of an instance's container.
-func (d *Driver) confine(s driver.Spec) *containertypes.HostConfig {
+func (d *Driver) confine(s driver.Spec, who runAs) *containertypes.HostConfig {
 	host := &containertypes.HostConfig{
-		Init: new(true), NetworkMode: defaultNetwork, SecurityOpt: []string{"no-new-privileges"}, CapDrop: []string{"ALL"},
+		NetworkMode: defaultNetwork, SecurityOpt: []string{"no-new-privileges"}, CapDrop: []string{"ALL"}, CapAdd: d.capabilities(s, who),
 		Resources: containertypes.Resources{
 			NanoCPUs: int64(s.Resources.CPU * 1e9), Memory: s.Resources.MemoryMiB << 20, MemorySwap: s.Resources.MemoryMiB << 20,
 			PidsLimit: new(int64(maxProcesses)),
@@ -215,9 +212,6 @@ func (d *Driver) confine(s driver.Spec) *containertypes.HostConfig {
 		LogConfig:   containertypes.LogConfig{Type: "json-file", Config: map[string]string{"max-size": "2m", "max-file": "2"}},
 	}
 
-	if d.cfg.User == "" { // what an image needs that begins as root and then changes its user
-		host.CapAdd = []string{"CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "NET_BIND_SERVICE", "SETGID", "SETUID"}
-	}
 	if len(s.SecurityGroups) > 0 {
 		host.NetworkMode = containertypes.NetworkMode(s.SecurityGroups[0])
 	}
@@ -231,9 +225,14 @@ func environment(s driver.Spec, port int) (list []string) {
 	env := map[string]string{}
 	maps.Copy(env, s.Environment)
 	maps.Copy(env, map[string]string{
-		"PORT": strconv.Itoa(port), "PACELINE_ADDRESS": "0.0.0.0",
-		"PACELINE_INSTANCE": s.ID, "PACELINE_GROUP": s.Group, "PACELINE_ZONE": s.Zone, "PACELINE_NODE": s.Node,
+		"PACELINE_ADDRESS": "0.0.0.0", "PACELINE_INSTANCE": s.ID, "PACELINE_GROUP": s.Group, "PACELINE_ZONE": s.Zone, "PACELINE_NODE": s.Node,
 	})
+	if !settingsOf(s).NoPortVariable {
+		env["PORT"] = strconv.Itoa(port)
+	}
+	if s.Isolated {
+		env[innerprobe.PortVariable] = strconv.Itoa(port)
+	}
 	if s.UserData != "" {
 		env["PACELINE_USER_DATA"] = s.UserData
 	}

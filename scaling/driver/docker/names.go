@@ -1,12 +1,12 @@
 package docker
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/distribution/reference"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/deploy/permit"
 )
 
 // keptPrefix begins the tag that keeps a pinned image; the hex digits of its pin follow.
@@ -58,22 +58,6 @@ func (r imageRef) sameTag(text string) bool {
 	return ok && tagged.Name() == r.repository.Name() && tagged.Tag() == r.Tag
 }
 
-// matches reports whether a pattern of [Config.Images] allows the repository.
-func (r imageRef) matches(pattern string) bool {
-	if pattern == "*" {
-		return true
-	}
-	if !strings.HasSuffix(pattern, "/") {
-		_, same := r.sameRepository(pattern)
-		return same
-	}
-
-	// Two components, because a single one would be completed to the name of an official image.
-	const rest = "any/any"
-	example, err := reference.ParseNormalizedNamed(pattern + rest)
-	return err == nil && strings.HasPrefix(r.repository.Name(), strings.TrimSuffix(example.Name(), rest))
-}
-
 // allowedImage parses an image's reference, and refuses one that the operator has not allowed.
 func (d *Driver) allowedImage(text string) (imageRef, error) {
 	ref, err := parseRef(text)
@@ -83,7 +67,7 @@ func (d *Driver) allowedImage(text string) (imageRef, error) {
 		err = fsm.Errorf(fsm.Forbidden, "image", ref.Name, "is reserved for artifacts; set the template's artifact instead")
 	case strings.HasSuffix(ref.repository.Name(), "/"+ownImages):
 		err = fsm.Errorf(fsm.Forbidden, "image", ref.Name, "is reserved for the node's own helpers; use another name")
-	case !slices.ContainsFunc(d.cfg.Images, ref.matches):
+	case !permit.AllowsImage(d.cfg.Images, ref.Name):
 		err = fsm.Errorf(fsm.Forbidden, "image", ref.Name, "is not allowed on node %s; start the node with --docker-allow-image %s", d.cfg.Node, ref.Name)
 	}
 	return ref, err

@@ -50,11 +50,7 @@ func nameOwnImage() (string, error) {
 	}
 	defer binary.Close() //nolint:errcheck // only read
 
-	program, err := elf.NewFile(binary)
-	if err != nil {
-		return "", unavailable("cannot get the node's binary: %v", err)
-	}
-	if slices.ContainsFunc(program.Progs, func(p *elf.Prog) bool { return p.Type == elf.PT_INTERP }) {
+	if !isStatic(binary) {
 		return "", errNotStatic
 	}
 
@@ -63,6 +59,22 @@ func nameOwnImage() (string, error) {
 		return "", unavailable("cannot get the node's binary: %v", err)
 	}
 	return fmt.Sprintf("%s:%x", ownImages, sum.Sum(nil)), nil
+}
+
+func isStatic(binary io.ReaderAt) bool {
+	program, err := elf.NewFile(binary)
+	return err == nil && !slices.ContainsFunc(program.Progs, func(p *elf.Prog) bool { return p.Type == elf.PT_INTERP })
+}
+
+// CanRunHelpers reports whether this process's binary runs in a container that has nothing else.
+func CanRunHelpers() bool {
+	binary, err := os.Open(ownBinary)
+	if err != nil {
+		return false
+	}
+	defer binary.Close() //nolint:errcheck // only read
+
+	return isStatic(binary)
 }
 
 // ownImage returns a local image with the node's binary at [ownProgram], and makes it if the engine lacks it. It has no

@@ -10,11 +10,11 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/client"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -45,14 +45,26 @@ func (d *Driver) VolumeOwner() (uid, gid int, ok bool) {
 	return o.uid, o.gid, ok
 }
 
-// openVolumes gives the empty volumes of a created container to its user. It never changes the owner of data.
-func (d *Driver) openVolumes(ctx context.Context, c *container, volumes []driver.Volume) error {
-	for _, v := range volumes {
-		var err error
-		if v.IsEmpty() {
-			err = c.takeVolume(ctx, v)
-		} else {
-			err = d.checkWritable(v)
+// openVolumes gives the empty volumes of a container to its user. It never changes the owner of data.
+func (d *Driver) openVolumes(ctx context.Context, s driver.Spec, img image, who runAs) error {
+	if len(s.Mounts.Volumes) == 0 {
+		return nil
+	}
+	user, err := d.ownerFor(ctx, img, cmp.Or(who.user, img.user()))
+	if err != nil {
+		return err
+	}
+
+	for _, v := range s.Mounts.Volumes {
+		info, err := os.Stat(v.Dir)
+		switch {
+		case err != nil:
+		case !v.IsEmpty():
+			err = checkAccess(v, info, user, who.isReplaced)
+		case user.uid == 0:
+			openToAll(v, info, settingsOf(s).ImageDefaults)
+		default:
+			err = d.giveVolume(ctx, img, v, info, user)
 		}
 		if err != nil {
 			return fsm.Errorf(fsm.Unavailable, "volume", v.Name, "cannot be opened: %v", err)
@@ -61,75 +73,56 @@ func (d *Driver) openVolumes(ctx context.Context, c *container, volumes []driver
 	return nil
 }
 
-// checkWritable refuses data of another user than the one that this node gives containers.
-func (d *Driver) checkWritable(v driver.Volume) error {
-	info, err := os.Stat(v.Dir)
-	if err != nil {
-		return err
-	}
-
-	uid, gid, isForced := d.VolumeOwner()
-	ownerUID, ownerGID, known := fileowner.Of(info)
-	isOpen := info.Mode()&0o002 != 0 || (ownerGID == gid && info.Mode()&0o020 != 0)
-	if isForced && known && ownerUID != uid && !isOpen {
-		return fmt.Errorf("it is not writable by the container's user; run: chown -R %d:%d %s", uid, gid, v.Dir)
-	}
-	return nil
-}
-
-func (c *container) takeVolume(ctx context.Context, v driver.Volume) error {
-	o, err := c.user(ctx)
-	if err != nil {
-		return err
-	}
-	info, err := os.Stat(v.Dir)
-	if err != nil {
-		return err
-	}
-
-	uid, _, _ := fileowner.Of(info)
-	switch {
-	case o.uid == 0:
-		// An image that begins as root may change to a user who must pass through. The directory above keeps out the host's users.
-		_ = os.Chmod(v.Dir, 0o755) // if it is another user's, an earlier start has given it that owner
-		return nil
-	case o.uid == uid:
-		return nil
-	}
-
-	_ = os.Chmod(v.Dir, 0o700) // it has this mode unless another image has had it
-	err = os.Chown(v.Dir, o.uid, o.gid)
-	if errors.Is(err, fs.ErrPermission) {
-		return c.chown(ctx, v.Path, o)
-	}
-	return err
-}
-
-// user returns whom a created container will run as.
-func (c *container) user(ctx context.Context) (owner, error) {
-	found, err := c.inspect(ctx)
-	if err != nil {
-		return owner{}, err
-	}
-
-	name, _, _ := strings.Cut(found.Config.User, ":")
-	o, isNumeric := parseOwner(found.Config.User)
+// ownerFor returns the numbers of a container's user.
+func (d *Driver) ownerFor(ctx context.Context, img image, user string) (owner, error) {
+	name, _, _ := strings.Cut(user, ":")
+	o, isNumeric := parseOwner(user)
 	if isNumeric || name == "" || name == "root" {
 		return o, nil
 	}
 
-	passwd, err := c.readFile(ctx, "/etc/passwd")
-	if err != nil && !isNotFound(err) {
-		return owner{}, err
+	o, err := d.lookUpName(ctx, img, name)
+	if fsm.KindOf(err) == fsm.Invalid { // the engine may yet find the name, or refuses the start
+		return owner{}, nil
 	}
-	for line := range strings.Lines(string(passwd)) {
-		fields := strings.Split(line, ":")
-		if len(fields) > 3 && fields[0] == name {
-			o, _ = parseOwner(fields[2] + ":" + fields[3])
-			return o, nil
-		}
+	return o, err
+}
+
+// checkAccess refuses data that a container's user could not open. A user whom the node has chosen must be able to
+// write it; any other may be meant only to read it, or may have a group that the node does not know of.
+func checkAccess(v driver.Volume, info fs.FileInfo, user owner, mustWrite bool) error {
+	uid, gid, known := fileowner.Of(info)
+	isOpen := info.Mode()&0o011 != 0
+	if mustWrite {
+		isOpen = info.Mode()&0o002 != 0 || (gid == user.gid && info.Mode()&0o020 != 0)
 	}
-	return owner{}, nil // the engine refuses the start, and that blames the image
+	if !known || isOpen || user.uid == 0 || user.uid == uid {
+		return nil
+	}
+	return fmt.Errorf("it is not writable by the container's user; deploy with --user %d:%d, or run: chown -R %d:%d %s", uid, gid, user.uid, user.gid, v.Dir)
+}
+
+// openToAll is for an image that begins as root: it may change to a user who must pass through. The directory above
+// keeps out the host's users.
+func openToAll(v driver.Volume, info fs.FileInfo, keepsImageMode bool) {
+	uid, _, _ := fileowner.Of(info)
+	isAsCreated := uid == os.Geteuid() && info.Mode().Perm() == 0o700
+	if isAsCreated || !keepsImageMode {
+		_ = os.Chmod(v.Dir, 0o755) // if it is another user's, an earlier start has given it that owner
+	}
+}
+
+func (d *Driver) giveVolume(ctx context.Context, img image, v driver.Volume, info fs.FileInfo, o owner) error {
+	if uid, _, _ := fileowner.Of(info); uid == o.uid {
+		return nil
+	}
+
+	_ = os.Chmod(v.Dir, 0o700) // it has this mode unless another image has had it
+	err := os.Chown(v.Dir, o.uid, o.gid)
+	if errors.Is(err, fs.ErrPermission) {
+		return d.chown(ctx, img, v.Dir, o)
+	}
+	return err
 }
 
 func (c *container) readFile(ctx context.Context, name string) (content []byte, err error) {
@@ -150,18 +143,22 @@ func (c *container) readFile(ctx context.Context, name string) (content []byte, 
 	return content, err
 }
 
-// chown has the engine change the owner of a mounted directory, for a node that is not root. Unpacking
-// an archive over a directory sets its owner and mode, and keeps its files.
-func (c *container) chown(ctx context.Context, dir string, o owner) error {
+// chown has the engine change the owner of a directory, for a node that is not root. Unpacking
+// an archive over a mounted directory sets its owner and mode, and keeps its files.
+func (d *Driver) chown(ctx context.Context, img image, dir string, o owner) error {
+	const name = ".paceline-volume"
+
 	var content bytes.Buffer
 	archive := tar.NewWriter(&content)
-	entry := &tar.Header{Typeflag: tar.TypeDir, Name: path.Base(dir) + "/", Mode: 0o700, Uid: o.uid, Gid: o.gid, ModTime: time.Now()}
+	entry := &tar.Header{Typeflag: tar.TypeDir, Name: name + "/", Mode: 0o700, Uid: o.uid, Gid: o.gid, ModTime: time.Now()}
 	if err := errors.Join(archive.WriteHeader(entry), archive.Close()); err != nil {
 		return err
 	}
 
-	return c.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
-		_, err := api.CopyToContainer(ctx, c.name, client.CopyToContainerOptions{DestinationPath: path.Dir(dir), Content: &content})
-		return err
+	return d.withScratch(ctx, img, []mount.Mount{{Type: mount.TypeBind, Source: dir, Target: "/" + name}}, func(c *container) error {
+		return d.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
+			_, err := api.CopyToContainer(ctx, c.name, client.CopyToContainerOptions{DestinationPath: "/", Content: &content})
+			return err
+		})
 	})
 }

@@ -29,10 +29,6 @@ func (d *Driver) addVolumes(req client.ContainerCreateOptions, volumes []driver.
 		req.HostConfig.Mounts = append(req.HostConfig.Mounts, mount.Mount{Type: mount.TypeBind, Source: v.Dir, Target: v.Path})
 	}
 	req.Config.Labels[labelVolumes] = strings.Join(ids, ",")
-
-	if len(volumes) > 0 {
-		req.Config.User = d.volumeUser()
-	}
 }
 
 // Prefetch implements [driver.Prefetcher].
@@ -43,7 +39,11 @@ func (d *Driver) Prefetch(ctx context.Context, s driver.Spec) error {
 	if err := d.checkNetworks(ctx, s.SecurityGroups); err != nil {
 		return err
 	}
-	_, err := d.obtainImage(ctx, s)
+	img, err := d.obtainImage(ctx, s)
+	if err != nil {
+		return err
+	}
+	_, err = d.chooseUser(ctx, s, img)
 	return err
 }
 

@@ -69,7 +69,7 @@ func TestAVolumeHasOneUserAndOutlivesIt(t *testing.T) {
 
 	must(t, os.Remove(v.Dir))
 	s.ID = "db2"
-	n.refuses(t, s, fsm.Unavailable, "bind source path")
+	n.refuses(t, s, fsm.Unavailable, "cannot be opened")
 	if _, err := os.Stat(v.Dir); err == nil {
 		t.Error("the engine has created the directory")
 	}
@@ -99,7 +99,7 @@ func TestAContainerThatWasNeverStartedIsRemovedFromAVolume(t *testing.T) {
 // savedWithUser returns an unpacked archive whose image has the user postgres and a VOLUME.
 func savedWithUser(t *testing.T) string {
 	var users bytes.Buffer
-	const passwd = "root:x:0:0::/:/bin/sh\npostgres:x:999:998::/:/bin/sh\n"
+	const passwd = "root:x:0:0::/:/bin/sh\ntoor:x:0:0::/:/bin/sh\npostgres:x:999:998::/:/bin/sh\n"
 	w := tar.NewWriter(&users)
 	must(t, w.WriteHeader(&tar.Header{Name: "etc/passwd", Mode: 0o644, Size: int64(len(passwd))}))
 	_, _ = w.Write([]byte(passwd))
@@ -136,6 +136,6 @@ func TestAnEmptyVolumeIsGivenToTheUserOfTheImage(t *testing.T) {
 	n.run(t, s)
 	wantOwner(t, s.Mounts.Volumes[0], "999:998 700")
 
-	must(t, docker.ChownByEngine(t.Context(), n.Driver, "db", "/var/data", 70))
+	must(t, docker.ChownByEngine(t.Context(), n.Driver, own+"/app", s.Mounts.Volumes[0].Dir, 70))
 	wantOwner(t, s.Mounts.Volumes[0], "70:70 700")
 }

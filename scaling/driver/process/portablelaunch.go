@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/deploy/permit"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -33,7 +34,7 @@ func (d *portable) checkSupported(s driver.Spec) error {
 
 	// These are the loader variables of macOS. [fsm.Loaders] cannot list them, because Apply depends on it.
 	for name := range s.Environment {
-		if strings.HasPrefix(name, "DYLD_") && !slices.Contains(d.cfg.AllowEnv, name) {
+		if strings.HasPrefix(name, "DYLD_") && !permit.AllowsVariable(d.cfg.AllowEnv, name) {
 			return loaderNotAllowed(name)
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/deploy/permit"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -243,7 +244,7 @@ func (d *registry) claim(id string) (i *instance, mine bool, err error) {
 // was such a check run on.
 func (d *registry) checkLoaders(s driver.Spec) error {
 	for _, name := range fsm.Loaders(s.Environment) {
-		if slices.Contains(d.cfg.AllowEnv, name) {
+		if permit.AllowsVariable(d.cfg.AllowEnv, name) {
 			continue
 		}
 		if slices.Contains(s.AllowedEnv, name) {

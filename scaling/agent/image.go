@@ -1,0 +1,32 @@
+package agent
+
+import (
+	"strings"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/driver"
+)
+
+// startupTime is how long after its start the exit of an instance counts as a failure to start.
+const startupTime = time.Minute
+
+// checkOf returns the health check of a running instance: its template's, or else its image's, or else its group's default.
+func (w *worker) checkOf(st driver.Status) fsm.HealthCheck {
+	t := w.template()
+	if st.Check != nil && t.HealthCheck == nil {
+		return *st.Check
+	}
+	return reachableCheck(w.group().Check(t), t)
+}
+
+// withUserNote adds to the reason of a failed start that the node has replaced the image's user, which is the usual cause.
+func (w *worker) withUserNote(reason string, st driver.Status) string {
+	hasStarted := w.rowOrEmpty().Health == fsm.Healthy && time.Since(st.StartedAt) > startupTime
+	if reason == "" || st.UserNote == "" || w.nodeFault || hasStarted || strings.Contains(reason, "(out of memory)") {
+		return reason
+	}
+
+	note := "; " + st.UserNote
+	return clip(reason, maxReason-len(note)) + note
+}

@@ -1,0 +1,174 @@
+package docker
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/fileowner"
+	"github.com/pacelinehq/paceline/scaling/driver"
+)
+
+// runAs is the user of a container.
+type runAs struct {
+	// user is what the engine is told; empty for the image's.
+	user string
+	// mayBeRoot says that the node's owner allows root for this container.
+	mayBeRoot bool
+	// isReplaced says that the node has chosen the user, in the place of the image's.
+	isReplaced bool
+	// note is the [driver.Status.UserNote].
+	note string
+}
+
+// rootCapabilities are what an image needs that begins as root and then changes its user.
+var rootCapabilities = []string{"CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "NET_BIND_SERVICE", "SETGID", "SETUID"}
+
+// trustedCapabilities are those of Docker's defaults that sshd and setpriv need. The rest of them makes devices, sets
+// file capabilities and forges packets.
+var trustedCapabilities = []string{"AUDIT_WRITE", "FSETID", "SETPCAP", "SYS_CHROOT"}
+
+func (d *Driver) allowsRoot() bool { return d.cfg.User == "" || d.cfg.TrustsDeployers }
+
+func settingsOf(s driver.Spec) fsm.Container { return valueOf(s.Container) }
+
+func (i image) user() string {
+	if i.Config == nil {
+		return ""
+	}
+	return i.Config.User
+}
+
+// chooseUser decides whom a container runs as. Where root is not allowed, the engine gets a number, so that
+// no file of the image can make it root.
+func (d *Driver) chooseUser(ctx context.Context, s driver.Spec, img image) (runAs, error) {
+	asked := settingsOf(s).User
+	switch {
+	case asked == "" && !s.ImageUser && d.cfg.User != "":
+		return nodeUserInPlaceOf(img.user(), d.nodeUser(s)), nil
+	case d.allowsRoot():
+		return runAs{user: asked, mayBeRoot: true}, nil
+	}
+
+	name, group, hasGroup := strings.Cut(cmp.Or(asked, img.user()), ":")
+	uid, err := d.lookUpUser(ctx, img, name)
+	switch {
+	case err != nil:
+		return runAs{}, err
+	case uid != 0 && hasGroup:
+		return runAs{user: strconv.Itoa(uid) + ":" + group}, nil
+	case uid != 0:
+		return runAs{user: strconv.Itoa(uid)}, nil // the engine adds the image's groups
+	case asked != "":
+		return runAs{}, d.errRoot(asked)
+	}
+
+	user := cmp.Or(ownerOfData(s.Mounts.Volumes), d.nodeUser(s))
+	note := fmt.Sprintf("it ran as %s instead of root, which needs a node with --trust-deployers", user)
+	return runAs{user: user, isReplaced: true, note: note}, nil
+}
+
+func (d *Driver) errRoot(user string) error {
+	return fsm.Errorf(fsm.Forbidden, "user", user, "is root, which node %s does not allow in containers; start the node with --trust-deployers", d.cfg.Node)
+}
+
+// nodeUser is the "uid:gid" that the node gives a container.
+func (d *Driver) nodeUser(s driver.Spec) string {
+	if len(s.Mounts.Volumes) > 0 {
+		return d.volumeUser()
+	}
+	return d.cfg.User
+}
+
+// nodeUserInPlaceOf is the user of a group that does not keep its image's.
+func nodeUserInPlaceOf(imageUser, nodeUser string) runAs {
+	note := fmt.Sprintf("it ran as %s instead of its image's user; set that with --user %.32q", nodeUser, imageUser)
+	if imageUser == "" || (fsm.Container{User: imageUser}).AsksForRoot() {
+		note = fmt.Sprintf("it ran as %s instead of root, which needs --user root and a node with --trust-deployers", nodeUser)
+	}
+	return runAs{user: nodeUser, isReplaced: true, note: note}
+}
+
+// ownerOfData returns the "uid:gid" of the first volume that has files and is not root's, or "". A move keeps owners,
+// so the data may be that of another node's user.
+func ownerOfData(volumes []driver.Volume) string {
+	for _, v := range volumes {
+		info, err := os.Stat(v.Dir)
+		if err != nil || v.IsEmpty() {
+			continue
+		}
+		if uid, gid, known := fileowner.Of(info); known && uid > 0 {
+			return fmt.Sprintf("%d:%d", uid, gid)
+		}
+	}
+	return ""
+}
+
+// lookUpUser returns the UID for which a name or a number stands in an image.
+func (d *Driver) lookUpUser(ctx context.Context, img image, name string) (int, error) {
+	if name == "" || name == "root" {
+		return 0, nil
+	}
+	if uid, isNumber := parseID(name); isNumber {
+		return uid, nil
+	}
+
+	o, err := d.lookUpName(ctx, img, name)
+	return o.uid, err
+}
+
+// lookUpName returns a user of an image's /etc/passwd.
+func (d *Driver) lookUpName(ctx context.Context, img image, name string) (owner, error) {
+	var passwd []byte
+	err := d.withScratch(ctx, img, nil, func(c *container) (err error) {
+		passwd, err = c.readFile(ctx, "/etc/passwd")
+		return err
+	})
+	if err != nil && !isNotFound(err) {
+		return owner{}, err
+	}
+
+	o, found := findUser(passwd, name)
+	if !found {
+		return owner{}, fsm.Errorf(fsm.Invalid, "container", "", "cannot start: the image's /etc/passwd has no user %.64q; set a UID with --user", name)
+	}
+	return o, nil
+}
+
+// parseID accepts only plain digits, of a number that every engine takes as it is.
+func parseID(text string) (id int, ok bool) {
+	n, err := strconv.ParseUint(text, 10, 31)
+	return int(n), err == nil
+}
+
+// findUser returns the first entry of a name in a passwd file.
+func findUser(passwd []byte, name string) (o owner, found bool) {
+	for line := range strings.Lines(string(passwd)) {
+		fields := strings.Split(strings.TrimSpace(line), ":")
+		if len(fields) > 3 && fields[0] == name {
+			o.uid, found = parseID(fields[2])
+			o.gid, _ = parseID(fields[3])
+			return o, found
+		}
+	}
+	return owner{}, false
+}
+
+// capabilities returns those that a container keeps.
+func (d *Driver) capabilities(s driver.Spec, who runAs) []string {
+	hasOwnUser := s.ImageUser || settingsOf(s).User != ""
+	switch {
+	case who.mayBeRoot && hasOwnUser && d.cfg.TrustsDeployers:
+		return slices.Concat(rootCapabilities, trustedCapabilities)
+	case who.mayBeRoot:
+		return rootCapabilities
+	case hasOwnUser: // the kernel refuses to run a file that has this capability, such as Caddy, without it
+		return []string{"NET_BIND_SERVICE"}
+	}
+	return nil
+}
