@@ -30,6 +30,7 @@ func Main(version string, added ...*config.AddedServer) int {
 	resumer.Init()
 	node.InitProbe()
 	upgrade.InitLauncher()
+	node.InitVolumeHelper()
 
 	ctx, args := context.Background(), os.Args[1:]
 	// Nodes start many samples: they skip the making of the command tree.

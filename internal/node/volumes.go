@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/volume"
+	"github.com/pacelinehq/paceline/scaling/driver/docker"
 )
 
 func (n *Node) volumesDir() string {
@@ -22,7 +24,7 @@ func (n *Node) volumesDir() string {
 func (n *Node) newVolumes() error {
 	cfg := volume.Config{
 		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: n.view(), Store: volume.NewStore(n.volumesDir()),
-		Drivers: n.drivers, FreeBytes: freeBytesAt, Logger: n.log,
+		Drivers: n.drivers, FreeBytes: freeBytesAt, NeedsHelpers: os.Geteuid() != 0 && docker.CanRunHelpers(), Logger: n.log,
 	}
 	cfg.Prefetch = func(ctx context.Context, group string, r fsm.Release) error {
 		return n.agent.Prefetch(ctx, group, r) // the agent is made later

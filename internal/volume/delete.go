@@ -40,7 +40,7 @@ func (m *Manager) deletion(id Identity) step {
 			return err
 		}
 
-		if err := m.deleteCopy(id); err != nil {
+		if err := m.deleteCopy(ctx, id); err != nil {
 			return err
 		}
 
@@ -51,7 +51,7 @@ func (m *Manager) deletion(id Identity) step {
 }
 
 // deleteCopy spares a held directory if the user may have meant another disk. The state forgets it all the same, so it can be adopted.
-func (m *Manager) deleteCopy(id Identity) error {
+func (m *Manager) deleteCopy(ctx context.Context, id Identity) error {
 	dir, err := m.store.describe(id)
 	if err != nil {
 		return err
@@ -62,7 +62,7 @@ func (m *Manager) deleteCopy(id Identity) error {
 		return nil
 	}
 
-	if err := m.store.Delete(id); err != nil {
+	if err := m.deleteDirectory(ctx, id); err != nil {
 		return err
 	}
 	m.log.Info("deleted a copy of a volume", "volume", id.Title(), "directory", m.store.dirOf(id))

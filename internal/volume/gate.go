@@ -86,6 +86,8 @@ func (m *Manager) admit(ctx context.Context, row *fsm.Instance, t *fsm.Template)
 	}
 	slices.Sort(drivers)
 
+	m.ListClosed(ctx, ids...)
+
 	// The drivers may have taken seconds.
 	confirmed, err := m.mountedBy(row, t)
 	if err != nil {
@@ -98,6 +100,9 @@ func (m *Manager) admit(ctx context.Context, row *fsm.Instance, t *fsm.Template)
 	mounts, err := m.mount(row.Group, ids, t, slices.Compact(drivers))
 	if err != nil {
 		return mounts, errLasting{fmt.Errorf("cannot mount the volumes of group %s: %w", row.Group, err)}
+	}
+	for k, id := range ids {
+		m.describeContent(&mounts.Volumes[k], id, len(users) == 0)
 	}
 	return mounts, nil
 }

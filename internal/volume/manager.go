@@ -36,7 +36,9 @@ type Config struct {
 	Survey func(ctx context.Context) []client.NodeVolumes
 	// FreeBytes returns the free space on the file system of a directory. It may be nil.
 	FreeBytes func(dir string) (int64, error)
-	Logger    *slog.Logger
+	// NeedsHelpers says that this process may not read the files of other users, so that containers have to copy them.
+	NeedsHelpers bool
+	Logger       *slog.Logger
 }
 
 // Manager makes the directories of a node follow the state, and lets instances use them. It has
@@ -54,6 +56,7 @@ type Manager struct {
 	sizes             sizes
 	pauseGates        pauseGates
 	unconfinedWarning sync.Once
+	socketCleanup     sync.Once
 	// inherited has the sets of the first trusted state, by group. The first pass writes it, before any task starts.
 	inherited map[string]*fsm.VolumeSet
 	hasPassed atomic.Bool

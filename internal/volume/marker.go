@@ -51,6 +51,8 @@ type marker struct {
 	Attempt int `json:"attempt,omitempty"`
 	// Used is set once the data directory has been seen with a file in it.
 	Used bool `json:"used,omitempty"`
+	// Filled is set once a driver has given it its first files, which may be none.
+	Filled bool `json:"filled,omitempty"`
 	// EmptiedInUse is set once it has been seen empty again while an instance could write to it. Files then prove nothing.
 	EmptiedInUse bool `json:"emptiedInUse,omitempty"`
 	// Drivers may have instances on the directory.

@@ -14,7 +14,7 @@ func (m *Manager) Collect(out chan<- prometheus.Metric) {
 		for _, v := range vs.Volumes {
 			u := m.sizes.usageOf(IdentityOf(group, v))
 			if u != nil && vs.Node == m.cfg.Node {
-				out <- prometheus.MustNewConstMetric(volumeBytes, prometheus.GaugeValue, float64(u.bytes), group, v.Name)
+				out <- prometheus.MustNewConstMetric(volumeBytes, prometheus.GaugeValue, float64(u.Bytes), group, v.Name)
 			}
 		}
 	}

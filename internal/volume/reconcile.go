@@ -121,7 +121,7 @@ func (m *Manager) checkVolumes(s *fsm.State, vs *fsm.VolumeSet, tasks map[string
 		if err != nil {
 			report.Problem = err.Error()
 		} else {
-			m.measureIfOld(id, measureEvery)
+			m.measureIfOld(id, m.measureAge(id))
 		}
 
 		wasMissing := v.State == fsm.VolumeMissing

@@ -30,8 +30,8 @@ var errTooLarge = errors.New("too many files to measure")
 
 // usage is the outcome of a measurement.
 type usage struct {
-	bytes      int64
-	modifiedAt time.Time
+	Bytes      int64
+	ModifiedAt time.Time
 	files      int
 }
 
@@ -73,16 +73,16 @@ func (m *Manager) measureIfOld(id Identity, age time.Duration) <-chan struct{} {
 	}
 
 	z.last[id] = next
-	m.work.Go(func() { z.measure(m.life, m.store.DataDir(id), next) })
+	m.work.Go(func() { z.measure(func() (*usage, error) { return m.measureVolume(m.life, id) }, next) })
 	return next.done
 }
 
-func (z *sizes) measure(ctx context.Context, dir string, into *measurement) {
+func (z *sizes) measure(measure func() (*usage, error), into *measurement) {
 	defer close(into.done)
 
 	z.turn <- struct{}{}
 	began := time.Now()
-	u, err := measureDir(ctx, dir)
+	u, err := measure()
 	<-z.turn
 
 	z.mu.Lock()
@@ -172,8 +172,8 @@ func (u *usage) addDir(ctx context.Context, root *os.Root, name string, depth in
 
 func (u *usage) add(info fs.FileInfo) {
 	u.files++
-	u.bytes += diskSpace(info)
-	if info.ModTime().After(u.modifiedAt) {
-		u.modifiedAt = info.ModTime()
+	u.Bytes += diskSpace(info)
+	if info.ModTime().After(u.ModifiedAt) {
+		u.ModifiedAt = info.ModTime()
 	}
 }

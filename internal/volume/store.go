@@ -37,7 +37,8 @@ type Store struct {
 	// emptiedInUse repeats that field of the markers, which a full disk may keep from being written.
 	emptiedInUse map[Identity]bool
 	// filling has the directories that a restore writes to. Its temporary files do not count as data.
-	filling map[Identity]bool
+	filling  map[Identity]bool
+	listings listings
 }
 
 // NewStore returns the store in a directory with an absolute path. The directory is created with the first volume.
@@ -214,7 +215,7 @@ func (s *Store) Check(id Identity) error {
 		return fmt.Errorf("directory %s does not exist", s.DataDir(id))
 	case s.wasEmptiedInUse(m):
 		return errEmptiedInUse
-	case errors.Is(err, fs.ErrPermission): // it belongs to a container's user, and this node is not root
+	case errors.Is(err, fs.ErrPermission): // it belongs to a container's user, and no helper has looked since it changed
 		return nil
 	case err != nil:
 		return err
@@ -263,13 +264,27 @@ func (s *Store) Delete(id Identity) error {
 	delete(s.emptiedInUse, id)
 	s.mu.Unlock()
 
-	if err := removeTree(s.DataDir(id)); err != nil {
+	s.forgetListing(id)
+	if err := s.removeDirectories(id); errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("%w: %w", errClosed, err)
+	} else if err != nil {
 		return err
 	}
 	if err := os.RemoveAll(s.dirOf(id)); err != nil {
 		return err
 	}
 	return durable.SyncDir(s.root)
+}
+
+// removeDirectories removes the data, and the directories beside it.
+func (s *Store) removeDirectories(id Identity) error {
+	entries, err := os.ReadDir(s.dirOf(id))
+	for _, e := range entries {
+		if e.IsDir() {
+			err = errors.Join(err, removeTree(filepath.Join(s.dirOf(id), e.Name())))
+		}
+	}
+	return err
 }
 
 func (s *Store) errState(m marker) error {
@@ -300,7 +315,17 @@ func (s *Store) syncNames(id Identity) error {
 
 // hasFiles reports whether a data directory has anything besides what an empty file system has.
 func (s *Store) hasFiles(id Identity) (bool, error) {
-	dir, err := os.Open(s.DataDir(id))
+	hasFiles, err := dirHasFiles(s.DataDir(id))
+	if errors.Is(err, fs.ErrPermission) {
+		if hasFiles, isKnown := s.listed(id); isKnown {
+			return hasFiles, nil
+		}
+	}
+	return hasFiles, err
+}
+
+func dirHasFiles(path string) (bool, error) {
+	dir, err := os.Open(path)
 	if err != nil {
 		return false, err
 	}

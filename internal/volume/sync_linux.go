@@ -10,10 +10,15 @@ import (
 
 // sync syncs the file system of a volume, which needs no permission for its files.
 func (s *Store) sync(id Identity) error {
-	dir, err := os.Open(s.DataDir(id))
+	err := syncFileSystem(s.DataDir(id))
 	if errors.Is(err, fs.ErrPermission) { // it belongs to a container's user
-		dir, err = os.Open(s.dirOf(id))
+		return syncFileSystem(s.dirOf(id))
 	}
+	return err
+}
+
+func syncFileSystem(path string) error {
+	dir, err := os.Open(path)
 	if err != nil {
 		return err
 	}

@@ -5,3 +5,5 @@ package volume
 import "errors"
 
 func (s *Store) sync(Identity) error { return errors.ErrUnsupported }
+
+func syncFileSystem(string) error { return errors.ErrUnsupported }

@@ -68,7 +68,7 @@ func (m *Manager) viewOf(d Directory) client.VolumeDirectory {
 
 	u := m.sizes.usageOf(d.Identity)
 	if u != nil {
-		view.Bytes, view.ModifiedAt = new(u.bytes), u.modifiedAt.UTC()
+		view.Bytes, view.ModifiedAt = new(u.Bytes), u.ModifiedAt.UTC()
 	}
 	return view
 }

@@ -66,18 +66,9 @@ func (j *job) check() error {
 	return nil
 }
 
-func (j *job) trees(st *fsm.State) (trees []volumecopy.Tree) {
-	volumes := j.service.cfg.Volumes
-	for _, id := range j.Volumes {
-		tree := volumecopy.Tree{Name: id.Name, Dir: volumes.Store().DataDir(id)}
-
-		_, v, _ := st.LookupVolume(id.Group, id.Name) // checkState has found it
-		if uid, gid, isKnown := volumes.InstanceOwner(volume.DriverOf(v)); isKnown {
-			tree.InstanceOwner = &volumecopy.Owner{UID: uint32(uid), GID: uint32(gid)}
-		}
-		trees = append(trees, tree)
-	}
-	return trees
+func (j *job) copier(st *fsm.State) volume.Copier {
+	vs, _ := st.VolumeSets.Get(j.Group) // checkState has found it
+	return j.service.cfg.Volumes.CopierOf(vs)
 }
 
 func (j *job) save(w io.Writer) (result, error) {
@@ -88,8 +79,8 @@ func (j *job) save(w io.Writer) (result, error) {
 
 	g, _ := st.Groups.Get(j.Group)
 	limit := g.Backup.MaxPauseOrDefault()
-	saved, err := volumecopy.Save(j.ctx, w, volumecopy.SaveConfig{
-		Trees: j.trees(st), SpoolDir: j.service.cfg.Volumes.Store().Root(), Progress: j.queue.noteProgress,
+	saved, err := j.copier(st).Save(j.ctx, w, j.Volumes, volumecopy.SaveConfig{
+		Progress:   j.queue.noteProgress,
 		PauseLimit: limit, Pause: func(ctx context.Context) (func() error, error) { return j.pause(ctx, limit) },
 	})
 
@@ -158,15 +149,6 @@ func (j *job) restore() (res result, err error) {
 		return res, err
 	}
 
-	trees := j.trees(st)
-	target := func(name string) (volumecopy.Tree, error) {
-		k := slices.IndexFunc(trees, func(t volumecopy.Tree) bool { return t.Name == name })
-		if k < 0 {
-			return volumecopy.Tree{Name: name}, nil // it is skipped
-		}
-		return trees[k], nil
-	}
-
 	var mu sync.Mutex
 	tolerate := func(problem error) { // data without an owner is better than none
 		mu.Lock()
@@ -176,6 +158,6 @@ func (j *job) restore() (res result, err error) {
 		res.FirstDropped = cmp.Or(res.FirstDropped, problem.Error())
 	}
 
-	_, err = volumecopy.Extract(j.ctx, j.input, volumecopy.ExtractConfig{Tree: target, Tolerate: tolerate, Progress: j.queue.noteProgress})
+	err = j.copier(st).Extract(j.ctx, j.input, j.Volumes, volumecopy.ExtractConfig{Tolerate: tolerate, Progress: j.queue.noteProgress})
 	return res, err
 }

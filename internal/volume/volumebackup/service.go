@@ -29,7 +29,7 @@ type Volumes interface {
 	Trusted() (*fsm.State, bool)
 	Pause(ctx context.Context, group string, limit time.Duration) (resume func() error, err error)
 	LockToFill(ctx context.Context, id volume.Identity) (unlock func(), err error)
-	InstanceOwner(driver string) (uid, gid int, ok bool)
+	CopierOf(vs *fsm.VolumeSet) volume.Copier
 }
 
 // Config is what a [Service] needs.

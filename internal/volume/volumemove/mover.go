@@ -33,7 +33,8 @@ type Volumes interface {
 	LockIdle(ctx context.Context, group string) (unlock func(), err error)
 	LockDirectory(ctx context.Context, id volume.Identity) (unlock func(), err error)
 	Prefetch(ctx context.Context, group string, r fsm.Release) error
-	InstanceOwner(driver string) (uid, gid int, ok bool)
+	CopierOf(vs *fsm.VolumeSet) volume.Copier
+	ListClosed(ctx context.Context, ids ...volume.Identity)
 	SetProgress(group string, p client.VolumeProgress)
 }
 

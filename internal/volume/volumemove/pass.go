@@ -53,11 +53,14 @@ func (t *target) pass(ctx context.Context) (time.Duration, error) {
 func (t *target) optionsFor(in *incoming, ready readiness) volumecopy.PassOptions {
 	options := volumecopy.PassOptions{Final: t.header.Final}
 
-	v, _ := t.mover.lookup(t.header.MoveAttempt).Volume(in.id.Name) // without it the attempt is over
+	vs := t.mover.lookup(t.header.MoveAttempt)
 	from, hasFrom := ready.Owners[in.id.Name]
-	to, hasTo := t.mover.instanceOwner(v)
-	if hasFrom && hasTo {
-		options.From, options.To = from, to
+	if vs == nil || !hasFrom { // without the set, the attempt is over
+		return options
+	}
+
+	if to := t.mover.cfg.Volumes.CopierOf(vs).InstanceOwner(in.id.Name); to != nil {
+		options.From, options.To = from, *to
 	}
 	return options
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/volume"
 	"github.com/pacelinehq/paceline/internal/volume/volumecopy"
 )
 
@@ -60,10 +59,4 @@ func parseRequest(request []byte) (h header, payload []byte, err error) {
 		return h, nil, fsm.Errorf(fsm.Internal, "", "", "a request of a volume move is malformed")
 	}
 	return h, payload, nil
-}
-
-// instanceOwner returns the user as which this node runs the instances of a volume, if the node decides that.
-func (m *Mover) instanceOwner(v fsm.Volume) (volumecopy.Owner, bool) {
-	uid, gid, known := m.cfg.Volumes.InstanceOwner(volume.DriverOf(v))
-	return volumecopy.Owner{UID: uint32(uid), GID: uint32(gid)}, known
 }

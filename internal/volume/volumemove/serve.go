@@ -58,15 +58,20 @@ func (m *Mover) serveBegin(ctx context.Context, request []byte) ([]byte, error) 
 
 	r := readiness{Ready: true, Owners: map[string]volumecopy.Owner{}}
 	for _, v := range vs.Volumes {
-		err := m.cfg.Volumes.Store().Check(volume.IdentityOf(vs.Group, v))
+		id := volume.IdentityOf(vs.Group, v)
+		if h.Final {
+			m.cfg.Volumes.ListClosed(ctx, id)
+		}
+
+		err := m.cfg.Volumes.Store().Check(id)
 		if shortage.Is(err) {
 			return nil, fsm.Errorf(fsm.Unavailable, "", "", "volume %s cannot be checked on node %s: %v", vs.Title(v.Name), m.cfg.Node, err)
 		}
 		if err != nil {
 			return nil, fsm.Errorf(fsm.Invalid, "", "", "volume %s cannot be used on node %s: %v", vs.Title(v.Name), m.cfg.Node, err)
 		}
-		if owner, known := m.instanceOwner(v); known {
-			r.Owners[v.Name] = owner
+		if owner := m.cfg.Volumes.CopierOf(vs).InstanceOwner(v.Name); owner != nil {
+			r.Owners[v.Name] = *owner
 		}
 	}
 	return json.Marshal(r)

@@ -10,7 +10,6 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/volume"
-	"github.com/pacelinehq/paceline/internal/volume/volumecopy"
 )
 
 // How long the source keeps its instance stopped.
@@ -31,7 +30,7 @@ type source struct {
 	mover *Mover
 	id    moveID
 	// senders are by the name of a volume.
-	senders map[string]*volumecopy.Sender
+	senders map[string]volume.Sender
 	// becameIdle fires when idleAttempt is set.
 	becameIdle async.Signal
 
@@ -42,9 +41,9 @@ type source struct {
 }
 
 func newSource(m *Mover, id moveID, vs *fsm.VolumeSet) *source {
-	s := &source{mover: m, id: id, senders: map[string]*volumecopy.Sender{}}
+	s := &source{mover: m, id: id, senders: map[string]volume.Sender{}}
 	for _, v := range vs.Volumes {
-		s.senders[v.Name] = volumecopy.NewSender(m.cfg.Volumes.Store().DataDir(volume.IdentityOf(vs.Group, v)))
+		s.senders[v.Name] = m.cfg.Volumes.CopierOf(vs).NewSender(volume.IdentityOf(vs.Group, v))
 	}
 	return s
 }

@@ -49,7 +49,7 @@ type target struct {
 // incoming is one volume of a move. Its receiver outlives attempts, and so knows what is unchanged.
 type incoming struct {
 	id       volume.Identity
-	receiver *volumecopy.Receiver
+	receiver *volume.Receiver
 }
 
 func newTarget(m *Mover, id moveID, vs *fsm.VolumeSet) *target {
@@ -63,9 +63,7 @@ func newTarget(m *Mover, id moveID, vs *fsm.VolumeSet) *target {
 			h.Volume = v.Name
 			return m.call(ctx, t.from, methodCopy, h, request)
 		}
-		in.receiver = volumecopy.NewReceiver(volumecopy.Config{
-			Dir: m.cfg.Volumes.Store().DataDir(in.id), Call: call, Free: m.cfg.Free, Progress: t.progress.add,
-		})
+		in.receiver = m.cfg.Volumes.CopierOf(vs).NewReceiver(in.id, volumecopy.Config{Call: call, Free: m.cfg.Free, Progress: t.progress.add})
 		t.volumes = append(t.volumes, in)
 	}
 	return t
@@ -79,6 +77,7 @@ func (t *target) run(ctx context.Context) {
 			return
 		}
 		defer unlock()
+		defer in.receiver.Close()
 	}
 
 	t.mover.eachAttempt(ctx, t.id, t.runAttempt)
