@@ -49,6 +49,7 @@ func planDescriptions(c *call) error {
 	}
 
 	c.inspectPlannedImages(plan)
+	c.noteUnlaunchable(plan)
 	return c.json(http.StatusOK, b.withNotes(plan))
 }
 

@@ -71,5 +71,6 @@ func planDeploy(c *call) error {
 	}
 
 	c.inspectPlannedImages(plan)
+	c.noteUnlaunchable(plan)
 	return c.json(http.StatusOK, plan)
 }

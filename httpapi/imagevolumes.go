@@ -19,6 +19,12 @@ type ImageInspector interface {
 	ImageVolumes(ctx context.Context, group string, t *fsm.Template) (paths []string, known bool)
 }
 
+// HealthCheckInspector is an [ImageInspector] that can also find an image's HEALTHCHECK.
+type HealthCheckInspector interface {
+	// ImageHasHealthCheck reports whether the image that a group runs with a template is known to have one.
+	ImageHasHealthCheck(ctx context.Context, group string, t *fsm.Template) bool
+}
+
 func groupImage(c *call) error {
 	s, g, err := stateWith(c, c.group)
 	if err != nil {
@@ -76,6 +82,11 @@ func (c *call) inspectImage(ctx context.Context, group string, t *fsm.Template) 
 		if !slices.ContainsFunc(t.Volumes, func(m fsm.VolumeMount) bool { return m.Path == path }) {
 			report.UnmountedVolumes = append(report.UnmountedVolumes, path)
 		}
+	}
+
+	checks, canInspect := images.(HealthCheckInspector)
+	if known && canInspect && t.HealthCheck == nil && !t.ContainerOrDefault().ImageDefaults {
+		report.IgnoredHealthCheck = checks.ImageHasHealthCheck(ctx, group, t)
 	}
 	return report
 }

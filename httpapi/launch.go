@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -8,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/deploy/permit"
 	"github.com/pacelinehq/paceline/internal/node/placement"
 )
 
@@ -71,10 +73,10 @@ func (c *call) draftLaunch(s *fsm.State, req client.LaunchRequest) (fsm.LaunchOn
 	if err := s.CheckLevel(cmd); err != nil {
 		return cmd, err
 	}
-	if err := c.checkLoaders(req.Environment); err != nil {
-		return cmd, err
-	}
 	g, t, err := cmd.Check(s)
+	if t != nil && t.Driver != fsm.DriverDocker { // a container's deployer chooses its command anyway
+		err = cmp.Or(c.checkLoaders(req.Environment), err)
+	}
 	if err != nil {
 		return cmd, err
 	}
@@ -90,7 +92,7 @@ func (c *call) draftLaunch(s *fsm.State, req client.LaunchRequest) (fsm.LaunchOn
 
 // checkLoaders refuses extra variables that make programs load code, unless this node allows them.
 func (c *call) checkLoaders(environment map[string]string) error {
-	isAllowed := func(name string) bool { return slices.Contains(c.s.cfg.AllowEnv, name) }
+	isAllowed := func(name string) bool { return permit.AllowsVariable(c.s.cfg.AllowEnv, name) }
 	refused := slices.DeleteFunc(fsm.Loaders(environment), isAllowed)
 	if len(refused) == 0 {
 		return nil

@@ -28,6 +28,7 @@ func inheritTemplate(c *call, s *fsm.State, newest *fsm.Template, sent map[strin
 	if deploy.DriverOf(sent) != base.Driver {
 		delete(row, "artifact")
 		delete(row, "registrySecret")
+		delete(row, "container")
 		networking, _ := row["networking"].(map[string]any)
 		delete(networking, "containerPort")
 	}

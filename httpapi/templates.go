@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/deploy"
+	"github.com/pacelinehq/paceline/internal/deploy/permit"
 )
 
 var templateAPI = kindAPI{
@@ -170,7 +170,7 @@ func (c *call) judgeLoaders(cmd *fsm.PutTemplate) error {
 		return err
 	}
 	for _, name := range loaders {
-		if slices.Contains(c.s.cfg.AllowEnv, name) {
+		if permit.AllowsVariable(c.s.cfg.AllowEnv, name) {
 			cmd.Template.AllowedEnv = append(cmd.Template.AllowedEnv, name)
 		} else {
 			cmd.RefusedEnv = append(cmd.RefusedEnv, name)

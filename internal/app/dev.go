@@ -41,6 +41,7 @@ type devOptions struct {
 	version   string
 	allow     []string
 	docker    bool
+	trust     bool
 	verbose   bool
 	portable  bool
 
@@ -88,6 +89,7 @@ On Linux, node pools work too: their machines are agents on this machine, which 
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "directory to store the data in (default: a temporary directory)")
 	cmd.Flags().StringVar(&o.backupDir, "backup-dir", "", "directory in which backup schedules may write; it is created if it does not exist")
 	cmd.Flags().StringSliceVar(&o.allow, "allow", nil, "executable that templates may run (repeatable)")
+	cmd.Flags().BoolVar(&o.trust, "trust-deployers", false, "also allow root in containers, and code-loading variables")
 	cmd.Flags().BoolVar(&o.docker, "docker", false, "allow any container image on the local Docker engine; unless you are root, this disables the process driver")
 	cmd.Flags().BoolVar(&o.portable, "portable-driver", false, config.PortableDriverUsage)
 	cmd.Flags().BoolVarP(&o.verbose, "verbose", "v", false, "show the nodes' info logs as well as warnings")
@@ -242,7 +244,7 @@ func startDev(ctx context.Context, o devOptions, dir string) ([]*node.Node, erro
 			Name: fmt.Sprintf("n%d", i+1), Zone: string(rune('a' + i%3)),
 			DataDir: filepath.Join(dir, fmt.Sprintf("n%d", i+1)), PortBase: base,
 			TrafficAddr:     fmt.Sprintf("127.0.0.1:%d", o.base+config.TrafficPort+i),
-			BootstrapExpect: min(o.nodes, 5), Join: slices.Clone(joins), Allow: o.allow, AllowArtifacts: true,
+			BootstrapExpect: min(o.nodes, 5), Join: slices.Clone(joins), Allow: o.allow, AllowArtifacts: true, TrustDeployers: o.trust,
 			InstancePorts:  fmt.Sprintf("%d-%d", 20000+i*1000, 20999+i*1000),
 			InternalAddr:   devInternalAddr(i),
 			ClusterKeyFile: key, OpenAPI: "on", Logger: log, Version: o.version,

@@ -101,6 +101,7 @@ func (t Template) dropProgram(row map[string]any) {
 	delete(row, "driver")
 	delete(row, "command")
 	delete(row, "args")
+	delete(row, "container")
 	networking, _ := row["networking"].(map[string]any)
 	delete(networking, "containerPort")
 }
@@ -171,6 +172,9 @@ func (t Template) DropDefaults(next *fsm.Template) {
 	}
 	next.Stop = nilIfStillUnset(base.Stop, next.Stop)
 	next.Networking = nilIfStillUnset(base.Networking, next.Networking)
+	if raw, _ := json.Marshal(next.Container); base.Container == nil && string(raw) == "{}" {
+		next.Container = nil
+	}
 }
 
 // nilIfStillUnset returns after, or nil if it is empty and there was nothing before.

@@ -84,6 +84,7 @@ var rules = []Rule{
 	{"group_held", problem, client.ProblemGroup, groupHeld},
 	{"volume_mounts_differ", problem, client.ProblemGroup, volumeMountsDiffer},
 	{"artifact_lost", problem, client.ProblemGroup, artifactLost},
+	{"group_unlaunchable", problem, client.ProblemGroup, groupUnlaunchable},
 	{"rollout_stuck", problem, client.ProblemGroup, rolloutStuck},
 	{"secret_rolled_back", problem, client.ProblemGroup, secretRolledBack},
 	{"metric_missing", problem, client.ProblemGroup, metricMissing},

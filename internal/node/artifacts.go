@@ -17,7 +17,7 @@ func (n *Node) newArtifacts() error {
 	}
 	n.artifacts = artifact.Open(artifact.Config{
 		Node: n.cfg.Name, Cluster: n.cluster, Dir: filepath.Join(n.cfg.DataDir, "artifacts"), Unpacked: n.unpackedDir(),
-		Allow: n.cfg.AllowArtifacts, Free: n.freeBytes, Log: n.log,
+		Allow: n.cfg.AllowsArtifacts(), Free: n.freeBytes, Log: n.log,
 	})
 	n.cluster.WhileLeader("artifact keeper", n.artifacts.Lead)
 	return nil
@@ -37,7 +37,7 @@ func (n *Node) agentArtifacts() agent.Artifacts {
 
 // artifactPlatform is what the node's row says about uploaded programs. Older nodes would drop it.
 func (n *Node) artifactPlatform(s *fsm.State) string {
-	if !n.cfg.AllowArtifacts || s.Level() < fsm.LevelDeployments {
+	if !n.cfg.AllowsArtifacts() || s.Level() < fsm.LevelDeployments {
 		return ""
 	}
 	return runtime.GOOS + "/" + runtime.GOARCH
@@ -48,7 +48,7 @@ func (n *Node) exposedKeys() (doors []string) {
 	c := &n.cfg
 	for _, each := range n.drivers {
 		d, can := each.(interface{ Exposes(file string) bool })
-		if !can || !c.AllowArtifacts || c.ExposesDockerSocket() { // in the last case the node starts no processes
+		if !can || !c.AllowsArtifacts() || c.ExposesDockerSocket() { // in the last case the node starts no processes
 			continue
 		}
 		if d.Exposes(c.DataDir) {

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/remote"
 	"github.com/pacelinehq/paceline/scaling/driver/docker"
 )
 
@@ -21,7 +22,8 @@ func (n *Node) addDockerDriver() error {
 	}
 	cfg := docker.Config{
 		Socket: c.Socket, Dir: dir, Node: n.cfg.Name,
-		Images: c.Images, Networks: c.Networks, Host: n.cfg.InstanceHost(), Logger: n.log,
+		Images: n.cfg.Allows().Images, Networks: c.Networks, TrustsDeployers: n.cfg.TrustDeployers,
+		Host: n.cfg.InstanceHost(), HostIsPublic: !n.cfg.PrivateInstances(), Logger: n.log,
 	}
 	uid, gid, err := n.cfg.User()
 	if err != nil {
@@ -30,7 +32,7 @@ func (n *Node) addDockerDriver() error {
 	if !c.AllowRoot {
 		cfg.User = fmt.Sprintf("%d:%d", uid, gid)
 	}
-	if !c.AllowRoot && n.cfg.InstanceUser == "" && os.Geteuid() != 0 { // it could not measure, move or delete another user's files
+	if !c.AllowRoot && n.cfg.InstanceUser == "" && os.Geteuid() != 0 { // it needs no helper for its own user's files
 		cfg.VolumeUser = fmt.Sprintf("%d:%d", os.Geteuid(), os.Getegid())
 	}
 	if cfg.PortMin, cfg.PortMax, err = n.cfg.PortRange(); err != nil {
@@ -42,24 +44,25 @@ func (n *Node) addDockerDriver() error {
 	}
 	n.drivers = append(n.drivers, d)
 	n.remote.images.Serve(d, n.cluster)
-	n.remote.images.ServeVolumes(func(ctx context.Context, image, artifact string) ([]string, error) {
-		return n.imageVolumes(ctx, d, image, artifact)
-	})
+	n.remote.images.ServeVolumes(inImageOrArtifact(n, d.ImageVolumes))
+	n.remote.images.ServeHealthChecks(inImageOrArtifact(n, d.ImageHasHealthCheck))
 	return nil
 }
 
-// imageVolumes returns the VOLUME paths of an image, or of the one in an artifact.
-func (n *Node) imageVolumes(ctx context.Context, d *docker.Driver, image, artifact string) ([]string, error) {
-	if artifact == "" {
-		return d.ImageVolumes(ctx, image, "")
-	}
-	if n.artifacts == nil {
-		return nil, fsm.Errorf(fsm.Unavailable, "node", n.cfg.Name, "does not store artifacts")
-	}
+// inImageOrArtifact makes a function that looks into an unpacked archive take the digest of an artifact.
+func inImageOrArtifact[T any](n *Node, inspect remote.Inspection[T]) remote.Inspection[T] {
+	return func(ctx context.Context, image, artifact string) (unknown T, _ error) {
+		if artifact == "" {
+			return inspect(ctx, image, "")
+		}
+		if n.artifacts == nil {
+			return unknown, fsm.Errorf(fsm.Unavailable, "node", n.cfg.Name, "does not store artifacts")
+		}
 
-	dir, err := n.artifacts.Dir(ctx, artifact)
-	if err != nil {
-		return nil, err
+		dir, err := n.artifacts.Dir(ctx, artifact)
+		if err != nil {
+			return unknown, err
+		}
+		return inspect(ctx, image, dir)
 	}
-	return d.ImageVolumes(ctx, image, dir)
 }

@@ -361,7 +361,7 @@ func (n *Node) newAPI() (err error) {
 		Volumes:     n.remote.volumes,
 		NodeMetrics: n.remote.metrics.Of,
 		AskToLeave:  n.cluster.AskToLeave,
-		AllowHosts:  n.cfg.AllowHosts, AllowEnv: n.cfg.AllowEnv, Images: n.remote.images, Fleet: fleet{n.cluster, n.remote.checks}, Logger: n.log,
+		AllowHosts:  n.cfg.AllowHosts, AllowEnv: n.cfg.Allows().Environment, Images: n.remote.images, Fleet: fleet{n.cluster, n.remote.checks}, Logger: n.log,
 	}
 	if n.trail != nil {
 		cfg.Audit = n.trail

@@ -60,13 +60,16 @@ func (n *Node) rowAt(s *fsm.State) fsm.Node {
 	if s.Level() < fsm.LevelOperations {
 		row.HTTP, row.HTTPS, row.PrivateInstances = "", "", nil
 	}
+	if s.Level() < fsm.LevelSafeguards {
+		row.Allows = nil
+	}
 	return row
 }
 
 // isComplete reports whether this process's registered row has the fields that depend on the feature level.
 func isComplete(registered *fsm.Node, wanted fsm.Node) bool {
 	return registered.ArtifactPlatform == wanted.ArtifactPlatform && registered.HTTP == wanted.HTTP && registered.HTTPS == wanted.HTTPS &&
-		(registered.PrivateInstances == nil) == (wanted.PrivateInstances == nil)
+		(registered.PrivateInstances == nil) == (wanted.PrivateInstances == nil) && (registered.Allows == nil) == (wanted.Allows == nil)
 }
 
 // register proposes the node's row. A newer process of the same name is the

@@ -82,9 +82,11 @@ type Config struct {
 	// Added are servers that the program adds to the node.
 	Added []*AddedServer
 
-	Allow           []string
-	AllowArtifacts  bool
-	AllowEnv        []string
+	Allow          []string
+	AllowArtifacts bool
+	AllowEnv       []string
+	// TrustDeployers adds to the allow flags; see [Config.Allows].
+	TrustDeployers  bool
 	InstanceUser    string
 	PortableDriver  bool
 	CPU             float64

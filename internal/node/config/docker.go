@@ -54,16 +54,17 @@ func (c *Docker) check(bad reportFunc) {
 }
 
 // ExposesDockerSocket reports whether processes that run as instances could open the engine's socket, which would make them root.
+// With --trust-deployers, an engine counts that the node does not use.
 func (c *Config) ExposesDockerSocket() bool {
-	if !c.Docker.On {
+	if !c.Docker.On && !c.TrustDeployers {
 		return false
 	}
 	uid, gid, _ := c.User() // Normalise checks it
 	if c.isOwnUser(uid) {
-		return true
+		return c.Docker.On || c.Docker.canOpenSocket()
 	}
 
-	info, err := os.Stat(c.Docker.Socket)
+	info, err := os.Stat(c.Docker.socketOrDefault())
 	if err != nil {
 		return false
 	}

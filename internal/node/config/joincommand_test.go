@@ -15,6 +15,7 @@ func TestJoinCommand(t *testing.T) {
 		"--data-dir /data --advertise auto --allow-public-instances --http-addr 127.0.0.1:8080 --https-addr :443": {
 			DataDir: "/data", HTTPAddr: "127.0.0.1:8080", HTTPSAddr: "192.0.2.1:443", InternalAddr: "127.0.0.2", AllowPublicInstances: true,
 		},
+		"--data-dir /data --advertise auto --trust-deployers":   {DataDir: "/data", TrustDeployers: true},
 		"--data-dir /data --advertise auto --https-addr on":     {DataDir: "/data", PeerAddr: "127.0.0.1:7701", HTTPSAddr: "127.0.0.1:7743"},
 		"--data-dir /data --advertise auto --shutdown-delay 3s": {DataDir: "/data", ShutdownDelay: 3 * time.Second},
 		"--data-dir /data --advertise auto --restart-grace 0s":  {DataDir: "/data", RestartGrace: new(time.Duration(0))},

@@ -29,6 +29,7 @@ const (
 	callImageLogin     = "image-login"
 	callImageLookup    = "image-lookup"
 	callImageVolumes   = "image-volumes"
+	callImageCheck     = "image-check"
 	callLogs           = "logs"
 	callMetrics        = "metrics"
 	callOutput         = "output"

@@ -21,45 +21,65 @@ type imageVolumesRequest struct {
 	Artifact string `json:"artifact,omitempty"`
 }
 
+// Inspection finds out something about an image, or about the one in an artifact.
+type Inspection[T any] func(ctx context.Context, image, artifact string) (T, error)
+
 // ServeVolumes responds with the VOLUME paths of an image or an archive. A node without an engine does not call it.
-func (i *Images) ServeVolumes(declared func(ctx context.Context, image, artifact string) ([]string, error)) {
-	handleJSON(i.cluster, callImageVolumes, func(ctx context.Context, req imageVolumesRequest) (any, error) {
-		return declared(ctx, req.Image, req.Artifact)
+func (i *Images) ServeVolumes(declared Inspection[[]string]) {
+	serveInspection(i, callImageVolumes, declared)
+}
+
+// ServeHealthChecks responds with whether an image or an archive has a HEALTHCHECK, likewise.
+func (i *Images) ServeHealthChecks(has Inspection[bool]) { serveInspection(i, callImageCheck, has) }
+
+func serveInspection[T any](i *Images, call string, inspect Inspection[T]) {
+	handleJSON(i.cluster, call, func(ctx context.Context, req imageVolumesRequest) (any, error) {
+		return inspect(ctx, req.Image, req.Artifact)
 	})
 }
 
 // ImageVolumes implements [httpapi.ImageInspector].
 func (i *Images) ImageVolumes(ctx context.Context, group string, t *fsm.Template) (paths []string, known bool) {
+	return inspectImage[[]string](ctx, i, callImageVolumes, group, t)
+}
+
+// ImageHasHealthCheck implements [httpapi.HealthCheckInspector].
+func (i *Images) ImageHasHealthCheck(ctx context.Context, group string, t *fsm.Template) bool {
+	has, _ := inspectImage[bool](ctx, i, callImageCheck, group, t)
+	return has
+}
+
+func inspectImage[T any](ctx context.Context, i *Images, call, group string, t *fsm.Template) (found T, known bool) {
 	request, _ := json.Marshal(imageVolumesRequest{Image: t.Image, Artifact: t.Artifact}) // strings always encode
 	if t.Artifact != "" {
-		return i.archiveVolumes(ctx, group, request)
+		return inspectArchive[T](ctx, i, call, group, request)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, imageVolumesTimeout)
 	defer cancel()
 
-	responses := gather[[]string](ctx, i.cluster, callImageVolumes, request)
+	responses := gather[T](ctx, i.cluster, call, request)
 	if len(responses) == 0 {
-		return nil, false
+		return found, false
 	}
 	return responses[slices.Min(slices.Collect(maps.Keys(responses)))], true
 }
 
-// archiveVolumes asks one node only, because it may have to fetch the archive.
-func (i *Images) archiveVolumes(ctx context.Context, group string, request []byte) (paths []string, known bool) {
+// inspectArchive asks one node only, because it may have to fetch the archive.
+func inspectArchive[T any](ctx context.Context, i *Images, call, group string, request []byte) (found T, known bool) {
 	node := nodeForArchive(i.cluster.State(), group)
 	if node == "" {
-		return nil, false
+		return found, false
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, archiveVolumesTimeout)
 	defer cancel()
 
-	response, err := i.cluster.Call(ctx, node, callImageVolumes, request)
+	response, err := i.cluster.Call(ctx, node, call, request)
 	if err == nil {
-		err = json.Unmarshal(response, &paths)
+		err = json.Unmarshal(response, &found)
 	}
-	return paths, err == nil
+	return found, err == nil
 }
 
 // nodeForArchive returns a node that can run archives, if possible one with an instance of a group, or "".
