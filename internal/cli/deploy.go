@@ -30,12 +30,14 @@ type deployment struct {
 	imageIsUnknown bool
 	// isDryRun says that nothing is uploaded or written.
 	isDryRun bool
+	build    *buildFlags
 }
 
 func deployCommand(a *app) *cobra.Command {
 	var cmd *cobra.Command
 	var ofTemplate *fields
 	var ofGroup fields
+	var build buildFlags
 	var reason *string
 	var detach, dryRun *bool
 	cmd = a.verb("deploy GROUP [PATH]", "Upload a program and roll it out, rolling back if it fails",
@@ -44,6 +46,7 @@ func deployCommand(a *app) *cobra.Command {
 			"paceline deploy web ./build/web --canary 5%,25%  # compare it with the old one first\n"+
 			"paceline deploy web ./build/web --dry-run        # show what would change\n"+
 			"paceline deploy web ./dist --command bin/web     # a directory, tar or tar.gz\n"+
+			"paceline deploy web . --build --route            # from a Dockerfile\n"+
 			"paceline deploy web ./build/web --host shop.example.com --https\n"+
 			"paceline deploy web --env COLOR=blue             # same program, new setting\n"+
 			"paceline deploy api ./build/api --internal       # reachable only from the cluster's machines\n"+
@@ -51,7 +54,7 @@ func deployCommand(a *app) *cobra.Command {
 			"paceline deploy db --image postgres:17 --volume data:/var/lib/postgresql/data --internal=5432/tcp\n"+
 			"paceline deploy web --env-file .env --check-host example.org --buffer-requests",
 		checked(cobra.RangeArgs(1, 2)), func(ctx context.Context, c *client.Client, args []string) error {
-			d := &deployment{app: a, c: c, name: args[0], template: document{}, group: document{}, isDryRun: *dryRun}
+			d := &deployment{app: a, c: c, name: args[0], template: document{}, group: document{}, isDryRun: *dryRun, build: &build}
 			if err := cmp.Or(ofTemplate.fill(cmd, d.template), ofGroup.fill(cmd, d.group)); err != nil {
 				return err
 			}
@@ -91,7 +94,8 @@ func deployCommand(a *app) *cobra.Command {
 		})
 	cmd.Long = `Upload a program, make it the next version of the group's template, and follow the rollout.
 
-PATH is an executable, a directory, a tar or tar.gz archive, or the output of "docker save". The program must
+PATH is an executable, a directory, a tar or tar.gz archive, or the output of "docker save". With --build, it is
+a directory with a Dockerfile, which your own docker command builds, also for --dry-run. The program must
 listen on $PORT. The template and group are created if they do not exist, with one instance unless --min is set.
 Settings that you do not specify keep their current values. Ctrl-C stops watching; the rollout continues.
 If launches fail, the last output of a failed instance is printed, with the values of its secrets masked
@@ -110,6 +114,7 @@ Exit codes: 0 the version is fully rolled out, 1 the rollout failed, 3 the rollo
 interrupted, 5 a newer deploy superseded it, 8 the version is rolled out but a certificate is missing.`
 	ofTemplate = templateFields(cmd)
 	_ = cmd.Flags().MarkHidden("artifact") // PATH says it
+	build.add(cmd)
 	settingFields(cmd, &ofGroup)
 	reason, detach = reasonFlag(cmd), detachFlag(cmd)
 	dryRun = cmd.Flags().Bool("dry-run", false, "show what would change, without uploading or changing anything; unlike plan, it exits with 0 if there are changes")
@@ -126,16 +131,11 @@ func (d *deployment) prepare(ctx context.Context, cmd *cobra.Command, paths []st
 	if !fsm.ValidName(d.name) {
 		return &usageError{text: fmt.Sprintf("invalid group name %q: use lowercase letters, digits and dashes", d.name), hint: "the group name comes first: paceline deploy web ./build/web"}
 	}
-	if err := checkInternalSyntax(cmd, paths); err != nil {
+	if err := cmp.Or(checkInternalSyntax(cmd, paths), d.build.check(cmd, d.name, paths)); err != nil {
 		return err
 	}
 	if len(paths) > 0 {
-		if d.isDryRun {
-			d.upload, err = describeArtifact(ctx, paths[0])
-		} else {
-			d.upload, err = d.uploadArtifact(ctx, d.c, paths[0])
-		}
-		if err != nil {
+		if err := d.uploadProgram(ctx, cmd, paths[0]); err != nil {
 			return err
 		}
 		d.template["artifact"] = d.upload.Digest
@@ -150,6 +150,26 @@ func (d *deployment) prepare(ctx context.Context, cmd *cobra.Command, paths []st
 		return err
 	}
 	return completeGroupPatch(ctx, d.c, cmd, d.name, d.group)
+}
+
+// uploadProgram uploads what is at a path, or the image that is built from it.
+func (d *deployment) uploadProgram(ctx context.Context, cmd *cobra.Command, path string) (err error) {
+	if d.build.isOn {
+		built, err := d.buildProgram(ctx, cmd)
+		if err != nil {
+			return err
+		}
+		defer built.Close()
+		path = built.Archive
+	}
+	d.noteDockerfile(path)
+
+	if d.isDryRun {
+		d.upload, err = describeArtifact(ctx, path)
+	} else {
+		d.upload, err = d.uploadArtifact(ctx, d.c, path)
+	}
+	return err
 }
 
 // checkProgram refuses a first deploy that has nothing to run, in the words of the command line.

@@ -15,6 +15,9 @@ func (d *deployment) warnOfImage(report *client.ImageReport) {
 		return
 	}
 
+	if report.IgnoredHealthCheck {
+		_, _ = fmt.Fprintln(d.Err, "note: the image's HEALTHCHECK is ignored; to use it, deploy with --image-defaults")
+	}
 	for _, path := range report.UnmountedVolumes {
 		_, _ = printf(d.Err, "warning: %s\n", unmountedVolumeText(path))
 	}
@@ -42,6 +45,7 @@ func unmountedVolumeText(path string) string {
 // warnOfPlannedImages is [deployment.warnOfImage] for the groups of a plan.
 func (a *app) warnOfPlannedImages(plan *fsm.Plan) {
 	for _, i := range plan.Items {
+		a.warnIfUnlaunchable(i)
 		if i.Image != nil {
 			a.warnOfGroupImage(i.Name, i.Image)
 		}
@@ -63,10 +67,19 @@ func (a *app) warnOfAppliedImages(ctx context.Context, c *client.Client, plan *f
 }
 
 func (a *app) warnOfGroupImage(group string, report *client.ImageReport) {
+	if report.IgnoredHealthCheck {
+		_, _ = printf(a.Err, "note: group %s: the image's HEALTHCHECK is ignored; to use it, set container.imageDefaults\n", group)
+	}
 	for _, path := range report.UnmountedVolumes {
 		_, _ = printf(a.Err, "warning: group %s: %s\n", group, unmountedVolumeText(path))
 	}
 	if len(report.UnmountedVolumes) > 0 {
 		_, _ = fmt.Fprintln(a.Err, "to keep files from now on, add each path to the template's volumes; a new volume starts empty")
+	}
+}
+
+func (a *app) warnIfUnlaunchable(i fsm.PlanItem) {
+	if i.Unlaunchable != "" {
+		_, _ = printf(a.Err, "warning: no node may launch group %s: %s\n", i.Name, cleanField(i.Unlaunchable))
 	}
 }

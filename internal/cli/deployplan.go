@@ -17,6 +17,7 @@ func (d *deployment) plan(ctx context.Context, opts []client.Option) error {
 	}
 
 	for _, i := range plan.Items {
+		d.warnIfUnlaunchable(i)
 		d.warnOfImage(i.Image)
 	}
 

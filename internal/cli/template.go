@@ -125,6 +125,7 @@ func templateFields(cmd *cobra.Command) *fields {
 	f.integer(cmd, "storage", "resources.storageGiB", "disk space per container or machine, in GiB or with a unit")
 	f.integer(cmd, "port", "networking.port", "fixed port to listen on (default: a free port)")
 	f.integer(cmd, "container-port", "networking.containerPort", "port on which the program listens inside its container, if the image does not expose exactly that one")
+	containerFields(cmd, f)
 	checkFields(cmd, f)
 	stopFields(cmd, f)
 	f.number(cmd, "price", "pricePerHour", "hourly price per instance")

@@ -1,0 +1,114 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/dockerbuild"
+)
+
+// buildFlags are those of `paceline deploy --build`.
+type buildFlags struct {
+	isOn    bool
+	options dockerbuild.Options
+	args    []string
+}
+
+func (b *buildFlags) add(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.BoolVar(&b.isOn, "build", false, "build the Dockerfile in PATH with your docker command, and deploy the image; implies --image-defaults")
+	f.StringVar(&b.options.Dockerfile, "dockerfile", "", "Dockerfile to build, relative to PATH (default: Dockerfile)")
+	f.StringVar(&b.options.Target, "build-target", "", "stage of the Dockerfile to build")
+	f.StringArrayVar(&b.args, "build-arg", nil, "value of an ARG in the Dockerfile: NAME=VALUE, or NAME for that of your environment (repeatable)")
+	f.StringVar(&b.options.Platform, "platform", "", "platform to build for, such as linux/arm64 (default: that of the nodes)")
+}
+
+// check refuses flags that do not fit together, and completes the options.
+func (b *buildFlags) check(cmd *cobra.Command, group string, paths []string) error {
+	example := "paceline deploy " + group + " . --build"
+	switch {
+	case !b.isOn && slices.ContainsFunc([]string{"dockerfile", "build-target", "build-arg", "platform"}, cmd.Flags().Changed):
+		return &usageError{text: "--dockerfile, --build-target, --build-arg and --platform need --build", hint: example}
+	case !b.isOn:
+		return nil
+	case len(paths) == 0:
+		return &usageError{text: "--build needs the directory to build", hint: example}
+	case cmd.Flags().Changed("image"):
+		return usagef("--build and --image both name the program; omit one")
+	}
+	if info, err := os.Stat(paths[0]); err != nil || !info.IsDir() {
+		return &usageError{text: paths[0] + " is not a directory", hint: example + " --dockerfile FILE"}
+	}
+
+	b.options.Context, b.options.Name, b.options.Args = paths[0], group, map[string]string{}
+	for _, arg := range b.args {
+		name, value, isSet := strings.Cut(arg, "=")
+		if !isSet {
+			value, isSet = os.LookupEnv(name)
+		}
+		if isSet {
+			b.options.Args[name] = value
+		}
+	}
+	return nil
+}
+
+// buildImage builds an image for a cluster's nodes, and prints docker's output. The caller closes the result.
+func (a *app) buildImage(ctx context.Context, c *client.Client, o dockerbuild.Options) (built *dockerbuild.Built, err error) {
+	if o.Platform == "" {
+		o.Platform, err = containerPlatform(ctx, c)
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	o.Progress = a.Err
+	built, err = dockerbuild.Build(ctx, o)
+	if errors.Is(err, dockerbuild.ErrNoDocker) {
+		return nil, &usageError{text: err.Error(), hint: "install Docker, or build elsewhere and deploy the output of docker save"}
+	}
+	return built, err
+}
+
+// containerPlatform returns the platform of the nodes that run uploaded images; "" if they differ, or there is none.
+func containerPlatform(ctx context.Context, c *client.Client) (string, error) {
+	var platforms []string
+	for n, err := range client.Pages(ctx, c.ListNodes, client.WithLimit(maxPage)) {
+		if err != nil {
+			return "", err
+		}
+		if n.ArtifactPlatform != "" && slices.Contains(n.Drivers, fsm.DriverDocker) {
+			platforms = append(platforms, "linux/"+path.Base(n.ArtifactPlatform))
+		}
+	}
+
+	if len(slices.Compact(platforms)) != 1 {
+		return "", nil
+	}
+	return platforms[0], nil
+}
+
+// buildProgram builds the deploy's image, and has the template use the image's settings unless a flag says otherwise.
+func (d *deployment) buildProgram(ctx context.Context, cmd *cobra.Command) (*dockerbuild.Built, error) {
+	if !cmd.Flags().Changed("image-defaults") {
+		d.template.set("container.imageDefaults", true)
+	}
+	return d.buildImage(ctx, d.c, d.build.options)
+}
+
+// noteDockerfile points out --build for a directory that has a Dockerfile, and is about to be uploaded as it is.
+func (d *deployment) noteDockerfile(dir string) {
+	isProcessAlready := d.template["command"] != nil
+	if _, err := os.Stat(filepath.Join(dir, "Dockerfile")); err == nil && !isProcessAlready {
+		_, _ = printf(d.Err, "note: %s has a Dockerfile, which is used only with --build\n", dir)
+	}
+}
