@@ -72,6 +72,8 @@ type checker struct {
 	damp  damper
 	// urgent says that no other instance serves until this one is healthy.
 	urgent bool
+	// isOfImage says that the check was written for Docker.
+	isOfImage bool
 	// overtime is how long checks that time out extend the grace.
 	overtime time.Duration
 	overload *overload
@@ -125,14 +127,19 @@ func (c *checker) run(ctx context.Context) {
 // that began at the end of the grace, or later, expires it: the instance gets the whole grace, whatever the interval.
 func (c *checker) awaitHealth(ctx context.Context) bool {
 	interval := c.spec.Interval.Std()
-	if c.urgent {
+	first := firstCheck
+	switch {
+	case c.isOfImage:
+		interval = min(interval, imageStartInterval)
+		first = interval
+	case c.urgent:
 		interval = min(interval, urgentInterval)
 	}
 
 	deadline := c.pauses.now(ctx).Add(c.spec.Grace.Std())
 	isOvertime := false
 
-	backoff := async.Backoff{First: min(firstCheck, interval), Max: interval}
+	backoff := async.Backoff{First: min(first, interval), Max: interval}
 	for wait := backoff.First; c.track.health == fsm.Unknown; wait = backoff.Next(wait) {
 		pause := min(jitter(wait), c.pauses.until(ctx, deadline))
 		if isOvertime {

@@ -11,6 +11,10 @@ import (
 // startupTime is how long after its start the exit of an instance counts as a failure to start.
 const startupTime = time.Minute
 
+// imageStartInterval is Docker's wait before each check of a container that starts. An earlier check can do harm: that
+// of RabbitMQ would create the server's cookie file as root.
+const imageStartInterval = 5 * time.Second
+
 // checkOf returns the health check of a running instance: its template's, or else its image's, or else its group's default.
 func (w *worker) checkOf(st driver.Status) fsm.HealthCheck {
 	t := w.template()

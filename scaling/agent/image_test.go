@@ -30,6 +30,9 @@ func TestTheCheckOfAnImageCountsUnlessTheTemplateHasOne(t *testing.T) {
 
 			w.setSick("sick", errSick)
 			w.launch("sick", "well")
+			w.pass(time.Second)
+			w.want(t, "well", fsm.Running, fsm.Unknown) // Docker would not have checked it yet
+
 			w.pass(2 * time.Minute)
 			wantReason(t, w.want(t, "sick", fsm.Failed, fsm.Unknown), "did not become healthy within "+grace+": "+errSick.Error()+"; it ran as nobody")
 			if got := w.want(t, "well", fsm.Running, fsm.Healthy).AddressOf(22); got != "127.0.0.1:20022" {

@@ -272,6 +272,7 @@ func (w *worker) supervise(ctx context.Context, st driver.Status, exit <-chan dr
 	row := w.rowOrEmpty()
 	c := newChecker(check, row, &w.agent.checks, w.agent.prober.probe(w.driver, st, check))
 	c.urgent = w.usesVolumes()
+	c.isOfImage = check.Type == fsm.CheckExec && (st.Check != nil || w.template().ContainerOrDefault().ImageDefaults)
 	c.overtime = w.overtime()
 	c.overload = w.overloadOf(st, check)
 	c.pauses = w.pauses
