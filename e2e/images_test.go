@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -50,14 +51,18 @@ func unprivilegedDockerFleet(t *testing.T, count int, flags ...string) *fleet {
 		t.Skip("needs a Docker engine")
 	}
 
-	f := newFleet(t, count, append(flags, "--docker", "--insecure")...)
+	f := newFleet(t, count, append(flags, "--docker")...)
 	binary := filepath.Join(f.dir, "paceline")
 	outputOf(t, "install", "-m", "755", os.Getenv(binEnv), binary)
+	outputOf(t, binary, "keygen", filepath.Join(f.dir, "key"))
 	for k, n := range f.nodes {
 		id := 4711 + k
 		must(t, os.Mkdir(n.dir, 0o700))
 		must(t, os.Chown(n.dir, id, id))
-		n.binary = binary
+		key := filepath.Join(n.dir, "shared.key")
+		outputOf(t, "install", "-m", "600", "-o", strconv.Itoa(id), filepath.Join(f.dir, "key"), key)
+
+		n.binary, n.flags = binary, []string{"--cluster-key-file", key}
 		n.under = strings.Fields(fmt.Sprintf("setpriv --reuid %d --regid %[1]d --groups %d env HOME=%s", id, socket.Sys().(*syscall.Stat_t).Gid, n.dir))
 	}
 
