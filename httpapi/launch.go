@@ -74,7 +74,7 @@ func (c *call) draftLaunch(s *fsm.State, req client.LaunchRequest) (fsm.LaunchOn
 		return cmd, err
 	}
 	g, t, err := cmd.Check(s)
-	if t != nil && t.Driver != fsm.DriverDocker { // a container's deployer chooses its command anyway
+	if t != nil && (t.Driver != fsm.DriverDocker || s.Level() < fsm.LevelSafeguards) { // a container's deployer chooses its command anyway
 		err = cmp.Or(c.checkLoaders(req.Environment), err)
 	}
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/deploy/permit"
 )
 
 // Placement is the outcome of [Place].
@@ -70,6 +71,15 @@ func (f *Fleet) candidates(g *fsm.Group, t *fsm.Template) []*place {
 		if f.allows(g, p) && p.barred(g, t) == "" {
 			list = append(list, p)
 		}
+	}
+
+	// If the flags of all refuse it, a launch fails at once with the node's own message, which beats waiting.
+	refuses := func(p *place) bool {
+		_, refuses := permit.Refuses(p.node, t)
+		return refuses
+	}
+	if slices.ContainsFunc(list, func(p *place) bool { return !refuses(p) }) {
+		return slices.DeleteFunc(list, refuses)
 	}
 	return list
 }

@@ -85,6 +85,7 @@ func (c *copier) create(ctx context.Context) error {
 		Attempt: c.attempt, Backup: c.backup.Summary.ID, Group: *c.group, Template: *c.template,
 		Drill: c.drill, Unisolated: c.options.AllowUnisolated,
 	}
+	cmd.Group.ImageUser = c.backup.State.KeepsImageUser(c.group.Name) // it belongs to the data
 	if err := c.live.CheckLevel(cmd); err != nil {
 		return err
 	}

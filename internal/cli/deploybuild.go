@@ -51,12 +51,10 @@ func (b *buildFlags) check(cmd *cobra.Command, group string, paths []string) err
 
 	b.options.Context, b.options.Name, b.options.Args = paths[0], group, map[string]string{}
 	for _, arg := range b.args {
-		name, value, isSet := strings.Cut(arg, "=")
-		if !isSet {
-			value, isSet = os.LookupEnv(name)
-		}
-		if isSet {
+		if name, value, hasValue := strings.Cut(arg, "="); hasValue {
 			b.options.Args[name] = value
+		} else {
+			b.options.ArgsFromEnvironment = append(b.options.ArgsFromEnvironment, name)
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -45,10 +46,25 @@ func (m *Manager) hasVisitors(vs *fsm.VolumeSet) bool {
 	}
 
 	t, err := s.TemplateAt(g.Template, g.Version)
-	return err == nil && (t.Container != nil || len(t.Files) > 0 || len(t.Volumes) > 1 || slices.ContainsFunc(t.Volumes, isShared))
+	return err == nil && slices.ContainsFunc(t.Volumes, func(v fsm.VolumeMount) bool { return v.Shared || hasMountInside(t, v.Path) })
 }
 
-func isShared(m fsm.VolumeMount) bool { return m.Shared }
+func hasMountInside(t *fsm.Template, dir string) bool {
+	var paths []string
+	for _, v := range t.Volumes {
+		paths = append(paths, v.Path)
+	}
+	for _, f := range t.Files {
+		paths = append(paths, f.Path)
+	}
+	for _, use := range t.Secrets {
+		paths = append(paths, use.Path)
+	}
+	for _, m := range t.ContainerOrDefault().Tmpfs {
+		paths = append(paths, m.Path)
+	}
+	return slices.ContainsFunc(paths, func(path string) bool { return strings.HasPrefix(path, dir+"/") })
+}
 
 // InstanceOwner returns the user whose files of a volume become those of another node's instance user; nil if
 // they keep their numeric owners.

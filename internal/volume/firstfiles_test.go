@@ -3,6 +3,7 @@
 package volume_test
 
 import (
+	"encoding/json"
 	"errors"
 	"io/fs"
 	"os"
@@ -24,6 +25,9 @@ func TestAVolumeIsFilledWholeAndOnce(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.launch("i1")
 		v := w.driver.spec("i1").Mounts.Volumes[0]
+		record, err := json.Marshal(v) // as the process driver keeps it
+		must(t, errors.Join(err, json.Unmarshal(record, new(driver.Volume))))
+
 		if v.New.Fill(t.Context(), copyOf("half", errors.New("the engine is down"))) == nil || exists(filepath.Join(v.Dir, "half")) {
 			t.Error("a copy that failed counts")
 		}

@@ -41,7 +41,7 @@ func (s *Store) listed(id Identity) (hasFiles, isKnown bool) {
 	s.listings.mu.Lock()
 	defer s.listings.mu.Unlock()
 	last, exists := s.listings.last[id]
-	return last.hasFiles, err == nil && exists && os.SameFile(now, last.of) && now.ModTime().Equal(last.of.ModTime())
+	return last.hasFiles, err == nil && exists && os.SameFile(now, last.of) && changedAt(now).Equal(changedAt(last.of))
 }
 
 func (s *Store) setListing(id Identity, l listing) {

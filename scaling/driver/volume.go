@@ -18,9 +18,9 @@ type Volume struct {
 	// Path is where a container mounts it; empty for a process.
 	Path string
 	// KnownEmpty says that the directory has no files, which the node's own user may be unable to see.
-	KnownEmpty bool
-	// New is set if the volume has never had files, and nothing uses it.
-	New Filler
+	KnownEmpty bool `json:"-"`
+	// New is set if the volume has never had files, and nothing uses it. Both hold for one launch, and are in no record.
+	New Filler `json:"-"`
 }
 
 // IsEmpty reports whether the volume is known to have no more than a new file system has.

@@ -35,6 +35,8 @@ type Options struct {
 	// Target is the stage to build, and Platform is such as linux/arm64.
 	Target, Platform string
 	Args, Labels     map[string]string
+	// ArgsFromEnvironment are arguments whose values docker takes from the environment, and so stay out of its command line.
+	ArgsFromEnvironment []string
 	// Name is that of the archive's file, without its extension; "image" by default.
 	Name string
 	// Progress gets docker's output; nil discards it.
@@ -127,6 +129,9 @@ func (o Options) arguments(idFile string) []string {
 	add("platform", o.Platform)
 	for _, name := range slices.Sorted(maps.Keys(o.Args)) {
 		add("build-arg", name+"="+o.Args[name])
+	}
+	for _, name := range o.ArgsFromEnvironment {
+		add("build-arg", name)
 	}
 	for _, name := range slices.Sorted(maps.Keys(o.Labels)) {
 		add("label", name+"="+o.Labels[name])

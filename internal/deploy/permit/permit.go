@@ -58,7 +58,7 @@ func Refuses(n *fsm.Node, t *fsm.Template) (r Refusal, refuses bool) {
 	case n.Allows == nil:
 	case !slices.Contains(n.Drivers, t.Driver):
 		r = Refusal{"does not have the " + t.Driver + " driver", driverFlags(t.Driver)}
-	case t.Artifact != "" && n.ArtifactPlatform == "":
+	case len(t.LaunchArtifacts()) > 0 && n.ArtifactPlatform == "":
 		r = Refusal{"does not allow uploaded programs", "--trust-deployers or --allow-artifacts"}
 	case t.Driver == fsm.DriverDocker:
 		r = refusesContainer(n, t)
@@ -87,6 +87,11 @@ func refusesContainer(n *fsm.Node, t *fsm.Template) Refusal {
 	}
 	if n.RefusesRoot(t) {
 		return Refusal{"does not allow root in containers", "--trust-deployers"}
+	}
+
+	isFurther := func(port int) bool { return t.Networking == nil || port != t.Networking.ContainerPort }
+	if slices.ContainsFunc(t.ContainerOrDefault().Ports, isFurther) && n.PrivateInstances != nil && !*n.PrivateInstances {
+		return Refusal{"would publish container.ports on a public address", "a private --instance-address, or --allow-public-instances"}
 	}
 
 	for _, network := range t.SecurityGroups {

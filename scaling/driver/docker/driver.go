@@ -71,9 +71,10 @@ type Driver struct {
 	cancel context.CancelFunc
 	tasks  async.Group
 	// starting is shared by launches, so that no image is removed between its loading and its use.
-	starting sync.RWMutex
-	rootDir  atomic.Pointer[string] // of the engine, once it is known
-	launches launchCalls
+	starting  sync.RWMutex
+	rootDir   atomic.Pointer[string] // of the engine, once it is known
+	launches  launchCalls
+	lastUsers atomic.Pointer[imageUsers]
 
 	mu         sync.Mutex
 	containers map[string]*container

@@ -37,6 +37,9 @@ func (d *Driver) allowsRoot() bool { return d.cfg.User == "" || d.cfg.TrustsDepl
 
 func settingsOf(s driver.Spec) fsm.Container { return valueOf(s.Container) }
 
+// hasOwnUser reports whether a container's image or template decides its user, and not the node.
+func hasOwnUser(s driver.Spec) bool { return s.ImageUser || settingsOf(s).User != "" }
+
 func (i image) user() string {
 	if i.Config == nil {
 		return ""
@@ -49,7 +52,7 @@ func (i image) user() string {
 func (d *Driver) chooseUser(ctx context.Context, s driver.Spec, img image) (runAs, error) {
 	asked := settingsOf(s).User
 	switch {
-	case asked == "" && !s.ImageUser && d.cfg.User != "":
+	case !hasOwnUser(s) && d.cfg.User != "":
 		return nodeUserInPlaceOf(img.user(), d.nodeUser(s)), nil
 	case d.allowsRoot():
 		return runAs{user: asked, mayBeRoot: true}, nil
@@ -124,12 +127,8 @@ func (d *Driver) lookUpUser(ctx context.Context, img image, name string) (int, e
 
 // lookUpName returns a user of an image's /etc/passwd.
 func (d *Driver) lookUpName(ctx context.Context, img image, name string) (owner, error) {
-	var passwd []byte
-	err := d.withScratch(ctx, img, nil, func(c *container) (err error) {
-		passwd, err = c.readFile(ctx, "/etc/passwd")
-		return err
-	})
-	if err != nil && !isNotFound(err) {
+	passwd, err := d.passwdOf(ctx, img)
+	if err != nil {
 		return owner{}, err
 	}
 
@@ -138,6 +137,31 @@ func (d *Driver) lookUpName(ctx context.Context, img image, name string) (owner,
 		return owner{}, fsm.Errorf(fsm.Invalid, "container", "", "cannot start: the image's /etc/passwd has no user %.64q; set a UID with --user", name)
 	}
 	return o, nil
+}
+
+// imageUsers is the /etc/passwd of an image.
+type imageUsers struct {
+	imageID string
+	passwd  []byte
+}
+
+// passwdOf remembers the last image, which a deploy asks about several times.
+func (d *Driver) passwdOf(ctx context.Context, img image) (passwd []byte, err error) {
+	if last := d.lastUsers.Load(); last != nil && last.imageID == img.ID {
+		return last.passwd, nil
+	}
+
+	err = d.withScratch(ctx, img, nil, func(c *container) (err error) {
+		passwd, err = c.readFile(ctx, "/etc/passwd")
+		return err
+	})
+	if isNotFound(err) {
+		return nil, nil
+	}
+	if err == nil {
+		d.lastUsers.Store(&imageUsers{img.ID, passwd})
+	}
+	return passwd, err
 }
 
 // parseID accepts only plain digits, of a number that every engine takes as it is.
@@ -161,13 +185,12 @@ func findUser(passwd []byte, name string) (o owner, found bool) {
 
 // capabilities returns those that a container keeps.
 func (d *Driver) capabilities(s driver.Spec, who runAs) []string {
-	hasOwnUser := s.ImageUser || settingsOf(s).User != ""
 	switch {
-	case who.mayBeRoot && hasOwnUser && d.cfg.TrustsDeployers:
+	case who.mayBeRoot && hasOwnUser(s) && d.cfg.TrustsDeployers:
 		return slices.Concat(rootCapabilities, trustedCapabilities)
 	case who.mayBeRoot:
 		return rootCapabilities
-	case hasOwnUser: // the kernel refuses to run a file that has this capability, such as Caddy, without it
+	case hasOwnUser(s): // the kernel refuses to run a file that has this capability, such as Caddy, without it
 		return []string{"NET_BIND_SERVICE"}
 	}
 	return nil

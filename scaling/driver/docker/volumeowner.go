@@ -55,6 +55,10 @@ func (d *Driver) openVolumes(ctx context.Context, s driver.Spec, img image, who 
 		return err
 	}
 
+	if hasOwnUser(s) && os.Geteuid() != 0 && user.uid != os.Geteuid() && !CanRunHelpers() {
+		return fsm.Errorf(fsm.Unavailable, "node", d.cfg.Node, "could not back up the volumes of user %d: %v", user.uid, errNotStatic)
+	}
+
 	for _, v := range s.Mounts.Volumes {
 		info, err := os.Stat(v.Dir)
 		switch {
