@@ -81,7 +81,7 @@ func (s *Store) putInPlace(id Identity, staging string) error {
 		return err
 	}
 
-	err = syscall.Rename(staging, s.DataDir(id)) // os.Rename never replaces a directory
+	err = syscall.Rename(staging, s.DataDir(id)) //archtest:ok it replaces a directory, which os.Rename refuses, and is synced below
 	if errors.Is(err, syscall.EBUSY) || errors.Is(err, syscall.ENOTDIR) {
 		return fmt.Errorf("%s is a mount point or a link; mount the disk at %s instead, or put a file into it", s.DataDir(id), s.root)
 	}

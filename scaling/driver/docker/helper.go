@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -63,10 +64,7 @@ func (d *Driver) withScratch(ctx context.Context, img image, mounts []mount.Moun
 	}
 
 	failure := use(c)
-	if err := remove(); failure == nil {
-		return err
-	}
-	return failure
+	return cmp.Or(failure, remove())
 }
 
 // createHelper creates a helper without a network, a log or further privileges.
