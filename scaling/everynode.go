@@ -47,7 +47,7 @@ type everyNode struct {
 
 // withStrategy returns a group whose Update has the defaults of its placement and its volumes.
 func withStrategy(s *fsm.State, g *fsm.Group) *fsm.Group {
-	if !g.EveryNode && !s.VolumeSets.Has(g.Name) {
+	if !g.EveryNode && !s.NeedsVolumes(g) {
 		return g
 	}
 

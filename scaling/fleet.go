@@ -88,7 +88,9 @@ func NewFleet(s *fsm.State, now time.Time, avoid map[string]string) *Fleet {
 		volumeNodes: map[string]string{},
 	}
 	for group := range s.VolumeSets.All() {
-		f.volumeNodes[group] = s.VolumeNode(group)
+		for _, user := range append(s.GuestsOf(group), group) {
+			f.volumeNodes[user] = s.VolumeNode(user)
+		}
 	}
 	for name, n := range s.Nodes.All() {
 		p := newPlace(s, n, now)

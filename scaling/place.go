@@ -107,7 +107,7 @@ func (p *place) barred(g *fsm.Group, t *fsm.Template) string {
 	if c, has := p.node.LaunchObstacle(t.Driver); has {
 		return conditionText(c)
 	}
-	return p.state.ArtifactObstacle(p.node, t)
+	return cmp.Or(p.state.ArtifactObstacle(p.node, t), p.sharingObstacle(g, t))
 }
 
 // conditionText describes a condition that prevents launches, as an obstacle of a [Cause].

@@ -291,6 +291,9 @@ func (v *view) capacityAdvice() string {
 	if v.perNode != nil {
 		return v.perNode.advice()
 	}
+	if v.volumes != nil && !v.stopsFirst() {
+		return "an overlap needs capacity for two instances on the node of the volumes; to stop the old one first: paceline group update " + v.group.Name + " --max-surge 0 --max-unavailable 1"
+	}
 	if v.volumes != nil {
 		return ""
 	}

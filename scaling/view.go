@@ -47,9 +47,11 @@ type view struct {
 	// perNode is nil unless the group runs on every node.
 	perNode *everyNode
 
-	// volumes is nil unless the group mounts volumes. moved has the reservation on the target of their move, and no instances.
-	volumes *fsm.VolumeSet
-	moved   side
+	// volumeSets are the group's own, and those of which it is a guest. volumes is the first of them, or nil.
+	volumeSets []*fsm.VolumeSet
+	volumes    *fsm.VolumeSet
+	// moved has the reservation on the target of their move, and no instances.
+	moved side
 	// successorObstacle says why the group's release could not start on the volumes after the old instance, or "".
 	successorObstacle string
 
@@ -82,7 +84,7 @@ func newView(f *Fleet, g *fsm.Group, p Planner) *view {
 	v.traffic = f.state.TrafficSplit(g.Name)
 	v.awaitedRun = f.state.AwaitedRun(g.Name)
 	v.startWait = v.findStartWait()
-	v.volumes = f.state.AttachedVolumes(g.Name)
+	v.findVolumes()
 	v.sort()
 	v.sortIntoSlots()
 	v.isMassFailure = v.failsTogether()

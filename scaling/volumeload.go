@@ -22,7 +22,7 @@ func (v *view) rollBackExpiredLoad() bool {
 // placeVolumesForFiles chooses the node of volumes that await the files of a backup, as their first launch would.
 func (v *view) placeVolumesForFiles() {
 	t := v.fleet.template(v.group.Template, v.group.Version)
-	if !v.volumes.AwaitsFiles() || v.volumes.Node != "" || t == nil || v.isSettled {
+	if !v.volumes.AwaitsFiles() || v.volumes.Group != v.group.Name || v.volumes.Node != "" || t == nil || v.isSettled {
 		return
 	}
 

@@ -25,16 +25,17 @@ func (v *view) awaitsPreparation() bool {
 		return false
 	}
 
-	isPrepared := v.volumes.Prepared == fsm.VolumePreparation{Release: v.own.release}
+	isPrepared := v.volumes.PreparedOf(v.group.Name) == fsm.VolumePreparation{Release: v.own.release}
 	return !isPrepared && slices.ContainsFunc(v.old.usable, serves)
 }
 
 // preparationError is why the node could not fetch the program of the group's release, or "".
 func (v *view) preparationError() string {
-	if v.volumes.Prepared.Release != v.own.release {
+	prepared := v.volumes.PreparedOf(v.group.Name)
+	if prepared.Release != v.own.release {
 		return ""
 	}
-	return v.volumes.Prepared.Error
+	return prepared.Error
 }
 
 // preparationText describes the wait for the program.

@@ -16,10 +16,30 @@ import (
 // runPatience is how long a run waits for the node or the move of its group's volumes.
 const runPatience = 15 * time.Minute
 
+func (v *view) findVolumes() {
+	v.volumeSets = v.fleet.state.MountedSets(v.group.Name, v.group.Release())
+	if len(v.volumeSets) > 0 {
+		v.volumes = v.volumeSets[0]
+	}
+}
+
+// movingTo returns the target of a move that has any of the group's volumes in a phase, or "".
+func (v *view) movingTo(phase fsm.MovePhase) string {
+	for _, vs := range v.volumeSets {
+		if vs.Move != nil && vs.Move.Phase == phase {
+			return vs.Move.To
+		}
+	}
+	return ""
+}
+
 // bindVolumes notes the node of a placement, if it is the first one and so chooses the node of the group's volumes.
 func (v *view) bindVolumes(node string) {
-	if v.volumes != nil {
-		v.fleet.volumeNodes[v.group.Name] = node
+	if v.volumes == nil || v.fleet.volumeNodes[v.group.Name] != "" {
+		return
+	}
+	for _, group := range v.fleet.state.SharingGroups(v.group.Name) {
+		v.fleet.volumeNodes[group] = cmp.Or(v.fleet.volumeNodes[group], node)
 	}
 }
 
@@ -32,20 +52,18 @@ func (v *view) volumeNode() *place {
 }
 
 // volumeWait says what the group has to wait for without anyone being at fault, or "": the return of its
-// volumes' node, or the end of a move's final pass. Its rollout makes no progress and is not judged meanwhile.
+// volumes' node, the end of a move's final pass, or another group on them. Its rollout makes no progress and is not judged meanwhile.
 func (v *view) volumeWait() string {
 	p := v.volumeNode()
 	switch {
 	case v.dumpWait() != "":
 		return v.dumpWait()
-	case p == nil:
-		return ""
-	case p.node.State == fsm.NodeStateDown:
+	case p != nil && p.node.State == fsm.NodeStateDown:
 		return volumeNodeText(p.node.Name, "is down")
-	case v.volumes.IsFrozen():
-		return "its volumes are moving to node " + v.volumes.Move.To
+	case v.movingTo(fsm.MoveFrozen) != "":
+		return "its volumes are moving to node " + v.movingTo(fsm.MoveFrozen)
 	}
-	return ""
+	return v.sharingWait()
 }
 
 // dumpWait says which dump of a backup must be loaded before the group launches an instance, or "".
@@ -63,7 +81,7 @@ func (v *view) dumpWait() string {
 
 // volumeObstacle says why the state would refuse a launch of a release because of volumes, or "".
 func (v *view) volumeObstacle(r fsm.Release, t *fsm.Template) string {
-	if wait := v.dumpWait(); wait != "" {
+	if wait := cmp.Or(v.dumpWait(), v.ownerWait()); wait != "" {
 		return wait
 	}
 	if v.volumes == nil && len(t.Volumes) == 0 {
@@ -134,13 +152,14 @@ func (v *view) holdOldInstance() {
 
 // stopForMove stops the instance for the final pass of a move, even if it is protected.
 func (v *view) stopForMove() {
-	if !v.volumes.IsFrozen() {
+	to := v.frozenFor()
+	if to == "" {
 		return
 	}
 
 	active := slices.Concat(v.own.usable, v.old.usable, v.baseline.usable, v.leaving)
 	v.own.usable, v.old.usable, v.baseline.usable, v.leaving = nil, nil, nil, nil
-	v.stop(active, v.volumeWait())
+	v.stop(active, cmp.Or(v.volumeWait(), "its volumes are moving to node "+to))
 }
 
 // skipsBackoff reports whether earlier failures say nothing about the next launch on the group's volumes:
@@ -181,8 +200,8 @@ func (v *view) runWait() string {
 	if v.volumes != nil && v.volumes.Loading != "" {
 		return "its volumes await the dump of backup " + v.volumes.Loading
 	}
-	if v.volumes != nil && v.volumes.Move != nil && v.volumes.Move.Phase == fsm.MoveWaiting {
-		return "its volumes are moving to node " + v.volumes.Move.To
+	if to := v.movingTo(fsm.MoveWaiting); to != "" {
+		return "its volumes are moving to node " + to
 	}
 	return v.volumeWait()
 }
@@ -190,6 +209,9 @@ func (v *view) runWait() string {
 // volumeNotes say what the group waits for, and why it stays on a node that it would otherwise leave.
 func (v *view) volumeNotes() (notes []string) {
 	p := v.volumeNode()
+	if wait := v.sharingWait(); p == nil && wait != "" {
+		return []string{wait}
+	}
 	if p == nil {
 		return nil
 	}

@@ -97,7 +97,11 @@ func healthyInstance(st *fsm.State, vs *fsm.VolumeSet) (*fsm.Instance, error) {
 	}
 
 	if failures >= maxFailedStarts {
-		return nil, fmt.Errorf("%d of its instances have failed (%s); see: paceline group status %s", failures, cmp.Or(reason, "no reason is known"), vs.Group)
+		reason = cmp.Or(reason, "no reason is known")
+		if guests := st.GuestsOf(vs.Group); len(guests) > 0 {
+			reason += "; it must get healthy without its guest " + guests[0] + ", which starts only after the restore"
+		}
+		return nil, fmt.Errorf("%d of its instances have failed (%s); see: paceline group status %s", failures, reason, vs.Group)
 	}
 	return nil, nil
 }

@@ -94,7 +94,7 @@ func (c *copier) create(ctx context.Context) error {
 	if cmd.Secrets, err = c.sealOwnSecrets(ctx); err != nil {
 		return err
 	}
-	if err := c.provideArtifact(ctx); err != nil {
+	if err := c.provideArtifacts(ctx); err != nil {
 		return err
 	}
 	if cmd.Node, err = c.chooseNode(ctx, cmd); err != nil {
@@ -148,10 +148,19 @@ func hasLiveLogin(live *fsm.State, saved *fsm.Template) bool {
 	return false
 }
 
-// provideArtifact uploads the saved program, unless the cluster has it. It expires once no template uses it.
-func (c *copier) provideArtifact(ctx context.Context) error {
-	part, isSaved := c.backup.Part(archive.Artifact + c.template.Artifact)
-	if a, exists := c.live.Artifacts.Get(c.template.Artifact); !isSaved || (exists && len(a.Nodes) > 0) {
+// provideArtifacts uploads the saved program and files, unless the cluster has them. They expire once no template uses them.
+func (c *copier) provideArtifacts(ctx context.Context) error {
+	for _, digest := range c.template.LaunchArtifacts() {
+		if err := c.provideArtifact(ctx, digest); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *copier) provideArtifact(ctx context.Context, digest string) error {
+	part, isSaved := c.backup.Part(archive.Artifact + digest)
+	if a, exists := c.live.Artifacts.Get(digest); !isSaved || (exists && len(a.Nodes) > 0) {
 		return nil
 	}
 

@@ -12,10 +12,13 @@ import (
 )
 
 // saveVolumes dumps the volumes of all groups. A group links more groups than any that it depends on, so dependencies
-// come first, as a restore needs them.
+// come first, as a restore needs them. Of two that depend on each other, the owner of a shared volume is first.
 func (v *saver) saveVolumes(ctx context.Context) error {
 	groups := v.state.VolumeSets.Keys("")
-	slices.SortStableFunc(groups, func(a, b string) int { return cmp.Compare(len(v.state.LinkedGroups(a)), len(v.state.LinkedGroups(b))) })
+	slices.SortStableFunc(groups, func(a, b string) int {
+		byLinks := cmp.Compare(len(v.state.LinkedGroups(a)), len(v.state.LinkedGroups(b)))
+		return cmp.Or(byLinks, cmp.Compare(len(v.state.OwnersAbove(a)), len(v.state.OwnersAbove(b))))
+	})
 
 	for k, group := range groups {
 		v.isLastPart = k == len(groups)-1
@@ -72,7 +75,7 @@ func (v *saver) doubtAbout(group string) string {
 
 	g, _ := v.state.Groups.Get(group)
 	instances, _ := v.state.VolumeUsers(group)
-	isTried := len(instances) > 0 || v.state.ActiveRollout(group) != nil
+	isTried := slices.ContainsFunc(instances, func(i *fsm.Instance) bool { return i.Group == group }) || v.state.ActiveRollout(group) != nil
 	if isTried && !vs.Healthy.SameVersion(g.Release()) {
 		return g.Release().String() + " has not been healthy on the data"
 	}

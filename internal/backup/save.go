@@ -205,13 +205,18 @@ func (v *saver) saveArtifacts(ctx context.Context) error {
 // serve only rollbacks: one that is lost for good would otherwise make every backup incomplete.
 func neededArtifacts(st *fsm.State) map[string]bool {
 	needed := map[string]bool{}
+	addTemplate := func(t *fsm.Template) {
+		for _, digest := range t.LaunchArtifacts() {
+			needed[digest] = true
+		}
+	}
 	for _, t := range st.Templates.All() {
-		needed[t.Artifact] = true
+		addTemplate(t)
 	}
 
 	add := func(r fsm.Release) {
 		if t, err := st.TemplateAt(r.Template, r.Version); err == nil {
-			needed[t.Artifact] = true
+			addTemplate(t)
 		}
 	}
 	for name, g := range st.Groups.All() {

@@ -278,8 +278,13 @@ func IsLostArtifact(s *fsm.State, digest string) bool {
 func artifactLost(d *diagnosis) {
 	for _, g := range d.groups {
 		t, err := d.State.TemplateAt(g.Template, g.Version)
-		if err == nil && t.Artifact != "" && IsLostArtifact(d.State, t.Artifact) {
-			d.report(g.Name, time.Time{}, UploadAgain, "group %s needs artifact %s, which is not on any live node", g.Name, fsm.ShortDigest(t.Artifact))
+		if err != nil {
+			continue
+		}
+
+		digests := t.LaunchArtifacts()
+		if k := slices.IndexFunc(digests, func(digest string) bool { return IsLostArtifact(d.State, digest) }); k >= 0 {
+			d.report(g.Name, time.Time{}, UploadAgain, "group %s needs artifact %s, which is not on any live node", g.Name, fsm.ShortDigest(digests[k]))
 		}
 	}
 }

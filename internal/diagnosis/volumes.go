@@ -91,17 +91,17 @@ func groupWaitsForNode(d *diagnosis) {
 // holderOf returns the node of the volumes that a group needs, and the title of one; an empty node if there is none.
 // A group also needs detached volumes until their last instance has ended.
 func (d *diagnosis) holderOf(g *group) (holder *node, title string) {
+	if sets := d.State.MountedSets(g.Name, g.Release()); len(sets) > 0 && d.nodeNamed[sets[0].Node] != nil {
+		return d.nodeNamed[sets[0].Node], sets[0].Title(sets[0].Attached()[0].Name)
+	}
+
 	vs, exists := d.State.VolumeSets.Get(g.Name)
-	if !exists || d.nodeNamed[vs.Node] == nil {
+	if !exists || d.nodeNamed[vs.Node] == nil || g.stranded == nil {
 		return &node{}, ""
 	}
 
-	attached := vs.Attached()
-	switch {
-	case len(attached) > 0:
-		return d.nodeNamed[vs.Node], vs.Title(attached[0].Name)
-	case g.stranded != nil && d.State.UsesVolumes(g.stranded):
-		return d.nodeNamed[vs.Node], vs.Title(d.State.MountsOf(g.stranded.Release())[0].Name)
+	if mounts := d.State.MountsOf(g.stranded.Release()); len(mounts) > 0 {
+		return d.nodeNamed[vs.Node], vs.Title(mounts[0].Name)
 	}
 	return &node{}, ""
 }
@@ -126,7 +126,7 @@ func groupHeld(d *diagnosis) {
 
 func volumeMountsDiffer(d *diagnosis) {
 	for _, g := range d.groups {
-		if g.Deleting || !d.State.VolumeSets.Has(g.Name) {
+		if g.Deleting || (!d.State.VolumeSets.Has(g.Name) && !d.State.NeedsVolumes(g.Group)) {
 			continue
 		}
 

@@ -53,7 +53,7 @@ func (s *Store) isEmptied(id Identity) bool {
 	defer s.mu.Unlock()
 
 	m, _ := s.readMarker(id) // without one, nothing is known
-	return s.wasEmptiedInUse(m) || (m.Used && s.isEmpty(id))
+	return s.wasEmptiedInUse(m) || (m.Used && !m.MayBeEmpty && s.isEmpty(id))
 }
 
 // wasEmptiedInUse needs the store's mutex.

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,7 +31,7 @@ func (m *Manager) Acquire(ctx context.Context, id string, t *fsm.Template, waiti
 
 	for pause := gateBackoff.First; ; pause = gateBackoff.Next(pause) {
 		changed := m.changed.Wait()
-		release, err = m.lock(ctx, row.Group)
+		release, err = m.lockAll(ctx, ownersFor(row.Group, t))
 		if err != nil {
 			return mounts, nil, err
 		}
@@ -56,7 +57,14 @@ func (m *Manager) Acquire(ctx context.Context, id string, t *fsm.Template, waiti
 	}
 }
 
-// admit decides about a launch under the lock of its group.
+// ownersFor returns the groups whose locks a launch needs, in the order in which all launches take them.
+func ownersFor(group string, t *fsm.Template) []string {
+	owners := append(t.VolumeOwners(), group)
+	slices.Sort(owners)
+	return slices.Compact(owners)
+}
+
+// admit decides about a launch under the locks of its group and of its volumes' owners.
 func (m *Manager) admit(ctx context.Context, row *fsm.Instance, t *fsm.Template) (driver.Mounts, error) {
 	if m.lacksDriver(t.Driver) {
 		return driver.Mounts{}, errLasting{fmt.Errorf("node %s has no driver %s that supports volumes", m.cfg.Node, t.Driver)}
@@ -67,22 +75,13 @@ func (m *Manager) admit(ctx context.Context, row *fsm.Instance, t *fsm.Template)
 		return driver.Mounts{}, err
 	}
 
-	// All of the group's directories count: a process on an earlier one follows the same links.
-	dirs, err := m.store.list(row.Group)
-	if err != nil {
-		return driver.Mounts{}, err
-	}
-	users, err := m.usersOf(ctx, row.Group, dirs, t.Driver)
-	if err != nil {
-		return driver.Mounts{}, err
-	}
-
 	drivers := []string{t.Driver}
-	for _, u := range users {
-		if !m.mayShare(row.ID, u.id) {
-			return driver.Mounts{}, u.errInUse()
+	for _, owner := range ownersFor(row.Group, t) {
+		inUse, err := m.checkUsers(ctx, owner, row, t.Driver)
+		if err != nil {
+			return driver.Mounts{}, err
 		}
-		drivers = append(drivers, u.driver)
+		drivers = append(drivers, inUse...)
 	}
 	slices.Sort(drivers)
 
@@ -107,6 +106,27 @@ func (m *Manager) admit(ctx context.Context, row *fsm.Instance, t *fsm.Template)
 	return mounts, nil
 }
 
+// checkUsers fails unless a launch may begin beside all users of an owner's directories, and returns their drivers.
+func (m *Manager) checkUsers(ctx context.Context, owner string, row *fsm.Instance, driverName string) (drivers []string, _ error) {
+	// All of the directories count: a process on an earlier one follows the same links.
+	dirs, err := m.store.list(owner)
+	if err != nil || len(dirs) == 0 {
+		return nil, err
+	}
+	users, err := m.usersOf(ctx, owner, dirs, driverName)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, u := range users {
+		if !m.mayShare(row, u.id) {
+			return nil, u.errInUse()
+		}
+		drivers = append(drivers, u.driver)
+	}
+	return drivers, nil
+}
+
 // mountedBy returns the directories for the mounts of a template, if the newest state and the disk allow the launch.
 func (m *Manager) mountedBy(row *fsm.Instance, t *fsm.Template) (ids []Identity, err error) {
 	s, trusted := m.Trusted()
@@ -115,22 +135,27 @@ func (m *Manager) mountedBy(row *fsm.Instance, t *fsm.Template) (ids []Identity,
 		return nil, errors.New("the launch is no longer wanted") // the agent is about to cancel it
 	}
 
-	vs := s.AttachedVolumes(row.Group)
-	err = s.CheckVolumesUsable(row.Group, row.Release())
-	switch {
-	case err != nil && vs.IsFrozen():
-		return nil, err
-	case err != nil:
+	if err := s.CheckVolumesUsable(row.Group, row.Release()); err != nil {
+		if slices.ContainsFunc(s.MountedSets(row.Group, row.Release()), (*fsm.VolumeSet).IsFrozen) {
+			return nil, err
+		}
 		return nil, errLasting{err}
-	case vs == nil || vs.Node != m.cfg.Node:
-		return nil, errLasting{fmt.Errorf("the volumes of group %s are not on node %s", row.Group, m.cfg.Node)}
 	}
 
 	for _, mount := range t.Volumes {
+		owner := cmp.Or(mount.Owner, row.Group)
+		vs := s.AttachedVolumes(owner)
+		if vs == nil || vs.Node != m.cfg.Node {
+			return nil, errLasting{fmt.Errorf("the volumes of group %s are not on node %s", owner, m.cfg.Node)}
+		}
+
 		v, _ := vs.Volume(mount.Name) // CheckVolumesUsable has found it
-		id := IdentityOf(row.Group, v)
+		id := IdentityOf(owner, v)
 		if err := m.checkReady(id, v); err != nil {
 			return nil, err
+		}
+		if mount.IsGuest() && !v.Started && m.store.isEmpty(id) {
+			return nil, fmt.Errorf("volume %s is new, and group %s must start on it first", id.Title(), owner)
 		}
 		ids = append(ids, id)
 	}
@@ -151,24 +176,27 @@ func (m *Manager) checkReady(id Identity, v fsm.Volume) error {
 }
 
 // mayShare reports whether a launch may begin beside a user. Runs share the volumes with the instance and
-// with each other. What the state does not have as living is an orphan, which the agent is stopping.
-func (m *Manager) mayShare(launching, other string) bool {
+// with each other, and so do guests, whom the state has checked. What the state does not have as living is an orphan, which the agent is stopping.
+func (m *Manager) mayShare(launching *fsm.Instance, other string) bool {
 	s := m.cfg.Cluster.State()
 	row, err := s.InstanceOrRun(other)
 	if err != nil || row.Node != m.cfg.Node || row.State.Terminal() {
 		return false
 	}
-	return s.RunByInstance(launching) != nil || s.RunByInstance(other) != nil
+
+	isRun := s.RunByInstance(launching.ID) != nil || s.RunByInstance(other) != nil
+	mayOverlap := s.MayOverlap(launching.Release()) && s.MayOverlap(row.Release())
+	return isRun || mayOverlap || row.Group != launching.Group
 }
 
 // mount records the drivers in the markers, and opens the directories to the instance.
 func (m *Manager) mount(group string, ids []Identity, t *fsm.Template, drivers []string) (mounts driver.Mounts, err error) {
 	for k, id := range ids {
-		v := m.volumeOf(id)
-		v.Path = t.Volumes[k].Path
+		v, mount := m.volumeOf(id), t.Volumes[k]
+		v.Path, v.ReadOnly, v.Shared, v.Guest = mount.Path, mount.ReadOnly, mount.Shared, mount.IsGuest()
 		mounts.Volumes = append(mounts.Volumes, v)
 
-		err = errors.Join(err, m.store.setDrivers(id, drivers))
+		err = errors.Join(err, m.store.recordLaunch(id, drivers, m.mayBeEmpty(id)))
 		if v.Path != "" {
 			err = errors.Join(err, m.store.closeToHost(id))
 		}
@@ -180,6 +208,13 @@ func (m *Manager) mount(group string, ids []Identity, t *fsm.Template, drivers [
 	m.warnIfUnconfined()
 	mounts.Dir = m.store.linksDir(group)
 	return mounts, m.store.link(group, ids)
+}
+
+// mayBeEmpty reports whether the owner of a volume has declared that its programs empty it.
+func (m *Manager) mayBeEmpty(id Identity) bool {
+	s := m.cfg.Cluster.State()
+	owner, exists := s.Groups.Get(id.Group)
+	return exists && slices.ContainsFunc(s.MountsOf(owner.Release()), func(o fsm.VolumeMount) bool { return o.Name == id.Name && o.MayBeEmpty })
 }
 
 // isUnconfined reports whether this node's process instances can open each other's volumes.

@@ -145,7 +145,7 @@ func (m *Manager) addEviction(s *fsm.State, group string, tasks map[string]step)
 	}
 }
 
-// evictions returns the commands that stop a group's instance and runs if it mounts a held volume. It waits until
+// evictions returns the commands that stop the users of a group's volumes if one of them is held. It waits until
 // the volume is missing, so that nothing replaces them.
 func (m *Manager) evictions(s *fsm.State, group string) (commands []fsm.Command) {
 	const cause = "its volume is held, because " + client.ReasonOldDisk
@@ -164,7 +164,7 @@ func (m *Manager) evictions(s *fsm.State, group string) (commands []fsm.Command)
 	}
 	for _, r := range runs {
 		if r.State != fsm.RunStopping {
-			commands = append(commands, fsm.StopRun{Group: group, Run: r.ID, Cause: cause})
+			commands = append(commands, fsm.StopRun{Group: r.Group, Run: r.ID, Cause: cause})
 		}
 	}
 	return commands

@@ -29,6 +29,26 @@ func (m *Manager) lock(ctx context.Context, group string) (unlock func(), err er
 	}
 }
 
+// lockAll is lock for several groups. All callers name them in the same order.
+func (m *Manager) lockAll(ctx context.Context, groups []string) (unlock func(), err error) {
+	var unlocks []func()
+	unlock = func() {
+		for _, each := range unlocks {
+			each()
+		}
+	}
+
+	for _, group := range groups {
+		each, err := m.lock(ctx, group)
+		if err != nil {
+			unlock()
+			return nil, err
+		}
+		unlocks = append(unlocks, each)
+	}
+	return unlock, nil
+}
+
 func (m *Manager) tryLock(group string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

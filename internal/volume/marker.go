@@ -55,6 +55,8 @@ type marker struct {
 	Filled bool `json:"filled,omitempty"`
 	// EmptiedInUse is set once it has been seen empty again while an instance could write to it. Files then prove nothing.
 	EmptiedInUse bool `json:"emptiedInUse,omitempty"`
+	// MayBeEmpty is set while its programs empty it on purpose, so that this is no loss.
+	MayBeEmpty bool `json:"mayBeEmpty,omitempty"`
 	// Drivers may have instances on the directory.
 	Drivers []string `json:"drivers,omitempty"`
 	// AdoptedAt is the time of the last adoption that has been carried out.

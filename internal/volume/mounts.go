@@ -15,7 +15,7 @@ func (s *Store) linksDir(group string) string { return filepath.Join(s.root, mou
 // linkTarget is relative, so that the data directory can be moved.
 func linkTarget(id Identity) string { return filepath.Join("..", "..", id.String(), dataDir) }
 
-// link opens some directories of a group to process instances, and removes the group's links to others.
+// link opens some directories to the process instances of a group, and removes the group's links to others.
 func (s *Store) link(group string, ids []Identity) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -37,7 +37,7 @@ func (s *Store) link(group string, ids []Identity) error {
 	}
 
 	for _, id := range ids {
-		if err := errors.Join(os.Chmod(s.dirOf(id), modePassable), s.linkOne(id)); err != nil {
+		if err := errors.Join(os.Chmod(s.dirOf(id), modePassable), s.linkOne(group, id)); err != nil {
 			return err
 		}
 	}
@@ -45,26 +45,29 @@ func (s *Store) link(group string, ids []Identity) error {
 }
 
 // linkOne leaves a correct link alone, because a run may be using it.
-func (s *Store) linkOne(id Identity) error {
-	if s.isLinked(id) {
+func (s *Store) linkOne(group string, id Identity) error {
+	if s.isLinked(group, id) {
 		return nil
 	}
 
-	link := filepath.Join(s.linksDir(id.Group), id.Name)
+	link := filepath.Join(s.linksDir(group), id.Name)
 	_ = os.Remove(link) // what cannot be removed fails the next step
 	return os.Symlink(linkTarget(id), link)
 }
 
-func (s *Store) isLinked(id Identity) bool {
-	target, err := os.Readlink(filepath.Join(s.linksDir(id.Group), id.Name))
+func (s *Store) isLinked(group string, id Identity) bool {
+	target, err := os.Readlink(filepath.Join(s.linksDir(group), id.Name))
 	return err == nil && target == linkTarget(id)
 }
 
-// unlink removes the link to a directory, and with a group's last link their directory.
+// unlink removes the links of the owner and its guests to a directory, and with a group's last link their directory.
 func (s *Store) unlink(id Identity) {
-	if s.isLinked(id) {
-		_ = os.Remove(filepath.Join(s.linksDir(id.Group), id.Name)) // the next launch replaces one that stays
-		_ = os.Remove(s.linksDir(id.Group))
+	groups, _ := os.ReadDir(filepath.Join(s.root, mountsDir)) // the next launch replaces a link that stays
+	for _, group := range groups {
+		if s.isLinked(group.Name(), id) {
+			_ = os.Remove(filepath.Join(s.linksDir(group.Name()), id.Name))
+			_ = os.Remove(s.linksDir(group.Name()))
+		}
 	}
 }
 
@@ -77,16 +80,16 @@ func (s *Store) closeToHost(id Identity) error {
 	return os.Chmod(s.dirOf(id), modeClosed)
 }
 
-// setDrivers records, before a launch, which drivers may have instances on a directory.
-func (s *Store) setDrivers(id Identity, drivers []string) error {
+// recordLaunch records, before a launch, which drivers may have instances on a directory, and whether these may empty it.
+func (s *Store) recordLaunch(id Identity, drivers []string, mayBeEmpty bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	m, err := s.readMarker(id)
-	if err != nil || slices.Equal(m.Drivers, drivers) {
+	if err != nil || (slices.Equal(m.Drivers, drivers) && m.MayBeEmpty == mayBeEmpty) {
 		return err
 	}
 
-	m.Drivers = drivers
+	m.Drivers, m.MayBeEmpty = drivers, mayBeEmpty
 	return s.writeMarker(m)
 }

@@ -219,7 +219,7 @@ func (s *Store) Check(id Identity) error {
 		return nil
 	case err != nil:
 		return err
-	case m.Used && !hasFiles:
+	case m.Used && !hasFiles && !m.MayBeEmpty:
 		return fmt.Errorf("directory %s %w", s.DataDir(id), errEmpty)
 	case hasFiles && !m.Used && !s.filling[id]:
 		m.Used = true

@@ -14,10 +14,10 @@ type pausingVolumes interface {
 	PreventPause(ctx context.Context, group string) (paused time.Duration, release func(), err error)
 }
 
-// pauses are those of one group. The zero value is for a group that is never paused.
+// pauses are those of the groups whose volumes an instance mounts. The zero value is for one that is never paused.
 type pauses struct {
 	volumes pausingVolumes
-	group   string
+	groups  []string
 }
 
 func (a *Agent) pausesOf(group string, t *fsm.Template) pauses {
@@ -25,17 +25,24 @@ func (a *Agent) pausesOf(group string, t *fsm.Template) pauses {
 	if !canPause || len(t.Volumes) == 0 {
 		return pauses{}
 	}
-	return pauses{volumes: volumes, group: group}
+	return pauses{volumes: volumes, groups: append(t.VolumeOwners(), group)}
 }
 
 // prevent waits for the end of a pause, and holds off the next until release is called. It gives up when ctx ends.
 func (p pauses) prevent(ctx context.Context) (paused time.Duration, release func()) {
-	if p.volumes != nil {
-		if paused, release, err := p.volumes.PreventPause(ctx, p.group); err == nil {
-			return paused, release
+	var releases []func()
+	for _, group := range p.groups {
+		if ofGroup, release, err := p.volumes.PreventPause(ctx, group); err == nil {
+			paused += ofGroup
+			releases = append(releases, release)
 		}
 	}
-	return 0, func() {}
+
+	return paused, func() {
+		for _, release := range releases {
+			release()
+		}
+	}
 }
 
 // now waits for the end of a pause, and returns the time of a clock that stands still during pauses.

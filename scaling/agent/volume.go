@@ -34,10 +34,11 @@ func (a *Agent) concernsVolumes(s *fsm.State, c fsm.Change) bool {
 	case fsm.TableVolumeSets:
 		return true
 	case fsm.TableGroups:
-		return s.VolumeSets.Has(c.Key)
+		g, _ := c.New().(*fsm.Group)
+		return s.VolumeSets.Has(c.Key) || (g != nil && s.NeedsVolumes(g))
 	case fsm.TableInstances:
 		row, _ := c.New().(*fsm.Instance)
-		return row != nil && row.Node == a.cfg.Node && s.VolumeSets.Has(row.Group)
+		return row != nil && row.Node == a.cfg.Node && (s.VolumeSets.Has(row.Group) || s.UsesVolumes(row))
 	}
 	return false
 }
@@ -86,7 +87,7 @@ func (w *worker) rememberTemplate(group string) {
 	t, _ := s.TemplateAt(row.Template, row.Version) // nil if either is gone
 
 	g, exists := s.Groups.Get(group)
-	if t == nil && exists && s.VolumeSets.Has(group) {
+	if t == nil && exists && (s.VolumeSets.Has(group) || s.NeedsVolumes(g)) {
 		t, _ = s.TemplateAt(g.Template, g.Version)
 	}
 	w.knownTemplate.Store(t)
@@ -110,6 +111,10 @@ func (a *Agent) Prefetch(ctx context.Context, group string, r fsm.Release) error
 		if err != nil {
 			return err
 		}
+	}
+
+	if spec.Binds, err = a.fetchFiles(ctx, t); err != nil {
+		return err
 	}
 
 	prefetcher, canPrefetch := d.(driver.Prefetcher)

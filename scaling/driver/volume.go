@@ -21,6 +21,13 @@ type Volume struct {
 	KnownEmpty bool `json:"-"`
 	// New is set if the volume has never had files, and nothing uses it. Both hold for one launch, and are in no record.
 	New Filler `json:"-"`
+	// ReadOnly keeps a container from writing to it.
+	ReadOnly bool
+	// Shared says that other groups may use it, and Guest that it is another group's. Only the owner fills a new volume
+	// and gives it a user.
+	Shared, Guest bool
+	// SeedDir has the files that a new volume begins with; empty for none.
+	SeedDir string
 }
 
 // IsEmpty reports whether the volume is known to have no more than a new file system has.
@@ -39,6 +46,12 @@ func (v Volume) IsEmpty() bool {
 	return errors.Is(err, io.EOF) || (err == nil && slices.Equal(names, []string{"lost+found"}))
 }
 
+// Bind is a file or a directory of the node that a container can read.
+type Bind struct {
+	// Source is its absolute path on the node, and Path that in the container.
+	Source, Path string
+}
+
 // Mounts are the volumes of one instance.
 type Mounts struct {
 	Volumes []Volume
@@ -49,7 +62,7 @@ type Mounts struct {
 // VolumeDriver is a [Driver] that gives instances their [Spec.Mounts]. No other driver is asked to start an instance with volumes.
 type VolumeDriver interface {
 	// VolumeUsers returns all that may write to any of some volumes of a group, now or without a further Start: instances
-	// by their ID, and anything else by a description. It fails if it cannot be sure.
+	// of any group by their ID, and anything else by a description. It fails if it cannot be sure.
 	VolumeUsers(ctx context.Context, group string, volumes []Volume) ([]string, error)
 
 	// VolumeOwner returns the user and group of instances with volumes. ok is false if they differ between templates.

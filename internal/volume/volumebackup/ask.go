@@ -38,6 +38,11 @@ func (s *Service) SaveFiles(ctx context.Context, w io.Writer, saved, now *fsm.St
 	}
 
 	req := request{Group: group, Index: now.Index(), Versions: []fsm.Release{g.Release(), vs.Healthy}}
+	for _, name := range saved.GuestsOf(group) {
+		guest, _ := saved.Groups.Get(name)
+		req.Versions = append(req.Versions, guest.Release(), vs.HealthyOf(name))
+	}
+
 	present, _ := now.VolumeSets.Get(group)
 	for _, v := range vs.Attached() {
 		current, _ := present.Volume(v.Name)

@@ -113,17 +113,28 @@ func (j *job) pause(ctx context.Context, limit time.Duration) (resume func() err
 // checkVersions refuses files that a version may have converted which is newer than that in the backup's state.
 func (j *job) checkVersions() error {
 	st, _ := j.service.cfg.Volumes.Trusted()
-	var writers []fsm.Release
-	if vs, exists := st.VolumeSets.Get(j.Group); exists && !vs.Healthy.IsZero() {
-		writers = append(writers, vs.Healthy)
+	vs, err := st.VolumeSets.Lookup(j.Group)
+	if err != nil {
+		return err
 	}
 
+	var writers []fsm.Release
+	add := func(group string, r fsm.Release) {
+		isWritable := func(m fsm.VolumeMount) bool { return !m.ReadOnly }
+		if !r.IsZero() && (group == j.Group || slices.ContainsFunc(st.MountsFrom(j.Group, group, r), isWritable)) {
+			writers = append(writers, r)
+		}
+	}
+
+	for _, group := range append(st.GuestsOf(j.Group), j.Group) {
+		add(group, vs.HealthyOf(group))
+	}
 	instances, runs := st.VolumeUsers(j.Group)
 	for _, i := range instances {
-		writers = append(writers, i.Release())
+		add(i.Group, i.Release())
 	}
 	for _, r := range runs {
-		writers = append(writers, r.Release)
+		add(r.Group, r.Release)
 	}
 
 	for _, r := range writers {

@@ -284,7 +284,7 @@ func (w *world) startInstance(i *fsm.Instance) {
 	}
 	w.report(i.Node, i.ID, fsm.Starting)
 
-	template, _ := w.state.State().TemplateAt(group, 1)
+	template, _ := w.state.State().TemplateAt(group, i.Version)
 	_, release, err := p.manager.Acquire(ctx, i.ID, template, func(error) {})
 	if err != nil {
 		return

@@ -23,6 +23,8 @@ const (
 	prefetchTimeout = 30 * time.Minute
 	// refreshEvery is the pause between passes while the move waits for the end of runs.
 	refreshEvery = 10 * time.Second
+	// switchEvery is the pause between proposals of a switch that waits for other volumes.
+	switchEvery = time.Second
 )
 
 // errorBackoff is the pause after an error.
@@ -39,8 +41,10 @@ type target struct {
 
 	// header is that of the current pass.
 	header header
-	// fetched is the last release whose program was fetched.
-	fetched fsm.Release
+	// fetched has, by group, the last release whose program was fetched.
+	fetched map[string]fsm.Release
+	// leaveSlot ends the attempt's turn among the incoming moves. It may be called again.
+	leaveSlot func()
 	// errors counts the attempts in a row that have ended in one, and pause precedes the next.
 	errors int
 	pause  time.Duration
@@ -53,7 +57,7 @@ type incoming struct {
 }
 
 func newTarget(m *Mover, id moveID, vs *fsm.VolumeSet) *target {
-	t := &target{mover: m, id: id, from: vs.Node, progress: progress{group: id.group, volumes: m.cfg.Volumes}}
+	t := &target{mover: m, id: id, from: vs.Node, fetched: map[string]fsm.Release{}, progress: progress{group: id.group, volumes: m.cfg.Volumes}}
 	for _, v := range vs.Volumes {
 		in := &incoming{id: volume.IdentityOf(vs.Group, v)}
 		in.id.Generation = id.generation
@@ -93,7 +97,8 @@ func (t *target) runAttempt(ctx context.Context, attempt fsm.MoveAttempt) {
 	if !t.awaitTurn(ctx) {
 		return
 	}
-	defer func() { <-t.mover.slots }()
+	t.leaveSlot = sync.OnceFunc(func() { <-t.mover.slots })
+	defer t.leaveSlot()
 
 	copiedBefore := t.progress.copied()
 	err := t.move(ctx, attempt)
@@ -181,7 +186,30 @@ func (t *target) move(ctx context.Context, attempt fsm.MoveAttempt) error {
 
 	t.mover.log.Info("copied and verified the volumes of a group", "group", t.id.group, "from", t.from,
 		"copiedBytes", t.progress.copied(), "finalPass", elapsed, "frozen", time.Since(frozenAt))
-	return t.mover.propose(ctx, fsm.SwitchVolumes{MoveAttempt: attempt})
+	return t.switchOver(ctx)
+}
+
+// switchOver proposes the switch until the attempt is over. Volumes that move with these may not be complete yet.
+func (t *target) switchOver(ctx context.Context) error {
+	attempt := t.header.MoveAttempt
+	isOver := func() bool { return t.mover.lookup(attempt) == nil }
+
+	for {
+		if err := t.mover.propose(ctx, fsm.SwitchVolumes{MoveAttempt: attempt}); err != nil {
+			return err
+		}
+
+		limited, cancel := context.WithTimeout(ctx, switchEvery)
+		hasEnded := t.mover.await(limited, isOver)
+		cancel()
+		if hasEnded {
+			return nil
+		}
+
+		if _, err := t.begin(ctx); err != nil { // the source would take silence for a failure
+			return err
+		}
+	}
 }
 
 // prepare finds out all that can be known before anything is copied.
@@ -214,30 +242,34 @@ func (t *target) prepare(ctx context.Context) error {
 	return err
 }
 
-// prefetch brings the group's program here, and reports whether it was here already.
+// prefetch brings the programs of the group and its guests here, and reports whether they were here already.
 func (t *target) prefetch(ctx context.Context) (wasHere bool, err error) {
-	s := t.mover.cfg.Cluster.State()
-	g, exists := s.Groups.Get(t.id.group)
-	if !exists || g.Deleting || s.AttachedVolumes(g.Name) == nil || g.Release() == t.fetched {
-		return true, nil
-	}
-
 	ctx, cancel := context.WithTimeout(ctx, prefetchTimeout)
 	defer cancel()
-	if err := t.mover.cfg.Volumes.Prefetch(ctx, g.Name, g.Release()); err != nil {
-		return false, fmt.Errorf("node %s cannot fetch the program of %s: %w", t.mover.cfg.Node, g.Release(), err)
-	}
 
-	t.fetched = g.Release()
-	return false, nil
+	s := t.mover.cfg.Cluster.State()
+	wasHere = true
+	for _, name := range append(s.GuestsOf(t.id.group), t.id.group) {
+		g, exists := s.Groups.Get(name)
+		if !exists || g.Deleting || !s.NeedsVolumes(g) || g.Release() == t.fetched[name] {
+			continue
+		}
+
+		if err := t.mover.cfg.Volumes.Prefetch(ctx, name, g.Release()); err != nil {
+			return false, fmt.Errorf("node %s cannot fetch the program of %s: %w", t.mover.cfg.Node, g.Release(), err)
+		}
+		t.fetched[name] = g.Release()
+		wasHere = false
+	}
+	return wasHere, nil
 }
 
-// freeze stops the group. Until its runs have ended, it keeps the copy and the program up to date.
+// freeze stops the group and its guests. Until it may, it keeps the copy and the programs up to date.
 func (t *target) freeze(ctx context.Context) error {
 	attempt := t.header.MoveAttempt
-	hasNoRuns := func() bool {
-		_, runs := t.mover.cfg.Cluster.State().VolumeUsers(t.id.group)
-		return len(runs) == 0
+	mayFreeze := func() bool { return !t.mover.cfg.Cluster.State().FreezeWaits(t.id.group) }
+	if len(t.mover.cfg.Cluster.State().ConnectedSets(t.id.group)) > 0 { // it waits for their moves, which need a turn too
+		t.leaveSlot()
 	}
 
 	for {
@@ -261,7 +293,7 @@ func (t *target) freeze(ctx context.Context) error {
 			}
 
 			limited, cancel := context.WithTimeout(ctx, refreshEvery)
-			t.mover.await(limited, hasNoRuns)
+			t.mover.await(limited, mayFreeze)
 			cancel()
 		}
 

@@ -18,7 +18,6 @@ import (
 // pause holds the containers that may write to some volumes.
 type pause struct {
 	driver  *Driver
-	group   string
 	volumes []driver.Volume
 	resumer *resumer.Resumer
 	// asked are the containers that the engine was asked to pause. One that a user had paused is not among them.
@@ -36,11 +35,11 @@ type pausedContainer struct {
 // PauseVolumeUsers pauses all containers that may write to some volumes of a group. They continue when resume is
 // called, and otherwise at the deadline, whatever becomes of the node. resume fails unless they were paused all that time.
 // The caller must start no instance on the volumes meanwhile.
-func (d *Driver) PauseVolumeUsers(ctx context.Context, group string, volumes []driver.Volume, deadline time.Time) (resume func() error, err error) {
+func (d *Driver) PauseVolumeUsers(ctx context.Context, _ string, volumes []driver.Volume, deadline time.Time) (resume func() error, err error) {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 
-	p := &pause{driver: d, group: group, volumes: volumes}
+	p := &pause{driver: d, volumes: volumes}
 	p.resumer, err = resumer.Start(ctx, deadline)
 	if err != nil {
 		return nil, err
@@ -67,7 +66,7 @@ func (d *Driver) PauseVolumeUsers(ctx context.Context, group string, volumes []d
 }
 
 func (p *pause) pauseAll(ctx context.Context) (paused []string, err error) {
-	users, err := p.driver.containersOn(ctx, p.group, p.volumes)
+	users, err := p.driver.containersOn(ctx, p.volumes)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +117,7 @@ func (p *pause) pauseOne(ctx context.Context, found containertypes.Summary) erro
 
 // listPaused returns the sorted IDs of the volumes' containers, and fails unless all are paused.
 func (p *pause) listPaused(ctx context.Context) (ids []string, err error) {
-	users, err := p.driver.containersOn(ctx, p.group, p.volumes)
+	users, err := p.driver.containersOn(ctx, p.volumes)
 	if err != nil {
 		return nil, err
 	}

@@ -26,7 +26,7 @@ func (d *Driver) addVolumes(req client.ContainerCreateOptions, volumes []driver.
 	var ids []string
 	for _, v := range volumes {
 		ids = append(ids, v.ID)
-		req.HostConfig.Mounts = append(req.HostConfig.Mounts, mount.Mount{Type: mount.TypeBind, Source: v.Dir, Target: v.Path})
+		req.HostConfig.Mounts = append(req.HostConfig.Mounts, mount.Mount{Type: mount.TypeBind, Source: v.Dir, Target: v.Path, ReadOnly: v.ReadOnly})
 	}
 	req.Config.Labels[labelVolumes] = strings.Join(ids, ",")
 }
@@ -54,8 +54,8 @@ func (d *Driver) Prefetch(ctx context.Context, s driver.Spec) error {
 
 // VolumeUsers implements [driver.VolumeDriver]. It asks the engine, and counts the containers of every owner:
 // the records miss one that the engine has started late, and those of this node under an earlier name.
-func (d *Driver) VolumeUsers(ctx context.Context, group string, volumes []driver.Volume) (users []string, _ error) {
-	containers, err := d.containersOn(ctx, group, volumes)
+func (d *Driver) VolumeUsers(ctx context.Context, _ string, volumes []driver.Volume) (users []string, _ error) {
+	containers, err := d.containersOn(ctx, volumes)
 	if err != nil {
 		return nil, err
 	}
@@ -72,11 +72,11 @@ func (d *Driver) VolumeUsers(ctx context.Context, group string, volumes []driver
 	return users, nil
 }
 
-// containersOn returns the containers that mount any of some volumes of a group, and have not exited.
-func (d *Driver) containersOn(ctx context.Context, group string, volumes []driver.Volume) ([]containertypes.Summary, error) {
+// containersOn returns the containers of all groups that mount any of some volumes, and have not exited.
+func (d *Driver) containersOn(ctx context.Context, volumes []driver.Volume) ([]containertypes.Summary, error) {
 	var list client.ContainerListResult
 	err := d.engine.call(ctx, func(ctx context.Context, api *client.Client) (err error) {
-		list, err = api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("label", labelGroup+"="+group)})
+		list, err = api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("label", labelVolumes)})
 		return err
 	})
 

@@ -17,7 +17,7 @@ export const itemsOf = (g, rest, options) => read(pathOf(g, rest), options).valu
 /** A reading of the template version that the group runs. */
 export const templateOf = g => read(`/v1/templates/${g.template}/versions/${g.version}`, { every: 60_000 })
 export const volumesOf = g => state.volumes.filter(v => v.group === g.name)
-export const hasVolumes = g => volumesOf(g).some(v => v.attached)
+export const hasVolumes = g => volumesOf(g).some(v => v.attached) || state.volumes.some(v => v.guests?.includes(g.name))
 
 export const living = memo(instances => instances.filter(i => !['stopped', 'failed', 'lost'].includes(i.state)))
 export const lookOf = i => look(i, unreachable(state).has(i.node))
