@@ -79,8 +79,8 @@ func (s *Store) expected(state *fsm.State) map[string]bool {
 		present, _ := state.TemplateAt(g.Template, g.Version)
 		newest, _ := state.Templates.Get(g.Template)
 		for _, t := range []*fsm.Template{present, newest} {
-			if t != nil && t.Artifact != "" && g.Allows(n) && slices.Contains(n.Drivers, t.Driver) && state.ArtifactObstacle(n, t) == "" {
-				digests[t.Artifact] = true
+			if t != nil && g.Allows(n) && slices.Contains(n.Drivers, t.Driver) && state.ArtifactObstacle(n, t) == "" {
+				addNeeds(digests, t)
 			}
 		}
 	}
@@ -129,14 +129,14 @@ func (s *Store) collect(ctx context.Context, _ *fsm.State) error {
 	for _, i := range state.Instances.All() {
 		if i.Node == s.cfg.Node && !i.State.Terminal() {
 			if t, err := state.TemplateAt(i.Template, i.Version); err == nil {
-				needed[t.Artifact] = true
+				addNeeds(needed, t)
 			}
 		}
 	}
 	for _, r := range state.Runs.All() {
 		if r.Node == s.cfg.Node && !r.State.Terminal() {
 			if t, err := state.TemplateAt(r.Release.Template, r.Release.Version); err == nil {
-				needed[t.Artifact] = true
+				addNeeds(needed, t)
 			}
 		}
 	}
@@ -154,13 +154,20 @@ func (s *Store) collect(ctx context.Context, _ *fsm.State) error {
 	return err
 }
 
+// addNeeds adds the artifacts that the instances of a template read.
+func addNeeds(digests map[string]bool, t *fsm.Template) {
+	for _, digest := range t.LaunchArtifacts() {
+		digests[digest] = true
+	}
+}
+
 // addRollbacks adds the artifacts that groups would go back to, so that a rollback needs no room.
 func addRollbacks(digests map[string]bool, state *fsm.State) {
 	for group := range state.Groups.All() {
 		for _, r := range state.Rollouts.Backward(group + "/") {
 			for _, to := range []fsm.Release{r.From, r.Previous} {
 				if t, err := state.TemplateAt(to.Template, to.Version); err == nil {
-					digests[t.Artifact] = true
+					addNeeds(digests, t)
 				}
 			}
 			if r.State == fsm.RolloutSucceeded {

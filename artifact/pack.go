@@ -10,20 +10,25 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
 
 // Pack writes an executable, a directory, or the files of a tar or tar.gz as a tar archive,
 // and returns its digest. Only names, contents and executable bits count. Of a directory,
-// the directories called .git are left out.
+// the directories called .git are left out, and what its .pacelineignore lists.
 func Pack(ctx context.Context, w io.Writer, source string) (digest string, err error) {
 	info, err := os.Stat(source)
 	switch {
 	case err != nil:
 		return "", err
 	case info.IsDir():
-		return packDir(ctx, w, source, ".git")
+		rules, err := readIgnoreRules(source)
+		if err != nil {
+			return "", err
+		}
+		return packDir(ctx, w, source, append(rules, ignoreRule{segments: []string{"**", ".git"}, dirsOnly: true}))
 	case !info.Mode().IsRegular():
 		return "", invalid("is neither a file nor a directory").WithHint("write it to a file first")
 	case info.Size() > fsm.MaxArtifact:
@@ -37,19 +42,46 @@ func Pack(ctx context.Context, w io.Writer, source string) (digest string, err e
 	if err := unpack(ctx, source, dir, filepath.Base(source), func(int64) error { return nil }); err != nil {
 		return "", err
 	}
-	return packDir(ctx, w, dir, "")
+	return packDir(ctx, w, dir, nil)
 }
 
-func packDir(ctx context.Context, w io.Writer, dir, skipDir string) (string, error) {
+// PackContent writes one file of any kind as a tar archive, and returns its digest: that of a directory with only this file.
+func PackContent(w io.Writer, name string, content []byte, executable bool) (digest string, err error) {
+	if !fs.ValidPath(name) || name == "." || strings.Contains(name, "/") {
+		return "", invalid("cannot have a file named %.200q", name)
+	}
+
+	var mode fs.FileMode
+	if executable {
+		mode = 0o111
+	}
+
+	sum := sha256.New()
+	archive := tar.NewWriter(io.MultiWriter(w, sum))
+	h := &tar.Header{Typeflag: tar.TypeReg, Name: name, Size: int64(len(content)), Mode: int64(readOnly(mode)), Format: tar.FormatGNU}
+	if err := archive.WriteHeader(h); err != nil {
+		return "", err
+	}
+	if _, err := archive.Write(content); err != nil {
+		return "", err
+	}
+
+	err = archive.Close()
+	return digestOf(sum), err
+}
+
+func packDir(ctx context.Context, w io.Writer, dir string, ignored ignoreRules) (string, error) {
 	sum, size := sha256.New(), int64(0)
 	archive := tar.NewWriter(io.MultiWriter(w, sum))
 	err := walk(ctx, dir, func(name string, info fs.FileInfo, link string) (err error) {
 		h := &tar.Header{Name: name, Mode: 0o755, Format: tar.FormatGNU}
-		switch {
+		switch isExcluded := ignored.excludes(name, info.IsDir()); {
 		case name == ".":
 			return nil
-		case info.IsDir() && info.Name() == skipDir:
+		case isExcluded && info.IsDir():
 			return fs.SkipDir
+		case isExcluded:
+			return nil
 		case info.IsDir():
 			h.Typeflag = tar.TypeDir
 		case link != "":
@@ -81,7 +113,7 @@ func packDir(ctx context.Context, w io.Writer, dir, skipDir string) (string, err
 }
 
 func errTooLarge() error {
-	return fsm.Errorf(fsm.TooLarge, "artifact", "", "is larger than %d GiB", fsm.MaxArtifact>>30).WithHint("exclude data that the program can download itself")
+	return fsm.Errorf(fsm.TooLarge, "artifact", "", "is larger than %d GiB", fsm.MaxArtifact>>30).WithHint("exclude data that the program can download itself, as with %s", ignoreFile)
 }
 
 // walk visits a directory and all entries below it, sorted. link is the target of a symbolic link.

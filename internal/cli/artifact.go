@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -68,16 +69,47 @@ type uploaded struct {
 // uploadArtifact uploads an executable, a directory, a tar or a tar.gz unless the cluster has
 // it, and says so in one line.
 func (a *app) uploadArtifact(ctx context.Context, c *client.Client, path string) (up uploaded, err error) {
-	packed, err := os.CreateTemp("", "paceline-upload-") //archtest:ok a scratch file
+	return a.uploadPacked(ctx, c, path, packPath(ctx, path))
+}
+
+// packFunc writes an artifact, and returns its digest.
+type packFunc func(io.Writer) (digest string, err error)
+
+func packPath(ctx context.Context, path string) packFunc {
+	return func(w io.Writer) (string, error) { return artifact.Pack(ctx, w, path) }
+}
+
+// packToFile packs what is at a path into a scratch file, which the caller closes.
+func (a *app) packToFile(path string, pack packFunc) (packed *os.File, digest string, err error) {
+	packed, err = os.CreateTemp("", "paceline-upload-") //archtest:ok a scratch file
+	if err != nil {
+		return nil, "", err
+	}
+	_ = os.Remove(packed.Name()) // now, so that nothing is left after a kill
+
+	if digest, err = pack(packed); err != nil {
+		_ = packed.Close()
+		return nil, "", errPacking(path, err)
+	}
+	a.warnOfEnvFiles(path, io.NewSectionReader(packed, 0, math.MaxInt64))
+	return packed, digest, nil
+}
+
+// digestOf is [app.uploadPacked] for a dry run.
+func (a *app) digestOf(path string, pack packFunc) (string, error) {
+	packed, digest, err := a.packToFile(path, pack)
+	if err != nil {
+		return "", err
+	}
+	return digest, packed.Close()
+}
+
+func (a *app) uploadPacked(ctx context.Context, c *client.Client, path string, pack packFunc) (up uploaded, err error) {
+	packed, digest, err := a.packToFile(path, pack)
 	if err != nil {
 		return up, err
 	}
 	defer func() { _ = packed.Close() }()
-	_ = os.Remove(packed.Name()) // now, so that nothing is left after a kill
-	digest, err := artifact.Pack(ctx, packed, path)
-	if err != nil {
-		return up, errPacking(path, err)
-	}
 	size, err := packed.Seek(0, io.SeekCurrent)
 	if err != nil {
 		return up, err
@@ -112,7 +144,13 @@ func (a *app) uploadArtifact(ctx context.Context, c *client.Client, path string)
 }
 
 // describeArtifact is [app.uploadArtifact] for a dry run: it only reads the path.
-func describeArtifact(ctx context.Context, path string) (up uploaded, err error) {
+func (a *app) describeArtifact(ctx context.Context, path string) (up uploaded, err error) {
+	if info, err := os.Stat(path); err == nil && info.IsDir() {
+		if _, err := a.digestOf(path, packPath(ctx, path)); err != nil { // for its warnings
+			return up, err
+		}
+	}
+
 	up.Artifact, err = artifact.Describe(ctx, path)
 	if err != nil {
 		return up, errPacking(path, err)
@@ -154,6 +192,10 @@ func (p *uploadProgress) ReadAt(b []byte, at int64) (int, error) {
 // uploadForTemplate uploads the path that --artifact names, and puts its digest into the template. A new
 // template also gets the evident command. A path in a file is not followed: the file may be a stranger's.
 func (a *app) uploadForTemplate(ctx context.Context, c *client.Client, cmd *cobra.Command, template document) error {
+	if err := a.uploadTemplateFiles(ctx, c, cmd, template); err != nil {
+		return err
+	}
+
 	path, err := cmd.Flags().GetString("artifact")
 	if err != nil || path == "" || strings.HasPrefix(path, fsm.DigestPrefix) {
 		return err

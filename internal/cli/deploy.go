@@ -26,6 +26,8 @@ type deployment struct {
 	template, group document
 	// upload is the new program; its Artifact is nil if the program stays.
 	upload uploaded
+	// mounted are the digests of the files that --mount names.
+	mounted []string
 	// imageIsUnknown says that no node could inspect the image at the deploy.
 	imageIsUnknown bool
 	// isDryRun says that nothing is uploaded or written.
@@ -52,6 +54,7 @@ func deployCommand(a *app) *cobra.Command {
 			"paceline deploy api ./build/api --internal       # reachable only from the cluster's machines\n"+
 			"paceline deploy web --link api                   # sets API_URL, API_HOST and API_PORT\n"+
 			"paceline deploy db --image postgres:17 --volume data:/var/lib/postgresql/data --internal=5432/tcp\n"+
+			"paceline deploy front --image nginx:1.27 --mount ./nginx.conf:/etc/nginx/nginx.conf --volume web/uploads:/srv:ro\n"+
 			"paceline deploy web --env-file .env --check-host example.org --buffer-requests",
 		checked(cobra.RangeArgs(1, 2)), func(ctx context.Context, c *client.Client, args []string) error {
 			d := &deployment{app: a, c: c, name: args[0], template: document{}, group: document{}, isDryRun: *dryRun, build: &build}
@@ -68,6 +71,9 @@ func deployCommand(a *app) *cobra.Command {
 				return err
 			}
 			if err := d.completeMounts(ctx, cmd); err != nil {
+				return err
+			}
+			if err := d.completeFiles(ctx, cmd); err != nil {
 				return err
 			}
 			a.tellPushedMetric(cmd, d.name)
@@ -104,8 +110,8 @@ in their common encodings.
 The new version is rolled back if its requests fail, time out or are much slower than the old version's. The
 cluster keeps watching for that after the rollout, for 5 minutes by default; --wait-watch waits for the result.
 
-A group with a --volume has one instance, which stops before the next one starts. Once a version has been healthy
-on the data, only you can roll it back.
+A group with a --volume has one instance, which stops before the next one starts unless its volumes allow an overlap.
+Once a version has been healthy on the data, only you can roll it back.
 
 With --https, or when it adds a host to an HTTPS service, it then waits for the certificates that are missing.
 A failed order never rolls the version back.
@@ -165,7 +171,7 @@ func (d *deployment) uploadProgram(ctx context.Context, cmd *cobra.Command, path
 	d.noteDockerfile(path)
 
 	if d.isDryRun {
-		d.upload, err = describeArtifact(ctx, path)
+		d.upload, err = d.describeArtifact(ctx, path)
 	} else {
 		d.upload, err = d.uploadArtifact(ctx, d.c, path)
 	}

@@ -10,7 +10,7 @@ import (
 
 // plan is the end of a deploy with --dry-run. It has a route of its own, so no node can mistake it for a deploy.
 func (d *deployment) plan(ctx context.Context, opts []client.Option) error {
-	req := client.DeployPlanRequest{Template: d.template, Group: d.group, Upload: d.upload.Artifact}
+	req := client.DeployPlanRequest{Template: d.template, Group: d.group, Upload: d.upload.Artifact, MountedUploads: d.mounted}
 	plan, err := d.c.PlanDeploy(ctx, d.name, req, opts...)
 	if err != nil {
 		return err

@@ -73,7 +73,7 @@ var deployFlagGroups = []FlagGroup{
 	{"Template", []string{"template", "version"}},
 	{"Program", []string{"artifact", "command", "arg", "image", "registry-secret", "driver", "port", "container-port", "run-first", "run-first-timeout", "run-first-cpu", "run-first-memory"}},
 	containerFlags,
-	{"Environment", []string{"env", "env-file", "unset-env", "expand", "no-expand", "secret", "secret-file", "link", "unlink", "user-data"}},
+	{"Environment", []string{"env", "env-file", "unset-env", "expand", "no-expand", "secret", "secret-file", "mount", "unmount", "link", "unlink", "user-data"}},
 	{"Volume", []string{"volume", "detach-volume", "change-volumes", "backup", "backup-max-pause", "backup-dump", "backup-restore", "backup-restore-before-start"}},
 	{"Resource", []string{"cpu", "memory", "storage", "instance-type", "security-group", "price"}},
 	{"Health Check", []string{

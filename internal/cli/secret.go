@@ -168,6 +168,10 @@ func secretUses(c *cobra.Command) (any, error) {
 			if !ok {
 				return nil, fmt.Errorf("--%s must be NAME=SECRET, not %q", flag, kv)
 			}
+			if as == fsm.SecretAsFile && strings.HasPrefix(name, "/") {
+				uses[secretFileAt(name)] = map[string]any{"secret": secret, "as": as, "path": name}
+				continue
+			}
 			uses[name] = map[string]any{"secret": secret, "as": as}
 		}
 	}

@@ -166,6 +166,9 @@ func (a *app) describeVolume(w io.Writer, v *client.Volume) error {
 		out.add("path", cmp.Or(v.Path, "$PACELINE_VOLUMES/"+v.Name))
 	}
 	out.add("instance", v.Instance)
+	if v.Shared {
+		out.add("shared with", cmp.Or(strings.Join(v.Guests, ", "), "no group yet"))
+	}
 	if v.ID != "" {
 		out.add("id", fmt.Sprintf("%s, generation %d", v.ID, v.Generation))
 	}

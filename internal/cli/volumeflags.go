@@ -15,7 +15,8 @@ import (
 // volumeFields are the flags of a template's volumes.
 func volumeFields(cmd *cobra.Command, f *fields) {
 	cmd.Flags().StringArray("volume", nil, "directory on one node that outlives the instance: NAME:PATH for a container, or NAME for a process, "+
-		"which finds it at $PACELINE_VOLUMES/NAME (repeatable; other volumes stay)")
+		"which finds it at $PACELINE_VOLUMES/NAME; GROUP/NAME is another group's shared volume; append :shared, :overlap, :ro, :nocopy or "+
+		":may-be-empty, with commas between several (repeatable; other volumes stay)")
 	cmd.Flags().StringArray("detach-volume", nil, "stop mounting the volume with this name, and keep its data; the group needs --change-volumes (repeatable)")
 
 	for _, flag := range []string{"volume", "detach-volume"} {
@@ -77,9 +78,14 @@ func readMounts(cmd *cobra.Command) ([]fsm.VolumeMount, error) {
 	return mounts, nil
 }
 
-// parseMount reads NAME or NAME:PATH, and explains the forms that only Docker has. The server checks the rest.
+// parseMount reads [GROUP/]NAME[:PATH][:OPTIONS], and explains the forms that only Docker has. The server checks the rest.
 func parseMount(text string) (m fsm.VolumeMount, err error) {
-	name, path, hasPath := strings.Cut(text, ":")
+	spec := text
+	if at := strings.LastIndex(text, ":"); at >= 0 && setMountOptions(&m, text[at+1:]) {
+		spec = text[:at]
+	}
+
+	name, path, hasPath := strings.Cut(spec, ":")
 	isDrive := len(name) == 1 && (strings.HasPrefix(path, `\`) || (strings.ToLower(name) != name && strings.HasPrefix(path, "/")))
 
 	switch {
@@ -90,16 +96,60 @@ func parseMount(text string) (m fsm.VolumeMount, err error) {
 	case isDrive || strings.ContainsAny(name[:1], `/.~$\`):
 		return m, &usageError{
 			text: fmt.Sprintf("--volume %q names a directory of the host, which cannot be mounted: the node creates a volume's directory itself", text),
-			hint: "give the volume a name, as in --volume data:/var/lib/data; to fill it, use paceline run or paceline exec",
+			hint: "give the volume a name, as in --volume data:/var/lib/data; for files that the program only reads, use --mount",
 		}
 	case strings.Contains(path, ":"):
-		return m, &usageError{text: fmt.Sprintf("--volume %q has mount options, which are not supported", text), hint: "use NAME:PATH; a volume is always writable"}
+		return m, &usageError{text: fmt.Sprintf("--volume %q has an unknown option", text), hint: "the options are shared, overlap, ro, nocopy and may-be-empty, as in data:/srv:shared,overlap"}
 	}
 
 	if len(path) > 1 {
 		path = strings.TrimSuffix(path, "/")
 	}
-	return fsm.VolumeMount{Name: name, Path: path}, nil
+
+	m.Name, m.Path = name, path
+	if owner, own, isGuest := strings.Cut(name, "/"); isGuest {
+		m.Owner, m.Name = owner, own
+	}
+	return m, nil
+}
+
+// mountOption is an option of --volume, and its field of a mount.
+type mountOption struct {
+	name  string
+	isSet *bool
+}
+
+func mountOptions(m *fsm.VolumeMount) []mountOption {
+	return []mountOption{{"shared", &m.Shared}, {"overlap", &m.Overlap}, {"ro", &m.ReadOnly}, {"nocopy", &m.NoCopy}, {"may-be-empty", &m.MayBeEmpty}}
+}
+
+// setMountOptions reports whether a text is a list of options. Docker's rw changes nothing.
+func setMountOptions(m *fsm.VolumeMount, list string) bool {
+	var parsed fsm.VolumeMount
+	options := append(mountOptions(&parsed), mountOption{"rw", new(bool)})
+	for name := range strings.SplitSeq(list, ",") {
+		k := slices.IndexFunc(options, func(o mountOption) bool { return o.name == name })
+		if k < 0 {
+			return false
+		}
+		*options[k].isSet = true
+	}
+
+	*m = parsed
+	return true
+}
+
+// spellMount is the reverse of parseMount.
+func spellMount(m fsm.VolumeMount) string {
+	var options []string
+	for _, o := range mountOptions(&m) {
+		if *o.isSet {
+			options = append(options, o.name)
+		}
+	}
+
+	parts := []string{strings.TrimPrefix(m.Owner+"/"+m.Name, "/"), m.Path, strings.Join(options, ",")}
+	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), ":")
 }
 
 func mountsVolume(name string) func(fsm.VolumeMount) bool {
@@ -135,9 +185,13 @@ func (a *app) keepMounts(cmd *cobra.Command, base *fsm.Template, patch document)
 		k := slices.IndexFunc(mounts, mountsVolume(m.Name))
 		if k < 0 {
 			mounts = append(mounts, m)
-		} else {
-			mounts[k] = m
+			continue
 		}
+
+		if !m.IsGuest() {
+			m.Seed = mounts[k].Seed // no flag sets it
+		}
+		mounts[k] = m
 	}
 
 	patch["volumes"] = mounts
@@ -164,7 +218,7 @@ func (d *deployment) completeMounts(ctx context.Context, cmd *cobra.Command) err
 func mountsOf(t *fsm.Template) string {
 	var list []string
 	for _, m := range t.Volumes {
-		list = append(list, strings.TrimSuffix(m.Name+":"+m.Path, ":"))
+		list = append(list, spellMount(m))
 	}
 	return dash(strings.Join(list, ","))
 }

@@ -58,6 +58,7 @@ func volumeMove(a *app) *cobra.Command {
 			return w.run(ctx, cmp.Or(*wait, noTimeLimit))
 		})
 	cmd.Long = `Move all volumes of a group to another node, and follow the move until the instance is healthy there.
+Groups that share any of them move too, with their own volumes.
 
 The files are copied while the instance runs. It is then stopped, the rest is copied and verified, and it starts on the
 new node. The old directory is kept as a retired copy until you delete it. Ctrl-C stops watching; the move continues.
@@ -104,7 +105,7 @@ func movePhase(m *fsm.VolumeMove) string {
 	case m.Phase == fsm.MoveFailed:
 		return "failed: " + oneLine(m.Reason)
 	case m.Phase == fsm.MoveWaiting:
-		return "waiting for the group's runs to end"
+		return "waiting for the group's runs to end, or for volumes that move with it"
 	case m.Phase == fsm.MoveFrozen:
 		return "stopping the instance and copying the rest"
 	case m.Reason != "":

@@ -24,6 +24,13 @@ func (w *worker) fetchAndLaunch(ctx context.Context) (_ driver.Status, err error
 		}
 	}
 
+	if len(t.Files) > 0 {
+		w.binds, err = whileWanted(ctx, w, func(ctx context.Context) ([]driver.Bind, error) { return w.agent.fetchFiles(ctx, t) })
+		if err != nil {
+			return driver.Status{}, err
+		}
+	}
+
 	if len(t.Links) > 0 {
 		w.linkVariables, err = whileWanted(ctx, w, func(ctx context.Context) (map[string]string, error) { return w.awaitLinks(ctx, t) })
 		if err != nil {
@@ -37,6 +44,10 @@ func (w *worker) fetchAndLaunch(ctx context.Context) (_ driver.Status, err error
 			return driver.Status{}, err
 		}
 		defer release()
+
+		if err := w.fetchSeeds(ctx, t); err != nil {
+			return driver.Status{}, err
+		}
 	}
 
 	if t.Driver == fsm.DriverDocker {

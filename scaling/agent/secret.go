@@ -24,11 +24,14 @@ func (w *worker) start(ctx context.Context, row *fsm.Instance, t *fsm.Template) 
 	}
 	spec := w.withLinks(w.withToken(w.withCron(driver.SpecOf(row, t))))
 	spec = withInnerProbe(spec, t)
-	spec.ArtifactDir, spec.Mounts = w.artifactDir, w.mounts
+	spec.ArtifactDir, spec.Mounts, spec.Binds = w.artifactDir, w.mounts, w.binds
 	spec.Console = w.console()
 	spec.ImageUser = w.agent.cfg.Cluster.State().KeepsImageUser(row.Group)
 	if len(spec.Mounts.Volumes) != len(t.Volumes) { // the version was not in the state when the launch began
 		return driver.Status{}, fsm.Errorf(fsm.Unavailable, "instance", w.id, "has not got its volumes")
+	}
+	if len(spec.Binds) != len(t.Files) {
+		return driver.Status{}, fsm.Errorf(fsm.Unavailable, "instance", w.id, "has not got its files")
 	}
 	if err := w.agent.addRegistryLogin(ctx, &spec, t); err != nil {
 		return driver.Status{}, err
@@ -106,7 +109,7 @@ func (w *worker) openSecrets(ctx context.Context, s *driver.Spec, t *fsm.Templat
 	defer cancel()
 	env := map[string]string{}
 	maps.Copy(env, s.Environment)
-	s.Environment, s.Files = env, map[string][]byte{}
+	s.Environment, s.Files, s.FilePaths = env, map[string][]byte{}, map[string]string{}
 	for as, use := range t.Secrets {
 		row, err := w.agent.cfg.Cluster.State().SecretFor(w.rowOrEmpty(), use.Secret)
 		if err != nil {
@@ -119,6 +122,8 @@ func (w *worker) openSecrets(ctx context.Context, s *driver.Spec, t *fsm.Templat
 		rows = append(rows, row)
 		values = append(values, value)
 		switch {
+		case use.Path != "":
+			s.Files[as], s.FilePaths[as] = value, use.Path
 		case use.InFile():
 			s.Files[as] = value
 		case bytes.IndexByte(value, 0) >= 0:

@@ -58,6 +58,8 @@ type worker struct {
 	// linkVariables are the addresses of the linked services, for the launch.
 	linkVariables map[string]string
 	mounts        driver.Mounts // for the launch
+	// binds are the files that it mounts, once they are here.
+	binds []driver.Bind
 	// knownTemplate serves the stop if the state no longer has the instance's template; it may be nil.
 	knownTemplate atomic.Pointer[fsm.Template]
 	// pauses are those of the instance's group, once the instance runs.

@@ -120,6 +120,10 @@ type Spec struct {
 	RegistryLogin string
 	// Mounts are the instance's volumes. Only a [VolumeDriver] gets any.
 	Mounts Mounts
+	// Binds are the uploaded files that a container mounts.
+	Binds []Bind
+	// FilePaths has, by name, where a container also finds some of Files.
+	FilePaths map[string]string
 	// Isolated asks for an instance without a network and without an address. Only containers can be; for other drivers,
 	// a user has agreed to go without.
 	Isolated bool

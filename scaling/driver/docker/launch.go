@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net"
@@ -9,7 +10,6 @@ import (
 
 	"github.com/containerd/errdefs"
 	containertypes "github.com/moby/moby/api/types/container"
-	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/client"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -116,12 +116,8 @@ func (d *Driver) launch(ctx context.Context, s driver.Spec) (*container, error) 
 
 // run creates the container, connects it to its networks, and starts it.
 func (d *Driver) run(ctx context.Context, c *container, s driver.Spec, req client.ContainerCreateOptions) error {
-	if len(s.Files) > 0 {
-		dir, err := c.writeSecrets(s.Files)
-		if err != nil {
-			return fsm.Errorf(fsm.Unavailable, "instance", s.ID, "cannot get its secrets: %v", err)
-		}
-		req.HostConfig.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: dir, Target: secretsMount, ReadOnly: true}}
+	if err := cmp.Or(d.checkNesting(s), c.addFiles(req, s)); err != nil {
+		return err
 	}
 	d.addVolumes(req, s.Mounts.Volumes)
 

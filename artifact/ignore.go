@@ -1,0 +1,129 @@
+package artifact
+
+import (
+	"errors"
+	"io/fs"
+	"path"
+	"path/filepath"
+	"strings"
+
+	"github.com/pacelinehq/paceline/internal/input/textfile"
+)
+
+const (
+	// ignoreFile lists, at the top of a directory, what an upload leaves out. No other ignore file is read: those of
+	// Git and Docker usually list the build's output.
+	ignoreFile    = ".pacelineignore"
+	maxIgnoreFile = 64 << 10
+)
+
+// ignoreRule is one line of the ignore file, in the syntax of .gitignore. The libraries for that syntax bring a whole
+// Git implementation, or read it as Docker does, where ".env" matches only at the top.
+type ignoreRule struct {
+	// segments are patterns of [path.Match], or "**" for any number of names.
+	segments            []string
+	isNegated, dirsOnly bool
+}
+
+type ignoreRules []ignoreRule
+
+// readIgnoreRules returns the rules of a directory. They always leave out the ignore file itself.
+func readIgnoreRules(dir string) (ignoreRules, error) {
+	text, err := textfile.ReadFile(filepath.Join(dir, ignoreFile), maxIgnoreFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	var rules ignoreRules
+	for k, line := range strings.Split(string(text), "\n") {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' {
+			continue
+		}
+
+		rule, isValid := parseIgnoreRule(line)
+		if !isValid {
+			return nil, invalid("has an invalid pattern in line %d of %s: %.200q", k+1, ignoreFile, line).
+				WithHint(`write patterns as in .gitignore, with / between names, and \ before a [, * or ? that is part of a name`)
+		}
+		rules = append(rules, rule)
+	}
+	return append(rules, ignoreRule{segments: []string{ignoreFile}}), nil
+}
+
+func parseIgnoreRule(line string) (rule ignoreRule, isValid bool) {
+	line, rule.isNegated = strings.CutPrefix(line, "!")
+	line, rule.dirsOnly = strings.CutSuffix(line, "/")
+	if !strings.Contains(line, "/") {
+		line = "**/" + line
+	}
+	if strings.HasSuffix(line, "/**") { // all that is inside, but not the directory
+		line += "/*"
+	}
+
+	line = strings.TrimPrefix(strings.TrimPrefix(line, "./"), "/")
+	rule.segments = strings.Split(strings.ReplaceAll(line, "[!", "[^"), "/")
+	for _, segment := range rule.segments {
+		if _, err := path.Match(segment, ""); err != nil || segment == "" || segment == ".." || hasWindowsSeparator(segment) {
+			return rule, false
+		}
+	}
+	return rule, true
+}
+
+// hasWindowsSeparator reports whether a backslash escapes nothing special. Git would match nothing, and the secret
+// that the line is meant for would be uploaded.
+func hasWindowsSeparator(segment string) bool {
+	for k := 0; k+1 < len(segment); k++ {
+		if segment[k] != '\\' {
+			continue
+		}
+
+		k++
+		if !strings.ContainsRune(`\[]*?!# `, rune(segment[k])) {
+			return true
+		}
+	}
+	return false
+}
+
+// excludes reports whether the last rule that matches an entry leaves it out.
+func (rules ignoreRules) excludes(name string, isDir bool) (isExcluded bool) {
+	names := strings.Split(name, "/")
+	for _, rule := range rules {
+		if (isDir || !rule.dirsOnly) && rule.matches(names) {
+			isExcluded = !rule.isNegated
+		}
+	}
+	return isExcluded
+}
+
+// matches goes back only to the last "**", so its time is bounded by the product of both lengths.
+func (r ignoreRule) matches(names []string) bool {
+	segment, name := 0, 0
+	afterStars, resumeAt := -1, 0
+	for name < len(names) {
+		switch {
+		case segment < len(r.segments) && r.segments[segment] == "**":
+			segment++
+			afterStars, resumeAt = segment, name
+		case segment < len(r.segments) && matchesName(r.segments[segment], names[name]):
+			segment++
+			name++
+		case afterStars >= 0:
+			resumeAt++
+			segment, name = afterStars, resumeAt
+		default:
+			return false
+		}
+	}
+	return segment == len(r.segments)
+}
+
+func matchesName(pattern, name string) bool {
+	isMatch, _ := path.Match(pattern, name) // the pattern was checked
+	return isMatch
+}
