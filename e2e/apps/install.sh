@@ -23,6 +23,7 @@ need nginx /usr/sbin/nginx
 need nodejs /usr/bin/node
 need node-ws /usr/share/nodejs/ws
 need openssl /usr/bin/openssl
+need php8.2-fpm /usr/sbin/php-fpm8.2
 need postgresql-15 /usr/lib/postgresql/15/bin/postgres
 need redis-server /usr/bin/redis-server
 need_module gunicorn gunicorn

@@ -120,7 +120,7 @@ func (d *Driver) spawnExec(i *instance, u user, file string, argv []string, attr
 
 	var p *os.Process
 	err = u.start(attr.Sys, confined, func() (err error) {
-		p, err = d.startProcess(file, argv, attr)
+		p, err = d.startProcess(file, argv, attr, r.Lineage)
 		return err
 	})
 	if err != nil {

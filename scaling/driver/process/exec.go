@@ -65,7 +65,8 @@ func (d *Driver) Exec(ctx context.Context, id string, argv []string) error {
 		return fsm.Errorf(fsm.Unavailable, "instance", id, "cannot be checked: %v", err)
 	}
 	defer confined.close()
-	err = u.start(cmd.SysProcAttr, confined, cmd.Start)
+	lineage := i.record().Lineage
+	err = u.start(cmd.SysProcAttr, confined, func() error { return forkWithLineage(lineage, cmd.Start) })
 	if err == nil {
 		raiseOOMScore(cmd.Process.Pid)
 		d.lower(cmd.Process.Pid)

@@ -74,6 +74,7 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 	i.rec = record{
 		ID: s.ID, Group: s.Group, Term: s.Term, Step: intent, Argv: argv, Resources: s.Resources, Artifact: s.ArtifactDir,
 		Host: d.cfg.Host, Port: port, StartedAt: now(), Boot: bootID(), Cgroup: group, Limits: limits, Volumes: s.Mounts.Volumes, VolumesDir: s.Mounts.Dir,
+		Lineage: newLineage(),
 	}
 	// From here on a restarted node looks for this process before it may
 	// believe that there is none.
@@ -211,7 +212,7 @@ func (d *Driver) spawn(i *instance, file string, argv []string, dir string, grou
 	}
 	var p *os.Process
 	err = d.cfg.user().start(attr, confined, func() (err error) {
-		p, err = d.startProcess(file, argv, procAttr)
+		p, err = d.startProcess(file, argv, procAttr, i.rec.Lineage)
 		return err
 	})
 	if err != nil {
@@ -236,10 +237,14 @@ func (d *Driver) spawn(i *instance, file string, argv []string, dir string, grou
 
 // startProcess is [os.StartProcess], repeated where that can help; after an error the program
 // has not run. It clears UseCgroupFD if the process has to be moved into its cgroup afterwards.
-func (d *Driver) startProcess(file string, argv []string, attr *os.ProcAttr) (*os.Process, error) {
+func (d *Driver) startProcess(file string, argv []string, attr *os.ProcAttr, lineage uint64) (*os.Process, error) {
 	backoff := async.Backoff{First: time.Millisecond, Max: time.Second}
 	for pause := backoff.First; ; pause = backoff.Next(pause) {
-		p, err := os.StartProcess(file, argv, attr)
+		var p *os.Process
+		err := forkWithLineage(lineage, func() (err error) {
+			p, err = os.StartProcess(file, argv, attr)
+			return err
+		})
 		if attr.Sys.UseCgroupFD && refusesClone3(err) {
 			attr.Sys.UseCgroupFD = false
 			continue

@@ -50,6 +50,8 @@ type record struct {
 	VolumesDir string `json:"volumesDir,omitempty"`
 	// Survivors says that an instance with volumes has ended, but not all of its processes have.
 	Survivors bool `json:"survivors,omitempty"`
+	// Lineage is inherited by all of its processes; 0 if it has none.
+	Lineage uint64 `json:"lineage,omitempty"`
 	// PID, Start and Boot identify the process: a pid alone is used again.
 	PID       int          `json:"pid,omitempty"`
 	Start     uint64       `json:"start,omitempty"`

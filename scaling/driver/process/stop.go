@@ -57,7 +57,7 @@ func (i *instance) kill() {
 }
 
 // killLeftovers kills what an ended instance has started and left running,
-// wherever it went: by cgroup, by session, and by the environment that
+// wherever it went: by cgroup, by session, and by the lineage and the environment that
 // children inherit. It reports whether all of that is gone.
 func (d *Driver) killLeftovers(dir string, r *record) bool {
 	killCgroups(r.Cgroup)
@@ -85,7 +85,7 @@ func leftoversAmong(candidates []int, dir string, r *record) []procStat {
 	grouped := cgroupMembers(r.Cgroup)
 	belongs := func(pid int) bool {
 		session, err := unix.Getsid(pid)
-		return (err == nil && bySession && session == r.PID) || slices.Contains(grouped, pid) || hasEnv(pid, marked)
+		return (err == nil && bySession && session == r.PID) || slices.Contains(grouped, pid) || r.isAncestorOf(pid) || hasEnv(pid, marked)
 	}
 
 	var left []procStat

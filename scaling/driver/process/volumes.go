@@ -157,7 +157,7 @@ func (d *Driver) hasSurvivors(i *instance) bool {
 }
 
 // strays describes the processes that work in a volume and were started like instances, but belong to no known one.
-// Nothing else finds a server that has left its session and overwritten its environment, as those of PostgreSQL do,
+// Nothing else finds one without a lineage that has left its session and overwritten its environment,
 // or one whose record was deleted. They are not killed, because they may be another program's.
 func (d *Driver) strays(volumes []driver.Volume, known []*instance) (found []string) {
 	dirs := resolvedDirs(volumes)

@@ -90,10 +90,11 @@ func TestAVolumeThatTheUserCannotOpenFailsTheLaunch(t *testing.T) {
 }
 
 // The child leaves the session, the environment and the output of its instance, as a backend of PostgreSQL does.
+// It resets its lineage too.
 func TestAProcessThatEscapesItsInstanceStillUsesTheVolume(t *testing.T) {
 	n := openWithVolumes(t)
 	s := n.onVolume(t, "db", "db", `cd "$PACELINE_VOLUMES"/data
-env -i setsid sh -c 'echo $$ > pid; exec sleep 60' > /dev/null 2>&1 &
+env -i setsid prlimit --locks=unlimited sh -c 'echo $$ > pid; exec sleep 60' > /dev/null 2>&1 &
 for k in $(seq 600); do [ -s pid ] && break; sleep 0.05; done; echo ready; exec sleep 60`)
 	users := func() (list []string) {
 		var err error

@@ -1,0 +1,60 @@
+//go:build linux
+
+package process
+
+import (
+	"bytes"
+	"math"
+	"math/rand/v2"
+	"strconv"
+	"sync"
+
+	"golang.org/x/sys/unix"
+)
+
+// Without cgroups, nothing else finds a child that has left its session, lost its parent and overwritten its
+// environment, as PHP-FPM does. So each instance has a lineage: a random value of RLIMIT_LOCKS, which Linux does not
+// enforce, which all descendants inherit, and which /proc shows to everybody (ADR 93).
+
+// lineageMu is held while this process has an instance's lineage as its own limit. Go runs no code between fork and
+// exec, and a limit that is set afterwards would miss the first children of a script.
+var lineageMu sync.Mutex
+
+// newLineage returns 0 if the machine's hard limit leaves no room for one.
+func newLineage() uint64 {
+	var own unix.Rlimit
+	if unix.Getrlimit(unix.RLIMIT_LOCKS, &own) != nil || own.Max < math.MaxInt {
+		return 0
+	}
+	return math.MaxInt/2 + rand.Uint64N(math.MaxInt/2)
+}
+
+// forkWithLineage calls start, whose process inherits a lineage; none for 0.
+func forkWithLineage(lineage uint64, start func() error) error {
+	lineageMu.Lock()
+	defer lineageMu.Unlock()
+
+	var own unix.Rlimit
+	if lineage != 0 && unix.Getrlimit(unix.RLIMIT_LOCKS, &own) == nil {
+		_ = unix.Setrlimit(unix.RLIMIT_LOCKS, &unix.Rlimit{Cur: lineage, Max: own.Max}) // or the other marks must do
+		defer unix.Setrlimit(unix.RLIMIT_LOCKS, &own)                                   //nolint:errcheck // a soft limit may rise to the hard one
+	}
+	return start()
+}
+
+// isAncestorOf reports whether a process has inherited the instance's lineage.
+func (r *record) isAncestorOf(pid int) bool {
+	if r.Lineage == 0 {
+		return false
+	}
+
+	limits, err := readProc("/proc/" + strconv.Itoa(pid) + "/limits")
+	_, rest, _ := bytes.Cut(limits, []byte("\nMax file locks "))
+	if err != nil || !bytes.HasPrefix(bytes.TrimLeft(rest, " "), []byte(strconv.FormatUint(r.Lineage, 10)+" ")) {
+		return false
+	}
+
+	// No descendant is older than the first process.
+	p, err := readStat(pid)
+	return err == nil && p.start >= r.Start
+}
