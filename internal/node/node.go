@@ -437,6 +437,7 @@ func (n *Node) serve(run context.Context) {
 	if n.history != nil {
 		n.wg.Go(func() { n.history.Run(run) })
 	}
+	n.wg.Go(func() { n.removeUnusedImages(run) })
 	n.wg.Go(func() { n.monitor.Run(run) })
 	n.wg.Go(func() { n.endOpenTimes(run) })
 	if detectsAddress(&n.cfg) {

@@ -75,7 +75,12 @@ func (d *Driver) load(ctx context.Context, dir, name string) (image, error) {
 	if err != nil {
 		return image{}, err
 	}
-	return d.inspectImage(ctx, a.tag)
+
+	img, err := d.inspectImage(ctx, a.tag)
+	if err == nil {
+		d.noteAdded(a.tag, img.ID, fsm.DigestPrefix+filepath.Base(dir))
+	}
+	return img, err
 }
 
 func badArchive(err error) error {

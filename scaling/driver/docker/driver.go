@@ -75,6 +75,7 @@ type Driver struct {
 	rootDir   atomic.Pointer[string] // of the engine, once it is known
 	launches  launchCalls
 	lastUsers atomic.Pointer[imageUsers]
+	added     addedImages
 
 	mu         sync.Mutex
 	containers map[string]*container
@@ -96,6 +97,7 @@ func New(cfg Config) (*Driver, error) {
 	if err := cmp.Or(err, unread, d.loadOwner()); err != nil {
 		return nil, fsm.Errorf(fsm.Unavailable, "driver", d.Name(), "cannot use its directory: %v", err)
 	}
+	d.added.load(cfg.Dir)
 	for _, f := range files {
 		if c := d.newContainer(f.Name()); c.load() {
 			d.containers[c.id] = c

@@ -102,5 +102,10 @@ func (d *Driver) pull(ctx context.Context, ref imageRef, name, login string) (im
 	if err != nil {
 		return image{}, creds.explain(ref, err)
 	}
-	return d.inspectImage(ctx, name)
+
+	img, err := d.inspectImage(ctx, name)
+	if err == nil {
+		d.noteAdded(name, img.ID, ref.need())
+	}
+	return img, err
 }

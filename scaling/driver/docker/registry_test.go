@@ -35,7 +35,7 @@ func privateRegistry(t *testing.T) string {
 
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
 	must(t, err)
-	dir, socket := t.TempDir(), "@"+own+"-registry"
+	dir, socket := t.TempDir(), fmt.Sprintf("@%s-registry-%d", own, sockets.Add(1))
 	config := fmt.Sprintf("version: 0.1\nstorage: {inmemory: {}}\nhttp: {net: unix, addr: %q}\nauth: {htpasswd: {realm: test, path: users}}\n", socket)
 	must(t, os.WriteFile(filepath.Join(dir, "users"), fmt.Appendf(nil, "ci:%s\n", hash), 0o600))
 	must(t, os.WriteFile(filepath.Join(dir, "config.yml"), []byte(config), 0o600))
