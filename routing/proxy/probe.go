@@ -15,6 +15,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node/nodeaddr"
+	"github.com/pacelinehq/paceline/internal/sys/mysqlprobe"
 )
 
 // A machine that loses its power or network refuses nothing: requests on open
@@ -32,6 +33,9 @@ import (
 
 // errUnresponsive ends the wait for an instance that a probe found unresponsive.
 var errUnresponsive = errors.New("the instance is not responding, and a probe of it or its node failed")
+
+// greetingPatience is how long a probe's connection stays open for a server that would hold an unfinished handshake against this node.
+const greetingPatience = 250 * time.Millisecond
 
 // probeResult is how an instance or a node reacts to a probe.
 type probeResult int
@@ -100,6 +104,7 @@ type prober struct {
 	ejector *ejector
 	slots   chan struct{} // one for each probe under way
 	nodes   nodeProbes
+	mysql   mysqlprobe.Prober
 	results [len(probeResults)]atomic.Uint64 // of nodes with suspects
 }
 
@@ -240,7 +245,10 @@ func (p *prober) ejectUnresponsive(list []candidate, nodeDead bool, why string) 
 func (p *prober) probeAddress(addr string, within time.Duration) probeResult {
 	nc, result := p.probeDial(addr, within)
 	if nc != nil {
-		_ = nc.Close()
+		p.wg.Go(func() {
+			p.mysql.Leave(nc, greetingPatience)
+			_ = nc.Close()
+		})
 	}
 	return result
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
 // Damper is the pure machine that damps flapping.
@@ -29,4 +30,9 @@ func NewOverload(check func(context.Context) (int, error), seen Activity) func(c
 	o := &overload{check: check, slots: make(chan struct{}, maxLateChecks), workedAt: time.Now()}
 	o.activity = func(context.Context) Activity { return seen }
 	return o.explainsTimeout
+}
+
+// NewTCPCheck returns the tcp check of an instance.
+func NewTCPCheck(st driver.Status, c fsm.HealthCheck, proxied bool) func(context.Context) (int, error) {
+	return newProber().tcpCheck(st, c, proxied)
 }

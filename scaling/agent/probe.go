@@ -7,13 +7,13 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/mysqlprobe"
 	"github.com/pacelinehq/paceline/internal/sys/shortage"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
@@ -21,7 +21,7 @@ import (
 // maxProbeHeader is how much of an answer's headers is read.
 const maxProbeHeader = 16 << 10
 
-// proxyPatience is how long a container engine's proxy gets to close a connection that it cannot pass on.
+// proxyPatience is how long a container engine's proxy gets to close a connection that it cannot pass on, and MySQL to greet.
 const proxyPatience = 250 * time.Millisecond
 
 // userAgent is how a check names itself.
@@ -38,6 +38,7 @@ type prober struct {
 	late   chan struct{}
 	h2c    *http.Client
 	dialer net.Dialer
+	mysql  mysqlprobe.Prober
 	// shortage is the newest that has kept a check from running; nil for none.
 	shortage atomic.Pointer[seenShortage]
 }
@@ -87,10 +88,54 @@ func (p *prober) check(d driver.Driver, st driver.Status, c fsm.HealthCheck) pro
 		return func(ctx context.Context) (int, error) { return 0, p.exec(ctx, d, st, c) }
 	}
 
+	if c.Type == fsm.CheckTCP {
+		return p.tcpCheck(st, c, d.Name() == fsm.DriverDocker)
+	}
 	return func(ctx context.Context) (int, error) {
-		status, err := p.ask(ctx, st.Address, c, d.Name() == fsm.DriverDocker)
+		status, err := p.ask(ctx, st.Address, c, false)
 		return status, withPort(err, portName(st, c))
 	}
+}
+
+// tcpCheck stops connecting to an instance that has greeted like MySQL, for as long as its socket is seen to listen:
+// such a server logs every connection without a login.
+func (p *prober) tcpCheck(st driver.Status, c fsm.HealthCheck, proxied bool) probeFunc {
+	var isMySQL atomic.Bool
+	addr := checkedAddress(st.Address, c)
+	return func(ctx context.Context) (int, error) {
+		if isMySQL.Load() && mysqlprobe.Listens(st.PID, listeningPort(st, addr, proxied)) {
+			return 0, nil
+		}
+
+		hasGreeted, err := p.tcp(ctx, addr, c, proxied)
+		isMySQL.Store(hasGreeted)
+		return 0, withPort(err, portName(st, c))
+	}
+}
+
+// listeningPort returns the port in an instance's own network to which one of its addresses leads; 0 if that is unknown.
+func listeningPort(st driver.Status, addr string, proxied bool) int {
+	_, text, _ := net.SplitHostPort(addr)
+	port, _ := strconv.Atoi(text)
+	if !proxied {
+		return port
+	}
+
+	if st.Ports != nil {
+		for _, published := range *st.Ports {
+			if published.Node == port {
+				return published.Container
+			}
+		}
+	}
+	return 0
+}
+
+func checkedAddress(addr string, c fsm.HealthCheck) string {
+	if host, _, err := net.SplitHostPort(addr); err == nil && c.Port != 0 {
+		return net.JoinHostPort(host, strconv.Itoa(c.Port))
+	}
+	return addr
 }
 
 // exec makes an exec check. While a container engine is away, its containers may have ended unseen, so one
@@ -110,17 +155,13 @@ func (p *prober) exec(ctx context.Context, d driver.Driver, st driver.Status, c 
 
 // ask makes one check that goes over the network. If proxied, a container engine may accept in the instance's place.
 func (p *prober) ask(ctx context.Context, addr string, c fsm.HealthCheck, proxied bool) (status int, err error) {
-	if host, _, err := net.SplitHostPort(addr); err == nil && c.Port != 0 {
-		addr = net.JoinHostPort(host, strconv.Itoa(c.Port))
-	}
+	addr = checkedAddress(addr, c)
 	switch c.Type {
 	case fsm.CheckHTTP:
 		return checkHTTP(ctx, addr, c)
 	case fsm.CheckTCP:
-		if proxied {
-			return 0, p.tcp(ctx, addr, min(proxyPatience, c.Timeout.Std()/2))
-		}
-		return 0, p.tcp(ctx, addr, 0)
+		_, err := p.tcp(ctx, addr, c, proxied)
+		return 0, err
 	case fsm.CheckGRPC:
 		return 0, p.grpc(ctx, addr, c.Service)
 	}
@@ -174,19 +215,24 @@ func portName(st driver.Status, c fsm.HealthCheck) string {
 	return "port " + port
 }
 
-// tcp connects. The other side must then send something, or keep the connection for the time of hold.
-func (p *prober) tcp(ctx context.Context, addr string, hold time.Duration) error {
+// tcp connects. If proxied, the other side must then send something, or keep the connection for a moment.
+func (p *prober) tcp(ctx context.Context, addr string, check fsm.HealthCheck, proxied bool) (isMySQL bool, _ error) {
 	c, err := p.dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {
-		return brief(ctx, err)
+		return false, brief(ctx, err)
 	}
-	defer c.Close() //nolint:errcheck // only read
-	if hold > 0 && c.SetReadDeadline(time.Now().Add(hold)) == nil {
-		if _, err := c.Read(make([]byte, 1)); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-			return noResponse{errors.New("the connection was closed immediately"), "the container must listen on 0.0.0.0:$PORT"}
-		}
+	defer c.Close() //nolint:errcheck // the verdict is known by then
+
+	patience := min(proxyPatience, check.Timeout.Std()/2)
+	if !proxied {
+		return p.mysql.Leave(c, patience), nil
 	}
-	return nil
+
+	isMySQL, err = p.mysql.Hold(c, patience)
+	if err != nil {
+		return false, noResponse{errors.New("the connection was closed immediately"), "the container must listen on 0.0.0.0:$PORT"}
+	}
+	return isMySQL, nil
 }
 
 // statusText names a status by its code. The words in the response are the instance's own.
