@@ -88,6 +88,8 @@ type Limits struct {
 	// KeepEndedFor for how long.
 	KeepEnded    int
 	KeepEndedFor time.Duration
+	// KeepFailedFor is how long the newest KeepEnded failed instances stay in any case, and with them their logs.
+	KeepFailedFor time.Duration
 	// MaxCommands is the most commands of one pass; the next pass does the
 	// rest.
 	MaxCommands int
@@ -105,6 +107,8 @@ func (l Limits) withDefaults() Limits {
 		KeepEnded:    orDefault(l.KeepEnded, 10),
 		KeepEndedFor: orDefault(l.KeepEndedFor, time.Hour),
 		MaxCommands:  orDefault(l.MaxCommands, 1000),
+
+		KeepFailedFor: orDefault(l.KeepFailedFor, 24*time.Hour),
 	}
 }
 

@@ -60,7 +60,7 @@ func (v *view) missing(s *side) int {
 // surge, the maximum size and the nodes allow.
 func (v *view) fill(s *side) {
 	missing := v.missing(s)
-	if missing <= 0 || s.template == nil || v.volumes.IsFrozen() {
+	if missing <= 0 || s.template == nil || v.movingTo(fsm.MoveFrozen) != "" {
 		return
 	}
 	obstacle := v.volumeObstacle(s.release, s.template)
@@ -275,14 +275,21 @@ func (v *view) retire() {
 }
 
 // forget removes rows of ended instances: all but the newest few, and all that
-// are old. Rows that a back-off, a rollout, the launch rate, rebalancing or a claim on capacity still count stay.
+// are old. The newest failures stay longer, for their logs. Rows that a back-off, a rollout, the launch rate, rebalancing or a claim on capacity still count stay.
 func (v *view) forget() {
 	newest := slices.SortedFunc(slices.Values(v.ended), func(a, b *fsm.Instance) int {
 		return cmp.Or(b.Since.Compare(a.Since), cmp.Compare(b.ID, a.ID))
 	})
 	gaps := v.gapEvidence()
+	failed := those(newest, hasFailed)
+	failed = failed[:min(len(failed), v.Limits.KeepEnded)]
+
 	var gone []*fsm.Instance
 	for k, i := range newest {
+		if slices.Contains(failed, i) && v.fleet.now.Sub(i.Since) <= v.Limits.KeepFailedFor {
+			continue
+		}
+
 		needed := v.own.backoff.evidence[i.ID] || v.old.backoff.evidence[i.ID] || v.isJudged(i) && hasFailed(i) ||
 			v.fleet.now.Sub(i.LaunchedAt) < v.Limits.LaunchWindow
 		old := v.fleet.now.Sub(i.Since) > v.Limits.KeepEndedFor
