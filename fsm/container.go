@@ -217,7 +217,12 @@ func (s *State) KeepsImageUser(group string) bool {
 // hasOwnUser reports whether a release of a group decides whom its containers run as, and not their node.
 func (s *State) hasOwnUser(g *Group, r Release) bool {
 	t, err := s.TemplateAt(r.Template, r.Version)
-	return err == nil && t.Driver == DriverDocker && (g.ImageUser || t.ContainerOrDefault().User != "")
+	if err != nil || t.Driver != DriverDocker {
+		return false
+	}
+
+	isShared := slices.ContainsFunc(t.Volumes, func(m VolumeMount) bool { return m.Shared }) // guests have users of their own
+	return g.ImageUser || t.ContainerOrDefault().User != "" || isShared || t.MountInVolume() != ""
 }
 
 // RefusesRoot reports whether a template asks for root, and the node is known not to allow that.

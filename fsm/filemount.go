@@ -61,6 +61,9 @@ func (t *Template) validateFiles(f *fieldErrors) {
 	for _, m := range t.Volumes {
 		taken = append(taken, mountPoint{path: m.Path})
 	}
+	for _, m := range t.ContainerOrDefault().Tmpfs {
+		taken = append(taken, mountPoint{path: m.Path})
+	}
 	for _, p := range points {
 		f.mountPath(p.field, p.path)
 		f.check(!slices.ContainsFunc(taken, p.collides), p.field, "is that of another mount, or one of the two is inside a file")
@@ -71,6 +74,36 @@ func (t *Template) validateFiles(f *fieldErrors) {
 func (p mountPoint) collides(o mountPoint) bool {
 	isInside := func(inner, file mountPoint) bool { return file.isFile && strings.HasPrefix(inner.path, file.path+"/") }
 	return p.path == o.path || isInside(p, o) || isInside(o, p)
+}
+
+// MountPaths returns the paths at which a container has volumes, files, secrets and tmpfs, sorted.
+func (t *Template) MountPaths() (paths []string) {
+	for _, m := range t.Volumes {
+		paths = append(paths, m.Path)
+	}
+	for _, m := range t.Files {
+		paths = append(paths, m.Path)
+	}
+	for _, as := range sortedKeys(t.Secrets) {
+		paths = append(paths, t.Secrets[as].Path)
+	}
+	for _, m := range t.ContainerOrDefault().Tmpfs {
+		paths = append(paths, m.Path)
+	}
+
+	slices.Sort(paths)
+	return slices.DeleteFunc(paths, func(at string) bool { return at == "" })
+}
+
+// MountInVolume returns the path of a mount that is inside a volume, or "". Only a node that allows root accepts one:
+// while runc prepares it, another container on the volume can replace its parent by a link to the host.
+func (t *Template) MountInVolume() string {
+	for _, at := range t.MountPaths() {
+		if slices.ContainsFunc(t.Volumes, func(m VolumeMount) bool { return m.Path != "" && strings.HasPrefix(at, m.Path+"/") }) {
+			return at
+		}
+	}
+	return ""
 }
 
 // LaunchArtifacts returns the digests of the artifacts that every launch needs, each once: the program and the files.

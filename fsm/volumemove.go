@@ -337,11 +337,15 @@ func (c FreezeVolumes) Apply(tx *Tx) (any, error) {
 	return tx.storeVolumes(vs), nil
 }
 
-// FreezeWaits reports whether the move of a group's volumes must not stop their users yet: runs use them, or volumes
-// that move with them are still being copied.
+// FreezeWaits reports whether the move of a group's volumes must not stop their users yet: runs use them or the
+// volumes that move with them, or those are still being copied.
 func (s *State) FreezeWaits(group string) bool {
-	_, runs := s.VolumeUsers(group)
-	return len(runs) > 0 || slices.ContainsFunc(s.ConnectedSets(group), (*VolumeSet).isCopying)
+	hasRuns := func(owner string) bool {
+		_, runs := s.VolumeUsers(owner)
+		return len(runs) > 0
+	}
+	isBehind := func(other *VolumeSet) bool { return other.isCopying() || (other.Move != nil && hasRuns(other.Group)) }
+	return hasRuns(group) || slices.ContainsFunc(s.ConnectedSets(group), isBehind)
 }
 
 // checkCompanionsFollow refuses a move that would leave behind volumes which some group needs beside these.

@@ -212,3 +212,10 @@ func (s *State) overlaps(g *Group) bool {
 	}
 	return true
 }
+
+// leavesDataAsItIs reports whether a release has volumes, and only reads them or is made to run beside other versions.
+func (s *State) leavesDataAsItIs(r Release) bool {
+	t, err := s.TemplateAt(r.Template, r.Version)
+	mayConvert := func(m VolumeMount) bool { return !m.ReadOnly && !m.Overlap }
+	return err == nil && len(t.Volumes) > 0 && !slices.ContainsFunc(t.Volumes, mayConvert)
+}

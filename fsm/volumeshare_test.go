@@ -377,3 +377,28 @@ func TestACopyMountsNoLiveVolume(t *testing.T) {
 		t.Errorf("the guests are %v", guests)
 	}
 }
+
+func TestNoSetIsFrozenWhileACompanionWaitsForARun(t *testing.T) {
+	c := sharingCluster(t, ownCache)
+	c.must(fsm.StartRun{Group: "db", RunSpec: fsm.RunSpec{Command: []string{"sh"}}}, fsm.PlaceRun{Group: "db", Run: 1, Launch: fsm.Launch{ID: "run", Node: "n1"}, Term: 1})
+	c.must(fsm.MoveVolumes{Group: "db", To: "n2"})
+	c.must(fsm.FreezeVolumes{MoveAttempt: c.moveOf("db")}, fsm.FreezeVolumes{MoveAttempt: c.moveOf("web")})
+	if c.m.State().AttachedVolumes("web").IsFrozen() {
+		t.Error("the guest stops for as long as the owner's run takes")
+	}
+}
+
+func TestMountsInsideVolumesAreFound(t *testing.T) {
+	for want, inner := range map[string]fsm.Template{
+		"":        {Files: []fsm.FileMount{{Path: "/database"}}},
+		"/data/f": {Files: []fsm.FileMount{{Path: "/data/f"}}},
+		"/data/s": {Secrets: map[string]fsm.SecretUse{"s": {Path: "/data/s"}}},
+		"/data/t": {Container: &fsm.Container{Tmpfs: []fsm.Tmpfs{{Path: "/data/t"}}}},
+		"/data/v": {Volumes: []fsm.VolumeMount{{Name: "v", Path: "/data/v"}}},
+	} {
+		inner.Volumes = append(inner.Volumes, dataMount)
+		if got := inner.MountInVolume(); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

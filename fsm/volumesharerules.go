@@ -61,7 +61,7 @@ func (tx *Tx) checkSharingScope(mark int) error {
 	return nil
 }
 
-// groupWithNewCode returns the group to which a change gives a release, a service, a run or a cron, or "".
+// groupWithNewCode returns the group to which a change gives a release, a service, a run or an active cron, or "".
 func groupWithNewCode(c Change) string {
 	switch row := c.New().(type) {
 	case *Group:
@@ -73,7 +73,9 @@ func groupWithNewCode(c Change) string {
 			return row.Group
 		}
 	case *Cron:
-		return row.Group
+		if !row.Paused {
+			return row.Group
+		}
 	}
 	return ""
 }

@@ -89,6 +89,8 @@ func (s *State) WatchObstacle(g *Group, r *Rollout) string {
 		return r.Watch.ReportOnly
 	case !g.Update.RollsBack():
 		return "autoRollback is false"
+	case s.NeedsVolumes(g) && s.leavesDataAsItIs(g.Release()):
+		return "a group with volumes has no place for another instance"
 	case s.NeedsVolumes(g):
 		return "the new version may have converted the data on its volume"
 	case s.CheckMounts(g.Name, r.From) != nil:
