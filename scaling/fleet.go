@@ -32,8 +32,10 @@ type groupZone struct{ group, zone string }
 
 // place is one node as the placement sees it.
 type place struct {
-	state *fsm.State
-	node  *fsm.Node
+	// unused is what was free before this pass reserved anything.
+	unused need
+	state  *fsm.State
+	node   *fsm.Node
 	// avoid says why the node is not to be used although its row is ready.
 	avoid string
 	// cpu (in thousandths of a core) and memory (in MiB) are free.
@@ -87,9 +89,9 @@ func NewFleet(s *fsm.State, now time.Time, avoid map[string]string) *Fleet {
 		groups: map[string][]*fsm.Instance{}, zones: map[groupZone]int{}, displacedBy: map[string][]*fsm.Instance{},
 		volumeNodes: map[string]string{},
 	}
-	for group := range s.VolumeSets.All() {
-		for _, user := range append(s.GuestsOf(group), group) {
-			f.volumeNodes[user] = s.VolumeNode(user)
+	for name, g := range s.Groups.All() {
+		if s.VolumeSets.Len() > 0 && s.NeedsVolumes(g) {
+			f.volumeNodes[name] = s.VolumeNode(name)
 		}
 	}
 	for name, n := range s.Nodes.All() {
@@ -106,6 +108,9 @@ func NewFleet(s *fsm.State, now time.Time, avoid map[string]string) *Fleet {
 		}
 	}
 	f.reserveRuns()
+	for _, p := range f.nodes {
+		p.unused = need{p.cpu, p.memory}
+	}
 	return f
 }
 

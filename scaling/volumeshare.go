@@ -81,7 +81,8 @@ func (p *place) sharingObstacle(g *fsm.Group, t *fsm.Template) string {
 
 	together.CPU += t.Resources.CPU
 	together.MemoryMiB += t.Resources.MemoryMiB
-	if lacks := p.full(&fsm.Template{Resources: together}); len(others) > 0 && lacks != "" {
+	whole := place{cpu: p.unused.cpu, memory: p.unused.memory} // the others' reservations must not count twice
+	if lacks := whole.full(&fsm.Template{Resources: together}); len(others) > 0 && lacks != "" {
 		return lacks + " for all groups that share its volumes"
 	}
 	return ""

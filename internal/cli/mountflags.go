@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"io"
 	"os"
@@ -188,15 +189,15 @@ func (a *app) uploadTemplateFiles(ctx context.Context, c *client.Client, cmd *co
 	return err
 }
 
-// secretFileAt returns the name in $PACELINE_SECRETS of a secret that is mounted at a path.
+// secretFileAt returns the name in $PACELINE_SECRETS of a secret that is mounted at a path. Its hash keeps similar paths apart.
 func secretFileAt(at string) string {
-	const longest = 64
+	const longest = 48
 
 	name := strings.Map(func(r rune) rune {
 		if r == '-' || (r >= '0' && r <= '9') || (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') {
 			return r
 		}
 		return '_'
-	}, at[1:])
-	return name[max(0, len(name)-longest):]
+	}, path.Base(at))
+	return fmt.Sprintf("%.*s-%.4x", longest, name, sha256.Sum256([]byte(at)))
 }

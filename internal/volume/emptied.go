@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
@@ -75,5 +76,37 @@ func (s *Store) markIfEmpty(id Identity, inUse bool) error {
 	}
 
 	m.EmptiedInUse = inUse
+	return s.writeMarker(m)
+}
+
+// followMayBeEmpty copies into a marker whether the owner's version empties the volume on purpose. A volume that it no
+// longer mounts keeps its last setting.
+func (m *Manager) followMayBeEmpty(s *fsm.State, id Identity) {
+	owner, exists := s.Groups.Get(id.Group)
+	if !exists {
+		return
+	}
+
+	for _, mount := range s.MountsOf(owner.Release()) {
+		if mount.Name == id.Name {
+			_ = m.store.setMayBeEmpty(id, mount.MayBeEmpty) // the next pass tries again
+		}
+	}
+}
+
+func (s *Store) setMayBeEmpty(id Identity, mayBeEmpty bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	m, err := s.readMarker(id)
+	if err != nil || m.MayBeEmpty == mayBeEmpty {
+		return err
+	}
+
+	m.MayBeEmpty = mayBeEmpty
+	if mayBeEmpty {
+		m.EmptiedInUse = false
+		delete(s.emptiedInUse, id)
+	}
 	return s.writeMarker(m)
 }

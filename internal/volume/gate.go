@@ -196,7 +196,7 @@ func (m *Manager) mount(group string, ids []Identity, t *fsm.Template, drivers [
 		v.Path, v.ReadOnly, v.Shared, v.Guest = mount.Path, mount.ReadOnly, mount.Shared, mount.IsGuest()
 		mounts.Volumes = append(mounts.Volumes, v)
 
-		err = errors.Join(err, m.store.recordLaunch(id, drivers, m.mayBeEmpty(id)))
+		err = errors.Join(err, m.store.setDrivers(id, drivers))
 		if v.Path != "" {
 			err = errors.Join(err, m.store.closeToHost(id))
 		}
@@ -208,13 +208,6 @@ func (m *Manager) mount(group string, ids []Identity, t *fsm.Template, drivers [
 	m.warnIfUnconfined()
 	mounts.Dir = m.store.linksDir(group)
 	return mounts, m.store.link(group, ids)
-}
-
-// mayBeEmpty reports whether the owner of a volume has declared that its programs empty it.
-func (m *Manager) mayBeEmpty(id Identity) bool {
-	s := m.cfg.Cluster.State()
-	owner, exists := s.Groups.Get(id.Group)
-	return exists && slices.ContainsFunc(s.MountsOf(owner.Release()), func(o fsm.VolumeMount) bool { return o.Name == id.Name && o.MayBeEmpty })
 }
 
 // isUnconfined reports whether this node's process instances can open each other's volumes.

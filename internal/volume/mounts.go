@@ -80,16 +80,16 @@ func (s *Store) closeToHost(id Identity) error {
 	return os.Chmod(s.dirOf(id), modeClosed)
 }
 
-// recordLaunch records, before a launch, which drivers may have instances on a directory, and whether these may empty it.
-func (s *Store) recordLaunch(id Identity, drivers []string, mayBeEmpty bool) error {
+// setDrivers records, before a launch, which drivers may have instances on a directory.
+func (s *Store) setDrivers(id Identity, drivers []string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	m, err := s.readMarker(id)
-	if err != nil || (slices.Equal(m.Drivers, drivers) && m.MayBeEmpty == mayBeEmpty) {
+	if err != nil || slices.Equal(m.Drivers, drivers) {
 		return err
 	}
 
-	m.Drivers, m.MayBeEmpty = drivers, mayBeEmpty
+	m.Drivers = drivers
 	return s.writeMarker(m)
 }

@@ -164,6 +164,7 @@ func (m *Manager) activateAndCheck(s *fsm.State, id Identity, v fsm.Volume) erro
 		err = m.store.reinstate(id)
 	}
 	if err == nil {
+		m.followMayBeEmpty(s, id)
 		err = m.check(id)
 	}
 

@@ -81,6 +81,10 @@ func TestAVolumeThatMayBeEmptyDoesNotGoMissing(t *testing.T) {
 			must(t, os.Remove(socket))
 			w.sweep()
 			w.wantVolume(want, "")
+
+			w.deploy("db", "3", fsm.VolumeMount{Name: "data", MayBeEmpty: true})
+			w.sweep()
+			w.wantVolume(fsm.VolumeReady, "")
 		})
 	}
 }

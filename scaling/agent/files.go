@@ -5,6 +5,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -36,8 +37,8 @@ func checkFileMount(t *fsm.Template, m fsm.FileMount, dir string) error {
 		return nil
 	}
 
-	points := mountPoints(t)
-	for point := range points {
+	points := t.MountPaths()
+	for _, point := range points {
 		if enclosingMount(points, point) != m.Path {
 			continue
 		}
@@ -50,27 +51,10 @@ func checkFileMount(t *fsm.Template, m fsm.FileMount, dir string) error {
 	return nil
 }
 
-// mountPoints returns the paths of a template's volumes, files and secrets.
-func mountPoints(t *fsm.Template) map[string]bool {
-	points := map[string]bool{}
-	for _, m := range t.Volumes {
-		points[m.Path] = true
-	}
-	for _, m := range t.Files {
-		points[m.Path] = true
-	}
-	for _, use := range t.Secrets {
-		points[use.Path] = true
-	}
-
-	delete(points, "")
-	return points
-}
-
 // enclosingMount returns the nearest of some mount points above an absolute path, or "/".
-func enclosingMount(points map[string]bool, inner string) string {
+func enclosingMount(points []string, inner string) string {
 	dir := path.Dir(inner)
-	for dir != "/" && !points[dir] {
+	for dir != "/" && !slices.Contains(points, dir) {
 		dir = path.Dir(dir)
 	}
 	return dir

@@ -124,6 +124,8 @@ type Spec struct {
 	Binds []Bind
 	// FilePaths has, by name, where a container also finds some of Files.
 	FilePaths map[string]string
+	// MountInVolume is that of the template.
+	MountInVolume string
 	// Isolated asks for an instance without a network and without an address. Only containers can be; for other drivers,
 	// a user has agreed to go without.
 	Isolated bool
@@ -145,6 +147,7 @@ func SpecOf(i *fsm.Instance, t *fsm.Template) Spec {
 		Environment: t.Environment, Expand: t.Expand, AllowedEnv: t.AllowedEnv, UserData: t.UserData, Resources: t.Resources, Isolated: t.CopyOf != "",
 		Container: t.Container, CopyOf: t.CopyOf,
 	}
+	s.MountInVolume = t.MountInVolume()
 	if t.Networking != nil {
 		s.Port = t.Networking.Port
 		s.ContainerPort = t.Networking.ContainerPort

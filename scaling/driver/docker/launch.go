@@ -55,7 +55,7 @@ func (d *Driver) launch(ctx context.Context, s driver.Spec) (*container, error) 
 	if s.Isolated {
 		s.SecurityGroups = nil
 	}
-	if err := d.checkNetworks(ctx, s.SecurityGroups); err != nil {
+	if err := cmp.Or(d.checkNesting(s), d.checkNetworks(ctx, s.SecurityGroups)); err != nil {
 		return nil, err
 	}
 	img, err := d.obtainImage(ctx, s)
@@ -116,7 +116,7 @@ func (d *Driver) launch(ctx context.Context, s driver.Spec) (*container, error) 
 
 // run creates the container, connects it to its networks, and starts it.
 func (d *Driver) run(ctx context.Context, c *container, s driver.Spec, req client.ContainerCreateOptions) error {
-	if err := cmp.Or(d.checkNesting(s), c.addFiles(req, s)); err != nil {
+	if err := c.addFiles(req, s); err != nil {
 		return err
 	}
 	d.addVolumes(req, s.Mounts.Volumes)

@@ -4,7 +4,6 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/client"
@@ -34,27 +33,10 @@ func (c *container) addFiles(req client.ContainerCreateOptions, s driver.Spec) e
 	return nil
 }
 
-// checkNesting refuses a mount inside a volume that a container can write to, unless the node trusts its deployers.
-// While runc prepares such a mount, another container can replace its parent by a link to the host (CVE-2021-30465,
-// CVE-2024-45310).
+// checkNesting refuses a mount inside a volume, unless the node trusts its deployers (CVE-2021-30465, CVE-2024-45310).
 func (d *Driver) checkNesting(s driver.Spec) error {
-	if d.cfg.User == "" {
+	if s.MountInVolume == "" || d.cfg.User == "" {
 		return nil
 	}
-
-	paths := slices.Collect(maps.Values(s.FilePaths))
-	for _, b := range s.Binds {
-		paths = append(paths, b.Path)
-	}
-	for _, v := range s.Mounts.Volumes {
-		paths = append(paths, v.Path)
-	}
-
-	for _, v := range s.Mounts.Volumes {
-		k := slices.IndexFunc(paths, func(inner string) bool { return strings.HasPrefix(inner, v.Path+"/") })
-		if k >= 0 {
-			return fsm.Errorf(fsm.Forbidden, "mount", paths[k], "is inside volume %s, which node %s allows only with --trust-deployers or --docker-allow-root", v.Name, d.cfg.Node)
-		}
-	}
-	return nil
+	return fsm.Errorf(fsm.Forbidden, "mount", s.MountInVolume, "is inside a volume, which node %s allows only with --trust-deployers or --docker-allow-root", d.cfg.Node)
 }

@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -36,7 +37,7 @@ func (d *Driver) Prefetch(ctx context.Context, s driver.Spec) error {
 	d.starting.RLock()
 	defer d.starting.RUnlock()
 
-	if err := d.checkNetworks(ctx, s.SecurityGroups); err != nil {
+	if err := cmp.Or(d.checkNesting(s), d.checkNetworks(ctx, s.SecurityGroups)); err != nil {
 		return err
 	}
 	img, err := d.obtainImage(ctx, s)
