@@ -113,7 +113,7 @@ func packDir(ctx context.Context, w io.Writer, dir string, ignored ignoreRules) 
 }
 
 func errTooLarge() error {
-	return fsm.Errorf(fsm.TooLarge, "artifact", "", "is larger than %d GiB", fsm.MaxArtifact>>30).WithHint("exclude data that the program can download itself, as with %s", ignoreFile)
+	return fsm.Errorf(fsm.TooLarge, "artifact", "", "is larger than %d GiB", fsm.MaxArtifact>>30).WithHint("exclude data that the program can download itself; in a directory, list it in %s", ignoreFile)
 }
 
 // walk visits a directory and all entries below it, sorted. link is the target of a symbolic link.

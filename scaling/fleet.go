@@ -109,7 +109,7 @@ func NewFleet(s *fsm.State, now time.Time, avoid map[string]string) *Fleet {
 	}
 	f.reserveRuns()
 	for _, p := range f.nodes {
-		p.unused = need{p.cpu, p.memory}
+		p.unused = need{cpu: p.cpu, memory: p.memory}
 	}
 	return f
 }

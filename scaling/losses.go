@@ -18,8 +18,13 @@ func isDisplaced(i *fsm.Instance) bool { return i.DisplacedBy != "" }
 
 // unreplaced returns the instances of a kind that are ending or have ended, and for which the group has launched none since.
 func (v *view) unreplaced(isOfKind func(*fsm.Instance) bool) []*fsm.Instance {
-	counts := func(i *fsm.Instance) bool { return isOfKind(i) && !v.wasControl(i) }
+	counts := func(i *fsm.Instance) bool { return isOfKind(i) && !v.wasControl(i) && !v.isKeptForItsLog(i) }
 	return withoutSuccessor(those(slices.Concat(v.ended, v.ending), counts), v.all)
+}
+
+// isKeptForItsLog reports whether a failure is so old that a scale-in since may have removed the rows of its successors.
+func (v *view) isKeptForItsLog(i *fsm.Instance) bool {
+	return i.State == fsm.Failed && v.fleet.now.Sub(i.Since) > v.Limits.KeepEndedFor && i.Since.Before(v.group.LastScaledAt)
 }
 
 // wasControl reports whether an instance only ran for a watch's comparison.

@@ -29,11 +29,11 @@ func (a *app) warnOfEnvFiles(source string, packed io.Reader) {
 	if len(names) > mostNamed {
 		names[mostNamed] = "more"
 	}
-	_, _ = printf(a.Err, "warning: the upload of %s includes %s, which nodes store unencrypted; keep passwords in secrets, and list such files in .pacelineignore\n",
+	_, _ = printf(a.Err, "warning: the upload of %s includes %s, which nodes store unencrypted; keep passwords in secrets; a directory's .pacelineignore leaves files out\n",
 		source, strings.Join(names, ", "))
 }
 
 func isEnvFile(name string) bool {
 	isExample := slices.Contains([]string{".example", ".sample", ".template", ".dist"}, path.Ext(name))
-	return name == ".env" || (strings.HasPrefix(name, ".env.") && !isExample)
+	return path.Ext(name) == ".env" || (strings.HasPrefix(name, ".env.") && !isExample)
 }

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/async"
@@ -15,10 +16,12 @@ const imageCleanupEvery = time.Minute
 func (n *Node) removeUnusedImages(ctx context.Context) {
 	for _, each := range n.drivers {
 		d, isDocker := each.(*docker.Driver)
+		level := slog.LevelWarn
 		for isDocker && async.Sleep(ctx, imageCleanupEvery) {
 			limited, cancel := context.WithTimeout(ctx, imageCleanupEvery)
 			if err := d.RemoveUnusedImages(limited, n.cluster.State(), n.cluster.StrongState, time.Now()); err != nil {
-				n.log.Debug("cannot remove unused images; the next look tries again", "error", err)
+				n.log.Log(ctx, level, "cannot remove unused images; the next look tries again", "error", err)
+				level = slog.LevelDebug
 			}
 			cancel()
 		}

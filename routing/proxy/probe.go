@@ -34,9 +34,6 @@ import (
 // errUnresponsive ends the wait for an instance that a probe found unresponsive.
 var errUnresponsive = errors.New("the instance is not responding, and a probe of it or its node failed")
 
-// greetingPatience is how long a probe's connection stays open for a server that would hold an unfinished handshake against this node.
-const greetingPatience = 250 * time.Millisecond
-
 // probeResult is how an instance or a node reacts to a probe.
 type probeResult int
 
@@ -245,10 +242,7 @@ func (p *prober) ejectUnresponsive(list []candidate, nodeDead bool, why string) 
 func (p *prober) probeAddress(addr string, within time.Duration) probeResult {
 	nc, result := p.probeDial(addr, within)
 	if nc != nil {
-		p.wg.Go(func() {
-			p.mysql.Leave(nc, greetingPatience)
-			_ = nc.Close()
-		})
+		p.mysql.Leave(nc, addr)
 	}
 	return result
 }

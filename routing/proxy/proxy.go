@@ -255,6 +255,7 @@ func (p *Proxy) Shutdown(ctx context.Context) error {
 	p.end()
 	p.starting.Unlock()
 	p.wg.Wait() // nobody accepts any more
+	p.prober.mysql.Close()
 	p.conns.each(func(c *conn) { _ = c.nc.Close() })
 	p.dialled.each(func(c *upConn) { _ = c.Conn.Close() })
 	p.conns.wait(context.Background())

@@ -32,7 +32,12 @@ func NewOverload(check func(context.Context) (int, error), seen Activity) func(c
 	return o.explainsTimeout
 }
 
-// NewTCPCheck returns the tcp check of an instance.
+// NewTCPCheck returns the tcp check of an instance. It returns when its connection is closed, as that is by the next check.
 func NewTCPCheck(st driver.Status, c fsm.HealthCheck, proxied bool) func(context.Context) (int, error) {
-	return newProber().tcpCheck(st, c, proxied)
+	p := newProber()
+	check := p.tcpCheck(st, c, proxied)
+	return func(ctx context.Context) (int, error) {
+		defer p.mysql.Wait()
+		return check(ctx)
+	}
 }

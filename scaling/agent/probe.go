@@ -21,7 +21,7 @@ import (
 // maxProbeHeader is how much of an answer's headers is read.
 const maxProbeHeader = 16 << 10
 
-// proxyPatience is how long a container engine's proxy gets to close a connection that it cannot pass on, and MySQL to greet.
+// proxyPatience is how long a container engine's proxy gets to close a connection that it cannot pass on.
 const proxyPatience = 250 * time.Millisecond
 
 // userAgent is how a check names itself.
@@ -55,7 +55,10 @@ func newProber() *prober {
 	}
 }
 
-func (p *prober) close() { p.h2c.CloseIdleConnections() }
+func (p *prober) close() {
+	p.h2c.CloseIdleConnections()
+	p.mysql.Close()
+}
 
 // probeFunc runs one check. status is that of the response to an http check, and otherwise 0.
 type probeFunc func(context.Context) (status int, err error)
@@ -100,16 +103,14 @@ func (p *prober) check(d driver.Driver, st driver.Status, c fsm.HealthCheck) pro
 // tcpCheck stops connecting to an instance that has greeted like MySQL, for as long as its socket is seen to listen:
 // such a server logs every connection without a login.
 func (p *prober) tcpCheck(st driver.Status, c fsm.HealthCheck, proxied bool) probeFunc {
-	var isMySQL atomic.Bool
 	addr := checkedAddress(st.Address, c)
+	p.mysql.Forget(addr)
+
 	return func(ctx context.Context) (int, error) {
-		if isMySQL.Load() && mysqlprobe.Listens(st.PID, listeningPort(st, addr, proxied)) {
+		if p.mysql.Knows(addr) && mysqlprobe.Listens(st.PID, listeningPort(st, addr, proxied)) {
 			return 0, nil
 		}
-
-		hasGreeted, err := p.tcp(ctx, addr, c, proxied)
-		isMySQL.Store(hasGreeted)
-		return 0, withPort(err, portName(st, c))
+		return 0, withPort(p.tcp(ctx, addr, c, proxied), portName(st, c))
 	}
 }
 
@@ -160,8 +161,7 @@ func (p *prober) ask(ctx context.Context, addr string, c fsm.HealthCheck, proxie
 	case fsm.CheckHTTP:
 		return checkHTTP(ctx, addr, c)
 	case fsm.CheckTCP:
-		_, err := p.tcp(ctx, addr, c, proxied)
-		return 0, err
+		return 0, p.tcp(ctx, addr, c, proxied)
 	case fsm.CheckGRPC:
 		return 0, p.grpc(ctx, addr, c.Service)
 	}
@@ -216,23 +216,20 @@ func portName(st driver.Status, c fsm.HealthCheck) string {
 }
 
 // tcp connects. If proxied, the other side must then send something, or keep the connection for a moment.
-func (p *prober) tcp(ctx context.Context, addr string, check fsm.HealthCheck, proxied bool) (isMySQL bool, _ error) {
+func (p *prober) tcp(ctx context.Context, addr string, check fsm.HealthCheck, proxied bool) error {
 	c, err := p.dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {
-		return false, brief(ctx, err)
+		return brief(ctx, err)
 	}
-	defer c.Close() //nolint:errcheck // the verdict is known by then
-
-	patience := min(proxyPatience, check.Timeout.Std()/2)
 	if !proxied {
-		return p.mysql.Leave(c, patience), nil
+		p.mysql.Leave(c, addr)
+		return nil
 	}
 
-	isMySQL, err = p.mysql.Hold(c, patience)
-	if err != nil {
-		return false, noResponse{errors.New("the connection was closed immediately"), "the container must listen on 0.0.0.0:$PORT"}
+	if p.mysql.Hold(c, addr, min(proxyPatience, check.Timeout.Std()/2)) != nil {
+		return noResponse{errors.New("the connection was closed immediately"), "the container must listen on 0.0.0.0:$PORT"}
 	}
-	return isMySQL, nil
+	return nil
 }
 
 // statusText names a status by its code. The words in the response are the instance's own.

@@ -25,8 +25,10 @@ const (
 	maxKnown = 4096
 	// maxPacket is more than any packet of a handshake has.
 	maxPacket = 1024
-	// loginPatience is how long a server that has greeted gets to refuse the login.
-	loginPatience = 250 * time.Millisecond
+	// greetingPatience is how long a server gets for the handshake. It may first look up the client's name.
+	greetingPatience = 10 * time.Second
+	// maxLeaving bounds the connections that wait for a greeting. Further ones are closed at once.
+	maxLeaving = 64
 	// maxAuthRounds bounds a server's further questions.
 	maxAuthRounds = 3
 )
@@ -40,47 +42,82 @@ const (
 
 // Prober remembers the addresses that have greeted like MySQL. Its zero value is ready for use.
 type Prober struct {
-	mu    sync.Mutex
-	known map[string]bool
+	wg sync.WaitGroup
+
+	mu       sync.Mutex
+	known    map[string]bool
+	leaving  map[net.Conn]bool
+	isClosed bool
 }
 
-// Leave prepares the close of an unused connection, and reports whether the server is MySQL. It keeps no other server
-// waiting: an unknown one sees the end of the input at once, which costs MySQL one unfinished handshake.
-func (p *Prober) Leave(c net.Conn, patience time.Duration) (isMySQL bool) {
+// Knows reports whether the server at an address has greeted like MySQL.
+func (p *Prober) Knows(address string) bool {
 	p.mu.Lock()
-	isKnown := p.known[c.RemoteAddr().String()]
-	p.mu.Unlock()
-
-	if half, can := c.(interface{ CloseWrite() error }); can && !isKnown {
-		_ = half.CloseWrite() // or the read below fails too
-	}
-	isMySQL, _ = p.Hold(c, patience)
-	return isMySQL
+	defer p.mu.Unlock()
+	return p.known[address]
 }
 
-// Hold is [Prober.Leave] with the input left open. It fails if the server closes the connection in that time without a byte.
-func (p *Prober) Hold(c net.Conn, patience time.Duration) (isMySQL bool, err error) {
-	_ = c.SetDeadline(time.Now().Add(patience)) // a closed connection fails the read
-	in := bufio.NewReaderSize(c, 64)
-	if _, err = in.Peek(1); errors.Is(err, os.ErrDeadlineExceeded) {
-		p.note(c, false)
-		return false, nil
-	}
+// Forget is for an address that has a new server.
+func (p *Prober) Forget(address string) { p.note(address, false) }
 
-	sequence, payload := readPacket(in)
-	isMySQL = sequence == 0 && len(payload) > 0 && payload[0] == packetGreeting
-	p.note(c, isMySQL)
-	if isMySQL {
-		failLogin(c, in)
+// Hold waits a moment for the server's first byte, and then leaves. It fails if the server has closed the connection without one.
+func (p *Prober) Hold(c net.Conn, address string, patience time.Duration) error {
+	_ = c.SetReadDeadline(time.Now().Add(patience)) // a closed connection fails the read
+	first := make([]byte, 1)
+	n, err := c.Read(first)
+
+	p.leave(c, address, first[:n])
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return nil
 	}
-	return isMySQL, err
+	return err
 }
 
-func (p *Prober) note(c net.Conn, isMySQL bool) {
+// Leave closes an unused connection in the background. It keeps no other server waiting: an unknown one sees the end of
+// the input at once, which costs MySQL one unfinished handshake.
+func (p *Prober) Leave(c net.Conn, address string) { p.leave(c, address, nil) }
+
+func (p *Prober) leave(c net.Conn, address string, read []byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	address := c.RemoteAddr().String()
+	if p.isClosed || len(p.leaving) >= maxLeaving {
+		_ = c.Close()
+		return
+	}
+	if half, can := c.(interface{ CloseWrite() error }); can && !p.known[address] && len(read) == 0 {
+		_ = half.CloseWrite() // or the read fails too
+	}
+
+	if p.leaving == nil {
+		p.leaving = map[net.Conn]bool{}
+	}
+	p.leaving[c] = true
+	p.wg.Go(func() {
+		p.awaitGreeting(c, address, io.MultiReader(bytes.NewReader(read), c))
+		_ = c.Close()
+
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		delete(p.leaving, c)
+	})
+}
+
+func (p *Prober) awaitGreeting(c net.Conn, address string, in io.Reader) {
+	_ = c.SetDeadline(time.Now().Add(greetingPatience))
+	sequence, payload := readPacket(in)
+
+	isMySQL := sequence == 0 && len(payload) > 0 && payload[0] == packetGreeting
+	p.note(address, isMySQL)
+	if isMySQL {
+		failLogin(c, in)
+	}
+}
+
+func (p *Prober) note(address string, isMySQL bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
 	if !isMySQL {
 		delete(p.known, address)
 		return
@@ -91,6 +128,21 @@ func (p *Prober) note(c net.Conn, isMySQL bool) {
 	}
 	p.known[address] = true
 }
+
+// Close ends the connections that are still being left, and waits for that.
+func (p *Prober) Close() {
+	p.mu.Lock()
+	p.isClosed = true
+	for c := range p.leaving {
+		_ = c.Close()
+	}
+	p.mu.Unlock()
+
+	p.Wait()
+}
+
+// Wait returns when no connection is being left.
+func (p *Prober) Wait() { p.wg.Wait() }
 
 // readPacket returns no payload for anything else than a small packet.
 func readPacket(in io.Reader) (sequence byte, payload []byte) {
@@ -130,7 +182,6 @@ func failLogin(c net.Conn, in io.Reader) {
 	login = append(login, make([]byte, 23)...)
 	login = append(login, "paceline-health-check\x00\x00mysql_native_password\x00"...)
 
-	_ = c.SetDeadline(time.Now().Add(loginPatience))
 	err := writePacket(c, 1, login)
 	for round := 0; err == nil && round < maxAuthRounds; round++ {
 		switch sequence, payload := readPacket(in); {

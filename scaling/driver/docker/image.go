@@ -84,22 +84,10 @@ func (d *Driver) inspectImage(ctx context.Context, name string) (image, error) {
 
 // keep gives an image the tag of a pin, so that it is still found after the next build has taken its own tag.
 func (d *Driver) keep(ctx context.Context, img image, pin imageRef) error {
-	tag := pin.kept()
-	if err := d.lock(ctx, tag); err != nil {
-		return err
-	}
-	defer d.unlock(tag)
-
-	_, absence := d.inspectImage(ctx, tag)
-	_, isOurs := d.added.all()[tag]
-	err := d.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
-		_, err := api.ImageTag(ctx, client.ImageTagOptions{Source: img.ID, Target: tag})
+	return d.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
+		_, err := api.ImageTag(ctx, client.ImageTagOptions{Source: img.ID, Target: pin.kept()})
 		return err
 	})
-	if err == nil && (isOurs || isNotFound(absence)) {
-		d.noteAdded(tag, img.ID, pin.need())
-	}
-	return err
 }
 
 // obtainImage returns the image of an instance, once the engine has it.

@@ -21,19 +21,18 @@ import (
 const (
 	// addedImagesFile lies among the records. No instance has this id.
 	addedImagesFile = ".images"
-	// imageGrace is how long an image stays after it was added or pinned: a pin is made before its version is stored.
+	// imageGrace is how long an image stays after it was added, since it may be for a version that is newer than the state.
 	imageGrace = 5 * time.Minute
 )
 
-// addedImage is a name that this node has added to the engine: by a pull, by loading an artifact, or as the tag of a pin.
+// addedImage is a name that this node has added to the engine, by a pull or by loading an artifact. The tag that pins a
+// local image is none: that image may have no other copy, and a backup may name it.
 type addedImage struct {
 	// ID is what the name stood for then. If it stands for another image now, it is no longer ours.
 	ID string `json:"id"`
 	// Need is the [imageNeed] of the templates that use it.
-	Need string `json:"need"`
-	// Cluster has had the use of it. Another one, such as a new one that awaits its restore, knows nothing about it.
-	Cluster string    `json:"cluster,omitempty"`
-	At      time.Time `json:"at"`
+	Need string    `json:"need"`
+	At   time.Time `json:"at"`
 }
 
 // addedImages is the durable list of those names. A name is recorded after the engine has it, so a crash can leave an
@@ -126,44 +125,34 @@ func keptImages(s *fsm.State) map[string]bool {
 	return needs
 }
 
-// RemoveUnusedImages removes the images and tags that this node has added to the engine, and that no kept version
+// RemoveUnusedImages removes the images that this node has added to the engine, and that no kept version
 // needs. local may be old; before anything is removed, confirm must return the cluster's current state.
 func (d *Driver) RemoveUnusedImages(ctx context.Context, local *fsm.State, confirm func(context.Context) (*fsm.State, error), now time.Time) error {
-	unused, err := d.unusedImages(local, now)
-	if err != nil || len(unused) == 0 {
-		return err
+	if len(d.unusedImages(local, now)) == 0 {
+		return nil
 	}
 
 	current, err := confirm(ctx)
 	if err != nil {
 		return err
 	}
-	unused, err = d.unusedImages(current, now)
+
+	unused := d.unusedImages(current, now)
 	for _, name := range slices.Sorted(maps.Keys(unused)) {
 		err = errors.Join(err, d.removeAdded(ctx, name, unused[name]))
 	}
 	return err
 }
 
-// unusedImages also notes which cluster has the use of the others.
-func (d *Driver) unusedImages(s *fsm.State, now time.Time) (map[string]addedImage, error) {
-	if len(d.added.all()) == 0 || !s.Nodes.Has(d.cfg.Node) {
-		return nil, nil
+func (d *Driver) unusedImages(s *fsm.State, now time.Time) map[string]addedImage {
+	unused := d.added.all()
+	if len(unused) == 0 || !s.Nodes.Has(d.cfg.Node) {
+		return nil
 	}
 
-	needs, unused := keptImages(s), map[string]addedImage{}
-	err := d.added.edit(func(byName map[string]addedImage) {
-		for name, img := range byName {
-			if img.Cluster == "" || needs[img.Need] {
-				img.Cluster = s.ClusterID()
-				byName[name] = img
-			}
-			if !needs[img.Need] && img.Cluster == s.ClusterID() && now.Sub(img.At) >= imageGrace {
-				unused[name] = img
-			}
-		}
-	})
-	return unused, err
+	needs := keptImages(s)
+	maps.DeleteFunc(unused, func(_ string, img addedImage) bool { return needs[img.Need] || now.Sub(img.At) < imageGrace })
+	return unused
 }
 
 // removeAdded never uses force: the engine keeps an image that has a container or another name. What it keeps for a
@@ -173,14 +162,6 @@ func (d *Driver) removeAdded(ctx context.Context, name string, added addedImage)
 		return nil
 	}
 	defer d.starting.Unlock()
-
-	if !d.tryLock(name) {
-		return nil
-	}
-	defer d.unlock(name)
-	if d.added.all()[name] != added { // it was just pinned again
-		return nil
-	}
 
 	img, err := d.inspectImage(ctx, name)
 	if err == nil && img.ID == added.ID {

@@ -86,7 +86,7 @@ func TestOnlyOwnImagesThatNoVersionNeedsAreRemoved(t *testing.T) {
 	for when, cleanUp := range map[string]func(){
 		"while versions need them": func() { n.cleanUp(t, needing, needing, time.Hour) },
 		"on a node that is behind": func() { n.cleanUp(t, empty, needing, time.Hour) },
-		"just after the pin":       func() { n.cleanUp(t, empty, empty, 0) },
+		"just after the pull":      func() { n.cleanUp(t, empty, empty, 0) },
 		"without a quorum": func() {
 			_ = n.RemoveUnusedImages(t.Context(), empty, func(context.Context) (*fsm.State, error) { return nil, errors.New("no quorum") }, time.Now().Add(time.Hour))
 		},
@@ -95,11 +95,9 @@ func TestOnlyOwnImagesThatNoVersionNeedsAreRemoved(t *testing.T) {
 		wantImage(t, when, byDigest(pulled), true)
 		wantImage(t, when, pinTag, true)
 	}
-	n.cleanUp(t, stateWith("new"), stateWith("new"), time.Hour)
-	wantImage(t, "in a cluster that awaits its restore", pinTag, true)
 
 	n.cleanUp(t, empty, empty, time.Hour)
-	for name, stays := range map[string]bool{byDigest(pulled): false, pinTag: false, built: true, byDigest(theirs): true} {
+	for name, stays := range map[string]bool{byDigest(pulled): false, pinTag: true, built: true, byDigest(theirs): true} {
 		wantImage(t, "in the end", name, stays)
 	}
 }
