@@ -19,16 +19,26 @@ import (
 // stagingPrefix begins the names of the directories beside the data, in which its first files are put together.
 const stagingPrefix = "fill-"
 
-// describeContent tells a driver whether a volume is empty, and lets it fill one that is new. The caller holds the
-// group's lock until the launch has ended; isIdle says that nothing has the directory mounted.
-func (m *Manager) describeContent(v *driver.Volume, id Identity, isIdle bool) {
+// describeContent tells a driver whether a volume is empty, and lets it fill one that is new and that nothing has
+// mounted. Guests may be running on the group's other volumes. The caller holds the group's lock until the launch has ended.
+func (m *Manager) describeContent(ctx context.Context, v *driver.Volume, id Identity, mayFill bool) error {
 	v.KnownEmpty = m.store.isEmpty(id)
 
 	marker, err := m.store.readMarker(id)
 	isNew := err == nil && !marker.Used && !marker.Filled && marker.Attempt == 0 && marker.AdoptedAt.IsZero()
-	if isNew && isIdle && v.KnownEmpty {
+	if !mayFill || !isNew || !v.KnownEmpty || v.Path == "" {
+		return nil
+	}
+
+	dir, err := m.store.describe(id)
+	if err != nil {
+		return err
+	}
+	users, err := m.usersOf(ctx, id.Group, []Directory{dir}, "")
+	if err == nil && len(users) == 0 {
 		v.New = filler{m, id}
 	}
+	return err
 }
 
 // filler is the [driver.Filler] of a directory.

@@ -101,7 +101,11 @@ func (m *Manager) admit(ctx context.Context, row *fsm.Instance, t *fsm.Template)
 		return mounts, errLasting{fmt.Errorf("cannot mount the volumes of group %s: %w", row.Group, err)}
 	}
 	for k, id := range ids {
-		m.describeContent(&mounts.Volumes[k], id, len(users) == 0)
+		mount := t.Volumes[k]
+		mayFill := !mount.IsGuest() && (!mount.NoCopy || mount.Seed != "")
+		if err := m.describeContent(ctx, &mounts.Volumes[k], id, mayFill); err != nil {
+			return driver.Mounts{}, err
+		}
 	}
 	return mounts, nil
 }

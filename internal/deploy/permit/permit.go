@@ -60,6 +60,8 @@ func Refuses(n *fsm.Node, t *fsm.Template) (r Refusal, refuses bool) {
 		r = Refusal{"does not have the " + t.Driver + " driver", driverFlags(t.Driver)}
 	case len(t.LaunchArtifacts()) > 0 && n.ArtifactPlatform == "":
 		r = Refusal{"does not allow uploaded programs", "--trust-deployers or --allow-artifacts"}
+	case len(t.Artifacts()) > 0 && n.ArtifactPlatform == "":
+		r = Refusal{"does not allow uploaded files", "--trust-deployers or --allow-artifacts"}
 	case t.Driver == fsm.DriverDocker:
 		r = refusesContainer(n, t)
 	case t.Driver == "process":
@@ -92,6 +94,9 @@ func refusesContainer(n *fsm.Node, t *fsm.Template) Refusal {
 	isFurther := func(port int) bool { return t.Networking == nil || port != t.Networking.ContainerPort }
 	if slices.ContainsFunc(t.ContainerOrDefault().Ports, isFurther) && n.PrivateInstances != nil && !*n.PrivateInstances {
 		return Refusal{"would publish container.ports on a public address", "a private --instance-address, or --allow-public-instances"}
+	}
+	if at := t.MountInVolume(); at != "" && !n.Allows.Root {
+		return Refusal{"does not allow the mount at " + at + " inside a volume", "--trust-deployers"}
 	}
 
 	for _, network := range t.SecurityGroups {

@@ -17,7 +17,7 @@ func ContainerName(d *Driver, id string) string { return d.newContainer(id).name
 
 // ChownByEngine changes the owner of a directory as a node does that is not root.
 func ChownByEngine(ctx context.Context, d *Driver, anyImage, dir string, uid int) error {
-	return d.chown(ctx, image{reference: anyImage}, dir, owner{uid, uid})
+	return d.chown(ctx, image{reference: anyImage}, dir, owner{uid, uid}, 0o700)
 }
 
 // QueueOutput reads the engine's stream of a command, and returns the function that passes it on to a client.

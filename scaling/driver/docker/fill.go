@@ -1,7 +1,11 @@
 package docker
 
 import (
+	"cmp"
 	"context"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/moby/moby/api/types/mount"
@@ -10,18 +14,18 @@ import (
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
-// fillVolumes gives new volumes the image's files at their paths, if the template asks for that. It returns the
+// fillVolumes gives new volumes their seed, or the image's files at their paths if the template asks for that. It returns the
 // volumes as they are afterwards.
 func (d *Driver) fillVolumes(ctx context.Context, s driver.Spec, img image, who runAs) ([]driver.Volume, error) {
 	volumes := slices.Clone(s.Mounts.Volumes)
 	for k, v := range volumes {
-		if v.New == nil || !settingsOf(s).ImageDefaults {
+		if v.New == nil || (v.SeedDir == "" && !settingsOf(s).ImageDefaults) {
 			continue
 		}
 
-		fill := driver.Fill{Copy: func(dir string) error { return d.copyFromImage(ctx, img, v.Path, dir) }}
-		if o, isNumeric := parseOwner(who.user); who.isReplaced && isNumeric { // it could not write the files of the image's user
-			fill.Owner = &driver.Owner{UID: o.uid, GID: o.gid}
+		fill, err := d.fillOf(ctx, v, img, who)
+		if err != nil {
+			return nil, err
 		}
 		if err := v.New.Fill(ctx, fill); err != nil {
 			return nil, fsm.Errorf(fsm.Unavailable, "volume", v.Name, "cannot be filled: %v", err)
@@ -29,6 +33,41 @@ func (d *Driver) fillVolumes(ctx context.Context, s driver.Spec, img image, who 
 		volumes[k].KnownEmpty = false
 	}
 	return volumes, nil
+}
+
+func (d *Driver) fillOf(ctx context.Context, v driver.Volume, img image, who runAs) (driver.Fill, error) {
+	if v.SeedDir != "" {
+		o, err := d.ownerFor(ctx, img, cmp.Or(who.user, img.user()))
+		return driver.Fill{Copy: func(dir string) error { return copySeed(v.SeedDir, dir) }, Owner: &driver.Owner{UID: o.uid, GID: o.gid}}, err
+	}
+
+	fill := driver.Fill{Copy: func(dir string) error { return d.copyFromImage(ctx, img, v.Path, dir) }}
+	if o, isNumeric := parseOwner(who.user); who.isReplaced && isNumeric { // it could not write the files of the image's user
+		fill.Owner = &driver.Owner{UID: o.uid, GID: o.gid}
+	}
+	return fill, nil
+}
+
+// copySeed copies an unpacked artifact into an empty directory, writable for its owner and whatever the umask is.
+func copySeed(seed, dir string) error {
+	if err := os.CopyFS(dir, os.DirFS(seed)); err != nil {
+		return err
+	}
+
+	return filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || e.Type() == fs.ModeSymlink {
+			return err
+		}
+		info, err := e.Info()
+		if err != nil {
+			return err
+		}
+
+		if info.Mode()&0o100 != 0 {
+			return os.Chmod(path, 0o755)
+		}
+		return os.Chmod(path, 0o644)
+	})
 }
 
 // copyFromImage has the engine copy an image's files at a path into an empty directory, with their owners. It does that

@@ -35,7 +35,7 @@ func (c *container) addFiles(req client.ContainerCreateOptions, s driver.Spec) e
 
 // checkNesting refuses a mount inside a volume, unless the node trusts its deployers (CVE-2021-30465, CVE-2024-45310).
 func (d *Driver) checkNesting(s driver.Spec) error {
-	if s.MountInVolume == "" || d.cfg.User == "" {
+	if s.MountInVolume == "" || d.allowsRoot() {
 		return nil
 	}
 	return fsm.Errorf(fsm.Forbidden, "mount", s.MountInVolume, "is inside a volume, which node %s allows only with --trust-deployers or --docker-allow-root", d.cfg.Node)

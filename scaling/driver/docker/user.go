@@ -102,7 +102,7 @@ func nodeUserInPlaceOf(imageUser, nodeUser string) runAs {
 func ownerOfData(volumes []driver.Volume) string {
 	for _, v := range volumes {
 		info, err := os.Stat(v.Dir)
-		if err != nil || v.IsEmpty() {
+		if err != nil || v.IsEmpty() || v.Guest {
 			continue
 		}
 		if uid, gid, known := fileowner.Of(info); known && uid > 0 {

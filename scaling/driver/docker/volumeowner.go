@@ -45,7 +45,7 @@ func (d *Driver) VolumeOwner() (uid, gid int, ok bool) {
 	return o.uid, o.gid, ok
 }
 
-// openVolumes gives the empty volumes of a container to its user. It never changes the owner of data.
+// openVolumes gives the empty volumes of a container to its user. It never changes the owner of data, or of another group's volume.
 func (d *Driver) openVolumes(ctx context.Context, s driver.Spec, img image, who runAs) error {
 	if len(s.Mounts.Volumes) == 0 {
 		return nil
@@ -62,9 +62,9 @@ func (d *Driver) openVolumes(ctx context.Context, s driver.Spec, img image, who 
 	for _, v := range s.Mounts.Volumes {
 		info, err := os.Stat(v.Dir)
 		switch {
-		case err != nil:
+		case err != nil, v.Guest:
 		case !v.IsEmpty():
-			err = checkAccess(v, info, user, who.isReplaced)
+			err = checkAccess(v, info, user, who.isReplaced && !v.ReadOnly)
 		case user.uid == 0:
 			openToAll(v, info, settingsOf(s).ImageDefaults)
 		default:
@@ -117,14 +117,22 @@ func openToAll(v driver.Volume, info fs.FileInfo, keepsImageMode bool) {
 }
 
 func (d *Driver) giveVolume(ctx context.Context, img image, v driver.Volume, info fs.FileInfo, o owner) error {
-	if uid, _, _ := fileowner.Of(info); uid == o.uid {
+	mode := fs.FileMode(0o700)
+	if v.Shared { // guests may have other users; the directory above keeps out those of the host
+		mode = 0o755
+	}
+
+	uid, _, _ := fileowner.Of(info)
+	if uid != o.uid || (v.Shared && info.Mode().Perm() == 0o700) {
+		_ = os.Chmod(v.Dir, mode) // another user's gets it below, or keeps its own
+	}
+	if uid == o.uid {
 		return nil
 	}
 
-	_ = os.Chmod(v.Dir, 0o700) // it has this mode unless another image has had it
 	err := os.Chown(v.Dir, o.uid, o.gid)
 	if errors.Is(err, fs.ErrPermission) {
-		return d.chown(ctx, img, v.Dir, o)
+		return d.chown(ctx, img, v.Dir, o, mode)
 	}
 	return err
 }
@@ -149,12 +157,12 @@ func (c *container) readFile(ctx context.Context, name string) (content []byte, 
 
 // chown has the engine change the owner of a directory, for a node that is not root. Unpacking
 // an archive over a mounted directory sets its owner and mode, and keeps its files.
-func (d *Driver) chown(ctx context.Context, img image, dir string, o owner) error {
+func (d *Driver) chown(ctx context.Context, img image, dir string, o owner, mode fs.FileMode) error {
 	const name = ".paceline-volume"
 
 	var content bytes.Buffer
 	archive := tar.NewWriter(&content)
-	entry := &tar.Header{Typeflag: tar.TypeDir, Name: name + "/", Mode: 0o700, Uid: o.uid, Gid: o.gid, ModTime: time.Now()}
+	entry := &tar.Header{Typeflag: tar.TypeDir, Name: name + "/", Mode: int64(mode), Uid: o.uid, Gid: o.gid, ModTime: time.Now()}
 	if err := errors.Join(archive.WriteHeader(entry), archive.Close()); err != nil {
 		return err
 	}
