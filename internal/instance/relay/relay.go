@@ -1,0 +1,237 @@
+package relay
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/pacelinehq/paceline/internal/async"
+)
+
+const (
+	// nodePatience is how long a new connection waits for a node that restarts, and for its answer.
+	nodePatience = 15 * time.Second
+	retryPause   = 100 * time.Millisecond
+
+	maxConnections = 8192
+	// maxDials bounds the descriptors that one relay can take of its node.
+	maxDials   = 32
+	bufferSize = 16 << 10
+)
+
+// keepAlive ends a quiet connection to a machine that has died, after 35 s.
+var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 4}
+
+// Init must be called at the start of main. If the process was started as a relay, it does that work and exits.
+func Init() {
+	if len(os.Args) != 3 || os.Args[1] != Command {
+		return
+	}
+
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	Run(ctx, Config{Dir: MountPath, Group: os.Args[2], Logger: slog.Default()})
+	stop()
+	os.Exit(0)
+}
+
+// Config describes a relay.
+type Config struct {
+	// Dir has the node's socket.
+	Dir   string
+	Group string
+	// Host is the address to listen on; all by default.
+	Host   string
+	Logger *slog.Logger
+}
+
+type relay struct {
+	Config
+	listeners   map[string]net.Listener // by port
+	connections chan struct{}
+	dials       chan struct{}
+	tasks       sync.WaitGroup
+}
+
+// Run relays until ctx ends. While the node is away, the ports stay as they are.
+func Run(ctx context.Context, cfg Config) {
+	r := &relay{
+		Config: cfg, listeners: map[string]net.Listener{},
+		connections: make(chan struct{}, maxConnections), dials: make(chan struct{}, maxDials),
+	}
+	for ctx.Err() == nil {
+		r.follow(ctx)
+		async.Sleep(ctx, retryPause)
+	}
+
+	r.listenOn(ctx, nil)
+	r.tasks.Wait()
+}
+
+// follow keeps the ports that the node names open, for as long as it is there.
+func (r *relay) follow(ctx context.Context) {
+	node, err := r.ask(ctx, watchRequest, r.Group)
+	if err != nil {
+		return
+	}
+	defer node.Close() //nolint:errcheck // nothing is lost
+	defer context.AfterFunc(ctx, func() { _ = node.Close() })()
+
+	for lines := bufio.NewReader(node); ; {
+		line, err := lines.ReadString('\n')
+		if err != nil || !r.listenOn(ctx, strings.Fields(line)) {
+			return
+		}
+		if _, err := io.WriteString(node, "\n"); err != nil {
+			return
+		}
+	}
+}
+
+// listenOn closes all other ports, and reports whether these are open.
+func (r *relay) listenOn(ctx context.Context, ports []string) bool {
+	for port, l := range r.listeners {
+		if !slices.Contains(ports, port) {
+			_ = l.Close()
+			delete(r.listeners, port)
+		}
+	}
+
+	for _, port := range ports {
+		if r.listeners[port] != nil {
+			continue
+		}
+
+		l, err := net.Listen("tcp4", net.JoinHostPort(r.Host, port))
+		if err != nil {
+			r.Logger.Warn("cannot open a port; will retry", "port", port, "error", err)
+			return false
+		}
+		r.listeners[port] = l
+		r.tasks.Go(func() { r.accept(ctx, l, port) })
+	}
+	return true
+}
+
+func (r *relay) accept(ctx context.Context, l net.Listener, port string) {
+	acceptAll(ctx, l, func(conn net.Conn) {
+		client := conn.(*net.TCPConn)
+		select {
+		case r.connections <- struct{}{}:
+			r.tasks.Go(func() {
+				r.serve(ctx, client, port)
+				<-r.connections
+			})
+		default:
+			reset(client)
+		}
+	})
+}
+
+func (r *relay) serve(ctx context.Context, client *net.TCPConn, port string) {
+	instance, err := r.dial(ctx, port)
+	if err != nil {
+		r.Logger.Warn("cannot reach an instance", "port", port, "error", err)
+		reset(client)
+		return
+	}
+	_ = instance.SetKeepAliveConfig(keepAlive) // or it has the defaults
+
+	abort := func() {
+		reset(client)
+		reset(instance)
+	}
+	defer context.AfterFunc(ctx, abort)()
+
+	var upload sync.WaitGroup
+	upload.Go(func() { forward(instance, client, abort) })
+	forward(client, instance, abort)
+	upload.Wait()
+
+	_ = client.Close()
+	_ = instance.Close()
+}
+
+// forward copies one direction, and passes its end on. If the source breaks, both sides get a reset, so that nobody takes
+// a part for the whole. If only the destination stops reading, what it has sent is still delivered.
+func forward(to, from *net.TCPConn, abort func()) {
+	buffer := make([]byte, bufferSize) // io.Copy would splice, and hold a pipe for as long as the connection is idle
+	for {
+		n, readErr := from.Read(buffer)
+		if _, err := to.Write(buffer[:n]); n > 0 && err != nil {
+			_ = from.SetDeadline(time.Now().Add(nodePatience)) // for the other direction, which ends with the destination
+			return
+		}
+
+		switch readErr {
+		case nil:
+		case io.EOF:
+			_ = to.CloseWrite()
+			return
+		default:
+			abort()
+			return
+		}
+	}
+}
+
+func reset(c *net.TCPConn) {
+	_ = c.SetLinger(0)
+	_ = c.Close()
+}
+
+// dial gets a connection to an instance from the node.
+func (r *relay) dial(ctx context.Context, port string) (*net.TCPConn, error) {
+	ctx, cancel := context.WithTimeout(ctx, nodePatience)
+	defer cancel()
+
+	select {
+	case r.dials <- struct{}{}:
+		defer func() { <-r.dials }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+
+	for {
+		instance, err := r.dialOnce(ctx, port)
+		if err == nil || errors.Is(err, errRefused) || !async.Sleep(ctx, retryPause) {
+			return instance, err
+		}
+	}
+}
+
+func (r *relay) dialOnce(ctx context.Context, port string) (*net.TCPConn, error) {
+	node, err := r.ask(ctx, dialRequest, r.Group, port)
+	if err != nil {
+		return nil, err
+	}
+	defer node.Close() //nolint:errcheck // nothing is lost
+	defer context.AfterFunc(ctx, func() { _ = node.Close() })()
+
+	return receiveConn(node)
+}
+
+// ask sends a request to the node.
+func (r *relay) ask(ctx context.Context, words ...string) (*net.UnixConn, error) {
+	conn, err := new(net.Dialer).DialContext(ctx, "unix", filepath.Join(r.Dir, socketName))
+	if err != nil {
+		return nil, err
+	}
+
+	if _, err := fmt.Fprintln(conn, strings.Join(words, " ")); err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	return conn.(*net.UnixConn), nil
+}
