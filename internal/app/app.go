@@ -14,6 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/app/sample"
 	"github.com/pacelinehq/paceline/internal/cli"
 	"github.com/pacelinehq/paceline/internal/instance/instancelog"
+	"github.com/pacelinehq/paceline/internal/instance/relay"
 	"github.com/pacelinehq/paceline/internal/instance/resumer"
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/internal/node/config"
@@ -29,6 +30,7 @@ func Main(version string, added ...*config.AddedServer) int {
 	dropLineage()
 	instancelog.InitWriter()
 	resumer.Init()
+	relay.Init()
 	node.InitProbe()
 	upgrade.InitLauncher()
 	node.InitVolumeHelper()

@@ -33,7 +33,7 @@ func serviceFields(cmd *cobra.Command, f *fields) {
 		}
 		return []any{}, isTrue(c, "route")
 	})
-	cmd.Flags().StringArray("listen", nil, "dedicated port for the service on every node, as PORT or PORT/tcp, or none (repeatable); "+
+	cmd.Flags().StringArray("listen", nil, "dedicated port for the service on every node, as PORT, PORT/tcp or PORT:CONTAINER-PORT/tcp, or none (repeatable); "+
 		"an update keeps the shared listener unless --route=false is set")
 	f.tie(cmd, "listen", "service.listeners", func(c *cobra.Command) (any, error) { return listeners(c) })
 	f.list(cmd, "host", "service.hosts", "host name to match, or a wildcard such as *.example.org (repeatable; default: any host)")
@@ -92,11 +92,13 @@ func listeners(c *cobra.Command) ([]fsm.Listener, error) {
 			continue
 		}
 		port, protocol, named := strings.Cut(text, "/")
+		port, target, hasTarget := strings.Cut(port, ":")
 		n, err := strconv.Atoi(port)
-		if err != nil || named && protocol == "" {
-			return nil, fmt.Errorf("--listen must be PORT or PORT/tcp, not %q", text)
+		targetPort, _ := strconv.Atoi(target)
+		if err != nil || named && protocol == "" || hasTarget && targetPort == 0 {
+			return nil, fmt.Errorf("--listen must be PORT, PORT/tcp or PORT:CONTAINER-PORT/tcp, not %q", text)
 		}
-		out = append(out, fsm.Listener{Port: n, Protocol: protocol})
+		out = append(out, fsm.Listener{Port: n, Protocol: protocol, TargetPort: targetPort})
 	}
 	return out, nil
 }
@@ -150,6 +152,8 @@ func routes(s *fsm.Service) string {
 	tcp, http, shared := []string{}, []string{}, false
 	for _, l := range full.Listeners {
 		switch {
+		case l.TargetPort != 0:
+			tcp = append(tcp, fmt.Sprintf(":%d:%d/tcp", l.Port, l.TargetPort))
 		case l.Protocol == fsm.ProtocolTCP:
 			tcp = append(tcp, fmt.Sprintf(":%d/tcp", l.Port))
 		case l.Port == 0:

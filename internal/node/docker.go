@@ -38,6 +38,11 @@ func (n *Node) addDockerDriver() error {
 	if cfg.PortMin, cfg.PortMax, err = n.cfg.PortRange(); err != nil {
 		return err
 	}
+	if n.hostNames, err = n.newHostNames(dir); err != nil {
+		return err
+	}
+	cfg.HostNames = n.hostNames
+
 	d, err := docker.New(cfg)
 	if err != nil {
 		return err

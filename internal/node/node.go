@@ -25,6 +25,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/node/conditions"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/credentials"
+	"github.com/pacelinehq/paceline/internal/node/hostnames"
 	"github.com/pacelinehq/paceline/internal/node/oldproxy"
 	"github.com/pacelinehq/paceline/internal/node/remote"
 	"github.com/pacelinehq/paceline/internal/sys/socket"
@@ -121,16 +122,17 @@ type Node struct {
 	// reconciler is asked which instances it spares.
 	reconciler *scaling.Reconciler
 	api        *httpapi.Server
-	proxy      *proxy.Proxy     // nil without the API
-	certstore  *certstore.Store // nil without --http-addr and --https-addr
-	internal   *internalPorts   // nil without the proxy
-	sessions   *session.Manager // nil without the API
-	store      *store.Store     // nil without a directory
-	jobs       *job.Jobs        // over what the stores have; nil as well
-	artifacts  *artifact.Store  // nil as well
-	history    *history.Store   // nil as well
-	backups    *backup.Service  // nil as well
-	dns        *dnsServer       // nil when it is off
+	proxy      *proxy.Proxy       // nil without the API
+	certstore  *certstore.Store   // nil without --http-addr and --https-addr
+	internal   *internalPorts     // nil without the proxy
+	hostNames  *hostnames.Service // nil without --docker
+	sessions   *session.Manager   // nil without the API
+	store      *store.Store       // nil without a directory
+	jobs       *job.Jobs          // over what the stores have; nil as well
+	artifacts  *artifact.Store    // nil as well
+	history    *history.Store     // nil as well
+	backups    *backup.Service    // nil as well
+	dns        *dnsServer         // nil when it is off
 	redis      []*redisServer
 	commands   *resp.Commands // of clients of Redis
 	broker     *resp.Broker
@@ -416,6 +418,7 @@ func (n *Node) Start(ctx context.Context) error {
 // serve starts the servers and the agent.
 func (n *Node) serve(run context.Context) {
 	n.startTraffic(run)
+	n.startHostNames(run)
 	n.startDiagnostics(run)
 	n.startDNS()
 	n.startRedis(run)

@@ -68,7 +68,7 @@ const (
 	// After these three there was no connection, so the instance has not seen the request.
 	refused     // the instance did not take it, or not in time
 	unreachable // a probe ended the wait for it
-	starved     // this machine lacks descriptors, ports or memory, or the proxy stops
+	starved     // this machine lacks descriptors, ports or memory, the proxy stops, or a listener's target port is closed
 
 	noInstance // there is none to try, or all are full
 	noQuorum   // a session cannot be placed, and the service wants none without

@@ -59,7 +59,7 @@ func (i *instance) dialH2C(e *env, timeout time.Duration) (*http.ClientConn, err
 		Protocols: &protocols, DisableCompression: true, MaxResponseHeaderBytes: maxHead,
 		HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: streamWindow, WriteByteTimeout: e.timing.stuck},
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return i.dial(ctx, e.clock, timeout)
+			return i.dial(ctx, e.clock, i.addr, timeout)
 		},
 	}
 	return transport.NewClientConn(e.life, "http", i.addr)

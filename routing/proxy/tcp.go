@@ -61,7 +61,7 @@ func (c *conn) connect(t *target, now time.Duration) *upConn {
 	k := picker{claim: &c.claim}
 	for k.begin(&c.party, t, nil, c.peer, now); k.find(); {
 		began := c.now()
-		uc, err := k.connectTo(k.up, began, reuseNone)
+		uc, err := k.connectTCP(began)
 		if err == nil {
 			k.settle(answered, http.StatusOK, c.now()-began)
 			return uc

@@ -130,7 +130,7 @@ func dialOutcome(err error) outcome {
 	if errors.Is(err, errUnresponsive) {
 		return unreachable
 	}
-	if errors.Is(err, context.Canceled) || shortage.Is(err) {
+	if errors.Is(err, context.Canceled) || errors.Is(err, errOtherPort) || shortage.Is(err) {
 		return starved
 	}
 	return refused
@@ -163,7 +163,12 @@ func (i *instance) idleConn(e *env, now time.Duration, which reuse) *upConn {
 
 // connect returns a new connection.
 func (i *instance) connect(ctx context.Context, clk clock, timeout time.Duration) (*upConn, error) {
-	nc, err := i.dial(ctx, clk, timeout)
+	return i.connectAt(ctx, clk, i.addr, timeout)
+}
+
+// connectAt returns a new connection to one of the instance's ports.
+func (i *instance) connectAt(ctx context.Context, clk clock, address string, timeout time.Duration) (*upConn, error) {
+	nc, err := i.dial(ctx, clk, address, timeout)
 	if err != nil {
 		return nil, err
 	}
@@ -189,7 +194,7 @@ type dialling struct {
 
 // dial opens a connection. [instance.cancelWaits] ends it early, when the instance turns out
 // to be unreachable.
-func (i *instance) dial(ctx context.Context, clk clock, timeout time.Duration) (net.Conn, error) {
+func (i *instance) dial(ctx context.Context, clk clock, address string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	d := &dialling{clk.now(), cancel}
@@ -200,7 +205,7 @@ func (i *instance) dial(ctx context.Context, clk clock, timeout time.Duration) (
 	i.dials[d] = struct{}{}
 	i.mu.Unlock()
 	dialer := net.Dialer{Timeout: timeout, KeepAlive: -1}
-	nc, err := dialer.DialContext(ctx, "tcp", i.addr)
+	nc, err := dialer.DialContext(ctx, "tcp", address)
 	i.mu.Lock()
 	delete(i.dials, d)
 	i.mu.Unlock()

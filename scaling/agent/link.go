@@ -99,3 +99,15 @@ func (w *worker) withLinks(s driver.Spec) driver.Spec {
 	}
 	return s
 }
+
+// publishesExposed reports whether a group's containers are reached by name on all ports of their image. Those must stay
+// private, and a group from before there were names must not open ports that it never had.
+func (a *Agent) publishesExposed(group string, t *fsm.Template) bool {
+	s := a.cfg.Cluster.State()
+	g, hasGroup := s.Groups.Get(group)
+	n, hasNode := s.Nodes.Get(a.cfg.Node)
+	if !hasGroup || !hasNode || n.PrivateInstances == nil || !*n.PrivateInstances {
+		return false
+	}
+	return g.Project != "" || (g.Service.IsInternal() && (s.KeepsImageUser(group) || t.Container != nil))
+}

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"strconv"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -76,7 +77,7 @@ func provesNotBegun(driverName string, err error) bool {
 	case fsm.Invalid, fsm.Forbidden, fsm.NotFound, fsm.Exhausted:
 		return true
 	case fsm.Unavailable:
-		return driverName != fsm.DriverDocker
+		return driverName != fsm.DriverDocker || errors.Is(err, driver.ErrNotBegun)
 	}
 	return false
 }

@@ -78,6 +78,17 @@ type unknownLaunch struct{ error }
 // Unwrap returns the error that is marked, and the mark.
 func (e unknownLaunch) Unwrap() []error { return []error{e.error, ErrUnknownLaunch} }
 
+// ErrNotBegun matches, by [errors.Is], an error of Start after which the instance's command has certainly not run.
+var ErrNotBegun = errors.New("the launch failed before the command could begin")
+
+// NotBegun returns err with the same text and kind, marked as [ErrNotBegun].
+func NotBegun(err error) error { return notBegun{err} }
+
+type notBegun struct{ error }
+
+// Unwrap returns the error that is marked, and the mark.
+func (e notBegun) Unwrap() []error { return []error{e.error, ErrNotBegun} }
+
 // OOMScoreAdj is the oom_score_adj of instances on Linux. When the machine runs out of memory, the kernel kills them before the
 // node, and before any other program that has less than half of the memory.
 const OOMScoreAdj = 500

@@ -31,7 +31,7 @@ const harnessDir = testTools + "/harness"
 var nodeParts = []string{
 	"fsm", "artifact", "cluster", "scaling", "sharding", "routing", "httpapi", "client",
 	"internal/app/sample", "internal/audit", "internal/backup", "internal/cert", "internal/console", "internal/cron",
-	"internal/deploy/permit", "internal/diagnosis", "internal/notify", "internal/pool", "internal/volume",
+	"internal/deploy/permit", "internal/diagnosis", "internal/instance/relay", "internal/notify", "internal/pool", "internal/volume",
 }
 
 // layers is the import matrix. The longest directory that fits a package

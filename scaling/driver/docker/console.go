@@ -244,6 +244,7 @@ func describeConsole(req *client.ContainerCreateOptions, c *driver.Console) {
 
 // start starts a created container. One with a console is attached first, so that none of its output is lost.
 func (d *Driver) start(ctx context.Context, c *container, console *driver.Console) error {
+	d.startsAsked.Store(c.id, true)
 	start := func(ctx context.Context, api *client.Client) error {
 		_, err := api.ContainerStart(ctx, c.name, client.ContainerStartOptions{})
 		return err

@@ -45,6 +45,8 @@ type Config struct {
 	Images []string
 	// Networks may be named as security groups.
 	Networks []string
+	// HostNames gives containers the names of other groups; nil for none.
+	HostNames HostNames
 	// User is the "uid:gid" of containers that keep neither their image's user nor their template's, and of those
 	// that would be root. If it is empty, all have the user that they ask for, who may be root.
 	User string
@@ -76,6 +78,10 @@ type Driver struct {
 	launches  launchCalls
 	lastUsers atomic.Pointer[imageUsers]
 	added     addedImages
+	// startsAsked has the ids of the launches that have asked the engine to start their container.
+	startsAsked sync.Map
+	// hasNoNames says that the engine has no network or relay of this node. namesLock guards it.
+	hasNoNames bool
 
 	mu         sync.Mutex
 	containers map[string]*container

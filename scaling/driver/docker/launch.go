@@ -37,6 +37,9 @@ func (d *Driver) Start(ctx context.Context, s driver.Spec) (driver.Status, error
 	case err != nil:
 	case c == nil:
 		c, err = d.launch(ctx, s)
+		if _, isAsked := d.startsAsked.LoadAndDelete(s.ID); err != nil && !isAsked {
+			err = driver.NotBegun(err)
+		}
 	case c.hasEnded():
 		err = fsm.Errorf(fsm.Conflict, "instance", s.ID, "has already run and cannot be restarted")
 	default:
@@ -121,6 +124,7 @@ func (d *Driver) run(ctx context.Context, c *container, s driver.Spec, req clien
 	}
 	d.addVolumes(req, s.Mounts.Volumes)
 
+	d.addOwnNames(req, s)
 	req.Name = c.name
 	describeConsole(&req, s.Console)
 	create := func(ctx context.Context, api *client.Client) error {
@@ -140,6 +144,9 @@ func (d *Driver) run(ctx context.Context, c *container, s driver.Spec, req clien
 			_, err := api.NetworkConnect(ctx, s.SecurityGroups[k], client.NetworkConnectOptions{Container: c.name})
 			return err
 		})
+	}
+	if err == nil {
+		err = d.joinNames(ctx, c, s)
 	}
 	if err == nil {
 		err = c.addProbe(ctx, s)

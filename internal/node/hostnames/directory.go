@@ -1,0 +1,224 @@
+package hostnames
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"maps"
+	"net"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/routing"
+)
+
+const (
+	// dialTimeout bounds an attempt at one instance, and dialPatience all attempts of a connection.
+	dialTimeout  = 2 * time.Second
+	dialPatience = 10 * time.Second
+	// settleTime is how long a probe's connection must last. The engine's own proxy accepts for a closed port too.
+	settleTime = 250 * time.Millisecond
+	maxProbes  = 16
+)
+
+var (
+	probeBackoff = async.Backoff{First: 100 * time.Millisecond, Max: 2 * time.Second}
+	errNoRoute   = errors.New("no instance has that port")
+)
+
+// Directory finds the instances of groups for a node's relays.
+type Directory struct {
+	cluster routing.Cluster
+	// proxyAddress returns the address of an internal port, or "" unless the node's proxy has it open.
+	proxyAddress func(ctx context.Context, port int) string
+	changed      async.Signal
+
+	mu sync.Mutex
+	// open has the ports that were seen open, by group. They are not probed again, because some servers count that as an attack.
+	open map[string]map[probed]bool
+}
+
+// probed identifies a port of an instance.
+type probed struct{ instance, address string }
+
+func (e endpoint) probed() probed { return probed{e.instance.ID, e.address} }
+
+// Ports yields the ports on which a group takes connections, now and after each change. A port that no instance has
+// opened is not among them, so that a client which waits for it is refused until then.
+func (d *Directory) Ports(ctx context.Context, group string) iter.Seq[[]int] {
+	return func(yield func([]int) bool) {
+		var last []int
+		var pause time.Duration
+		for isFirst := true; ctx.Err() == nil; {
+			changed := d.changed.Wait()
+			ports, isKnown, isSettled := d.openPorts(ctx, group)
+			if isKnown && (isFirst || !slices.Equal(ports, last)) && !yield(ports) {
+				return
+			}
+			if isKnown {
+				isFirst, last = false, ports
+			}
+
+			var again <-chan time.Time
+			if isSettled {
+				pause = 0
+			} else {
+				pause = probeBackoff.Next(pause)
+				again = time.After(pause)
+			}
+
+			select {
+			case <-changed:
+			case <-again:
+			case <-ctx.Done():
+			}
+		}
+	}
+}
+
+// openPorts reports isKnown unless the state may be too old to close a port, and isSettled unless a port may open without
+// a change of the state.
+func (d *Directory) openPorts(ctx context.Context, group string) (ports []int, isKnown, isSettled bool) {
+	isConfirmed := d.cluster.Confirmed() // before the state is taken, which may get newer in between
+	routes := d.routes(d.cluster.State(), group)
+	d.probe(ctx, group, routes)
+
+	isSettled = isConfirmed
+	for _, port := range slices.Sorted(maps.Keys(routes)) {
+		r := routes[port]
+		all := slices.Concat(r.healthy, r.others)
+		open := d.seenOpen(group, all)
+		if len(open) > 0 || r.proxyWaits {
+			ports = append(ports, port)
+		}
+		isSettled = isSettled && len(open) == len(all)
+	}
+	return ports, isConfirmed || len(ports) > 0, isSettled
+}
+
+func (d *Directory) routes(s *fsm.State, group string) map[int]*route {
+	g, exists := s.Groups.Get(group)
+	if !exists || (g.Project == "" && !g.Service.IsInternal()) { // another group may have the name by now
+		return nil
+	}
+	return routesOf(s, g)
+}
+
+// probe renews the record of a group's open ports.
+func (d *Directory) probe(ctx context.Context, group string, routes map[int]*route) {
+	isOpen := map[probed]*bool{} // several ports can lead to one address
+	turns := make(chan struct{}, maxProbes)
+
+	var probes sync.WaitGroup
+	for _, r := range routes {
+		for _, e := range slices.Concat(r.healthy, r.others) {
+			if isOpen[e.probed()] != nil {
+				continue
+			}
+
+			result := new(len(d.seenOpen(group, []endpoint{e})) > 0)
+			isOpen[e.probed()] = result
+			if !*result {
+				turns <- struct{}{}
+				probes.Go(func() {
+					*result = accepts(ctx, e.address)
+					<-turns
+				})
+			}
+		}
+	}
+	probes.Wait()
+
+	open := map[probed]bool{}
+	for port, result := range isOpen {
+		open[port] = *result
+	}
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.open[group] = open
+	if len(open) == 0 {
+		delete(d.open, group)
+	}
+}
+
+func accepts(ctx context.Context, address string) bool {
+	conn, err := dial(ctx, address)
+	if err != nil {
+		return false
+	}
+	defer conn.Close() //nolint:errcheck // nothing was sent
+
+	_ = conn.SetReadDeadline(time.Now().Add(settleTime))
+	_, err = conn.Read(make([]byte, 1))
+	return err == nil || errors.Is(err, os.ErrDeadlineExceeded)
+}
+
+// seenOpen returns the endpoints whose port is known to be open.
+func (d *Directory) seenOpen(group string, endpoints []endpoint) []endpoint {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(endpoints), func(e endpoint) bool { return !e.isChecked && !d.open[group][e.probed()] })
+}
+
+// Dial connects to a port of one of a group's instances. It waits only while the node's state may be old.
+func (d *Directory) Dial(ctx context.Context, group string, port int) (*net.TCPConn, error) {
+	ctx, cancel := context.WithTimeout(ctx, dialPatience)
+	defer cancel()
+
+	for {
+		isConfirmed := d.cluster.Confirmed()
+		err := errNoRoute
+		for _, address := range d.addresses(ctx, group, port) {
+			var conn *net.TCPConn
+			if conn, err = dial(ctx, address); err == nil {
+				return conn, nil
+			}
+		}
+		if isConfirmed || !async.Sleep(ctx, probeBackoff.First) {
+			return nil, err
+		}
+	}
+}
+
+// addresses lists where a connection is tried, in order.
+func (d *Directory) addresses(ctx context.Context, group string, port int) (list []string) {
+	s := d.cluster.State()
+	r := d.routes(s, group)[port]
+	if r == nil {
+		return nil
+	}
+
+	endpoints := d.seenOpen(group, r.healthy)
+	if len(endpoints) == 0 {
+		endpoints = d.seenOpen(group, r.others)
+	}
+
+	asksProxy := len(r.healthy) > 0 || (r.proxyWaits && len(endpoints) == 0)
+	if r.proxyPort != 0 && asksProxy {
+		if address := d.proxyAddress(ctx, r.proxyPort); address != "" {
+			return []string{address}
+		}
+	}
+
+	if len(endpoints) == 0 { // nothing was probed yet, as after the node's start
+		endpoints = slices.Concat(r.healthy, r.others)
+	}
+	for _, e := range order(s, group, endpoints) {
+		list = append(list, e.address)
+	}
+	return list
+}
+
+func dial(ctx context.Context, address string) (*net.TCPConn, error) {
+	dialer := net.Dialer{Timeout: dialTimeout}
+	conn, err := dialer.DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	return conn.(*net.TCPConn), nil
+}

@@ -1,0 +1,4 @@
+package hostnames
+
+// Directory returns what the service's relays ask.
+func (s *Service) Directory() *Directory { return s.directory }
