@@ -216,6 +216,12 @@ runFirst: {command: [/usr/bin/bash, -c, 'redis-cli -e -u "$URL" set schema 1']}
 	}
 	f.wantRedis("web", "schema", "-h", "cache", "-p", "17000", "-a", password, "keys", "*")
 
+	// A relay is replaced if the directory that it has mounted is lost.
+	f.killAll()
+	must(t, os.RemoveAll(filepath.Join(f.nodes[0].dir, "containers", ".relays")))
+	f.startAll()
+	f.wantRedis("web", "schema", "-h", "cache", "-a", password, "keys", "*")
+
 	f.cli("group", "delete", "web", "--wait")
 	f.wantNoRelays()
 }

@@ -3,10 +3,14 @@ package docker
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"hash/crc32"
+	"io/fs"
 	"maps"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -16,10 +20,12 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/pacelinehq/paceline/internal/instance/relay"
+	"github.com/pacelinehq/paceline/internal/sys/durable"
 )
 
 const (
-	relayUser = "65534:65534"
+	labelRelayDir = "paceline.relay-dir"
+	relayUser     = "65534:65534"
 	// relayMemory is enough for the most connections that a relay takes.
 	relayMemory = 768 << 20
 	// A network has relayAddresses for relays, after its own and its gateway's.
@@ -94,8 +100,13 @@ func relayAddress(n network.Inspect, group string, taken map[string]netip.Addr) 
 
 // attachRelay makes a group's relay run, and be in a network with some settings.
 func (d *Driver) attachRelay(ctx context.Context, name, group string, settings *network.EndpointSettings) error {
+	dirID, err := d.relayDirID()
+	if err != nil {
+		return err
+	}
+
 	var found containertypes.InspectResponse
-	err := d.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
+	err = d.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
 		result, err := api.ContainerInspect(ctx, d.relayName(group), client.ContainerInspectOptions{})
 		found = result.Container
 		return err
@@ -103,14 +114,14 @@ func (d *Driver) attachRelay(ctx context.Context, name, group string, settings *
 
 	switch {
 	case isNotFound(err):
-		return d.startRelay(ctx, name, group, settings)
+		return d.startRelay(ctx, name, group, dirID, settings)
 	case err != nil:
 		return err
-	case !valueOf(found.State).Running:
+	case !valueOf(found.State).Running || valueOf(found.Config).Labels[labelRelayDir] != dirID:
 		if err := d.removeRelay(ctx, found.ID); err != nil {
 			return err
 		}
-		return d.startRelay(ctx, name, group, settings)
+		return d.startRelay(ctx, name, group, dirID, settings)
 	}
 
 	if present := valueOf(found.NetworkSettings).Networks[name]; present != nil {
@@ -125,7 +136,19 @@ func (d *Driver) attachRelay(ctx context.Context, name, group string, settings *
 	return d.connect(ctx, name, found.ID, settings)
 }
 
-func (d *Driver) startRelay(ctx context.Context, name, group string, settings *network.EndpointSettings) error {
+// relayDirID identifies the directory of the node's socket. A relay that has mounted an earlier one, which was lost with
+// the node's data, can never reach the node again.
+func (d *Driver) relayDirID() (string, error) {
+	file := filepath.Join(d.cfg.HostNames.Dir(), "id")
+	id, err := os.ReadFile(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		id = []byte(rand.Text())
+		err = cmp.Or(os.MkdirAll(filepath.Dir(file), 0o700), durable.WriteFile(file, id))
+	}
+	return string(id), err
+}
+
+func (d *Driver) startRelay(ctx context.Context, name, group, dirID string, settings *network.EndpointSettings) error {
 	image, err := d.ownImage(ctx)
 	if err != nil {
 		return err
@@ -134,7 +157,8 @@ func (d *Driver) startRelay(ctx context.Context, name, group string, settings *n
 	req := client.ContainerCreateOptions{
 		Name: d.relayName(group),
 		Config: &containertypes.Config{
-			Image: image, User: relayUser, Entrypoint: []string{ownProgram, relay.Command, group}, Labels: map[string]string{labelOwner: d.owner},
+			Image: image, User: relayUser, Entrypoint: []string{ownProgram, relay.Command, group},
+			Labels: map[string]string{labelOwner: d.owner, labelRelayDir: dirID},
 		},
 		HostConfig: &containertypes.HostConfig{
 			NetworkMode: containertypes.NetworkMode(name), ReadonlyRootfs: true, SecurityOpt: []string{"no-new-privileges"}, CapDrop: []string{"ALL"},

@@ -1,0 +1,46 @@
+//go:build linux
+
+package docker_test
+
+import (
+	"context"
+	"errors"
+	"os"
+	"testing"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/driver"
+)
+
+// brokenNames has a directory that cannot exist. Only the instance "member" depends on them.
+type brokenNames struct{ isWanted bool }
+
+func (*brokenNames) NetworkOf(id string) (string, bool)  { return "project.shop", id == "member" }
+func (*brokenNames) OwnNames(string) []string            { return nil }
+func (*brokenNames) Dir() string                         { return os.DevNull }
+func (*brokenNames) Await(context.Context, string) error { return nil }
+
+func (b *brokenNames) Networks() map[string]map[string]string {
+	if !b.isWanted {
+		return nil
+	}
+	return map[string]map[string]string{"project.shop": {"db": "shop-db"}}
+}
+
+func TestOnlyProjectsDependOnHostNames(t *testing.T) {
+	n, names := open(t), &brokenNames{isWanted: true}
+	n.cfg.HostNames = names
+	n.reopen(t)
+	t.Cleanup(func() {
+		names.isWanted = false
+		must(t, n.UpdateHostNames(context.Background()))
+	})
+
+	_, err := n.Start(t.Context(), app("member", ""))
+	wantError(t, err, fsm.Unavailable, "cannot get the host names of its project")
+	if !errors.Is(err, driver.ErrNotBegun) {
+		t.Errorf("a container that was never started may have begun: %v", err)
+	}
+
+	n.run(t, app("linked", ""))
+}
