@@ -95,7 +95,7 @@ func listeners(c *cobra.Command) ([]fsm.Listener, error) {
 		port, target, hasTarget := strings.Cut(port, ":")
 		n, err := strconv.Atoi(port)
 		targetPort, _ := strconv.Atoi(target)
-		if err != nil || named && protocol == "" || hasTarget && targetPort == 0 {
+		if err != nil || (named && protocol == "") || (hasTarget && targetPort == 0) {
 			return nil, fmt.Errorf("--listen must be PORT, PORT/tcp or PORT:CONTAINER-PORT/tcp, not %q", text)
 		}
 		out = append(out, fsm.Listener{Port: n, Protocol: protocol, TargetPort: targetPort})
