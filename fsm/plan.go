@@ -229,6 +229,10 @@ func (i *PlanItem) explainRunFirst(s *State, group string) {
 		i.say("does not repeat %s, which is done", own.Title())
 	case own.State.Unclaimed():
 		i.facts = append(i.facts, own.Command)
+		if own.OwnCommand {
+			i.say("runs its command once; a rollback does not undo that")
+			break
+		}
 		i.say("runs %.80q first; a rollback does not undo that", own.CommandLine())
 	}
 }

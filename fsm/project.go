@@ -174,13 +174,13 @@ func (g *Group) publishesMore(old *Group) bool {
 	if old.Service == nil {
 		return old.Project != ""
 	}
-	return slices.ContainsFunc(g.Service.Listeners, old.keepsPrivate)
+	return slices.ContainsFunc(g.Service.listenersOrShared(), old.keepsPrivate)
 }
 
 // keepsPrivate reports whether a listener leads to a port that none of the group's own leads to.
 func (g *Group) keepsPrivate(l Listener) bool {
 	leadsThere := func(own Listener) bool { return own.TargetPort == l.TargetPort }
-	return l.TargetPort != 0 && !slices.ContainsFunc(g.Service.Listeners, leadsThere)
+	return !slices.ContainsFunc(g.Service.listenersOrShared(), leadsThere)
 }
 
 // explainProject says who can reach a group after a write. old is nil for a new group.
@@ -210,16 +210,26 @@ func (tx *Tx) keepProjectsPrivate(old *State) {
 			continue
 		}
 
-		var service *Service
-		if live.Service != nil {
-			service = new(*g.Service)
-			service.Listeners = slices.DeleteFunc(slices.Clone(service.Listeners), live.keepsPrivate)
-		}
-		if service != nil && len(service.Listeners) == 0 { // which would stand for the shared listener
-			service = nil
-		}
-
+		service := live.withoutPrivatePorts(g.Service)
 		edit(tx, &tx.State.Groups, g, func(g *Group) { g.Service = service })
 		tx.record(name, Activity{Type: ActivityKeptInternal, Cause: "a private port is public in the restored snapshot, and was not published"})
 	}
+}
+
+// withoutPrivatePorts returns what is left of a service without the listeners for ports that the group keeps private, or nil.
+func (g *Group) withoutPrivatePorts(s *Service) *Service {
+	if g.Service == nil {
+		return nil
+	}
+
+	left := *s
+	if g.keepsPrivate(Listener{}) { // hosts and HTTPS lead to the main port as well
+		left = Service{AllowFrom: s.AllowFrom}
+	}
+
+	left.Listeners = slices.DeleteFunc(slices.Clone(s.listenersOrShared()), g.keepsPrivate)
+	if len(left.Listeners) == 0 { // which would stand for the shared listener
+		return nil
+	}
+	return &left
 }

@@ -190,6 +190,7 @@ func TestOldDescriptionsPublishNoPortOfAProject(t *testing.T) {
 	for _, c := range []struct{ old, now fsm.PutGroup }{
 		{listening(site), listening()},
 		{listening(site, ssh), listening(site)},
+		{listening(site, ssh), listening(ssh)},
 	} {
 		h := withProjects(t)
 		h.must(c.old)

@@ -70,10 +70,11 @@ func (e expansion) valueOf(name string) (string, error) {
 // expand returns the value of a variable from its text.
 func (e expansion) expand(name, text string) (string, error) {
 	var value strings.Builder
-	for {
+	for value.Len() <= maxExpanded {
 		match := referencePattern.FindStringSubmatch(text)
 		if match == nil {
-			return value.String() + text, nil
+			value.WriteString(text)
+			break
 		}
 
 		part, err := e.resolve(name, match)
@@ -84,10 +85,12 @@ func (e expansion) expand(name, text string) (string, error) {
 		before, after, _ := strings.Cut(text, match[0])
 		value.WriteString(before + part)
 		text = after
-		if value.Len() > maxExpanded {
-			return "", fmt.Errorf("variable %s would have more than %d bytes", name, maxExpanded)
-		}
 	}
+
+	if value.Len() > maxExpanded {
+		return "", fmt.Errorf("variable %s would have more than %d bytes", name, maxExpanded)
+	}
+	return value.String(), nil
 }
 
 // resolve returns what a match of referencePattern in a variable stands for.
@@ -174,7 +177,7 @@ func (t *Template) validateExpand(f *fieldErrors) {
 
 // builtInVariables lists the variables that every instance and run of the template gets from its node.
 func (t *Template) builtInVariables() []string {
-	names := []string{"PORT", "PACELINE_ADDRESS", "PACELINE_INSTANCE", "PACELINE_GROUP", "PACELINE_ZONE", "PACELINE_NODE"}
+	names := []string{"PACELINE_ADDRESS", "PACELINE_INSTANCE", "PACELINE_GROUP", "PACELINE_ZONE", "PACELINE_NODE"}
 	add := func(isSet bool, more ...string) {
 		if isSet {
 			names = append(names, more...)
@@ -182,6 +185,7 @@ func (t *Template) builtInVariables() []string {
 	}
 
 	isProcess := t.Driver == "process"
+	add(!t.ContainerOrDefault().NoPortVariable, "PORT")
 	add(isProcess, "HOME", "TMPDIR", "PACELINE_DIR")
 	add(isProcess && t.Artifact != "", "PACELINE_ARTIFACT")
 	add(isProcess && len(t.Volumes) > 0, "PACELINE_VOLUMES")

@@ -63,3 +63,15 @@ func TestOnlyHTTPLinksHaveAURL(t *testing.T) {
 		withInternal(t).wantKind(want, "admin", put)
 	}
 }
+
+func TestNoReferenceToAPortThatIsNotSet(t *testing.T) {
+	for _, isUnset := range []bool{false, true} {
+		template := fsm.Template{
+			Name: "web", Driver: fsm.DriverDocker, Image: "app", Container: &fsm.Container{NoPortVariable: isUnset},
+			Environment: map[string]string{"X": ":$PORT"}, Expand: []string{"X"},
+		}
+		if err := template.Validate(); (err != nil) != isUnset {
+			t.Errorf("with noPortVariable %t: %v", isUnset, err)
+		}
+	}
+}

@@ -156,6 +156,30 @@ func (s *State) AwaitedGroup(g *Group) string {
 			return lack
 		}
 	}
+
+	// A group between this one and a migration may have no new version, and so not wait for it.
+	for _, name := range s.allDependencies(g) {
+		if lack := cmp.Or(s.pendingRunOf(name), s.failedRunOf(Dependency{Group: name}, s.ActiveRollout(g.Name))); lack != "" {
+			return lack
+		}
+	}
+	return ""
+}
+
+// allDependencies lists the living groups that a group starts after, directly or through others.
+func (s *State) allDependencies(g *Group) []string {
+	isGone := func(name string) bool { _, err := s.livingGroup(name); return err != nil }
+	return reachable(slices.DeleteFunc(g.dependencies(), isGone), func(name string) []string {
+		other, _ := s.Groups.Get(name)
+		return slices.DeleteFunc(other.dependencies(), isGone)
+	})
+}
+
+// pendingRunOf names the runFirst that a group's rollout waits for, or returns "".
+func (s *State) pendingRunOf(group string) string {
+	if r := s.AwaitedRun(group); r != nil {
+		return fmt.Sprintf("%s of group %s is not done", r.Title(), group)
+	}
 	return ""
 }
 
@@ -191,7 +215,7 @@ func (s *State) mayWaitFor(group string) []string {
 		return nil
 	}
 
-	awaited := append(g.dependencies(), s.volumeOwnersOf(g.Release())...)
+	awaited := append(s.allDependencies(g), s.volumeOwnersOf(g.Release())...)
 	if s.AwaitedRun(group) == nil {
 		return awaited
 	}
@@ -202,6 +226,9 @@ func (s *State) mayWaitFor(group string) []string {
 func (s *State) awaitsFirstLaunch(g *Group) bool {
 	r := s.forwardRollout(g.Name)
 	if r == nil || r.Replaced > 0 {
+		return false
+	}
+	if r.State == RolloutFailed && s.AwaitedRun(g.Name) == nil { // by its instances, which may be forgotten
 		return false
 	}
 
@@ -219,11 +246,14 @@ func (s *State) lackOf(d Dependency) string {
 	if err != nil {
 		return ""
 	}
-	if r := s.AwaitedRun(g.Name); r != nil {
-		return fmt.Sprintf("%s of group %s is not done", r.Title(), g.Name)
+	if lack := s.pendingRunOf(g.Name); lack != "" {
+		return lack
 	}
 
 	until := cmp.Or(d.Until, UntilHealthy)
+	if t, err := s.TemplateAt(g.Template, g.Version); err == nil && until == UntilCompleted && t.RunFirst == nil {
+		return fmt.Sprintf("group %s cannot complete: it has no runFirst; make it a job with runFirst.ownCommand, or wait until it is healthy", g.Name)
+	}
 	if until == UntilCompleted || g.Desired == 0 {
 		return ""
 	}

@@ -41,10 +41,24 @@ func (v *view) progressBehindGroup() fsm.RolloutProgress {
 
 	p := fsm.RolloutProgress{State: fsm.RolloutRunning, Waiting: shorten(v.startWait)}
 	deadline := v.group.Update.DeadlineOrDefault()
-	if v.fleet.state.AwaitedGroup(v.group) != "" && !v.wakeAt(v.rollout.ProgressAt.Add(deadline)) {
+	if v.fleet.state.AwaitedGroup(v.group) != "" && !v.wakeAt(v.lastProgressAhead().Add(deadline)) {
 		p.State, p.Outcome = fsm.RolloutStalled, shorten(fmt.Sprintf("no progress for %s: %s", deadline, v.startWait))
 	}
 	return p
+}
+
+// lastProgressAhead returns when this rollout, or one of a group that it needs, last made progress. A migration at work does.
+func (v *view) lastProgressAhead() time.Time {
+	s, at := v.fleet.state, v.rollout.ProgressAt
+	for _, name := range s.LinkedGroups(v.group.Name) {
+		if run := s.AwaitedRun(name); run != nil && run.State.Claimed() {
+			return v.fleet.now
+		}
+		if r := s.LastRollout(name); r != nil {
+			at = later(at, r.ProgressAt)
+		}
+	}
+	return at
 }
 
 // isJob reports whether the group only runs its template's own command, once for each version.

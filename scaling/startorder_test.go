@@ -255,3 +255,38 @@ func TestWorkerWaitsForAMigrationThatWasRolledBack(t *testing.T) {
 	s.step(0)
 	s.wantBegun(0, "api") // its old version serves
 }
+
+func TestOrderReachesThroughAnUnchangedGroup(t *testing.T) {
+	job := part{name: "job", runFirst: &fsm.RunSpec{OwnCommand: true}}
+	worker := part{name: "worker", startAfter: after("api", "")}
+	s := newProduct(t, job, part{name: "api", startAfter: after("job", fsm.UntilCompleted)}, worker)
+	s.step(0)
+	s.endRun("job", exited(0))
+	for _, name := range []string{"api", "worker"} {
+		s.step(0)
+		s.bringUp(name, fsm.Healthy)
+	}
+	s.step(time.Minute)
+
+	job.version, worker.version = "2", "2"
+	s.must(t, describe(job, worker))
+	s.wantBegun(0, "api job/run")
+
+	run := s.State().LivingRuns("job")[0]
+	s.must(t, fsm.ReportInstances{Node: run.Node, NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: run.Instance, State: fsm.Starting}}})
+	s.wantBegun(30*time.Minute, "api job/run")
+	if r := s.State().LastRollout("worker"); r.State != fsm.RolloutRunning {
+		t.Errorf("behind a long migration, the rollout is %s: %s", r.State, r.Outcome)
+	}
+
+	s.endRun("job", exited(0))
+	s.wantBegun(0, "api worker")
+}
+
+func TestOnlyARunFirstCompletes(t *testing.T) {
+	s := newProduct(t, part{name: "seed"}, part{name: "web", startAfter: after("seed", fsm.UntilCompleted)})
+	s.wantBegun(0, "seed")
+	if waiting := s.State().LastRollout("web").Waiting; !strings.Contains(waiting, "has no runFirst") {
+		t.Errorf("the rollout waits for %q", waiting)
+	}
+}

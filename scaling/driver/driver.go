@@ -78,7 +78,8 @@ type unknownLaunch struct{ error }
 // Unwrap returns the error that is marked, and the mark.
 func (e unknownLaunch) Unwrap() []error { return []error{e.error, ErrUnknownLaunch} }
 
-// ErrNotBegun matches, by [errors.Is], an error of Start after which the instance's command has certainly not run.
+// ErrNotBegun matches, by [errors.Is], an error of a Start that has certainly not begun the instance's command.
+// It says nothing of earlier calls.
 var ErrNotBegun = errors.New("the launch failed before the command could begin")
 
 // NotBegun returns err with the same text and kind, marked as [ErrNotBegun].

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -148,39 +149,51 @@ func (r *relay) serve(ctx context.Context, client *net.TCPConn, port string) {
 	}
 	_ = instance.SetKeepAliveConfig(keepAlive) // or it has the defaults
 
-	abort := func() {
-		reset(client)
-		reset(instance)
-	}
-	defer context.AfterFunc(ctx, abort)()
+	p := &pair{client: client, instance: instance}
+	defer context.AfterFunc(ctx, p.abort)()
 
 	var upload sync.WaitGroup
-	upload.Go(func() { forward(instance, client, abort) })
-	forward(client, instance, abort)
+	upload.Go(func() { p.forward(instance, client) })
+	p.forward(client, instance)
 	upload.Wait()
 
 	_ = client.Close()
 	_ = instance.Close()
 }
 
-// forward copies one direction, and passes its end on. If the source breaks, both sides get a reset, so that nobody takes
-// a part for the whole. If only the destination stops reading, what it has sent is still delivered.
-func forward(to, from *net.TCPConn, abort func()) {
+// pair is a client's connection with the one to its instance.
+type pair struct {
+	client, instance *net.TCPConn
+	// isBroken says that a write has failed. It has consumed the socket's error, so a read would see a clean end.
+	isBroken atomic.Bool
+}
+
+func (p *pair) abort() {
+	reset(p.client)
+	reset(p.instance)
+}
+
+// forward copies one direction, and passes its end on. If a side breaks, what it has sent is still forwarded, and then
+// the other gets a reset, so that it cannot take a part for the whole.
+func (p *pair) forward(to, from *net.TCPConn) {
 	buffer := make([]byte, bufferSize) // io.Copy would splice, and hold a pipe for as long as the connection is idle
 	for {
 		n, readErr := from.Read(buffer)
-		if _, err := to.Write(buffer[:n]); n > 0 && err != nil {
-			_ = from.SetDeadline(time.Now().Add(nodePatience)) // for the other direction, which ends with the destination
-			return
+		if n > 0 {
+			if _, err := to.Write(buffer[:n]); err != nil {
+				p.isBroken.Store(true)
+				_ = from.SetWriteDeadline(time.Now().Add(nodePatience)) // the other direction must not wait for a client that only sends
+				return
+			}
 		}
 
-		switch readErr {
-		case nil:
-		case io.EOF:
+		switch {
+		case readErr == nil:
+		case errors.Is(readErr, io.EOF) && !p.isBroken.Load():
 			_ = to.CloseWrite()
 			return
 		default:
-			abort()
+			p.abort()
 			return
 		}
 	}

@@ -39,7 +39,10 @@ func (d directory) Ports(ctx context.Context, group string) iter.Seq[[]int] {
 	}
 }
 
-func (d directory) Dial(_ context.Context, group string, port int) (*net.TCPConn, error) {
+func (d directory) Dial(ctx context.Context, group string, port int) (*net.TCPConn, error) {
+	if group == "silent" {
+		<-ctx.Done()
+	}
 	if group != "db" || port != d.port || d.instance == "" {
 		return nil, errors.New("no instance")
 	}
@@ -180,6 +183,32 @@ func TestClosesPortsThatTheNodeWithdraws(t *testing.T) {
 	if _, err := net.Dial("tcp", s.address); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("the old port: %v", err)
 	}
+}
+
+func TestSilentGroupDelaysNoOther(t *testing.T) {
+	s := newScene(t)
+
+	// The node holds all requests but the one that is over its limit.
+	var reads sync.WaitGroup
+	turnedAway := make(chan struct{}, 133)
+	for range cap(turnedAway) {
+		conn, err := net.Dial("unix", filepath.Join(s.dir, "socket"))
+		must(t, err)
+		_, err = io.WriteString(conn, "dial silent 1\n")
+		must(t, err)
+
+		reads.Go(func() {
+			_, _ = io.Copy(io.Discard, conn)
+			_ = conn.Close()
+			turnedAway <- struct{}{}
+		})
+	}
+	<-turnedAway
+
+	client := s.dial()
+	s.sendAll(s.accept(), client, "hello")
+	s.stopNode()
+	reads.Wait()
 }
 
 // Relays of earlier versions keep running, and send these requests.

@@ -20,8 +20,10 @@ import (
 const (
 	requestTimeout = 10 * time.Second
 	maxRequest     = 256
-	// maxNodeDials bounds the connections that the node is making for all relays.
-	maxNodeDials = 128
+	// sharedDials bounds the connections that the node is making for all relays, beyond the ownDials of each group. So groups
+	// on a silent machine do not hold up the others.
+	sharedDials = 128
+	ownDials    = 4
 )
 
 var errRefused = errors.New("no instance accepts connections")
@@ -38,16 +40,17 @@ type Directory interface {
 type Server struct {
 	dir       string
 	directory Directory
-	dials     chan struct{}
 
 	mu      sync.Mutex
 	ready   map[string]int // by group: the relays that have opened their ports
+	dials   map[string]int // by group
+	shared  int            // the dials beyond ownDials
 	changed async.Signal
 }
 
 // NewServer returns a server whose socket will be in dir. The parent of dir must keep other users out.
 func NewServer(dir string, directory Directory) *Server {
-	return &Server{dir: dir, directory: directory, dials: make(chan struct{}, maxNodeDials), ready: map[string]int{}}
+	return &Server{dir: dir, directory: directory, dials: map[string]int{}, ready: map[string]int{}}
 }
 
 // Dir returns the directory that relays need at [MountPath].
@@ -138,12 +141,10 @@ func (s *Server) dial(ctx context.Context, conn *net.UnixConn, group, portText s
 		return
 	}
 
-	select {
-	case s.dials <- struct{}{}:
-		defer func() { <-s.dials }()
-	default:
+	if !s.beginDial(group) {
 		return // the relay asks again
 	}
+	defer s.endDial(group)
 
 	instance, err := s.directory.Dial(ctx, group, port)
 	switch {
@@ -152,6 +153,33 @@ func (s *Server) dial(ctx context.Context, conn *net.UnixConn, group, portText s
 		_ = instance.Close()
 	case ctx.Err() == nil: // a node that stops gives no answer, so that its next process is asked
 		_, _ = conn.Write([]byte{0})
+	}
+}
+
+func (s *Server) beginDial(group string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if s.dials[group] >= ownDials {
+		if s.shared >= sharedDials {
+			return false
+		}
+		s.shared++
+	}
+	s.dials[group]++
+	return true
+}
+
+func (s *Server) endDial(group string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.dials[group]--
+	switch left := s.dials[group]; {
+	case left >= ownDials:
+		s.shared--
+	case left == 0:
+		delete(s.dials, group)
 	}
 }
 

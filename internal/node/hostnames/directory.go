@@ -1,6 +1,7 @@
 package hostnames
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -23,6 +24,9 @@ const (
 	// settleTime is how long a probe's connection must last. The engine's own proxy accepts for a closed port too.
 	settleTime = 250 * time.Millisecond
 	maxProbes  = 16
+	// The pause between two probes of a port is this part of the time since the first, up to maxProbePause.
+	probesPerAge  = 20
+	maxProbePause = 30 * time.Second
 )
 
 var (
@@ -38,8 +42,8 @@ type Directory struct {
 	changed      async.Signal
 
 	mu sync.Mutex
-	// open has the ports that were seen open, by group. They are not probed again, because some servers count that as an attack.
-	open map[string]map[probed]bool
+	// results are by group. A port that was seen open is not probed again, because some servers count that as an attack.
+	results map[string]map[probed]*probeResult
 }
 
 // probed identifies a port of an instance.
@@ -84,8 +88,9 @@ func (d *Directory) Ports(ctx context.Context, group string) iter.Seq[[]int] {
 // a change of the state.
 func (d *Directory) openPorts(ctx context.Context, group string) (ports []int, isKnown, isSettled bool) {
 	isConfirmed := d.cluster.Confirmed() // before the state is taken, which may get newer in between
-	routes := d.routes(d.cluster.State(), group)
-	d.probe(ctx, group, routes)
+	s := d.cluster.State()
+	routes := d.routes(s, group)
+	d.probe(ctx, s, group, routes)
 
 	isSettled = isConfirmed
 	for _, port := range slices.Sorted(maps.Keys(routes)) {
@@ -97,7 +102,7 @@ func (d *Directory) openPorts(ctx context.Context, group string) (ports []int, i
 		}
 		isSettled = isSettled && len(open) == len(all)
 	}
-	return ports, isConfirmed || len(ports) > 0, isSettled
+	return ports, isConfirmed, isSettled
 }
 
 func (d *Directory) routes(s *fsm.State, group string) map[int]*route {
@@ -108,41 +113,54 @@ func (d *Directory) routes(s *fsm.State, group string) map[int]*route {
 	return routesOf(s, g)
 }
 
-// probe renews the record of a group's open ports.
-func (d *Directory) probe(ctx context.Context, group string, routes map[int]*route) {
-	isOpen := map[probed]*bool{} // several ports can lead to one address
-	turns := make(chan struct{}, maxProbes)
+// probeResult is what is known of a port of an instance.
+type probeResult struct {
+	isOpen      bool
+	first, last time.Time // of the probes
+	revision    uint64    // of the instance at the last one
+}
+
+// isDue reports whether a port should be probed. The pauses grow, because images declare ports that never open.
+func (r probeResult) isDue(i *fsm.Instance, now time.Time) bool {
+	pause := min(now.Sub(r.first)/probesPerAge, maxProbePause)
+	return !r.isOpen && (r.revision != i.Revision || now.Sub(r.last) >= pause)
+}
+
+// probe renews the record of a group's ports.
+func (d *Directory) probe(ctx context.Context, s *fsm.State, group string, routes map[int]*route) {
+	d.mu.Lock()
+	before := d.results[group] // it is replaced, never changed
+	d.mu.Unlock()
 
 	var probes sync.WaitGroup
+	results, turns, now := map[probed]*probeResult{}, make(chan struct{}, maxProbes), time.Now()
 	for _, r := range routes {
 		for _, e := range slices.Concat(r.healthy, r.others) {
-			if isOpen[e.probed()] != nil {
+			if results[e.probed()] != nil { // several ports can lead to one address
 				continue
 			}
 
-			result := new(len(d.seenOpen(group, []endpoint{e})) > 0)
-			isOpen[e.probed()] = result
-			if !*result {
-				turns <- struct{}{}
-				probes.Go(func() {
-					*result = accepts(ctx, e.address)
-					<-turns
-				})
+			result := new(*cmp.Or(before[e.probed()], &probeResult{first: now}))
+			results[e.probed()] = result
+			result.isOpen = result.isOpen || e.isChecked || (e.instance.Serves() && s.IsOnDownNode(e.instance))
+			if !result.isDue(e.instance, now) || s.IsOnDownNode(e.instance) {
+				continue
 			}
+
+			turns <- struct{}{}
+			probes.Go(func() {
+				result.isOpen, result.last, result.revision = accepts(ctx, e.address), now, e.instance.Revision
+				<-turns
+			})
 		}
 	}
 	probes.Wait()
 
-	open := map[probed]bool{}
-	for port, result := range isOpen {
-		open[port] = *result
-	}
-
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.open[group] = open
-	if len(open) == 0 {
-		delete(d.open, group)
+	d.results[group] = results
+	if len(results) == 0 {
+		delete(d.results, group)
 	}
 }
 
@@ -162,7 +180,10 @@ func accepts(ctx context.Context, address string) bool {
 func (d *Directory) seenOpen(group string, endpoints []endpoint) []endpoint {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(endpoints), func(e endpoint) bool { return !e.isChecked && !d.open[group][e.probed()] })
+	return slices.DeleteFunc(slices.Clone(endpoints), func(e endpoint) bool {
+		result := d.results[group][e.probed()]
+		return !e.isChecked && (result == nil || !result.isOpen)
+	})
 }
 
 // Dial connects to a port of one of a group's instances. It waits only while the node's state may be old.

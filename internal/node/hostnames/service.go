@@ -41,7 +41,7 @@ type Service struct {
 
 // New returns a service that does nothing until it runs.
 func New(cfg Config) *Service {
-	directory := &Directory{cluster: cfg.Cluster, proxyAddress: cfg.ProxyAddress, open: map[string]map[probed]bool{}}
+	directory := &Directory{cluster: cfg.Cluster, proxyAddress: cfg.ProxyAddress, results: map[string]map[probed]*probeResult{}}
 	return &Service{Server: relay.NewServer(cfg.Dir, directory), cfg: cfg, directory: directory}
 }
 

@@ -343,5 +343,6 @@ func (d *Driver) Remove(ctx context.Context, id string) error {
 func (d *Driver) Close() error {
 	d.cancel()
 	d.tasks.Wait()
+	d.removeIdleNames()
 	return nil
 }

@@ -171,6 +171,24 @@ func freeSubnet(name string, networks []network.Summary) (subnet netip.Prefix) {
 // UpdateHostNames makes the networks and relays agree with [Config].HostNames, which must be up to date. It creates no
 // network, and leaves one alone that is no longer wanted but still has an instance.
 func (d *Driver) UpdateHostNames(ctx context.Context) error {
+	return d.updateNames(ctx, d.cfg.HostNames.Networks)
+}
+
+// removeIdleNames runs when the node stops. If no instance runs on, the node may never return to remove them.
+func (d *Driver) removeIdleNames() {
+	if d.cfg.HostNames == nil || HasRunning(d.cfg.Dir) {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(context.Background(), briefly)
+	defer cancel()
+	if err := d.updateNames(ctx, func() map[string]map[string]string { return nil }); err != nil {
+		d.cfg.Logger.Debug("cannot remove the relays of containers", "error", err)
+	}
+}
+
+// updateNames asks for the networks only when it is its turn, so that it knows those of all launches before.
+func (d *Driver) updateNames(ctx context.Context, networks func() map[string]map[string]string) error {
 	if err := d.lock(ctx, namesLock); err != nil {
 		return err
 	}
@@ -188,10 +206,10 @@ func (d *Driver) UpdateHostNames(ctx context.Context) error {
 		return err
 	}
 
-	wanted := d.cfg.HostNames.Networks()
+	wanted := networks()
 	for _, n := range list.Items {
 		if names, isWanted := wanted[strings.TrimPrefix(n.Name, d.namesPrefix())]; isWanted {
-			err = errors.Join(err, d.attachRelays(ctx, n.Name, names))
+			err = errors.Join(err, d.detachRelays(ctx, n.Name, names), d.attachRelays(ctx, n.Name, names))
 		} else {
 			err = errors.Join(err, d.removeNetwork(ctx, n.Name))
 		}
@@ -209,7 +227,7 @@ func (d *Driver) removeNetwork(ctx context.Context, name string) error {
 		return err
 	}
 
-	if err := d.attachRelays(ctx, name, nil); err != nil {
+	if err := d.detachRelays(ctx, name, nil); err != nil {
 		return err
 	}
 	return d.engine.call(ctx, func(ctx context.Context, api *client.Client) error {

@@ -35,6 +35,7 @@ func (d *Driver) Start(ctx context.Context, s driver.Spec) (driver.Status, error
 	c, err := d.adopt(ctx, s.ID)
 	switch {
 	case err != nil:
+		err = driver.NotBegun(err)
 	case c == nil:
 		c, err = d.launch(ctx, s)
 		if _, isAsked := d.startsAsked.LoadAndDelete(s.ID); err != nil && !isAsked {

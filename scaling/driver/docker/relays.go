@@ -55,7 +55,19 @@ func aliasesByGroup(names map[string]string) map[string][]string {
 	return aliases
 }
 
-// attachRelays makes a network have these names and no others. A relay keeps its address, because some programs look a
+// detachRelays takes the relays out of a network that none of its names leads to.
+func (d *Driver) detachRelays(ctx context.Context, name string, names map[string]string) error {
+	found, err := d.inspectNetwork(ctx, name)
+	wanted := aliasesByGroup(names)
+	for group := range d.relaysIn(found) {
+		if wanted[group] == nil {
+			err = errors.Join(err, d.disconnect(ctx, name, d.relayName(group)))
+		}
+	}
+	return err
+}
+
+// attachRelays gives a network the relays for some names. A relay keeps its address, because some programs look a
 // name up only once.
 func (d *Driver) attachRelays(ctx context.Context, name string, names map[string]string) error {
 	found, err := d.inspectNetwork(ctx, name)
@@ -64,12 +76,6 @@ func (d *Driver) attachRelays(ctx context.Context, name string, names map[string
 	}
 
 	wanted, addresses := aliasesByGroup(names), d.relaysIn(found)
-	for group := range addresses {
-		if wanted[group] == nil {
-			err = errors.Join(err, d.disconnect(ctx, name, d.relayName(group)))
-		}
-	}
-
 	for _, group := range slices.Sorted(maps.Keys(wanted)) {
 		if !addresses[group].IsValid() {
 			addresses[group] = relayAddress(found, group, addresses)
