@@ -63,6 +63,23 @@ func (c *call) checkCertificateValue(s *fsm.State, name string, value []byte) er
 		return fsm.Errorf(fsm.Invalid, "secret", name, "holds the certificate of group %s, and the new value is not usable: %s", strings.Join(users, ", "), why).
 			WithHint("nothing was changed; to move to other hosts, store their certificate in a new secret, and update --host and --https-secret together")
 	}
+	return c.checkKeepsIssuers(s, name, value, hosts)
+}
+
+// checkKeepsIssuers refuses a usable value for a certificate's secret if clients could not verify it as they do the present one.
+func (c *call) checkKeepsIssuers(s *fsm.State, name string, value []byte, hosts []string) error {
+	now := c.s.cfg.Cluster.Now()
+	bundle, err := pemcert.Parse(value, now)
+	for _, host := range hosts {
+		if row, exists := s.Certificates.Get(host); err == nil && exists && row.Current != nil && row.Current.Secret == name {
+			err = bundle.KeepIssuers([]byte(row.Current.Chain), now)
+		}
+	}
+
+	if err != nil {
+		return fsm.Errorf(fsm.Invalid, "secret", name, "holds a certificate that is being served, and the new one would break its site: %v", err).
+			WithHint("nothing was changed; to serve a lone certificate anyway, store it in a new secret, and pass that to --https-secret")
+	}
 	return nil
 }
 

@@ -55,9 +55,12 @@ func (k *Keeper) await(run context.Context, from uint64) {
 	async.Sleep(run, keepPause)
 }
 
-// ended reports whether an instance has stopped serving.
+// ended reports whether an instance has stopped serving, or the keys have been dropped.
 func ended(set fsm.ChangeSet) bool {
 	for _, c := range set.Changes {
+		if c.Table == fsm.TableSessionKeys && c.Removed() {
+			return true
+		}
 		if c.Table != fsm.TableInstances {
 			continue
 		}

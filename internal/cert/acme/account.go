@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"strings"
+	"time"
 
 	"github.com/mholt/acmez/v3/acme"
 
@@ -24,10 +25,15 @@ func (w *worker) register(ctx context.Context) error {
 	}
 
 	key, err := w.openKey(ctx, fsm.AccountKeyName, account.Key)
-	if errors.Is(err, errUnreadable) || needsNewBinding(account, w.ca.settings) {
+	switch {
+	case err == nil && account.Exposed && account.URL != "":
+		return w.replaceExposedKey(ctx, account, key)
+	case errors.Is(err, errUnreadable) && account.Exposed && account.URL != "":
+		w.warnOfOpenAccount(account.URL, err)
 		return w.replaceAccountKey(ctx, account)
-	}
-	if err != nil {
+	case errors.Is(err, errUnreadable), needsNewBinding(account, w.ca.settings), account.Exposed && account.URL == "":
+		return w.replaceAccountKey(ctx, account)
+	case err != nil:
 		return err
 	}
 
@@ -41,11 +47,7 @@ func (w *worker) register(ctx context.Context) error {
 		w.Log.Warn("the CA has deactivated the ACME account; registering a new one", "account", plainText(account.URL))
 		return w.replaceAccountKey(ctx, account)
 	case isResult(ctx, err):
-		history := attempt{now: w.Cluster.Now(), last: account.Failure, retryAfter: retryAfter.get()}
-		if account.Failure != nil {
-			history.refusals = account.Failure.Count
-		}
-		return w.failAccount(ctx, account, judge(err, "").failure(history))
+		return w.failAccount(ctx, account, err, retryAfter.get())
 	case err != nil:
 		return err
 	}
@@ -73,7 +75,13 @@ func (w *worker) replaceAccountKey(ctx context.Context, old *fsm.ACMEAccount) er
 	return err
 }
 
-func (w *worker) failAccount(ctx context.Context, account *fsm.ACMEAccount, failure fsm.CertificateFailure) error {
+func (w *worker) failAccount(ctx context.Context, account *fsm.ACMEAccount, cause error, retryAfter time.Time) error {
+	history := attempt{now: w.Cluster.Now(), last: account.Failure, retryAfter: retryAfter}
+	if account.Failure != nil {
+		history.refusals = account.Failure.Count
+	}
+
+	failure := judge(cause, "").failure(history)
 	account.Failure = &failure
 	if _, err := w.propose(ctx, fsm.RecordACMEAccount{Term: w.term, Account: *account}); err != nil {
 		return err
@@ -90,9 +98,8 @@ func (w *worker) syncAccount(ctx context.Context, account *fsm.ACMEAccount, key 
 	settings := w.ca.settings
 
 	found, err := w.ca.GetAccount(ctx, acme.Account{PrivateKey: key})
-	isDeactivated := hasProblemType(err, acme.ProblemTypeUnauthorized) || found.Status == acme.StatusDeactivated || found.Status == acme.StatusRevoked
 	switch {
-	case isDeactivated && account.URL != "":
+	case isDeactivated(found, err) && account.URL != "":
 		return errDeactivated
 	case hasProblemType(err, acme.ProblemTypeAccountDoesNotExist):
 		account.URL = ""
@@ -119,6 +126,11 @@ func (w *worker) syncAccount(ctx context.Context, account *fsm.ACMEAccount, key 
 	}
 	account.Email = settings.Email
 	return nil
+}
+
+// isDeactivated reports whether the lookup of an account shows that the CA no longer accepts it.
+func isDeactivated(found acme.Account, err error) bool {
+	return hasProblemType(err, acme.ProblemTypeUnauthorized) || found.Status == acme.StatusDeactivated || found.Status == acme.StatusRevoked
 }
 
 func (w *worker) newAccount(ctx context.Context, key crypto.Signer) (acme.Account, error) {

@@ -3,7 +3,6 @@ package acme
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"regexp"
 	"slices"
@@ -19,6 +18,9 @@ var tokenPattern = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
 
 const maxToken = 256
 
+// challengeTypes are those that nodes can answer.
+var challengeTypes = []string{fsm.ChallengeHTTP, fsm.ChallengeTLSALPN}
+
 // authorize proves to the CA that the cluster serves the host.
 func (o *ordering) authorize(ctx context.Context) error {
 	for _, url := range o.order.Authorizations {
@@ -28,17 +30,13 @@ func (o *ordering) authorize(ctx context.Context) error {
 		}
 
 		if authz.Status == acme.StatusPending {
-			if err := o.startChallenge(ctx, authz); err != nil {
-				return err
-			}
+			err = o.startChallenge(ctx, authz)
 		}
-
-		authz, err = o.ca.PollAuthorization(ctx, o.account, authz)
-		if authz.Status != acme.StatusPending && authz.Status != acme.StatusValid {
-			return o.validationError(authz)
+		if err == nil {
+			err = o.awaitValidation(ctx, authz)
 		}
 		if err != nil {
-			return err
+			return o.endIfStuck(err)
 		}
 	}
 	return nil
@@ -53,13 +51,14 @@ func (o *ordering) startChallenge(ctx context.Context, authz acme.Authorization)
 
 	order := *o.row.Order
 	challenge := fsm.Challenge{Type: offer.Type, Token: offer.Token, KeyAuthorization: offer.KeyAuthorization}
-	if order.Challenge == nil || *order.Challenge != challenge {
+	isResumed := order.Challenge != nil && *order.Challenge == challenge
+	if !isResumed {
 		order.Challenge = &challenge
 		if err := o.commit(ctx, fsm.RecordOrder{Fence: o.fence(), Order: order}); err != nil {
 			return err
 		}
 	}
-	if offer.Status != acme.StatusPending { // an earlier attempt has asked already
+	if offer.Status != acme.StatusPending || (offer.Error != nil && isResumed) { // an earlier attempt has asked already
 		return nil
 	}
 
@@ -126,15 +125,4 @@ func (o *ordering) waitForNodes(ctx context.Context, challenge fsm.Challenge) {
 			return
 		}
 	}
-}
-
-// validationError returns why an authorization has failed.
-func (o *ordering) validationError(authz acme.Authorization) error {
-	for _, c := range authz.Challenges {
-		isOurs := c.Type == fsm.ChallengeHTTP || c.Type == fsm.ChallengeTLSALPN
-		if c.Error != nil && isOurs {
-			return orderError{error: *c.Error, challenge: c.Type}
-		}
-	}
-	return orderError{error: fmt.Errorf("the authorization is %q, and the CA gave no reason", authz.Status)}
 }

@@ -184,6 +184,9 @@ func hostRemedy(problemType, host, challenge string) string {
 	case acme.ProblemTypeCAA:
 		return fmt.Sprintf("allow this CA in the DNS CAA records of %s and its parent domains", host)
 	case acme.ProblemTypeRejectedIdentifier, acme.ProblemTypeUnsupportedIdentifier:
+		if challenge != "" { // step-ca's word for a wrong response
+			return validationRemedy(host)
+		}
 		return "this CA does not issue for that name: supply a certificate with --https-secret, or have the CA allow it"
 	case acme.ProblemTypeDNS, acme.ProblemTypeConnection, acme.ProblemTypeIncorrectResponse, acme.ProblemTypeTLS:
 		return validationRemedy(host)
@@ -197,7 +200,7 @@ func hostRemedy(problemType, host, challenge string) string {
 
 // validationRemedy names no cause, because the type of a problem does not prove one: for TLS-ALPN-01, Pebble reports a
 // closed port as unauthorized, and a missing DNS record as malformed. It names both ports, because orders alternate
-// between the challenges, and only the last failure is kept.
+// between the challenges.
 func validationRemedy(host string) string {
 	return fmt.Sprintf("check that DNS A and AAAA records of %s exist and lead only to the nodes or their load balancer, "+
 		"and that port 80 reaches the nodes' --http-addr and port 443 their --https-addr, with no firewall or TLS proxy in the way", host)

@@ -48,7 +48,25 @@ func (w *worker) readSecret(ctx context.Context, secret *fsm.Secret) (*pemcert.B
 	if err != nil {
 		return nil, err
 	}
-	return readBundle(value, w.task.Host, w.Cluster.Now())
+
+	bundle, err := readBundle(value, w.task.Host, w.Cluster.Now())
+	if err != nil {
+		return nil, err
+	}
+	return bundle, bundle.KeepIssuers(w.importedChain(), w.Cluster.Now())
+}
+
+// importedChain returns the chain that this host, or else another, has got from an earlier value of the secret.
+func (w *worker) importedChain() []byte {
+	if c := w.row.Current; c != nil && c.Secret == w.task.Secret {
+		return []byte(c.Chain)
+	}
+	for _, row := range w.state.Certificates.All() {
+		if c := row.Current; c != nil && c.Secret == w.task.Secret {
+			return []byte(c.Chain)
+		}
+	}
+	return nil
 }
 
 // readBundle returns a chain and key in PEM if the nodes can serve them for a host now.

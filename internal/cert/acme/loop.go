@@ -37,7 +37,7 @@ type Nodes interface {
 type Timing struct {
 	// Plan is the interval at which the loop looks for changes of the state.
 	Plan time.Duration
-	// Poll is the time between two questions to the CA, unless it asks for another, and between two to the nodes.
+	// Poll is the first pause between two questions to the CA, which then doubles, and the longest between two to the nodes.
 	Poll time.Duration
 	// Nodes bounds the wait for the nodes to answer a challenge.
 	Nodes time.Duration
@@ -198,9 +198,9 @@ func (l *leadership) useSettings(settings *fsm.ACMESettings) {
 		return
 	}
 
-	// The client gets no logger: it would log the CA's text unfiltered. Its own limit for polling is never reached.
+	// The client gets no logger: it would log the CA's text unfiltered. It polls only briefly, at a fixed rate.
 	l.ca = &ca{settings: settings, Client: &acme.Client{
-		Directory: settings.Directory, UserAgent: l.UserAgent, PollInterval: l.timing.Poll, PollTimeout: 2 * l.timing.Task,
+		Directory: settings.Directory, UserAgent: l.UserAgent, PollInterval: l.timing.Poll, PollTimeout: 4 * l.timing.Poll,
 		HTTPClient: &http.Client{Transport: newCATransport(l.Transport, settings, l.Cluster.Now), Timeout: l.timing.Request},
 	}}
 	l.ca.outdated, l.ca.outdate = context.WithCancel(context.Background())

@@ -15,7 +15,6 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/cert/pemcert"
 )
 
@@ -27,6 +26,8 @@ type ordering struct {
 	*worker
 	account acme.Account
 	order   acme.Order
+	// retryAfter is what the CA's last response has asked for.
+	retryAfter *retryAfter
 }
 
 // obtain gets a certificate for the host and records it, or records the failure.
@@ -41,7 +42,7 @@ func (w *worker) obtain(ctx context.Context) error {
 	defer cancel()
 	limited, retryAfter := withRetryAfter(limited)
 
-	o := &ordering{worker: w, account: acme.Account{Location: stored.URL, PrivateKey: key}}
+	o := &ordering{worker: w, account: acme.Account{Location: stored.URL, PrivateKey: key}, retryAfter: retryAfter}
 	result, err := o.run(limited, isResumable(w.state, w.row.Order, stored, w.Cluster.Now()))
 	if isResult(ctx, err) {
 		return o.fail(ctx, err, retryAfter.get())
@@ -115,8 +116,10 @@ func (o *ordering) refresh(ctx context.Context) (err error) {
 // waitWhile polls the order as long as it has a status.
 func (o *ordering) waitWhile(ctx context.Context, status string) error {
 	for n := 0; o.order.Status == status; n++ {
-		if n > 0 && !async.Sleep(ctx, async.Backoff{First: o.timing.Poll, Max: 20 * o.timing.Poll}.Nth(n)) {
-			return fmt.Errorf("the order is still %s: %w", status, ctx.Err())
+		if n > 0 || status == acme.StatusProcessing {
+			if err := o.pause(ctx, n+1); err != nil {
+				return fmt.Errorf("the order is still %s: %w", status, err)
+			}
 		}
 		if err := o.refresh(ctx); err != nil {
 			return err
@@ -201,6 +204,9 @@ func (o *ordering) finalize(ctx context.Context) error {
 	if o.order.Status == acme.StatusInvalid {
 		return nil // the order has the reason
 	}
+	if _, isProblem := problemOf(err); o.order.Status == acme.StatusProcessing && !isProblem {
+		return nil // acmez has given up polling, which it does at a fixed rate
+	}
 	return err
 }
 
@@ -248,10 +254,28 @@ func (o *ordering) download(ctx context.Context) (none fsm.RecordCertificate, er
 		return none, err
 	}
 
+	if err := o.keepIssuers(bundle, now); err != nil {
+		return none, err
+	}
+
 	issued := describe(bundle)
 	issued.ObtainedAt = now
 	o.checkAt = nextCheck(chains[0].RenewalInfo, now)
 	return fsm.RecordCertificate{Fence: o.fence(), Certificate: issued, RenewAt: renewalTime(&issued, chains[0].RenewalInfo)}, nil
+}
+
+// keepIssuers keeps a renewal without intermediates from replacing a certificate that works, until that is about to expire.
+func (o *ordering) keepIssuers(bundle *pemcert.Bundle, now time.Time) error {
+	current := o.row.Current
+	if !current.IssuedBy(o.ca.Directory) {
+		return nil
+	}
+
+	err := bundle.KeepIssuers([]byte(current.Chain), now)
+	if err == nil || current.NotAfter.Sub(now) < current.NotAfter.Sub(current.NotBefore)/10 {
+		return nil
+	}
+	return notYetError{reason: "the CA has sent the certificate without its issuer's, which clients need", remedy: remedyOutage}
 }
 
 // readIssued is readBundle for a chain from the CA. Its error ends the order, unless waiting helps.

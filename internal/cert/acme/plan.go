@@ -153,7 +153,7 @@ func (p *planner) mustRegister() bool {
 // accountWorks reports whether orders can be placed. A refused contact address does not stop an account that exists.
 func (p *planner) accountWorks() bool {
 	a := p.account
-	if a == nil || a.URL == "" || p.Unreadable[a.Key.Key] || needsNewBinding(a, p.settings) {
+	if a == nil || a.URL == "" || a.Exposed || p.Unreadable[a.Key.Key] || needsNewBinding(a, p.settings) {
 		return false
 	}
 	return a.Failure == nil || isContactProblem(a.Failure.Code)

@@ -44,7 +44,7 @@ func LoopbackTransport(dial func(ctx context.Context, network, addr string) (net
 	}}
 }
 
-// caTransport adds to a transport what acmez leaves out: HTTPS only, a limit of size, and the Retry-After of errors.
+// caTransport adds to a transport what acmez leaves out: HTTPS only, a limit of size, and Retry-After.
 type caTransport struct {
 	*http.Transport
 	now func() time.Time
@@ -89,8 +89,8 @@ func (t *caTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// retryAfter holds the Retry-After of a task's last response, if that was an error.
-type retryAfter struct{ at atomic.Pointer[time.Time] }
+// retryAfter holds the Retry-After of a task's last response: in at if that was an error, else in poll.
+type retryAfter struct{ at, poll atomic.Pointer[time.Time] }
 
 type retryAfterKey struct{}
 
@@ -101,8 +101,10 @@ func withRetryAfter(ctx context.Context) (context.Context, *retryAfter) {
 
 func (r *retryAfter) set(resp *http.Response, now time.Time) {
 	r.at.Store(nil)
+	r.poll.Store(nil)
+	noted := &r.at
 	if resp.StatusCode < http.StatusBadRequest {
-		return
+		noted = &r.poll
 	}
 
 	value := resp.Header.Get("Retry-After")
@@ -112,7 +114,7 @@ func (r *retryAfter) set(resp *http.Response, now time.Time) {
 		at = now.Add(time.Duration(seconds) * time.Second)
 	}
 	if at.After(now) {
-		r.at.Store(new(earlier(at, now.Add(maxRetryAfter)).UTC()))
+		noted.Store(new(earlier(at, now.Add(maxRetryAfter)).UTC()))
 	}
 }
 
@@ -122,4 +124,12 @@ func (r *retryAfter) get() time.Time {
 		return *at
 	}
 	return time.Time{}
+}
+
+// pollIn returns how long the CA wants the next poll to wait.
+func (r *retryAfter) pollIn(now time.Time) time.Duration {
+	if at := r.poll.Load(); at != nil {
+		return at.Sub(now)
+	}
+	return 0
 }

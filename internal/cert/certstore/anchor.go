@@ -2,6 +2,7 @@ package certstore
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"time"
 
@@ -15,9 +16,9 @@ const (
 	anchorTimeout = 5 * time.Second
 )
 
-// Anchor returns the leader's loop that appends an entry to the log after new certificates. A node learns that an entry
-// is committed from the next one, and applies only such entries when it restarts without a quorum. In an idle
-// cluster it would otherwise come back without its newest certificate.
+// Anchor returns the leader's loop that appends an entry to the log after new certificates or access rules. A node
+// learns that an entry is committed from the next one, and applies only such entries when it restarts without a quorum.
+// In an idle cluster it would otherwise come back without its newest certificate, or admit whom the rules lock out.
 func Anchor(c fsm.Cluster) func(ctx context.Context, term uint64) error {
 	return func(ctx context.Context, term uint64) error {
 		ctx = fsm.WithActor(ctx, "certificates")
@@ -45,6 +46,15 @@ func fingerprints(s *fsm.State) map[string]string {
 	for host, row := range s.Certificates.All() {
 		if row.Current != nil {
 			byHost[host] = row.Current.Fingerprint
+		}
+	}
+	for name, g := range s.Groups.All() {
+		if g.Service.IsRestricted() {
+			var revision uint64
+			if secret, exists := s.Secrets.Get(g.Service.BasicAuthSecret); exists {
+				revision = secret.Revision
+			}
+			byHost["group "+name] = fmt.Sprint(g.Service.AllowFrom, revision)
 		}
 	}
 	return byHost

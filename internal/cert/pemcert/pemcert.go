@@ -56,7 +56,7 @@ func Parse(data []byte, now time.Time) (*Bundle, error) {
 		return nil, err
 	}
 
-	if err := checkOrder(chain, key); err != nil {
+	if err := sortChain(chain, key); err != nil {
 		return nil, err
 	}
 	if err := checkLeaf(chain[0], now); err != nil {
@@ -170,22 +170,26 @@ func parseKey(der []byte) any {
 	return nil
 }
 
-// checkOrder requires the key's certificate first, and each further one after a certificate that it has issued.
-// That allows for cross-signed alternatives.
-func checkOrder(chain []*x509.Certificate, key crypto.Signer) error {
+// sortChain puts the key's certificate first, and each further one after a certificate that it has issued. That allows
+// for cross-signed alternatives.
+func sortChain(chain []*x509.Certificate, key crypto.Signer) error {
 	public := key.Public().(interface{ Equal(crypto.PublicKey) bool })
-	leaf := slices.IndexFunc(chain, func(c *x509.Certificate) bool { return public.Equal(c.PublicKey) })
-	switch {
-	case leaf < 0:
-		return errors.New("the private key does not match the certificate; use the key that the certificate was requested with")
-	case leaf > 0:
-		return fmt.Errorf("the chain is in the wrong order: the server's certificate is number %d; put it first, followed by its issuers", leaf+1)
-	}
+	given := slices.Clone(chain)
 
-	for k := 1; k < len(chain); k++ {
-		isIssued := func(c *x509.Certificate) bool { return strings.EqualFold(c.Issuer.String(), chain[k].Subject.String()) }
-		if !slices.ContainsFunc(chain[:k], isIssued) {
-			return fmt.Errorf("the chain is in the wrong order: certificate %d has issued none of those before it; put each issuer after the certificate that it signed, and remove unrelated ones", k+1)
+	for k := range chain {
+		at := k + slices.IndexFunc(chain[k:], func(next *x509.Certificate) bool {
+			isIssued := func(c *x509.Certificate) bool { return strings.EqualFold(c.Issuer.String(), next.Subject.String()) }
+			return (k == 0 && public.Equal(next.PublicKey)) || slices.ContainsFunc(chain[:k], isIssued)
+		})
+		switch {
+		case at >= k:
+			next := chain[at]
+			copy(chain[k+1:], chain[k:at])
+			chain[k] = next
+		case k == 0:
+			return errors.New("the private key does not match the certificate; use the key that the certificate was requested with")
+		default:
+			return fmt.Errorf("certificate %d is not an issuer of the server's certificate; remove it, or add the intermediate that it has issued", slices.Index(given, chain[k])+1)
 		}
 	}
 	return nil

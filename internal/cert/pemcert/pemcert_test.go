@@ -86,6 +86,7 @@ var spellings = map[string]string{
 	"UTF-16 in part":   chain + utf16(leaf.key()),
 	"no final newline": strings.TrimSpace(chain) + strings.TrimSpace(leaf.key()),
 	"text":             "Bag Attributes\n  localKeyID: 01\n" + leaf.cert() + "# issuer\n-----\n" + intermediate.cert() + leaf.key() + "bye",
+	"reversed":         intermediate.cert() + leaf.cert() + leaf.key(),
 	"leaf twice":       leaf.cert() + plain,
 	"SEC 1":            chain + block("EC PARAMETERS", []byte{6}) + block("EC PRIVATE KEY", must(x509.MarshalECPrivateKey(leaf.signer.(*ecdsa.PrivateKey)))),
 	"wrong label":      chain + strings.ReplaceAll(leaf.key(), "PRIVATE", "RSA PRIVATE"),
@@ -133,8 +134,7 @@ func TestRefusals(t *testing.T) {
 		{block("PKCS7", []byte{1}) + leaf.key(), "PKCS #7"},
 		{chain + root.key(), "does not match"},
 		{plain + root.key(), "more than one private key"},
-		{intermediate.cert() + leaf.cert() + leaf.key(), "the server's certificate is number 2"},
-		{leaf.cert() + root.cert() + intermediate.cert() + leaf.key(), "certificate 2 has issued none"},
+		{root.cert() + leaf.cert() + leaf.key(), "certificate 1 is not an issuer"},
 		{long, "at most 10"},
 		{chain + block("ENCRYPTED PRIVATE KEY", []byte{1}), "encrypted"},
 		{chain + strings.Replace(leaf.key(), "\n", "\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\n", 1), "encrypted"},
@@ -203,4 +203,39 @@ func FuzzParse(f *testing.F) {
 			t.Fatalf("the canonical form reads differently: %v", err)
 		}
 	})
+}
+
+func TestRenewalKeepsTheIssuers(t *testing.T) {
+	renewed := intermediate.issue("shop.example.com", newKey(elliptic.P256()))
+	namesake := root.issue("intermediate", newKey(elliptic.P256()))
+	rotated := namesake.issue("shop.example.com", newKey(elliptic.P256()))
+	own := party{}.issue("shop.example.com", newKey(elliptic.P256()))
+
+	for name, c := range map[string]struct {
+		present string
+		next    party
+		issuers string // that come with it
+		later   time.Duration
+		want    string // the issuers that are served, or "refused"
+	}{
+		"the same issuer":       {present: chain + root.cert(), next: renewed, want: intermediate.cert() + root.cert()},
+		"another issuer":        {present: chain, next: rotated, want: "refused"},
+		"with the old issuer":   {present: chain, next: rotated, issuers: intermediate.cert(), want: "refused"},
+		"with that issuer":      {present: chain, next: rotated, issuers: namesake.cert(), want: namesake.cert()},
+		"present one expired":   {present: chain, next: rotated, later: 2 * time.Hour},
+		"self-signed":           {present: chain, next: own},
+		"never had issuers":     {present: leaf.cert(), next: rotated},
+		"only had a root":       {present: intermediate.cert() + root.cert(), next: rotated},
+		"the first certificate": {next: renewed},
+	} {
+		b := must(pemcert.Parse([]byte(c.next.cert()+c.issuers+c.next.key()), now))
+		err := b.KeepIssuers([]byte(c.present), now.Add(c.later))
+		got := strings.TrimPrefix(string(b.Chain), c.next.cert())
+		if err != nil {
+			got = "refused"
+		}
+		if got != c.want {
+			t.Errorf("%s: got %q", name, got)
+		}
+	}
 }
