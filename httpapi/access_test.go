@@ -56,6 +56,7 @@ var access = map[string]httpapi.Access{
 	"launch-instance": httpapi.Operator, "protect-instance": httpapi.Operator, "unprotect-instance": httpapi.Operator,
 	"stop-instance": httpapi.Operator, "send-heartbeat": httpapi.Operator, "get-instance-logs": httpapi.Operator,
 	"get-instance-output": httpapi.Operator,
+	"list-access-log":     httpapi.Operator,
 	"preview-drain":       httpapi.Operator, "list-instance-checks": httpapi.Viewer,
 	"list-node-usage": httpapi.Viewer, "list-instance-usage": httpapi.Viewer,
 	"list-nodes": httpapi.Viewer, "get-node": httpapi.Viewer, "drain-node": httpapi.Operator, "undrain-node": httpapi.Operator,

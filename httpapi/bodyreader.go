@@ -178,9 +178,13 @@ var serviceSwitches = map[string]string{
 
 // field reads the next value into a field of a struct.
 func (r *bodyReader) field(v reflect.Value, name string, index []int) {
-	kind := r.PeekKind()
-	if v.Type() != reflect.TypeFor[fsm.Service]() || serviceSwitches[name] == "" || kind == '{' {
-		r.value(v.FieldByIndex(index))
+	kind, isOfService := r.PeekKind(), v.Type() == reflect.TypeFor[fsm.Service]()
+	if !isOfService || serviceSwitches[name] == "" || kind == '{' {
+		field := v.FieldByIndex(index)
+		r.value(field)
+		if isOfService && accessRuleFields[name] != "" && isEmptyRule(kind, field) {
+			r.add(r.path(), "is empty; %s", accessRuleFields[name])
+		}
 		return
 	}
 

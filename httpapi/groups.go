@@ -90,6 +90,9 @@ var groupResource = resource[fsm.Group]{
 		if err == nil {
 			err = c.checkSuppliedCertificate(&g)
 		}
+		if err == nil {
+			err = c.checkAccessRules(&g)
+		}
 		set, setErr := c.defaultSet()
 		return func(revision *uint64) fsm.Command {
 			return fsm.PutGroup{Group: g, IfRevision: revision, KeepDesired: keep, Reason: c.query.Get("reason"), Policies: set, ChangeVolumes: c.flag(changeVolumesParam.name)}

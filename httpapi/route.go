@@ -107,7 +107,7 @@ func routes() []*route {
 		maintenanceRoutes(), historyRoutes(), metricsRoutes(),
 		instanceRoutes(), nodeRoutes(), usageRoutes(), invitationRoutes(), tokenRoutes(), auditRoutes(), clusterRoutes(), statusRoutes(), eventRoutes(), stateRoutes(), probeRoutes(),
 		rolloutRoutes(), deployRoutes(), templateVersionRoutes(), autoscalerRoutes(), applyRoutes(), runRoutes(), certificateRoutes(),
-		serviceRoutes(), consulRoutes(), trafficRoutes(), activityRoutes(), decisionRoutes(), seriesRoutes(),
+		serviceRoutes(), consulRoutes(), trafficRoutes(), accessLogRoutes(), activityRoutes(), decisionRoutes(), seriesRoutes(),
 		consoleRoutes(),
 		sessionRoutes(), sessionDataRoutes(), keyRoutes(), reshardRoutes(), keyExportRoutes(), jobRoutes(), artifactRoutes(), backtestRoutes(),
 		backupRoutes(),

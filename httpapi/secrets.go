@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"iter"
 	"net/http"
@@ -84,7 +85,7 @@ func putSecret(c *call) error {
 			return c.replySecret(Written[fsm.Secret]{Row: old, Index: s.Index()})
 		}
 	}
-	if err := c.checkCertificateValue(s, name, value); err != nil {
+	if err := cmp.Or(c.checkCertificateValue(s, name, value), checkPasswordsValue(s, name, value)); err != nil {
 		return err
 	}
 	cmd, err := c.s.cfg.Secrets.SealSecret(c.ctx, name, value)

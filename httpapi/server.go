@@ -82,6 +82,8 @@ type Config struct {
 	Backups Backups
 	// Audit tells who has changed what; nil refuses it as unavailable.
 	Audit AuditTrail
+	// AccessLogs has the requests to services; nil refuses them as unavailable.
+	AccessLogs AccessLogs
 	// History tells the past load and cost of groups; nil refuses it as unavailable.
 	History History
 	// AskToLeave has another node leave the cluster; nil lets only this node leave.

@@ -20,6 +20,7 @@ var causeTexts = map[string]string{
 	"broken":           "its instances break off their responses",
 	"connection_limit": "the service or a node has reached its limit of connections or uploads",
 	"buffer_disk":      "a node's disk is too full to buffer uploads, or fails",
+	"no_passwords":     "the proxy cannot read the secret with its passwords",
 	"no_quorum":        "sessions cannot be assigned without a quorum",
 	causeUnanswered:    "they end without a response",
 }

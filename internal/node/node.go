@@ -22,6 +22,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/audit"
 	"github.com/pacelinehq/paceline/internal/backup"
 	"github.com/pacelinehq/paceline/internal/cert/certstore"
+	"github.com/pacelinehq/paceline/internal/node/accesslog"
 	"github.com/pacelinehq/paceline/internal/node/conditions"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/credentials"
@@ -117,7 +118,8 @@ type Node struct {
 	volumeFiles *volumebackup.Service
 	samples     *scaling.Store
 	monitor     *conditions.Monitor
-	trail       *audit.Trail // nil without a directory
+	trail       *audit.Trail     // nil without a directory
+	accessLog   *accesslog.Store // nil without a directory or a proxy
 	remote      remotes
 	// reconciler is asked which instances it spares.
 	reconciler *scaling.Reconciler
@@ -357,6 +359,7 @@ func (n *Node) newAPI() (err error) {
 		Keys: n.Keys(), Jobs: n.Jobs(), Inviter: credentials.Inviter{Cluster: n.cluster, Config: &n.cfg}, Secrets: n.cluster, Registerer: n.reg, Gatherer: n.reg,
 		TokenFile: n.cfg.TokenFile, OwnToken: n.localToken, Open: n.access.IsOpen, Authority: authority,
 		Secure:      n.access.SecureHTTP,
+		AccessLogs:  n.remote.accessLogs,
 		Consoles:    n.remote.consoles,
 		Notifiers:   n.newSender(),
 		Served:      n.remote.certificates,

@@ -12,6 +12,7 @@ import (
 
 // remotes are the questions that this node asks other nodes, and responds to.
 type remotes struct {
+	accessLogs   *remote.AccessLogs
 	activity     *remote.Activity
 	audit        remote.Audit
 	certificates *remote.Certificates
@@ -38,6 +39,7 @@ type remotes struct {
 // after the parts that they read from.
 func (n *Node) newRemotes() error {
 	r := &n.remote
+	r.accessLogs = remote.NewAccessLogs(n.cluster)
 	r.activity = remote.NewActivity(n.cluster)
 	r.certificates = remote.NewCertificates(n.cluster)
 	r.checks = remote.NewChecks(n.cluster)
@@ -80,6 +82,7 @@ func (n *Node) serveRemotes() error {
 	r.suspects = remote.NewSuspects(n.cfg.Name, n.cluster, n.reconciler)
 	r.traffic = remote.NewTraffic(n.cfg.Name, n.cluster, dataPlane)
 
+	r.accessLogs.Serve(n.accessLog)
 	r.activity.Serve(dataPlane)
 	r.certificates.Serve(certificates)
 	r.checks.Serve(n.agent)

@@ -38,6 +38,11 @@ func (n *Node) newProxy() error {
 	if n.env.Storage == nil { // or it does not run on this machine
 		cfg.MemoryBytes = memlimit.Detect().TrafficLimit(n.cfg.StoreMemoryMiB << 20)
 	}
+	cfg.Secrets = n.cluster
+	n.accessLog = n.newAccessLog()
+	if n.accessLog != nil {
+		cfg.Recorder = n.accessLog
+	}
 	if n.cfg.TrafficCert != "" && cfg.Addr != "" {
 		if err := n.certs.LoadTraffic(); err != nil {
 			return err
@@ -88,6 +93,9 @@ func (n *Node) startTraffic(ctx context.Context) {
 	if n.certstore != nil {
 		n.certstore.Load(ctx) // first, or the connections that wait already would find no certificate
 		n.wg.Go(func() { n.certstore.Run(ctx) })
+	}
+	if n.accessLog != nil {
+		n.wg.Go(func() { n.accessLog.Run(ctx) })
 	}
 	n.wg.Go(func() { n.certs.WatchFiles(ctx) })
 

@@ -153,6 +153,8 @@ func StatusText(status int) string {
 		return "Permanent Redirect"
 	case statusBadRequest:
 		return "Bad Request"
+	case 401:
+		return "Unauthorized"
 	case 403:
 		return "Forbidden"
 	case 404:

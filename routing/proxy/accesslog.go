@@ -4,8 +4,40 @@ import (
 	"errors"
 	"log/slog"
 	"math/rand/v2"
+	"net/netip"
 	"os"
+	"time"
+
+	"github.com/pacelinehq/paceline/routing/http1"
 )
+
+// AccessRecorder keeps the access logs of services.
+type AccessRecorder interface {
+	// RecordAccess is called as each request ends, concurrently, and must not block. The record's slices are valid
+	// only during the call.
+	RecordAccess(AccessRecord)
+}
+
+// AccessRecord is one request. It has no query and no password.
+type AccessRecord struct {
+	// Group is empty if the request was for no service. GroupCreated tells it from earlier groups of its name.
+	Group        string
+	GroupCreated time.Time
+
+	Client netip.Addr
+	// User is whom basic authentication has admitted.
+	User                          string
+	Method, Host, Path, UserAgent []byte
+
+	// Status is 0 if no response has begun. Bytes are those of the instance's body.
+	Status   int
+	Bytes    int64
+	Duration time.Duration
+	// Instance was asked last, if any was.
+	Instance string
+	// Reason is why the proxy has responded itself, or why the response broke off.
+	Reason string
+}
 
 // report counts the request and logs it.
 func (x *exchange) report() {
@@ -22,21 +54,27 @@ func (x *exchange) report() {
 	x.log()
 }
 
-// log writes a share of the requests to the access log, and all that failed.
+// log records a request that was admitted.
 func (x *exchange) log() {
-	share, failed := x.p.cfg.AccessLog, x.status >= 500 || x.err != nil
-	if share <= 0 || !failed && share < 1 && rand.Float64() >= share {
+	isSampled := x.p.samples(x.status >= 500 || x.err != nil)
+	if !isSampled && !x.w.visit.isRecorded() {
 		return
 	}
-	req := x.req
-	attrs := []slog.Attr{
-		slog.String("group", x.t.group), slog.String("method", string(req.Method)), slog.String("host", string(req.Host)),
-		slog.String("path", string(req.Path)), slog.Int("status", x.status), slog.Int64("bytes", x.received),
-		slog.Duration("head", x.latency), slog.Duration("total", x.now()-x.began), slog.Any("client", x.client),
-	}
+
+	r := x.w.record(x.client, x.status, x.reason)
+	r.Bytes = x.received
 	if x.up != nil {
-		attrs = append(attrs, slog.String("instance", x.up.Instance))
+		r.Instance = x.up.Instance
 	}
+	if r.Reason == "" && x.err != nil {
+		r.Reason = x.err.Error()
+	}
+	x.w.visit.keep(&r)
+	if !isSampled {
+		return
+	}
+
+	attrs := append(r.attrs(), slog.Duration("head", x.latency))
 	if x.attempts.retries > 0 {
 		attrs = append(attrs, slog.Int("retries", x.attempts.retries))
 	}
@@ -44,6 +82,64 @@ func (x *exchange) log() {
 		attrs = append(attrs, slog.String("err", x.err.Error()))
 	}
 	x.p.log.LogAttrs(x.p.life, slog.LevelInfo, "request", attrs...)
+}
+
+// logDeclined records a request to which the proxy has responded without asking an instance.
+func (w *work) logDeclined(a *problem) {
+	from := w.visit.from
+	if from == nil {
+		return
+	}
+	isSampled := from.p.samples(a.status >= 500)
+	if !isSampled && !w.visit.isRecorded() {
+		return
+	}
+
+	r := w.record(from.clientOf(&w.req), a.status, a.message)
+	w.visit.keep(&r)
+	if isSampled {
+		from.p.log.LogAttrs(from.p.life, slog.LevelInfo, "request", append(r.attrs(), slog.String("reason", a.message))...)
+	}
+}
+
+// samples reports whether a request goes into the node's own log: a share of them, and all that failed.
+func (e *env) samples(hasFailed bool) bool {
+	share := e.cfg.AccessLog
+	return share > 0 && (hasFailed || rand.Float64() < share)
+}
+
+// isRecorded reports whether the request goes into the access log of its service.
+func (v *visit) isRecorded() bool { return v.t != nil && v.t.stamp.isRecorded }
+
+func (v *visit) keep(r *AccessRecord) {
+	if v.isRecorded() {
+		v.from.p.cfg.Recorder.RecordAccess(*r)
+	}
+}
+
+// record describes the request that has just ended.
+func (w *work) record(client netip.Addr, status int, reason string) AccessRecord {
+	v, req := &w.visit, &w.req
+	r := AccessRecord{
+		Client: client, User: v.user, Method: req.Method, Host: req.Host, Path: req.Path, UserAgent: http1.Lookup(req.Fields, "User-Agent"),
+		Status: status, Duration: v.from.now() - v.began, Reason: reason,
+	}
+	if v.t != nil {
+		r.Group, r.GroupCreated = v.t.group, v.t.created
+	}
+	return r
+}
+
+func (r *AccessRecord) attrs() []slog.Attr {
+	attrs := []slog.Attr{
+		slog.String("group", r.Group), slog.String("method", string(r.Method)), slog.String("host", string(r.Host)),
+		slog.String("path", string(r.Path)), slog.Int("status", r.Status), slog.Int64("bytes", r.Bytes),
+		slog.Duration("total", r.Duration), slog.Any("client", r.Client),
+	}
+	if r.Instance != "" {
+		attrs = append(attrs, slog.String("instance", r.Instance))
+	}
+	return attrs
 }
 
 func isTimeout(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }

@@ -18,6 +18,7 @@ const (
 	causeRateLimit
 	// causeDisk is counted by the proxy, as the first ones are.
 	causeDisk
+	causePasswords
 	numCauses
 )
 
@@ -25,6 +26,7 @@ const (
 func (c Cause) String() string {
 	return [numCauses]string{
 		"", "no_instance", "no_connection", "timeout", "broken", "connection_limit", "no_quorum", "instance_5xx", "unanswered", "rate_limit", "buffer_disk",
+		"no_passwords",
 	}[c]
 }
 

@@ -67,6 +67,7 @@ type work struct {
 	fromStream []byte // the head of a request of HTTP/2
 	body       []byte // a small body, in the reader's buffer
 	hsts       string // the Strict-Transport-Security of the response, if any
+	visit      visit
 	x          exchange
 	stream     h2stream
 	claim      budget.Claim // of the stream
@@ -84,7 +85,7 @@ func (c *conn) getWork() {
 // reused.
 func (w *work) forget() {
 	w.req, w.body, w.x = http1.Request{Fields: w.req.Fields[:0]}, nil, exchange{}
-	w.hsts = ""
+	w.hsts, w.visit = "", visit{}
 }
 
 func (c *conn) putWork() {

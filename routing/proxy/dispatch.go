@@ -16,6 +16,7 @@ import (
 // It reports whether the client may send another request.
 func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) bool {
 	req, now := &w.req, p.clock.now()
+	w.visit = visit{from: from, began: now}
 	if m := string(req.Method); m == http.MethodConnect || m == http.MethodTrace {
 		return decline(to, w, nil, problem{status: http.StatusMethodNotAllowed, code: "invalid", message: "the proxy does not support this method"})
 	}
@@ -26,6 +27,7 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) 
 	}
 	pl := p.plans.current.Load()
 	if string(req.Path) == ReadyPath {
+		w.visit.from = nil // load balancers would fill the log
 		return decline(to, w, nil, p.readiness(p.plans.caughtUp(), from.at.kind))
 	}
 	var own problem
@@ -35,6 +37,7 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) 
 		group, ok = from.route(pl, req, &own)
 	}
 	if own.status != 0 {
+		w.visit.t = pl.targets[group]
 		return decline(to, w, nil, own)
 	}
 	if !ok {
@@ -49,6 +52,13 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) 
 	if from.proto == "https" {
 		w.hsts = t.hsts
 	}
+	w.visit.t = t
+	if from.at.kind != kindInternal && (t.hasGate || pl.guarded != nil) {
+		if own, isOver := from.gate(pl, t, w); isOver {
+			return decline(to, w, t, own)
+		}
+	}
+
 	t.arrivals.count.Add(1)
 	if t.stamp.maintenance != nil {
 		return t.declineForMaintenance(to, w)
@@ -146,5 +156,11 @@ func decline(to downstream, w *work, t *target, a problem) bool {
 		t.events.failed[a.cause].Add(1)
 		t.stats.count(a.status, 0)
 	}
-	return to.sendProblem(a)
+	if w.visit.t != nil {
+		a.headers = w.visit.t.headers
+	}
+
+	again := to.sendProblem(a)
+	w.logDeclined(&a)
+	return again
 }

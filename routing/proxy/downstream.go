@@ -20,6 +20,8 @@ type party struct {
 	tlsHost string     // on the HTTPS listener, whose certificate the client has got
 	trusted bool       // the peer is a proxy whose forwarding fields are believed
 
+	isPeerForwarded bool // a PROXY protocol header has named the peer
+
 	requests  requestCount
 	unbounded atomic.Pointer[net.TCPConn] // its socket, until boundSockets
 }

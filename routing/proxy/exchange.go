@@ -28,6 +28,8 @@ type exchange struct {
 	status   int
 	latency  time.Duration // from the beginning to the head of the answer
 	received int64         // bytes of the answer's body
+	coding   *coding       // with which the proxy compresses it; nil for none
+	reason   string        // the message of a response of the proxy itself
 	err      error
 	finished bool // see [requestCount]
 	isStream bool // it counts in the streams of its instance
@@ -61,6 +63,9 @@ func (x *exchange) run() bool {
 			continue
 		}
 		if x.settle(o, c.resp.Status, x.now()-x.attemptAt); x.step == answer {
+			if x.t.assets != nil && c.resp.Status == http.StatusNotFound {
+				c = x.findAsset(c)
+			}
 			return x.forward(c)
 		}
 		x.discard(c)
@@ -70,7 +75,7 @@ func (x *exchange) run() bool {
 
 // attempt sends the request to x.up. It returns the connection with the head of the answer, or an error.
 func (x *exchange) attempt() (*upConn, outcome, error) {
-	x.w.toInstance = append(x.appendHead(x.w.toInstance[:0], x.req, &x.session), x.w.body...)
+	x.w.toInstance = append(x.appendRequestHead(x.w.toInstance[:0]), x.w.body...)
 	x.attemptAt, x.alone = x.now(), x.up.stats.inflight.Load() == 1
 	c, err := x.connect()
 	if err != nil {

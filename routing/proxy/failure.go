@@ -13,8 +13,8 @@ import (
 // send another request.
 func (x *exchange) replyError(a problem) bool {
 	x.t.events.failed[a.cause].Add(1)
-	a.page = x.t.spec.ErrorPage
-	x.status = a.status
+	a.page, a.headers = x.t.spec.ErrorPage, x.t.headers
+	x.status, x.reason = a.status, a.message
 	x.latency = x.now() - x.began
 	a.close = a.close || (!isBodyKept(x.req) && !x.isBuffered)
 	return x.to.sendProblem(a)

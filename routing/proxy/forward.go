@@ -25,6 +25,9 @@ func (x *exchange) forward(c *upConn) bool {
 		c.inst.noteCompleted(now)
 	}
 	c.inst.backlog.answered(took, x.alone)
+	if x.t.shapesResponses {
+		x.shapeResponse(&c.resp)
+	}
 	if x.status == http.StatusSwitchingProtocols || isEventStream(&c.resp) {
 		x.becomeStream()
 	}
@@ -35,7 +38,7 @@ func (x *exchange) forward(c *upConn) bool {
 		}
 		x.t.events.upgrades.Add(1)
 		stop := x.session.keepAlive()
-		unwatch := x.closeWhenInternal(x.t, c)
+		unwatch := x.closeWhenInternal(x.w.visit.t, c)
 		x.err = x.to.upgrade(x, c)
 		unwatch()
 		stop()
@@ -48,7 +51,7 @@ func (x *exchange) forward(c *upConn) bool {
 	early := !x.upload.finish()
 	unwatch := neverClosed
 	if x.isStream || c.call != nil { // it may never end
-		unwatch = x.closeWhenInternal(x.t, c)
+		unwatch = x.closeWhenInternal(x.w.visit.t, c)
 	}
 	if !hasArrived(c) {
 		x.chargeTransfer(c)

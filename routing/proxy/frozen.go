@@ -30,11 +30,7 @@ func (p *Proxy) Access() map[string]oldproxy.Access {
 }
 
 func accessOf(s *fsm.State, g *fsm.Group) oldproxy.Access {
-	access := oldproxy.Access{CreatedAt: g.CreatedAt, Service: g.Service}
-	if secret, exists := s.Secrets.Get(g.Service.BasicAuthSecret); exists {
-		access.Passwords = secret.Name + "/" + fsm.SecretHash(secret)
-	}
-	return access
+	return oldproxy.Access{CreatedAt: g.CreatedAt, Service: g.Service, Passwords: passwordsStamp(s, g.Service)}
 }
 
 // Restricted returns the sorted groups that no longer admit all clients whom an earlier proxy's [Proxy.Access] has admitted.
@@ -59,7 +55,7 @@ func admitsFewer(before, now oldproxy.Access) bool {
 	case now.Service.BasicAuthSecret != "" && now.Passwords != before.Passwords:
 		return true
 	}
-	return now.Service.IsInternal() || (len(now.Service.AllowFrom) > 0 && !slices.Equal(now.Service.AllowFrom, before.Service.AllowFrom))
+	return narrowsAccess(before.Service, now.Service)
 }
 
 // Follow replaces the instances of the proxy's frozen state. The restricted groups get none, and lose their tunnels and streams.

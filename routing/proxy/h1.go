@@ -76,6 +76,9 @@ func (c *conn) interim(x *exchange, uc *upConn) error {
 // reply implements [downstream].
 func (c *conn) reply(x *exchange, uc *upConn, early bool) (again bool, err error) {
 	framing := framingFor(&uc.resp, c.w.req.Minor)
+	if x.coding != nil {
+		framing = framingChunked
+	}
 	closing := early || c.w.req.Close || framing == framingClose || c.l.draining.Load()
 	if err := c.replyBody(x, uc, framing, closing); err != nil {
 		if read, is := errors.AsType[*http1.ReadError](err); is && !read.Started { // not even the head has been written
@@ -101,6 +104,10 @@ func (c *conn) replyBody(x *exchange, uc *upConn, framing bodyFraming, closing b
 	resp := &uc.resp
 	stall := x.t.spec.Timeouts.Stall.Std()
 	out := c.appendAnswerHead(c.w.toClient[:0], &x.session, resp, framing, closing)
+	if x.coding != nil {
+		return c.replyCompressed(x, uc, out)
+	}
+
 	now := c.now()
 	c.writeIn(now, stall)
 	small := resp.Body == http1.BodyLength && resp.Length <= int64(uc.reader.Buffered())

@@ -196,6 +196,11 @@ func (s *h2stream) reply(x *exchange, c *upConn, _ bool) (bool, error) {
 	s.answered = true
 	s.refused = c.resp.Status >= http.StatusMultipleChoices
 	s.rw.WriteHeader(c.resp.Status)
+	if x.coding != nil {
+		err := s.replyCompressed(x, c)
+		s.broken = err != nil
+		return err == nil, err
+	}
 	if isBodyKept(x.req) && isSmallResponse(c) {
 		return true, s.replySmall(x, c)
 	}

@@ -209,7 +209,7 @@ func isDeclined(err error) bool {
 
 // exchangeH2CHeads is exchangeHeads for a call, which may send for ever before it gets a response.
 func (x *exchange) exchangeH2CHeads(c *upConn) (outcome, error) {
-	unwatch := x.closeWhenInternal(x.t, c)
+	unwatch := x.closeWhenInternal(x.w.visit.t, c)
 	o, err := x.exchangeHeads(c)
 	isClosed := !unwatch()
 	switch {

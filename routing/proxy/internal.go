@@ -144,29 +144,32 @@ func listenOnDevice(ctx context.Context, addr netip.AddrPort, device string) (ne
 	return config.Listen(ctx, "tcp", addr.String())
 }
 
-// exposure is a period in which a service is public. It ends when the service turns internal.
+// exposure is a period in which a service admits everybody whom it has admitted since its beginning. It ends when the
+// service turns internal, narrows its access rules, or is removed.
 type exposure struct {
 	ended context.Context
 	end   context.CancelFunc
 }
 
-// exposureOf returns the exposure of a new target, and ends that of the one before if the service is internal.
-func exposureOf(spec *fsm.Service, before *target) exposure {
-	var e exposure
-	if before != nil && before.spec.Internal == nil {
-		e = before.exposure
-	} else {
-		e.ended, e.end = context.WithCancel(context.Background())
+// exposureOf returns the exposure of a new target, and ends that of the one before if it does not go on.
+func exposureOf(t, before *target) (e exposure) {
+	if before != nil && !before.spec.IsInternal() {
+		hasNewPasswords := t.stamp.passwords != "" && t.stamp.passwords != before.stamp.passwords
+		if !hasNewPasswords && !narrowsAccess(&before.spec, &t.spec) {
+			return before.exposure
+		}
+		before.exposure.end()
 	}
 
-	if spec.Internal != nil {
+	e.ended, e.end = context.WithCancel(context.Background())
+	if t.spec.IsInternal() {
 		e.end()
 	}
 	return e
 }
 
-// closeWhenInternal closes the instance's side of a tunnel or stream of a public listener once its service
-// is internal, which may be at once. The client's other streams go on. stop reports false if that has happened.
+// closeWhenInternal closes the instance's side of a tunnel or stream of a public listener once the exposure of the target
+// that admitted it has ended, which may be at once. The client's other streams go on. stop reports false if that has happened.
 func (c *party) closeWhenInternal(t *target, uc *upConn) (stop func() bool) {
 	if c.at.kind == kindInternal {
 		return neverClosed

@@ -157,6 +157,7 @@ func collectService(t *target, count counterFunc, gauge gaugeFunc, ch chan<- pro
 		"retry": t.budget.granted.Load(), "retry_unresponsive": t.budget.free.Load(), "retry_over_budget": t.budget.denied.Load(),
 		"ejection": e.ejections.Load(), "ejection_capped": e.ejectionCapped.Load(),
 		"queued": e.queued.Load(), "queue_full": e.queueFull.Load(), "queue_timeout": e.queueTimeouts.Load(), "wake": e.wakes.Load(),
+		"address_denied": e.denied.Load(), "unauthenticated": e.unauthenticated.Load(), "asset_from_other_version": e.assetsFound.Load(),
 		"rate_limited": e.rateLimited.Load(), "connection_limited": e.connLimited.Load(), "body_too_large": e.tooLarge.Load(),
 		"upgrade": e.upgrades.Load(), "client_gone": e.clientGone.Load(), "cookie_refused": e.badCookies.Load(),
 		"failure": t.stats.failures.Load(), "maintenance": e.maintenance.Load(), "grpc_error": t.stats.grpcErrors.Load(),

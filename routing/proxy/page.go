@@ -52,6 +52,10 @@ func (a *problem) forVisitors() (title, advice string) {
 	}
 
 	switch a.status {
+	case http.StatusUnauthorized:
+		return "Password required", "Please reload the page, and enter your user name and password."
+	case http.StatusForbidden:
+		return "Access denied", "This site does not accept requests from your network."
 	case http.StatusNotFound:
 		return "Not found", "There is nothing at this address."
 	case http.StatusRequestTimeout:

@@ -25,6 +25,7 @@ type plan struct {
 	targets   map[string]*target // by group
 	nodes     map[string]nodeInfo
 	nodesSum  uint64
+	guarded   []guardedPrefix
 	zoneShare float64               // the share of all nodes that stand in our zone
 	idle      map[int]time.Duration // the longest idle timeout of a port's services
 	idleHTTPS time.Duration         // and of the services with HTTPS
@@ -146,6 +147,7 @@ func (p *planner) replan(s *fsm.State, complete bool) {
 		}
 		t := p.retarget(s, next, g, old[name])
 		next.targets[name] = t
+		next.guardPrefix(t)
 		for _, l := range t.spec.Listeners {
 			next.idle[l.Port] = max(next.idle[l.Port], t.spec.Timeouts.Idle.Std())
 		}
@@ -157,6 +159,9 @@ func (p *planner) replan(s *fsm.State, complete bool) {
 	maps.DeleteFunc(p.services, func(name string, _ *service) bool { return next.targets[name] == nil })
 	for name, before := range old {
 		now := next.targets[name]
+		if now == nil { // it may come back with access rules
+			before.exposure.end()
+		}
 		p.departed = append(p.departed, before.retireMissing(now)...)
 		if now != before { // whoever waits for an instance looks again
 			before.queue.signal(math.MaxInt)
@@ -202,6 +207,8 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 		stamp.index = row.Index
 	}
 	stamp.maintenance, _ = s.Maintenances.Get(g.Name)
+	stamp.passwords = passwordsStamp(s, g.Service)
+	stamp.isRecorded = p.cfg.Recorder != nil && g.Service.LogsRequests() && s.Level() >= fsm.LevelSafeguards
 	if before != nil && before.stamp == stamp {
 		return before
 	}
@@ -210,7 +217,7 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 	t.tally = tallyFor(p, t.split, before)
 	t.hash = newHashSource(&t.spec)
 	t.hsts = hstsValue(t.spec.HTTPS)
-	t.exposure = exposureOf(&t.spec, before)
+	t.exposure = exposureOf(t, before)
 	if p.isRestricted(g.Name) {
 		t.exposure.end()
 	}
@@ -223,6 +230,7 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 		p.log.Warn("cannot apply a service's load balancing settings", "group", t.group, "err", err)
 	}
 	t.compared = p.compareVersions(s, n, t, before)
+	p.prepareSite(s, g, t, before)
 	return t
 }
 

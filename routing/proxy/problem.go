@@ -3,8 +3,11 @@ package proxy
 import (
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
+
+	"github.com/pacelinehq/paceline/routing/http1"
 )
 
 // problem is an answer of the proxy itself: a problem document, as those of the API are (RFC 9457),
@@ -19,13 +22,36 @@ type problem struct {
 
 	// text, if any, is the whole body, in plain text.
 	text     string
-	location string // of a redirect
+	location string        // of a redirect
+	maxAge   time.Duration // for which a browser may remember it; 0 for no limit
+
+	asksForPassword bool
+	headers         []http1.Field // of the service; the problem's own come first
 
 	page string // the service's own HTML; empty for the built-in page
 }
 
 // render returns the body, and passes the header fields to set. A browser gets an error as a page.
 func (a *problem) render(isBrowser bool, set func(name, value string)) []byte {
+	if a.headers == nil {
+		return a.renderOwn(isBrowser, set)
+	}
+
+	var own []string
+	body := a.renderOwn(isBrowser, func(name, value string) {
+		own = append(own, name)
+		set(name, value)
+	})
+	for _, f := range a.headers {
+		if len(f.Value) > 0 && !slices.ContainsFunc(own, func(name string) bool { return http1.EqualName(f.Name, name) }) {
+			set(string(f.Name), string(f.Value))
+		}
+	}
+	return body
+}
+
+// renderOwn is render without the service's headers.
+func (a *problem) renderOwn(isBrowser bool, set func(name, value string)) []byte {
 	isError := a.status >= http.StatusBadRequest
 
 	var body []byte
@@ -43,6 +69,12 @@ func (a *problem) render(isBrowser bool, set func(name, value string)) []byte {
 	}
 	if a.location != "" {
 		set("Location", a.location)
+	}
+	if a.maxAge > 0 {
+		set("Cache-Control", "max-age="+strconv.Itoa(int(a.maxAge.Seconds())))
+	}
+	if a.asksForPassword {
+		set("WWW-Authenticate", `Basic realm="Restricted", charset="UTF-8"`)
 	}
 	if isError {
 		set("Vary", "Accept")

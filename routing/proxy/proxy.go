@@ -54,6 +54,10 @@ type Config struct {
 	// AccessLog is the share of requests that are logged, 0 to 1; requests
 	// that failed are logged always when it is above 0.
 	AccessLog float64
+	// Recorder keeps the access logs of services; nil for none.
+	Recorder AccessRecorder
+	// Secrets decrypts passwords. Without it, services with basic authentication admit nobody.
+	Secrets Secrets
 	// Connections bounds the clients' connections; 0 for as many as the limit of
 	// open files of the process and MemoryBytes allow.
 	Connections int
@@ -118,7 +122,10 @@ type env struct {
 	life   context.Context // ends every wait
 	end    context.CancelFunc
 	wg     sync.WaitGroup
-	idle   idleCount
+	// hashing is the one slot for checking a password against a hash.
+	hashing  chan struct{}
+	encoding *encodingTurns
+	idle     idleCount
 }
 
 // spawn runs a job in one of a bounded number of slots, or reports false when none is free.
@@ -173,7 +180,7 @@ func New(cfg Config) (*Proxy, error) {
 	}
 
 	log := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("part", "proxy")
-	e := &env{cfg: cfg, timing: standardTiming(), log: log, clock: clock{time.Now()}}
+	e := &env{cfg: cfg, timing: standardTiming(), log: log, clock: clock{time.Now()}, hashing: make(chan struct{}, 1), encoding: newEncodingTurns()}
 	e.life, e.end = context.WithCancel(context.Background())
 	p := &Proxy{env: e, quiet: map[*conn]quietness{}}
 	p.ports = newPorts(p, loopback)

@@ -8,7 +8,8 @@ import (
 )
 
 // route returns the group that a request is for, by the routes of its listener. It
-// reports false if there is none; own is then the proxy's response, unless its status is 0.
+// reports false if there is none; own is then the proxy's response, unless its status is 0, and
+// group is in whose access log that belongs.
 func (c *party) route(pl *plan, req *http1.Request, own *problem) (group string, ok bool) {
 	switch c.at.kind {
 	case kindInternal:
@@ -38,17 +39,22 @@ func (c *party) routeInternal(pl *plan) (group string, ok bool) {
 
 // routeHTTPS is route for the HTTPS listener.
 func (c *party) routeHTTPS(pl *plan, req *http1.Request, own *problem) (group string, ok bool) {
+	if token, is := challengeToken(req); is && c.p.answerChallenge(req, token, own) { // the CA has followed a CDN's redirect
+		return "", false
+	}
+
 	host := pl.routes.TLSHost(req.Host)
 	if host == nil {
 		return "", false
 	}
+	group, ok = host.Group(req.Path)
 	if host.Name() != c.tlsHost && !c.p.shareCertificate(host.Name(), c.tlsHost) {
 		c.p.stats.misdirected.Add(1)
 		*own = problem{status: http.StatusMisdirectedRequest, code: "invalid", close: true,
 			message: "the request's host has another certificate than the connection's TLS server name; open a new connection for it"}
-		return "", false
+		return group, false
 	}
-	return host.Group(req.Path)
+	return group, ok
 }
 
 // shareCertificate reports whether two hosts have the same certificate. Browsers then use one connection for both.
@@ -80,7 +86,7 @@ func (c *party) routeHTTP(pl *plan, req *http1.Request, own *problem) (group str
 	}
 	c.p.stats.redirects.Add(1)
 	*own = c.p.redirect(req)
-	return "", false
+	return group, false
 }
 
 // isForwardedTLS reports whether a trusted proxy says, in either form, that its client speaks TLS.

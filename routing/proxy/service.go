@@ -40,20 +40,23 @@ func (s *service) waiting() int64 { return s.queue.waiting.Load() + s.paused.wai
 
 // eventCounters count ejections, waits and refusals.
 type eventCounters struct {
-	ejections      atomic.Uint64
-	ejectionCapped atomic.Uint64
-	queued         atomic.Uint64
-	queueFull      atomic.Uint64
-	queueTimeouts  atomic.Uint64
-	wakes          atomic.Uint64 // commands to start the group from 0
-	rateLimited    atomic.Uint64
-	connLimited    atomic.Uint64
-	tooLarge       atomic.Uint64
-	upgrades       atomic.Uint64
-	clientGone     atomic.Uint64
-	badCookies     atomic.Uint64
-	maintenance    atomic.Uint64            // requests that got the maintenance response
-	failed         [numCauses]atomic.Uint64 // see failuresByCause
+	ejections       atomic.Uint64
+	ejectionCapped  atomic.Uint64
+	queued          atomic.Uint64
+	queueFull       atomic.Uint64
+	queueTimeouts   atomic.Uint64
+	wakes           atomic.Uint64 // commands to start the group from 0
+	rateLimited     atomic.Uint64
+	connLimited     atomic.Uint64
+	tooLarge        atomic.Uint64
+	upgrades        atomic.Uint64
+	clientGone      atomic.Uint64
+	badCookies      atomic.Uint64
+	denied          atomic.Uint64 // by allowFrom
+	unauthenticated atomic.Uint64
+	assetsFound     atomic.Uint64            // on another version
+	maintenance     atomic.Uint64            // requests that got the maintenance response
+	failed          [numCauses]atomic.Uint64 // see failuresByCause
 }
 
 // target is a service as one plan has it. It is immutable.
@@ -79,6 +82,7 @@ type target struct {
 
 	hsts     string // see hstsValue
 	exposure exposure
+	site
 }
 
 // targetStamp identifies what a target was made from. An equal stamp means that the target
@@ -91,6 +95,8 @@ type targetStamp struct {
 	comparison  fsm.Comparison
 	maintenance *fsm.Maintenance // nil for none; a change makes a new row
 	followed    *followed
+	passwords   string // see passwordsStamp
+	isRecorded  bool   // its requests go into an access log
 }
 
 // join adds a waiter to one of the service's queues; nil when both together are full.

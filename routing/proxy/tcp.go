@@ -23,6 +23,10 @@ func (c *conn) passThrough() {
 		return
 	}
 	t, began := pl.targets[group], c.now()
+	if c.at.kind != kindInternal && c.whyDenied(t, nil) != "" {
+		t.events.denied.Add(1)
+		return
+	}
 	t.arrivals.count.Add(1)
 	if !c.quota.take(t, c.peer, began) {
 		t.events.connLimited.Add(1)
@@ -122,5 +126,6 @@ func (c *conn) readProxyHeader() error {
 	}
 	c.peer = addrOf(src)
 	c.trusted = c.p.trusts(c.peer)
+	c.isPeerForwarded = true
 	return nil
 }

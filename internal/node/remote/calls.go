@@ -12,6 +12,7 @@ import (
 // The names of the calls. Nodes of different releases call each other, so a name, and
 // the format of its request and response, never changes.
 const (
+	callAccessLog      = "access-log"
 	callActivity       = "activity"
 	callAsk            = "ask"
 	callAudit          = "audit"

@@ -110,6 +110,7 @@ func newWire() *wire {
 
 	echo := func(_ context.Context, request []byte) ([]byte, error) { return request, nil }
 	new(remote.Audit).Serve(w, echo)
+	remote.NewAccessLogs(w).Serve(nil)
 	remote.NewActivity(w).Serve(local{})
 	remote.NewBridges(w, "m1").Serve(local{})
 	remote.NewCertificates(w).Serve(local{})
@@ -174,10 +175,12 @@ func TestWireFormat(t *testing.T) {
 	_, _ = remote.NewTraffic("n1", w, nil).TrafficSince(ctx, noon)
 	_, _ = remote.NewTraffic("n1", w, nil).TrafficDetails(ctx, "web")
 	remote.NewImages(w).ImageVolumes(ctx, "web", &fsm.Template{Image: "shop:1"})
+	_, _ = remote.NewAccessLogs(w).AccessLog(ctx, &fsm.Group{Name: "web", CreatedAt: time.UnixMilli(7)}, client.AccessLogQuery{Status: "5xx", Limit: 1})
 	remote.NewVolumes(w).Volumes(ctx)
 	_, _ = remote.NewWitness("n1", w, nil, nil).Ask(ctx, &fsm.Instance{ID: "web-1", Node: "n1"}, fsm.HealthCheck{})
 
 	want := []string{
+		`access-log {"key":{"group":"web","created":7},"query":{"status":"5xx","limit":1}} -> []`,
 		`activity "n2" -> {"web-1":{"idle":"1s","inUse":true},"web-2":{}}`,
 		`audit opaque -> opaque`,
 		`bridge-ports {"machine":"m1","gateway":"192.0.2.1","ports":[5432,6379]} -> [5432]`,

@@ -11,7 +11,7 @@ const durablePackage = Module + "/internal/sys/durable"
 var ownWriters = []string{
 	"internal/sys/durable", "internal/sys/userfile",
 	// Logs and databases.
-	"cluster/wal", "internal/audit", "internal/instance/instancelog", "scaling/history",
+	"cluster/wal", "internal/audit", "internal/instance/instancelog", "internal/node/accesslog", "scaling/history",
 	// Tools, examples, and the scratch files of demos.
 	"bench", "e2e", "examples", "tools", testTools, fsmTest, "internal/app/demo", "internal/pool/provider/local",
 }

@@ -1,0 +1,87 @@
+package httpapi
+
+import (
+	"net/http"
+	"reflect"
+	"strings"
+
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/input/htpasswd"
+)
+
+// Apply cannot open secrets, so these checks give users their error at once. Two writes that race can pass them; the
+// proxies then admit nobody.
+
+const passwordsHint = "write one USER:PASSWORD per line, or the output of htpasswd -nB USER"
+
+// checkAccessRules refuses a group whose new password secret has no logins, and a PUT that drops an access rule: its
+// sender may not know that somebody has added one.
+func (c *call) checkAccessRules(g *fsm.Group) error {
+	service := g.Service
+	if service == nil || service.IsInternal() {
+		return nil
+	}
+	isPut := c.route.method == http.MethodPut && c.s.cfg.Cluster.State().Level() >= fsm.LevelSafeguards
+	if !isPut && service.BasicAuthSecret == "" {
+		return nil
+	}
+
+	s, err := c.fresh(c.s.cfg.Cluster.StrongState)
+	if err != nil {
+		return err
+	}
+	old := &fsm.Service{}
+	if stored, exists := s.Groups.Get(g.Name); exists && stored.Service != nil {
+		old = stored.Service
+	}
+
+	dropsRanges := len(old.AllowFrom) > 0 && len(service.AllowFrom) == 0
+	dropsPasswords := old.BasicAuthSecret != "" && service.BasicAuthSecret == ""
+	if isPut && (dropsRanges || dropsPasswords) {
+		return fsm.Errorf(fsm.Conflict, "group", g.Name, "exists with an access rule that this description omits").
+			WithHint("keep service.allowFrom and service.basicAuthSecret; to remove one, set it to null in a PATCH")
+	}
+
+	name := service.BasicAuthSecret
+	secret, exists := s.Secrets.Get(name)
+	if name == old.BasicAuthSecret || !exists || c.s.cfg.Secrets == nil || !c.caller.Covers(name) { // Apply reports the rest
+		return nil
+	}
+	value, err := c.s.cfg.Secrets.OpenSecret(c.ctx, secret)
+	if err != nil {
+		return err
+	}
+	if _, err := htpasswd.Parse(value); err != nil {
+		return fsm.Errorf(fsm.Invalid, "secret", name, "is not usable for the basic authentication of group %s: %v", g.Name, err).WithHint(passwordsHint)
+	}
+	return nil
+}
+
+// checkPasswordsValue refuses a new value for a secret that services check passwords against, unless it has logins.
+func checkPasswordsValue(s *fsm.State, name string, value []byte) error {
+	users := s.PasswordUsers(name)
+	if len(users) == 0 {
+		return nil
+	}
+
+	if _, err := htpasswd.Parse(value); err != nil {
+		return fsm.Errorf(fsm.Invalid, "secret", name, "holds the passwords of group %s, and the new value is not usable: %v", strings.Join(users, ", "), err).
+			WithHint("nothing was changed; " + passwordsHint)
+	}
+	return nil
+}
+
+// accessRuleFields are the fields of a service that must not be empty in a description: a template with an unset
+// variable would open the service.
+var accessRuleFields = map[string]string{
+	"allowFrom":       "omit the field to admit all addresses",
+	"basicAuthSecret": "omit the field to ask for no password",
+}
+
+// isEmptyRule reports whether one of the accessRuleFields was null, or empty and of the right type.
+func isEmptyRule(sent jsontext.Kind, field reflect.Value) bool {
+	isList := field.Kind() == reflect.Slice
+	return field.Len() == 0 && (sent == 'n' || (sent == '[' && isList) || (sent == '"' && !isList))
+}

@@ -1,0 +1,255 @@
+package proxy
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"crypto/subtle"
+	"encoding/base64"
+	"errors"
+	"net/http"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/crypto/bcrypt"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/input/htpasswd"
+	"github.com/pacelinehq/paceline/routing/http1"
+)
+
+// Secrets decrypts the secrets that hold the passwords of services.
+type Secrets interface {
+	// OpenSecret returns a secret's value. It may wait until ctx ends.
+	OpenSecret(ctx context.Context, s *fsm.Secret) ([]byte, error)
+}
+
+const (
+	// openTimeout bounds the decryption of a secret, and reopenAfter is the pause after a failure.
+	openTimeout = 2 * time.Second
+	reopenAfter = time.Second
+
+	// hashWait bounds a request's wait for its turn at bcrypt. maxHashWaiters bounds those of a service that wait;
+	// clients that have failed lately get only the first few places.
+	hashWait          = 10 * time.Second
+	maxHashWaiters    = 64
+	maxFailingWaiters = 4
+	// maxHashDebt is the [guesses.debt] above which a client gets no hash: about five wrong passwords.
+	maxHashDebt = 4 * guessInterval
+	// bcryptInput is how much of a password bcrypt reads.
+	bcryptInput = 72
+)
+
+// logins checks passwords against one value of a service's secret. It admits nobody while it cannot read that value.
+type logins struct {
+	*env
+	group   string
+	secret  *fsm.Secret // nil if it is missing
+	users   atomic.Pointer[map[string]*login]
+	guesses guesses
+
+	opening sync.Mutex
+	openAt  time.Duration // when the next attempt may be made
+
+	// turn lets one request of the service at a time wait for [env.hashing], so that services take turns there.
+	turn    chan struct{}
+	waiters atomic.Int64
+}
+
+// login is the password of one user.
+type login struct {
+	hash []byte // by bcrypt; nil for a password in plain text
+	// digest is the SHA-256 of the password. For a hash it is nil until the user has logged in; then no request needs bcrypt.
+	digest atomic.Pointer[[sha256.Size]byte]
+}
+
+// passwordsStamp identifies the value of a service's password secret; "" if it has none.
+func passwordsStamp(s *fsm.State, service *fsm.Service) string {
+	if service.BasicAuthSecret == "" {
+		return ""
+	}
+	if secret, exists := s.Secrets.Get(service.BasicAuthSecret); exists {
+		return secret.Name + "/" + fsm.SecretHash(secret)
+	}
+	return service.BasicAuthSecret
+}
+
+// loginsOf returns the logins of a new target, or nil. It begins to read them, since a proxy may outlive its node's keys.
+func (p *planner) loginsOf(s *fsm.State, t, before *target) *logins {
+	switch {
+	case t.spec.BasicAuthSecret == "":
+		return nil
+	case before != nil && before.stamp.passwords == t.stamp.passwords:
+		return before.logins
+	}
+
+	l := &logins{env: p.env, group: t.group, turn: make(chan struct{}, 1)}
+	l.secret, _ = s.Secrets.Get(t.spec.BasicAuthSecret)
+	go l.load()
+	return l
+}
+
+// load returns the users, or nil if the secret cannot be read now.
+func (l *logins) load() map[string]*login {
+	if users := l.users.Load(); users != nil {
+		return *users
+	}
+
+	l.opening.Lock()
+	defer l.opening.Unlock()
+	if users := l.users.Load(); users != nil {
+		return *users
+	}
+	if l.clock.now() < l.openAt {
+		return nil
+	}
+
+	users, err := l.open()
+	if err != nil {
+		if l.openAt == 0 && l.life.Err() == nil {
+			l.log.Warn("cannot read the passwords of a service; its requests get 503", "group", l.group, "err", err)
+		}
+		l.openAt = l.clock.now() + reopenAfter
+		return nil
+	}
+	l.users.Store(&users)
+	return users
+}
+
+func (l *logins) open() (map[string]*login, error) {
+	if l.secret == nil || l.cfg.Secrets == nil {
+		return nil, errors.New("this node does not have its secret")
+	}
+
+	ctx, cancel := context.WithTimeout(l.life, openTimeout)
+	defer cancel()
+	value, err := l.cfg.Secrets.OpenSecret(ctx, l.secret)
+	if err != nil {
+		return nil, err
+	}
+	passwords, err := htpasswd.Parse(value)
+	if err != nil {
+		return nil, err
+	}
+
+	users := map[string]*login{}
+	for name, password := range passwords {
+		users[name] = &login{}
+		if password.IsHash {
+			users[name].hash = []byte(password.Text)
+		} else {
+			users[name].digest.Store(new(sha256.Sum256([]byte(password.Text))))
+		}
+	}
+	return users, nil
+}
+
+// authenticate returns the user whose password an Authorization field has, or else the response.
+func (l *logins) authenticate(client netip.Addr, authorization []byte) (user string, refusal problem) {
+	users := l.load()
+	if users == nil {
+		return "", problem{status: http.StatusServiceUnavailable, code: "unavailable", cause: causePasswords, retryAfter: reopenAfter,
+			message: "the proxy cannot read the secret with the service's passwords"}
+	}
+
+	ask := problem{status: http.StatusUnauthorized, code: "unauthorized", asksForPassword: true, message: "the service requires a user name and a password"}
+	name, password, ok := parseBasicAuth(authorization)
+	if !ok {
+		return "", ask
+	}
+
+	u := users[string(name)]
+	if u != nil && u.hash != nil {
+		password = password[:min(len(password), bcryptInput)]
+		if u.digest.Load() == nil && !l.checkHash(u, password, client) {
+			return "", tooManyLogins(guessInterval)
+		}
+	}
+
+	isRight := u.accepts(password)
+	if wait := l.guesses.count(client, l.clock.now(), isRight); wait > 0 {
+		return "", tooManyLogins(wait)
+	}
+	if !isRight {
+		ask.message = "the user name or the password is wrong"
+		return "", ask
+	}
+	return string(name), problem{}
+}
+
+func tooManyLogins(wait time.Duration) problem {
+	return problem{status: http.StatusTooManyRequests, code: "exhausted", retryAfter: wait, message: "there have been too many attempts to log in"}
+}
+
+// accepts reports whether a user, who may be nil, is known to have a password.
+func (u *login) accepts(password []byte) bool {
+	sent := sha256.Sum256(password)
+	if u == nil {
+		return false
+	}
+
+	digest := u.digest.Load()
+	return digest != nil && subtle.ConstantTimeCompare(digest[:], sent[:]) == 1
+}
+
+// checkHash notes a user's password if it fits the hash. It reports false if the request has not got its turn.
+func (l *logins) checkHash(u *login, password []byte, client netip.Addr) bool {
+	places := int64(maxHashWaiters)
+	switch debt := l.guesses.debt(client, l.clock.now()); {
+	case debt > maxHashDebt:
+		return false
+	case debt > 0:
+		places = maxFailingWaiters
+	}
+
+	defer l.waiters.Add(-1)
+	if l.waiters.Add(1) > places {
+		return false
+	}
+
+	ctx, cancel := context.WithTimeout(l.life, hashWait)
+	defer cancel()
+	if !acquire(ctx, l.turn) {
+		return false
+	}
+	defer func() { <-l.turn }()
+	if u.digest.Load() != nil { // a page sends many requests at once
+		return true
+	}
+	if l.guesses.debt(client, l.clock.now()) > maxHashDebt || !acquire(ctx, l.hashing) { // its burst may have failed meanwhile
+		return false
+	}
+
+	began := l.clock.now()
+	if bcrypt.CompareHashAndPassword(u.hash, password) == nil {
+		u.digest.Store(new(sha256.Sum256(password)))
+	}
+	time.AfterFunc(l.clock.now()-began, func() { <-l.hashing }) // so hashes take at most half a core
+	return true
+}
+
+// acquire takes a slot, and reports false if ctx ends first.
+func acquire(ctx context.Context, slots chan<- struct{}) bool {
+	select {
+	case slots <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// parseBasicAuth reads the value of an Authorization field (RFC 7617). bcrypt would take a NUL for the password's end.
+func parseBasicAuth(value []byte) (user, password []byte, ok bool) {
+	scheme, encoded, _ := bytes.Cut(value, []byte(" "))
+	if !http1.EqualName(scheme, "Basic") {
+		return nil, nil, false
+	}
+
+	decoded, err := base64.StdEncoding.AppendDecode(nil, bytes.TrimSpace(encoded))
+	if err != nil || bytes.IndexByte(decoded, 0) >= 0 {
+		return nil, nil, false
+	}
+	return bytes.Cut(decoded, []byte(":"))
+}

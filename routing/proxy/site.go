@@ -1,0 +1,212 @@
+package proxy
+
+import (
+	"bytes"
+	"maps"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/routing"
+	"github.com/pacelinehq/paceline/routing/http1"
+)
+
+// site has a service's settings that refuse, redirect or rewrite requests and responses, prepared for one target.
+type site struct {
+	// hasGate and shapesResponses spare other services all further checks.
+	hasGate, shapesResponses bool
+
+	allowed []netip.Prefix
+	logins  *logins // nil without basic authentication
+	// headers replace those of the instance; one without a value only removes them.
+	headers []http1.Field
+	// isPrivate keeps shared caches from storing responses, which they would serve past the access rules.
+	isPrivate bool
+	assets    []assetSource // nil unless the service has asset paths, and several versions run
+	created   time.Time     // of the group
+}
+
+// visit is what the proxy has found out about a request before it goes to an instance.
+type visit struct {
+	from   *party
+	began  time.Duration
+	t      *target // by which it was admitted or refused; nil if it is for no service
+	user   string  // whom basic authentication has admitted
+	prefix int     // how many bytes of its path the instance does not get
+}
+
+const (
+	userField   = "X-Forwarded-User"
+	prefixField = "X-Forwarded-Prefix"
+)
+
+// prepareSite fills in the site of a new target, which has its instances.
+func (p *planner) prepareSite(s *fsm.State, g *fsm.Group, t, before *target) {
+	spec := &t.spec
+	t.created = g.CreatedAt
+	t.allowed = spec.AllowedRanges()
+	t.logins = p.loginsOf(s, t, before)
+	t.assets = assetSourcesOf(s, t)
+
+	for _, name := range slices.Sorted(maps.Keys(spec.ResponseHeaders)) {
+		t.headers = append(t.headers, http1.Field{Name: []byte(name), Value: []byte(spec.ResponseHeaders[name])})
+	}
+	if hasField(t.headers, hstsField) {
+		t.hsts = ""
+	}
+
+	t.isPrivate = spec.IsRestricted() && len(http1.Lookup(t.headers, "Cache-Control")) == 0
+	t.hasGate = spec.IsRestricted() || spec.CanonicalHost != "" || spec.StripPathPrefix
+	t.shapesResponses = t.isPrivate || len(t.headers) > 0 || spec.Compress
+}
+
+// gate applies a service's access rules and canonical host to a request of a public listener. It returns the proxy's
+// own response if the request goes no further.
+func (c *party) gate(pl *plan, t *target, w *work) (own problem, isOver bool) {
+	req := &w.req
+	if why := c.whyDenied(t, req.Fields); why != "" {
+		t.events.denied.Add(1)
+		return problem{status: http.StatusForbidden, code: "forbidden", message: why}, true
+	}
+	if pl.guarded != nil && c.evadesPrefix(pl, t, req) {
+		return problem{status: http.StatusBadRequest, code: "invalid", message: "the path may be another spelling of a prefix that has access rules"}, true
+	}
+	if host := t.spec.CanonicalHost; host != "" && routing.HostName(req.Host) != host {
+		return c.redirectToHost(req, host), true
+	}
+
+	if t.logins != nil {
+		if t.spec.HasHTTPS() && !t.spec.HTTPS.AllowHTTP && !c.isSecure(req) { // a browser would send the password in the clear
+			return problem{status: http.StatusForbidden, code: "forbidden", message: "the service asks for a password only over HTTPS"}, true
+		}
+
+		w.visit.user, own = t.logins.authenticate(c.guesser(req.Fields), http1.Lookup(req.Fields, "Authorization"))
+		if own.status != 0 {
+			t.events.unauthenticated.Add(1)
+			return own, true
+		}
+		dropFields(req.Fields, "Authorization", userField)
+	}
+
+	if t.spec.StripPathPrefix {
+		w.visit.prefix = prefixLength(req.Path, t.spec.PathPrefix)
+		dropFields(req.Fields, prefixField)
+	}
+	return problem{}, false
+}
+
+// redirectToHost returns the response that sends a request to another host, with the same scheme and port.
+func (c *party) redirectToHost(req *http1.Request, host string) problem {
+	b := []byte("http://")
+	if c.isSecure(req) {
+		b = []byte("https://")
+	}
+	b = append(b, host...)
+
+	if _, port, _ := bytes.Cut(req.Host, []byte(":")); consistsOf(port, "0123456789") {
+		b = append(append(b, ':'), port...)
+	}
+	if string(req.Target) != "*" {
+		b = appendEscaped(b, string(appendTarget(nil, req)))
+	}
+
+	// Without a limit, browsers would loop for ever once the two hosts swap roles.
+	return problem{status: http.StatusPermanentRedirect, location: string(b), maxAge: time.Hour, text: "This site is at " + host + ".\n"}
+}
+
+// prefixLength returns how many bytes of a path a prefix has matched. It counts segments, since they may be percent-encoded.
+func prefixLength(path []byte, prefix string) (n int) {
+	for range strings.Count(strings.TrimRight(prefix, "/"), "/") {
+		slash := bytes.IndexByte(path[min(n+1, len(path)):], '/')
+		if slash < 0 {
+			return len(path)
+		}
+		n += 1 + slash
+	}
+	return n
+}
+
+// appendRequestHead is [party.appendHead] with what the gate has found.
+func (x *exchange) appendRequestHead(b []byte) []byte {
+	v := &x.w.visit
+	if v.user == "" && v.prefix == 0 {
+		return x.appendHead(b, x.req, &x.session)
+	}
+
+	req := *x.req
+	if v.prefix > 0 { // with one slash: many servers redirect //example.com to that host
+		req.Path = append([]byte("/"), bytes.TrimLeft(req.Path[v.prefix:], `/\`)...)
+	}
+	b = bytes.TrimSuffix(x.appendHead(b, &req, &x.session), []byte("\r\n"))
+
+	if v.prefix > 0 {
+		b = http1.AppendField(b, prefixField, appendEscaped(nil, string(x.req.Path[:v.prefix])))
+	}
+	if v.user != "" {
+		b = http1.AppendField(b, userField, v.user)
+	}
+	return append(b, "\r\n"...)
+}
+
+// shapeResponse applies the service's settings to the head of an instance's response.
+func (x *exchange) shapeResponse(resp *http1.Response) {
+	for _, header := range x.t.headers {
+		dropFields(resp.Fields, string(header.Name))
+		if len(header.Value) > 0 {
+			resp.Fields = append(resp.Fields, header)
+		}
+	}
+
+	if x.t.isPrivate && resp.Status != http.StatusSwitchingProtocols {
+		makePrivate(resp)
+	}
+	if x.t.spec.Compress {
+		x.chooseCoding(resp)
+	}
+}
+
+// makePrivate rewrites a response's Cache-Control for the browser's cache alone.
+func makePrivate(resp *http1.Response) {
+	directives := [][]byte{[]byte("private")}
+	for _, d := range listElements(resp.Fields, "Cache-Control") {
+		name, _, _ := bytes.Cut(d, []byte("="))
+		if !http1.EqualName(name, "public") && !http1.EqualName(name, "private") && !http1.EqualName(name, "s-maxage") {
+			directives = append(directives, d)
+		}
+	}
+	dropFields(resp.Fields, "CDN-Cache-Control", "Cloudflare-CDN-Cache-Control", "Surrogate-Control") // CDNs prefer these
+	setField(resp, "Cache-Control", bytes.Join(directives, []byte(", ")))
+}
+
+// setField replaces the fields of a name.
+func setField(resp *http1.Response, name string, value []byte) {
+	dropFields(resp.Fields, name)
+	resp.Fields = append(resp.Fields, http1.Field{Name: []byte(name), Value: value})
+}
+
+// dropFields keeps the fields of some names from being passed on.
+func dropFields(fields []http1.Field, names ...string) {
+	for k := range fields {
+		for _, name := range names {
+			fields[k].Hop = fields[k].Hop || http1.EqualName(fields[k].Name, name)
+		}
+	}
+}
+
+// hasField reports whether there is a field of a name, even an empty one.
+func hasField(fields []http1.Field, name string) bool {
+	return slices.ContainsFunc(fields, func(f http1.Field) bool { return http1.EqualName(f.Name, name) })
+}
+
+// passedField is [http1.Lookup] among the fields that are passed on.
+func passedField(fields []http1.Field, name string) []byte {
+	for k := range fields {
+		if !fields[k].Hop && http1.EqualName(fields[k].Name, name) {
+			return fields[k].Value
+		}
+	}
+	return nil
+}
