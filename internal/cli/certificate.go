@@ -12,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cert/pemcert"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
@@ -162,6 +163,7 @@ func (a *app) showCertificate(c *client.Certificate) error {
 	if c.Fingerprint != "" && c.State != client.CertificateUnused {
 		out.add("nodes", servedBy(c))
 	}
+	out.add("warning", loneCertificateWarning(c))
 	a.addFailure(&out, c.Failure)
 	return out.write(a.Out)
 }
@@ -174,6 +176,24 @@ func (a *app) moment(t time.Time) string {
 	return a.stamp(t) + " (" + a.relative(t) + ")"
 }
 
+// loneCertificateWarning returns "" unless a certificate is served without its issuer's. c must have its chain.
+func loneCertificateWarning(c *client.Certificate) string {
+	if !pemcert.LacksIssuer([]byte(c.Chain)) {
+		return ""
+	}
+	return fmt.Sprintf("the certificate of %s has no intermediate, so only clients that trust %s itself accept it; for a public CA, use fullchain.pem", c.Host, c.Issuer)
+}
+
+// warnOfLoneCertificate prints [loneCertificateWarning] for a supplied certificate from a listing.
+func (a *app) warnOfLoneCertificate(ctx context.Context, c *client.Client, listed *client.Certificate) {
+	if listed.Secret == "" {
+		return
+	}
+	if whole, err := c.GetCertificate(ctx, listed.Host); err == nil && loneCertificateWarning(whole) != "" {
+		a.notef("warning: %s", oneLine(loneCertificateWarning(whole)))
+	}
+}
+
 func (a *app) addFailure(out *details, f *fsm.CertificateFailure) {
 	if f == nil {
 		return
@@ -184,6 +204,8 @@ func (a *app) addFailure(out *details, f *fsm.CertificateFailure) {
 	} else {
 		out.add("failed", fmt.Sprintf("%s (%s, %s)", f.Reason, f.Code, a.relative(f.At)))
 	}
+	out.add("challenge", f.Challenge)
+	out.add("before", f.OtherChallenge)
 	out.add("remedy", f.Remedy)
 	out.add("retry", a.moment(f.RetryAt))
 }

@@ -131,6 +131,9 @@ func (a *app) errNoCertificate(c *client.Certificate) *client.Problem {
 
 	var hints []string
 	f := c.Failure
+	if f != nil && f.OtherChallenge != "" {
+		p.Detail += "; before that, " + oneLine(f.OtherChallenge)
+	}
 	if f != nil && f.Remedy != "" {
 		hints = append(hints, oneLine(f.Remedy))
 	}

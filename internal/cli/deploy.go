@@ -88,6 +88,7 @@ func deployCommand(a *app) *cobra.Command {
 				return err
 			}
 
+			a.warnOfUnreachedNodes(ctx, d.c, g)
 			hosts := d.hostsToAwait(ctx, cmd, g)
 			if err := d.follow(ctx, g, *detach); err != nil {
 				return err

@@ -67,6 +67,7 @@ func (d *deployment) awaitCertificates(ctx context.Context, cmd *cobra.Command, 
 			failures = append(failures, errNotServed(&c))
 		default:
 			d.printServed(&c)
+			d.warnOfLoneCertificate(ctx, d.c, &c)
 		}
 	}
 	if len(failures) == 0 {

@@ -121,7 +121,7 @@ func completeInternalPatch(ctx context.Context, c *client.Client, cmd *cobra.Com
 // unpublish removes what is public from a service that becomes internal. A TCP service stays one, unless the patch
 // names a protocol.
 func unpublish(g *fsm.Group, patch document) {
-	for _, field := range []string{"listeners", "hosts", "pathPrefix", "https"} {
+	for _, field := range []string{"listeners", "hosts", "pathPrefix", "https", "canonicalHost", "stripPathPrefix"} {
 		patch.set("service."+field, nil)
 	}
 

@@ -27,9 +27,14 @@ const (
 
 func logsCommand(a *app) *cobra.Command {
 	var o client.LogOptions
-	cmd := a.verb("logs GROUP|INSTANCE", "Show the logs of a group's instances, including the last one that failed",
-		"paceline logs web\npaceline logs web -f --tail 5\npaceline logs web --since 10m --timestamps\npaceline logs 7QK3ZN", exactly(1),
+	var access *accessLog
+	cmd := a.verb("logs GROUP|INSTANCE", "Show the logs of a group's instances, including the last one that failed, or its requests",
+		"paceline logs web\npaceline logs web -f --tail 5\npaceline logs web --since 10m --timestamps\npaceline logs 7QK3ZN\npaceline logs web --access -f --status 5xx", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
+			if access.isWanted() {
+				return access.run(ctx, c, args[0], o)
+			}
+
 			_, err := c.GetGroup(ctx, args[0])
 			if err == nil {
 				g := &groupLogs{app: a, c: c, group: args[0], options: o, seen: map[string]bool{}}
@@ -48,6 +53,7 @@ func logsCommand(a *app) *cobra.Command {
 			return err
 		})
 	a.logFlags(cmd, &o)
+	access = accessLogFlags(a, cmd)
 	return a.live(cmd, groupNames)
 }
 

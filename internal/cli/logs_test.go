@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
@@ -96,4 +97,16 @@ func TestFollowGroup(t *testing.T) {
 			t.Errorf("%q was shown %d times", line, n)
 		}
 	}
+}
+
+// someRequests is the access log of every group in scripts.
+func someRequests() *httpapitest.AccessLogs {
+	at := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	return &httpapitest.AccessLogs{Missing: []string{"n3"}, Items: []client.AccessRecord{
+		{Time: at.Add(time.Second), Node: "n2", Client: "2001:db8::1", Method: "POST", Host: "shop.test", Path: "/\x1b[2J", Status: 403, Reason: "not admitted", Skipped: 3},
+		{
+			Time: at, Node: "n1", Client: "192.0.2.1", User: "anna", Method: "GET", Host: "shop.test", Path: "/cart",
+			Status: 200, Bytes: 12, DurationMs: 1.5, Instance: "01JB7QK3ZN", UserAgent: "curl/8",
+		},
+	}}
 }

@@ -100,6 +100,7 @@ func setup(e *testscript.Env, change func(*httpapi.Config)) error {
 			Node: "n1", Version: "test", Cluster: cluster, Status: cluster.Status,
 			Metrics: &httpapitest.Sink{}, Logs: httpapitest.Logs{Text: "one\ntwo\nthree\n"}, Heartbeats: &httpapitest.Hearts{}, TokenFile: tokenFile,
 		}
+		config.AccessLogs = someRequests()
 		change(&config)
 		s, err := httpapi.New(config)
 		if err != nil {

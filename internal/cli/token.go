@@ -112,22 +112,3 @@ func clusterAuthority(a *app) *cobra.Command {
 			return err
 		})
 }
-
-func clusterResetAccess(a *app) *cobra.Command {
-	yes := false
-	cmd := a.verb("reset-access", "Revoke all tokens and invitations and rotate the cluster's keys after a compromise",
-		"paceline node remove n4 --force\npaceline cluster reset-access --yes", exactly(0),
-		func(ctx context.Context, c *client.Client, _ []string) error {
-			if !yes {
-				return &usageError{text: "this revokes all tokens and invitations, including your own, and the recovery key of new backups", hint: "add --yes to confirm"}
-			}
-			if err := c.ResetAccess(ctx); err != nil {
-				return err
-			}
-			return a.said("all tokens and invitations revoked; to create a new token, run `paceline token create NAME` on a node.\n" +
-				"curl, Prometheus and other clients also need the new CA certificate: `paceline cluster authority`.\n" +
-				"The recovery key was revoked too, so backups fail until you run `paceline cluster recovery-key FILE`; keep the old key for the old backups")
-		})
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm revoking all tokens and invitations")
-	return cmd
-}

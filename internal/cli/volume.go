@@ -301,5 +301,6 @@ func (a *app) afterGroupWrite(ctx context.Context, c *client.Client, g *fsm.Grou
 			}
 		}
 	}
+	a.warnOfUnreachedNodes(ctx, c, g)
 	return a.checkCertificates(ctx, c, g)
 }
