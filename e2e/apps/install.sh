@@ -12,6 +12,7 @@ need() { [[ -e $2 ]] || missing+=("$1"); }
 # need_module PACKAGE MODULE notes a package unless Debian's Python has its module.
 need_module() { /usr/bin/python3 -c "import $2" 2>/dev/null || missing+=("$1"); }
 
+need caddy /usr/bin/caddy
 need curl /usr/bin/curl
 need e2fsprogs /usr/sbin/mkfs.ext4
 need haproxy /usr/sbin/haproxy
