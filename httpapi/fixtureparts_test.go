@@ -24,7 +24,7 @@ func withAllParts(t *testing.T, disks *httpapitest.Disks) func(*httpapi.Config) 
 		cluster := c.Cluster.(*httpapitest.Cluster)
 		withHistory(t)(c)
 		c.Audit = newLoneTrail(t, cluster, c)
-		c.AccessLogs = &httpapitest.AccessLogs{Items: []client.AccessRecord{{Time: cluster.Now(), Node: "n1"}, {Time: cluster.Now(), Node: "n2"}}}
+		c.AccessLogs = &httpapitest.AccessLogs{Items: []client.AccessRecord{{Time: cluster.Now(), Node: "n1"}, {Time: cluster.Now().Add(-time.Second), Node: "n2"}}}
 		c.Artifacts = listedArtifacts{cluster}
 		c.Inviter = signingInviter{cluster}
 		c.Secrets = recoverableSecrets{}
