@@ -124,7 +124,7 @@ func (s *storedCredentials) fate() (replaced, left []string) {
 	add(&left, supplied, "the certificates in the secrets %s: get new ones with new keys, and revoke the old ones")
 	if s.acme.EABKeyID != "" {
 		add(&left, []string{s.acme.EABKeyID}, "the key of the external ACME account %s: get a new one, and pass it to `paceline certificate configure`; "+
-			"at a CA that cannot change an account's key, renewals wait for that")
+			"at a CA that cannot change an account's key, renewals wait for that, and the old account stays usable")
 	}
 	if s.acme.Configured {
 		left = append(left, "ACME accounts at CAs that the cluster has used before: close them there")

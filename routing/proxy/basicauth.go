@@ -48,7 +48,7 @@ type logins struct {
 	group   string
 	secret  *fsm.Secret // nil if it is missing
 	users   atomic.Pointer[map[string]*login]
-	guesses guesses
+	guesses *guesses // outlives the secret's value
 
 	opening sync.Mutex
 	openAt  time.Duration // when the next attempt may be made
@@ -85,7 +85,10 @@ func (p *planner) loginsOf(s *fsm.State, t, before *target) *logins {
 		return before.logins
 	}
 
-	l := &logins{env: p.env, group: t.group, turn: make(chan struct{}, 1)}
+	l := &logins{env: p.env, group: t.group, turn: make(chan struct{}, 1), guesses: &guesses{}}
+	if before != nil && before.logins != nil {
+		l.guesses = before.logins.guesses
+	}
 	l.secret, _ = s.Secrets.Get(t.spec.BasicAuthSecret)
 	go l.load()
 	return l

@@ -32,7 +32,7 @@ func (w *worker) replaceExposedKey(ctx context.Context, account *fsm.ACMEAccount
 
 	exposed := acme.Account{Location: account.URL, PrivateKey: old}
 	found, err := w.ca.GetAccount(limited, acme.Account{PrivateKey: next})
-	if hasProblemType(err, acme.ProblemTypeAccountDoesNotExist) {
+	if isRefusal(err) {
 		found, err = w.adoptKey(limited, account, exposed, next)
 	}
 	if err == nil && (found.Location == "" || len(found.Location) > fsm.MaxACMEURL) {
@@ -49,6 +49,8 @@ func (w *worker) replaceExposedKey(ctx context.Context, account *fsm.ACMEAccount
 	}
 
 	if found.Location != account.URL {
+		w.Log.Warn("the CA has not changed the key, so the cluster has a new ACME account; update CAA records that name the old one",
+			"old", plainText(account.URL), "account", plainText(found.Location))
 		account.URL, account.Email, account.EABKeyID = found.Location, w.ca.settings.Email, w.ca.settings.EABKeyID
 	}
 	keys, _ := w.state.NewestKey()
@@ -86,13 +88,13 @@ func (w *worker) adoptKey(ctx context.Context, stored *fsm.ACMEAccount, exposed 
 	}
 
 	rolled, err := w.ca.AccountKeyRollover(ctx, exposed, next)
-	if !isRefusal(err) {
+	if err == nil || (!isRefusal(err) && !isHopeless(stored.Failure, err)) {
 		return rolled, err
 	}
 
 	// acmez repeats a request whose response was lost, and the CA refuses the second one.
 	found, err := w.ca.GetAccount(ctx, acme.Account{PrivateKey: next})
-	if hasProblemType(err, acme.ProblemTypeAccountDoesNotExist) {
+	if isRefusal(err) {
 		return w.newAccount(ctx, next)
 	}
 	return found, err
@@ -114,9 +116,21 @@ func (w *worker) warnOfOpenAccount(url string, cause error) {
 		"account", plainText(url), "reason", plainText(cause.Error()))
 }
 
-// isRefusal reports whether the CA has said that it will not do something, or cannot: step-ca changes no keys.
+// isRefusal reports whether the CA has said that it will not do something, or cannot: step-ca changes no keys. New terms
+// of service are no reason to give up an account.
 func isRefusal(err error) bool {
 	problem, is := problemOf(err)
-	return is && (problem.Status == http.StatusNotImplemented || codeOf(problem.Type) == "notImplemented" || judge(err, "").refused ||
-		problem.Type == acme.ProblemTypeAccountDoesNotExist)
+	switch {
+	case !is || problem.Type == acme.ProblemTypeUserActionRequired:
+		return false
+	case problem.Status == http.StatusNotImplemented, codeOf(problem.Type) == "notImplemented":
+		return true
+	}
+	return problem.Type == acme.ProblemTypeAccountDoesNotExist || judge(err, "").refused
+}
+
+// isHopeless reports whether a rollover has got an unusable response again and again, as from a proxy in front of the CA.
+func isHopeless(last *fsm.CertificateFailure, err error) bool {
+	const attempts = 3
+	return last != nil && last.Count >= attempts && judge(err, "").code == fsm.FailureBadResponse
 }

@@ -98,7 +98,7 @@ func (c *cluster) expose() {
 }
 
 func TestExposedAccountKeyIsReplaced(t *testing.T) {
-	for _, refusal := range []int{0, http.StatusNotImplemented, http.StatusBadRequest} {
+	for _, refusal := range []int{0, http.StatusNotImplemented, http.StatusBadRequest, http.StatusMethodNotAllowed} {
 		canRollOver := refusal == 0
 		c := configured(t)
 		c.serve("web", shop)
@@ -111,6 +111,9 @@ func TestExposedAccountKeyIsReplaced(t *testing.T) {
 			switch {
 			case seen.path != pathRollover:
 				return false
+			case refusal == http.StatusMethodNotAllowed: // from a proxy, without a problem document
+				w.WriteHeader(refusal)
+				return true
 			case !canRollOver:
 				return problem(w, refusal, "malformed", "no")
 			case isLost.CompareAndSwap(false, true): // the CA has acted, but the leader does not learn it
@@ -122,6 +125,12 @@ func TestExposedAccountKeyIsReplaced(t *testing.T) {
 		before := c.account()
 		c.expose()
 		c.start()
+		c.until("a new key", func() bool {
+			if failure := c.account().Failure; failure != nil {
+				c.advanceTo(failure.RetryAt)
+			}
+			return !c.account().Exposed
+		})
 		c.certificate(shop, first)
 
 		after, deactivations := c.account(), c.ca.count(pathAccount, "deactivated")
