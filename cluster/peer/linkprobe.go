@@ -45,6 +45,7 @@ type probeResult struct {
 	verdict linkVerdict
 	// isDecisive says that the fault is old enough to be reported, and that a patient echo has failed too.
 	isDecisive  bool
+	patience    time.Duration // of its last echo
 	began       time.Time
 	via         string // a node that can relay, or ""
 	addr        string
@@ -102,10 +103,14 @@ func (p *Port) judgeLink(l *link, addr string, heardBefore time.Duration) probeR
 	// A pause or a start may have ended meanwhile. A link that is only slow may take the detour, but is not reported.
 	s := l.currentState()
 	isDecisive := !s.isReported && s.last.isBroken() && time.Since(s.since) >= silencesToReport*p.cfg.Silence
-	if p.echo(route{addr: addr}, l.node, lastEchoTime(limit, relayTime, isDecisive)) == nil {
+	patience := lastEchoTime(limit, relayTime, isDecisive)
+	if isDecisive && s.fault.patience >= patience { // the probe before has waited for so long
+		patience = limit
+	}
+	if p.echo(route{addr: addr}, l.node, patience) == nil {
 		return probeResult{verdict: linkWorks}
 	}
-	return probeResult{verdict: verdict, via: via, isDecisive: isDecisive}
+	return probeResult{verdict: verdict, via: via, isDecisive: isDecisive, patience: patience}
 }
 
 // lastEchoTime is how long the echo after the controls may take. A node that was slow through the relay may be busy,
