@@ -240,20 +240,25 @@ func (a *applier) catchUpWith(s *fsm.State, applied notice) {
 
 	if s.Index() > a.machine.State().Index() {
 		a.isCopy.Store(true)
-		a.install(s)
+		a.replace(s)
+		a.advanceCopy(s.Index())
 	}
 	if s.Term() >= applied.term { // the position also counts Raft's own entries
-		a.advance(applied.index)
+		a.advanceCopy(applied.index)
 	}
 }
 
 // install replaces the state and moves the position to its index.
 func (a *applier) install(s *fsm.State) {
+	a.replace(s)
+	a.advance(s.Index())
+}
+
+func (a *applier) replace(s *fsm.State) {
 	a.machine.Replace(s)
 	a.changes.reset(s)
 	a.clock.applied(s.Time())
 	a.trail.Jumped(s.Index())
-	a.advance(s.Index())
 }
 
 // restore installs a snapshot from Raft, at the position that Raft gave it.
@@ -269,6 +274,7 @@ func (a *applier) restore(r io.Reader) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.isCopy.Load() && a.stop.Load() == nil && a.machine.State().Index() > max(index, s.Index()) {
+		a.advance(index)
 		return nil // what has been read from the copy must not be taken back
 	}
 

@@ -303,7 +303,7 @@ func (c *consensus) blocksElection(candidate *raft.RequestPreVoteRequest) bool {
 	if candidate == nil || hasLeader(c) || s.state != raft.Follower || c.servers().isVoter(c.cfg.Name) {
 		return false
 	}
-	for index := s.last; index > max(s.commit, c.replica.position()); index-- {
+	for index := s.last; index > max(s.commit, c.replica.ownPosition()); index-- {
 		var l raft.Log
 		if c.files.logs.GetLog(index, &l) != nil {
 			return false

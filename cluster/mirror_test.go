@@ -12,14 +12,28 @@ import (
 
 func TestNodeWithAHangingDiskFollowsAndCatchesUp(t *testing.T) {
 	t.Parallel()
-	f := running(t, 3, mayFail, func(c *cluster.Config) { c.Timing.DiskStall = 150 * time.Millisecond })
-	followers := f.followers()
-	faulty, healthy := followers[0], followers[1]
-	older := faulty.State()
+	for _, role := range []string{"leader", "follower"} {
+		t.Run(role, func(t *testing.T) {
+			t.Parallel()
+			f := running(t, 3, mayFail, func(c *cluster.Config) { c.Timing.DiskStall = 150 * time.Millisecond })
+			followers := f.followers()
+			faulty := followers[0]
+			if role == "leader" { // the entry in which it hangs is replaced later
+				faulty = f.leader()
+			}
+			testHangingDisk(t, f, faulty, followers[1])
+		})
+	}
+}
 
+func testHangingDisk(t *testing.T, f *fleet, faulty, healthy *node) {
+	older := faulty.State()
 	release := f.stall(faulty)
 	mustPut(t, healthy.Cluster, "elsewhere")
 	f.until("it has a copy", func() bool { return faulty.State().Templates.Has("elsewhere") })
+	if faulty.Ready() == nil {
+		t.Error("it is ready")
+	}
 
 	// Its Raft misses an election.
 	f.eventually("a transfer", func() error {

@@ -191,7 +191,7 @@ type progress struct {
 func (p *peers) serveStatus(ctx context.Context, req []byte) ([]byte, error) {
 	leader, _ := p.raft.leader()
 	s := p.raft.status()
-	mine := progress{Last: s.last, Position: p.replica.position(), Term: s.term, Leader: leader, Outside: !p.self.role().hears()}
+	mine := progress{Last: s.last, Position: p.replica.ownPosition(), Term: s.term, Leader: leader, Outside: !p.self.role().hears()}
 	if s.isWithdrawn() { // without a log, it is the last choice in a failover, also for earlier releases
 		mine.Last, mine.Outside = 0, true
 	}

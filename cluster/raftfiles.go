@@ -136,7 +136,7 @@ func (f *raftFiles) lostPlace(err error) {
 // logs an error and restarts the node without their effects. That happens only when a majority
 // has lost committed entries.
 func (f *raftFiles) replaces(from, to uint64) {
-	if applied := f.replica.position(); from <= applied {
+	if applied := f.replica.ownPosition(); from <= applied {
 		f.met.replaced.Inc()
 		f.log.Error("COMMITTED ENTRIES ARE BEING DELETED: the leader lacks entries that this node has applied; acknowledged writes may be lost",
 			"from", from, "to", to, "applied", applied)

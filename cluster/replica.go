@@ -33,11 +33,13 @@ type replica struct {
 	watch   stopwatch // of the running apply
 	// pos is the index up to which this node has applied. Unlike the state's
 	// index it also counts Raft's configuration entries.
-	pos   atomic.Uint64
-	moved async.Signal
-	stop  atomic.Pointer[stopReason]
-	alarm atomic.Value    // a string: what the comparison of digests has found
-	ended <-chan struct{} // closed when the node has stopped
+	pos atomic.Uint64
+	// ownPos is pos without the copies of the [mirror].
+	ownPos atomic.Uint64
+	moved  async.Signal
+	stop   atomic.Pointer[stopReason]
+	alarm  atomic.Value    // a string: what the comparison of digests has found
+	ended  <-chan struct{} // closed when the node has stopped
 }
 
 func newReplica(k *clock, ended <-chan struct{}) *replica {
@@ -90,8 +92,17 @@ func (r *replica) WaitIndex(ctx context.Context, index uint64) (*fsm.State, erro
 // position returns the index up to which this node has applied.
 func (r *replica) position() uint64 { return r.pos.Load() }
 
+// ownPosition returns the index up to which this node's log is known to be the committed one.
+func (r *replica) ownPosition() uint64 { return r.ownPos.Load() }
+
 // advance moves the position forward and wakes those who wait for it.
 func (r *replica) advance(to uint64) {
+	r.ownPos.Store(max(r.ownPos.Load(), to))
+	r.advanceCopy(to)
+}
+
+// advanceCopy is advance for a state that is ahead of the log, which may still hold entries that were never committed.
+func (r *replica) advanceCopy(to uint64) {
 	if to > r.pos.Load() {
 		r.pos.Store(to)
 		r.moved.Fire()

@@ -104,7 +104,7 @@ func (c *Cluster) trouble() string {
 		return "the node has stopped applying the log: " + stop.err.Error()
 	case now.isWithdrawn():
 		return "the disk has stalled, so the node has withdrawn from Raft: " + now.diskFailure.Error()
-	case now.stalled:
+	case now.stalled || now.isMirrored:
 		return "the disk has stalled"
 	case hasLeader(c.consensus):
 		return ""
@@ -147,6 +147,8 @@ func (c *Cluster) Ready() error {
 		return halted
 	case c.DiskFailure() != nil:
 		return errWithdrawn(c.DiskFailure())
+	case c.consensus.status().isMirrored:
+		return errHanging()
 	case !hasLeader(c.consensus):
 		return errLeaderless()
 	case !c.Confirmed():

@@ -202,7 +202,7 @@ func (e *engine) attach(ctx context.Context, incarnation uint64) error {
 		if err == nil {
 			st, ok := res.Value.(*fsm.Store)
 			if !ok {
-				return errors.New("the store is already attached") // cannot be: each process does it once
+				return errors.New("the store is already attached") // the result is lost if a copy of the state has covered the entry
 			}
 			e.number = st.Number
 			return nil
