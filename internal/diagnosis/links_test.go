@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
 )
 
@@ -62,4 +63,20 @@ func TestCutOffNodeIsNotToBeRestarted(t *testing.T) {
 
 	c.in.Cluster.Leader = ""
 	c.expectHint("no_leader", "repair the network")
+}
+
+func TestFailingKeyRequestsAreNamedUntilTheirCauseIs(t *testing.T) {
+	c := newCluster(t)
+	failFor := func(d time.Duration) {
+		r := c.in.Reports["n3"]
+		r.KeysFailingFor = fsm.Duration(d)
+		c.in.Reports["n3"] = r
+	}
+
+	failFor(9 * time.Second)
+	c.expect()
+	failFor(10 * time.Second)
+	c.expect("key_requests_failing n3")
+	c.setLinks("n2", diagnosis.BrokenLink{To: "n3", Fault: diagnosis.PeerPortBlocked, Addr: "10.0.0.3:7701", Since: c.in.Now})
+	c.expect("peer_port_blocked n3")
 }

@@ -25,6 +25,8 @@ type Report struct {
 	ClockAhead time.Duration `json:"-"`
 	// Links are the broken ones from this node to others.
 	Links []BrokenLink `json:"links,omitempty"`
+	// KeysFailingFor is how long key requests at the node have kept going unanswered.
+	KeysFailingFor fsm.Duration `json:"keysFailingFor,omitzero"`
 	// Shedding is nil while the node's traffic is within its budget.
 	Shedding *Shedding `json:"shedding,omitempty"`
 }

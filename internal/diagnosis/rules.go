@@ -68,6 +68,7 @@ var rules = []Rule{
 	{"last_copy_damaged", problem, client.ProblemKeyspace, lastCopyDamaged},
 	{"shards_unavailable", problem, client.ProblemKeyspace, shardsUnavailable},
 	{"writes_refused", problem, client.ProblemKeyspace, writesRefused},
+	{"key_requests_failing", problem, client.ProblemNode, keyRequestsFailing},
 	{"replicas_missing", problem, client.ProblemKeyspace, replicasMissing},
 	{"replicas_unplaced", problem, client.ProblemKeyspace, replicasUnplaced},
 	{"quota_reached", problem, client.ProblemKeyspace, quotaReached},

@@ -3,7 +3,9 @@ package diagnosis
 import (
 	"cmp"
 	"slices"
+	"time"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
@@ -33,4 +35,29 @@ func (d *diagnosis) unavailableHint(k *keyspace) string {
 		return k.statusHint()
 	}
 	return "the stores that had them are gone. Stop their nodes to put them back, or go on without their data: paceline keyspace recover " + k.Name + " --accept-loss"
+}
+
+// keysFailFor is how long key requests must keep failing to be a problem. A failover takes less.
+const keysFailFor = 10 * time.Second
+
+// keyRequestsFailing names what clients see, where no earlier rule has found a cause.
+func keyRequestsFailing(d *diagnosis) {
+	for _, n := range d.nodes {
+		r := d.Reports[n.name]
+		if !r.IsRecent(d.Now) || r.KeysFailingFor.Std() < keysFailFor {
+			continue
+		}
+
+		isCause := func(p client.StatusProblem) bool {
+			isAboutTheNode := p.Kind == client.ProblemNode && p.Name == n.name
+			return isAboutTheNode || p.Kind == client.ProblemKeyspace || p.Kind == client.ProblemNoLeader
+		}
+		if slices.ContainsFunc(d.result.Problems, isCause) {
+			d.markUnknown(n.name)
+			continue
+		}
+
+		hint := "check the load and the disk of node " + n.name + ", and its network to the other nodes"
+		d.report(n.name, r.At.Add(-r.KeysFailingFor.Std()), hint, "key requests at node %s get no response from their shards in time", n.name)
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/cluster/peer"
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/node/remote"
@@ -84,7 +85,15 @@ func (n *Node) ownReport() diagnosis.Report {
 	return diagnosis.Report{
 		Samples: n.remote.traffic.Samples(), Conditions: n.conditions(), Users: n.diagnostics.users,
 		Machine: n.machine(), Clock: n.wallClock(), Links: n.brokenLinks(), Shedding: n.shedding(),
+		KeysFailingFor: n.keysFailingFor(),
 	}
+}
+
+func (n *Node) keysFailingFor() fsm.Duration {
+	if n.store == nil {
+		return 0
+	}
+	return fsm.Duration(n.store.FailingFor())
 }
 
 func (n *Node) shedding() *diagnosis.Shedding {

@@ -146,6 +146,7 @@ func (s *Store) sendOne(ctx context.Context, keyspace string, r *request) reply 
 // send has requests carried out by the leaders of their shards, whoever these are, and puts their replies into out.
 // For each shard that happens in the order of the list.
 func (s *Store) send(ctx context.Context, keyspace string, list []*request, out []reply) {
+	defer s.failures.note(ctx, out)
 	for i := range out {
 		out[i].err = errWaits
 	}

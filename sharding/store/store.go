@@ -105,11 +105,12 @@ var errReplaced = errors.New("another process has registered with this store")
 
 // Store keeps a node's part of the data, and reaches the rest.
 type Store struct {
-	cfg     Config
-	engine  atomic.Pointer[engine] // nil while the store takes no part
-	order   writeOrder
-	cursors cursors
-	buffers chan struct{} // see [Store.ReserveBuffer]
+	cfg      Config
+	engine   atomic.Pointer[engine] // nil while the store takes no part
+	order    writeOrder
+	cursors  cursors
+	failures failures
+	buffers  chan struct{} // see [Store.ReserveBuffer]
 	// failure is why the store is closed; see [Store.Failure].
 	failure atomic.Pointer[error]
 }

@@ -135,8 +135,8 @@ func (w *World) runRepair(ctx context.Context) {
 	}
 
 	mayLackQuorum := !isNodeSound && link.failure != Works && m != link.from && m != link.to
-	// Over both delays, Raft's handshakes time out, so the node may hear of no leader to report to.
-	isTooSlowForRaft := fault.Agent == Slow && fault.Link == Slow
+	// Over both delays, Raft's handshakes time out, so the node may hear of no leader to report to. Either end may come to lead.
+	isTooSlowForRaft := fault.Agent == Slow && fault.Link == Slow && (m == link.from || m == link.to)
 	if !mayLackQuorum && !isTooSlowForRaft {
 		w.checkRepairHappens(victim)
 	}

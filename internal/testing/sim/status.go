@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
 )
@@ -55,6 +56,7 @@ func (w *World) watchStatus(ctx context.Context, observe func(members []*machine
 	troubles := onsets[trouble]{}
 	// The majority is the nodes that accept writes.
 	majority := onsets[*machine]{}
+	processes := map[*machine]*cluster.Cluster{}
 
 	for pause(ctx, statusEvery) == nil {
 		members := w.members()
@@ -76,6 +78,11 @@ func (w *World) watchStatus(ctx context.Context, observe func(members []*machine
 			if p.wrote {
 				writable = append(writable, p.m)
 			}
+			if processes[p.m] != p.process { // a new process has seen none of the errors of the last one
+				delete(troubles, trouble{WritesFail, p.m.name})
+				delete(troubles, trouble{KeysFail, p.m.name})
+			}
+			processes[p.m] = p.process
 		}
 		majority = majority.next(writable, observedAt)
 		troubles = troubles.next(append(observed, w.clientTroubles(probes)...), observedAt)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
 )
@@ -80,6 +81,7 @@ const probeTimeout = 2 * time.Second
 // probe is the outcome of one client's writes at one node.
 type probe struct {
 	m               *machine
+	process         *cluster.Cluster
 	wrote, wroteKey bool
 }
 
@@ -97,7 +99,7 @@ func (w *World) probeNodes(machines []*machine) []*probe {
 			continue
 		}
 
-		p := &probe{m: m}
+		p := &probe{m: m, process: c}
 		probes = append(probes, p)
 		wg.Go(func() {
 			_, err := c.Propose(ctx, putLabel("probe-"+m.name, int(time.Since(w.began).Seconds())))
