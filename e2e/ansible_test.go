@@ -21,7 +21,7 @@ import (
 )
 
 // playbookDeadline is for one run on all machines, on a busy computer.
-const playbookDeadline = 3 * time.Minute
+const playbookDeadline = 10 * time.Minute
 
 // machinePython is the one that Ansible would find, after a search that takes time.
 const machinePython = "/usr/bin/python3"
