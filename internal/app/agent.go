@@ -161,7 +161,7 @@ func reloadOn(ctx context.Context, signals <-chan os.Signal, p *upgrade.Process)
 	for {
 		select {
 		case <-signals:
-			if err := p.Node().Reload(); err != nil {
+			if err := p.Reload(); err != nil {
 				fmt.Fprintln(os.Stderr, "paceline: cannot reload a file, keeping its previous content:", err)
 			}
 		case <-ctx.Done():

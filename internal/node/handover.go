@@ -24,7 +24,7 @@ const (
 	// acceptedTime is how long the API's last connections have to send their requests.
 	acceptedTime = 100 * time.Millisecond
 	// bridgesTimeout bounds the questions to Docker in a takeover.
-	bridgesTimeout = 10 * time.Second
+	bridgesTimeout = 5 * time.Second
 	// takeoverGrace is the least grace that a node asks for when it yields.
 	takeoverGrace = time.Minute
 	takeoverPoll  = 5 * time.Millisecond
@@ -37,7 +37,7 @@ type Takeover struct {
 	Level int
 	// Patience is how long Start waits for a leader before it serves without one; 0 for no limit.
 	Patience time.Duration
-	// Force has the node start although its store or a bridge does not open.
+	// Force has the node start although its store does not open.
 	Force bool
 }
 
@@ -67,7 +67,7 @@ func (n *Node) heldLevel() int {
 	return min(t.Level, cmp.Or(n.cfg.HoldFeatureLevel, t.Level))
 }
 
-// catchUp waits until the node has a state that is no older than its predecessor's, and has its bridges open.
+// catchUp waits until the node has a state that is no older than its predecessor's, and opens its bridges.
 func (n *Node) catchUp(ctx context.Context) error {
 	began, patience := time.Now(), n.env.Takeover.Patience
 	for !n.registered.Load() || !n.cluster.Confirmed() {
@@ -89,16 +89,55 @@ func (n *Node) catchUp(ctx context.Context) error {
 	}
 	n.releaseRuns = n.agent.HoldRuns() // this process may still be killed
 
+	n.lacksBridges.Store(!n.openBridges(ctx))
+	return nil
+}
+
+// openBridges reports whether the bridges of all linked containers are open.
+func (n *Node) openBridges(ctx context.Context) bool {
+	if n.internal == nil || n.internal.engine == nil {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, bridgesTimeout)
+	defer cancel()
+	return len(n.internal.openMissing(ctx, nil)) == 0 && ctx.Err() == nil
+}
+
+// checkBridges asks Docker what a successor will have to ask, for the bridges that are open now.
+func (n *Node) checkBridges() error {
 	if n.internal == nil || n.internal.engine == nil {
 		return nil
 	}
-	limited, cancel := context.WithTimeout(ctx, bridgesTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), bridgesTimeout)
 	defer cancel()
-	failures := n.internal.openMissing(limited, nil)
-	if (len(failures) > 0 || limited.Err() != nil) && !n.env.Takeover.Force {
-		return errors.New("cannot open the links of containers; check that Docker responds")
+
+	for networks, t := range linkedContainers(n.cluster.State(), n.cfg.Name) {
+		if !n.internal.serves(networks) {
+			continue
+		}
+		if _, err := n.internal.engine.Bridge(ctx, t.SecurityGroups); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+// releaseSockets closes the predecessor's sockets that this node does not use. While it
+// lacks a bridge they stay open for a time, so that containers wait and are not refused.
+func (n *Node) releaseSockets(ctx context.Context) {
+	if !n.lacksBridges.Load() {
+		n.env.Sockets.Release()
+		return
+	}
+
+	go func() {
+		ctx, cancel := context.WithTimeout(ctx, takeoverGrace)
+		defer cancel()
+		for !n.openBridges(ctx) && async.Sleep(ctx, bridgesEvery) {
+		}
+		n.env.Sockets.Release()
+		n.lacksBridges.Store(false)
+	}()
 }
 
 // AwaitStore returns the error of a store that cannot open. It gives up without one when ctx ends: a large store takes time.
@@ -106,7 +145,7 @@ func (n *Node) AwaitStore(ctx context.Context) error {
 	if n.store == nil || n.env.Takeover.Force {
 		return nil
 	}
-	for n.store.Failure() == nil && !n.store.CaughtUp() && async.Sleep(ctx, takeoverPoll) {
+	for n.store.Failure() == nil && !n.store.IsOpen() && async.Sleep(ctx, takeoverPoll) {
 	}
 	return n.store.Failure()
 }
@@ -116,7 +155,7 @@ func (n *Node) CompleteTakeover(ctx context.Context) {
 	if n.heldLevel() != n.cfg.HoldFeatureLevel {
 		n.cluster.AllowFeatureLevel(cmp.Or(n.cfg.HoldFeatureLevel, fsm.NewestLevel))
 	}
-	n.env.Sockets.Release()
+	n.releaseSockets(ctx)
 	n.releaseRuns()
 
 	if n.registered.Load() {
@@ -146,7 +185,7 @@ type Obstacle struct {
 	Refusal *fsm.Error
 }
 
-// Obstacle returns the first one. force leaves out the quorum and runs, and discardMemory in-memory keyspaces.
+// Obstacle returns the first one. force leaves out the quorum, runs and Docker, and discardMemory in-memory keyspaces.
 func (n *Node) Obstacle(force, discardMemory bool) Obstacle {
 	status, s := n.status(), n.cluster.State()
 	switch {
@@ -154,6 +193,8 @@ func (n *Node) Obstacle(force, discardMemory bool) Obstacle {
 		return Obstacle{Refusal: fsm.Errorf(fsm.Conflict, "node", n.cfg.Name, "is about to stop or restart").WithHint("see its log, and try again")}
 	case status.Leader == "" || !n.registered.Load() || !n.cluster.Confirmed():
 		return Obstacle{Awaited: "the cluster to have a leader"}
+	case n.lacksBridges.Load():
+		return Obstacle{Awaited: "the links of containers to open after the last upgrade"}
 	}
 
 	switch keyspace, isOnlyTarget := onlyInMemoryOn(s, n.cfg.Name); {
@@ -175,6 +216,10 @@ func (n *Node) Obstacle(force, discardMemory bool) Obstacle {
 		if r := s.RunByInstance(id); r != nil && !r.State.Terminal() {
 			return Obstacle{Awaited: fmt.Sprintf("run %d of group %s to end", r.ID, r.Group)}
 		}
+	}
+	if err := n.checkBridges(); err != nil {
+		return Obstacle{Refusal: fsm.Errorf(fsm.Unavailable, "node", n.cfg.Name, "could not open the links of its containers again: %v", err).
+			WithHint("check that Docker responds")}
 	}
 	return Obstacle{}
 }

@@ -53,3 +53,52 @@ func TestSocketNames(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+// The leader must wait for a successor that dies after it has registered, and a run must not begin in one that may be killed.
+func TestSuccessorKeepsTheGraceAndHoldsRunsUntilItIsComplete(t *testing.T) {
+	cfg := threeConfigs(t)[0]
+	cfg.BootstrapExpect, cfg.Join = 1, nil
+	sockets := socket.NewSet(nil)
+	start := func(takeover *node.Takeover) *node.Node {
+		return startWith(t, true, []config.Config{cfg}, func(_ *config.Config, env *node.Environment) {
+			env.Sockets, env.Takeover = sockets, takeover
+		})[0]
+	}
+	hasGrace := func(n *node.Node) bool {
+		row, _ := n.Cluster().State().Nodes.Get(cfg.Name)
+		return !row.GraceUntil.IsZero() && !row.Stopping
+	}
+
+	old := start(nil)
+	eventually(t, "the node can yield", func() bool {
+		return old.Obstacle(false, false) == node.Obstacle{} && old.Cluster().State().Level() == fsm.NewestLevel
+	})
+	propose(t, []*node.Node{old}, template("web", fsm.HealthCheck{Type: fsm.CheckNone}), group("web", 0))
+	_, err := sockets.Hold()
+	must(t, err)
+	must(t, old.Yield(func(context.Context, fsm.Command) (fsm.Result, error) { return fsm.Result{}, context.Canceled }))
+
+	next := start(&node.Takeover{Level: fsm.NewestLevel})
+	if next.API() != old.API() || next.LocalToken() != old.LocalToken() || !hasGrace(old) || !hasGrace(next) {
+		t.Errorf("the API was at %s and is at %s; the grace was %t and is %t", old.API(), next.API(), hasGrace(old), hasGrace(next))
+	}
+
+	propose(t, []*node.Node{next}, fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/migrate"}}})
+	runIs := func(state fsm.RunState) func() bool {
+		return func() bool {
+			r, err := next.Cluster().State().LookupRun("web", 1)
+			return err == nil && r.State == state
+		}
+	}
+	eventually(t, "the run is planned", runIs(fsm.RunPlanned))
+	propose(t, []*node.Node{next}, template("other", fsm.HealthCheck{Type: fsm.CheckNone})) // time for the agent to claim it
+	if !runIs(fsm.RunPlanned)() {
+		t.Error("the run has begun before the takeover was complete")
+	}
+
+	next.CompleteTakeover(t.Context())
+	if hasGrace(next) {
+		t.Error("the grace has outlasted the takeover")
+	}
+	eventually(t, "the run has begun", runIs(fsm.RunRunning))
+}

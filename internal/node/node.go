@@ -160,6 +160,7 @@ type Node struct {
 	dataPlane    sync.WaitGroup
 	relay        atomic.Pointer[Relay] // set once the node has yielded
 	releaseRuns  func()                // for CompleteTakeover
+	lacksBridges atomic.Bool           // in a takeover
 }
 
 // New makes a node. It opens its data directory and listens on its API

@@ -11,6 +11,9 @@ func (s *Store) Failure() error {
 	return nil
 }
 
+// IsOpen reports whether the store has read its log, and takes part in its shards.
+func (s *Store) IsOpen() bool { return s.engine.Load() != nil }
+
 // AppendTime returns how long the current append to the store's log has been running; 0 if none is.
 // It does not wait for the disk.
 func (s *Store) AppendTime() time.Duration {

@@ -22,7 +22,7 @@ import (
 // closeTimeout bounds the wait of a node that stops for its old proxies, which give their requests 10 s.
 const closeTimeout = 12 * time.Second
 
-// Process is one process of `paceline agent`. Only Node may be called concurrently.
+// Process is one process of `paceline agent`. Only Node and Reload may be called concurrently.
 type Process struct {
 	cfg         config.Config // as given
 	settings    settings
@@ -34,6 +34,7 @@ type Process struct {
 	node atomic.Pointer[node.Node]
 	// hasYielded is set while that node has no data directory.
 	hasYielded atomic.Bool
+	reloading  sync.Mutex
 
 	control  *http.Server
 	listener net.Listener
@@ -101,10 +102,26 @@ func (p *Process) Start(ctx context.Context, cfg config.Config) error {
 // Restart replaces a node that has failed with [node.ErrRestart].
 func (p *Process) Restart(ctx context.Context) error {
 	n, err := p.Node().Restart(ctx)
-	if err == nil {
-		p.node.Store(n)
+	if err != nil {
+		return err
 	}
-	return err
+	p.node.Store(n)
+	p.reloadAgain()
+	return nil
+}
+
+// Reload has the node read its token file and certificates again.
+func (p *Process) Reload() error {
+	p.reloading.Lock()
+	defer p.reloading.Unlock()
+	return p.Node().Reload()
+}
+
+// reloadAgain is for a node that has replaced another, to which a SIGHUP may have gone meanwhile.
+func (p *Process) reloadAgain() {
+	if err := p.Reload(); err != nil {
+		p.log.Warn("cannot reload a file, keeping its previous content", "err", err)
+	}
 }
 
 // Stopping refuses further upgrades, and tells systemd that the service stops.

@@ -32,7 +32,7 @@ type Request struct {
 	// Drain bounds the time in which the old process keeps its connections, and Timeout each wait for the cluster.
 	Drain   time.Duration `json:"drain"`
 	Timeout time.Duration `json:"timeout"`
-	// Force skips the waits for runs and the quorum, and accepts a successor whose store or bridges do not open.
+	// Force skips the checks of runs, the quorum and Docker, and accepts a successor whose store does not open.
 	Force bool `json:"force"`
 	// DiscardMemory accepts that in-memory keyspaces lose the keys that only this node has.
 	DiscardMemory bool `json:"discardMemory"`

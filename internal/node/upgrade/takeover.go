@@ -131,17 +131,10 @@ func (p *Process) takeOver(ctx context.Context, cfg config.Config, env node.Envi
 		return err
 	}
 	<-p.predecessor.committed
-	p.complete(ctx, n)
+	n.CompleteTakeover(ctx)
+	p.reloadAgain()
 	p.isBusy.Store(false)
 	_ = c.send(message{Kind: kindDone}, nil) // the node is this process's, whatever has become of the other
 	c.close()
 	return nil
-}
-
-// complete ends a takeover.
-func (p *Process) complete(ctx context.Context, n *node.Node) {
-	n.CompleteTakeover(ctx)
-	if err := n.Reload(); err != nil { // a SIGHUP may have gone to the node before
-		p.log.Warn("cannot reload a file, keeping its previous content", "err", err)
-	}
 }

@@ -241,7 +241,8 @@ func (p *Process) comeBack(ctx context.Context, c *Call, old *retiree, failure *
 
 	p.node.Store(n)
 	p.hasYielded.Store(false)
-	p.complete(ctx, n)
+	n.CompleteTakeover(ctx)
+	p.reloadAgain()
 	close(old.replaced)
 	p.isBusy.Store(false)
 	c.finish(nil, failure)
