@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/sys/durable"
 	"github.com/pacelinehq/paceline/internal/sys/fileowner"
 	"github.com/pacelinehq/paceline/internal/volume/helperrpc"
@@ -21,12 +22,14 @@ const stagingPrefix = "fill-"
 
 // describeContent tells a driver whether a volume is empty, and lets it fill one that is new and that nothing has
 // mounted. Guests may be running on the group's other volumes. The caller holds the group's lock until the launch has ended.
-func (m *Manager) describeContent(ctx context.Context, v *driver.Volume, id Identity, mayFill bool) error {
+func (m *Manager) describeContent(ctx context.Context, v *driver.Volume, id Identity, mount fsm.VolumeMount) error {
 	v.KnownEmpty = m.store.isEmpty(id)
 
 	marker, err := m.store.readMarker(id)
-	isNew := err == nil && !marker.Used && !marker.Filled && marker.Attempt == 0 && marker.AdoptedAt.IsZero()
-	if !mayFill || !isNew || !v.KnownEmpty || v.Path == "" {
+	isUnused := err == nil && !marker.Used && marker.AdoptedAt.IsZero() && v.KnownEmpty
+	awaitsImage := !mount.NoCopy && !marker.Filled && marker.Attempt == 0
+	awaitsSeed := m.cfg.Cluster.State().AttachedVolumes(id.Group).AwaitsSeed(mount) // also after an empty fill, or a move
+	if mount.IsGuest() || !isUnused || (!awaitsImage && !awaitsSeed) {
 		return nil
 	}
 

@@ -101,9 +101,7 @@ func (m *Manager) admit(ctx context.Context, row *fsm.Instance, t *fsm.Template)
 		return mounts, errLasting{fmt.Errorf("cannot mount the volumes of group %s: %w", row.Group, err)}
 	}
 	for k, id := range ids {
-		mount := t.Volumes[k]
-		mayFill := !mount.IsGuest() && (!mount.NoCopy || mount.Seed != "")
-		if err := m.describeContent(ctx, &mounts.Volumes[k], id, mayFill); err != nil {
+		if err := m.describeContent(ctx, &mounts.Volumes[k], id, t.Volumes[k]); err != nil {
 			return driver.Mounts{}, err
 		}
 	}

@@ -88,3 +88,27 @@ func TestAVolumeThatMayBeEmptyDoesNotGoMissing(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyAnOwnerThatWantsItMayFillAVolume(t *testing.T) {
+	for _, noCopy := range []bool{false, true} {
+		inSharingWorld(t, func(t *testing.T, w *world) {
+			w.deploy("db", "3", fsm.VolumeMount{Name: "data", Shared: true, NoCopy: noCopy})
+			mayFill := func(id string) bool {
+				w.want(id, fsm.Running, "")
+				return w.driver.spec(id).Mounts.Volumes[0].New != nil
+			}
+
+			w.launch("owner")
+			if mayFill("owner") == noCopy {
+				t.Errorf("with noCopy %t, the owner may fill the volume: %t", noCopy, noCopy)
+			}
+
+			w.end("owner")
+			w.launchGuest("guest")
+			w.launch("next")
+			if mayFill("guest") || mayFill("next") {
+				t.Error("a guest may fill the volume, or its owner while the guest has it mounted")
+			}
+		})
+	}
+}

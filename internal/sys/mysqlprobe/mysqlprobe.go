@@ -27,7 +27,7 @@ const (
 	maxPacket = 1024
 	// greetingPatience is how long a server gets for the handshake. It may first look up the client's name.
 	greetingPatience = 10 * time.Second
-	// maxLeaving bounds the connections that wait for a greeting. Further ones are closed at once.
+	// maxLeaving bounds the connections that wait for the greeting of an unknown server. Further ones are closed at once.
 	maxLeaving = 64
 	// maxAuthRounds bounds a server's further questions.
 	maxAuthRounds = 3
@@ -81,7 +81,7 @@ func (p *Prober) leave(c net.Conn, address string, read []byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if p.isClosed || len(p.leaving) >= maxLeaving {
+	if p.isClosed || (len(p.leaving) >= maxLeaving && !p.known[address]) {
 		_ = c.Close()
 		return
 	}
