@@ -9,8 +9,10 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/artifact"
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/internal/cli/dockerbuild"
 	"github.com/pacelinehq/paceline/internal/compose"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
 )
 
 // stage keeps the artifacts that a command has made, from its plan until their upload. The zero value is empty.
@@ -28,10 +30,11 @@ func hashProgram(ctx context.Context, path string) (localProgram, error) {
 }
 
 // image builds an image, and also returns the paths that it declares as volumes.
-func (s *stage) image(ctx context.Context, a *app, b *compose.Build) (localProgram, []string, error) {
-	built, err := dockerbuild.Build(ctx, dockerbuild.Options{
+func (s *stage) image(ctx context.Context, a *app, c *client.Client, u compose.Upload) (localProgram, []string, error) {
+	b := u.Build
+	built, err := a.buildImage(ctx, c, dockerbuild.Options{
 		Context: b.Context, Dockerfile: b.Dockerfile, Inline: b.Inline, Target: b.Target, Platform: b.Platform,
-		Args: b.Args, Labels: b.Labels, Progress: a.Err,
+		Args: b.Args, Labels: b.Labels, Name: u.Service,
 	})
 	if err != nil {
 		return localProgram{}, nil, err
@@ -44,7 +47,7 @@ func (s *stage) image(ctx context.Context, a *app, b *compose.Build) (localProgr
 
 // file makes an artifact that has one file as it is, even if that is an archive.
 func (s *stage) file(ctx context.Context, name, path string) (localProgram, error) {
-	in, err := os.Open(path)
+	in, err := textfile.Open(path)
 	if err != nil {
 		return localProgram{}, err
 	}

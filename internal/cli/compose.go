@@ -87,7 +87,7 @@ func (f *fileFlags) composeRequest(ctx context.Context, a *app, c *client.Client
 	if err != nil {
 		return req, err
 	}
-	digests, err := f.makeArtifacts(ctx, a, project, result.Uploads, facts.ImageVolumes)
+	digests, err := f.makeArtifacts(ctx, a, c, project, result.Uploads, facts.ImageVolumes)
 	if err != nil {
 		return req, err
 	}
@@ -175,7 +175,9 @@ func (f *fileFlags) factsOf(ctx context.Context, c *client.Client, project *comp
 }
 
 // makeArtifacts builds and hashes the uploads, and returns their digests by ID. It adds the volumes of the images that it builds.
-func (f *fileFlags) makeArtifacts(ctx context.Context, a *app, project *compose.Project, uploads []compose.Upload, imageVolumes map[string][]string) (map[string]string, error) {
+func (f *fileFlags) makeArtifacts(
+	ctx context.Context, a *app, c *client.Client, project *compose.Project, uploads []compose.Upload, imageVolumes map[string][]string,
+) (map[string]string, error) {
 	digests := map[string]string{}
 	for _, u := range uploads {
 		var made localProgram
@@ -183,7 +185,7 @@ func (f *fileFlags) makeArtifacts(ctx context.Context, a *app, project *compose.
 
 		switch path := filepath.Join(project.Dir, filepath.FromSlash(u.Path)); {
 		case u.Build != nil:
-			made, imageVolumes[u.ID], err = f.stage.image(ctx, a, u.Build)
+			made, imageVolumes[u.ID], err = f.stage.image(ctx, a, c, u)
 		case u.Path == "":
 			made, err = f.stage.content(ctx, u.Name, u.Content)
 		case u.Name != "":

@@ -57,11 +57,11 @@ func replaceUploads(project *compose.Project, result *compose.Result) (steps []c
 		steps = append(steps, compose.Message{Places: []compose.Place{at}, Text: "before you apply the output, " + fmt.Sprintf(format, args...)})
 	}
 
-	for k, u := range result.Uploads {
+	for _, u := range result.Uploads {
 		path := "./" + u.Path
 		switch {
 		case u.Build != nil:
-			path = fmt.Sprintf("./image-%d.tar", k+1)
+			path = "./" + u.Service + ".tar"
 			first(u.Source, "build the image: %s && docker save -o %s %s", buildCommand(project, u.Build), path, convertedTag)
 		case u.Path == "":
 			path = "./" + u.Name

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"path"
@@ -52,8 +53,12 @@ func (t *translation) reviewPorts(s *service, old *fsm.Service) {
 		return
 	}
 
+	// A node sees a listener that is new, but not one whose template has another main port.
+	mainOf := func(template *fsm.Template) int { return cmp.Or(template.Networking, &fsm.Networking{}).ContainerPort }
+	isMoved := mainOf(t.runningTemplate(s)) != mainOf(&s.template)
+
 	for _, l := range s.group.Service.Listeners {
-		if l.Port != 0 && (old == nil || !slices.Contains(old.Listeners, l)) {
+		if l.Port != 0 && (old == nil || !slices.Contains(old.Listeners, l) || (isMoved && l.TargetPort == 0)) {
 			t.review("group %s would get the public port %d", s.group.Name, l.Port)
 		}
 	}

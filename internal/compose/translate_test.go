@@ -233,6 +233,7 @@ func TestALaterApply(t *testing.T) {
 		{"an anonymous volume stays", web(`volumes: [/data]`), web(`tty: true`), want{fields: is(volumes, `[{"name":"web-at-data","path":"/data"}]`)}},
 		{"no volume for a running group", web(`tty: true`), files{"compose.yaml": "services: {web: {image: redis}}"}, want{fields: is(volumes, "null")}},
 		{"a new public port", web(`expose: [5432]`), web(`ports: ["5432:5432"]`), want{review: "would get the public port 5432"}},
+		{"a public port that leads elsewhere", web(`ports: ["81:80"]`), web(`ports: ["81:5432"]`), want{review: "would get the public port 81"}},
 		{"the same public port", web(`ports: ["81:80"]`), web(`ports: ["81:80"]`, "    command: new"), want{}},
 		{"a clone without .env", withPassword().with(".env", "PW=real"), withPassword(), want{review: "the variable DB_PASSWORD"}},
 		{"a command without .env", web(`command: -a "${A}"`).with(".env", "A=real"), web(`command: -a "${A}"`), want{review: "the command of group"}},

@@ -18,8 +18,9 @@ type Upload struct {
 	// ID stands for its digest in the resources, until [Result.SetArtifact] replaces it.
 	ID     string
 	Source Place
-	// Build is set for an image.
-	Build *Build
+	// Build is set for an image, with the first Service that runs it.
+	Build   *Build
+	Service string
 	// Path is a directory or a file of the project, relative to that and with slashes.
 	Path string
 	// Name is set if the artifact has one file, and is its name. Without a Path, the file has the Content.
@@ -36,7 +37,7 @@ type Build struct {
 
 // upload adds an artifact once, and returns its ID.
 func (t *translation) upload(at Place, u Upload) string {
-	description, _ := json.Marshal(u) // it has only texts
+	description, _ := json.Marshal([]any{u.Build, u.Path, u.Name, u.Content}) // it has only texts
 	sum := sha256.Sum256(description)
 	u.ID, u.Source = fsm.DigestPrefix+hex.EncodeToString(sum[:]), at
 
@@ -97,7 +98,7 @@ func (t *translation) setImage(s *service) {
 	if build.Platform == "" && len(b.Platforms) > 0 {
 		build.Platform = b.Platforms[0]
 	}
-	s.template.Artifact = t.upload(at, Upload{Build: build})
+	s.template.Artifact = t.upload(at, Upload{Build: build, Service: s.suffix})
 }
 
 // pinnedImage keeps the digest that a service has in the cluster. Otherwise any apply could upgrade a database.
