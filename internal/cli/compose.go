@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -238,6 +239,7 @@ var hiddenFields = []string{"args", "command", "container.entrypoint", "healthCh
 
 // hideCommands removes the commands from a plan, as the node has removed the values of variables.
 func hideCommands(plan *fsm.Plan) {
+	quotedCommand := regexp.MustCompile(`(?s)^(runs )".*"|(\brun \d+ )\(.*\)`)
 	for k := range plan.Items {
 		item := &plan.Items[k]
 		for n, change := range item.Changes {
@@ -246,9 +248,7 @@ func hideCommands(plan *fsm.Plan) {
 			}
 		}
 		for n, text := range item.Consequences {
-			if strings.HasPrefix(text, `runs "`) {
-				item.Consequences[n] = "runs its command first; a rollback does not undo that"
-			}
+			item.Consequences[n] = quotedCommand.ReplaceAllString(text, "${1}${2}(not shown)")
 		}
 	}
 }

@@ -72,8 +72,9 @@ func setSecretCommand(s compose.Secret) string {
 
 // createSecrets creates the secrets that a plan has assumed. It fails if one has appeared since.
 func createSecrets(ctx context.Context, c *client.Client, secrets []localSecret) error {
-	for _, s := range secrets {
+	for k, s := range secrets {
 		if _, err := c.PutSecret(ctx, s.name, s.value, client.IfAbsent()); err != nil {
+			dropSecrets(ctx, c, secrets[:k])
 			return err
 		}
 	}
@@ -83,6 +84,9 @@ func createSecrets(ctx context.Context, c *client.Client, secrets []localSecret)
 // dropSecrets deletes the secrets of an apply that has failed, so that the next one reads their files again. A node
 // refuses that if the apply has succeeded after all, because its templates use them.
 func dropSecrets(ctx context.Context, c *client.Client, secrets []localSecret) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), healthTime) // also after Ctrl-C
+	defer cancel()
+
 	for _, s := range secrets {
 		_ = c.DeleteSecret(ctx, s.name, client.Once())
 	}

@@ -41,6 +41,8 @@ func (t *translation) placeBind(src *source) (isVolume bool) {
 		return true
 	case choice == chooseImport:
 		t.refuse(at, "put the files there, or choose empty", "%s is to be imported, but is not a directory with files", src.title)
+	case kind == pathFile && isWritable && choice == "" && slices.Contains([]string{".db", ".sqlite", ".sqlite3"}, path.Ext(src.title)):
+		t.refuse(at, "mount its directory, which can become a volume; if it is only read, append :ro", "%s is a database, and a single file can only be mounted read-only", src.title)
 	case kind == pathFile:
 		t.mountEverywhere(src, Upload{Name: path.Base(src.local.relative), Path: src.local.relative})
 	case kind == pathDirectory && isWritable && choice == "":

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/loader"
+	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/types"
 )
 
@@ -40,9 +41,11 @@ type Project struct {
 	paths     map[string]localPath // by the model's absolute paths
 	variables types.Mapping
 	unset     []string // variables that were interpolated as ""
-	file      Place    // the first one
-	home      string   // the user's directory, without links
-	isNamed   bool     // by more than its directory
+	// fallbacks are the texts that were interpolated without one of their variables, also by its default.
+	fallbacks map[string]bool
+	file      Place  // the first one
+	home      string // the user's directory, without links
+	isNamed   bool   // by more than its directory
 	notes     messages
 }
 
@@ -63,7 +66,7 @@ func Load(ctx context.Context, o Options) (*Project, error) {
 		return nil, errReading(first.File, err)
 	}
 
-	p := &Project{Dir: dir, file: first, variables: types.Mapping{}, paths: map[string]localPath{}}
+	p := &Project{Dir: dir, file: first, variables: types.Mapping{}, paths: map[string]localPath{}, fallbacks: map[string]bool{}}
 	r := &reader{project: p, shownDir: filepath.Dir(first.File), variables: p.variables, visited: map[visit]bool{}}
 	defer p.listen()()
 
@@ -119,6 +122,7 @@ func (r *reader) loadModel(ctx context.Context, details types.ConfigDetails, o O
 		options = l
 		l.SkipResolveEnvironment = true // it would read env files wherever they are
 		l.SkipResolveLabels = true
+		l.Interpolate.Substitute = r.project.substitute
 		l.Profiles = o.Profiles
 		if listed := r.variables["COMPOSE_PROFILES"]; len(o.Profiles) == 0 && listed != "" {
 			l.Profiles = strings.Split(strings.ReplaceAll(listed, " ", ""), ",")
@@ -136,6 +140,21 @@ func (r *reader) loadModel(ctx context.Context, details types.ConfigDetails, o O
 	r.project.keys = keysOf(model)
 	r.project.model, err = loader.ModelToProject(model, options, details)
 	return err
+}
+
+// substitute is the library's interpolation, and records the fallbacks.
+func (p *Project) substitute(text string, lookup template.Mapping) (string, error) {
+	isComplete := true
+	result, err := template.Substitute(text, func(name string) (string, bool) {
+		value, isSet := lookup(name)
+		isComplete = isComplete && isSet
+		return value, isSet
+	})
+
+	if !isComplete {
+		p.fallbacks[result] = true
+	}
+	return result, err
 }
 
 // directoryName is the default name of the project. As in Docker Compose, it is that of a link, not of its target.

@@ -1,10 +1,8 @@
 package compose
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
-	"fmt"
 	"path"
 	"slices"
 	"strconv"
@@ -114,65 +112,6 @@ func anonymous(m mount) source {
 
 func anonymousName(s *service, target string) string {
 	return shortened(slug(s.suffix+"-at-"+target), maxName)
-}
-
-// imageVolumes returns the paths at which Docker Compose keeps a service's files although its file does not say so.
-// A running group gets no further ones: it would be restarted on an empty volume.
-func (t *translation) imageVolumes(s *service) (targets []string) {
-	if s.group.MaxSize > 1 || s.group.EveryNode {
-		return nil
-	}
-	if t.facts.Groups[s.group.Name] == nil && !s.isTask {
-		targets = t.declaredVolumes(s)
-	}
-	for _, v := range t.runningTemplate(s).Volumes {
-		if v.Owner == "" && v.Name == anonymousName(s, v.Path) {
-			targets = append(targets, v.Path)
-		}
-	}
-	return targets
-}
-
-// declaredVolumes returns the paths that a service's image declares as VOLUME, as far as they are known.
-func (t *translation) declaredVolumes(s *service) (targets []string) {
-	declared, isKnown := t.facts.ImageVolumes[cmp.Or(s.template.Artifact, s.Image)]
-	for _, target := range declared {
-		targets = append(targets, path.Clean(target))
-	}
-
-	hasWritable := slices.ContainsFunc(s.Volumes, func(v types.ServiceVolumeConfig) bool { return !v.ReadOnly && t.paths[v.Source].kind != pathFile })
-	if isKnown || hasWritable || len(s.VolumesFrom) > 0 || s.template.Artifact != "" {
-		return targets
-	}
-
-	targets = databaseVolumes(s.Image)
-	if targets == nil {
-		t.note(t.at(s, "image"), "if this image declares a VOLUME, its files are lost with each container; mount a volume there, or `docker pull` the image before the first apply")
-	}
-	return targets
-}
-
-// databaseVolumes returns the volumes of the official images of databases, whose data must not depend on what the user has pulled.
-func databaseVolumes(image string) []string {
-	const firstWithoutData = 18 // the version of PostgreSQL that moved its directory
-	switch strings.TrimPrefix(strings.TrimPrefix(repositoryOf(image), "docker.io/"), "library/") {
-	case "postgres":
-		var major int
-		_, tag, _ := strings.Cut(image, ":")
-		if _, err := fmt.Sscanf(tag, "%d", &major); err == nil && major < firstWithoutData {
-			return []string{"/var/lib/postgresql/data"}
-		}
-		return []string{"/var/lib/postgresql"}
-	case "mysql", "mariadb":
-		return []string{"/var/lib/mysql"}
-	case "mongo":
-		return []string{"/data/db", "/data/configdb"}
-	case "redis":
-		return []string{"/data"}
-	case "rabbitmq":
-		return []string{"/var/lib/rabbitmq"}
-	}
-	return nil
 }
 
 // runningTemplate returns the template that a service has in the cluster, or an empty one.

@@ -69,11 +69,19 @@ func (t *translation) isTask(s *service) bool {
 		isNeeded = isNeeded || depends
 	}
 
+	if deployOf(s).Mode == "replicated-job" {
+		return true
+	}
+	if t.facts.Groups[s.group.Name] != nil { // what follows is a guess, which must not stop a server
+		first := t.runningTemplate(s).RunFirst
+		return first != nil && first.OwnCommand
+	}
+
 	policy := cmp.Or(deployOf(s).RestartPolicy, &types.RestartPolicy{})
 	staysDown := s.Restart == types.RestartPolicyNo || policy.Condition == "none"
 	mayServe := isNeeded || s.HealthCheck != nil || len(s.Ports)+len(s.Expose)+len(s.extension.Hosts) > 0 || s.GetScale() != 1
 	hasCommand := len(s.Command)+len(s.Entrypoint) > 0
-	return deployOf(s).Mode == "replicated-job" || (staysDown && hasCommand && !mayServe)
+	return staysDown && hasCommand && !mayServe
 }
 
 func (t *translation) setDependencies(s *service) {
@@ -94,5 +102,17 @@ func (t *translation) setDependencies(s *service) {
 			t.note(t.at(s, "depends_on", name, "required"), "service %s waits for %s also if that fails, although it is not required", s.Name, name)
 		}
 		s.group.StartAfter = append(s.group.StartAfter, fsm.Dependency{Group: other.group.Name, Until: until})
+	}
+
+	// A server between them that has not changed would not hold this one back. Its own list is complete already.
+	for _, between := range t.services {
+		if _, isNeeded := s.DependsOn[between.Name]; !isNeeded {
+			continue
+		}
+		for _, d := range between.group.StartAfter {
+			if d.Until == fsm.UntilCompleted && !slices.Contains(s.group.StartAfter, d) {
+				s.group.StartAfter = append(s.group.StartAfter, d)
+			}
+		}
 	}
 }

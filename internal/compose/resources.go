@@ -57,8 +57,10 @@ func (t *translation) addService(s *service) {
 		t.refuse(t.at(s, extensionKey, "group", "service"), "give it ports or x-paceline.hosts", "service %s publishes no port, so x-paceline.group.service cannot apply", s.Name)
 	}
 
-	t.add(fsm.KindTemplate, name, t.at(s), fieldsOf(s.template).merge(written.object("template")), new(fsm.Template))
-	t.add(fsm.KindGroup, name, t.at(s), fieldsOf(s.group).merge(written.object("group")), &fsm.Group{Desired: s.group.MinSize})
+	template, group := fsm.Template{}, fsm.Group{Desired: s.group.MinSize}
+	t.add(fsm.KindTemplate, name, t.at(s), fieldsOf(s.template).merge(written.object("template")), &template)
+	t.add(fsm.KindGroup, name, t.at(s), fieldsOf(s.group).merge(written.object("group")), &group)
+	s.template, s.group = template, group // reviews judge what is applied
 
 	for _, policy := range slices.Sorted(maps.Keys(s.extension.Policies)) {
 		f := fields{}.merge(written.object("policies").object(policy)).merge(fields{"group": name, "name": policy})
@@ -70,7 +72,7 @@ func (t *translation) addService(s *service) {
 	}
 }
 
-// add validates a resource, and puts it into the result. empty is a value of its type.
+// add validates a resource, and puts it into the result. It is decoded into empty, a value of its type.
 func (t *translation) add(kind, name string, at Place, f fields, empty validator) {
 	err := f.decode(empty)
 	if err == nil {

@@ -38,9 +38,8 @@ func (t *translation) findReviews() {
 		}
 	}
 
-	isOthers := func(g *fsm.Group) bool { return g.Project != t.Name }
 	for _, r := range t.result.Resources {
-		if r.Kind == fsm.KindBackupSchedule && !slices.Contains(t.facts.Resources, r.Ref) && slices.ContainsFunc(slices.Collect(maps.Values(t.facts.Groups)), isOthers) {
+		if r.Kind == fsm.KindBackupSchedule && !slices.Contains(t.facts.Resources, r.Ref) && t.hasOtherProjects() {
 			t.review("backup schedule %s would also save the data of other projects", r.Name)
 		}
 	}
@@ -57,25 +56,29 @@ func (t *translation) reviewPorts(s *service, old *fsm.Service) {
 	mainOf := func(template *fsm.Template) int { return cmp.Or(template.Networking, &fsm.Networking{}).ContainerPort }
 	isMoved := mainOf(t.runningTemplate(s)) != mainOf(&s.template)
 
+	if isMoved && old != nil && !s.group.Service.IsInternal() {
+		t.review("port %d of group %s would become public", mainOf(&s.template), s.group.Name)
+	}
 	for _, l := range s.group.Service.Listeners {
-		if l.Port != 0 && (old == nil || !slices.Contains(old.Listeners, l) || (isMoved && l.TargetPort == 0)) {
+		if l.Port != 0 && (old == nil || !slices.Contains(old.Listeners, l)) {
 			t.review("group %s would get the public port %d", s.group.Name, l.Port)
 		}
 	}
 }
 
 func (t *translation) reviewPasswords(s *service, old *fsm.Template) {
-	own := s.extension.written.object("template").object("environment")
 	for _, name := range slices.Sorted(maps.Keys(old.Environment)) {
-		before, after := old.Environment[name], s.template.Environment[name]
-		if _, isOwn := own[name]; isOwn || before == "" || before == after {
-			continue
-		}
-		if isPassword(name, before) || len(t.unset) > 0 {
+		before := old.Environment[name]
+		after, isSet := s.template.Environment[name]
+		_, isDeclared := s.Environment[name]
+
+		isFallback := t.fallbacks[after] || t.fallbacks[name+"="+after] || (isDeclared && !isSet)
+		if before != "" && before != after && (isPassword(name, before) || isFallback) {
 			t.review("the variable %s of group %s would change; check that this is the cluster's .env", name, s.group.Name)
 		}
 	}
 
+	isFallback := func(word string) bool { return t.fallbacks[word] }
 	command := func(template *fsm.Template) string {
 		words := template.Args
 		if template.Container != nil {
@@ -83,15 +86,17 @@ func (t *translation) reviewPasswords(s *service, old *fsm.Template) {
 		}
 		return strings.Join(words, " ")
 	}
-	if before := command(old); before != command(&s.template) && (isPassword(before, before) || len(t.unset) > 0) {
+	if before := command(old); before != command(&s.template) && (isPassword(before, before) || len(t.unset) > 0 || slices.ContainsFunc(s.template.Args, isFallback)) {
 		t.review("the command of group %s would change, and may hold a password; check that this is the cluster's .env", s.group.Name)
 	}
 }
 
 // The patterns are compiled at their first use, because a node needs neither.
 var (
-	passwordName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`(?i)PASS|SECRET|TOKEN|KEY(\b|_)|_PW`) })
-	passwordURL  = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`://[^/\s]*:[^/\s]+@`) })
+	passwordName = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`(?i)PASS|SECRET|TOKEN|KEY(\b|_)|_PW|SALT|CREDENTIAL`)
+	})
+	passwordURL = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`://[^/\s]*:[^/\s]+@`) })
 )
 
 // isPassword reports whether a variable seems to hold a password, by its name or as a part of a URL.
@@ -116,23 +121,35 @@ func repositoryOf(image string) string {
 	return dir + last
 }
 
-// reviewSecrets looks for a secret that so far only others use. Its name may be ours by chance.
+// reviewSecrets looks for a secret that is new to the project, and may be another's.
 func (t *translation) reviewSecrets(s *service) {
-	for _, key := range slices.Sorted(maps.Keys(s.template.Secrets)) {
-		secret := s.template.Secrets[key].Secret
+	for _, secret := range secretsOf(&s.template) {
 		isOurs, isOthers := false, false
-
 		for name, template := range t.facts.Templates {
-			if !slices.ContainsFunc(slices.Collect(maps.Values(template.Secrets)), func(u fsm.SecretUse) bool { return u.Secret == secret }) {
-				continue
-			}
 			group := t.facts.Groups[name]
 			isMember := name == s.template.Name || (group != nil && group.Project == t.Name)
-			isOurs, isOthers = isOurs || isMember, isOthers || !isMember
+			isUsed := slices.Contains(secretsOf(template), secret)
+			isOurs, isOthers = isOurs || (isUsed && isMember), isOthers || (isUsed && !isMember)
 		}
 
-		if isOthers && !isOurs {
-			t.review("group %s would get the secret %s, which only other projects use", s.group.Name, secret)
+		// One that the project defines is ours, unless the names are the same by chance.
+		isDefined := slices.ContainsFunc(t.result.Secrets, func(own Secret) bool { return own.Name == secret })
+		if !isOurs && (isOthers || (!isDefined && t.hasOtherProjects())) {
+			t.review("group %s would get the secret %s, which may be another project's", s.group.Name, secret)
 		}
 	}
+}
+
+func secretsOf(template *fsm.Template) (names []string) {
+	for _, key := range slices.Sorted(maps.Keys(template.Secrets)) {
+		names = append(names, template.Secrets[key].Secret)
+	}
+	if template.RegistrySecret != "" {
+		names = append(names, template.RegistrySecret)
+	}
+	return names
+}
+
+func (t *translation) hasOtherProjects() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(t.facts.Groups)), func(g *fsm.Group) bool { return g.Project != t.Name })
 }

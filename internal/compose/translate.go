@@ -200,6 +200,9 @@ func (t *translation) findLeftovers() {
 		group := t.facts.Groups[ref.Scope()]
 		isOfGroup := slices.Contains([]string{fsm.KindGroup, fsm.KindTemplate, fsm.KindPolicy, fsm.KindCron}, ref.Kind) && group != nil && group.Project == t.Name
 		isDescribed := slices.ContainsFunc(t.result.Resources, func(r Resource) bool { return r.Ref == ref })
+		if ref.Kind == fsm.KindBackupSchedule && !isDescribed && strings.HasPrefix(ref.Name, t.Name+"-") {
+			t.note(t.file, "backup schedule %s is not in these files, and keeps running; to end it: paceline backup schedule delete %s", ref.Name, ref.Name)
+		}
 		if isDescribed || !isOfGroup || slices.Contains(spared, group.Name) {
 			continue
 		}

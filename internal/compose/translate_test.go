@@ -79,6 +79,9 @@ func TestMounts(t *testing.T) {
 		{"replicas with a volume", web(`volumes: [/data]`, "    scale: 2"), want{refusal: "several replicas"}},
 		{"a database without a volume", files{"compose.yaml": "services: {web: {image: 'postgres:16-alpine'}}"},
 			want{fields: is(volumes, `[{"name":"web-at-var-lib-postgresql-data","path":"/var/lib/postgresql/data"}]`)}},
+		{"a database with another mount", files{"compose.yaml": "services: {web: {image: 'postgres@sha256:12ab', volumes: [/backups]}}"},
+			want{fields: is(volumes, `[{"name":"web-at-backups","path":"/backups"},{"name":"web-at-var-lib-postgresql","path":"/var/lib/postgresql"}]`)}},
+		{"a database in one file", web(`volumes: [./app.db:/app.db]`).with("app.db", ""), want{refusal: "mount its directory"}},
 		{"an external volume", web(`volumes: [data:/data]`, "volumes: {data: {external: true}}"), want{review: "would start empty"}},
 		{"a secret", web(`secrets: [db_pw]`, "secrets: {db_pw: {file: ./pw}}"),
 			want{fields: is("template/shop-web secrets", `{"file.db-pw":{"as":"file","path":"/run/secrets/db_pw","secret":"shop-db-pw"}}`)}},
@@ -91,6 +94,8 @@ func TestServices(t *testing.T) {
 		{"a migration", web(`depends_on: {migrate: {condition: service_completed_successfully}}`, "  migrate: {image: app, command: up}"),
 			want{fields: is("group/shop-web startAfter", `[{"group":"shop-migrate","until":"completed"}]`,
 				"group/shop-migrate maxSize", "0", "template/shop-migrate runFirst.ownCommand", "true")}},
+		{"a migration behind a server", web(`depends_on: [api]`, "  api: {image: api, depends_on: {migrate: {condition: service_completed_successfully}}}", "  migrate: {image: app}"),
+			want{fields: is("group/shop-web startAfter", `[{"group":"shop-api","until":"started"},{"group":"shop-migrate","until":"completed"}]`)}},
 		{"a seed that nobody awaits", web(`command: seed`, `    restart: "no"`), want{fields: is("group/shop-web maxSize", "0")}},
 		{"a server that is not restarted", web(`command: serve`, `    restart: "no"`, "    expose: [80]"), want{fields: is("group/shop-web maxSize", "1")}},
 		{"a check", web(`healthcheck: {test: "curl $$URL", start_period: 10m, interval: 10s}`), want{fields: is("template/shop-web healthCheck",
@@ -233,7 +238,10 @@ func TestALaterApply(t *testing.T) {
 		{"an anonymous volume stays", web(`volumes: [/data]`), web(`tty: true`), want{fields: is(volumes, `[{"name":"web-at-data","path":"/data"}]`)}},
 		{"no volume for a running group", web(`tty: true`), files{"compose.yaml": "services: {web: {image: redis}}"}, want{fields: is(volumes, "null")}},
 		{"a new public port", web(`expose: [5432]`), web(`ports: ["5432:5432"]`), want{review: "would get the public port 5432"}},
-		{"a public port that leads elsewhere", web(`ports: ["81:80"]`), web(`ports: ["81:5432"]`), want{review: "would get the public port 81"}},
+		{"a public port that leads elsewhere", web(`ports: ["81:80"]`), web(`ports: ["81:5432"]`), want{review: "port 5432 of group shop-web would become public"}},
+		{"a default in the place of a value", web(`environment: ["AUTH=${A:-off}"]`).with(".env", "A=on"), web(`environment: ["AUTH=${A:-off}"]`), want{review: "the variable AUTH"}},
+		{"a value that vanishes", web(`environment: [AUTH]`).with(".env", "AUTH=on"), web(`environment: [AUTH]`), want{review: "the variable AUTH"}},
+		{"a server stays one", web(`command: work`), web(`command: work`, `    restart: "no"`), want{fields: is("group/shop-web maxSize", "1")}},
 		{"the same public port", web(`ports: ["81:80"]`), web(`ports: ["81:80"]`, "    command: new"), want{}},
 		{"a clone without .env", withPassword().with(".env", "PW=real"), withPassword(), want{review: "the variable DB_PASSWORD"}},
 		{"a command without .env", web(`command: -a "${A}"`).with(".env", "A=real"), web(`command: -a "${A}"`), want{review: "the command of group"}},
@@ -252,7 +260,8 @@ func TestOtherProjectsAreLeftAlone(t *testing.T) {
 	facts := files{"compose.yaml": other}.translate(t, compose.Facts{}).applied(t)
 
 	files{"compose.yaml": "services: {eu-db: {image: x}}"}.translate(t, facts).expect(t, want{refusal: "does not belong to project shop"})
-	web(`secrets: [eu-pw]`, "secrets: {eu-pw: {file: pw}}").translate(t, facts).expect(t, want{review: "only other projects use"})
+	web(`secrets: [eu-pw]`, "secrets: {eu-pw: {file: pw}}").translate(t, facts).expect(t, want{review: "may be another project's"})
+	web(`x-paceline: {template: {secrets: {KEY: {secret: s3-key}}}}`).translate(t, facts).expect(t, want{review: "the secret s3-key"})
 	web(`tty: true`, "x-paceline: {backups: {all: {at: '@daily', dir: x}}}").translate(t, facts).expect(t, want{review: "other projects"})
 
 	delete(facts.Groups, "shop-eu-db") // its volume stays
