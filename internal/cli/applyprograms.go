@@ -20,6 +20,7 @@ const artifactField = "artifact"
 // localProgram is an artifact that a file names by its path.
 type localProgram struct {
 	path   string
+	pack   packFunc
 	digest string
 }
 
@@ -44,7 +45,7 @@ func artifactUses(template document) []artifactUse {
 }
 
 // hashPrograms replaces the paths of artifacts with their digests, and returns each program once.
-func hashPrograms(ctx context.Context, staged *stage, list []item) ([]localProgram, error) {
+func hashPrograms(ctx context.Context, list []item) ([]localProgram, error) {
 	type source struct {
 		path    string
 		isMount bool
@@ -68,13 +69,13 @@ func hashPrograms(ctx context.Context, staged *stage, list []item) ([]localProgr
 				return nil, errProgram(i, field, written, err)
 			}
 
-			from := source{path: path, isMount: use.within != "" && !isDirectory(path)}
+			from := source{path: path, isMount: use.within != ""}
 			if digests[from] == "" {
 				var program localProgram
 				if from.isMount {
-					program, err = staged.file(ctx, filepath.Base(path), path)
+					program, err = hashMount(ctx, path)
 				} else {
-					program, err = hashProgram(ctx, path)
+					program, err = hashPacked(path, packPath(ctx, path))
 				}
 				if err != nil {
 					return nil, errProgram(i, field, written, err)
@@ -151,7 +152,7 @@ func errProgram(i item, field, written string, err error) error {
 // uploadPrograms uploads the programs that a plan was made for.
 func (a *app) uploadPrograms(ctx context.Context, c *client.Client, programs []localProgram) error {
 	for _, p := range programs {
-		up, err := a.uploadArtifact(ctx, c, p.path)
+		up, err := a.uploadPacked(ctx, c, p.path, p.pack)
 		if err != nil {
 			return err
 		}

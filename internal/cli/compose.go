@@ -170,7 +170,7 @@ func (f *fileFlags) factsOf(ctx context.Context, c *client.Client, project *comp
 		}
 	}
 
-	empty, err := f.stage.content(ctx, compose.EmptyFile, "")
+	empty, err := hashContent(compose.EmptyFile, "")
 	facts.EmptyArtifact = empty.digest
 	return facts, err
 }
@@ -188,11 +188,9 @@ func (f *fileFlags) makeArtifacts(
 		case u.Build != nil:
 			made, imageVolumes[u.ID], err = f.stage.image(ctx, a, c, u)
 		case u.Path == "":
-			made, err = f.stage.content(ctx, u.Name, u.Content)
-		case u.Name != "":
-			made, err = f.stage.file(ctx, u.Name, path)
+			made, err = hashContent(u.Name, u.Content)
 		default:
-			made, err = hashProgram(ctx, path)
+			made, err = hashMount(ctx, path)
 		}
 		if err != nil {
 			return nil, errUpload(u, err)
@@ -205,7 +203,7 @@ func (f *fileFlags) makeArtifacts(
 }
 
 func errUpload(u compose.Upload, err error) error {
-	if u.Build == nil {
+	if _, isOfArtifact := errors.AsType[*fsm.Error](err); isOfArtifact && u.Build == nil {
 		err = errPacking("./"+u.Path, err)
 	}
 
@@ -243,7 +241,8 @@ func hideCommands(plan *fsm.Plan) {
 	for k := range plan.Items {
 		item := &plan.Items[k]
 		for n, change := range item.Changes {
-			if slices.Contains(hiddenFields, change.Field) {
+			isWithin := func(field string) bool { return strings.HasPrefix(field+".", change.Field+".") }
+			if slices.ContainsFunc(hiddenFields, isWithin) {
 				item.Changes[n] = fsm.Difference{Field: change.Field}
 			}
 		}

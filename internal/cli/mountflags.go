@@ -67,7 +67,7 @@ func (m localMount) packer(ctx context.Context) (pack packFunc, file string, err
 	info, err := os.Stat(m.source)
 	switch {
 	case err != nil:
-		return nil, "", usagef("cannot read the source of --mount: %v", err)
+		return nil, "", usagef("cannot read what is to be mounted: %v", err)
 	case info.IsDir():
 		return packPath(ctx, m.source), "", nil
 	case !info.Mode().IsRegular():

@@ -98,7 +98,7 @@ func (f *fileFlags) request(ctx context.Context, a *app, c *client.Client) (req 
 	f.fleet = *read
 
 	items := f.fleet.items
-	f.programs, err = hashPrograms(ctx, &f.stage, items)
+	f.programs, err = hashPrograms(ctx, items)
 	if err != nil {
 		return req, err
 	}

@@ -32,12 +32,15 @@ func (t *translation) placeBind(src *source) (isVolume bool) {
 			t.note(at, "%s stays the volume %s; its local files are not uploaded, unless x-paceline.mounts says read-only", src.title, src.volume)
 		}
 		src.seed = t.runningSeed(src)
+		if choice == chooseImport && src.seed == "" {
+			t.note(at, "%s is NOT imported, because the volume %s exists; copy the files in with `paceline exec -i`", src.title, src.volume)
+		}
 		return true
 	case kind == pathUnreadable:
 		t.refuse(at, "for a volume without its files, add x-paceline: {mounts: {"+src.title+": empty}} at the top", "%s is not a file or directory that you may read", src.title)
 	case choice == chooseImport && kind == pathDirectory:
 		src.seed = t.upload(at, Upload{Path: src.local.relative})
-		t.note(at, "%s is copied into the volume %s once; later changes of it are not", src.title, src.volume)
+		t.note(at, "%s is copied into the volume %s once, without its owners and modes; later changes of it are not", src.title, src.volume)
 		return true
 	case choice == chooseImport:
 		t.refuse(at, "put the files there, or choose empty", "%s is to be imported, but is not a directory with files", src.title)

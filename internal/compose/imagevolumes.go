@@ -32,12 +32,7 @@ func (t *translation) imageVolumes(s *service) (targets []string) {
 func (t *translation) declaredVolumes(s *service) (targets []string) {
 	// The user's copy of a database's image may be older than the registry's.
 	if targets = databaseVolumes(s.template.Image); targets != nil {
-		return slices.DeleteFunc(targets, func(target string) bool {
-			return slices.ContainsFunc(s.Volumes, func(v types.ServiceVolumeConfig) bool {
-				isWritable := !v.ReadOnly && t.paths[v.Source].kind != pathFile
-				return isWritable && (isWithin(v.Target, target) || isWithin(target, v.Target))
-			})
-		})
+		return targets
 	}
 
 	declared, isKnown := t.facts.ImageVolumes[cmp.Or(s.template.Artifact, s.Image)]
@@ -81,4 +76,9 @@ func postgresVolume(image string) string {
 		}
 	}
 	return "/var/lib/postgresql"
+}
+
+// holdsDatabase reports whether a mount has the files of a well-known database.
+func (m mount) holdsDatabase() bool {
+	return slices.ContainsFunc(databaseVolumes(m.service.template.Image), func(dir string) bool { return m.target == dir || m.target == dir+"/data" })
 }

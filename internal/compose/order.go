@@ -72,14 +72,19 @@ func (t *translation) isTask(s *service) bool {
 	if deployOf(s).Mode == "replicated-job" {
 		return true
 	}
-	if t.facts.Groups[s.group.Name] != nil { // what follows is a guess, which must not stop a server
-		first := t.runningTemplate(s).RunFirst
-		return first != nil && first.OwnCommand
-	}
 
 	policy := cmp.Or(deployOf(s).RestartPolicy, &types.RestartPolicy{})
+	hasPort := len(s.Ports)+len(s.Expose)+len(s.extension.Hosts) > 0
+
+	// A guess must neither stop a server, nor repeat a task whose dependents are gone.
+	if t.facts.Groups[s.group.Name] != nil {
+		first := t.runningTemplate(s).RunFirst
+		staysUp := s.Restart == types.RestartPolicyAlways || s.Restart == types.RestartPolicyUnlessStopped || policy.Condition == "any"
+		return first != nil && first.OwnCommand && !staysUp && !hasPort
+	}
+
 	staysDown := s.Restart == types.RestartPolicyNo || policy.Condition == "none"
-	mayServe := isNeeded || s.HealthCheck != nil || len(s.Ports)+len(s.Expose)+len(s.extension.Hosts) > 0 || s.GetScale() != 1
+	mayServe := isNeeded || hasPort || s.HealthCheck != nil || s.GetScale() != 1
 	hasCommand := len(s.Command)+len(s.Entrypoint) > 0
 	return staysDown && hasCommand && !mayServe
 }

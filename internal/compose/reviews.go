@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/compose-spec/compose-go/v2/types"
+
 	"github.com/pacelinehq/paceline/fsm"
 )
 
@@ -67,12 +69,13 @@ func (t *translation) reviewPorts(s *service, old *fsm.Service) {
 }
 
 func (t *translation) reviewPasswords(s *service, old *fsm.Template) {
+	lacksFile := slices.ContainsFunc(s.EnvFiles, func(file types.EnvFile) bool { return t.paths[file.Path].kind == pathAbsent })
 	for _, name := range slices.Sorted(maps.Keys(old.Environment)) {
 		before := old.Environment[name]
 		after, isSet := s.template.Environment[name]
 		_, isDeclared := s.Environment[name]
 
-		isFallback := t.fallbacks[after] || t.fallbacks[name+"="+after] || (isDeclared && !isSet)
+		isFallback := t.fallbacks[after] || t.fallbacks[name+"="+after] || len(t.unset) > 0 || (!isSet && (isDeclared || lacksFile))
 		if before != "" && before != after && (isPassword(name, before) || isFallback) {
 			t.review("the variable %s of group %s would change; check that this is the cluster's .env", name, s.group.Name)
 		}

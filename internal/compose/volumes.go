@@ -46,7 +46,9 @@ func (t *translation) attach(v *source, k int, owner *service) {
 		attached.Seed = v.seed
 		attached.NoCopy = m.noCopy && v.seed == ""
 		attached.Shared = len(v.mounts) > 1 || t.hasOtherGuests(owner, v.volume)
-		attached.MayBeEmpty = attached.Shared || v.local != nil // such as a directory for sockets, or an inbox
+
+		// A directory for sockets, or an inbox, is emptied in its normal use.
+		attached.MayBeEmpty = (attached.Shared || v.local != nil) && !slices.ContainsFunc(v.mounts, mount.holdsDatabase)
 	} else {
 		attached.Owner = owner.group.Name
 	}
