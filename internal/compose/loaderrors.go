@@ -67,7 +67,7 @@ func errRequired(at Place, missing *template.MissingRequiredError) error {
 // errLibrary words an error of the library, at the line of the key that it names.
 func (r *reader) errLibrary(err error) error {
 	text := strings.ReplaceAll(err.Error(), r.project.Dir+string(filepath.Separator), "")
-	at := r.project.documents.at(pathIn(text)...)
+	at := cmp.Or(r.project.documents.at(pathIn(text)...), r.project.file)
 
 	if m := regexp.MustCompile(`^failed to read (.*?): `).FindStringSubmatch(text); m != nil {
 		return errEnvFile(m[1], err)
