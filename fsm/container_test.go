@@ -86,6 +86,22 @@ func TestAVolumeDoesNotMoveToANodeThatRefusesItsRoot(t *testing.T) {
 	}
 }
 
+func TestARestoredVolumeKeepsTheImageUserOfDataThatIsNewerThanItsGroup(t *testing.T) {
+	c := emptyVolumeCluster(t)
+	c.must(fsm.PutTemplate{Template: fsm.Template{Name: "db", Driver: "process", Command: fsm.SampleCommand}}, dbGroup())
+	c.must(dumpedTemplate("1"), dbGroup())
+	earlier := c.m.State()
+
+	c.must(fsm.DeleteGroup{Group: "db"}, fsm.RemoveGroup{Group: "db"}, fsm.DeleteVolume{Group: "db", Volume: "data"}, dbGroup())
+	c.serve("first", "n1")
+	c.restore(earlier)
+	c.must(c.commitBackup("a"))
+
+	if g, _ := c.m.State().Groups.Get("db"); g.ImageUser || !c.m.State().KeepsImageUser("db") {
+		t.Errorf("the group has imageUser %v, and its volumes %v", g.ImageUser, c.set().ImageUser)
+	}
+}
+
 func TestAddressOfAPublishedPort(t *testing.T) {
 	i := fsm.Instance{Address: "[fd00::1]:20001", Ports: &fsm.PublishedPorts{{Container: 22, Node: 20002}, {Container: 80, Node: 20001}}}
 	for port, want := range map[int]string{0: "[fd00::1]:20001", 22: "[fd00::1]:20002", 80: "[fd00::1]:20001", 81: ""} {

@@ -188,6 +188,8 @@ func (tx *Tx) renewVolumes(group, backup string) *VolumeSet {
 		kept = append(kept, v)
 	}
 
+	// After the restore of a snapshot, the group may be older than its data and the backups of that.
+	vs.ImageUser = g.ImageUser || tx.KeepsImageUser(group)
 	vs.Volumes = kept
 	for _, m := range mounts {
 		v := tx.newVolume(group, m.Name)
@@ -195,7 +197,6 @@ func (tx *Tx) renewVolumes(group, backup string) *VolumeSet {
 		vs.Volumes = append(vs.Volumes, v)
 	}
 
-	vs.ImageUser = g.ImageUser
 	vs.KeepsOwners = vs.KeepsOwners || tx.hasOwnUser(g, g.Release())
 	vs.Template, vs.Loading, vs.Held = g.Template, backup, ""
 	vs.Healthy, vs.Prepared, vs.Guests = Release{}, VolumePreparation{}, nil

@@ -66,7 +66,7 @@ func TestEveryCommandFieldIsChecked(t *testing.T) {
 			name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 			switch {
 			case name == "" || name == "status":
-			case strings.HasSuffix(f.Name, "Command") || name == "dump" || name == "restore":
+			case strings.HasSuffix(f.Name, "Command") || name == "entrypoint" || name == "dump" || name == "restore":
 				found = append(found, prefix+name)
 			default:
 				found = append(found, fieldsOf(f.Type, prefix+name+".")...)

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -31,39 +30,9 @@ type Copier struct {
 // CopierOf returns the copier for the volumes of a set.
 func (m *Manager) CopierOf(vs *fsm.VolumeSet) Copier {
 	uid, _, isChosenByNode := m.InstanceOwner(fsm.DriverDocker)
-	mayBeOthers := vs.KeepsOwners || !isChosenByNode || uid != os.Geteuid() || m.hasVisitors(vs)
+	mayBeOthers := vs.KeepsOwners || !isChosenByNode || uid != os.Geteuid()
 	isOfContainer := slices.ContainsFunc(vs.Volumes, func(v fsm.Volume) bool { return DriverOf(v) == fsm.DriverDocker })
 	return Copier{manager: m, set: vs, hasHelper: m.cfg.NeedsHelpers && m.helperDriver() != nil && isOfContainer && mayBeOthers}
-}
-
-// hasVisitors reports whether others than a set's own group may have written to it: guests, or the engine, which makes
-// the mount points of nested mounts as root.
-func (m *Manager) hasVisitors(vs *fsm.VolumeSet) bool {
-	s := m.cfg.Cluster.State()
-	g, exists := s.Groups.Get(vs.Group)
-	if !exists {
-		return false
-	}
-
-	t, err := s.TemplateAt(g.Template, g.Version)
-	return err == nil && slices.ContainsFunc(t.Volumes, func(v fsm.VolumeMount) bool { return v.Shared || hasMountInside(t, v.Path) })
-}
-
-func hasMountInside(t *fsm.Template, dir string) bool {
-	var paths []string
-	for _, v := range t.Volumes {
-		paths = append(paths, v.Path)
-	}
-	for _, f := range t.Files {
-		paths = append(paths, f.Path)
-	}
-	for _, use := range t.Secrets {
-		paths = append(paths, use.Path)
-	}
-	for _, m := range t.ContainerOrDefault().Tmpfs {
-		paths = append(paths, m.Path)
-	}
-	return slices.ContainsFunc(paths, func(path string) bool { return strings.HasPrefix(path, dir+"/") })
 }
 
 // InstanceOwner returns the user whose files of a volume become those of another node's instance user; nil if

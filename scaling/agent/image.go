@@ -15,6 +15,15 @@ const startupTime = time.Minute
 // of RabbitMQ would create the server's cookie file as root.
 const imageStartInterval = 5 * time.Second
 
+// withUsers tells the driver what the instance's group and volumes say about its user.
+func (a *Agent) withUsers(spec driver.Spec) driver.Spec {
+	s := a.cfg.Cluster.State()
+	vs, hasVolumes := s.VolumeSets.Get(spec.Group)
+	spec.ImageUser = s.KeepsImageUser(spec.Group)
+	spec.KeepsOwners = hasVolumes && vs.KeepsOwners
+	return spec
+}
+
 // checkOf returns the health check of a running instance: its template's, or else its image's, or else its group's default.
 func (w *worker) checkOf(st driver.Status) fsm.HealthCheck {
 	t := w.template()

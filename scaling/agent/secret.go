@@ -26,8 +26,8 @@ func (w *worker) start(ctx context.Context, row *fsm.Instance, t *fsm.Template) 
 	spec = withInnerProbe(spec, t)
 	spec.ArtifactDir, spec.Mounts, spec.Binds = w.artifactDir, w.mounts, w.binds
 	spec.Console = w.console()
-	spec.ImageUser = w.agent.cfg.Cluster.State().KeepsImageUser(row.Group)
 	spec.PublishExposed = w.once == nil && w.agent.publishesExposed(row.Group, t)
+	spec = w.agent.withUsers(spec)
 	if len(spec.Mounts.Volumes) != len(t.Volumes) { // the version was not in the state when the launch began
 		return driver.Status{}, fsm.Errorf(fsm.Unavailable, "instance", w.id, "has not got its volumes")
 	}

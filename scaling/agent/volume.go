@@ -105,7 +105,7 @@ func (a *Agent) Prefetch(ctx context.Context, group string, r fsm.Release) error
 	}
 
 	spec := driver.SpecOf(&fsm.Instance{Group: group, Node: a.cfg.Node}, t)
-	spec.ImageUser = a.cfg.Cluster.State().KeepsImageUser(group)
+	spec = a.withUsers(spec)
 	if t.Artifact != "" {
 		spec.ArtifactDir, err = a.artifactDir(ctx, t.Artifact)
 		if err != nil {

@@ -145,6 +145,8 @@ type Spec struct {
 	Container *fsm.Container
 	// ImageUser is [fsm.State.KeepsImageUser] of the group.
 	ImageUser bool
+	// KeepsOwners is that of the group's [fsm.VolumeSet].
+	KeepsOwners bool
 	// CopyOf is the saved group, if the instance is that of a copy from a backup.
 	CopyOf string
 	// PublishExposed publishes the TCP ports that a container's image exposes, too.

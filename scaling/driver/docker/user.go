@@ -52,6 +52,8 @@ func (i image) user() string {
 func (d *Driver) chooseUser(ctx context.Context, s driver.Spec, img image) (runAs, error) {
 	asked := settingsOf(s).User
 	switch {
+	case !hasOwnUser(s) && d.cfg.User != "" && s.KeepsOwners:
+		return nodeUserInPlaceOf(img.user(), cmp.Or(ownerOfData(s.Mounts.Volumes), d.nodeUser(s))), nil
 	case !hasOwnUser(s) && d.cfg.User != "":
 		return nodeUserInPlaceOf(img.user(), d.nodeUser(s)), nil
 	case d.allowsRoot():

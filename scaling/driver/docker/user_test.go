@@ -5,6 +5,7 @@ package docker_test
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -116,4 +117,24 @@ func TestFurtherPortsAreNotPublishedOnAPublicAddress(t *testing.T) {
 	s := app("public", "")
 	s.Container = &fsm.Container{Ports: []int{5432}}
 	n.refuses(t, s, fsm.Unavailable, "--allow-public-instances")
+}
+
+func TestAReplacedUserIsTheOwnerOfDataThatHasKeptItsOwners(t *testing.T) {
+	n := open(t)
+	if os.Geteuid() != 0 {
+		t.Skip("needs root, to own files")
+	}
+
+	s := app("db", "")
+	s.Mounts.Volumes = newVolume(t)
+	dir := s.Mounts.Volumes[0].Dir
+	must(t, errors.Join(os.WriteFile(dir+"/rows", nil, 0o600), os.Chown(dir, 998, 997)))
+	n.refuses(t, s, fsm.Unavailable, "--user 998:997")
+
+	for _, isNew := range []bool{false, true} {
+		s.ImageUser, s.KeepsOwners = isNew, true
+		if user, _, err := docker.ChooseUser(t.Context(), n.Driver, n.cfg, s, ""); user != "998:997" {
+			t.Errorf("a group that is new (%v) runs as %q: %v", isNew, user, err)
+		}
+	}
 }

@@ -1,0 +1,24 @@
+package scaling_test
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/scaling"
+)
+
+func TestPlacementPrefersNodesThatAllowTheImage(t *testing.T) {
+	c := fsmtest.New()
+	for name, images := range map[string][]string{"a": nil, "b": {"nginx"}} {
+		c.Must(fsm.RegisterNode{Node: fsm.Node{Name: name, Incarnation: 1, Drivers: []string{fsm.DriverDocker}, Allows: &fsm.NodeAllows{Images: images}}})
+	}
+
+	for image, want := range map[string][]string{"nginx": {"b", "b"}, "mistyped": {"a", "b"}} {
+		placed := scaling.Place(scaling.NewFleet(c.State(), c.State().Time(), nil), &fsm.Group{Name: "web"}, &fsm.Template{Driver: fsm.DriverDocker, Image: image}, 2)
+		if !slices.Equal(placed.Nodes, want) {
+			t.Errorf("%s is placed on %v, want %v", image, placed.Nodes, want)
+		}
+	}
+}
