@@ -23,3 +23,18 @@ func (c *call) noteUnlaunchable(plan *fsm.Plan) {
 		}
 	}
 }
+
+// checkPermitted refuses to move volumes to a node whose flags refuse a group that mounts them.
+func checkPermitted(s *fsm.State, vs *fsm.VolumeSet, node string) error {
+	n, isMember := s.Nodes.Get(node)
+	if !isMember || len(vs.Attached()) == 0 {
+		return nil
+	}
+
+	for _, name := range s.SharingGroups(vs.Group) {
+		if r, refuses := permit.RefusesGroup(s, n, name); refuses {
+			return fsm.Errorf(fsm.Conflict, "node", node, "cannot run group %s: it %s", name, r.Reason).WithHint("start it with %s", r.Flags)
+		}
+	}
+	return nil
+}

@@ -29,6 +29,9 @@ func moveVolume(c *call) error {
 		return c.showStoredVolume(s)
 	}
 
+	if err := checkPermitted(s, vs, req.Node); err != nil {
+		return err
+	}
 	if !req.Force {
 		if err := c.checkDiskSpace(s, vs, req.Node); err != nil {
 			return err

@@ -2,6 +2,7 @@ package scaling_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -20,5 +21,11 @@ func TestPlacementPrefersNodesThatAllowTheImage(t *testing.T) {
 		if !slices.Equal(placed.Nodes, want) {
 			t.Errorf("%s is placed on %v, want %v", image, placed.Nodes, want)
 		}
+	}
+
+	large := &fsm.Template{Driver: fsm.DriverDocker, Image: "nginx", Resources: fsm.Resources{CPU: 1}}
+	placed := scaling.Place(scaling.NewFleet(c.State(), c.State().Time(), nil), &fsm.Group{Name: "web"}, large, 1)
+	if !strings.Contains(placed.Reason, "does not allow image nginx") {
+		t.Errorf("the reason is %q", placed.Reason)
 	}
 }

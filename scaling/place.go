@@ -185,7 +185,8 @@ func (f *Fleet) why(g *fsm.Group, t *fsm.Template) ([]Cause, string) {
 			continue
 		}
 		nodes++
-		causes = withCause(causes, cmp.Or(p.barred(g, t), p.full(t)), p.node.Name)
+		refusal, _ := permit.Refuses(p.node, t)
+		causes = withCause(causes, cmp.Or(p.barred(g, t), refusal.Reason, p.full(t)), p.node.Name)
 	}
 
 	if f.volumeNodes[g.Name] != "" && nodes > 0 {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/deploy/permit"
 )
 
 // A guest of shared volumes is planned like their owner: as a group of one, with one possible node. This file has what
@@ -69,7 +70,8 @@ func (p *place) sharingObstacle(g *fsm.Group, t *fsm.Template) string {
 		if !exists || other.Deleting {
 			continue
 		}
-		if p.state.RunObstacle(other, other.Release(), p.node) != "" {
+		_, isRefused := permit.RefusesGroup(p.state, p.node, name)
+		if isRefused || p.state.RunObstacle(other, other.Release(), p.node) != "" {
 			return "cannot run group " + name + ", which shares its volumes"
 		}
 

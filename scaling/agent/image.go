@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -20,7 +21,7 @@ func (a *Agent) withUsers(spec driver.Spec) driver.Spec {
 	s := a.cfg.Cluster.State()
 	vs, hasVolumes := s.VolumeSets.Get(spec.Group)
 	spec.ImageUser = s.KeepsImageUser(spec.Group)
-	spec.KeepsOwners = hasVolumes && vs.KeepsOwners
+	spec.KeepsOwners = (hasVolumes && vs.KeepsOwners) || slices.ContainsFunc(spec.Mounts.Volumes, func(v driver.Volume) bool { return v.Guest })
 	return spec
 }
 

@@ -145,7 +145,7 @@ type Spec struct {
 	Container *fsm.Container
 	// ImageUser is [fsm.State.KeepsImageUser] of the group.
 	ImageUser bool
-	// KeepsOwners is that of the group's [fsm.VolumeSet].
+	// KeepsOwners says that the [fsm.VolumeSet] of a mounted volume keeps its owners in a move.
 	KeepsOwners bool
 	// CopyOf is the saved group, if the instance is that of a copy from a backup.
 	CopyOf string

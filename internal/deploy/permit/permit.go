@@ -52,6 +52,19 @@ func Unlaunchable(s *fsm.State, g *fsm.Group, t *fsm.Template) (why, remedy stri
 	return why, remedy
 }
 
+// RefusesGroup is [Refuses] for the version of a group, unless that is gone or being deleted.
+func RefusesGroup(s *fsm.State, n *fsm.Node, group string) (r Refusal, refuses bool) {
+	g, exists := s.Groups.Get(group)
+	if !exists || g.Deleting {
+		return Refusal{}, false
+	}
+	t, err := s.TemplateAt(g.Template, g.Version)
+	if err != nil {
+		return Refusal{}, false
+	}
+	return Refuses(n, t)
+}
+
 // Refuses reports whether a node is known to refuse a template.
 func Refuses(n *fsm.Node, t *fsm.Template) (r Refusal, refuses bool) {
 	switch {

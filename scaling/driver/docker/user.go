@@ -53,7 +53,8 @@ func (d *Driver) chooseUser(ctx context.Context, s driver.Spec, img image) (runA
 	asked := settingsOf(s).User
 	switch {
 	case !hasOwnUser(s) && d.cfg.User != "" && s.KeepsOwners:
-		return nodeUserInPlaceOf(img.user(), cmp.Or(ownerOfData(s.Mounts.Volumes), d.nodeUser(s))), nil
+		user := cmp.Or(ownerOfData(s.Mounts.Volumes, false), ownerOfData(s.Mounts.Volumes, true), d.nodeUser(s))
+		return nodeUserInPlaceOf(img.user(), user), nil
 	case !hasOwnUser(s) && d.cfg.User != "":
 		return nodeUserInPlaceOf(img.user(), d.nodeUser(s)), nil
 	case d.allowsRoot():
@@ -73,7 +74,7 @@ func (d *Driver) chooseUser(ctx context.Context, s driver.Spec, img image) (runA
 		return runAs{}, d.errRoot(asked)
 	}
 
-	user := cmp.Or(ownerOfData(s.Mounts.Volumes), d.nodeUser(s))
+	user := cmp.Or(ownerOfData(s.Mounts.Volumes, false), d.nodeUser(s))
 	note := fmt.Sprintf("it ran as %s instead of root, which needs a node with --trust-deployers", user)
 	return runAs{user: user, isReplaced: true, note: note}, nil
 }
@@ -99,12 +100,12 @@ func nodeUserInPlaceOf(imageUser, nodeUser string) runAs {
 	return runAs{user: nodeUser, isReplaced: true, note: note}
 }
 
-// ownerOfData returns the "uid:gid" of the first volume that has files and is not root's, or "". A move keeps owners,
-// so the data may be that of another node's user.
-func ownerOfData(volumes []driver.Volume) string {
+// ownerOfData returns the "uid:gid" of the first own volume, or the first of another group, that has files and is not
+// root's; or "". A move keeps owners, so the data may be that of another node's user.
+func ownerOfData(volumes []driver.Volume, asGuest bool) string {
 	for _, v := range volumes {
 		info, err := os.Stat(v.Dir)
-		if err != nil || v.IsEmpty() || v.Guest {
+		if err != nil || v.IsEmpty() || v.Guest != asGuest {
 			continue
 		}
 		if uid, gid, known := fileowner.Of(info); known && uid > 0 {

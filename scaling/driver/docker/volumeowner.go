@@ -55,8 +55,8 @@ func (d *Driver) openVolumes(ctx context.Context, s driver.Spec, img image, who 
 		return err
 	}
 
-	if hasOwnUser(s) && os.Geteuid() != 0 && user.uid != os.Geteuid() && !CanRunHelpers() {
-		return fsm.Errorf(fsm.Unavailable, "node", d.cfg.Node, "could not back up the volumes of user %d: %v", user.uid, errNotStatic)
+	if err := d.checkCanBackUp(s, user); err != nil {
+		return err
 	}
 
 	for _, v := range s.Mounts.Volumes {
@@ -75,6 +75,14 @@ func (d *Driver) openVolumes(ctx context.Context, s driver.Spec, img image, who 
 		}
 	}
 	return nil
+}
+
+// checkCanBackUp refuses a user whose files neither this process nor a helper could read.
+func (d *Driver) checkCanBackUp(s driver.Spec, user owner) error {
+	if !hasOwnUser(s) || os.Geteuid() == 0 || user.uid == os.Geteuid() || CanRunHelpers() {
+		return nil
+	}
+	return fsm.Errorf(fsm.Unavailable, "node", d.cfg.Node, "could not back up the volumes of user %d: %v", user.uid, errNotStatic)
 }
 
 // ownerFor returns the numbers of a container's user.
