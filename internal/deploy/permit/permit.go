@@ -71,7 +71,7 @@ func Refuses(n *fsm.Node, t *fsm.Template) (r Refusal, refuses bool) {
 	case n.Allows == nil:
 	case !slices.Contains(n.Drivers, t.Driver):
 		r = Refusal{"does not have the " + t.Driver + " driver", driverFlags(t.Driver)}
-	case len(t.LaunchArtifacts()) > 0 && n.ArtifactPlatform == "":
+	case t.Artifact != "" && n.ArtifactPlatform == "":
 		r = Refusal{"does not allow uploaded programs", "--trust-deployers or --allow-artifacts"}
 	case len(t.Artifacts()) > 0 && n.ArtifactPlatform == "":
 		r = Refusal{"does not allow uploaded files", "--trust-deployers or --allow-artifacts"}
