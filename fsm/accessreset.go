@@ -1,5 +1,7 @@
 package fsm
 
+import "time"
+
 // resetAccess revokes what a compromised machine may know. The leader's loops replace the keys, so that a new leader
 // continues where the last one stopped.
 func (tx *Tx) resetAccess() {
@@ -21,6 +23,7 @@ func (tx *Tx) resetAccess() {
 func (c *Certificate) abandonKeys() {
 	c.Order = nil
 	c.RenewRequested = c.Secret == ""
+	c.RenewAt = time.Time{} // a move to a secret and back forgets the request
 	if c.Standby != nil {
 		c.Standby = &CertificateStandby{Failure: c.Standby.Failure}
 	}

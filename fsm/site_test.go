@@ -200,10 +200,11 @@ func TestResetAccessAbandonsKeys(t *testing.T) {
 		c := newCertifying(t, "c")
 		c.must(fsm.RaiseLevel{To: level}, fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))
 		c.issue(0)
+		c.must(fsm.ScheduleRenewal{Fence: c.fence(), RenewAt: start.AddDate(0, 0, 60)})
 		c.must(c.order(2), fsm.RenewClusterKey{Before: public(1), Public: public(2), Link: []byte{2}, Vault: []byte{2}, DataKey: "k2", Reset: true})
 
 		account, _ := c.State().ACMEAccounts.Get(caDirectory)
-		got := []bool{account.Exposed, c.row().RenewRequested, c.row().Order == nil, len(c.State().Sessions.CookieKeys()) == 0}
+		got := []bool{account.Exposed, c.row().RenewRequested, c.row().RenewAt.IsZero(), c.row().Order == nil, len(c.State().Sessions.CookieKeys()) == 0}
 		if slices.Contains(got, level != fsm.NewestLevel) {
 			t.Errorf("level %d: %v", level, got)
 		}
