@@ -149,8 +149,7 @@ func (r *Reader) copyUntilClose(s *sink) error {
 			}
 			putBuffer(s.buf)
 			s.buf = nil
-			r.drop()
-			if err := r.wake(copyBuffer); err == io.EOF {
+			if err := r.awaitMore(); err == io.EOF {
 				return nil
 			} else if err != nil {
 				return readError(err)
@@ -164,4 +163,16 @@ func (r *Reader) copyUntilClose(s *sink) error {
 			return err
 		}
 	}
+}
+
+// awaitMore reads into an empty buffer. It keeps the buffer only if [Reader.wake] has just filled its
+// few bytes: more are likely to be there, and would else all be read in such pieces.
+func (r *Reader) awaitMore() error {
+	if r.idle.open(r.src) || r.w != len(r.first) || len(r.buf.b) != copyBuffer {
+		r.drop()
+		return r.wake(copyBuffer)
+	}
+
+	r.base, r.r, r.w = 0, 0, 0
+	return r.read(copyBuffer)
 }

@@ -311,3 +311,21 @@ func (c chanWriter) Write(b []byte) (int, error) {
 	c <- string(b)
 	return len(b), nil
 }
+
+// writeCounter counts the writes that it discards.
+type writeCounter int
+
+func (w *writeCounter) Write(b []byte) (int, error) {
+	*w++
+	return len(b), nil
+}
+
+// A source that is no socket, such as TLS, wakes the reader with a few bytes. What follows them is not read in such pieces.
+func TestTunnelWithoutSocketCopiesInLargePieces(t *testing.T) {
+	var writes writeCounter
+	r := http1.NewReader(strings.NewReader(strings.Repeat("x", 1<<20)), http1.Limits{})
+	n, err := r.CopyBody(&writes, http1.BodyUntilClose, 0, http1.CopyOptions{})
+	if err != nil || n != 1<<20 || writes > 100 {
+		t.Errorf("copied %d bytes in %d writes: %v", n, writes, err)
+	}
+}

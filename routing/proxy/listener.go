@@ -110,14 +110,14 @@ func (l *listener) serve(c *conn) {
 	if c.trusted && l.p.cfg.ProxyProtocol && !c.acceptProxyHeader() {
 		return
 	}
+	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+		c.raw, _ = tcp.SyscallConn() // without it the connection keeps its buffer while idle
+	}
 	if l.protocol == fsm.ProtocolTCP {
 		c.passThrough()
 		return
 	}
 
-	if tcp, ok := c.Conn.(*net.TCPConn); ok {
-		c.raw, _ = tcp.SyscallConn() // without it the connection keeps its buffer while idle
-	}
 	switch {
 	case l.kind == kindHTTPS:
 		c.serveTLS(l.p.tls.https)

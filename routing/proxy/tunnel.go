@@ -3,8 +3,11 @@ package proxy
 import (
 	"errors"
 	"io"
+	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/pacelinehq/paceline/routing/http1"
@@ -35,24 +38,41 @@ func detach(req *http1.Request) {
 	}
 }
 
-// relay copies between a client and an instance until both directions have ended or
-// neither has moved for the idle time, and returns the bytes for the client.
+// tunnel copies between a client and an instance. Each direction has a goroutine, which ends when nothing has
+// moved for timing.warm and leaves the wait to a new one: a stack that TLS has grown is larger than all else.
+type tunnel struct {
+	claim      *budget.Claim
+	idle, warm time.Duration
+	moved      atomic.Int64 // the time of the last movement
+	ended      sync.WaitGroup
+
+	toInstance, toClient direction
+}
+
+// direction is one half of a tunnel.
+type direction struct {
+	*tunnel
+	to, from *timedConn
+	socket   syscall.RawConn // of from; may be nil
+	copied   int64
+}
+
+// relay runs a tunnel until both directions have ended or neither has moved for the idle time, and returns the bytes for the client.
 func (c *conn) relay(uc *upConn, idle time.Duration) int64 {
 	if c.at.kind != kindInternal {
 		c.boundSockets(uc)
 	}
 
-	a, b := &c.timedConn, &uc.timedConn
-	var moved atomic.Int64 // the time of the last movement
-	moved.Store(int64(a.clk.now()))
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		pipe(b, a, &c.claim, idle, &moved)
-	}()
-	n := pipe(a, b, &c.claim, idle, &moved)
-	<-done
-	return n
+	t := &tunnel{claim: &c.claim, idle: idle, warm: min(idle, c.p.timing.warm)}
+	t.toInstance = direction{tunnel: t, to: &uc.timedConn, from: &c.timedConn, socket: c.raw}
+	t.toClient = direction{tunnel: t, to: &c.timedConn, from: &uc.timedConn, socket: uc.raw}
+	t.moved.Store(int64(c.now()))
+
+	t.ended.Add(2)
+	go t.toInstance.copy()
+	go t.toClient.copy()
+	t.ended.Wait()
+	return t.toClient.copied
 }
 
 // closeWriter is a connection that can end one direction alone.
@@ -71,44 +91,60 @@ func (w chargedWriter) Write(b []byte) (int, error) {
 	return w.to.Write(b)
 }
 
-// pipe copies from one connection to the other. It passes a clean end on, and closes both
-// after an error: a peer must not take a part for the whole. No buffer is held while
-// nothing moves.
-func pipe(to, from *timedConn, claim *budget.Claim, idle time.Duration, moved *atomic.Int64) (n int64) {
-	r := http1.NewReader(from.Conn, http1.Limits{})
-	from.readBy, to.writeBy = 0, 0
+// copy passes bytes on until they pause or end. No buffer is held while nothing moves.
+func (d *direction) copy() {
 	arm := func(now time.Duration) {
-		from.readIn(now, idle)
-		to.writeIn(now, idle)
+		d.from.readIn(now, d.warm)
+		d.to.writeIn(now, d.idle)
 	}
-	arm(from.clk.now())
+	d.from.readBy, d.to.writeBy = 0, 0
+	arm(d.from.clk.now())
+
+	r := http1.NewReader(d.from.Conn, http1.Limits{})
+	n, err := r.CopyBody(chargedWriter{d.to.Conn, d.claim}, http1.BodyUntilClose, 0, http1.CopyOptions{
+		Progress: func(int64) error {
+			now := d.from.clk.now()
+			d.moved.Store(int64(now))
+			arm(now)
+			return nil
+		},
+	})
+	r.Release()
+	d.copied += n
+
+	if _, isRead := errors.AsType[*http1.ReadError](err); isRead && isTimeout(err) {
+		go d.await()
+		return
+	}
+	d.end(err)
+}
+
+// await waits for more bytes. While the other direction is busy, this one is only quiet.
+func (d *direction) await() {
 	for {
-		k, err := r.CopyBody(chargedWriter{to.Conn, claim}, http1.BodyUntilClose, 0, http1.CopyOptions{
-			Progress: func(int64) error {
-				now := from.clk.now()
-				moved.Store(int64(now))
-				arm(now)
-				return nil
-			},
-		})
-		n += k
-		var read *http1.ReadError
-		if isTimeout(err) && errors.As(err, &read) {
-			// The other direction may be busy: then this one is only quiet.
-			now := from.clk.now()
-			if left := time.Duration(moved.Load()) + idle - now; left > 0 {
-				from.readBy, to.writeBy = 0, 0
-				from.readIn(now, left)
-				to.writeIn(now, idle)
-				continue
-			}
+		now := d.from.clk.now()
+		left := time.Duration(d.moved.Load()) + d.idle - now
+		if left <= 0 {
+			d.end(os.ErrDeadlineExceeded)
+			return
 		}
-		half, ok := to.Conn.(closeWriter)
-		if err == nil && ok && half.CloseWrite() == nil {
-			return n
+
+		d.from.readBy = 0
+		d.from.readIn(now, left)
+		if d.socket == nil || !isTimeout(d.socket.Read(readable)) { // the read will meet any other error again
+			d.copy()
+			return
 		}
-		_ = to.Close()
-		_ = from.Close()
-		return n
 	}
+}
+
+// end passes a clean end on, and closes both sides after an error: a peer must not take a part for the whole.
+func (d *direction) end(err error) {
+	defer d.ended.Done()
+	half, ok := d.to.Conn.(closeWriter)
+	if err == nil && ok && half.CloseWrite() == nil {
+		return
+	}
+	_ = d.to.Close()
+	_ = d.from.Close()
 }

@@ -202,3 +202,22 @@ func TestProxyProtocol(t *testing.T) {
 		})
 	}
 }
+
+// A tunnel that has gone quiet in both directions carries on, whichever side speaks first.
+func TestQuietTunnelWakes(t *testing.T) {
+	s := newSite(t, secure("a.test"), withWaits(0, 2*time.Millisecond, 0, 0))
+	s.script("i1", switches(echoes))
+	c := s.dialTLS("a.test")
+	c.send(upgrade)
+	c.expect(switched)
+
+	tick := time.NewTicker(5 * time.Millisecond)
+	defer tick.Stop()
+	for _, size := range []int{1, 64, 65, 40_000, 128} {
+		<-tick.C
+		message := strings.Repeat("x", size)
+		c.send(message)
+		c.expect(message)
+	}
+	must(t, c.Close())
+}
