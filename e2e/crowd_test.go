@@ -36,7 +36,7 @@ const (
 	minVisits    = 100
 )
 
-// holdingServer holds WebSockets and event streams, answers other requests, and echoes what is not HTTP.
+// holdingServer holds WebSockets, event streams and downloads, answers other requests, and echoes what is not HTTP.
 const holdingServer = `
 import asyncio, os
 async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -50,6 +50,11 @@ async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
                 writer.write(b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
             elif b"/events" in line:
                 writer.write(b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\ndata: hello\n\n")
+            elif b"/endless" in line:
+                writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
+                for _ in range(10_000):
+                    writer.write(bytes(1 << 16))
+                    await writer.drain()
             else:
                 writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
     except (OSError, EOFError):
@@ -62,7 +67,8 @@ asyncio.run(main())
 `
 
 func webSocketCrowd(clients int, finding string) crowdKind {
-	return crowdKind{"WebSockets", clients, 250, "http/1.1", crowdHead("GET", "/socket", "Connection: Upgrade", "Upgrade: websocket"), finding}
+	request := crowdHead("GET", "/socket", "Connection: Upgrade", "Upgrade: websocket")
+	return crowdKind{name: "WebSockets", clients: clients, addresses: 250, protocol: "http/1.1", request: request, finding: finding}
 }
 
 // TestCrowds sends each kind of crowd, at three times the budget, to a leader with few descriptors and little memory.
@@ -70,22 +76,38 @@ func TestCrowds(t *testing.T) {
 	inCI(t)
 	const site, nobody = "goes to group crowded.", "goes to connections that have sent no request."
 	n := crowdedLeader(t, crowdFiles)
+	upload := crowdHead("POST", "/", "Content-Length: 1000000") + strings.Repeat("x", 17<<10)
+
+	// A finding outlasts its crowd, so the next one has another.
 	for _, c := range []crowdKind{
-		{"idle", 3 * crowdBudget, 250, "", crowdHead("GET", "/"), site},
-		{"slow", 3 * crowdBudget, 250, "", "GET / HTTP/1.1\r\nHost: crow", nobody},
-		{"HTTP/2 streams", 3*crowdBudget/250 + 1, 1, "h2", streamsOf("crowded.test", "/events", 1<<16, 0), "goes to group crowded, mostly from one address."},
+		{name: "idle", clients: 3 * crowdBudget, addresses: 250, request: crowdHead("GET", "/"), finding: site},
+		{name: "slow", clients: 3 * crowdBudget, addresses: 250, request: "GET / HTTP/1.1\r\nHost: crow", finding: nobody},
 		webSocketCrowd(3*crowdBudget/2, site),
-		{"large heads without a window", 20, 4, "h2", streamsOf("unknown.test", "/", 0, 20), "lack of memory"},
-		{"uploads", 3 * crowdBudget / 3, 4, "", crowdHead("POST", "/", "Content-Length: 1000000") + strings.Repeat("x", 17<<10), site},
+		{
+			name: "HTTP/2 streams", clients: 3*crowdBudget/250 + 1, addresses: 1, protocol: "h2", request: streamsOf("crowded.test", "/events", 1<<16, 0),
+			finding: "goes to group crowded, mostly from one address.",
+		},
+		{name: "uploads", clients: 3 * crowdBudget / 2, addresses: 4, request: upload, finding: site},
 	} {
 		n.withstand(c)
 	}
 }
 
-// TestCrowdBeyondMemory is TestCrowds with descriptors to spare.
-func TestCrowdBeyondMemory(t *testing.T) {
+// TestCrowdsBeyondMemory is TestCrowds with descriptors to spare.
+func TestCrowdsBeyondMemory(t *testing.T) {
 	full(t)
-	crowdedLeader(t, 16*crowdFiles).withstand(webSocketCrowd(4000, "lack of memory; the largest share goes to group crowded"))
+	const memory = "lack of memory; the largest share goes to "
+	n := crowdedLeader(t, 16*crowdFiles)
+	for _, c := range []crowdKind{
+		webSocketCrowd(3500, memory+"group crowded."),
+		{
+			name: "large heads without a window", clients: 20, addresses: 4, protocol: "h2", request: streamsOf("unknown.test", "/", 0, 20),
+			finding: memory + "connections that have sent no request",
+		},
+		{name: "slow readers", clients: 300, addresses: 250, request: crowdHead("GET", "/endless"), isDeaf: true, finding: memory + "group crowded."},
+	} {
+		n.withstand(c)
+	}
 }
 
 // crowdedLeader starts three nodes with a limit of open files, two sites and a database, and returns the leader.
@@ -124,6 +146,14 @@ func crowdedLeader(t *testing.T, files int) *node {
 // withstand checks what must hold while a crowd is at a node: for a minute, or in the short form until the status names it.
 func (n *node) withstand(c crowdKind) {
 	f, t, began := n.f, n.f.t, time.Now()
+	eventually(t, settleDeadline, "the end of the last crowd", func() error {
+		files, err := n.metric(`paceline_proxy_budget_used{resource="files"}`)
+		if files > crowdBudget/10 {
+			return fmt.Errorf("%.0f descriptors are in use", files)
+		}
+		return err
+	})
+
 	elections, instances, shed := f.gains(), n.servingInstances(), n.shedSoFar()
 	held, err := net.Dial("tcp", net.JoinHostPort(n.ip, linkPort))
 	must(t, err)
@@ -140,12 +170,12 @@ func (n *node) withstand(c crowdKind) {
 
 	var visits, links, calls tries
 	var probes sync.WaitGroup
-	until := time.Now().Add(tier.Pick(0, 2*time.Second, time.Minute))
+	until := time.Now().Add(tier.Pick(0, 0, time.Minute))
 	probes.Go(func() { visits.repeat(t.Context(), minVisits, until, n.visitOtherSite) })
 	probes.Go(func() {
 		links.repeat(t.Context(), minVisits, until, func(ctx context.Context, k int) error { return errors.Join(n.useNewLink(ctx, k), query(held)) })
 	})
-	probes.Go(func() { calls.repeat(t.Context(), 10, until, n.writeOnNewConnection) })
+	probes.Go(func() { calls.repeat(t.Context(), minVisits/5, until, n.writeOnNewConnection) })
 	awaitStatus(t, "naming "+c.name, settleDeadline, f.others(n)[:1], namesCrowd(n, c.finding))
 	probes.Wait()
 

@@ -29,6 +29,8 @@ type crowdKind struct {
 	protocol string
 	// request is sent on each new connection, after which the client only reads.
 	request string
+	// isDeaf clients read only now and then.
+	isDeaf bool
 	// finding is a part of what the status is to say.
 	finding string
 }
@@ -72,8 +74,9 @@ func (c crowdKind) visit(ctx context.Context, from net.IP, n *node) {
 	if c.protocol != "" {
 		speaker = trustingClient(conn, c.protocol)
 	}
-	if _, err := io.WriteString(speaker, c.request); err == nil {
-		_, _ = io.Copy(io.Discard, speaker)
+	_, err = io.WriteString(speaker, c.request)
+	for err == nil && (!c.isDeaf || async.Sleep(ctx, time.Second)) {
+		_, err = io.CopyN(io.Discard, speaker, 1<<10)
 	}
 }
 

@@ -111,10 +111,12 @@ func (c *conn) assign(t *target, client netip.Addr) *budget.Claim {
 	return &c.claim
 }
 
-// assign implements [downstream]. The connection counts for the service of its last stream.
+// assign implements [downstream]. A client's connection counts for the service of its last stream.
 func (s *h2stream) assign(t *target, client netip.Addr) *budget.Claim {
 	c := s.conn.c
-	c.claim.Assign(c.owner(t.group, c.peer))
+	if !c.trusted {
+		c.claim.Assign(c.owner(t.group, c.peer))
+	}
 	s.w.claim.Assign(c.owner(t.group, client))
 	return &s.w.claim
 }

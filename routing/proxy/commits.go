@@ -14,50 +14,67 @@ const (
 	newBurst = 20 * time.Second
 	// ownRate is what each service has beside that, so that another's crawler does not take all.
 	ownRate = 1
-	// provenRate is for sessions whose cookie has returned, or whose request opens a tunnel.
-	provenRate = 500
+	// upgradeRate is for further new sessions that ask for a tunnel, which may be their only request.
+	upgradeRate = 20
+	// returnRate is for sessions whose cookie has returned.
+	returnRate = 500
 	// quorumFresh is how long an assignment shows that the cluster has a quorum.
 	quorumFresh = time.Second
 )
 
 // sessionCommits bounds the writes that clients cause who never return their cookie, such as crawlers.
 type sessionCommits struct {
-	unproven, proven bucket
-	quorumUntil      atomic.Int64
+	fresh, upgrades, returns bucket
+	quorumUntil              atomic.Int64
 }
 
-// mustDefer reports whether a session is to stay provisional for now. own is its service's bucket. One that needs
-// a quorum is deferred only just after another has been committed.
-func (c *sessionCommits) mustDefer(now time.Duration, own *bucket, isProven, needsQuorum bool) bool {
-	var isWithinRate bool
-	if isProven {
-		_, isWithinRate = c.proven.take(now, provenRate)
-	} else if _, isWithinRate = c.unproven.takeWithin(now, newRate, newBurst); !isWithinRate {
-		_, isWithinRate = own.take(now, ownRate)
+// mayDefer reports whether the cluster may be left out. A session that needs a quorum is deferred only just after another has been committed.
+func (c *sessionCommits) mayDefer(now time.Duration, needsQuorum bool) bool {
+	return !needsQuorum || int64(now) < c.quorumUntil.Load()
+}
+
+// admitsNew counts a new session, and reports whether it is within a rate. own is its service's bucket.
+func (c *sessionCommits) admitsNew(now time.Duration, own *bucket, isUpgrade bool) bool {
+	_, ok := c.fresh.takeWithin(now, newRate, newBurst)
+	if !ok {
+		_, ok = own.take(now, ownRate)
 	}
-	return !isWithinRate && (!needsQuorum || int64(now) < c.quorumUntil.Load())
+	if !ok && isUpgrade {
+		_, ok = c.upgrades.take(now, upgradeRate)
+	}
+	return ok
 }
 
 // agreed notes that the cluster has assigned a session.
 func (c *sessionCommits) agreed(now time.Duration) { c.quorumUntil.Store(int64(now + quorumFresh)) }
 
-func (s *sessionState) mustDefer(isProven bool) bool {
-	k := s.k
-	return k.p.commits.mustDefer(k.now(), &k.t.newSessions, isProven, k.t.spec.Stickiness.RefuseWithoutQuorum)
+// defersNew reports whether a new session is to be provisional.
+func (s *sessionState) defersNew() bool {
+	k, now := s.k, s.k.now()
+	isAdmitted := k.p.commits.admitsNew(now, &k.t.newSessions, len(upgradeOf(k.req)) > 0)
+	return !isAdmitted && k.p.commits.mayDefer(now, k.t.spec.Stickiness.RefuseWithoutQuorum)
 }
 
-// committed returns the session's assignment if the node's state is ahead of the cookie. A client
-// that keeps sending an old cookie must not cause a write each time.
-func (s *sessionState) committed() (affinity.Assignment, bool) {
-	row, ok := s.k.p.cfg.Cluster.State().Session(s.k.t.group, s.ticket.Session)
-	if !ok || !row.Lives {
-		return affinity.Assignment{}, false
+// recall returns the assignment that the node's state has for a cookie, and whether to use it: if it is ahead of the
+// cookie, or too many ask the cluster. A client that keeps sending an old cookie must not cause a write each time.
+// Without an assignment, a provisional session beyond the rate is deferred again.
+func (s *sessionState) recall() (affinity.Assignment, bool) {
+	k, now := s.k, s.k.now()
+	row, ok := k.p.cfg.Cluster.State().Session(k.t.group, s.ticket.Session)
+	a, lives := row.Assignment(), ok && row.Lives
+	isAhead := a.Epoch > s.ticket.Epoch || (a.Epoch == s.ticket.Epoch && s.ticket.Provisional)
+
+	if !lives || !isAhead {
+		_, isAdmitted := k.p.commits.returns.take(now, returnRate)
+		if isAdmitted {
+			return a, false
+		}
+	}
+	if lives {
+		k.p.cfg.Sessions.Touch(k.t.group, s.ticket.Session)
+		return a, true
 	}
 
-	a := row.Assignment()
-	isAhead := a.Epoch > s.ticket.Epoch || (a.Epoch == s.ticket.Epoch && s.ticket.Provisional)
-	if isAhead {
-		s.k.p.cfg.Sessions.Touch(s.k.t.group, s.ticket.Session)
-	}
-	return a, isAhead
+	s.deferred = s.deferred || (s.ticket.Provisional && k.p.commits.mayDefer(now, k.t.spec.Stickiness.RefuseWithoutQuorum))
+	return a, false
 }

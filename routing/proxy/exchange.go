@@ -33,6 +33,8 @@ type exchange struct {
 	err      error
 	finished bool // see [requestCount]
 	isStream bool // it counts in the streams of its instance
+
+	hasSocketCharge bool // see chargeProgress
 }
 
 // run sends the request until there is an answer, forwards it, and reports
@@ -147,6 +149,7 @@ func (x *exchange) exchangeHeads(c *upConn) (outcome, error) {
 
 	c.readIn(now, wait)
 	if !isBodyKept(x.req) {
+		x.chargeUpload(c)
 		c.moves(x.stall())
 		x.upload = startUpload(x.bodySource(), c, x.req, x.stall(), int64(x.t.spec.Limits.MaxBodyMiB)<<20)
 	}

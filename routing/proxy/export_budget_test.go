@@ -30,21 +30,21 @@ func (p *Proxy) AgeConnections(by time.Duration) {
 
 // UseUpCommits makes all new sessions exceed the rate at which they are committed.
 func (p *Proxy) UseUpCommits() {
-	p.commits.unproven.full.Store(int64(24 * time.Hour))
+	p.commits.fresh.full.Store(int64(24 * time.Hour))
 	for _, t := range p.plans.targets() {
 		t.newSessions.full.Store(int64(24 * time.Hour))
 	}
 }
 
 // RefillCommits allows another burst of new sessions.
-func (p *Proxy) RefillCommits() { p.commits.unproven.full.Store(0) }
+func (p *Proxy) RefillCommits() { p.commits.fresh.full.Store(0) }
 
 // CommitsAmong returns how many of the new sessions that arrive at some times are committed at once.
 func CommitsAmong(arrivals []time.Duration, needsQuorum, hasQuorum bool) (n int) {
 	var c sessionCommits
 	var own bucket
 	for _, now := range arrivals {
-		if c.mustDefer(now, &own, false, needsQuorum) {
+		if !c.admitsNew(now, &own, false) && c.mayDefer(now, needsQuorum) {
 			continue
 		}
 		n++

@@ -126,7 +126,8 @@ func (c *conn) replyBody(x *exchange, uc *upConn, framing bodyFraming, closing b
 	uc.readIn(now, stall)
 	n, err := uc.reader.CopyBody(c.Conn, resp.Body, resp.Length, http1.CopyOptions{
 		Head: out, Rechunk: framing == framingChunked, Trailer: keepResponseTrailer, NoSplice: !c.maySplice(resp.Length),
-		Progress: func(int64) error {
+		Progress: func(copied int64) error {
+			x.chargeProgress(uc, copied)
 			now := c.now()
 			uc.readIn(now, stall)
 			c.writeIn(now, stall)

@@ -227,7 +227,8 @@ func (s *h2stream) reply(x *exchange, c *upConn, _ bool) (bool, error) {
 	}
 
 	options := http1.CopyOptions{
-		Progress: func(int64) error {
+		Progress: func(copied int64) error {
+			x.chargeProgress(c, copied)
 			move()
 			return asClientGone(s.ctl.Flush())
 		},

@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/pacelinehq/paceline/routing/internal/budget"
 )
 
 // h2server lets net/http speak HTTP/2 with clients. It gets connections without their TLS. Each
@@ -56,6 +58,9 @@ func (s *h2server) serve(c *conn, early []byte) {
 	h.streams = openStreams{claim: &c.claim, handlers: &h.handlers, in: frameScanner{skip: prefaceSize}, ids: map[uint32]struct{}{}}
 	c.lastUsed.Store(int64(c.now()))
 	c.h2.Store(h)
+	if c.trusted {
+		c.claim.Assign(budget.Owner{IsShared: true})
+	}
 	c.claim.Set(c.ownCost().Plus(memory(h2Bytes)))
 
 	_ = c.SetDeadline(time.Time{}) // net/http sets its own

@@ -30,12 +30,31 @@ func (g *handshakeGate) Read(b []byte) (int, error) {
 		g.c.claim.Charge(memory(tlsBytes))
 	}
 
-	g.c.p.handshakeTurns <- struct{}{}
-	g.hasTurn = true
-	if g.c.claim.IsShed() {
+	g.hasTurn = g.awaitTurn()
+	if !g.hasTurn {
 		return 0, net.ErrClosed
 	}
 	return n, nil
+}
+
+// awaitTurn reports false if the connection is shed first.
+func (g *handshakeGate) awaitTurn() bool {
+	turns := g.c.p.handshakeTurns
+	select {
+	case turns <- struct{}{}:
+		return true
+	default:
+	}
+
+	shed := make(chan struct{})
+	g.c.claim.Watch(closerFunc(func() { close(shed) }))
+	defer g.c.claim.Watch(nil)
+	select {
+	case turns <- struct{}{}:
+		return true
+	case <-shed:
+		return false
+	}
 }
 
 // Write implements [net.Conn].

@@ -187,11 +187,9 @@ func (s *sessionState) assign() *upstream {
 		_, _ = rand.Read(s.ticket.Session[:]) // never fails: it ends the process instead
 		s.known = true
 		s.proposed = s.k.t.enrollSession(&s.ticket.Session)
-		s.deferred = s.mustDefer(len(upgradeOf(s.k.req)) > 0)
-	} else if a, ok := s.committed(); ok {
+		s.deferred = s.defersNew()
+	} else if a, ok := s.recall(); ok {
 		return s.adopt(a)
-	} else if s.ticket.Provisional && !s.deferred {
-		s.deferred = s.mustDefer(true)
 	}
 	if s.deferred {
 		return s.placeLocally(s.ttl())

@@ -12,7 +12,7 @@ const (
 	tunedSocketBytes = 10 << 20
 	// unsentBytes bounds what waits for a client's window. Unlike the size of a buffer, it does not slow a distant client down.
 	unsentBytes = 128 << 10
-	// receivedBytes bounds what has come from an instance. The kernel doubles it.
+	// receivedBytes bounds what has arrived at a socket. The kernel doubles it.
 	receivedBytes      = 192 << 10
 	boundedSocketBytes = unsentBytes + 2*receivedBytes
 )
@@ -23,7 +23,7 @@ func (x *exchange) chargeTransfer(c *upConn) {
 
 	length := c.resp.Length
 	switch {
-	case c.resp.Body != http1.BodyLength: // mostly short or quiet, and so not charged
+	case c.resp.Body != http1.BodyLength: // mostly short or quiet; see chargeProgress
 		x.boundSockets(c)
 	case length <= boundedSocketBytes:
 		x.claim.Charge(memory(length))
@@ -33,11 +33,44 @@ func (x *exchange) chargeTransfer(c *upConn) {
 	}
 }
 
+// chargeProgress charges the kernel's buffers for a body of unknown length, once it is long enough to fill them.
+// A call of gRPC is left out, as an event stream is: it is mostly quiet.
+func (x *exchange) chargeProgress(c *upConn, copied int64) {
+	if copied > transferBytes && !x.hasSocketCharge && c.resp.Body != http1.BodyLength && !c.hasGRPCResponse() {
+		x.hasSocketCharge = true
+		x.claim.Charge(memory(boundedSocketBytes))
+	}
+}
+
+// chargeUpload is chargeTransfer for a request's body. The windows of HTTP/2 bound what its clients have sent.
+func (x *exchange) chargeUpload(c *upConn) {
+	instance, isSocket := c.Conn.(*net.TCPConn)
+	length := int64(tunedSocketBytes)
+	if x.req.Body == http1.BodyLength {
+		length = min(length, x.req.Length)
+	}
+	if !isSocket || length <= transferBytes || x.claim.TakeSpare(memory(length)) {
+		return
+	}
+
+	limitUnsent(instance)
+	if from, ok := x.to.(*conn); ok && !x.isBuffered {
+		limitReceived(from.nc)
+	}
+	x.claim.Charge(memory(min(length, boundedSocketBytes)))
+}
+
+func limitReceived(c net.Conn) {
+	if tcp, ok := c.(*net.TCPConn); ok {
+		_ = tcp.SetReadBuffer(receivedBytes)
+	}
+}
+
 // boundSockets bounds what the kernel holds on the way from an instance to the client, once for each connection.
 func (c *party) boundSockets(uc *upConn) {
-	if tcp, ok := uc.Conn.(*net.TCPConn); ok && !uc.isBounded {
+	if !uc.isBounded {
 		uc.isBounded = true
-		_ = tcp.SetReadBuffer(receivedBytes)
+		limitReceived(uc.Conn)
 	}
 	if tcp := c.unbounded.Swap(nil); tcp != nil {
 		limitUnsent(tcp)

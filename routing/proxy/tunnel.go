@@ -2,7 +2,7 @@ package proxy
 
 import (
 	"errors"
-	"io"
+	"net"
 	"os"
 	"slices"
 	"sync"
@@ -61,6 +61,9 @@ type direction struct {
 func (c *conn) relay(uc *upConn, idle time.Duration) int64 {
 	if c.at.kind != kindInternal {
 		c.boundSockets(uc)
+		if instance, ok := uc.Conn.(*net.TCPConn); ok {
+			limitUnsent(instance)
+		}
 	}
 
 	t := &tunnel{claim: &c.claim, idle: idle, warm: min(idle, c.p.timing.warm)}
@@ -78,17 +81,16 @@ func (c *conn) relay(uc *upConn, idle time.Duration) int64 {
 // closeWriter is a connection that can end one direction alone.
 type closeWriter interface{ CloseWrite() error }
 
-// chargedWriter charges the buffers of a tunnel during each write, which lasts for as long as the peer does not read.
-type chargedWriter struct {
-	to    io.Writer
-	claim *budget.Claim
-}
+// Write implements [io.Writer]. It charges the buffers, ours and the kernel's, during each write: that
+// lasts for as long as the peer does not read.
+func (d *direction) Write(b []byte) (int, error) {
+	cost := memory(transferBytes + min(d.copied, boundedSocketBytes))
+	d.claim.Charge(cost)
+	defer d.claim.Give(cost)
 
-// Write implements [io.Writer].
-func (w chargedWriter) Write(b []byte) (int, error) {
-	w.claim.Charge(memory(transferBytes))
-	defer w.claim.Give(memory(transferBytes))
-	return w.to.Write(b)
+	n, err := d.to.Conn.Write(b)
+	d.copied += int64(n)
+	return n, err
 }
 
 // copy passes bytes on until they pause or end. No buffer is held while nothing moves.
@@ -101,7 +103,7 @@ func (d *direction) copy() {
 	arm(d.from.clk.now())
 
 	r := http1.NewReader(d.from.Conn, http1.Limits{})
-	n, err := r.CopyBody(chargedWriter{d.to.Conn, d.claim}, http1.BodyUntilClose, 0, http1.CopyOptions{
+	_, err := r.CopyBody(d, http1.BodyUntilClose, 0, http1.CopyOptions{
 		Progress: func(int64) error {
 			now := d.from.clk.now()
 			d.moved.Store(int64(now))
@@ -110,7 +112,6 @@ func (d *direction) copy() {
 		},
 	})
 	r.Release()
-	d.copied += n
 
 	if _, isRead := errors.AsType[*http1.ReadError](err); isRead && isTimeout(err) {
 		go d.await()

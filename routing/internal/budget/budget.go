@@ -35,6 +35,8 @@ type Owner struct {
 	Client netip.Addr
 	// IsLink marks traffic between instances, which has a reserve and is never cut off. It is the same for all owners of a claim.
 	IsLink bool
+	// IsShared marks a connection that carries the streams of many owners. It counts for none, and is closed only when idle.
+	IsShared bool
 }
 
 // Budget is what the traffic of one node may take. It is safe for concurrent use.

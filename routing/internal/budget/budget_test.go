@@ -119,6 +119,16 @@ func TestOrderWithinAService(t *testing.T) {
 	}
 }
 
+func TestSharedConnectionIsNotCutOff(t *testing.T) {
+	w := newWorld()
+	shared := w.open(budget.Owner{IsShared: true}, budget.Cost{Files: 40})
+	streams := w.offer(30, visitors("a", 0, 500))
+	w.offer(20, links)
+	if shared.IsShed() || left(streams) != 20 {
+		t.Errorf("it is shed: %v; %d of its streams are left", shared.IsShed(), left(streams))
+	}
+}
+
 func TestScarceResourceDecides(t *testing.T) {
 	w := newWorld()
 	sockets := w.open(visitors("a", 1, 1)(0), budget.Cost{Files: 60, Bytes: 2000})

@@ -114,6 +114,9 @@ func (c *census) rank(entries []*entry) {
 		return e.clientLevel
 	})
 	for _, e := range entries {
+		if e.owner.IsShared {
+			continue
+		}
 		service := e.owner.Service
 		c.services[service] += e.share
 		c.topClient[service] = max(c.topClient[service], e.clientLevel)
@@ -138,7 +141,7 @@ func (c *census) queue(entries []*entry, now time.Duration, areLinksWithinReserv
 		}
 
 		switch {
-		case e.owner.IsLink:
+		case e.owner.IsLink || e.owner.IsShared:
 		case e.owner.Service == "" && e.serviceLevel+e.share > unroutedShare: // one more would exceed it
 			unrouted = append(unrouted, e)
 		default:
