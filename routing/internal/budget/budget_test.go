@@ -119,6 +119,17 @@ func TestOrderWithinAService(t *testing.T) {
 	}
 }
 
+// A crowd that reconnects must not push a visitor out of its handshake.
+func TestNewAddressOutlastsReconnections(t *testing.T) {
+	w := newWorld()
+	w.offer(threshold, visitors("a", 0, threshold))
+	visitor := w.offer(1, visitors("", 500, 1))
+	w.offer(200, visitors("", 0, threshold))
+	if left(visitor) != 1 {
+		t.Error("the visitor was cut off")
+	}
+}
+
 func TestSharedConnectionIsNotCutOff(t *testing.T) {
 	w := newWorld()
 	shared := w.open(budget.Owner{IsShared: true}, budget.Cost{Files: 40})

@@ -92,11 +92,12 @@ func (c *Claim) describe(limit Cost, isMemory bool) *entry {
 }
 
 // rank sorts claims so that shedding from the end always takes from the service or the client that has the most left. A service
-// loses its idle connections, and then the newest work of its largest client. Connections without a service go oldest first.
+// loses its idle connections, and then the newest work of its largest client. Connections without a service
+// go oldest first, and those of addresses that hold other work before those of newcomers.
 func (c *census) rank(entries []*entry) {
 	sortBy(entries, func(e *entry) float64 {
 		if e.owner.Service == "" {
-			return -float64(e.since)
+			return float64(math.MaxInt64 - max(e.since, 0))
 		}
 		return float64(e.since)
 	})
