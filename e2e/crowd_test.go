@@ -110,6 +110,23 @@ func TestCrowdsBeyondMemory(t *testing.T) {
 	}
 }
 
+// TestCrowdAtTheAPI opens more connections to the API than the node may have open files. Links and sites go on.
+func TestCrowdAtTheAPI(t *testing.T) {
+	full(t)
+	n := crowdedLeader(t, crowdFiles)
+	for range crowdFiles + 100 {
+		conn, err := net.Dial("tcp", n.api())
+		must(t, err)
+		t.Cleanup(func() { _ = conn.Close() })
+		_, err = io.WriteString(conn, "GET /healthz HTTP/1.1\r\nHost: node\r\n\r\n")
+		must(t, err)
+	}
+
+	for k := range minVisits {
+		must(t, errors.Join(n.visitOtherSite(t.Context(), k), n.useNewLink(t.Context(), k)))
+	}
+}
+
 // crowdedLeader starts three nodes with a limit of open files, two sites and a database, and returns the leader.
 func crowdedLeader(t *testing.T, files int) *node {
 	needs(t, "prlimit", python)

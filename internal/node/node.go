@@ -354,7 +354,8 @@ func (n *Node) newAPI() (err error) {
 		authority = n.certs.Authority
 	}
 	cfg := httpapi.Config{
-		Node: n.cfg.Name, Version: n.cfg.Version, Cluster: portGuard{n.cluster, n.remote.ports}, Status: n.status, Explain: n.explain, Evidence: n.evidence,
+		Connections: apiConnections(),
+		Node:        n.cfg.Name, Version: n.cfg.Version, Cluster: portGuard{n.cluster, n.remote.ports}, Status: n.status, Explain: n.explain, Evidence: n.evidence,
 		Output: n.remote.output.Of, Actual: n.actual, InstanceUsage: n.remote.usage.Of,
 		Ready: n.ready, Metrics: n, Logs: n.remote.logs, Traffic: n.remote.traffic, Heartbeats: n.remote.heartbeats, Sessions: n.sessions,
 		Keys: n.Keys(), Jobs: n.Jobs(), Inviter: credentials.Inviter{Cluster: n.cluster, Config: &n.cfg}, Secrets: n.cluster, Registerer: n.reg, Gatherer: n.reg,

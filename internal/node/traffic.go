@@ -5,9 +5,11 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/cert/certstore"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/memlimit"
+	"github.com/pacelinehq/paceline/internal/sys/openfiles"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/routing/session"
 )
@@ -66,6 +68,12 @@ func (n *Node) newProxy() error {
 	n.row.HTTP = n.listensAt(&n.cfg.HTTPAddr, n.proxy.HTTPAddr())
 	n.row.HTTPS = n.listensAt(&n.cfg.HTTPSAddr, n.proxy.HTTPSAddr())
 	return nil
+}
+
+// apiConnections keeps the API within half of the descriptors that traffic leaves, so that Raft and checks have the rest.
+func apiConnections() int {
+	_, reserve := openfiles.Divide(openfiles.Limit())
+	return int(min(reserve/2, httpapi.DefaultConnections))
 }
 
 func unlessOff(addr string) string {

@@ -6,15 +6,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/sys/openfiles"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
 )
 
 // capacityOf divides a limit of open files, and returns the budget's limit and how many idle connections to instances are kept.
 func capacityOf(openFiles uint64, memoryBytes int64) (limit budget.Cost, idle int64) {
-	files := int64(min(openFiles, maxDescriptors))
-	reserve := max(min(files/4, reservedDescriptors), files/8)
-	idle = (files - reserve) / 8
-	return budget.Cost{Files: files - reserve - idle, Bytes: cmp.Or(memoryBytes, defaultMemory)}, idle
+	files, _ := openfiles.Divide(openFiles)
+	idle = files / 8
+	return budget.Cost{Files: files - idle, Bytes: cmp.Or(memoryBytes, defaultMemory)}, idle
 }
 
 // idleCount bounds the idle connections to all instances. One that is in use is part of its request's cost.

@@ -180,7 +180,8 @@ func (x *exchange) copyCompressed(from *upConn, send func(data []byte, isLast bo
 		})
 		return n, err
 	}
-	progress := func(int64) (err error) {
+	progress := func(copied int64) (err error) {
+		x.chargeProgress(from, copied)
 		if isStreamed { // the client may need this piece before the instance sends the next
 			err = turns.run(z.Flush)
 		}

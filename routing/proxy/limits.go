@@ -53,11 +53,6 @@ const (
 	// it while it has no leader.
 	maxWakings     = 64
 	proposeTimeout = 5 * time.Second
-	// maxDescriptors is what an unlimited number of open files counts as.
-	maxDescriptors = 1 << 30
-	// reservedDescriptors are kept from traffic, so that Raft, the API, checks and
-	// the instances' logs go on under any crowd; see capacityOf.
-	reservedDescriptors = 4096
 	// defaultMemory stands in for [Config].MemoryBytes.
 	defaultMemory = 4 << 30
 	// acceptPause is the pause after a failed accept, so that a machine out of

@@ -18,6 +18,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/node/oldproxy"
+	"github.com/pacelinehq/paceline/internal/sys/openfiles"
 	"github.com/pacelinehq/paceline/routing"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
 )
@@ -189,7 +190,7 @@ func New(cfg Config) (*Proxy, error) {
 		return nil, err
 	}
 
-	limit, idle := capacityOf(openFileLimit(), cfg.MemoryBytes)
+	limit, idle := capacityOf(openfiles.Limit(), cfg.MemoryBytes)
 	p.budget, e.idle.most = budget.New(limit, e.clock.now), idle
 	p.spools = newSpoolSpace(cfg.Buffers)
 	p.plans = &planner{env: e, ports: p.ports, dialled: &p.dialled, outdated: make(chan struct{}, 1), services: map[string]*service{}}
