@@ -71,6 +71,7 @@ func unprivilegedDockerFleet(t *testing.T, count int, flags ...string) *fleet {
 		for _, n := range f.nodes {
 			owner, _ := os.ReadFile(filepath.Join(n.dir, "containers", ".owner"))
 			outputOf(t, "sh", "-c", `docker ps -aq -f label=paceline.owner=$0 | xargs -r docker rm -fv; true`, string(owner))
+			outputOf(t, "sh", "-c", `rm -rf /dev/shm/paceline-helper-$(printf %s "$0" | sha256sum | cut -c-16).*`, filepath.Join(n.dir, "volumes"))
 		}
 		outputOf(t, "sh", "-c", `docker images -q -f label=$0 | xargs -r docker rmi -f; true`, filepath.Base(f.dir))
 		outputOf(t, "sh", "-c", `docker rmi paceline-node:$(sha256sum <$0 | cut -d' ' -f1); true`, binary) // another test may still use it

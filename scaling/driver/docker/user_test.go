@@ -107,6 +107,10 @@ func TestAContainerGetsItsSettings(t *testing.T) {
 			t.Errorf("%q is not in:\n%s", want, seen)
 		}
 	}
+
+	_, err = n.Stop(t.Context(), "set", driver.StopSpec{Term: 1, Signal: "KILL", Timeout: time.Minute})
+	must(t, err)
+	_ = n.Remove(t.Context(), "set") // or its image would stay
 }
 
 func TestFurtherPortsAreNotPublishedOnAPublicAddress(t *testing.T) {
