@@ -76,7 +76,7 @@ func (r resource[T]) writer(verb, short, example string) *cobra.Command {
 	}
 	cmd = r.app.verb(verb+args, short, example, checked(cobra.RangeArgs(before, before+1)),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			if verb == "update" && file == "" && !f.given(cmd) && scaleOn(cmd) == nil && !allowsVolumeChanges(cmd) {
+			if verb == "update" && file == "" && !f.given(cmd) && scaleOn(cmd) == nil && !allowsVolumeChanges(cmd) && !removesVariables(cmd) {
 				return &usageError{text: "no changes specified", hint: "see: " + cmd.CommandPath() + " --help"}
 			}
 			d, from, err := r.app.readDocument(file, r.kind)

@@ -65,7 +65,7 @@ func TestEveryCommandFieldIsChecked(t *testing.T) {
 		for _, f := range reflect.VisibleFields(of) {
 			name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 			switch {
-			case name == "" || name == "status":
+			case name == "" || name == "status" || f.Type.Kind() == reflect.Bool:
 			case strings.HasSuffix(f.Name, "Command") || name == "entrypoint" || name == "dump" || name == "restore":
 				found = append(found, prefix+name)
 			default:

@@ -22,9 +22,14 @@ func variableFields(cmd *cobra.Command, f *fields) {
 	f.tie(cmd, "expand", "expand", func(c *cobra.Command) (any, error) { return c.Flags().GetStringArray("expand") })
 }
 
+// removesVariables reports whether a flag is given that only [app.keepVariables] can turn into a change.
+func removesVariables(cmd *cobra.Command) bool {
+	return cmd.Flags().Changed("unset-env") || cmd.Flags().Changed("no-expand")
+}
+
 // dependsOnVariables reports whether a patch can only be completed, or commented on, with the template's variables.
 func dependsOnVariables(cmd *cobra.Command, patch document) bool {
-	return slices.ContainsFunc([]string{"env-file", "unset-env", "expand", "no-expand"}, cmd.Flags().Changed) || hasDollarSign(patch)
+	return removesVariables(cmd) || cmd.Flags().Changed("env-file") || cmd.Flags().Changed("expand") || hasDollarSign(patch)
 }
 
 func hasDollarSign(patch document) bool {

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"iter"
 	"net"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -18,8 +20,9 @@ import (
 )
 
 const (
-	requestTimeout = 10 * time.Second
-	maxRequest     = 256
+	requestTimeout   = 10 * time.Second
+	socketCheckEvery = 10 * time.Second
+	maxRequest       = 256
 	// sharedDials bounds the connections that the node is making for all relays, beyond the ownDials of each group. So groups
 	// on a silent machine do not hold up the others.
 	sharedDials = 128
@@ -56,7 +59,7 @@ func NewServer(dir string, directory Directory) *Server {
 // Dir returns the directory that relays need at [MountPath].
 func (s *Server) Dir() string { return s.dir }
 
-// Serve answers relays until ctx ends. It leaves the socket's file behind, which may be the next process's by then.
+// Serve answers relays until ctx ends or the socket's file is gone. It leaves that behind: it may be the next process's by then.
 func (s *Server) Serve(ctx context.Context) error {
 	if err := errors.Join(os.MkdirAll(s.dir, 0o700), os.Chmod(s.dir, 0o755)); err != nil {
 		return err
@@ -66,15 +69,30 @@ func (s *Server) Serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
 
 	var requests sync.WaitGroup
 	defer requests.Wait()
+
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	requests.Go(func() {
+		s.awaitLossOfSocket(ctx)
+		_ = l.Close()
+	})
 
 	acceptAll(ctx, l, func(conn net.Conn) {
 		requests.Go(func() { s.answer(ctx, conn.(*net.UnixConn)) })
 	})
 	return nil
+}
+
+// awaitLossOfSocket also returns when ctx ends.
+func (s *Server) awaitLossOfSocket(ctx context.Context) {
+	for async.Sleep(ctx, socketCheckEvery) {
+		if _, err := os.Lstat(filepath.Join(s.dir, socketName)); errors.Is(err, fs.ErrNotExist) {
+			return
+		}
+	}
 }
 
 // acceptAll returns once a listener is closed. It outlasts a lack of descriptors.
