@@ -135,9 +135,10 @@ func (w *World) runRepair(ctx context.Context) {
 	}
 
 	mayLackQuorum := !isNodeSound && link.failure != Works && m != link.from && m != link.to
-	// Over both delays, Raft's handshakes time out, so the node may hear of no leader to report to. Either end may come to lead.
-	isTooSlowForRaft := fault.Agent == Slow && fault.Link == Slow && (m == link.from || m == link.to)
-	if !mayLackQuorum && !isTooSlowForRaft {
+	// A slow node behind a bad link stays a member, but may get no entries, and so hear of no leader to report to.
+	isLinkBad := fault.Link == Slow || fault.Link == Frozen
+	cannotReport := fault.Agent == Slow && isLinkBad && (m == link.from || m == link.to)
+	if !mayLackQuorum && !cannotReport {
 		w.checkRepairHappens(victim)
 	}
 }
