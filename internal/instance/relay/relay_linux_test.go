@@ -131,6 +131,19 @@ func (s *scene) keep(conn net.Conn, err error) *net.TCPConn {
 func (s *scene) dial() *net.TCPConn   { return s.keep(net.Dial("tcp", s.address)) }
 func (s *scene) accept() *net.TCPConn { return s.keep(s.instance.Accept()) }
 
+// connect returns both ends of a connection that the relay has got from the node. That the instance has accepted does
+// not show it: a node that stops then drops the connection, and the relay asks the next one.
+func (s *scene) connect() (client, server *net.TCPConn) {
+	s.t.Helper()
+
+	client, server = s.dial(), s.accept()
+	_, err := io.WriteString(client, "?")
+	must(s.t, err)
+	_, err = server.Read(make([]byte, 1))
+	must(s.t, err)
+	return client, server
+}
+
 // sendAll ends one direction with a text, and checks that the other side reads it whole.
 func (s *scene) sendAll(from, to *net.TCPConn, text string) {
 	s.t.Helper()
@@ -149,7 +162,7 @@ func (s *scene) sendAll(from, to *net.TCPConn, text string) {
 
 func TestConnectionsOutliveTheNode(t *testing.T) {
 	s := newScene(t)
-	client, server := s.dial(), s.accept()
+	client, server := s.connect()
 	s.stopNode()
 
 	s.sendAll(client, server, strings.Repeat("request ", 1<<17))
@@ -162,11 +175,8 @@ func TestConnectionsOutliveTheNode(t *testing.T) {
 
 func TestBrokenConnectionIsNoEnd(t *testing.T) {
 	s := newScene(t)
-	client, server := s.dial(), s.accept()
-	_, err := io.WriteString(client, "?")
-	must(t, err)
-	_, err = server.Read(make([]byte, 1))
-	must(t, errors.Join(err, server.SetLinger(0), server.Close()))
+	client, server := s.connect()
+	must(t, errors.Join(server.SetLinger(0), server.Close()))
 
 	if _, err := io.ReadAll(client); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("the client reads %v", err)
