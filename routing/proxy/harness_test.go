@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
@@ -316,13 +317,10 @@ func (f *fleet) listenAt(addr string, do func(*rawConn)) *raw {
 	return o
 }
 
-// refusing is an address that refuses connections.
+// refusing is an address that refuses connections. No other socket gets it while the test runs.
 func refusing(t testing.TB) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	defer l.Close()
-	return l.Addr().String()
+	return harness.FreeAddr(t)
 }
 
 // client is a connection to a proxy.
