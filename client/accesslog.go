@@ -16,8 +16,8 @@ type AccessRecord struct {
 	Client string `json:"client"`
 	// User is the user whom basic authentication has admitted.
 	User   string `json:"user,omitempty"`
-	Method string `json:"method"`
-	Host   string `json:"host"`
+	Method string `json:"method"` // Method is the HTTP method.
+	Host   string `json:"host"`   // Host is the host that the request named.
 	// Path is the path as the client sent it, cut to 1024 bytes.
 	Path string `json:"path"`
 	// Status is that of the response; 0 if the client left before it began.

@@ -64,7 +64,7 @@ func TestUnknownFieldsNameTheRightOnes(t *testing.T) {
 		{"group", `{"availabilityZones":[]}`, "zones"},
 		{"group", `{"max":3}`, "maxSize"},
 		{"template", `{"cpu":1}`, "resources.cpu"},
-		{"template", `{"port":80}`, "healthCheck.port or networking.port"},
+		{"template", `{"port":80}`, "healthCheck.port or networking.port or container.ports"},
 		{"template", `{"env":{}}`, "environment"},
 		{"keyspace", `{"group":"web"}`, "owners"},
 		{"keyspace", `{"replicationFactor":3}`, "replicas"},

@@ -39,11 +39,24 @@ var resourceSamples = withOtherKinds([]resourceSample{
 		"service":{"hosts":["shop.example.com"],"https":{"secret":"pem","allowHttp":true,"hsts":"1h"},"errorPage":"<p>Sorry","bufferRequests":true},
 		"update":{"maxSurge":2,"maxUnavailable":1,"bake":"5s","deadline":"9m","autoRollback":false,"canary":[5],"canaryTime":"1m","blueGreen":true,"keep":"1m","watch":"0s"},
 		"scaling":{"grow":{"window":"1m","cooldown":"1m","rate":1,"ratePercent":5,"tolerance":5},"shrink":{"rate":1},"maxHourlyCost":9}}`},
+	{fsm.Template{}, "templates/blog-app", "template blog-app", `{"driver":"docker","image":"a.test/blog@` + sampleDigest + `","networking":{"containerPort":80},
+		"environment":{"KEYS":"${PACELINE_SECRETS}/key"},"expand":["KEYS"],"secrets":{"key":{"secret":"key","as":"file","path":"/etc/key"}},
+		"container":{"imageDefaults":true,"user":"33","hostname":"blog","sharedMemoryMiB":128,"init":false,"entrypoint":["start"],"workingDir":"/srv",
+			"readOnly":true,"noPortVariable":true,"ports":[22],"tmpfs":[{"path":"/tmp","sizeMiB":8,"mode":"1777","exec":true},{"path":"/cache","sizeMiB":9}]},
+		"files":[{"path":"/etc/blog.conf","artifact":"` + sampleDigest + `","file":"run"},{"path":"/theme","artifact":"` + sampleDigest + `"}],
+		"volumes":[{"name":"media","path":"/media","shared":true,"overlap":true,"mayBeEmpty":true,"seed":"` + sampleDigest + `"},{"name":"logs","path":"/logs","overlap":true,"noCopy":true}]}`},
+	{fsm.Group{}, "groups/blog-app", "group blog-app", `{"template":"blog-app","minSize":0,"maxSize":1,"project":"blog","aliases":["www"],"startAfter":[{"group":"db","until":"started"}],
+		"service":{"listeners":[{},{"port":2222,"protocol":"tcp","targetPort":22}],"hosts":["blog.example.com"],"canonicalHost":"blog.example.com",
+			"pathPrefix":"/blog","stripPathPrefix":true,"assetPaths":["/blog/assets"],"responseHeaders":{"X-Frame-Options":"DENY"},"compress":true,
+			"allowFrom":["203.0.113.0/24"],"basicAuthSecret":"users","accessLog":false}}`},
+	{fsm.Template{}, "templates/index", "template index", `{"driver":"docker","image":"a.test/index@` + sampleDigest + `",
+		"runFirst":{"ownCommand":true,"resources":{"cpu":1}},"volumes":[{"name":"media","path":"/media","owner":"blog-app","readOnly":true}]}`},
+	{fsm.Group{}, "groups/index", "group index", `{"template":"index","minSize":0,"maxSize":0}`},
 	{fsm.Policy{}, "groups/shop/policies/a", "policy shop/a", `{"metric":"jobs","query":"sum(jobs)","mode":"shadow","fallback":{"size":2,"after":"5m"},
 		"operator":"greater","threshold":5,"direction":"up","adjustment":1,"steps":[{"threshold":7.5,"adjustment":2},{"threshold":9,"adjustment":3}]}`},
 	{fsm.Policy{}, "groups/shop/policies/b", "policy shop/b", `{"type":"predictive","metric":"twice","formula":"2 * cpu","target":50,"above":3}`},
 	{fsm.Policy{}, "groups/shop/policies/c", "policy shop/c", `{"type":"schedule","schedule":{"cron":"0 8 * * *","timeZone":"UTC","duration":"1h","floor":2,"ceiling":4}}`},
-	{fsm.Cron{}, "groups/web/crons/sweep", "cron web/sweep", `{"at":"0 3 * * *","timeZone":"UTC","command":["@sample"],"timeout":"1m","deadline":"5m","overlap":true,"paused":true}`},
+	{fsm.Cron{}, "groups/web/crons/sweep", "cron web/sweep", `{"at":"0 3 * * *","timeZone":"UTC","command":["@sample"],"resources":{"cpu":1},"timeout":"1m","deadline":"5m","overlap":true,"paused":true}`},
 	{fsm.Keyspace{}, "keyspaces/a", "keyspace a", `{"inMemory":true,"quotaMiB":9,"eviction":"allkeys-random","database":3,"placement":"ring","frozen":true,"shards":16}`},
 	{fsm.Keyspace{}, "keyspaces/b", "keyspace b", `{"replication":"multi","strategy":"range","splits":["5"],"numeric":true}`},
 	{fsm.Keyspace{}, "keyspaces/c", "keyspace c", `{"owners":"web","releaseTimeout":"7s","strategy":"directory","directory":{"x":1},"shards":16}`},
@@ -73,7 +86,7 @@ func newWithSamples(t *testing.T) *api {
 	a := withKey(newAPI(t, func(c *httpapi.Config) { c.Notifiers, c.TokenFile = anyURL{}, tokenFile(t, goodTokens) }))
 	a.cluster.Secure()
 	key, _ := a.cluster.State().NewestKey()
-	for _, name := range []string{"key", "hook", "beat", "bucket", "pem"} {
+	for _, name := range []string{"key", "hook", "beat", "bucket", "pem", "users"} {
 		a.cluster.Must(fsm.PutSecret{Secret: name, Key: key.DataKey, Sealed: []byte("x")})
 	}
 	a.cluster.Must(fsm.PutArtifact{Artifact: fsm.Artifact{Digest: sampleDigest, Programs: map[string]string{"run": ""}}, Sent: true})
