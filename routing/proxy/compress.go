@@ -71,7 +71,8 @@ type coding struct {
 var codings = []*coding{
 	{name: "zstd", idle: sync.Pool{New: func() any {
 		e, _ := zstd.NewWriter(nil, // the options are valid
-			zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(zstdWindow), zstd.WithLowerEncoderMem(true))
+			zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(zstdWindow), zstd.WithLowerEncoderMem(true),
+			zstd.WithAllLitEntropyCompression(true)) // or this level stores text without repeats as it is
 		return &compressor{encoder: e}
 	}}},
 	{name: "gzip", idle: sync.Pool{New: func() any { return &compressor{encoder: gzip.NewWriter(nil)} }}},

@@ -88,6 +88,27 @@ func TestCompression(t *testing.T) {
 	s.ask("HEAD /5000 HTTP/1.1\r\nHost: a.test\r\nAccept-Encoding: gzip\r\n\r\n").want(t, 200, "")
 }
 
+func TestTextWithoutRepeatsIsCompressed(t *testing.T) {
+	var text strings.Builder
+	for k := range 3000 {
+		text.WriteString(strconv.Itoa(k+1) + "\n")
+	}
+	s, _ := newWebsite(t, fsm.Service{Compress: true})
+	s.handler("i1", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/plain")
+		_, _ = io.WriteString(w, text.String())
+	})
+
+	overBothProtocols(t, s.addr, func(t *testing.T, get func(string, ...string) *http.Response) {
+		for _, coding := range []string{"gzip", "zstd"} {
+			body, err := io.ReadAll(get("/", "Accept-Encoding: "+coding).Body)
+			if err != nil || len(body) > text.Len()*2/3 {
+				t.Errorf("%s: %d bytes became %d, %v", coding, text.Len(), len(body), err)
+			}
+		}
+	})
+}
+
 func TestCompressedStreamFlowsAndBreaksOff(t *testing.T) {
 	s, _ := newWebsite(t, fsm.Service{Compress: true})
 	seen := make(chan bool)
