@@ -206,7 +206,7 @@ func (s *installation) failToUpgrade(n *node) {
 		says           string
 	}{
 		{"\x7fELF, cut off", "{}", 1, "exec format error"},
-		{"#!/bin/sh\nexit 2\n", "{}", 1, "it has exited; its output is in the node's log"},
+		{"#!/bin/sh\nexit 2\n", "{}", 1, "it has exited (exit status 2)"},
 		{binary, "colour: red", 1, "colour"},
 		{binary, "cluster-key-file: /etc/hostname", 5, "restart the node instead"},
 		{binary, "token-file: /nowhere", 1, "/nowhere"},

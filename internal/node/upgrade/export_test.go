@@ -1,5 +1,10 @@
 package upgrade
 
+import (
+	"context"
+	"log/slog"
+)
+
 // Protocol has a value of each type that versions exchange.
 type Protocol struct {
 	Request   Request
@@ -16,6 +21,24 @@ type Protocol struct {
 var Words = []string{
 	takeOverFlag, socketFile, pathUpgrade, pathReady, pathReport, pathPropose,
 	kindHello, kindSocket, kindStart, kindReady, kindCommit, kindDone, kindOutput,
+}
+
+// AwaitHello starts a binary as a successor, and returns why it has not said hello.
+func AwaitHello(ctx context.Context, path string) error {
+	next, err := startSuccessor(path)
+	if err != nil {
+		return err
+	}
+	defer next.kill()
+
+	_, err = next.await(ctx, kindHello, startTimeout)
+	return err
+}
+
+// FailToUpgrade has a process without a node try a binary that cannot be executed.
+func FailToUpgrade(ctx context.Context, path string, log *slog.Logger) {
+	p := &Process{path: path, log: log}
+	_, _ = p.Upgrade(ctx, &Call{Request: Request{Unsupervised: true}, ctx: ctx})
 }
 
 // WrittenFile is writtenFile.

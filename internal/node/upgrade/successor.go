@@ -1,15 +1,10 @@
 package upgrade
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"os"
-	"os/exec"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -17,41 +12,14 @@ import (
 )
 
 const (
-	// launcherCommand is the first argument of the launcher.
-	launcherCommand = "launch-successor"
 	// channelFD is the channel's descriptor in the launcher and the successor.
 	channelFD = 3
-	// ownBinary is the running program, also after its file was replaced.
-	ownBinary = "/proc/self/exe"
 	// maxOutput bounds a successor's error message, and maxMessage a packet.
 	maxOutput  = 2 << 10
 	maxMessage = 32 << 10
 	// exitTimeout bounds the wait for a successor that was killed.
 	exitTimeout = 10 * time.Second
 )
-
-// InitLauncher turns this process into the launcher of a successor if it was started as one, and does not return then.
-//
-// systemd notices the exit only of its own children. The launcher starts the successor, prints its pid and exits, so that
-// systemd becomes the parent. It waits for the end of its input first, which keeps the pid from being reused.
-func InitLauncher() {
-	if len(os.Args) < 3 || os.Args[1] != launcherCommand {
-		return
-	}
-
-	files := []*os.File{nil, os.Stderr, os.Stderr, os.NewFile(channelFD, "channel")}
-	files[0], _ = os.Open(os.DevNull) // the start fails without it
-	child, err := os.StartProcess(os.Args[2], os.Args[2:], &os.ProcAttr{Files: files})
-	if err != nil {
-		fmt.Println(err)
-		os.Exit(1)
-	}
-
-	fmt.Println(child.Pid)
-	_ = os.Stdout.Close()
-	_, _ = io.Copy(io.Discard, os.Stdin)
-	os.Exit(0)
-}
 
 // startError is a fault of a successor, as opposed to one of this process.
 type startError string
@@ -63,6 +31,8 @@ func (e startError) Error() string { return string(e) }
 type successor struct {
 	process *os.Process
 	channel channel
+	// launcher is its parent until it has said hello.
+	launcher *launcher
 	// messages has what it sends, but for output. It is closed when the process has ended, or has closed the channel.
 	messages chan message
 	output   strings.Builder // may be read after that
@@ -80,39 +50,15 @@ func startSuccessor(path string) (*successor, error) {
 	if !slices.Contains(args, takeOverFlag) {
 		args = append(slices.Clone(args), takeOverFlag)
 	}
-	process, err := launch(path, args, theirs)
+	process, launcher, err := launch(path, args, theirs)
 	if err != nil {
 		ours.close()
 		return nil, err
 	}
 
-	s := &successor{process: process, channel: ours, messages: make(chan message, 1)}
+	s := &successor{process: process, channel: ours, launcher: launcher, messages: make(chan message, 1)}
 	go s.read()
 	return s, nil
-}
-
-func launch(path string, args []string, channel *os.File) (*os.Process, error) {
-	cmd := &exec.Cmd{Path: ownBinary, Args: slices.Concat([]string{path, launcherCommand, path}, args), Stderr: os.Stderr, ExtraFiles: []*os.File{channel}}
-	input, err := cmd.StdinPipe()
-	if err != nil {
-		return nil, err
-	}
-	output, err := cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	if err := cmd.Start(); err != nil {
-		return nil, err
-	}
-	defer cmd.Wait()    //nolint:errcheck // its output says it all
-	defer input.Close() //nolint:errcheck // nothing is written
-
-	text, _ := io.ReadAll(output) // what is missing is no pid
-	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
-	if err != nil {
-		return nil, startError(cmp.Or(strings.TrimSpace(string(text)), "its launcher has failed"))
-	}
-	return os.FindProcess(pid)
 }
 
 func (s *successor) read() {
@@ -142,6 +88,7 @@ func (s *successor) await(ctx context.Context, kind string, timeout time.Duratio
 			if !isOpen {
 				return m, s.exitError()
 			}
+			s.launcher.dismiss()
 			if m.Kind == kind {
 				return m, nil
 			}
@@ -154,10 +101,15 @@ func (s *successor) await(ctx context.Context, kind string, timeout time.Duratio
 }
 
 func (s *successor) exitError() error {
-	if said := strings.Join(strings.Fields(s.output.String()), " "); said != "" {
-		return startError("it has exited: " + said)
+	text := "it has exited"
+	if status := s.launcher.exitStatus(); status != "" {
+		text += " (" + status + ")"
 	}
-	return startError("it has exited; its output is in the node's log")
+
+	if said := strings.Join(strings.Fields(s.output.String()), " "); said != "" {
+		return startError(text + ": " + said)
+	}
+	return startError(text + "; its output, if any, is in the node's log")
 }
 
 // kill ends the successor, and waits until the kernel has closed its files.
@@ -179,6 +131,7 @@ func (s *successor) kill() {
 }
 
 func (s *successor) release() {
+	s.launcher.dismiss()
 	s.channel.close()
 	_ = s.process.Release()
 }

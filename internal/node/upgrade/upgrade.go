@@ -38,6 +38,9 @@ var returnBackoff = async.Backoff{First: 100 * time.Millisecond, Max: 5 * time.S
 func (p *Process) Upgrade(ctx context.Context, c *Call) (hasEnded bool, err error) {
 	next, version, err := p.prepare(ctx, c)
 	if next == nil {
+		if err != nil {
+			p.log.Warn("not upgraded; the node goes on in this process", "binary", p.path, "err", err)
+		}
 		p.isBusy.Store(false)
 		c.finish(&Result{Node: p.settings.Name, Binary: p.path, Version: p.cfg.Version, PID: os.Getpid()}, err)
 		return false, nil

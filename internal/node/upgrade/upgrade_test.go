@@ -5,6 +5,7 @@ package upgrade_test
 import (
 	"bytes"
 	"encoding/json"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -16,6 +17,11 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/node/upgrade"
 )
+
+func TestMain(m *testing.M) {
+	upgrade.InitLauncher()
+	os.Exit(m.Run())
+}
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -35,6 +41,32 @@ func TestProtocolKeepsItsFields(t *testing.T) {
 	const want = "--take-over upgrade.sock /upgrade /ready /report /propose hello socket start ready commit done output"
 	if got := strings.Join(upgrade.Words, " "); got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestFailedSuccessorIsExplained(t *testing.T) {
+	for binary, want := range map[string]string{
+		"\x7fELF, cut off":           "exec format error",
+		"#!/bin/sh\nexit 1\n":        "it has exited (exit status 1)",
+		"#!/bin/sh\nkill -KILL $$\n": "it has exited (signal: killed)",
+	} {
+		path := filepath.Join(t.TempDir(), "paceline")
+		must(t, os.WriteFile(path, []byte(binary), 0o700))
+
+		if err := upgrade.AwaitHello(t.Context(), path); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q", binary, err, want)
+		}
+	}
+}
+
+func TestFailedUpgradeIsLogged(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "paceline")
+	must(t, os.WriteFile(path, []byte("\x7fELF, cut off"), 0o700))
+
+	var log strings.Builder
+	upgrade.FailToUpgrade(t.Context(), path, slog.New(slog.NewTextHandler(&log, nil)))
+	if got := log.String(); !strings.Contains(got, "level=WARN") || !strings.Contains(got, "exec format error") {
+		t.Errorf("the log is %q", got)
 	}
 }
 
