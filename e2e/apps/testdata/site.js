@@ -1,5 +1,6 @@
 #!/usr/bin/node
 // A site whose page names a script that only its own version has.
+/* eslint-env node */
 'use strict'
 const http = require('http')
 const { WebSocketServer } = require('/usr/share/nodejs/ws')
