@@ -190,7 +190,7 @@ func TestWhatIsMissingIsSaid(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	versions := map[string]string{}
 	checkTools(o, versions)
-	if len(o.proxies) != 0 || len(versions) != 0 || !slices.Equal(o.sections, []string{"rate", "idle", "churn", "kill", "handshake", "certificates"}) {
+	if len(o.proxies) != 0 || len(versions) != 0 || !slices.Equal(o.sections, []string{"rate", "idle", "churn", "kill", "handshake", "websocket", "certificates"}) {
 		t.Errorf("left %v and %v", o.proxies, o.sections)
 	}
 	all := strings.Join(o.notes, "\n")
@@ -297,7 +297,7 @@ func TestSessions(t *testing.T) {
 	defer s.Close()
 	addr := s.Listener.Addr().String()
 	cookies, err := gatherCookies(addr, 6)
-	if err != nil || len(cookies) != 6 || cookies[0] != "session=1" || cookies[2] != "session=0" {
+	if err != nil || len(cookies) != 6 || cookies[0] != "session=1" || cookies[2] != "session=2" { // each is returned once
 		t.Fatalf("%q, %v", cookies, err)
 	}
 	if n, err := strays(addr, cookies); n != 0 || err != nil {
