@@ -79,7 +79,6 @@ func (s *httpsSuite) supplyCertificate() {
 	for want, content := range map[string][]byte{
 		"match":          slices.Concat(certificatePEM(second.cert), first.keyPEM(s.t)),
 		"expired":        bundle(issue(wildcard, time.Now().Add(-time.Hour))),
-		"order":          slices.Concat(certificatePEM(root.cert), certificatePEM(second.cert), second.keyPEM(s.t)),
 		"no private key": certificatePEM(second.cert),
 		wildcard:         bundle(issue("other.example.test", nextYear)),
 	} {
@@ -94,7 +93,7 @@ func (s *httpsSuite) supplyCertificate() {
 	s.awaitCertificates(wildcard)
 	s.awaitServed(host, first.cert.Equal, s.nodes...)
 
-	s.writeFile("own.pem", bundle(second))
+	s.writeFile("own.pem", slices.Concat(certificatePEM(root.cert), certificatePEM(second.cert), second.keyPEM(s.t))) // any order will do
 	s.cli("secret set own-tls <own.pem")
 	s.awaitServed(host, second.cert.Equal, s.nodes...)
 
