@@ -33,9 +33,10 @@ func since(before, now proxy.Count) Flow {
 			f.Latency = append(f.Latency, uint64(k), n-before.Latency[k])
 		}
 	}
-	for cause, n := range now.Failures {
-		if n > before.Failures[cause] {
-			f.Failures = addFailures(f.Failures, proxy.Cause(cause).String(), n-before.Failures[cause])
+	earlier := before.ByCause()
+	for cause, n := range now.ByCause() {
+		if n > earlier[cause] {
+			f.Failures = addFailures(f.Failures, proxy.Cause(cause).String(), n-earlier[cause])
 		}
 	}
 	if now.GRPCErrors > before.GRPCErrors {

@@ -1,6 +1,9 @@
 package proxy
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // LatencyBuckets is how many buckets a [Count] has: two an octave.
 const LatencyBuckets = numBuckets / exportEvery
@@ -15,18 +18,28 @@ type Count struct {
 	Errors uint64
 	// GRPCErrors are the gRPC calls that ended with a server error.
 	GRPCErrors uint64
-	// Failures counts the errors of a service, and what its rate limit refused, by [Cause].
-	Failures [numCauses]uint64
+	// Failures counts the errors of a service, and what its rate limit refused, by [Cause]. Its length is fixed, so
+	// only [Count.ByCause] has all causes.
+	Failures      [firstCauses]uint64
+	laterFailures [numCauses - firstCauses]uint64
 	// Latency counts the answers by the time until their head.
 	Latency [LatencyBuckets]uint64
 }
+
+// firstCauses is how many causes 0.2.0 knew.
+const firstCauses = 10
+
+// ByCause returns the numbers of failures, indexed by [Cause].
+func (c Count) ByCause() []uint64 { return slices.Concat(c.Failures[:], c.laterFailures[:]) }
 
 // Counts calls visit for each service, with an empty instance, and for each of its
 // instances.
 func (p *Proxy) Counts(visit func(group, instance string, c Count)) {
 	for _, t := range p.plans.targets() {
 		c := t.stats.total()
-		c.Failures = failuresByCause(t.service)
+		failures := failuresByCause(t.service)
+		copy(c.Failures[:], failures[:firstCauses])
+		copy(c.laterFailures[:], failures[firstCauses:])
 		visit(t.group, "", c)
 		for _, u := range t.all {
 			visit(t.group, u.id, u.stats.total())
