@@ -127,6 +127,9 @@ func (w *World) runRepair(ctx context.Context) {
 			if isOnlyLinkBroken && link.failure != Returning {
 				return []trouble{{kind: LinkIsBroken}}
 			}
+			if fault.Disk == Frozen && fault.Agent == Works && fault.Link == Works { // only the API refuses writes there
+				return []trouble{{DiskIsStalled, m.name}}
+			}
 			return nil
 		})
 	})
