@@ -18,23 +18,24 @@ func isDisplaced(i *fsm.Instance) bool { return i.DisplacedBy != "" }
 
 // unreplaced returns the instances of a kind that are ending or have ended, and for which the group has launched none since.
 func (v *view) unreplaced(isOfKind func(*fsm.Instance) bool) []*fsm.Instance {
-	counts := func(i *fsm.Instance) bool { return isOfKind(i) && !v.wasControl(i) && !v.isKeptForItsLog(i) }
+	counts := func(i *fsm.Instance) bool { return isOfKind(i) && !v.wasControl(i) }
 	return withoutSuccessor(those(slices.Concat(v.ended, v.ending), counts), v.all)
-}
-
-// isKeptForItsLog reports whether a failure is so old that a scale-in since may have removed the rows of its successors.
-func (v *view) isKeptForItsLog(i *fsm.Instance) bool {
-	return i.State == fsm.Failed && v.fleet.now.Sub(i.Since) > v.Limits.KeepEndedFor && i.Since.Before(v.group.LastScaledAt)
 }
 
 // wasControl reports whether an instance only ran for a watch's comparison.
 func (v *view) wasControl(i *fsm.Instance) bool { return i.ControlOf != 0 && v.outdated(i) }
 
-// withoutSuccessor pairs each ended instance with another that was launched after its end, and returns those
-// that find none, oldest first. An instance that is still ending has none.
-func withoutSuccessor(gone, launched []*fsm.Instance) (left []*fsm.Instance) {
+// withoutSuccessor returns the ended instances that find no successor, oldest first.
+func withoutSuccessor(gone, launched []*fsm.Instance) []*fsm.Instance {
+	_, left := pairSuccessors(gone, launched)
+	return left
+}
+
+// pairSuccessors pairs each ended instance with another that was launched after its end. It returns those successors,
+// and the ended instances that find none. An instance that is still ending has none.
+func pairSuccessors(gone, launched []*fsm.Instance) (successors, left []*fsm.Instance) {
 	if len(gone) == 0 {
-		return nil
+		return nil, nil
 	}
 
 	gone = slices.SortedStableFunc(slices.Values(gone), func(a, b *fsm.Instance) int { return a.Since.Compare(b.Since) })
@@ -50,10 +51,12 @@ func withoutSuccessor(gone, launched []*fsm.Instance) (left []*fsm.Instance) {
 		})
 		if k < 0 {
 			left = append(left, i)
+		} else {
+			successors = append(successors, launched[k])
 		}
 		launched = launched[k+1:]
 	}
-	return left
+	return successors, left
 }
 
 // vacancies are the instances whose capacity is the group's to reuse: its own that have left a node, and those

@@ -283,10 +283,12 @@ func (v *view) forget() {
 	gaps := v.gapEvidence()
 	failed := those(newest, hasFailed)
 	failed = failed[:min(len(failed), v.Limits.KeepEnded)]
+	failed = those(failed, func(i *fsm.Instance) bool { return v.fleet.now.Sub(i.Since) <= v.Limits.KeepFailedFor })
+	successors, _ := pairSuccessors(failed, v.all) // without them, a failure would seem unreplaced
 
 	var gone []*fsm.Instance
 	for k, i := range newest {
-		if slices.Contains(failed, i) && v.fleet.now.Sub(i.Since) <= v.Limits.KeepFailedFor {
+		if slices.Contains(failed, i) || slices.Contains(successors, i) {
 			continue
 		}
 
