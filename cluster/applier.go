@@ -275,7 +275,7 @@ func (a *applier) restore(r io.Reader) error {
 	defer a.mu.Unlock()
 	if a.isCopy.Load() && a.stop.Load() == nil && a.machine.State().Index() > max(index, s.Index()) {
 		a.advance(index)
-		return nil // what has been read from the copy must not be taken back
+		return nil // what has been read from the copy must not be rolled back
 	}
 
 	a.isCopy.Store(false)

@@ -255,7 +255,7 @@ func TestALaterApply(t *testing.T) {
 		{"a clone without .env", withPassword().with(".env", "PW=real"), withPassword(), want{review: "the variable DB_PASSWORD"}},
 		{"a command without .env", web(`command: -a "${A}"`).with(".env", "A=real"), web(`command: -a "${A}"`), want{review: "the command of group"}},
 		{"an ordinary variable", web(`environment: {MODE: a}`), web(`environment: {MODE: b}`), want{}},
-		{"a build is not replaced by a stranger's image", web(`build: .`).with("Dockerfile", ""), web(`build: .`), want{review: "was built"}},
+		{"a build is not replaced by a registry's image of that name", web(`build: .`).with("Dockerfile", ""), web(`build: .`), want{review: "was built"}},
 		{"another project of this name", web(`tty: true`), files{"compose.yaml": "services: {api: {image: api}}"}, want{review: "named only by its directory"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 )
 
 // WaitsAfterACrowdOfGuessers returns how long the right password must wait after more clients have failed than a service
-// tells apart: for a user who has logged in before, and for a stranger.
-func WaitsAfterACrowdOfGuessers(user netip.Addr) (known, stranger time.Duration) {
+// tells apart: for a user who has logged in before, and for an unauthenticated client.
+func WaitsAfterACrowdOfGuessers(user netip.Addr) (known, unknown time.Duration) {
 	var g guesses
 	g.count(user, 0, true)
 

@@ -139,8 +139,8 @@ func TestGuessersCannotHideOrLockOutUsers(t *testing.T) {
 	})
 
 	user := netip.MustParseAddr("192.0.2.2")
-	if known, stranger := proxy.WaitsAfterACrowdOfGuessers(user); known != 0 || stranger == 0 {
-		t.Errorf("a user who has logged in waits %v, and a stranger %v", known, stranger)
+	if known, unknown := proxy.WaitsAfterACrowdOfGuessers(user); known != 0 || unknown == 0 {
+		t.Errorf("a user who has logged in waits %v, and an unauthenticated client %v", known, unknown)
 	}
 }
 
