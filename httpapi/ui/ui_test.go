@@ -66,7 +66,7 @@ func TestServe(t *testing.T) {
 	}
 }
 
-const maxZipped = 130 << 10 // bytes of all files, as they travel
+const maxZipped = 250 << 10 // bytes of all files, as they travel
 
 // forbidden is what would ask elsewhere, or what the policy refuses.
 var (

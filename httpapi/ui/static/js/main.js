@@ -2,7 +2,7 @@
 // news. Addresses are plain paths, so that each view can be linked to.
 import { h, render } from './dom.js'
 import { closeSheet, drawSheet } from './act.js'
-import { bar, notice } from './bar.js'
+import { bar, notice, settingsTabs } from './bar.js'
 import { closeDialog, keys } from './keys.js'
 import { enter, login } from './login.js'
 import { attach, go } from './navigation.js'
@@ -51,7 +51,7 @@ function draw() {
     const { title, body, after } = describe(page, name, part)
     const text = title ? `${title} · Paceline` : 'Paceline'
     if (document.title !== text) document.title = text
-    render($('page'), h('div', { key: page + '/' + name, class: 'view ' + (page || 'overview') }, body))
+    render($('page'), h('div', { key: page + '/' + name, class: 'view ' + (page || 'overview') }, settingsTabs(page), body))
     after?.($('page'))
   }
   drawSheet()
