@@ -149,19 +149,26 @@ func (k *picker) hash() uint64 {
 }
 
 // splitPoint returns the number that decides the request's pool and cohort; 0 where neither needs one.
-// A request draws from the sequence once, however often it waits or is retried.
 func (k *picker) splitPoint() uint64 {
 	t, s := k.t, &k.session
 	switch {
 	case !t.split.IsJudged():
+		return k.point
 	case s.known:
 		return t.split.SessionPoint(s.ticket.Session)
 	case t.hash.kind != "" && t.spec.Stickiness.Strategy != fsm.StickyHash:
 		return t.split.HashPoint(k.hash())
 	case s.id != "":
 		return t.split.SessionPoint(affinity.KeyOf(s.id))
-	case k.point == 0:
-		k.point = fsm.SequencePoint(t.turns.Add(1) - 1)
+	}
+	return k.sequencePoint()
+}
+
+// sequencePoint returns the request's number in the sequence that keeps shares exact; 0 where none is needed.
+// A request draws once, however often it waits or is retried.
+func (k *picker) sequencePoint() uint64 {
+	if k.point == 0 && k.t.split.IsJudged() {
+		k.point = fsm.SequencePoint(k.t.turns.Add(1) - 1)
 	}
 	return k.point
 }

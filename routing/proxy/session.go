@@ -50,6 +50,7 @@ type sessionState struct {
 	ticket   session.Ticket
 	id       string // of a session without a ticket
 	known    bool   // the ticket names a session
+	isNew    bool   // this request has created that session
 	placed   bool   // the ticket names an instance
 	seal     bool   // the answer carries a new cookie
 	deferred bool   // it is not committed by this request; see sessionCommits
@@ -185,7 +186,7 @@ func (s *sessionState) keepAlive() (stop func()) {
 func (s *sessionState) assign() *upstream {
 	if !s.known {
 		_, _ = rand.Read(s.ticket.Session[:]) // never fails: it ends the process instead
-		s.known = true
+		s.known, s.isNew = true, true
 		s.proposed = s.k.t.enrollSession(&s.ticket.Session)
 		s.deferred = s.defersNew()
 	} else if a, ok := s.recall(); ok {
@@ -257,7 +258,7 @@ func (s *sessionState) provisional(err error) *upstream {
 func (s *sessionState) placeLocally(ttl uint32) *upstream {
 	u := s.instanceOfCookie()
 	if u == nil { // it has no place yet
-		u = s.k.t.hashed(s.ticket.Session, s.k.t.poolFor(s.k.splitPoint(), s.placed))
+		u = s.k.t.hashed(s.ticket.Session, s.k.t.poolFor(s.placementPoint(), s.placed))
 	}
 	if u == nil {
 		return nil
@@ -269,6 +270,15 @@ func (s *sessionState) placeLocally(ttl uint32) *upstream {
 	}
 	s.ticket.Provisional, s.placed, s.seal = true, true, true
 	return u
+}
+
+// placementPoint returns the number that decides the pool of a session without a place. No other proxy knows
+// a new session, so it can take its turn, as it would in the cluster; its key would meet a share only on average.
+func (s *sessionState) placementPoint() uint64 {
+	if s.isNew {
+		return s.k.sequencePoint()
+	}
+	return s.k.splitPoint()
 }
 
 // hashed returns the instance that every proxy picks for a session that cannot go to

@@ -59,10 +59,17 @@ func sums(s canary.Side) (n [3]uint64) {
 }
 
 func TestSplitShares(t *testing.T) {
-	for name, f := range map[string]*fleet{"requests": newFleet(t, fsm.Service{}), "sessions": newSessionFleet(t, fsm.Service{Stickiness: sticky})} {
+	for name, f := range map[string]*fleet{
+		"requests":             newFleet(t, fsm.Service{}),
+		"sessions":             newSessionFleet(t, fsm.Service{Stickiness: sticky}),
+		"provisional sessions": newSessionFleet(t, fsm.Service{Stickiness: sticky}),
+	} {
 		f.split(0, named("c"))
 		for share, want := range map[int]bodies{0: {"s": 100}, 5: {"s": 90, "b": 5, "c": 5}, 50: {"b": 50, "c": 50}, 100: {"c": 100}} {
-			f.p.RefillCommits() // sessions beyond that rate are split by chance
+			f.p.RefillCommits()
+			if name == "provisional sessions" {
+				f.p.UseUpCommits()
+			}
 			f.share(share)
 			f.wantHundred(want)
 			n, got := uint64(want["b"]), f.p.Tallies()["web"]
