@@ -119,6 +119,7 @@ func TestCommandSendsOnlyTheNodesOwnToken(t *testing.T) {
 			var isSent atomic.Bool
 			l, err := net.Listen("unix", "upgrade.sock")
 			must(t, err)
+			l.(*net.UnixListener).SetUnlinkOnClose(false) // a late Serve would remove the next case's socket
 			server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				isSent.Store(r.Header.Get("Authorization") == "Bearer pln_test")
 				_, _ = w.Write([]byte(`{"result": {}}`))
