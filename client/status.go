@@ -86,6 +86,20 @@ type StatusProblem struct {
 	Message string `json:"message"`
 	// Hint says what to do.
 	Hint string `json:"hint,omitempty"`
+	// Summary is the beginning of Message, short enough for a heading. Older nodes and notifiers omit it, like Detail and Cause.
+	Summary string `json:"summary,omitempty"`
+	// Detail is the rest of Message, such as the reason for a failure.
+	Detail string `json:"detail,omitempty"`
+	// Cause is the problem from which this one follows; omitted if none is known. That problem has no cause itself.
+	Cause ProblemRef `json:"cause,omitzero"`
+}
+
+// ProblemRef identifies a [StatusProblem].
+type ProblemRef struct {
+	// Code is the problem's code.
+	Code string `json:"code"`
+	// Name is the problem's name; omitted if it has none.
+	Name string `json:"name,omitempty"`
 }
 
 // States of a node that only [NodeSummary] has.

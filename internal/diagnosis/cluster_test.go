@@ -115,6 +115,16 @@ func (c *cluster) expect(want ...string) []client.StatusProblem {
 		if p.Hint == "" || p.Kind == "" || (p.Severity == client.SeverityProblem) != slices.Contains(r.Problems, p) {
 			c.t.Errorf("malformed: %+v", p)
 		}
+		if p.Summary == "" || !strings.HasPrefix(p.Message, p.Summary) || !strings.HasSuffix(p.Message, p.Detail) {
+			c.t.Errorf("the summary and the detail are not the message's: %+v", p)
+		}
+
+		isCause := func(o client.StatusProblem) bool {
+			return p.Cause == client.ProblemRef{Code: o.Code, Name: o.Name} && o.Cause == client.ProblemRef{}
+		}
+		if p.Cause.Code != "" && !slices.ContainsFunc(r.Problems, isCause) {
+			c.t.Errorf("the cause is no problem, or has a cause itself: %+v", p)
+		}
 	}
 
 	if !slices.Equal(got, want) {

@@ -101,6 +101,7 @@ func Diagnose(in Input) Result {
 	for id := range d.found {
 		delete(d.result.unknown, id)
 	}
+	d.linkCauses()
 	slices.SortStableFunc(d.result.Problems, byKind)
 	slices.SortStableFunc(d.result.Warnings, byKind)
 	return d.result
@@ -114,12 +115,13 @@ func byKind(a, b client.StatusProblem) int {
 // diagnosis is one run of the rules, with the summaries that they share.
 type diagnosis struct {
 	Input
-	nodes     []*node
-	nodeNamed map[string]*node
-	groups    []*group
-	keyspaces []*keyspace
-	tlsHosts  []*tlsHost
-	explained int // calls of Explain
+	nodes      []*node
+	nodeNamed  map[string]*node
+	groups     []*group
+	groupNamed map[string]*group
+	keyspaces  []*keyspace
+	tlsHosts   []*tlsHost
+	explained  int // calls of Explain
 	// troubledGroups and troubledInstances have those with errors or waiting requests in any sample. The
 	// traffic of all others need not be added up.
 	troubledGroups, troubledInstances map[string]bool
@@ -147,6 +149,8 @@ func (d *diagnosis) report(name string, since time.Time, hint, format string, ar
 		Code: d.rule.Code, Severity: d.rule.Severity, Kind: d.rule.Kind, Name: name, Since: since, Hint: oneLine(hint),
 		Message: oneLine(fsm.WithoutOutput(fmt.Sprintf(format, args...))),
 	}
+	p.Summary, p.Detail = splitMessage(p.Message, name)
+
 	if p.Severity == client.SeverityWarning {
 		d.result.Warnings = append(d.result.Warnings, p)
 	} else {

@@ -32,10 +32,10 @@ type group struct {
 }
 
 func (d *diagnosis) collectGroups() {
-	named := map[string]*group{}
+	d.groupNamed = map[string]*group{}
 	for name, row := range d.State.Groups.All() {
-		named[name] = &group{Group: row}
-		d.groups = append(d.groups, named[name])
+		d.groupNamed[name] = &group{Group: row}
+		d.groups = append(d.groups, d.groupNamed[name])
 	}
 
 	for _, i := range d.State.Instances.All() {
@@ -44,7 +44,7 @@ func (d *diagnosis) collectGroups() {
 			n.instances++
 		}
 
-		g := named[i.Group]
+		g := d.groupNamed[i.Group]
 		if g != nil && !i.IsControl() {
 			if d.Unreached[i.ID] {
 				g.unreached++

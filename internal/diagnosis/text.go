@@ -17,6 +17,20 @@ func oneLine(text string) string {
 	}, text)
 }
 
+// splitMessage divides a message where its first clause ends. Rules put that clause first, and only names and
+// numbers into it. The "node NAME: " of a node's own report belongs to it.
+func splitMessage(message, name string) (summary, detail string) {
+	rest := strings.TrimPrefix(message, "node "+name+": ")
+	clause, _, _ := strings.Cut(rest, ": ")
+	clause, _, _ = strings.Cut(clause, "; ")
+	if clause == rest {
+		return message, ""
+	}
+
+	end := len(message) - len(rest) + len(clause)
+	return message[:end], message[end+len(": "):]
+}
+
 func because(reason string) string {
 	if reason == "" {
 		return ""
