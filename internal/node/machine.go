@@ -39,6 +39,7 @@ func (n *Node) measureMachine(ctx context.Context) {
 			n.log.Debug("cannot measure the machine", "error", err)
 			continue
 		}
+		usage.DiskBytes, usage.DiskTotalBytes = meter.Disk(n.cfg.DataDir)
 
 		// The cluster's time would jump by the length of an outage when a leader is first heard.
 		machine = machine.Observe(usage, time.Now(), n.cfg.PressureAfter)

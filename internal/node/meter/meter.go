@@ -63,13 +63,22 @@ func (m *Meter) Read(dockerDir string) (u client.MachineUsage, err error) {
 	}
 	u.OpenFiles, u.OpenFilesLimit = openFiles()
 
-	if dockerDir == "" {
-		return u, nil
-	}
-	if space, err := disk.Usage(dockerDir); err == nil { // or the engine is on another machine
-		u.DockerDiskBytes, u.DockerDiskTotalBytes = int64(space.Total-space.Free), int64(space.Total)
-	}
+	u.DockerDiskBytes, u.DockerDiskTotalBytes = Disk(dockerDir)
 	return u, nil
+}
+
+// Disk returns the unavailable space and the size of a directory's file system. Both are 0 if it cannot be seen,
+// like the directory of a Docker engine on another machine.
+func Disk(dir string) (used, total int64) {
+	if dir == "" {
+		return 0, 0
+	}
+
+	space, err := disk.Usage(dir)
+	if err != nil {
+		return 0, 0
+	}
+	return int64(space.Total - space.Free), int64(space.Total)
 }
 
 // since returns the busy and all cores of the machine or the cgroup, whichever has used the larger share since a reading.
