@@ -52,6 +52,12 @@ func TestApplication(t *testing.T) {
 		{"settings", application.settings},
 		{"crons", application.crons},
 		{"restart and rollback", application.restartAndRollback},
+		{"usage", application.usage},
+		{"charts", application.charts},
+		{"access log", application.accessLog},
+		{"backups", application.backups},
+		{"search", application.search},
+		{"failed rollout", application.failedRollout},
 		{"volumes", application.volumes},
 	} {
 		t.Run(step.name, func(t *testing.T) {

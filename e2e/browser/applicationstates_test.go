@@ -157,3 +157,23 @@ func TestApplicationForViewer(t *testing.T) {
 	  await see('.group-entries', /nightly/)
 	  same([$('[data-route]'), text('.group-parts').includes('Logs')], [null, false])`)
 }
+
+func TestProjectAndSharedVolumes(t *testing.T) {
+	drive(t, open(t, "/ui/", "light", 1280), applicationTools+`
+	  const template = { volumes: [{ name: 'media', owner: 'images', path: markup }], files: [{ path: '/etc/site.conf' }] }
+	  intercept('/v1/templates/web/versions/99', async () => Response.json(template))
+	  const web = state.groups.find(g => g.name === 'web'), service = { allowFrom: ['10.0.0.0/8'], basicAuthSecret: 'staff' }
+	  const front = { ...web, name: 'front', version: 99, project: 'shop', aliases: ['www'], service }
+	  store.apply({
+	    groups: { front, back: { ...web, name: 'back', project: 'shop' } },
+	    volumes: [{ group: 'back', name: 'media', node: 'n1', state: 'ready', attached: true, guests: ['front'] }],
+	  })
+
+	  await visit('/ui/groups/front/settings')
+	  await see('.group-access', /Only from 10.0.0.0\/8, and with a password of secret staff Project shop, with back; also reached as www Volumes back\/media on n1/)
+	  await see('.settings', /volumes\[0\].owner images .*files\[0\].path \/etc\/site.conf/)
+	  await seeAsText('.settings')
+
+	  await visit('/ui/groups/back')
+	  await see('.group-access', /media on n1, shared with front/)`)
+}

@@ -43,7 +43,7 @@ func fleetScript(t *testing.T, ctx context.Context, js string) {
 func fleetCluster(t *testing.T) string {
 	t.Helper()
 	port := strconv.Itoa(harness.PortBase(t))
-	dev := harness.NewCluster(t).Start("dev", exec.Command(binary, "dev", "--port-base", port, "--allow", "/bin/sh"))
+	dev := harness.NewCluster(t).Start("dev", exec.Command(binary, "dev", "--port-base", port, "--allow", "/bin/sh", "--backup-dir", t.TempDir()))
 	t.Cleanup(func() { must(t, dev.Stop(patience)) })
 
 	address := "http://127.0.0.1:" + port

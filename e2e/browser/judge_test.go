@@ -19,10 +19,10 @@ const healthy = `(() => {
 // The first line shows the worst finding of the nodes, and has no rules of its own.
 func TestJudge(t *testing.T) {
 	const (
-		quorum = `{ kind: 'quorum', message: 'losing one more voter would block all changes: 2 of 3 are healthy' }`
-		down   = `{ code: 'node_down', kind: 'node', name: 'n3', message: 'node n3 is down: no contact' }`
-		low    = `{ kind: 'node', name: 'n1', message: 'node n1: the disk is almost full: 90 MiB left' }`
-		errors = `{ kind: 'group', name: 'web', message: '50% of requests to group web are failing (5 of 10): they time out' }`
+		quorum = `{ kind: 'quorum', message: 'losing one more voter would block all changes: 2 of 3 are healthy', summary: 'losing one more voter would block all changes' }`
+		down   = `{ code: 'node_down', kind: 'node', name: 'n3', message: 'node n3 is down: no contact', summary: 'node n3 is down' }`
+		low    = `{ kind: 'node', name: 'n1', message: 'node n1: the disk is almost full: 90 MiB left', summary: 'node n1: the disk is almost full' }`
+		errors = `{ kind: 'group', name: 'web', summary: '50% of requests to group web are failing (5 of 10)', detail: 'they time out' }`
 	)
 
 	ctx := open(t, "/ui/", "light", 1280)
@@ -60,18 +60,18 @@ func TestJudge(t *testing.T) {
 func TestFindingsOnPages(t *testing.T) {
 	drive(t, open(t, "/ui/", "light", 1280), `
 	  const status = await (await fetch('/v1/status')).json(), node = status.nodes[0].name
-	  status.problems = [{ code: 'crash_loop', kind: 'group', name: 'web', message: 'group web is in a crash loop: <b>3</b> failed', hint: 'check its logs' }]
+	  status.problems = [{ code: 'crash_loop', kind: 'group', name: 'web', summary: 'group web is in a crash loop', detail: '<b>3</b> failed', hint: 'check its logs' }]
 	  status.warnings = [{ code: 'disk_low', kind: 'node', name: node, message: 'node ' + node + ': the disk is almost full', hint: 'free space' }]
 	  intercept('/v1/status', async () => Response.json(status))
 
 	  await until('the overview has both', () => /crash loop.*almost full/s.test(text('.verdict.bad')))
 
 	  await visit('/ui/groups/web', '.findings')
-	  same(text('.findings'), 'Group web is in a crash loop <b>3</b> failed. Check its logs')
+	  same(text('.findings p'), 'Group web is in a crash loop <b>3</b> failed')
 
 	  for (const path of ['/ui/nodes', '/ui/nodes/' + node]) {
 	    await visit(path, '.verdict.watch')
-	    same(text('.findings'), 'Node ' + node + ': the disk is almost full Free space')
+	    same([text('.findings b'), text('.advice')], ['Node ' + node + ': the disk is almost full', 'This needs access to the machine. Free space'])
 	  }`)
 }
 

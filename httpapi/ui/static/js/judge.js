@@ -1,6 +1,6 @@
 // Sums up the cluster: the findings of /v1/status or, without any, what is in progress.
 // Pure, so that it can be tested without a page.
-import { findings, isAbsence } from './findings.js'
+import { findings, isAbsence } from './diagnosis.js'
 import { memo } from './memo.js'
 import { names } from './words.js'
 
@@ -29,14 +29,15 @@ export function tally(group, state) {
   return t
 }
 
-/** The worst finding comes first, the others are in more. Levels: "bad" is a problem, "watch" a warning, "ok" neither. */
+/** The first lines of the overview, and all findings, the worst first. Levels: "bad" is a problem, "watch" a warning, "ok" neither. */
 export function judge(state) {
-  const [worst, ...more] = findings(state)
-  if (!worst) return { level: 'ok', title: 'Cluster is healthy', detail: progress(state), more: [] }
+  const found = findings(state), [worst, ...more] = found
+  if (!worst) return { level: 'ok', title: 'Cluster is healthy', detail: progress(state), found }
 
   const step = state.traffic.now // says something only when it was read after the trouble began
   const isServing = ['node', 'state', 'quorum'].includes(worst.kind) && step?.errors === 0 && step.at > worst.since
-  return { ...worst, title: titleOf(worst, more) + (isServing ? '. Requests are succeeding.' : ''), more }
+  const said = titleOf(worst, more)
+  return { level: worst.level, href: worst.href, title: said + (isServing ? '. Requests are succeeding.' : ''), said, found }
 }
 
 /** The title of the worst finding. If that is an absent node, it also names the others that are absent in the same way. */

@@ -3,11 +3,14 @@
 import { h, render } from './dom.js'
 import { closeSheet, drawSheet } from './act.js'
 import { bar, notice, settingsTabs } from './bar.js'
-import { closeDialog, keys } from './keys.js'
+import { closeDialog, keys, redrawSearch } from './keys.js'
 import { enter, login } from './login.js'
 import { attach, go } from './navigation.js'
 import { link } from './net.js'
 import { forget, start, state } from './store.js'
+import { sentence } from './words.js'
+import { accessLog } from './pages/accesslog.js'
+import { backups } from './pages/backups.js'
 import { events } from './pages/events.js'
 import { group } from './pages/group.js'
 import { instance } from './pages/instance.js'
@@ -18,6 +21,7 @@ import { keyspaces } from './pages/keyspaces.js'
 import { traffic } from './pages/traffic.js'
 
 export const pages = { '': overview, groups: group, instances: instance, nodes, traffic, keyspaces, events, api }
+Object.assign(pages, { backups, 'access-log': accessLog })
 const $ = id => document.getElementById(id)
 
 const nowhere = () => ({ title: 'Page not found', body: [h('h1', null, 'Page not found'), h('p', null, h('a', { href: '/ui/' }, 'Go to the overview'))] })
@@ -35,6 +39,17 @@ function describe(page, name, part) {
   }
 }
 
+const PATIENCE = 6000
+let waitingSince = 0
+
+/** What stands in place of a page until the nodes have sent the cluster's state. */
+function connecting() {
+  waitingSince ||= performance.now()
+  if (performance.now() - waitingSince < PATIENCE) return h('p', { class: 'wait' }, link.problem || 'Connecting…')
+  return h('div', { role: 'alert' }, h('h1', null, 'The cluster’s state could not be loaded'),
+    h('p', { class: 'wait' }, sentence(link.problem || 'no node has sent it'), '. Retrying; you can also open the UI on another node.'))
+}
+
 /** Draws everything that is out of date. */
 function draw() {
   const [page = '', name = '', part = ''] = address()
@@ -42,12 +57,14 @@ function draw() {
   render($('notice'), notice())
   if (link.locked) {
     forget()
+    waitingSince = 0
     closeDialog()
     document.title = 'Sign in · Paceline'
     render($('page'), login(draw))
   } else if (!state.ready || !state.cluster || !state.caller) {
-    render($('page'), h('p', { class: 'wait' }, link.problem || 'Connecting…'))
+    render($('page'), connecting())
   } else {
+    waitingSince = 0
     const { title, body, after } = describe(page, name, part)
     const text = title ? `${title} · Paceline` : 'Paceline'
     if (document.title !== text) document.title = text
@@ -55,6 +72,7 @@ function draw() {
     after?.($('page'))
   }
   drawSheet()
+  redrawSearch()
 }
 
 attach({ draw, closeDialog, closeSheet })

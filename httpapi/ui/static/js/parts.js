@@ -9,7 +9,8 @@ export const table = (name, heads, rows) => h('div', { class: 'scroll', role: 'g
   h('tbody', null, rows)))
 
 /** Draws the value of a reading, or says why there is none. A value that could not be read again comes with its age. */
-export function known({ value, problem, at, every }, view) {
+export function known({ value, problem, status, at, every }, view) {
+  if (value === undefined && problem && !(status < 500)) return h('p', { class: 'short', role: 'status' }, 'This could not be loaded; retrying. ', sentence(problem))
   if (value === undefined) return h('p', { class: 'wait' }, problem || 'Loading…')
   if (!problem && !(now() - at > every + 10_000)) return view(value)
   return [view(value), h('p', { class: 'outdated' }, `Last updated ${ago(Math.min(at, now() - 2000))} ago. `, sentence(problem) || 'Loading…')]

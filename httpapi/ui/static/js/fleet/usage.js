@@ -1,13 +1,17 @@
 // What nodes and instances use, as their nodes measure it, beside what is reserved.
 import { h } from '../dom.js'
-import { read } from '../store.js'
-import { num } from '../words.js'
+import { memo } from '../memo.js'
+import { read, state } from '../store.js'
+import { bytes, num } from '../words.js'
 
 /**
- * @typedef {{ cpu?: number, memoryMiB?: number }} Resources
- * @typedef {{ cpu: number, cpuTotal: number, memoryBytes: number, memoryTotalBytes: number }} MachineUsage
+ * @typedef {{ cpu?: number, memoryMiB?: number, storageGiB?: number }} Resources
+ * @typedef {{
+ *   cpu: number, cpuTotal: number, memoryBytes: number, memoryTotalBytes: number,
+ *   diskBytes?: number, diskTotalBytes?: number, dockerDiskBytes?: number, dockerDiskTotalBytes?: number,
+ * }} MachineUsage
  * @typedef {{ node: string, resources: Resources, reserved: Resources, measured?: MachineUsage }} NodeUsage
- * @typedef {{ reserved: Resources, measured?: { cpu: number, memoryBytes: number } }} InstanceUsage
+ * @typedef {{ instance: string, reserved: Resources, measured?: { cpu: number, memoryBytes: number } }} InstanceUsage
  * @typedef {'cpu' | 'memoryMiB'} Resource
  */
 
@@ -52,23 +56,99 @@ export function machineUse(usage, what) {
   if (!m) return ['not measured', left]
 
   const [used, total] = what === 'cpu' ? [m.cpu, m.cpuTotal] : [m.memoryBytes / MIB, m.memoryTotalBytes / MIB]
-  return [h('span', { class: used > BUSY * total ? 'short' : null }, unit(used)), h('small', null, ` of ${unit(total)}`), bar(used / total), left]
+  return [gauge(used, total, unit), left]
 }
 
 /**
- * Says what a running instance uses, by the terms of its page.
- * @param {string} id
- * @returns {Record<string, string>}
+ * @param {number} used
+ * @param {number} total
+ * @param {(n: number) => string} unit
  */
-export function instanceUse(id) {
-  /** @type {InstanceUsage | undefined} */
-  const usage = read('/v1/usage/instances?id=' + encodeURIComponent(id)).value?.items[0]
-  const m = usage?.measured
-  if (!usage || !m) return {}
+const gauge = (used, total, unit) =>
+  [h('span', { class: used > BUSY * total ? 'short' : null }, unit(used)), h('small', null, ` of ${unit(total)}`), bar(used / total)]
 
-  const describe = (/** @type {Resource} */ what, /** @type {number} */ used) => {
-    const reserved = usage.reserved[what]
-    return UNITS[what](used) + (reserved ? ` of ${UNITS[what](reserved)} reserved` : ', none reserved')
+/**
+ * Draws how full a node's disk is, and below it what instances reserve.
+ * @param {NodeUsage | undefined} usage
+ */
+export function diskUse(usage) {
+  if (!usage) return '–'
+
+  const { diskBytes, diskTotalBytes } = usage.measured ?? {}
+  return [fullness(diskBytes, diskTotalBytes) || 'not measured', h('small', { class: 'unreserved' }, reservedDisk(usage.reserved))]
+}
+
+/**
+ * Draws how full the disk with Docker's images is; false if the node cannot see one.
+ * @param {NodeUsage | undefined} usage
+ */
+export const dockerDiskUse = usage => fullness(usage?.measured?.dockerDiskBytes, usage?.measured?.dockerDiskTotalBytes)
+
+/**
+ * @param {number} [used]
+ * @param {number} [total]
+ */
+const fullness = (used = 0, total = 0) => total > 0 && gauge(used, total, bytes)
+
+/** @param {Resources} reserved */
+const reservedDisk = ({ storageGiB }) => storageGiB ? `${num(storageGiB)} GiB reserved` : 'none reserved'
+
+const byInstance = memo((/** @type {InstanceUsage[]} */ items) => new Map(items.map(u => [u.instance, u])))
+
+/**
+ * The usage of the instances of a group or a node, by their IDs.
+ * @param {{ group: string } | { node: string } | { id: string }} filter
+ * @returns {Map<string, InstanceUsage>}
+ */
+export const instanceUsage = filter => byInstance(read('/v1/usage/instances?limit=1000&' + new URLSearchParams(filter), { every: 5000 }).value?.items ?? [])
+
+/**
+ * Draws what some instances use together, beside what they reserve; "–" unless all of them are measured.
+ * @param {(InstanceUsage | undefined)[]} list
+ * @param {Resource} what
+ */
+function instancesUse(list, what) {
+  if (list.length === 0) return '–'
+
+  let used = 0
+  let reserved = 0
+  for (const usage of list) {
+    if (!usage?.measured) return '–'
+    used += what === 'cpu' ? usage.measured.cpu : usage.measured.memoryBytes / MIB
+    reserved += usage.reserved[what] ?? 0
   }
-  return { 'CPU used': describe('cpu', m.cpu), 'Memory used': describe('memoryMiB', m.memoryBytes / MIB) }
+
+  const unit = UNITS[what]
+  const isAtLimit = reserved > 0 && used > BUSY * reserved
+  return [h('span', { class: isAtLimit && 'short' }, unit(used)), h('small', null, reserved > 0 ? ` of ${unit(reserved)} reserved` : ', none reserved')]
+}
+
+/**
+ * Draws the cells for the CPU and the memory of some instances.
+ * @param {(InstanceUsage | undefined)[]} list
+ */
+export const instanceCells = list => [h('td', { class: 'n use' }, instancesUse(list, 'cpu')), h('td', { class: 'n use' }, instancesUse(list, 'memoryMiB'))]
+
+/**
+ * Says what a running instance uses, by the terms of its page. Of the disk, only its volumes are measured.
+ * @param {{ id: string, group: string }} i
+ */
+export function instanceUse({ id, group }) {
+  const usage = instanceUsage({ id }).get(id)
+  if (!usage) return {}
+
+  /** @type {{ group: string, attached?: boolean, bytes?: number }[]} */
+  const all = state.volumes
+  const isMounted = (/** @type {typeof all[0]} */ v) => v.group === group && Boolean(v.attached)
+
+  /** @type {typeof all} */
+  const volumes = all.some(isMounted) ? read(`/v1/volumes?group=${group}`, { every: 10_000 }).value?.items.filter(isMounted) ?? [] : []
+  const isMeasured = volumes.length > 0 && volumes.every(v => v.bytes !== undefined)
+  const disk = isMeasured ? bytes(volumes.reduce((sum, v) => sum + (v.bytes ?? 0), 0)) : '–'
+
+  return {
+    'CPU used': instancesUse([usage], 'cpu'),
+    'Memory used': instancesUse([usage], 'memoryMiB'),
+    'Disk used by volumes': (volumes.length > 0 || Boolean(usage.reserved.storageGiB)) && [disk, h('small', null, ', ' + reservedDisk(usage.reserved))],
+  }
 }

@@ -1,4 +1,4 @@
-// How a group is reached, and what it reaches: maintenance, hosts, its internal address, its links and its volumes.
+// How a group is reached, and what it reaches: maintenance, hosts, its internal address, its project, its links and its volumes.
 import { h } from '../dom.js'
 import { act } from '../act.js'
 import { state } from '../store.js'
@@ -9,8 +9,8 @@ import { volumeSummary } from './volumes.js'
 
 /**
  * @typedef {{ port: number, protocol?: string }} Internal
- * @typedef {{ hosts?: string[], pathPrefix?: string, https?: object, internal?: Internal }} Service
- * @typedef {{ name: string, template: string, version: number, service?: Service }} Group
+ * @typedef {{ hosts?: string[], pathPrefix?: string, https?: object, internal?: Internal, allowFrom?: string[], basicAuthSecret?: string }} Service
+ * @typedef {{ name: string, template: string, version: number, project?: string, aliases?: string[], service?: Service }} Group
  * @typedef {{ group: string, since: string, actor?: string, page?: string, retryAfter?: string }} Maintenance
  * @typedef {{ group: string, as?: string }} Link
  */
@@ -22,7 +22,7 @@ import { volumeSummary } from './volumes.js'
 export function access(g) {
   const all = {
     Maintenance: maintenance(g), HTTPS: httpsHosts(g), HTTP: listeners(g, 'http'), TCP: listeners(g, 'tcp'),
-    Internal: internalAddress(g), Links: links(g), Volumes: volumeSummary(g),
+    Access: restrictions(g), Internal: internalAddress(g), Project: project(g), Links: links(g), Volumes: volumeSummary(g),
   }
   const rows = Object.entries(all)
     .filter(([, content]) => content)
@@ -44,6 +44,22 @@ function maintenance(g) {
     request: () => ({ method: 'DELETE', path: `/v1/groups/${g.name}/maintenance`, cli: ['group', 'maintenance', g.name, '--off'] }),
   })
   return ['Started ', when(m.since), m.actor ? ` by ${m.actor}` : '', `, with Retry-After ${span(m.retryAfter ?? '1m')}`, m.page ? ' and its own page.' : '.', end]
+}
+
+/** @param {Group} g */
+function restrictions({ service: { allowFrom, basicAuthSecret } = {} }) {
+  const rules = [allowFrom && `from ${allowFrom.join(', ')}`, basicAuthSecret && `with a password of secret ${basicAuthSecret}`].filter(Boolean)
+  return rules.length > 0 && `Only ${rules.join(', and ')}`
+}
+
+/** @param {Group} g */
+function project(g) {
+  if (!g.project) return false
+
+  /** @type {Group[]} */
+  const groups = state.groups
+  const others = groups.filter(o => o.project === g.project && o !== g).map((o, k) => [k > 0 ? ', ' : ', with ', h('a', { href: '/ui/groups/' + o.name }, o.name)])
+  return [g.project, others, g.aliases && h('span', { class: 'state' }, `; also reached as ${g.aliases.join(', ')}`)]
 }
 
 /** @param {Group} g */

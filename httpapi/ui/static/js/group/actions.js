@@ -24,7 +24,7 @@ export function actions(g) {
 }
 
 /** @param {Group} g */
-function restart(g) {
+export function restart(g) {
   let typed = ''
   const oninput = (/** @type {{ target: HTMLInputElement }} */ e) => { typed = e.target.value }
 
@@ -60,7 +60,7 @@ function rolloutNote(g) {
  * Offers the release that `paceline group rollback` would choose; false if there is none.
  * @param {Group} g
  */
-function rollBack(g) {
+export function rollBack(g) {
   const newest = /** @type {Rollout | null} */ (newestRollout(g))
   if (!newest) return false
   if (!hasEnded(newest)) return !newest.rollback && !goesBack(newest) && newest.from && goBack(g, newest, newest.from)

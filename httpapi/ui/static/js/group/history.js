@@ -5,7 +5,8 @@ import { known, param, setParams, table } from '../parts.js'
 import { may, read, state } from '../store.js'
 import { hasFailedWatch } from '../watch.js'
 import { count, num } from '../words.js'
-import { changesLink, finding, goBack, goesBack, hasEnded, headline, isRestart, measured, needsPerson, origin, watchFigures } from './rollout.js'
+import { failureOf } from './failure.js'
+import { changesLink, finding, goBack, goesBack, hasEnded, headline, isRestart, measured, needsPerson, origin, showsFailure, watchFigures } from './rollout.js'
 import { advice, answer, entries, entry, hrefOf, itemsOf, living, pagedTable, pathOf, versionName, when } from './shared.js'
 
 export const rollouts = g => known(read(pathOf(g, 'rollouts')), ({ items }) => [
@@ -14,6 +15,7 @@ export const rollouts = g => known(read(pathOf(g, 'rollouts')), ({ items }) => [
   entries(items.map(r => entry(r.id,
     [h('b', null, r.from && !isRestart(r) && versionName(r.from, g) + ' → ', versionName(r.to, g)), h('small', null, `Rollout ${r.id}`)],
     [h('p', null, h('span', { class: (goesBack(r) || needsPerson(r) || hasFailedWatch(r)) && 'short' }, headline(r, g), '. '), finding(r)),
+      r.state !== 'succeeded' && !(r === items[0] && showsFailure(g)) && failureOf(g, r.to, r.startedAt),
       r.canary && h('small', null, `Canary: ${measured(r.canary)}. Baseline: ${measured(r.baseline)}.`),
       r.watch?.old && watchFigures(r, g),
       r.changes && h('small', null, h('code', null, r.changes.join(', '))),

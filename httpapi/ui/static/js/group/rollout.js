@@ -6,6 +6,7 @@ import { asCLI } from '../shell.js'
 import { state } from '../store.js'
 import { hasFailedWatch, isWatched, watchClause, watchGate } from '../watch.js'
 import { ago, clock, count, ms, now, num, outcomeOf, short } from '../words.js'
+import { failureOf } from './failure.js'
 import { output, runAct } from './runs.js'
 import { capital, hasVolumes, hrefOf, itemsOf, living, lookOf, pathOf, sentence, span, versionName, when } from './shared.js'
 
@@ -22,10 +23,18 @@ function isForgotten(r) {
   return now() - Date.parse(r.watch?.since ?? r.endedAt) > (hasFailedWatch(r) ? REMEMBER_HARM : REMEMBER)
 }
 
-export function rollout(g) {
+function shownRollout(g) {
   const r = newestRollout(g)
   if (!r || g.deleting || isForgotten(r)) return null
-  if (!r.from && (hasEnded(r) || r.state === 'running' && !r.run)) return null // the group starts, which its first line says
+  return !r.from && (hasEnded(r) || r.state === 'running' && !r.run) ? null : r // the group starts, which its first line says
+}
+
+/** Whether the card of a group's rollout is in sight, with the error of a failed instance if there is one. */
+export const showsFailure = g => ![undefined, 'succeeded'].includes(shownRollout(g)?.state)
+
+export function rollout(g) {
+  const r = shownRollout(g)
+  if (!r) return null
   const run = (r.asksAbout || r.run) && itemsOf(g, 'runs')?.find(run => run.id === (r.asksAbout || r.run))
   const migrating = run && run.state !== 'succeeded' && run.answer !== 'accept'
   const steps = stages(r, migrating)
@@ -33,6 +42,7 @@ export function rollout(g) {
     h('div', { class: 'group-answer' }, h('h2', { 'aria-live': 'polite' }, headline(r, g)), h('div', { class: 'acts' }, steering(g, r))),
     h('p', { class: 'finding' }, finding(r), migrating && output(run)),
     h('p', { class: 'none' }, gate(r, g, migrating)),
+    showsFailure(g) && failureOf(g, r.to, r.startedAt),
     steps.length > 1 && h('ol', { class: 'stages', 'aria-label': 'Stages' }, steps.map(({ name, stands }) =>
       h('li', { class: stands, 'aria-current': stands === 'now' && 'step' }, name, ' ', h('small', null, stageNote(r, stands))))),
     sides(g, r),

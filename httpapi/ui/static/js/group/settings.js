@@ -56,7 +56,7 @@ function section(title, rows) {
 }
 
 /**
- * Lists an object's fields by their paths, as in "resources.cpu", so that those of a newer node appear too.
+ * Lists an object's fields by their paths, as in "resources.cpu" or "volumes[0].path", so that those of a newer node appear too.
  * @param {object} object
  * @param {string[]} omitted
  * @param {string} prefix
@@ -64,6 +64,8 @@ function section(title, rows) {
  */
 function fields(object, omitted = [], prefix = '') {
   return Object.entries(object).filter(([name]) => !omitted.includes(name)).flatMap(([name, value]) => {
+    if (Array.isArray(value) && value.length > 0 && typeof value[0] === 'object') return value.flatMap((item, k) => fields(item, [], `${prefix}${name}[${k}].`))
+
     const isNested = typeof value === 'object' && !Array.isArray(value) && Object.keys(value ?? {}).length > 0
     return isNested ? fields(value, [], `${prefix}${name}.`) : [/** @type {Row} */ ([prefix + name, shown(value)])]
   })

@@ -2,16 +2,19 @@
 // of the charts can be chosen, also one in which nothing changed. Otherwise it leads with the instances.
 import { h } from '../dom.js'
 import { chart, room, timeAxis, timeScale } from '../chart.js'
-import { instancesOf } from '../judge.js'
+import { instanceCells, instanceUsage } from '../fleet/usage.js'
+import { instancesOf, tally } from '../judge.js'
 import { memo } from '../memo.js'
-import { call } from '../net.js'
 import { known, param, setParams } from '../parts.js'
 import { read, state } from '../store.js'
 import { story, telling } from '../story.js'
-import { ago, ms, now, num } from '../words.js'
+import { ago, ms, now, num, stamp } from '../words.js'
 import { why } from '../why.js'
+import { failureOf } from './failure.js'
 import { modeOf } from './policies.js'
-import { instanceLink, itemsOf, living, lookOf, pagedTable, pathOf, versionName } from './shared.js'
+import { changesOf, chosenRange, historyOf, rangeButtons } from './ranges.js'
+import { showsFailure } from './rollout.js'
+import { hrefOf, instanceLink, itemsOf, living, lookOf, pagedTable, pathOf, versionName } from './shared.js'
 
 let hover = null
 const oldestFirst = memo(items => items.toReversed())
@@ -20,16 +23,23 @@ const told = memo(items => telling(items).slice(0, 12))
 const scales = g => g.minSize < g.maxSize
 
 export function size(g, draw) {
-  const decisions = oldestFirst(itemsOf(g, 'decisions?limit=200', { every: 5000 }) ?? [])
-  const at = Number(param('at')) || null
-  const chosen = at && inForce(decisions, at)
-  const graphs = h('section', { class: 'charts', 'aria-label': 'Last 15 minutes' }, charts(g, decisions, chosen, at, draw))
+  const at = Number(param('at')) || null, range = chosenRange(at)
+  const decisions = decisionsOf(g, range), chosen = at && inForce(decisions, at)
+  const graphs = h('section', { class: 'charts', 'aria-label': 'Charts' }, rangeButtons(range), charts(g, range, decisions, chosen, at, draw))
   const list = h('section', { key: 'instances' }, h('h2', null, 'Instances'), instances(g))
   return [
+    tally(g, state).healthy < g.desired && !showsFailure(g) && failureOf(g, g),
     explains(g, at) ? [h('div', { key: 'why', class: 'split' }, graphs, reasons(g, at, chosen)), list]
-      : [list, h('div', { key: 'charts' }, h('h2', null, 'Last 15 minutes'), graphs)],
+      : [list, h('div', { key: 'charts' }, h('h2', null, 'History'), graphs)],
     h('section', { key: 'story' }, h('h2', null, 'Recent activity'), known(read(pathOf(g, 'activities')), ({ items }) => story(told(items), false))),
   ]
+}
+
+/** The recent decisions, after the earlier ones of the range that changed the size; oldest first. */
+function decisionsOf(g, range) {
+  const recent = oldestFirst(itemsOf(g, 'decisions?limit=200', { every: 5000 }) ?? [])
+  const changes = oldestFirst(changesOf(g, range).value?.items ?? [])
+  return [...changes.filter(d => !(d.id >= recent[0]?.id)), ...recent]
 }
 
 /** A link to a moment asks for the why also of a group whose size is fixed now. */
@@ -41,15 +51,6 @@ function reasons(g, at, chosen) {
     known(read(pathOf(g, 'activities?type=scaled')), ({ items }) => why(g, at, lastChange(items, at), at ? chosen : present)))
 }
 
-/** Reads the last minutes of a group's metrics, as columns by their names. */
-async function loadSeries(path) {
-  const res = await call(`${path}&since=${Math.round(now()) - 16 * 60_000}`, { headers: { Accept: 'text/csv' } })
-  if (!res.ok) throw new Error(`The node returned HTTP ${res.status}.`)
-  const [names, ...rows] = (await res.text()).trim().split('\n').map(line => line.split(','))
-  const value = (text, k) => k === 0 ? Date.parse(text) : text === '' ? null : Number(text)
-  return Object.fromEntries(names.map((column, k) => [column, rows.map(row => value(row[k], k))]))
-}
-
 /** The decision that stands for a moment. A click a little before a change means that change. */
 const inForce = (decisions, at) => decisions.findLast(d => d.from !== d.to && Math.abs(Date.parse(d.at) - at) < 2500)
   ?? decisions.findLast(d => Date.parse(d.at) <= at)
@@ -58,17 +59,26 @@ const lastChange = (changes, at) => changes.find(a => !at || Date.parse(a.at) <=
 
 const pick = at => setParams({ at })
 
-function charts(g, decisions, chosen, at, draw) {
+/** A group's rollouts as marks of a chart. The first one only began the group. */
+const deploysOf = g => (itemsOf(g, 'rollouts', { every: 10_000 }) ?? []).filter(r => r.from).map(r => ({
+  at: Date.parse(r.startedAt), label: versionName(r.to, g), title: `Rollout ${r.id} of ${versionName(r.to, g)}, ${stamp(r.startedAt)}: ${r.state.replace('_', ' ')}`,
+}))
+
+function charts(g, range, decisions, chosen, at, draw) {
   const wide = room()
-  const scale = timeScale(wide > 850 && explains(g, at) ? wide - 352 : wide, { since: Date.parse(g.createdAt), margin: 56 })
+  const policies = (itemsOf(g, 'policies') ?? []).filter(p => p.metric && modeOf(p) !== 'off')
+  const history = (policies.length > 0 || range.isLong) && historyOf(g, range), series = history.value ?? {}
+  const since = Math.min(Date.parse(g.createdAt), series.time?.[0] ?? Infinity) // an imported history is older than its group
+  const scale = timeScale(wide > 850 && explains(g, at) ? wide - 352 : wide, { since, margin: 56, span: range.span })
   const times = decisions.map(d => Math.max(scale.from, Date.parse(d.at)))
   const traffic = state.traffic, mine = traffic.groups[g.name]
   const changes = decisions.filter(d => d.from !== d.to)
-  const policies = (itemsOf(g, 'policies') ?? []).filter(p => p.metric && modeOf(p) !== 'off')
-  const series = policies.length > 0 && read(pathOf(g, 'history?step=10s'), { every: 5000, load: loadSeries }).value || {}
-  const all = { scale, hover: hover ?? at }
+  const deploys = deploysOf(g), all = { scale, hover: hover ?? at, marks: deploys.map(d => ({ ...d, label: '' })) }
+  const recorded = (column, name, cls) => ({ name, at: series.time ?? [], values: series[column] ?? [], class: cls })
   const of = (key, name, cls) => ({ name, at: traffic.at, values: mine?.[key] ?? [], class: cls })
-  const size = { name: 'desired', at: [...times, now()], values: [...decisions.map(d => d.to), g.desired], class: 'main', step: true }
+  const start = Math.max(scale.from, Date.parse(g.createdAt)), sizes = [decisions[0]?.from ?? g.desired, ...decisions.map(d => d.to), g.desired]
+  const size = { name: 'desired', at: [start, ...times, now()], values: sizes, class: 'main', step: true }
+  const healthy = range.isLong ? recorded('size(serving)', 'healthy', 'area') : of('healthy', 'healthy', 'area')
   const onkeydown = e => {
     if (e.key === 'Escape') pick(null)
     if (e.key !== 'ArrowLeft' && e.key !== 'ArrowRight') return
@@ -87,20 +97,27 @@ function charts(g, decisions, chosen, at, draw) {
     onpointermove: e => { if (e.pointerType === 'mouse') { hover = moment(e); draw() } },
     onpointerleave: () => { hover = null; draw() },
   },
-  chart({ ...all, title: 'Group size', height: 148, top: Math.max(g.maxSize, ...mine?.healthy.filter((_, k) => traffic.at[k] >= scale.from) ?? []),
-    lines: [{ ...of('healthy', 'healthy', 'area'), step: true, fill: true }, size],
+  chart({ ...all, title: 'Group size', height: 148, marks: deploys,
+    top: Math.max(g.maxSize, ...size.values.filter((_, k) => size.at[k + 1] > scale.from), ...healthy.values.filter((_, k) => healthy.at[k] >= scale.from)),
+    lines: [{ ...healthy, step: true, fill: true }, size],
     rules: g.minSize === g.maxSize ? [{ value: g.maxSize, label: `${g.everyNode ? 'nodes' : 'fixed'} ${g.maxSize}` }]
       : [{ value: g.maxSize, label: `max ${g.maxSize}` }, { value: g.minSize, label: `min ${g.minSize}` }],
     extra: y => changes.filter(d => Date.parse(d.at) > scale.from).map(d => marker(d, scale.x(Date.parse(d.at)), y(d.to), at && d === chosen)) }),
   [...new Set(policies.map(p => p.metric))].map(metric => chart({ ...all, title: metric,
-    lines: [{ at: series.time ?? [], values: series[`mean(${metric})`] ?? [], class: 'main' }],
+    lines: [recorded(`mean(${metric})`, '', 'main')],
     rules: policies.filter(p => p.metric === metric).map(p => ({ value: p.target ?? p.threshold, label: p.name }))
       .filter((r, k, all) => all.findIndex(o => o.value === r.value) === k) })),
-  g.service && [
+  range.isLong && [
+    series.requests && chart({ ...all, title: 'Requests/s', lines: [recorded('requests', 'total', 'main')] }),
+    series['mean(responseTime)'] && chart({ ...all, title: 'Response time', unit: ms, lines: [recorded('mean(responseTime)', 'mean', 'main')] }),
+  ],
+  g.service && !range.isLong && [
     chart({ ...all, title: 'Requests/s', lines: [of('requests', '', 'main'), { ...of('errors', 'errors', 'bad'), quiet: true }] }),
     chart({ ...all, title: 'Latency', unit: ms, lines: [of('p50Ms', 'p50', 'main'), of('p99Ms', 'p99', 'soft')] }),
   ],
-  timeAxis(scale))
+  timeAxis(scale),
+  range.isLong && (history.status === 404 ? h('p', { class: 'none' }, 'No load was recorded in this range. It is recorded while the group has a ',
+    h('a', { href: hrefOf(g, 'policies') }, 'policy'), '; one in shadow mode is enough.') : known(history, () => null)))
 }
 
 function marker(d, x, y, chosen) {
@@ -119,11 +136,12 @@ function stateOf(i) {
 function instances(g) {
   const mine = byNode(instancesOf(state, g.name))
   if (mine.length === 0) return h('p', { class: 'none' }, g.desired ? 'No instances are running yet.' : 'No instances: the desired size is 0.')
-  return pagedTable('Instances', ['Instance', 'Node', 'Version', 'State', '#Time in state', '#Requests/s', '#p50', '#p99'], mine, i => {
+  const usage = instanceUsage({ group: g.name })
+  return pagedTable('Instances', ['Instance', 'Node', 'Version', 'State', '#CPU', '#Memory', '#Time in state', '#Requests/s', '#p50', '#p99'], mine, i => {
     const traffic = state.traffic.now?.instances?.[i.id]
     return h('tr', { key: i.id }, h('th', { scope: 'row' }, instanceLink(i)),
       h('td', null, i.node, h('small', null, i.zone && ` zone ${i.zone}`)), h('td', null, versionName(i, g)),
-      h('td', null, stateOf(i)),
+      h('td', null, stateOf(i)), instanceCells([usage.get(i.id)]),
       [lookOf(i) === 'doubt' ? '–' : ago(i.since), num(traffic?.requests), ms(traffic?.p50Ms), ms(traffic?.p99Ms)].map(text => h('td', { class: 'n' }, text)))
   })
 }

@@ -1,8 +1,8 @@
 // A group's volumes: where each is, how large, how far its move is, and which retired copies are left.
 import { h } from '../dom.js'
-import { read } from '../store.js'
+import { read, state } from '../store.js'
 import { bytes, count, names } from '../words.js'
-import { advice, answer, capital, entries, entry, hrefOf, ifSupported, volumesOf, when } from './shared.js'
+import { advice, answer, capital, entries, entry, hrefOf, ifSupported, when } from './shared.js'
 
 /**
  * @typedef {{ name: string }} Group
@@ -13,6 +13,7 @@ import { advice, answer, capital, entries, entry, hrefOf, ifSupported, volumesOf
  * @typedef {{
  *   group: string, name: string, state: string, node?: string, reason?: string, path?: string, directory?: string, bytes?: number,
  *   attached?: boolean, held?: string, unconfined?: boolean, move?: Move, progress?: Progress, copies?: Copy[], backup?: Backup,
+ *   guests?: string[],
  * }} Volume
  */
 
@@ -41,14 +42,16 @@ const isUnavailable = v => v.state === 'missing' || v.state === 'node_down'
 const needsAttention = v => isUnavailable(v) || v.move?.phase === 'failed' || v.state === 'unknown'
 
 /**
- * The mounted volumes, a line each; false if the group has none.
+ * The mounted volumes, also those of other groups, a line each; false if the group has none.
  * @param {Group} g
  */
 export function volumeSummary(g) {
   /** @type {Volume[]} */
-  const all = volumesOf(g)
-  const items = all.filter(v => v.attached).map(v => h('li', { key: v.name },
-    h('a', { href: hrefOf(g, 'volumes') }, v.name), ' ', h('span', { class: needsAttention(v) ? 'short' : 'state' }, whereabouts(v))))
+  const all = state.volumes
+  const isOwn = (/** @type {Volume} */ v) => v.group === g.name
+  const items = all.filter(v => isOwn(v) ? v.attached : v.guests?.includes(g.name)).map(v => h('li', { key: `${v.group}/${v.name}` },
+    h('a', { href: hrefOf({ name: v.group }, 'volumes') }, isOwn(v) ? v.name : `${v.group}/${v.name}`), ' ',
+    h('span', { class: needsAttention(v) ? 'short' : 'state' }, whereabouts(v), isOwn(v) && v.guests && `, shared with ${names(v.guests)}`)))
 
   return items.length > 0 && h('ul', null, items)
 }

@@ -25,10 +25,11 @@ function one(name, draw) {
   const asked = parseInt(param('shard')), shard = asked < k.shards ? asked : -1
   const reading = readMap(k, shard), status = read(`/v1/keyspaces/${name}/status`, { every: 2000 })
   return [back, outdated(reading), known(reading, map => {
+    const found = findingsAbout(state, ['keyspace'], name)
     const partOf = n => map.parts.find(p => p.first <= n && n <= p.last)
     return [
       verdict(judge(k, map, status.value), !k.owners && facts(k, map)),
-      findingList(findingsAbout(state, ['keyspace'], name).slice(1)),
+      findingList(found, found[0]?.title),
       strip(k, map, partOf(shard)),
       reshard(status.value?.reshard),
       shards(k, map.shards, partOf(reading.shard)),
@@ -40,7 +41,7 @@ function one(name, draw) {
 
 function judge(k, map, status) {
   const [found] = findingsAbout(state, ['keyspace'], k.name)
-  if (found) return found
+  if (found) return { level: found.level, title: found.title }
 
   const counts = {}
   for (const p of map.parts) for (const s in p.states) counts[s] = (counts[s] ?? 0) + p.states[s]
@@ -80,13 +81,14 @@ function list() {
   }
   return paged('keyspaces', state.keyspaces, 12, page => {
     const rows = page.map(k => ({ k, status: current(k, 'status') })).map(r => ({ ...r, trouble: r.status && worst(r.status) }))
-    return [verdict(judgeAll(rows)), findingList(findingsAbout(state, ['keyspace']).slice(1)), table('Keyspaces', ['Keyspace', 'State', 'Shards', 'Replication', '#Requests/s', '#Keys', '#Data'], rows.map(row))]
+    const found = findingsAbout(state, ['keyspace'])
+    return [verdict(judgeAll(rows)), findingList(found, found[0]?.title), table('Keyspaces', ['Keyspace', 'State', 'Shards', 'Replication', '#Requests/s', '#Keys', '#Data'], rows.map(row))]
   })
 }
 
 function judgeAll(rows) {
   const [found] = findingsAbout(state, ['keyspace'])
-  if (found) return found
+  if (found) return { level: found.level, title: found.title }
 
   const all = state.keyspaces, detail = `${count(all.length, 'keyspace')} with ${count(sum(all, k => k.shards), 'shard')}.`
   const first = TROUBLES.map(t => rows.find(r => r.trouble?.level === t.level)).find(Boolean)

@@ -3,6 +3,7 @@
 import { h } from '../dom.js'
 import { isUnsure } from '../bar.js'
 import { chart, heat, room, timeAxis, timeScale } from '../chart.js'
+import { findingList } from '../findings.js'
 import { health } from '../health.js'
 import { judge } from '../judge.js'
 import { lineup } from '../lineup.js'
@@ -12,7 +13,6 @@ import { state } from '../store.js'
 import { endings, story, telling } from '../story.js'
 import { count, num } from '../words.js'
 
-const MORE = 4 // problems that are listed below the worst one
 const HEAT = 8 // rows of latencies
 const RECENT = 6 // lines of what happened
 
@@ -20,20 +20,20 @@ export function overview() {
   return { title: '', body: [verdict(isUnsure() ? unknown() : judge(state)), state.groups.length === 0 && first(), lineup(state), h('div', { class: 'halves' }, traffic(), recent())], after: move }
 }
 
-const unknown = () => ({ level: 'watch', title: 'Cluster status is unknown', detail: `Last known status: ${judge(state).title}`, more: [] })
+const unknown = () => ({ level: 'watch', title: 'Cluster status is unknown', detail: `Last known status: ${judge(state).title}`, found: [] })
 
 /** What to do on a cluster that runs nothing yet. */
-const first = () => h('section', { class: 'first' }, h('p', null, 'Create your first group from a terminal:'), h('pre', { tabindex: 0, 'aria-label': 'Commands' },
-  'paceline template create web --command @sample --cpu 0.2 --memory 64 --check-http /healthz\npaceline group create web --template web --min 2 --max 6 --route --wait'))
+const first = () => h('section', { class: 'first' },
+  h('p', null, h('a', { href: '/ui/deploy' }, 'Deploy an image'), ', or create your first group from a terminal:'),
+  h('pre', { tabindex: 0, 'aria-label': 'Commands' },
+    'paceline template create web --command @sample --cpu 0.2 --memory 64 --check-http /healthz\npaceline group create web --template web --min 2 --max 6 --route --wait'))
 
-function verdict({ level, title, detail, href, more }) {
-  const list = problems => h('ul', null, problems.map(p => h('li', { key: p.key, class: p.level },
-    h('b', null, p.href ? h('a', { href: p.href }, p.title) : p.title), ' ', h('span', null, p.detail))))
+function verdict({ level, title, detail, href, said, found }) {
   return h('section', { class: 'verdict ' + level },
+    h('a', { class: 'act deploy-link', href: '/ui/deploy' }, 'Deploy an image'),
     h('h1', { 'aria-live': 'polite' }, href ? h('a', { href }, title) : title),
-    h('p', null, detail),
-    more.length > 0 && list(more.slice(0, MORE)),
-    more.length > MORE && h('details', null, h('summary', null, `${more.length - MORE} more`), list(more.slice(MORE))),
+    detail && h('p', null, detail),
+    findingList(found, said),
     facts())
 }
 

@@ -21,7 +21,8 @@ function body(name) {
   const reading = read('/v1/traffic/details' + (name && '?group=' + name))
   const found = findingsAbout(state, ['group'], name).filter(f => f.code?.startsWith('requests_'))
   return known(reading, d => [
-    name && h('p', { class: 'trail' }, back, ' · ', h('a', { href: '/ui/groups/' + name }, `Group ${name}`)),
+    name && h('p', { class: 'trail' }, back, ' · ', h('a', { href: '/ui/groups/' + name }, `Group ${name}`), ' · ',
+      h('a', { href: '/ui/access-log/' + name }, 'Access log')),
     outdated(reading),
     verdict({ ...judgeTraffic(d, name), ...found.length > 0 && { level: found[0].level } }, facts(d)),
     findingList(found),
@@ -73,7 +74,8 @@ function matrix(d, services) {
       h('input', {
         type: 'search', 'aria-label': 'Filter services', placeholder: 'Filter services', value: q, oninput: e => setParams({ q: e.target.value, services: '' }),
       }),
-      h('button', { class: 'act', 'aria-pressed': String(onlyFailing), onclick: () => setParams({ failing: onlyFailing ? '' : '1' }) }, 'Failing only'))),
+      h('button', { class: 'act', 'aria-pressed': String(onlyFailing), onclick: () => setParams({ failing: onlyFailing ? '' : '1' }) }, 'Failing only'),
+      h('a', { class: 'act', href: '/ui/access-log' }, 'Access log'))),
     found.length ? paged('services', found, 15, page => table('Services by node', ['Service', ...HEADS, ...nodes.map(brief)], page.map(row)))
       : h('p', { class: 'none' }, 'No matching services.'))
 }
