@@ -104,7 +104,7 @@ type trial struct {
 	notes   []string // that it must have
 }
 
-func (r *trial) dir() string { return filepath.Join(r.hosts.dir, r.platform.name, r.name) }
+func (r *trial) dir() string { return filepath.Join(r.hosts.dir, "on-"+r.platform.name, r.name) }
 
 func (r *trial) run() {
 	r.hosts.needImages(r.t, r.images...)

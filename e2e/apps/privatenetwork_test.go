@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -96,6 +97,7 @@ func prepareEngine(c *cluster, programs ...string) *engine {
 	c.t.Cleanup(func() {
 		for _, n := range c.nodes {
 			_ = n.process.Kill() // or it might replace them
+			c.removeContainersOf(n)
 		}
 
 		// The image is removed by its ID, because the nodes have given it another tag.
@@ -110,6 +112,19 @@ func prepareEngine(c *cluster, programs ...string) *engine {
 		{ echo $programs; ldd $programs 2>/dev/null || true; } | grep -o '/[^ :]*' | sort -u | tar -chf - -T - | docker import - $name
 		docker network create $name`, e.name, strings.Join(programs, " ")))
 	return e
+}
+
+// removeContainersOf removes what a killed node has left in the engine, with its relays and their networks.
+func (c *cluster) removeContainersOf(n *node) {
+	owner, err := os.ReadFile(filepath.Join(c.dataDir(n), "containers", ".owner"))
+	if err != nil { // it has never used the engine
+		return
+	}
+
+	const script = `docker ps -aq -f $0 | xargs -r docker rm -f && docker network ls -q -f $0 | xargs -r docker network rm`
+	if out, err := exec.Command("bash", "-c", script, "label=paceline.owner="+string(owner)).CombinedOutput(); err != nil {
+		c.t.Errorf("cannot remove the containers of %s: %v\n%s", n.name, err, out)
+	}
 }
 
 // sh runs a script that must succeed, and returns its standard output.
