@@ -37,7 +37,7 @@ func (s *Service) LogsRequests() bool {
 func (s *Service) validateSite(f *fieldErrors) {
 	isHost := slices.Contains(s.Hosts, s.CanonicalHost) && !strings.HasPrefix(s.CanonicalHost, "*.")
 	f.check(s.CanonicalHost == "" || isHost, "service.canonicalHost", "must be one of the service's hosts, and not a wildcard")
-	f.check(!s.StripPathPrefix || len(s.PathPrefix) > len("/"), "service.stripPathPrefix", "needs a pathPrefix such as /shop")
+	f.check(!s.StripPathPrefix || len(s.PathPrefix) > len("/"), "service.stripPathPrefix", "needs a path prefix, such as /shop")
 	s.validateResponseHeaders(f)
 	s.validateAssetPaths(f)
 

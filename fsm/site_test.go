@@ -28,7 +28,7 @@ func TestSiteRules(t *testing.T) {
 		{team, `{"hosts":["a.org"],"canonicalHost":"b.org"}`, "must be one of the service's hosts"},
 		{team, `{"hosts":["*.a.org"],"canonicalHost":"*.a.org"}`, "not a wildcard"},
 		{team, `{"pathPrefix":"/shop/","stripPathPrefix":true,"assetPaths":["/shop","/shop/assets/"]}`, ""},
-		{team, `{"pathPrefix":"/","stripPathPrefix":true}`, "needs a pathPrefix"},
+		{team, `{"pathPrefix":"/","stripPathPrefix":true}`, "needs a path prefix"},
 		{team, `{"pathPrefix":"/shop","assetPaths":["/shopping"]}`, "outside the pathPrefix"},
 		{team, `{"assetPaths":["/assets/*"]}`, "patterns are not supported"},
 		{team, `{"assetPaths":["assets"]}`, "not a path prefix"},

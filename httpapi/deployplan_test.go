@@ -66,7 +66,7 @@ func TestThePlanOfADeployAssumesAnUpload(t *testing.T) {
 	template := `"template":{"artifact":"` + digest + `"}`
 
 	plan := a.planShop("", `{`+template+`,"upload":{"digest":"`+digest+`","programs":{"bin/shop":""}}}`)
-	if !strings.Contains(plan, "command - → bin/shop") {
+	if !strings.Contains(plan, "command - → bin/shop") || !strings.Contains(plan, `the command is "bin/shop"`) {
 		t.Errorf("the only executable is not the command:\n%s", plan)
 	}
 

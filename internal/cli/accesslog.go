@@ -43,6 +43,7 @@ func accessLogFlags(a *app, cmd *cobra.Command) *accessLog {
 	cmd.Flags().StringVar(&l.query.Client, "client", "", "with --access, only requests from an IP address or CIDR range")
 	cmd.Flags().StringVar(&l.query.Path, "path", "", "with --access, only requests whose path begins with this text")
 	for _, flag := range []string{"status", "client", "path"} {
+		_ = cmd.Flags().SetAnnotation(flag, pathOfFlag, []string{flag})
 		_ = cmd.RegisterFlagCompletionFunc(flag, cobra.NoFileCompletions)
 	}
 	return l

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -241,7 +242,7 @@ var NoArgs = checked(cobra.NoArgs)
 
 func checked(f cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
-		if err := f(c, args); err != nil {
+		if err := cmp.Or(checkCompressSyntax(c, args), f(c, args)); err != nil {
 			return usage(c, err)
 		}
 		return nil

@@ -60,6 +60,15 @@ func siteFields(cmd *cobra.Command, f *fields) {
 	}
 }
 
+// checkCompressSyntax refuses an encoding after --compress, which would count as an argument after the group's name.
+func checkCompressSyntax(cmd *cobra.Command, args []string) error {
+	isEncoding := func(arg string) bool { return slices.Contains([]string{"gzip", "zstd", "br"}, arg) }
+	if cmd.Flags().Changed("compress") && len(args) > 1 && slices.ContainsFunc(args[1:], isEncoding) {
+		return errors.New("--compress takes no value: each client gets zstd or gzip, as it accepts")
+	}
+	return nil
+}
+
 // responseHeaders returns the merge patch of --response-header and --hide-header. Names are canonical, so that another
 // spelling replaces a header.
 func responseHeaders(lines, hidden []string) (map[string]any, error) {

@@ -66,7 +66,7 @@ func (t Template) Merge() (description []byte, notes []string, err error) {
 
 	client.DropCheckFields(row, t.Patch)
 	row = client.MergePatch(row, t.Patch)
-	t.completeProgram(row)
+	notes = append(notes, t.completeProgram(row)...)
 	if t.Artifact != nil && len(t.Artifact.Programs) > 1 && row["driver"] == driverProcess && !names(row, "command") {
 		return nil, nil, t.errWhichCommand()
 	}
@@ -130,7 +130,7 @@ func registryOf(image any) string {
 }
 
 // completeProgram fills in the driver and the command where they are evident and the patch omits them.
-func (t Template) completeProgram(row map[string]any) {
+func (t Template) completeProgram(row map[string]any) (notes []string) {
 	isImage := t.Artifact != nil && t.Artifact.Image != nil
 	if isImage && !names(t.Patch, "driver") {
 		row["driver"] = fsm.DriverDocker
@@ -138,11 +138,15 @@ func (t Template) completeProgram(row map[string]any) {
 	row["driver"] = DriverOf(row)
 
 	if t.Artifact == nil || isImage || len(t.Artifact.Programs) != 1 || t.Patch["command"] != nil || t.keepsCommand() {
-		return
+		return nil
 	}
 	for command := range t.Artifact.Programs {
 		row["command"] = command
+		if command != t.Artifact.Name { // or the user has named this very file
+			notes = append(notes, fmt.Sprintf("the command is %q, the upload's only executable; to run another: --command PATH", command))
+		}
 	}
+	return notes
 }
 
 // keepsCommand reports whether the old command suits the new artifact: it is in it, or is an interpreter.
