@@ -16,6 +16,9 @@ type Container struct {
 	// ImageDefaults uses the image's HEALTHCHECK unless the template has a health check, and fills new volumes with
 	// the image's files at their paths.
 	ImageDefaults bool `json:"imageDefaults,omitempty"`
+	// RequireVolumes refuses to launch an image that declares a VOLUME at which nothing is mounted. Without it, what is
+	// written there is deleted with the container.
+	RequireVolumes bool `json:"requireVolumes,omitempty"`
 	// User is a name or a UID, with an optional :GROUP or :GID. Root needs a node that allows it.
 	User string `json:"user,omitempty"`
 	// Hostname is the container's host name.
@@ -71,7 +74,8 @@ const ImageGrace = 5 * time.Minute
 const MaxContainerPorts = 32
 
 const (
-	maxContainerEnvironment = 256
+	maxContainerEnvironment = 1024
+	maxContainerArg         = 32 << 10 // Compose files have whole scripts in an argument, and certificates in a variable
 	maxTmpfs                = 16
 	maxHostname             = 64
 )
@@ -80,8 +84,8 @@ var (
 	userPattern     = regexp.MustCompile(`^\w[\w.-]{0,63}(:\w[\w.-]{0,63})?$`)
 	hostnamePattern = regexp.MustCompile(`^[A-Za-z0-9]([\w.-]*[A-Za-z0-9])?$`)
 	modePattern     = regexp.MustCompile(`^0?[0-7]{3,4}$`)
-	// containerEnvPattern has the dots and dashes that programs such as Elasticsearch read.
-	containerEnvPattern = regexp.MustCompile(`^\w[\w.-]*$`)
+	// containerEnvPattern has the dots, dashes, colons and brackets that Elasticsearch, .NET and Spring read.
+	containerEnvPattern = regexp.MustCompile(`^\w[\w.:\[\]-]*$`)
 )
 
 // ContainerOrDefault returns the template's container settings, or empty ones.
@@ -124,10 +128,10 @@ func (t *Template) validateContainer(f *fieldErrors) {
 
 func (c *Container) validateEntrypoint(f *fieldErrors) {
 	const field = "container.entrypoint"
-	isBad := func(word string) bool { return len(word) > maxArg || strings.ContainsRune(word, 0) }
+	isBad := func(word string) bool { return len(word) > maxContainerArg || strings.ContainsRune(word, 0) }
 
 	f.check(len(c.Entrypoint) <= maxArgs, field, "has %d entries, at most %d are allowed", len(c.Entrypoint), maxArgs)
-	f.check(!slices.ContainsFunc(c.Entrypoint, isBad), field, "has an entry over %d bytes or with a NUL", maxArg)
+	f.check(!slices.ContainsFunc(c.Entrypoint, isBad), field, "has an entry over %d bytes or with a NUL", maxContainerArg)
 	f.check(len(c.Entrypoint) < 2 || c.Entrypoint[0] != "", field, "must begin with a program")
 }
 
@@ -177,15 +181,17 @@ func (c *Container) validateTmpfs(f *fieldErrors, volumes []VolumeMount) {
 type environmentRules struct {
 	names *regexp.Regexp
 	most  int
+	// longest is the size of a value, and also of an argument.
+	longest int
 	// loadersAreSafe says that variables which load code give nothing to a deployer who chooses the command anyway.
 	loadersAreSafe bool
 }
 
 func (t *Template) environmentRules(level int) environmentRules {
 	if t.Driver == DriverDocker && level >= LevelSafeguards {
-		return environmentRules{names: containerEnvPattern, most: maxContainerEnvironment, loadersAreSafe: true}
+		return environmentRules{names: containerEnvPattern, most: maxContainerEnvironment, longest: maxContainerArg, loadersAreSafe: true}
 	}
-	return environmentRules{names: envPattern, most: maxEnvironment}
+	return environmentRules{names: envPattern, most: maxEnvironment, longest: maxArg}
 }
 
 // AddressOf returns the host:port that leads to a port of the instance's container, or "" if that is not published.

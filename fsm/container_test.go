@@ -49,6 +49,30 @@ func TestOnlyContainersTakeDottedVariables(t *testing.T) {
 	}
 }
 
+func TestOnlyContainersTakeWhatLargeComposeFilesHave(t *testing.T) {
+	long, many := strings.Repeat("x", 5000), map[string]string{}
+	for k := range 600 {
+		many[fmt.Sprint("V", k)] = ""
+	}
+
+	for name, template := range map[string]fsm.Template{
+		"a script":       {Args: []string{long}},
+		"a certificate":  {Environment: map[string]string{"CA": long}},
+		"many variables": {Environment: many},
+		"nested names":   {Environment: map[string]string{"Db:Hosts[0]": "db"}},
+	} {
+		template.Name, template.Driver, template.Image = "web", fsm.DriverDocker, "web"
+		if err := template.Validate(); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+
+		template.Driver, template.Image, template.Command = "process", "", fsm.SampleCommand
+		if template.Validate() == nil {
+			t.Errorf("a process takes %s", name)
+		}
+	}
+}
+
 func TestAHostNameCannotBeThatOfAnotherGroupOnANetwork(t *testing.T) {
 	for hostname, isValid := range map[string]bool{"web": true, "web-1": true, "webmail": false, "postgres": false} {
 		template := fsm.Template{Name: "web", Driver: fsm.DriverDocker, Image: "web", SecurityGroups: []string{"backend"}, Container: &fsm.Container{Hostname: hostname}}

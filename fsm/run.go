@@ -91,7 +91,7 @@ func (s RunSpec) Template(t *Template) *Template {
 	return &once
 }
 
-// validate checks the command by the rules for t's own. prefix stands before the names of its fields.
+// validate checks the command by the rules that hold for t's own at every level. prefix stands before the names of its fields.
 func (s RunSpec) validate(f *fieldErrors, prefix string, t *Template) {
 	f.span(prefix+"timeout", s.Timeout, maxRunTimeout)
 	f.resources(prefix+"resources", s.Resources)
@@ -104,7 +104,7 @@ func (s RunSpec) validate(f *fieldErrors, prefix string, t *Template) {
 		f.add(prefix+"command", "is required")
 	default:
 		var found fieldErrors
-		s.Template(t).validateCommand(&found)
+		s.Template(t).validateCommand(&found, maxArg)
 		for _, e := range found.list {
 			f.check(e.Field == "artifact", prefix+"command", "%s", e.Message)
 		}

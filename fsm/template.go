@@ -170,7 +170,7 @@ func (t *Template) validateAt(level int) error {
 	f.name("name", t.Name)
 	f.check(t.Driver != "", "driver", "is required; \"process\" is built in")
 	f.check(t.CopyOf == "", "copyOf", "is set only by the cluster, for a copy from a backup")
-	t.validateCommand(&f)
+	t.validateCommand(&f, t.environmentRules(level).longest)
 	if t.RunFirst != nil {
 		t.RunFirst.validate(&f, "runFirst.", t)
 	}
@@ -200,7 +200,7 @@ func (t *Template) validateAt(level int) error {
 	return f.err("template", t.Name)
 }
 
-func (t *Template) validateCommand(f *fieldErrors) {
+func (t *Template) validateCommand(f *fieldErrors, longestArg int) {
 	f.check(t.Artifact == "" || ValidDigest(t.Artifact), "artifact", digestRule)
 	if t.Driver == "process" && t.Artifact != "" {
 		f.check(InArtifact(t.Command) || filepath.IsAbs(t.Command), "command", "must be the path of an executable in the artifact, such as bin/web, or an absolute path")
@@ -211,7 +211,7 @@ func (t *Template) validateCommand(f *fieldErrors) {
 	f.check(len(t.Command) <= maxArg && !strings.ContainsRune(t.Command, 0), "command", "must be at most %d bytes, without a NUL", maxArg)
 	f.check(len(t.Args) <= maxArgs, "args", "has %d entries, at most %d are allowed", len(t.Args), maxArgs)
 	for _, a := range t.Args {
-		f.check(len(a) <= maxArg && !strings.ContainsRune(a, 0), "args", "has an entry over %d bytes or with a NUL", maxArg)
+		f.check(len(a) <= longestArg && !strings.ContainsRune(a, 0), "args", "has an entry over %d bytes or with a NUL", longestArg)
 	}
 }
 
@@ -233,8 +233,8 @@ func (f *fieldErrors) environment(field string, env map[string]string, rules env
 		if !rules.names.MatchString(k) {
 			f.add(field+"."+k, "is not a name of an environment variable")
 		}
-		if len(env[k]) > maxArg || strings.ContainsRune(env[k], 0) {
-			f.add(field+"."+k, "must be at most %d bytes, without a NUL", maxArg)
+		if len(env[k]) > rules.longest || strings.ContainsRune(env[k], 0) {
+			f.add(field+"."+k, "must be at most %d bytes, without a NUL", rules.longest)
 		}
 	}
 }

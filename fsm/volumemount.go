@@ -110,16 +110,19 @@ func (m VolumeMount) validateOptions(f *fieldErrors, field string, t *Template) 
 
 // mountPath checks a path in a container at which something is mounted.
 func (f *fieldErrors) mountPath(field, at string) {
-	isReserved := func(reserved string) bool { return pathsOverlap(at, reserved) }
-
 	switch {
 	case len(at) > maxMountPath || strings.ContainsFunc(at, unicode.IsControl) || strings.Contains(at, ":"):
 		f.add(field, "must be at most %d bytes, without control characters or colons; mount options are not supported", maxMountPath)
 	case !path.IsAbs(at) || path.Clean(at) != at:
 		f.add(field, "must be an absolute path without ., .. or a trailing slash")
-	case slices.ContainsFunc(reservedMountPaths, isReserved):
+	case IsReservedMountPath(at):
 		f.add(field, "must not be in or above %s", strings.Join(reservedMountPaths, ", "))
 	}
+}
+
+// IsReservedMountPath reports whether a path of a container is in or above one of the system's, so that no volume can be there.
+func IsReservedMountPath(at string) bool {
+	return slices.ContainsFunc(reservedMountPaths, func(reserved string) bool { return pathsOverlap(at, reserved) })
 }
 
 // pathsOverlap reports whether two paths are the same, or one is below the other.

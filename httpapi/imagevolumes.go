@@ -79,7 +79,7 @@ func (c *call) inspectImage(ctx context.Context, group string, t *fsm.Template) 
 	declared, known := images.ImageVolumes(ctx, group, t)
 	report := &client.ImageReport{Known: known}
 	for _, path := range declared {
-		if !slices.ContainsFunc(t.Volumes, func(m fsm.VolumeMount) bool { return m.Path == path }) {
+		if !slices.Contains(t.MountPaths(), path) && !fsm.IsReservedMountPath(path) {
 			report.UnmountedVolumes = append(report.UnmountedVolumes, path)
 		}
 	}

@@ -41,7 +41,7 @@ var resourceSamples = withOtherKinds([]resourceSample{
 		"scaling":{"grow":{"window":"1m","cooldown":"1m","rate":1,"ratePercent":5,"tolerance":5},"shrink":{"rate":1},"maxHourlyCost":9}}`},
 	{fsm.Template{}, "templates/blog-app", "template blog-app", `{"driver":"docker","image":"a.test/blog@` + sampleDigest + `","networking":{"containerPort":80},
 		"environment":{"KEYS":"${PACELINE_SECRETS}/key"},"expand":["KEYS"],"secrets":{"key":{"secret":"key","as":"file","path":"/etc/key"}},
-		"container":{"imageDefaults":true,"user":"33","hostname":"blog","sharedMemoryMiB":128,"init":false,"entrypoint":["start"],"workingDir":"/srv",
+		"container":{"imageDefaults":true,"requireVolumes":true,"user":"33","hostname":"blog","sharedMemoryMiB":128,"init":false,"entrypoint":["start"],"workingDir":"/srv",
 			"readOnly":true,"noPortVariable":true,"ports":[22],"tmpfs":[{"path":"/tmp","sizeMiB":8,"mode":"1777","exec":true},{"path":"/cache","sizeMiB":9}]},
 		"files":[{"path":"/etc/blog.conf","artifact":"` + sampleDigest + `","file":"run"},{"path":"/theme","artifact":"` + sampleDigest + `"}],
 		"volumes":[{"name":"media","path":"/media","shared":true,"overlap":true,"mayBeEmpty":true,"seed":"` + sampleDigest + `"},{"name":"logs","path":"/logs","overlap":true,"noCopy":true}]}`},

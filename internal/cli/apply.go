@@ -53,6 +53,9 @@ func applyCommand(a *app) *cobra.Command {
 			if a.waitsForWatch && *wait == 0 {
 				*wait = noTimeLimit
 			}
+			if f.isCompose() {
+				return f.fleet.locate(cmd, a.applyProject(ctx, c, req, &f, *wait))
+			}
 			return f.fleet.locate(cmd, a.apply(ctx, c, req, &f, *wait))
 		})
 	cmd.Long = `Create or update the resources defined in files. Either all changes are applied or none are.
@@ -134,6 +137,8 @@ func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyReque
 			plan = done
 		}
 	}
+	f.isApplied = true
+
 	if err := showList(a, a.Out, appliedView, plan.Items, ""); err != nil {
 		return err
 	}
@@ -145,7 +150,7 @@ func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyReque
 	a.warnUntold(a.checkAppliedCertificates(ctx, c, plan))
 
 	items := plan.Items
-	if f.isCompose {
+	if f.isCompose() {
 		items = inOrderOf(req, items)
 	}
 	deadline := time.Now().Add(wait)
@@ -153,12 +158,16 @@ func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyReque
 		if wait > 0 && i.Kind == fsm.KindGroup {
 			err = cmp.Or(err, a.awaitApplied(ctx, c, i, deadline, wait, meta.Index))
 		}
-		if err != nil && f.isCompose { // later services may be waiting for this one
+		if err != nil && f.isCompose() { // later services may be waiting for this one
 			break
 		}
 	}
 
-	a.warnOfAppliedImages(ctx, c, planned)
+	var guarded []string
+	if f.isCompose() {
+		guarded = f.project.result.Pulled
+	}
+	a.warnOfAppliedImages(ctx, c, planned, guarded)
 	return err
 }
 

@@ -93,42 +93,27 @@ func (f *fileFlags) composeRequest(ctx context.Context, a *app, c *client.Client
 		return req, err
 	}
 
-	result, err = compose.Translate(project, facts)
-	if err != nil {
-		return req, errCompose(err)
-	}
-	a.printComposeNotes(append(result.Notes, secretNotes...))
-	f.reviews = result.Reviews
-	for _, reason := range f.reviews {
-		_, _ = printf(a.Err, "warning: %s\n", reason)
-	}
-
-	for _, u := range result.Uploads {
-		result.SetArtifact(u.ID, digests[u.ID])
-		req.Uploads = append(req.Uploads, digests[u.ID])
-	}
 	for _, s := range f.secrets {
 		req.Secrets = append(req.Secrets, s.name)
 	}
-	if req.Prune { // of this project only
-		req.Prune, req.Delete = false, result.Leftovers
+	f.project = &composeProject{files: project, facts: facts, digests: digests, base: req}
+	if err := f.project.translate(); err != nil {
+		return req, err
+	}
+	if _, _, err := f.project.addImageVolumes(ctx, c); err != nil {
+		return req, err
 	}
 
-	for _, r := range result.Resources {
-		raw, err := json.Marshal(r.Fields)
-		if err != nil {
-			return req, err
-		}
-		req.Items = append(req.Items, client.Description{Kind: r.Kind, Name: r.Name, Source: r.Source.String(), Fields: raw})
-	}
-	return req, nil
+	a.printComposeNotes(append(f.project.result.Notes, secretNotes...))
+	a.warnOfReviews(f.project.result)
+	return f.project.request, nil
 }
 
 // factsOf asks the cluster for what a project has there, and the user's Docker for its images.
 func (f *fileFlags) factsOf(ctx context.Context, c *client.Client, project *compose.Project) (compose.Facts, error) {
 	facts := compose.Facts{
 		Groups: map[string]*fsm.Group{}, Templates: map[string]*fsm.Template{},
-		Volumes: map[string][]string{}, ImageVolumes: map[string][]string{}, Pull: f.pull,
+		Volumes: map[string][]string{}, ImageVolumes: map[string][]string{}, UnmountedVolumes: map[string][]string{}, Pull: f.pull,
 	}
 
 	_, err := c.ListBackupSchedules(ctx) // which only an admin may
@@ -164,7 +149,7 @@ func (f *fileFlags) factsOf(ctx context.Context, c *client.Client, project *comp
 	}
 
 	for _, name := range project.Images() {
-		// Without Docker or the image, the nodes warn of its volumes.
+		// Without Docker or the image, the nodes find its volumes.
 		if image, isLocal, err := dockerbuild.Inspect(ctx, name); err == nil && isLocal {
 			facts.ImageVolumes[name] = image.Volumes
 		}
@@ -217,7 +202,7 @@ func errUpload(u compose.Upload, err error) error {
 // reasonToReview adds what a Compose project must not change without the hash of its plan.
 func (f *fileFlags) reasonToReview(plan *fsm.Plan) string {
 	why := reasonToReview(plan, f.prunesAll())
-	if why != "" || !f.isCompose || plan.Hash == "" {
+	if why != "" || !f.isCompose() || plan.Hash == "" {
 		return why
 	}
 
@@ -226,8 +211,8 @@ func (f *fileFlags) reasonToReview(plan *fsm.Plan) string {
 			return "x-paceline would change " + i.String() + ", which concerns the whole cluster"
 		}
 	}
-	if len(f.reviews) > 0 {
-		return f.reviews[0]
+	if reviews := f.project.result.Reviews; len(reviews) > 0 {
+		return reviews[0]
 	}
 	return ""
 }

@@ -3,6 +3,8 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -52,15 +54,21 @@ func (a *app) warnOfPlannedImages(plan *fsm.Plan) {
 	}
 }
 
-// warnOfAppliedImages asks again about the images that no node had at the plan.
-func (a *app) warnOfAppliedImages(ctx context.Context, c *client.Client, plan *fsm.Plan) {
+// warnOfAppliedImages asks again about the images that no node had at the plan. The nodes refuse to launch the
+// groups in guarded without their volumes.
+func (a *app) warnOfAppliedImages(ctx context.Context, c *client.Client, plan *fsm.Plan, guarded []string) {
 	for _, i := range plan.Items {
 		if i.Image == nil || i.Image.Known {
 			continue
 		}
 
 		report, err := c.GroupImage(ctx, i.Name, strong, client.Once())
-		if err == nil { // the files are applied either way
+		switch {
+		case err != nil: // the files are applied either way
+		case slices.Contains(guarded, i.Name) && len(report.UnmountedVolumes) > 0:
+			paths := cleanField(strings.Join(report.UnmountedVolumes, ", "))
+			_, _ = printf(a.Err, "warning: group %s cannot start without a volume for its image's VOLUME %s; the next apply adds one\n", i.Name, paths)
+		default:
 			a.warnOfGroupImage(i.Name, report)
 		}
 	}

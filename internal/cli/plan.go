@@ -30,12 +30,13 @@ type fileFlags struct {
 	compose       composeFlags
 
 	// programs are those that the files name by path; request finds them, and all below.
-	programs  []localProgram
-	stage     stage
-	fleet     fleet
-	isCompose bool
-	secrets   []localSecret
-	reviews   []string
+	programs []localProgram
+	stage    stage
+	fleet    fleet
+	secrets  []localSecret
+	project  *composeProject
+	// isApplied is set once the cluster has accepted the request.
+	isApplied bool
 }
 
 func (f *fileFlags) add(cmd *cobra.Command) {
@@ -61,6 +62,8 @@ func (f *fileFlags) noArgs(cmd *cobra.Command, args []string) error {
 	return err
 }
 
+func (f *fileFlags) isCompose() bool { return f.project != nil }
+
 func (f *fileFlags) prunesAll() bool { return slices.Equal(f.prune, []string{pruneAll}) }
 
 // request reads the files. The caller closes the stage.
@@ -80,8 +83,7 @@ func (f *fileFlags) request(ctx context.Context, a *app, c *client.Client) (req 
 	req.ChangeVolumes = f.changeVolumes
 	req.Reshard = f.reshard
 
-	f.isCompose = compose.IsFile(f.files[0])
-	if f.isCompose {
+	if compose.IsFile(f.files[0]) {
 		return f.composeRequest(ctx, a, c, req)
 	}
 	if f.compose.isGiven() || f.pull {
@@ -119,7 +121,7 @@ func (f *fileFlags) request(ctx context.Context, a *app, c *client.Client) (req 
 
 // shown returns a node's plan without what must not be printed.
 func (f *fileFlags) shown(plan *fsm.Plan, err error) (*fsm.Plan, error) {
-	if err == nil && f.isCompose {
+	if err == nil && f.isCompose() {
 		hideCommands(plan)
 	}
 	return plan, err

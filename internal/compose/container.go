@@ -21,7 +21,7 @@ func (t *translation) setContainer(s *service) {
 	s.template.Environment = s.Environment.ToMapping()
 	s.template.Container = &fsm.Container{
 		ImageDefaults: true, NoPortVariable: true,
-		User: s.User, Hostname: strings.ToLower(s.Hostname), WorkingDir: s.WorkingDir, ReadOnly: s.ReadOnly,
+		User: userOf(s.User), Hostname: strings.ToLower(s.Hostname), WorkingDir: s.WorkingDir, ReadOnly: s.ReadOnly,
 		Entrypoint: s.Entrypoint, SharedMemoryMiB: mebibytes(s.ShmSize), Init: new(s.Init != nil && *s.Init),
 	}
 	if s.Entrypoint != nil && len(s.Entrypoint) == 0 {
@@ -38,6 +38,15 @@ func (t *translation) setContainer(s *service) {
 
 	t.checkIsolation(s)
 	t.notePasswords(s)
+}
+
+// userOf completes what "${UID}:${GID}" leaves if a variable is not set. To Docker, no user before a colon is root.
+func userOf(written string) string {
+	user, group, hasColon := strings.Cut(written, ":")
+	if !hasColon {
+		return user
+	}
+	return strings.TrimSuffix(cmp.Or(user, "0")+":"+group, ":")
 }
 
 func signalName(signal string) string {

@@ -8,46 +8,85 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/pacelinehq/paceline/fsm"
 )
 
-// imageVolumes returns the paths at which Docker Compose keeps a service's files although its file does not say so.
-// A running group gets no further ones: it would be restarted on an empty volume.
-func (t *translation) imageVolumes(s *service) (targets []string) {
-	if s.group.MaxSize > 1 || s.group.EveryNode {
-		return nil
+// requireVolumes has the nodes refuse a container that would lose the files of a VOLUME. Only they are sure to see the image.
+func (t *translation) requireVolumes(s *service) {
+	_, isChosen := s.extension.written.object("template").object("container")["requireVolumes"]
+	declared, isKnown := t.facts.ImageVolumes[cmp.Or(s.template.Artifact, s.Image)]
+
+	switch {
+	case isChosen:
+		s.template.Container.RequireVolumes = s.extension.Template.ContainerOrDefault().RequireVolumes
+	case !s.hasReplicas() && (!s.isTask || t.lendsVolumes(s)):
+		s.template.Container.RequireVolumes = true
+	case !isKnown || len(declared) > 0:
+		t.note(t.at(s), "a task, or a service with several replicas, gets no volume for a VOLUME of its image: what it writes there is lost with each container")
 	}
-	if t.facts.Groups[s.group.Name] == nil && !s.isTask {
-		targets = t.declaredVolumes(s)
+
+	if !s.template.Container.RequireVolumes || s.template.Image == "" {
+		return
+	}
+	t.result.Pulled = append(t.result.Pulled, s.group.Name)
+
+	_, isOnNodes := t.facts.UnmountedVolumes[s.group.Name]
+	if !isOnNodes && !isKnown && databaseVolumes(s.template.Image) == nil {
+		t.note(t.at(s, "image"), "if this image declares a VOLUME that is not mounted, its first start is refused, and then needs a volume there; apply --wait adds that")
+	}
+}
+
+func (s *service) hasReplicas() bool { return s.group.MaxSize > 1 || s.group.EveryNode }
+
+// lendsVolumes reports whether another service has a service in its volumes_from.
+func (t *translation) lendsVolumes(s *service) bool {
+	isIt := func(written string) bool { return written == s.Name || strings.HasPrefix(written, s.Name+":") }
+	return slices.ContainsFunc(t.services, func(other *service) bool { return slices.ContainsFunc(other.VolumesFrom, isIt) })
+}
+
+// imageVolumes returns the paths at which Docker Compose keeps a service's files although its file does not say so.
+func (t *translation) imageVolumes(s *service) (targets []string) {
+	if s.template.Container.RequireVolumes {
+		targets = slices.Concat(t.declaredVolumes(s), t.facts.UnmountedVolumes[s.group.Name])
 	}
 	for _, v := range t.runningTemplate(s).Volumes {
-		if v.Owner == "" && v.Name == anonymousName(s, v.Path) {
+		if !s.hasReplicas() && v.Owner == "" && v.Name == anonymousName(s, v.Path) {
 			targets = append(targets, v.Path)
 		}
 	}
-	return targets
+	return slices.DeleteFunc(targets, fsm.IsReservedMountPath)
 }
 
-// declaredVolumes returns the paths that a service's image declares as VOLUME, as far as they are known.
+// reviewImageVolume looks for files that a running group has where it gets a volume: in an outer volume, or in a
+// container that was launched without the nodes' check.
+func (t *translation) reviewImageVolume(s *service, target string) {
+	running := t.runningTemplate(s)
+	isIt := func(v fsm.VolumeMount) bool { return v.Path == target }
+	isAbove := func(v fsm.VolumeMount) bool { return strings.HasPrefix(target, v.Path+"/") }
+
+	isNew := t.facts.Groups[s.group.Name] != nil && !slices.ContainsFunc(running.Volumes, isIt)
+	if isNew && (slices.ContainsFunc(running.Volumes, isAbove) || !running.ContainerOrDefault().RequireVolumes) {
+		t.review("group %s would get a new volume for its image's VOLUME %q, without any files that it has there now", s.group.Name, target)
+	}
+}
+
+// declaredVolumes returns the paths that a service's image declares as VOLUME, as far as they are known without the nodes.
+// The user's copy of a tag, or the list of databases, may be wrong about a pinned image, so neither changes a running group.
 func (t *translation) declaredVolumes(s *service) (targets []string) {
-	// The user's copy of a database's image may be older than the registry's.
+	if s.template.Artifact == "" && t.facts.Groups[s.group.Name] != nil {
+		return nil
+	}
 	if targets = databaseVolumes(s.template.Image); targets != nil {
 		return targets
 	}
 
-	declared, isKnown := t.facts.ImageVolumes[cmp.Or(s.template.Artifact, s.Image)]
-	for _, target := range declared {
-		targets = append(targets, path.Clean(target))
-	}
-
-	hasVolume := slices.ContainsFunc(s.Volumes, func(v types.ServiceVolumeConfig) bool { return v.Type == types.VolumeTypeVolume })
-	if !isKnown && !hasVolume && s.template.Artifact == "" {
-		t.note(t.at(s, "image"), "if this image declares a VOLUME that is not mounted, its files are lost with each container; mount it, or `docker pull` the image before the first apply")
+	for _, target := range t.facts.ImageVolumes[cmp.Or(s.template.Artifact, s.Image)] {
+		targets = append(targets, path.Clean("/"+target))
 	}
 	return targets
 }
 
-// databaseVolumes returns the volumes of well-known images of databases, whose data must not depend on what the user has pulled.
+// databaseVolumes returns the volumes of well-known images of databases, so that convert has them, and a first launch is not refused.
 func databaseVolumes(image string) []string {
 	switch strings.TrimPrefix(strings.TrimPrefix(repositoryOf(image), "docker.io/"), "library/") {
 	case "postgres", "postgis/postgis", "pgvector/pgvector", "timescale/timescaledb":

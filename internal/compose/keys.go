@@ -131,7 +131,7 @@ func deployRules() []Rule {
 		{"cpus mem_limit deploy.resources deploy.resources.limits deploy.resources.limits.cpus deploy.resources.limits.memory deploy.resources.reservations", Honoured,
 			"limits, which also reserve that much of a node"},
 		{"mem_reservation deploy.resources.reservations.cpus deploy.resources.reservations.memory", NoEffect, "a container reserves its limit"},
-		{"deploy.placement deploy.placement.constraints", Honoured, "`node.labels.NAME == VALUE` selects nodes by label. Other constraints are refused"},
+		{"deploy.placement deploy.placement.constraints", Honoured, "`node.labels.NAME == VALUE` selects nodes by label. Other constraints get a note"},
 		{"deploy.placement.preferences deploy.placement.max_replicas_per_node", NoEffect, "containers are spread over zones and nodes"},
 		{"deploy.update_config deploy.update_config.order", Honoured, "the default is `start-first` for a public service or several replicas, and otherwise `stop-first`"},
 		{"deploy.update_config.delay deploy.update_config.failure_action deploy.update_config.max_failure_ratio deploy.update_config.monitor " +

@@ -208,7 +208,7 @@ func (r *reader) noteOverrideFile(files []string) {
 // display returns a path of the project as the user would write it.
 func (r *reader) display(path string) string {
 	inside, err := filepath.Rel(r.project.Dir, path)
-	if err != nil {
+	if err != nil || !filepath.IsLocal(inside) {
 		return path
 	}
 	return filepath.Join(r.shownDir, inside)

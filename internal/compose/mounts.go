@@ -21,6 +21,8 @@ type mount struct {
 	readOnly bool
 	// noCopy keeps the image's files out of a new volume.
 	noCopy bool
+	// isOfImage is true if only the image asks for it.
+	isOfImage bool
 }
 
 // source is a volume, or a path of the project, with all its mounts in the order of the services.
@@ -95,11 +97,10 @@ func (t *translation) sourcesOf(s *service) (sources []source) {
 	}
 
 	for _, target := range t.imageVolumes(s) {
-		isTmpfs := slices.ContainsFunc(s.template.Container.Tmpfs, func(fs fsm.Tmpfs) bool { return fs.Path == target })
-		isFile := slices.ContainsFunc(s.template.Files, func(f fsm.FileMount) bool { return f.Path == target })
-		if !isMounted(target) && !isTmpfs && !isFile {
+		if !isMounted(target) && !slices.Contains(s.template.MountPaths(), target) {
 			t.note(t.at(s), "service %s keeps a volume at %s, as under Docker Compose; a tmpfs there lets it run on any node instead", s.Name, target)
-			sources = append(sources, anonymous(mount{service: s, at: t.at(s), target: target}))
+			t.reviewImageVolume(s, target)
+			sources = append(sources, anonymous(mount{service: s, at: t.at(s), target: target, isOfImage: true}))
 		}
 	}
 	return sources

@@ -60,33 +60,38 @@ func (t *translation) isTask(s *service) bool {
 		return *s.extension.Once
 	}
 
-	isNeeded := false
 	for _, other := range t.services {
-		dependency, depends := other.DependsOn[s.Name]
-		if dependency.Condition == types.ServiceConditionCompletedSuccessfully {
+		if other.DependsOn[s.Name].Condition == types.ServiceConditionCompletedSuccessfully {
 			return true
 		}
-		isNeeded = isNeeded || depends
 	}
-
 	if deployOf(s).Mode == "replicated-job" {
 		return true
 	}
 
 	policy := cmp.Or(deployOf(s).RestartPolicy, &types.RestartPolicy{})
-	hasPort := len(s.Ports)+len(s.Expose)+len(s.extension.Hosts) > 0
 
 	// A guess must neither stop a server, nor repeat a task whose dependents are gone.
 	if t.facts.Groups[s.group.Name] != nil {
 		first := t.runningTemplate(s).RunFirst
 		staysUp := s.Restart == types.RestartPolicyAlways || s.Restart == types.RestartPolicyUnlessStopped || policy.Condition == "any"
-		return first != nil && first.OwnCommand && !staysUp && !hasPort
+		return first != nil && first.OwnCommand && !staysUp && !s.hasPort()
 	}
 
 	staysDown := s.Restart == types.RestartPolicyNo || policy.Condition == "none"
-	mayServe := isNeeded || hasPort || s.HealthCheck != nil || s.GetScale() != 1
-	hasCommand := len(s.Command)+len(s.Entrypoint) > 0
-	return staysDown && hasCommand && !mayServe
+	return staysDown && t.looksLikeTask(s)
+}
+
+func (s *service) hasPort() bool { return len(s.Ports)+len(s.Expose)+len(s.extension.Hosts) > 0 }
+
+// looksLikeTask reports whether a service has a command, and nothing that only a server needs.
+func (t *translation) looksLikeTask(s *service) bool {
+	isNeeded := slices.ContainsFunc(t.services, func(other *service) bool {
+		_, depends := other.DependsOn[s.Name]
+		return depends
+	})
+	mayServe := isNeeded || s.hasPort() || s.HealthCheck != nil || s.GetScale() != 1
+	return len(s.Command)+len(s.Entrypoint) > 0 && !mayServe
 }
 
 func (t *translation) setDependencies(s *service) {

@@ -38,6 +38,9 @@ func (t *translation) setSize(s *service) {
 	if !s.isTask && (s.Restart == types.RestartPolicyNo || strings.HasPrefix(s.Restart, types.RestartPolicyOnFailure)) {
 		t.note(t.at(s, "restart"), always)
 	}
+	if !s.isTask && s.Restart == "" && deployOf(s).RestartPolicy == nil && t.looksLikeTask(s) {
+		t.note(t.at(s), always)
+	}
 	if policy := deployOf(s).RestartPolicy; !s.isTask && policy != nil && policy.Condition != "" && policy.Condition != "any" {
 		t.note(t.at(s, "deploy", "restart_policy", "condition"), always)
 	}
@@ -60,7 +63,8 @@ func (t *translation) setConstraints(s *service) {
 		left, value, isEqual := strings.Cut(constraint, "==")
 		label, isLabel := strings.CutPrefix(strings.TrimSpace(left), "node.labels.")
 		if !isEqual || !isLabel {
-			t.refuse(t.at(s, "deploy", "placement", "constraints", constraint), "label the nodes, and write node.labels.NAME == VALUE", "the constraint %q is not supported", constraint)
+			t.note(t.at(s, "deploy", "placement", "constraints", constraint),
+				"the constraint %q has no effect, as under Docker Compose; label the nodes, and write node.labels.NAME == VALUE", constraint)
 			continue
 		}
 

@@ -29,6 +29,9 @@ type Facts struct {
 	EmptyArtifact string
 	// ImageVolumes has the paths that an image declares as VOLUME, by its name or the ID of its [Upload].
 	ImageVolumes map[string][]string
+	// UnmountedVolumes has, by group, the VOLUME paths that the nodes have found in the image of an earlier
+	// translation. It lacks a group whose image no node has.
+	UnmountedVolumes map[string][]string
 }
 
 // Result is a project as Paceline's resources.
@@ -38,6 +41,8 @@ type Result struct {
 	Uploads []Upload
 	// Secrets are those whose values the project has.
 	Secrets []Secret
+	// Pulled are the groups for which [Facts.UnmountedVolumes] matters.
+	Pulled []string
 	// Leftovers are the project's resources in the cluster that its files no longer describe.
 	Leftovers []fsm.Ref
 	// Reviews are the reasons why it may be applied only with the hash of its plan.
@@ -83,6 +88,7 @@ func Translate(p *Project, facts Facts) (*Result, error) {
 		t.setContainer(s)
 		t.setCheck(s)
 		t.setSize(s)
+		t.requireVolumes(s)
 		t.setDependencies(s)
 		t.setPorts(s)
 		t.setUpdate(s)

@@ -95,6 +95,42 @@ func TestMounts(t *testing.T) {
 	})
 }
 
+func TestTheVolumeOfAnImage(t *testing.T) {
+	const required, kept = "template/shop-web container.requireVolumes", `[{"mayBeEmpty":true,"name":"web-at-data","path":"/data"}]`
+	unknown := compose.Facts{}
+	onNodes := compose.Facts{UnmountedVolumes: map[string][]string{"shop-web": {"/data"}}}
+	local := compose.Facts{ImageVolumes: map[string][]string{"app:1": {"data/", "/run", "/sys/fs/cgroup"}}}
+	after := func(before files, known compose.Facts) compose.Facts {
+		facts := before.translate(t, unknown).applied(t)
+		facts.ImageVolumes, facts.UnmountedVolumes = known.ImageVolumes, known.UnmountedVolumes
+		return facts
+	}
+	inner := compose.Facts{UnmountedVolumes: map[string][]string{"shop-web": {"/app/data"}}}
+
+	for _, c := range []struct {
+		name  string
+		files files
+		facts compose.Facts
+		want  want
+	}{
+		{"is left to the nodes", web(`tty: true`), unknown, want{fields: is(required, "true", volumes, "null"), note: "its first start is refused"}},
+		{"that they have found", web(`tty: true`), onNodes, want{fields: is(required, "true", volumes, kept), note: "keeps a volume at /data"}},
+		{"in the user's Docker", web(`tty: true`), local, want{fields: is(volumes, kept)}},
+		{"of which a running group may have another version", web(`tty: true`), after(web(`tty: true`), local), want{fields: is(required, "true", volumes, "null")}},
+		{"of a new version", web(`tty: true`), after(web(`tty: true`), onNodes), want{fields: is(volumes, kept)}},
+		{"that hides files of a volume", web(`volumes: [/app]`), after(web(`volumes: [/app]`), inner), want{review: `VOLUME "/app/data"`}},
+		{"that replicas have used", web(`tty: true`), after(web(`scale: 2`), onNodes), want{review: `VOLUME "/data"`}},
+		{"in memory", web(`tmpfs: [/data]`), local, want{fields: is(volumes, "null")}},
+		{"is given up", web(`x-paceline: {template: {container: {requireVolumes: false}}}`), onNodes, want{fields: is(required, "false", volumes, "null")}},
+		{"of replicas", web(`scale: 2`), onNodes, want{fields: is(required, "null", volumes, "null"), note: "lost with each container"}},
+		{"of a task", web(`x-paceline: {once: true}`), unknown, want{fields: is(required, "null"), note: "lost with each container"}},
+		{"of a task that lends it", web(`x-paceline: {once: true}`, "  api: {image: api, volumes_from: ['web:ro']}"), onNodes,
+			want{fields: is(required, "true", "template/shop-api volumes", `[{"name":"web-at-data","owner":"shop-web","path":"/data","readOnly":true}]`)}},
+	} {
+		t.Run(c.name, func(t *testing.T) { c.files.translate(t, c.facts).expect(t, c.want) })
+	}
+}
+
 func TestServices(t *testing.T) {
 	runCases(t, []translationCase{
 		{"a migration", web(`depends_on: {migrate: {condition: service_completed_successfully}}`, "  migrate: {image: app, command: up}"),
@@ -104,6 +140,11 @@ func TestServices(t *testing.T) {
 			want{fields: is("group/shop-web startAfter", `[{"group":"shop-api","until":"started"},{"group":"shop-migrate","until":"completed"}]`)}},
 		{"a seed that nobody awaits", web(`command: seed`, `    restart: "no"`), want{fields: is("group/shop-web maxSize", "0")}},
 		{"a server that is not restarted", web(`command: serve`, `    restart: "no"`, "    expose: [80]"), want{fields: is("group/shop-web maxSize", "1")}},
+		{"a command that may end", web(`command: seed`), want{fields: is("group/shop-web maxSize", "1"), note: "set x-paceline.once"}},
+		{"a user whose variables are not set", web(`user: "${UID}:${GID}"`), want{fields: is("template/shop-web container.user", `"0"`), note: "count as empty: GID, UID"}},
+		{"a user without a group", web(`user: "1000:"`), want{fields: is("template/shop-web container.user", `"1000"`)}},
+		{"a constraint for Swarm", web(`deploy: {placement: {constraints: [node.role == manager, node.labels.disk == ssd]}}`),
+			want{fields: is("group/shop-web nodeLabels", `{"disk":"ssd"}`), note: `"node.role == manager" has no effect`}},
 		{"a check", web(`healthcheck: {test: "curl $$URL", start_period: 10m, interval: 10s}`), want{fields: is("template/shop-web healthCheck",
 			`{"command":["/bin/sh","-c","curl $URL"],"fall":3,"grace":"10m30s","interval":"10s","timeout":"30s","type":"exec"}`)}},
 		{"limits", web(`deploy: {resources: {limits: {cpus: "0.1", memory: 1g}}}`), want{fields: is("template/shop-web resources", `{"cpu":0.1,"memoryMiB":1024}`)}},
@@ -115,6 +156,7 @@ func TestServices(t *testing.T) {
 			want{fields: is("template/shop-web environment", `{"A":"e x","B":"own","C":"c","E":"e"}`)}},
 		{"a variable that is not set", web(`command: ${A} ${B:-}`), want{note: "count as empty: A\n"}},
 		{"a required variable", web(`user: ${A:?say who}`), want{refusal: "compose.yaml:4: the variable A is required: say who"}},
+		{"an env file of the host", web(`env_file: /opt/app/env`), want{refusal: "compose.yaml:4: env_file /opt/app/env is outside"}},
 		{"a misspelled key", web(`comand: x`), want{refusal: "compose.yaml:4: "}},
 		{"bad YAML", web(`command: [`, "  x: ]]"), want{refusal: "invalid YAML"}},
 		{"a misspelled extension", web(`x-paceline:`, "      host: a"), want{refusal: "compose.yaml:5: x-paceline: "}},
@@ -241,8 +283,8 @@ func TestALaterApply(t *testing.T) {
 		{"an import is not repeated", web(`volumes: [./data:/data]`), web(`volumes: [./data:/data]`, "x-paceline: {mounts: {data: import}}").with("data/a", "x"),
 			want{fields: is(volumes, dirVolume), note: "is NOT imported"}},
 		{"a clone without the file", web(`volumes: [./a.conf:/a.conf]`).with("a.conf", "x"), web(`volumes: [./a.conf:/a.conf]`), want{refusal: "the cluster has its files"}},
-		{"an anonymous volume stays", web(`volumes: [/data]`), web(`tty: true`), want{fields: is(volumes, `[{"name":"web-at-data","path":"/data"}]`)}},
-		{"no volume for a running group", web(`tty: true`), files{"compose.yaml": "services: {web: {image: redis}}"}, want{fields: is(volumes, "null")}},
+		{"an anonymous volume stays", web(`volumes: [/data]`), web(`tty: true`), want{fields: is(volumes, `[{"mayBeEmpty":true,"name":"web-at-data","path":"/data"}]`)}},
+		{"no guess for a running group", web(`tty: true`), files{"compose.yaml": "services: {web: {image: redis}}"}, want{fields: is(volumes, "null")}},
 		{"a new public port", web(`expose: [5432]`), web(`ports: ["5432:5432"]`), want{review: "would get the public port 5432"}},
 		{"a public port that leads elsewhere", web(`ports: ["81:80"]`), web(`ports: ["81:5432"]`), want{review: "port 5432 of group shop-web would become public"}},
 		{"a default in the place of a value", web(`environment: ["AUTH=${A:-off}"]`).with(".env", "A=on"), web(`environment: ["AUTH=${A:-off}"]`), want{review: "the variable AUTH"}},

@@ -47,8 +47,8 @@ func (t *translation) attach(v *source, k int, owner *service) {
 		attached.NoCopy = m.noCopy && v.seed == ""
 		attached.Shared = len(v.mounts) > 1 || t.hasOtherGuests(owner, v.volume)
 
-		// A directory for sockets, or an inbox, is emptied in its normal use.
-		attached.MayBeEmpty = (attached.Shared || v.local != nil) && !slices.ContainsFunc(v.mounts, mount.holdsDatabase)
+		// A directory for sockets, an inbox, or an image's /tmp is emptied in its normal use.
+		attached.MayBeEmpty = (attached.Shared || v.local != nil || m.isOfImage) && !slices.ContainsFunc(v.mounts, mount.holdsDatabase)
 	} else {
 		attached.Owner = owner.group.Name
 	}
@@ -72,7 +72,7 @@ func (t *translation) checkVolumeUser(s *service) {
 		if s.extension.Overlap {
 			t.note(t.at(s, extensionKey, "overlap"), "x-paceline.overlap has no effect without a volume")
 		}
-	case s.group.MaxSize > 1 || s.group.EveryNode:
+	case s.hasReplicas():
 		t.refuse(at, "run one replica, or keep its data in another service", "service %s has a volume, which is on one node, and several replicas", s.Name)
 	default:
 		t.note(at, "a volume is on one node, with all services that mount it, and is not replicated; a new one has none of the data of Docker Compose")

@@ -136,7 +136,8 @@ type Spec struct {
 	Binds []Bind
 	// FilePaths has, by name, where a container also finds some of Files.
 	FilePaths map[string]string
-	// MountInVolume is that of the template.
+	// MountPaths and MountInVolume are those of the template.
+	MountPaths    []string
 	MountInVolume string
 	// Isolated asks for an instance without a network and without an address. Only containers can be; for other drivers,
 	// a user has agreed to go without.
@@ -161,6 +162,7 @@ func SpecOf(i *fsm.Instance, t *fsm.Template) Spec {
 		Environment: t.Environment, Expand: t.Expand, AllowedEnv: t.AllowedEnv, UserData: t.UserData, Resources: t.Resources, Isolated: t.CopyOf != "",
 		Container: t.Container, CopyOf: t.CopyOf,
 	}
+	s.MountPaths = t.MountPaths()
 	s.MountInVolume = t.MountInVolume()
 	if t.Networking != nil {
 		s.Port = t.Networking.Port

@@ -83,12 +83,22 @@ func cleanPaths(declared map[string]struct{}) (paths []string) {
 	return paths[:min(len(paths), maxImageVolumes)]
 }
 
-// warnOfAnonymousVolumes logs the VOLUME paths at which the engine makes a volume that is deleted with the container.
+// anonymousVolumes returns the VOLUME paths at which the engine would make a volume that is deleted with the container.
+func anonymousVolumes(s driver.Spec, img image) []string {
+	return slices.DeleteFunc(img.volumes(), func(at string) bool { return slices.Contains(s.MountPaths, at) || fsm.IsReservedMountPath(at) })
+}
+
+// checkAnonymousVolumes enforces [fsm.Container.RequireVolumes]. A copy from a backup lacks the volumes of other groups, and is thrown away.
+func checkAnonymousVolumes(s driver.Spec, img image) error {
+	paths := anonymousVolumes(s, img)
+	if len(paths) == 0 || !settingsOf(s).RequireVolumes || s.Isolated {
+		return nil
+	}
+	return fsm.Errorf(fsm.Invalid, "image", "", "declares VOLUME %.100q, whose files would be lost with the container; apply the Compose file again, or mount a volume there", paths[0])
+}
+
 func (d *Driver) warnOfAnonymousVolumes(s driver.Spec, img image) {
-	paths := slices.DeleteFunc(img.volumes(), func(p string) bool {
-		return slices.ContainsFunc(s.Mounts.Volumes, func(v driver.Volume) bool { return v.Path == p })
-	})
-	if len(paths) > 0 {
+	if paths := anonymousVolumes(s, img); len(paths) > 0 {
 		d.cfg.Logger.Warn("an image declares a VOLUME at which no volume is mounted; what is written there is deleted with the container",
 			"group", s.Group, "instance", s.ID, "paths", paths)
 	}

@@ -63,6 +63,9 @@ func (d *Driver) launch(ctx context.Context, s driver.Spec) (*container, error) 
 		return nil, err
 	}
 	img, err := d.obtainImage(ctx, s)
+	if err == nil {
+		err = checkAnonymousVolumes(s, img)
+	}
 	if err != nil {
 		return nil, err
 	}

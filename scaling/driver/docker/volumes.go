@@ -41,6 +41,9 @@ func (d *Driver) Prefetch(ctx context.Context, s driver.Spec) error {
 		return err
 	}
 	img, err := d.obtainImage(ctx, s)
+	if err == nil {
+		err = checkAnonymousVolumes(s, img)
+	}
 	if err != nil {
 		return err
 	}

@@ -139,3 +139,18 @@ func TestAnEmptyVolumeIsGivenToTheUserOfTheImage(t *testing.T) {
 	must(t, docker.ChownByEngine(t.Context(), n.Driver, own+"/app", s.Mounts.Volumes[0].Dir, 70))
 	wantOwner(t, s.Mounts.Volumes[0], "70:70 700")
 }
+
+func TestRequireVolumesRefusesAnAnonymousVolume(t *testing.T) {
+	n := open(t)
+	s := driver.Spec{ID: "db", Group: "web", Term: 1, ArtifactDir: savedWithUser(t), Container: &fsm.Container{RequireVolumes: true}}
+
+	for _, mounted := range [][]string{nil, {"/var"}, {"/var/data/logs"}} {
+		s.MountPaths = mounted
+		wantError(t, n.Prefetch(t.Context(), s), fsm.Invalid, `VOLUME "/var/data"`)
+		n.refuses(t, s, fsm.Invalid, `VOLUME "/var/data"`)
+	}
+
+	s.Container.Tmpfs, s.MountPaths = []fsm.Tmpfs{{Path: "/var/data"}}, []string{"/var/data"}
+	must(t, n.Prefetch(t.Context(), s))
+	n.run(t, s)
+}

@@ -1,0 +1,87 @@
+//go:build linux
+
+package e2e_test
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"runtime"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+const wikiFile = `
+name: site
+services:
+  wiki:
+    image: %s
+    init: true
+    command: [/bin/sh, -c, "echo %s >>/data/starts; exec /bin/sleep 3600"]
+    x-paceline: {group: {update: {bake: 100ms}}}
+`
+
+// serveImage runs a registry with one image, which has a shell and the VOLUME /data, and returns the image's repository.
+func serveImage(t *testing.T) string {
+	layer := outputOf(t, "sh", "-ec", `programs="/bin/sh /bin/cat /bin/sleep"; tar -ch $programs $(ldd $programs | grep -o '/[^ ]*\.so[^ ]*' | sort -u) 2>/dev/null`)
+	digestOf := func(content string) string { return fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(content))) }
+	config := fmt.Sprintf(`{"author":%q,"architecture":%q,"os":"linux","config":{"Volumes":{"/data":{}}},"rootfs":{"type":"layers","diff_ids":[%q]}}`,
+		t.TempDir(), runtime.GOARCH, digestOf(layer))
+
+	const manifestType = "application/vnd.docker.distribution.manifest.v2+json"
+	manifest := fmt.Sprintf(`{"schemaVersion":2,"mediaType":%q,"config":{"mediaType":"application/vnd.docker.container.image.v1+json","size":%d,"digest":%q},`+
+		`"layers":[{"mediaType":"application/vnd.docker.image.rootfs.diff.tar.gzip","size":%d,"digest":%q}]}`,
+		manifestType, len(config), digestOf(config), len(layer), digestOf(layer))
+
+	contents := map[string]string{"latest": manifest, digestOf(manifest): manifest, digestOf(config): config, digestOf(layer): layer}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		content := contents[path.Base(r.URL.Path)]
+		if content == manifest {
+			w.Header().Set("Content-Type", manifestType)
+		}
+		w.Header().Set("Content-Length", strconv.Itoa(len(content)))
+		w.Header().Set("Docker-Content-Digest", digestOf(content))
+		_, _ = w.Write([]byte(content))
+	}))
+
+	t.Cleanup(func() {
+		server.Close()
+		outputOf(t, "sh", "-c", `docker ps -aq -f ancestor=$0 | xargs -r docker rm -f; docker rmi -f $0; true`, digestOf(config))
+	})
+	return server.Listener.Addr().String() + "/wiki"
+}
+
+func TestComposeKeepsTheVolumeOfAnImageThatNobodyHasPulled(t *testing.T) {
+	full(t)
+	needs(t, "docker", "ldd")
+	if err := exec.Command("docker", "info").Run(); err != nil {
+		t.Skipf("no Docker engine answers: %v", err)
+	}
+
+	image := serveImage(t)
+	f := running(t, 1, "--docker", "--trust-deployers")
+	owner := ownerFilter(f.nodes[0])
+	t.Cleanup(func() {
+		f.shutDown()
+		outputOf(t, "sh", "-c", `docker ps -aq -f $0 | xargs -r docker rm -f; docker network ls -q -f $0 | xargs -r docker network rm`, owner)
+	})
+
+	file := filepath.Join(t.TempDir(), "compose.yaml")
+	for _, version := range []string{"one", "two"} {
+		text := fmt.Sprintf(wikiFile, image, version)
+		must(t, os.WriteFile(file, []byte(text), 0o600))
+		t.Log(f.cli("apply", "-f", file, "--wait"))
+	}
+
+	starts, _ := paceline(t.Context(), "--endpoint", f.nodes[0].api(), "exec", "site-wiki", "--", "/bin/cat", "/data/starts")
+	if strings.Join(strings.Fields(starts), " ") != "one two" {
+		t.Errorf("the image's volume has %q", starts)
+	}
+	f.cli("plan", "-f", file)
+}
