@@ -105,7 +105,9 @@ func (f *fileFlags) composeRequest(ctx context.Context, a *app, c *client.Client
 	}
 
 	a.printComposeNotes(append(f.project.result.Notes, secretNotes...))
-	a.warnOfReviews(f.project.result)
+	for _, reason := range f.project.result.Reviews {
+		_, _ = printf(a.Err, "warning: %s\n", reason)
+	}
 	return f.project.request, nil
 }
 

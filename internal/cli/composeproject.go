@@ -100,32 +100,31 @@ func (a *app) applyProject(ctx context.Context, c *client.Client, req client.App
 		}
 
 		_, _ = printf(a.Err, "note: an image that the nodes have just pulled declares a VOLUME; applying again, with a volume for it\n")
-		a.warnOfReviews(f.project.result)
-		failure = a.apply(ctx, c, f.project.request, f, wait)
+		again := *a
+		if a.forPrograms() { // they expect one document
+			again.Out, again.output = a.Err, "table"
+		}
+		failure = again.apply(ctx, c, f.project.request, f, wait)
 	}
 	return failure
 }
 
 // prepareSecondApply translates an applied project for the cluster as it is now. It reports whether groups gain a volume,
-// and nothing else would change: that would undo what somebody has done during the wait.
+// without a review, and nothing else would change: that would undo what somebody has done during the wait.
 func (f *fileFlags) prepareSecondApply(ctx context.Context, c *client.Client) bool {
 	f.isApplied, f.pull, f.secrets, f.programs = false, false, nil, nil
 
 	p := f.project
 	facts, err := f.factsOf(ctx, c, p.files)
 	facts.ImageVolumes = p.facts.ImageVolumes // with those of the builds
+	facts.Created = slices.DeleteFunc(slices.Clone(p.result.Pulled), func(group string) bool {
+		return p.facts.Groups[group] != nil && !slices.Contains(p.facts.Created, group)
+	})
 	p.facts, p.base = facts, client.ApplyRequest{}
 	if err != nil || p.translate() != nil {
 		return false
 	}
 
 	gained, planned, err := p.addImageVolumes(ctx, c)
-	isOtherChange := func(i fsm.PlanItem) bool { return planSigns[i.Result] != "=" && !slices.Contains(gained, i.Name) }
-	return err == nil && len(gained) > 0 && !slices.ContainsFunc(planned, isOtherChange)
-}
-
-func (a *app) warnOfReviews(result *compose.Result) {
-	for _, reason := range result.Reviews {
-		_, _ = printf(a.Err, "warning: %s\n", reason)
-	}
+	return err == nil && len(gained) > 0 && len(p.result.Reviews) == 0 && compose.IsAsApplied(planned, gained)
 }

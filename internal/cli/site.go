@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 
@@ -62,7 +63,10 @@ func siteFields(cmd *cobra.Command, f *fields) {
 
 // checkCompressSyntax refuses an encoding after --compress, which would count as an argument after the group's name.
 func checkCompressSyntax(cmd *cobra.Command, args []string) error {
-	isEncoding := func(arg string) bool { return slices.Contains([]string{"gzip", "zstd", "br"}, arg) }
+	isEncoding := func(arg string) bool {
+		_, noFile := os.Stat(arg)
+		return slices.Contains([]string{"gzip", "zstd", "br"}, arg) && noFile != nil
+	}
 	if cmd.Flags().Changed("compress") && len(args) > 1 && slices.ContainsFunc(args[1:], isEncoding) {
 		return errors.New("--compress takes no value: each client gets zstd or gzip, as it accepts")
 	}

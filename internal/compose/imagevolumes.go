@@ -13,11 +13,10 @@ import (
 
 // requireVolumes has the nodes refuse a container that would lose the files of a VOLUME. Only they are sure to see the image.
 func (t *translation) requireVolumes(s *service) {
-	_, isChosen := s.extension.written.object("template").object("container")["requireVolumes"]
 	declared, isKnown := t.facts.ImageVolumes[cmp.Or(s.template.Artifact, s.Image)]
 
 	switch {
-	case isChosen:
+	case s.choosesRequireVolumes():
 		s.template.Container.RequireVolumes = s.extension.Template.ContainerOrDefault().RequireVolumes
 	case !s.hasReplicas() && (!s.isTask || t.lendsVolumes(s)):
 		s.template.Container.RequireVolumes = true
@@ -36,6 +35,10 @@ func (t *translation) requireVolumes(s *service) {
 	}
 }
 
+func (s *service) choosesRequireVolumes() bool {
+	return s.extension.written.object("template").object("container")["requireVolumes"] != nil
+}
+
 func (s *service) hasReplicas() bool { return s.group.MaxSize > 1 || s.group.EveryNode }
 
 // lendsVolumes reports whether another service has a service in its volumes_from.
@@ -48,9 +51,12 @@ func (t *translation) lendsVolumes(s *service) bool {
 func (t *translation) imageVolumes(s *service) (targets []string) {
 	if s.template.Container.RequireVolumes {
 		targets = slices.Concat(t.declaredVolumes(s), t.facts.UnmountedVolumes[s.group.Name])
+	} else if s.choosesRequireVolumes() || s.hasReplicas() { // dropping one still needs --change-volumes
+		return nil
 	}
+
 	for _, v := range t.runningTemplate(s).Volumes {
-		if !s.hasReplicas() && v.Owner == "" && v.Name == anonymousName(s, v.Path) {
+		if v.Owner == "" && v.Name == anonymousName(s, v.Path) {
 			targets = append(targets, v.Path)
 		}
 	}
@@ -64,8 +70,9 @@ func (t *translation) reviewImageVolume(s *service, target string) {
 	isIt := func(v fsm.VolumeMount) bool { return v.Path == target }
 	isAbove := func(v fsm.VolumeMount) bool { return strings.HasPrefix(target, v.Path+"/") }
 
-	isNew := t.facts.Groups[s.group.Name] != nil && !slices.ContainsFunc(running.Volumes, isIt)
-	if isNew && (slices.ContainsFunc(running.Volumes, isAbove) || !running.ContainerOrDefault().RequireVolumes) {
+	hasRun := t.facts.Groups[s.group.Name] != nil && !slices.Contains(t.facts.Created, s.group.Name)
+	isNew := !slices.ContainsFunc(running.Volumes, isIt)
+	if hasRun && isNew && (slices.ContainsFunc(running.Volumes, isAbove) || !running.ContainerOrDefault().RequireVolumes) {
 		t.review("group %s would get a new volume for its image's VOLUME %q, without any files that it has there now", s.group.Name, target)
 	}
 }
@@ -84,6 +91,16 @@ func (t *translation) declaredVolumes(s *service) (targets []string) {
 		targets = append(targets, path.Clean("/"+target))
 	}
 	return targets
+}
+
+// IsAsApplied reports whether a plan of a project that was just applied finds no change since, except that the groups
+// whose images were refused may have been rolled back.
+func IsAsApplied(planned []fsm.PlanItem, refused []string) bool {
+	isSetting := func(d fsm.Difference) bool { return d.Field != "version" }
+	return !slices.ContainsFunc(planned, func(i fsm.PlanItem) bool {
+		isRolledBack := i.Kind == fsm.KindGroup && i.Result == fsm.PlanChanged && slices.Contains(refused, i.Name) && !slices.ContainsFunc(i.Changes, isSetting)
+		return i.Result != fsm.PlanUnchanged && i.Result != fsm.PlanKept && !isRolledBack
+	})
 }
 
 // databaseVolumes returns the volumes of well-known images of databases, so that convert has them, and a first launch is not refused.

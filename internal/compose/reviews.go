@@ -31,6 +31,7 @@ func (t *translation) findReviews() {
 			t.reviewPorts(s, old.Service)
 			t.reviewPasswords(s, t.runningTemplate(s))
 			t.reviewImage(s, t.runningTemplate(s))
+			t.reviewUser(s, t.runningTemplate(s))
 		}
 	}
 
@@ -113,6 +114,14 @@ func (t *translation) reviewImage(s *service, old *fsm.Template) {
 		t.review("group %s was built, and would run %s from a registry", s.group.Name, s.Image)
 	case !t.isNamed && len(old.Volumes) > 0 && old.Artifact == "" && repositoryOf(old.Image) != repositoryOf(s.template.Image):
 		t.review("another image would get the volumes of group %s, and %s", s.group.Name, unnamed)
+	}
+}
+
+// reviewUser stops a service from writing files as root, say, only because ${UID} is not set.
+func (t *translation) reviewUser(s *service, old *fsm.Template) {
+	isFallback := len(t.unset) > 0 || t.fallbacks[s.User]
+	if isFallback && old.ContainerOrDefault().User != s.template.ContainerOrDefault().User {
+		t.review("the user of group %s would change; check that this is the cluster's .env", s.group.Name)
 	}
 }
 

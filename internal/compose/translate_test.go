@@ -106,6 +106,8 @@ func TestTheVolumeOfAnImage(t *testing.T) {
 		return facts
 	}
 	inner := compose.Facts{UnmountedVolumes: map[string][]string{"shop-web": {"/app/data"}}}
+	created := after(web(`volumes: [/app]`), inner)
+	created.Created = []string{"shop-web"}
 
 	for _, c := range []struct {
 		name  string
@@ -119,6 +121,7 @@ func TestTheVolumeOfAnImage(t *testing.T) {
 		{"of which a running group may have another version", web(`tty: true`), after(web(`tty: true`), local), want{fields: is(required, "true", volumes, "null")}},
 		{"of a new version", web(`tty: true`), after(web(`tty: true`), onNodes), want{fields: is(volumes, kept)}},
 		{"that hides files of a volume", web(`volumes: [/app]`), after(web(`volumes: [/app]`), inner), want{review: `VOLUME "/app/data"`}},
+		{"in a volume that was never used", web(`volumes: [/app]`), created, want{note: "keeps a volume at /app/data"}},
 		{"that replicas have used", web(`tty: true`), after(web(`scale: 2`), onNodes), want{review: `VOLUME "/data"`}},
 		{"in memory", web(`tmpfs: [/data]`), local, want{fields: is(volumes, "null")}},
 		{"is given up", web(`x-paceline: {template: {container: {requireVolumes: false}}}`), onNodes, want{fields: is(required, "false", volumes, "null")}},
@@ -128,6 +131,28 @@ func TestTheVolumeOfAnImage(t *testing.T) {
 			want{fields: is(required, "true", "template/shop-api volumes", `[{"name":"web-at-data","owner":"shop-web","path":"/data","readOnly":true}]`)}},
 	} {
 		t.Run(c.name, func(t *testing.T) { c.files.translate(t, c.facts).expect(t, c.want) })
+	}
+}
+
+func TestASecondApplyUndoesNothing(t *testing.T) {
+	changed := func(kind, name, field string) fsm.PlanItem {
+		return fsm.PlanItem{Ref: fsm.Ref{Kind: kind, Name: name}, Result: fsm.PlanChanged, Changes: []fsm.Difference{{Field: field}}}
+	}
+
+	for name, c := range map[string]struct {
+		item fsm.PlanItem
+		want bool
+	}{
+		"no change":            {fsm.PlanItem{Result: fsm.PlanUnchanged}, true},
+		"its rollback":         {changed(fsm.KindGroup, "wiki", "version"), true},
+		"another's rollback":   {changed(fsm.KindGroup, "db", "version"), false},
+		"a change of its size": {changed(fsm.KindGroup, "wiki", "maxSize"), false},
+		"a deploy":             {changed(fsm.KindTemplate, "wiki", "version"), false},
+		"a deletion":           {fsm.PlanItem{Ref: fsm.Ref{Kind: fsm.KindGroup, Name: "wiki"}, Result: fsm.PlanCreated}, false},
+	} {
+		if got := compose.IsAsApplied([]fsm.PlanItem{c.item}, []string{"wiki"}); got != c.want {
+			t.Errorf("after %s: got %t", name, got)
+		}
 	}
 }
 
@@ -296,6 +321,9 @@ func TestALaterApply(t *testing.T) {
 		{"the same public port", web(`ports: ["81:80"]`), web(`ports: ["81:80"]`, "    command: new"), want{}},
 		{"a clone without .env", withPassword().with(".env", "PW=real"), withPassword(), want{review: "the variable DB_PASSWORD"}},
 		{"a command without .env", web(`command: -a "${A}"`).with(".env", "A=real"), web(`command: -a "${A}"`), want{review: "the command of group"}},
+		{"a user without .env", web(`user: "${UID}:${GID}"`).with(".env", "UID=7\nGID=7"), web(`user: "${UID}:${GID}"`), want{review: "the user of group"}},
+		{"another user", web(`user: "7"`), web(`user: "8"`), want{}},
+		{"an image's volume that is given up", web(`volumes: [/data]`), web(`x-paceline: {template: {container: {requireVolumes: false}}}`), want{fields: is(volumes, "null")}},
 		{"an ordinary variable", web(`environment: {MODE: a}`), web(`environment: {MODE: b}`), want{}},
 		{"a build is not replaced by a registry's image of that name", web(`build: .`).with("Dockerfile", ""), web(`build: .`), want{review: "was built"}},
 		{"another project of this name", web(`tty: true`), files{"compose.yaml": "services: {api: {image: api}}"}, want{review: "named only by its directory"}},
