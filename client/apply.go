@@ -45,6 +45,9 @@ type ApplyRequest struct {
 	// Reshard allows keyspaces another layout, and starts their reshards. Without it, a plan shows such a change, and an
 	// apply rejects it.
 	Reshard bool `json:"reshard,omitempty"`
+	// Text has further resources, as the YAML or JSON documents of a file. Each needs its kind. Templates cannot extend
+	// others or name artifacts by path, and a section without a value is an error.
+	Text string `json:"text,omitempty"`
 }
 
 // Plan returns what [Client.Apply] would do.

@@ -47,6 +47,8 @@ type Caller struct {
 	ExpiresAt time.Time `json:"expiresAt,omitzero"`
 	// Routes are the operations that the caller may use, by operationId.
 	Routes map[string]RouteScope `json:"routes"`
+	// Denied says why the caller may not use each of the other operations, as in "requires the role admin".
+	Denied map[string]string `json:"denied,omitempty"`
 }
 
 // RouteScope limits an operation to some names. An absent list sets no limit.

@@ -30,7 +30,7 @@ func applyRoutes() []*route {
 
 func planDescriptions(c *call) error {
 	var b batch
-	if err := c.body(&b.request, nil); err != nil {
+	if err := c.applyRequest(&b.request); err != nil {
 		return err
 	}
 	if err := b.draft(c); err != nil {
@@ -55,7 +55,7 @@ func planDescriptions(c *call) error {
 
 func applyDescriptions(c *call) error {
 	var req client.ApplyRequest
-	if err := c.body(&req, nil); err != nil {
+	if err := c.applyRequest(&req); err != nil {
 		return err
 	}
 

@@ -90,7 +90,7 @@ func (s *Server) allowMembersPages(w http.ResponseWriter, r *http.Request) (answ
 		return false
 	}
 	h.Set("Access-Control-Allow-Methods", "GET, PUT, POST, PATCH, DELETE")
-	h.Set("Access-Control-Allow-Headers", "Authorization, "+signin.Header+", Content-Type, Last-Event-ID, If-Match, If-None-Match, "+client.HeaderIdempotencyKey)
+	h.Set("Access-Control-Allow-Headers", "Authorization, "+signin.Header+", Content-Type, Last-Event-ID, If-Match, If-None-Match, "+client.HeaderIdempotencyKey+", "+client.HeaderFeatureLevel)
 	h.Set("Access-Control-Max-Age", "600")
 	w.WriteHeader(http.StatusNoContent)
 	return true

@@ -285,6 +285,9 @@ func TestWhoami(t *testing.T) {
 		}
 		for _, r := range httpapi.Routes() {
 			scope, listed := who.Routes[r.ID]
+			if listed == (who.Denied[r.ID] != "") {
+				t.Errorf("%s, %s: listed is %t, and the reason against it %q", rights, r.ID, listed, who.Denied[r.ID])
+			}
 			w := a.do(r.Method, none.Replace(web.Replace(r.Path))+"?refused=after-admission", "", token)
 			if may := listed && covers(scope.Names) && covers(scope.Data); may == (w.Code == http.StatusForbidden) {
 				t.Errorf("%s, %s: whoami says %t, the route %d", rights, r.ID, may, w.Code)

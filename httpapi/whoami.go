@@ -11,21 +11,26 @@ import (
 
 func whoami(c *call) error {
 	t := c.caller
-	who := client.Caller{Name: t.Name, Role: t.Role, ExpiresAt: t.ExpiresAt, Routes: map[string]client.RouteScope{}}
+	who := client.Caller{Name: t.Name, Role: t.Role, ExpiresAt: t.ExpiresAt, Routes: map[string]client.RouteScope{}, Denied: map[string]string{}}
 	for _, r := range c.s.routes {
-		if scope, ok := scopeOf(t, r); ok {
+		if scope, whyNot := scopeOf(t, r); whyNot == "" {
 			who.Routes[r.id] = scope
+		} else {
+			who.Denied[r.id] = whyNot
 		}
 	}
 	return c.json(http.StatusOK, who)
 }
 
-// scopeOf returns the names for which [call.admit] lets a token use a route; false for none.
-func scopeOf(t *fsm.Token, r *route) (scope client.RouteScope, ok bool) {
+// scopeOf returns the names for which [call.admit] lets a token use a route, or why there are none.
+func scopeOf(t *fsm.Token, r *route) (scope client.RouteScope, whyNot string) {
+	if !Access(t.Role).allows(r.access) {
+		return scope, "requires the role " + string(r.access)
+	}
 	if limitedToNames(t, r) {
 		scope.Names = t.Groups
 		if !slices.ContainsFunc(pathParams(r.path), func(p string) bool { return p == "instance" || slices.Contains(scopedNouns, p) }) {
-			return scope, false
+			return scope, "requires a token that is not limited to some groups"
 		}
 	}
 	if r.data != "" && Access(t.Role) != Admin {
@@ -35,8 +40,8 @@ func scopeOf(t *fsm.Token, r *route) (scope client.RouteScope, ok bool) {
 			}
 		}
 		if len(scope.Data) == 0 {
-			return scope, false
+			return scope, "requires access to the data of a keyspace"
 		}
 	}
-	return scope, Access(t.Role).allows(r.access)
+	return scope, ""
 }
