@@ -75,8 +75,8 @@ func TestComposeFailover(t *testing.T) {
 	}
 }
 
-// loadPage tries repeatedly: Chromium cancels its requests with ERR_NETWORK_CHANGED
-// whenever a container's network interface appears or disappears.
+// loadPage tries repeatedly: unless chromiumLauncher prevents it, Chromium cancels its requests
+// with ERR_NETWORK_CHANGED whenever a container's network interface appears or disappears.
 func loadPage(t *testing.T, ctx context.Context, address string) {
 	t.Helper()
 

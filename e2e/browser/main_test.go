@@ -36,7 +36,10 @@ var binary string
 // chrome is the one browser process. Each test has a profile of its own in it.
 var chrome context.Context
 
-func TestMain(m *testing.M) { os.Exit(run(m)) }
+func TestMain(m *testing.M) {
+	becomeChromium()
+	os.Exit(run(m))
+}
 
 func run(m *testing.M) int {
 	if chromium() == "" {
@@ -54,7 +57,8 @@ func run(m *testing.M) int {
 	}
 	defer startSharedCluster(dir)()
 
-	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(chromium()), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.IgnoreCertErrors)
+	launcher, env := chromiumLauncher()
+	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(launcher), chromedp.Env(env...), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.IgnoreCertErrors)
 	ctx, cancel := chromedp.NewExecAllocator(context.Background(), opts...)
 	defer cancel()
 	chrome, cancel = chromedp.NewContext(ctx)
@@ -146,12 +150,18 @@ func open(t *testing.T, path, scheme string, width int64) context.Context {
 // policy and a request to elsewhere fail the test.
 func browser(t testing.TB) context.Context {
 	t.Helper()
+	return browserFor(t, patience)
+}
+
+// browserFor is [browser] for a test with many waits.
+func browserFor(t testing.TB, limit time.Duration) context.Context {
+	t.Helper()
 	if chromium() == "" {
 		t.Skip("needs Chromium; on Debian: apt-get install chromium")
 	}
 	ctx, cancel := chromedp.NewContext(chrome, chromedp.WithNewBrowserContext())
 	t.Cleanup(cancel)
-	ctx, cancel = context.WithTimeout(ctx, patience)
+	ctx, cancel = context.WithTimeout(ctx, limit)
 	t.Cleanup(cancel)
 	must(t, chromedp.Do(ctx, chromedp.Navigate("about:blank")))
 	_, err := chromedp.Call(ctx, emulation.SetFocusEmulationEnabled, emulation.SetFocusEmulationEnabledParams{Enabled: true})
