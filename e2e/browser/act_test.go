@@ -41,7 +41,7 @@ func TestTwoPeopleScale(t *testing.T) {
 	  same([document.activeElement.name, document.activeElement.value], ['desired', '1'])
 	  confirm()
 	  await until('it is refused', () => text('#sheet').includes('Nothing was changed'))
-	  same(await size(), 2)`)
+	  same([await size(), $('[name=desired]').value, text('.differences')], [2, '1', 'desired 0 → 2'])`)
 	closed := `await until('the focus is back', () => !$('#sheet').open && document.activeElement.dataset.route === 'scale-group');`
 	must(t, chromedp.Do(ctx, chromedp.KeyEvent("\x1b")))
 	drive(t, ctx, closed)

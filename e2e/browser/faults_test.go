@@ -17,12 +17,12 @@ type trio struct {
 	procs map[string]*harness.Node
 }
 
-func newTrio(t *testing.T) *trio {
+func newTrio(t *testing.T, flags ...string) *trio {
 	c := &trio{node: newHome(t), procs: map[string]*harness.Node{}}
 	key := filepath.Join(c.host.Dir, "key")
 	c.run("keygen", key)
 
-	for _, n := range c.host.StartNodes(binary, 3, "--cluster-key-file", key) {
+	for _, n := range c.host.StartNodes(binary, 3, append(flags, "--cluster-key-file", key)...) {
 		c.procs[n.Name] = n
 	}
 	c.connect("http://" + c.procs["n1"].API())

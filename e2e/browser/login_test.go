@@ -103,7 +103,7 @@ func TestLogin(t *testing.T) {
 	drive(t, ctx, `same([store.may('list-groups'), store.may('scale-group', 'web')], [true, false])`)
 	sweep(t, ctx, []sight{{path: "/ui/"}, {prepare: signOut}})
 
-	// What a token may not do is absent, and nothing stays on the page when it is revoked.
+	// What a token may not do says why, and nothing stays on the page when it is revoked.
 	n.run("template", "create", "web", "--command", "@sample")
 	for _, group := range []string{"shop-web", "bank"} {
 		n.run("group", "create", group, "--template", "web", "--min", "0", "--max", "1")
@@ -113,6 +113,15 @@ func TestLogin(t *testing.T) {
 	  await signIn('`+token+`')
 	  await visit('/ui/groups/bank')
 	  same([$('[data-route=scale-group]'), store.may('drain-node')], [null, false])
+	  $('[data-denied=scale-group]').click()
+	  same([text('#sheet p'), $('#sheet [type=submit]')], ['Your token is limited to shop-*.', null])
+	  await visit('/ui/groups/shop-web/settings', '[data-denied=patch-group]')
+	  same($('[data-denied=patch-group]').title, 'This requires the role deployer. Your token has the role operator.')
+	  await openSheet('scale-group')
+	  type('[name=desired]', 2)
+	  same([$('[name=desired]').validity.valid, text('#sheet .short')], [false, 'Another size needs other limits. ' + $('[data-denied=patch-group]').title])
+	  await visit('/ui/tokens')
+	  same(text('#page').includes('You cannot list tokens. This requires the role admin.'), true)
 	  await visit('/ui/api/get-group?group=shop-web', '.api .apply')
 	  $('.api .apply').click()
 	  await until('the answer', () => $('.answer'))
@@ -125,6 +134,7 @@ func TestLogin(t *testing.T) {
 	  await until('signed out', () => text('.login').includes('signed out'))
 	  same([$('#sheet').open, text('html').includes('shop-web'), state.groups, location.pathname], [false, false, [], '/ui/groups/shop-web'])
 	  await signIn('`+viewer+`')
+	  same($('#sheet').open, false)
 	  await visit('/ui/api/get-group', '.curl')
 	  same(text('.answer'), '')`)
 }

@@ -72,6 +72,8 @@ const maxZipped = 250 << 10 // bytes of all files, as they travel
 var (
 	forbidden = regexp.MustCompile(`(?m)(src|href)="https?:|\burl\(|@import|\bimport\(|^import .* from '[^.]|<style|<script>|\sstyle=|\son\w+="|innerHTML|\beval\(`)
 	imported  = regexp.MustCompile(`(?m)^import .* from '(.*)'$`)
+	// importedType stands in a comment, which only the type checker follows.
+	importedType = regexp.MustCompile(`@typedef \{import\('\.[\w./]+'\)\.[A-Z]`)
 )
 
 func TestForbidden(t *testing.T) {
@@ -96,7 +98,7 @@ func TestFiles(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if found := forbidden.FindAll(text, -1); len(found) > 0 {
+		if found := forbidden.FindAll(importedType.ReplaceAll(text, nil), -1); len(found) > 0 {
 			t.Errorf("%s has what the policy forbids: %q", name, found)
 		}
 		for _, m := range imported.FindAllSubmatch(text, -1) {

@@ -19,9 +19,16 @@ import { overview } from './pages/overview.js'
 import { api } from './pages/api.js'
 import { keyspaces } from './pages/keyspaces.js'
 import { traffic } from './pages/traffic.js'
+import { deploy } from './pages/deploy.js'
+import { editor } from './pages/editor.js'
+import { notifiers } from './pages/notifiers.js'
+import { secrets } from './pages/secrets.js'
+import { tokens } from './pages/tokens.js'
 
-export const pages = { '': overview, groups: group, instances: instance, nodes, traffic, keyspaces, events, api }
-Object.assign(pages, { backups, 'access-log': accessLog })
+export const pages = {
+  '': overview, groups: group, instances: instance, nodes, traffic, keyspaces, events, api,
+  backups, 'access-log': accessLog, deploy, apply: editor, notifiers, secrets, tokens,
+}
 const $ = id => document.getElementById(id)
 
 const nowhere = () => ({ title: 'Page not found', body: [h('h1', null, 'Page not found'), h('p', null, h('a', { href: '/ui/' }, 'Go to the overview'))] })

@@ -9,6 +9,7 @@ export const link = {
   woke: 0,     // when the tab was last brought to the front
   problem: '', // what a node said when it refused to send updates
   locked: '',  // why a token is asked for; no node is asked again before there is one
+  hasLeft: false, // the user has signed out, as opposed to being signed out
 }
 
 const SILENCE = 4000 // a node sends an update each second
@@ -88,10 +89,21 @@ export async function call(path, options = {}) {
 }
 
 /** Reads a resource. */
-export async function get(path) {
-  const res = await call(path)
+export async function get(path, headers = {}) {
+  const res = await call(path, { headers })
   if (!res.ok) throw await problem(res)
   return res.json()
+}
+
+/** Reads all pages of a listing, and returns its items. */
+export async function getAll(path) {
+  const items = []
+  for (let cursor = ''; ;) {
+    const page = await get(path + (cursor && `${path.includes('?') ? '&' : '?'}cursor=${encodeURIComponent(cursor)}`))
+    items.push(...page.items ?? [])
+    cursor = page.next
+    if (!cursor) return items
+  }
 }
 
 /** Signs in with a token. What this tab stores of it is of no use without the cookie. */
@@ -103,6 +115,7 @@ export async function login(secret) {
     sessionStorage.setItem('session', (await res.json()).session)
     token = secure ? { secret, until: Date.now() + SESSION } : null
     link.locked = link.problem = ''
+    link.hasLeft = false
   } catch (err) {
     link.locked = sentence(err.detail ?? 'this node is not responding; try again, or open the UI on another node') + '.'
   }
@@ -111,14 +124,15 @@ export async function login(secret) {
 /** Ends the session. If the node does not hear of it, the cookie is still useless without the half that is dropped here. */
 export function logout() {
   ask(location.origin, '/v1/session', { method: 'DELETE', keepalive: true }).catch(() => {})
+  link.hasLeft = true
   lock('You have been signed out.')
 }
 
 export const newKey = () => crypto.getRandomValues(new Uint32Array(4)).join('-')
 
-/** Changes something. The error has the node's words, status and field errors; no status if there was no answer. */
+/** Changes something. The body is sent as JSON, unless it is a Blob. The error has the node's words, status and field errors; no status if there was no answer. */
 export async function send(method, path, body, headers) {
-  const res = await call(path, { method, body: JSON.stringify(body), headers: { 'Content-Type': 'application/json', 'Idempotency-Key': newKey(), ...headers } })
+  const res = await call(path, { method, body: body instanceof Blob ? body : JSON.stringify(body), headers: { 'Content-Type': 'application/json', 'Idempotency-Key': newKey(), ...headers } })
   if (!res.ok) throw await problem(res)
   return res.json().catch(() => null)
 }

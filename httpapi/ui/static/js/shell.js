@@ -1,10 +1,16 @@
 // A request as a line for a POSIX shell. No line has a token or a session in it.
 
-/** Quotes a word, if a shell would not take it as it is. */
-export const quote = word => /^[\w@%+:,./-][\w@%+=:,./-]*$/.test(word) ? String(word) : `'${String(word).replaceAll("'", "'\\''")}'`
+// A terminal obeys control characters when they are pasted, even within quotes, and bidi controls reorder what is shown.
+const UNSAFE = /(?:(?!\n)[\p{Cc}\p{Bidi_Control}])+/gu
+const printed = text => `'"$(printf '${[...new TextEncoder().encode(text)].map(byte => '\\' + byte.toString(8).padStart(3, '0')).join('')}')"'`
 
-/** The request as a command. With piped, the command reads the body from its standard input. */
-export const asCLI = ({ cli, body, piped }) => (piped ? `printf %s ${quote(JSON.stringify(body))} | ` : '') + ['paceline', ...cli].map(quote).join(' ')
+/** Quotes a word, if a shell would not take it as it is. */
+export const quote = word => /^[\w@%+:,./-][\w@%+=:,./-]*$/.test(word) ? String(word) : `'${String(word).replaceAll("'", "'\\''").replace(UNSAFE, printed)}'`
+
+/** The request as a command. With piped, the command reads that text, or else the body, from its standard input; with stdin, that file. */
+export const asCLI = ({ cli, body, piped, stdin }) =>
+  (piped ? `printf %s ${quote(piped === true ? JSON.stringify(body) : piped)} | ` : '') + ['paceline', ...cli].map(quote).join(' ') +
+  (stdin ? ' < ' + quote(stdin) : '')
 
 /** The request for curl. Its body is a value for JSON, a text or a file. The shell fills in the token. */
 export function asCurl({ method, path, body, text, file, headers }, origin, needsToken) {

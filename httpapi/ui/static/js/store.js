@@ -26,6 +26,8 @@ const tables = { nodes: new Map(), groups: new Map(), instances: new Map(), keys
 const readings = new Map()
 const KEPT = 50 // readings that no page asks for, so that "back" draws at once
 const forgetters = []
+const draftDroppers = []
+let author = '' // whose drafts are in memory
 let changed = () => {}
 let isWatchingElection = false
 
@@ -92,6 +94,15 @@ export function forget() {
   Object.assign(state, empty())
   for (const map of [readings, ...Object.values(tables)]) map.clear()
   for (const drop of forgetters) drop()
+  if (link.hasLeft) setAuthor('')
+}
+
+/** Has a part drop what was typed into it. Drafts outlast a session, but neither a sign-out nor a sign-in with another token. */
+export const onOtherAuthor = drop => draftDroppers.push(drop)
+
+function setAuthor(next) {
+  if (author && author !== next) for (const drop of draftDroppers) drop()
+  author = next
 }
 
 /** Has a part drop what it keeps outside of the store: the next person to sign in may have fewer rights. */
@@ -104,11 +115,21 @@ export async function refresh() {
   changed()
 }
 
-/** Whether the caller may use a route of the API, named by its operationId, for a group or keyspace. */
+/** Whether the caller may use a route of the API, named by its operationId, for a group or keyspace; with true as the name, for any. */
 export function may(route, name) {
   const scope = state.caller?.routes[route]
-  return Boolean(scope) && [scope.names, scope.data].every(patterns => !patterns || Boolean(name) && patterns.some(p => glob(p).test(name)))
+  return Boolean(scope) && covers(scope.names, name) && covers(scope.data, name)
 }
+
+/** Why the caller may not use a route, as a sentence; '' if it may, or if the node does not have the route. */
+export function whyNot(route, name) {
+  const { role, routes, denied } = state.caller ?? {}, scope = routes?.[route]
+  if (!scope) return denied?.[route] ? `This ${denied[route]}. Your token has the role ${role}.` : ''
+  if (!covers(scope.names, name)) return `Your token is limited to ${scope.names.join(', ')}.`
+  return covers(scope.data, name) ? '' : `Your token has this access only to the data of ${scope.data.join(', ')}.`
+}
+
+const covers = (patterns, name) => !patterns || name === true || Boolean(name) && patterns.some(p => glob(p).test(name))
 
 const glob = pattern => new RegExp(`^${pattern.replaceAll('*', '.*')}$`)
 
@@ -133,7 +154,10 @@ export function read(path, { every = 3000, load = get } = {}) {
 /** Reads what is no row of the replicated state, and evicts readings that no page asks for. */
 function poll() {
   const keep = (name, every, path, take) => read(name, { every, load: () => get(path).then(take) })
-  keep('state.caller', 60_000, '/v1/whoami', caller => { state.caller = caller })
+  keep('state.caller', 60_000, '/v1/whoami', caller => {
+    setAuthor(JSON.stringify([caller.name, caller.role, caller.routes['scale-group']]))
+    state.caller = caller
+  })
   const status = keep('state.cluster', 1500, '/v1/status', ({ cluster, problems, warnings = [], ...summary }) => {
     if (state.cluster?.leader && !cluster.leader) watchElection()
     Object.assign(state, { cluster, problems, warnings, summary })

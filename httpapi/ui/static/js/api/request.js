@@ -5,7 +5,7 @@ import { act, apiOrigin } from '../act.js'
 import { call, problem, signedIn } from '../net.js'
 import { asCurl } from '../shell.js'
 import { param, setParams } from '../parts.js'
-import { may, onForget, state } from '../store.js'
+import { may, onForget, state, whyNot } from '../store.js'
 import { ms } from '../words.js'
 import { bodyField, bodyOf } from './example.js'
 import { typeName } from './schema.js'
@@ -40,6 +40,7 @@ export function request(op, draw) {
   const needsCurl = isFile || r.file || op.path === '/v1/session' // the page would lose its own session
   const subject = inPath.group ?? inPath.keyspace ?? inPath.template ?? param('group')
   const canTry = !needsCurl && !invalid && (op.role === 'public' || may(op.operationId, subject))
+  const reason = canTry ? '' : whyNot(op.operationId, subject)
 
   const copy = () => navigator.clipboard.writeText(line).catch(() => {}) // the line can still be selected
   const onsubmit = e => {
@@ -48,16 +49,23 @@ export function request(op, draw) {
   }
   return h('form', { onsubmit }, h('h2', null, 'Request'),
     h('pre', { class: 'curl' }, line),
-    h('div', { class: 'acts' }, canTry && (isRead ? h('button', { class: 'apply' }, 'Send') : confirmedWrite(op, r, subject)),
+    h('div', { class: 'acts' }, canTry && (isRead ? h('button', { class: 'apply' }, 'Send') : confirmedWrite(op, r, subject, inPath)),
       navigator.clipboard && h('button', { type: 'button', class: 'act', onclick: copy }, 'Copy as curl')),
-    h('p', { role: 'status' }, answer?.id === op.operationId && answer.says),
+    h('p', { role: 'status' }, answer?.id === op.operationId && answer.says || reason),
     answer?.id === op.operationId && answer.text && h('pre', { key: 'answer', class: 'answer', tabindex: 0 }, answer.text),
     bodyField(op, draw), op.parameters.map(p => input(p, draw)))
 }
 
+/** Operations that delete data, or whose body can ask for that. */
+const DESTRUCTIVE = new Set([
+  'delete-keyspace', 'recover-keyspace', 'delete-key', 'delete-volume', 'abandon-volume', 'adopt-volume', 'delete-session-data', 'delete-group',
+  'delete-secret', 'delete-token', 'delete-notifier', 'delete-pool', 'discard-pool-machine', 'remove-node', 'apply', 'reset-access', 'create-recovery-key',
+])
+
 /** The button that opens the sheet for a request other than GET. */
-function confirmedWrite(op, r, subject) {
+function confirmedWrite(op, r, subject, inPath) {
   return act({
+    confirm: DESTRUCTIVE.has(op.operationId) && (Object.values(inPath).at(-1) || op.operationId),
     route: op.operationId, group: subject, label: 'Send', title: `Send ${op.method} ${r.path}`,
     says: () => [h('p', null, op.summary + '.'), h('p', null, 'The request goes to this cluster, and takes effect at once.')],
     request: () => r,

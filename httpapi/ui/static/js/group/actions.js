@@ -1,8 +1,9 @@
-// What can be done to a whole group: restart, roll back and scale.
+// What can be done to a whole group: restart, roll back, scale, and change its image.
 import { act } from '../act.js'
 import { h } from '../dom.js'
 import { scaler } from '../scaler.js'
 import { state } from '../store.js'
+import { editImage } from './edit.js'
 import { goBack, goesBack, hasEnded, newestRollout } from './rollout.js'
 import { hasVolumes, pathOf, versionName } from './shared.js'
 
@@ -20,7 +21,7 @@ import { hasVolumes, pathOf, versionName } from './shared.js'
  * @param {Group} g
  */
 export function actions(g) {
-  return !g.deleting && h('div', { class: 'acts' }, restart(g), rollBack(g), !g.everyNode && scaler(g))
+  return !g.deleting && h('div', { class: 'acts' }, editImage(g), restart(g), rollBack(g), !g.everyNode && scaler(g))
 }
 
 /** @param {Group} g */

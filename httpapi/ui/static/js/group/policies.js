@@ -1,9 +1,12 @@
 // A group's policies: each as a sentence, with what it makes of the present load.
 import { h } from '../dom.js'
 import { act } from '../act.js'
+import { flagsOf, form, patchOf, valuesOf } from '../form.js'
+import { get } from '../net.js'
 import { known } from '../parts.js'
 import { read } from '../store.js'
 import { count, names } from '../words.js'
+import { editTarget } from './edit.js'
 import { answer, entries, entry, pathOf, span, when } from './shared.js'
 
 const MODES = {
@@ -20,7 +23,7 @@ export function policies(g) {
     const on = items.filter(p => modeOf(p) === 'on')
     return [
       answer(on.length ? `${count(on.length, 'policy', 'policies')} enabled (min ${g.minSize}, max ${g.maxSize})`
-        : `No policies are enabled, so the size stays at ${g.desired}`, addPolicy(g)),
+        : `No policies are enabled, so the size stays at ${g.desired}`, editTarget(g), addPolicy(g)),
       h('p', { class: 'none' }, items.length === 0 ? 'Policies scale the group based on load or on a schedule. Try one in shadow mode first.'
         : on.length > 0 && why && `Status: ${[why.summary, ...why.blocked ?? [], ...why.held ?? []].join('; ')}.`),
       entries(items.map(p => row(g, p, why?.policies?.find(s => s.policy === p.name && s.mode === modeOf(p)), on.length === 1 && on[0] === p))),
@@ -71,7 +74,7 @@ const LOAD = ['target', 'predictive'], STEP = ['step'], CLOCK = ['schedule'], ME
 const number = { type: 'number', step: 'any' }, whole = { type: 'number', min: 0 }, required = true
 
 // Each field has its path in the API, its flag in the CLI, and the types of policy that have it. A rare one is folded away.
-const field = (path, flag, label, types, { options, rare, ...input }) => ({ path, flag, label, types, options, rare, input })
+const field = (name, flag, label, types, { options, rare, ...input }) => ({ name, flag, label, types, options, rare, input })
 const OF_NEW = [
   field('name', '', 'Name', ALL, { required, maxlength: 63, pattern: '[^.].*' }),
   field('type', 'type', 'Type', ALL, { options: TYPES }),
@@ -101,36 +104,39 @@ const FIELDS = [
 ]
 
 /** The fields that a draft has. A time for the fallback without its size would mean size 0. */
-const fieldsOf = (draft, all) => all.filter(f => f.types.includes(draft.type) && (f.path !== 'fallback.after' || draft['fallback.size']))
+const fieldsOf = (draft, all) => all.filter(f => f.types.includes(draft.type) && (f.name !== 'fallback.after' || draft['fallback.size']))
 
-// A sheet keeps the act that opened it, and so the draft of that drawing.
+const metrics = () => h('datalist', { id: 'metrics' }, METRICS.map(name => h('option', null, name)))
+
 function addPolicy(g) {
-  const all = [...OF_NEW, ...FIELDS], draft = {
-    name: '', type: 'target', mode: 'on', metric: g.service ? 'requests' : 'cpu',
-    operator: 'greater', evaluationPeriods: '2', direction: 'up', adjustment: '1', adjustmentType: 'absolute', cooldown: '5m',
-  }
-  return act({
-    route: 'put-policy', group: g.name, label: 'Add policy', title: `Add policy to ${g.name}`, says: () => form(draft, all),
-    request: () => {
-      const given = fieldsOf(draft, all).filter(f => f.flag && draft[f.path]), name = draft.name || 'NAME'
+  return form({
+    route: 'put-policy', group: g.name, label: 'Add policy', title: `Add policy to ${g.name}`, says: metrics,
+    values: () => ({
+      type: 'target', mode: 'on', metric: g.service ? 'requests' : 'cpu',
+      operator: 'greater', evaluationPeriods: '2', direction: 'up', adjustment: '1', adjustmentType: 'absolute', cooldown: '5m',
+    }),
+    fields: ({ draft }) => fieldsOf(draft, [...OF_NEW, ...FIELDS]),
+    request: ({ draft, filled, condition }) => {
+      const given = filled.filter(f => f.flag), name = draft.name || 'NAME'
       return {
-        method: 'PUT', path: pathOf(g, 'policies/' + encodeURIComponent(name)), headers: { 'If-None-Match': '*' },
-        body: bodyOf(draft, given), cli: ['policy', 'create', g.name, name, ...flagsOf(draft, given)],
+        method: 'PUT', path: pathOf(g, 'policies/' + encodeURIComponent(name)), headers: condition,
+        body: bodyOf(draft, given), cli: ['policy', 'create', g.name, name, ...policyFlags(draft, given)],
       }
     },
   })
 }
 
-function editPolicy(g, p) {
-  const before = Object.fromEntries(FIELDS.map(f => [f.path, String(f.path.split('.').reduce((o, name) => o?.[name], p) ?? '')]))
-  Object.assign(before, { cooldown: span(p.cooldown ?? '0s'), steps: (p.steps ?? []).map(s => `${s.threshold}=${s.adjustment}`).join(' ') })
-  const draft = { ...before, type: p.type ?? 'step' }
-  return act({
-    route: 'patch-policy', group: g.name, label: 'Edit', title: `Edit policy ${p.name}`, says: () => form(draft, FIELDS),
-    request: () => {
-      const changed = fieldsOf(draft, FIELDS).filter(f => draft[f.path] !== before[f.path])
-      return changeOf(g, p, bodyOf(draft, changed), changed.every(f => draft[f.path]) ? flagsOf(draft, changed) : []) // no flag removes a field
-    },
+function editPolicy(g, current) {
+  return form({
+    route: 'patch-policy', group: g.name, label: 'Edit', title: `Edit policy ${current.name}`, says: metrics,
+    current, load: query => get(pathOf(g, `policies/${current.name}${query}`)),
+    values: p => ({
+      ...valuesOf(p, FIELDS), type: p.type ?? 'step',
+      cooldown: span(p.cooldown ?? '0s'), steps: (p.steps ?? []).map(s => `${s.threshold}=${s.adjustment}`).join(' '),
+    }),
+    fields: ({ draft }) => fieldsOf(draft, FIELDS),
+    request: ({ draft, changed, base }) =>
+      changeOf(g, base, bodyOf(draft, changed), changed.every(f => draft[f.name]) ? policyFlags(draft, changed) : []), // no flag removes a field
   })
 }
 
@@ -141,29 +147,11 @@ const changeOf = (g, p, body, flags) => ({
 })
 
 const words = text => text.split(' ').filter(Boolean)
-const flagsOf = (draft, fields) => fields.flatMap(f => (f.path === 'steps' ? words(draft.steps) : [draft[f.path]]).flatMap(text => ['--' + f.flag, text]))
+const policyFlags = (draft, fields) => fields.flatMap(f => f.name === 'steps' ? words(draft.steps).flatMap(step => ['--step', step]) : flagsOf(draft, [f]))
 
 function bodyOf(draft, fields) {
-  const body = {}
-  for (const f of fields) {
-    const text = draft[f.path], [outer, inner] = f.path.split('.')
-    const value = text === '' ? null : f.input.type === 'number' ? Number(text) : text
-    body[outer] = inner ? { ...body[outer], [inner]: value } : value
-  }
+  const body = patchOf(draft, fields)
   body.steps &&= words(body.steps).map(s => s.split('=').map(Number)).map(([threshold, adjustment]) => ({ threshold, adjustment }))
   if (body.fallback?.size === null) body.fallback = null
   return body
-}
-
-function form(draft, all) {
-  const control = ({ path, label, options, input }) => {
-    const props = { ...input, name: path, value: draft[path] ?? '', oninput: e => { draft[path] = e.target.value } }
-    return h('label', { key: path, class: 'field' }, h('small', null, label), options
-      ? h('select', props, Object.entries(options).map(([value, text]) => h('option', { value, selected: value === draft[path] }, text)))
-      : h('input', { ...props, autocomplete: 'off' }))
-  }
-  const fields = fieldsOf(draft, all), rare = fields.filter(f => f.rare)
-  return h('div', { class: 'policy-form' }, h('div', null, fields.filter(f => !f.rare).map(control)),
-    h('datalist', { id: 'metrics' }, METRICS.map(name => h('option', null, name))),
-    rare.length > 0 && h('details', null, h('summary', null, 'Advanced settings'), h('div', null, rare.map(control))))
 }

@@ -3,11 +3,13 @@ import { h } from '../dom.js'
 import { known, table } from '../parts.js'
 import { may } from '../store.js'
 import { names } from '../words.js'
+import { editLimits, editTarget, editVariables } from './edit.js'
 import { certificatesOf, verdictOf } from './hosts.js'
-import { advice, answer, templateOf, versionName } from './shared.js'
+import { beginMaintenance } from './maintenance.js'
+import { answer, templateOf, versionName } from './shared.js'
 
 /**
- * @typedef {{ name: string, template: string, version: number, service?: { https?: object } }} Group
+ * @typedef {{ name: string, template: string, version: number, deleting?: boolean, service?: { https?: object } }} Group
  * @typedef {{ environment?: Record<string, string | null>, secrets?: Record<string, { secret: string, as?: string }> }} Template
  * @typedef {{ host: string, state: string, notAfter?: string, issuer?: string, secret?: string, renewAt?: string, notServedBy?: string[] }} Certificate
  * @typedef {[name: string, value: unknown]} Row
@@ -27,8 +29,8 @@ export function settings(g) {
   const mayRead = may('get-template-version', g.template)
 
   return h('div', { class: 'settings' },
-    answer(`Settings of ${versionName(g, g)}`),
-    advice('A deploy changes them:', `paceline deploy ${g.name} --env NAME=VALUE`),
+    answer(`Settings of ${versionName(g, g)}`, !g.deleting && [editVariables(g), editLimits(g), editTarget(g), beginMaintenance(g)]),
+    h('p', { class: 'none' }, 'For all other settings, ', h('a', { href: '/ui/apply?kind=group&name=' + g.name }, `open ${g.name} in the editor`), '.'),
     mayRead ? known(templateOf(g), template) : h('p', { class: 'none' }, `Your token does not have permission to read template ${g.template}.`),
     section('Group', fields(g, OMITTED.group)),
     g.service?.https && certificates(g))

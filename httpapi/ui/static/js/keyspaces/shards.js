@@ -32,7 +32,7 @@ export function shards(k, list, chosen) {
 
 /** Where a shard comes from and goes to, and how far it is. */
 function journey(k, m) {
-  if (k.owners) return [instanceLink(m.owner), instanceLink(m.next), `waiting for the owner to release it (timeout ${k.releaseTimeout})`]
+  if (k.owners) return [...[m.owner, m.next].map(id => id ? instanceLink(id) : '–'), `waiting for the owner to release it (timeout ${k.releaseTimeout})`]
   const coming = without(m.target, m.inSync), leaving = without(m.inSync, m.target)
   if (coming.length === 0) return leaving.length ? [names(leaving), '–', 'copied; removing the old replica'] : [m.node, m.target[0], 'transferring leadership']
   return [names(leaving) || m.node, names(coming), coming.map(node => {

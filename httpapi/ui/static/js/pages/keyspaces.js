@@ -2,6 +2,7 @@
 import { h } from '../dom.js'
 import { findingList, findingsAbout } from '../findings.js'
 import { lookup } from '../keyspaces/lookup.js'
+import { abortReshard, startReshard } from '../keyspaces/reshard.js'
 import { holders, isMeasured, moves, reshard, shards, strip } from '../keyspaces/shards.js'
 import { TROUBLES, keptBy, sentence, worst } from '../keyspaces/words.js'
 import { known, param, table } from '../parts.js'
@@ -30,6 +31,8 @@ function one(name, draw) {
     return [
       verdict(judge(k, map, status.value), !k.owners && facts(k, map)),
       findingList(found, found[0]?.title),
+      h('div', { key: 'acts', class: 'acts keyspace-acts' }, startReshard(k), abortReshard(k),
+        h('a', { class: 'act', href: '/ui/apply?kind=keyspace&name=' + name }, 'Open in the editor')),
       strip(k, map, partOf(shard)),
       reshard(status.value?.reshard),
       shards(k, map.shards, partOf(reading.shard)),
@@ -77,7 +80,8 @@ function current(k, what) {
 function list() {
   if (state.keyspaces.length === 0) {
     return [h('h1', null, 'No keyspaces yet'),
-      firstSteps('A keyspace shards keys across the nodes. Create one from a terminal:', 'paceline keyspace create orders\npaceline kv put orders/alice 42')]
+      firstSteps(['A keyspace shards keys across the nodes. Create one ', h('a', { href: '/ui/apply?kind=keyspace' }, 'in the editor'), ', or from a terminal:'],
+        'paceline keyspace create orders\npaceline kv put orders/alice 42')]
   }
   return paged('keyspaces', state.keyspaces, 12, page => {
     const rows = page.map(k => ({ k, status: current(k, 'status') })).map(r => ({ ...r, trouble: r.status && worst(r.status) }))
