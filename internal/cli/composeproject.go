@@ -118,7 +118,8 @@ func (f *fileFlags) prepareSecondApply(ctx context.Context, c *client.Client) bo
 	facts, err := f.factsOf(ctx, c, p.files)
 	facts.ImageVolumes = p.facts.ImageVolumes // with those of the builds
 	facts.Created = slices.DeleteFunc(slices.Clone(p.result.Pulled), func(group string) bool {
-		return p.facts.Groups[group] != nil && !slices.Contains(p.facts.Created, group)
+		existed := p.facts.Groups[group] != nil || len(p.facts.Volumes[group]) > 0
+		return existed && !slices.Contains(p.facts.Created, group)
 	})
 	p.facts, p.base = facts, client.ApplyRequest{}
 	if err != nil || p.translate() != nil {

@@ -30,6 +30,11 @@ func (t *translation) requireVolumes(s *service) {
 	t.result.Pulled = append(t.result.Pulled, s.group.Name)
 
 	_, isOnNodes := t.facts.UnmountedVolumes[s.group.Name]
+	running := t.runningTemplate(s)
+	ranUnchecked := t.facts.Groups[s.group.Name] != nil && running.RunFirst == nil && !running.ContainerOrDefault().RequireVolumes
+	if !isOnNodes && ranUnchecked { // once the template has the field, reviewImageVolume would trust it
+		t.review("group %s may have files at a VOLUME of its image, and would get a new volume without them", s.group.Name)
+	}
 	if !isOnNodes && !isKnown && databaseVolumes(s.template.Image) == nil {
 		t.note(t.at(s, "image"), "if this image declares a VOLUME that is not mounted, its first start is refused, and then needs a volume there; apply --wait adds that")
 	}
@@ -68,11 +73,15 @@ func (t *translation) imageVolumes(s *service) (targets []string) {
 func (t *translation) reviewImageVolume(s *service, target string) {
 	running := t.runningTemplate(s)
 	isIt := func(v fsm.VolumeMount) bool { return v.Path == target }
-	isAbove := func(v fsm.VolumeMount) bool { return strings.HasPrefix(target, v.Path+"/") }
+	isUsed := func(group string) bool {
+		return t.facts.Groups[group] != nil && !slices.Contains(t.facts.Created, group)
+	}
+	hasFiles := func(v fsm.VolumeMount) bool {
+		return strings.HasPrefix(target, v.Path+"/") && isUsed(cmp.Or(v.Owner, s.group.Name))
+	}
 
-	hasRun := t.facts.Groups[s.group.Name] != nil && !slices.Contains(t.facts.Created, s.group.Name)
-	isNew := !slices.ContainsFunc(running.Volumes, isIt)
-	if hasRun && isNew && (slices.ContainsFunc(running.Volumes, isAbove) || !running.ContainerOrDefault().RequireVolumes) {
+	ranUnchecked := isUsed(s.group.Name) && !running.ContainerOrDefault().RequireVolumes
+	if !slices.ContainsFunc(running.Volumes, isIt) && (ranUnchecked || slices.ContainsFunc(running.Volumes, hasFiles)) {
 		t.review("group %s would get a new volume for its image's VOLUME %q, without any files that it has there now", s.group.Name, target)
 	}
 }

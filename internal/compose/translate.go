@@ -32,7 +32,7 @@ type Facts struct {
 	// UnmountedVolumes has, by group, the VOLUME paths that the nodes have found in the image of an earlier
 	// translation. It lacks a group whose image no node has.
 	UnmountedVolumes map[string][]string
-	// Created are the groups that an earlier round of the same apply has created.
+	// Created are the groups that an earlier round of the same apply has created, and that found no volume with data.
 	Created []string
 }
 

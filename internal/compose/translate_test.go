@@ -108,6 +108,9 @@ func TestTheVolumeOfAnImage(t *testing.T) {
 	inner := compose.Facts{UnmountedVolumes: map[string][]string{"shop-web": {"/app/data"}}}
 	created := after(web(`volumes: [/app]`), inner)
 	created.Created = []string{"shop-web"}
+	guest := web(`volumes: [app:/app]`, "    depends_on: [api]", "  api: {image: api, volumes: [app:/app]}", "volumes: {app: }")
+	createdGuest := after(guest, inner)
+	createdGuest.Created = created.Created
 
 	for _, c := range []struct {
 		name  string
@@ -122,6 +125,8 @@ func TestTheVolumeOfAnImage(t *testing.T) {
 		{"of a new version", web(`tty: true`), after(web(`tty: true`), onNodes), want{fields: is(volumes, kept)}},
 		{"that hides files of a volume", web(`volumes: [/app]`), after(web(`volumes: [/app]`), inner), want{review: `VOLUME "/app/data"`}},
 		{"in a volume that was never used", web(`volumes: [/app]`), created, want{note: "keeps a volume at /app/data"}},
+		{"that hides files of another's volume", guest, createdGuest, want{review: `VOLUME "/app/data"`}},
+		{"that replicas may have used", web(`tty: true`), after(web(`scale: 2`), unknown), want{review: "may have files"}},
 		{"that replicas have used", web(`tty: true`), after(web(`scale: 2`), onNodes), want{review: `VOLUME "/data"`}},
 		{"in memory", web(`tmpfs: [/data]`), local, want{fields: is(volumes, "null")}},
 		{"is given up", web(`x-paceline: {template: {container: {requireVolumes: false}}}`), onNodes, want{fields: is(required, "false", volumes, "null")}},
