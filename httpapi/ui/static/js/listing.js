@@ -5,10 +5,10 @@ import { known, table } from './parts.js'
 import { may, read, whyNot } from './store.js'
 
 /**
- * A reading of all items of a listing.
+ * A reading of all items of a listing. It has another shape than the reading of the path itself, and so another key.
  * @param {string} path
  */
-export const readAll = path => read(path, { every: 5000, load: getAll })
+export const readAll = path => read('all of ' + path, { every: 5000, load: () => getAll(path) })
 
 /**
  * The loader of a form, for a resource that has no route of its own.

@@ -1,6 +1,5 @@
 // The fields of a template's variables: one row for each that exists, and always one empty row for a new one.
-import { getAll } from '../net.js'
-import { read } from '../store.js'
+import { readAll } from '../listing.js'
 
 /**
  * @typedef {import('../form.js').Draft} Draft
@@ -15,7 +14,7 @@ import { read } from '../store.js'
  */
 export function secretOptions(chosen) {
   /** @type {{ name: string }[]} */
-  const secrets = read('/v1/secrets', { every: 5000, load: getAll }).value ?? []
+  const secrets = readAll('/v1/secrets').value ?? []
   return [...new Set([...secrets.map(s => s.name), chosen ?? ''])].filter(Boolean).map(name => [name, name])
 }
 

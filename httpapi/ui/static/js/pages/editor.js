@@ -141,7 +141,7 @@ export function editor() {
 /** @param {Ref} asked */
 function chooser(asked) {
   /** @type {Description[]} */
-  const all = read('/v1/export', { every: 30_000, load: exported }).value ?? []
+  const all = read('editor.export', { every: 30_000, load: exported }).value ?? []
   const value = `${asked.kind} ${asked.name}`
   const option = (/** @type {string} */ v, /** @type {string} */ text) => h('option', { key: v, value: v, selected: v === value }, text)
   const isOffered = find(all, asked) || (asked.name === '' && Object.hasOwn(STARTERS, asked.kind))
