@@ -128,7 +128,7 @@ type RolloutProgress struct {
 	State RolloutState `json:"state"`
 	// Step is the number of instances of the new release that are currently desired.
 	Step int `json:"step"`
-	// Replaced is the highest number of new instances that have been healthy for the bake time.
+	// Replaced is the highest number of new instances that have been healthy for long enough to replace old ones.
 	Replaced int `json:"replaced"`
 	// Outcome says why the rollout is in its state.
 	Outcome string `json:"outcome,omitempty"`

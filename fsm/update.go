@@ -13,7 +13,7 @@ type Update struct {
 	MaxSurge *int `json:"maxSurge,omitempty"`
 	// MaxUnavailable is how many old instances may stop before their replacements serve.
 	MaxUnavailable int `json:"maxUnavailable,omitempty"`
-	// Bake is how long a new instance must be healthy before an old one stops; 10s by default.
+	// Bake is how long a new instance must be healthy before an old one stops; 10s by default, and then later bakes may overlap.
 	Bake *Duration `json:"bake,omitempty"`
 	// Deadline is how long a rollout may make no progress, in addition to Bake, before it is marked stalled; 10m by
 	// default.

@@ -206,7 +206,7 @@ func (v *view) concludeShort() bool {
 
 	baked := count(v.own.usable, v.baked)
 	isAwaited := func(i *fsm.Instance) bool { return v.outdated(i) && !v.fleet.state.IsStranded(i) }
-	isBusy := baked < len(v.own.usable) || v.out.Launches > 0 || v.awaitsCapacity()
+	isBusy := baked < len(v.own.usable) || v.overlap.isBaking || v.out.Launches > 0 || v.awaitsCapacity()
 	if isBusy || len(v.remaining()) > 0 || slices.ContainsFunc(v.ending, isAwaited) {
 		return false
 	}

@@ -176,7 +176,11 @@ func (e *GroupExplanation) sentence(v *view, now time.Time) string {
 	say(e.Outdated > 0 && !v.group.Deleting, "%d to be replaced by %s v%d", e.Outdated, v.group.Template, v.group.Version)
 	baking := slices.ContainsFunc(v.own.usable, func(i *fsm.Instance) bool { return serves(i) && !v.baked(i) })
 	say(v.stage() > 0, "the new version gets %d%% of the traffic", v.traffic.Share)
-	say(e.Outdated > 0 && baking && v.stage() == 0, "the next one stops once its replacement has been healthy for %s", v.bake())
+	wait := v.bake().String()
+	if v.mayOverlap() {
+		wait = "up to " + wait
+	}
+	say(e.Outdated > 0 && baking && v.stage() == 0, "the next one stops once its replacement has been healthy for %s", wait)
 	say(v.holdsReplacement(), "replacement waits briefly, because the new version seems to do worse")
 	say(v.control != nil, "1 more instance of the old version runs for a comparison")
 	say(v.oldIsIll(), "%s", illAsWell)

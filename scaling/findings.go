@@ -38,7 +38,7 @@ func (r *Reconciler) gatherFindings(ctx context.Context, events chan<- struct{})
 // isSameResult reports whether two findings differ only in their figures.
 func isSameResult(a, b canary.Finding) bool {
 	hasSameSuspicion := (a.Suspicion == "") == (b.Suspicion == "") && a.RestsOnGap == b.RestsOnGap && a.Node == b.Node
-	return a.Comparison == b.Comparison && a.Harm == b.Harm && hasSameSuspicion
+	return a.Comparison == b.Comparison && a.Harm == b.Harm && a.Doubtful == b.Doubtful && hasSameSuspicion
 }
 
 // assessAll returns a finding for each group that has a comparison.

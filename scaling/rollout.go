@@ -49,7 +49,7 @@ func (v *view) bake() time.Duration {
 // baked reports whether an instance has been healthy for long enough to take the
 // place of an old one.
 func (v *view) baked(i *fsm.Instance) bool {
-	return serves(i) && !v.wakeAt(later(i.Since, i.HealthSince).Add(v.bake()))
+	return v.hasServed(i, v.bake()) || v.overlap.early[i.ID]
 }
 
 // split divides the desired size between the two sides. The group's own release runs ahead
@@ -165,7 +165,7 @@ func (v *view) conclude() bool {
 	waits := p.State == fsm.RolloutPaused || p.State == fsm.RolloutFailed && (baked == 0 || !v.back.IsZero()) || v.cannotTry()
 	staging := v.stage() > 0 || len(v.baseline.usable) > count(v.baseline.usable, v.isProtected)
 	harm := v.harmVerdict(&p)
-	complete := alone && baked >= v.own.keep && !waits && !staging && harm == ""
+	complete := alone && baked >= v.own.keep && !v.overlap.isBaking && !waits && !staging && harm == ""
 	switch verdict := cmp.Or(v.condemnCanary(&p), harm, v.verdict(), v.preparationVerdict()); {
 	case complete && p.State == fsm.RolloutRollingBack:
 		p.State = fsm.RolloutRolledBack

@@ -443,7 +443,7 @@ func TestUpdateDuringUpgrade(t *testing.T) {
 
 func TestRolloutRules(t *testing.T) {
 	fsmtest.CheckRules(t, []fsmtest.Rule{
-		{Name: "bake", File: "rollout.go", With: ".Add(v.bake()))", Without: ")"},
+		{Name: "bake", File: "rollout.go", With: "v.hasServed(i, v.bake())", Without: "serves(i)"},
 		{Name: "old ones wait", File: "rollout.go", With: "desired-min(step, baked+unavailable)", Without: "desired-step"},
 		{Name: "the node's fault", File: "verdict.go", With: " && !i.NodeFault", Without: ""},
 		{Name: "old ones are well", File: "verdict.go", With: " || !v.oldIsWell() {", Without: " {"},

@@ -32,6 +32,7 @@ type world struct {
 	behaves                       map[int]string    // by version
 	port                          int               // of the next version
 	mounts                        []fsm.VolumeMount // of the next version
+	check                         *fsm.HealthCheck  // of the next version
 	fullDisk                      string            // a node that can start nothing, and says so
 	crashing                      string            // a node on which every new instance exits
 	hanging                       string            // a node on which nothing ends
@@ -72,6 +73,7 @@ func (w *world) version(behaviour string) fsm.PutTemplate {
 	c := template("app", 0.1)
 	c.Template.Args, c.Template.Networking = []string{strconv.Itoa(last.Version + 1)}, &fsm.Networking{Port: w.port}
 	c.Template.Volumes = w.mounts
+	c.Template.HealthCheck = w.check
 	return c
 }
 
@@ -223,7 +225,7 @@ func TestRandomRollouts(t *testing.T) {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(uint64(seed), 14))
 			u := []fsm.Update{{}, {}, {MaxUnavailable: 1}, {MaxSurge: new(0), MaxUnavailable: 2}, {MaxSurge: new(12)}, canarySteps, blueGreen, bothStages}[seed%8]
-			w := newWorld(t, 12, u)
+			w := newWorld(t, 12, u, checked)
 			for range 40 {
 				w.disturb(rng)
 				w.run(time.Duration(rng.IntN(15)) * time.Second)

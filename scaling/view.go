@@ -33,6 +33,7 @@ type view struct {
 	updating bool
 	// isMassFailure is set while most of the group is unhealthy.
 	isMassFailure bool
+	overlap       overlap
 
 	// traffic is how the rollout divides the requests.
 	traffic fsm.TrafficSplit
@@ -96,6 +97,7 @@ func newView(f *Fleet, g *fsm.Group, p Planner) *view {
 		v.assign(&v.old, v.back)
 	}
 	v.out.Backoff = v.own.backoff
+	v.overlapBakes()
 	v.split()
 	v.limitHarm()
 	v.holdOldInstance()

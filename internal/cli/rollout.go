@@ -250,7 +250,7 @@ func groupPause(a *app) *cobra.Command {
 func updateFields(cmd *cobra.Command, f *fields) {
 	f.integer(cmd, "max-surge", "update.maxSurge", "maximum number of extra instances during a rollout or drain; 0 stops an instance before its replacement starts, and needs --max-unavailable (default: 25% of the size, at least 1)")
 	f.integer(cmd, "max-unavailable", "update.maxUnavailable", "maximum number of old instances stopped before their replacements are ready (default 0)")
-	f.span(cmd, "bake", "update.bake", "how long a new instance must be healthy before an old one is stopped (default 10s)")
+	f.span(cmd, "bake", "update.bake", "how long a new instance must be healthy before an old one is stopped (default: 10s for the first; without --max-surge, later bakes may overlap)")
 	f.span(cmd, "deadline", "update.deadline", "time without progress after which a rollout is marked as stalled (default 10m)")
 	f.boolean(cmd, "auto-rollback", "update.autoRollback", "roll back automatically when a rollout fails; on unless --auto-rollback=false is set")
 	f.span(cmd, "watch", "update.watch", "how long to keep judging a version by its traffic after its rollout; 0 disables the watch (default 5m)")

@@ -214,12 +214,15 @@ func (n *narrator) tellProgress(st *client.GroupStatus) {
 	}
 	switch {
 	case r.Replaced == 0 || r.Replaced >= st.Desired || r.From.IsZero():
-	case r.Rollback:
+	case r.Rollback, mayOverlapBakes(st.Update) && r.Replaced > 1:
 		n.say("   %d healthy, continuing", r.Replaced)
 	default:
 		n.say("   %d healthy for %s, continuing", r.Replaced, st.Update.BakeOrDefault())
 	}
 }
+
+// mayOverlapBakes reports whether instances after the first may replace old ones before they have baked.
+func mayOverlapBakes(u fsm.Update) bool { return u.Bake == nil && u.MaxSurge == nil }
 
 func (n *narrator) tellSuccess(r *fsm.Rollout) {
 	switch {

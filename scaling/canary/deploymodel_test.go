@@ -15,6 +15,7 @@ import (
 const (
 	startUp        = 2 * time.Second
 	bake           = 10 * time.Second
+	overlapAfter   = 1500 * time.Millisecond
 	watchTime      = 5 * time.Minute
 	comparisonTime = 3 * time.Minute
 	comparisonGap  = 10 * time.Second
@@ -81,6 +82,7 @@ type deployModel struct {
 	now       time.Duration
 	instances []*modelInstance
 	launches  int
+	replaced  int
 	meters    [3]*canary.Meter
 	flights   []flight // the one that ends first is last
 	hanging   []flight // those that will time out, the oldest first
@@ -196,7 +198,7 @@ func (m *deployModel) run() deployResult {
 			m.serve(stopDelay)
 			return m.deployResult
 		case m.succeededAt == 0:
-			m.replace()
+			m.replace(f)
 		case m.comparingSince == 0 && m.now >= m.succeededAt+watchTime:
 			return m.deployResult
 		default:
@@ -222,15 +224,25 @@ func (m *deployModel) admit() {
 	}
 }
 
-func (m *deployModel) replace() {
-	baked := m.count(func(i *modelInstance) bool { return i.isNew && m.now >= i.healthyAt+bake })
-	m.keepOld(m.size - baked)
+// replace takes the steps of a rollout whose bakes overlap.
+func (m *deployModel) replace(f canary.Finding) {
+	servedFor := func(d time.Duration) int {
+		return m.count(func(i *modelInstance) bool { return i.isNew && m.now >= i.healthyAt+d })
+	}
+	baked, surge := servedFor(bake), max(1, m.size/4)
+	overlaps := baked > 0 && !f.Doubtful
 
-	wanted := min(m.size, baked+(m.size+3)/4)
+	m.replaced = max(m.replaced, baked)
+	if overlaps {
+		m.replaced = servedFor(overlapAfter)
+	}
+	m.keepOld(m.size - m.replaced)
+
+	wanted := min(m.size, m.replaced+surge)
 	for range wanted - m.count(func(i *modelInstance) bool { return i.isNew }) {
 		m.launch(true)
 	}
-	if baked == m.size {
+	if baked == m.size || (overlaps && m.replaced == m.size && baked > surge) {
 		m.succeededAt = m.now
 	}
 }

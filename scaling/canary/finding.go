@@ -39,6 +39,9 @@ type Finding struct {
 	Node string
 	// FailedBefore says that the old version used to fail one request in 200 or more.
 	FailedBefore bool
+	// Doubtful says that the new version looks worse in any way, or has not shown its share of responses. Luck may be
+	// the cause, so this only keeps a rollout from speeding up.
+	Doubtful bool
 	// New and Old are the measurements behind Reason, or else behind Suspicion.
 	New, Old fsm.Measurement
 }

@@ -1,0 +1,108 @@
+package scaling
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// This file overlaps the bakes of a rollout with default settings, once its first instance has baked (ADR 98).
+//
+//	first   ├─────── bake ───────┤
+//	second                        ├─┼───── bake ───────┤ succeeded
+//	third                            ├─┼───────────────►
+//	fourth                              ├─┼────────────►      ┼ an old instance stops
+
+// overlap is what a rollout has gained by overlapping bakes.
+type overlap struct {
+	// early has the IDs of the instances that take the place of an old one while they still bake.
+	early map[string]bool
+	// isBaking says that the rollout may not succeed yet, although all of its instances may count.
+	isBaking bool
+}
+
+// hasServed reports whether an instance has been healthy for some time.
+func (v *view) hasServed(i *fsm.Instance, d time.Duration) bool {
+	return serves(i) && !v.wakeAt(servingSince(i).Add(d))
+}
+
+func servingSince(i *fsm.Instance) time.Time { return later(i.Since, i.HealthSince) }
+
+// stepSize is how many new instances a rollout tries at a time.
+func (v *view) stepSize() int { return v.surge() + v.group.Update.MaxUnavailable }
+
+// mayOverlap reports whether the rollout is of a kind whose bakes can overlap. Groups with volumes and every-node
+// groups are not: their strategy sets a surge, or they have one instance.
+func (v *view) mayOverlap() bool {
+	u := v.group.Update
+	switch {
+	case u.MaxSurge != nil || u.Bake != nil || v.fleet.state.Level() < fsm.LevelSafeguards:
+		return false
+	case !v.isTrying() || v.back.IsZero() || v.rolloutIs(fsm.RolloutFailed) || !v.traffic.IsZero():
+		return false
+	case v.group.Desired <= 2*v.stepSize(): // two bakes are the least
+		return false
+	}
+	return !v.needsTimeToStart()
+}
+
+// needsTimeToStart reports whether a healthy instance may not be able to replace another one yet: nothing checks it,
+// it gets its traffic slowly, or it has shards to take over.
+func (v *view) needsTimeToStart() bool {
+	if v.own.template == nil || v.group.Check(v.own.template).Type == fsm.CheckNone {
+		return true
+	}
+	if s := v.group.Service; s != nil && s.Balancer.SlowStart > 0 {
+		return true
+	}
+
+	for _, k := range v.fleet.state.Keyspaces.All() {
+		if k.Owners == v.group.Name {
+			return true
+		}
+	}
+	return false
+}
+
+// isInDoubt reports whether the next old instance has to wait for a whole bake. That takes no proof of harm.
+func (v *view) isInDoubt() bool {
+	if v.rolloutIs(fsm.RolloutPaused) || v.isMassFailure {
+		return true
+	}
+
+	f, isKnown := v.finding()
+	return f.Doubtful || (!isKnown && v.group.Service != nil)
+}
+
+// overlapBakes lets instances count before they have baked. Those that have replaced an old one keep counting in doubt,
+// but not after a failed launch: then the old version fills their places again.
+func (v *view) overlapBakes() {
+	if !v.mayOverlap() || len(v.badLaunches()) > 0 {
+		return
+	}
+	baked := count(v.own.usable, v.baked)
+	if baked == 0 {
+		return
+	}
+
+	allowed := v.rollout.Replaced
+	if !v.isInDoubt() {
+		allowed += max(0, v.stepSize()-len(v.ending)) // draining instances do not pile up
+	}
+
+	ready := those(v.own.usable, func(i *fsm.Instance) bool { return v.hasServed(i, overlapAfter) })
+	slices.SortFunc(ready, func(a, b *fsm.Instance) int {
+		return cmp.Or(servingSince(a).Compare(servingSince(b)), cmp.Compare(a.ID, b.ID))
+	})
+	if min(allowed, len(ready)) <= baked {
+		return
+	}
+
+	v.overlap.isBaking = v.isInDoubt() || baked <= v.stepSize()
+	v.overlap.early = map[string]bool{}
+	for _, i := range ready[baked:min(allowed, len(ready))] {
+		v.overlap.early[i.ID] = true
+	}
+}
