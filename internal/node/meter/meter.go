@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,13 +17,14 @@ import (
 	"github.com/shirou/gopsutil/v4/mem"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/sys/cgroup"
 )
 
 // Meter measures one machine. It is not safe for concurrent use.
 type Meter struct {
 	// files tells gopsutil where /proc is.
 	files   context.Context
-	cgroups cgroups
+	cgroups cgroup.Set
 	// allowed are the names of the cores that this process may use; nil for all.
 	allowed map[string]bool
 	last    cpuTime
@@ -39,7 +41,7 @@ type cpuTime struct {
 // New returns a meter that finds proc and sys below a directory.
 func New(root string) *Meter {
 	files := context.WithValue(context.Background(), common.EnvKey, common.EnvMap{common.HostProcEnvKey: filepath.Join(root, "proc")})
-	m := &Meter{files: files, cgroups: findCgroups(root), allowed: allowedCores(root)}
+	m := &Meter{files: files, cgroups: cgroup.Of(root, "self"), allowed: allowedCores(root)}
 	m.last, _ = m.readCPU() // without it, the first Read fails
 	return m
 }
@@ -112,14 +114,15 @@ func (m *Meter) readCPU() (cpuTime, error) {
 		now.elapsed += (busy + t.Idle + t.Iowait) / now.cores
 	}
 
-	dir, cores, busy := m.cgroups.limitedCPU(now.cores)
+	dir, cores, busy := m.cgroups.LimitedCPU(now.cores)
 	now.cgroup, now.cgroupCores, now.cgroupBusy = dir, cores, busy.Seconds()
 	return now, nil
 }
 
 // allowedCores reads this process's affinity, such as "0-3,8". It returns nil if there is none.
 func allowedCores(root string) map[string]bool {
-	_, rest, found := strings.Cut(readText(root, "proc/self/status"), "Cpus_allowed_list:")
+	status, _ := os.ReadFile(filepath.Join(root, "proc/self/status")) // only Linux has it
+	_, rest, found := strings.Cut(string(status), "Cpus_allowed_list:")
 	if !found {
 		return nil
 	}
@@ -127,8 +130,9 @@ func allowedCores(root string) map[string]bool {
 	allowed := map[string]bool{}
 	list, _, _ := strings.Cut(rest, "\n")
 	for span := range strings.SplitSeq(list, ",") {
-		first, last, _ := strings.Cut(span, "-")
-		for core := number(first); core <= max(number(first), number(last)); core++ {
+		var first, last int
+		_, _ = fmt.Sscanf(span, "%d-%d", &first, &last) // a single core has no last
+		for core := first; core <= max(first, last); core++ {
 			allowed[fmt.Sprint("cpu", core)] = true
 		}
 	}
@@ -143,7 +147,7 @@ func (m *Meter) readMemory() (used, total int64, err error) {
 	}
 	used, total = int64(machine.Total-machine.Available), int64(machine.Total)
 
-	own, limit := m.cgroups.limitedMemory(total)
+	own, limit := m.cgroups.LimitedMemory(total)
 	if limit > 0 && float64(own)/float64(limit) >= float64(used)/float64(total) {
 		return own, limit, nil
 	}

@@ -43,6 +43,7 @@ const (
 
 // inspection is what the engine says about a container.
 type inspection struct {
+	ID         string
 	Config     containertypes.Config
 	HostConfig containertypes.HostConfig
 	State      containertypes.State
@@ -96,8 +97,7 @@ type container struct {
 	// outOfReach says that the engine has failed since the container was last seen running.
 	outOfReach atomic.Bool
 	output     output
-	measured   atomic.Bool // a stream of statistics is open
-	usage      atomic.Pointer[driver.Usage]
+	meter      meter
 	console    atomic.Pointer[session] // until it is attached
 	pauseMu    sync.Mutex              // held during a pause
 
@@ -109,7 +109,7 @@ func (c *container) inspect(ctx context.Context) (found inspection, err error) {
 	err = c.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
 		result, err := api.ContainerInspect(ctx, c.name, client.ContainerInspectOptions{})
 		all := result.Container
-		found = inspection{Config: valueOf(all.Config), HostConfig: valueOf(all.HostConfig), State: valueOf(all.State)}
+		found = inspection{ID: all.ID, Config: valueOf(all.Config), HostConfig: valueOf(all.HostConfig), State: valueOf(all.State)}
 		return err
 	})
 	return found, err

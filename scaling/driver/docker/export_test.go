@@ -54,3 +54,15 @@ func RemoveImageOf(ctx context.Context, d *Driver, s driver.Spec) error {
 		return err
 	})
 }
+
+// ReadsCgroup reports whether the usage of an instance is read without the engine.
+func ReadsCgroup(d *Driver, id string) bool {
+	c, err := d.get(id)
+	if err != nil {
+		return false
+	}
+
+	c.meter.mu.Lock()
+	defer c.meter.mu.Unlock()
+	return c.meter.cgroup != nil && !c.meter.isAsking
+}

@@ -1,4 +1,5 @@
-package meter
+// Package cgroup reads the limits and the usage of control groups, of version 1 or 2.
+package cgroup
 
 import (
 	"cmp"
@@ -9,17 +10,18 @@ import (
 	"time"
 )
 
-// cgroups are the directories of this process's cgroup and of those above it, by controller. Any of them may have a limit.
+// Set has the directories of a process's cgroup and of those above it, by controller. Any of them may have a limit.
 // With version 2 of cgroups, all controllers have the same directories.
-type cgroups struct {
-	cpu, cpuAccounting, memory []string
+type Set struct {
+	root                             string
+	cpu, cpuAccounting, memory, pids []string
 }
 
-// findCgroups returns none on a system without cgroups.
-func findCgroups(root string) cgroups {
+// Of returns the cgroups of a process, which is a PID or "self". root has proc and sys. There are none on a system without cgroups.
+func Of(root, process string) Set {
 	mounts := filepath.Join(root, "sys/fs/cgroup")
 	dirs := map[string][]string{}
-	for line := range strings.Lines(readText(filepath.Join(root, "proc/self/cgroup"))) {
+	for line := range strings.Lines(readText(root, "proc", process, "cgroup")) {
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3) // id:controllers:path
 		if len(fields) < 3 {
 			continue
@@ -35,7 +37,7 @@ func findCgroups(root string) cgroups {
 		}
 		return dirs[""]
 	}
-	return cgroups{cpu: of("cpu"), cpuAccounting: of("cpuacct"), memory: of("memory")}
+	return Set{root: root, cpu: of("cpu"), cpuAccounting: of("cpuacct"), memory: of("memory"), pids: of("pids")}
 }
 
 // ancestors lists the directories from a mount point down to a cgroup. A container may see only the first, which is its own.
@@ -47,11 +49,11 @@ func ancestors(mount, cgroup string) []string {
 	return dirs
 }
 
-// limitedCPU returns the cgroup with the lowest limit below the machine's cores, and the CPU time that it has used. Without
+// LimitedCPU returns the cgroup with the lowest limit below the machine's cores, and the CPU time that it has used. Without
 // such a limit, the directory is empty.
-func (c cgroups) limitedCPU(machineCores float64) (dir string, cores float64, busy time.Duration) {
+func (s Set) LimitedCPU(machineCores float64) (dir string, cores float64, busy time.Duration) {
 	cores, depth := machineCores, 0
-	for k, candidate := range c.cpu {
+	for k, candidate := range s.cpu {
 		if limit := cpuLimit(candidate); limit > 0 && limit < cores {
 			dir, cores, depth = candidate, limit, k
 		}
@@ -60,9 +62,9 @@ func (c cgroups) limitedCPU(machineCores float64) (dir string, cores float64, bu
 		return "", 0, 0
 	}
 
-	busy = time.Duration(field(readText(dir, "cpu.stat"), "usage_usec")) * time.Microsecond
-	if busy == 0 && depth < len(c.cpuAccounting) {
-		busy = time.Duration(number(readText(c.cpuAccounting[depth], "cpuacct.usage")))
+	busy = cpuTime(dir)
+	if busy == 0 && depth < len(s.cpuAccounting) {
+		busy = cpuTime(s.cpuAccounting[depth])
 	}
 	if busy == 0 { // its use is not accounted
 		return "", 0, 0
@@ -86,11 +88,11 @@ func cpuLimit(dir string) float64 {
 	return float64(number(quota)) / float64(max(number(period), 1))
 }
 
-// limitedMemory returns the use and the limit of the cgroup with the lowest limit below the machine's memory; 0 if there is none.
-func (c cgroups) limitedMemory(machineBytes int64) (used, limit int64) {
+// LimitedMemory returns the use and the limit of the cgroup with the lowest limit below the machine's memory; 0 if there is none.
+func (s Set) LimitedMemory(machineBytes int64) (used, limit int64) {
 	dir, limit := "", machineBytes
-	for _, candidate := range c.memory {
-		if its := number(readFirst(candidate, "memory.max", "memory.limit_in_bytes")); its > 0 && its < limit {
+	for _, candidate := range s.memory {
+		if its := memoryLimit(candidate); its > 0 && its < limit {
 			dir, limit = candidate, its
 		}
 	}
@@ -101,7 +103,24 @@ func (c cgroups) limitedMemory(machineBytes int64) (used, limit int64) {
 	stat := readText(dir, "memory.stat")
 	cached := cmp.Or(field(stat, "total_inactive_file")+field(stat, "total_active_file"), field(stat, "inactive_file")+field(stat, "active_file"))
 	cached += field(stat, "slab_reclaimable")
-	return max(number(readFirst(dir, "memory.current", "memory.usage_in_bytes"))-cached, 0), limit
+	return max(memoryUsed(dir)-cached, 0), limit
+}
+
+// cpuTime returns the CPU time that a cgroup has used; 0 if its directory does not account that.
+func cpuTime(dir string) time.Duration {
+	if micros := field(readText(dir, "cpu.stat"), "usage_usec"); micros > 0 {
+		return time.Duration(micros) * time.Microsecond
+	}
+	return time.Duration(number(readText(dir, "cpuacct.usage")))
+}
+
+func memoryUsed(dir string) int64 {
+	return number(readFirst(dir, "memory.current", "memory.usage_in_bytes"))
+}
+
+// memoryLimit returns 0, or more than any machine has, for no limit.
+func memoryLimit(dir string) int64 {
+	return number(readFirst(dir, "memory.max", "memory.limit_in_bytes"))
 }
 
 // readFirst returns the content of the first of some files that a directory has.
