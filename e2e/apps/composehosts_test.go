@@ -5,22 +5,16 @@ package apps_test
 import (
 	"context"
 	"fmt"
-	"io/fs"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
-	"strconv"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/pacelinehq/paceline/internal/testing/harness"
+	"github.com/pacelinehq/paceline/internal/testing/harness/nshost"
 )
 
 // imageCache keeps the unpacked packages of the images between runs.
@@ -29,31 +23,27 @@ const imageCache = "/var/cache/paceline-tests/images"
 // scriptPatience bounds a script on a host, such as an apply that waits for several servers in turn.
 const scriptPatience = 4 * patience
 
-// hosts are three machines made of namespaces, each with a Docker engine of its own. Nothing leads out of their network.
-//
-//	n1 (10.0.0.1) ─┐
-//	n2 (10.0.0.2) ─┼─ switch (10.0.0.254), where the test's own servers listen
-//	n3 (10.0.0.3) ─┘
+// hosts are the machines of [nshost.Hosts], for a test. Its own servers listen on their switch.
 type hosts struct {
-	ctx       context.Context
-	dir       string
-	testdata  string
-	switchPID int
-	all       []*host
-	images    []string // that all engines have
+	*nshost.Hosts
+	ctx      context.Context
+	dir      string
+	testdata string
+	all      []*host
+	images   []string // that all engines have
 }
 
 type host struct {
+	*nshost.Host
 	hosts    *hosts
 	name, ip string
-	pid      int
 }
 
 func startHosts(ctx context.Context, t *testing.T) *hosts {
-	if os.Geteuid() != 0 {
-		t.Skip("hosts of namespaces need root")
+	if err := nshost.Check(); err != nil {
+		t.Skip(err)
 	}
-	for _, tool := range []string{"dockerd", "docker-compose", "apt-get", "nsenter", "setpriv", "ip"} {
+	for _, tool := range []string{"docker-compose", "apt-get"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skipf("needs %s", tool)
 		}
@@ -61,87 +51,34 @@ func startHosts(ctx context.Context, t *testing.T) *hosts {
 
 	dir, err := os.MkdirTemp("/var/tmp", "paceline-compose-")
 	must(t, err)
-	must(t, os.Chmod(dir, 0o755)) // the nodes read a certificate there
 	testdata, err := filepath.Abs("testdata")
 	must(t, err)
 	h := &hosts{ctx: ctx, dir: dir, testdata: testdata}
 
-	cgroup := filepath.Base(dir)
-	t.Cleanup(func() { removeCgroups(cgroup) })
-	processes := harness.NewClusterIn(t, dir)
-	processes.LogLines = 60
+	harness.NewClusterIn(t, dir).LogLines = 60 // it removes the files, or prints the logs
 	binary, err := harness.Binary(dir)
 	must(t, err)
 
-	holder := exec.Command("sleep", "7200")
-	holder.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
-	h.switchPID = processes.Start("switch", holder).Pid()
-	h.onSwitch(t, "ip link add br0 type bridge && ip addr add 10.0.0.254/24 dev br0 && ip link set br0 up")
-
-	for k := 1; k <= 3; k++ {
-		m := &host{hosts: h, name: fmt.Sprintf("n%d", k), ip: fmt.Sprintf("10.0.0.%d", k)}
-		first := exec.Command("bash", filepath.Join(testdata, "host.sh"), m.name, filepath.Join(dir, m.name), binary, "/"+cgroup+"/"+m.name)
-		first.Env = m.environment()
-		first.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS | syscall.CLONE_NEWPID | syscall.CLONE_NEWUTS}
-		m.pid = processes.Start(m.name+"-engine", first).Pid()
-		h.all = append(h.all, m)
-
-		h.onSwitch(t, fmt.Sprintf(`ip link add %[1]s type veth peer name eth0 netns %[2]d && ip link set %[1]s master br0 up
-			nsenter -t %[2]d -n sh -c 'ip addr add %[3]s/24 dev eth0 && ip link set eth0 up'`, m.name, m.pid, m.ip))
-	}
-
-	for _, m := range h.all {
-		must(t, poll(ctx, patience, func() error {
-			// The link is made after the host has its own /run. Before that, docker would reach the real machine's engine.
-			_, err := m.try("test -L /usr/local/sbin/sudo && docker version")
-			return err
-		}))
+	h.Hosts, err = nshost.Start(ctx, dir, binary, "NODE_FLAGS=--profile wan", "SSL_CERT_FILE="+filepath.Join(dir, "servers.pem"))
+	must(t, err)
+	t.Cleanup(func() { must(t, h.Close()) })
+	for _, m := range h.All {
+		h.all = append(h.all, &host{Host: m, hosts: h, name: m.Name, ip: m.IP})
 	}
 	return h
 }
 
-// removeCgroups removes what the engines have left of their containers.
-func removeCgroups(name string) {
-	v1, _ := filepath.Glob("/sys/fs/cgroup/*/" + name) // the pattern is valid
-	for _, root := range append(v1, "/sys/fs/cgroup/"+name) {
-		var dirs []string
-		_ = filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
-			if err == nil && entry.IsDir() {
-				dirs = append(dirs, path)
-			}
-			return nil
-		})
-		for _, dir := range slices.Backward(dirs) {
-			_ = os.Remove(dir)
-		}
-	}
-}
-
 func (h *hosts) onSwitch(t *testing.T, script string) {
 	t.Helper()
-	out, err := exec.CommandContext(h.ctx, "nsenter", "-t", strconv.Itoa(h.switchPID), "-n", "sh", "-ec", script).CombinedOutput()
-	if err != nil {
-		t.Fatalf("%s: %v\n%s", script, err, out)
-	}
+	must(t, h.OnSwitch(h.ctx, script))
 }
 
 // listen opens a port on the switch, which the hosts know as example.com.
-func (h *hosts) listen(t *testing.T) net.Listener {
-	namespace, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", h.switchPID))
-	must(t, err)
-	defer func() { _ = namespace.Close() }()
-
-	var listener net.Listener
-	done := make(chan error)
-	go func() {
-		runtime.LockOSThread() // for good, so the thread ends with this goroutine
-		err := unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET)
-		if err == nil {
-			listener, err = net.Listen("tcp", "10.0.0.254:0")
-		}
-		done <- err
-	}()
-	must(t, <-done)
+func (h *hosts) listen(t *testing.T) (listener net.Listener) {
+	must(t, h.InNetwork(func() (err error) {
+		listener, err = net.Listen("tcp", "10.0.0.254:0")
+		return err
+	}))
 	return listener
 }
 
@@ -171,30 +108,11 @@ func (h *hosts) needImages(t *testing.T, names ...string) {
 	h.images = append(h.images, names...)
 }
 
-func (m *host) environment() []string {
-	return []string{
-		"PATH=/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8", "HOME=" + filepath.Join(m.hosts.dir, "home"),
-		"NODE_LOG=" + filepath.Join(m.hosts.dir, m.name+".log"), "SSL_CERT_FILE=" + filepath.Join(m.hosts.dir, "servers.pem"),
-	}
-}
-
 // try runs a script in the test's directory, and returns its standard output.
 func (m *host) try(script string) (string, error) {
 	ctx, cancel := context.WithTimeout(m.hosts.ctx, scriptPatience)
 	defer cancel()
-
-	var stderr strings.Builder
-	cmd := exec.CommandContext(ctx, "nsenter", "-t", strconv.Itoa(m.pid), "-m", "-n", "-p", "-u",
-		"bash", "-c", "set -eu -o pipefail\ncd "+m.hosts.dir+"\n"+script)
-	cmd.Env = m.environment()
-	cmd.Stderr = &stderr
-	cmd.WaitDelay = time.Second
-
-	out, err := cmd.Output()
-	if err != nil {
-		return "", fmt.Errorf("%s: %s\n%w\n%s%s", m.name, script, err, out, &stderr)
-	}
-	return string(out), nil
+	return m.Run(ctx, script)
 }
 
 func (m *host) run(t *testing.T, script string) string {

@@ -14,10 +14,11 @@ mapfile -t variables </etc/paceline/paceline.env
 
 cd /
 umask 077
+# shellcheck disable=SC2086 # NODE_FLAGS is a list
 setsid env "${variables[@]}" HOME=/var/lib/paceline RUNTIME_DIRECTORY=/run/paceline \
   setpriv --reuid paceline --regid paceline --init-groups --no-new-privs \
   --bounding-set -all,+net_bind_service --inh-caps +net_bind_service --ambient-caps +net_bind_service \
-  paceline agent --data-dir /var/lib/paceline --profile wan >>"$NODE_LOG" 2>&1 </dev/null &
+  paceline agent --data-dir /var/lib/paceline ${NODE_FLAGS-} >>"$NODE_LOG" 2>&1 </dev/null &
 echo $! >/run/node.pid
 
 # The unit's type is notify.

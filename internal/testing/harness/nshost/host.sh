@@ -1,12 +1,11 @@
 #!/usr/bin/env bash
-# Usage: host.sh NAME DIR BINARY CGROUP
+# Usage: host.sh NAME DIR BINARY CGROUP TEXT-OF-SYSTEMCTL
 #
 # Is the first process of new network, mount, PID and UTS namespaces, and makes them a machine on
 # which Docker runs and Paceline's package is installed. All that the machine writes is below DIR.
 set -euo pipefail
 
-name=$1 dir=$2 binary=$3 cgroup=$4
-here=$(dirname "$(realpath "$0")")
+name=$1 dir=$2 binary=$3 cgroup=$4 systemctl=$5
 
 hostname "$name"
 mount --make-rprivate /
@@ -30,14 +29,20 @@ printf '127.0.0.1 localhost %s\n10.0.0.254 example.com\n10.0.0.1 shop.example.co
 echo 'nameserver 127.0.0.1' >/etc/resolv.conf
 
 install "$binary" /usr/local/sbin/paceline
-install "$here/systemctl.sh" /usr/local/sbin/systemctl
+echo "$systemctl" >/usr/local/sbin/systemctl
+cat >/usr/local/sbin/start-docker <<END
+#!/bin/sh
+dockerd --cgroup-parent '$cgroup' --exec-opt native.cgroupdriver=cgroupfs --log-level warn >>'$dir-engine.log' 2>&1 </dev/null &
+END
+chmod 755 /usr/local/sbin/{systemctl,start-docker}
 ln -s /usr/bin/env /usr/local/sbin/sudo
 mkdir /etc/paceline
 getent group docker >/dev/null || groupadd --system docker
 getent passwd paceline >/dev/null || useradd --system --user-group --home-dir /var/lib/paceline paceline
 
 ip link set lo up
-dockerd --cgroup-parent "$cgroup" --exec-opt native.cgroupdriver=cgroupfs --log-level warn &
+start-docker
 
 # As the first process, bash reaps orphans while it waits. It ends by itself if the test is killed.
-sleep 7200
+sleep 7200 &
+wait

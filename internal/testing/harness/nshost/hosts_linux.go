@@ -1,0 +1,211 @@
+package nshost
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
+)
+
+// engineLimit is how long the engine of a host may take to start.
+const engineLimit = 2 * time.Minute
+
+var (
+	//go:embed host.sh
+	hostScript string
+	//go:embed systemctl.sh
+	systemctlScript string
+)
+
+// Hosts are three machines made of namespaces, each with a Docker engine of its own, and with Paceline installed.
+// Nothing leads out of their network.
+//
+//	n1 (10.0.0.1) ─┐
+//	n2 (10.0.0.2) ─┼─ switch (10.0.0.254), which they know as example.com
+//	n3 (10.0.0.3) ─┘
+type Hosts struct {
+	// Dir has all that they write, and their logs. Scripts run in it.
+	Dir string
+	All []*Host
+
+	env    []string
+	bridge *harness.Process
+}
+
+// Host is one of the [Hosts].
+type Host struct {
+	Name, IP string
+
+	hosts *Hosts
+	first *harness.Process
+}
+
+// Check returns what this machine lacks for [Start], or nil.
+func Check() error {
+	if os.Geteuid() != 0 {
+		return errors.New("hosts of namespaces need root")
+	}
+	for _, tool := range []string{"dockerd", "docker", "curl", "nsenter", "setpriv", "ip"} {
+		if _, err := exec.LookPath(tool); err != nil {
+			return fmt.Errorf("hosts of namespaces need %s", tool)
+		}
+	}
+	return nil
+}
+
+// Start returns hosts whose engines respond. dir must be on a disk that overlayfs can write to. env is added
+// to the variables of all scripts; NODE_FLAGS has further flags for the agent that `systemctl` starts.
+func Start(ctx context.Context, dir, binary string, env ...string) (*Hosts, error) {
+	h := &Hosts{Dir: dir, env: env}
+	if err := h.start(ctx, binary); err != nil {
+		return nil, errors.Join(err, h.Close())
+	}
+	return h, nil
+}
+
+func (h *Hosts) start(ctx context.Context, binary string) (err error) {
+	holder := exec.Command("sleep", "7200")
+	holder.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
+	if h.bridge, err = harness.Start(holder, filepath.Join(h.Dir, "switch.log")); err != nil {
+		return err
+	}
+	if err := h.OnSwitch(ctx, "ip link add br0 type bridge && ip addr add 10.0.0.254/24 dev br0 && ip link set br0 up"); err != nil {
+		return err
+	}
+
+	for k := 1; k <= 3; k++ {
+		m := &Host{Name: fmt.Sprintf("n%d", k), IP: fmt.Sprintf("10.0.0.%d", k), hosts: h}
+		h.All = append(h.All, m)
+		if err := m.start(ctx, binary); err != nil {
+			return err
+		}
+	}
+
+	for _, m := range h.All {
+		err := m.first.Await(ctx, engineLimit, func() error {
+			// The link is made after the host has its own /run. Before that, docker would reach the real machine's engine.
+			_, err := m.Run(ctx, "test -L /usr/local/sbin/sudo && docker version")
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *Host) start(ctx context.Context, binary string) (err error) {
+	dir := filepath.Join(m.hosts.Dir, m.Name)
+	cgroup := "/" + filepath.Base(m.hosts.Dir) + "/" + m.Name
+
+	first := exec.Command("bash", "-c", hostScript, "host.sh", m.Name, dir, binary, cgroup, systemctlScript)
+	first.Env = m.environment()
+	first.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS | syscall.CLONE_NEWPID | syscall.CLONE_NEWUTS}
+	if m.first, err = harness.Start(first, dir+"-engine.log"); err != nil {
+		return err
+	}
+
+	return m.hosts.OnSwitch(ctx, fmt.Sprintf(`ip link add %[1]s type veth peer name eth0 netns %[2]d && ip link set %[1]s master br0 up
+		nsenter -t %[2]d -n sh -c 'ip addr add %[3]s/24 dev eth0 && ip link set eth0 up'`, m.Name, m.first.Pid(), m.IP))
+}
+
+// Close ends all that runs on the hosts. It leaves Dir.
+func (h *Hosts) Close() error {
+	err := h.bridge.Kill()
+	for _, m := range h.All {
+		err = errors.Join(err, m.first.Kill())
+	}
+	removeCgroupTree(filepath.Base(h.Dir))
+	return err
+}
+
+// removeCgroupTree removes what the engines have left of their containers.
+func removeCgroupTree(name string) {
+	v1, _ := filepath.Glob("/sys/fs/cgroup/*/" + name) // the pattern is valid
+	for _, root := range append(v1, "/sys/fs/cgroup/"+name) {
+		var dirs []string
+		_ = filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
+			if err == nil && entry.IsDir() {
+				dirs = append(dirs, path)
+			}
+			return nil
+		})
+		for _, dir := range slices.Backward(dirs) {
+			_ = os.Remove(dir)
+		}
+	}
+}
+
+// OnSwitch runs a script in the switch's network, where each host's link has the host's name.
+func (h *Hosts) OnSwitch(ctx context.Context, script string) error {
+	out, err := exec.CommandContext(ctx, "nsenter", "-t", strconv.Itoa(h.bridge.Pid()), "-n", "sh", "-ec", script).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("%s: %w\n%s", script, err, out)
+	}
+	return nil
+}
+
+// InNetwork calls open in the switch's network. The sockets that it opens stay there.
+func (h *Hosts) InNetwork(open func() error) error { return inNetworkOf(h.bridge, open) }
+
+// InNetwork is [Hosts.InNetwork] for the host's own network, with its loopback.
+func (m *Host) InNetwork(open func() error) error { return inNetworkOf(m.first, open) }
+
+func inNetworkOf(p *harness.Process, open func() error) error {
+	namespace, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", p.Pid()))
+	if err != nil {
+		return err
+	}
+	defer namespace.Close() //nolint:errcheck // only read
+
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread() // for good, so the thread ends with this goroutine
+		err := unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET)
+		if err == nil {
+			err = open()
+		}
+		done <- err
+	}()
+	return <-done
+}
+
+// Path returns where this process finds a file of the host. An absolute link, such as /var/run, would lead out of it.
+func (m *Host) Path(file string) string { return fmt.Sprintf("/proc/%d/root%s", m.first.Pid(), file) }
+
+func (m *Host) environment() []string {
+	return append([]string{
+		"PATH=/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8", "HOME=" + filepath.Join(m.hosts.Dir, "home"),
+		"NODE_LOG=" + filepath.Join(m.hosts.Dir, m.Name+".log"),
+	}, m.hosts.env...)
+}
+
+// Run runs a script of bash on the host, and returns its standard output.
+func (m *Host) Run(ctx context.Context, script string) (string, error) {
+	var stderr strings.Builder
+	cmd := exec.CommandContext(ctx, "nsenter", "-t", strconv.Itoa(m.first.Pid()), "-m", "-n", "-p", "-u",
+		"bash", "-c", "set -eu -o pipefail\ncd "+m.hosts.Dir+"\n"+script)
+	cmd.Env = m.environment()
+	cmd.Stderr = &stderr
+	cmd.WaitDelay = time.Second
+
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s: %s\n%w\n%s%s", m.Name, script, err, out, &stderr)
+	}
+	return string(out), nil
+}
