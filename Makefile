@@ -251,6 +251,11 @@ bench-fleet: build ## Measure joins, idle cost, a rollout and failures with 3, 2
 	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
 	bin/paceline-bench fleet -paceline bin/paceline $(ARGS)
 
+bench-swarm: build ## Compare with Docker Swarm on three hosts of namespaces (Linux, root, dockerd); ARGS="-run scale,update -reps 1" selects parts
+	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
+	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/ ./swarmapp
+	bin/paceline-bench swarm -paceline bin/paceline $(ARGS)
+
 bench-sim-fleet: ## Simulate 200 nodes with 10,000 instances in one process; NODES=50 for fewer
 	$(BENCH) -timeout 2h -run TestLargeFleet -v ./internal/testing/sim -nodes $(or $(NODES),200)
 

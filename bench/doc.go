@@ -2,7 +2,7 @@
 // run on one machine by the same load generator: a three-node cluster with a
 // three-node etcd ("core"), and the proxy with haproxy, nginx and caddy
 // ("routing"). What it costs when nodes that keep keys join and die is compared with
-// Redis Cluster ("sharding").
+// Redis Cluster ("sharding"), and containers on three hosts with Docker Swarm ("swarm").
 //
 // See DESIGN.md beside this file for the method.
 package main

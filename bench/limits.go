@@ -57,6 +57,22 @@ const (
 	importDeadline    = 2 * time.Minute // from the last secret to the last certificate's first handshake
 )
 
+// Bounds of the comparison with Swarm.
+const (
+	smallService = 3 // containers
+	usualService = 6
+	largeService = 30
+
+	checkInterval = 2 * time.Second
+	checkTimeout  = 5 * time.Second // with less, a busy machine kills the containers of Swarm, whose checks are commands
+	checkFailures = 3
+
+	swarmRate     = 20 // requests a second
+	swarmPoll     = 100 * time.Millisecond
+	swarmDeadline = 3 * time.Minute // of each wait
+	idleSettling  = 5 * time.Second // before an idle window
+)
+
 // Bounds of the fleet benchmark.
 const (
 	defaultMaxVoters  = 5 // of an agent

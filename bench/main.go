@@ -30,7 +30,7 @@ func main() {
 }
 
 func run(ctx context.Context, args []string) error {
-	const usage = "say what to measure: paceline-bench core|fleet|redis|routing|sharding [flags]"
+	const usage = "say what to measure: paceline-bench core|fleet|redis|routing|sharding|swarm [flags]"
 	if len(args) == 0 {
 		return errors.New(usage)
 	}
@@ -45,6 +45,8 @@ func run(ctx context.Context, args []string) error {
 		return runRouting(ctx, args[1:])
 	case "sharding":
 		return runSharding(ctx, args[1:])
+	case "swarm":
+		return runSwarm(ctx, args[1:])
 	case "origin": // what the routing comparison starts behind the proxies
 		return serveOrigin(ctx)
 	default:
