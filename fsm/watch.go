@@ -82,11 +82,14 @@ func (w *RolloutWatch) enter(state WatchState, outcome string, now time.Time) {
 // proxies, and is otherwise no part of its group. A control is active only while its watch is comparing.
 func (i *Instance) IsControl() bool { return i.ControlOf != 0 }
 
-// WatchObstacle says why the watch of a successful rollout can only report, or "" if it may start the old version.
+// WatchObstacle says why the watch of a rollout can only report, or "" if it may start the old version. For a rollout
+// that is under way, it speaks of the watch that would begin now.
 func (s *State) WatchObstacle(g *Group, r *Rollout) string {
 	switch {
 	case r.Watch.ReportOnly != "":
 		return r.Watch.ReportOnly
+	case r.Watch.State == "" && !r.State.Terminal() && s.whyReportOnly(r) != "":
+		return s.whyReportOnly(r)
 	case !g.Update.RollsBack():
 		return "autoRollback is false"
 	case s.NeedsVolumes(g) && s.leavesDataAsItIs(g.Release()):

@@ -55,7 +55,14 @@ func assessAll(ctx context.Context, meters Meters, s *fsm.State) map[string]cana
 
 	ctx, cancel := context.WithTimeout(ctx, tallyTimeout)
 	defer cancel()
+	silent := 0
+	for _, n := range s.Nodes.All() {
+		if n.State != fsm.NodeStateDown {
+			silent++
+		}
+	}
 	meters.Readings(ctx, func(readings map[string]*canary.Reading) {
+		silent--
 		for name, sum := range sums {
 			sum.Add(readings[name])
 		}
@@ -63,7 +70,9 @@ func assessAll(ctx context.Context, meters Meters, s *fsm.State) map[string]cana
 
 	findings := map[string]canary.Finding{}
 	for name, sum := range sums {
-		findings[name] = canary.Assess(sum, s.LastRollout(name).FromName())
+		f := canary.Assess(sum, s.LastRollout(name).FromName())
+		f.Doubtful = f.Doubtful || silent > 0 // that node may have all the traffic
+		findings[name] = f
 	}
 	return findings
 }

@@ -62,3 +62,34 @@ func TestFindingsSumTheProxiesOfOneComparison(t *testing.T) {
 		})
 	}
 }
+
+// idleMeters are a number of proxies that respond, and have had no request.
+type idleMeters int
+
+func (idleMeters) Tallies(context.Context, func(string, map[string]*canary.Tally)) {}
+
+func (m idleMeters) Readings(_ context.Context, take func(map[string]*canary.Reading)) {
+	for range m {
+		take(nil)
+	}
+}
+
+func TestFindingsAreInDoubtWhileANodeIsSilent(t *testing.T) {
+	for silent := range 2 {
+		synctest.Test(t, func(t *testing.T) {
+			c := fsmtest.New()
+			c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelOperations}, node("n8", "a", 1), node("n9", "a", 1))
+			c.Group("web", &fsm.Service{})
+			c.BeginRollout("web")
+
+			r := scaling.NewReconciler(scaling.ReconcilerConfig{Proxies: idleMeters(c.State().Nodes.Len() - silent)}, c, nil)
+			stop := loops(t, r.GatherFindings)
+			defer stop()
+			elapse(2500 * time.Millisecond)
+
+			if got, ok := r.CurrentFindings(c.State())["web"]; !ok || got.Doubtful != (silent > 0) {
+				t.Errorf("with %d silent nodes: %+v", silent, got)
+			}
+		})
+	}
+}

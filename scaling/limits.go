@@ -24,7 +24,7 @@ const (
 	// badLaunches is how many launches must fail before their version has failed.
 	badLaunches = 3
 	// overlapAfter is how long an instance serves before it replaces an old one, where bakes overlap. It is longer than
-	// judgeEvery, so that its first requests are judged.
+	// judgeEvery, so that a finding usually has its first requests.
 	overlapAfter = 1500 * time.Millisecond
 	// minSlowTime is how long a canary is measured before slowness counts against it.
 	minSlowTime = 10 * time.Second

@@ -33,8 +33,7 @@ func servingSince(i *fsm.Instance) time.Time { return later(i.Since, i.HealthSin
 // stepSize is how many new instances a rollout tries at a time.
 func (v *view) stepSize() int { return v.surge() + v.group.Update.MaxUnavailable }
 
-// mayOverlap reports whether the rollout is of a kind whose bakes can overlap. Groups with volumes and every-node
-// groups are not: their strategy sets a surge, or they have one instance.
+// mayOverlap reports whether the rollout is of a kind whose bakes can overlap.
 func (v *view) mayOverlap() bool {
 	u := v.group.Update
 	switch {
@@ -42,19 +41,19 @@ func (v *view) mayOverlap() bool {
 		return false
 	case !v.isTrying() || v.back.IsZero() || v.rolloutIs(fsm.RolloutFailed) || !v.traffic.IsZero():
 		return false
-	case v.group.Desired <= 2*v.stepSize(): // two bakes are the least
-		return false
 	}
-	return !v.needsTimeToStart()
+	return v.willBeWatched() && !v.needsTimeToStart()
+}
+
+// willBeWatched reports whether a watch can still roll the version back after the rollout has succeeded.
+func (v *view) willBeWatched() bool {
+	return v.group.Service != nil && v.group.Update.WatchOrDefault() > 0 && v.fleet.state.WatchObstacle(v.group, v.rollout) == ""
 }
 
 // needsTimeToStart reports whether a healthy instance may not be able to replace another one yet: nothing checks it,
 // it gets its traffic slowly, or it has shards to take over.
 func (v *view) needsTimeToStart() bool {
-	if v.own.template == nil || v.group.Check(v.own.template).Type == fsm.CheckNone {
-		return true
-	}
-	if s := v.group.Service; s != nil && s.Balancer.SlowStart > 0 {
+	if v.own.template == nil || v.group.Check(v.own.template).Type == fsm.CheckNone || v.group.Service.Balancer.SlowStart > 0 {
 		return true
 	}
 
@@ -68,31 +67,30 @@ func (v *view) needsTimeToStart() bool {
 
 // isInDoubt reports whether the next old instance has to wait for a whole bake. That takes no proof of harm.
 func (v *view) isInDoubt() bool {
-	if v.rolloutIs(fsm.RolloutPaused) || v.isMassFailure {
-		return true
-	}
-
 	f, isKnown := v.finding()
-	return f.Doubtful || (!isKnown && v.group.Service != nil)
+	return !isKnown || f.Doubtful || v.rolloutIs(fsm.RolloutPaused) || v.isMassFailure
 }
 
-// overlapBakes lets instances count before they have baked. Those that have replaced an old one keep counting in doubt,
+// overlapBakes lets instances count before they have baked. Those that have replaced an old one keep counting,
 // but not after a failed launch: then the old version fills their places again.
 func (v *view) overlapBakes() {
 	if !v.mayOverlap() || len(v.badLaunches()) > 0 {
 		return
 	}
+
 	baked := count(v.own.usable, v.baked)
-	if baked == 0 {
-		return
-	}
+	gainsTime := v.group.Desired > 2*v.stepSize() // two bakes are the least
+	advances := baked > 0 && gainsTime && !v.isInDoubt()
 
 	allowed := v.rollout.Replaced
-	if !v.isInDoubt() {
+	if advances {
 		allowed += max(0, v.stepSize()-len(v.ending)) // draining instances do not pile up
 	}
 
-	ready := those(v.own.usable, func(i *fsm.Instance) bool { return v.hasServed(i, overlapAfter) })
+	ready := those(v.own.usable, func(i *fsm.Instance) bool {
+		mayHaveCounted := servingSince(i).Before(v.rollout.ProgressAt)
+		return (advances || mayHaveCounted || v.baked(i)) && v.hasServed(i, overlapAfter)
+	})
 	slices.SortFunc(ready, func(a, b *fsm.Instance) int {
 		return cmp.Or(servingSince(a).Compare(servingSince(b)), cmp.Compare(a.ID, b.ID))
 	})
@@ -100,7 +98,7 @@ func (v *view) overlapBakes() {
 		return
 	}
 
-	v.overlap.isBaking = v.isInDoubt() || baked <= v.stepSize()
+	v.overlap.isBaking = !advances || baked <= v.stepSize()
 	v.overlap.early = map[string]bool{}
 	for _, i := range ready[baked:min(allowed, len(ready))] {
 		v.overlap.early[i.ID] = true

@@ -10,9 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/scaling/canary"
 )
 
-// checked gives a world's versions a health check, without which no bakes overlap.
-func checked(w *world) { w.check = &fsm.HealthCheck{Type: fsm.CheckTCP} }
-
+// served gives a world a service, without which no bakes overlap.
 func served(w *world) { w.hasService = true }
 
 // In a world, an instance takes 2 s to start, and 1.5 s are two ticks.
@@ -28,7 +26,7 @@ func TestOverlapShortensDefaultRollouts(t *testing.T) {
 		{size: 6, unavailable: 1, seconds: 25, most: 7},
 	} {
 		t.Run(fmt.Sprint(c.size, c.unavailable), func(t *testing.T) {
-			w := newWorld(t, c.size, fsm.Update{MaxUnavailable: c.unavailable}, checked, served, judged)
+			w := newWorld(t, c.size, fsm.Update{MaxUnavailable: c.unavailable}, served, judged)
 			w.deploy(good)
 			w.run(12 * time.Second)
 			w.want("old instances until the first has baked", len(w.servingOf(2)), c.size-c.unavailable)
@@ -52,9 +50,12 @@ func TestOverlapIsNotForEveryGroup(t *testing.T) {
 		"slow start": {change: func(g *fsm.Group) {
 			g.Service = &fsm.Service{Balancer: fsm.Balancer{SlowStart: fsm.Duration(time.Minute)}}
 		}},
-		"no check":   {before: func(w *world) { w.check = nil }},
-		"no finding": {before: func(w *world) { w.hasService, w.proxies = true, nil }},
-		"doubt":      {before: func(w *world) { w.proxies.override = func(f *canary.Finding) { f.Doubtful = true } }},
+		"no check":    {before: func(w *world) { w.check = &fsm.HealthCheck{Type: fsm.CheckNone} }},
+		"no service":  {before: func(w *world) { w.hasService, w.check = false, &fsm.HealthCheck{Type: fsm.CheckTCP} }},
+		"no watch":    {change: func(g *fsm.Group) { g.Update.Watch = new(fsm.Duration) }},
+		"no rollback": {change: func(g *fsm.Group) { g.Update.AutoRollback = new(false) }},
+		"no finding":  {before: func(w *world) { w.proxies = nil }},
+		"doubt":       {before: func(w *world) { w.proxies.override = func(f *canary.Finding) { f.Doubtful = true } }},
 		"level 11": {before: func(w *world) {
 			w.cluster = newClusterAt(fsm.LevelOperations)
 			w.Clock = func() time.Time { return w.now }
@@ -65,7 +66,7 @@ func TestOverlapIsNotForEveryGroup(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			prepare := []func(*world){checked, judged}
+			prepare := []func(*world){served, judged}
 			if c.before != nil {
 				prepare = append(prepare, c.before)
 			}
@@ -83,9 +84,16 @@ func TestOverlapIsNotForEveryGroup(t *testing.T) {
 	}
 }
 
+// The watch of a restart only reports.
+func TestOverlapIsNotForRestarts(t *testing.T) {
+	w := newWorld(t, 6, fsm.Update{}, served, judged)
+	w.must(t, fsm.RestartGroup{Group: "web"})
+	w.want("seconds", int(w.until(fsm.RolloutSucceeded).Seconds()), 74)
+}
+
 // halfWay returns a rollout of six in which two instances have replaced old ones early.
 func halfWay(t *testing.T) *world {
-	w := newWorld(t, 6, fsm.Update{}, checked, served, judged)
+	w := newWorld(t, 6, fsm.Update{}, served, judged)
 	w.deploy(good)
 	w.untilServing(2, 3)
 	return w
@@ -122,6 +130,24 @@ func TestOverlapSucceedsInDoubtOnlyAfterEveryBake(t *testing.T) {
 	w.want("launches", w.proposed("LaunchInstances"), launches)
 }
 
+func TestOverlapRestartsNoOldInstance(t *testing.T) {
+	for name, disturb := range map[string]func(*world){
+		"scale-in":           func(w *world) { w.must(w.t, fsm.SetDesired{Group: "web", To: 2}) },
+		"the first one goes": func(w *world) { w.setNode(w.servingOf(3)[0].Node, false) },
+	} {
+		w := newWorld(t, 3, fsm.Update{}, served, judged)
+		w.deploy(good)
+		w.untilServing(2, 0)
+		disturb(w)
+
+		w.run(3 * time.Second)
+		if old, lost := len(w.servingOf(2)), len(w.in(fsm.Lost)); old > lost {
+			t.Errorf("%s: %d old instances serve again, for %d that were lost", name, old, lost)
+		}
+		w.until(fsm.RolloutSucceeded)
+	}
+}
+
 func TestOverlapEndsWithAFailedLaunch(t *testing.T) {
 	w := halfWay(t)
 	w.run(2 * time.Second)
@@ -136,7 +162,7 @@ func TestOverlapEndsWithAFailedLaunch(t *testing.T) {
 
 func TestOverlapLeavesBadVersionsAtTheFirstInstance(t *testing.T) {
 	for _, behaviour := range []string{exits, neverHealthy, diesLate, fallsIll, wrong, failsSome} {
-		w := newWorld(t, 6, fsm.Update{}, checked, served, judged)
+		w := newWorld(t, 6, fsm.Update{}, served, judged)
 		w.deploy(behaviour)
 		for range 120 {
 			w.tick()
@@ -148,7 +174,7 @@ func TestOverlapLeavesBadVersionsAtTheFirstInstance(t *testing.T) {
 
 func TestOverlapRules(t *testing.T) {
 	fsmtest.CheckRules(t, []fsmtest.Rule{
-		{Name: "the first bakes alone", File: "overlap.go", With: "if baked == 0 {", Without: "if baked < 0 {"},
+		{Name: "the first bakes alone", File: "overlap.go", With: "advances := baked > 0 && ", Without: "advances := "},
 		{Name: "a second bake", File: "overlap.go", With: " || baked <= v.stepSize()", Without: ""},
 		{Name: "failed launches", File: "overlap.go", With: " || len(v.badLaunches()) > 0", Without: ""},
 		{Name: "drains", File: "overlap.go", With: "-len(v.ending))", Without: ")"},

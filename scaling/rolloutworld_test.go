@@ -225,7 +225,10 @@ func TestRandomRollouts(t *testing.T) {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(uint64(seed), 14))
 			u := []fsm.Update{{}, {}, {MaxUnavailable: 1}, {MaxSurge: new(0), MaxUnavailable: 2}, {MaxSurge: new(12)}, canarySteps, blueGreen, bothStages}[seed%8]
-			w := newWorld(t, 12, u, checked)
+			w := newWorld(t, 12, u)
+			if seed%8 == 1 { // its bakes overlap
+				w = newWorld(t, 12, u, served, judged)
+			}
 			for range 40 {
 				w.disturb(rng)
 				w.run(time.Duration(rng.IntN(15)) * time.Second)

@@ -57,8 +57,13 @@ func (p *Proxy) Readings() map[string]*canary.Reading {
 		}
 
 		c.mu.Lock()
-		readings[group] = c.counts.Read(now)
+		r := c.counts.Read(now)
 		c.mu.Unlock()
+
+		for i, m := range c.members {
+			r.AddInFlight(m.isNew, i.requestsInFlight())
+		}
+		readings[group] = r
 	}
 	return readings
 }

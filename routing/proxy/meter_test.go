@@ -71,6 +71,27 @@ func TestMeterProvesErrorsAndIgnoresClientErrors(t *testing.T) {
 	}
 }
 
+func TestMeterSeesRequestsThatHang(t *testing.T) {
+	release := make(chan struct{})
+	defer close(release)
+	f := newFleet(t, neverEjects(), withoutProbes())
+	f.script("o", named("o"))
+	f.rollOut(func(c *rawConn) {
+		c.head()
+		<-release
+	})
+	f.Report("o", fsm.Failed, "") // so that only the requests in flight can raise a doubt
+	f.sync()
+	if got := f.finding(); got.Doubtful {
+		t.Fatalf("without a request: %+v", got)
+	}
+
+	for range 2 {
+		defer f.begin(get).Close()
+	}
+	eventually(t, "the version is in doubt", func() bool { return f.finding().Doubtful })
+}
+
 func TestMeterLastsAsLongAsItsComparison(t *testing.T) {
 	f := newRollout(t, neverEjects(), answers(failed500))
 	f.askTimes(40)

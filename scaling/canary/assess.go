@@ -2,7 +2,6 @@ package canary
 
 import (
 	"fmt"
-	"slices"
 	"time"
 )
 
@@ -48,8 +47,6 @@ const (
 	minFailingCohorts = 4
 	// clientErrorExcess is how much more 4xx than usual disqualify the old version: it no longer does the work.
 	clientErrorExcess = 0.25
-	// minResponseShare is the share of an old instance's responses below which the new version is in doubt.
-	minResponseShare = 0.5
 )
 
 // Assess judges a new version by the thresholds of a plain deploy. old names the old version in the texts, as in "v7".
@@ -65,7 +62,7 @@ func Assess(r *Reading, old string) Finding {
 		f.RestsOnGap = f.Suspicion != ""
 	}
 	f.Harm, f.Reason, concurrent = e.harm(old, f.Node, f.Suspicion != "")
-	f.Doubtful = f.Suspicion != "" || f.Harm == HarmLikely || f.Harm == HarmProven || e.hasMoreErrors() || e.lacksResponses()
+	f.Doubtful = f.Suspicion != "" || f.Harm == HarmLikely || f.Harm == HarmProven || e.looksWorse()
 
 	switch {
 	case concurrent != nil:
@@ -74,18 +71,6 @@ func Assess(r *Reading, old string) Finding {
 		f.New, f.Old = suspected.New.measurement(), suspected.Old.measurement()
 	}
 	return f
-}
-
-// hasMoreErrors reports whether the new version has failed slightly more in any window, however few the requests were.
-func (e *evidence) hasMoreErrors() bool {
-	return slices.ContainsFunc(e.Completed[:], func(p pair) bool { return slightErrors.isExceeded(p.New.errors(), p.Old.errors()) })
-}
-
-// lacksResponses reports whether the new instances together have lately finished far fewer requests than one old
-// instance. Requests that hang are counted only at their timeout.
-func (e *evidence) lacksResponses() bool {
-	p := &e.Completed[short]
-	return e.OldInstances > 0 && p.New.Attempts < minResponseShare*p.Old.Attempts/float64(e.OldInstances)
 }
 
 // harm judges concurrent traffic. It returns the counts that its reason rests on, if any.

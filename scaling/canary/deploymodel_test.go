@@ -190,6 +190,11 @@ func (m *deployModel) run() deployResult {
 		for _, meter := range m.meters {
 			sum.Add(meter.Read(m.now))
 		}
+		for _, i := range m.instances {
+			for _, seen := range i.byProxy {
+				sum.AddInFlight(i.isNew, seen.inFlight)
+			}
+		}
 		f := canary.Assess(&sum, "v7")
 
 		switch {

@@ -241,9 +241,21 @@ type evidence struct {
 	NewInstances int  `json:"newInstances,omitempty"`
 	OldInstances int  `json:"oldInstances,omitempty"`
 	IsOldCold    bool `json:"isOldCold,omitempty"`
+	// NewInFlight and OldInFlight are the requests that have not ended.
+	NewInFlight int `json:"newInFlight,omitempty"`
+	OldInFlight int `json:"oldInFlight,omitempty"`
 }
 
 func (e *evidence) hasBoth() bool { return e.NewInstances > 0 && e.OldInstances > 0 }
+
+// AddInFlight adds the requests that are in flight to an instance of the new or the old version.
+func (r *Reading) AddInFlight(isNew bool, requests int) {
+	if isNew {
+		r.evidence.NewInFlight += requests
+	} else {
+		r.evidence.OldInFlight += requests
+	}
+}
 
 // Add adds the reading of another proxy. It ignores one of another comparison, as from a node that is behind.
 func (r *Reading) Add(other *Reading) {
@@ -267,6 +279,8 @@ func (r *Reading) Add(other *Reading) {
 	e.NewInstances = max(e.NewInstances, o.NewInstances)
 	e.OldInstances = max(e.OldInstances, o.OldInstances)
 	e.IsOldCold = e.IsOldCold || o.IsOldCold
+	e.NewInFlight += o.NewInFlight
+	e.OldInFlight += o.OldInFlight
 }
 
 // readingJSON is the encoding of a [Reading]. It points into one.

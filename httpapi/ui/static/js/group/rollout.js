@@ -137,9 +137,8 @@ export function gate(r, g, migrating) {
   if (share && r.share === 100) return `${from} keeps running for ${span(keep)} after the switch, so you can roll back without launching new instances.`
   if (share) return `All traffic switches at once when every instance of ${to} has been healthy for ${span(bake)}.`
   if (r.rollback || !from) return `It completes when ${to} is healthy at the desired size.`
-  const mayOverlap = g.update?.bake == null && g.update?.maxSurge == null
-  if (mayOverlap) return `The first new instance must stay healthy for ${span(bake)}. The others may follow sooner, while all is well.`
-  return `Each new instance must stay healthy for ${span(bake)} to count as ready.`
+  const isDefault = g.update?.bake == null && g.update?.maxSurge == null
+  return `${isDefault ? 'At least the first' : 'Each'} new instance must stay healthy for ${span(bake)} to count as ready.`
 }
 
 /** The stages as { name, stands }, which is "passed", "now", "stopped" or "ahead". */
