@@ -4,5 +4,5 @@
 // ("routing"). What it costs when nodes that keep keys join and die is compared with
 // Redis Cluster ("sharding"), and containers on three hosts with Docker Swarm ("swarm").
 //
-// See DESIGN.md beside this file for the method.
+// See DESIGN.md beside this file for the method, and docs/BENCHMARKS.md for that of "swarm".
 package main

@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/testing/harness/nshost"
@@ -42,7 +44,7 @@ func parseSwarm(args []string) (*swarmOptions, error) {
 	rows := f.String("run", strings.Join(known, ","), "which rows to measure")
 	f.IntVar(&o.reps, "reps", 3, "how often each row is measured, each time on new hosts")
 	f.DurationVar(&o.idle, "idle", 20*time.Second, "how long each idle window lasts")
-	f.StringVar(&o.dir, "dir", "/var/tmp", "where the hosts keep their files; a real disk")
+	f.StringVar(&o.dir, "dir", "/var/tmp", "where the hosts keep their files: a real disk, outside /var/lib and /opt, which they hide")
 	f.StringVar(&o.out, "out", "bench/results/swarm.json", "the file for the results")
 	if err := f.Parse(args); err != nil {
 		return nil, err
@@ -81,6 +83,9 @@ func runSwarm(ctx context.Context, args []string) error {
 	if err := nshost.Check(); err != nil {
 		return err
 	}
+
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP) // or the hosts' files would stay
+	defer stop()
 
 	r := newReport()
 	r.peer = swarmName

@@ -57,6 +57,7 @@ func (t *swarmTrial) idle(ctx context.Context) error {
 	t.record("of that, Docker's", "% of a core", median, use.dockerCPU)
 	t.record("RSS per host", "MiB", median, use.rssMiB)
 	if t.name != ours {
+		t.note("nearly all of Swarm's idle CPU is its health checks, which run a command in each container")
 		return nil
 	}
 
@@ -166,12 +167,16 @@ func (t *swarmTrial) restart(ctx context.Context) error {
 
 func (t *swarmTrial) killLeader(ctx context.Context) error {
 	pidFile, _ := t.system.coordinator()
-	if _, err := t.leader.Run(ctx, "kill -KILL $(<"+pidFile+") && rm "+pidFile); err != nil {
+	pid, err := t.leader.Run(ctx, "cat "+pidFile+" && rm "+pidFile)
+	if err != nil {
 		return err
 	}
 
 	begin, attempts := time.Now(), 0
-	err := harness.Poll(ctx, swarmDeadline, retryPause, func() error {
+	if _, err := t.leader.Run(ctx, "kill -KILL "+pid); err != nil {
+		return err
+	}
+	err = harness.Poll(ctx, swarmDeadline, retryPause, func() error {
 		ctx, cancel := context.WithTimeout(ctx, targetDeadline)
 		defer cancel()
 		attempts++
@@ -181,7 +186,11 @@ func (t *swarmTrial) killLeader(ctx context.Context) error {
 		return err
 	}
 	t.recordTime("SIGKILL to the next write", begin)
-	return t.startAgain(ctx, t.leader)
+
+	if err := t.startAgain(ctx, t.leader); err != nil {
+		return err
+	}
+	return t.assignRoles(ctx) // so its return is under traffic too
 }
 
 func (t *swarmTrial) cutLink(ctx context.Context) error {

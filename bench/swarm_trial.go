@@ -103,31 +103,43 @@ func (t *swarmTrial) run(ctx context.Context) error {
 	return nil
 }
 
-// settle waits for a whole cluster, and gives the service a size with containers on every host.
+// settle waits for a whole cluster, and gives the service a size, with as many containers on each host.
 func (t *swarmTrial) settle(ctx context.Context, size int) error {
 	if err := t.assignRoles(ctx); err != nil {
 		return err
 	}
 
-	for _, sizes := range [][]int{{size}, {0, size}} { // neither system moves containers to a host that has just come back
-		var isSpread bool
-		for _, n := range sizes {
-			if err := t.system.resize(ctx, t.observer, n); err != nil {
-				return err
-			}
-			err := t.await(ctx, func(s serviceStatus) error {
-				isSpread = !slices.ContainsFunc(t.hosts.All, func(m *nshost.Host) bool { return s.on(m) == 0 })
-				return t.runsExactly(ctx, s, n)
-			})
-			if err != nil {
-				return err
-			}
-		}
-		if isSpread {
-			return t.assignRoles(ctx)
+	fewest, err := t.resize(ctx, size)
+	if err == nil && fewest < size/nodes { // neither system soon moves containers to a host that has come back
+		if _, err = t.resize(ctx, 0); err == nil {
+			fewest, err = t.resize(ctx, size)
 		}
 	}
-	return errors.New("a host gets no container")
+	switch {
+	case err != nil:
+		return err
+	case fewest == 0:
+		return errors.New("a host gets no container")
+	case fewest < size/nodes:
+		t.note(fmt.Sprintf("%s began the row %s with only %d of %d containers on one host", t.name, t.row, fewest, size))
+	}
+	return t.assignRoles(ctx)
+}
+
+// resize waits until the service has a size, and returns the fewest containers that a host has.
+func (t *swarmTrial) resize(ctx context.Context, size int) (fewest int, _ error) {
+	if err := t.system.resize(ctx, t.observer, size); err != nil {
+		return 0, err
+	}
+
+	err := t.await(ctx, func(s serviceStatus) error {
+		fewest = size
+		for _, m := range t.hosts.All {
+			fewest = min(fewest, s.on(m))
+		}
+		return t.runsExactly(ctx, s, size)
+	})
+	return fewest, err
 }
 
 func (t *swarmTrial) assignRoles(ctx context.Context) error {

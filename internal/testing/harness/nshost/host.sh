@@ -20,6 +20,7 @@ mount -t sysfs sysfs /sys
 mount --move /run/cgroups /sys/fs/cgroup
 
 mkdir -p "$dir"/{etc,etc-work,lib,opt,sbin}
+install "$binary" "$dir/sbin/paceline"
 mount -t overlay -o "lowerdir=/etc,upperdir=$dir/etc,workdir=$dir/etc-work" overlay /etc
 mount --bind "$dir/lib" /var/lib
 mount --bind "$dir/opt" /opt
@@ -28,7 +29,6 @@ rm -rf /etc/docker /etc/paceline /etc/hosts /etc/resolv.conf
 printf '127.0.0.1 localhost %s\n10.0.0.254 example.com\n10.0.0.1 shop.example.com\n' "$name" >/etc/hosts
 echo 'nameserver 127.0.0.1' >/etc/resolv.conf
 
-install "$binary" /usr/local/sbin/paceline
 echo "$systemctl" >/usr/local/sbin/systemctl
 cat >/usr/local/sbin/start-docker <<END
 #!/bin/sh
@@ -43,6 +43,6 @@ getent passwd paceline >/dev/null || useradd --system --user-group --home-dir /v
 ip link set lo up
 start-docker
 
-# As the first process, bash reaps orphans while it waits. It ends by itself if the test is killed.
-sleep 7200 &
+# As the first process, bash reaps orphans while it waits. Its input ends with the program that has started it.
+cat <&0 >/dev/null &
 wait

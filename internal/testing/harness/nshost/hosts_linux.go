@@ -78,9 +78,9 @@ func Start(ctx context.Context, dir, binary string, env ...string) (*Hosts, erro
 }
 
 func (h *Hosts) start(ctx context.Context, binary string) (err error) {
-	holder := exec.Command("sleep", "7200")
+	holder := exec.Command("cat")
 	holder.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
-	if h.bridge, err = harness.Start(holder, filepath.Join(h.Dir, "switch.log")); err != nil {
+	if h.bridge, err = startTied(holder, filepath.Join(h.Dir, "switch.log")); err != nil {
 		return err
 	}
 	if err := h.OnSwitch(ctx, "ip link add br0 type bridge && ip addr add 10.0.0.254/24 dev br0 && ip link set br0 up"); err != nil {
@@ -115,12 +115,20 @@ func (m *Host) start(ctx context.Context, binary string) (err error) {
 	first := exec.Command("bash", "-c", hostScript, "host.sh", m.Name, dir, binary, cgroup, systemctlScript)
 	first.Env = m.environment()
 	first.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS | syscall.CLONE_NEWPID | syscall.CLONE_NEWUTS}
-	if m.first, err = harness.Start(first, dir+"-engine.log"); err != nil {
+	if m.first, err = startTied(first, dir+"-engine.log"); err != nil {
 		return err
 	}
 
 	return m.hosts.OnSwitch(ctx, fmt.Sprintf(`ip link add %[1]s type veth peer name eth0 netns %[2]d && ip link set %[1]s master br0 up
 		nsenter -t %[2]d -n sh -c 'ip addr add %[3]s/24 dev eth0 && ip link set eth0 up'`, m.Name, m.first.Pid(), m.IP))
+}
+
+// startTied starts a command whose input ends when this process does, even by SIGKILL.
+func startTied(cmd *exec.Cmd, log string) (*harness.Process, error) {
+	if _, err := cmd.StdinPipe(); err != nil { // the command keeps it open until it has exited
+		return nil, err
+	}
+	return harness.Start(cmd, log)
 }
 
 // Close ends all that runs on the hosts. It leaves Dir.
@@ -198,7 +206,7 @@ func (m *Host) environment() []string {
 func (m *Host) Run(ctx context.Context, script string) (string, error) {
 	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, "nsenter", "-t", strconv.Itoa(m.first.Pid()), "-m", "-n", "-p", "-u",
-		"bash", "-c", "set -eu -o pipefail\ncd "+m.hosts.Dir+"\n"+script)
+		"bash", "-c", "set -eu -o pipefail\ncd \"$1\"; shift\n"+script, "bash", m.hosts.Dir)
 	cmd.Env = m.environment()
 	cmd.Stderr = &stderr
 	cmd.WaitDelay = time.Second

@@ -22,9 +22,9 @@ setsid env "${variables[@]}" HOME=/var/lib/paceline RUNTIME_DIRECTORY=/run/pacel
 echo $! >/run/node.pid
 
 # The unit's type is notify.
-for _ in {1..600}; do
+for _ in {1..2400}; do
   kill -0 $!
   curl -fs -o /dev/null http://127.0.0.1:7700/readyz && exit
-  sleep 0.2
+  sleep 0.05
 done
 exit 1
