@@ -43,7 +43,7 @@ func parseSwarm(args []string) (*swarmOptions, error) {
 	systems := f.String("systems", ours+","+swarmName, "what to measure")
 	rows := f.String("run", strings.Join(known, ","), "which rows to measure")
 	f.IntVar(&o.reps, "reps", 3, "how often each row is measured, each time on new hosts")
-	f.DurationVar(&o.idle, "idle", 20*time.Second, "how long each idle window lasts")
+	f.DurationVar(&o.idle, "idle", 30*time.Second, "how long each idle window lasts; shorter ones catch Docker's periodic work by chance")
 	f.StringVar(&o.dir, "dir", "/var/tmp", "where the hosts keep their files: a real disk, outside /var/lib and /opt, which they hide")
 	f.StringVar(&o.out, "out", "bench/results/swarm.json", "the file for the results")
 	if err := f.Parse(args); err != nil {
