@@ -52,7 +52,7 @@ func TestFlood(t *testing.T) {
 		t.Errorf("%.0f leaders were elected meanwhile", more)
 	}
 	p99 := func(list []time.Duration) time.Duration { return slices.Sorted(slices.Values(list))[len(list)*99/100] }
-	t.Logf("p99 of %d requests: quiet %s, flooded %s: %.2f × (goal: at most 2)",
+	t.Logf("p99 of %d requests: quiet %s, flooded %s: %.2f ×",
 		len(quiet), p99(quiet), p99(flooded), float64(p99(flooded))/float64(p99(quiet)))
 }
 

@@ -72,7 +72,7 @@ func TestInvitations(t *testing.T) {
 	}
 	lastCommand := time.Now()
 	together(3, f.nodes...)
-	t.Logf("three voters %s after the last command (goal: at most 10 s)", time.Since(lastCommand).Round(time.Millisecond))
+	t.Logf("three voters %s after the last command", time.Since(lastCommand).Round(time.Millisecond))
 	fromElsewhere(t, f)
 
 	// The invitation is used up; a machine that has joined starts again with it.

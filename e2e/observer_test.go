@@ -175,5 +175,5 @@ func (tt *timeTable) log(t *testing.T) {
 	_, err := fmt.Fprintf(w, "%s\tcodes\n%s\n", strings.Join(timeColumns, "\t"), strings.Join(tt.lines, "\n"))
 	must(t, err)
 	must(t, w.Flush())
-	t.Logf("seconds after the fault began, and after it was healed (goals: named in %s, gone in %s)\n%s", namedWithin, clearedWithin, &text)
+	t.Logf("seconds after the fault began, and after it was healed\n%s", &text)
 }

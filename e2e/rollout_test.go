@@ -97,7 +97,7 @@ func TestRolloutUnderLoad(t *testing.T) {
 			}
 			slices.Sort(ratios)
 			if !t.Failed() {
-				t.Logf("%d instances, %d runs: 0 of %d requests failed; time over the least possible: median %.2f, worst %.2f (goal 1.3)",
+				t.Logf("%d instances, %d runs: 0 of %d requests failed; time over the least possible: median %.2f, worst %.2f",
 					size, len(ratios), requests, ratios[len(ratios)/2], slices.Max(ratios))
 			}
 		})

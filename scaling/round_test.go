@@ -189,7 +189,7 @@ func TestCostOfARound(t *testing.T) {
 		if err != nil || entries != rounds+1 || size > 200 {
 			t.Errorf("%d entries for %d rounds, of %d bytes a group: %v", entries, rounds+1, size, err)
 		}
-		t.Logf("%d groups: a round is one entry of %d bytes a group (goal 200), and takes %s of CPU (goal 50ms for 1,000)", groups, size, spent/rounds)
+		t.Logf("%d groups: a round is one entry of %d bytes a group, and takes %s of CPU", groups, size, spent/rounds)
 	})
 }
 
@@ -209,8 +209,9 @@ func TestStateOfAGroupIsBounded(t *testing.T) {
 		}), 1))
 		elapse(time.Hour)
 		size := snapshotOf(t, c.State()).Len() - before
-		if t.Logf("%d bytes of state for a group (goal 50,000)", size); size > 50_000 || len(scalings(c.State())) != fsm.ActivitiesKept {
-			t.Errorf("that is too much, or its %d activities are too few to tell", len(scalings(c.State())))
+		t.Logf("%d bytes of state for a group", size)
+		if size > 50_000 || len(scalings(c.State())) != fsm.ActivitiesKept {
+			t.Errorf("that is over 50,000, or its %d activities are too few to tell", len(scalings(c.State())))
 		}
 	})
 }

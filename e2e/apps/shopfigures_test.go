@@ -37,7 +37,7 @@ func TestVolumeFigures(t *testing.T) {
 	s.deployShop()
 	s.sh("cd examples/shop; touch dump.sql; paceline group delete web --wait; paceline group delete worker --wait")
 
-	table := "| PostgreSQL as | its own stop and start | deploy | beyond its own (goal: 1 s) | move of 1 GiB | beyond a deploy (goal: 5 s) | elections in the moves |\n" +
+	table := "| PostgreSQL as | its own stop and start | deploy | beyond its own | move of 1 GiB | beyond a deploy | elections in the moves |\n" +
 		"|---|---|---|---|---|---|---|\n"
 	table += s.measure("a process", "db", s.processByHand())
 	if s.hasDocker {

@@ -30,7 +30,7 @@ func openLarge(t testing.TB) context.Context {
 }
 
 // BenchmarkUpdate measures script, style and layout of an update that replaces an instance, and of a new step
-// of traffic with new readings of the keyspaces. The goal is 16 ms.
+// of traffic with new readings of the keyspaces.
 // The thread's CPU time, a mean, depends less on other load than the median does.
 func BenchmarkUpdate(b *testing.B) {
 	const rounds = 50

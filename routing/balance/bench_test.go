@@ -8,8 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/routing/balance"
 )
 
-// BenchmarkPick is the goal of the package: 40 ns at 1,000 endpoints, no
-// allocation. The endpoints have requests in flight and latencies.
+// BenchmarkPick picks among endpoints that have requests in flight and latencies.
 func BenchmarkPick(b *testing.B) {
 	for _, policy := range balance.Policies() {
 		for _, n := range []int{3, 10, 32, 100, 1000} {

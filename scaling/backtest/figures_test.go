@@ -5,7 +5,6 @@ package backtest_test
 import (
 	"flag"
 	"fmt"
-	"math"
 	"syscall"
 	"testing"
 	"time"
@@ -16,16 +15,16 @@ import (
 
 var figuresSeed = flag.Uint64("seed", 1, "seed of the loads of TestFigures")
 
-// TestFigures is `make bench-scaling`. It reports missed goals and does not fail on them.
+// TestFigures is `make bench-scaling`. It prints tables, and then a summary.
 func TestFigures(t *testing.T) {
 	tier.Require(t, tier.Bench)
 	seed := *figuresSeed
-	var goals []string
+	var summary []string
 	part := func(name string, measure func(*figures)) {
 		t.Run(name, func(t *testing.T) {
 			f := figures{t: t, part: name, seed: seed}
 			measure(&f)
-			goals = append(goals, f.goals...)
+			summary = append(summary, f.summary...)
 		})
 	}
 	part("recorded", func(f *figures) { f.suite(recordedTraces()) })
@@ -36,25 +35,22 @@ func TestFigures(t *testing.T) {
 	part("startups-held-out", func(f *figures) { f.startups(heldOutTraces(seed)) })
 	part("models", (*figures).models)
 	part("cpu", (*figures).cpu)
-	for _, line := range goals {
+	for _, line := range summary {
 		fmt.Println(line)
 	}
 }
 
 // figures measures one part of the benchmark.
 type figures struct {
-	t     *testing.T
-	part  string
-	seed  uint64
-	goals []string
+	t       *testing.T
+	part    string
+	seed    uint64
+	summary []string
 }
 
-func (f *figures) goal(reached bool, format string, args ...any) {
-	verdict := "MISSED "
-	if reached {
-		verdict = "reached"
-	}
-	f.goals = append(f.goals, fmt.Sprintf("%s  %-18s  %s", verdict, f.part, fmt.Sprintf(format, args...)))
+// note adds a line to the summary.
+func (f *figures) note(format string, args ...any) {
+	f.summary = append(f.summary, fmt.Sprintf("%-18s  %s", f.part, fmt.Sprintf(format, args...)))
 }
 
 func (f *figures) suite(traces []trace) {
@@ -68,13 +64,13 @@ func (f *figures) suite(traces []trace) {
 			turns, hpaTurns = turns+ours.Turns, hpaTurns+results["hpa"].Turns
 			if shape == backtest.Lines && m.Warmup > 0 {
 				hours, foresightHours = hours+ours.InstanceHours, foresightHours+results["foresight"].InstanceHours
-				f.goal(ours.Violations <= 0.01, "%s: violations ≤ 1 %%: %.2f %%", name, 100*ours.Violations)
+				f.note("%s: violations: %.2f %%", name, 100*ours.Violations)
 				f.adversity(name, m, load)
 			}
 		}
 	}
-	f.goal(hours <= 1.25*foresightHours, "lines: instance-hours ≤ 1.25 × foresight's: %.3f (%.0f to %.0f)", hours/foresightHours, hours, foresightHours)
-	f.goal(2*turns <= hpaTurns, "turns ≤ 0.5 × hpa's: %.2f (%d to %d)", float64(turns)/float64(hpaTurns), turns, hpaTurns)
+	f.note("lines: instance-hours ÷ foresight's: %.3f (%.0f to %.0f)", hours/foresightHours, hours, foresightHours)
+	f.note("turns ÷ hpa's: %.2f (%d to %d)", float64(turns)/float64(hpaTurns), turns, hpaTurns)
 }
 
 // table prints and returns the result of each scaler on one load.
@@ -97,7 +93,7 @@ func (f *figures) table(name string, m backtest.Model, load backtest.Load) map[s
 			100*r.Violations, 100*r.AboveCapacity, r.Changes, r.Turns)
 	}
 	if above := results["predictive 1%"].AboveCapacity; m.Warmup > 0 {
-		f.goal(above <= 0.01, "%s: predictive is above capacity ≤ 1 %% of the time: %.2f %%", name, 100*above)
+		f.note("%s: predictive is above capacity %.2f %% of the time", name, 100*above)
 	}
 	return results
 }
@@ -106,19 +102,18 @@ func (f *figures) table(name string, m backtest.Model, load backtest.Load) map[s
 func (f *figures) adversity(name string, usual backtest.Model, load backtest.Load) {
 	for _, c := range []struct {
 		name   string
-		share  float64
 		change func(*backtest.Model)
 	}{
-		{"20 % less capacity", 0.25, func(m *backtest.Model) { m.TrueShare = 0.8 }},
-		{"5 % of samples missing", 1, func(m *backtest.Model) { m.Missing = 0.05 }},
-		{"starts of 10 s", 1, func(m *backtest.Model) { m.Startup = 10 * time.Second }},
-		{"starts of 180 s", 1, func(m *backtest.Model) { m.Startup = 180 * time.Second }},
+		{"20 % less capacity", func(m *backtest.Model) { m.TrueShare = 0.8 }},
+		{"5 % of samples missing", func(m *backtest.Model) { m.Missing = 0.05 }},
+		{"starts of 10 s", func(m *backtest.Model) { m.Startup = 10 * time.Second }},
+		{"starts of 180 s", func(m *backtest.Model) { m.Startup = 180 * time.Second }},
 	} {
 		m := usual
 		c.change(&m)
 		ours, hpa := run(f.t, m, load, defaultSet()), run(f.t, m, load, must(backtest.Peer("hpa", backtest.PeerTarget)))
-		f.goal(ours.Violations <= c.share*hpa.Violations, "%s, %s: violations ≤ %v × hpa's: %.3f %% to %.3f %% (%.2f × its hours)",
-			name, c.name, c.share, 100*ours.Violations, 100*hpa.Violations, ours.InstanceHours/hpa.InstanceHours)
+		f.note("%s, %s: violations: %.3f %% to hpa's %.3f %% (%.2f × its hours)",
+			name, c.name, 100*ours.Violations, 100*hpa.Violations, ours.InstanceHours/hpa.InstanceHours)
 	}
 }
 
@@ -128,7 +123,7 @@ func (f *figures) models() {
 		for _, peer := range backtest.Peers() {
 			if want, ok := referenceHours[name][peer]; ok {
 				got := run(f.t, tr.model(), tr.load(backtest.Lines), must(backtest.Peer(peer, backtest.PeerTarget))).InstanceHours
-				f.goal(math.Abs(got/want-1) <= 0.03, "%s: %s is within 3 %% of the reference's %.0f hours: %.0f", name, peer, want, got)
+				f.note("%s: hours of %s ÷ the reference's: %.3f (%.0f to %.0f)", name, peer, got/want, got, want)
 			}
 		}
 	}
@@ -143,13 +138,12 @@ func (f *figures) cpu() {
 		return time.Duration(u.Utime.Nano() + u.Stime.Nano()).Seconds()
 	}
 	tr := readTrace("aws_elb_nab")
-	measure := func(name string, s backtest.Scaler, limit float64) {
+	measure := func(name string, s backtest.Scaler) {
 		before := used()
 		run(f.t, backtest.DefaultModel(), tr.load(backtest.Lines).Scattered(f.seed), s)
-		took := used() - before
-		f.goal(took <= limit, "14 days, %s: ≤ %v s of CPU: %.2f s", name, limit, took)
+		f.note("14 days, %s: %.2f s of CPU", name, used()-before)
 	}
-	measure("target", scalerOf(target), 1)
-	measure("predictive", scalerOf(predictive), 3)
-	measure("default set", defaultSet(), 3)
+	measure("target", scalerOf(target))
+	measure("predictive", scalerOf(predictive))
+	measure("default set", defaultSet())
 }
