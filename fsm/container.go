@@ -81,7 +81,7 @@ const (
 )
 
 var (
-	userPattern     = regexp.MustCompile(`^\w[\w.-]{0,63}(:\w[\w.-]{0,63})?$`)
+	userPattern     = newLazyPattern(`^\w[\w.-]{0,63}(:\w[\w.-]{0,63})?$`)
 	hostnamePattern = regexp.MustCompile(`^[A-Za-z0-9]([\w.-]*[A-Za-z0-9])?$`)
 	modePattern     = regexp.MustCompile(`^0?[0-7]{3,4}$`)
 	// containerEnvPattern has the dots, dashes, colons and brackets that Elasticsearch, .NET and Spring read.

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 )
 
@@ -20,8 +19,8 @@ const (
 )
 
 var (
-	securityGroupPattern = regexp.MustCompile(`^[A-Za-z0-9][\w.-]{0,127}$`)
-	imagePattern         = regexp.MustCompile(`^((?:[a-z0-9][a-z0-9.-]*:\d+/)?[a-z0-9]+(?:(?:[./]|__?|-+)[a-z0-9]+)*)(?::(\w[\w.-]{0,127}))?(?:@(sha256:[0-9a-f]{64}))?$`)
+	securityGroupPattern = newLazyPattern(`^[A-Za-z0-9][\w.-]{0,127}$`)
+	imagePattern         = newLazyPattern(`^((?:[a-z0-9][a-z0-9.-]*:\d+/)?[a-z0-9]+(?:(?:[./]|__?|-+)[a-z0-9]+)*)(?::(\w[\w.-]{0,127}))?(?:@(sha256:[0-9a-f]{64}))?$`)
 )
 
 // Image is the reference of a container image. It has a tag, a digest, or both; the digest then decides.
@@ -29,7 +28,7 @@ type Image struct{ Name, Tag, Digest string }
 
 // ParseImage reads NAME[:TAG][@DIGEST]. It refuses an image's bare id, which no list of allowed names could judge.
 func ParseImage(text string) (Image, error) {
-	m := imagePattern.FindStringSubmatch(text)
+	m := imagePattern.regexp().FindStringSubmatch(text)
 	if m == nil || m[1] == "sha256" || len(text) > maxImage {
 		return Image{}, Errorf(Invalid, "image", "", "%.100q must be NAME, NAME:TAG or NAME@sha256:DIGEST, with the name in lower case", text)
 	}

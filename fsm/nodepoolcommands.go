@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -23,7 +22,7 @@ const (
 	maxPoolDelay       = 24 * time.Hour
 )
 
-var poolParamPattern = regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`)
+var poolParamPattern = newLazyPattern(`^[a-z][a-z0-9-]{0,62}$`)
 
 // Validate returns every problem of the pool as one error.
 func (p *NodePool) Validate() error {

@@ -18,7 +18,7 @@ const (
 )
 
 var (
-	aliasPattern = regexp.MustCompile(`^[a-z0-9_][a-z0-9_-]{0,62}(\.[a-z0-9_][a-z0-9_-]{0,62})*$`)
+	aliasPattern = newLazyPattern(`^[a-z0-9_][a-z0-9_-]{0,62}(\.[a-z0-9_][a-z0-9_-]{0,62})*$`)
 	// numericPattern matches what resolvers read as an IPv4 address.
 	numericPattern = regexp.MustCompile(`^[0-9.]+$`)
 )

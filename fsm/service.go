@@ -251,10 +251,10 @@ const (
 )
 
 var (
-	hostPattern   = regexp.MustCompile(`^(\*\.)?[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?(\.[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)*$`)
+	hostPattern   = newLazyPattern(`^(\*\.)?[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?(\.[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)*$`)
 	pathPattern   = regexp.MustCompile(`^/[A-Za-z0-9._~!$&'()*+,;=:@/-]*$`)
 	hashOnPattern = regexp.MustCompile(`^(header|cookie|query):[A-Za-z0-9!#$%&'*+.^_|~-]+$`)
-	cookiePattern = regexp.MustCompile(`^[A-Za-z0-9!#$%&'*+.^_|~-]{1,64}$`)
+	cookiePattern = newLazyPattern(`^[A-Za-z0-9!#$%&'*+.^_|~-]{1,64}$`)
 )
 
 // WithDefaults returns the service with every default filled in. An internal service has no Listeners.

@@ -18,7 +18,7 @@ const (
 )
 
 var (
-	responseHeaderName  = regexp.MustCompile(`^[A-Za-z0-9!#$%&'*+^_|~-]{1,128}$`)
+	responseHeaderName  = newLazyPattern(`^[A-Za-z0-9!#$%&'*+^_|~-]{1,128}$`)
 	responseHeaderValue = regexp.MustCompile(`^([!-~]([ -~]*[!-~])?)?$`)
 )
 

@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -227,7 +226,7 @@ func (t *Token) check(ttl Duration) error {
 	return f.err("token", t.Name)
 }
 
-var tokenPattern = regexp.MustCompile(`^[a-z0-9*-]{1,63}$`)
+var tokenPattern = newLazyPattern(`^[a-z0-9*-]{1,63}$`)
 
 // DeleteToken revokes a token.
 type DeleteToken struct {

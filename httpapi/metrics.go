@@ -2,14 +2,16 @@ package httpapi
 
 import (
 	"cmp"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics counts requests by route. Every series exists from the start, at
-// zero: a series that appears with the first error cannot be alerted on.
+// metrics counts requests by route. Every series is in the first scrape, at
+// zero: a series that appears with the first error cannot be alerted on. They take
+// a megabyte, so those of a route are made at its first request or at that scrape.
 type metrics struct {
 	requests *prometheus.CounterVec
 	latency  *prometheus.HistogramVec
@@ -17,7 +19,7 @@ type metrics struct {
 	streams  prometheus.Gauge
 	watchers prometheus.Gauge
 	encoded  prometheus.Counter
-	byRoute  map[*route]*routeMetrics
+	byRoute  map[*route]func() *routeMetrics
 
 	openStreams atomic.Int64
 	openWatches atomic.Int64
@@ -53,9 +55,9 @@ func newMetrics(reg prometheus.Registerer, routes []*route) (*metrics, error) {
 		encoded: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "paceline_http_service_encodes_total", Help: "Service responses encoded; all readers of the same version share one.",
 		}),
-		byRoute: map[*route]*routeMetrics{},
+		byRoute: map[*route]func() *routeMetrics{},
 	}
-	for _, c := range []prometheus.Collector{m.requests, m.latency, m.inFlight, m.streams, m.watchers, m.encoded} {
+	for _, c := range []prometheus.Collector{m, m.streams, m.watchers, m.encoded} {
 		if err := reg.Register(c); err != nil {
 			return nil, err
 		}
@@ -66,23 +68,44 @@ func newMetrics(reg prometheus.Registerer, routes []*route) (*metrics, error) {
 	return m, nil
 }
 
-// add makes a route's series. It must not be called once requests are served.
+// Describe implements [prometheus.Collector] for the series of routes.
+func (m *metrics) Describe(descs chan<- *prometheus.Desc) {
+	m.requests.Describe(descs)
+	m.latency.Describe(descs)
+	m.inFlight.Describe(descs)
+}
+
+// Collect implements [prometheus.Collector].
+func (m *metrics) Collect(out chan<- prometheus.Metric) {
+	for _, makeSeries := range m.byRoute {
+		makeSeries()
+	}
+	m.requests.Collect(out)
+	m.latency.Collect(out)
+	m.inFlight.Collect(out)
+}
+
+// add gives a route its series. It must not be called once requests are served, or metrics collected.
 func (m *metrics) add(r *route) {
-	method := cmp.Or(r.method, "any")
+	path, method := r.path, cmp.Or(r.method, "any") // the web UI changes its path afterwards
+	m.byRoute[r] = sync.OnceValue(func() *routeMetrics { return m.newSeries(path, method) })
+}
+
+func (m *metrics) newSeries(path, method string) *routeMetrics {
 	rm := &routeMetrics{
-		latency:  m.latency.WithLabelValues(r.path, method),
-		inFlight: m.inFlight.WithLabelValues(r.path, method),
+		latency:  m.latency.WithLabelValues(path, method),
+		inFlight: m.inFlight.WithLabelValues(path, method),
 	}
 	for class := 2; class <= 5; class++ {
-		rm.codes[class] = m.requests.WithLabelValues(r.path, method, classes[class])
+		rm.codes[class] = m.requests.WithLabelValues(path, method, classes[class])
 	}
-	m.byRoute[r] = rm
+	return rm
 }
 
 // alias counts a route under the series of another.
 func (m *metrics) alias(r, as *route) { m.byRoute[r] = m.byRoute[as] }
 
-func (m *metrics) of(r *route) *routeMetrics { return m.byRoute[r] }
+func (m *metrics) of(r *route) *routeMetrics { return m.byRoute[r]() }
 
 func (m *routeMetrics) count(status int, took time.Duration, untimed bool) {
 	m.codes[min(max(status/100, 2), 5)].Inc()

@@ -203,6 +203,7 @@ func TestMetricsAreThereAtZero(t *testing.T) {
 	for _, s := range []string{
 		`paceline_http_requests_total{code="4xx",method="GET",route="/v1/groups/{group}"} 1`,
 		`paceline_http_requests_total{code="4xx",method="any",route="unmatched"} 1`,
+		`paceline_http_requests_total{code="5xx",method="GET",route="/ui/"} 0`,
 		`paceline_http_request_seconds_count{method="GET",route="/v1/groups/{group}"} 1`,
 		`paceline_group_desired{group="web"} 3`,
 		`paceline_group_running{group="web"} 1`,
