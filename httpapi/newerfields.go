@@ -46,6 +46,29 @@ func (n *newerFields) existIn(t reflect.Type) bool {
 	return false
 }
 
+// areSetIn reports whether a value has a newer field that is not zero, at any depth.
+func (n *newerFields) areSetIn(v reflect.Value) bool {
+	switch v.Kind() {
+	case reflect.Pointer:
+		return n.areSetIn(v.Elem())
+	case reflect.Slice, reflect.Map:
+		for _, element := range v.Seq2() {
+			if n.areSetIn(element) {
+				return true
+			}
+		}
+	case reflect.Struct:
+		s := shapeOf(v.Type())
+		for k, level := range s.levels {
+			field := v.FieldByIndex(s.index[k])
+			if level != 0 && !field.IsZero() && (level > n.level || n.areSetIn(field)) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // keep adds the newer fields of a stored value of type t to the one that was sent. In a merge patch
 // only lists need that, because only they are replaced whole. A sent value of the wrong type is left to the decoder.
 func (n *newerFields) keep(t reflect.Type, path string, sent, stored any, isPatch bool) {

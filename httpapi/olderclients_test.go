@@ -3,6 +3,7 @@ package httpapi_test
 import (
 	"fmt"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 
@@ -125,6 +126,10 @@ func TestOlderClientStartsFromTheRightVersion(t *testing.T) {
 		a.deploy(`{"template":`+second+`}`, 200)
 		a.advanceShop(fsm.RolloutRollingBack, fsm.RolloutRolledBack)
 	}
+	rejectedPlain := func(a *api) {
+		a.deploy(`{"template":{"stop":null}}`, 200)
+		a.advanceShop(fsm.RolloutRollingBack, fsm.RolloutRolledBack)
+	}
 	deployed := func(a *api) {
 		a.deploy(`{"template":`+second+`}`, 200)
 		a.advanceShop(fsm.RolloutSucceeded)
@@ -144,6 +149,7 @@ func TestOlderClientStartsFromTheRightVersion(t *testing.T) {
 		{"the deploy of 0.2.0", stored, true, 1, 1},
 		{"an old file", deployed, false, 1, 2},
 		{"rejected", rejected, false, 0, 1},
+		{"rejected, without newer fields", rejectedPlain, false, 0, 1},
 		{"rejected and edited", rejected, true, 2, 2},
 		{"rejected and edited without an ETag", rejected, false, 2, 2},
 		{"rolled back by hand", undone, false, 0, 1},
@@ -190,6 +196,48 @@ func TestOlderClientIsOvertaken(t *testing.T) {
 				t.Errorf("%s, want maxSize %d: %+v", c.path, maxSize, g)
 			}
 			a.cluster.Must(other)
+		}
+	}
+}
+
+func TestOlderClientWithNothingToKeepNeedsNoStrongRead(t *testing.T) {
+	a := newAPI(t)
+	for k, status := range []int{201, 200} {
+		body := fmt.Sprintf(`{"command":"@sample","args":["%d"]}`, k)
+		want[any](t, a.do("PUT", "/v1/templates/new", body, asCurl), status)
+	}
+	if slices.Contains(a.cluster.Calls(), "strong") {
+		t.Errorf("calls: %v", a.cluster.Calls())
+	}
+}
+
+// TestOlderClientAtANodeThatIsBehind writes to a node whose own state has nothing to keep.
+func TestOlderClientAtANodeThatIsBehind(t *testing.T) {
+	const (
+		plain      = `{"command":"@sample"}`
+		newer      = `{"command":"@sample","stop":{"signalAll":true}}`
+		withArgs   = `{"command":"@sample","args":["x"]}`
+		withVolume = `{"command":"@sample","volumes":[{"name":"data"}]}`
+	)
+	for _, c := range []struct{ name, known, missed, sent, kept string }{
+		{"created", "", newer, withArgs, `"signalAll":true`},
+		{"changed", plain, newer, withArgs, `"signalAll":true`},
+		{"changed without a newer field", plain, withArgs, `{"command":"@sample","args":["y"]}`, `"args":["y"]`},
+		{"valid only with the kept field", plain, withVolume, `{"command":"@sample","backup":{"dump":["/dump"],"restore":["/load"]}}`, `"name":"data"`},
+	} {
+		a, b, lag := newLagging(t)
+		withKey(a)
+		if c.known != "" {
+			want[any](t, a.do("PUT", "/v1/templates/shop", c.known), 201)
+		}
+		lag.catchUp()
+		if w := a.do("PUT", "/v1/templates/shop", c.missed); w.Code >= 300 {
+			t.Fatalf("%s: %s", c.name, w.Body)
+		}
+
+		w := b.do("PUT", "/v1/templates/shop", c.sent, asSecondCLI, "Idempotency-Key: k")
+		if w.Code != 200 || !strings.Contains(w.Body.String(), c.kept) {
+			t.Errorf("%s: %d %s", c.name, w.Code, w.Body)
 		}
 	}
 }

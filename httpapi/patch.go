@@ -28,7 +28,10 @@ type resource[T any] struct {
 	keep func(row, patch map[string]any)
 	// inherit returns the stored fields that an older client's description may keep; nil for all of the row.
 	inherit func(c *call, s *fsm.State, old *T, sent map[string]any) map[string]any
-	guard   guard
+	// dependsOnRowAlone reports whether an older client's description needs nothing of the state but its row. It must
+	// be nil if a kept field can avert a refusal that the command gives before it checks the revision.
+	dependsOnRowAlone func(s *fsm.State, key string, description []byte) bool
+	guard             guard
 }
 
 // guard keeps a PUT or a PATCH from making a change that it does not name. The zero value does nothing.

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"errors"
+	"reflect"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -20,9 +21,16 @@ func (r resource[T]) put(c *call) error {
 	}
 
 	createsOnly := want != nil && *want == 0
-	dependsOnState := r.mayOmitNewer(c, fsm.NewestLevel) || r.guard.isNeededFor(raw)
+	isGuarded := r.guard.isNeededFor(raw)
+	dependsOnState := isGuarded || r.mayOmitNewer(c, fsm.NewestLevel)
 	if createsOnly || !dependsOnState {
 		return r.putAsSent(c, raw, want)
+	}
+
+	if want == nil && !isGuarded && r.dependsOnRowAlone != nil {
+		if again, err := r.putOnOwnState(c, raw); !again {
+			return err
+		}
 	}
 
 	for range replaceAttempts {
@@ -40,6 +48,33 @@ func (r resource[T]) putAsSent(c *call, raw []byte, want *uint64) error {
 		return err
 	}
 	return r.save(c, command(want))
+}
+
+// putOnOwnState spares an older client a strong read. If this node's state has nothing that the description could
+// keep, it is proposed as it is, on the condition that the row is still that one. Otherwise, or if the row has
+// changed, it does not respond.
+func (r resource[T]) putOnOwnState(c *call, raw []byte) (again bool, err error) {
+	s, key := c.s.cfg.Cluster.State(), r.key(c)
+	isRetry := s.Requests.Has(fsm.RequestIDFrom(c.ctx))
+	if s.Level() < fsm.NewestLevel || isRetry || !r.dependsOnRowAlone(s, key, raw) {
+		return true, nil
+	}
+
+	var revision uint64
+	if old, exists := r.table(s).Get(key); exists {
+		if newer := (newerFields{level: c.level}); newer.areSetIn(reflect.ValueOf(old)) {
+			return true, nil
+		}
+		revision = fsm.RevisionOf(old)
+	}
+
+	command, err := r.read(c, decoderOf(raw))
+	if err != nil { // a newer row may have the fields that the description lacks
+		return true, err
+	}
+
+	err = r.save(c, command(&revision))
+	return isOvertaken(err), err
 }
 
 // putOnState completes the description from a strong state, and proposes it if the row is still the same. It makes

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"bytes"
 	"encoding/json"
 	"strconv"
 
@@ -33,6 +34,12 @@ func inheritTemplate(c *call, s *fsm.State, newest *fsm.Template, sent map[strin
 		delete(networking, "containerPort")
 	}
 	return row
+}
+
+// templateDependsOnRowAlone is false if the template has superseded versions to inherit from, of which it gains none
+// without a new revision. It is also false for an image, whose tag is resolved on a strong state, and only once.
+func templateDependsOnRowAlone(s *fsm.State, name string, description []byte) bool {
+	return len(s.TemplateVersions.Keys(name+"/")) == 0 && !bytes.Contains(description, []byte(`"image"`))
 }
 
 // replacedVersion returns the version of which a sent template is the successor.

@@ -136,7 +136,8 @@ var templateResource = resource[fsm.Template]{
 		client.DropCheckFields(row, patch)
 		dropProgram(row, patch)
 	},
-	inherit: inheritTemplate,
+	inherit:           inheritTemplate,
+	dependsOnRowAlone: templateDependsOnRowAlone,
 }
 
 // checkPrice refuses a price whose sums could overflow. One that a version has already passes.
