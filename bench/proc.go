@@ -53,18 +53,24 @@ func (p *proc) lastLog() string { return harness.Tail(p.log, 15) }
 // rssMiB is the resident memory of the process.
 func (p *proc) rssMiB() (float64, error) { return residentMiB(p.Pid()) }
 
-func residentMiB(pid int) (float64, error) {
+// peakMiB is the most resident memory that the process has had.
+func (p *proc) peakMiB() (float64, error) { return statusMiB(p.Pid(), "VmHWM") }
+
+func residentMiB(pid int) (float64, error) { return statusMiB(pid, "VmRSS") }
+
+// statusMiB reads a size from the status of a process.
+func statusMiB(pid int, field string) (float64, error) {
 	text, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "status"))
 	if err != nil {
 		return 0, err
 	}
 	for line := range strings.Lines(string(text)) {
-		if rest, ok := strings.CutPrefix(line, "VmRSS:"); ok {
+		if rest, ok := strings.CutPrefix(line, field+":"); ok {
 			kb, err := strconv.ParseFloat(strings.Fields(rest)[0], 64)
 			return kb / 1024, err
 		}
 	}
-	return 0, fmt.Errorf("no VmRSS in the status of process %d", pid)
+	return 0, fmt.Errorf("no %s in the status of process %d", field, pid)
 }
 
 // ownPorts serves all clusters of a run, which follow one another.

@@ -170,8 +170,13 @@ func measureMemory(ctx context.Context, o *options, c *cluster, _ int, r *report
 	if err != nil {
 		return err
 	}
+	peak, err := c.mean((*proc).peakMiB)
+	if err != nil {
+		return err
+	}
 	r.add(c.name(), key{"memory", "RSS a node, idle", "MiB", median}, idle)
 	r.add(c.name(), key{"memory", fmt.Sprintf("RSS a node, %d objects", o.objects), "MiB", median}, full)
+	r.add(c.name(), key{"memory", "RSS a node, peak while they are written", "MiB", median}, peak)
 	o.log("  %s: idle %.0f MiB, %d objects %.0f MiB, loaded in %.1f s", c.name(), idle, o.objects, full, took.Seconds())
 	return nil
 }

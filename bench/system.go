@@ -103,10 +103,13 @@ func closeAll(conns []conn) {
 }
 
 // rss is the mean resident memory of the nodes, in MiB.
-func (c *cluster) rss() (float64, error) {
+func (c *cluster) rss() (float64, error) { return c.mean((*proc).rssMiB) }
+
+// mean is that of a figure of the nodes.
+func (c *cluster) mean(figure func(*proc) (float64, error)) (float64, error) {
 	sum := 0.0
 	for _, p := range c.nodes {
-		m, err := p.rssMiB()
+		m, err := figure(p)
 		if err != nil {
 			return 0, err
 		}
