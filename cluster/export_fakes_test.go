@@ -135,6 +135,9 @@ func (f *Fake) Change(change func(*World)) {
 // Depose ends the term in which the node was ready to lead.
 func (f *Fake) Depose() { f.state.ready.Store(0) }
 
+// Settle says that the leader has applied an entry of its term.
+func (f *Fake) Settle() { f.setLeaderTerm(f.now().Term) }
+
 // Stall has the node's disk stall.
 func (f *Fake) Stall() { f.state.successor.Store(new(string)) }
 

@@ -21,6 +21,8 @@ type Pacer struct {
 	all     servers
 	newest  atomic.Uint64
 	entries async.Signal
+	moved   async.Signal
+	deposed atomic.Bool
 }
 
 func NewPacer(ctx context.Context, nodes int, s *fsm.State) *Pacer {
@@ -46,6 +48,19 @@ func (p *Pacer) servers() servers {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.all
+}
+
+func (p *Pacer) leader() (string, <-chan struct{}) { return "n1", p.moved.Wait() }
+
+func (p *Pacer) status() raftStatus { return raftStatus{state: raft.Leader, stalled: p.deposed.Load()} }
+
+// Settle says that the leader has applied its first entry.
+func (p *Pacer) Settle() { p.moved.Fire() }
+
+// Depose ends the leadership.
+func (p *Pacer) Depose() {
+	p.deposed.Store(true)
+	p.moved.Fire()
 }
 
 // DropLast removes the last node from the configuration.

@@ -119,22 +119,28 @@ func repeats(last, next *raft.AppendEntriesRequest) bool {
 	return next.LeaderCommitIndex == last.LeaderCommitIndex && next.LeaderCommitIndex == next.PrevLogEntry
 }
 
-// hold waits for a time, a suspension, an entry, a change of leader or the node's stop. It reports whether the
-// message is still needed.
+// hold waits for a time, a suspension, an entry, the end of the leadership or the node's stop. It reports whether
+// the message is still needed.
 func (p *pacer) hold(d time.Duration, suspended, coming <-chan struct{}) (send bool) {
 	_, moved := p.raft.leader()
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 
-	select {
-	case <-coming:
-		return false
-	case <-timer.C:
-	case <-suspended:
-	case <-moved:
-	case <-p.node.ctx.Done():
+	for {
+		select {
+		case <-coming:
+			return false
+		case <-timer.C:
+		case <-suspended:
+		case <-moved:
+			// A new leader's first entry fires this, too. Its first heartbeats cost a handshake each, just when writes wait.
+			if _, moved = p.raft.leader(); p.raft.status().leads() {
+				continue
+			}
+		case <-p.node.ctx.Done():
+		}
+		return true
 	}
-	return true
 }
 
 // pacedPipeline is a pipeline whose repeated appends wait for the pacer. One goroutine sends on it.

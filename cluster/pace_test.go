@@ -78,9 +78,16 @@ func TestHeartbeatsWait(t *testing.T) {
 		expect(p, "n3", 0)
 		expect(p, "n4", 800*time.Millisecond)
 
+		time.AfterFunc(time.Millisecond, p.Settle)
+		expect(p, "n4", 800*time.Millisecond)
+
 		time.AfterFunc(time.Millisecond, p.Suspend)
 		expect(p, "n4", time.Millisecond)
 		expect(p, "n4", 0)
+
+		p = pacerOf(t, 8, fsm.NewestLevel)
+		time.AfterFunc(time.Millisecond, p.Depose)
+		expect(p, "n4", time.Millisecond)
 	})
 }
 

@@ -182,6 +182,32 @@ func TestAskerCountsForTheQuorumOfItsRead(t *testing.T) {
 	}
 }
 
+func TestNewLeaderAnswersReadsWithItsFirstEntry(t *testing.T) {
+	const after = 70 * time.Millisecond
+	for what, c := range map[string]struct {
+		event    func(*cluster.Fake)
+		isServed bool
+		took     time.Duration
+	}{
+		"the entry is applied": {(*cluster.Fake).Settle, true, after},
+		"another node leads":   {func(f *cluster.Fake) { f.Set(func(w *world) { w.Leader = "n3" }) }, false, after},
+		"the entry is stuck":   {func(*cluster.Fake) {}, false, cluster.LAN().Heartbeat},
+	} {
+		cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
+			f.Reads()
+			f.Set(func(w *world) { w.Leader = "n1" })
+			f.Depose()
+
+			began := time.Now()
+			time.AfterFunc(after, func() { c.event(f) })
+			err := f.AskReadIndex("n2", 1, 5)
+			if took := time.Since(began); (err == nil) != c.isServed || took != c.took {
+				t.Errorf("%s: the answer is %v after %v, want it after %v", what, err, took, c.took)
+			}
+		})
+	}
+}
+
 func TestAskerTellsOnlyATermThatItIsSureOf(t *testing.T) {
 	for noLog, want := range map[bool]string{false: "[6]", true: "[]"} {
 		cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
