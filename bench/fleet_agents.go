@@ -79,7 +79,7 @@ func newAgents(o *fleetOptions, size int) (*agents, error) {
 		}
 		command = append(command, o.pacelineArgs...)
 		if o.canRaise {
-			command = withPriority(command, n.voter || o.raiseAll)
+			command = withPriority(command, (n.voter || o.raiseAll) && !o.raiseNone)
 		}
 
 		n.proc = &proc{

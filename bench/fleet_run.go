@@ -53,6 +53,7 @@ type fleetOptions struct {
 	trials       int
 	portBase     int
 	raiseAll     bool
+	raiseNone    bool
 	canRaise     bool
 	profiles     string
 	dir          string
@@ -77,6 +78,7 @@ func parseFleet(args []string) (*fleetOptions, error) {
 	f.IntVar(&o.trials, "trials", 3, "how often the leader is killed")
 	f.IntVar(&o.portBase, "port-base", 10_000, "first port of the first node; each node takes 100, all below 20000")
 	f.BoolVar(&o.raiseAll, "raise-all", false, "give non-voters the raised priority too")
+	f.BoolVar(&o.raiseNone, "raise-none", false, "give no agent the raised priority")
 	f.StringVar(&o.profiles, "profiles", "", "directory for CPU profiles of the leader and one follower in each phase")
 	f.StringVar(&o.dir, "dir", os.TempDir(), "where the nodes keep their data; a real disk, or fsync costs nothing")
 	f.StringVar(&o.out, "out", "bench/results/fleet.json", "the file for the results; the agents' logs go to fleet-logs beside it")

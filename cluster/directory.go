@@ -239,12 +239,15 @@ func (d *directory) get(name string) (peerRow, bool) {
 	return *row, true
 }
 
-// alone reports whether this node knows no other node.
-func (d *directory) alone() bool {
+// size returns how many nodes this one knows, itself included.
+func (d *directory) size() int {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
-	return len(d.rows) == 1
+	return len(d.rows)
 }
+
+// alone reports whether this node knows no other node.
+func (d *directory) alone() bool { return d.size() == 1 }
 
 // all returns every entry, ordered by name.
 func (d *directory) all() []peerRow {

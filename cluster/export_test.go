@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -152,9 +153,31 @@ type Silence struct{ silence }
 // Note takes a heartbeat.
 func (s *Silence) Note(leader string, term uint64, now time.Time) { s.note(leader, term, now) }
 
+// NoteDeposed takes a heartbeat of an earlier term than the node's.
+func (s *Silence) NoteDeposed(t Timing, leader string, term uint64, now time.Time) {
+	s.noteDeposed(leader, term, now, t.Patience)
+}
+
 // PatienceAt is how long a follower waits for its leader after these silences.
 func (s *Silence) PatienceAt(t Timing, now time.Time) time.Duration {
 	return t.patience(s.longest(now))
+}
+
+// Growth notices that nodes join a large cluster.
+type Growth struct{ growth }
+
+// Note takes the sizes of the address book, of its living part and of Raft's configuration.
+func (g *Growth) Note(known, living, servers int, now time.Time) bool {
+	return g.note(known, servers, func() int { return living }, now)
+}
+
+// TimersOf returns Raft's heartbeat timeout and lease for a node that is described by words.
+func TimersOf(t Timing, words ...string) (heartbeat, lease time.Duration) {
+	is := func(word string) bool { return slices.Contains(words, word) }
+	want := t.timers(timerCase{
+		leads: is("leads"), hasLeader: !is("leaderless"), isLarge: is("large"), isPaced: is("paced"), isGrowing: is("growing"), patience: t.Heartbeat,
+	})
+	return want.heartbeat, want.lease
 }
 
 // LateNetwork is the machine's own network. While Held is locked, nothing comes

@@ -12,7 +12,7 @@ import (
 //	late heartbeat of a leader that continues ──► followers wait three times as long, at most Patience
 //	one or two minutes without one            ──► they wait as long as before
 //
-// The leader's lease depends only on the cluster's size (timers.go). A leader that gives up
+// The leader's lease depends only on the cluster's size and growth (timers.go). A leader that gives up
 // because its followers answered late campaigns again once they answer, without
 // waiting for the longer timers (see standAgain). The death of a process is
 // detected by its streams, without any timer (see watchLeader).
@@ -38,6 +38,17 @@ func (s *silence) note(leader string, term uint64, now time.Time) {
 		s.worst[0] = max(s.worst[0], now.Sub(s.heard))
 	}
 	s.leader, s.term, s.heard = leader, term, now
+}
+
+// noteDeposed records a heartbeat of a leader that has been replaced. Its silence counts only if a follower with all
+// its patience would have waited that long. A longer one was a freeze, and says nothing about the machines' load.
+func (s *silence) noteDeposed(leader string, term uint64, now time.Time, patience time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.turn(now)
+	if silent := now.Sub(s.heard); leader == s.leader && term == s.term && silent <= patience {
+		s.worst[0] = max(s.worst[0], silent)
+	}
 }
 
 // skip records a heartbeat that the leader has held back. The time until the next one does not count.

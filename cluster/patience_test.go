@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -45,6 +46,69 @@ func TestPatienceWithLateLeaders(t *testing.T) {
 	late.Note("n1", 1, time.Unix(9, 0))
 	if got := late.PatienceAt(cluster.WAN(), time.Unix(9, 0)); got != cluster.WAN().Heartbeat {
 		t.Errorf("far apart: waits %v, want %v", got, cluster.WAN().Heartbeat)
+	}
+}
+
+func TestPatienceWithDeposedLeaders(t *testing.T) {
+	for what, c := range map[string]struct {
+		leader        string
+		silence, want time.Duration
+	}{
+		"patience would have kept it": {"n1", time.Second, time.Second},
+		"it was frozen":               {"n1", time.Second + 1, 200 * time.Millisecond},
+		"another was heard last":      {"n2", time.Second, 200 * time.Millisecond},
+	} {
+		start, s := time.Unix(1e9, 0), &cluster.Silence{}
+		s.Note("n1", 2, start)
+		s.NoteDeposed(cluster.LAN(), c.leader, 2, start.Add(c.silence))
+		if got := s.PatienceAt(cluster.LAN(), start.Add(c.silence)); got != c.want {
+			t.Errorf("%s: waits %v, want %v", what, got, c.want)
+		}
+	}
+}
+
+func TestGrowthOfALargeCluster(t *testing.T) {
+	start, g := time.Unix(1e9, 0), &cluster.Growth{}
+	for _, step := range []struct {
+		what                           string
+		second, known, living, servers int
+		want                           bool
+	}{
+		{"a small cluster", 0, 3, 3, 3, false},
+		{"it grows, and stays small", 1, 7, 7, 7, false},
+		{"a node is replaced", 2, 8, 7, 7, false},
+		{"gossip brings more", 3, 21, 20, 7, true},
+		{"they are added", 11, 21, 20, 20, true},
+		{"a little later", 20, 21, 20, 20, true},
+		{"nobody has joined for a while", 21, 21, 19, 20, false},
+		{"a node is back", 22, 21, 20, 20, false},
+		{"one is removed", 23, 21, 19, 19, false},
+		{"another takes its place", 24, 22, 20, 19, true},
+	} {
+		now := start.Add(time.Duration(step.second) * time.Second)
+		if got := g.Note(step.known, step.living, step.servers, now); got != step.want {
+			t.Errorf("%s: is growing: %t", step.what, got)
+		}
+	}
+}
+
+func TestTimersFollowRoleAndSize(t *testing.T) {
+	for words, want := range map[string][2]int64{ // heartbeat timeout and lease, in milliseconds
+		"":                         {200, 200},
+		"growing":                  {1000, 200},
+		"growing leaderless":       {200, 200},
+		"large":                    {400, 200},
+		"large growing":            {1000, 200},
+		"large growing leaderless": {400, 200},
+		"large paced":              {1000, 200},
+		"leads":                    {200, 200},
+		"leads growing":            {800, 800},
+		"leads large":              {800, 800},
+	} {
+		heartbeat, lease := cluster.TimersOf(cluster.LAN(), strings.Fields(words)...)
+		if got := [2]int64{heartbeat.Milliseconds(), lease.Milliseconds()}; got != want {
+			t.Errorf("%q: the timers are %v, want %v", words, got, want)
+		}
 	}
 }
 

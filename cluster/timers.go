@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
@@ -19,6 +20,29 @@ const (
 	largeLeaderFactor = 4
 	largeVoterFactor  = 2
 )
+
+// joinAftermath is how long voters stay patient after a node has joined a large cluster.
+const joinAftermath = 10 * time.Second
+
+// growth notices that nodes join a large cluster. Their handshakes can keep the leader off the CPU, and they begin
+// before Raft's configuration is large, and before a voter has heard a late heartbeat.
+type growth struct {
+	known, servers int
+	until          time.Time
+}
+
+// note takes the sizes of the address book and of Raft's configuration, and reports whether a large cluster has grown
+// lately. living counts the address book without the nodes that are gone.
+func (g *growth) note(known, servers int, living func() int, now time.Time) (isGrowing bool) {
+	known = max(known, servers) // a node that restarts hears of the members one by one
+	hasGrown := known > g.known || servers > g.servers
+	if hasGrown && max(living(), servers) > maxSmallCluster {
+		g.until = now.Add(joinAftermath)
+	}
+
+	g.known, g.servers = known, servers
+	return now.Before(g.until)
+}
 
 // raftTimers are the timers of Raft that follow a node's role and the cluster's size.
 type raftTimers struct {
@@ -34,21 +58,29 @@ func (t Timing) stretched(timer time.Duration, factor int) time.Duration {
 	return max(timer, min(timer*time.Duration(factor), t.Patience))
 }
 
-// wantedTimers returns the timers that this node should have now.
-func (c *consensus) wantedTimers() raftTimers {
-	t := c.cfg.Timing
-	leads := c.status().state == raft.Leader
-	want := raftTimers{heartbeat: c.patience(), lease: t.Lease}
+// timerCase is what a node's timers depend on.
+type timerCase struct {
+	leads, hasLeader bool
+	// isLarge is [pacer.isNeeded], and isPaced says that this node is a non-voter of a large cluster.
+	isLarge, isPaced bool
+	isGrowing        bool
+	// patience is how long the late heartbeats make this node wait.
+	patience time.Duration
+}
+
+// timers returns the timers that a node should have.
+func (t Timing) timers(c timerCase) raftTimers {
+	want := raftTimers{heartbeat: c.patience, lease: t.Lease}
 
 	switch {
-	case leads && c.pacer.isNeeded():
+	case c.leads && (c.isLarge || c.isGrowing):
 		want.heartbeat = t.stretched(t.Heartbeat, largeLeaderFactor)
 		want.lease = t.stretched(t.Lease, largeLeaderFactor)
-	case leads:
+	case c.leads:
 		want.heartbeat = t.Heartbeat
-	case c.servers().isPaced(c.cfg.Name):
+	case c.isPaced, c.isGrowing && c.hasLeader: // without a leader, waiting would only slow the election
 		want.heartbeat = max(want.heartbeat, t.Patience)
-	case c.pacer.isNeeded():
+	case c.isLarge:
 		want.heartbeat = max(want.heartbeat, t.stretched(t.Heartbeat, largeVoterFactor))
 	}
 
@@ -56,12 +88,25 @@ func (c *consensus) wantedTimers() raftTimers {
 	return want
 }
 
+// wantedTimers returns the timers that this node should have now.
+func (c *consensus) wantedTimers(joins *growth) raftTimers {
+	all := c.servers()
+	isGrowing := joins.note(c.dir.size(), len(all), func() int { return len(c.dir.book()) }, time.Now())
+	return c.cfg.Timing.timers(timerCase{
+		leads: c.status().state == raft.Leader, hasLeader: hasLeader(c),
+		isLarge: c.pacer.isNeeded(), isPaced: all.isPaced(c.cfg.Name),
+		isGrowing: isGrowing && c.replica.State().Level() >= fsm.LevelOperations,
+		patience:  c.patience(),
+	})
+}
+
 // adjustTimers keeps Raft's timers as they should be, until ctx ends. Nothing else changes Raft's settings.
 func (c *consensus) adjustTimers(ctx context.Context) {
 	var last raftTimers
+	joins := &growth{known: len(c.servers()), servers: len(c.servers())}
 	for ctx.Err() == nil {
 		changed := c.moved.Wait()
-		if want := c.wantedTimers(); want != last {
+		if want := c.wantedTimers(joins); want != last {
 			last = want
 			if err := want.applyTo(c.raft.Load()); err != nil {
 				c.log.Warn("cannot change the election timeout", "to", want.heartbeat, "error", err)

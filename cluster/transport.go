@@ -266,12 +266,15 @@ func (t *raftTransport) onHeartbeat(rpc raft.RPC) {
 		return
 	}
 	req := rpc.Command.(*raft.AppendEntriesRequest)
-	if t.raft.servers().isPaced(t.node.cfg.Name) {
+	now := t.raft.status()
+	switch {
+	case t.raft.servers().isPaced(t.node.cfg.Name):
 		t.silence.skip()
-	} else {
+	case req.Term < now.term:
+		t.silence.noteDeposed(string(req.ID), req.Term, time.Now(), t.node.cfg.Timing.Patience)
+	default:
 		t.silence.note(string(req.ID), req.Term, time.Now())
 	}
-	now := t.raft.status()
 	if req.Term != now.term {
 		t.deliver(rpc)
 		return

@@ -29,7 +29,7 @@ func TestPausedLeader(t *testing.T) {
 				if err := f.awaitAll(f.hosts...); err != nil {
 					t.Fatal(err)
 				}
-				async.Sleep(t.Context(), 5*time.Second)
+				async.Sleep(t.Context(), 15*time.Second) // joins lengthen the timers, too
 
 				leader := f.leader()
 				if level := leader.node().State().Level(); level != fsm.NewestLevel {
