@@ -126,6 +126,18 @@ func (v *view) heldBack(b Backoff, missing int) (allowed int, trial bool) {
 	return 1, true
 }
 
+// launchBurst returns the most launches of the group within the window. It grows with the nodes that the group may
+// use: at a fixed rate, each node of a large fleet would get its instances one by one, and report each in entries of its own.
+func (v *view) launchBurst() int {
+	nodes := 0
+	for _, p := range v.fleet.nodes {
+		if p.node.State == fsm.NodeStateReady && v.fleet.allows(v.group, p) {
+			nodes++
+		}
+	}
+	return v.Limits.LaunchBurst * max(nodes, burstNodes) / burstNodes
+}
+
 // rateLimited keeps launches within the burst. The launches of the window are
 // counted in the state, so that a new leader does not begin a new window.
 func (v *view) rateLimited(n int) int {
@@ -137,7 +149,7 @@ func (v *view) rateLimited(n int) int {
 			oldest = sooner(oldest, i.LaunchedAt)
 		}
 	}
-	free := max(0, v.Limits.LaunchBurst-recent)
+	free := max(0, v.launchBurst()-recent)
 	if n <= free {
 		return n
 	}
