@@ -102,6 +102,10 @@ func parseFleet(args []string) (*fleetOptions, error) {
 		errs = append(errs, errors.New("-baseline needs the phase idle"))
 	}
 
+	if o.raiseAll && o.raiseNone {
+		errs = append(errs, errors.New("-raise-all and -raise-none exclude each other"))
+	}
+
 	for text := range strings.SplitSeq(*sizes, ",") {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < len(fleetZones) {
@@ -145,6 +149,8 @@ func runFleet(ctx context.Context, args []string) error {
 	o.log("%d CPUs, load %s, fsync takes %.2f ms, logs in %s", r.env.CPUs, r.env.Load, r.env.FsyncMs, o.logDir())
 	if !o.canRaise {
 		r.note("the voters' priority cannot be raised without CAP_SYS_NICE: all agents run as other programs do")
+	} else if o.raiseNone {
+		r.note("no agent has a raised priority")
 	}
 
 	err = measureSizes(ctx, o, r)

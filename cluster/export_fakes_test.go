@@ -138,6 +138,15 @@ func (f *Fake) Depose() { f.state.ready.Store(0) }
 // Settle says that the leader has applied an entry of its term.
 func (f *Fake) Settle() { f.setLeaderTerm(f.now().Term) }
 
+// FollowerTimeout returns how long this node waits for n2, before it has a log or a state.
+func (f *Fake) FollowerTimeout(joins *Growth) time.Duration {
+	f.state.setSuccessor("n2")
+	c := &consensus{
+		process: f.p, raftState: &f.state, files: &raftFiles{logs: &logStore{}}, trans: &raftTransport{}, pacer: &pacer{node: f.p, raft: &f.state},
+	}
+	return c.wantedTimers(&joins.growth).heartbeat
+}
+
 // Stall has the node's disk stall.
 func (f *Fake) Stall() { f.state.successor.Store(new(string)) }
 

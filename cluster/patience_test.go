@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -90,6 +91,24 @@ func TestGrowthOfALargeCluster(t *testing.T) {
 			t.Errorf("%s: is growing: %t", step.what, got)
 		}
 	}
+}
+
+// A new cluster has neither a large configuration nor a feature level while its nodes join.
+func TestGossipAloneLengthensTheTimers(t *testing.T) {
+	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
+		joins := &cluster.Growth{}
+		for nodes := 4; nodes <= 8; nodes++ {
+			f.Set(func(w *world) { w.Others[fmt.Sprint("n", nodes)] = &cluster.Other{} })
+
+			want := cluster.LAN().Heartbeat
+			if nodes == 8 {
+				want = cluster.LAN().Patience
+			}
+			if got := f.FollowerTimeout(joins); got != want {
+				t.Errorf("with %d nodes it waits %v, want %v", nodes, got, want)
+			}
+		}
+	})
 }
 
 func TestTimersFollowRoleAndSize(t *testing.T) {

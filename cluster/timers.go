@@ -9,7 +9,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
@@ -25,7 +24,8 @@ const (
 const joinAftermath = 10 * time.Second
 
 // growth notices that nodes join a large cluster. Their handshakes can keep the leader off the CPU, and they begin
-// before Raft's configuration is large, and before a voter has heard a late heartbeat.
+// before Raft's configuration is large, and before a voter has heard a late heartbeat. In a new cluster they also
+// come before the feature level rises, because that waits for the last join.
 type growth struct {
 	known, servers int
 	until          time.Time
@@ -95,8 +95,7 @@ func (c *consensus) wantedTimers(joins *growth) raftTimers {
 	return c.cfg.Timing.timers(timerCase{
 		leads: c.status().state == raft.Leader, hasLeader: hasLeader(c),
 		isLarge: c.pacer.isNeeded(), isPaced: all.isPaced(c.cfg.Name),
-		isGrowing: isGrowing && c.replica.State().Level() >= fsm.LevelOperations,
-		patience:  c.patience(),
+		isGrowing: isGrowing, patience: c.patience(),
 	})
 }
 

@@ -1,7 +1,6 @@
 package sim_test
 
 import (
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -46,9 +45,12 @@ func TestLeadersFreezeInARow(t *testing.T) {
 				t.Fatalf("freeze %d: after %v, %s still follows %s", k+1, longestWait, waiting[0].name, frozen.name)
 			}
 
+			if err := f.await("a successor", func() bool { return f.leader() != nil && f.leader() != frozen }); err != nil {
+				t.Fatal(err)
+			}
 			async.Sleep(t.Context(), time.Second)
 			f.heal()
-			if err := f.awaitAll(slices.Clone(f.hosts)...); err != nil {
+			if err := f.awaitAll(f.hosts...); err != nil {
 				t.Fatal(err)
 			}
 		}
