@@ -15,14 +15,15 @@ func TestLaunchRateGrowsWithTheFleet(t *testing.T) {
 	const groupSize = 1000
 	for name, tt := range map[string]struct {
 		nodes, inZone, down int
-		want                int
+		burst, want         int
 	}{
-		"a small fleet":            {3, 3, 0, 50},
-		"fifty nodes":              {50, 50, 0, 50},
-		"a hundred":                {100, 100, 0, 100},
-		"two hundred":              {200, 200, 0, 200},
-		"most are in another zone": {200, 60, 0, 60},
-		"some are down":            {200, 200, 80, 120},
+		"a small fleet":            {3, 3, 0, 0, 50},
+		"fifty nodes":              {50, 50, 0, 0, 50},
+		"a hundred":                {100, 100, 0, 0, 100},
+		"two hundred":              {200, 200, 0, 0, 200},
+		"most are in another zone": {200, 60, 0, 0, 60},
+		"some are down":            {200, 200, 80, 0, 120},
+		"a burst is set":           {200, 200, 0, 10, 10},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFullFleet(t)
@@ -41,7 +42,7 @@ func TestLaunchRateGrowsWithTheFleet(t *testing.T) {
 
 			for second := 1; second <= 2; second++ {
 				for range 2 { // the second pass is within the window
-					plan := scaling.Planner{Term: fsmtest.Term, NewID: f.id}.Plan(f.State(), f.now)
+					plan := scaling.Planner{Term: fsmtest.Term, NewID: f.id, Limits: scaling.Limits{LaunchBurst: tt.burst}}.Plan(f.State(), f.now)
 					f.must(t, plan.Commands()...)
 				}
 				if got := f.State().Instances.Len(); got != second*tt.want {

@@ -45,8 +45,8 @@ const (
 	// A moved instance that fails within moveProbation keeps its group's further moves off its node for failedMovePause.
 	moveProbation   = time.Hour
 	failedMovePause = 24 * time.Hour
-	// burstNodes is the most nodes that share one [Limits.LaunchBurst].
-	burstNodes = 50
+	// defaultLaunchBurst is that of [Limits.LaunchBurst].
+	defaultLaunchBurst = 50
 	// idsPerCommand bounds one StopInstances or ForgetInstances.
 	idsPerCommand = 500
 	// parallelProposals lets the cluster commit proposals of different
@@ -82,8 +82,8 @@ const (
 // Limits bounds what one reconcile pass does. The zero value of each field
 // means its default.
 type Limits struct {
-	// LaunchBurst is the most launches of a group within LaunchWindow. For a group that may use more than 50 nodes, it
-	// grows in proportion to them.
+	// LaunchBurst is the most launches of a group within LaunchWindow. The default, 50, grows to one for each
+	// node that the group may use. Any other value is fixed.
 	LaunchBurst  int
 	LaunchWindow time.Duration
 	// BackoffMin is the delay after a first failure; it doubles with each
@@ -106,7 +106,7 @@ func DefaultLimits() Limits { return Limits{}.withDefaults() }
 
 func (l Limits) withDefaults() Limits {
 	return Limits{
-		LaunchBurst:  orDefault(l.LaunchBurst, 50),
+		LaunchBurst:  orDefault(l.LaunchBurst, defaultLaunchBurst),
 		LaunchWindow: orDefault(l.LaunchWindow, time.Second),
 		BackoffMin:   orDefault(l.BackoffMin, time.Second),
 		BackoffMax:   orDefault(l.BackoffMax, 5*time.Minute),

@@ -126,16 +126,20 @@ func (v *view) heldBack(b Backoff, missing int) (allowed int, trial bool) {
 	return 1, true
 }
 
-// launchBurst returns the most launches of the group within the window. It grows with the nodes that the group may
-// use: at a fixed rate, each node of a large fleet would get its instances one by one, and report each in entries of its own.
+// launchBurst returns the most launches of the group within the window. The default grows with the nodes that the group
+// may use: at a fixed rate, each node of a large fleet would get its instances one by one, and report each in entries of its own.
 func (v *view) launchBurst() int {
+	if v.Limits.LaunchBurst != defaultLaunchBurst {
+		return v.Limits.LaunchBurst
+	}
+
 	nodes := 0
 	for _, p := range v.fleet.nodes {
 		if p.node.State == fsm.NodeStateReady && v.fleet.allows(v.group, p) {
 			nodes++
 		}
 	}
-	return v.Limits.LaunchBurst * max(nodes, burstNodes) / burstNodes
+	return max(defaultLaunchBurst, nodes)
 }
 
 // rateLimited keeps launches within the burst. The launches of the window are
