@@ -45,7 +45,11 @@ func TestLeadersFreezeInARow(t *testing.T) {
 				t.Fatalf("freeze %d: after %v, %s still follows %s", k+1, longestWait, waiting[0].name, frozen.name)
 			}
 
-			if err := f.await("a successor", func() bool { return f.leader() != nil && f.leader() != frozen }); err != nil {
+			isReplaced := func() bool {
+				leader := f.leader()
+				return leader != nil && leader != frozen
+			}
+			if err := f.await("a successor", isReplaced); err != nil {
 				t.Fatal(err)
 			}
 			async.Sleep(t.Context(), time.Second)
