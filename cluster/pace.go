@@ -134,7 +134,8 @@ func (p *pacer) hold(d time.Duration, suspended, coming <-chan struct{}) (send b
 		case <-suspended:
 		case <-moved:
 			// A new leader's first entry fires this, too. Its first heartbeats cost a handshake each, just when writes wait.
-			if _, moved = p.raft.leader(); p.raft.status().leads() {
+			_, moved = p.raft.leader()
+			if p.raft.status().leads() {
 				continue
 			}
 		case <-p.node.ctx.Done():
