@@ -119,15 +119,14 @@ function instancesUse(list, what) {
   }
 
   const unit = UNITS[what]
-  const isAtLimit = reserved > 0 && used > BUSY * reserved
-  return [h('span', { class: isAtLimit && 'short' }, unit(used)), h('small', null, reserved > 0 ? ` of ${unit(reserved)} reserved` : ', none reserved')]
+  return [unit(used), h('small', null, reserved > 0 ? ` of ${unit(reserved)} reserved` : ', none reserved')]
 }
 
 /**
  * Draws the cells for the CPU and the memory of some instances.
  * @param {(InstanceUsage | undefined)[]} list
  */
-export const instanceCells = list => [h('td', { class: 'n use' }, instancesUse(list, 'cpu')), h('td', { class: 'n use' }, instancesUse(list, 'memoryMiB'))]
+export const instanceCells = list => [h('td', { class: 'n' }, instancesUse(list, 'cpu')), h('td', { class: 'n' }, instancesUse(list, 'memoryMiB'))]
 
 /**
  * Says what a running instance uses, by the terms of its page. Of the disk, only its volumes are measured.

@@ -78,7 +78,7 @@ function charts(g, range, decisions, chosen, at, draw) {
   const of = (key, name, cls) => ({ name, at: traffic.at, values: mine?.[key] ?? [], class: cls })
   const start = Math.max(scale.from, Date.parse(g.createdAt)), sizes = [decisions[0]?.from ?? g.desired, ...decisions.map(d => d.to), g.desired]
   const size = { name: 'desired', at: [start, ...times, now()], values: sizes, class: 'main', step: true }
-  const healthy = range.isLong ? recorded('size(serving)', 'healthy', 'area') : of('healthy', 'healthy', 'area')
+  const healthy = range.isLong ? recorded('size(serving)', 'fewest healthy', 'area') : of('healthy', 'healthy', 'area')
   const onkeydown = e => {
     if (e.key === 'Escape') pick(null)
     if (e.key !== 'ArrowLeft' && e.key !== 'ArrowRight') return
@@ -104,7 +104,7 @@ function charts(g, range, decisions, chosen, at, draw) {
       : [{ value: g.maxSize, label: `max ${g.maxSize}` }, { value: g.minSize, label: `min ${g.minSize}` }],
     extra: y => changes.filter(d => Date.parse(d.at) > scale.from).map(d => marker(d, scale.x(Date.parse(d.at)), y(d.to), at && d === chosen)) }),
   [...new Set(policies.map(p => p.metric))].map(metric => chart({ ...all, title: metric,
-    lines: [recorded(`mean(${metric})`, '', 'main')],
+    lines: [recorded(`mean(${metric})`, 'mean', 'main')],
     rules: policies.filter(p => p.metric === metric).map(p => ({ value: p.target ?? p.threshold, label: p.name }))
       .filter((r, k, all) => all.findIndex(o => o.value === r.value) === k) })),
   range.isLong && [

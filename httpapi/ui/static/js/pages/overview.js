@@ -30,10 +30,10 @@ const first = () => h('section', { class: 'first' },
 
 function verdict({ level, title, detail, href, said, found }) {
   return h('section', { class: 'verdict ' + level },
-    h('a', { class: 'act deploy-link', href: '/ui/deploy' }, 'Deploy an image'),
     h('h1', { 'aria-live': 'polite' }, href ? h('a', { href }, title) : title),
     detail && h('p', null, detail),
     findingList(found, said),
+    h('a', { key: 'deploy', class: 'act deploy-link', href: '/ui/deploy' }, 'Deploy an image'),
     facts())
 }
 
