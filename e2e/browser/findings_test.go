@@ -1,6 +1,10 @@
 package browser_test
 
-import "testing"
+import (
+	"os"
+	"regexp"
+	"testing"
+)
 
 // findingTools show the page a status with other findings.
 const findingTools = applicationTools + `
@@ -14,6 +18,36 @@ const findingTools = applicationTools + `
   const finding = (code, kind, name, summary, more) => ({ code, kind, name, summary, message: summary, hint: 'see: paceline status', ...more })
   const rows = () => [...document.querySelectorAll('.findings > ul > li')].map(li => li.innerText.replace(/\s+/g, ' ').trim())
 `
+
+// Each rule of the diagnosis has controls, or says why the browser cannot help. No link of a remedy leads nowhere.
+// The codes are those of the manual, which the diagnosis's TestDocsListEveryCode holds to its rules.
+func TestEveryFindingHasARemedy(t *testing.T) {
+	manual, err := os.ReadFile("../../docs/monitoring.md")
+	must(t, err)
+
+	codes := ""
+	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\| (?:problem|warning) \\|").FindAllSubmatch(manual, -1) {
+		codes += "'" + string(row[1]) + "', "
+	}
+
+	drive(t, open(t, "/ui/nodes/n2", "light", 1280), findingTools+`
+	  const { remedies } = await import('/ui/js/remedies.js'), { pages } = await import('/ui/js/main.js'), { parts } = await import('/ui/js/pages/group.js')
+	  const { findings } = await import('/ui/js/diagnosis.js'), { findingList } = await import('/ui/js/findings.js'), { render } = await import('/ui/js/dom.js')
+	  const codes = [`+codes+`], box = document.createElement('div')
+	  same([...remedies.keys()].sort(), codes.sort())
+
+	  const operations = Object.values((await (await fetch('/openapi.json')).json()).paths).flatMap(Object.values).map(o => o.operationId)
+	  const exists = ([page, name, part]) => page in pages && (page !== 'api' || operations.includes(name)) && (!part || part in parts)
+	  state.nodes = [...state.nodes, { name: 'web' }] // the subject is a group and a node
+	  const faults = codes.flatMap(code => {
+	    state.nodes.at(-1).state = code === 'all_nodes_drained' ? 'draining' : 'ready'
+	    render(box, findingList(findings({ problems: [finding(code, 'group', 'web', 'it is wrong')], warnings: [] })))
+	    const dead = [...box.querySelectorAll('a')].filter(a => !exists(a.pathname.split('/').slice(2))).map(a => code + ' links to ' + a.pathname)
+	    return box.querySelector('.acts > *, .advice em') ? dead : [code + ' has neither a control nor a reason']
+	  })
+	  state.nodes = state.nodes.slice(0, -1)
+	  same(faults, [])`)
+}
 
 func TestFindingRows(t *testing.T) {
 	ctx := open(t, "/ui/", "light", 1280)

@@ -5,6 +5,7 @@ import { subjectOf } from './diagnosis.js'
 import { h } from './dom.js'
 import { drain } from './fleet/drain.js'
 import { restart, rollBack } from './group/actions.js'
+import { editLimits } from './group/edit.js'
 import { may, state } from './store.js'
 
 /**
@@ -104,7 +105,7 @@ const editGroup = editor('Edit group', 'group')
 const editKeyspace = editor('Edit keyspace', 'keyspace')
 const editPool = editor('Edit pool', 'pool')
 const editSchedule = editor('Edit schedule', 'backup-schedule')
-const limits = link('Limits', '/ui/groups/SUBJECT/settings')
+const limits = onGroup(editLimits)
 
 /**
  * The remedy is in the UI.

@@ -35,11 +35,15 @@ export function size(g, draw) {
   ]
 }
 
-/** The recent decisions, after the earlier ones of the range that changed the size; oldest first. */
+/** The recent decisions, the earlier ones of the range that changed the size, and changes by hand that no decision records; oldest first. */
 function decisionsOf(g, range) {
   const recent = oldestFirst(itemsOf(g, 'decisions?limit=200', { every: 5000 }) ?? [])
   const changes = oldestFirst(changesOf(g, range).value?.items ?? [])
-  return [...changes.filter(d => !(d.id >= recent[0]?.id)), ...recent]
+  const recorded = [...changes.filter(d => !(d.id >= recent[0]?.id)), ...recent]
+  const isRecorded = a => recorded.some(d => d.from === a.from && d.to === a.to && Math.abs(Date.parse(d.at) - Date.parse(a.at)) < 15_000)
+  const byHand = (itemsOf(g, 'activities') ?? []).filter(a => a.type === 'scaled' && !a.policy)
+    .map(({ id, at, from = 0, to = 0, cause }) => ({ id: 'a' + id, at, from, to, reason: cause })).filter(a => !isRecorded(a))
+  return [...recorded, ...byHand.toReversed()].sort((a, b) => Date.parse(a.at) - Date.parse(b.at))
 }
 
 /** A link to a moment asks for the why also of a group whose size is fixed now. */
@@ -76,7 +80,8 @@ function charts(g, range, decisions, chosen, at, draw) {
   const deploys = deploysOf(g), all = { scale, hover: hover ?? at, marks: deploys.map(d => ({ ...d, label: '' })) }
   const recorded = (column, name, cls) => ({ name, at: series.time ?? [], values: series[column] ?? [], class: cls })
   const of = (key, name, cls) => ({ name, at: traffic.at, values: mine?.[key] ?? [], class: cls })
-  const start = Math.max(scale.from, Date.parse(g.createdAt)), sizes = [decisions[0]?.from ?? g.desired, ...decisions.map(d => d.to), g.desired]
+  const firstKnown = Math.min(now(), ...times, Date.parse(itemsOf(g, 'activities')?.at(-1)?.at) || Infinity)
+  const start = Math.max(scale.from, firstKnown), sizes = [decisions[0]?.from ?? g.desired, ...decisions.map(d => d.to), g.desired]
   const size = { name: 'desired', at: [start, ...times, now()], values: sizes, class: 'main', step: true }
   const healthy = range.isLong ? recorded('size(serving)', 'fewest healthy', 'area') : of('healthy', 'healthy', 'area')
   const onkeydown = e => {
