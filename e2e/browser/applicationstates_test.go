@@ -162,7 +162,7 @@ func TestProjectAndSharedVolumes(t *testing.T) {
 	drive(t, open(t, "/ui/", "light", 1280), applicationTools+`
 	  const template = { volumes: [{ name: 'media', owner: 'images', path: markup }], files: [{ path: '/etc/site.conf' }] }
 	  intercept('/v1/templates/web/versions/99', async () => Response.json(template))
-	  const web = state.groups.find(g => g.name === 'web'), service = { allowFrom: ['10.0.0.0/8'], basicAuthSecret: 'staff' }
+	  const web = state.groups.find(g => g.name === 'web'), service = { allowFrom: ['10.0.0.0/8'], basicAuthSecret: 'staff', listeners: [{}] }
 	  const front = { ...web, name: 'front', version: 99, project: 'shop', aliases: ['www'], service }
 	  store.apply({
 	    groups: { front, back: { ...web, name: 'back', project: 'shop' } },
@@ -171,7 +171,7 @@ func TestProjectAndSharedVolumes(t *testing.T) {
 
 	  await visit('/ui/groups/front/settings')
 	  await see('.group-access', /Only from 10.0.0.0\/8, and with a password of secret staff Project shop, with back; also reached as www Volumes back\/media on n1/)
-	  await see('.settings', /volumes\[0\].owner images .*files\[0\].path \/etc\/site.conf/)
+	  await see('.settings', /volumes\[0\].owner images .*files\[0\].path \/etc\/site.conf .*service.listeners\[0\] \{\}/)
 	  await seeAsText('.settings')
 
 	  await visit('/ui/groups/back')

@@ -30,7 +30,7 @@ func TestFailedReadsAreReported(t *testing.T) {
 	must(t, chromedp.Do(ctx, chromedp.Navigate(base+"/ui/backups")))
 
 	drive(t, ctx, applicationTools+`
-	  await see('#page', /Connecting/)
+	  await until('it waits', () => $('#page .wait'))
 	  const real = performance.now.bind(performance)
 	  performance.now = () => real() + 10_000
 	  await see('h1', /could not be loaded/)

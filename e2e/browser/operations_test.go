@@ -49,7 +49,7 @@ func (a application) charts() {
 	  choose('Week')
 	  await until('the peak', () => requests()?.querySelectorAll('.axis')[1].textContent === '800')
 	  same([location.search, /\d [A-Z][a-z]{2}/.test(text('.times')), requests().querySelector('.line').getAttribute('d').split('L').length <= 720], ['?range=week', true, true])
-	  await until('the marks', () => requests().querySelector('.deploy-mark') && document.querySelectorAll('.change').length >= 2)
+	  await until('the marks', () => requests().querySelector('.deploy-mark') && document.querySelectorAll('.change').length === 2)
 
 	  choose('Day')
 	  await see('.charts', /No load was recorded in this range/)

@@ -1,7 +1,7 @@
 // Draws findings, a row each: what is wrong, since when, and its remedy. What follows from a problem is folded into that one's row.
 import { findings, subjectOf } from './diagnosis.js'
 import { h } from './dom.js'
-import { remedyFor } from './remedies.js'
+import { remedies, remedyFor } from './remedies.js'
 import { ago, sentence, stamp } from './words.js'
 
 /**
@@ -53,7 +53,7 @@ export function findingList(list, headline) {
  */
 function row(f, { effects = [], isSaid, isEffect }) {
   const { controls, whyNot } = remedyFor(f)
-  const isHintNeeded = whyNot !== '' || controls.length === 0
+  const isHintNeeded = whyNot !== '' || !remedies.has(f.code)
 
   return h('li', { key: f.key, class: f.level },
     h('div', { class: 'what' },

@@ -49,7 +49,7 @@ export function failureOf(g, release, since = '') {
 /** @param {Output} out */
 function output({ lines = [], check, withheld }) {
   const box = (/** @type {string} */ label, /** @type {string[]} */ text) =>
-    h('pre', { class: 'log', tabindex: 0, role: 'group', 'aria-label': label }, text.slice(-LINES).map(line => plain(line)).join(''))
+    h('pre', { role: 'group', 'aria-label': label }, text.slice(-LINES).map(line => plain(line)).join(''))
 
   return [
     withheld && h('p', { class: 'none' }, `Its output is not shown: ${withheld}.`),

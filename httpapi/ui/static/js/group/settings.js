@@ -66,7 +66,8 @@ function section(title, rows) {
  */
 function fields(object, omitted = [], prefix = '') {
   return Object.entries(object).filter(([name]) => !omitted.includes(name)).flatMap(([name, value]) => {
-    if (Array.isArray(value) && value.length > 0 && typeof value[0] === 'object') return value.flatMap((item, k) => fields(item, [], `${prefix}${name}[${k}].`))
+    const isListOfObjects = Array.isArray(value) && typeof value[0] === 'object'
+    if (isListOfObjects) return fields(Object.fromEntries(value.map((item, k) => [`${name}[${k}]`, item])), [], prefix)
 
     const isNested = typeof value === 'object' && !Array.isArray(value) && Object.keys(value ?? {}).length > 0
     return isNested ? fields(value, [], `${prefix}${name}.`) : [/** @type {Row} */ ([prefix + name, shown(value)])]
