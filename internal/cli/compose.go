@@ -115,7 +115,7 @@ func (f *fileFlags) composeRequest(ctx context.Context, a *app, c *client.Client
 func (f *fileFlags) factsOf(ctx context.Context, c *client.Client, project *compose.Project) (compose.Facts, error) {
 	facts := compose.Facts{
 		Groups: map[string]*fsm.Group{}, Templates: map[string]*fsm.Template{},
-		Volumes: map[string][]string{}, ImageVolumes: map[string][]string{}, UnmountedVolumes: map[string][]string{}, Pull: f.pull,
+		Unpushed: map[string]bool{}, Volumes: map[string][]string{}, ImageVolumes: map[string][]string{}, UnmountedVolumes: map[string][]string{}, Pull: f.pull,
 	}
 
 	_, err := c.ListBackupSchedules(ctx) // which only an admin may
@@ -154,6 +154,7 @@ func (f *fileFlags) factsOf(ctx context.Context, c *client.Client, project *comp
 		// Without Docker or the image, the nodes find its volumes.
 		if image, isLocal, err := dockerbuild.Inspect(ctx, name); err == nil && isLocal {
 			facts.ImageVolumes[name] = image.Volumes
+			facts.Unpushed[name] = !image.HasDigest
 		}
 	}
 

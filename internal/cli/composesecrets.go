@@ -31,7 +31,7 @@ func (f *fileFlags) findSecrets(ctx context.Context, c *client.Client, project *
 	for _, s := range secrets {
 		note := compose.Message{Places: []compose.Place{s.Source}, Text: "apply creates the secret " + s.Name}
 		if slices.ContainsFunc(existing.Items, func(other fsm.Secret) bool { return other.Name == s.Name }) {
-			note.Text, note.Remedy = "the secret "+s.Name+" keeps the value that it has", "to change it: "+setSecretCommand(s)
+			note.Text, note.Remedy = "the secret "+s.Name+" is NOT compared with yours, and keeps the value that it has", "to change it: "+setSecretCommand(s)
 		} else if isRestricted {
 			return nil, &usageError{text: s.Source.String() + ": only an admin can create the secret " + s.Name, hint: "with an admin's token: " + setSecretCommand(s)}
 		} else {

@@ -45,7 +45,9 @@ type serviceExtension struct {
 	Group    *fsm.Group    `json:"group"`
 	Template *fsm.Template `json:"template"`
 
-	written fields
+	// httpsSettings are those of an https that is a map.
+	httpsSettings fsm.HTTPS
+	written       fields
 }
 
 func (t *translation) readProjectExtension() {
@@ -53,7 +55,20 @@ func (t *translation) readProjectExtension() {
 }
 
 func (t *translation) readServiceExtension(s *service) {
-	written := t.decodeExtension(&s.extension, s.Extensions[extensionKey], "services", s.Name, extensionKey)
+	value := s.Extensions[extensionKey]
+	keys, _ := value.(map[string]any)
+	if settings, isMap := keys["https"].(map[string]any); isMap {
+		t.decodeExtension(&s.extension.httpsSettings, settings, "services", s.Name, extensionKey, "https")
+		if settings["secret"] == "" { // that would mean ACME
+			t.refuse(t.at(s, extensionKey, "https", "secret"), "name a secret, or write https: true", "x-paceline.https.secret is empty")
+		}
+
+		keys = maps.Clone(keys)
+		keys["https"] = true
+		value = keys
+	}
+
+	written := t.decodeExtension(&s.extension, value, "services", s.Name, extensionKey)
 	s.extension.written = written
 
 	// The rules for names and data hold only for what the translation decides itself.

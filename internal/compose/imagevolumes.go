@@ -31,7 +31,8 @@ func (t *translation) requireVolumes(s *service) {
 
 	_, isOnNodes := t.facts.UnmountedVolumes[s.group.Name]
 	running := t.runningTemplate(s)
-	ranUnchecked := t.facts.Groups[s.group.Name] != nil && running.RunFirst == nil && !running.ContainerOrDefault().RequireVolumes
+	wasTask := running.RunFirst != nil && running.RunFirst.OwnCommand
+	ranUnchecked := t.facts.Groups[s.group.Name] != nil && !wasTask && !running.ContainerOrDefault().RequireVolumes
 	if !isOnNodes && ranUnchecked { // once the template has the field, reviewImageVolume would trust it
 		t.review("group %s may have files at a VOLUME of its image, and would get a new volume without them", s.group.Name)
 	}

@@ -98,7 +98,7 @@ func (t *translation) sourcesOf(s *service) (sources []source) {
 
 	for _, target := range t.imageVolumes(s) {
 		if !isMounted(target) && !slices.Contains(s.template.MountPaths(), target) {
-			t.note(t.at(s), "service %s keeps a volume at %s, as under Docker Compose; a tmpfs there lets it run on any node instead", s.Name, target)
+			t.note(t.at(s), "service %s keeps a volume at %s, as under Docker Compose; if its files need not last, mount a tmpfs there", s.Name, target)
 			t.reviewImageVolume(s, target)
 			sources = append(sources, anonymous(mount{service: s, at: t.at(s), target: target, isOfImage: true}))
 		}

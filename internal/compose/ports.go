@@ -178,7 +178,8 @@ func (t *translation) routeHosts(s *service, declared []int) (route *fsm.Service
 		route.Hosts = append(route.Hosts, strings.ToLower(host))
 	}
 	if own.HTTPS {
-		route.HTTPS = &fsm.HTTPS{}
+		route.HTTPS = &own.httpsSettings
+		route.HTTPS.Secret = t.secretNamed(route.HTTPS.Secret)
 	}
 	return route, main
 }

@@ -29,6 +29,8 @@ type Facts struct {
 	EmptyArtifact string
 	// ImageVolumes has the paths that an image declares as VOLUME, by its name or the ID of its [Upload].
 	ImageVolumes map[string][]string
+	// Unpushed is true for the images that the user's Docker has, but not from a registry.
+	Unpushed map[string]bool
 	// UnmountedVolumes has, by group, the VOLUME paths that the nodes have found in the image of an earlier
 	// translation. It lacks a group whose image no node has.
 	UnmountedVolumes map[string][]string

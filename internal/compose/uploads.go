@@ -75,6 +75,9 @@ func (t *translation) setImage(s *service) {
 	builder := t.builderOf(s)
 	if builder == nil {
 		s.template.Image = t.pinnedImage(s)
+		if t.facts.Unpushed[s.Image] {
+			t.note(t.at(s, "image"), "your copy of %s is from no registry, and is NOT uploaded or backed up; push it, load it on every node, or give the service a build", s.Image)
+		}
 		if s.Platform != "" {
 			t.note(t.at(s, "platform"), "platform has no effect without a build: a node pulls the image for its own")
 		}

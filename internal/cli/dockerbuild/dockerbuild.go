@@ -50,6 +50,8 @@ type Image struct {
 	Ports          []int
 	Volumes        []string
 	HasHealthCheck bool
+	// HasDigest is false if it was neither pulled nor pushed. With the containerd store, it is always true.
+	HasDigest bool
 }
 
 // Built is an image that was built, with its archive.
@@ -141,8 +143,9 @@ func (o Options) arguments(idFile string) []string {
 
 // inspection is the part of docker's description of an image that is read.
 type inspection struct {
-	ID     string
-	Config struct {
+	RepoDigests []string
+	ID          string
+	Config      struct {
 		User                  string
 		ExposedPorts, Volumes map[string]struct{}
 		Healthcheck           struct{ Test []string }
@@ -166,6 +169,7 @@ func Inspect(ctx context.Context, reference string) (img Image, found bool, err 
 
 	config := list[0].Config
 	img = Image{ID: list[0].ID, User: config.User, Volumes: slices.Sorted(maps.Keys(config.Volumes)), HasHealthCheck: len(config.Healthcheck.Test) > 1}
+	img.HasDigest = len(list[0].RepoDigests) > 0
 	for text := range config.ExposedPorts {
 		if port, err := strconv.Atoi(strings.TrimSuffix(text, "/tcp")); err == nil {
 			img.Ports = append(img.Ports, port)
