@@ -44,6 +44,8 @@ func TestTwoPeopleScale(t *testing.T) {
 	  same([await size(), $('[name=desired]').value, text('.differences')], [2, '1', 'desired 0 → 2'])`)
 	closed := `await until('the focus is back', () => !$('#sheet').open && document.activeElement.dataset.route === 'scale-group');`
 	must(t, chromedp.Do(ctx, chromedp.KeyEvent("\x1b")))
+	drive(t, ctx, `same([$('#sheet').open, text('#sheet').includes('Press Esc again')], [true, true])`)
+	must(t, chromedp.Do(ctx, chromedp.KeyEvent("\x1b")))
 	drive(t, ctx, closed)
 	must(t, chromedp.Do(ctx, chromedp.KeyEvent("\r"), chromedp.WaitVisible("#sheet input")))
 	drive(t, ctx, `

@@ -42,7 +42,7 @@ func (k keyboard) runCommand(more string) {
 		k.t.Errorf("a terminal would obey %q", line)
 	}
 	mustRunLine(k.t, line+more)
-	k.keys("\x1b")
+	k.press("Cancel")
 	k.until(`!$('#sheet').open`)
 }
 

@@ -139,7 +139,7 @@ func chromium() string {
 // open gives a page of the shared cluster in a real browser.
 func open(t *testing.T, path, scheme string, width int64) context.Context {
 	t.Helper()
-	ctx := browser(t)
+	ctx := browserFor(t, 2*patience) // a sweep has many waits
 	_, err := chromedp.Call(ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}})
 	must(t, err)
 	must(t, chromedp.Do(ctx, chromedp.EmulateViewport(width, 800), chromedp.Navigate(base+path), chromedp.WaitReady(".view")))

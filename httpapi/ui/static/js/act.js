@@ -102,12 +102,16 @@ function form(a) {
   if (a.phase === 'done') return message(a, a.shows(a.answer))
 
   const blocked = !a.sent && a.blocked?.(), r = a.sent ?? (!blocked && a.request()), name = nameToType(a)
-  return h('form', { key: 'form', autocomplete: 'off', onsubmit: e => { e.preventDefault(); submit(a) }, oninput: draw },
+  const oninput = () => {
+    Object.assign(a, { hasInput: true, isLeaving: false })
+    draw()
+  }
+  return h('form', { key: 'form', autocomplete: 'off', onsubmit: e => { e.preventDefault(); submit(a) }, oninput },
     h('h2', { id: 'sheet-title' }, a.title),
     h('fieldset', { disabled: a.phase !== 'editing' }, a.says(), name ? confirmation(a, name) : null),
     a.error && failure(a),
     h('div', { key: 'buttons', class: 'acts' },
-      h('small', { role: 'status' }, blocked !== true && blocked),
+      h('small', { role: 'status' }, a.isLeaving ? 'Press Esc again to discard your input.' : blocked !== true && blocked),
       h('button', { type: 'button', class: 'act', onclick: closeSheet }, a.phase === 'editing' ? 'Cancel' : 'Close'),
       h('button', { type: 'submit', class: 'apply', 'aria-disabled': String(a.phase === 'sending' || Boolean(blocked)) },
         { editing: a.verb ?? a.label, sending: 'Sending…', unknown: 'Retry' }[a.phase])),
@@ -185,5 +189,10 @@ export function closeSheet() {
 }
 
 dialog.oncancel = closeSheet
-// An Enter that is held down would open the sheet, confirm it, and begin again.
-dialog.onkeydown = e => { if (e.repeat && e.key === 'Enter') e.preventDefault() }
+dialog.onkeydown = e => {
+  if (e.repeat && e.key === 'Enter') e.preventDefault() // held down, it would open the sheet, confirm it, and begin again
+  if (e.key !== 'Escape' || open?.phase !== 'editing' || !open.hasInput || open.isLeaving && !e.repeat) return
+  e.preventDefault()
+  open.isLeaving = true
+  draw()
+}

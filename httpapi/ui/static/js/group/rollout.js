@@ -1,9 +1,10 @@
 // The rollout under way: both versions as rows of marks, with what was measured of each.
 import { h } from '../dom.js'
 import { act } from '../act.js'
+import { differences } from '../difference.js'
 import { instancesOf } from '../judge.js'
 import { asCLI } from '../shell.js'
-import { state } from '../store.js'
+import { read, state } from '../store.js'
 import { hasFailedWatch, isWatched, watchClause, watchGate } from '../watch.js'
 import { ago, clock, count, ms, now, num, outcomeOf, short } from '../words.js'
 import { failureOf } from './failure.js'
@@ -212,10 +213,11 @@ export function goBack(g, newest, release) {
     says: () => [
       h('p', null, !hasEnded(newest) && `The ${isRestart(newest) ? 'restart' : 'rollout'} of ${versionName(newest.to, g)} will be canceled. `,
         `The group will return to ${name}, without canary steps. Migrations are not reverted.`),
+      Boolean(version) && version !== g.version && differences(read(`/v1/templates/${g.template}/diff?from=${g.version}&to=${version}`).value?.items ?? []),
       wasRolledBack(newest) && h('p', { class: 'short' }, `The last rollout was already rolled back: the group is on ${versionName(g, g)}.`),
       hasVolumes(g) && h('p', { class: 'short' }, `The data on its volumes is not rolled back, so ${name} must be able to read it. `,
         'The group is unavailable while its instance is replaced.'),
-      h('label', { class: 'field' }, 'Reason (optional)', h('input', { name: 'reason', value: reason, oninput: e => { reason = e.target.value } }))],
+      h('label', { key: 'reason', class: 'field' }, 'Reason (optional)', h('input', { name: 'reason', value: reason, oninput: e => { reason = e.target.value } }))],
     request: () => ({
       method: 'POST', path: pathOf(g, 'rollback?' + new URLSearchParams({ rollout: newest.id, ...version && { version }, ...reason && { reason } })),
       cli: cli(),

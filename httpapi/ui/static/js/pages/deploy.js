@@ -16,9 +16,21 @@ import { state } from '../store.js'
 
 const TRAFFIC = { none: 'None', public: 'HTTP from anywhere', internal: 'HTTP within the cluster', tcp: 'TCP within the cluster' }
 
+/**
+ * A link to #new leads straight to the form.
+ * @param {HTMLElement} page
+ */
+function openIfAsked(page) {
+  if (location.hash !== '#new') return
+
+  history.replaceState(null, '', location.pathname)
+  setTimeout(() => page.querySelector('button')?.click())
+}
+
 export function deploy() {
   return {
     title: 'Deploy',
+    after: openIfAsked,
     body: [
       h('header', { class: 'head' },
         h('div', null, h('h1', null, 'Deploy'), h('p', { class: 'none' }, 'Run a container image as a new group, on the nodes that have Docker enabled.')),
