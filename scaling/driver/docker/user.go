@@ -75,7 +75,7 @@ func (d *Driver) chooseUser(ctx context.Context, s driver.Spec, img image) (runA
 	}
 
 	user := cmp.Or(ownerOfData(s.Mounts.Volumes, false), d.nodeUser(s))
-	note := fmt.Sprintf("it ran as %s instead of root, which needs a node with --trust-deployers", user)
+	note := fmt.Sprintf("it ran as %s instead of root; if the program needs root, start the node with --trust-deployers", user)
 	return runAs{user: user, isReplaced: true, note: note}, nil
 }
 
@@ -95,7 +95,7 @@ func (d *Driver) nodeUser(s driver.Spec) string {
 func nodeUserInPlaceOf(imageUser, nodeUser string) runAs {
 	note := fmt.Sprintf("it ran as %s instead of its image's user; set that with --user %.32q", nodeUser, imageUser)
 	if imageUser == "" || (fsm.Container{User: imageUser}).AsksForRoot() {
-		note = fmt.Sprintf("it ran as %s instead of root, which needs --user root and a node with --trust-deployers", nodeUser)
+		note = fmt.Sprintf("it ran as %s instead of root; if the program needs root, set --user root and start the node with --trust-deployers", nodeUser)
 	}
 	return runAs{user: nodeUser, isReplaced: true, note: note}
 }
