@@ -144,8 +144,12 @@ func measureReads(ctx context.Context, o *options, c *cluster, _ int, r *report)
 }
 
 func measureMemory(ctx context.Context, o *options, c *cluster, _ int, r *report) error {
-	const clients, rest = 256, 5 * time.Second
-	if err := pause(ctx, rest); err != nil {
+	const (
+		clients   = 256
+		afterBoot = 5 * time.Second
+		afterLoad = 15 * time.Second // a node keeps its collector's headroom for ten
+	)
+	if err := pause(ctx, afterBoot); err != nil {
 		return err
 	}
 	idle, err := c.rss()
@@ -163,7 +167,7 @@ func measureMemory(ctx context.Context, o *options, c *cluster, _ int, r *report
 	if err != nil {
 		return err
 	}
-	if err := pause(ctx, rest); err != nil {
+	if err := pause(ctx, afterLoad); err != nil {
 		return err
 	}
 	full, err := c.rss()

@@ -20,8 +20,6 @@ const (
 	gcShare       = 25       // percent of the live heap
 	gcSeconds     = 4        // a collection of a million keys takes half a second of a core
 	gcMemory      = 10       // seconds for which a burst counts: memory that is given back between bursts has to be faulted in again
-	gcLongLoad    = 10       // times its headroom that a load has allocated when it is no burst: faulting that in again is cheap beside it
-	gcShortMemory = 2        // seconds for which such a load counts
 	gcPercentMax  = 1000
 	gcBaseHeap    = 4 << 20  // the runtime scales this by GOGC, and never collects a smaller heap
 	gcLargeHeap   = 64 << 20 // bytes
@@ -48,8 +46,7 @@ func tuneGC(ctx context.Context, isCopying func() bool) {
 	metrics.Read(samples)
 	before := samples[1].Value.Uint64() // what the program's initialization has allocated is no load
 
-	var most uint64 // the largest headroom since memory was given back
-	var load lastLoad
+	var most uint64         // the largest headroom since memory was given back
 	var relaxedUntil uint64 // a number of collections
 	rates := make([]uint64, gcMemory)
 	last := 0
@@ -57,10 +54,6 @@ func tuneGC(ctx context.Context, isCopying func() bool) {
 		metrics.Read(samples)
 		live, total := max(samples[0].Value.Uint64(), gcBaseHeap), samples[1].Value.Uint64()
 		rates = append(rates[1:], total-before)
-		load.add(total - before)
-		if load.quietSeconds == gcShortMemory && load.bytes > gcLongLoad*most {
-			clear(rates[:gcMemory-gcShortMemory])
-		}
 		room := headroom(live, slices.Max(rates))
 
 		cycles := samples[2].Value.Uint64()
@@ -88,24 +81,6 @@ func tuneGC(ctx context.Context, isCopying func() bool) {
 		case <-ctx.Done():
 			return
 		}
-	}
-}
-
-// lastLoad is the latest run of busy seconds. It ends with gcShortMemory quiet ones.
-type lastLoad struct {
-	bytes        uint64 // that it has allocated
-	quietSeconds int    // since its last busy one
-}
-
-// add counts a second in which some bytes were allocated.
-func (l *lastLoad) add(rate uint64) {
-	switch {
-	case rate <= gcQuietRate:
-		l.quietSeconds++
-	case l.quietSeconds >= gcShortMemory:
-		*l = lastLoad{bytes: rate}
-	default:
-		*l = lastLoad{bytes: l.bytes + rate}
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -52,6 +51,17 @@ func TestALargeHeapIsGivenBackOnlyAtRest(t *testing.T) {
 		go app.TuneGC(ctx, func() bool { return false })
 		<-time.After(time.Second / 2) // in virtual time
 
+		forcedAfter := func(mibPerSecond ...int) uint32 {
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			for _, mib := range mibPerSecond {
+				runtime.KeepAlive(make([]byte, mib<<20))
+				<-time.After(time.Second)
+			}
+			runtime.ReadMemStats(&after)
+			return after.NumForcedGC - before.NumForcedGC
+		}
+
 		if forced := forcedAfter(20, 4, 4); forced != 0 {
 			t.Errorf("%d forced collections while a lighter load went on", forced)
 		}
@@ -62,42 +72,6 @@ func TestALargeHeapIsGivenBackOnlyAtRest(t *testing.T) {
 			t.Errorf("%d forced collections at rest, want 1", forced)
 		}
 	})
-}
-
-func TestALongLoadIsGivenBackSooner(t *testing.T) {
-	t.Setenv("GOGC", "")
-	defer debug.SetGCPercent(debug.SetGCPercent(-1))
-
-	synctest.Test(t, func(t *testing.T) {
-		runtime.GC()
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		go app.TuneGC(ctx, func() bool { return false })
-		<-time.After(time.Second / 2) // in virtual time
-
-		if forced := forcedAfter(slices.Repeat([]int{16}, 24)...); forced != 0 {
-			t.Errorf("%d forced collections during the load", forced)
-		}
-		if forced := forcedAfter(0, 0); forced != 1 {
-			t.Errorf("%d forced collections two seconds after the load, want 1", forced)
-		}
-		if forced := forcedAfter(16, 0, 0, 0, 0, 16, 0, 0, 0, 0); forced != 0 {
-			t.Errorf("%d forced collections between the bursts that followed", forced)
-		}
-	})
-}
-
-// forcedAfter allocates some MiB in each second, and returns how many collections TuneGC has forced meanwhile.
-func forcedAfter(mibPerSecond ...int) uint32 {
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	for _, mib := range mibPerSecond {
-		runtime.KeepAlive(make([]byte, mib<<20))
-		runtime.GC() // what is allocated during a collection would count as live
-		<-time.After(time.Second)
-	}
-	runtime.ReadMemStats(&after)
-	return after.NumForcedGC - before.NumForcedGC - uint32(len(mibPerSecond))
 }
 
 func TestALargeHeapMayDoubleDuringCopies(t *testing.T) {
