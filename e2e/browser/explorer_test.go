@@ -93,7 +93,7 @@ func TestExplorerSendsExamples(t *testing.T) {
 	  await until('the key', () => !$('#sheet').open)
 	  same([text('.api [role=status]').slice(0, 3), await (await fetch('/v1/keyspaces/carts/keys/alice')).text()], ['200', '@text'])
 
-	  for (const path of ['restore-backup', 'sign-in']) {
+	  for (const path of ['restore-backup', 'sign-in', 'create-recovery-key']) {
 	    await visit('/ui/api/' + path, '.curl')
 	    same([path, $('.api [data-route]')], [path, null])
 	  }

@@ -191,7 +191,7 @@ export function closeSheet() {
 dialog.oncancel = closeSheet
 dialog.onkeydown = e => {
   if (e.repeat && e.key === 'Enter') e.preventDefault() // held down, it would open the sheet, confirm it, and begin again
-  if (e.key !== 'Escape' || open?.phase !== 'editing' || !open.hasInput || open.isLeaving && !e.repeat) return
+  if (e.key !== 'Escape' || !open?.hasInput || open.phase === 'done' || open.isLeaving && !e.repeat) return
   e.preventDefault()
   open.isLeaving = true
   draw()

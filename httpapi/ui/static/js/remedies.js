@@ -6,7 +6,7 @@ import { h } from './dom.js'
 import { drain } from './fleet/drain.js'
 import { restart, rollBack } from './group/actions.js'
 import { editLimits } from './group/edit.js'
-import { may, state } from './store.js'
+import { state } from './store.js'
 
 /**
  * @typedef {import('./diagnosis.js').Finding} Finding
@@ -44,13 +44,6 @@ const link = (label, path) => f => anchor(label, path.replace('SUBJECT', encodeU
  * @param {string} kind as `apply` names it
  */
 const editor = (label, kind) => link(label, `/ui/apply?kind=${kind}&name=SUBJECT`)
-
-/**
- * @param {string} route
- * @param {Control} control
- * @returns {Control}
- */
-const ifAllowed = (route, control) => f => may(route, subjectOf(f)) && control(f)
 
 /** @returns {Group[]} */
 const groups = () => state.groups
@@ -90,8 +83,8 @@ const renew = ({ name }) => name !== '' && act({
 })
 
 const drainNode = drainButton('ready')
-const logs = ifAllowed('get-instance-logs', link('Logs', '/ui/groups/SUBJECT/logs'))
-const failedRequests = ifAllowed('list-access-log', link('Failed requests', '/ui/access-log/SUBJECT?status=5xx'))
+const logs = link('Logs', '/ui/groups/SUBJECT/logs')
+const failedRequests = link('Failed requests', '/ui/access-log/SUBJECT?status=5xx')
 const instances = link('Instances', '/ui/groups/SUBJECT')
 const rollouts = link('Rollouts', '/ui/groups/SUBJECT/rollouts')
 const volumes = link('Volumes', '/ui/groups/SUBJECT/volumes')
@@ -180,7 +173,7 @@ const TABLE = [
   ['backup_paused', here(editSchedule)],
   ['volume_unprotected', here(backups, editGroup)],
 
-  ['acme_not_configured acme_paused acme_failed acme_renewal_failed', here(link('Configure ACME', '/ui/api/configure-acme'))],
+  ['acme_not_configured acme_paused acme_failed acme_renewal_failed', here(link('Configure ACME', '/ui/apply?kind=acme&name=cluster'))],
   ['certificate_failed certificate_renewal_failed certificate_expiring certificate_expired', here(hostSettings, renew)],
   ['certificates_waiting', elsewhere(WAIT)],
 

@@ -22,7 +22,7 @@ const PAGES = {
 
 /**
  * What is not among the live rows: the route and the path of a listing, and the result for one of its items.
- * Policies have no listing, but are in the export.
+ * Policies and the ACME settings have no listing, but are in the export.
  * @type {[route: string, path: string, result: (item: Item) => Result | false][]}
  */
 const LISTINGS = [
@@ -41,7 +41,7 @@ const LISTINGS = [
  */
 function exported({ kind, name }) {
   if (kind === 'policy') return { kind, name, href: `/ui/groups/${name.split('/')[0]}/policies` }
-  return kind === 'template' && { kind, name, href: '/ui/apply?kind=template&name=' + name }
+  return (kind === 'template' || kind === 'acme') && { kind, name, href: `/ui/apply?kind=${kind}&name=${name}` }
 }
 
 /**

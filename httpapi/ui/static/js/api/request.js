@@ -13,7 +13,8 @@ import { typeName } from './schema.js'
 const MAX_CHARS = 50_000
 const MAX_MS = 10_000 // streams and blocking reads do not end by themselves
 let answer = null // to the last try
-const unlisted = new Map([['session', ''], ['Paceline-Recovery-Key', '']]) // credentials, or a person's name
+const RECOVERY_KEY = 'Paceline-Recovery-Key' // never passes through a browser
+const unlisted = new Map([['session', ''], [RECOVERY_KEY, '']]) // credentials, or a person's name
 onForget(() => {
   answer?.stop.abort()
   answer = null
@@ -37,7 +38,8 @@ export function request(op, draw) {
   const hasControls = Object.values(headers).some(value => /[^ -~]/.test(value)) // a link could bring them, and a terminal would obey them
   const invalid = leavesPath ? '# A name in the path cannot be "." or "..".' : hasControls && '# A header can have only printable ASCII characters.'
   const line = invalid || asCurl(r, apiOrigin(), op.role !== 'public' && signedIn()) + (isFile ? ' -o FILE' : '')
-  const needsCurl = isFile || r.file || op.path === '/v1/session' // the page would lose its own session
+  const hasCredential = op.path === '/v1/session' || op.operationId === 'create-recovery-key' // the page would lose its own session, or show the key
+  const needsCurl = isFile || r.file || hasCredential
   const subject = inPath.group ?? inPath.keyspace ?? inPath.template ?? param('group')
   const canTry = !needsCurl && !invalid && (op.role === 'public' || may(op.operationId, subject))
   const reason = canTry ? '' : whyNot(op.operationId, subject)
@@ -59,7 +61,7 @@ export function request(op, draw) {
 /** Operations that delete data, or whose body can ask for that. */
 const DESTRUCTIVE = new Set([
   'delete-keyspace', 'recover-keyspace', 'delete-key', 'delete-volume', 'abandon-volume', 'adopt-volume', 'delete-session-data', 'delete-group',
-  'delete-secret', 'delete-token', 'delete-notifier', 'delete-pool', 'discard-pool-machine', 'remove-node', 'apply', 'reset-access', 'create-recovery-key',
+  'delete-secret', 'delete-token', 'delete-notifier', 'delete-pool', 'discard-pool-machine', 'remove-node', 'apply', 'reset-access',
 ])
 
 /** The button that opens the sheet for a request other than GET. */
@@ -100,7 +102,7 @@ function input(p, draw) {
     h('span', null, h('code', null, p.name), ' ', h('small', null, `${typeName(p.schema)}, ${p.in} parameter`, p.required && ', required')),
     h('input', {
       name: p.name, 'aria-label': p.name, placeholder: p.example ?? p.schema.default, autocomplete: 'off', list: choices && 'choices-' + p.name,
-      value: valueOf(p.name), oninput,
+      value: valueOf(p.name), oninput, disabled: p.name === RECOVERY_KEY,
     }),
     choices && h('datalist', { id: 'choices-' + p.name }, choices.map(c => h('option', null, c))),
     p.description && h('small', null, p.description))

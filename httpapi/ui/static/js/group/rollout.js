@@ -3,6 +3,7 @@ import { h } from '../dom.js'
 import { act } from '../act.js'
 import { differences } from '../difference.js'
 import { instancesOf } from '../judge.js'
+import { known } from '../parts.js'
 import { asCLI } from '../shell.js'
 import { read, state } from '../store.js'
 import { hasFailedWatch, isWatched, watchClause, watchGate } from '../watch.js'
@@ -213,7 +214,7 @@ export function goBack(g, newest, release) {
     says: () => [
       h('p', null, !hasEnded(newest) && `The ${isRestart(newest) ? 'restart' : 'rollout'} of ${versionName(newest.to, g)} will be canceled. `,
         `The group will return to ${name}, without canary steps. Migrations are not reverted.`),
-      Boolean(version) && version !== g.version && differences(read(`/v1/templates/${g.template}/diff?from=${g.version}&to=${version}`).value?.items ?? []),
+      Boolean(version) && version !== g.version && known(read(`/v1/templates/${g.template}/diff?from=${g.version}&to=${version}`), diff => differences(diff.items ?? [])),
       wasRolledBack(newest) && h('p', { class: 'short' }, `The last rollout was already rolled back: the group is on ${versionName(g, g)}.`),
       hasVolumes(g) && h('p', { class: 'short' }, `The data on its volumes is not rolled back, so ${name} must be able to read it. `,
         'The group is unavailable while its instance is replaced.'),

@@ -16,7 +16,7 @@ function body(name) {
   if (name && !services.includes(name)) return [h('h1', null, `Service ${name} not found`), h('p', null, back)]
   if (services.length === 0) {
     return [h('h1', null, 'No services yet'),
-      firstSteps([h('a', { href: '/ui/deploy' }, 'Deploy an image'), ', or create a group with a route from a terminal:'],
+      firstSteps([h('a', { href: '/ui/deploy#new' }, 'Deploy an image'), ', or create a group with a route from a terminal:'],
         'paceline group create web --template web --min 2 --max 6 --route')]
   }
   const reading = read('/v1/traffic/details' + (name && '?group=' + name))
