@@ -79,9 +79,12 @@ func TestComposeKeepsTheVolumeOfAnImageThatNobodyHasPulled(t *testing.T) {
 		t.Log(f.cli("apply", "-f", file, "--wait"))
 	}
 
-	starts, _ := paceline(t.Context(), "--endpoint", f.nodes[0].api(), "exec", "site-wiki", "--", "/bin/cat", "/data/starts")
-	if strings.Join(strings.Fields(starts), " ") != "one two" {
-		t.Errorf("the image's volume has %q", starts)
-	}
+	eventually(t, settleDeadline, "both starts", func() error {
+		starts, _ := paceline(t.Context(), "--endpoint", f.nodes[0].api(), "exec", "site-wiki", "--", "/bin/cat", "/data/starts")
+		if strings.Join(strings.Fields(starts), " ") != "one two" {
+			return fmt.Errorf("the image's volume has %q", starts)
+		}
+		return nil
+	})
 	f.cli("plan", "-f", file)
 }

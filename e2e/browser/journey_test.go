@@ -77,9 +77,9 @@ func TestOperatorsDay(t *testing.T) {
 	k.press(".group-parts Settings")
 	k.press("open shop in the editor")
 	k.until(`$('[name=text]')?.value.includes('kind: group')`)
-	k.fill("text", strings.Replace(k.value("text"), "kind: template\n", "kind: template\nstop: {signal: KILL}\n", 1)+"update: {bake: 500ms, watch: 0s}\n")
+	k.fill("text", strings.Replace(k.value("text"), "kind: template\n", "kind: template\nstop: {signal: KILL}\n", 1)+"update: {bake: 3s, watch: 0s}\n")
 	k.press("Review the plan")
-	k.see("#sheet", `template shop changed.*group shop changed.*update.bake none → "500ms"`)
+	k.see("#sheet", `template shop changed.*group shop changed.*update.bake none → "3s"`)
 	k.submit()
 	k.until(runs(2))
 

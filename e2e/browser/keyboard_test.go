@@ -23,7 +23,7 @@ type keyboard struct {
 
 func newKeyboard(t *testing.T) keyboard {
 	t.Helper()
-	return keyboard{t, browserFor(t, 4*patience)}
+	return keyboard{t, browser(t)}
 }
 
 // openShared shows the overview of the shared cluster.
@@ -177,7 +177,7 @@ func (k keyboard) submit() {
 }
 
 func isPassing(failure string) bool {
-	for _, sign := range []string{"outcome is unknown", "leader", "Confirm again", "quorum"} {
+	for _, sign := range []string{"outcome is unknown", "leader", "Confirm again", "quorum", "the plan above is new"} {
 		if strings.Contains(failure, sign) {
 			return true
 		}

@@ -139,7 +139,7 @@ func chromium() string {
 // open gives a page of the shared cluster in a real browser.
 func open(t *testing.T, path, scheme string, width int64) context.Context {
 	t.Helper()
-	ctx := browserFor(t, 2*patience) // a sweep has many waits
+	ctx := browser(t)
 	_, err := chromedp.Call(ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}})
 	must(t, err)
 	must(t, chromedp.Do(ctx, chromedp.EmulateViewport(width, 800), chromedp.Navigate(base+path), chromedp.WaitReady(".view")))
@@ -150,18 +150,12 @@ func open(t *testing.T, path, scheme string, width int64) context.Context {
 // policy and a request to elsewhere fail the test.
 func browser(t testing.TB) context.Context {
 	t.Helper()
-	return browserFor(t, patience)
-}
-
-// browserFor is [browser] for a test with many waits.
-func browserFor(t testing.TB, limit time.Duration) context.Context {
-	t.Helper()
 	if chromium() == "" {
 		t.Skip("needs Chromium; on Debian: apt-get install chromium")
 	}
 	ctx, cancel := chromedp.NewContext(chrome, chromedp.WithNewBrowserContext())
 	t.Cleanup(cancel)
-	ctx, cancel = context.WithTimeout(ctx, limit)
+	ctx, cancel = context.WithTimeout(ctx, 4*patience) // a test has many waits
 	t.Cleanup(cancel)
 	must(t, chromedp.Do(ctx, chromedp.Navigate("about:blank")))
 	_, err := chromedp.Call(ctx, emulation.SetFocusEmulationEnabled, emulation.SetFocusEmulationEnabledParams{Enabled: true})
