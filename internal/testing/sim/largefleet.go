@@ -20,9 +20,6 @@ const (
 	fleetIdleTime   = 5 * time.Second
 )
 
-// FleetPlacement is the name of the phase in which all instances are launched.
-const FleetPlacement = "all instances are placed and healthy"
-
 // FleetOptions configures a run of [RunFleet].
 type FleetOptions struct {
 	// Nodes are spread over three zones, and Instances over ten groups.
@@ -82,7 +79,7 @@ func (f *largeFleet) run(ctx context.Context) error {
 		run  func(context.Context) error
 	}{
 		{"all nodes join", f.join},
-		{FleetPlacement, f.place},
+		{"all instances are placed and healthy", f.place},
 		{"idle", func(ctx context.Context) error { return pause(ctx, fleetIdleTime) }},
 		{"leader killed, until the next write", f.loseLeader},
 		{"rollout of a tenth of the instances", f.rollOut},

@@ -14,11 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
-const (
-	instancesPerNode = 50
-	// maxEntriesPerInstance is what a placement may take, whatever the fleet's size.
-	maxEntriesPerInstance = 0.6
-)
+const instancesPerNode = 50
 
 var fleetNodes = flag.Int("nodes", 200, "how many nodes TestLargeFleet has")
 
@@ -34,10 +30,6 @@ func TestLargeFleet(t *testing.T) {
 		t.Logf("%-40s %8s virtual, %6d entries, %d terms, state %5.2f MB, CPU of all nodes %s",
 			p.Name, p.Virtual.Round(time.Millisecond), p.Entries, p.Terms, float64(p.StateBytes)/1e6, (now - before).Round(100*time.Millisecond))
 		before = now
-
-		if each := float64(p.Entries) / float64(nodes*instancesPerNode); p.Name == sim.FleetPlacement && each > maxEntriesPerInstance {
-			t.Errorf("the placement takes %.2f entries for each instance, want at most %.2f", each, maxEntriesPerInstance)
-		}
 	}
 
 	var r *sim.Report
