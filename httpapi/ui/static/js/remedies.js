@@ -82,6 +82,13 @@ const renew = ({ name }) => name !== '' && act({
   request: () => ({ method: 'POST', path: `/v1/certificates/${encodeURIComponent(name)}/renew`, cli: ['certificate', 'renew', name] }),
 })
 
+/** @type {Control} */
+const resumeACME = () => act({
+  route: 'configure-acme', label: 'Resume', title: 'Resume ordering certificates',
+  says: () => h('p', null, 'This cluster will order certificates with the present ACME settings. Do not resume in a restore drill.'),
+  request: () => ({ method: 'POST', path: '/v1/acme', body: { reissue: true }, cli: ['certificate', 'configure', '--yes'] }),
+})
+
 const drainNode = drainButton('ready')
 const logs = link('Logs', '/ui/groups/SUBJECT/logs')
 const failedRequests = link('Failed requests', '/ui/access-log/SUBJECT?status=5xx')
@@ -98,6 +105,7 @@ const editGroup = editor('Edit group', 'group')
 const editKeyspace = editor('Edit keyspace', 'keyspace')
 const editPool = editor('Edit pool', 'pool')
 const editSchedule = editor('Edit schedule', 'backup-schedule')
+const editACME = link('Configure ACME', '/ui/apply?kind=acme&name=cluster')
 const limits = onGroup(editLimits)
 
 /**
@@ -173,7 +181,9 @@ const TABLE = [
   ['backup_paused', here(editSchedule)],
   ['volume_unprotected', here(backups, editGroup)],
 
-  ['acme_not_configured acme_paused acme_failed acme_renewal_failed', here(link('Configure ACME', '/ui/apply?kind=acme&name=cluster'))],
+  ['acme_not_configured', here(editACME)],
+  ['acme_paused', here(resumeACME)],
+  ['acme_failed acme_renewal_failed', here(editACME, resumeACME)],
   ['certificate_failed certificate_renewal_failed certificate_expiring certificate_expired', here(hostSettings, renew)],
   ['certificates_waiting', elsewhere(WAIT)],
 
