@@ -27,7 +27,6 @@ type predecessorKey struct{}
 // Main runs the program with the arguments of the process and returns its exit
 // code. `paceline agent` runs the added servers, too.
 func Main(version string, added ...*config.AddedServer) int {
-	dropLineage()
 	instancelog.InitWriter()
 	resumer.Init()
 	relay.Init()

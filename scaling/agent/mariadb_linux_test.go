@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/spawn"
 	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling/agent"
@@ -69,7 +70,7 @@ func repeatInNamespace(t *testing.T) {
 			t.Skipf("needs %s", program)
 		}
 	}
-	if exec.Command("unshare", "-nm", "true").Run() != nil {
+	if spawn.Run(exec.Command("unshare", "-nm", "true")) != nil {
 		t.Skip("needs the right to create namespaces")
 	}
 
@@ -81,7 +82,7 @@ func repeatInNamespace(t *testing.T) {
 	const script = `mount --bind "$0" /etc/hosts && ip link set lo up && ip addr add ` + mariaDBHost + `/32 dev lo && exec "$@"`
 	cmd := exec.CommandContext(t.Context(), "unshare", "-nm", "sh", "-c", script, hosts, os.Args[0], "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), inNamespace+"=1")
-	if out, err := cmd.CombinedOutput(); err != nil {
+	if out, err := spawn.CombinedOutput(cmd); err != nil {
 		t.Errorf("%v:\n%s", err, out)
 	}
 }

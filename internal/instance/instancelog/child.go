@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/pacelinehq/paceline/internal/sys/spawn"
 )
 
 // inputWait bounds the wait for a writer that does not read its input.
@@ -47,7 +49,7 @@ func startChild(limits Log, ids []string) (*child, error) {
 
 	// The link leads to the node's own binary even if an upgrade has replaced the file.
 	argv := []string{os.Args[0], writerCommand, limits.Dir, strconv.FormatInt(limits.Bytes, 10), strconv.Itoa(limits.Files)}
-	p, err := os.StartProcess("/proc/self/exe", argv, &os.ProcAttr{
+	p, err := spawn.StartProcess("/proc/self/exe", argv, &os.ProcAttr{
 		Dir: "/", Env: []string{}, Files: []*os.File{stdin, null, null}, Sys: &syscall.SysProcAttr{Setsid: true},
 	})
 	_ = stdin.Close()

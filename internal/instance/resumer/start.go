@@ -10,6 +10,8 @@ import (
 	"os"
 	"syscall"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/sys/spawn"
 )
 
 // Resumer is the node's side of a resumer. The caller ends it with one call of Dismiss or Trigger.
@@ -38,7 +40,7 @@ func start(ctx context.Context, deadline time.Time) (*Resumer, error) {
 	}
 	defer ready.Close() //nolint:errcheck // only read
 
-	r, err := spawn(stdout)
+	r, err := launch(stdout)
 	_ = stdout.Close()
 	if err != nil {
 		return nil, err
@@ -59,7 +61,7 @@ func start(ctx context.Context, deadline time.Time) (*Resumer, error) {
 	return r, nil
 }
 
-func spawn(stdout *os.File) (*Resumer, error) {
+func launch(stdout *os.File) (*Resumer, error) {
 	null, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
 	if err != nil {
 		return nil, err
@@ -73,7 +75,7 @@ func spawn(stdout *os.File) (*Resumer, error) {
 	defer stdin.Close() //nolint:errcheck // only read
 
 	// The link leads to the node's own binary even if an upgrade has replaced the file.
-	process, err := os.StartProcess("/proc/self/exe", []string{os.Args[0], command}, &os.ProcAttr{
+	process, err := spawn.StartProcess("/proc/self/exe", []string{os.Args[0], command}, &os.ProcAttr{
 		Dir: "/", Env: []string{}, Files: []*os.File{stdin, stdout, null}, Sys: &syscall.SysProcAttr{Setsid: true},
 	})
 	if err != nil {

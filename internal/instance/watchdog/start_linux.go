@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/pacelinehq/paceline/internal/sys/spawn"
 )
 
 // script has the node on its standard input, and holds the command's input as file 3. A line releases that file.
@@ -50,7 +52,7 @@ func Start(session int, input syscall.Conn) (*Watchdog, error) {
 	}
 	defer null.Close() //nolint:errcheck // it keeps nothing
 
-	process, err := os.StartProcess(Shell, []string{Shell, "-c", script, "paceline-watchdog", strconv.Itoa(session)}, &os.ProcAttr{
+	process, err := spawn.StartProcess(Shell, []string{Shell, "-c", script, "paceline-watchdog", strconv.Itoa(session)}, &os.ProcAttr{
 		Dir: "/", Env: []string{"PATH=/usr/bin:/bin"}, Files: []*os.File{stdin, null, null, held}, Sys: &syscall.SysProcAttr{Setsid: true},
 	})
 	if err != nil {

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/sys/spawn"
 )
 
 const (
@@ -35,7 +37,7 @@ func InitLauncher() {
 	channel := os.NewFile(channelFD, "channel")
 	files := []*os.File{nil, os.Stderr, os.Stderr, channel}
 	files[0], _ = os.Open(os.DevNull) // the start fails without it
-	child, err := os.StartProcess(os.Args[2], os.Args[2:], &os.ProcAttr{Files: files})
+	child, err := spawn.StartProcess(os.Args[2], os.Args[2:], &os.ProcAttr{Files: files})
 	if err != nil {
 		fmt.Println(err)
 		os.Exit(1)
@@ -69,7 +71,7 @@ func launch(path string, args []string, channel *os.File) (*os.Process, *launche
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := cmd.Start(); err != nil {
+	if err := spawn.Start(cmd); err != nil {
 		return nil, nil, err
 	}
 	l := &launcher{cmd: cmd, input: input, output: bufio.NewReader(output)}

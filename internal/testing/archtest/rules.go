@@ -72,6 +72,8 @@ func Rules() []Rule {
 			Why: "a reader that opens a file itself misses encodings, line ends and limits"},
 		{Name: "file-writes", check: checkFileWrites, Waivable: true,
 			Why: "a writer of its own forgets a sync, or replaces a key"},
+		{Name: "spawn", check: checkSpawn, Waivable: true,
+			Why: "a process that is forked beside an instance would be paused and killed with it"},
 		{Name: "copies", check: checkCopies, Waivable: true,
 			Why: "a fix reaches only one copy of a back-off or a formatter"},
 		{Name: "cli-fields", check: checkCLIFields, Waivable: true,

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/sys/spawn"
 )
 
 // killLimit is how long a killed process may take to disappear.
@@ -35,7 +37,7 @@ func Start(cmd *exec.Cmd, log string) (*Process, error) {
 	if cmd.Stderr == nil {
 		cmd.Stderr = file
 	}
-	if err := cmd.Start(); err != nil {
+	if err := spawn.Start(cmd); err != nil {
 		return nil, err
 	}
 

@@ -15,6 +15,9 @@ var PollExit = pollExit
 // HasEnv reports whether a process was started with some variables.
 var HasEnv = hasEnv
 
+// ForkWithLineage starts a process with a lineage.
+var ForkWithLineage = forkWithLineage
+
 // CgroupDirs finds a process's own groups.
 var CgroupDirs = cgroupDirs
 

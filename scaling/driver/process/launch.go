@@ -242,7 +242,7 @@ func (d *Driver) startProcess(file string, argv []string, attr *os.ProcAttr, lin
 	for pause := backoff.First; ; pause = backoff.Next(pause) {
 		var p *os.Process
 		err := forkWithLineage(lineage, func() (err error) {
-			p, err = os.StartProcess(file, argv, attr)
+			p, err = os.StartProcess(file, argv, attr) //archtest:ok forkWithLineage excludes other starts
 			return err
 		})
 		if attr.Sys.UseCgroupFD && refusesClone3(err) {

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/spawn"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
@@ -84,7 +85,7 @@ func underFilter(t *testing.T, call int, errno unix.Errno, cgroup string) string
 	self, err := os.Executable()
 	must(t, err)
 
-	out, err := exec.Command(self, helperArg, "seccomp", strconv.Itoa(call), strconv.Itoa(int(errno)), t.TempDir(), cgroup).CombinedOutput()
+	out, err := spawn.CombinedOutput(exec.Command(self, helperArg, "seccomp", strconv.Itoa(call), strconv.Itoa(int(errno)), t.TempDir(), cgroup))
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

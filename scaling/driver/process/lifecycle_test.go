@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/spawn"
 	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
@@ -100,7 +101,7 @@ func startAfter(t *testing.T, tick float64) *exec.Cmd {
 	for {
 		c := exec.Command(self, helperArg, "serve")
 		c.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-		must(t, c.Start())
+		must(t, spawn.Start(c))
 		end := func() { _ = c.Process.Kill(); _ = c.Wait() }
 		line, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", c.Process.Pid))
 		must(t, err)
@@ -182,7 +183,7 @@ func TestAProcessOutlivesItsNode(t *testing.T) {
 	host.Env = append(os.Environ(), "HOST_DIR="+n.cfg.Dir)
 	out, err := host.StdoutPipe()
 	must(t, err)
-	must(t, host.Start())
+	must(t, spawn.Start(host))
 	var pid int
 	for word := ""; word != "started"; {
 		if _, err := fmt.Fscan(out, &word); err != nil {

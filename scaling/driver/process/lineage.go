@@ -7,18 +7,15 @@ import (
 	"math"
 	"math/rand/v2"
 	"strconv"
-	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/pacelinehq/paceline/internal/sys/spawn"
 )
 
 // Without cgroups, nothing else finds a child that has left its session, lost its parent and overwritten its
 // environment, as PHP-FPM does. So each instance has a lineage: a random value of RLIMIT_LOCKS, which Linux does not
 // enforce, which all descendants inherit, and which /proc shows to everybody (ADR 93).
-
-// lineageMu is held while this process has an instance's lineage as its own limit. Go runs no code between fork and
-// exec, and a limit that is set afterwards would miss the first children of a script.
-var lineageMu sync.Mutex
 
 // newLineage returns 0 if the machine's hard limit leaves no room for one.
 func newLineage() uint64 {
@@ -29,17 +26,17 @@ func newLineage() uint64 {
 	return math.MaxInt/2 + rand.Uint64N(math.MaxInt/2)
 }
 
-// forkWithLineage calls start, whose process inherits a lineage; none for 0.
+// forkWithLineage calls start, whose process inherits a lineage; none for 0. Meanwhile this process has it as its
+// own limit: Go runs no code between fork and exec, and a limit that is set afterwards would miss the first children of a script.
 func forkWithLineage(lineage uint64, start func() error) error {
-	lineageMu.Lock()
-	defer lineageMu.Unlock()
-
-	var own unix.Rlimit
-	if lineage != 0 && unix.Getrlimit(unix.RLIMIT_LOCKS, &own) == nil {
-		_ = unix.Setrlimit(unix.RLIMIT_LOCKS, &unix.Rlimit{Cur: lineage, Max: own.Max}) // or the other marks must do
-		defer unix.Setrlimit(unix.RLIMIT_LOCKS, &own)                                   //nolint:errcheck // a soft limit may rise to the hard one
-	}
-	return start()
+	return spawn.Exclusive(func() error {
+		var own unix.Rlimit
+		if lineage != 0 && unix.Getrlimit(unix.RLIMIT_LOCKS, &own) == nil {
+			_ = unix.Setrlimit(unix.RLIMIT_LOCKS, &unix.Rlimit{Cur: lineage, Max: own.Max}) // or the other marks must do
+			defer unix.Setrlimit(unix.RLIMIT_LOCKS, &own)                                   //nolint:errcheck // a soft limit may rise to the hard one
+		}
+		return start()
+	})
 }
 
 // isAncestorOf reports whether a process has inherited the instance's lineage.

@@ -12,8 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/sys/spawn"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
+	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
 
 // hiding starts a child as its very first act, which keeps neither its session, its parent, its environment nor its output.
@@ -56,6 +58,37 @@ func TestAChildThatHidesEndsWithItsInstanceWithoutCgroups(t *testing.T) {
 	must(t, err)
 	if ofStop() {
 		t.Error("a child has outlived the stop of an adopted instance")
+	}
+}
+
+func TestAHelperThatStartsBesideAnInstanceDoesNotInheritItsLineage(t *testing.T) {
+	const lineage = 1234567890
+	for name, start := range map[string]func(*exec.Cmd) error{
+		"Start": spawn.Start,
+		"StartProcess": func(cmd *exec.Cmd) (err error) {
+			cmd.Process, err = spawn.StartProcess(cmd.Path, cmd.Args, &os.ProcAttr{})
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			instance, helper := exec.Command("sleep", "120"), exec.Command("sleep", "120")
+			started := make(chan error, 1)
+			must(t, process.ForkWithLineage(lineage, func() error {
+				go func() { started <- start(helper) }()
+				<-time.After(100 * time.Millisecond) // the helper's chance to go first
+				return instance.Start()
+			}))
+			must(t, <-started)
+
+			for cmd, want := range map[*exec.Cmd]bool{instance: true, helper: false} {
+				limits, err := os.ReadFile(fmt.Sprintf("/proc/%d/limits", cmd.Process.Pid))
+				if err != nil || strings.Contains(string(limits), fmt.Sprint(lineage)) != want {
+					t.Errorf("want the lineage: %v; got %v\n%s", want, err, limits)
+				}
+				_ = cmd.Process.Kill()
+				_, _ = cmd.Process.Wait()
+			}
+		})
 	}
 }
 

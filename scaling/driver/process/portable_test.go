@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/spawn"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
@@ -84,7 +85,7 @@ func wantFamilyEnded(t *testing.T, dir string, end func() error) {
 func TestPortableInstancesDieWithTheirNode(t *testing.T) {
 	dir := t.TempDir()
 	node := exec.CommandContext(t.Context(), "/proc/self/exe", helperArg, "portable-node", dir)
-	must(t, node.Start())
+	must(t, spawn.Start(node))
 	wantFamilyEnded(t, dir, node.Process.Kill)
 	_ = node.Wait()
 

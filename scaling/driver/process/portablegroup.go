@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/spawn"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -37,7 +38,7 @@ func startGuarded(first *exec.Cmd) (*guardedGroup, error) {
 	}
 
 	first.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pgid: g.id()}
-	if err := first.Start(); err != nil {
+	if err := spawn.Start(first); err != nil {
 		g.end()
 		return nil, unusable(first.Args[0], err)
 	}
@@ -65,7 +66,7 @@ func (g *guardedGroup) startGuard() (err error) {
 	if err != nil {
 		return err
 	}
-	if err := g.guard.Start(); err != nil {
+	if err := spawn.Start(g.guard); err != nil {
 		return err
 	}
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/spawn"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -67,7 +68,7 @@ func (t *psTable) read(ctx context.Context) ([]psRow, error) {
 
 	ps := exec.CommandContext(ctx, "ps", "-A", "-o", "pid=", "-o", "pgid=", "-o", "rss=", "-o", "time=")
 	ps.Env = []string{"LC_ALL=C"}
-	out, err := ps.Output()
+	out, err := spawn.CombinedOutput(ps)
 	if err != nil {
 		return nil, err
 	}

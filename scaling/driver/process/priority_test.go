@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/pacelinehq/paceline/internal/sys/spawn"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
 
@@ -40,7 +41,7 @@ func own() int {
 
 func TestANodeComesFirst(t *testing.T) {
 	self, _ := os.Executable()
-	out, err := exec.Command(self, helperArg, "node").CombinedOutput()
+	out, err := spawn.CombinedOutput(exec.Command(self, helperArg, "node"))
 	if err != nil || strings.Contains(string(out), unix.EACCES.Error()) {
 		t.Skipf("this user may not: %s, %v", out, err)
 	}

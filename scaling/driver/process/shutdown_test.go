@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/sys/spawn"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
@@ -151,7 +152,7 @@ func TestALeftoverIsFoundBehindALongEnvironment(t *testing.T) {
 	must(t, err)
 	output, err := cmd.StdoutPipe()
 	must(t, err)
-	must(t, cmd.Start())
+	must(t, spawn.Start(cmd))
 	defer func() { _, _ = input.Close(), cmd.Wait() }()
 
 	_, err = output.Read(make([]byte, 1)) // the program has begun

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/spawn"
 	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
@@ -38,7 +39,7 @@ func TestStatLinesWithOddNames(t *testing.T) {
 func TestExitsAreNoticedWithoutPidfds(t *testing.T) {
 	self, _ := os.Executable()
 	c := exec.Command(self, helperArg, "exit")
-	must(t, c.Start())
+	must(t, spawn.Start(c))
 	if err := process.PollExit(t.Context(), c.Process.Pid, 0); err != nil {
 		t.Error(err)
 	}

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/spawn"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
@@ -129,7 +130,7 @@ func TestInstancesCannotSignalTheNode(t *testing.T) {
 	signal := func(tid int) error {
 		cmd := exec.Command("/bin/sh", "-c", fmt.Sprintf("kill -0 %d", tid))
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
-		return cmd.Run()
+		return spawn.Run(cmd)
 	}
 	closed := t.TempDir()
 	err := process.As(nobody, nobody, func() error {
@@ -247,10 +248,10 @@ func TestChecksOfEarlierVersionsKeepTheirRights(t *testing.T) {
 	old := exec.Command(os.Args[0], helperArg, "serve")
 	old.Env = []string{"PACELINE_INSTANCE=a", "PACELINE_DIR=" + filepath.Join(n.cfg.Dir, "a", "work")}
 	old.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	must(t, old.Start())
+	must(t, spawn.Start(old))
 	asNobody(&n.cfg)
 	n.reopen(t)
-	want, _ := exec.Command(check).Output()
+	want, _ := spawn.CombinedOutput(exec.Command(check))
 	if err := n.Exec(t.Context(), "a", []string{check}); err == nil || !strings.HasSuffix(err.Error(), strings.TrimSpace(string(want))) {
 		t.Errorf("got %v, want\n%s", err, want)
 	}

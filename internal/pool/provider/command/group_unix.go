@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os/exec"
 	"syscall"
+
+	"github.com/pacelinehq/paceline/internal/sys/spawn"
 )
 
 // runInGroup runs a command in a process group that ends with the call, even if the node is killed. Otherwise a
@@ -20,7 +22,7 @@ func runInGroup(cmd *exec.Cmd) error {
 	if err != nil {
 		return err
 	}
-	if err := guard.Start(); err != nil {
+	if err := spawn.Start(guard); err != nil {
 		return fmt.Errorf("cannot start a shell: %w", err)
 	}
 
@@ -34,5 +36,5 @@ func runInGroup(cmd *exec.Cmd) error {
 
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pgid: guard.Process.Pid}
 	cmd.Cancel = killGroup
-	return cmd.Run()
+	return spawn.Run(cmd)
 }

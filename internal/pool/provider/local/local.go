@@ -14,6 +14,8 @@ import (
 	"runtime"
 	"strings"
 	"syscall"
+
+	"github.com/pacelinehq/paceline/internal/sys/spawn"
 )
 
 //go:embed local.sh
@@ -88,7 +90,7 @@ func (s Script) run(verb string) error {
 		return nil
 	}
 
-	out, err := exec.Command("/bin/sh", string(s), verb).CombinedOutput()
+	out, err := spawn.CombinedOutput(exec.Command("/bin/sh", string(s), verb))
 	if err != nil {
 		return fmt.Errorf("cannot %s the machines of node pools: %w: %s", verb, err, out)
 	}

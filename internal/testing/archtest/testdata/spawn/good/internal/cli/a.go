@@ -1,0 +1,7 @@
+package cli
+
+import "os/exec"
+
+func f(cmd *exec.Cmd) {
+	cmd.Run()
+}
