@@ -12,7 +12,6 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/cli"
 	"github.com/pacelinehq/paceline/internal/input/textfile/textfiletest"
-	"github.com/pacelinehq/paceline/internal/sys/spawn"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
@@ -74,7 +73,7 @@ func TestFleetLimitsUnderCaps(t *testing.T) {
 
 			// The files are refused before any request, so the endpoint is never dialed.
 			cmd := exec.CommandContext(t.Context(), "sh", "-c", caps+` && exec paceline plan -e 127.0.0.1:0 -f "$0"`, dir)
-			out, _ := spawn.CombinedOutput(cmd)
+			out, _ := cmd.CombinedOutput()
 			if cmd.ProcessState.ExitCode() != cli.ExitUsage || !strings.Contains(string(out), c.want) {
 				t.Fatalf("%v, want a usage error with %q:\n%.600s", cmd.ProcessState, c.want, out)
 			}

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"syscall"
 	"time"
@@ -51,6 +52,11 @@ func start(ctx context.Context, deadline time.Time) (*Resumer, error) {
 	defer context.AfterFunc(ctx, func() { _ = ready.Close() })()
 
 	_, err = ready.Read(make([]byte, 1))
+	if errors.Is(err, io.EOF) {
+		state, _ := r.process.Wait()
+		_ = r.input.Close()
+		return nil, fmt.Errorf("it has exited: %v", state)
+	}
 	if err == nil {
 		err = r.send(time.Until(deadline))
 	}

@@ -146,7 +146,7 @@ func (d *Driver) watchExec(i *instance, s *session) {
 		s.note.Store(new("its node is shutting down"))
 	}
 	s.kill()
-	s.finish(reap(s.first.pid))
+	s.finish(reap(s.first.pid, s.first.start))
 
 	i.consoles.mu.Lock()
 	defer i.consoles.mu.Unlock()

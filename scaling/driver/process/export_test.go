@@ -21,6 +21,9 @@ var ForkWithLineage = forkWithLineage
 // CgroupDirs finds a process's own groups.
 var CgroupDirs = cgroupDirs
 
+// Reap takes the exit status of a child.
+var Reap = reap
+
 // ReapRound is one round of the reaper of orphans.
 func (d *Driver) ReapRound(last map[int]uint64) map[int]uint64 { return d.reapRound(last) }
 

@@ -68,14 +68,15 @@ func (t *psTable) read(ctx context.Context) ([]psRow, error) {
 
 	ps := exec.CommandContext(ctx, "ps", "-A", "-o", "pid=", "-o", "pgid=", "-o", "rss=", "-o", "time=")
 	ps.Env = []string{"LC_ALL=C"}
-	out, err := spawn.CombinedOutput(ps)
-	if err != nil {
+	var out strings.Builder
+	ps.Stdout = &out
+	if err := spawn.Run(ps); err != nil {
 		return nil, err
 	}
 
 	t.at = time.Now()
 	t.rows = nil
-	for line := range strings.Lines(string(out)) {
+	for line := range strings.Lines(out.String()) {
 		row, err := parsePS(line)
 		if err == nil { // a process that is exiting may lack a column
 			t.rows = append(t.rows, row)

@@ -51,6 +51,19 @@ func TestExitsAreNoticedWithoutPidfds(t *testing.T) {
 	}
 }
 
+func TestAChildWithTheNumberOfAnEndedInstanceIsSpared(t *testing.T) {
+	c := exec.Command("sleep", "120")
+	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	must(t, spawn.Start(c))
+
+	const startOfInstance = 1
+	if exit := process.Reap(c.Process.Pid, startOfInstance); exit.Known {
+		t.Errorf("it was killed: %+v", exit)
+	}
+	_ = c.Process.Kill()
+	_ = c.Wait()
+}
+
 // TestOrphansOfAContainerAreReaped makes this process the one that the kernel
 // gives orphans to, as the first process of a container is.
 func TestOrphansOfAContainerAreReaped(t *testing.T) {

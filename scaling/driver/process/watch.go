@@ -23,7 +23,7 @@ func (d *Driver) watch(i *instance) {
 	if !d.awaitOthers(i) {
 		return
 	}
-	d.conclude(i, reap(r.PID))
+	d.conclude(i, reap(r.PID, r.Start))
 }
 
 // awaitExit returns nil when the process has ended, as a zombie or for good.
@@ -84,10 +84,11 @@ func runs(pid int, start uint64) bool {
 // reap takes the exit status of an ended child, after it has killed what is
 // left of its group: as long as the child is not reaped, nobody else can have
 // its number. The status of a process that is not a child is not known.
-func reap(pid int) driver.Exit {
+func reap(pid int, start uint64) driver.Exit {
 	e := driver.Exit{At: now()}
 	st, err := readStat(pid)
-	if err != nil || st.ppid != os.Getpid() {
+	isAnother := start != 0 && st.start != start // an adopted process's number is free once it has ended
+	if err != nil || st.ppid != os.Getpid() || isAnother {
 		return e
 	}
 	_ = unix.Kill(-pid, unix.SIGKILL)
