@@ -220,6 +220,7 @@ runFirst: {command: [/usr/bin/bash, -c, 'redis-cli -e -u "$URL" set schema 1']}
 	f.killAll()
 	must(t, os.RemoveAll(filepath.Join(f.nodes[0].dir, "containers", ".relays")))
 	f.startAll()
+	f.whole()
 	f.wantRedis("web", "schema", "-h", "cache", "-a", password, "keys", "*")
 
 	f.cli("group", "delete", "web", "--wait")
