@@ -57,9 +57,9 @@ func TestSharedVolumesAndMountedFiles(t *testing.T) {
 	write("static/style.css", "style")
 	write("static/.env", "PASSWORD=1")
 	d.run(f, []byte("open-sesame"), 0, "secret set key")
-	d.run(f, nil, 0, "deploy app --image "+image+" --command /bin/sleep --arg 3600 --stop-signal KILL --bake 1ms --volume data:/data:shared,overlap")
+	d.run(f, nil, 0, "deploy app --image "+image+" --command /bin/sleep --arg 3600 --stop-signal KILL --bake 1ms --backup-max-pause 1m --volume data:/data:shared,overlap")
 	front := "deploy front --image " + image + " --command /bin/nginx --arg=-e --arg=stderr --arg=-c --arg=/etc/nginx.conf --check tcp --bake 1ms --volume cache:/cache " +
-		"--volume app/data:/srv:ro --mount nginx.conf:/etc/nginx.conf --mount static:/static --secret-file /run/secrets/key=key"
+		"--backup-max-pause 1m --volume app/data:/srv:ro --mount nginx.conf:/etc/nginx.conf --mount static:/static --secret-file /run/secrets/key=key"
 	d.run(f, nil, 0, front+" --dry-run", "warning: the upload of static includes .env")
 	write("static/.pacelineignore", ".env")
 	d.run(f, nil, 0, front)
