@@ -44,6 +44,7 @@ func TestUpgradeInPlace(t *testing.T) {
 	s.deploy("sticky", s.streamTemplate(), 1, "hosts: ["+stickyHost+"], stickiness: {strategy: sticky}")
 	instances := s.processIDs()
 
+	s.awaitServices()
 	survivors := s.openConnections(download)
 	endLoad := s.beginLoad()
 	s.failToUpgrade(s.nodes[0])
@@ -102,16 +103,20 @@ func (s *installation) processIDs() (pids []int) {
 	return slices.Sorted(slices.Values(pids))
 }
 
+// awaitServices waits until each node serves each kind of request. A deploy has waited only for the first node.
+func (s *installation) awaitServices() {
+	for _, n := range s.nodes {
+		for kind, request := range s.kindsOfRequests(n) {
+			eventually(s.t, settleDeadline, kind+" at "+n.name, func() error { return request(s.t.Context()) })
+		}
+	}
+}
+
 // openConnections returns a function for each long connection, which ends it and reports whether it has lasted.
 func (s *installation) openConnections(download time.Duration) map[string]func() error {
 	survivors := map[string]func() error{}
 	for _, n := range s.nodes {
 		url := "https://" + s.https(n)
-		eventually(s.t, settleDeadline, "HTTPS at "+n.name, func() error {
-			_, err := readAll(fetch(s.t.Context(), s.httpClient(false, false), url+"/echo", webHost, ""))
-			return err
-		})
-
 		socket := openSocket(s.t, s.httpClient(true, false), url, webHost)
 		survivors["the WebSocket at "+n.name] = func() error { return errors.Join(socket.echo(), socket.conn.CloseNow()) }
 		survivors["the download at "+n.name] = beginDownload(s.t, s.httpClient(true, false), url, webHost, download)
@@ -266,7 +271,7 @@ func TestUpgradeInPlaceRefusals(t *testing.T) {
 
 	// A program of the node's user can reach the socket, but cannot read the token.
 	local := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(n.dir, "upgrade.sock"))
+		return new(net.Dialer).DialContext(ctx, "unix", n.controlSocket())
 	}}}
 	for _, path := range []string{"/upgrade", "/report", "/propose", "/ready"} {
 		_, err := readAll(fetch(t.Context(), local, "http://node"+path, "node", "{}"))

@@ -63,10 +63,15 @@ func install(t *testing.T, nodes int) *installation {
 		s.start(n)
 	}
 	for _, n := range f.nodes {
-		eventually(t, 2*settleDeadline, n.name+" is ready", n.ready)
+		eventually(t, 2*settleDeadline, n.name+" is ready", func() error {
+			_, err := os.Stat(n.controlSocket()) // it opens after the API
+			return errors.Join(err, n.ready())
+		})
 	}
 	return s
 }
+
+func (n *node) controlSocket() string { return filepath.Join(n.dir, "upgrade.sock") }
 
 func (s *installation) https(n *node) string { return n.ip + ":7443" }
 
