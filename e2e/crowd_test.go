@@ -139,8 +139,7 @@ func crowdedLeader(t *testing.T, files int) *node {
 		n.under = []string{"prlimit", fmt.Sprint("--nofile=", files), fmt.Sprint("--data=", crowdMemory), "env", "-u", "GOGC"}
 		n.flags = []string{"--internal-addr", n.ip}
 	}
-	f.startAll()
-	f.whole()
+	f.found()
 
 	for name, flags := range map[string][]string{
 		"crowded": {"--route", "--listen", crowdPort, "--host", "crowded.test", "--buffer-requests"},

@@ -61,9 +61,28 @@ func newFleetOn(t testing.TB, host *harness.Cluster, n int, flags ...string) *fl
 func running(t testing.TB, n int, flags ...string) *fleet {
 	t.Helper()
 	f := newFleet(t, n, flags...)
+	f.found()
+	return f
+}
+
+// found starts a new cluster. That is whole a moment before its feature level rises, and would treat a deploy as the first release does.
+func (f *fleet) found() {
+	f.t.Helper()
 	f.startAll()
 	f.whole()
-	return f
+	f.reachesNewestLevel()
+}
+
+// reachesNewestLevel waits until the leader has noticed that every node runs the binary under test.
+func (f *fleet) reachesNewestLevel() {
+	f.t.Helper()
+	eventually(f.t, settleDeadline, "the newest feature level", func() error {
+		st, err := f.nodes[0].status()
+		if err == nil && st.FeatureLevel != fsm.NewestLevel {
+			err = fmt.Errorf("the level is %d", st.FeatureLevel)
+		}
+		return err
+	})
 }
 
 // add lays out one more node; it does not start it.

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -20,9 +21,10 @@ import (
 )
 
 // databaseImage is like that of a database: it has a user of its own, a closed directory with a first file, and a check.
+// The label comes first, so that no test builds on a cached step that another one removes.
 const databaseImage = `FROM scratch
-COPY root /
 LABEL %s=1
+COPY root /
 COPY --chown=4700:4701 data /data
 USER app
 HEALTHCHECK --interval=2s --timeout=30s --retries=20 CMD cat /data/seed
@@ -74,11 +76,20 @@ func unprivilegedDockerFleet(t *testing.T, count int, flags ...string) *fleet {
 			outputOf(t, "sh", "-c", `rm -rf /dev/shm/paceline-helper-$(printf %s "$0" | sha256sum | cut -c-16).*`, filepath.Join(n.dir, "volumes"))
 		}
 		outputOf(t, "sh", "-c", `docker images -q -f label=$0 | xargs -r docker rmi -f; true`, filepath.Base(f.dir))
-		outputOf(t, "sh", "-c", `docker rmi paceline-node:$(sha256sum <$0 | cut -d' ' -f1); true`, binary) // another test may still use it
 	})
-	f.startAll()
-	f.whole()
+	usesNodeImage.Store(true)
+	f.found()
 	return f
+}
+
+// usesNodeImage is set once a node may have made an image of the binary under test.
+var usesNodeImage atomic.Bool
+
+// removeNodeImage must run after all tests: their nodes share that image, and one may be about to start a helper from it.
+func removeNodeImage() {
+	if usesNodeImage.Load() {
+		_ = exec.Command("sh", "-c", `docker rmi paceline-node:$(sha256sum <"$0" | cut -d' ' -f1)`, os.Getenv(binEnv)).Run() // there may be none
+	}
 }
 
 // TestAnImageKeepsItsUserAndItsVolume builds an image, and has nodes that are not root fill, measure, move, save,

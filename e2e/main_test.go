@@ -63,6 +63,7 @@ type guarded struct{ *testing.M }
 func (g guarded) Run() int {
 	outside = egress.Start()
 	defer outside.Close()
+	defer removeNodeImage()
 	return g.M.Run()
 }
 

@@ -17,9 +17,7 @@ func TestOlderCLIKeepsNewerSettings(t *testing.T) {
 	must(t, err)
 	old := releaseBinary(t, second)
 
-	f := newFleet(t, 1)
-	f.startAll()
-	f.whole()
+	f := running(t, 1)
 	f.mustRun(present(), "deploy db --command @sample --internal --detach")
 	f.mustRun(present(), "deploy web --command @sample --check-http /healthz --bake 0s --link db --check-host web.test --stop-drain 1s")
 

@@ -179,18 +179,6 @@ func (n *node) state() (*fsm.State, error) {
 	return fsm.ReadSnapshot(bytes.NewReader(answer.Body))
 }
 
-// reachesNewestLevel waits until the leader has noticed that every node runs the binary under test.
-func (f *fleet) reachesNewestLevel() {
-	f.t.Helper()
-	eventually(f.t, settleDeadline, "the newest feature level", func() error {
-		s, err := f.nodes[0].state()
-		if err == nil && s.Level() != fsm.NewestLevel {
-			err = fmt.Errorf("the level is %d", s.Level())
-		}
-		return err
-	})
-}
-
 // compactLog restores the cluster's own backup, after which each node writes a Raft snapshot.
 func (f *releaseFleet) compactLog() {
 	f.t.Helper()

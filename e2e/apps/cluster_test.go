@@ -96,6 +96,15 @@ func (c *cluster) startNodes() {
 	for _, n := range c.nodes {
 		c.awaitNode(n, 0)
 	}
+
+	// A new cluster would treat a deploy as the first release does.
+	c.eventually("the newest feature level", func() error {
+		status, err := c.api.Cluster(c.ctx)
+		if err == nil && status.FeatureLevel != fsm.NewestLevel {
+			return fmt.Errorf("it is %d", status.FeatureLevel)
+		}
+		return err
+	})
 }
 
 func (c *cluster) addresses(of func(*node) string) []string {
