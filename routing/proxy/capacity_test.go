@@ -212,6 +212,7 @@ func TestHeldMemoryIsCharged(t *testing.T) {
 		}, 32 * 64_000},
 		"frames that may have queued replies": {func(s *site) func() {
 			c := s.dialFrames()
+			eventually(s.t, "the last write has restarted the count", func() bool { return !s.p.IsWritingFrames() })
 			for range 2100 {
 				must(s.t, c.fr.WriteWindowUpdate(0, 1))
 			}

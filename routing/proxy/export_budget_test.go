@@ -28,6 +28,20 @@ func (p *Proxy) AgeConnections(by time.Duration) {
 	p.conns.each(func(c *conn) { c.lastUsed.Add(-int64(by)) })
 }
 
+// IsWritingFrames reports whether a write of HTTP/2 is under way. Its client may already have got all of it.
+func (p *Proxy) IsWritingFrames() (is bool) {
+	p.conns.each(func(c *conn) {
+		switch h := c.h2.Load(); {
+		case h == nil:
+		case h.mu.TryLock():
+			h.mu.Unlock()
+		default:
+			is = true
+		}
+	})
+	return is
+}
+
 // UseUpCommits makes all new sessions exceed the rate at which they are committed.
 func (p *Proxy) UseUpCommits() {
 	p.commits.fresh.full.Store(int64(24 * time.Hour))
