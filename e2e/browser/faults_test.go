@@ -32,6 +32,12 @@ func newTrio(t *testing.T, flags ...string) *trio {
 func (c *trio) boot(name string) { c.procs[name].Start() }
 func (c *trio) kill(name string) { must(c.t, c.procs[name].Kill()) }
 
+func (c *trio) awaitReady(name string) {
+	c.t.Helper()
+	n := c.procs[name]
+	must(c.t, n.Await(c.t.Context(), patience, func() error { return harness.Ready(c.t.Context(), n.API()) }))
+}
+
 // A signed-in page lives through a frozen node, a lost quorum, the death of all nodes, and their restart.
 func TestNodesFail(t *testing.T) {
 	t.Parallel()

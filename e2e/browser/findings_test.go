@@ -6,12 +6,15 @@ import (
 	"testing"
 )
 
-// findingTools show the page a status with other findings.
+// findingTools show the page other findings. It gets no further status, which would replace them:
+// it reads one at a time, so none is under way once a read is held.
 const findingTools = applicationTools + `
-  const status = await (await fetch('/v1/status')).json()
-  intercept('/v1/status', async () => Response.json(status))
+  let isHeld = false
+  intercept('/v1/status', () => new Promise(() => { isHeld = true }))
+  store.refresh()
+  await until('a read of the status is held', () => isHeld)
+
   const report = (problems, warnings = []) => {
-    Object.assign(status, { problems, warnings })
     Object.assign(state, { problems, warnings })
     draw()
   }

@@ -108,7 +108,7 @@ func TestGroupForms(t *testing.T) {
 
 	// A size beyond the limits moves them.
 	mustRunLine(t, "paceline policy delete forms load && paceline policy delete forms pattern && paceline group update forms --max 1")
-	k.until(`state.groups.find(g => g.name === 'forms').maxSize === 1`)
+	k.see(".settings", `maxSize 1\b`) // the sheet opens with the group as it was last drawn
 	k.press("Scale forms")
 	k.fill("desired", "2")
 	k.see("#sheet", "raises the maximum from 1 to 2")
@@ -332,6 +332,7 @@ func TestDraftsOutlastTheLeader(t *testing.T) {
 	k.want("/v1/templates/web", "it.environment", map[string]string{"AFTER": "too", "BEFORE": "typed"})
 
 	c.boot(leader)
+	c.awaitReady(leader) // it may be the CLI's node, and writes a new token for it
 	k.press("Settings", "Editor")
 	k.fill("text", "kind: keyspace")
 	k.press("Secrets", "New secret")

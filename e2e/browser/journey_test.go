@@ -113,7 +113,7 @@ func TestOperatorsDay(t *testing.T) {
 	k.press("Settings", "Replace value of password")
 	k.fill("value", "the second")
 	k.submit()
-	k.press("shop", "Logs")
+	k.press("shop", ".group-parts Logs") // not that of a finding, which may end at any moment
 	k.see(".group-part", "the password has 10 characters")
 	k.until(runs(2))
 
@@ -121,7 +121,7 @@ func TestOperatorsDay(t *testing.T) {
 	const running = `state.instances.filter(i => i.state === 'running')`
 	k.until(running + `.length > 0`)
 	node := drive(t, k.tab, `return `+running+`[0].node`)
-	k.press("Nodes", "Drain "+node)
+	k.press("Nodes", ".list Drain "+node)
 	k.see("#sheet", "will move")
 	k.submit()
 	k.until(running + `.length > 0 && ` + running + `.every(i => i.node !== '` + node + `')`)
