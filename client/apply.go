@@ -45,8 +45,8 @@ type ApplyRequest struct {
 	// Reshard allows keyspaces another layout, and starts their reshards. Without it, a plan shows such a change, and an
 	// apply rejects it.
 	Reshard bool `json:"reshard,omitempty"`
-	// Text has further resources, as the YAML or JSON documents of a file. Each needs its kind. Templates cannot extend
-	// others or name artifacts by path, and a section without a value is an error.
+	// Text has further resources, as the YAML or JSON documents of a file. Templates cannot extend others or name
+	// artifacts by path. Warnings about a document are among the consequences of its item in the plan.
 	Text string `json:"text,omitempty"`
 }
 

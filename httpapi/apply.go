@@ -29,8 +29,8 @@ func applyRoutes() []*route {
 }
 
 func planDescriptions(c *call) error {
-	var b batch
-	if err := c.applyRequest(&b.request); err != nil {
+	b, err := c.applyRequest()
+	if err != nil {
 		return err
 	}
 	if err := b.draft(c); err != nil {
@@ -54,17 +54,17 @@ func planDescriptions(c *call) error {
 }
 
 func applyDescriptions(c *call) error {
-	var req client.ApplyRequest
-	if err := c.applyRequest(&req); err != nil {
+	asked, err := c.applyRequest()
+	if err != nil {
 		return err
 	}
 
 	for range replaceAttempts {
-		b := batch{request: req}
+		b := asked
 		if err := b.draft(c); err != nil {
 			return err
 		}
-		if req.Plan != "" {
+		if b.request.Plan != "" {
 			return b.apply(c)
 		}
 		if err := b.applyUnreviewed(c); !isOvertaken(err) {
@@ -137,9 +137,11 @@ func (b *batch) withNotes(plan *fsm.Plan) *fsm.Plan {
 	noted := *b.withReshardNotes(plan)
 	noted.Items = slices.Clone(noted.Items)
 	for k, item := range noted.Items {
+		notes := slices.Concat(item.Consequences, b.warnings[item.Ref])
 		if newer := b.newer[item.Ref]; newer != nil && len(newer.kept) > 0 {
-			noted.Items[k].Consequences = append(slices.Clip(item.Consequences), newer.note())
+			notes = append(notes, newer.note())
 		}
+		noted.Items[k].Consequences = notes
 	}
 	return &noted
 }
@@ -177,6 +179,8 @@ type batch struct {
 	request client.ApplyRequest
 	command fsm.ApplyDescriptions
 	state   *fsm.State
+	// warnings are about the documents of the request's text.
+	warnings map[fsm.Ref][]string
 	// reshardNotes has the consequences of layouts, by keyspace.
 	reshardNotes map[string][]string
 	// reshardBytes is the memory that a node needs for all reshards of the command.

@@ -53,12 +53,11 @@ func TestMistakesInText(t *testing.T) {
 	for text, detail := range map[string]string{
 		"# nothing":                                "the text describes no resource",
 		"name: web":                                "line 1: the document does not specify a kind",
-		"name: web\nkind: secret":                  `line 2: kind "secret"`,
+		"name: web\nkind: secret":                  `line 2: kind cannot be "secret"`,
 		"kind: [group]":                            "line 1: kind",
 		"kind: group":                              "line 1: the group has no name",
 		"kind: cron\nname: x":                      "line 1: the cron has no group",
 		"kind: group\nname: x\nmaxsize: 3":         "line 3: maxsize",
-		"kind: group\nname: x\nservice:":           "line 3: service has no value",
 		"kind: template\nname: x\nextends: y":      "line 3: extends",
 		"kind: group\nname: x\nname: y":            "line 3:",
 		"kind: group\nname: [x":                    "line ",

@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/deploy"
+	"github.com/pacelinehq/paceline/internal/input/fleetfile"
 )
 
 var appliedView = view[fsm.PlanItem]{
@@ -64,7 +65,7 @@ A file contains one or more YAML documents, or a JSON object or array. Each docu
 a name and the resource's API fields; a policy or cron also names its group, and the ACME settings
 have no name. The kinds are:
 
-  ` + strings.Join(kindNames(), ", ") + `
+  ` + strings.Join(fleetfile.KindNames(), ", ") + `
 
 Omitted fields are reset to their defaults, except a group's desired size, a policy's
 evaluationPeriods and a backup schedule's keep, which keep their current values. Nothing is deleted

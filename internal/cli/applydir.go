@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pacelinehq/paceline/internal/input/fleetfile"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
 	"github.com/pacelinehq/paceline/internal/input/yamlfile"
 )
@@ -191,7 +192,7 @@ func lostResource(reader *yamlfile.Reader, file string, f *fleet) string {
 	}
 
 	for _, doc := range docs {
-		kind, names := documentKind(doc), documentNames(doc)
+		kind, names := fleetfile.Identify(doc)
 		i := item{kind: kind, names: names}
 		if kind != "" && !slices.Contains(names, "") && f.sources[i.String()] == "" {
 			return fmt.Sprintf("%s:%d defines %s, but the file is skipped", file, doc.Line, i)
@@ -222,7 +223,7 @@ func readSkipped(file string) ([]byte, error) {
 	return bytes.ToValidUTF8(text, []byte("?")), err // only kinds and names matter, which are ASCII
 }
 
-var kindLine = regexp.MustCompile(`(?im)(^|[\s{,])["']?kind["']?\s*:\s*["']?(` + strings.Join(kindNames(), "|") + `)\b`)
+var kindLine = regexp.MustCompile(`(?im)(^|[\s{,])["']?kind["']?\s*:\s*["']?(` + strings.Join(fleetfile.KindNames(), "|") + `)\b`)
 
 func hasKind(text []byte) bool { return bytes.Contains(text, []byte("kind")) && kindLine.Match(text) }
 

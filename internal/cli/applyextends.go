@@ -6,12 +6,10 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/input/fleetfile"
 	"github.com/pacelinehq/paceline/internal/input/yamlfile"
 	"github.com/pacelinehq/paceline/internal/text/spell"
 )
-
-// extendsField names the template whose fields another one inherits. Only files have it.
-const extendsField = "extends"
 
 // inheritance merges the templates of some files into those that extend them.
 type inheritance struct {
@@ -24,13 +22,13 @@ type inheritance struct {
 func completeTemplates(list []item, reader *yamlfile.Reader) error {
 	h := inheritance{templates: map[string]*item{}, reader: reader}
 	for k, i := range list {
-		_, extends := i.fields[extendsField]
+		_, extends := i.fields[fleetfile.ExtendsField]
 		switch {
 		case i.kind == fsm.KindTemplate:
 			h.templates[i.names[0]] = &list[k]
 			h.names = append(h.names, i.names[0])
 		case extends:
-			return usagef("%s: %s cannot extend another resource; only templates can", i.origin.placeOf(extendsField), i)
+			return usagef("%s: %s cannot extend another resource; only templates can", i.origin.placeOf(fleetfile.ExtendsField), i)
 		}
 	}
 
@@ -50,7 +48,7 @@ func completeTemplates(list []item, reader *yamlfile.Reader) error {
 // resolve merges the last template of a chain, in which each extends the next.
 func (h inheritance) resolve(chain []string) error {
 	t := h.templates[chain[len(chain)-1]]
-	value, extends := t.fields[extendsField]
+	value, extends := t.fields[fleetfile.ExtendsField]
 	if !extends {
 		return nil
 	}
@@ -59,12 +57,12 @@ func (h inheritance) resolve(chain []string) error {
 	base, exists := h.templates[name]
 	switch {
 	case name == "":
-		return &usageError{text: t.origin.placeOf(extendsField) + ": extends must be the name of one template", hint: "for example: extends: web"}
+		return &usageError{text: t.origin.placeOf(fleetfile.ExtendsField) + ": extends must be the name of one template", hint: "for example: extends: web"}
 	case !exists:
 		return h.errUnknown(t, name)
 	case slices.Contains(chain, name):
 		cycle := slices.Concat(chain[slices.Index(chain, name):], []string{name})
-		return &usageError{text: t.origin.placeOf(extendsField) + ": extends forms a cycle: " + strings.Join(cycle, " → "), hint: "remove extends from one of these templates"}
+		return &usageError{text: t.origin.placeOf(fleetfile.ExtendsField) + ": extends forms a cycle: " + strings.Join(cycle, " → "), hint: "remove extends from one of these templates"}
 	}
 
 	if err := h.resolve(append(chain, name)); err != nil {
@@ -78,7 +76,7 @@ func (h inheritance) resolve(chain []string) error {
 }
 
 func (h inheritance) errUnknown(t *item, name string) error {
-	err := usagef("%s: %s extends %q, which these files do not define", t.origin.placeOf(extendsField), t, name)
+	err := usagef("%s: %s extends %q, which these files do not define", t.origin.placeOf(fleetfile.ExtendsField), t, name)
 	err.hint = "add the file that defines it with -f; templates in the cluster cannot be extended"
 
 	others := slices.DeleteFunc(slices.Clone(h.names), func(other string) bool { return other == t.names[0] })
@@ -101,7 +99,7 @@ func (i *item) inherit(base *item) {
 		i.artifactFile = base.artifactFile
 	}
 
-	delete(i.fields, extendsField)
+	delete(i.fields, fleetfile.ExtendsField)
 	client.DropCheckFields(inherited, i.fields)
 	i.fields = client.MergePatch(inherited, i.fields)
 	i.origin.base = base.origin

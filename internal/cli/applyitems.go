@@ -10,15 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/input/fleetfile"
 	"github.com/pacelinehq/paceline/internal/input/yamlfile"
 )
-
-// tellingFields has a field by which a document without a kind is recognized, such as what `get -o yaml` prints. Of two, the later kind's counts.
-var tellingFields = map[string]string{
-	fsm.KindTemplate: "driver", fsm.KindGroup: "template", fsm.KindPolicy: "metric", fsm.KindCron: "at",
-	fsm.KindKeyspace: "owners", fsm.KindNotifier: "urlSecret", fsm.KindPool: "provider", fsm.KindBackupSchedule: "keep",
-}
 
 // item is one description of a resource in a file.
 type item struct {
@@ -34,35 +28,6 @@ type item struct {
 // String names the item as commands do: "policy web busy".
 func (i item) String() string { return i.kind + " " + strings.Join(i.names, " ") }
 
-// documentKind returns the kind of a document, or "". What `get -o yaml` prints has the kind of its fields.
-func documentKind(doc *yamlfile.Value) (kind string) {
-	said := doc.Get("kind")
-	for _, k := range kinds {
-		field, isTold := tellingFields[k.Name]
-		if (said != nil && strings.EqualFold(said.Text, k.Name)) || (said == nil && isTold && doc.Get(field) != nil) {
-			kind = k.Name
-		}
-	}
-	return kind
-}
-
-// documentNames returns the values of a document's [nameFields]; "" for one that it lacks.
-func documentNames(doc *yamlfile.Value) (names []string) {
-	fields := nameFields(documentKind(doc))
-	if len(fields) == 0 {
-		return []string{onlyName}
-	}
-
-	for _, field := range fields {
-		name := ""
-		if v := doc.Get(field); v != nil && v.Kind == yamlfile.Scalar {
-			name = v.Text
-		}
-		names = append(names, name)
-	}
-	return names
-}
-
 // fleet is what the files of one command describe.
 type fleet struct {
 	items   []item
@@ -76,43 +41,28 @@ type fleet struct {
 
 // add reads a document as a description.
 func (f *fleet) add(file string, from *origin, source string) error {
-	i := item{source: source, origin: from, kind: documentKind(from.value), names: documentNames(from.value), artifactFile: file}
-	if i.kind == "" {
-		return errKind(from)
-	}
-	if missing := slices.Index(i.names, ""); missing >= 0 {
-		field := nameFields(i.kind)[missing]
-		return &usageError{text: fmt.Sprintf("%s: the %s has no %s", source, i.kind, field), hint: "add a line such as " + field + ": web"}
+	i := item{source: source, origin: from, artifactFile: file}
+	i.kind, i.names = fleetfile.Identify(from.value)
+
+	isCompose := i.kind == "" && from.value.Get("kind") == nil && from.value.Get("services") != nil
+	if isCompose {
+		return &usageError{text: from.String() + ": this is a Compose file", hint: "name it with the first -f, by its path, and without Paceline's own files"}
 	}
 	if first := f.sources[i.String()]; first != "" {
 		return &usageError{text: fmt.Sprintf("%s: %s is already defined in %s", source, i, first), hint: "remove or rename one of them"}
 	}
 
-	var err error
-	i.fields, err = from.decode(&f.decoder, i.kind)
+	f.decoder.Name = from.file
+	resource, err := fleetfile.Read(&f.decoder, from.value, source)
 	if err != nil {
-		return err
+		return errInput(err)
 	}
-	delete(i.fields, "kind")
-	if err := asciiHosts(i.fields); err != nil {
-		return usagef("%s: %v", from.placeOf("service.hosts"), err)
-	}
+	i.fields = resource.Fields
+	from.explanations, from.warnings = f.decoder.Explanations, resource.Warnings
 
 	f.sources[i.String()] = source
 	f.items = append(f.items, i)
 	return nil
-}
-
-func errKind(from *origin) error {
-	known := kindChoice()
-	said := from.value.Get("kind")
-	if said == nil && from.value.Get("services") != nil {
-		return &usageError{text: from.String() + ": this is a Compose file", hint: "name it with the first -f, by its path, and without Paceline's own files"}
-	}
-	if said == nil {
-		return &usageError{text: from.String() + ": the document does not specify a kind", hint: "add a kind field: " + known}
-	}
-	return &usageError{text: from.placeOf("kind") + ": kind cannot be " + said.Describe(), hint: "write one of " + known}
 }
 
 // items reads the descriptions of files and directories, those first that others need.

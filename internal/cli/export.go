@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/input/fleetfile"
 	"github.com/pacelinehq/paceline/internal/sys/userfile"
 )
 
@@ -68,7 +69,7 @@ gets YAML files; -o json then lists them.`
 // exportFile names the file for a description. Kinds that release 0.3.0 did not export get files of their own, which
 // a pipeline without an admin's token can leave out.
 func exportFile(d client.Description) string {
-	if kindNamed(d.Kind).Level > fsm.LevelOperations && fsm.IsAdminKind(d.Kind) {
+	if fleetfile.KindNamed(d.Kind).Level > fsm.LevelOperations && fsm.IsAdminKind(d.Kind) {
 		return d.Ref().Scope() + "." + d.Kind + ".yaml"
 	}
 	return d.Ref().Scope() + ".yaml"
@@ -82,7 +83,7 @@ func (a *app) noteUnexportedKinds(ctx context.Context, c *client.Client) {
 		return
 	}
 
-	for _, k := range kinds {
+	for _, k := range fleetfile.Kinds {
 		if status.FeatureLevel != 0 && k.Level > max(status.FeatureLevel, fsm.LevelOperations) {
 			a.notef("note: kind %s is not exported, because the cluster is below feature level %d", k.Name, k.Level)
 		}

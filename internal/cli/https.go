@@ -2,16 +2,14 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
-	"unicode"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/net/idna"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/input/fleetfile"
 	"github.com/pacelinehq/paceline/internal/input/units"
 )
 
@@ -98,46 +96,19 @@ func completeHTTPS(cmd *cobra.Command, d document, old *fsm.Service) error {
 	return asciiHosts(d)
 }
 
-// asciiHosts converts the international names among the hosts of a group's description to punycode.
-func asciiHosts(d document) (err error) {
-	convert := func(host string) string {
-		ascii, problem := asciiHost(host)
-		err = errors.Join(err, problem)
-		return ascii
+// asciiHosts is [fleetfile.ASCIIHosts] with a usage error.
+func asciiHosts(d document) error {
+	if err := fleetfile.ASCIIHosts(d); err != nil {
+		return usagef("%v", err)
 	}
-
-	service, _ := d["service"].(map[string]any)
-	switch hosts := service["hosts"].(type) {
-	case []string: // from flags
-		for k, host := range hosts {
-			hosts[k] = convert(host)
-		}
-	case []any: // from a file
-		for k, host := range hosts {
-			if text, isText := host.(string); isText {
-				hosts[k] = convert(text)
-			}
-		}
-	}
-	return err
+	return nil
 }
 
-// asciiHost returns a host name as browsers send it. The API judges one that is in ASCII already.
+// asciiHost is [fleetfile.ASCIIHost] with a usage error.
 func asciiHost(host string) (string, error) {
-	if strings.Contains(host, "://") {
-		return "", usagef("%q is a URL; omit the scheme and any port or path, and give only the host name", host)
-	}
-	if !strings.ContainsFunc(host, func(r rune) bool { return r > unicode.MaxASCII }) {
-		return host, nil
-	}
-
-	name, isWildcard := strings.CutPrefix(host, "*.")
-	ascii, err := idna.Lookup.ToASCII(name)
+	ascii, err := fleetfile.ASCIIHost(host)
 	if err != nil {
-		return "", usagef("%q is not a valid international host name: %v", host, err)
-	}
-	if isWildcard {
-		ascii = "*." + ascii
+		return "", usagef("%v", err)
 	}
 	return ascii, nil
 }

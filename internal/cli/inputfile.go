@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/input/fleetfile"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
 	"github.com/pacelinehq/paceline/internal/input/yamlfile"
 )
@@ -20,24 +20,18 @@ const kindSamples = ""
 
 // documentType returns the type whose fields a document of a kind has.
 func documentType(kind string) reflect.Type {
-	switch kind {
-	case fsm.KindTemplate:
-		return reflect.TypeFor[struct {
-			fsm.Template
-			Extends string `json:"extends"`
-		}]()
-	case kindSamples:
+	if kind == kindSamples {
 		return reflect.TypeFor[client.MetricsRequest]()
 	}
-	return typeOfKind(kind)
+	return fleetfile.Type(kind)
 }
 
 // origin is a document as its file has it. A nil origin is that of a command without a file.
 type origin struct {
-	file   string // for people
-	value  *yamlfile.Value
-	base   *origin // of the template that it extends
-	blanks []yamlfile.Blank
+	file     string // for people
+	value    *yamlfile.Value
+	base     *origin // of the template that it extends
+	warnings []string
 	// explanations are those of [yamlfile.Decoder].
 	explanations map[string]string
 }
@@ -116,7 +110,7 @@ func (a *app) readDocument(path, kind string) (document, *origin, error) {
 func (o *origin) decode(decoder *yamlfile.Decoder, kind string) (document, error) {
 	decoder.Name = o.file
 	fields, err := decoder.Decode(o.value, documentType(kind))
-	o.explanations, o.blanks = decoder.Explanations, decoder.BlankSections
+	o.explanations, o.warnings = decoder.Explanations, fleetfile.Warnings(decoder)
 	return fields, errInput(err)
 }
 
@@ -133,17 +127,10 @@ func (o *origin) decodeLocally(v any, d document, kind string) error {
 	return &usageError{text: o.String() + ": a number or a time is out of range or malformed", hint: "write times as in 2026-01-31T12:00:00Z"}
 }
 
-// warnOfBlanks warns of objects with nothing under them. Reading service: as {} would publish a private program.
+// warnOfBlanks warns of objects with nothing under them.
 func (a *app) warnOfBlanks(o *origin) {
-	for _, blank := range o.blanks {
-		effect := "it counts as null, which removes what it had; write null if you mean that"
-		switch blank.Field {
-		case "service":
-			effect = "the group has no route; write service: {} to give it one"
-		case "service.https", "service.internal": // a node refuses them, or the change has a warning of its own
-			continue
-		}
-		a.notef("warning: %s:%d: %s has no value, so %s, or remove the line", o.file, blank.Line, blank.Field, effect)
+	for _, warning := range o.warnings {
+		a.notef("warning: %s", warning)
 	}
 }
 

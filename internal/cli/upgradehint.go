@@ -11,13 +11,14 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/input/fleetfile"
 )
 
 const upgradeHint = "this node runs an older version; upgrade all nodes first, or use a matching paceline binary"
 
 var (
 	unknownPathText = regexp.MustCompile(`^path "/v1(/[^/"]+)+": does not exist`)
-	invalidKindText = regexp.MustCompile(`\b(` + strings.Join(kindNames(), "|") + `) "[^"]*": is not valid`)
+	invalidKindText = regexp.MustCompile(`\b(` + strings.Join(fleetfile.KindNames(), "|") + `) "[^"]*": is not valid`)
 	listIndex       = regexp.MustCompile(`\[\d+\]`)
 )
 
@@ -68,7 +69,7 @@ func kindOf(cmd *cobra.Command, p *client.Problem) string {
 
 // isFieldOfKind reports whether a kind of resource has a field in this version.
 func isFieldOfKind(kind, field string) bool {
-	t := typeOfKind(kind)
+	t := fleetfile.KindNamed(kind).Type
 	if t == nil {
 		return false
 	}
