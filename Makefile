@@ -257,7 +257,7 @@ bench-swarm: build ## Compare with Docker Swarm on three hosts of namespaces (Li
 	bin/paceline-bench swarm -paceline bin/paceline $(ARGS)
 
 bench-sim-fleet: ## Simulate 200 nodes with 10,000 instances in one process; NODES=50 for fewer
-	$(BENCH) -timeout 2h -run TestLargeFleet -v ./internal/testing/sim -nodes $(or $(NODES),200)
+	GOMEMLIMIT=$(or $(GOMEMLIMIT),15GiB) $(BENCH) -timeout 2h -run TestLargeFleet -v ./internal/testing/sim -nodes $(or $(NODES),200)
 
 bench-routing: build ## Compare the proxy with the last release, haproxy, nginx and caddy (Linux); tools/install-bench-peers.sh installs the peers
 	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .

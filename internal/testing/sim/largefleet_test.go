@@ -4,7 +4,6 @@ package sim_test
 
 import (
 	"flag"
-	"runtime/debug"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -22,7 +21,6 @@ var fleetNodes = flag.Int("nodes", 200, "how many nodes TestLargeFleet has")
 func TestLargeFleet(t *testing.T) {
 	tier.Require(t, tier.Bench)
 	nodes := *fleetNodes
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(13 << 30))
 
 	before := cpuTime(t)
 	done := func(p sim.FleetPhase) {
