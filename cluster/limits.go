@@ -42,6 +42,7 @@ const (
 	maxSnapshot       = 4 << 30  // bytes of a snapshot from outside
 	maxHeldTail       = 32 << 20 // entries held back while the node heals
 	maxAppendEntries  = 64       // entries in one replication message
+	maxIdleStreams    = 3        // streams that Raft's transport keeps to one node
 	maxTermJump       = 1 << 32  // terms that a message may be ahead of this node
 
 	// Comparisons of digests ask this many peers, and are so many times rarer in a large cluster.

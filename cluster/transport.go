@@ -184,7 +184,7 @@ func newRaftTransport(p *process, r raftView, stream *raftStream, pacer *pacer) 
 	t := &raftTransport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			ServerAddressProvider: p.dir, Stream: stream, Logger: &raftLogger{log: p.log}, Timeout: p.cfg.Timing.PeerTimeout,
-			MaxPool: 3, MsgpackUseNewTimeFormat: true,
+			MaxPool: maxIdleStreams, MsgpackUseNewTimeFormat: true,
 		}),
 		node: p, raft: r, pacer: pacer, inbox: make(chan raft.RPC), beat: make(chan raft.RPC, 1), done: make(chan struct{}),
 	}
@@ -420,30 +420,6 @@ func abstain(rpc raft.RPC) bool {
 		return false
 	}
 	return true
-}
-
-// RequestVote implements [raft.Transport].
-func (t *raftTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if !t.node.self.role().votes() {
-		return errAbstains
-	}
-	err := t.NetworkTransport.RequestVote(id, to, req, resp)
-	if err == nil && !t.believes(resp.Term) {
-		return errTerm
-	}
-	return err
-}
-
-// RequestPreVote implements [raft.WithPreVote].
-func (t *raftTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if !t.node.self.role().votes() {
-		return errAbstains
-	}
-	err := t.NetworkTransport.RequestPreVote(id, to, req, resp)
-	if err == nil && !t.believes(resp.Term) {
-		return errTerm
-	}
-	return err
 }
 
 // inject sends a message to this node's own Raft and returns its answer.
