@@ -35,9 +35,9 @@ type table struct {
 	owner uint64
 }
 
-// degree is the least number of children of a node of the tree. Each change
-// copies the nodes on the way to its row: small ones make that cheap (BenchmarkScatteredWrites).
-const degree = 8
+// degree is the least number of children of a node of the tree. Each change copies the nodes on the way to its
+// row: small ones make that cheap (BenchmarkScatteredWrites). Smaller ones than these fragment the heap; see DESIGN.md.
+const degree = 12
 
 // New returns an empty table. revision returns the field in which a row carries the number
 // of its last change, or nil.
