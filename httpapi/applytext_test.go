@@ -70,3 +70,17 @@ func TestMistakesInText(t *testing.T) {
 		}
 	}
 }
+
+func TestHugeHostsInTextGetAShortError(t *testing.T) {
+	a := withKey(newAPI(t))
+	for hosts, detail := range map[string]string{
+		strings.Repeat("'://', ", 1000): "is a URL",
+		strings.Repeat("ü", 1000):       "2000 bytes is too long",
+	} {
+		text := "kind: group\nname: x\nservice: {hosts: [" + hosts + "]}"
+		got := problem(t, a.do("POST", "/v1/plan", textRequest(text, "")), 422, fsm.Invalid)
+		if !strings.Contains(got.Detail, detail) || len(got.Detail) > 200 {
+			t.Errorf("got %.300q, want a short error with %q", got.Detail, detail)
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli"
 )
 
 // planText sends a text to the API's plan, and returns the body of the response.
@@ -20,9 +21,8 @@ func (w *kindWorld) planText(status int, text string) []byte {
 // A text gives the API the plan, the warnings and the mistakes that it gives the CLI as a file.
 func TestTextAndFileAgree(t *testing.T) {
 	const (
-		exitUsage = 2
-		group     = "kind: group\nname: shop\ntemplate: web\nminSize: 1\nmaxSize: 3\n"
-		template  = "kind: template\nname: shop\ncommand: '@sample'\n"
+		group    = "kind: group\nname: shop\ntemplate: web\nminSize: 1\nmaxSize: 3\n"
+		template = "kind: template\nname: shop\ncommand: '@sample'\n"
 	)
 
 	for name, c := range map[string]struct{ text, warning, mistake string }{
@@ -50,7 +50,7 @@ func TestTextAndFileAgree(t *testing.T) {
 					expect(json.Unmarshal(w.planText(http.StatusUnprocessableEntity, c.text), &problem) == nil, "the response is no problem")
 					expect(strings.HasPrefix(problem.Detail, "line "+c.mistake), "the API reports: %s", problem.Detail)
 
-					printed := w.paceline(exitUsage, "plan", "-f", file)
+					printed := w.paceline(cli.ExitUsage, "plan", "-f", file)
 					expect(strings.Contains(printed, file+":"+c.mistake), "the CLI reports: %s", printed)
 					return
 				}

@@ -1,7 +1,7 @@
 package fleetfile
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
 	"strings"
 	"unicode"
@@ -9,11 +9,14 @@ import (
 	"golang.org/x/net/idna"
 )
 
-// ASCIIHosts converts the international names among the hosts of a group's description to punycode.
+// maxHostBytes is more than any host name has in UTF-8. Converting a name takes quadratic time.
+const maxHostBytes = 1024
+
+// ASCIIHosts converts the international names among the hosts of a group's description to punycode. It returns the first error.
 func ASCIIHosts(fields map[string]any) (err error) {
 	convert := func(host string) string {
 		ascii, problem := ASCIIHost(host)
-		err = errors.Join(err, problem)
+		err = cmp.Or(err, problem)
 		return ascii
 	}
 
@@ -35,6 +38,9 @@ func ASCIIHosts(fields map[string]any) (err error) {
 
 // ASCIIHost returns a host name as browsers send it. The API judges one that is in ASCII already.
 func ASCIIHost(host string) (string, error) {
+	if len(host) > maxHostBytes {
+		return "", fmt.Errorf("a host name of %d bytes is too long", len(host))
+	}
 	if strings.Contains(host, "://") {
 		return "", fmt.Errorf("%q is a URL; omit the scheme and any port or path, and give only the host name", host)
 	}
