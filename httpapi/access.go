@@ -66,19 +66,19 @@ func (c *call) admit() error {
 		return err
 	}
 	if c.route.data != "" && !who.MayUseData(c.param("keyspace"), c.route.data == dataWrite) {
-		return errNoData(c.param("keyspace"), c.route.data == dataWrite)
+		return errNoData(c.param("keyspace"), need, c.route.data == dataWrite)
 	}
 	return c.checkReach()
 }
 
-// errNoData is the error for a token without the right to a keyspace's data.
-func errNoData(keyspace string, change bool) *fsm.Error {
+// errNoData is the error for a token without the right to a keyspace's data, in a request that needs a role.
+func errNoData(keyspace string, role Access, change bool) *fsm.Error {
 	verb, right := "read", ":r"
 	if change {
 		verb, right = "change", ":rw"
 	}
 	return fsm.Errorf(fsm.Forbidden, "keyspace", keyspace, "this token has no permission to %s its data", verb).
-		WithHint("create a token with access: paceline token create NAME --role viewer --data %s%s", keyspace, right)
+		WithHint("create a token with access: paceline token create NAME --role %s --data %s%s", role, keyspace, right)
 }
 
 // checkReach refuses changes of groups that the token is not for. What is read of them is

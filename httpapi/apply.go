@@ -314,7 +314,7 @@ func (c *call) admitItem(r fsm.Ref, method string) (*servedKind, error) {
 	case lacksRole:
 		err = errRole.WithHint("use a token with role %s", k.Role)
 	case r.Kind == fsm.KindKeyspace && method == http.MethodDelete && !c.caller.MayUseData(r.Name, true):
-		err = errNoData(r.Name, true)
+		err = errNoData(r.Name, Access(k.Role), true)
 	}
 	if err != nil {
 		c.note(err)

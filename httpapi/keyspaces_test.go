@@ -103,3 +103,18 @@ func TestCopiesInADamagedStoreAreNotCounted(t *testing.T) {
 		}
 	}
 }
+
+func TestARefusalOfDataNamesATokenThatWouldDo(t *testing.T) {
+	a := newClosed(t)
+	want[any](t, a.do("PUT", "/v1/keyspaces/orders", `{"owners":"web"}`, asAdmin), http.StatusCreated)
+	deployer := a.makeToken(`{"name":"ci","role":"deployer"}`)
+
+	for path, flags := range map[string]string{
+		"/v1/keyspaces/orders":        "--role deployer --data orders:rw",
+		"/v1/keyspaces/orders/keys/k": "--role viewer --data orders:rw",
+	} {
+		if p := problem(t, a.do("DELETE", path, "", deployer), http.StatusForbidden, fsm.Forbidden); !strings.HasSuffix(p.Hint, flags) {
+			t.Errorf("%s: got %q, want %q", path, p.Hint, flags)
+		}
+	}
+}
