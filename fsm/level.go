@@ -31,11 +31,13 @@ const (
 	LevelCanaries = 10
 	// LevelOperations adds node conditions, drains that survive a reboot, checks of fixed ports, and notifiers.
 	LevelOperations = 11
-	// LevelSafeguards adds what is new since release 0.3.0; levels.txt lists it.
+	// LevelSafeguards adds projects, mounts, shared volumes, site settings, shard pins and backups of files.
 	LevelSafeguards = 12
+	// LevelApplications adds what is new since release 0.4.0; levels.txt lists it.
+	LevelApplications = 13
 
 	// NewestLevel is the highest level that this version knows.
-	NewestLevel = LevelSafeguards
+	NewestLevel = LevelApplications
 )
 
 // Level is the feature level that every member of the cluster knows, 0 before

@@ -56,7 +56,7 @@ func (r resource[T]) putAsSent(c *call, raw []byte, want *uint64) error {
 func (r resource[T]) putOnOwnState(c *call, raw []byte) (again bool, err error) {
 	s, key := c.s.cfg.Cluster.State(), r.key(c)
 	isRetry := s.Requests.Has(fsm.RequestIDFrom(c.ctx))
-	if s.Level() < fsm.NewestLevel || isRetry || !r.dependsOnRowAlone(s, key, raw) {
+	if s.Level() < fsm.LevelSafeguards || isRetry || !r.dependsOnRowAlone(s, key, raw) {
 		return true, nil
 	}
 
