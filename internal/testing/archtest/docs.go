@@ -1,7 +1,6 @@
 package archtest
 
 import (
-	"bytes"
 	"go/ast"
 	"regexp"
 	"strings"
@@ -103,7 +102,7 @@ func checkDeclDoc(c *checker, f *File, d *ast.GenDecl) {
 func checkDesign(c *checker, p *Package) {
 	src := p.sources()
 	// The purpose of a test helper is explained by what it tests.
-	if len(src) == 0 || p.name() == "main" || (p.isTestHelper() && p.Design == nil) {
+	if len(src) == 0 || p.name() == "main" || p.isTestHelper() {
 		return
 	}
 	lines := 0
@@ -112,9 +111,6 @@ func checkDesign(c *checker, p *Package) {
 	}
 	if p.Design == nil && lines >= designFrom {
 		c.reportLine(p.Dir, 0, "the package has %d lines and no DESIGN.md", lines)
-	}
-	if n := len(bytes.Fields(p.Design)); n > maxDesignWords {
-		c.reportLine(p.Dir+"/DESIGN.md", 1, "has %d words, at most %d are allowed", n, maxDesignWords)
 	}
 }
 

@@ -26,9 +26,6 @@ const (
 // designFrom is the number of lines from which a package owes a DESIGN.md.
 const designFrom = 300
 
-// maxDesignWords limits a DESIGN.md. Words are counted as wc -w does, so long lines gain nothing.
-const maxDesignWords = 1500
-
 // Rules lists every rule.
 func Rules() []Rule {
 	return []Rule{

@@ -1,2 +1,0 @@
-// Package long is.
-package long

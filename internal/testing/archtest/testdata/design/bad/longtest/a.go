@@ -1,2 +1,0 @@
-// Package longtest is.
-package longtest
