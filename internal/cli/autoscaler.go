@@ -92,10 +92,14 @@ func (a *app) showWhy(w io.Writer, why *fsm.Why, hint string) error {
 func scalingFields(cmd *cobra.Command, f *fields) {
 	cmd.Flags().String("scale-on", "", "create the default scaling policies for `METRIC=TARGET`, such as requests=100; TARGET is the capacity per instance")
 	f.number(cmd, "max-hourly-cost", "scaling.maxHourlyCost", "hourly cost limit for scaling policies, based on the template's price; 0 for no limit")
+	cooldownUsage := map[string]string{
+		"grow":   "minimum time after a policy has grown the group before it may grow again",
+		"shrink": "minimum time after a size change before the group may shrink",
+	}
 	for _, way := range []string{"grow", "shrink"} {
 		path, rate := "scaling."+way+".", way+"-rate"
 		f.span(cmd, way+"-window", path+"window", way+" only after it has been needed for this long")
-		f.span(cmd, way+"-cooldown", path+"cooldown", "minimum time after a size change before the group may "+way)
+		f.span(cmd, way+"-cooldown", path+"cooldown", cooldownUsage[way])
 		f.percent(cmd, way+"-tolerance", path+"tolerance", way+" only when the load is past the threshold by this margin, such as 10%")
 		cmd.Flags().String(rate, "", way+" by at most this many instances per minute, such as 4 or 25%; 0 for no limit")
 		f.tie(cmd, rate, path+"ratePercent", rateReader(rate, true))
