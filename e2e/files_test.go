@@ -11,12 +11,12 @@ import (
 	"testing"
 )
 
-// TestFilesGuide runs docs/files.md, which applies deploy/example to an empty cluster twice.
+// TestFilesGuide runs docs/declarative-files.md, which applies deploy/example to an empty cluster twice.
 func TestFilesGuide(t *testing.T) {
 	t.Parallel()
 	deploy, err := filepath.Abs("../deploy")
 	must(t, err)
-	out := runGuide(t, "../docs/files.md", fmt.Sprintf("ln -s %q deploy\n", deploy))
+	out := runGuide(t, "../docs/declarative-files.md", fmt.Sprintf("ln -s %q deploy\n", deploy))
 	for part, n := range map[string]int{" created ": 8, "no changes": 2, "2 of 2 replaced": 1, "ALL ITS DATA IS LOST": 3, " unchanged ": 8 + 6 + 7} {
 		if got := strings.Count(out, part); got != n {
 			t.Errorf("%q is there %d times, want %d, in\n%s", part, got, n, out)

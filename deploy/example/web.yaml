@@ -1,4 +1,4 @@
-# A site that scales with its requests. docs/files.md shows how to apply this directory.
+# A site that scales with its requests. docs/declarative-files.md shows how to apply this directory.
 kind: template
 name: web
 command: "@sample"
