@@ -45,6 +45,8 @@ type downstream interface {
 	receiveBody(to *spool, req *http1.Request, limit int64) error
 	// hasLeft reports whether the client has closed its connection or cancelled its stream.
 	hasLeft() bool
+	// reset breaks the client's connection or stream off. Any goroutine may call it.
+	reset()
 	// interim passes a 1xx answer on.
 	interim(x *exchange, c *upConn) error
 	// reply passes the answer on; early says that the request's body has not

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/instance/loss"
 	"github.com/pacelinehq/paceline/routing/http1"
 )
 
@@ -96,7 +97,11 @@ func (p *Proxy) RememberBridge(addr netip.Addr, device string) {
 // suspect, for a connection, and for the answer of a node.
 func (p *Proxy) ProbeWaits(suspect, connect, answer time.Duration) {
 	p.timing.suspect, p.timing.probeConnect, p.timing.probeAnswer = suspect, connect, answer
+	p.losses.checker.Patience = connect
 }
+
+// Resets is how many connections were reset for a cause.
+func (p *Proxy) Resets(cause loss.Cause) uint64 { return p.losses.checker.Resets(cause) }
 
 // Probes is how many probes of a node had a result.
 func (p *Proxy) Probes(result string) uint64 {

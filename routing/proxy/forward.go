@@ -9,6 +9,7 @@ import (
 
 var (
 	errClientGone     = errors.New("the client disconnected")
+	errInstanceGone   = errors.New("the instance is lost, or its node is unreachable")
 	errUpgrade        = errors.New("it switches protocols without an upgrade request")
 	errTooManyInterim = errors.New("too many 1xx responses precede it")
 )
@@ -39,7 +40,11 @@ func (x *exchange) forward(c *upConn) bool {
 		x.t.events.upgrades.Add(1)
 		stop := x.session.keepAlive()
 		unwatch := x.closeWhenInternal(x.w.visit.t, c)
+		c.client.attach(x.to)
 		x.err = x.to.upgrade(x, c)
+		if c.client.detach() {
+			x.err = errInstanceGone
+		}
 		unwatch()
 		stop()
 		_ = c.Close()
@@ -53,17 +58,23 @@ func (x *exchange) forward(c *upConn) bool {
 	if x.isStream || c.call != nil { // it may never end
 		unwatch = x.closeWhenInternal(x.w.visit.t, c)
 	}
-	if !hasArrived(c) {
+	isArriving := !hasArrived(c)
+	if isArriving {
 		x.chargeTransfer(c)
+		c.client.attach(x.to)
 	}
 	again, err := x.to.reply(x, c, early && !x.isBuffered)
+	isGone := isArriving && c.client.detach()
+	if isGone {
+		err = errInstanceGone
+	}
 	x.upload.stop()
 	isClosed := !unwatch() || x.claim.IsShed()
 	c.mustClose = c.mustClose || isClosed
 	hasLeft := err != nil && c.call != nil && x.to.hasLeft() // which has ended the instance's stream
 	isCancelled := hasLeft || (err != nil && isClosed)
 	x.err = err
-	if isCancelled {
+	if isCancelled && !isGone {
 		x.err = errClientGone
 	}
 	if _, ok := errors.AsType[*http1.ReadError](x.err); ok && c.resp.Status < http.StatusBadRequest && (x.upload == nil || x.upload.err == nil) {

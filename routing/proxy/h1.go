@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"errors"
-	"net"
 	"time"
 
 	"github.com/pacelinehq/paceline/routing/http1"
@@ -57,6 +56,12 @@ func (c *conn) interruptBody() {
 	c.interrupt()
 }
 
+// reset implements [downstream]. It leaves out the end of TLS, which would be a clean one.
+func (c *conn) reset() {
+	resetOnClose(c.nc)
+	_ = c.nc.Close()
+}
+
 // interim implements [downstream].
 func (c *conn) interim(x *exchange, uc *upConn) error {
 	if c.w.req.Minor == 0 { // which knows none
@@ -85,9 +90,8 @@ func (c *conn) reply(x *exchange, uc *upConn, early bool) (again bool, err error
 			x.upload.stop()
 			return x.replyError(problem{status: 502, code: "unavailable", cause: causeBroken, message: invalidResponse(err), close: true}), err
 		}
-		if tcp, ok := c.nc.(*net.TCPConn); ok && framing == framingClose {
-			_ = tcp.SetLinger(0) // a plain end would make a part look like the whole
-			_ = tcp.Close()      // without TLS' own end, which would as well
+		if framing == framingClose { // a plain end would make a part look like the whole
+			c.reset()
 		}
 		return false, err
 	}

@@ -144,6 +144,9 @@ func (s *h2stream) interruptBody() {
 	_ = s.r.Body.Close()
 }
 
+// reset implements [downstream]. A deadline that has passed resets the stream, even if nothing is being written.
+func (s *h2stream) reset() { _ = s.ctl.SetWriteDeadline(time.Unix(1, 0)) }
+
 // interim implements [downstream].
 func (s *h2stream) interim(_ *exchange, c *upConn) error {
 	if c.resp.Status == http.StatusContinue { // net/http sends its own

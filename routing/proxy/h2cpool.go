@@ -21,6 +21,7 @@ type h2cPool struct {
 // h2cConn is one connection of a pool, whose lock guards the fields.
 type h2cConn struct {
 	*http.ClientConn
+	socket    net.Conn
 	calls     int
 	idleSince time.Duration
 }
@@ -40,8 +41,8 @@ func (i *instance) reserveStream(e *env, timeout time.Duration) (c *h2cConn, isN
 		case c != nil:
 			return c, false, nil
 		case isOwn:
-			cc, err := i.dialH2C(e, timeout)
-			return i.h2c.add(cc, err), true, err
+			c, err := i.dialH2C(e, timeout)
+			return i.h2c.add(c, err), true, err
 		}
 
 		<-dial.done
@@ -52,17 +53,21 @@ func (i *instance) reserveStream(e *env, timeout time.Duration) (c *h2cConn, isN
 }
 
 // dialH2C opens a connection that speaks HTTP/2 without TLS.
-func (i *instance) dialH2C(e *env, timeout time.Duration) (*http.ClientConn, error) {
+func (i *instance) dialH2C(e *env, timeout time.Duration) (c *h2cConn, err error) {
+	c = &h2cConn{}
 	var protocols http.Protocols
 	protocols.SetUnencryptedHTTP2(true)
 	transport := &http.Transport{
 		Protocols: &protocols, DisableCompression: true, MaxResponseHeaderBytes: maxHead,
 		HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: streamWindow, WriteByteTimeout: e.timing.stuck},
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return i.dial(ctx, e.clock, i.addr, timeout)
+			socket, err := i.dial(ctx, e.clock, i.addr, timeout)
+			c.socket = socket
+			return socket, err
 		},
 	}
-	return transport.NewClientConn(e.life, "http", i.addr)
+	c.ClientConn, err = transport.NewClientConn(e.life, "http", i.addr)
+	return c, err
 }
 
 // reserve returns a connection with a reserved stream, or else the dial to wait for. With isOwn, the
@@ -86,7 +91,7 @@ func (p *h2cPool) reserve() (c *h2cConn, dial *h2cDial, isOwn bool) {
 }
 
 // add ends the dial under way. It returns the new connection with one call counted, or nil after an error.
-func (p *h2cPool) add(cc *http.ClientConn, err error) *h2cConn {
+func (p *h2cPool) add(c *h2cConn, err error) *h2cConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -97,8 +102,8 @@ func (p *h2cPool) add(cc *http.ClientConn, err error) *h2cConn {
 		return nil
 	}
 
-	_ = cc.Reserve() // if the instance has closed it already, the call fails and says so
-	c := &h2cConn{ClientConn: cc, calls: 1}
+	_ = c.Reserve() // if the instance has closed it already, the call fails and says so
+	c.calls = 1
 	p.conns = append(p.conns, c)
 	return c
 }
@@ -128,6 +133,17 @@ func (p *h2cPool) expire(before time.Duration) {
 
 	for _, c := range closing {
 		_ = c.Close()
+	}
+}
+
+// reset resets all connections, which fails their calls.
+func (p *h2cPool) reset() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	for _, c := range p.conns {
+		resetOnClose(c.socket)
+		_ = c.socket.Close()
 	}
 }
 

@@ -38,9 +38,6 @@ const (
 	// probeAgain is the pause between two probes of a node, and the first time out
 	// of an unresponsive instance.
 	probeAgain = time.Second
-	// redialAfter is how long a probe waits for a connection before it asks for
-	// another: the system's own repetition comes too late.
-	redialAfter = 150 * time.Millisecond
 	// maxSuspects bounds the instances of a node that one probe connects to.
 	maxSuspects = 8
 	// maxProbes bounds the probes under way.

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/instance/loss"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
 )
 
@@ -26,6 +27,7 @@ var (
 	descSlowHeads   = desc("slow_heads_total", "Requests whose headers did not arrive in time.")
 	descUnrouted    = desc("unrouted_requests_total", "Requests that matched no service.")
 	descProbes      = desc("node_probes_total", "Probes of nodes with suspect instances, by result.", "result")
+	descResets      = desc("connections_reset_total", "Connections and requests that were cut because their instance is gone, by cause: instance_lost or node_unreachable.", "cause")
 	descPlanIndex   = desc("plan_index", "Index of the replicated state used to route requests.")
 
 	descBudgetUsed  = desc("budget_used", "What traffic takes of its budget, by resource: files or bytes.", "resource")
@@ -84,6 +86,9 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		probes := p.prober.results[result].Load()
 		count(descProbes, probes, name)
 		count(descLooks, probes, looksFound[result])
+	}
+	for cause := range loss.NumCauses {
+		count(descResets, p.losses.checker.Resets(cause), cause.String())
 	}
 	pl := p.plans.current.Load()
 	if pl == nil {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/instance/loss"
 	"github.com/pacelinehq/paceline/internal/node/nodeaddr"
 	"github.com/pacelinehq/paceline/internal/sys/mysqlprobe"
 )
@@ -247,45 +248,16 @@ func (p *prober) probeAddress(addr string, within time.Duration) probeResult {
 	return result
 }
 
-// probeDial connects to an address, with a further attempt every now and then: a
-// bad network may lose the packets of one.
+// probeDial connects to an address.
 func (p *prober) probeDial(addr string, within time.Duration) (net.Conn, probeResult) {
-	ctx, cancel := context.WithTimeout(p.life, within)
-	defer cancel()
-	type dialResult struct {
-		nc  net.Conn
-		err error
+	nc, err := loss.Probe(p.life, addr, within)
+	switch {
+	case err == nil:
+		return nc, probeOpen
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return nil, probeRefused
 	}
-	dials := make(chan dialResult)
-	dial := func() {
-		d := net.Dialer{KeepAlive: -1}
-		nc, err := d.DialContext(ctx, "tcp", addr)
-		select {
-		case dials <- dialResult{nc, err}:
-		case <-ctx.Done():
-			if nc != nil {
-				_ = nc.Close()
-			}
-		}
-	}
-	p.wg.Go(dial)
-	again := time.NewTicker(redialAfter)
-	defer again.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil, probeUnreachable
-		case <-again.C:
-			p.wg.Go(dial)
-		case o := <-dials:
-			switch {
-			case o.err == nil:
-				return o.nc, probeOpen
-			case errors.Is(o.err, syscall.ECONNREFUSED):
-				return nil, probeRefused
-			}
-		}
-	}
+	return nil, probeUnreachable
 }
 
 // nodeCheck is a request to which a node's own process responds.

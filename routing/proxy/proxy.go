@@ -17,6 +17,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/instance/loss"
 	"github.com/pacelinehq/paceline/internal/node/oldproxy"
 	"github.com/pacelinehq/paceline/internal/sys/openfiles"
 	"github.com/pacelinehq/paceline/routing"
@@ -83,6 +84,7 @@ type Proxy struct {
 	ports   *ports
 	ejector *ejector
 	prober  *prober
+	losses  *lossWatch
 	waker   *waker
 	h2      *h2server
 	tls     tlsConfigs
@@ -196,6 +198,7 @@ func New(cfg Config) (*Proxy, error) {
 	p.plans = &planner{env: e, ports: p.ports, dialled: &p.dialled, outdated: make(chan struct{}, 1), services: map[string]*service{}}
 	p.ejector = &ejector{env: e, plans: p.plans}
 	p.prober = &prober{env: e, plans: p.plans, ejector: p.ejector, slots: make(chan struct{}, maxProbes)}
+	p.losses = &lossWatch{env: e, plans: p.plans, checker: loss.Checker{Logger: log}}
 	p.waker = &waker{env: e, wanted: make(chan *service, maxWakings), slots: make(chan struct{}, maxWakings)}
 	p.h2 = newH2Server(p)
 	p.tls = newTLSConfigs(p)
@@ -264,6 +267,7 @@ func (p *Proxy) Shutdown(ctx context.Context) error {
 	p.starting.Unlock()
 	p.wg.Wait() // nobody accepts any more
 	p.prober.mysql.Close()
+	p.losses.checker.Close()
 	p.conns.each(func(c *conn) { _ = c.nc.Close() })
 	p.dialled.each(func(c *upConn) { _ = c.Conn.Close() })
 	p.conns.wait(context.Background())
@@ -317,4 +321,5 @@ func (p *Proxy) tidy() {
 		}
 	}
 	p.prober.probeSuspects(pl, now)
+	p.losses.checkSuspects()
 }

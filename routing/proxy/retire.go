@@ -20,6 +20,7 @@ func (p *Proxy) Usage() oldproxy.Usage {
 	usage := oldproxy.Usage{Connections: p.conns.len(), Instances: map[string]oldproxy.InstanceUsage{}}
 	add := func(i *instance, isRouted bool) {
 		sum := usage.Instances[i.id]
+		sum.Node = i.node
 		sum.Requests += i.requestsInFlight()
 		sum.Streams += int(i.streams.Load())
 		sum.Routed = sum.Routed || isRouted

@@ -34,6 +34,7 @@ func (u *upstream) claim() *upstream {
 // outlives the plans that it stands in.
 type instance struct {
 	id, group, addr string
+	node            string
 	since           time.Duration // when it became usable; the planner's own
 	load            balance.Load
 	stats           counters
@@ -41,8 +42,9 @@ type instance struct {
 	completedAt     atomic.Int64 // see noteCompleted; 0 for never
 	ejection        ejection
 	backlog         backlog
-	lastSample      reading  // Sample's own
-	progress        progress // the janitor's own
+	lastSample      reading     // Sample's own
+	progress        progress    // the janitor's own
+	isBeingChecked  atomic.Bool // see lossWatch
 	dialled         *connSet[*upConn]
 	allIdle         *idleCount
 	h2c             h2cPool
@@ -72,6 +74,7 @@ type upConn struct {
 	// waitsSince is since when a request waits for the head of its answer: 0 for none,
 	// negative if it must not be sent again, waitCancelled once cancelWaits ended it.
 	waitsSince atomic.Int64
+	client     attachedClient
 }
 
 // waitCancelled marks a connection whose request was given up; see upConn.waitsSince.
@@ -192,6 +195,10 @@ type dialling struct {
 	cancel context.CancelCauseFunc
 }
 
+// instanceKeepAlive ends a quiet connection to a machine that has rebooted: it reacts to probes, so only its reset shows that
+// the connection is gone. The count is the largest that Linux accepts, because silence is judged by [lossWatch].
+var instanceKeepAlive = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 15 * time.Second, Count: 127}
+
 // dial opens a connection. [instance.cancelWaits] ends it early, when the instance turns out
 // to be unreachable.
 func (i *instance) dial(ctx context.Context, clk clock, address string, timeout time.Duration) (net.Conn, error) {
@@ -204,7 +211,7 @@ func (i *instance) dial(ctx context.Context, clk clock, address string, timeout 
 	}
 	i.dials[d] = struct{}{}
 	i.mu.Unlock()
-	dialer := net.Dialer{Timeout: timeout, KeepAlive: -1}
+	dialer := net.Dialer{Timeout: timeout, KeepAliveConfig: instanceKeepAlive}
 	nc, err := dialer.DialContext(ctx, "tcp", address)
 	i.mu.Lock()
 	delete(i.dials, d)

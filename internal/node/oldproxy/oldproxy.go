@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/instance/loss"
 )
 
 // Usage is what a proxy has open.
@@ -26,6 +27,22 @@ type InstanceUsage struct {
 	Streams  int `json:"streams,omitempty"`
 	// Routed is set while the instance may get new requests.
 	Routed bool `json:"routed,omitempty"`
+	// Node is the instance's node, which the state may have forgotten. Proxies of 0.4.0 leave it out.
+	Node string `json:"node,omitempty"`
+}
+
+// Suspects returns the instances in use whose connections are in doubt, by ID.
+func (u Usage) Suspects(c loss.Cluster) map[string]loss.Suspicion {
+	suspects := map[string]loss.Suspicion{}
+	for id, i := range u.Instances {
+		if i.Node == "" || i.Requests+i.Streams == 0 {
+			continue
+		}
+		if suspicion, isSuspect := loss.Suspect(c, id, i.Node); isSuspect {
+			suspects[id] = suspicion
+		}
+	}
+	return suspects
 }
 
 // Access is what has decided, in a proxy's frozen state, which clients a group admits. The node

@@ -163,6 +163,7 @@ func (p *Process) serveReport(w http.ResponseWriter, r *http.Request) {
 	answer := reply{Digest: got.Seen, Stop: p.isClosing.Load()}
 	if n := p.Node(); !p.hasYielded.Load() && n.Cluster().Confirmed() {
 		s := n.Cluster().State() // first, so that an instance is never newer than the rules
+		answer.Suspects = got.Usage.Suspects(n.Cluster())
 		answer.Restricted = n.Proxy().Restricted(got.Access)
 		answer.Digest = s.ServiceIndexes.Digest() ^ xxh3.HashString(strings.Join(answer.Restricted, " "))
 		if answer.Digest != got.Seen {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/internal/instance/loss"
 	"github.com/pacelinehq/paceline/internal/node/oldproxy"
 )
 
@@ -86,6 +87,8 @@ type reply struct {
 	// Restricted are the groups that admit fewer clients than the report says.
 	Restricted []string `json:"restricted,omitempty"`
 	Digest     uint64   `json:"digest"`
+	// Suspects are the instances of the report whose connections are in doubt, by ID. Each reply has all.
+	Suspects map[string]loss.Suspicion `json:"suspects,omitempty"`
 	// Stop says that the node is stopping.
 	Stop bool `json:"stop"`
 }

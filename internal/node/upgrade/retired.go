@@ -72,6 +72,7 @@ func (r *retiree) keepReporting(ctx context.Context) {
 
 	for present := time.Now(); ; {
 		answer, err := r.report(report{Usage: r.usage(), Access: access, Seen: seen})
+		r.node.Proxy().FollowLosses(answer.Suspects)
 		if answer.Endpoints != nil {
 			r.node.Proxy().Follow(answer.Endpoints, answer.Restricted)
 			seen = answer.Digest

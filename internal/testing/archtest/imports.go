@@ -31,7 +31,7 @@ const harnessDir = testTools + "/harness"
 var nodeParts = []string{
 	"fsm", "artifact", "cluster", "scaling", "sharding", "routing", "httpapi", "client",
 	"internal/app/sample", "internal/audit", "internal/backup", "internal/cert", "internal/console", "internal/cron",
-	"internal/deploy/permit", "internal/diagnosis", "internal/instance/relay", "internal/notify", "internal/pool", "internal/volume",
+	"internal/deploy/permit", "internal/diagnosis", "internal/instance/loss", "internal/instance/relay", "internal/notify", "internal/pool", "internal/volume",
 }
 
 // layers is the import matrix. The longest directory that fits a package
@@ -45,7 +45,7 @@ var topLevel = []layer{
 	{dir: "cluster", may: []string{"fsm"}},
 	{dir: "scaling", may: []string{"fsm", "internal/cron/calendar", "internal/deploy/permit", "internal/instance"}, testsMay: []string{"internal/pool/poolplan/plantest"}},
 	{dir: "sharding", may: []string{"fsm"}},
-	{dir: "routing", may: []string{"fsm", "scaling/canary", "internal/node/nodeaddr", "internal/node/oldproxy"}, testsMay: []string{"scaling/agent"}},
+	{dir: "routing", may: []string{"fsm", "scaling/canary", "internal/instance/loss", "internal/node/nodeaddr", "internal/node/oldproxy"}, testsMay: []string{"scaling/agent"}},
 	{dir: "client", may: []string{"fsm", "internal/console"}, testsMay: []string{"httpapi"}},
 	{dir: "httpapi", may: []string{
 		"fsm", "client", "sharding", "scaling/history", "scaling/policy", "internal/backup/backupschedule", "internal/backup/protection",
@@ -103,9 +103,10 @@ var narrower = []layer{
 	{dir: "internal/cert/pemcert"},
 	{dir: "internal/cron/calendar"},
 	{dir: "internal/deploy/permit", may: []string{"fsm"}},
+	{dir: "internal/instance/loss", may: []string{"fsm", "internal/node/nodeaddr"}},
 	{dir: "internal/instance/redact", testsMay: []string{"fsm"}},
 	{dir: "internal/node/nodeaddr", may: []string{"fsm"}},
-	{dir: "internal/node/oldproxy", may: []string{"fsm"}},
+	{dir: "internal/node/oldproxy", may: []string{"fsm", "internal/instance/loss"}},
 	{dir: "internal/node/placement", may: []string{"fsm", "client", "scaling"}},
 	{dir: "internal/pool/provider", may: []string{"fsm", "internal/instance/redact"}},
 	{dir: harnessDir, may: []string{testTools + "/egress", testTools + "/tier"}},
