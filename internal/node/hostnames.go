@@ -33,6 +33,7 @@ func (n *Node) internalAddress(ctx context.Context, port int) string {
 func (n *Node) startHostNames(ctx context.Context) {
 	for _, d := range n.drivers {
 		if engine, ok := d.(*docker.Driver); ok && n.hostNames != nil {
+			n.reg.MustRegister(n.hostNames)
 			n.wg.Go(func() { n.hostNames.Run(ctx, engine.UpdateHostNames) })
 		}
 	}

@@ -8,10 +8,13 @@
 //	                    └───── the connected descriptor ◄──┘
 //
 // The node keeps nothing of a connection, which therefore outlives its restart. A relay outlives upgrades too, so the
-// two requests must stay as they are. Each is one line on a connection of its own:
+// requests must stay as they are. Each is one line on a connection of its own:
 //
-//	watch GROUP      the node sends a line with the ports to open, whenever they change; the relay confirms each with an empty one
-//	dial GROUP PORT  the node sends one byte, with a descriptor unless no instance accepts
+//	watch GROUP        the node sends a line with the ports to open, whenever they change; the relay confirms each with an empty one
+//	dial GROUP PORT    the node sends one byte, with a descriptor unless no instance accepts, and then the instance's label, if any
+//	guard GROUP LABEL  the node sends one byte once that instance is gone; the relay resets its connections, and sends a line with their number
+//
+// Relays and nodes of 0.4.0 know no labels. Such a relay reads only the first byte, and such a node sends no more.
 //
 // Only relays get the socket's directory, and they run no code of users, so the node believes the group that they name.
 package relay
@@ -25,4 +28,5 @@ const (
 	socketName   = "socket"
 	watchRequest = "watch"
 	dialRequest  = "dial"
+	guardRequest = "guard"
 )

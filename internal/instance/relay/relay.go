@@ -32,7 +32,7 @@ const (
 	bufferSize = 16 << 10
 )
 
-// keepAlive ends a quiet connection to a machine that has died, after 35 s.
+// keepAlive ends a quiet connection to a machine that has died, after 35 s, even if the node is away and guards nothing.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 4}
 
 // Init must be called at the start of main. If the process was started as a relay, it does that work and exits.
@@ -62,13 +62,14 @@ type relay struct {
 	listeners   map[string]net.Listener // by port
 	connections chan struct{}
 	dials       chan struct{}
+	guards      guards
 	tasks       sync.WaitGroup
 }
 
 // Run relays until ctx ends. While the node is away, the ports stay as they are.
 func Run(ctx context.Context, cfg Config) {
 	r := &relay{
-		Config: cfg, listeners: map[string]net.Listener{},
+		Config: cfg, listeners: map[string]net.Listener{}, guards: guards{byLabel: map[string]*guarded{}},
 		connections: make(chan struct{}, maxConnections), dials: make(chan struct{}, maxDials),
 	}
 	for ctx.Err() == nil {
@@ -141,7 +142,7 @@ func (r *relay) accept(ctx context.Context, l net.Listener, port string) {
 }
 
 func (r *relay) serve(ctx context.Context, client *net.TCPConn, port string) {
-	instance, err := r.dial(ctx, port)
+	instance, label, err := r.dial(ctx, port)
 	if err != nil {
 		r.Logger.Warn("cannot reach an instance", "port", port, "error", err)
 		reset(client)
@@ -151,6 +152,9 @@ func (r *relay) serve(ctx context.Context, client *net.TCPConn, port string) {
 
 	p := &pair{client: client, instance: instance}
 	defer context.AfterFunc(ctx, p.abort)()
+	if label != "" {
+		defer r.guard(ctx, label, p)()
+	}
 
 	var upload sync.WaitGroup
 	upload.Go(func() { p.forward(instance, client) })
@@ -205,7 +209,7 @@ func reset(c *net.TCPConn) {
 }
 
 // dial gets a connection to an instance from the node.
-func (r *relay) dial(ctx context.Context, port string) (*net.TCPConn, error) {
+func (r *relay) dial(ctx context.Context, port string) (_ *net.TCPConn, label string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, nodePatience)
 	defer cancel()
 
@@ -213,21 +217,21 @@ func (r *relay) dial(ctx context.Context, port string) (*net.TCPConn, error) {
 	case r.dials <- struct{}{}:
 		defer func() { <-r.dials }()
 	case <-ctx.Done():
-		return nil, ctx.Err()
+		return nil, "", ctx.Err()
 	}
 
 	for {
-		instance, err := r.dialOnce(ctx, port)
+		instance, label, err := r.dialOnce(ctx, port)
 		if err == nil || errors.Is(err, errRefused) || !async.Sleep(ctx, retryPause) {
-			return instance, err
+			return instance, label, err
 		}
 	}
 }
 
-func (r *relay) dialOnce(ctx context.Context, port string) (*net.TCPConn, error) {
+func (r *relay) dialOnce(ctx context.Context, port string) (_ *net.TCPConn, label string, _ error) {
 	node, err := r.ask(ctx, dialRequest, r.Group, port)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	defer node.Close() //nolint:errcheck // nothing is lost
 	defer context.AfterFunc(ctx, func() { _ = node.Close() })()

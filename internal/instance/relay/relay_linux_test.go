@@ -29,6 +29,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type directory struct {
 	port     int
 	instance string
+	// lost gets a channel to report the instance as gone, and the number of connections that were reset.
+	lost chan chan int
 }
 
 func (d directory) Ports(ctx context.Context, group string) iter.Seq[[]int] {
@@ -39,19 +41,31 @@ func (d directory) Ports(ctx context.Context, group string) iter.Seq[[]int] {
 	}
 }
 
-func (d directory) Dial(ctx context.Context, group string, port int) (*net.TCPConn, error) {
+func (d directory) Dial(ctx context.Context, group string, port int) (*net.TCPConn, string, error) {
 	if group == "silent" {
 		<-ctx.Done()
 	}
 	if group != "db" || port != d.port || d.instance == "" {
-		return nil, errors.New("no instance")
+		return nil, "", errors.New("no instance")
 	}
 
 	conn, err := net.Dial("tcp", d.instance)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
-	return conn.(*net.TCPConn), nil
+	return conn.(*net.TCPConn), "i1", nil
+}
+
+func (d directory) Guard(ctx context.Context, group, label string, reset func() int) {
+	if group != "db" || label != "i1" {
+		return
+	}
+
+	select {
+	case connections := <-d.lost:
+		connections <- reset()
+	case <-ctx.Done():
+	}
 }
 
 func must(t *testing.T, err error) {
@@ -102,6 +116,7 @@ func newScene(t *testing.T) *scene {
 	s := &scene{t: t, dir: t.TempDir(), address: harness.FreeAddr(t), instance: instance}
 	host, port, _ := net.SplitHostPort(s.address)
 	s.directory.instance = instance.Addr().String()
+	s.lost = make(chan chan int, 1)
 	s.port, _ = strconv.Atoi(port)
 
 	background(t, func(ctx context.Context) {
@@ -183,6 +198,25 @@ func TestBrokenConnectionIsNoEnd(t *testing.T) {
 	}
 }
 
+func TestLossResetsBothSidesAfterARestartOfTheNode(t *testing.T) {
+	s := newScene(t)
+	client, server := s.connect()
+	otherClient, otherServer := s.connect()
+	s.stopNode()
+	s.startNode()
+
+	connections := make(chan int, 1)
+	s.lost <- connections
+	for _, side := range []net.Conn{client, server, otherClient, otherServer} {
+		if _, err := io.ReadAll(side); !errors.Is(err, syscall.ECONNRESET) {
+			t.Fatalf("a side reads %v", err)
+		}
+	}
+	if n := <-connections; n != 2 {
+		t.Errorf("the relay reports %d connections, want 2", n)
+	}
+}
+
 func TestClosesPortsThatTheNodeWithdraws(t *testing.T) {
 	s := newScene(t)
 	s.stopNode()
@@ -226,7 +260,7 @@ func TestProtocolStaysAsItIs(t *testing.T) {
 	s := newScene(t)
 	for request, want := range map[string]string{
 		"watch db\n":                         fmt.Sprintf("%d\n", s.port),
-		fmt.Sprintf("dial db %d\n", s.port):  "\x01",
+		fmt.Sprintf("dial db %d\n", s.port):  "\x01i1", // a relay of 0.4.0 reads only the first byte
 		fmt.Sprintf("dial web %d\n", s.port): "\x00",
 		"dial db\n":                          "",
 	} {

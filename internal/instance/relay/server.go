@@ -22,7 +22,7 @@ import (
 const (
 	requestTimeout   = 10 * time.Second
 	socketCheckEvery = 10 * time.Second
-	maxRequest       = 256
+	maxRequest       = 1024
 	// sharedDials bounds the connections that the node is making for all relays, beyond the ownDials of each group. So groups
 	// on a silent machine do not hold up the others.
 	sharedDials = 128
@@ -35,8 +35,11 @@ var errRefused = errors.New("no instance accepts connections")
 type Directory interface {
 	// Ports yields the ports on which a group takes connections, now and after each change, until ctx ends.
 	Ports(ctx context.Context, group string) iter.Seq[[]int]
-	// Dial connects to a port of one of a group's instances.
-	Dial(ctx context.Context, group string, port int) (*net.TCPConn, error)
+	// Dial connects to a port of one of a group's instances. The label is a word that names the instance to Guard, or
+	// empty if the connection needs no guard.
+	Dial(ctx context.Context, group string, port int) (conn *net.TCPConn, label string, err error)
+	// Guard calls reset once the instance with a label is gone. It also returns when ctx ends.
+	Guard(ctx context.Context, group, label string, reset func() (connections int))
 }
 
 // Server is the node's side of its relays.
@@ -125,6 +128,8 @@ func (s *Server) answer(ctx context.Context, conn *net.UnixConn) {
 		s.watch(ctx, conn, words[1])
 	case len(words) == 3 && words[0] == dialRequest:
 		s.dial(ctx, conn, words[1], words[2])
+	case len(words) == 3 && words[0] == guardRequest:
+		s.guard(ctx, conn, words[1], words[2])
 	}
 }
 
@@ -164,14 +169,34 @@ func (s *Server) dial(ctx context.Context, conn *net.UnixConn, group, portText s
 	}
 	defer s.endDial(group)
 
-	instance, err := s.directory.Dial(ctx, group, port)
+	instance, label, err := s.directory.Dial(ctx, group, port)
 	switch {
 	case err == nil:
-		_ = sendConn(conn, instance) // or the relay asks again
+		_ = sendConn(conn, instance, label) // or the relay asks again
 		_ = instance.Close()
 	case ctx.Err() == nil: // a node that stops gives no answer, so that its next process is asked
 		_, _ = conn.Write([]byte{0})
 	}
+}
+
+// guard tells a relay when to reset its connections to an instance, unless it leaves before.
+func (s *Server) guard(ctx context.Context, conn *net.UnixConn, group, label string) {
+	ctx, cancel := context.WithCancel(ctx)
+
+	var connections int
+	var response sync.WaitGroup
+	response.Go(func() {
+		defer cancel()
+		_, _ = fmt.Fscanln(conn, &connections) // or the relay has left, and has none
+	})
+
+	s.directory.Guard(ctx, group, label, func() int {
+		_, _ = conn.Write([]byte{1}) // or the read fails too
+		response.Wait()
+		return connections
+	})
+	_ = conn.Close()
+	response.Wait()
 }
 
 func (s *Server) beginDial(group string) bool {

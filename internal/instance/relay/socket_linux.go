@@ -37,33 +37,35 @@ func listenIn(dir string) (*net.UnixListener, error) {
 	return l, nil
 }
 
-// sendConn passes a copy of a connection's descriptor.
-func sendConn(to *net.UnixConn, conn *net.TCPConn) error {
+// sendConn passes a copy of a connection's descriptor, in one message with its label.
+func sendConn(to *net.UnixConn, conn *net.TCPConn, label string) error {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return err
 	}
 
 	var sendErr error
-	err = raw.Control(func(fd uintptr) { _, _, sendErr = to.WriteMsgUnix([]byte{1}, syscall.UnixRights(int(fd)), nil) })
+	err = raw.Control(func(fd uintptr) {
+		_, _, sendErr = to.WriteMsgUnix([]byte("\x01"+label), syscall.UnixRights(int(fd)), nil)
+	})
 	return errors.Join(err, sendErr)
 }
 
 // receiveConn reads what sendConn has sent. The error is errRefused for a byte without a descriptor.
-func receiveConn(from *net.UnixConn) (*net.TCPConn, error) {
-	control := make([]byte, syscall.CmsgSpace(4))
-	n, controlLen, _, _, err := from.ReadMsgUnix(make([]byte, 1), control)
+func receiveConn(from *net.UnixConn) (_ *net.TCPConn, label string, _ error) {
+	message, control := make([]byte, maxRequest), make([]byte, syscall.CmsgSpace(4))
+	n, controlLen, _, _, err := from.ReadMsgUnix(message, control)
 	if err != nil || n == 0 {
-		return nil, fmt.Errorf("the node has not responded: %w", cmp.Or(err, io.EOF))
+		return nil, "", fmt.Errorf("the node has not responded: %w", cmp.Or(err, io.EOF))
 	}
 
 	messages, err := syscall.ParseSocketControlMessage(control[:controlLen])
 	if err != nil || len(messages) != 1 {
-		return nil, errRefused
+		return nil, "", errRefused
 	}
 	fds, err := syscall.ParseUnixRights(&messages[0])
 	if err != nil || len(fds) != 1 {
-		return nil, errRefused
+		return nil, "", errRefused
 	}
 
 	file := os.NewFile(uintptr(fds[0]), "instance")
@@ -71,7 +73,7 @@ func receiveConn(from *net.UnixConn) (*net.TCPConn, error) {
 
 	conn, err := net.FileConn(file)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
-	return conn.(*net.TCPConn), nil
+	return conn.(*net.TCPConn), string(message[1:n]), nil
 }

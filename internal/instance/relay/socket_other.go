@@ -11,6 +11,6 @@ import (
 
 func listenIn(string) (*net.UnixListener, error) { return nil, errors.ErrUnsupported }
 
-func sendConn(*net.UnixConn, *net.TCPConn) error { return errors.ErrUnsupported }
+func sendConn(*net.UnixConn, *net.TCPConn, string) error { return errors.ErrUnsupported }
 
-func receiveConn(*net.UnixConn) (*net.TCPConn, error) { return nil, errors.ErrUnsupported }
+func receiveConn(*net.UnixConn) (*net.TCPConn, string, error) { return nil, "", errors.ErrUnsupported }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/instance/loss"
 	"github.com/pacelinehq/paceline/routing"
 )
 
@@ -40,6 +41,7 @@ type Directory struct {
 	// proxyAddress returns the address of an internal port, or "" unless the node's proxy has it open.
 	proxyAddress func(ctx context.Context, port int) string
 	changed      async.Signal
+	losses       loss.Checker
 
 	mu sync.Mutex
 	// results are by group. A port that was seen open is not probed again, because some servers count that as an attack.
@@ -187,27 +189,31 @@ func (d *Directory) seenOpen(group string, endpoints []endpoint) []endpoint {
 }
 
 // Dial connects to a port of one of a group's instances. It waits only while the node's state may be old.
-func (d *Directory) Dial(ctx context.Context, group string, port int) (*net.TCPConn, error) {
+// The label is for [Directory.Guard].
+func (d *Directory) Dial(ctx context.Context, group string, port int) (_ *net.TCPConn, label string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, dialPatience)
 	defer cancel()
 
 	for {
 		isConfirmed := d.cluster.Confirmed()
 		err := errNoRoute
-		for _, address := range d.addresses(ctx, group, port) {
+		for _, to := range d.destinations(ctx, group, port) {
 			var conn *net.TCPConn
-			if conn, err = dial(ctx, address); err == nil {
-				return conn, nil
+			if conn, err = dial(ctx, to.address); err == nil {
+				return conn, to.label, nil
 			}
 		}
 		if isConfirmed || !async.Sleep(ctx, probeBackoff.First) {
-			return nil, err
+			return nil, "", err
 		}
 	}
 }
 
-// addresses lists where a connection is tried, in order.
-func (d *Directory) addresses(ctx context.Context, group string, port int) (list []string) {
+// destination is an instance or the node's proxy. The proxy has no label, because it guards its own connections.
+type destination struct{ address, label string }
+
+// destinations lists where a connection is tried, in order.
+func (d *Directory) destinations(ctx context.Context, group string, port int) (list []destination) {
 	s := d.cluster.State()
 	r := d.routes(s, group)[port]
 	if r == nil {
@@ -222,7 +228,7 @@ func (d *Directory) addresses(ctx context.Context, group string, port int) (list
 	asksProxy := len(r.healthy) > 0 || (r.proxyWaits && len(endpoints) == 0)
 	if r.proxyPort != 0 && asksProxy {
 		if address := d.proxyAddress(ctx, r.proxyPort); address != "" {
-			return []string{address}
+			return []destination{{address: address}}
 		}
 	}
 
@@ -230,7 +236,7 @@ func (d *Directory) addresses(ctx context.Context, group string, port int) (list
 		endpoints = slices.Concat(r.healthy, r.others)
 	}
 	for _, e := range order(s, group, endpoints) {
-		list = append(list, e.address)
+		list = append(list, destination{e.address, e.label()})
 	}
 	return list
 }

@@ -96,7 +96,7 @@ func (s *scene) wantDials(group string, port int, want ...string) {
 	s.t.Helper()
 	got := map[string]bool{}
 	for range 40 {
-		conn, err := s.service.Directory().Dial(s.t.Context(), group, port)
+		conn, _, err := s.service.Directory().Dial(s.t.Context(), group, port)
 		if err != nil {
 			got[""] = true
 			continue

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/instance/loss"
 	"github.com/pacelinehq/paceline/internal/instance/relay"
 	"github.com/pacelinehq/paceline/routing"
 )
@@ -41,7 +42,9 @@ type Service struct {
 
 // New returns a service that does nothing until it runs.
 func New(cfg Config) *Service {
-	directory := &Directory{cluster: cfg.Cluster, proxyAddress: cfg.ProxyAddress, results: map[string]map[probed]*probeResult{}}
+	directory := &Directory{
+		cluster: cfg.Cluster, proxyAddress: cfg.ProxyAddress, losses: loss.Checker{Logger: cfg.Logger}, results: map[string]map[probed]*probeResult{},
+	}
 	return &Service{Server: relay.NewServer(cfg.Dir, directory), cfg: cfg, directory: directory}
 }
 
@@ -78,6 +81,8 @@ func (s *Service) Networks() Networks { return networksOn(s.cfg.Cluster.State(),
 
 // Run serves relays until ctx ends, and calls update whenever the engine may differ from [Service.Networks].
 func (s *Service) Run(ctx context.Context, update func(context.Context) error) {
+	defer s.directory.losses.Close()
+
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 
