@@ -36,6 +36,7 @@ exec ` + postgresBin + `/postgres -D data -h "$PACELINE_ADDRESS" -p "$PORT" -k '
 )
 
 // serveStreams echoes bodies and WebSockets, names its link, and sends downloads that last until they are released.
+// /events and /wait never end.
 func serveStreams() error {
 	address := net.JoinHostPort(os.Getenv("PACELINE_ADDRESS"), os.Getenv("PORT"))
 	var isReleased atomic.Bool
@@ -64,7 +65,20 @@ func serveStreams() error {
 			_, _ = io.Copy(conn, conn)
 		}
 	})
-	return http.ListenAndServe(address, mux)
+	mux.HandleFunc("/events", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "text/event-stream")
+		_ = http.NewResponseController(w).Flush()
+		<-r.Context().Done()
+	})
+	mux.HandleFunc("/wait", func(_ http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		<-r.Context().Done()
+	})
+
+	server := &http.Server{Addr: address, Handler: mux, Protocols: new(http.Protocols)}
+	server.Protocols.SetHTTP1(true)
+	server.Protocols.SetUnencryptedHTTP2(true)
+	return server.ListenAndServe()
 }
 
 func lineOfDownload(k int) string { return fmt.Sprintf("%0*d\n", downloadLine-1, k) }

@@ -28,6 +28,15 @@ type network struct {
 // cutFleet is a running fleet of which every node has its own network namespace.
 func cutFleet(t testing.TB, n int) (*fleet, *network) {
 	t.Helper()
+	f, w := wiredFleet(t, n)
+	f.startAll()
+	f.whole()
+	return f, w
+}
+
+// wiredFleet is a cutFleet that has not started.
+func wiredFleet(t testing.TB, n int) (*fleet, *network) {
+	t.Helper()
 	needs(t, "iptables")
 	f := newFleet(t, n, "--open-api=container")
 	key := filepath.Join(f.dir, "cluster.key")
@@ -35,10 +44,7 @@ func cutFleet(t testing.TB, n int) (*fleet, *network) {
 		t.Fatal(out)
 	}
 	f.flags = append(f.flags, "--cluster-key-file", key)
-	w := wire(t, f)
-	f.startAll()
-	f.whole()
-	return f, w
+	return f, wire(t, f)
 }
 
 // networks counts the networks of this process, so that each has its own names and addresses.

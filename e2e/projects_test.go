@@ -71,11 +71,22 @@ service: {listeners: [{port: 7771, protocol: tcp, targetPort: 7000}]}
 
 // containerFleet starts nodes on the machine's engine, and builds an image with Redis and a shell.
 func containerFleet(t *testing.T, nodes int) (f *fleet, image string) {
+	image, clearUpAfter := redisImage(t)
+	f = running(t, nodes, "--docker", "--docker-allow-image", image)
+	for _, n := range f.nodes {
+		clearUpAfter(n)
+	}
+	return f, image
+}
+
+// redisImage builds the image of containerFleet. clearUpAfter has the containers of a node removed when the test ends.
+func redisImage(t *testing.T) (image string, clearUpAfter func(*node)) {
 	needs(t, "docker", "redis-server", "redis-cli", "ldd")
 	if err := exec.Command("docker", "info").Run(); err != nil {
 		t.Skipf("no Docker engine answers: %v", err)
 	}
 
+	usesNodeImage.Store(true) // for the relays
 	image = fmt.Sprintf("paceline-e2e-%s-%d", strings.ToLower(t.Name()), os.Getpid())
 	outputOf(t, "sh", "-ec", `programs="/usr/bin/redis-server /usr/bin/redis-cli /usr/bin/bash /usr/bin/sleep"
 		tar -ch $programs $(ldd $programs | grep -o '/[^ ]*\.so[^ ]*' | sort -u) | docker import -c 'EXPOSE 6379' -c 'ENV PATH=/usr/bin' - $0`, image)
@@ -88,11 +99,7 @@ func containerFleet(t *testing.T, nodes int) (f *fleet, image string) {
 		outputOf(t, "sh", "-c", `docker rmi -f $(docker images -q $0:latest)`, image)
 	})
 
-	f = running(t, nodes, "--docker", "--docker-allow-image", image)
-	for _, n := range f.nodes {
-		owners = append(owners, ownerFilter(n))
-	}
-	return f, image
+	return image, func(n *node) { owners = append(owners, ownerFilter(n)) }
 }
 
 func ownerFilter(n *node) string {
