@@ -251,6 +251,7 @@ func (c *consensus) stall(stalled bool) {
 // tellToCampaign sends a follower the last message of a leadership transfer. Raft's own
 // transfer needs its main loop, which waits for the disk.
 func (c *consensus) tellToCampaign(name string) error {
+	c.yieldTerm()
 	req := &raft.TimeoutNowRequest{RPCHeader: header(c.cfg.Name)}
 	return c.trans.NetworkTransport.TimeoutNow(raft.ServerID(name), raftAddress(name), req, &raft.TimeoutNowResponse{})
 }

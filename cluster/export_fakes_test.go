@@ -46,7 +46,7 @@ type World struct {
 	Reply      batchReply
 	// Commit answers an attempt to have a batch committed.
 	Commit func(ctx context.Context, leader string, id fsm.BatchID) error
-	// Transfer answers a leadership transfer in Raft's words; nil for success.
+	// Transfer answers a leadership transfer in Raft's words; with nil, n2 takes over.
 	Transfer func() error
 }
 
@@ -190,6 +190,22 @@ func (f *Fake) RunLeadership(job func(context.Context, uint64) error) {
 	f.run(part.run)
 }
 
+// RunTransfers runs the leadership, and returns its side of a request for a transfer.
+func (f *Fake) RunTransfers() (transfer func(to string) error) {
+	part := newLeadership(f.p, f, f)
+	f.run(part.run)
+	return func(to string) error {
+		_, err := part.serveTransfer(f.p.ctx, []byte(to))
+		return err
+	}
+}
+
+// HasYielded reports whether this node has begun a transfer in a term or a later one.
+func (c *Cluster) HasYielded(term uint64) bool { return c.consensus.yielded.Load() >= term }
+
+// SteadyTerm is how long a term must last for its leader to stand again.
+const SteadyTerm = steadyTerm
+
 // RunAdmission runs that part.
 func (f *Fake) RunAdmission() { f.run(newAdmission(f.p, f, f, f).seek) }
 
@@ -290,6 +306,7 @@ func (f *Fake) leader() (string, <-chan struct{}) {
 func (f *Fake) status() raftStatus {
 	w := f.now()
 	s := raftStatus{started: true, commit: w.Last, last: w.Last, term: w.Term, stalled: f.state.successor.Load() != nil}
+	s.isYielded = f.state.yielded.Load() == w.Term
 	if w.Leader == "n1" {
 		s.state = raft.Leader
 	}
@@ -349,9 +366,11 @@ func (f *Fake) shortenLog(index uint64)          { f.Order("shorten to %d", inde
 func (f *Fake) tellToCampaign(name string) error { f.Order("tell %s", name); return nil }
 func (f *Fake) transfer(context.Context, string) error {
 	f.Order("transfer")
+	f.state.yielded.Store(f.now().Term)
 	if answer := f.now().Transfer; answer != nil {
 		return transferError(answer())
 	}
+	f.Change(func(w *World) { w.Leader = "n2" })
 	return nil
 }
 

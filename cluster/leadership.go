@@ -277,11 +277,12 @@ func (l *leadership) announceCommits(ctx context.Context, term uint64) error {
 
 // standAgain makes this node a candidate again after it gave up leadership in a
 // term because its followers answered late. It waits until a quorum answers that
-// the term has not changed.
+// the term has not changed. After a transfer that proves nothing: Raft steps down
+// in its old term when the target rejects an append, before the others have voted.
 func (l *leadership) standAgain(ctx context.Context, term uint64) {
 	able := func() bool {
 		s := l.raft.status()
-		return s.state == raft.Follower && s.term == term && !s.stalled && !s.isWithdrawn() && l.replica.Halted() == nil
+		return s.state == raft.Follower && s.term == term && !s.isYielded && !s.stalled && !s.isWithdrawn() && l.replica.Halted() == nil
 	}
 	for !l.confirmTerm(ctx, l.peers, l.raft.servers().voters(), term, "") { // until Raft's own timer ends the wait
 		if !able() || !async.Sleep(ctx, retryWaitMax) {
@@ -302,7 +303,7 @@ func (l *leadership) Leader() (name, apiAddr string, ok bool) {
 }
 
 // TransferLeadership hands leadership to the named voter or, with "", to one
-// that is up to date. It works on every node.
+// that is up to date. It returns nil only once that voter leads, and works on every node.
 func (l *leadership) TransferLeadership(ctx context.Context, to string) error {
 	leader, _ := l.raft.leader()
 	if leader == "" {
@@ -314,7 +315,7 @@ func (l *leadership) TransferLeadership(ctx context.Context, to string) error {
 
 func (l *leadership) serveTransfer(ctx context.Context, to []byte) ([]byte, error) {
 	term := l.raft.status().term
-	err := transferWithRetries(ctx, l.raft, string(to))
+	err := l.transferWithRetries(ctx, l.raft, string(to))
 	if err == nil && string(to) != l.cfg.Name {
 		l.announceTransfer(ctx, term)
 	}

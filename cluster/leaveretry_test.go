@@ -29,11 +29,12 @@ func TestALeavingLeaderRepeatsATransferThatTimesOut(t *testing.T) {
 			cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
 				attempts := 0
 				transfer := func() error {
-					if tt.winsLate {
+					attempts++
+					answer := tt.answers[min(attempts, len(tt.answers))-1]
+					if tt.winsLate || answer == nil {
 						f.Change(func(w *cluster.World) { w.Leader = "n2" })
 					}
-					attempts++
-					return tt.answers[min(attempts, len(tt.answers))-1]
+					return answer
 				}
 				f.Set(func(w *cluster.World) { w.Leader, w.Transfer = "n1", transfer })
 

@@ -33,6 +33,8 @@ type raftState struct {
 	withdrawn atomic.Pointer[withdrawn]
 	// isMirrored says that the state comes from the [mirror].
 	isMirrored atomic.Bool
+	// yielded is the last term in which this node has begun to transfer its leadership.
+	yielded atomic.Uint64
 }
 
 // withdrawn is why a node has withdrawn from Raft, and the leader that it has found since.
@@ -65,7 +67,11 @@ func (s *raftState) leaderTerm() uint64 {
 
 func (s *raftState) status() (now raftStatus) {
 	if r := s.raft.Load(); r != nil {
-		now = raftStatus{true, r.State(), r.CommitIndex(), r.LastIndex(), r.CurrentTerm(), s.successor.Load() != nil, s.diskFailure(), s.isMirrored.Load()}
+		now = raftStatus{
+			started: true, state: r.State(), commit: r.CommitIndex(), last: r.LastIndex(), term: r.CurrentTerm(),
+			stalled: s.successor.Load() != nil, diskFailure: s.diskFailure(), isMirrored: s.isMirrored.Load(),
+		}
+		now.isYielded = s.yielded.Load() == now.term
 	}
 	return now
 }
@@ -82,6 +88,9 @@ func (s *raftState) setLeaderTerm(term uint64) uint64 {
 	defer s.moved.Fire()
 	return s.ready.Swap(term)
 }
+
+// yieldTerm notes that this node is about to ask another one to end its term.
+func (s *raftState) yieldTerm() { s.yielded.Store(s.status().term) }
 
 // setSuccessor names the leader while this node is stalled.
 func (s *raftState) setSuccessor(name string) {
@@ -128,6 +137,8 @@ type raftStatus struct {
 	// diskFailure is why the node has withdrawn from Raft, or nil.
 	diskFailure error
 	isMirrored  bool
+	// isYielded says that the node has begun to transfer its leadership in this term.
+	isYielded bool
 }
 
 func (s raftStatus) isWithdrawn() bool { return s.diskFailure != nil }

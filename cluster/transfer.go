@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,33 +23,49 @@ import (
 //   - The transport gives up on a target that goes silent in the middle.
 //   - A leader that still refuses entries for too long restarts, whatever the cause.
 
-// transferAttempts is how often a transfer that a user asked for may time out.
+// transferAttempts is how often a transfer is tried that leaves the leadership with this node.
 const transferAttempts = 3
 
-// raftTransferer is Raft as [transferWithRetries] needs it.
+// raftTransferer is Raft as [process.transferWithRetries] needs it.
 type raftTransferer interface {
 	raftView
 	transfer(ctx context.Context, to string) error
 }
 
-// transferWithRetries repeats a transfer that times out. Raft allows it one election timeout, which
-// a busy target can miss. Such a target may still win afterwards, and that counts as success.
-func transferWithRetries(ctx context.Context, r raftTransferer, to string) error {
+// transferWithRetries returns nil only once the named voter leads or, with "", any other node.
+//
+// Raft's own result does not tell. It reports success as soon as this node steps down, whoever wins
+// the election, and a timeout after one election timeout, although a busy target may still win.
+func (p *process) transferWithRetries(ctx context.Context, r raftTransferer, to string) error {
 	for attempt := 1; ; attempt++ {
 		err := r.transfer(ctx, to)
-		if !isTransferTimeout(err) {
+		if err != nil && !isTransferTimeout(err) {
 			return err
 		}
 
-		if !r.status().leads() {
-			leader, _ := r.leader()
-			if to == "" || to == leader {
-				return nil
-			}
-			return err
+		leader := p.awaitLeader(ctx, r)
+		switch {
+		case leader == "":
+			return transferError(errors.New("no leader has been elected yet"))
+		case leader == to, to == "" && leader != p.cfg.Name:
+			return nil
+		case leader != p.cfg.Name:
+			return transferError(fmt.Errorf("node %s has won the election, not %s", leader, to))
+		case attempt == transferAttempts:
+			return transferError(cmp.Or(err, fmt.Errorf("node %s was elected again", leader)))
 		}
-		if attempt == transferAttempts {
-			return err
+	}
+}
+
+// awaitLeader returns the leader, or "" if none is elected in the time that a failed election and the next one take.
+func (p *process) awaitLeader(ctx context.Context, r raftView) string {
+	ctx, cancel := context.WithTimeout(ctx, 3*p.longestElection())
+	defer cancel()
+
+	for {
+		leader, changed := r.leader()
+		if leader != "" || !waitChange(ctx, changed, 0) {
+			return leader
 		}
 	}
 }
@@ -58,7 +75,7 @@ func isTransferTimeout(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "leadership transfer timeout")
 }
 
-// transfer hands leadership to a voter or, with "", to one that is up to date.
+// transfer asks Raft to hand leadership to a voter or, with "", to one that is up to date. nil does not say who leads next.
 func (c *consensus) transfer(ctx context.Context, to string) error {
 	select {
 	case c.transferring <- struct{}{}:
@@ -90,6 +107,7 @@ func (c *consensus) transfer(ctx context.Context, to string) error {
 		return transferError(err)
 	}
 
+	c.yieldTerm()
 	addr, _ := c.dir.addr(target)
 	future := c.raft.Load().LeadershipTransferToServer(raft.ServerID(target), raft.ServerAddress(addr))
 	err = c.await(ctx, func() error { return awaitFuture(future, c.down) })
@@ -146,8 +164,8 @@ func (c *consensus) checkTarget(ctx context.Context, node string) error {
 }
 
 // longestElection is the most that the election timeout grows to on a busy machine.
-func (c *consensus) longestElection() time.Duration {
-	return max(c.cfg.Timing.Patience, c.cfg.Timing.Election)
+func (p *process) longestElection() time.Duration {
+	return max(p.cfg.Timing.Patience, p.cfg.Timing.Election)
 }
 
 // transferError turns an error of Raft's transfer into one with a hint.
@@ -164,7 +182,7 @@ func (c *consensus) resign(ctx context.Context) {
 	if !c.status().leads() || len(c.servers().voters()) < 2 {
 		return
 	}
-	if err := c.transfer(ctx, ""); err != nil {
+	if err := c.transferWithRetries(ctx, c, ""); err != nil {
 		c.log.Warn("cannot transfer leadership", "error", err)
 	}
 }
