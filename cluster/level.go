@@ -4,10 +4,24 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 )
+
+// foundingTime is how long a cluster counts as new. It bounds the wait for a level that a silent member holds back.
+const foundingTime = time.Minute
+
+// AwaitsFirstLevel reports whether the cluster is new, and its feature level is about to rise to the one that its members allow.
+func (c *Cluster) AwaitsFirstLevel() bool {
+	for _, info := range c.State().Clusters.All() {
+		isNew := info.FeatureLevel == fsm.LevelFirst && c.Now().Sub(info.CreatedAt) < foundingTime
+		allowed, _ := c.writes.allowedLevel()
+		return isNew && allowed > info.FeatureLevel
+	}
+	return true // it has no ID yet
+}
 
 // checkLevel passes a command through the gate of feature levels. This node may be behind, so
 // only the newest state may refuse.

@@ -139,7 +139,8 @@ func crowdedLeader(t *testing.T, files int) *node {
 		n.under = []string{"prlimit", fmt.Sprint("--nofile=", files), fmt.Sprint("--data=", crowdMemory), "env", "-u", "GOGC"}
 		n.flags = []string{"--internal-addr", n.ip}
 	}
-	f.found()
+	f.startAll()
+	f.whole()
 
 	for name, flags := range map[string][]string{
 		"crowded": {"--route", "--listen", crowdPort, "--host", "crowded.test", "--buffer-requests"},

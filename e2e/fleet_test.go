@@ -61,19 +61,12 @@ func newFleetOn(t testing.TB, host *harness.Cluster, n int, flags ...string) *fl
 func running(t testing.TB, n int, flags ...string) *fleet {
 	t.Helper()
 	f := newFleet(t, n, flags...)
-	f.found()
+	f.startAll()
+	f.whole()
 	return f
 }
 
-// found starts a new cluster. That is whole a moment before its feature level rises, and would treat a deploy as the first release does.
-func (f *fleet) found() {
-	f.t.Helper()
-	f.startAll()
-	f.whole()
-	f.reachesNewestLevel()
-}
-
-// reachesNewestLevel waits until the leader has noticed that every node runs the binary under test.
+// reachesNewestLevel waits until the leader has noticed that every node of an upgraded cluster runs the binary under test.
 func (f *fleet) reachesNewestLevel() {
 	f.t.Helper()
 	eventually(f.t, settleDeadline, "the newest feature level", func() error {

@@ -78,7 +78,8 @@ func unprivilegedDockerFleet(t *testing.T, count int, flags ...string) *fleet {
 		outputOf(t, "sh", "-c", `docker images -q -f label=$0 | xargs -r docker rmi -f; true`, filepath.Base(f.dir))
 	})
 	usesNodeImage.Store(true)
-	f.found()
+	f.startAll()
+	f.whole()
 	return f
 }
 

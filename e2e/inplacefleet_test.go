@@ -63,10 +63,7 @@ func install(t *testing.T, nodes int) *installation {
 		s.start(n)
 	}
 	for _, n := range f.nodes {
-		eventually(t, 2*settleDeadline, n.name+" is ready", func() error {
-			_, err := os.Stat(n.controlSocket()) // it opens after the API
-			return errors.Join(err, n.ready())
-		})
+		eventually(t, 2*settleDeadline, n.name+" is ready", n.ready)
 	}
 	return s
 }

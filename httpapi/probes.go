@@ -48,7 +48,7 @@ func livez(c *call) error {
 
 // readyz says whether clients of the API should be sent here, and why not.
 func readyz(c *call) error {
-	r := c.s.readiness()
+	r := c.s.Readiness()
 	if !r.Ready {
 		e := fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "is not ready")
 		for _, check := range r.Checks {
@@ -65,7 +65,8 @@ func readyz(c *call) error {
 	return nil
 }
 
-func (s *Server) readiness() client.Readiness {
+// Readiness returns the checks of /readyz.
+func (s *Server) Readiness() client.Readiness {
 	st := s.cfg.Status()
 	age, confirmed := s.cfg.Cluster.Stale(), s.cfg.Cluster.Confirmed()
 	checks := []client.Check{

@@ -119,7 +119,7 @@
             url: http://127.0.0.1:7700/readyz
           register: ready
           until: ready.status == 200
-          retries: 60
+          retries: "{{ paceline_ready_seconds | default(1800) }}" # it may have many shards to copy
           delay: 1
 
 - name: Join the machines into one cluster
@@ -198,7 +198,7 @@
             url: http://127.0.0.1:7700/readyz
           register: ready
           until: ready.status == 200
-          retries: 60
+          retries: "{{ paceline_ready_seconds | default(1800) }}" # it may have many shards to copy
           delay: 1
 
         - name: Remove the used invitation

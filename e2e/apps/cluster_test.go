@@ -96,15 +96,6 @@ func (c *cluster) startNodes() {
 	for _, n := range c.nodes {
 		c.awaitNode(n, 0)
 	}
-
-	// A new cluster would treat a deploy as the first release does.
-	c.eventually("the newest feature level", func() error {
-		status, err := c.api.Cluster(c.ctx)
-		if err == nil && status.FeatureLevel != fsm.NewestLevel {
-			return fmt.Errorf("it is %d", status.FeatureLevel)
-		}
-		return err
-	})
 }
 
 func (c *cluster) addresses(of func(*node) string) []string {
@@ -158,7 +149,7 @@ func (c *cluster) awaitNode(n *node, previous uint64) {
 		if err == nil && (row.Incarnation == previous || row.State != fsm.NodeStateReady) {
 			return fmt.Errorf("it is %s, in incarnation %d", row.State, row.Incarnation)
 		}
-		return err
+		return errors.Join(err, harness.Ready(c.ctx, n.api()))
 	})
 }
 

@@ -253,16 +253,6 @@ func (n *Node) isVoter() bool {
 	})
 }
 
-// Unready says why the node's own checks of /readyz fail, or "".
-func (n *Node) Unready() string {
-	for _, check := range n.ready() {
-		if !check.OK {
-			return check.Reason
-		}
-	}
-	return ""
-}
-
 // Yield ends everything that uses the data directory, and returns when that has happened. The proxy and DNS go on with the
 // last state. The caller holds [Environment].Sockets, so clients of the API and of Redis wait.
 func (n *Node) Yield(relay Relay) error {

@@ -70,13 +70,7 @@ func TestSuccessorKeepsTheGraceAndHoldsRunsUntilItIsComplete(t *testing.T) {
 	}
 
 	old := start(nil)
-	eventually(t, "the node can yield", func() bool {
-		return old.Obstacle(false, false) == node.Obstacle{} && old.Cluster().State().Level() == fsm.NewestLevel
-	})
-	eventually(t, "it has completed its row for that level, which would end a grace", func() bool {
-		row, _ := old.Cluster().State().Nodes.Get(cfg.Name)
-		return row.PrivateInstances != nil
-	})
+	eventually(t, "the node is ready", func() bool { return old.Unready() == "" })
 	propose(t, []*node.Node{old}, template("web", fsm.HealthCheck{Type: fsm.CheckNone}), group("web", 0))
 	_, err := sockets.Hold()
 	must(t, err)

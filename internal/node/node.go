@@ -88,6 +88,8 @@ type Environment struct {
 	Takeover *Takeover
 	// Predecessors returns what the nodes that this one has replaced still have open.
 	Predecessors func() oldproxy.Usage
+	// IsStarting keeps the node from being ready while it returns true.
+	IsStarting func() bool
 	// Collectors add to the node's metrics.
 	Collectors []prometheus.Collector
 
@@ -149,6 +151,7 @@ type Node struct {
 
 	created    time.Time
 	registered atomic.Bool
+	hadLevel   atomic.Bool // see [Node.hasLevel]
 	left       atomic.Bool // it has left the cluster, and nobody else knows its instances any more
 	known      bool        // the cluster has known this process; for keepRegistered
 	stop       context.CancelFunc

@@ -80,15 +80,3 @@ func (n *Node) explainGroup(group string) diagnosis.Explanation {
 	}
 	return diagnosis.Explanation{Sentence: strings.Join(parts, "; "), Unplaced: e.Unplaced, Concentration: e.Concentration}
 }
-
-// ready adds the node's own checks to /readyz.
-func (n *Node) ready() []client.Check {
-	if !n.registered.Load() {
-		return []client.Check{{Name: "registered", Reason: "the node is not registered yet; it will register once there is a leader"}}
-	}
-	list := []client.Check{{Name: "registered", OK: true, Reason: "the node is registered"}}
-	if n.store != nil && !n.store.CaughtUp() {
-		return append(list, client.Check{Name: "shards", Reason: "the node's shards are still catching up"})
-	}
-	return append(list, client.Check{Name: "shards", OK: true, Reason: "the node's shards have caught up since it started"})
-}

@@ -7,7 +7,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"log/slog"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -197,30 +196,6 @@ func probe(ctx context.Context, c Cluster, node string) error {
 	return err
 }
 
-// CaughtUp reports whether this process has had all shards again that the node should have. Until then the next node must not be
-// restarted: it may be the last one with some data. A shard whose leader is down does not count.
-func (s *Store) CaughtUp() bool {
-	e := s.engine.Load()
-	if e == nil {
-		_, had := s.cfg.Cluster.State().StoreOn(s.cfg.Node)
-		return !had
-	}
-	if e.caughtUp.Load() {
-		return true
-	}
-	st := e.seen.Load()
-	for _, row := range st.Replicas.All() {
-		for _, r := range row.Shards {
-			leader, lives := st.Nodes.Get(st.NodeWith(r.Leader))
-			if lives && leader.State != fsm.NodeStateDown && slices.Contains(r.Target, e.node) && !slices.Contains(r.InSync, e.number) {
-				return false
-			}
-		}
-	}
-	e.caughtUp.Store(true)
-	return true
-}
-
 // HandOver has other stores lead the shards that this one leads, because its node stops. It returns when they do, or
 // when ctx ends.
 func (s *Store) HandOver(ctx context.Context) {
@@ -292,6 +267,7 @@ func (s *Store) serve(ctx context.Context) (err error) {
 	return e.run(ctx, func() {
 		s.engine.Store(e)
 		s.failure.Store(nil)
+		e.wg.Go(func() { e.awaitPlacement(e.ctx, s) })
 	})
 }
 

@@ -83,6 +83,12 @@ func (p *Process) Start(ctx context.Context, cfg config.Config) error {
 		return p.takeOver(ctx, cfg, env)
 	}
 
+	// The control socket opens after the API, and a node that is ready must accept an upgrade.
+	var isStarting atomic.Bool
+	isStarting.Store(true)
+	defer isStarting.Store(false)
+	env.IsStarting = isStarting.Load
+
 	n, err := node.New(cfg, env)
 	if err != nil {
 		return err

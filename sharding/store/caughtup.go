@@ -1,0 +1,112 @@
+package store
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/sharding"
+)
+
+// placementPatience is how long a store waits for a plan while the cluster has a leader. That is three
+// of the coordinator's periodic passes: a leader of another release may never make the expected plan.
+const placementPatience = 30 * time.Second
+
+// placementBackoff is the pause between two checks for that plan.
+var placementBackoff = async.Backoff{First: 50 * time.Millisecond, Max: time.Second}
+
+// CaughtUp reports whether the store has had all shards that plans have given it since it opened. Until then the next node must
+// not be restarted: it may be the last one with some data. Shards that the store cannot get do not count.
+func (s *Store) CaughtUp() bool {
+	e := s.engine.Load()
+	if e == nil {
+		return s.cannotTakePart()
+	}
+	if e.caughtUp.Load() {
+		return true
+	}
+
+	isPlaced := e.placed.Load() // before the state is read, so that the state has the plan
+	st := e.cluster.State()
+	self, isRegistered := st.Nodes.Get(e.node)
+	switch {
+	case !isRegistered || e.lacksShards(st, self):
+		return false
+	case !isPlaced:
+		return self.Drained() // it gets no further shards until it is undrained
+	}
+
+	e.caughtUp.Store(true)
+	return true
+}
+
+// cannotTakePart reports whether a store that is not open has never had shards, and is not about to get any.
+func (s *Store) cannotTakePart() bool {
+	st := s.cfg.Cluster.State()
+	_, wasAttached := st.StoreOn(s.cfg.Node)
+	isLevelTooLow := st.Level() > 0 && st.Level() < fsm.LevelShards
+	return !wasAttached && (isLevelTooLow || s.Failure() != nil)
+}
+
+// lacksShards reports whether a shard is planned for this store that it does not have, and can get.
+func (e *engine) lacksShards(st *fsm.State, self *fsm.Node) bool {
+	sources := map[uint64]bool{}
+	for _, store := range st.Stores.All() {
+		n, exists := st.Nodes.Get(store.Node)
+		sources[store.Number] = exists && n.State != fsm.NodeStateDown && !isOutOfService(n)
+	}
+	isSource := func(store uint64) bool { return sources[store] }
+
+	for name, k := range st.Keyspaces.All() {
+		if _, isFaulty := self.ReplicaObstacle(k); isFaulty && !isOutOfService(self) {
+			continue
+		}
+		for _, r := range st.ReplicasOf(name) {
+			isMissing := slices.Contains(r.Target, e.node) && !slices.Contains(r.InSync, e.number)
+			if isMissing && slices.ContainsFunc(r.InSync, isSource) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// isOutOfService reports whether a node has a condition under which its store serves nothing. For the node of
+// an open store that follows the log, the fault is over: a condition outlasts its fault by some seconds.
+func isOutOfService(n *fsm.Node) bool {
+	_, has := n.Condition(fsm.ConditionStoreDamaged, fsm.ConditionStoreClosed, fsm.ConditionLogNotApplied)
+	return has
+}
+
+// awaitPlacement sets [engine.placed] once the plans have considered this store. A node that was down is in no plan,
+// so until then it seems to lack nothing. The leader records nothing when no plan changes, and therefore the
+// store computes the leader's plan itself.
+func (e *engine) awaitPlacement(ctx context.Context, memory sharding.MemoryReporter) {
+	planner := sharding.NewCoordinator(e.cluster, e.log)
+	planner.LimitByMemory(memory)
+
+	since := time.Now()
+	for pause := placementBackoff.First; ; pause = placementBackoff.Next(pause) {
+		st := e.cluster.State()
+		self, isRegistered := st.Nodes.Get(e.node)
+		isEligible := isRegistered && self.State == fsm.NodeStateReady
+
+		switch {
+		case isEligible && !isOutOfService(self) && planner.HasPlaced(ctx, st, e.node):
+			e.placed.Store(true)
+			return
+		case !isEligible || e.follows(ctx) != nil: // no plan can be expected
+			since = time.Now()
+		case time.Since(since) > placementPatience:
+			e.log.Warn("the leader has not planned the expected shards for this node; no longer waiting for them", "waited", placementPatience)
+			e.placed.Store(true)
+			return
+		}
+
+		if !async.Sleep(ctx, pause) {
+			return
+		}
+	}
+}
