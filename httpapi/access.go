@@ -43,6 +43,7 @@ func (c *call) admit() error {
 		return nil
 	}
 	who, err := c.identify()
+	c.conn().SetAuthenticated(who != nil && who != anybody)
 	switch {
 	case err != nil:
 		return err

@@ -97,6 +97,11 @@ func (c *call) run() error {
 		}
 		return err
 	}
+	if c.caller != nobody { // also where it needs no token, or another request of the connection has none
+		release := c.conn().Hold()
+		defer release()
+	}
+
 	err := c.handle()
 	if c.route.noted {
 		c.note(err)

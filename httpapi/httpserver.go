@@ -6,6 +6,8 @@ import (
 	"net"
 	"net/http"
 	"sync"
+
+	"github.com/pacelinehq/paceline/internal/sys/connlimit"
 )
 
 // newHTTPServer returns the server of the API: HTTP/1.1, and HTTP/2 where TLS negotiates it.
@@ -22,11 +24,25 @@ func (s *Server) newHTTPServer() *http.Server {
 		HTTP2:       &http.HTTP2Config{WriteByteTimeout: answerTimeout},
 		ErrorLog:    slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 		BaseContext: func(net.Listener) context.Context { return s.life },
+		ConnContext: withConn,
 		ConnState:   unused.track,
 	}
 	server.RegisterOnShutdown(unused.close)
 
 	return server
+}
+
+// connKey is the key of a request's [connlimit.Conn] in its context.
+type connKey struct{}
+
+func withConn(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, connlimit.Of(c))
+}
+
+// conn returns the request's connection; nil where the server is used as a handler only.
+func (c *call) conn() *connlimit.Conn {
+	conn, _ := c.gin.Request.Context().Value(connKey{}).(*connlimit.Conn)
+	return conn
 }
 
 // unusedConns are the connections that have not sent a request yet, such as the spare ones of a

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/pacelinehq/paceline/internal/sys/connlimit"
 )
 
 // metrics counts requests by route. Every series is in the first scrape, at
@@ -33,7 +35,7 @@ type routeMetrics struct {
 
 var classes = [6]string{1: "1xx", 2: "2xx", 3: "3xx", 4: "4xx", 5: "5xx"}
 
-func newMetrics(reg prometheus.Registerer, routes []*route) (*metrics, error) {
+func newMetrics(reg prometheus.Registerer, routes []*route, conns *connlimit.Limiter) (*metrics, error) {
 	labels := []string{"route", "method"}
 	m := &metrics{
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -57,7 +59,14 @@ func newMetrics(reg prometheus.Registerer, routes []*route) (*metrics, error) {
 		}),
 		byRoute: map[*route]func() *routeMetrics{},
 	}
-	for _, c := range []prometheus.Collector{m, m.streams, m.watchers, m.encoded} {
+	open := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "paceline_http_connections", Help: "Open connections to the API.",
+	}, func() float64 { return float64(conns.Usage().Open) })
+	evicted := prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "paceline_http_connections_evicted_total", Help: "Connections without a token that were closed because the API was at its limit.",
+	}, func() float64 { return float64(conns.Usage().Evicted) })
+
+	for _, c := range []prometheus.Collector{m, m.streams, m.watchers, m.encoded, open, evicted} {
 		if err := reg.Register(c); err != nil {
 			return nil, err
 		}

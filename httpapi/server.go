@@ -13,12 +13,12 @@ import (
 
 	"github.com/gin-gonic/gin"
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/net/netutil"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/signin"
+	"github.com/pacelinehq/paceline/internal/sys/connlimit"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
@@ -118,7 +118,7 @@ type Config struct {
 	AllowEnv []string
 	// WriteTimeout bounds a write; [DefaultWriteTimeout] when 0.
 	WriteTimeout time.Duration
-	// Connections caps the open connections; [DefaultConnections] when 0.
+	// Connections caps the open connections; [DefaultConnections] when 0. At the cap, those without a token yield.
 	Connections int
 	Logger      *slog.Logger
 }
@@ -148,6 +148,7 @@ type Server struct {
 	simulating sync.Mutex // held by the backtest that runs
 
 	http    *http.Server
+	conns   *connlimit.Limiter
 	start   sync.Once
 	life    context.Context // ends every request
 	end     context.CancelFunc
@@ -177,6 +178,7 @@ func New(cfg Config) (*Server, error) {
 	cfg.Cluster = guardedCluster{cfg.Cluster}
 	cfg.sessionDefaults()
 	s := &Server{cfg: cfg, log: cfg.Logger, ids: newRequestIDs(), pages: http.NewCrossOriginProtection()}
+	s.conns = connlimit.New(connlimit.Config{Max: cfg.Connections, Logger: cfg.Logger})
 	s.life, s.end = context.WithCancel(context.Background())
 	s.open, s.stop = context.WithCancel(s.life)
 	if err := s.Reload(); err != nil {
@@ -185,7 +187,7 @@ func New(cfg Config) (*Server, error) {
 	s.routes = routes()
 	s.openapi = sync.OnceValues(func() ([]byte, error) { return document(s.routes) })
 	var err error
-	if s.metrics, err = newMetrics(cfg.Registerer, s.routes); err != nil {
+	if s.metrics, err = newMetrics(cfg.Registerer, s.routes, s.conns); err != nil {
 		return nil, err
 	}
 	s.directory = newDirectory(cfg.Cluster.State().Index(), s.metrics.encoded)
@@ -213,7 +215,7 @@ func (s *Server) Start() {
 // Serve answers requests from a listener until Shutdown.
 func (s *Server) Serve(l net.Listener) error {
 	s.Start()
-	l = netutil.LimitListener(l, s.cfg.Connections)
+	l = s.conns.Listen(l)
 	if s.cfg.Secure != nil {
 		l = s.cfg.Secure(l)
 	}
@@ -222,6 +224,9 @@ func (s *Server) Serve(l net.Listener) error {
 	}
 	return nil
 }
+
+// Connections returns how much of the cap on connections is in use.
+func (s *Server) Connections() connlimit.Usage { return s.conns.Usage() }
 
 // NotReady makes /readyz fail with a reason, so that balancers look
 // elsewhere before the node stops.

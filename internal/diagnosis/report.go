@@ -29,6 +29,8 @@ type Report struct {
 	KeysFailingFor fsm.Duration `json:"keysFailingFor,omitzero"`
 	// Shedding is nil while the node's traffic is within its budget.
 	Shedding *Shedding `json:"shedding,omitempty"`
+	// CrowdedPorts are the API and Redis ports that have lately reached their limit of connections.
+	CrowdedPorts []CrowdedPort `json:"crowdedPorts,omitempty"`
 }
 
 // IsRecent reports whether a report still describes its node at a cluster time.

@@ -59,6 +59,8 @@ var rules = []Rule{
 	{string(fsm.ConditionPortNotOpen), problem, client.ProblemNode, nodeCondition},
 	{trafficRefused, problem, client.ProblemNode, trafficShed},
 	{trafficBudgetLow, warning, client.ProblemNode, trafficShed},
+	{portFull, problem, client.ProblemNode, portsAtLimit},
+	{portCrowded, warning, client.ProblemNode, portsAtLimit},
 	{cpuPressure, warning, client.ProblemNode, nodePressure},
 	{memoryPressure, warning, client.ProblemNode, nodePressure},
 	{descriptorPressure, warning, client.ProblemNode, nodePressure},

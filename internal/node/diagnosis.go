@@ -10,6 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/node/remote"
+	"github.com/pacelinehq/paceline/internal/sys/connlimit"
 	"github.com/pacelinehq/paceline/scaling"
 )
 
@@ -85,7 +86,7 @@ func (n *Node) ownReport() diagnosis.Report {
 	return diagnosis.Report{
 		Samples: n.remote.traffic.Samples(), Conditions: n.conditions(), Users: n.diagnostics.users,
 		Machine: n.machine(), Clock: n.wallClock(), Links: n.brokenLinks(), Shedding: n.shedding(),
-		KeysFailingFor: n.keysFailingFor(),
+		KeysFailingFor: n.keysFailingFor(), CrowdedPorts: n.crowdedPorts(),
 	}
 }
 
@@ -105,6 +106,23 @@ func (n *Node) shedding() *diagnosis.Shedding {
 		return nil
 	}
 	return &diagnosis.Shedding{Since: n.cluster.Now().Add(-o.Age), IsRefusing: o.IsRefusing, IsMemory: o.IsMemory, Group: o.Group, IsOneClient: o.Client.IsValid()}
+}
+
+func (n *Node) crowdedPorts() (list []diagnosis.CrowdedPort) {
+	add := func(name string, u connlimit.Usage) {
+		if !u.CrowdedSince.IsZero() {
+			since := n.cluster.Now().Add(-time.Since(u.CrowdedSince))
+			list = append(list, diagnosis.CrowdedPort{Name: name, Limit: u.Max, Since: since, IsFull: u.IsFull})
+		}
+	}
+
+	if n.api != nil {
+		add("API", n.api.Connections())
+	}
+	for _, r := range n.redis {
+		add(r.name, r.Connections())
+	}
+	return list
 }
 
 func (n *Node) brokenLinks() (list []diagnosis.BrokenLink) {

@@ -15,6 +15,7 @@ import (
 // redisServer is one of the node's ports for clients of Redis.
 type redisServer struct {
 	*resp.Server
+	name  string // in a status
 	conns net.Listener
 	stop  context.CancelFunc
 	ended chan struct{}
@@ -28,14 +29,14 @@ func (n *Node) newRedis() error {
 	}
 	n.broker = resp.NewBroker(n.cfg.Name, n.cluster, n.reg)
 	cfg := resp.Config{
-		Node: n.cfg.Name, Cluster: n.cluster, Store: n.store, Commands: n.commands, Broker: n.broker, Authorize: n.authorizeRedis,
+		Node: n.cfg.Name, Cluster: n.cluster, Store: n.store, Commands: n.commands, Broker: n.broker, Authorize: n.authorizeRedis, Secure: n.access.SecureRedis,
 		Direct: n.remote.redis.Of, Disconnected: n.cluster.Disconnected, Logger: n.log, Registerer: n.reg,
 	}
 	for _, port := range []struct {
-		flag      string
-		addr      *string
-		redirects bool
-	}{{"redis-addr", &n.cfg.RedisAddr, false}, {"redis-cluster-addr", &n.cfg.RedisClusterAddr, true}} {
+		name, flag string
+		addr       *string
+		redirects  bool
+	}{{"Redis", "redis-addr", &n.cfg.RedisAddr, false}, {"Redis Cluster", "redis-cluster-addr", &n.cfg.RedisClusterAddr, true}} {
 		if *port.addr == config.Off {
 			continue
 		}
@@ -49,7 +50,7 @@ func (n *Node) newRedis() error {
 			return config.ListenError("Redis address", port.flag, *port.addr, err)
 		}
 		*port.addr, cfg.Redirects = l.Addr().String(), port.redirects
-		n.redis = append(n.redis, &redisServer{Server: resp.New(cfg), conns: l})
+		n.redis = append(n.redis, &redisServer{Server: resp.New(cfg), name: port.name, conns: l})
 	}
 	return nil
 }
@@ -78,7 +79,7 @@ func (n *Node) startRedis(ctx context.Context) {
 		r.stop, r.ended = cancel, make(chan struct{})
 		go func() {
 			defer close(r.ended)
-			if err := r.Serve(ctx, n.access.SecureRedis(r.conns)); err != nil {
+			if err := r.Serve(ctx, r.conns); err != nil {
 				n.fail(fmt.Errorf("the Redis server stopped: %w", err))
 			}
 		}()

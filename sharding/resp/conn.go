@@ -182,7 +182,7 @@ func (c *client) authorize(ctx context.Context, user, token string) bool {
 	}
 	if user != defaultKeyspace {
 		if _, err := c.s.cfg.Store.Keyspace(ctx, user); err != nil {
-			c.rights = nil // or its next commands would go to another keyspace
+			c.setRights(nil) // or its next commands would go to another keyspace
 			c.fail("WRONGPASS the username must be a keyspace: %v", err)
 			return false
 		}

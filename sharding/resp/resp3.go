@@ -109,7 +109,7 @@ func reset(c *client, ctx context.Context, _ [][]byte) {
 	c.home, c.keyspace = defaultKeyspace, defaultKeyspace
 	c.database, c.isSelectRefused = 0, false
 
-	c.rights = nil
+	c.setRights(nil)
 	c.token = ""
 	c.unsure = nil
 	_ = c.check(ctx, "") // an open port needs no token

@@ -17,6 +17,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/sys/connlimit"
 	"github.com/pacelinehq/paceline/sharding/store"
 )
 
@@ -25,8 +26,10 @@ const (
 	timeout = 1800 * time.Millisecond
 	// recheck is how often the token of a connection is looked at again: it may have been taken back.
 	recheck = 10 * time.Second
-	// maxClients is how many connections a port has at most.
+	// maxClients is how many connections a port has at most. At that limit, those without a token yield.
 	maxClients = 10_000
+	// tooManyClients is the response when none can yield.
+	tooManyClients = "-ERR max number of clients reached\r\n"
 	// acceptPause is the time after a connection could not be accepted.
 	acceptPause = 50 * time.Millisecond
 )
@@ -49,6 +52,8 @@ type Config struct {
 	// Authorize returns the rights of a client with a token; "" is none. A nil function gives
 	// everybody all rights.
 	Authorize func(ctx context.Context, conn net.Conn, token string) (*fsm.Token, error)
+	// Secure has the connections of a listener speak TLS; nil for plain text.
+	Secure func(net.Listener) net.Listener
 	// Direct returns where the server of a node is that answers for its own shards only; "" if that is not known.
 	Direct func(ctx context.Context, node string) string
 	// Disconnected reports whether this node has lost its connections to another. It may be nil.
@@ -67,6 +72,7 @@ type Server struct {
 	clients atomic.Int64 // also their names
 	started time.Time
 	losses  losses
+	limit   *connlimit.Limiter
 
 	mu    sync.Mutex
 	conns map[net.Conn]struct{}
@@ -76,6 +82,7 @@ type Server struct {
 // New returns a server.
 func New(cfg Config) *Server {
 	s := &Server{cfg: cfg, own: ownCommands(), started: time.Now(), conns: map[net.Conn]struct{}{}}
+	s.limit = connlimit.New(connlimit.Config{Max: maxClients, Refusal: tooManyClients, Logger: cfg.Logger})
 	port := "plain"
 	if cfg.Redirects {
 		port = "cluster"
@@ -85,19 +92,26 @@ func New(cfg Config) *Server {
 	}, []string{"command"})
 	connections := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "paceline_redis_connections", Help: "Open Redis client connections.", ConstLabels: prometheus.Labels{"port": port},
-	}, func() float64 {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		return float64(len(s.conns))
-	})
+	}, func() float64 { return float64(s.Connections().Open) })
+	evicted := prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "paceline_redis_connections_evicted_total", Help: "Connections without a token that were closed because the port was at its limit.", ConstLabels: prometheus.Labels{"port": port},
+	}, func() float64 { return float64(s.Connections().Evicted) })
 	if cfg.Registerer != nil {
-		cfg.Registerer.MustRegister(s.seen, connections)
+		cfg.Registerer.MustRegister(s.seen, connections, evicted)
 	}
 	return s
 }
 
+// Connections returns how much of the limit on clients is in use.
+func (s *Server) Connections() connlimit.Usage { return s.limit.Usage() }
+
 // Serve accepts clients until ctx ends, and returns when all have gone.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
+	l = s.limit.Listen(l)
+	if s.cfg.Secure != nil {
+		l = s.cfg.Secure(l)
+	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer s.wg.Wait()
 	defer cancel()
@@ -126,11 +140,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 			async.Sleep(ctx, acceptPause)
 			continue
 		}
-		if !s.add(conn) {
-			_, _ = conn.Write([]byte("-ERR max number of clients reached\r\n"))
-			_ = conn.Close()
-			continue
-		}
+		s.add(conn)
 		s.wg.Go(func() {
 			defer s.remove(conn)
 			if err := s.serve(ctx, conn); err != nil && ctx.Err() == nil {
@@ -140,14 +150,10 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	}
 }
 
-func (s *Server) add(c net.Conn) bool {
+func (s *Server) add(c net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.conns) >= maxClients {
-		return false
-	}
 	s.conns[c] = struct{}{}
-	return true
 }
 
 func (s *Server) remove(c net.Conn) {
@@ -373,11 +379,18 @@ func (c *client) check(ctx context.Context, token string) (err error) {
 	}
 	switch {
 	case err == nil:
-		c.rights, c.token, c.checked = rights, token, time.Now()
+		c.setRights(rights)
+		c.token, c.checked = token, time.Now()
 	case fsm.KindOf(err) == fsm.Unauthorized:
-		c.rights = nil
+		c.setRights(nil)
 	}
 	return err
+}
+
+// setRights changes the client's rights. A client without any may be evicted from a full port.
+func (c *client) setRights(rights *fsm.Token) {
+	c.rights = rights
+	connlimit.Of(c.conn).SetAuthenticated(rights != nil)
 }
 
 // requireLevel refuses a feature that nodes of an older version lack, and reports whether all nodes have it.

@@ -12,9 +12,6 @@ import (
 	"time"
 )
 
-// maxSilent is how many clients may be connected that have sent nothing yet.
-const maxSilent = 10_000
-
 // handshake is the first byte of TLS.
 const handshake = 0x16
 
@@ -31,7 +28,8 @@ type Config struct {
 	Greeting time.Duration
 }
 
-// Listen returns a listener whose connections are each a [tls.Conn] or plain.
+// Listen returns a listener whose connections are each a [tls.Conn] or plain. It sets no limit on clients that have
+// sent nothing yet: raw must have one that evicts them.
 func Listen(raw net.Listener, cfg Config) net.Listener {
 	l := &listener{
 		Listener: raw, cfg: cfg, sorted: make(chan net.Conn), failed: make(chan error),
@@ -68,7 +66,7 @@ func (l *listener) run() {
 			continue
 		}
 		l.mu.Lock()
-		if l.unsorted == nil || len(l.unsorted) >= maxSilent {
+		if l.unsorted == nil {
 			_ = c.Close()
 		} else {
 			l.unsorted[c] = struct{}{}
@@ -144,6 +142,9 @@ type begun struct {
 	net.Conn
 	first []byte
 }
+
+// NetConn returns the connection below, as [tls.Conn.NetConn] does.
+func (b *begun) NetConn() net.Conn { return b.Conn }
 
 func (b *begun) Read(p []byte) (int, error) {
 	if len(b.first) > 0 && len(p) > 0 {
