@@ -7,6 +7,7 @@ import (
 	"crypto/subtle"
 	"encoding/base64"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/netip"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"golang.org/x/crypto/bcrypt"
+	"golang.org/x/sync/singleflight"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/input/htpasswd"
@@ -31,11 +33,8 @@ const (
 	openTimeout = 2 * time.Second
 	reopenAfter = time.Second
 
-	// hashWait bounds a request's wait for its turn at bcrypt. maxHashWaiters bounds those of a service that wait;
-	// clients that have failed lately get only the first few places.
-	hashWait          = 10 * time.Second
-	maxHashWaiters    = 64
-	maxFailingWaiters = 4
+	// hashWait bounds a request's wait for its turn at bcrypt.
+	hashWait = 10 * time.Second
 	// maxHashDebt is the [guesses.debt] above which a client gets no hash: about five wrong passwords.
 	maxHashDebt = 4 * guessInterval
 	// bcryptInput is how much of a password bcrypt reads.
@@ -45,17 +44,20 @@ const (
 // logins checks passwords against one value of a service's secret. It admits nobody while it cannot read that value.
 type logins struct {
 	*env
-	group   string
-	secret  *fsm.Secret // nil if it is missing
-	users   atomic.Pointer[map[string]*login]
-	guesses *guesses // outlives the secret's value
+	group  string
+	secret *fsm.Secret // nil if it is missing
+	users  atomic.Pointer[map[string]*login]
+
+	// guesses and queue outlive the secret's value. Only the request that has the queue's turn waits for
+	// [env.hashing], so services take turns there.
+	guesses     *guesses
+	queue       *hashQueue
+	compareHash func(hash, password []byte) error
+	// checks lets the identical requests of a client, such as those of one page, share one place in the queue.
+	checks singleflight.Group
 
 	opening sync.Mutex
 	openAt  time.Duration // when the next attempt may be made
-
-	// turn lets one request of the service at a time wait for [env.hashing], so that services take turns there.
-	turn    chan struct{}
-	waiters atomic.Int64
 }
 
 // login is the password of one user.
@@ -63,6 +65,8 @@ type login struct {
 	hash []byte // by bcrypt; nil for a password in plain text
 	// digest is the SHA-256 of the password. For a hash it is nil until the user has logged in; then no request needs bcrypt.
 	digest atomic.Pointer[[sha256.Size]byte]
+	// strikes counts the hashes that were wasted on this user's name. The lock of the [hashQueue] guards it.
+	strikes int
 }
 
 // passwordsStamp identifies the value of a service's password secret; "" if it has none.
@@ -85,9 +89,10 @@ func (p *planner) loginsOf(s *fsm.State, t, before *target) *logins {
 		return before.logins
 	}
 
-	l := &logins{env: p.env, group: t.group, turn: make(chan struct{}, 1), guesses: &guesses{}}
+	l := &logins{env: p.env, group: t.group, guesses: &guesses{}, queue: &hashQueue{}, compareHash: bcrypt.CompareHashAndPassword}
 	if before != nil && before.logins != nil {
 		l.guesses = before.logins.guesses
+		l.queue = before.logins.queue
 	}
 	l.secret, _ = s.Secrets.Get(t.spec.BasicAuthSecret)
 	go l.load()
@@ -166,7 +171,7 @@ func (l *logins) authenticate(client netip.Addr, authorization []byte) (user str
 	u := users[string(name)]
 	if u != nil && u.hash != nil {
 		password = password[:min(len(password), bcryptInput)]
-		if u.digest.Load() == nil && !l.checkHash(u, password, client) {
+		if u.digest.Load() == nil && !l.checkHashOnce(u, name, password, client) {
 			return "", tooManyLogins(guessInterval)
 		}
 	}
@@ -197,36 +202,38 @@ func (u *login) accepts(password []byte) bool {
 	return digest != nil && subtle.ConstantTimeCompare(digest[:], sent[:]) == 1
 }
 
-// checkHash notes a user's password if it fits the hash. It reports false if the request has not got its turn.
-func (l *logins) checkHash(u *login, password []byte, client netip.Addr) bool {
-	places := int64(maxHashWaiters)
-	switch debt := l.guesses.debt(client, l.clock.now()); {
-	case debt > maxHashDebt:
-		return false
-	case debt > 0:
-		places = maxFailingWaiters
-	}
+// checkHashOnce is [logins.checkHash], or the result of the same check if that is under way.
+func (l *logins) checkHashOnce(u *login, name, password []byte, client netip.Addr) bool {
+	key := fmt.Sprintf("%s %s:%s", client, name, password) // a name has no colon
+	isChecked, _, _ := l.checks.Do(key, func() (any, error) { return l.checkHash(u, password, client), nil })
+	return isChecked.(bool)
+}
 
-	defer l.waiters.Add(-1)
-	if l.waiters.Add(1) > places {
+// checkHash notes a user's password if it fits the hash. It reports false if the password could not be checked.
+func (l *logins) checkHash(u *login, password []byte, client netip.Addr) bool {
+	isInDebt := func() bool { return l.guesses.debt(client, l.clock.now()) > maxHashDebt }
+	if isInDebt() {
 		return false
 	}
 
 	ctx, cancel := context.WithTimeout(l.life, hashWait)
 	defer cancel()
-	if !acquire(ctx, l.turn) {
-		return false
+	if !l.queue.await(ctx, u, client, l.clock.now()) {
+		return u.digest.Load() != nil
 	}
-	defer func() { <-l.turn }()
-	if u.digest.Load() != nil { // a page sends many requests at once
+	isWrong := false
+	defer func() { l.queue.done(isWrong) }()
+
+	if u.digest.Load() != nil {
 		return true
 	}
-	if l.guesses.debt(client, l.clock.now()) > maxHashDebt || !acquire(ctx, l.hashing) { // its burst may have failed meanwhile
+	if isInDebt() || !acquire(ctx, l.hashing) { // its burst may have failed meanwhile
 		return false
 	}
 
 	began := l.clock.now()
-	if bcrypt.CompareHashAndPassword(u.hash, password) == nil {
+	isWrong = l.compareHash(u.hash, password) != nil
+	if !isWrong {
 		u.digest.Store(new(sha256.Sum256(password)))
 	}
 	time.AfterFunc(l.clock.now()-began, func() { <-l.hashing }) // so hashes take at most half a core

@@ -11,21 +11,32 @@ const (
 	// A client may fail to log in 20 times at once, and then once per guessInterval.
 	guessInterval = time.Second
 	maxGuessDebt  = 19 * guessInterval
-	// maxGuessers bounds the clients that a service tells apart. All others then count as one, but for as many
-	// that have logged in before.
+	// maxGuessers bounds the clients that a service tells apart. Further ones count by their network, for as many
+	// networks, and all others as one. Clients that have logged in before always count by themselves.
 	maxGuessers = 4096
-	// guesserBits is the IPv6 network that counts as one client: anybody can get one of this size.
-	guesserBits = 48
 )
+
+// guesserOf returns the addresses that count as one client. Anybody can get an IPv6 network of this size.
+func guesserOf(client netip.Addr) netip.Prefix { return prefixOf(client, 32, 48) }
+
+// guesserNetworkOf returns the addresses around a client that one provider is likely to have.
+func guesserNetworkOf(client netip.Addr) netip.Prefix { return prefixOf(client, 16, 32) }
+
+func prefixOf(client netip.Addr, bits4, bits6 int) netip.Prefix {
+	if client.Is6() {
+		return netip.PrefixFrom(client, bits6).Masked()
+	}
+	return netip.PrefixFrom(client, bits4).Masked()
+}
 
 // guesses limits the failed logins of each client of a service. The zero value is ready.
 type guesses struct {
 	mu sync.Mutex
-	// paidAt is when a client's failures will be forgotten. The zero Addr stands for those who found the map full.
-	paidAt  map[netip.Addr]time.Duration
+	// paidAt is when a client's failures will be forgotten. The zero Prefix stands for those who found the map full.
+	paidAt  map[netip.Prefix]time.Duration
 	sweptAt time.Duration
 	// admitted has clients that have logged in, so that a crowd of guessers does not lock them out.
-	admitted map[netip.Addr]bool
+	admitted map[netip.Prefix]bool
 }
 
 // debt returns how long it takes until a client's failures are forgotten.
@@ -49,7 +60,7 @@ func (g *guesses) count(client netip.Addr, now time.Duration, isRight bool) (wai
 
 	if !isRight {
 		g.paidAt[key] = now + debt + guessInterval
-	} else if key.IsValid() && !g.admitted[key] {
+	} else if key == guesserOf(client) && !g.admitted[key] {
 		if len(g.admitted) >= maxGuessers {
 			clear(g.admitted)
 		}
@@ -58,21 +69,22 @@ func (g *guesses) count(client netip.Addr, now time.Duration, isRight bool) (wai
 	return 0
 }
 
-// keyOf returns under which address a client's failures count. g.mu is held.
-func (g *guesses) keyOf(client netip.Addr, now time.Duration) netip.Addr {
+// keyOf returns under which addresses a client's failures count. g.mu is held.
+func (g *guesses) keyOf(client netip.Addr, now time.Duration) netip.Prefix {
 	if g.paidAt == nil {
-		g.paidAt, g.admitted = map[netip.Addr]time.Duration{}, map[netip.Addr]bool{}
+		g.paidAt, g.admitted = map[netip.Prefix]time.Duration{}, map[netip.Prefix]bool{}
 	}
 	if now-g.sweptAt > guessInterval {
 		g.sweptAt = now
-		maps.DeleteFunc(g.paidAt, func(_ netip.Addr, at time.Duration) bool { return at <= now })
+		maps.DeleteFunc(g.paidAt, func(_ netip.Prefix, at time.Duration) bool { return at <= now })
 	}
 
-	if client.Is6() {
-		client = netip.PrefixFrom(client, guesserBits).Masked().Addr()
+	own, network := guesserOf(client), guesserNetworkOf(client)
+	if _, isKnown := g.paidAt[own]; isKnown || g.admitted[own] || len(g.paidAt) < maxGuessers {
+		return own
 	}
-	if _, isKnown := g.paidAt[client]; !isKnown && !g.admitted[client] && len(g.paidAt) >= maxGuessers {
-		return netip.Addr{}
+	if _, isKnown := g.paidAt[network]; isKnown || len(g.paidAt) < 2*maxGuessers {
+		return network
 	}
-	return client
+	return netip.Prefix{}
 }

@@ -138,9 +138,15 @@ func TestGuessersCannotHideOrLockOutUsers(t *testing.T) {
 		return c.ask(request("/", basic("anna:x"), "Forwarded: for=192.0.2.1", forged)).StatusCode == http.StatusTooManyRequests
 	})
 
-	user := netip.MustParseAddr("192.0.2.2")
-	if known, unknown := proxy.WaitsAfterACrowdOfGuessers(user); known != 0 || unknown == 0 {
-		t.Errorf("a user who has logged in waits %v, and an unauthenticated client %v", known, unknown)
+	for _, c := range []struct {
+		user   string
+		stride uint32 // between the guessers' addresses, from 10.0.0.0 on
+		waits  bool
+	}{{"192.0.2.2", 1, false}, {"10.0.255.2", 1, true}, {"192.0.2.2", 1 << 16, true}} {
+		known, unknown := proxy.WaitsAfterACrowdOfGuessers(netip.MustParseAddr(c.user), c.stride)
+		if known != 0 || (unknown > 0) != c.waits {
+			t.Errorf("%+v: a user who has logged in waits %v, and a first login %v", c, known, unknown)
+		}
 	}
 }
 
