@@ -28,7 +28,7 @@ var agentFlagGroups = []cli.FlagGroup{
 		"bind", "advertise", "port-base", "api-addr", "public-api", "peer-addr", "gossip-addr", "redis-addr", "redis-cluster-addr",
 	}},
 	{Title: "Security", Flags: []string{"cluster-key-file", "token-file", "api-cert", "api-key", "open-api", "allow-host", "insecure"}},
-	{Title: "Instance", Flags: []string{"cpu", "memory", "trust-deployers", "allow", "allow-artifacts", "allow-env", "instance-user", "instance-address", "instance-ports", "portable-driver"}},
+	{Title: "Instance", Flags: []string{"cpu", "memory", "trust-deployers", "allow", "allow-artifacts", "allow-env", "instance-user", "instance-tasks", "instance-address", "instance-ports", "portable-driver"}},
 	{Title: "Docker Driver", Flags: []string{"docker", "docker-socket", "docker-allow-image", "docker-allow-network", "docker-allow-root"}},
 	{Title: "Webhook Driver", Flags: []string{"webhook-url", "webhook-key-file", "webhook-ca-file"}},
 	{Title: "Node Pool", Flags: []string{"pool-command", "pool-download-url"}},

@@ -34,6 +34,7 @@ equal "$(setpriv --reuid 65534 --regid 65534 --clear-groups find /var/cache -nam
 limited() {
 	local group=/sys/fs/cgroup$(sed -n 's/^0:://p' "/proc/$1/cgroup")
 	equal "$(cat "$group/memory.max") $(cat "$group/cpu.max")" "$((64 << 20)) 50000 100000"
+	equal "$(cat "$group/pids.max")" 4096
 }
 if [ "${1:-}" = limits ]; then
 	step "its limits are set"

@@ -88,6 +88,7 @@ type Config struct {
 	// TrustDeployers adds to the allow flags; see [Config.Allows].
 	TrustDeployers  bool
 	InstanceUser    string
+	InstanceTasks   int
 	PortableDriver  bool
 	CPU             float64
 	MemoryMiB       int64

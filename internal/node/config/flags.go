@@ -79,6 +79,7 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.BoolVar(&c.AllowArtifacts, "allow-artifacts", c.AllowArtifacts, "run uploaded programs; any deployer can then run arbitrary code on this machine as the instance user")
 	f.StringSliceVar(&c.AllowEnv, "allow-env", c.AllowEnv, "code-loading environment variable, such as LD_PRELOAD, that templates may set; must be the same on all nodes; repeatable")
 	f.StringVar(&c.InstanceUser, "instance-user", c.InstanceUser, "user to run instances as: NAME, UID or UID:GID, never root (default: 65534 if the node runs as root, otherwise the node's user)")
+	f.IntVar(&c.InstanceTasks, "instance-tasks", c.InstanceTasks, "most processes and threads of one instance of the process driver (default: 4096)")
 	f.BoolVar(&c.PortableDriver, "portable-driver", c.PortableDriver, PortableDriverUsage)
 	f.Float64Var(&c.CPU, "cpu", c.CPU, "CPU cores available to instances, such as 2 or 1500m (default: all)")
 	f.Int64Var(&c.MemoryMiB, "memory", c.MemoryMiB, "memory available to instances, in MiB or with a unit, such as 4Gi (default: all)")

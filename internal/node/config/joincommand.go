@@ -11,7 +11,7 @@ import (
 // what it can run, or should be the same on all nodes. None holds a secret, or needs a file.
 var sharedFlags = []string{
 	"port-base", "profile", "max-voters", "dead-node-grace", "evaluation-interval", "shutdown-delay", "restart-grace",
-	"trust-deployers", "allow-artifacts", "allow", "allow-env", "instance-user", "instance-ports", "allow-public-instances",
+	"trust-deployers", "allow-artifacts", "allow", "allow-env", "instance-user", "instance-tasks", "instance-ports", "allow-public-instances",
 	"docker", "docker-socket", "docker-allow-image", "docker-allow-network", "docker-allow-root",
 }
 

@@ -73,6 +73,9 @@ func (c *Config) Normalise() error {
 	if _, _, err := c.User(); err != nil {
 		bad("instance-user", "%v", err)
 	}
+	if c.InstanceTasks < 0 {
+		bad("instance-tasks", "must not be negative")
+	}
 	c.checkHold(bad)
 	c.checkBinds(bad)
 	c.checkOpen(bad)

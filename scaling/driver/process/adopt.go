@@ -117,6 +117,7 @@ func (d *Driver) adopt(i *instance, boot string) {
 func (d *Driver) resume(i *instance) {
 	d.ports.Adopt(i.rec.Port)
 	d.yield(i)
+	d.limitAdoptedTasks(i)
 	if oomScoreAdj(i.rec.PID) < instanceOOMScoreAdj() { // an earlier version has started it
 		visitSession(i.rec.PID, raiseOOMScore)
 	}

@@ -34,6 +34,8 @@ type cgroups struct {
 	// and why says so.
 	unified, cpu, memory string
 	why                  string
+	// pids is where tasks can be limited, in either version; empty without that controller.
+	pids string
 }
 
 const (
@@ -58,7 +60,7 @@ func findCgroups(config string) *cgroups {
 	}
 	if config != "" {
 		if delegated(config) {
-			return &cgroups{unified: config}
+			return unifiedAt(config)
 		}
 		return &cgroups{why: "no permission to use " + config}
 	}
@@ -76,13 +78,23 @@ func chooseCgroups(dirs map[string]string) *cgroups {
 	if own := dirs[""]; own != "" {
 		for _, base := range []string{own, filepath.Dir(own)} {
 			if delegated(base) {
-				return &cgroups{unified: base}
+				return unifiedAt(base)
 			}
 		}
 	}
 	c := &cgroups{cpu: writable(dirs["cpu"]), memory: writable(dirs["memory"])}
 	if c.cpu == "" && c.memory == "" {
 		c.why = "no permission to use cgroups"
+	} else if pids := dirs["pids"]; pids != c.cpu && pids != c.memory { // in one hierarchy, a process has only one group
+		c.pids = writable(pids)
+	}
+	return c
+}
+
+func unifiedAt(base string) *cgroups {
+	c := &cgroups{unified: base}
+	if offers(base, "pids") {
+		c.pids = base
 	}
 	return c
 }
@@ -107,7 +119,7 @@ func cgroupDirs(mountinfo, self string) map[string]string {
 			dirs[""] = underMount(m.point, m.root, own[""])
 		case "cgroup":
 			for option := range strings.SplitSeq(m.options, ",") {
-				if option == "cpu" || option == "memory" {
+				if option == "cpu" || option == "memory" || option == "pids" {
 					dirs[option] = underMount(m.point, m.root, own[option])
 				}
 			}
@@ -127,16 +139,24 @@ func underMount(mount, root, group string) string {
 	return mount
 }
 
-// delegated makes a group of version 2 the parent of instances' groups, if both
-// controllers can be had there.
+// delegated makes a group of version 2 the parent of instances' groups, if the
+// cpu and memory controllers can be had there.
 func delegated(base string) bool {
-	return hasControllers(base) && setControl(base, "cgroup.subtree_control", "+cpu +memory") == nil
+	return offers(base, "cpu") && offers(base, "memory") && setControl(base, "cgroup.subtree_control", controllersBelow(base)) == nil
 }
 
-func hasControllers(dir string) bool {
-	b, err := os.ReadFile(filepath.Join(dir, "cgroup.controllers"))
-	f := strings.Fields(string(b))
-	return err == nil && slices.Contains(f, "cpu") && slices.Contains(f, "memory")
+// offers reports whether a group of version 2 has a controller.
+func offers(dir, controller string) bool {
+	b, _ := os.ReadFile(filepath.Join(dir, "cgroup.controllers"))
+	return slices.Contains(strings.Fields(string(b)), controller)
+}
+
+// controllersBelow returns the controllers to enable below a delegated group.
+func controllersBelow(base string) string {
+	if offers(base, "pids") {
+		return "+cpu +memory +pids"
+	}
+	return "+cpu +memory"
 }
 
 // writable returns a group of version 1 if groups can be made below it.
@@ -253,7 +273,7 @@ func share(dir string) error {
 	if !isUnified(filepath.Dir(dir)) {
 		return setControl(dir, "cpu.shares", sharedShares)
 	}
-	return errors.Join(setControl(dir, "cpu.weight", sharedWeight), setControl(dir, "cgroup.subtree_control", "+cpu +memory"))
+	return errors.Join(setControl(dir, "cpu.weight", sharedWeight), setControl(dir, "cgroup.subtree_control", controllersBelow(filepath.Dir(dir))))
 }
 
 func (w *controls) set(dir, file, value string) {

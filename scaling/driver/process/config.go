@@ -13,6 +13,8 @@ import (
 const (
 	// maxInstances is how many instances, running and ended, one node keeps.
 	maxInstances = 10_000
+	// defaultTasks is the limit of processes and threads of an instance, as for a container.
+	defaultTasks = 4096
 	// maxRecord is the most bytes of a record file that are read.
 	maxRecord = 1 << 20
 	// maxExecOutput is how much of a health check's output is kept for the
@@ -86,6 +88,8 @@ type Config struct {
 	UID, GID int
 	// OpenFiles is the limit of open files of an instance; 0 keeps the node's.
 	OpenFiles uint64
+	// Tasks is the limit of processes and threads of an instance, where the node can use the pids cgroup; 4096 by default.
+	Tasks int
 
 	// Cgroup is where limits are set: "" finds the node's own cgroup, "off"
 	// sets none.
@@ -112,6 +116,7 @@ func (c Config) withDefaults() Config {
 	c.Host = cmp.Or(c.Host, "127.0.0.1")
 	c.PortMin = cmp.Or(c.PortMin, 20000)
 	c.PortMax = cmp.Or(c.PortMax, 29999)
+	c.Tasks = cmp.Or(c.Tasks, defaultTasks)
 	c.LogFiles = cmp.Or(c.LogFiles, 3)
 	if c.SelfPath == "" && c.SelfArgs == nil {
 		c.SelfArgs = []string{"sample"}
@@ -130,6 +135,8 @@ func (c Config) check() error {
 	case c.PortMin < 1 || c.PortMax > 65535 || c.PortMin > c.PortMax:
 		return fsm.Errorf(fsm.Invalid, "driver", Name, "has an invalid port range, %d to %d", c.PortMin, c.PortMax).
 			WithHint("use a range between 1 and 65535")
+	case c.Tasks < 0:
+		return fsm.Errorf(fsm.Invalid, "driver", Name, "has a negative limit of tasks")
 	case c.LogBytes < 0 || c.LogFiles < 0 || c.LogEvery < 0:
 		return fsm.Errorf(fsm.Invalid, "driver", Name, "has a negative log limit")
 	}

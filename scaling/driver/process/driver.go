@@ -41,6 +41,8 @@ func New(cfg Config) (*Driver, error) {
 	}
 	if d.cgroups.why != "" {
 		d.log.Info("running instances without cgroups; only their nice value protects this node's CPU time", "nice", d.nice, "reason", d.cgroups.why)
+	} else if d.cgroups.pids == "" {
+		d.log.Info("instances have no limit of processes and threads: this node cannot use the pids cgroup")
 	}
 	if at := cfg.openData(); at != "" {
 		d.homes = cfg.user().openTemp()

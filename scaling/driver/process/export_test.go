@@ -88,3 +88,12 @@ func CPUOfPS(line string) (time.Duration, error) {
 	row, err := parsePS(line)
 	return row.cpu, err
 }
+
+// LimitsTasks reports whether this machine has a pids cgroup for instances.
+func LimitsTasks() bool { return findCgroups("").pids != "" }
+
+// ForgetPidsController makes the next launches do without a limit of tasks.
+func (d *Driver) ForgetPidsController() { d.cgroups.pids = "" }
+
+// ForgetCgroups makes the next launches do without groups.
+func (d *Driver) ForgetCgroups() { d.cgroups = findCgroups("off") }

@@ -60,6 +60,7 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 		return cannotLaunch(i.id, err)
 	}
 	group, limits := d.cgroups.create(s.ID, s.Resources)
+	group = d.limitTasks(s.ID, group)
 	undo.add(func() { removeCgroups(group) })
 	i.env = environment(s, hostPort(d.cfg.Host, port), i.dir, home, temp, d.cfg.API)
 	if secrets != "" {

@@ -82,9 +82,7 @@ func TestAnAdoptedInstanceIsPutBehindTheNode(t *testing.T) {
 	if process.NoCgroups() != "" {
 		t.Skipf("no cgroups on this machine: %s", process.NoCgroups())
 	}
-	for _, dir := range n.groupsOf(t, "a") {
-		if filepath.Base(filepath.Dir(dir)) != "paceline" {
-			t.Errorf("its group is %s", dir)
-		}
+	if dir := n.groupsOf(t, "a")[0]; filepath.Base(filepath.Dir(dir)) != "paceline" {
+		t.Errorf("its group for the CPU is %s", dir)
 	}
 }

@@ -126,8 +126,8 @@ func TestUnifiedLimits(t *testing.T) {
 	}
 	shared := filepath.Dir(dirs[0])
 	for file, want := range map[string]string{
-		filepath.Join(base, "cgroup.subtree_control"):   "+cpu +memory",
-		filepath.Join(shared, "cgroup.subtree_control"): "+cpu +memory",
+		filepath.Join(base, "cgroup.subtree_control"):   "+cpu +memory +pids",
+		filepath.Join(shared, "cgroup.subtree_control"): "+cpu +memory +pids",
 		filepath.Join(shared, "cpu.weight"):             "50", // a node's is 100
 	} {
 		if b, err := os.ReadFile(file); err != nil || string(b) != want {

@@ -118,6 +118,8 @@ func (d *Driver) conclude(i *instance, e driver.Exit) {
 	r := i.record()
 	if note := outOfMemory(r.Cgroup); note != "" {
 		e.Note = note
+	} else if e.Note == "" && hasReachedTaskLimit(r.Cgroup) {
+		e.Note = tasksNote
 	}
 	allGone := d.killLeftovers(i.dir, &r)
 	if !allGone {
