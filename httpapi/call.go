@@ -68,6 +68,12 @@ func (s *Server) serve(gc *gin.Context, r *route) {
 	c := &call{s: s, gin: gc, route: r, ctx: gc.Request.Context(), caller: nobody, stale: -1, complete: s.cfg.Cluster.Confirmed()}
 	m := s.metrics.of(r)
 	m.inFlight.Inc()
+	isRefused := false
+	defer func() { // last, because the client's pace says nothing about the server
+		if isRefused {
+			c.linger()
+		}
+	}()
 	defer func() { // also when the connection is cut on purpose
 		m.inFlight.Dec()
 		status := gc.Writer.Status()
@@ -83,6 +89,7 @@ func (s *Server) serve(gc *gin.Context, r *route) {
 	gc.Writer.Header()[client.HeaderRequestID] = []string{c.requestID}
 	if err := c.run(); err != nil {
 		c.fail(err)
+		isRefused = true
 	}
 }
 

@@ -88,6 +88,14 @@ const (
 	defaultRetryAfter = time.Second
 )
 
+// The bounds of discarding the body of a refused request.
+const (
+	lingerBytes   = 64 << 20
+	lingerTimeout = 30 * time.Second
+	lingerPause   = 2 * time.Second        // also the longest delay of a shutdown
+	lingerStream  = 500 * time.Millisecond // of HTTP/2, which has no need to read it
+)
+
 // The pace of GET /v1/state.
 const (
 	stateBatch = 50 * time.Millisecond // changes within this time share one update

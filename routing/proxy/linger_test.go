@@ -37,6 +37,8 @@ func TestRefusedUploadSeesItsResponse(t *testing.T) {
 		status        int
 	}{
 		{"too large by its length", fmt.Sprint("Content-Length: ", size, "\r\n\r\n"), 1, answers(ok), 413},
+		{"too large, and the last request", fmt.Sprint("Connection: close\r\nContent-Length: ", size, "\r\n\r\n"), 1, answers(ok), 413},
+		{"too large in chunks, and the last request", fmt.Sprintf("Connection: close\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n", size), 1, func(c *rawConn) { <-c.over }, 413},
 		{"too large in chunks", fmt.Sprintf("Transfer-Encoding: chunked\r\n\r\n%x\r\n", size), 1, func(c *rawConn) { <-c.over }, 413},
 		{"the instance refuses", fmt.Sprint("Content-Length: ", size, "\r\n\r\n"), 0, refusesEarly, 401},
 		{"the instance refuses and closes", fmt.Sprint("Content-Length: ", size, "\r\n\r\n"), 0, answersOnce(unauthorized), 401},
