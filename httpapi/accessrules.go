@@ -53,24 +53,33 @@ func (c *call) checkAccessRules(g *fsm.Group) error {
 	if err != nil {
 		return err
 	}
-	if _, err := htpasswd.Parse(value); err != nil {
+	if err := c.checkPasswords(name, value); err != nil {
 		return fsm.Errorf(fsm.Invalid, "secret", name, "is not usable for the basic authentication of group %s: %v", g.Name, err).WithHint(passwordsHint)
 	}
 	return nil
 }
 
 // checkPasswordsValue refuses a new value for a secret that services check passwords against, unless it has logins.
-func checkPasswordsValue(s *fsm.State, name string, value []byte) error {
+func (c *call) checkPasswordsValue(s *fsm.State, name string, value []byte) error {
 	users := s.PasswordUsers(name)
 	if len(users) == 0 {
 		return nil
 	}
 
-	if _, err := htpasswd.Parse(value); err != nil {
+	if err := c.checkPasswords(name, value); err != nil {
 		return fsm.Errorf(fsm.Invalid, "secret", name, "holds the passwords of group %s, and the new value is not usable: %v", strings.Join(users, ", "), err).
 			WithHint("nothing was changed; " + passwordsHint)
 	}
 	return nil
+}
+
+// checkPasswords returns why a secret's value has no usable logins, and sets the call's warning if some are doubtful.
+func (c *call) checkPasswords(name string, value []byte) error {
+	warning, err := htpasswd.Check(value)
+	if warning != "" {
+		c.passwordsWarning = "secret " + name + ": " + warning
+	}
+	return err
 }
 
 // accessRuleFields are the fields of a service that must not be empty in a description: a template with an unset

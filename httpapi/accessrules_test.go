@@ -47,6 +47,44 @@ func TestAccessRulesAreNotLostByAccident(t *testing.T) {
 	}
 }
 
+func TestEveryWayToUseADESHashWarns(t *testing.T) {
+	const web, octets = "/v1/groups/web", "Content-Type: application/octet-stream"
+	const des, service = "anna:abJnggxhB/yWI", `"service":{"basicAuthSecret":"users"}`
+	const warning = "secret users: line 1 looks like a DES hash"
+
+	for _, c := range []struct {
+		method, path, body string
+		isInBody           bool
+	}{
+		{"PUT", web, `{"template":"web","minSize":1,"maxSize":5,` + service + `}`, false},
+		{"PATCH", web, `{` + service + `}`, false},
+		{"POST", web + "/deploy", `{"group":{` + service + `}}`, true},
+		{"POST", web + "/deploy/plan", `{"group":{` + service + `}}`, true},
+		{"POST", "/v1/plan", files(groupLine("web", "web", 5, ","+service)), true},
+		{"POST", "/v1/apply", files(groupLine("web", "web", 5, ","+service)), true},
+	} {
+		a, _ := newCertifying(t)
+		want[any](t, a.do("PUT", "/v1/secrets/users", des, asAdmin, octets), 200)
+
+		w := a.do(c.method, c.path, c.body, asAdmin)
+		got := w.Header().Get(client.HeaderWarning)
+		if c.isInBody {
+			got = w.Body.String()
+		}
+		if w.Code != 200 || !strings.Contains(got, warning) {
+			t.Errorf("%s %s: %d %q", c.method, c.path, w.Code, got)
+		}
+	}
+
+	a, _ := newCertifying(t)
+	want[any](t, a.do("PUT", "/v1/secrets/users", "anna:hunter2", asAdmin, octets), 200)
+	want[any](t, a.do("PATCH", web, `{`+service+`}`, asAdmin), 200)
+	problem(t, a.do("PUT", "/v1/secrets/users", "bob:x\nanna:realm:"+strings.Repeat("0", 32), asAdmin, octets), 422, fsm.Invalid)
+	if got := a.do("PUT", "/v1/secrets/users", des, asAdmin, octets).Header().Get(client.HeaderWarning); !strings.Contains(got, warning) {
+		t.Errorf("a new value: %q", got)
+	}
+}
+
 func TestAccessLogPagesAndScope(t *testing.T) {
 	at := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	logs := &httpapitest.AccessLogs{Missing: []string{"n4"}, Items: []client.AccessRecord{

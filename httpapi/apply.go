@@ -138,6 +138,9 @@ func (b *batch) withNotes(plan *fsm.Plan) *fsm.Plan {
 	noted.Items = slices.Clone(noted.Items)
 	for k, item := range noted.Items {
 		notes := slices.Concat(item.Consequences, b.warnings[item.Ref])
+		if warning, has := b.passwordsWarnings[item.Ref]; has {
+			notes = append(notes, warning)
+		}
 		if newer := b.newer[item.Ref]; newer != nil && len(newer.kept) > 0 {
 			notes = append(notes, newer.note())
 		}
@@ -181,6 +184,8 @@ type batch struct {
 	state   *fsm.State
 	// warnings are about the documents of the request's text.
 	warnings map[fsm.Ref][]string
+	// passwordsWarnings are about the secrets that groups newly check passwords against.
+	passwordsWarnings map[fsm.Ref]string
 	// reshardNotes has the consequences of layouts, by keyspace.
 	reshardNotes map[string][]string
 	// reshardBytes is the memory that a node needs for all reshards of the command.
@@ -205,6 +210,7 @@ func (b *batch) draft(c *call) (err error) {
 	if b.state, err = c.fresh(c.s.cfg.Cluster.StrongState); err != nil {
 		return err
 	}
+	b.passwordsWarnings = map[fsm.Ref]string{}
 	b.reshardNotes = map[string][]string{}
 	b.newer = map[fsm.Ref]*newerFields{}
 	described := map[fsm.Ref]bool{}
@@ -265,6 +271,9 @@ func appendPut[C fsm.Command, T any](list *[]C, r resource[T], c *call, b *batch
 	}
 
 	*list = append(*list, command(nil).(C))
+	if c.passwordsWarning != "" {
+		b.passwordsWarnings[d.Ref()] = "warning: " + c.passwordsWarning
+	}
 	if r.mayOmitNewer(c, b.state.Level()) {
 		b.newer[d.Ref()] = newer
 	}

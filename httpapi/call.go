@@ -41,8 +41,8 @@ type call struct {
 	hasLiveData bool
 	// replayed says that the log knew the write already. The row as it is now may have changes that the client has not seen.
 	replayed bool
-	// warning goes with the response if the write succeeds.
-	warning string
+	// warning and passwordsWarning go with the response if the write succeeds.
+	warning, passwordsWarning string
 
 	index  uint64        // that the answer reflects; 0 for the present one
 	stale  time.Duration // age of that state; ageless if nobody can say

@@ -200,6 +200,9 @@ func (d *deployDraft) addGroup(c *call, old *fsm.Group, patch map[string]any) er
 		return err
 	}
 
+	if c.passwordsWarning != "" {
+		d.notes = append(d.notes, c.passwordsWarning)
+	}
 	d.command.Group = command(new(old.Revision)).(fsm.PutGroup)
 	d.command.Group.Reason = cmp.Or(d.command.Group.Reason, "deploy")
 	return nil

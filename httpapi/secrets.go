@@ -28,7 +28,7 @@ func secretRoutes() []*route {
 	const tag, one = "secrets", "/v1/secrets/{secret}"
 	return []*route{
 		{id: "put-secret", method: http.MethodPut, path: one, tag: tag, summary: "Set a secret's value, up to 64 KiB; instances that use it are replaced one by one",
-			access: Admin, write: true, media: octets, answer: fsm.Secret{}, target: secretTarget, etag: etagOfRow, handle: putSecret},
+			access: Admin, write: true, media: octets, answer: fsm.Secret{}, headers: []string{client.HeaderWarning}, target: secretTarget, etag: etagOfRow, handle: putSecret},
 		{id: "list-secrets", method: http.MethodGet, path: "/v1/secrets", tag: tag, summary: "List the secrets, without their values",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Secret]{}, handle: listSecrets},
 		{id: "delete-secret", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a secret that no template, service or notifier uses",
@@ -85,7 +85,7 @@ func putSecret(c *call) error {
 			return c.replySecret(Written[fsm.Secret]{Row: old, Index: s.Index()})
 		}
 	}
-	if err := cmp.Or(c.checkCertificateValue(s, name, value), checkPasswordsValue(s, name, value)); err != nil {
+	if err := cmp.Or(c.checkCertificateValue(s, name, value), c.checkPasswordsValue(s, name, value)); err != nil {
 		return err
 	}
 	cmd, err := c.s.cfg.Secrets.SealSecret(c.ctx, name, value)

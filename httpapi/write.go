@@ -110,6 +110,9 @@ func reply[T any](c *call, w Written[T], body func(*T) any) error {
 	if c.warning != "" {
 		c.warn([]string{c.warning})
 	}
+	if c.passwordsWarning != "" {
+		c.warn([]string{c.passwordsWarning})
+	}
 	return c.json(status, body(w.Row))
 }
 

@@ -71,10 +71,15 @@ func secretWriter(a *app, verb, short string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			s, err := c.PutSecret(ctx, args[0], value, opts...)
+			var meta client.Meta
+			s, err := c.PutSecret(ctx, args[0], value, append(opts, client.Capture(&meta))...)
 			if err != nil {
 				return err
 			}
+			if meta.Warning != "" {
+				a.printWarnings([]string{meta.Warning})
+			}
+
 			if s.Version > 1 && holdsCertificate(ctx, c, s.Name, value) {
 				return a.said("secret %s saved as version %d; the nodes switch to its certificate without a restart: paceline certificate list", s.Name, s.Version)
 			}

@@ -141,6 +141,11 @@ func (l *logins) open() (map[string]*login, error) {
 	if err != nil {
 		return nil, err
 	}
+	if warning, err := htpasswd.Check(value); err != nil {
+		l.log.Warn("some users of a service cannot log in; set its secret again", "group", l.group, "secret", l.secret.Name, "err", err)
+	} else if warning != "" {
+		l.log.Warn("a password of a service may be a hash", "group", l.group, "secret", l.secret.Name, "reason", warning)
+	}
 
 	users := map[string]*login{}
 	for name, password := range passwords {

@@ -29,14 +29,68 @@ type Password struct {
 	IsHash bool
 }
 
-// Parse returns the passwords by user. Blank lines, lines that begin with # and spaces around a line are ignored.
+// entry is one line with a login.
+type entry struct {
+	line     int
+	user     string
+	password Password
+}
+
+// Parse returns the passwords of a stored value by user. It omits the lines that [Check] refuses as unsupported
+// hashes: 0.4.0 has stored some, and the other users must still log in.
 func Parse(value []byte) (map[string]Password, error) {
+	entries, err := read(value)
+	if err != nil {
+		return nil, err
+	}
+
+	logins := map[string]Password{}
+	for _, e := range entries {
+		if e.unsupported() == nil {
+			logins[e.user] = e.password
+		}
+	}
+	if len(logins) == 0 {
+		return nil, entries[0].unsupported()
+	}
+	return logins, nil
+}
+
+// Check returns why a new value is not usable, or else a warning about passwords that may be hashes; "" for none.
+func Check(value []byte) (warning string, err error) {
+	entries, err := read(value)
+	if err != nil {
+		return "", err
+	}
+
+	var doubtful []int
+	for _, e := range entries {
+		if err := e.unsupported(); err != nil {
+			return "", err
+		}
+		if desPattern.MatchString(e.password.Text) {
+			doubtful = append(doubtful, e.line)
+		}
+	}
+	if len(doubtful) == 0 {
+		return "", nil
+	}
+
+	where := fmt.Sprint("line ", doubtful[0])
+	if len(doubtful) > 1 {
+		where += fmt.Sprintf(" (and %d more)", len(doubtful)-1)
+	}
+	return where + " looks like a DES hash, as from htpasswd -d, but counts as a password in plain text; if it is a hash, use: htpasswd -nB USER", nil
+}
+
+// read returns at least one entry. Blank lines, lines that begin with # and spaces around a line are ignored.
+func read(value []byte) (entries []entry, err error) {
 	text, err := textfile.Read(bytes.NewReader(value), "the value", fsm.MaxSecret)
 	if err != nil {
 		return nil, errors.New("it is not text; write lines of USER:PASSWORD")
 	}
 
-	logins := map[string]Password{}
+	seen := map[string]bool{}
 	for k, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text)), "\n") {
 		line = strings.TrimFunc(line, func(r rune) bool { return unicode.IsSpace(r) || r == '\ufeff' })
 		if line == "" || line[0] == '#' {
@@ -47,16 +101,17 @@ func Parse(value []byte) (map[string]Password, error) {
 		if err != nil {
 			return nil, fmt.Errorf("line %d %w", k+1, err)
 		}
-		if _, isTwice := logins[user]; isTwice {
+		if seen[user] {
 			return nil, fmt.Errorf("line %d names the user of an earlier line", k+1)
 		}
-		logins[user] = password
+		seen[user] = true
+		entries = append(entries, entry{k + 1, user, password})
 	}
 
-	if len(logins) == 0 {
+	if len(entries) == 0 {
 		return nil, errors.New("it has no line of USER:PASSWORD")
 	}
-	return logins, nil
+	return entries, nil
 }
 
 func parseLine(line string) (user string, p Password, err error) {

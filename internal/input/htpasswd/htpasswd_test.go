@@ -1,6 +1,7 @@
 package htpasswd_test
 
 import (
+	"encoding/base64"
 	"maps"
 	"strings"
 	"testing"
@@ -54,6 +55,72 @@ func TestRefusalsQuoteNothing(t *testing.T) {
 		_, err := htpasswd.Parse([]byte(text))
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%q: %v, want %q", text, err, want)
+		}
+	}
+}
+
+func TestUnsupportedHashesAreRefusedAndLockOutNobodyElse(t *testing.T) {
+	const hex = "0123456789abcdef0123456789abcdef"
+	encoded := func(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }
+
+	for password, want := range map[string]string{
+		"Staging area:" + hex: "htdigest",
+		"realm:" + hex + hex:  "htdigest",
+
+		encoded(hash):             "base64",
+		encoded(hash + "\n"):      "base64",
+		encoded("anna:" + hash):   "base64",
+		encoded(hash)[:76]:        "base64",
+		encoded("{SHA}" + hex):    "base64",
+		encoded("$apr1$s$" + hex): "base64",
+
+		`"` + hash + `"`:                    "quotes",
+		strings.ReplaceAll(hash, "$", `\$`): "escapes",
+		"realm:" + hash:                     "other text",
+		"!$6$salt$" + hex:                   "not bcrypt",
+		"bcrypt_sha256$" + hash:             "not bcrypt",
+		"pbkdf2_sha256$600000$salt$" + hex:  "not bcrypt",
+		"scrypt:32768:8:1$salt$" + hex:      "not bcrypt",
+		"*" + strings.Repeat("A1", 20):      "not bcrypt",
+
+		"argon2$argon2id$v=19$m=102400,t=2,p=8$c2FsdA$" + hex: "not bcrypt",
+	} {
+		value := []byte("bob:s3cret\nanna:" + password)
+		_, err := htpasswd.Check(value)
+		if err == nil || !strings.HasPrefix(err.Error(), "line 2 ") || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), password) {
+			t.Errorf("%s: %v, want %q", password, err, want)
+		}
+
+		if got, err := htpasswd.Parse(value); err != nil || !maps.Equal(got, map[string]htpasswd.Password{"bob": {Text: "s3cret"}}) {
+			t.Errorf("%s, stored earlier: %v, %v", password, got, err)
+		}
+		if got, err := htpasswd.Parse([]byte("anna:" + password)); err == nil {
+			t.Errorf("%s, alone: %v", password, got)
+		}
+	}
+}
+
+func TestWhatMayBeAPasswordIsAccepted(t *testing.T) {
+	for password, warns := range map[string]bool{
+		"abJnggxhB/yWI":        true, // htpasswd -d
+		"abJnggxhB/yWI:Anna":   true,
+		"_J9..rasmBYk8r9AiWNc": true,
+
+		"abJnggxhB/yWJ":                    false,
+		"correct horse":                    false,
+		"0123456789abcdef0123456789abcdef": false,
+		"q83vEjRWeJCrze8SNFZ4kKvN7xI0VniQ": false,
+		"pa$5$word":                        false,
+		"a:b:c":                            false,
+		hash:                               false,
+	} {
+		value := []byte("# users\nanna:" + password)
+		warning, err := htpasswd.Check(value)
+		if err != nil || strings.HasPrefix(warning, "line 2 looks like a DES hash") != warns || strings.Contains(warning, password) {
+			t.Errorf("%s: %q, %v", password, warning, err)
+		}
+		if got, err := htpasswd.Parse(value); err != nil || got["anna"].Text != password {
+			t.Errorf("%s: %v, %v", password, got, err)
 		}
 	}
 }
