@@ -8,12 +8,17 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/instance/loss"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
@@ -107,14 +112,20 @@ func TestLossResetsAHalfClosedTunnel(t *testing.T) {
 func TestLossBreaksStreamsOfEveryProtocol(t *testing.T) {
 	t.Parallel()
 	eachProtocol(t, unhurried(h2cService()), func(t *testing.T, f *fleet, do func(string, string, io.Reader) (*http.Response, error), _ roundTripper) {
+		var chunks atomic.Int64
 		f.h2cHandler("i1", func(w http.ResponseWriter, r *http.Request) {
-			for chunk := make([]byte, 64<<10); r.Context().Err() == nil && t.Context().Err() == nil; {
+			for chunk := make([]byte, 64<<10); r.Context().Err() == nil && t.Context().Err() == nil; chunks.Add(1) {
 				_, _ = w.Write(chunk)
 			}
 		})
 		resp, err := do("GET", "/", nil)
 		must(t, err)
 		defer resp.Body.Close() //nolint:errcheck // it has failed
+		eventually(t, "the proxy waits for the client", func() bool {
+			before := chunks.Load()
+			async.Sleep(t.Context(), 200*time.Millisecond)
+			return chunks.Load() == before
+		})
 
 		f.loseNode("n1")
 		f.quiet() // although the client does not read
@@ -197,6 +208,33 @@ func TestLossSparesOtherInstances(t *testing.T) {
 	kept.expect("ping")
 	f.loseNode("n1") // an instance that has left the plan is still watched
 	wantReset(t, "client", endOf(kept.r))
+}
+
+// A socket in repair mode closes without a packet, as a reboot does. The state shows nothing.
+func TestTunnelToARebootedMachineEnds(t *testing.T) {
+	t.Parallel()
+	tier.Require(t, tier.Nightly) // it waits for a keep-alive
+	f := newFleet(t, fsm.Service{})
+	forgotten := make(chan error, 1)
+	f.script("i1", switches(func(c *rawConn) {
+		_, _ = c.r.ReadByte()
+		c.say("pong")                         // which acknowledges the byte
+		async.Sleep(t.Context(), time.Second) // for the proxy's acknowledgement: after the close, a reset would be the response
+
+		raw, err := c.Conn.(*net.TCPConn).SyscallConn()
+		if err == nil {
+			_ = raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_REPAIR, 1) })
+		}
+		forgotten <- err
+	}))
+
+	client := f.begin(upgrade + "?")
+	client.expect(switched + "pong")
+	if err := <-forgotten; err != nil {
+		t.Skipf("needs CAP_NET_ADMIN: %v", err)
+	}
+	must(t, client.SetDeadline(time.Now().Add(2*patience)))
+	client.ended()
 }
 
 func TestFrozenProxyFollowsLosses(t *testing.T) {
