@@ -136,7 +136,8 @@ func newLostMachine(t *testing.T) (m *lostMachine, image string) {
 		m.other.flags = []string{"--docker", "--docker-allow-image", image, "--instance-address", "127.0.0.1"}
 	}
 
-	f.found()
+	f.startAll()
+	f.whole()
 	t.Cleanup(func() { _ = syscall.Kill(-m.upgraded.process.Pid(), syscall.SIGKILL) }) // its successor too
 	clearUpAfter(m.other)
 	return m, image
