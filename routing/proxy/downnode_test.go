@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
 // patient makes a request that waits fail the test.
@@ -102,6 +103,39 @@ func TestSlowRetainedInstanceIsNotBlamedForItsFrozenAgent(t *testing.T) {
 	close(release)
 	c.read("GET").want(t, 200, "ok")
 	f.wantEvents("moved", 0)
+}
+
+// The tunnel to i1, which is lost later, shows that the janitor has looked.
+func TestRequestFinishesAtARetainedInstanceThatIsReplaced(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, unhurried(fsm.Service{}), withoutProbes(), withTiming(func(p *proxy.Proxy) { p.LostGrace(time.Hour) }))
+	f.script("i1", switches(echoes))
+	tunnel := f.begin(upgrade)
+	tunnel.expect(switched)
+	f.Drain("i1", fsm.Healthy)
+
+	arrived, release := make(chan struct{}, 1), make(chan struct{})
+	f.abroad("n2", "", "i2", f.server(func(w http.ResponseWriter, _ *http.Request) {
+		arrived <- struct{}{}
+		select {
+		case <-release:
+		case <-t.Context().Done():
+		}
+		_, _ = io.WriteString(w, "ok")
+	}))
+	f.retain()
+	posted := f.begin(post("hi"))
+	eventually(t, "the request has arrived", func() bool { return len(arrived) == 1 })
+
+	f.Must(fsm.StopInstances{Instances: []string{"i2"}, Cause: "replaced"})
+	if i, _ := f.State().Instances.Get("i2"); i.State != fsm.Lost {
+		t.Fatalf("the replaced instance is %s, want it lost", i.State)
+	}
+	f.loseNode("n1")
+	wantReset(t, "client", endOf(tunnel.r))
+
+	close(release)
+	posted.read("POST").want(t, 200, "ok")
 }
 
 func TestRequestsWaitForTheReplacementOfARetainedInstance(t *testing.T) {

@@ -100,6 +100,9 @@ func (p *Proxy) ProbeWaits(suspect, connect, answer time.Duration) {
 	p.losses.checker.Patience = connect
 }
 
+// LostGrace sets how long the requests at a lost instance may take to finish.
+func (p *Proxy) LostGrace(d time.Duration) { p.timing.lostGrace = d }
+
 // Resets is how many connections were reset for a cause.
 func (p *Proxy) Resets(cause loss.Cause) uint64 { return p.losses.checker.Resets(cause) }
 

@@ -143,6 +143,8 @@ type timing struct {
 	// crashNotice is how long a proxy waits to hear that an instance has crashed, before its lost
 	// connections count against its version.
 	crashNotice time.Duration
+	// lostGrace is how long the requests under way at a lost instance may take to finish.
+	lostGrace time.Duration
 }
 
 func standardTiming() timing {
@@ -150,6 +152,6 @@ func standardTiming() timing {
 		head: 10 * time.Second, warm: time.Second, drain: 2 * time.Second, relisten: 2 * time.Second, wake: time.Second, firstPause: 20 * time.Millisecond, stuck: defaultStall,
 		recent: time.Second, suspect: 500 * time.Millisecond, probeConnect: 600 * time.Millisecond, probeAnswer: 600 * time.Millisecond,
 		linger: 30 * time.Second, lingerPause: 5 * time.Second, lingerStream: 500 * time.Millisecond,
-		crashNotice: 3 * time.Second, abandoned: defaultIdle + defaultStall, holdHead: janitorEvery,
+		crashNotice: 3 * time.Second, lostGrace: 2 * time.Second, abandoned: defaultIdle + defaultStall, holdHead: janitorEvery,
 	}
 }

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"context"
 	"math"
 	"net"
 	"sync"
@@ -46,9 +47,25 @@ func (w *lossWatch) check(i *instance, suspicion loss.Suspicion) {
 
 	if cause, mustReset := w.checker.Confirm(w.life, suspicion, i.addr); mustReset {
 		w.plans.replanNow() // before the requests look for another instance
+		if cause == loss.InstanceLost {
+			w.awaitRequests(i)
+		}
 		w.checker.Record(i.group, i.id, cause, i.resetConnections())
 	}
 	async.Sleep(w.life, loss.Pause)
+}
+
+// awaitRequests gives the requests at a lost instance a moment to finish. It may well work: a retained instance
+// serves until its replacement is healthy, and is then lost without draining.
+func (w *lossWatch) awaitRequests(i *instance) {
+	ctx, cancel := context.WithTimeout(w.life, w.timing.lostGrace)
+	defer cancel()
+
+	for i.requestsInFlight() > 0 {
+		if !async.Sleep(ctx, 10*shutdownPoll) {
+			return
+		}
+	}
 }
 
 // instancesInUse returns the instances that have something in flight, in the plan or not.

@@ -132,7 +132,7 @@ func TestLossBreaksStreamsOfEveryProtocol(t *testing.T) {
 		if !t.Failed() && endOf(resp.Body) == nil {
 			t.Error("the response has ended like a whole one")
 		}
-	}, withoutProbes())
+	}, withoutProbes(), withTiming(func(p *proxy.Proxy) { p.LostGrace(0) }))
 }
 
 func TestRequestsThatWaitForALostInstance(t *testing.T) {
