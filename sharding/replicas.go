@@ -280,12 +280,12 @@ func (p *placement) ring(keyspace string) {
 		at, _ := slices.BinarySearchFunc(points, xxh3.HashStringSeed(keyspace, uint64(n)), func(q point, at uint64) int { return cmp.Compare(q.at, at) })
 		var on []*host
 		for _, apart := range []bool{true, false} {
-			for i := range points {
+			for i := 0; i < len(points) && len(on) < p.wanted; i++ {
 				h := points[(at+i)%len(points)].host
 				if h.faulty && (h.evicted || !slices.Contains(p.shards[n], h)) {
 					continue
 				}
-				if len(on) < p.wanted && !slices.Contains(on, h) && (!apart || zones(append(slices.Clip(on), h)) > len(on)) && p.claim(h, n) {
+				if !slices.Contains(on, h) && (!apart || zones(append(slices.Clip(on), h)) > len(on)) && p.claim(h, n) {
 					on = append(on, h)
 				}
 			}
