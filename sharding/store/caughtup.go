@@ -28,14 +28,21 @@ func (s *Store) CaughtUp() bool {
 		return true
 	}
 
-	isPlaced := e.placed.Load() // before the state is read, so that the state has the plan
+	isPlaced, isPlacedInMemory := e.placed.Load(), e.placedInMemory.Load() // before the state is read, so that the state has the plan
 	st := e.cluster.State()
 	self, isRegistered := st.Nodes.Get(e.node)
-	switch {
-	case !isRegistered || e.lacksShards(st, self):
+	if !isRegistered {
 		return false
-	case !isPlaced:
-		return self.Drained() // it gets no further shards until it is undrained
+	}
+
+	isDiskUnfit := hasDiskFault(self) || e.space.refusesCopies.Load()
+	switch {
+	case e.lacksShards(st, isDiskUnfit):
+		return false
+	case !isPlaced: // it gets no further shards until the drain or the fault ends
+		return self.Drained() || (isPlacedInMemory && hasDiskFault(self))
+	case isDiskUnfit: // not kept, because the fault may end
+		return true
 	}
 
 	e.caughtUp.Store(true)
@@ -51,7 +58,7 @@ func (s *Store) cannotTakePart() bool {
 }
 
 // lacksShards reports whether a shard is planned for this store that it does not have, and can get.
-func (e *engine) lacksShards(st *fsm.State, self *fsm.Node) bool {
+func (e *engine) lacksShards(st *fsm.State, isDiskUnfit bool) bool {
 	sources := map[uint64]bool{}
 	for _, store := range st.Stores.All() {
 		n, exists := st.Nodes.Get(store.Node)
@@ -60,7 +67,7 @@ func (e *engine) lacksShards(st *fsm.State, self *fsm.Node) bool {
 	isSource := func(store uint64) bool { return sources[store] }
 
 	for name, k := range st.Keyspaces.All() {
-		if _, isFaulty := self.ReplicaObstacle(k); isFaulty && !isOutOfService(self) {
+		if isDiskUnfit && !k.InMemory {
 			continue
 		}
 		for _, r := range st.ReplicasOf(name) {
@@ -80,10 +87,34 @@ func isOutOfService(n *fsm.Node) bool {
 	return has
 }
 
-// awaitPlacement sets [engine.placed] once the plans have considered this store. A node that was down is in no plan,
-// so until then it seems to lack nothing. The leader records nothing when no plan changes, and therefore the
-// store computes the leader's plan itself.
-func (e *engine) awaitPlacement(ctx context.Context, memory sharding.MemoryReporter) {
+// hasDiskFault reports whether a node that serves gets only shards that are kept in memory.
+func hasDiskFault(n *fsm.Node) bool {
+	_, has := n.ReplicaObstacle(&fsm.Keyspace{})
+	return has && !isOutOfService(n)
+}
+
+// trackPlacement sets [engine.placed] once the plans have considered this store. A node that was down is in no plan,
+// so until then it seems to lack nothing. Plans that are made during a fault of its disk count only for keyspaces in memory.
+func (e *engine) trackPlacement(ctx context.Context, memory sharding.MemoryReporter) {
+	for self := e.awaitPlacement(ctx, memory); self != nil; self = e.awaitPlacement(ctx, memory) {
+		e.placedInMemory.Store(true)
+		if !hasDiskFault(self) {
+			e.placed.Store(true)
+			return
+		}
+
+		for self != nil && hasDiskFault(self) {
+			if !async.Sleep(ctx, placementBackoff.Max) {
+				return
+			}
+			self, _ = e.cluster.State().Nodes.Get(e.node)
+		}
+	}
+}
+
+// awaitPlacement returns the node's row for which the plans are complete, or nil when ctx ends. The leader
+// records nothing when no plan changes, and therefore the store computes the leader's plan itself.
+func (e *engine) awaitPlacement(ctx context.Context, memory sharding.MemoryReporter) *fsm.Node {
 	planner := sharding.NewCoordinator(e.cluster, e.log)
 	planner.LimitByMemory(memory)
 
@@ -95,18 +126,16 @@ func (e *engine) awaitPlacement(ctx context.Context, memory sharding.MemoryRepor
 
 		switch {
 		case isEligible && !isOutOfService(self) && planner.HasPlaced(ctx, st, e.node):
-			e.placed.Store(true)
-			return
+			return self
 		case !isEligible || e.follows(ctx) != nil: // no plan can be expected
 			since = time.Now()
 		case time.Since(since) > placementPatience:
 			e.log.Warn("the leader has not planned the expected shards for this node; no longer waiting for them", "waited", placementPatience)
-			e.placed.Store(true)
-			return
+			return self
 		}
 
 		if !async.Sleep(ctx, pause) {
-			return
+			return nil
 		}
 	}
 }

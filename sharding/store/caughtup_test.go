@@ -121,7 +121,10 @@ func TestUnobtainableShardsDoNotDelayReadiness(t *testing.T) {
 		},
 		"its disk is full": func(w *storetest.World) {
 			w.Start("n3", &storetest.Disk{Free: new(atomic.Int64)})
-			setCondition(w, "n3", fsm.ConditionStoreFull)
+			setConditions(w, "n3", fsm.ConditionStoreFull)
+		},
+		"its disk is full, at a level without conditions": func(w *storetest.World) {
+			w.Start("n3", &storetest.Disk{Free: new(atomic.Int64)})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -137,12 +140,46 @@ func TestUnobtainableShardsDoNotDelayReadiness(t *testing.T) {
 	}
 }
 
+// A fault excuses missing shards only while it lasts.
+func TestNodeWaitsForItsShardsAfterADiskFault(t *testing.T) {
+	for name, isPlanned := range map[string]bool{"the fault precedes the plan": false, "the fault interrupts the copying": true} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, 3, orders, func(t *testing.T, w *storetest.World) {
+				withData(t, w)
+				disk := killForLong(t, w, "n3", 20*time.Second)
+				delayJoins := func(c fsm.Command) {
+					if _, is := c.(fsm.ChangeReplicas); is {
+						async.Sleep(t.Context(), 5*time.Second)
+					}
+				}
+				for _, n := range w.Nodes() {
+					n.Delay.Store(&delayJoins)
+				}
+
+				w.Start("n3", disk)
+				if isPlanned {
+					async.Sleep(t.Context(), 2*time.Second)
+				}
+				setConditions(w, "n3", fsm.ConditionDiskStalled)
+				if n := awaitCaughtUp(t, w, "n3"); n != 0 {
+					t.Fatalf("n3 has got %d shards during its fault", n)
+				}
+
+				setConditions(w, "n3")
+				if n := awaitCaughtUp(t, w, "n3"); n != shards {
+					t.Errorf("n3 is ready with %d of %d shards", n, shards)
+				}
+			})
+		})
+	}
+}
+
 // A condition outlasts its fault, and meanwhile no plan gives the node anything.
 func TestRepairedStoreWaitsForItsConditionToEnd(t *testing.T) {
 	inWorld(t, 3, orders, func(t *testing.T, w *storetest.World) {
 		withData(t, w)
 		n3 := w.Start("n3", killForLong(t, w, "n3", 20*time.Second))
-		setCondition(w, "n3", fsm.ConditionStoreDamaged)
+		setConditions(w, "n3", fsm.ConditionStoreDamaged)
 
 		async.Sleep(t.Context(), 10*time.Second)
 		if n3.Store.CaughtUp() {
@@ -156,7 +193,12 @@ func TestRepairedStoreWaitsForItsConditionToEnd(t *testing.T) {
 	})
 }
 
-func setCondition(w *storetest.World, node string, kind fsm.ConditionType) {
+func setConditions(w *storetest.World, node string, kinds ...fsm.ConditionType) {
+	var list []fsm.NodeCondition
+	for _, kind := range kinds {
+		list = append(list, fsm.NodeCondition{Type: kind, Message: "failed"})
+	}
+
 	n, _ := w.State().Nodes.Get(node)
-	w.Must(fsm.RecordConditions{Node: node, Incarnation: n.Incarnation, Term: fsmtest.Term, Conditions: []fsm.NodeCondition{{Type: kind, Message: "failed"}}})
+	w.Must(fsm.RecordConditions{Node: node, Incarnation: n.Incarnation, Term: fsmtest.Term, Conditions: list})
 }

@@ -106,8 +106,9 @@ type engine struct {
 	wakeFill  chan struct{} // a target of a reshard may need a cohort
 	// leaving is set when others are to lead all shards, because the node stops.
 	leaving  atomic.Bool
-	placed   atomic.Bool // see [engine.awaitPlacement]
 	caughtUp atomic.Bool // see [Store.CaughtUp]
+	// placed and placedInMemory are set by [engine.trackPlacement].
+	placed, placedInMemory atomic.Bool
 	// confirmed is when this store has seen the cluster's newest state, in Unix time.
 	confirmed atomic.Int64
 	copied    atomic.Int64 // see [Store.IsCopying]; in Unix time

@@ -267,7 +267,7 @@ func (s *Store) serve(ctx context.Context) (err error) {
 	return e.run(ctx, func() {
 		s.engine.Store(e)
 		s.failure.Store(nil)
-		e.wg.Go(func() { e.awaitPlacement(e.ctx, s) })
+		e.wg.Go(func() { e.trackPlacement(e.ctx, s) })
 	})
 }
 
