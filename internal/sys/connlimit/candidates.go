@@ -45,6 +45,16 @@ func (s *candidates) first() *Conn {
 	return s.order[0].oldest()
 }
 
+// firstPastGrace is like first, but skips the clients whose connections are all within their grace.
+func (s *candidates) firstPastGrace() *Conn {
+	for _, own := range s.order {
+		if c := own.oldest(); time.Since(c.since) >= grace {
+			return c
+		}
+	}
+	return nil
+}
+
 func (s *candidates) add(c *Conn) {
 	c.since = time.Now()
 	if own := s.byClient[c.client]; own != nil {

@@ -88,7 +88,7 @@ func (l *Limiter) Listen(raw net.Listener) net.Listener {
 type shortage struct {
 	// victim has been chosen for eviction, and the caller closes it.
 	victim *Conn
-	// isFull says that no connection is evictable, not even after its grace.
+	// isFull says that all connections are authenticated or in use.
 	isFull bool
 	// wait is the longest time until the next attempt, and changed ends that wait early.
 	wait    time.Duration
@@ -96,7 +96,7 @@ type shortage struct {
 }
 
 // admit gives a connection a place, or returns why there is none.
-func (l *Limiter) admit(raw net.Conn) (*Conn, shortage) {
+func (l *Limiter) admit(raw net.Conn, arrived time.Time) (*Conn, shortage) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -111,10 +111,13 @@ func (l *Limiter) admit(raw net.Conn) (*Conn, shortage) {
 		l.changed = make(chan struct{})
 	}
 	victim := l.evictable.first()
+	if time.Since(arrived) >= grace { // a connection that is still within its grace has been in use meanwhile
+		victim = l.evictable.firstPastGrace()
+	}
 	if victim == nil {
 		l.noteCrowding()
 		l.fullAt = time.Now()
-		return nil, shortage{isFull: true, wait: crowdedFor / 2, changed: l.changed} // so the report lasts as long as the wait
+		return nil, shortage{isFull: true, wait: grace, changed: l.changed}
 	}
 	if age := time.Since(victim.since); age < grace {
 		return nil, shortage{wait: grace - age, changed: l.changed}
@@ -170,8 +173,9 @@ func (l *listener) Accept() (net.Conn, error) {
 // place waits for a place. It returns nil if the client is refused, or the listener is closed.
 func (l *listener) place(raw net.Conn) *Conn {
 	refusal := l.limiter.cfg.Refusal
+	arrived := time.Now()
 	for {
-		c, short := l.limiter.admit(raw)
+		c, short := l.limiter.admit(raw, arrived)
 		switch {
 		case c != nil:
 			return c

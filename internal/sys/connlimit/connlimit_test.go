@@ -195,3 +195,39 @@ func TestRefusalAndShutdown(t *testing.T) {
 		}
 	})
 }
+
+// At an open API, each request begins its connection's grace anew.
+func TestPollingClientsHideNeitherIdleOnesNorAFullPort(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := listen(t, connlimit.Config{Max: 3})
+		pollers := []*client{p.dial("10.0.0.1"), p.dial("10.0.0.1")}
+		poll := func() {
+			for range 10 {
+				for _, c := range pollers {
+					release := c.accepted.Hold()
+					release()
+					synctest.Wait()
+				}
+				pass(300 * time.Millisecond)
+			}
+		}
+
+		idle, second := p.dial("10.0.0.2"), p.dial("10.0.0.3")
+		poll()
+		if !idle.isClosed || second.accepted == nil || p.Usage().IsFull {
+			t.Fatalf("the idle connection has not yielded: %+v", p.Usage())
+		}
+
+		second.accepted.SetAuthenticated(true)
+		third := p.dial("10.0.0.4")
+		poll()
+		if u := p.Usage(); third.accepted != nil || u.Evicted != 1 || !u.IsFull || u.CrowdedSince.IsZero() {
+			t.Errorf("while all connections are in use: %+v", u)
+		}
+
+		pass(2 * time.Second)
+		if third.accepted == nil {
+			t.Error("the pollers have stopped, and keep their places")
+		}
+	})
+}
