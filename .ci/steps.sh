@@ -1,4 +1,4 @@
-# How .ci/run runs its stages: time limits, logs and the summary.
+# How .ci/run runs its stages: time limits, logs, measurements and the summary.
 
 readonly LOGS=bin/ci
 readonly RESULTS=$LOGS/results
@@ -26,6 +26,18 @@ skip() { record skip "$1" "($2)"; }
 
 has_failed() { grep -q '^FAIL' "$RESULTS"; }
 
+# measured NAME COMMAND... runs a command, and then writes the CPU time of this shell and its children for cpu_seconds.
+measured() {
+  TIMES_FILE=$PWD/$LOGS/$1.times
+  trap 'times >"$TIMES_FILE"' EXIT
+  "${@:2}"
+}
+
+# cpu_seconds NAME prints the CPU time of a step. It lacks the work of the Docker engine and of processes that outlived their parent.
+cpu_seconds() {
+  awk '{for (k = 1; k <= NF; k++) {split($k, part, "m"); sum += 60 * part[1] + part[2]}} END {printf "%d", sum}' "$LOGS/$1.times"
+}
+
 # step NAME COMMAND... runs one step and records how it ended. A step that hangs is stopped.
 step() {
   local name=$1 limit=${STEP_SECONDS:-1800} begin=$SECONDS status=0 pid
@@ -34,16 +46,19 @@ step() {
     limit=${STEP_SECONDS:-86400}
   fi
   echo "start $name"
+  : >"$LOGS/$name.times" # a step that is killed writes none
 
   # The step runs in a child of its own, so that "set -e" holds inside it.
-  timeout --kill-after=20 "$limit" "$BASH" .ci/run --call "${@:2}" >"$LOGS/$name.log" 2>&1 &
+  timeout --kill-after=20 "$limit" "$BASH" .ci/run --call measured "$name" "${@:2}" >"$LOGS/$name.log" 2>&1 &
   pid=$!
   wait "$pid" || status=$?
 
+  local took
+  took="$((SECONDS - begin)) s, $(cpu_seconds "$name") s of CPU"
   if ((status == 0)); then
-    record ok "$name" "($((SECONDS - begin)) s)"
+    record ok "$name" "($took)"
   else
-    record FAIL "$name" "($((SECONDS - begin)) s, status $status)"
+    record FAIL "$name" "($took, status $status)"
   fi
 }
 
@@ -52,7 +67,14 @@ run_stage() {
   if [[ $1 == nightly-* ]]; then
     TIER=nightly
   fi
+
+  local begin=$SECONDS budget
   "stage_$1"
+
+  budget=$(budget_of "$1")
+  if [[ -n $budget ]] && ((SECONDS - begin > budget)); then
+    record over "$1" "(the stage took $((SECONDS - begin)) s, and its budget is $budget s)"
+  fi
 }
 
 # run_yielding STAGE... runs stages on the CPU time that others leave. Linux shares that by session first.
@@ -89,7 +111,7 @@ run_stages() {
   fi
 }
 
-# finish repeats the failures, lists what was skipped, and exits.
+# finish repeats the failures, lists what was skipped and the slowest tests, and exits.
 finish() {
   local name
   for name in $(awk '$1 == "FAIL" {print $2}' "$RESULTS"); do
@@ -99,6 +121,7 @@ finish() {
 
   printf '\n=== summary after %d s\n' "$SECONDS"
   (cd "$LOGS" && grep -H '^SKIPPED' ./*.log) || true
+  (cd "$LOGS" && grep -H '^slow test' ./*.log | sort -k 3,3rn | head -n 15) || true
   cat "$RESULTS"
   awk '/^FAILED/ {print} /^tests: / {passed += $2; failed += $4}
     END {if (passed + failed) print "tests: " passed " passed, " failed " failed"}' "$LOGS"/*.log

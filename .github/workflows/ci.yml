@@ -35,8 +35,8 @@ jobs:
       matrix:
         stages: >-
           ${{ fromJSON(github.event_name == 'schedule'
-          && '["nightly-mutations", "nightly-race", "nightly-e2e", "nightly-apps nightly-soak"]'
-          || '["lint modules", "race", "fuzz sim", "e2e", "apps browser"]') }}
+          && '["nightly-mutations", "nightly-race nightly-platforms", "nightly-fuzz", "nightly-e2e", "nightly-apps nightly-soak"]'
+          || '["lint modules", "race", "sim", "e2e", "apps browser"]') }}
     steps:
       - uses: actions/checkout@v4
         with:

@@ -12,6 +12,7 @@ need() { [[ -e $2 ]] || missing+=("$1"); }
 # need_module PACKAGE MODULE notes a package unless Debian's Python has its module.
 need_module() { /usr/bin/python3 -c "import $2" 2>/dev/null || missing+=("$1"); }
 
+need bind9-dnsutils /usr/bin/dig
 need caddy /usr/bin/caddy
 need curl /usr/bin/curl
 need e2fsprogs /usr/sbin/mkfs.ext4
@@ -26,6 +27,7 @@ need node-ws /usr/share/nodejs/ws
 need openssl /usr/bin/openssl
 need php8.2-fpm /usr/sbin/php-fpm8.2
 need postgresql-15 /usr/lib/postgresql/15/bin/postgres
+need prometheus /usr/bin/prometheus
 need redis-server /usr/bin/redis-server
 need_module gunicorn gunicorn
 need_module python3-django django

@@ -1,7 +1,7 @@
 // Testsum runs go test and says at the end what passed, what failed and what
 // was skipped. A test run that left parts out must not look like a complete one.
 //
-// Usage: testsum [-slow 3] [-skips] -- arguments of go test
+// Usage: testsum [-slow 5] [-skips] -- arguments of go test
 package main
 
 import (
@@ -16,7 +16,7 @@ import (
 )
 
 func main() {
-	slow := flag.Int("slow", 3, "how many of the slowest packages to list")
+	slow := flag.Int("slow", 5, "how many of the slowest packages and tests to list")
 	skips := flag.Bool("skips", false, "list the skipped tests with their reasons")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

@@ -36,6 +36,12 @@ type Package struct {
 	Seconds float64
 }
 
+// Timing is how long a top-level test took, without its parallel subtests.
+type Timing struct {
+	Package, Test string
+	Seconds       float64
+}
+
 // Skip is one test that did not run, and why.
 type Skip struct{ Package, Test, Reason string }
 
@@ -45,6 +51,7 @@ type Summary struct {
 	Failed   []string
 	Skipped  []Skip
 	Packages []Package
+	Timings  []Timing
 }
 
 // reader follows the events of a run.
@@ -104,6 +111,10 @@ func (r *reader) keep(key, text string) {
 }
 
 func (r *reader) endTest(e event, text string) {
+	if !strings.Contains(e.Test, "/") {
+		r.Timings = append(r.Timings, Timing{e.Package, e.Test, e.Elapsed})
+	}
+
 	switch e.Action {
 	case "pass":
 		r.Passed++
@@ -205,7 +216,7 @@ func (s *Summary) skipLines(names bool) []string {
 	return lines
 }
 
-// Print writes the summary; slow packages are listed with their time.
+// Print writes the summary; the slowest packages and tests are listed with their time.
 func (s *Summary) Print(w io.Writer, slow int, skips bool) {
 	p := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format+"\n", args...) }
 	p("")
@@ -216,6 +227,12 @@ func (s *Summary) Print(w io.Writer, slow int, skips bool) {
 	for i, pkg := range s.Packages {
 		if i < slow && pkg.Seconds >= 5 {
 			p("slow    %6.1fs %s", pkg.Seconds, pkg.Name)
+		}
+	}
+	slices.SortFunc(s.Timings, func(a, b Timing) int { return cmp.Compare(b.Seconds, a.Seconds) })
+	for i, timing := range s.Timings {
+		if i < slow && timing.Seconds >= 5 {
+			p("slow test %6.1fs %s.%s", timing.Seconds, lastElement(timing.Package), timing.Test)
 		}
 	}
 	for _, f := range s.Failed {

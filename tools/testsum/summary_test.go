@@ -33,6 +33,11 @@ func TestSummary(t *testing.T) {
 		{"pass", `{"Action":"pass","Package":"m/a","Test":"TestA","Elapsed":0.1}
 {"Action":"pass","Package":"m/a","Elapsed":0.2}`, true,
 			[]string{"pass m/a (0.2s)", "tests: 1 passed, 0 failed, 0 skipped"}},
+		{"slow tests, the slowest first and without subtests", `{"Action":"pass","Package":"m/a","Test":"TestA","Elapsed":6}
+{"Action":"pass","Package":"m/a","Test":"TestB/part","Elapsed":8}
+{"Action":"pass","Package":"m/a","Test":"TestB","Elapsed":9}
+{"Action":"pass","Package":"m/a","Test":"TestC","Elapsed":1}`, true,
+			[]string{"slow test    9.0s a.TestB\nslow test    6.0s a.TestA\ntests: 4 passed"}},
 		{"nothing", ``, false, []string{"no test has run"}},
 		{"fail shows its output", `{"Action":"output","Package":"m/a","Test":"TestA","Output":"a_test.go:3: broken\n"}
 {"Action":"fail","Package":"m/a","Test":"TestA"}
