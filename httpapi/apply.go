@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/deploy"
+	"github.com/pacelinehq/paceline/internal/input/fleetfile"
 	"github.com/pacelinehq/paceline/internal/text/errtext"
 )
 
@@ -46,6 +47,9 @@ func planDescriptions(c *call) error {
 	plan, err := b.command.Preview(assumed.AssumingSecrets(b.request.Secrets), c.caller.Actor())
 	if err != nil {
 		return b.locate(err)
+	}
+	if err := b.checkBlanks(plan); err != nil {
+		return err
 	}
 
 	c.inspectPlannedImages(plan)
@@ -100,7 +104,7 @@ func (b *batch) applyUnreviewed(c *call) error {
 	hash := "unchanged" // only an empty plan, which has no hash, passes this one
 	if err == nil && plan.Hash != "" {
 		hash = plan.Hash
-		if err := b.checkNeedsNoReview(plan); err != nil {
+		if err := cmp.Or(b.checkBlanks(plan), b.checkNeedsNoReview(plan)); err != nil {
 			c.note(err)
 			return err
 		}
@@ -137,7 +141,7 @@ func (b *batch) withNotes(plan *fsm.Plan) *fsm.Plan {
 	noted := *b.withReshardNotes(plan)
 	noted.Items = slices.Clone(noted.Items)
 	for k, item := range noted.Items {
-		notes := slices.Concat(item.Consequences, b.warnings[item.Ref])
+		notes := slices.Concat(item.Consequences, b.blanks[item.Ref].Warnings())
 		if warning, has := b.passwordsWarnings[item.Ref]; has {
 			notes = append(notes, warning)
 		}
@@ -182,8 +186,8 @@ type batch struct {
 	request client.ApplyRequest
 	command fsm.ApplyDescriptions
 	state   *fsm.State
-	// warnings are about the documents of the request's text.
-	warnings map[fsm.Ref][]string
+	// blanks are the fields without a value in the documents of the request's text.
+	blanks map[fsm.Ref]fleetfile.Blanks
 	// passwordsWarnings are about the secrets that groups newly check passwords against.
 	passwordsWarnings map[fsm.Ref]string
 	// reshardNotes has the consequences of layouts, by keyspace.

@@ -20,12 +20,29 @@ func (c *call) applyRequest() (b batch, err error) {
 	}
 
 	err = b.addText()
-	if mistake, isInText := errors.AsType[*textfile.Error](err); isInText {
-		what := *mistake
-		what.Remedy = ""
-		return b, &fsm.Error{Kind: fsm.Invalid, Message: what.Error(), Hint: mistake.Remedy}
+	return b, errInText(err)
+}
+
+// errInText makes a mistake in the request's text an error of the API, with its remedy as the hint.
+func errInText(err error) error {
+	mistake, isInText := errors.AsType[*textfile.Error](err)
+	if !isInText {
+		return err
 	}
-	return b, err
+
+	what := *mistake
+	what.Remedy = ""
+	return &fsm.Error{Kind: fsm.Invalid, Message: what.Error(), Hint: mistake.Remedy}
+}
+
+// checkBlanks refuses a plan in which a blank field of the request's text removes a limit or a host.
+func (b *batch) checkBlanks(plan *fsm.Plan) error {
+	for _, item := range plan.Items {
+		if err := b.blanks[item.Ref].Check(item.Changes); err != nil {
+			return errInText(err)
+		}
+	}
+	return nil
 }
 
 // addText adds the documents of the request's text to its items.
@@ -45,7 +62,7 @@ func (b *batch) addText() error {
 		return err
 	}
 
-	b.warnings = map[fsm.Ref][]string{}
+	b.blanks = map[fsm.Ref]fleetfile.Blanks{}
 	decoder := yamlfile.Decoder{Strict: true, Ignored: "kind"}
 	for _, doc := range docs {
 		if err := b.addDocument(&decoder, doc); err != nil {
@@ -72,6 +89,6 @@ func (b *batch) addDocument(decoder *yamlfile.Decoder, doc *yamlfile.Value) erro
 
 	item := client.Description{Kind: resource.Kind, Name: strings.Join(resource.Names, "/"), Source: source, Fields: raw}
 	b.request.Items = append(b.request.Items, item)
-	b.warnings[item.Ref()] = resource.Warnings
+	b.blanks[item.Ref()] = resource.Blanks
 	return nil
 }

@@ -106,7 +106,7 @@ directory, hidden files and those not named .yaml, .yml or .json are skipped.`
 // apply makes a plan and applies exactly that one, so it knows what was done even if the first answer is lost.
 func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyRequest, f *fileFlags, wait time.Duration) error {
 	var meta client.Meta
-	plan, err := f.shown(c.Plan(ctx, req, client.Capture(&meta)))
+	plan, err := f.plan(ctx, c, req, client.Capture(&meta))
 	if err != nil {
 		return err
 	}

@@ -58,7 +58,7 @@ func (f *fleet) add(file string, from *origin, source string) error {
 		return errInput(err)
 	}
 	i.fields = resource.Fields
-	from.explanations, from.warnings = f.decoder.Explanations, resource.Warnings
+	from.explanations, from.blanks = f.decoder.Explanations, resource.Blanks
 
 	f.sources[i.String()] = source
 	f.items = append(f.items, i)

@@ -34,7 +34,9 @@ func TestTextAndFileAgree(t *testing.T) {
 		"a null section":       {text: group + "service: null"},
 		"a blank service":      {text: group + "service:", warning: "6: service has no value, so the group has no route"},
 		"a blank section":      {text: template + "resources:", warning: "4: resources has no value, so it counts as null"},
-		"a blank field":        {text: group + "priority:", mistake: "6: priority has no value"},
+		"a blank field":        {text: group + "priority:", warning: "6: priority has no value, so it counts as null"},
+		"a blank new limit":    {text: template + "resources:\n  cpu: 0.1\n  memoryMiB:", warning: "6: resources.memoryMiB has no value, so it counts as null"},
+		"a blank stored limit": {text: "kind: template\nname: small\ncommand: '@sample'\nresources:\n  memoryMiB:", mistake: "5: resources.memoryMiB has no value, which would remove the present one"},
 		"a URL as a host":      {text: group + "service:\n  hosts: [http://shop.example]", mistake: `7: "http://shop.example" is a URL`},
 		"no recognizable kind": {text: "name: shop", mistake: "1: the document does not specify a kind"},
 		"an unknown kind":      {text: "name: shop\nkind: secret", mistake: `2: kind cannot be "secret"`},
@@ -42,6 +44,7 @@ func TestTextAndFileAgree(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newKindWorld(t, "01PRODUCTION", fsm.NewestLevel).withBasics()
+			w.Must(fsm.PutTemplate{Template: fsm.Template{Name: "small", Driver: "process", Command: "@sample", Resources: fsm.Resources{MemoryMiB: 64}}})
 			file := w.file("fleet.yaml", c.text)
 
 			found := conforms(func() {

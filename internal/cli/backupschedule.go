@@ -92,6 +92,9 @@ func backupScheduleWriter(a *app, verb, short, example string) *cobra.Command {
 		if err := fillBackupSchedule(cmd, f, changes); err != nil {
 			return err
 		}
+		if err := from.checkBlanks(ctx, c, pathOf(fsm.KindBackupSchedule, args[0]), changes); err != nil {
+			return err
+		}
 		return from.locate(cmd, a.writeBackupSchedule(ctx, c, verb, args[0], changes, w.options()))
 	})
 

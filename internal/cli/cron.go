@@ -79,6 +79,9 @@ func cronWriter(a *app, verb, use, short, example string) *cobra.Command {
 		if len(args) > 2 {
 			d["command"] = args[2:]
 		}
+		if err := from.checkBlanks(ctx, c, pathOf(fsm.KindCron, args[:2]...), d); err != nil {
+			return err
+		}
 
 		opts := w.options()
 		switch {

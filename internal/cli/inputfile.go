@@ -28,10 +28,10 @@ func documentType(kind string) reflect.Type {
 
 // origin is a document as its file has it. A nil origin is that of a command without a file.
 type origin struct {
-	file     string // for people
-	value    *yamlfile.Value
-	base     *origin // of the template that it extends
-	warnings []string
+	file   string // for people
+	value  *yamlfile.Value
+	base   *origin // of the template that it extends
+	blanks fleetfile.Blanks
 	// explanations are those of [yamlfile.Decoder].
 	explanations map[string]string
 }
@@ -110,7 +110,7 @@ func (a *app) readDocument(path, kind string) (document, *origin, error) {
 func (o *origin) decode(decoder *yamlfile.Decoder, kind string) (document, error) {
 	decoder.Name = o.file
 	fields, err := decoder.Decode(o.value, documentType(kind))
-	o.explanations, o.warnings = decoder.Explanations, fleetfile.Warnings(decoder)
+	o.explanations, o.blanks = decoder.Explanations, fleetfile.BlanksOf(decoder)
 	return fields, errInput(err)
 }
 
@@ -127,9 +127,9 @@ func (o *origin) decodeLocally(v any, d document, kind string) error {
 	return &usageError{text: o.String() + ": a number or a time is out of range or malformed", hint: "write times as in 2026-01-31T12:00:00Z"}
 }
 
-// warnOfBlanks warns of objects with nothing under them.
+// warnOfBlanks warns of fields without a value.
 func (a *app) warnOfBlanks(o *origin) {
-	for _, warning := range o.warnings {
+	for _, warning := range o.blanks.Warnings() {
 		a.notef("warning: %s", warning)
 	}
 }

@@ -119,6 +119,15 @@ func (f *fileFlags) request(ctx context.Context, a *app, c *client.Client) (req 
 	return req, nil
 }
 
+// plan asks a node for the plan of the request, and checks the blank fields of the files against it.
+func (f *fileFlags) plan(ctx context.Context, c *client.Client, req client.ApplyRequest, opts ...client.Option) (*fsm.Plan, error) {
+	plan, err := f.shown(c.Plan(ctx, req, opts...))
+	if err != nil {
+		return nil, err
+	}
+	return plan, f.fleet.checkBlanks(plan)
+}
+
 // shown returns a node's plan without what must not be printed.
 func (f *fileFlags) shown(plan *fsm.Plan, err error) (*fsm.Plan, error) {
 	if err == nil && f.isCompose() {
@@ -137,7 +146,7 @@ func planCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			plan, err := f.shown(c.Plan(ctx, req))
+			plan, err := f.plan(ctx, c, req)
 			if err != nil {
 				return f.fleet.locate(cmd, err)
 			}

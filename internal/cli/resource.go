@@ -108,6 +108,10 @@ func (r resource[T]) writer(verb, short, example string) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			names := append(args[:before:before], name)
+			if err := from.checkBlanks(ctx, c, pathOf(r.kind, names...), d); err != nil {
+				return err
+			}
 			if r.keep != nil && verb == "update" {
 				if err := r.keep(ctx, c, cmd, name, d); err != nil {
 					return err
@@ -118,7 +122,7 @@ func (r resource[T]) writer(verb, short, example string) *cobra.Command {
 			if verb == "create" && createsOnly(cmd) {
 				opts = append(opts, client.IfAbsent())
 			}
-			return from.locate(cmd, r.write(ctx, c, verb, append(args[:before:before], name), d, opts, *wait))
+			return from.locate(cmd, r.write(ctx, c, verb, names, d, opts, *wait))
 		})
 	f = r.fields(cmd)
 	switch verb {
@@ -224,20 +228,29 @@ type written struct {
 	changes []fsm.Difference // none for a new resource
 }
 
+// storedDocument returns the resource at a path, or nil if there is none: the write that follows reports what is missing.
+func storedDocument(ctx context.Context, c *client.Client, path string) (document, error) {
+	response, err := c.Raw(ctx, http.MethodGet, path, nil, strong)
+	if client.CodeOf(err) == fsm.NotFound {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	var stored document
+	err = json.Unmarshal(response.Body, &stored)
+	return stored, err
+}
+
 // submit sends a description, and compares what it leaves with what was there.
 func submit(ctx context.Context, c *client.Client, method, path string, d document, opts ...client.Option) (*written, error) {
 	raw, err := d.json()
 	if err != nil {
 		return nil, err
 	}
-	var before, after document
-	old, err := c.Raw(ctx, http.MethodGet, path, nil, strong)
-	switch {
-	case err == nil:
-		err = json.Unmarshal(old.Body, &before)
-	case client.CodeOf(err) == fsm.NotFound:
-		err = nil // the write says what is missing
-	}
+	var after document
+	before, err := storedDocument(ctx, c, path)
 	if err != nil {
 		return nil, err
 	}

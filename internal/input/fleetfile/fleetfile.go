@@ -5,7 +5,6 @@
 package fleetfile
 
 import (
-	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -36,8 +35,8 @@ type Resource struct {
 	// Names are the parts of its name, such as a policy's group and its own name.
 	Names []string
 	// Fields are the body of its PUT, and [ExtendsField] if the document has it.
-	Fields   map[string]any
-	Warnings []string
+	Fields map[string]any
+	Blanks Blanks
 }
 
 // Read returns the resource of a document, or a [*textfile.Error]. Source is what messages call the whole document.
@@ -61,7 +60,7 @@ func Read(decoder *yamlfile.Decoder, doc *yamlfile.Value, source string) (Resour
 		line, _ := doc.LineOf("service.hosts")
 		return Resource{}, &textfile.Error{Name: decoder.Name, Line: line, Cause: err.Error()}
 	}
-	return Resource{Kind: kind, Names: names, Fields: fields, Warnings: Warnings(decoder)}, nil
+	return Resource{Kind: kind, Names: names, Fields: fields, Blanks: BlanksOf(decoder)}, nil
 }
 
 // Identify returns the kind of a document and the parts of its name; "" for each that it lacks.
@@ -140,21 +139,4 @@ func errKind(file string, doc *yamlfile.Value) error {
 
 	line, _ := doc.LineOf("kind")
 	return &textfile.Error{Name: file, Line: line, Cause: "kind cannot be " + said.Describe(), Remedy: "write one of " + known}
-}
-
-// Warnings names the objects with nothing under them in the last decoded document. Reading service: as {} would publish a private program.
-func Warnings(decoder *yamlfile.Decoder) (warnings []string) {
-	for _, blank := range decoder.BlankSections {
-		effect := "it counts as null, which removes what it had; write null if you mean that"
-		switch blank.Field {
-		case "service":
-			effect = "the group has no route; write service: {} to give it one"
-		case "service.https", "service.internal": // a node refuses them, or the change has a warning of its own
-			continue
-		}
-
-		warning := textfile.Error{Name: decoder.Name, Line: blank.Line, Cause: fmt.Sprintf("%s has no value, so %s, or remove the line", blank.Field, effect)}
-		warnings = append(warnings, warning.Error())
-	}
-	return warnings
 }

@@ -25,8 +25,8 @@ type Decoder struct {
 	// Explanations say, by field, what is wrong with values that the last Decode let pass. A node
 	// will refuse them, but cannot name the units, the syntax and the habits that only files have.
 	Explanations map[string]string
-	// BlankSections are the objects and lists that the last Decode found without a value, and took for null.
-	BlankSections []Blank
+	// Blanks are the fields that the last Decode found without a value, and took for null.
+	Blanks []Blank
 
 	shapes map[reflect.Type]map[string]reflect.Type
 }
@@ -36,12 +36,14 @@ type Blank struct {
 	// Field is its path, as in "service.limits".
 	Field string
 	Line  int
+	// IsSection is true for an object or a list, whose entries may merely be commented out.
+	IsSection bool
 }
 
 // Decode returns a document as the fields of a struct type. Text fields get what was written,
 // values with units are converted, and x- keys are left out. Nothing is shared with the document.
 func (d *Decoder) Decode(doc *Value, t reflect.Type) (map[string]any, error) {
-	d.Explanations, d.BlankSections = nil, nil
+	d.Explanations, d.Blanks = nil, nil
 	return d.object(doc, t, place{line: doc.Line})
 }
 
@@ -143,9 +145,7 @@ func (d *Decoder) object(v *Value, t reflect.Type, at place) (map[string]any, er
 				return nil, err
 			}
 		}
-		if err := d.checkBlank(f.Value, types[f.Key], here); err != nil {
-			return nil, err
-		}
+		d.noteBlank(f.Value, types[f.Key], here)
 
 		var err error
 		if isPercentage(f.Value) && types[f.Key+percentSuffix] != nil {
@@ -160,22 +160,17 @@ func (d *Decoder) object(v *Value, t reflect.Type, at place) (map[string]any, er
 	return out, nil
 }
 
-// checkBlank refuses a field without a value, as an unset variable leaves it in a generated file: taking it for
-// null would remove a limit or a host. An object or another list passes and is noted: its entries may be commented out.
-func (d *Decoder) checkBlank(v *Value, t reflect.Type, at place) error {
+// noteBlank adds a known field without a value to Blanks.
+func (d *Decoder) noteBlank(v *Value, t reflect.Type, at place) {
 	if t == nil || v.Kind != Null || v.Text != "" || v.isJSON {
-		return nil
+		return
 	}
 	if t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
 
-	isRoute := at.key == "hosts" || at.key == "listeners"
-	if t.Kind() == reflect.Struct || t.Kind() == reflect.Map || (t.Kind() == reflect.Slice && !isRoute) {
-		d.BlankSections = append(d.BlankSections, Blank{Field: at.String(), Line: at.line})
-		return nil
-	}
-	return d.mistake(at, "has no value", "give it one, remove the line, or write null if you mean none")
+	isSection := t.Kind() == reflect.Struct || t.Kind() == reflect.Map || t.Kind() == reflect.Slice
+	d.Blanks = append(d.Blanks, Blank{Field: at.String(), Line: at.line, IsSection: isSection})
 }
 
 // unknown handles the field k of an object, which its type lacks.

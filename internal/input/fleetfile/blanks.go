@@ -1,0 +1,69 @@
+package fleetfile
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
+	"github.com/pacelinehq/paceline/internal/input/yamlfile"
+)
+
+// limitField matches the fields, of any kind of resource, that limit its size, its resources, or the requests that it accepts.
+var limitField = regexp.MustCompile(`^(` +
+	`(runFirst\.)?resources\.\w+|minSize|maxSize|min|max|keep|quotaMiB|scaling\.maxHourlyCost|schedule\.(floor|ceiling)|` +
+	`service\.(limits\.\w+|hosts|canonicalHost|pathPrefix|listeners|allowFrom|basicAuthSecret))$`)
+
+// Blanks are the fields of a document that have nothing after their colon, as an unset variable leaves them in a generated file.
+// They count as null.
+type Blanks struct {
+	file   string
+	fields []yamlfile.Blank
+}
+
+// BlanksOf returns the blank fields of the last decoded document.
+func BlanksOf(decoder *yamlfile.Decoder) Blanks {
+	return Blanks{file: decoder.Name, fields: decoder.Blanks}
+}
+
+// Warnings names the blank fields and their effect.
+func (b Blanks) Warnings() (warnings []string) {
+	for _, blank := range b.fields {
+		effect := "it counts as null, which removes what it had; write null if you mean that"
+		switch blank.Field {
+		case "service": // reading it as {} would publish a private program
+			effect = "the group has no route; write service: {} to give it one"
+		case "service.https", "service.internal": // a node refuses them, or the change has a warning of its own
+			continue
+		}
+
+		warning := textfile.Error{Name: b.file, Line: blank.Line, Cause: fmt.Sprintf("%s has no value, so %s, or remove the line", blank.Field, effect)}
+		warnings = append(warnings, warning.Error())
+	}
+	return warnings
+}
+
+// HasLimit reports whether [Blanks.Check] could refuse a change.
+func (b Blanks) HasLimit() bool {
+	return slices.ContainsFunc(b.fields, func(blank yamlfile.Blank) bool { return limitField.MatchString(blank.Field) })
+}
+
+// Check returns a [*textfile.Error] if a blank field would remove a limit or a host that the stored resource has.
+// Changes are the differences between the stored resource and the document.
+func (b Blanks) Check(changes []fsm.Difference) error {
+	for _, blank := range b.fields {
+		isLost := func(d fsm.Difference) bool { return d.Field == blank.Field && d.From != nil && d.From != 0.0 }
+		k := slices.IndexFunc(changes, isLost)
+		if k < 0 || !limitField.MatchString(blank.Field) {
+			continue
+		}
+
+		return &textfile.Error{
+			Name: b.file, Line: blank.Line,
+			Cause:  fmt.Sprintf("%s has no value, which would remove the present one (%.80s)", blank.Field, fmt.Sprint(changes[k].From)),
+			Remedy: "give it a value, or write null if you mean none",
+		}
+	}
+	return nil
+}
