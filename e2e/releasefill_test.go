@@ -84,6 +84,9 @@ func (f *releaseFleet) fill(compact bool) *inventory {
 	if f.hasOperations() {
 		f.fillOperations()
 	}
+	if f.hasProjects() {
+		f.fillProjects()
+	}
 	f.fillSessions(inv)
 
 	if compact {

@@ -80,6 +80,10 @@ func (f *releaseFleet) inventoryPaths() []response {
 		groups, templates = append(groups, "store", "shop"), append(templates, "store", "shop")
 		list = f.operationsPaths()
 	}
+	if f.hasProjects() {
+		groups, templates = append(groups, projectGroups...), append(templates, projectGroups...)
+		list = append(list, response{Path: "/v1/keyspaces/files/shards/3", Survives: onDisk, Volatile: []string{"revision"}})
+	}
 	var users []string
 	for k := range sessionCount {
 		users = append(users, fmt.Sprint("user-", k))
@@ -306,6 +310,9 @@ func (f *releaseFleet) stillHonours(inv *inventory) {
 	}
 	if f.hasOperations() {
 		f.stillOperates()
+	}
+	if f.hasProjects() {
+		f.stillServesProjects()
 	}
 }
 

@@ -5,7 +5,9 @@ package e2e_test
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -90,11 +92,12 @@ func (f *releaseFleet) chownVolumes() {
 	}
 
 	const instanceUser = 65534
-	files, err := filepath.Glob(f.path("n1/volumes/store.*/data/rows"))
+	volumes, err := filepath.Glob(f.path("n1/volumes/*.*/data"))
 	must(f.t, err)
-	for _, file := range files {
-		must(f.t, os.Chown(file, instanceUser, instanceUser))
-		must(f.t, os.Chown(filepath.Dir(file), instanceUser, instanceUser))
+	for _, volume := range volumes {
+		must(f.t, filepath.WalkDir(volume, func(path string, _ fs.DirEntry, err error) error {
+			return errors.Join(err, os.Lchown(path, instanceUser, instanceUser))
+		}))
 	}
 }
 
@@ -175,6 +178,10 @@ func TestReleaseFullBackup(t *testing.T) {
 		f.keyspacesSettled()
 		f.compare(inv, inBackup, "revision", "updatedAt")
 		f.stillOperates()
+		if f.hasProjects() {
+			old.extractsFiles()
+			f.stillServesProjects()
+		}
 		f.launchesWithSecret()
 
 		for _, name := range keptKeyspaces {

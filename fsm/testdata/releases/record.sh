@@ -23,4 +23,5 @@ sed -i 's/^func (m \*Machine) Apply(/func (m *Machine) untapped(/' fsm/machine.g
 cp "$here/record/tap.go.txt" fsm/tap.go
 PACELINE_TAPS=$tree/taps go test -vet=off -short ./fsm ./fsm/affinity ./scaling ./sharding
 
-./recorder taps/* | gzip -9n >"$here/$release.jsonl.gz"
+./recorder taps/* >recording
+gzip -9n <recording >"$here/$release.jsonl.gz"

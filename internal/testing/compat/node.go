@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/testing/harness"
@@ -77,6 +78,7 @@ func (n *node) run(ctx context.Context, args ...string) ([]byte, error) {
 
 	cmd := n.program.command(ctx, n.dir, args...)
 	cmd.Env = append(cmd.Env, "PACELINE_ENDPOINTS="+n.api, "PACELINE_TOKEN="+adminToken)
+	cmd.Stdin = strings.NewReader("the value of a secret")
 	return output(cmd)
 }
 

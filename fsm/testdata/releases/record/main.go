@@ -156,6 +156,11 @@ func (r *recorder) apply(state *fsm.State, raw fsm.LogEntry, entry fsm.Entry, la
 	}
 	raw.Data = entry.Encode()
 
+	defer func() {
+		if recover() != nil { // Apply catches the panics of commands, but not those of the indexes that it then updates
+			next, isNew = nil, false
+		}
+	}()
 	m := fsm.NewMachine()
 	m.Replace(state)
 	outcomes, err := m.Apply([]fsm.LogEntry{raw})
