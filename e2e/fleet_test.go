@@ -69,9 +69,14 @@ func running(t testing.TB, n int, flags ...string) *fleet {
 // reachesNewestLevel waits until the leader has noticed that every node of an upgraded cluster runs the binary under test.
 func (f *fleet) reachesNewestLevel() {
 	f.t.Helper()
-	eventually(f.t, settleDeadline, "the newest feature level", func() error {
+	f.reachesLevel(fsm.NewestLevel)
+}
+
+func (f *fleet) reachesLevel(level int) {
+	f.t.Helper()
+	eventually(f.t, settleDeadline, fmt.Sprint("feature level ", level), func() error {
 		st, err := f.nodes[0].status()
-		if err == nil && st.FeatureLevel != fsm.NewestLevel {
+		if err == nil && st.FeatureLevel != level {
 			err = fmt.Errorf("the level is %d", st.FeatureLevel)
 		}
 		return err

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/testing/harness"
+	"github.com/pacelinehq/paceline/internal/testing/release"
 )
 
 // requestPause is the time between two requests of one client of [installation.beginLoad].
@@ -79,6 +80,38 @@ func TestUpgradeInPlace(t *testing.T) {
 	}
 	if *unitFile != "" {
 		s.checkSupervision(s.nodes[0])
+	}
+}
+
+// TestUpgradeInPlaceFromRelease upgrades three nodes of the latest release under load. No request fails, a WebSocket at
+// each node survives in the release's process, and the feature level rises after the last node.
+func TestUpgradeInPlaceFromRelease(t *testing.T) {
+	t.Parallel()
+	inCI(t)
+	from := release.Latest()
+	s := installBinary(t, 3, releaseBinary(t, from))
+	s.reachesLevel(from.Level) // 0.4.0 is ready before that
+
+	setExpiringCertificate(t, s.nodes[0], "tls", webHost)
+	s.deploy("web", s.streamTemplate(), 3, "hosts: ["+webHost+"], https: {secret: tls}")
+	s.deploy("sticky", s.streamTemplate(), 1, "hosts: ["+stickyHost+"], stickiness: {strategy: sticky}")
+	instances := s.processIDs()
+	s.awaitServices()
+	endLoad := s.beginLoad()
+
+	for _, n := range s.nodes {
+		socket := openSocket(t, s.httpClient(true, false), "https://"+s.https(n), webHost)
+		result := s.upgrade(n)
+		if err := errors.Join(socket.echo(), socket.conn.CloseNow()); err != nil {
+			t.Errorf("the WebSocket at %s has not survived: %v", n.name, err)
+		}
+		s.awaitExit(result.PreviousPID)
+	}
+	s.reachesNewestLevel()
+	endLoad()
+
+	if now := s.processIDs(); !slices.Equal(now, instances) {
+		t.Errorf("the instances were the processes %v, and are %v", instances, now)
 	}
 }
 

@@ -41,7 +41,13 @@ type upgraded struct {
 	PID, PreviousPID int
 }
 
+// install starts nodes of the binary under test.
 func install(t *testing.T, nodes int) *installation {
+	t.Helper()
+	return installBinary(t, nodes, os.Getenv(binEnv))
+}
+
+func installBinary(t *testing.T, nodes int, binary string) *installation {
 	t.Helper()
 	f := newFleet(t, nodes)
 	s := &installation{fleet: f, t: t, files: filepath.Join(f.dir, "files")}
@@ -55,7 +61,7 @@ func install(t *testing.T, nodes int) *installation {
 	s.write("programs/postgres", postgresScript)
 
 	for _, n := range f.nodes {
-		n.binary = s.write(n.name+"/paceline", s.read(os.Getenv(binEnv)))
+		n.binary = s.write(n.name+"/paceline", s.read(binary))
 		n.flags = []string{
 			"--config", s.write(n.name+"/agent.yaml", "{}"), "--allow", s.files + "/programs/", "--allow", "/bin/sh",
 			"--internal-addr", n.ip, "--https-addr", s.https(n), "--dns-addr", "on", "--profile", "wan",
