@@ -148,7 +148,7 @@
             url: http://127.0.0.1:7700/readyz
           register: ready
           until: ready.status == 200
-          retries: 60
+          retries: "{{ paceline_ready_seconds | default(1800) }}"
           delay: 1
           delegate_to: "{{ inviter }}"
           run_once: true
