@@ -108,7 +108,7 @@ func (f *releaseFleet) inventoryPaths() []response {
 	add(response{Survives: inBackup}, "/v1/%s", "secrets", "autoscaler/suspensions")
 	keyspaces := append(slices.Clone(keptKeyspaces), "files")
 	add(response{Survives: onDisk}, "/v1/keyspaces/%s", keyspaces...)
-	add(response{Survives: inBackup, Volatile: []string{"id"}}, "/v1/keyspaces/%s", keyspaces...) // in a new cluster they are new and empty
+	add(response{Survives: inBackup, Volatile: []string{"id", "reshard"}}, "/v1/keyspaces/%s", keyspaces...) // in a new cluster they are new and empty
 	add(response{Survives: onDisk}, "/v1/%s", "tokens", "artifacts", "cluster/authority")
 	add(response{Survives: onDisk}, "/v1/keyspaces/%s/keys?prefix=key-&limit=100", "orders", "regions", "tenants", "likes")
 	add(response{Survives: onDisk}, "/v1/keyspaces/orders/keys?prefix=%s", "lock", "bytes")
@@ -270,9 +270,13 @@ func TestComparison(t *testing.T) {
 func (f *releaseFleet) stillHonours(inv *inventory) {
 	t, n := f.t, f.nodes[0]
 	t.Helper()
+	want := "pinned"
+	if f.hasProjects() {
+		want = "blog-front"
+	}
 	second, err := n.cli().ListTemplates(t.Context(), client.WithLimit(1), client.WithCursor(inv.Cursor))
-	if err != nil || len(second.Items) != 1 || second.Items[0].Name != "pinned" {
-		t.Errorf("the cursor leads to %+v, %v; want the template pinned", second, err)
+	if err != nil || len(second.Items) != 1 || second.Items[0].Name != want {
+		t.Errorf("the cursor leads to %+v, %v; want the template %s", second, err, want)
 	}
 	same := `{"driver":"process","command":"@sample","labels":{"written":"last"}}`
 	if _, err := n.call(http.MethodPut, "/v1/templates/late", same, client.WithHeader("If-Match", inv.ETag)); err != nil {

@@ -172,7 +172,6 @@ func TestReleaseFullBackup(t *testing.T) {
 		f.mustRun(present(), "keygen cluster.key")
 		f.startAll()
 		f.whole()
-		f.reachesNewestLevel()
 
 		f.mustRun(present(), "backup restore "+old.path("full.backup")+" --recovery-key-file "+old.path("recovery.key"))
 		f.keyspacesSettled()

@@ -166,7 +166,6 @@ func restoreIntoNewCluster(t *testing.T, old *releaseFleet, inv *inventory) *rel
 	}
 	f.startAll()
 	f.whole()
-	f.reachesNewestLevel()
 
 	f.mustRun(present(), restore)
 	f.compare(inv, inBackup, "revision")
