@@ -155,7 +155,12 @@ func (s *State) ArtifactUsers() map[string][]string {
 // MayUseArtifact reports whether a token may name an artifact in a template. Knowing the
 // digest is not enough for a token of some groups: its instances could read another team's files.
 func (s *State) MayUseArtifact(t *Token, a *Artifact) bool {
-	return t == nil || len(t.Groups) == 0 || slices.Contains(a.Senders, t.Actor()) || slices.ContainsFunc(s.ArtifactUsers()[a.Digest], t.Covers)
+	return s.hasArtifact(t, a, func(template string) bool { return s.CheckReach(t, Ref{KindTemplate, template}) == nil })
+}
+
+// hasArtifact reports whether a token is unlimited, has uploaded an artifact, or reaches a template that uses it.
+func (s *State) hasArtifact(t *Token, a *Artifact, reaches func(template string) bool) bool {
+	return t == nil || len(t.Groups) == 0 || slices.Contains(a.Senders, t.Actor()) || slices.ContainsFunc(s.ArtifactUsers()[a.Digest], reaches)
 }
 
 // useArtifact refuses a template that cannot have its artifacts or run its program, and marks them as used.
@@ -173,7 +178,7 @@ func (tx *Tx) useOneArtifact(t *Template, digest string) error {
 	if !has {
 		return ErrNoArtifact(digest)
 	}
-	if !tx.MayUseArtifact(tx.caller, a) {
+	if !tx.hasArtifact(tx.caller, a, func(template string) bool { return tx.mayTouch(KindTemplate, template) == nil }) {
 		return ErrNotCovered(tx.caller, "artifact", a.Digest).WithHint("upload it with this token: paceline artifact upload FILE")
 	}
 	if _, has := a.Programs[path.Clean(t.Command)]; !has && !a.MorePrograms && t.Driver == "process" && InArtifact(t.Command) {

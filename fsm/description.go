@@ -19,7 +19,7 @@ type Ref struct {
 // String returns the reference as in "policy/web/night".
 func (r Ref) String() string { return r.Kind + "/" + r.Name }
 
-// Scope is the name that a token must cover: the resource's own, or that of a policy's or cron's group.
+// Scope is the resource's own name, or that of a policy's or cron's group.
 func (r Ref) Scope() string {
 	name, _, _ := strings.Cut(r.Name, "/")
 	return name
@@ -37,7 +37,7 @@ func (s *State) Describable(t *Token) (list []Ref) {
 			r := Ref{k.Name, name}
 			g, _ := s.Groups.Get(r.Scope())
 			isLeaving := k.isOfGroup() && g.Deleting
-			if t.Covers(r.Scope()) && !isLeaving && !k.isHidden(s, name) {
+			if !isLeaving && !k.isHidden(s, name) && s.CheckReach(t, r) == nil {
 				list = append(list, r)
 			}
 		}

@@ -196,7 +196,7 @@ func (tx *Tx) applyOne(c Envelope) (Result, error) {
 	tx.created = false
 	res.Value, err = cmd.Apply(tx)
 	if err == nil {
-		err = cmp.Or(tx.checkScopedPriorities(mark), tx.checkCopies(mark), tx.checkSharingScope(mark))
+		err = cmp.Or(tx.checkReachesCopies(mark), tx.checkScopedPriorities(mark), tx.checkCopies(mark), tx.checkSharingScope(mark))
 	}
 	if err != nil {
 		tx.rollback(mark, revision)

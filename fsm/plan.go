@@ -112,7 +112,7 @@ func (i *PlanItem) explainGroupDeletion(s *State, g *Group) {
 		}
 	}
 	i.say("deletes %s, with the group's policies and sessions", countInstances(living))
-	i.explainKeptVolumes(s)
+	i.explainVolumesOfDeleted(s)
 }
 
 func (i *PlanItem) explainGroupWrite(old, g *Group) {

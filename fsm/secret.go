@@ -93,7 +93,7 @@ func fileName(s string) bool {
 // secretsExist refuses a template whose secrets are missing, or are out of reach for who
 // writes it.
 func (tx *Tx) secretsExist(t *Template) error {
-	if t.CopyOf != "" { // a pattern may match the name of a copy by chance
+	if t.CopyOf != "" { // below LevelApplications, mayTouch lets a pattern match the name of a copy
 		if err := tx.mayTouch("group", ""); err != nil {
 			return err
 		}

@@ -60,8 +60,8 @@ func (t *Token) revision() *uint64 { return &t.Revision }
 // Expired reports whether the token's time is over.
 func (t *Token) Expired(now time.Time) bool { return !t.ExpiresAt.IsZero() && !now.Before(t.ExpiresAt) }
 
-// Covers reports whether the token's role counts for a group, template or keyspace. The
-// empty name stands for the whole cluster.
+// Covers reports whether the token's patterns match a name; the empty name stands for the whole cluster. That alone
+// grants no access: ask [State.CheckReach].
 func (t *Token) Covers(name string) bool {
 	return len(t.Groups) == 0 || name != "" && slices.ContainsFunc(t.Groups, func(p string) bool { return matches(p, name) })
 }
@@ -119,14 +119,6 @@ func (tx *Tx) identify(actor string) error {
 // ErrTokenRevoked is the error for the holder of a token that was deleted.
 func ErrTokenRevoked(name string) *Error {
 	return Errorf(Unauthorized, "token", name, "was revoked").WithHint("ask an admin for another one: `paceline token create`")
-}
-
-// mayTouch refuses a command that reaches beyond the groups that its token is for.
-func (tx *Tx) mayTouch(noun, name string) error {
-	if tx.caller == nil || tx.caller.Covers(name) {
-		return nil
-	}
-	return ErrNotCovered(tx.caller, noun, name)
 }
 
 // ErrNotCovered is the error for a token that is for other groups.

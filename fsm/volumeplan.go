@@ -88,15 +88,19 @@ func (i *PlanItem) explainVolumes(s *State, old *Group, before *VolumeSet) {
 	}
 }
 
-// explainKeptVolumes says that the volumes of a deleted group stay.
-func (i *PlanItem) explainKeptVolumes(s *State) {
+// explainVolumesOfDeleted says what becomes of the volumes of a deleted group: they stay, unless it is a copy.
+func (i *PlanItem) explainVolumesOfDeleted(s *State) {
 	vs, exists := s.VolumeSets.Get(i.Name)
 	if !exists {
 		return
 	}
 
 	for _, v := range vs.Volumes {
-		i.say("volume %s is kept until: paceline volume delete %[1]s", vs.Title(v.Name))
+		if vs.CopyOf != nil {
+			i.say("volume %s is DELETED with the group, which is a copy from a backup", vs.Title(v.Name))
+		} else {
+			i.say("volume %s is kept until: paceline volume delete %[1]s", vs.Title(v.Name))
+		}
 	}
 }
 

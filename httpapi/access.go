@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -69,7 +70,7 @@ func (c *call) admit() error {
 	if c.route.data != "" && !who.MayUseData(c.param("keyspace"), c.route.data == dataWrite) {
 		return errNoData(c.param("keyspace"), need, c.route.data == dataWrite)
 	}
-	return c.checkReach()
+	return c.admitNames()
 }
 
 // errNoData is the error for a token without the right to a keyspace's data, in a request that needs a role.
@@ -82,21 +83,27 @@ func errNoData(keyspace string, role Access, change bool) *fsm.Error {
 		WithHint("create a token with access: paceline token create NAME --role %s --data %s%s", role, keyspace, right)
 }
 
-// checkReach refuses changes of groups that the token is not for. What is read of them is
+// admitNames refuses changes of groups that the token is not for. What is read of them is
 // hidden where it may be secret.
-func (c *call) checkReach() error {
+func (c *call) admitNames() error {
 	if !limitedToNames(c.caller, c.route) {
 		return nil
 	}
 	noun, name, err := c.touches()
-	if noun != "keyspace" && noun != "secret" {
-		name = c.scopeOf(name)
-	}
-	if err != nil || c.caller.Covers(name) {
+	if err != nil {
 		return err
 	}
-	return fsm.ErrNotCovered(c.caller, noun, name)
+	return c.checkReach(noun, name)
 }
+
+// checkReach asks [fsm.State.CheckReach] about the caller. It asks the state that the request has read last, so that
+// a row is judged by the state that it comes from.
+func (c *call) checkReach(noun, name string) error {
+	return cmp.Or(c.lastRead, c.s.cfg.Cluster.State()).CheckReach(c.caller, fsm.Ref{Kind: noun, Name: name})
+}
+
+// reaches is checkReach for a caller that needs no reason.
+func (c *call) reaches(noun, name string) bool { return c.checkReach(noun, name) == nil }
 
 // limitedToNames reports whether a token may use a route only for the names that it covers.
 func limitedToNames(t *fsm.Token, r *route) bool {
@@ -133,16 +140,29 @@ func (c *call) touches() (noun, name string, err error) {
 
 // reveals reports whether the caller may see what a template keeps from viewers. A node that
 // is cut off does not know whether his token is still good.
-func (c *call) reveals(name string) bool {
+func (c *call) reveals(noun, name string) bool {
 	sure := len(c.caller.Hash) == 0 || c.s.cfg.Cluster.Stale() < DataPatience
-	return sure && Access(c.caller.Role).allows(Operator) && c.caller.Covers(c.scopeOf(name))
+	return sure && Access(c.caller.Role).allows(Operator) && c.reaches(noun, name)
 }
 
-// scopeOf returns the name that a token must cover to reach a group or a template. For a copy from a backup that is
-// "", the whole cluster: a pattern may match its name by chance.
-func (c *call) scopeOf(name string) string {
-	if c.s.cfg.Cluster.State().IsCopy(name) {
-		return ""
+// checkArtifacts refuses the write of a template with an artifact that the caller may not use. From
+// [fsm.LevelApplications] on, the command does that; below, it accepts one that only a copy from a backup uses.
+func (c *call) checkArtifacts(t *fsm.Template) error {
+	digests := t.Artifacts()
+	if !c.route.write || len(c.caller.Groups) == 0 || len(digests) == 0 || c.s.cfg.Cluster.State().Level() >= fsm.LevelApplications {
+		return nil
 	}
-	return name
+
+	s, err := c.fresh(c.s.cfg.Cluster.StrongState)
+	if err != nil {
+		return err
+	}
+	for _, digest := range digests {
+		if a, exists := s.Artifacts.Get(digest); exists && !s.MayUseArtifact(c.caller, a) {
+			err := fsm.ErrNotCovered(c.caller, "artifact", digest).WithHint("upload it with this token: paceline artifact upload FILE")
+			c.note(err)
+			return err
+		}
+	}
+	return nil
 }

@@ -46,7 +46,7 @@ func (c *call) checkAccessRules(g *fsm.Group) error {
 
 	name := service.BasicAuthSecret
 	secret, exists := s.Secrets.Get(name)
-	if name == old.BasicAuthSecret || !exists || c.s.cfg.Secrets == nil || !c.caller.Covers(name) { // Apply reports the rest
+	if name == old.BasicAuthSecret || !exists || c.s.cfg.Secrets == nil || !c.reaches("secret", name) { // Apply reports the rest
 		return nil
 	}
 	value, err := c.s.cfg.Secrets.OpenSecret(c.ctx, secret)

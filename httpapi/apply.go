@@ -169,7 +169,7 @@ func exportDescriptions(c *call) error {
 		}
 
 		fields := s.Export(r)
-		if !c.reveals(r.Name) {
+		if !c.reveals(r.Kind, r.Name) {
 			hideValues(fields)
 		}
 		raw, err := json.Marshal(fields)
@@ -318,11 +318,12 @@ func (c *call) admitItem(r fsm.Ref, method string) (*servedKind, error) {
 
 	lacksRole := !Access(c.caller.Role).allows(Access(k.Role))
 	errRole := fsm.Errorf(fsm.Forbidden, r.Kind, r.Name, "requires role %s, but the token has role %s", k.Role, c.caller.Role)
+	errReach := c.checkReach(r.Kind, r.Name)
 	switch {
 	case lacksRole && k.Role == fsm.RoleAdmin:
 		err = errRole.WithHint("keep resources of kind %s in files of their own, and apply those with an admin's token", r.Kind)
-	case !c.caller.Covers(r.Scope()):
-		err = fsm.ErrNotCovered(c.caller, r.Kind, r.Name)
+	case errReach != nil:
+		err = errReach
 	case !c.route.write:
 	case lacksRole:
 		err = errRole.WithHint("use a token with role %s", k.Role)

@@ -162,7 +162,7 @@ func TestApplyChecksEachItem(t *testing.T) {
 	}{
 		{shop, templateLine("web", ""), 403, 403},
 		{shop, templateLine("shop", `,"name":"web"`), 422, 422},
-		{shop, templateLine("shop/../web", ""), 422, 422},
+		{shop, templateLine("shop/../web", ""), 403, 403},
 		{shop, templateLine("shop", `,"secrets":{"P":{"secret":"web"}}`), 403, 403},
 		{shop, groupLine("shop", "web", 1, ""), 403, 403},
 		{shop, groupLine("shop", "shop", 1, `,"service":{"pathPrefix":"/login"}`), 403, 403},

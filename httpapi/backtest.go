@@ -114,8 +114,8 @@ func (c *call) stateWithHistory() (*fsm.State, error) {
 // coveredGroup returns the group of the path, if the token is for it.
 func (c *call) coveredGroup() (*fsm.State, *fsm.Group, error) {
 	name := c.param("group")
-	if !c.caller.Covers(name) {
-		return nil, nil, fsm.ErrNotCovered(c.caller, "group", name)
+	if err := c.checkReach(fsm.KindGroup, name); err != nil {
+		return nil, nil, err
 	}
 	s, err := c.stateWithHistory()
 	if err != nil {
@@ -150,14 +150,14 @@ func listCosts(c *call) error {
 		return err
 	}
 	out := client.CostList{Items: []client.Cost{}}
-	if p.from() == "" && len(c.caller.Groups) == 0 {
+	if p.from() == "" && c.reaches("", "") {
 		for _, pool := range s.NodePools.All() {
 			out.Pools = append(out.Pools, whatif.PoolCost(s, pool, c.s.cfg.Cluster.Now()))
 		}
 	}
 
 	for name, g := range s.Groups.From(p.from()) {
-		if !c.caller.Covers(name) {
+		if !c.reaches(fsm.KindGroup, name) {
 			continue
 		}
 		if len(out.Items) == p.limit {

@@ -44,6 +44,9 @@ type call struct {
 	// warning and passwordsWarning go with the response if the write succeeds.
 	warning, passwordsWarning string
 
+	// lastRead is the state that the request has read last; nil before its first read.
+	lastRead *fsm.State
+
 	index  uint64        // that the answer reflects; 0 for the present one
 	stale  time.Duration // age of that state; ageless if nobody can say
 	waited bool          // the time of the request says nothing about us

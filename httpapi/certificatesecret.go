@@ -18,7 +18,7 @@ const maxNamesShown = 5
 // usually been set a moment ago, perhaps through another node.
 func (c *call) checkSuppliedCertificate(g *fsm.Group) error {
 	name := g.Service.CertificateSecret()
-	if name == "" || c.s.cfg.Secrets == nil || !c.caller.Covers(name) { // Apply decides whether the token needs the secret
+	if name == "" || c.s.cfg.Secrets == nil || !c.reaches("secret", name) { // Apply decides whether the token needs the secret
 		return nil
 	}
 	s, err := c.fresh(c.s.cfg.Cluster.StrongState)

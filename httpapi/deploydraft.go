@@ -112,8 +112,7 @@ func (c *call) draftDeploy(s *fsm.State, patches client.DeployRequest, want *uin
 // templateChange looks up what the patch of a group's template refers to. The token's reach is checked
 // first: a merge shows whether a guessed value is right, and an error lists an artifact's files.
 func (c *call) templateChange(s *fsm.State, g *fsm.Group, patch map[string]any) (change deploy.Template, err error) {
-	if len(patch) > 0 && !c.caller.Covers(g.Template) {
-		err = fsm.ErrNotCovered(c.caller, "template", g.Template)
+	if err := c.checkReach(fsm.KindTemplate, g.Template); err != nil && len(patch) > 0 {
 		c.note(err)
 		return change, err
 	}

@@ -47,7 +47,7 @@ func listInstanceChecks(c *call) error {
 	if out.Items, err = c.s.cfg.Fleet.Checks(c.ctx, i); err != nil {
 		return err
 	}
-	if !c.reveals(i.Group) {
+	if !c.reveals(fsm.KindGroup, i.Group) {
 		for k := range out.Items {
 			out.Items[k].Output = ""
 		}

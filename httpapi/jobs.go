@@ -52,7 +52,7 @@ func runJob(c *call) error {
 		return err
 	}
 	if b.Map.Group != "" { // its instances are sent what the caller likes
-		if !Access(c.caller.Role).allows(Operator) || !c.caller.Covers(b.Map.Group) {
+		if !Access(c.caller.Role).allows(Operator) || !c.reaches(fsm.KindGroup, b.Map.Group) {
 			return fsm.Errorf(fsm.Forbidden, "group", b.Map.Group, "sending it values requires a token with role %s that covers the group", Operator)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 // seesProviderErrors reports whether the caller may read what a provider has printed, which may quote credentials.
 func (c *call) seesProviderErrors() bool {
-	return Access(c.caller.Role).allows(Admin) && c.reveals("")
+	return Access(c.caller.Role).allows(Admin) && c.reveals("", "")
 }
 
 // poolView returns a pool with its machines, as the caller may see them. It shares no map that it changes with the state.

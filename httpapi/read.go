@@ -60,7 +60,10 @@ func (c *call) found(rows int) error {
 	return c.unconfirmed()
 }
 
-func (c *call) reflects(s *fsm.State, age time.Duration) { c.index, c.stale = s.Index(), age }
+func (c *call) reflects(s *fsm.State, age time.Duration) {
+	c.lastRead = s
+	c.index, c.stale = s.Index(), age
+}
 
 // consistent takes a state at the consistency that the request asks for: stale (the default),
 // leader or strong.

@@ -56,7 +56,7 @@ func getTemplate(c *call) error {
 	find := func(s *fsm.State) (*fsm.EncodedRow, error) { return s.Templates.LookupEncoded(name) }
 	return showAs(c, find, func(row *fsm.EncodedRow) error {
 		hasValues := strings.Contains(row.JSON, `"environment":`) || strings.Contains(row.JSON, `"headers":`)
-		hides := hasValues && !c.reveals(name)
+		hides := hasValues && !c.reveals(fsm.KindTemplate, name)
 		if !hides && !strings.Contains(row.JSON, `\u`) {
 			c.send(http.StatusOK, typeJSON, []byte(row.JSON+"\n"))
 			return nil
@@ -73,7 +73,7 @@ func getTemplate(c *call) error {
 // may be passwords, from those who may not change the template's groups.
 func (c *call) viewTemplate(t *fsm.Template) *client.TemplateView {
 	v := client.ViewTemplate(t)
-	if c.reveals(t.Name) {
+	if c.reveals(fsm.KindTemplate, t.Name) {
 		return v
 	}
 
@@ -121,6 +121,9 @@ var templateResource = resource[fsm.Template]{
 			return nil, err
 		}
 		if err := c.checkPrice(&t); err != nil {
+			return nil, err
+		}
+		if err := c.checkArtifacts(&t); err != nil {
 			return nil, err
 		}
 		if err := c.prepareForDriver(&t); err != nil {

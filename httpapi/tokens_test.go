@@ -68,7 +68,7 @@ func TestDeniedByDefault(t *testing.T) {
 		if r.ID == "put-artifact" || r.ID == "keep-artifact" { // an artifact is of no group; its use is checked
 			continue
 		}
-		if r.ID == "plan" || r.ID == "apply" { // see TestApplyChecksEachItem
+		if r.ID == "plan" || r.ID == "apply" { // see TestKindAccess
 			continue
 		}
 		theirs := strings.Replace(r.Path, "{instance}", instance, 1)

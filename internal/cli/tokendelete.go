@@ -76,7 +76,7 @@ func (r *revocation) findRemains(ctx context.Context, c *client.Client, token *f
 	if err != nil {
 		return err
 	}
-	groups = slices.DeleteFunc(groups, func(g client.GroupItem) bool { return !token.Covers(g.Name) })
+	groups = slices.DeleteFunc(groups, func(g client.GroupItem) bool { return !token.Covers(g.Name) }) //archtest:ok it only narrows a search
 
 	runs, err := groupLister[fsm.Run]((*client.Client).Runs).across(ctx, c, groups)
 	for _, run := range runs {

@@ -71,6 +71,8 @@ func Rules() []Rule {
 			Why: "a writer of its own forgets a sync, or replaces a key"},
 		{Name: "spawn", check: checkSpawn, Waivable: true,
 			Why: "a process that is forked beside an instance would be paused and killed with it"},
+		{Name: "token-reach", check: checkTokenReach, Waivable: true,
+			Why: "a check that asks a token's patterns misses the exceptions to them"},
 		{Name: "copies", check: checkCopies, Waivable: true,
 			Why: "a fix reaches only one copy of a back-off or a formatter"},
 		{Name: "cli-fields", check: checkCLIFields, Waivable: true,

@@ -1,0 +1,3 @@
+package fsm
+
+func reaches(t *Token, name string) bool { return t.Covers(name) }
