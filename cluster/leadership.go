@@ -118,6 +118,8 @@ func (l *leadership) lead(ctx context.Context) {
 		return
 	}
 	l.raft.setLeaderTerm(term)
+	l.transferred.gain(term)
+	l.countTransfer()
 	l.log.Info("leading", "term", term, "index", l.replica.position())
 	var jobs sync.WaitGroup
 	for _, j := range l.jobs {

@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"slices"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -18,6 +20,7 @@ type metrics struct {
 	queueDepth prometheus.Gauge
 	retries    prometheus.Counter
 	changes    prometheus.Counter
+	transfers  prometheus.Counter
 	readRounds prometheus.Counter
 	readers    prometheus.Counter
 	matches    prometheus.Counter
@@ -37,7 +40,7 @@ func metricOpts(name, help string) prometheus.Opts {
 }
 
 func newMetrics() *metrics {
-	proposals := prometheus.NewCounterVec(prometheus.CounterOpts(metricOpts("proposals_total", "Writes accepted by this node, by outcome.")), []string{"outcome"})
+	proposals := prometheus.NewCounterVec(prometheus.CounterOpts(metricOpts("proposals_total", "Writes accepted by this node, by outcome: ok, rejected (by the state machine, as for a stale revision), error, no_leader, unknown or refused.")), []string{"outcome"})
 	queueDepth := prometheus.NewGauge(prometheus.GaugeOpts(metricOpts("queue_commands", "Writes waiting to be sent to the leader.")))
 	all := []prometheus.Collector{proposals, queueDepth}
 	counter := func(name, help string) prometheus.Counter {
@@ -59,6 +62,7 @@ func newMetrics() *metrics {
 		heartbeats: histogram("heartbeat_seconds", "Heartbeat round-trip time to followers, on the leader.", latencyBuckets),
 		retries:    counter("forward_retries_total", "Retries of batches sent to the leader."),
 		changes:    counter("leader_gains_total", "Times this node became the leader."),
+		transfers:  counter("leader_transfers_total", "Times this node became the leader by a requested transfer, as in an upgrade or a graceful shutdown."),
 		readRounds: counter("read_rounds_total", "Quorum rounds run by the leader to confirm strong reads."),
 		readers:    counter("readers_total", "Strong and leader reads served by this node."),
 		matches:    counter("digest_matches_total", "Comparisons in which every node that was asked reported the same state."),
@@ -70,7 +74,7 @@ func newMetrics() *metrics {
 		searches:   counter("admission_attempts_total", "Times this node, having no log, looked for a leader to admit it."),
 		unsealed:   counter("unsealed_packets_total", "Gossip packets rejected because they were not encrypted with the cluster key."),
 	}
-	for _, o := range []string{"ok", "error", "no_leader", "unknown", "refused"} {
+	for _, o := range []string{"ok", "rejected", "error", "no_leader", "unknown", "refused"} {
 		m.proposals[o] = proposals.WithLabelValues(o)
 	}
 	m.all = all
@@ -84,9 +88,20 @@ func asFloat(b bool) float64 {
 	return 0
 }
 
+// rejections are the errors with which a healthy cluster responds to a write that it should not apply.
+var rejections = []fsm.Kind{
+	fsm.Invalid, fsm.NotFound, fsm.Conflict, fsm.NotOffered, fsm.StaleRevision, fsm.KeyReused, fsm.TooLarge, fsm.Unauthorized, fsm.Forbidden,
+}
+
 // outcomeOf returns the label for the end of a write.
-func outcomeOf(err error) string {
-	switch fsm.KindOf(err) {
+func outcomeOf(res fsm.Result, err error) string {
+	kind := fsm.KindOf(err)
+	isLimitOfState := kind == fsm.Exhausted && res.Index != 0 // a full queue refuses a write before it has an entry
+	if isLimitOfState || slices.Contains(rejections, kind) {
+		return "rejected"
+	}
+
+	switch kind {
 	case "":
 		return "ok"
 	case fsm.NoLeader:

@@ -19,6 +19,8 @@ const (
 type transferredTerms struct {
 	mu    sync.Mutex
 	terms []uint64
+	// gained is the newest term that this node has led, until it is known to follow a transfer.
+	gained uint64
 }
 
 func (t *transferredTerms) add(term uint64) {
@@ -26,6 +28,32 @@ func (t *transferredTerms) add(term uint64) {
 	defer t.mu.Unlock()
 	t.terms = append(t.terms, term)
 	t.terms = t.terms[max(0, len(t.terms)-maxTransferred):]
+}
+
+func (t *transferredTerms) gain(term uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.gained = term
+}
+
+// takeGain reports, once for each term, that this node has become the leader by a transfer.
+func (t *transferredTerms) takeGain() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	if t.gained == 0 || !slices.Contains(t.terms, t.gained-1) {
+		return false
+	}
+	t.gained = 0
+	return true
+}
+
+// countTransfer follows both a gain of leadership and the news of a transfer, which come in any order. The new leader
+// counts, because the old one may stop before its next scrape.
+func (l *leadership) countTransfer() {
+	if l.transferred.takeGain() {
+		l.met.transfers.Inc()
+	}
 }
 
 // TransferredTerms returns the recent terms that ended with [Cluster.TransferLeadership], as far as this
@@ -56,5 +84,6 @@ func (l *leadership) serveTransferred(_ context.Context, body []byte) ([]byte, e
 	}
 
 	l.transferred.add(term)
+	l.countTransfer()
 	return nil, nil
 }

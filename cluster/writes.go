@@ -98,7 +98,7 @@ func (w *writes) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, erro
 		}
 	})
 	if err != nil {
-		w.met.proposals[outcomeOf(err)].Inc()
+		w.met.proposals[outcomeOf(fsm.Result{}, err)].Inc()
 		return fsm.Result{}, err
 	}
 	select {
@@ -110,7 +110,7 @@ func (w *writes) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, erro
 		}
 		w.step(func(p *proposer) { p.giveUp(mine, notApplied) })
 	}
-	w.met.proposals[outcomeOf(mine.err)].Inc()
+	w.met.proposals[outcomeOf(mine.res, mine.err)].Inc()
 	w.met.latency.Observe(time.Since(start).Seconds())
 	return mine.res, mine.err
 }

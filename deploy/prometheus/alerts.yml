@@ -25,7 +25,10 @@ groups:
           summary: "The cluster has no leader"
           description: "Autoscaling and instance replacement have stopped. Start the missing voters; see `paceline cluster status`."
       - alert: PacelineLeaderChangesOften
-        expr: sum by (job) (increase(paceline_cluster_leader_gains_total[15m])) > 4
+        # Planned transfers do not count. Nodes of 0.4.0 do not export them.
+        expr: >-
+          sum by (job) (increase(paceline_cluster_leader_gains_total[15m]) - increase(paceline_cluster_leader_transfers_total[15m])
+          or increase(paceline_cluster_leader_gains_total[15m])) > 4
         labels: {severity: warning}
         annotations:
           summary: "The leader keeps changing"
@@ -71,7 +74,8 @@ groups:
           summary: "{{ $labels.instance }} detected a state mismatch between nodes"
           description: "Check this node's logs, and the disk of the node that diverged."
       - alert: PacelineWritesFail
-        expr: sum by (job) (rate(paceline_cluster_proposals_total{outcome!="ok"}[2m])) > 0
+        # "rejected" is a client's own mistake, such as a stale revision or a name that does not exist.
+        expr: sum by (job) (rate(paceline_cluster_proposals_total{outcome!~"ok|rejected"}[2m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -31,6 +31,14 @@ tests:
       - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineLeaderChangesOften"})', eval_time: 1h, exp_samples: [{value: 1}]}
   - interval: 1m
     input_series:
+      - {series: 'paceline_cluster_leader_gains_total', values: 0+1x60}
+      - {series: 'paceline_cluster_leader_transfers_total', values: 0+1x30 30x29}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineLeaderChangesOften"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
       - {series: 'paceline_cluster_serving', values: 1x30 0x30}
       - *up
     promql_expr_test:
