@@ -46,6 +46,10 @@ type BackupSummary struct {
 	// VolumeIDs are those of the volumes of which it has a good copy. That of a missing volume is none, nor is
 	// that of a new version which has not been healthy. They are omitted below feature level 12.
 	VolumeIDs []string `json:"volumeIds,omitempty"`
+	// EmptyVolumes are the volumes, as GROUP/NAME, whose files were saved and have no data: a program may keep it in memory.
+	EmptyVolumes []string `json:"emptyVolumes,omitempty"`
+	// EmptyVolumeIDs are the VolumeIDs of those volumes. They are omitted below feature level 13.
+	EmptyVolumeIDs []string `json:"emptyVolumeIds,omitempty"`
 	// LeftOut is the data that the backup does not have.
 	LeftOut []BackupOmission `json:"leftOut,omitempty"`
 }
@@ -183,12 +187,15 @@ type BackupConfirmation struct {
 	CreatedAt time.Time `json:"createdAt"`
 	// VolumeIDs are those of the volumes of which it has a good copy.
 	VolumeIDs []string `json:"volumeIds"`
+	// EmptyVolumeIDs are those of them whose copy has no data. They require feature level 13.
+	EmptyVolumeIDs []string `json:"emptyVolumeIds,omitempty"`
 }
 
 // ConfirmBackup tells the cluster that the file of [Client.SaveBackup] is safely stored, so that it counts as the last
 // backup of its volumes. It requires feature level 12.
 func (c *Client) ConfirmBackup(ctx context.Context, s *BackupSummary, opts ...Option) error {
-	return c.act(ctx, http.MethodPost, path("backup", "confirm"), BackupConfirmation{CreatedAt: s.CreatedAt, VolumeIDs: s.VolumeIDs}, opts)
+	stored := BackupConfirmation{CreatedAt: s.CreatedAt, VolumeIDs: s.VolumeIDs, EmptyVolumeIDs: s.EmptyVolumeIDs}
+	return c.act(ctx, http.MethodPost, path("backup", "confirm"), stored, opts)
 }
 
 // RestoreBackup restores a backup. The file is read once, so only the present endpoint is tried. progress may be nil.

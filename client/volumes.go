@@ -84,14 +84,16 @@ type VolumeBackup struct {
 	// State is "saved", "excluded", "unprotected" (neither of those), or "unknown" (backups from below feature level 12 do
 	// not record their volumes).
 	State string `json:"state"`
-	// Reason says why the volume is excluded or unprotected, or its state unknown.
+	// Reason says why the volume is excluded or unprotected, or its state unknown, or that it was saved empty.
 	Reason string `json:"reason,omitempty"`
-	// Hint names the remedy for an unprotected volume.
+	// Hint names the remedy for a volume that is unprotected, or was saved empty.
 	Hint string `json:"hint,omitempty"`
 	// SavedAt is when its last good backup began; omitted if none is known. Data that a restore has loaded has none.
 	SavedAt time.Time `json:"savedAt,omitzero"`
 	// Schedule saved that backup; omitted if a user saved it to a file.
 	Schedule string `json:"schedule,omitempty"`
+	// Empty is true if the volume's files had no data in that backup. It is recorded from feature level 13 on.
+	Empty bool `json:"empty,omitempty"`
 }
 
 // The states of a [VolumeBackup].

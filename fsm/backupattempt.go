@@ -57,6 +57,7 @@ type BackupFile struct {
 	// StartedAt is when its attempt started.
 	StartedAt time.Time `json:"startedAt,omitzero"`
 	// Holds lists the data of which it has a good copy, separated by commas: the IDs of volumes, and keyspace/NAME.
+	// A volume that had no data is also listed as empty/ID.
 	Holds string `json:"holds,omitempty"`
 }
 
@@ -115,6 +116,7 @@ type BackupOutcome struct {
 	// Incomplete is true if some of that should have been saved, such as the dump of a database that was not running.
 	Incomplete bool `json:"incomplete,omitempty"`
 	// Holds lists the data of which the backup has a good copy, separated by commas: the IDs of volumes, and keyspace/NAME.
+	// A volume that had no data is also listed as empty/ID.
 	Holds string `json:"holds,omitempty"`
 	// Unverified is why the stored file was not read back; omitted if it was.
 	Unverified string `json:"unverified,omitempty"`

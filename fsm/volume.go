@@ -66,6 +66,8 @@ type Volume struct {
 	AdoptedAt time.Time `json:"adoptedAt,omitzero"`
 	// SavedAt is when the newest backup of the volume began that a user has saved without a schedule.
 	SavedAt time.Time `json:"savedAt,omitzero"`
+	// SavedEmpty is true if the volume had no data in that backup.
+	SavedEmpty bool `json:"savedEmpty,omitempty"`
 	// Started is true once the owner has started on a volume that is shared or has a seed, or its files were restored.
 	Started bool `json:"started,omitempty"`
 	// Reinstated is true if the volume has returned from the retired copies, so that its node may undo the retirement.

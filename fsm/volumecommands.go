@@ -207,7 +207,7 @@ func (c AdoptVolume) Apply(tx *Tx) (any, error) {
 
 	v := &vs.Volumes[vs.indexOf(c.Volume)]
 	if v.ID != c.ID {
-		v.SavedAt = time.Time{}
+		v.SavedAt, v.SavedEmpty = time.Time{}, false
 	}
 	v.ID, v.Generation, v.AdoptedAt = c.ID, c.Generation, tx.Meta.Time
 	v.State, v.Reason, v.Unconfirmed = VolumeReady, "", false

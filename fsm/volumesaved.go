@@ -9,6 +9,8 @@ import (
 type ConfirmBackup struct {
 	// Volumes are the IDs of those of which the backup has a good copy. Unknown ones are skipped.
 	Volumes []string `json:"volumes"`
+	// Empty are the IDs of those volumes whose copy has no data.
+	Empty []string `json:"empty,omitempty"`
 	// StartedAt is when the backup began.
 	StartedAt time.Time `json:"startedAt"`
 }
@@ -33,6 +35,7 @@ func (c ConfirmBackup) Apply(tx *Tx) (any, error) {
 		for k, v := range vs.Volumes {
 			if isNewlySaved(v) {
 				vs.Volumes[k].SavedAt = at
+				vs.Volumes[k].SavedEmpty = slices.Contains(c.Empty, v.ID)
 			}
 		}
 		tx.storeVolumes(vs)

@@ -125,7 +125,8 @@ func confirmBackup(c *call) error {
 		return invalidField("backup", "", "createdAt", "is required")
 	}
 
-	if _, err := c.s.cfg.Cluster.Propose(c.ctx, fsm.ConfirmBackup{Volumes: stored.VolumeIDs, StartedAt: stored.CreatedAt}); err != nil {
+	confirm := fsm.ConfirmBackup{Volumes: stored.VolumeIDs, Empty: stored.EmptyVolumeIDs, StartedAt: stored.CreatedAt}
+	if _, err := c.s.cfg.Cluster.Propose(c.ctx, confirm); err != nil {
 		return err
 	}
 	return c.empty(http.StatusNoContent)

@@ -17,6 +17,8 @@ var (
 		"Retired copies of a volume, which use disk space until they are deleted.", []string{"group", "volume"}, nil)
 	volumeLastBackup = prometheus.NewDesc("paceline_volume_last_backup_timestamp_seconds",
 		"When the last good backup of a volume was started; absent if none is known.", []string{"group", "volume"}, nil)
+	volumeBackupEmpty = prometheus.NewDesc("paceline_volume_last_backup_empty",
+		"1 for each volume whose files had no data in its last good backup.", []string{"group", "volume"}, nil)
 	volumeBackupInfo = prometheus.NewDesc("paceline_volume_backup_info",
 		"1 for each volume that has data, with the state of its backups: saved, excluded, unprotected or unknown.", []string{"group", "volume", "state"}, nil)
 )
@@ -26,6 +28,7 @@ func (volumeCollector) Describe(out chan<- *prometheus.Desc) {
 	out <- volumeInfo
 	out <- volumeCopies
 	out <- volumeLastBackup
+	out <- volumeBackupEmpty
 	out <- volumeBackupInfo
 }
 
@@ -47,6 +50,9 @@ func (c volumeCollector) Collect(out chan<- prometheus.Metric) {
 		}
 		if !v.Backup.SavedAt.IsZero() {
 			out <- prometheus.MustNewConstMetric(volumeLastBackup, prometheus.GaugeValue, float64(v.Backup.SavedAt.Unix()), v.Group, v.Name)
+		}
+		if v.Backup.Empty {
+			out <- prometheus.MustNewConstMetric(volumeBackupEmpty, prometheus.GaugeValue, 1, v.Group, v.Name)
 		}
 	}
 }

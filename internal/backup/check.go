@@ -114,6 +114,9 @@ func (l *loader) compareDumps(ctx context.Context, i *fsm.Instance) error {
 		return &remediedError{fmt.Errorf("%w, and has lost data: %s", l.uncleanEnd.error, sizes), l.uncleanEnd.remedy + "; " + skip}
 	}
 
+	if l.saved == l.empty {
+		l.emptyDumps = append(l.emptyDumps, part)
+	}
 	l.noteUncleanEnd(restored)
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/backup/archive"
+	"github.com/pacelinehq/paceline/internal/backup/protection"
 )
 
 // Drill verifies a backup, and loads its volumes one after the other into scratch copies, which it deletes. progress
@@ -99,6 +100,8 @@ func (r *restorer) drill(ctx context.Context, part string) client.DrillResult {
 			result.Outcome = client.DrillSkipped
 		}
 		result.Reason, result.Hint = c.explain(err)
+	} else {
+		c.judgeData(&result)
 	}
 	result.Duration = fsm.Duration(time.Since(began).Round(time.Millisecond))
 
@@ -121,7 +124,7 @@ func (r *restorer) createScratchCopy(ctx context.Context, part string) (_ *copie
 	return c, c.create(ctx)
 }
 
-// checked says what a load of the copy proves.
+// checked says what the start of the copy proves.
 func (c *copier) checked() string {
 	saved, own := c.group.Check(c.template), fsm.HealthCheck{Type: fsm.CheckNone}
 	if t, exists := c.cfg.Cluster.State().Templates.Get(c.name); exists {
@@ -136,10 +139,22 @@ func (c *copier) checked() string {
 	case saved.Type == own.Type && !isOfOtherPort:
 		proof = "it was loaded, and has passed its health check"
 	}
-
-	part := c.partOf(c.name)
-	if !hasFiles(c.backup, part) && !slices.Contains(c.options.SkipDumpCheck, part) {
-		proof += "; a second dump shows its data"
-	}
 	return proof
+}
+
+// judgeData adds to a passed drill what is known of the data. A program is healthy without any, too.
+func (c *copier) judgeData(result *client.DrillResult) {
+	part := result.Name
+	switch empty := c.backup.EmptyVolumesOf(part); {
+	case len(empty) > 0:
+		result.Empty, result.Hint = true, protection.EmptyHint
+		result.Reason += "; but the backup has NO DATA of volume " + strings.Join(empty, ", ")
+
+	case slices.Contains(c.emptyDumps, part):
+		result.Empty, result.Hint = true, "if the group should have data, check that its dump command reads it"
+		result.Reason += "; but the backup has NO DATA: its dump is the same as an empty instance's"
+
+	case !hasFiles(c.backup, part) && !slices.Contains(c.options.SkipDumpCheck, part):
+		result.Reason += "; a second dump shows its data"
+	}
 }

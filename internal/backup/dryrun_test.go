@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
 
 func TestADryRunSaysWhatWouldHappenAndChangesNothing(t *testing.T) {
@@ -107,4 +108,20 @@ func TestADrillEndsBeforeItFillsTheDisk(t *testing.T) {
 		}
 		w.wantServed(liveRows)
 	})
+}
+
+func TestARestoreInPlaceOfADownNodeSaysToTurnItOff(t *testing.T) {
+	for _, isDown := range []bool{false, true} {
+		inWorld(t, fsm.NewestLevel, postgres, func(w *world) {
+			w.Node(fsm.Node{Name: "n2"})
+			if isDown {
+				w.Must(fsm.NodeDown{Node: "n1", Incarnation: 1, Term: fsmtest.Term})
+			}
+
+			report, err := w.restore(client.RestoreOptions{DryRun: true})
+			if err != nil || strings.Contains(fmt.Sprint(report.Notes), "turn that machine off") != isDown {
+				w.t.Errorf("n1 is down: %t; the restore gives %+v, %v", isDown, report, err)
+			}
+		})
+	}
 }

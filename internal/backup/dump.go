@@ -54,9 +54,15 @@ func (v *saver) judgeCopy(group string) {
 		return
 	}
 
-	for _, saved := range v.state.AttachedVolumes(group).Attached() {
-		if saved.State == fsm.VolumeReady && v.state.Level() >= fsm.LevelSafeguards {
-			v.Summary.VolumeIDs = append(v.Summary.VolumeIDs, saved.ID)
+	vs := v.state.AttachedVolumes(group)
+	for _, saved := range vs.Attached() {
+		if saved.State != fsm.VolumeReady || v.state.Level() < fsm.LevelSafeguards {
+			continue
+		}
+
+		v.Summary.VolumeIDs = append(v.Summary.VolumeIDs, saved.ID)
+		if slices.Contains(v.Summary.EmptyVolumes, vs.Title(saved.Name)) && v.state.Level() >= fsm.LevelApplications {
+			v.Summary.EmptyVolumeIDs = append(v.Summary.EmptyVolumeIDs, saved.ID)
 		}
 	}
 }

@@ -46,9 +46,9 @@ func needSavedStream(t *testing.T) {
 	savedStream = stream.Bytes()
 }
 
-func (w *world) SaveFiles(_ context.Context, to io.Writer, _, _ *fsm.State, _ string) (time.Duration, error) {
+func (w *world) SaveFiles(_ context.Context, to io.Writer, _, _ *fsm.State, _ string) (time.Duration, []string, error) {
 	_, err := to.Write(savedStream)
-	return time.Millisecond, err
+	return time.Millisecond, nil, err
 }
 
 // RestoreFiles takes its time, and syncs only at its end. A restart of the node ends it.

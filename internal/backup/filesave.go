@@ -27,12 +27,19 @@ func (v *saver) saveFiles(ctx context.Context, w *partWriter, group string) erro
 	}
 
 	var gate gate
-	paused, err := v.cfg.Files.SaveFiles(ctx, gate.writer(w), v.state, now, group)
+	paused, empty, err := v.cfg.Files.SaveFiles(ctx, gate.writer(w), v.state, now, group)
 	gate.close()
 
 	if known, is := errors.AsType[*fsm.Error](err); is && known.Hint != "" {
 		return fmt.Errorf("%w; %s", err, known.Hint) // an omission has no field for it
 	}
+	if err != nil {
+		return err
+	}
+
 	w.part.Paused = fsm.Duration(paused)
-	return err
+	for _, name := range empty {
+		v.Summary.EmptyVolumes = append(v.Summary.EmptyVolumes, group+"/"+name)
+	}
+	return nil
 }

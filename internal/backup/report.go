@@ -41,6 +41,9 @@ func (r *restorer) report(ctx context.Context) *client.RestoreReport {
 		}
 	}
 
+	n.downNodes()
+	n.emptyFiles()
+
 	report := &client.RestoreReport{Backup: r.backup.Summary, DryRun: r.options.DryRun, Kept: r.plan.kept, Changes: r.changes(n.now)}
 	report.Restored = slices.DeleteFunc(slices.Clone(r.plan.restored), func(name string) bool {
 		group, isDump := strings.CutPrefix(name, archive.Volume)
@@ -55,6 +58,30 @@ func (r *restorer) report(ctx context.Context) *client.RestoreReport {
 
 	report.Notes = n.list
 	return report
+}
+
+// downNodes warns of the instances that may still write to replaced volumes. A node that is only cut off does not
+// learn of the restore, and its proxy goes on serving them.
+func (n *notes) downNodes() {
+	for _, group := range n.plan.named(archive.Volume) {
+		vs, _ := n.live.VolumeSets.Get(group)
+		if vs.DataID() == "" {
+			continue
+		}
+
+		if node, isMember := n.live.Nodes.Get(vs.Node); !isMember || node.State == fsm.NodeStateDown {
+			n.add("turn that machine off, or two instances will run on different data",
+				"node %s does not respond, but may still run group %s on its earlier volumes, and accept writes", vs.Node, group)
+		}
+	}
+}
+
+func (n *notes) emptyFiles() {
+	for _, part := range n.plan.restored {
+		for _, title := range n.backup.EmptyVolumesOf(part) {
+			n.add("", "the backup has no data of volume %s", title)
+		}
+	}
 }
 
 func (n *notes) leftOut() {

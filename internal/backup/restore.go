@@ -96,6 +96,8 @@ type restorer struct {
 	volumes map[string]*fsm.VolumeSet
 	// synced are the groups whose dump this attempt has loaded, checked and synced.
 	synced []string
+	// emptyDumps are the loaded parts whose dump is the same as an empty instance's.
+	emptyDumps []string
 	// replaced is the last state that this node had before the commit, and committed the first one after it.
 	replaced, committed *fsm.State
 	// secrets set the single secrets that differ from the live ones.

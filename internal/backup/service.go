@@ -55,7 +55,7 @@ type Volumes interface {
 // Files carries the files of a group's volumes from and to their node. A call of w or r may outlast a method.
 type Files interface {
 	// SaveFiles writes those of the volumes that saved has, as of one moment. now says where they are.
-	SaveFiles(ctx context.Context, w io.Writer, saved, now *fsm.State, group string) (paused time.Duration, err error)
+	SaveFiles(ctx context.Context, w io.Writer, saved, now *fsm.State, group string) (paused time.Duration, empty []string, err error)
 	// RestoreFiles fills the volumes that await files in st, and returns when they are whole and synced. dropped
 	// describes the owners and attributes that could not be set.
 	RestoreFiles(ctx context.Context, r io.Reader, st *fsm.State, group string) (dropped string, err error)

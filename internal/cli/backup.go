@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -167,7 +168,7 @@ func backupRestore(a *app) *cobra.Command {
 			defer func() { _ = file.Close() }()
 
 			if len(o.Only) > 0 && !o.DryRun && o.As == "" {
-				if err := a.confirmOnly(ctx, o.Only, yes); err != nil {
+				if err := a.confirmOnly(ctx, c, o.Only, yes); err != nil {
 					return err
 				}
 			}
@@ -177,6 +178,7 @@ func backupRestore(a *app) *cobra.Command {
 		})
 	cmd.Long = cmd.Short + ".\n\nThe whole file is verified before anything changes. Live data is overwritten only if --replace or --only names it.\n" +
 		"If a dump does not load, or the group is not healthy on it, the group returns to its earlier volumes.\n" +
+		"If the node of a volume is down, make sure that the machine is really off: one that is only cut off still runs the old instance.\n" +
 		"--dry-run lists what would change. --as loads a volume into a new, isolated group, and leaves the live one alone.\n" +
 		"If a restore is interrupted, run the same command again.\n" +
 		"To undo a restore of volumes that has succeeded: paceline volume revert GROUP"
@@ -224,7 +226,7 @@ func (a *app) restore(ctx context.Context, c *client.Client, file io.Reader, o c
 }
 
 // confirmOnly says what a restore of some parts overwrites, and has the user confirm it.
-func (a *app) confirmOnly(ctx context.Context, parts []string, yes bool) error {
+func (a *app) confirmOnly(ctx context.Context, c *client.Client, parts []string, yes bool) error {
 	effects := []string{"This restores only these parts of the backup:"}
 	for _, part := range parts {
 		effect := ""
@@ -242,7 +244,24 @@ func (a *app) confirmOnly(ctx context.Context, parts []string, yes bool) error {
 		}
 		effects = append(effects, "  "+part+": "+effect+".")
 	}
-	return a.confirm(ctx, "restore", yes, effects)
+	return a.confirm(ctx, "restore", yes, append(effects, downNodeWarnings(ctx, c, parts)...))
+}
+
+// downNodeWarnings names the nodes that are down and hold volumes which some parts replace, each once.
+func downNodeWarnings(ctx context.Context, c *client.Client, parts []string) (warnings []string) {
+	for _, part := range parts {
+		group, isVolume := strings.CutPrefix(part, archive.Volume)
+		if !isVolume {
+			continue
+		}
+
+		for _, v := range volumesOf(ctx, c, group) {
+			if v.NodeDown && !slices.Contains(warnings, downNodeWarning(v.Node)) {
+				warnings = append(warnings, downNodeWarning(v.Node))
+			}
+		}
+	}
+	return warnings
 }
 
 func backupSkipDump(a *app) *cobra.Command {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/backup/protection"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
@@ -153,6 +154,12 @@ func describeBackup(s *client.BackupSummary) string {
 			size += fmt.Sprintf(" of compressed files, paused for %s", p.Paused.Std().Round(time.Millisecond))
 		}
 		out.add(kind, "%s: %s", shortDigests(name), size)
+	}
+	for _, title := range s.EmptyVolumes {
+		out.add("EMPTY", "volume %s has no data in this backup", title)
+	}
+	if len(s.EmptyVolumes) > 0 {
+		out.add("", "  %s", protection.EmptyHint)
 	}
 	for _, o := range s.LeftOut {
 		label := "left out"

@@ -17,12 +17,19 @@ func (a *app) backupAge(b client.VolumeBackup) string {
 	return dash(b.State)
 }
 
-// backupNote says why a volume is unprotected or excluded, or "".
+// backupNote says why a volume is unprotected or excluded, or that it was saved empty, or "".
 func backupNote(b client.VolumeBackup) string {
 	if b.Reason == "" || b.State == client.BackupUnknown {
 		return ""
 	}
 	return b.State + ": " + b.Reason
+}
+
+func protectionState(b client.VolumeBackup) string {
+	if b.State == client.BackupSaved && b.Empty {
+		return "saved empty"
+	}
+	return b.State
 }
 
 // describeLastBackup says when and by what a volume was last saved, or "".
@@ -45,7 +52,7 @@ func volumeSummaryView(a *app) view[client.VolumeSummary] {
 			{title: "VOLUME", cell: title},
 			{title: "NODE", cell: func(v *item) string { return dash(v.Node) }},
 			{title: "BACKUP", cell: func(v *item) string { return a.backupAge(v.Backup) }},
-			{title: "PROTECTION", cell: func(v *item) string { return v.Backup.State }},
+			{title: "PROTECTION", cell: func(v *item) string { return protectionState(v.Backup) }},
 		},
 	}
 }
@@ -53,7 +60,10 @@ func volumeSummaryView(a *app) view[client.VolumeSummary] {
 // restoreInstead names the restore of a volume, as an alternative to giving it up.
 func (a *app) restoreInstead(v *client.Volume) string {
 	offer := "If you have a backup of it"
-	if !v.Backup.SavedAt.IsZero() {
+	switch {
+	case v.Backup.Empty:
+		offer = "It was empty in its last backup. If you have another one"
+	case !v.Backup.SavedAt.IsZero():
 		offer = "Its last backup is of " + a.describeLastBackup(v.Backup) + ". To keep that data"
 	}
 	return offer + ", restore it instead: " + restoreVolumeCommand(v)

@@ -77,8 +77,12 @@ func instanceWarning(v *client.Volume) []string {
 	if !v.NodeDown {
 		return nil
 	}
-	return []string{fmt.Sprintf("warning: node %s does not respond, but its instance may still be running and accepting writes. "+
-		"Make sure that the machine is really off, or two instances will run on different data.", v.Node)}
+	return []string{downNodeWarning(v.Node)}
+}
+
+func downNodeWarning(node string) string {
+	return fmt.Sprintf("warning: node %s does not respond, but its instance may still be running and accepting writes. "+
+		"Make sure that the machine is really off, or two instances will run on different data.", node)
 }
 
 func volumeDelete(a *app) *cobra.Command {
@@ -143,6 +147,8 @@ func (a *app) deletionEffects(v *client.Volume, node string) ([]string, error) {
 		return nil, fsm.Errorf(fsm.NotFound, "volume", v.Title(), "has no retired copy on node %s", node).WithHint("see: paceline volume get %s", v.Title())
 	case node != "" && (v.State == client.VolumeMissing || v.NodeDown):
 		list = append(list, "warning: the volume itself is unavailable, so this may be the only copy of its data.")
+	case v.NodeDown: // a new group of that name gets a new volume
+		list = append(list, downNodeWarning(v.Node))
 	}
 	return slices.Insert(list, 0, fmt.Sprintf("This permanently deletes data of volume %s:", v.Title())), nil
 }

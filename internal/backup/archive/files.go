@@ -38,6 +38,21 @@ func (c *Contents) Part(name string) (client.BackupPart, bool) {
 	return c.Summary.Parts[k], true
 }
 
+// EmptyVolumesOf returns the volumes of a part whose files have no data, as GROUP/NAME.
+func (c *Contents) EmptyVolumesOf(part string) (titles []string) {
+	for _, name := range c.Files[part].Empty {
+		titles = append(titles, strings.TrimPrefix(part, Volume)+"/"+name)
+	}
+	return titles
+}
+
+func (c *Contents) emptyVolumes() (titles []string) {
+	for _, part := range c.Summary.Parts {
+		titles = append(titles, c.EmptyVolumesOf(part.Name)...)
+	}
+	return titles
+}
+
 func (v *verifier) readFiles(part *client.BackupPart) error {
 	stream := &partReader{v: v, part: part}
 	contents, failure := volumecopy.Check(stream)

@@ -52,6 +52,7 @@ func Verify(file io.Reader, recoveryKey string, progress func(client.BackupProgr
 		return nil, err
 	}
 
+	v.Summary.EmptyVolumes = v.emptyVolumes() // a node of 0.4.0 has not listed them
 	v.Summary.Bytes = whole.bytes
 	v.Summary.SHA256 = whole.sha256()
 	return &v.Contents, nil

@@ -17,6 +17,9 @@ import (
 // unscheduledLifetime is how long a backup protects a volume that no schedule saves.
 const unscheduledLifetime = 7 * 24 * time.Hour
 
+// EmptyHint is the remedy for a volume whose files were saved without data.
+const EmptyHint = "if it should have data, its program may keep that in memory: have it write to disk at once, or give it --backup-dump and --backup-restore"
+
 // Of returns how a volume is protected; the zero value if it has no data yet.
 func Of(s *fsm.State, vs *fsm.VolumeSet, v fsm.Volume, now time.Time) client.VolumeBackup {
 	if !v.MayHaveData() || (v.Attached && vs.Loading != "") {
@@ -45,6 +48,8 @@ func Of(s *fsm.State, vs *fsm.VolumeSet, v fsm.Volume, now time.Time) client.Vol
 		b.Hint = "see why: paceline backup schedule show " + schedule
 	case schedule == "" && now.Sub(b.SavedAt) > unscheduledLifetime:
 		b.Reason = "no schedule saves it, and its last backup is more than 7 days old"
+	case b.Empty:
+		b.State, b.Reason, b.Hint = client.BackupSaved, "it was empty in its last backup", EmptyHint
 	default:
 		b.State, b.Hint = client.BackupSaved, ""
 	}
@@ -53,7 +58,7 @@ func Of(s *fsm.State, vs *fsm.VolumeSet, v fsm.Volume, now time.Time) client.Vol
 
 // lastBackup finds the newest backup of a volume. Of a schedule, only the files count that it still has.
 func lastBackup(s *fsm.State, v fsm.Volume) client.VolumeBackup {
-	last := client.VolumeBackup{SavedAt: v.SavedAt}
+	last := client.VolumeBackup{SavedAt: v.SavedAt, Empty: v.SavedEmpty}
 	for name, b := range s.BackupSchedules.All() {
 		for _, f := range slices.Backward(b.Status.Files) {
 			mayBeLost := b.Dir != "" && !s.Nodes.Has(f.Node) // the directory may have been on that node's disk
@@ -63,6 +68,7 @@ func lastBackup(s *fsm.State, v fsm.Volume) client.VolumeBackup {
 
 			if f.StartedAt.After(last.SavedAt) {
 				last.SavedAt, last.Schedule = f.StartedAt, name
+				last.Empty = Holds(f, emptyPrefix+v.ID)
 			}
 			break
 		}
@@ -139,9 +145,15 @@ const (
 	volumePrefix   = "volume/"
 )
 
+// emptyPrefix, before the ID of a volume in [fsm.BackupFile.Holds], says that its copy has no data.
+const emptyPrefix = "empty/"
+
 // List returns the [fsm.BackupOutcome.Holds] of a backup.
 func List(summary *client.BackupSummary) string {
 	data := slices.Clone(summary.VolumeIDs)
+	for _, id := range summary.EmptyVolumeIDs {
+		data = append(data, emptyPrefix+id)
+	}
 	for _, part := range summary.Parts {
 		if strings.HasPrefix(part.Name, keyspacePrefix) {
 			data = append(data, part.Name)

@@ -156,3 +156,30 @@ func TestAbandonedDataKeepsItsLastBackup(t *testing.T) {
 		}
 	})
 }
+
+func TestAnEmptyBackupIsShownUntilOneHasData(t *testing.T) {
+	inCluster(t, fsm.NewestLevel, func(c cluster) {
+		c.schedule()
+		ids := []string{c.id()}
+		savers := []func(empty []string){
+			func(empty []string) { c.Must(fsm.ConfirmBackup{Volumes: ids, Empty: empty, StartedAt: c.Now()}) },
+			func(empty []string) {
+				c.save(c.Now().Format("150405"), "n1", protection.List(&client.BackupSummary{VolumeIDs: ids, EmptyVolumeIDs: empty}), c.Now())
+			},
+		}
+
+		for step, s := range []struct {
+			saver int
+			empty []string
+		}{{0, ids}, {0, nil}, {1, ids}, {0, nil}, {0, ids}, {1, nil}} {
+			c.pass(24*time.Hour + time.Minute)
+			savers[s.saver](s.empty)
+
+			vs, _ := c.State().VolumeSets.Get("db")
+			b := protection.Of(c.State(), vs, vs.Volumes[0], c.Now())
+			if want := s.empty != nil; b.State != client.BackupSaved || b.Empty != want || strings.Contains(b.Reason, "empty") != want {
+				c.t.Errorf("step %d: got %+v", step, b)
+			}
+		}
+	})
+}

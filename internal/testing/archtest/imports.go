@@ -65,7 +65,7 @@ var families = []layer{
 	{dir: "internal/app", may: []string{"fsm", "client", "internal/cli", "internal/instance", "internal/node", "internal/pool/provider/local"},
 		testsMay: []string{"cluster/peer", "internal/backup/archive", "internal/volume/volumecopy"}},
 	{dir: "internal/cli", may: []string{"fsm", "artifact", "client", "scaling/history", "scaling/policy", "internal/backup/archive", "internal/deploy", "internal/whatif",
-		"internal/compose", "internal/volume/volumecopy"},
+		"internal/backup/protection", "internal/compose", "internal/volume/volumecopy"},
 		testsMay: []string{"cluster/peer", "httpapi", "internal/app", "internal/notify", "sharding/store"}},
 	{dir: "internal/node", may: nodeParts},
 

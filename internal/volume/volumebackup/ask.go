@@ -22,19 +22,19 @@ const (
 	restorePatience = 15 * time.Minute
 )
 
-// SaveFiles writes the files of a group to w, as of one moment, and returns how long their writers were paused. They
-// are of the volumes and the version that the saved state has; now says where these are. A call of w that blocks may
-// outlast this one.
-func (s *Service) SaveFiles(ctx context.Context, w io.Writer, saved, now *fsm.State, group string) (paused time.Duration, err error) {
+// SaveFiles writes the files of a group to w, as of one moment, and returns how long their writers were paused, and
+// the names of the volumes without data. The files are of the volumes and the version that the saved state has; now
+// says where these are. A call of w that blocks may outlast this one.
+func (s *Service) SaveFiles(ctx context.Context, w io.Writer, saved, now *fsm.State, group string) (paused time.Duration, empty []string, err error) {
 	g, errGroup := saved.Groups.Lookup(group)
 	vs, errSet := saved.VolumeSets.Lookup(group)
 	if err := cmp.Or(errGroup, errSet); err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 
 	isHeldForSecret := vs.HeldFor != nil && vs.Healthy.SameVersion(g.Release())
 	if vs.Held != "" && !isHeldForSecret { // a restore would start the version that the hold keeps from the files
-		return 0, fsm.Errorf(fsm.Conflict, "group", group, "is held: %s", vs.Held).WithHint("deploy the version that fits the data, and save it again")
+		return 0, nil, fsm.Errorf(fsm.Conflict, "group", group, "is held: %s", vs.Held).WithHint("deploy the version that fits the data, and save it again")
 	}
 
 	req := request{Group: group, Index: now.Index(), Versions: []fsm.Release{g.Release(), vs.Healthy}}
@@ -49,14 +49,14 @@ func (s *Service) SaveFiles(ctx context.Context, w io.Writer, saved, now *fsm.St
 		switch {
 		case !v.MayHaveData():
 		case current.ID != v.ID:
-			return 0, errReplaced(vs.Title(v.Name))
+			return 0, nil, errReplaced(vs.Title(v.Name))
 		default:
 			req.Volumes = append(req.Volumes, volume.IdentityOf(group, current))
 		}
 	}
 
 	res, err := s.ask(ctx, now, req, savePatience, console.Streams{Stdout: w})
-	return res.Paused, err
+	return res.Paused, res.Empty, err
 }
 
 // RestoreFiles fills the volumes that await files in st, and returns when they are whole and synced. It skips saved

@@ -92,7 +92,7 @@ func (j *job) save(w io.Writer) (result, error) {
 		remedy := strings.TrimPrefix(refusal.Hint+"; or ", "; or ")
 		return result{}, refusal.WithHint("%sgive its template dump commands, or exclude it: paceline group update %s --backup none", remedy, j.Group)
 	}
-	return result{Paused: saved.Paused}, err
+	return result{Paused: saved.Paused, Empty: saved.Empty}, err
 }
 
 // pause begins the moment that the backup shows. What was checked before it does not count: the pause waits for the

@@ -67,6 +67,8 @@ type request struct {
 
 type result struct {
 	Paused time.Duration `json:"paused,omitempty"`
+	// Empty names the saved volumes that have no data. Nodes of 0.4.0 omit it.
+	Empty []string `json:"empty,omitempty"`
 	// Dropped counts the owners and attributes that a restore could not set, and FirstDropped describes one.
 	Dropped      int    `json:"dropped,omitempty"`
 	FirstDropped string `json:"firstDropped,omitempty"`

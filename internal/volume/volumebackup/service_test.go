@@ -93,7 +93,7 @@ func (w *world) current() volume.Identity {
 func (w *world) file() string { return filepath.Join(w.Store().DataDir(w.current()), "file") }
 
 func (w *world) save(to io.Writer) error {
-	_, err := w.asker.SaveFiles(w.t.Context(), to, w.State(), w.State(), "db")
+	_, _, err := w.asker.SaveFiles(w.t.Context(), to, w.State(), w.State(), "db")
 	return err
 }
 
@@ -227,7 +227,7 @@ func TestANodeThatIsBehindSavesNothing(t *testing.T) {
 		now := w.State()
 		w.Replace(behind)
 
-		_, err := w.asker.SaveFiles(w.t.Context(), io.Discard, now, now, "db")
+		_, _, err := w.asker.SaveFiles(w.t.Context(), io.Discard, now, now, "db")
 		w.fails(err, "is behind")
 	})
 }

@@ -42,6 +42,8 @@ type checkedTree struct {
 	files []checkedFile
 	// stack has the directories on the way to the last name. It is empty before the final list.
 	stack []listedDirectory
+	// hasData is true once that list has a regular file that is not empty.
+	hasData bool
 }
 
 type checkedFile struct {
@@ -111,6 +113,9 @@ func (c *checker) acceptEnd() error {
 	for k, t := range c.trees {
 		if len(t.stack) == 0 {
 			return errDamaged("it does not list %q", shownPath(c.contents.Trees[k]))
+		}
+		if !t.hasData {
+			c.contents.Empty = append(c.contents.Empty, c.contents.Trees[k])
 		}
 	}
 	return nil
@@ -220,6 +225,7 @@ func (c *checker) acceptRegular(path string, e *entry) error {
 	f := &c.tree.files[e.Inode]
 	if !f.isNamed {
 		f.isNamed = true
+		c.tree.hasData = c.tree.hasData || e.Size > 0
 		f.missingNames = max(1, e.Links) - 1
 		c.contents.Bytes = min(c.contents.Bytes+e.Size, math.MaxInt64-maxFileSize)
 		return nil

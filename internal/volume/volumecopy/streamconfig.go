@@ -53,6 +53,8 @@ type ExtractConfig struct {
 type Contents struct {
 	// Trees are the names of its trees.
 	Trees []string
+	// Empty are the trees in which no regular file has any bytes.
+	Empty []string
 	// Files counts their names of any type, and Bytes is the size of their regular files.
 	Files, Bytes int64
 	// Disk estimates the most that [Extract] takes.
