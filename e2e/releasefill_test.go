@@ -98,6 +98,9 @@ func (f *releaseFleet) fill(compact bool) *inventory {
 		f.fillScaling()
 		f.rolloutsEnded()
 	}
+	if f.hasProjects() {
+		f.pinShard()
+	}
 
 	f.takeInventory(inv)
 	f.mustRun(f.old, "cluster snapshot save backup.snapshot")

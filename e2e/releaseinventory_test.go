@@ -82,7 +82,6 @@ func (f *releaseFleet) inventoryPaths() []response {
 	}
 	if f.hasProjects() {
 		groups, templates = append(groups, projectGroups...), append(templates, projectGroups...)
-		list = append(list, response{Path: "/v1/keyspaces/files/shards/3", Survives: onDisk, Volatile: []string{"revision"}})
 	}
 	var users []string
 	for k := range sessionCount {
@@ -317,6 +316,7 @@ func (f *releaseFleet) stillHonours(inv *inventory) {
 	}
 	if f.hasProjects() {
 		f.stillServesProjects()
+		f.keepsPin()
 	}
 }
 

@@ -74,7 +74,19 @@ func (f *releaseFleet) fillProjects() {
 	f.mustRun(f.old, "apply -f projects.yaml --wait")
 
 	f.mustInvoke(invocation{bin: f.old, line: "exec -i blog-app -- write", input: blogPage})
+}
+
+// pinShard pins one shard. The restore of a snapshot ends pins, so this comes after compactLog.
+func (f *releaseFleet) pinShard() {
+	f.t.Helper()
 	f.mustRun(f.old, "shard pin files 3 "+f.ids("pinned")[0])
+}
+
+func (f *releaseFleet) keepsPin() {
+	f.t.Helper()
+	if pinned := f.mustRun(present(), "shard list files --pinned -o name"); pinned != "3\n" {
+		f.t.Errorf("the pinned shards are %q, want shard 3", pinned)
+	}
 }
 
 // stillServesProjects reads the shared volume through its guest, and visits the site.
