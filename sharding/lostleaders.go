@@ -39,6 +39,11 @@ type refusals interface {
 	Probe(ctx context.Context, node string) (serves, isClosed bool)
 }
 
+// checks is a [Stores] that knows whether a store's replicas were compared with others since it read them from its disk.
+type checks interface {
+	IsChecked(ctx context.Context, node string) bool
+}
+
 // connections is a [Cluster] that notices when the process of another node dies.
 type connections interface {
 	Disconnected(node string) bool
@@ -81,6 +86,7 @@ func (c *Coordinator) ReplaceLostLeaders(stores Stores) func(ctx context.Context
 
 // replaceLeaders appoints leaders in the place of those whose stores are not reached, and reports whether there were any.
 func (c *Coordinator) replaceLeaders(ctx context.Context, s *fsm.State, term uint64, p *prober) (found bool) {
+	checked := map[uint64]bool{}
 	for _, k := range s.Keyspaces.All() {
 		changes := replaceLeadersOf(s, k, c.cluster.Now(), p.reached, p.responds)
 		if len(changes) == 0 {
@@ -88,12 +94,49 @@ func (c *Coordinator) replaceLeaders(ctx context.Context, s *fsm.State, term uin
 		}
 
 		found = true
+		p.keepWitnesses(ctx, s, changes, checked)
 		c.log.Info("changing shard leaders", "keyspace", k.Name, "shards", len(changes))
 		if _, err := c.cluster.Propose(ctx, fsm.ChangeReplicas{Keyspace: k.Name, Term: term, Changes: changes}); err != nil && ctx.Err() == nil {
 			c.log.Warn("cannot change shard leaders", "keyspace", k.Name, "error", err)
 		}
 	}
 	return found
+}
+
+// keepWitnesses leaves a lost leader in sync where its successor is unchecked. The successor's disk may have lost
+// writes, and then the old leader must keep its replica. checked remembers the responses, by store.
+func (p *prober) keepWitnesses(ctx context.Context, s *fsm.State, changes []fsm.ReplicaChange, checked map[uint64]bool) {
+	stores, canTell := p.stores.(checks)
+	if !canTell {
+		return
+	}
+
+	var successors []uint64
+	for _, c := range changes {
+		if _, isKnown := checked[c.Lead]; !isKnown && c.Drop != 0 {
+			checked[c.Lead] = false
+			successors = append(successors, c.Lead)
+		}
+	}
+
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, store := range successors {
+		wg.Go(func() {
+			isChecked := stores.IsChecked(ctx, s.NodeWith(store))
+
+			mu.Lock()
+			defer mu.Unlock()
+			checked[store] = isChecked
+		})
+	}
+	wg.Wait()
+
+	for n, c := range changes {
+		if !checked[c.Lead] {
+			changes[n].Drop = 0
+		}
+	}
 }
 
 // prober asks stores whether they serve.

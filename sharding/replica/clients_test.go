@@ -232,6 +232,19 @@ func (w *world) tend(shard int) bool {
 		return false
 	}
 	r := w.replica(w.nodes[leader], shard)
+	if r.AwaitsCheck() {
+		for i := range w.nodes {
+			w.compare(step{compare, leader, shard, i, 0})
+		}
+		if !slices.ContainsFunc(row.InSync, func(store uint64) bool { return store != row.Leader && nodeOf(s, store) >= 0 }) {
+			r.LeadAlone()
+			w.settle(leader)
+		}
+		for len(w.net) > 0 && w.net[len(w.net)-1].to == cluster {
+			_ = w.take(step{op: decide})
+		}
+		return true
+	}
 	for i := range w.nodes {
 		for n := 0; n < 200 && r.Owes(storeOf(s, i)); n++ {
 			_ = w.take(step{talk, leader, shard, i, 1})

@@ -64,7 +64,6 @@ type progress struct {
 // takeOver begins to lead. What the table holds is sent on, and nothing is read before all who
 // are in sync have it.
 func (r *Replica) takeOver() *leadership {
-	r.change(Change{kind: lead, epoch: r.row.Epoch})
 	l := &leadership{r: r, committed: r.table.known, held: r.table.high(), followers: map[uint64]*progress{}}
 	if first := firstOf(r.row.Epoch); l.held > first { // it has led in this epoch before
 		l.count = uint64(l.held - first)
@@ -145,6 +144,7 @@ func (l *leadership) forget() {
 
 // write adds the next entries.
 func (l *leadership) write(list []*Entry) {
+	l.r.EndProvisional()
 	for i, e := range list {
 		l.count++
 		e.Number, e.joined = firstOf(l.r.row.Epoch)+Number(l.count), i < len(list)-1
@@ -180,6 +180,8 @@ func (l *leadership) message(to uint64) *Message {
 		since: p.since, at: p.at, upTo: p.upTo, commit: l.committed,
 	}
 	switch p.stage {
+	case greeted:
+		l.introduce(m)
 	case copying:
 		m.kind, m.forgot = piece, p.frozen.forgot
 		m.entries, p.more = p.frozen.walk(p.behind, p.since, l.r.limits)
@@ -192,9 +194,11 @@ func (l *leadership) message(to uint64) *Message {
 		m.take(l.r.limits.cut(t.after(p.upTo)))
 		m.last = m.upTo >= max(l.committed, l.held)
 		p.outrun = p.outrun || !m.last
+		t.seal(m)
 	case streaming:
 		m.kind, m.since = extend, p.upTo
 		m.take(l.r.limits.cut(t.after(p.upTo)))
+		t.seal(m)
 	}
 	return m
 }
@@ -207,6 +211,7 @@ func (l *leadership) hear(m *Message) {
 	}
 	switch {
 	case m.kind == ready && p.stage == greeted:
+		l.r.EndProvisional()
 		p.stage, p.since, p.at = copying, m.upTo, l.committed
 		if p.since < l.r.table.forgot || m.upTo.epoch() < l.r.row.Alone {
 			p.since = 0

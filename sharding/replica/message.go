@@ -10,7 +10,7 @@ import (
 type messageKind byte
 
 const (
-	// hello begins a copy.
+	// hello begins a copy. Its numbers are those of [leadership.introduce].
 	hello messageKind = iota + 1
 	// piece has a part of what is committed.
 	piece
@@ -45,7 +45,7 @@ type Message struct {
 	at       Number // pieces: what the whole copy shows
 	upTo     Number // the last entry that is there, with those in the message
 	commit   Number // leader: what is committed; follower: what is on its disk
-	forgot   Number
+	forgot   Number // pieces: the newest deletion that the leader has dropped; tail and extend: see [table.seal]
 	last     bool
 	seen     uint64
 	entries  []*Entry

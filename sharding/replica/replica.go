@@ -25,6 +25,8 @@ type Replica struct {
 	targets  []uint64    // the stores that should have the shard
 	lead     *leadership // nil for a follower
 	follower follower
+	check    check
+	events   Events
 	cleaner  *cleaner // nil unless the shard is being written anew
 	// noted are the notes that are not on the disk yet, with what the table had then.
 	noted []noted
@@ -46,6 +48,7 @@ type follower struct {
 	copy, piece uint64 // the copy that it takes, and the next piece of that
 	ready       bool   // the copy counts
 	base        Number // up to here an unfinished copy is whole; 0 for none
+	leap        Leap   // of the leader that sends the copy
 }
 
 // New returns an empty replica of a shard.
@@ -99,20 +102,31 @@ func (r *Replica) See(row fsm.Replicas, store uint64, targets []uint64) {
 	if r.lead != nil && changed {
 		r.lead.joining, r.lead.holds = 0, false // it is decided, one way or the other
 	}
-	if len(row.InSync) > 0 && !r.concerns(store) {
+	if r.isUnwanted() {
 		r.Resign()
 		r.follower, r.cleaner = follower{}, nil
-		if r.table.high() != 0 || r.next != nil {
-			r.change(Change{kind: drop})
+		if !r.check.retained && r.check.aside == nil {
+			r.discard()
 		}
 		return
 	}
 	if row.Leader == r.store && r.lead == nil {
-		r.lead = r.takeOver()
+		r.accept()
 	}
 	if r.lead != nil {
 		r.lead.forget()
 		r.lead.commit()
+	}
+}
+
+// isUnwanted reports whether others have the shard, and this store should not.
+func (r *Replica) isUnwanted() bool { return len(r.row.InSync) > 0 && !r.concerns(r.store) }
+
+// discard deletes the content. An empty table goes too, or a recovery would take it for the shard's.
+func (r *Replica) discard() {
+	r.check, r.follower, r.cleaner = check{}, follower{}, nil
+	if r.table.standing() != (standing{}) || r.next != nil {
+		r.change(Change{kind: drop})
 	}
 }
 
@@ -138,8 +152,10 @@ func (r *Replica) Receive(m *Message, seen uint64) *Message {
 		return m.answer(refused, seen)
 	case m.kind == hello && (m.copy < f.copy || m.copy == f.copy && (f.ready || f.piece > 0)):
 		return m.answer(refused, seen) // late
+	case m.kind == hello && !r.judge(m):
+		return m.answer(refused, seen)
 	case m.kind == hello:
-		*f = follower{copy: m.copy, base: f.base}
+		*f = follower{copy: m.copy, base: f.base, leap: m.leap()}
 		a := m.answer(ready, seen)
 		a.upTo = r.begins()
 		return a
@@ -156,6 +172,7 @@ func (r *Replica) Receive(m *Message, seen uint64) *Message {
 		a.upTo = r.next.high()
 		return a
 	}
+	r.verify(m)
 	a := m.answer(acked, seen)
 	a.upTo, a.commit, a.at = r.table.high(), r.sure, r.table.known
 	return a
@@ -171,7 +188,7 @@ func (r *Replica) Confirm(answer *Message) {
 // begins returns what a new copy can be built on: all that is known to be committed, or what
 // an unfinished copy has.
 func (r *Replica) begins() Number {
-	if r.follower.base != 0 {
+	if r.follower.base != 0 || r.check.isSuperseded {
 		return r.follower.base
 	}
 	return r.table.known
@@ -237,6 +254,7 @@ func (r *Replica) build(m *Message) {
 	if m.last {
 		r.change(Change{kind: count, epoch: m.epoch})
 		f.ready, f.base = true, 0
+		r.check = check{leap: f.leap}
 	}
 }
 
@@ -315,7 +333,7 @@ func (r *Replica) Message(to uint64) *Message { return r.lead.message(to) }
 
 // Lacks reports whether a store that the shard concerns lacks entries of the leader.
 func (r *Replica) Lacks(store uint64) bool {
-	if r.lead == nil || store == r.store || !r.concerns(store) {
+	if !r.supplies(store) {
 		return false
 	}
 	p := r.lead.follower(store)
@@ -327,7 +345,7 @@ func (r *Replica) Owes(store uint64) bool {
 	if r.Lacks(store) {
 		return true
 	}
-	if r.lead == nil || store == r.store || !r.concerns(store) {
+	if !r.supplies(store) {
 		return false
 	}
 	p := r.lead.follower(store)

@@ -52,9 +52,11 @@ func TestWalks(t *testing.T) {
 		sum.counts.deleted += w.counts.deleted
 		sum.counts.crashes += w.counts.crashes
 		sum.counts.splits += w.counts.splits
+		sum.counts.outranked += w.counts.outranked
+		sum.counts.blamed += w.counts.blamed
 	}
 	t.Logf("%d walks: %+v", walks, sum.counts)
-	if c := sum.counts; c.joins < walks/10 || c.deleted < walks/20 || c.reads < walks || c.splits < walks/10 {
+	if c := sum.counts; c.joins < walks/10 || c.deleted < walks/20 || c.reads < walks || c.splits < walks/10 || c.outranked < walks/50 || c.blamed < walks/100 {
 		t.Errorf("the walks do too little: %+v", c)
 	}
 }
@@ -72,6 +74,10 @@ func walk(seed uint64, length int) (*world, setup, []step) {
 		switch {
 		case len(routine) > 0 && r.IntN(5) > 0:
 			s, routine = routine[0], routine[1:]
+		case len(routine) == 0 && seed%3 == 0 && r.IntN(30) == 0:
+			routine = w.powerCut(r)
+		case len(routine) == 0 && w.liar != "" && r.IntN(4) == 0:
+			s = w.choose(r, compare)
 		case len(routine) == 0 && seed%2 == 0 && r.IntN(12) == 0:
 			routine = w.routine(r)
 		}
@@ -246,6 +252,11 @@ func (w *world) choose(r *rand.Rand, o op) step {
 		}
 		if o == talk {
 			s.c = 1 + r.IntN(6)
+		}
+	case compare:
+		s.n, s.b, s.c = max(0, nodeOf(now, row.Leader)), r.IntN(nodes), r.IntN(8)/7
+		if r.IntN(4) == 0 {
+			s.n = r.IntN(nodes)
 		}
 	case deliver:
 		return w.chooseDelivery(r, s)

@@ -27,6 +27,7 @@ func (r *Replica) Restore(after Number, list []*Entry) bool {
 
 	next := slices.IndexFunc(list, func(e *Entry) bool { return e.Number > high })
 	if next >= 0 {
+		r.EndProvisional()
 		r.change(Change{kind: put, entries: list[next:], known: r.lead.committed})
 	}
 	return true

@@ -43,6 +43,10 @@ var rules = []fsmtest.Rule{
 	{Name: "the parts of a shard inherit which deletions are forgotten", File: "split.go", With: "= t.known, t.forgot,", Without: "= t.known, 0,"},
 	{Name: "the parts of a shard inherit what can be undone", File: "split.go", With: "p.replaced = append(p.replaced, t.replaced[i])", Without: "_ = i; p.replaced = append(p.replaced, nil)"},
 	{Name: "after a split, numbers begin with the new epoch", File: "leadership.go", With: "firstOf(l.r.row.Epoch)+Number(l.count)", Without: "l.r.table.high()+Number(i+1)"},
+	{Name: "a replica from the disk waits for its check", File: "check.go", With: "case !r.check.unchecked || r.row.Alone", Without: "case true || r.row.Alone"},
+	{Name: "a replica that is behind does not lead", File: "check.go", With: "if (standing{epoch, high}).isAhead(r.table.standing()) {", Without: "if false {"},
+	{Name: "the parts of an unchecked shard are unchecked", File: "split.go", With: "unchecked: r.check.unchecked, ", Without: ""},
+	{Name: "a leader expects committed entries only of stores in sync", File: "check.go", With: "if slices.Contains(l.r.row.InSync, hello.to) {", Without: "if true {"},
 	{Name: "an undone entry gives way to the one before it", File: "table.go", With: "if prev != nil {", Without: "if false {"},
 }
 

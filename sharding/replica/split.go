@@ -45,6 +45,7 @@ func (r *Replica) ReplaySplit(c Change, parts []*Replica) {
 		if p.table.high() == 0 { // else it has a part already, which is not older
 			p.table = tables[n]
 		}
+		p.check = check{unchecked: r.check.unchecked, retained: r.check.retained, leap: r.check.leap}
 	}
 	r.Retire()
 }
@@ -61,6 +62,7 @@ func (t *table) split(count int, part func(key string) int) []*table {
 	for n := range parts {
 		p := newTable()
 		p.known, p.forgot, p.epoch, p.from = t.known, t.forgot, t.epoch, t.from
+		p.isPart = true
 		parts[n] = p
 	}
 	t.keys.ascend("", func(e *Entry) bool {

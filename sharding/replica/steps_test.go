@@ -43,10 +43,12 @@ const (
 	recovers           // a: how many log entries are lost
 	rest               // all faults end, and all must settle
 	hold               // n: it takes no writes for what it leads, until that changes
+	lie                // n, a: its disk loses so many synced notes
+	compare            // n, shard, b: its replica from the disk hears from node b; c: 1 it gives up waiting
 	ops
 )
 
-var names = strings.Fields("see write read weak answer send talk deliver join drop hand decide suspect plan split crash start empty backup restore swap slow sync clean trim recover rest hold")
+var names = strings.Fields("see write read weak answer send talk deliver join drop hand decide suspect plan split crash start empty backup restore swap slow sync clean trim recover rest hold lie compare")
 
 // step is an action with its numbers. The same steps always do the same.
 type step struct {
@@ -105,6 +107,8 @@ func (w *world) take(s step) error {
 		w.plan(s.a, s.b)
 	case hold:
 		w.hold(n)
+	case compare:
+		w.compare(s)
 	case split:
 		w.splitShards()
 	case clean:
@@ -128,6 +132,8 @@ func (w *world) fault(s step) {
 	switch s.op {
 	case crash:
 		w.crash(s.n, s.a)
+	case lie:
+		w.lie(n, s.a)
 	case start:
 		w.start(s.n)
 	case empty:
@@ -139,7 +145,7 @@ func (w *world) fault(s step) {
 		}
 	case backup:
 		if n.disk.id != "" {
-			n.backup = &disk{n.disk.id, n.disk.opened, n.disk.first, slices.Clone(n.disk.notes[:n.synced-n.disk.first])}
+			n.backup = &disk{n.disk.id, n.disk.opened, n.disk.first, slices.Clone(n.disk.notes[:n.synced-n.disk.first]), n.disk.firm}
 		}
 	case restore:
 		b := n.backup
@@ -209,6 +215,7 @@ func (w *world) deliver(p parcel) {
 	if r != nil {
 		a = r.Receive(m, w.states[n.view].Revision())
 	}
+	w.review(n, r)
 	w.settle(p.to)
 	w.post(parcel{from: p.to, to: p.from, raw: replica.AppendMessage(nil, a)})
 }
@@ -248,7 +255,7 @@ func (w *world) hold(n *node) {
 	}
 	committed := true
 	for _, r := range n.replicas {
-		committed = committed && (!r.Leads() || r.Hold())
+		committed = committed && ((r.Leads() && r.Hold()) || (!r.Leads() && !r.AwaitsCheck()))
 	}
 	if committed {
 		n.held = w.states[n.view].Revision()
@@ -274,7 +281,7 @@ func (w *world) splitShards() {
 func (w *world) send(n, shard, to int) bool {
 	r := w.leading(n, shard)
 	store := storeOf(w.states[w.nodes[n].view], to)
-	if r == nil || to == n || store == 0 {
+	if r == nil || to == n || store == 0 || (r.IsProvisional() && !r.Owes(store)) {
 		return false
 	}
 	w.post(parcel{from: n, to: to, raw: replica.AppendMessage(nil, r.Message(store))})
@@ -318,7 +325,7 @@ func (w *world) suspect(dead int, out bool, choice int) {
 				break
 			}
 		}
-		if out && (row.Leader != store || c.Lead != 0) && slices.Contains(row.InSync, store) && len(row.InSync) > w.min {
+		if out && (row.Leader != store || (c.Lead != 0 && w.isChecked(nodeOf(s, c.Lead)))) && slices.Contains(row.InSync, store) && len(row.InSync) > w.min {
 			c.Drop = store
 		}
 		if c.Lead != 0 || c.Drop != 0 {
@@ -350,6 +357,9 @@ func (w *world) clean(i, shard int) {
 		return
 	}
 	r := w.replica(n, shard)
+	if w.liar != "" {
+		r.NoteCommitted()
+	}
 	for _, key := range keys { // they may be forgotten from now on
 		if e := r.Committed(key); e != nil && e.Deleted {
 			w.ghosts[written{key, e.Number}].forgot = true
@@ -393,6 +403,7 @@ func (w *world) shorten(i int) {
 	for n.disk.first+segment <= keep {
 		n.disk.notes = slices.Clone(n.disk.notes[segment:])
 		n.disk.first += segment
+		n.disk.firm = n.disk.end()
 	}
 	w.say("%s needs its log from %d on", n.name, keep)
 }

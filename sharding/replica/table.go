@@ -31,6 +31,10 @@ type table struct {
 	expiring    int // and how many of those expire
 	// tombstoneBytes and expiringBytes are the parts of bytes that deletions take, and values that expire.
 	tombstoneBytes, expiringBytes int
+	// sum adds up the scrambled numbers of the newest values. Deletions are left out: each replica forgets them by itself.
+	sum uint64
+	// isPart is set from a split until the next copy. The highest number may then be below the shard's commit number.
+	isPart bool
 }
 
 func newTable() *table {
@@ -86,6 +90,7 @@ func (t *table) count(e *Entry, n int) {
 		return
 	}
 	t.values += n
+	t.sum += uint64(n) * scramble(e.Number)
 	if e.At != 0 {
 		t.expiring += n
 		t.expiringBytes += n * e.size()

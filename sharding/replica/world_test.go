@@ -48,12 +48,13 @@ type world struct {
 	process uint64
 	stores  int
 	lost    []string // the stores whose disk is gone
+	liar    string   // the store whose disk has lost synced notes, if any
 	ghosts  map[written]*ghost
 	told    map[string]*ghost
 	over    bool
 	err     error
 	trace   []string
-	counts  struct{ writes, reads, joins, deleted, crashes, splits int }
+	counts  struct{ writes, reads, joins, deleted, crashes, splits, outranked, blamed int }
 }
 
 // node is a process with its disk.
@@ -77,6 +78,7 @@ type disk struct {
 	opened uint64
 	first  int
 	notes  []note
+	firm   int // the notes before this one are never lost: the store finds out by itself if they are
 }
 
 func (d *disk) end() int { return d.first + len(d.notes) }
@@ -314,7 +316,10 @@ func (w *world) load(n *node) {
 	}
 }
 
-func (w *world) see(i, at int) {
+func (w *world) see(i, at int) { w.seeRows(i, at, false) }
+
+// seeRows moves a node's own state on. With distrust it is the first state of a process that checks its replicas.
+func (w *world) seeRows(i, at int, distrust bool) {
 	n, s := w.nodes[i], w.states[at]
 	old := w.states[n.view]
 	n.view = at
@@ -336,6 +341,9 @@ func (w *world) see(i, at int) {
 				targets = append(targets, store)
 			}
 		}
+		if distrust {
+			w.replica(n, shard).Distrust(row, n.store)
+		}
 		w.replica(n, shard).See(row, n.store, targets)
 	}
 	w.settle(i)
@@ -356,8 +364,9 @@ func (w *world) split(n *node) {
 		case parts == 1, parts == 0 && len(w.shards(s)[first].InSync) == 0:
 		case parts == 0:
 			r.See(fsm.Replicas{InSync: []uint64{0}}, n.store, nil)
+			r.Release(replica.Leap{})
 			delete(n.replicas, id)
-		case high == 0:
+		case high == 0 && !r.IsUnchecked():
 			r.Retire()
 			delete(n.replicas, id)
 		default:
@@ -401,7 +410,7 @@ func (w *world) start(i int) {
 	w.load(n)
 	n.view = len(w.states) - 1
 	w.say("%s starts with store %d", n.name, n.store)
-	w.see(i, n.view)
+	w.seeRows(i, n.view, w.liar != "") // until a disk lies, the other rules must hold without the check
 }
 
 // check holds after each step: all who are in sync have what clients were told.
@@ -410,7 +419,7 @@ func (w *world) check() {
 	for shard, row := range w.shards(s) {
 		gone := 0
 		for _, store := range row.InSync {
-			if at := slices.IndexFunc(w.lost, func(id string) bool { st, has := s.Stores.Get(id); return has && st.Number == store }); at >= 0 {
+			if at := slices.IndexFunc(append(slices.Clip(w.lost), w.liar), func(id string) bool { st, has := s.Stores.Get(id); return has && st.Number == store }); at >= 0 {
 				gone++
 			}
 		}
@@ -428,7 +437,11 @@ func (w *world) check() {
 				if t == nil || shardOf(s, key) != shard {
 					continue
 				}
-				if r := n.with(s, key); r == nil || w.top(r, key).at(t.depth) != t {
+				r := n.with(s, key)
+				if n.disk.id == w.liar && (!n.up || r == nil || r.IsUnchecked()) {
+					continue
+				}
+				if r == nil || w.top(r, key).at(t.depth) != t {
 					w.fail("%s is in sync for shard %d without %s, which a client was told", n.name, shard, t)
 				}
 			}

@@ -86,6 +86,8 @@ func (e *engine) trim(ctx context.Context) {
 			keep = min(keep, n)
 		}
 	})
+	e.self.Keeps = max(e.self.Keeps, keep)
+	e.writer.identify(e.self.record()) // a log that loses this record may have lost those before it, too
 	if e.writer.flush(ctx) != nil {
 		return
 	}

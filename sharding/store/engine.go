@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"log/slog"
 	"math"
 	"slices"
@@ -33,6 +34,8 @@ type identity struct {
 	Opened uint64 `json:"opened"`
 	// Inherited is how many bytes the store held when a release with a memory limit first opened it, and at least 1.
 	Inherited int64 `json:"inherited,omitempty"`
+	// Keeps is the record from which the log must be complete, given the records before this one. Earlier releases leave it out.
+	Keeps uint64 `json:"keeps,omitempty"`
 }
 
 // The time between two attempts to attach a store.
@@ -103,12 +106,17 @@ type engine struct {
 	space     diskSpace
 	moves     movePacer
 	layouts   layouts
+	faults    *faultLedger
+	setAside  func(keyspace string, shard int, values iter.Seq[*Entry]) error
 	wakeFill  chan struct{} // a target of a reshard may need a cohort
+	wakeCheck chan struct{} // a replica from the disk may have been appointed
 	// leaving is set when others are to lead all shards, because the node stops.
 	leaving  atomic.Bool
 	caughtUp atomic.Bool // see [Store.CaughtUp]
 	// placed and placedInMemory are set by [engine.trackPlacement].
 	placed, placedInMemory atomic.Bool
+	// isChecked is set once no replica in sync is unchecked.
+	isChecked atomic.Bool
 	// confirmed is when this store has seen the cluster's newest state, in Unix time.
 	confirmed atomic.Int64
 	copied    atomic.Int64 // see [Store.IsCopying]; in Unix time
@@ -123,9 +131,11 @@ func openEngine(cfg Config, disk Log) (*engine, error) {
 		shards: map[replica.ID]*shard{}, links: map[string][3]*link{}, active: map[*shard]struct{}{}, ready: make(chan struct{}, 1), activated: make(chan struct{}, 1),
 		bans:    map[uint64]banned{},
 		layouts: layouts{byKeyspace: map[uint64]fsm.StoredLayout{}}, wakeFill: make(chan struct{}, 1),
-		fresh: fresh{byNode: map[string]freshness{}, asking: map[string]chan struct{}{}},
+		wakeCheck: make(chan struct{}, 1),
+		fresh:     fresh{byNode: map[string]freshness{}, asking: map[string]chan struct{}{}},
 	}
 	e.memory = newMemory()
+	e.setAside = cfg.SetAside
 	e.seen.Store(fsm.NewState())
 	first, last := disk.Bounds()
 	for at := first; at <= last && last > 0; at++ {
@@ -137,6 +147,10 @@ func openEngine(cfg Config, disk Log) (*engine, error) {
 			return nil, fmt.Errorf("reading record %d of the store: %w", at, err)
 		}
 	}
+	if e.self.hasLostRecords(first) {
+		return nil, ErrLostRecords
+	}
+	e.self.Keeps = max(e.self.Keeps, first, 1)
 	e.setLimit(cfg)
 	return e, nil
 }
@@ -144,6 +158,7 @@ func openEngine(cfg Config, disk Log) (*engine, error) {
 func (e *engine) replay(record []byte, at uint64) error {
 	switch {
 	case len(record) > 0 && record[0] == recordOpened:
+		e.self.Keeps = 0 // a record of an earlier release does not replace it
 		return json.Unmarshal(record[1:], &e.self)
 	case len(record) > 0 && record[0] == recordChanges:
 		return replica.ReadNotes(record[1:], func(id replica.ID, c replica.Change) error {
@@ -224,6 +239,15 @@ func (e *engine) attach(ctx context.Context, incarnation uint64) error {
 	}
 }
 
+// hasLostRecords reports whether a log that begins with a record, and whose last identity is this one, has lost the
+// records that took the place of older ones.
+func (i identity) hasLostRecords(first uint64) bool {
+	if i.Store == "" {
+		return first > 1
+	}
+	return i.Keeps != 0 && first > i.Keeps
+}
+
 func (i identity) record() []byte {
 	raw, err := json.Marshal(i)
 	if err != nil {
@@ -256,6 +280,8 @@ func (e *engine) run(ctx context.Context, open func()) error {
 	failed := make(chan error, 2)
 	e.wg.Go(func() { failed <- e.writer.run(ctx, e.synced) })
 	e.wg.Go(func() { failed <- e.watch(ctx) })
+	e.wg.Go(func() { e.check(ctx) })
+	e.wg.Go(func() { e.review(ctx) })
 	e.wg.Go(func() { e.tend(ctx) })
 	e.wg.Go(func() { e.watchDisk(ctx) })
 	e.wg.Go(func() { e.tendMulti(ctx) })
@@ -398,6 +424,7 @@ func (e *engine) see(st *fsm.State) error {
 	e.forget(goneFrom(st, live))
 	e.seen.Store(st)
 	wake(e.wakeFill)
+	wake(e.wakeCheck)
 	e.each(func(s *shard) {
 		if s.Leads() {
 			e.spread(s)
@@ -415,6 +442,7 @@ func (e *engine) forget(gone func(replica.ID) bool) {
 				s.multi.See(fsm.Replicas{InSync: []uint64{0}, Version: math.MaxUint64}, e.number, nil, 0)
 			}
 			s.See(fsm.Replicas{InSync: []uint64{0}}, e.number, nil)
+			s.Release(replica.Leap{})
 			s.recount() // an unfinished copy ends without a note
 			list = append(list, s.id)
 		}
@@ -448,6 +476,9 @@ func (e *engine) seeShard(st *fsm.State, k *fsm.Keyspace, shard int, row fsm.Rep
 	if row.Anew != 0 && row.Anew == row.Epoch && row.Epoch != s.Row().Epoch { // it begins anew
 		s.Resign()
 		s.empty()
+	}
+	if isFirstState := e.seen.Load().Index() == 0; isFirstState && !k.InMemory {
+		s.Distrust(row, e.number)
 	}
 	s.See(row, e.number, targets)
 	s.leads.Store(s.Leads())

@@ -19,6 +19,9 @@ type held struct {
 	Epoch      uint64         `json:"epoch"`
 	High       replica.Number `json:"high"`
 	Generation uint64         `json:"generation,omitempty"`
+	// IsEmpty marks a replica without entries. It has no epoch here, so that no release prefers it to one with data.
+	IsEmpty bool         `json:"empty,omitempty"`
+	Leap    replica.Leap `json:"leap,omitzero"`
 	// Layout, in an item without a shard, is the newest layout of a resharded keyspace that the store has seen.
 	Layout *fsm.StoredLayout `json:"layout,omitempty"`
 }
@@ -34,11 +37,24 @@ func (s *Store) holds(_ context.Context, raw []byte) ([]byte, error) {
 		return nil, err
 	}
 	list := []held{}
+	e.seeing.Lock() // in the middle of a split, neither a shard nor its parts might be listed
 	e.each(func(r *shard) {
-		if epoch, high := r.has(); r.id.Keyspace == keyspace && high != 0 {
-			list = append(list, held{Shard: r.id.Shard, Of: r.id.Division, Generation: r.id.Generation, Epoch: epoch, High: high})
+		if r.id.Keyspace != keyspace {
+			return
 		}
+
+		h := held{Shard: r.id.Shard, Of: r.id.Division, Generation: r.id.Generation, Leap: r.Leap()}
+		switch epoch, high := r.has(); {
+		case high != 0:
+			h.Epoch, h.High = epoch, high
+		case epoch != 0 && r.keyspace != nil:
+			h.IsEmpty = true
+		default:
+			return
+		}
+		list = append(list, h)
 	})
+	e.seeing.Unlock()
 	if layout, has := e.layouts.of(keyspace); has {
 		list = append(list, held{Layout: &layout})
 	}
@@ -56,21 +72,37 @@ func (s *Store) Recover(ctx context.Context, keyspace string, acceptLoss bool) (
 // RecoverAndCount is [Store.Recover], and also returns how many of the shards came back empty, because no
 // store that answered had data for them.
 func (s *Store) RecoverAndCount(ctx context.Context, keyspace string, acceptLoss bool) (recovered, empty int, err error) {
+	r, err := s.RecoverAndReport(ctx, keyspace, acceptLoss)
+	return r.Shards, r.Empty, err
+}
+
+// Recovery counts the shards of a recovery.
+type Recovery struct {
+	// Shards have a leader again, and Empty of them have no data.
+	Shards, Empty int
+	// Lost of the empty ones may have had data. Of each other one, a replica has survived that never had a key.
+	Lost int
+}
+
+// RecoverAndReport is [Store.Recover], and also tells the shards that were empty from those that may have lost their data.
+func (s *Store) RecoverAndReport(ctx context.Context, keyspace string, acceptLoss bool) (total Recovery, err error) {
+	var first recovery
 	for attempt := range recoverAttempts {
 		round, err := s.recoverOnce(ctx, keyspace, acceptLoss)
 		if err != nil {
-			return recovered, empty, err
+			return total, err
 		}
 		if attempt == 0 {
-			empty = round.empty
+			first = round
 		}
 
-		recovered += round.recovered
+		total.Shards += round.recovered
+		total.Empty, total.Lost = min(first.empty, total.Shards), min(first.lost, total.Shards)
 		if round.skipped == 0 {
-			return recovered, min(empty, recovered), nil
+			return total, nil
 		}
 	}
-	return recovered, min(empty, recovered), fsm.Errorf(fsm.Unavailable, "keyspace", keyspace, "is only partly recovered, because its shards keep changing").
+	return total, fsm.Errorf(fsm.Unavailable, "keyspace", keyspace, "is only partly recovered, because its shards keep changing").
 		WithHint("run the recovery again")
 }
 
@@ -79,7 +111,7 @@ const recoverAttempts = 5
 
 // recovery is the result of one attempt. A shard is skipped if its row has changed since it was
 // read, as happens when the leader places shards again just after nodes were declared down.
-type recovery struct{ recovered, skipped, empty int }
+type recovery struct{ recovered, skipped, empty, lost int }
 
 func (s *Store) recoverOnce(ctx context.Context, keyspace string, acceptLoss bool) (recovery, error) {
 	st, found, silent, err := s.findAll(ctx, keyspace)
@@ -87,7 +119,7 @@ func (s *Store) recoverOnce(ctx context.Context, keyspace string, acceptLoss boo
 		return recovery{}, err
 	}
 	var changes []fsm.ReplicaChange
-	empty := 0
+	empty, lost := 0, 0
 	for n, row := range st.ReplicasOf(keyspace) {
 		node, lives := st.Nodes.Get(st.NodeWith(row.Leader))
 		if row.Epoch == 0 || lives && node.State != fsm.NodeStateDown {
@@ -95,10 +127,15 @@ func (s *Store) recoverOnce(ctx context.Context, keyspace string, acceptLoss boo
 		}
 		best := fsm.ReplicaChange{Shard: n, Version: row.Version, Alone: true}
 		var most held
+		wasEmpty := false
 		for store, list := range found {
 			h := held{}
 			if at := slices.IndexFunc(list, func(h held) bool { return h.Shard == n }); at >= 0 {
 				h = list[at]
+			}
+			// Where the row still says who was in sync, the others may have missed the shard's writes.
+			if h.IsEmpty && (len(row.InSync) == 0 || slices.Contains(row.InSync, store)) {
+				wasEmpty = true
 			}
 			if best.Lead == 0 || h.Epoch > most.Epoch || h.Epoch == most.Epoch && h.High > most.High {
 				best.Lead, most = store, h
@@ -111,11 +148,14 @@ func (s *Store) recoverOnce(ctx context.Context, keyspace string, acceptLoss boo
 		if most.High == 0 {
 			empty++
 		}
+		if most.High == 0 && !wasEmpty {
+			lost++
+		}
 	}
 	if len(changes) > 0 && len(silent) > 0 && !acceptLoss {
 		return recovery{}, fsm.Errorf(fsm.Conflict, "keyspace", keyspace, "has shards whose newest data may be on unreachable %s", strings.Join(silent, ", ")).
 			WithHint("start those nodes with the `store` directory intact, or pass --accept-loss to recover without them; "+
-				"a shard without a surviving replica then comes back EMPTY (now %d of the %d to recover)", empty, len(changes))
+				"a shard without a surviving replica then comes back EMPTY (now %d of the %d to recover)", lost, len(changes))
 	}
 	if len(changes) == 0 {
 		return recovery{}, checkLeadersRespond(st, keyspace, found)
@@ -125,7 +165,7 @@ func (s *Store) recoverOnce(ctx context.Context, keyspace string, acceptLoss boo
 		return recovery{}, err
 	}
 	recovered, _ := res.Value.(int)
-	return recovery{recovered: recovered, skipped: len(changes) - recovered, empty: empty}, nil
+	return recovery{recovered: recovered, skipped: len(changes) - recovered, empty: empty, lost: lost}, nil
 }
 
 // checkLeadersRespond returns an error if shards are led by stores that did not respond. Such shards are

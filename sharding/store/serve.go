@@ -273,6 +273,9 @@ func (e *engine) lockForWrite(ctx context.Context, s *shard) (leads bool, err er
 			return false, nil
 		}
 		have, need, stuck := len(s.Row().InSync), s.keyspace.MinInSync, s.progress.stuck
+		if s.IsProvisional() && need > 1 { // the write could not be committed, and would end the chance of a better replica
+			stuck = e.witnessNodes(s)
+		}
 		held := s.writesPaused() || s.Pending() > maxPending // for another store that is to join or lead, or that is slow
 		if have >= need && stuck == "" && !held {
 			return true, nil

@@ -34,7 +34,7 @@ func (e *engine) split(k *fsm.Keyspace) {
 	})
 	for _, s := range old {
 		s.mu.Lock()
-		if _, high := s.Has(); high == 0 {
+		if _, high := s.Has(); high == 0 && !s.IsUnchecked() {
 			s.Retire()
 			s.recount()
 			e.drop(s.id)

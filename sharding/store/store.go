@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
+	"iter"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -71,6 +72,9 @@ type Config struct {
 	MaxInheritedLimit int64
 	// Directory holds the log. Without it, a damaged store is not repaired.
 	Directory Directory
+	// SetAside saves the values of a replica that may have more than its leader, durably, before a copy replaces it. Without
+	// it they are lost.
+	SetAside func(keyspace string, shard int, values iter.Seq[*Entry]) error
 }
 
 // Commands carries out requests of another protocol, each in one shard.
@@ -99,6 +103,10 @@ const confirmCurrentEvery = 8 * time.Second
 // reopenPause is how long a store rests after its disk has failed.
 const reopenPause = time.Second
 
+// ErrLostRecords is the [Store.Failure] of a log whose newest records are gone, after older ones were deleted in their favor.
+// Any shard may lack any key then.
+var ErrLostRecords = errors.New("the log has lost its newest records, which had replaced deleted ones")
+
 // errReplaced ends a store that another process has opened, or whose node has another one.
 var errReplaced = errors.New("another process has registered with this store")
 
@@ -109,6 +117,7 @@ type Store struct {
 	order    writeOrder
 	cursors  cursors
 	failures failures
+	faults   faultLedger
 	buffers  chan struct{} // see [Store.ReserveBuffer]
 	// failure is why the store is closed; see [Store.Failure].
 	failure atomic.Pointer[error]
@@ -143,10 +152,15 @@ func New(cfg Config) *Store {
 		if e == nil || e.leaving.Load() {
 			return nil, errClosed()
 		}
-		if index, n := binary.Uvarint(req); n > 0 && e.isAsNewAs(index) {
-			return nil, nil
+
+		var answer []byte
+		if !e.isChecked.Load() {
+			answer = []byte(hasUnchecked)
 		}
-		return nil, e.follows(ctx)
+		if index, n := binary.Uvarint(req); n > 0 && e.isAsNewAs(index) {
+			return answer, nil
+		}
+		return answer, e.follows(ctx)
 	})
 	return s
 }
@@ -176,15 +190,23 @@ func (s *Store) Serves(ctx context.Context, node string) bool {
 }
 
 // Probe is [Store.Serves] that also reports whether the store has responded that it is closed.
-func (s *Store) Probe(ctx context.Context, node string) (serves, isClosed bool) {
-	err := probe(ctx, s.cfg.Cluster, node)
-	refusal, isRefusal := errors.AsType[*fsm.Error](err)
-	return err == nil, isRefusal && refusal.Message == closedMessage
+func (s *Store) Probe(ctx context.Context, node string) (serves, closed bool) {
+	_, err := probe(ctx, s.cfg.Cluster, node)
+	return err == nil, isClosed(err)
 }
 
-func serving(ctx context.Context, c Cluster, node string) bool { return probe(ctx, c, node) == nil }
+// isClosed reports whether a store has responded with [errClosed].
+func isClosed(err error) bool {
+	refusal, isRefusal := errors.AsType[*fsm.Error](err)
+	return isRefusal && refusal.Message == closedMessage
+}
 
-func probe(ctx context.Context, c Cluster, node string) error {
+func serving(ctx context.Context, c Cluster, node string) bool {
+	_, err := probe(ctx, c, node)
+	return err == nil
+}
+
+func probe(ctx context.Context, c Cluster, node string) (answer []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 
@@ -192,8 +214,7 @@ func probe(ctx context.Context, c Cluster, node string) error {
 	if st := c.State(); st.Stores.Len() > maxFewStores {
 		index = binary.AppendUvarint(nil, st.Index())
 	}
-	_, err := c.CallData(ctx, node, callServes, index)
-	return err
+	return c.CallData(ctx, node, callServes, index)
 }
 
 // HandOver has other stores lead the shards that this one leads, because its node stops. It returns when they do, or
@@ -239,7 +260,8 @@ func (s *Store) Run(ctx context.Context) {
 		}
 
 		s.failure.Store(&err)
-		if s.cfg.Directory == nil || !s.cfg.Directory.IsDamage(err) {
+		isRepairable := s.cfg.Directory != nil && (s.cfg.Directory.IsDamage(err) || errors.Is(err, ErrLostRecords))
+		if !isRepairable {
 			s.cfg.Logger.Warn("reopening the store", "error", err)
 		} else if repair.replace(ctx, err) {
 			s.failure.Store(nil)
@@ -263,6 +285,7 @@ func (s *Store) serve(ctx context.Context) (err error) {
 		return err
 	}
 	e.space.load = s.Load
+	e.faults = &s.faults
 	defer s.engine.Store(nil)
 	return e.run(ctx, func() {
 		s.engine.Store(e)

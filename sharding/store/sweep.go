@@ -130,7 +130,7 @@ func (d *deletions) isFull() bool { return len(d.list) >= maxSwept || d.keyBytes
 
 // takesDeletions reports whether this store can write to a shard now.
 func (s *shard) takesDeletions() bool {
-	return s.Leads() && !s.writesPaused() && !s.isStaged() && s.Pending() <= maxPending
+	return s.Leads() && !s.IsProvisional() && !s.writesPaused() && !s.isStaged() && s.Pending() <= maxPending
 }
 
 func (e *engine) writeDeletions(s *shard, d *deletions) {

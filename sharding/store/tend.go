@@ -151,6 +151,12 @@ func (e *engine) nextChange(st *fsm.State, s *shard) (c fsm.ReplicaChange, due b
 		s.progress = progress{epoch: row.Epoch, since: now}
 	}
 	c = fsm.ReplicaChange{Shard: s.number, Version: row.Version}
+	if s.IsProvisional() { // its witnesses stay in sync, so that a better one can still lead
+		if s.keyspace.MinInSync == 1 && (s.Waits() || s.Held()) { // it can serve only without them
+			s.EndProvisional()
+		}
+		return c, false
+	}
 	if s.Joining() {
 		return c, now.Sub(s.progress.proposed) > proposalTimeout
 	}

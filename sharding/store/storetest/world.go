@@ -31,6 +31,7 @@ type World struct {
 	mu       sync.Mutex
 	nodes    map[string]*Node
 	boots    uint64
+	hidden   sync.Map // responses that take the place of the nodes', by method
 	jobs     sync.WaitGroup
 	cancel   func()
 }
@@ -152,6 +153,15 @@ func (w *World) Serves(ctx context.Context, node string) bool {
 	return false
 }
 
+// IsChecked asks a node whether it has compared its replicas with others since it started.
+func (w *World) IsChecked(ctx context.Context, node string) bool {
+	n := w.Nodes()[node]
+	return n != nil && n.Store.IsChecked(ctx, node)
+}
+
+// Hide has every call of a method get a fixed response from now on.
+func (w *World) Hide(method, response string) { w.hidden.Store(method, []byte(response)) }
+
 // NodeMemory implements [sharding.MemoryReporter].
 func (w *World) NodeMemory(ctx context.Context, s *fsm.State) map[string]sharding.NodeMemory {
 	for _, n := range w.Nodes() {
@@ -164,15 +174,25 @@ func (w *World) NodeMemory(ctx context.Context, s *fsm.State) map[string]shardin
 
 // Start begins a process of a node with a disk.
 func (w *World) Start(name string, d *Disk) *Node {
+	before := w.State().Revision()
+	n := w.Boot(name, d)
+	w.Until("the store of "+name+" is attached", func() bool {
+		st, has := w.State().StoreOn(name)
+		return has && st.Since > before // else the last process has attached it
+	})
+	return n
+}
+
+// Boot is [World.Start] that does not wait for the store to open.
+func (w *World) Boot(name string, d *Disk) *Node {
 	w.mu.Lock()
 	w.boots++
 	n := &Node{World: w, name: name, disk: d, handlers: map[string]func(context.Context, []byte) ([]byte, error){}}
 	boot := w.boots
 	w.mu.Unlock()
-	before := w.State().Revision()
 	w.Must(fsm.RegisterNode{Node: fsm.Node{Name: name, Incarnation: boot}})
 	n.Store = store.New(store.Config{Node: name, Incarnation: boot, Cluster: n, Commands: w.commands, Open: d.Open, Logger: slog.New(slog.DiscardHandler), SpareLog: max(1, d.SpareLog),
-		MemoryLimit: d.MemoryLimit, MaxInheritedLimit: d.MaxInheritedLimit,
+		MemoryLimit: d.MemoryLimit, MaxInheritedLimit: d.MaxInheritedLimit, SetAside: d.setAside,
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	n.alive = ctx
@@ -188,10 +208,6 @@ func (w *World) Start(name string, d *Disk) *Node {
 		cancel()
 		<-done
 	}
-	w.Until("the store of "+name+" is attached", func() bool {
-		st, has := w.State().StoreOn(name)
-		return has && st.Since > before // else the last process has attached it
-	})
 	return n
 }
 
@@ -206,6 +222,28 @@ func (w *World) Kill(name string) *Disk {
 	w.Must(fsm.NodeDown{Node: name, Incarnation: row.Incarnation, Term: fsmtest.Term})
 	return n.disk
 }
+
+// CutPower ends all processes at one moment, and returns the disks by node.
+func (w *World) CutPower() map[string]*Disk {
+	w.mu.Lock()
+	nodes := w.nodes
+	w.nodes = map[string]*Node{}
+	w.mu.Unlock()
+
+	disks := map[string]*Disk{}
+	for name, n := range nodes {
+		n.stop()
+		disks[name] = n.disk
+	}
+	for name := range nodes {
+		row, _ := w.State().Nodes.Get(name)
+		w.Must(fsm.NodeDown{Node: name, Incarnation: row.Incarnation, Term: fsmtest.Term})
+	}
+	return disks
+}
+
+// Disk returns the disk that the node was started with.
+func (n *Node) Disk() *Disk { return n.disk }
 
 // Until waits until something is true, for a minute.
 func (w *World) Until(what string, is func() bool) {
@@ -237,6 +275,9 @@ func (n *Node) Call(ctx context.Context, to, method string, req []byte) ([]byte,
 	n.mu.Unlock()
 	if handle == nil || self != n || to != n.name && (n.Cut.Load() != nil || other.Cut.Load() != nil) { // it may still be starting
 		return nil, store.ErrNotSent
+	}
+	if response, isHidden := n.hidden.Load(method); isHidden {
+		return response.([]byte), nil
 	}
 	if transfer := n.Transfer.Load(); transfer != nil {
 		(*transfer)(len(req))
@@ -281,15 +322,19 @@ type Disk struct {
 	MemoryLimit, MaxInheritedLimit, SpareLog int64
 	// Free, if set, is the free space that the disk reports.
 	Free *atomic.Int64
+	// OpenTime is how long it takes to open the log.
+	OpenTime time.Duration
 
 	mu      sync.Mutex
 	first   uint64
 	records [][]byte
 	bytes   int64
+	saved   []string // the keys of replicas that were set aside
 }
 
 // Open returns the log for one process.
 func (d *Disk) Open() (store.Log, error) {
+	time.Sleep(d.OpenTime) //archtest:ok virtual time
 	if d.Free != nil {
 		return measuredDisk{d}, nil
 	}
@@ -312,6 +357,34 @@ func (d *Disk) Append(records [][]byte) error {
 		d.bytes += int64(len(r))
 	}
 	return nil
+}
+
+// LoseAfter deletes the records after one, as a disk does that has lied about its syncs.
+func (d *Disk) LoseAfter(at uint64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	keep := at + 1 - d.first
+	for _, r := range d.records[keep:] {
+		d.bytes -= int64(len(r))
+	}
+	d.records = d.records[:keep]
+}
+
+func (d *Disk) setAside(_ string, _ int, values iter.Seq[*store.Entry]) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for e := range values {
+		d.saved = append(d.saved, e.Key)
+	}
+	return nil
+}
+
+// SavedKeys returns the keys of the replicas that were set aside.
+func (d *Disk) SavedKeys() []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Clone(d.saved)
 }
 
 // Replace replaces a text in all records, to make the log of another release.

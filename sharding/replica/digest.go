@@ -1,0 +1,30 @@
+package replica
+
+// Differs reports whether a follower had other values than its leader when both last had the same entries.
+func (r *Replica) Differs() bool { return r.check.differs }
+
+// digest stands for the newest values of a table. It is never 0, which in a message means that there is none.
+func (t *table) digest() Number { return Number(t.sum>>32 | 1) }
+
+// scramble spreads the bits of an entry's number, so that sums of different entries differ. It is the finalizer of
+// SplitMix64, and part of the protocol.
+func scramble(n Number) uint64 {
+	x := uint64(n)
+	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
+	x = (x ^ x>>27) * 0x94d049bb133111eb
+	return x ^ x>>31
+}
+
+// seal adds the table's digest to a message that ends with its newest entry. Earlier releases ignore the field.
+func (t *table) seal(m *Message) {
+	if m.upTo >= t.high() {
+		m.forgot = t.digest()
+	}
+}
+
+// verify compares the table with the digest of a message that it has taken.
+func (r *Replica) verify(m *Message) {
+	if m.kind != piece && m.forgot != 0 && m.upTo == r.table.high() {
+		r.check.differs = m.forgot != r.table.digest()
+	}
+}

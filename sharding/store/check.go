@@ -1,0 +1,308 @@
+package store
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
+const (
+	// The time between two rounds of checks grows from minCheckPause to maxCheckPause while no row changes.
+	minCheckPause = 20 * time.Millisecond
+	maxCheckPause = 500 * time.Millisecond
+	// maxCheckWait is how long an unchecked replica that was appointed waits for another one, before it leads all the same.
+	maxCheckWait = 20 * time.Second
+	// maxOpeningWait takes its place while the other store is reading its log.
+	maxOpeningWait = 5 * time.Minute
+	// holdsTimeout lets a candidate ask several times within maxCheckWait.
+	holdsTimeout = 5 * time.Second
+)
+
+// hasUnchecked is the response to [callServes] of a store with unchecked replicas in sync. Others respond with nothing.
+const hasUnchecked = "u"
+
+// candidate is a shard that awaits its check, or is retained, in an epoch.
+type candidate struct {
+	*shard
+	epoch uint64
+}
+
+// lock locks the shard if it is still a candidate in that epoch, and the newest state has no later one.
+func (c candidate) lock(newest *fsm.State) (row fsm.Replicas, isLocked bool) {
+	c.mu.Lock()
+	if (c.AwaitsCheck() || c.IsRetained()) && c.Row().Epoch == c.epoch {
+		k, exists := newest.Keyspaces.Get(c.keyspace.Name)
+		row, _ = newest.ReplicasAt(c.keyspace.Name, c.number)
+		if exists && row.Epoch == c.epoch && replica.IDOf(k, c.number) == c.id { // a reshard may have renumbered it
+			return row, true
+		}
+	}
+	c.mu.Unlock()
+	return row, false
+}
+
+// question is what another store is asked: how far its replicas of a keyspace are.
+type question struct{ store, keyspace uint64 }
+
+// checker has the replicas that came from the disk compared with others, before they lead or are deleted. A witness is
+// another in-sync store. See ADR 99.
+type checker struct {
+	*engine
+	// waiting is since when each shard has waited while this node reached the cluster.
+	waiting map[*shard]time.Time
+	asking  sync.Map // the questions that are under way
+	opening sync.Map // when each store last responded that it is still reading its log
+}
+
+// check runs until all replicas from the disk are checked, replaced or deleted, or ctx ends.
+func (e *engine) check(ctx context.Context) {
+	ctx = fsm.WithActor(ctx, "store of "+e.node)
+	c := &checker{engine: e}
+	backoff := async.Backoff{First: minCheckPause, Max: maxCheckPause}
+	for pause := backoff.First; ; pause = backoff.Next(pause) {
+		candidates, isDone := c.scan()
+		if isDone {
+			return
+		}
+
+		c.advance(ctx, candidates)
+		select {
+		case <-time.After(pause):
+		case <-e.wakeCheck:
+			pause = backoff.First
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// scan returns the shards that wait for another store's response, and whether none ever will.
+func (c *checker) scan() (candidates []candidate, isDone bool) {
+	c.seeing.Lock() // or a split could hide shards
+	defer c.seeing.Unlock()
+
+	isChecked, isDone := true, true
+	c.each(func(s *shard) {
+		if s.IsUnchecked() && slices.Contains(s.Row().InSync, c.number) {
+			isChecked = false
+		}
+		isDone = isDone && !s.IsFromDisk()
+		if s.AwaitsCheck() || s.IsRetained() {
+			candidates = append(candidates, candidate{s, s.Row().Epoch})
+		}
+	})
+	c.isChecked.Store(isChecked)
+	return candidates, isDone
+}
+
+// advance asks the stores that the candidates wait for.
+func (c *checker) advance(ctx context.Context, candidates []candidate) {
+	waited := c.waiting
+	c.waiting = map[*shard]time.Time{}
+	if len(candidates) == 0 {
+		return
+	}
+
+	st, err := c.newestState(ctx)
+	if err != nil { // the others may be well, and this node cut off: the wait begins again
+		return
+	}
+
+	questions := map[question][]candidate{}
+	for _, s := range candidates {
+		since, has := waited[s.shard]
+		if !has {
+			since = time.Now()
+		}
+		c.waiting[s.shard] = since
+
+		for _, store := range c.awaited(st, s, time.Since(since)) {
+			q := question{store, s.id.Keyspace}
+			questions[q] = append(questions[q], s)
+		}
+	}
+
+	for q, list := range questions {
+		if _, isOpen := c.asking.LoadOrStore(q, true); !isOpen {
+			c.wg.Go(func() {
+				defer c.asking.Delete(q)
+				c.consult(ctx, st, q, list)
+			})
+		}
+	}
+}
+
+// awaited returns the stores to ask for a candidate. One that has waited long enough goes on without them.
+func (c *checker) awaited(st *fsm.State, s candidate, waited time.Duration) []uint64 {
+	row, isLocked := s.lock(st)
+	if !isLocked {
+		return nil
+	}
+	defer s.mu.Unlock()
+
+	if s.IsRetained() {
+		if waited > maxOpeningWait {
+			s.Release(replica.Leap{})
+		}
+		return c.witnesses(st, []uint64{row.Leader})
+	}
+
+	witnesses := c.witnesses(st, row.InSync)
+	isOpening := slices.ContainsFunc(witnesses, func(store uint64) bool { return c.isOpening(st, store) })
+	switch {
+	case len(witnesses) == 0:
+		s.LeadAlone()
+		c.beganToLead(s.shard)
+	case !s.Leads() && (waited > maxOpeningWait || (waited > maxCheckWait && !isOpening)):
+		s.LeadUnchecked()
+		c.beganToLead(s.shard)
+	}
+	return witnesses
+}
+
+// witnesses returns the stores of a list that other nodes have.
+func (e *engine) witnesses(st *fsm.State, stores []uint64) []uint64 {
+	return slices.DeleteFunc(slices.Clone(stores), func(n uint64) bool { return n == e.number || st.NodeWith(n) == "" })
+}
+
+// witnessNodes names the nodes of a shard's witnesses. The caller has the shard's lock.
+func (e *engine) witnessNodes(s *shard) string {
+	st := e.seen.Load()
+	var nodes []string
+	for _, store := range e.witnesses(st, s.Row().InSync) {
+		nodes = append(nodes, st.NodeWith(store))
+	}
+	return strings.Join(nodes, " or ")
+}
+
+// isOpening reports whether a store is about to respond: its node runs, and has found no fault in it.
+func (c *checker) isOpening(st *fsm.State, store uint64) bool {
+	at, has := c.opening.Load(store)
+	node, exists := st.Nodes.Get(st.NodeWith(store))
+	if !has || !exists || time.Since(at.(time.Time)) > holdsTimeout {
+		return false
+	}
+
+	_, hasFailed := node.Condition(fsm.ConditionStoreDamaged, fsm.ConditionStoreClosed)
+	return !hasFailed
+}
+
+func (c *checker) newestState(ctx context.Context) (*fsm.State, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	return c.cluster.StrongState(ctx)
+}
+
+// consult compares candidates with another store. Each then leads, is handed over to that store, or is released.
+func (c *checker) consult(ctx context.Context, before *fsm.State, q question, candidates []candidate) {
+	node := before.NodeWith(q.store)
+	list, err := askHolds(ctx, c.cluster, node, q.keyspace)
+	if isClosed(err) {
+		c.opening.Store(q.store, time.Now())
+	}
+	if err != nil {
+		return
+	}
+
+	// The response does not name its store, and a store that is out of sync may have deleted its replica.
+	st, err := c.newestState(ctx)
+	if err != nil {
+		return
+	}
+	asked, _ := before.StoreOn(node)
+	if now, has := st.StoreOn(node); !has || now.Number != asked.Number || now.Since != asked.Since {
+		return
+	}
+
+	report := newHoldings(q.keyspace, list)
+	changes := map[uint64][]fsm.ReplicaChange{}
+	for _, s := range candidates {
+		row, isLocked := s.lock(st)
+		if !isLocked {
+			continue
+		}
+
+		switch h, isKnown := report.of(s.id); {
+		case !isKnown || !slices.Contains(row.InSync, q.store):
+		case s.IsRetained():
+			s.Release(h.Leap)
+		case s.Compare(h.Epoch, h.High):
+			change := fsm.ReplicaChange{Shard: s.number, Version: row.Version, Lead: q.store}
+			changes[s.keyspace.ID] = append(changes[s.keyspace.ID], change)
+		default:
+			c.beganToLead(s.shard)
+		}
+		s.mu.Unlock()
+	}
+	c.propose(ctx, st, changes)
+}
+
+// beganToLead does for one shard what [engine.see] does after a takeover. The caller has the shard's lock.
+func (e *engine) beganToLead(s *shard) {
+	s.leads.Store(true)
+	e.spread(s)
+	wake(e.wakeFill)
+}
+
+// askHolds asks the store of a node what it has of a keyspace.
+func askHolds(ctx context.Context, c Cluster, node string, keyspace uint64) (list []held, err error) {
+	ctx, cancel := context.WithTimeout(ctx, holdsTimeout)
+	defer cancel()
+
+	raw, _ := json.Marshal(keyspace) // a number always encodes
+	answer, err := c.Call(ctx, node, callHolds, raw)
+	if err != nil {
+		return nil, err
+	}
+	err = json.Unmarshal(answer, &list)
+	return list, err
+}
+
+// holdings is a store's response to [callHolds].
+type holdings struct {
+	byID map[replica.ID]held
+	// divisions has one shard of each division and generation.
+	divisions []replica.ID
+}
+
+func newHoldings(keyspace uint64, list []held) holdings {
+	all := holdings{byID: map[replica.ID]held{}}
+	for _, h := range list {
+		if h.Layout != nil {
+			continue
+		}
+
+		id := replica.ID{Keyspace: keyspace, Shard: h.Shard, Division: h.Of, Generation: h.Generation}
+		all.byID[id] = h
+		id.Shard = 0
+		if !slices.Contains(all.divisions, id) {
+			all.divisions = append(all.divisions, id)
+		}
+	}
+	return all
+}
+
+// of returns what the store has of a shard. That is not known while the store has not seen the
+// keyspace's last split.
+func (all holdings) of(id replica.ID) (h held, isKnown bool) {
+	for _, other := range all.divisions {
+		if other.Generation == id.Generation && other.Division < id.Division {
+			return h, false
+		}
+	}
+	return all.byID[id], true
+}
+
+// IsChecked reports whether the store of a node responds, and no replica that it has in sync is unchecked. A store of an
+// earlier release counts as checked.
+func (s *Store) IsChecked(ctx context.Context, node string) bool {
+	answer, err := probe(ctx, s.cfg.Cluster, node)
+	return err == nil && string(answer) != hasUnchecked
+}

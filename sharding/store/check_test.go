@@ -1,0 +1,250 @@
+package store_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/sharding/store"
+	"github.com/pacelinehq/paceline/sharding/store/storetest"
+)
+
+const cutKeys = 48
+
+// cut is a cluster whose nodes have all lost power, after cutKeys keys were written. The disk of n1 has lost those.
+type cut struct {
+	limited
+	disks map[string]*storetest.Disk
+}
+
+func afterPowerCut(t *testing.T, replicas int, test func(*testing.T, cut)) {
+	k := fsm.Keyspace{Name: "orders", Shards: shards, Replicas: replicas}
+	withLimits(t, k, make([]int64, replicas), func(t *testing.T, w limited) {
+		_, before := w.Nodes()["n1"].Disk().Bounds()
+		putAll(t, w.World, "n2", "orders", cutKeys)
+		pass(2 * time.Second)
+
+		c := cut{w, w.CutPower()}
+		c.disks["n1"].LoseAfter(before)
+		test(t, c)
+	})
+}
+
+func (c cut) start(nodes ...string) {
+	for _, node := range nodes {
+		c.Start(node, c.disks[node])
+	}
+}
+
+// keys counts the keys that strong reads find.
+func (w limited) keys() (found int) {
+	w.t.Helper()
+	for n := range cutKeys {
+		ctx, cancel := context.WithTimeout(w.t.Context(), 10*time.Second)
+		v, err := w.store("n1").Get(ctx, "orders", fmt.Sprint(n))
+		cancel()
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		if v.Revision != 0 {
+			found++
+		}
+	}
+	return found
+}
+
+func (w limited) wantKeys(want int) {
+	w.t.Helper()
+	if got := w.keys(); got != want {
+		w.t.Errorf("%d keys are there, want %d", got, want)
+	}
+}
+
+// wantFaults waits for the stores' next review, and compares the kinds of a node's faults.
+func (w limited) wantFaults(node string, want ...store.FaultKind) {
+	w.t.Helper()
+	pass(3 * time.Second)
+
+	var got []store.FaultKind
+	for _, f := range w.store(node).Faults() {
+		got = append(got, f.Kind)
+		if w.store(node).FaultTotals()[f.Kind] < len(f.Shards) {
+			w.t.Errorf("%s has not counted %+v", node, f)
+		}
+	}
+	if !slices.Equal(got, want) {
+		w.t.Errorf("%s reports %v, want %v", node, got, want)
+	}
+}
+
+func TestGoodCopyWinsAfterPowerCut(t *testing.T) {
+	for _, replicas := range []int{2, 3} {
+		for _, delay := range []time.Duration{0, 15 * time.Second} {
+			t.Run(fmt.Sprintf("%d replicas, the good one %s later", replicas, delay), func(t *testing.T) {
+				afterPowerCut(t, replicas, func(_ *testing.T, c cut) {
+					c.start("n1")
+					pass(delay)
+					c.start("n2") // n3 stays down
+
+					c.wantKeys(cutKeys)
+					c.wantFaults("n1", store.FaultLostWrites)
+					c.wantFaults("n2")
+				})
+			})
+		}
+	}
+}
+
+// Shards that could not accept a write have changed nothing, so the good copy wins however late it is.
+func TestUncheckedShardServesAfterBoundedWait(t *testing.T) {
+	afterPowerCut(t, 3, func(t *testing.T, c cut) {
+		c.start("n1")
+		c.wantFaults("n1", store.FaultWaiting)
+
+		pass(20 * time.Second)
+		c.wantKeys(0)
+		c.wantFaults("n1", store.FaultUnchecked)
+		if err := putWithin(t, time.Second, c.Nodes()["n1"], "orders", "k", "v"); fsm.KindOf(err) != fsm.Unavailable {
+			t.Errorf("a write with one replica of three: %v", err)
+		}
+
+		c.start("n2")
+		pass(2 * time.Second)
+		c.wantKeys(cutKeys)
+		c.wantFaults("n1", store.FaultLostWrites)
+	})
+}
+
+func TestShardWaitsLongerForOpeningStore(t *testing.T) {
+	afterPowerCut(t, 2, func(t *testing.T, c cut) {
+		c.start("n1")
+		c.disks["n2"].OpenTime = 50 * time.Second
+		time.AfterFunc(30*time.Second, func() { _ = putWithin(t, time.Second, c.Nodes()["n1"], "orders", "0", "new") })
+		c.start("n2")
+
+		c.wantKeys(cutKeys)
+		c.wantFaults("n1", store.FaultLostWrites)
+	})
+}
+
+func TestBetterCopyThatReturnsLateIsSetAside(t *testing.T) {
+	afterPowerCut(t, 2, func(t *testing.T, c cut) {
+		c.start("n1")
+		pass(25 * time.Second)
+		for n := range 10 * shards {
+			c.Until("a write", func() bool {
+				return putWithin(t, 5*time.Second, c.Nodes()["n1"], "orders", fmt.Sprint("new", n), "v") == nil
+			})
+		}
+		c.wantFaults("n1", store.FaultUnchecked)
+
+		c.start("n2")
+		c.Until("n2 is back", func() bool { return settled(c.World, "orders", "n2") })
+		c.wantFaults("n2", store.FaultSetAside)
+		if saved := c.disks["n2"].SavedKeys(); len(saved) != cutKeys {
+			t.Errorf("%d of %d keys were set aside", len(saved), cutKeys)
+		}
+		if n1, n2 := c.held("n1"), c.held("n2"); n1.Bytes != n2.Bytes {
+			t.Errorf("n1 holds %d bytes, and n2 %d", n1.Bytes, n2.Bytes)
+		}
+	})
+}
+
+// A replica that has run all along takes over without asking, and the dead leader leaves the set at once.
+func TestFailoverNeedsNoCheck(t *testing.T) {
+	withLimits(t, orders, make([]int64, 3), func(t *testing.T, w limited) {
+		putAll(t, w.World, "n2", "orders", cutKeys)
+		w.Start("n1", w.Kill("n1"))
+		w.Until("n1 is back", func() bool { return settled(w.World, "orders", "n1") })
+		pass(2 * time.Second)
+
+		before := w.State()
+		dead, _ := before.StoreOn("n3")
+		w.Kill("n3")
+		w.Until("others lead", func() bool {
+			return !slices.ContainsFunc(w.State().ReplicasOf("orders"), func(r fsm.Replicas) bool { return r.Leader == dead.Number })
+		})
+		for n, row := range w.State().ReplicasOf("orders") {
+			if before.ReplicasOf("orders")[n].Leader == dead.Number && slices.Contains(row.InSync, dead.Number) {
+				t.Errorf("writes to shard %d still wait for its dead leader", n)
+			}
+		}
+
+		w.Kill("n2")
+		w.wantKeys(cutKeys)
+	})
+}
+
+// The cleaner has written the shards anew and deleted their older records, and the disk loses the new ones.
+func TestLogThatLostItsRewritesIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := limited{storetest.New(t, nil, "n1"), t}
+		defer w.Close()
+		w.Must(fsm.PutKeyspace{Keyspace: orders})
+		for range 20 {
+			putAll(t, w.World, "n1", "orders", cutKeys)
+		}
+		pass(5 * time.Second)
+
+		disk := w.Kill("n1")
+		first, _ := disk.Bounds()
+		if first == 1 {
+			t.Fatal("the log was not shortened")
+		}
+
+		disk.LoseAfter(first + 1)
+		n1 := w.Boot("n1", disk)
+		w.Until("the damage is found", func() bool { return n1.Store.Failure() != nil })
+		if err := n1.Store.Failure(); !errors.Is(err, store.ErrLostRecords) {
+			t.Errorf("the failure is %v", err)
+		}
+	})
+}
+
+// An earlier release has let the damaged replica lead, and built the others' copies on entries that it lacks.
+func TestReplicasThatDifferAreNamed(t *testing.T) {
+	afterPowerCut(t, 2, func(_ *testing.T, c cut) {
+		c.Hide("shard-holds", "[]")
+		c.start("n1")
+		pass(time.Second)
+		c.start("n2")
+
+		c.wantKeys(0)
+		c.wantFaults("n2", store.FaultDiffers)
+	})
+}
+
+func TestRecoverTellsEmptyShardsFromLostOnes(t *testing.T) {
+	for _, replicas := range []int{1, 3} {
+		t.Run(fmt.Sprint(replicas, " replicas"), func(t *testing.T) {
+			withLimits(t, fsm.Keyspace{Name: "orders", Shards: shards, Replicas: replicas}, make([]int64, 3), func(t *testing.T, w limited) {
+				putAll(t, w.World, "n1", "orders", 1)
+				own, _ := w.State().StoreOn("n1")
+				want := store.Recovery{Shards: shards, Empty: shards}
+				for _, row := range w.State().ReplicasOf("orders") {
+					if !slices.Contains(row.InSync, own.Number) {
+						want.Lost++
+					}
+				}
+				if slices.Contains(replicasOfKey(w.World, "0").InSync, own.Number) {
+					want.Empty--
+				}
+
+				w.Must(fsm.RecordLeader{Node: "n1", Term: fsmtest.Term})
+				disks := w.CutPower()
+				w.Must(fsm.RecordLeader{Node: "n1", Term: fsmtest.Term + fsm.RecoverTermJump})
+				w.Start("n1", disks["n1"])
+				pass(time.Second)
+				if got, err := w.store("n1").RecoverAndReport(t.Context(), "orders", true); err != nil || got != want {
+					t.Errorf("the recovery is %+v, %v; want %+v", got, err, want)
+				}
+			})
+		})
+	}
+}
