@@ -34,6 +34,8 @@ type Recovered struct {
 	Shards int `json:"shards"`
 	// Empty is how many of them came back empty, because no reachable node had data for them. Older nodes omit it.
 	Empty *int `json:"empty,omitempty"`
+	// Lost is how many of the empty shards may have had keys. Of the others, a replica without keys has survived. Older nodes omit it.
+	Lost *int `json:"lost,omitempty"`
 }
 
 // ShardLoad is the size and request rate of a shard.

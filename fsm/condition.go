@@ -27,12 +27,19 @@ const (
 	ConditionPortNotOpen   ConditionType = "port_not_open"
 	// ConditionResourcesExhausted is used from [LevelSafeguards] on.
 	ConditionResourcesExhausted ConditionType = "resources_exhausted"
+	// The conditions of replicas are used from [LevelApplications] on.
+	ConditionReplicaRepaired  ConditionType = "replica_repaired"
+	ConditionReplicaWaiting   ConditionType = "replica_waiting"
+	ConditionReplicaUnchecked ConditionType = "replica_unchecked"
+	ConditionReplicaSetAside  ConditionType = "replica_set_aside"
+	ConditionReplicaDiffers   ConditionType = "replica_differs"
 )
 
 // NodeCondition is a fault of a node that is still reachable.
 type NodeCondition struct {
 	// Type is "disk_low", "disk_full", "disk_stalled", "log_not_applied", "store_closed", "store_damaged", "store_full",
-	// "store_set_aside", "memory_low", "memory_full", "resources_exhausted", "driver_down" or "port_not_open".
+	// "store_set_aside", "memory_low", "memory_full", "resources_exhausted", "driver_down", "port_not_open", "replica_repaired",
+	// "replica_waiting", "replica_unchecked", "replica_set_aside" or "replica_differs".
 	Type ConditionType `json:"type"`
 	// Subject is the name of the driver, the number of the port, or the directory of a damaged store; empty for other types.
 	Subject string `json:"subject,omitempty"`
@@ -49,6 +56,7 @@ const maxConditions = 32
 var conditionTypes = []ConditionType{
 	ConditionResourcesExhausted, ConditionDiskFull, ConditionDiskStalled, ConditionStoreDamaged, ConditionStoreClosed, ConditionStoreFull,
 	ConditionLogNotApplied, ConditionDriverDown, ConditionPortNotOpen, ConditionMemoryFull, ConditionDiskLow, ConditionMemoryLow, ConditionStoreSetAside,
+	ConditionReplicaWaiting, ConditionReplicaDiffers, ConditionReplicaSetAside, ConditionReplicaUnchecked, ConditionReplicaRepaired,
 }
 
 // Same reports whether two conditions describe the same fault. Their messages and times may differ.

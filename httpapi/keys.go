@@ -195,20 +195,20 @@ func deleteKey(ctx context.Context, c *call, keys Keys) error {
 	return c.empty(http.StatusNoContent)
 }
 
-// emptyCounter is a [Keys] that also reports how many recovered shards came back empty.
+// emptyCounter is a [Keys] that also reports how many recovered shards came back empty, and may have lost data.
 type emptyCounter interface {
-	RecoverAndCount(ctx context.Context, keyspace string, acceptLoss bool) (recovered, empty int, err error)
+	RecoverAndReport(ctx context.Context, keyspace string, acceptLoss bool) (store.Recovery, error)
 }
 
 var _ emptyCounter = (*store.Store)(nil)
 
 func recoverKeyspace(ctx context.Context, c *call, keys Keys) error {
 	if counter, counts := keys.(emptyCounter); counts {
-		n, empty, err := counter.RecoverAndCount(ctx, c.param("keyspace"), c.flag("acceptLoss"))
+		r, err := counter.RecoverAndReport(ctx, c.param("keyspace"), c.flag("acceptLoss"))
 		if err != nil {
 			return err
 		}
-		return c.json(http.StatusOK, client.Recovered{Shards: n, Empty: &empty})
+		return c.json(http.StatusOK, client.Recovered{Shards: r.Shards, Empty: &r.Empty, Lost: &r.Lost})
 	}
 
 	n, err := keys.Recover(ctx, c.param("keyspace"), c.flag("acceptLoss"))

@@ -313,8 +313,18 @@ func emptyShardsNote(r *client.Recovered) string {
 		return "; any shard without a surviving replica came back EMPTY" + lostKeysAdvice
 	case *r.Empty == 0:
 		return "; none came back empty"
+	case r.Lost == nil:
+		return fmt.Sprintf("; %d came back EMPTY, without data on any reachable node%s", *r.Empty, lostKeysAdvice)
 	}
-	return fmt.Sprintf("; %d came back EMPTY, without data on any reachable node%s", *r.Empty, lostKeysAdvice)
+
+	note := ""
+	if unused := *r.Empty - *r.Lost; unused > 0 {
+		note = fmt.Sprintf("; %d had no keys on their surviving replicas", unused)
+	}
+	if *r.Lost == 0 {
+		return note + "; a replica of every shard has survived"
+	}
+	return note + fmt.Sprintf("; %d came back EMPTY and may have lost data, because no up-to-date replica has survived%s", *r.Lost, lostKeysAdvice)
 }
 
 func shardCommand(a *app) *cobra.Command {

@@ -26,3 +26,12 @@ func TestRecoveryWithLossPointsToTheProcedure(t *testing.T) {
 		}
 	}
 }
+
+func TestRecoveryOfUnusedShardsAdvisesNoRestore(t *testing.T) {
+	for lost, want := range map[int]string{0: "3 had no keys", 1: "2 had no keys on their surviving replicas; 1 came back EMPTY"} {
+		got := cli.EmptyShardsNote(&client.Recovered{Shards: 4, Empty: new(3), Lost: &lost})
+		if !strings.Contains(got, want) || strings.Contains(got, "#restore-lost-keys") != (lost > 0) {
+			t.Errorf("with %d lost shards, the note is %q", lost, got)
+		}
+	}
+}

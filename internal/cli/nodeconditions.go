@@ -31,6 +31,7 @@ var conditionTypes = []fsm.ConditionType{
 	fsm.ConditionStoreClosed, fsm.ConditionStoreDamaged, fsm.ConditionStoreFull, fsm.ConditionStoreSetAside,
 	fsm.ConditionDriverDown, fsm.ConditionPortNotOpen, fsm.ConditionResourcesExhausted,
 	fsm.ConditionMemoryLow, fsm.ConditionMemoryFull,
+	fsm.ConditionReplicaRepaired, fsm.ConditionReplicaWaiting, fsm.ConditionReplicaUnchecked, fsm.ConditionReplicaSetAside, fsm.ConditionReplicaDiffers,
 }
 
 // stateWithConditions is a node's state for the table of a status, such as "ready (disk_full)".

@@ -213,6 +213,8 @@ func allNodesDrained(d *diagnosis) {
 	}
 }
 
+const lostWritesPage = "see docs/troubleshooting.md#a-disk-that-lost-writes"
+
 // conditionTexts has the message and the hint for each type of condition. NODE and SUBJECT are placeholders.
 var conditionTexts = map[fsm.ConditionType]struct{ message, hint string }{
 	fsm.ConditionDiskLow:       {"the disk is almost full", "free space in the data directory of node NODE, or enlarge its disk"},
@@ -227,6 +229,12 @@ var conditionTexts = map[fsm.ConditionType]struct{ message, hint string }{
 	fsm.ConditionPortNotOpen:   {"a service is unreachable", "stop the program that uses the port on node NODE, or give the service another port"},
 	fsm.ConditionMemoryLow:     {"memory for keys is running low", memoryRemedy},
 	fsm.ConditionMemoryFull:    {"memory for keys is full, so writes that add data are refused", memoryRemedy},
+
+	fsm.ConditionReplicaRepaired:  {"its disk had lost acknowledged writes, which were copied back from other replicas", "check the disk of node NODE and its write cache; " + lostWritesPage},
+	fsm.ConditionReplicaWaiting:   {"shards wait for a second replica after a restart", "start the other nodes that have these shards; node NODE serves alone after 20 s, or 5 min while a store is opening"},
+	fsm.ConditionReplicaUnchecked: {"shards were served after a restart without a second replica to check them", "start the nodes that share these shards with node NODE; " + lostWritesPage},
+	fsm.ConditionReplicaSetAside:  {"replicas that may have had more writes than their leader were set aside", "import the keys that are missing, then delete that directory on node NODE; " + lostWritesPage},
+	fsm.ConditionReplicaDiffers:   {"replicas have other values than their leader", "node NODE or the leader may have lost writes; " + lostWritesPage},
 
 	fsm.ConditionResourcesExhausted: {"it cannot run its checks", "find what uses up the file descriptors, memory, processes or local ports of node NODE, or raise its limits"},
 }

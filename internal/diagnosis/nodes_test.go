@@ -46,10 +46,15 @@ func TestDocsListEveryCode(t *testing.T) {
 }
 
 func TestEveryConditionIsNamed(t *testing.T) {
+	isWarning := map[fsm.ConditionType]bool{
+		fsm.ConditionMemoryLow: true, fsm.ConditionDiskLow: true, fsm.ConditionStoreSetAside: true,
+		fsm.ConditionReplicaRepaired: true, fsm.ConditionReplicaUnchecked: true, fsm.ConditionReplicaSetAside: true,
+	}
 	for _, kind := range []fsm.ConditionType{
 		fsm.ConditionDiskLow, fsm.ConditionDiskFull, fsm.ConditionDiskStalled, fsm.ConditionLogNotApplied,
 		fsm.ConditionStoreClosed, fsm.ConditionStoreDamaged, fsm.ConditionStoreFull, fsm.ConditionStoreSetAside, fsm.ConditionDriverDown, fsm.ConditionPortNotOpen,
 		fsm.ConditionMemoryLow, fsm.ConditionMemoryFull,
+		fsm.ConditionReplicaRepaired, fsm.ConditionReplicaWaiting, fsm.ConditionReplicaUnchecked, fsm.ConditionReplicaSetAside, fsm.ConditionReplicaDiffers,
 	} {
 		c := newCluster(t)
 		start := c.in.Now
@@ -57,7 +62,7 @@ func TestEveryConditionIsNamed(t *testing.T) {
 		c.pass(time.Minute)
 
 		p := c.expect(string(kind) + " n2")[0]
-		if !p.Since.Equal(start) || (p.Severity == client.SeverityWarning) != (kind == fsm.ConditionMemoryLow || kind == fsm.ConditionDiskLow || kind == fsm.ConditionStoreSetAside) {
+		if !p.Since.Equal(start) || (p.Severity == client.SeverityWarning) != isWarning[kind] {
 			t.Errorf("%+v", p)
 		}
 		contains(t, p.Hint, "n2")

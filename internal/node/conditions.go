@@ -24,6 +24,7 @@ func (n *Node) newMonitor() error {
 	checks = append(checks, conditions.Appends("the Raft log", n.cluster.AppendTime), conditions.Withdrawal(n.cluster.DiskFailure), conditions.Shortage(n.shortage))
 	if n.store != nil {
 		checks = append(checks, conditions.Store(n.storeDir().Path(), n.store.Failure), conditions.Appends("the store", n.store.AppendTime), n.checkMemory)
+		checks = append(checks, n.replicaChecks()...)
 	}
 	if n.store != nil && n.env.OpenStore == nil {
 		checks = append(checks, conditions.StoreFull(n.store.DiskIsFull), conditions.StoreSetAside(n.storeDir().SetAsideCopies))

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"iter"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -11,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/node/remote"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/docker"
+	"github.com/pacelinehq/paceline/sharding/store"
 )
 
 // DoorsWith lists the open doors that a node would have with another configuration and driver.
@@ -62,3 +64,8 @@ func LacksInterface(previous, toPeers, byDefault, cidr string) bool {
 
 // VersionProblems has the codes of the problems that a watch looks at.
 var VersionProblems = versionProblems
+
+// SetAside saves the values of a shard in a directory.
+func SetAside(dir, keyspace string, shard int, values iter.Seq[*store.Entry]) error {
+	return setAsideDir(dir).save(keyspace, shard, values)
+}

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"iter"
 	"path/filepath"
 
 	"github.com/pacelinehq/paceline/cluster"
@@ -16,12 +17,14 @@ import (
 // newStore makes what keeps this node's part of the keyspaces' data.
 func (n *Node) newStore() error {
 	var directory store.Directory
+	var setAside func(string, int, iter.Seq[*store.Entry]) error
 	open := n.env.OpenStore
 	if open == nil {
 		if n.env.Storage != nil {
 			return nil // there is no directory
 		}
 		directory = n.storeDir()
+		setAside = n.setAsideDir().save
 		open = func() (store.Log, error) { return wal.OpenRecords(directory.Path()) }
 	}
 
@@ -35,7 +38,7 @@ func (n *Node) newStore() error {
 	n.store = store.New(store.Config{
 		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: seen, Commands: n.commands, Logger: n.log, Open: open,
 		MemoryLimit: limit, MaxInheritedLimit: maxInherited,
-		Directory: directory,
+		Directory: directory, SetAside: setAside,
 	})
 	n.jobs = job.New(job.Config{Node: n.cfg.Name, Cluster: storeCluster{n.cluster}, Store: n.store})
 	return n.reg.Register(storeCollector{n.store})

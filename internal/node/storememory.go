@@ -66,6 +66,8 @@ var (
 	storeBytes      = prometheus.NewDesc("paceline_store_memory_bytes", "Memory that all replicas on this node take, with tombstones.", nil, nil)
 	storeTombstones = prometheus.NewDesc("paceline_store_tombstone_bytes", "Memory that deleted keys still take on this node.", nil, nil)
 	storeLimit      = prometheus.NewDesc("paceline_store_memory_limit_bytes", "Memory in use from which writes to this node's replicas are refused; 0 for no limit.", nil, nil)
+	storeFaults     = prometheus.NewDesc("paceline_store_replica_faults_total",
+		"Replicas on this node that were found with a fault, by kind: lost_writes, waiting, unchecked, set_aside or differs.", []string{"kind"}, nil)
 
 	keyspaceKeys     = prometheus.NewDesc("paceline_keyspace_keys", "Keys in the shards that this node leads.", []string{"keyspace"}, nil)
 	keyspaceExpiring = prometheus.NewDesc("paceline_keyspace_expiring_keys", "Keys with a time to live in the shards that this node leads.", []string{"keyspace"}, nil)
@@ -78,7 +80,7 @@ var (
 // Describe implements [prometheus.Collector].
 func (storeCollector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		storeBytes, storeTombstones, storeLimit, keyspaceKeys, keyspaceExpiring, keyspaceMemory, keyspaceQuota, keyspaceRefused, keyspaceEvicted,
+		storeBytes, storeTombstones, storeLimit, storeFaults, keyspaceKeys, keyspaceExpiring, keyspaceMemory, keyspaceQuota, keyspaceRefused, keyspaceEvicted,
 	} {
 		out <- d
 	}
@@ -94,6 +96,9 @@ func (c storeCollector) Collect(out chan<- prometheus.Metric) {
 	gauge(storeBytes, own.Bytes)
 	gauge(storeTombstones, own.Tombstones)
 	gauge(storeLimit, own.Limit)
+	for kind, total := range c.store.FaultTotals() {
+		out <- prometheus.MustNewConstMetric(storeFaults, prometheus.CounterValue, float64(total), string(kind))
+	}
 
 	for name, u := range keyspaces {
 		gauge(keyspaceKeys, u.Keys, name)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster/wal"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding/store"
 )
 
 // Store checks the key-value store in a directory. failure returns why it is closed, or nil.
@@ -18,6 +19,9 @@ func Store(dir string, failure func() error) Check {
 		}
 		if damage, is := errors.AsType[*wal.DamagedError](err); is {
 			return fault(fsm.ConditionStoreDamaged, dir, damage.Error())
+		}
+		if errors.Is(err, store.ErrLostRecords) {
+			return fault(fsm.ConditionStoreDamaged, dir, store.ErrLostRecords.Error())
 		}
 		return fault(fsm.ConditionStoreClosed, "", err.Error())
 	}

@@ -132,6 +132,7 @@ const TABLE = [
   ['peer_port_blocked large_packets_lost instance_port_blocked', elsewhere(NETWORK)],
   ['node_down node_unreachable node_not_member node_removed upgrade_blocked', elsewhere(MACHINE, nodeEvents)],
   ['node_state address_taken foreign_node clock_skew port_not_open port_full port_crowded store_set_aside key_requests_failing', elsewhere(MACHINE)],
+  ['replica_repaired replica_waiting replica_unchecked replica_set_aside replica_differs', elsewhere(MACHINE)],
   ['disk_low disk_full disk_stalled docker_disk_low log_not_applied driver_down resources_exhausted descriptor_pressure', elsewhere(MACHINE, drainNode)],
   ['store_damaged store_closed', elsewhere(MACHINE, nodeEvents)],
   ['store_full memory_low memory_full', elsewhere(MACHINE, link('Keyspaces', '/ui/keyspaces'))],

@@ -1,0 +1,65 @@
+package conditions
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding/store"
+)
+
+// replicaConditions has the condition for each fault of replicas. One that was set aside lasts as long as its file.
+var replicaConditions = map[store.FaultKind]fsm.ConditionType{
+	store.FaultLostWrites: fsm.ConditionReplicaRepaired,
+	store.FaultWaiting:    fsm.ConditionReplicaWaiting,
+	store.FaultUnchecked:  fsm.ConditionReplicaUnchecked,
+	store.FaultDiffers:    fsm.ConditionReplicaDiffers,
+}
+
+// Replicas reports the faults of the node's replicas, as one condition for each kind.
+func Replicas(list func() []store.Fault) Check {
+	return func(context.Context) (faults []fsm.NodeCondition) {
+		named := map[fsm.ConditionType][]string{}
+		for _, f := range list() {
+			if kind, has := replicaConditions[f.Kind]; has {
+				named[kind] = append(named[kind], nameShards(f))
+			}
+		}
+
+		for kind, names := range named {
+			faults = append(faults, fault(kind, "", strings.Join(names, "; "))...)
+		}
+		return faults
+	}
+}
+
+// nameShards returns a text such as "keyspace orders, shards 1, 4, 7, 8 and 12 more".
+func nameShards(f store.Fault) string {
+	const most = 4
+
+	var numbers []string
+	for _, n := range f.Shards[:min(len(f.Shards), most)] {
+		numbers = append(numbers, strconv.Itoa(n))
+	}
+
+	list := strings.Join(numbers, ", ")
+	switch {
+	case len(f.Shards) == 1:
+		return fmt.Sprintf("keyspace %s, shard %s", f.Keyspace, list)
+	case len(f.Shards) > most:
+		list += fmt.Sprintf(" and %d more", len(f.Shards)-most)
+	}
+	return fmt.Sprintf("keyspace %s, shards %s", f.Keyspace, list)
+}
+
+// ReplicasSetAside reports a directory with the keys of replicas, which only an operator deletes.
+func ReplicasSetAside(dir string, hasFiles func() bool) Check {
+	return func(context.Context) []fsm.NodeCondition {
+		if !hasFiles() {
+			return nil
+		}
+		return fault(fsm.ConditionReplicaSetAside, dir, "their keys are in "+dir)
+	}
+}
