@@ -14,6 +14,8 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/release"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 const canaries = 100
@@ -204,4 +206,63 @@ func (f *fleet) putBlobs(most int) (written int, refusal error) {
 		}
 	}
 	return written, refusal
+}
+
+// zeroStoreTail overwrites the last written bytes of a stopped node's store with zeros, as a volatile write cache may.
+func zeroStoreTail(t testing.TB, n *node, size int) {
+	t.Helper()
+	segments, err := filepath.Glob(filepath.Join(n.dir, "store", "*.seg"))
+	must(t, err)
+
+	newest := segments[len(segments)-1]
+	data, err := os.ReadFile(newest)
+	must(t, err)
+	const sector = 512
+	end := len(bytes.TrimRight(data, "\x00"))
+	clear(data[(end-size)/sector*sector:])
+	must(t, os.WriteFile(newest, data, 0o600))
+}
+
+// TestDiskThatLostItsTailIsRepaired cuts the power of all nodes, and zeroes the last sectors of one store.
+func TestDiskThatLostItsTailIsRepaired(t *testing.T) {
+	t.Parallel()
+	inCI(t)
+	f := running(t, 3)
+	f.keyspace(fsm.Keyspace{Name: "orders", Shards: 16})
+	f.settled("orders", 3)
+	f.putCanaries("orders")
+
+	bad := f.nodes[0]
+	f.killAll()
+	zeroStoreTail(t, bad, 4096)
+	for _, n := range f.nodes {
+		n.start()
+	}
+
+	f.expectCanaries("orders")
+	bad.says("the disk has lost writes")
+	f.awaitFinding("replica_repaired", bad.name, "check the disk")
+}
+
+// TestLastReleaseIsAWitness does the same to the one upgraded node of a cluster.
+func TestLastReleaseIsAWitness(t *testing.T) {
+	t.Parallel()
+	tier.Require(t, tier.Nightly)
+	f := newReleaseFleet(t, release.Latest(), 3)
+	f.startOld(releaseBinary(t, f.from))
+	f.keyspace(fsm.Keyspace{Name: "orders", Shards: 16})
+	f.settled("orders", 3)
+
+	bad := f.nodes[0]
+	bad.kill()
+	f.startNew(bad)
+	f.settled("orders", 3)
+	f.putCanaries("orders")
+
+	f.killAll()
+	zeroStoreTail(t, bad, 4096)
+	for _, n := range f.nodes {
+		n.start()
+	}
+	f.expectCanaries("orders")
 }

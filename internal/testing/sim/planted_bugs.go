@@ -58,6 +58,8 @@ const (
 	BugWrongClocks Bug = "the median of the clocks is wrong"
 	// BugLostRecords: disks acknowledge writes of keys that a crash loses.
 	BugLostRecords Bug = "written keys are lost by a crash"
+	// BugSelfVouching: a replica that was read from a disk leads without being compared with another one.
+	BugSelfVouching Bug = "a replica vouches for itself"
 	// BugCachedKeys: a node answers with what it has read before.
 	BugCachedKeys Bug = "keys are read from a cache"
 	// BugAgeless: a replica says that what it has is new.
@@ -111,7 +113,7 @@ func Bugs() []Bug {
 	return []Bug{
 		BugLostWrites, BugStaleRead, BugDroppedWrite, BugForgottenRequest, BugRefusedApplied, BugDoubleLaunch,
 		BugAboveMax, BugNoCooldown, BugNoWindow, BugEarlyStart, BugCorruptRow, BugOtherSnapshot, BugLeftOver,
-		BugWrongClocks, BugEarlyEnd, BugLostRecords, BugCachedKeys, BugRepeatedWrites, BugAgeless, BugForgedTrail, BugRepeatedRun,
+		BugWrongClocks, BugEarlyEnd, BugLostRecords, BugSelfVouching, BugCachedKeys, BugRepeatedWrites, BugAgeless, BugForgedTrail, BugRepeatedRun,
 		BugSilentFollower, BugStuckProblem, BugUndoneWatch, BugRepeatedStart, BugSkippedStart,
 		BugSharedVolume, BugRecreatedVolume, BugRetiredCopy, BugIncompleteMove, BugTornTransaction, BugIgnoredWatch,
 		BugUnaskedInstances, BugEarlyRetirement, BugUnseenRequests, BugImaginedRequests,

@@ -41,6 +41,7 @@ var planted = []plantedBug{
 	{sim.BugRepeatedRun, []sim.FaultKind{sim.NewVersion}, []string{"runFirst once"}},
 	{sim.BugWrongClocks, []sim.FaultKind{}, []string{"log time"}},
 	{sim.BugLostRecords, []sim.FaultKind{sim.PowerAll}, []string{"linearizability: register key"}},
+	{sim.BugSelfVouching, nil, []string{keysSurvive}},
 	{sim.BugCachedKeys, []sim.FaultKind{}, []string{"linearizability: register key"}},
 	{sim.BugAgeless, []sim.FaultKind{sim.Isolate, sim.RaftCut}, []string{"weak read of a key"}},
 	{sim.BugForgedTrail, []sim.FaultKind{}, []string{"audit trail"}},
@@ -96,6 +97,10 @@ func TestPlantedBugs(t *testing.T) {
 				}
 				if fault, is := repairs[p.bug]; is {
 					o = repairOptions(int(o.Seed), fault)
+					o.Bug = p.bug
+				}
+				if p.bug == sim.BugSelfVouching {
+					o = powerCutOptions(int(o.Seed))
 					o.Bug = p.bug
 				}
 				if p.bug == sim.BugUndoneWatch {

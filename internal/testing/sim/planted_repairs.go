@@ -40,8 +40,11 @@ func (b withoutDetour) Call(ctx context.Context, node, method string, req []byte
 }
 
 func (m *machine) wrapStore(c store.Cluster) store.Cluster {
-	if m.w.opt.Bug == BugNoDetour {
+	switch m.w.opt.Bug {
+	case BugNoDetour:
 		return withoutDetour{c}
+	case BugSelfVouching:
+		return selfVouching{c}
 	}
 	return c
 }

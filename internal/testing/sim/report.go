@@ -15,6 +15,8 @@ import (
 
 // Stats are the figures of one run.
 type Stats struct {
+	// RepairedReplicas is how many replicas of the damaged store have reported lost writes after a power cut.
+	RepairedReplicas                       int
 	Virtual, Converged                     time.Duration
 	Ops, Acked, Refused, Unknown, Reads    int
 	Faults, Terms, Snapshots, Starts       int

@@ -68,6 +68,9 @@ type Options struct {
 	Outage FaultKind
 	// Repair, unless zero, is a long fault after the load. It needs three nodes and a Keyspace.
 	Repair Repair
+	// PowerCut, unless empty, cuts the power of all machines after the load, and does this to the store of one. It has a
+	// keyspace of its own, so it does not go with Keyspace.
+	PowerCut Damage
 	// Bug is the planted bug, to prove that the checks find it.
 	Bug Bug
 	// Verbose is called with each line of the run's log, if it is not nil.
@@ -157,6 +160,9 @@ func Run(o Options) *Report {
 		}
 		if o.Repair != (Repair{}) {
 			w.runRepair(ctx)
+		}
+		if o.PowerCut != "" {
+			w.runPowerCut(ctx)
 		}
 
 		healedAt := time.Now()
