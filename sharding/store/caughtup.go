@@ -35,13 +35,13 @@ func (s *Store) CaughtUp() bool {
 		return false
 	}
 
-	isDiskUnfit := hasDiskFault(self) || e.space.refusesCopies.Load()
+	isAnyMissing, isAnyObtainable := e.missingShards(st, self)
 	switch {
-	case e.lacksShards(st, isDiskUnfit):
+	case isAnyObtainable && !e.isCopyingStalled():
 		return false
 	case !isPlaced: // it gets no further shards until the drain or the fault ends
 		return self.Drained() || (isPlacedInMemory && hasDiskFault(self))
-	case isDiskUnfit: // not kept, because the fault may end
+	case isAnyMissing || e.isDiskUnfit(self): // not kept, because the obstacle may end
 		return true
 	}
 
@@ -57,8 +57,9 @@ func (s *Store) cannotTakePart() bool {
 	return !wasAttached && (isLevelTooLow || s.Failure() != nil)
 }
 
-// lacksShards reports whether a shard is planned for this store that it does not have, and can get.
-func (e *engine) lacksShards(st *fsm.State, isDiskUnfit bool) bool {
+// missingShards reports whether this store lacks any shard that is planned for it, and whether one of them
+// has both a source and a place here.
+func (e *engine) missingShards(st *fsm.State, self *fsm.Node) (isAnyMissing, isAnyObtainable bool) {
 	sources := map[uint64]bool{}
 	for _, store := range st.Stores.All() {
 		n, exists := st.Nodes.Get(store.Node)
@@ -67,17 +68,23 @@ func (e *engine) lacksShards(st *fsm.State, isDiskUnfit bool) bool {
 	isSource := func(store uint64) bool { return sources[store] }
 
 	for name, k := range st.Keyspaces.All() {
-		if isDiskUnfit && !k.InMemory {
-			continue
-		}
+		hasPlace := k.InMemory || !e.isDiskUnfit(self)
 		for _, r := range st.ReplicasOf(name) {
-			isMissing := slices.Contains(r.Target, e.node) && !slices.Contains(r.InSync, e.number)
-			if isMissing && slices.ContainsFunc(r.InSync, isSource) {
-				return true
+			if !slices.Contains(r.Target, e.node) || slices.Contains(r.InSync, e.number) {
+				continue
 			}
+			if hasPlace && slices.ContainsFunc(r.InSync, isSource) {
+				return true, true
+			}
+			isAnyMissing = true
 		}
 	}
-	return false
+	return isAnyMissing, false
+}
+
+// isDiskUnfit reports whether the store's disk accepts no further shards.
+func (e *engine) isDiskUnfit(self *fsm.Node) bool {
+	return hasDiskFault(self) || e.space.refusesCopies.Load()
 }
 
 // isOutOfService reports whether a node has a condition under which its store serves nothing. For the node of

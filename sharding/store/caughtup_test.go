@@ -174,6 +174,125 @@ func TestNodeWaitsForItsShardsAfterADiskFault(t *testing.T) {
 	}
 }
 
+// slowCalls delays the nodes' calls by the returned duration, except for the few bytes of a probe.
+func slowCalls(t *testing.T, nodes ...*storetest.Node) *atomic.Int64 {
+	delay := new(atomic.Int64)
+	hold := func(bytes int) {
+		for began := time.Now(); bytes > 8 && time.Since(began) < time.Duration(delay.Load()); {
+			if !async.Sleep(t.Context(), 100*time.Millisecond) {
+				return
+			}
+		}
+	}
+	for _, n := range nodes {
+		n.Transfer.Store(&hold)
+	}
+	return delay
+}
+
+// staysUnready polls a node for some time, and fails if it is ready without all its shards.
+func staysUnready(t *testing.T, w *storetest.World, node string, d time.Duration) {
+	t.Helper()
+	for began := time.Now(); time.Since(began) < d; async.Sleep(t.Context(), 100*time.Millisecond) {
+		if w.Nodes()[node].Store.CaughtUp() && shardsOn(w, node) < shards {
+			t.Fatalf("after %s, %s is ready with %d of %d shards", time.Since(began), node, shardsOn(w, node), shards)
+		}
+	}
+}
+
+// holdJoins keeps all stores from joining shards while the returned flag is set.
+func holdJoins(t *testing.T, w *storetest.World) *atomic.Bool {
+	isHeld := new(atomic.Bool)
+	isHeld.Store(true)
+	hold := func(c fsm.Command) {
+		for _, is := c.(fsm.ChangeReplicas); is && isHeld.Load(); {
+			is = async.Sleep(t.Context(), 100*time.Millisecond)
+		}
+	}
+	for _, n := range w.Nodes() {
+		n.Delay.Store(&hold)
+	}
+	return isHeld
+}
+
+// The leaders cannot reach n3, although its own calls succeed.
+func TestBrokenLinkExcusesShardsWhileItLasts(t *testing.T) {
+	inWorld(t, 3, orders, func(t *testing.T, w *storetest.World) {
+		withData(t, w)
+		disk := killForLong(t, w, "n3", 20*time.Second)
+		delay := slowCalls(t, w.Nodes()["n1"], w.Nodes()["n2"])
+		delay.Store(int64(time.Hour))
+		defer delay.Store(0)
+
+		n3 := w.Start("n3", disk)
+		staysUnready(t, w, "n3", 20*time.Second)
+		if n := awaitCaughtUp(t, w, "n3"); n != 0 {
+			t.Fatalf("n3 has got %d shards over a broken link", n)
+		}
+
+		isHeld := holdJoins(t, w)
+		defer isHeld.Store(false)
+		delay.Store(0)
+		w.Until("the copying makes n3 unready", func() bool { return !n3.Store.CaughtUp() })
+
+		isHeld.Store(false)
+		if n := awaitCaughtUp(t, w, "n3"); n != shards {
+			t.Errorf("n3 is ready with %d of %d shards", n, shards)
+		}
+	})
+}
+
+func TestBeingCutOffIsNoStall(t *testing.T) {
+	inWorld(t, 3, orders, func(t *testing.T, w *storetest.World) {
+		withData(t, w)
+		disk := killForLong(t, w, "n3", 20*time.Second)
+		defer holdJoins(t, w).Store(false)
+
+		n3 := w.Start("n3", disk)
+		staysUnready(t, w, "n3", 5*time.Second)
+		n3.Cut.Store(w.State())
+		staysUnready(t, w, "n3", time.Minute)
+	})
+}
+
+func TestSlowCopyingIsNoStall(t *testing.T) {
+	for name, k := range map[string]fsm.Keyspace{"with leaders": orders, "multi": {Name: "orders", Shards: shards, Replication: fsm.Multi}} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, 3, k, func(t *testing.T, w *storetest.World) {
+				withData(t, w)
+				w.Kill("n3")
+				delay := slowCalls(t, w.Nodes()["n1"], w.Nodes()["n2"])
+				delay.Store(int64(20 * time.Second))
+				defer delay.Store(0)
+
+				slowCalls(t, w.Start("n3", &storetest.Disk{})).Store(delay.Load())
+				staysUnready(t, w, "n3", 35*time.Second)
+				if n := shardsOn(w, "n3"); n == shards {
+					t.Error("the copying has ended too early for this test")
+				}
+			})
+		})
+	}
+}
+
+func TestNodeWaitsForItsShardsWhenTheirSourcesReturn(t *testing.T) {
+	inWorld(t, 3, orders, func(t *testing.T, w *storetest.World) {
+		withData(t, w)
+		w.Kill("n3")
+		disks := map[string]*storetest.Disk{"n1": w.Kill("n1"), "n2": w.Kill("n2")}
+		w.Start("n3", &storetest.Disk{})
+		awaitCaughtUp(t, w, "n3")
+		async.Sleep(t.Context(), time.Minute)
+
+		for node, disk := range disks {
+			w.Start(node, disk)
+		}
+		if n := awaitCaughtUp(t, w, "n3"); n != shards {
+			t.Errorf("n3 is ready with %d of %d shards", n, shards)
+		}
+	})
+}
+
 // A condition outlasts its fault, and meanwhile no plan gives the node anything.
 func TestRepairedStoreWaitsForItsConditionToEnd(t *testing.T) {
 	inWorld(t, 3, orders, func(t *testing.T, w *storetest.World) {

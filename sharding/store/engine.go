@@ -116,7 +116,8 @@ type engine struct {
 	// placed and placedInMemory are set by [engine.trackPlacement].
 	placed, placedInMemory atomic.Bool
 	// isChecked is set once no replica in sync is unchecked.
-	isChecked atomic.Bool
+	isChecked     atomic.Bool
+	silentSeconds atomic.Int64 // see [engine.countSilence]
 	// confirmed is when this store has seen the cluster's newest state, in Unix time.
 	confirmed atomic.Int64
 	copied    atomic.Int64 // see [Store.IsCopying]; in Unix time

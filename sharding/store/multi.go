@@ -146,6 +146,7 @@ func (e *engine) exchangeMulti(ctx context.Context, l *link) error {
 		}
 		delete(asked, a.Shard())
 		s.mu.Lock()
+		e.noteCopying(s.multi.Row())
 		s.multi.Take(a)
 		if s.multi.Completes(a) {
 			s.multi.currentAt = time.Now()

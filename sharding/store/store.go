@@ -291,6 +291,7 @@ func (s *Store) serve(ctx context.Context) (err error) {
 		s.engine.Store(e)
 		s.failure.Store(nil)
 		e.wg.Go(func() { e.trackPlacement(e.ctx, s) })
+		e.wg.Go(func() { e.countSilence(e.ctx) })
 	})
 }
 
@@ -322,6 +323,7 @@ func (e *engine) receive(ctx context.Context, raw []byte) ([]byte, error) {
 		if e.refusesCopy(s) {
 			answers[i] = m.Refuse(seen)
 		} else {
+			e.noteCopying(s.Row())
 			answers[i] = s.Receive(m, seen)
 			onDisk = onDisk || s.keyspace == nil || !s.keyspace.InMemory
 		}
