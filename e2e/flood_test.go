@@ -4,9 +4,11 @@ package e2e_test
 
 import (
 	"fmt"
+	"io"
 	"net"
 	"os/exec"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -104,5 +106,34 @@ func (n *node) flood(meanwhile func()) {
 	meanwhile()
 	if held := read("connections"); held < floodFiles/4 {
 		t.Errorf("the node holds only %.0f clients: the flood has ended too early", held)
+	}
+}
+
+// A Redis port must reach its limit, and evict, before the node runs out of descriptors.
+func TestRedisLimitFollowsOpenFiles(t *testing.T) {
+	inCI(t)
+	if _, err := exec.LookPath("prlimit"); err != nil {
+		t.Skip("needs the program prlimit")
+	}
+
+	f := newFleet(t, 1)
+	n := f.nodes[0]
+	addr := n.ip + ":7705"
+	n.under = []string{"prlimit", "--nofile=1024"}
+	n.flags = []string{"--redis-addr", addr}
+	f.startAll()
+	f.whole()
+
+	conn, err := net.DialTimeout("tcp", addr, settleDeadline)
+	must(t, err)
+	defer conn.Close() //nolint:errcheck // it has been read
+	must(t, conn.SetDeadline(time.Now().Add(settleDeadline)))
+	_, err = io.WriteString(conn, "CONFIG GET maxclients\r\nQUIT\r\n")
+	must(t, err)
+
+	got, err := io.ReadAll(conn)
+	must(t, err)
+	if !strings.Contains(string(got), "\r\n85\r\n") {
+		t.Errorf("got %q, want a limit of 85", got)
 	}
 }

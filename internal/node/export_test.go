@@ -23,6 +23,9 @@ func (n *Node) DoorsWith(c config.Config, d driver.Driver) []string {
 // RowAt is what the node registers in a state.
 func (n *Node) RowAt(s *fsm.State) fsm.Node { return n.rowAt(s) }
 
+// RedisConnections is the limit of a Redis port for a limit of open files.
+var RedisConnections = redisConnections
+
 // QuorumOf is the quorum that a node reports.
 var QuorumOf = quorumOf
 

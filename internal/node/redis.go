@@ -8,6 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/node/config"
+	"github.com/pacelinehq/paceline/internal/sys/openfiles"
 	"github.com/pacelinehq/paceline/internal/sys/secureport"
 	"github.com/pacelinehq/paceline/sharding/resp"
 )
@@ -30,7 +31,7 @@ func (n *Node) newRedis() error {
 	n.broker = resp.NewBroker(n.cfg.Name, n.cluster, n.reg)
 	cfg := resp.Config{
 		Node: n.cfg.Name, Cluster: n.cluster, Store: n.store, Commands: n.commands, Broker: n.broker, Authorize: n.authorizeRedis, Secure: n.access.SecureRedis,
-		Direct: n.remote.redis.Of, Disconnected: n.cluster.Disconnected, Logger: n.log, Registerer: n.reg,
+		Direct: n.remote.redis.Of, Disconnected: n.cluster.Disconnected, MaxClients: redisConnections(openfiles.Limit()), Logger: n.log, Registerer: n.reg,
 	}
 	for _, port := range []struct {
 		name, flag string
@@ -53,6 +54,13 @@ func (n *Node) newRedis() error {
 		n.redis = append(n.redis, &redisServer{Server: resp.New(cfg), name: port.name, conns: l})
 	}
 	return nil
+}
+
+// redisConnections keeps a Redis port within a third of the descriptors that traffic leaves, so that it evicts
+// before the node runs out of them. With the unit's limit, that is above the port's own maximum.
+func redisConnections(openFiles uint64) int {
+	_, reserve := openfiles.Divide(openFiles)
+	return int(reserve / 3)
 }
 
 // authorizeRedis returns the rights of a client of Redis.

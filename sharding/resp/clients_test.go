@@ -18,7 +18,7 @@ import (
 func TestClientsWithoutATokenYield(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := resp.New(resp.Config{
-			Logger: slog.New(slog.DiscardHandler),
+			MaxClients: 4, Logger: slog.New(slog.DiscardHandler),
 			Secure: func(l net.Listener) net.Listener {
 				return secureport.Listen(l, secureport.Config{Plain: func(net.Conn) bool { return true }})
 			},
@@ -29,7 +29,6 @@ func TestClientsWithoutATokenYield(t *testing.T) {
 				return &fsm.Token{Role: fsm.RoleAdmin}, nil
 			},
 		})
-		s.LimitClients(4)
 		port := pipes{make(chan net.Conn), make(chan struct{})}
 		go func() { _ = s.Serve(t.Context(), port) }()
 

@@ -280,7 +280,7 @@ func listCommands(c *client, _ context.Context, args [][]byte) {
 func config(c *client, ctx context.Context, args [][]byte) {
 	switch sub := strings.ToLower(string(args[1])); sub {
 	case "get":
-		known := map[string]string{"maxmemory": "0", "maxclients": strconv.Itoa(maxClients), "databases": strconv.Itoa(c.s.databases()), "save": "", "appendonly": "yes", "proto-max-bulk-len": "1048576"}
+		known := map[string]string{"maxmemory": "0", "maxclients": strconv.Itoa(c.s.cfg.MaxClients), "databases": strconv.Itoa(c.s.databases()), "save": "", "appendonly": "yes", "proto-max-bulk-len": "1048576"}
 		if usage := c.keyspaceUsage(ctx); usage != nil {
 			known["maxmemory"], known["maxmemory-policy"] = strconv.FormatInt(usage.Limit, 10), usage.Eviction
 		}

@@ -116,7 +116,7 @@ func (r *infoReport) clients() {
 	defer s.mu.Unlock()
 
 	r.field("connected_clients", len(s.conns))
-	r.field("maxclients", maxClients)
+	r.field("maxclients", s.cfg.MaxClients)
 }
 
 func (r *infoReport) memory() {

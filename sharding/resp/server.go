@@ -52,6 +52,8 @@ type Config struct {
 	// Authorize returns the rights of a client with a token; "" is none. A nil function gives
 	// everybody all rights.
 	Authorize func(ctx context.Context, conn net.Conn, token string) (*fsm.Token, error)
+	// MaxClients lowers the limit of 10,000 connections, unless it is 0.
+	MaxClients int
 	// Secure has the connections of a listener speak TLS; nil for plain text.
 	Secure func(net.Listener) net.Listener
 	// Direct returns where the server of a node is that answers for its own shards only; "" if that is not known.
@@ -81,8 +83,12 @@ type Server struct {
 
 // New returns a server.
 func New(cfg Config) *Server {
+	if cfg.MaxClients <= 0 || cfg.MaxClients > maxClients {
+		cfg.MaxClients = maxClients
+	}
+
 	s := &Server{cfg: cfg, own: ownCommands(), started: time.Now(), conns: map[net.Conn]struct{}{}}
-	s.limit = connlimit.New(connlimit.Config{Max: maxClients, Refusal: tooManyClients, Logger: cfg.Logger})
+	s.limit = connlimit.New(connlimit.Config{Max: cfg.MaxClients, Refusal: tooManyClients, Logger: cfg.Logger})
 	port := "plain"
 	if cfg.Redirects {
 		port = "cluster"
