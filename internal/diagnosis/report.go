@@ -31,6 +31,8 @@ type Report struct {
 	Shedding *Shedding `json:"shedding,omitempty"`
 	// CrowdedPorts are the API and Redis ports that have lately reached their limit of connections.
 	CrowdedPorts []CrowdedPort `json:"crowdedPorts,omitempty"`
+	// RefusingLogins are the groups at which the node has lately refused a first login, because too many waited for bcrypt.
+	RefusingLogins []string `json:"refusingLogins,omitempty"`
 }
 
 // IsRecent reports whether a report still describes its node at a cluster time.

@@ -64,6 +64,7 @@ var rules = []Rule{
 	{string(fsm.ConditionPortNotOpen), problem, client.ProblemNode, nodeCondition},
 	{trafficRefused, problem, client.ProblemNode, trafficShed},
 	{trafficBudgetLow, warning, client.ProblemNode, trafficShed},
+	{"logins_refused", warning, client.ProblemNode, loginsRefused},
 	{portFull, problem, client.ProblemNode, portsAtLimit},
 	{portCrowded, warning, client.ProblemNode, portsAtLimit},
 	{cpuPressure, warning, client.ProblemNode, nodePressure},

@@ -86,7 +86,7 @@ func (n *Node) ownReport() diagnosis.Report {
 	return diagnosis.Report{
 		Samples: n.remote.traffic.Samples(), Conditions: n.conditions(), Users: n.diagnostics.users,
 		Machine: n.machine(), Clock: n.wallClock(), Links: n.brokenLinks(), Shedding: n.shedding(),
-		KeysFailingFor: n.keysFailingFor(), CrowdedPorts: n.crowdedPorts(),
+		KeysFailingFor: n.keysFailingFor(), CrowdedPorts: n.crowdedPorts(), RefusingLogins: n.refusingLogins(),
 	}
 }
 
@@ -106,6 +106,13 @@ func (n *Node) shedding() *diagnosis.Shedding {
 		return nil
 	}
 	return &diagnosis.Shedding{Since: n.cluster.Now().Add(-o.Age), IsRefusing: o.IsRefusing, IsMemory: o.IsMemory, Group: o.Group, IsOneClient: o.Client.IsValid()}
+}
+
+func (n *Node) refusingLogins() []string {
+	if n.proxy == nil {
+		return nil
+	}
+	return n.proxy.GroupsRefusingLogins()
 }
 
 func (n *Node) crowdedPorts() (list []diagnosis.CrowdedPort) {

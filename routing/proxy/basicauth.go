@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -224,7 +225,11 @@ func (l *logins) checkHash(u *login, password []byte, client netip.Addr) bool {
 	ctx, cancel := context.WithTimeout(l.life, hashWait)
 	defer cancel()
 	if !l.queue.await(ctx, u, client, l.clock.now()) {
-		return u.digest.Load() != nil
+		isKnown := u.digest.Load() != nil
+		if !isKnown {
+			l.queue.noteRefusal(l.clock.now())
+		}
+		return isKnown
 	}
 	isWrong := false
 	defer func() { l.queue.done(isWrong) }()
@@ -232,7 +237,11 @@ func (l *logins) checkHash(u *login, password []byte, client netip.Addr) bool {
 	if u.digest.Load() != nil {
 		return true
 	}
-	if isInDebt() || !acquire(ctx, l.hashing) { // its burst may have failed meanwhile
+	if isInDebt() { // its burst may have failed meanwhile
+		return false
+	}
+	if !acquire(ctx, l.hashing) {
+		l.queue.noteRefusal(l.clock.now())
 		return false
 	}
 
@@ -243,6 +252,23 @@ func (l *logins) checkHash(u *login, password []byte, client netip.Addr) bool {
 	}
 	time.AfterFunc(l.clock.now()-began, func() { <-l.hashing }) // so hashes take at most half a core
 	return true
+}
+
+// GroupsRefusingLogins returns the sorted groups at which, within the last 30 seconds, a first login got 429
+// because too many passwords waited for bcrypt.
+func (p *Proxy) GroupsRefusingLogins() (groups []string) {
+	pl := p.plans.current.Load()
+	if pl == nil {
+		return nil
+	}
+
+	for group, t := range pl.targets {
+		if t.logins != nil && t.logins.queue.isRefusing(p.clock.now()) {
+			groups = append(groups, group)
+		}
+	}
+	slices.Sort(groups)
+	return groups
 }
 
 // acquire takes a slot, and reports false if ctx ends first.

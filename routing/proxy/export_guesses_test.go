@@ -26,6 +26,12 @@ func WaitsAfterACrowdOfGuessers(user netip.Addr, stride uint32) (known, unknown 
 // SlowLogins returns a function that logs in to a service, and returns the status of a refusal or 0. All users have the
 // password "right", and checking a hash takes a time on the clock.
 func SlowLogins(ctx context.Context, perHash time.Duration, names ...string) func(client netip.Addr, login string) int {
+	_, logIn := SlowSite(ctx, perHash, names...)
+	return logIn
+}
+
+// SlowSite is [SlowLogins], and also returns a proxy that has the service as the group "site".
+func SlowSite(ctx context.Context, perHash time.Duration, names ...string) (*Proxy, func(client netip.Addr, login string) int) {
 	l := &logins{env: &env{life: ctx, clock: clock{time.Now()}, hashing: make(chan struct{}, 1)}, guesses: &guesses{}, queue: &hashQueue{}}
 	l.compareHash = func(hash, password []byte) error {
 		<-time.After(perHash)
@@ -41,7 +47,10 @@ func SlowLogins(ctx context.Context, perHash time.Duration, names ...string) fun
 	}
 	l.users.Store(&users)
 
-	return func(client netip.Addr, login string) int {
+	p := &Proxy{env: l.env, plans: &planner{}}
+	p.plans.current.Store(&plan{targets: map[string]*target{"site": {site: site{logins: l}}, "public": {}}})
+
+	return p, func(client netip.Addr, login string) int {
 		_, refusal := l.authenticate(client, []byte("Basic "+base64.StdEncoding.EncodeToString([]byte(login))))
 		return refusal.status
 	}

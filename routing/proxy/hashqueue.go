@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -14,6 +15,8 @@ const (
 	maxHashWaiters = 64
 	// strikeMemory is how long a wrong password counts against its sender at least, unless maxGuessers others follow.
 	strikeMemory = 30 * time.Minute
+	// refusalMemory is how long a queue counts as refusing after a request got no turn.
+	refusalMemory = 30 * time.Second
 )
 
 // hashQueue gives the requests of one service their turns at bcrypt, one at a time. A node checks only a few hashes a
@@ -28,6 +31,8 @@ type hashQueue struct {
 	// strikes counts the wasted hashes of clients and of their networks. It becomes oldStrikes when it is full or old.
 	strikes, oldStrikes map[netip.Prefix]int
 	rotatedAt           time.Duration
+
+	refusingUntil atomic.Int64 // on the proxy's clock
 }
 
 // hashRequest is one request for a turn.
@@ -142,6 +147,11 @@ func (q *hashQueue) dismiss(matches func(*hashRequest) bool) {
 	}
 	q.waiting = slices.DeleteFunc(q.waiting, matches)
 }
+
+// noteRefusal records that a password was not checked, because too many others waited.
+func (q *hashQueue) noteRefusal(now time.Duration) { q.refusingUntil.Store(int64(now + refusalMemory)) }
+
+func (q *hashQueue) isRefusing(now time.Duration) bool { return int64(now) < q.refusingUntil.Load() }
 
 func (q *hashQueue) strikesOf(p netip.Prefix) int { return q.strikes[p] + q.oldStrikes[p] }
 

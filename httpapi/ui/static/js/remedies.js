@@ -138,6 +138,7 @@ const TABLE = [
   ['store_full memory_low memory_full', elsewhere(MACHINE, link('Keyspaces', '/ui/keyspaces'))],
   ['feature_level_held feature_level_not_held no_private_node no_https_listener group_unlaunchable', elsewhere(FLAGS)],
   ['traffic_refused traffic_budget_low', elsewhere(FLAGS, link('Traffic', '/ui/traffic'))],
+  ['logins_refused', elsewhere(NETWORK, link('Traffic', '/ui/traffic'))],
   ['all_nodes_drained', here(drainButton('draining'))],
   ['cpu_pressure memory_pressure', here(nodeUse, drainNode)],
 
