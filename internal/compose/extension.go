@@ -7,7 +7,6 @@ import (
 	"maps"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
@@ -106,11 +105,6 @@ func (t *translation) decodeExtension(into, value any, path ...string) fields {
 		t.refuse(Place{at.File, mistake.Line}, mistake.Remedy, "x-paceline: %s", mistake.Cause)
 		return nil
 	}
-	if k := slices.IndexFunc(decoder.Blanks, needsValue); k >= 0 {
-		blank := decoder.Blanks[k]
-		t.refuse(Place{at.File, blank.Line}, "give it one, remove the line, or write null if you mean none", "x-paceline: %s has no value", blank.Field)
-		return nil
-	}
 	if err == nil {
 		err = fields(written).decode(into)
 	}
@@ -184,10 +178,4 @@ func (f fields) decode(into any) error {
 		return err
 	}
 	return json.Unmarshal(raw, into)
-}
-
-// needsValue reports whether a blank field of x-paceline is refused. After the translation, no plan could be traced
-// back to the field, so it is refused whether or not it would remove a limit or a host.
-func needsValue(blank yamlfile.Blank) bool {
-	return !blank.IsSection || strings.HasSuffix(blank.Field, "hosts") || strings.HasSuffix(blank.Field, "listeners")
 }

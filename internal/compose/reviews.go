@@ -29,6 +29,7 @@ func (t *translation) findReviews() {
 		t.reviewSecrets(s)
 		if old := t.facts.Groups[s.group.Name]; old != nil {
 			t.reviewPorts(s, old.Service)
+			t.reviewEmptyRules(s, old.Service)
 			t.reviewPasswords(s, t.runningTemplate(s))
 			t.reviewImage(s, t.runningTemplate(s))
 			t.reviewUser(s, t.runningTemplate(s))
@@ -65,6 +66,18 @@ func (t *translation) reviewPorts(s *service, old *fsm.Service) {
 	for _, l := range s.group.Service.Listeners {
 		if l.Port != 0 && (old == nil || !slices.Contains(old.Listeners, l)) {
 			t.review("group %s would get the public port %d", s.group.Name, l.Port)
+		}
+	}
+}
+
+// reviewEmptyRules stops an unset variable or a blank key from removing a rule of a site. The library reads a blank
+// key as null. Access rules need no check here, because the plan asks for a review whenever one is removed.
+func (t *translation) reviewEmptyRules(s *service, old *fsm.Service) {
+	written, running := s.extension.written.object("group").object("service"), fieldsOf(old)
+	for _, key := range []string{"canonicalHost", "limits", "pathPrefix"} {
+		value, isWritten := written[key]
+		if isWritten && (value == nil || value == "") && running[key] != nil {
+			t.review("group %s would lose its service.%s, which is empty in x-paceline; check that this is the cluster's .env, or remove the key", s.group.Name, key)
 		}
 	}
 }

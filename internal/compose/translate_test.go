@@ -297,6 +297,9 @@ func TestMessagesHaveNoPasswords(t *testing.T) {
 }
 
 func TestALaterApply(t *testing.T) {
+	site := func(keys string) files {
+		return web(`x-paceline: {hosts: [shop.example.com], port: 80, group: {service: {` + keys + `}}}`)
+	}
 	const define = "volumes: {data: }"
 	const dirVolume = `[{"mayBeEmpty":true,"name":"dir-data","noCopy":true,"path":"/data"}]`
 	renamed := func(keys string, more ...string) files {
@@ -335,6 +338,10 @@ func TestALaterApply(t *testing.T) {
 		{"a clone without .env", withPassword().with(".env", "PW=real"), withPassword(), want{review: "the variable DB_PASSWORD"}},
 		{"a command without .env", web(`command: -a "${A}"`).with(".env", "A=real"), web(`command: -a "${A}"`), want{review: "the command of group"}},
 		{"a user without .env", web(`user: "${UID}:${GID}"`).with(".env", "UID=7\nGID=7"), web(`user: "${UID}:${GID}"`), want{review: "the user of group"}},
+		{"a path without .env", site(`pathPrefix: "${P}"`).with(".env", "P=/shop"), site(`pathPrefix: "${P}"`), want{review: "would lose its service.pathPrefix"}},
+		{"blank limits", site(`limits: {maxBodyMiB: 3}`), site(`limits: `), want{review: "would lose its service.limits"}},
+		{"blank keys that remove nothing", site(`compress: true`), site(`pathPrefix: , limits: `), want{}},
+		{"a rule that is deleted", site(`pathPrefix: /shop`), site(`compress: true`), want{}},
 		{"another user", web(`user: "7"`), web(`user: "8"`), want{}},
 		{"an image's volume that is given up", web(`volumes: [/data]`), web(`x-paceline: {template: {container: {requireVolumes: false}}}`), want{fields: is(volumes, "null")}},
 		{"an ordinary variable", web(`environment: {MODE: a}`), web(`environment: {MODE: b}`), want{}},
