@@ -37,6 +37,7 @@ func TestTextAndFileAgree(t *testing.T) {
 		"a blank field":        {text: group + "priority:", warning: "6: priority has no value, so it counts as null"},
 		"a blank new limit":    {text: template + "resources:\n  cpu: 0.1\n  memoryMiB:", warning: "6: resources.memoryMiB has no value, so it counts as null"},
 		"a blank stored limit": {text: "kind: template\nname: small\ncommand: '@sample'\nresources:\n  memoryMiB:", mistake: "5: resources.memoryMiB has no value, which would remove the present one"},
+		"blank stored limits":  {text: "kind: template\nname: small\ncommand: '@sample'\nresources:", mistake: "4: resources has no value, which would remove resources.memoryMiB (64)"},
 		"a URL as a host":      {text: group + "service:\n  hosts: [http://shop.example]", mistake: `7: "http://shop.example" is a URL`},
 		"no recognizable kind": {text: "name: shop", mistake: "1: the document does not specify a kind"},
 		"an unknown kind":      {text: "name: shop\nkind: secret", mistake: `2: kind cannot be "secret"`},

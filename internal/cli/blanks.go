@@ -17,21 +17,33 @@ func (f *fleet) checkBlanks(plan *fsm.Plan) error {
 	}
 
 	for _, i := range f.items {
-		if i.origin == nil {
-			continue
-		}
-
 		ref := fsm.Ref{Kind: i.kind, Name: strings.Join(i.names, "/")}
-		if err := i.origin.blanks.Check(changes[ref]); err != nil {
+		if err := i.origin.checkInheritedBlanks(changes[ref]); err != nil {
 			return errInput(err)
 		}
 	}
 	return nil
 }
 
+// checkInheritedBlanks checks the changes against the blank fields of the document, and of the templates that it extends.
+func (o *origin) checkInheritedBlanks(changes []fsm.Difference) error {
+	if o == nil {
+		return nil
+	}
+	if err := o.blanks.Check(changes); err != nil {
+		return err
+	}
+
+	isOverridden := func(x fsm.Difference) bool {
+		_, isWritten := o.value.LineOf(x.Field)
+		return isWritten
+	}
+	return o.base.checkInheritedBlanks(slices.DeleteFunc(slices.Clone(changes), isOverridden))
+}
+
 // checkBlanks refuses a write to a path if a blank field of the file removes a limit or a host. The document has the file's fields and the flags.
 func (o *origin) checkBlanks(ctx context.Context, c *client.Client, path string, d document) error {
-	if o == nil || !o.blanks.HasLimit() {
+	if o == nil || o.blanks.IsEmpty() {
 		return nil
 	}
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
@@ -44,26 +45,34 @@ func (b Blanks) Warnings() (warnings []string) {
 	return warnings
 }
 
-// HasLimit reports whether [Blanks.Check] could refuse a change.
-func (b Blanks) HasLimit() bool {
-	return slices.ContainsFunc(b.fields, func(blank yamlfile.Blank) bool { return limitField.MatchString(blank.Field) })
-}
+// IsEmpty reports whether the document has no blank field.
+func (b Blanks) IsEmpty() bool { return len(b.fields) == 0 }
 
-// Check returns a [*textfile.Error] if a blank field would remove a limit or a host that the stored resource has.
+// Check returns a [*textfile.Error] if a blank field or section would remove a limit or a host that the stored resource has.
 // Changes are the differences between the stored resource and the document.
 func (b Blanks) Check(changes []fsm.Difference) error {
-	for _, blank := range b.fields {
-		isLost := func(d fsm.Difference) bool { return d.Field == blank.Field && d.From != nil && d.From != 0.0 }
-		k := slices.IndexFunc(changes, isLost)
-		if k < 0 || !limitField.MatchString(blank.Field) {
+	for _, change := range changes {
+		if change.From == nil || change.From == 0.0 || !limitField.MatchString(change.Field) {
 			continue
 		}
 
-		return &textfile.Error{
-			Name: b.file, Line: blank.Line,
-			Cause:  fmt.Sprintf("%s has no value, which would remove the present one (%.80s)", blank.Field, fmt.Sprint(changes[k].From)),
-			Remedy: "give it a value, or write null if you mean none",
+		covers := func(blank yamlfile.Blank) bool { return strings.HasPrefix(change.Field+".", blank.Field+".") }
+		if k := slices.IndexFunc(b.fields, covers); k >= 0 {
+			return b.errRemoves(b.fields[k], change)
 		}
 	}
 	return nil
+}
+
+func (b Blanks) errRemoves(blank yamlfile.Blank, change fsm.Difference) error {
+	lost := change.Field
+	if lost == blank.Field {
+		lost = "the present one"
+	}
+
+	return &textfile.Error{
+		Name: b.file, Line: blank.Line,
+		Cause:  fmt.Sprintf("%s has no value, which would remove %s (%.80s)", blank.Field, lost, fmt.Sprint(change.From)),
+		Remedy: "give it a value, or write null if you mean none",
+	}
 }

@@ -36,8 +36,6 @@ type Blank struct {
 	// Field is its path, as in "service.limits".
 	Field string
 	Line  int
-	// IsSection is true for an object or a list, whose entries may merely be commented out.
-	IsSection bool
 }
 
 // Decode returns a document as the fields of a struct type. Text fields get what was written,
@@ -145,7 +143,9 @@ func (d *Decoder) object(v *Value, t reflect.Type, at place) (map[string]any, er
 				return nil, err
 			}
 		}
-		d.noteBlank(f.Value, types[f.Key], here)
+		if types[f.Key] != nil && f.Value.isBlank() {
+			d.Blanks = append(d.Blanks, Blank{Field: here.String(), Line: here.line})
+		}
 
 		var err error
 		if isPercentage(f.Value) && types[f.Key+percentSuffix] != nil {
@@ -158,19 +158,6 @@ func (d *Decoder) object(v *Value, t reflect.Type, at place) (map[string]any, er
 		}
 	}
 	return out, nil
-}
-
-// noteBlank adds a known field without a value to Blanks.
-func (d *Decoder) noteBlank(v *Value, t reflect.Type, at place) {
-	if t == nil || v.Kind != Null || v.Text != "" || v.isJSON {
-		return
-	}
-	if t.Kind() == reflect.Pointer {
-		t = t.Elem()
-	}
-
-	isSection := t.Kind() == reflect.Struct || t.Kind() == reflect.Map || t.Kind() == reflect.Slice
-	d.Blanks = append(d.Blanks, Blank{Field: at.String(), Line: at.line, IsSection: isSection})
 }
 
 // unknown handles the field k of an object, which its type lacks.

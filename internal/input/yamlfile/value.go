@@ -75,6 +75,9 @@ func (v *Value) LineOf(path string) (line int, isExact bool) {
 	return line, true
 }
 
+// isBlank reports whether nothing follows the value's colon, not even null.
+func (v *Value) isBlank() bool { return v.Kind == Null && v.Text == "" && !v.isJSON }
+
 // step follows the first part of a path. A key may contain dots, so the longest one counts.
 func (v *Value) step(path string) (next *Value, line int, rest string) {
 	if v.Kind == List {
