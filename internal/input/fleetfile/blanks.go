@@ -31,7 +31,7 @@ func BlanksOf(decoder *yamlfile.Decoder) Blanks {
 // Warnings names the blank fields and their effect.
 func (b Blanks) Warnings() (warnings []string) {
 	for _, blank := range b.fields {
-		effect := "it counts as null, which removes what it had; write null if you mean that"
+		effect := "it counts as null, which removes what it had; give it a value"
 		switch blank.Field {
 		case "service": // reading it as {} would publish a private program
 			effect = "the group has no route; write service: {} to give it one"
@@ -73,6 +73,6 @@ func (b Blanks) errRemoves(blank yamlfile.Blank, change fsm.Difference) error {
 	return &textfile.Error{
 		Name: b.file, Line: blank.Line,
 		Cause:  fmt.Sprintf("%s has no value, which would remove %s (%.80s)", blank.Field, lost, fmt.Sprint(change.From)),
-		Remedy: "give it a value, or write null if you mean none",
+		Remedy: "give it a value; to remove the setting on purpose, omit the field for apply, or write null for update",
 	}
 }
