@@ -43,8 +43,6 @@ type leadership struct {
 	raft  raftLeader
 	peers caller
 	jobs  []leaderJob
-
-	transferred transferredTerms
 }
 
 func newLeadership(p *process, r raftLeader, peers caller) *leadership {
@@ -316,10 +314,5 @@ func (l *leadership) TransferLeadership(ctx context.Context, to string) error {
 }
 
 func (l *leadership) serveTransfer(ctx context.Context, to []byte) ([]byte, error) {
-	term := l.raft.status().term
-	err := l.transferWithRetries(ctx, l.raft, string(to))
-	if err == nil && string(to) != l.cfg.Name {
-		l.announceTransfer(ctx, term)
-	}
-	return nil, err
+	return nil, l.transferOnRequest(ctx, l.raft, l.peers, string(to))
 }

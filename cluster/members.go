@@ -317,7 +317,7 @@ func (ms *members) removeChecked(ctx context.Context, method, name string) error
 	}
 	if name == ms.cfg.Name && method != methodRemove {
 		// A leader does not remove itself: the next one does.
-		if err := ms.transferWithRetries(ctx, ms.raft, ""); err != nil {
+		if err := ms.transferOnRequest(ctx, ms.raft, ms.peers, ""); err != nil {
 			return err
 		}
 		return peer.ErrNotLeader

@@ -28,6 +28,8 @@ type process struct {
 	dir     *directory
 	replica *replica
 
+	transferred transferredTerms
+
 	ctx      context.Context
 	cancel   context.CancelFunc
 	wg       async.Group // ends with ctx

@@ -74,6 +74,18 @@ func TestLeaderThatRefusesEntriesRestarts(t *testing.T) {
 	})
 }
 
+func TestALeaderThatLeavesCausesNoElection(t *testing.T) {
+	t.Parallel()
+	f := running(t, 3)
+	leader := f.leader()
+	must(t, leader.Leave(within(t)))
+	leader.up = false
+
+	if len(leader.TransferredTerms()) == 0 {
+		t.Error("its term has not ended with a transfer")
+	}
+}
+
 func TestMembersLearnOfRequestedTransfers(t *testing.T) {
 	f := running(t, 3)
 	leader := f.leader()

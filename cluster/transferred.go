@@ -56,25 +56,30 @@ func (l *leadership) countTransfer() {
 	}
 }
 
-// TransferredTerms returns the recent terms that ended with [Cluster.TransferLeadership], as far as this
-// process has been told.
+// TransferredTerms returns the recent terms that ended with [Cluster.TransferLeadership] or with the leader's
+// [Cluster.Leave], as far as this process has been told.
 func (l *leadership) TransferredTerms() []uint64 {
 	l.transferred.mu.Lock()
 	defer l.transferred.mu.Unlock()
 	return slices.Clone(l.transferred.terms)
 }
 
-// announceTransfer tells all members that this node has ended its term on request. It waits for them
+// transferOnRequest transfers the leadership, and tells all members that this was no election. It waits for them
 // briefly, because the node may be about to stop.
-func (l *leadership) announceTransfer(ctx context.Context, term uint64) {
-	l.transferred.add(term)
+func (p *process) transferOnRequest(ctx context.Context, r raftTransferer, peers caller, to string) error {
+	term := r.status().term
+	if err := p.transferWithRetries(ctx, r, to); err != nil || to == p.cfg.Name {
+		return err
+	}
+	p.transferred.add(term)
 
 	body := strconv.AppendUint(nil, term, 10)
-	for range askAll(ctx, &l.wg, without(l.raft.servers().names(), l.cfg.Name), func(node string) bool {
-		_, err := l.peers.call(ctx, l.cfg.Timing.Heartbeat, node, methodTransferred, body)
+	for range askAll(ctx, &p.wg, without(r.servers().names(), p.cfg.Name), func(node string) bool {
+		_, err := peers.call(ctx, p.cfg.Timing.Heartbeat, node, methodTransferred, body)
 		return err == nil // a silent or older member takes the transfer for an election
 	}) {
 	}
+	return nil
 }
 
 func (l *leadership) serveTransferred(_ context.Context, body []byte) ([]byte, error) {
