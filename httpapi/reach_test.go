@@ -4,7 +4,6 @@ import (
 	"crypto/ed25519"
 	"fmt"
 	"net/http"
-	"path"
 	"strings"
 	"testing"
 
@@ -43,7 +42,7 @@ func TestKindAccess(t *testing.T) {
 			continue
 		}
 		writer := httpapi.Access(s.Writer)
-		own := path.Dir(strings.Replace(s.Kind.Path, "{group}/", path.Dir(s.Name)+"/", 1)) + "/" + path.Base(s.Name)
+		own := map[string]kindtest.Request{http.MethodPut: s.Create[len(s.Create)-1], http.MethodDelete: {Method: http.MethodDelete, Path: s.Path()}}
 
 		for who, token := range tokens {
 			mayWrite := rank[who.role] >= rank[writer] && who.pattern != "shop-*"
@@ -58,8 +57,9 @@ func TestKindAccess(t *testing.T) {
 
 				expect(mayPlan, http.MethodPost, "/v1/plan", body)
 				expect(mayWrite, http.MethodPost, "/v1/apply", body)
-				if s.Create == nil {
-					expect(mayWrite, method, own, map[string]string{http.MethodPut: string(s.Fields)}[method])
+				if s.Kind.Prunable || method == http.MethodPut {
+					r := own[method]
+					expect(mayWrite, r.Method, r.Path, string(r.Body))
 				}
 			}
 		}
