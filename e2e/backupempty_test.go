@@ -14,7 +14,8 @@ import (
 	"github.com/pacelinehq/paceline/client"
 )
 
-// The broker writes a log, and only creates the file for its data. The dump of db is a header.
+// The broker writes a log, and only creates the file for its data. The dump of db is a header, and that of
+// cache one that differs each time, as those of Redis and PostgreSQL do.
 const emptyBackupFiles = `
 kind: template
 name: broker
@@ -44,6 +45,21 @@ template: db
 minSize: 1
 maxSize: 1
 update: {bake: 1ms}
+---
+kind: template
+name: cache
+artifact: ./db
+command: start
+volumes: [{name: data}]
+healthCheck: {type: none}
+backup: {dump: [stamp], restore: [load]}
+---
+kind: group
+name: cache
+template: cache
+minSize: 1
+maxSize: 1
+update: {bake: 1ms}
 `
 
 func TestAnEmptyBackupSaysSo(t *testing.T) {
@@ -55,7 +71,7 @@ func TestAnEmptyBackupSaysSo(t *testing.T) {
 	const sleep = "exec sleep 3600"
 	for name, script := range map[string]string{
 		"broker": `cd "$PACELINE_VOLUMES"; echo started >logs/log; : >data/messages; ` + sleep,
-		"start":  sleep, "dump": "echo header", "load": "cat >/dev/null",
+		"start":  sleep, "dump": "echo header", "stamp": "echo header $$", "load": "cat >/dev/null",
 	} {
 		must(t, os.WriteFile(filepath.Join(d.dir, "db", name), []byte("#!/bin/sh\n"+script+"\n"), 0o755))
 	}
@@ -71,15 +87,17 @@ func TestAnEmptyBackupSaysSo(t *testing.T) {
 		return nil
 	})
 	d.run(f, nil, 0, "volume get broker/data", "saved: it was empty in its last backup")
-	d.run(f, nil, 0, restoreLine+"backup --only volume/broker --dry-run", "the backup has no data of volume broker/data")
+	for _, as := range []string{"", " --as copy --allow-unisolated"} {
+		d.run(f, nil, 0, restoreLine+"backup --only volume/broker --dry-run"+as, "the backup has no data of volume broker/data")
+	}
 
 	var report client.DrillReport
 	must(t, json.Unmarshal(d.run(f, nil, 0, drillLine+"backup --allow-unisolated -o json"), &report))
-	if !slices.Equal(report.Backup.EmptyVolumes, []string{"broker/data"}) || len(report.Volumes) != 2 {
+	if !slices.Equal(report.Backup.EmptyVolumes, []string{"broker/data"}) || len(report.Volumes) != 3 {
 		t.Fatalf("the drill reports %+v", report)
 	}
 	for _, v := range report.Volumes {
-		if !v.Empty || !strings.Contains(v.Reason, "NO DATA") {
+		if isCertain := v.Name != "volume/cache"; v.Empty != isCertain || !strings.Contains(v.Reason, "NO DATA") {
 			t.Errorf("the drill reports %+v", v)
 		}
 	}

@@ -114,8 +114,11 @@ func (l *loader) compareDumps(ctx context.Context, i *fsm.Instance) error {
 		return &remediedError{fmt.Errorf("%w, and has lost data: %s", l.uncleanEnd.error, sizes), l.uncleanEnd.remedy + "; " + skip}
 	}
 
-	if l.saved == l.empty {
+	switch {
+	case l.saved == l.empty:
 		l.emptyDumps = append(l.emptyDumps, part)
+	case l.empty != (dumpDigest{}) && l.saved.bytes <= l.empty.bytes+dumpJitter:
+		l.smallDumps = append(l.smallDumps, part)
 	}
 	l.noteUncleanEnd(restored)
 	return nil

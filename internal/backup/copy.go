@@ -241,6 +241,7 @@ func (c *copier) report() *client.RestoreReport {
 
 	change := fmt.Sprintf("group %s %s created on node %s, with the backup's data and version of group %s, and %s",
 		c.name, c.verb("was", "would be"), c.node, c.source, isolation)
+	c.loadNotes = append(c.loadNotes, c.emptyVolumeNotes(c.options.Only)...)
 	c.note("paceline exec "+c.name+" -- COMMAND", "its data is reached only from inside")
 	c.note("paceline group delete "+c.name, "it is not backed up, and its volumes are deleted with it")
 	return &client.RestoreReport{Backup: c.backup.Summary, DryRun: c.options.DryRun, Restored: c.options.Only, Changes: []string{change}, Notes: c.loadNotes}

@@ -154,6 +154,9 @@ func (c *copier) judgeData(result *client.DrillResult) {
 		result.Empty, result.Hint = true, "if the group should have data, check that its dump command reads it"
 		result.Reason += "; but the backup has NO DATA: its dump is the same as an empty instance's"
 
+	case slices.Contains(c.smallDumps, part):
+		result.Reason += "; but the backup may have NO DATA: its dump is no larger than an empty instance's"
+
 	case !hasFiles(c.backup, part) && !slices.Contains(c.options.SkipDumpCheck, part):
 		result.Reason += "; a second dump shows its data"
 	}

@@ -42,7 +42,7 @@ func (r *restorer) report(ctx context.Context) *client.RestoreReport {
 	}
 
 	n.downNodes()
-	n.emptyFiles()
+	n.list = append(n.list, r.emptyVolumeNotes(r.plan.restored)...)
 
 	report := &client.RestoreReport{Backup: r.backup.Summary, DryRun: r.options.DryRun, Kept: r.plan.kept, Changes: r.changes(n.now)}
 	report.Restored = slices.DeleteFunc(slices.Clone(r.plan.restored), func(name string) bool {
@@ -76,12 +76,13 @@ func (n *notes) downNodes() {
 	}
 }
 
-func (n *notes) emptyFiles() {
-	for _, part := range n.plan.restored {
-		for _, title := range n.backup.EmptyVolumesOf(part) {
-			n.add("", "the backup has no data of volume %s", title)
+func (r *restorer) emptyVolumeNotes(parts []string) (list []client.RestoreNote) {
+	for _, part := range parts {
+		for _, title := range r.backup.EmptyVolumesOf(part) {
+			list = append(list, client.RestoreNote{Message: "the backup has no data of volume " + title})
 		}
 	}
+	return list
 }
 
 func (n *notes) leftOut() {

@@ -98,6 +98,8 @@ type restorer struct {
 	synced []string
 	// emptyDumps are the loaded parts whose dump is the same as an empty instance's.
 	emptyDumps []string
+	// smallDumps are the others whose dump is no larger. It may differ only by a timestamp, or have a few rows in a padded page.
+	smallDumps []string
 	// replaced is the last state that this node had before the commit, and committed the first one after it.
 	replaced, committed *fsm.State
 	// secrets set the single secrets that differ from the live ones.
