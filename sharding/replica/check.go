@@ -73,11 +73,19 @@ func (r *Replica) Distrust(row fsm.Replicas, store uint64) {
 	r.check.retained = r.table.high() != 0
 }
 
+// RetainIfBypassed keeps a table until [Replica.Release] if a row has left it out under a leader that it has no copy from. That
+// leader may have been unchecked. A store calls it before [Replica.See].
+func (r *Replica) RetainIfBypassed(row fsm.Replicas, store uint64) {
+	if r.table.high() != 0 && r.table.epoch < row.Epoch && !slices.Contains(row.InSync, store) {
+		r.check.retained = true
+	}
+}
+
 // IsUnchecked reports whether only this store's disk says that the replica is complete.
 func (r *Replica) IsUnchecked() bool { return r.check.unchecked }
 
-// IsFromDisk reports whether the replica may still need [Replica.Compare] or [Replica.Release].
-func (r *Replica) IsFromDisk() bool { return r.check.unchecked || r.check.retained }
+// IsInDoubt reports whether the replica may still need [Replica.Compare] or [Replica.Release].
+func (r *Replica) IsInDoubt() bool { return r.check.unchecked || r.check.retained }
 
 // AwaitsCheck reports whether the replica was appointed, and needs [Replica.Compare].
 func (r *Replica) AwaitsCheck() bool {
@@ -184,7 +192,7 @@ func (r *Replica) yieldTo(leap Leap) bool {
 // Leap returns the last takeover without a check that the table comes from.
 func (r *Replica) Leap() Leap { return r.check.leap }
 
-// IsRetained reports whether a table from the disk is not wanted any more, and is kept until [Replica.Release].
+// IsRetained reports whether the table is not wanted any more, and is kept until [Replica.Release].
 func (r *Replica) IsRetained() bool { return r.check.retained && r.isUnwanted() }
 
 // Release deletes a retained replica, given the leap of the shard's leader, unless it must be set aside first.

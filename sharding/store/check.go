@@ -19,7 +19,7 @@ const (
 	maxCheckPause = 500 * time.Millisecond
 	// maxCheckWait is how long an unchecked replica that was appointed waits for another one, before it leads all the same.
 	maxCheckWait = 20 * time.Second
-	// maxOpeningWait takes its place while the other store is reading its log.
+	// maxOpeningWait takes its place while the other store is reading its log, or responds and cannot lead yet.
 	maxOpeningWait = 5 * time.Minute
 	// holdsTimeout lets a candidate ask several times within maxCheckWait.
 	holdsTimeout = 5 * time.Second
@@ -58,23 +58,24 @@ type checker struct {
 	// waiting is since when each shard has waited while this node reached the cluster.
 	waiting map[*shard]time.Time
 	asking  sync.Map // the questions that are under way
-	opening sync.Map // when each store last responded that it is still reading its log
+	heard   sync.Map // when each store last responded, if only that it is still reading its log
 }
 
-// check runs until all replicas from the disk are checked, replaced or deleted, or ctx ends.
+// check has unchecked and retained replicas compared with others, until ctx ends.
 func (e *engine) check(ctx context.Context) {
 	ctx = fsm.WithActor(ctx, "store of "+e.node)
 	c := &checker{engine: e}
 	backoff := async.Backoff{First: minCheckPause, Max: maxCheckPause}
 	for pause := backoff.First; ; pause = backoff.Next(pause) {
-		candidates, isDone := c.scan()
-		if isDone {
-			return
-		}
-
+		candidates, isIdle := c.scan()
 		c.advance(ctx, candidates)
+
+		var again <-chan time.Time
+		if !isIdle {
+			again = time.After(pause)
+		}
 		select {
-		case <-time.After(pause):
+		case <-again:
 		case <-e.wakeCheck:
 			pause = backoff.First
 		case <-ctx.Done():
@@ -83,23 +84,23 @@ func (e *engine) check(ctx context.Context) {
 	}
 }
 
-// scan returns the shards that wait for another store's response, and whether none ever will.
-func (c *checker) scan() (candidates []candidate, isDone bool) {
+// scan returns the shards that wait for another store's response, and whether none will before a row changes.
+func (c *checker) scan() (candidates []candidate, isIdle bool) {
 	c.seeing.Lock() // or a split could hide shards
 	defer c.seeing.Unlock()
 
-	isChecked, isDone := true, true
+	isChecked, isIdle := true, true
 	c.each(func(s *shard) {
 		if s.IsUnchecked() && slices.Contains(s.Row().InSync, c.number) {
 			isChecked = false
 		}
-		isDone = isDone && !s.IsFromDisk()
+		isIdle = isIdle && !s.IsInDoubt()
 		if s.AwaitsCheck() || s.IsRetained() {
 			candidates = append(candidates, candidate{s, s.Row().Epoch})
 		}
 	})
 	c.isChecked.Store(isChecked)
-	return candidates, isDone
+	return candidates, isIdle
 }
 
 // advance asks the stores that the candidates wait for.
@@ -155,12 +156,12 @@ func (c *checker) awaited(st *fsm.State, s candidate, waited time.Duration) []ui
 	}
 
 	witnesses := c.witnesses(st, row.InSync)
-	isOpening := slices.ContainsFunc(witnesses, func(store uint64) bool { return c.isOpening(st, store) })
+	isExpected := slices.ContainsFunc(witnesses, func(store uint64) bool { return c.isExpected(st, store) })
 	switch {
 	case len(witnesses) == 0:
 		s.LeadAlone()
 		c.beganToLead(s.shard)
-	case !s.Leads() && (waited > maxOpeningWait || (waited > maxCheckWait && !isOpening)):
+	case !s.Leads() && (waited > maxOpeningWait || (waited > maxCheckWait && !isExpected)):
 		s.LeadUnchecked()
 		c.beganToLead(s.shard)
 	}
@@ -182,9 +183,9 @@ func (e *engine) witnessNodes(s *shard) string {
 	return strings.Join(nodes, " or ")
 }
 
-// isOpening reports whether a store is about to respond: its node runs, and has found no fault in it.
-func (c *checker) isOpening(st *fsm.State, store uint64) bool {
-	at, has := c.opening.Load(store)
+// isExpected reports whether a store is about to take part: it responds, and its node has found no fault in it.
+func (c *checker) isExpected(st *fsm.State, store uint64) bool {
+	at, has := c.heard.Load(store)
 	node, exists := st.Nodes.Get(st.NodeWith(store))
 	if !has || !exists || time.Since(at.(time.Time)) > holdsTimeout {
 		return false
@@ -204,8 +205,8 @@ func (c *checker) newestState(ctx context.Context) (*fsm.State, error) {
 func (c *checker) consult(ctx context.Context, before *fsm.State, q question, candidates []candidate) {
 	node := before.NodeWith(q.store)
 	list, err := askHolds(ctx, c.cluster, node, q.keyspace)
-	if isClosed(err) {
-		c.opening.Store(q.store, time.Now())
+	if err == nil || isClosed(err) {
+		c.heard.Store(q.store, time.Now())
 	}
 	if err != nil {
 		return

@@ -248,3 +248,55 @@ func TestRecoverTellsEmptyShardsFromLostOnes(t *testing.T) {
 		})
 	}
 }
+
+// The better replica responds, and cannot lead yet because its node is stopping.
+func TestShardWaitsLongerForBetterReplica(t *testing.T) {
+	afterPowerCut(t, 2, func(t *testing.T, c cut) {
+		c.start("n1")
+		pass(time.Second)
+		stopN2 := func(int) {
+			if n2 := c.Nodes()["n2"]; n2 != nil {
+				n2.Store.HandOver(t.Context())
+			}
+		}
+		c.Nodes()["n1"].Transfer.Store(&stopN2)
+		c.start("n2")
+
+		pass(30 * time.Second)
+		c.wantFaults("n1", store.FaultWaiting)
+
+		c.Nodes()["n1"].Transfer.Store(nil)
+		c.Start("n2", c.Kill("n2"))
+		c.wantKeys(cutKeys)
+	})
+}
+
+// The node with the good copy has never stopped. It was cut off, and others have taken its place.
+func TestBetterCopyThatWasCutOffIsSetAside(t *testing.T) {
+	withLimits(t, fsm.Keyspace{Name: "orders", Shards: shards, Replicas: 2}, make([]int64, 2), func(t *testing.T, w limited) {
+		_, before := w.Nodes()["n1"].Disk().Bounds()
+		putAll(t, w.World, "n2", "orders", cutKeys)
+		pass(2 * time.Second)
+
+		n2 := w.Nodes()["n2"]
+		n2.Cut.Store(w.State())
+		bad := w.Kill("n1")
+		bad.LoseAfter(before)
+		row, _ := w.State().Nodes.Get("n2")
+		w.Must(fsm.NodeDown{Node: "n2", Incarnation: row.Incarnation, Term: fsmtest.Term})
+
+		w.Start("n1", bad)
+		w.Start("n3", &storetest.Disk{})
+		w.Until("n3 has replaced n2", func() bool { return settled(w.World, "orders", "n3") })
+
+		n2.Cut.Store(nil)
+		n2.Store.HandOver(t.Context()) // this makes it see the newest state
+		w.wantFaults("n2", store.FaultSetAside)
+		if saved := n2.Disk().SavedKeys(); len(saved) != cutKeys {
+			t.Errorf("%d of %d keys were set aside", len(saved), cutKeys)
+		}
+		if left := w.held("n2").Bytes; left != 0 {
+			t.Errorf("n2 still holds %d bytes", left)
+		}
+	})
+}

@@ -109,7 +109,7 @@ type engine struct {
 	faults    *faultLedger
 	setAside  func(keyspace string, shard int, values iter.Seq[*Entry]) error
 	wakeFill  chan struct{} // a target of a reshard may need a cohort
-	wakeCheck chan struct{} // a replica from the disk may have been appointed
+	wakeCheck chan struct{} // a replica may await its check, or be retained
 	// leaving is set when others are to lead all shards, because the node stops.
 	leaving  atomic.Bool
 	caughtUp atomic.Bool // see [Store.CaughtUp]
@@ -480,6 +480,9 @@ func (e *engine) seeShard(st *fsm.State, k *fsm.Keyspace, shard int, row fsm.Rep
 	}
 	if isFirstState := e.seen.Load().Index() == 0; isFirstState && !k.InMemory {
 		s.Distrust(row, e.number)
+	}
+	if !k.InMemory {
+		s.RetainIfBypassed(row, e.number)
 	}
 	s.See(row, e.number, targets)
 	s.leads.Store(s.Leads())
