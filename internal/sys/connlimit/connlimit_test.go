@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,7 +21,7 @@ type client struct {
 	from     string
 	got      strings.Builder
 	isClosed bool
-	accepted *connlimit.Conn
+	accepted atomic.Pointer[connlimit.Conn]
 }
 
 func (c *client) RemoteAddr() net.Addr {
@@ -66,7 +67,7 @@ func listen(t *testing.T, cfg connlimit.Config) port {
 				return
 			}
 			own := connlimit.Of(tls.Server(c, nil))
-			own.Conn.(*client).accepted = own
+			own.Conn.(*client).accepted.Store(own)
 		}
 	}()
 	return p
@@ -104,11 +105,11 @@ func TestWhoIsEvicted(t *testing.T) {
 				var clients []*client
 				for k, from := range addresses {
 					clients = append(clients, p.dial(from))
-					clients[k].accepted.SetAuthenticated(slices.Contains(c.authenticated, k))
+					clients[k].accepted.Load().SetAuthenticated(slices.Contains(c.authenticated, k))
 					pass(time.Second)
 				}
 
-				if p.dial("192.0.2.1").accepted == nil {
+				if p.dial("192.0.2.1").accepted.Load() == nil {
 					t.Error("the new client has no place")
 				}
 				for k, old := range clients {
@@ -117,7 +118,7 @@ func TestWhoIsEvicted(t *testing.T) {
 					}
 				}
 
-				_ = clients[c.want].accepted.Close() // as its server will
+				_ = clients[c.want].accepted.Load().Close() // as its server will
 				if u := p.Usage(); u.Open != u.Max || u.Evicted != 1 || u.CrowdedSince.IsZero() || u.IsFull {
 					t.Errorf("%+v", u)
 				}
@@ -135,16 +136,16 @@ func TestABurstWaitsInsteadOfEvictingItself(t *testing.T) {
 		p := listen(t, connlimit.Config{Max: 1})
 		first, second := p.dial("10.0.0.1"), p.dial("10.0.0.1")
 		pass(900 * time.Millisecond)
-		first.accepted.SetAuthenticated(true)
+		first.accepted.Load().SetAuthenticated(true)
 
 		pass(time.Hour)
-		if first.isClosed || second.isClosed || second.accepted != nil || !p.Usage().IsFull {
+		if first.isClosed || second.isClosed || second.accepted.Load() != nil || !p.Usage().IsFull {
 			t.Fatalf("%+v, %+v, %+v", first, second, p.Usage())
 		}
 
-		_ = first.accepted.Close()
+		_ = first.accepted.Load().Close()
 		synctest.Wait()
-		if second.accepted == nil {
+		if second.accepted.Load() == nil {
 			t.Error("the free place stays empty")
 		}
 	})
@@ -161,7 +162,7 @@ func TestProtectionEnds(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			p := listen(t, connlimit.Config{Max: 1})
 			first := p.dial("10.0.0.1")
-			end := protect(first.accepted)
+			end := protect(first.accepted.Load())
 			second := p.dial("10.0.0.2")
 			pass(time.Minute + time.Second)
 			if first.isClosed {
@@ -170,7 +171,7 @@ func TestProtectionEnds(t *testing.T) {
 
 			end()
 			pass(time.Second)
-			if !first.isClosed || second.accepted == nil {
+			if !first.isClosed || second.accepted.Load() == nil {
 				t.Errorf("%s: still protected", name)
 			}
 		})
@@ -180,7 +181,7 @@ func TestProtectionEnds(t *testing.T) {
 func TestRefusalAndShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := listen(t, connlimit.Config{Max: 1, Refusal: "full"})
-		p.dial("10.0.0.1").accepted.SetAuthenticated(true)
+		p.dial("10.0.0.1").accepted.Load().SetAuthenticated(true)
 		if c := p.dial("10.0.0.2"); !c.isClosed || c.got.String() != "full" {
 			t.Errorf("%+v", c)
 		}
@@ -204,7 +205,7 @@ func TestPollingClientsHideNeitherIdleOnesNorAFullPort(t *testing.T) {
 		poll := func() {
 			for range 10 {
 				for _, c := range pollers {
-					release := c.accepted.Hold()
+					release := c.accepted.Load().Hold()
 					release()
 					synctest.Wait()
 				}
@@ -214,19 +215,19 @@ func TestPollingClientsHideNeitherIdleOnesNorAFullPort(t *testing.T) {
 
 		idle, second := p.dial("10.0.0.2"), p.dial("10.0.0.3")
 		poll()
-		if !idle.isClosed || second.accepted == nil || p.Usage().IsFull {
+		if !idle.isClosed || second.accepted.Load() == nil || p.Usage().IsFull {
 			t.Fatalf("the idle connection has not yielded: %+v", p.Usage())
 		}
 
-		second.accepted.SetAuthenticated(true)
+		second.accepted.Load().SetAuthenticated(true)
 		third := p.dial("10.0.0.4")
 		poll()
-		if u := p.Usage(); third.accepted != nil || u.Evicted != 1 || !u.IsFull || u.CrowdedSince.IsZero() {
+		if u := p.Usage(); third.accepted.Load() != nil || u.Evicted != 1 || !u.IsFull || u.CrowdedSince.IsZero() {
 			t.Errorf("while all connections are in use: %+v", u)
 		}
 
 		pass(2 * time.Second)
-		if third.accepted == nil {
+		if third.accepted.Load() == nil {
 			t.Error("the pollers have stopped, and keep their places")
 		}
 	})
