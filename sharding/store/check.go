@@ -148,10 +148,7 @@ func (c *checker) awaited(st *fsm.State, s candidate, waited time.Duration) []ui
 	}
 	defer s.mu.Unlock()
 
-	if s.IsRetained() {
-		if waited > maxOpeningWait {
-			s.Release(replica.Leap{})
-		}
+	if s.IsRetained() { // it may be the last good copy, so it waits without a limit
 		return c.witnesses(st, []uint64{row.Leader})
 	}
 

@@ -274,21 +274,7 @@ func TestShardWaitsLongerForBetterReplica(t *testing.T) {
 // The node with the good copy has never stopped. It was cut off, and others have taken its place.
 func TestBetterCopyThatWasCutOffIsSetAside(t *testing.T) {
 	withLimits(t, fsm.Keyspace{Name: "orders", Shards: shards, Replicas: 2}, make([]int64, 2), func(t *testing.T, w limited) {
-		_, before := w.Nodes()["n1"].Disk().Bounds()
-		putAll(t, w.World, "n2", "orders", cutKeys)
-		pass(2 * time.Second)
-
-		n2 := w.Nodes()["n2"]
-		n2.Cut.Store(w.State())
-		bad := w.Kill("n1")
-		bad.LoseAfter(before)
-		row, _ := w.State().Nodes.Get("n2")
-		w.Must(fsm.NodeDown{Node: "n2", Incarnation: row.Incarnation, Term: fsmtest.Term})
-
-		w.Start("n1", bad)
-		w.Start("n3", &storetest.Disk{})
-		w.Until("n3 has replaced n2", func() bool { return settled(w.World, "orders", "n3") })
-
+		n2 := passOverCutOffNode(t, w)
 		n2.Cut.Store(nil)
 		n2.Store.HandOver(t.Context()) // this makes it see the newest state
 		w.wantFaults("n2", store.FaultSetAside)
@@ -299,4 +285,38 @@ func TestBetterCopyThatWasCutOffIsSetAside(t *testing.T) {
 			t.Errorf("n2 still holds %d bytes", left)
 		}
 	})
+}
+
+func TestBetterCopyIsKeptWhileItsLeaderIsSilent(t *testing.T) {
+	withLimits(t, fsm.Keyspace{Name: "orders", Shards: shards, Replicas: 2}, make([]int64, 2), func(t *testing.T, w limited) {
+		n2 := passOverCutOffNode(t, w)
+		held := w.held("n2").Bytes
+
+		w.Hide("shard-holds", "no response")
+		n2.Cut.Store(nil)
+		n2.Store.HandOver(t.Context()) // this makes it see the newest state
+		pass(6 * time.Minute)
+		if left := w.held("n2").Bytes; left != held || held == 0 {
+			t.Errorf("n2 holds %d of its %d bytes, although it could not ask the leader", left, held)
+		}
+	})
+}
+
+// passOverCutOffNode cuts n2 off with the only good copy, and has n1 lead from a bad disk until n3 has replaced n2.
+func passOverCutOffNode(t *testing.T, w limited) *storetest.Node {
+	_, before := w.Nodes()["n1"].Disk().Bounds()
+	putAll(t, w.World, "n2", "orders", cutKeys)
+	pass(2 * time.Second)
+
+	n2 := w.Nodes()["n2"]
+	n2.Cut.Store(w.State())
+	bad := w.Kill("n1")
+	bad.LoseAfter(before)
+	row, _ := w.State().Nodes.Get("n2")
+	w.Must(fsm.NodeDown{Node: "n2", Incarnation: row.Incarnation, Term: fsmtest.Term})
+
+	w.Start("n1", bad)
+	w.Start("n3", &storetest.Disk{})
+	w.Until("n3 has replaced n2", func() bool { return settled(w.World, "orders", "n3") })
+	return n2
 }
