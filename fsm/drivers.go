@@ -61,12 +61,25 @@ func CheckDriver(t *Template) error {
 	case DriverDocker:
 		f.check(t.Image != "" || t.Artifact != "", "image", "is required for the driver docker, unless the artifact is an archive of `docker save`")
 		f.check(t.Command != SampleCommand, "command", "must be a program in the image, or be left out")
-		f.check(check.Port == 0 || t.Networking != nil && check.Port == t.Networking.Port, "healthCheck.port", "must be left out: a container publishes one port")
+		networking := valueOr(t.Networking, Networking{})
+		isPublished := check.Port == networking.Port || check.Port == networking.ContainerPort
+		f.check(check.Port == 0 || isPublished, "healthCheck.port", "must be left out: a container publishes one port")
 	case DriverWebhook:
 		f.check(check.Type != CheckExec, "healthCheck.type", "cannot be exec: no node can run a command on a machine")
 		f.check(t.Artifact == "", "artifact", "does not reach a machine; use image or userData")
 	}
 	return f.err("template", t.Name)
+}
+
+// ChecksContainerPort reports whether the health check names the port inside the container, and not the node's.
+// Nodes below [LevelApplications] would look for that port on the node.
+func (t *Template) ChecksContainerPort() bool {
+	if t.Driver != DriverDocker || t.HealthCheck == nil || t.Networking == nil {
+		return false
+	}
+
+	port := t.HealthCheck.Port
+	return port != 0 && port == t.Networking.ContainerPort && port != t.Networking.Port
 }
 
 func (f *fieldErrors) securityGroups(field string, names []string) {

@@ -117,7 +117,12 @@ func (g *Group) Check(t *Template) HealthCheck {
 		}
 		t = &Template{HealthCheck: &check}
 	}
-	return t.CheckOrDefault()
+
+	check := t.CheckOrDefault()
+	if t.ChecksContainerPort() { // the instance's address leads there
+		check.Port = 0
+	}
+	return check
 }
 
 // livingGroup returns a group that is not being deleted.

@@ -110,7 +110,7 @@ func (s *State) checkOneMore(g *Group, t *Template) error {
 	case g.Desired >= g.MaxSize:
 		return Errorf(Conflict, "group", g.Name, "is at its maximum size of %d", g.MaxSize).
 			WithHint("raise it first: paceline group update %s --max %d", g.Name, g.MaxSize+1)
-	case s.ActiveRollout(g.Name) != nil:
+	case s.isInRollout(g):
 		return Errorf(Conflict, "group", g.Name, "has an active rollout").
 			WithHint("wait until it ends: paceline rollout status %s --watch", g.Name)
 	case active > g.Desired:
@@ -118,6 +118,19 @@ func (s *State) checkOneMore(g *Group, t *Template) error {
 			WithHint("wait until the surplus has stopped, or keep it: paceline group scale %s %d", g.Name, min(active, g.MaxSize))
 	}
 	return nil
+}
+
+// isInRollout reports whether a rollout decides which instances a group launches. From [LevelApplications] on, a group's
+// creation does not, unless it has to wait: it has only one release, and no steps.
+func (s *State) isInRollout(g *Group) bool {
+	r := s.ActiveRollout(g.Name)
+	if r == nil {
+		return false
+	}
+
+	isCreation := r.IsFirst() && r.State == RolloutRunning
+	waits := s.AwaitedRun(g.Name) != nil || s.AwaitedGroup(g) != ""
+	return !isCreation || waits || s.Level() < LevelApplications
 }
 
 // checkWatch refuses variables while a version is watched, because it would be blamed for their effects.

@@ -29,6 +29,9 @@ func (c *call) prepareForDriver(t *fsm.Template) error {
 	if err := fsm.CheckDriver(t); err != nil {
 		return err
 	}
+	if err := c.checkContainerPort(t); err != nil {
+		return err
+	}
 	if t.Driver != fsm.DriverDocker || t.Artifact != "" {
 		return nil
 	}
@@ -49,6 +52,21 @@ func (c *call) prepareForDriver(t *fsm.Template) error {
 		t.Image, err = c.s.cfg.Images.ResolveImage(c.ctx, t.Image)
 	}
 	return err
+}
+
+// checkContainerPort refuses a health check of the container's own port while a node would not understand it.
+func (c *call) checkContainerPort(t *fsm.Template) error {
+	if !t.ChecksContainerPort() {
+		return nil
+	}
+
+	return c.confirmRefusal(func(s *fsm.State) error {
+		if s.Level() >= fsm.LevelApplications {
+			return nil
+		}
+		return fsm.Errorf(fsm.Conflict, "template", t.Name, "cannot name the container's port in healthCheck.port until every node is upgraded").
+			WithHint("omit healthCheck.port: the check then goes to the same port")
+	})
 }
 
 // resolvePrivateImage pins an image with the template's registry secret. The caller chooses the

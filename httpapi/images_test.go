@@ -74,3 +74,14 @@ func TestImageAndArtifactReplaceEachOther(t *testing.T) {
 		}
 	}
 }
+
+func TestAHealthCheckMayNameTheContainersPort(t *testing.T) {
+	const body = `{"image":"nginx","networking":{"containerPort":80},"healthCheck":{"type":"http","path":"/","port":80}}`
+	stored := want[fsm.Template](t, newAPI(t).do("PUT", "/v1/templates/shop", body), http.StatusCreated)
+	if port := new(fsm.Group).Check(&stored).Port; port != 0 || stored.HealthCheck.Port != 80 {
+		t.Errorf("the template has port %d, and the node checks its own port %d", stored.HealthCheck.Port, port)
+	}
+
+	old := newServerOn(t, httpapitest.NewAt("n1", fsm.LevelSafeguards))
+	problem(t, old.do("PUT", "/v1/templates/shop", body), http.StatusConflict, fsm.Conflict)
+}

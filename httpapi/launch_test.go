@@ -55,6 +55,28 @@ func TestLaunchPlacesAndRaisesTheSize(t *testing.T) {
 	}
 }
 
+func TestLaunchInAGroupThatWasJustCreated(t *testing.T) {
+	create := func(a *api, g fsm.Group) {
+		g.Name, g.Template, g.Desired, g.MaxSize = "shop", "shop", 1, 3
+		a.cluster.Must(fsm.PutTemplate{Template: fsm.Template{Name: "shop", Driver: "process", Command: fsm.SampleCommand}}, fsm.PutGroup{Group: g})
+	}
+
+	a := newAPI(t)
+	create(a, fsm.Group{})
+	want[any](t, a.do("POST", launchPath, ""), 201)
+	a.wantShopSize(2)
+
+	waiting := newAPI(t)
+	waiting.cluster.Group("db", nil)
+	waiting.cluster.Must(fsm.SetDesired{Group: "db", To: 1})
+	create(waiting, fsm.Group{StartAfter: []fsm.Dependency{{Group: "db"}}})
+	waiting.refusesLaunch("", 409, "active rollout")
+
+	old := newServerOn(t, httpapitest.NewAt("n1", fsm.LevelSafeguards))
+	create(old, fsm.Group{})
+	old.refusesLaunch("", 409, "active rollout")
+}
+
 // refusesLaunch also checks that nothing has changed.
 func (a *api) refusesLaunch(body string, status int, text string, headers ...string) {
 	a.t.Helper()

@@ -73,9 +73,10 @@ func NewAutoscaler(cfg AutoscalerConfig, cluster Cluster, collect Collector) *Au
 // run is one term of the autoscaler.
 type run struct {
 	*Autoscaler
-	term   uint64
-	seen   cursor
-	pushed pushedSamples
+	term    uint64
+	seen    cursor
+	pushed  pushedSamples
+	surplus surplusSamples
 	// formulas are those of the last round, parsed.
 	formulas map[string]*policy.Formula
 	// timedOut is when a query last began, if it then ran out of time.

@@ -61,6 +61,7 @@ func (r *run) gather(ctx context.Context) observer {
 
 	s := r.cluster.State()
 	in.collection, in.now = newCollection(s, samples, allAnswered, r.seen), r.cluster.Now().Truncate(time.Millisecond)
+	r.surplus = r.surplus.carry(s, in.collection)
 	if s.Level() >= fsm.LevelOperations { // earlier levels cannot record that a reading is repeated
 		if r.pushed == nil {
 			r.pushed = pushedSamples{}

@@ -3,6 +3,7 @@ package scaling_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -201,4 +202,51 @@ func TestRareSamplesExpireWhenTheLoadIsSharedAnew(t *testing.T) {
 		push(30, "i1", "i2", "i3", "i4")
 		expect(5*time.Second, 120, false)
 	})
+}
+
+// idleInstances is a node's store, whose three instances are measured at 1% CPU.
+type idleInstances struct{ *scaling.Store }
+
+func (c idleInstances) Collect(_ context.Context, within time.Duration) ([]scaling.MetricSample, error) {
+	samples := c.Since(time.Now().Add(-within))
+	for _, id := range []string{"i1", "i2", "i3"} {
+		samples = append(samples, scaling.MetricSample{Node: "n1", Group: "web", Instance: id, Metric: "cpu", Value: 1, At: time.Now()})
+	}
+	return samples, nil
+}
+
+func TestCPUSamplesInQuickSuccessionCountAsPeriods(t *testing.T) {
+	for _, k := range []struct {
+		periods int
+		values  []float64 // a second apart
+		want    int
+	}{
+		{2, []float64{85, 85, 85}, 4},
+		{3, []float64{85, 85, 85}, 4},
+		{2, []float64{85}, 3},
+		{2, []float64{20, 20, 85}, 3},
+		{2, []float64{20, 20, 20, 20, 20, 85}, 3},
+		{4, []float64{85, 85, 85}, 3},
+		{6, slices.Repeat([]float64{85}, 10), 3}, // at most three evaluations, and two more
+	} {
+		for phase := range 5 {
+			synctest.Test(t, func(t *testing.T) {
+				c := threeInstances(t, fsm.NewestLevel)
+				c.must(t, fsm.PutPolicy{Policy: *up(k.periods, 1)})
+				store := scaling.NewStore("n1", scaling.StoreLimits{})
+				loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, idleInstances{store}, 1))
+
+				elapse(time.Duration(phase)*time.Second + time.Second/2)
+				for _, value := range k.values {
+					must(t, store.Push("web", "cpu", "", value, time.Now()))
+					elapse(time.Second)
+				}
+				elapse(time.Minute)
+
+				if g, _ := c.State().Groups.Get("web"); g.Desired != k.want {
+					t.Errorf("%v from second %d, %d periods: size %d, want %d", k.values, phase, k.periods, g.Desired, k.want)
+				}
+			})
+		}
+	}
 }
