@@ -143,7 +143,15 @@ type sessionFleet struct {
 }
 
 // Version implements [affinity.Fleet].
-func (f *sessionFleet) Version() uint64 { return f.tx.Instances.Digest() }
+func (f *sessionFleet) Version() uint64 { return f.tx.Instances.Digest() + f.tx.outgoingVersion() }
+
+// Outgoing tells package affinity which instances sessions avoid. Below [LevelApplications] they avoid none.
+func (f *sessionFleet) Outgoing() map[string]bool {
+	if f.tx.Level() < LevelApplications {
+		return nil
+	}
+	return f.tx.OutgoingInstances(f.group)
+}
 
 // Serving implements [affinity.Fleet].
 func (f *sessionFleet) Serving() iter.Seq2[affinity.Owner, bool] {

@@ -201,7 +201,8 @@ func (v *view) isOverdue(i *fsm.Instance) bool {
 		return false
 	}
 	rule := cmp.Or(v.fleet.template(i.Template, i.Version), &fsm.Template{}).StopOrDefault()
-	return v.fleet.now.Sub(i.Since) > rule.Grace.Std()+rule.Drain.Std()+rule.Timeout.Std()+stopMargin
+	late := v.fleet.now.Sub(i.Since) - (rule.Grace.Std() + rule.Drain.Std() + rule.Timeout.Std() + stopMargin)
+	return late > 0 && late > v.fleet.state.ReleaseTimeoutOf(i.Group)
 }
 
 // victimOrder is who of a side goes first: what does not serve yet, what is on a down node, what is not known to be

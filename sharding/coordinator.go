@@ -139,7 +139,7 @@ func mattersToStores(c fsm.Change) bool {
 	return c.Table == fsm.TableKeyspaces || c.Table == fsm.TableNodes || c.Table == fsm.TableStores
 }
 
-// mattersToOwners is the same where there are also keyspaces that instances own. Those move with a traffic split, too.
+// mattersToOwners is the same where there are also keyspaces that instances own. Those move with a traffic split and a rollout, too.
 func mattersToOwners(c fsm.Change) bool {
-	return mattersToStores(c) || c.Table == fsm.TableShards || c.Table == fsm.TableInstances || c.Table == fsm.TableServiceIndexes
+	return mattersToStores(c) || c.Table == fsm.TableRollouts || c.Table == fsm.TableShards || c.Table == fsm.TableInstances || c.Table == fsm.TableServiceIndexes
 }

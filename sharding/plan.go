@@ -18,6 +18,8 @@ type owner struct {
 	id string
 	// fit is false for one that fails its checks: it keeps what it has, and gets no more.
 	fit bool
+	// isOutgoing is set for one that is about to stop: it gets only the shards that no other can take.
+	isOutgoing bool
 }
 
 // Plan returns which shards of a keyspace are to have another owner, and when to plan again
@@ -37,17 +39,19 @@ func Plan(s *fsm.State, k *fsm.Keyspace, now, since time.Time) (plans []fsm.Shar
 		switch {
 		case pinned[n]:
 			heading[n] = shard.Pin
-		case slices.Contains(owners, owner{shard.Next, true}):
+		case slices.ContainsFunc(owners, func(o owner) bool { return o.fit && o.id == shard.Next }):
 			heading[n] = shard.Next
 		case lives(shard.Owner):
 			heading[n] = shard.Owner
 		}
 	}
-	wanted := even
+	var wanted []string
 	if k.Placement == fsm.Ring {
-		wanted = ring
+		wanted = ring(k, heading, pinned, owners)
+	} else {
+		wanted = even(heading, pinned, owners, surplus(s, k, owners))
 	}
-	for n, to := range wanted(k, heading, pinned, owners) {
+	for n, to := range wanted {
 		shard := shards[n]
 		asked := time.UnixMilli(shard.Asked)
 		if asked.Before(since) {
@@ -92,12 +96,33 @@ func candidates(s *fsm.State, k *fsm.Keyspace, shards []fsm.Shard) (list []owner
 	for _, shard := range shards {
 		owns[shard.Owner] = true
 	}
+	outgoing := s.OutgoingInstances(k.Owners)
 	for id, i := range s.MainInstances(k.Owners) {
 		if fit := i.Health == fsm.Healthy; i.State == fsm.Running && (fit || owns[id]) {
-			list = append(list, owner{id, fit})
+			list = append(list, owner{id: id, fit: fit, isOutgoing: outgoing[id]})
 		}
 	}
 	return list
+}
+
+// surplus returns how many fit owners are outgoing and beyond the group's size, because their replacements already run.
+// At least one fit owner is not surplus.
+func surplus(s *fsm.State, k *fsm.Keyspace, owners []owner) int {
+	g, exists := s.Groups.Get(k.Owners)
+	if !exists {
+		return 0
+	}
+
+	fit, outgoing := 0, 0
+	for _, o := range owners {
+		if o.fit {
+			fit++
+		}
+		if o.fit && o.isOutgoing {
+			outgoing++
+		}
+	}
+	return max(0, min(len(owners)-g.Desired, outgoing, fit-1))
 }
 
 // followsPin reports whether a shard goes to the instance that it is pinned to, or stays there. While that instance
@@ -109,22 +134,24 @@ func followsPin(shard fsm.Shard, owners []owner) bool {
 }
 
 // withoutOverpinned takes the owners with more pins than an equal share out of a division of shards. It returns the other
-// owners, and the shards that are left for them. The last owner's share is all that is left, so it always remains.
-func withoutOverpinned(owners []string, shards int, pins map[string]int) ([]string, int) {
+// owners, and the shards that are left for them. The last share is all that is left, so more owners than surplus remain.
+func withoutOverpinned(owners []owner, surplus, shards int, pins map[string]int) ([]owner, int) {
 	for {
-		at := slices.IndexFunc(owners, func(id string) bool { return pins[id] > shards/len(owners) })
+		at := slices.IndexFunc(owners, func(o owner) bool { return pins[o.id] > shards/(len(owners)-surplus) })
 		if at < 0 {
 			return owners, shards
 		}
 
-		shards -= pins[owners[at]]
+		shards -= pins[owners[at].id]
 		owners = slices.Delete(owners, at, at+1)
 	}
 }
 
-// even gives every fit owner the same number of shards, or one more. Those that have most
-// keep the odd ones, so that the fewest shards move. Pinned shards count towards a share.
-func even(_ *fsm.Keyspace, heading []string, pinned []bool, owners []owner) []string {
+// even gives every fit owner the same number of shards, or one more. Pinned shards count towards a share.
+//
+// The surplus owners do not count in the division, so a share is as large as it will be when they have stopped. An outgoing
+// owner therefore keeps its shards until it drains, and its replacement then has the capacity for all of them.
+func even(heading []string, pinned []bool, owners []owner, surplus int) []string {
 	has, pins := map[string]int{}, map[string]int{}
 	for n, id := range heading {
 		has[id]++
@@ -134,21 +161,27 @@ func even(_ *fsm.Keyspace, heading []string, pinned []bool, owners []owner) []st
 	}
 	room := map[string]int{} // how many unpinned shards each owner may have
 	left := len(heading)
-	var fit []string
+	var fit []owner
 	for _, o := range owners {
 		if o.fit {
-			fit = append(fit, o.id)
+			fit = append(fit, o)
 		} else {
 			room[o.id] = has[o.id] - pins[o.id]
 			left -= has[o.id]
 		}
 	}
-	fit, left = withoutOverpinned(fit, left, pins)
-	slices.SortStableFunc(fit, func(a, b string) int { return cmp.Compare(has[b], has[a]) })
-	for n, id := range fit {
-		room[id] = left/len(fit) - pins[id]
-		if n < left%len(fit) {
-			room[id]++
+	fit, left = withoutOverpinned(fit, surplus, left, pins)
+	shares := len(fit) - surplus
+	share, odd := left/shares, left%shares
+
+	// The odd shards stay where they are, so that the fewest move. The rest of them go to owners that stay.
+	slices.SortStableFunc(fit, func(a, b owner) int {
+		return cmp.Or(trueFirst(has[a.id] > share, has[b.id] > share), stayingFirst(a, b), cmp.Compare(has[b.id], has[a.id]))
+	})
+	for n, o := range fit {
+		room[o.id] = share - pins[o.id]
+		if n < odd {
+			room[o.id]++
 		}
 	}
 	to := slices.Clone(heading)
@@ -162,19 +195,34 @@ func even(_ *fsm.Keyspace, heading []string, pinned []bool, owners []owner) []st
 			orphans = append(orphans, n)
 		}
 	}
+
+	slices.SortStableFunc(fit, stayingFirst)
 	next := 0
 	for _, n := range orphans {
-		for room[fit[next]] == 0 {
+		for room[fit[next].id] == 0 {
 			next++
 		}
-		room[fit[next]]--
-		to[n] = fit[next]
+		room[fit[next].id]--
+		to[n] = fit[next].id
 	}
 	return to
 }
 
+func stayingFirst(a, b owner) int { return trueFirst(!a.isOutgoing, !b.isOutgoing) }
+
+// trueFirst orders true before false.
+func trueFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return -1
+	}
+	return 1
+}
+
 // ring gives each unpinned shard to the next virtual node clockwise. One that is not fit is passed
-// over, except for the shards that it has.
+// over, except for the shards that it has. So is an outgoing one, if a fit owner stays.
 func ring(k *fsm.Keyspace, heading []string, pinned []bool, owners []owner) []string {
 	type point struct {
 		at uint64
@@ -187,6 +235,9 @@ func ring(k *fsm.Keyspace, heading []string, pinned []bool, owners []owner) []st
 		}
 	}
 	slices.SortFunc(points, func(a, b point) int { return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.id, b.id)) })
+	hasStaying := slices.ContainsFunc(owners, func(o owner) bool { return o.fit && !o.isOutgoing })
+	accepts := func(o owner) bool { return o.fit && (!o.isOutgoing || !hasStaying) }
+
 	to := slices.Clone(heading)
 	for n := range to {
 		if pinned[n] {
@@ -195,7 +246,7 @@ func ring(k *fsm.Keyspace, heading []string, pinned []bool, owners []owner) []st
 
 		at, _ := slices.BinarySearchFunc(points, xxh3.HashStringSeed(k.Name, uint64(n)), func(p point, at uint64) int { return cmp.Compare(p.at, at) })
 		p := points[at%len(points)]
-		for ; !p.fit && p.id != heading[n]; at++ {
+		for ; !accepts(p.owner) && p.id != heading[n]; at++ {
 			p = points[(at+1)%len(points)]
 		}
 		to[n] = p.id

@@ -25,6 +25,18 @@ type Fleet interface {
 	PoolFor(isNew bool, nth uint64, open [Pools]bool) int
 }
 
+// outgoingFleet is a [Fleet] that knows which instances are about to stop. Its Version covers them.
+type outgoingFleet interface {
+	Outgoing() map[string]bool
+}
+
+// An instance that stays takes the sessions of outgoing ones until it has more than crowdedFactor times the mean, and more than
+// crowdedMinimum. Without a bound, the first instance of a slow rollout would get all of a large group's new clients.
+const (
+	crowdedFactor  = 2
+	crowdedMinimum = 32
+)
+
 // slotState is what the owner of a slot does with sessions.
 type slotState uint8
 
@@ -41,10 +53,16 @@ type slotStatus struct {
 	states   []slotState // by the place of the slot
 	slotless []Owner     // take sessions, and have no slot yet
 	orphaned int         // sessions of the slots that are gone
+	// outgoing are the instances that are about to stop.
+	outgoing map[string]bool
 }
 
 func statusOf(slots []slot, fleet Fleet) *slotStatus {
 	s := &slotStatus{version: fleet.Version(), states: make([]slotState, len(slots))}
+	if f, knows := fleet.(outgoingFleet); knows {
+		s.outgoing = f.Outgoing()
+	}
+
 	places := placesOf(slots)
 	for owner, takes := range fleet.Serving() {
 		switch at, has := places[owner]; {
@@ -79,8 +97,8 @@ type placer struct {
 	fleet  Fleet
 	tx     *Tx // numbers the new slots
 	// The rest is made when it is first needed.
-	heaps  [Pools]loadHeap // the slots that take sessions
-	open   [Pools]bool     // whose heap is not empty
+	takers [Pools]takers
+	open   [Pools]bool // which pools have takers
 	places map[Owner]int
 }
 
@@ -103,8 +121,7 @@ func (p *placer) count(at, by int) {
 }
 
 // place returns the slot for a new or an orphaned session: that of the wanted owner if it
-// takes sessions, else the one with the fewest sessions in the session's pool, and of
-// several the one with the lowest number.
+// takes sessions, else the best one in the session's pool.
 func (p *placer) place(wanted Owner, isNew bool) (number uint32, err error) {
 	if p.open == [Pools]bool{} {
 		if err := p.makeHeaps(); err != nil {
@@ -119,7 +136,8 @@ func (p *placer) place(wanted Owner, isNew bool) (number uint32, err error) {
 			return p.set.slots[at].number, nil
 		}
 	}
-	return p.heaps[p.fleet.PoolFor(isNew, p.set.totals.Assigned, p.open)].least(p.set.slots).number, nil
+	pool := p.fleet.PoolFor(isNew, p.set.totals.Assigned, p.open)
+	return p.takers[pool].best(p.set.slots, p.set.Len()).number, nil
 }
 
 // makeHeaps gives slots to the owners that have none, and orders the slots that take sessions.
@@ -136,23 +154,53 @@ func (p *placer) makeHeaps() error {
 		}
 		p.status.slotless = nil
 	}
-	p.heaps[0] = make(loadHeap, 0, len(p.set.slots))
+	p.takers[0].staying = make(loadHeap, 0, len(p.set.slots))
 	for at, state := range p.status.states {
-		if state == slotTakes {
-			pool := p.fleet.PoolOf(p.set.slots[at].Instance)
-			p.heaps[pool], p.open[pool] = append(p.heaps[pool], loadOf(p.set.slots, at)), true
+		if state != slotTakes {
+			continue
 		}
+
+		instance := p.set.slots[at].Instance
+		pool := p.fleet.PoolOf(instance)
+		heap := &p.takers[pool].staying
+		if p.status.outgoing[instance] {
+			heap = &p.takers[pool].outgoing
+		}
+		*heap = append(*heap, loadOf(p.set.slots, at))
+		p.open[pool] = true
 	}
 	if p.open == [Pools]bool{} {
 		return types.Errorf(types.Unavailable, "", "", "has no instance that can take a session").
 			WithHint("wait until an instance of the group is running and healthy, then try again")
 	}
-	for _, h := range p.heaps {
-		for k := len(h)/2 - 1; k >= 0; k-- {
-			h.sink(k)
-		}
+	for _, t := range p.takers {
+		t.staying.order()
+		t.outgoing.order()
 	}
 	return nil
+}
+
+// takers are the slots of a pool that take sessions.
+type takers struct{ staying, outgoing loadHeap }
+
+// best returns the slot with the fewest sessions, and of several the one with the lowest number. It passes over outgoing
+// instances unless all others are crowded. sessions is the group's total.
+func (t *takers) best(slots []slot, sessions int) *slot {
+	if len(t.outgoing) == 0 {
+		return t.staying.least(slots)
+	}
+	outgoing := t.outgoing.least(slots)
+	if len(t.staying) == 0 {
+		return outgoing
+	}
+
+	staying := t.staying.least(slots)
+	limit := max(crowdedMinimum, crowdedFactor*sessions/(len(t.staying)+len(t.outgoing)))
+	isCrowded := int(staying.count) > limit
+	if isCrowded && outgoing.count < staying.count {
+		return outgoing
+	}
+	return staying
 }
 
 // loadHeap is a min-heap of slots. An entry has a slot's count of sessions in its high
@@ -161,6 +209,13 @@ func (p *placer) makeHeaps() error {
 type loadHeap []uint64
 
 func loadOf(slots []slot, at int) uint64 { return uint64(slots[at].count)<<32 | uint64(at) }
+
+// order makes a heap of a list.
+func (h loadHeap) order() {
+	for k := len(h)/2 - 1; k >= 0; k-- {
+		h.sink(k)
+	}
+}
 
 // least returns the slot with the fewest sessions.
 func (h loadHeap) least(slots []slot) *slot {

@@ -57,7 +57,7 @@ func stopSpan(st *fsm.State, i *fsm.Instance) time.Duration {
 	}
 
 	stop := t.StopOrDefault()
-	return stop.Grace.Std() + stop.Drain.Std() + stop.Timeout.Std()
+	return stop.Grace.Std() + stop.Drain.Std() + st.ReleaseTimeoutOf(i.Group) + stop.Timeout.Std()
 }
 
 // earlierStopSpan returns how long the instances on the replaced volumes may take to stop. The restore may have

@@ -137,7 +137,7 @@ func templateFields(cmd *cobra.Command) *fields {
 func stopFields(cmd *cobra.Command, f *fields) {
 	f.span(cmd, "stop-grace", "stop.grace", "delay between draining an instance and sending the stop signal")
 	f.span(cmd, "stop-drain", "stop.drain", "longest wait for requests in flight before the stop signal (default 30s)")
-	f.span(cmd, "stop-timeout", "stop.timeout", "time between the stop signal and KILL (default 10s)")
+	f.span(cmd, "stop-timeout", "stop.timeout", "time between the stop signal and KILL; for an owner of shards it begins after their release (default 10s)")
 	f.boolean(cmd, "stop-signal-all", "stop.signalAll", "send the stop signal to all processes at once, not to the main process first")
 
 	signals := fsm.StopSignals()

@@ -39,7 +39,7 @@ const (
 	// instance of a service and its signal: the time in which the proxies of
 	// all nodes hear of it, and requests under way end.
 	drainAtLeast = time.Second
-	// drainLook is how often a draining instance's sessions and requests are looked at.
+	// drainLook is how often a draining instance's sessions, requests and shards are looked at.
 	drainLook = 250 * time.Millisecond
 	// settleEvery is how often an end is reported again that the state does
 	// not show.

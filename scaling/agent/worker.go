@@ -30,7 +30,7 @@ type view struct {
 //	starting   Start; report running
 //	running    check; report changes of health
 //	draining   wait stop.grace, then for requests in flight; report stopping
-//	stopping   Stop; report stopped
+//	stopping   Stop, with more time for an owner of shards; report stopped
 //	ended or gone, and it still runs: Stop, report nothing
 //	it ends by itself: report failed
 type worker struct {
@@ -340,42 +340,6 @@ func (w *worker) release(ctx context.Context, exit <-chan driver.Status) {
 		w.agent.log.Info("stopped an instance that is no longer assigned to this node", "instance", w.id, "end", st.Reason())
 	default:
 		w.settle(ctx, fsm.Stopped, why+reasonOf(st))
-	}
-}
-
-// stop ends the instance, however long it takes; it returns false when ctx
-// ends first.
-func (w *worker) stop(ctx context.Context) (driver.Status, bool) {
-	t := w.template()
-	for wait := retryBackoff.First; ; wait = retryBackoff.Next(wait) {
-		v := w.view.Load()
-		term := v.term
-		if v.row != nil {
-			term = max(term, v.row.Term)
-		}
-
-		_, release := w.pauses.prevent(ctx) // a paused program could not use its stop timeout
-		st, err := w.driver.Stop(ctx, w.id, stopSpec(t, term))
-		release()
-		if err == nil || fsm.KindOf(err) == fsm.NotFound {
-			return st, true
-		}
-		if ctx.Err() != nil {
-			return st, false
-		}
-		w.agent.log.Warn("cannot stop instance", "instance", w.id, "error", err)
-		if !async.Sleep(ctx, wait) {
-			return st, false
-		}
-	}
-}
-
-// stopSpec is how a template wants its instances to be stopped.
-func stopSpec(t *fsm.Template, term uint64) driver.StopSpec {
-	rule := t.StopOrDefault()
-	return driver.StopSpec{
-		Term: term, Signal: rule.Signal, Timeout: rule.Timeout.Std(),
-		SignalIsDefault: t.Stop == nil || t.Stop.Signal == "", SignalAll: rule.SignalAll,
 	}
 }
 

@@ -184,6 +184,9 @@ type StopSpec struct {
 	SignalIsDefault bool
 	// SignalAll sends Signal to all processes at once, not to the first one first.
 	SignalAll bool
+	// HeadStart is how long the first process has Signal before the others get it; 0 means half of Timeout. If it is
+	// set, processes that start after Signal are not among the others: they may do the work that Timeout allows for.
+	HeadStart time.Duration
 }
 
 // Phase is whether an instance runs.

@@ -63,6 +63,7 @@ func Run(t *testing.T, open func(t *testing.T) *Harness) {
 		{"orders of an older term are refused", fences},
 		{"an exit is noticed", noticesExit},
 		{"an instance that ignores its signal is killed", kills},
+		{"KILL cuts a long stop short", cutsAStopShort},
 		{"a stop of an ended instance is its status", stopsTwice},
 		{"a restarted node adopts what runs", adopts},
 		{"a restarted node knows what has ended", remembersEnd},
@@ -236,6 +237,30 @@ func kills(t *testing.T, h *Harness) {
 	}
 	if st.Exit == nil || st.Exit.Signal != "KILL" {
 		t.Errorf("got %+v, exit %+v", st, st.Exit)
+	}
+}
+
+// cutsAStopShort does what the agent does when an owner has released its shards and does not exit.
+func cutsAStopShort(t *testing.T, h *Harness) {
+	if h.Driver.Name() == fsm.DriverWebhook {
+		t.Skip("a provisioner may ignore a second stop")
+	}
+
+	h.start(t, "a", IgnoresStop)
+	Eventually(t, "the instance ignores its signal", func() bool {
+		c, err := h.Driver.Logs(within(t), "a", driver.LogQuery{})
+		return err == nil && len(c.Data) > 0
+	})
+
+	brief, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	defer cancel()
+	if st, err := h.Driver.Stop(brief, "a", driver.StopSpec{Term: 1, Signal: "TERM", Timeout: time.Hour}); err == nil {
+		t.Fatalf("an interrupted stop has ended the instance: %+v", st)
+	}
+
+	st, err := h.Driver.Stop(within(t), "a", driver.StopSpec{Term: 1, Signal: "KILL", Timeout: patience})
+	if err != nil || st.Exit == nil || st.Exit.Signal != "KILL" {
+		t.Errorf("got %+v, exit %+v, %v", st, st.Exit, err)
 	}
 }
 

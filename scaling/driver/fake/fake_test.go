@@ -58,7 +58,7 @@ func (d scripted) Start(ctx context.Context, s driver.Spec) (driver.Status, erro
 
 // Stop makes only the instances that ignore their signal wait for KILL.
 func (d scripted) Stop(ctx context.Context, id string, s driver.StopSpec) (driver.Status, error) {
-	if s.Timeout.Seconds() > 1 {
+	if s.Timeout.Seconds() > 1 && s.Timeout.Hours() < 1 { // the suite interrupts a stop of an hour
 		s.Signal = "KILL"
 	}
 	return d.Driver.Stop(ctx, id, s)

@@ -3,6 +3,7 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -100,11 +101,16 @@ func (d *Driver) stopGracefully(ctx context.Context, i *instance, sig syscall.Si
 	i.shutdown.isContained.Store(isContained(i.dir, &r))
 	i.shutdown.begin(sig, s.Timeout)
 
+	others := i.others
+	if s.HeadStart > 0 {
+		earlier := i.others()
+		others = func() []procStat { return earlier }
+	}
 	signalExactly(procStat{pid: r.PID, start: r.Start}, sig)
 
 	var headStart time.Duration
 	if !s.SignalAll {
-		headStart = s.Timeout / 2
+		headStart = cmp.Or(s.HeadStart, s.Timeout/2)
 	}
 	done, err := d.within(ctx, i, headStart)
 	if done || err != nil {
@@ -112,7 +118,7 @@ func (d *Driver) stopGracefully(ctx context.Context, i *instance, sig syscall.Si
 	}
 
 	i.killExecs()
-	i.shutdown.send(i.others())
+	i.shutdown.send(others())
 	return d.within(ctx, i, s.Timeout-headStart)
 }
 

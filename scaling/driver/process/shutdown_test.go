@@ -186,3 +186,16 @@ func TestAChildOutsideTheCgroupGetsTheSignal(t *testing.T) {
 	n.output(t, id, "signalled")
 	wait()
 }
+
+func TestOnlyEarlierChildrenAreSignalledAfterTheHeadStart(t *testing.T) {
+	n := open(t, allowShell)
+	n.run(t, shell("a",
+		awaitFile+`trap '(await finish; echo saved) &' TERM; sh -c "$1" & wait; wait`,
+		awaitFile+`trap 'echo signalled; exit' TERM; echo serving; await never`))
+	n.output(t, "a", "serving")
+
+	n.beginStop(t, "a", driver.StopSpec{Timeout: time.Hour, HeadStart: 300 * time.Millisecond})
+	n.output(t, "a", "signalled")
+	n.touch(t, "a", "finish")
+	n.output(t, "a", "saved")
+}
