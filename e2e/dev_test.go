@@ -71,7 +71,7 @@ paceline cluster status`)
 	}
 }
 
-// TestReadmeSession runs the README's section "Deploy a program" as it is printed. The REST calls
+// TestReadmeSession runs the README's section "Deploy a program" as it is printed. The deploy and the REST calls
 // of the section on Docker go to the same local cluster, which has the same ports.
 func TestReadmeSession(t *testing.T) {
 	raw, err := os.ReadFile("../README.md")
@@ -87,9 +87,11 @@ func TestReadmeSession(t *testing.T) {
 	}
 
 	dev, _, _ := strings.Cut(block("paceline dev"), "  #")
+	_, deployInContainer, _ := strings.Cut(block("compose exec"), " /paceline ")
+	session := block("bin/paceline deploy") + "bin/paceline " + deployInContainer + block("/policies/busy")
 	out := alone(t, within+`mkdir bin; cp -L paceline bin/
 curl() { command curl --fail-with-body "$@"; }
-`+dev+" &\nuntil_ok bin/paceline node get n3\nuntil_ok bin/paceline health --ready\n"+block("paceline deploy")+block("/templates/web"))
+`+dev+" &\nuntil_ok bin/paceline node get n3\nuntil_ok bin/paceline health --ready\n"+session)
 	for _, part := range []string{`"instance"`, "v1 → v2", `"owner"`, `"session":"anna"`} {
 		if !strings.Contains(out, part) {
 			t.Errorf("%s is missing in\n%s", part, out)
