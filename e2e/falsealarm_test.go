@@ -17,6 +17,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // timedAlerts measure the machine that runs the test, which may well be slow.
@@ -26,9 +27,7 @@ const timedAlerts = "PacelineSlowHeartbeats|PacelineSlowDisk"
 // pending then, however long it would have to last to fire.
 func TestNoAlertOnAHealthyCluster(t *testing.T) {
 	inCI(t)
-	if _, err := exec.LookPath("promtool"); err != nil {
-		t.Skip("needs promtool; on Debian: apt-get install prometheus")
-	}
+	tier.RequireProgram(t, "promtool")
 	t.Parallel()
 
 	f := running(t, 3)

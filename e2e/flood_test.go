@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os/exec"
 	"slices"
 	"strings"
 	"syscall"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 const (
@@ -28,8 +28,9 @@ func TestFlood(t *testing.T) {
 	inCI(t)
 	var own syscall.Rlimit
 	must(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &own))
-	if _, err := exec.LookPath("prlimit"); err != nil || own.Cur < floodClients+1000 {
-		t.Skipf("needs the program prlimit, and a limit of %d open files", floodClients+1000)
+	tier.RequireProgram(t, "prlimit")
+	if own.Cur < floodClients+1000 {
+		t.Skipf("needs a limit of %d open files", floodClients+1000)
 	}
 	f := newFleet(t, 3)
 	if !isFull() {
@@ -112,9 +113,7 @@ func (n *node) flood(meanwhile func()) {
 // A Redis port must reach its limit, and evict, before the node runs out of descriptors.
 func TestRedisLimitFollowsOpenFiles(t *testing.T) {
 	inCI(t)
-	if _, err := exec.LookPath("prlimit"); err != nil {
-		t.Skip("needs the program prlimit")
-	}
+	tier.RequireProgram(t, "prlimit")
 
 	f := newFleet(t, 1)
 	n := f.nodes[0]

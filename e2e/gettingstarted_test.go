@@ -3,20 +3,19 @@
 package e2e_test
 
 import (
-	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // TestGettingStartedGuide runs the commands of docs/getting-started.md as they are printed.
 func TestGettingStartedGuide(t *testing.T) {
 	t.Parallel()
 	// Instances search the system's directories, not the test's PATH.
-	if _, err := os.Stat("/usr/bin/python3"); err != nil {
-		t.Skip("needs /usr/bin/python3")
-	}
+	tier.RequireProgram(t, python)
 
 	out := runGuide(t, "../docs/getting-started.md", "")
 

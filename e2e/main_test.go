@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -114,8 +113,6 @@ func needs(t testing.TB, programs ...string) {
 		t.Skip("needs root")
 	}
 	for _, p := range programs {
-		if _, err := exec.LookPath(p); err != nil {
-			t.Skipf("needs the program %s", p)
-		}
+		tier.RequireProgram(t, p)
 	}
 }

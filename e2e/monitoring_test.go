@@ -16,6 +16,8 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 const (
@@ -157,9 +159,7 @@ func TestMonitoringNames(t *testing.T) {
 // Prometheus parses each expression, and each alert fires at its fault and not before.
 func TestMonitoringRules(t *testing.T) {
 	inCI(t)
-	if _, err := exec.LookPath("promtool"); err != nil {
-		t.Skip("needs promtool; on Debian: apt-get install prometheus")
-	}
+	tier.RequireProgram(t, "promtool")
 	t.Parallel()
 	promtool := func(args ...string) error {
 		if out, err := exec.CommandContext(t.Context(), "promtool", args...).CombinedOutput(); err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // pythonSource is a server that knows nothing of Paceline. The path of a request selects a fault.
@@ -47,10 +48,7 @@ Server((os.environ["PACELINE_ADDRESS"], int(os.environ["PORT"])), Handler).serve
 // pythonFlags returns the flags with which nodes run [fleet.putPython]'s template on a busy machine.
 func pythonFlags(t testing.TB) []string {
 	t.Helper()
-	_, err := os.Stat(python)
-	if err != nil {
-		t.Skip("needs " + python)
-	}
+	tier.RequireProgram(t, python)
 	return []string{"--profile", "wan", "--allow", python}
 }
 

@@ -8,7 +8,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
@@ -19,6 +18,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // fillDeadline is how long filling the nodes may take on a busy machine.
@@ -26,9 +26,7 @@ const fillDeadline = 5 * time.Minute
 
 // limitedFleet starts nodes whose processes cannot map more than 300 MiB.
 func limitedFleet(t *testing.T, nodes int) *fleet {
-	if _, err := exec.LookPath("prlimit"); err != nil {
-		t.Skip("needs the program prlimit")
-	}
+	tier.RequireProgram(t, "prlimit")
 
 	f := newFleet(t, nodes, "--profile", "wan") // the load must not cause an election
 	for _, n := range f.nodes {

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 const (
@@ -34,9 +36,7 @@ type terminal struct {
 // terminal opens a shell in which "docker compose" and the default ports mean this project.
 func (c *composed) terminal(page string) *terminal {
 	c.t.Helper()
-	if _, err := exec.LookPath("curl"); err != nil {
-		c.t.Skip("needs the program curl")
-	}
+	tier.RequireProgram(c.t, "curl")
 
 	output, writer, err := os.Pipe()
 	must(c.t, err)

@@ -64,10 +64,7 @@ func TestPrometheusLabelsCollide(t *testing.T) {
 // Prometheus itself discovers and scrapes an instance.
 func TestRealPrometheus(t *testing.T) {
 	tier.Require(t, tier.CI)
-	bin, err := exec.LookPath("prometheus")
-	if err != nil {
-		t.Skip("prometheus is not installed")
-	}
+	bin := tier.RequireProgram(t, "prometheus")
 	a := newAPI(t)
 	_, url := live(t, a)
 	// The API serves /metrics: it stands in for an instance.

@@ -20,6 +20,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/internal/testing/harness"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // isolatedVariable is set for a test that runs in namespaces of its own.
@@ -49,10 +50,7 @@ localhost:8443 {
 // validates only at ports 80 and 443, and cannot change an account's key.
 func TestCaddyAsCA(t *testing.T) {
 	skipUnlessSelected(t, "caddy")
-	caddy, err := exec.LookPath("caddy")
-	if err != nil {
-		t.Skip("needs Debian's caddy")
-	}
+	caddy := tier.RequireProgram(t, "caddy")
 	if os.Getenv(isolatedVariable) == "" {
 		rerunIsolated(t)
 		return

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/internal/testing/harness/nshost"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // imageCache keeps the unpacked packages of the images between runs.
@@ -44,9 +45,7 @@ func startHosts(ctx context.Context, t *testing.T) *hosts {
 		t.Skip(err)
 	}
 	for _, tool := range []string{"docker-compose", "apt-get"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("needs %s", tool)
-		}
+		tier.RequireProgram(t, tool)
 	}
 
 	dir, err := os.MkdirTemp("/var/tmp", "paceline-compose-")

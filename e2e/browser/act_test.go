@@ -4,11 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os/exec"
 	"testing"
 
 	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/chromedp"
+
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // openScaler makes a group of size 0 and opens the sheet that scales it to 1.
@@ -106,8 +107,8 @@ func TestCopiedLines(t *testing.T) {
 	t.Parallel()
 	ctx := openScaler(t, "copied")
 	for i, kind := range []string{"CLI", "curl"} {
-		if _, err := exec.LookPath("curl"); err != nil && kind == "curl" {
-			t.Skip("needs curl")
+		if kind == "curl" {
+			tier.RequireProgram(t, "curl")
 		}
 		reason, err := json.Marshal(kind + " it's \"$HOME\" `id` \\ * ; é")
 		must(t, err)

@@ -34,7 +34,7 @@ func startContainers(t *testing.T) (*harness.Project, map[string]string) {
 // It must not run in parallel with other tests; see loadPage.
 func TestComposeFailover(t *testing.T) {
 	if chromium() == "" {
-		t.Skip("needs Chromium; on Debian: apt-get install chromium")
+		t.Skip("needs the program chromium")
 	}
 
 	project, ports := startContainers(t)

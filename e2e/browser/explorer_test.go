@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // An operation is found, tried, and its line for curl gets the same answer.
@@ -37,9 +39,7 @@ func TestExplorer(t *testing.T) {
 	if bad := eval[string](t, ctx, lowContrast) + eval[string](t, ctx, nameless); bad != "" {
 		t.Errorf("too pale, or without a name:\n%s", bad)
 	}
-	if _, err := exec.LookPath("curl"); err != nil {
-		t.Skip("the rest needs curl")
-	}
+	tier.RequireProgram(t, "curl")
 	if out, err := exec.CommandContext(ctx, "sh", "-c", line).Output(); err != nil || !strings.Contains(string(out), "it's") {
 		t.Errorf("%s: %v: %s", line, err, out)
 	}
@@ -57,9 +57,7 @@ func TestExplorerSendsExamples(t *testing.T) {
 			t.Fatalf("%s: %v: %s", line, err, out)
 		}
 	}
-	if _, err := exec.LookPath("curl"); err != nil {
-		t.Skip("needs curl")
-	}
+	tier.RequireProgram(t, "curl")
 
 	paste("/ui/api/put-template", "", `"path":"/healthz"`)
 	paste("/ui/api/put-group", "", `"maxSize":6`)

@@ -7,12 +7,15 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // importImages makes two images of this machine's shell. One reports the length of $PASSWORD and runs; the other fails at once.
 func importImages(t *testing.T) (good, bad string) {
-	if _, err := exec.LookPath("ldd"); err != nil || exec.Command("docker", "info").Run() != nil {
-		t.Skip("needs a Docker engine, and ldd")
+	tier.RequireProgram(t, "ldd")
+	if exec.Command("docker", "info").Run() != nil {
+		t.Skip("needs a Docker engine")
 	}
 
 	repository := fmt.Sprintf("paceline.invalid/browser-test-%d", os.Getpid())

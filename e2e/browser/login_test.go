@@ -49,7 +49,7 @@ func (n *node) connect(base string) {
 
 func newNode(t *testing.T) *node {
 	if chromium() == "" {
-		t.Skip("needs Chromium; on Debian: apt-get install chromium")
+		t.Skip("needs the program chromium")
 	}
 	n := newHome(t)
 	n.connect("http://" + n.host.StartNodes(binary, 1)[0].API())

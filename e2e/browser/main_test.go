@@ -151,7 +151,7 @@ func open(t *testing.T, path, scheme string, width int64) context.Context {
 func browser(t testing.TB) context.Context {
 	t.Helper()
 	if chromium() == "" {
-		t.Skip("needs Chromium; on Debian: apt-get install chromium")
+		t.Skip("needs the program chromium")
 	}
 	ctx, cancel := chromedp.NewContext(chrome, chromedp.WithNewBrowserContext())
 	t.Cleanup(cancel)

@@ -70,7 +70,7 @@ func needPackages(t *testing.T, packages string) {
 	for name := range strings.FieldsSeq(packages) {
 		status, _ := exec.Command("dpkg-query", "-W", "-f", "${db:Status-Status}", name).Output()
 		if string(status) != "installed" {
-			t.Skipf("Debian's package %s is missing; as root, run e2e/redis/install.sh", name)
+			t.Skipf("needs the programs of Debian's package %s; as root, run e2e/redis/install.sh", name)
 		}
 	}
 }

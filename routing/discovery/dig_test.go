@@ -13,10 +13,7 @@ import (
 // dig asks as users do.
 func TestDig(t *testing.T) {
 	tier.Require(t, tier.CI)
-	bin, err := exec.LookPath("dig")
-	if err != nil {
-		t.Skip("dig is not installed")
-	}
+	bin := tier.RequireProgram(t, "dig")
 	c := newCluster()
 	addTen(c)
 	s := serve(t, c)

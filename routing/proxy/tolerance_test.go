@@ -180,10 +180,7 @@ listen peer
 // startPeer runs another proxy, and returns its socket. The path of the configuration follows the arguments.
 func startPeer(t *testing.T, program, config string, args ...string) string {
 	t.Helper()
-	path, err := exec.LookPath(program)
-	if err != nil {
-		t.Skipf("%s is not installed", program)
-	}
+	path := tier.RequireProgram(t, program)
 
 	dir, err := os.MkdirTemp("", program) // shorter than t.TempDir, for the socket
 	must(t, err)

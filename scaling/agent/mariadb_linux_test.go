@@ -66,9 +66,7 @@ func TestMariaDBDoesNotBlockItsChecker(t *testing.T) {
 // repeatInNamespace runs the test again with a network and an /etc/hosts of its own.
 func repeatInNamespace(t *testing.T) {
 	for _, program := range []string{"mariadbd", "mariadb-install-db", "ip", "mount"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("needs %s", program)
-		}
+		tier.RequireProgram(t, program)
 	}
 	if spawn.Run(exec.Command("unshare", "-nm", "true")) != nil {
 		t.Skip("needs the right to create namespaces")

@@ -115,9 +115,7 @@ func TestTenant(t *testing.T) {
 
 func TestARealPrometheus(t *testing.T) {
 	tier.Require(t, tier.CI)
-	if _, err := exec.LookPath("prometheus"); err != nil {
-		t.Skip("prometheus is not installed")
-	}
+	tier.RequireProgram(t, "prometheus")
 	address := harness.FreeAddr(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

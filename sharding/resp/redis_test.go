@@ -152,7 +152,7 @@ func TestConversationsWithRedis(t *testing.T) {
 	tier.Require(t, tier.CI)
 	version, err := exec.Command("redis-server", "--version").Output()
 	if err != nil || !strings.Contains(string(version), " v=7.0.") {
-		t.Skip("redis-server 7.0 is not installed")
+		t.Skip("needs the program redis-server, version 7.0")
 	}
 
 	eachConversation(t, func(t *testing.T, path string) {

@@ -27,7 +27,7 @@ type repo struct {
 
 func newRepo(t *testing.T) repo {
 	if exec.Command("./check.sh", "--installed").Run() != nil {
-		t.Skip("needs eslint and TypeScript; on Debian: apt-get install eslint node-typescript")
+		t.Skip("needs the programs eslint and tsc; on Debian: apt-get install eslint node-typescript")
 	}
 
 	r := repo{T: t, dir: t.TempDir()}

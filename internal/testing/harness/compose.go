@@ -42,7 +42,7 @@ func ComposePrograms(tb testing.TB) [][]string {
 		found = append(found, []string{"docker-compose"})
 	}
 	if len(found) == 0 {
-		tb.Skip("needs docker compose or docker-compose")
+		tb.Skip("needs the program docker-compose, or docker compose")
 	}
 	return found
 }

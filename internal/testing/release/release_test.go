@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/internal/testing/release"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 func TestList(t *testing.T) {
@@ -47,9 +48,7 @@ func git(t *testing.T, args ...string) string {
 // repository enters a subdirectory of a new repository with two commits, and returns the first,
 // which it makes the only release. The cache is empty.
 func repository(t *testing.T) release.Release {
-	if _, err := exec.LookPath("git"); err != nil {
-		t.Skip("needs git")
-	}
+	tier.RequireProgram(t, "git")
 	goCache, err := release.Run(exec.CommandContext(t.Context(), "go", "env", "GOCACHE"))
 	if err != nil {
 		t.Fatal(err)

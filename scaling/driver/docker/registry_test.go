@@ -20,6 +20,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
 )
@@ -28,10 +29,7 @@ const password = "pass:word"
 
 // privateRegistry runs a real registry on loopback that admits only ci, and returns its address.
 func privateRegistry(t *testing.T) string {
-	program, err := exec.LookPath("docker-registry")
-	if err != nil {
-		t.Skip("needs docker-registry")
-	}
+	program := tier.RequireProgram(t, "docker-registry")
 
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
 	must(t, err)

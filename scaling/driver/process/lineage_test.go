@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/sys/spawn"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
@@ -93,10 +94,7 @@ func TestAHelperThatStartsBesideAnInstanceDoesNotInheritItsLineage(t *testing.T)
 }
 
 func TestPHPFPMEndsWithItsInstanceWithoutCgroups(t *testing.T) {
-	program, err := exec.LookPath("php-fpm8.2")
-	if err != nil {
-		t.Skip("needs php-fpm8.2")
-	}
+	program := tier.RequireProgram(t, "php-fpm8.2")
 
 	n := open(t, allowShell)
 	st := n.run(t, shell("php", `printf '[global]\npid=%s/pid\nerror_log=/dev/null\ndaemonize=no\n[www]\nlisten=socket\npm=static\npm.max_children=1\n' "$PWD" > conf
@@ -104,7 +102,7 @@ func TestPHPFPMEndsWithItsInstanceWithoutCgroups(t *testing.T) {
 for k in $(seq 1200); do [ -s pid ] && break; sleep 0.05; done; echo ready; exec sleep 600`))
 	isAlive := n.childOf(t, "php")
 
-	_, err = n.Stop(t.Context(), "php", driver.StopSpec{Term: st.Term, Signal: "TERM", Timeout: time.Minute})
+	_, err := n.Stop(t.Context(), "php", driver.StopSpec{Term: st.Term, Signal: "TERM", Timeout: time.Minute})
 	must(t, err)
 	if isAlive() {
 		t.Error("the master has outlived its instance")

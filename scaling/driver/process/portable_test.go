@@ -16,6 +16,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/sys/spawn"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
@@ -34,9 +35,7 @@ func openPortable(t *testing.T, cfg process.Config) driver.Driver {
 }
 
 func TestPortableConformance(t *testing.T) {
-	if _, err := exec.LookPath("ps"); err != nil {
-		t.Skip("needs ps")
-	}
+	tier.RequireProgram(t, "ps")
 
 	drivertest.Run(t, func(t *testing.T) *drivertest.Harness {
 		cfg := portableConfig(t.TempDir())

@@ -109,7 +109,7 @@ func TestExamplesWithRedis(t *testing.T) {
 func startRedis(t *testing.T) net.Conn {
 	version, err := exec.Command("redis-server", "--version").Output()
 	if err != nil || !strings.Contains(string(version), " v=7.0.") {
-		t.Skip("redis-server 7.0 is not installed")
+		t.Skip("needs the program redis-server, version 7.0")
 	}
 
 	server := exec.Command("redis-server", "--port", "0", "--unixsocket", "redis.sock", "--save", "")
