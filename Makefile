@@ -9,16 +9,15 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 IMAGE   ?= paceline:local
 DIST    ?= dist
 PLATFORMS ?= linux/amd64 linux/arm64 linux/arm darwin/amd64 darwin/arm64 windows/amd64
-# The race detector needs cgo, and cgo needs a compiler.
-RACE    ?= $(shell command -v "$$($(GO) env CC)" >/dev/null 2>&1 && echo -race)
 COMPOSE ?= $(shell docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)
 TOOL    := $(GO) tool -modfile=tools/go.mod
 PKGS    ?= ./...
-# Every package is in one of three sets. The race detector has nothing to watch where the program
-# under test is another process, or where there is only one goroutine. The simulation meets it in "make sim".
+# Every package is in one of four sets. The race detector has nothing to watch where the program
+# under test is another process, or where there is only one goroutine. The simulation meets it in the nightly tier.
 E2E_PKGS   := ./e2e ./e2e/apps ./internal/testing/compat
-MODEL_PKGS := ./internal/testing/sim ./internal/testing/archtest ./internal/input/loadcsv ./internal/testing/manual ./sharding/replica ./sharding/multi
-RACE_PKGS   = $(call except,$(E2E_PKGS) $(MODEL_PKGS))
+MODEL_PKGS := ./internal/testing/archtest ./internal/input/loadcsv ./internal/testing/manual ./sharding/replica ./sharding/multi
+SIM_PKG    := ./internal/testing/sim
+RACE_PKGS   = $(call except,$(E2E_PKGS) $(MODEL_PKGS) $(SIM_PKG))
 except      = $(filter-out $(1:.%=github.com/pacelinehq/paceline%),$(shell $(GO) list $(PKGS)))
 # The tests that call fsmtest.CheckRules.
 MUTATIONS := ^Test(Capacity|Pull|Rollout|RunFirst|Watch)?Rules$$
@@ -51,7 +50,7 @@ BUILD := CGO_ENABLED=0 $(GO) build -trimpath -tags '$(TAGS)' -ldflags '$(LDFLAGS
 # On Linux, timers may be a millisecond late: else each Go process wakes its monitor thread every 20 µs
 # while it is busy. Vet is lint's: here it would read all dependencies once more.
 testsum = { echo 1000000 >/proc/self/timerslack_ns; } 2>/dev/null; \
-          PACELINE_TIER=$(1) PACELINE_SEEDS=$(2) bin/testsum $(if $(SKIPS),-skips) -- -tags '$(TAGS)' -vet=off -timeout $(TIMEOUT)
+          PACELINE_TIER=$(1) PACELINE_SEEDS=$(2) bin/testsum $(if $(SKIPS),-skips -slow 50) -- -tags '$(TAGS)' -vet=off -timeout $(TIMEOUT)
 TEST   = $(call testsum,$(TIER),$(SEEDS))
 BENCH  = PACELINE_TIER=bench PACELINE_SEEDS=$(SEEDS) $(GO) test -count=1 -tags '$(TAGS)' -vet=off
 
@@ -166,9 +165,9 @@ test-e2e: bin/testsum ## Test real processes under real faults; ARGS="-run Kill"
 
 test-apps: bin/testsum ## Test Django, Node.js, nginx, gRPC, HTTPS and the shop; APPS=django,shop selects; as root, installs Debian's packages
 	@e2e/apps/install.sh
-	@$(TEST) -count=1 ./e2e/apps -args -apps '$(or $(APPS),all)'
+	@$(TEST) -count=1 $(ARGS) ./e2e/apps -args -apps '$(or $(APPS),all)'
 
-test-upgrade: bin/testsum ## Upgrade clusters of each release under traffic; builds the releases from git history
+test-upgrade: bin/testsum ## Upgrade clusters of releases under traffic, which it builds from git history; TIER=nightly takes all releases
 	@$(TEST) -count=1 -run Upgrade ./e2e
 
 test-compose: bin/testsum ## Test docker-compose.yml under faults; needs a Docker engine
@@ -183,13 +182,13 @@ test-openapi: ## Validate the OpenAPI document, generate a client from it, and t
 compat: bin/testsum ## Compare the Go API and the other public names with each release; a shallow clone skips the Go API
 	@$(TEST) -count=1 ./internal/testing/compat
 
-# Seed 8 has found a fault under the race detector. The last two lines add seeds to those of "make race".
 sim: TIMEOUT = 24h
-sim: bin/testsum ## Simulate clusters under faults, and walk through the models; SEEDS=1000 for more
-	@$(TEST) -skip '$(MUTATIONS)' $(MODEL_PKGS)
-	@$(if $(RACE),$(call testsum,quick) -race ./internal/testing/sim -args -seed 8 -load 25s)
-	@$(call testsum,ci,$(or $(SEEDS),480)) -run TestFullFleets ./scaling
-	@$(call testsum,ci,$(or $(SEEDS),400)) -run TestLives ./cluster/wal
+sim: bin/testsum ## Simulate clusters under faults; SEEDS=1000 for more
+	@$(TEST) $(ARGS) $(SIM_PKG)
+
+stress: BASE ?= $(shell git merge-base HEAD @{upstream} 2>/dev/null || echo HEAD)
+stress: ## Run the tests that your change has added or touched 20 times beside a busy loop; BASE=HEAD~3 names the commit before it
+	@PACELINE_TIER=$(TIER) tools/stress.sh '$(BASE)' $(or $(COUNT),20) -tags '$(TAGS)' -vet=off -timeout 6h $(ARGS)
 
 fuzz: ## Fuzz each target with FUZZTIME inputs (100000x)
 	@set -e; for t in $(FUZZ); do echo "fuzz $$t"; \
@@ -207,6 +206,9 @@ bin/testsum: tools/testsum/main.go tools/testsum/summary.go
 
 nightly: ## Run the long forms, which take hours; PARTS=sim selects, SEEDS=20 shortens
 	@.ci/run $(or $(PARTS:%=nightly-%),nightly)
+
+models: bin/testsum ## Walk through the models of replication a million times; SEEDS=1000 for fewer
+	@$(call testsum,nightly,$(SEEDS)) -timeout 24h -skip '$(MUTATIONS)' $(MODEL_PKGS)
 
 mutations: bin/testsum ## Take each rule out of the planners and of replication, and expect their tests to fail
 	@$(call testsum,nightly) -timeout 6h -run '$(MUTATIONS)' $(sort $(dir $(shell grep -rl --include='*_test.go' fsmtest.CheckRules .)))

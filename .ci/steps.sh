@@ -9,12 +9,13 @@ has() { command -v "$@" >/dev/null; }
 # is_in WORD LIST... succeeds if the list has the word.
 is_in() { [[ " ${*:2} " == *" $1 "* ]]; }
 
+# can_install succeeds as root on Debian.
+can_install() { ((EUID == 0)) && has apt-get; }
+
 # apt_install PACKAGE... installs Debian packages. It needs root, and never removes
 # a package, such as a Node.js from another source.
 apt_install() {
-  if ((EUID != 0)) || ! has apt-get; then
-    return 1
-  fi
+  can_install || return 1
 
   timeout 120 apt-get update -qq || true # the lists on disk may do
   DEBIAN_FRONTEND=noninteractive timeout 600 apt-get install -qq --no-remove --no-install-recommends "$@"
@@ -63,11 +64,6 @@ step() {
 }
 
 run_stage() {
-  export TIER=ci
-  if [[ $1 == nightly-* ]]; then
-    TIER=nightly
-  fi
-
   local begin=$SECONDS budget
   "stage_$1"
 
@@ -77,37 +73,49 @@ run_stage() {
   fi
 }
 
-# run_yielding STAGE... runs stages on the CPU time that others leave. Linux shares that by session first.
-run_yielding() {
-  { echo 15 >/proc/self/autogroup; } 2>/dev/null || true
-  local stage STEP_SECONDS=${STEP_SECONDS:-3600}
+# run_round STAGE... runs stages side by side.
+run_round() {
+  local stage pid pids=()
+  export TIER=ci
   for stage; do
-    run_stage "$stage"
+    if [[ $stage == nightly-* ]]; then
+      TIER=nightly
+    fi
+    prepare_for "$stage"
+  done
+
+  for stage; do
+    "$BASH" .ci/run --call run_stage "$stage" &
+    pids+=($!)
+  done
+  for pid in "${pids[@]}"; do
+    wait "$pid" || record FAIL round "(a stage of \"$*\" broke off)"
   done
 }
 
+# run_stages STAGE... runs the stages in the order of their rounds. Each nightly part is a round.
 run_stages() {
-  local stage background=() pid=
-  for stage; do
-    if is_in "$stage" "${BACKGROUND[@]}" && [[ -z $pid ]] && has setsid; then
-      background+=("$stage")
-      continue
-    fi
+  local round stage chosen
+  for round in "${ROUNDS[@]}" "${NIGHTLY[@]}"; do
+    chosen=()
+    for stage in $round; do
+      if is_in "$stage" "$@"; then
+        chosen+=("$stage")
+      fi
+    done
 
-    if ((${#background[@]} > 0)); then
-      setsid nice -n 15 "$BASH" .ci/run --call run_yielding "${background[@]}" &
-      pid=$!
-      background=()
+    if ((${#chosen[@]} > 0)); then
+      run_round "${chosen[@]}"
     fi
-    run_stage "$stage"
   done
+}
 
-  # No stage follows these, so they have nothing to yield to.
-  for stage in ${background[@]+"${background[@]}"}; do
-    run_stage "$stage"
-  done
-  if [[ -n $pid ]]; then
-    wait "$pid" || record FAIL background "(it broke off)"
+# check_programs fails a run that could install programs, and still skipped a test for want of one. It does not install Docker.
+check_programs() {
+  local skips
+  if can_install && skips=$(grep -h '^SKIPPED .* because: needs the program' "$LOGS"/*.log | grep -v 'program docker$'); then
+    echo "$skips" >"$LOGS/programs.log"
+    record FAIL programs "(a test was skipped for a missing program; add it to install_for in .ci/run)"
   fi
 }
 
@@ -141,14 +149,14 @@ main() {
     "${@:2}"
     exit
     ;;
-  '') set -- "${STAGES[@]}" ;;
+  '') set -- ${ROUNDS[*]} ;;
   nightly) set -- "${NIGHTLY[@]}" ;;
   esac
 
   local stage
   for stage; do
-    if ! is_in "$stage" "${STAGES[@]}" "${NIGHTLY[@]}"; then
-      echo "there is no stage \"$stage\"; choose from: ${STAGES[*]} ${NIGHTLY[*]}" >&2
+    if ! is_in "$stage" "${ROUNDS[@]}" "${NIGHTLY[@]}"; then
+      echo "there is no stage \"$stage\"; choose from: ${ROUNDS[*]} ${NIGHTLY[*]}" >&2
       exit 2
     fi
   done
@@ -159,7 +167,7 @@ main() {
   go version
 
   if [[ $1 == check ]]; then
-    run_stage check
+    run_round check
     shift
     if has_failed; then
       finish
@@ -170,5 +178,6 @@ main() {
     install_for "$stage" >>"$LOGS/install.log" 2>&1 || echo "note: not all that $stage needs could be installed; see $LOGS/install.log"
   done
   run_stages "$@"
+  check_programs
   finish
 }

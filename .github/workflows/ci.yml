@@ -35,8 +35,8 @@ jobs:
       matrix:
         stages: >-
           ${{ fromJSON(github.event_name == 'schedule'
-          && '["nightly-mutations", "nightly-race nightly-platforms", "nightly-fuzz", "nightly-e2e", "nightly-apps nightly-soak"]'
-          || '["lint modules", "race", "sim", "e2e", "apps browser"]') }}
+          && '["nightly-mutations", "nightly-race nightly-platforms", "nightly-fuzz", "nightly-sim", "nightly-e2e nightly-upgrades", "nightly-apps nightly-restores", "nightly-soak"]'
+          || '["race", "lint sim compat", "e2e", "apps browser"]') }}
     steps:
       - uses: actions/checkout@v4
         with:
