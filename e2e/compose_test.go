@@ -93,8 +93,9 @@ func (c *composed) container(n *node) string { return c.project.Container(n.name
 
 // TestCompose runs the cluster as containers: it becomes healthy, survives the
 // loss of its leader's container, and heals when every container is created
-// again, with other addresses, each time by itself.
+// again, with other addresses, each time by itself. CI's case is TestComposeTour.
 func TestCompose(t *testing.T) {
+	full(t)
 	c := compose(t, 3)
 	c.up()
 	eventually(t, time.Minute, "healthy containers", func() error {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // drawCommand makes a command over few names, so that commands meet.
@@ -167,6 +168,7 @@ func applyNext(t rapid.TB, m *fsm.Machine, list ...fsm.Command) fsm.Outcome {
 // by entry, all at once, or with a snapshot in between at any place; and what
 // the state promises about itself holds after every entry.
 func TestReplay(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	defer fsm.PlantCommands()()
 	rapid.Check(t, func(t *rapid.T) {
 		log := drawLog(t)

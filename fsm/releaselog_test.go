@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // recordedStep is an entry of a log, and what a release made of it.
@@ -31,6 +32,7 @@ type recordedStep struct {
 // error of a refused request, so rewording one fails here. Gate such a change by a feature level;
 // never record again.
 func TestReleaseLogs(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	files, err := filepath.Glob("testdata/releases/*.jsonl.gz")
 	must(t, err)
 	if len(files) == 0 {

@@ -6,11 +6,13 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // TestSkippedScansChangeNothing: an entry has the same effect whether or not it skips a scan of the instances.
 // Nodes that scan and nodes that skip run in one cluster, and compare their digests.
 func TestSkippedScansChangeNothing(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	var seen fsm.ScanComparison
 	defer fsm.CompareWithPlainScans(&seen)()
 

@@ -39,6 +39,7 @@ var wideReads = []string{"get-status", "get-state", "list-costs", "export", "lis
 // TestAnyInput sends requests that are drawn from the document's schemas to every operation. None gets 500, nor does
 // a read of what it has stored, and every response fits the document.
 func TestAnyInput(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	c := readContract(t, newAPI(t))
 	var sent, accepted int
 	for k := range tier.Seeds(1, 1, 50) {

@@ -15,10 +15,12 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // TestContract holds every operation to the conventions of docs/reference/api.md.
 func TestContract(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	for _, op := range httpapi.Contracts() {
 		t.Run(op.ID, func(t *testing.T) {
 			for _, finding := range checkContract(t, op.ID, httpapi.PlantedFault{}) {

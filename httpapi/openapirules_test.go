@@ -16,6 +16,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // schema is a JSON Schema of the document.
@@ -251,6 +252,7 @@ func (f *fixture) tryQuery(name string, value any) *httptest.ResponseRecorder {
 
 // Each bound, pattern and list of words in the document is where the API begins to refuse, and each default is accepted.
 func TestDeclaredRulesAreEnforced(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	seen := map[string]bool{}
 	for name := range documentedSchemas() {
 		seen["#/components/schemas/"+name] = strings.HasSuffix(name, "Patch") // a patch copies the rules of its resource

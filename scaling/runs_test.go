@@ -159,6 +159,7 @@ func (m runModel) probe() {
 
 // TestRunFirstInEveryOrder tries all orders of deploys, faults and answers, up to a depth.
 func TestRunFirstInEveryOrder(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	depth := 6
 	if tier.Includes(tier.Nightly) {
 		depth = 8

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/pacelinehq/paceline/cluster/wal"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -174,6 +175,7 @@ func varied(t testing.TB, l *wal.Log, withLast bool) (all []*raft.Log) {
 // entry may go missing: the log refuses to open, or has all of them, with one
 // payload other than it was.
 func TestDamage(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	dir := t.TempDir()
 	l := openDir(t, dir)
 	all := varied(t, l, true)

@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 type key = [16]byte
@@ -128,6 +129,7 @@ func TestTree(t *testing.T) {
 // TestTreeShape: whatever keys somebody chooses, the depth is bounded,
 // the memory is proportional to the keys, and a set that shrinks gives it back.
 func TestTreeShape(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	r := rand.New(rand.NewPCG(5, 6))
 	for name, c := range map[string]struct {
 		key                   func(k int) key

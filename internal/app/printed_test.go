@@ -22,6 +22,7 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/app"
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 const repository = "../.."
@@ -29,6 +30,7 @@ const repository = "../.."
 // Each command that the documentation, the help or a hint prints exists, with
 // its flags and arguments.
 func TestPrintedCommandsExist(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	trees := commandTrees{used: map[*cobra.Command]bool{}}
 	n := 0
 	check := func(t *testing.T, where, line string, whole bool) {

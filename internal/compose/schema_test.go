@@ -12,6 +12,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/schema"
 
 	"github.com/pacelinehq/paceline/internal/compose"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 func schemaKeys() (keys []string) {
@@ -112,6 +113,7 @@ func set(in any, pattern []string, value any) any {
 }
 
 func TestKeysThatAreNotHonouredAreNamedWithTheirLine(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	for _, key := range schemaKeys() {
 		rule, isOwn := ruleFor(key)
 		if !isOwn || rule.Effect == compose.Honoured {
@@ -176,6 +178,7 @@ func without(in any, pattern []string) any {
 
 // A key is honoured only if the project is translated differently without it.
 func TestHonouredKeysHaveAnEffect(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	dir := t.TempDir()
 	must(t, os.CopyFS(dir, os.DirFS("testdata/honoured")))
 

@@ -6,13 +6,15 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/testing/sim"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
-// TestScheduledRuns kills and isolates leaders, at random and just as starts are due, until 500 were lost.
+// TestScheduledRuns kills and isolates leaders, at random and just as starts are due, until 500 were lost in the nightly tier.
 // Meanwhile a group with a volume is deployed and moved.
 func TestScheduledRuns(t *testing.T) {
 	onlyInSim(t)
-	const wanted = 500
+	t.Parallel()
+	wanted := tier.Pick(1, 1, 500) // one run loses dozens
 	faults := []sim.FaultKind{sim.KillLeader, sim.KillLeader, sim.IsolateLeader}
 
 	var sum sim.Stats

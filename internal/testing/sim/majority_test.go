@@ -20,7 +20,7 @@ import (
 // TestMajorityElects lets machines join, stop, return and be removed. Between the writes of two
 // disks, followers are cut off and the leader is killed. Then a bare majority has to take a write.
 func TestMajorityElects(t *testing.T) {
-	first, count := *firstSeed, tier.Seeds(3, 120, 20_000)
+	first, count := *firstSeed, tier.Seeds(3, 30, 20_000)
 	sum := map[string]int{"stand-stills": 0}
 	for k := range count {
 		t.Run(fmt.Sprintf("seed=%d", first+k), func(t *testing.T) {

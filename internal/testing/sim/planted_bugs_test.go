@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/testing/sim"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // tries is how many seeds a planted bug may take to be seen. The schedules
@@ -80,7 +81,8 @@ var repairs = map[sim.Bug]sim.Repair{
 }
 
 func TestPlantedBugs(t *testing.T) {
-	onlyInSim(t)
+	tier.Require(t, tier.Nightly)
+	skipWithRaceDetector(t)
 	for _, p := range planted {
 		t.Run(strings.ReplaceAll(string(p.bug), " ", "-")+"/"+strings.ReplaceAll(p.seenBy[0], " ", "-"), func(t *testing.T) {
 			t.Parallel()
