@@ -22,7 +22,7 @@ echo 'daemon off; user nobody nogroup; events {} http { server { listen 80; retu
 chmod -R a+rX .
 tar -c . | docker import -c "LABEL $2=1" -c 'EXPOSE 80' -c "CMD [\"$1\"]" - "$3"`
 
-// TestReferenceExample runs examples/autoscaling/run.sh, and removes its group as docs/reference-example.md says.
+// TestReferenceExample runs examples/autoscaling/run.sh against three nodes in three zones.
 func TestReferenceExample(t *testing.T) {
 	t.Parallel()
 	inCI(t)
@@ -36,6 +36,11 @@ func TestReferenceExample(t *testing.T) {
 	outputOf(t, "sh", "-ec", importNginx, filepath.Join(f.dir, "image"), nginx, label, image)
 
 	for round := range tier.Pick(1, 1, 20) {
+		if round > 0 { // as docs/reference-example.md says
+			f.cli("group", "delete", "web-servers", "--wait")
+			f.cli("template", "delete", "web-server")
+		}
+
 		script := exec.CommandContext(t.Context(), "../examples/autoscaling/run.sh")
 		script.Env = append(os.Environ(), "API=http://"+f.nodes[round%3].api(), "IMAGE="+image)
 		out, err := script.CombinedOutput()
@@ -55,8 +60,5 @@ func TestReferenceExample(t *testing.T) {
 		if zones["a"]+zones["b"]+zones["c"] != 5 || len(zones) != 3 {
 			t.Errorf("round %d: instances by zone: %v", round, zones)
 		}
-
-		f.cli("group", "delete", "web-servers", "--wait")
-		f.cli("template", "delete", "web-server")
 	}
 }

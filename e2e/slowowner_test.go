@@ -44,7 +44,7 @@ func TestASlowOwnerSaves(t *testing.T) {
 
 	f.cli("group", "scale", "owners", "1", "--wait")
 	f.placed("rooms")
-	f.cli("group", "restart", "owners", "--wait")
+	f.cli("group", "restart", "owners")
 	f.placed("rooms")
 
 	for _, id := range ids {

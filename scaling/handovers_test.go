@@ -132,19 +132,6 @@ func TestADeployHandsEachShardOverOnce(t *testing.T) {
 	}
 }
 
-func TestADrainMovesOnlyTheShardsOfItsNode(t *testing.T) {
-	w := newShardedWorld(newWorld(t, 9, fsm.Update{MaxSurge: new(1)}), rand.New(rand.NewPCG(1, 70)), fsm.Keyspace{Shards: 90})
-	w.must(t, fsm.DrainNode{Node: "n1", Drain: true})
-	w.playUntil(func() bool {
-		return !slices.ContainsFunc(w.living(), func(i *fsm.Instance) bool { return i.Node == "n1" })
-	})
-
-	w.wantBalanced(9)
-	if w.handovers != 30 {
-		t.Errorf("%d handovers for the 30 shards of the node", w.handovers)
-	}
-}
-
 func TestAVersionThatFailsInItsBakeGetsNoShards(t *testing.T) {
 	w := newShardedWorld(newWorld(t, 4, fsm.Update{}), rand.New(rand.NewPCG(1, 70)), fsm.Keyspace{Shards: 48})
 	w.deploy(diesLate)

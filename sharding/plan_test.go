@@ -179,6 +179,28 @@ func TestAnOwnerThatFailsItsChecksGetsNoMore(t *testing.T) {
 	}
 }
 
+func TestADrainMovesOnlyTheShardsOfItsNode(t *testing.T) {
+	f := newFleet(t, fsm.Keyspace{Shards: shards})
+	f.Node(fsm.Node{Name: "n2", Incarnation: 1})
+	f.Must(fsm.SetDesired{Group: "workers", To: 3})
+	f.Run("workers", "i1", "n1", "10.0.0.1:80", fsm.Healthy)
+	f.Run("workers", "i2", "n1", "10.0.0.1:80", fsm.Healthy)
+	f.Run("workers", "i3", "n2", "10.0.0.2:80", fsm.Healthy)
+	f.settle()
+	f.Must(fsm.DrainNode{Node: "n1", Drain: true})
+
+	for _, old := range []string{"i1", "i2"} {
+		had := f.counts()[old]
+		f.Run("workers", old+"-new", "n2", "10.0.0.2:80", fsm.Healthy)
+		moved := f.settle()
+		f.Drain(old, fsm.Healthy)
+		moved += f.settle()
+		if moved != had {
+			t.Errorf("%s had %d shards, and %d moved", old, had, moved)
+		}
+	}
+}
+
 func TestAnOwnerHasItsTimeToRelease(t *testing.T) {
 	f := newFleet(t, fsm.Keyspace{Shards: 16, ReleaseTimeout: fsm.Duration(time.Hour)})
 	f.Run("workers", "i1", "n1", "10.0.0.1:80", fsm.Healthy)
