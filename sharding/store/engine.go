@@ -103,6 +103,7 @@ type engine struct {
 	activated chan struct{}     // one was added to them
 	bans      map[uint64]banned // stores that were too slow
 	fresh     fresh
+	watches   watches
 	space     diskSpace
 	moves     movePacer
 	layouts   layouts

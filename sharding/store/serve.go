@@ -86,6 +86,7 @@ func (e *engine) do(ctx context.Context, list []*request, out []reply) {
 			claims = slices.DeleteFunc(claims, b.confirms)
 		}
 
+		e.announce(b.id.Keyspace, b.tx.writes)
 		out[i] = b.reply
 		if b.op == opPut && len(b.entries) > 0 {
 			out[i].entries = []*Entry{{Key: b.key, Number: b.entries[0].Number, At: b.entries[0].At}}

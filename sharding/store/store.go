@@ -118,6 +118,7 @@ type Store struct {
 	cursors  cursors
 	failures failures
 	faults   faultLedger
+	waiters  waiters
 	buffers  chan struct{} // see [Store.ReserveBuffer]
 	// failure is why the store is closed; see [Store.Failure].
 	failure atomic.Pointer[error]
@@ -134,6 +135,8 @@ func New(cfg Config) *Store {
 		return e.receive(ctx, raw)
 	})
 	cfg.Cluster.Handle(callKeys, s.serveKeys)
+	cfg.Cluster.Handle(callWatch, s.serveWatch)
+	cfg.Cluster.Handle(callChanged, s.serveChanged)
 	cfg.Cluster.Handle(callHolds, s.holds)
 	cfg.Cluster.Handle(callHold, s.serveHold)
 	cfg.Cluster.Handle(callFresh, s.serveFresh)
