@@ -33,6 +33,7 @@ var clients = []client{
 		{id: "transaction", title: "`transaction()` with `WATCH`"},
 		{id: "database", title: "`db=1`"},
 		{id: "cluster", title: "`RedisCluster`"},
+		{id: "cluster_publish", title: "its `publish` and `subscribe`"},
 	}},
 	{"django-redis 5.2", "use_django.py", "python3-django-redis", []use{
 		{id: "cache", title: "cache with `incr`, `lock`, `clear`"},

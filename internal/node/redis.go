@@ -31,7 +31,7 @@ func (n *Node) newRedis() error {
 	n.broker = resp.NewBroker(n.cfg.Name, n.cluster, n.reg)
 	cfg := resp.Config{
 		Node: n.cfg.Name, Cluster: n.cluster, Store: n.store, Commands: n.commands, Broker: n.broker, Authorize: n.authorizeRedis, Secure: n.access.SecureRedis,
-		Direct: n.remote.redis.Of, Disconnected: n.cluster.Disconnected, MaxClients: redisConnections(openfiles.Limit()), Logger: n.log, Registerer: n.reg,
+		Direct: n.redisAddressOf, Disconnected: n.cluster.Disconnected, MaxClients: redisConnections(openfiles.Limit()), Logger: n.log, Registerer: n.reg,
 	}
 	for _, port := range []struct {
 		name, flag string
@@ -113,12 +113,19 @@ func (n *Node) stopRedis() {
 	}
 }
 
-// ownRedisAddress is where cluster clients reach this node; "" if they do not.
+// ownRedisAddress is where other nodes send cluster clients to reach this one; "" if they must forward instead.
 func (n *Node) ownRedisAddress() string {
 	if n.cfg.RedisClusterAddr == config.Off || len(n.redis) == 0 {
 		return ""
 	}
-	host := n.cfg.InstanceHost() // as the other nodes reach this one
-	_, port, _ := net.SplitHostPort(n.cfg.RedisClusterAddr)
-	return net.JoinHostPort(host, port)
+	return n.cfg.AdvertisedRedisCluster()
+}
+
+// redisAddressOf is where this node sends cluster clients to reach a node.
+func (n *Node) redisAddressOf(ctx context.Context, node string) string {
+	isLocalOnly := n.cfg.RedisClusterAddr != config.Off && config.IsLoopback(n.cfg.RedisClusterAddr)
+	if node == n.cfg.Name && isLocalOnly { // then its own clients are on this machine
+		return n.cfg.RedisClusterAddr
+	}
+	return n.remote.redis.Of(ctx, node)
 }

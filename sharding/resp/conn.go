@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -214,65 +212,6 @@ func clientInfo(c *client, _ context.Context, args [][]byte) {
 		c.out = redcon.AppendOK(c.out)
 	default:
 		c.fail("ERR Unknown subcommand or wrong number of arguments for '%s'. Try CLIENT HELP.", shorten(args[1]))
-	}
-}
-
-// listCommands tells clients where the keys are: COMMAND [COUNT | DOCS | INFO name …].
-func listCommands(c *client, _ context.Context, args [][]byte) {
-	var names []string
-	for name, cmd := range commands {
-		if cmd.arity != 0 {
-			names = append(names, name)
-		}
-	}
-	names = slices.AppendSeq(names, maps.Keys(c.s.own))
-	slices.Sort(names)
-	if len(args) > 1 {
-		switch strings.ToLower(string(args[1])) {
-		case "count":
-			c.out = redcon.AppendInt(c.out, int64(len(names)))
-			return
-		case "docs":
-			c.beginMap(0)
-			return
-		case "info":
-			names = nil
-			for _, a := range args[2:] {
-				names = append(names, strings.ToLower(string(a)))
-			}
-		default:
-			c.fail("ERR Unknown subcommand or wrong number of arguments for '%s'. Try COMMAND HELP.", shorten(args[1]))
-			return
-		}
-	}
-	c.out = redcon.AppendArray(c.out, len(names))
-	for _, name := range names {
-		cmd, own := commands[name], c.s.own[name]
-		if cmd == nil {
-			cmd = &command{arity: own.arity}
-		}
-		if cmd.arity == 0 {
-			c.out = redcon.AppendNull(c.out)
-			continue
-		}
-		flag := "write"
-		if cmd.reads || own.run != nil {
-			flag = "readonly"
-		}
-		empty := 0
-		if c.resp3 { // clients expect the four lists that Redis 7 has added
-			empty = 4
-		}
-		c.out = redcon.AppendBulkString(redcon.AppendArray(c.out, 6+empty), name)
-		c.out = redcon.AppendInt(c.out, int64(cmd.arity))
-		c.beginSet(1)
-		c.out = redcon.AppendString(c.out, flag)
-		for _, n := range []int{cmd.first, cmd.last, cmd.step} {
-			c.out = redcon.AppendInt(c.out, int64(n))
-		}
-		for range empty {
-			c.beginSet(0)
-		}
 	}
 }
 

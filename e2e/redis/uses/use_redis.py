@@ -1,5 +1,5 @@
 import redis
-from server import CLUSTER_PORT, HOST, PORT, expect, run
+from server import CLUSTER_PORT, HOST, PATIENCE, PORT, expect, run
 
 r = redis.Redis(HOST, PORT)
 
@@ -66,7 +66,19 @@ def database():
 
 
 def cluster():
-    strings(redis.RedisCluster(HOST, CLUSTER_PORT))
+    client = redis.RedisCluster(HOST, CLUSTER_PORT)
+    strings(client)
+    expect(client.eval_ro("return redis.call('get', KEYS[1])", 1, "other"), b"1")
+
+
+def cluster_publish():
+    client = redis.RedisCluster(HOST, CLUSTER_PORT)
+    listener = client.pubsub()
+    listener.subscribe("news")
+    expect(listener.get_message(timeout=PATIENCE)["type"], "subscribe")
+
+    client.publish("news", "hello")
+    expect(listener.get_message(timeout=PATIENCE)["data"], b"hello")
 
 
 run(globals())

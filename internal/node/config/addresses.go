@@ -20,6 +20,28 @@ func (c *Config) AdvertisedAPI() string {
 	return c.Reachable(c.APIAddr)
 }
 
+// AdvertisedRedisCluster is the address of the Redis Cluster listener as clients see it, "" if only this machine of
+// several reaches it. It never depends on --instance-address, which may be on another network.
+func (c *Config) AdvertisedRedisCluster() string {
+	if IsLoopback(c.RedisClusterAddr) && !IsLoopback(c.PeerAddr) {
+		return ""
+	}
+
+	host, port, _ := net.SplitHostPort(c.RedisClusterAddr)
+	peerHost, _, _ := net.SplitHostPort(c.PeerAddr)
+	isEverywhere := host == "" || net.ParseIP(host).IsUnspecified()
+	if !isEverywhere && host != peerHost {
+		return c.RedisClusterAddr
+	}
+
+	// The address that leads to the peer port leads here too, also through NAT.
+	advertised, err := cluster.AdvertisedHost(c.Advertise, c.PeerAddr, c.Join)
+	if err != nil {
+		return ""
+	}
+	return net.JoinHostPort(advertised, port)
+}
+
 // LocalAPI is where programs of this machine reach the API.
 func (c *Config) LocalAPI() string {
 	host, port, _ := net.SplitHostPort(c.APIAddr)
