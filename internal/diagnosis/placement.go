@@ -9,6 +9,9 @@ import (
 
 const labelHint = "compare the group's zones and node labels with: paceline node list -o wide"
 
+// rebalancedWithin is how long a node may be ready before rebalancing has moved instances to it.
+const rebalancedWithin = 15 * time.Minute
+
 // capacityHint is the remedy for a group whose instances find no node.
 func capacityHint(g *fsm.Group) string {
 	switch {
@@ -80,7 +83,8 @@ func instancesConcentrated(d *diagnosis) {
 }
 
 // mayBeConcentrated spares most groups a plan. It reports whether one node has most of a group's instances, and two
-// more than a ready node that the group allows.
+// more than a ready node that the group allows. A node that has just joined or returned counts only against a group that
+// has all instances on one node: rebalancing is about to use it, and nobody has to act.
 func (d *diagnosis) mayBeConcentrated(g *group) bool {
 	perNode, most := map[string]int{}, 0
 	for _, i := range g.instances {
@@ -94,6 +98,10 @@ func (d *diagnosis) mayBeConcentrated(g *group) bool {
 	}
 
 	for name, n := range d.State.Nodes.All() {
+		isNew := d.Now.Sub(n.Since) < rebalancedWithin
+		if isNew && len(perNode) > 1 {
+			continue
+		}
 		if most-perNode[name] >= 2 && n.State == fsm.NodeStateReady && g.Allows(n) {
 			return true
 		}

@@ -2,6 +2,7 @@ package diagnosis_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
@@ -54,6 +55,9 @@ func TestConcentratedInstances(t *testing.T) {
 	c.Must(fsm.SetDesired{Group: "web", To: 5})
 	c.launch("n1")
 	c.launch("n1")
+	c.expect() // the other nodes are new
+
+	c.pass(15 * time.Minute)
 	contains(t, c.expect("instances_concentrated web")[0].Message, "3 of its 5 instances run on node n1")
 
 	c.in.Explain = func(string) diagnosis.Explanation { return diagnosis.Explanation{} }
