@@ -23,7 +23,7 @@ export function listeners({ service }, protocol) {
   const ports = all.filter(l => (l.protocol ?? 'http') === protocol).map(l => l.port || proxy.port)
   if (ports.length === 0) return false
 
-  const onAnyNode = h('span', { class: 'state' }, ' or any other node')
+  const onAnyNode = h('span', { class: 'state' }, proxy.inner ? ` if that port is published; ${proxy.inner} in the nodes’ own network` : ' or any other node')
   if (protocol === 'tcp') return hostList(ports.map(port => h('li', null, h('code', null, `${proxy.host}:${port}`), onAnyNode)))
 
   const path = service.pathPrefix ?? ''
@@ -31,15 +31,23 @@ export function listeners({ service }, protocol) {
   return hostList(service.hosts.flatMap(host => ports.map(port => h('li', null, httpLink(host, port, path)))))
 }
 
-/** The shared listener of a node that responds. */
+/**
+ * The shared listener of a node that responds. A node that has its API on loopback and its listener elsewhere is in a
+ * container, whose own address a browser cannot reach; inner is that address then.
+ */
 function proxyAddress() {
-  /** @type {{ name: string, traffic?: string }[]} */
+  /** @type {{ name: string, api?: string, traffic?: string }[]} */
   const nodes = state.nodes
-  const address = nodes.find(n => n.traffic && !unreachable(state).has(n.name))?.traffic
-  const [, host, port] = address?.match(/^(.+):(\d+)$/) ?? []
+  const node = nodes.find(n => n.traffic && !unreachable(state).has(n.name))
+  const [, host, port] = node?.traffic?.match(/^(.+):(\d+)$/) ?? []
+  if (!host) return undefined
 
-  return host ? { host, port: Number(port) } : undefined
+  const isPublished = isLoopback(node?.api) && !isLoopback(host) && isLoopback(location.host)
+  return isPublished ? { host: location.hostname, port: Number(port), inner: host } : { host, port: Number(port) }
 }
+
+/** @param {string} [address] */
+const isLoopback = (address = '') => /^(127\.[\d.]+|localhost|\[::1\])(:\d+)?$/.test(address)
 
 /**
  * A wildcard is no address, so it is no link.

@@ -1,7 +1,7 @@
 // A group's first tab. If the group scales, it leads with how large it is and why: each moment
 // of the charts can be chosen, also one in which nothing changed. Otherwise it leads with the instances.
 import { h } from '../dom.js'
-import { chart, room, timeAxis, timeScale } from '../chart.js'
+import { chart, gaps, room, timeAxis, timeScale } from '../chart.js'
 import { instanceCells, instanceUsage } from '../fleet/usage.js'
 import { instancesOf, tally } from '../judge.js'
 import { memo } from '../memo.js'
@@ -15,6 +15,9 @@ import { modeOf } from './policies.js'
 import { changesOf, chosenRange, historyOf, rangeButtons } from './ranges.js'
 import { showsFailure } from './rollout.js'
 import { hrefOf, instanceLink, itemsOf, living, lookOf, pagedTable, pathOf, versionName } from './shared.js'
+
+const SIZE_HEIGHT = 148
+const LONGEST_STEP = 15_000 // between two counts of healthy instances, while the node runs
 
 let hover = null
 const oldestFirst = memo(items => items.toReversed())
@@ -102,7 +105,8 @@ function charts(g, range, decisions, chosen, at, draw) {
     onpointermove: e => { if (e.pointerType === 'mouse') { hover = moment(e); draw() } },
     onpointerleave: () => { hover = null; draw() },
   },
-  chart({ ...all, title: 'Group size', height: 148, marks: deploys,
+  chart({ ...all, title: 'Group size', height: SIZE_HEIGHT, marks: deploys,
+    below: !range.isLong && gaps(healthy, { scale, height: SIZE_HEIGHT, since: Date.parse(g.createdAt), longerThan: LONGEST_STEP }),
     top: Math.max(g.maxSize, ...size.values.filter((_, k) => size.at[k + 1] > scale.from), ...healthy.values.filter((_, k) => healthy.at[k] >= scale.from)),
     lines: [{ ...healthy, step: true, fill: true }, size],
     rules: g.minSize === g.maxSize ? [{ value: g.maxSize, label: `${g.everyNode ? 'nodes' : 'fixed'} ${g.maxSize}` }]

@@ -6,6 +6,7 @@ import { variableChange, variableFields } from '../group/variables.js'
 import { readAll } from '../listing.js'
 import { go } from '../navigation.js'
 import { get, sleep } from '../net.js'
+import { createSample, hasDocker, offersSample } from '../sample.js'
 import { state } from '../store.js'
 
 /**
@@ -17,7 +18,7 @@ import { state } from '../store.js'
 const TRAFFIC = { none: 'None', public: 'HTTP from anywhere', internal: 'HTTP within the cluster', tcp: 'TCP within the cluster' }
 
 /**
- * A link to #new leads straight to the form.
+ * A link to #new leads straight to the first form.
  * @param {HTMLElement} page
  */
 function openIfAsked(page) {
@@ -27,6 +28,8 @@ function openIfAsked(page) {
   setTimeout(() => page.querySelector('button')?.click())
 }
 
+const noDocker = () => ['No node has Docker enabled, so an image cannot start yet. Start a node with ', h('code', null, '--docker'), ' to run containers.']
+
 export function deploy() {
   return {
     title: 'Deploy',
@@ -34,7 +37,8 @@ export function deploy() {
     body: [
       h('header', { class: 'head' },
         h('div', null, h('h1', null, 'Deploy'), h('p', { class: 'none' }, 'Run a container image as a new group, on the nodes that have Docker enabled.')),
-        h('div', { class: 'acts' }, deployImage())),
+        h('div', { class: 'acts' }, offersSample() && createSample(), deployImage())),
+      !hasDocker() && h('p', { key: 'docker' }, noDocker()),
       h('p', null, 'To update a group, choose “Change image” on its page. To create several groups at once, or to use other settings, write them ',
         h('a', { href: '/ui/apply?kind=group' }, 'in the editor'), '.'),
       h('p', null, 'Programs, Dockerfiles and Compose files are uploaded from a terminal, with ', h('code', null, 'paceline deploy'), ' and ', h('code', null, 'paceline apply'), '.'),
@@ -121,6 +125,7 @@ async function checkTemplate({ draft }) {
 /** @param {Form} f */
 function notes({ draft: { name, traffic, volume } }) {
   return [
+    !hasDocker() && h('p', { class: 'short' }, noDocker()),
     traffic === 'none' && h('p', null, 'No requests will be routed to this group. For a web server, choose its traffic above.'),
     traffic === 'public' && h('p', null, 'Whoever reaches a node’s HTTP listener can reach this group.'),
     Boolean(volume) && h('p', null, 'A group with a volume has one instance.'),

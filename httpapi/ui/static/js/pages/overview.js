@@ -9,6 +9,7 @@ import { judge } from '../judge.js'
 import { lineup } from '../lineup.js'
 import { memo } from '../memo.js'
 import { move } from '../motion.js'
+import { deployLink } from '../sample.js'
 import { state } from '../store.js'
 import { endings, story, telling } from '../story.js'
 import { count, num } from '../words.js'
@@ -24,7 +25,7 @@ const unknown = () => ({ level: 'watch', title: 'Cluster status is unknown', det
 
 /** What to do on a cluster that runs nothing yet. */
 const first = () => h('section', { class: 'first' },
-  h('p', null, h('a', { href: '/ui/deploy#new' }, 'Deploy an image'), ', or create your first group from a terminal:'),
+  h('p', null, deployLink(), ', or create your first group from a terminal:'),
   h('pre', { tabindex: 0, 'aria-label': 'Commands' },
     'paceline template create web --command @sample --cpu 0.2 --memory 64 --check-http /healthz\npaceline group create web --template web --min 2 --max 6 --route --wait'))
 
@@ -33,7 +34,7 @@ function verdict({ level, title, detail, href, said, found }) {
     h('h1', { 'aria-live': 'polite' }, href ? h('a', { href }, title) : title),
     detail && h('p', null, detail),
     findingList(found, said),
-    h('a', { key: 'deploy', class: 'act deploy-link', href: '/ui/deploy#new' }, 'Deploy an image'),
+    deployLink({ key: 'deploy', class: 'act deploy-link' }),
     facts())
 }
 

@@ -4,6 +4,7 @@ import { h } from '../dom.js'
 import { findingList, findingsAbout } from '../findings.js'
 import { memo } from '../memo.js'
 import { known, param, setParams, table } from '../parts.js'
+import { deployLink } from '../sample.js'
 import { read, state } from '../store.js'
 import { firstSteps, instanceLink, outdated, paged, strength, verdict } from '../traffic/common.js'
 import { ejectedOf, ejections, failures, judgeTraffic } from '../traffic/failures.js'
@@ -16,7 +17,7 @@ function body(name) {
   if (name && !services.includes(name)) return [h('h1', null, `Service ${name} not found`), h('p', null, back)]
   if (services.length === 0) {
     return [h('h1', null, 'No services yet'),
-      firstSteps([h('a', { href: '/ui/deploy#new' }, 'Deploy an image'), ', or create a group with a route from a terminal:'],
+      firstSteps([deployLink(), ', or create a group with a route from a terminal:'],
         'paceline group create web --template web --min 2 --max 6 --route')]
   }
   const reading = read('/v1/traffic/details' + (name && '?group=' + name))
