@@ -66,6 +66,7 @@ type Config struct {
 type Client struct {
 	endpoints []string
 	current   atomic.Uint32 // the endpoint that answered last
+	isStale   atomic.Bool   // its last response came from an old state
 	token     string
 	local     localTokens
 	agent     string
@@ -201,6 +202,10 @@ func (c *Client) send(ctx context.Context, r *request) (*http.Response, error) {
 	if r.method != http.MethodGet && !r.unkeyed && r.header.Get(HeaderIdempotencyKey) == "" {
 		r.header.Set(HeaderIdempotencyKey, ulid.Make().String())
 	}
+	if r.blocking > 0 {
+		c.leaveStaleNode(ctx)
+	}
+
 	at, begun := c.current.Load(), time.Now()
 	backoff := roundBackoff.First
 	failed := failures{write: r.isWrite()}
@@ -225,9 +230,11 @@ func (c *Client) send(ctx context.Context, r *request) (*http.Response, error) {
 			at = n + 1 // it would only wait for a leader once more
 			continue
 		}
+		r.shortenWait(time.Since(begun) - c.timeout/2)
 		resp, problem := c.once(ctx, c.endpoints[n], r)
 		if problem == nil {
 			c.current.Store(n)
+			c.isStale.Store(metaOf(resp).Stale > staleAge)
 			if r.method != http.MethodDelete && resp.StatusCode == http.StatusNoContent && resp.Header.Get(HeaderSuperseded) != "" {
 				drain(resp.Body)
 				return nil, removedSince()

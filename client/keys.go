@@ -87,12 +87,18 @@ func (c *Client) RecoverKeyspace(ctx context.Context, keyspace string, acceptLos
 	return send[Recovered](ctx, c, http.MethodPost, path("keyspaces", keyspace, "recover"), nil, append(opts, unkeyed))
 }
 
-// GetKey reads the value of a key in a keyspace whose data the nodes keep.
+// GetKey reads the value of a key in a keyspace whose data the nodes keep. It blocks with [WithChange], or with
+// [WithIndex] of the key's revision; [Client.WaitKey] is simpler.
 func (c *Client) GetKey(ctx context.Context, keyspace, key string, opts ...Option) ([]byte, KeyInfo, error) {
-	resp, value, err := c.fetch(ctx, newRequest(http.MethodGet, path("keyspaces", keyspace, "keys", key), opts))
+	r := newRequest(http.MethodGet, path("keyspaces", keyspace, "keys", key), opts)
+	resp, value, err := c.fetch(ctx, r)
 	if err != nil {
 		return nil, KeyInfo{}, err
 	}
+	if resp.StatusCode == http.StatusNotModified && r.query.Has("index") {
+		return nil, KeyInfo{}, ErrNotModified
+	}
+
 	info := KeyInfo{Key: key, Revision: metaOf(resp).Revision}
 	info.ExpiresAt, _ = time.Parse(time.RFC3339Nano, resp.Header.Get(HeaderExpiresAt))
 	return value, info, nil

@@ -70,8 +70,8 @@ func WithIndex(index uint64, wait time.Duration) Option {
 var ErrNotModified = errors.New("not modified")
 
 // WithChange makes a read wait until the resource is another than the one that meta is of. If
-// it has not changed when wait is over, the read ends with [ErrNotModified]. Listings have no
-// revision: they are read at once.
+// it has not changed when wait is over, the read ends with [ErrNotModified]. Listings other than
+// [Client.ListShards] have no revision: they are read at once.
 func WithChange(meta Meta, wait time.Duration) Option {
 	return func(r *request) {
 		if meta.Revision != 0 {

@@ -17,6 +17,8 @@ const (
 	electionTime = 2 * time.Second
 	// readyTime is how long a node may take to say whether it is ready.
 	readyTime = time.Second
+	// staleAge is the age of a response from which its node may have lost the cluster.
+	staleAge = 5 * time.Second
 )
 
 // reshardPlans matches the path of a dry run, which is a POST that changes nothing.
@@ -96,6 +98,32 @@ func (p *Problem) mayApply() bool {
 		return !unsent
 	}
 	return false
+}
+
+// shortenWait takes time off a blocking read that is sent again, so that it ends before the call's deadline.
+func (r *request) shortenWait(by time.Duration) {
+	if r.blocking > 0 && by > 0 {
+		r.query.Set("wait", max(0, r.blocking-by).Round(time.Millisecond).String())
+	}
+}
+
+// leaveStaleNode moves the client to a node that is ready, if its own node may have lost the cluster and would report
+// no change. Without such a node it stays: old data is all that there is.
+func (c *Client) leaveStaleNode(ctx context.Context) {
+	if !c.isStale.Load() || len(c.endpoints) == 1 {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, c.timeout/3) // the request needs the rest
+	defer cancel()
+	first := int(c.current.Load())
+	for i := range c.endpoints {
+		n := (first + i) % len(c.endpoints)
+		if c.ready(ctx, c.endpoints[n]) {
+			c.current.Store(uint32(n))
+			return
+		}
+	}
 }
 
 // ready asks a node whether it has a leader and can serve.

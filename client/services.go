@@ -30,7 +30,7 @@ func WithPassing() Option { return query("passing", "true") }
 //
 //	for v, err := range c.WatchService(ctx, "web", client.WithPassing()) { … }
 //
-// Every view has all endpoints. A node that fails is no end: the watch goes on
+// Every view has all endpoints. A node that fails or loses the cluster is no end: the watch goes on
 // at another one, at the same index. It ends with an error that lasts, such as
 // that of a service that was removed.
 func (c *Client) WatchService(ctx context.Context, group string, opts ...Option) iter.Seq2[*ServiceView, error] {

@@ -23,12 +23,29 @@ const maxEventLine = 1 << 20
 
 // Events follows the events after the one named by lastID, or the new ones
 // when lastID is empty. The stream goes on at another endpoint, at the same
-// place, when one fails; it ends with ctx, or with an error that lasts. An
-// event of type [EventReset] says that some were missed.
+// place, when one fails or loses the cluster; it ends with ctx, or with an error that lasts. An
+// event of type [EventReset] says that some were missed. One of type [EventStale] reports the
+// loss of the cluster, once until a node has contact again.
 func (c *Client) Events(ctx context.Context, lastID string, opts ...Option) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		last := lastID
+		isLossReported := false
+		use := func(e Event) bool {
+			if e.Type != EventStale {
+				isLossReported = false
+				return yield(e, nil)
+			}
+
+			c.isStale.Store(true)
+			if isLossReported {
+				return true
+			}
+			isLossReported = true
+			return yield(e, nil)
+		}
+
 		for ctx.Err() == nil {
+			c.leaveStaleNode(ctx)
 			r := newRequest(http.MethodGet, path("events"), opts)
 			r.header.Set("Accept", "text/event-stream")
 			if last != "" {
@@ -41,8 +58,12 @@ func (c *Client) Events(ctx context.Context, lastID string, opts ...Option) iter
 				}
 				return
 			}
+			if metaOf(resp).Stale <= staleAge {
+				isLossReported = false
+			}
+
 			seen := func(id string) { last = id }
-			goOn := readEvents(resp.Body, seen, func(e Event) bool { return yield(e, nil) })
+			goOn := readEvents(resp.Body, seen, use)
 			_ = resp.Body.Close()
 			if !goOn || !async.Sleep(ctx, roundBackoff.First) {
 				return

@@ -350,6 +350,10 @@ type Event struct {
 // reader must look at the state again. It is never remembered.
 const EventReset = "stream.reset"
 
+// EventStale is the type of the last event of a stream whose node has lost contact with the cluster. No event is
+// missing: the stream can resume on another node.
+const EventStale = "stream.stale"
+
 // Index is the response of GET /. It lists the API's entry points.
 type Index struct {
 	// Product is "paceline".

@@ -44,6 +44,11 @@ type call struct {
 	// warning and passwordsWarning go with the response if the write succeeds.
 	warning, passwordsWarning string
 
+	// callerInstance is the instance whose token the request has; nil for other callers.
+	callerInstance *fsm.Instance
+	// contact ends when the node has lost the cluster; nil until the request blocks.
+	contact context.Context
+
 	// lastRead is the state that the request has read last; nil before its first read.
 	lastRead *fsm.State
 

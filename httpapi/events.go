@@ -119,7 +119,7 @@ func (c *call) followEvents(out *stream) error {
 			at = next
 			continue
 		}
-		if !c.awaitNews(out, news) {
+		if !c.awaitNews(out, news, eventID(at.index, at.n)) {
 			return io.EOF
 		}
 	}
@@ -150,8 +150,8 @@ func (c *call) sendEvents(out *stream, sets []fsm.ChangeSet, at place, keep func
 }
 
 // awaitNews waits for more, with a sign of life now and then: a comment, which
-// clients leave out.
-func (c *call) awaitNews(out *stream, news <-chan struct{}) bool {
+// clients leave out. If the node loses the cluster, it ends the stream with an event that has the ID lastID.
+func (c *call) awaitNews(out *stream, news <-chan struct{}, lastID string) bool {
 	t := time.NewTimer(heartbeat)
 	defer t.Stop()
 	select {
@@ -159,6 +159,9 @@ func (c *call) awaitNews(out *stream, news <-chan struct{}) bool {
 		return true
 	case <-t.C:
 		return out.write([]byte(": still here\n\n")) == nil
+	case <-out.contact.Done():
+		_ = out.write(c.s.staleFrame(lastID)) // the stream ends either way
+		return false
 	case <-out.ctx.Done():
 		return false
 	}
@@ -170,6 +173,8 @@ type stream struct {
 	ctx   context.Context // ends with the client, or with the server
 	rc    *http.ResponseController
 	begun bool
+	// contact ends when the node has lost the cluster. Only streams of changes heed it.
+	contact context.Context
 }
 
 // stream runs an answer that goes on until run returns. io.EOF, and any error
@@ -196,7 +201,7 @@ func (c *call) follow(run func(*stream) error) error {
 	if _, err := c.s.stillValid(c.caller); err != nil { // it was revoked before it was held
 		return err
 	}
-	out := &stream{c: c, ctx: ctx, rc: http.NewResponseController(c.gin.Writer)}
+	out := &stream{c: c, ctx: ctx, rc: http.NewResponseController(c.gin.Writer), contact: c.s.contact.lost()}
 	err := run(out)
 	_ = out.rc.SetWriteDeadline(time.Now().Add(streamTimeout)) // for the end of the response
 	if errors.Is(err, io.EOF) || out.begun {

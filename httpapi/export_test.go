@@ -50,3 +50,8 @@ func IDsOfExamples() []string { return slices.Sorted(maps.Keys(examples)) }
 
 // PathExamples has the example of each parameter of a path.
 var PathExamples = pathExamples
+
+// IsOpenToOwners reports whether a route accepts the token of an instance whose group owns the keyspace in its path.
+func IsOpenToOwners(id string) bool {
+	return slices.ContainsFunc(routes(), func(r *route) bool { return r.id == id && r.own == "keyspace" })
+}

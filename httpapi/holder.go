@@ -157,16 +157,63 @@ func (c *call) holderInstance(token string) (*fsm.Token, error) {
 		i, _ = s.InstanceByToken(token)
 	}
 	if i == nil {
-		return nil, fsm.Errorf(fsm.Unauthorized, "", "", "the token does not belong to a live instance").
-			WithHint("an instance's token, PACELINE_TOKEN, expires when the instance stops")
+		return nil, errNoLiveInstance()
 	}
-	own := map[string]string{"instance": i.ID, "group": i.Group}
-	if k, ok := c.s.cfg.Cluster.State().Keyspaces.Get(c.param("keyspace")); ok && k.Owners == i.Group {
-		own["keyspace"] = k.Name
+
+	isOwn := c.isOwn(c.s.cfg.Cluster.State(), i)
+	if !isOwn && c.route.own == "keyspace" { // it may have been created a moment ago
+		s, err := c.fresh(c.s.cfg.Cluster.StrongState)
+		if err != nil {
+			return nil, err
+		}
+		isOwn = c.isOwn(s, i)
 	}
-	if name, open := own[c.route.own]; open && c.param(c.route.own) == name {
-		return &fsm.Token{Role: string(Instance)}, nil
+	if !isOwn {
+		return nil, c.errNotOwn(i)
 	}
-	return nil, fsm.Errorf(fsm.Forbidden, "", "", "the token of instance %s is limited to its own heartbeats, protection and shards, and to the metrics and session data of group %s", i.ID, i.Group).
+
+	c.callerInstance = i
+	return &fsm.Token{Role: string(Instance)}, nil
+}
+
+// isOwn reports whether the route is open to instances, and its path names something of this instance. It is the one
+// place that decides what an instance's token reaches.
+func (c *call) isOwn(s *fsm.State, i *fsm.Instance) bool {
+	switch c.route.own {
+	case "instance":
+		return c.param("instance") == i.ID
+	case "group":
+		return c.param("group") == i.Group
+	case "keyspace":
+		k, exists := s.Keyspaces.Get(c.param("keyspace"))
+		return exists && k.Owners == i.Group
+	}
+	return false
+}
+
+// readmitInstance admits an instance again, by the state that a response is made from. While a read blocks, the instance
+// may end, and another group may get a keyspace of the same name.
+func (c *call) readmitInstance(s *fsm.State) error {
+	if c.callerInstance == nil {
+		return nil
+	}
+
+	i, exists := s.Instances.Get(c.callerInstance.ID)
+	if !exists || i.State.Terminal() {
+		return errNoLiveInstance()
+	}
+	if !c.isOwn(s, i) {
+		return c.errNotOwn(i)
+	}
+	return nil
+}
+
+func errNoLiveInstance() error {
+	return fsm.Errorf(fsm.Unauthorized, "", "", "the token does not belong to a live instance").
+		WithHint("an instance's token, PACELINE_TOKEN, expires when the instance stops")
+}
+
+func (c *call) errNotOwn(i *fsm.Instance) error {
+	return fsm.Errorf(fsm.Forbidden, "", "", "the token of instance %s is limited to its own heartbeats, protection and shards, and to the metrics, session data and shard maps of group %s", i.ID, i.Group).
 		WithHint("use a token with role %s", c.route.access)
 }

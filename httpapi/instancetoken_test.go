@@ -36,11 +36,12 @@ func TestAnInstanceMayDoNothingElse(t *testing.T) {
 	token, _ := launchWithToken(a, "cart", "01MINE")
 	launchWithToken(a, "cart", "01SIBLING")
 	a.cluster.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "carts", Owners: "cart"}})
-	mine := strings.NewReplacer("{group}", "cart", "{instance}", "01MINE", "{session}", "s", "{template}", "web", "{policy}", "busy", "{node}", "n1", "{service}", "cart", "{keyspace}", "carts")
-	others := strings.NewReplacer("{group}", "web", "{instance}", "01SIBLING", "{session}", "s", "{keyspace}", "orders")
+	mine := strings.NewReplacer("{group}", "cart", "{instance}", "01MINE", "{session}", "s", "{template}", "web", "{policy}", "busy", "{node}", "n1", "{service}", "cart", "{keyspace}", "carts", "{shard}", "0")
+	others := strings.NewReplacer("{group}", "web", "{instance}", "01SIBLING", "{session}", "s", "{keyspace}", "orders", "{shard}", "0")
 	bodies := map[string]string{
 		"protect-instance": `{"for":"1m"}`, "unprotect-instance": "",
 		"send-heartbeat": `{"status":"pass"}`, "push-metrics": `{"samples":[{"metric":"queue","value":1}]}`,
+		"get-keyspace": "", "get-keyspace-status": "", "list-shards": "", "get-shard": "", "get-shard-map": "",
 		"lookup-key": "", "get-instance-shards": "", "release-shards": `{"shards":[]}`,
 		"put-session-data": "x", "get-session-data": "", "delete-session-data": "",
 	}

@@ -47,9 +47,11 @@ func keyRoutes() []*route {
 		doc: "The minimum consistency. The default is strong, except in keyspaces where every replica accepts writes, which support only eventual."}
 	// Values may be secrets, and are no business of a dashboard.
 	return []*route{
-		{id: "get-key", method: http.MethodGet, path: one, tag: tag, summary: "Read the value of a key",
+		{id: "get-key", method: http.MethodGet, path: one, tag: tag, summary: "Read the value of a key, or wait until it changes",
 			access: Viewer, data: dataRead, produces: "*/*", headers: []string{client.HeaderExpiresAt}, etag: etagOfRow, handle: withKeys(getKey),
-			query: []param{level, {name: "maxStale", kind: "string", doc: "Allow any replica that is at most this far behind to respond, such as 5s. Without it, the response reflects every acknowledged write."}}},
+			query: []param{level, {name: "maxStale", kind: "string", doc: "Allow any replica that is at most this far behind to respond, such as 5s. Without it, the response reflects every acknowledged write."},
+				{name: "index", kind: "integer", doc: "Block while the key has this revision, or with 0 while it does not exist, until wait elapses. With If-None-Match, that header names the revision."},
+				readParams[3]}},
 		{id: "put-key", method: http.MethodPut, path: one, tag: tag, summary: "Write the value of a key, up to 1 MiB of any type",
 			access: Viewer, data: dataWrite, conditional: true, media: octets, answer: client.KeyInfo{}, etag: etagOfRow, handle: withKeys(putKey),
 			query: []param{level, {name: "ttl", kind: "string", doc: "How long the value is kept, such as 30m. By default it does not expire."},
@@ -118,9 +120,12 @@ func getKey(ctx context.Context, c *call, keys Keys) error {
 		maxStale = maxWait
 	}
 	var v store.Value
-	if maxStale < 0 {
+	switch {
+	case c.blocksForKey():
+		v, err = c.awaitKey(keys)
+	case maxStale < 0:
 		v, err = keys.Get(ctx, c.param("keyspace"), c.param("key"))
-	} else {
+	default:
 		v, age, err = keys.GetWeak(ctx, c.param("keyspace"), c.param("key"), maxStale)
 	}
 	if err != nil {

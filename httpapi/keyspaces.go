@@ -30,7 +30,7 @@ func keyspaceRoutes() []*route {
 		{id: "list-keyspaces", method: http.MethodGet, path: all, tag: tag, summary: "List the keyspaces",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Keyspace]{}, handle: listKeyspaces},
 		{id: "get-keyspace", method: http.MethodGet, path: one, tag: tag, summary: "Read a keyspace",
-			access: Viewer, read: true, answer: fsm.Keyspace{}, etag: etagOfRow, handle: getKeyspace},
+			access: Viewer, own: "keyspace", read: true, answer: fsm.Keyspace{}, etag: etagOfRow, handle: getKeyspace},
 		{id: "put-keyspace", method: http.MethodPut, path: one, tag: tag, summary: "Create a keyspace, or change how its shards are placed",
 			access: Deployer, write: true, conditional: true, body: fsm.Keyspace{}, answer: fsm.Keyspace{}, headers: []string{client.HeaderWarning}, etag: etagOfRow, handle: keyspaceResource.put},
 		{id: "patch-keyspace", method: http.MethodPatch, path: one, tag: tag, summary: "Update fields of a keyspace (JSON merge patch)",
@@ -38,18 +38,18 @@ func keyspaceRoutes() []*route {
 		{id: "delete-keyspace", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a keyspace; data stored by its owner instances is not deleted",
 			access: Deployer, data: dataWrite, write: true, conditional: true, status: http.StatusNoContent, handle: deleteKeyspace},
 		{id: "get-keyspace-status", method: http.MethodGet, path: one + "/status", tag: tag, summary: "Get a keyspace's shard placement and pending changes",
-			access: Viewer, read: true, answer: client.KeyspaceStatus{}, handle: keyspaceStatus},
+			access: Viewer, own: "keyspace", read: true, answer: client.KeyspaceStatus{}, handle: keyspaceStatus},
 		{id: "list-shards", method: http.MethodGet, path: one + "/shards", tag: tag, summary: "List the shards of a keyspace with their owners",
-			access: Viewer, read: true, paged: true, answer: client.List[fsm.ShardView]{}, handle: listShards,
+			access: Viewer, own: "keyspace", read: true, paged: true, answer: client.List[fsm.ShardView]{}, etag: etagOfRow, handle: listShards,
 			query: []param{{name: "owner", kind: "string", doc: "Only shards owned by this instance or node."}, {name: "pinned", kind: "boolean", doc: "Only pinned shards."}}},
 		{id: "get-shard", method: http.MethodGet, path: one + "/shards/{shard}", tag: tag, summary: "Read a shard with its owner and its pin",
-			access: Viewer, read: true, answer: fsm.ShardView{}, handle: getShard},
+			access: Viewer, own: "keyspace", read: true, answer: fsm.ShardView{}, handle: getShard},
 		{id: "pin-shard", method: http.MethodPut, path: one + "/shards/{shard}/pin", tag: tag, summary: "Pin a shard to an instance, which gets it when its owner has released it",
 			access: Operator, write: true, query: generation, body: client.PinRequest{}, answer: fsm.ShardView{}, handle: pinShard},
 		{id: "unpin-shard", method: http.MethodDelete, path: one + "/shards/{shard}/pin", tag: tag, summary: "Remove a shard's pin, if it has one",
 			access: Operator, write: true, query: generation, status: http.StatusNoContent, handle: unpinShard},
 		{id: "get-shard-map", method: http.MethodGet, path: one + "/map", tag: tag, summary: "Summarize the state and load of all shards in at most 128 buckets, with the progress of moves",
-			access: Viewer, read: true, answer: client.ShardMap{}, handle: getShardMap,
+			access: Viewer, own: "keyspace", read: true, answer: client.ShardMap{}, handle: getShardMap,
 			query: []param{{name: "shard", kind: "integer", doc: "List the shards in this shard's bucket instead of the busiest ones."}}},
 		{id: "lookup-key", method: http.MethodGet, path: one + "/lookup", tag: tag, summary: "Look up a key's shard and owner",
 			access: Viewer, own: "keyspace", read: true, answer: fsm.ShardView{}, handle: lookupKey,
@@ -71,7 +71,11 @@ func listKeyspaces(c *call) error {
 	return list(c, p, s.Keyspaces.From(p.from()), nil, func(k *fsm.Keyspace) bool { return !k.IsReshardTarget() })
 }
 
+// keyspace returns the keyspace of the path. Every route that is open to a keyspace's owners must get it from here.
 func (c *call) keyspace(s *fsm.State) (*fsm.Keyspace, error) {
+	if err := c.readmitInstance(s); err != nil {
+		return nil, err
+	}
 	return s.Keyspaces.Lookup(c.param("keyspace"))
 }
 
@@ -109,31 +113,6 @@ func deleteKeyspace(c *call) error {
 		return err
 	}
 	return c.remove(fsm.DeleteKeyspace{Keyspace: c.param("keyspace"), IfRevision: revision})
-}
-
-func listShards(c *call) error {
-	p, s, err := c.statePage()
-	if err != nil {
-		return err
-	}
-	k, err := c.keyspace(s)
-	if err != nil {
-		return err
-	}
-	rows := func(yield func(string, *fsm.ShardView) bool) {
-		for n, v := range s.ViewShards(k) {
-			if !yield(fmt.Sprintf("%05d", n), v) {
-				return
-			}
-		}
-	}
-	owner := c.query.Get("owner")
-	onlyPinned := c.flag("pinned")
-	keep := func(v *fsm.ShardView) bool {
-		hasOwner := owner == "" || v.Owner == owner || v.Node == owner
-		return hasOwner && (v.Pin != "" || !onlyPinned)
-	}
-	return list(c, p, rows, func(key string) bool { return key <= p.after }, keep)
 }
 
 func (c *call) shardNumber() (int, error) {

@@ -85,6 +85,8 @@ const (
 
 	maxSampleSkew     = 5 * time.Minute
 	staleNotReady     = 10 * time.Second
+	contactCheck      = time.Second     // between two looks at the age of the state
+	staleRepeat       = 9 * time.Second // before the next look, once waiting readers were sent away
 	defaultRetryAfter = time.Second
 )
 

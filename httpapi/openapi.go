@@ -73,7 +73,7 @@ func newDocument() *huma.OpenAPI {
 			}},
 			SecuritySchemes: map[string]*huma.SecurityScheme{
 				"token": {Type: "http", Scheme: "bearer", Description: "A token from the node's token file; not required if the node has none. " +
-					"Heartbeats, metrics and session data also accept the instance token in PACELINE_TOKEN."},
+					"Heartbeats, metrics, session data and the shard maps of a group also accept the instance token in PACELINE_TOKEN."},
 			},
 		},
 	}

@@ -117,17 +117,43 @@ func (c *call) block(index uint64, wait time.Duration) error {
 	if c.s.cfg.Cluster.State().Index() >= index || wait == 0 {
 		return nil
 	}
-	if c.s.blocked.Add(1) > MaxBlocked {
-		c.s.blocked.Add(-1)
-		return fsm.Errorf(fsm.Exhausted, "node", c.s.cfg.Node, "has reached its limit of %d blocking reads", MaxBlocked)
+	release, err := c.countBlocked()
+	if err != nil {
+		return err
 	}
-	defer c.s.blocked.Add(-1)
-	ctx, done := c.waiting(wait)
+	defer release()
+	ctx, done := c.blocking(wait)
 	defer done()
 	if _, err := c.s.cfg.Cluster.WaitIndex(ctx, index); err != nil && ctx.Err() == nil {
 		return err
 	}
 	return c.waitedEnough()
+}
+
+// countBlocked counts the request among the blocking reads, until release is called.
+func (c *call) countBlocked() (release func(), err error) {
+	if c.s.blocked.Add(1) > MaxBlocked {
+		c.s.blocked.Add(-1)
+		return nil, fsm.Errorf(fsm.Exhausted, "node", c.s.cfg.Node, "has reached its limit of %d blocking reads", MaxBlocked)
+	}
+	return func() { c.s.blocked.Add(-1) }, nil
+}
+
+// blocking is [call.waiting] for a change of the cluster. It also ends when the node has lost the cluster, so that the
+// client learns the age of the state, and can ask another node.
+func (c *call) blocking(wait time.Duration) (ctx context.Context, done func()) {
+	if c.contact == nil {
+		c.contact = c.s.contact.lost()
+	}
+
+	ctx, stopWaiting := c.waiting(wait)
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(c.contact, cancel)
+	return ctx, func() {
+		stop()
+		cancel()
+		stopWaiting()
+	}
 }
 
 // waitedEnough ends a blocking read with an error if nobody is there to get its answer, or
@@ -139,7 +165,7 @@ func (c *call) waitedEnough() error {
 	return c.gin.Request.Context().Err()
 }
 
-// waiting returns the context of a blocking read. It ends after a time, or with
+// waiting returns the context of a request that takes long. It ends after a time, or with
 // the client or the server. Once done is called, the client has as long as any
 // other to take its answer.
 func (c *call) waiting(wait time.Duration) (ctx context.Context, done func()) {
@@ -173,6 +199,11 @@ func show[T any](c *call, find func(*fsm.State) (*T, error)) error {
 
 // showAs is show for a row that is not told as JSON.
 func showAs[T any](c *call, find func(*fsm.State) (*T, error), tell func(*T) error) error {
+	return showRevised(c, find, func(_ *fsm.State, row *T) uint64 { return fsm.RevisionOf(row) }, tell)
+}
+
+// showRevised is showAs for a response whose revision depends on more than its row.
+func showRevised[T any](c *call, find func(*fsm.State) (*T, error), revisionOf func(*fsm.State, *T) uint64, tell func(*T) error) error {
 	wait, err := c.span("wait", defaultWait, maxWait)
 	if err != nil {
 		return err
@@ -184,7 +215,7 @@ func showAs[T any](c *call, find func(*fsm.State) (*T, error), tell func(*T) err
 			return err
 		}
 
-		revision := fsm.RevisionOf(row)
+		revision := revisionOf(s, row)
 		c.etag(revision)
 		if c.hasLiveData || !c.hasTag(revision) {
 			return tell(row)
@@ -197,7 +228,8 @@ func showAs[T any](c *call, find func(*fsm.State) (*T, error), tell func(*T) err
 
 // again prepares another round of a blocking read, if there is time left.
 func (c *call) again(index uint64, until time.Time) bool {
-	if c.query.Get("index") == "" || c.s.open.Err() != nil {
+	hasLostCluster := c.contact != nil && c.contact.Err() != nil
+	if c.query.Get("index") == "" || c.s.open.Err() != nil || hasLostCluster {
 		return false
 	}
 	left := time.Until(until)

@@ -20,8 +20,8 @@ type route struct {
 	summary string
 	tag     string
 	access  Access
-	// own is the parameter of the path, "instance" or "group", by which a route is
-	// also open to the token of that instance, or of one of that group.
+	// own is the parameter of the path, "instance", "group" or "keyspace", by which a route is also open to the token of
+	// that instance, of one of that group, or of one of that keyspace's owners. See [call.keyspace] for the last.
 	own     string
 	anyHost bool // answers whatever the Host header says, also without tokens
 	// anyGroup opens a write that names no group to the tokens of some groups.

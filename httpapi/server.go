@@ -134,6 +134,7 @@ type Server struct {
 	fileTokens atomic.Pointer[[]*fsm.Token]
 	sessions   signin.Sessions[*fsm.Token]
 	held       tokenWatch
+	contact    contactWatch
 	metrics    *metrics
 	ids        requestIDs
 	hub        *hub
@@ -209,6 +210,7 @@ func New(cfg Config) (*Server, error) {
 func (s *Server) Start() {
 	s.start.Do(func() {
 		s.workers.Go(func() { s.hub.run(s.open) })
+		s.workers.Go(func() { s.contact.run(s.open, s.cfg.Cluster) })
 	})
 }
 

@@ -239,7 +239,7 @@ func (c *call) awaitFeed(service string, at func() uint64, index uint64, wait ti
 	d := c.s.directory
 	f := d.join(service)
 	defer d.leave(f)
-	ctx, done := c.waiting(wait)
+	ctx, done := c.blocking(wait)
 	defer done()
 	for {
 		news := f.news.Wait()

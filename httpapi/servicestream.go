@@ -61,7 +61,7 @@ func (w *serviceStream) run(out *stream) error {
 	for {
 		news := f.news.Wait()
 		frame, last := w.next()
-		if frame != nil && out.write(frame) != nil || last || !w.c.awaitNews(out, news) {
+		if frame != nil && out.write(frame) != nil || last || !w.c.awaitNews(out, news, "") {
 			return io.EOF
 		}
 	}

@@ -139,8 +139,10 @@ func kvPut(a *app) *cobra.Command {
 	var level keyLevel
 	var ttl time.Duration
 	var k keyCondition
+	var wait time.Duration
 	cmd := a.verb("put KEYSPACE/KEY [VALUE]", "Set the value of a key",
-		"paceline kv put orders/alice 42\npaceline kv put orders/alice 42 --ttl 1h\npaceline kv put orders/balance -- -5\npaceline kv put orders/alice -f cart.json", checked(cobra.RangeArgs(1, 2)),
+		"paceline kv put orders/alice 42\npaceline kv put orders/alice 42 --ttl 1h\npaceline kv put orders/balance -- -5\npaceline kv put orders/alice -f cart.json\n"+
+			"paceline kv put locks/report me --create-only --ttl 1m --wait=10m   # take a lock", checked(cobra.RangeArgs(1, 2)),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			keyspace, key, opts, err := k.parse(args[0])
 			if err != nil {
@@ -148,6 +150,8 @@ func kvPut(a *app) *cobra.Command {
 			}
 			var value []byte
 			switch {
+			case wait > 0 && !k.create:
+				return usagef("--wait requires --create-only")
 			case (len(args) == 2) == (file != ""):
 				return usagef("specify the value either as an argument or with --file")
 			case file != "":
@@ -157,7 +161,16 @@ func kvPut(a *app) *cobra.Command {
 			default:
 				value = []byte(args[1])
 			}
-			info, err := c.PutKey(ctx, keyspace, key, value, ttl, append(opts, level.options()...)...)
+
+			put := func() (*client.KeyInfo, error) {
+				return c.PutKey(ctx, keyspace, key, value, ttl, append(opts, level.options()...)...)
+			}
+			var info *client.KeyInfo
+			if wait > 0 {
+				info, err = waitedKey{client: c, keyspace: keyspace, key: key}.create(ctx, wait, put)
+			} else {
+				info, err = put()
+			}
 			if err != nil {
 				return err
 			}
@@ -169,6 +182,7 @@ func kvPut(a *app) *cobra.Command {
 	cmd.Flags().StringVarP(&file, "file", "f", "", "read the value from this file, or - for standard input")
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "time until the key expires (default: never)")
 	cmd.Flags().BoolVar(&k.create, "create-only", false, "fail if the key already exists")
+	waitFlagInto(cmd, &wait, "the key can be created, with --create-only")
 	k.add(cmd)
 	level.add(cmd)
 	return cmd
@@ -182,27 +196,40 @@ func (a *app) forPrograms() bool {
 func kvGet(a *app) *cobra.Command {
 	var maxStale time.Duration
 	var level keyLevel
-	cmd := a.verb("get KEYSPACE/KEY", "Print the raw value of a key",
-		"paceline kv get orders/alice\npaceline kv get orders/alice -o json    # with its revision\npaceline kv get orders/alice --max-stale 10s", exactly(1),
+	var wait keyWait
+	cmd := a.verb("get KEYSPACE/KEY", "Print the raw value of a key, or wait until it changes",
+		"paceline kv get orders/alice\npaceline kv get orders/alice -o json    # with its revision\npaceline kv get orders/alice --max-stale 10s\n"+
+			"paceline kv get orders/alice --wait=5m  # its next value\npaceline kv get orders/alice --watch", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			keyspace, key, err := splitKey(args[0])
 			if err != nil {
+				return err
+			}
+			if err := wait.check(); err != nil {
 				return err
 			}
 			opts := level.options()
 			if maxStale > 0 {
 				opts = append(opts, client.WithMaxStale(maxStale))
 			}
-			value, info, err := c.GetKey(ctx, keyspace, key, opts...)
+
+			waited := waitedKey{client: c, keyspace: keyspace, key: key, opts: opts}
+			var value []byte
+			var info client.KeyInfo
+			switch {
+			case *wait.watch:
+				return a.watchKey(ctx, waited, wait.start())
+			case *wait.span > 0:
+				value, info, err = waited.awaitChange(ctx, *wait.span, wait.start())
+			default:
+				value, info, err = c.GetKey(ctx, keyspace, key, opts...)
+			}
+
 			switch {
 			case err != nil:
 				return err
 			case a.forPrograms():
-				v := client.KeyValue{KeyInfo: info, Value: string(value)}
-				if !utf8.Valid(value) {
-					v.Value, v.Base64 = "", base64.StdEncoding.EncodeToString(value)
-				}
-				return a.encodeLine(a.Out, v)
+				return a.encodeLine(a.Out, keyValue(info, value))
 			case terminal(a.Out):
 				_, err = a.Out.Write(append(value, '\n'))
 				return err
@@ -212,7 +239,16 @@ func kvGet(a *app) *cobra.Command {
 		})
 	cmd.Flags().DurationVar(&maxStale, "max-stale", 0, "read from any replica, accepting a value that is at most this stale (default: see every acknowledged write)")
 	level.add(cmd)
+	wait.add(cmd)
 	return cmd
+}
+
+// keyValue returns a value as programs get it.
+func keyValue(info client.KeyInfo, value []byte) client.KeyValue {
+	if utf8.Valid(value) {
+		return client.KeyValue{KeyInfo: info, Value: string(value)}
+	}
+	return client.KeyValue{KeyInfo: info, Base64: base64.StdEncoding.EncodeToString(value)}
 }
 
 func kvDelete(a *app) *cobra.Command {

@@ -36,6 +36,7 @@ func eventTypes(src *source) (*catalog, error) {
 
 	types := newCatalog("event type")
 	types.add(client.EventReset)
+	types.add(client.EventStale)
 	for _, literal := range eventLiterals(files) {
 		if !strings.HasSuffix(literal, ".") {
 			types.add(literal)
