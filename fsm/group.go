@@ -320,7 +320,7 @@ func (tx *Tx) checkService(g, old *Group) error {
 	if err := tx.assignInternalPort(g, old); err != nil {
 		return err
 	}
-	if err := cmp.Or(tx.checkPasswordSecret(g, old), tx.checkCanBeRestricted(g, old)); err != nil {
+	if err := cmp.Or(tx.checkPasswordSecret(g, old), tx.checkCanBeRestricted(g, old), tx.checkShardRoute(g, old)); err != nil {
 		return err
 	}
 	return tx.checkRoutes(g)

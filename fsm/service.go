@@ -48,6 +48,8 @@ type Service struct {
 	AssetPaths []string `json:"assetPaths,omitempty"`
 	// AccessLog makes each node keep a log of the service's recent HTTP requests on its disk; true by default.
 	AccessLog *bool `json:"accessLog,omitempty"`
+	// RouteByShard sends each request to the instance that owns the shard of its key. Balancer and Retry then do not apply.
+	RouteByShard *ShardRoute `json:"routeByShard,omitempty"`
 
 	Balancer   Balancer   `json:"balancer,omitzero"`
 	Stickiness Stickiness `json:"stickiness,omitzero"`
@@ -307,6 +309,7 @@ func (s *Service) validate(f *fieldErrors, level int) {
 	s.validateErrorPage(f)
 	s.validateSite(f)
 	s.validateAccess(f)
+	s.validateShardRoute(f)
 	if s.hasTCP() {
 		f.check(len(s.Hosts) == 0 && s.PathPrefix == "", "service.hosts", "and pathPrefix need HTTP; a tcp listener passes bytes through")
 		ok := s.Stickiness.Strategy == "" || s.Stickiness.Strategy == StickyStateless

@@ -44,6 +44,7 @@ func serviceFields(cmd *cobra.Command, f *fields) {
 	f.text(cmd, "sessions", "service.stickiness.strategy", "session affinity strategy: "+strings.Join(fsm.StickyStrategies(), ", "))
 	f.span(cmd, "session-ttl", "service.stickiness.ttl", "maximum idle time of a session; it may expire as early as half this time")
 	errorPageField(cmd, f)
+	shardRouteFields(cmd, f)
 	siteFields(cmd, f)
 	f.boolean(cmd, "buffer-requests", "service.bufferRequests", "receive each request body in full before contacting an instance, for servers such as gunicorn")
 	f.text(cmd, "instance-protocol", "service.instanceProtocol", "protocol to the instances: http1 (the default), or h2c for gRPC servers")
@@ -59,7 +60,7 @@ func serviceFields(cmd *cobra.Command, f *fields) {
 
 // alone checks that --no-service is not given with what makes a service.
 func alone(c *cobra.Command) error {
-	for _, flag := range append([]string{"route", "internal", "listen", "host", "path-prefix", "balancer", "hash-on", "sessions", "session-ttl", "error-page", "buffer-requests", "instance-protocol"}, siteFlags...) {
+	for _, flag := range append([]string{"route", "internal", "listen", "host", "path-prefix", "balancer", "hash-on", "route-by-shard", "shard-key", "shard-wait", "sessions", "session-ttl", "error-page", "buffer-requests", "instance-protocol"}, siteFlags...) {
 		if c.Flags().Changed(flag) {
 			return fmt.Errorf("--no-service cannot be used with --%s", flag)
 		}
@@ -191,6 +192,9 @@ func manner(s *fsm.Service) string {
 	text := full.Balancer.Policy
 	if full.Balancer.HashOn != "" {
 		text += " on " + full.Balancer.HashOn
+	}
+	if full.RouteByShard != nil {
+		text = shardRouteSummary(full.RouteByShard)
 	}
 	if full.Stickiness.Strategy != fsm.StickyStateless {
 		text += ", sessions " + full.Stickiness.Strategy

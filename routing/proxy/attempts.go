@@ -24,8 +24,15 @@ import (
 //	  │                                       │ else                     │ noInstance
 //	  │                                       ▼                          ▼
 //	  └────────── pauseOver ────────────── waitForCapacity; answer if isDelivered, or on waitFailed
+//
+// A request that is routed by shard is never repeated, unless its owner has refused it:
+//
+//	tryFirst ──► an attempt ── refused, unreachable, refusedByOwner ──► waitForOwner ── waitFailed ──► answer
+//	   └─ noInstance ─┼───────────────────────────────────────────────────▲   └─ it is found, and tried
+//	                  └─ any other outcome ──► answer
 type attempts struct {
 	isRepeatable bool // sending it again can do no harm
+	isSharded    bool // the last choice was by shard
 	isTCP        bool // it neither adds to the budget nor spends from it
 	isDelivered  bool // an instance has had it, and may have acted on it
 	hasResponse  bool // a part of a response has come, so the instance has acted on it
@@ -45,6 +52,7 @@ const (
 	trySame                     // the same instance, on a new connection; that is no retry
 	waitForInstance             // until there is one that is not full, and try it
 	waitForCapacity             // a moment, because instances take no connections
+	waitForOwner                // until the owner of its shard can take it, and try that
 	answer                      // with the instance's answer if there is one, else with the failure
 )
 
@@ -69,6 +77,10 @@ const (
 	refused     // the instance did not take it, or not in time
 	unreachable // a probe ended the wait for it
 	starved     // this machine lacks descriptors, ports or memory, the proxy stops, or a listener's target port is closed
+
+	// After these two the owner of a shard has declared that it has not begun the request.
+	refusedByOwner
+	refusedBodyLost // the body was passed on as it came, so it cannot be sent again
 
 	noInstance // there is none to try, or all are full
 	noQuorum   // a session cannot be placed, and the service wants none without
@@ -107,6 +119,10 @@ func (a *attempts) next(o outcome, left allowance) step {
 	if o != pauseOver && o != waitFailed {
 		a.last = o
 	}
+	if a.isSharded {
+		return nextByShard(o)
+	}
+
 	switch o {
 	case stale:
 		// Once is a race with the server's idle timeout. Twice suggests that the request crashes instances.
@@ -141,6 +157,15 @@ func (a *attempts) next(o outcome, left allowance) step {
 	return answer
 }
 
+// nextByShard is next for a request that only the owner of its shard may get.
+func nextByShard(o outcome) step {
+	switch o {
+	case noInstance, refused, unreachable, refusedByOwner:
+		return waitForOwner
+	}
+	return answer
+}
+
 // responseBegan notes that an attempt has got a part of a response, which cannot be passed on.
 func (a *attempts) responseBegan() { a.hasResponse = true }
 
@@ -148,10 +173,13 @@ func (a *attempts) responseBegan() { a.hasResponse = true }
 func (a *attempts) wouldRepeat(o outcome) bool {
 	switch o {
 	case stale, badStatus, unanswered, hung, tryTimedOut:
-		return a.isRepeatable && !a.hasResponse
+		return a.mayRepeat() && !a.hasResponse
 	}
 	return false
 }
+
+// mayRepeat reports whether the request may be sent again after a failure.
+func (a *attempts) mayRepeat() bool { return a.isRepeatable && !a.isSharded }
 
 // mayRetry reports whether another instance may be tried, and if so counts the retry.
 func (a *attempts) mayRetry(left allowance, isFree bool) bool {

@@ -56,6 +56,7 @@ func errBodyTooLarge() error {
 // bodySource returns where a body that is not kept comes from.
 func (x *exchange) bodySource() bodySource {
 	if x.isBuffered {
+		x.spool.mayResend = x.attempts.isSharded
 		return x.spool
 	}
 	return x.to

@@ -42,7 +42,8 @@ func (c *cluster) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, err
 func (c *cluster) routed() (index uint64) {
 	for _, set := range c.Changes() {
 		for _, ch := range set.Changes {
-			if ch.Table == fsm.TableServiceIndexes || ch.Table == fsm.TableNodes || ch.Table == fsm.TableSessionKeys || ch.Table == fsm.TableMaintenances {
+			switch ch.Table {
+			case fsm.TableServiceIndexes, fsm.TableNodes, fsm.TableSessionKeys, fsm.TableMaintenances, fsm.TableKeyspaces, fsm.TableShards:
 				index = set.Index
 			}
 		}

@@ -41,7 +41,7 @@ type exchange struct {
 // whether the client's connection may go on.
 func (x *exchange) run() bool {
 	var err error
-	x.watched = x.to
+	x.watched, x.shard.prefix = x.to, x.w.visit.prefix
 	switch {
 	case x.req.Body == http1.BodyNone:
 	case x.mustBuffer():
@@ -90,6 +90,9 @@ func (x *exchange) attempt() (*upConn, outcome, error) {
 	} else {
 		o, err = x.exchangeHeads(c)
 	}
+	if err == nil && x.isRefusal(c) {
+		return nil, x.dropRefusal(c), errOwnerRefused
+	}
 	if o != answered {
 		x.spent += x.now() - x.attemptAt
 	}
@@ -128,7 +131,7 @@ func (x *exchange) reuse() reuse {
 	switch {
 	case x.step == trySame:
 		return reuseNone
-	case x.attempts.isRepeatable:
+	case x.attempts.mayRepeat():
 		return reuseAny
 	}
 	return reuseRecent
@@ -153,7 +156,7 @@ func (x *exchange) exchangeHeads(c *upConn) (outcome, error) {
 		c.moves(x.stall())
 		x.upload = startUpload(x.bodySource(), c, x.req, x.stall(), int64(x.t.spec.Limits.MaxBodyMiB)<<20)
 	}
-	c.startWait(now, x.attempts.isRepeatable)
+	c.startWait(now, x.attempts.mayRepeat())
 	o, err := x.readHead(c, wait, onTimeout)
 	if !c.endWait() {
 		if err == nil { // the head came just as a probe closed the connection

@@ -165,6 +165,7 @@ func (p *Proxy) Event(group, name string) uint64 {
 		"retry": t.budget.granted.Load(), "moved": t.budget.free.Load(), "over_budget": t.budget.denied.Load(), "ejection": e.ejections.Load(), "capped": e.ejectionCapped.Load(),
 		"queued": e.queued.Load(), "queue_full": e.queueFull.Load(), "queue_timeout": e.queueTimeouts.Load(), "wake": e.wakes.Load(), "client_gone": e.clientGone.Load(),
 		"too_large": e.tooLarge.Load(), "upgrade": e.upgrades.Load(), "bad_cookie": e.badCookies.Load(), "maintenance": e.maintenance.Load(),
+		"shard_refused": e.shardRefusals.Load(),
 	}[name]
 }
 
@@ -356,7 +357,7 @@ var (
 	Outcomes = []string{
 		answered: "answered", badStatus: "badStatus", unanswered: "unanswered", stale: "stale", hung: "hung", clientGone: "clientGone",
 		invalid: "invalid", cutOff: "cutOff", streamReset: "streamReset", unsendable: "unsendable", timedOut: "timedOut", tryTimedOut: "tryTimedOut",
-		refused: "refused", unreachable: "unreachable", starved: "starved",
+		refused: "refused", unreachable: "unreachable", starved: "starved", refusedByOwner: "refusedByOwner", refusedBodyLost: "refusedBodyLost",
 		noInstance: "noInstance", noQuorum: "noQuorum", pauseOver: "pauseOver", waitFailed: "waitFailed",
 	}
 	steps = []string{

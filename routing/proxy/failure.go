@@ -62,17 +62,21 @@ func (x *exchange) replyFailure(o outcome, err error) bool {
 	case o == noQuorum:
 		x.err = errNoQuorum
 		a = problem{status: http.StatusServiceUnavailable, code: "no_leader", cause: causeNoQuorum, message: errNoQuorum.Error(), retryAfter: time.Second}
+	case x.attempts.isSharded && x.shard.err != nil:
+		a = x.shardProblem(o)
 	case (o == noInstance || isUnconnected) && x.p.waker.isClosed(x.t):
 		a.status, a.cause, a.retryAfter = http.StatusServiceUnavailable, causeNoInstance, time.Second
 		a.message = "the service has no instances: its group has maxSize 0 or is being deleted"
 	case (o == refused || o == unreachable || (o == noInstance && len(x.t.ups) == 0)) && x.isNodeDown():
 		a.status, a.cause, a.retryAfter = http.StatusServiceUnavailable, causeNoInstance, time.Second
 		a.message = "the node that runs the service is down"
+	case isUnconnected && errors.Is(err, errClosedEarly):
+		a.message += notH2C
+	case x.attempts.isSharded && (nextByShard(o) == waitForOwner || o == refusedBodyLost):
+		a = x.shardProblem(o)
 	case o == noInstance:
 		a.status, a.cause, a.retryAfter = http.StatusServiceUnavailable, causeNoInstance, time.Second
 		a.message = "no instance of the service is available"
-	case isUnconnected && errors.Is(err, errClosedEarly):
-		a.message += notH2C
 	case isUnconnected:
 		a.cause, a.message, a.retryAfter = causeNoConnection, "cannot connect to an instance", time.Second
 	case o == timedOut || o == tryTimedOut:

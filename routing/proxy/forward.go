@@ -39,7 +39,7 @@ func (x *exchange) forward(c *upConn) bool {
 		}
 		x.t.events.upgrades.Add(1)
 		stop := x.session.keepAlive()
-		unwatch := x.closeWhenInternal(x.w.visit.t, c)
+		unwatch := x.closeWhenOutdated(c)
 		c.client.attach(x.to)
 		x.err = x.to.upgrade(x, c)
 		if c.client.detach() {
@@ -56,7 +56,7 @@ func (x *exchange) forward(c *upConn) bool {
 	early := !x.upload.finish()
 	unwatch := neverClosed
 	if x.isStream || c.call != nil { // it may never end
-		unwatch = x.closeWhenInternal(x.w.visit.t, c)
+		unwatch = x.closeWhenOutdated(c)
 	}
 	isArriving := !hasArrived(c)
 	if isArriving {

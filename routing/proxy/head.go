@@ -14,7 +14,7 @@ const via = "Via: 1.1 paceline\r\n"
 // appendHead appends the head of the request as the instance gets it. Fields that belong
 // to one connection are left out before ours are added, so that a client cannot remove
 // ours by naming them in Connection.
-func (c *party) appendHead(b []byte, req *http1.Request, s *sessionState) []byte {
+func (c *party) appendHead(b []byte, req *http1.Request, by *picker) []byte {
 	b = append(b, req.Method...)
 	b = append(b, ' ')
 	b = appendTarget(b, req)
@@ -27,7 +27,7 @@ func (c *party) appendHead(b []byte, req *http1.Request, s *sessionState) []byte
 		if f.Hop || isHost(f.Name) || known.take(f) {
 			continue
 		}
-		if isSession(f.Name) || !c.trusted && forgeable(f.Name) { // written anew, or not at all
+		if isSession(f.Name) || isShardField(f.Name) || !c.trusted && forgeable(f.Name) { // written anew, or not at all
 			continue
 		}
 		if misreadByCGI(f.Name) {
@@ -47,7 +47,10 @@ func (c *party) appendHead(b []byte, req *http1.Request, s *sessionState) []byte
 		b = append(b, "Connection: Upgrade\r\n"...)
 		b = http1.AppendField(b, "Upgrade", up)
 	}
-	b = s.appendField(b)
+	b = by.session.appendField(b)
+	if by.attempts.isSharded {
+		b = by.shard.tenure.appendFields(b, by.shard.key)
+	}
 	return append(b, via+"\r\n"...)
 }
 

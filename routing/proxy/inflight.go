@@ -58,18 +58,19 @@ func (t *target) routesTo(u *upstream) bool {
 	return !own.Draining || t.spec.Stickiness.Strategy == fsm.StickyTable
 }
 
-// isOutdated reports whether a request has picked an instance by an old plan, and the newest sends it nothing.
+// isOutdated reports whether a request has picked an instance by an old plan, and the newest sends it nothing, or
+// may have another owner for its shard.
 // The request already counts as in flight there, so either it sees the new plan or [Proxy.InFlight] sees it.
 func (k *picker) isOutdated(u *upstream) bool {
 	t := k.newest()
-	return k.req != nil && t != k.t && t != nil && !t.routesTo(u)
+	return k.req != nil && t != k.t && t != nil && (!t.routesTo(u) || t.shards != nil)
 }
 
 // pickAgain gives up an outdated choice, and goes on by the newest plan.
 func (k *picker) pickAgain(u *upstream) {
 	k.t.release(u.instance, k.now(), unknownLatency)
 	k.use(k.newest())
-	if k.step == trySame {
+	if k.step == trySame || k.step == waitForOwner {
 		k.step = tryFirst
 	}
 }

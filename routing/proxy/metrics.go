@@ -166,6 +166,7 @@ func collectService(t *target, count counterFunc, gauge gaugeFunc, ch chan<- pro
 		"rate_limited": e.rateLimited.Load(), "connection_limited": e.connLimited.Load(), "body_too_large": e.tooLarge.Load(),
 		"upgrade": e.upgrades.Load(), "client_gone": e.clientGone.Load(), "cookie_refused": e.badCookies.Load(),
 		"failure": t.stats.failures.Load(), "maintenance": e.maintenance.Load(), "grpc_error": t.stats.grpcErrors.Load(),
+		"shard_refused": e.shardRefusals.Load(),
 	} {
 		count(descEvents, v, t.group, name)
 	}

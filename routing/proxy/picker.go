@@ -30,6 +30,7 @@ type picker struct {
 	watched downstream     // nil for a TCP connection, whose client may well send its end first
 	claim   *budget.Claim
 	session sessionState
+	shard   shardState
 	point   uint64 // see splitPoint; 0 until it is drawn
 
 	attempts attempts
@@ -66,7 +67,7 @@ func (k *picker) newest() *target { return k.p.plans.targets()[k.t.group] }
 func (k *picker) find() bool {
 	for k.step != answer {
 		var u *upstream
-		o := waitFailed
+		o, wasSharded := waitFailed, k.attempts.isSharded
 		switch k.step {
 		case tryFirst, tryOther:
 			u, o = k.choose(true), noInstance
@@ -74,12 +75,15 @@ func (k *picker) find() bool {
 			u = k.up.claim()
 		case waitForInstance:
 			u = k.waitForInstance()
+		case waitForOwner:
+			u = k.waitForOwner()
 		case waitForCapacity:
 			if k.waitForCapacity() && k.use(k.newest()) {
 				o = pauseOver
 			}
 		}
 		hasWaited := (k.step == waitForInstance || k.step == waitForCapacity) && (u != nil || o == pauseOver)
+		hasWaited = hasWaited || k.step == waitForOwner
 		if k.claim.IsShed() || (hasWaited && k.hasClientLeft()) {
 			k.giveUp(u)
 			return false
@@ -95,7 +99,10 @@ func (k *picker) find() bool {
 		if k.session.noQuorum {
 			o = noQuorum
 		}
-		if o == waitFailed && !k.isNodeDown() {
+		if wasSharded != k.attempts.isSharded { // the service has changed, and the request needs the other kind of wait
+			o = noInstance
+		}
+		if o == waitFailed && !k.isNodeDown() && k.shard.err == nil {
 			k.t.compared.recordUnserved(k)
 		}
 		k.step = k.attempts.next(o, allowance{})
@@ -123,8 +130,13 @@ func (k *picker) answerWait() (time.Duration, outcome) {
 	return left, timedOut
 }
 
-// choose returns the session's instance, if bySession is set, or else the balancer's; nil if there is none.
+// choose returns the shard's owner, the session's instance if bySession is set, or else the balancer's; nil if there is none.
 func (k *picker) choose(bySession bool) *upstream {
+	k.attempts.isSharded = k.req != nil && k.t.shards != nil
+	if k.attempts.isSharded {
+		return k.chooseOwner()
+	}
+
 	if bySession && k.req != nil && k.t.spec.Stickiness.Strategy == fsm.StickyTable {
 		if u := k.session.instance(k.step == tryOther); u != nil {
 			return u.claim()
@@ -180,9 +192,14 @@ func (k *picker) settle(o outcome, status int, took time.Duration) {
 		o = clientGone
 	}
 
+	if o == refusedByOwner || o == refusedBodyLost { // a correct response, which is held against nobody
+		k.step = k.attempts.next(o, allowance{})
+		return
+	}
+
 	t, u, point := k.t, k.up, k.splitPoint()
 	var left allowance
-	if o != answered && o != stale { // no other instance is asked after these
+	if o != answered && o != stale && !k.attempts.isSharded { // no other instance is asked after these
 		left = k.exclude(u)
 	}
 	if k.attempts.wouldRepeat(o) {
@@ -235,7 +252,7 @@ func (k *picker) waitForInstance() (u *upstream) {
 			return true
 		}
 		u = k.choose(bySession)
-		return u != nil || k.session.noQuorum
+		return u != nil || k.session.noQuorum || k.attempts.isSharded
 	}
 
 	ctx, cancel := k.untilShed()
@@ -292,6 +309,9 @@ func (k *picker) waitLeft(t *target) time.Duration {
 	now := k.now()
 	if k.waitUntil == 0 {
 		k.waitUntil = now + t.spec.Timeouts.Queue.Std()
+		if k.attempts.isSharded {
+			k.waitUntil = now + t.shards.wait
+		}
 		t.events.queued.Add(1)
 	}
 	return k.waitUntil - now

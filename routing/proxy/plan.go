@@ -166,6 +166,8 @@ func (p *planner) replan(s *fsm.State, complete bool) {
 		if now != before { // whoever waits for an instance looks again
 			before.queue.signal(math.MaxInt)
 			before.paused.signal(math.MaxInt)
+			close(before.replaced)
+			before.tenures.sweep(now)
 		}
 	}
 	p.forgetDeparted()
@@ -208,11 +210,13 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 	}
 	stamp.maintenance, _ = s.Maintenances.Get(g.Name)
 	stamp.passwords = passwordsStamp(s, g.Service)
+	stamp.shards = shardsStamp(s, g.Service)
 	stamp.isRecorded = p.cfg.Recorder != nil && g.Service.LogsRequests() && s.Level() >= fsm.LevelSafeguards
 	if before != nil && before.stamp == stamp {
 		return before
 	}
 	t := &target{service: svc, spec: g.Service.WithDefaults(), stamp: stamp, all: map[string]*upstream{}, tags: map[[16]byte]*upstream{}}
+	t.shards, t.replaced = p.shardMapOf(s, t), make(chan struct{})
 	t.split = s.TrafficSplit(g.Name)
 	t.tally = tallyFor(p, t.split, before)
 	t.hash = newHashSource(&t.spec)

@@ -22,8 +22,11 @@ type service struct {
 	// queue is for waitForInstance, paused for waitForCapacity. They are apart because a refused attempt
 	// releases its instance, which is a turn in queue; it must not end the pause of the next refused request.
 	queue, paused queue
-	conns         atomic.Int64
-	turns         atomic.Uint64 // draws from [fsm.SequencePoint]
+	// held counts the requests in waitForOwner, and atFullOwners those of them whose owner is at its limit.
+	held, atFullOwners atomic.Int64
+	tenures            tenureWatch
+	conns              atomic.Int64
+	turns              atomic.Uint64 // draws from [fsm.SequencePoint]
 	// waking is set while a command that wakes the group is under way, and
 	// wakeAfter is when the next may be sent; the janitor's own.
 	waking    atomic.Bool
@@ -35,8 +38,11 @@ type service struct {
 	ejected atomic.Uint64
 }
 
-// waiting counts the requests and TCP connections that wait.
-func (s *service) waiting() int64 { return s.queue.waiting.Load() + s.paused.waiting.Load() }
+// waiting counts the requests and TCP connections that wait for capacity. Those that wait for a shard to move do not count:
+// the group would grow, and more shards would move.
+func (s *service) waiting() int64 {
+	return s.queue.waiting.Load() + s.paused.waiting.Load() + s.atFullOwners.Load()
+}
 
 // eventCounters count ejections, waits and refusals.
 type eventCounters struct {
@@ -52,6 +58,7 @@ type eventCounters struct {
 	upgrades        atomic.Uint64
 	clientGone      atomic.Uint64
 	badCookies      atomic.Uint64
+	shardRefusals   atomic.Uint64
 	denied          atomic.Uint64 // by allowFrom
 	unauthenticated atomic.Uint64
 	assetsFound     atomic.Uint64            // on another version
@@ -77,6 +84,9 @@ type target struct {
 	panic bool // so few instances are usable that all are used
 	stamp targetStamp
 
+	shards   *shardMap     // nil unless the service routes by shard
+	replaced chan struct{} // closed when the newest plan has another target
+
 	// onDownNodes has the ids of the instances whose node is down; nil for none.
 	onDownNodes map[string]bool
 
@@ -91,6 +101,7 @@ type targetStamp struct {
 	index   uint64 // of the service; see fsm.ServiceIndex
 	nodes   uint64 // the sum of what the nodes' rows say of zones and weights
 	ejected uint64 // counts the changes of ejections
+	shards  uint64 // see shardsStamp
 
 	comparison  fsm.Comparison
 	maintenance *fsm.Maintenance // nil for none; a change makes a new row
@@ -118,6 +129,7 @@ func (t *target) release(i *instance, now, latency time.Duration) {
 	i.load.End(now, latencyOf(latency))
 	i.stats.inflight.Add(-1)
 	t.queue.signal(1)
+	i.turns.signal(1)
 }
 
 // unknownLatency is for a request that says nothing about the speed of its instance.

@@ -133,14 +133,14 @@ func prefixLength(path []byte, prefix string) (n int) {
 func (x *exchange) appendRequestHead(b []byte) []byte {
 	v := &x.w.visit
 	if v.user == "" && v.prefix == 0 {
-		return x.appendHead(b, x.req, &x.session)
+		return x.appendHead(b, x.req, &x.picker)
 	}
 
 	req := *x.req
 	if v.prefix > 0 { // with one slash: many servers redirect //example.com to that host
 		req.Path = append([]byte("/"), bytes.TrimLeft(req.Path[v.prefix:], `/\`)...)
 	}
-	b = bytes.TrimSuffix(x.appendHead(b, &req, &x.session), []byte("\r\n"))
+	b = bytes.TrimSuffix(x.appendHead(b, &req, &x.picker), []byte("\r\n"))
 
 	if v.prefix > 0 {
 		b = http1.AppendField(b, prefixField, appendEscaped(nil, string(x.req.Path[:v.prefix])))

@@ -117,6 +117,7 @@ type spool struct {
 	file       *os.File
 	size       int64
 	chargedMiB int
+	mayResend  bool // the owner of a shard may refuse the request
 }
 
 // Write implements [io.Writer]. Its errors are of type *spoolError.
@@ -191,9 +192,12 @@ func (s *spool) close() {
 	s.chargedMiB = 0
 }
 
-// sendBody implements [bodySource]. The body is sent once, so its space is free before the response has ended.
+// sendBody implements [bodySource]. Unless the body may be sent again, its space is free before the response has ended.
 func (s *spool) sendBody(to *upConn, _ *http1.Request, stall time.Duration, _ int64) (n int64, gone bool, err error) {
-	defer s.close()
+	if !s.mayResend {
+		defer s.close()
+	}
+
 	buf := make([]byte, 32<<10)
 	for n < s.size {
 		piece := buf[:min(int64(len(buf)), s.size-n)]

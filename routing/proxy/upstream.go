@@ -42,6 +42,7 @@ type instance struct {
 	completedAt     atomic.Int64 // see noteCompleted; 0 for never
 	ejection        ejection
 	backlog         backlog
+	turns           queue       // see awaitTurn
 	lastSample      reading     // Sample's own
 	progress        progress    // the janitor's own
 	isBeingChecked  atomic.Bool // see lossWatch

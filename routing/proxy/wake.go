@@ -52,7 +52,7 @@ func (w *waker) request(s *service) {
 // for all of them, repeated while the group stays at 0. Only the janitor calls it.
 func (w *waker) wake(s *service) {
 	now := w.clock.now()
-	if s.queue.waiting.Load() == 0 || now < s.wakeAfter || !w.canWake(s) || s.waking.Swap(true) {
+	if s.queue.waiting.Load()+s.held.Load() == 0 || now < s.wakeAfter || !w.canWake(s) || s.waking.Swap(true) {
 		return
 	}
 	started := w.spawn(w.slots, func() {

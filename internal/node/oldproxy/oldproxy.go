@@ -58,12 +58,35 @@ type Access struct {
 // Endpoints are the instances that a state routes to.
 type Endpoints struct {
 	Groups map[string][]*fsm.Instance `json:"groups"`
+	// Shards has the maps of the groups that route by shard.
+	Shards map[string]ShardMap `json:"shards,omitempty"`
 }
+
+// ShardMap is a keyspace with its shards, by number.
+type ShardMap struct {
+	Keyspace *fsm.Keyspace `json:"keyspace,omitempty"`
+	Shards   []fsm.Shard   `json:"shards,omitempty"`
+}
+
+// ShardMapOf returns the map of a keyspace, or the zero value unless a group owns it.
+func ShardMapOf(s *fsm.State, group, keyspace string) ShardMap {
+	k, exists := s.Keyspaces.Get(keyspace)
+	if !exists || k.Owners != group {
+		return ShardMap{}
+	}
+	return ShardMap{Keyspace: k, Shards: s.ShardsOf(keyspace)}
+}
+
+// ShardsDigest changes with any [ShardMap] of a state.
+func ShardsDigest(s *fsm.State) uint64 { return s.Keyspaces.Digest() + s.Shards.Digest() }
 
 // EndpointsOf returns those of a state.
 func EndpointsOf(s *fsm.State) *Endpoints {
-	all := &Endpoints{Groups: map[string][]*fsm.Instance{}}
+	all := &Endpoints{Groups: map[string][]*fsm.Instance{}, Shards: map[string]ShardMap{}}
 	for name, g := range s.Groups.All() {
+		if g.Service != nil && g.Service.RouteByShard != nil {
+			all.Shards[name] = ShardMapOf(s, name, g.Service.RouteByShard.Keyspace)
+		}
 		for _, i := range s.InstancesOf(name) {
 			if _, isRouted := i.Endpoint(); isRouted && g.Service != nil {
 				all.Groups[name] = append(all.Groups[name], i)

@@ -165,7 +165,7 @@ func (p *Process) serveReport(w http.ResponseWriter, r *http.Request) {
 		s := n.Cluster().State() // first, so that an instance is never newer than the rules
 		answer.Suspects = got.Usage.Suspects(n.Cluster())
 		answer.Restricted = n.Proxy().Restricted(got.Access)
-		answer.Digest = s.ServiceIndexes.Digest() ^ xxh3.HashString(strings.Join(answer.Restricted, " "))
+		answer.Digest = s.ServiceIndexes.Digest() ^ oldproxy.ShardsDigest(s) ^ xxh3.HashString(strings.Join(answer.Restricted, " "))
 		if answer.Digest != got.Seen {
 			answer.Endpoints = oldproxy.EndpointsOf(s)
 		}

@@ -45,7 +45,7 @@ var topLevel = []layer{
 	{dir: "cluster", may: []string{"fsm"}},
 	{dir: "scaling", may: []string{"fsm", "internal/cron/calendar", "internal/deploy/permit", "internal/instance"}, testsMay: []string{"sharding", "internal/pool/poolplan/plantest"}},
 	{dir: "sharding", may: []string{"fsm"}},
-	{dir: "routing", may: []string{"fsm", "scaling/canary", "internal/instance/loss", "internal/node/nodeaddr", "internal/node/oldproxy"}, testsMay: []string{"scaling/agent"}},
+	{dir: "routing", may: []string{"fsm", "sharding", "scaling/canary", "internal/instance/loss", "internal/node/nodeaddr", "internal/node/oldproxy"}, testsMay: []string{"scaling/agent"}},
 	{dir: "client", may: []string{"fsm", "internal/console"}, testsMay: []string{"httpapi"}},
 	{dir: "httpapi", may: []string{
 		"fsm", "client", "sharding", "scaling/history", "scaling/policy", "internal/backup/backupschedule", "internal/backup/protection",

@@ -1,0 +1,72 @@
+package fsm
+
+import (
+	"regexp"
+	"time"
+)
+
+// ShardRoute sends each request to the instance that owns the shard of its key, instead of balancing requests.
+type ShardRoute struct {
+	// Keyspace is the name of a keyspace that the group's instances own. It may be created after the service.
+	Keyspace string `json:"keyspace"`
+	// Key is where a request has its key: "path:N" (the Nth segment, from 1), "header:NAME", "query:NAME" or
+	// "cookie:NAME". A keyspace of one shard needs none.
+	Key string `json:"key,omitempty"`
+	// Wait is how long a request waits for its shard's owner; by default the keyspace's releaseTimeout plus the
+	// service's timeouts.queue.
+	Wait Duration `json:"wait,omitzero"`
+}
+
+var pathKeyPattern = regexp.MustCompile(`^path:[1-9][0-9]?$`)
+
+// validateShardRoute checks routeByShard, and refuses the other settings that choose an instance.
+func (s *Service) validateShardRoute(f *fieldErrors) {
+	const field = "service.routeByShard"
+	r := s.RouteByShard
+	if r == nil {
+		return
+	}
+
+	f.name(field+".keyspace", r.Keyspace)
+	isKey := len(r.Key) <= maxHashName && (pathKeyPattern.MatchString(r.Key) || hashOnPattern.MatchString(r.Key))
+	f.check(r.Key == "" || isKey, field+".key", "must be path:N with N from 1 to 99, header:NAME, query:NAME or cookie:NAME")
+	f.span(field+".wait", r.Wait, 24*time.Hour)
+
+	strategy := s.Stickiness.Strategy
+	f.check(strategy != StickyTable && strategy != StickyHash, field, "cannot be combined with sticky or hash sessions, which choose an instance too; use shared sessions")
+	f.check(len(s.AssetPaths) == 0, field, "cannot be combined with assetPaths, because only a shard's owner gets its requests")
+	f.check(!s.hasTCP(), field, "needs HTTP; a tcp listener passes bytes through")
+}
+
+// checkShardRoute refuses a new route that does not fit its keyspace. A missing keyspace is allowed, because its
+// owners must exist first.
+func (tx *Tx) checkShardRoute(g, old *Group) error {
+	r := g.shardRoute()
+	if r == nil {
+		return nil
+	}
+	if before := old.shardRoute(); before != nil && *before == *r {
+		return nil
+	}
+
+	k, exists := tx.Keyspaces.Get(r.Keyspace)
+	switch {
+	case !exists:
+		return nil
+	case k.Owners != g.Name:
+		return Errorf(Invalid, "group", g.Name, "cannot route by keyspace %s, whose shards it does not own", k.Name).
+			WithHint("create one that it owns: paceline keyspace create NAME --owners %s", g.Name)
+	case r.Key == "" && k.Shards > 1:
+		return Errorf(Invalid, "group", g.Name, "needs a key to route by keyspace %s, which has %d shards", k.Name, k.Shards).
+			WithHint("set service.routeByShard.key (--shard-key) to path:N, header:NAME, query:NAME or cookie:NAME")
+	}
+	return nil
+}
+
+// shardRoute returns the route of a group, which may be nil, or nil if it has none.
+func (g *Group) shardRoute() *ShardRoute {
+	if g == nil || g.Service == nil {
+		return nil
+	}
+	return g.Service.RouteByShard
+}

@@ -1,0 +1,160 @@
+package proxy
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/routing"
+	"github.com/pacelinehq/paceline/routing/http1"
+)
+
+// keySource is the part of a request that has its shard key; see [fsm.ShardRoute].
+type keySource struct {
+	kind    string // "path", "header", "query", "cookie", or "" for no key
+	name    string
+	segment int // of the path, from 1
+}
+
+var (
+	errKeyMissing  = errors.New("is missing")
+	errKeyRepeated = errors.New("is given twice, with different values")
+	errKeyEncoding = errors.New("has invalid percent-encoding")
+	errKeyPath     = errors.New("is ambiguous, because the path has an empty, . or .. segment")
+)
+
+func newKeySource(text string) keySource {
+	kind, name, _ := strings.Cut(text, ":")
+	segment, _ := strconv.Atoi(name)
+	return keySource{kind: kind, name: name, segment: segment}
+}
+
+// String says where the key belongs.
+func (s keySource) String() string {
+	switch s.kind {
+	case "path":
+		return fmt.Sprintf("segment %d of the path", s.segment)
+	case "query":
+		return "the query parameter " + s.name
+	}
+	return "the " + s.kind + " " + s.name
+}
+
+// of returns the key of a request. prefix is the number of bytes of its path that the instance does not get.
+// A request that an application might read as having another key is refused.
+func (s keySource) of(req *http1.Request, prefix int) (string, error) {
+	var found foundKey
+	switch s.kind {
+	case "":
+		return "", nil
+	case "path":
+		return pathKey(req.Path[prefix:], s.segment)
+	case "query":
+		found.addFromQuery(req.Query, s.name)
+	case "header":
+		found.addFromHeaders(req, s.name)
+	case "cookie":
+		found.addFromCookies(req.Fields, s.name)
+	}
+
+	if found.err == nil && found.key == "" {
+		return "", errKeyMissing
+	}
+	return found.key, found.err
+}
+
+// pathKey returns a segment of a path, percent-decoded.
+func pathKey(path []byte, segment int) (string, error) {
+	if routing.HasDotSegment(path) {
+		return "", errKeyPath
+	}
+
+	var part []byte
+	rest, hasMore := bytes.CutPrefix(path, []byte("/"))
+	for range segment {
+		if !hasMore || len(rest) == 0 {
+			return "", errKeyMissing
+		}
+		part, rest, hasMore = bytes.Cut(rest, []byte("/"))
+		if len(part) == 0 {
+			return "", errKeyPath
+		}
+	}
+
+	key, err := url.PathUnescape(string(part))
+	if err != nil {
+		return "", errKeyEncoding
+	}
+	return key, nil
+}
+
+// foundKey collects the values that a request has for its key.
+type foundKey struct {
+	key     string
+	isFound bool
+	err     error
+}
+
+func (f *foundKey) add(value string) {
+	if f.isFound && value != f.key {
+		f.err = errKeyRepeated
+	}
+	f.key, f.isFound = value, true
+}
+
+// addFromQuery decodes names and values as those of a form, in which + is a space.
+func (f *foundKey) addFromQuery(query []byte, name string) {
+	for pair := range strings.SplitSeq(string(query), "&") {
+		rawName, rawValue, _ := strings.Cut(pair, "=")
+		if decoded, err := url.QueryUnescape(rawName); err != nil || decoded != name {
+			continue
+		}
+
+		value, err := url.QueryUnescape(rawValue)
+		if err != nil {
+			f.err = errKeyEncoding
+			return
+		}
+		f.add(value)
+	}
+}
+
+// addFromHeaders skips the fields that the instance does not get. Host counts in lower case, without its port.
+func (f *foundKey) addFromHeaders(req *http1.Request, name string) {
+	if strings.EqualFold(name, "Host") {
+		f.add(routing.HostName(req.Host))
+		return
+	}
+
+	for k := range req.Fields {
+		if field := &req.Fields[k]; !field.Hop && http1.EqualName(field.Name, name) {
+			f.add(string(field.Value))
+		}
+	}
+}
+
+func (f *foundKey) addFromCookies(fields []http1.Field, name string) {
+	for k := range fields {
+		if fields[k].Hop || !http1.EqualName(fields[k].Name, "Cookie") {
+			continue
+		}
+		for pair := range bytes.SplitSeq(fields[k].Value, []byte(";")) {
+			cookie, value, _ := bytes.Cut(bytes.TrimSpace(pair), []byte("="))
+			if string(cookie) == name {
+				f.add(string(bytes.Trim(value, `"`)))
+			}
+		}
+	}
+}
+
+// describeKeyError says what is wrong with a key, as the end of a sentence.
+func describeKeyError(err error) string {
+	if invalid, ok := errors.AsType[*fsm.Error](err); ok {
+		return invalid.Message
+	}
+	return err.Error()
+}

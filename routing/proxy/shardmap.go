@@ -1,0 +1,124 @@
+package proxy
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/oldproxy"
+	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/sharding"
+)
+
+// The fields that tell an owner why it has got a request, and the one with which it refuses.
+const (
+	shardField           = "Paceline-Shard"
+	shardKeyspaceField   = "Paceline-Shard-Keyspace"
+	shardEpochField      = "Paceline-Shard-Epoch"
+	shardGenerationField = "Paceline-Shard-Generation"
+	shardKeyField        = "Paceline-Shard-Key"
+	shardRefusedField    = "Paceline-Shard-Refused"
+)
+
+// isShardField reports whether a name begins with Paceline-Shard, which no client may send to any service. Any
+// character counts as the hyphen, because CGI and PHP read several as one.
+func isShardField(name []byte) bool {
+	const hyphen = len("Paceline")
+	return len(name) >= len(shardField) && http1.EqualName(name[:hyphen], "Paceline") && http1.EqualName(name[hyphen+1:len(shardField)], "Shard")
+}
+
+// shardMap is the keyspace by which a target routes, as one plan has it. It is immutable.
+type shardMap struct {
+	oldproxy.ShardMap // zero while the group owns no keyspace of that name
+
+	name string
+	key  keySource
+	wait time.Duration // for an owner
+}
+
+// shardsStamp changes with the shard map of a service.
+func shardsStamp(s *fsm.State, spec *fsm.Service) uint64 {
+	if spec.RouteByShard == nil {
+		return 0
+	}
+	return oldproxy.ShardsDigest(s)
+}
+
+// shardMapOf returns the map of a new target, or nil if it does not route by shard. p.mu is held.
+func (p *planner) shardMapOf(s *fsm.State, t *target) *shardMap {
+	route := t.spec.RouteByShard
+	if route == nil {
+		return nil
+	}
+
+	m := &shardMap{name: route.Keyspace, key: newKeySource(route.Key), wait: t.spec.Timeouts.Queue.Std()}
+	if p.followed == nil {
+		m.ShardMap = oldproxy.ShardMapOf(s, t.group, route.Keyspace)
+	} else if followed := p.followed.endpoints.Shards[t.group]; followed.Keyspace != nil && followed.Keyspace.Name == route.Keyspace {
+		m.ShardMap = followed
+	}
+
+	if m.Keyspace != nil {
+		m.wait += m.Keyspace.ReleaseTimeout.Std()
+	}
+	m.wait = route.Wait.Or(m.wait).Std()
+	return m
+}
+
+// tenure identifies one owner's time with one shard.
+type tenure struct {
+	keyspace   string // "" for none
+	generation uint64
+	shard      int
+	epoch      uint64
+}
+
+var (
+	errNoKeyspace = errors.New("the group owns no such keyspace")
+	errNeedsKey   = errors.New("the keyspace has several shards")
+)
+
+// tenureOf returns the shard of a key, with its epoch. The key is "" if the service has none.
+func (m *shardMap) tenureOf(key string) (tenure, error) {
+	k, shard := m.Keyspace, 0
+	switch {
+	case k == nil:
+		return tenure{}, errNoKeyspace
+	case key != "":
+		var err error
+		if shard, err = sharding.ShardOf(k, key); err != nil {
+			return tenure{}, err
+		}
+	case k.Shards > 1:
+		return tenure{}, errNeedsKey
+	}
+	return tenure{keyspace: k.Name, generation: k.Generation, shard: shard, epoch: m.Shards[shard].Epoch}, nil
+}
+
+// isMoving reports whether the owner of a shard has been asked to release it.
+func (m *shardMap) isMoving(shard int) bool {
+	return m.Shards[shard].Next != "" || m.Keyspace.IsReshardSource(shard)
+}
+
+// String names the shard.
+func (t tenure) String() string { return fmt.Sprintf("shard %d of keyspace %s", t.shard, t.keyspace) }
+
+// appendFields tells the owner what it must check, and the key as the proxy has read it.
+func (t tenure) appendFields(b []byte, key string) []byte {
+	b = http1.AppendField(b, shardKeyspaceField, t.keyspace)
+	b = appendNumberField(b, shardField, uint64(t.shard))
+	b = appendNumberField(b, shardEpochField, t.epoch)
+	b = appendNumberField(b, shardGenerationField, t.generation)
+	if key != "" {
+		b = http1.AppendField(b, shardKeyField, url.PathEscape(key))
+	}
+	return b
+}
+
+func appendNumberField(b []byte, name string, n uint64) []byte {
+	b = append(append(b, name...), ": "...)
+	return append(strconv.AppendUint(b, n, 10), "\r\n"...)
+}

@@ -1,0 +1,165 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"time"
+
+	"github.com/pacelinehq/paceline/internal/async"
+)
+
+// A service that routes by shard has one instance for a request: the owner of its key in the newest plan. No balancer,
+// pool or stand-in applies. While the owner cannot take the request, it waits. See ADR 104.
+
+// shardState is what one request knows of its shard.
+type shardState struct {
+	prefix int // see visit
+
+	key    string
+	tenure tenure    // of the last choice; zero without a shard map
+	full   *upstream // the owner, if it was at its limit at the last choice
+	err    error     // why the request has no shard
+}
+
+// isHopeless reports whether waiting cannot give the request a shard. A missing keyspace may be on its way to this node.
+func (s *shardState) isHopeless() bool { return s.err != nil && !errors.Is(s.err, errNoKeyspace) }
+
+// chooseOwner returns the owner of the request's shard, or nil if it cannot take the request now.
+func (k *picker) chooseOwner() *upstream {
+	m, s, before := k.t.shards, &k.shard, k.shard.tenure
+	s.tenure, s.full = tenure{}, nil
+	if s.key, s.err = m.key.of(k.req, s.prefix); s.err != nil {
+		return nil
+	}
+	if s.tenure, s.err = m.tenureOf(s.key); s.err != nil {
+		return nil
+	}
+	if s.tenure != before {
+		k.pause = 0 // a new owner is about to be ready
+	}
+
+	// An ejected owner still gets its requests, unless its machine has vanished, which would lose them.
+	u := k.t.all[m.Shards[s.tenure.shard].Owner]
+	if u == nil || u.Draining || m.isMoving(s.tenure.shard) || u.ejection.nodeDead.Load() {
+		return nil
+	}
+	if !u.stats.begin(int64(k.t.spec.Limits.MaxInFlightPerInstance)) {
+		s.full = u
+		return nil
+	}
+	u.load.Begin()
+	return u
+}
+
+// waitForOwner waits until choose finds an instance by the newest plan, or returns nil. It has a group at size 0 started.
+func (k *picker) waitForOwner() *upstream {
+	svc := k.t.service
+	defer svc.held.Add(-1)
+	if svc.held.Add(1) > int64(k.t.spec.Limits.MaxQueue) {
+		svc.events.queueFull.Add(1)
+		return nil
+	}
+
+	ctx, cancel := k.untilShed()
+	defer cancel()
+	for !k.shard.isHopeless() && !k.p.waker.isClosed(k.t) && !k.isNodeDown() {
+		left := k.waitLeft(k.t)
+		if left <= 0 {
+			svc.events.queueTimeouts.Add(1)
+			return nil
+		}
+
+		k.p.waker.request(svc)
+		if k.shard.full != nil {
+			k.awaitTurn(ctx, k.shard.full, left)
+		} else {
+			k.awaitChange(ctx, left)
+		}
+		if ctx.Err() != nil || !k.use(k.newest()) {
+			return nil
+		}
+
+		// The client is checked after the choice, so that a turn is passed on.
+		if u := k.choose(false); u != nil || k.t.shards == nil || k.hasClientLeft() {
+			return u
+		}
+	}
+	return nil
+}
+
+// awaitChange waits for the next plan, or for a pause: no plan says when an owner has loaded its shard.
+func (k *picker) awaitChange(ctx context.Context, most time.Duration) {
+	first := k.p.timing.firstPause
+	k.pause = async.Backoff{First: first, Max: max(first, lastPause)}.Next(k.pause)
+
+	select {
+	case <-k.t.replaced:
+	case <-time.After(min(k.pause, most)):
+	case <-ctx.Done():
+	}
+}
+
+// awaitTurn waits for the next plan, or until a full owner has finished a request. Only this wait is a sign of overload.
+func (k *picker) awaitTurn(ctx context.Context, owner *upstream, most time.Duration) {
+	k.t.atFullOwners.Add(1)
+	defer k.t.atFullOwners.Add(-1)
+
+	turn := owner.turns.join(math.MaxInt)
+	if owner.stats.inflight.Load() >= int64(k.t.spec.Limits.MaxInFlightPerInstance) { // else it has finished one since the choice
+		select {
+		case <-turn:
+			return
+		case <-k.t.replaced:
+		case <-time.After(most):
+		case <-ctx.Done():
+		}
+	}
+	owner.turns.leave(turn)
+}
+
+// isRefusal reports whether an owner says that it has not begun the request.
+func (x *exchange) isRefusal(c *upConn) bool {
+	return x.attempts.isSharded && c.resp.Status == http.StatusMisdirectedRequest && hasField(c.resp.Fields, shardRefusedField)
+}
+
+var errOwnerRefused = errors.New("the shard's owner refused the request")
+
+// dropRefusal closes the connection of a refusal, because the owner may not have read the body. The next attempt needs the
+// whole body again.
+func (x *exchange) dropRefusal(c *upConn) outcome {
+	x.drop(c, unknownLatency)
+	x.upload = nil
+	x.t.events.shardRefusals.Add(1)
+
+	if !isBodyKept(x.req) && !x.isBuffered {
+		return refusedBodyLost
+	}
+	return refusedByOwner
+}
+
+// shardProblem returns the response to a request that has not reached an owner, or that was refused. It is never a refusal
+// itself: an instance that relays it from a link must not get its own request again.
+func (x *exchange) shardProblem(o outcome) problem {
+	m, s := x.t.shards, &x.shard
+	a := problem{status: http.StatusServiceUnavailable, code: "unavailable", cause: causeNoInstance, retryAfter: time.Second}
+	switch {
+	case errors.Is(s.err, errNoKeyspace):
+		a.message = fmt.Sprintf("the service routes by keyspace %s, which does not exist or belongs to another group", m.name)
+	case errors.Is(s.err, errNeedsKey):
+		a.message = fmt.Sprintf("the service has no shard key, but keyspace %s has several shards; set --shard-key", m.name)
+	case s.err != nil:
+		return problem{status: http.StatusBadRequest, code: "invalid", message: fmt.Sprintf("the shard key %s; it belongs in %s", describeKeyError(s.err), m.key)}
+	case o == refusedBodyLost:
+		a.message = fmt.Sprintf("the owner of %s refused the request, whose body the proxy has not kept; send it again, or set --buffer-requests", s.tenure)
+	case s.full != nil:
+		a.message = fmt.Sprintf("the owner of %s is at its limit of requests", s.tenure)
+	case o == refusedByOwner:
+		a.message = fmt.Sprintf("the owner of %s refused the request", s.tenure)
+	default:
+		a.message = fmt.Sprintf("%s is moving, or its owner is not available", s.tenure)
+	}
+	return a
+}
