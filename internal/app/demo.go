@@ -23,10 +23,10 @@ func demoCommand() *cobra.Command {
 		Short: "Run and time a scripted failover",
 		Long: `Start three node processes on free loopback ports, deploy the sample application,
 send it real traffic, kill the leader with SIGKILL, and watch a new leader take
-over. The demo shows the scaling group, the shard map and the sticky sessions
-before and after the kill, and verifies every key. Every figure is measured. It
-takes about 90 seconds, leaves nothing running, and fails if any step does not
-go as described.
+over. The demo shows the scaling group, the shard map, the sticky sessions and
+requests that follow their shard keys, before and after the kill, and verifies
+every key. Every figure is measured. It takes about 90 seconds, leaves nothing
+running, and fails if any step does not go as described.
 
 With --ui the demo runs in the browser, next to a live view of the cluster. It
 waits for you to kill the leader, and keeps the cluster running until you stop it.`,

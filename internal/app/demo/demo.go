@@ -50,7 +50,8 @@ type story struct {
 	fleet *fleet
 	began time.Time
 	facts []string
-	loads []*load
+	loads []*load // of the group "web"
+	rooms *load   // of the group "chat"; nil before it exists
 
 	chapters int // begun so far
 
@@ -116,7 +117,7 @@ func (s *story) play(ctx context.Context) error {
 // playFailover is the part of the story that processes and containers share.
 func (s *story) playFailover(ctx context.Context) error {
 	killed := &outage{story: s, fault: crash}
-	return inOrder(ctx, s.form, s.openUI, s.declare, s.grow,
+	return inOrder(ctx, s.form, s.openUI, s.declare, s.openRooms, s.grow,
 		s.waitForButton("Kill the leader", "The demo records the group, the shard map and the sessions, and starts 100 writes per second. Then the leader is killed with SIGKILL, with no chance to hand over."), killed.begin,
 		s.waitForButton("Continue", "Next: more load, the dead node comes back, and three deploys, two of them bad."),
 		s.carryOn, killed.end)
@@ -203,7 +204,7 @@ func (s *story) declareGroup(ctx context.Context, cpu float64, maxSize int) erro
 	_, err := c.PutTemplate(ctx, fsm.Template{
 		Name: groupName, Driver: "process", Command: fsm.SampleCommand, PricePerHour: 0.07,
 		Resources:   fsm.Resources{CPU: cpu, MemoryMiB: 64},
-		HealthCheck: &fsm.HealthCheck{Type: fsm.CheckHTTP, Path: "/healthz", Interval: fsm.Duration(time.Second), Timeout: fsm.Duration(2 * time.Second), Fall: 5},
+		HealthCheck: sampleCheck(),
 		// A second in which draining sessions move before the process is told to end.
 		Stop: &fsm.Stop{Grace: fsm.Duration(time.Second), Timeout: fsm.Duration(3 * time.Second)},
 	})
@@ -223,6 +224,19 @@ func (s *story) declareGroup(ctx context.Context, cpu float64, maxSize int) erro
 	}
 	s.say("%d instances healthy %s after the group was created, on %s", st.Healthy, round(time.Since(at)), places(st))
 	return nil
+}
+
+// sampleCheck is a health check that a busy machine does not fail.
+func sampleCheck() *fsm.HealthCheck {
+	return &fsm.HealthCheck{Type: fsm.CheckHTTP, Path: "/healthz", Interval: fsm.Duration(time.Second), Timeout: fsm.Duration(2 * time.Second), Fall: 5}
+}
+
+// allLoads returns the loads of all groups.
+func (s *story) allLoads() []*load {
+	if s.rooms == nil {
+		return s.loads
+	}
+	return append(slices.Clone(s.loads), s.rooms)
 }
 
 // addLoad drives requests at the group that burn so much of a core.
@@ -311,7 +325,7 @@ func (s *story) summary() {
 
 // cleanUp ends the groups, then the nodes, so that nothing is left running.
 func (s *story) cleanUp() error {
-	for _, l := range s.loads {
+	for _, l := range s.allLoads() {
 		l.end()
 	}
 	if p := s.fleet.project; p != nil {
@@ -323,6 +337,7 @@ func (s *story) cleanUp() error {
 	defer cancel()
 	pids := s.instancePIDs(ctx)
 	if len(pids) > 0 {
+		_ = s.fleet.client.DeleteKeyspace(ctx, roomsKeyspace) // its owners cannot be deleted before it
 		_ = s.until(ctx, "the groups to be deleted", func() (bool, error) {
 			left, err := s.fleet.client.ListGroups(ctx)
 			if err != nil {
@@ -360,7 +375,7 @@ func endLeftovers(pids []int) {
 	for _, pid := range pids {
 		env, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
 		isOf := func(group string) bool { return strings.Contains(string(env), "PACELINE_GROUP="+group) }
-		if err != nil || !isOf(groupName) && !isOf(canaryGroup) {
+		if err != nil || !slices.ContainsFunc([]string{groupName, canaryGroup, chatGroup}, isOf) {
 			continue
 		}
 		if p, err := os.FindProcess(pid); err == nil {

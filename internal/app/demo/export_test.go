@@ -17,6 +17,8 @@ type State struct {
 
 // Compare fails if a failover has lost anything.
 func Compare(before, after State) error {
-	of := func(s State) state { return state{&s.Group, s.Shards, &s.Sessions, s.Users} }
+	of := func(s State) state {
+		return state{group: &s.Group, shards: s.Shards, sessions: &s.Sessions, users: s.Users}
+	}
 	return (&story{out: io.Discard}).compare(of(before), of(after))
 }

@@ -53,6 +53,9 @@ func (o *outage) begin(ctx context.Context) error {
 	if err := o.compare(before, after); err != nil {
 		return err
 	}
+	if err := o.compareRooms(before.rooms, after.rooms); err != nil {
+		return err
+	}
 	return o.checkKeys(ctx, failoverKeys)
 }
 
@@ -149,7 +152,7 @@ func (s *story) useNodesExcept(avoided *agent) error {
 		return err
 	}
 
-	for _, l := range s.loads {
+	for _, l := range s.allLoads() {
 		l.proxies.Store(new(s.fleet.proxies()))
 	}
 	return nil

@@ -30,8 +30,10 @@ type load struct {
 	wg                    sync.WaitGroup
 }
 
-// user is one client with one session.
+// user is one client with one session, or one room.
 type user struct {
+	room string // its shard key, if any
+
 	mu       sync.Mutex // held during a request: a user has one at a time
 	cookie   string
 	instance string // that answered last
@@ -49,12 +51,27 @@ const (
 // startLoad begins to request from a host through proxies. Each request burns
 // workMs of CPU time.
 func startLoad(ctx context.Context, proxies []string, host string, rate, workMs int) *load {
-	ctx, cancel := context.WithCancel(ctx)
-	l := &load{http: &http.Client{Timeout: 5 * time.Second}, host: host, workMs: workMs, stop: cancel}
-	l.proxies.Store(&proxies)
+	l := &load{host: host, workMs: workMs}
 	for k := range loadUsers {
 		l.users = append(l.users, &user{next: k})
 	}
+	return l.start(ctx, proxies, rate)
+}
+
+// startRoomLoad begins to request from the chat, with one user in each room.
+func startRoomLoad(ctx context.Context, proxies, rooms []string) *load {
+	l := &load{host: chatGroup}
+	for k, room := range rooms {
+		l.users = append(l.users, &user{room: room, next: k})
+	}
+	return l.start(ctx, proxies, roomsRate)
+}
+
+func (l *load) start(ctx context.Context, proxies []string, rate int) *load {
+	ctx, l.stop = context.WithCancel(ctx)
+	l.http = &http.Client{Timeout: 5 * time.Second}
+	l.proxies.Store(&proxies)
+
 	due := make(chan time.Time, loadWorkers)
 	l.wg.Go(func() { pace(ctx, rate, due) })
 	for range loadWorkers {
@@ -113,7 +130,7 @@ func (l *load) ask(ctx context.Context, u *user) bool {
 		proxies := *l.proxies.Load()
 		proxy := proxies[u.next%len(proxies)]
 		u.next++
-		instance, err := l.get(ctx, u, fmt.Sprintf("http://%s/work?ms=%d", proxy, l.workMs))
+		instance, err := l.get(ctx, u, fmt.Sprintf("http://%s/work?ms=%d&room=%s", proxy, l.workMs, u.room))
 		if err == nil {
 			u.instance = instance
 			u.servedAt = time.Now()

@@ -26,6 +26,7 @@ type state struct {
 	sessions *client.SessionStats
 	// users has the instance that served each user last.
 	users []string
+	rooms []room
 }
 
 // showState prints the state, once it has settled without a lost node, or on all nodes for "".
@@ -45,6 +46,7 @@ func (s *story) showState(ctx context.Context, when, lost string) (st state, err
 	s.say("  scaling group    %s: %d to %d instances, desired %d, healthy %d on %s", g.Group, g.MinSize, g.MaxSize, g.Desired, g.Healthy, places(g))
 	s.say("  shard map        %s: %s", keyspaceName, st.shardLeaders())
 	s.say("  sticky sessions  %d on %s", st.sessions.Sessions, st.sessionPlaces())
+	s.say("  routed by shard  %s", roomPlaces(st.rooms))
 	return st, nil
 }
 
@@ -70,6 +72,11 @@ func (s *story) readState(ctx context.Context, since time.Time, lost string) (st
 		if !isLed || (lost == "" && !isWhole) {
 			return st, fmt.Errorf("shard %d is %s, with the leader %q", shard.Shard, shard.State, shard.Node)
 		}
+	}
+
+	st.rooms, err = s.readRooms(ctx, since, lost)
+	if err != nil {
+		return st, err
 	}
 
 	st.sessions, err = c.SessionStats(ctx, groupName, strong)
