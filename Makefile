@@ -187,7 +187,7 @@ sim: bin/testsum ## Simulate clusters under faults; SEEDS=1000 for more
 	@$(TEST) $(ARGS) $(SIM_PKG)
 
 stress: BASE ?= $(shell git merge-base HEAD @{upstream} 2>/dev/null || echo HEAD)
-stress: ## Run the tests that your change has added or touched 20 times beside a busy loop; BASE=HEAD~3 names the commit before it
+stress: bin/testsum ## Run the tests that your change has added or touched 20 times beside a busy loop; BASE=HEAD~3 names the commit before it
 	@PACELINE_TIER=$(TIER) tools/stress.sh '$(BASE)' $(or $(COUNT),20) -tags '$(TAGS)' -vet=off -timeout 6h $(ARGS)
 
 fuzz: ## Fuzz each target with FUZZTIME inputs (100000x)

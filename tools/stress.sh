@@ -11,10 +11,13 @@ readonly BASE=$1 COUNT=$2
 shift 2
 readonly TEST_FILES=('*_test.go' ':!*/testdata/*')
 
+# Git's own rule would also begin a function at an unindented line of a raw string.
+readonly DECLARATION='^(func|type|var|const) '
+
 # changed_code FILE prints the whole of each function that the change touches.
 changed_code() {
   if git cat-file -e "$BASE:$1" 2>/dev/null; then
-    git diff --unified=0 --function-context "$BASE" -- "$1" | sed -n 's/^[ +]//p'
+    git -c diff.default.xfuncname="$DECLARATION" diff --no-color --no-ext-diff --unified=0 --function-context "$BASE" -- "$1" | sed -n 's/^[ +]//p'
   else
     cat "$1"
   fi
@@ -50,6 +53,7 @@ status=0
 for dir in $(cut -d ' ' -f 1 <<<"$tests" | sort -u); do
   names=$(awk -v dir="$dir" '$1 == dir {print $2}' <<<"$tests" | paste -s -d '|' -)
   echo "$dir, $COUNT times: ${names//|/ }"
-  go test -C "$dir" -count "$COUNT" -run "^($names)\$" "$@" . || status=1
+  # Unlike go test, testsum fails if all of these tests are skipped.
+  (cd "$dir" && "$OLDPWD/bin/testsum" -skips -- -count "$COUNT" -run "^($names)\$" "$@" .) || status=1
 done
 exit "$status"
