@@ -20,7 +20,7 @@ SIM_PKG    := ./internal/testing/sim
 RACE_PKGS   = $(call except,$(E2E_PKGS) $(MODEL_PKGS) $(SIM_PKG))
 except      = $(filter-out $(1:.%=github.com/pacelinehq/paceline%),$(shell $(GO) list $(PKGS)))
 # The tests that call fsmtest.CheckRules.
-MUTATIONS := ^Test(Capacity|Pull|Rollout|RunFirst|Watch)?Rules$$
+MUTATIONS := ^Test(Capacity|Overlap|Pull|Restore|Rollout|RunFirst|Service|Watch)?Rules$$
 # Many tests mostly wait. With only two packages at a time, one of two cores would wait with them.
 JOBS    ?= $(shell [ "$$(getconf _NPROCESSORS_ONLN)" -le 2 ] && echo -p 3)
 # The tier of the targets beyond "make test", and the number of random runs if not the tier's; see docs/testing.md.
@@ -170,7 +170,7 @@ test-apps: bin/testsum ## Test Django, Node.js, nginx, gRPC, HTTPS and the shop;
 test-upgrade: bin/testsum ## Upgrade clusters of releases under traffic, which it builds from git history; TIER=nightly takes all releases
 	@$(TEST) -count=1 -run Upgrade ./e2e
 
-test-compose: bin/testsum ## Test docker-compose.yml under faults; needs a Docker engine
+test-compose: bin/testsum ## Test docker-compose.yml; TIER=nightly adds the faults; needs a Docker engine
 	@$(TEST) -count=1 -run TestCompose ./e2e
 
 test-ui: ## Test the web UI in a real browser; needs Chromium

@@ -110,12 +110,12 @@ run_stages() {
   done
 }
 
-# check_programs fails a run that could install programs, and still skipped a test for want of one. It does not install Docker.
+# check_programs fails a run that could install programs, and still skipped a step or a test for want of one. It does not install Docker.
 check_programs() {
   local skips
-  if can_install && skips=$(grep -h '^SKIPPED .* because: needs the program' "$LOGS"/*.log | grep -v 'program docker$'); then
-    echo "$skips" >"$LOGS/programs.log"
-    record FAIL programs "(a test was skipped for a missing program; add it to install_for in .ci/run)"
+  if can_install && skips=$(grep -hE '^(skip|SKIPPED) .*needs the program' "$RESULTS" "$LOGS"/*.log | grep -v 'program docker$'); then
+    sed 's/^/  /' <<<"$skips" >"$LOGS/programs.log" # indented, or the summary would list the skips twice
+    record FAIL programs "(a program is missing; see $LOGS/install.log, or add it to install_for in .ci/run)"
   fi
 }
 
