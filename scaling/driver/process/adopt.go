@@ -86,6 +86,11 @@ func lacks(pid int, path string) bool {
 // adopt goes on with an instance where an earlier driver has left it.
 func (d *Driver) adopt(i *instance, boot string) {
 	r := &i.rec
+	isStopping := r.Step == started && r.Boot == boot && r.Stop != nil
+	if isStopping {
+		i.shutdown.resume(*r.Stop)
+	}
+
 	switch {
 	case r.Step == ended:
 		d.logs.Finish(i.id) // an earlier release leaves the FIFO
@@ -93,6 +98,10 @@ func (d *Driver) adopt(i *instance, boot string) {
 		return
 	case r.Step == started && r.Boot == boot && exists(r.PID, r.Start):
 		d.resume(i)
+		return
+	case isStopping && len(i.others()) > 0: // the first process is gone, but its children may still be saving
+		d.ports.Adopt(r.Port)
+		d.wg.Go(func() { d.watch(i) })
 		return
 	case r.Step == intent:
 		if p, found := d.searchOrphan(i); found {

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -60,6 +61,16 @@ type record struct {
 	Cgroup    []string     `json:"cgroup,omitempty"`
 	Limits    string       `json:"limits"`
 	Exit      *driver.Exit `json:"exit,omitempty"`
+	// Stop is set once a graceful stop has sent its signal.
+	Stop *stopProgress `json:"stop,omitempty"`
+}
+
+// stopProgress is how far a graceful stop has come.
+type stopProgress struct {
+	Signal  syscall.Signal `json:"signal"`
+	Timeout time.Duration  `json:"timeout"`
+	// Pending has the start times, by pid, of the processes that ran when the stop began and do not have the signal yet.
+	Pending map[int]uint64 `json:"pending,omitempty"`
 }
 
 const recordFile = "state.json"

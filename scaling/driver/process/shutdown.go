@@ -5,6 +5,7 @@ package process
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -25,33 +26,69 @@ import (
 // The others are signalled at half time for a wrapper that traps the signal and
 // waits for its child. None of them gets the signal twice, since many programs
 // take the second one as an order to exit immediately.
+//
+// The progress is in the instance's record. After a restart of the node the timeout
+// begins again, and only processes that ran before the stop can still get the signal.
 
 // shutdown is the progress of an instance's stop. Its zero value is none.
 type shutdown struct {
 	// isContained says that the instance's cgroups had its first process when the stop began.
 	isContained atomic.Bool
 
-	mu       sync.Mutex
-	signal   syscall.Signal
+	mu sync.Mutex
+	stopProgress
 	deadline time.Time
 	// signalled has the start times, by pid, of the processes that have the signal.
 	signalled map[int]uint64
+	// isResumed says that an earlier process of the node began the stop.
+	isResumed bool
 }
 
-// begin notes a stop. A repeated one can only bring the deadline forward.
-func (s *shutdown) begin(sig syscall.Signal, timeout time.Duration) {
+// begin notes a stop of some processes, and reports whether it is new. One that repeats the signal within the timeout
+// is not. A stop under way can only have its deadline brought forward.
+func (s *shutdown) begin(sig syscall.Signal, timeout time.Duration, running []procStat) (isNew bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.signal != sig {
-		s.signal = sig
-		s.signalled = map[int]uint64{}
-	}
-
 	deadline := time.Now().Add(timeout)
-	if s.deadline.IsZero() || deadline.Before(s.deadline) {
+	isUnderWay := s.Signal == syscall.SIGKILL || time.Now().Before(s.deadline)
+	if !isUnderWay || deadline.Before(s.deadline) {
 		s.deadline = deadline
 	}
+	if isUnderWay && s.Signal == sig {
+		return false
+	}
+
+	s.stopProgress = stopProgress{Signal: sig, Timeout: timeout, Pending: map[int]uint64{}}
+	for _, p := range running {
+		s.Pending[p.pid] = p.start
+	}
+	s.signalled = map[int]uint64{}
+	s.isResumed = false
+	return true
+}
+
+// resume continues the stop that an earlier process of the node began.
+func (s *shutdown) resume(p stopProgress) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.stopProgress = p.clone()
+	s.deadline = time.Now().Add(p.Timeout)
+	s.signalled = map[int]uint64{}
+	s.isResumed = true
+}
+
+// progress returns what the next process of the node needs to resume the stop.
+func (s *shutdown) progress() stopProgress {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.clone()
+}
+
+func (p stopProgress) clone() stopProgress {
+	p.Pending = maps.Clone(p.Pending)
+	return p
 }
 
 // hasTimeLeft reports whether a stop has begun and its timeout has not passed.
@@ -61,16 +98,36 @@ func (s *shutdown) hasTimeLeft() bool {
 	return time.Now().Before(s.deadline)
 }
 
-// send signals those of some processes that do not have the signal yet.
-func (s *shutdown) send(processes []procStat) {
+// send signals those of some processes that do not have the signal yet. sparesLater passes over the ones that
+// started during the stop.
+func (s *shutdown) send(processes []procStat, sparesLater bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	for _, p := range processes {
-		if s.signalled[p.pid] != p.start {
+		isPending := s.Pending[p.pid] == p.start
+		isSpared := !isPending && (sparesLater || s.isResumed)
+		if !isSpared && s.signalled[p.pid] != p.start {
 			s.signalled[p.pid] = p.start
-			signalExactly(p, s.signal)
+			delete(s.Pending, p.pid)
+			signalExactly(p, s.Signal)
 		}
+	}
+}
+
+// signal sends the stop's signal as [shutdown.send] does, and records the progress. A power cut ends all
+// processes, so the record needs no sync.
+func (d *Driver) signal(i *instance, processes []procStat, sparesLater bool) {
+	i.shutdown.send(processes, sparesLater)
+
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.rec.Step == ended {
+		return
+	}
+	i.rec.Stop = new(i.shutdown.progress())
+	if err := i.rec.save(i.dir, false); err != nil {
+		d.log.Warn("cannot write instance record", "instance", i.id, "error", err)
 	}
 }
 
@@ -88,25 +145,21 @@ func (i *instance) others() []procStat {
 	return slices.DeleteFunc(leftoversAmong(candidates, i.dir, &r), func(p procStat) bool { return p.pid == r.PID })
 }
 
-// isContained reports whether an instance's cgroup has all of its processes. One that began before the cgroup may not be there.
-func isContained(dir string, r *record) bool {
+// isContained reports whether an instance's cgroup has all of its running processes. One that began before the cgroup may not be there.
+func isContained(r *record, running []procStat) bool {
 	members := cgroupMembers(r.Cgroup)
-	isOutside := func(p procStat) bool { return !slices.Contains(members, p.pid) }
-	return slices.Contains(members, r.PID) && !slices.ContainsFunc(leftovers(dir, r), isOutside)
+	isOutside := func(p procStat) bool { return !slices.Contains(members, p.pid) && runs(p.pid, p.start) }
+	return slices.Contains(members, r.PID) && !slices.ContainsFunc(running, isOutside)
 }
 
 // stopGracefully signals an instance, and reports whether it has ended within the timeout.
 func (d *Driver) stopGracefully(ctx context.Context, i *instance, sig syscall.Signal, s driver.StopSpec) (bool, error) {
 	r := i.record()
-	i.shutdown.isContained.Store(isContained(i.dir, &r))
-	i.shutdown.begin(sig, s.Timeout)
-
-	others := i.others
-	if s.HeadStart > 0 {
-		earlier := i.others()
-		others = func() []procStat { return earlier }
+	running := leftovers(i.dir, &r)
+	i.shutdown.isContained.Store(isContained(&r, running))
+	if i.shutdown.begin(sig, s.Timeout, running) {
+		d.signal(i, []procStat{{pid: r.PID, start: r.Start}}, false)
 	}
-	signalExactly(procStat{pid: r.PID, start: r.Start}, sig)
 
 	var headStart time.Duration
 	if !s.SignalAll {
@@ -118,7 +171,7 @@ func (d *Driver) stopGracefully(ctx context.Context, i *instance, sig syscall.Si
 	}
 
 	i.killExecs()
-	i.shutdown.send(others())
+	d.signal(i, i.others(), s.HeadStart > 0)
 	return d.within(ctx, i, s.Timeout-headStart)
 }
 
@@ -131,7 +184,9 @@ func (d *Driver) awaitOthers(i *instance) bool {
 
 	// What they start from now on, to clean up for example, is waited for but not signalled.
 	left := i.others()
-	i.shutdown.send(left)
+	if len(left) > 0 {
+		d.signal(i, left, false)
+	}
 
 	for len(left) > 0 && i.shutdown.hasTimeLeft() {
 		if !async.Sleep(d.ctx, shutdownPoll) {

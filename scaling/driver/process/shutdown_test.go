@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -198,4 +199,52 @@ func TestOnlyEarlierChildrenAreSignalledAfterTheHeadStart(t *testing.T) {
 	n.output(t, "a", "signalled")
 	n.touch(t, "a", "finish")
 	n.output(t, "a", "saved")
+}
+
+// saver saves after its signal until the file "finish" exists. Its child does the work, and fails if it is signalled.
+const saver = awaitFile + `trap 'echo signalled; (echo saving; await finish) && echo saved; exit' TERM; echo serving; await never`
+
+func TestAChildGoesOnSavingWhenTheNodeRestarts(t *testing.T) {
+	n := open(t, allowShell)
+	wrapperPID := n.run(t, shell("a", `sh -c "$1" & wait`, saver)).PID
+	n.output(t, "a", "serving")
+	n.beginStop(t, "a", driver.StopSpec{Timeout: time.Hour})
+	n.output(t, "a", "saving")
+
+	must(t, n.Close())
+	_, err := syscall.Wait4(wrapperPID, nil, 0, nil) // as init does when the node has exited
+	must(t, err)
+	n.Driver = nil
+	n.reopen(t)
+
+	n.stopBriefly(t, "a")
+	n.touch(t, "a", "finish")
+	n.wait(t, "a")
+	n.output(t, "a", "saved")
+}
+
+func TestARestartedNodeRepeatsNoSignal(t *testing.T) {
+	n := open(t, allowShell)
+	n.run(t, shell("a", awaitFile+`trap 'echo signalled; (echo saving; await finish; echo saved) &' TERM; echo serving; await finish; wait`))
+	n.output(t, "a", "serving")
+	n.stopBriefly(t, "a")
+	n.output(t, "a", "saving")
+
+	n.reopen(t)
+	n.stopBriefly(t, "a")
+	n.touch(t, "a", "finish")
+	n.wait(t, "a")
+	if out := n.output(t, "a", "saved"); strings.Count(out, "signalled") != 1 {
+		t.Errorf("want one signal:\n%s", out)
+	}
+}
+
+// stopBriefly sends the signals of an owner's stop, and gives the stop up while the instance still runs.
+func (n *node) stopBriefly(t *testing.T, id string) {
+	t.Helper()
+	brief, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	defer cancel()
+	if st, err := n.Stop(brief, id, driver.StopSpec{Term: 1, Timeout: time.Hour, HeadStart: time.Nanosecond}); err == nil {
+		t.Fatalf("the instance has ended: %s", st.Reason())
+	}
 }
