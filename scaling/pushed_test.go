@@ -222,7 +222,7 @@ func TestCPUSamplesInQuickSuccessionCountAsPeriods(t *testing.T) {
 		want    int
 	}{
 		{2, []float64{85, 85, 85}, 4},
-		{3, []float64{85, 85, 85}, 4},
+		{3, slices.Repeat([]float64{85}, 7), 4},
 		{2, []float64{85}, 3},
 		{2, []float64{20, 20, 85}, 3},
 		{2, []float64{20, 20, 20, 20, 20, 85}, 3},
@@ -249,4 +249,27 @@ func TestCPUSamplesInQuickSuccessionCountAsPeriods(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestANewCPUSampleEndsTheSurplus(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := threeInstances(t, fsm.NewestLevel)
+		c.must(t, fsm.PutPolicy{Policy: *up(2, 1)})
+		store := scaling.NewStore("n1", scaling.StoreLimits{})
+		loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, idleInstances{store}, 1))
+
+		for _, values := range [][]float64{{100, 100, 100}, {50}} { // for one evaluation each
+			elapse(time.Second)
+			for _, value := range values {
+				must(t, store.Push("web", "cpu", "", value, time.Now()))
+				elapse(time.Millisecond)
+			}
+			elapse(4 * time.Second)
+		}
+		elapse(time.Minute)
+
+		if g, _ := c.State().Groups.Get("web"); g.Desired != 3 {
+			t.Errorf("size %d, although the newest sample was below the threshold", g.Desired)
+		}
+	})
 }

@@ -33,23 +33,21 @@ func (earlier surplusSamples) carry(s *fsm.State, c *collection) surplusSamples 
 		}
 	}
 
+	next := surplusSamples{}
 	for key, left := range earlier {
 		g, exists := s.Groups.Get(key.group)
-		if !exists || g.Desired != left.desired {
+		_, isSuperseded := pushed[key]
+		if isSuperseded || !exists || g.Desired != left.desired {
 			continue
 		}
 
-		values := pushed[key]
-		if values.n == 0 {
-			c.byGroup[key.group] = append(c.byGroup[key.group], &MetricSample{Group: key.group, Metric: key.metric, Value: left.mean})
+		c.byGroup[key.group] = append(c.byGroup[key.group], &MetricSample{Group: key.group, Metric: key.metric, Value: left.mean})
+		left.evaluations--
+		if left.evaluations > 0 {
+			next[key] = left
 		}
-		for range left.evaluations {
-			values.add(left.mean)
-		}
-		pushed[key] = values
 	}
 
-	next := surplusSamples{}
 	for key, values := range pushed {
 		if g, exists := s.Groups.Get(key.group); exists && values.n > 1 { // this round has used one
 			next[key] = sampleSurplus{mean: values.value(), evaluations: min(values.n-1, maxCarried), desired: g.Desired}
