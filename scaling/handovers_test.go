@@ -117,9 +117,12 @@ func TestADeployHandsEachShardOverOnce(t *testing.T) {
 		bake := []time.Duration{time.Millisecond, 500 * time.Millisecond, 3 * time.Second, 10 * time.Second}[rng.IntN(4)]
 		u := []fsm.Update{{}, {}, {}, canarySteps, blueGreen}[seed%5]
 		u.MaxSurge, u.Bake = new(1+rng.IntN(size)), new(fsm.Duration(bake))
+		if seed%5 == 0 {
+			u = fsm.Update{} // the defaults
+		}
 
-		t.Run(fmt.Sprintf("seed=%d,size=%d,shards=%d,surge=%d,bake=%s", seed, size, shards, *u.MaxSurge, bake), func(t *testing.T) {
-			w := newShardedWorld(newWorld(t, size, u), rng, fsm.Keyspace{Shards: shards})
+		t.Run(fmt.Sprintf("seed=%d,size=%d,shards=%d,surge=%d,bake=%s", seed, size, shards, u.Surge(size), u.BakeOrDefault()), func(t *testing.T) {
+			w := newShardedWorld(newWorld(t, size, u, func(w *world) { w.hasService = true }), rng, fsm.Keyspace{Shards: shards})
 			w.deploy(good)
 			w.playUntil(w.hasRolledOut)
 

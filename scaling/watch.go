@@ -122,7 +122,8 @@ func (w *watcher) pauses() bool {
 // signOfHarm says what justifies a comparison, or "", and then what rules one out, or "". Proof from the rollout's last
 // moments counts too.
 func (w *watcher) signOfHarm() (sign, obstacle string) {
-	sign = cmp.Or(w.v.memoryVerdict(w.rollout), w.finding.Suspicion)
+	kills := w.v.memoryVerdict(w.rollout)
+	sign = cmp.Or(kills, w.finding.Suspicion)
 	if w.finding.Harm == canary.HarmProven {
 		sign = w.finding.Reason
 	}
@@ -132,6 +133,10 @@ func (w *watcher) signOfHarm() (sign, obstacle string) {
 	}
 
 	obstacle = w.v.fleet.state.WatchObstacle(w.v.group, w.rollout)
+	isProven := kills != "" || w.finding.Harm == canary.HarmProven
+	if obstacle == "" && !isProven && w.v.routesByShard() {
+		obstacle = "the group routes by shard, so an old instance would get no requests"
+	}
 	if sign != "" {
 		return sign, obstacle
 	}
