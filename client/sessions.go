@@ -48,12 +48,12 @@ type SessionStats struct {
 	// Strategy is the session affinity strategy of the group's service; empty if there is no service.
 	Strategy string `json:"strategy"`
 	affinity.SessionStats
-	// DataEntries and DataBytes are what shared sessions use of the quota.
+	// DataEntries and DataBytes are what the data of sessions uses of the quota.
 	DataEntries int `json:"dataEntries"`
 	DataBytes   int `json:"dataBytes"`
 }
 
-// SessionDataInfo describes the data of a shared session.
+// SessionDataInfo describes the data of a sticky or shared session.
 type SessionDataInfo struct {
 	Group   string `json:"group"`
 	Session string `json:"session"`
@@ -65,9 +65,11 @@ type SessionDataInfo struct {
 	ExpiresAt time.Time `json:"expiresAt"`
 	UpdatedAt time.Time `json:"updatedAt"`
 	Revision  uint64    `json:"revision"`
+	// Renews is true if using the session postpones ExpiresAt: the data was written without a TTL of its own.
+	Renews bool `json:"renews,omitempty"`
 }
 
-// SessionData is the data of a shared session.
+// SessionData is the data of a sticky or shared session.
 type SessionData struct {
 	Data        []byte
 	ContentType string
@@ -102,7 +104,7 @@ func (c *Client) SessionStats(ctx context.Context, group string, opts ...Option)
 	return stats, nil
 }
 
-// GetSessionData reads the data of a shared session.
+// GetSessionData reads the data of a sticky or shared session.
 func (c *Client) GetSessionData(ctx context.Context, group, session string, opts ...Option) (*SessionData, error) {
 	resp, data, err := c.fetch(ctx, newRequest(http.MethodGet, path("groups", group, "sessions", session, "data"), opts))
 	if err != nil {
@@ -113,8 +115,8 @@ func (c *Client) GetSessionData(ctx context.Context, group, session string, opts
 	return d, nil
 }
 
-// PutSessionData writes the data of a shared session, of any type. It is kept
-// for ttl, or as long as the service's sessions when ttl is 0.
+// PutSessionData writes the data of a sticky or shared session, of any type. It is kept
+// for ttl, or as long as the session is used when ttl is 0.
 func (c *Client) PutSessionData(ctx context.Context, group, session string, data []byte, contentType string, ttl time.Duration, opts ...Option) (*SessionDataInfo, error) {
 	opts = append([]Option{header("Content-Type", contentType)}, opts...)
 	if ttl != 0 {
@@ -123,7 +125,7 @@ func (c *Client) PutSessionData(ctx context.Context, group, session string, data
 	return send[SessionDataInfo](ctx, c, http.MethodPut, path("groups", group, "sessions", session, "data"), nil, append(opts, withBody(data)))
 }
 
-// DeleteSessionData removes the data of a shared session.
+// DeleteSessionData removes the data of a sticky or shared session.
 func (c *Client) DeleteSessionData(ctx context.Context, group, session string, opts ...Option) error {
 	return c.act(ctx, http.MethodDelete, path("groups", group, "sessions", session, "data"), nil, opts)
 }

@@ -87,6 +87,7 @@ var commands = append(commandsOfKinds(), []commandEntry{
 
 	sessionEntry[affinity.AssignSessions](),
 	sessionEntry[affinity.TouchSessions](),
+	sessionEntry[affinity.RenewSessions](),
 	sessionEntry[affinity.RehomeSessions](),
 	sessionEntry[affinity.ExpireSessions](),
 	sessionEntry[affinity.DeleteSessions]().audited(always),

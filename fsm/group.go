@@ -307,7 +307,7 @@ func (c PutGroup) put(tx *Tx) (*Group, error) {
 	return tx.storeGroup(&g, old), nil
 }
 
-// checkService checks the service of a group that is being written, and gives an internal one its port.
+// checkService checks the service of a group that is being written, and gives it its internal port and its cookie name.
 func (tx *Tx) checkService(g, old *Group) error {
 	if err := checkStaysPrivate(g, old); err != nil {
 		return err
@@ -323,6 +323,7 @@ func (tx *Tx) checkService(g, old *Group) error {
 	if err := cmp.Or(tx.checkPasswordSecret(g, old), tx.checkCanBeRestricted(g, old), tx.checkShardRoute(g, old)); err != nil {
 		return err
 	}
+	tx.assignCookieName(g, old)
 	return tx.checkRoutes(g)
 }
 

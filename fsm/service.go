@@ -143,8 +143,12 @@ const MaxWeight = 256
 type Stickiness struct {
 	// Strategy is "stateless" (the default), "sticky", "shared" or "hash".
 	Strategy string `json:"strategy,omitempty"`
-	// CookieName is the name of the session cookie; "paceline" by default.
+	// CookieName is the name of the session cookie; "paceline" by default. If another group on the same host already
+	// uses that cookie when this group gets sessions, the cluster sets "paceline_GROUP", and keeps it.
 	CookieName string `json:"cookieName,omitempty"`
+	// SameSite is the cookie's SameSite attribute: "lax" (the default), "strict" or "none". A site that is embedded in
+	// another site needs "none", which works only over HTTPS.
+	SameSite string `json:"sameSite,omitempty"`
 	// TTL is how long an idle session is kept; 30m by default.
 	TTL Duration `json:"ttl,omitzero"`
 	// Insecure allows the cookie to be sent over plain HTTP even if the request used TLS.
@@ -271,7 +275,7 @@ func (s Service) WithDefaults() Service {
 	s.Balancer.Policy = cmp.Or(s.Balancer.Policy, BalancePowerOfTwo)
 	s.Balancer.PanicThresholdPercent = cmp.Or(s.Balancer.PanicThresholdPercent, new(50))
 	s.Stickiness.Strategy = cmp.Or(s.Stickiness.Strategy, StickyStateless)
-	s.Stickiness.CookieName = cmp.Or(s.Stickiness.CookieName, "paceline")
+	s.Stickiness.CookieName = cmp.Or(s.Stickiness.CookieName, defaultCookieName)
 	s.Stickiness.TTL = s.Stickiness.TTL.Or(defaultSessionTTL)
 	s.Health.ConsecutiveFailures = cmp.Or(s.Health.ConsecutiveFailures, 5)
 	s.Health.EjectFor = s.Health.EjectFor.Or(5 * time.Second)
@@ -378,6 +382,8 @@ func (b *Balancer) validate(f *fieldErrors) {
 func (s *Stickiness) validate(f *fieldErrors) {
 	f.check(s.Strategy == "" || slices.Contains(StickyStrategies(), s.Strategy), "service.stickiness.strategy", "must be one of %s", strings.Join(StickyStrategies(), ", "))
 	f.check(s.CookieName == "" || cookiePattern.MatchString(s.CookieName), "service.stickiness.cookieName", "must be a cookie name of at most 64 characters")
+	f.check(slices.Contains([]string{"", "lax", "strict", "none"}, s.SameSite), "service.stickiness.sameSite", "must be lax, strict or none")
+	f.check(s.SameSite != "none" || !s.Insecure, "service.stickiness.sameSite", "cannot be none with insecure: browsers refuse such a cookie")
 	f.span("service.stickiness.ttl", s.TTL, 30*24*time.Hour)
 	f.check(s.TTL == 0 || s.TTL.Std() >= time.Second, "service.stickiness.ttl", "must be at least 1s")
 }

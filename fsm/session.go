@@ -32,7 +32,10 @@ func sessionEntry[C affinity.Command]() commandEntry {
 }
 
 func (tx *Tx) sessions() *affinity.Tx {
-	return &affinity.Tx{Store: &tx.State.Sessions, Journal: tx.journal(), Cluster: sessionCluster{tx}, Now: tx.Meta.Time}
+	return &affinity.Tx{
+		Store: &tx.State.Sessions, Journal: tx.journal(), Cluster: sessionCluster{tx}, Now: tx.Meta.Time,
+		IsLasting: tx.Level() >= LevelApplications,
+	}
 }
 
 // sessionCluster is a transaction as an [affinity.Cluster].

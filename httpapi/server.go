@@ -92,7 +92,7 @@ type Config struct {
 	Inviter Inviter
 	// Jobs computes over that data; nil refuses it as unavailable.
 	Jobs Jobs
-	// SessionData keeps what shared sessions hold; nil keeps it in the
+	// SessionData keeps the data of sessions; nil keeps it in the
 	// replicated state.
 	SessionData SessionStore
 	// Registerer and Gatherer are for Prometheus; nil for a registry of the

@@ -13,7 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
-// SessionStore keeps the data of groups whose strategy is "shared".
+// SessionStore keeps the data of groups whose strategy is "sticky" or "shared".
 type SessionStore interface {
 	// Get returns a session's data, which may have expired. at is the state
 	// that the read asks for: the store finds the data there, or where it is.
@@ -23,6 +23,9 @@ type SessionStore interface {
 	// Delete removes data and returns the index of that.
 	Delete(ctx context.Context, c affinity.DeleteSessionData) (uint64, error)
 }
+
+// renewTimeout bounds how long a request waits to renew a session's data.
+const renewTimeout = time.Second
 
 // replicatedData is the store in the replicated state.
 type replicatedData struct{ cluster Cluster }
@@ -52,12 +55,12 @@ func sessionDataRoutes() []*route {
 	const one = oneSession + "/data"
 	return []*route{
 		// What a session holds is its client's, and no business of a dashboard.
-		{id: "get-session-data", method: http.MethodGet, path: one, tag: sessionTag, summary: "Read the data of a shared session",
+		{id: "get-session-data", method: http.MethodGet, path: one, tag: sessionTag, summary: "Read the data of a sticky or shared session",
 			access: Operator, own: "group", read: true, produces: "*/*", headers: []string{client.HeaderExpiresAt}, etag: etagOfRow, handle: getSessionData},
-		{id: "put-session-data", method: http.MethodPut, path: one, tag: sessionTag, summary: "Write the data of a shared session, up to 4 KiB of any type",
+		{id: "put-session-data", method: http.MethodPut, path: one, tag: sessionTag, summary: "Write the data of a sticky or shared session, up to 4 KiB of any type",
 			access: Operator, own: "group", write: true, conditional: true, media: octets, answer: client.SessionDataInfo{}, etag: etagOfRow, handle: putSessionData,
-			query: []param{{name: "ttl", kind: "string", doc: "How long the data is kept, 1s to 720h; the service's session TTL by default."}}},
-		{id: "delete-session-data", method: http.MethodDelete, path: one, tag: sessionTag, summary: "Delete the data of a shared session",
+			query: []param{{name: "ttl", kind: "string", doc: "How long the data is kept, 1s to 720h, whether the session is used or not. By default, the data lasts while the session is used."}}},
+		{id: "delete-session-data", method: http.MethodDelete, path: one, tag: sessionTag, summary: "Delete the data of a sticky or shared session",
 			access: Operator, own: "group", write: true, conditional: true, status: http.StatusNoContent, handle: deleteSessionData},
 	}
 }
@@ -70,7 +73,7 @@ func unknownData() error {
 // is absent, be it removed already or not.
 func (c *call) data(s *fsm.State, id string) (*affinity.SessionData, error) {
 	group := c.param("group")
-	if _, err := s.SessionTTL(group, fsm.StickyShared); err != nil {
+	if _, err := s.SessionTTL(group, fsm.StickyShared); err != nil && !isSticky(s, group) {
 		return nil, err
 	}
 	d, err := c.s.cfg.SessionData.Get(c.ctx, s, group, id)
@@ -78,6 +81,33 @@ func (c *call) data(s *fsm.State, id string) (*affinity.SessionData, error) {
 		return nil, unknownData()
 	}
 	return d, err
+}
+
+func isSticky(s *fsm.State, group string) bool {
+	_, err := s.SessionTTL(group, fsm.StickyTable)
+	return err == nil
+}
+
+// checkStickyData refuses data for a sticky group while some node may not know it. The command would refuse it too,
+// but with the advice to change the strategy.
+func checkStickyData(s *fsm.State, group string) error {
+	if s.Level() >= fsm.LevelApplications || !isSticky(s, group) {
+		return nil
+	}
+	return fsm.Errorf(fsm.Conflict, "group", group, "has sticky sessions, which can have data only from feature level %d", fsm.LevelApplications).
+		WithHint("upgrade every node first; `paceline node list -o wide` shows their versions")
+}
+
+// renewData records a use of a session that the proxies do not see, if its data needs that. A failure is not the
+// caller's concern: the next use tries again.
+func (c *call) renewData(s *fsm.State, group, id string) {
+	d, err := c.data(s, id)
+	ttl, _ := s.SessionTTL(group, "") // the group exists
+	if err == nil && d.NeedsRenewal(c.s.cfg.Cluster.Now(), ttl) {
+		ctx, cancel := context.WithTimeout(fsm.WithRequestID(c.ctx, ""), renewTimeout) // the caller's key is for the assignment
+		defer cancel()
+		_, _ = c.s.cfg.Cluster.Propose(ctx, fsm.OnSessions(affinity.RenewSessions{Group: group, Sessions: []string{id}}))
+	}
 }
 
 func getSessionData(c *call) error {
@@ -131,6 +161,9 @@ func putSessionData(c *call) error {
 	if err := cmd.Validate(); err != nil {
 		return err
 	}
+	if err := c.confirmRefusal(func(s *fsm.State) error { return checkStickyData(s, cmd.Group) }); err != nil {
+		return err
+	}
 	cmd.IfRevision, err = c.condition(func(s *fsm.State) bool {
 		_, err := c.data(s, cmd.Session)
 		return err == nil
@@ -145,7 +178,7 @@ func putSessionData(c *call) error {
 	return reply(c, w, func(d *affinity.SessionData) any {
 		return &client.SessionDataInfo{
 			Group: d.Group, Session: d.Session, Bytes: len(d.Data), ContentType: d.ContentType,
-			ExpiresAt: d.ExpiresAt, UpdatedAt: d.UpdatedAt, Revision: d.Revision,
+			ExpiresAt: d.ExpiresAt, UpdatedAt: d.UpdatedAt, Revision: d.Revision, Renews: d.Renews,
 		}
 	})
 }

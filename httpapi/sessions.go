@@ -123,6 +123,7 @@ func routeSession(c *call) error {
 		return fsm.Errorf(fsm.Unavailable, "group", group, "has no instance that can serve a session").
 			WithHint("wait until an instance of the group is running and healthy, then try again")
 	}
+	c.renewData(s, group, id)
 	out.Instance, out.Incarnation, out.Node, out.Zone, out.Address = i.ID, i.Incarnation, i.Node, i.Zone, i.Address
 	return c.json(http.StatusOK, &out)
 }

@@ -263,6 +263,7 @@ func TestBadSessionInput(t *testing.T) {
 		a.cluster.Must(fsm.PutGroup{Group: fsm.Group{Name: name, Template: "web", MinSize: 0, MaxSize: 5, Service: s}})
 	}
 	put("none", nil)
+	put("hash", &fsm.Service{Hosts: []string{"hash.test"}, Stickiness: fsm.Stickiness{Strategy: fsm.StickyHash}})
 	put("shared", &fsm.Service{Hosts: []string{"shared.test"}, Stickiness: fsm.Stickiness{Strategy: fsm.StickyShared}})
 	serve(a.cluster, fsm.StickyTable, 1)
 	revision := a.cluster.State().Revision()
@@ -276,9 +277,9 @@ func TestBadSessionInput(t *testing.T) {
 		{"unknown group's session", "GET", "/v1/groups/no/sessions/a", "", 404, `group \"no\"`},
 		{"unknown group's data", "PUT", "/v1/groups/no/sessions/a/data", "x", 404, `group \"no\"`},
 		{"group without a service", "POST", "/v1/groups/none/sessions/a/route", "", 409, "has no service"},
-		{"data of a sticky session", "PUT", "/v1/groups/web/sessions/a/data", "x", 409, "shared"},
-		{"data of a sticky session read", "GET", "/v1/groups/web/sessions/a/data", "", 409, "shared"},
-		{"data of a sticky session deleted", "DELETE", "/v1/groups/web/sessions/a/data", "", 404, "session data"},
+		{"data of a hash session", "PUT", "/v1/groups/hash/sessions/a/data", "x", 409, "shared"},
+		{"data of a hash session read", "GET", "/v1/groups/hash/sessions/a/data", "", 409, "shared"},
+		{"data of a hash session deleted", "DELETE", "/v1/groups/hash/sessions/a/data", "", 404, "session data"},
 		{"too large", "PUT", "/v1/groups/shared/sessions/a/data", strings.Repeat("x", 4097), 413, "4096"},
 		{"ttl nonsense", "PUT", "/v1/groups/shared/sessions/a/data?ttl=soon", "x", 422, "ttl"},
 		{"ttl empty", "PUT", "/v1/groups/shared/sessions/a/data?ttl=", "x", 422, "ttl"},
@@ -309,6 +310,29 @@ func TestBadSessionInput(t *testing.T) {
 
 func (a *api) data(method, body string, headers ...string) *httptest.ResponseRecorder {
 	return a.do(method, "/v1/groups/web/sessions/anna/data", body, headers...)
+}
+
+func TestRoutingRenewsSessionData(t *testing.T) {
+	for _, strategy := range []string{fsm.StickyTable, fsm.StickyShared} {
+		a := newAPI(t)
+		now := time.Now().Add(time.Hour)
+		a.cluster.Clock = func() time.Time { return now }
+		serve(a.cluster, strategy, 1)
+		w := a.data("PUT", "cart")
+		if info := want[client.SessionDataInfo](t, w, 201); !info.Renews {
+			t.Errorf("%s: %+v", strategy, info)
+		}
+
+		for range 6 {
+			now = now.Add(16 * time.Minute)
+			a.route("anna")
+		}
+		want[client.SessionDataInfo](t, a.data("PUT", "more", "If-Match: "+w.Header().Get("ETag")), 200)
+
+		now = now.Add(30 * time.Minute)
+		a.route("anna")
+		problem(t, a.data("GET", ""), 404, fsm.NotFound)
+	}
 }
 
 func TestSharedSessionData(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm/types"
 )
 
-// Limits of the data that services with shared sessions keep.
+// Limits of the data that services with sticky or shared sessions keep.
 const (
 	// MaxSessionDataBytes is the most data of one session.
 	MaxSessionDataBytes = 4 << 10
@@ -24,7 +24,7 @@ const (
 	sessionDataNoun = "session data"
 )
 
-// SessionData is what a service with shared sessions keeps for one session, so
+// SessionData is what a service with sticky or shared sessions keeps for one session, so
 // that any of its instances can serve the session.
 type SessionData struct {
 	Group       string    `json:"group"`
@@ -34,12 +34,22 @@ type SessionData struct {
 	ExpiresAt   time.Time `json:"expiresAt"`
 	UpdatedAt   time.Time `json:"updatedAt"`
 	Revision    uint64    `json:"revision"`
+	// Renews is true if using the session postpones ExpiresAt: the data was written without a TTL of its own.
+	Renews bool `json:"renews,omitempty"`
 }
 
 func (d *SessionData) key() string { return d.Group + "/" + d.Session }
 
 // Expired reports whether the data no longer counts at a time.
 func (d *SessionData) Expired(now time.Time) bool { return !d.ExpiresAt.After(now) }
+
+// NeedsRenewal reports whether a use of the session at a time is to be recorded with [RenewSessions]: at most half
+// of the service's ttl is left, or the ttl has been shortened.
+func (d *SessionData) NeedsRenewal(now time.Time, ttl time.Duration) bool {
+	left := d.ExpiresAt.Sub(now)
+	isOutsideTTL := left <= ttl/2 || left > ttl+ttl/2 // the margin is for a clock that is behind the log's
+	return d.Renews && !d.Expired(now) && isOutsideTTL
+}
 
 // SessionDataEnd is the index of session data by its end, so that what has
 // expired is found without a look at the rest.
@@ -74,7 +84,7 @@ type PutSessionData struct {
 	Session     string `json:"session"`
 	Data        []byte `json:"data"`
 	ContentType string `json:"contentType,omitempty"`
-	// TTL is how long the data is kept; that of the service's sessions when 0.
+	// TTL is how long the data is kept. When it is 0, the data lasts as long as its session is used.
 	TTL        types.Duration `json:"ttl,omitzero"`
 	IfRevision *uint64        `json:"ifRevision,omitempty"`
 }
@@ -104,7 +114,7 @@ func (c *PutSessionData) Validate() error {
 // Apply implements [Command]; its value is the [*SessionData]. The session's
 // id is no part of an error, because it may let a client in.
 func (c PutSessionData) Apply(tx *Tx) (any, error) {
-	ttl, err := tx.Cluster.SessionTTL(c.Group, Shared)
+	ttl, err := tx.dataTTL(c.Group)
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +131,7 @@ func (c PutSessionData) Apply(tx *Tx) (any, error) {
 	}
 	d := &SessionData{
 		Group: c.Group, Session: c.Session, Data: c.Data, ContentType: c.ContentType,
-		ExpiresAt: tx.Now.Add(c.TTL.Or(ttl).Std()), UpdatedAt: tx.Now,
+		ExpiresAt: tx.Now.Add(c.TTL.Or(ttl).Std()), UpdatedAt: tx.Now, Renews: tx.IsLasting && c.TTL == 0,
 	}
 	usage := tx.sessionUsage(c.Group)
 	usage.add(d, 1)
@@ -141,6 +151,19 @@ func (c PutSessionData) Apply(tx *Tx) (any, error) {
 	tx.Created = have == 0
 	table.Of(&tx.Data).Put(tx.Journal, d)
 	return d, nil
+}
+
+// dataTTL returns the time to live of a group's sessions, or refuses a group whose sessions cannot have data.
+func (tx *Tx) dataTTL(group string) (time.Duration, error) {
+	if tx.IsLasting && tx.isSticky(group) {
+		return tx.Cluster.SessionTTL(group, Sticky)
+	}
+	return tx.Cluster.SessionTTL(group, Shared)
+}
+
+func (tx *Tx) isSticky(group string) bool {
+	_, err := tx.Cluster.SessionTTL(group, Sticky)
+	return err == nil
 }
 
 // sessionUsage returns a copy of a group's usage.

@@ -11,9 +11,12 @@ import (
 
 const (
 	sessionSecretBytes = 16
-	// sessionKeysKept is how many generations of keys open cookies: what one
+	// sessionKeysKept is how many generations of keys vouch for cookies: what one
 	// has sealed stays good until the next but one is made.
 	sessionKeysKept = 2
+	// retiredKeysKept is how many older generations are kept, for the cookies that a WebSocket
+	// of up to 30 days has left unrenewed. A generation lasts at least a day.
+	retiredKeysKept = 30
 	hiddenSecret    = "(secret)"
 )
 
@@ -50,6 +53,17 @@ type storedKey struct {
 // CookieKeys returns the keys that seal session cookies, newest first. A node
 // seals with the first and opens with any.
 func (s *Store) CookieKeys() []CookieKey {
+	keys := s.allKeys()
+	return keys[:min(len(keys), sessionKeysKept)]
+}
+
+// RetiredCookieKeys returns the keys before [Store.CookieKeys], newest first. Their cookies have all expired.
+func (s *Store) RetiredCookieKeys() []CookieKey {
+	keys := s.allKeys()
+	return keys[min(len(keys), sessionKeysKept):]
+}
+
+func (s *Store) allKeys() []CookieKey {
 	r, ok := s.keys.Get(onlyRow)
 	if !ok {
 		return nil
@@ -73,7 +87,7 @@ func (s *Store) NextCookieKey() uint8 {
 }
 
 // RotateSessionKeys makes a new key the one that seals cookies and forgets the
-// last but one. It names the id that the proposer expects, so that of two
+// oldest. It names the id that the proposer expects, so that of two
 // proposers one is refused.
 type RotateSessionKeys struct {
 	ID uint8 `json:"id"`
@@ -99,8 +113,12 @@ func (c RotateSessionKeys) Apply(tx *Tx) (any, error) {
 			WithHint("another node has rotated the keys; read them again")
 	}
 	ring := &sessionKeyRing{Keys: []storedKey{{ID: c.ID, Secret: c.Secret, CreatedAt: tx.Now}}}
+	kept := sessionKeysKept
+	if tx.IsLasting {
+		kept += retiredKeysKept
+	}
 	if old, ok := tx.keys.Get(onlyRow); ok {
-		ring.Keys = append(ring.Keys, old.Keys[:min(len(old.Keys), sessionKeysKept-1)]...)
+		ring.Keys = append(ring.Keys, old.Keys[:min(len(old.Keys), kept-1)]...)
 	}
 	table.Of(&tx.keys).Put(tx.Journal, ring)
 	return c.ID, nil

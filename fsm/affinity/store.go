@@ -1,5 +1,5 @@
 // Package affinity keeps the sessions of all groups: which instance serves each sticky session,
-// the data of shared sessions, and the keys that seal cookies. A [Store] holds them, and a
+// the data of sessions, and the keys that seal cookies. A [Store] holds them, and a
 // [Command] changes them. It is a part of the replicated state, and as pure as package fsm.
 package affinity
 
@@ -39,7 +39,9 @@ type Tx struct {
 	Cluster Cluster
 	Now     time.Time // the log time
 	Created bool      // set by a command that has made the row which it returns
-	draft   draft
+	// IsLasting is true from feature level 13 on: data renews, sticky sessions can have data, and old keys are kept.
+	IsLasting bool
+	draft     draft
 }
 
 // Store is the tables of the sessions. Watchers are not shown their rows, but for the slot numbers.

@@ -83,7 +83,7 @@ var deployFlagGroups = []FlagGroup{
 	{"Shutdown", []string{"stop-grace", "stop-drain", "stop-signal", "stop-signal-all", "stop-timeout"}},
 	{"Size and Placement", []string{"desired", "min", "max", "priority", "zone", "node-label", "every-node"}},
 	{"Project", []string{"project", "alias", "start-after"}},
-	{"Routing", []string{"route", "internal", "listen", "host", "path-prefix", "balancer", "hash-on", "route-by-shard", "shard-key", "shard-wait", "sessions", "session-ttl", "error-page", "buffer-requests", "instance-protocol", "no-service"}},
+	{"Routing", []string{"route", "internal", "listen", "host", "path-prefix", "balancer", "hash-on", "route-by-shard", "shard-key", "shard-wait", "sessions", "session-ttl", "session-cookie", "session-same-site", "error-page", "buffer-requests", "instance-protocol", "no-service"}},
 	{"Site", siteFlags},
 	{"HTTPS", []string{"https", "https-secret", "allow-http", "hsts", "https-wait"}},
 	{"Rollout", []string{"max-surge", "max-unavailable", "bake", "deadline", "auto-rollback", "watch", "canary", "canary-time", "blue-green", "keep"}},

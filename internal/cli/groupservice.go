@@ -43,6 +43,8 @@ func serviceFields(cmd *cobra.Command, f *fields) {
 	f.text(cmd, "hash-on", "service.balancer.hashOn", "key for the hash balancer: header:NAME, cookie:NAME or query:NAME")
 	f.text(cmd, "sessions", "service.stickiness.strategy", "session affinity strategy: "+strings.Join(fsm.StickyStrategies(), ", "))
 	f.span(cmd, "session-ttl", "service.stickiness.ttl", "maximum idle time of a session; it may expire as early as half this time")
+	f.text(cmd, "session-cookie", "service.stickiness.cookieName", "name of the session cookie, such as shop_session (default: paceline, or paceline_GROUP if another group on the host uses that)")
+	f.text(cmd, "session-same-site", "service.stickiness.sameSite", "SameSite attribute of the session cookie: lax (the default), strict, or none for a site that others embed")
 	errorPageField(cmd, f)
 	shardRouteFields(cmd, f)
 	siteFields(cmd, f)
@@ -50,17 +52,18 @@ func serviceFields(cmd *cobra.Command, f *fields) {
 	f.text(cmd, "instance-protocol", "service.instanceProtocol", "protocol to the instances: http1 (the default), or h2c for gRPC servers")
 	for flag, values := range map[string][]string{
 		"balancer": fsm.BalancerPolicies(), "sessions": fsm.StickyStrategies(), "instance-protocol": {fsm.InstanceHTTP1, fsm.InstanceH2C},
+		"session-same-site": {"lax", "strict", "none"},
 	} {
 		_ = cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp))
 	}
-	for _, flag := range []string{"listen", "host", "path-prefix", "hash-on", "session-ttl"} {
+	for _, flag := range []string{"listen", "host", "path-prefix", "hash-on", "session-ttl", "session-cookie"} {
 		_ = cmd.RegisterFlagCompletionFunc(flag, cobra.NoFileCompletions)
 	}
 }
 
 // alone checks that --no-service is not given with what makes a service.
 func alone(c *cobra.Command) error {
-	for _, flag := range append([]string{"route", "internal", "listen", "host", "path-prefix", "balancer", "hash-on", "route-by-shard", "shard-key", "shard-wait", "sessions", "session-ttl", "error-page", "buffer-requests", "instance-protocol"}, siteFlags...) {
+	for _, flag := range append([]string{"route", "internal", "listen", "host", "path-prefix", "balancer", "hash-on", "route-by-shard", "shard-key", "shard-wait", "sessions", "session-ttl", "session-cookie", "session-same-site", "error-page", "buffer-requests", "instance-protocol"}, siteFlags...) {
 		if c.Flags().Changed(flag) {
 			return fmt.Errorf("--no-service cannot be used with --%s", flag)
 		}

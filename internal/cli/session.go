@@ -137,9 +137,9 @@ func sessionDelete(a *app) *cobra.Command {
 	return a.live(cmd, groupNames)
 }
 
-// sessionData is a noun within the noun: what a shared session holds.
+// sessionData is a noun within the noun: what a session holds.
 func sessionData(a *app) *cobra.Command {
-	return noun("data", "Manage the data of shared sessions", dataGet(a), dataPut(a), dataDelete(a))
+	return noun("data", "Manage the data of sticky and shared sessions", dataGet(a), dataPut(a), dataDelete(a))
 }
 
 func dataGet(a *app) *cobra.Command {
@@ -191,7 +191,7 @@ func dataPut(a *app) *cobra.Command {
 	cmd.Flags().StringVarP(&file, "file", "f", "", "read the data from this file, or - for standard input")
 	cmd.Flags().StringVarP(&text, "data", "d", "", "data to store")
 	cmd.Flags().StringVar(&media, "type", "", "content type to store with the data")
-	cmd.Flags().DurationVar(&ttl, "ttl", 0, "time until the data expires (default: the service's session TTL)")
+	cmd.Flags().DurationVar(&ttl, "ttl", 0, "time until the data expires, even if the session is used (default: it lasts while the session is used)")
 	w.addCreate(cmd)
 	return a.live(cmd, groupNames)
 }

@@ -116,6 +116,7 @@ var rules = []Rule{
 	{"instances_concentrated", warning, client.ProblemGroup, instancesConcentrated},
 	{"instance_user_differs", warning, client.ProblemGroup, instanceUserDiffers},
 	{"group_in_maintenance", warning, client.ProblemGroup, groupInMaintenance},
+	{"session_cookie_shared", warning, client.ProblemGroup, sessionCookieShared},
 
 	{"pool_provider_failing", problem, client.ProblemPool, poolProviderFailing},
 	{"pool_node_mismatch", problem, client.ProblemPool, poolNodeMismatch},

@@ -71,7 +71,6 @@ func (s *sessionState) recall() (affinity.Assignment, bool) {
 		}
 	}
 	if lives {
-		k.p.cfg.Sessions.Touch(k.t.group, s.ticket.Session)
 		return a, true
 	}
 

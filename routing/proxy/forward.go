@@ -31,6 +31,11 @@ func (x *exchange) forward(c *upConn) bool {
 	}
 	if x.status == http.StatusSwitchingProtocols || isEventStream(&c.resp) {
 		x.becomeStream()
+		endStream := x.session.beginStream()
+		defer endStream()
+	}
+	if x.session.seal {
+		x.session.setCookie(&c.resp)
 	}
 	if x.status == http.StatusSwitchingProtocols {
 		if len(upgradeOf(x.req)) == 0 || !x.upload.finish() {
@@ -38,7 +43,6 @@ func (x *exchange) forward(c *upConn) bool {
 			return x.replyFailure(invalid, errUpgrade)
 		}
 		x.t.events.upgrades.Add(1)
-		stop := x.session.keepAlive()
 		unwatch := x.closeWhenOutdated(c)
 		c.client.attach(x.to)
 		x.err = x.to.upgrade(x, c)
@@ -46,7 +50,6 @@ func (x *exchange) forward(c *upConn) bool {
 			x.err = errInstanceGone
 		}
 		unwatch()
-		stop()
 		_ = c.Close()
 		x.release(c, took)
 		return false

@@ -107,7 +107,7 @@ func (c *conn) reply(x *exchange, uc *upConn, early bool) (again bool, err error
 func (c *conn) replyBody(x *exchange, uc *upConn, framing bodyFraming, closing bool) error {
 	resp := &uc.resp
 	stall := x.t.spec.Timeouts.Stall.Std()
-	out := c.appendAnswerHead(c.w.toClient[:0], &x.session, resp, framing, closing)
+	out := c.appendAnswerHead(c.w.toClient[:0], resp, framing, closing)
 	if x.coding != nil {
 		return c.replyCompressed(x, uc, out)
 	}
@@ -146,7 +146,7 @@ func (c *conn) replyBody(x *exchange, uc *upConn, framing bodyFraming, closing b
 }
 
 // appendAnswerHead appends the head of an answer as the client gets it.
-func (c *conn) appendAnswerHead(b []byte, s *sessionState, resp *http1.Response, framing bodyFraming, closing bool) []byte {
+func (c *conn) appendAnswerHead(b []byte, resp *http1.Response, framing bodyFraming, closing bool) []byte {
 	b = http1.AppendStatusLine(b, resp.Status, resp.Reason)
 	for k := range resp.Fields {
 		f := &resp.Fields[k]
@@ -159,7 +159,6 @@ func (c *conn) appendAnswerHead(b []byte, s *sessionState, resp *http1.Response,
 		b = append(b, "Transfer-Encoding: chunked\r\n"...)
 		b = appendTrailerNames(b, resp.Fields, keepResponseTrailer)
 	}
-	b = s.appendCookie(b)
 	b = c.w.appendHSTS(b, resp.Fields)
 	switch {
 	case resp.Status == 101:
@@ -175,7 +174,7 @@ func (c *conn) appendAnswerHead(b []byte, s *sessionState, resp *http1.Response,
 
 // upgrade implements [downstream].
 func (c *conn) upgrade(x *exchange, uc *upConn) error {
-	out := c.appendAnswerHead(c.w.toClient[:0], &x.session, &uc.resp, framingAsIs, false)
+	out := c.appendAnswerHead(c.w.toClient[:0], &uc.resp, framingAsIs, false)
 	out = append(out, uc.reader.Take(uc.reader.Buffered())...)
 	c.w.toClient = out[:0]
 	c.writeIn(c.now(), x.t.spec.Timeouts.Stall.Std())

@@ -189,9 +189,6 @@ func (s *h2stream) copyFields(resp *http1.Response) {
 // reply implements [downstream].
 func (s *h2stream) reply(x *exchange, c *upConn, _ bool) (bool, error) {
 	s.copyFields(&c.resp)
-	if v := x.session.appendSetCookie(nil); v != nil {
-		s.rw.Header().Add("Set-Cookie", string(v))
-	}
 	s.w.setHSTS(s.rw.Header())
 	if h := s.rw.Header(); h["Content-Type"] == nil {
 		h["Content-Type"] = nil // net/http must not guess one

@@ -137,10 +137,11 @@ func appendFraming(b []byte, req *http1.Request) []byte {
 
 func isHost(name []byte) bool { return len(name) == len("Host") && http1.EqualName(name, "Host") }
 
-// isSession reports whether a field is the one that tells the instance the session. A
+// isSession reports whether a field is one that tells the instance about the session. A
 // client cannot set it.
 func isSession(name []byte) bool {
-	return len(name) == len(sessionField) && http1.EqualName(name, sessionField)
+	return (len(name) == len(sessionField) && http1.EqualName(name, sessionField)) ||
+		(len(name) == len(movedField) && http1.EqualName(name, movedField))
 }
 
 func isContentLength(name []byte) bool {

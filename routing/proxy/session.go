@@ -6,9 +6,6 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
-	"strconv"
-	"strings"
-	"sync"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -32,14 +29,18 @@ type Sessions interface {
 	Now() time.Time
 }
 
-// sessionField tells the instance the session's id.
-const sessionField = "Paceline-Session"
+// sessionField tells the instance the session's id, and movedField that the cookie names another instance.
+const (
+	sessionField = "Paceline-Session"
+	movedField   = sessionField + "-Moved"
+)
 
 // provisionalTTL is how long a client may use a place that the cluster has not confirmed.
 const provisionalTTL = 30 * time.Second
 
 // sessionState is what one request knows of its session.
 //
+//	expired cookie ──► the cluster has recorded a use ──► as a cookie; else as none
 //	no cookie ──► assigned by the cluster ──► cookie
 //	                 └─ no quorum, or too many ──► hashed ──► provisional cookie ──► assigned later
 //	cookie ──► its instance lives ──► that instance
@@ -49,47 +50,74 @@ type sessionState struct {
 	k        *picker
 	ticket   session.Ticket
 	id       string // of a session without a ticket
+	stamp    stamp  // of that id
 	known    bool   // the ticket names a session
-	isNew    bool   // this request has created that session
+	isNew    bool   // this request has created the session
 	placed   bool   // the ticket names an instance
-	seal     bool   // the answer carries a new cookie
+	seal     bool   // the client is to get a new cookie
 	deferred bool   // it is not committed by this request; see sessionCommits
 	noQuorum bool   // it cannot be placed, and the service wants none without
 
-	proposed *upstream // for a new session that is compared; nil leaves the choice to the cluster
+	cameFrom process         // that the request's cookie names; zero for none
+	proposed *upstream       // for a new session that is compared; nil leaves the choice to the cluster
+	expired  *session.Ticket // of a cookie whose session has ended, unless this node's state is behind
 }
 
-// open finds out which session the request belongs to.
+// process is one incarnation of an instance, as a ticket names it.
+type process struct {
+	instance    [16]byte
+	incarnation uint32
+}
+
+// open finds out which session the request belongs to, and notes its use.
 func (s *sessionState) open() {
 	st := &s.k.t.spec.Stickiness
 	cookie := http1.CookieValue(s.k.req.Fields, st.CookieName)
-	if st.Strategy != fsm.StickyTable {
-		// The cookie is nothing but the session's id: whoever makes one up
-		// only makes up a session.
-		if id := string(cookie); session.ValidID(id) {
-			s.id = id
-		} else {
-			s.id, s.seal = newSessionID(), true
-		}
-		return
+	if st.Strategy == fsm.StickyTable {
+		s.openTicket(cookie)
+	} else {
+		s.openID(cookie)
 	}
+	s.use().note()
+}
+
+// openTicket reads the cookie of a sticky session.
+func (s *sessionState) openTicket(cookie []byte) {
 	keys := s.k.p.sessionKeys()
 	if cookie == nil || keys == nil {
 		return
 	}
+
 	t, err := keys.Open(s.k.t.group, cookie, s.k.p.unix())
-	if err != nil {
+	switch {
+	case err == nil:
+		s.accept(&t)
+	case errors.Is(err, session.ErrExpired):
+		s.expired = new(t)
+		s.resume()
+	default:
 		s.k.t.events.badCookies.Add(1)
-		return
 	}
-	s.ticket, s.known, s.placed = t, true, true
 }
 
-// newSessionID makes the id of a session: its key, in hexadecimal digits.
-func newSessionID() string {
-	var key [16]byte
-	_, _ = rand.Read(key[:]) // never fails: it ends the process instead
-	return hex.EncodeToString(key[:])
+// accept makes a cookie's ticket that of the request.
+func (s *sessionState) accept(t *session.Ticket) {
+	s.ticket, s.known, s.placed = *t, true, true
+	s.cameFrom = process{t.Instance, t.Incarnation}
+}
+
+// resume accepts an expired cookie if its session has not ended, and reports whether it did. A WebSocket or a
+// cacheable response uses a session but cannot renew its cookie.
+func (s *sessionState) resume() bool {
+	t := s.expired
+	if t == nil || !s.useOf(t.Session).isAlive() {
+		return false
+	}
+
+	*s = sessionState{k: s.k}
+	s.accept(t)
+	s.ticket.Expires = 0 // a ticket under a retired key may claim any time
+	return true
 }
 
 // instance returns the instance that a sticky session lives on, or nil when
@@ -137,12 +165,17 @@ func (s *sessionState) ttl() uint32 { return uint32(s.k.t.spec.Stickiness.TTL.St
 // cookieDue reports whether the session's cookie is to be renewed: less than half of its time
 // is left, or more than a new one would get.
 func (s *sessionState) cookieDue() bool {
-	ttl, left := s.ttl(), s.ticket.Expires-s.k.p.unix()
-	return !s.seal && (2*left <= ttl+1 || left > ttl)
+	return !s.seal && s.isDue(s.ticket.Expires)
 }
 
-// refresh gives the session a new cookie and notes its use. It reports false when
-// the cluster knows nothing of it, or has it elsewhere: a note would be lost.
+// isDue is the rule of cookieDue for a time of expiry, which may have passed.
+func (s *sessionState) isDue(expires uint32) bool {
+	ttl, left := int64(s.ttl()), int64(expires)-int64(s.k.p.unix())
+	return 2*left <= ttl+1 || left > ttl
+}
+
+// refresh gives the session a new cookie. It reports false when the cluster knows
+// nothing of the session, or has it elsewhere.
 func (s *sessionState) refresh(u *upstream) bool {
 	p := s.k.p
 	row, ok := p.cfg.Cluster.State().Session(s.k.t.group, s.ticket.Session)
@@ -150,36 +183,7 @@ func (s *sessionState) refresh(u *upstream) bool {
 		return false
 	}
 	s.ticket.Expires, s.seal = p.unix()+s.ttl(), true
-	p.cfg.Sessions.Touch(s.k.t.group, s.ticket.Session)
 	return true
-}
-
-// keepAlive keeps a sticky session alive during a tunnel, which may outlast it, until stop is called.
-func (s *sessionState) keepAlive() (stop func()) {
-	st := &s.k.t.spec.Stickiness
-	if st.Strategy != fsm.StickyTable || !s.placed || s.ticket.Provisional {
-		return func() {}
-	}
-	sessions, group, key, every := s.k.p.cfg.Sessions, s.k.t.group, s.ticket.Session, st.TTL.Std()/4
-	var mu sync.Mutex // the first may be due before t is known
-	mu.Lock()
-	defer mu.Unlock()
-	over := false
-	var t *time.Timer
-	t = time.AfterFunc(every, func() {
-		mu.Lock()
-		defer mu.Unlock()
-		if !over {
-			sessions.Touch(group, key)
-			t.Reset(every)
-		}
-	})
-	return func() {
-		mu.Lock()
-		defer mu.Unlock()
-		over = true
-		t.Stop()
-	}
 }
 
 // assign asks the cluster for the session's instance.
@@ -201,6 +205,9 @@ func (s *sessionState) assign() *upstream {
 		return s.provisional(err)
 	}
 	s.k.p.commits.agreed(s.k.now())
+	if s.resume() { // the assignment has brought the node's state up to date
+		return s.instance(false)
+	}
 	return s.adopt(a)
 }
 
@@ -289,8 +296,16 @@ func (t *target) hashed(key [16]byte, want fsm.Pool) *upstream {
 
 var errNoQuorum = errors.New("cannot assign a new session: the cluster has no quorum")
 
+// sessionTime is the cluster's time. A proxy without [Sessions] has only its own.
+func (e *env) sessionTime() time.Time {
+	if e.cfg.Sessions == nil {
+		return time.Now()
+	}
+	return e.cfg.Sessions.Now()
+}
+
 // unix is the cluster's time in seconds of Unix time.
-func (e *env) unix() uint32 { return uint32(e.cfg.Sessions.Now().Unix()) }
+func (e *env) unix() uint32 { return uint32(e.sessionTime().Unix()) }
 
 func (e *env) sessionKeys() *session.Keys {
 	if e.cfg.Sessions == nil {
@@ -307,58 +322,17 @@ func (s *sessionState) appendField(b []byte) []byte {
 	case s.known:
 		b = append(b, sessionField+": "...)
 		b = hex.AppendEncode(b, s.ticket.Session[:])
+		if s.isElsewhere() {
+			b = append(b, "\r\n"+movedField+": true"...)
+		}
 		return append(b, "\r\n"...)
 	}
 	return b
 }
 
-// appendCookie appends the Set-Cookie field of a session whose cookie is to be renewed.
-func (s *sessionState) appendCookie(b []byte) []byte {
-	if !s.seal {
-		return b
-	}
-	mark := len(b)
-	b = append(b, "Set-Cookie: "...)
-	value := len(b)
-	if b = s.appendSetCookie(b); len(b) == value {
-		return b[:mark]
-	}
-	return append(b, "\r\n"...)
-}
-
-// appendSetCookie appends the value of the Set-Cookie field.
-func (s *sessionState) appendSetCookie(b []byte) []byte {
-	st := &s.k.t.spec.Stickiness
-	if !s.seal {
-		return b
-	}
-	keys := s.k.p.sessionKeys()
-	if st.Strategy == fsm.StickyTable && keys == nil {
-		return b
-	}
-	b = append(append(b, st.CookieName...), '=')
-	if st.Strategy == fsm.StickyTable {
-		b = keys.Append(b, s.k.t.group, &s.ticket)
-	} else {
-		b = append(b, s.id...)
-	}
-	b = append(b, "; Path="...)
-	b = appendEscaped(b, cookiePath(s.k.t.spec.PathPrefix))
-	b = append(b, "; Max-Age="...)
-	b = strconv.AppendInt(b, int64(st.TTL.Std()/time.Second), 10)
-	b = append(b, "; HttpOnly; SameSite=Lax"...)
-	if s.k.isSecure(s.k.req) && !st.Insecure {
-		b = append(b, "; Secure"...)
-	}
-	return b
-}
-
-// cookiePath returns the Path of a route's cookie. A semicolon would begin another attribute, and browsers
-// do not match its escaped form, so such a prefix is cut to the segments before it.
-func cookiePath(prefix string) string {
-	before, _, hasSemicolon := strings.Cut(prefix, ";")
-	if hasSemicolon {
-		prefix = before[:strings.LastIndexByte(before, '/')+1]
-	}
-	return cmp.Or(prefix, "/")
+// isElsewhere reports whether the request goes to another process than its cookie names: the session has moved,
+// or another instance stands in.
+func (s *sessionState) isElsewhere() bool {
+	u := s.k.up
+	return s.cameFrom != process{} && s.cameFrom != process{session.InstanceTag(u.Instance), uint32(u.Incarnation)}
 }

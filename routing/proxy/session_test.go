@@ -3,6 +3,7 @@ package proxy_test
 import (
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -51,7 +52,8 @@ func named(id string) func(*rawConn) {
 		for h := c.head(); h != ""; h = c.head() {
 			_, rest, _ := strings.Cut(h, "Paceline-Session: ")
 			of, _, _ := strings.Cut(rest, "\r\n")
-			c.say("HTTP/1.1 200 OK\r\nX-Session: " + of + "\r\nContent-Length: 1\r\n\r\n" + id)
+			moved := strconv.Itoa(strings.Count(h, "-Moved: "))
+			c.say("HTTP/1.1 200 OK\r\nX-Session: " + of + "\r\nX-Moved: " + moved + "\r\nContent-Length: 1\r\n\r\n" + id)
 		}
 	}
 }
@@ -144,7 +146,7 @@ func TestSticky(t *testing.T) {
 	if id := r.Header.Get("X-Session"); len(id) != 32 {
 		t.Errorf("the instance was told of the session %q", id)
 	}
-	if c.Path != "/" || !c.HttpOnly || c.SameSite != http.SameSiteLaxMode || c.Secure || c.MaxAge != 1800 {
+	if c.Path != "/" || !c.HttpOnly || c.SameSite != http.SameSiteLaxMode || c.Secure || c.MaxAge != 1800+30*24*3600 {
 		t.Errorf("the cookie is %v", c)
 	}
 }
@@ -163,7 +165,6 @@ func TestCookieRefused(t *testing.T) {
 		"another group":  seal(t, "other", firstKey, none, as),
 		"another secret": seal(t, "web", session.Secret{ID: 1, Key: [16]byte{9}}, none, as),
 		"unknown key":    seal(t, "web", session.Secret{ID: 7, Key: firstKey.Key}, none, as),
-		"expired":        seal(t, "web", firstKey, func(k *session.Ticket) { k.Expires = uint32(time.Now().Unix()) - 1 }, as),
 	} {
 		before := f.p.Event("web", "bad_cookie")
 		r, c := f.visit(bad)
@@ -319,38 +320,6 @@ func TestStickyRefresh(t *testing.T) {
 	f.stays(c.Value, at)
 }
 
-// TestTunnelsUseTheirSession: a session is in use as long as its WebSocket.
-func TestTunnelsUseTheirSession(t *testing.T) {
-	s := fsm.Service{Stickiness: fsm.Stickiness{Strategy: fsm.StickyTable, TTL: fsm.Duration(time.Second)}}
-	used := make(chan [16]byte)
-	f := newSessionFleet(t, s, withConfig(func(cfg *proxy.Config) { cfg.Sessions = uses{cfg.Sessions, used} }))
-	f.script("b", switches(func(c *rawConn) { c.head() }))
-	c := dial(t, f.addr)
-	r := c.ask(upgrade)
-	key := ticket(t, r.Cookies()[0].Value).Session
-	for range 3 {
-		if got := <-used; got != key {
-			t.Errorf("the use of %x was noted, not of %x", got, key)
-		}
-	}
-	_ = c.Close()
-	f.quiet()
-}
-
-// uses tells of each use that is noted.
-type uses struct {
-	proxy.Sessions
-	noted chan<- [16]byte
-}
-
-// Touch implements proxy.Sessions.
-func (u uses) Touch(_ string, key [16]byte) {
-	select {
-	case u.noted <- key:
-	case <-time.After(patience):
-	}
-}
-
 // TestForgottenByTheCluster: a session that the cluster has forgotten, but whose
 // client has its cookie, is known again with the next new cookie, where it was.
 func TestForgottenByTheCluster(t *testing.T) {
@@ -449,7 +418,7 @@ func TestHashSessions(t *testing.T) {
 			var on []string
 			for range 6 {
 				r, c := f.visit(cookie)
-				if c != nil || r.Header.Get("X-Session") != cookie {
+				if (c != nil && c.Value != cookie) || r.Header.Get("X-Session") != cookie {
 					t.Fatalf("the instance was told %q of %q, new cookie %v", r.Header.Get("X-Session"), cookie, c)
 				}
 				on = append(on, r.body)

@@ -168,19 +168,6 @@ func (x *exchange) shapeResponse(resp *http1.Response) {
 	}
 }
 
-// makePrivate rewrites a response's Cache-Control for the browser's cache alone.
-func makePrivate(resp *http1.Response) {
-	directives := [][]byte{[]byte("private")}
-	for _, d := range listElements(resp.Fields, "Cache-Control") {
-		name, _, _ := bytes.Cut(d, []byte("="))
-		if !http1.EqualName(name, "public") && !http1.EqualName(name, "private") && !http1.EqualName(name, "s-maxage") {
-			directives = append(directives, d)
-		}
-	}
-	dropFields(resp.Fields, "CDN-Cache-Control", "Cloudflare-CDN-Cache-Control", "Surrogate-Control") // CDNs prefer these
-	setField(resp, "Cache-Control", bytes.Join(directives, []byte(", ")))
-}
-
 // setField replaces the fields of a name.
 func setField(resp *http1.Response, name string, value []byte) {
 	dropFields(resp.Fields, name)

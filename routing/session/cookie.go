@@ -56,7 +56,7 @@ type Ticket struct {
 // InstanceTag is the fixed-size form of an instance's id.
 func InstanceTag(id string) [16]byte { return xxh3.HashString128(id).Bytes() }
 
-// Why a cookie does not count. Whoever gets one treats it as absent.
+// Why a cookie does not count. Whoever gets one treats it as absent; but see [Keys.Open] for ErrExpired.
 var (
 	ErrMalformed  = errors.New("the cookie is malformed")
 	ErrUnknownKey = errors.New("the cookie was encrypted with an unknown or retired key")
@@ -68,14 +68,17 @@ var (
 type Secret struct {
 	ID  uint8
 	Key [KeyBytes]byte
+	// Retired makes every cookie of the key count as expired, whatever its ticket says.
+	Retired bool
 }
 
 // Keys seal and open cookies. They are immutable and safe for concurrent use.
 type Keys struct {
-	newest uint8
-	seals  [256]cipher.AEAD
-	prefix [nonceBytes - 5]byte
-	count  atomic.Uint64
+	newest  uint8
+	seals   [256]cipher.AEAD
+	retired [256]bool
+	prefix  [nonceBytes - 5]byte
+	count   atomic.Uint64
 }
 
 // NewKeys takes a ring, newest first, of at least one secret.
@@ -85,6 +88,7 @@ func NewKeys(ring []Secret) (*Keys, error) {
 	}
 	k := &Keys{newest: ring[0].ID}
 	for _, s := range ring {
+		k.retired[s.ID] = s.Retired
 		block, err := aes.NewCipher(s.Key[:])
 		if err != nil {
 			return nil, err
@@ -126,7 +130,8 @@ func (k *Keys) Append(dst []byte, group string, t *Ticket) []byte {
 }
 
 // Open returns the ticket of a cookie that was sealed for a group. now is in
-// seconds of Unix time. It does not allocate.
+// seconds of Unix time. It does not allocate. With [ErrExpired] the ticket is authentic,
+// and the caller may accept it if the session is known to be in use.
 func (k *Keys) Open(group string, cookie []byte, now uint32) (t Ticket, err error) {
 	if len(cookie) != CookieBytes {
 		return t, ErrMalformed
@@ -146,7 +151,7 @@ func (k *Keys) Open(group string, cookie []byte, now uint32) (t Ticket, err erro
 		return t, ErrForged
 	}
 	t.decode(&s.plain)
-	if t.Expires <= now {
+	if t.Expires <= now || k.retired[raw[1]] {
 		return t, ErrExpired
 	}
 	return t, nil

@@ -19,13 +19,15 @@ const (
 	downFor = time.Second
 
 	// maxTouched bounds the sessions whose use is to be recorded; further
-	// ones are recorded with their next refresh.
+	// ones are recorded with their next request.
 	maxTouched = 1 << 18
+	// Uses are recorded after touchEvery, or after the shortest time to live divided by touchShare if that is less.
 	touchEvery = 2 * time.Second
+	touchShare = 8
 	// lastTimeout bounds what a node that stops has left to record.
 	lastTimeout = time.Second
 
-	// rotateEvery is how long a key seals cookies, at least. It opens them for
+	// rotateEvery is how long a key seals cookies, at least. It vouches for them for
 	// another period, so no cookie may live longer than a period: with a
 	// service whose sessions do, keys seal for as long as those.
 	rotateEvery = 24 * time.Hour

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/internal/async"
 )
 
 // Manager is a node's part in keeping sessions: it knows the keys, has new
@@ -20,9 +21,11 @@ type Manager struct {
 	log  *slog.Logger
 	keys atomic.Pointer[ring]
 
-	mu      sync.Mutex
-	touched map[string]map[[16]byte]struct{}
-	count   int
+	pause atomic.Int64 // between two recordings of uses
+
+	mu    sync.Mutex
+	used  map[string]*uses // by group
+	count int              // of the sessions in used
 }
 
 // ring is the key ring of a state, and as it is used.
@@ -34,7 +37,9 @@ type ring struct {
 // NewManager returns a manager. Run records uses.
 func NewManager(c Cluster, log *slog.Logger) *Manager {
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
-	return &Manager{Assigner: NewAssigner(c), log: log.With("part", "sessions"), touched: map[string]map[[16]byte]struct{}{}}
+	m := &Manager{Assigner: NewAssigner(c), log: log.With("part", "sessions"), used: map[string]*uses{}}
+	m.pause.Store(int64(touchEvery))
+	return m
 }
 
 // Keys returns the keys of the newest state that Use was given, or nil when it
@@ -46,8 +51,10 @@ func (m *Manager) Keys() *Keys {
 	return nil
 }
 
-// Use takes the keys of a state. It is called by one goroutine at a time.
+// Use takes the keys and the times to live of a state. It is called by one goroutine at a time.
 func (m *Manager) Use(s *fsm.State) {
+	m.pause.Store(int64(recordingPause(s)))
+
 	row := s.Sessions.CookieKeys()
 	if r := m.keys.Load(); len(row) == 0 || r != nil && slices.Equal(r.row, row) {
 		return
@@ -55,6 +62,9 @@ func (m *Manager) Use(s *fsm.State) {
 	secrets := make([]Secret, len(row))
 	for k := range row {
 		secrets[k] = Secret{ID: row[k].ID, Key: row[k].Secret}
+	}
+	for _, key := range s.Sessions.RetiredCookieKeys() {
+		secrets = append(secrets, Secret{ID: key.ID, Key: key.Secret, Retired: true})
 	}
 	keys, err := NewKeys(secrets)
 	if err != nil {
@@ -64,77 +74,15 @@ func (m *Manager) Use(s *fsm.State) {
 	m.keys.Store(&ring{row, keys})
 }
 
-// Touch notes that a session was used; the cluster learns it soon.
-func (m *Manager) Touch(group string, key [16]byte) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	set := m.touched[group]
-	if set == nil {
-		set = map[[16]byte]struct{}{}
-		m.touched[group] = set
-	}
-	if _, known := set[key]; !known && m.count < maxTouched {
-		set[key] = struct{}{}
-		m.count++
-	}
-}
-
 // Run records the uses of sessions until ctx ends, then those that are left,
 // and closes the assigner.
 func (m *Manager) Run(ctx context.Context) {
-	tick := time.NewTicker(touchEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			m.record(ctx)
-		case <-ctx.Done():
-			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastTimeout)
-			defer cancel()
-			m.record(last)
-			m.Close()
-			return
-		}
+	for async.Sleep(ctx, time.Duration(m.pause.Load())) {
+		m.record(ctx)
 	}
-}
 
-// record proposes what was noted. What the cluster could not agree on is noted
-// again: a session notes its use only once in half of its time to live.
-func (m *Manager) record(ctx context.Context) {
-	m.mu.Lock()
-	touched := m.touched
-	m.touched, m.count = map[string]map[[16]byte]struct{}{}, 0
-	m.mu.Unlock()
-	ctx = fsm.WithActor(ctx, "sessions")
-	for group, set := range touched {
-		keys := make([][16]byte, 0, len(set))
-		for key := range set {
-			keys = append(keys, key)
-		}
-		for chunk := range slices.Chunk(keys, affinity.MaxKeys) {
-			if ctx.Err() != nil || !m.touch(ctx, group, chunk) {
-				for _, key := range chunk {
-					m.Touch(group, key)
-				}
-			}
-		}
-	}
-}
-
-// touch records uses with one command; false when it is worth another try.
-func (m *Manager) touch(ctx context.Context, group string, keys [][16]byte) bool {
-	c, cancel := context.WithTimeout(ctx, proposeTimeout)
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastTimeout)
 	defer cancel()
-	_, err := m.cluster.Propose(c, fsm.OnSessions(affinity.TouchSessions{Group: group, Keys: pack(keys)}))
-	if err == nil {
-		return true
-	}
-	kind := fsm.KindOf(err)
-	if kind == fsm.NotFound || kind == fsm.Conflict {
-		return true // the group is gone, or has other sessions now
-	}
-	if ctx.Err() == nil {
-		m.log.Warn("cannot record session activity; will retry", "group", group, "sessions", len(keys), "err", err)
-	}
-	return false
+	m.record(last)
+	m.Close()
 }

@@ -88,6 +88,11 @@ func (t *Rows) Put(j Journal, v any) {
 	if r := t.spec.revision(v); r != nil && !t.spec.archive {
 		*r = *j.Revision + 1
 	}
+	t.Amend(j, v)
+}
+
+// Amend is Put for a change that conditional writes must not notice: the row keeps the revision that it has.
+func (t *Rows) Amend(j Journal, v any) {
 	key := t.spec.key(v)
 	j.Record(t.replace(j.Generation, key, t.spec.encode(key, v)))
 }

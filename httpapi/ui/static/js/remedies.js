@@ -168,6 +168,7 @@ const TABLE = [
   ['requests_waiting', here(link('Traffic', '/ui/traffic/SUBJECT'), limits)],
   ['requests_hanging trial_undone', here(link('Traffic', '/ui/traffic/SUBJECT'), logs)],
   ['group_in_maintenance', here(link('End maintenance', '/ui/groups/SUBJECT'))],
+  ['session_cookie_shared', here(link('Group', '/ui/groups/SUBJECT'))],
 
   ['pool_provider_failing pool_delete_stuck pool_backing_off pool_unknown_machines', elsewhere(PROVIDER, nodes)],
   ['pool_machine_kept', elsewhere(DATA, nodes)],

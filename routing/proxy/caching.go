@@ -1,0 +1,97 @@
+package proxy
+
+import (
+	"bytes"
+	"net/http"
+	"slices"
+	"strconv"
+
+	"github.com/pacelinehq/paceline/routing/http1"
+)
+
+const cacheControl = "Cache-Control"
+
+// makePrivate rewrites a response's Cache-Control for the browser's cache alone.
+func makePrivate(resp *http1.Response) {
+	directives := [][]byte{[]byte("private")}
+	for _, d := range cacheDirectives(resp) {
+		name, _, _ := bytes.Cut(d, []byte("="))
+		if !http1.EqualName(name, "public") && !http1.EqualName(name, "private") && !http1.EqualName(name, "s-maxage") {
+			directives = append(directives, d)
+		}
+	}
+
+	for k := range resp.Fields {
+		f := &resp.Fields[k]
+		f.Hop = f.Hop || overridesCacheControl(f.Name)
+	}
+	setField(resp, cacheControl, bytes.Join(directives, []byte(", ")))
+}
+
+// overridesCacheControl reports whether some shared caches prefer a field to Cache-Control, as they do CDN-Cache-Control.
+func overridesCacheControl(name []byte) bool {
+	const suffix = "-" + cacheControl
+	isTargeted := len(name) > len(suffix) && http1.EqualName(name[len(name)-len(suffix):], suffix)
+	return isTargeted || http1.EqualName(name, "Surrogate-Control") || http1.EqualName(name, "Edge-Control") || http1.EqualName(name, "X-Accel-Expires")
+}
+
+// cacheDirectives returns the directives of the Cache-Control fields that are passed on.
+func cacheDirectives(resp *http1.Response) (directives [][]byte) {
+	for k := range resp.Fields {
+		if !resp.Fields[k].Hop {
+			directives = append(directives, listElements(resp.Fields[k:k+1], cacheControl)...)
+		}
+	}
+	return directives
+}
+
+// isForSharedCaches reports whether an instance wants shared caches to reuse a response. Caches may also store responses
+// for which it is false, so it only tells which are worth keeping cacheable, never which are safe.
+func isForSharedCaches(req *http1.Request, resp *http1.Response) bool {
+	isRead := string(req.Method) == http.MethodGet || string(req.Method) == http.MethodHead
+	isPersonal := resp.Status == http.StatusSwitchingProtocols || isEventStream(resp) || passedField(resp.Fields, "Set-Cookie") != nil
+	if !isRead || isPersonal {
+		return false
+	}
+
+	var isPublic, hasAge, isFresh bool
+	for _, d := range cacheDirectives(resp) {
+		name, value, _ := bytes.Cut(d, []byte("="))
+		switch string(bytes.ToLower(name)) {
+		case "private", "no-store", "no-cache":
+			return false
+		case "public":
+			isPublic = true
+		case "max-age", "s-maxage":
+			seconds, _ := strconv.Atoi(string(value)) // 0 if it is no number
+			hasAge = true
+			isFresh = isFresh || seconds > 0
+		}
+	}
+
+	isForCDN := slices.ContainsFunc(resp.Fields, func(f http1.Field) bool { return !f.Hop && overridesCacheControl(f.Name) && allowsReuse(f.Value) })
+	if hasAge {
+		return isFresh || isForCDN
+	}
+	return isPublic || isForCDN || expiresLater(resp)
+}
+
+// allowsReuse reports whether the value of a field for CDNs gives a lifetime: as max-age, or as a bare number.
+func allowsReuse(value []byte) bool {
+	if _, age, hasAge := bytes.Cut(value, []byte("max-age=")); hasAge {
+		value = age
+	}
+	return len(value) > 0 && '1' <= value[0] && value[0] <= '9'
+}
+
+// expiresLater reports whether a response's Expires is after its Date.
+func expiresLater(resp *http1.Response) bool {
+	text := passedField(resp.Fields, "Expires")
+	if text == nil {
+		return false
+	}
+
+	expires, err := http.ParseTime(string(text))
+	date, dateErr := http.ParseTime(string(passedField(resp.Fields, "Date")))
+	return err == nil && dateErr == nil && expires.After(date)
+}
