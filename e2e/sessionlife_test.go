@@ -22,6 +22,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/harness"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // shopSource reports what the proxy tells it, in headers. It stores a cart at /add, holds WebSockets open, and adds
@@ -292,11 +293,7 @@ http {
 // TestCacheInFrontSharesNoSession has several clients fetch the same URLs through nginx's cache.
 func TestCacheInFrontSharesNoSession(t *testing.T) {
 	inCI(t)
-	nginx, _ := exec.LookPath("nginx")
-	nginx = cmp.Or(nginx, "/usr/sbin/nginx")
-	if _, err := os.Stat(nginx); err != nil {
-		t.Skip("needs nginx")
-	}
+	nginx := tier.RequireProgram(t, "nginx")
 
 	f := running(t, 1, pythonFlags(t)...)
 	f.reachesNewestLevel()

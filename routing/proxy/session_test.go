@@ -98,7 +98,7 @@ func (f *fleet) stays(cookie, instance string) {
 	f.t.Helper()
 	for range 6 {
 		c := f.served(cookie, 200, instance)
-		if c != nil {
+		if c != nil && c.Value != cookie { // a bare id is set again, along with its stamp
 			f.t.Fatalf("a session that is where it was got the cookie %v", c)
 		}
 	}
