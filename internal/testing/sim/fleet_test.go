@@ -16,6 +16,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/testing/sim"
+	"github.com/pacelinehq/paceline/internal/testing/sim/simnet"
 )
 
 const (
@@ -28,7 +29,7 @@ const (
 // nothing else. That makes it much cheaper than [sim.Run].
 type fleet struct {
 	t        *testing.T
-	net      *sim.Network
+	net      *simnet.Network
 	log      *slog.Logger
 	founders int
 	hosts    []*host
@@ -53,7 +54,7 @@ type host struct {
 
 // newFleet lays out the founders of a cluster that others join by invitations.
 func newFleet(t *testing.T, seed uint64, founders int) *fleet {
-	f := &fleet{t: t, net: sim.NewNetwork(seed), log: slog.New(slog.DiscardHandler), founders: founders, stored: make(chan raft.LogType)}
+	f := &fleet{t: t, net: simnet.NewNetwork(seed), log: slog.New(slog.DiscardHandler), founders: founders, stored: make(chan raft.LogType)}
 	if *printLog {
 		f.log = slog.New(slog.NewTextHandler(t.Output(), nil))
 	}
@@ -95,14 +96,14 @@ func (f *fleet) add(join string) *host {
 // heal connects all machines. The jitter lets an entry reach them one by one.
 func (f *fleet) heal() {
 	for k := range maxHosts * maxHosts {
-		f.net.SetPath(hostIP(k/maxHosts), hostIP(k%maxHosts), sim.Path{Jitter: time.Millisecond})
+		f.net.SetPath(hostIP(k/maxHosts), hostIP(k%maxHosts), simnet.Path{Jitter: time.Millisecond})
 	}
 }
 
 // cut lets nothing reach a machine.
 func (f *fleet) cut(h *host) {
 	for k := range maxHosts {
-		f.net.SetPath(hostIP(k), h.ip, sim.Path{CutStreams: true, CutPackets: true})
+		f.net.SetPath(hostIP(k), h.ip, simnet.Path{CutStreams: true, CutPackets: true})
 	}
 }
 
@@ -221,7 +222,7 @@ func (h *host) start() {
 }
 
 // run is one process of the node.
-func (h *host) run(ctx context.Context, network *sim.Host) error {
+func (h *host) run(ctx context.Context, network *simnet.Host) error {
 	h.mu.Lock()
 	h.cfg.Incarnation++
 	cfg, keys := h.cfg, h.keys

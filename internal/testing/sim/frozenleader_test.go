@@ -7,14 +7,14 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/testing/sim"
+	"github.com/pacelinehq/paceline/internal/testing/sim/simnet"
 )
 
 // freeze lets nothing reach or leave a machine. What is sent meanwhile arrives after [fleet.heal].
 func (f *fleet) freeze(h *host) {
 	f.cut(h)
 	for k := range maxHosts {
-		f.net.SetPath(h.ip, hostIP(k), sim.Path{CutStreams: true, CutPackets: true})
+		f.net.SetPath(h.ip, hostIP(k), simnet.Path{CutStreams: true, CutPackets: true})
 	}
 }
 

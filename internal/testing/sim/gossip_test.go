@@ -19,18 +19,18 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/pacelinehq/paceline/cluster"
-	"github.com/pacelinehq/paceline/internal/testing/sim"
+	"github.com/pacelinehq/paceline/internal/testing/sim/simnet"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // lan is a good path between two machines of a room.
-var lan = sim.Path{Delay: 150 * time.Microsecond, Jitter: 250 * time.Microsecond}
+var lan = simnet.Path{Delay: 150 * time.Microsecond, Jitter: 250 * time.Microsecond}
 
 // gossipNodes runs the gossip of some nodes, configured as in a real node, on a
 // network that loses packets. Nothing else of the nodes runs.
 type gossipNodes struct {
 	t     testing.TB
-	net   *sim.Network
+	net   *simnet.Network
 	list  []*memberlist.Memberlist
 	hosts []string
 
@@ -101,7 +101,7 @@ func (t *packetCounter) WriteToAddress(b []byte, a memberlist.Address) (time.Tim
 // shut the nodes down there.
 func startGossip(t testing.TB, seed uint64, n int, config func() *memberlist.Config) *gossipNodes {
 	t.Helper()
-	c := &gossipNodes{t: t, net: sim.NewNetwork(seed), gone: map[string]bool{}, dead: map[string]int{}, when: map[string]time.Time{}}
+	c := &gossipNodes{t: t, net: simnet.NewNetwork(seed), gone: map[string]bool{}, dead: map[string]int{}, when: map[string]time.Time{}}
 	for k := range n {
 		c.hosts = append(c.hosts, fmt.Sprintf("10.0.%d.%d", k/250, k%250+1))
 	}
@@ -168,7 +168,7 @@ func (c *gossipNodes) isolate(k int, loss float64) (first, last time.Duration) {
 	c.mu.Lock()
 	c.gone, c.seen = map[string]bool{fmt.Sprint("n", k+1): true}, map[string]time.Time{}
 	c.mu.Unlock()
-	cut := sim.Path{CutPackets: true, CutStreams: true}
+	cut := simnet.Path{CutPackets: true, CutStreams: true}
 	for _, other := range c.hosts {
 		if other != c.hosts[k] {
 			c.net.SetPath(c.hosts[k], other, cut)

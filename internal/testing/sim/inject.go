@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/sim/simnet"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -160,7 +161,7 @@ func (i *injection) rollingRestart() {
 
 // degradeNetwork cuts, delays or loses traffic on some paths.
 func (i *injection) degradeNetwork() {
-	cut := Path{CutStreams: true, CutPackets: true}
+	cut := simnet.Path{CutStreams: true, CutPackets: true}
 	bad := cut
 	affected := func(from, to *machine) bool { return true }
 	switch i.f.Kind {
@@ -180,22 +181,22 @@ func (i *injection) degradeNetwork() {
 		n := len(i.w.allMachines())
 		affected = func(from, to *machine) bool { d := (from.num - to.num + n) % n; return d != 1 && d != n-1 }
 	case GossipCut:
-		bad = Path{CutPackets: true}
+		bad = simnet.Path{CutPackets: true}
 		affected = i.pathsOfOneOrAll()
 	case RaftCut:
-		bad = Path{CutStreams: true}
+		bad = simnet.Path{CutStreams: true}
 		affected = i.pathsOfOneOrAll()
 	case SlowNet:
-		bad = Path{Delay: time.Duration(i.rng.IntN(60)) * time.Millisecond, Jitter: time.Duration(1+i.rng.IntN(60)) * time.Millisecond}
+		bad = simnet.Path{Delay: time.Duration(i.rng.IntN(60)) * time.Millisecond, Jitter: time.Duration(1+i.rng.IntN(60)) * time.Millisecond}
 		affected = i.pathsOfOneOrAll()
 	case LossyNet:
-		bad = Path{Loss: 0.1 + 0.4*i.rng.Float64()}
+		bad = simnet.Path{Loss: 0.1 + 0.4*i.rng.Float64()}
 	}
-	end := i.w.netFaults.add(func(from, to *machine) Path {
+	end := i.w.netFaults.add(func(from, to *machine) simnet.Path {
 		if affected(from, to) {
 			return bad
 		}
-		return Path{}
+		return simnet.Path{}
 	})
 	i.hold()
 	end()
@@ -232,8 +233,8 @@ func (i *injection) degradeDisk() {
 		m.disk.SetFull(false)
 	case Freeze:
 		m.disk.Stall()
-		end := i.w.netFaults.add(func(from, to *machine) Path {
-			return Path{CutStreams: from == m || to == m, CutPackets: from == m || to == m}
+		end := i.w.netFaults.add(func(from, to *machine) simnet.Path {
+			return simnet.Path{CutStreams: from == m || to == m, CutPackets: from == m || to == m}
 		})
 		i.hold()
 		end()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/internal/testing/sim/simnet"
 )
 
 // Role is what a machine of three is when a [Repair] begins.
@@ -93,23 +94,23 @@ func (f *linkFault) cutsOff(name string) string {
 
 // failLink returns when the link works again. A frozen one keeps its connections, and loses what is large.
 func (w *World) failLink(f *linkFault) {
-	path, duration := Path{CutStreams: true, CutPackets: true}, repairTime
+	path, duration := simnet.Path{CutStreams: true, CutPackets: true}, repairTime
 	switch f.failure {
 	case Works:
 		return
 	case Frozen:
-		path = Path{MaxWrite: smallPacket}
+		path = simnet.Path{MaxWrite: smallPacket}
 	case Slow:
 		path = slowPath
 	case Returning:
 		duration = absenceTime
 	}
 
-	end := w.netFaults.add(func(from, to *machine) Path {
+	end := w.netFaults.add(func(from, to *machine) simnet.Path {
 		if (from == f.from && to == f.to) || (f.isBoth && from == f.to && to == f.from) {
 			return path
 		}
-		return Path{}
+		return simnet.Path{}
 	})
 	time.Sleep(duration)
 	end()

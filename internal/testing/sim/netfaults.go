@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/testing/sim/simnet"
 )
 
 // netFaults applies the network faults under way to the paths between the
@@ -16,16 +18,16 @@ type netFaults struct {
 
 // netFault is what one fault does to the path from one machine to another.
 type netFault struct {
-	path func(from, to *machine) Path
+	path func(from, to *machine) simnet.Path
 }
 
 // normalPath is a path without faults, as within one rack.
-var normalPath = Path{Delay: 150 * time.Microsecond, Jitter: 250 * time.Microsecond}
+var normalPath = simnet.Path{Delay: 150 * time.Microsecond, Jitter: 250 * time.Microsecond}
 
 func newNetFaults(w *World) *netFaults { return &netFaults{w: w} }
 
 // add begins a fault. The returned function ends it.
-func (f *netFaults) add(path func(from, to *machine) Path) (end func()) {
+func (f *netFaults) add(path func(from, to *machine) simnet.Path) (end func()) {
 	e := &netFault{path}
 	f.mu.Lock()
 	f.active = append(f.active, e)
@@ -73,7 +75,7 @@ func (f *netFaults) apply() {
 			}
 			p := normalPath
 			for _, e := range active {
-				p = p.combine(e.path(from, to))
+				p = p.Combine(e.path(from, to))
 			}
 			f.w.net.SetPath(from.addr(), to.addr(), p)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/internal/testing/sim/simnet"
 )
 
 // The faults of a run with a pool.
@@ -168,9 +169,9 @@ func (f *poolFaults) strike(leader *machine, step string) bool {
 
 // cutOff separates some machines from all others for a time.
 func (f *poolFaults) cutOff(ctx context.Context, side []*machine, d time.Duration) {
-	heal := f.w.netFaults.add(func(from, to *machine) Path {
+	heal := f.w.netFaults.add(func(from, to *machine) simnet.Path {
 		isCut := slices.Contains(side, from) != slices.Contains(side, to)
-		return Path{CutStreams: isCut, CutPackets: isCut}
+		return simnet.Path{CutStreams: isCut, CutPackets: isCut}
 	})
 	defer heal()
 	_ = pause(ctx, d)

@@ -101,7 +101,7 @@ func (m *machine) Ask(ctx context.Context, i *fsm.Instance, c fsm.HealthCheck) (
 	}
 
 	host := all[k]
-	isCut := m.w.net.path(m.addr(), host.addr()).CutStreams || m.w.net.path(host.addr(), m.addr()).CutStreams
+	isCut := m.w.net.Path(m.addr(), host.addr()).CutStreams || m.w.net.Path(host.addr(), m.addr()).CutStreams
 	if isCut && !host.isAgentFrozen.Load() {
 		_ = pause(ctx, c.Timeout.Std())
 		return m.name, errors.New("timed out")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/sim/simnet"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -70,7 +71,7 @@ func (r Repair) Parts() (list []string) {
 func (r Repair) String() string { return strings.Join(r.Parts(), ",") }
 
 // slowPath is what a slow agent or link adds.
-var slowPath = Path{Delay: 200 * time.Millisecond, Jitter: 200 * time.Millisecond}
+var slowPath = simnet.Path{Delay: 200 * time.Millisecond, Jitter: 200 * time.Millisecond}
 
 const (
 	// startUpTime is how long an instance of repairedGroup fails its checks after its launch.
@@ -204,8 +205,8 @@ func (w *World) failAgent(ctx context.Context, m *machine, failure Failure) {
 	case Frozen:
 		m.isAgentFrozen.Store(true)
 		m.disk.Stall()
-		end := w.netFaults.add(func(from, to *machine) Path {
-			return Path{CutStreams: touches(from, to), CutPackets: touches(from, to)}
+		end := w.netFaults.add(func(from, to *machine) simnet.Path {
+			return simnet.Path{CutStreams: touches(from, to), CutPackets: touches(from, to)}
 		})
 		time.Sleep(repairTime)
 		end()
@@ -213,11 +214,11 @@ func (w *World) failAgent(ctx context.Context, m *machine, failure Failure) {
 		m.isAgentFrozen.Store(false)
 	case Slow:
 		m.disk.SetLatency(slowWrite)
-		end := w.netFaults.add(func(from, to *machine) Path {
+		end := w.netFaults.add(func(from, to *machine) simnet.Path {
 			if touches(from, to) {
 				return slowPath
 			}
-			return Path{}
+			return simnet.Path{}
 		})
 		time.Sleep(repairTime)
 		end()

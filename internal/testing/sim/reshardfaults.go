@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/sim/simnet"
 )
 
 // ReshardStep is a point in the course of a reshard; see ADR 58.
@@ -265,8 +266,8 @@ func (at moment) shardLeaders(victim Victim) (nodes []string) {
 // disable kills a machine's process, cuts its power or isolates it, for as long as a function takes.
 func (w *World) disable(m *machine, kind FaultKind, during func()) {
 	if kind == Isolate {
-		defer w.netFaults.add(func(from, to *machine) Path {
-			return Path{CutStreams: from == m || to == m, CutPackets: from == m || to == m}
+		defer w.netFaults.add(func(from, to *machine) simnet.Path {
+			return simnet.Path{CutStreams: from == m || to == m, CutPackets: from == m || to == m}
 		})()
 	} else {
 		m.crash(kind == PowerNode)

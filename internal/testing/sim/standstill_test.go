@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/testing/sim"
+	"github.com/pacelinehq/paceline/internal/testing/sim/simnet"
 )
 
 // TestStandStills sets up what TestMajorityElects has found, because a seed does not repeat the
@@ -28,7 +28,7 @@ func TestStandStills(t *testing.T) {
 		}},
 		{"only the removed voter knows of its removal", 4, func(f *fleet, n []*host) []*host {
 			for _, h := range n[1:3] { // they answer the leader, so it begins, but they die before the entry arrives
-				f.net.SetPath(n[0].ip, h.ip, sim.Path{Delay: 30 * time.Millisecond})
+				f.net.SetPath(n[0].ip, h.ip, simnet.Path{Delay: 30 * time.Millisecond})
 			}
 			f.beginRemoval(n[3], n[3])
 			return n[1:]

@@ -16,6 +16,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/internal/node/config"
+	"github.com/pacelinehq/paceline/internal/testing/sim/simnet"
 )
 
 // Limits of one run.
@@ -101,7 +102,7 @@ type World struct {
 	launchesFail   atomic.Bool               // instances of steadyGroup cannot start
 	linkFault      atomic.Pointer[linkFault] // that of the Repair, once it has begun
 	opt            Options
-	net            *Network
+	net            *simnet.Network
 	machines       []*machine
 	log            *runLog
 	checker        *checker
@@ -181,7 +182,7 @@ func Run(o Options) *Report {
 
 // newWorld returns a world without machines. The caller removes its directory.
 func newWorld(o Options) *World {
-	w := &World{opt: o, net: NewNetwork(o.Seed), clusterKey: peer.NewSecret(), began: time.Now()}
+	w := &World{opt: o, net: simnet.NewNetwork(o.Seed), clusterKey: peer.NewSecret(), began: time.Now()}
 	w.log = &runLog{began: w.began, verbose: o.Verbose}
 	w.launches, w.migrations = newLaunches(w), newMigrations()
 	w.programs.byID = map[string]program{}

@@ -1,4 +1,4 @@
-package sim_test
+package simnet_test
 
 import (
 	"context"
@@ -11,13 +11,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/testing/sim"
+	"github.com/pacelinehq/paceline/internal/testing/sim/simnet"
 )
 
 const a, b = "10.0.0.1", "10.0.0.2"
 
 // pair connects host a to a listener on host b.
-func pair(t *testing.T, n *sim.Network) (near, far net.Conn) {
+func pair(t *testing.T, n *simnet.Network) (near, far net.Conn) {
 	t.Helper()
 	l, err := n.Host(b).Listen(b + ":7701")
 	must(t, err)
@@ -31,9 +31,9 @@ func pair(t *testing.T, n *sim.Network) (near, far net.Conn) {
 
 func TestStreamDelayAndOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := sim.NewNetwork(1)
+		n := simnet.NewNetwork(1)
 		near, far := pair(t, n)
-		n.SetPath(a, b, sim.Path{Delay: time.Second, Jitter: time.Second})
+		n.SetPath(a, b, simnet.Path{Delay: time.Second, Jitter: time.Second})
 		began := time.Now()
 		for _, s := range []string{"one ", "two ", "three"} {
 			if _, err := near.Write([]byte(s)); err != nil {
@@ -53,9 +53,9 @@ func TestStreamDelayAndOrder(t *testing.T) {
 
 func TestCutHoldsBackAndHealDelivers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := sim.NewNetwork(1)
+		n := simnet.NewNetwork(1)
 		near, far := pair(t, n)
-		n.SetPath(a, b, sim.Path{CutStreams: true, CutPackets: true})
+		n.SetPath(a, b, simnet.Path{CutStreams: true, CutPackets: true})
 		if _, err := near.Write([]byte("held")); err != nil {
 			t.Fatal(err)
 		}
@@ -86,7 +86,7 @@ func TestCutHoldsBackAndHealDelivers(t *testing.T) {
 
 func TestCrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := sim.NewNetwork(1)
+		n := simnet.NewNetwork(1)
 		near, _ := pair(t, n)
 		n.Crash(b, false)
 		if _, err := near.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
@@ -111,13 +111,13 @@ func TestCrash(t *testing.T) {
 
 func TestPackets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := sim.NewNetwork(1)
+		n := simnet.NewNetwork(1)
 		from, err := n.Host(a).Gossip(a + ":7702")
 		must(t, err)
 		to, err := n.Host(b).Gossip(b + ":7702")
 		must(t, err)
 		defer func() { _, _ = from.Shutdown(), to.Shutdown() }()
-		count := func(p sim.Path, sent int) int {
+		count := func(p simnet.Path, sent int) int {
 			n.SetPath(a, b, p)
 			for range sent {
 				_, _ = from.WriteTo([]byte("x"), b+":7702")
@@ -130,13 +130,13 @@ func TestPackets(t *testing.T) {
 			}
 			return got
 		}
-		if got := count(sim.Path{Delay: time.Second}, 100); got != 100 {
+		if got := count(simnet.Path{Delay: time.Second}, 100); got != 100 {
 			t.Errorf("%d of 100 packets arrived on a good path", got)
 		}
-		if got := count(sim.Path{CutPackets: true}, 100); got != 0 {
+		if got := count(simnet.Path{CutPackets: true}, 100); got != 0 {
 			t.Errorf("%d of 100 packets crossed a cut", got)
 		}
-		if got := count(sim.Path{Loss: 0.25}, 1000); got < 650 || got > 850 {
+		if got := count(simnet.Path{Loss: 0.25}, 1000); got < 650 || got > 850 {
 			t.Errorf("%d of 1000 packets arrived at 25%% loss", got)
 		}
 	})
@@ -144,7 +144,7 @@ func TestPackets(t *testing.T) {
 
 func TestPowerFailureIsSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := sim.NewNetwork(1)
+		n := simnet.NewNetwork(1)
 		near, _ := pair(t, n)
 		n.Crash(b, true)
 		if _, err := near.Write([]byte("into the dark")); err != nil {
@@ -158,7 +158,7 @@ func TestPowerFailureIsSilent(t *testing.T) {
 
 func TestCrashedProcessCannotSpeak(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := sim.NewNetwork(1)
+		n := simnet.NewNetwork(1)
 		process := n.Host(a)
 		packets, err := process.Gossip(a + ":7702")
 		must(t, err)
@@ -182,4 +182,11 @@ func TestCrashedProcessCannotSpeak(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

@@ -1,4 +1,4 @@
-package sim
+package simnet
 
 import (
 	"context"
@@ -7,6 +7,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/async"
 )
 
 // Limits of the simulated network.
@@ -144,8 +146,8 @@ func (n *Network) isPoweredOff(host string) bool {
 	return n.poweredOff[host]
 }
 
-// path returns the path from one host to another.
-func (n *Network) path(from, to string) Path {
+// Path returns the path from one host to another.
+func (n *Network) Path(from, to string) Path {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.paths[[2]string{from, to}]
@@ -236,14 +238,14 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 			break
 		}
 		// A lost SYN is sent again after a while.
-		if err := pause(ctx, 50*time.Millisecond); err != nil {
-			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
+		if !async.Sleep(ctx, 50*time.Millisecond) {
+			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: ctx.Err()}
 		}
 	}
 	delay, _ := h.net.drawDelay(h.ip, to)
 	back, _ := h.net.drawDelay(to, h.ip)
-	if err := pause(ctx, delay+back+h.net.drawResendDelay(redialAfter, h.ip, to)); err != nil {
-		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
+	if !async.Sleep(ctx, delay+back+h.net.drawResendDelay(redialAfter, h.ip, to)) {
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: ctx.Err()}
 	}
 	return h.net.connect(h, addr)
 }
@@ -255,21 +257,6 @@ func (n *Network) reachable(from, to string) bool {
 	defer n.mu.Unlock()
 	out, back := n.paths[[2]string{from, to}], n.paths[[2]string{to, from}]
 	return !out.CutStreams && !back.CutStreams && !n.poweredOff[to]
-}
-
-// pause waits for a time, and returns an error when ctx ends first.
-func pause(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return ctx.Err()
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // connect opens a stream to a listener, or refuses it.
@@ -354,8 +341,8 @@ var errTimedOut = &net.OpError{Op: "read", Net: "tcp", Err: syscall.ETIMEDOUT}
 // errReset is the error of a stream whose other end was killed.
 var errReset = &net.OpError{Op: "read", Net: "tcp", Err: syscall.ECONNRESET}
 
-// combine returns a path with the faults of both.
-func (p Path) combine(q Path) Path {
+// Combine returns a path with the faults of both.
+func (p Path) Combine(q Path) Path {
 	return Path{
 		CutStreams: p.CutStreams || q.CutStreams,
 		CutPackets: p.CutPackets || q.CutPackets,

@@ -1,4 +1,4 @@
-package sim
+package simnet
 
 import (
 	"io"
@@ -39,7 +39,7 @@ func (c *conn) Read(b []byte) (int, error) {
 		if c.read.expired() {
 			return 0, os.ErrDeadlineExceeded
 		}
-		n, wait, err := c.in.take(b, c.net.path(c.remoteHost, c.localHost))
+		n, wait, err := c.in.take(b, c.net.Path(c.remoteHost, c.localHost))
 		if n > 0 || err != nil {
 			return n, err
 		}

@@ -1,0 +1,2 @@
+// Package simnet is a network in memory, with delays, losses and cuts, that works in virtual time.
+package simnet
