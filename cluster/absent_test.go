@@ -34,8 +34,9 @@ func grown(t *testing.T, size int, opts ...option) *fleet {
 }
 
 // Of two nodes that stop, the first is removed and stays missing. The second is the third voter, and stays.
-func TestGrownClusterKeepsThreeVoters(t *testing.T) {
-	t.Parallel()
+func TestGrownClusterKeepsThreeVoters(t *testing.T) { virtual(t, testGrownClusterKeepsThreeVoters) }
+
+func testGrownClusterKeepsThreeVoters(t *testing.T) {
 	f := grown(t, 4, closed, hasty)
 	first := f.followers()[0]
 	f.stop(first)
@@ -64,7 +65,6 @@ func TestGrownClusterKeepsThreeVoters(t *testing.T) {
 
 // A first node restarts on an empty disk, without join peers.
 func TestSecondClusterIsReported(t *testing.T) {
-	t.Parallel()
 	ownKey := func(c *cluster.Config) {
 		closed(c)
 		c.Keys.Secret = peer.NewSecret()
@@ -77,8 +77,7 @@ func TestSecondClusterIsReported(t *testing.T) {
 		"with one key file":            {3, closed, closed},
 		"unsecured":                    {3, func(*cluster.Config) {}, func(*cluster.Config) {}},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		runVirtual(t, name, func(t *testing.T) {
 			f := grown(t, c.size, c.old, hasty)
 			first := f.nodes[0]
 			f.stop(first)

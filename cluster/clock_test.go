@@ -46,8 +46,9 @@ func TestMedianClock(t *testing.T) {
 
 // A leader whose clock is years ahead must not write its time into the log:
 // the time there cannot go back, so that it would stand still for years.
-func TestLeaderWithAWrongClock(t *testing.T) {
-	t.Parallel()
+func TestLeaderWithAWrongClock(t *testing.T) { virtual(t, testLeaderWithAWrongClock) }
+
+func testLeaderWithAWrongClock(t *testing.T) {
 	f := newFleet(t, 3)
 	f.nodes[0].cfg.Clock = ahead(wrong)
 	f.start(f.nodes...)
@@ -157,7 +158,10 @@ func TestAheadCountsEntriesThatAreAppliedLater(t *testing.T) {
 
 // Nodes of the first release send 0 for their clock, so a leader among them has only its own.
 func TestTimeFollowsTheLeaderAmongNodesWithoutClocks(t *testing.T) {
-	t.Parallel()
+	virtual(t, testTimeFollowsTheLeaderAmongNodesWithoutClocks)
+}
+
+func testTimeFollowsTheLeaderAmongNodesWithoutClocks(t *testing.T) {
 	var offset atomic.Int64
 	f := newFleet(t, 3, func(c *cluster.Config) { c.Clock = func() time.Time { return time.Unix(0, 0) } })
 	upgraded := f.nodes[0]

@@ -13,8 +13,9 @@ import (
 )
 
 // A dead node's gossip can be recorded and sent again. It keeps nobody alive.
-func TestGossipAloneIsNoLife(t *testing.T) {
-	t.Parallel()
+func TestGossipAloneIsNoLife(t *testing.T) { virtual(t, testGossipAloneIsNoLife) }
+
+func testGossipAloneIsNoLife(t *testing.T) {
 	f := running(t, 3, closed, func(c *cluster.Config) { c.Timing.PeerTimeout = 200 * time.Millisecond })
 	leader, gone := f.leader(), f.followers()[0]
 	gone.ClosePort()

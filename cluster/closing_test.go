@@ -11,7 +11,9 @@ import (
 
 // TestClosingWhileServing gives the nodes of an open cluster a key, one after the other, while
 // clients write. With the last one the cluster closes.
-func TestClosingWhileServing(t *testing.T) {
+func TestClosingWhileServing(t *testing.T) { virtual(t, testClosingWhileServing) }
+
+func testClosingWhileServing(t *testing.T) {
 	f := running(t, 3)
 	for i, n := range f.nodes {
 		w := write(t, 4, slices.DeleteFunc(slices.Clone(f.nodes), func(other *node) bool { return other == n })...)

@@ -12,7 +12,6 @@ import (
 // TestNodeStartsWithWhatItHad stops a whole cluster and starts one node alone:
 // it has all but the newest write, and does not take that for everything.
 func TestNodeStartsWithWhatItHad(t *testing.T) {
-	t.Parallel()
 	eachStore(t, func(t *testing.T, store option) {
 		f := running(t, 3, store)
 		lone := f.followers()[0]
@@ -107,8 +106,9 @@ func noGhosts(t *testing.T, n *node) {
 
 // TestStaleMeasuresWhatIsApplied stalls a follower's disk: it hears the leader
 // all the time, and its state grows old.
-func TestStaleMeasuresWhatIsApplied(t *testing.T) {
-	t.Parallel()
+func TestStaleMeasuresWhatIsApplied(t *testing.T) { virtual(t, testStaleMeasuresWhatIsApplied) }
+
+func testStaleMeasuresWhatIsApplied(t *testing.T) {
 	f := running(t, 3, mayFail)
 	l, n := f.leader(), f.followers()[0]
 	f.eventually("the follower is up to date", func() error {

@@ -70,8 +70,9 @@ func (l *faultyLog) StoreLogs(logs []*raft.Log) error {
 	return l.LogStore.StoreLogs(logs)
 }
 
-func TestStalledDiskOfTheLeader(t *testing.T) {
-	t.Parallel()
+func TestStalledDiskOfTheLeader(t *testing.T) { virtual(t, testStalledDiskOfTheLeader) }
+
+func testStalledDiskOfTheLeader(t *testing.T) {
 	f := running(t, 3, mayFail)
 	l := f.leader()
 	// Writers on all nodes, the stalled one too: none may see an error.
@@ -103,7 +104,10 @@ func TestStalledDiskOfTheLeader(t *testing.T) {
 }
 
 func TestStalledDiskOfASingleNodeIsWaitedFor(t *testing.T) {
-	t.Parallel()
+	virtual(t, testStalledDiskOfASingleNodeIsWaitedFor)
+}
+
+func testStalledDiskOfASingleNodeIsWaitedFor(t *testing.T) {
 	f := running(t, 1, mayFail)
 	n := f.nodes[0]
 	release := f.stall(n)
@@ -153,8 +157,9 @@ func damage(t *testing.T, n *node, mark string) {
 	}
 }
 
-func TestDamagedEntryHeals(t *testing.T) {
-	t.Parallel()
+func TestDamagedEntryHeals(t *testing.T) { virtual(t, testDamagedEntryHeals) }
+
+func testDamagedEntryHeals(t *testing.T) {
 	f := running(t, 3, inBolt)
 	mustPut(t, f.leader().Cluster, "victim")
 	n := f.followers()[0]
@@ -186,8 +191,9 @@ func (f *fleet) awaitSnapshot(n *node) {
 
 // TestDamagedEntryIsNotSent makes a node leader that has a damaged entry in its
 // log, which a node with an empty one needs.
-func TestDamagedEntryIsNotSent(t *testing.T) {
-	t.Parallel()
+func TestDamagedEntryIsNotSent(t *testing.T) { virtual(t, testDamagedEntryIsNotSent) }
+
+func testDamagedEntryIsNotSent(t *testing.T) {
 	f := running(t, 3, inBolt)
 	mustPut(t, f.leader().Cluster, "victim")
 	n := f.followers()[0]
@@ -243,7 +249,9 @@ func withTemplate(name string) func(*fsm.State) *fsm.State {
 	}
 }
 
-func TestDivergedNodeHeals(t *testing.T) {
+func TestDivergedNodeHeals(t *testing.T) { virtual(t, testDivergedNodeHeals) }
+
+func testDivergedNodeHeals(t *testing.T) {
 	f := running(t, 3, func(c *cluster.Config) { c.Timing.Digest = c.Timing.Heartbeat })
 	for _, victim := range []*node{f.followers()[0], f.leader()} {
 		mustPut(t, victim.Cluster, "t-"+victim.name)
@@ -259,8 +267,9 @@ func TestDivergedNodeHeals(t *testing.T) {
 	}
 }
 
-func TestTwoVoicesOnlyAlarm(t *testing.T) {
-	t.Parallel()
+func TestTwoVoicesOnlyAlarm(t *testing.T) { virtual(t, testTwoVoicesOnlyAlarm) }
+
+func testTwoVoicesOnlyAlarm(t *testing.T) {
 	regs := []*prometheus.Registry{prometheus.NewRegistry(), prometheus.NewRegistry()}
 	next := 0
 	f := running(t, 2, func(c *cluster.Config) {
@@ -306,6 +315,10 @@ func counted(t testing.TB, reg *prometheus.Registry, name string) float64 {
 // TestSnapshotThatEndsInAConfiguration: the last entries are Raft's own, which
 // the state's index does not count, and readers wait for them.
 func TestSnapshotThatEndsInAConfiguration(t *testing.T) {
+	virtual(t, testSnapshotThatEndsInAConfiguration)
+}
+
+func testSnapshotThatEndsInAConfiguration(t *testing.T) {
 	f := running(t, 3)
 	f.eventually("the feature level is the newest", func() error { // no entry for it comes later
 		if now := f.leader().State().Level(); now != fsm.NewestLevel {
@@ -349,8 +362,9 @@ func TestOutcomeFromTheLeader(t *testing.T) {
 	}
 }
 
-func TestSnapshotAndCatchUp(t *testing.T) {
-	t.Parallel()
+func TestSnapshotAndCatchUp(t *testing.T) { virtual(t, testSnapshotAndCatchUp) }
+
+func testSnapshotAndCatchUp(t *testing.T) {
 	f := running(t, 3, func(c *cluster.Config) { c.Timing.TrailingLogs = 1 })
 	n := f.followers()[0]
 	f.kill(n)

@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"log/slog"
 	"os"
@@ -21,6 +22,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	_ = flag.Set("test.parallel", "4") // the parallel tests mostly wait, so they need not be as few as the cores
+
 	// memberlist's probe under way outlives its Shutdown by up to a probe's time.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probe"),
 		// TestLeaderThatRefusesEntriesRestarts blocks these two for good: that is the library's bug.
@@ -122,7 +125,7 @@ func (f *fleet) add(expect int, opts ...option) *node {
 	name := fmt.Sprintf("n%d", len(f.nodes)+1)
 	n := &node{name: name, cfg: cluster.Config{
 		Name: name, DataDir: f.t.TempDir(), PeerAddr: harness.FreeAddr(f.t), GossipAddr: harness.FreeAddr(f.t),
-		APIAddr: "127.0.0.1:1" + name[1:], BootstrapExpect: expect, Timing: cluster.LAN(), Logger: logger(f.t, name),
+		APIAddr: "127.0.0.1:1" + name[1:], BootstrapExpect: expect, Timing: cluster.LAN(), Logger: logger(f.t, name), Network: networkOf(f.t),
 	}}
 	if len(f.nodes) > 0 {
 		n.cfg.Join = f.nodes[0].cfg.Join

@@ -30,8 +30,9 @@ func (f *fleet) enrolled(n *node, count int) {
 
 // A removed machine that kept all its files does not get in again, and those that were
 // away while the key was renewed come back by themselves.
-func TestRemovedStayOut(t *testing.T) {
-	t.Parallel()
+func TestRemovedStayOut(t *testing.T) { virtual(t, testRemovedStayOut) }
+
+func testRemovedStayOut(t *testing.T) {
 	f := running(t, 4, private)
 	f.enrolled(f.leader(), 4)
 	followers := f.followers()
@@ -91,7 +92,7 @@ func (f *fleet) join(n *node, invitation peer.Invitation, at *node) error {
 	if err != nil {
 		return err
 	}
-	joined, err := cluster.Joining{Name: n.name, Identity: id, Logger: logger(f.t, n.name)}.Join(within(f.t), []string{at.cfg.PeerAddr})
+	joined, err := cluster.Joining{Name: n.name, Identity: id, Network: n.cfg.Network, Logger: logger(f.t, n.name)}.Join(within(f.t), []string{at.cfg.PeerAddr})
 	if err != nil {
 		return err
 	}
@@ -99,7 +100,9 @@ func (f *fleet) join(n *node, invitation peer.Invitation, at *node) error {
 }
 
 // An invitation is good for the machines that it was made for, however often they ask.
-func TestInvitation(t *testing.T) {
+func TestInvitation(t *testing.T) { virtual(t, testInvitation) }
+
+func testInvitation(t *testing.T) {
 	f := running(t, 1, private)
 	at := f.nodes[0]
 	invitation, err := at.Invite(within(t), "one", 1, fsm.Duration(patience))
@@ -135,8 +138,9 @@ func TestInvitationToAnotherCluster(t *testing.T) {
 
 // TestClosingForgetsStrangers closes a cluster to which somebody has added a key of his own, a
 // node and a token while he could.
-func TestClosingForgetsStrangers(t *testing.T) {
-	t.Parallel()
+func TestClosingForgetsStrangers(t *testing.T) { virtual(t, testClosingForgetsStrangers) }
+
+func testClosingForgetsStrangers(t *testing.T) {
 	f := running(t, 3)
 	forged := peer.NewSecret()
 	stranger, err := peer.NewIdentity(peer.NewSecret(), forged, nil, nil)

@@ -31,7 +31,9 @@ func withJobs(t *testing.T, f *fleet, run func(s spell) error) {
 	f.settled()
 }
 
-func TestLeaderWorkFollowsLeadership(t *testing.T) {
+func TestLeaderWorkFollowsLeadership(t *testing.T) { virtual(t, testLeaderWorkFollowsLeadership) }
+
+func testLeaderWorkFollowsLeadership(t *testing.T) {
 	f := newFleet(t, 3)
 	spells := make(chan spell, 100)
 	withJobs(t, f, func(s spell) error {
@@ -68,7 +70,9 @@ func TestLeaderWorkFollowsLeadership(t *testing.T) {
 	}
 }
 
-func TestLeaderWorkIsTriedAgain(t *testing.T) {
+func TestLeaderWorkIsTriedAgain(t *testing.T) { virtual(t, testLeaderWorkIsTriedAgain) }
+
+func testLeaderWorkIsTriedAgain(t *testing.T) {
 	f := newFleet(t, 1)
 	var runs atomic.Int32
 	withJobs(t, f, func(s spell) error {
@@ -121,7 +125,9 @@ type stranger struct{}
 func (stranger) Name() string               { return "FromTheFuture" }
 func (stranger) Apply(*fsm.Tx) (any, error) { return nil, nil }
 
-func TestUnknownCommandIsNotProposed(t *testing.T) {
+func TestUnknownCommandIsNotProposed(t *testing.T) { virtual(t, testUnknownCommandIsNotProposed) }
+
+func testUnknownCommandIsNotProposed(t *testing.T) {
 	f := running(t, 3)
 	for _, n := range f.nodes {
 		if _, err := n.Propose(within(t), stranger{}); fsm.KindOf(err) != fsm.Internal {
@@ -131,7 +137,9 @@ func TestUnknownCommandIsNotProposed(t *testing.T) {
 	}
 }
 
-func TestErrorsOfCommandsComeBack(t *testing.T) {
+func TestErrorsOfCommandsComeBack(t *testing.T) { virtual(t, testErrorsOfCommandsComeBack) }
+
+func testErrorsOfCommandsComeBack(t *testing.T) {
 	f := running(t, 3)
 	for _, n := range f.nodes {
 		_, err := n.Propose(within(t), fsm.DeleteTemplate{Template: "none"})
@@ -141,7 +149,9 @@ func TestErrorsOfCommandsComeBack(t *testing.T) {
 	}
 }
 
-func TestRequestIDAppliesOnce(t *testing.T) {
+func TestRequestIDAppliesOnce(t *testing.T) { virtual(t, testRequestIDAppliesOnce) }
+
+func testRequestIDAppliesOnce(t *testing.T) {
 	f := running(t, 3)
 	for i, n := range f.nodes {
 		res, err := n.Propose(fsm.WithRequestID(within(t), "same"), put("t"))

@@ -20,8 +20,9 @@ func hintOf(err error) string {
 	return ""
 }
 
-func TestLeaveThroughAnotherNode(t *testing.T) {
-	t.Parallel()
+func TestLeaveThroughAnotherNode(t *testing.T) { virtual(t, testLeaveThroughAnotherNode) }
+
+func testLeaveThroughAnotherNode(t *testing.T) {
 	f := grown(t, 4, closed)
 	leader := f.leader()
 	through := f.followers()[0]

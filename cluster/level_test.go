@@ -14,7 +14,9 @@ import (
 
 // TestFeatureLevel: a member that does not say its level, as those of the first
 // release, holds the cluster's level back until it runs a newer version.
-func TestFeatureLevel(t *testing.T) {
+func TestFeatureLevel(t *testing.T) { virtual(t, testFeatureLevel) }
+
+func testFeatureLevel(t *testing.T) {
 	f := newFleet(t, 3)
 	old := f.nodes[2]
 	old.opened = (*cluster.Cluster).HideLevel
@@ -65,7 +67,9 @@ func (f *fleet) reachLevel(want int) {
 	}
 }
 
-func TestOneMemberHoldsTheLevel(t *testing.T) {
+func TestOneMemberHoldsTheLevel(t *testing.T) { virtual(t, testOneMemberHoldsTheLevel) }
+
+func testOneMemberHoldsTheLevel(t *testing.T) {
 	f := newFleet(t, 3)
 	holder := f.nodes[2]
 	holder.cfg.HoldFeatureLevel = fsm.LevelOperations
@@ -103,7 +107,9 @@ func TestRefusalNamesTheHolder(t *testing.T) {
 }
 
 // The removal of the last holder would finish the upgrade, so only a user may do it.
-func TestDeadHolderStaysAMember(t *testing.T) {
+func TestDeadHolderStaysAMember(t *testing.T) { virtual(t, testDeadHolderStaysAMember) }
+
+func testDeadHolderStaysAMember(t *testing.T) {
 	hold := func(c *cluster.Config) { c.HoldFeatureLevel = fsm.LevelOperations }
 	nonVoter := func(c *cluster.Config) { c.NonVoter = true }
 	f := newFleet(t, 1, hasty, hold)
@@ -126,6 +132,10 @@ func TestDeadHolderStaysAMember(t *testing.T) {
 }
 
 func TestLateHoldLowersNothingAndKeepsNobodyOut(t *testing.T) {
+	virtual(t, testLateHoldLowersNothingAndKeepsNobodyOut)
+}
+
+func testLateHoldLowersNothingAndKeepsNobodyOut(t *testing.T) {
 	f := running(t, 1)
 	f.reachLevel(fsm.NewestLevel)
 
@@ -136,6 +146,10 @@ func TestLateHoldLowersNothingAndKeepsNobodyOut(t *testing.T) {
 }
 
 func TestHeldClusterRefusesANewerSnapshot(t *testing.T) {
+	virtual(t, testHeldClusterRefusesANewerSnapshot)
+}
+
+func testHeldClusterRefusesANewerSnapshot(t *testing.T) {
 	f := newFleet(t, 1)
 	f.nodes[0].cfg.HoldFeatureLevel = fsm.LevelOperations
 	f.start(f.nodes...)

@@ -19,7 +19,6 @@ import (
 // back that was away for longer than the others keep entries for: it gets a
 // snapshot, which leaves a gap in its log, and goes on from there.
 func TestLogStoreServes(t *testing.T) {
-	t.Parallel()
 	eachStore(t, func(t *testing.T, store option) {
 		f := running(t, 3, store, func(c *cluster.Config) { c.Timing.TrailingLogs = 3 })
 		mustPut(t, f.leader().Cluster, "before")
@@ -44,8 +43,9 @@ func inBolt(c *cluster.Config) { c.LogStore = cluster.LogStoreBolt }
 
 // TestDamagedLogIsNotConverted starts a node with the other store whose log has a
 // damaged entry in it. It gets everything from the others, and keeps the old log.
-func TestDamagedLogIsNotConverted(t *testing.T) {
-	t.Parallel()
+func TestDamagedLogIsNotConverted(t *testing.T) { virtual(t, testDamagedLogIsNotConverted) }
+
+func testDamagedLogIsNotConverted(t *testing.T) {
 	f := running(t, 3, inBolt)
 	mustPut(t, f.leader().Cluster, "before")
 	n := f.followers()[0]

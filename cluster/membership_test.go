@@ -39,6 +39,10 @@ func TestRestartOfAllNodes(t *testing.T) {
 }
 
 func TestFollowerComesBackUnderAnotherAddress(t *testing.T) {
+	virtual(t, testFollowerComesBackUnderAnotherAddress)
+}
+
+func testFollowerComesBackUnderAnotherAddress(t *testing.T) {
 	f := running(t, 3, closed)
 	n := f.followers()[0]
 	f.kill(n)
@@ -56,6 +60,10 @@ func TestFollowerComesBackUnderAnotherAddress(t *testing.T) {
 }
 
 func TestAllNodesComeBackUnderOtherAddresses(t *testing.T) {
+	virtual(t, testAllNodesComeBackUnderOtherAddresses)
+}
+
+func testAllNodesComeBackUnderOtherAddresses(t *testing.T) {
 	f := running(t, 3)
 	mustPut(t, f.nodes[0].Cluster, "before")
 	f.killAll()
@@ -87,8 +95,9 @@ func (f *fleet) configured() {
 // another, as containers that are created anew may come back. The first to
 // start finds its own address under another's name in Raft's configuration; if
 // it asked there for a vote it would answer itself, and lead alone.
-func TestAddressesChangeHands(t *testing.T) {
-	t.Parallel()
+func TestAddressesChangeHands(t *testing.T) { virtual(t, testAddressesChangeHands) }
+
+func testAddressesChangeHands(t *testing.T) {
 	if raceDetector {
 		t.Skip("hashicorp/raft reads a peer's address without its lock when a stream breaks; `make test` runs this test")
 	}
@@ -122,7 +131,10 @@ func TestAddressesChangeHands(t *testing.T) {
 }
 
 func TestFourthNodeJoinsAsNonVoterAndLeaves(t *testing.T) {
-	t.Parallel()
+	virtual(t, testFourthNodeJoinsAsNonVoterAndLeaves)
+}
+
+func testFourthNodeJoinsAsNonVoterAndLeaves(t *testing.T) {
 	f := running(t, 3, closed)
 	mustPut(t, f.nodes[0].Cluster, "before")
 	n := f.add(3, closed)
@@ -151,8 +163,9 @@ func TestFourthNodeJoinsAsNonVoterAndLeaves(t *testing.T) {
 	sees(t, n, "after")
 }
 
-func TestLeaderLeaves(t *testing.T) {
-	t.Parallel()
+func TestLeaderLeaves(t *testing.T) { virtual(t, testLeaderLeaves) }
+
+func testLeaderLeaves(t *testing.T) {
 	f := running(t, 3, closed)
 	l := f.leader()
 	must(t, l.Leave(within(t)))
@@ -164,7 +177,9 @@ func TestLeaderLeaves(t *testing.T) {
 	mustPut(t, next.Cluster, "after")
 }
 
-func TestRemovedMemberStops(t *testing.T) {
+func TestRemovedMemberStops(t *testing.T) { virtual(t, testRemovedMemberStops) }
+
+func testRemovedMemberStops(t *testing.T) {
 	f := running(t, 3, closed)
 	n := f.followers()[0]
 	other := f.followers()[1]
@@ -200,6 +215,10 @@ func TestRemovalCanBeRepeated(t *testing.T) {
 }
 
 func TestRemovalThatWouldLoseTheQuorumIsRefused(t *testing.T) {
+	virtual(t, testRemovalThatWouldLoseTheQuorumIsRefused)
+}
+
+func testRemovalThatWouldLoseTheQuorumIsRefused(t *testing.T) {
 	f := running(t, 3)
 	fs := f.followers()
 	f.stop(fs[0])
@@ -216,7 +235,7 @@ func TestRemovalThatWouldLoseTheQuorumIsRefused(t *testing.T) {
 
 func TestNodeOfAnotherClusterIsRefused(t *testing.T) {
 	for _, name := range []string{"n1", "other"} {
-		t.Run(name, func(t *testing.T) { refuseStranger(t, name) })
+		runVirtual(t, name, func(t *testing.T) { refuseStranger(t, name) })
 	}
 }
 
@@ -281,8 +300,9 @@ func TestDataDirectoryInUseIsRefused(t *testing.T) {
 	}
 }
 
-func TestDifferentExpectationsAreSaid(t *testing.T) {
-	t.Parallel()
+func TestDifferentExpectationsAreSaid(t *testing.T) { virtual(t, testDifferentExpectationsAreSaid) }
+
+func testDifferentExpectationsAreSaid(t *testing.T) {
 	f := newFleet(t, 2)
 	f.nodes[1].cfg.BootstrapExpect = 1
 	f.nodes[1].cfg.Join = nil

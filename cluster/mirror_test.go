@@ -11,10 +11,8 @@ import (
 )
 
 func TestNodeWithAHangingDiskFollowsAndCatchesUp(t *testing.T) {
-	t.Parallel()
 	for _, role := range []string{"leader", "follower"} {
-		t.Run(role, func(t *testing.T) {
-			t.Parallel()
+		runVirtual(t, role, func(t *testing.T) {
 			f := running(t, 3, mayFail, func(c *cluster.Config) { c.Timing.DiskStall = 150 * time.Millisecond })
 			followers := f.followers()
 			faulty := followers[0]

@@ -119,7 +119,9 @@ func TestNonVotersGetEntriesInBatches(t *testing.T) {
 }
 
 // The dead leader remains one of four voters, so the write needs the node that was promoted.
-func TestLargeClusterReplacesItsVoters(t *testing.T) {
+func TestLargeClusterReplacesItsVoters(t *testing.T) { virtual(t, testLargeClusterReplacesItsVoters) }
+
+func testLargeClusterReplacesItsVoters(t *testing.T) {
 	size := 9
 	if tier.Includes(tier.Nightly) {
 		size = 17 // gossip changes its settings, too

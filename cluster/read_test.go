@@ -14,6 +14,10 @@ import (
 )
 
 func TestStrongReadsSeeAcknowledgedWrites(t *testing.T) {
+	virtual(t, testStrongReadsSeeAcknowledgedWrites)
+}
+
+func testStrongReadsSeeAcknowledgedWrites(t *testing.T) {
 	f := running(t, 3)
 	var wg sync.WaitGroup
 	for k, from := range f.nodes {
@@ -53,7 +57,10 @@ func TestLeaderReadIsAsNewAsTheLeader(t *testing.T) {
 }
 
 func TestWithoutQuorumReadsAndWritesFailInTime(t *testing.T) {
-	t.Parallel()
+	virtual(t, testWithoutQuorumReadsAndWritesFailInTime)
+}
+
+func testWithoutQuorumReadsAndWritesFailInTime(t *testing.T) {
 	f := running(t, 3)
 	l := f.leader()
 	mustPut(t, l.Cluster, "before")
@@ -84,7 +91,9 @@ func TestWithoutQuorumReadsAndWritesFailInTime(t *testing.T) {
 	}
 }
 
-func TestWatchYieldsEveryChangeOnce(t *testing.T) {
+func TestWatchYieldsEveryChangeOnce(t *testing.T) { virtual(t, testWatchYieldsEveryChangeOnce) }
+
+func testWatchYieldsEveryChangeOnce(t *testing.T) {
 	f := running(t, 3)
 	n := f.followers()[0]
 	s := n.State()
@@ -126,6 +135,10 @@ func TestWatchYieldsEveryChangeOnce(t *testing.T) {
 }
 
 func TestChangesKeepTheirTimesOverARestart(t *testing.T) {
+	virtual(t, testChangesKeepTheirTimesOverARestart)
+}
+
+func testChangesKeepTheirTimesOverARestart(t *testing.T) {
 	f := running(t, 1)
 	n := f.nodes[0]
 	last := uint64(0)
@@ -209,7 +222,9 @@ func TestWatchEndsWithTheNode(t *testing.T) {
 	}
 }
 
-func TestWaitIndex(t *testing.T) {
+func TestWaitIndex(t *testing.T) { virtual(t, testWaitIndex) }
+
+func testWaitIndex(t *testing.T) {
 	f := running(t, 3)
 	res := mustPut(t, f.leader().Cluster, "t")
 	for _, n := range f.nodes {
@@ -226,7 +241,9 @@ func TestWaitIndex(t *testing.T) {
 	}
 }
 
-func TestStaleAge(t *testing.T) {
+func TestStaleAge(t *testing.T) { virtual(t, testStaleAge) }
+
+func testStaleAge(t *testing.T) {
 	f := running(t, 3)
 	if d := f.leader().Stale(); d != 0 {
 		t.Errorf("the leader's age is %s", d)
@@ -247,7 +264,9 @@ func TestStaleAge(t *testing.T) {
 
 // TestCommitsAreAnnounced: a follower that did not accept a write hears of its
 // commit although the leader has no reason of its own to send anything.
-func TestCommitsAreAnnounced(t *testing.T) {
+func TestCommitsAreAnnounced(t *testing.T) { virtual(t, testCommitsAreAnnounced) }
+
+func testCommitsAreAnnounced(t *testing.T) {
 	f := running(t, 3, func(c *cluster.Config) {
 		c.Timing.Heartbeat, c.Timing.Election, c.Timing.Lease, c.Timing.Commit = time.Minute, time.Minute, time.Minute, time.Minute-1
 	})

@@ -87,17 +87,16 @@ func (f *fleet) hasAsked(n *node) error {
 	return nil
 }
 
-// eachStore runs a test with each store of the Raft log.
+// eachStore runs a test in virtual time, with each store of the Raft log.
 func eachStore(t *testing.T, run func(t *testing.T, store option)) {
 	for _, name := range []string{cluster.LogStoreBolt, cluster.LogStoreWAL} {
-		t.Run(name, func(t *testing.T) { run(t, func(c *cluster.Config) { c.LogStore = name }) })
+		runVirtual(t, name, func(t *testing.T) { run(t, func(c *cluster.Config) { c.LogStore = name }) })
 	}
 }
 
 // TestDamagedLogJoinsAgain damages the log of a voter. It gives its vote up,
 // begins with an empty log, and gets both back from the others.
 func TestDamagedLogJoinsAgain(t *testing.T) {
-	t.Parallel()
 	eachStore(t, func(t *testing.T, store option) {
 		for _, size := range []int{3, 5} {
 			f := running(t, size, store, neverOld)
@@ -123,7 +122,6 @@ func TestDamagedLogJoinsAgain(t *testing.T) {
 // TestTwoDamagedLogsWait damages two logs of three: with one more empty log
 // there would be no majority for ever, so each keeps its files.
 func TestTwoDamagedLogsWait(t *testing.T) {
-	t.Parallel()
 	eachStore(t, func(t *testing.T, store option) {
 		f := running(t, 3, store)
 		mustPut(t, f.leader().Cluster, "t")
@@ -156,8 +154,9 @@ func TestTwoDamagedLogsWait(t *testing.T) {
 }
 
 // TestDamagedLogOfOneOfTwo has no majority without the damaged node.
-func TestDamagedLogOfOneOfTwo(t *testing.T) {
-	t.Parallel()
+func TestDamagedLogOfOneOfTwo(t *testing.T) { virtual(t, testDamagedLogOfOneOfTwo) }
+
+func testDamagedLogOfOneOfTwo(t *testing.T) {
 	f := running(t, 2)
 	n := f.followers()[0]
 	f.stop(n)
@@ -172,7 +171,6 @@ func TestDamagedLogOfOneOfTwo(t *testing.T) {
 
 // TestDamagedLogOfASingleNode ends the node: nobody has what it has lost.
 func TestDamagedLogOfASingleNode(t *testing.T) {
-	t.Parallel()
 	eachStore(t, func(t *testing.T, store option) {
 		f := running(t, 1, store, func(c *cluster.Config) { c.Timing.Rejoin = c.Timing.Heartbeat })
 		n := f.nodes[0]
@@ -188,7 +186,6 @@ func TestDamagedLogOfASingleNode(t *testing.T) {
 // TestOldCopyOfALogJoinsAgain puts an old copy of a follower's directory back.
 // Only the others can know.
 func TestOldCopyOfALogJoinsAgain(t *testing.T) {
-	t.Parallel()
 	eachStore(t, func(t *testing.T, store option) {
 		f := running(t, 3, store)
 		n := f.followers()[0]
@@ -242,6 +239,10 @@ func TestAHandshakeReportsAnOldLog(t *testing.T) {
 }
 
 func TestARecoveredLogIsCheckedOnceOthersHaveAQuorum(t *testing.T) {
+	virtual(t, testARecoveredLogIsCheckedOnceOthersHaveAQuorum)
+}
+
+func testARecoveredLogIsCheckedOnceOthersHaveAQuorum(t *testing.T) {
 	f := running(t, 3)
 	n, others := f.leader(), f.followers()
 	f.killAll()
@@ -271,8 +272,9 @@ func neverOld(c *cluster.Config) {
 	c.OnOldLog = func(uint64) error { return errors.New("the log was reported as an old copy") }
 }
 
-func TestStuckNodeJoinsAgain(t *testing.T) {
-	t.Parallel()
+func TestStuckNodeJoinsAgain(t *testing.T) { virtual(t, testStuckNodeJoinsAgain) }
+
+func testStuckNodeJoinsAgain(t *testing.T) {
 	f := running(t, 3, neverOld, mayFail, func(c *cluster.Config) { c.Timing.Stuck = time.Second })
 	n := f.followers()[0]
 	n.cfg.Storage.(*faultyStorage).broken.Store(true)
@@ -329,7 +331,10 @@ func (s *voteStorage) WriteIdentity(b []byte) error {
 // older leader could otherwise commit with its word what the others have given
 // up, and another candidate of that term could win.
 func TestAdmittedNodeBeginsInTheLeadersTerm(t *testing.T) {
-	t.Parallel()
+	virtual(t, testAdmittedNodeBeginsInTheLeadersTerm)
+}
+
+func testAdmittedNodeBeginsInTheLeadersTerm(t *testing.T) {
 	f := running(t, 3)
 	n := f.followers()[0]
 	f.stop(n)
@@ -349,7 +354,6 @@ func TestAdmittedNodeBeginsInTheLeadersTerm(t *testing.T) {
 // TestDamagedSnapshotBesideAWholeLog: a node does not need a snapshot whose
 // entries it still has.
 func TestDamagedSnapshotBesideAWholeLog(t *testing.T) {
-	t.Parallel()
 	eachStore(t, func(t *testing.T, store option) {
 		f := running(t, 1, store)
 		n := f.nodes[0]

@@ -6,7 +6,9 @@ import (
 )
 
 // Each of three removals would leave a quorum. Together, and just after a voter's death, they must not take it.
-func TestRemovalsAtOnceKeepAQuorum(t *testing.T) {
+func TestRemovalsAtOnceKeepAQuorum(t *testing.T) { virtual(t, testRemovalsAtOnceKeepAQuorum) }
+
+func testRemovalsAtOnceKeepAQuorum(t *testing.T) {
 	f := running(t, 5)
 	leader, followers := f.leader(), f.followers()
 	f.kill(followers[0])

@@ -53,7 +53,6 @@ func (f *fleet) restoring(n *node, pieces int) {
 // It comes back, all have the old state or the new one, and writes go on. A
 // restore that another node was asked for is finished under the next leader.
 func TestLeaderDiesWhileRestoring(t *testing.T) {
-	t.Parallel()
 	snapshot := bigSnapshot(t)
 	eachStore(t, func(t *testing.T, store option) {
 		f := running(t, 3, store)
@@ -85,8 +84,9 @@ func TestLeaderDiesWhileRestoring(t *testing.T) {
 
 // TestInterruptedRestore kills the leader, which was asked for the restore. The
 // state stays as it was, the pieces go, and the next restore succeeds.
-func TestInterruptedRestore(t *testing.T) {
-	t.Parallel()
+func TestInterruptedRestore(t *testing.T) { virtual(t, testInterruptedRestore) }
+
+func testInterruptedRestore(t *testing.T) {
 	snapshot := bigSnapshot(t)
 	content, err := fsm.ReadSnapshot(bytes.NewReader(snapshot))
 	must(t, err)

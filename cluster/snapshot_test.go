@@ -11,7 +11,9 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-func TestSnapshotSavedAndRestored(t *testing.T) {
+func TestSnapshotSavedAndRestored(t *testing.T) { virtual(t, testSnapshotSavedAndRestored) }
+
+func testSnapshotSavedAndRestored(t *testing.T) {
 	f := running(t, 3)
 	mustPut(t, f.nodes[0].Cluster, "kept")
 	var saved bytes.Buffer
@@ -38,7 +40,10 @@ func TestSnapshotSavedAndRestored(t *testing.T) {
 }
 
 func TestSnapshotOfAnotherClusterKeepsTheIdentity(t *testing.T) {
-	t.Parallel()
+	virtual(t, testSnapshotOfAnotherClusterKeepsTheIdentity)
+}
+
+func testSnapshotOfAnotherClusterKeepsTheIdentity(t *testing.T) {
 	a, b := running(t, 1), running(t, 3)
 	mustPut(t, a.nodes[0].Cluster, "moved")
 	var saved bytes.Buffer
@@ -82,7 +87,9 @@ func TestWatchersLearnOfARestore(t *testing.T) {
 	}
 }
 
-func TestDamagedSnapshotChangesNothing(t *testing.T) {
+func TestDamagedSnapshotChangesNothing(t *testing.T) { virtual(t, testDamagedSnapshotChangesNothing) }
+
+func testDamagedSnapshotChangesNothing(t *testing.T) {
 	f := running(t, 3)
 	mustPut(t, f.nodes[0].Cluster, "t")
 	var saved bytes.Buffer
@@ -112,8 +119,9 @@ func TestDamagedSnapshotChangesNothing(t *testing.T) {
 	}
 }
 
-func TestRecoverFromLostQuorum(t *testing.T) {
-	t.Parallel()
+func TestRecoverFromLostQuorum(t *testing.T) { virtual(t, testRecoverFromLostQuorum) }
+
+func testRecoverFromLostQuorum(t *testing.T) {
 	f := running(t, 3)
 	putMany(t, f.leader().Cluster, "t-", 10)
 	n := f.followers()[0]
@@ -168,7 +176,9 @@ func TestRecoverRefusesWhatIsNoNode(t *testing.T) {
 
 // TestRecoveryKey restores a snapshot in another cluster. Its secrets open with the recovery key
 // of the first one only.
-func TestRecoveryKey(t *testing.T) {
+func TestRecoveryKey(t *testing.T) { virtual(t, testRecoveryKey) }
+
+func testRecoveryKey(t *testing.T) {
 	first, second := running(t, 1, closed).nodes[0], running(t, 1, closed).nodes[0]
 	recovery, err := first.NewRecoveryKey(within(t), false)
 	must(t, err)

@@ -13,6 +13,10 @@ import (
 
 // Clients repeat a transfer that has failed, and the second one is what blocks Raft.
 func TestTransferToStoppedNodeChangesNothing(t *testing.T) {
+	virtual(t, testTransferToStoppedNodeChangesNothing)
+}
+
+func testTransferToStoppedNodeChangesNothing(t *testing.T) {
 	f := running(t, 3)
 	stopped := f.followers()[0]
 	f.kill(stopped)
@@ -30,7 +34,10 @@ func TestTransferToStoppedNodeChangesNothing(t *testing.T) {
 }
 
 func TestTransferWithoutTargetSkipsStoppedNode(t *testing.T) {
-	t.Parallel()
+	virtual(t, testTransferWithoutTargetSkipsStoppedNode)
+}
+
+func testTransferWithoutTargetSkipsStoppedNode(t *testing.T) {
 	f := running(t, 3)
 	f.kill(f.followers()[0]) // its log is as long as any other
 
@@ -42,7 +49,10 @@ func TestTransferWithoutTargetSkipsStoppedNode(t *testing.T) {
 
 // A voter whose disk is stuck still responds, and is only a few entries behind.
 func TestTransferAvoidsNodeThatCannotAppend(t *testing.T) {
-	t.Parallel()
+	virtual(t, testTransferAvoidsNodeThatCannotAppend)
+}
+
+func testTransferAvoidsNodeThatCannotAppend(t *testing.T) {
 	f := running(t, 3, mayFail)
 	stuck := f.followers()[0]
 	release := f.stall(stuck)
@@ -75,7 +85,10 @@ func TestLeaderThatRefusesEntriesRestarts(t *testing.T) {
 }
 
 func TestALeaderThatLeavesCausesNoElection(t *testing.T) {
-	t.Parallel()
+	virtual(t, testALeaderThatLeavesCausesNoElection)
+}
+
+func testALeaderThatLeavesCausesNoElection(t *testing.T) {
 	f := running(t, 3)
 	leader := f.leader()
 	must(t, leader.Leave(within(t)))

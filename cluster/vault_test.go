@@ -8,6 +8,10 @@ import (
 // A node saves a rotated key at once, but replays the rotation only if a later entry marks it as committed.
 // Alone, with a state that is older than its key, it must still open secrets: its certificates depend on that.
 func TestSecretsOpenAfterARotationWithoutAQuorum(t *testing.T) {
+	virtual(t, testSecretsOpenAfterARotationWithoutAQuorum)
+}
+
+func testSecretsOpenAfterARotationWithoutAQuorum(t *testing.T) {
 	f := running(t, 2, private)
 	leader, lone := f.leader(), f.followers()[0]
 	f.enrolled(leader, 2)

@@ -76,10 +76,8 @@ func (f *fleet) awaitWithdrawal(n *node) {
 }
 
 func TestNodeWithAFailedDiskFollowsFromOutside(t *testing.T) {
-	t.Parallel()
 	for _, role := range []string{"leader", "follower"} {
-		t.Run(role, func(t *testing.T) {
-			t.Parallel()
+		runVirtual(t, role, func(t *testing.T) {
 			f := running(t, 3, mayBreak)
 			followers := f.followers()
 			faulty, healthy := f.leader(), followers[0]
@@ -125,12 +123,10 @@ func TestNodeWithAFailedDiskFollowsFromOutside(t *testing.T) {
 
 // TestVoteThatCannotBeStored fails each write of a vote, and asks for a vote in the same term after a restart.
 func TestVoteThatCannotBeStored(t *testing.T) {
-	t.Parallel()
 	const longLog, emptyLog = 1000, 0
 
 	for _, key := range []string{"CurrentTerm", "LastVoteCand", "LastVoteTerm"} {
-		t.Run(key, func(t *testing.T) {
-			t.Parallel()
+		runVirtual(t, key, func(t *testing.T) {
 			f := running(t, 3, mayBreak)
 			voter := f.nodes[0]
 			f.kill(f.nodes[1])
@@ -159,7 +155,10 @@ func TestVoteThatCannotBeStored(t *testing.T) {
 }
 
 func TestSingleNodeWithAFailedDiskKeepsItsState(t *testing.T) {
-	t.Parallel()
+	virtual(t, testSingleNodeWithAFailedDiskKeepsItsState)
+}
+
+func testSingleNodeWithAFailedDiskKeepsItsState(t *testing.T) {
 	f := running(t, 1, mayBreak)
 	n := f.nodes[0]
 	mustPut(t, n.Cluster, "before")
@@ -194,8 +193,9 @@ func (f *fleet) withdrawFollower() (leader, faulty, healthy *node) {
 	return leader, faulty, f.nodes[at]
 }
 
-func TestWithdrawnNodeIsNoPartOfAQuorum(t *testing.T) {
-	t.Parallel()
+func TestWithdrawnNodeIsNoPartOfAQuorum(t *testing.T) { virtual(t, testWithdrawnNodeIsNoPartOfAQuorum) }
+
+func testWithdrawnNodeIsNoPartOfAQuorum(t *testing.T) {
 	f := running(t, 3, mayBreak)
 	leader, faulty, healthy := f.withdrawFollower()
 	f.eventually("a transfer to it is refused", func() error {
@@ -212,8 +212,9 @@ func TestWithdrawnNodeIsNoPartOfAQuorum(t *testing.T) {
 	f.until("the leader steps down", func() bool { return leader.Status().Leader != leader.name })
 }
 
-func TestWithdrawnNodeLeaves(t *testing.T) {
-	t.Parallel()
+func TestWithdrawnNodeLeaves(t *testing.T) { virtual(t, testWithdrawnNodeLeaves) }
+
+func testWithdrawnNodeLeaves(t *testing.T) {
 	f := running(t, 3, mayBreak)
 	_, faulty, _ := f.withdrawFollower()
 
@@ -225,7 +226,10 @@ func TestWithdrawnNodeLeaves(t *testing.T) {
 
 // TestRestartOfAWithdrawnNodeIsDelayed has a disk that passes the test for a restart, and one node that waits before it.
 func TestRestartOfAWithdrawnNodeIsDelayed(t *testing.T) {
-	t.Parallel()
+	virtual(t, testRestartOfAWithdrawnNodeIsDelayed)
+}
+
+func testRestartOfAWithdrawnNodeIsDelayed(t *testing.T) {
 	patient := running(t, 1, mayBreak, func(c *cluster.Config) { c.DiskRestartDelay = time.Hour })
 	eager := running(t, 1, mayBreak)
 	withdraw := func(f *fleet) {
