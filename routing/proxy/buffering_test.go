@@ -167,6 +167,7 @@ func TestOneClientCannotTakeAllBuffers(t *testing.T) {
 
 // A byte arrives more often than the stall timeout demands, and a fast beginning does not pay for that.
 func TestBufferedUploadNeedsAMinimumRate(t *testing.T) {
+	t.Parallel()
 	s := fsm.Service{BufferRequests: true, Timeouts: fsm.Timeouts{Stall: fsm.Duration(200 * time.Millisecond)}}
 	eachProtocol(t, s, func(t *testing.T, f *fleet, do func(method, path string, body io.Reader) (*http.Response, error), _ roundTripper) {
 		f.handler("i1", describeBody)

@@ -87,6 +87,7 @@ func (f *fleet) retain() {
 }
 
 func TestSlowRetainedInstanceIsNotBlamedForItsFrozenAgent(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, patient, quickProbes)
 	release := make(chan struct{})
 	f.abroad("n2", f.hung().addr, "i2", f.server(func(w http.ResponseWriter, _ *http.Request) {

@@ -47,6 +47,7 @@ func TestHeadComesBeforeTheBody(t *testing.T) {
 }
 
 func TestEventStreamOutlastsTheStallTimeout(t *testing.T) {
+	t.Parallel()
 	const stall = 50 * time.Millisecond
 	s := neverEjected
 	s.Timeouts.Stall = fsm.Duration(stall)

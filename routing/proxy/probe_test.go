@@ -160,6 +160,7 @@ func TestUnreachableNode(t *testing.T) {
 // A node that is cut off with a POST under way: the POST may not be sent again,
 // and is told so, although the state never says that the instance has ended.
 func TestPostToAnUnreachableNode(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fsm.Service{}, quickProbes)
 	f.handler("i1", echo)
 	addr, queue := listening(t)
@@ -197,6 +198,7 @@ func TestOverrunInstances(t *testing.T) {
 
 // A slow instance is probed, and left alone: its node answers.
 func TestSlowIsNotUnresponsive(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fsm.Service{}, quickProbes)
 	release := make(chan bool)
 	f.abroad("n2", f.server(echo), "i2", f.listenAt("127.0.0.1:0", answersWhen(release)).addr)
@@ -229,6 +231,7 @@ func TestNoProbeWithoutSuspicion(t *testing.T) {
 // While a connection is made the request is load already: an instance that takes
 // no connections must not look idle.
 func TestDialIsLoad(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fsm.Service{Timeouts: fsm.Timeouts{Connect: fsm.Duration(time.Second), Queue: fsm.Duration(10 * time.Millisecond)}, Retry: fsm.Retry{Attempts: 1}})
 	f.instance("i1", unreachable(t))
 	c := f.begin(get)

@@ -22,8 +22,12 @@ func TestNotReadyUntilAnInstanceIsReached(t *testing.T) {
 	f.instance("dead", refusing(t))
 	f.ask(readyCheck).want(t, http.StatusServiceUnavailable, "*")
 
+	// Each round of probes tries one instance of the node, and most rounds pick the dead one.
 	f.script("i1", answers(ok))
-	f.awaitReady()
+	eventually(t, "the node is ready", func() bool {
+		f.p.SkipContactPause()
+		return f.ask(readyCheck).StatusCode == http.StatusOK
+	})
 
 	f.Report("i1", fsm.Failed, "")
 	f.sync()

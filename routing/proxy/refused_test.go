@@ -79,6 +79,7 @@ func TestSessionOfNobodyYet(t *testing.T) {
 // The wait is bounded in time and in attempts: those that are refused again do
 // not wake one another.
 func TestRefusedIsBounded(t *testing.T) {
+	t.Parallel()
 	const n = 20
 	f := newFleet(t, fsm.Service{Timeouts: fsm.Timeouts{Queue: fsm.Duration(time.Second)}, Retry: fsm.Retry{Attempts: 1}})
 	f.instance("i1", refusing(t))

@@ -106,6 +106,7 @@ func TestTunnelEnds(t *testing.T) {
 // A tunnel in which only one side speaks is not idle; one in which nobody does
 // ends.
 func TestTunnelIdle(t *testing.T) {
+	t.Parallel()
 	const idle = time.Second
 	f := newFleet(t, fsm.Service{Timeouts: fsm.Timeouts{Tunnel: fsm.Duration(idle)}})
 	f.script("i1", switches(func(c *rawConn) {

@@ -58,6 +58,7 @@ func TestWakeOnce(t *testing.T) {
 // While the cluster refuses or has no leader, requests wait on and the group is
 // woken as soon as it agrees.
 func TestWakeIsRepeated(t *testing.T) {
+	t.Parallel()
 	var commands atomic.Int64
 	f := newFleet(t, fsm.Service{}, withWake(time.Millisecond, func(context.Context, fsm.Command) error {
 		if commands.Add(1) <= 2 {
@@ -78,6 +79,7 @@ func TestWakeIsRepeated(t *testing.T) {
 // One refusal is not asked about again and again: the rate is bounded, and the
 // requests end with their time.
 func TestWakeRate(t *testing.T) {
+	t.Parallel()
 	var commands atomic.Int64
 	queue := fsm.Timeouts{Queue: fsm.Duration(time.Second)} // several passes of the janitor
 	f := newFleet(t, fsm.Service{Timeouts: queue}, withWake(time.Hour, func(context.Context, fsm.Command) error {
@@ -98,6 +100,7 @@ func TestWakeRate(t *testing.T) {
 
 // A group that is put back to 0 while requests wait is woken again.
 func TestWakeAgain(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, fsm.Service{}, withWake(time.Millisecond, nil))
 	replies := f.askAll(1)
 	for range 3 {
