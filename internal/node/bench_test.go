@@ -33,6 +33,7 @@ func threeNodes(b testing.TB, traffic bool) []*node.Node {
 	propose(b, nodes, fsm.PutTemplate{Template: fsm.Template{Name: "web", Driver: "process", Command: fsm.SampleCommand}})
 	propose(b, nodes, fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "web", MinSize: 10, Desired: 10, MaxSize: 10, Service: &fsm.Service{
 		Stickiness: fsm.Stickiness{Strategy: fsm.StickyTable},
+		Timeouts:   fsm.Timeouts{Queue: fsm.Duration(time.Second)}, // the instances refuse connections
 	}}})
 	for _, err := range c.Watch(b.Context(), 0) {
 		healthy := 0

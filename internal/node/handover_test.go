@@ -14,6 +14,7 @@ import (
 
 // The level must not pass that of a predecessor which may still have to return.
 func TestTakeoverHoldsTheFeatureLevel(t *testing.T) {
+	t.Parallel()
 	configs := threeConfigs(t)
 	others := startWith(t, false, configs[:2])
 	successor := startWith(t, false, configs[2:], func(_ *config.Config, env *node.Environment) {
@@ -40,6 +41,7 @@ func TestTakeoverHoldsTheFeatureLevel(t *testing.T) {
 
 // A later version takes the sockets by these names.
 func TestSocketNames(t *testing.T) {
+	t.Parallel()
 	sockets := socket.NewSet(nil)
 	startWith(t, true, threeConfigs(t)[:1], func(cfg *config.Config, env *node.Environment) {
 		cfg.DNSAddr, env.Sockets = "127.0.0.1:0", sockets
@@ -56,6 +58,7 @@ func TestSocketNames(t *testing.T) {
 
 // The leader must wait for a successor that dies after it has registered, and a run must not begin in one that may be killed.
 func TestSuccessorKeepsTheGraceAndHoldsRunsUntilItIsComplete(t *testing.T) {
+	t.Parallel()
 	cfg := threeConfigs(t)[0]
 	cfg.BootstrapExpect, cfg.Join = 1, nil
 	sockets := socket.NewSet(nil)

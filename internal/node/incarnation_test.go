@@ -21,6 +21,7 @@ import (
 // its clock was set right, also when its data directory has lost the number of
 // that start.
 func TestStartAfterAClockThatWasAhead(t *testing.T) {
+	t.Parallel()
 	gossip, dir := harness.FreeAddr(t), t.TempDir()
 	cfg := config.Config{
 		Name: "n1", DataDir: dir, PeerAddr: harness.FreeAddr(t), GossipAddr: gossip, BootstrapExpect: 1, Join: []string{gossip},

@@ -36,6 +36,7 @@ func TestNewClusterIsReadyOnlyAtItsLevel(t *testing.T) {
 
 // `paceline upgrade` waits for Unready, and must not pass a node that fails /readyz.
 func TestUnreadyHasEveryCheckOfReadyz(t *testing.T) {
+	t.Parallel()
 	var isStarting atomic.Bool
 	nodes := startWith(t, true, threeConfigs(t), func(_ *config.Config, env *node.Environment) { env.IsStarting = isStarting.Load })
 	n := nodes[0]

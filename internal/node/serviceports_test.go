@@ -21,6 +21,7 @@ import (
 // has it, the group's status and an event name the node and the port until the
 // program has ended.
 func TestPortsOfServices(t *testing.T) {
+	t.Parallel()
 	gossip := harness.FreeAddr(t)
 	cfg := config.Config{
 		Name: "n1", DataDir: t.TempDir(), APIAddr: "127.0.0.1:0", TrafficAddr: "127.0.0.1:0", RedisAddr: "127.0.0.1:0", RedisClusterAddr: "127.0.0.1:0", PeerAddr: harness.FreeAddr(t), GossipAddr: gossip,

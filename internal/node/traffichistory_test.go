@@ -17,7 +17,7 @@ func TestTrafficOfAllNodes(t *testing.T) {
 	nodes := threeNodes(t, true)
 	web := &http.Client{Timeout: patience}
 	defer web.CloseIdleConnections()
-	var requests sync.WaitGroup // each waits in the queue for 10 s
+	var requests sync.WaitGroup // each waits in the queue for a second
 	for _, n := range nodes {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+n.Traffic()+"/", nil)
 		must(t, err)
