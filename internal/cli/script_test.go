@@ -2,10 +2,12 @@ package cli_test
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"net/http/httptest"
 	"net/netip"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -29,6 +31,7 @@ import (
 
 func TestMain(m *testing.M) {
 	_ = flag.Set("rapid.checks", tier.Pick("5", "20", "100")) // of TestRandomDirectories
+	_ = flag.Set("test.parallel", "4")                        // a script that waits must not keep the others from running
 	testscript.Main(m, map[string]func(){
 		"paceline": func() {
 			root := cli.New(cli.Options{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Version: "test"})
@@ -45,7 +48,7 @@ const tokens = "viewer:viewer-token-0001\noperator:operator-token-01\ndeployer:d
 // TestScripts runs the commands against the real API over a real state machine.
 // A script changes the cluster behind the API's back with the commands below.
 // It says "exec paceline" only where it needs a process (input, signals, the
-// background): with the race detector, starting one costs more than the command.
+// background, a long wait): with the race detector, starting one costs more than the command.
 func TestScripts(t *testing.T) {
 	dir, err := filepath.Abs("testdata") // the working directory changes
 	if err != nil {
@@ -61,7 +64,7 @@ func TestScripts(t *testing.T) {
 
 func scriptCommands() map[string]func(*testscript.TestScript, bool, []string) {
 	return map[string]func(*testscript.TestScript, bool, []string){
-		"pricedpool": pricedPool, "reshard": reshard,
+		"pricedpool": pricedPool, "reshard": reshard, "execcode": execCode,
 
 		"advance": advance, "rounds": rounds, "report": report, "launch": launch, "forget": forget, "broken": broken, "run": run, "code": code, "follows": follows, "unheard": unheard,
 		"webhooks": webhooks, "undelivered": undelivered, "watch": advanceWatch, "ca": ca, "oldnode": oldnode,
@@ -244,5 +247,15 @@ func code(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 	if got := inProcess(ts, args[1:]); (got == want) == neg {
 		ts.Fatalf("paceline %q: exit code %d, want %d", args[1:], got, want)
+	}
+}
+
+// execcode N COMMAND ARGS… is code for a command that fails after waiting a second or more.
+// It starts a process, because the wait would hold workDir, and with it all other scripts.
+func execCode(ts *testscript.TestScript, _ bool, args []string) {
+	err := ts.Exec("paceline", args[1:]...)
+	exit, hasFailed := errors.AsType[*exec.ExitError](err)
+	if !hasFailed || strconv.Itoa(exit.ExitCode()) != args[0] {
+		ts.Fatalf("paceline %q: %v, want exit code %s", args[1:], err, args[0])
 	}
 }
