@@ -31,6 +31,7 @@ func routeSections() []routeSection {
 	return []routeSection{
 		{"saturation", "wrk", nil, with(setup{}), measureSaturation},
 		{"sticky", "wrk", nil, with(setup{sticky: true}), measureSticky},
+		{"shard", "wrk", []string{ours}, with(setup{}), measureShard},
 		{"rate", "", nil, with(setup{}), measureRate},
 		{"idle", "", withoutBaseline, func(o *routeOptions) setup { return setup{clients: o.idle} }, measureIdle},
 		{"churn", "", nil, with(setup{retry: true, dynamic: true}), measureChurn},

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -82,21 +83,31 @@ func runWrk(ctx context.Context, addr, path string, conns int, window time.Durat
 	return parseWrk(string(out))
 }
 
-// cookieScript writes a script that lets wrk send the cookies in turn. wrk has
-// filled in the Host header when it calls init.
+// cookieScript writes a script that lets wrk send the cookies in turn.
 func cookieScript(dir string, cookies []string) (string, error) {
+	return requestScript(dir, slices.Repeat([]string{"/"}, len(cookies)), cookies)
+}
+
+// requestScript writes a script that lets wrk ask for the paths in turn, each with its cookie if there are any. wrk has
+// filled in the Host header when it calls init.
+func requestScript(dir string, paths, cookies []string) (string, error) {
 	var b strings.Builder
-	b.WriteString("local cookies = {\n")
-	for _, c := range cookies {
-		fmt.Fprintf(&b, "  %q,\n", c)
+	for _, list := range []struct {
+		name   string
+		values []string
+	}{{"paths", paths}, {"cookies", cookies}} {
+		fmt.Fprintf(&b, "local %s = {\n", list.name)
+		for _, v := range list.values {
+			fmt.Fprintf(&b, "  %q,\n", v)
+		}
+		b.WriteString("}\n")
 	}
-	b.WriteString(`}
-local requests = {}
+	b.WriteString(`local requests = {}
 local n = 0
 
 function init(args)
-  for i, cookie in ipairs(cookies) do
-    requests[i] = wrk.format("GET", nil, {["Host"] = wrk.headers["Host"], ["Cookie"] = cookie})
+  for i, path in ipairs(paths) do
+    requests[i] = wrk.format("GET", path, {["Host"] = wrk.headers["Host"], ["Cookie"] = cookies[i]})
   end
 end
 
@@ -105,6 +116,6 @@ function request()
   return requests[n]
 end
 `)
-	name := filepath.Join(dir, "sticky.lua")
+	name := filepath.Join(dir, "requests.lua")
 	return name, os.WriteFile(name, []byte(b.String()), 0o600)
 }
