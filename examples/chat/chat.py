@@ -127,8 +127,8 @@ class Chat(BaseHTTPRequestHandler):
         if messages is None:  # nothing was done, so the proxy may send the request again
             return self.respond(421, {})
 
-        result = {"messages": messages} if text is None else {"number": len(messages)}
-        self.respond(200, {**result, "instance": INSTANCE, "epoch": shard.epoch})
+        name, value = ("messages", messages) if text is None else ("number", len(messages))
+        self.respond(200, {name: value, "instance": INSTANCE, "epoch": shard.epoch})
 
     do_POST = do_GET
 
