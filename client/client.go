@@ -202,7 +202,7 @@ func (c *Client) send(ctx context.Context, r *request) (*http.Response, error) {
 	if r.method != http.MethodGet && !r.unkeyed && r.header.Get(HeaderIdempotencyKey) == "" {
 		r.header.Set(HeaderIdempotencyKey, ulid.Make().String())
 	}
-	if r.blocking > 0 {
+	if r.isBlockingRead() {
 		c.leaveStaleNode(ctx)
 	}
 

@@ -100,9 +100,12 @@ func (p *Problem) mayApply() bool {
 	return false
 }
 
+// isBlockingRead reports whether the request waits for a change. Other requests that take long, such as uploads, do not.
+func (r *request) isBlockingRead() bool { return r.blocking > 0 && r.query.Has("index") }
+
 // shortenWait takes time off a blocking read that is sent again, so that it ends before the call's deadline.
 func (r *request) shortenWait(by time.Duration) {
-	if r.blocking > 0 && by > 0 {
+	if r.isBlockingRead() && by > 0 {
 		r.query.Set("wait", max(0, r.blocking-by).Round(time.Millisecond).String())
 	}
 }

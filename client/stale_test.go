@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -89,11 +90,16 @@ func TestABlockingReadLeavesANodeThatLostTheCluster(t *testing.T) {
 	}
 }
 
-// slowNodes wait as long as a read asks, except the node "dies", which fails after 40 s.
+// slowNodes wait as long as a read asks, except the node "dies", which fails after 40 s. They refuse wait without index.
 type slowNodes struct{}
 
 func (slowNodes) RoundTrip(r *http.Request) (*http.Response, error) {
-	wait, err := time.ParseDuration(r.URL.Query().Get("wait"))
+	query := r.URL.Query()
+	if query.Has("wait") && !query.Has("index") {
+		return nil, errors.New("wait is not a known parameter")
+	}
+
+	wait, err := time.ParseDuration(cmp.Or(query.Get("wait"), "0"))
 	if strings.HasPrefix(r.Host, "dies") {
 		wait, err = 40*time.Second, http.ErrServerClosed
 	}
@@ -117,6 +123,17 @@ func TestABlockingReadSurvivesALateFailure(t *testing.T) {
 		must(t, err)
 
 		_, err = c.Service(t.Context(), "web", client.WithIndex(5, 50*time.Second))
+		must(t, err)
+	})
+}
+
+// An upload, a backtest and an audit's verification also take long, but their routes refuse the parameter wait.
+func TestALongCallIsRepeatedUnchanged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, err := client.New(client.Config{Endpoints: []string{"dies:7700", "lives:7700"}, HTTP: &http.Client{Transport: slowNodes{}}})
+		must(t, err)
+
+		_, err = c.VerifyAudit(t.Context())
 		must(t, err)
 	})
 }
