@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"net"
+	"slices"
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/internal/node/nodeaddr"
@@ -21,25 +22,33 @@ func (c *Config) AdvertisedAPI() string {
 }
 
 // AdvertisedRedisCluster is the address of the Redis Cluster listener as clients see it, "" if only this machine of
-// several reaches it. It never depends on --instance-address, which may be on another network.
+// several reaches it. Clients are sent to [Config.InstanceHost] if that can lead to the listener.
 func (c *Config) AdvertisedRedisCluster() string {
-	if IsLoopback(c.RedisClusterAddr) && !IsLoopback(c.PeerAddr) {
+	nodeHost := c.InstanceHost()
+	isLocalOnly := IsLoopback(c.RedisClusterAddr) && !IsLoopback(c.PeerAddr)
+	if isLocalOnly || nodeHost == "" {
 		return ""
 	}
 
 	host, port, _ := net.SplitHostPort(c.RedisClusterAddr)
-	peerHost, _, _ := net.SplitHostPort(c.PeerAddr)
-	isEverywhere := host == "" || net.ParseIP(host).IsUnspecified()
-	if !isEverywhere && host != peerHost {
-		return c.RedisClusterAddr
+	if host == "" || host == nodeHost || net.ParseIP(host).IsUnspecified() {
+		return net.JoinHostPort(nodeHost, port)
 	}
 
-	// The address that leads to the peer port leads here too, also through NAT.
-	advertised, err := cluster.AdvertisedHost(c.Advertise, c.PeerAddr, c.Join)
-	if err != nil {
-		return ""
+	isBehindNAT := c.InstanceAddress == "" && !isOwnIP(net.ParseIP(nodeHost))
+	if isBehindNAT {
+		return net.JoinHostPort(nodeHost, port)
 	}
-	return net.JoinHostPort(advertised, port)
+	return c.RedisClusterAddr
+}
+
+// isOwnIP reports whether an interface of this machine has an address.
+func isOwnIP(ip net.IP) bool {
+	addrs, _ := net.InterfaceAddrs() // without them, the advertised address is the best guess
+	return ip.IsLoopback() || slices.ContainsFunc(addrs, func(addr net.Addr) bool {
+		subnet, is := addr.(*net.IPNet)
+		return is && subnet.IP.Equal(ip)
+	})
 }
 
 // LocalAPI is where programs of this machine reach the API.
