@@ -2,12 +2,12 @@ package httpapi
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"sync"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
@@ -50,21 +50,22 @@ func (w *contactWatch) run(ctx context.Context, cluster Cluster) {
 	}
 }
 
-// staleFrame is the last event of a stream on a node that has lost the cluster. id is the reader's place in the stream
-// of events, and "" in other streams.
-func (s *Server) staleFrame(id string) []byte {
-	age := s.cfg.Cluster.Stale().Round(time.Second)
-	event := client.Event{
-		ID: id, Index: s.cfg.Cluster.State().Index(), At: s.cfg.Cluster.Now(), Type: client.EventStale, Node: s.cfg.Node,
-		Message: fmt.Sprintf("node %s has not heard from a leader for %s; the stream can continue on another node", s.cfg.Node, age),
-	}
-	data, err := json.Marshal(event)
-	if err != nil {
-		return nil // the clock is beyond the year 9999; the stream ends all the same
+// staleFrame is the end of a stream on a node that has lost the cluster. id is the reader's place in the stream of
+// events, and "" in other streams. An older reader gets a comment: it would take an event for a service without endpoints,
+// or for an event that passed its filter.
+func (c *call) staleFrame(id string) []byte {
+	cluster := c.s.cfg.Cluster
+	age := cluster.Stale().Round(time.Second)
+	message := fmt.Sprintf("node %s has not heard from a leader for %s; the stream can continue on another node", c.s.cfg.Node, age)
+
+	level, err := clientLevel(c.gin.Request.Header)
+	if err != nil || level < fsm.LevelApplications {
+		return fmt.Appendf(nil, ": %s: %s\n\n", client.EventStale, message)
 	}
 
+	data := mustJSON(client.Event{ID: id, Index: cluster.State().Index(), At: cluster.Now(), Type: client.EventStale, Message: message})
 	if id == "" {
-		return fmt.Appendf(nil, "event: %s\ndata: %s\n\n", event.Type, data)
+		return fmt.Appendf(nil, "event: %s\ndata: %s\n\n", client.EventStale, data)
 	}
-	return fmt.Appendf(nil, "id: %s\nevent: %s\ndata: %s\n\n", id, event.Type, data)
+	return fmt.Appendf(nil, "id: %s\nevent: %s\ndata: %s\n\n", id, client.EventStale, data)
 }

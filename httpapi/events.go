@@ -150,7 +150,7 @@ func (c *call) sendEvents(out *stream, sets []fsm.ChangeSet, at place, keep func
 }
 
 // awaitNews waits for more, with a sign of life now and then: a comment, which
-// clients leave out. If the node loses the cluster, it ends the stream with an event that has the ID lastID.
+// clients leave out. If the node loses the cluster, it ends the stream with the [call.staleFrame] of lastID.
 func (c *call) awaitNews(out *stream, news <-chan struct{}, lastID string) bool {
 	t := time.NewTimer(heartbeat)
 	defer t.Stop()
@@ -160,7 +160,7 @@ func (c *call) awaitNews(out *stream, news <-chan struct{}, lastID string) bool 
 	case <-t.C:
 		return out.write([]byte(": still here\n\n")) == nil
 	case <-out.contact.Done():
-		_ = out.write(c.s.staleFrame(lastID)) // the stream ends either way
+		_ = out.write(c.staleFrame(lastID)) // the stream ends either way
 		return false
 	case <-out.ctx.Done():
 		return false

@@ -164,6 +164,9 @@ func headerParams(r *route) []*huma.Param {
 	if r.id == "export" {
 		list = add(list, client.HeaderFeatureLevel, "The newest feature level that the client knows, 11 by default. Newer kinds of resources are left out.")
 	}
+	if r.id == "list-events" || r.service {
+		list = add(list, client.HeaderFeatureLevel, "The newest feature level that the client knows, 11 by default. From 13 on, stream.stale is an event, and not a comment.")
+	}
 	if r.id == "list-events" || r.id == "get-state" || r.service {
 		list = add(list, "Last-Event-ID", "Resume a stream after this event.")
 	}

@@ -122,6 +122,11 @@ func (a *app) follow(ctx context.Context, events func(func(client.Event, error) 
 		if err != nil {
 			return err
 		}
+		if e.Type == client.EventStale { // it passes all filters, so scripts must not get it as a line
+			_, _ = printf(a.Err, "warning: %s\n", e.Message)
+			continue
+		}
+
 		switch a.output {
 		case "json", "jsonl", "yaml":
 			err = a.encodeStreamed(a.Out, e)
