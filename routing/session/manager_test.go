@@ -104,6 +104,24 @@ func TestTouchAgain(t *testing.T) {
 	})
 }
 
+// A client that goes through several nodes costs one write, not one for each node.
+func TestAUseThatAnotherNodeHasRecordedIsDropped(t *testing.T) {
+	manage(t, func(f *fake, m *session.Manager, _ func()) {
+		f.sessions("web", 0, 2)
+		pass(time.Minute)
+		first := key(0)
+		m.Touch("web", first)
+		m.Touch("web", key(1))
+		f.Must(fsm.OnSessions(affinity.TouchSessions{Group: "web", Keys: first[:]}))
+		f.commands()
+
+		pass(2 * time.Second)
+		if n, _ := touched(f); n != 1 {
+			t.Errorf("%d uses were recorded, want 1", n)
+		}
+	})
+}
+
 // A node that stops records what it has; without a quorum it does not wait.
 func TestTouchAtTheEnd(t *testing.T) {
 	manage(t, func(f *fake, m *session.Manager, end func()) {

@@ -12,15 +12,23 @@ import (
 
 // uses are the sessions of one group whose use is not recorded yet.
 type uses struct {
-	keys map[[16]byte]struct{} // of sticky sessions
-	ids  map[string]struct{}   // of sessions with data
+	keys map[[16]byte]int64  // of sticky sessions, each with its lastUse at the time of the note
+	ids  map[string]struct{} // of sessions with data
 }
 
 // Touch notes that a sticky session was used; the cluster learns it soon.
 func (m *Manager) Touch(group string, key [16]byte) {
+	last := lastUse(m.cluster.State(), group, key)
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	add(m.usesOf(group).keys, key, &m.count)
+	add(m.usesOf(group).keys, key, last, &m.count)
+}
+
+// lastUse returns the recorded use of a sticky session, in seconds of Unix time.
+func lastUse(s *fsm.State, group string, key [16]byte) int64 {
+	row, _ := s.Session(group, key)
+	return row.Seen.Unix()
 }
 
 // TouchData notes that a session with data was used. It may be called for every request:
@@ -28,23 +36,23 @@ func (m *Manager) Touch(group string, key [16]byte) {
 func (m *Manager) TouchData(group, id string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	add(m.usesOf(group).ids, id, &m.count)
+	add(m.usesOf(group).ids, id, struct{}{}, &m.count)
 }
 
 // usesOf returns the uses of a group, with m.mu held.
 func (m *Manager) usesOf(group string) *uses {
 	u := m.used[group]
 	if u == nil {
-		u = &uses{keys: map[[16]byte]struct{}{}, ids: map[string]struct{}{}}
+		u = &uses{keys: map[[16]byte]int64{}, ids: map[string]struct{}{}}
 		m.used[group] = u
 	}
 	return u
 }
 
 // add puts a session into a set and counts it, unless the count is at its limit.
-func add[K comparable](set map[K]struct{}, session K, count *int) {
+func add[K comparable, V any](set map[K]V, session K, value V, count *int) {
 	if _, has := set[session]; !has && *count < maxTouched {
-		set[session] = struct{}{}
+		set[session] = value
 		*count++
 	}
 }
@@ -69,20 +77,26 @@ func (m *Manager) record(ctx context.Context) {
 
 	ctx = fsm.WithActor(ctx, "sessions")
 	for group, u := range used {
+		// Another node, or the previous round, may have recorded a use since the note.
+		s := m.cluster.State()
+		maps.DeleteFunc(u.keys, func(key [16]byte, last int64) bool { return lastUse(s, group, key) > last })
+
 		for ids := range slices.Chunk(m.takeRenewals(group, u), affinity.MaxRenewals) {
-			isDone := m.commit(ctx, group, affinity.RenewSessions{Group: group, Sessions: ids})
+			if m.commit(ctx, group, affinity.RenewSessions{Group: group, Sessions: ids}) {
+				continue
+			}
 			for _, id := range ids {
-				m.settle(group, affinity.KeyOf(id), isDone)
-				if !isDone {
-					m.TouchData(group, id)
-				}
+				m.Touch(group, affinity.KeyOf(id))
+				m.TouchData(group, id)
 			}
 		}
 
 		for keys := range slices.Chunk(slices.Collect(maps.Keys(u.keys)), affinity.MaxKeys) {
-			isDone := m.commit(ctx, group, affinity.TouchSessions{Group: group, Keys: pack(keys)})
+			if m.commit(ctx, group, affinity.TouchSessions{Group: group, Keys: pack(keys)}) {
+				continue
+			}
 			for _, key := range keys {
-				m.settle(group, key, isDone)
+				m.Touch(group, key)
 			}
 		}
 	}
@@ -103,23 +117,6 @@ func (m *Manager) takeRenewals(group string, u *uses) (ids []string) {
 		}
 	}
 	return ids
-}
-
-// settle ends the attempt to record a sticky session's use. After a failure it notes the use again. After a
-// success it drops the note of a request that came meanwhile, which would cost a second write.
-func (m *Manager) settle(group string, key [16]byte, isDone bool) {
-	if !isDone {
-		m.Touch(group, key)
-		return
-	}
-
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if u := m.used[group]; u != nil {
-		before := len(u.keys)
-		delete(u.keys, key)
-		m.count -= before - len(u.keys)
-	}
 }
 
 // commit proposes one command; it returns false when another try is worthwhile.
