@@ -311,14 +311,15 @@ func TestCacheInFrontSharesNoSession(t *testing.T) {
 	})
 
 	isCachedBy := map[string]bool{
-		"X-Plain=1":                                false,
-		"Cache-Control=public,max-age=0":           false,
-		"Cache-Control=private&X-Accel-Expires=60": false,
-		"Cache-Control=max-age=60&Set-Cookie=a=b":  false,
-		"Cache-Control=public,max-age=60":          true,
-		"Cache-Control=s-maxage=60":                true,
-		"X-Accel-Expires=60":                       true,
-		"Expires=Fri,+01+Jan+2100+00:00:00+GMT":    true,
+		"X-Plain=1": false,
+		"Content-Type=text/html&Cache-Control=public,max-age=60":         false,
+		"Content-Type=text/css&Cache-Control=public,max-age=0":           false,
+		"Content-Type=text/css&Cache-Control=private&X-Accel-Expires=60": false,
+		"Content-Type=text/css&Cache-Control=max-age=60&Set-Cookie=a=b":  false,
+		"Content-Type=text/css&Cache-Control=public,max-age=60":          true,
+		"Content-Type=text/css&Cache-Control=s-maxage=60":                true,
+		"Content-Type=text/css&X-Accel-Expires=60":                       true,
+		"Content-Type=text/css&Expires=Fri,+01+Jan+2100+00:00:00+GMT":    true,
 	}
 	for _, s := range shops[:3] {
 		sessions, pages := map[string]bool{}, 0

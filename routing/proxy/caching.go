@@ -76,6 +76,24 @@ func isForSharedCaches(req *http1.Request, resp *http1.Response) bool {
 	return isPublic || isForCDN || expiresLater(resp)
 }
 
+// assetTypes are the beginnings of the content types of assets.
+var assetTypes = []string{
+	"image/", "font/", "audio/", "video/", "text/css", "text/javascript",
+	"application/javascript", "application/x-javascript", "application/wasm", "application/font-",
+}
+
+// isAsset reports whether a response is a file that a page loads, such as an image or a script.
+func isAsset(req *http1.Request, resp *http1.Response) bool {
+	if resp.Status == http.StatusNotModified { // it has no type, but browsers ask for HTML when they load a page
+		return !bytes.Contains(http1.Lookup(req.Fields, "Accept"), []byte("text/html"))
+	}
+
+	media := passedField(resp.Fields, "Content-Type")
+	return slices.ContainsFunc(assetTypes, func(prefix string) bool {
+		return len(media) >= len(prefix) && http1.EqualName(media[:len(prefix)], prefix)
+	})
+}
+
 // allowsReuse reports whether the value of a field for CDNs gives a lifetime: as max-age, or as a bare number.
 func allowsReuse(value []byte) bool {
 	if _, age, hasAge := bytes.Cut(value, []byte("max-age=")); hasAge {

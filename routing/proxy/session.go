@@ -107,7 +107,7 @@ func (s *sessionState) accept(t *session.Ticket) {
 }
 
 // resume accepts an expired cookie if its session has not ended, and reports whether it did. A WebSocket or a
-// cacheable response uses a session but cannot renew its cookie.
+// cacheable asset uses a session but cannot renew its cookie.
 func (s *sessionState) resume() bool {
 	t := s.expired
 	if t == nil || !s.useOf(t.Session).isAlive() {
@@ -206,6 +206,7 @@ func (s *sessionState) assign() *upstream {
 	}
 	s.k.p.commits.agreed(s.k.now())
 	if s.resume() { // the assignment has brought the node's state up to date
+		s.use().note()
 		return s.instance(false)
 	}
 	return s.adopt(a)

@@ -98,6 +98,8 @@ func respondsAsAsked(c *rawConn) {
 			c.say("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n" + fields + "\r\n")
 		case strings.Contains(fields, "event-stream"):
 			c.say("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n" + fields + "\r\n0\r\n\r\n")
+		case field(h, "If-None-Match") != "":
+			c.say("HTTP/1.1 304 Not Modified\r\n" + fields + "\r\n")
 		default:
 			c.say("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n" + fields + "\r\n")
 		}
@@ -167,7 +169,7 @@ func (v *visitor) keep(r reply) string {
 
 func (v *visitor) get(lines ...string) string { return v.keep(v.site.ask(v.head(lines...))) }
 
-const asAsset = "X-Respond: Cache-Control: public, max-age=600"
+const asAsset = "X-Respond: Content-Type: text/css|Cache-Control: public, max-age=600"
 
 func TestASessionLastsWhileItIsUsed(t *testing.T) {
 	for _, strategy := range cookieStrategies {
@@ -297,10 +299,18 @@ func TestANodeThatIsBehindEndsNoSession(t *testing.T) {
 		key := affinity.KeyOf(id)
 		s.before = func(context.Context, fsm.Command) error { // the node hears of the use with its next command
 			s.Must(fsm.OnSessions(affinity.TouchSessions{Group: "web", Keys: key[:]}))
+			s.putData(id, 0)
+			s.ahead.Add(int64(lifeTTL * 3 / 4))
 			return nil
 		}
-		if v.get() != id || v.get() != id {
+		if v.get() != id {
 			t.Error("the session was replaced")
+		}
+
+		s.before = nil
+		s.pass(lifeTTL / 3)
+		if v.get() != id || s.data(id) == nil {
+			t.Error("the request has not counted as a use")
 		}
 	})
 	t.Run("shared", func(t *testing.T) {
@@ -332,7 +342,7 @@ func TestAnIDWithoutAStampIsRenewed(t *testing.T) {
 	}
 }
 
-// cacheCases are headers of instances, with the Cache-Control of a response that has a new session's cookie; "" if it gets none.
+// cacheCases are headers of assets, with the Cache-Control of a response that has a new session's cookie; "" if it gets none.
 var cacheCases = map[string]string{
 	"X-None: 1":                                             "private",
 	"Cache-Control: no-store":                               "private, no-store",
@@ -358,7 +368,7 @@ func TestNoSharedCacheMayStoreACookie(t *testing.T) {
 	for _, strategy := range cookieStrategies {
 		s := newSessionSite(t, fsm.Stickiness{Strategy: strategy})
 		for respond, want := range cacheCases {
-			r := s.ask(s.visitor().head("X-Respond: " + respond))
+			r := s.ask(s.visitor().head("X-Respond: Content-Type: image/png|" + respond))
 			hasCookie := slices.ContainsFunc(r.Cookies(), func(c *http.Cookie) bool { return c.Name == "paceline" })
 			control := strings.Join(r.Header.Values("Cache-Control"), ", ")
 			override := r.Header.Get("X-Accel-Expires") + r.Header.Get("CDN-Cache-Control")
@@ -372,9 +382,58 @@ func TestNoSharedCacheMayStoreACookie(t *testing.T) {
 	}
 }
 
+// Release 0.4.0 gives a session to the clients of every application, whatever its pages say about caching.
+func TestEveryPageStartsAndRenewsASession(t *testing.T) {
+	pages := []string{
+		"X-Respond: Content-Type: text/html",
+		`X-Respond: Content-Type: text/html|ETag: "1"|Last-Modified: Mon, 01 Jan 2024 00:00:00 GMT`,
+		"X-Respond: Content-Type: text/html|Cache-Control: public, max-age=0",
+		"X-Respond: Content-Type: text/html|Cache-Control: max-age=3600",
+		"X-Respond: Content-Type: application/json|Cache-Control: public, s-maxage=60",
+		"X-Respond: Cache-Control: public",
+		"If-None-Match: \"1\"\r\nAccept: text/html,*/*\r\nX-Respond: Cache-Control: max-age=3600",
+	}
+	for _, strategy := range cookieStrategies {
+		s := newSessionSite(t, fsm.Stickiness{Strategy: strategy})
+		for _, page := range pages {
+			v, ids := s.visitor(), map[string]bool{}
+			for _, step := range []string{"start", "renewal"} {
+				r := s.ask(v.head(page))
+				ids[v.keep(r)] = true
+				if len(r.Cookies()) == 0 || len(ids) > 1 || !strings.HasPrefix(r.Header.Get("Cache-Control"), "private") {
+					t.Errorf("%s, %s, %q: %v", strategy, step, page, r.Header)
+				}
+				s.pass(lifeTTL * 3 / 4)
+			}
+		}
+	}
+}
+
+// A CDN that removes cookies from requests must be able to keep an asset that it has revalidated.
+func TestARevalidatedAssetStaysCacheable(t *testing.T) {
+	s := newSessionSite(t, sticky)
+	r := s.ask(s.visitor().head(`If-None-Match: "1"`, "X-Respond: Cache-Control: max-age=60"))
+	if len(r.Cookies()) > 0 || r.Header.Get("Cache-Control") != "max-age=60" {
+		t.Errorf("the response has %v", r.Header)
+	}
+}
+
+func TestARenewalKeepsTheIDThatTheInstanceSets(t *testing.T) {
+	s := newSessionSite(t, fsm.Stickiness{Strategy: fsm.StickyShared})
+	v := s.visitor()
+	v.get()
+	s.pass(lifeTTL * 3 / 4)
+	v.get("X-Respond: Set-Cookie: paceline=after-login; Max-Age=3600")
+
+	s.pass(lifeTTL / 2)
+	if id := v.get(); id != "after-login" {
+		t.Errorf("after the login, the session is %s", id)
+	}
+}
+
 func TestTheServicesCacheControlCounts(t *testing.T) {
 	s := newSessionSite(t, sticky, func(s *fsm.Service) { s.ResponseHeaders = map[string]string{"Cache-Control": "max-age=60"} })
-	if r := s.ask(s.visitor().head("X-Respond: Cache-Control: private")); len(r.Cookies()) > 0 {
+	if r := s.ask(s.visitor().head("X-Respond: Content-Type: text/css|Cache-Control: private")); len(r.Cookies()) > 0 {
 		t.Errorf("a cookie with %v", r.Header)
 	}
 }

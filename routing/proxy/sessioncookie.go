@@ -1,8 +1,10 @@
 package proxy
 
 import (
+	"bytes"
 	"cmp"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -16,10 +18,11 @@ import (
 const cookieGrace = 30 * 24 * time.Hour
 
 // setCookie adds the session's cookie to a response, and keeps shared caches from storing that response: a cache would
-// give the session to every later client. It leaves a response that is meant for such caches alone if the cookie can
-// wait. This is the only place that sets the cookie.
+// give the session to every later client. It leaves an asset that is meant for such caches alone if the cookie can
+// wait. A page never makes it wait, because a service may have only cacheable pages. This is the only place that sets the cookie.
 func (s *sessionState) setCookie(resp *http1.Response) {
-	if s.wouldReplaceWithheldCookie() || (isForSharedCaches(s.k.req, resp) && s.canCookieWait()) {
+	isSharedAsset := isAsset(s.k.req, resp) && isForSharedCaches(s.k.req, resp)
+	if s.wouldReplaceWithheldCookie() || (isSharedAsset && s.canCookieWait()) {
 		return
 	}
 	if resp.Status != http.StatusSwitchingProtocols {
@@ -33,8 +36,17 @@ func (s *sessionState) setCookie(resp *http1.Response) {
 	}
 
 	s.stamp.expires = s.k.p.unix() + s.ttl()
-	s.addCookie(resp, []byte(name+"="+s.id))
+	if s.isNew || !setsCookie(resp, name) { // a renewal must not undo the instance's login or logout
+		s.addCookie(resp, []byte(name+"="+s.id))
+	}
 	s.addCookie(resp, s.stamp.appendTo([]byte(name+stampSuffix+"=")))
+}
+
+// setsCookie reports whether a response sets or deletes the cookie of a name.
+func setsCookie(resp *http1.Response, name string) bool {
+	return slices.ContainsFunc(resp.Fields, func(f http1.Field) bool {
+		return !f.Hop && http1.EqualName(f.Name, "Set-Cookie") && bytes.HasPrefix(f.Value, []byte(name+"="))
+	})
 }
 
 // wouldReplaceWithheldCookie reports whether the browser may have a cookie that it has not sent. It withholds a strict
