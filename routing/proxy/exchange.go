@@ -34,7 +34,8 @@ type exchange struct {
 	finished bool // see [requestCount]
 	isStream bool // it counts in the streams of its instance
 
-	hasSocketCharge bool // see chargeProgress
+	hasSocketCharge bool  // see chargeProgress
+	uploadCharge    int64 // bytes that chargeUpload has charged for the present attempt
 }
 
 // run sends the request until there is an answer, forwards it, and reports

@@ -27,10 +27,7 @@ func (c *party) appendHead(b []byte, req *http1.Request, by *picker) []byte {
 		if f.Hop || isHost(f.Name) || known.take(f) {
 			continue
 		}
-		if isSession(f.Name) || isShardField(f.Name) || !c.trusted && forgeable(f.Name) { // written anew, or not at all
-			continue
-		}
-		if misreadByCGI(f.Name) {
+		if isReserved(f.Name, c.trusted) {
 			continue
 		}
 		if isContentLength(f.Name) { // written anew
@@ -72,6 +69,11 @@ func forgeable(name []byte) bool {
 		return false
 	}
 	return len(name) > len("X-Forwarded-") && http1.EqualName(name[:len("X-Forwarded-")], "X-Forwarded-") || http1.EqualName(name, "X-Real-IP")
+}
+
+// isReserved reports whether a client's field is kept from the instance. The proxy writes it anew, or not at all.
+func isReserved(name []byte, isTrusted bool) bool {
+	return isSession(name) || isShardField(name) || (!isTrusted && forgeable(name)) || misreadByCGI(name)
 }
 
 // misreadByCGI reports whether an instance that speaks CGI, WSGI or PHP would mistake a

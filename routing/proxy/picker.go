@@ -124,7 +124,7 @@ func (k *picker) giveUp(u *upstream) {
 // answerWait returns how long the next attempt may wait for the head of its response, and its outcome after that.
 func (k *picker) answerWait() (time.Duration, outcome) {
 	left := k.t.spec.Timeouts.Request.Std() - k.spent
-	if try := k.t.spec.Retry.PerTryTimeout.Std(); try > 0 && try < left {
+	if try := k.t.spec.Retry.PerTryTimeout.Std(); try > 0 && try < left && !k.attempts.isSharded {
 		return try, tryTimedOut
 	}
 	return left, timedOut

@@ -122,6 +122,7 @@ func TestShardKeys(t *testing.T) {
 			{getOf("/app/rooms/"), 400, "the shard key is missing; it belongs in segment 2 of the path"},
 			{getOf("/app"), 400, "is missing"},
 			{getOf("/app//rooms/lobby"), 400, "is ambiguous"},
+			{getOf(`/app/\/rooms/lobby`), 400, "is ambiguous"}, // the instance would get /rooms/lobby
 			{getOf("/app/rooms/" + strings.Repeat("k", fsm.MaxKey+1)), 400, "has 4097 bytes"},
 		},
 		"query:room": {
@@ -137,6 +138,15 @@ func TestShardKeys(t *testing.T) {
 			{getOf("/app", "Room: a", "Room: b"), 400, "is given twice"},
 			{getOf("/app", "Room: a", "Connection: Room"), 400, "is missing; it belongs in the header Room"},
 		},
+		"header:X-Room": {
+			{getOf("/app", "X-Room: a", "x_room: a"), 200, "a"},
+			{getOf("/app", "x_room: b", "X-Room: a"), 400, "is given twice"},
+			{getOf("/app", "X_Room: a"), 400, "is missing"},
+		},
+		// The proxy drops a client's value of these fields.
+		"header:X-Forwarded-User": {{getOf("/app", "X-Forwarded-User: a"), 400, "is missing"}},
+		"header:Paceline-Session": {{getOf("/app", "Paceline-Session: a"), 400, "is missing"}},
+
 		"header:Host": {{"GET /app HTTP/1.1\r\nHost: A.test:80\r\n\r\n", 200, "a.test"}},
 		"cookie:room": {
 			{getOf("/app", `Cookie: rooms=b; room="a"`), 200, "a"},
@@ -296,6 +306,22 @@ func TestOnlyARefusalRepeatsARequest(t *testing.T) {
 	}
 }
 
+// The only try has all of timeouts.request.
+func TestPerTryTimeoutDoesNotApplyToAnOwner(t *testing.T) {
+	s := byRoom()
+	s.Retry.PerTryTimeout = fsm.Duration(time.Millisecond)
+	f := newShardFleet(t, s, twoRanges())
+	f.handler("i1", func(_ http.ResponseWriter, r *http.Request) {
+		select {
+		case <-time.After(100 * time.Millisecond):
+		case <-r.Context().Done():
+		}
+	})
+	f.planShard(0, "i1")
+
+	f.ask(getOf("/rooms/a")).want(t, 200, "")
+}
+
 // refusesFirst refuses some requests, and then responds with the length of the body.
 func refusesFirst(refusals int64) http.HandlerFunc {
 	var seen atomic.Int64
@@ -351,6 +377,25 @@ func TestRefusalOfALargeBody(t *testing.T) {
 			got.wantProblem(t, 503, "--buffer-requests")
 		}
 		eventually(t, "the buffer is free", func() bool { return f.p.BufferedMiB() == 0 })
+	}
+}
+
+func TestRefusalsOfALargeBodyDoNotAddUpInTheBudget(t *testing.T) {
+	const size, refusals = 1 << 20, 10
+	s := byRoom()
+	s.BufferRequests = true
+	f := newShardFleet(t, s, twoRanges(), withTiming(func(p *proxy.Proxy) { p.RefusedPause(time.Microsecond) }))
+	var used atomic.Int64
+	owner := refusesFirst(refusals)
+	f.handler("i1", func(w http.ResponseWriter, r *http.Request) {
+		used.Store(f.p.Used().Bytes)
+		owner(w, r)
+	})
+	f.planShard(0, "i1")
+
+	f.ask(postTo("/rooms/a", strings.Repeat("x", size))).want(t, 200, strconv.Itoa(size))
+	if got := used.Load(); got > 3*size {
+		t.Errorf("the last attempt at a body of %d bytes is charged %d", size, got)
 	}
 }
 
@@ -437,6 +482,27 @@ func TestEventStreamsCloseWithTheirEpoch(t *testing.T) {
 	f.releaseShard(0)
 	if _, err := io.ReadAll(resp.Body); err != io.ErrUnexpectedEOF { //nolint:errorlint // the very value
 		t.Errorf("the stream ends with %v", err)
+	}
+}
+
+func TestGRPCStreamsCloseWithTheirEpoch(t *testing.T) {
+	s := fsm.Service{InstanceProtocol: fsm.InstanceH2C, RouteByShard: &fsm.ShardRoute{Keyspace: "rooms"}}
+	f := newShardFleet(t, s, fsm.Keyspace{Shards: 1}, withTiming(func(p *proxy.Proxy) { p.LostGrace(0) }))
+	var hasEnded atomic.Bool
+	f.h2cHandler("i1", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/grpc")
+		_, _ = io.WriteString(w, "1")
+		_ = http.NewResponseController(w).Flush()
+		<-r.Context().Done()
+		hasEnded.Store(true)
+	})
+	f.planShard(0, "i1")
+	resp := f.grpcCaller()(t.Context(), strings.NewReader("call")) //nolint:bodyclose // grpcCaller closes it
+
+	f.releaseShard(0)
+	eventually(t, "the owner's stream ends", hasEnded.Load)
+	if _, err := io.ReadAll(resp.Body); err == nil && resp.Trailer.Get("Grpc-Status") != "14" {
+		t.Errorf("the client's stream ends without an error, with the trailers %v", resp.Trailer)
 	}
 }
 

@@ -24,7 +24,7 @@ var (
 	errKeyMissing  = errors.New("is missing")
 	errKeyRepeated = errors.New("is given twice, with different values")
 	errKeyEncoding = errors.New("has invalid percent-encoding")
-	errKeyPath     = errors.New("is ambiguous, because the path has an empty, . or .. segment")
+	errKeyPath     = errors.New("is ambiguous, because the path has an empty, . or .. segment, or begins with a backslash")
 )
 
 func newKeySource(text string) keySource {
@@ -46,7 +46,7 @@ func (s keySource) String() string {
 
 // of returns the key of a request. prefix is the number of bytes of its path that the instance does not get.
 // A request that an application might read as having another key is refused.
-func (s keySource) of(req *http1.Request, prefix int) (string, error) {
+func (s keySource) of(req *http1.Request, prefix int, isTrusted bool) (string, error) {
 	var found foundKey
 	switch s.kind {
 	case "":
@@ -56,7 +56,7 @@ func (s keySource) of(req *http1.Request, prefix int) (string, error) {
 	case "query":
 		found.addFromQuery(req.Query, s.name)
 	case "header":
-		found.addFromHeaders(req, s.name)
+		found.addFromHeaders(req, s.name, isTrusted)
 	case "cookie":
 		found.addFromCookies(req.Fields, s.name)
 	}
@@ -69,7 +69,8 @@ func (s keySource) of(req *http1.Request, prefix int) (string, error) {
 
 // pathKey returns a segment of a path, percent-decoded.
 func pathKey(path []byte, segment int) (string, error) {
-	if routing.HasDotSegment(path) {
+	isTrimmed := bytes.HasPrefix(path, []byte(`/\`)) // after a stripped prefix, the instance gets no leading backslash
+	if isTrimmed || routing.HasDotSegment(path) {
 		return "", errKeyPath
 	}
 
@@ -124,17 +125,30 @@ func (f *foundKey) addFromQuery(query []byte, name string) {
 }
 
 // addFromHeaders skips the fields that the instance does not get. Host counts in lower case, without its port.
-func (f *foundKey) addFromHeaders(req *http1.Request, name string) {
+func (f *foundKey) addFromHeaders(req *http1.Request, name string, isTrusted bool) {
 	if strings.EqualFold(name, "Host") {
 		f.add(routing.HostName(req.Host))
 		return
 	}
 
 	for k := range req.Fields {
-		if field := &req.Fields[k]; !field.Hop && http1.EqualName(field.Name, name) {
+		field := &req.Fields[k]
+		if !field.Hop && http1.EqualName(field.Name, name) && !isReserved(field.Name, isTrusted) {
 			f.add(string(field.Value))
 		}
 	}
+
+	for k := range req.Fields { // another spelling is no key, but it must not contradict the key
+		field := &req.Fields[k]
+		if f.isFound && !field.Hop && isSameToCGI(field.Name, name) && string(field.Value) != f.key {
+			f.err = errKeyRepeated
+		}
+	}
+}
+
+// isSameToCGI reports whether CGI, WSGI and PHP read two field names as one, because they read "_" as "-".
+func isSameToCGI(a []byte, b string) bool {
+	return len(a) == len(b) && strings.EqualFold(strings.ReplaceAll(string(a), "_", "-"), strings.ReplaceAll(b, "_", "-"))
 }
 
 func (f *foundKey) addFromCookies(fields []http1.Field, name string) {

@@ -31,7 +31,7 @@ func (s *shardState) isHopeless() bool { return s.err != nil && !errors.Is(s.err
 func (k *picker) chooseOwner() *upstream {
 	m, s, before := k.t.shards, &k.shard, k.shard.tenure
 	s.tenure, s.full = tenure{}, nil
-	if s.key, s.err = m.key.of(k.req, s.prefix); s.err != nil {
+	if s.key, s.err = m.key.of(k.req, s.prefix, k.trusted); s.err != nil {
 		return nil
 	}
 	if s.tenure, s.err = m.tenureOf(s.key); s.err != nil {
@@ -131,7 +131,8 @@ var errOwnerRefused = errors.New("the shard's owner refused the request")
 // whole body again.
 func (x *exchange) dropRefusal(c *upConn) outcome {
 	x.drop(c, unknownLatency)
-	x.upload = nil
+	x.claim.Give(memory(x.uploadCharge))
+	x.upload, x.uploadCharge = nil, 0
 	x.t.events.shardRefusals.Add(1)
 
 	if !isBodyKept(x.req) && !x.isBuffered {

@@ -49,7 +49,11 @@ func (x *exchange) chargeUpload(c *upConn) {
 	if x.req.Body == http1.BodyLength {
 		length = min(length, x.req.Length)
 	}
-	if !isSocket || length <= transferBytes || x.claim.TakeSpare(memory(length)) {
+	if !isSocket || length <= transferBytes {
+		return
+	}
+	if x.claim.TakeSpare(memory(length)) {
+		x.uploadCharge = length
 		return
 	}
 
@@ -57,7 +61,8 @@ func (x *exchange) chargeUpload(c *upConn) {
 	if from, ok := x.to.(*conn); ok && !x.isBuffered {
 		limitReceived(from.nc)
 	}
-	x.claim.Charge(memory(min(length, boundedSocketBytes)))
+	x.uploadCharge = min(length, boundedSocketBytes)
+	x.claim.Charge(memory(x.uploadCharge))
 }
 
 func limitReceived(c net.Conn) {

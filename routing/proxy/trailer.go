@@ -36,7 +36,7 @@ func requestTrailerFilter(req *http1.Request) trailerFilter {
 		return nil
 	}
 	return func(name, _ []byte) bool {
-		if isHeaderOnly(name) || forgeable(name) || isSession(name) || isShardField(name) || misreadByCGI(name) {
+		if isHeaderOnly(name) || isReserved(name, false) {
 			return false
 		}
 		return !slices.ContainsFunc(listElements(req.Fields, "Connection"), func(option []byte) bool {
