@@ -38,12 +38,16 @@ func (s *Service) validateShardRoute(f *fieldErrors) {
 	f.check(!s.hasTCP(), field, "needs HTTP; a tcp listener passes bytes through")
 }
 
-// checkShardRoute refuses a new route that does not fit its keyspace. A missing keyspace is allowed, because its
-// owners must exist first.
+// checkShardRoute refuses a route with canary steps, and a new route that does not fit its keyspace. A missing keyspace
+// is allowed, because its owners must exist first.
 func (tx *Tx) checkShardRoute(g, old *Group) error {
 	r := g.shardRoute()
 	if r == nil {
 		return nil
+	}
+	if len(g.Update.Canary) > 0 {
+		return Errorf(Invalid, "group", g.Name, "cannot combine routing by shard with canary steps: a canary owns no shards, so it would get no requests").
+			WithHint("remove update.canary (--canary none); rolling and blue/green rollouts work")
 	}
 	if before := old.shardRoute(); before != nil && *before == *r {
 		return nil

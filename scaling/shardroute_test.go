@@ -7,6 +7,7 @@ import (
 )
 
 func routeByShard(g *fsm.Group) {
+	g.Update.Canary = nil
 	g.Service = &fsm.Service{RouteByShard: &fsm.ShardRoute{Keyspace: "rooms", Key: "path:1"}}
 }
 

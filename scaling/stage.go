@@ -207,8 +207,8 @@ func (v *view) advanceStage(p *fsm.RolloutProgress) (remeasure bool) {
 		p.Share, p.Canary, p.Baseline = share, fsm.Measurement{}, fsm.Measurement{}
 	case share < fsm.AllTraffic && verdict.Outcome != canary.Sound && v.fleet.state.Maintenances.Has(v.group.Name):
 		p.Waiting = "the group is in maintenance, so the canary gets no requests; end the maintenance, or promote"
-	case share < fsm.AllTraffic && verdict.Outcome != canary.Sound && v.routesByShard():
-		p.Waiting = "the group routes by shard, so the canary gets no requests; promote, and deploy with --canary none"
+	case share < fsm.AllTraffic && verdict.Outcome != canary.Sound && v.routesByShard(): // the route was added during the rollout
+		p.Waiting = "the group routes by shard, so the canary gets no requests; promote"
 	case share < fsm.AllTraffic && verdict.Outcome != canary.Sound:
 		p.Waiting = cmp.Or(verdict.Reason, v.rollout.Waiting) // until the proxies have reported
 	case early && share < fsm.AllTraffic:
