@@ -98,6 +98,7 @@ var rules = []Rule{
 	{"secret_rolled_back", problem, client.ProblemGroup, secretRolledBack},
 	{"metric_missing", problem, client.ProblemGroup, metricMissing},
 	{"link_missing", problem, client.ProblemGroup, linkMissing},
+	{"shard_route_broken", problem, client.ProblemGroup, shardRouteBroken},
 	{"no_private_node", problem, client.ProblemGroup, noPrivateNode},
 	{"no_capacity", problem, client.ProblemGroup, noCapacity},
 	{"no_eligible_node", warning, client.ProblemGroup, noEligibleNode},

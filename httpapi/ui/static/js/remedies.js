@@ -157,7 +157,7 @@ const TABLE = [
   ['watch_reported', here(rollouts, onGroup(rollBack))],
   ['secret_rolled_back', here(link('Secrets', '/ui/secrets'), onGroup(restart))],
   ['metric_missing', here(link('Policies', '/ui/groups/SUBJECT/policies'))],
-  ['link_missing', here(editGroup)],
+  ['link_missing shard_route_broken', here(editGroup)],
   ['no_capacity', here(nodes, limits)],
   ['no_eligible_node instances_misplaced', here(nodes, editGroup)],
   ['instances_concentrated', here(onGroup(restart))],

@@ -1,0 +1,27 @@
+package diagnosis
+
+import "time"
+
+// shardRouteBroken reports a group whose route does not fit its keyspace. The keyspace may have been created, deleted or
+// resharded after the route was checked.
+func shardRouteBroken(d *diagnosis) {
+	for name, g := range d.State.Groups.All() {
+		if g.Deleting || g.Service == nil || g.Service.RouteByShard == nil {
+			continue
+		}
+
+		route := g.Service.RouteByShard
+		k, exists := d.State.Keyspaces.Get(route.Keyspace)
+		switch {
+		case !exists:
+			d.report(name, time.Time{}, "create it: paceline keyspace create "+route.Keyspace+" --owners "+name,
+				"group %s routes by keyspace %s, which does not exist, so its requests get 503", name, route.Keyspace)
+		case k.Owners != name:
+			d.report(name, time.Time{}, "route by a keyspace that it owns: paceline group update "+name+" --route-by-shard KEYSPACE",
+				"group %s routes by keyspace %s, whose shards it does not own, so its requests get 503", name, k.Name)
+		case route.Key == "" && k.Shards > 1:
+			d.report(name, time.Time{}, "say where requests have their key, for example: paceline group update "+name+" --shard-key path:1",
+				"group %s has no shard key, but keyspace %s has %d shards, so its requests get 503", name, k.Name, k.Shards)
+		}
+	}
+}
