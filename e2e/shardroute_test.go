@@ -32,6 +32,20 @@ func TestRoutingByShard(t *testing.T) {
 	})
 	c.during("the reshard", c.reshard)
 	c.verify()
+
+	// The example cannot read a chunked body, so it must not acknowledge one.
+	n := c.nodes[0]
+	ctx, cancel := n.ctx(settleDeadline)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+n.traffic()+"/rooms/room-0/messages", strings.NewReader("chunked"))
+	must(t, err)
+	req.TransferEncoding = []string{"chunked"}
+	resp, err := n.http.Do(req)
+	must(t, err)
+	_ = resp.Body.Close()
+	if resp.StatusCode != http.StatusLengthRequired {
+		t.Errorf("a chunked message got status %d, want 411", resp.StatusCode)
+	}
 }
 
 // TestRoutingByShardThroughEverything posts to examples/chat through all running nodes. Only a lost machine may cost

@@ -32,8 +32,7 @@ owned: dict[Shard, dict[str, list[str]]] = {}  # the messages of each loaded roo
 db = sqlite3.connect(os.environ["DATABASE"], timeout=20, check_same_thread=False)
 db.executescript("""
     CREATE TABLE IF NOT EXISTS rooms (room TEXT PRIMARY KEY, epoch INTEGER);
-    CREATE TABLE IF NOT EXISTS messages (room TEXT, number INTEGER, text TEXT,
-                                         PRIMARY KEY (room, number));
+    CREATE TABLE IF NOT EXISTS messages (room TEXT, number INT, text TEXT, UNIQUE (room, number));
 """)
 
 
@@ -114,7 +113,10 @@ class Chat(BaseHTTPRequestHandler):
     disable_nagle_algorithm = True
 
     def do_GET(self) -> None:
-        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        length = int(self.headers.get("Content-Length", 0))
+        body = self.rfile.read(length)
+        if len(body) < length or "Transfer-Encoding" in self.headers:  # cut off, or chunked
+            return self.send_error(411)
         room = self.headers["Paceline-Shard-Key"]
         if room is None:  # a health check, which does not come through the proxy
             return self.respond(200 if self.path == "/healthz" else 404, {})
@@ -144,6 +146,5 @@ class Chat(BaseHTTPRequestHandler):
 
 
 ThreadingHTTPServer.request_queue_size = 128
-address = (os.environ["PACELINE_ADDRESS"], int(os.environ["PORT"]))
 threading.Thread(target=follow, daemon=True).start()
-ThreadingHTTPServer(address, Chat).serve_forever()
+ThreadingHTTPServer((os.environ["PACELINE_ADDRESS"], int(os.environ["PORT"])), Chat).serve_forever()
