@@ -208,11 +208,16 @@ type flagNames map[string]string
 func flagsOf(c *cobra.Command) flagNames {
 	names := flagNames{}
 	c.Flags().VisitAll(func(f *pflag.Flag) {
-		path := f.Annotations[pathOfFlag]
-		if len(path) == 0 || !f.Changed && (names[path[0]] != "" || c.Flags().Changed("file")) {
+		onlyRemoves := strings.HasPrefix(f.Name, "no-") // so it has caused no error in what it would remove
+		if !f.Changed && (onlyRemoves || c.Flags().Changed("file")) {
 			return
 		}
-		names[path[0]] = "--" + f.Name
+
+		for _, path := range f.Annotations[pathOfFlag] {
+			if f.Changed || names[path] == "" {
+				names[path] = "--" + f.Name
+			}
+		}
 	})
 	return names
 }

@@ -17,6 +17,7 @@ func shardRouteFields(cmd *cobra.Command, f *fields) {
 	f.span(cmd, "shard-wait", "service.routeByShard.wait",
 		"how long a request waits for its shard's owner (default: the keyspace's release timeout plus the queue timeout, 40s)")
 	*f = append(*f, field{"route-by-shard", "service.routeByShard", readShardRoute})
+	_ = cmd.Flags().SetAnnotation("route-by-shard", pathOfFlag, []string{"service.routeByShard.keyspace", "service.routeByShard"})
 
 	for _, flag := range []string{"route-by-shard", "shard-key", "shard-wait"} {
 		_ = cmd.RegisterFlagCompletionFunc(flag, cobra.NoFileCompletions)
