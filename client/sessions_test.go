@@ -54,8 +54,8 @@ func TestSessions(t *testing.T) {
 	if _, err := c.GetSession(ctx, "web", id); client.CodeOf(err) != fsm.NotFound {
 		t.Errorf("after the delete: %v", err)
 	}
-	if _, err := c.GetSessionData(ctx, "web", id); client.CodeOf(err) != fsm.Conflict {
-		t.Errorf("data of a sticky session: %v", err)
+	if _, err := c.GetSessionData(ctx, "web", id); client.CodeOf(err) != fsm.NotFound {
+		t.Errorf("data of a sticky session that has none: %v", err)
 	}
 }
 

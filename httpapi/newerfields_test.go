@@ -52,6 +52,8 @@ var resourceSamples = withOtherKinds([]resourceSample{
 	{fsm.Template{}, "templates/index", "template index", `{"driver":"docker","image":"a.test/index@` + sampleDigest + `",
 		"runFirst":{"ownCommand":true,"resources":{"cpu":1}},"volumes":[{"name":"media","path":"/media","owner":"blog-app","readOnly":true}]}`},
 	{fsm.Group{}, "groups/index", "group index", `{"template":"index","minSize":0,"maxSize":0}`},
+	{fsm.Group{}, "groups/chat", "group chat", `{"template":"web","minSize":0,"maxSize":1,
+		"service":{"hosts":["chat.example.com"],"routeByShard":{"keyspace":"rooms","key":"path:2","wait":"5s"},"stickiness":{"strategy":"shared","sameSite":"strict"}}}`},
 	{fsm.Policy{}, "groups/shop/policies/a", "policy shop/a", `{"metric":"jobs","query":"sum(jobs)","mode":"shadow","fallback":{"size":2,"after":"5m"},
 		"operator":"greater","threshold":5,"direction":"up","adjustment":1,"steps":[{"threshold":7.5,"adjustment":2},{"threshold":9,"adjustment":3}]}`},
 	{fsm.Policy{}, "groups/shop/policies/b", "policy shop/b", `{"type":"predictive","metric":"twice","formula":"2 * cpu","target":50,"above":3}`},
