@@ -128,7 +128,7 @@ func TestSurface(t *testing.T) {
 
 // TestSurfacePlanted: renaming one thing of each list in the real code is reported.
 func TestSurfacePlanted(t *testing.T) {
-	tier.Require(t, tier.CI)
+	tier.Require(t, tier.Nightly) // it compiles the whole tree once more
 	var edits, wanted []string
 	for _, c := range []struct{ old, planted, want string }{
 		{`"dry-run"`, `"preview"`, "commands: paceline node drain: --dry-run"},
