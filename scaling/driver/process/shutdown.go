@@ -40,17 +40,18 @@ type shutdown struct {
 	deadline time.Time
 	// signalled has the start times, by pid, of the processes that have the signal.
 	signalled map[int]uint64
-	// isResumed says that an earlier process of the node began the stop.
-	isResumed bool
+	// sparesLater keeps the signal from processes that started during the stop, which may be saving. It is set for a
+	// stop with a head start of its own, and for one that an earlier process of the node began.
+	sparesLater bool
 }
 
 // begin notes a stop of some processes, and reports whether it is new. One that repeats the signal within the timeout
 // is not. A stop under way can only have its deadline brought forward.
-func (s *shutdown) begin(sig syscall.Signal, timeout time.Duration, running []procStat) (isNew bool) {
+func (s *shutdown) begin(sig syscall.Signal, spec driver.StopSpec, running []procStat) (isNew bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	deadline := time.Now().Add(timeout)
+	deadline := time.Now().Add(spec.Timeout)
 	isUnderWay := s.Signal == syscall.SIGKILL || time.Now().Before(s.deadline)
 	if !isUnderWay || deadline.Before(s.deadline) {
 		s.deadline = deadline
@@ -59,12 +60,12 @@ func (s *shutdown) begin(sig syscall.Signal, timeout time.Duration, running []pr
 		return false
 	}
 
-	s.stopProgress = stopProgress{Signal: sig, Timeout: timeout, Pending: map[int]uint64{}}
+	s.stopProgress = stopProgress{Signal: sig, Timeout: spec.Timeout, Pending: map[int]uint64{}}
 	for _, p := range running {
 		s.Pending[p.pid] = p.start
 	}
 	s.signalled = map[int]uint64{}
-	s.isResumed = false
+	s.sparesLater = spec.HeadStart > 0
 	return true
 }
 
@@ -76,7 +77,7 @@ func (s *shutdown) resume(p stopProgress) {
 	s.stopProgress = p.clone()
 	s.deadline = time.Now().Add(p.Timeout)
 	s.signalled = map[int]uint64{}
-	s.isResumed = true
+	s.sparesLater = true
 }
 
 // progress returns what the next process of the node needs to resume the stop.
@@ -98,15 +99,14 @@ func (s *shutdown) hasTimeLeft() bool {
 	return time.Now().Before(s.deadline)
 }
 
-// send signals those of some processes that do not have the signal yet. sparesLater passes over the ones that
-// started during the stop.
-func (s *shutdown) send(processes []procStat, sparesLater bool) {
+// send signals those of some processes that do not have the signal yet.
+func (s *shutdown) send(processes []procStat) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	for _, p := range processes {
 		isPending := s.Pending[p.pid] == p.start
-		isSpared := !isPending && (sparesLater || s.isResumed)
+		isSpared := !isPending && s.sparesLater
 		if !isSpared && s.signalled[p.pid] != p.start {
 			s.signalled[p.pid] = p.start
 			delete(s.Pending, p.pid)
@@ -117,8 +117,8 @@ func (s *shutdown) send(processes []procStat, sparesLater bool) {
 
 // signal sends the stop's signal as [shutdown.send] does, and records the progress. A power cut ends all
 // processes, so the record needs no sync.
-func (d *Driver) signal(i *instance, processes []procStat, sparesLater bool) {
-	i.shutdown.send(processes, sparesLater)
+func (d *Driver) signal(i *instance, processes []procStat) {
+	i.shutdown.send(processes)
 
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -157,8 +157,9 @@ func (d *Driver) stopGracefully(ctx context.Context, i *instance, sig syscall.Si
 	r := i.record()
 	running := leftovers(i.dir, &r)
 	i.shutdown.isContained.Store(isContained(&r, running))
-	if i.shutdown.begin(sig, s.Timeout, running) {
-		d.signal(i, []procStat{{pid: r.PID, start: r.Start}}, false)
+	first := procStat{pid: r.PID, start: r.Start}
+	if i.shutdown.begin(sig, s, append(running, first)) {
+		d.signal(i, []procStat{first})
 	}
 
 	var headStart time.Duration
@@ -171,7 +172,7 @@ func (d *Driver) stopGracefully(ctx context.Context, i *instance, sig syscall.Si
 	}
 
 	i.killExecs()
-	d.signal(i, i.others(), s.HeadStart > 0)
+	d.signal(i, i.others())
 	return d.within(ctx, i, s.Timeout-headStart)
 }
 
@@ -185,7 +186,7 @@ func (d *Driver) awaitOthers(i *instance) bool {
 	// What they start from now on, to clean up for example, is waited for but not signalled.
 	left := i.others()
 	if len(left) > 0 {
-		d.signal(i, left, false)
+		d.signal(i, left)
 	}
 
 	for len(left) > 0 && i.shutdown.hasTimeLeft() {

@@ -201,6 +201,19 @@ func TestOnlyEarlierChildrenAreSignalledAfterTheHeadStart(t *testing.T) {
 	n.output(t, "a", "saved")
 }
 
+func TestAnOwnersChildGoesOnSavingWhenItsParentExits(t *testing.T) {
+	n := open(t, allowShell)
+	n.run(t, shell("a",
+		awaitFile+`trap '(: >begun; await finish; echo saved) & await begun; exit' TERM; sh -c "$1" & wait`,
+		awaitFile+`trap 'echo signalled; exit' TERM; echo serving; await never`))
+	n.output(t, "a", "serving")
+
+	n.beginStop(t, "a", driver.StopSpec{Timeout: time.Hour, HeadStart: time.Minute})
+	n.output(t, "a", "signalled")
+	n.touch(t, "a", "finish")
+	n.output(t, "a", "saved")
+}
+
 // saver saves after its signal until the file "finish" exists. Its child does the work, and fails if it is signalled.
 const saver = awaitFile + `trap 'echo signalled; (echo saving; await finish) && echo saved; exit' TERM; echo serving; await never`
 

@@ -45,7 +45,7 @@ func (d *Driver) Stop(ctx context.Context, id string, s driver.StopSpec) (driver
 // kill sends SIGKILL to the process group, if its leader is still the process
 // that was started. The watcher then kills what is left.
 func (i *instance) kill() {
-	i.shutdown.begin(unix.SIGKILL, 0, nil)
+	i.shutdown.begin(unix.SIGKILL, driver.StopSpec{}, nil)
 	i.killExecs()
 
 	r := i.record()
