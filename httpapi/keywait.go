@@ -54,10 +54,12 @@ func (c *call) awaitKey(keys Keys) (store.Value, error) {
 
 	for err == nil && c.hasKeyRevision(v.Revision) && ctx.Err() == nil {
 		awaiter.Await(ctx, c.param("keyspace"), c.param("key"), v.Revision)
-		if err := c.admit(); err != nil { // the token may have been revoked, or the node can no longer tell
+		v, err = c.readKey(keys)
+
+		// The token may have been revoked, also during the read, or the node can no longer tell.
+		if err := c.admit(); err != nil {
 			return store.Value{}, err
 		}
-		v, err = c.readKey(keys)
 	}
 	return v, err
 }

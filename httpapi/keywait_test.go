@@ -25,7 +25,11 @@ func withStore(t *testing.T, test func(*testing.T, *api, httpapi.Keys), change .
 		defer w.Close()
 		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "locks", Shards: 1}})
 
+		// Until the shard serves, a request would block in its first read, and not in its wait for a change.
 		keys := w.Nodes()["n1"].Store
+		_, err := keys.Get(t.Context(), "locks", "report")
+		must(t, err)
+
 		test(t, newAPI(t, append(change, func(c *httpapi.Config) { c.Keys = keys })...), keys)
 	})
 }
