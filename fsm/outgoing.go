@@ -1,10 +1,5 @@
 package fsm
 
-import (
-	"slices"
-	"time"
-)
-
 // OutgoingInstances returns the IDs of a group's running instances that will stop as soon as they are replaced: because
 // of a rollout, a node drain, the group's node labels or rebalancing. Shards and sessions avoid them.
 func (s *State) OutgoingInstances(group string) map[string]bool {
@@ -42,27 +37,4 @@ func (s *State) outgoingVersion() uint64 {
 // them for days, and while one splits the traffic, its shares decide.
 func (r *Rollout) isReplacing() bool {
 	return r != nil && r.State != RolloutPaused && !r.NeedsPerson() && r.trafficSplit().IsZero()
-}
-
-// ReleaseTimeoutOf returns the longest release timeout of the keyspaces that a group owns; 0 if it owns none.
-func (s *State) ReleaseTimeoutOf(group string) (longest time.Duration) {
-	for _, k := range s.Keyspaces.All() {
-		if k.Owners == group {
-			longest = max(longest, k.ReleaseTimeout.Std())
-		}
-	}
-	return longest
-}
-
-// HasShards reports whether an instance of a group owns a shard, or gets one when its owner releases it.
-func (s *State) HasShards(group, instance string) bool {
-	has := func(shard Shard) bool { return shard.Owner == instance || shard.Next == instance }
-	for _, keyspace := range s.keyspacesOf(group) {
-		for _, row := range s.Shards.Prefix(keyspace + "/") {
-			if slices.ContainsFunc(row.Shards, has) {
-				return true
-			}
-		}
-	}
-	return false
 }

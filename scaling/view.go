@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/instance/shardrelease"
 )
 
 // view is one group under planning: its instances sorted by what they are
@@ -202,7 +203,7 @@ func (v *view) isOverdue(i *fsm.Instance) bool {
 	}
 	rule := cmp.Or(v.fleet.template(i.Template, i.Version), &fsm.Template{}).StopOrDefault()
 	late := v.fleet.now.Sub(i.Since) - (rule.Grace.Std() + rule.Drain.Std() + rule.Timeout.Std() + stopMargin)
-	return late > 0 && late > v.fleet.state.ReleaseTimeoutOf(i.Group)
+	return late > 0 && late > shardrelease.Timeout(v.fleet.state, i.Group)
 }
 
 // victimOrder is who of a side goes first: what does not serve yet, what is on a down node, what is not known to be

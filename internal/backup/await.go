@@ -10,6 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/instance/shardrelease"
 )
 
 const (
@@ -57,7 +58,7 @@ func stopSpan(st *fsm.State, i *fsm.Instance) time.Duration {
 	}
 
 	stop := t.StopOrDefault()
-	return stop.Grace.Std() + stop.Drain.Std() + st.ReleaseTimeoutOf(i.Group) + stop.Timeout.Std()
+	return stop.Grace.Std() + stop.Drain.Std() + shardrelease.Timeout(st, i.Group) + stop.Timeout.Std()
 }
 
 // earlierStopSpan returns how long the instances on the replaced volumes may take to stop. The restore may have

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/instance/shardrelease"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -54,11 +55,11 @@ func stopSpec(t *fsm.Template, term uint64) driver.StopSpec {
 func (w *worker) signalAndKill(ctx context.Context, spec driver.StopSpec) (driver.Status, error) {
 	group := w.rowOrEmpty().Group
 	s := w.agent.cfg.Cluster.State()
-	if !s.HasShards(group, w.id) {
+	if !shardrelease.HasShards(s, group, w.id) {
 		return w.driver.Stop(ctx, w.id, spec)
 	}
 
-	releaseTimeout := s.ReleaseTimeoutOf(group)
+	releaseTimeout := shardrelease.Timeout(s, group)
 	if spec.Signal == "KILL" { // the signal itself is the kill
 		if !w.awaitRelease(ctx, group, releaseTimeout) {
 			return driver.Status{}, ctx.Err()
@@ -93,7 +94,7 @@ func (w *worker) signalAndKill(ctx context.Context, spec driver.StopSpec) (drive
 // An old state only shows the shards for longer.
 func (w *worker) awaitRelease(ctx context.Context, group string, limit time.Duration) bool {
 	end := time.Now().Add(limit)
-	for time.Now().Before(end) && w.agent.cfg.Cluster.State().HasShards(group, w.id) {
+	for time.Now().Before(end) && shardrelease.HasShards(w.agent.cfg.Cluster.State(), group, w.id) {
 		if !async.Sleep(ctx, drainLook) {
 			return false
 		}

@@ -70,7 +70,8 @@ var families = []layer{
 	{dir: "internal/node", may: nodeParts},
 
 	{dir: "internal/audit", may: []string{"fsm", "client"}},
-	{dir: "internal/backup", may: []string{"fsm", "client", "sharding", "cluster/peer", "internal/console", "internal/cron/calendar", "internal/instance/redact"},
+	{dir: "internal/backup", may: []string{"fsm", "client", "sharding", "cluster/peer", "internal/console", "internal/cron/calendar", "internal/instance/redact",
+		"internal/instance/shardrelease"},
 		testsMay: []string{"scaling", "internal/volume/volumecopy"}},
 	{dir: "internal/cert", may: []string{"fsm"}},
 	{dir: "internal/compose", may: []string{"fsm", "client"}},
@@ -105,6 +106,7 @@ var narrower = []layer{
 	{dir: "internal/deploy/permit", may: []string{"fsm"}},
 	{dir: "internal/instance/loss", may: []string{"fsm", "internal/node/nodeaddr"}},
 	{dir: "internal/instance/redact", testsMay: []string{"fsm"}},
+	{dir: "internal/instance/shardrelease", may: []string{"fsm"}},
 	{dir: "internal/node/nodeaddr", may: []string{"fsm"}},
 	{dir: "internal/node/oldproxy", may: []string{"fsm", "internal/instance/loss"}},
 	{dir: "internal/node/placement", may: []string{"fsm", "client", "scaling"}},

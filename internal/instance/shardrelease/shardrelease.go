@@ -1,0 +1,35 @@
+// Package shardrelease reports whether a stopping instance still has shards to release, and how long it may take.
+package shardrelease
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Timeout returns the longest release timeout of the keyspaces that a group owns, or 0 if it owns none.
+func Timeout(s *fsm.State, group string) (longest time.Duration) {
+	for _, k := range s.Keyspaces.All() {
+		if k.Owners == group {
+			longest = max(longest, k.ReleaseTimeout.Std())
+		}
+	}
+	return longest
+}
+
+// HasShards reports whether an instance of a group owns a shard, or is the next owner of one.
+func HasShards(s *fsm.State, group, instance string) bool {
+	has := func(shard fsm.Shard) bool { return shard.Owner == instance || shard.Next == instance }
+	for name, k := range s.Keyspaces.All() {
+		if k.Owners != group {
+			continue
+		}
+		for _, row := range s.Shards.Prefix(name + "/") {
+			if slices.ContainsFunc(row.Shards, has) {
+				return true
+			}
+		}
+	}
+	return false
+}
