@@ -2,18 +2,14 @@ package remote
 
 import (
 	"context"
-	"encoding/json"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/agent"
 )
 
-const (
-	// activityTimeout bounds one round of questions, and activityMaxAge is how long its outcome is used.
-	activityTimeout = time.Second
-	activityMaxAge  = 500 * time.Millisecond
-)
+// activityMaxAge is how long the result of one round of calls is reused.
+const activityMaxAge = 500 * time.Millisecond
 
 // ActivitySource is a proxy that reports what it has seen of a node's instances. idle is the time since one last
 // completed a request, and negative if it never has.
@@ -27,7 +23,7 @@ type instanceActivity struct {
 	InUse bool          `json:"inUse,omitempty"`
 }
 
-// Activity asks all proxies about the instances of a node. The request is the node's name.
+// Activity asks all proxies about the instances of a node.
 type Activity struct {
 	cluster Cluster
 
@@ -43,7 +39,7 @@ func NewActivity(c Cluster) *Activity { return &Activity{cluster: c, turn: make(
 
 // Serve responds for this node's proxy, which is nil if it has none.
 func (a *Activity) Serve(proxy ActivitySource) {
-	handleJSON(a.cluster, callActivity, func(_ context.Context, node string) (any, error) {
+	callActivity.serve(a.cluster, func(_ context.Context, node string) (map[string]instanceActivity, error) {
 		seen := map[string]instanceActivity{}
 		if proxy == nil {
 			return seen, nil
@@ -76,18 +72,11 @@ func (a *Activity) Of(ctx context.Context, node string) map[string]agent.Activit
 	return a.seen
 }
 
+// gather asks all proxies, and keeps the latest completed request of each instance.
 func (a *Activity) gather(ctx context.Context, node string) map[string]agent.Activity {
-	request, err := json.Marshal(node)
-	if err != nil {
-		return nil
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, activityTimeout)
-	defer cancel()
-
 	askedAt := time.Now()
 	all := map[string]agent.Activity{}
-	for _, seen := range gather[map[string]instanceActivity](ctx, a.cluster, callActivity, request) {
+	for _, seen := range callActivity.gather(ctx, a.cluster, node) {
 		for id, one := range seen {
 			sum := all[id]
 			sum.InUse = sum.InUse || one.InUse

@@ -10,20 +10,16 @@ type Audit struct{ cluster Cluster }
 // Serve responds with this node's trail, and makes the client ready.
 func (a *Audit) Serve(c Cluster, trail Handler) {
 	a.cluster = c
-	c.Handle(callAudit, trail)
+	callAudit.serve(c, trail)
 }
 
 // AskTrail implements audit.Peers.
 func (a *Audit) AskTrail(ctx context.Context, node string, req []byte) ([]byte, error) {
-	return a.cluster.Call(ctx, node, callAudit, req)
+	return callAudit.ask(ctx, a.cluster, node, req)
 }
 
 // AskTrails implements audit.Peers.
-func (a *Audit) AskTrails(ctx context.Context, req []byte) (answers map[string][]byte, missing []string) {
-	answers = map[string][]byte{}
-	_ = askAll(ctx, a.cluster, callAudit, req, func(node string, answer []byte) error {
-		answers[node] = answer
-		return nil
-	})
-	return answers, appendMissing(nil, a.cluster.State(), answers)
+func (a *Audit) AskTrails(ctx context.Context, req []byte) (responses map[string][]byte, missing []string) {
+	responses = callAudit.gather(ctx, a.cluster, req)
+	return responses, appendMissing(nil, a.cluster.State(), responses)
 }

@@ -3,17 +3,12 @@ package remote
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"net/netip"
 	"os"
 	"slices"
 	"strings"
 	"sync"
-	"time"
 )
-
-// bridgesTimeout bounds the question about a bridge. It is shorter than portsTimeout, within which it may be asked.
-const bridgesTimeout = 400 * time.Millisecond
 
 // InternalListeners reports where a proxy listens for internal services.
 type InternalListeners interface {
@@ -57,7 +52,7 @@ func NetworkStackID() string {
 
 // Serve responds with the ports that this node has open.
 func (b *Bridges) Serve(own InternalListeners) {
-	handleJSON(b.cluster, callBridgePorts, func(_ context.Context, q bridgePorts) (any, error) {
+	callBridgePorts.serve(b.cluster, func(_ context.Context, q bridgePorts) ([]int, error) {
 		if q.Machine == "" || q.Machine != b.machine {
 			return []int{}, nil
 		}
@@ -65,16 +60,10 @@ func (b *Bridges) Serve(own InternalListeners) {
 	})
 }
 
-// Open returns those of some ports that a node of this cluster has open at a gateway of this machine.
+// Open returns the subset of ports that a node of this cluster has open at a gateway of this machine.
 func (b *Bridges) Open(ctx context.Context, gateway netip.Addr, ports []int) (open []int) {
-	raw, err := json.Marshal(bridgePorts{Machine: b.machine, Gateway: gateway, Ports: ports})
-	if err != nil {
-		return nil
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, bridgesTimeout)
-	defer cancel()
-	for _, list := range gather[[]int](ctx, b.cluster, callBridgePorts, raw) {
+	request := bridgePorts{Machine: b.machine, Gateway: gateway, Ports: ports}
+	for _, list := range callBridgePorts.gather(ctx, b.cluster, request) {
 		open = append(open, list...)
 	}
 	return open

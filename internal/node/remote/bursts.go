@@ -13,9 +13,9 @@ type DemandSource interface {
 }
 
 // ServeDemand responds for this node's proxy, which is nil if it has none. The response is packed,
-// because the leader decodes that of every node every second.
+// because the leader decodes one from every node every second.
 func (s *Samples) ServeDemand(proxy DemandSource) {
-	s.cluster.Handle(callDemand, func(context.Context, []byte) ([]byte, error) {
+	callDemand.serve(s.cluster, func(context.Context, struct{}) ([]byte, error) {
 		var list []scaling.MetricSample
 		if proxy != nil {
 			proxy.LatestDemand(func(group string, arriving, waiting float64) {
@@ -33,8 +33,8 @@ func (s *Samples) ServeDemand(proxy DemandSource) {
 func (s *Samples) CollectDemand(ctx context.Context) map[string]fsm.Burst {
 	sums := map[string]fsm.Burst{}
 	var list []scaling.MetricSample
-	_ = askAll(ctx, s.cluster, callDemand, []byte("{}"), func(_ string, answer []byte) (err error) {
-		list, err = scaling.UnpackSamples(list[:0], answer)
+	_ = callDemand.askAll(ctx, s.cluster, struct{}{}, func(_ string, packed []byte) (err error) {
+		list, err = scaling.UnpackSamples(list[:0], packed)
 		for _, part := range list {
 			sum := sums[part.Group]
 			switch part.Metric {

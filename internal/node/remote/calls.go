@@ -1,140 +1,107 @@
 package remote
 
 import (
-	"context"
-	"encoding/json"
-	"errors"
-	"sync"
+	"time"
 
-	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/internal/node/conditions"
+	"github.com/pacelinehq/paceline/routing/history"
+	"github.com/pacelinehq/paceline/scaling/canary"
+	"github.com/pacelinehq/paceline/scaling/driver/docker"
 )
 
-// The names of the calls. Nodes of different releases call each other, so a name, and
-// the format of its request and response, never changes.
-const (
-	callAccessLog      = "access-log"
-	callActivity       = "activity"
-	callAsk            = "ask"
-	callAudit          = "audit"
-	callBeat           = "heartbeat"
-	callBridgePorts    = "bridge-ports"
-	callCertificates   = "certificates"
-	callChecks         = "checks"
-	callConditions     = "conditions"
-	callConnect        = "connect"
-	callDemand         = "demand"
-	callHistory        = "group-history"
-	callImage          = "image"
-	callInFlight       = "in-flight"
-	callImageKeep      = "image-keep"
-	callImageLogin     = "image-login"
-	callImageLookup    = "image-lookup"
-	callImageVolumes   = "image-volumes"
-	callImageCheck     = "image-check"
-	callLogs           = "logs"
-	callMetrics        = "metrics"
-	callOutput         = "output"
-	callOwnPort        = "own-port"
-	callPorts          = "ports"
-	callReadings       = "readings"
-	callRedis          = "redis-address"
-	callReport         = "diagnosis-report"
-	callSamples        = "samples"
-	callSuspects       = "doubts"
-	callSyncVolumes    = "sync-volumes"
-	callTallies        = "tallies"
-	callTraffic        = "traffic"
-	callTrafficDetails = "traffic-details"
-	callUsage          = "instance-usage"
-	callVolumes        = "volumes"
+// This file declares every call as call[request, response]. Nodes of different releases call each other,
+// so a call's name and the encoding of its types never change.
+
+// Calls about instances. A text request is the ID of an instance.
+var (
+	// callChecks returns an instance's last health checks. It times out before the browser gives up on the node that asks.
+	callChecks = call[text, []client.CheckResult]{name: "checks", timeout: 2 * time.Second}
+	// callOutput returns an instance's last lines. The timeout keeps a frozen node from holding up a deploy's report.
+	callOutput = call[text, client.InstanceOutput]{name: "output", timeout: 3 * time.Second}
+	// callLogs returns a part of an instance's log.
+	callLogs = call[logsRequest, httpapi.LogChunk]{name: "logs"}
+	// callHeartbeat delivers an instance's heartbeat to its node.
+	callHeartbeat = call[beatRequest, client.HeartbeatTaken]{name: "heartbeat"}
+	// callUsage returns the CPU and memory use of a node's instances, by ID. A frozen node delays a listing by the timeout.
+	callUsage = call[none, map[string]client.ProcessUsage]{name: "instance-usage", timeout: time.Second}
+	// callWitness has a node run the health check of an instance that runs on the leader.
+	callWitness = call[witnessRequest, witnessResponse]{name: "ask"}
+	// callConnect reports whether an instance's own node can connect to it.
+	callConnect = call[text, bool]{name: "connect"}
+	// callSuspects returns the unhealthy instances that the leader does not replace, each with the reason.
+	callSuspects = call[none, map[string]string]{name: "doubts", timeout: 300 * time.Millisecond}
 )
 
-// Handler serves one call.
-type Handler = func(ctx context.Context, request []byte) ([]byte, error)
+// Calls about load and traffic.
+var (
+	// callSamples returns a node's recent measurements, packed or as JSON, as the request specifies.
+	callSamples = call[samplesRequest, []byte]{name: "samples"}
+	// callDemand returns a proxy's requests of the last second, as packed samples.
+	callDemand = call[struct{}, []byte]{name: "demand"}
+	// callActivity returns a proxy's use of the instances of the named node, by ID.
+	callActivity = call[string, map[string]instanceActivity]{name: "activity", timeout: time.Second}
+	// callInFlight gets the IDs of draining instances, and returns the IDs that a proxy still uses.
+	callInFlight = call[[]string, []string]{name: "in-flight"}
+	// callTallies returns a proxy's measurements of canaries, by group.
+	callTallies = call[none, map[string]*canary.Tally]{name: "tallies"}
+	// callReadings returns a proxy's measurements of the versions that a plain deploy compares, by group.
+	callReadings = call[none, map[string]*canary.Reading]{name: "readings"}
+	// callTraffic returns the steps of a node's traffic history that follow the given step.
+	callTraffic = call[int64, []history.Step]{name: "traffic"}
+	// callTrafficDetails returns a node's latencies, failures and ejections.
+	callTrafficDetails = call[detailsRequest, detailsResponse]{name: "traffic-details", timeout: trafficTimeout}
+	// callAccessLog searches a node's access log. The timeout is enough to search a whole log.
+	callAccessLog = call[accessLogRequest, []client.AccessRecord]{name: "access-log", timeout: 5 * time.Second}
+)
 
-// Cluster is what every call needs of the cluster.
-type Cluster interface {
-	// State returns this node's state, which may be stale.
-	State() *fsm.State
-	// Call sends a request to a node, which may be this one.
-	Call(ctx context.Context, node, method string, request []byte) ([]byte, error)
-	// Handle registers the handler of a method.
-	Handle(method string, h Handler)
-}
+// Calls about ports and certificates.
+var (
+	// callPorts returns, for each of some service ports, why a node cannot open it.
+	callPorts = call[[]int, map[int]portUse]{name: "ports", timeout: portsTimeout}
+	// callOwnPort returns the purpose for which a node itself uses a port, or "".
+	callOwnPort = call[int, string]{name: "own-port", timeout: portsTimeout}
+	// callBridgePorts returns the internal ports that a node has open on a bridge. It may run within callPorts,
+	// so its timeout is shorter.
+	callBridgePorts = call[bridgePorts, []int]{name: "bridge-ports", timeout: 400 * time.Millisecond}
+	// callRedis returns the address of a node's Redis Cluster port, or "".
+	callRedis = call[none, text]{name: "redis-address", timeout: 500 * time.Millisecond}
+	// callCertificates gets host names, and returns a node's certificate and challenge for each.
+	callCertificates = call[[]string, map[string]HostTLS]{name: "certificates"}
+)
 
-// maxPulls bounds the nodes that are asked at the same time.
-const maxPulls = 16
+// Calls about images. Only nodes with a Docker engine serve them.
+var (
+	// callImage resolves a tag at its registry, and returns the image with its digest.
+	callImage = call[text, text]{name: "image"}
+	// callImageLogin is callImage for a registry that needs a login.
+	callImageLogin = call[loginRequest, text]{name: "image-login"}
+	// callImageLookup returns the image that a tag names in a node's engine.
+	callImageLookup = call[string, docker.Stored]{name: "image-lookup"}
+	// callImageKeep has a node tag a local image with its pin.
+	callImageKeep = call[docker.Stored, done]{name: "image-keep"}
+	// callImageVolumes returns an image's VOLUME paths.
+	callImageVolumes = call[inspectRequest, []string]{name: "image-volumes"}
+	// callImageCheck reports whether an image has a HEALTHCHECK.
+	callImageCheck = call[inspectRequest, bool]{name: "image-check"}
+)
 
-// handleJSON serves a call whose request and answer are JSON.
-func handleJSON[R any](c Cluster, method string, serve func(context.Context, R) (any, error)) {
-	c.Handle(method, func(ctx context.Context, raw []byte) ([]byte, error) {
-		var req R
-		if err := json.Unmarshal(raw, &req); err != nil {
-			return nil, err
-		}
-		answer, err := serve(ctx, req)
-		if err != nil {
-			return nil, err
-		}
-		return json.Marshal(answer)
-	})
-}
-
-// isUnknownCall reports whether a node has refused a call that it does not serve. The wording differs between releases.
-func isUnknownCall(err error) bool {
-	refusal, ok := errors.AsType[*fsm.Error](err)
-	return ok && refusal.Noun == "method" && refusal.Kind == fsm.Unavailable
-}
-
-// askAll asks every node that is not down, this one included, all at once, so
-// that a slow one delays nobody. take gets one answer at a time.
-func askAll(ctx context.Context, c Cluster, method string, raw []byte, take func(node string, answer []byte) error) error {
-	var (
-		mu       sync.Mutex
-		problems []error
-		wg       sync.WaitGroup
-		slots    = make(chan struct{}, maxPulls)
-	)
-	for name, row := range c.State().Nodes.All() {
-		if row.State == fsm.NodeStateDown {
-			continue
-		}
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			answer, err := c.Call(ctx, name, method, raw)
-			mu.Lock()
-			defer mu.Unlock()
-			if err == nil {
-				err = take(name, answer)
-			}
-			problems = append(problems, err)
-		})
-	}
-	wg.Wait()
-	return errors.Join(problems...)
-}
-
-// gather is askAll for answers in JSON. A node that fails is left out.
-func gather[A any](ctx context.Context, c Cluster, method string, raw []byte) map[string]A {
-	answers := map[string]A{}
-	_ = askAll(ctx, c, method, raw, func(node string, answer []byte) error {
-		var a A
-		err := json.Unmarshal(answer, &a)
-		if err == nil {
-			answers[node] = a
-		}
-		return err
-	})
-	return answers
-}
-
-// appendMissing appends the nodes that have no answer.
-func appendMissing[A any](missing []string, s *fsm.State, answers map[string]A) []string {
-	for name := range s.Nodes.All() {
-		if _, has := answers[name]; !has {
-			missing = append(missing, name)
-		}
-	}
-	return missing
-}
+// Calls about a node and its disk.
+var (
+	// callConditions gets the leader's applied index, and returns a node's conditions.
+	callConditions = call[uint64, conditions.Report]{name: "conditions"}
+	// callReport returns a node's report for a diagnosis.
+	callReport = call[reportRequest, diagnosis.Report]{name: "diagnosis-report"}
+	// callMetrics returns a node's metrics in Prometheus's text format.
+	callMetrics = call[none, []byte]{name: "metrics", timeout: 5 * time.Second}
+	// callVolumes lists the directories of volumes on a node's disk.
+	callVolumes = call[none, client.NodeVolumes]{name: "volumes", timeout: 2 * time.Second}
+	// callSyncVolumes has a node sync the volumes into which a dump was loaded.
+	callSyncVolumes = call[syncRequest, done]{name: "sync-volumes"}
+	// callAudit queries a node's audit trail. Package audit defines the format.
+	callAudit = call[[]byte, []byte]{name: "audit"}
+	// callHistory fetches a node's stored history of groups. Package scaling/history defines the format.
+	callHistory = call[[]byte, []byte]{name: "group-history"}
+)

@@ -2,7 +2,7 @@ package remote
 
 import (
 	"context"
-	"encoding/json"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -19,7 +19,7 @@ const (
 
 // CertificateSource is what this node presents to clients and to the CA.
 type CertificateSource interface {
-	// Fingerprint returns that of the certificate that the node serves for a host, or "".
+	// Fingerprint identifies the certificate that the node serves for a host. It returns "" for none.
 	Fingerprint(host string) string
 	// ChallengeToken returns the token of the challenge that the node answers for a host, or "".
 	ChallengeToken(host string) string
@@ -27,9 +27,9 @@ type CertificateSource interface {
 
 // HostTLS is what one node has for one host.
 type HostTLS struct {
-	// Fingerprint is that of the certificate that it serves; empty for none.
+	// Fingerprint identifies the certificate that the node serves; empty for none.
 	Fingerprint string `json:"fingerprint,omitempty"`
-	// Token is that of the challenge that it answers; empty for none.
+	// Token belongs to the challenge that the node answers; empty for none.
 	Token string `json:"token,omitempty"`
 }
 
@@ -42,7 +42,7 @@ type NodeTLS struct {
 	Hosts map[string]HostTLS
 }
 
-// Certificates asks the nodes which certificates they serve, and which challenges they answer. The request is a list of hosts.
+// Certificates asks the nodes which certificates they serve, and which challenges they answer.
 type Certificates struct{ cluster Cluster }
 
 // NewCertificates returns the client.
@@ -50,7 +50,7 @@ func NewCertificates(c Cluster) *Certificates { return &Certificates{cluster: c}
 
 // Serve responds for this node. The source is nil on a node without an HTTP or HTTPS listener.
 func (c *Certificates) Serve(source CertificateSource) {
-	handleJSON(c.cluster, callCertificates, func(_ context.Context, hosts []string) (any, error) {
+	callCertificates.serve(c.cluster, func(_ context.Context, hosts []string) (map[string]HostTLS, error) {
 		found := map[string]HostTLS{}
 		if source == nil {
 			return found, nil
@@ -126,18 +126,16 @@ func (c *Certificates) ask(ctx context.Context, hosts []string, chosen func(*fsm
 	return nodes
 }
 
-// askNode returns nil if the node fails, or is of a release without the call.
+// askNode asks one node about all hosts, in as many calls as that takes. It returns nil if a call fails, as it
+// does on a release without the call.
 func (c *Certificates) askNode(ctx context.Context, node string, hosts []string) map[string]HostTLS {
 	found := map[string]HostTLS{}
 	for some := range slices.Chunk(hosts, maxHostsPerCall) {
-		request, _ := json.Marshal(some) // strings always encode
-		response, err := c.cluster.Call(ctx, node, callCertificates, request)
+		response, err := callCertificates.ask(ctx, c.cluster, node, some)
 		if err != nil {
 			return nil
 		}
-		if err := json.Unmarshal(response, &found); err != nil { // adds to the map
-			return nil
-		}
+		maps.Copy(found, response)
 	}
 	return found
 }

@@ -5,14 +5,13 @@ import (
 	"maps"
 	"net"
 	"slices"
-	"strconv"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node/conditions"
 	"github.com/pacelinehq/paceline/internal/node/nodeaddr"
 )
 
-// Conditions asks all nodes for their conditions. The request is the leader's applied index.
+// Conditions asks all nodes for their conditions.
 type Conditions struct{ cluster Cluster }
 
 // NewConditions returns the client.
@@ -20,14 +19,14 @@ func NewConditions(c Cluster) *Conditions { return &Conditions{cluster: c} }
 
 // Serve responds with this node's report, which must not wait for the disk.
 func (c *Conditions) Serve(report func(leaderIndex uint64) conditions.Report) {
-	handleJSON(c.cluster, callConditions, func(_ context.Context, index uint64) (any, error) {
+	callConditions.serve(c.cluster, func(_ context.Context, index uint64) (conditions.Report, error) {
 		return report(index), nil
 	})
 }
 
 // Collect implements [conditions.Nodes]. Nodes of older releases refuse the call, and are left out.
 func (c *Conditions) Collect(ctx context.Context, index uint64) map[string]conditions.Report {
-	return gather[conditions.Report](ctx, c.cluster, callConditions, strconv.AppendUint(nil, index, 10))
+	return callConditions.gather(ctx, c.cluster, index)
 }
 
 // Unopened returns the ports that a node's proxy cannot open, each with the reason. Of several nodes on one

@@ -1,8 +1,9 @@
-// Package remote holds the questions that nodes ask each other outside of Raft:
+// Package remote holds the calls that nodes make to each other outside of Raft:
 // for samples, logs, health checks, ports, traffic and the like.
 //
-// Each question is one type. Its constructor makes the client, its Serve method
-// registers the handler, and both see the cluster and the local source of the
-// response only through small interfaces. Nodes of different releases call each
-// other, so names and formats never change; TestWireFormat pins them.
+// calls.go declares each call once, with its name, its types and its timeout, and
+// call.go encodes, serves and sends it. Each other file has one topic: a type whose
+// Serve method responds for this node, and whose other methods ask nodes and combine
+// their responses. Nodes of different releases call each other, so names and formats
+// never change; TestWireFormat pins them.
 package remote

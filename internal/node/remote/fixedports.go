@@ -2,7 +2,6 @@ package remote
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -15,21 +14,17 @@ type strongReader interface {
 	StrongState(ctx context.Context) (*fsm.State, error)
 }
 
-// serveOwnPort responds with what this node itself uses a port for, or "". Unlike the ports of
+// serveOwnPort responds with the purpose for which this node itself uses a port, or "". Unlike the ports of
 // services, fixed ports also concern nodes without a proxy.
 func (p *Ports) serveOwnPort(own Listeners) {
-	handleJSON(p.cluster, callOwnPort, func(_ context.Context, port int) (any, error) {
+	callOwnPort.serve(p.cluster, func(_ context.Context, port int) (string, error) {
 		return own.PortUse(port), nil
 	})
 }
 
-// nodeUsing returns the first node that uses a port itself, and what for; "" if none responds so.
+// nodeUsing returns the first node that uses a port itself, and the purpose. It returns "" if no node reports one.
 func (p *Ports) nodeUsing(ctx context.Context, port int) (node, use string) {
-	request, _ := json.Marshal(port) // a number always encodes
-	ctx, cancel := context.WithTimeout(ctx, portsTimeout)
-	defer cancel()
-
-	uses := gather[string](ctx, p.cluster, callOwnPort, request)
+	uses := callOwnPort.gather(ctx, p.cluster, port)
 	for _, node := range slices.Sorted(maps.Keys(uses)) {
 		if uses[node] != "" {
 			return node, uses[node]

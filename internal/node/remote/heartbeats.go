@@ -2,7 +2,6 @@ package remote
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"time"
 
@@ -34,13 +33,13 @@ func NewHeartbeats(node string, c Cluster, agent HeartbeatReceiver) *Heartbeats 
 
 // Serve accepts the heartbeats that other nodes forward.
 func (h *Heartbeats) Serve() {
-	handleJSON(h.cluster, callBeat, func(ctx context.Context, req beatRequest) (any, error) {
+	callHeartbeat.serve(h.cluster, func(ctx context.Context, req beatRequest) (client.HeartbeatTaken, error) {
 		return h.localBeat(ctx, req.Instance, req.Beat)
 	})
 }
 
-// Heartbeat implements [httpapi.Heartbeats]: the node that runs the instance
-// takes it. What has ended is told here: its node may be gone.
+// Heartbeat implements [httpapi.Heartbeats]. It forwards the heartbeat to the instance's node.
+// The heartbeat of an instance that has ended is handled here, because its node may be gone.
 func (h *Heartbeats) Heartbeat(ctx context.Context, instance string, beat client.Heartbeat) (taken client.HeartbeatTaken, err error) {
 	i, err := h.cluster.State().Instances.Lookup(instance)
 	if err != nil {
@@ -49,16 +48,7 @@ func (h *Heartbeats) Heartbeat(ctx context.Context, instance string, beat client
 	if i.Node == h.node || i.State.Terminal() {
 		return h.localBeat(ctx, instance, beat)
 	}
-	raw, err := json.Marshal(beatRequest{Instance: instance, Beat: beat})
-	if err != nil {
-		return taken, err
-	}
-	answer, err := h.cluster.Call(ctx, i.Node, callBeat, raw)
-	if err != nil {
-		return taken, err
-	}
-	err = json.Unmarshal(answer, &taken)
-	return taken, err
+	return callHeartbeat.ask(ctx, h.cluster, i.Node, beatRequest{Instance: instance, Beat: beat})
 }
 
 func (h *Heartbeats) localBeat(ctx context.Context, instance string, beat client.Heartbeat) (client.HeartbeatTaken, error) {

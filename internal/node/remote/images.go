@@ -2,7 +2,6 @@ package remote
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"slices"
 	"sync"
@@ -42,30 +41,25 @@ func NewImages(c Cluster) *Images { return &Images{cluster: c} }
 
 // Serve resolves images for other nodes. A node without an engine does not call it.
 func (i *Images) Serve(engine ImageResolver, secrets agent.Secrets) {
-	i.cluster.Handle(callImage, func(ctx context.Context, image []byte) ([]byte, error) {
+	callImage.serve(i.cluster, func(ctx context.Context, image text) (text, error) {
 		resolved, err := engine.ResolveWithLogin(ctx, string(image), "")
-		return []byte(resolved), err
+		return text(resolved), err
 	})
 
-	i.cluster.Handle(callImageLogin, func(ctx context.Context, raw []byte) ([]byte, error) {
-		var req loginRequest
-		if err := json.Unmarshal(raw, &req); err != nil {
-			return nil, err
-		}
-
+	callImageLogin.serve(i.cluster, func(ctx context.Context, req loginRequest) (text, error) {
 		login, err := secrets.OpenSecret(ctx, &req.Login)
 		if err != nil {
-			return nil, err
+			return "", err
 		}
 		resolved, err := engine.ResolveWithLogin(ctx, req.Image, string(login))
-		return []byte(resolved), err
+		return text(resolved), err
 	})
 
-	handleJSON(i.cluster, callImageLookup, func(ctx context.Context, image string) (any, error) {
+	callImageLookup.serve(i.cluster, func(ctx context.Context, image string) (docker.Stored, error) {
 		return engine.Lookup(ctx, image)
 	})
-	handleJSON(i.cluster, callImageKeep, func(ctx context.Context, local docker.Stored) (any, error) {
-		return nil, engine.Keep(ctx, local)
+	callImageKeep.serve(i.cluster, func(ctx context.Context, local docker.Stored) (done, error) {
+		return done{}, engine.Keep(ctx, local)
 	})
 }
 
@@ -107,55 +101,69 @@ func (i *Images) ResolvePrivateImage(ctx context.Context, image string, login *f
 		return "", errMayBeLocal(image, silent[0])
 	}
 
-	if login == nil {
-		return i.askInTurn(ctx, nodes, image, callImage, []byte(image))
-	}
-	request, err := json.Marshal(loginRequest{Image: image, Login: *login})
+	resolved, err := askInTurn(ctx, nodes, func(ctx context.Context, node string) (text, error) {
+		if login == nil {
+			return callImage.ask(ctx, i.cluster, node, text(image))
+		}
+		return callImageLogin.ask(ctx, i.cluster, node, loginRequest{Image: image, Login: *login})
+	})
 	if err != nil {
-		return "", err
+		return "", errUnresolved(image, err)
 	}
-	return i.askInTurn(ctx, nodes, image, callImageLogin, request)
+	return string(resolved), nil
 }
 
-// askInTurn asks nodes in the order of their names, until one knows the image.
-func (i *Images) askInTurn(ctx context.Context, nodes []string, image, method string, request []byte) (string, error) {
-	type answer struct {
-		image []byte
+// askInTurn asks nodes in order until one resolves the image. It asks the next node when a call has failed, or has
+// taken [resolveStagger]. If all fail, it returns the most informative error: a registry's "not found" is preferred,
+// and "forbidden", which concerns only one node's flags, is the last choice.
+func askInTurn(ctx context.Context, nodes []string, ask func(ctx context.Context, node string) (text, error)) (text, error) {
+	type response struct {
+		image text
 		err   error
 	}
+
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	answers := make(chan answer, len(nodes))
+
+	responses := make(chan response, len(nodes))
 	var failure error
 	for open := len(nodes); open > 0; {
 		if len(nodes) > 0 {
 			node := nodes[0]
 			nodes = nodes[1:]
 			wg.Go(func() {
-				resolved, err := i.cluster.Call(ctx, node, method, request)
-				answers <- answer{resolved, err}
+				resolved, err := ask(ctx, node)
+				responses <- response{resolved, err}
 			})
 		}
+
 		select {
 		case <-time.After(resolveStagger):
-		case a := <-answers:
+		case r := <-responses:
 			open--
-			if a.err == nil {
-				return string(a.image), nil
+			if r.err == nil {
+				return r.image, nil
 			}
-			if failure == nil || fsm.KindOf(failure) == fsm.Forbidden || fsm.KindOf(a.err) == fsm.NotFound {
-				failure = a.err
+			if failure == nil || fsm.KindOf(failure) == fsm.Forbidden || fsm.KindOf(r.err) == fsm.NotFound {
+				failure = r.err
 			}
 		}
 	}
-	if kind := fsm.KindOf(failure); kind == fsm.NotFound || kind == fsm.Forbidden || kind == fsm.Invalid { // which clients would take to be about the template, or their token
+	return "", failure
+}
+
+// errUnresolved turns a node's failure into the API's error. "Not found" and "forbidden" become "invalid", because
+// a client would read them as a missing template or a refused token.
+func errUnresolved(image string, failure error) error {
+	switch fsm.KindOf(failure) {
+	case fsm.NotFound, fsm.Forbidden, fsm.Invalid:
 		invalid := fsm.Errorf(fsm.Invalid, "", "", "%v", failure)
 		if cause, ok := errors.AsType[*fsm.Error](failure); ok {
 			invalid.Hint = cause.Hint
 		}
-		return "", invalid
+		return invalid
 	}
-	return "", fsm.Errorf(fsm.Unavailable, "image", image, "cannot be resolved: %v", failure).WithHint("try again, or specify the image by digest")
+	return fsm.Errorf(fsm.Unavailable, "image", image, "cannot be resolved: %v", failure).WithHint("try again, or specify the image by digest")
 }

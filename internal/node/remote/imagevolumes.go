@@ -2,7 +2,6 @@ package remote
 
 import (
 	"context"
-	"encoding/json"
 	"maps"
 	"slices"
 	"time"
@@ -16,7 +15,7 @@ const (
 	archiveVolumesTimeout = 5 * time.Second
 )
 
-type imageVolumesRequest struct {
+type inspectRequest struct {
 	Image    string `json:"image,omitempty"`
 	Artifact string `json:"artifact,omitempty"`
 }
@@ -29,36 +28,37 @@ func (i *Images) ServeVolumes(declared Inspection[[]string]) {
 	serveInspection(i, callImageVolumes, declared)
 }
 
-// ServeHealthChecks responds with whether an image or an archive has a HEALTHCHECK, likewise.
+// ServeHealthChecks responds with whether an image or an archive has a HEALTHCHECK. A node without an engine does not call it.
 func (i *Images) ServeHealthChecks(has Inspection[bool]) { serveInspection(i, callImageCheck, has) }
 
-func serveInspection[T any](i *Images, call string, inspect Inspection[T]) {
-	handleJSON(i.cluster, call, func(ctx context.Context, req imageVolumesRequest) (any, error) {
+func serveInspection[T any](i *Images, c call[inspectRequest, T], inspect Inspection[T]) {
+	c.serve(i.cluster, func(ctx context.Context, req inspectRequest) (T, error) {
 		return inspect(ctx, req.Image, req.Artifact)
 	})
 }
 
 // ImageVolumes implements [httpapi.ImageInspector].
 func (i *Images) ImageVolumes(ctx context.Context, group string, t *fsm.Template) (paths []string, known bool) {
-	return inspectImage[[]string](ctx, i, callImageVolumes, group, t)
+	return inspectImage(ctx, i, callImageVolumes, group, t)
 }
 
 // ImageHasHealthCheck implements [httpapi.HealthCheckInspector].
 func (i *Images) ImageHasHealthCheck(ctx context.Context, group string, t *fsm.Template) bool {
-	has, _ := inspectImage[bool](ctx, i, callImageCheck, group, t)
+	has, _ := inspectImage(ctx, i, callImageCheck, group, t)
 	return has
 }
 
-func inspectImage[T any](ctx context.Context, i *Images, call, group string, t *fsm.Template) (found T, known bool) {
-	request, _ := json.Marshal(imageVolumesRequest{Image: t.Image, Artifact: t.Artifact}) // strings always encode
+// inspectImage asks all nodes about a template's image, and returns the response of the node whose name sorts first.
+func inspectImage[T any](ctx context.Context, i *Images, c call[inspectRequest, T], group string, t *fsm.Template) (found T, known bool) {
+	request := inspectRequest{Image: t.Image, Artifact: t.Artifact}
 	if t.Artifact != "" {
-		return inspectArchive[T](ctx, i, call, group, request)
+		return inspectArchive(ctx, i, c, group, request)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, imageVolumesTimeout)
 	defer cancel()
 
-	responses := gather[T](ctx, i.cluster, call, request)
+	responses := c.gather(ctx, i.cluster, request)
 	if len(responses) == 0 {
 		return found, false
 	}
@@ -66,7 +66,7 @@ func inspectImage[T any](ctx context.Context, i *Images, call, group string, t *
 }
 
 // inspectArchive asks one node only, because it may have to fetch the archive.
-func inspectArchive[T any](ctx context.Context, i *Images, call, group string, request []byte) (found T, known bool) {
+func inspectArchive[T any](ctx context.Context, i *Images, c call[inspectRequest, T], group string, request inspectRequest) (found T, known bool) {
 	node := nodeForArchive(i.cluster.State(), group)
 	if node == "" {
 		return found, false
@@ -75,10 +75,7 @@ func inspectArchive[T any](ctx context.Context, i *Images, call, group string, r
 	ctx, cancel := context.WithTimeout(ctx, archiveVolumesTimeout)
 	defer cancel()
 
-	response, err := i.cluster.Call(ctx, node, call, request)
-	if err == nil {
-		err = json.Unmarshal(response, &found)
-	}
+	found, err := c.ask(ctx, i.cluster, node, request)
 	return found, err == nil
 }
 

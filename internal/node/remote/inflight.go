@@ -2,7 +2,6 @@ package remote
 
 import (
 	"context"
-	"encoding/json"
 )
 
 // RequestCounter is a proxy that reports its requests in flight to an instance, and whether it may send it more.
@@ -10,7 +9,7 @@ type RequestCounter interface {
 	InFlight(instance string) (requests int, routed bool)
 }
 
-// InFlight asks all proxies which draining instances they still use. Request and response are lists of instance IDs.
+// InFlight asks all proxies which draining instances they still use.
 type InFlight struct{ cluster Cluster }
 
 // NewInFlight returns the client.
@@ -18,7 +17,7 @@ func NewInFlight(c Cluster) *InFlight { return &InFlight{cluster: c} }
 
 // Serve responds for this node's proxy, which is nil if it has none.
 func (f *InFlight) Serve(proxy RequestCounter) {
-	handleJSON(f.cluster, callInFlight, func(_ context.Context, instances []string) (any, error) {
+	callInFlight.serve(f.cluster, func(_ context.Context, instances []string) ([]string, error) {
 		busy := []string{}
 		for _, id := range instances {
 			if proxy != nil && f.uses(proxy, id) {
@@ -41,13 +40,10 @@ func (f *InFlight) uses(proxy RequestCounter, id string) bool {
 	return requests > 0 || routed
 }
 
-// Busy implements the agent's Proxies.
+// Busy returns, by node, the instances that its proxy still uses. A node that does not respond is left out,
+// and the agent decides how long to wait for it.
 func (f *InFlight) Busy(ctx context.Context, instances []string) map[string][]string {
-	request, err := json.Marshal(instances)
-	if err != nil {
-		return nil
-	}
-	return gather[[]string](ctx, idleIfOlder{f.cluster}, callInFlight, request)
+	return callInFlight.gather(ctx, idleIfOlder{f.cluster}, instances)
 }
 
 // idleIfOlder responds with an empty list for nodes of a release without the call. They can never tell, so

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -72,10 +71,10 @@ func NewInstancePorts(node string, c ClockCluster, dial Dialer) *InstancePorts {
 
 // Serve connects to the instance of this node that the request names, and responds whether that has worked.
 func (p *InstancePorts) Serve() {
-	p.cluster.Handle(callConnect, func(ctx context.Context, id []byte) ([]byte, error) {
+	callConnect.serve(p.cluster, func(ctx context.Context, id text) (bool, error) {
 		i, exists := p.cluster.State().Instances.Get(string(id))
 		accepts := exists && i.Node == p.node && p.connect(ctx, i, ownConnectTimeout) == nil
-		return strconv.AppendBool(nil, accepts), nil
+		return accepts, nil
 	})
 }
 
@@ -142,11 +141,11 @@ func (p *InstancePorts) probe(ctx context.Context, i *fsm.Instance) portVerdict 
 		return portUnchecked
 	}
 
-	accepts, err := p.cluster.Call(ctx, i.Node, callConnect, []byte(i.ID))
+	accepts, err := callConnect.ask(ctx, p.cluster, i.Node, text(i.ID))
 	if err != nil {
 		return portUnchecked
 	}
-	if string(accepts) != "true" || p.connect(ctx, i, connectTimeout) == nil {
+	if !accepts || p.connect(ctx, i, connectTimeout) == nil {
 		return portNotBlocked
 	}
 	return portBlocked
@@ -166,6 +165,8 @@ func (p *InstancePorts) connect(ctx context.Context, i *fsm.Instance, limit time
 	return err
 }
 
+// record updates the suspects from one step's probes. It publishes one blocked link for each node that has an
+// instance whose port was blocked in blockedAfter probes. A probe that could not check leaves a suspect as it is.
 func (p *InstancePorts) record(probed []*fsm.Instance, verdicts []portVerdict) {
 	suspects := map[string]portSuspect{}
 	var blocked []diagnosis.BrokenLink

@@ -2,7 +2,6 @@ package remote
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 	"sync"
 	"time"
@@ -11,7 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/scaling/driver/docker"
 )
 
-// lookUp asks all nodes at once what a tag stands for in their engines, and lists those that did not say.
+// lookUp asks all nodes at once which image a tag names in their engines, and lists the nodes that did not respond.
 // It gives up on slow nodes after [resolveStagger], unless needsAll is set and no node has a local image.
 func (i *Images) lookUp(ctx context.Context, nodes []string, image string, needsAll bool) (stored map[string]docker.Stored, silent []string) {
 	type response struct {
@@ -57,38 +56,29 @@ func (i *Images) lookUp(ctx context.Context, nodes []string, image string, needs
 	})
 }
 
-// lookUpAt asks one node. It counts as having no such image if it could not run it, or is of a release without this call.
-func (i *Images) lookUpAt(ctx context.Context, node, image string) (found docker.Stored, err error) {
-	request, _ := json.Marshal(image) // a string always encodes
-	raw, err := i.cluster.Call(ctx, node, callImageLookup, request)
-	switch {
-	case err == nil:
-		err = json.Unmarshal(raw, &found)
-		return found, err
-	case fsm.KindOf(err) == fsm.Forbidden, isUnknownCall(err):
-		return found, nil
+// lookUpAt asks one node. A node whose flags forbid the image, or whose release lacks the call, counts as not having it.
+func (i *Images) lookUpAt(ctx context.Context, node, image string) (docker.Stored, error) {
+	found, err := callImageLookup.ask(ctx, i.cluster, node, image)
+	if fsm.KindOf(err) == fsm.Forbidden || isUnknownCall(err) {
+		return docker.Stored{}, nil
 	}
 	return found, err
 }
 
-// keepEverywhere returns the pin of a node's local image, after each node with a copy has tagged that
-// with the pin. A copy that misses the tag is still found if it is in the same kind of image store.
+// keepEverywhere tags the source node's image with its pin, on every node that has the same content, and returns the pin.
+// Only the source must succeed: another node finds its copy without the tag if it has the same kind of image store.
 func (i *Images) keepEverywhere(ctx context.Context, source string, stored map[string]docker.Stored) (string, error) {
 	local := stored[source]
-	request, err := json.Marshal(local)
-	if err != nil {
-		return "", err
-	}
 
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for node, other := range stored {
 		if node != source && other.Content == local.Content {
-			wg.Go(func() { _, _ = i.cluster.Call(ctx, node, callImageKeep, request) })
+			wg.Go(func() { _, _ = callImageKeep.ask(ctx, i.cluster, node, local) })
 		}
 	}
 
-	if _, err := i.cluster.Call(ctx, source, callImageKeep, request); err != nil {
+	if _, err := callImageKeep.ask(ctx, i.cluster, source, local); err != nil {
 		return "", fsm.Errorf(fsm.Unavailable, "image", local.Pin, "cannot be pinned on node %s: %v", source, err).WithHint("try again")
 	}
 	return local.Pin, nil

@@ -2,7 +2,6 @@ package remote
 
 import (
 	"context"
-	"encoding/json"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -41,7 +40,7 @@ func NewLogs(node string, c Cluster, agent LogReader) *Logs {
 
 // Serve responds with the logs of this node's instances.
 func (l *Logs) Serve() {
-	handleJSON(l.cluster, callLogs, func(ctx context.Context, req logsRequest) (any, error) {
+	callLogs.serve(l.cluster, func(ctx context.Context, req logsRequest) (httpapi.LogChunk, error) {
 		return l.localLogs(ctx, req.Instance, req.Query)
 	})
 }
@@ -56,28 +55,23 @@ func (l *Logs) Logs(ctx context.Context, instance string, q httpapi.LogQuery) (c
 	if i.Node == l.node {
 		return l.localLogs(ctx, instance, q)
 	}
+
 	q.Wait = min(q.Wait, remoteLogWait)
-	raw, err := json.Marshal(logsRequest{Instance: instance, Query: q})
-	if err != nil {
-		return chunk, err
-	}
-	answer, err := l.cluster.Call(ctx, i.Node, callLogs, raw)
+	chunk, err = callLogs.ask(ctx, l.cluster, i.Node, logsRequest{Instance: instance, Query: q})
 	if fsm.KindOf(err) == fsm.NotFound { // it never started, or its log is gone
 		return chunk, err
 	}
 	if err != nil {
 		return chunk, fsm.Errorf(fsm.Unavailable, "instance", instance, "cannot fetch logs from node %s: %v", i.Node, err)
 	}
-	err = json.Unmarshal(answer, &chunk)
-	return chunk, err
+	return chunk, nil
 }
 
-// localLogs reads the log of an instance of this node, waiting for output as
-// long as the query says.
+// localLogs reads the log of an instance of this node, and waits up to q.Wait for output.
 func (l *Logs) localLogs(ctx context.Context, instance string, q httpapi.LogQuery) (httpapi.LogChunk, error) {
 	deadline := time.Now().Add(q.Wait)
 	for {
-		// The end is looked up first: what is written before it is then read.
+		// The instance's state is read before its log, so that Ended is never set while output remains.
 		i, _ := l.cluster.State().InstanceOrRun(instance)
 		c, err := l.agent.Logs(ctx, instance, driver.LogQuery{Offset: q.Offset, TailLines: q.Tail, Since: q.Since, Timestamps: q.Timestamps})
 		if err != nil {

@@ -2,7 +2,6 @@ package remote
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,14 +10,13 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// portsTimeout bounds the question to all nodes about ports of services. Nodes
-// that do not answer in time are left out: what keeps them from opening a port
-// shows in the group's status later.
+// portsTimeout bounds a round of calls about ports. A node that does not respond in time is left out.
+// If it cannot open a port, the group's status shows that later.
 const portsTimeout = 500 * time.Millisecond
 
-// portUse is what keeps a node from opening a port for a service.
+// portUse describes why a node cannot open a port for a service.
 type portUse struct {
-	// Own is what the node itself has the port for.
+	// Own is the purpose for which the node itself uses the port.
 	Own string `json:"own,omitempty"`
 	// Problem is why its proxy could not open the port.
 	Problem string `json:"problem,omitempty"`
@@ -27,10 +25,10 @@ type portUse struct {
 	Host string `json:"host"`
 }
 
-// portUses are those of nodes and ports.
+// portUses has a portUse by node and port.
 type portUses map[string]map[int]portUse
 
-// problem says why a node cannot open a port, unless its neighbour has.
+// problem returns why a node cannot open a port. It returns "" if another node on the same host has opened the port.
 func (p portUses) problem(node string, port int) string {
 	here := p[node][port]
 	for other, ports := range p {
@@ -41,7 +39,7 @@ func (p portUses) problem(node string, port int) string {
 	return withOwnUse(here.Problem, here.Own)
 }
 
-// withOwnUse adds to the reason why a port is not open what the node itself has it for, if anything.
+// withOwnUse appends the node's own use of a port, if it has one, to the reason why the port is not open.
 func withOwnUse(problem, own string) string {
 	if problem == "" || own == "" {
 		return problem
@@ -82,12 +80,12 @@ type Ports struct {
 // NewPorts returns the client.
 func NewPorts(c Cluster) *Ports { return &Ports{cluster: c} }
 
-// Serve responds with what keeps this node from opening ports. The opener is nil on a node
+// Serve responds with the reasons why this node cannot open ports. The opener is nil on a node
 // without a proxy, where no service has a port.
 func (p *Ports) Serve(own Listeners, opener PortOpener) {
 	p.own = own
 	p.serveOwnPort(own)
-	handleJSON(p.cluster, callPorts, func(_ context.Context, ports []int) (any, error) {
+	callPorts.serve(p.cluster, func(_ context.Context, ports []int) (map[int]portUse, error) {
 		uses := map[int]portUse{}
 		if opener == nil {
 			return uses, nil
@@ -153,16 +151,13 @@ func (p *Ports) checkGroups(ctx context.Context, groups []fsm.PutGroup, template
 
 // usesOfPorts asks all nodes about ports.
 func (p *Ports) usesOfPorts(ctx context.Context, ports []int) portUses {
-	raw, err := json.Marshal(ports)
-	if err != nil || len(ports) == 0 {
+	if len(ports) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, portsTimeout)
-	defer cancel()
-	return gather[map[int]portUse](ctx, p.cluster, callPorts, raw)
+	return callPorts.gather(ctx, p.cluster, ports)
 }
 
-// Problems says which nodes cannot open a port of a group, and why.
+// Problems reports which nodes cannot open a port of a group, and why.
 func (p *Ports) Problems(s *fsm.State, group string) (problems []string) {
 	g, ok := s.Groups.Get(group)
 	if !ok {

@@ -2,7 +2,6 @@ package remote
 
 import (
 	"context"
-	"encoding/json"
 
 	"github.com/pacelinehq/paceline/scaling"
 	"github.com/pacelinehq/paceline/scaling/canary"
@@ -17,18 +16,17 @@ var _ scaling.Meters = (*Tallies)(nil)
 
 // ServeReadings responds with the readings of this node's proxy, which is nil if it has none.
 func (t *Tallies) ServeReadings(source ReadingSource) {
-	t.cluster.Handle(callReadings, func(context.Context, []byte) ([]byte, error) {
-		var readings map[string]*canary.Reading
-		if source != nil {
-			readings = source.Readings()
+	callReadings.serve(t.cluster, func(context.Context, none) (map[string]*canary.Reading, error) {
+		if source == nil {
+			return nil, nil
 		}
-		return json.Marshal(readings)
+		return source.Readings(), nil
 	})
 }
 
-// Readings implements [scaling.Meters].
+// Readings implements [scaling.Meters]. A node that does not respond is left out, which only means less evidence.
 func (t *Tallies) Readings(ctx context.Context, take func(readings map[string]*canary.Reading)) {
-	for _, readings := range gather[map[string]*canary.Reading](ctx, t.cluster, callReadings, nil) {
+	for _, readings := range callReadings.gather(ctx, t.cluster, none{}) {
 		take(readings)
 	}
 }

@@ -3,11 +3,7 @@ package remote
 import (
 	"context"
 	"sync"
-	"time"
 )
-
-// redisTimeout is how long a node may take to say where its port for cluster clients is.
-const redisTimeout = 500 * time.Millisecond
 
 // RedisAddresses finds the Redis Cluster port of each node, and remembers it until that node restarts.
 type RedisAddresses struct {
@@ -31,7 +27,7 @@ func NewRedisAddresses(node string, c Cluster, own func() string) *RedisAddresse
 
 // Serve responds with this node's address.
 func (a *RedisAddresses) Serve() {
-	a.cluster.Handle(callRedis, func(context.Context, []byte) ([]byte, error) { return []byte(a.own()), nil })
+	callRedis.serve(a.cluster, func(context.Context, none) (text, error) { return text(a.own()), nil })
 }
 
 // Of returns where cluster clients reach a node; "" if that is not known.
@@ -43,20 +39,21 @@ func (a *RedisAddresses) Of(ctx context.Context, node string) string {
 	if !has {
 		return ""
 	}
+
 	a.mu.Lock()
 	known, has := a.byNode[node]
 	a.mu.Unlock()
 	if has && known.incarnation == row.Incarnation {
 		return known.address
 	}
-	ctx, cancel := context.WithTimeout(ctx, redisTimeout)
-	defer cancel()
-	answer, err := a.cluster.Call(ctx, node, callRedis, nil)
+
+	address, err := callRedis.ask(ctx, a.cluster, node, none{})
 	if err != nil {
-		return known.address // it may be the same still
+		return known.address // the address from before its restart is probably still right
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.byNode[node] = redisAddress{row.Incarnation, string(answer)}
-	return string(answer)
+	a.byNode[node] = redisAddress{row.Incarnation, string(address)}
+	return string(address)
 }

@@ -2,7 +2,6 @@ package remote
 
 import (
 	"context"
-	"encoding/json"
 	"maps"
 	"slices"
 	"sync"
@@ -69,7 +68,7 @@ func NewReports(node string, c ReportCluster, own func() diagnosis.Report, wall 
 
 // Serve responds with this node's report.
 func (r *Reports) Serve() {
-	handleJSON(r.cluster, callReport, func(_ context.Context, q reportRequest) (any, error) {
+	callReport.serve(r.cluster, func(_ context.Context, q reportRequest) (diagnosis.Report, error) {
 		return q.trim(r.own()), nil
 	})
 }
@@ -135,6 +134,8 @@ func (r *Reports) currentRound() *reportRound {
 	return r.round
 }
 
+// collect runs one round: it calls every other node that is not down. It closes round.ready without waiting for
+// nodes that gossip finds dead or that failed the previous round, but still stores their reports if they arrive.
 func (r *Reports) collect(ctx context.Context, round *reportRound) {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
@@ -203,32 +204,17 @@ func (r *Reports) update(ctx context.Context, node string, before diagnosis.Repo
 	r.reports[node] = report
 }
 
-// ask falls back on the traffic history for nodes of earlier releases, which have no report.
-func (r *Reports) ask(ctx context.Context, node string, q reportRequest) (report diagnosis.Report, err error) {
-	err = r.call(ctx, node, callReport, q, &report)
+// ask fetches a node's report. Nodes of earlier releases have none, so it falls back on their traffic history.
+func (r *Reports) ask(ctx context.Context, node string, q reportRequest) (diagnosis.Report, error) {
+	report, err := callReport.ask(ctx, r.cluster, node, q)
 	if err == nil || ctx.Err() != nil {
 		return report, err
 	}
 
-	var steps []history.Step
-	err = r.call(ctx, node, callTraffic, q.After, &steps)
-
+	steps, err := callTraffic.ask(ctx, r.cluster, node, q.After)
 	report = diagnosis.Report{}
 	for _, step := range steps {
 		report.Samples = append(report.Samples, sampleOf(step))
 	}
 	return report, err
-}
-
-func (r *Reports) call(ctx context.Context, node, method string, request, response any) error {
-	raw, err := json.Marshal(request)
-	if err != nil {
-		return err
-	}
-
-	raw, err = r.cluster.Call(ctx, node, method, raw)
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(raw, response)
 }

@@ -23,12 +23,7 @@ func NewSamples(c Cluster) *Samples { return &Samples{cluster: c} }
 
 // Serve responds with the samples that this node has taken since a time.
 func (s *Samples) Serve(since func(time.Time) []scaling.MetricSample) {
-	s.cluster.Handle(callSamples, func(_ context.Context, raw []byte) ([]byte, error) {
-		var req samplesRequest
-		if err := json.Unmarshal(raw, &req); err != nil {
-			return nil, err
-		}
-
+	callSamples.serve(s.cluster, func(_ context.Context, req samplesRequest) ([]byte, error) {
 		list := since(time.Now().Add(-req.Within))
 		if req.Packed {
 			return scaling.PackSamples(list), nil
@@ -37,20 +32,16 @@ func (s *Samples) Serve(since func(time.Time) []scaling.MetricSample) {
 	})
 }
 
-// Collect implements [scaling.Collector].
+// Collect implements [scaling.Collector]. If some nodes fail, it returns the samples of the others, with an error.
 func (s *Samples) Collect(ctx context.Context, within time.Duration) (all []scaling.MetricSample, err error) {
 	req := samplesRequest{Within: within, Packed: s.cluster.State().Level() >= fsm.LevelAutoscaling}
-	raw, err := json.Marshal(req)
-	if err != nil {
-		return nil, err
-	}
-	err = askAll(ctx, s.cluster, callSamples, raw, func(_ string, answer []byte) (err error) {
+	err = callSamples.askAll(ctx, s.cluster, req, func(_ string, response []byte) (err error) {
 		if req.Packed {
-			all, err = scaling.UnpackSamples(all, answer)
+			all, err = scaling.UnpackSamples(all, response)
 			return err
 		}
 		var list []scaling.MetricSample
-		err = json.Unmarshal(answer, &list)
+		err = json.Unmarshal(response, &list)
 		all = append(all, list...)
 		return err
 	})

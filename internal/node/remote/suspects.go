@@ -2,14 +2,9 @@ package remote
 
 import (
 	"context"
-	"encoding/json"
-	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
-
-// suspectsTimeout bounds the question to the leader which instances are spared.
-const suspectsTimeout = 300 * time.Millisecond
 
 // LeaderCluster is a [Cluster] that knows its leader.
 type LeaderCluster interface {
@@ -34,15 +29,15 @@ func NewSuspects(node string, c LeaderCluster, r Reconciler) *Suspects {
 	return &Suspects{node: node, cluster: c, reconciler: r}
 }
 
-// Serve responds with what this node's reconciler spares.
+// Serve responds with the instances that this node's reconciler spares.
 func (s *Suspects) Serve() {
-	s.cluster.Handle(callSuspects, func(context.Context, []byte) ([]byte, error) {
-		return json.Marshal(s.reconciler.Spared())
+	callSuspects.serve(s.cluster, func(context.Context, none) (map[string]string, error) {
+		return s.reconciler.Spared(), nil
 	})
 }
 
-// Of returns what the leader spares, for the explanation of a group; nothing
-// when none of its instances is unhealthy, or the leader does not say.
+// Of returns the unhealthy instances that the leader does not replace, each with the reason, for a group's explanation.
+// It returns nil if the group has no unhealthy instance, or the leader does not respond.
 func (s *Suspects) Of(state *fsm.State, group string) map[string]string {
 	sick := false
 	for _, i := range state.InstancesOf(group) {
@@ -55,10 +50,9 @@ func (s *Suspects) Of(state *fsm.State, group string) map[string]string {
 	case leader == s.node:
 		return s.reconciler.Spared()
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), suspectsTimeout)
-	defer cancel()
-	var spared map[string]string
-	if answer, err := s.cluster.Call(ctx, leader, callSuspects, nil); err != nil || json.Unmarshal(answer, &spared) != nil {
+
+	spared, err := callSuspects.ask(context.Background(), s.cluster, leader, none{})
+	if err != nil {
 		return nil
 	}
 	return spared

@@ -2,7 +2,6 @@ package remote
 
 import (
 	"context"
-	"encoding/json"
 
 	"github.com/pacelinehq/paceline/scaling/canary"
 )
@@ -20,22 +19,17 @@ func NewTallies(c Cluster) *Tallies { return &Tallies{cluster: c} }
 
 // Serve responds with the tallies of this node's proxy, which is nil if it has none.
 func (t *Tallies) Serve(source TallySource) {
-	t.cluster.Handle(callTallies, func(context.Context, []byte) ([]byte, error) {
-		var tallies map[string]*canary.Tally
-		if source != nil {
-			tallies = source.Tallies()
+	callTallies.serve(t.cluster, func(context.Context, none) (map[string]*canary.Tally, error) {
+		if source == nil {
+			return nil, nil
 		}
-		return json.Marshal(tallies)
+		return source.Tallies(), nil
 	})
 }
 
-// Tallies implements [scaling.Proxies].
+// Tallies implements [scaling.Proxies]. A node that does not respond is left out, and the caller notices that.
 func (t *Tallies) Tallies(ctx context.Context, take func(node string, tallies map[string]*canary.Tally)) {
-	_ = askAll(ctx, t.cluster, callTallies, nil, func(node string, answer []byte) error { // the caller sees who is missing
-		var tallies map[string]*canary.Tally
-		if err := json.Unmarshal(answer, &tallies); err != nil {
-			return err
-		}
+	_ = callTallies.askAll(ctx, t.cluster, none{}, func(node string, tallies map[string]*canary.Tally) error {
 		take(node, tallies)
 		return nil
 	})

@@ -2,7 +2,6 @@ package remote
 
 import (
 	"context"
-	"encoding/json"
 	"maps"
 	"math"
 	"slices"
@@ -19,12 +18,11 @@ import (
 )
 
 const (
-	// trafficTimeout bounds the question to all nodes about their traffic.
+	// trafficTimeout bounds a round of calls about traffic.
 	trafficTimeout = time.Second
-	// trafficShared is how long one answer of the nodes is good for all who ask.
+	// trafficShared is how long the responses of one round are reused.
 	trafficShared = time.Second
-	// trafficSettled is how long after its end a step is told: all nodes have recorded
-	// it by then.
+	// trafficSettled is how long after its end a step is first reported. All nodes have recorded it by then.
 	trafficSettled = time.Second
 )
 
@@ -61,8 +59,8 @@ func NewTraffic(node string, c ClockCluster, counter TrafficCounter) *Traffic {
 
 // Serve responds with what this node has recorded.
 func (t *Traffic) Serve() {
-	handleJSON(t.cluster, callTrafficDetails, t.serveTrafficDetails)
-	handleJSON(t.cluster, callTraffic, func(_ context.Context, after int64) (any, error) {
+	callTrafficDetails.serve(t.cluster, t.serveTrafficDetails)
+	callTraffic.serve(t.cluster, func(_ context.Context, after int64) ([]history.Step, error) {
 		return t.own.Since(after), nil
 	})
 }
@@ -100,43 +98,38 @@ func (t *Traffic) TrafficSince(ctx context.Context, since time.Time) (*client.Tr
 	if !since.IsZero() {
 		after = min(max(after, history.StepAt(since)), last)
 	}
-	nodes, err := t.trafficOfAll(ctx, after, last-int64(history.Kept))
-	if err != nil {
-		return nil, err
-	}
+
+	nodes := t.trafficOfAll(ctx, after, last-int64(history.Kept))
 	s := t.cluster.State()
 	out := trafficView(s, nodes, after, last)
 	out.Missing = appendMissing(out.Missing, s, nodes)
 	return out, nil
 }
 
-// trafficOfAll asks all nodes for their steps after one. All who ask within a second
-// get the same answers. If those do not reach back far enough, the whole history is
-// asked for, so that the nodes are asked twice a second at most.
-func (t *Traffic) trafficOfAll(ctx context.Context, after, oldest int64) (map[string][]history.Step, error) {
+// trafficOfAll returns every node's steps that follow step after. Callers within one second share a round of calls.
+// If that round does not reach back far enough, a second round fetches everything since oldest, so that the nodes
+// are asked at most twice a second.
+func (t *Traffic) trafficOfAll(ctx context.Context, after, oldest int64) map[string][]history.Step {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if time.Since(t.asked) < trafficShared {
 		if t.after <= after {
-			return t.nodes, nil
+			return t.nodes
 		}
 		after = min(after, oldest)
 	}
-	raw, err := json.Marshal(after)
-	if err != nil {
-		return nil, err
-	}
-	// Others wait for these answers, too, whether or not the first one to ask still does.
+
+	// Other callers wait for this round too, so the first caller's cancellation must not end it.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), trafficTimeout)
 	defer cancel()
-	nodes := gather[[]history.Step](ctx, t.cluster, callTraffic, raw)
-	nodes[t.node] = t.own.Since(after) // it knows what is not sent, too
+	nodes := callTraffic.gather(ctx, t.cluster, after)
+	nodes[t.node] = t.own.Since(after) // the local steps also have the fields that are not sent
 	t.asked, t.after, t.nodes = time.Now(), after, nodes
-	return nodes, nil
+	return nodes
 }
 
-// trafficView puts the steps after one, until the last, into the API's words. A group
-// has requests if it has a service, or had one.
+// trafficView adds up the nodes' steps in (after, last] for the API. A group gets series of requests only if it has
+// a service, or had requests in these steps.
 func trafficView(s *fsm.State, nodes map[string][]history.Step, after, last int64) *client.Traffic {
 	steps := history.Sum(nodes, after, last)
 	out := &client.Traffic{

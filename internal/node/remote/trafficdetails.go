@@ -3,7 +3,6 @@ package remote
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"maps"
 	"slices"
 	"time"
@@ -16,18 +15,19 @@ import (
 // detailedSteps is how far back the details of traffic reach.
 const detailedSteps = int64(15 * time.Minute / history.Length)
 
-type detailsQuestion struct {
+type detailsRequest struct {
 	Group string `json:"group"`
 	Last  int64  `json:"last"`
 }
 
-type detailsAnswer struct {
+type detailsResponse struct {
 	history.Report
 	Ejections []client.Ejection `json:"ejections"`
 }
 
-func (t *Traffic) serveTrafficDetails(_ context.Context, q detailsQuestion) (any, error) {
-	a := detailsAnswer{Report: history.Reduce(t.own.Since(q.Last-detailedSteps), q.Group, q.Last)}
+// serveTrafficDetails returns this node's recent traffic and its ejections, for one group or, if none is named, for all.
+func (t *Traffic) serveTrafficDetails(_ context.Context, q detailsRequest) (detailsResponse, error) {
+	a := detailsResponse{Report: history.Reduce(t.own.Since(q.Last-detailedSteps), q.Group, q.Last)}
 	if t.proxy != nil {
 		t.proxy.Ejections(func(group, instance, why string, age time.Duration) {
 			if q.Group == "" || q.Group == group {
@@ -40,26 +40,21 @@ func (t *Traffic) serveTrafficDetails(_ context.Context, q detailsQuestion) (any
 
 // TrafficDetails implements [httpapi.TrafficSource].
 func (t *Traffic) TrafficDetails(ctx context.Context, group string) (*client.TrafficDetails, error) {
-	raw, err := json.Marshal(detailsQuestion{group, history.StepAt(t.cluster.Now().Add(-trafficSettled))})
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, trafficTimeout)
-	defer cancel()
-	answers := gather[detailsAnswer](ctx, t.cluster, callTrafficDetails, raw)
-	out := detailsView(answers)
-	out.Missing = appendMissing(out.Missing, t.cluster.State(), answers)
+	last := history.StepAt(t.cluster.Now().Add(-trafficSettled))
+	responses := callTrafficDetails.gather(ctx, t.cluster, detailsRequest{Group: group, Last: last})
+	out := detailsView(responses)
+	out.Missing = appendMissing(out.Missing, t.cluster.State(), responses)
 	return out, nil
 }
 
-// detailsView adds up the answers of the nodes.
-func detailsView(answers map[string]detailsAnswer) *client.TrafficDetails {
+// detailsView adds up the responses of the nodes.
+func detailsView(responses map[string]detailsResponse) *client.TrafficDetails {
 	out := &client.TrafficDetails{
 		StepMs: history.Length.Milliseconds(), Steps: []client.TrafficStep{}, Groups: map[string]client.InstanceTraffic{},
 		Nodes: map[string]map[string]client.InstanceTraffic{}, Ejections: []client.Ejection{}, Missing: []string{},
 	}
 	steps, groups := map[int64]history.Flow{}, map[string]history.Flow{}
-	for node, a := range answers {
+	for node, a := range responses {
 		out.Ejections = append(out.Ejections, a.Ejections...)
 		for number, f := range a.Steps {
 			steps[number] = steps[number].Plus(f)

@@ -2,7 +2,6 @@ package remote
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"net"
 	"time"
@@ -15,12 +14,12 @@ import (
 // maxWitnesses is how many nodes are tried until one can ask an instance.
 const maxWitnesses = 3
 
-type askRequest struct {
+type witnessRequest struct {
 	Instance string `json:"instance"`
 }
 
-// askAnswer is what a node has found out.
-type askAnswer struct {
+// witnessResponse is the result of a witness's health check.
+type witnessResponse struct {
 	// Asked is false when this node cannot ask the instance.
 	Asked bool `json:"asked"`
 	// Problem is what is wrong with the instance; empty for nothing.
@@ -61,30 +60,27 @@ func NewWitness(node string, c LivenessCluster, agent Prober, instanceHost func(
 
 // Serve checks the instances that the leader names.
 func (w *Witness) Serve() {
-	handleJSON(w.cluster, callAsk, func(ctx context.Context, req askRequest) (any, error) {
+	callWitness.serve(w.cluster, func(ctx context.Context, req witnessRequest) (witnessResponse, error) {
 		i, err := w.cluster.State().Instances.Lookup(req.Instance)
 		if err != nil {
-			return nil, err
+			return witnessResponse{}, err
 		}
 		t, err := w.cluster.State().TemplateAt(i.Template, i.Version)
 		if err != nil {
-			return nil, err
+			return witnessResponse{}, err
 		}
 		g, _ := w.cluster.State().Groups.Get(i.Group)
 		return w.askHere(ctx, i, g.Check(t)), nil
 	})
 }
 
-// Ask implements [scaling.Witness]: this node, the leader, asks by itself, or
-// has another node do it when the instance runs here.
+// Ask implements [scaling.Witness]. This node, the leader, runs the check itself, unless the instance runs here: then it
+// tries up to maxWitnesses other nodes. It returns the node that checked, or "" if none could, and the check's error.
 func (w *Witness) Ask(ctx context.Context, i *fsm.Instance, c fsm.HealthCheck) (by string, err error) {
 	if i.Node != w.node {
 		return judged(w.node, w.askHere(ctx, i, c))
 	}
-	raw, err := json.Marshal(askRequest{Instance: i.ID})
-	if err != nil {
-		return "", err
-	}
+
 	tried := 0
 	for name, row := range w.cluster.State().Nodes.All() {
 		alive, _ := w.cluster.Alive(name)
@@ -95,19 +91,17 @@ func (w *Witness) Ask(ctx context.Context, i *fsm.Instance, c fsm.HealthCheck) (
 		if tried > maxWitnesses {
 			break
 		}
-		var a askAnswer
-		answer, err := w.cluster.Call(ctx, name, callAsk, raw)
-		if err == nil {
-			err = json.Unmarshal(answer, &a)
-		}
-		if err == nil && a.Asked {
-			return judged(name, a)
+
+		response, err := callWitness.ask(ctx, w.cluster, name, witnessRequest{Instance: i.ID})
+		if err == nil && response.Asked {
+			return judged(name, response)
 		}
 	}
 	return "", nil
 }
 
-func judged(by string, a askAnswer) (string, error) {
+// judged converts a witness's response into the results of [Witness.Ask].
+func judged(by string, a witnessResponse) (string, error) {
 	switch {
 	case !a.Asked:
 		return "", nil
@@ -117,12 +111,12 @@ func judged(by string, a askAnswer) (string, error) {
 	return by, nil
 }
 
-// askHere checks an instance of another node from here. A loopback address
-// means the same machine only where this node's own instances have one too;
-// anywhere else it would be answered by somebody else. A timeout passes if the instance has completed a request meanwhile.
-func (w *Witness) askHere(ctx context.Context, i *fsm.Instance, c fsm.HealthCheck) askAnswer {
+// askHere runs the health check of another node's instance from this node. It checks a loopback address only if this
+// node's own instances listen on loopback too; otherwise that address belongs to another program.
+// A check that times out passes if the instance has completed a request meanwhile.
+func (w *Witness) askHere(ctx context.Context, i *fsm.Instance, c fsm.HealthCheck) witnessResponse {
 	if i.Address == "" || (config.IsLoopback(i.Address) && !w.sharesLoopback()) {
-		return askAnswer{}
+		return witnessResponse{}
 	}
 
 	begun := time.Now()
@@ -130,15 +124,15 @@ func (w *Witness) askHere(ctx context.Context, i *fsm.Instance, c fsm.HealthChec
 	timedOut := c.Timeout > 0 && time.Since(begun) >= c.Timeout.Std()
 	switch {
 	case errors.Is(err, driver.ErrNotChecked):
-		return askAnswer{}
+		return witnessResponse{}
 	case err == nil, timedOut && w.activity.Of(ctx, i.Node)[i.ID].CompletedAt.After(begun):
-		return askAnswer{Asked: true}
+		return witnessResponse{Asked: true}
 	}
 
 	if quoting, ok := errors.AsType[*driver.OutputError](err); ok { // the leader logs the problem
 		err = quoting.Err
 	}
-	return askAnswer{Asked: true, Problem: err.Error()}
+	return witnessResponse{Asked: true, Problem: err.Error()}
 }
 
 func (w *Witness) sharesLoopback() bool {
