@@ -80,6 +80,10 @@ type Config struct {
 	// a cloned or reverted disk. last is the log's last index. The log is given up only after the call has succeeded;
 	// an error stops the node. It may be nil.
 	OnOldLog func(last uint64) error
+	// OnDropout is called on the leader when a follower responds again after a silence of several seconds, during which
+	// another follower kept responding. A restart is such a silence too; the follower's incarnation tells them apart.
+	// It must not block, and may be nil.
+	OnDropout func(follower string, incarnation uint64)
 	// DiskRestartDelay is how long a node whose disk has failed waits before it tests whether it can restart. Raise it
 	// after each such restart: a disk may pass the test and fail again.
 	DiskRestartDelay time.Duration

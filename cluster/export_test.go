@@ -357,3 +357,11 @@ func (c *Cluster) InstallSnapshot(s *fsm.State) error {
 	}
 	return c.applier.restore(&b)
 }
+
+// Dropouts finds the followers that fall silent and return.
+type Dropouts = dropouts
+
+// Note records a voter's response, and reports whether it ends a dropout.
+func (d *dropouts) Note(follower string, term uint64, now time.Time) bool {
+	return d.note(follower, term, now, dropoutAfter)
+}

@@ -44,6 +44,8 @@ type gossip struct {
 	lastErr    sync.Map // join address -> text of the last failure
 	// ackedAt is when a probe last got its response by UDP, nil before the first.
 	ackedAt atomic.Pointer[time.Time]
+	// probedAt is when a probe of another node last arrived by UDP, nil before the first.
+	probedAt atomic.Pointer[time.Time]
 }
 
 // GossipConfig returns memberlist's configuration for the given timers, without
@@ -337,8 +339,17 @@ func (g *gossip) fitToSize() {
 	}
 }
 
-// AckPayload implements [memberlist.PingDelegate].
-func (g *gossip) AckPayload() []byte { return nil }
+// AckPayload implements [memberlist.PingDelegate]. memberlist calls it only for probes that arrive by UDP.
+func (g *gossip) AckPayload() []byte {
+	g.probedAt.Store(new(time.Now()))
+	return nil
+}
+
+// heardUDPWithin reports whether a probe, or the response to one, has lately arrived by UDP.
+func (g *gossip) heardUDPWithin(d time.Duration) bool {
+	isRecent := func(at *time.Time) bool { return at != nil && time.Since(*at) < d }
+	return isRecent(g.probedAt.Load()) || isRecent(g.ackedAt.Load())
+}
 
 // NotifyPingComplete implements [memberlist.PingDelegate].
 func (g *gossip) NotifyPingComplete(*memberlist.Node, time.Duration, []byte) {

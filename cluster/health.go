@@ -10,3 +10,6 @@ func (c *Cluster) AppendTime() time.Duration {
 	}
 	return c.consensus.files.logs.watch.running()
 }
+
+// HeardUDPWithin reports whether a gossip probe of another node, or the response to one, has lately arrived by UDP.
+func (c *Cluster) HeardUDPWithin(d time.Duration) bool { return c.presence.gossip.heardUDPWithin(d) }

@@ -173,6 +173,8 @@ type raftTransport struct {
 	candidate atomic.Pointer[raft.RequestPreVoteRequest]
 	// silence measures late heartbeats.
 	silence silence
+	// dropouts measures the silences of followers.
+	dropouts dropouts
 	// refused counts the appends that this node has refused. installing says that
 	// it is receiving a snapshot.
 	refused    atomic.Int64
@@ -321,6 +323,7 @@ func (t *raftTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, r
 	if heartbeat && err == nil {
 		t.node.met.heartbeats.Observe(time.Since(sent).Seconds())
 		t.node.dir.seen(string(id))
+		t.noteResponse(string(id), req.Term)
 	}
 	t.gate.note(id, heartbeat, err)
 	if err == nil && !heartbeat {

@@ -3,6 +3,7 @@ package diagnosis
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -15,74 +16,179 @@ var nodeFaults = []string{
 	string(fsm.ConditionStoreDamaged), string(fsm.ConditionStoreClosed), string(fsm.ConditionStoreFull),
 }
 
+// absences are the findings of a node that is away, now or again and again.
+var absences = []string{"node_down", "node_unreachable", nodeRestarting, nodeFlapping}
+
+// trafficFaults are the findings of a node that make requests fail at its proxy or at its instances.
+var trafficFaults = slices.Concat(absences, []string{
+	string(InstancePortBlocked), string(fsm.ConditionResourcesExhausted), trafficRefused,
+})
+
+// loops are the problems of a group whose instances do not stay up.
+var loops = []string{"out_of_memory_loop", "crash_loop"}
+
 // launchFaults are the problems that keep a group's instances from starting or from staying up.
-var launchFaults = []string{"artifact_lost", "link_missing", "group_unlaunchable", "out_of_memory_loop", "crash_loop"}
+var launchFaults = slices.Concat([]string{"artifact_lost", "link_missing", "group_unlaunchable"}, loops)
 
 // outages are the problems that can leave a group without a healthy instance.
 var outages = []string{
 	"volume_missing", "group_waits_for_node", "dump_awaited", "group_held", "volume_mounts_differ", "no_private_node", "no_capacity", "too_few_healthy",
 }
 
-// linkCauses sets the Cause of each finding that follows from a problem. Of a chain, it names the beginning.
+// requestFaults are the findings about a group's requests.
+var requestFaults = []string{"requests_failing", "requests_waiting", "requests_hanging", "trial_undone"}
+
+// linkCauses sets the Cause of each finding that follows from another one. Of a chain, it names the beginning.
 func (d *diagnosis) linkCauses() {
+	var findings []*client.StatusProblem
 	for _, list := range [][]client.StatusProblem{d.result.Problems, d.result.Warnings} {
 		for k := range list {
-			p := &list[k]
-			for cause := d.causeOf(identity{p.Code, p.Name}); cause != (identity{}); cause = d.causeOf(cause) {
-				p.Cause = client.ProblemRef{Code: cause.code, Name: cause.name}
-			}
+			findings = append(findings, &list[k])
+		}
+	}
+
+	causes := map[identity]identity{}
+	firstCause := func(id identity) identity {
+		for causes[id] != (identity{}) {
+			id = causes[id]
+		}
+		return id
+	}
+
+	// Groups may depend on each other. The oldest finding comes last, so it is the one that a cycle leaves without a cause.
+	slices.SortStableFunc(findings, func(a, b *client.StatusProblem) int {
+		return d.beginning(identityOf(b)).Compare(d.beginning(identityOf(a)))
+	})
+	for _, p := range findings {
+		id := identityOf(p)
+		if cause := d.causeOf(id); firstCause(cause) != id {
+			causes[id] = cause
+		}
+	}
+
+	for _, p := range findings {
+		id := identityOf(p)
+		first := firstCause(id)
+		if first == id {
+			continue
+		}
+
+		p.Cause = client.ProblemRef{Code: first.code, Name: first.name}
+		if hint := d.redirectingHint(id, causes); hint != "" {
+			p.Hint = hint
 		}
 	}
 }
 
-// causeOf returns the reported problem from which a finding follows directly, or zero. Causes lead from
-// groups and keyspaces to nodes, and from there to links, so they form no cycle.
+func identityOf(p *client.StatusProblem) identity { return identity{p.Code, p.Name} }
+
+// redirectingHint returns the hint for a finding that would send users to a group's logs although its cause lies
+// elsewhere; "" for other findings.
+func (d *diagnosis) redirectingHint(id identity, causes map[identity]identity) string {
+	isAboutRequests := slices.Contains(requestFaults, id.code)
+	if !isAboutRequests && !slices.Contains([]string{"crash_loop", "too_few_healthy", "group_degraded"}, id.code) {
+		return ""
+	}
+
+	for cause := causes[id]; cause != (identity{}); cause = causes[cause] {
+		switch kind := d.found[cause].kind; {
+		case kind == client.ProblemGroup && cause.name != id.name:
+			return "first repair group " + cause.name + ", on which it depends: paceline group status " + cause.name
+		case kind == client.ProblemNode && isAboutRequests:
+			return "first repair node " + cause.name + ": the requests fail because of it"
+		}
+	}
+	return ""
+}
+
+// causeOf returns the finding from which another one follows directly, or zero.
 func (d *diagnosis) causeOf(id identity) identity {
 	switch id.code {
 	case "stale_state":
 		return d.firstFound("", "no_leader")
 	case "quorum_at_risk":
-		return d.faultOf(d.failedVoters())
+		return d.faultOf(d.failedVoters(), nodeFaults)
 	case "node_down", "node_unreachable":
 		return d.firstFound(id.name, string(PeerPortBlocked), string(LargePacketsLost))
+	case string(fsm.ConditionLogNotApplied):
+		return d.firstFound(id.name, diskSlow)
+	case "key_requests_failing":
+		return d.firstFound(id.name, nodeFlapping, diskSlow)
 	case "upgrade_blocked":
-		return d.faultOf([]string{id.name})
+		return d.firstFound(id.name, nodeFaults...)
 	case "last_copy_damaged", "shards_unavailable", "writes_refused", "replicas_missing":
-		k := slices.IndexFunc(d.keyspaces, func(k *keyspace) bool { return k.Name == id.name })
-		return d.faultOf(slices.Sorted(maps.Keys(d.keyspaces[k].faulty)))
-	case "group_waits_for_node", "too_few_healthy", "group_degraded", "requests_failing":
-		return d.causeInGroup(id.code, d.groupNamed[id.name])
+		return d.faultOf(slices.Sorted(maps.Keys(d.keyspaceNamed(id.name).faulty)), nodeFaults)
+	case "replicas_catching_up":
+		return d.faultOf(d.laggingNodesOf(id.name), []string{diskSlow, nodeFlapping, nodeRestarting})
+	case "group_waits_for_node":
+		return d.causeOfWait(d.groupNamed[id.name])
+	case "too_few_healthy", "group_degraded":
+		return d.causeOfShortage(id)
+	case "requests_failing":
+		return d.causeOfErrors(id)
+	case "crash_loop", "requests_waiting", "requests_hanging", "trial_undone":
+		return d.failingDependency(id)
 	case "backup_failed":
 		return d.firstFound(id.name, "backup_key_missing")
 	}
 	return identity{}
 }
 
-func (d *diagnosis) causeInGroup(code string, g *group) identity {
-	if code == "group_waits_for_node" {
-		holder, _ := d.holderOf(g)
-		if holder.isDown() {
-			return d.faultOf([]string{holder.name})
-		}
-		return d.faultOf([]string{g.stranded.Node})
-	}
+func (d *diagnosis) keyspaceNamed(name string) *keyspace {
+	return d.keyspaces[slices.IndexFunc(d.keyspaces, func(k *keyspace) bool { return k.Name == name })]
+}
 
-	if code == "requests_failing" {
-		if g.healthy > 0 { // the program may have errors of its own
-			return identity{}
+// laggingNodesOf lists the nodes that should have a replica of one of a keyspace's shards, but are not in sync.
+func (d *diagnosis) laggingNodesOf(keyspace string) []string {
+	lagging := map[string]bool{}
+	for _, shard := range d.State.ReplicasOf(keyspace) {
+		for _, name := range shard.Target {
+			isInSync := slices.ContainsFunc(shard.InSync, func(store uint64) bool { return d.State.NodeWith(store) == name })
+			if !isInSync {
+				lagging[name] = true
+			}
 		}
-		return d.firstFound(g.Name, outages...)
 	}
+	return slices.Sorted(maps.Keys(lagging))
+}
 
+func (d *diagnosis) causeOfWait(g *group) identity {
+	holder, _ := d.holderOf(g)
+	if holder.isDown() {
+		return d.firstFound(holder.name, nodeFaults...)
+	}
+	return d.firstFound(g.stranded.Node, nodeFaults...)
+}
+
+func (d *diagnosis) causeOfShortage(id identity) identity {
+	g := d.groupNamed[id.name]
 	if fault := d.firstFound(g.Name, launchFaults...); fault != (identity{}) {
 		return fault
 	}
-	return d.faultOf(d.absentNodesOf(g, code == "group_degraded"))
+
+	if fault := d.faultOf(d.nodesThatCost(g, id.code == "group_degraded"), absences); fault != (identity{}) {
+		return fault
+	}
+	return d.failingDependency(id)
 }
 
-// absentNodesOf lists the nodes whose absence has cost a group instances; none if an instance has a fault of its own.
-// Instances that still count as healthy are a loss only if withUnreachable is set.
-func (d *diagnosis) absentNodesOf(g *group, withUnreachable bool) (names []string) {
+func (d *diagnosis) causeOfErrors(id identity) identity {
+	g := d.groupNamed[id.name]
+	if outage := d.firstFound(g.Name, outages...); outage != (identity{}) && g.healthy == 0 {
+		return outage
+	}
+
+	for _, n := range g.failingAt {
+		if fault := d.firstFound(n.name, trafficFaults...); d.mayExplain(fault, id) {
+			return fault
+		}
+	}
+	return d.failingDependency(id)
+}
+
+// nodesThatCost lists the nodes that have cost a group instances; none if an instance has a fault of its own.
+// Instances on unreachable nodes, which still count as healthy, are a loss only if withUnreachable is set.
+func (d *diagnosis) nodesThatCost(g *group, withUnreachable bool) (names []string) {
 	if g.unhealthy > 0 {
 		return nil
 	}
@@ -94,8 +200,13 @@ func (d *diagnosis) absentNodesOf(g *group, withUnreachable bool) (names []strin
 
 	for _, i := range g.instances {
 		n := d.nodeNamed[i.Node]
-		isAffected := (withUnreachable && i.Serves()) || (i.State == fsm.Lost && failure != "")
-		if isAffected && n != nil && (n.isDown() || n.isUnreachable()) {
+		if n == nil {
+			continue
+		}
+
+		isOutOfReach := withUnreachable && i.Serves() && (n.isDown() || n.isUnreachable())
+		wasTaken := failure != "" && (i.State == fsm.Lost || i.NodeFault)
+		if isOutOfReach || wasTaken {
 			names = append(names, n.name)
 		}
 	}
@@ -111,10 +222,30 @@ func (d *diagnosis) failedVoters() (names []string) {
 	return names
 }
 
-// faultOf returns the fault of the first node that has one, or zero.
-func (d *diagnosis) faultOf(nodes []string) identity {
+// mayExplain reports whether a finding exists, and began early enough to be the cause of another one. A fault is dated
+// from its detection, so it may seem a little younger than its effect.
+func (d *diagnosis) mayExplain(cause, effect identity) bool {
+	if cause == (identity{}) {
+		return false
+	}
+
+	began := d.beginning(effect)
+	return began.IsZero() || d.beginning(cause).Sub(began) <= detectionLag
+}
+
+// beginning returns when a finding began, or zero.
+func (d *diagnosis) beginning(id identity) time.Time {
+	if id.code == "group_degraded" { // it is too brief to show an age
+		since, _ := d.groupNamed[id.name].shortage(d.Now)
+		return since
+	}
+	return d.found[id].since
+}
+
+// faultOf returns the first of some codes for the first node that has one, or zero.
+func (d *diagnosis) faultOf(nodes, codes []string) identity {
 	for _, name := range nodes {
-		if fault := d.firstFound(name, nodeFaults...); fault != (identity{}) {
+		if fault := d.firstFound(name, codes...); fault != (identity{}) {
 			return fault
 		}
 	}
@@ -124,7 +255,8 @@ func (d *diagnosis) faultOf(nodes []string) identity {
 // firstFound returns the first of some codes that was reported for a name, or zero.
 func (d *diagnosis) firstFound(name string, codes ...string) identity {
 	for _, code := range codes {
-		if id := (identity{code, name}); d.found[id] {
+		id := identity{code, name}
+		if _, isFound := d.found[id]; isFound {
 			return id
 		}
 	}

@@ -122,8 +122,8 @@ func (c *cluster) expect(want ...string) []client.StatusProblem {
 		isCause := func(o client.StatusProblem) bool {
 			return p.Cause == client.ProblemRef{Code: o.Code, Name: o.Name} && o.Cause == client.ProblemRef{}
 		}
-		if p.Cause.Code != "" && !slices.ContainsFunc(r.Problems, isCause) {
-			c.t.Errorf("the cause is no problem, or has a cause itself: %+v", p)
+		if p.Cause.Code != "" && !slices.ContainsFunc(all, isCause) {
+			c.t.Errorf("the cause is no finding, or has a cause itself: %+v", p)
 		}
 	}
 

@@ -70,6 +70,12 @@ type Result struct {
 
 type identity struct{ code, name string }
 
+// finding is what the search for causes needs to know of a reported finding.
+type finding struct {
+	kind  string
+	since time.Time
+}
+
 // Unknown reports whether a finding is absent only because samples are missing, or another one stands for it. It may not have ended.
 func (r Result) Unknown(code, name string) bool { return r.unknown[identity{code, name}] }
 
@@ -86,10 +92,11 @@ func Diagnose(in Input) Result {
 
 	in.State = in.State.WithoutCopies() // nothing depends on them, and a drill reports its own failures
 
-	d := &diagnosis{Input: in, found: map[identity]bool{}}
+	d := &diagnosis{Input: in, found: map[identity]finding{}}
 	d.result = Result{Explanations: map[string]string{}, unknown: map[identity]bool{}}
 	d.collectNodes()
 	d.collectReports()
+	d.collectDropouts()
 	d.collectGroups()
 	d.collectKeyspaces()
 	d.collectTLSHosts()
@@ -128,7 +135,7 @@ type diagnosis struct {
 	nodesWithBrokenLinks              []string
 
 	rule   Rule // the one that is being checked
-	found  map[identity]bool
+	found  map[identity]finding
 	result Result
 }
 
@@ -136,10 +143,10 @@ type diagnosis struct {
 // ends where instance output would begin.
 func (d *diagnosis) report(name string, since time.Time, hint, format string, args ...any) {
 	id := identity{d.rule.Code, name}
-	if d.found[id] {
+	if _, isFound := d.found[id]; isFound {
 		return
 	}
-	d.found[id] = true
+	d.found[id] = finding{kind: d.rule.Kind, since: since}
 
 	if d.mayBeCutOff() && isDestructive(hint) {
 		hint = fmt.Sprintf("node %s may be the one that is cut off, so first run paceline status on the other nodes. If they agree: %s", d.Node, hint)

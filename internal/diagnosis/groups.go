@@ -29,6 +29,7 @@ type group struct {
 	lacksRoom   bool         // reported as no_capacity or no_private_node
 	isBlocked   bool         // reported as waiting for a volume or a node
 	isShort     bool         // reported as too_few_healthy
+	failingAt   []*node      // have nearly all errors of its requests_failing
 }
 
 func (d *diagnosis) collectGroups() {
@@ -200,7 +201,11 @@ func groupDegraded(d *diagnosis) {
 			continue
 		}
 
-		d.report(g.Name, time.Time{}, "instances are replaced automatically; see: paceline group status "+g.Name,
+		hint := "instances are replaced automatically"
+		if d.Cluster.Leader == "" {
+			hint = "instances are replaced once there is a leader"
+		}
+		d.report(g.Name, time.Time{}, hint+"; see: paceline group status "+g.Name,
 			"group %s has %d of %d instances healthy: %s", g.Name, serving, g.Desired, cause)
 	}
 }

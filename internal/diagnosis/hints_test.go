@@ -74,6 +74,15 @@ func TestLogsAreNoHintForALostNode(t *testing.T) {
 	c.expectHint("too_few_healthy", "check its logs")
 }
 
+func TestNothingIsReplacedWithoutALeader(t *testing.T) {
+	c := newCluster(t)
+	c.fail("web-1", "exit status 1")
+	c.expectHint("group_degraded", "instances are replaced automatically")
+
+	c.in.Cluster.Leader = ""
+	c.expectHint("group_degraded", "instances are replaced once there is a leader")
+}
+
 func TestFewerReplicasHintNamesTheConsequence(t *testing.T) {
 	for minInSync, want := range map[int]string{3: ", after which a write is acknowledged from 2 replicas instead of 3", 2: ""} {
 		c := newCluster(t)

@@ -34,6 +34,27 @@ const (
 	maxNames     = 3  // names in one message
 )
 
+// The thresholds of faults that come and go. These take up to a minute to be named, because one occurrence proves nothing.
+var (
+	frequentCrashes    = frequency{count: 3, window: 10 * time.Minute, endsAfter: loopEndsAfter}
+	frequentDropouts   = frequency{count: 3, window: 5 * time.Minute, endsAfter: loopEndsAfter}
+	frequentSlowWrites = frequency{count: 5, window: 45 * time.Second, endsAfter: reliefAfter} // of about nine probes
+	lastingWithoutUDP  = frequency{count: 6, window: time.Minute, endsAfter: reliefAfter}      // steps in a row
+)
+
+const (
+	slowWrite      = time.Second // a probe of the disk that takes so long is slow
+	maxOccurrences = 20          // times that a Recurrence keeps
+)
+
+// The thresholds of causes.
+const (
+	detectionLag  = time.Minute      // a cause may be dated so much later than its effect
+	reconnectTime = 15 * time.Second // clients may fail for so long after their dependency is back
+	nodeShare     = 0.8              // of a group's errors must be at one node for that node to be their cause
+	overdueReport = 2 * Step         // a node whose report is so old has missed a round
+)
+
 // The thresholds of machines and tokens.
 const (
 	busyShare       = 0.9 // of a machine's cores or memory, or of Docker's disk, are in use

@@ -33,6 +33,8 @@ type Report struct {
 	CrowdedPorts []CrowdedPort `json:"crowdedPorts,omitempty"`
 	// RefusingLogins are the groups at which the node has lately refused a first login, because too many waited for bcrypt.
 	RefusingLogins []string `json:"refusingLogins,omitempty"`
+	// Instability is what the node has counted of faults that come and go.
+	Instability Instability `json:"instability,omitzero"`
 }
 
 // IsRecent reports whether a report still describes its node at a cluster time.

@@ -168,11 +168,72 @@ func requestsFailing(d *diagnosis) {
 		}
 
 		share := 100 * float64(run.failed()) / float64(max(run.Requests, run.failed()))
-		d.report(g.Name, time.Unix(run.FailingSince, 0).Add(-Step).UTC(),
-			fmt.Sprintf("`paceline top` shows each instance's share; check the logs: paceline logs %s", g.Name),
+		g.failingAt = d.nodesWithErrors(g, run)
+		d.report(g.Name, time.Unix(run.FailingSince, 0).Add(-Step).UTC(), d.errorsHint(g, run),
 			"%.0f%% of requests to group %s%s are failing (%d of %d %s)%s",
 			share, g.Name, where, run.failed(), run.Requests, run.period(d.Now), because(mainCause(run.Flow)))
 	}
+}
+
+// errorsHint is the remedy for failing requests. It also covers causes that have no finding yet, or none any more.
+func (d *diagnosis) errorsHint(g *group, run failingRun) string {
+	logs := "check the logs: paceline logs " + g.Name
+
+	for _, n := range g.failingAt {
+		if d.Now.Sub(d.Reports[n.name].At) > overdueReport {
+			return "the requests fail at node " + n.name + ", which does not respond; check that node first"
+		}
+		if d.wasRecentlyAway(n) {
+			return "the requests have failed at node " + n.name + ", which was away for a moment; if they go on failing, " + logs
+		}
+	}
+
+	if other := d.recoveredDependency(g, run); other != nil {
+		return "group " + other.Name + ", on which it depends, has only just become healthy; if requests go on failing, " + logs
+	}
+	return "`paceline top` shows each instance's share; " + logs
+}
+
+// nodesWithErrors returns the nodes at which nearly all of a group's errors arose during a run: at the node's
+// proxy, or at its instances.
+func (d *diagnosis) nodesWithErrors(g *group, run failingRun) (list []*node) {
+	var total uint64
+	byNode := map[string]uint64{}
+
+	for _, proxy := range d.nodes {
+		for _, s := range d.Reports[proxy.name].Samples {
+			failed := g.flowIn(s).failed()
+			if failed == 0 || s.End <= run.from.Unix() || s.End > run.until.Unix() {
+				continue
+			}
+
+			total += failed
+			byNode[proxy.name] += failed
+			for name, attempts := range d.failedAttempts(g, s) {
+				if name != proxy.name {
+					byNode[name] += min(attempts, failed) // retries have hidden the rest from clients
+				}
+			}
+		}
+	}
+
+	for _, n := range d.nodes {
+		if total > 0 && float64(byNode[n.name]) >= nodeShare*float64(total) {
+			list = append(list, n)
+		}
+	}
+	return list
+}
+
+// failedAttempts counts the errors of a group's instances in a sample, by their node.
+func (d *diagnosis) failedAttempts(g *group, s Sample) map[string]uint64 {
+	byNode := map[string]uint64{}
+	for id, f := range s.Instances {
+		if i, exists := d.State.Instances.Get(id); exists && i.Group == g.Name {
+			byNode[i.Node] += f.Errors
+		}
+	}
+	return byNode
 }
 
 // findFailing looks for errors in all of a group's traffic, and then in parts that the rest would dilute.

@@ -17,9 +17,9 @@ func (n *Node) newMonitor() error {
 	progress := conditions.NewLogProgress(n.cluster)
 	checks := []conditions.Check{progress.Check}
 	if n.env.ProbeDisk != nil {
-		checks = append(checks, conditions.Disk(n.cfg.DataDir, n.env.ProbeDisk))
+		checks = append(checks, conditions.Disk(n.cfg.DataDir, n.diagnostics.instability.timing(n.env.ProbeDisk)))
 	} else if n.env.Storage == nil { // or the data is not on this machine's disk
-		checks = append(checks, conditions.Disk(n.cfg.DataDir, conditions.ProbeDir))
+		checks = append(checks, conditions.Disk(n.cfg.DataDir, n.diagnostics.instability.timing(conditions.ProbeDir)))
 	}
 	checks = append(checks, conditions.Appends("the Raft log", n.cluster.AppendTime), conditions.Withdrawal(n.cluster.DiskFailure), conditions.Shortage(n.shortage))
 	if n.store != nil {

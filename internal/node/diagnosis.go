@@ -16,10 +16,11 @@ import (
 
 // diagnostics is what a node keeps for its diagnosis.
 type diagnostics struct {
-	reports *remote.Reports
-	ports   *remote.InstancePorts
-	history atomic.Pointer[diagnosis.History]
-	machine atomic.Pointer[measurement]
+	reports     *remote.Reports
+	ports       *remote.InstancePorts
+	history     atomic.Pointer[diagnosis.History]
+	machine     atomic.Pointer[measurement]
+	instability instability
 	// unreached has the result of the last [Node.findUnreached].
 	unreached atomic.Pointer[map[string]bool]
 	// users does not change: only instances that were adopted at the start can have another user.
@@ -76,6 +77,7 @@ func (n *Node) recordDiagnosisHistory(ctx context.Context) {
 		in.Unreached = n.unreached()
 		in.Conditions = n.conditions()
 		in.TransferredTerms = n.cluster.TransferredTerms()
+		n.noteProtocols(in)
 
 		next := n.diagnostics.history.Load().Observe(in)
 		n.diagnostics.history.Store(&next)
@@ -87,6 +89,7 @@ func (n *Node) ownReport() diagnosis.Report {
 		Samples: n.remote.traffic.Samples(), Conditions: n.conditions(), Users: n.diagnostics.users,
 		Machine: n.machine(), Clock: n.wallClock(), Links: n.brokenLinks(), Shedding: n.shedding(),
 		KeysFailingFor: n.keysFailingFor(), CrowdedPorts: n.crowdedPorts(), RefusingLogins: n.refusingLogins(),
+		Instability: n.reportInstability(),
 	}
 }
 

@@ -257,6 +257,7 @@ func (n *Node) isVoter() bool {
 // last state. The caller holds [Environment].Sockets, so clients of the API and of Redis wait.
 func (n *Node) Yield(relay Relay) error {
 	ctx := context.Background()
+	n.noteShutdown()
 	n.announceUpgrade(ctx)
 	n.handOver(ctx)
 

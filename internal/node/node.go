@@ -249,6 +249,7 @@ func (n *Node) newCluster() (err error) {
 		NonVoter: n.cfg.NonVoter, MaxVoters: n.cfg.MaxVoters, DeadVoterGrace: n.cfg.DeadNodeGrace, HoldFeatureLevel: n.heldLevel(), Keys: keys,
 		Timing: timing, LogStore: n.cfg.LogStore, OnOldLog: n.holdVolumes, DiskRestartDelay: n.env.diskRestartDelay,
 		Logger: n.base, Metrics: n.reg, Network: n.env.Network, Storage: n.env.Storage, Clock: n.env.Clock,
+		OnDropout: n.diagnostics.instability.noteDropout,
 	}
 	if n.trail != nil {
 		cfg.Trail = n.trail
@@ -399,6 +400,7 @@ func (n *Node) Start(ctx context.Context) error {
 		n.close()
 		return err
 	}
+	n.noteStart()
 	for _, door := range n.insecure() {
 		n.log.Log(ctx, n.doorLevel(), "INSECURE: "+door)
 	}
@@ -415,6 +417,7 @@ func (n *Node) Start(ctx context.Context) error {
 		if err := n.catchUp(ctx); err != nil {
 			stop()
 			n.wg.Wait()
+			n.noteShutdown()
 			n.close()
 			return err
 		}

@@ -33,6 +33,7 @@ const rerouteTime = time.Second
 // requests that it has, and leaves its instances running and its membership
 // as it is. When ctx ends, it stops waiting for requests and hand-overs.
 func (n *Node) Stop(ctx context.Context) error {
+	n.noteShutdown()
 	serveUntil := n.announceStop(ctx)
 	n.handOver(ctx)
 	if wait := time.Until(serveUntil); wait > 0 {
@@ -161,6 +162,7 @@ func StopAll(ctx context.Context, nodes []*Node) error {
 		wg.Wait()
 	}
 	each(func(n *Node) error { // first everywhere, or one node replaces what another ends
+		n.noteShutdown()
 		n.endWork(ctx)
 		return nil
 	})

@@ -32,6 +32,8 @@ const (
 type Space struct {
 	Total, Free uint64
 	OutOfInodes bool
+	// WriteTime is how long the probe's write took to reach the disk.
+	WriteTime time.Duration
 }
 
 // ProbeDir writes a byte to a directory, waits until it is on the disk, and returns the free space. The write finds
@@ -47,10 +49,13 @@ func ProbeDir(dir string) (Space, error) {
 	if err != nil {
 		return space, err
 	}
+
+	began := time.Now()
 	_, err = f.Write([]byte{'\n'})
 	if err == nil {
 		err = f.Sync()
 	}
+	space.WriteTime = time.Since(began)
 	return space, errors.Join(err, f.Close())
 }
 
