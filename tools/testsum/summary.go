@@ -120,7 +120,7 @@ func (r *reader) endTest(e event, text string) {
 		r.Passed++
 	case "fail":
 		r.Failed = append(r.Failed, e.Package+" "+e.Test)
-		_, _ = fmt.Fprint(r.out, text)
+		_, _ = fmt.Fprint(r.out, text, digest(text))
 	case "skip":
 		r.Skipped = append(r.Skipped, Skip{e.Package, e.Test, reason(text)})
 	}
@@ -162,6 +162,35 @@ func (r *reader) endPackage(e event, text string) {
 
 // logPrefix is what testing puts before a message: file and line.
 var logPrefix = regexp.MustCompile(`^\s*[\w./-]+\.go:\d+: `)
+
+// digest repeats the start of a test's last messages if its output is long. The logs of nodes, which a failed
+// test prints last, would otherwise push the failure itself out of the end of CI's log.
+func digest(text string) string {
+	const (
+		longOutput   = 60 // lines
+		messages     = 12
+		linesOfEach  = 2
+		bytesOfALine = 400
+	)
+
+	var starts []string
+	sinceStart := linesOfEach
+	for line := range strings.Lines(text) {
+		if logPrefix.MatchString(line) {
+			starts = append(starts, "")
+			sinceStart = 0
+		}
+		if sinceStart < linesOfEach {
+			starts[len(starts)-1] += fmt.Sprintf("%.*s\n", bytesOfALine, strings.TrimRight(line, "\n"))
+		}
+		sinceStart++
+	}
+
+	if len(starts) == 0 || strings.Count(text, "\n") < longOutput {
+		return ""
+	}
+	return "its last messages began:\n" + strings.Join(starts[max(0, len(starts)-messages):], "")
+}
 
 const noReason = "no reason given"
 

@@ -23,6 +23,19 @@ func TestSkipsAreCounted(t *testing.T) {
 	}
 }
 
+func TestALongFailureEndsWithItsMessages(t *testing.T) {
+	const failure = "    a_test.go:3: cannot clean up\n        the reason\n"
+	if got := digest(failure); got != "" {
+		t.Errorf("a short output is repeated:\n%s", got)
+	}
+
+	got := digest(failure + "        details\n    log.go:9: the end of n1.log:\n" + strings.Repeat("        a line\n", 100))
+	want := "its last messages began:\n" + failure + "    log.go:9: the end of n1.log:\n        a line\n"
+	if got != want {
+		t.Errorf("got:\n%s\nwant:\n%s", got, want)
+	}
+}
+
 func TestSummary(t *testing.T) {
 	cases := []struct {
 		name   string
