@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 const drillLine = "backup drill --recovery-key-file recovery.key "
@@ -238,9 +240,7 @@ func rowServerImage(t *testing.T) string {
 	dir, image := t.TempDir(), fmt.Sprintf("paceline-e2e-rows-%d", os.Getpid())
 	outputOf(t, "env", "CGO_ENABLED=0", "go", "build", "-o", filepath.Join(dir, "rowserver"), "./testdata/rowserver")
 	outputOf(t, "sh", "-c", `tar -C "$0" -c rowserver | docker import - "$1"`, dir, image)
-	t.Cleanup(func() {
-		outputOf(t, "sh", "-c", `docker ps -aq -f ancestor=$0 | xargs -r docker rm -f; docker rmi -f $(docker images -q $0:latest)`, image)
-	})
+	t.Cleanup(func() { harness.RemoveImage(t, image) })
 	return image
 }
 

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // TestMachines orders machines from the example provisioner. The same ones serve after their node's death.
@@ -66,8 +67,9 @@ func TestContainers(t *testing.T) {
 	name, bin := fmt.Sprintf("paceline-e2e-%d", os.Getpid()), os.Getenv(binEnv)
 	outputOf(t, "sh", "-c", `tar -C "$0" -c "$1" | docker import - "$2"`, filepath.Dir(bin), filepath.Base(bin), name)
 	t.Cleanup(func() {
-		outputOf(t, "sh", "-c", `docker ps -aq -f ancestor=$0 | xargs -r docker rm -f; docker rmi -f $(docker images -q $0:latest)`, name)
-		outputOf(t, "sh", "-c", `docker ps -aq -f label=$0 | xargs -r docker rm -f; docker images -q -f label=$0 | xargs -r docker rmi -f`, name+"-saved")
+		harness.RemoveImage(t, name)
+		harness.RemoveContainers(t, "label="+name+"-saved")
+		outputOf(t, "sh", "-c", `docker images -q -f label=$0 | xargs -r docker rmi -f`, name+"-saved")
 	})
 	f := running(t, 1, "--docker", "--docker-allow-image", name, "--allow-artifacts")
 	if out, code := paceline(t.Context(), "template", "create", "web", "--image", "other", "--endpoint", f.nodes[0].api()); code == 0 || !strings.Contains(out, "--docker-allow-image other") {

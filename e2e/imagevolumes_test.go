@@ -15,6 +15,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 const wikiFile = `
@@ -69,7 +71,7 @@ func TestComposeKeepsTheVolumeOfAnImageThatNobodyHasPulled(t *testing.T) {
 	owner := ownerFilter(f.nodes[0])
 	t.Cleanup(func() {
 		f.shutDown()
-		outputOf(t, "sh", "-c", `docker ps -aq -f $0 | xargs -r docker rm -f; docker network ls -q -f $0 | xargs -r docker network rm`, owner)
+		harness.RemoveContainers(t, owner)
 	})
 
 	file := filepath.Join(t.TempDir(), "compose.yaml")

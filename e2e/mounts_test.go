@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 const frontConfiguration = `daemon off; pid /cache/pid; error_log stderr; events {}
@@ -113,8 +115,6 @@ chmod -R a+rX .; tar -c . | docker import - "$0"`
 
 	name := fmt.Sprintf("paceline-e2e-%d-programs", os.Getpid())
 	outputOf(t, "sh", append([]string{"-c", script, name, t.TempDir()}, programs...)...)
-	t.Cleanup(func() {
-		outputOf(t, "sh", "-c", `docker ps -aq -f ancestor=$0 | xargs -r docker rm -f; docker rmi -f $(docker images -q $0:latest)`, name)
-	})
+	t.Cleanup(func() { harness.RemoveImage(t, name) })
 	return name
 }

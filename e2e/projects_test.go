@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // projectFile has a Redis as db, which opens its port late and declares it only in its image; a job that waits for that
@@ -94,18 +96,18 @@ func redisImage(t *testing.T) (image string, clearUpAfter func(*node)) {
 	var owners []string
 	t.Cleanup(func() { // after the nodes have ended
 		for _, owner := range owners {
-			outputOf(t, "sh", "-c", `docker ps -aq -f $0 | xargs -r docker rm -f; docker network ls -q -f $0 | xargs -r docker network rm`, owner)
+			harness.RemoveContainers(t, owner)
 		}
-		outputOf(t, "sh", "-c", `docker rmi -f $(docker images -q $0:latest)`, image)
+		harness.RemoveImage(t, image)
 	})
 
 	return image, func(n *node) { owners = append(owners, ownerFilter(n)) }
 }
 
 func ownerFilter(n *node) string {
-	owner, err := os.ReadFile(filepath.Join(n.dir, "containers", ".owner"))
+	filter, err := harness.OwnerFilter(n.dir)
 	must(n.f.t, err)
-	return "label=paceline.owner=" + string(owner)
+	return filter
 }
 
 // wantRedis runs redis-cli in each instance of a group.

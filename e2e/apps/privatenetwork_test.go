@@ -9,10 +9,11 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // curlRefused is curl's exit status for a connection that cannot be made.
@@ -99,13 +100,8 @@ func prepareEngine(c *cluster, programs ...string) *engine {
 			_ = n.process.Kill() // or it might replace them
 			c.removeContainersOf(n)
 		}
-
-		// The image is removed by its ID, because the nodes have given it another tag.
-		out, err := exec.Command("bash", "-c", `docker ps -aq -f ancestor=$0 | xargs -r docker rm -f
-			docker network rm $0 && docker rmi -f $(docker images -q $0:latest)`, e.name).CombinedOutput()
-		if err != nil {
-			c.t.Errorf("cannot clean up the Docker engine: %v\n%s", err, out)
-		}
+		harness.RemoveImage(c.t, e.name)
+		harness.RemoveNetworks(c.t, "name=^"+e.name+"$")
 	})
 
 	c.sh(fmt.Sprintf(`name=%s programs='%s'
@@ -116,15 +112,11 @@ func prepareEngine(c *cluster, programs ...string) *engine {
 
 // removeContainersOf removes what a killed node has left in the engine, with its relays and their networks.
 func (c *cluster) removeContainersOf(n *node) {
-	owner, err := os.ReadFile(filepath.Join(c.dataDir(n), "containers", ".owner"))
+	filter, err := harness.OwnerFilter(c.dataDir(n))
 	if err != nil { // it has never used the engine
 		return
 	}
-
-	const script = `docker ps -aq -f $0 | xargs -r docker rm -f && docker network ls -q -f $0 | xargs -r docker network rm`
-	if out, err := exec.Command("bash", "-c", script, "label=paceline.owner="+string(owner)).CombinedOutput(); err != nil {
-		c.t.Errorf("cannot remove the containers of %s: %v\n%s", n.name, err, out)
-	}
+	harness.RemoveContainers(c.t, filter)
 }
 
 // sh runs a script that must succeed, and returns its standard output.

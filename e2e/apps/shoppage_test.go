@@ -101,13 +101,7 @@ func (s *shop) removeImage() {
 	for _, n := range s.nodes {
 		_ = n.process.Kill()
 	}
-
-	const script = `docker ps -aq -f ancestor=$0 | xargs -r docker rm -f
-		if docker image inspect $0 >/dev/null; then docker rmi -f $0; fi`
-	out, err := exec.Command("bash", "-c", script, s.image).CombinedOutput()
-	if err != nil {
-		s.t.Errorf("cannot clean up the Docker engine: %v\n%s", err, out)
-	}
+	harness.RemoveImage(s.t, s.image)
 }
 
 func (s *shop) nodeNamed(name string) *node {
