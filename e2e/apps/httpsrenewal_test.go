@@ -87,6 +87,10 @@ func (l *handshakeLoad) renewals(host string) int {
 
 // renewUnderKills gives three hosts short-lived certificates, and kills the leader at each step of an order.
 func (s *httpsSuite) renewUnderKills() {
+	if !isFull() { // each kill waits for a renewal
+		return
+	}
+
 	hosts := webHosts
 	earlierOrders := len(s.ca.ordersOf(hosts...))
 	load := s.startHandshakes(hosts)
