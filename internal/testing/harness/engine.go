@@ -1,15 +1,18 @@
 package harness
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/pacelinehq/paceline/internal/testing/eventually"
+	"time"
 )
+
+// removalLimit bounds the wait for the Docker engine to finish a removal.
+const removalLimit = 2 * time.Minute
 
 // OwnerFilter returns the Docker filter for the containers and networks of the node with this data directory.
 // It fails if the node has never used the engine.
@@ -50,7 +53,9 @@ func RemoveImage(tb testing.TB, name string) {
 // goes on with the requests of a killed node, and refuses to remove a container that it is already removing.
 func removeListed(tb testing.TB, kind string, selection ...string) {
 	tb.Helper()
-	eventually.Succeeds(tb, fmt.Sprintf("Docker has no %s of %q", kind, selection), func() error {
+
+	// The test's own context has ended before its cleanups run.
+	err := Poll(context.Background(), removalLimit, 100*time.Millisecond, func() error {
 		listed, err := exec.Command("docker", append([]string{kind, "ls", "--quiet"}, selection...)...).Output()
 		ids := strings.Fields(string(listed))
 		if err != nil || len(ids) == 0 {
@@ -64,4 +69,7 @@ func removeListed(tb testing.TB, kind string, selection ...string) {
 		out, _ := exec.Command("docker", append(remove, ids...)...).CombinedOutput() // the next list shows the result
 		return fmt.Errorf("%v were left: %s", ids, out)
 	})
+	if err != nil {
+		tb.Errorf("cannot remove each %s of %q: %v", kind, selection, err)
+	}
 }
