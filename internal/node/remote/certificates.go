@@ -36,8 +36,6 @@ type HostTLS struct {
 // NodeTLS is one node's response to [Certificates.Ask].
 type NodeTLS struct {
 	Node string
-	// HTTP and HTTPS say which listeners the node has.
-	HTTP, HTTPS bool
 	// Hosts omits the hosts for which the node has nothing. It is nil if the node did not respond.
 	Hosts map[string]HostTLS
 }
@@ -66,14 +64,14 @@ func (c *Certificates) Serve(source CertificateSource) {
 	})
 }
 
-// Ask returns, in the order of their names, the nodes that are not down and have an HTTP or HTTPS listener, with what
-// each has for some hosts. Draining nodes count, because they still accept traffic. It returns within a second.
+// Ask returns the certificates and challenges for some hosts on each node that is not down and has an HTTP or HTTPS
+// listener, sorted by node. Draining nodes count, because they still accept traffic. It returns within a second.
 func (c *Certificates) Ask(ctx context.Context, hosts []string) []NodeTLS {
 	return c.ask(ctx, hosts, func(n *fsm.Node) bool { return n.HTTP != "" || n.HTTPS != "" })
 }
 
 // Fingerprints returns, by node and host, the fingerprints of the certificates that the nodes serve. It has every node
-// that is not down and has an HTTPS listener; the map of one that did not respond is nil.
+// that is not down and has an HTTPS listener; a node that did not respond has a nil map.
 func (c *Certificates) Fingerprints(ctx context.Context, hosts []string) map[string]map[string]string {
 	byNode := map[string]map[string]string{}
 	for _, n := range c.ask(ctx, hosts, func(n *fsm.Node) bool { return n.HTTPS != "" }) {
@@ -114,7 +112,7 @@ func (c *Certificates) ask(ctx context.Context, hosts []string, chosen func(*fsm
 	var nodes []NodeTLS
 	for name, row := range c.cluster.State().Nodes.All() {
 		if row.State != fsm.NodeStateDown && chosen(row) {
-			nodes = append(nodes, NodeTLS{Node: name, HTTP: row.HTTP != "", HTTPS: row.HTTPS != ""})
+			nodes = append(nodes, NodeTLS{Node: name})
 		}
 	}
 

@@ -30,7 +30,8 @@ func (c *Conditions) Collect(ctx context.Context, index uint64) map[string]condi
 }
 
 // Unopened returns the ports that a node's proxy cannot open, each with the reason. Of several nodes on one
-// host only one can open a port, so those that a neighbor has opened, or may have, are left out.
+// host only one can open a port, so a port that a neighbor has opened is left out. If a neighbor does not
+// respond, it may have opened any of them, and Unopened returns none.
 func (p *Ports) Unopened(ctx context.Context, node string, opener PortOpener) map[int]string {
 	failed := opener.PortErrors()
 	if len(failed) == 0 {

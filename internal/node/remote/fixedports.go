@@ -69,8 +69,9 @@ func fixedPortOf(s *fsm.State, g *fsm.Group, written []fsm.PutTemplate) int {
 	return 0
 }
 
-// stateFor returns a state that has the template versions of some groups. This node may be behind
-// the write of a template. Without a leader its own state will do, because the command fails too.
+// stateFor returns a state that has the groups' template versions. This node may not have applied the template's write
+// yet, so it makes a strong read unless it has every version that the groups name. If that read fails, there is probably
+// no leader and the command will fail too, so the node's own state is enough.
 func (p *Ports) stateFor(ctx context.Context, groups []fsm.PutGroup) *fsm.State {
 	s := p.cluster.State()
 	isUncertain := func(put fsm.PutGroup) bool {
@@ -90,8 +91,8 @@ func (p *Ports) stateFor(ctx context.Context, groups []fsm.PutGroup) *fsm.State 
 	return s
 }
 
-// fixedPortProblems names a node that has come to use a group's fixed port itself, as by joining
-// with other flags. The nodes are asked only after a launch has failed because of one of them.
+// fixedPortProblems reports a node that uses a group's fixed port itself, for example because it joined later with
+// other flags. It asks the nodes only after one of the group's instances has failed through its node's fault.
 func (p *Ports) fixedPortProblems(s *fsm.State, g *fsm.Group) []string {
 	port := fixedPortOf(s, g, nil)
 	failed := false

@@ -102,8 +102,9 @@ func (p *InstancePorts) Run(ctx context.Context, proxy FailureSource) {
 	}
 }
 
-// due returns the serving instances of other nodes that are suspects, and then those at which the proxy has failed lately.
-// A suspect that has responded meanwhile is only overloaded.
+// due returns the instances to probe in this step: first the suspects, then the instances at which the proxy has failed
+// since the last step. Only serving instances of other nodes count. A suspect that has responded to a request meanwhile
+// is not blocked but overloaded, so due drops it from the suspects.
 func (p *InstancePorts) due(proxy FailureSource) (list []*fsm.Instance) {
 	var fresh []string
 	counts := map[string]attemptCounts{}
@@ -131,7 +132,8 @@ func (p *InstancePorts) due(proxy FailureSource) (list []*fsm.Instance) {
 	return list
 }
 
-// probe calls a port blocked if this node cannot connect before and after the instance's own node has.
+// probe reports a port as blocked if this node cannot connect, the instance's own node then can, and this node still
+// cannot. The second attempt rules out an instance that began to listen in between.
 func (p *InstancePorts) probe(ctx context.Context, i *fsm.Instance) portVerdict {
 	err := p.connect(ctx, i, connectTimeout)
 	if err == nil {

@@ -65,7 +65,7 @@ type PortOpener interface {
 
 // Listeners describes the addresses of this node.
 type Listeners interface {
-	// PortUse says what the node itself uses a port for, or "".
+	// PortUse returns the purpose for which the node itself uses a port, or "".
 	PortUse(port int) string
 	// PortHost identifies where the node opens internal or public ports, and reports whether it opens any.
 	PortHost(internal bool) (host string, opens bool)
@@ -175,10 +175,8 @@ func (p *Ports) Problems(s *fsm.State, group string) (problems []string) {
 	return append(problems, p.fixedPortProblems(s, g)...)
 }
 
-// checkPorts refuses a group that asks for a port which a node has for itself.
-// The nodes are asked, because they may have different ports and change them.
-// Ports that the group has already are left out: a node that joined later must
-// not keep it from being changed.
+// checkPorts refuses a group that asks for a port which a node uses itself. It asks the nodes, because each has its own
+// flags. It skips ports that the group has already, so that a node that joined later cannot block changes to the group.
 func (p *Ports) checkPorts(ctx context.Context, g *fsm.Group) error {
 	ports := g.Service.OwnPorts()
 	if old, ok := p.cluster.State().Groups.Get(g.Name); ok {
@@ -196,7 +194,7 @@ func (p *Ports) checkPorts(ctx context.Context, g *fsm.Group) error {
 	return nil
 }
 
-// checkInternalPort refuses an internal service on a port that a node has for itself, unless the group has that port
+// checkInternalPort refuses an internal service on a port that a node uses itself, unless the group has that port
 // already. It concerns all nodes, also those with --traffic-addr off.
 func (p *Ports) checkInternalPort(ctx context.Context, s *fsm.State, g *fsm.Group) error {
 	if !g.Service.IsInternal() || g.Service.Internal.Port == 0 {

@@ -181,7 +181,7 @@ func (r *Reports) isDead(node string) bool {
 	return isKnown && !alive
 }
 
-// update adds a node's new samples to those that it has reported before.
+// update fetches a node's report. It asks only for the samples that the previous report lacks, and keeps the older ones.
 func (r *Reports) update(ctx context.Context, node string, before diagnosis.Report, last int64) {
 	q := reportRequest{After: last - reportSteps, Last: last}
 	kept := q.trim(before).Samples

@@ -65,33 +65,39 @@ func (t *Traffic) Serve() {
 	})
 }
 
-// Record ends a step of the node's history every few seconds, until ctx ends.
+// Record adds a step to the node's history at the end of each step's time, until ctx ends.
 func (t *Traffic) Record(ctx context.Context) {
 	var counts func(func(group, instance string, c proxy.Count))
 	if t.proxy != nil {
 		counts = t.proxy.Counts
 	}
+
 	for ctx.Err() == nil {
 		now := t.cluster.Now()
 		async.Sleep(ctx, history.EndOf(history.StepAt(now)+1).Sub(now))
-		healthy := map[string]int{}
-		s := t.cluster.State()
-		for name := range s.Groups.All() {
-			healthy[name] = 0
-		}
-		for _, i := range s.Instances.All() {
-			if i.State == fsm.Running && i.Health == fsm.Healthy && !s.IsOnDownNode(i) {
-				healthy[i.Group]++
-			}
-		}
 
+		healthy := healthyByGroup(t.cluster.State())
 		step := history.StepAt(t.cluster.Now())
 		t.own.Record(step, counts, healthy)
 		t.recordSample(step)
 	}
 }
 
-// TrafficSince implements [httpapi.TrafficSource].
+// healthyByGroup counts each group's healthy instances on nodes that are not down. Every group has an entry.
+func healthyByGroup(s *fsm.State) map[string]int {
+	healthy := map[string]int{}
+	for name := range s.Groups.All() {
+		healthy[name] = 0
+	}
+	for _, i := range s.Instances.All() {
+		if i.State == fsm.Running && i.Health == fsm.Healthy && !s.IsOnDownNode(i) {
+			healthy[i.Group]++
+		}
+	}
+	return healthy
+}
+
+// TrafficSince implements [httpapi.TrafficSource]. A zero time asks for the whole history.
 func (t *Traffic) TrafficSince(ctx context.Context, since time.Time) (*client.Traffic, error) {
 	last := history.StepAt(t.cluster.Now().Add(-trafficSettled))
 	after := last - int64(history.Kept)
@@ -137,6 +143,7 @@ func trafficView(s *fsm.State, nodes map[string][]history.Step, after, last int6
 		Nodes: map[string]float64{}, Instances: map[string]client.InstanceTraffic{}, Missing: []string{},
 	}
 	numbers := slices.Sorted(maps.Keys(steps))
+
 	served := map[string]bool{}
 	for name, g := range s.Groups.All() {
 		served[name] = g.Service != nil
@@ -144,12 +151,14 @@ func trafficView(s *fsm.State, nodes map[string][]history.Step, after, last int6
 	for _, number := range numbers {
 		out.At = append(out.At, history.EndOf(number).UnixMilli())
 		for name := range steps[number].Groups {
-			served[name], out.Groups[name] = true, &client.TrafficSeries{}
+			served[name] = true
+			out.Groups[name] = &client.TrafficSeries{}
 		}
 		for name := range steps[number].Healthy {
 			out.Groups[name] = &client.TrafficSeries{}
 		}
 	}
+
 	for name, series := range out.Groups {
 		for _, number := range numbers {
 			s := steps[number]
@@ -165,6 +174,8 @@ func trafficView(s *fsm.State, nodes map[string][]history.Step, after, last int6
 			}
 		}
 	}
+
+	// Instances and nodes get only the newest step.
 	if len(numbers) > 0 {
 		newest := numbers[len(numbers)-1]
 		for id, f := range steps[newest].Instances {
@@ -181,6 +192,7 @@ func trafficView(s *fsm.State, nodes map[string][]history.Step, after, last int6
 	return out
 }
 
+// nodeRate returns a node's requests per second in a step.
 func nodeRate(s history.Step) float64 {
 	total := uint64(0)
 	for _, f := range s.Groups {
@@ -191,6 +203,7 @@ func nodeRate(s history.Step) float64 {
 
 func perSecond(n uint64) float64 { return float64(n) / history.Length.Seconds() }
 
+// flowView converts one step's counts into rates, and latencies in milliseconds with two decimals.
 func flowView(f history.Flow) client.InstanceTraffic {
 	ms := func(q float64) *float64 {
 		d, ok := f.Quantile(q)

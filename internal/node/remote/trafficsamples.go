@@ -43,7 +43,8 @@ func (t *Traffic) recordSample(number int64) {
 	t.samples.Store(&samples)
 }
 
-// addDemand adds the requests that have not ended to a sample.
+// addDemand adds unfinished requests to a sample: each group's waiting ones, and the pending ones of a group that has
+// completed no request in this step.
 func addDemand(sample diagnosis.Sample, source demandSource) {
 	source.Demand(history.Length, func(group string, _, waiting float64) {
 		f := sample.Groups[group]
@@ -62,7 +63,7 @@ func addDemand(sample diagnosis.Sample, source demandSource) {
 	})
 }
 
-// sampleOf leaves out what a diagnosis does not need: latencies, and instances without errors.
+// sampleOf converts a step for a diagnosis, which needs neither latencies nor instances without errors.
 func sampleOf(step history.Step) diagnosis.Sample {
 	sample := diagnosis.Sample{End: history.EndOf(step.Number).Unix(), Groups: map[string]diagnosis.Flow{}, Instances: map[string]diagnosis.Flow{}}
 	for name, f := range step.Groups {
