@@ -59,8 +59,6 @@ type Directory struct {
 	Identity
 	// State is empty if the directory has no valid marker.
 	State State
-	// Attempt is that of the move which has completed the directory.
-	Attempt int
 
 	drivers   []string
 	adoptedAt time.Time
@@ -98,7 +96,7 @@ func (s *Store) describe(id Identity) (Directory, error) {
 	if shortage.Is(err) {
 		return Directory{}, err
 	}
-	return Directory{Identity: id, State: m.State, Attempt: m.Attempt, drivers: m.Drivers, adoptedAt: m.AdoptedAt}, nil
+	return Directory{Identity: id, State: m.State, drivers: m.Drivers, adoptedAt: m.AdoptedAt}, nil
 }
 
 // Create makes the empty, active directory of a new volume, or finishes one that a crash has interrupted.

@@ -8,7 +8,7 @@
 //   - Invalid UTF-8 or UTF-16, and NUL, are refused with their line, and never replaced.
 //   - A file or a line past its limit is refused without reading the rest.
 //
-// Values are not text: [ReadValue] and [ReadSecret] convert nothing.
+// Values are not text: [ReadValue] converts nothing.
 // No error quotes a file, because many of them hold credentials.
 package textfile
 
@@ -98,20 +98,6 @@ func ReadValueFile(path string, limit int64) ([]byte, error) {
 	defer func() { _ = f.Close() }()
 
 	return ReadValue(f, path, limit)
-}
-
-// ReadSecret is ReadValue without one final line end, which does not count toward the limit.
-func ReadSecret(r io.Reader, name string, limit int64) ([]byte, error) {
-	value, err := io.ReadAll(io.LimitReader(r, limit+int64(len("\r\n"))+1))
-	if err != nil {
-		return nil, systemError(name, err)
-	}
-
-	value = TrimLineEnd(value)
-	if int64(len(value)) > limit {
-		return nil, tooLarge(name, limit)
-	}
-	return value, nil
 }
 
 // HasBOM reports whether a value begins with a byte order mark of UTF-8 or UTF-16.

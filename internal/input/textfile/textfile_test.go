@@ -87,10 +87,9 @@ func TestOptions(t *testing.T) {
 func TestLimitsStopTheReading(t *testing.T) {
 	const limit = 1 << 20
 	for name, read := range map[string]func(io.Reader) ([]byte, error){
-		"file":   func(r io.Reader) ([]byte, error) { return textfile.Read(r, "f", limit) },
-		"line":   func(r io.Reader) ([]byte, error) { return textfile.NewReader(r, "f", 0, limit).ReadLine() },
-		"value":  func(r io.Reader) ([]byte, error) { return textfile.ReadValue(r, "f", limit) },
-		"secret": func(r io.Reader) ([]byte, error) { return textfile.ReadSecret(r, "f", limit) },
+		"file":  func(r io.Reader) ([]byte, error) { return textfile.Read(r, "f", limit) },
+		"line":  func(r io.Reader) ([]byte, error) { return textfile.NewReader(r, "f", 0, limit).ReadLine() },
+		"value": func(r io.Reader) ([]byte, error) { return textfile.ReadValue(r, "f", limit) },
 	} {
 		source := &textfiletest.Endless{Body: "endless é "}
 		var err error
@@ -110,14 +109,10 @@ func TestSecretsStayByteForByte(t *testing.T) {
 		"abcd\n": "abcd", "abcd\r\n": "abcd", "a\n\n": "a\n", "a\r": "a\r", "a\r\nb": "a\r\nb",
 		"\ufeffa": "\ufeffa", "\xff\xfea\x00": "\xff\xfea\x00",
 	} {
-		got, err := textfile.ReadSecret(strings.NewReader(in), "f", 4)
-		if err != nil || string(got) != want {
-			t.Errorf("%q: got %q, %v", in, got, err)
+		value, err := textfile.ReadValue(strings.NewReader(in), "f", 16)
+		if got := textfile.TrimLineEnd(value); err != nil || string(got) != want {
+			t.Errorf("%q: got %q, %v; want %q", in, got, err, want)
 		}
-	}
-
-	if _, err := textfile.ReadSecret(strings.NewReader("abcd\r\nx"), "f", 4); !errors.Is(err, textfile.ErrTooLarge) {
-		t.Errorf("a secret that continues after a line end at the limit: %v", err)
 	}
 }
 

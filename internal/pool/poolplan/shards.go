@@ -21,7 +21,6 @@ const (
 
 // layout is where the replica planner would put the shards of the keyspaces that nodes store.
 type layout struct {
-	state     *fsm.State
 	keyspaces []*fsm.Keyspace
 	// targets has the nodes of each shard by keyspace, without those that are drained.
 	targets map[string][][]*fsm.Node
@@ -30,7 +29,7 @@ type layout struct {
 }
 
 func planLayout(s *fsm.State, in Input) layout {
-	l := layout{state: s, targets: map[string][][]*fsm.Node{}}
+	l := layout{targets: map[string][][]*fsm.Node{}}
 	for _, k := range s.Keyspaces.All() {
 		if k.Owners == "" {
 			l.keyspaces = append(l.keyspaces, k)
