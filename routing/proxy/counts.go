@@ -33,7 +33,7 @@ const firstCauses = 10
 func (c Count) ByCause() []uint64 { return slices.Concat(c.Failures[:], c.laterFailures[:]) }
 
 // Counts calls visit for each service, with an empty instance, and for each of its
-// instances.
+// instances. The requests of an instance are the attempts that it has accepted.
 func (p *Proxy) Counts(visit func(group, instance string, c Count)) {
 	for _, t := range p.plans.targets() {
 		c := t.stats.total()
@@ -42,7 +42,10 @@ func (p *Proxy) Counts(visit func(group, instance string, c Count)) {
 		copy(c.laterFailures[:], failures[firstCauses:])
 		visit(t.group, "", c)
 		for _, u := range t.all {
-			visit(t.group, u.id, u.stats.total())
+			c, unanswered := u.stats.total(), u.stats.unanswered.Load()
+			c.Requests += unanswered
+			c.Errors += unanswered
+			visit(t.group, u.id, c)
 		}
 	}
 }

@@ -24,6 +24,8 @@ type ejection struct {
 	// unresponsive says that a probe failed, nodeDead that nothing on its node
 	// reacted either.
 	unresponsive, nodeDead atomic.Bool
+	// agentAway says that the instance stays out until its node's agent responds.
+	agentAway atomic.Bool
 
 	mu      sync.Mutex
 	until   time.Duration
@@ -50,7 +52,7 @@ func (e *ejection) eject(now, first time.Duration, why string) bool {
 	if e.out.Load() {
 		return false
 	}
-	if e.unresponsive.Load() || e.span == 0 || now-e.back > steadyAfter {
+	if e.unresponsive.Load() || why == whyAgentAway || e.span == 0 || now-e.back > steadyAfter {
 		e.span = first
 	} else {
 		e.span = async.Backoff{Max: maxEjection}.Next(e.span)
@@ -82,7 +84,7 @@ func (e *ejection) probed(now time.Duration, ok bool) bool {
 	defer e.mu.Unlock()
 	e.probing = false
 	if !ok {
-		if !e.unresponsive.Load() {
+		if !e.unresponsive.Load() && !e.agentAway.Load() {
 			e.span = async.Backoff{Max: maxEjection}.Next(e.span)
 		}
 		e.until = now + e.span
@@ -92,6 +94,7 @@ func (e *ejection) probed(now time.Duration, ok bool) bool {
 	e.failures.Store(0)
 	e.unresponsive.Store(false)
 	e.nodeDead.Store(false)
+	e.agentAway.Store(false)
 	e.out.Store(false)
 	return true
 }
@@ -152,7 +155,7 @@ func (e *ejector) eject(t *target, i *instance, first time.Duration, certain boo
 	if !i.ejection.eject(e.clock.now(), first, why) {
 		return
 	}
-	if !certain {
+	if !certain && why != whyAgentAway {
 		t.tally.recordEjection(t.all[i.id], why != whyFailures)
 	}
 	t.events.ejections.Add(1)

@@ -397,3 +397,14 @@ func BlamesRequest(cc *http.ClientConn) bool {
 
 // CookiePath is the Path of the cookie of a route.
 var CookiePath = cookiePath
+
+// ProbeAgentsAtOnce drops the pauses between the probes of an agent.
+func (p *Proxy) ProbeAgentsAtOnce() { p.timing.agentPause, p.timing.unreachedPause = 0, 0 }
+
+// HasReachedAgent reports whether a node's agent has responded to a probe.
+func (p *Proxy) HasReachedAgent(node string) bool {
+	p.agents.mu.Lock()
+	defer p.agents.mu.Unlock()
+	_, has := p.agents.reached[node]
+	return has
+}

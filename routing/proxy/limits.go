@@ -42,6 +42,8 @@ const (
 	maxSuspects = 8
 	// maxProbes bounds the probes under way.
 	maxProbes = 64
+	// maxAgentProbes bounds the probes of agents under way.
+	maxAgentProbes = 16
 	// lastPause bounds the pause between two attempts of a request that all
 	// instances refuse; see timing.firstPause.
 	lastPause = 500 * time.Millisecond
@@ -140,6 +142,8 @@ type timing struct {
 	// node's answer. With suspect and two ticks of the janitor, they are less than
 	// two seconds.
 	probeConnect, probeAnswer time.Duration
+	// agentPause is the pause between two probes of an agent, and unreachedPause that for one that has never responded.
+	agentPause, unreachedPause time.Duration
 	// crashNotice is how long a proxy waits to hear that an instance has crashed, before its lost
 	// connections count against its version.
 	crashNotice time.Duration
@@ -152,6 +156,7 @@ func standardTiming() timing {
 		head: 10 * time.Second, warm: time.Second, drain: 2 * time.Second, relisten: 2 * time.Second, wake: time.Second, firstPause: 20 * time.Millisecond, stuck: defaultStall,
 		recent: time.Second, suspect: 500 * time.Millisecond, probeConnect: 600 * time.Millisecond, probeAnswer: 600 * time.Millisecond,
 		linger: 30 * time.Second, lingerPause: 5 * time.Second, lingerStream: 500 * time.Millisecond,
+		agentPause: probeAgain, unreachedPause: 30 * time.Second,
 		crashNotice: 3 * time.Second, lostGrace: 2 * time.Second, abandoned: defaultIdle + defaultStall, holdHead: janitorEvery,
 	}
 }

@@ -206,7 +206,7 @@ func (k *picker) settle(o outcome, status int, took time.Duration) {
 		left.isTooLate = k.spent >= k.t.spec.Timeouts.Request.Std() || k.hasClientLeft()
 	}
 	k.step = k.attempts.next(o, left)
-	if t.compared != nil && k.step != trySame && !t.onDownNodes[u.id] {
+	if t.compared != nil && k.step != trySame && !t.onDownNodes[u.id] && !u.ejection.agentAway.Load() {
 		t.compared.record(k, o, status, took)
 	}
 	if k.step == trySame || o == clientGone || o == unsendable || o == starved {
@@ -216,6 +216,9 @@ func (k *picker) settle(o outcome, status int, took time.Duration) {
 		k.t = t // an answer is passed on by the plan that asked for it
 	}
 	t.tally.recordAttempt(u, point, status, took)
+	if status == 0 && o != refused && o != hung && o != unreachable { // these may be the network's fault
+		u.stats.unanswered.Add(1)
+	}
 	switch o {
 	case answered:
 		u.ejection.succeeded()

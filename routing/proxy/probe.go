@@ -108,7 +108,8 @@ type prober struct {
 
 // probeEjected brings an ejected instance back if it accepts connections. One that
 // was unresponsive also needs a node that answers, because the system of a frozen
-// process goes on accepting connections. A node that is down is not asked: only its agent may be away.
+// process goes on accepting connections. One that failed without its agent needs that agent.
+// A node that is down is not asked: the plan uses its instances only as a last resort.
 func (p *prober) probeEjected(t *target, u *upstream, check nodeCheck) {
 	i := u.instance
 	started := p.spawn(p.slots, func() {
@@ -117,9 +118,10 @@ func (p *prober) probeEjected(t *target, u *upstream, check nodeCheck) {
 			within = p.timing.probeConnect
 		}
 		ok := p.probeAddress(i.addr, within) == probeOpen
-		if ok && unresponsive && !t.onDownNodes[i.id] {
+		needsAgent := i.ejection.agentAway.Load()
+		if ok && (unresponsive || needsAgent) && !t.onDownNodes[i.id] {
 			node := p.probeProcess(check)
-			ok = node == probeOpen || node == probeRefused
+			ok = node == probeOpen || (node == probeRefused && !needsAgent)
 		}
 		if !i.ejection.probed(p.clock.now(), ok) {
 			return

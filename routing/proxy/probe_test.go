@@ -223,8 +223,8 @@ func TestNoProbeWithoutSuspicion(t *testing.T) {
 	for start := time.Now(); time.Since(start) < time.Second; { // many times what makes an instance suspect
 		f.ask(get).want(t, 200, "*")
 	}
-	if n := asked.conns.Load() + waits.conns.Load(); n != 0 {
-		t.Errorf("%d connections were made by probes", n)
+	if asked.conns.Load() > 1 || waits.conns.Load() > 0 { // an agent is probed once, to learn that it can be reached
+		t.Errorf("probes made %d connections to the node, and %d to the idle instance", asked.conns.Load(), waits.conns.Load())
 	}
 }
 

@@ -84,6 +84,7 @@ type Proxy struct {
 	ports   *ports
 	ejector *ejector
 	prober  *prober
+	agents  *agentWatch
 	losses  *lossWatch
 	waker   *waker
 	h2      *h2server
@@ -198,6 +199,7 @@ func New(cfg Config) (*Proxy, error) {
 	p.plans = &planner{env: e, ports: p.ports, dialled: &p.dialled, outdated: make(chan struct{}, 1), services: map[string]*service{}}
 	p.ejector = &ejector{env: e, plans: p.plans}
 	p.prober = &prober{env: e, plans: p.plans, ejector: p.ejector, slots: make(chan struct{}, maxProbes)}
+	p.agents = newAgentWatch(p.prober)
 	p.losses = &lossWatch{env: e, plans: p.plans, checker: loss.Checker{Logger: log}}
 	p.waker = &waker{env: e, wanted: make(chan *service, maxWakings), slots: make(chan struct{}, maxWakings)}
 	p.h2 = newH2Server(p)
@@ -321,5 +323,6 @@ func (p *Proxy) tidy() {
 		}
 	}
 	p.prober.probeSuspects(pl, now)
+	p.agents.probeAgents(pl, now)
 	p.losses.checkSuspects()
 }

@@ -45,6 +45,7 @@ type instance struct {
 	turns           queue       // see awaitTurn
 	lastSample      reading     // Sample's own
 	progress        progress    // the janitor's own
+	probedErrors    uint64      // the janitor's own; see agentWatch
 	isBeingChecked  atomic.Bool // see lossWatch
 	dialled         *connSet[*upConn]
 	allIdle         *idleCount
@@ -349,6 +350,7 @@ type counters struct {
 	received   atomic.Uint64
 	sent       atomic.Uint64
 	grpcErrors atomic.Uint64 // calls that ended with a server error; they count as 2xx in codes
+	unanswered atomic.Uint64 // attempts that an instance has accepted, and failed without a response
 }
 
 // begin counts a request as in flight, and reports false if the limit is reached.
