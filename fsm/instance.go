@@ -117,8 +117,11 @@ type Instance struct {
 	// ExtraVariables is the number of environment variables that were set for this instance alone. The group's
 	// activities have their names.
 	ExtraVariables int `json:"extraVariables,omitempty"`
-	// Moves is the ID of the instance that this one replaces to rebalance the nodes.
+	// Moves is the ID of the instance that this one replaces, to rebalance the nodes or as a repair.
 	Moves string `json:"moves,omitempty"`
+	// Repair is set if the instance replaces one that passed its health check but failed its requests. It counts the
+	// group's repairs in a row, from 1. It is recorded at feature level 13 and later.
+	Repair int `json:"repair,omitempty"`
 	// BaselineOf is the ID of the rollout that uses this instance as the baseline for its canaries.
 	BaselineOf int `json:"baselineOf,omitempty"`
 	// ControlOf is the ID of the rollout whose watch runs this instance of the old version for a comparison. It does

@@ -26,6 +26,8 @@ type LaunchInstances struct {
 	// [LevelDeployments] on.
 	Release Release `json:"release,omitzero"`
 	Moves   string  `json:"moves,omitempty"`
+	// Repair becomes [Instance.Repair]. It is used from [LevelApplications] on.
+	Repair int `json:"repair,omitempty"`
 	// BaselineOf becomes [Instance.BaselineOf]. It is used from [LevelCanaries] on.
 	BaselineOf int `json:"baselineOf,omitempty"`
 	// ControlOf becomes [Instance.ControlOf]. It is used from [LevelOperations] on.
@@ -133,7 +135,7 @@ func (tx *Tx) launch(g *Group, l Launch, c LaunchInstances, extraVariables int) 
 	return put(tx, &tx.State.Instances, &Instance{
 		ID: l.ID, Group: g.Name, Template: c.Release.Template, Version: c.Release.Version,
 		Rollout: c.Release.Rollout, SecretsAt: c.Release.SecretsAt, Moves: c.Moves, BaselineOf: c.BaselineOf, ControlOf: c.ControlOf,
-		Node: n.Name, Zone: n.Zone, State: Planned, Health: Unknown, ExtraVariables: extraVariables,
+		Repair: c.Repair, Node: n.Name, Zone: n.Zone, State: Planned, Health: Unknown, ExtraVariables: extraVariables,
 		Trial: c.Trial, Loading: tx.IsLoading(g.Name), Term: c.Term, LaunchedAt: tx.Meta.Time, Since: tx.Meta.Time,
 	}), nil
 }

@@ -53,6 +53,7 @@ type RolloutWatch struct {
 	// Since is when the watch entered its state.
 	Since time.Time `json:"since"`
 	// Until is when the watch ends, unless a comparison is under way. It is omitted until the rollout has succeeded.
+	// The failure of a node or of a linked group postpones it.
 	Until time.Time `json:"until,omitzero"`
 	// Outcome says why the watch is in its state.
 	Outcome string `json:"outcome,omitempty"`

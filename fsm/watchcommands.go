@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // AdvanceWatch moves the watch of a group's newest rollout to another state. [WatchRolledBack] begins the rollback in
@@ -20,6 +21,8 @@ type AdvanceWatch struct {
 	Old     Measurement `json:"old,omitzero"`
 	// Instance becomes [RolloutWatch.Instance].
 	Instance string `json:"instance,omitempty"`
+	// Until postpones the end of a watch that stays in, or returns to, [WatchWatching]. It is used from [LevelApplications] on.
+	Until time.Time `json:"until,omitzero"`
 }
 
 // Name implements [Command].
@@ -47,6 +50,9 @@ func (c AdvanceWatch) Apply(tx *Tx) (any, error) {
 		r.Watch.New = c.New
 		r.Watch.Old = c.Old
 		r.Watch.Instance = c.Instance
+		if c.postpones(tx.State, r) {
+			r.Watch.Until = c.Until.UTC()
+		}
 	})
 
 	if c.State == WatchRolledBack {
@@ -60,6 +66,12 @@ func (c AdvanceWatch) Apply(tx *Tx) (any, error) {
 	return r, nil
 }
 
+// postpones reports whether the step moves the end of an active watch to a later time.
+func (c AdvanceWatch) postpones(s *State, r *Rollout) bool {
+	isLater := !r.Watch.Until.IsZero() && c.Until.After(r.Watch.Until)
+	return s.Level() >= LevelApplications && c.State == WatchWatching && r.Watch.State.Active() && isLater
+}
+
 // check refuses a step that the watch may not take. Users can change the group or delete a secret while the leader
 // plans, so the obstacles are checked again here.
 func (c AdvanceWatch) check(s *State, g *Group, r *Rollout) error {
@@ -67,7 +79,7 @@ func (c AdvanceWatch) check(s *State, g *Group, r *Rollout) error {
 	if r.HasSwitched() {
 		allowed = switchedWatchSteps[r.Watch.State]
 	}
-	if !slices.Contains(allowed, c.State) {
+	if !slices.Contains(allowed, c.State) && !c.postpones(s, r) {
 		return Errorf(Conflict, "group", g.Name, "has rollout %d, whose watch cannot go from %q to %q", r.ID, r.Watch.State, c.State)
 	}
 
