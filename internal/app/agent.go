@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/credentials"
@@ -21,7 +21,7 @@ import (
 )
 
 // agentFlagGroups are the headings of the agent's help.
-var agentFlagGroups = []cli.FlagGroup{
+var agentFlagGroups = []command.FlagGroup{
 	{Title: "Node", Flags: []string{"config", "name", "zone", "label", "data-dir", "backup-dir", "store-memory", "pressure-after"}},
 	{Title: "Cluster", Flags: []string{"join", "bootstrap-expect", "non-voter", "max-voters", "dead-node-grace", "restart-grace", "hold-feature-level", "profile", "raft-log-store"}},
 	{Title: "Network", Flags: []string{
@@ -67,7 +67,7 @@ they change. SIGHUP reloads them at once, and the token file too.`,
   done
   paceline agent --advertise auto --http-addr :80 --https-addr :443
   paceline agent --config /var/lib/paceline/agent.yaml`,
-		Args: cli.NoArgs,
+		Args: command.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			file = cmp.Or(file, os.Getenv(config.EnvName("config")))
 			warnings, err := config.Resolve(cmd.Flags(), os.LookupEnv, file)
@@ -90,7 +90,7 @@ they change. SIGHUP reloads them at once, and the token file too.`,
 	cmd.Flags().DurationVar(&cfg.PressureAfter, "pressure-after", time.Minute,
 		"how long this machine may be short of CPU, memory, file descriptors or disk space for Docker before that is a warning; 0 turns these warnings off")
 	cmd.Flags().StringVar(&file, "config", "", "YAML configuration file; its keys are the flag names")
-	cli.GroupFlags(cmd, agentFlagGroups)
+	command.GroupFlags(cmd, agentFlagGroups)
 	return cmd
 }
 

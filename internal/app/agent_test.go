@@ -7,6 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/app"
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
 )
 
 // A binary without xDS names the one that has it. "off" is no mistake: the next
@@ -25,8 +26,8 @@ func TestWithoutXDS(t *testing.T) {
 func TestUsageErrors(t *testing.T) {
 	for _, line := range []string{"agent x", "dev x", "demo x", "demo locks x", "recover x", "recover", "dev --nodes 0", "agent --nodes 3"} {
 		root := app.NewRoot(cli.Options{Out: io.Discard, Err: io.Discard})
-		if code := cli.Run(t.Context(), root, strings.Fields(line)); code != cli.ExitUsage {
-			t.Errorf("paceline %s: exit code %d, want %d", line, code, cli.ExitUsage)
+		if code := cli.Run(t.Context(), root, strings.Fields(line)); code != exit.Usage {
+			t.Errorf("paceline %s: exit code %d, want %d", line, code, exit.Usage)
 		}
 	}
 }

@@ -44,6 +44,7 @@ func Main(version string, added ...*config.AddedServer) int {
 	o.OmitVerbs = len(args) > 0 && args[0] == "agent"
 
 	predecessor, args := upgrade.Inherit(args)
+	o.Args = args
 	if predecessor != nil {
 		ctx = context.WithValue(ctx, predecessorKey{}, predecessor)
 		o.Err = io.MultiWriter(o.Err, predecessor) // so that the upgrade's command shows why this one has failed

@@ -12,7 +12,8 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/internal/app/demo"
-	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/monitorcmd"
 )
 
 func demoCommand() *cobra.Command {
@@ -31,12 +32,12 @@ running, and fails if any step does not go as described.
 With --ui the demo runs in the browser, next to a live view of the cluster. It
 waits for you to kill the leader, and keeps the cluster running until you stop it.`,
 		Example: "  paceline demo\n  paceline demo --ui\n  paceline demo compose\n  paceline demo shards\n  paceline demo locks\n  paceline demo fleet",
-		Args:    cli.NoArgs,
+		Args:    command.NoArgs,
 	}
 	cmd.RunE = playDemo(&o, func(ctx context.Context, o demo.Options) error {
 		if ui || noOpen {
 			o.ServeUI = func(c *client.Client, story *http.ServeMux) error {
-				_, err := cli.UI{NoOpen: noOpen, Demo: story, Out: o.Out, Err: cmd.ErrOrStderr()}.Start(ctx, c)
+				_, err := monitorcmd.UI{NoOpen: noOpen, Demo: story, Out: o.Out, Err: cmd.ErrOrStderr()}.Start(ctx, c)
 				return err
 			}
 		}
@@ -55,7 +56,7 @@ clients keep reading and writing, add a fourth node and kill another, then read
 back every key. Every figure is measured. The demo takes about a minute, leaves
 nothing running, and fails if any key is lost or stale.`,
 		Example: "  paceline demo shards",
-		Args:    cli.NoArgs,
+		Args:    command.NoArgs,
 		RunE:    playDemo(&o, demo.RunShards),
 	}
 	locks := &cobra.Command{
@@ -68,7 +69,7 @@ this with Redis, a replica and Sentinel, where two clients end up holding the
 same lock. The demo takes about 15 seconds, leaves nothing running, and fails if
 any step does not go as described.`,
 		Example: "  paceline demo locks",
-		Args:    cli.NoArgs,
+		Args:    command.NoArgs,
 		RunE:    playDemo(&o, demo.RunLocks),
 	}
 	fleet := &cobra.Command{
@@ -79,7 +80,7 @@ are further processes. The load rises, the pool adds three nodes, and instances 
 shards spread to them. The load falls, and the pool drains and deletes them. The demo
 needs Linux, leaves nothing running, and fails if any request fails or any key is lost.`,
 		Example: "  paceline demo fleet",
-		Args:    cli.NoArgs,
+		Args:    command.NoArgs,
 		RunE:    playDemo(&o, demo.RunFleet),
 	}
 	cmd.Flags().StringVar(&o.Page, "page", "", "file to write the backtest report to (default: a temporary file)")
@@ -104,7 +105,7 @@ The demo needs a Docker engine on this machine. It creates a compose project of 
 on free ports, ignores your .env file, and removes the project at the end. A cluster
 that you already have, and its data, are not touched.`,
 		Example: "  paceline demo compose\n  paceline demo compose --image paceline:local",
-		Args:    cli.NoArgs,
+		Args:    command.NoArgs,
 		RunE:    playDemo(o, func(ctx context.Context, o demo.Options) error { return demo.RunCompose(ctx, o, file, image) }),
 	}
 	cmd.Flags().StringVar(&file, "file", "docker-compose.yml", "the repository's compose file")

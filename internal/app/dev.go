@@ -18,7 +18,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/credentials"
@@ -74,7 +74,7 @@ On Linux, node pools work too: their machines are agents on this machine, which 
   # HTTPS at https://shop.localhost:7743, in another terminal
   cat shop.localhost.pem shop.localhost-key.pem | paceline secret set shop-tls
   paceline deploy shop --command @sample --host shop.localhost --https --https-secret shop-tls`,
-		Args: cli.NoArgs,
+		Args: command.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := o.check(cmd.Flags().Changed("nodes")); err != nil {
 				return err
@@ -326,7 +326,7 @@ func devHints(api, traffic string) string {
 		"the API is at http://" + api + " and on every other node; press Ctrl-C to stop",
 		"",
 	}
-	if "http://"+api != client.DefaultEndpoint || cli.LoggedIn(os.Getenv) {
+	if "http://"+api != client.DefaultEndpoint || command.LoggedIn(os.Getenv) {
 		lines = slices.Insert(lines, 3, "  export PACELINE_ENDPOINTS="+api)
 	}
 	return strings.Join(lines, "\n")

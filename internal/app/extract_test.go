@@ -13,7 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/internal/backup/archive"
-	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/volume/volumecopy"
 )
 
@@ -79,22 +79,22 @@ func TestExtract(t *testing.T) {
 		// file is written with content, and is all that changes, in a directory of the mode.
 		file, content, mode string
 	}{
-		{"whole volume/db --to out", cli.ExitOK, "extracted volume/db to out: a dump of", "out", extractedDump, "-rw-------"},
-		{"cut-after volume/db --to out", cli.ExitOK, "extracted", "out", extractedDump, "-rw-------"},
-		{"whole volume/web --to out/", cli.ExitOK, "2 files with 7 bytes, in data", "out/data/2026/upload", "picture", "drwx------"},
-		{arguments: "whole volume/db --to -", code: cli.ExitOK, prints: extractedDump},
-		{arguments: "whole volume/failed --to -", code: cli.ExitNotFound, prints: "lacks volume/failed: exit status 3"},
-		{arguments: "whole volume/failed --to out", code: cli.ExitNotFound, prints: "lacks volume/failed: exit status 3"},
-		{arguments: "whole volume/lost --to out", code: cli.ExitNotFound, prints: "lacks volume/lost: no pause"},
-		{arguments: "whole volume/typo --to out", code: cli.ExitNotFound, prints: "it has volume/web, volume/db"},
-		{arguments: "cut-within volume/db --to out", code: cli.ExitUsage, prints: "is cut off or damaged"},
-		{arguments: "cut-within volume/db --to -", code: cli.ExitUsage, prints: "is cut off or damaged"},
-		{arguments: "whole volume/db --to out --recovery-key-file wrong.key", code: cli.ExitUsage, prints: "another recovery key"},
-		{arguments: "whole volume/web --to -", code: cli.ExitUsage, prints: "has files, and not a dump"},
-		{arguments: "whole volume/db --to out/", code: cli.ExitUsage, prints: "has a dump, and not files"},
-		{arguments: "whole volume/web --to missing/out", code: cli.ExitUsage, prints: "cannot write missing/out"},
-		{arguments: "whole state --to out", code: cli.ExitUsage, prints: "only volume/GROUP"},
-		{arguments: "whole volume/db --to=", code: cli.ExitUsage, prints: "--to is required"},
+		{"whole volume/db --to out", exit.OK, "extracted volume/db to out: a dump of", "out", extractedDump, "-rw-------"},
+		{"cut-after volume/db --to out", exit.OK, "extracted", "out", extractedDump, "-rw-------"},
+		{"whole volume/web --to out/", exit.OK, "2 files with 7 bytes, in data", "out/data/2026/upload", "picture", "drwx------"},
+		{arguments: "whole volume/db --to -", code: exit.OK, prints: extractedDump},
+		{arguments: "whole volume/failed --to -", code: exit.NotFound, prints: "lacks volume/failed: exit status 3"},
+		{arguments: "whole volume/failed --to out", code: exit.NotFound, prints: "lacks volume/failed: exit status 3"},
+		{arguments: "whole volume/lost --to out", code: exit.NotFound, prints: "lacks volume/lost: no pause"},
+		{arguments: "whole volume/typo --to out", code: exit.NotFound, prints: "it has volume/web, volume/db"},
+		{arguments: "cut-within volume/db --to out", code: exit.Usage, prints: "is cut off or damaged"},
+		{arguments: "cut-within volume/db --to -", code: exit.Usage, prints: "is cut off or damaged"},
+		{arguments: "whole volume/db --to out --recovery-key-file wrong.key", code: exit.Usage, prints: "another recovery key"},
+		{arguments: "whole volume/web --to -", code: exit.Usage, prints: "has files, and not a dump"},
+		{arguments: "whole volume/db --to out/", code: exit.Usage, prints: "has a dump, and not files"},
+		{arguments: "whole volume/web --to missing/out", code: exit.Usage, prints: "cannot write missing/out"},
+		{arguments: "whole state --to out", code: exit.Usage, prints: "only volume/GROUP"},
+		{arguments: "whole volume/db --to=", code: exit.Usage, prints: "--to is required"},
 	} {
 		t.Run(c.arguments, func(t *testing.T) {
 			extract := enter(t)
@@ -133,7 +133,7 @@ func TestExtractReplacesNothing(t *testing.T) {
 
 			for _, arguments := range []string{"whole volume/db --to out", "whole volume/web --to out", "whole volume/web --to out/"} {
 				code, out := extract(arguments)
-				wantExit(t, code, cli.ExitUsage, out)
+				wantExit(t, code, exit.Usage, out)
 			}
 			wantSame(t, before, contents(t), "")
 		})

@@ -25,6 +25,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/app"
 	"github.com/pacelinehq/paceline/internal/backup/archive"
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
 )
 
 // fileWriter is a command that writes to a path that its user names.
@@ -45,16 +46,16 @@ const (
 )
 
 var fileWriters = []fileWriter{
-	{"keygen", "keygen out", "out", "plk1-", "", cli.ExitOK, cli.ExitConflict},
-	{"recovery key", "cluster recovery-key out", "out", "plr1-", "", cli.ExitOK, cli.ExitUsage},
-	{"export", "export .", "web.yaml", "kind: group", "", cli.ExitOK, cli.ExitUsage},
-	{"backup", "backup save out", "out", "fresh", "empty, backup, link to backup, dangling link", cli.ExitOK, cli.ExitUsage},
+	{"keygen", "keygen out", "out", "plk1-", "", exit.OK, exit.Conflict},
+	{"recovery key", "cluster recovery-key out", "out", "plr1-", "", exit.OK, exit.Usage},
+	{"export", "export .", "web.yaml", "kind: group", "", exit.OK, exit.Usage},
+	{"backup", "backup save out", "out", "fresh", "empty, backup, link to backup, dangling link", exit.OK, exit.Usage},
 	{"incomplete backup", "backup save earlier.backup --exclude " + failingPart, "earlier.backup.incomplete", "fresh",
-		"empty, backup, link to backup, dangling link", cli.ExitError, cli.ExitError},
-	{"snapshot", "cluster snapshot save out", "out", "fresh", ordinary + ", snapshot", cli.ExitOK, cli.ExitUsage},
-	{"login", "login URL --token secret", "login.json", `"token":"secret"`, ordinary + ", unreadable", cli.ExitOK, cli.ExitUsage},
-	{"svg", backtest + "--svg out", "out", "<svg", reports, cli.ExitOK, cli.ExitUsage},
-	{"html", backtest + "--html out", "out", "<svg", reports, cli.ExitOK, cli.ExitUsage},
+		"empty, backup, link to backup, dangling link", exit.Error, exit.Error},
+	{"snapshot", "cluster snapshot save out", "out", "fresh", ordinary + ", snapshot", exit.OK, exit.Usage},
+	{"login", "login URL --token secret", "login.json", `"token":"secret"`, ordinary + ", unreadable", exit.OK, exit.Usage},
+	{"svg", backtest + "--svg out", "out", "<svg", reports, exit.OK, exit.Usage},
+	{"html", backtest + "--html out", "out", "<svg", reports, exit.OK, exit.Usage},
 }
 
 // occupants make each kind of file that can be at a path.
@@ -146,7 +147,7 @@ func TestCommandsSpareExistingFiles(t *testing.T) {
 				if name != "nothing" && !slices.Contains(strings.Split(w.writesOver, ", "), name) {
 					want := w.exitRefused
 					if name == "socket" && w.writesOver == reports {
-						want = cli.ExitError // the system refuses to open it
+						want = exit.Error // the system refuses to open it
 					}
 					wantExit(t, code, want, out)
 					wantSame(t, before, after, keptFile(out))
@@ -187,7 +188,7 @@ func TestKeyThatAppearsDuringTheRequestIsSpared(t *testing.T) {
 
 			code, out := run(command)
 
-			if code == cli.ExitOK || readFile(t, "out") != key {
+			if code == exit.OK || readFile(t, "out") != key {
 				t.Fatalf("exit code %d, and the file has %q: %s", code, readFile(t, "out"), out)
 			}
 			if keeps != "" && !strings.HasPrefix(readFile(t, keptFile(out)), keeps) {
@@ -208,7 +209,7 @@ func TestFailedRequestLeavesNoFile(t *testing.T) {
 		enterWorkDir(t)
 		before := contents(t)
 
-		if code, _ := run(command); code == cli.ExitOK {
+		if code, _ := run(command); code == exit.OK {
 			t.Errorf("%s succeeded", command)
 		}
 		wantSame(t, before, contents(t), "")
@@ -220,9 +221,9 @@ func TestExitCodeOfAMissingDirectory(t *testing.T) {
 	node := fakeNode(t, func() {})
 
 	for command, want := range map[string]int{
-		backtest + "--svg missing/out":      cli.ExitError,
-		"backup save missing/out":           cli.ExitUsage,
-		"cluster snapshot save missing/out": cli.ExitUsage,
+		backtest + "--svg missing/out":      exit.Error,
+		"backup save missing/out":           exit.Usage,
+		"cluster snapshot save missing/out": exit.Usage,
 	} {
 		enterWorkDir(t)
 		code, out := commandLine(node)(command)
@@ -244,7 +245,7 @@ func TestLinkToStandardStreamIsNotReplaced(t *testing.T) {
 	before := contents(t)
 	code, out := commandLine(fakeNode(t, func() {}))("cluster snapshot save stream")
 
-	wantExit(t, code, cli.ExitUsage, out)
+	wantExit(t, code, exit.Usage, out)
 	wantSame(t, before, contents(t), "")
 }
 
@@ -255,7 +256,7 @@ func TestReportKeepsItsMode(t *testing.T) {
 
 	code, out := commandLine(fakeNode(t, func() {}))(backtest + "--svg out")
 
-	wantExit(t, code, cli.ExitOK, out)
+	wantExit(t, code, exit.OK, out)
 	if got := contents(t)["out"]; !strings.HasPrefix(got, "-rw-rw--w- <svg") {
 		t.Errorf("got %.20s", got)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/app"
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/command"
 )
 
 // maxUngrouped is the most flags that a command's help may list without headings.
@@ -37,9 +38,9 @@ func TestManyFlagsAreGrouped(t *testing.T) {
 		checked++
 		headings := headingsByFlag(c.UsageString())
 		for _, f := range flags {
-			group, got := f.Annotations[cli.FlagGroupAnnotation], headings[f.Name]
+			group, got := f.Annotations[command.FlagGroupAnnotation], headings[f.Name]
 			if len(group) == 0 {
-				t.Errorf("%s: --%s is in no group; add it to the command's cli.FlagGroup table", c.CommandPath(), f.Name)
+				t.Errorf("%s: --%s is in no group; add it to the command's command.FlagGroup table", c.CommandPath(), f.Name)
 			} else if len(got) != 1 || got[0] != group[0]+" Flags:" {
 				t.Errorf("%s: --%s is listed under %q, want once under %q", c.CommandPath(), f.Name, got, group[0])
 			}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/app"
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
 )
 
 // noTopic is cobra's heading for commands without a group.
@@ -38,7 +39,7 @@ func rootHelp(t *testing.T, added ...*cobra.Command) string {
 	root := app.NewRoot(cli.Options{Out: &out, Err: &out})
 	root.AddCommand(added...)
 
-	if code := cli.Run(t.Context(), root, []string{"--help"}); code != cli.ExitOK {
+	if code := cli.Run(t.Context(), root, []string{"--help"}); code != exit.OK {
 		t.Fatalf("exit code %d:\n%s", code, out.String())
 	}
 	return out.String()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/node"
 )
 
@@ -35,7 +36,7 @@ This is one step of a procedure that also needs "paceline keyspace recover".
 Follow ` + recoveryProcedure + `.`,
 		Example: `  paceline recover --name n1 --data-dir /var/lib/paceline
   paceline recover --name n1 --data-dir /var/lib/paceline --force`,
-		Args: cli.NoArgs,
+		Args: command.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if name == "" || dir == "" {
 				return fsm.Errorf(fsm.Invalid, "recovery", "", "requires --name and --data-dir of the stopped node")

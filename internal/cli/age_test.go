@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
 )
 
 // What a node shows that hears no leader comes with a warning.
@@ -20,7 +21,7 @@ func TestWarningOfOldAnswers(t *testing.T) {
 		}))
 		var out, told strings.Builder
 		root := cli.New(cli.Options{Out: &out, Err: &told, Env: func(string) string { return "" }})
-		if code := cli.Run(t.Context(), root, []string{"group", "list", "-e", server.URL}); code != cli.ExitOK {
+		if code := cli.Run(t.Context(), root, []string{"group", "list", "-e", server.URL}); code != exit.OK {
 			t.Errorf("age %s: exit code %d: %s", age, code, told.String())
 		}
 		if got := told.String(); !strings.HasPrefix(got, want) || (want == "" && got != "") || strings.Count(got, "\n") > 1 {

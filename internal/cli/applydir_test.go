@@ -6,16 +6,16 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
 )
 
 // A prune keeps what a file beside web.yaml defines: it reads that file, or it refuses.
 func TestPruneBesideOtherFiles(t *testing.T) {
 	const web, db = "{kind: template, name: web, command: '@sample'}\n", "kind: template\nname: db\ncommand: '@sample'\n"
-	const refused, kept, deleted = cli.ExitUsage, cli.ExitOK, cli.ExitDiffers
+	const refused, kept, deleted = exit.Usage, exit.OK, exit.Differs
 
 	run := emptyCluster(t)
-	if code, out := run([]byte(web+"---\n"+db), "apply", "-f", "-"); code != cli.ExitOK {
+	if code, out := run([]byte(web+"---\n"+db), "apply", "-f", "-"); code != exit.OK {
 		t.Fatal(out)
 	}
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
 )
 
 // planText sends a text to the API's plan, and returns the body of the response.
@@ -54,7 +54,7 @@ func TestTextAndFileAgree(t *testing.T) {
 					expect(json.Unmarshal(w.planText(http.StatusUnprocessableEntity, c.text), &problem) == nil, "the response is no problem")
 					expect(strings.HasPrefix(problem.Detail, "line "+c.mistake), "the API reports: %s", problem.Detail)
 
-					printed := w.paceline(cli.ExitUsage, "plan", "-f", file)
+					printed := w.paceline(exit.Usage, "plan", "-f", file)
 					expect(strings.Contains(printed, file+":"+c.mistake), "the CLI reports: %s", printed)
 					return
 				}

@@ -13,6 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
 )
 
 // deployer returns a function that runs `paceline deploy -d` against a cluster. It returns the exit code and
@@ -74,11 +75,11 @@ func TestDeployIsOneWriteUnlessTheClusterIsOlder(t *testing.T) {
 				code     int
 				fallback string
 			}{
-				{"shop --command @sample --env A=1 --min 2 --route", cli.ExitOK, " PUT PUT"},
-				{"shop --env B=2 --min 3", cli.ExitOK, " PUT PATCH"},
-				{"shop --env B=2 --stop-signal-all=false", cli.ExitOK, " PATCH"},
-				{"shop --secret A2=none", cli.ExitNotFound, " PUT"},
-				{"other --command @sample --route", cli.ExitConflict, " PUT PUT DELETE"},
+				{"shop --command @sample --env A=1 --min 2 --route", exit.OK, " PUT PUT"},
+				{"shop --env B=2 --min 3", exit.OK, " PUT PATCH"},
+				{"shop --env B=2 --stop-signal-all=false", exit.OK, " PATCH"},
+				{"shop --secret A2=none", exit.NotFound, " PUT"},
+				{"other --command @sample --route", exit.Conflict, " PUT PUT DELETE"},
 			} {
 				want := "POST"
 				if k.isOlder {

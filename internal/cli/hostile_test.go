@@ -17,6 +17,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/output"
 )
 
 type auditKey struct{}
@@ -43,7 +44,7 @@ func runTame(ts *testscript.TestScript, args []string) (status int, output strin
 	defer func() { ts.Check(os.Chdir(back)) }()
 
 	var stdout, stderr bytes.Buffer
-	root := cli.New(cli.Options{In: strings.NewReader(""), Out: &stdout, Err: &stderr, Env: ts.Getenv})
+	root := cli.New(cli.Options{In: strings.NewReader(""), Out: &stdout, Err: &stderr, Env: ts.Getenv, Args: args})
 	status = cli.Run(context.Background(), root, args)
 
 	output = stdout.String() + stderr.String()
@@ -104,7 +105,7 @@ func TestOnlyAFormatBeginsALine(t *testing.T) {
 	const text = "a\nb"
 
 	var out strings.Builder
-	_, _ = cli.Printf(&out, "%s %v %v %q|%*s|%.1f\n", reason(text), errors.New(text), []string{text}, text, 3, "x", 0.25)
+	_, _ = output.Printf(&out, "%s %v %v %q|%*s|%.1f\n", reason(text), errors.New(text), []string{text}, text, 3, "x", 0.25)
 	if want := `a\nb a\nb [a\nb] "a\nb"|  x|0.2` + "\n"; out.String() != want {
 		t.Errorf("got %q, want %q", out.String(), want)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/input/textfile/textfiletest"
 )
 
@@ -33,7 +34,7 @@ func emptyCluster(t *testing.T) func(input []byte, args ...string) (code int, ou
 
 	return func(input []byte, args ...string) (int, string) {
 		var out strings.Builder
-		root := cli.New(cli.Options{In: bytes.NewReader(input), Out: &out, Err: &out, Env: func(string) string { return "" }})
+		root := cli.New(cli.Options{In: bytes.NewReader(input), Out: &out, Err: &out, Env: func(string) string { return "" }, Args: args})
 		code := cli.Run(t.Context(), root, append(args, "-e", server.URL))
 		return code, out.String()
 	}
@@ -167,7 +168,7 @@ func TestEveryFormOfAFleetIsTheSame(t *testing.T) {
 	t.Parallel()
 	run := emptyCluster(t)
 	plain, _ := json.Marshal(sampleFleet())
-	if code, out := run(plain, "apply", "-f", "-"); code != cli.ExitOK {
+	if code, out := run(plain, "apply", "-f", "-"); code != exit.OK {
 		t.Fatal(out)
 	}
 
@@ -186,7 +187,7 @@ func TestEveryFormOfAFleetIsTheSame(t *testing.T) {
 			continue
 		}
 		code, out := run(latin1, "plan", "-f", "-")
-		if code != cli.ExitUsage || !strings.Contains(out, fmt.Sprintf("standard input:%d: ", badLine)) || !strings.Contains(out, "UTF-8") {
+		if code != exit.Usage || !strings.Contains(out, fmt.Sprintf("standard input:%d: ", badLine)) || !strings.Contains(out, "UTF-8") {
 			t.Fatalf("seed %d, Latin-1: exit code %d\n%s", seed, code, out)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/input/textfile/textfiletest"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
@@ -74,7 +74,7 @@ func TestFleetLimitsUnderCaps(t *testing.T) {
 			// The files are refused before any request, so the endpoint is never dialed.
 			cmd := exec.CommandContext(t.Context(), "sh", "-c", caps+` && exec paceline plan -e 127.0.0.1:0 -f "$0"`, dir)
 			out, _ := cmd.CombinedOutput()
-			if cmd.ProcessState.ExitCode() != cli.ExitUsage || !strings.Contains(string(out), c.want) {
+			if cmd.ProcessState.ExitCode() != exit.Usage || !strings.Contains(string(out), c.want) {
 				t.Fatalf("%v, want a usage error with %q:\n%.600s", cmd.ProcessState, c.want, out)
 			}
 			t.Logf("CPU %v", cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime())
@@ -90,7 +90,7 @@ func TestPlanGrowsLinearly(t *testing.T) {
 			numbered(resources, "--- {kind: template, name: t%[1]s, command: '@sample', environment: *env}\n")
 
 		return textfiletest.Allocated(func() {
-			if code, out := run([]byte(text), "plan", "-f", "-"); code != cli.ExitDiffers {
+			if code, out := run([]byte(text), "plan", "-f", "-"); code != exit.Differs {
 				t.Fatal(out)
 			}
 		})

@@ -159,7 +159,7 @@ func (w *kindWorld) ifMatch(s kindtest.Sample) string {
 func (w *kindWorld) paceline(code int, args ...string) string {
 	env := map[string]string{"PACELINE_ENDPOINTS": w.url, "PACELINE_TOKEN": tokenOf(fsm.RoleAdmin), "PACELINE_LOGIN_FILE": filepath.Join(w.dir, "login.json")}
 	var out bytes.Buffer
-	root := cli.New(cli.Options{In: strings.NewReader(""), Out: &out, Err: &out, Env: func(name string) string { return env[name] }, Version: "test"})
+	root := cli.New(cli.Options{In: strings.NewReader(""), Out: &out, Err: &out, Env: func(name string) string { return env[name] }, Version: "test", Args: args})
 
 	got := cli.Run(w.t.Context(), root, args)
 	expect(got == code, "paceline %q: exit code %d, want %d:\n%s", args, got, code, &out)

@@ -17,6 +17,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/input/textfile/textfiletest"
 	"github.com/pacelinehq/paceline/sharding/store"
 )
@@ -153,7 +154,7 @@ func TestImportOfAFileWithALateMistakeChangesNothing(t *testing.T) {
 
 	keys, run := importServer(t, true)
 	status, out := run("kv import orders", file.Bytes())
-	if status != cli.ExitUsage || len(keys.values) > 0 || !strings.Contains(out, "input:1501: the text is not UTF-8") {
+	if status != exit.Usage || len(keys.values) > 0 || !strings.Contains(out, "input:1501: the text is not UTF-8") {
 		t.Errorf("exit code %d, %d keys: %s", status, len(keys.values), out)
 	}
 }
@@ -188,12 +189,12 @@ func TestImportReportsWhatHappened(t *testing.T) {
 		written     int
 	}{
 		{"orders", first + `{"key":"unconfirmed","value":"2"}`, 0, "may itself have written 1 of the keys", 2},
-		{"orders", first + `{"key":"refused","value":"2"}`, cli.ExitConflict, `input:2: cannot write key "refused": keyspace "orders": is full`, 1},
+		{"orders", first + `{"key":"refused","value":"2"}`, exit.Conflict, `input:2: cannot write key "refused": keyspace "orders": is full`, 1},
 		{"orders", `{"key":"a","value":"0","expiresAt":"2001-01-01T00:00:00Z"}` + first, 0, "1 expired", 1},
 		{"orders", `{"key":"a","value":"1","expiresAt":"9999-01-01T00:00:00Z"}`, 0, "expiry of 1 key was shortened", 1},
-		{"orders -f -", first + `{"key":"b","val":"2"}`, cli.ExitUsage, "wrote 1 key", 1},
-		{"orders -f -", first + "{\"key\":\"cut \xc3", cli.ExitUsage, "wrote 1 key", 1},
-		{"carts", first, cli.ExitConflict, "hint: add --overwrite", 0},
+		{"orders -f -", first + `{"key":"b","val":"2"}`, exit.Usage, "wrote 1 key", 1},
+		{"orders -f -", first + "{\"key\":\"cut \xc3", exit.Usage, "wrote 1 key", 1},
+		{"carts", first, exit.Conflict, "hint: add --overwrite", 0},
 	} {
 		clear(keys.values)
 		status, out := run("kv import "+c.args, []byte(c.input))

@@ -14,6 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
 
@@ -49,7 +50,7 @@ func TestLogsSinceIncludeStoppedInstances(t *testing.T) {
 		root := cli.New(cli.Options{Out: io.Discard, Err: &notes, Env: func(string) string { return "" }})
 		code := cli.Run(t.Context(), root, []string{"logs", "web", "--since", since, "--endpoint", server.URL})
 
-		if code != cli.ExitOK || strings.Contains(notes.String(), "000001 on n1 stopped") != want {
+		if code != exit.OK || strings.Contains(notes.String(), "000001 on n1 stopped") != want {
 			t.Errorf("since %s after the stop: exit code %d, notes %q", offset, code, notes.String())
 		}
 	}
@@ -89,7 +90,7 @@ func TestFollowGroup(t *testing.T) {
 			cancel()
 		}
 	}
-	if got := <-code; got != cli.ExitOK || len(want) > 0 {
+	if got := <-code; got != exit.OK || len(want) > 0 {
 		t.Errorf("exit code %d, not seen: %v", got, want)
 	}
 	for line, n := range seen {

@@ -13,6 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
 )
 
 // timedLog has a line of unknown time and two with times. Read forward, it comes four bytes at a time.
@@ -89,15 +90,15 @@ func TestLogsSinceAndTimestamps(t *testing.T) {
 		"logs 000001 --since 10m --tail 5 --timestamps":      last,
 		"logs web --since 2020-05-01T12:30:00Z --timestamps": "000001 n1 | " + last + "000002 n1 | " + last,
 	} {
-		if got, code := runLogs(t, endpoint, args); got != want || code != cli.ExitOK {
+		if got, code := runLogs(t, endpoint, args); got != want || code != exit.OK {
 			t.Errorf("%s: exit code %d and %q, want %q", args, code, got, want)
 		}
 	}
 
-	if _, code := runLogs(t, endpoint, "logs web --since yesterday"); code != cli.ExitUsage {
+	if _, code := runLogs(t, endpoint, "logs web --since yesterday"); code != exit.Usage {
 		t.Errorf("a bad time: exit code %d", code)
 	}
-	if got, code := runLogs(t, serveLog(t, timedLog{breaksAt: 8}), "logs 000001 --since 2020-01-01"); code == cli.ExitOK {
+	if got, code := runLogs(t, serveLog(t, timedLog{breaksAt: 8}), "logs 000001 --since 2020-01-01"); code == exit.OK {
 		t.Errorf("a part of the log passed for the whole: %q", got)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
 )
 
 // runAgainst runs paceline with a list of endpoints, and returns its exit code and its standard error.
@@ -50,9 +51,9 @@ func TestNodeRemoveAsksAnotherNode(t *testing.T) {
 		code      int
 		says      string
 	}{
-		"another node accepts":     {[]string{itself, itself, accepts}, cli.ExitOK, ""},
-		"another refusal is final": {[]string{itself, refuses, accepts}, cli.ExitConflict, "is alive"},
-		"there is no other node":   {[]string{itself}, cli.ExitConflict, "cannot remove itself"},
+		"another node accepts":     {[]string{itself, itself, accepts}, exit.OK, ""},
+		"another refusal is final": {[]string{itself, refuses, accepts}, exit.Conflict, "is alive"},
+		"there is no other node":   {[]string{itself}, exit.Conflict, "cannot remove itself"},
 	} {
 		code, stderr := runAgainst(t, k.endpoints, "node", "remove", "n1")
 		if code != k.code || !strings.Contains(stderr, k.says) {

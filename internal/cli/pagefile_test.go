@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
 )
 
 func TestPageFiles(t *testing.T) {
@@ -52,7 +53,7 @@ func TestPageFiles(t *testing.T) {
 		if len(pages) > 0 {
 			sent = <-pages
 		}
-		if sent != c.page || (status == cli.ExitUsage) != (c.problem != "") || !strings.Contains(stderr.String(), c.problem) {
+		if sent != c.page || (status == exit.Usage) != (c.problem != "") || !strings.Contains(stderr.String(), c.problem) {
 			t.Errorf("%s: exit code %d, sent %.40q: %s", name, status, sent, &stderr)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
 )
 
 // randomFleet draws valid documents. Two fleets share names, and take each other's hosts.
@@ -62,7 +63,7 @@ func TestRandomDirectories(t *testing.T) {
 		run := func(args ...string) string {
 			var out strings.Builder
 			root := cli.New(cli.Options{Out: &out, Err: &out, Env: func(string) string { return "" }})
-			if code := cli.Run(context.Background(), root, append(args, "-e", server.URL)); code != cli.ExitOK && code != cli.ExitDiffers {
+			if code := cli.Run(context.Background(), root, append(args, "-e", server.URL)); code != exit.OK && code != exit.Differs {
 				t.Fatalf("%v: exit code %d\n%s", args, code, &out)
 			}
 			return out.String()

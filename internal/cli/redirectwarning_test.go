@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
 
@@ -71,7 +72,7 @@ func TestDeployWarnsOfACheckThatPassesByARedirect(t *testing.T) {
 			code := cli.Run(ctx, root, []string{"deploy", "web", "--endpoint", server.URL})
 
 			got := told.String()
-			if code != cli.ExitOK || strings.Count(got, "warning") != c.warnings || strings.Count(got, warning) != c.warnings {
+			if code != exit.OK || strings.Count(got, "warning") != c.warnings || strings.Count(got, warning) != c.warnings {
 				t.Errorf("exit code %d: %s%s", code, out.String(), got)
 			}
 		})

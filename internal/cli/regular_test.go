@@ -78,9 +78,13 @@ func TestEveryCommandIsRegular(t *testing.T) {
 	}})
 }
 
-// wholeTree returns the commands of the program, in a script's environment.
-func wholeTree(env func(string) string, in io.Reader, out, errOut io.Writer) *cobra.Command {
-	root := cli.New(cli.Options{In: in, Out: out, Err: errOut, Env: env, Version: "test"})
+// wholeTree returns the commands of the program, in a script's environment. If args name one of package cli, it has only that one.
+func wholeTree(env func(string) string, in io.Reader, out, errOut io.Writer, args ...string) *cobra.Command {
+	root := cli.New(cli.Options{In: in, Out: out, Err: errOut, Env: env, Version: "test", Args: args})
+	if len(root.Commands()) == 1 {
+		return root
+	}
+
 	for _, c := range app.CommandTree().Commands() {
 		if found, _, _ := root.Find([]string{c.Name()}); found == root {
 			c.GroupID = ""
@@ -233,7 +237,7 @@ func printsJSON(ts *testscript.TestScript, _ bool, args []string) {
 	defer interrupt()
 
 	out := &watchedOutput{}
-	root := wholeTree(ts.Getenv, strings.NewReader("admin-token-000001\n"), io.MultiWriter(out, ts.Stdout()), ts.Stderr())
+	root := wholeTree(ts.Getenv, strings.NewReader("admin-token-000001\n"), io.MultiWriter(out, ts.Stdout()), ts.Stderr(), args...)
 	c, _, err := root.Find(args)
 	ts.Check(err)
 	if c.Name() == "watch" {

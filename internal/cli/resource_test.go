@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
 )
 
 // A write that is done has not failed because what follows from it cannot be read.
@@ -33,7 +34,7 @@ func TestNotesDoNotFailAWrite(t *testing.T) {
 		var out, told strings.Builder
 		root := cli.New(cli.Options{Out: &out, Err: &told})
 		code := cli.Run(t.Context(), root, append(strings.Fields(command), "--endpoint", node.URL))
-		if code != cli.ExitOK || !strings.Contains(out.String(), "web") || !strings.Contains(told.String(), "warning: the change was saved, but") {
+		if code != exit.OK || !strings.Contains(out.String(), "web") || !strings.Contains(told.String(), "warning: the change was saved, but") {
 			t.Errorf("%s: exit code %d\n%s%s", command, code, &out, &told)
 		}
 	}

@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "4")                        // a script that waits must not keep the others from running
 	testscript.Main(m, map[string]func(){
 		"paceline": func() {
-			root := cli.New(cli.Options{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Version: "test"})
+			root := cli.New(cli.Options{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Version: "test", Args: os.Args[1:]})
 			os.Exit(cli.Run(context.Background(), root, os.Args[1:]))
 		},
 	})
@@ -232,7 +232,7 @@ func inProcess(ts *testscript.TestScript, args []string) int {
 	ts.Check(err)
 	ts.Check(os.Chdir(ts.MkAbs(".")))
 	defer func() { ts.Check(os.Chdir(back)) }()
-	root := cli.New(cli.Options{In: strings.NewReader(""), Out: ts.Stdout(), Err: ts.Stderr(), Env: ts.Getenv, Version: "test"})
+	root := cli.New(cli.Options{In: strings.NewReader(""), Out: ts.Stdout(), Err: ts.Stderr(), Env: ts.Getenv, Version: "test", Args: args})
 	return cli.Run(context.Background(), root, args)
 }
 

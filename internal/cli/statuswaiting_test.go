@@ -9,6 +9,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
@@ -36,7 +37,7 @@ func TestStatusNamesAGroupThatFitsNowhereAtOnce(t *testing.T) {
 		var out strings.Builder
 		root := cli.New(cli.Options{Out: &out, Err: &out, Env: func(string) string { return "" }})
 		code := cli.Run(t.Context(), root, []string{"status", "-e", server.URL})
-		if code != cli.ExitOK || !strings.HasPrefix(out.String(), want) {
+		if code != exit.OK || !strings.HasPrefix(out.String(), want) {
 			t.Errorf("exit code %d, and want %q in:\n%s", code, want, &out)
 		}
 	}

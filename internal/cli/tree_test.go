@@ -54,3 +54,20 @@ func TestSlowCommandsCanWait(t *testing.T) {
 		}
 	}
 }
+
+// A tree that is made for one command has that command, and no other.
+func TestArgsSelectOneCommand(t *testing.T) {
+	all := cli.New(cli.Options{}).Commands()
+	for _, c := range all {
+		made := cli.New(cli.Options{Args: []string{c.Name(), "--help"}}).Commands()
+		if len(made) != 1 || made[0].Name() != c.Name() {
+			t.Errorf("%s: %d commands were made; its key in the table of commands must be its name", c.Name(), len(made))
+		}
+	}
+
+	for _, first := range []string{"help", "__complete", "--endpoint", "cert", "misspelled"} {
+		if made := cli.New(cli.Options{Args: []string{first, "status"}}).Commands(); len(made) != len(all) {
+			t.Errorf("%s: only %d of %d commands were made", first, len(made), len(all))
+		}
+	}
+}

@@ -2,9 +2,9 @@ package archtest
 
 import "go/ast"
 
-// checkCLIFields reports the calls that print fields past the CLI's printf.
+// checkCLIFields reports the calls that print fields past output.Printf, in any package of the CLI.
 func checkCLIFields(c *checker, p *Package) {
-	if p.Dir != "internal/cli" {
+	if !within(p.Dir, "internal/cli") {
 		return
 	}
 
@@ -17,7 +17,7 @@ func checkCLIFields(c *checker, p *Package) {
 
 			name, isFmt := selectorOf(call.Fun, importName(f, "fmt"))
 			if isFmt && (name == "Fprintf" || name == "Fprintln") && len(call.Args) > 2 {
-				c.report(f, n.Pos(), "fmt.%s does not escape its fields; call printf", name)
+				c.report(f, n.Pos(), "fmt.%s does not escape its fields; call output.Printf", name)
 			}
 			return true
 		})

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/node/config"
 )
 
@@ -87,7 +87,7 @@ func writeFlags(page *strings.Builder, flags *pflag.FlagSet) {
 		if f.Hidden || f.Name == "help" {
 			return
 		}
-		title := cmp.Or(f.Annotations[cli.FlagGroupAnnotation]...)
+		title := cmp.Or(f.Annotations[command.FlagGroupAnnotation]...)
 		if groups[title] == nil {
 			groups[title] = &pflag.FlagSet{}
 		}

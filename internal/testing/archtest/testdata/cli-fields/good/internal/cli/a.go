@@ -3,6 +3,6 @@ package cli
 import "fmt"
 
 func show() {
-	printf(out, "reason %s\n", reason)
+	output.Printf(out, "reason %s\n", reason)
 	fmt.Fprintln(out, table)
 }

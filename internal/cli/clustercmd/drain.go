@@ -1,0 +1,195 @@
+package clustercmd
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/await"
+	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/output"
+	"github.com/pacelinehq/paceline/internal/text/format"
+)
+
+func nodeDrain(env *command.Env) *cobra.Command {
+	var reason string
+	var dryRun bool
+	var wait *time.Duration
+	cmd := env.Verb("drain NAME", "Move instances and shards off a node and stop placing new ones on it",
+		"paceline node drain n1 --dry-run\npaceline node drain n1 --reason 'new kernel' --wait", command.Exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			if dryRun {
+				return previewDrain(ctx, env.Out, c, args[0])
+			}
+			var meta client.Meta
+			n, err := c.DrainNode(ctx, args[0], client.DrainRequest{Reason: reason}, client.Capture(&meta))
+			if err != nil {
+				return err
+			}
+			noteStaying(ctx, env.Out, c, args[0])
+			if err := awaitDrain(ctx, env.Out, c, args[0], *wait, meta.Index); err != nil {
+				return err
+			}
+			return output.Show(env.Out, nodeView(env.Out), n)
+		})
+	cmd.Flags().StringVar(&reason, "reason", "", "reason for the drain")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show what would move where, and what could not be placed, without changing anything")
+	wait = await.Flag(cmd, "the node's instances are replaced by healthy ones, its runs have ended and its shards have moved")
+	return env.Complete(cmd, command.NodeNames)
+}
+
+// noteStaying names what a drain leaves on a node. The drain has begun, so a failed read is no error.
+func noteStaying(ctx context.Context, out *output.Printer, c *client.Client, node string) {
+	st, err := c.DrainStatus(ctx, node, command.Strong)
+	if err != nil {
+		return
+	}
+
+	for _, s := range st.Staying {
+		out.Notef("note: %s; %s", s.Message, s.Hint)
+	}
+}
+
+// previewDrain shows what draining a node would do.
+func previewDrain(ctx context.Context, out *output.Printer, c *client.Client, node string) error {
+	moves, err := c.PreviewDrain(ctx, node)
+	if err != nil {
+		return err
+	}
+	if len(moves.Items) == 0 && out.ForPeople() {
+		return out.Say("node %s has nothing to move", node)
+	}
+	targets := func(m *client.DrainMove) string {
+		var list []string
+		for _, to := range slices.Sorted(maps.Keys(m.To)) {
+			list = append(list, fmt.Sprintf("%d to %s", m.To[to], to))
+		}
+		return output.Dash(strings.Join(list, ", "))
+	}
+	return output.WriteList(out, out.Stdout, output.View[client.DrainMove]{
+		Name: func(m *client.DrainMove) string { return m.Name },
+		Columns: []output.Column[client.DrainMove]{
+			{Title: "KIND", Cell: func(m *client.DrainMove) string { return m.Kind }},
+			{Title: "NAME", Cell: func(m *client.DrainMove) string { return m.Name }},
+			{Title: "WOULD MOVE", Cell: targets},
+			{Title: "STAY", Cell: func(m *client.DrainMove) string { return fmt.Sprint(m.Stay) }},
+			{Title: "END", Cell: func(m *client.DrainMove) string { return fmt.Sprint(m.End) }},
+			{Title: "REASON", Cell: func(m *client.DrainMove) string { return m.Reason }},
+		},
+	}, moves.Items, "")
+}
+
+// awaitDrain waits until a drained node can stop without harm. It gives up at once where waiting does not help.
+func awaitDrain(ctx context.Context, out *output.Printer, c *client.Client, node string, span time.Duration, index uint64) error {
+	if span == 0 {
+		return nil
+	}
+
+	var last client.DrainStatus
+	isOver := func(st *client.DrainStatus) bool {
+		last = *st
+		return st.Done || !st.Drained || slices.ContainsFunc(st.Pending, isBlocked)
+	}
+	err := await.Until(ctx, out, span, index, command.ReaderOf(c.DrainStatus, node), isOver, describeDrain)
+	if client.CodeOf(err) == fsm.NotFound && last.Node == "" { // a node of an earlier release lacks the route
+		return awaitEmpty(ctx, out, c, node, span, index)
+	}
+	if err != nil || last.Done {
+		return err
+	}
+	if !last.Drained {
+		return fsm.Errorf(fsm.Conflict, "node", node, "was undrained meanwhile")
+	}
+
+	blocked := last.Pending[slices.IndexFunc(last.Pending, isBlocked)]
+	return &client.Problem{
+		Title: "Drain", Code: client.CodeTimeout, Detail: "the drain cannot finish: " + blocked.Message,
+		Hint: fmt.Sprintf("%s; the node stays drained until `paceline node undrain %s`", blocked.Hint, node),
+	}
+}
+
+func isBlocked(p client.DrainPending) bool { return p.Blocked }
+
+// describeDrain names the first thing that a drain waits for, and counts the others.
+func describeDrain(st *client.DrainStatus) string {
+	switch len(st.Pending) {
+	case 0:
+		return ""
+	case 1:
+		return st.Pending[0].Message
+	}
+	return fmt.Sprintf("%s (and %d more to wait for)", st.Pending[0].Message, len(st.Pending)-1)
+}
+
+// awaitEmpty waits until nothing lives on a node.
+func awaitEmpty(ctx context.Context, out *output.Printer, c *client.Client, node string, span time.Duration, index uint64) error {
+	read := func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Instance], error) {
+		return c.ListInstances(ctx, append(opts, client.WithFilter("node", node), client.WithLimit(command.MaxPage))...)
+	}
+	living := func(l *client.List[fsm.Instance]) (n int) {
+		for _, i := range l.Items {
+			if !i.State.Terminal() {
+				n++
+			}
+		}
+		return n
+	}
+	ctx, cancel := context.WithTimeout(ctx, span)
+	defer cancel()
+	err := await.Until(ctx, out, span, index, read,
+		func(l *client.List[fsm.Instance]) bool { return living(l) == 0 && l.Next == "" },
+		func(l *client.List[fsm.Instance]) string {
+			return fmt.Sprintf("node %s still has %s", node, format.Count(living(l), "instance"))
+		})
+	if err != nil {
+		return err
+	}
+	return awaitRuns(ctx, out, c, node, span, index)
+}
+
+// awaitRuns waits for the end of the runs on a drained node. They cannot move, and it gets no new ones.
+func awaitRuns(ctx context.Context, out *output.Printer, c *client.Client, node string, span time.Duration, index uint64) error {
+	isHere := func(r fsm.Run) bool { return r.Node == node && !r.State.Terminal() }
+	say := func(l *client.List[fsm.Run]) string {
+		if k := slices.IndexFunc(l.Items, isHere); k >= 0 {
+			return fmt.Sprintf("%s of group %s is still active on node %s", l.Items[k].Title(), l.Items[k].Group, node)
+		}
+		return ""
+	}
+	for g, err := range client.Pages(ctx, c.ListGroups, command.Strong) {
+		if err != nil {
+			return err
+		}
+		read := func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Run], error) {
+			return c.Runs(ctx, g.Name, append(opts, client.WithLimit(command.MaxPage))...)
+		}
+		err = await.Until(ctx, out, span, index, read, func(l *client.List[fsm.Run]) bool { return say(l) == "" }, say)
+		if command.IgnoreNotFound(err) != nil { // the group is gone, or the node is of an earlier release
+			return err
+		}
+	}
+	return nil
+}
+
+func nodeUndrain(env *command.Env) *cobra.Command {
+	cmd := env.Verb("undrain NAME", "Allow instances on a drained node again", "paceline node undrain n1", command.Exactly(1),
+		command.Showing(env.Out, nodeView(env.Out), func(ctx context.Context, c *client.Client, args []string) (*fsm.Node, error) {
+			return c.UndrainNode(ctx, args[0])
+		}))
+	return env.Complete(cmd, command.NodeNames)
+}
+
+// StateWithDrain is a node's state for a table. It shows the drain of a node that is down or unreachable.
+func StateWithDrain(state string, drained bool) string {
+	if drained && state != string(fsm.NodeStateDraining) {
+		return state + " (drained)"
+	}
+	return state
+}

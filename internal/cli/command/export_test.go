@@ -1,0 +1,7 @@
+package command
+
+// CurrentEndpoints and IsPinned decide how a login is refreshed.
+var (
+	CurrentEndpoints = currentEndpoints
+	IsPinned         = isPinned
+)

@@ -1,0 +1,332 @@
+// Package deploycmd has the command deploy.
+package deploycmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/await"
+	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/groupcmd"
+	"github.com/pacelinehq/paceline/internal/cli/output"
+	"github.com/pacelinehq/paceline/internal/cli/rolloutcmd"
+	"github.com/pacelinehq/paceline/internal/cli/scalingcmd"
+	"github.com/pacelinehq/paceline/internal/cli/spec"
+	"github.com/pacelinehq/paceline/internal/cli/templatecmd"
+	"github.com/pacelinehq/paceline/internal/cli/volumecmd"
+	"github.com/pacelinehq/paceline/internal/deploy"
+)
+
+// deployment is one run of `paceline deploy`.
+type deployment struct {
+	out  *output.Printer
+	c    *client.Client
+	name string
+	// before is the group as it was; nil for a new one.
+	before *fsm.Group
+	// template and group are the fields that the flags name.
+	template, group spec.Document
+	// upload is the new program; its Artifact is nil if the program stays.
+	upload templatecmd.Uploaded
+	// mounted are the digests of the files that --mount names.
+	mounted []string
+	// imageIsUnknown says that no node could inspect the image at the deploy.
+	imageIsUnknown bool
+	// isDryRun says that nothing is uploaded or written.
+	isDryRun bool
+	build    *buildFlags
+	follower rolloutcmd.Follower
+}
+
+// Command makes `paceline deploy`.
+func Command(env *command.Env) *cobra.Command {
+	var cmd *cobra.Command
+	var ofTemplate *spec.Fields
+	var ofGroup spec.Fields
+	var build buildFlags
+	var reason *string
+	var detach, dryRun *bool
+	cmd = env.Verb("deploy GROUP [PATH]", "Upload a program and roll it out, rolling back if it fails",
+		"paceline deploy web ./build/web --check-http /healthz --route --min 3\n"+
+			"paceline deploy web ./build/web                  # new version, same settings\n"+
+			"paceline deploy web ./build/web --canary 5%,25%  # compare it with the old one first\n"+
+			"paceline deploy web ./build/web --dry-run        # show what would change\n"+
+			"paceline deploy web ./dist --command bin/web     # a directory, tar or tar.gz\n"+
+			"paceline deploy web . --build --route            # from a Dockerfile\n"+
+			"paceline deploy web ./build/web --host shop.example.com --https\n"+
+			"paceline deploy web --env COLOR=blue             # same program, new setting\n"+
+			"paceline deploy api ./build/api --internal       # reachable only from the cluster's machines\n"+
+			"paceline deploy web --link api                   # sets API_URL, API_HOST and API_PORT\n"+
+			"paceline deploy db --image postgres:17 --volume data:/var/lib/postgresql/data --internal=5432/tcp\n"+
+			"paceline deploy front --image nginx:1.27 --mount ./nginx.conf:/etc/nginx/nginx.conf --volume web/uploads:/srv:ro\n"+
+			"paceline deploy web --env-file .env --check-host example.org --buffer-requests",
+		command.Args(cobra.RangeArgs(1, 2)), func(ctx context.Context, c *client.Client, args []string) error {
+			d := &deployment{out: env.Out, c: c, name: args[0], template: spec.Document{}, group: spec.Document{}, isDryRun: *dryRun, build: &build, follower: rolloutcmd.NewFollower(env.Out, c, cmd)}
+			if err := cmp.Or(ofTemplate.Fill(cmd, d.template), ofGroup.Fill(cmd, d.group)); err != nil {
+				return err
+			}
+			if err := d.prepare(ctx, cmd, args[1:]); err != nil {
+				return err
+			}
+			if err := d.completeTemplate(ctx, cmd); err != nil {
+				return err
+			}
+			scalingcmd.TellPushedMetric(env.Out, cmd, d.name)
+			spec.WarnOfCommands(env.Out, fsm.KindTemplate, d.name, d.template)
+			opts := slices.Concat(scalingcmd.ScaleOn(cmd), volumecmd.ChangeVolumes(cmd))
+			if d.isDryRun {
+				return d.plan(ctx, opts)
+			}
+
+			g, err := d.write(ctx, append(opts, client.WithReason(cmp.Or(*reason, "deploy"))))
+			if err != nil {
+				return err
+			}
+
+			groupcmd.WarnOfUnreachedNodes(ctx, env.Out, d.c, g)
+			hosts := d.hostsToAwait(ctx, cmd, g)
+			if err := d.follow(ctx, g, *detach); err != nil {
+				return err
+			}
+			d.warnOfFetchedImage(ctx)
+			if err := d.printPrivateServices(ctx, cmd, g); err != nil || *detach {
+				return err
+			}
+			return d.awaitCertificates(ctx, cmd, hosts)
+		})
+	cmd.Long = `Upload a program, make it the next version of the group's template, and follow the rollout.
+
+PATH is an executable, a directory, a tar or tar.gz archive, or the output of "docker save". With --build, it is
+a directory with a Dockerfile, which your own docker command builds, also for --dry-run. The program must
+listen on $PORT. The template and group are created if they do not exist, with one instance unless --min is set.
+Settings that you do not specify keep their current values. Ctrl-C stops watching; the rollout continues.
+If launches fail, the last output of a failed instance is printed, with the values of its secrets masked
+in their common encodings.
+
+The new version is rolled back if its requests fail, time out or are much slower than the old version's. The
+cluster keeps watching for that after the rollout, for 5 minutes by default; --wait-watch waits for the result.
+
+A group with a --volume has one instance, which stops before the next one starts unless its volumes allow an overlap.
+Once a version has been healthy on the data, only you can roll it back.
+
+With --https, or when it adds a host to an HTTPS service, it then waits for the certificates that are missing.
+A failed order never rolls the version back.
+
+Exit codes: 0 the version is fully rolled out, 1 the rollout failed, 3 the rollout stalled or watching was
+interrupted, 5 a newer deploy superseded it, 8 the version is rolled out but a certificate is missing.`
+	ofTemplate = templatecmd.TemplateFields(cmd)
+	_ = cmd.Flags().MarkHidden("artifact") // PATH says it
+	build.add(cmd)
+	groupcmd.SettingFields(cmd, &ofGroup)
+	reason, detach = rolloutcmd.ReasonFlag(cmd), rolloutcmd.DetachFlag(cmd)
+	dryRun = cmd.Flags().Bool("dry-run", false, "show what would change, without uploading or changing anything; unlike plan, it exits with 0 if there are changes")
+	rolloutcmd.WaitWatchFlag(cmd)
+	httpsWaitFlag(cmd)
+	command.GroupFlags(cmd, spec.DeployFlagGroups)
+	return env.Complete(cmd, command.GroupNames)
+}
+
+// prepare uploads the program, if a path is given, and reads the group.
+func (d *deployment) prepare(ctx context.Context, cmd *cobra.Command, paths []string) (err error) {
+	if !fsm.ValidName(d.name) {
+		return &exit.UsageError{Text: fmt.Sprintf("invalid group name %q: use lowercase letters, digits and dashes", d.name), Hint: "the group name comes first: paceline deploy web ./build/web"}
+	}
+	if err := cmp.Or(groupcmd.CheckInternalSyntax(cmd, paths), d.build.check(cmd, d.name, paths)); err != nil {
+		return err
+	}
+	if len(paths) > 0 {
+		if err := d.uploadProgram(ctx, cmd, paths[0]); err != nil {
+			return err
+		}
+		d.template["artifact"] = d.upload.Digest
+	}
+
+	d.before, err = d.c.GetGroup(ctx, d.name, command.Strong)
+	if client.CodeOf(err) == fsm.NotFound {
+		groupcmd.DropEmptyPublicService(d.group)
+		return cmp.Or(groupcmd.CompleteHTTPS(cmd, d.group, nil), d.checkProgram(ctx))
+	}
+	if err != nil {
+		return err
+	}
+	return groupcmd.CompleteGroupPatch(ctx, d.c, cmd, d.name, d.group)
+}
+
+// uploadProgram uploads what is at a path, or the image that is built from it.
+func (d *deployment) uploadProgram(ctx context.Context, cmd *cobra.Command, path string) (err error) {
+	if d.build.isOn {
+		built, err := d.buildProgram(ctx, cmd)
+		if err != nil {
+			return err
+		}
+		defer built.Close()
+		path = built.Archive
+	}
+	d.noteDockerfile(path)
+
+	if d.isDryRun {
+		d.upload, err = templatecmd.DescribeArtifact(ctx, d.out, path)
+	} else {
+		d.upload, err = templatecmd.UploadArtifact(ctx, d.out, d.c, path)
+	}
+	return err
+}
+
+// completeTemplate merges the flags that add to a list, or remove from one, into the version that the deploy changes.
+func (d *deployment) completeTemplate(ctx context.Context, cmd *cobra.Command) error {
+	if !templatecmd.NeedsBase(cmd, d.template) && !templatecmd.ChangesFiles(cmd) {
+		return nil
+	}
+	change, err := d.readTemplate(ctx)
+	if err != nil {
+		return err
+	}
+
+	base := cmp.Or(change.Base, &fsm.Template{})
+	if err := templatecmd.KeepLinks(d.out, cmd, base, d.template); err != nil {
+		return err
+	}
+	if err := templatecmd.KeepVariables(d.out, cmd, base, d.template); err != nil {
+		return err
+	}
+	if err := templatecmd.KeepMounts(d.out, cmd, base, d.template); err != nil || !templatecmd.ChangesFiles(cmd) {
+		return err
+	}
+
+	uploader := d.c
+	if d.isDryRun {
+		uploader = nil
+	}
+	d.mounted, err = templatecmd.MergeFiles(ctx, d.out, uploader, cmd, base, d.template)
+	return err
+}
+
+// checkProgram refuses a first deploy that has nothing to run, in the words of the command line.
+func (d *deployment) checkProgram(ctx context.Context) error {
+	if deploy.NamesProgram(d.template) {
+		return nil
+	}
+
+	_, err := d.c.GetTemplate(ctx, d.name, command.Strong)
+	if client.CodeOf(err) == fsm.NotFound {
+		return &exit.UsageError{Text: "PATH is required: template " + d.name + " does not exist yet", Hint: "paceline deploy " + d.name + " ./build/" + d.name}
+	}
+	return err
+}
+
+// write sends the deploy, and returns the group with the release to follow.
+func (d *deployment) write(ctx context.Context, opts []client.Option) (*fsm.Group, error) {
+	done, err := d.c.Deploy(ctx, d.name, client.DeployRequest{Template: d.template, Group: d.group}, opts...)
+	if client.CodeOf(err) == fsm.NotOffered { // the only error after which other writes are safe and may succeed
+		return d.writeSeparately(ctx, opts)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	d.printNotes(done.Notes)
+	d.warnOfImage(done.Image)
+	d.printChanges(done.Changes)
+
+	g := &done.Group
+	if done.Started { // the response to a retry has the group as it is now, perhaps after another deploy
+		g.Template, g.Version, g.Rollout = done.Rollout.To.Template, done.Rollout.To.Version, done.Rollout.ID
+	}
+	return g, nil
+}
+
+func (d *deployment) printNotes(notes []string) {
+	for _, note := range notes {
+		d.out.Notef("note: %s", note)
+	}
+}
+
+// printChanges prints the group's changed settings. The rollout shows the version.
+func (d *deployment) printChanges(changes []fsm.Difference) {
+	for _, x := range changes {
+		if x.Field != "version" {
+			spec.PrintChange(d.out, x)
+		}
+	}
+}
+
+// follow finds the rollout that leads to the version which g has, and follows it.
+func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) error {
+	var meta client.Meta
+	st, err := d.c.GroupStatus(ctx, g.Name, command.Strong, client.Capture(&meta))
+	if err != nil {
+		return err
+	}
+	groupcmd.NoteMaintenance(d.out, st)
+
+	r, want := st.Rollout, fsm.RolloutSucceeded
+	switch {
+	case g.Rollout > 0 && (d.before == nil || g.Rollout > d.before.Rollout):
+		r, err = d.c.GetRollout(ctx, g.Name, g.Rollout, command.Strong)
+	case st.Template != g.Template || st.Version != g.Version:
+		return await.ErrMovedOn(st.Group, st.Template, st.Version)
+	case r == nil && (d.before == nil || d.before.Version != g.Version || len(st.Versions) > 1):
+		return fsm.Errorf(fsm.Unavailable, "group", g.Name, "is being updated to %s without a rollout, because not all nodes are upgraded", g.Release()).
+			WithHint("to follow its progress: paceline group status %s --watch", g.Name)
+	case r == nil || r.State.Terminal():
+		return d.confirm(ctx, g, meta.Index, detach)
+	case r.State == fsm.RolloutRollingBack:
+		want = fsm.RolloutRolledBack
+	case r.State == fsm.RolloutFailed || r.State == fsm.RolloutStalled:
+		r, err = d.c.ResumeRollout(ctx, g.Name, client.Capture(&meta))
+	}
+	if err != nil {
+		return err
+	}
+	if b := d.before; b != nil && b.Rollout == g.Rollout && (!slices.Equal(b.Update.Canary, g.Update.Canary) || b.Update.BlueGreen != g.Update.BlueGreen) {
+		d.out.Notef("note: the rollout in progress keeps its original steps; to skip them: paceline group promote %s --all", g.Name)
+	}
+	if detach {
+		return output.Show(d.out, rolloutcmd.View(d.out), r)
+	}
+	if err := d.follower.Follow(ctx, r, meta.Index, want); err != nil || d.before != nil || !d.out.ForPeople() {
+		return err
+	}
+	if g.Service.IsInternal() { // printPrivateServices says how to reach it
+		return nil
+	}
+	if g.Service == nil && g.Project != "" {
+		return d.out.Say("the containers of project %s reach it as %s", g.Project, strings.Join(g.HostNames(), ", "))
+	}
+	if g.Service == nil {
+		return d.out.Say("no traffic is routed to this group; to enable routing: paceline deploy %s --route", g.Name)
+	}
+	if g.Service.HasHTTPS() {
+		return d.out.Say("this group is routed at %s", output.EscapeField(groupcmd.Routes(g.Service)))
+	}
+	return d.printRoute(ctx, g.Service)
+}
+
+// confirm says that a group has the version already, once its instances are healthy.
+func (d *deployment) confirm(ctx context.Context, g *fsm.Group, index uint64, detach bool) error {
+	if !detach {
+		if err := await.Group(ctx, d.out, d.c, g.Name, g.Release(), time.Minute, index); err != nil {
+			return err
+		}
+	}
+	if err := d.follower.AwaitCurrentWatch(ctx, g.Name); err != nil {
+		return err
+	}
+	if d.out.ForPeople() || g.Rollout == 0 {
+		return d.out.Say("%s is already running", g.Release())
+	}
+	r, err := d.c.GetRollout(ctx, g.Name, g.Rollout, command.Strong)
+	if err != nil {
+		return err
+	}
+	return output.Show(d.out, rolloutcmd.View(d.out), r)
+}

@@ -1,0 +1,4 @@
+package deploycmd
+
+// DescribeSharedPorts is part of the last line of a first deploy.
+var DescribeSharedPorts = describeSharedPorts

@@ -1,0 +1,206 @@
+package deploycmd
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/filecmd"
+	"github.com/pacelinehq/paceline/internal/cli/groupcmd"
+	"github.com/pacelinehq/paceline/internal/cli/output"
+	"github.com/pacelinehq/paceline/internal/cli/templatecmd"
+	"github.com/pacelinehq/paceline/internal/cli/trafficcmd"
+)
+
+// printRoute says where clients reach a new public service without HTTPS.
+func (d *deployment) printRoute(ctx context.Context, s *fsm.Service) error {
+	isShared := func(l fsm.Listener) bool { return l.Port == 0 }
+	nodes, err := command.AllPages(ctx, d.c.ListNodes)
+	if err != nil || !slices.ContainsFunc(s.WithDefaults().Listeners, isShared) { // the deploy has succeeded either way
+		return d.out.Say("every node routes to this group: %s", groupcmd.Routes(s))
+	}
+	return d.out.Say("every node routes to this group: %s (%s)", groupcmd.Routes(s), describeSharedPorts(nodes))
+}
+
+// describeSharedPorts names the ports of the nodes' shared listeners.
+func describeSharedPorts(nodes []fsm.Node) string {
+	const mostListed = 3
+
+	exampleOf := map[string]string{} // by port, a node that has it
+	for _, n := range slices.Backward(nodes) {
+		if _, port, err := net.SplitHostPort(n.Traffic); err == nil && n.State != fsm.NodeStateDown {
+			exampleOf[port] = n.Name
+		}
+	}
+
+	ports := slices.Sorted(maps.Keys(exampleOf))
+	switch {
+	case len(ports) == 0:
+		return "but no node has a shared port; start them with --traffic-addr"
+	case len(ports) == 1:
+		return "the shared port is " + ports[0]
+	case len(ports) > mostListed:
+		return "the shared port differs by node; see: paceline node list -o wide"
+	}
+
+	for k, port := range ports {
+		ports[k] = port + " on " + exampleOf[port]
+	}
+	return "the shared port is " + strings.Join(ports, ", ")
+}
+
+// warnOfImage prints the paths at which the containers of a group would lose what they write. The report may be nil.
+func (d *deployment) warnOfImage(report *client.ImageReport) {
+	d.imageIsUnknown = report != nil && !report.Known
+	if report == nil {
+		return
+	}
+
+	if report.IgnoredHealthCheck {
+		d.out.Notef("note: the image's HEALTHCHECK is ignored; to use it, deploy with --image-defaults")
+	}
+	for _, path := range report.UnmountedVolumes {
+		d.out.Notef("warning: %s", filecmd.UnmountedVolumeText(path))
+	}
+	if len(report.UnmountedVolumes) > 0 {
+		d.out.Notef("to keep files from now on, deploy with --volume NAME:PATH for each path; a new volume starts empty")
+	}
+}
+
+// warnOfFetchedImage asks again about an image that no node had at the deploy.
+func (d *deployment) warnOfFetchedImage(ctx context.Context) {
+	if !d.imageIsUnknown {
+		return
+	}
+
+	report, err := d.c.GroupImage(ctx, d.name, command.Strong)
+	if err == nil { // the deploy has succeeded either way
+		d.warnOfImage(report)
+	}
+}
+
+// plan is the end of a deploy with --dry-run. It has a route of its own, so no node can mistake it for a deploy.
+func (d *deployment) plan(ctx context.Context, opts []client.Option) error {
+	req := client.DeployPlanRequest{Template: d.template, Group: d.group, Upload: d.upload.Artifact, MountedUploads: d.mounted}
+	plan, err := d.c.PlanDeploy(ctx, d.name, req, opts...)
+	if err != nil {
+		return err
+	}
+
+	for _, i := range plan.Items {
+		filecmd.WarnIfUnlaunchable(d.out, i)
+		d.warnOfImage(i.Image)
+	}
+
+	hasEffect := func(i fsm.PlanItem) bool { return i.Result != fsm.PlanUnchanged }
+	if slices.ContainsFunc(plan.Items, hasEffect) {
+		return filecmd.ShowDiff(d.out, plan, "dry run: nothing was uploaded or changed")
+	}
+	return filecmd.ShowDiff(d.out, plan, "dry run: no settings would change")
+}
+
+// printPrivateServices ends a deploy that has created a group, or has named its internal service or links.
+func (d *deployment) printPrivateServices(ctx context.Context, cmd *cobra.Command, g *fsm.Group) error {
+	if d.before == nil || cmd.Flags().Changed("internal") {
+		if err := groupcmd.PrintInternal(d.out, g); err != nil {
+			return err
+		}
+	}
+	if !templatecmd.ChangesLinks(cmd) {
+		return nil
+	}
+	return groupcmd.PrintLinks(ctx, d.out, d.c, g)
+}
+
+func httpsWaitFlag(cmd *cobra.Command) {
+	cmd.Flags().Duration("https-wait", 2*time.Minute, "how long to wait for new certificates after the rollout; 0 does not wait")
+}
+
+// hostsToAwait prints at once what is in the way of HTTPS, and returns the hosts whose certificates the deploy
+// reports: those that it adds or gives another source, and with --https also those that still lack one.
+func (d *deployment) hostsToAwait(ctx context.Context, cmd *cobra.Command, g *fsm.Group) (hosts []string) {
+	if !g.Service.HasHTTPS() {
+		return nil
+	}
+	var old *fsm.Service
+	if d.before != nil {
+		old = d.before.Service
+	}
+	hasNewSource := !old.HasHTTPS() || old.HTTPS.Secret != g.Service.HTTPS.Secret
+	isAsked := cmd.Flags().Changed("https") || cmd.Flags().Changed("https-secret")
+
+	certs, err := trafficcmd.CertificatesOf(ctx, d.c, g.Name)
+	d.out.WarnUnchecked(err)
+	trafficcmd.WarnOfCertificates(d.out, certs)
+
+	for _, host := range g.Service.Hosts {
+		isServed := func(c client.Certificate) bool {
+			return c.Host == host && trafficcmd.HasCertificate(&c) && len(c.ServedBy) > 0
+		}
+		if hasNewSource || !slices.Contains(old.Hosts, host) || (isAsked && !slices.ContainsFunc(certs, isServed)) {
+			hosts = append(hosts, host)
+		}
+	}
+	return hosts
+}
+
+// awaitCertificates runs after a successful rollout. It reports each host, and returns the first failure.
+func (d *deployment) awaitCertificates(ctx context.Context, cmd *cobra.Command, hosts []string) error {
+	limit, _ := cmd.Flags().GetDuration("https-wait")
+	if len(hosts) == 0 || limit <= 0 {
+		return nil
+	}
+
+	w := &trafficcmd.CertificateWait{Out: d.out, Read: func(ctx context.Context) ([]client.Certificate, error) {
+		certs, err := trafficcmd.CertificatesOf(ctx, d.c, d.name)
+		return slices.DeleteFunc(certs, func(c client.Certificate) bool { return !slices.Contains(hosts, c.Host) }), err
+	}}
+	certs, err := w.Run(ctx, limit)
+	if err != nil {
+		return err
+	}
+
+	var failures []*client.Problem
+	for _, c := range certs {
+		switch {
+		case !trafficcmd.HasCertificate(&c):
+			failures = append(failures, trafficcmd.ErrNoCertificate(d.out, &c))
+		case len(c.ServedBy) == 0:
+			failures = append(failures, trafficcmd.ErrNotServed(&c))
+		default:
+			d.printServed(&c)
+			trafficcmd.WarnOfLoneCertificate(ctx, d.out, d.c, &c)
+		}
+	}
+	if len(failures) == 0 {
+		return nil
+	}
+
+	for _, p := range failures[1:] {
+		trafficcmd.WarnOf(d.out, p)
+	}
+	failures[0].Detail = fmt.Sprintf("group %s is deployed and stays so; %s", d.name, failures[0].Detail)
+	return failures[0]
+}
+
+func (d *deployment) printServed(c *client.Certificate) {
+	out := d.out.Stdout
+	if !d.out.ForPeople() { // standard output has the rollout
+		out = d.out.Stderr
+	}
+
+	how := "issued"
+	if c.Secret != "" {
+		how = "imported from secret " + c.Secret
+	}
+	_, _ = output.Printf(out, "certificate for %s %s; %s\n", c.Host, how, trafficcmd.ServedBy(c))
+}

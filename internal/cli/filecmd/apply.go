@@ -1,0 +1,239 @@
+// Package filecmd has the commands for declarative files: apply, plan, export and convert.
+package filecmd
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/await"
+	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/output"
+	"github.com/pacelinehq/paceline/internal/cli/rolloutcmd"
+	"github.com/pacelinehq/paceline/internal/cli/trafficcmd"
+	"github.com/pacelinehq/paceline/internal/deploy"
+	"github.com/pacelinehq/paceline/internal/input/fleetfile"
+)
+
+var appliedView = output.View[fsm.PlanItem]{
+	Name: (*fsm.PlanItem).String,
+	Columns: []output.Column[fsm.PlanItem]{
+		{Title: "KIND", Cell: func(i *fsm.PlanItem) string { return i.Kind }},
+		{Title: "NAME", Cell: func(i *fsm.PlanItem) string { return i.Name }},
+		{Title: "RESULT", Cell: func(i *fsm.PlanItem) string { return i.Result }},
+		{Title: "CHANGES", Cell: func(i *fsm.PlanItem) string {
+			if i.Result != fsm.PlanChanged {
+				return "-"
+			}
+			return strings.Join(changeTexts(i), ", ")
+		}},
+	},
+}
+
+// ApplyCommand makes `paceline apply`.
+func ApplyCommand(env *command.Env) *cobra.Command {
+	var f fileFlags
+	var hash string
+	var wait *time.Duration
+	var cmd *cobra.Command
+	cmd = env.Verb("apply -f FILE", "Create or update resources from files",
+		"paceline apply -f web.yaml\npaceline apply -f compose.yaml --wait\npaceline apply -f fleet/ --wait=10m\npaceline apply -f fleet/ --prune=policy/web/night\n"+
+			"paceline template get web -o yaml | sed s/v1/v2/ | paceline apply -f -", f.noArgs,
+		func(ctx context.Context, c *client.Client, _ []string) error {
+			if strings.Trim(hash, "0123456789abcdef") != "" {
+				return exit.Usagef("--plan %q is not a hash; use the hash from the last line of `paceline plan`", hash)
+			}
+			if hash == "" && cmd.Flags().Changed("plan") { // an unset variable must not switch the check off
+				return exit.Usagef("--plan is empty; use the hash from the last line of `paceline plan`")
+			}
+			defer f.stage.close()
+			req, err := f.request(ctx, env, c)
+			if err != nil {
+				return err
+			}
+			req.Plan = hash
+			f.waitsForWatch, _ = cmd.Flags().GetBool("wait-watch")
+			if f.waitsForWatch && *wait == 0 {
+				*wait = await.NoTimeLimit
+			}
+			if f.isCompose() {
+				return f.fleet.locate(cmd, applyProject(ctx, env.Out, c, req, &f, *wait))
+			}
+			return f.fleet.locate(cmd, applyPlan(ctx, env.Out, c, req, &f, *wait))
+		})
+	cmd.Long = `Create or update the resources defined in files. Either all changes are applied or none are.
+
+A file contains one or more YAML documents, or a JSON object or array. Each document has a kind,
+a name and the resource's API fields; a policy or cron also names its group, and the ACME settings
+have no name. The kinds are:
+
+  ` + strings.Join(fleetfile.KindNames(), ", ") + `
+
+Omitted fields are reset to their defaults, except a group's desired size, a policy's
+evaluationPeriods and a backup schedule's keep, which keep their current values. Nothing is deleted
+without --prune, which requires either --plan or a list of names. Notifiers, pools and backup
+schedules are pruned only by name, or if the files define at least one of their kind; the ACME
+settings never are. For example:
+
+  kind: template
+  name: web
+  command: "@sample"
+  healthCheck: {type: http, path: /healthz}
+  ---
+  kind: group
+  name: web
+  template: web
+  minSize: 2
+  maxSize: 5
+
+A template with "extends: NAME" inherits the fields of another template in the files; null removes
+one. Its artifact may be a path inside the file's directory, such as ./app, which is uploaded.
+
+A Docker Compose file becomes a template and a group for each service; further files override it.
+Its images are built with your Docker, its missing secrets are created, and --prune deletes only
+within its project. See "paceline convert".
+
+A keyspace with another layout than in the cluster is rejected without --reshard.
+
+Keys that begin with x- are ignored, so they can hold anchors for the rest of their file. In a
+directory, hidden files and those not named .yaml, .yml or .json are skipped.`
+	f.add(cmd)
+	cmd.Flags().StringVar(&hash, "plan", "", "apply only the plan with this `hash`; exit with code 5 if the changes would differ")
+	wait = await.Flag(cmd, "the groups have finished their rollouts and are healthy")
+	cmd.Flags().Lookup("wait").NoOptDefVal = await.ToEnd
+	rolloutcmd.WaitWatchFlag(cmd)
+	return cmd
+}
+
+// applyPlan makes a plan and applies exactly that one, so it knows what was done even if the first answer is lost.
+func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req client.ApplyRequest, f *fileFlags, wait time.Duration) error {
+	var meta client.Meta
+	plan, err := f.plan(ctx, c, req, client.Capture(&meta))
+	if err != nil {
+		return err
+	}
+
+	planned := plan // only it has the images
+	warnOfPlannedImages(out, planned)
+	if why := f.reasonToReview(plan); why != "" && req.Plan == "" {
+		if err := showPlan(out, plan); err != nil {
+			return err
+		}
+		return &exit.UsageError{Text: "nothing was changed: " + why, Hint: "to apply this plan, add --plan " + plan.Hash}
+	}
+	if !req.Reshard && slices.ContainsFunc(plan.Items, func(i fsm.PlanItem) bool { return i.Reshards }) {
+		f.programs = nil // the node is going to reject the request
+	}
+	if err := uploadPrograms(ctx, out, c, f.programs); err != nil {
+		return err
+	}
+	if err := createSecrets(ctx, c, f.secrets); err != nil {
+		return err
+	}
+	if req.Plan = plan.Hash; plan.Hash != "" {
+		done, err := f.shown(c.Apply(ctx, req, client.Capture(&meta)))
+		if err != nil {
+			dropSecrets(ctx, c, f.secrets)
+			return err
+		}
+		if len(done.Items) > 0 {
+			plan = done
+		}
+	}
+	f.isApplied = true
+
+	if err := output.WriteList(out, out.Stdout, appliedView, plan.Items, ""); err != nil {
+		return err
+	}
+	for _, i := range plan.Items {
+		for _, text := range i.Consequences {
+			out.Notef("%s %s: %s", i.Kind, i.Name, text)
+		}
+	}
+	out.WarnUnchecked(trafficcmd.CheckAppliedCertificates(ctx, out, c, plan))
+
+	items := plan.Items
+	if f.isCompose() {
+		items = inOrderOf(req, items)
+	}
+	deadline := time.Now().Add(wait)
+	rollouts := rolloutcmd.Follower{Out: out.OnStderr(), Client: c, WaitsForWatch: f.waitsForWatch}
+	for _, i := range items {
+		if wait > 0 && i.Kind == fsm.KindGroup {
+			err = cmp.Or(err, awaitApplied(ctx, out, c, rollouts, i, deadline, wait, meta.Index))
+		}
+		if err != nil && f.isCompose() { // later services may be waiting for this one
+			break
+		}
+	}
+
+	var guarded []string
+	if f.isCompose() {
+		guarded = f.project.result.Pulled
+	}
+	warnOfAppliedImages(ctx, out, c, planned, guarded)
+	return err
+}
+
+// inOrderOf sorts the items of a plan as its request has them, after the deletions.
+func inOrderOf(req client.ApplyRequest, items []fsm.PlanItem) []fsm.PlanItem {
+	position := func(i fsm.PlanItem) int {
+		return slices.IndexFunc(req.Items, func(d client.Description) bool { return d.Ref() == i.Ref })
+	}
+	return slices.SortedStableFunc(slices.Values(items), func(x, y fsm.PlanItem) int { return position(x) - position(y) })
+}
+
+// reasonToReview says why a plan may only be applied with its hash; "" if it needs none.
+func reasonToReview(plan *fsm.Plan, prunesAll bool) string {
+	for _, i := range plan.Items {
+		if prunesAll && i.Result == fsm.PlanDeleted {
+			return "--prune requires a reviewed plan or a list of names"
+		}
+		if why := deploy.ReasonToReview(i); why != "" {
+			return why
+		}
+	}
+	return ""
+}
+
+// awaitApplied follows a group's rollout on standard error, and waits until the group is healthy or gone.
+func awaitApplied(ctx context.Context, out *output.Printer, c *client.Client, rollouts rolloutcmd.Follower, i fsm.PlanItem, deadline time.Time, wait time.Duration, index uint64) error {
+	left := func() time.Duration {
+		if wait == await.NoTimeLimit { // a rollout ends or stalls by itself, but a group may stay unhealthy
+			return time.Minute
+		}
+		return max(time.Until(deadline).Round(time.Millisecond), time.Millisecond)
+	}
+	if i.Result == fsm.PlanDeleted {
+		return await.Gone(ctx, out, left(), "group "+i.Name, index, command.ReaderOf(c.GetGroup, i.Name))
+	}
+	if i.Rollout == 0 {
+		ctx, cancel := context.WithDeadline(ctx, deadline)
+		defer cancel()
+		if err := rollouts.AwaitCurrentWatch(ctx, i.Name); err != nil {
+			return err
+		}
+	} else {
+		r, err := c.GetRollout(ctx, i.Name, i.Rollout, command.Strong)
+		if err != nil {
+			return err
+		}
+		want := fsm.RolloutSucceeded
+		if i.RollsBack {
+			want = fsm.RolloutRolledBack
+		}
+		ctx, cancel := context.WithDeadline(ctx, deadline)
+		defer cancel()
+		if err := rollouts.Follow(ctx, r, index, want); err != nil {
+			return err
+		}
+	}
+	return await.Group(ctx, out, c, i.Name, fsm.Release{}, left(), index)
+}

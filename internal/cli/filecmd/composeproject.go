@@ -1,0 +1,217 @@
+package filecmd
+
+import (
+	"context"
+	"encoding/json"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/await"
+	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/output"
+	"github.com/pacelinehq/paceline/internal/compose"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
+)
+
+// composeProject is a project whose artifacts are made. It is translated again when the nodes know more of its images.
+type composeProject struct {
+	files *compose.Project
+	facts compose.Facts
+	// digests are those of its uploads, by ID.
+	digests map[string]string
+	// base has what the flags ask for.
+	base client.ApplyRequest
+
+	result  *compose.Result
+	request client.ApplyRequest
+}
+
+// translate sets the result and the request.
+func (p *composeProject) translate() error {
+	result, err := compose.Translate(p.files, p.facts)
+	if err != nil {
+		return errCompose(err)
+	}
+
+	req := p.base
+	for _, u := range result.Uploads {
+		result.SetArtifact(u.ID, p.digests[u.ID])
+		req.Uploads = append(req.Uploads, p.digests[u.ID])
+	}
+	if req.Prune { // of this project only
+		req.Prune, req.Delete = false, result.Leftovers
+	}
+
+	for _, r := range result.Resources {
+		raw, err := json.Marshal(r.Fields)
+		if err != nil {
+			return err
+		}
+		req.Items = append(req.Items, client.Description{Kind: r.Kind, Name: r.Name, Source: r.Source.String(), Fields: raw})
+	}
+
+	p.result, p.request = result, req
+	return nil
+}
+
+// addImageVolumes gives each service the volumes that the nodes have found in its image. It returns the groups that gain
+// one, and the plan without them. If the nodes cannot be asked, nothing is lost: they refuse a container that lacks one.
+func (p *composeProject) addImageVolumes(ctx context.Context, c *client.Client) (gained []string, planned []fsm.PlanItem, _ error) {
+	if len(p.result.Pulled) == 0 {
+		return nil, nil, nil
+	}
+
+	probe := p.request
+	probe.ChangeVolumes = true // a deleted group may have left the very volume that is yet to be found
+	if plan, err := c.Plan(ctx, probe); err == nil {
+		planned = plan.Items
+	}
+
+	for _, i := range planned {
+		if i.Kind != fsm.KindGroup || !slices.Contains(p.result.Pulled, i.Name) {
+			continue
+		}
+
+		report := i.Image
+		if i.Result == fsm.PlanUnchanged {
+			report, _ = c.GroupImage(ctx, i.Name, command.Strong, client.Once())
+		}
+		if report == nil || !report.Known {
+			continue
+		}
+
+		p.facts.UnmountedVolumes[i.Name] = report.UnmountedVolumes
+		if len(report.UnmountedVolumes) > 0 {
+			gained = append(gained, i.Name)
+		}
+	}
+	return gained, planned, p.translate()
+}
+
+// applyProject applies a project, and again whenever a node has refused an image for a VOLUME that only the pull has shown.
+func applyProject(ctx context.Context, out *output.Printer, c *client.Client, req client.ApplyRequest, f *fileFlags, wait time.Duration) error {
+	deadline := time.Now().Add(wait)
+	failure := applyPlan(ctx, out, c, req, f, wait)
+
+	for range f.project.result.Pulled { // each round settles at least one
+		if failure == nil || !f.isApplied || req.Plan != "" || !f.prepareSecondApply(ctx, c) {
+			break
+		}
+		if wait != await.NoTimeLimit {
+			wait = max(time.Until(deadline), time.Millisecond)
+		}
+
+		out.Notef("note: an image that the nodes have just pulled declares a VOLUME; applying again, with a volume for it")
+		if out.ForPrograms() { // they expect one document
+			out = out.OnStderr()
+		}
+		failure = applyPlan(ctx, out, c, f.project.request, f, wait)
+	}
+	return failure
+}
+
+// prepareSecondApply translates an applied project for the cluster as it is now. It reports whether groups gain a volume,
+// without a review, and nothing else would change: that would undo what somebody has done during the wait.
+func (f *fileFlags) prepareSecondApply(ctx context.Context, c *client.Client) bool {
+	f.isApplied, f.pull, f.secrets, f.programs = false, false, nil, nil
+
+	p := f.project
+	facts, err := f.factsOf(ctx, c, p.files)
+	facts.ImageVolumes = p.facts.ImageVolumes // with those of the builds
+	facts.Created = slices.DeleteFunc(slices.Clone(p.result.Pulled), func(group string) bool {
+		existed := p.facts.Groups[group] != nil || len(p.facts.Volumes[group]) > 0
+		return existed && !slices.Contains(p.facts.Created, group)
+	})
+	p.facts, p.base = facts, client.ApplyRequest{}
+	if err != nil || p.translate() != nil {
+		return false
+	}
+
+	gained, planned, err := p.addImageVolumes(ctx, c)
+	return err == nil && len(gained) > 0 && len(p.result.Reviews) == 0 && compose.IsAsApplied(planned, gained)
+}
+
+// localSecret is a secret that an apply creates.
+type localSecret struct {
+	name  string
+	value []byte
+}
+
+// findSecrets reads the values of a project's secrets that the cluster lacks. It leaves the others alone: a value
+// cannot be read back, and the file at hand may be one for development.
+func (f *fileFlags) findSecrets(ctx context.Context, c *client.Client, project *compose.Project, secrets []compose.Secret, isRestricted bool) (notes []compose.Message, err error) {
+	if len(secrets) == 0 {
+		return nil, nil
+	}
+	existing, err := command.AllPages(ctx, c.ListSecrets, command.Strong)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, s := range secrets {
+		note := compose.Message{Places: []compose.Place{s.Source}, Text: "apply creates the secret " + s.Name}
+		if slices.ContainsFunc(existing, func(other fsm.Secret) bool { return other.Name == s.Name }) {
+			note.Text, note.Remedy = "the secret "+s.Name+" is NOT compared with yours, and keeps the value that it has", "to change it: "+setSecretCommand(s)
+		} else if isRestricted {
+			return nil, &exit.UsageError{Text: s.Source.String() + ": only an admin can create the secret " + s.Name, Hint: "with an admin's token: " + setSecretCommand(s)}
+		} else {
+			value, err := readSecret(project, s)
+			if err != nil {
+				return nil, err
+			}
+			f.secrets = append(f.secrets, localSecret{name: s.Name, value: value})
+		}
+		notes = append(notes, note)
+	}
+	return notes, nil
+}
+
+func readSecret(project *compose.Project, s compose.Secret) (value []byte, err error) {
+	value = []byte(s.Value)
+	if s.Path != "" {
+		value, err = textfile.ReadValueFile(filepath.Join(project.Dir, filepath.FromSlash(s.Path)), fsm.MaxSecret)
+	}
+	if err == nil && len(value) > 0 {
+		return value, nil
+	}
+
+	problem := exit.Usagef("%s: the secret %s is empty or not set", s.Source, s.Name)
+	if err != nil {
+		problem = exit.Usagef("%s: cannot read ./%s: %s", s.Source, s.Path, textfile.Reason(err))
+	}
+	problem.Hint = "give it a value, or create it first: paceline secret set " + s.Name
+	return nil, problem
+}
+
+func setSecretCommand(s compose.Secret) string {
+	if s.Path == "" {
+		return "printenv " + s.Variable + " | paceline secret set " + s.Name
+	}
+	return "paceline secret set " + s.Name + " < " + s.Path
+}
+
+// createSecrets creates the secrets that a plan has assumed. It fails if one has appeared since.
+func createSecrets(ctx context.Context, c *client.Client, secrets []localSecret) error {
+	for k, s := range secrets {
+		if _, err := c.PutSecret(ctx, s.name, s.value, client.IfAbsent()); err != nil {
+			dropSecrets(ctx, c, secrets[:k])
+			return err
+		}
+	}
+	return nil
+}
+
+// dropSecrets deletes the secrets of an apply that has failed, so that the next one reads their files again. A node
+// refuses that if the apply has succeeded after all, because its templates use them.
+func dropSecrets(ctx context.Context, c *client.Client, secrets []localSecret) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second) // also after Ctrl-C
+	defer cancel()
+
+	for _, s := range secrets {
+		_ = c.DeleteSecret(ctx, s.name, client.Once())
+	}
+}

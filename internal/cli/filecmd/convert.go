@@ -1,0 +1,132 @@
+package filecmd
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/output"
+	"github.com/pacelinehq/paceline/internal/compose"
+)
+
+// ConvertCommand makes `paceline convert`.
+func ConvertCommand(env *command.Env) *cobra.Command {
+	var f composeFlags
+	cmd := &cobra.Command{
+		Use:     "convert FILE...",
+		Short:   "Print a Docker Compose project as Paceline's own files",
+		Example: command.Indent("paceline convert compose.yaml\npaceline convert compose.yaml compose.production.yaml > shop.yaml"),
+		Args:    command.Args(cobra.MinimumNArgs(1)),
+		RunE: func(cmd *cobra.Command, files []string) error {
+			if env.Out.Format == "name" {
+				return exit.Usagef("convert writes YAML or JSON, not names")
+			}
+			project, err := f.load(cmd.Context(), files)
+			if err != nil {
+				return err
+			}
+			result, err := compose.Translate(project, compose.Facts{})
+			if err != nil {
+				return errCompose(err)
+			}
+
+			printComposeNotes(env.Out, append(result.Notes, replaceUploads(project, result)...))
+			return printResources(env.Out, result.Resources)
+		},
+	}
+	cmd.Long = cmd.Short + `.
+
+It needs no cluster, builds nothing, and validates the result. Further files override the first.
+Standard error names each difference from Docker Compose, and what to do before you apply the
+output from a file beside the Compose file. The output has the values of variables, but not those
+of secrets.
+
+plan and apply read Compose files themselves, so convert only to leave Compose behind. For a
+project that runs already, use "paceline export": convert does not know where its data is.`
+	f.add(cmd)
+	return cmd
+}
+
+// replaceUploads writes paths in the place of artifacts, and returns what the user must do that apply would have done.
+func replaceUploads(project *compose.Project, result *compose.Result) (steps []compose.Message) {
+	first := func(at compose.Place, format string, args ...any) {
+		steps = append(steps, compose.Message{Places: []compose.Place{at}, Text: "before you apply the output, " + fmt.Sprintf(format, args...)})
+	}
+
+	for _, u := range result.Uploads {
+		path := "./" + u.Path
+		switch {
+		case u.Build != nil:
+			path = "./" + u.Service + ".tar"
+			first(u.Source, "build the image: %s && docker save -o %s %s", buildCommand(project, u.Build), path, convertedTag)
+		case u.Path == "":
+			path = "./" + u.Name
+			first(u.Source, "create %s with the content for this mount", path)
+		}
+		result.SetArtifact(u.ID, path)
+	}
+
+	for _, s := range result.Secrets {
+		first(s.Source, "create the secret: %s", setSecretCommand(s))
+	}
+	return steps
+}
+
+const convertedTag = "converted"
+
+// buildCommand leaves out the values of arguments, which may be passwords.
+func buildCommand(project *compose.Project, b *compose.Build) string {
+	relative := func(path string) string {
+		inside, _ := filepath.Rel(project.Dir, path) // both are absolute
+		return inside
+	}
+
+	words := []string{"docker build -t " + convertedTag, "-f -"}
+	if b.Inline == "" {
+		words[1] = "-f " + relative(b.Dockerfile)
+	}
+	if b.Target != "" {
+		words = append(words, "--target "+b.Target)
+	}
+	if b.Platform != "" {
+		words = append(words, "--platform "+b.Platform)
+	}
+	for _, name := range slices.Sorted(maps.Keys(b.Args)) {
+		words = append(words, "--build-arg "+name+"=VALUE")
+	}
+	return strings.Join(append(words, relative(b.Context)), " ")
+}
+
+// printResources writes resources as export does.
+func printResources(out *output.Printer, resources []compose.Resource) error {
+	items := make([]client.Description, len(resources))
+	for k, r := range resources {
+		raw, err := json.Marshal(r.Fields)
+		if err != nil {
+			return err
+		}
+		items[k] = client.Description{Kind: r.Kind, Name: r.Name, Fields: raw}
+	}
+	if out.Format == "json" || out.Format == "jsonl" {
+		return exportJSON(out, items)
+	}
+
+	for _, d := range items {
+		text, err := exportDocument(out, d)
+		if err != nil {
+			return err
+		}
+		if _, err := out.DataOut().Write(text); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,253 @@
+package filecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/pacelinehq/paceline/artifact"
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/dockerbuild"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/output"
+	"github.com/pacelinehq/paceline/internal/cli/spec"
+	"github.com/pacelinehq/paceline/internal/cli/templatecmd"
+	"github.com/pacelinehq/paceline/internal/compose"
+)
+
+// artifactField is a digest in the API. In a file it may be a path.
+const artifactField = "artifact"
+
+// localProgram is an artifact that a file names by its path.
+type localProgram struct {
+	path   string
+	pack   templatecmd.PackFunc
+	digest string
+}
+
+// artifactUse is a field of a template that names an artifact.
+type artifactUse struct {
+	object map[string]any
+	key    string
+	// within is the template's field that has the object, or "".
+	within string
+}
+
+func artifactUses(template spec.Document) []artifactUse {
+	uses := []artifactUse{{object: template, key: artifactField}}
+	for _, list := range []artifactUse{{within: "files", key: artifactField}, {within: "volumes", key: "seed"}} {
+		entries, _ := template[list.within].([]any)
+		for _, entry := range entries {
+			list.object, _ = entry.(map[string]any)
+			uses = append(uses, list)
+		}
+	}
+	return uses
+}
+
+// hashPrograms replaces the paths of artifacts with their digests, and returns each program once.
+func hashPrograms(ctx context.Context, list []Item) ([]localProgram, error) {
+	type source struct {
+		path    string
+		isMount bool
+	}
+	var programs []localProgram
+	digests := map[source]string{}
+
+	for _, i := range list {
+		for _, use := range artifactUses(i.Fields) {
+			written, _ := use.object[use.key].(string)
+			if i.Kind != fsm.KindTemplate || written == "" || strings.HasPrefix(written, fsm.DigestPrefix) {
+				continue
+			}
+
+			file, field := i.artifactFile, artifactField
+			if use.within != "" {
+				file, field = i.Origin.OwnerOf(use.within).File, use.within
+			}
+			path, err := programPath(file, written)
+			if err != nil {
+				return nil, errProgram(i, field, written, err)
+			}
+
+			from := source{path: path, isMount: use.within != ""}
+			if digests[from] == "" {
+				var program localProgram
+				if from.isMount {
+					program, err = hashMount(ctx, path)
+				} else {
+					program, err = hashPacked(path, templatecmd.PackPath(ctx, path))
+				}
+				if err != nil {
+					return nil, errProgram(i, field, written, err)
+				}
+				programs = append(programs, program)
+				digests[from] = program.digest
+			}
+			use.object[use.key] = digests[from]
+		}
+	}
+	return programs, nil
+}
+
+// programPath resolves a path that is written in a file. It must stay in the file's directory, also
+// through links: the file may be someone else's, and must not get the user's other files uploaded.
+func programPath(file, written string) (string, error) {
+	const byDigest = "upload it with `paceline artifact upload PATH -o name`, and write the digest"
+	errOutside := &fsm.Error{Message: "must be a relative path inside the file's directory", Hint: "move the file above the program, or " + byDigest}
+
+	// A file that was written on Windows means the same everywhere.
+	relative := filepath.FromSlash(strings.ReplaceAll(written, `\`, "/"))
+	if isStream(file) {
+		return "", &fsm.Error{Message: "is a path, but standard input has no directory", Hint: "pass the file with -f FILE, or " + byDigest}
+	}
+	if !filepath.IsLocal(relative) {
+		return "", errOutside
+	}
+
+	dir, err := filepath.Abs(filepath.Dir(file))
+	if err != nil {
+		return "", err
+	}
+	dir, err = filepath.EvalSymlinks(dir)
+	if err != nil {
+		return "", err
+	}
+
+	path := filepath.Join(dir, relative)
+	target, err := filepath.EvalSymlinks(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", &fsm.Error{Message: "does not exist in " + dir, Hint: "a path is relative to its file; a digest begins with " + fsm.DigestPrefix}
+	}
+	if err != nil {
+		return "", err
+	}
+
+	inside, err := filepath.Rel(dir, target)
+	if err != nil || !filepath.IsLocal(inside) {
+		return "", errOutside
+	}
+	return path, nil // not the target: a single executable keeps its name
+}
+
+// isStream reports whether a file that was read is standard input or a pipe, whose directory is not the user's choice.
+func isStream(file string) bool {
+	if file == "-" || file == "/dev/stdin" || slices.Contains([]string{"/dev/fd", "/proc/self/fd"}, filepath.Dir(file)) {
+		return true
+	}
+
+	info, err := os.Stat(file)
+	return err != nil || !info.Mode().IsRegular()
+}
+
+func errProgram(i Item, field, written string, err error) error {
+	subject := fmt.Sprintf("%s: artifact %q", i.Origin.PlaceOf(field), written)
+
+	bad, isKnown := errors.AsType[*fsm.Error](err)
+	if isKnown {
+		return &exit.UsageError{Text: subject + " " + bad.Message, Hint: bad.Hint}
+	}
+	return exit.Usagef("%s cannot be archived: %v", subject, err)
+}
+
+// uploadPrograms uploads the programs that a plan was made for.
+func uploadPrograms(ctx context.Context, out *output.Printer, c *client.Client, programs []localProgram) error {
+	for _, p := range programs {
+		up, err := templatecmd.UploadPacked(ctx, out, c, p.path, p.pack)
+		if err != nil {
+			return err
+		}
+		if up.Digest != p.digest {
+			return &exit.UsageError{Text: p.path + " changed during the apply; nothing was applied", Hint: "wait until the build has finished, and apply again"}
+		}
+	}
+	return nil
+}
+
+// stage keeps the images that a command has built, from its plan until their upload. The zero value is empty.
+type stage struct{ images []*dockerbuild.Built }
+
+func (s *stage) close() {
+	for _, built := range s.images {
+		built.Close()
+	}
+}
+
+// image builds an image, and also returns the paths that it declares as volumes.
+func (s *stage) image(ctx context.Context, out *output.Printer, c *client.Client, u compose.Upload) (localProgram, []string, error) {
+	b := u.Build
+	built, err := BuildImage(ctx, out, c, dockerbuild.Options{
+		Context: b.Context, Dockerfile: b.Dockerfile, Inline: b.Inline, Target: b.Target, Platform: b.Platform,
+		Args: b.Args, Labels: b.Labels, Name: u.Service,
+	})
+	if err != nil {
+		return localProgram{}, nil, err
+	}
+	s.images = append(s.images, built)
+
+	program, err := hashPacked(built.Archive, templatecmd.PackPath(ctx, built.Archive))
+	return program, built.Volumes, err
+}
+
+func hashPacked(path string, pack templatecmd.PackFunc) (localProgram, error) {
+	digest, err := pack(io.Discard)
+	return localProgram{path: path, pack: pack, digest: digest}, err
+}
+
+// hashMount hashes a directory, or one file as it is, even if that is an archive.
+func hashMount(ctx context.Context, path string) (localProgram, error) {
+	pack, _, err := templatecmd.LocalMount{Source: path}.Packer(ctx)
+	if err != nil {
+		return localProgram{}, err
+	}
+	return hashPacked(path, pack)
+}
+
+// hashContent hashes the artifact of one file with a text.
+func hashContent(name, text string) (localProgram, error) {
+	return hashPacked(name, func(w io.Writer) (string, error) { return artifact.PackContent(w, name, []byte(text), false) })
+}
+
+// BuildImage builds an image for a cluster's nodes, and prints docker's output. The caller closes the result.
+func BuildImage(ctx context.Context, out *output.Printer, c *client.Client, o dockerbuild.Options) (built *dockerbuild.Built, err error) {
+	if o.Platform == "" {
+		o.Platform, err = containerPlatform(ctx, c)
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	o.Progress = out.Stderr
+	built, err = dockerbuild.Build(ctx, o)
+	if errors.Is(err, dockerbuild.ErrNoDocker) {
+		return nil, &exit.UsageError{Text: err.Error(), Hint: "install Docker, or build elsewhere and deploy the output of docker save"}
+	}
+	return built, err
+}
+
+// containerPlatform returns the platform of the nodes that run uploaded images; "" if they differ, or there is none.
+func containerPlatform(ctx context.Context, c *client.Client) (string, error) {
+	var platforms []string
+	for n, err := range client.Pages(ctx, c.ListNodes, client.WithLimit(command.MaxPage)) {
+		if err != nil {
+			return "", err
+		}
+		if n.ArtifactPlatform != "" && slices.Contains(n.Drivers, fsm.DriverDocker) {
+			platforms = append(platforms, "linux/"+path.Base(n.ArtifactPlatform))
+		}
+	}
+
+	if len(slices.Compact(platforms)) != 1 {
+		return "", nil
+	}
+	return platforms[0], nil
+}

@@ -1,0 +1,371 @@
+// Package groupcmd has the commands group and instance, and the flags of a group, which deploy shares.
+package groupcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/await"
+	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/logcmd"
+	"github.com/pacelinehq/paceline/internal/cli/output"
+	"github.com/pacelinehq/paceline/internal/cli/rolloutcmd"
+	"github.com/pacelinehq/paceline/internal/cli/runcmd"
+	"github.com/pacelinehq/paceline/internal/cli/scalingcmd"
+	"github.com/pacelinehq/paceline/internal/cli/spec"
+	"github.com/pacelinehq/paceline/internal/cli/trafficcmd"
+	"github.com/pacelinehq/paceline/internal/cli/volumecmd"
+	"github.com/pacelinehq/paceline/internal/text/errtext"
+)
+
+func groupView(out *output.Printer) output.View[fsm.Group] {
+	return output.NewView([]output.Column[fsm.Group]{
+		{Title: "NAME", Cell: func(g *fsm.Group) string { return g.Name }},
+		{Title: "TEMPLATE", Cell: func(g *fsm.Group) string { return fmt.Sprintf("%s v%d", g.Template, g.Version) }},
+		{Title: "DESIRED", Cell: func(g *fsm.Group) string { return strconv.Itoa(g.Desired) }},
+		{Title: "MIN", Cell: func(g *fsm.Group) string { return strconv.Itoa(g.MinSize) }},
+		{Title: "MAX", Cell: func(g *fsm.Group) string { return strconv.Itoa(g.MaxSize) }},
+		{Title: "ROUTES", Cell: func(g *fsm.Group) string { return output.Dash(groupRoutes(g)) }},
+		{Title: "BALANCER", Wide: true, Cell: func(g *fsm.Group) string { return output.Dash(describeBalancing(g.Service)) }},
+		{Title: "ZONES", Wide: true, Cell: func(g *fsm.Group) string { return output.Dash(strings.Join(g.Zones, ",")) }},
+		{Title: "NODES", Wide: true, Cell: func(g *fsm.Group) string { return output.Dash(nodesOf(g)) }},
+		{Title: "PRIORITY", Wide: true, Cell: func(g *fsm.Group) string { return strconv.Itoa(g.Priority) }},
+		{Title: "SCALED", Cell: func(g *fsm.Group) string { return out.Age(g.LastScaledAt) }},
+		{Title: "AGE", Cell: func(g *fsm.Group) string { return out.Age(g.CreatedAt) }},
+		{Title: "REVISION", Wide: true, Cell: func(g *fsm.Group) string { return strconv.FormatUint(g.Revision, 10) }},
+	})
+}
+
+// Command makes `paceline group`.
+func Command(env *command.Env) *cobra.Command {
+	r := spec.Resource[fsm.Group]{Env: env, Kind: "group", View: groupView(env.Out), Names: []command.Namer{command.GroupNames}, Fields: groupFields, Waits: true, CreateReplaces: true}
+	r.Keep = func(ctx context.Context, _ *output.Printer, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) error {
+		return CompleteGroupPatch(ctx, c, cmd, name, patch)
+	}
+	r.HasOtherChanges = func(cmd *cobra.Command) bool {
+		return scalingcmd.ScaleOn(cmd) != nil || volumecmd.AllowsVolumeChanges(cmd)
+	}
+	r.Options = func(cmd *cobra.Command, name string) []client.Option {
+		scalingcmd.TellPushedMetric(env.Out, cmd, name)
+		return slices.Concat(scalingcmd.ScaleOn(cmd), volumecmd.ChangeVolumes(cmd))
+	}
+	r.FlagGroups = spec.DeployFlagGroups
+	r.Preset = DropEmptyPublicService
+	r.Check = func(cmd *cobra.Command, d spec.Document) error { return CompleteHTTPS(cmd, d, nil) }
+	r.After = afterGroupWrite
+	cmd := command.Noun("group", "Manage groups of instances",
+		groupStatus(env), r.Create(createGroup), r.Update(updateGroup), groupGet(env), groupList(env), groupDelete(env), groupScale(env), groupRetry(env), groupMaintenance(env), groupWatch(env))
+	cmd.AddCommand(rolloutcmd.GroupVerbs(env)...)
+	cmd.AddCommand(scalingcmd.GroupVerbs(env)...)
+	return cmd
+}
+
+// groupFields are the flags of create and update.
+func groupFields(cmd *cobra.Command) *spec.Fields {
+	f := &spec.Fields{}
+	f.Text(cmd, "template", "template", "template to launch instances from")
+	f.Integer(cmd, "version", "version", "template version (default: the latest)")
+	f.Integer(cmd, "desired", "desired", "desired number of instances")
+	f.Pairs(cmd, "label", "labels", "label to set")
+	SettingFields(cmd, f)
+	return f
+}
+
+// SettingFields are the flags of a group that deploy has too.
+func SettingFields(cmd *cobra.Command, f *spec.Fields) {
+	f.Integer(cmd, "min", "minSize", "minimum number of instances")
+	f.Integer(cmd, "max", "maxSize", "maximum number of instances")
+	f.List(cmd, "zone", "zones", "zone to place instances in (repeatable)")
+	placementFields(cmd, f)
+	projectFields(cmd, f)
+	f.Integer(cmd, "priority", "priority", "priority for scarce capacity, from 0 to 1000; below --min, the group may displace instances of lower ones")
+	serviceFields(cmd, f)
+	httpsFields(cmd, f)
+	rolloutcmd.UpdateFields(cmd, f)
+	scalingcmd.ScalingFields(cmd, f)
+	volumecmd.ChangeVolumesFlag(cmd)
+	groupBackupFields(cmd, f)
+}
+
+// Examples of the verbs that all resources have.
+const (
+	createGroup = "paceline group create web --template web --min 2 --max 6 --wait\n" +
+		"paceline group create web --template web --min 2 --max 6 --route --host shop.example.org --sessions sticky\n" +
+		"paceline group create web --template web --min 1 --max 20 --route --scale-on requests=100\n" +
+		"paceline group create db --template db --min 1 --max 1 --internal=5432/tcp\n" +
+		"paceline group create logs --template shipper --every-node --node-label role=worker\n" +
+		"paceline group create -f web-group.yaml"
+	updateGroup = "paceline group update web --max 10\n" +
+		"paceline group update web --template web --wait   # roll out the template's latest version\n" +
+		"paceline group update web --priority 10           # get capacity first on a full fleet\n" +
+		"paceline group update web --balancer least_requests"
+)
+
+// showSettled waits for a group, when asked to, and shows it.
+func showSettled(ctx context.Context, out *output.Printer, c *client.Client, g *fsm.Group, wait time.Duration, index uint64) error {
+	if err := await.Group(ctx, out, c, g.Name, fsm.Release{}, wait, index); err != nil {
+		return err
+	}
+	return output.Show(out, groupView(out), g)
+}
+
+func groupGet(env *command.Env) *cobra.Command {
+	cmd := env.Verb("get NAME", "Show a group", "paceline group get web -o yaml", command.Exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			g, err := c.GetGroup(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			if err := showGroup(ctx, env.Out, c, g); err != nil {
+				return err
+			}
+			return cmp.Or(PrintInternal(env.Out, g), PrintLinks(ctx, env.Out, c, g))
+		})
+	return env.Complete(cmd, command.GroupNames)
+}
+
+func groupList(env *command.Env) *cobra.Command {
+	var template string
+	cmd := command.ListVerb(env, "list", "List groups", "paceline group list\npaceline group list --template web -o wide", command.Exactly(0), groupItemView(env.Out),
+		func(ctx context.Context, c *client.Client, _ []string, opts ...client.Option) (*client.List[client.GroupItem], error) {
+			return c.ListGroups(ctx, append(opts, client.WithFilter("template", template))...)
+		})
+	cmd.Flags().StringVar(&template, "template", "", "only show groups that use this template")
+	return command.WithWatch(command.WithLabels(cmd))
+}
+
+func groupDelete(env *command.Env) *cobra.Command {
+	var w command.WriteFlags
+	var wait *time.Duration
+	cmd := env.Verb("delete NAME", "Drain a group's instances and delete it with its crons; its volumes are kept", "paceline group delete web --wait", command.Exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			crons, _ := runcmd.CronNames(ctx, c, args) // only for a note; nodes of older versions have none
+
+			var meta client.Meta
+			if _, err := c.DeleteGroup(ctx, args[0], append(w.Options(), client.Capture(&meta))...); err != nil {
+				return err
+			}
+			if len(crons) > 0 {
+				env.Out.Notef("note: the group's crons are deleted with it: %s", strings.Join(crons, ", "))
+			}
+			volumecmd.NoteKeptVolumes(ctx, env.Out, c, args[0])
+			if err := await.Gone(ctx, env.Out, *wait, "group "+args[0], meta.Index, command.ReaderOf(c.GetGroup, args[0])); err != nil {
+				return err
+			}
+			if *wait > 0 {
+				return env.Out.Say("group %s deleted", args[0])
+			}
+			return env.Out.Say("group %s will be deleted once its instances have drained", args[0])
+		})
+	w.Add(cmd)
+	wait = await.Flag(cmd, "the group is deleted")
+	return env.Complete(cmd, command.GroupNames)
+}
+
+func groupScale(env *command.Env) *cobra.Command {
+	var reason, key string
+	var from int
+	var wait *time.Duration
+	var cmd *cobra.Command
+	cmd = env.Verb("scale NAME SIZE", "Set a group's desired size",
+		"paceline group scale web 5 --wait\npaceline group scale web 5 --from 3 --reason 'launch day'", command.Exactly(2),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			size, err := strconv.Atoi(args[1])
+			if err != nil || args[1][0] == '+' {
+				return exit.Usagef("SIZE must be a whole number (the new size, not a change), not %q", args[1])
+			}
+			req := client.ScaleRequest{Desired: size, Reason: reason}
+			if cmd.Flags().Changed("from") {
+				req.From = &from
+			}
+			var meta client.Meta
+			g, err := c.ScaleGroup(ctx, args[0], req, client.WithIdempotencyKey(key), client.Capture(&meta))
+			if err != nil {
+				return err
+			}
+			return showSettled(ctx, env.Out, c, g, *wait, meta.Index)
+		})
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the group's activities")
+	cmd.Flags().IntVar(&from, "from", 0, "only scale if the current desired size equals this value")
+	cmd.Flags().StringVar(&key, "idempotency-key", "", "key that makes retries of this command apply only once (valid for 24 hours)")
+	wait = await.Flag(cmd, "every instance is healthy")
+	return env.Complete(cmd, command.GroupNames)
+}
+
+func groupRetry(env *command.Env) *cobra.Command {
+	var wait *time.Duration
+	cmd := env.Verb("retry NAME", "Retry failed instance launches immediately", "paceline group retry web --wait", command.Exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			var meta client.Meta
+			g, err := c.RetryGroup(ctx, args[0], client.Capture(&meta))
+			if err != nil {
+				return err
+			}
+			return showSettled(ctx, env.Out, c, g, *wait, meta.Index)
+		})
+	wait = await.Flag(cmd, "every instance is healthy")
+	return env.Complete(cmd, command.GroupNames)
+}
+
+func groupStatus(env *command.Env) *cobra.Command {
+	var again *bool
+	cmd := env.Verb("status NAME", "Show a group's desired and actual state", "paceline group status web\npaceline group status web --watch", command.Exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			return showGroupStatus(ctx, env.Out, c, args[0], *again)
+		})
+	again = command.WatchFlag(cmd)
+	return env.Complete(cmd, command.GroupNames)
+}
+
+func groupWatch(env *command.Env) *cobra.Command {
+	cmd := env.Verb("watch NAME", "Watch a group's status until interrupted", "paceline group watch web\npaceline group watch web -o jsonl", command.Exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			return showGroupStatus(ctx, env.Out, c, args[0], true)
+		})
+	return env.Complete(cmd, command.GroupNames)
+}
+
+// statusOf is a group's status, with its service for those who look at it.
+type statusOf struct {
+	*client.GroupStatus
+	service *fsm.Service
+	nodes   string
+	failure *logcmd.FailedOutput
+	// watched is the rollout whose watch explains what the group runs; see rolloutcmd.WatchedRollout.
+	watched *fsm.Rollout
+}
+
+// versions says how many instances are of which version.
+func versions(list []client.VersionCount) string {
+	parts := make([]string, len(list))
+	for k, v := range list {
+		parts[k] = fmt.Sprintf("%d on %s v%d", v.Current, v.Template, v.Version)
+	}
+	return strings.Join(parts, ", ")
+}
+
+func showGroupStatus(ctx context.Context, out *output.Printer, c *client.Client, name string, again bool) error {
+	read := func(ctx context.Context, opts ...client.Option) (*statusOf, error) {
+		st, err := c.GroupStatus(ctx, name, opts...)
+		if err != nil || !out.ForPeople() {
+			return &statusOf{GroupStatus: st}, err
+		}
+		g, err := c.GetGroup(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		watched, err := rolloutcmd.WatchedRollout(ctx, c, st.Rollout)
+		if err != nil {
+			return nil, err
+		}
+		return &statusOf{st, g.Service, nodesOf(g), logcmd.ReadFailedOutput(ctx, out, c, logcmd.CurrentFailure(st)), watched}, nil
+	}
+	return command.Watch(ctx, out, again, read, func(w io.Writer, st *statusOf) error {
+		switch out.Format {
+		case "json", "yaml", "jsonl":
+			return out.EncodeTo(w, st.GroupStatus)
+		case "name":
+			_, err := fmt.Fprintln(w, st.Group)
+			return err
+		}
+		_, err := output.Printf(w, "group      %s (template %s v%d)\nsize       desired %d, between %d and %d\nnow        %d current, %d running, %d healthy\n",
+			st.Group, st.Template, st.Version, st.Desired, st.MinSize, st.MaxSize, st.Current, st.Running, st.Healthy)
+		if st.Priority > 0 {
+			_, _ = output.Printf(w, "priority   %d\n", st.Priority)
+		}
+		_, _ = output.Printf(w, "versions   %s\n", output.Dash(versions(st.Versions)))
+		if r := st.Rollout; r != nil && !r.IsFirst() && r.State != fsm.RolloutSucceeded {
+			_, _ = output.Printf(w, "rollout    %s, %s\n", r.Title(), strings.TrimSuffix(string(r.State)+": "+output.EscapeField(errtext.Outcome(r.Outcome)), ": "))
+		}
+		if r := st.watched; r != nil && r.Watch.State != "" && r.Watch.State != fsm.WatchPassed {
+			_, _ = output.Printf(w, "watch      %s\n", rolloutcmd.DescribeWatch(r))
+		}
+		if st.nodes != "" {
+			_, _ = output.Printf(w, "nodes      %s\n", st.nodes)
+		}
+		if st.service != nil {
+			_, _ = output.Printf(w, "routes     %s (%s)\n", Routes(st.service), describeBalancing(st.service))
+		}
+		volumecmd.PrintVolumes(w, st.Volumes)
+		printMaintenance(out, w, st.GroupStatus)
+		_, _ = output.Printf(w, "why        %s\n", st.Explanation)
+		if st.LastChange != nil {
+			_, _ = output.Printf(w, "changed    %s\n", lastChange(out, st.LastChange))
+		}
+		if err != nil {
+			return err
+		}
+		err = output.AppendTable(out, w, instanceView(out), st.Instances)
+		st.failure.Section(w)
+		return err
+	})
+}
+
+// groupBackupFields are the flags that say how a group's volumes are backed up.
+func groupBackupFields(cmd *cobra.Command, f *spec.Fields) {
+	cmd.Flags().String("backup", "", "how the volumes are backed up: files, commands, none, or auto (the default: the template's commands, or else files)")
+	f.Tie(cmd, "backup", "backup.method", backupMethod)
+	command.CompleteWords(cmd, "backup", backupMethods...)
+
+	f.Duration(cmd, "backup-max-pause", "backup.maxPause", "how long a backup of the files may pause the program, at most 1m (default 5s)")
+}
+
+var backupMethods = []string{string(fsm.BackupByFiles), string(fsm.BackupByCommands), string(fsm.BackupExcluded), "auto"}
+
+func backupMethod(cmd *cobra.Command) (any, error) {
+	method := cmd.Flags().Lookup("backup").Value.String()
+	switch {
+	case method == "auto":
+		return nil, nil
+	case !slices.Contains(backupMethods, method):
+		return nil, &exit.UsageError{Text: "--backup must be files, commands, none or auto", Hint: "to give the template a dump command, use --backup-dump"}
+	}
+	return method, nil
+}
+
+// lastChange tells the history of a group's size, apart from how it stands now.
+func lastChange(out *output.Printer, x *client.SizeChange) string {
+	by := cmp.Or(x.Policy, x.Actor)
+	return fmt.Sprintf("%s, %s ago, by %s: %s", output.SizeChange(x.From, x.To), out.Age(x.At), output.Dash(by), x.Reason)
+}
+
+// groupItemView is [groupView] with what runs.
+func groupItemView(out *output.Printer) output.View[client.GroupItem] {
+	v := output.View[client.GroupItem]{Name: func(g *client.GroupItem) string { return g.Name }}
+	for _, c := range groupView(out).Columns {
+		cell := func(g *client.GroupItem) string {
+			return c.Cell(&g.Group) + maintenanceMark(c.Title, g.MaintenanceSince)
+		}
+		v.Columns = append(v.Columns, output.Column[client.GroupItem]{Title: c.Title, Wide: c.Wide, IsList: c.IsList, Cell: cell})
+		if c.Title == "DESIRED" {
+			v.Columns = append(v.Columns,
+				output.Column[client.GroupItem]{Title: "RUNNING", Cell: func(g *client.GroupItem) string { return strconv.Itoa(g.Status.Running) }},
+				output.Column[client.GroupItem]{Title: "HEALTHY", Cell: func(g *client.GroupItem) string { return strconv.Itoa(g.Status.Healthy) }})
+		}
+	}
+	return v
+}
+
+// afterGroupWrite says which volumes of a group start empty, and warns about its certificates.
+func afterGroupWrite(ctx context.Context, out *output.Printer, c *client.Client, g *fsm.Group) error {
+	if g.MaxSize <= 1 { // no other group has volumes
+		for _, v := range volumecmd.VolumesOf(ctx, c, g.Name) {
+			if v.State == client.VolumePending || v.State == client.VolumeCreating {
+				out.Notef("note: volume %s is new and empty", v.Title())
+			}
+		}
+	}
+	WarnOfUnreachedNodes(ctx, out, c, g)
+	return trafficcmd.CheckCertificates(ctx, out, c, g)
+}

@@ -1,0 +1,115 @@
+package groupcmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/spec"
+	"github.com/pacelinehq/paceline/internal/cli/trafficcmd"
+	"github.com/pacelinehq/paceline/internal/input/fleetfile"
+	"github.com/pacelinehq/paceline/internal/input/units"
+)
+
+var httpsFlags = []string{"https", "https-secret", "allow-http", "hsts"}
+
+// httpsFields are the flags of a service's HTTPS settings.
+func httpsFields(cmd *cobra.Command, f *spec.Fields) {
+	cmd.Flags().Bool("https", false, "serve the hosts over HTTPS, with certificates from ACME unless --https-secret is set; --https=false turns it off")
+	f.Tie(cmd, "https", "service.https", func(c *cobra.Command) (any, error) {
+		if isOn, _ := c.Flags().GetBool("https"); isOn {
+			return spec.AnyObject{}, nil
+		}
+		return nil, nil
+	})
+
+	f.Text(cmd, "https-secret", "service.https.secret", "secret with a PEM certificate chain and its key; implies --https, and \"\" returns to ACME")
+	f.Bool(cmd, "allow-http", "service.https.allowHttp", "serve plain HTTP requests instead of redirecting them to HTTPS")
+
+	cmd.Flags().String("hsts", "", "max-age of the Strict-Transport-Security header, as a `duration` such as 1h or 365d; 0 sends none")
+	f.Tie(cmd, "hsts", "service.https.hsts", func(c *cobra.Command) (any, error) { return parseHSTS(c.Flag("hsts").Value.String()) })
+
+	command.CompleteNothing(cmd, "https-secret", "hsts")
+}
+
+// parseHSTS reads the duration of --hsts.
+func parseHSTS(text string) (string, error) {
+	age, err := units.ParseDuration(text)
+	if err != nil {
+		return "", fmt.Errorf("--hsts must be a duration such as 1h or 365d, not %q", text)
+	}
+	return age.String(), nil
+}
+
+// httpsFlagOf returns the last of [httpsFlags] that was given, or "".
+func httpsFlagOf(cmd *cobra.Command) (given string) {
+	for _, flag := range httpsFlags {
+		if cmd.Flags().Changed(flag) {
+			given = flag
+		}
+	}
+	return given
+}
+
+// completeHTTPSPatch is [CompleteHTTPS] for an update of a group.
+func completeHTTPSPatch(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) error {
+	if httpsFlagOf(cmd) == "" {
+		return asciiHosts(patch)
+	}
+
+	g, err := c.GetGroup(ctx, name, command.Strong)
+	if err != nil {
+		return err
+	}
+	return CompleteHTTPS(cmd, patch, g.Service)
+}
+
+// CompleteHTTPS converts international host names, and checks the HTTPS flags against the service as it is, which may
+// be nil. No flag but --https and --https-secret turns HTTPS on, and --https=false creates no service.
+func CompleteHTTPS(cmd *cobra.Command, d spec.Document, old *fsm.Service) error {
+	flag := httpsFlagOf(cmd)
+	if flag == "" {
+		return asciiHosts(d)
+	}
+	isOn, _ := cmd.Flags().GetBool("https")
+	isOff := !isOn && cmd.Flags().Changed("https")
+	hasSecret := cmd.Flag("https-secret").Value.String() != ""
+
+	switch {
+	case cmd.Flags().Changed("no-service"):
+		return exit.Usagef("--no-service cannot be used with --%s", flag)
+	case isOff && flag != "https":
+		return exit.Usagef("--https=false cannot be used with --%s", flag)
+	case isOff && !old.HasHTTPS():
+		service, _ := d["service"].(map[string]any)
+		delete(service, "https")
+		if len(service) == 0 && !cmd.Flags().Changed("file") {
+			delete(d, "service")
+		}
+	case !isOn && !hasSecret && !old.HasHTTPS() && !cmd.Flags().Changed("file"):
+		return exit.Usagef("--%s needs a service with HTTPS; add --https", flag)
+	}
+	return asciiHosts(d)
+}
+
+// asciiHosts is [fleetfile.ASCIIHosts] with a usage error.
+func asciiHosts(d spec.Document) error {
+	if err := fleetfile.ASCIIHosts(d); err != nil {
+		return exit.Usagef("%v", err)
+	}
+	return nil
+}
+
+// httpsRoutes describes a service with HTTPS by its URLs and its dedicated ports.
+func httpsRoutes(s *fsm.Service) string {
+	text := trafficcmd.HttpsURLs(s.Hosts, s.PathPrefix)
+	for _, port := range s.OwnPorts() {
+		text += fmt.Sprintf(",:%d", port)
+	}
+	return text
+}

@@ -1,0 +1,272 @@
+package groupcmd
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/await"
+	"github.com/pacelinehq/paceline/internal/cli/clustercmd"
+	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/logcmd"
+	"github.com/pacelinehq/paceline/internal/cli/output"
+	"github.com/pacelinehq/paceline/internal/cli/spec"
+	"github.com/pacelinehq/paceline/internal/cli/templatecmd"
+	"github.com/pacelinehq/paceline/internal/text/format"
+)
+
+func instanceView(out *output.Printer) output.View[fsm.Instance] {
+	return output.NewView([]output.Column[fsm.Instance]{
+		{Title: "INSTANCE", Cell: func(i *fsm.Instance) string { return i.ID }},
+		{Title: "GROUP", Cell: func(i *fsm.Instance) string { return i.Group }},
+		{Title: "NODE", Cell: func(i *fsm.Instance) string { return i.Node }},
+		{Title: "ZONE", Wide: true, Cell: func(i *fsm.Instance) string { return output.Dash(i.Zone) }},
+		{Title: "STATE", Cell: func(i *fsm.Instance) string {
+			return string(i.State) + protectionNote(i.Protection, out.Now()) + variablesNote(i)
+		}},
+		{Title: "HEALTH", Cell: healthCell},
+		{Title: "TEMPLATE", Wide: true, Cell: func(i *fsm.Instance) string { return fmt.Sprintf("%s v%d", i.Template, i.Version) }},
+		{Title: "ADDRESS", Cell: func(i *fsm.Instance) string {
+			if i.PublicAddress != "" {
+				return i.Address + " (public " + i.PublicAddress + ")"
+			}
+			return output.Dash(i.Address)
+		}},
+		{Title: "PID", Wide: true, Cell: func(i *fsm.Instance) string { return strconv.Itoa(i.PID) }},
+		{Title: "SINCE", Cell: func(i *fsm.Instance) string { return out.Age(i.Since) }},
+		{Title: "REASON", Cell: func(i *fsm.Instance) string { return i.Reason }},
+	})
+}
+
+// protectionNote is what follows the state of a protected instance.
+func protectionNote(p *fsm.Protection, now time.Time) string {
+	switch {
+	case !p.InForce(now):
+		return ""
+	case p.Until.IsZero():
+		return " (protected)"
+	}
+	return fmt.Sprintf(" (protected for %s)", p.Until.Sub(now).Round(time.Second))
+}
+
+// InstanceCommand makes `paceline instance`.
+func InstanceCommand(env *command.Env) *cobra.Command {
+	return command.Noun("instance", "Manage the running instances of groups", env.Complete(instanceList(env), command.GroupNames), instanceGet(env), instanceLaunch(env), instanceStop(env), instanceLogs(env), instanceHeartbeat(env),
+		instanceProtect(env), instanceUnprotect(env))
+}
+
+func instanceList(env *command.Env) *cobra.Command {
+	filters := map[string]*string{}
+	usage := clustercmd.UsageCells{}
+	cmd := command.ListVerb(env, "list [GROUP]", "List instances", "paceline instance list\npaceline instance list web --state running -o wide   # with reserved and used CPU and memory",
+		command.Args(cobra.MaximumNArgs(1)), clustercmd.WithUsage(instanceView(env.Out), usage),
+		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[fsm.Instance], error) {
+			opts = append(opts, command.GroupFilter(args))
+			for name, v := range filters {
+				opts = append(opts, client.WithFilter(name, *v))
+			}
+			page, err := c.ListInstances(ctx, opts...)
+			if err == nil && env.Out.Format == "wide" {
+				usage.ReadInstances(ctx, c, opts...)
+			}
+			return page, err
+		})
+	for _, name := range []string{"node", "zone", "template", "state", "health"} {
+		filters[name] = cmd.Flags().String(name, "", "filter by "+name)
+	}
+	return command.WithWatch(cmd)
+}
+
+func instanceGet(env *command.Env) *cobra.Command {
+	return instanceVerb(env, "get ID", "Show an instance, and its last output if it has failed", "paceline instance get 7QK3ZN -o yaml   # a unique prefix or suffix of the ID is enough",
+		func(ctx context.Context, c *client.Client, args []string) error {
+			i, err := c.GetInstance(ctx, args[0])
+			if err != nil {
+				return err
+			}
+
+			usage := clustercmd.UsageCells{}
+			if env.Out.ForPeople() {
+				usage.ReadInstances(ctx, c, client.WithFilter("id", i.ID))
+			}
+
+			err = output.Show(env.Out, clustercmd.WithUsage(instanceView(env.Out), usage), i)
+			logcmd.ReadFailedOutput(ctx, env.Out, c, i).Section(env.Out.Stdout)
+			return err
+		})
+}
+
+func instanceStop(env *command.Env) *cobra.Command {
+	var reason string
+	var wait *time.Duration
+	cmd := instanceVerb(env, "stop ID", "Drain and stop an instance; its group launches a replacement",
+		"paceline instance stop 7QK3ZN --reason 'leaks memory' --wait",
+		func(ctx context.Context, c *client.Client, args []string) error {
+			var meta client.Meta
+			i, err := c.StopInstance(ctx, args[0], client.WithReason(reason), client.Capture(&meta))
+			if err != nil {
+				return err
+			}
+			if *wait > 0 {
+				err := await.Until(ctx, env.Out, *wait, meta.Index, command.ReaderOf(c.GetInstance, args[0]), func(now *fsm.Instance) bool { i = now; return now.State.Terminal() },
+					func(i *fsm.Instance) string { return fmt.Sprintf("instance %s is %s", i.ID, i.State) })
+				if err != nil && client.CodeOf(err) != fsm.NotFound { // it may be forgotten already
+					return err
+				}
+			}
+			return output.Show(env.Out, instanceView(env.Out), i)
+		})
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the group's activities")
+	wait = await.Flag(cmd, "the instance has stopped")
+	return cmd
+}
+
+func instanceProtect(env *command.Env) *cobra.Command {
+	var length time.Duration
+	cmd := instanceVerb(env, "protect ID", "Protect an instance from scale-in and rollouts",
+		"paceline instance protect 7QK3ZN\npaceline instance protect $PACELINE_INSTANCE --for 30m --endpoint $PACELINE_API",
+		command.Showing(env.Out, instanceView(env.Out), func(ctx context.Context, c *client.Client, args []string) (*fsm.Instance, error) {
+			return c.ProtectInstance(ctx, args[0], client.ProtectRequest{For: fsm.Duration(length)})
+		}))
+	cmd.Flags().DurationVar(&length, "for", 0, "how long to protect the instance (default: until unprotected)")
+	return cmd
+}
+
+func instanceUnprotect(env *command.Env) *cobra.Command {
+	return instanceVerb(env, "unprotect ID", "Remove an instance's protection from scale-in and rollouts", "paceline instance unprotect 7QK3ZN",
+		command.Showing(env.Out, instanceView(env.Out), func(ctx context.Context, c *client.Client, args []string) (*fsm.Instance, error) {
+			return c.UnprotectInstance(ctx, args[0])
+		}))
+}
+
+func instanceHeartbeat(env *command.Env) *cobra.Command {
+	var failure string
+	cmd := instanceVerb(env, "heartbeat ID", "Send a heartbeat for an instance with a ttl health check",
+		"paceline instance heartbeat $PACELINE_INSTANCE --endpoint $PACELINE_API\n"+
+			"paceline instance heartbeat 7QK3ZN --fail 'the queue is stuck'",
+		func(ctx context.Context, c *client.Client, args []string) error {
+			beat := client.Heartbeat{Status: client.HeartbeatPass}
+			if failure != "" {
+				beat = client.Heartbeat{Status: client.HeartbeatFail, Output: failure}
+			}
+			taken, err := c.SendHeartbeat(ctx, args[0], beat)
+			if err != nil {
+				return err
+			}
+			return env.Out.Say("instance %s: heartbeat accepted; the next one is due within %s", args[0], taken.TTL)
+		})
+	cmd.Flags().StringVar(&failure, "fail", "", "report the instance as unhealthy, with this reason")
+	return cmd
+}
+
+func instanceLogs(env *command.Env) *cobra.Command {
+	var o client.LogOptions
+	cmd := instanceVerb(env, "logs ID", "Show an instance's logs", "paceline instance logs 7QK3ZN --tail 20\npaceline instance logs 7QK3ZN -f",
+		func(ctx context.Context, c *client.Client, args []string) error {
+			return logcmd.InstanceLog(ctx, env.Out, c, args[0], o)
+		})
+	logcmd.LogFlags(env.Out, cmd, &o)
+	return cmd
+}
+
+// healthCell shows the reason for a health where that says more than the health itself.
+func healthCell(i *fsm.Instance) string {
+	if i.HealthReason == fsm.HealthTimeout {
+		return string(i.Health)
+	}
+	return cmp.Or(i.HealthReason, string(i.Health))
+}
+
+func instanceLaunch(env *command.Env) *cobra.Command {
+	var cmd *cobra.Command
+	var wait *time.Duration
+	var f spec.Fields
+	cmd = env.Verb("launch GROUP", "Launch one more instance of a group; its desired size rises by one",
+		"paceline instance launch web --zone b --wait\npaceline instance launch web --node n2 --env LOG_LEVEL=debug", command.Exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			req, err := launchRequest(cmd, f)
+			if err != nil {
+				return err
+			}
+
+			var meta client.Meta
+			i, err := c.LaunchInstance(ctx, args[0], req, client.Capture(&meta))
+			if err == nil && *wait > 0 {
+				i, err = awaitLaunch(ctx, env.Out, c, i, *wait, meta.Index)
+			}
+			if err != nil {
+				return err
+			}
+			return output.Show(env.Out, instanceView(env.Out), i)
+		})
+
+	f.Text(cmd, "zone", "zone", "zone to launch in (default: the one that spreads the group best)")
+	f.Text(cmd, "node", "node", "node to launch on")
+	f.Pairs(cmd, "env", "environment", "environment variable for this instance, but not its replacement; requires role deployer")
+	templatecmd.EnvFileField(cmd, &f)
+	wait = await.Flag(cmd, "the instance is healthy")
+	return env.Complete(cmd, command.GroupNames)
+}
+
+func launchRequest(cmd *cobra.Command, f spec.Fields) (req client.LaunchRequest, err error) {
+	d := spec.Document{}
+	if err := f.Fill(cmd, d); err != nil {
+		return req, err
+	}
+
+	raw, err := json.Marshal(d)
+	if err != nil {
+		return req, err
+	}
+	err = json.Unmarshal(raw, &req)
+	return req, err
+}
+
+// awaitLaunch follows the instance and not its group, which converges with a replacement too.
+func awaitLaunch(ctx context.Context, out *output.Printer, c *client.Client, i *fsm.Instance, span time.Duration, index uint64) (*fsm.Instance, error) {
+	isSettled := func(now *fsm.Instance) bool {
+		i = now
+		return i.Serves() || !i.State.Active()
+	}
+	describe := func(i *fsm.Instance) string {
+		if i.Reason == "" {
+			return fmt.Sprintf("instance %s is %s", i.ID, i.State)
+		}
+		return fmt.Sprintf("instance %s is %s: %s", i.ID, i.State, output.EscapeField(i.Reason))
+	}
+
+	err := await.Until(ctx, out, span, index, command.ReaderOf(c.GetInstance, i.ID), isSettled, describe)
+	if err != nil || i.Serves() {
+		return i, err
+	}
+
+	logcmd.ReadFailedOutput(ctx, out, c, i).Section(out.Stderr)
+	return nil, fmt.Errorf("%s; the desired size was not lowered again, see: paceline group status %s", describe(i), i.Group)
+}
+
+// variablesNote is what follows the state of an instance that differs from its template.
+func variablesNote(i *fsm.Instance) string {
+	if i.ExtraVariables == 0 {
+		return ""
+	}
+	return " (" + format.Count(i.ExtraVariables, "extra variable") + ")"
+}
+
+// instanceVerb is [command.Env.Verb] for one instance, whose id may be shortened.
+func instanceVerb(env *command.Env, use, short, example string, run func(ctx context.Context, c *client.Client, args []string) error) *cobra.Command {
+	cmd := env.Verb(use, short, example, command.Exactly(1), func(ctx context.Context, c *client.Client, args []string) error {
+		id, err := command.WholeID(ctx, c, args[0])
+		if err != nil {
+			return err
+		}
+		return run(ctx, c, []string{id})
+	})
+	return env.Complete(cmd, command.InstanceIDs)
+}

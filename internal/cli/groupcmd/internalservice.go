@@ -1,0 +1,216 @@
+package groupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/output"
+	"github.com/pacelinehq/paceline/internal/cli/spec"
+	"github.com/pacelinehq/paceline/internal/cli/trafficcmd"
+)
+
+// publicFlags are the flags that only a public service can have.
+var publicFlags = []string{"route", "listen", "host", "path-prefix", "https", "https-secret", "allow-http", "hsts"}
+
+// internalField is the flag that makes a service private.
+func internalField(cmd *cobra.Command, f *spec.Fields) {
+	cmd.Flags().String("internal", "", "make the service reachable only from the cluster's machines: HTTP on a free port, or as set by "+
+		"--internal=PORT, =PORT/tcp or =tcp; --internal=false makes it public")
+	cmd.Flags().Lookup("internal").NoOptDefVal = "true"
+	command.CompleteWords(cmd, "internal", "http", "tcp", "false")
+
+	f.Tie(cmd, "internal", "service.internal", readInternal)
+}
+
+// turnsPublic reports whether the command has --internal=false.
+func turnsPublic(cmd *cobra.Command) bool { return cmd.Flag("internal").Value.String() == "false" }
+
+// readInternal returns --internal as a merge patch, so that a port or protocol that it omits stays.
+func readInternal(cmd *cobra.Command) (any, error) {
+	if turnsPublic(cmd) {
+		return (*fsm.InternalListener)(nil), nil // null, with a type that a file's null does not have
+	}
+	if flag := firstPublicFlag(cmd); flag != "" {
+		return nil, fmt.Errorf("--internal cannot be used with --%s, which is for public services", flag)
+	}
+	return parseInternal(cmd.Flag("internal").Value.String())
+}
+
+// firstPublicFlag returns the first of the publicFlags that asks for public access, or "".
+func firstPublicFlag(cmd *cobra.Command) string {
+	for _, name := range publicFlags {
+		if cmd.Flags().Changed(name) && cmd.Flag(name).Value.String() != "false" {
+			return name
+		}
+	}
+	return ""
+}
+
+func parseInternal(text string) (map[string]any, error) {
+	protocols := []string{fsm.ProtocolHTTP, fsm.ProtocolTCP}
+	switch {
+	case text == "true":
+		return map[string]any{}, nil
+	case slices.Contains(protocols, text):
+		return map[string]any{"protocol": text}, nil
+	}
+
+	number, protocol, hasProtocol := strings.Cut(text, "/")
+	port, err := strconv.Atoi(number)
+	if err != nil || port < 1 || port > math.MaxUint16 || (hasProtocol && !slices.Contains(protocols, protocol)) {
+		return nil, fmt.Errorf("--internal must be PORT, PORT/tcp, PORT/http, tcp, http or false, with a port from 1 to 65535, not %q", text)
+	}
+	if !hasProtocol {
+		return map[string]any{"port": port}, nil
+	}
+	return map[string]any{"port": port, "protocol": protocol}, nil
+}
+
+// CheckInternalSyntax catches "--internal 5432/tcp", whose value would be taken for the program's path.
+func CheckInternalSyntax(cmd *cobra.Command, args []string) error {
+	if cmd.Flag("internal").Value.String() != "true" {
+		return nil
+	}
+
+	for _, arg := range args {
+		_, err := parseInternal(arg)
+		if err == nil || arg == "false" {
+			return &exit.UsageError{Text: "the value of --internal needs an equals sign", Hint: "use --internal=" + arg + "; for a file of that name, ./" + arg}
+		}
+	}
+	return nil
+}
+
+// completeInternalPatch completes an update that makes a service internal or public, by the group as it is. It reports
+// whether it has settled the service's listeners.
+func completeInternalPatch(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) (isSettled bool, err error) {
+	isNamed := cmd.Flags().Changed("internal")
+	if !isNamed && firstPublicFlag(cmd) == "" {
+		return false, nil
+	}
+
+	g, err := c.GetGroup(ctx, name, command.Strong)
+	switch {
+	case err != nil:
+		return false, err
+	case isNamed && !turnsPublic(cmd):
+		unpublish(g, patch)
+		return true, nil
+	case !g.Service.IsInternal():
+		return false, nil
+	case isNamed:
+		return true, publish(cmd, g, patch)
+	}
+
+	service, _ := patch["service"].(map[string]any)
+	if _, isInFile := service["internal"]; isInFile {
+		return false, nil
+	}
+	return false, exit.Usagef("--%s is for public services, and group %s is internal", firstPublicFlag(cmd), name).
+		WithHint("to make it public, add --internal=false")
+}
+
+// unpublish removes what is public from a service that becomes internal. A TCP service stays one, unless the patch
+// names a protocol.
+func unpublish(g *fsm.Group, patch spec.Document) {
+	for _, field := range []string{"listeners", "hosts", "pathPrefix", "https", "canonicalHost", "stripPathPrefix"} {
+		patch.Set("service."+field, nil)
+	}
+
+	service, _ := patch["service"].(map[string]any)
+	internal, _ := service["internal"].(map[string]any)
+	isTCP := func(l fsm.Listener) bool { return l.Protocol == fsm.ProtocolTCP }
+	if g.Service != nil && slices.ContainsFunc(g.Service.Listeners, isTCP) && internal["protocol"] == nil {
+		patch.Set("service.internal.protocol", fsm.ProtocolTCP)
+	}
+}
+
+// publish names the listeners of an internal service that becomes public. The cluster refuses to choose them.
+func publish(cmd *cobra.Command, g *fsm.Group, patch spec.Document) error {
+	public, err := listeners(cmd)
+	if err != nil {
+		return err
+	}
+
+	if len(public) == 0 && g.Service.Internal.Protocol == fsm.ProtocolTCP {
+		return exit.Usagef("group %s has a TCP service, which needs a port to become public", g.Name).
+			WithHint(fmt.Sprintf("add --listen %d/tcp", g.Service.Internal.Port))
+	}
+	if len(public) == 0 {
+		public = []fsm.Listener{{}}
+	}
+	patch.Set("service.listeners", public)
+	return nil
+}
+
+// DropEmptyPublicService removes the service that --internal=false alone would create: the flag publishes only what
+// was internal. It also removes the flag's null, which only a patch may have.
+func DropEmptyPublicService(d spec.Document) {
+	service, _ := d["service"].(map[string]any)
+	_, isFromFlag := service["internal"].(*fsm.InternalListener)
+	if !isFromFlag {
+		return
+	}
+
+	delete(service, "internal")
+	if len(service) == 0 {
+		delete(d, "service")
+	}
+}
+
+// groupRoutes says briefly how a group is reached: by which requests, or through which variables of a link.
+func groupRoutes(g *fsm.Group) string {
+	if !g.Service.IsInternal() {
+		return Routes(g.Service)
+	}
+	return Routes(g.Service) + " as " + trafficcmd.LinkedAddress(g.Name, g.Service.Internal)
+}
+
+// PrintInternal says where an internal service listens, and how other groups reach it.
+func PrintInternal(out *output.Printer, g *fsm.Group) error {
+	if !out.ForPeople() || !g.Service.IsInternal() {
+		return nil
+	}
+
+	to := g.Service.Internal
+	link, flag := trafficcmd.ExampleLink(g.Name)
+	return errors.Join(
+		out.Say("%s is internal: every node serves it on 127.0.0.1:%s (or its --internal-addr) and to its containers", g.Name, to),
+		out.Say("to give another group %s: paceline deploy GROUP --link %s", strings.Join(link.Variables(to), ", "), flag),
+	)
+}
+
+// PrintLinks lists the variables that a group's instances get from links. It omits what the token cannot read.
+func PrintLinks(ctx context.Context, out *output.Printer, c *client.Client, g *fsm.Group) error {
+	if !out.ForPeople() {
+		return nil
+	}
+	t, err := c.GetTemplateVersion(ctx, g.Template, g.Version)
+	if err != nil {
+		return nil
+	}
+
+	for _, l := range t.Links {
+		text := "linked to " + l.Group
+		target, err := c.GetGroup(ctx, l.Group)
+		if err == nil && target.Service.IsInternal() {
+			to := target.Service.Internal
+			text += fmt.Sprintf(" (port %s): %s", to, strings.Join(l.Variables(to), ", "))
+		}
+		if err := out.Say("%s", text); err != nil {
+			return err
+		}
+	}
+	return nil
+}

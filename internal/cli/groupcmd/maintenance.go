@@ -1,0 +1,189 @@
+package groupcmd
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/output"
+	"github.com/pacelinehq/paceline/internal/cli/spec"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
+)
+
+func groupMaintenance(env *command.Env) *cobra.Command {
+	var off bool
+	var retryAfter time.Duration
+	var cmd *cobra.Command
+
+	cmd = env.Verb("maintenance NAME", "Respond to a group's requests with 503 and a maintenance page",
+		"paceline group maintenance web\npaceline group maintenance web --page down.html --retry-after 15m\npaceline group maintenance web --off", command.Exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			if !off {
+				return startMaintenance(ctx, env.Out, c, cmd, args[0], retryAfter)
+			}
+
+			if cmd.Flags().Changed("page") || cmd.Flags().Changed("retry-after") {
+				return exit.Usagef("--off cannot be used with --page or --retry-after")
+			}
+			if err := c.EndMaintenance(ctx, args[0]); err != nil {
+				return err
+			}
+			return env.Out.Say("group %s is not in maintenance; its requests reach its instances", args[0])
+		})
+	cmd.Long = `Make every node respond to the group's requests with 503 and Retry-After, until --off. Browsers get an HTML page,
+other clients a problem document. Running the command again replaces the page and the Retry-After.
+
+Instances keep running, and requests in progress finish. Autoscaling is suspended, and a deploy does not end the
+maintenance. A version that is deployed meanwhile gets no requests, so only its health checks judge it.`
+
+	cmd.Flags().String("page", "", "HTML `FILE` that browsers get, or - for standard input (default: the service's error page, or a built-in one)")
+	cmd.Flags().DurationVar(&retryAfter, "retry-after", time.Minute, "how long clients are asked to wait, from 1s to 24h")
+	cmd.Flags().BoolVar(&off, "off", false, "end the maintenance")
+	return env.Complete(cmd, command.GroupNames)
+}
+
+func startMaintenance(ctx context.Context, out *output.Printer, c *client.Client, cmd *cobra.Command, group string, retryAfter time.Duration) (err error) {
+	if retryAfter == 0 { // which the API would take for the default
+		return exit.Usagef("--retry-after must be between 1s and 24h")
+	}
+
+	req := client.MaintenanceRequest{RetryAfter: fsm.Duration(retryAfter)}
+	if cmd.Flags().Changed("page") {
+		req.Page, err = readPage(cmd, "page", fsm.MaxMaintenancePage)
+		if err != nil {
+			return err
+		}
+	}
+
+	m, err := c.StartMaintenance(ctx, group, req)
+	if err != nil {
+		return err
+	}
+	if !out.ForPeople() {
+		return output.Show(out, output.View[fsm.Maintenance]{Name: func(m *fsm.Maintenance) string { return m.Group }}, m)
+	}
+
+	return out.Say("group %s is in maintenance: requests get 503 with Retry-After %s, and browsers %s\nto end it: paceline group maintenance %[1]s --off",
+		group, m.RetryAfterOrDefault(), maintenancePage(ctx, c, m))
+}
+
+// maintenancePage names the page that browsers get. The maintenance has begun, so a failed read is not an error.
+func maintenancePage(ctx context.Context, c *client.Client, m *fsm.Maintenance) string {
+	if m.Page != "" {
+		return "your page"
+	}
+
+	g, err := c.GetGroup(ctx, m.Group, command.Strong)
+	switch {
+	case err != nil:
+		return "the service's error page, or the built-in one"
+	case g.Service != nil && g.Service.ErrorPage != "":
+		return "the service's error page"
+	}
+	return "the built-in page"
+}
+
+// maintenanceMark is what the cell of a group's column adds during maintenance.
+func maintenanceMark(title string, since time.Time) string {
+	if title != "ROUTES" || since.IsZero() {
+		return ""
+	}
+	return " (maintenance)"
+}
+
+// showGroup shows a group, and in a table also that it is in maintenance. Documents hold only what can be applied.
+func showGroup(ctx context.Context, out *output.Printer, c *client.Client, g *fsm.Group) error {
+	v := groupView(out)
+	if !out.ForPeople() || g.Service == nil {
+		return output.Show(out, v, g)
+	}
+
+	m, err := c.GetMaintenance(ctx, g.Name)
+	switch client.CodeOf(err) {
+	case fsm.NotFound, fsm.NotOffered: // also of a node that predates maintenance
+		return output.Show(out, v, g)
+	}
+	if err != nil {
+		return err
+	}
+
+	for k, plain := range slices.Clone(v.Columns) {
+		v.Columns[k].Cell = func(g *fsm.Group) string { return plain.Cell(g) + maintenanceMark(plain.Title, m.Since) }
+	}
+	return output.Show(out, v, g)
+}
+
+// printMaintenance prints the line of a group's status about its maintenance, if it has one.
+func printMaintenance(out *output.Printer, w io.Writer, st *client.GroupStatus) {
+	if !st.MaintenanceSince.IsZero() {
+		_, _ = output.Printf(w, "traffic    in maintenance for %s; to end it: paceline group maintenance %s --off\n", out.Age(st.MaintenanceSince), st.Group)
+	}
+}
+
+// NoteMaintenance says what maintenance means for a deploy.
+func NoteMaintenance(out *output.Printer, st *client.GroupStatus) {
+	if !st.MaintenanceSince.IsZero() {
+		out.Notef("note: group %s is in maintenance, so the new version gets no requests to be judged by; "+
+			"to end it: paceline group maintenance %[1]s --off", st.Group)
+	}
+}
+
+// errorPageField adds --error-page.
+func errorPageField(cmd *cobra.Command, f *spec.Fields) {
+	path := cmd.Flags().String("error-page", "", "HTML `FILE` that browsers get when the proxy cannot serve a request, or none for the built-in page")
+	f.Tie(cmd, "error-page", "service.errorPage", func(c *cobra.Command) (any, error) {
+		if *path == "none" {
+			return "", nil
+		}
+		return readPage(c, "error-page", fsm.MaxErrorPage)
+	})
+}
+
+// readPage returns the HTML in the file that a flag names, in UTF-8; - stands for standard input.
+func readPage(cmd *cobra.Command, flag string, limit int) (string, error) {
+	path := cmd.Flag(flag).Value.String()
+	in := cmd.InOrStdin()
+
+	if path == "" {
+		return "", exit.Usagef("--%s needs the name of an HTML file", flag)
+	}
+	if path != "-" {
+		file, err := textfile.Open(path)
+		if err != nil {
+			return "", err
+		}
+		defer func() { _ = file.Close() }()
+		in = file
+	}
+
+	name := command.InputName(path)
+	mostBytes := 2*limit + 2 // of UTF-16 with its byte order mark
+	text := textfile.NewReader(in, name, int64(mostBytes), 0)
+	text.KeepCRLF = true
+	raw, err := text.ReadAll()
+	page := strings.TrimLeft(string(raw), "\ufeff")
+
+	switch {
+	case errors.Is(err, textfile.ErrTooLarge), len(page) > limit:
+		return "", errPageTooLarge(name, limit)
+	case err != nil:
+		return "", err
+	case strings.TrimSpace(page) == "":
+		return "", &exit.UsageError{Text: name + " is empty", Hint: "write the page's HTML into it, or leave the flag out"}
+	}
+	return page, nil
+}
+
+func errPageTooLarge(path string, limit int) error {
+	return exit.Usagef("%s is larger than %d KiB", path, limit>>10).
+		WithHint("every node holds the page in memory; load images and fonts from another site instead of embedding them")
+}

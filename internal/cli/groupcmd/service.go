@@ -1,0 +1,245 @@
+package groupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/spec"
+)
+
+// serviceFields are the flags of a group's service. The rest of a service,
+// which few need, is set by a file.
+func serviceFields(cmd *cobra.Command, f *spec.Fields) {
+	cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		if name == "sticky" { // its name before
+			name = "sessions"
+		}
+		return pflag.NormalizedName(name)
+	})
+	cmd.Flags().Bool("no-service", false, "do not route traffic to the group")
+	cmd.Flags().Bool("route", false, "route requests from the nodes' shared listener to the group")
+	f.Tie(cmd, "no-service", "service", func(c *cobra.Command) (any, error) { return nil, checkNoService(c) })
+	// A listing of listeners that is empty means the shared one.
+	f.Tie(cmd, "route", "service.listeners", func(c *cobra.Command) (any, error) {
+		if c.Flags().Changed("listen") {
+			return listeners(c)
+		}
+		return []any{}, isTrue(c, "route")
+	})
+	cmd.Flags().StringArray("listen", nil, "dedicated port for the service on every node, as PORT, PORT/tcp or PORT:CONTAINER-PORT/tcp, or none (repeatable); "+
+		"an update keeps the shared listener unless --route=false is set")
+	f.Tie(cmd, "listen", "service.listeners", func(c *cobra.Command) (any, error) { return listeners(c) })
+	f.List(cmd, "host", "service.hosts", "host name to match, or a wildcard such as *.example.org (repeatable; default: any host)")
+	f.Text(cmd, "path-prefix", "service.pathPrefix", "path prefix to match")
+	internalField(cmd, f)
+	f.Text(cmd, "balancer", "service.balancer.policy", "load balancing policy: "+strings.Join(fsm.BalancerPolicies(), ", "))
+	f.Text(cmd, "hash-on", "service.balancer.hashOn", "key for the hash balancer: header:NAME, cookie:NAME or query:NAME")
+	f.Text(cmd, "sessions", "service.stickiness.strategy", "session affinity strategy: "+strings.Join(fsm.StickyStrategies(), ", "))
+	f.Duration(cmd, "session-ttl", "service.stickiness.ttl", "maximum idle time of a session; it may expire as early as half this time")
+	f.Text(cmd, "session-cookie", "service.stickiness.cookieName", "name of the session cookie, such as shop_session (default: paceline, or paceline_GROUP if another group on the host uses that)")
+	f.Text(cmd, "session-same-site", "service.stickiness.sameSite", "SameSite attribute of the session cookie: lax (the default), strict, or none for a site that others embed")
+	errorPageField(cmd, f)
+	shardRouteFields(cmd, f)
+	siteFields(cmd, f)
+	f.Bool(cmd, "buffer-requests", "service.bufferRequests", "receive each request body in full before contacting an instance, for servers such as gunicorn")
+	f.Text(cmd, "instance-protocol", "service.instanceProtocol", "protocol to the instances: http1 (the default), or h2c for gRPC servers")
+	command.CompleteWords(cmd, "balancer", fsm.BalancerPolicies()...)
+	command.CompleteWords(cmd, "sessions", fsm.StickyStrategies()...)
+	command.CompleteWords(cmd, "instance-protocol", fsm.InstanceHTTP1, fsm.InstanceH2C)
+	command.CompleteWords(cmd, "session-same-site", "lax", "strict", "none")
+	command.CompleteNothing(cmd, "listen", "host", "path-prefix", "hash-on", "session-ttl", "session-cookie")
+}
+
+// checkNoService checks that --no-service is not given with what makes a service.
+func checkNoService(c *cobra.Command) error {
+	for _, flag := range append([]string{"route", "internal", "listen", "host", "path-prefix", "balancer", "hash-on", "route-by-shard", "shard-key", "shard-wait", "sessions", "session-ttl", "session-cookie", "session-same-site", "error-page", "buffer-requests", "instance-protocol"}, spec.SiteFlags...) {
+		if c.Flags().Changed(flag) {
+			return fmt.Errorf("--no-service cannot be used with --%s", flag)
+		}
+	}
+	return isTrue(c, "no-service")
+}
+
+// isTrue refuses --flag=false, of which nobody could say what it means.
+func isTrue(c *cobra.Command, flag string) error {
+	if on, err := c.Flags().GetBool(flag); err != nil || !on {
+		return errors.Join(err, fmt.Errorf("--%s cannot be set to false", flag))
+	}
+	return nil
+}
+
+// listeners reads --listen, and adds the shared listener when --route is given
+// as well.
+func listeners(c *cobra.Command) ([]fsm.Listener, error) {
+	texts, err := c.Flags().GetStringArray("listen")
+	if err != nil {
+		return nil, err
+	}
+	out := []fsm.Listener{}
+	if shared, err := c.Flags().GetBool("route"); err != nil {
+		return nil, err
+	} else if shared {
+		out = append(out, fsm.Listener{})
+	}
+	for _, text := range texts {
+		if text == "none" {
+			continue
+		}
+		port, protocol, named := strings.Cut(text, "/")
+		port, target, hasTarget := strings.Cut(port, ":")
+		n, err := strconv.Atoi(port)
+		targetPort, _ := strconv.Atoi(target)
+		if err != nil || (named && protocol == "") || (hasTarget && targetPort == 0) {
+			return nil, fmt.Errorf("--listen must be PORT, PORT/tcp or PORT:CONTAINER-PORT/tcp, not %q", text)
+		}
+		out = append(out, fsm.Listener{Port: n, Protocol: protocol, TargetPort: targetPort})
+	}
+	return out, nil
+}
+
+// keepListeners keeps a service's shared listener when an update names only its
+// own ports, and its own ports when it names only the shared one.
+func keepListeners(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, d spec.Document) error {
+	listen := cmd.Flags().Changed("listen")
+	if listen == cmd.Flags().Changed("route") {
+		return nil
+	}
+	g, err := c.GetGroup(ctx, name, command.Strong)
+	if err != nil || g.Service == nil {
+		return err
+	}
+	out, err := listeners(cmd)
+	if err != nil {
+		return err
+	}
+	have := g.Service.Listeners
+	if len(have) == 0 {
+		have = []fsm.Listener{{}}
+	}
+	for _, l := range have {
+		if (l.Port == 0) == listen {
+			out = append(out, l)
+		}
+	}
+	if len(out) == 0 {
+		return exit.Usagef("--listen none would leave group %s without a port; add --route to use the shared port, or use --no-service", name)
+	}
+	if len(out) == 1 && out[0].Port == 0 { // as a service has it that names none
+		out = out[:0]
+	}
+	d.Set("service.listeners", out)
+	return nil
+}
+
+// Routes says briefly which requests a service accepts.
+func Routes(s *fsm.Service) string {
+	if s == nil {
+		return ""
+	}
+	if s.IsInternal() {
+		return "internal :" + s.Internal.String()
+	}
+	if s.HasHTTPS() {
+		return httpsRoutes(s)
+	}
+	full := s.WithDefaults()
+	tcp, http, shared := []string{}, []string{}, false
+	for _, l := range full.Listeners {
+		switch {
+		case l.TargetPort != 0:
+			tcp = append(tcp, fmt.Sprintf(":%d:%d/tcp", l.Port, l.TargetPort))
+		case l.Protocol == fsm.ProtocolTCP:
+			tcp = append(tcp, fmt.Sprintf(":%d/tcp", l.Port))
+		case l.Port == 0:
+			shared = true
+		default:
+			http = append(http, fmt.Sprintf(":%d", l.Port))
+		}
+	}
+	if shared && len(http) > 0 {
+		http = append([]string{"shared"}, http...)
+	}
+	if !shared && len(http) == 0 {
+		return strings.Join(tcp, ",")
+	}
+	text := "any host"
+	if len(full.Hosts) > 0 {
+		text = strings.Join(full.Hosts, ",")
+	}
+	if full.PathPrefix != "" {
+		text += " " + full.PathPrefix
+	}
+	if on := append(http, tcp...); len(on) > 0 {
+		text += " on " + strings.Join(on, ",")
+	}
+	return text
+}
+
+// describeBalancing tells how a service chooses an instance and passes requests to it.
+func describeBalancing(s *fsm.Service) string {
+	if s == nil {
+		return ""
+	}
+	full := s.WithDefaults()
+	text := full.Balancer.Policy
+	if full.Balancer.HashOn != "" {
+		text += " on " + full.Balancer.HashOn
+	}
+	if full.RouteByShard != nil {
+		text = shardRouteSummary(full.RouteByShard)
+	}
+	if full.Stickiness.Strategy != fsm.StickyStateless {
+		text += ", sessions " + full.Stickiness.Strategy
+	}
+	if full.BufferRequests {
+		text += ", buffered requests"
+	}
+	if full.InstanceProtocol == fsm.InstanceH2C {
+		text += ", h2c"
+	}
+	return text + siteSummary(s)
+}
+
+// shardRouteFields are the flags that route a group's requests by shard.
+func shardRouteFields(cmd *cobra.Command, f *spec.Fields) {
+	f.Text(cmd, "route-by-shard", "service.routeByShard.keyspace",
+		"send each request to the owner of its key's shard in this keyspace; an empty name returns to load balancing")
+	f.Text(cmd, "shard-key", "service.routeByShard.key",
+		"where a request has its shard key: path:N, header:NAME, query:NAME or cookie:NAME; a keyspace of one shard needs none")
+	f.Duration(cmd, "shard-wait", "service.routeByShard.wait",
+		"how long a request waits for its shard's owner (default: the keyspace's release timeout plus the queue timeout, 40s)")
+	f.AlsoSet("route-by-shard", "service.routeByShard", readShardRoute)
+	_ = cmd.Flags().SetAnnotation("route-by-shard", exit.FieldsAnnotation, []string{"service.routeByShard.keyspace", "service.routeByShard"})
+
+	command.CompleteNothing(cmd, "route-by-shard", "shard-key", "shard-wait")
+}
+
+// readShardRoute returns null for an empty --route-by-shard, which removes the route with its key. Any other value
+// keeps the fields that the flags have set.
+func readShardRoute(cmd *cobra.Command) (any, error) {
+	if cmd.Flag("route-by-shard").Value.String() != "" {
+		return spec.AnyObject{}, nil
+	}
+	if cmd.Flags().Changed("shard-key") || cmd.Flags().Changed("shard-wait") {
+		return nil, errors.New("--shard-key and --shard-wait cannot be used with an empty --route-by-shard")
+	}
+	return (*fsm.ShardRoute)(nil), nil
+}
+
+// shardRouteSummary describes a route in a few words.
+func shardRouteSummary(r *fsm.ShardRoute) string {
+	if r.Key == "" {
+		return "by shard of " + r.Keyspace
+	}
+	return "by shard of " + r.Keyspace + " on " + r.Key
+}

@@ -1,0 +1,135 @@
+package groupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/output"
+	"github.com/pacelinehq/paceline/internal/cli/spec"
+	"github.com/pacelinehq/paceline/internal/cli/templatecmd"
+	"github.com/pacelinehq/paceline/internal/cli/trafficcmd"
+)
+
+// siteFields are the flags of a service that refuse, redirect or rewrite requests and responses.
+func siteFields(cmd *cobra.Command, f *spec.Fields) {
+	flags := cmd.Flags()
+	host := flags.String("canonical-host", "", "the one of the hosts to which the others redirect, or none")
+	f.Tie(cmd, "canonical-host", "service.canonicalHost", func(*cobra.Command) (any, error) {
+		if *host == "none" {
+			return "", nil
+		}
+		return trafficcmd.AsciiHost(*host)
+	})
+	f.Bool(cmd, "strip-path-prefix", "service.stripPathPrefix", "remove the path prefix from the path that instances get")
+
+	set := flags.StringArray("response-header", nil, "header of every response, as 'NAME: VALUE' (repeatable); 'NAME:' undoes this or --hide-header")
+	hidden := flags.StringArray("hide-header", nil, "`NAME` of a header to remove from the instances' responses, such as Server (repeatable)")
+	for _, flag := range []string{"response-header", "hide-header"} {
+		f.Tie(cmd, flag, "service.responseHeaders", func(*cobra.Command) (any, error) { return responseHeaders(*set, *hidden) })
+	}
+
+	flags.StringArray("allow-from", nil, "admit only clients in this address or CIDR range (repeatable; replaces the current list), or any")
+	f.Tie(cmd, "allow-from", "service.allowFrom", func(c *cobra.Command) (any, error) { return listOrNull(c, "allow-from", "any") })
+
+	secret := flags.String("basic-auth", "", "ask for a password: the `SECRET` with lines of USER:PASSWORD, or none")
+	f.Tie(cmd, "basic-auth", "service.basicAuthSecret", func(*cobra.Command) (any, error) {
+		if *secret == "none" {
+			return (*string)(nil), nil // null, with a type that a file's null does not have
+		}
+		if !fsm.ValidName(*secret) { // it may be a password
+			return nil, errors.New("--basic-auth must be none, or the name of a secret that you have stored with: paceline secret set NAME < FILE")
+		}
+		return *secret, nil
+	})
+
+	f.Bool(cmd, "compress", "service.compress", "compress text responses with zstd or gzip")
+	flags.StringArray("asset-path", nil, "path prefix, such as /assets, whose 404s are tried on the other version during a rollout (repeatable), or none")
+	f.Tie(cmd, "asset-path", "service.assetPaths", func(c *cobra.Command) (any, error) { return listOrNull(c, "asset-path", "none") })
+	f.Bool(cmd, "access-log", "service.accessLog", "keep recent requests for paceline logs --access; on unless --access-log=false")
+
+	command.CompleteNothing(cmd, "canonical-host", "response-header", "hide-header", "allow-from", "basic-auth", "asset-path")
+}
+
+// responseHeaders returns the merge patch of --response-header and --hide-header. Names are canonical, so that another
+// spelling replaces a header.
+func responseHeaders(lines, hidden []string) (map[string]any, error) {
+	given, err := templatecmd.ParseHeaders(lines)
+	if err != nil {
+		return nil, errors.New("--response-header must be 'NAME: VALUE'")
+	}
+
+	headers := map[string]any{}
+	for name, value := range given {
+		headers[http.CanonicalHeaderKey(name)] = value
+	}
+	for _, name := range hidden {
+		headers[http.CanonicalHeaderKey(name)] = ""
+	}
+	return headers, nil
+}
+
+// listOrNull reads a repeatable flag whose values may also be separated by commas. Only its keyword empties the list:
+// an empty value is more likely an unset variable.
+func listOrNull(c *cobra.Command, flag, keyword string) ([]string, error) {
+	given, err := c.Flags().GetStringArray(flag)
+	if err != nil {
+		return nil, err
+	}
+
+	values := strings.Fields(strings.ReplaceAll(strings.Join(given, ","), ",", " "))
+	switch {
+	case len(values) == 0:
+		return nil, fmt.Errorf("--%s is empty; to remove the setting, use --%[1]s %s", flag, keyword)
+	case !slices.Contains(values, keyword):
+		return values, nil
+	case len(values) > 1:
+		return nil, fmt.Errorf("--%s %s cannot be combined with other values", flag, keyword)
+	}
+	return nil, nil
+}
+
+// siteSummary tells briefly who may use a service, and how its responses are changed.
+func siteSummary(s *fsm.Service) (text string) {
+	if len(s.AllowFrom) > 0 {
+		text += ", listed addresses only"
+	}
+	if s.BasicAuthSecret != "" {
+		text += ", passwords in " + s.BasicAuthSecret
+	}
+	if s.Compress {
+		text += ", compressed"
+	}
+	return text
+}
+
+// WarnOfUnreachedNodes names the nodes that may not have learned a group's access rules.
+func WarnOfUnreachedNodes(ctx context.Context, out *output.Printer, c *client.Client, g *fsm.Group) {
+	if !g.Service.IsRestricted() {
+		return
+	}
+	cluster, err := c.Cluster(ctx)
+	if err != nil {
+		out.WarnUnchecked(err)
+		return
+	}
+
+	unreached := cluster.Away
+	for _, m := range cluster.Members {
+		if m.Status != "alive" {
+			unreached = append(unreached, m.Name)
+		}
+	}
+	if len(unreached) > 0 {
+		out.NoteLines("warning: the cluster cannot reach %s; until it can, a proxy that still runs there serves group %s by its earlier access rules",
+			strings.Join(unreached, ", "), g.Name)
+	}
+}

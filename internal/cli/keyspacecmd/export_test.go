@@ -1,0 +1,7 @@
+package keyspacecmd
+
+// UsageText and EmptyShardsNote are lines of `keyspace status` and `keyspace recover`.
+var (
+	UsageText       = usageText
+	EmptyShardsNote = emptyShardsNote
+)

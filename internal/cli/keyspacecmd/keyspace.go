@@ -1,0 +1,351 @@
+// Package keyspacecmd has the commands keyspace, shard, kv and job.
+package keyspacecmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/output"
+	"github.com/pacelinehq/paceline/internal/cli/spec"
+	"github.com/pacelinehq/paceline/internal/text/format"
+)
+
+var keyspaceView = output.NewView([]output.Column[fsm.Keyspace]{
+	{Title: "NAME", Cell: func(k *fsm.Keyspace) string { return k.Name }},
+	{Title: "OWNERS", Cell: func(k *fsm.Keyspace) string { return output.Dash(k.Owners) }},
+	{Title: "STRATEGY", Cell: func(k *fsm.Keyspace) string { return k.Strategy }},
+	{Title: "SHARDS", Cell: func(k *fsm.Keyspace) string { return strconv.Itoa(k.Shards) }},
+	{Title: "REPLICAS", Cell: func(k *fsm.Keyspace) string {
+		if k.Owners != "" {
+			return "-"
+		}
+		if k.InMemory {
+			return fmt.Sprintf("%d in memory", k.Replicas)
+		}
+		if k.Multi() {
+			return fmt.Sprintf("%d, all writable", k.Replicas)
+		}
+		return fmt.Sprintf("%d, at least %d in sync", k.Replicas, k.MinInSync)
+	}},
+	{Title: "PLACEMENT", Cell: func(k *fsm.Keyspace) string { return k.Placement }},
+	{Title: "FROZEN", Cell: func(k *fsm.Keyspace) string { return strconv.FormatBool(k.Frozen) }},
+	{Title: "DATABASE", Wide: true, Cell: func(k *fsm.Keyspace) string {
+		if k.Database == nil {
+			return "-"
+		}
+		return strconv.Itoa(*k.Database)
+	}},
+	{Title: "QUOTA", Wide: true, Cell: func(k *fsm.Keyspace) string { return limitText(k.Quota()) }},
+	{Title: "EVICTION", Wide: true, Cell: func(k *fsm.Keyspace) string { return output.Dash(k.Eviction) }},
+	{Title: "RELEASE", Wide: true, Cell: func(k *fsm.Keyspace) string { return k.ReleaseTimeout.String() }},
+	{Title: "REVISION", Wide: true, Cell: func(k *fsm.Keyspace) string { return strconv.FormatUint(k.Revision, 10) }},
+})
+
+// Command makes `paceline keyspace`.
+func Command(env *command.Env) *cobra.Command {
+	r := spec.Resource[fsm.Keyspace]{Env: env, Kind: "keyspace", View: keyspaceView, Names: []command.Namer{keyspaceNames}, Fields: keyspaceFields, Preset: impliedRange}
+	r.FlagGroups = keyspaceFlagGroups
+	update := r.Update("paceline keyspace update orders --frozen\npaceline keyspace update orders --release-timeout 2m")
+
+	r.After = func(_ context.Context, _ *output.Printer, _ *client.Client, k *fsm.Keyspace) error { // an update keeps the layout
+		env.Out.Warn(k.Warnings())
+		return nil
+	}
+	create := r.Create("paceline keyspace create orders\n" +
+		"paceline keyspace create cache --in-memory --replicas 1 --quota 512 --eviction allkeys-random\n" +
+		"paceline keyspace create accounts --shards 1 --database 1\n" +
+		"paceline keyspace create carts --replication multi\n" +
+		"paceline keyspace create files --owners workers\n" +
+		"paceline keyspace create regions --owners workers --splits h,p")
+	return command.Noun("keyspace", "Manage sharded keyspaces", create, update,
+		keyspaceGet(env), keyspaceList(env), keyspaceDelete(env), keyspaceStatus(env), keyspaceLookup(env), keyspaceReshard(env), keyspaceRecover(env))
+}
+
+func keyspaceFields(cmd *cobra.Command) *spec.Fields {
+	f := &spec.Fields{}
+	f.Text(cmd, "owners", "owners", "group whose instances own the shards and store the data (default: the nodes store it)")
+	f.Integer(cmd, "replicas", "replicas", "number of replicas per shard, 1 to 5 (default 3, or the number of nodes if fewer)")
+	f.Integer(cmd, "min-in-sync", "minInSync", "number of replicas that must have a write on disk (default: --replicas minus 1)")
+	f.Bool(cmd, "in-memory", "inMemory", "keep data in memory only, like a cache; it is lost if all its replicas stop")
+	f.Integer(cmd, "quota", "quotaMiB", "memory for one copy of all keys and values, in MiB or with a unit; 0 for no quota (the default)")
+	f.Text(cmd, "eviction", "eviction", "with --in-memory, keys to delete when memory runs short: noeviction (the default), volatile-ttl (those that expire soonest) or allkeys-random")
+	f.Text(cmd, "replication", "replication", "replication mode: primary (one replica per shard accepts writes; the default) or multi (all do; the last write wins)")
+	f.Text(cmd, "strategy", "strategy", "sharding strategy: hash (the default), range or directory")
+	f.Integer(cmd, "shards", "shards", "number of shards, 1 to 16384; 1 makes every Redis transaction atomic (default 1024)")
+	f.Integer(cmd, "database", "database", "number by which Redis clients SELECT the keyspace, 1 to 255; 0 removes it (admins only)")
+	cmd.Flags().StringSlice("splits", nil, "keys at which to split a range keyspace, in ascending order")
+	f.Tie(cmd, "splits", "splits", func(c *cobra.Command) (any, error) { return c.Flags().GetStringSlice("splits") })
+	f.Bool(cmd, "numeric", "numeric", "compare range keys as integers")
+	f.Text(cmd, "placement", "placement", "shard placement: balanced (equal shard counts; the default) or ring (consistent hashing)")
+	f.Duration(cmd, "release-timeout", "releaseTimeout", "how long an owner may take to release a shard that is moving (default 30s)")
+	f.Bool(cmd, "frozen", "frozen", "only move a shard when its owner has terminated")
+	command.CompleteWords(cmd, "eviction", fsm.NoEviction, fsm.EvictVolatileTTL, fsm.EvictAllKeysRandom)
+	command.CompleteWords(cmd, "replication", fsm.Primary, fsm.Multi)
+	command.CompleteWords(cmd, "strategy", fsm.ByHash, fsm.ByRange, fsm.ByDirectory)
+	command.CompleteWords(cmd, "placement", fsm.Balanced, fsm.Ring)
+	return f
+}
+
+// impliedRange makes a description with splits one of a range keyspace.
+func impliedRange(d spec.Document) {
+	if _, has := d["splits"]; has && d["strategy"] == nil {
+		d["strategy"] = fsm.ByRange
+	}
+}
+
+func keyspaceGet(env *command.Env) *cobra.Command {
+	cmd := env.Verb("get NAME", "Show a keyspace", "paceline keyspace get orders -o yaml", command.Exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			k, err := c.GetKeyspace(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			return output.Show(env.Out, keyspaceViewOf(k), k)
+		})
+	return env.Complete(cmd, keyspaceNames)
+}
+
+// keyspaceViewOf also shows the optional settings that a keyspace has.
+func keyspaceViewOf(k *fsm.Keyspace) output.View[fsm.Keyspace] {
+	isSet := map[string]bool{"DATABASE": k.Database != nil, "QUOTA": k.Quota() > 0, "EVICTION": k.Eviction != ""}
+
+	v := keyspaceView
+	v.Columns = slices.Clone(v.Columns)
+	for n, c := range v.Columns {
+		if isSet[c.Title] {
+			v.Columns[n].Wide = false
+		}
+	}
+	return v
+}
+
+func keyspaceList(env *command.Env) *cobra.Command {
+	return command.WithWatch(command.ListAll(env, "list", "List keyspaces", "paceline keyspace list",
+		keyspaceView, (*client.Client).ListKeyspaces))
+}
+
+func keyspaceDelete(env *command.Env) *cobra.Command {
+	var w command.WriteFlags
+	var yes bool
+	cmd := env.Verb("delete NAME", "Delete a keyspace and the data stored on nodes; data held by owner instances is not affected", "paceline keyspace delete orders --yes", command.Exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			if k, err := c.GetKeyspace(ctx, args[0]); err != nil {
+				return err
+			} else if k.Owners == "" && !yes {
+				return &exit.UsageError{Text: "this deletes all data in keyspace " + k.Name, Hint: "add --yes to confirm"}
+			}
+			if err := c.DeleteKeyspace(ctx, args[0], w.Options()...); err != nil {
+				return err
+			}
+			return env.Out.Say("keyspace %s deleted", args[0])
+		})
+	w.Add(cmd)
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm deleting the keyspace's data")
+	return env.Complete(cmd, keyspaceNames)
+}
+
+var shardOwnerView = output.NewView([]output.Column[client.ShardOwner]{
+	{Title: "OWNER", Cell: func(o *client.ShardOwner) string { return o.Instance }},
+	{Title: "NODE", Cell: func(o *client.ShardOwner) string { return output.Dash(o.Node) }},
+	{Title: "ADDRESS", Cell: func(o *client.ShardOwner) string { return output.Dash(o.Address) }},
+	{Title: "SHARDS", Cell: func(o *client.ShardOwner) string { return strconv.Itoa(o.Shards) }},
+	{Title: "LEAVING", Cell: func(o *client.ShardOwner) string { return strconv.Itoa(o.Leaving) }},
+	{Title: "INCOMING", Cell: func(o *client.ShardOwner) string { return strconv.Itoa(o.Coming) }},
+	{Title: "PINNED", Cell: func(o *client.ShardOwner) string { return strconv.Itoa(o.Pinned) }},
+})
+
+var shardNodeView = output.NewView([]output.Column[client.ShardNode]{
+	{Title: "NODE", Cell: func(n *client.ShardNode) string { return n.Node }},
+	{Title: "LEADS", Cell: func(n *client.ShardNode) string { return strconv.Itoa(n.Leads) }},
+	{Title: "REPLICAS", Cell: func(n *client.ShardNode) string { return strconv.Itoa(n.Replicas) }},
+	{Title: "INCOMING", Cell: func(n *client.ShardNode) string { return strconv.Itoa(n.Coming) }},
+})
+
+// multiNodeView shows nodes that all take writes.
+var multiNodeView = output.View[client.ShardNode]{
+	Name: shardNodeView.Name,
+	Columns: []output.Column[client.ShardNode]{
+		shardNodeView.Columns[0], shardNodeView.Columns[2], shardNodeView.Columns[3],
+		{Title: "BEHIND", Cell: func(n *client.ShardNode) string { return strconv.Itoa(n.Behind) }},
+	},
+}
+
+func keyspaceStatus(env *command.Env) *cobra.Command {
+	var again *bool
+	cmd := env.Verb("status NAME", "Show shard placement and moves in progress", "paceline keyspace status orders\npaceline keyspace status orders --watch", command.Exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			return command.Watch(ctx, env.Out, *again, keyspaceStatusReader(c, args[0]), func(w io.Writer, st *client.KeyspaceStatus) error {
+				return showKeyspaceStatus(env.Out, w, st)
+			})
+		})
+	cmd.Long = `Show shard placement and moves in progress. If the nodes store the data, the columns count shards per node:
+  LEADS     shards that the node leads and serves
+  REPLICAS  shards for which it has every acknowledged write
+  INCOMING  shards that it is still copying
+  BEHIND    with --replication multi, shards for which it may be missing writes
+MEMORY is what the keys of all keyspaces take on the node, and its limit (--store-memory).`
+	again = command.WatchFlag(cmd)
+	return env.Complete(cmd, keyspaceNames)
+}
+
+// keyspaceStatusReader blocks only briefly while keys are being copied, because their number is not in the state.
+func keyspaceStatusReader(c *client.Client, name string) func(context.Context, ...client.Option) (*client.KeyspaceStatus, error) {
+	isResharding := false
+	return func(ctx context.Context, opts ...client.Option) (*client.KeyspaceStatus, error) {
+		if isResharding {
+			opts = append(opts, client.WithFilter("wait", reshardLookEach.String()))
+		}
+
+		st, err := c.KeyspaceStatus(ctx, name, opts...)
+		isResharding = err == nil && st.Reshard != nil && !st.Reshard.HasEnded()
+		return st, err
+	}
+}
+
+func showKeyspaceStatus(out *output.Printer, w io.Writer, st *client.KeyspaceStatus) error {
+	switch out.Format {
+	case "json", "yaml", "jsonl":
+		return out.EncodeTo(w, st)
+	case "name":
+	default:
+		if st.Replicas > 0 {
+			_, _ = output.Printf(w, "%s: %s\n%s\n", st.Keyspace, placed(st), st.Explanation)
+			ShowReshard(out, w, st.Reshard)
+			nodes := shardNodeView
+			if st.Replication == fsm.Multi {
+				nodes = multiNodeView
+			}
+			if st.Usage != nil {
+				_, _ = fmt.Fprintln(w, usageText(st.Usage))
+				nodes.Columns = append(slices.Clip(nodes.Columns), memoryColumn)
+			}
+			return output.WriteRows(out, w, nodes, st.Nodes)
+		}
+		_, _ = output.Printf(w, "%s: %s by %s; %d owned, %d moving, %d without an owner\n%s\n",
+			st.Keyspace, format.Count(st.Shards, "shard"), st.Strategy, st.Owned, st.Releasing, st.Unowned, st.Explanation)
+		ShowReshard(out, w, st.Reshard)
+		if len(st.Owners) == 0 {
+			return nil
+		}
+	}
+	return output.WriteRows(out, w, shardOwnerView, st.Owners)
+}
+
+// placed counts the shards of a keyspace whose data the nodes keep.
+func placed(st *client.KeyspaceStatus) string {
+	all, lost := "", fmt.Sprintf(", %d without a leader", st.Leaderless)
+	if st.Replication == fsm.Multi {
+		all, lost = ", all writable", ""
+	}
+	return fmt.Sprintf("%s by %s on %s each%s; %d settled, %d moving, %d under-replicated%s",
+		format.Count(st.Shards, "shard"), st.Strategy, format.Count(st.Replicas, "node"), all, st.Settled, st.Moving, st.Short, lost)
+}
+
+func keyspaceLookup(env *command.Env) *cobra.Command {
+	cmd := env.Verb("lookup NAME KEY", "Look up a key's shard and owner", "paceline keyspace lookup orders alice", command.Exactly(2),
+		command.Showing(env.Out, shardView, func(ctx context.Context, c *client.Client, args []string) (*fsm.ShardView, error) {
+			return c.LookupKey(ctx, args[0], args[1])
+		}))
+	return env.Complete(cmd, keyspaceNames)
+}
+
+func keyspaceRecover(env *command.Env) *cobra.Command {
+	var accept bool
+	cmd := env.Verb("recover NAME", "Recover shards that lost their replicas, using the newest remaining data",
+		"paceline keyspace recover orders\npaceline keyspace recover orders --accept-loss", command.Exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			r, err := c.RecoverKeyspace(ctx, args[0], accept)
+			if err != nil {
+				return err
+			}
+			return env.Out.Say("recovered %s of keyspace %s%s", format.Count(r.Shards, "shard"), args[0], emptyShardsNote(r))
+		})
+	cmd.Flags().BoolVar(&accept, "accept-loss", false, "recover even if unreachable nodes may hold newer data; a shard without a surviving replica comes back EMPTY")
+	return env.Complete(cmd, keyspaceNames)
+}
+
+const lostKeysAdvice = ". Restoring a backup deletes the surviving keys, so save them first with `paceline kv export`; " +
+	"follow docs/troubleshooting.md#restore-lost-keys"
+
+// emptyShardsNote says what a recovery has lost.
+func emptyShardsNote(r *client.Recovered) string {
+	switch {
+	case r.Shards == 0:
+		return ""
+	case r.Empty == nil:
+		return "; any shard without a surviving replica came back EMPTY" + lostKeysAdvice
+	case *r.Empty == 0:
+		return "; none came back empty"
+	case r.Lost == nil:
+		return fmt.Sprintf("; %d came back EMPTY, without data on any reachable node%s", *r.Empty, lostKeysAdvice)
+	}
+
+	note := ""
+	if unused := *r.Empty - *r.Lost; unused > 0 {
+		note = fmt.Sprintf("; %d had no keys on their surviving replicas", unused)
+	}
+	if *r.Lost == 0 {
+		return note + "; a replica of every shard has survived"
+	}
+	return note + fmt.Sprintf("; %d came back EMPTY and may have lost data, because no up-to-date replica has survived%s", *r.Lost, lostKeysAdvice)
+}
+
+var memoryColumn = output.Column[client.ShardNode]{Title: "MEMORY", Cell: func(n *client.ShardNode) string {
+	if n.MemoryLimitBytes == 0 {
+		return limitText(n.MemoryBytes)
+	}
+	return shareText(n.MemoryBytes, n.MemoryLimitBytes)
+}}
+
+// limitText is a size, or a dash for none.
+func limitText(bytes int64) string {
+	if bytes == 0 {
+		return "-"
+	}
+	return format.Bytes(bytes)
+}
+
+func shareText(bytes, limit int64) string {
+	return fmt.Sprintf("%s of %s (%d%%)", format.Bytes(bytes), format.Bytes(limit), bytes*100/limit)
+}
+
+// usageText is a line such as "20 keys, 1.0 MiB of 2.0 MiB (50%) quota; 3 writes refused".
+func usageText(u *client.KeyspaceUsage) string {
+	memory := format.Bytes(u.Bytes)
+	cause := "for lack of memory"
+	if u.QuotaBytes > 0 {
+		memory = shareText(u.Bytes, u.QuotaBytes) + " quota"
+		cause = "at the quota or a node's memory limit" // one counter has both
+	}
+
+	parts := []string{format.Count(int(u.Keys), "key") + ", " + memory}
+	if u.Eviction != fsm.NoEviction {
+		parts = append(parts, fmt.Sprintf("%s evicted (%s)", format.Count(int(u.Evicted), "key"), u.Eviction))
+	}
+	if u.Refused > 0 {
+		parts = append(parts, format.Count(int(u.Refused), "write")+" refused "+cause)
+	}
+	if len(u.Silent) > 0 {
+		parts = append(parts, "not counted: shards led by "+strings.Join(u.Silent, ", "))
+	}
+	return strings.Join(parts, "; ")
+}
+
+var keyspaceNames = command.ListedNames((*client.Client).ListKeyspaces, func(k *fsm.Keyspace) string { return k.Name })
+
+var keyspaceFlagGroups = []command.FlagGroup{
+	{Title: "Sharding", Flags: []string{"shards", "strategy", "splits", "numeric", "placement", "frozen"}},
+	{Title: "Storage", Flags: []string{"replicas", "min-in-sync", "replication", "in-memory", "quota", "eviction", "database"}},
+	{Title: "Owner", Flags: []string{"owners", "release-timeout"}},
+	spec.GeneralFlags,
+}

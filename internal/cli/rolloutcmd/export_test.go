@@ -1,0 +1,4 @@
+package rolloutcmd
+
+// CompareMeasurements is the line of figures of a canary or a watch.
+var CompareMeasurements = compareMeasurements

@@ -1,0 +1,367 @@
+package rolloutcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/await"
+	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/logcmd"
+	"github.com/pacelinehq/paceline/internal/cli/output"
+	"github.com/pacelinehq/paceline/internal/text/errtext"
+	"github.com/pacelinehq/paceline/internal/text/format"
+)
+
+// Follower reports the progress of rollouts, and turns their outcome into an error.
+type Follower struct {
+	Out    *output.Printer
+	Client *client.Client
+	// WaitsForWatch is --wait-watch: also follow the watch that begins when a rollout has succeeded.
+	WaitsForWatch bool
+}
+
+// NewFollower returns the follower for a command, which need not have --wait-watch.
+func NewFollower(out *output.Printer, c *client.Client, cmd *cobra.Command) Follower {
+	waitsForWatch, _ := cmd.Flags().GetBool("wait-watch")
+	return Follower{Out: out, Client: c, WaitsForWatch: waitsForWatch}
+}
+
+// Follow prints the progress of a rollout until it has ended or needs a person. It fails unless the rollout reaches the
+// wanted state. index is that of a state which has the rollout.
+func (f Follower) Follow(ctx context.Context, r *fsm.Rollout, index uint64, want fsm.RolloutState) error {
+	n := newNarrator(f.Out, r)
+	redirect := &redirectWarning{client: f.Client, out: f.Out.Stderr}
+	var volumes volumeWait
+	read := func(ctx context.Context, opts ...client.Option) (*client.GroupStatus, error) {
+		st, err := f.Client.GroupStatus(ctx, r.Group, opts...)
+		if err == nil && st.Rollout != nil && st.Rollout.ID > r.ID {
+			st.Rollout, err = f.Client.GetRollout(ctx, r.Group, r.ID, command.Strong)
+		}
+		return st, err
+	}
+	_, err := client.WaitFor(ctx, index, read, func(st *client.GroupStatus) bool {
+		if st.Rollout == nil || st.Rollout.ID != r.ID || st.Rollout.Revision < r.Revision { // this node is behind
+			return false
+		}
+		r = st.Rollout
+		if want == fsm.RolloutSucceeded {
+			f.tellRunFirst(ctx, n, *st)
+			redirect.warn(ctx, st)
+		}
+		f.noteFailure(ctx, n, st)
+		n.tell(st)
+		if r.State.Terminal() || r.NeedsPerson() {
+			return true
+		}
+
+		volumes.observe(n, st)
+		return volumes.err != nil
+	})
+	switch again := fmt.Sprintf("the rollout continues; to watch it: paceline rollout status %s --watch", r.Group); {
+	case ctx.Err() != nil:
+		return &client.Problem{Title: "Interrupted", Code: client.CodeTimeout, Detail: "stopped watching", Hint: cmp.Or(wayOn(r), again)}
+	case err != nil:
+		p := exit.ProblemOf(err)
+		if p.Code != fsm.NotFound {
+			p.Hint = again
+		}
+		return &p
+	case volumes.err != nil:
+		return volumes.err
+	}
+	return f.concludeRollout(ctx, n, r, want)
+}
+
+// concludeRollout waits for the watch if --wait-watch is set, prints the rollout for programs, and returns its outcome.
+func (f Follower) concludeRollout(ctx context.Context, n *narrator, r *fsm.Rollout, want fsm.RolloutState) (err error) {
+	switch {
+	case r.State != fsm.RolloutSucceeded:
+	case f.WaitsForWatch:
+		r, err = f.followWatch(ctx, n, r)
+	default:
+		n.tellWatchContinues(r)
+	}
+	if err == nil && !f.Out.ForPeople() {
+		err = output.Show(f.Out, View(f.Out), r)
+	}
+
+	switch {
+	case err != nil:
+		return err
+	case r.State != want:
+		return errRollout(r)
+	case f.WaitsForWatch:
+		return f.concludeWatch(ctx, n, r)
+	}
+	return nil
+}
+
+// errRollout is the error for a rollout that has not led where it should.
+func errRollout(r *fsm.Rollout) error {
+	p := &client.Problem{Title: "Rollout", Code: "rollout_failed", Hint: wayOn(r)}
+	switch r.State {
+	case fsm.RolloutStalled:
+		p.Code, p.Detail = client.CodeTimeout, fmt.Sprintf("the rollout of %s has stalled: %s", r.To, r.Outcome)
+	case fsm.RolloutRollingBack:
+		p.Code, p.Detail = client.CodeTimeout, fmt.Sprintf("the rollback to %s has stalled: %s", r.From, r.Stuck)
+		p.Hint = fmt.Sprintf("the rollback is still being retried; see: paceline group status %s", r.Group)
+	case fsm.RolloutPaused:
+		p.Code, p.Detail = client.CodeTimeout, fmt.Sprintf("the rollout of %s is paused and needs your decision", r.To)
+	case fsm.RolloutSuperseded:
+		p.Code, p.Detail = fsm.Conflict, fmt.Sprintf("the rollout of %s was superseded: %s", r.To, r.Outcome)
+	case fsm.RolloutFailed:
+		p.Detail = fmt.Sprintf("the rollout of %s failed", r.To)
+	default:
+		p.Detail = fmt.Sprintf("the rollout of %s was rolled back", r.To)
+		p.Hint = fmt.Sprintf("check the instance logs: paceline logs %s", r.Group)
+		if strings.HasPrefix(r.Outcome, fmt.Sprintf("run %d ", r.Run)) {
+			p.Hint = fmt.Sprintf("to see the run's output: paceline runs logs %s %d", r.Group, r.Run)
+		}
+	}
+	p.Detail = output.EscapeLines(p.Detail)
+	return p
+}
+
+// narrator tells the story of a rollout, each line once.
+type narrator struct {
+	out    io.Writer
+	told   map[string]bool
+	toldAt map[string]time.Time
+	// served stays set while the release to go back to has had all its instances healthy.
+	served bool
+	// share is the greatest share of traffic that the new release was seen with.
+	share int
+	// toldRun is the id of the run whose output was printed.
+	toldRun int
+	// output is that of a failed launch, and askedAbout the last instance whose output was requested.
+	output     *logcmd.FailedOutput
+	askedAbout string
+	toldOutput bool
+}
+
+func newNarrator(out *output.Printer, r *fsm.Rollout) *narrator {
+	n := &narrator{out: out.Stdout, told: map[string]bool{}, toldAt: map[string]time.Time{}, served: !r.State.Terminal()}
+	if !out.ForPeople() {
+		n.out = io.Discard
+	}
+	return n
+}
+
+func (n *narrator) say(format string, args ...any) {
+	if line := output.EscapeField(fmt.Sprintf(format, args...)); !n.told[line] {
+		n.told[line] = true
+		_, _ = fmt.Fprintln(n.out, line)
+	}
+}
+
+// tell says what is new in a group's status.
+func (n *narrator) tell(st *client.GroupStatus) {
+	r := st.Rollout
+	if len(n.told) == 0 && r.State != fsm.RolloutRollingBack {
+		n.say("%s   %s", r.Title(), pace(st))
+		for _, change := range r.Changes {
+			if strings.HasPrefix(change, "secret ") { // nobody has typed it
+				n.say("   with %s", change)
+			}
+		}
+		if r.Supersedes > 0 {
+			n.say("   supersedes rollout %d", r.Supersedes)
+		}
+	}
+	n.share = max(n.share, r.Share)
+	n.served = n.served && st.Desired > 0 && st.Healthy >= st.Desired && r.Replaced == 0
+	switch r.State {
+	case fsm.RolloutRunning:
+		n.tellStage(r)
+		if r.Watch.State == fsm.WatchComparing { // after a blue/green switch
+			n.say("   %s", DescribeWatch(r))
+		}
+		n.tellProgress(st)
+	case fsm.RolloutPaused:
+		n.say("   %s; %s", r.Outcome, wayOn(r))
+	case fsm.RolloutStalled:
+		n.tellOutput()
+	case fsm.RolloutSucceeded:
+		n.tellSuccess(r)
+	case fsm.RolloutFailed, fsm.RolloutRollingBack, fsm.RolloutRolledBack:
+		n.tellFailure(r)
+	}
+}
+
+// pace says how many instances are replaced, and how many at a time.
+func pace(st *client.GroupStatus) string {
+	text, surge := format.Count(st.Desired, "instance"), st.Update.Surge(st.Desired)
+	switch {
+	case len(st.Rollout.Shares) > 0:
+		return text + "; " + st.Rollout.DescribeStages()
+	case st.Desired == 0 && st.MaxSize > 0 && !st.Rollout.IsFirst() && !st.Rollout.Rollback:
+		return "the group has size 0, so one instance is started to test the version"
+	case st.Desired == 0 || st.Rollout.From.IsZero():
+		return text
+	case st.EveryNode && surge == 0:
+		return fmt.Sprintf("%s, %s at a time; the old instance stops first", text, format.Count(st.Update.MaxUnavailable, "node"))
+	case slices.ContainsFunc(st.Volumes, func(v client.Volume) bool { return v.Attached }):
+		return text + " with a volume; the old instance stops first"
+	case surge == 0:
+		return fmt.Sprintf("%s, %d at a time; the old instance stops first", text, st.Update.MaxUnavailable)
+	case st.Update.MaxUnavailable > 0:
+		return fmt.Sprintf("%s, up to %d extra and %d unavailable at a time", text, surge, st.Update.MaxUnavailable)
+	case surge == 1:
+		return text + ", 1 extra at a time"
+	}
+	return fmt.Sprintf("%s, %d extra at a time", text, surge)
+}
+
+func (n *narrator) tellProgress(st *client.GroupStatus) {
+	r := st.Rollout
+	for _, i := range st.Instances {
+		switch why, _, _ := strings.Cut(i.Reason, fsm.OutputMarker); {
+		case i.Release() != r.To || i.LaunchedAt.Before(r.JudgedFrom) || why == "":
+		case i.State == fsm.Failed:
+			n.say("   launch failed on %s: %s", i.Node, why)
+		case i.State == fsm.Running && i.Health == fsm.Unknown:
+			n.say("   an instance on %s is %s", i.Node, why)
+		}
+	}
+	switch {
+	case r.Replaced == 0 || r.Replaced >= st.Desired || r.From.IsZero():
+	case r.Rollback, mayOverlapBakes(st.Update) && r.Replaced > 1:
+		n.say("   %d healthy, continuing", r.Replaced)
+	default:
+		n.say("   %d healthy for %s, continuing", r.Replaced, st.Update.BakeOrDefault())
+	}
+}
+
+// mayOverlapBakes reports whether instances after the first may replace old ones before they have baked.
+func mayOverlapBakes(u fsm.Update) bool { return u.Bake == nil && u.MaxSurge == nil }
+
+func (n *narrator) tellSuccess(r *fsm.Rollout) {
+	switch {
+	case r.Outcome != "":
+		n.say("   done; %s", r.Outcome)
+	case r.From.IsZero():
+		n.say("   %d of %[1]d healthy", r.Step)
+	case r.Rollback || r.From.SameVersion(r.To) || r.Watch.State == fsm.WatchRolledBack:
+		n.say("   %d of %[1]d replaced", r.Step)
+	default:
+		n.say("   %d of %[1]d replaced              to undo: paceline group rollback %s", r.Step, r.Group)
+	}
+}
+
+func (n *narrator) tellFailure(r *fsm.Rollout) {
+	why, lastLine, printed := strings.Cut(errtext.Outcome(r.Outcome), fsm.OutputMarker)
+	share := n.share
+	isCanary := share > 0 && share < fsm.AllTraffic && r.NextShare() > 0
+	if figures := comparison(r); isCanary && figures != "" {
+		n.say("   canary   %d%% of requests   %s", share, figures)
+	}
+	if strings.Contains(why, "launches failed") {
+		why = "stopped after " + why
+	}
+	if n.say("%s   %s", r.Title(), why); printed {
+		n.say("     %s", lastLine)
+	}
+	n.tellOutput()
+	switch back := r.FromName(); {
+	case r.Waiting != "":
+		n.say("   waiting: %s", r.Waiting)
+	case r.AsksAbout != 0:
+	case r.From.IsZero():
+		n.say("there is no earlier version to roll back to, so the group keeps retrying this one")
+	case r.State == fsm.RolloutRolledBack && n.served && isCanary:
+		n.say("rolled back to %s, which kept serving %d%% of traffic throughout", back, fsm.AllTraffic-share)
+	case r.State == fsm.RolloutRolledBack && n.served && r.ShareSince.IsZero():
+		n.say("rolled back to %s, which kept serving throughout", back)
+	case r.State == fsm.RolloutRolledBack:
+		n.say("rolled back to %s", back)
+	}
+}
+
+// noteFailure keeps the output of a rollout's first failed launch, and of the last one once the
+// rollout has gone wrong. The first is read at once, because logs are removed with their instances.
+func (f Follower) noteFailure(ctx context.Context, n *narrator, st *client.GroupStatus) {
+	i := logcmd.NewestFailure(st.Instances, st.Rollout)
+	if i == nil || i.ID == n.askedAbout || n.toldOutput {
+		return
+	}
+	if n.output != nil && st.Rollout.State == fsm.RolloutRunning {
+		return
+	}
+
+	n.askedAbout = i.ID
+	if out := logcmd.ReadFailedOutput(ctx, f.Out, f.Client, i); out != nil {
+		n.output = out
+	}
+}
+
+// tellOutput prints the output of the failed launch, once.
+func (n *narrator) tellOutput() {
+	if n.output != nil && !n.toldOutput {
+		n.output.Write(n.out, "   ")
+		n.toldOutput = true
+	}
+}
+
+// tellRunFirst prints the output of a rollout's runFirst, once, from its start to its end.
+func (f Follower) tellRunFirst(ctx context.Context, n *narrator, st client.GroupStatus) {
+	rollout := *st.Rollout
+	if rollout.Run == 0 || rollout.Run == n.toldRun {
+		return
+	}
+	r, err := f.Client.GetRun(ctx, rollout.Group, rollout.Run, command.Strong)
+	if err != nil || r.State.Unclaimed() {
+		return
+	}
+	n.toldRun = r.ID
+	if r.State.Terminal() && r.EndedAt.Before(rollout.StartedAt) || r.IsDone() && r.EndedAt.Before(rollout.JudgedFrom) { // old news
+		return
+	}
+	if st.Rollout = &rollout; rollout.State != fsm.RolloutRunning {
+		rollout.State = "" // the headline only: the outcome comes after the output
+	}
+	n.tell(&st)
+	n.say("   output of %s on %s:", r.Title(), output.Dash(r.Node))
+	_ = (&logcmd.RunReader{Out: f.Out, Client: f.Client, Run: r}).Read(ctx, true) // the rollout tells how it has ended
+}
+
+// volumeWait bounds the following of a rollout that waits for a volume. Such a rollout does not stall, however long it waits.
+type volumeWait struct {
+	downSince time.Time
+	// err says why following should end; nil while it should go on.
+	err error
+}
+
+// observe says what the rollout waits for, and sets err once waiting is of no use or has lasted for the rollout's deadline.
+func (w *volumeWait) observe(n *narrator, st *client.GroupStatus) {
+	w.err = await.ErrVolumeBlocks(st)
+	if w.err != nil {
+		return
+	}
+
+	for _, v := range st.Volumes {
+		if !v.Attached || !v.NodeDown {
+			continue
+		}
+		if w.downSince.IsZero() {
+			w.downSince = time.Now()
+		}
+
+		why := fmt.Sprintf("volume %s is on node %s, which is down", v.Title(), v.Node)
+		n.say("   waiting: %s", why)
+		if time.Since(w.downSince) > st.Update.DeadlineOrDefault() {
+			w.err = &client.Problem{Title: "Volume", Code: client.CodeTimeout, Detail: "the rollout waits: " + why, Hint: "it continues when that node is back"}
+		}
+		return
+	}
+	w.downSince = time.Time{}
+}

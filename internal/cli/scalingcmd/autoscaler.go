@@ -1,0 +1,223 @@
+// Package scalingcmd has the commands autoscaler, policy, metrics, decision, history, backtest, cost and pool.
+package scalingcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/output"
+	"github.com/pacelinehq/paceline/internal/cli/spec"
+)
+
+// GroupVerbs returns the verbs of `paceline group` that explain a group's size.
+func GroupVerbs(env *command.Env) []*cobra.Command {
+	return []*cobra.Command{groupWhy(env), groupDecisions(env), groupActivities(env), groupAdvise(env)}
+}
+
+func groupWhy(env *command.Env) *cobra.Command {
+	var again *bool
+	cmd := env.Verb("why NAME", "Explain a group's size and what would change it", "paceline group why web\npaceline group why web --watch", command.Exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			return command.Watch(ctx, env.Out, *again, command.ReaderOf(c.Why, args[0]), func(w io.Writer, why *fsm.Why) error {
+				if !env.Out.ForPeople() || len(why.Policies) > 0 || len(why.Blocked) > 0 {
+					return showWhy(env.Out, w, why, "")
+				}
+
+				g, err := c.GetGroup(ctx, why.Group)
+				if err != nil {
+					return err
+				}
+				if g.EveryNode {
+					return showWhy(env.Out, w, why, "")
+				}
+				return showWhy(env.Out, w, why, autoscaleHint(g))
+			})
+		})
+	again = command.WatchFlag(cmd)
+	return env.Complete(cmd, command.GroupNames)
+}
+
+// autoscaleHint is a command that gives a group its first policies. It changes a limit only if they need that.
+func autoscaleHint(g *fsm.Group) string {
+	words := []string{"paceline group update", g.Name}
+	metric, minSize := "requests=100", g.MinSize
+	if g.Service == nil {
+		metric, minSize = "cpu=60", max(1, g.MinSize) // without an instance, there is no CPU load to measure
+	}
+
+	if minSize != g.MinSize {
+		words = append(words, "--min", strconv.Itoa(minSize))
+	}
+	if g.MaxSize <= minSize {
+		words = append(words, "--max", strconv.Itoa(max(10, 2*minSize)))
+	}
+	return strings.Join(append(words, "--scale-on", metric), " ")
+}
+
+func showWhy(out *output.Printer, w io.Writer, why *fsm.Why, hint string) error {
+	if !out.ForPeople() {
+		return out.EncodeTo(w, why)
+	}
+	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
+	line := func(label, text string) { _, _ = output.Printf(table, "%s\t%s\n", label, text) }
+	_, _ = output.Printf(table, "%s\n", why.Summary)
+	for _, text := range why.Blocked {
+		line("  blocked", text)
+	}
+	if why.Overload != "" {
+		line("  overload", why.Overload)
+	}
+	for _, p := range why.Policies {
+		line("  "+p.Policy, p.Reason)
+	}
+	for _, text := range why.Learned {
+		line("  learned", text)
+	}
+	for _, text := range why.Held {
+		line("  held", text)
+	}
+	if len(why.Next) > 0 {
+		line("next", strings.Join(why.Next, "; "))
+	}
+	if hint != "" {
+		line("hint", hint)
+	}
+	return table.Flush()
+}
+
+// ScalingFields are the flags that say how a group is scaled.
+func ScalingFields(cmd *cobra.Command, f *spec.Fields) {
+	cmd.Flags().String("scale-on", "", "create the default scaling policies for `METRIC=TARGET`, such as requests=100; TARGET is the capacity per instance")
+	f.Number(cmd, "max-hourly-cost", "scaling.maxHourlyCost", "hourly cost limit for scaling policies, based on the template's price; 0 for no limit")
+	cooldownUsage := map[string]string{
+		"grow":   "minimum time after a policy has grown the group before it may grow again",
+		"shrink": "minimum time after a size change before the group may shrink",
+	}
+	for _, way := range []string{"grow", "shrink"} {
+		path, rate := "scaling."+way+".", way+"-rate"
+		f.Duration(cmd, way+"-window", path+"window", way+" only after it has been needed for this long")
+		f.Duration(cmd, way+"-cooldown", path+"cooldown", cooldownUsage[way])
+		f.Percent(cmd, way+"-tolerance", path+"tolerance", way+" only when the load is past the threshold by this margin, such as 10%")
+		cmd.Flags().String(rate, "", way+" by at most this many instances per minute, such as 4 or 25%; 0 for no limit")
+		f.Tie(cmd, rate, path+"ratePercent", rateReader(rate, true))
+		f.Tie(cmd, rate, path+"rate", rateReader(rate, false))
+	}
+}
+
+// rateReader reads a flag if it is a percentage, or if it is not; the other form is set to 0.
+func rateReader(flag string, percent bool) func(*cobra.Command) (any, error) {
+	return func(c *cobra.Command) (any, error) {
+		text, isPercent := strings.CutSuffix(c.Flag(flag).Value.String(), "%")
+		n, err := strconv.Atoi(text)
+		if err != nil {
+			return nil, fmt.Errorf("--%s must be a whole number or a percentage, such as 4 or 25%%", flag)
+		}
+		if isPercent != percent {
+			return 0, nil
+		}
+		return n, nil
+	}
+}
+
+// ScaleOn returns the options for a command's --scale-on, if that is given.
+func ScaleOn(cmd *cobra.Command) []client.Option {
+	if !cmd.Flags().Changed("scale-on") {
+		return nil
+	}
+	return []client.Option{client.ScaleOn(cmp.Or(cmd.Flag("scale-on").Value.String(), "="))}
+}
+
+// TellPushedMetric says if --scale-on names a metric that the cluster does not measure.
+func TellPushedMetric(out *output.Printer, cmd *cobra.Command, group string) {
+	text, _ := cmd.Flags().GetString("scale-on") // empty for a command without the flag
+	if metric, _, ok := strings.Cut(text, "="); ok && fsm.ValidMetric(metric) && !fsm.IsBuiltin(metric) {
+		out.Notef("note: %s is not a built-in metric like requests or cpu; push it every 2s: paceline metrics push %s %s=VALUE", metric, group, metric)
+	}
+}
+
+// AutoscalerCommand makes `paceline autoscaler`.
+func AutoscalerCommand(env *command.Env) *cobra.Command {
+	return command.Noun("autoscaler", "Suspend and resume automatic scaling", autoscalerSuspend(env), autoscalerResume(env), autoscalerSuspensions(env))
+}
+
+func suspensionView(out *output.Printer) output.View[fsm.Suspension] {
+	return output.View[fsm.Suspension]{
+		Name: func(s *fsm.Suspension) string { return s.Group + "/" + s.Policy },
+		Columns: []output.Column[fsm.Suspension]{
+			{Title: "GROUP", Cell: func(s *fsm.Suspension) string { return cmp.Or(s.Group, "(all)") }},
+			{Title: "POLICY", Cell: func(s *fsm.Suspension) string { return cmp.Or(s.Policy, "(all)") }},
+			{Title: "SINCE", Cell: func(s *fsm.Suspension) string { return out.Stamp(s.Since) }},
+			{Title: "UNTIL", Cell: func(s *fsm.Suspension) string {
+				if s.Until.IsZero() {
+					return "resumed"
+				}
+				return s.Until.Local().Format(time.DateTime)
+			}},
+			{Title: "BY", Cell: func(s *fsm.Suspension) string { return output.Dash(s.Actor) }},
+			{Title: "REASON", Cell: func(s *fsm.Suspension) string { return s.Reason }},
+		},
+	}
+}
+
+// scopedVerb is a command about one policy, one group, or with --all every group.
+func scopedVerb(env *command.Env, verb, short, example string, run func(ctx context.Context, c *client.Client, group, policy string) error) *cobra.Command {
+	var all bool
+	cmd := env.Verb(verb+" [GROUP] [POLICY]", short, example, command.Args(cobra.MaximumNArgs(2)),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			if all == (len(args) > 0) || slices.Contains(args, "") {
+				return exit.Usagef("specify a group, a group and a policy, or --all")
+			}
+			args = append(args, "", "")
+			return run(ctx, c, args[0], args[1])
+		})
+	cmd.Flags().BoolVar(&all, "all", false, "apply to the whole autoscaler")
+	return env.Complete(cmd, command.GroupNames, policyNames)
+}
+
+func autoscalerSuspend(env *command.Env) *cobra.Command {
+	var req client.SuspendRequest
+	cmd := scopedVerb(env, "suspend", "Suspend autoscaling; failed instances are still replaced",
+		"paceline autoscaler suspend web --for 2h --reason 'load test'\npaceline autoscaler suspend web busy --reason 'its metric is wrong'\n"+
+			"paceline autoscaler suspend --all --for 30m --reason 'database upgrade'",
+		func(ctx context.Context, c *client.Client, group, policy string) error {
+			if req.Reason == "" {
+				return exit.Usagef("--reason is required, so that others can see why scaling is suspended")
+			}
+			s, err := c.SuspendScaling(ctx, group, policy, req)
+			if err != nil {
+				return err
+			}
+			return output.Show(env.Out, suspensionView(env.Out), s)
+		})
+	cmd.Flags().StringVar(&req.Reason, "reason", "", "reason for the suspension (required)")
+	cmd.Flags().DurationVar((*time.Duration)(&req.For), "for", 0, "how long to suspend scaling (default: until resumed)")
+	return cmd
+}
+
+func autoscalerResume(env *command.Env) *cobra.Command {
+	return scopedVerb(env, "resume", "Resume autoscaling; takes the same arguments as suspend", "paceline autoscaler resume web\npaceline autoscaler resume --all",
+		func(ctx context.Context, c *client.Client, group, policy string) error {
+			if err := c.ResumeScaling(ctx, group, policy); err != nil {
+				return err
+			}
+			return env.Out.Say("suspension lifted")
+		})
+}
+
+func autoscalerSuspensions(env *command.Env) *cobra.Command {
+	return command.ListAll(env, "suspensions", "List active suspensions", "paceline autoscaler suspensions",
+		suspensionView(env.Out), (*client.Client).Suspensions)
+}

@@ -1,0 +1,4 @@
+package scalingcmd
+
+// IsUnderWay chooses the first line of `pool why`.
+var IsUnderWay = isUnderWay

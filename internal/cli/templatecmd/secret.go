@@ -1,0 +1,185 @@
+package templatecmd
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/charmbracelet/x/term"
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/output"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
+)
+
+func secretView(out *output.Printer) output.View[fsm.Secret] {
+	return output.NewView([]output.Column[fsm.Secret]{
+		{Title: "SECRET", Cell: func(s *fsm.Secret) string { return s.Name }},
+		{Title: "VERSION", Cell: func(s *fsm.Secret) string { return strconv.Itoa(s.Version) }},
+		{Title: "BY", Cell: func(s *fsm.Secret) string { return output.Dash(s.UpdatedBy) }},
+		{Title: "AGE", Cell: func(s *fsm.Secret) string { return out.Age(s.UpdatedAt) }},
+	})
+}
+
+// SecretCommand makes `paceline secret`.
+func SecretCommand(env *command.Env) *cobra.Command {
+	set := secretWriter(env, "set", "Set a secret from standard input; instances that use it are replaced one by one")
+	create := secretWriter(env, "create", "Set a secret that does not exist yet")
+	update := secretWriter(env, "update", "Set a secret that exists")
+	get := command.GetListed(env, "secret", "get NAME", "Show a secret's version and author, without its value", "paceline secret get shop-db",
+		secretView(env.Out), (*client.Client).ListSecrets)
+
+	return command.Noun("secret", "Manage secrets for instances, certificates and notifiers",
+		env.Complete(set, command.SecretNames), create, env.Complete(update, command.SecretNames), secretList(env), get, env.Complete(secretDelete(env), command.SecretNames))
+}
+
+// secretCondition returns the options with which a verb writes a secret. It also checks them itself: before the user
+// types a value, and because nodes of earlier releases ignore them.
+func secretCondition(ctx context.Context, out *output.Printer, c *client.Client, verb, name string) ([]client.Option, error) {
+	if verb == "set" {
+		return nil, nil
+	}
+
+	_, err := command.FindListed(ctx, c, "secret", name, secretView(out), (*client.Client).ListSecrets)
+	switch {
+	case verb == "update":
+		return []client.Option{client.WithHeader("If-Match", "*")}, err
+	case err == nil:
+		return nil, fsm.Errorf(fsm.Conflict, "secret", name, "already exists").WithHint("to change it: paceline secret update %s", name)
+	}
+	return []client.Option{client.IfAbsent()}, command.IgnoreNotFound(err)
+}
+
+// secretWriter makes set, create or update.
+func secretWriter(env *command.Env, verb, short string) *cobra.Command {
+	example := "paceline secret " + verb + " shop-db"
+	return env.Verb(verb+" NAME", short, example+" < password-file\n"+example+"      # prompts for the value", command.Exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			opts, err := secretCondition(ctx, env.Out, c, verb, args[0])
+			if err != nil {
+				return err
+			}
+			value, err := secretValue(env, args[0])
+			if err != nil {
+				return err
+			}
+			var meta client.Meta
+			s, err := c.PutSecret(ctx, args[0], value, append(opts, client.Capture(&meta))...)
+			if err != nil {
+				return err
+			}
+			if meta.Warning != "" {
+				env.Out.Warn([]string{meta.Warning})
+			}
+
+			if s.Version > 1 && holdsCertificate(ctx, c, s.Name, value) {
+				return env.Out.Say("secret %s saved as version %d; the nodes switch to its certificate without a restart: paceline certificate list", s.Name, s.Version)
+			}
+			if s.Version > 1 && mayRollOut(ctx, c, s.Name) {
+				return env.Out.Say("secret %s saved as version %d; groups that use it are updated by a rollout: paceline rollout list", s.Name, s.Version)
+			}
+			return env.Out.Say("secret %s saved as version %d", s.Name, s.Version)
+		})
+}
+
+// holdsCertificate reports whether a service has its certificate in a secret. It only chooses a message, so errors count as no.
+func holdsCertificate(ctx context.Context, c *client.Client, name string, value []byte) bool {
+	if !bytes.Contains(value, []byte("CERTIFICATE")) {
+		return false
+	}
+	l, err := command.AllPages(ctx, c.ListCertificates)
+	return err == nil && slices.ContainsFunc(l, func(cert client.Certificate) bool { return cert.Secret == name })
+}
+
+// mayRollOut reports whether a new value of a secret may start a rollout. It only chooses a message, so what two
+// listings cannot decide counts as yes.
+func mayRollOut(ctx context.Context, c *client.Client, secret string) bool {
+	groups, err := c.ListGroups(ctx, client.WithLimit(command.MaxPage))
+	if err != nil || groups.Next != "" {
+		return true
+	}
+	templates, err := c.ListTemplates(ctx, client.WithLimit(command.MaxPage))
+	if err != nil {
+		return true
+	}
+
+	withoutSecret := map[fsm.Release]bool{}
+	for _, t := range templates.Items {
+		uses := slices.Collect(maps.Values(t.Secrets))
+		isGiven := slices.ContainsFunc(uses, func(u fsm.SecretUse) bool { return u.Secret == secret })
+		withoutSecret[fsm.Release{Template: t.Name, Version: t.Version}] = !isGiven
+	}
+	return slices.ContainsFunc(groups.Items, func(g client.GroupItem) bool {
+		return !withoutSecret[fsm.Release{Template: g.Template, Version: g.Version}]
+	})
+}
+
+// secretValue reads a value as it is, or asks a person for a line.
+func secretValue(env *command.Env, name string) ([]byte, error) {
+	if f, is := env.In.Stdin.(*os.File); is && term.IsTerminal(f.Fd()) {
+		line, err := env.In.AskSecret("value of " + name + ": ")
+		if line != strings.TrimSpace(line) {
+			env.Out.Notef("warning: the value begins or ends with white space, which instances receive as part of it")
+		}
+		return []byte(line), err
+	}
+	b, err := textfile.ReadValue(env.In.Stdin, command.InputName("-"), fsm.MaxSecret)
+	if err == nil && len(b) == 0 {
+		return nil, exit.Usagef("no value provided; usage: paceline secret set %s < FILE", name)
+	}
+
+	switch {
+	case textfile.IsUTF16(b):
+		env.Out.NoteLines("warning: the value looks like UTF-16, which cannot be passed as a variable; if it is text, save it as UTF-8 and set the secret again")
+	case textfile.HasBOM(b):
+		env.Out.Notef("warning: the value begins with a byte order mark, which instances receive as part of it; if it is text, save it as UTF-8 without one")
+	}
+	return b, err
+}
+
+func secretList(env *command.Env) *cobra.Command {
+	return command.ListAll(env, "list", "List secrets, without their values", "paceline secret list",
+		secretView(env.Out), (*client.Client).ListSecrets)
+}
+
+func secretDelete(env *command.Env) *cobra.Command {
+	return env.Verb("delete SECRET", "Delete a secret that no template, service or notifier uses", "paceline secret delete shop-db", command.Exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			if err := c.DeleteSecret(ctx, args[0]); err != nil {
+				return err
+			}
+			return env.Out.Say("secret %s deleted", args[0])
+		})
+}
+
+// secretUses reads --secret and --secret-file of a template.
+func secretUses(c *cobra.Command) (any, error) {
+	uses := map[string]any{}
+	for flag, as := range map[string]string{"secret": fsm.SecretAsVariable, "secret-file": fsm.SecretAsFile} {
+		list, err := c.Flags().GetStringArray(flag)
+		if err != nil {
+			return nil, err
+		}
+		for _, kv := range list {
+			name, secret, ok := strings.Cut(kv, "=")
+			if !ok {
+				return nil, fmt.Errorf("--%s must be NAME=SECRET, not %q", flag, kv)
+			}
+			if as == fsm.SecretAsFile && strings.HasPrefix(name, "/") {
+				uses[secretFileAt(name)] = map[string]any{"secret": secret, "as": as, "path": name}
+				continue
+			}
+			uses[name] = map[string]any{"secret": secret, "as": as}
+		}
+	}
+	return uses, nil
+}

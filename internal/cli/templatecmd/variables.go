@@ -1,0 +1,158 @@
+package templatecmd
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/output"
+	"github.com/pacelinehq/paceline/internal/cli/spec"
+	"github.com/pacelinehq/paceline/internal/input/dotenv"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
+)
+
+// variableFields are the flags that remove variables, and that choose those with references.
+func variableFields(cmd *cobra.Command, f *spec.Fields) {
+	cmd.Flags().StringArray("unset-env", nil, "remove an environment variable, also one from --secret (repeatable)")
+	cmd.Flags().StringArray("expand", nil, "replace ${NAME} in this variable's value with another variable, a secret's or a link's (repeatable; others stay)")
+	cmd.Flags().StringArray("no-expand", nil, "take this variable's value literally again (repeatable)")
+	f.Tie(cmd, "expand", "expand", func(c *cobra.Command) (any, error) { return c.Flags().GetStringArray("expand") })
+}
+
+// removesVariables reports whether a flag is given that only [KeepVariables] can turn into a change.
+func removesVariables(cmd *cobra.Command) bool {
+	return cmd.Flags().Changed("unset-env") || cmd.Flags().Changed("no-expand")
+}
+
+// dependsOnVariables reports whether a patch can only be completed, or commented on, with the template's variables.
+func dependsOnVariables(cmd *cobra.Command, patch spec.Document) bool {
+	return removesVariables(cmd) || cmd.Flags().Changed("env-file") || cmd.Flags().Changed("expand") || hasDollarSign(patch)
+}
+
+func hasDollarSign(patch spec.Document) bool {
+	for _, value := range spec.ObjectAt(patch, "environment") {
+		if text, _ := value.(string); strings.Contains(text, "$") {
+			return true
+		}
+	}
+	return false
+}
+
+// KeepVariables merges --unset-env, --expand and --no-expand into a patch of base, and names the variables that stay
+// although --env-file lacks them.
+func KeepVariables(out *output.Printer, cmd *cobra.Command, base *fsm.Template, patch spec.Document) error {
+	if !dependsOnVariables(cmd, patch) {
+		return nil
+	}
+
+	unset, _ := cmd.Flags().GetStringArray("unset-env")
+	for _, name := range unset {
+		if err := unsetVariable(out, base, patch, name); err != nil {
+			return err
+		}
+	}
+	if cmd.Flags().Changed("env-file") {
+		tellKeptVariables(out, base, patch)
+	}
+
+	if _, isInFile := patch["expand"]; isInFile && !cmd.Flags().Changed("expand") {
+		return nil
+	}
+	added, _ := cmd.Flags().GetStringArray("expand")
+	literal, _ := cmd.Flags().GetStringArray("no-expand")
+
+	// A new value without references, such as the password pa$$word, is meant literally.
+	isPlainNow := func(name string) bool {
+		value, isSet := spec.ObjectAt(patch, "environment")[name].(string)
+		return isSet && value != base.Environment[name] && !spec.LikelyReference.MatchString(value)
+	}
+
+	var expand []string
+	for _, name := range slices.Concat(slices.DeleteFunc(slices.Clone(base.Expand), isPlainNow), added) {
+		if !slices.Contains(expand, name) && !slices.Contains(unset, name) && !slices.Contains(literal, name) {
+			expand = append(expand, name)
+		}
+	}
+
+	switch {
+	case len(expand) > 0:
+		patch["expand"] = expand
+	case len(base.Expand) > 0:
+		patch["expand"] = nil
+	default:
+		delete(patch, "expand") // older nodes do not know the field
+	}
+	return nil
+}
+
+// unsetVariable makes a patch remove a variable of base, or the secret that it stands for.
+func unsetVariable(out *output.Printer, base *fsm.Template, patch spec.Document, name string) error {
+	if spec.ObjectAt(patch, "environment")[name] != nil {
+		return &exit.UsageError{Text: fmt.Sprintf("--unset-env removes %.64s, which this command also sets", name), Hint: "remove it from --env or from the file"}
+	}
+
+	_, isVariable := base.Environment[name]
+	use, isSecret := base.Secrets[name]
+
+	var field string
+	switch {
+	case isVariable:
+		field = "environment"
+	case isSecret && !use.InFile() && spec.ObjectAt(patch, "secrets")[name] == nil:
+		field = "secrets"
+	default:
+		out.Notef("note: there is no variable %.64s to remove", name)
+		return nil
+	}
+
+	entries := map[string]any{name: nil}
+	maps.Copy(entries, spec.ObjectAt(patch, field))
+	patch[field] = entries
+	return nil
+}
+
+func tellKeptVariables(out *output.Printer, base *fsm.Template, patch spec.Document) {
+	var kept []string
+	for _, name := range slices.Sorted(maps.Keys(base.Environment)) {
+		if _, isNamed := spec.ObjectAt(patch, "environment")[name]; !isNamed {
+			kept = append(kept, name)
+		}
+	}
+	if len(kept) > 0 {
+		out.Notef("note: not in the env file, but still set: %s; to remove: --unset-env %s", strings.Join(kept, ", "), strings.Join(kept, " --unset-env "))
+	}
+}
+
+// EnvFileField adds --env-file. It must follow --env, whose place in the document it takes: it sets
+// the variables of the files in their order, and then those of --env.
+func EnvFileField(cmd *cobra.Command, f *spec.Fields) {
+	paths := cmd.Flags().StringArray("env-file", nil, "file with environment variables, one NAME=VALUE per line (repeatable); --env takes precedence")
+	f.Tie(cmd, "env-file", "environment", func(c *cobra.Command) (any, error) {
+		environment := map[string]any{}
+		for _, path := range *paths {
+			variables, err := readEnvFile(path)
+			if err != nil {
+				return nil, err
+			}
+			for name, value := range variables {
+				environment[name] = value
+			}
+		}
+		return environment, spec.AddPairs(c, "env", environment)
+	})
+}
+
+func readEnvFile(path string) (map[string]string, error) {
+	file, err := textfile.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = file.Close() }()
+
+	return dotenv.Read(file, path)
+}

@@ -1,0 +1,7 @@
+package groupcmd
+
+import "fmt"
+
+func show() {
+	fmt.Fprintf(out, "reason %s\n", reason)
+}
