@@ -74,8 +74,8 @@ func (w *groupWait) describe(st *client.GroupStatus) string {
 	return "group " + w.name + ": " + st.Explanation
 }
 
-// checkNodeLabels fails if a group wants instances, but no node has its node labels. A read that fails
-// proves nothing, so it leaves the outcome to the wait.
+// checkNodeLabels fails if a group wants instances, but neither a node nor a pool has its node labels. It returns
+// nil if a read fails, because that proves nothing.
 func checkNodeLabels(ctx context.Context, c *client.Client, name string) error {
 	g, err := c.GetGroup(ctx, name, command.Strong)
 	if err != nil || len(g.NodeLabels) == 0 || g.Desired == 0 {

@@ -64,6 +64,7 @@ func (conn *Connector) ConnectTo(endpoints ...string) (*client.Client, error) {
 	return conn.newClient(endpoints, conn.Timeout)
 }
 
+// newClient makes a client of the named nodes, or of those of the environment or the login.
 func (conn *Connector) newClient(named []string, timeout time.Duration) (*client.Client, error) {
 	endpoints, token, err := conn.target(named)
 	if err != nil {

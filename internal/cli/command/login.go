@@ -126,8 +126,8 @@ func (conn *Connector) usedLogin() (in client.Credentials, used bool) {
 	return in, err == nil && len(in.Endpoints) > 0
 }
 
-// refreshLogin saves the cluster's current nodes in the login, at most once per [refreshEvery]. Commands
-// about nodes always do, because members change around them. The file's modification time is the last attempt.
+// refreshLogin saves the cluster's current nodes in the login, at most once per [refreshEvery]. The file's modification
+// time records the last attempt. Verbs of `paceline node` always refresh, because they may change the members.
 func (conn *Connector) refreshLogin(ctx context.Context, cmd *cobra.Command, c *client.Client) {
 	in, used := conn.usedLogin()
 	if !used || !conn.reached.Load() || !isPinned(in) || !slices.Equal(c.Endpoints(), in.Endpoints) {
@@ -192,8 +192,8 @@ func (conn *Connector) saveEndpoints(ctx context.Context, c *client.Client, in c
 	_ = writePrivate(path, next) // a later command tries again
 }
 
-// isPinned reports whether only servers with a certificate from the cluster's CA can respond to a
-// login. At a host name, the client also accepts a publicly trusted one.
+// isPinned reports whether a login trusts only the cluster's own CA. That needs a token which identifies the CA, and
+// IP addresses as endpoints: at a host name, the client also accepts a publicly trusted certificate.
 func isPinned(in client.Credentials) bool {
 	unpinned := func(endpoint string) bool { return !pinnedAddr(endpoint).IsValid() }
 	return fsm.TokenMark(in.Token) != nil && !slices.ContainsFunc(in.Endpoints, unpinned)
@@ -209,14 +209,14 @@ func pinnedAddr(endpoint string) netip.Addr {
 	return addr.Addr()
 }
 
-// currentEndpoints returns the endpoints of a login with new members and without removed ones. A
-// login to a load balancer stays as it is.
+// currentEndpoints adds the cluster's new members to the endpoints of a login, and drops removed ones. It changes
+// nothing without a leader, for another cluster, or if no endpoint is a member, as with a load balancer.
 func currentEndpoints(in client.Credentials, st *client.ClusterStatus) []string {
 	if st.Leader == "" || (in.Cluster != "" && in.Cluster != st.ID) {
 		return in.Endpoints
 	}
 
-	local := pinnedAddr(in.Endpoints[0]).IsLoopback()
+	local := pinnedAddr(in.Endpoints[0]).IsLoopback() // only then can this machine reach members on loopback
 	var members []string
 	complete := true
 	for _, m := range st.Members {

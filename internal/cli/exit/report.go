@@ -176,7 +176,7 @@ func (n FlagNames) message(text string) string {
 // FieldsAnnotation is the key of a flag's annotation that lists the fields of the API which the flag sets.
 const FieldsAnnotation = "path"
 
-// mountFlagOf words a field such as volumes[0].path for a user of --volume; "" for other fields.
+// mountFlagOf returns the part of --volume that sets a field such as volumes[0].path; "" for other fields.
 func mountFlagOf(field string) string {
 	switch listIndex.ReplaceAllString(field, "") {
 	case "volumes.name":

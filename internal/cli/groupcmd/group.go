@@ -307,7 +307,7 @@ func showGroupStatus(ctx context.Context, out *output.Printer, c *client.Client,
 			return err
 		}
 		err = output.AppendTable(out, w, instanceView(out), st.Instances)
-		st.failure.Section(w)
+		st.failure.PrintSection(w)
 		return err
 	})
 }

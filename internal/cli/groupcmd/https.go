@@ -107,7 +107,7 @@ func asciiHosts(d spec.Document) error {
 
 // httpsRoutes describes a service with HTTPS by its URLs and its dedicated ports.
 func httpsRoutes(s *fsm.Service) string {
-	text := trafficcmd.HttpsURLs(s.Hosts, s.PathPrefix)
+	text := trafficcmd.HTTPSURLs(s.Hosts, s.PathPrefix)
 	for _, port := range s.OwnPorts() {
 		text += fmt.Sprintf(",:%d", port)
 	}

@@ -98,7 +98,7 @@ func instanceGet(env *command.Env) *cobra.Command {
 			}
 
 			err = output.Show(env.Out, clustercmd.WithUsage(instanceView(env.Out), usage), i)
-			logcmd.ReadFailedOutput(ctx, env.Out, c, i).Section(env.Out.Stdout)
+			logcmd.ReadFailedOutput(ctx, env.Out, c, i).PrintSection(env.Out.Stdout)
 			return err
 		})
 }
@@ -170,7 +170,7 @@ func instanceLogs(env *command.Env) *cobra.Command {
 	var o client.LogOptions
 	cmd := instanceVerb(env, "logs ID", "Show an instance's logs", "paceline instance logs 7QK3ZN --tail 20\npaceline instance logs 7QK3ZN -f",
 		func(ctx context.Context, c *client.Client, args []string) error {
-			return logcmd.InstanceLog(ctx, env.Out, c, args[0], o)
+			return logcmd.PrintInstanceLog(ctx, env.Out, c, args[0], o)
 		})
 	logcmd.LogFlags(env.Out, cmd, &o)
 	return cmd
@@ -247,7 +247,7 @@ func awaitLaunch(ctx context.Context, out *output.Printer, c *client.Client, i *
 		return i, err
 	}
 
-	logcmd.ReadFailedOutput(ctx, out, c, i).Section(out.Stderr)
+	logcmd.ReadFailedOutput(ctx, out, c, i).PrintSection(out.Stderr)
 	return nil, fmt.Errorf("%s; the desired size was not lowered again, see: paceline group status %s", describe(i), i.Group)
 }
 

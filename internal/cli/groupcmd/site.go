@@ -27,7 +27,7 @@ func siteFields(cmd *cobra.Command, f *spec.Fields) {
 		if *host == "none" {
 			return "", nil
 		}
-		return trafficcmd.AsciiHost(*host)
+		return trafficcmd.ASCIIHost(*host)
 	})
 	f.Bool(cmd, "strip-path-prefix", "service.stripPathPrefix", "remove the path prefix from the path that instances get")
 

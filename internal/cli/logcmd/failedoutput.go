@@ -99,8 +99,8 @@ func (o *FailedOutput) Write(w io.Writer, indent string) {
 	}
 }
 
-// Section prints the output after an empty line.
-func (o *FailedOutput) Section(w io.Writer) {
+// PrintSection prints the output after an empty line.
+func (o *FailedOutput) PrintSection(w io.Writer) {
 	if o != nil {
 		_, _ = fmt.Fprintln(w)
 		o.Write(w, "")

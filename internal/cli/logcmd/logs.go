@@ -50,7 +50,7 @@ func Command(env *command.Env) *cobra.Command {
 			}
 			id, err := command.WholeID(ctx, c, args[0])
 			if err == nil {
-				err = InstanceLog(ctx, env.Out, c, id, o)
+				err = PrintInstanceLog(ctx, env.Out, c, id, o)
 			}
 			if client.CodeOf(err) == fsm.NotFound {
 				return &client.Problem{Title: "Not found", Code: fsm.NotFound, Detail: fmt.Sprintf("no group or instance named %q", args[0]), Hint: "see: paceline group list"}
@@ -75,8 +75,8 @@ func LogFlags(out *output.Printer, cmd *cobra.Command, o *client.LogOptions) {
 	}
 }
 
-// InstanceLog copies the output of one instance.
-func InstanceLog(ctx context.Context, out *output.Printer, c *client.Client, id string, o client.LogOptions) error {
+// PrintInstanceLog prints the output of one instance.
+func PrintInstanceLog(ctx context.Context, out *output.Printer, c *client.Client, id string, o client.LogOptions) error {
 	r, err := c.InstanceLogs(ctx, id, o)
 	if err != nil {
 		return err

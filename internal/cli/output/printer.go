@@ -123,7 +123,7 @@ func (p *Printer) Stamp(t time.Time) string {
 	return local.Format(time.DateTime)
 }
 
-// Warn prints each text as a warning.
+// Warn prints each text as a warning on standard error.
 func (p *Printer) Warn(warnings []string) {
 	for _, text := range warnings {
 		p.Notef("warning: %s", text)

@@ -44,7 +44,7 @@ func (f Follower) Follow(ctx context.Context, r *fsm.Rollout, index uint64, want
 	var volumes volumeWait
 	read := func(ctx context.Context, opts ...client.Option) (*client.GroupStatus, error) {
 		st, err := f.Client.GroupStatus(ctx, r.Group, opts...)
-		if err == nil && st.Rollout != nil && st.Rollout.ID > r.ID {
+		if err == nil && st.Rollout != nil && st.Rollout.ID > r.ID { // the status has only the newest rollout
 			st.Rollout, err = f.Client.GetRollout(ctx, r.Group, r.ID, command.Strong)
 		}
 		return st, err
@@ -67,7 +67,9 @@ func (f Follower) Follow(ctx context.Context, r *fsm.Rollout, index uint64, want
 		volumes.observe(n, st)
 		return volumes.err != nil
 	})
-	switch again := fmt.Sprintf("the rollout continues; to watch it: paceline rollout status %s --watch", r.Group); {
+
+	again := fmt.Sprintf("the rollout continues; to watch it: paceline rollout status %s --watch", r.Group)
+	switch {
 	case ctx.Err() != nil:
 		return &client.Problem{Title: "Interrupted", Code: client.CodeTimeout, Detail: "stopped watching", Hint: cmp.Or(wayOn(r), again)}
 	case err != nil:

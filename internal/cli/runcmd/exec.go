@@ -38,7 +38,7 @@ func (e *consoleError) Error() string { return e.problem.Error() }
 // Unwrap gives the error its form for programs.
 func (e *consoleError) Unwrap() error { return &e.problem }
 
-// ProgramExitCode tells the failure apart from a status of the command.
+// ProgramExitCode returns a code that a script can tell apart from the usual statuses of a command.
 func (e *consoleError) ProgramExitCode() int { return exit.NoStatus }
 
 // ExecCommand makes `paceline exec`.

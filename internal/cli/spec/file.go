@@ -79,7 +79,7 @@ func AsUsage(err error) error {
 	return &exit.UsageError{Text: what.Error(), Hint: mistake.Remedy}
 }
 
-// ReadDocument reads the one document of a file given with -f. It may say that it is of a kind.
+// ReadDocument reads the file of -f, which holds at most one document of a kind. Without a file, the document is empty.
 func ReadDocument(env *command.Env, path, kind string) (Document, *Origin, error) {
 	if path == "" {
 		return Document{}, nil, nil
@@ -112,7 +112,7 @@ func ReadDocument(env *command.Env, path, kind string) (Document, *Origin, error
 	return d, docs[0], nil
 }
 
-// decode returns the fields of the document.
+// decode returns the fields of the document, and records its blank fields and the decoder's explanations for later errors.
 func (o *Origin) decode(decoder *yamlfile.Decoder, kind string) (Document, error) {
 	decoder.Name = o.File
 	fields, err := decoder.Decode(o.Value, documentType(kind))
@@ -141,7 +141,7 @@ func WarnOfBlanks(out *output.Printer, o *Origin) {
 }
 
 // CheckEntries refuses a variable, label or header without a value in a complete description.
-// A written null is left to the node: an export has it for values that its token may not read.
+// It passes an explicit null on to the node, because an export has null in place of values that its token may not read.
 func (o *Origin) CheckEntries(d Document) error {
 	if o == nil {
 		return nil
@@ -216,7 +216,7 @@ func (o *Origin) Locate(cmd *cobra.Command, err error) error {
 	return err
 }
 
-// CheckInheritedBlanks checks the changes against the blank fields of the document, and of the templates that it extends.
+// CheckInheritedBlanks is [Origin.CheckBlanks] for the changes of a plan. It also checks the templates that the document extends.
 func (o *Origin) CheckInheritedBlanks(changes []fsm.Difference) error {
 	if o == nil {
 		return nil
@@ -232,7 +232,8 @@ func (o *Origin) CheckInheritedBlanks(changes []fsm.Difference) error {
 	return o.Base.CheckInheritedBlanks(slices.DeleteFunc(slices.Clone(changes), isOverridden))
 }
 
-// CheckBlanks refuses a write to a path if a blank field of the file removes a limit or a host. The document has the file's fields and the flags.
+// CheckBlanks refuses to write d to a path of the API if that would remove a stored limit or host only because the
+// file has the field without a value, as after an unset variable.
 func (o *Origin) CheckBlanks(ctx context.Context, c *client.Client, path string, d Document) error {
 	if o == nil || o.Blanks.IsEmpty() {
 		return nil

@@ -70,7 +70,7 @@ func certificateGet(env *command.Env) *cobra.Command {
 	cmd := env.Verb("get HOST", "Show a host's certificate, or why it has none",
 		"paceline certificate get shop.example.com\npaceline certificate get shop.example.com --wait", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			host, err := AsciiHost(args[0])
+			host, err := ASCIIHost(args[0])
 			if err != nil {
 				return err
 			}
@@ -92,7 +92,7 @@ func certificateRenew(env *command.Env) *cobra.Command {
 	var wait *time.Duration
 	cmd := env.Verb("renew HOST", "Order a host's certificate now", "paceline certificate renew shop.example.com --wait", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			host, err := AsciiHost(args[0])
+			host, err := ASCIIHost(args[0])
 			if err != nil {
 				return err
 			}
@@ -206,8 +206,8 @@ func whyMissing(c *client.Certificate) string {
 	return cmp.Or(c.Progress, "the certificate is "+c.State)
 }
 
-// AsciiHost is [fleetfile.ASCIIHost] with a usage error.
-func AsciiHost(host string) (string, error) {
+// ASCIIHost is [fleetfile.ASCIIHost] with a usage error.
+func ASCIIHost(host string) (string, error) {
 	ascii, err := fleetfile.ASCIIHost(host)
 	if err != nil {
 		return "", exit.Usagef("%v", err)

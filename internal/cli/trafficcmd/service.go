@@ -33,7 +33,7 @@ func hostsOf(s *client.ServiceSummary) string {
 		return LinkedAddress(s.Group, s.Internal)
 	}
 	if s.HTTPS {
-		return HttpsURLs(s.Hosts, "")
+		return HTTPSURLs(s.Hosts, "")
 	}
 	return strings.Join(s.Hosts, ",")
 }
@@ -160,11 +160,11 @@ func serviceURLs(ctx context.Context, c *client.Client, group string) string {
 	if err != nil || !g.Service.HasHTTPS() {
 		return ""
 	}
-	return HttpsURLs(g.Service.Hosts, g.Service.PathPrefix)
+	return HTTPSURLs(g.Service.Hosts, g.Service.PathPrefix)
 }
 
-// HttpsURLs returns the URLs of hosts that are served over HTTPS.
-func HttpsURLs(hosts []string, pathPrefix string) string {
+// HTTPSURLs returns the URLs of hosts that are served over HTTPS.
+func HTTPSURLs(hosts []string, pathPrefix string) string {
 	urls := make([]string, len(hosts))
 	for k, host := range hosts {
 		urls[k] = "https://" + host + pathPrefix
