@@ -303,9 +303,9 @@ func TestCapacityLostToALargerVersionStallsARollout(t *testing.T) {
 
 func TestCapacityRules(t *testing.T) {
 	fsmtest.CheckRules(t, []fsmtest.Rule{
-		{Name: "displacement", File: "claims.go", With: "c.displace(victims)", Without: "_ = c"},
-		{Name: "base size", File: "budget.go", With: "min(v.rollout.BaseSize, v.group.Desired)", Without: "v.group.Desired"},
-		{Name: "reservations", File: "reservation.go", With: "s.reserved = append(s.reserved, p.setAside(v.group.Name, n))", Without: "s.reserved = append(s.reserved, p.scratch().setAside(v.group.Name, need{}))"},
-		{Name: "victims keep their minimum", File: "displace.go", With: "s[u] > 0", Without: "s[u] > -9"},
+		{Name: "displacement", File: "internal/claims/claims.go", With: "c.displace(vs)", Without: "_ = c"},
+		{Name: "base size", File: "internal/rollout/fullfleet.go", With: "min(g.Rollout.BaseSize, g.Spec.Desired)", Without: "g.Spec.Desired"},
+		{Name: "reservations", File: "internal/capacity/claim.go", With: "n.SetAside(need))", Without: "n.Copy().SetAside(Need{}))"},
+		{Name: "victims keep their minimum", File: "internal/claims/victims.go", With: "s[u] > 0", Without: "s[u] > -9"},
 	}, "^TestFullFleets$")
 }

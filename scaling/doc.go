@@ -13,7 +13,8 @@
 // Nothing that matters is kept in the memory of a loop. Cooldowns, streaks of
 // breaches, launch rates and crash-loop back-offs are all derived from the
 // replicated state, so that the next leader carries on where the last one
-// stopped. See DESIGN.md beside this file.
+// stopped. The planner is a sequence of stages, which are the packages below
+// internal. DESIGN.md beside this file lists them.
 package scaling
 
 import (

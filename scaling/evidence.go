@@ -6,6 +6,7 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/scaling/canary"
+	"github.com/pacelinehq/paceline/scaling/internal/group"
 )
 
 // The pause between two looks at the canaries, and how long a node may take to answer.
@@ -20,12 +21,8 @@ type Proxies interface {
 	Tallies(ctx context.Context, take func(node string, tallies map[string]*canary.Tally))
 }
 
-// Evidence is the sum of the tallies of a group. Proxies keep their counts, so a new leader loses none.
-type Evidence struct {
-	canary.Tally
-	// Nodes are those that have answered.
-	Nodes []string
-}
+// Evidence is the sum of the proxies' tallies of a group, as an embedded [canary.Tally], and the Nodes that have responded.
+type Evidence = group.Evidence
 
 // gatherEvidence asks the proxies regularly while there are canaries. It runs beside the passes, so that
 // a frozen node delays no repair.

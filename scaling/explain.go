@@ -1,14 +1,15 @@
 package scaling
 
 import (
-	"cmp"
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/text/format"
+	"github.com/pacelinehq/paceline/scaling/internal/claims"
+	"github.com/pacelinehq/paceline/scaling/internal/group"
+	"github.com/pacelinehq/paceline/scaling/internal/instance"
+	"github.com/pacelinehq/paceline/scaling/internal/launches"
+	"github.com/pacelinehq/paceline/scaling/internal/reason"
 )
 
 // GroupExplanation says why a group looks as it does.
@@ -64,181 +65,74 @@ type GroupExplanation struct {
 // node's state: it makes the plan that the leader would make, and reads it.
 // spared is what [Reconciler.Spared] says on the leader.
 func Explain(s *fsm.State, group string, now time.Time, lim Limits, spared map[string]string) (GroupExplanation, error) {
-	g, err := s.Groups.Lookup(group)
+	row, err := s.Groups.Lookup(group)
 	if err != nil {
 		return GroupExplanation{}, err
 	}
-	p := Planner{Limits: lim.withDefaults(), NewID: func() string { return "" }, Spared: spared}
-	f := NewFleet(s, now, nil)
-	before := newView(f, g, p)
-	concentration := before.concentration() // before the plan changes the fleet
-	plan := p.planOf(f, g)
+
+	d := newDraft(Planner{Limits: lim, NewID: func() string { return "" }, Spared: spared}.newPass(s, now), row)
+	g := d.After // as it is before the plan
 	e := GroupExplanation{
-		Group: group, Desired: g.Desired, Active: before.active(), Draining: len(before.ending),
-		Protected: count(before.all, before.isProtected), Failures: plan.Backoff.Failures, LastFailure: plan.Backoff.Reason,
-		Unplaced: plan.Placement.Unplaced, UnplacedReason: plan.Placement.Reason, Concentration: concentration,
+		Group: group, Desired: row.Desired, Active: g.NumActive(), Draining: len(g.Ending),
+		Stalled: g.RolloutIs(fsm.RolloutStalled), Concentration: launches.Concentration(&g),
 	}
-	e.count(before)
-	e.countDisplaced(before)
-	if e.Unplaced > 0 && !g.EveryNode { // a plan tries only as many as the surge and the launch rate allow
-		e.Unplaced = max(e.Unplaced, e.Desired-e.Active-len(plan.Placement.Nodes))
-	}
-	e.Stalled = before.rolloutIs(fsm.RolloutStalled)
-	if len(before.own.usable) < before.own.want {
-		e.NextLaunchAt, e.NextTrialAt = plan.Backoff.Until, plan.Backoff.Trial
-	}
-	e.Sentence = e.sentence(before, now)
+	e.countInstances(&g)
+	e.countDisplaced(&g)
+	e.readPlan(&g, planAlone(d))
+	e.Sentence = e.sentence(&g)
 	return e, nil
 }
 
-// planOf makes the plan of one group. Only one that lacks instances depends on the claims of the others.
-func (p Planner) planOf(f *Fleet, g *fsm.Group) GroupPlan {
-	v := newView(f, g, p)
-	v.planStops()
-	if v.awaitedRun != nil || max(v.missing(&v.own), v.missing(&v.old), v.missing(&v.baseline)) > 0 {
-		views := p.prepare(f)
-		v = views[slices.IndexFunc(views, func(o *view) bool { return o.group.Name == g.Name })]
+// planAlone finishes the plan of one group. It plans the other groups' claims only if this one needs capacity.
+func planAlone(d *draft) GroupPlan {
+	d.planStops()
+	if g := d.After; g.AwaitedRun != nil || max(g.Missing(group.Own), g.Missing(group.Old), g.Missing(group.Baseline)) > 0 {
+		drafts := planAllStops(g.Pass)
+		reserveCapacity(g.Pass, drafts)
+		d = drafts[slices.IndexFunc(drafts, func(other *draft) bool { return other.After.Spec.Name == g.Spec.Name })]
 	}
 
-	v.planLaunches()
-	return v.out
+	d.planLaunches()
+	return d.groupPlan()
 }
 
-func (e *GroupExplanation) countDisplaced(v *view) {
+// readPlan notes what keeps the missing instances from being launched.
+func (e *GroupExplanation) readPlan(g *group.Group, plan GroupPlan) {
+	e.Failures, e.LastFailure = plan.Backoff.Failures, plan.Backoff.Reason
+	if len(g.Usable[group.Own]) < g.Want[group.Own] {
+		e.NextLaunchAt, e.NextTrialAt = plan.Backoff.Until, plan.Backoff.Trial
+	}
+
+	e.Unplaced, e.UnplacedReason = plan.Placement.Unplaced, plan.Placement.Reason
+	if e.Unplaced > 0 && !g.Spec.EveryNode { // a plan tries only as many as the surge and the launch rate allow
+		e.Unplaced = max(e.Unplaced, e.Desired-e.Active-len(plan.Placement.Nodes))
+	}
+}
+
+func (e *GroupExplanation) countDisplaced(g *group.Group) {
 	var groups []string
-	displaced := v.unreplaced(isDisplaced)
-	missing := max(0, e.Desired-e.Active)
-	for _, i := range displaced[max(0, len(displaced)-missing):] {
-		e.Displaced++
+	for _, i := range claims.Unreplaced(g, instance.IsDisplaced).Last(max(0, e.Desired-e.Active)) {
 		groups = append(groups, i.DisplacedBy)
 	}
 
+	e.Displaced = len(groups)
 	slices.Sort(groups)
-	e.DisplacedBy = listed(slices.Compact(groups))
+	e.DisplacedBy = reason.List(slices.Compact(groups))
 }
 
-func (e *GroupExplanation) count(v *view) {
-	for _, i := range v.all {
-		if i.State.Active() && v.fleet.state.IsOnDownNode(i) {
-			e.OnDownNodes++
-			continue
-		}
-		if i.State == fsm.Running {
-			e.Running++
-		}
-		if serves(i) {
-			e.Healthy++
-		}
-		if i.State.Active() && v.outdated(i) {
-			e.Outdated++
-		}
-		if i.State.Active() && v.isExposed(i) {
-			e.Exposed++
-		} else if i.State.Active() && v.isMisplaced(i) && !v.group.EveryNode {
-			e.Misplaced++
-		}
-		if sick(i) {
-			e.Unhealthy++
-			if v.Spared[i.ID] != "" && v.fleet.ready(i.Node) {
-				e.Suspect++
-				e.Doubted++
-			}
-		}
-	}
-}
+func (e *GroupExplanation) countInstances(g *group.Group) {
+	e.Protected = g.Instances.Count(func(i *fsm.Instance) bool { return i.Protection.InForce(g.Now) })
+	e.OnDownNodes = g.Instances.Count(func(i *fsm.Instance) bool { return i.State.Active() && g.State.IsOnDownNode(i) })
 
-func (e *GroupExplanation) sentence(v *view, now time.Time) string {
-	parts := []string{fmt.Sprintf("%d of %d running", e.Running, e.Desired)}
-	say := func(is bool, format string, args ...any) {
-		if is {
-			parts = append(parts, fmt.Sprintf(format, args...))
-		}
-	}
-	if e.Running > e.Desired {
-		parts[0] = fmt.Sprintf("%d running (%d desired)", e.Running, e.Desired)
-	}
-	if v.group.Deleting {
-		parts[0] = fmt.Sprintf("being deleted; %s left", format.Count(e.Active+e.Draining, "instance"))
-	}
-	for _, r := range v.fleet.state.LivingRuns(v.group.Name) {
-		say(r.First || v.group.Deleting, "%s is %s", r.Title(), r.State)
-	}
-	irreplaceable := e.OnDownNodes - count(v.all, v.isRetained)
-	say(irreplaceable > 0, "%d may still be running on a node that is down", irreplaceable)
-	parts = append(parts, v.retentionNotes()...)
-	begun := e.Active - e.Running - e.OnDownNodes
-	say(begun > 0, "%d starting", begun)
-	unknown := e.Running - e.Healthy - e.Unhealthy
-	say(unknown > 0, "%d not healthy yet", unknown)
-	say(e.Unhealthy > 0, "%d unhealthy", e.Unhealthy)
-	say(e.Suspect > 0, "%d of them not replaced because they pass health checks from another node", e.Suspect)
-	say(v.isMassFailure && !v.group.Deleting, "most instances fail together, so they are replaced slowly")
-	say(e.Outdated > 0 && !v.group.Deleting, "%d to be replaced by %s v%d", e.Outdated, v.group.Template, v.group.Version)
-	baking := slices.ContainsFunc(v.own.usable, func(i *fsm.Instance) bool { return serves(i) && !v.baked(i) })
-	say(v.stage() > 0, "the new version gets %d%% of the traffic", v.traffic.Share)
-	wait := v.bake().String()
-	if v.mayOverlap() {
-		wait = "up to " + wait
-	}
-	say(e.Outdated > 0 && baking && v.stage() == 0, "the next one stops once its replacement has been healthy for %s", wait)
-	say(v.holdsReplacement(), "replacement waits briefly, because the new version seems to do worse")
-	say(v.control != nil, "1 more instance of the old version runs for a comparison")
-	say(v.oldIsIll(), "%s", illAsWell)
-	say(v.updating && e.Failures > 0 && e.NextLaunchAt.IsZero(), "%s in a row: %s", format.Count(e.Failures, "failure"), cmp.Or(e.LastFailure, "reason unknown"))
-	parts = append(parts, v.placementNotes()...)
-	say(e.Draining > 0 && !v.group.Deleting, "%d draining", e.Draining)
-	stopsFirst := v.whyStopsFirst() + ", a replacement starts once the old instance has terminated"
-	say(v.awaitsTermination() && v.volumeWait() == "", "%s", cmp.Or(v.terminationObstacle(), stopsFirst))
-	say(e.Protected > 0 && !v.group.Deleting, "%d protected from scale-in and rollouts", e.Protected)
-	say(e.Displaced > 0, "%d displaced by %s", e.Displaced, e.DisplacedBy)
-	say(e.Unplaced > 0 && e.UnplacedReason != v.volumeWait(), "%d cannot be placed: %s", e.Unplaced, e.UnplacedReason)
-	say(v.own.template == nil, "template %s has no version %d", v.group.Template, v.group.Version)
-	if !e.NextLaunchAt.IsZero() {
-		parts = append(parts, e.waits(now))
-	}
-	return strings.Join(parts, "; ")
-}
-
-// waits says what the back-off holds, until when, and why.
-func (e *GroupExplanation) waits(now time.Time) string {
-	next := "next launch in " + seconds(e.NextLaunchAt.Sub(now)).String()
-	if !e.NextTrialAt.IsZero() && e.NextTrialAt.Before(e.NextLaunchAt) {
-		next = fmt.Sprintf("next trial launch in %s, others in %s",
-			seconds(max(0, e.NextTrialAt.Sub(now))), seconds(e.NextLaunchAt.Sub(now)))
-	}
-	return fmt.Sprintf("%s after %s in a row: %s", next, format.Count(e.Failures, "failure"), cmp.Or(e.LastFailure, "reason unknown"))
-}
-
-// placementNotes say which instances are on the wrong node.
-func (v *view) placementNotes() (notes []string) {
-	note := func(n int, text string) {
-		if n > 0 && !v.group.Deleting {
-			notes = append(notes, fmt.Sprintf("%d %s", n, text))
-		}
-	}
-
-	if v.dumpWait() != "" {
-		return []string{v.dumpWait()}
-	}
-	if v.volumes != nil {
-		return v.volumeNotes()
-	}
-	if v.perNode != nil {
-		drained := count(v.perNode.surplus, v.isOnDrainingNode)
-		note(drained, "to be stopped last on a drained node")
-		note(len(v.perNode.surplus)-drained, "to be stopped, to leave one on each eligible node")
-		if len(v.perNode.slots) == 0 && !v.group.Deleting {
-			notes = append(notes, noEligibleNode(v.group))
-		}
-		return notes
-	}
-
-	healthy := those(v.leaving, func(i *fsm.Instance) bool { return !sick(i) && !v.fleet.state.IsOnDownNode(i) })
-	note(count(healthy, func(i *fsm.Instance) bool { return !v.fleet.ready(i.Node) }), "to be moved off their node")
-
-	misplaced := those(healthy, func(i *fsm.Instance) bool { return v.fleet.ready(i.Node) && v.isMisplaced(i) })
-	exposed := count(misplaced, v.isExposed)
-	note(len(misplaced)-exposed, "to be moved to a node that has the group's node labels")
-	note(exposed, "on a public address, to be moved to a node with a private one")
-	return notes
+	active := g.Instances.Where(func(i *fsm.Instance) bool { return i.State.Active() && !g.State.IsOnDownNode(i) })
+	e.Running = active.Count(func(i *fsm.Instance) bool { return i.State == fsm.Running })
+	e.Healthy = active.Serving()
+	e.Unhealthy = active.Count(instance.IsSick)
+	e.Outdated = active.Count(g.IsOutdated)
+	e.Exposed = active.Count(g.IsExposed)
+	e.Misplaced = active.Count(func(i *fsm.Instance) bool { return !g.Spec.EveryNode && g.IsMisplaced(i) && !g.IsExposed(i) })
+	e.Suspect = active.Count(func(i *fsm.Instance) bool {
+		return instance.IsSick(i) && g.Spared[i.ID] != "" && g.Ledger.IsReady(i.Node)
+	})
+	e.Doubted = e.Suspect
 }

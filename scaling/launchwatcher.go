@@ -9,6 +9,8 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/scaling/internal/capacity"
+	"github.com/pacelinehq/paceline/scaling/internal/instance"
 )
 
 const (
@@ -54,7 +56,7 @@ func (w *LaunchWatcher) Run(ctx context.Context, term uint64) error {
 }
 
 func (w *LaunchWatcher) cancel(ctx context.Context, ids []string, cause string, term uint64) {
-	for chunk := range slices.Chunk(ids, idsPerCommand) {
+	for chunk := range slices.Chunk(ids, instance.PerCommand) {
 		_, err := w.cluster.Propose(ctx, fsm.CancelLaunches{Instances: chunk, Cause: cause, Term: term})
 		if err != nil && ctx.Err() == nil {
 			w.log.Warn("cannot cancel launches; will retry", "reason", cause, "error", err)
@@ -66,10 +68,10 @@ func (w *LaunchWatcher) cancel(ctx context.Context, ids []string, cause string, 
 // One on a node that has since got a condition does not wait for the timeout.
 func overdueLaunches(s *fsm.State, before map[string]time.Time, now time.Time) (overdue map[string][]string, firstSeen map[string]time.Time) {
 	overdue, firstSeen = map[string][]string{}, map[string]time.Time{}
-	templates := newTemplates(s)
+	templates := capacity.NewTemplates(s)
 	look := func(id, node string, release fsm.Release) {
 		n, known := s.Nodes.Get(node)
-		t := templates.template(release.Template, release.Version)
+		t := templates.Template(release)
 		if !known || t == nil || t.Driver == fsm.DriverWebhook { // a machine is handed to another node instead
 			return
 		}
@@ -82,7 +84,7 @@ func overdueLaunches(s *fsm.State, before map[string]time.Time, now time.Time) (
 
 		cause := fmt.Sprintf("node %s did not begin the launch within %s", node, claimTimeout)
 		if c, has := n.LaunchObstacle(t.Driver); has {
-			cause = fmt.Sprintf("node %s %s", node, conditionText(c))
+			cause = fmt.Sprintf("node %s %s", node, capacity.ConditionText(c))
 		} else if now.Sub(since) < claimTimeout {
 			return
 		}

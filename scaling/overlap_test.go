@@ -174,9 +174,9 @@ func TestOverlapLeavesBadVersionsAtTheFirstInstance(t *testing.T) {
 
 func TestOverlapRules(t *testing.T) {
 	fsmtest.CheckRules(t, []fsmtest.Rule{
-		{Name: "the first bakes alone", File: "overlap.go", With: "advances := baked > 0 && ", Without: "advances := "},
-		{Name: "a second bake", File: "overlap.go", With: " || baked <= v.stepSize()", Without: ""},
-		{Name: "failed launches", File: "overlap.go", With: " || len(v.badLaunches()) > 0", Without: ""},
-		{Name: "drains", File: "overlap.go", With: "-len(v.ending))", Without: ")"},
+		{Name: "the first bakes alone", File: "internal/rollout/overlap.go", With: "advances := baked > 0 && ", Without: "advances := "},
+		{Name: "a second bake", File: "internal/rollout/overlap.go", With: " || baked <= stepSize(g)", Without: ""},
+		{Name: "failed launches", File: "internal/rollout/overlap.go", With: " || len(badLaunches(g)) > 0", Without: ""},
+		{Name: "drains", File: "internal/rollout/overlap.go", With: "-len(g.Ending))", Without: ")"},
 	}, "^TestOverlap[^R]")
 }

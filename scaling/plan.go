@@ -6,6 +6,11 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/canary"
+	"github.com/pacelinehq/paceline/scaling/internal/backoff"
+	"github.com/pacelinehq/paceline/scaling/internal/capacity"
+	"github.com/pacelinehq/paceline/scaling/internal/claims"
+	"github.com/pacelinehq/paceline/scaling/internal/compare"
+	"github.com/pacelinehq/paceline/scaling/internal/group"
 )
 
 // Planner makes reconcile passes. It holds no state: two planners with the
@@ -67,6 +72,10 @@ type GroupPlan struct {
 	displacesOn []string
 }
 
+// Backoff is how a group's recent failures hold its next launches back. Failures counts them, and Reason is the newest
+// one's. Held launches wait: the next one until Until, and a trial launch until Trial. Both are zero if none waits.
+type Backoff = backoff.Backoff
+
 // Commands are all commands of the plan, in order.
 func (p Plan) Commands() []fsm.Command {
 	var list []fsm.Command
@@ -91,101 +100,63 @@ func (p Plan) targets() []string {
 // Plan compares what runs with what is wanted, for every group, and returns
 // the commands that bring them together. It is pure but for NewID.
 func (p Planner) Plan(s *fsm.State, now time.Time) Plan {
-	p.Limits = p.Limits.withDefaults()
-	var out Plan
-	views := p.prepare(NewFleet(s, now, p.Avoid))
+	pass := p.newPass(s, now)
+
+	// Classify each group's instances, divide its size among its releases, and stop the surplus.
+	drafts := planAllStops(pass)
+
+	// Reserve scarce capacity for the strongest claims.
+	reserveCapacity(pass, drafts)
+
+	// Launch what is missing, highest priority first.
+	var plan Plan
 	commands := 0
-	for k, v := range views {
-		if commands >= p.Limits.MaxCommands {
-			out.More = true
-			views = views[:k]
+	for k, d := range drafts {
+		if commands >= pass.Limits.MaxCommands {
+			plan.More, drafts = true, drafts[:k]
 			break
 		}
-		v.planLaunches()
-		commands += len(v.out.Commands)
+		d.planLaunches()
+		commands += len(d.Commands)
 	}
 
-	for _, v := range views {
-		if !v.isSettled { // a watch's old instance has the lowest claim on capacity
-			v.runControl()
-		}
-		out.Wake = sooner(out.Wake, v.out.Wake)
-		out.Groups = append(out.Groups, v.out)
+	// Watches get the capacity that is left.
+	for _, d := range drafts {
+		d.planControl()
+		plan.Groups = append(plan.Groups, d.groupPlan())
+		plan.Wake = compare.Sooner(plan.Wake, d.Wake)
 	}
-	return out
+	return plan
 }
 
-// prepare plans the stops of all groups, and reserves capacity for their launches. It returns the groups in
-// the order in which they get what is left: by priority, then by name.
-func (p Planner) prepare(f *Fleet) []*view {
-	views := make([]*view, 0, f.state.Groups.Len())
-	for _, g := range f.state.Groups.All() {
-		v := newView(f, g, p)
-		v.planStops()
-		views = append(views, v)
-	}
-
-	slices.SortStableFunc(views, func(a, b *view) int { return b.group.Priority - a.group.Priority })
-	reserveCapacity(f, views)
-	return views
-}
-
-// planStops is the first half of a group's plan. Stops come before launches: at the maximum size, and on
-// a full fleet, they make the capacity.
-func (v *view) planStops() {
-	v.stopForMove()
-
-	switch {
-	case v.rollBackExpiredLoad(): // the next pass plans for the earlier volumes
-		v.isSettled = true
-	case v.group.Deleting:
-		v.remove()
-		v.isSettled = true
-	case v.isHeld(): // the old release holds the whole size meanwhile
-		v.old.want, v.old.keep = v.group.Desired, v.group.Desired
-		v.own.want = 0
-		if v.perNode == nil {
-			v.trim()
-		}
-	case v.conclude(): // the next pass plans for what follows
-		v.isSettled = true
-	case v.watch():
-		v.isSettled = true
-	case v.perNode != nil: // it chooses stops and launches together
-	default:
-		v.trim()
-		v.retireSpares()
+// newPass returns the input of all stages, with a fresh ledger of capacity.
+func (p Planner) newPass(s *fsm.State, now time.Time) *group.Pass {
+	return &group.Pass{
+		State: s, Now: now, Ledger: capacity.NewLedger(s, now, p.Avoid), Limits: withDefaults(p.Limits),
+		Term: p.Term, NewID: p.NewID, InFlight: p.InFlight, Avoid: p.Avoid, Spared: p.Spared, ExpectsNode: p.ExpectsNode,
+		Evidence: p.Evidence, Findings: p.Findings, Problems: p.Problems, AwaitsProblems: p.AwaitsProblems,
 	}
 }
 
-// planLaunches is the second half of a group's plan.
-func (v *view) planLaunches() {
-	switch {
-	case v.isSettled:
-	case v.isHeld():
-		v.awaitStart()
-	case v.perNode != nil:
-		v.perNode.planWithReserved()
-		v.advance()
-		v.forget()
-	default:
-		v.fill(&v.own)
-		v.makeCapacity()
-		v.fill(&v.old)
-		v.fill(&v.baseline)
-		v.retire()
-		v.advance()
-		v.spread()
-		v.forget()
+// planAllStops begins the plans of all groups. It returns them in the order in which they get capacity: by priority, then by name.
+func planAllStops(pass *group.Pass) []*draft {
+	drafts := make([]*draft, 0, pass.State.Groups.Len())
+	for _, row := range pass.State.Groups.All() {
+		d := newDraft(pass, row)
+		d.planStops()
+		drafts = append(drafts, d)
 	}
-	v.placeVolumesForFiles()
-	v.planRuns()
+	slices.SortStableFunc(drafts, func(a, b *draft) int { return b.After.Spec.Priority - a.After.Spec.Priority })
+	return drafts
 }
 
-// sooner is the earlier of two times, where zero means never.
-func sooner(a, b time.Time) time.Time {
-	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
-		return b
+// reserveCapacity runs the stage that weighs all groups' claims, and adds its displacements to their plans.
+func reserveCapacity(pass *group.Pass, drafts []*draft) {
+	groups := make([]*group.Group, len(drafts))
+	for k, d := range drafts {
+		groups[k] = &d.After
 	}
-	return a
+	for k, decision := range claims.Reserve(pass.Ledger, groups) {
+		drafts[k].Add(*decision)
+	}
 }

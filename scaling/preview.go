@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/internal/compare"
+	"github.com/pacelinehq/paceline/scaling/internal/instance"
 )
 
 // maxPreviewPasses bounds the work of a preview.
@@ -85,12 +87,12 @@ func (p *preview) note(s *fsm.State, plan Plan) (more bool) {
 		if g := p.groups[gp.Group]; g != nil {
 			g.targets, g.obstacle = append(g.targets, gp.Placement.Nodes...), gp.Placement.Reason
 			if m := p.outcome(s, gp.Group); m.Stay+m.End > 0 && g.obstacle == "" {
-				wake, more = sooner(wake, gp.Wake), more || len(gp.Commands) > 0
+				wake, more = compare.Sooner(wake, gp.Wake), more || len(gp.Commands) > 0
 			}
 		}
 	}
 	if !more { // a back-off, the launch rate or a rollout's bake time holds it up
-		p.now = later(p.now, wake)
+		p.now = compare.Later(p.now, wake)
 	}
 	return more || plan.More || !wake.IsZero()
 }
@@ -138,7 +140,7 @@ func (p *preview) outcome(s *fsm.State, group string) Move {
 func promptReports(s *fsm.State) (list []fsm.Command) {
 	for id, i := range s.Instances.All() {
 		n, ok := s.Nodes.Get(i.Node)
-		if !ok || i.State.Terminal() || i.Serves() || sick(i) {
+		if !ok || i.State.Terminal() || i.Serves() || instance.IsSick(i) {
 			continue
 		}
 		reports := []fsm.InstanceReport{{ID: id, State: fsm.Stopped}}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/internal/capacity"
 )
 
 // errNotAsked stands for a probe that no node could make.
@@ -43,7 +44,7 @@ func (p *prober) look(ctx context.Context, s *fsm.State, silent map[string]suspi
 	}
 
 	instances := unsupervised(s, silent)
-	templates := newTemplates(s)
+	templates := capacity.NewTemplates(s)
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -55,7 +56,7 @@ func (p *prober) look(ctx context.Context, s *fsm.State, silent map[string]suspi
 		}
 
 		g, _ := s.Groups.Get(i.Group)
-		t := templates.template(i.Template, i.Version)
+		t := templates.Template(i.Release())
 		isDue := time.Since(p.probes[id].startedAt) >= probeEvery && p.probes[id].open < probeFailures
 		if isDue && t != nil {
 			p.start(ctx, p.probes[id], i, probeOf(g.Check(t)))

@@ -6,37 +6,24 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/scaling/internal/group"
 )
 
-const (
-	// problemsEvery is how often the leader asks for the problems while a group is watched. Traffic is sampled as often.
-	problemsEvery = 5 * time.Second
-	// problemsLead is how long before its cause a problem of traffic may be dated, because it includes stray errors.
-	problemsLead = 35 * time.Second
-	// problemsLinger is how long a status may still report what has ended with a rollout, such as the errors of a
-	// group that stops before it starts.
-	problemsLinger = 45 * time.Second
-)
+// problemsEvery is how often the leader asks for the problems while a group is watched. Traffic is sampled as often.
+const problemsEvery = 5 * time.Second
 
 // ProblemKind is a kind of problem that a version can cause.
-type ProblemKind int
+type ProblemKind = group.ProblemKind
 
-// The kinds of problems.
+// The kinds of problems: requests fail, requests wait, or instances keep failing.
 const (
-	// ProblemErrors is requests that fail.
-	ProblemErrors ProblemKind = iota + 1
-	// ProblemQueue is requests that wait.
-	ProblemQueue
-	// ProblemLoop is instances that keep failing.
-	ProblemLoop
+	ProblemErrors = group.ProblemErrors
+	ProblemQueue  = group.ProblemQueue
+	ProblemLoop   = group.ProblemLoop
 )
 
-// Problem is a problem of a group, as a status reports it.
-type Problem struct {
-	Kind    ProblemKind
-	Message string
-	Since   time.Time
-}
+// Problem is a problem of a group as a status reports it: its Kind, its Message, and Since when it has existed.
+type Problem = group.Problem
 
 // gatherProblems runs beside the passes, because a diagnosis waits for other nodes.
 func (r *Reconciler) gatherProblems(ctx context.Context, events chan<- struct{}) {
@@ -75,21 +62,4 @@ func comparesAny(s *fsm.State) bool {
 		}
 	}
 	return false
-}
-
-// newProblem returns a problem of the group that has begun with its rollout or since, a loop if there is one; zero for none.
-// The errors of a group that has always had some come and go as a problem, so they are left to the comparison with its past.
-func (w *watcher) newProblem() (found Problem) {
-	for _, p := range w.v.Problems[w.v.group.Name] {
-		begun := w.rollout.StartedAt
-		if p.Kind != ProblemLoop {
-			begun = begun.Add(-problemsLead)
-		}
-
-		mayBeUsual := p.Kind == ProblemErrors && (!w.hasFinding || w.finding.FailedBefore)
-		if !p.Since.Before(begun) && !mayBeUsual && (found.Kind == 0 || p.Kind == ProblemLoop) {
-			found = p
-		}
-	}
-	return found
 }

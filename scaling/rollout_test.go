@@ -443,12 +443,12 @@ func TestUpdateDuringUpgrade(t *testing.T) {
 
 func TestRolloutRules(t *testing.T) {
 	fsmtest.CheckRules(t, []fsmtest.Rule{
-		{Name: "bake", File: "rollout.go", With: "v.hasServed(i, v.bake())", Without: "serves(i)"},
-		{Name: "old ones wait", File: "rollout.go", With: "desired-min(step, baked+unavailable)", Without: "desired-step"},
-		{Name: "the node's fault", File: "verdict.go", With: " && !i.NodeFault", Without: ""},
-		{Name: "old ones are well", File: "verdict.go", With: " || !v.oldIsWell() {", Without: " {"},
-		{Name: "an outage is excused", File: "rollout.go", With: "Excuse: v.oldIsIll()", Without: "Excuse: false"},
-		{Name: "two nodes", File: "verdict.go", With: "if oneNode &&", Without: "if false && oneNode &&"},
-		{Name: "the next launch goes elsewhere", File: "fleet.go", With: "strikes[name] >= enough", Without: `name == ""`},
+		{Name: "bake", File: "internal/group/group.go", With: " && !g.Now.Before(ServingSince(i).Add(g.BakeTime()))", Without: ""},
+		{Name: "old ones wait", File: "internal/rollout/shares.go", With: "desired-min(step, baked+unavailable)", Without: "desired-step"},
+		{Name: "the node's fault", File: "internal/rollout/conclude.go", With: " && !i.NodeFault", Without: ""},
+		{Name: "old ones are well", File: "internal/rollout/conclude.go", With: " || !oldIsWell(g) {", Without: " {"},
+		{Name: "an outage is excused", File: "internal/rollout/advance.go", With: "c.Excuse = OldIsIll(g)", Without: "c.Excuse = false"},
+		{Name: "two nodes", File: "internal/rollout/conclude.go", With: "if isOneNode &&", Without: "if false && isOneNode &&"},
+		{Name: "the next launch goes elsewhere", File: "internal/capacity/ledger.go", With: "strikes[n.Name] >= enough", Without: "false"},
 	}, "^TestRollout|Version|Judged")
 }

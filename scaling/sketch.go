@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/internal/capacity"
+	"github.com/pacelinehq/paceline/scaling/internal/compare"
+	"github.com/pacelinehq/paceline/scaling/internal/group"
 )
 
 // NotSelected is the obstacle that [Sketch.Fit] returns for a node that the group does not select.
@@ -24,7 +27,7 @@ type Demand struct {
 // fleet once what is stopping has stopped, and with the instances of every-node groups on each node. It changes no
 // state, and is used by one goroutine.
 type Sketch struct {
-	fleet     *Fleet
+	ledger    *capacity.Ledger
 	missing   []Demand
 	everyNode []Demand
 	// movable is the work of each node that needs another node if this one goes.
@@ -34,88 +37,81 @@ type Sketch struct {
 
 // NewSketch reads a sketch from a state.
 func NewSketch(s *fsm.State, now time.Time) *Sketch {
-	k := &Sketch{fleet: NewFleet(s, now, nil), movable: map[string][]Demand{}}
-	planner := Planner{Limits: DefaultLimits(), NewID: func() string { return "" }}
+	pass := Planner{}.newPass(s, now)
+	k := &Sketch{ledger: pass.Ledger, movable: map[string][]Demand{}}
 
-	var views []*view
-	for _, g := range s.Groups.All() {
-		v := newView(k.fleet, g, planner)
-		v.planStops()
-		views = append(views, v)
-	}
-	slices.SortStableFunc(views, func(a, b *view) int {
-		return cmp.Or(falseFirst(a.volumeNode() == nil, b.volumeNode() == nil), b.group.Priority-a.group.Priority)
+	drafts := planAllStops(pass)
+	slices.SortStableFunc(drafts, func(a, b *draft) int { // groups whose volumes have a node go first
+		return compare.FalseFirst(a.After.Volumes.Node() == nil, b.After.Volumes.Node() == nil)
 	})
-
-	for _, v := range views {
-		k.readInstances(v)
+	for _, d := range drafts {
+		k.readInstances(&d.After)
 	}
-	for _, v := range views {
-		if !v.group.Deleting {
-			k.readMissing(v)
+	for _, d := range drafts {
+		if !d.After.Spec.Deleting {
+			k.readMissing(d.After)
 		}
 	}
-	k.undo = nil
 	return k
 }
 
 // readInstances frees the capacity of a group's instances that are on their way out, and notes the others as movable.
-func (k *Sketch) readInstances(v *view) {
+func (k *Sketch) readInstances(g *group.Group) {
 	outgoing := map[*fsm.Instance]bool{}
-	for _, i := range v.ending {
-		outgoing[i] = !v.isOverdue(i) && !k.fleet.state.IsStranded(i)
+	for _, i := range g.Ending {
+		outgoing[i] = !g.IsStuck(i)
 	}
-	if v.perNode == nil {
-		for _, i := range v.leaving {
-			outgoing[i] = !v.isMisplaced(i) // a misplaced one may never find a node
+	if !g.Spec.EveryNode {
+		for _, i := range g.Leaving {
+			outgoing[i] = !g.IsMisplaced(i) // a misplaced instance may never find a node
 		}
 	}
 
-	for _, i := range k.fleet.groups[v.group.Name] {
-		p, t := k.fleet.named[i.Node], k.fleet.template(i.Template, i.Version)
+	for _, i := range k.ledger.Instances[g.Spec.Name] {
+		n, t := k.ledger.Node(i.Node), k.ledger.Template(i.Release())
 		switch {
-		case p == nil || t == nil || i.State.Terminal():
+		case n == nil || t == nil || i.State.Terminal():
 		case outgoing[i]:
-			p.release(t)
-		case i.State.Active() && v.perNode == nil:
-			k.addMovable(i.Node, Demand{Group: v.group, Template: t, Count: 1})
+			n.Vacate(t)
+		case i.State.Active() && !g.Spec.EveryNode:
+			k.addMovable(i.Node, Demand{Group: g.Spec, Template: t, Count: 1})
 		}
 	}
 }
 
-// readMissing notes what a group lacks. Instances that a back-off or the launch rate holds back count too.
-func (k *Sketch) readMissing(v *view) {
-	for _, r := range k.fleet.state.LivingRuns(v.group.Name) {
-		t := k.fleet.templateOfRun(r)
+// readMissing notes the runs and instances that a group lacks, even if a back-off or the launch rate holds them back.
+func (k *Sketch) readMissing(g group.Group) {
+	for _, r := range g.State.LivingRuns(g.Spec.Name) {
+		t := k.ledger.TemplateOfRun(r)
 		waitsForNode := r.First || r.IsScheduled()
-		if t != nil && waitsForNode && k.fleet.state.MayPlace(r) {
-			k.missing = append(k.missing, Demand{Group: v.group, Template: t, Count: 1, IsRun: true})
+		if t != nil && waitsForNode && g.State.MayPlace(r) {
+			k.missing = append(k.missing, Demand{Group: g.Spec, Template: t, Count: 1, IsRun: true})
 		}
 	}
 
-	if v.perNode != nil {
-		k.readEveryNode(v)
+	if g.Spec.EveryNode {
+		k.readEveryNode(&g)
 		return
 	}
-	for _, s := range []*side{&v.own, &v.old, &v.baseline} {
-		if n := v.missing(s); n > 0 && s.template != nil {
-			k.missing = append(k.missing, Demand{Group: v.group, Template: s.template, Count: n})
-			v.out.Launches += n // the sides share the surge
+	for s := range group.NumSides {
+		if n, t := g.Missing(s), g.Sources[s].Template; n > 0 && t != nil {
+			k.missing = append(k.missing, Demand{Group: g.Spec, Template: t, Count: n})
+			g.Launching += n // the sides share the surge
 		}
 	}
 }
 
-// readEveryNode reserves the instances that an every-node group is about to launch.
-func (k *Sketch) readEveryNode(v *view) {
-	t := v.own.template
+// readEveryNode books the instances that an every-node group is about to launch.
+func (k *Sketch) readEveryNode(g *group.Group) {
+	t := g.Sources[group.Own].Template
 	if t == nil {
 		return
 	}
 
-	k.everyNode = append(k.everyNode, Demand{Group: v.group, Template: t, Count: 1})
-	for _, s := range v.perNode.slots {
-		if s.isEmpty() && s.fitsNow(needOf(t)) {
-			s.reserve(t)
+	k.everyNode = append(k.everyNode, Demand{Group: g.Spec, Template: t, Count: 1})
+	for _, s := range g.Slots {
+		if s.IsEmpty() && s.Node.Fits(capacity.NeedOf(t)) {
+			s.Node.Occupy(t)
 		}
 	}
 }
@@ -126,7 +122,7 @@ func (k *Sketch) Missing() []Demand { return k.missing }
 
 // Place reserves nodes for as much of a demand as fits, and returns how many instances are left.
 func (k *Sketch) Place(d Demand) (unplaced int) {
-	placement := Place(k.fleet, d.Group, d.Template, d.Count)
+	placement := k.ledger.Place(d.Group, d.Template, d.Count)
 
 	one := d
 	one.Count = 1
@@ -136,10 +132,10 @@ func (k *Sketch) Place(d Demand) (unplaced int) {
 
 	k.undo = append(k.undo, func() {
 		for _, name := range placement.Nodes {
-			p := k.fleet.named[name]
-			p.release(d.Template)
-			p.counts[d.Group.Name]--
-			k.fleet.zones[groupZone{d.Group.Name, p.node.Zone}]--
+			p := k.ledger.Node(name)
+			p.Vacate(d.Template)
+			p.Counts[d.Group.Name]--
+			k.ledger.AddToZone(d.Group.Name, p.Zone, -1)
 			k.addMovable(name, Demand{Group: d.Group, Template: d.Template, Count: -1, IsRun: d.IsRun})
 		}
 	})
@@ -160,49 +156,35 @@ func (k *Sketch) addMovable(node string, d Demand) {
 // Fit returns how many instances of a demand a pool's node would accept if it were opened. If none, it says why.
 func (k *Sketch) Fit(n *fsm.Node, d Demand) (count int, obstacle string) {
 	p := k.opened(n)
-	if !k.fleet.allows(d.Group, p) {
+	if !k.ledger.Allows(d.Group, p) {
 		return 0, NotSelected
 	}
-	obstacle = cmp.Or(p.barred(d.Group, d.Template), p.full(d.Template))
+	obstacle = cmp.Or(k.ledger.Barred(p, d.Group, d.Template), p.Lacks(d.Template))
 	if obstacle != "" {
 		return 0, obstacle
 	}
-
-	for count < d.Count && p.fitsNow(needOf(d.Template)) {
-		p.reserve(d.Template)
-		count++
-	}
-	return count, ""
+	return p.Holds(capacity.NeedOf(d.Template), d.Count), ""
 }
 
 // Open makes a pool's node ready: a new one, or one that is draining. It cannot be rolled back.
-func (k *Sketch) Open(n *fsm.Node) {
-	p := k.opened(n)
-	if old, exists := k.fleet.named[n.Name]; exists {
-		*old = *p
-		return
-	}
-
-	k.fleet.nodes = append(k.fleet.nodes, p)
-	k.fleet.named[n.Name] = p
-}
+func (k *Sketch) Open(n *fsm.Node) { k.ledger.Put(k.opened(n)) }
 
 // opened returns a copy of a pool's node as it would be if it were ready.
-func (k *Sketch) opened(n *fsm.Node) *place {
+func (k *Sketch) opened(n *fsm.Node) *capacity.Node {
 	ready := *n
 	ready.State = fsm.NodeStateReady
 
-	p := newPlace(k.fleet.state, &ready, k.fleet.now)
-	if old, exists := k.fleet.named[n.Name]; exists {
-		p = old.scratch()
-		p.node = &ready
+	p := k.ledger.NewNode(&ready)
+	if old := k.ledger.Node(n.Name); old != nil {
+		p = old.Copy()
+		p.Node = &ready
 	}
-	p.isInPool = true
+	p.IsInPool = true
 
 	for _, d := range k.everyNode {
 		isEligible := d.Group.Allows(&ready) && slices.Contains(ready.Drivers, d.Template.Driver)
-		if isEligible && p.counts[d.Group.Name] == 0 && p.fitsNow(needOf(d.Template)) {
-			p.reserve(d.Template)
+		if isEligible && p.Counts[d.Group.Name] == 0 && p.Fits(capacity.NeedOf(d.Template)) {
+			p.Occupy(d.Template)
 		}
 	}
 	return p
@@ -210,20 +192,20 @@ func (k *Sketch) opened(n *fsm.Node) *place {
 
 // Close keeps further instances off a node. Those that it has stay.
 func (k *Sketch) Close(node string) {
-	p := k.fleet.named[node]
-	before := p.node
+	p := k.ledger.Node(node)
+	before := p.Node
 	draining := *before
 	draining.State = fsm.NodeStateDraining
 
-	p.node = &draining
-	k.undo = append(k.undo, func() { p.node = before })
+	p.Node = &draining
+	k.undo = append(k.undo, func() { p.Node = before })
 }
 
 // Evacuate closes a node and places its instances on the others. It stops at the first that finds no node, and
 // returns its group; nil if all have found one.
 func (k *Sketch) Evacuate(node string) *fsm.Group {
-	p := k.fleet.named[node]
-	wasReady := p.node.State == fsm.NodeStateReady
+	p := k.ledger.Node(node)
+	wasReady := p.State == fsm.NodeStateReady
 	k.Close(node)
 
 	for _, d := range k.movable[node] {
@@ -231,9 +213,8 @@ func (k *Sketch) Evacuate(node string) *fsm.Group {
 			continue
 		}
 		if wasReady {
-			zone := groupZone{d.Group.Name, p.node.Zone}
-			k.fleet.zones[zone] -= d.Count
-			k.undo = append(k.undo, func() { k.fleet.zones[zone] += d.Count })
+			k.ledger.AddToZone(d.Group.Name, p.Zone, -d.Count)
+			k.undo = append(k.undo, func() { k.ledger.AddToZone(d.Group.Name, p.Zone, d.Count) })
 		}
 		if k.Place(d) > 0 {
 			return d.Group
@@ -255,28 +236,15 @@ func (k *Sketch) Checkpoint() (rollBack func()) {
 
 // Free calls yield for each node that accepts instances, with the capacity that it has left.
 func (k *Sketch) Free(yield func(*fsm.Node, fsm.Resources) bool) {
-	for _, p := range k.fleet.nodes {
-		if p.node.State == fsm.NodeStateReady && !yield(p.node, p.free()) {
+	for _, p := range k.ledger.Nodes {
+		if p.State == fsm.NodeStateReady && !yield(p.Node, p.Left()) {
 			return
 		}
 	}
 }
 
 // FreeIfOpened returns the capacity that a pool's node would have left if it were opened.
-func (k *Sketch) FreeIfOpened(n *fsm.Node) fsm.Resources { return k.opened(n).free() }
+func (k *Sketch) FreeIfOpened(n *fsm.Node) fsm.Resources { return k.opened(n).Left() }
 
 // FreeShare returns the scarcer of a node's free resources, as a share of its capacity.
-func (k *Sketch) FreeShare(node string) float64 { return k.fleet.named[node].freeShare() }
-
-func (p *place) free() fsm.Resources {
-	return fsm.Resources{CPU: float64(max(p.cpu, 0)) / 1000, MemoryMiB: max(p.memory, 0)}
-}
-
-// release is the reverse of reserve.
-func (p *place) release(t *fsm.Template) {
-	n := needOf(t)
-	p.living--
-	p.cpu += n.cpu
-	p.memory += n.memory
-	delete(p.ports, n.port)
-}
+func (k *Sketch) FreeShare(node string) float64 { return k.ledger.Node(node).FreeShare() }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/internal/capacity"
+	"github.com/pacelinehq/paceline/scaling/internal/instance"
 )
 
 // Witness asks an instance itself, from a node other than the one it runs on.
@@ -85,9 +87,9 @@ func (d *suspects) look(ctx context.Context, s *fsm.State, now time.Time) map[st
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	spared, suspected := map[string]string{}, map[string]bool{}
-	versions := newTemplates(s)
+	versions := capacity.NewTemplates(s)
 	for id, i := range s.Instances.All() {
-		if !sick(i) || i.HealthReason == fsm.HealthFlapping { // that it answers now is no news of one that flaps
+		if !instance.IsSick(i) || i.HealthReason == fsm.HealthFlapping { // that it answers now is no news of one that flaps
 			continue
 		}
 		if s.IsOnDownNode(i) { // its health is out of date, and nothing could replace it
@@ -98,7 +100,7 @@ func (d *suspects) look(ctx context.Context, s *fsm.State, now time.Time) map[st
 		}
 
 		g, _ := s.Groups.Get(i.Group)
-		if t := versions.template(i.Template, i.Version); t != nil && askable(g.Check(t)) {
+		if t := versions.Template(i.Release()); t != nil && askable(g.Check(t)) {
 			suspected[id] = true
 			if by, yes := d.consider(ctx, i, g.Check(t), now); yes {
 				spared[id] = by

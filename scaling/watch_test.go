@@ -424,18 +424,18 @@ func TestWatchNeedsEveryNodeUpgraded(t *testing.T) {
 
 func TestWatchRules(t *testing.T) {
 	fsmtest.CheckRules(t, []fsmtest.Rule{
-		{Name: "findings of another rollout", File: "harm.go", With: " || f.Comparison != v.fleet.state.Comparison(v.group.Name)", Without: ""},
-		{Name: "proof before success", File: "rollout.go", With: ` && harm == ""`, Without: ""},
-		{Name: "the old version's kills", File: "harm.go", With: " || v.lastOldKill(r) != nil", Without: ""},
-		{Name: "kills on one node", File: "harm.go", With: "if servesElsewhere &&", Without: "if false && servesElsewhere &&"},
-		{Name: "kills are remembered", File: "steps.go", With: " && !v.isHarmEvidence(i)", Without: ""},
-		{Name: "half can carry the load", File: "harm.go", With: " && 2*good >= v.group.Desired", Without: ""},
-		{Name: "the hold ends", File: "harm.go", With: "v.bake() + maxHold", Without: "time.Hour"},
-		{Name: "pauses", File: "watch.go", With: "(!isOver && !w.pauses())", Without: "!isOver"},
-		{Name: "a healthy control first", File: "watch.go", With: "control == nil || control.HealthyAt.IsZero()", Without: "control == nil"},
-		{Name: "the control joins the errors", File: "watch.go", With: "v.fleet.prefer(suspect)", Without: ""},
-		{Name: "older problems", File: "problems.go", With: "!p.Since.Before(begun) &&", Without: "!begun.IsZero() &&"},
-		{Name: "a rollout's own disruption", File: "watch.go", With: "w.rollout.EndedAt.Add(problemsLinger)", Without: "w.rollout.EndedAt"},
-		{Name: "the control yields", File: "watch.go", With: "v.control != nil && (isFull ||", Without: "v.control != nil && (false ||"},
+		{Name: "findings of another rollout", File: "internal/classify/facts.go", With: " || reported != f.State.Comparison(f.Spec.Name)", Without: ""},
+		{Name: "proof before success", File: "internal/rollout/conclude.go", With: ` && harm.reason == ""`, Without: ""},
+		{Name: "the old version's kills", File: "internal/rollout/harm.go", With: " || lastOldKill(g, r) != nil", Without: ""},
+		{Name: "kills on one node", File: "internal/rollout/harm.go", With: "if servesElsewhere &&", Without: "if false && servesElsewhere &&"},
+		{Name: "kills are remembered", File: "internal/prune/prune.go", With: "!rollout.IsHarmEvidence(g, i)", Without: "(true || rollout.IsHarmEvidence(g, i))"},
+		{Name: "half can carry the load", File: "internal/rollout/harm.go", With: " && 2*good >= g.Spec.Desired", Without: ""},
+		{Name: "the hold ends", File: "internal/rollout/harm.go", With: "g.BakeTime() + maxHold", Without: "time.Hour"},
+		{Name: "pauses", File: "internal/watch/watch.go", With: "w.after(w.pauseEnd(), alarm)", Without: "alarm"},
+		{Name: "a healthy control first", File: "internal/watch/control.go", With: "w.Control == nil || w.Control.HealthyAt.IsZero()", Without: "w.Control == nil"},
+		{Name: "the control joins the errors", File: "internal/watch/control.go", With: "w.Ledger.Shun(func(n *capacity.Node) bool { return n != suspect })", Without: ""},
+		{Name: "older problems", File: "internal/watch/watch.go", With: "!p.Since.Before(begun) &&", Without: "!begun.IsZero() &&"},
+		{Name: "a rollout's own disruption", File: "internal/watch/watch.go", With: "w.watched.EndedAt.Add(problemsLinger)", Without: "w.watched.EndedAt"},
+		{Name: "the control yields", File: "internal/watch/control.go", With: "g.Control != nil && (isFull ||", Without: "g.Control != nil && (false ||"},
 	}, "^TestWatch|^TestHarm|^TestMemoryKills")
 }

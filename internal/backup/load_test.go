@@ -336,6 +336,6 @@ func TestRestoreRules(t *testing.T) {
 		{Name: "the lease is renewed", File: "rollback.go", With: "RenewLoads{Attempt: r.attempt}", Without: "RenewLoads{}"},
 		{Name: "files before the start", File: "../../fsm/volumeload.go", With: "return vs.AwaitsFiles()", Without: "return false"},
 		{Name: "health after files", File: "fileload.go", With: "!exists || g.Desired > 0", Without: "!exists || g.Desired > 1"},
-		{Name: "the leader rolls back", File: "../../scaling/plan.go", With: "case v.rollBackExpiredLoad():", Without: "case false:"},
+		{Name: "the leader rolls back", File: "../../scaling/stages.go", With: "case rollBack != nil:", Without: "case false:"},
 	}, "TestWhatWasRestored|TestASlowRestore|TestARestoreInterrupted")
 }

@@ -1,0 +1,122 @@
+package budget
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/internal/compare"
+	"github.com/pacelinehq/paceline/scaling/internal/group"
+	"github.com/pacelinehq/paceline/scaling/internal/instance"
+)
+
+// repairPause is the pause after the launch of a replacement that did not help in a mass failure.
+const repairPause = time.Minute
+
+// Allowance is how many of a side's missing instances may be launched now. Each method narrows it by one more limit.
+type Allowance struct {
+	Launches int
+	// IsTrial is set if the one launch goes ahead despite the back-off.
+	IsTrial bool
+	// Wake is when a limit will allow more, or zero.
+	Wake time.Time
+}
+
+// AfterBackoff holds back one launch for each failed instance whose delay is not over. The others go ahead, because one
+// instance that keeps crashing must not keep its group from growing. If none does, there is a trial launch now and then.
+func AfterBackoff(g *group.Group, s group.Side, missing int) Allowance {
+	b := g.Sources[s].Backoff
+	a := Allowance{Wake: g.IfAhead(b.Until)}
+	switch {
+	case skipsBackoff(g):
+		a.Launches = missing
+	case missing > b.Held:
+		a.Launches = missing - b.Held
+	case b.Trial.IsZero() || g.Now.Before(b.Trial):
+		a.Wake = compare.Sooner(a.Wake, b.Trial)
+	default:
+		a.Launches, a.IsTrial = 1, true
+	}
+	return a
+}
+
+// skipsBackoff reports whether earlier failures say nothing about the next launch on the group's volumes: the last
+// instance was stopped while it worked, as for a move, or the volumes have left its node.
+func skipsBackoff(g *group.Group) bool {
+	if g.Volumes.Node() == nil || len(g.Instances) == 0 {
+		return false
+	}
+
+	last := g.Instances[len(g.Instances)-1]
+	return last.Node != g.Volumes.Set.Node || (last.State == fsm.Stopped && !instance.HasFailed(last))
+}
+
+// WithinRepairPace replaces only a few instances at a time in a mass failure. It does not hold back launches that
+// replace no instance, or launches of a release that is not failing, which may be the remedy.
+func (a Allowance) WithinRepairPace(g *group.Group, s group.Side) Allowance {
+	if !g.IsMassFailure || !g.Sources[s].Launched.Any(instance.IsSick) {
+		return a
+	}
+
+	absent := max(0, g.Spec.Desired-g.NumActive())
+	step := cmp.Or(g.Surge(), max(1, g.Spec.Desired/inFluxShare))
+	starting := g.Launching + g.Instances.Count(func(i *fsm.Instance) bool { return i.State.Active() && i.Health == fsm.Unknown })
+	replacements := max(0, step-starting)
+	if pauseEnd := repairPauseEnd(g); !pauseEnd.IsZero() {
+		replacements = 0
+		a.Wake = compare.Sooner(a.Wake, pauseEnd)
+	}
+	a.Launches = min(a.Launches, absent+replacements)
+	return a
+}
+
+// repairPauseEnd returns until when repairs pause because an instance launched during the failure is unhealthy too, or zero.
+func repairPauseEnd(g *group.Group) time.Time {
+	failing := g.Instances.Where(instance.IsSick)
+
+	var began time.Time
+	for _, i := range failing {
+		began = compare.Sooner(began, i.HealthSince)
+	}
+	for _, i := range failing {
+		if end := i.LaunchedAt.Add(repairPause); i.LaunchedAt.After(began) && g.Now.Before(end) {
+			return end
+		}
+	}
+	return time.Time{}
+}
+
+// WithinLaunchRate keeps the launches of one window within the burst. It counts them in the state, so that a new leader
+// does not begin a new window.
+func (a Allowance) WithinLaunchRate(g *group.Group) Allowance {
+	recent := g.Launching
+	var oldest time.Time
+	for _, i := range g.Instances {
+		if g.Now.Sub(i.LaunchedAt) < g.Limits.LaunchWindow {
+			recent++
+			oldest = compare.Sooner(oldest, i.LaunchedAt)
+		}
+	}
+
+	if free := max(0, launchBurst(g)-recent); a.Launches > free {
+		a.Launches = free
+		a.Wake = compare.Sooner(a.Wake, cmp.Or(oldest, g.Now).Add(g.Limits.LaunchWindow))
+	}
+	return a
+}
+
+// launchBurst returns the most launches of the group within one window. The default grows with the nodes that the group
+// may use. At a fixed rate, each node of a large fleet would get its instances one by one, and report each separately.
+func launchBurst(g *group.Group) int {
+	if g.Limits.LaunchBurst != group.DefaultLaunchBurst {
+		return g.Limits.LaunchBurst
+	}
+
+	nodes := 0
+	for _, n := range g.Ledger.Nodes {
+		if n.State == fsm.NodeStateReady && g.Ledger.Allows(g.Spec, n) {
+			nodes++
+		}
+	}
+	return max(group.DefaultLaunchBurst, nodes)
+}

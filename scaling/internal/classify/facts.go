@@ -1,0 +1,173 @@
+package classify
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/canary"
+	"github.com/pacelinehq/paceline/scaling/internal/backoff"
+	"github.com/pacelinehq/paceline/scaling/internal/group"
+	"github.com/pacelinehq/paceline/scaling/internal/instance"
+	"github.com/pacelinehq/paceline/scaling/internal/volumes"
+)
+
+// linkPatience is how long a runFirst waits for linked groups. Then it runs anyway: it may not need them, or they may
+// need it to become healthy.
+const linkPatience = 5 * time.Minute
+
+// noFinding is shared by all groups on which the proxies have not reported.
+var noFinding canary.Finding
+
+// readFacts looks up what the state says of a group. The first fields are read; the others are derived from them.
+func readFacts(pass *group.Pass, row *fsm.Group) (f *group.Facts, wake time.Time) {
+	s, spec := pass.State, withStrategy(pass.State, row)
+	f = &group.Facts{
+		Pass: pass, Spec: spec, Volumes: volumes.Of(pass.Ledger, spec),
+		Rollout: s.ActiveRollout(row.Name), Traffic: s.TrafficSplit(row.Name), AwaitedRun: s.AwaitedRun(row.Name),
+	}
+	f.Instances, f.Control = withoutControl(pass.Ledger.Instances[row.Name])
+
+	f.StartWait, wake = startWait(f)
+	f.Protections = protections(f)
+	f.Finding = finding(f)
+	f.IsMassFailure = failsTogether(f)
+	f.Previous = previousRelease(f)
+	f.IsUpdating = !f.Previous.IsZero() || f.Instances.Any(func(i *fsm.Instance) bool { return i.State.Active() && f.IsOutdated(i) })
+
+	f.Sources[group.Own] = sourceOf(f, spec.Release())
+	needsOld := f.IsTrying() || f.Sources[group.Own].Backoff.Failures > 0 // a release that a user rolls back is the last resort
+	if !f.Previous.IsZero() && needsOld && f.RollbackObstacle() == "" {
+		f.Sources[group.Old] = sourceOf(f, f.Previous)
+		f.Sources[group.Baseline] = f.Sources[group.Old]
+	}
+	return f, wake
+}
+
+// withStrategy returns a group whose Update has the defaults of its placement and its volumes.
+func withStrategy(s *fsm.State, g *fsm.Group) *fsm.Group {
+	if !g.EveryNode && !s.NeedsVolumes(g) {
+		return g
+	}
+
+	resolved := *g
+	resolved.Update = s.StrategyOf(g)
+	return &resolved
+}
+
+// withoutControl separates a watch's active control, which may be nil, from the group's other instances.
+func withoutControl(all instance.List) (others instance.List, control *fsm.Instance) {
+	k := slices.IndexFunc(all, func(i *fsm.Instance) bool { return i.IsControl() && i.State.Active() })
+	if k < 0 {
+		return all, nil
+	}
+	return slices.Concat(all[:k], all[k+1:]), all[k]
+}
+
+// protections returns the protection of each active instance that has one, including a watch's control.
+func protections(f *group.Facts) (found map[*fsm.Instance]group.Protection) {
+	for _, i := range f.Ledger.Instances[f.Spec.Name] {
+		p, isProtected := protectionOf(f, i)
+		if !isProtected || !i.State.Active() {
+			continue
+		}
+		if found == nil {
+			found = map[*fsm.Instance]group.Protection{}
+		}
+		found[i] = p
+	}
+	return found
+}
+
+// startWait says which other group the rollout waits for before its runFirst or its first launch, or returns "".
+func startWait(f *group.Facts) (wait string, wake time.Time) {
+	run := f.AwaitedRun
+	if run != nil && run.State != fsm.RunPending {
+		return "", time.Time{}
+	}
+
+	wait = f.State.AwaitedGroup(f.Spec)
+	if wait != "" || run == nil {
+		return wait, time.Time{}
+	}
+
+	wait, deadline := f.State.AwaitedLink(f.Spec), run.CreatedAt.Add(linkPatience)
+	if wait == "" || !f.Now.Before(deadline) {
+		return "", time.Time{}
+	}
+	return fmt.Sprintf("%s (it starts anyway after %s)", wait, linkPatience), deadline
+}
+
+// previousRelease returns the release to which the group would roll back, or zero.
+func previousRelease(f *group.Facts) (previous fsm.Release) {
+	if f.Rollout != nil {
+		previous = f.Rollout.From
+	} else {
+		previous = f.State.LastGood(f.Spec)
+	}
+	if previous == f.Spec.Release() {
+		return fsm.Release{}
+	}
+	return previous
+}
+
+// sourceOf collects what a side needs to launch a release.
+func sourceOf(f *group.Facts, r fsm.Release) group.Source {
+	t := f.Ledger.Template(r)
+	launched := f.Instances.Where(func(i *fsm.Instance) bool { return i.Release() == r })
+	rules := backoff.Rules{
+		Min: f.Limits.BackoffMin, Max: f.Limits.BackoffMax, RetriedAt: f.Spec.RetriedAt,
+		CountsUnhealthy: f.IsUpdating, HasTrials: f.State.Level() >= fsm.LevelTruth,
+	}
+	if t != nil {
+		rules.Grace = f.Spec.Check(t).Grace.Std()
+	}
+	return group.Source{Release: r, Template: t, Launched: launched, Backoff: backoff.Of(launched, rules, f.Now)}
+}
+
+// failsTogether reports whether most of the group is unhealthy. The cause is then probably a shortage or a shared
+// dependency, so the instances are replaced slowly. The failures of a new version are left to its rollout.
+func failsTogether(f *group.Facts) bool {
+	failing := f.Instances.Count(func(i *fsm.Instance) bool { return instance.IsSick(i) && !isUnproven(f, i) })
+	return failing >= 2 && 2*failing > f.Spec.Desired
+}
+
+// isUnproven reports whether an instance counts for or against a version that has not worked yet.
+func isUnproven(f *group.Facts, i *fsm.Instance) bool { return f.IsTrying() && f.IsJudged(i) }
+
+// finding returns the proxies' finding if it is about the group's present comparison. It drops a suspicion that rests
+// on a time without any instance, unless the new version caused that gap.
+func finding(f *group.Facts) *canary.Finding {
+	reported := f.Findings[f.Spec.Name].Comparison
+	if reported.IsZero() || reported != f.State.Comparison(f.Spec.Name) {
+		return &noFinding
+	}
+
+	found := f.Findings[f.Spec.Name]
+	if found.RestsOnGap && !isGapVersionsFault(f, f.State.LastRollout(f.Spec.Name)) {
+		found.Suspicion = ""
+		if found.Reason == "" {
+			found.New, found.Old = fsm.Measurement{}, fsm.Measurement{}
+		}
+	}
+	return &found
+}
+
+// isGapVersionsFault reports whether a rollout's version is to blame for a time in which the group had no instance. It
+// is if the last of its instances to end has failed. A user's stop, a move, and a lost node or volume are not its fault.
+func isGapVersionsFault(f *group.Facts, r *fsm.Rollout) bool {
+	t := f.Ledger.Template(r.To)
+	if f.Volumes.Wait() != "" || (t != nil && f.Volumes.LaunchObstacle(r.To, t) != "") {
+		return false
+	}
+
+	var last *fsm.Instance
+	for _, i := range f.Instances {
+		hasEnded := i.Release() == r.To && !i.State.Active() && !i.Since.Before(r.JudgedFrom)
+		if hasEnded && (last == nil || !i.Since.Before(last.Since)) {
+			last = i
+		}
+	}
+	return last != nil && instance.HasFailed(last) && !last.NodeFault && last.State != fsm.Lost
+}

@@ -1,0 +1,77 @@
+package group
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/internal/compare"
+	"github.com/pacelinehq/paceline/scaling/internal/instance"
+)
+
+// StopOrder sorts a side's instances in the order in which to stop them. The criteria are, by weight: the least
+// useful, the most crowded zone, the fewest sessions, the most crowded node, the fewest requests, and the newest.
+func (g *Group) StopOrder(s Side) instance.Order {
+	sessions := map[string]int{}
+	if g.Spec.Service != nil {
+		for _, slot := range g.State.SessionStats(g.Spec.Name).Slots {
+			sessions[slot.Instance] += slot.Sessions
+		}
+	}
+	requests := map[string]float64{} // read once, because the counts change while a list is sorted
+	if g.InFlight != nil {
+		for _, i := range g.Usable[s] {
+			requests[i.ID] = g.InFlight(i.ID)
+		}
+	}
+
+	byUse := g.leastUsefulFirst(s)
+	bySessions := func(a, b *fsm.Instance) int { return cmp.Or(byUse(a, b), cmp.Compare(sessions[a.ID], sessions[b.ID])) }
+	byRequests := func(a, b *fsm.Instance) int {
+		return cmp.Or(bySessions(a, b), cmp.Compare(requests[a.ID], requests[b.ID]), b.LaunchedAt.Compare(a.LaunchedAt), cmp.Compare(b.ID, a.ID))
+	}
+	byNode := crowdedFirst(g.Usable[s], bySessions, byRequests, func(i *fsm.Instance) string { return i.Node })
+	return crowdedFirst(g.Usable[s], byUse, byNode, func(i *fsm.Instance) string { return i.Zone })
+}
+
+// leastUsefulFirst puts protected instances last. Of the others, those go first that do not serve yet, then those on
+// a node that is not ready, then those that are not known to be good.
+func (g *Group) leastUsefulFirst(s Side) instance.Order {
+	isKnownGood := func(i *fsm.Instance) bool {
+		if s == Old {
+			return i.Release() == g.Previous
+		}
+		return !g.IsUpdating || g.HasBaked(i)
+	}
+	return func(a, b *fsm.Instance) int {
+		return cmp.Or(
+			compare.FalseFirst(g.IsProtected(a), g.IsProtected(b)),
+			cmp.Compare(instance.Readiness(a), instance.Readiness(b)),
+			compare.FalseFirst(g.Ledger.IsReady(a.Node), g.Ledger.IsReady(b.Node)),
+			compare.FalseFirst(isKnownGood(a), isKnownGood(b)),
+		)
+	}
+}
+
+// crowdedFirst returns an order with three criteria: major, then the place (a node or a zone) in which most other
+// instances of the list would stay, then minor.
+func crowdedFirst(list instance.List, major, minor instance.Order, placeOf func(*fsm.Instance) string) instance.Order {
+	inPlace := map[string]int{}
+	outlivedBy := map[*fsm.Instance]int{} // how many instances of its place stop after it
+	for _, i := range slices.Backward(list.Sorted(minor)) {
+		outlivedBy[i] = inPlace[placeOf(i)]
+		inPlace[placeOf(i)]++
+	}
+	return func(a, b *fsm.Instance) int {
+		return cmp.Or(major(a, b), cmp.Compare(outlivedBy[b], outlivedBy[a]), minor(a, b))
+	}
+}
+
+// LeaveOrder sorts leaving instances in the order in which to stop them: not serving, then on a down node, then the oldest.
+func (g *Group) LeaveOrder(a, b *fsm.Instance) int {
+	return cmp.Or(
+		cmp.Compare(instance.Readiness(a), instance.Readiness(b)),
+		compare.FalseFirst(g.State.IsOnDownNode(b), g.State.IsOnDownNode(a)),
+		cmp.Compare(a.ID, b.ID),
+	)
+}

@@ -1,0 +1,51 @@
+// Package prune is the stage that removes the rows of ended instances. The planner has no memory but these rows, so a
+// row stays while another stage counts it.
+package prune
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/internal/backoff"
+	"github.com/pacelinehq/paceline/scaling/internal/claims"
+	"github.com/pacelinehq/paceline/scaling/internal/group"
+	"github.com/pacelinehq/paceline/scaling/internal/instance"
+	"github.com/pacelinehq/paceline/scaling/internal/launches"
+	"github.com/pacelinehq/paceline/scaling/internal/rollout"
+)
+
+// Ended returns the commands that forget all ended instances but the newest few, and all that are old.
+func Ended(g *group.Group) (commands []fsm.Command) {
+	newest := g.Ended.Sorted(func(a, b *fsm.Instance) int { return cmp.Or(b.Since.Compare(a.Since), cmp.Compare(b.ID, a.ID)) })
+	kept := slices.Concat(failuresWithLogs(g, newest), claims.Evidence(g))
+
+	var gone instance.List
+	for k, i := range newest {
+		isOld := g.Now.Sub(i.Since) > g.Limits.KeepEndedFor
+		isExcess := k >= g.Limits.KeepEnded && !isCounted(g, i)
+		if (isOld || isExcess) && !slices.Contains(kept, i) && !rollout.IsHarmEvidence(g, i) && !launches.IsFailedMove(g, i) {
+			gone = append(gone, i)
+		}
+	}
+	for chunk := range slices.Chunk(gone, instance.PerCommand) {
+		commands = append(commands, fsm.ForgetInstances{Instances: chunk.IDs()})
+	}
+	return commands
+}
+
+// failuresWithLogs returns the newest failures, which stay longer for their logs. It adds their successors, without which
+// a failure would seem unreplaced.
+func failuresWithLogs(g *group.Group, newest instance.List) instance.List {
+	failed := newest.Where(instance.HasFailed).First(g.Limits.KeepEnded)
+	failed = failed.Where(func(i *fsm.Instance) bool { return g.Now.Sub(i.Since) <= g.Limits.KeepFailedFor })
+	successors, _ := claims.PairSuccessors(failed, g.Instances)
+	return append(failed, successors...)
+}
+
+// isCounted reports whether a back-off, the rollout's verdict or the launch rate counts an ended instance.
+func isCounted(g *group.Group, i *fsm.Instance) bool {
+	byBackoff := backoff.Needs(g.Sources[group.Own].Backoff, i) || backoff.Needs(g.Sources[group.Old].Backoff, i)
+	byVerdict := g.IsJudged(i) && instance.HasFailed(i)
+	return byBackoff || byVerdict || g.Now.Sub(i.LaunchedAt) < g.Limits.LaunchWindow
+}

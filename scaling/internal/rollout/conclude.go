@@ -1,0 +1,158 @@
+package rollout
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/internal/capacity"
+	"github.com/pacelinehq/paceline/scaling/internal/compare"
+	"github.com/pacelinehq/paceline/scaling/internal/group"
+	"github.com/pacelinehq/paceline/scaling/internal/instance"
+	"github.com/pacelinehq/paceline/scaling/internal/reason"
+)
+
+// EnoughFailures is how many launches must fail before their version has failed.
+const EnoughFailures = 3
+
+// IllAsWell describes a group for which [OldIsIll] holds.
+const IllAsWell = "old instances are failing too, so the new version cannot be judged"
+
+// verdict says why a version has failed. Its reason is "" if the version has not.
+type verdict struct {
+	reason string
+	// figures are the measurements that show the failure, or nil.
+	figures *figures
+}
+
+type figures struct{ new, old fsm.Measurement }
+
+// Conclude ends a rollout that is complete, or whose version has failed. It returns no command for one that goes on.
+func Conclude(g *group.Group) group.Progress {
+	if g.Rollout == nil || g.Volumes.Wait() != "" {
+		return group.Progress{}
+	}
+
+	harm := harmVerdict(g)
+	canaries, canaryWake := canaryVerdict(g)
+	fetch, fetchWake := fetchVerdict(g)
+	failure := cmp.Or(canaries.reason, harm.reason, launchVerdict(g, nil), fetch)
+	wake := compare.Sooner(g.NextBake(own), compare.Sooner(canaryWake, fetchWake))
+
+	p := g.Rollout.RolloutProgress
+	if shown := cmp.Or(canaries.figures, harm.figures); shown != nil {
+		p.Canary, p.Baseline = shown.new, shown.old
+	}
+	switch complete := isComplete(g) && harm.reason == ""; {
+	case complete && p.State == fsm.RolloutRollingBack:
+		p.State = fsm.RolloutRolledBack
+	case complete && g.NumBaked() > 0:
+		p = fsm.RolloutProgress{State: fsm.RolloutSucceeded, Step: g.Keep[own], Replaced: g.Keep[own]}
+	case complete:
+		p = fsm.RolloutProgress{State: fsm.RolloutSucceeded, Outcome: fsm.NotTried}
+	case failure != "" && g.IsTrying():
+		p.State, p.Outcome = afterFailure(g, failure)
+	default:
+		return group.Progress{Wake: wake}
+	}
+	return group.Progress{Command: command(g, p), Wake: wake}
+}
+
+// command returns the command that records a rollout's progress.
+func command(g *group.Group, p fsm.RolloutProgress) fsm.AdvanceRollout {
+	return fsm.AdvanceRollout{Group: g.Spec.Name, Revision: g.Rollout.Revision, Term: g.Term, RolloutProgress: p}
+}
+
+// isComplete reports whether the group's release has its whole size, baked, and no old instance or step is left.
+func isComplete(g *group.Group) bool {
+	baked := g.NumBaked()
+	hasOld := g.Instances.Any(func(i *fsm.Instance) bool { return !i.State.Terminal() && isAwaited(g, i) })
+	hasSteps := StepShare(g) > 0 || len(g.Usable[baseline]) > g.Usable[baseline].Count(g.IsProtected)
+
+	// A smaller size must not end a rollout that waits for a person.
+	staysFailed := g.RolloutIs(fsm.RolloutFailed) && (baked == 0 || !g.Previous.IsZero())
+	awaitsPerson := g.RolloutIs(fsm.RolloutPaused) || staysFailed || cannotTry(g)
+	return baked >= g.Keep[own] && !g.IsBaking && !hasOld && !hasSteps && !awaitsPerson
+}
+
+// isAwaited reports whether a rollout waits for the end of an instance. It does not wait for one that is stranded on a down node.
+func isAwaited(g *group.Group, i *fsm.Instance) bool {
+	return g.IsOutdated(i) && !g.State.IsStranded(i)
+}
+
+// cannotTry reports whether a new version waits because the group allows no instance. A job needs none.
+func cannotTry(g *group.Group) bool {
+	t := g.Sources[own].Template
+	isJob := t != nil && t.IsJob()
+	return g.Spec.Closed() && g.IsTrying() && !g.Previous.IsZero() && !isJob
+}
+
+// afterFailure returns the state and the outcome of a rollout whose version has failed.
+func afterFailure(g *group.Group, failure string) (state fsm.RolloutState, outcome string) {
+	obstacle := g.RollbackObstacle()
+	switch {
+	case obstacle == "" && g.Spec.Update.RollsBack() && !g.Previous.IsZero():
+		return fsm.RolloutRollingBack, failure
+	case obstacle == "":
+		return fsm.RolloutFailed, failure
+	}
+
+	remedy := "paceline group rollback " + g.Spec.Name
+	if g.State.CheckMounts(g.Spec.Name, g.Previous) != nil {
+		remedy += " --change-volumes"
+	}
+	advice := fmt.Sprintf("not rolled back: %s; to roll back anyway: %s", obstacle, remedy)
+	return fsm.RolloutFailed, reason.Join(fsm.WithoutOutput(failure), advice)
+}
+
+// badLaunches returns the instances that count against the version, oldest first.
+func badLaunches(g *group.Group) instance.List {
+	return g.Sources[own].Launched.Where(func(i *fsm.Instance) bool {
+		return g.IsJudged(i) && !i.NodeFault && (instance.HasFailed(i) || g.IsConfirmedSick(i))
+	})
+}
+
+// launchVerdict says that the version has failed to start, or returns "". That takes several bad launches, more than
+// good ones, on two nodes if two can run it, while the old version is well. placedOn are the nodes of this pass's launches.
+func launchVerdict(g *group.Group, placedOn []string) string {
+	bad, good := badLaunches(g), len(g.Usable[own])
+	if len(bad) < EnoughFailures || len(bad) <= good || !oldIsWell(g) {
+		return ""
+	}
+
+	last := bad[len(bad)-1]
+	isOneNode := !bad.Any(func(i *fsm.Instance) bool { return i.Node != last.Node })
+	nodeFaults := g.Sources[own].Launched.Where(func(i *fsm.Instance) bool { return i.NodeFault })
+	if isOneNode && canRunElsewhere(g, append(nodeFaults, last), placedOn) {
+		return ""
+	}
+	return fmt.Sprintf("%d of %d launches failed: %s", len(bad), len(bad)+good, reason.OrUnknown(cmp.Or(last.UnhealthyReason, last.Reason)))
+}
+
+// canRunElsewhere reports whether a node on which none of these instances failed runs the group's release, or could.
+func canRunElsewhere(g *group.Group, failed instance.List, placedOn []string) bool {
+	t := g.Sources[own].Template
+	return t != nil && slices.ContainsFunc(g.Ledger.Candidates(g.Spec, t), func(n *capacity.Node) bool {
+		isHere := func(i *fsm.Instance) bool { return i.Node == n.Name }
+		runsIt := g.Usable[own].Any(isHere) || slices.Contains(placedOn, n.Name)
+		return !failed.Any(isHere) && (runsIt || n.Fits(capacity.NeedOf(t)))
+	})
+}
+
+// oldIsWell reports whether at least half of the wanted old instances serve. It does not expect instances that the
+// group lacked when the rollout began.
+func oldIsWell(g *group.Group) bool {
+	expected := g.Want[old]
+	if g.Rollout != nil && g.Rollout.BaseSize > 0 {
+		neverRan := g.Spec.Desired - BaseSize(g)
+		expected = min(expected, max(expected-neverRan, len(remaining(g))))
+	}
+	return 2*g.Instances.Count(func(i *fsm.Instance) bool { return g.IsOutdated(i) && i.Serves() }) >= expected
+}
+
+// OldIsIll reports whether the old version fails too, as when a database is down. Old instances that are only starting
+// are neither well nor ill.
+func OldIsIll(g *group.Group) bool {
+	return !oldIsWell(g) && (g.Sources[old].Backoff.Failures > 0 || g.Sources[old].Launched.Any(instance.IsSick))
+}

@@ -1,0 +1,105 @@
+package rollout
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/internal/compare"
+	"github.com/pacelinehq/paceline/scaling/internal/group"
+	"github.com/pacelinehq/paceline/scaling/internal/instance"
+)
+
+// overlapAfter is how long an instance serves before it replaces an old one, where bakes overlap. It is longer than the
+// pause between two findings, so that a finding usually includes the instance's first requests.
+const overlapAfter = 1500 * time.Millisecond
+
+// overlapBakes lets instances count as baked early, once the rollout's first instance has baked (ADR 98). An instance
+// that has replaced an old one keeps counting, but not after a failed launch: then the old version fills its place again.
+//
+//	first   ├─────── bake ───────┤
+//	second                        ├─┼───── bake ───────┤ succeeded
+//	third                            ├─┼───────────────►
+//	fourth                              ├─┼────────────►      ┼ an old instance stops
+func overlapBakes(g *group.Group) (s group.Shares, wake time.Time) {
+	if !MayOverlap(g) || len(badLaunches(g)) > 0 {
+		return s, wake
+	}
+
+	baked := g.NumBaked()
+	gainsTime := g.Spec.Desired > 2*stepSize(g) // every rollout takes two bakes
+	advances := baked > 0 && gainsTime && !isInDoubt(g)
+
+	allowed := g.Rollout.Replaced
+	if advances {
+		allowed += max(0, stepSize(g)-len(g.Ending)) // draining instances must not pile up
+	}
+
+	ready, wake := readyToCount(g, advances)
+	ready = ready.First(allowed)
+	if len(ready) > baked {
+		s.IsBaking = !advances || baked <= stepSize(g)
+		s.Early = map[*fsm.Instance]bool{}
+		for _, i := range ready[baked:] {
+			s.Early[i] = true
+		}
+	}
+	return s, compare.Sooner(wake, g.NextBake(own))
+}
+
+// readyToCount returns the new instances that have served for overlapAfter, the longest serving first. Unless the
+// rollout advances, it only returns instances that have baked or may have counted before.
+func readyToCount(g *group.Group, advances bool) (ready instance.List, wake time.Time) {
+	for _, i := range g.Usable[own].Where(instance.Serves) {
+		since := group.ServingSince(i)
+		mayCount := advances || since.Before(g.Rollout.ProgressAt) || g.HasBaked(i)
+		switch readyAt := since.Add(overlapAfter); {
+		case !mayCount:
+		case g.Now.Before(readyAt):
+			wake = compare.Sooner(wake, readyAt)
+		default:
+			ready = append(ready, i)
+		}
+	}
+
+	longestServing := func(a, b *fsm.Instance) int {
+		return cmp.Or(group.ServingSince(a).Compare(group.ServingSince(b)), cmp.Compare(a.ID, b.ID))
+	}
+	return ready.Sorted(longestServing), wake
+}
+
+// MayOverlap reports whether the rollout's bakes can overlap. That takes default settings, and a watch that can still
+// roll the version back after the rollout has succeeded.
+func MayOverlap(g *group.Group) bool {
+	u := g.Spec.Update
+	switch {
+	case u.MaxSurge != nil || u.Bake != nil || g.State.Level() < fsm.LevelSafeguards:
+		return false
+	case !g.IsTrying() || g.Previous.IsZero() || g.RolloutIs(fsm.RolloutFailed) || !g.Traffic.IsZero():
+		return false
+	}
+
+	willBeWatched := g.Spec.Service != nil && u.WatchOrDefault() > 0 && g.State.WatchObstacle(g.Spec, g.Rollout) == ""
+	return willBeWatched && !needsTimeToStart(g)
+}
+
+// needsTimeToStart reports whether a healthy instance may not be able to replace another one yet: nothing checks it,
+// it gets its traffic slowly, or it has shards to take over.
+func needsTimeToStart(g *group.Group) bool {
+	t := g.Sources[own].Template
+	if t == nil || g.Spec.Check(t).Type == fsm.CheckNone || g.Spec.Service.Balancer.SlowStart > 0 {
+		return true
+	}
+
+	for _, k := range g.State.Keyspaces.All() {
+		if k.Owners == g.Spec.Name {
+			return true
+		}
+	}
+	return false
+}
+
+// isInDoubt reports whether the next old instance has to wait for a whole bake. That needs no proof of harm.
+func isInDoubt(g *group.Group) bool {
+	return !g.HasFinding() || g.Finding.Doubtful || g.RolloutIs(fsm.RolloutPaused) || g.IsMassFailure
+}

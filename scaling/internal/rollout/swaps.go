@@ -1,0 +1,153 @@
+package rollout
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/internal/capacity"
+	"github.com/pacelinehq/paceline/scaling/internal/compare"
+	"github.com/pacelinehq/paceline/scaling/internal/group"
+	"github.com/pacelinehq/paceline/scaling/internal/instance"
+)
+
+// swap is the old instances that must stop for one new instance to fit on a node.
+type swap struct {
+	node  *capacity.Node
+	stops instance.List
+}
+
+// findSwaps finds nodes for up to n new instances, each at the price of the fewest serving old ones. It changes nothing.
+func findSwaps(g *group.Group, n int) (swaps []swap, wake time.Time) {
+	t := g.Sources[own].Template
+	if n <= 0 || t == nil {
+		return nil, wake
+	}
+
+	order := g.StopOrder(old)
+	stoppable := map[string]instance.List{}
+	for _, i := range remaining(g).Sorted(order) {
+		if !g.IsProtected(i) {
+			stoppable[i.Node] = append(stoppable[i.Node], i)
+		}
+	}
+
+	var copies []*capacity.Node
+	for _, node := range g.Ledger.Candidates(g.Spec, t) {
+		switch faultEnd := nodeFaultEnd(g, node); {
+		case len(stoppable[node.Name]) == 0:
+		case faultEnd.IsZero():
+			copies = append(copies, node.Copy())
+		default:
+			wake = compare.Sooner(wake, faultEnd)
+		}
+	}
+
+	for range n {
+		best := cheapestSwap(g, copies, stoppable, order)
+		if best.node == nil {
+			break
+		}
+
+		for _, i := range best.stops {
+			best.node.Freeing.Add(g.Ledger.NeedOf(i))
+		}
+		best.node.SetAside(capacity.NeedOf(t))
+		name := best.node.Name
+		stoppable[name] = stoppable[name][len(best.stops):]
+		swaps = append(swaps, swap{g.Ledger.Node(name), best.stops})
+	}
+	return swaps, wake
+}
+
+// cheapestSwap tries, on each node, the first of its stoppable instances until a new one fits. It returns zero if none does.
+func cheapestSwap(g *group.Group, nodes []*capacity.Node, stoppable map[string]instance.List, order instance.Order) (best swap) {
+	need := capacity.NeedOf(g.Sources[own].Template)
+	for _, node := range nodes {
+		list, freed, k := stoppable[node.Name], node.Freeing, 0
+		for ; k < len(list) && !node.FitsAfter(freed, need); k++ {
+			freed.Add(g.Ledger.NeedOf(list[k]))
+		}
+		if s := (swap{node, list[:k]}); node.FitsAfter(freed, need) && (best.node == nil || s.isCheaperThan(best, order)) {
+			best = s
+		}
+	}
+	return best
+}
+
+// isCheaperThan prefers the swap that stops fewer serving instances, then fewer instances, then the first in the stop order.
+func (s swap) isCheaperThan(other swap, order instance.Order) bool {
+	cost := cmp.Or(s.stops.Serving()-other.stops.Serving(), len(s.stops)-len(other.stops))
+	if cost == 0 && len(s.stops) > 0 {
+		cost = order(s.stops[0], other.stops[0])
+	}
+	return cost < 0
+}
+
+// OldStopOrder refines the stop order of the old side: among instances that serve, and among those that do not, the
+// instances go first whose capacity a new one needs.
+func OldStopOrder(g *group.Group) (_ instance.Order, wake time.Time) {
+	order := g.StopOrder(old)
+	missing := g.Want[own] - len(g.Usable[own])
+	if !IsReplacing(g) || fitsAlready(g, missing) {
+		return order, wake
+	}
+
+	swaps, wake := findSwaps(g, missing)
+	rank := map[*fsm.Instance]int{} // lowest for the cheapest swap, and 0 for an instance that is in none
+	for k, s := range swaps {
+		for _, i := range s.stops {
+			rank[i] = k - len(swaps)
+		}
+	}
+	return func(a, b *fsm.Instance) int {
+		if rank[a] == rank[b] || a.Serves() != b.Serves() {
+			return order(a, b)
+		}
+		return rank[a] - rank[b]
+	}, wake
+}
+
+// fitsAlready reports whether n new instances fit without a stop.
+func fitsAlready(g *group.Group, n int) bool {
+	t := g.Sources[own].Template
+	if t == nil {
+		return true
+	}
+
+	for _, node := range g.Ledger.Candidates(g.Spec, t) {
+		n -= node.Holds(capacity.NeedOf(t), n)
+	}
+	return n <= 0
+}
+
+// fitsInPlace returns how many new instances, up to a limit, would fit once the group's present ones are gone. It leaves
+// out the nodes that have lately been at fault.
+func fitsInPlace(g *group.Group, limit int) (fits int, wake time.Time) {
+	t := g.Sources[own].Template
+	if t == nil {
+		return 0, wake
+	}
+
+	for _, node := range g.Ledger.Candidates(g.Spec, t) {
+		faultEnd := nodeFaultEnd(g, node)
+		wake = compare.Sooner(wake, faultEnd)
+		if faultEnd.IsZero() {
+			fits += g.Ledger.FreeWithout(node, g.Instances, t).Holds(capacity.NeedOf(t), limit-fits)
+		}
+		if fits == limit {
+			break
+		}
+	}
+	return fits, wake
+}
+
+// nodeFaultEnd returns until when a node is avoided because a new instance failed there by the node's fault, or zero.
+func nodeFaultEnd(g *group.Group, node *capacity.Node) time.Time {
+	for _, i := range g.Instances {
+		if i.NodeFault && i.Node == node.Name && g.IsJudged(i) && g.Now.Sub(i.Since) < capacity.FailurePenalty {
+			return i.Since.Add(capacity.FailurePenalty)
+		}
+	}
+	return time.Time{}
+}

@@ -1,0 +1,120 @@
+// Package stops has the stages that choose instances to stop. To keep an instance from being stopped, give it a
+// protection in package classify.
+package stops
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/internal/budget"
+	"github.com/pacelinehq/paceline/scaling/internal/group"
+	"github.com/pacelinehq/paceline/scaling/internal/instance"
+	"github.com/pacelinehq/paceline/scaling/internal/rollout"
+)
+
+// ForMove stops a group's instances, even protected ones, for the final pass of a move of its volumes.
+func ForMove(g *group.Group) group.Decision {
+	d := group.Unchanged(g)
+	if to := g.Volumes.FrozenFor(g.Usable[group.Old]); to != "" {
+		d.Stop(g.Active(), cmp.Or(g.Volumes.Wait(), "its volumes are moving to node "+to))
+	}
+	return d
+}
+
+// ForDeletion stops all instances of a group that is being deleted, and removes the group once it is empty.
+func ForDeletion(g *group.Group) group.Decision {
+	d := group.Unchanged(g)
+	d.Stop(g.Active(), "the group was deleted")
+	d.After.Usable, d.After.Leaving = g.Usable, g.Leaving // the group must not seem to lack instances
+	if len(d.After.Ending) == 0 && len(g.State.LivingRuns(g.Spec.Name)) == 0 {
+		d.Propose(fsm.RemoveGroup{Group: g.Spec.Name})
+	}
+	return d
+}
+
+// Trim stops the usable instances that a side has beyond its share. Protected instances stay, but the group's own
+// release is trimmed to the maximum size in any case.
+func Trim(g *group.Group, s group.Side) group.Decision {
+	d := group.Unchanged(g)
+	if len(g.Usable[s]) <= g.Keep[s] {
+		return d
+	}
+
+	cause, protectsFrom := trimCause(g, s)
+	protects := g.State.Level() >= protectsFrom
+	protected := g.Usable[s].Where(func(i *fsm.Instance) bool { return protects && g.IsProtected(i) })
+	for _, i := range protected {
+		d.WakeAt(g.Protections[i].Until)
+	}
+	keep := max(g.Keep[s], len(protected))
+	if s == group.Own || g.Spec.Closed() {
+		keep = max(g.Keep[s], min(keep, g.Spec.MaxSize))
+	}
+
+	order, wake := trimOrder(g, s)
+	d.WakeAt(wake)
+	sorted := g.Usable[s].Sorted(order)
+	d.After.Usable[s] = sorted
+	d.StopWith(sorted.First(len(sorted)-keep), fsm.StopInstances{Cause: cause, SpareProtected: protects && len(protected) <= keep})
+	return d
+}
+
+// trimCause says why a side's surplus stops, and from which feature level protected instances are spared.
+func trimCause(g *group.Group, s group.Side) (cause string, protectsFrom int) {
+	switch s {
+	case group.Old:
+		return "replaced by " + g.Spec.Release().String(), fsm.LevelCanaries
+	case group.Baseline:
+		return "no longer needed as a canary baseline", fsm.LevelCanaries
+	}
+	return fmt.Sprintf("scale-in: desired is %d", g.Spec.Desired), fsm.LevelAutoscaling
+}
+
+// trimOrder returns the order in which a side's surplus stops, and when time alone changes that order.
+func trimOrder(g *group.Group, s group.Side) (order instance.Order, wake time.Time) {
+	if s == group.Old {
+		return rollout.OldStopOrder(g)
+	}
+	if g.IsUpdating && len(g.Usable[s]) > 1 { // baked instances stop last
+		wake = g.NextBake(s)
+	}
+	return g.StopOrder(s), wake
+}
+
+// Spares stops the leaving instances outside the main pool of a traffic split, so that they use none of its budget.
+// Canaries and baseline instances that their share needs linger until their replacements serve, if there is a surge.
+func Spares(g *group.Group) group.Decision {
+	d := group.Unchanged(g)
+	if len(g.Leaving) == 0 {
+		return d
+	}
+
+	serving := [fsm.NumPools]int{fsm.PoolCanary: g.Usable[group.Own].Serving(), fsm.PoolBaseline: g.Usable[group.Baseline].Serving()}
+	var main, spare instance.List
+	for _, i := range g.Leaving {
+		switch pool := g.Traffic.PoolOf(i); {
+		case pool == g.Traffic.Main():
+			main = append(main, i)
+		case i.Serves() && serving[pool] < rollout.CanariesNeeded(g) && g.Surge() > 0:
+			serving[pool]++
+			d.After.Lingering++
+		default:
+			spare = append(spare, i)
+		}
+	}
+	d.After.Leaving = main
+	d.Stop(spare, g.LeaveCause())
+	return d
+}
+
+// Replaced stops the leaving instances whose replacements are healthy.
+func Replaced(g *group.Group) group.Decision {
+	d := group.Unchanged(g)
+	d.WakeAt(budget.NextReady(g))
+	if len(g.Leaving) > 0 {
+		d.Stop(g.Leaving.Sorted(g.LeaveOrder).First(budget.Replaced(g)), g.LeaveCause()+"; enough other instances are healthy")
+	}
+	return d
+}

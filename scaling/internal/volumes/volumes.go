@@ -1,0 +1,210 @@
+// Package volumes says how a group's volumes constrain its instances and runs.
+//
+// A group with volumes is planned as a group of one that stops first and has one possible node. So is a guest of shared
+// volumes. The common rule is that the instance is not stopped for a successor that could not start.
+package volumes
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/internal/capacity"
+	"github.com/pacelinehq/paceline/scaling/internal/instance"
+	"github.com/pacelinehq/paceline/scaling/internal/reason"
+)
+
+// Volumes are the volumes that a group's release mounts. The methods also work for a group without any.
+type Volumes struct {
+	// Set is the first of sets, or nil. All sets are on one node.
+	Set *fsm.VolumeSet
+	// sets are the group's own set, and the sets of which it is a guest.
+	sets   []*fsm.VolumeSet
+	group  *fsm.Group
+	ledger *capacity.Ledger
+}
+
+// Of returns a group's volumes.
+func Of(l *capacity.Ledger, g *fsm.Group) Volumes {
+	v := Volumes{sets: l.State.MountedSets(g.Name, g.Release()), group: g, ledger: l}
+	if len(v.sets) > 0 {
+		v.Set = v.sets[0]
+	}
+	return v
+}
+
+// Exist reports whether the group has volumes.
+func (v *Volumes) Exist() bool { return v.Set != nil }
+
+// Node returns the node of the volumes. It returns nil if there are none, or if their node is not a member.
+func (v *Volumes) Node() *capacity.Node {
+	if v.Set == nil {
+		return nil
+	}
+	return v.ledger.Node(v.Set.Node)
+}
+
+// Bind tells the ledger that the group has a placement on a node, which its volumes follow if they have no node yet.
+func (v *Volumes) Bind(node string) {
+	if v.Exist() {
+		v.ledger.BindVolumes(v.group.Name, node)
+	}
+}
+
+// MovingTo returns the target of a move that has any of the volumes in a phase, or "".
+func (v *Volumes) MovingTo(phase fsm.MovePhase) string {
+	for _, vs := range v.sets {
+		if vs.Move != nil && vs.Move.Phase == phase {
+			return vs.Move.To
+		}
+	}
+	return ""
+}
+
+// FrozenFor returns the target of a move that needs the group's instances stopped, or "". An old instance may be the
+// guest of a volume that the group's release no longer mounts.
+func (v *Volumes) FrozenFor(old instance.List) string {
+	if to := v.MovingTo(fsm.MoveFrozen); to != "" || v.ledger.State.VolumeSets.Len() == 0 {
+		return to
+	}
+
+	for _, i := range old {
+		for _, vs := range v.ledger.State.MountedSets(i.Group, i.Release()) {
+			if vs.IsFrozen() {
+				return vs.Move.To
+			}
+		}
+	}
+	return ""
+}
+
+// Wait says what the group has to wait for through nobody's fault, or returns "". Its rollout is not judged meanwhile.
+func (v *Volumes) Wait() string {
+	switch n := v.Node(); {
+	case v.DumpWait() != "":
+		return v.DumpWait()
+	case n != nil && n.State == fsm.NodeStateDown:
+		return capacity.VolumeNodeText(n.Name, "is down")
+	case v.MovingTo(fsm.MoveFrozen) != "":
+		return "its volumes are moving to node " + v.MovingTo(fsm.MoveFrozen)
+	}
+	return v.SharingWait()
+}
+
+// RunWait says what a pending run has to wait for, or returns "".
+func (v *Volumes) RunWait() string {
+	if v.Exist() && v.Set.Loading != "" {
+		return "its volumes await the dump of backup " + v.Set.Loading
+	}
+	if to := v.MovingTo(fsm.MoveWaiting); to != "" {
+		return "its volumes are moving to node " + to
+	}
+	return v.Wait()
+}
+
+// DumpWait says which dump of a backup must be loaded before the group launches an instance, or returns "".
+func (v *Volumes) DumpWait() string {
+	if v.Exist() && v.ledger.State.AwaitsLoadRun(v.group.Name) {
+		return "it waits until its dump is loaded"
+	}
+	if awaited := v.ledger.State.AwaitedDump(v.group.Name); awaited != "" {
+		return "it waits until the dump of group " + awaited + " is loaded"
+	}
+	return ""
+}
+
+// SharingWait says which other user of the volumes the group's next launch waits for, or returns "".
+func (v *Volumes) SharingWait() string {
+	if !v.Exist() {
+		return ""
+	}
+	if wait := v.ledger.State.SharingWait(v.group.Name, v.group.Release()); wait != "" {
+		return "it " + wait
+	}
+	return v.ownerWait()
+}
+
+// ownerWait names an owner that has yet to start on a new volume which the group mounts, or returns "". The node
+// enforces this order. The planner waits too, so that the owner's long first start does not fail the guest's rollout.
+func (v *Volumes) ownerWait() string {
+	s := v.ledger.State
+	for _, vs := range v.sets {
+		owner, exists := s.Groups.Get(vs.Group)
+		if !exists || vs.Group == v.group.Name || (owner.Desired == 0 && s.AwaitedRun(owner.Name) == nil) {
+			continue
+		}
+
+		for _, m := range s.MountsFrom(vs.Group, v.group.Name, v.group.Release()) {
+			if volume, _ := vs.Volume(m.Name); !volume.Started {
+				return fmt.Sprintf("it waits until group %s has started on volume %s", vs.Group, vs.Title(m.Name))
+			}
+		}
+	}
+	return ""
+}
+
+// LaunchObstacle says why the state would refuse a launch of a release because of volumes, or returns "".
+func (v *Volumes) LaunchObstacle(r fsm.Release, t *fsm.Template) string {
+	if wait := cmp.Or(v.DumpWait(), v.ownerWait()); wait != "" {
+		return wait
+	}
+	if !v.Exist() && len(t.Volumes) == 0 {
+		return ""
+	}
+	return RefusalText(v.ledger.State.CheckVolumesUsable(v.group.Name, r))
+}
+
+// RestartObstacle says why the group's release could not start even after its present instances have ended, or returns "".
+func (v *Volumes) RestartObstacle(present instance.List) string {
+	release := v.group.Release()
+	t := v.ledger.Template(release)
+	if t == nil {
+		return release.String() + " was deleted"
+	}
+	obstacle := cmp.Or(v.Wait(), v.LaunchObstacle(release, t))
+	if obstacle != "" {
+		return obstacle
+	}
+
+	candidates := v.ledger.Candidates(v.group, t)
+	if len(candidates) == 0 {
+		_, obstacle = v.ledger.WhyNoNode(v.group, t)
+	}
+	for _, n := range candidates {
+		free := v.ledger.FreeWithout(n, present, t)
+		if free.Lacks(t) == "" {
+			return ""
+		}
+		obstacle = fmt.Sprintf("node %s %s", n.Name, free.Lacks(t))
+	}
+	return obstacle
+}
+
+// ExpiredLoad returns the command that undoes a restore whose lease has run out, or else the time when it runs out.
+// A group that is being deleted does not wait for that, because nothing is planned for it once it is gone.
+func (v *Volumes) ExpiredLoad() (rollBack fsm.Command, wake time.Time) {
+	vs, _ := v.ledger.State.VolumeSets.Get(v.group.Name)
+	if !vs.HasLease() {
+		return nil, time.Time{}
+	}
+	if !v.group.Deleting && v.ledger.Now.Before(vs.Load.Deadline) {
+		return nil, vs.Load.Deadline
+	}
+	return fsm.RollBackLoad{Group: vs.Group, Attempt: vs.Load.Attempt, Expired: !v.group.Deleting}, time.Time{}
+}
+
+// RefusalText returns an error of the state with its hint, or "" for nil.
+func RefusalText(err error) string {
+	e, isRefusal := errors.AsType[*fsm.Error](err)
+	if !isRefusal {
+		return ""
+	}
+
+	text := fmt.Sprintf("%s %s %s", e.Noun, e.Key, e.Message)
+	if e.Hint == "" {
+		return text
+	}
+	return reason.Join(text, e.Hint)
+}
