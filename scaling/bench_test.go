@@ -67,7 +67,7 @@ func BenchmarkPlan(b *testing.B) {
 			st := s.State()
 			want := 0
 			if k.empty {
-				want = k.groups
+				want = 2 * k.groups // the launches, and the progress of the first rollout
 			}
 			b.ReportAllocs()
 			for b.Loop() {
