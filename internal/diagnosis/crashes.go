@@ -13,9 +13,11 @@ import (
 type failures struct {
 	instances int
 	// waves counts instances that failed together as one.
-	waves  int
-	since  time.Time
-	reason string // of the newest
+	waves int
+	since time.Time
+	// reason and launchedAt are those of the newest.
+	reason     string
+	launchedAt time.Time
 }
 
 // failureReason says why an instance exited, or why it was stopped as unhealthy.
@@ -43,7 +45,8 @@ func (g *group) recentFailures(now time.Time, forMemory bool) failures {
 		return failures{}
 	}
 
-	f := failures{instances: len(list), since: list[0].Since, reason: failureReason(list[len(list)-1])}
+	newest := list[len(list)-1]
+	f := failures{instances: len(list), since: list[0].Since, reason: failureReason(newest), launchedAt: newest.LaunchedAt}
 	var wave time.Time
 	for _, i := range list {
 		if i.LaunchedAt.After(wave) || i.Since.Sub(wave) > sameFailure {
@@ -57,11 +60,18 @@ func (g *group) recentFailures(now time.Time, forMemory bool) failures {
 func crashLoop(d *diagnosis) {
 	for _, g := range d.groups {
 		f := g.recentFailures(d.Now, false)
-		if f.waves >= crashesInLoop {
+		if f.waves >= crashesInLoop && !d.endedWithDependency(g, f) {
 			d.report(g.Name, d.onset(crashing, g.Name, f.since), d.logsHint(g),
 				"group %s is in a crash loop: at least %d instances failed in the last 5 minutes%s", g.Name, f.instances, because(f.reason))
 		}
 	}
+}
+
+// endedWithDependency reports whether a group is whole again, and no launch has failed since a dependency returned.
+// The loop would otherwise outlast the findings of that dependency, and be left without its cause.
+func (d *diagnosis) endedWithDependency(g *group, f failures) bool {
+	hasReturned := func(other *group) bool { return other.servingSince().After(f.launchedAt) }
+	return g.healthy >= g.Desired && slices.ContainsFunc(d.dependenciesOf(g), hasReturned)
 }
 
 func (d *diagnosis) logsHint(g *group) string {

@@ -253,3 +253,19 @@ func TestCausesOutsideTheGroup(t *testing.T) {
 		})
 	}
 }
+
+func TestACrashLoopEndsWhenItsDependencyReturns(t *testing.T) {
+	c := newShop(t)
+	c.fail("db-1", "exit status 1")
+	c.crashLoop("api")
+	c.pass(diagnosis.Step)
+
+	c.Run("db", "db-2", "n2", fsmtest.Address, fsm.Healthy)
+	c.Run("api", "api-3", "n1", fsmtest.Address, fsm.Healthy)
+	c.pass(diagnosis.Step)
+	c.expect()
+
+	c.Run("api", "api-4", "n1", fsmtest.Address, fsm.Unknown)
+	c.fail("api-4", "exit status 1")
+	c.expect("crash_loop api")
+}

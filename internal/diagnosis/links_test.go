@@ -77,6 +77,17 @@ func TestFailingKeyRequestsAreNamedUntilTheirCauseIs(t *testing.T) {
 	c.expect()
 	failFor(10 * time.Second)
 	c.expect("key_requests_failing n3")
+
+	returned, _ := c.State().Nodes.Get("n1")
+	again := *returned
+	again.Incarnation++
+	c.Must(fsm.RegisterNode{Node: again})
+	if r := c.diagnose(); !r.Unknown("key_requests_failing", "n3") {
+		t.Errorf("n3 is blamed although n1 has only just returned: %+v", r.Problems)
+	}
+	c.pass(20 * time.Second)
+	c.expect("key_requests_failing n3")
+
 	c.setLinks("n2", diagnosis.BrokenLink{To: "n3", Fault: diagnosis.PeerPortBlocked, Addr: "10.0.0.3:7701", Since: c.in.Now})
 	c.expect("peer_port_blocked n3")
 }

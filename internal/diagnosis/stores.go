@@ -40,6 +40,19 @@ func (d *diagnosis) unavailableHint(k *keyspace) string {
 // keysFailFor is how long key requests must keep failing to be a problem. A failover takes less.
 const keysFailFor = 10 * time.Second
 
+// keysRecoverWithin is how long after a node's return its shards may take to respond, and the reports to show that.
+const keysRecoverWithin = 20 * time.Second
+
+// hasNodeJustReturned reports whether a node has registered so lately that its absence explains failing key requests.
+func (d *diagnosis) hasNodeJustReturned() bool {
+	for _, n := range d.State.Nodes.All() {
+		if n.State == fsm.NodeStateReady && d.Now.Sub(n.Since) < keysRecoverWithin {
+			return true
+		}
+	}
+	return false
+}
+
 // keyRequestsFailing names what clients see, where no earlier rule has found a cause.
 func keyRequestsFailing(d *diagnosis) {
 	for _, n := range d.nodes {
@@ -52,7 +65,7 @@ func keyRequestsFailing(d *diagnosis) {
 			isAboutTheNode := p.Kind == client.ProblemNode && p.Name == n.name
 			return isAboutTheNode || p.Kind == client.ProblemKeyspace || p.Kind == client.ProblemNoLeader
 		}
-		if slices.ContainsFunc(d.result.Problems, isCause) {
+		if slices.ContainsFunc(d.result.Problems, isCause) || d.hasNodeJustReturned() {
 			d.markUnknown(n.name)
 			continue
 		}
