@@ -2,8 +2,10 @@ package scaling
 
 import (
 	"context"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/internal/outage"
 )
 
 // Gather begins a round, and returns how it observes a group.
@@ -23,4 +25,9 @@ func (r *Reconciler) Remembered() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.known)
+}
+
+// ObserveOutages gives the planner the outages that follow from its findings and problems, as the reconciler does.
+func (p *Planner) ObserveOutages(t *outage.Tracker, s *fsm.State, now time.Time, silent []string) {
+	p.outages = t.Observe(s, now, silent, symptomsOf(s, p.Findings, p.Problems))
 }

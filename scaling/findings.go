@@ -7,6 +7,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/scaling/canary"
+	"github.com/pacelinehq/paceline/scaling/internal/outage"
 )
 
 // Meters is an optional interface of [Proxies]: what they have measured of each group's [fsm.Comparison].
@@ -23,10 +24,22 @@ func (r *Reconciler) gatherFindings(ctx context.Context, events chan<- struct{})
 		return
 	}
 	defer r.findings.Store(nil)
+	defer r.outages.Store(nil)
 
+	var tracker outage.Tracker
 	var last map[string]canary.Finding
 	for async.Sleep(ctx, judgeEvery) {
-		findings := assessAll(ctx, meters, r.cluster.State())
+		s := r.cluster.State()
+		findings, hasSilentNode := assessAll(ctx, meters, s)
+
+		var silent []string
+		if hasSilentNode {
+			silent = r.silentNodes(s)
+		}
+		problems, _ := r.currentProblems()
+		outages := tracker.Observe(s, r.cluster.Now(), silent, symptomsOf(s, findings, problems))
+
+		r.outages.Store(&outages)
 		r.findings.Store(&findings)
 		if !maps.EqualFunc(findings, last, isSameResult) {
 			notify(events)
@@ -41,8 +54,8 @@ func isSameResult(a, b canary.Finding) bool {
 	return a.Comparison == b.Comparison && a.Harm == b.Harm && a.Doubtful == b.Doubtful && hasSameSuspicion
 }
 
-// assessAll returns a finding for each group that has a comparison.
-func assessAll(ctx context.Context, meters Meters, s *fsm.State) map[string]canary.Finding {
+// assessAll returns a finding for each group that has a comparison, and whether a node has not responded.
+func assessAll(ctx context.Context, meters Meters, s *fsm.State) (_ map[string]canary.Finding, hasSilentNode bool) {
 	sums := map[string]*canary.Reading{}
 	for name := range s.Groups.All() {
 		if c := s.Comparison(name); !c.IsZero() {
@@ -50,7 +63,7 @@ func assessAll(ctx context.Context, meters Meters, s *fsm.State) map[string]cana
 		}
 	}
 	if len(sums) == 0 {
-		return nil
+		return nil, false
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, tallyTimeout)
@@ -74,7 +87,7 @@ func assessAll(ctx context.Context, meters Meters, s *fsm.State) map[string]cana
 		f.Doubtful = f.Doubtful || silent > 0 // that node may have all the traffic
 		findings[name] = f
 	}
-	return findings
+	return findings, silent > 0
 }
 
 // currentFindings returns the findings that are about a state's comparisons, and not about earlier ones.

@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/scaling/internal/claims"
 	"github.com/pacelinehq/paceline/scaling/internal/compare"
 	"github.com/pacelinehq/paceline/scaling/internal/group"
+	"github.com/pacelinehq/paceline/scaling/internal/outage"
 )
 
 // Planner makes reconcile passes. It holds no state: two planners with the
@@ -39,6 +40,9 @@ type Planner struct {
 	AwaitsProblems bool
 	// ExpectsNode reports whether a pool will add a node for the instances that a group cannot place; nil for never.
 	ExpectsNode func(s *fsm.State, group string) bool
+
+	// outages are the recent failures beneath the groups whose version is being judged.
+	outages map[string]outage.Outage
 }
 
 // Plan is what one reconcile pass wants done.
@@ -134,7 +138,7 @@ func (p Planner) newPass(s *fsm.State, now time.Time) *group.Pass {
 	return &group.Pass{
 		State: s, Now: now, Ledger: capacity.NewLedger(s, now, p.Avoid), Limits: withDefaults(p.Limits),
 		Term: p.Term, NewID: p.NewID, InFlight: p.InFlight, Avoid: p.Avoid, Spared: p.Spared, ExpectsNode: p.ExpectsNode,
-		Evidence: p.Evidence, Findings: p.Findings, Problems: p.Problems, AwaitsProblems: p.AwaitsProblems,
+		Evidence: p.Evidence, Findings: p.Findings, Problems: p.Problems, AwaitsProblems: p.AwaitsProblems, Outages: p.outages,
 	}
 }
 

@@ -9,20 +9,22 @@ import (
 	"github.com/pacelinehq/paceline/scaling/internal/group"
 )
 
-// problemsEvery is how often the leader asks for the problems while a group is watched. Traffic is sampled as often.
+// problemsEvery is how often the leader asks for the problems. Traffic is sampled as often.
 const problemsEvery = 5 * time.Second
 
 // ProblemKind is a kind of problem that a version can cause.
 type ProblemKind = group.ProblemKind
 
-// The kinds of problems: requests fail, requests wait, or instances keep failing.
+// The kinds of problems: requests fail, requests wait, instances keep failing, or one healthy instance fails its requests.
 const (
-	ProblemErrors = group.ProblemErrors
-	ProblemQueue  = group.ProblemQueue
-	ProblemLoop   = group.ProblemLoop
+	ProblemErrors   = group.ProblemErrors
+	ProblemQueue    = group.ProblemQueue
+	ProblemLoop     = group.ProblemLoop
+	ProblemInstance = group.ProblemInstance
 )
 
-// Problem is a problem of a group as a status reports it: its Kind, its Message, and Since when it has existed.
+// Problem is a problem of a group as a status reports it: its Kind, its Message, Since when it has existed, and for a
+// [ProblemInstance] the ID of its Instance.
 type Problem = group.Problem
 
 // gatherProblems runs beside the passes, because a diagnosis waits for other nodes.
@@ -34,7 +36,7 @@ func (r *Reconciler) gatherProblems(ctx context.Context, events chan<- struct{})
 
 	for goesOn := true; goesOn; goesOn = async.Sleep(ctx, problemsEvery) {
 		var problems map[string][]Problem
-		if comparesAny(r.cluster.State()) {
+		if needsProblems(r.cluster.State()) {
 			problems = r.cfg.Problems(ctx)
 		}
 
@@ -54,10 +56,10 @@ func (r *Reconciler) currentProblems() (problems map[string][]Problem, areAwaite
 	return *gathered, false
 }
 
-// comparesAny reports whether some group is watched, or has a rollout that will be.
-func comparesAny(s *fsm.State) bool {
-	for name := range s.Groups.All() {
-		if !s.Comparison(name).IsZero() {
+// needsProblems reports whether some group's version is being judged, or a service has instances of which one may fail alone.
+func needsProblems(s *fsm.State) bool {
+	for name, g := range s.Groups.All() {
+		if !s.Comparison(name).IsZero() || (g.Service != nil && g.Desired > 1) {
 			return true
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/scaling/canary"
+	"github.com/pacelinehq/paceline/scaling/internal/outage"
 )
 
 // ReconcilerConfig configures a [Reconciler]. Zero fields mean the defaults.
@@ -66,6 +67,7 @@ type Reconciler struct {
 	suspects atomic.Pointer[suspects] // of the term that runs
 	evidence atomic.Pointer[map[string]*Evidence]
 	findings atomic.Pointer[map[string]canary.Finding]
+	outages  atomic.Pointer[map[string]outage.Outage]
 	problems atomic.Pointer[map[string][]Problem]
 }
 
@@ -146,6 +148,9 @@ func (r *Reconciler) pass(ctx context.Context, term uint64, d *suspects, seen *u
 	}
 	planner.Problems, planner.AwaitsProblems = r.currentProblems()
 	planner.Findings = r.currentFindings(s)
+	if outages := r.outages.Load(); outages != nil { // after the findings, so that it is no older than they are
+		planner.outages = *outages
+	}
 	plan := r.plan(planner, s)
 	r.cfg.Metrics.planned(&plan, time.Since(began))
 	index, err := r.carryOut(ctx, &plan)

@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling"
+	"github.com/pacelinehq/paceline/scaling/internal/outage"
 )
 
 // How the instances of a version behave.
@@ -44,6 +45,9 @@ type world struct {
 	// problems are what a status reports of the group, and hasPool says that a node is on its way.
 	problems                []scaling.Problem
 	awaitsProblems, hasPool bool
+	// unresponsive are the nodes that the leader finds silent, for the outages that tracker follows.
+	unresponsive []string
+	tracker      outage.Tracker
 	// hasService gives the group one, even if it has no stages.
 	hasService bool
 	// fewest and most are the numbers of healthy and of active instances since the last deploy.
@@ -108,6 +112,7 @@ func (w *world) tick() {
 	planner.Problems = map[string][]scaling.Problem{"web": w.problems}
 	planner.AwaitsProblems = w.awaitsProblems
 	planner.ExpectsNode = func(*fsm.State, string) bool { return w.hasPool }
+	planner.ObserveOutages(&w.tracker, w.State(), w.now, w.unresponsive)
 	p := planner.Plan(w.State(), w.now)
 	w.must(w.t, p.Commands()...)
 	g := w.group()

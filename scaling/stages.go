@@ -81,6 +81,9 @@ func (d *draft) planLaunches() {
 	default:
 		d.fillSides()
 		d.Record(rollout.Advance(g, d.Placement))
+		if len(d.Commands) == 0 {
+			d.Add(launches.Repair(g))
+		}
 		if len(d.Commands) == 0 && !g.Spec.EveryNode {
 			d.Add(launches.Rebalance(g))
 		}

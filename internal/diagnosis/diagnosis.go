@@ -64,6 +64,8 @@ type Result struct {
 	Explanations map[string]string
 	// Unreported lists the nodes that are not down, but whose recent traffic is missing.
 	Unreported []string
+	// FailingInstances has, by group, the ID of the instance that instance_failing names.
+	FailingInstances map[string]string
 
 	unknown map[identity]bool
 }
@@ -93,7 +95,7 @@ func Diagnose(in Input) Result {
 	in.State = in.State.WithoutCopies() // nothing depends on them, and a drill reports its own failures
 
 	d := &diagnosis{Input: in, found: map[identity]finding{}}
-	d.result = Result{Explanations: map[string]string{}, unknown: map[identity]bool{}}
+	d.result = Result{Explanations: map[string]string{}, FailingInstances: map[string]string{}, unknown: map[identity]bool{}}
 	d.collectNodes()
 	d.collectReports()
 	d.collectDropouts()

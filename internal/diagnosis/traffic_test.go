@@ -136,11 +136,14 @@ func TestHarmlessTraffic(t *testing.T) {
 			return onlyIf(node == "n1" && step == 0, failing(1, 1, "instance_5xx"), 0)
 		},
 		"a burst across two steps": func(_ string, step int) diagnosis.Sample { return onlyIf(step < 2, failing(100, 10, "broken"), 100) },
-		"rare errors":              func(string, int) diagnosis.Sample { return withFailingInstance(failing(1000, 1, "instance_5xx"), 1) },
-		"some clients disconnect":  func(string, int) diagnosis.Sample { return failing(100, 5, "unanswered") },
-		"retries hide an instance": func(string, int) diagnosis.Sample { return withFailingInstance(failing(90, 1, "unanswered"), 30) },
-		"a short queue":            func(string, int) diagnosis.Sample { return web(diagnosis.Flow{Requests: 5000, Waiting: 20}) },
-		"steady long polls":        func(string, int) diagnosis.Sample { return web(diagnosis.Flow{Pending: 100}) },
+		"rare errors": func(string, int) diagnosis.Sample {
+			s := failing(1000, 1, "instance_5xx")
+			s.Instances = map[string]diagnosis.Flow{"web-1": {Requests: 3, Errors: 1}}
+			return s
+		},
+		"some clients disconnect": func(string, int) diagnosis.Sample { return failing(100, 5, "unanswered") },
+		"a short queue":           func(string, int) diagnosis.Sample { return web(diagnosis.Flow{Requests: 5000, Waiting: 20}) },
+		"steady long polls":       func(string, int) diagnosis.Sample { return web(diagnosis.Flow{Pending: 100}) },
 		"more long polls while others end": func(node string, step int) diagnosis.Sample {
 			return onlyIf(node == "n1", web(diagnosis.Flow{Pending: uint64(10 * step)}), 1)
 		},

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -180,16 +181,22 @@ func (n *Node) diagnose(ctx context.Context) diagnosis.Result {
 var versionProblems = map[string]scaling.ProblemKind{
 	"requests_failing":   scaling.ProblemErrors,
 	"requests_waiting":   scaling.ProblemQueue,
+	"instance_failing":   scaling.ProblemInstance,
 	"crash_loop":         scaling.ProblemLoop,
 	"out_of_memory_loop": scaling.ProblemLoop,
 }
 
-// problemsOfVersions returns, by group, the problems that a watch must not pass over.
+// problemsOfVersions returns, by group, the findings that a watch must not pass over, or that the planner repairs.
 func (n *Node) problemsOfVersions(ctx context.Context) map[string][]scaling.Problem {
 	problems := map[string][]scaling.Problem{}
-	for _, p := range n.diagnose(ctx).Problems {
+	result := n.diagnose(ctx)
+	for _, p := range slices.Concat(result.Problems, result.Warnings) {
 		if kind, has := versionProblems[p.Code]; has {
-			problems[p.Name] = append(problems[p.Name], scaling.Problem{Kind: kind, Message: p.Message, Since: p.Since})
+			problem := scaling.Problem{Kind: kind, Message: p.Message, Since: p.Since}
+			if kind == scaling.ProblemInstance {
+				problem.Instance = result.FailingInstances[p.Name]
+			}
+			problems[p.Name] = append(problems[p.Name], problem)
 		}
 	}
 	return problems

@@ -12,10 +12,10 @@ import (
 func TestVersionProblemsAreProblemsOfGroups(t *testing.T) {
 	for code := range node.VersionProblems {
 		isRule := func(r diagnosis.Rule) bool {
-			return r.Code == code && r.Kind == client.ProblemGroup && r.Severity == client.SeverityProblem
+			return r.Code == code && r.Kind == client.ProblemGroup
 		}
 		if !slices.ContainsFunc(diagnosis.Rules(), isRule) {
-			t.Errorf("no rule reports the problem %s of a group", code)
+			t.Errorf("no rule reports the finding %s of a group", code)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/canary"
 	"github.com/pacelinehq/paceline/scaling/internal/capacity"
+	"github.com/pacelinehq/paceline/scaling/internal/outage"
 )
 
 // Pass is the input that all groups of one pass share. scaling.Planner documents the fields that come from it.
@@ -28,6 +29,7 @@ type Pass struct {
 	Findings       map[string]canary.Finding
 	Problems       map[string][]Problem
 	AwaitsProblems bool
+	Outages        map[string]outage.Outage
 	ExpectsNode    func(s *fsm.State, group string) bool
 }
 
@@ -82,11 +84,12 @@ type Evidence struct {
 // ProblemKind is a kind of problem that a version can cause.
 type ProblemKind int
 
-// The kinds of problems: requests fail, requests wait, or instances keep failing.
+// The kinds of problems: requests fail, requests wait, instances keep failing, or one healthy instance fails its requests.
 const (
 	ProblemErrors ProblemKind = iota + 1
 	ProblemQueue
 	ProblemLoop
+	ProblemInstance
 )
 
 // Problem is a problem of a group, as a status reports it.
@@ -94,4 +97,6 @@ type Problem struct {
 	Kind    ProblemKind
 	Message string
 	Since   time.Time
+	// Instance is the ID of the instance that a [ProblemInstance] is about.
+	Instance string
 }

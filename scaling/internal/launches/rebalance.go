@@ -104,8 +104,13 @@ func hasFailedMove(g *group.Group, n *capacity.Node) bool {
 // IsFailedMove reports whether an instance that rebalancing has lately launched failed soon after, by its own fault.
 // The group may not work on that node, and each further move there would cost it a working instance.
 func IsFailedMove(g *group.Group, i *fsm.Instance) bool {
-	failedSoon := instance.HasFailed(i) && !i.NodeFault && i.Since.Sub(i.LaunchedAt) < moveProbation
-	return i.Moves != "" && failedSoon && !g.IsOutdated(i) && g.Now.Sub(i.Since) < failedMovePause
+	if i.Moves == "" || i.Repair > 0 {
+		return false
+	}
+
+	hasFailed := (instance.HasFailed(i) && !i.NodeFault) || wasRepaired(g, i)
+	failedSoon := hasFailed && i.Since.Sub(i.LaunchedAt) < moveProbation
+	return failedSoon && !g.IsOutdated(i) && g.Now.Sub(i.Since) < failedMovePause
 }
 
 // Concentration says that one node has most of the group's instances although rebalancing could move one, or returns "".

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/instance/repair"
 	"github.com/pacelinehq/paceline/scaling/internal/backoff"
 	"github.com/pacelinehq/paceline/scaling/internal/claims"
 	"github.com/pacelinehq/paceline/scaling/internal/group"
@@ -24,7 +25,8 @@ func Ended(g *group.Group) (commands []fsm.Command) {
 	for k, i := range newest {
 		isOld := g.Now.Sub(i.Since) > g.Limits.KeepEndedFor
 		isExcess := k >= g.Limits.KeepEnded && !isCounted(g, i)
-		if (isOld || isExcess) && !slices.Contains(kept, i) && !rollout.IsHarmEvidence(g, i) && !launches.IsFailedMove(g, i) {
+		pacesMoves := launches.IsFailedMove(g, i) || repair.IsRemembered(i, g.Now)
+		if (isOld || isExcess) && !slices.Contains(kept, i) && !rollout.IsHarmEvidence(g, i) && !pacesMoves {
 			gone = append(gone, i)
 		}
 	}

@@ -143,6 +143,10 @@ func canRunElsewhere(g *group.Group, failed instance.List, placedOn []string) bo
 // oldIsWell reports whether at least half of the wanted old instances serve. It does not expect instances that the
 // group lacked when the rollout began.
 func oldIsWell(g *group.Group) bool {
+	if oldFailsInOutage(g) {
+		return false
+	}
+
 	expected := g.Want[old]
 	if g.Rollout != nil && g.Rollout.BaseSize > 0 {
 		neverRan := g.Spec.Desired - BaseSize(g)
@@ -154,5 +158,9 @@ func oldIsWell(g *group.Group) bool {
 // OldIsIll reports whether the old version fails too, as when a database is down. Old instances that are only starting
 // are neither well nor ill.
 func OldIsIll(g *group.Group) bool {
-	return !oldIsWell(g) && (g.Sources[old].Backoff.Failures > 0 || g.Sources[old].Launched.Any(instance.IsSick))
+	hasFailures := g.Sources[old].Backoff.Failures > 0 || g.Sources[old].Launched.Any(instance.IsSick)
+	return oldFailsInOutage(g) || (hasFailures && !oldIsWell(g))
 }
+
+// oldFailsInOutage reports whether the old version fails its requests while a node or a linked group is failing.
+func oldFailsInOutage(g *group.Group) bool { return g.IsTrying() && g.Outages[g.Spec.Name].FailsOld }

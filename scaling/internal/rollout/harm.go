@@ -82,8 +82,11 @@ func IsHarmEvidence(g *group.Group, i *fsm.Instance) bool {
 }
 
 // PausesForHarm reports whether old instances stay a little longer because harm is likely. Once they are gone, only a
-// watch could prove the harm.
+// watch could prove the harm. They also stay throughout an outage in which both versions fail.
 func PausesForHarm(g *group.Group) (pauses bool, wake time.Time) {
+	if oldFailsInOutage(g) && g.Traffic.IsZero() && g.Usable[own].Serving() > 0 {
+		return true, time.Time{}
+	}
 	if g.Rollout == nil || !g.Traffic.IsZero() || g.Finding.Harm != canary.HarmLikely {
 		return false, time.Time{}
 	}

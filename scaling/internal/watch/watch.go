@@ -54,7 +54,9 @@ type step struct {
 	outcome string
 	// instance is the old instance that gets traffic again after a blue/green switch.
 	instance string
-	wake     time.Time
+	// until is the watch's new end, or zero.
+	until time.Time
+	wake  time.Time
 }
 
 // orAt returns the step with one more reason to wake.
@@ -81,12 +83,13 @@ func (w watcher) after(deadline time.Time, s step) step {
 
 // progress turns a step into its command.
 func (w watcher) progress(s step) group.Progress {
+	s = w.unlessPostponed(s)
 	if s.state == "" {
 		return group.Progress{Wake: s.wake}
 	}
 	return group.Progress{Wake: s.wake, Command: fsm.AdvanceWatch{
 		Group: w.Spec.Name, Revision: w.watched.Revision, Term: w.Term,
-		State: s.state, Outcome: reason.Storable(s.outcome), Instance: s.instance, New: w.Finding.New, Old: w.Finding.Old,
+		State: s.state, Outcome: reason.Storable(s.outcome), Instance: s.instance, Until: s.until, New: w.Finding.New, Old: w.Finding.Old,
 	}}
 }
 

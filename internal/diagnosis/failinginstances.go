@@ -1,0 +1,133 @@
+package diagnosis
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/instance/repair"
+)
+
+// The thresholds of an instance that fails alone.
+const (
+	loneSteps    = 4    // steps in which it fails outageShare of its requests
+	loneErrors   = 10   // errors in those steps
+	peerRequests = 10   // requests to the other instances since then, which show that they work
+	peerShare    = 0.05 // the other instances fail less than this share
+)
+
+// instanceFailing reports an instance that passes its health check but fails its requests, while the others of its
+// group work. The leader replaces it, so any doubt about the cause rules the finding out.
+func instanceFailing(d *diagnosis) {
+	for _, g := range d.groups {
+		if g.Service == nil || g.Deleting || g.healthy < 2 {
+			continue
+		}
+		if d.Reports == nil || len(d.result.Unreported) > 0 {
+			d.markUnknown(g.Name)
+			continue
+		}
+
+		i, run := d.loneFailure(g)
+		if i == nil || d.hasNodeFinding(i.Node) {
+			continue
+		}
+
+		d.result.FailingInstances[g.Name] = i.ID
+		d.report(g.Name, run.from.UTC(), d.repairHint(g, i),
+			"instance %s of group %s on node %s passes its health check, but fails its requests (%d of %d %s), while the other instances work",
+			i.ID, g.Name, i.Node, run.Errors, run.Requests, run.period(d.Now))
+	}
+}
+
+// loneFailure returns the healthy instance that fails while all others work, or nil.
+func (d *diagnosis) loneFailure(g *group) (*fsm.Instance, failingRun) {
+	flows := map[*fsm.Instance]series{}
+	for _, i := range g.instances {
+		if i.Serves() && d.troubledInstances[i.ID] {
+			flows[i] = d.flows(d.nodes, func(s Sample) Flow { return s.Instances[i.ID] })
+		}
+	}
+
+	for _, i := range g.instances {
+		run, isFailing := flows[i].failingOutright(d.steadySince(i), d.Now)
+		if isFailing && peersWork(i, flows, d.flows(d.nodes, g.flowIn), run.from) {
+			return i, run
+		}
+	}
+	return nil, failingRun{}
+}
+
+// steadySince returns since when an instance has been healthy on a node that is up. Earlier errors have other causes.
+func (d *diagnosis) steadySince(i *fsm.Instance) time.Time {
+	if n, exists := d.State.Nodes.Get(i.Node); exists {
+		return latest(i.HealthSince, n.Since)
+	}
+	return i.HealthSince
+}
+
+// failingOutright sums the steps since a time in which most requests have failed. They need not be adjacent, because
+// proxies eject such an instance again and again.
+func (s series) failingOutright(since, now time.Time) (run failingRun, is bool) {
+	steps := 0
+	for _, end := range s.newestFirst() {
+		if end <= since.Unix() || !s[end].fails(outageShare) {
+			continue
+		}
+
+		steps++
+		run.add(s[end])
+		run.from = time.Unix(end, 0).Add(-Step)
+		run.until = latest(run.until, time.Unix(end, 0))
+	}
+	return run, steps >= loneSteps && run.Errors >= loneErrors && now.Sub(run.until) <= recentWindow
+}
+
+// sumSince adds up the steps that end after a time.
+func (s series) sumSince(from time.Time) (sum Flow) {
+	for end, f := range s {
+		if end > from.Unix() {
+			sum.add(f)
+		}
+	}
+	return sum
+}
+
+// peersWork reports whether the other instances have had requests since a time, and have hardly failed any. Samples have
+// only instances with errors, so the others' requests are those of the group that the suspect did not get.
+func peersWork(suspect *fsm.Instance, flows map[*fsm.Instance]series, total series, from time.Time) bool {
+	own := flows[suspect].sumSince(from)
+	requests := float64(total.sumSince(from).Requests) - float64(own.Requests)
+
+	var errors float64
+	for i, s := range flows {
+		if i != suspect {
+			errors += float64(s.sumSince(from).Errors)
+		}
+	}
+	return requests >= peerRequests && errors < peerShare*requests && 2*errors < float64(own.Errors)
+}
+
+// hasNodeFinding reports whether a node has a problem or was away lately, which may be the cause of its instances' errors.
+// The rules of nodes come first.
+func (d *diagnosis) hasNodeFinding(node string) bool {
+	if n := d.nodeNamed[node]; n != nil && d.wasRecentlyAway(n) {
+		return true
+	}
+	return slices.ContainsFunc(d.result.Problems, func(p client.StatusProblem) bool { return p.Kind == client.ProblemNode && p.Name == node })
+}
+
+func (d *diagnosis) repairHint(g *group, i *fsm.Instance) string {
+	byHand := fmt.Sprintf("check its log: paceline logs %s; to replace it now: paceline instance stop %[1]s", i.ID)
+	if obstacle := repair.Obstacle(d.State, g.Group, i, d.Now); obstacle != "" {
+		return fmt.Sprintf("it is not replaced automatically, because %s; %s", obstacle, byHand)
+	}
+
+	isReplaced := slices.ContainsFunc(g.instances, func(other *fsm.Instance) bool { return other.Moves == i.ID && other.State.Active() })
+	if _, at := repair.Next(d.State, g.Name, d.Now); at.After(d.Now) && !isReplaced {
+		return fmt.Sprintf("another instance was replaced lately, so this one waits until %s UTC; %s", at.UTC().Format(time.TimeOnly), byHand)
+	}
+	return "it is replaced automatically if a node has capacity for one more instance; " + byHand
+}

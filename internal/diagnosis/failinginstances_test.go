@@ -1,0 +1,87 @@
+package diagnosis_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
+)
+
+// retried is a step in which retries hide the failed attempts at some instances from the clients.
+func retried(requests uint64, instances map[string]diagnosis.Flow) diagnosis.Sample {
+	s := web(diagnosis.Flow{Requests: requests})
+	s.Instances = instances
+	return s
+}
+
+func firstFails(string, int) diagnosis.Sample {
+	return retried(30, map[string]diagnosis.Flow{"web-1": {Requests: 10, Errors: 10}})
+}
+
+func TestInstanceFailsAlone(t *testing.T) {
+	c := newCluster(t)
+	c.send(firstFails)
+	c.expectQuiet(15 * time.Second)
+
+	c.pass(diagnosis.Step)
+	found := c.expect("instance_failing web")[0]
+	contains(t, found.Message, "instance web-1 of group web on node n1 passes its health check, but fails its requests (120 of 120 in 20s)")
+	contains(t, found.Hint, "it is replaced automatically")
+	if id := c.diagnose().FailingInstances["web"]; id != "web-1" {
+		t.Errorf("the planner is told of %q", id)
+	}
+
+	c.traffic = nil
+	c.pass(35 * time.Second)
+	c.expect()
+}
+
+func TestFailingInstanceThatCannotStartFirstIsOnlyReported(t *testing.T) {
+	c := newCluster(t)
+	row, _ := c.State().Groups.Get("web")
+	g := *row
+	g.Update = fsm.Update{MaxSurge: new(0), MaxUnavailable: 1}
+	c.Must(fsm.PutGroup{Group: g})
+
+	c.send(firstFails)
+	c.pass(20 * time.Second)
+	contains(t, c.expect("instance_failing web")[0].Hint, "not replaced automatically, because maxSurge 0")
+}
+
+func TestNoInstanceIsAccusedInDoubt(t *testing.T) {
+	always := func(requests uint64, instances map[string]diagnosis.Flow) func(*cluster) {
+		return func(c *cluster) { c.send(func(string, int) diagnosis.Sample { return retried(requests, instances) }) }
+	}
+
+	for name, arrange := range map[string]func(*cluster){
+		"another one fails too":       always(30, map[string]diagnosis.Flow{"web-1": {Requests: 10, Errors: 10}, "web-2": {Requests: 10, Errors: 2}}),
+		"it serves most requests":     always(30, map[string]diagnosis.Flow{"web-1": {Requests: 10, Errors: 4}}),
+		"the others have no requests": always(10, map[string]diagnosis.Flow{"web-1": {Requests: 10, Errors: 10}}),
+		"its node has a problem": func(c *cluster) {
+			c.setConditions("n1", fsm.ConditionResourcesExhausted)
+			c.send(firstFails)
+		},
+		"a node has not reported": func(c *cluster) {
+			delete(c.in.Reports, "n2")
+			c.send(firstFails)
+		},
+		"its node has restarted since": func(c *cluster) {
+			c.send(firstFails)
+			c.pass(15 * time.Second)
+			c.Must(fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 2, Drivers: []string{"process"}, API: "127.0.0.1:7700", Resources: fsm.Resources{CPU: 1, MemoryMiB: 1}}})
+			c.send(func(node string, step int) diagnosis.Sample { return onlyIf(step == 0, firstFails(node, step), 30) })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t)
+			arrange(c)
+			for range 12 {
+				c.pass(diagnosis.Step)
+				if accused := c.diagnose().FailingInstances; len(accused) > 0 {
+					t.Fatalf("accused: %v", accused)
+				}
+			}
+		})
+	}
+}

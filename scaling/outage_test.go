@@ -1,0 +1,141 @@
+package scaling_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling"
+	"github.com/pacelinehq/paceline/scaling/canary"
+)
+
+func atNewestLevel(w *world) {
+	w.must(w.t, fsm.RaiseLevel{To: fsm.NewestLevel})
+	w.hasService = true
+}
+
+// reportOnly is a watch that cannot compare, as after a changed secret.
+var reportOnly = quickWith(func(u *fsm.Update) { u.AutoRollback = new(false) })
+
+// failUnderANode makes the node of an instance silent, and lets requests fail.
+func (w *world) failUnderANode() {
+	w.unresponsive = []string{w.in(fsm.Running)[0].Node}
+	w.proxies.outage = true
+}
+
+func TestWatchDoesNotBlameAVersionForItsNode(t *testing.T) {
+	w := watched(t, reportOnly, atNewestLevel)
+	w.failUnderANode()
+	w.run(20 * time.Second)
+	w.unresponsive = nil
+	w.run(90 * time.Second) // the proxies remember the errors
+	w.untilWatch(fsm.WatchWatching, "no verdict yet, because node n")
+
+	w.proxies.outage = false
+	w.want("seconds until it passes", int(w.untilWatch(fsm.WatchPassed, "").Seconds()), 45)
+}
+
+func TestErrorsThatOutlastAnOutageAreReported(t *testing.T) {
+	w := watched(t, reportOnly, atNewestLevel)
+	w.failUnderANode()
+	w.run(20 * time.Second)
+	w.unresponsive = nil
+	w.want("seconds until the report", int(w.untilWatch(fsm.WatchReported, "worse than before").Seconds()), 135)
+}
+
+func TestAnEndlessOutageNeverPassesAVersion(t *testing.T) {
+	for name, u := range map[string]fsm.Update{"with comparisons": quick, "without": reportOnly} {
+		t.Run(name, func(t *testing.T) {
+			u.Deadline = fsm.Duration(time.Minute)
+			w := watched(t, u, atNewestLevel)
+			w.failUnderANode()
+			w.untilWatch(fsm.WatchReported, "the group failed while node n")
+		})
+	}
+}
+
+func TestAnOutageDoesNotExcuseAVersionThatDoesWorse(t *testing.T) {
+	w := watched(t, quick, atNewestLevel)
+	w.unresponsive = []string{w.in(fsm.Running)[0].Node}
+	w.behaves[4] = failsSome
+	w.untilWatch(fsm.WatchRolledBack, "worse than the old version")
+}
+
+func TestAHarmlessOutagePostponesNothing(t *testing.T) {
+	w := watched(t, quick, atNewestLevel)
+	w.unresponsive = []string{w.in(fsm.Running)[0].Node}
+	w.want("seconds of the watch", int(w.untilWatch(fsm.WatchPassed, "no sign of harm").Seconds()), 100)
+}
+
+func TestRolloutWaitsWhileBothVersionsFailInAnOutage(t *testing.T) {
+	w := newWorld(t, 3, fsm.Update{Bake: new(fsm.Duration(10 * time.Second))}, judged, atNewestLevel)
+	w.failUnderANode()
+	w.deploy(good)
+	w.run(2 * time.Minute)
+	w.want("old instances", len(w.servingOf(w.rollout().From.Version)), 3)
+
+	w.unresponsive, w.proxies.outage = nil, false
+	w.until(fsm.RolloutSucceeded)
+}
+
+func TestFailedLaunchesAreExcusedOnlyIfTheOldVersionFailsToo(t *testing.T) {
+	w := newWorld(t, 3, quick, judged, atNewestLevel)
+	w.failUnderANode()
+	w.problems = []scaling.Problem{{Kind: scaling.ProblemErrors, Message: "requests are failing", Since: w.now}}
+	w.deploy(exits)
+	w.run(time.Minute)
+	if state := w.rollout().State; state != fsm.RolloutRunning {
+		t.Fatalf("the rollout is %s", state)
+	}
+
+	w.problems = nil
+	w.proxies.override = func(f *canary.Finding) { f.Suspicion = "" }
+	w.until(fsm.RolloutRolledBack)
+}
+
+// accuse makes the status name an instance that fails its requests.
+func (w *world) accuse(i *fsm.Instance) {
+	w.problems = []scaling.Problem{{Kind: scaling.ProblemInstance, Instance: i.ID, Since: w.now}}
+}
+
+// untilRepaired returns an instance's successor once the instance has stopped serving, and how long that took.
+func (w *world) untilRepaired(failing *fsm.Instance) (successor *fsm.Instance, took time.Duration) {
+	w.t.Helper()
+	w.accuse(failing)
+	for ; took < 10*time.Minute; took += time.Second {
+		w.tick()
+		if row, _ := w.State().Instances.Get(failing.ID); row.Serves() {
+			continue
+		}
+		for _, i := range w.in(fsm.Running) {
+			if i.Moves == failing.ID {
+				return i, took
+			}
+		}
+	}
+	w.t.Fatalf("instance %s is not replaced: %s", failing.ID, w.explain(0))
+	return nil, 0
+}
+
+// Each tick checks that no plan leaves fewer healthy instances than the size.
+func TestFailingInstanceIsReplacedWithGrowingPauses(t *testing.T) {
+	w := newWorld(t, 3, quick, atNewestLevel)
+	failing := w.in(fsm.Running)[0]
+
+	for _, minutes := range []int{0, 2, 4} {
+		successor, took := w.untilRepaired(failing)
+		w.want("minutes until the repair", int(took.Round(time.Minute).Minutes()), minutes)
+		if successor.Node == failing.Node {
+			t.Errorf("the successor is on %s again", failing.Node)
+		}
+		failing = successor
+	}
+	w.want("most active", w.most, 4)
+}
+
+func TestFailingInstanceThatCannotStartFirstStays(t *testing.T) {
+	w := newWorld(t, 3, fsm.Update{MaxSurge: new(0), MaxUnavailable: 1}, atNewestLevel)
+	w.accuse(w.in(fsm.Running)[0])
+	w.run(time.Minute)
+	w.want("instances", w.State().Instances.Len(), 3)
+}
