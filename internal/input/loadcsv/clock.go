@@ -224,6 +224,7 @@ func (t *rows) settleRepeated(run []stamp, newestFirst bool) error {
 // remove deletes the rows at some positions, which are in order.
 func (t *rows) remove(positions []int) {
 	t.stamps = without(t.stamps, positions)
+	t.seriesOf = without(t.seriesOf, positions)
 	for _, c := range t.columns {
 		c.values = without(c.values, positions)
 	}

@@ -14,6 +14,10 @@ import (
 // table puts the rows on equal steps.
 func (t *rows) table() (*Table, error) {
 	t.sort()
+	if list, distances := t.splitSeries(); list != nil {
+		return t.combinedTable(list, distances)
+	}
+
 	if err := t.mergeDuplicates(); err != nil {
 		return nil, err
 	}
@@ -21,16 +25,40 @@ func (t *rows) table() (*Table, error) {
 		return nil, t.fail(0, "it needs at least 2 rows with different times", "export a longer range")
 	}
 
-	g, err := t.findGrid()
+	g, err := t.findGrid(t.distances())
 	if err != nil {
 		return nil, err
 	}
+	if err := t.checkSpan(g); err != nil {
+		return nil, err
+	}
 
+	length := g.slot(t.stamps[len(t.stamps)-1].at) + 1
+	out, err := t.emptyTable(g, length)
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range t.columns {
+		out.Columns = append(out.Columns, t.fill(c, g, length))
+	}
+
+	t.noteGrid(g, length)
+	t.noteCounts(g.step)
+	out.Notes = t.notes
+	return out, nil
+}
+
+// checkSpan refuses rows that span too many steps.
+func (t *rows) checkSpan(g grid) error {
 	first, last := t.stamps[0], t.stamps[len(t.stamps)-1]
 	if last.at.Sub(first.at)/g.step > time.Duration(t.maxRows) || g.slot(last.at) >= t.maxRows {
-		return nil, t.tooLong(g.step)
+		return t.tooLong(g.step)
 	}
-	length := g.slot(last.at) + 1
+	return nil
+}
+
+// emptyTable returns a table without columns for a number of steps.
+func (t *rows) emptyTable(g grid, length int) (*Table, error) {
 	if length < 2 {
 		return nil, t.fail(0, "all rows are within one interval of "+span(g.step), "export a longer range, or use a shorter interval")
 	}
@@ -45,13 +73,6 @@ func (t *rows) table() (*Table, error) {
 	if !t.relative {
 		out.Start = g.start
 	}
-	for _, c := range t.columns {
-		out.Columns = append(out.Columns, t.fill(c, g, length))
-	}
-
-	t.noteGrid(g, length)
-	t.noteCounts(g.step)
-	out.Notes = t.notes
 	return out, nil
 }
 
@@ -68,6 +89,9 @@ func (t *rows) sort() {
 	slices.SortFunc(positions, func(a, b int) int { return cmp.Or(t.stamps[a].at.Compare(t.stamps[b].at), a-b) })
 
 	t.stamps = pick(t.stamps, positions)
+	if len(t.seriesOf) > 0 {
+		t.seriesOf = pick(t.seriesOf, positions)
+	}
 	for _, c := range t.columns {
 		c.values = pick(c.values, positions)
 	}
@@ -106,7 +130,8 @@ func (t *rows) mergeDuplicates() error {
 			format.Count(len(merged), "row"), t.stamps[merged[0]].line, t.option("duplicates", "sum"))
 	case len(merged) > 0:
 		t.note("merged %s into others with the same time (%s)", format.Count(len(merged), "row"), t.Duplicates)
-	case t.series != "":
+	}
+	if t.series != "" {
 		t.note("all rows were read as one series, although %s; to select one, add %s", t.series, t.option("where", t.seriesWhere))
 	}
 	t.remove(merged)
@@ -171,17 +196,23 @@ func (g grid) slot(at time.Time) int { return int((at.Sub(g.start) + g.lead) / g
 
 func isStep(d time.Duration) bool { return d >= time.Second && d <= maxStep && d%time.Second == 0 }
 
-func (t *rows) findGrid() (grid, error) {
-	first := t.stamps[0].at
-	if t.interval > 0 {
-		return grid{start: first.Truncate(t.interval), step: t.interval}, nil
-	}
-
+// distances returns the sorted distances between the rows.
+func (t *rows) distances() []time.Duration {
 	distances := make([]time.Duration, len(t.stamps)-1)
 	for k := range distances {
 		distances[k] = t.stamps[k+1].at.Sub(t.stamps[k].at)
 	}
 	slices.Sort(distances)
+	return distances
+}
+
+// findGrid returns the steps that fit some sorted distances.
+func (t *rows) findGrid(distances []time.Duration) (grid, error) {
+	first := t.stamps[0].at
+	if t.interval > 0 {
+		return grid{start: first.Truncate(t.interval), step: t.interval}, nil
+	}
+
 	shortest, median := distances[0], distances[(len(distances)-1)/2]
 
 	// Exact times, with or without gaps.
@@ -262,16 +293,20 @@ func (t *rows) tooLong(step time.Duration) error {
 	return t.fail(int(t.stamps[at].line), cause, "correct the time, export a shorter range, or use longer steps with "+t.option("interval", "DURATION"))
 }
 
+// stepRule returns how a column's values within one step become one, and what to divide that by.
+func (t *rows) stepRule(c *column, step time.Duration) (rule string, divisor float64) {
+	switch {
+	case t.Counts && !isSize(c.name):
+		return "sum", step.Seconds()
+	case strings.HasPrefix(c.name, "peak("):
+		return "max", 1
+	}
+	return "mean", 1
+}
+
 // fill returns a column's value for each step.
 func (t *rows) fill(c *column, g grid, length int) []float64 {
-	rule, divisor := "mean", 1.0
-	if strings.HasPrefix(c.name, "peak(") {
-		rule = "max"
-	}
-	if t.Counts && !isSize(c.name) {
-		rule, divisor = "sum", g.step.Seconds()
-	}
-
+	rule, divisor := t.stepRule(c, g.step)
 	values := slices.Repeat([]float64{math.NaN()}, length)
 	for k := 0; k < len(t.stamps); {
 		slot, end := g.slot(t.stamps[k].at), k+1

@@ -40,7 +40,7 @@ type Options struct {
 	DateOrder string
 	// Decimal is one of [Decimals].
 	Decimal string
-	// Duplicates is one of [DuplicateRules], for rows with the same time.
+	// Duplicates is one of [DuplicateRules], for rows with the same time. Sum, mean and max also combine series whose times differ.
 	Duplicates string
 	// Interval is the length of a step, such as 1m. The rows within a step are averaged.
 	Interval string

@@ -53,7 +53,7 @@ func TestRead(t *testing.T) {
 			options{Columns: []string{"requests=count"}}, start + "requests[600 90]", "add --counts",
 		},
 		"counts":  {"time,n|" + t0 + ",600|" + t1 + ",90", options{Counts: true}, start + "n[10 1.5]", ""},
-		"datadog": {datadog, options{Columns: []string{"requests=value"}, Duplicates: "sum"}, plain, "merged 2 rows"},
+		"datadog": {datadog, options{Columns: []string{"requests=value"}, Duplicates: "sum"}, plain, "merged 4 rows of 2 series"},
 		"one series of several": {
 			datadog, options{Columns: []string{"requests=value"}, Where: "group=host:b"}, start + "requests[10 20]", "",
 		},

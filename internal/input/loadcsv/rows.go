@@ -34,6 +34,9 @@ type rows struct {
 	series      string // how a second series shows in the labels, or ""
 	seriesWhere string // the value of Options.Where that selects the first one
 
+	seriesIDs map[string]int32 // by labels, if series are to be combined
+	seriesOf  []int32          // then the series of each row
+
 	short      int   // rows with too few cells
 	footer     []int // the lines without a time since the last row of data
 	footerText string
@@ -76,6 +79,9 @@ func (t *rows) take(row record) error {
 	t.stamps = append(t.stamps, s)
 	t.dates.observe(s, text)
 	t.compareLabels(row)
+	if t.combinesSeries() {
+		t.noteSeries(row)
+	}
 	return t.takeValues(row)
 }
 
@@ -178,8 +184,7 @@ func (t *rows) compareLabels(row record) {
 		}
 
 		first := t.firstLabels[k]
-		isMeasure := cell != first && startsWithDigit(cell) && (strings.Contains(cell, " ") || isTime(cell)) // such as "12 ms"
-		if cell != first && cell != "" && first != "" && !isMeasure {
+		if cell != first && cell != "" && first != "" && !isMeasure(cell) {
 			t.series = fmt.Sprintf("column %s has both %s and %s", t.list([]int{c}), quote(first), quote(cell))
 			t.seriesWhere = quote(fmt.Sprintf("%d=%s", c+1, first))
 			return
