@@ -43,7 +43,7 @@
 //	deploys and rollouts     deploy*, rollout*, update, stage, watch*
 //	runs and crons           run*, cron*
 //	volumes                  volume*, loaders
-//	autoscaling              scaling, policy*, evaluation, round, history, memory, why, burst, overload, suspension
+//	autoscaling              scaling, policy*, evaluation, round, history, memory, why, burst, overload, growth, suspension, zeroceiling
 //
 // Traffic:
 //

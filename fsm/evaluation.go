@@ -18,14 +18,20 @@ type Reading struct {
 	Problem string `json:"problem,omitempty"`
 	// Warning is the warning of Prometheus that has made the reading partial.
 	Warning string `json:"warning,omitempty"`
-	// Repeated is true if most instances have pushed no sample since the last reading that step policies counted.
+	// Repeated is true if the source has given no new value since the last reading that step policies counted.
 	Repeated bool `json:"repeated,omitempty"`
+	// Shared is true for a value of the whole group: one that was pushed for it, or the result of a query or formula.
+	Shared bool `json:"shared,omitempty"`
+	// Saturated is true for cpu if the instances each keep a core busy, or all of a smaller share.
+	Saturated bool `json:"saturated,omitempty"`
+	// Every is the time between two values of a source that is slower than the evaluations.
+	Every Duration `json:"every,omitzero"`
 }
 
 // Forecast is the peak load that a predictive policy expects before an instance launched now can serve.
 type Forecast struct {
 	Policy string `json:"policy"`
-	// Load is the forecast sum of the policy's metric.
+	// Load is the forecast sum of the policy's metric, without the fixed part of its last finding.
 	Load float64 `json:"load"`
 }
 
@@ -55,6 +61,8 @@ type Observation struct {
 	// SlowScaleIn is why the default shrink window does not follow the startup time: "sessions", "connections" or
 	// "unknownStartup".
 	SlowScaleIn string `json:"slowScaleIn,omitempty"`
+	// Connected is true while tunnels, TCP connections or event streams to the group are open.
+	Connected bool `json:"connected,omitempty"`
 	// Burst is present if the group grew between two regular evaluations. The readings are those of the earlier one.
 	Burst Burst `json:"burst,omitzero"`
 }
@@ -96,6 +104,8 @@ type Finding struct {
 	Carry [2]float64 `json:"carry,omitzero"`
 	// Since is when the metric went missing, or when a schedule's period begins, in seconds of Unix time.
 	Since int64 `json:"since,omitempty"`
+	// Growth is what the policy has learned about a per-instance metric.
+	Growth Growth `json:"growth,omitzero"`
 }
 
 // Proposes reports whether Size means something.
@@ -180,12 +190,17 @@ type Basis struct {
 	Memory      Memory        `json:"memory,omitzero"`
 	// Legacy selects the rules from before [LevelOperations]. A record has [Evaluation.Rules] in its place.
 	Legacy bool `json:"-"`
+	// MaxRules selects an earlier version of the rules than [CurrentRules]; 0 means the current one.
+	MaxRules int `json:"-"`
 }
 
 // BasisOf returns the basis of a group's next evaluation.
 func (s *State) BasisOf(g *Group) Basis {
 	b := Basis{MinSize: g.MinSize, MaxSize: g.MaxSize, Desired: g.Desired, Scaling: g.Scaling, ScaledAt: g.LastScaledAt, WokenAt: g.WokenAt}
 	b.Legacy = s.Level() < LevelOperations
+	if s.Level() < LevelApplications {
+		b.MaxRules = 1
+	}
 	if b.ScaledAt.IsZero() {
 		b.ScaledAt = g.CreatedAt
 	}

@@ -538,7 +538,7 @@ func (c WakeGroup) Apply(tx *Tx) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !g.Asleep() {
+	if !g.Asleep() || tx.HasZeroCeiling(g) {
 		return g, nil
 	}
 	tx.record(g.Name, Activity{Type: ActivityScaled, To: wokenSize, Cause: "woken by a request"})

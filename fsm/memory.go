@@ -40,6 +40,8 @@ type RecentLoad struct {
 	// Metric is the name of the metric, and Totals are its values.
 	Metric string    `json:"metric"`
 	Totals []float64 `json:"totals"`
+	// Means are the means across instances for the newest of the totals, if the metric is per instance.
+	Means []float64 `json:"means,omitempty"`
 }
 
 // Mark is a number of instances at a time.
@@ -71,13 +73,7 @@ func (m *Memory) Totals(metric string) []float64 {
 
 // AppendTotals appends the recent totals of a metric as they are after an observation.
 func (m *Memory) AppendTotals(to []float64, metric string, o *Observation) []float64 {
-	if old, every := m.Totals(metric), o.Interval.Std(); len(old) > 0 && every > 0 {
-		missed := int(min(max((o.At.Sub(m.Last.At)+every/2)/every, 1), RecentSamples)) - 1
-		to = append(to, old[max(0, len(old)+missed+1-RecentSamples):]...)
-		for range missed {
-			to = append(to, NoSample)
-		}
-	}
+	to = m.appendEarlier(to, m.Totals(metric), o)
 	if r, ok := o.Reading(metric); ok && r.Total >= 0 {
 		if r.Partial && len(to) > 0 { // the return of the missing part would look like a rise
 			r.Total = max(r.Total, to[len(to)-1])
@@ -85,6 +81,50 @@ func (m *Memory) AppendTotals(to []float64, metric string, o *Observation) []flo
 		return append(to, r.Total)
 	}
 	return append(to, NoSample)
+}
+
+// AppendMeans appends the recent means of a metric as they are after an observation.
+func (m *Memory) AppendMeans(to []float64, metric string, o *Observation) []float64 {
+	for _, l := range m.Loads {
+		if l.Metric == metric {
+			to = m.appendEarlier(to, l.Means, o)
+		}
+	}
+	if r, ok := o.Reading(metric); ok && r.Value >= 0 {
+		return append(to, r.Value)
+	}
+	return append(to, NoSample)
+}
+
+// appendEarlier appends the part of a series that is still recent at an observation, and a gap for each missed evaluation.
+func (m *Memory) appendEarlier(to, old []float64, o *Observation) []float64 {
+	every := o.Interval.Std()
+	if len(old) == 0 || every <= 0 {
+		return to
+	}
+
+	missed := int(min(max((o.At.Sub(m.Last.At)+every/2)/every, 1), RecentSamples)) - 1
+	to = append(to, old[max(0, len(old)+missed+1-RecentSamples):]...)
+	for range missed {
+		to = append(to, NoSample)
+	}
+	return to
+}
+
+// loadAfter returns the recent load of a metric as it is after an evaluation.
+func (m *Memory) loadAfter(b *Basis, metric string, e *Evaluation) RecentLoad {
+	load := RecentLoad{Metric: metric, Totals: m.AppendTotals(make([]float64, 0, RecentSamples), metric, &e.Observation)}
+	for _, p := range b.Policies {
+		growth := e.Finding(p.Name).Growth
+		if p.Metric != metric || !p.TracksLoad() || growth == (Growth{}) { // as it always is before rules 2
+			continue
+		}
+
+		growth.HoldTotal(load.Totals)
+		load.Means = m.AppendMeans(make([]float64, 0, RecentSamples), metric, &e.Observation)
+		break
+	}
+	return load
 }
 
 // Needs returns the marks of a window for growing or for shrinking, as an evaluation finds them. The present
@@ -114,7 +154,7 @@ func (m *Memory) remember(b *Basis, e *Evaluation) {
 	var loads []RecentLoad
 	for _, p := range b.Policies {
 		if p.TracksLoad() && !slices.ContainsFunc(loads, func(l RecentLoad) bool { return l.Metric == p.Metric }) {
-			loads = append(loads, RecentLoad{p.Metric, m.AppendTotals(make([]float64, 0, RecentSamples), p.Metric, &e.Observation)})
+			loads = append(loads, m.loadAfter(b, p.Metric, e))
 		}
 	}
 	m.Loads = m.withRequests(loads, e)

@@ -2,8 +2,9 @@ package fsm
 
 import "slices"
 
-// CurrentRules is the version of the autoscaler's rules from [LevelOperations] on; see [Evaluation.Rules].
-const CurrentRules = 1
+// CurrentRules is the version of the autoscaler's rules from [LevelApplications] on; see [Evaluation.Rules].
+// Version 1 applies from [LevelOperations] on.
+const CurrentRules = 2
 
 // OverloadState is what the autoscaler is doing about an overload.
 type OverloadState string
@@ -79,7 +80,7 @@ func (m *Memory) withRequests(loads []RecentLoad, e *Evaluation) []RecentLoad {
 	if e.Capacity.Requests == 0 || slices.ContainsFunc(loads, func(l RecentLoad) bool { return l.Metric == "requests" }) {
 		return loads
 	}
-	return append(loads, RecentLoad{"requests", m.AppendTotals(nil, "requests", &e.Observation)})
+	return append(loads, RecentLoad{Metric: "requests", Totals: m.AppendTotals(nil, "requests", &e.Observation)})
 }
 
 // overload defines the format of an evaluation's overload and learned capacity, which most groups lack.

@@ -99,6 +99,10 @@ type Policy struct {
 	Metric string `json:"metric,omitempty"`
 	// Query is a Prometheus query that returns the metric, as a single value for the group.
 	Query string `json:"query,omitempty"`
+	// QueryInterval is the time between two runs of Query, at most 10m. By default it runs for every evaluation.
+	QueryInterval Duration `json:"queryInterval,omitzero"`
+	// QueryTimeout is how long Query may take, at most 1m; 1s by default.
+	QueryTimeout Duration `json:"queryTimeout,omitzero"`
 	// Formula is an expression that computes the metric from other metrics, as a single value for the group.
 	Formula string `json:"formula,omitempty"`
 	// Fallback is the size to propose while the metric is missing.
@@ -221,6 +225,9 @@ func (p *Policy) AboveOrDefault() float64 { return cmp.Or(p.Above, 1) / 100 }
 
 // Level is the feature level that a valid policy needs.
 func (p *Policy) Level() int {
+	if p.QueryInterval != 0 || p.QueryTimeout != 0 {
+		return LevelApplications
+	}
 	if p.IsStep() && p.Mode == "" && p.Query == "" && p.Formula == "" && p.Fallback == nil && len(p.Steps) == 0 {
 		return LevelFirst
 	}

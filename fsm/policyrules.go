@@ -12,6 +12,9 @@ const (
 	maxExpression = 1024
 	maxCron       = 128
 	maxPeriod     = 31 * 24 * time.Hour
+
+	maxQueryInterval = 10 * time.Minute
+	maxQueryTimeout  = time.Minute
 )
 
 // Validate returns every problem of the policy as one error. The API checks cron expressions, time zones
@@ -45,6 +48,8 @@ func (p *Policy) validateMetric(f *fieldErrors) {
 	f.check(len(p.Formula) <= maxExpression, "formula", "must have at most %d bytes", maxExpression)
 	f.check(p.Query == "" || p.Formula == "", "formula", "cannot be combined with a query; give each a policy and a metric of its own")
 	f.check(!p.DefinesMetric() || !IsBuiltin(p.Metric), "metric", "is built in; choose another name for the result")
+	f.span("queryInterval", p.QueryInterval, maxQueryInterval)
+	f.span("queryTimeout", p.QueryTimeout, maxQueryTimeout)
 	if b := p.Fallback; b != nil {
 		f.check(b.Size >= 0 && b.Size <= maxGroupSize, "fallback.size", "must be between 0 and %d", maxGroupSize)
 		f.span("fallback.after", b.After, 24*time.Hour)
@@ -111,6 +116,8 @@ func (p *Policy) refuseForeignFields(f *fieldErrors) {
 	} {
 		f.check(field.allowed || !field.set, field.name, "has no meaning in a policy of type %s", p.withDefaults().Type)
 	}
+	f.check(p.Query != "" || p.QueryInterval == 0, "queryInterval", "has no meaning without a query")
+	f.check(p.Query != "" || p.QueryTimeout == 0, "queryTimeout", "has no meaning without a query")
 }
 
 // checkPolicy refuses a policy that does not fit its group or contradicts another one.

@@ -135,6 +135,7 @@ func (p *packer) evaluation(group *string, e *Evaluation, cause *string) {
 		&clamps, &forecasts, &e.Weight, cause, &e.Blind, &e.CatchingUp,
 		&e.Completed, &e.TimedOut, &e.RollingOut, &hasOverload,
 		&e.RegretWindow, &e.SlowScaleIn, &e.Burst.Requests, &e.Burst.Waiting,
+		&e.Connected,
 	}
 	if e.Rules == 0 {
 		fields = fields[:legacyFields]
@@ -148,10 +149,14 @@ func (p *packer) evaluation(group *string, e *Evaluation, cause *string) {
 		if !finite(r.Value) || !finite(r.Total) {
 			r = &Reading{Metric: r.Metric, Problem: "it is not a finite number"}
 		}
-		p.record(&r.Metric, &r.Value, &r.Total, &r.Partial, &r.Problem, &r.Warning, &r.Repeated)
+		p.record(&r.Metric, &r.Value, &r.Total, &r.Partial, &r.Problem, &r.Warning, &r.Repeated, &r.Shared, &r.Saturated, &r.Every)
 	})
 	packEach(p, &e.Findings, findings, func(f *Finding) {
-		p.record(&f.Policy, (*string)(&f.Verdict), &f.Size, &f.Load, &f.Carry[0], &f.Carry[1], &f.Breaches, &f.Since)
+		hasGrowth := f.Growth != Growth{}
+		p.record(&f.Policy, (*string)(&f.Verdict), &f.Size, &f.Load, &f.Carry[0], &f.Carry[1], &f.Breaches, &f.Since, &hasGrowth)
+		if hasGrowth {
+			p.growth(&f.Growth)
+		}
 	})
 	packEach(p, &e.Clamps, clamps, func(c *Clamp) { p.record(&c.Limit, &c.From, &c.To) })
 	packEach(p, &e.Forecasts, forecasts, func(f *Forecast) { p.record(&f.Policy, &f.Load) })

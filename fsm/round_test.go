@@ -46,6 +46,13 @@ func newestEvaluation() *fsm.Evaluation {
 	e.Completed, e.TimedOut, e.RollingOut, e.Rules = 480, 12.5, true, fsm.CurrentRules
 	e.SlowScaleIn, e.Burst, e.RegretWindow = fsm.SlowForSessions, fsm.Burst{Requests: 900, Waiting: 40}, fsm.Duration(2*time.Minute)
 	e.Readings[0].Warning, e.Readings[0].Repeated = "a store is down", true
+	e.Connected, e.Readings[0].Shared, e.Readings[0].Saturated, e.Readings[0].Every = true, true, true, fsm.Duration(time.Minute)
+	e.Findings[0].Growth = fsm.Growth{
+		Fixed: 1, Measured: true, Reachable: true, Waiting: true, Failures: 2, RetryAt: 3,
+		Latest: fsm.GrowthPoint{At: 4, Since: 5, Serving: 6, Mean: 7, Requests: 8, Total: 19},
+		Before: fsm.GrowthPoint{At: 9, Since: 10, Serving: 11, Mean: 12, Requests: 13, Total: 20},
+		Base:   fsm.GrowthPoint{At: 14, Since: 15, Serving: 16, Mean: 17, Requests: 18, Total: 21},
+	}
 	e.Capacity = fsm.LearnedCapacity{Requests: 30, At: 1, DoublesAfter: fsm.Duration(time.Hour)}
 	e.Overload = fsm.Overload{
 		State: fsm.OverloadTrial, Since: 2, LastAt: 3, BaseSize: 4, BaseThroughput: 5, Floor: 6, TrialSize: 7, TrialAt: 8,
@@ -57,7 +64,7 @@ func newestEvaluation() *fsm.Evaluation {
 
 func TestRoundKeepsEveryField(t *testing.T) {
 	want := newestEvaluation()
-	for _, part := range []any{*want, want.Observation, want.Readings[0], want.Forecasts[0], want.Findings[0], want.Clamps[0], want.Burst} {
+	for _, part := range []any{*want, want.Observation, want.Readings[0], want.Forecasts[0], want.Findings[0], want.Clamps[0], want.Burst, want.Findings[0].Growth, want.Findings[0].Growth.Base} {
 		for field, v := range reflect.ValueOf(part).Fields() {
 			if v.IsZero() {
 				t.Errorf("newestEvaluation leaves %T.%s out", part, field.Name)

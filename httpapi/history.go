@@ -56,7 +56,7 @@ func csvParams() []param {
 		{name: "dst", kind: "string", enum: loadcsv.DSTRules, doc: "What to do with a local time that occurs twice; skip also drops one that never occurs."},
 		{name: "dateOrder", kind: "string", enum: loadcsv.DateOrders, doc: "The order of dates such as 03/04/2026."},
 		{name: "decimal", kind: "string", enum: loadcsv.Decimals, doc: "The decimal mark of numbers such as 1,234."},
-		{name: "duplicates", kind: "string", enum: loadcsv.DuplicateRules, doc: "How to merge rows with the same time."},
+		{name: "duplicates", kind: "string", enum: loadcsv.DuplicateRules, doc: "How to merge rows with the same time. With sum, mean or max, series whose times differ are combined too."},
 		{name: "interval", kind: "string", doc: "Average the rows over steps of this length, from 1s to 1h."},
 		{name: "counts", kind: "boolean", doc: "The values are counts per step, and are converted to rates per second."},
 	}

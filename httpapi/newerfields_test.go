@@ -54,7 +54,7 @@ var resourceSamples = withOtherKinds([]resourceSample{
 	{fsm.Group{}, "groups/index", "group index", `{"template":"index","minSize":0,"maxSize":0}`},
 	{fsm.Group{}, "groups/chat", "group chat", `{"template":"web","minSize":0,"maxSize":1,
 		"service":{"hosts":["chat.example.com"],"routeByShard":{"keyspace":"rooms","key":"path:2","wait":"5s"},"stickiness":{"strategy":"shared","sameSite":"strict"}}}`},
-	{fsm.Policy{}, "groups/shop/policies/a", "policy shop/a", `{"metric":"jobs","query":"sum(jobs)","mode":"shadow","fallback":{"size":2,"after":"5m"},
+	{fsm.Policy{}, "groups/shop/policies/a", "policy shop/a", `{"metric":"jobs","query":"sum(jobs)","queryInterval":"1m","queryTimeout":"20s","mode":"shadow","fallback":{"size":2,"after":"5m"},
 		"operator":"greater","threshold":5,"direction":"up","adjustment":1,"steps":[{"threshold":7.5,"adjustment":2},{"threshold":9,"adjustment":3}]}`},
 	{fsm.Policy{}, "groups/shop/policies/b", "policy shop/b", `{"type":"predictive","metric":"twice","formula":"2 * cpu","target":50,"above":3}`},
 	{fsm.Policy{}, "groups/shop/policies/c", "policy shop/c", `{"type":"schedule","schedule":{"cron":"0 8 * * *","timeZone":"UTC","duration":"1h","floor":2,"ceiling":4}}`},

@@ -76,11 +76,15 @@ type run struct {
 	term    uint64
 	seen    cursor
 	pushed  pushedSamples
+	shared  sharedSamples
 	surplus surplusSamples
 	// formulas are those of the last round, parsed.
 	formulas map[string]*policy.Formula
 	// timedOut is when a query last began, if it then ran out of time.
-	timedOut map[string]time.Time
+	timedOut map[query]time.Time
+	// timed are the queries that have their own timing, and querySlots bounds how many of them run at once.
+	timed      map[query]*timedQuery
+	querySlots chan struct{}
 	// first is true until samples were collected once in this term.
 	first bool
 	// collectors are waited for before the run ends.
@@ -88,11 +92,21 @@ type run struct {
 	busy       chan struct{}
 }
 
+// parallelTimedQueries is how many queries with their own timing run at once.
+const parallelTimedQueries = 16
+
+func (a *Autoscaler) newRun(term uint64) *run {
+	return &run{
+		Autoscaler: a, term: term, first: true, pushed: pushedSamples{}, shared: sharedSamples{}, timed: map[query]*timedQuery{},
+		querySlots: make(chan struct{}, parallelTimedQueries), busy: make(chan struct{}, 1),
+	}
+}
+
 // Run evaluates until ctx ends, which gives nil, or until the log has moved on
 // to a later term, which gives an error.
 func (a *Autoscaler) Run(ctx context.Context, term uint64) error {
 	ctx, cancel := context.WithCancel(fsm.WithActor(ctx, loopAutoscaler))
-	r := &run{Autoscaler: a, term: term, first: true, busy: make(chan struct{}, 1)}
+	r := a.newRun(term)
 	defer r.collectors.Wait()
 	defer cancel()
 	now := a.cluster.Now()

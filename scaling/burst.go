@@ -96,6 +96,13 @@ func countServing(s *fsm.State, group string) (n int) {
 	return n
 }
 
+// isConnected reports whether tunnels, TCP connections or event streams are open, or may be at a silent proxy.
+func (c *census) isConnected() bool {
+	_, open := c.distribute(MetricStreams)
+	wasConnected := c.last.Connected || c.last.SlowScaleIn == fsm.SlowForConnections
+	return open > 0 || (c.lacksProxy() && wasConnected)
+}
+
 // slowScaleIn returns why the group keeps the longest shrink window; see [fsm.Observation.SlowScaleIn].
 func (c *census) slowScaleIn(s *fsm.State) string {
 	if s.Level() < fsm.LevelOperations {
@@ -107,8 +114,7 @@ func (c *census) slowScaleIn(s *fsm.State) string {
 		return fsm.SlowForSessions
 	}
 
-	_, open := c.distribute(MetricStreams)
-	if open > 0 || (c.lacksProxy() && c.last.SlowScaleIn == fsm.SlowForConnections) {
+	if c.isConnected() {
 		return fsm.SlowForConnections
 	}
 

@@ -113,7 +113,8 @@ func (c *census) measure(metric string) (fsm.Reading, bool) {
 	pushed, atProxies := c.distribute(metric)
 	instances := float64(max(c.serving, 1))
 	if pushed.n > 0 {
-		r := fsm.Reading{Value: pushed.value(), Total: pushed.value()}
+		key := groupMetric{c.group.Name, metric}
+		r := fsm.Reading{Value: pushed.value(), Total: pushed.value(), Shared: true, Repeated: c.repeatedShared[key], Every: c.shared.every(key, c.interval)}
 		if isShare(metric) {
 			r.Total *= max(c.weights, 1)
 		} else if isProxied(metric) {

@@ -15,7 +15,7 @@ func (a *Autoscaler) Gather(ctx context.Context) func(*fsm.State, *fsm.Group, *f
 
 // Rounds returns a Gather whose rounds belong to one term.
 func (a *Autoscaler) Rounds() func(context.Context) observer {
-	return (&run{Autoscaler: a, busy: make(chan struct{}, 1)}).gather
+	return a.newRun(0).gather
 }
 
 // Remembered is how many instances are known to have been asked about, or are

@@ -3,7 +3,6 @@ package scaling
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -13,49 +12,36 @@ import (
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
-// Querier answers the queries of policies.
-type Querier interface {
-	// Query returns one number, at the latest when ctx ends. The text of an error is
-	// replicated and shown to every viewer: it must not contain secrets.
-	Query(ctx context.Context, query string) (float64, error)
-}
-
-// WarningQuerier is a [Querier] that can tell when a result may lack data.
-type WarningQuerier interface {
-	// QueryWithWarning is Query that also returns a warning, or "". A result with a warning is partial.
-	// The warning is replicated and shown like an error.
-	QueryWithWarning(ctx context.Context, query string) (value float64, warning string, err error)
-}
-
 // inputs is all that a round has gathered.
 type inputs struct {
 	*collection
 	now      time.Time
 	interval time.Duration
 	// answers are by query, formulas by their text.
-	answers     map[string]fsm.Reading
+	answers     map[query]fsm.Reading
 	formulas    map[string]*policy.Formula
 	nodeWeights map[string]float64
 	// repeated are the custom metrics of which most instances have pushed nothing new.
 	repeated map[groupMetric]bool
+	// repeatedShared are the metrics of whole groups whose last value is used again, and shared has their rhythms.
+	repeatedShared map[groupMetric]bool
+	shared         sharedSamples
 }
 
 // gather collects the samples and runs the queries, both at once and for a bounded time.
 func (r *run) gather(ctx context.Context) observer {
 	in := &inputs{
-		interval: r.cfg.Interval, answers: map[string]fsm.Reading{}, formulas: map[string]*policy.Formula{}, nodeWeights: map[string]float64{},
+		interval: r.cfg.Interval, formulas: map[string]*policy.Formula{}, nodeWeights: map[string]float64{},
+		repeatedShared: map[groupMetric]bool{}, shared: r.shared,
 	}
-	for _, p := range r.cluster.State().Policies.All() {
-		if p.Query != "" {
-			in.answers[p.Query] = fsm.Reading{Problem: "the leader has no Prometheus server configured; start every node with --prometheus-url"}
-		} else if p.Formula != "" {
+	before := r.cluster.State()
+	for _, p := range before.Policies.All() {
+		if p.Formula != "" {
 			in.formulas[p.Formula] = r.formulas[p.Formula]
 		}
 	}
 	var queries sync.WaitGroup
-	if r.cfg.Querier != nil {
-		queries.Go(func() { r.query(ctx, in.answers) })
-	}
+	queries.Go(func() { in.answers = r.answerQueries(ctx, before) })
 	samples, allAnswered := r.samples(ctx)
 	queries.Wait()
 
@@ -63,10 +49,10 @@ func (r *run) gather(ctx context.Context) observer {
 	in.collection, in.now = newCollection(s, samples, allAnswered, r.seen), r.cluster.Now().Truncate(time.Millisecond)
 	r.surplus = r.surplus.carry(s, in.collection)
 	if s.Level() >= fsm.LevelOperations { // earlier levels cannot record that a reading is repeated
-		if r.pushed == nil {
-			r.pushed = pushedSamples{}
-		}
 		in.repeated = r.pushed.complete(s, in.collection, in.now)
+	}
+	if s.Level() >= fsm.LevelApplications {
+		r.shared.repeat(in)
 	}
 	for name, n := range s.Nodes.All() {
 		in.nodeWeights[name] = float64(n.Weight())
@@ -74,46 +60,6 @@ func (r *run) gather(ctx context.Context) observer {
 	r.seen, r.formulas = in.seen, in.formulas
 	r.inFlight.Store(new(in.inFlight))
 	return (&reader{census: census{inputs: in}, builtin: fsm.BuiltinMetrics()}).observe
-}
-
-// query fills in the answer to each query. Queries that ran out of time go last and take turns, so that they hold up no others.
-func (r *run) query(ctx context.Context, answers map[string]fsm.Reading) {
-	ctx, cancel := context.WithTimeout(ctx, r.cfg.CollectTimeout)
-	defer cancel()
-	var mu sync.Mutex
-	queries := slices.Collect(maps.Keys(answers))
-	slices.SortFunc(queries, func(a, b string) int { return r.timedOut[a].Compare(r.timedOut[b]) })
-	timedOut := map[string]time.Time{}
-	inParallel(len(queries), func(k int) {
-		began, hasTurn := time.Now(), ctx.Err() == nil
-		reading := r.ask(ctx, queries[k])
-		mu.Lock()
-		defer mu.Unlock()
-		answers[queries[k]] = reading
-		if !hasTurn {
-			timedOut[queries[k]] = r.timedOut[queries[k]]
-		} else if ctx.Err() != nil {
-			timedOut[queries[k]] = began
-		}
-	})
-	r.timedOut = timedOut
-}
-
-// ask runs one query.
-func (r *run) ask(ctx context.Context, query string) fsm.Reading {
-	querier, warns := r.cfg.Querier.(WarningQuerier)
-	if !warns {
-		v, err := r.cfg.Querier.Query(ctx, query)
-		return resultOf("the query", v, err)
-	}
-
-	v, warning, err := querier.QueryWithWarning(ctx, query)
-	reading := resultOf("the query", v, err)
-	reading.Partial = warning != ""
-	if r.cluster.State().Level() >= fsm.LevelOperations {
-		reading.Warning = shorten(strings.ToValidUTF8(warning, "?"))
-	}
-	return reading
 }
 
 // resultOf makes a reading of what a query or a formula gave.
@@ -126,7 +72,7 @@ func resultOf(source string, v float64, err error) fsm.Reading {
 	case v < 0:
 		return fsm.Reading{Problem: source + " returned a negative number"}
 	}
-	return fsm.Reading{Value: v, Total: v}
+	return fsm.Reading{Value: v, Total: v, Shared: true}
 }
 
 // reader makes the observations of a round, one group after another.
@@ -158,10 +104,38 @@ func (r *reader) observe(s *fsm.State, g *fsm.Group, b *fsm.Basis) fsm.Observati
 	o.Readings = append(o.Readings, r.readings...)
 	slices.SortFunc(o.Readings, func(a, b fsm.Reading) int { return strings.Compare(a.Metric, b.Metric) })
 	o.SlowScaleIn = r.slowScaleIn(s)
+	o.Connected = r.isConnected()
+	r.markSaturation(s, &o)
 	if r.weights > float64(r.serving) {
 		o.Weight = policy.Round(r.weights / float64(r.serving))
 	}
+	if s.Level() < fsm.LevelApplications {
+		dropNewerFields(&o)
+	}
 	return o
+}
+
+// dropNewerFields removes from an observation what the nodes below [fsm.LevelApplications] could not decode.
+func dropNewerFields(o *fsm.Observation) {
+	o.Connected = false
+	for k := range o.Readings {
+		r := &o.Readings[k]
+		r.Shared, r.Saturated, r.Every = false, false, 0
+	}
+}
+
+// markSaturation marks cpu that may be at its ceiling. A single thread reaches that at 50% of two cores.
+func (r *reader) markSaturation(s *fsm.State, o *fsm.Observation) {
+	cores := 1.0
+	if t, err := s.TemplateAt(r.group.Template, r.group.Version); err == nil {
+		cores = max(cores, t.Resources.CPU)
+	}
+
+	for k := range o.Readings {
+		if cpu := &o.Readings[k]; cpu.Metric == metricCPU {
+			cpu.Saturated = cpu.Value*cores >= policy.SaturatedCPU
+		}
+	}
 }
 
 // read returns a metric's reading, if it has one, and adds it to the group's readings once.
@@ -178,7 +152,7 @@ func (r *reader) read(metric string) (out fsm.Reading, found bool) {
 	case k < 0:
 		out, found = r.measure(metric)
 	case r.policies[k].Query != "":
-		out, found = r.answers[r.policies[k].Query]
+		out, found = r.answers[queryOf(r.policies[k])]
 	default:
 		out, found = r.compute(r.policies[k].Formula), true
 	}
@@ -206,6 +180,7 @@ func (r *reader) compute(text string) fsm.Reading {
 	}
 	totals, partial := make([]float64, len(f.Metrics)), false
 	warning, repeated := "", len(f.Metrics) > 0
+	var every fsm.Duration
 	for k, metric := range f.Metrics {
 		switch in, found := r.read(metric); {
 		case !found:
@@ -217,9 +192,11 @@ func (r *reader) compute(text string) fsm.Reading {
 		default:
 			totals[k], partial = in.Total, partial || in.Partial
 			warning, repeated = cmp.Or(warning, in.Warning), repeated && in.Repeated
+			every = max(every, in.Every)
 		}
 	}
 	out := resultOf("the formula", f.Evaluate(r.group.Desired, totals), nil)
 	out.Partial, out.Warning, out.Repeated = partial, warning, repeated
+	out.Every = every
 	return out
 }

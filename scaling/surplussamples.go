@@ -21,18 +21,7 @@ type sampleSurplus struct {
 
 // carry adds to a round the surplus of metrics without a new sample, and returns the surplus for the next round.
 func (earlier surplusSamples) carry(s *fsm.State, c *collection) surplusSamples {
-	pushed := map[groupMetric]mean{}
-	for group, samples := range c.byGroup {
-		for _, m := range samples {
-			if m.Instance == "" && isShare(m.Metric) {
-				key := groupMetric{group, m.Metric}
-				values := pushed[key]
-				values.add(m.Value)
-				pushed[key] = values
-			}
-		}
-	}
-
+	pushed := pushedForGroups(c)
 	next := surplusSamples{}
 	for key, left := range earlier {
 		g, exists := s.Groups.Get(key.group)
@@ -49,7 +38,7 @@ func (earlier surplusSamples) carry(s *fsm.State, c *collection) surplusSamples 
 	}
 
 	for key, values := range pushed {
-		if g, exists := s.Groups.Get(key.group); exists && values.n > 1 { // this round has used one
+		if g, exists := s.Groups.Get(key.group); exists && isShare(key.metric) && values.n > 1 { // this round has used one
 			next[key] = sampleSurplus{mean: values.value(), evaluations: min(values.n-1, maxCarried), desired: g.Desired}
 		}
 	}

@@ -112,6 +112,7 @@ var rules = []Rule{
 	{"instance_failing", warning, client.ProblemGroup, instanceFailing},
 	{"requests_waiting", problem, client.ProblemGroup, requestsWaiting},
 	{"trial_undone", warning, client.ProblemGroup, trialUndone},
+	{"growth_useless", warning, client.ProblemGroup, growthUseless},
 	{"requests_hanging", warning, client.ProblemGroup, requestsHanging},
 	{"out_of_memory_loop", problem, client.ProblemGroup, outOfMemoryLoop},
 	{"crash_loop", problem, client.ProblemGroup, crashLoop},

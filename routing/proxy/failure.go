@@ -66,7 +66,7 @@ func (x *exchange) replyFailure(o outcome, err error) bool {
 		a = x.shardProblem(o)
 	case (o == noInstance || isUnconnected) && x.p.waker.isClosed(x.t):
 		a.status, a.cause, a.retryAfter = http.StatusServiceUnavailable, causeNoInstance, time.Second
-		a.message = "the service has no instances: its group has maxSize 0 or is being deleted"
+		a.message = "the service has no instances: its group has maxSize 0 or a ceiling of 0, or is being deleted"
 	case (o == refused || o == unreachable || (o == noInstance && len(x.t.ups) == 0)) && x.isNodeDown():
 		a.status, a.cause, a.retryAfter = http.StatusServiceUnavailable, causeNoInstance, time.Second
 		a.message = "the node that runs the service is down"

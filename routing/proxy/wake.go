@@ -25,15 +25,17 @@ func (w *waker) isClosed(t *target) bool {
 	if len(t.ups) > 0 {
 		return false
 	}
-	g, ok := w.cfg.Cluster.State().Groups.Get(t.group)
-	return ok && g.Closed()
+	state := w.cfg.Cluster.State()
+	g, ok := state.Groups.Get(t.group)
+	return ok && (g.Closed() || state.HasZeroCeiling(g))
 }
 
 // canWake reports whether a group is at size 0 and can be woken. It asks the state,
 // because a change of size makes no new plan.
 func (w *waker) canWake(s *service) bool {
-	g, ok := w.cfg.Cluster.State().Groups.Get(s.group)
-	return w.cfg.Proposer != nil && ok && g.Asleep()
+	state := w.cfg.Cluster.State()
+	g, ok := state.Groups.Get(s.group)
+	return w.cfg.Proposer != nil && ok && g.Asleep() && !state.HasZeroCeiling(g)
 }
 
 // request asks the janitor to start a group at size 0 that a request waits for. If

@@ -127,12 +127,15 @@ func (l *leader) observe() *fsm.Observation {
 			if i > 0 {
 				total = derived[metric](g)
 			}
-			o.Readings = append(o.Readings, fsm.Reading{Metric: metric, Total: total, Value: total / float64(max(g.serving, 1))})
+			r := fsm.Reading{Metric: metric, Total: total, Value: total / float64(max(g.serving, 1))}
+			r.Shared = i == 0 // the recorded load does not depend on the simulated size
+			r.Saturated = metric == "cpu" && r.Value >= policy.SaturatedCPU
+			o.Readings = append(o.Readings, r)
 		}
 		l.observeOverload(o)
 	}
 	for _, f := range l.forecasters {
-		f.observe(o)
+		f.observe(o, l.basis.Memory.Last.Finding(f.policy.Name).Growth.Fixed)
 	}
 	return o
 }
@@ -147,8 +150,8 @@ type forecaster struct {
 	ok     bool
 }
 
-// observe takes the policy's reading from an observation and adds its forecast.
-func (f *forecaster) observe(o *fsm.Observation) {
+// observe takes the policy's reading, without its fixed part, from an observation and adds its forecast.
+func (f *forecaster) observe(o *fsm.Observation, fixed float64) {
 	if minute := o.At.Unix() / 60; minute != f.minute {
 		f.finishMinute()
 		f.minute = minute
@@ -156,7 +159,7 @@ func (f *forecaster) observe(o *fsm.Observation) {
 	}
 	if r, ok := o.Reading(f.policy.Metric); ok {
 		slot := &f.slots[o.At.Second()/10]
-		slot.sum += r.Total
+		slot.sum += policy.LoadShare(r.Total, r.Value, fixed)
 		slot.n++
 	}
 	if f.ok {

@@ -3,6 +3,7 @@ package history
 import (
 	"context"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -28,6 +29,8 @@ type modelSpec struct {
 	series  string
 	horizon time.Duration
 	above   float64
+	// fixed is the fixed part per instance, which the model leaves out.
+	fixed float64
 }
 
 func specOf(state *fsm.State, p *fsm.Policy, horizon time.Duration) (modelSpec, bool) {
@@ -38,7 +41,21 @@ func specOf(state *fsm.State, p *fsm.Policy, horizon time.Duration) (modelSpec, 
 	if !ok {
 		return modelSpec{}, false
 	}
-	return modelSpec{prefixOf(g) + p.Metric, (horizon + time.Minute - 1).Truncate(time.Minute), p.AboveOrDefault()}, true
+	return modelSpec{prefixOf(g) + p.Metric, (horizon + time.Minute - 1).Truncate(time.Minute), p.AboveOrDefault(), fixedPartOf(state, p)}, true
+}
+
+// fixedPartOf returns a policy's fixed part, rounded up to a hundredth of its target, so that not every measurement needs a new model.
+func fixedPartOf(state *fsm.State, p *fsm.Policy) float64 {
+	m, ok := state.Memories.Get(p.Group)
+	if !ok {
+		return 0
+	}
+
+	fixed, step := m.Last.Finding(p.Name).Growth.Fixed, p.Target/100
+	if fixed == 0 {
+		return 0
+	}
+	return math.Ceil(fixed/step) * step
 }
 
 // outlook is the bounds that follow from the minutes before one, by the minute that they are for.
@@ -72,7 +89,12 @@ func (f *feed) advance(s *Store, spec modelSpec, before int64) (list []outlook, 
 			return nil, err
 		}
 		for k, c := range cells {
-			f.model.Add(minutes[k], float64(c.total), c.highest())
+			total := float64(c.total)
+			share := total
+			if c.mean > 0 { // an import may lack it
+				share = policy.LoadShare(total, float64(c.mean), spec.fixed)
+			}
+			f.model.Add(minutes[k], share, c.highest()-(total-share))
 		}
 		o := outlook{next, map[int64]float64{}}
 		for minute := next; minute < next+3; minute++ {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/scaling/history"
 )
 
@@ -94,6 +95,33 @@ func TestModelOutlastsALongInterval(t *testing.T) {
 				t.Errorf("at %s: complete %v", time.Now(), complete)
 			}
 			<-time.After(interval)
+		}
+	})
+}
+
+func TestForecastsLeaveOutTheFixedPart(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		a := w.start("a")
+		var csv strings.Builder
+		csv.WriteString("t_seconds,cpu,mean(cpu)\n")
+		for k := range 3 * 1440 { // ten instances of 60, and a load of 200 in the first half of each hour
+			total := 800 - 200*(k/30%2)
+			fmt.Fprintf(&csv, "%d,%d,%d\n", 60*k, total, total/10)
+		}
+		w.mustImport(a, csv.String())
+		<-time.After(time.Second)
+
+		p := ahead()
+		p.Metric = "cpu"
+		whole, _ := a.Forecast(t.Context(), p, time.Now(), horizon)
+
+		e := fsm.Evaluation{From: w.web().Desired, To: w.web().Desired, Findings: []fsm.Finding{{Policy: p.Name, Growth: fsm.Growth{Fixed: 60}}}}
+		round := fsm.RecordRound{Term: fsmtest.Term, Revision: w.State().Revision()}
+		round.Add("web", &e, "")
+		w.Must(round)
+		share, _ := a.Forecast(t.Context(), p, time.Now(), horizon)
+		if whole < 750 || share < 150 || share > 300 {
+			t.Errorf("it expects %v, and %v without the fixed part", whole, share)
 		}
 	})
 }

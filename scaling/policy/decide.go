@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -20,17 +21,22 @@ func Decide(b *fsm.Basis, o *fsm.Observation) fsm.Evaluation {
 	d.trackOverload()
 	for _, p := range b.Policies {
 		if p.ModeInForce() != fsm.ModeShadow {
-			d.ask(p)
+			d.ask(p, d.trackGrowth(p))
 		}
 	}
+	d.Blind = slices.ContainsFunc(b.Policies, d.lacksData)
 	d.choose()
 	d.allowForOverload()
 	d.restrain()
 	d.undoTrial()
+	d.keepConnections()
 	d.limit()
 	d.regretShrinking()
 	return d.Evaluation
 }
+
+// rulesOfGrowth is the version of the rules that has added fixed parts, the stop of useless growth and safety.go.
+const rulesOfGrowth = 2
 
 // decider is an evaluation in the making.
 type decider struct {
@@ -45,7 +51,7 @@ func newDecider(b *fsm.Basis, o *fsm.Observation) decider {
 		Observation: *o, From: b.Desired, Need: b.Desired, To: b.Desired, Findings: make([]fsm.Finding, 0, len(b.Policies)),
 	}}
 	if !b.Legacy {
-		d.Rules = fsm.CurrentRules
+		d.Rules = cmp.Or(b.MaxRules, fsm.CurrentRules)
 	}
 	d.grow, d.shrink = restraintsOf(b)
 	d.adaptWindow()
@@ -54,8 +60,8 @@ func newDecider(b *fsm.Basis, o *fsm.Observation) decider {
 }
 
 // ask adds a policy's finding.
-func (d *decider) ask(p *fsm.Policy) {
-	f := fsm.Finding{Policy: p.Name, Carry: d.basis.Memory.Last.Finding(p.Name).Carry}
+func (d *decider) ask(p *fsm.Policy, growth fsm.Growth) {
+	f := fsm.Finding{Policy: p.Name, Carry: d.basis.Memory.Last.Finding(p.Name).Carry, Growth: growth}
 	switch {
 	case !p.On():
 		f.Verdict = fsm.VerdictDisabled
@@ -82,15 +88,10 @@ func (d *decider) measure(p *fsm.Policy, f *fsm.Finding) {
 	case !ok:
 		d.fallBack(p, f, last.Since)
 		d.awaitSample(p, f)
-		d.Blind = d.Blind || p.TracksLoad() && !f.Proposes()
 	case p.IsStep():
 		d.step(p, f, r)
-		d.Blind = d.Blind || r.Partial
 	default:
-		var room [fsm.RecentSamples]float64
-		f.Load = Round(d.loadToCarry(p, f, d.basis.Memory.AppendTotals(room[:0], p.Metric, &d.Observation)))
-		f.Verdict, f.Size = fsm.VerdictProposed, d.sizeFor(f.Load/d.capacity(p))
-		d.Blind = d.Blind || r.Partial
+		d.track(p, f, r)
 	}
 }
 
@@ -148,7 +149,7 @@ func (d *decider) choose() {
 // basisOf returns the basis of a record, with the rules that decided it.
 func basisOf(r *fsm.Record) *fsm.Basis {
 	b := r.Basis
-	b.Legacy = r.Evaluation.Rules == 0
+	b.Legacy, b.MaxRules = r.Evaluation.Rules == 0, min(r.Evaluation.Rules, fsm.CurrentRules)
 	return &b
 }
 

@@ -6,7 +6,6 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -117,10 +116,12 @@ func (d *decider) findingText(p *fsm.Policy) string {
 		return d.burstText(f)
 	case !ok:
 		return d.missingText(p, f, r)
+	case d.holdsGrowth(&f.Growth) && f.Verdict != fsm.VerdictNotBreached:
+		return d.heldGrowthText(p, &f.Growth, r)
 	case p.IsStep():
 		return d.stepText(p, f, r.Value) + warningText(r)
 	}
-	return d.needText(p, f, r.Total) + warningText(r)
+	return d.needText(p, f, r) + warningText(r)
 }
 
 // warningText is what to append to a finding whose reading came with a warning.
@@ -129,51 +130,6 @@ func warningText(r fsm.Reading) string {
 		return ""
 	}
 	return "; the value may be incomplete, because Prometheus warns: " + r.Warning
-}
-
-// needText says how many instances a load needs, with the details in parentheses.
-func (d *decider) needText(p *fsm.Policy, f fsm.Finding, total float64) string {
-	var notes []string
-	if w, ok := d.Reading("waiting"); ok && p.Metric == "requests" && w.Total >= 1 {
-		notes = append(notes, fmt.Sprintf("%.0f queued", w.Total))
-	}
-	expected, hasForecast := d.Forecast(p.Name)
-	if hasForecast {
-		notes = append(notes, fmt.Sprintf("up to %s expected within %s", number(rounded(expected)), span(d.Horizon())))
-	} else if p.Type == fsm.PolicyPredictive {
-		notes = append(notes, "no useful forecast yet")
-	}
-	factor := d.capacityFactor(p)
-	load := number(rounded(f.Load / factor))
-	if factor > 1 {
-		notes = append(notes, fmt.Sprintf("sized for %s at %s per instance", load, number(rounded(d.learnedCapacity()))))
-	} else if load != number(rounded(total)) {
-		notes = append(notes, "sized for "+load)
-	}
-	if total == 0 && f.Load > 0 && !hasForecast {
-		notes = append(notes, fmt.Sprintf("headroom ends after %s without load", span(fsm.RecentSamples*d.Interval.Std())))
-	}
-
-	verb, unit := "needs", "instances"
-	if p.Metric == "requests" {
-		verb = "need"
-	}
-	need := ceil(f.Load / d.capacity(p))
-	if need == 1 {
-		unit = "instance"
-	}
-
-	text := fmt.Sprintf("%s with headroom %s %d %s", amount(p.Metric, rounded(total)), verb, need, unit)
-	if d.isOverloaded() && need <= d.Serving && factor == 1 {
-		text += fmt.Sprintf(" by the target of %s each, but the group is overloaded", number(rounded(d.capacity(p))))
-	}
-	if len(notes) > 0 {
-		text += " (" + strings.Join(notes, "; ") + ")"
-	}
-	if need != f.Size {
-		text += fmt.Sprintf(", too close to %d to change (tolerance)", f.Size)
-	}
-	return text
 }
 
 // rounded keeps two significant digits of a load below 10, and drops the fraction of a larger one.
@@ -187,7 +143,7 @@ func rounded(load float64) float64 {
 
 func (d *decider) missingText(p *fsm.Policy, f fsm.Finding, r fsm.Reading) string {
 	text := fmt.Sprintf("no %s sample in this evaluation; one is needed every %s", p.Metric, d.Interval)
-	if d.countsSamples(p) {
+	if d.countsSamples(p) || (d.Rules >= rulesOfGrowth && !fsm.IsBuiltin(p.Metric)) {
 		text = fmt.Sprintf("no %s sample in this evaluation; one is needed at least every minute", p.Metric)
 	}
 	switch {
@@ -203,6 +159,9 @@ func (d *decider) missingText(p *fsm.Policy, f fsm.Finding, r fsm.Reading) strin
 		var builtin []string
 		for _, m := range fsm.BuiltinMetrics() {
 			builtin = append(builtin, m.Name)
+		}
+		if d.From == 0 {
+			text += "; the group has no instances, so only a push from outside the group can start one"
 		}
 		text += spell.DidYouMean(spell.Nearest(p.Metric, builtin))
 	}
@@ -302,6 +261,8 @@ func (d *decider) clampText(c fsm.Clamp) string {
 	switch c.Limit {
 	case limitData:
 		return "no scale-in while a metric is missing or incomplete"
+	case limitConnected:
+		return "open connections keep 1 instance"
 	case limitHistory:
 		return "no scale-in while the leader is fetching history"
 	case limitBreach:

@@ -7,7 +7,7 @@ const idleShare = 0.03
 
 // isIdle reports whether the cpu of a group that may scale to zero is only that of idle processes. That takes
 // complete readings without any request, so a group that no request could wake is never idle.
-func (d *decider) isIdle(p *fsm.Policy, r *recent) bool {
+func (d *decider) isIdle(p *fsm.Policy, totals []float64) bool {
 	if p.Metric != "cpu" || d.basis.MinSize > 0 || d.basis.Legacy {
 		return false
 	}
@@ -18,6 +18,7 @@ func (d *decider) isIdle(p *fsm.Policy, r *recent) bool {
 		return false
 	}
 
+	r := recentOf(totals)
 	var sum float64
 	for _, total := range r {
 		sum += total

@@ -19,11 +19,15 @@ func (d *decider) learned() (list []string) {
 
 	for _, p := range d.basis.Policies {
 		f := d.Finding(p.Name)
-		if !p.TracksLoad() || !f.Proposes() || f.Load <= 0 {
+		if !p.TracksLoad() || !f.Proposes() {
 			continue
 		}
 
-		for _, text := range []string{d.swingText(p, f), d.shortfallText(p, f)} {
+		texts := []string{fixedPartText(p, &f.Growth)}
+		if f.Load > 0 {
+			texts = append(texts, d.swingText(p, f), d.shortfallText(p, f))
+		}
+		for _, text := range texts {
 			if text != "" && !slices.Contains(list, text) {
 				list = append(list, text)
 			}

@@ -48,25 +48,47 @@ func DefaultSet(group, metric string, target float64) []fsm.Policy {
 	}
 }
 
-// loadToCarry returns the load that a target or predictive policy wants room for: the present load,
-// its rise until a new instance serves, its usual swing, and the headroom; or the forecast, if that
-// is more. totals are the recent ones, ending with the present. It updates f.Carry.
-func (d *decider) loadToCarry(p *fsm.Policy, f *fsm.Finding, totals []float64) float64 {
-	recent, peak := recentOf(totals), slices.Max(totals)
+// track evaluates a target or predictive policy.
+func (d *decider) track(p *fsm.Policy, f *fsm.Finding, r fsm.Reading) {
+	var buffer [fsm.RecentSamples]float64
+	totals := d.basis.Memory.AppendTotals(buffer[:0], p.Metric, &d.Observation)
+	f.Growth.HoldTotal(totals)
+	fixed := fixedPartInUse(p, &f.Growth, r)
+
+	d.learnSwing(p, f, totals)
+	f.Load = Round(d.loadToCarry(p, f, totals, fixed))
+	f.Verdict = fsm.VerdictProposed
+	f.Size = d.sizeForShare(p, f.Load, fixed)
+	if most, isHeld := d.growthLimit(p, &f.Growth, r); isHeld {
+		f.Size = min(f.Size, most)
+	}
+}
+
+// learnSwing updates the usual swing of the load. The fixed part of added instances is no swing.
+func (d *decider) learnSwing(p *fsm.Policy, f *fsm.Finding, totals []float64) {
+	recent := d.recentShares(p, totals, f.Growth.Fixed)
+	if d.hasOutlier(p, &recent) || mayBeOwnGrowth(&f.Growth) {
+		return
+	}
+
 	// A young group averages over its life so far.
 	weight := max(d.interval()/learnOver.Seconds(), 1/float64(d.basis.Memory.Evaluations+fsm.RecentSamples))
 	swing := &f.Carry[carrySwing]
-	if !d.hasOutlier(p, &recent) {
-		*swing += min(weight, 1) * (recent.swing(d.capacity(p)) - *swing)
-	}
+	*swing += min(weight, 1) * (recent.swing(d.capacity(p)) - *swing)
+}
 
-	load := recent.level(0)*(1+headroom) + d.rise(&recent) + swingHeadroom(*swing, peak)
-	if d.isIdle(p, &recent) {
+// loadToCarry returns the load that a policy wants capacity for: the present load, its rise until a new instance
+// serves, its usual swing, and the headroom; or the forecast, if that is more. None of these includes the fixed part.
+// totals are the recent ones, ending with the present.
+func (d *decider) loadToCarry(p *fsm.Policy, f *fsm.Finding, totals []float64, fixed float64) float64 {
+	recent, peak := d.recentShares(p, totals, fixed), slices.Max(totals)
+	load := recent.level(0)*(1+headroom) + d.rise(&recent) + swingHeadroom(f.Carry[carrySwing], peak)
+	if d.isIdle(p, totals) {
 		load, peak = 0, 0
 	}
 	// The margin of a forecast is rarely 0, and must not keep an idle group awake.
 	if expected, ok := d.Forecast(p.Name); ok && (peak > 0 || expected >= d.capacity(p)) {
-		load = max(load, expected)
+		load = max(load, d.forecastShare(p, expected, fixed))
 	}
 	if !d.basis.Legacy {
 		load, f.Carry[carryShortfall] = d.allowForQueue(p, load, recent[0]), 0

@@ -206,7 +206,7 @@ func (d *decider) raiseNeed(limit string, size int) {
 
 // undoTrial removes the instances of a useless trial at once, whatever the restraints say. The policies keep what they need.
 func (d *decider) undoTrial() {
-	if !d.UndoesTrial() {
+	if !d.UndoesTrial() || !d.mayUndo() {
 		return
 	}
 

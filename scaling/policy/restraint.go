@@ -15,6 +15,7 @@ const (
 	limitWindow    = "window"
 	limitCooldown  = "cooldown"
 	limitRate      = "rate"
+	limitConnected = "connections"
 	limitCeiling   = "ceiling"
 	limitFloor     = "floor"
 	limitCost      = "maxHourlyCost"
@@ -23,9 +24,6 @@ const (
 	limitWoken     = "wokenAt"
 	limitSuspended = "suspension"
 )
-
-// wakeHold is how long a group that a request has woken is not put back to 0.
-const wakeHold = time.Minute
 
 // restraint is a [fsm.Restraint] with its defaults. The tolerance is a share, not a percentage.
 type restraint struct {
@@ -196,9 +194,7 @@ func (d *decider) limit() {
 	}
 	d.clamp(limitMax, min(d.To, b.MaxSize))
 	d.clamp(limitMin, max(d.To, b.MinSize))
-	if d.To == 0 && d.From > 0 && d.At.Sub(b.WokenAt) < wakeHold+d.Startup.Std() {
-		d.clamp(limitWoken, 1) // its first instance may not even have served the request that woke it
-	}
+	d.keepWoken()
 	if b.Suspension("", d.At) != nil {
 		d.clamp(limitSuspended, d.From)
 	}

@@ -27,7 +27,7 @@ func (d *decider) step(p *fsm.Policy, f *fsm.Finding, r fsm.Reading) {
 		f.Verdict = fsm.VerdictPending
 	case d.At.Before(stepCooldownEnd(d.basis, p)):
 		f.Verdict = fsm.VerdictCooldown
-	case !isPeriod:
+	case !isPeriod || d.holdsGrowth(&f.Growth):
 		f.Verdict = fsm.VerdictPending
 	default:
 		f.Verdict, f.Size = fsm.VerdictProposed, adjusted(d.From, p, r.Value)

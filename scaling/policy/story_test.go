@@ -119,7 +119,7 @@ func TestWhatOnlyHoldsShrinking(t *testing.T) {
 	s = newStory(t, target("load", "jobs"), up(60, 1))
 	s.Scaling.Shrink.Window = minutes(1)
 	s.run(120, idle, reading("cpu", 99)).want(5, "up is breaching its threshold")
-	s.run(5, idle).want(5, "(window)")
+	s.run(5, idle, reading("cpu", 50)).want(5, "(window)")
 }
 
 func TestSteps(t *testing.T) {
@@ -162,7 +162,7 @@ func TestSchedules(t *testing.T) {
 func TestScheduleTakesBackOnlyItsOwn(t *testing.T) {
 	const soon = "1 12 * * *"
 	newStory(t, period("low", soon, "", 2, nil)).run(900).want(5, "")
-	newStory(t, period("high", soon, "", 9, nil), up(1, 1)).run(900).want(5, "")
+	newStory(t, period("high", soon, "", 9, nil), up(1, 1)).run(900, reading("cpu", 50)).want(5, "")
 	s := newStory(t, period("high", soon, "", 8, nil)).run(300)
 	s.Desired = 9
 	s.run(600).want(9, "")

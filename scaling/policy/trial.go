@@ -211,10 +211,14 @@ func (d *decider) giveUpTrial() {
 		o.Floor = o.BaseSize
 	}
 
-	backoff := min(max(firstBackoff, 3*d.Startup.Std())<<min(o.Failures, 8), maxBackoff)
-	o.State, o.TrialAt, o.RetryAt = fsm.OverloadUndone, d.At.Unix(), d.At.Add(backoff).Unix()
+	o.State, o.TrialAt, o.RetryAt = fsm.OverloadUndone, d.At.Unix(), d.At.Add(d.backoffAfter(o.Failures)).Unix()
 	o.Failures++
 	o.Proportional = false
+}
+
+// backoffAfter returns the time until the next attempt to grow, after a failure that follows so many others.
+func (d *decider) backoffAfter(failures int) time.Duration {
+	return min(max(firstBackoff, 3*d.Startup.Std())<<min(failures, 8), maxBackoff)
 }
 
 func perInstance(m fsm.Throughput) float64 { return m.Rate / float64(max(m.Serving, 1)) }

@@ -62,7 +62,7 @@ func TestCapacityIsLearnedDespiteFailingInstances(t *testing.T) {
 func TestWhyDoesNotTrustTheTargetDuringAnOverload(t *testing.T) {
 	b := newWeak(t)
 	b.play(moment{1, 2, 0, 130}, moment{1, 2, 0, 150})
-	b.want(2, "need 1 instance by the target of 50 each, but the group is overloaded (150 queued")
+	b.want(2, "needs 1 instance at 50 each, but the group is overloaded (150 queued")
 
 	why := policy.Explain("web", b.Basis, nil, b.seen.At)
 	if next := strings.Join(why.Next, "; "); strings.Contains(next, "about") || !strings.Contains(next, "overload") {

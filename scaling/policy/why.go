@@ -101,7 +101,7 @@ func (d *decider) whatIf(p *fsm.Policy, totals []float64) *decider {
 	b.Memory.Loads, b.Memory.Last.At = []fsm.RecentLoad{{Metric: p.Metric, Totals: totals[:max(0, len(totals)-1)]}}, o.At.Add(-o.Interval.Std())
 	again := newDecider(&b, &o)
 	again.Overload, again.Capacity = d.Overload, d.Capacity
-	again.ask(&on)
+	again.ask(&on, fsm.Growth{})
 	return &again
 }
 
@@ -109,6 +109,10 @@ func (d *decider) whatIf(p *fsm.Policy, totals []float64) *decider {
 func (d *decider) nextChanges() (list []string) {
 	if d.isOverloaded() { // the targets say little about a group that fails to keep up
 		return []string{"until the overload ends, the size also depends on whether more instances raise throughput"}
+	}
+
+	if slices.ContainsFunc(d.Findings, func(f fsm.Finding) bool { return d.holdsGrowth(&f.Growth) }) {
+		return []string{"scales out again if the metric rises, or if requests begin to wait"}
 	}
 
 	least, most := d.bounds()
@@ -129,6 +133,11 @@ func (d *decider) loadsFor(size int) (loads []string) {
 	present := *d
 	present.Forecasts = nil
 	for _, r := range d.Readings {
+		if mean, ok := d.meanFor(r, size); ok {
+			loads = append(loads, amount(r.Metric, rounded(mean))+" per instance")
+			continue
+		}
+
 		most := math.Inf(1)
 		for _, p := range d.basis.Policies {
 			if _, ok := readingFor(p, &d.Observation); !ok || p.Metric != r.Metric || !p.TracksLoad() || !d.applies(p) {

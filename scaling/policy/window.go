@@ -50,8 +50,17 @@ func (d *decider) startupWindow() time.Duration {
 		return longestWindow
 	}
 
-	notice := d.Interval.Std() * time.Duration(1+longestGap(d.basis.Memory.Loads))
-	return min(max(windowFactor*(startup+notice), shortestWindow), longestWindow).Round(time.Second)
+	return min(max(windowFactor*(startup+d.sampleGap()), shortestWindow), longestWindow).Round(time.Second)
+}
+
+// sampleGap returns the longest time between two values of the tracked metrics.
+func (d *decider) sampleGap() time.Duration {
+	gap := d.Interval.Std() * time.Duration(1+longestGap(d.basis.Memory.Loads))
+	for _, l := range d.basis.Memory.Loads {
+		r, _ := d.Reading(l.Metric)
+		gap = max(gap, r.Every.Std())
+	}
+	return gap
 }
 
 // longestGap returns the most evaluations in a row that lacked one of the tracked metrics.
@@ -111,7 +120,7 @@ func (d *decider) windowText() string {
 	case d.RegretWindow > 0:
 		return fmt.Sprintf("the group ran short of capacity soon after scaling in, so the shrink window is %s; it returns to %s within about an hour",
 			window, span(d.startupWindow()))
-	case longestGap(d.basis.Memory.Loads) > 0:
+	case d.sampleGap() > d.Interval.Std():
 		return fmt.Sprintf("instances start within %s and some evaluations have no sample, so the shrink window is %s", startup, window)
 	}
 	return fmt.Sprintf("instances start within %s, so the shrink window is %s", startup, window)

@@ -1,0 +1,45 @@
+package policy_test
+
+import (
+	"compress/gzip"
+	"encoding/json"
+	"os"
+	"reflect"
+	"testing"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/policy"
+)
+
+// The records were decided by the code of release 0.4.0, for simulated groups with every type of policy,
+// fixed parts, missing samples and overloads. They cannot be made again by a later version.
+func TestDecisionsOfARelease(t *testing.T) {
+	file, err := os.Open("testdata/0.4.0.jsonl.gz")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = file.Close() }()
+	text, err := gzip.NewReader(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var records, changedByNewerRules int
+	for decoder := json.NewDecoder(text); decoder.More(); records++ {
+		var r fsm.Record
+		if err := decoder.Decode(&r); err != nil {
+			t.Fatal(err)
+		}
+		if e, _ := policy.Replay(&r); !reflect.DeepEqual(e, r.Evaluation) {
+			t.Errorf("record %d:\n got %+v\nwant %+v", records, e, r.Evaluation)
+		}
+
+		r.Evaluation.Rules = fsm.CurrentRules
+		if _, same := policy.Replay(&r); !same {
+			changedByNewerRules++
+		}
+	}
+	if records < 500 || changedByNewerRules == 0 {
+		t.Errorf("%d records, of which the newer rules decide %d differently", records, changedByNewerRules)
+	}
+}
