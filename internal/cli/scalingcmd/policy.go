@@ -84,6 +84,8 @@ func policyFields(cmd *cobra.Command) *spec.Fields {
 	f.Tie(cmd, "mode", "enabled", func(*cobra.Command) (any, error) { return true, nil }) // or the mode would not count
 	f.Text(cmd, "mode", "mode", "on (the default), off, or shadow (only report what the policy would do)")
 	f.Text(cmd, "query", "query", "Prometheus query that provides the metric")
+	f.Duration(cmd, "query-interval", "queryInterval", "time between two runs of --query, at most 10m (default: every evaluation)")
+	f.Duration(cmd, "query-timeout", "queryTimeout", "how long --query may take, at most 1m (default 1s)")
 	f.Text(cmd, "formula", "formula", "formula that computes the metric from other metrics, such as 'requests + 5 * jobs'")
 	f.Integer(cmd, "fallback", "fallback.size", "size to propose when the metric has been missing for --fallback-after")
 	f.Duration(cmd, "fallback-after", "fallback.after", "how long the metric must be missing before --fallback applies (default 5m)")
@@ -220,7 +222,7 @@ var policyNames = command.NamesWithin((*client.Client).ListPolicies, func(p *fsm
 
 var policyFlagGroups = []command.FlagGroup{
 	{Title: "Policy", Flags: []string{"type", "mode", "enabled"}},
-	{Title: "Metric", Flags: []string{"metric", "query", "formula", "fallback", "fallback-after"}},
+	{Title: "Metric", Flags: []string{"metric", "query", "query-interval", "query-timeout", "formula", "fallback", "fallback-after"}},
 	{Title: "Target and Predictive Policy", Flags: []string{"target", "above"}},
 	{Title: "Step Policy", Flags: []string{"operator", "threshold", "periods", "direction", "adjustment", "adjustment-type", "step", "cooldown"}},
 	{Title: "Schedule Policy", Flags: []string{"cron", "time-zone", "duration", "floor", "ceiling"}},

@@ -37,7 +37,7 @@ function row(g, p, status, isLast) {
   const enable = p.enabled === false // it overrules the mode
   return entry(p.name, [h('b', null, p.name), h('small', { class: 'mode ' + mode }, MODES[mode].is)],
     [h('p', { class: mode === 'off' && 'none' }, rule(p), p.fallback && ` Falls back to ${count(p.fallback.size, 'instance')} when there is no data.`),
-      (p.query || p.formula) && h('small', null, h('code', null, `${p.metric} = ${p.query || p.formula}`)),
+      (p.query || p.formula) && h('small', null, h('code', null, `${p.metric} = ${p.query || p.formula}`), p.queryInterval && ` every ${p.queryInterval}`),
       h('small', null, present, p.lastTriggeredAt && ['Last triggered ', when(p.lastTriggeredAt), '.'])],
     editPolicy(g, p),
     Object.entries(MODES).map(([to, { label, effect }]) => to !== mode && act({
@@ -98,6 +98,8 @@ const FIELDS = [
   field('schedule.ceiling', 'ceiling', 'Maximum size', CLOCK, whole),
   field('steps', 'step', 'Additional steps', STEP, { rare: true, placeholder: '80=2 90=3', pattern: String.raw`( *-?\d+(\.\d+)?=\d+( +|$))*` }),
   field('query', 'query', 'Prometheus query', MEASURED, { rare: true }),
+  field('queryInterval', 'query-interval', 'Run the query every', MEASURED, { rare: true, placeholder: '5s' }),
+  field('queryTimeout', 'query-timeout', 'Query timeout', MEASURED, { rare: true, placeholder: '1s' }),
   field('formula', 'formula', 'Formula', MEASURED, { rare: true, placeholder: 'requests + 5 * jobs' }),
   field('fallback.size', 'fallback', 'Fallback size (no data)', MEASURED, { ...whole, rare: true }),
   field('fallback.after', 'fallback-after', 'Fall back after', MEASURED, { rare: true, placeholder: '5m' }),
