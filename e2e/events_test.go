@@ -128,15 +128,14 @@ func databaseIsDown(t *testing.T) {
 
 	database := about("db", "crash_loop", "too_few_healthy", "group_degraded", "requests_failing", "requests_waiting")
 	s.hasCauses(database)
-	began, before := time.Now(), s.ids("web")
+	began := time.Now()
 	s.writeFile("outage", "")
 	s.names(database, s.nodes...)
 	s.lasts(time.Until(began.Add(5*time.Minute)), s.hasSize(3, 8))
-	after := s.ids("web")
-	if stopped := slices.DeleteFunc(before, func(id string) bool { return slices.Contains(after, id) }); len(stopped) > 1 {
-		t.Errorf("these instances were stopped: %v", stopped)
+	if n := s.count(began, fsm.ActivityDrained); n > 5 { // after a replacement that does not help, the next waits a minute
+		t.Errorf("%d running instances were stopped", n)
 	}
-	if n := s.launches(began); n > 30 { // a trial launch every 10 s
+	if n := s.launches(began); n > 50 { // two replacements in each grace period of 30 s, and a trial launch every 10 s
 		t.Errorf("%d instances were launched", n)
 	}
 
