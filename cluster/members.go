@@ -445,7 +445,11 @@ func (ms *members) takeVote(ctx context.Context, name string, change func() erro
 // leave asks the leader to remove this node.
 func (ms *members) leave(ctx context.Context) error {
 	if slices.Equal(ms.raft.servers().voters(), []string{ms.cfg.Name}) {
-		return fsm.Errorf(fsm.Conflict, "node", ms.cfg.Name, "is the only voter and cannot leave").WithHint("stop it instead")
+		hint := "stop it instead"
+		if len(ms.raft.servers()) > 1 {
+			hint = "without it, the other nodes would have no leader; first add nodes until three of them vote: paceline node invite --help"
+		}
+		return fsm.Errorf(fsm.Conflict, "node", ms.cfg.Name, "is the only voter and cannot leave").WithHint("%s", hint)
 	}
 	s := ms.replica.State()
 	if err := cmp.Or(checkVolumes(s, ms.cfg.Name), checkShards(s, ms.cfg.Name, true)); err != nil {
@@ -467,7 +471,7 @@ func (ms *members) serveRemoved(context.Context, []byte) ([]byte, error) {
 	ms.markLeft()
 	if ms.self.role() != roleLeaving {
 		ms.fail(fsm.Errorf(fsm.Conflict, "node", ms.cfg.Name, "was removed from the cluster").
-			WithHint("to rejoin, empty its directory %s except for volumes/, and start it with an invitation from `paceline node invite`, run on a member", ms.cfg.DataDir))
+			WithHint("to rejoin, empty its --data-dir except for volumes/, and start it with an invitation from `paceline node invite`, run on a member"))
 	}
 	return nil, nil
 }
@@ -476,6 +480,6 @@ func (ms *members) serveRemoved(context.Context, []byte) ([]byte, error) {
 func (ms *members) markLeft() {
 	ms.hasLeft.Store(true)
 	if err := ms.self.save(func(id *identity) { id.Left = true }); err != nil {
-		ms.log.Error("cannot record that the node has left; empty its directory, except for volumes/, before restarting it", "directory", ms.cfg.DataDir, "error", err)
+		ms.log.Error("cannot record that the node has left; empty its --data-dir, except for volumes/, before restarting it", "error", err)
 	}
 }

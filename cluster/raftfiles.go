@@ -28,7 +28,7 @@ type raftFiles struct {
 
 func errUnusable(dir string, err error) error {
 	return fsm.Errorf(fsm.Unavailable, "data directory", dir, "contains an unusable Raft log: %v", err).
-		WithHint("empty the directory except for volumes/, and let the node rejoin; a single node needs a backup")
+		WithHint("empty the node's --data-dir except for volumes/, and let the node rejoin; a single node needs a backup")
 }
 
 // open opens the stores. If the log is damaged, the node gets empty stores in memory and waits

@@ -173,7 +173,7 @@ func (d dirStorage) openLog(bolt *raftboltdb.BoltStore, s *Stores) error {
 	want := cmp.Or(d.logStore, has, LogStoreWAL)
 	if has == LogStoreWAL && want != has {
 		return fsm.Errorf(fsm.Conflict, "data directory", d.dir, "contains a Raft log in the wal format").
-			WithHint("start without --raft-log-store; to change the store, remove the node, empty its directory except for volumes/, and let it rejoin")
+			WithHint("start without --raft-log-store; to change the store, remove the node, empty its --data-dir except for volumes/, and let it rejoin")
 	}
 	if has == LogStoreBolt || want == LogStoreBolt {
 		if err := checkStores(s); err != nil {
@@ -356,7 +356,7 @@ func loadIdentity(s Storage, dir, name string) (identity, error) {
 	}
 	if err := json.Unmarshal(b, &id); err != nil {
 		return id, fsm.Errorf(fsm.Invalid, "data directory", dir, "has a corrupt identity file: %v", err).
-			WithHint("restore the file %s, or empty the directory except for volumes/, and let the node rejoin", fileIdentity)
+			WithHint("restore the file %s, or empty the node's --data-dir except for volumes/, and let the node rejoin", fileIdentity)
 	}
 	switch {
 	case id.Level > fsm.NewestLevel:
@@ -370,7 +370,7 @@ func loadIdentity(s Storage, dir, name string) (identity, error) {
 			WithHint("start with --name %s, or with a --data-dir that is empty except for volumes/", id.Name)
 	case id.Left:
 		return id, fsm.Errorf(fsm.Conflict, "data directory", dir, "belongs to a node that left its cluster").
-			WithHint("empty the directory except for volumes/, and let the node rejoin")
+			WithHint("empty the node's --data-dir except for volumes/, and let the node rejoin")
 	}
 	return id, nil
 }

@@ -3,7 +3,6 @@ package scaling
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
 	"time"
 
@@ -124,9 +123,8 @@ func (w *NodeWatcher) declare(ctx context.Context, s *fsm.State, silent map[stri
 		if quiet < needed || ctx.Err() != nil {
 			continue
 		}
-		reason := fmt.Sprintf("the node did not respond for %s", seconds(quiet))
 		responding, _ := instances.verdicts(s, name)
-		down := fsm.NodeDown{Node: name, Incarnation: sus.incarnation, Reason: reason, Term: term}
+		down := fsm.NodeDown{Node: name, Incarnation: sus.incarnation, Reason: "the node stopped responding", Term: term}
 		if len(responding) > 0 {
 			down.Responding = &responding
 		}
@@ -137,7 +135,7 @@ func (w *NodeWatcher) declare(ctx context.Context, s *fsm.State, silent map[stri
 			continue
 		}
 		w.cfg.Metrics.nodesDown.Inc()
-		w.cfg.Log.Warn("node declared down", "peer", name, "reason", reason, "responding_instances", len(responding))
+		w.cfg.Log.Warn("node declared down", "peer", name, "suspected_for", seconds(quiet), "responding_instances", len(responding))
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/shortage"
 )
 
 // Ports gives every instance a port of its own.
@@ -41,6 +42,9 @@ func (p *Ports) Take(fixed int) (int, error) {
 	defer p.mu.Unlock()
 	if fixed != 0 {
 		err := p.free(fixed)
+		if fault := p.nodeFault(err); fault != nil {
+			return 0, fault
+		}
 		if errors.Is(err, os.ErrPermission) {
 			return 0, fsm.Errorf(fsm.Forbidden, "port", strconv.Itoa(fixed),
 				"requires CAP_NET_BIND_SERVICE, which this node lacks; grant it, or omit networking.port and listen on $PORT")
@@ -55,12 +59,29 @@ func (p *Ports) Take(fixed int) (int, error) {
 	for range size {
 		port := p.min + p.next
 		p.next = (p.next + 1) % size
-		if p.free(port) == nil && p.hold(port) {
+
+		err := p.free(port)
+		if fault := p.nodeFault(err); fault != nil {
+			return 0, fault
+		}
+		if err == nil && p.hold(port) {
 			return port, nil
 		}
 	}
 	return 0, fsm.Errorf(fsm.Exhausted, "port", "", "no free port in the range %d to %d on %s", p.min, p.max, p.host).
 		WithHint("give the node a larger range of instance ports")
+}
+
+// nodeFault explains an error of listening that no other port would avoid; nil for other errors. The remedy is in the
+// message, because an instance's reason has no hint. The diagnosis recognizes the words "does not have the address".
+func (p *Ports) nodeFault(err error) error {
+	if errors.Is(err, syscall.EADDRNOTAVAIL) {
+		return fsm.Errorf(fsm.Unavailable, "", "", "the node's machine does not have the address %s, as behind NAT; set --instance-address to one of its own", p.host)
+	}
+	if cause := shortage.Cause(err); cause != nil {
+		return fsm.Errorf(fsm.Exhausted, "", "", "the node cannot open a port: %v", cause)
+	}
+	return nil
 }
 
 // Adopt reserves the port of an instance that runs already, and so may listen
