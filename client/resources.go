@@ -162,7 +162,7 @@ func (c *Client) DeleteGroup(ctx context.Context, name string, opts ...Option) (
 	return send[fsm.Group](ctx, c, http.MethodDelete, path("groups", name), nil, opts)
 }
 
-// ScaleGroup sets a group's desired size.
+// ScaleGroup sets a group's desired size. If a policy will override that size, [Meta].Warning names it; see [Capture].
 func (c *Client) ScaleGroup(ctx context.Context, name string, req ScaleRequest, opts ...Option) (*fsm.Group, error) {
 	return send[fsm.Group](ctx, c, http.MethodPost, path("groups", name, "scale"), req, opts)
 }
@@ -255,6 +255,11 @@ func (c *Client) StopInstance(ctx context.Context, id string, opts ...Option) (*
 // ProtectInstance keeps a scale-in or a rollout from ending an instance. It fails with a conflict if the instance drains already.
 func (c *Client) ProtectInstance(ctx context.Context, id string, req ProtectRequest, opts ...Option) (*fsm.Instance, error) {
 	return send[fsm.Instance](ctx, c, http.MethodPut, path("instances", id, "protection"), req, opts)
+}
+
+// RenewProtection is [Client.ProtectInstance] for a worker: its result also says whether the group waits for the instance.
+func (c *Client) RenewProtection(ctx context.Context, id string, req ProtectRequest, opts ...Option) (*ProtectedInstance, error) {
+	return send[ProtectedInstance](ctx, c, http.MethodPut, path("instances", id, "protection"), req, opts)
 }
 
 // UnprotectInstance ends an instance's protection from scale-in and rollouts.

@@ -90,7 +90,7 @@ type StatusProblem struct {
 	Summary string `json:"summary,omitempty"`
 	// Detail is the rest of Message, such as the reason for a failure.
 	Detail string `json:"detail,omitempty"`
-	// Cause is the problem from which this one follows; omitted if none is known. That problem has no cause itself.
+	// Cause is the problem or warning from which this one follows; omitted if none is known. It has no cause itself.
 	Cause ProblemRef `json:"cause,omitzero"`
 }
 

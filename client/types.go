@@ -263,6 +263,20 @@ type ProtectRequest struct {
 	For fsm.Duration `json:"for,omitzero"`
 }
 
+// ProtectedInstance is an instance whose protection has just begun or been renewed.
+type ProtectedInstance struct {
+	fsm.Instance
+	// AwaitedBy is "rollout" or "scale_in" while the group waits to stop this instance; otherwise it is omitted. The
+	// worker should then finish its job, take no further one, and remove its protection.
+	AwaitedBy string `json:"awaitedBy,omitempty"`
+}
+
+// The values of [ProtectedInstance].AwaitedBy.
+const (
+	AwaitedByRollout = "rollout"
+	AwaitedByScaleIn = "scale_in"
+)
+
 // MetricSample is one pushed value.
 type MetricSample struct {
 	// Metric is the name that policies use.

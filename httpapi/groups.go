@@ -36,7 +36,7 @@ func groupRoutes() []*route {
 		{id: "delete-group", method: http.MethodDelete, path: one, tag: tag, summary: "Drain a group's instances, then delete it",
 			access: Deployer, write: true, conditional: true, answer: fsm.Group{}, status: http.StatusAccepted, etag: etagOfRow, handle: deleteGroup},
 		{id: "scale-group", method: http.MethodPost, path: one + "/scale", tag: tag, summary: "Set a group's desired size",
-			access: Operator, write: true, body: client.ScaleRequest{}, answer: fsm.Group{}, target: groupTarget, etag: etagOfRow, handle: scaleGroup},
+			access: Operator, write: true, body: client.ScaleRequest{}, answer: fsm.Group{}, target: groupTarget, etag: etagOfRow, headers: []string{client.HeaderWarning}, handle: scaleGroup},
 		{id: "retry-group", method: http.MethodPost, path: one + "/retry", tag: tag, summary: "Launch missing instances now, skipping the backoff from earlier failures",
 			access: Operator, write: true, answer: fsm.Group{}, target: groupTarget, etag: etagOfRow, handle: retryGroup},
 		{id: "get-group-status", method: http.MethodGet, path: one + "/status", tag: tag, summary: "Get a group's desired and actual state, with an explanation",
@@ -131,8 +131,17 @@ func scaleGroup(c *call) error {
 	if err := c.body(&req, nil); err != nil {
 		return err
 	}
-	name := c.param("group")
-	return save(c, fsm.SetDesired{Group: name, From: req.From, To: req.Desired, Reason: req.Reason}, groups, name)
+
+	name, cluster := c.param("group"), c.s.cfg.Cluster
+	w, err := propose(c.ctx, cluster, fsm.SetDesired{Group: name, From: req.From, To: req.Desired, Reason: req.Reason}, groups, name)
+	if err != nil {
+		return err
+	}
+
+	if w.Row != nil && !w.Superseded {
+		c.warning = scaleWarning(cluster.State(), w.Row, cluster.Now())
+	}
+	return reply(c, w, func(g *fsm.Group) any { return g })
 }
 
 func retryGroup(c *call) error {

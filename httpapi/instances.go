@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
 )
 
 var instanceFilters = []param{
@@ -38,7 +39,7 @@ func instanceRoutes() []*route {
 			access: Operator, write: true, answer: fsm.Instance{}, status: http.StatusAccepted, target: instanceTarget, etag: etagOfRow, handle: stopInstance,
 			query: []param{{name: "reason", kind: "string", doc: "The reason, shown in the group's activities."}}},
 		{id: "protect-instance", method: http.MethodPut, path: one + "/protection", tag: tag, summary: "Protect an instance from scale-in and rollouts",
-			access: Operator, own: "instance", write: true, body: client.ProtectRequest{}, bodyOptional: true, answer: fsm.Instance{}, target: instanceTarget, etag: etagOfRow, handle: protectInstance},
+			access: Operator, own: "instance", write: true, body: client.ProtectRequest{}, bodyOptional: true, answer: client.ProtectedInstance{}, target: instanceTarget, etag: etagOfRow, handle: protectInstance},
 		{id: "unprotect-instance", method: http.MethodDelete, path: one + "/protection", tag: tag, summary: "Remove an instance's protection from scale-in and rollouts",
 			access: Operator, own: "instance", write: true, answer: fsm.Instance{}, target: instanceTarget, etag: etagOfRow, handle: unprotectInstance},
 		{id: "send-heartbeat", method: http.MethodPut, path: one + "/health", tag: tag, summary: "Report the health of an instance that has a ttl check",
@@ -129,15 +130,20 @@ func protectInstance(c *call) error {
 	if err := c.body(&req, nil); err != nil {
 		return err
 	}
-	return c.saveProtection(fsm.ProtectInstance{Instance: c.param("instance"), Protect: true, For: req.For})
+
+	id, cluster := c.param("instance"), c.s.cfg.Cluster
+	w, err := propose(c.ctx, cluster, fsm.ProtectInstance{Instance: id, Protect: true, For: req.For}, instances, id)
+	if err != nil {
+		return err
+	}
+	return reply(c, w, func(i *fsm.Instance) any {
+		return client.ProtectedInstance{Instance: *i, AwaitedBy: diagnosis.AwaitedBy(cluster.State(), i, cluster.Now())}
+	})
 }
 
 func unprotectInstance(c *call) error {
-	return c.saveProtection(fsm.ProtectInstance{Instance: c.param("instance")})
-}
-
-func (c *call) saveProtection(cmd fsm.ProtectInstance) error {
-	return save(c, cmd, instances, cmd.Instance)
+	id := c.param("instance")
+	return save(c, fsm.ProtectInstance{Instance: id}, instances, id)
 }
 
 // sendHeartbeat hands what an instance says about itself to its node.

@@ -314,21 +314,24 @@ var notes = withStatusFields(map[string]note{
 	"Node":               {enums: map[string][]any{"state": {"ready", "draining", "down"}}},
 	"Notifier": {required: []string{"urlSecret"},
 		enums: map[string][]any{"format": {"json", "slack"}, "minSeverity": {"warning", "problem"}}},
-	"Cron":           {required: []string{"at", "command"}},
-	"BackupSchedule": {required: []string{"at"}},
-	"NodePool":       {required: []string{"provider", "max", "resources"}, defaulted: []string{"min"}},
-	"PoolMachine":    {enums: map[string][]any{"state": {"requested", "created", "joined", "draining", "deleting", "deleted"}}},
-	"CronResult":     {enums: map[string][]any{"outcome": {"succeeded", "failed", "unknown", "missed", "skipped", "canceled"}}},
-	"Certificate":    {enums: map[string][]any{"state": {"pending", "failed", "valid", "expiring", "expired", "unused"}}},
-	"Volume":         {enums: map[string][]any{"state": {"pending", "creating", "ready", "detached", "unused", "moving", "node_down", "missing", "deleted", "unknown"}}},
-	"VolumeCopy":     {enums: map[string][]any{"state": {"retired", "deleting", "unknown"}}},
-	"VolumeMove":     {enums: map[string][]any{"phase": {"copying", "waiting", "frozen", "failed"}}},
-	"RolloutWatch":   {enums: map[string][]any{"state": {"watching", "comparing", "passed", "rolled_back", "reported", "ended"}}},
-	"Instance": {enums: map[string][]any{
-		"health": {"unknown", "healthy", "unhealthy"},
-		"state":  {"planned", "starting", "running", "draining", "stopping", "stopped", "failed", "lost"},
-	}},
+	"Cron":              {required: []string{"at", "command"}},
+	"BackupSchedule":    {required: []string{"at"}},
+	"NodePool":          {required: []string{"provider", "max", "resources"}, defaulted: []string{"min"}},
+	"PoolMachine":       {enums: map[string][]any{"state": {"requested", "created", "joined", "draining", "deleting", "deleted"}}},
+	"CronResult":        {enums: map[string][]any{"outcome": {"succeeded", "failed", "unknown", "missed", "skipped", "canceled"}}},
+	"Certificate":       {enums: map[string][]any{"state": {"pending", "failed", "valid", "expiring", "expired", "unused"}}},
+	"Volume":            {enums: map[string][]any{"state": {"pending", "creating", "ready", "detached", "unused", "moving", "node_down", "missing", "deleted", "unknown"}}},
+	"VolumeCopy":        {enums: map[string][]any{"state": {"retired", "deleting", "unknown"}}},
+	"VolumeMove":        {enums: map[string][]any{"phase": {"copying", "waiting", "frozen", "failed"}}},
+	"RolloutWatch":      {enums: map[string][]any{"state": {"watching", "comparing", "passed", "rolled_back", "reported", "ended"}}},
+	"Instance":          instanceNote,
+	"ProtectedInstance": instanceNote,
 })
+
+var instanceNote = note{enums: map[string][]any{
+	"health": {"unknown", "healthy", "unhealthy"},
+	"state":  {"planned", "starting", "running", "draining", "stopping", "stopped", "failed", "lost"},
+}}
 
 // comments are the Go comments of the API's types, by "Group" and "Group.minSize";
 // a test writes them.

@@ -236,6 +236,9 @@ func (v *overview) explainGroup(g *fsm.Group, t *groupTally) string {
 	} else if r := v.state.LastRollout(g.Name); r != nil && !r.From.IsZero() && !r.State.Terminal() {
 		text += ", rollout in progress"
 	}
+	if ids := diagnosis.HoldingUp(v.state, g, v.now); len(ids) > 0 {
+		text += ", waiting for " + diagnosis.DescribeHoldingUp(ids)
+	}
 	text += watchNote(v.state, g.Name)
 	if t.outOfReach > 0 {
 		text += fmt.Sprintf("; %s on unreachable nodes", format.Count(t.outOfReach, "instance"))

@@ -76,6 +76,11 @@ func TestFindingRows(t *testing.T) {
 	  await visit('/ui/groups/web', '.findings')
 	  same(rows()[1], 'Group web is short ' + markup + ' Cause: Node n3 is down Advice Logs')
 
+	  report([finding('requests_failing', 'group', 'web', 'requests fail', { cause: { code: 'node_flapping', name: 'n3' } })],
+	    [finding('cpu_pressure', 'node', 'n1', 'node n1 is short of CPU'), finding('node_flapping', 'node', 'n3', 'node n3 is unstable')])
+	  await visit('/ui/', '.findings')
+	  same(rows().map(row => row.includes('As a result: Requests fail')), [true, false])
+
 	  report([], [finding('cpu_pressure', 'node', 'n1', 'node n1 is short of CPU')])
 	  await visit('/ui/nodes', '.findings')
 	  $('.findings [data-route=drain-node]').click()

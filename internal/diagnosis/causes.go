@@ -19,6 +19,9 @@ var nodeFaults = []string{
 // absences are the findings of a node that is away, now or again and again.
 var absences = []string{"node_down", "node_unreachable", nodeRestarting, nodeFlapping}
 
+// instanceFaults are the findings of a node that cost groups their instances there.
+var instanceFaults = slices.Concat(absences, []string{"instance_address_missing"})
+
 // trafficFaults are the findings of a node that make requests fail at its proxy or at its instances.
 var trafficFaults = slices.Concat(absences, []string{
 	string(InstancePortBlocked), string(fsm.ConditionResourcesExhausted), trafficRefused,
@@ -166,7 +169,7 @@ func (d *diagnosis) causeOfShortage(id identity) identity {
 		return fault
 	}
 
-	if fault := d.faultOf(d.nodesThatCost(g, id.code == "group_degraded"), absences); fault != (identity{}) {
+	if fault := d.faultOf(d.nodesThatCost(g, id.code == "group_degraded"), instanceFaults); fault != (identity{}) {
 		return fault
 	}
 	return d.failingDependency(id)

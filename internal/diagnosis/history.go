@@ -34,6 +34,7 @@ const (
 	belowMinInSync              // a keyspace has shards with fewer replicas than a write needs
 	reshardBlocked              // a reshard has shards that can neither be filled nor switched to
 	notMember                   // a node is in the state, but not in Raft
+	heldUp                      // a rollout waits for protected instances
 
 	tooFew       // a group has too few healthy instances
 	crashing     // a group's instances keep failing
@@ -63,6 +64,9 @@ func (h History) Observe(in Input) History {
 		if g.healthy < g.Desired && g.unreached == 0 {
 			since, _ := g.shortage(in.Now)
 			noteSince(tooFew, g.Name, since)
+		}
+		if len(HoldingUp(in.State, g.Group, in.Now)) > 0 {
+			note(heldUp, g.Name)
 		}
 		if f := g.recentFailures(in.Now, false); f.waves >= crashesInLoop {
 			noteSince(crashing, g.Name, f.since)

@@ -14,6 +14,8 @@ const (
 	quarantineTold = 24 * time.Hour   // a command that panicked is reported for so long
 	watchTold      = time.Hour        // a watch that rolled back or reported is named for so long
 
+	usualProtection = 30 * time.Second // a rollout may wait for a protected instance for so long
+
 	usualReshard = 15 * time.Minute // a reshard may copy for so long
 	abortTold    = time.Hour        // a reshard that the cluster aborted is reported for so long
 

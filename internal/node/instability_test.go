@@ -38,7 +38,7 @@ func TestNodeReportsItsOwnInstability(t *testing.T) {
 			})
 			must(t, err)
 			must(t, n.Start(t.Context()))
-			async.Sleep(t.Context(), 2 * time.Second)
+			async.Sleep(t.Context(), 2*time.Second)
 		}
 		expect := func(when string, want ...string) {
 			t.Helper()
@@ -61,7 +61,7 @@ func TestNodeReportsItsOwnInstability(t *testing.T) {
 		start(time.Second)
 		expect("after a graceful restart")
 
-		async.Sleep(t.Context(), 40 * time.Second)
+		async.Sleep(t.Context(), 40*time.Second)
 		expect("alone, on a slow disk", "disk_slow")
 
 		must(t, n.Stop(t.Context()))

@@ -39,7 +39,10 @@ export function findingList(list, headline) {
 
   const keys = new Set(list.map(f => f.key))
   const byCause = Map.groupBy(list, f => f.cause && keys.has(f.cause.key) ? f.cause.key : '')
-  const rows = (byCause.get('') ?? []).map((f, k) => row(f, { effects: byCause.get(f.key), isSaid: k === 0 && f.title === headline }))
+  // A row stands where its worst finding does, because a warning can be the cause of a problem.
+  const firsts = new Set(list.map(f => f.cause && keys.has(f.cause.key) ? f.cause.key : f.key))
+  const byKey = new Map(list.map(f => [f.key, f]))
+  const rows = [...firsts].flatMap(key => byKey.get(key) ?? []).map((f, k) => row(f, { effects: byCause.get(f.key), isSaid: k === 0 && f.title === headline }))
 
   return h('section', { key: 'findings', class: 'findings', 'aria-label': 'Problems and warnings' },
     h('ul', null, rows.slice(0, SHOWN)),
