@@ -296,6 +296,9 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 	if err := d.follower.Follow(ctx, r, meta.Index, want); err != nil || d.before != nil || !d.out.ForPeople() {
 		return err
 	}
+	if keyspace := d.missingKeyspace(ctx, g.Service); keyspace != "" {
+		return d.out.Say("requests to this group get 503 until the keyspace of its route exists: paceline keyspace create %s --owners %s", keyspace, g.Name)
+	}
 	if g.Service.IsInternal() { // printPrivateServices says how to reach it
 		return nil
 	}

@@ -31,6 +31,19 @@ func (d *deployment) printRoute(ctx context.Context, s *fsm.Service) error {
 	return d.out.Say("every node routes to this group: %s (%s)", groupcmd.Routes(s), describeSharedPorts(nodes))
 }
 
+// missingKeyspace returns the keyspace by which a service routes if it does not exist, or "". Other errors prove nothing.
+func (d *deployment) missingKeyspace(ctx context.Context, s *fsm.Service) string {
+	if s == nil || s.RouteByShard == nil {
+		return ""
+	}
+
+	_, err := d.c.GetKeyspace(ctx, s.RouteByShard.Keyspace, command.Strong)
+	if err == nil || client.CodeOf(err) != fsm.NotFound {
+		return ""
+	}
+	return s.RouteByShard.Keyspace
+}
+
 // describeSharedPorts names the ports of the nodes' shared listeners.
 func describeSharedPorts(nodes []fsm.Node) string {
 	const mostListed = 3

@@ -194,8 +194,16 @@ func groupScale(env *command.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
+			if meta.Warning != "" {
+				env.Out.Warn([]string{meta.Warning})
+			}
 			return showSettled(ctx, env.Out, c, g, *wait, meta.Index)
 		})
+	cmd.Long = `Set a group's desired size.
+
+If the group has policies, they override this size. To hold it, first suspend
+them with "paceline autoscaler suspend".`
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the group's activities")
 	cmd.Flags().IntVar(&from, "from", 0, "only scale if the current desired size equals this value")
 	cmd.Flags().StringVar(&key, "idempotency-key", "", "key that makes retries of this command apply only once (valid for 24 hours)")

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -132,9 +133,21 @@ func instanceProtect(env *command.Env) *cobra.Command {
 	var length time.Duration
 	cmd := instanceVerb(env, "protect ID", "Protect an instance from scale-in and rollouts",
 		"paceline instance protect 7QK3ZN\npaceline instance protect $PACELINE_INSTANCE --for 30m --endpoint $PACELINE_API",
-		command.Showing(env.Out, instanceView(env.Out), func(ctx context.Context, c *client.Client, args []string) (*fsm.Instance, error) {
-			return c.ProtectInstance(ctx, args[0], client.ProtectRequest{For: fsm.Duration(length)})
-		}))
+		func(ctx context.Context, c *client.Client, args []string) error {
+			p, err := c.RenewProtection(ctx, args[0], client.ProtectRequest{For: fsm.Duration(length)})
+			if err != nil {
+				return err
+			}
+
+			if p.AwaitedBy != "" {
+				env.Out.Notef("note: a %s of group %s waits for this instance; when its job is done: paceline instance unprotect %s",
+					strings.ReplaceAll(p.AwaitedBy, "_", "-"), p.Group, p.ID)
+			}
+
+			view := instanceView(env.Out)
+			view.Document = func(*fsm.Instance) any { return p }
+			return output.Show(env.Out, view, &p.Instance)
+		})
 	cmd.Flags().DurationVar(&length, "for", 0, "how long to protect the instance (default: until unprotected)")
 	return cmd
 }

@@ -52,7 +52,9 @@ func showClusterStatus(ctx context.Context, env *command.Env, c *client.Client, 
 		return c.Status(ctx, append(opts, client.WithFilter("wait", clustercmd.LeaderlessEach))...)
 	}
 	err := command.Watch(ctx, env.Out, again, read, func(w io.Writer, st *client.Status) error {
-		problems = len(st.Problems)
+		faults, _ := faultsOf(st)
+		problems = len(faults)
+
 		switch env.Out.Format {
 		case "json", "yaml", "jsonl":
 			return env.Out.EncodeTo(w, st)
@@ -147,50 +149,6 @@ func showStatus(out *output.Printer, w io.Writer, st *client.Status, obstacle st
 		out.Notef("output truncated: the cluster has %s and %s", format.Count(st.Totals.Nodes, "node"), format.Count(st.Totals.Groups, "group"))
 	}
 	return nil
-}
-
-// writeFindings writes the verdict, and each problem and warning with its remedy.
-func writeFindings(b *strings.Builder, st *client.Status, obstacle string) {
-	problems, warnings := len(st.Problems), len(st.Warnings)
-	g := starting(st.Groups)
-
-	switch {
-	case problems > 0 && warnings > 0:
-		_, _ = output.Printf(b, "%s, %s\n\n", format.Count(problems, "problem"), format.Count(warnings, "warning"))
-	case problems > 0:
-		_, _ = output.Printf(b, "%s\n\n", format.Count(problems, "problem"))
-	case obstacle != "":
-		_, _ = output.Printf(b, "%s\n", obstacle)
-	case warnings > 0:
-		_, _ = output.Printf(b, "no problems, %s\n\n", format.Count(warnings, "warning"))
-	case g != nil:
-		_, _ = output.Printf(b, "no problems; group %s is starting: %d of %d healthy\n", g.Name, g.Healthy, g.Desired)
-	case len(st.Unreported) > 0:
-		b.WriteString("no problems found\n")
-	default:
-		b.WriteString("all is well\n")
-	}
-
-	write := func(mark string, p client.StatusProblem) {
-		since, code := "", ""
-		if !p.Since.IsZero() {
-			since = " (for " + format.Age(st.At.Sub(p.Since)) + ")"
-		}
-		if p.Code != "" { // nodes of earlier releases send none
-			code = "  code: " + output.EscapeField(p.Code) + "\n"
-		}
-		_, _ = output.Printf(b, "%s %s%s\n  hint: %s\n%s", mark, p.Message, since, p.Hint, output.Verbatim(code))
-	}
-	for _, p := range st.Problems {
-		write("!", p)
-	}
-	for _, p := range st.Warnings {
-		write("warning:", p)
-	}
-
-	if len(st.Unreported) > 0 {
-		_, _ = output.Printf(b, "note: traffic through %s is unknown\n", strings.Join(st.Unreported, ", "))
-	}
 }
 
 func keyspaceSummaryView() output.View[client.KeyspaceSummary] {

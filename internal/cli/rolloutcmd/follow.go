@@ -121,6 +121,7 @@ func errRollout(r *fsm.Rollout) error {
 		p.Code, p.Detail = client.CodeTimeout, fmt.Sprintf("the rollout of %s is paused and needs your decision", r.To)
 	case fsm.RolloutSuperseded:
 		p.Code, p.Detail = fsm.Conflict, fmt.Sprintf("the rollout of %s was superseded: %s", r.To, r.Outcome)
+		p.Hint = "a later deploy keeps the settings of this deploy that it does not change; see what runs now: paceline rollout status " + r.Group
 	case fsm.RolloutFailed:
 		p.Detail = fmt.Sprintf("the rollout of %s failed", r.To)
 	default:
