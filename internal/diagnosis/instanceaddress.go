@@ -4,10 +4,8 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/phrase"
 )
-
-// addressFailure is part of the reason of an instance whose node cannot listen on its instance address.
-const addressFailure = "does not have the address"
 
 // instanceAddressMissing reports a node that can launch nothing, as behind NAT. Other nodes take its instances, so
 // no group may be short. A restart, or an instance that has started there since, ends the finding.
@@ -32,5 +30,5 @@ func instanceAddressMissing(d *diagnosis) {
 }
 
 func lacksAddress(i *fsm.Instance) bool {
-	return i.State == fsm.Failed && i.NodeFault && strings.Contains(i.Reason, addressFailure)
+	return i.State == fsm.Failed && i.NodeFault && strings.Contains(i.Reason, phrase.AddressMissing)
 }

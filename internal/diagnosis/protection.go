@@ -7,6 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/phrase"
 )
 
 // AwaitedBy says what would stop an instance if it were not protected: [client.AwaitedByRollout] or
@@ -45,7 +46,7 @@ func HoldingUp(s *fsm.State, g *fsm.Group, now time.Time) (ids []string) {
 	for _, i := range s.InstancesOf(g.Name) {
 		if isProtected(i, now) && i.Release() != g.Release() {
 			ids = append(ids, i.ID)
-			isNamed = isNamed || strings.Contains(r.Waiting, "instance "+i.ID+" is protected")
+			isNamed = isNamed || strings.Contains(r.Waiting, phrase.Protected(i.ID))
 		}
 	}
 

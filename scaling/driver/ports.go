@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/sys/shortage"
+	"github.com/pacelinehq/paceline/internal/text/phrase"
 )
 
 // Ports gives every instance a port of its own.
@@ -73,10 +74,10 @@ func (p *Ports) Take(fixed int) (int, error) {
 }
 
 // nodeFault explains an error of listening that no other port would avoid; nil for other errors. The remedy is in the
-// message, because an instance's reason has no hint. The diagnosis recognizes the words "does not have the address".
+// message, because an instance's reason has no hint.
 func (p *Ports) nodeFault(err error) error {
 	if errors.Is(err, syscall.EADDRNOTAVAIL) {
-		return fsm.Errorf(fsm.Unavailable, "", "", "the node's machine does not have the address %s, as behind NAT; set --instance-address to one of its own", p.host)
+		return fsm.Errorf(fsm.Unavailable, "", "", "the node's machine %s %s, as behind NAT; set --instance-address to one of its own", phrase.AddressMissing, p.host)
 	}
 	if cause := shortage.Cause(err); cause != nil {
 		return fsm.Errorf(fsm.Exhausted, "", "", "the node cannot open a port: %v", cause)

@@ -8,7 +8,6 @@ import (
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
-// The rule instance_address_missing of the diagnosis recognizes these words.
 func TestPortsOfAnAddressThatTheMachineLacks(t *testing.T) {
 	ports := driver.NewPorts("203.0.113.254", 20000, 20009, 0) // reserved for documentation
 	defer ports.Close()

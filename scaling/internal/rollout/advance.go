@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/phrase"
 	"github.com/pacelinehq/paceline/scaling/internal/budget"
 	"github.com/pacelinehq/paceline/scaling/internal/capacity"
 	"github.com/pacelinehq/paceline/scaling/internal/compare"
@@ -162,11 +163,11 @@ func awaitedProtection(g *group.Group) (text string, isEndless bool) {
 	for _, i := range awaited {
 		p := g.Protections[i]
 		if p.Until.IsZero() {
-			return fmt.Sprintf("instance %s is protected indefinitely; %s", i.ID, p.Remedy), true
+			return fmt.Sprintf("%s indefinitely; %s", phrase.Protected(i.ID), p.Remedy), true
 		}
 		if p.Until.After(end) {
 			end = p.Until
-			text = fmt.Sprintf("instance %s is protected until %s UTC", i.ID, end.UTC().Format(time.DateTime))
+			text = fmt.Sprintf("%s until %s UTC", phrase.Protected(i.ID), end.UTC().Format(time.DateTime))
 		}
 	}
 	return text, false

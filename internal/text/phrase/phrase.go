@@ -1,0 +1,9 @@
+// Package phrase has the words that one part of Paceline writes into the state, and by which another part recognizes a
+// situation. Nodes of other releases write and read them too, so they must not be reworded.
+package phrase
+
+// AddressMissing is part of the reason of an instance whose node cannot listen on its instance address.
+const AddressMissing = "does not have the address"
+
+// Protected is part of what a rollout waits for while a protected instance holds it up.
+func Protected(instance string) string { return "instance " + instance + " is protected" }
