@@ -195,7 +195,17 @@ func TestCausesOutsideTheGroup(t *testing.T) {
 			[]string{"requests_failing web < node_flapping n3", "node_flapping n3"},
 			"first repair node n3",
 		},
-		"and those of its database's clients": {
+		"but not the program's own errors, which all pass its proxy": {
+			func(c *cluster) {
+				c.send(func(node string, _ int) diagnosis.Sample {
+					return onlyIf(node == "n3", failing(10, 5, "instance_5xx"), 0)
+				})
+				c.flap("n3")
+			},
+			[]string{"requests_failing web", "node_flapping n3"},
+			logs,
+		},
+		"a flapping node explains the errors of its database's clients": {
 			func(c *cluster) {
 				c.failAt("api-1", "api-2")
 				c.flap("n2")

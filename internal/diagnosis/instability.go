@@ -22,10 +22,24 @@ type Instability struct {
 	// WithoutUDP are the steps in a row in which it heard other nodes by TCP only.
 	WithoutUDP Recurrence `json:"withoutUDP,omitzero"`
 	// Dropouts are the silences of its followers while it was the leader, by follower.
-	Dropouts map[string]Recurrence `json:"dropouts,omitempty"`
+	Dropouts map[string]Dropouts `json:"dropouts,omitempty"`
+}
 
-	// incarnations has the process of each follower in Dropouts.
-	incarnations map[string]uint64
+// Dropouts are the silences of one process of a node. A restart is a silence too, so those of two processes never add up.
+type Dropouts struct {
+	Recurrence
+	Incarnation uint64 `json:"incarnation"`
+}
+
+// merge returns what two leaders have seen of the newest process that either knows.
+func (s Dropouts) merge(other Dropouts) Dropouts {
+	switch {
+	case other.Incarnation > s.Incarnation:
+		return other
+	case other.Incarnation == s.Incarnation:
+		s.Recurrence = s.Recurrence.merge(other.Recurrence)
+	}
+	return s
 }
 
 // NoteCrash records a start that followed no graceful shutdown.
@@ -48,24 +62,17 @@ func (s *Instability) NoteStep(byTCP, byUDP bool, now time.Time) {
 	s.WithoutUDP = s.WithoutUDP.with(now, lastingWithoutUDP)
 }
 
-// NoteDropout records the end of a follower's silence. Each process has its own series, so restarts never add up to a
-// flapping link.
+// NoteDropout records the end of a follower's silence.
 func (s *Instability) NoteDropout(follower string, incarnation uint64, now time.Time) {
 	if s.Dropouts == nil {
-		s.Dropouts = map[string]Recurrence{}
-		s.incarnations = map[string]uint64{}
+		s.Dropouts = map[string]Dropouts{}
 	}
 
-	for name, r := range s.Dropouts {
-		isReplaced := name == follower && s.incarnations[name] != incarnation
-		if isReplaced || now.Sub(r.last()) > frequentDropouts.window {
-			delete(s.Dropouts, name)
-			delete(s.incarnations, name)
-		}
-	}
-
-	s.Dropouts[follower] = s.Dropouts[follower].with(now, frequentDropouts)
-	s.incarnations[follower] = incarnation
+	maps.DeleteFunc(s.Dropouts, func(name string, seen Dropouts) bool {
+		isReplaced := name == follower && seen.Incarnation != incarnation
+		return isReplaced || now.Sub(seen.last()) > frequentDropouts.window
+	})
+	s.Dropouts[follower] = Dropouts{Recurrence: s.Dropouts[follower].with(now, frequentDropouts), Incarnation: incarnation}
 }
 
 // In returns a copy for a [Report]: without the series that have ended, and with its times converted from the clock of
@@ -77,11 +84,13 @@ func (s *Instability) In(convert func(time.Time) time.Time, now time.Time) Insta
 		WithoutUDP: s.WithoutUDP.in(convert, now, lastingWithoutUDP),
 	}
 
-	dropouts := map[string]Recurrence{}
-	for name, r := range s.Dropouts {
-		dropouts[name] = r.in(convert, now, frequentDropouts)
+	dropouts := map[string]Dropouts{}
+	for name, seen := range s.Dropouts {
+		seen.Recurrence = seen.in(convert, now, frequentDropouts)
+		if len(seen.Times) > 0 {
+			dropouts[name] = seen
+		}
 	}
-	maps.DeleteFunc(dropouts, func(_ string, r Recurrence) bool { return len(r.Times) == 0 })
 	if len(dropouts) > 0 {
 		converted.Dropouts = dropouts
 	}

@@ -109,6 +109,17 @@ func TestDropoutsUnderSeveralLeadersAddUp(t *testing.T) {
 	contains(t, c.expect("node_flapping n3")[0].Message, "at least 4 times")
 }
 
+func TestRestartsUnderSeveralLeadersDoNotAddUp(t *testing.T) {
+	c := newCluster(t)
+	var first, second diagnosis.Instability
+	c.count("n2", &first, 2, 10*time.Second, func(now time.Time) { first.NoteDropout("n3", 2, now) })
+	c.count("n1", &second, 2, 10*time.Second, func(now time.Time) { second.NoteDropout("n3", 4, now) })
+	c.expect()
+
+	c.count("n1", &second, 1, 10*time.Second, func(now time.Time) { second.NoteDropout("n3", 4, now) })
+	contains(t, c.expect("node_flapping n3")[0].Message, "at least 3 times")
+}
+
 func TestWorseFindingsStandForInstability(t *testing.T) {
 	c := newCluster(t)
 	c.crash("n3", 3)

@@ -24,7 +24,7 @@ type node struct {
 	isVoter    bool
 	instances  int // that have not terminated
 	conditions []fsm.NodeCondition
-	dropouts   Recurrence
+	dropouts   Dropouts
 }
 
 func (n *node) isDown() bool { return n.state == string(fsm.NodeStateDown) }

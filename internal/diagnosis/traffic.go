@@ -195,24 +195,24 @@ func (d *diagnosis) errorsHint(g *group, run failingRun) string {
 }
 
 // nodesWithErrors returns the nodes at which nearly all of a group's errors arose during a run: at the node's
-// proxy, or at its instances.
+// proxy, or at its instances. An error that a proxy has only passed on says nothing about that proxy's node.
 func (d *diagnosis) nodesWithErrors(g *group, run failingRun) (list []*node) {
 	var total uint64
 	byNode := map[string]uint64{}
 
 	for _, proxy := range d.nodes {
 		for _, s := range d.Reports[proxy.name].Samples {
-			failed := g.flowIn(s).failed()
+			flow := g.flowIn(s)
+			failed := flow.failed()
 			if failed == 0 || s.End <= run.from.Unix() || s.End > run.until.Unix() {
 				continue
 			}
 
 			total += failed
-			byNode[proxy.name] += failed
-			for name, attempts := range d.failedAttempts(g, s) {
-				if name != proxy.name {
-					byNode[name] += min(attempts, failed) // retries have hidden the rest from clients
-				}
+			inSample := d.failedAttempts(g, s)
+			inSample[proxy.name] += failed - min(failed, flow.passedOn())
+			for name, count := range inSample {
+				byNode[name] += min(count, failed) // retries have hidden the rest from clients
 			}
 		}
 	}
@@ -224,6 +224,9 @@ func (d *diagnosis) nodesWithErrors(g *group, run failingRun) (list []*node) {
 	}
 	return list
 }
+
+// passedOn returns the errors with which the instances themselves have responded.
+func (f Flow) passedOn() uint64 { return f.Causes["instance_5xx"] + f.Causes["grpc_error"] }
 
 // failedAttempts counts the errors of a group's instances in a sample, by their node.
 func (d *diagnosis) failedAttempts(g *group, s Sample) map[string]uint64 {
