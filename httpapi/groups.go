@@ -32,7 +32,7 @@ func groupRoutes() []*route {
 		{id: "put-group", method: http.MethodPut, path: one, tag: tag, summary: "Create or replace a group",
 			access: Deployer, write: true, conditional: true, body: fsm.Group{}, answer: fsm.Group{}, etag: etagOfRow, headers: []string{client.HeaderWarning}, handle: groupResource.put, query: []param{rolloutReason, scaleOnParam, changeVolumesParam}},
 		{id: "patch-group", method: http.MethodPatch, path: one, tag: tag, summary: "Update fields of a group (JSON merge patch)",
-			access: Deployer, write: true, conditional: true, body: fsm.Group{}, media: mergePatch, answer: fsm.Group{}, etag: etagOfRow, handle: groupResource.patch, query: []param{rolloutReason, scaleOnParam, changeVolumesParam}},
+			access: Deployer, write: true, conditional: true, body: fsm.Group{}, media: mergePatch, answer: fsm.Group{}, etag: etagOfRow, headers: []string{client.HeaderWarning}, handle: groupResource.patch, query: []param{rolloutReason, scaleOnParam, changeVolumesParam}},
 		{id: "delete-group", method: http.MethodDelete, path: one, tag: tag, summary: "Drain a group's instances, then delete it",
 			access: Deployer, write: true, conditional: true, answer: fsm.Group{}, status: http.StatusAccepted, etag: etagOfRow, handle: deleteGroup},
 		{id: "scale-group", method: http.MethodPost, path: one + "/scale", tag: tag, summary: "Set a group's desired size",
@@ -107,6 +107,12 @@ var groupResource = resource[fsm.Group]{
 		}
 	},
 	guard: guard{concerns: followsTemplate, check: keepRunningVersion},
+	warn: func(c *call, g *fsm.Group, patch map[string]any) string {
+		if patch["desired"] == nil {
+			return ""
+		}
+		return scaleWarning(c.s.cfg.Cluster.State(), g, c.s.cfg.Cluster.Now())
+	},
 }
 
 // requiredOfGroup names the sizes that a group must have, unless the cluster sets them.
@@ -138,7 +144,7 @@ func scaleGroup(c *call) error {
 		return err
 	}
 
-	if w.Row != nil && !w.Superseded {
+	if w.isCurrent() {
 		c.warning = scaleWarning(cluster.State(), w.Row, cluster.Now())
 	}
 	return reply(c, w, func(g *fsm.Group) any { return g })

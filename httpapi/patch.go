@@ -32,6 +32,8 @@ type resource[T any] struct {
 	// be nil if a kept field can avert a refusal that the command gives before it checks the revision.
 	dependsOnRowAlone func(s *fsm.State, key string, description []byte) bool
 	guard             guard
+	// warn returns the warning about a patch that has left a row, or ""; nil for none.
+	warn func(c *call, row *T, patch map[string]any) string
 }
 
 // guard keeps a PUT or a PATCH from making a change that it does not name. The zero value does nothing.
@@ -82,6 +84,9 @@ func (r resource[T]) patch(c *call) error {
 		}
 		switch {
 		case err == nil:
+			if r.warn != nil && w.isCurrent() {
+				c.warning = r.warn(c, w.Row, patch)
+			}
 			return reply(c, w, func(row *T) any { return row })
 		case want != nil || fsm.KindOf(err) != fsm.StaleRevision:
 			return err

@@ -73,11 +73,18 @@ func TestScalingNamesWhatWillOverrideIt(t *testing.T) {
 				want[fsm.Suspension](t, s.do("PUT", "/v1/groups/api/suspension", `{"reason":"test"}`), 200)
 			}
 
-			w := s.do("POST", "/v1/groups/api/scale", fmt.Sprintf(`{"desired":%d}`, tc.size))
-			want[fsm.Group](t, w, 200)
-			if got := w.Header().Get(client.HeaderWarning); got != tc.want {
-				t.Errorf("got  %q\nwant %q", got, tc.want)
+			expect := func(method, path, body, warning string) {
+				t.Helper()
+				w := s.do(method, path, body)
+				want[fsm.Group](t, w, 200)
+				if got := w.Header().Get(client.HeaderWarning); got != warning {
+					t.Errorf("%s %s:\ngot  %q\nwant %q", method, body, got, warning)
+				}
 			}
+			size := fmt.Sprintf(`{"desired":%d}`, tc.size)
+			expect("POST", "/v1/groups/api/scale", size, tc.want)
+			expect("PATCH", "/v1/groups/api", size, tc.want)
+			expect("PATCH", "/v1/groups/api", `{"priority":1}`, "")
 		})
 	}
 }

@@ -22,6 +22,9 @@ type Written[T any] struct {
 	Superseded bool
 }
 
+// isCurrent reports whether Row is what the write has left.
+func (w Written[T]) isCurrent() bool { return w.Row != nil && !w.Superseded }
+
 // write proposes a command and notes the index of its effects.
 func (c *call) write(cmd fsm.Command) (fsm.Result, error) {
 	res, err := c.s.cfg.Cluster.Propose(c.ctx, cmd)
