@@ -23,6 +23,14 @@ func TestTheFirstClick(t *testing.T) {
 	k.see("#sheet", "The sessions anna, ben, cleo have their instances")
 	k.want("/v1/groups/sample/policies/requests", "it.metric", "requests")
 
+	// The load of other tests can cause these warnings, which outlast it.
+	drive(t, k.tab, `
+	  intercept('/v1/status', async pass => {
+	    const response = await pass(), status = await response.json()
+	    status.warnings = status.warnings?.filter(w => !['disk_slow', 'node_flapping'].includes(w.code))
+	    return new Response(JSON.stringify(status), response)
+	  })`)
+
 	drive(t, k.tab, `$('#sheet a[href="/ui/groups/sample"]').click()`)
 	k.until(`!$('#sheet').open && text('h1') === 'sample'`)
 	k.press("Overview")
