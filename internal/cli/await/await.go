@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/input/units"
 )
@@ -63,22 +63,20 @@ func JoinFlag(args []string) []string {
 // Until reads a value after each change until done reports true, for at most span. It ignores states older than index,
 // which is that of the command's own write. describe describes the value, for a terminal's progress line and for a timeout's error.
 func Until[T any](ctx context.Context, out *output.Printer, span time.Duration, index uint64,
-	read func(context.Context, ...client.Option) (*T, error), done func(*T) bool, say func(*T) string,
+	read func(context.Context, ...client.Option) (*T, error), done func(*T) bool, describe func(*T) string,
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, span)
 	defer cancel()
-	last, live := "", output.IsTerminal(out.Stderr)
+	last := ""
 	_, err := client.WaitFor(ctx, index, read, func(v *T) bool {
-		text := say(v)
-		if text != last && live {
+		text := describe(v)
+		if text != last {
 			out.Progress("%s", text)
 		}
 		last = text
 		return done(v)
 	})
-	if live {
-		out.Progress("")
-	}
+	out.Progress("")
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return &client.Problem{
 			Title: "Timeout", Code: client.CodeTimeout, Detail: fmt.Sprintf("timed out after %s: %s", span, last),
@@ -97,8 +95,5 @@ func Gone[T any](ctx context.Context, out *output.Printer, span time.Duration, w
 	}
 	never := func(*T) bool { return false }
 	err := Until(ctx, out, span, index, read, never, func(*T) string { return what + " still exists" })
-	if client.CodeOf(err) == fsm.NotFound {
-		return nil
-	}
-	return err
+	return command.IgnoreNotFound(err)
 }

@@ -25,10 +25,9 @@ const LeaderlessEach = "2s"
 
 // Command makes `paceline cluster`.
 func Command(env *command.Env) *cobra.Command {
-	c := command.Noun("cluster", "Manage the cluster's leader, members and snapshots", clusterStatus(env), clusterTransfer(env), clusterAuthority(env), clusterResetAccess(env), clusterRecoveryKey(env))
 	snapshot := command.Noun("snapshot", "Save and restore the cluster state", snapshotSave(env), snapshotRestore(env))
-	c.AddCommand(snapshot)
-	return c
+	return command.Noun("cluster", "Manage the cluster's leader, members and snapshots",
+		clusterStatus(env), clusterTransfer(env), clusterAuthority(env), clusterResetAccess(env), clusterRecoveryKey(env), snapshot)
 }
 
 func memberView(leader string) output.View[client.Member] {
@@ -45,7 +44,7 @@ func memberView(leader string) output.View[client.Member] {
 		{Title: "API", Cell: func(m *client.Member) string { return output.Dash(m.API) }},
 		{Title: "CONTACT", Cell: func(m *client.Member) string {
 			if m.LastContactMs < 0 {
-				return output.Dash("") // never
+				return "-" // never
 			}
 			return (time.Duration(m.LastContactMs) * time.Millisecond).String()
 		}},

@@ -37,7 +37,7 @@ func nodeDrain(env *command.Env) *cobra.Command {
 			if err := awaitDrain(ctx, env.Out, c, args[0], *wait, meta.Index); err != nil {
 				return err
 			}
-			return output.Show(env.Out, nodeView(env.Out), n)
+			return output.Show(env.Out, nodeView(env.Out, false), n)
 		})
 	cmd.Flags().StringVar(&reason, "reason", "", "reason for the drain")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show what would move where, and what could not be placed, without changing anything")
@@ -180,7 +180,7 @@ func awaitRuns(ctx context.Context, out *output.Printer, c *client.Client, node 
 
 func nodeUndrain(env *command.Env) *cobra.Command {
 	cmd := env.Verb("undrain NAME", "Allow instances on a drained node again", "paceline node undrain n1", command.Exactly(1),
-		command.Showing(env.Out, nodeView(env.Out), func(ctx context.Context, c *client.Client, args []string) (*fsm.Node, error) {
+		command.Showing(env.Out, nodeView(env.Out, false), func(ctx context.Context, c *client.Client, args []string) (*fsm.Node, error) {
 			return c.UndrainNode(ctx, args[0])
 		}))
 	return env.Complete(cmd, command.NodeNames)

@@ -18,8 +18,6 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/output"
 )
 
-func nodeView(out *output.Printer) output.View[fsm.Node] { return nodeViewWith(out, false) }
-
 // runsInternal says whether a node may run instances of internal services.
 func runsInternal(n *fsm.Node) string {
 	switch {
@@ -31,8 +29,8 @@ func runsInternal(n *fsm.Node) string {
 	return "refused"
 }
 
-// nodeViewWith shows the listeners of a node also without -o wide, if listeners is set.
-func nodeViewWith(out *output.Printer, listeners bool) output.View[fsm.Node] {
+// nodeView shows the listeners of a node also without -o wide, if listeners is set.
+func nodeView(out *output.Printer, showsListeners bool) output.View[fsm.Node] {
 	return output.NewView([]output.Column[fsm.Node]{
 		{Title: "NODE", Cell: func(n *fsm.Node) string { return n.Name }},
 		{Title: "ZONE", Cell: func(n *fsm.Node) string { return output.Dash(n.Zone) }},
@@ -43,10 +41,10 @@ func nodeViewWith(out *output.Printer, listeners bool) output.View[fsm.Node] {
 		{Title: "DRIVERS", Wide: true, Cell: func(n *fsm.Node) string { return output.Dash(strings.Join(n.Drivers, ",")) }},
 		{Title: "VERSION", Wide: true, Cell: func(n *fsm.Node) string { return output.Dash(n.Version) }},
 		{Title: "LABELS", Wide: true, Cell: func(n *fsm.Node) string { return output.Dash(output.Pairs(n.Labels)) }},
-		{Title: "TRAFFIC", Wide: !listeners, Cell: func(n *fsm.Node) string { return output.Dash(n.Traffic) }},
-		{Title: "HTTP", Wide: !listeners, Cell: func(n *fsm.Node) string { return output.Dash(n.HTTP) }},
-		{Title: "HTTPS", Wide: !listeners, Cell: func(n *fsm.Node) string { return output.Dash(n.HTTPS) }},
-		{Title: "INTERNAL", Wide: !listeners, Cell: runsInternal},
+		{Title: "TRAFFIC", Wide: !showsListeners, Cell: func(n *fsm.Node) string { return output.Dash(n.Traffic) }},
+		{Title: "HTTP", Wide: !showsListeners, Cell: func(n *fsm.Node) string { return output.Dash(n.HTTP) }},
+		{Title: "HTTPS", Wide: !showsListeners, Cell: func(n *fsm.Node) string { return output.Dash(n.HTTPS) }},
+		{Title: "INTERNAL", Wide: !showsListeners, Cell: runsInternal},
 		{Title: "SINCE", Cell: func(n *fsm.Node) string { return out.Age(n.Since) }},
 		{Title: "REASON", Cell: nodeReason},
 	})
@@ -61,7 +59,7 @@ func NodeCommand(env *command.Env) *cobra.Command {
 func nodeList(env *command.Env) *cobra.Command {
 	var pools map[string]string
 	usage := UsageCells{}
-	v := WithUsage(nodeView(env.Out), usage)
+	v := WithUsage(nodeView(env.Out, false), usage)
 	v.Columns = slices.Insert(v.Columns, 2, output.Column[fsm.Node]{
 		Title: "POOL", When: func() bool { return len(pools) > 0 }, Cell: func(n *fsm.Node) string { return output.Dash(pools[n.Name]) },
 	})
@@ -80,7 +78,7 @@ func nodeList(env *command.Env) *cobra.Command {
 func nodeGet(env *command.Env) *cobra.Command {
 	usage := UsageCells{}
 	cmd := env.Verb("get NAME", "Show a node", "paceline node get n1 -o yaml", command.Exactly(1),
-		command.Showing(env.Out, WithUsage(nodeViewWith(env.Out, true), usage), func(ctx context.Context, c *client.Client, args []string) (*fsm.Node, error) {
+		command.Showing(env.Out, WithUsage(nodeView(env.Out, true), usage), func(ctx context.Context, c *client.Client, args []string) (*fsm.Node, error) {
 			n, err := c.GetNode(ctx, args[0])
 			if err == nil && env.Out.ForPeople() {
 				usage.readNodes(ctx, c)

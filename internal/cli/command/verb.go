@@ -116,6 +116,14 @@ func (env *Env) Verb(use, short, example string, args cobra.PositionalArgs, run 
 	}
 }
 
+// FirstGiven returns the first of some flags that the user has given, or "".
+func FirstGiven(cmd *cobra.Command, flags ...string) string {
+	if k := slices.IndexFunc(flags, cmd.Flags().Changed); k >= 0 {
+		return flags[k]
+	}
+	return ""
+}
+
 // Indent indents each line of an example, as the help shows it.
 func Indent(text string) string { return "  " + strings.ReplaceAll(text, "\n", "\n  ") }
 

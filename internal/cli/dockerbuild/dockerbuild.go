@@ -45,11 +45,10 @@ type Options struct {
 
 // Image is what an image says about itself.
 type Image struct {
-	ID, User string
+	ID string
 	// Ports are the TCP ports of its EXPOSE, and Volumes the paths of its VOLUME, in order.
-	Ports          []int
-	Volumes        []string
-	HasHealthCheck bool
+	Ports   []int
+	Volumes []string
 	// HasDigest is false if it was neither pulled nor pushed. With the containerd store, it is always true.
 	HasDigest bool
 }
@@ -146,9 +145,7 @@ type inspection struct {
 	RepoDigests []string
 	ID          string
 	Config      struct {
-		User                  string
 		ExposedPorts, Volumes map[string]struct{}
-		Healthcheck           struct{ Test []string }
 	}
 }
 
@@ -168,8 +165,7 @@ func Inspect(ctx context.Context, reference string) (img Image, found bool, err 
 	}
 
 	config := list[0].Config
-	img = Image{ID: list[0].ID, User: config.User, Volumes: slices.Sorted(maps.Keys(config.Volumes)), HasHealthCheck: len(config.Healthcheck.Test) > 1}
-	img.HasDigest = len(list[0].RepoDigests) > 0
+	img = Image{ID: list[0].ID, Volumes: slices.Sorted(maps.Keys(config.Volumes)), HasDigest: len(list[0].RepoDigests) > 0}
 	for text := range config.ExposedPorts {
 		if port, err := strconv.Atoi(strings.TrimSuffix(text, "/tcp")); err == nil {
 			img.Ports = append(img.Ports, port)

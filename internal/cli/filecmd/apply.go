@@ -214,10 +214,10 @@ func awaitApplied(ctx context.Context, out *output.Printer, c *client.Client, ro
 	if i.Result == fsm.PlanDeleted {
 		return await.Gone(ctx, out, left(), "group "+i.Name, index, command.ReaderOf(c.GetGroup, i.Name))
 	}
+	untilDeadline, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
 	if i.Rollout == 0 {
-		ctx, cancel := context.WithDeadline(ctx, deadline)
-		defer cancel()
-		if err := rollouts.AwaitCurrentWatch(ctx, i.Name); err != nil {
+		if err := rollouts.AwaitCurrentWatch(untilDeadline, i.Name); err != nil {
 			return err
 		}
 	} else {
@@ -229,9 +229,7 @@ func awaitApplied(ctx context.Context, out *output.Printer, c *client.Client, ro
 		if i.RollsBack {
 			want = fsm.RolloutRolledBack
 		}
-		ctx, cancel := context.WithDeadline(ctx, deadline)
-		defer cancel()
-		if err := rollouts.Follow(ctx, r, index, want); err != nil {
+		if err := rollouts.Follow(untilDeadline, r, index, want); err != nil {
 			return err
 		}
 	}

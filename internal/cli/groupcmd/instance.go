@@ -3,7 +3,6 @@ package groupcmd
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"strconv"
 	"strings"
@@ -118,7 +117,7 @@ func instanceStop(env *command.Env) *cobra.Command {
 			if *wait > 0 {
 				err := await.Until(ctx, env.Out, *wait, meta.Index, command.ReaderOf(c.GetInstance, args[0]), func(now *fsm.Instance) bool { i = now; return now.State.Terminal() },
 					func(i *fsm.Instance) string { return fmt.Sprintf("instance %s is %s", i.ID, i.State) })
-				if err != nil && client.CodeOf(err) != fsm.NotFound { // it may be forgotten already
+				if command.IgnoreNotFound(err) != nil { // the cluster may have removed the stopped instance already
 					return err
 				}
 			}
@@ -204,8 +203,9 @@ func instanceLaunch(env *command.Env) *cobra.Command {
 	cmd = env.Verb("launch GROUP", "Launch one more instance of a group; its desired size rises by one",
 		"paceline instance launch web --zone b --wait\npaceline instance launch web --node n2 --env LOG_LEVEL=debug", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			req, err := launchRequest(cmd, f)
-			if err != nil {
+			var req client.LaunchRequest
+			d := spec.Document{}
+			if err := cmp.Or(f.Fill(cmd, d), spec.DecodeInto(&req, d, "the flags")); err != nil {
 				return err
 			}
 
@@ -226,20 +226,6 @@ func instanceLaunch(env *command.Env) *cobra.Command {
 	templatecmd.EnvFileField(cmd, &f)
 	wait = await.Flag(cmd, "the instance is healthy")
 	return env.Complete(cmd, command.GroupNames)
-}
-
-func launchRequest(cmd *cobra.Command, f spec.Fields) (req client.LaunchRequest, err error) {
-	d := spec.Document{}
-	if err := f.Fill(cmd, d); err != nil {
-		return req, err
-	}
-
-	raw, err := json.Marshal(d)
-	if err != nil {
-		return req, err
-	}
-	err = json.Unmarshal(raw, &req)
-	return req, err
 }
 
 // awaitLaunch follows the instance and not its group, which converges with a replacement too.

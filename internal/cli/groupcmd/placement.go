@@ -57,14 +57,9 @@ func readEveryNode(cmd *cobra.Command) (any, error) {
 	return on, err
 }
 
-// sizeFlag returns the first flag that sets a size, or "".
+// sizeFlag returns the first given flag that sets a group's size, or "".
 func sizeFlag(cmd *cobra.Command) string {
-	names := []string{"min", "max", "desired", "scale-on"}
-	k := slices.IndexFunc(names, cmd.Flags().Changed)
-	if k < 0 {
-		return ""
-	}
-	return names[k]
+	return command.FirstGiven(cmd, "min", "max", "desired", "scale-on")
 }
 
 // CompleteGroupPatch checks and completes the fields of an update, by the group as it is.
@@ -93,7 +88,7 @@ func CompleteGroupPatch(ctx context.Context, c *client.Client, cmd *cobra.Comman
 // checkSizeFlags refuses a size for an existing group that stays on every node. The API would ignore it.
 func checkSizeFlags(cmd *cobra.Command, g *fsm.Group, patch spec.Document) error {
 	_, switches := patch["everyNode"]
-	if !g.EveryNode || switches || sizeFlag(cmd) == "" {
+	if !g.EveryNode || switches {
 		return nil
 	}
 	return exit.Usagef("--%s cannot be used: group %s runs one instance on every node", sizeFlag(cmd), g.Name).

@@ -38,7 +38,7 @@ func jobRun(env *command.Env) *cobra.Command {
 				progress = func(p client.JobProgress) {
 					env.Out.Progress("%s %d of %d shards, %d keys", bar(p.Done, p.Shards), p.Done, p.Shards, p.Keys)
 				}
-				defer func() { env.Out.Progress("") }()
+				defer env.Out.Progress("")
 			}
 			r, err := c.RunJob(ctx, args[0], job, progress)
 			if err != nil {

@@ -68,7 +68,7 @@ func importKeys(ctx context.Context, out *output.Printer, m *importer, in io.Rea
 
 	told := time.Now()
 	err = eachEntry(ctx, entries, func(e kvfile.Entry) error {
-		if time.Since(told) > tellEvery && output.IsTerminal(out.Stderr) {
+		if time.Since(told) > tellEvery {
 			told = time.Now()
 			out.Progress("%s", m.progress())
 		}

@@ -40,8 +40,7 @@ func (l *layoutFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar(&l.addedEntries, "entry", nil, "assign a key, or all keys with a prefix*, to a shard, and keep the other entries (`key=shard`, repeatable)")
 	cmd.Flags().StringVarP(&l.file, "file", "f", "", "YAML or JSON file with the new layout; - for standard input")
 
-	strategies := []string{fsm.ByHash, fsm.ByRange, fsm.ByDirectory}
-	command.CompleteWords(cmd, "strategy", strategies...)
+	command.CompleteWords(cmd, "strategy", fsm.ByHash, fsm.ByRange, fsm.ByDirectory)
 }
 
 func (l *layoutFlags) extends() bool { return len(l.addedSplits)+len(l.addedEntries) > 0 }

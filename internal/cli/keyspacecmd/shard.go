@@ -161,9 +161,7 @@ func ShardCommand(env *command.Env) *cobra.Command {
 				return topShards(ctx, env.Out, c, args[0], top, p.Limit)
 			}
 			read := command.Pages(&p, func(ctx context.Context, opts ...client.Option) (*client.List[fsm.ShardView], error) {
-				if owner != "" {
-					opts = append(opts, client.WithFilter("owner", owner))
-				}
+				opts = append(opts, client.WithFilter("owner", owner))
 				if pinned {
 					opts = append(opts, client.WithFilter("pinned", "true"))
 				}

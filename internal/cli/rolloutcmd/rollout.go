@@ -30,7 +30,7 @@ func View(out *output.Printer) output.View[fsm.Rollout] {
 			{Title: "ID", Cell: func(r *fsm.Rollout) string { return strconv.Itoa(r.ID) }},
 			{Title: "VERSION", Cell: (*fsm.Rollout).Title},
 			{Title: "STATE", Cell: func(r *fsm.Rollout) string { return string(r.State) }},
-			{Title: "WATCH", Cell: watchCell},
+			{Title: "WATCH", Cell: func(r *fsm.Rollout) string { return output.Dash(string(r.Watch.State)) }},
 			{Title: "AGE", Cell: func(r *fsm.Rollout) string { return out.Age(r.StartedAt) }},
 			{Title: "BY", Cell: func(r *fsm.Rollout) string { return output.Dash(r.Actor) }},
 			{Title: "REASON", Cell: func(r *fsm.Rollout) string { return r.Reason }},
@@ -116,12 +116,8 @@ func rolloutStatus(env *command.Env) *cobra.Command {
 // showRollout prints a group's latest rollout, with the watch of watched; see WatchedRollout.
 func showRollout(out *output.Printer, st *client.GroupStatus, watched *fsm.Rollout) error {
 	r := st.Rollout
-	var b strings.Builder
-	line := func(title, text string) {
-		if text != "" {
-			_, _ = output.Printf(&b, "%-10s %s\n", title, text)
-		}
-	}
+	var lines [][2]string
+	line := func(label, text string) { lines = append(lines, [2]string{label, text}) }
 	line("rollout", fmt.Sprintf("%d of group %s: %s", r.ID, r.Group, r.Title()))
 	line("started", fmt.Sprintf("%s ago by %s: %s", out.Age(r.StartedAt), output.Dash(r.Actor), r.Reason))
 	for _, change := range r.Changes {
@@ -143,7 +139,7 @@ func showRollout(out *output.Printer, st *client.GroupStatus, watched *fsm.Rollo
 	line("watch", DescribeWatch(watched))
 	line("compared", watchFigures(watched))
 	line("next", cmp.Or(wayOn(r), afterWatch(r)))
-	_, err := fmt.Fprint(out.Stdout, b.String())
+	_, err := fmt.Fprint(out.Stdout, output.Labeled(11, lines))
 	return err
 }
 

@@ -231,6 +231,3 @@ func afterReport(r *fsm.Rollout) string {
 	}
 	return hint + "; to roll back: paceline group rollback " + r.Group
 }
-
-// watchCell is the WATCH column of a list of rollouts.
-func watchCell(r *fsm.Rollout) string { return output.Dash(string(r.Watch.State)) }

@@ -59,6 +59,7 @@ func (s *loadSource) read(env *command.Env, args []string, req any) (*whatif.Sub
 	if s.file != "" {
 		d.Set("input.days", whatif.MaxDays)
 	}
+	csvFlag := command.FirstGiven(s.cmd, csvFlagNames...)
 	switch err := cmp.Or(s.fields.Fill(s.cmd, d), spec.DecodeInto(req, d, "the flags")); {
 	case err != nil:
 		return nil, err
@@ -68,8 +69,8 @@ func (s *loadSource) read(env *command.Env, args []string, req any) (*whatif.Sub
 		return nil, exit.Usagef("specify a group, or a load file with -f")
 	case s.file == "" && s.scaleOn+s.policies != "":
 		return nil, exit.Usagef("--scale-on and --policies require a load file (-f); to override a group's settings, use paceline backtest --with")
-	case s.file == "" && s.csv.firstSet(s.cmd) != "":
-		return nil, exit.Usagef("--%s requires a load file (-f)", s.csv.firstSet(s.cmd))
+	case s.file == "" && csvFlag != "":
+		return nil, exit.Usagef("--%s requires a load file (-f)", csvFlag)
 	case s.file == "":
 		return nil, nil
 	case s.scaleOn+s.policies == "":
@@ -101,7 +102,8 @@ func (s *loadSource) readSettings(env *command.Env, subject *whatif.Subject) err
 			return err
 		}
 	}
-	if subject.Group = cmp.Or(subject.Group, "load"); s.scaleOn == "" {
+	subject.Group = cmp.Or(subject.Group, "load")
+	if s.scaleOn == "" {
 		return nil
 	}
 	set, err := policy.ScaleOn(subject.Group, s.scaleOn)
@@ -178,14 +180,6 @@ func (c *csvFlags) add(cmd *cobra.Command) {
 	f.BoolVar(&c.Counts, "counts", false, "the values are counts per step, such as CloudWatch's sums; convert them to rates per second")
 }
 
-// firstSet returns the name of a flag that was given, or "".
-func (c *csvFlags) firstSet(cmd *cobra.Command) string {
-	if k := slices.IndexFunc(csvFlagNames, cmd.Flags().Changed); k >= 0 {
-		return csvFlagNames[k]
-	}
-	return ""
-}
-
 // read reads a file, and prints what it has assumed.
 func (c *csvFlags) read(env *command.Env, path string) (*loadcsv.Table, error) {
 	in, err := env.In.Open(path)
@@ -194,10 +188,7 @@ func (c *csvFlags) read(env *command.Env, path string) (*loadcsv.Table, error) {
 	}
 	defer func() { _ = in.Close() }()
 
-	c.Name = path
-	if path == "-" {
-		c.Name = "standard input"
-	}
+	c.Name = command.InputName(path)
 	t, err := loadcsv.Read(in, c.Options)
 	if err != nil {
 		return nil, exit.Usagef("%v", err)

@@ -49,7 +49,11 @@ with that flag. Only admins can change pools.`
 	list := command.WithLabels(command.ListAll(env, "list", "List node pools", "paceline pool list", poolView, (*client.Client).ListPools))
 
 	return command.Noun("pool", "Manage node pools, which add and remove machines",
-		create, update, command.WithWatch(list), poolGet(env), poolShow(env), poolWhy(env), poolSuspend(env), poolResume(env), poolDelete(env), poolUndelete(env), poolDiscard(env))
+		create, update, command.WithWatch(list), poolGet(env), poolDelete(env), poolUndelete(env), poolDiscard(env),
+		poolReader(env, "show", "Show a node pool with its machines; -o wide adds recently deleted ones", describePool),
+		poolReader(env, "why", "Explain a node pool's size: its last decisions, and what it waits for", explainPool),
+		poolSwitch(env, "suspend", "Stop a node pool from adding and removing nodes", true),
+		poolSwitch(env, "resume", "Let a suspended node pool add and remove nodes again", false))
 }
 
 func poolFields(cmd *cobra.Command) *spec.Fields {
@@ -102,14 +106,6 @@ func poolGet(env *command.Env) *cobra.Command {
 			return &p.NodePool, nil
 		}))
 	return env.Complete(cmd, poolNames)
-}
-
-func poolSuspend(env *command.Env) *cobra.Command {
-	return poolSwitch(env, "suspend", "Stop a node pool from adding and removing nodes", true)
-}
-
-func poolResume(env *command.Env) *cobra.Command {
-	return poolSwitch(env, "resume", "Let a suspended node pool add and remove nodes again", false)
 }
 
 func poolSwitch(env *command.Env, verb, short string, suspended bool) *cobra.Command {
@@ -201,7 +197,7 @@ func poolDiscard(env *command.Env) *cobra.Command {
 			isGone := func(p *client.Pool) bool { return machineState(p, args[1]) == fsm.PoolMachineDeleted }
 			progress := func(p *client.Pool) string { return fmt.Sprintf("machine %s is %s", args[1], machineState(p, args[1])) }
 			err := await.Until(ctx, env.Out, *wait, meta.Index, command.ReaderOf(c.GetPool, args[0]), isGone, progress)
-			if err != nil && client.CodeOf(err) != fsm.NotFound { // a deleted pool ends with its last machine
+			if command.IgnoreNotFound(err) != nil { // a deleted pool ends with its last machine
 				return err
 			}
 			return env.Out.Say("machine %s deleted", args[1])

@@ -169,14 +169,6 @@ func poolReader(env *command.Env, verb, short string, describe func(*output.Prin
 	return env.Complete(cmd, poolNames)
 }
 
-func poolShow(env *command.Env) *cobra.Command {
-	return poolReader(env, "show", "Show a node pool with its machines; -o wide adds recently deleted ones", describePool)
-}
-
-func poolWhy(env *command.Env) *cobra.Command {
-	return poolReader(env, "why", "Explain a node pool's size: its last decisions, and what it waits for", explainPool)
-}
-
 func describePool(out *output.Printer, w io.Writer, p *client.Pool) error {
 	lines := [][2]string{
 		{"pool", p.Name},

@@ -5,12 +5,10 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/charmbracelet/x/term"
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
@@ -125,7 +123,7 @@ func mayRollOut(ctx context.Context, c *client.Client, secret string) bool {
 
 // secretValue reads a value as it is, or asks a person for a line.
 func secretValue(env *command.Env, name string) ([]byte, error) {
-	if f, is := env.In.Stdin.(*os.File); is && term.IsTerminal(f.Fd()) {
+	if env.In.CanPrompt() {
 		line, err := env.In.AskSecret("value of " + name + ": ")
 		if line != strings.TrimSpace(line) {
 			env.Out.Notef("warning: the value begins or ends with white space, which instances receive as part of it")

@@ -58,7 +58,7 @@ var endpointView = output.View[client.ServiceEndpoint]{
 	Columns: []output.Column[client.ServiceEndpoint]{
 		{Title: "INSTANCE", Cell: func(e *client.ServiceEndpoint) string { return e.Instance }},
 		{Title: "ADDRESS", Cell: func(e *client.ServiceEndpoint) string { return e.Address }},
-		{Title: "HEALTH", Cell: func(e *client.ServiceEndpoint) string { return healthOf(e) }},
+		{Title: "HEALTH", Cell: healthOf},
 		{Title: "NODE", Cell: func(e *client.ServiceEndpoint) string { return e.Node }},
 		{Title: "ZONE", Cell: func(e *client.ServiceEndpoint) string { return output.Dash(e.Zone) }},
 		{Title: "WEIGHT", Wide: true, Cell: func(e *client.ServiceEndpoint) string { return strconv.Itoa(e.Weight) }},
