@@ -52,6 +52,7 @@ func apiCommand(env *command.Env) *cobra.Command {
 	return env.Complete(cmd, methods, command.FixedNames())
 }
 
+// printResponse prints a response's body, indented if it is JSON. With include, it first prints the status on standard error.
 func printResponse(out *output.Printer, r *client.Answer, include bool) error {
 	if include {
 		out.Notef("status %d, index %d, served by %s, %s old, revision %d", r.Status, r.Index, r.ServedBy, r.Stale, r.Revision)
@@ -66,7 +67,7 @@ func printResponse(out *output.Printer, r *client.Answer, include bool) error {
 	return err
 }
 
-// build is what `paceline version` tells.
+// build is the output of `paceline version`.
 type build struct {
 	Version  string `json:"version"`
 	Go       string `json:"go"`

@@ -12,13 +12,13 @@ import (
 	"github.com/pacelinehq/paceline/internal/text/spell"
 )
 
-// valueWords say what the values of flags look like, by their type.
+// valueWords describe the valid values of a flag, by the flag's type.
 var valueWords = map[string]string{
 	"int": "a whole number", "int64": "a whole number", "float64": "a number such as 0.5",
 	"bool": "true or false",
 }
 
-// flagError says in our words what is wrong with a flag.
+// flagError rewords pflag's error about a flag, and adds a hint or a suggestion.
 func flagError(c *cobra.Command, err error) error {
 	var value *pflag.InvalidValueError
 	var unknown *pflag.NotExistError

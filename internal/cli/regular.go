@@ -79,7 +79,7 @@ func acceptBothNameForms(cmd *cobra.Command) {
 	}
 }
 
-// rewriteArgs has a command check and use its arguments in another form than the user's.
+// rewriteArgs makes a command rewrite its arguments before it checks them and before it runs.
 func rewriteArgs(cmd *cobra.Command, rewrite func(*cobra.Command, []string) []string) {
 	check, run := cmd.Args, cmd.RunE
 	cmd.Args = func(c *cobra.Command, args []string) error { return check(c, rewrite(c, args)) }
@@ -169,6 +169,7 @@ func completeFlags(env *command.Env, cmd *cobra.Command) {
 	})
 }
 
+// namerOfFlag returns the completion for a flag that names a resource, such as --group; nil for other flags.
 func namerOfFlag(flag string) command.Namer {
 	switch flag {
 	case "group", "owners":

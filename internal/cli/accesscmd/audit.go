@@ -34,7 +34,7 @@ func auditView(out *output.Printer) output.View[fsm.AuditRecord] {
 	}
 }
 
-// auditedAct says what was asked for, and whether it was refused.
+// auditedAct returns the DID cell: the request's route or the command, and the reason for a refusal.
 func auditedAct(r *fsm.AuditRecord) string {
 	switch act := r.Route; {
 	case r.More > 0:
@@ -50,6 +50,7 @@ func auditedAct(r *fsm.AuditRecord) string {
 	}
 }
 
+// auditedRows returns the CHANGED cell: the rows of the state that a request has written, shortened if there are more than three.
 func auditedRows(r *fsm.AuditRecord) string {
 	var rows []string
 	for _, row := range r.Rows {
@@ -138,6 +139,7 @@ func auditVerify(env *command.Env) *cobra.Command {
 		})
 }
 
+// showReport prints the result of `audit verify` for people.
 func showReport(w io.Writer, r *client.AuditReport) {
 	say := func(format string, args ...any) { _, _ = output.Printf(w, format+"\n", args...) }
 	for _, n := range r.Nodes {

@@ -62,7 +62,7 @@ func tokenCreate(env *command.Env) *cobra.Command {
 			"paceline token create reports --role viewer --data orders:r", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			req.Name = args[0]
-			span, err := days(ttl)
+			span, err := parseTTL(ttl)
 			if err != nil {
 				return err
 			}
@@ -87,7 +87,7 @@ func tokenCreate(env *command.Env) *cobra.Command {
 }
 
 // days reads the --ttl of a token; 0 if there is none.
-func days(text string) (time.Duration, error) {
+func parseTTL(text string) (time.Duration, error) {
 	if text == "" {
 		return 0, nil
 	}
@@ -103,7 +103,8 @@ func tokenList(env *command.Env) *cobra.Command {
 		tokenView(env.Out), (*client.Client).ListTokens)
 }
 
-// revocation is the result of `paceline token delete`: what the token has set up, and what goes on without it.
+// revocation is the result of `paceline token delete`. It lists the tokens, crons and runs that the token has created and that
+// outlast it.
 type revocation struct {
 	client.Done
 	Tokens []string `json:"tokens,omitempty"`
@@ -142,7 +143,8 @@ func tokenDelete(env *command.Env) *cobra.Command {
 	return env.Complete(cmd, command.ListedNames((*client.Client).ListTokens, tokenView(env.Out).Name))
 }
 
-// findRemains searches after the revocation, when the token can add nothing more.
+// findRemains lists the tokens, crons and runs that a token has created. It runs after the revocation, when the token can create no
+// more.
 func (r *revocation) findRemains(ctx context.Context, c *client.Client, token *fsm.Token) error {
 	actor := "token " + token.Name
 
@@ -179,6 +181,7 @@ func (r *revocation) findRemains(ctx context.Context, c *client.Client, token *f
 	return err
 }
 
+// findCrons lists the crons that a token has written, or may have written.
 func (r *revocation) findCrons(ctx context.Context, c *client.Client, token *fsm.Token) error {
 	crons, err := command.AllPages(ctx, c.ListCrons)
 	for _, cron := range crons {

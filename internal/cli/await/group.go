@@ -60,7 +60,7 @@ func (w *groupWait) read(ctx context.Context, opts ...client.Option) (*client.Gr
 func (w *groupWait) isOver(st *client.GroupStatus) bool {
 	w.unproven = time.Duration(st.UnprovenMs) * time.Millisecond
 	w.wasUnproven = w.wasUnproven || w.unproven > 0
-	w.failure = cmp.Or(givenUp(st, w.release), w.block.observe(st))
+	w.failure = cmp.Or(errIfAbandoned(st, w.release), w.block.observe(st))
 
 	hasRelease := w.release.IsZero() || st.Version == w.release.Version
 	return w.failure != nil || (st.Converged && w.unproven == 0 && hasRelease)
@@ -100,8 +100,9 @@ func checkNodeLabels(ctx context.Context, c *client.Client, name string) error {
 		WithHint("the group keeps these labels, and running instances stay where they are; compare with: paceline node list -o wide")
 }
 
-// givenUp returns an error if a group has rolled a release back or has moved past it; nil while it may still run it.
-func givenUp(st *client.GroupStatus, release fsm.Release) error {
+// errIfAbandoned returns an error if a group will never run a release: its rollout has failed or was rolled back, or a later rollout
+// has replaced it.
+func errIfAbandoned(st *client.GroupStatus, release fsm.Release) error {
 	r := st.Rollout
 	switch {
 	case r == nil || release.IsZero() || r.ID < release.Rollout:

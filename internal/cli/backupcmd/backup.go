@@ -59,7 +59,7 @@ func backupSave(env *command.Env) *cobra.Command {
 				return err
 			}
 			if err == nil {
-				confirmBackup(ctx, env.Out, c, summary)
+				recordBackup(ctx, env.Out, c, summary)
 			}
 			return errors.Join(err, showBackup(env.Out, out, summary))
 		})
@@ -69,7 +69,7 @@ func backupSave(env *command.Env) *cobra.Command {
 	return cmd
 }
 
-// saveToFile saves a backup at path. An incomplete backup does not replace an earlier file.
+// saveToFile saves a backup at path. An incomplete backup never replaces an existing file: it goes to PATH.incomplete instead.
 func saveToFile(path string, save func(io.Writer) error, isIncomplete func() bool) error {
 	f, err := userfile.Create(path, userfile.Backup)
 	if err != nil {
@@ -205,7 +205,7 @@ func backupRestore(env *command.Env) *cobra.Command {
 	return cmd
 }
 
-// sendBackup has a request upload a backup, and shows its progress.
+// sendBackup checks a backup's key and the connection, and then calls send to upload the backup, with a progress meter.
 func sendBackup[R any](ctx context.Context, out *output.Printer, c *client.Client, file io.Reader, key string,
 	send func(io.Reader, func(client.BackupProgress)) (*R, error),
 ) (*R, error) {
@@ -233,7 +233,7 @@ func restoreBackup(ctx context.Context, out *output.Printer, c *client.Client, f
 	return cmp.Or(err, out.Report(out.Stdout, report, report.Backup.ID, describeRestore(report)))
 }
 
-// confirmOnly says what a restore of some parts overwrites, and has the user confirm it.
+// confirmOnly lists the data that a restore with --only overwrites, and asks the user to confirm.
 func confirmOnly(ctx context.Context, env *command.Env, c *client.Client, parts []string, yes bool) error {
 	effects := []string{"This restores only these parts of the backup:"}
 	for _, part := range parts {
@@ -255,7 +255,7 @@ func confirmOnly(ctx context.Context, env *command.Env, c *client.Client, parts 
 	return env.In.Confirm(ctx, "restore", yes, append(effects, downNodeWarnings(ctx, c, parts)...))
 }
 
-// downNodeWarnings names the nodes that are down and hold volumes which some parts replace, each once.
+// downNodeWarnings returns one warning for each node that is down and holds a volume which the parts replace.
 func downNodeWarnings(ctx context.Context, c *client.Client, parts []string) (warnings []string) {
 	for _, part := range parts {
 		group, isVolume := strings.CutPrefix(part, archive.Volume)
@@ -290,8 +290,9 @@ func backupSkipDump(env *command.Env) *cobra.Command {
 	return env.Complete(cmd, command.GroupNames)
 }
 
-// confirmBackup lets a stored backup count as the last one of its volumes. The file is good even if that fails.
-func confirmBackup(ctx context.Context, out *output.Printer, c *client.Client, s *client.BackupSummary) {
+// recordBackup reports a saved backup to the cluster, which records it as the last backup of its volumes. A failure is only a note,
+// because the file is valid anyway.
+func recordBackup(ctx context.Context, out *output.Printer, c *client.Client, s *client.BackupSummary) {
 	if len(s.VolumeIDs) == 0 {
 		return
 	}
@@ -338,7 +339,7 @@ func backupDrill(env *command.Env) *cobra.Command {
 	return cmd
 }
 
-// loadFlags say how volumes are loaded, by a restore or a drill.
+// loadFlags adds the flags with which restore and drill load volumes.
 func loadFlags(cmd *cobra.Command, beforeStart, skipCheck *[]string, unisolated *bool) {
 	f := cmd.Flags()
 	f.StringSliceVar(beforeStart, "load-before-start", nil, "run the restore command of volume/GROUP before its instance starts (repeatable)")

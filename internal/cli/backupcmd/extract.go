@@ -97,6 +97,7 @@ func (x *extraction) run(ctx context.Context, file io.Reader) error {
 	return x.out.Say("extracted %s to %s: %s", x.part, x.to, x.size)
 }
 
+// extract writes the part to its target: a file, a directory or standard output.
 func (x *extraction) extract(ctx context.Context, file io.Reader) error {
 	if x.to != "-" {
 		return x.read(ctx, file, func(part io.Reader, isFiles bool) error {
@@ -107,7 +108,7 @@ func (x *extraction) extract(ctx context.Context, file io.Reader) error {
 		})
 	}
 
-	// That a dump has failed shows only at its end, and a pipe cannot take it back.
+	// A failed dump shows only at its end, when a pipe has passed the data on. So check it first, if the file can be read twice.
 	if rewind := rewinder(file); rewind != nil {
 		if err := x.read(ctx, file, x.copyDumpTo(io.Discard)); err != nil {
 			return err
@@ -119,7 +120,7 @@ func (x *extraction) extract(ctx context.Context, file io.Reader) error {
 	return x.read(ctx, file, x.copyDumpTo(output.Unescaped(x.out.Stdout)))
 }
 
-// rewinder returns nil for a file that can be read only once.
+// rewinder returns a function that seeks back to a file's present position; nil if the file cannot seek.
 func rewinder(file io.Reader) func() error {
 	seeker, isSeeker := file.(io.Seeker)
 	if !isSeeker {
@@ -136,6 +137,7 @@ func rewinder(file io.Reader) func() error {
 	}
 }
 
+// read finds the part in a backup, and passes its content to use. isFiles is false for a dump.
 func (x *extraction) read(ctx context.Context, file io.Reader, use func(part io.Reader, isFiles bool) error) error {
 	r, err := archive.NewReader(&meteredBackup{file: file, meter: x.meter, interrupted: ctx.Err}, x.key)
 	if err != nil {
@@ -144,6 +146,7 @@ func (x *extraction) read(ctx context.Context, file io.Reader, use func(part io.
 	return r.ReadVolume(x.part, func(isFiles bool) error { return use(r, isFiles) })
 }
 
+// copyDumpTo returns a callback for read that copies a dump to w, and refuses a part with files.
 func (x *extraction) copyDumpTo(w io.Writer) func(io.Reader, bool) error {
 	return func(part io.Reader, isFiles bool) error {
 		if isFiles {
@@ -174,6 +177,7 @@ func (x *extraction) writeDump(part io.Reader) error {
 	return f.Commit()
 }
 
+// writeFiles unpacks a part into a new directory, which appears only once it is complete.
 func (x *extraction) writeFiles(ctx context.Context, part io.Reader) error {
 	dir, err := userfile.CreateDir(x.to)
 	if err != nil {

@@ -127,6 +127,8 @@ A failed or overdue backup is a problem in "paceline status". Test a new schedul
 	return cmd
 }
 
+// writeBackupSchedule creates or patches a schedule, as the verb and the schedule's existence require. It shows the result, and
+// notes deletions by a lower --keep and a new target.
 func writeBackupSchedule(ctx context.Context, out *output.Printer, c *client.Client, verb, name string, changes spec.Document, opts []client.Option) error {
 	old, err := c.GetBackupSchedule(ctx, name, command.Strong)
 	switch {
@@ -162,6 +164,7 @@ func writeBackupSchedule(ctx context.Context, out *output.Printer, c *client.Cli
 	return nil
 }
 
+// createBackupSchedule creates a schedule from the fields of a merge patch, without the patch's nulls.
 func createBackupSchedule(ctx context.Context, c *client.Client, name string, fields spec.Document, opts []client.Option) error {
 	maps.DeleteFunc(fields, func(_ string, value any) bool { return value == nil })
 	raw, err := fields.JSON()
@@ -176,7 +179,7 @@ func createBackupSchedule(ctx context.Context, c *client.Client, name string, fi
 	return err
 }
 
-// backupScheduleItem returns a schedule as a listing has it.
+// backupScheduleItem returns a schedule's entry in the list, which adds its next start. It fails if the schedule does not exist.
 func backupScheduleItem(ctx context.Context, c *client.Client, name string) (*client.BackupScheduleItem, error) {
 	b, err := c.GetBackupSchedule(ctx, name, command.Strong)
 	if err != nil {
@@ -237,6 +240,8 @@ separately for --keep, so they never displace scheduled ones.`
 	return env.Complete(cmd, backupScheduleNames)
 }
 
+// awaitScheduledBackup waits for the backup that `schedule run` has requested, and reports its outcome. That backup is the first
+// attempt whose ID is above the revision of the request.
 func awaitScheduledBackup(ctx context.Context, out *output.Printer, c *client.Client, requested *fsm.BackupSchedule) error {
 	var last fsm.BackupAttempt
 	hasEnded := func(b *fsm.BackupSchedule) bool {
@@ -253,7 +258,7 @@ func awaitScheduledBackup(ctx context.Context, out *output.Printer, c *client.Cl
 
 	read := command.ReaderOf(c.GetBackupSchedule, requested.Name)
 
-	const forOtherBackups = 24 * time.Hour
+	const forOtherBackups = 24 * time.Hour // other schedules may run first
 	err := await.Until(ctx, out, requested.TimeoutOrDefault()+forOtherBackups, 0, read, hasEnded, progress)
 	switch {
 	case err != nil:

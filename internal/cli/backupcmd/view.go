@@ -36,6 +36,7 @@ func newProgressMeter(out *output.Printer) *progressMeter {
 	return &progressMeter{w: output.Unescaped(out.Stderr), isTerminal: output.IsTerminal(out.Stderr)}
 }
 
+// show prints a step's progress. It prints a new step at once, and limits how often it repeats the same step.
 func (m *progressMeter) show(p client.BackupProgress) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -82,7 +83,7 @@ func (u *meteredUpload) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// shortDigests cuts the digest at the end of a name.
+// shortDigests shortens a SHA-256 digest at the end of a text to 12 digits.
 func shortDigests(text string) string {
 	const shown = 12
 	before, hash, found := strings.Cut(text, "sha256:")
@@ -92,6 +93,7 @@ func shortDigests(text string) string {
 	return before + "sha256:" + hash[:shown]
 }
 
+// partSize returns a size such as "20 keys, 1.0 MiB", without the keys if there are none.
 func partSize(keys, bytes int64) string {
 	size := format.Bytes(bytes)
 	if bytes < 1<<10 {
@@ -104,7 +106,7 @@ func partSize(keys, bytes int64) string {
 	return format.Count(int(keys), "key") + ", " + size
 }
 
-// showBackup prints what a backup has, and returns an error if it is incomplete.
+// showBackup prints a backup's contents, and returns an error if it is incomplete.
 func showBackup(out *output.Printer, w io.Writer, s *client.BackupSummary) error {
 	err := out.Report(w, s, s.ID, describeBackup(s))
 	if err == nil && s.Incomplete() {

@@ -52,13 +52,13 @@ func memberView(leader string) output.View[client.Member] {
 }
 
 func clusterStatus(env *command.Env) *cobra.Command {
-	var again *bool
+	var watch *bool
 	cmd := env.Verb("status", "Show the leader, members and failure tolerance", "paceline cluster status\npaceline cluster status --watch", command.Exactly(0),
 		func(ctx context.Context, c *client.Client, _ []string) error {
 			read := func(ctx context.Context, opts ...client.Option) (*client.ClusterStatus, error) {
 				return c.Cluster(ctx, append(opts, client.WithFilter("wait", LeaderlessEach))...)
 			}
-			return command.Watch(ctx, env.Out, *again, read, func(w io.Writer, st *client.ClusterStatus) error {
+			return command.Watch(ctx, env.Out, *watch, read, func(w io.Writer, st *client.ClusterStatus) error {
 				switch env.Out.Format {
 				case "json", "yaml", "jsonl":
 					return env.Out.EncodeTo(w, st)
@@ -81,14 +81,14 @@ func clusterStatus(env *command.Env) *cobra.Command {
 				if len(st.Away) > 0 {
 					_, _ = output.Printf(w, "away       %s; absent nodes rejoin automatically unless removed with `paceline node remove NAME`\n", strings.Join(st.Away, ", "))
 				}
-				for _, door := range st.Insecure {
-					_, _ = output.Printf(w, "INSECURE   %s\n", door)
+				for _, opening := range st.Insecure {
+					_, _ = output.Printf(w, "INSECURE   %s\n", opening)
 				}
 				_, _ = fmt.Fprintln(w)
 				return output.WriteTable(env.Out, w, memberView(st.Leader), st.Members)
 			})
 		})
-	again = command.WatchFlag(cmd)
+	watch = command.WatchFlag(cmd)
 	return cmd
 }
 
@@ -209,7 +209,8 @@ func clusterRecoveryKey(env *command.Env) *cobra.Command {
 	return cmd
 }
 
-// saveRecoveryKey never discards a whole key: the cluster uses it already, and has no copy.
+// saveRecoveryKey writes a new recovery key to its file. If the file cannot get its name, it keeps the temporary file, because the
+// cluster uses the key already and has no copy.
 func saveRecoveryKey(f *userfile.File, path, key string) error {
 	if _, err := fmt.Fprintln(f, key); err != nil {
 		return fmt.Errorf("the cluster uses a new recovery key that could not be saved: %v; run the command again with --replace", err)

@@ -45,7 +45,7 @@ func nodeDrain(env *command.Env) *cobra.Command {
 	return env.Complete(cmd, command.NodeNames)
 }
 
-// noteStaying names what a drain leaves on a node. The drain has begun, so a failed read is no error.
+// noteStaying notes the instances and data that a drain cannot move. The drain has begun, so it ignores a failed read.
 func noteStaying(ctx context.Context, out *output.Printer, c *client.Client, node string) {
 	st, err := c.DrainStatus(ctx, node, command.Strong)
 	if err != nil {
@@ -86,7 +86,7 @@ func previewDrain(ctx context.Context, out *output.Printer, c *client.Client, no
 	}, moves.Items, "")
 }
 
-// awaitDrain waits until a drained node can stop without harm. It gives up at once where waiting does not help.
+// awaitDrain waits until a drained node can stop without harm. It fails at once if the drain is blocked or was undone.
 func awaitDrain(ctx context.Context, out *output.Printer, c *client.Client, node string, span time.Duration, index uint64) error {
 	if span == 0 {
 		return nil
@@ -128,7 +128,7 @@ func describeDrain(st *client.DrainStatus) string {
 	return fmt.Sprintf("%s (and %d more to wait for)", st.Pending[0].Message, len(st.Pending)-1)
 }
 
-// awaitEmpty waits until nothing lives on a node.
+// awaitEmpty waits until a node has no instances and no runs. It replaces the drain's status, which earlier releases lack.
 func awaitEmpty(ctx context.Context, out *output.Printer, c *client.Client, node string, span time.Duration, index uint64) error {
 	read := func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Instance], error) {
 		return c.ListInstances(ctx, append(opts, client.WithFilter("node", node), client.WithLimit(command.MaxPage))...)
@@ -157,7 +157,7 @@ func awaitEmpty(ctx context.Context, out *output.Printer, c *client.Client, node
 // awaitRuns waits for the end of the runs on a drained node. They cannot move, and it gets no new ones.
 func awaitRuns(ctx context.Context, out *output.Printer, c *client.Client, node string, span time.Duration, index uint64) error {
 	isHere := func(r fsm.Run) bool { return r.Node == node && !r.State.Terminal() }
-	say := func(l *client.List[fsm.Run]) string {
+	describe := func(l *client.List[fsm.Run]) string {
 		if k := slices.IndexFunc(l.Items, isHere); k >= 0 {
 			return fmt.Sprintf("%s of group %s is still active on node %s", l.Items[k].Title(), l.Items[k].Group, node)
 		}
@@ -170,7 +170,7 @@ func awaitRuns(ctx context.Context, out *output.Printer, c *client.Client, node 
 		read := func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Run], error) {
 			return c.Runs(ctx, g.Name, append(opts, client.WithLimit(command.MaxPage))...)
 		}
-		err = await.Until(ctx, out, span, index, read, func(l *client.List[fsm.Run]) bool { return say(l) == "" }, say)
+		err = await.Until(ctx, out, span, index, read, func(l *client.List[fsm.Run]) bool { return describe(l) == "" }, describe)
 		if command.IgnoreNotFound(err) != nil { // the group is gone, or the node is of an earlier release
 			return err
 		}

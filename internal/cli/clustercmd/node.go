@@ -18,7 +18,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/output"
 )
 
-// runsInternal says whether a node may run instances of internal services.
+// runsInternal returns the INTERNAL cell: whether a node may run instances of internal services.
 func runsInternal(n *fsm.Node) string {
 	switch {
 	case n.PrivateInstances == nil:
@@ -29,7 +29,7 @@ func runsInternal(n *fsm.Node) string {
 	return "refused"
 }
 
-// nodeView shows the listeners of a node also without -o wide, if listeners is set.
+// nodeView shows nodes. With showsListeners, the columns of their listeners appear without -o wide.
 func nodeView(out *output.Printer, showsListeners bool) output.View[fsm.Node] {
 	return output.NewView([]output.Column[fsm.Node]{
 		{Title: "NODE", Cell: func(n *fsm.Node) string { return n.Name }},

@@ -33,7 +33,7 @@ func clusterResetAccess(env *command.Env) *cobra.Command {
 			text := "all tokens and invitations revoked; to create a new token, run `paceline token create NAME` on a node.\n" +
 				"curl, Prometheus and other clients also need the new CA certificate: `paceline cluster authority`.\n" +
 				"The recovery key was revoked too, so backups fail until you run `paceline cluster recovery-key FILE`; keep the old key for the old backups"
-			replaced, left := stored.fate()
+			replaced, left := stored.describeReset()
 			text += bulleted("The cluster is replacing:", replaced) + bulleted("It cannot replace these; do that yourself:", left)
 			return env.Out.Say("%s", output.Verbatim(text))
 		})
@@ -58,6 +58,7 @@ type storedCredentials struct {
 	isPartial bool
 }
 
+// readCredentials lists the cluster's credentials for the report of a reset. A failed read only marks the result as partial.
 func readCredentials(ctx context.Context, c *client.Client) (s storedCredentials) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -89,8 +90,9 @@ func readCredentials(ctx context.Context, c *client.Client) (s storedCredentials
 	return s
 }
 
-// fate says which credentials a reset replaces, and which it leaves to the user.
-func (s *storedCredentials) fate() (replaced, left []string) {
+// describeReset returns two lists for the report of a reset: the credentials that the cluster replaces, and those that the user must
+// replace.
+func (s *storedCredentials) describeReset() (replaced, left []string) {
 	var ordered, supplied []string
 	for _, c := range s.certificates {
 		switch {

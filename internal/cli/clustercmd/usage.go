@@ -37,6 +37,7 @@ func WithUsage[T any](v output.View[T], cells UsageCells) output.View[T] {
 	return v
 }
 
+// readNodes fills the cells of all nodes. It ignores errors.
 func (cells UsageCells) readNodes(ctx context.Context, c *client.Client) {
 	for n, err := range client.Pages(ctx, c.ListNodeUsage, client.WithLimit(command.MaxPage)) {
 		if err != nil {
@@ -52,7 +53,7 @@ func (cells UsageCells) readNodes(ctx context.Context, c *client.Client) {
 	}
 }
 
-// ReadInstances reads the page that the options select.
+// ReadInstances fills the cells of the page of instances that the options select. It ignores errors.
 func (cells UsageCells) ReadInstances(ctx context.Context, c *client.Client, opts ...client.Option) {
 	// In a watch, only the read of the instances blocks, and gives the next index.
 	page, err := c.ListInstanceUsage(ctx, append(slices.Clone(opts), client.WithIndex(0, time.Second), client.Capture(&client.Meta{}))...)

@@ -29,7 +29,7 @@ type Connector struct {
 	getenv    func(string) string
 	userAgent string
 
-	warned  atomic.Bool // of a stale response
+	warned  atomic.Bool // the warning about a stale response was printed
 	reached atomic.Bool // a node has accepted a request
 }
 
@@ -39,7 +39,7 @@ func (conn *Connector) AddFlags(f *pflag.FlagSet) {
 	f.StringVar(&conn.token, "token", "", "bearer token; prefer a token file [PACELINE_TOKEN, PACELINE_TOKEN_FILE]")
 	f.DurationVar(&conn.Timeout, "timeout", 0,
 		fmt.Sprintf("time limit for each request, including retries; if set, also how long to wait for a leader (default %s)", client.DefaultTimeout))
-	_ = f.SetAnnotation("timeout", exit.FieldsAnnotation, []string{"timeout"}) // of a job
+	_ = f.SetAnnotation("timeout", exit.FieldsAnnotation, []string{"timeout"}) // an error about a job's timeout names this flag
 }
 
 // maxTokenFile bounds the file of PACELINE_TOKEN_FILE.

@@ -106,7 +106,8 @@ func (in *Input) Open(path string) (io.ReadCloser, error) {
 	return f, nil
 }
 
-// AskSecret reads a secret. A terminal gets a prompt and shows no echo; otherwise the first line of the input is a token.
+// AskSecret reads a secret. On a terminal it prompts, and hides the typing. Otherwise it reads a token from the first line of the
+// input.
 func (in *Input) AskSecret(prompt string) (string, error) {
 	if f, is := in.Stdin.(*os.File); is && term.IsTerminal(f.Fd()) {
 		_, _ = fmt.Fprint(in.out.Stderr, prompt)

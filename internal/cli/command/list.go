@@ -164,8 +164,8 @@ func ListVerb[T any](env *Env, use, short, example string, args cobra.Positional
 	var p PageFlags
 	var cmd *cobra.Command
 	cmd = env.Verb(use, short, example, args, func(ctx context.Context, c *client.Client, args []string) error {
-		again, _ := cmd.Flags().GetBool("watch") // only a watchable list has the flag
-		return WatchList(ctx, env.Out, again, v, Pages(&p, func(ctx context.Context, opts ...client.Option) (*client.List[T], error) {
+		isWatched, _ := cmd.Flags().GetBool("watch") // only a watchable list has the flag
+		return WatchList(ctx, env.Out, isWatched, v, Pages(&p, func(ctx context.Context, opts ...client.Option) (*client.List[T], error) {
 			return list(ctx, c, args, append(labelFilters(cmd), opts...)...)
 		}))
 	})

@@ -116,21 +116,21 @@ const (
 )
 
 // usedLogin returns the login, if both the endpoints and the token of this command come from it.
-func (conn *Connector) usedLogin() (in client.Credentials, used bool) {
+func (conn *Connector) usedLogin() (login client.Credentials, used bool) {
 	token, err := conn.Token()
 	if err != nil || token != "" || conn.HasNamedEndpoints() {
-		return in, false
+		return login, false
 	}
 
-	in, err = conn.savedLogin()
-	return in, err == nil && len(in.Endpoints) > 0
+	login, err = conn.savedLogin()
+	return login, err == nil && len(login.Endpoints) > 0
 }
 
-// refreshLogin saves the cluster's current nodes in the login, at most once per [refreshEvery]. The file's modification
-// time records the last attempt. Verbs of `paceline node` always refresh, because they may change the members.
+// refreshLogin saves the cluster's current nodes in the login, at most once per [refreshEvery]. The file's modification time records
+// the last attempt. Verbs of `paceline node` always refresh, because they may change the members.
 func (conn *Connector) refreshLogin(ctx context.Context, cmd *cobra.Command, c *client.Client) {
-	in, used := conn.usedLogin()
-	if !used || !conn.reached.Load() || !isPinned(in) || !slices.Equal(c.Endpoints(), in.Endpoints) {
+	login, used := conn.usedLogin()
+	if !used || !conn.reached.Load() || !isPinned(login) || !slices.Equal(c.Endpoints(), login.Endpoints) {
 		return
 	}
 
@@ -141,7 +141,7 @@ func (conn *Connector) refreshLogin(ctx context.Context, cmd *cobra.Command, c *
 		return
 	}
 
-	conn.saveEndpoints(ctx, c, in, path)
+	conn.saveEndpoints(ctx, c, login, path)
 	_ = os.Chtimes(path, time.Time{}, conn.out.Now()) // the file may be read-only, and still works
 }
 
@@ -170,7 +170,7 @@ func (conn *Connector) statLogin() (path string, modified time.Time, err error) 
 }
 
 // saveEndpoints asks for the cluster's members, and writes the login to path if they have changed.
-func (conn *Connector) saveEndpoints(ctx context.Context, c *client.Client, in client.Credentials, path string) {
+func (conn *Connector) saveEndpoints(ctx context.Context, c *client.Client, login client.Credentials, path string) {
 	ctx, cancel := context.WithTimeout(ctx, refreshTime)
 	defer cancel()
 	st, err := c.Cluster(ctx, client.Once())
@@ -178,15 +178,15 @@ func (conn *Connector) saveEndpoints(ctx context.Context, c *client.Client, in c
 		return
 	}
 
-	next := in
-	next.Endpoints = currentEndpoints(in, st)
-	if slices.Equal(next.Endpoints, in.Endpoints) {
+	next := login
+	next.Endpoints = currentEndpoints(login, st)
+	if slices.Equal(next.Endpoints, login.Endpoints) {
 		return
 	}
 
 	// The user may have logged out, or in to another cluster, during the request.
 	now, err := conn.savedLogin()
-	if err != nil || !reflect.DeepEqual(now, in) {
+	if err != nil || !reflect.DeepEqual(now, login) {
 		return
 	}
 	_ = writePrivate(path, next) // a later command tries again
@@ -194,9 +194,9 @@ func (conn *Connector) saveEndpoints(ctx context.Context, c *client.Client, in c
 
 // isPinned reports whether a login trusts only the cluster's own CA. That needs a token which identifies the CA, and
 // IP addresses as endpoints: at a host name, the client also accepts a publicly trusted certificate.
-func isPinned(in client.Credentials) bool {
+func isPinned(login client.Credentials) bool {
 	unpinned := func(endpoint string) bool { return !pinnedAddr(endpoint).IsValid() }
-	return fsm.TokenMark(in.Token) != nil && !slices.ContainsFunc(in.Endpoints, unpinned)
+	return fsm.TokenMark(login.Token) != nil && !slices.ContainsFunc(login.Endpoints, unpinned)
 }
 
 // pinnedAddr returns the IP address of an endpoint of the form https://IP:PORT, else the zero value.
@@ -211,16 +211,16 @@ func pinnedAddr(endpoint string) netip.Addr {
 
 // currentEndpoints adds the cluster's new members to the endpoints of a login, and drops removed ones. It changes
 // nothing without a leader, for another cluster, or if no endpoint is a member, as with a load balancer.
-func currentEndpoints(in client.Credentials, st *client.ClusterStatus) []string {
-	if st.Leader == "" || (in.Cluster != "" && in.Cluster != st.ID) {
-		return in.Endpoints
+func currentEndpoints(login client.Credentials, st *client.ClusterStatus) []string {
+	if st.Leader == "" || (login.Cluster != "" && login.Cluster != st.ID) {
+		return login.Endpoints
 	}
 
-	local := pinnedAddr(in.Endpoints[0]).IsLoopback() // only then can this machine reach members on loopback
+	local := pinnedAddr(login.Endpoints[0]).IsLoopback() // only then can this machine reach members on loopback
 	var members []string
-	complete := true
+	hasAllAddresses := true
 	for _, m := range st.Members {
-		complete = complete && m.API != ""
+		hasAllAddresses = hasAllAddresses && m.API != ""
 		addr := pinnedAddr("https://" + m.API)
 		if addr.IsValid() && !addr.IsUnspecified() && (local || !addr.IsLoopback()) {
 			members = append(members, "https://"+m.API)
@@ -228,12 +228,12 @@ func currentEndpoints(in client.Credentials, st *client.ClusterStatus) []string 
 	}
 
 	isMember := func(endpoint string) bool { return slices.Contains(members, endpoint) }
-	if !slices.ContainsFunc(in.Endpoints, isMember) {
-		return in.Endpoints
+	if !slices.ContainsFunc(login.Endpoints, isMember) {
+		return login.Endpoints
 	}
 
-	list := slices.Clone(in.Endpoints)
-	if complete { // otherwise any of them may be the member whose address is not known
+	list := slices.Clone(login.Endpoints)
+	if hasAllAddresses { // otherwise an unmatched endpoint may be the member without an address
 		list = slices.DeleteFunc(list, func(endpoint string) bool { return !isMember(endpoint) })
 	}
 	for _, endpoint := range members {
@@ -251,8 +251,8 @@ func (conn *Connector) explainLogin(err error) error {
 		return err
 	}
 
-	if in, used := conn.usedLogin(); used {
-		p.Hint = fmt.Sprintf("create a new token with `paceline token create NAME` on a node, and log in again: paceline login %s", in.Endpoints[0])
+	if login, used := conn.usedLogin(); used {
+		p.Hint = fmt.Sprintf("create a new token with `paceline token create NAME` on a node, and log in again: paceline login %s", login.Endpoints[0])
 	}
 	return err
 }

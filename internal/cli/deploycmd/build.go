@@ -14,7 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/filecmd"
 )
 
-// buildFlags are those of `paceline deploy --build`.
+// buildFlags are the flags of `paceline deploy --build`.
 type buildFlags struct {
 	isOn    bool
 	options dockerbuild.Options

@@ -50,8 +50,8 @@ type deployment struct {
 // Command makes `paceline deploy`.
 func Command(env *command.Env) *cobra.Command {
 	var cmd *cobra.Command
-	var ofTemplate *spec.Fields
-	var ofGroup spec.Fields
+	var templateFields *spec.Fields
+	var groupFields spec.Fields
 	var build buildFlags
 	var reason *string
 	var detach, dryRun *bool
@@ -71,7 +71,7 @@ func Command(env *command.Env) *cobra.Command {
 			"paceline deploy web --env-file .env --check-host example.org --buffer-requests",
 		command.Args(cobra.RangeArgs(1, 2)), func(ctx context.Context, c *client.Client, args []string) error {
 			d := &deployment{out: env.Out, c: c, name: args[0], template: spec.Document{}, group: spec.Document{}, isDryRun: *dryRun, build: &build, follower: rolloutcmd.NewFollower(env.Out, c, cmd)}
-			if err := cmp.Or(ofTemplate.Fill(cmd, d.template), ofGroup.Fill(cmd, d.group)); err != nil {
+			if err := cmp.Or(templateFields.Fill(cmd, d.template), groupFields.Fill(cmd, d.group)); err != nil {
 				return err
 			}
 			if err := d.prepare(ctx, cmd, args[1:]); err != nil {
@@ -123,10 +123,10 @@ A failed order never rolls the version back.
 
 Exit codes: 0 the version is fully rolled out, 1 the rollout failed, 3 the rollout stalled or watching was
 interrupted, 5 a newer deploy superseded it, 8 the version is rolled out but a certificate is missing.`
-	ofTemplate = templatecmd.TemplateFields(cmd)
+	templateFields = templatecmd.TemplateFields(cmd)
 	_ = cmd.Flags().MarkHidden("artifact") // PATH says it
 	build.add(cmd)
-	groupcmd.SettingFields(cmd, &ofGroup)
+	groupcmd.SettingFields(cmd, &groupFields)
 	reason, detach = rolloutcmd.ReasonFlag(cmd), rolloutcmd.DetachFlag(cmd)
 	dryRun = cmd.Flags().Bool("dry-run", false, "show what would change, without uploading or changing anything; unlike plan, it exits with 0 if there are changes")
 	rolloutcmd.WaitWatchFlag(cmd)
@@ -181,7 +181,8 @@ func (d *deployment) uploadProgram(ctx context.Context, cmd *cobra.Command, path
 	return err
 }
 
-// completeTemplate merges the flags that add to a list, or remove from one, into the version that the deploy changes.
+// completeTemplate completes the template's patch. A patch replaces a list as a whole, so flags such as --link and --unmount are
+// merged with the lists of the version that the group runs.
 func (d *deployment) completeTemplate(ctx context.Context, cmd *cobra.Command) error {
 	if !templatecmd.NeedsBase(cmd, d.template) && !templatecmd.ChangesFiles(cmd) {
 		return nil
@@ -210,7 +211,7 @@ func (d *deployment) completeTemplate(ctx context.Context, cmd *cobra.Command) e
 	return err
 }
 
-// checkProgram refuses a first deploy that has nothing to run, in the words of the command line.
+// checkProgram refuses a first deploy that names no program and has no template to take one from.
 func (d *deployment) checkProgram(ctx context.Context) error {
 	if deploy.NamesProgram(d.template) {
 		return nil
@@ -259,7 +260,7 @@ func (d *deployment) printChanges(changes []fsm.Difference) {
 	}
 }
 
-// follow finds the rollout that leads to the version which g has, and follows it.
+// follow follows the rollout that leads to g's version: a new one, or one that is in progress or must be resumed.
 func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) error {
 	var meta client.Meta
 	st, err := d.c.GroupStatus(ctx, g.Name, command.Strong, client.Capture(&meta))
@@ -270,18 +271,18 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 
 	r, want := st.Rollout, fsm.RolloutSucceeded
 	switch {
-	case g.Rollout > 0 && (d.before == nil || g.Rollout > d.before.Rollout):
+	case g.Rollout > 0 && (d.before == nil || g.Rollout > d.before.Rollout): // this deploy has begun a rollout
 		r, err = d.c.GetRollout(ctx, g.Name, g.Rollout, command.Strong)
 	case st.Template != g.Template || st.Version != g.Version:
 		return await.ErrMovedOn(st.Group, st.Template, st.Version)
 	case r == nil && (d.before == nil || d.before.Version != g.Version || len(st.Versions) > 1):
 		return fsm.Errorf(fsm.Unavailable, "group", g.Name, "is being updated to %s without a rollout, because not all nodes are upgraded", g.Release()).
 			WithHint("to follow its progress: paceline group status %s --watch", g.Name)
-	case r == nil || r.State.Terminal():
-		return d.confirm(ctx, g, meta.Index, detach)
+	case r == nil || r.State.Terminal(): // nothing has changed
+		return d.reportUnchanged(ctx, g, meta.Index, detach)
 	case r.State == fsm.RolloutRollingBack:
 		want = fsm.RolloutRolledBack
-	case r.State == fsm.RolloutFailed || r.State == fsm.RolloutStalled:
+	case r.State == fsm.RolloutFailed || r.State == fsm.RolloutStalled: // deploying the same version again retries it
 		r, err = d.c.ResumeRollout(ctx, g.Name, client.Capture(&meta))
 	}
 	if err != nil {
@@ -296,6 +297,11 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 	if err := d.follower.Follow(ctx, r, meta.Index, want); err != nil || d.before != nil || !d.out.ForPeople() {
 		return err
 	}
+	return d.printAccess(ctx, g)
+}
+
+// printAccess prints how clients reach a new group.
+func (d *deployment) printAccess(ctx context.Context, g *fsm.Group) error {
 	if keyspace := d.missingKeyspace(ctx, g.Service); keyspace != "" {
 		return d.out.Say("requests to this group get 503 until the keyspace of its route exists: paceline keyspace create %s --owners %s", keyspace, g.Name)
 	}
@@ -314,8 +320,8 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 	return d.printRoute(ctx, g.Service)
 }
 
-// confirm says that a group has the version already, once its instances are healthy.
-func (d *deployment) confirm(ctx context.Context, g *fsm.Group, index uint64, detach bool) error {
+// reportUnchanged ends a deploy whose version the group runs already. It first waits until the instances are healthy.
+func (d *deployment) reportUnchanged(ctx context.Context, g *fsm.Group, index uint64, detach bool) error {
 	if !detach {
 		if err := await.Group(ctx, d.out, d.c, g.Name, g.Release(), time.Minute, index); err != nil {
 			return err

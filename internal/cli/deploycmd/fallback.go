@@ -27,13 +27,14 @@ func (d *deployment) writeSeparately(ctx context.Context, opts []client.Option) 
 	}
 
 	g, err := d.writeGroup(ctx, t, opts)
-	if err != nil && change.Current == nil { // or the next deploy would inherit its settings; one that a group uses stays
+	if err != nil && change.Current == nil { // the next deploy must not inherit the new template; a node refuses this if a group uses it
 		_ = d.c.DeleteTemplate(ctx, t.Name, client.IfRevision(t.Revision))
 	}
 	return g, err
 }
 
-// readTemplate reads the versions that the deploy's change of the template refers to.
+// readTemplate reads the template's latest version as Current, and the version that the group runs as Base. Both are nil for a new
+// template.
 func (d *deployment) readTemplate(ctx context.Context) (change deploy.Template, err error) {
 	change = deploy.Template{Name: d.name, Patch: d.template, Artifact: d.upload.Artifact}
 	if d.before != nil {
@@ -49,7 +50,8 @@ func (d *deployment) readTemplate(ctx context.Context) (change deploy.Template, 
 	return change, err
 }
 
-// writeTemplate returns the version to run. It makes a new one unless the group has an equal one.
+// writeTemplate writes the changed template, and returns the version to run. If nothing has changed, that is the group's present
+// version.
 func (d *deployment) writeTemplate(ctx context.Context, change deploy.Template) (*fsm.Template, error) {
 	raw, notes, err := change.Merge()
 	if err != nil {
@@ -74,12 +76,12 @@ func (d *deployment) writeTemplate(ctx context.Context, change deploy.Template) 
 	if err == nil && change.IsBase(next) { // the tag of an image has not moved
 		return change.Base, nil
 	}
-	return next, d.overtaken(err, fsm.StaleRevision)
+	return next, d.explainConflict(err, fsm.StaleRevision)
 }
 
 // writeGroup creates the group, or moves it to a version.
 func (d *deployment) writeGroup(ctx context.Context, t *fsm.Template, opts []client.Option) (*fsm.Group, error) {
-	if d.before == nil || d.before.Version != t.Version { // naming the old one would undo a deploy that has come between
+	if d.before == nil || d.before.Version != t.Version { // naming an unchanged version would undo a concurrent deploy
 		d.group["template"], d.group["version"] = t.Name, t.Version
 	}
 	deploy.CompleteSizes(d.before, d.group)
@@ -90,7 +92,7 @@ func (d *deployment) writeGroup(ctx context.Context, t *fsm.Template, opts []cli
 	}
 	done, err := spec.Submit(ctx, d.c, method, spec.PathOf("group", d.name), d.group, opts...)
 	if err != nil {
-		return nil, d.overtaken(err, fsm.StaleRevision, fsm.NotFound)
+		return nil, d.explainConflict(err, fsm.StaleRevision, fsm.NotFound)
 	}
 	d.printChanges(done.Changes)
 
@@ -104,8 +106,8 @@ func (d *deployment) writeGroup(ctx context.Context, t *fsm.Template, opts []cli
 	return g, nil
 }
 
-// overtaken explains the errors of some kinds by a write that came between two of the deploy's own.
-func (d *deployment) overtaken(err error, kinds ...fsm.Kind) error {
+// explainConflict rewords an error of one of some kinds, which mean that another client has written between the deploy's own writes.
+func (d *deployment) explainConflict(err error, kinds ...fsm.Kind) error {
 	if err == nil || !slices.Contains(kinds, client.CodeOf(err)) {
 		return err
 	}

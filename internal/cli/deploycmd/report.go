@@ -71,7 +71,7 @@ func describeSharedPorts(nodes []fsm.Node) string {
 	return "the shared port is " + strings.Join(ports, ", ")
 }
 
-// warnOfImage prints the paths at which the containers of a group would lose what they write. The report may be nil.
+// warnOfImage warns of an image's ignored HEALTHCHECK, and of its VOLUME paths that have no volume. The report may be nil.
 func (d *deployment) warnOfImage(report *client.ImageReport) {
 	d.imageIsUnknown = report != nil && !report.Known
 	if report == nil {
@@ -101,7 +101,8 @@ func (d *deployment) warnOfFetchedImage(ctx context.Context) {
 	}
 }
 
-// plan is the end of a deploy with --dry-run. It has a route of its own, so no node can mistake it for a deploy.
+// plan prints the changes of a deploy with --dry-run. The request has its own route, so that no older node can mistake it for a
+// deploy.
 func (d *deployment) plan(ctx context.Context, opts []client.Option) error {
 	req := client.DeployPlanRequest{Template: d.template, Group: d.group, Upload: d.upload.Artifact, MountedUploads: d.mounted}
 	plan, err := d.c.PlanDeploy(ctx, d.name, req, opts...)
@@ -121,7 +122,8 @@ func (d *deployment) plan(ctx context.Context, opts []client.Option) error {
 	return filecmd.ShowDiff(d.out, plan, "dry run: no settings would change")
 }
 
-// printPrivateServices ends a deploy that has created a group, or has named its internal service or links.
+// printPrivateServices prints a group's internal service if the group is new or --internal is given, and its links if the flags
+// change them.
 func (d *deployment) printPrivateServices(ctx context.Context, cmd *cobra.Command, g *fsm.Group) error {
 	if d.before == nil || cmd.Flags().Changed("internal") {
 		if err := groupcmd.PrintInternal(d.out, g); err != nil {
@@ -138,8 +140,8 @@ func httpsWaitFlag(cmd *cobra.Command) {
 	cmd.Flags().Duration("https-wait", 2*time.Minute, "how long to wait for new certificates after the rollout; 0 does not wait")
 }
 
-// hostsToAwait prints at once what is in the way of HTTPS, and returns the hosts whose certificates the deploy
-// reports: those that it adds or gives another source, and with --https also those that still lack one.
+// hostsToAwait returns the hosts whose certificates the deploy waits for: new hosts, all hosts if the certificates' source has
+// changed, and with --https also hosts that still lack one. It warns at once of obstacles to HTTPS.
 func (d *deployment) hostsToAwait(ctx context.Context, cmd *cobra.Command, g *fsm.Group) (hosts []string) {
 	if !g.Service.HasHTTPS() {
 		return nil
@@ -205,6 +207,7 @@ func (d *deployment) awaitCertificates(ctx context.Context, cmd *cobra.Command, 
 	return failures[0]
 }
 
+// printServed reports that a host's certificate is ready, and how many nodes serve it.
 func (d *deployment) printServed(c *client.Certificate) {
 	out := d.out.Stdout
 	if !d.out.ForPeople() { // standard output has the rollout

@@ -43,7 +43,7 @@ type Options struct {
 	Progress io.Writer
 }
 
-// Image is what an image says about itself.
+// Image describes an image in the user's engine.
 type Image struct {
 	ID string
 	// Ports are the TCP ports of its EXPOSE, and Volumes the paths of its VOLUME, in order.
@@ -78,6 +78,7 @@ func Build(ctx context.Context, o Options) (*Built, error) {
 	return b, nil
 }
 
+// build runs docker build, which writes the image's ID to idFile, and saves the image to the archive.
 func (b *Built) build(ctx context.Context, o Options, idFile string) error {
 	cmd := command(ctx, o.arguments(idFile)...)
 	cmd.Stdout, cmd.Stderr = o.Progress, o.Progress
@@ -109,7 +110,7 @@ func (b *Built) build(ctx context.Context, o Options, idFile string) error {
 	return err
 }
 
-// arguments keeps each value in one word with its flag, so that none can pass for another flag.
+// arguments returns the arguments of docker build. Each value is joined to its flag, so that it cannot be read as another flag.
 func (o Options) arguments(idFile string) []string {
 	args := []string{"build", "--iidfile=" + idFile}
 	add := func(flag, value string) {
@@ -182,17 +183,18 @@ func command(ctx context.Context, args ...string) *exec.Cmd {
 	return cmd
 }
 
+// output runs docker, and returns its standard output.
 func output(ctx context.Context, args ...string) ([]byte, error) {
-	var said bytes.Buffer
+	var stderr bytes.Buffer
 	cmd := command(ctx, args...)
-	cmd.Stderr = &said
+	cmd.Stderr = &stderr
 
 	raw, err := cmd.Output()
-	return raw, explain(ctx, err, args[0], strings.TrimSpace(said.String()))
+	return raw, explain(ctx, err, args[0], strings.TrimSpace(stderr.String()))
 }
 
-// explain describes the failure of a docker command, with what it has printed if the user has not seen that.
-func explain(ctx context.Context, err error, verb, said string) error {
+// explain returns the error for a failed docker command. stderr is its error output, or "" if the user has seen that already.
+func explain(ctx context.Context, err error, verb, stderr string) error {
 	switch {
 	case err == nil:
 		return nil
@@ -201,5 +203,5 @@ func explain(ctx context.Context, err error, verb, said string) error {
 	case errors.Is(err, exec.ErrNotFound):
 		return ErrNoDocker
 	}
-	return fmt.Errorf("docker %s failed: %.500s", verb, cmp.Or(said, err.Error()))
+	return fmt.Errorf("docker %s failed: %.500s", verb, cmp.Or(stderr, err.Error()))
 }

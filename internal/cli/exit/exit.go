@@ -120,8 +120,8 @@ func CodeOf(err error) int {
 	return Error
 }
 
-// AsWriteFailure gives a file that could not be created the exit code [Error], as export, login and backtest always have.
-// A refusal to replace a file stays a usage error.
+// AsWriteFailure changes the error for a file that could not be created, so that it exits with [Error] as in earlier releases. A
+// refusal to replace a file stays a usage error.
 func AsWriteFailure(err error) error {
 	if e, is := errors.AsType[*userfile.Error](err); is && e.CannotCreate {
 		return errors.New(e.Text)

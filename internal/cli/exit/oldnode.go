@@ -27,7 +27,7 @@ var (
 // A misspelled field in a file keeps its error.
 func ExplainOldNode(cmd *cobra.Command, err error) {
 	p, is := errors.AsType[*client.Problem](err)
-	if !is || cmd.Name() == "api" { // it sends what the user writes
+	if !is || cmd.Name() == "api" { // its user writes the request, so the API's wording fits
 		return
 	}
 	if IsUnknownPath(p) {
@@ -48,7 +48,7 @@ func IsUnknownPath(p *client.Problem) bool {
 	return p.Code == fsm.NotFound && unknownPathText.MatchString(p.Detail)
 }
 
-// isSetByFlag reports whether a given flag sets the field, or one within it.
+// isSetByFlag reports whether the user has given a flag that sets the field, or a field within it.
 func isSetByFlag(cmd *cobra.Command, field string) (isSet bool) {
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		for _, path := range f.Annotations[FieldsAnnotation] {
@@ -58,7 +58,7 @@ func isSetByFlag(cmd *cobra.Command, field string) (isSet bool) {
 	return isSet
 }
 
-// kindOf returns the kind of resource that an error names. One about "the body" concerns the command's noun.
+// kindOf returns the kind of resource that an error is about. If the error names no kind, it returns the command's noun.
 func kindOf(cmd *cobra.Command, p *client.Problem) string {
 	if match := invalidKindText.FindStringSubmatch(p.Detail); match != nil {
 		return match[1]

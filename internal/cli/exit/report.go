@@ -38,7 +38,7 @@ var hints = []struct {
 
 // hintFor rewrites a hint of the API for the user of a command.
 func hintFor(c *cobra.Command, hint string) string {
-	if c.Name() == "api" { // it sends what the user writes
+	if c.Name() == "api" { // its user writes the request, so the API's wording fits
 		return hint
 	}
 	for _, h := range hints {
@@ -94,7 +94,7 @@ var continuationLine = regexp.MustCompile(`\n(\S)`)
 // Report prints the error of a command that was run with args: as JSON if they ask for that, and otherwise as a
 // message, the fields at fault, and a hint.
 func Report(w io.Writer, c *cobra.Command, args []string, err error) {
-	w = &termtext.Writer{To: w} // its escapes are those of JSON
+	w = &termtext.Writer{To: w} // its escape sequences are also valid in JSON
 	p := ProblemOf(err)
 	if outputFormat := formatOf(args); outputFormat == "json" || outputFormat == "jsonl" {
 		_ = json.NewEncoder(w).Encode(p)
@@ -118,12 +118,12 @@ func Report(w io.Writer, c *cobra.Command, args []string, err error) {
 // FlagNames maps fields of the API to the flags that set them, so that an error can name the flag.
 type FlagNames map[string]string
 
-// FlagsOf returns the flags of a command by their fields. It omits flags that cannot have caused an error: those that were
-// not given, if the fields come from a file or the flag only removes something.
+// FlagsOf maps the API's fields to the flags of a command that set them. It omits a flag that was not given and so cannot have
+// caused an error: any such flag if there is a file, and otherwise those named --no-*.
 func FlagsOf(c *cobra.Command) FlagNames {
 	names := FlagNames{}
 	c.Flags().VisitAll(func(f *pflag.Flag) {
-		onlyRemoves := strings.HasPrefix(f.Name, "no-") // so it has caused no error in what it would remove
+		onlyRemoves := strings.HasPrefix(f.Name, "no-") // such as --no-service
 		if !f.Changed && (onlyRemoves || c.Flags().Changed("file")) {
 			return
 		}
@@ -137,9 +137,10 @@ func FlagsOf(c *cobra.Command) FlagNames {
 	return names
 }
 
-// Name returns the flag that sets a field or the object around it. It returns the field itself if there is no such flag.
+// Name returns the flag that sets a field, such as "--max" for maxSize. For a field within a flag's object, it returns the flag and
+// the rest of the path. If no flag sets the field, it returns the field itself.
 func (n FlagNames) Name(field string) string {
-	if rest, isLink := strings.CutPrefix(field, "links."); isLink && n["links"] != "" { // flags do not number links
+	if rest, isLink := strings.CutPrefix(field, "links."); isLink && n["links"] != "" { // the user knows a link by its flag, not by its index
 		switch _, part, _ := strings.Cut(rest, "."); part {
 		case "":
 			return "the link"

@@ -112,7 +112,8 @@ directory, hidden files and those not named .yaml, .yml or .json are skipped.`
 	return cmd
 }
 
-// applyPlan makes a plan and applies exactly that one, so it knows what was done even if the first answer is lost.
+// applyPlan gets a plan, uploads its programs and secrets, applies exactly that plan, and waits for its groups if asked to. Planning
+// first means that the command knows the changes even if the apply's response is lost.
 func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req client.ApplyRequest, f *fileFlags, wait time.Duration) error {
 	var meta client.Meta
 	plan, err := f.plan(ctx, c, req, client.Capture(&meta))
@@ -120,7 +121,7 @@ func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req c
 		return err
 	}
 
-	planned := plan // only it has the images
+	planned := plan // the response to the apply lacks the reports on images
 	warnOfPlannedImages(out, planned)
 	if why := f.reasonToReview(plan); why != "" && req.Plan == "" {
 		if err := showPlan(out, plan); err != nil {
@@ -137,7 +138,8 @@ func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req c
 	if err := createSecrets(ctx, c, f.secrets); err != nil {
 		return err
 	}
-	if req.Plan = plan.Hash; plan.Hash != "" {
+	req.Plan = plan.Hash
+	if plan.Hash != "" { // a plan without changes has no hash
 		done, err := f.shown(c.Apply(ctx, req, client.Capture(&meta)))
 		if err != nil {
 			dropSecrets(ctx, c, f.secrets)
@@ -182,7 +184,7 @@ func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req c
 	return err
 }
 
-// inOrderOf sorts the items of a plan as its request has them, after the deletions.
+// inOrderOf sorts the items of a plan into the order of the request. Deletions, which the request does not list, come first.
 func inOrderOf(req client.ApplyRequest, items []fsm.PlanItem) []fsm.PlanItem {
 	position := func(i fsm.PlanItem) int {
 		return slices.IndexFunc(req.Items, func(d client.Description) bool { return d.Ref() == i.Ref })

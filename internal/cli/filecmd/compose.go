@@ -115,14 +115,14 @@ func (f *fileFlags) composeRequest(ctx context.Context, out *output.Printer, c *
 	return f.project.request, nil
 }
 
-// factsOf asks the cluster for what a project has there, and the user's Docker for its images.
+// factsOf collects the input of a project's translation: the cluster's resources and volumes, and the images in the user's Docker.
 func (f *fileFlags) factsOf(ctx context.Context, c *client.Client, project *compose.Project) (compose.Facts, error) {
 	facts := compose.Facts{
 		Groups: map[string]*fsm.Group{}, Templates: map[string]*fsm.Template{},
 		Unpushed: map[string]bool{}, Volumes: map[string][]string{}, ImageVolumes: map[string][]string{}, UnmountedVolumes: map[string][]string{}, Pull: f.pull,
 	}
 
-	_, err := c.ListBackupSchedules(ctx) // which only an admin may
+	_, err := c.ListBackupSchedules(ctx) // only an admin may list them, so this tests the token's role
 	facts.IsRestricted = client.CodeOf(err) == fsm.Forbidden
 
 	all, err := c.Export(ctx, command.Strong)
@@ -194,6 +194,7 @@ func (f *fileFlags) makeArtifacts(
 	return digests, nil
 }
 
+// errUpload adds the place in the Compose file to the error of an upload or a build.
 func errUpload(u compose.Upload, err error) error {
 	if _, isOfArtifact := errors.AsType[*fsm.Error](err); isOfArtifact && u.Build == nil {
 		err = templatecmd.ErrPacking("./"+u.Path, err)
@@ -206,7 +207,8 @@ func errUpload(u compose.Upload, err error) error {
 	return located
 }
 
-// reasonToReview adds what a Compose project must not change without the hash of its plan.
+// reasonToReview returns why a plan may only be applied with its hash, or "". It adds the rules for Compose projects to
+// [reasonToReview].
 func (f *fileFlags) reasonToReview(plan *fsm.Plan) string {
 	why := reasonToReview(plan, f.prunesAll())
 	if why != "" || !f.isCompose() || plan.Hash == "" {

@@ -17,7 +17,8 @@ import (
 	"github.com/pacelinehq/paceline/internal/input/textfile"
 )
 
-// composeProject is a project whose artifacts are made. It is translated again when the nodes know more of its images.
+// composeProject is a Compose project whose artifacts are built and hashed. It is translated again when the nodes report more about
+// its images.
 type composeProject struct {
 	files *compose.Project
 	facts compose.Facts
@@ -30,7 +31,7 @@ type composeProject struct {
 	request client.ApplyRequest
 }
 
-// translate sets the result and the request.
+// translate translates the project with its present facts, and sets result and request.
 func (p *composeProject) translate() error {
 	result, err := compose.Translate(p.files, p.facts)
 	if err != nil {
@@ -58,8 +59,9 @@ func (p *composeProject) translate() error {
 	return nil
 }
 
-// addImageVolumes gives each service the volumes that the nodes have found in its image. It returns the groups that gain
-// one, and the plan without them. If the nodes cannot be asked, nothing is lost: they refuse a container that lacks one.
+// addImageVolumes asks the nodes for the VOLUME paths of the pulled images, and translates the project again with volumes for them.
+// It returns the groups that gain a volume, and the plan from before that. It ignores a failed request, which is safe: a node
+// refuses to start a container that lacks a volume.
 func (p *composeProject) addImageVolumes(ctx context.Context, c *client.Client) (gained []string, planned []fsm.PlanItem, _ error) {
 	if len(p.result.Pulled) == 0 {
 		return nil, nil, nil
@@ -92,7 +94,8 @@ func (p *composeProject) addImageVolumes(ctx context.Context, c *client.Client) 
 	return gained, planned, p.translate()
 }
 
-// applyProject applies a project, and again whenever a node has refused an image for a VOLUME that only the pull has shown.
+// applyProject applies a Compose project. If a node refuses an image because it finds a VOLUME only after the pull, applyProject
+// adds the volume and applies again.
 func applyProject(ctx context.Context, out *output.Printer, c *client.Client, req client.ApplyRequest, f *fileFlags, wait time.Duration) error {
 	deadline := time.Now().Add(wait)
 	failure := applyPlan(ctx, out, c, req, f, wait)
@@ -114,14 +117,14 @@ func applyProject(ctx context.Context, out *output.Printer, c *client.Client, re
 	return failure
 }
 
-// prepareSecondApply translates an applied project for the cluster as it is now. It reports whether groups gain a volume,
-// without a review, and nothing else would change: that would undo what somebody has done during the wait.
+// prepareSecondApply translates an applied project again, for the cluster as it is now. It reports whether to apply the result: a
+// group must gain a volume, no review may be needed, and nothing else may change, because that would undo another user's change.
 func (f *fileFlags) prepareSecondApply(ctx context.Context, c *client.Client) bool {
 	f.isApplied, f.pull, f.secrets, f.programs = false, false, nil, nil
 
 	p := f.project
 	facts, err := f.factsOf(ctx, c, p.files)
-	facts.ImageVolumes = p.facts.ImageVolumes // with those of the builds
+	facts.ImageVolumes = p.facts.ImageVolumes // keep the volumes of the built images
 	facts.Created = slices.DeleteFunc(slices.Clone(p.result.Pulled), func(group string) bool {
 		existed := p.facts.Groups[group] != nil || len(p.facts.Volumes[group]) > 0
 		return existed && !slices.Contains(p.facts.Created, group)
@@ -141,8 +144,8 @@ type localSecret struct {
 	value []byte
 }
 
-// findSecrets reads the values of a project's secrets that the cluster lacks. It leaves the others alone: a value
-// cannot be read back, and the file at hand may be one for development.
+// findSecrets reads the values of the project's secrets that the cluster lacks, and returns a note for each secret. It never
+// overwrites a secret: the stored value cannot be compared, and the local file may be meant for development.
 func (f *fileFlags) findSecrets(ctx context.Context, c *client.Client, project *compose.Project, secrets []compose.Secret, isRestricted bool) (notes []compose.Message, err error) {
 	if len(secrets) == 0 {
 		return nil, nil
@@ -170,6 +173,7 @@ func (f *fileFlags) findSecrets(ctx context.Context, c *client.Client, project *
 	return notes, nil
 }
 
+// readSecret returns the value of a project's secret, from its file or its variable. An empty value is an error.
 func readSecret(project *compose.Project, s compose.Secret) (value []byte, err error) {
 	value = []byte(s.Value)
 	if s.Path != "" {
@@ -205,8 +209,8 @@ func createSecrets(ctx context.Context, c *client.Client, secrets []localSecret)
 	return nil
 }
 
-// dropSecrets deletes the secrets of an apply that has failed, so that the next one reads their files again. A node
-// refuses that if the apply has succeeded after all, because its templates use them.
+// dropSecrets deletes the secrets that a failed apply has created, so that the next apply reads their files again. If the apply has
+// succeeded after all, its templates use the secrets, and the node refuses to delete them.
 func dropSecrets(ctx context.Context, c *client.Client, secrets []localSecret) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second) // also after Ctrl-C
 	defer cancel()

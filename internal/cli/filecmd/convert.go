@@ -55,7 +55,8 @@ project that runs already, use "paceline export": convert does not know where it
 	return cmd
 }
 
-// replaceUploads writes paths in the place of artifacts, and returns what the user must do that apply would have done.
+// replaceUploads replaces each artifact in the result with a local path. It returns the steps that apply would have done and that
+// are now left to the user.
 func replaceUploads(project *compose.Project, result *compose.Result) (steps []compose.Message) {
 	first := func(at compose.Place, format string, args ...any) {
 		steps = append(steps, compose.Message{Places: []compose.Place{at}, Text: "before you apply the output, " + fmt.Sprintf(format, args...)})
@@ -82,7 +83,7 @@ func replaceUploads(project *compose.Project, result *compose.Result) (steps []c
 
 const convertedTag = "converted"
 
-// buildCommand leaves out the values of arguments, which may be passwords.
+// buildCommand returns the docker build command for an image. It omits the values of build arguments, which may be passwords.
 func buildCommand(project *compose.Project, b *compose.Build) string {
 	relative := func(path string) string {
 		inside, _ := filepath.Rel(project.Dir, path) // both are absolute

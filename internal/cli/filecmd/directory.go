@@ -31,7 +31,8 @@ type fileList struct {
 	files, skipped, subdirectories []string
 }
 
-// listFiles sorts the entries of a directory. Any other path is one file, whatever its name.
+// listFiles divides a directory's entries into fleet files, skipped files and subdirectories. Any other path is one fleet file,
+// whatever its name.
 func listFiles(path string) (fileList, error) {
 	if path == "-" || !isDirectory(path) {
 		return fileList{files: []string{path}}, nil
@@ -66,8 +67,8 @@ func isDirectory(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// isLeftover recognizes what Microsoft Office and git mergetool leave with the extension of the original.
-// Without db.yaml among the sorted names, db_BACKUP_2026.yaml is a name of the user's.
+// isLeftover reports whether a file is a temporary copy from Microsoft Office or git mergetool. A name such as db_BACKUP_2026.yaml
+// counts only if db.yaml is among the sorted names.
 func isLeftover(name string, names []string) bool {
 	original := mergeLeftover.ReplaceAllString(name, "$2")
 	_, hasOriginal := slices.BinarySearch(names, original)
@@ -139,6 +140,7 @@ func absolute(path string) string {
 	return full
 }
 
+// noteSkipped names the files of a directory that were not read.
 func noteSkipped(out *output.Printer, l fileList) {
 	if len(l.skipped) == 0 {
 		return
@@ -167,7 +169,8 @@ func checkSkipped(f *fleet) error {
 	return nil
 }
 
-// lostResource says what a skipped file holds and the fleet does not; "" for nothing.
+// lostResource returns a sentence about a resource that a skipped file defines, or may define, and that the fleet lacks; "" if there
+// is none.
 func lostResource(reader *yamlfile.Reader, file string, f *fleet) string {
 	info, err := os.Stat(file)
 	if err != nil || !info.Mode().IsRegular() || slices.Contains(documentExtensions, strings.ToLower(filepath.Ext(file))) {
@@ -232,7 +235,7 @@ func hasKind(text []byte) bool { return bytes.Contains(text, []byte("kind")) && 
 // documentExtensions are those of documentation, such as a README with examples.
 var documentExtensions = []string{".md", ".markdown", ".rst", ".adoc"}
 
-// looksLikeFleetFile is true of the names that people give to a fleet file when they put it aside.
+// looksLikeFleetFile reports whether a name is typical of a fleet file that was put aside, such as web.yaml.bak.
 func looksLikeFleetFile(file string) bool {
 	name := strings.ToLower(filepath.Base(file))
 	hasExtension := slices.ContainsFunc(fleetExtensions, func(ext string) bool { return strings.Contains(name, ext) })

@@ -147,7 +147,7 @@ func exportJSON(out *output.Printer, items []client.Description) error {
 	return out.EncodeIndented(out.Stdout, documents)
 }
 
-// warnOfExport prints and returns what a description cannot carry.
+// warnOfExport prints and returns warnings about the parts of a resource that its export lacks.
 func warnOfExport(out *output.Printer, d client.Description, fields map[string]any) (warnings []string) {
 	warn := func(text string) { warnings = append(warnings, d.Kind+" "+d.Name+" "+text) }
 
@@ -172,8 +172,8 @@ func hasNull(field any) bool {
 	return slices.Contains(slices.Collect(maps.Values(object)), nil)
 }
 
-// writeExport never overwrites descriptions, and never mixes new ones with old ones. Only the
-// user may read the files: the environment may have passwords.
+// writeExport writes the files of an export into a directory. It refuses a directory that has fleet files already. Only the user may
+// read the files, because variables may hold passwords.
 func writeExport(out *output.Printer, dir string, files map[string][]byte) error {
 	if err := userfile.MkdirAll(dir, 0o750); err != nil {
 		return err

@@ -34,7 +34,7 @@ type Item struct {
 // String names the item as commands do: "policy web busy".
 func (i Item) String() string { return i.Kind + " " + strings.Join(i.Names, " ") }
 
-// fleet is what the files of one command describe.
+// fleet holds the resources that the files of one command describe.
 type fleet struct {
 	items   []Item
 	sources map[string]string // of the items, by their names
@@ -45,7 +45,7 @@ type fleet struct {
 	decoder yamlfile.Decoder
 }
 
-// add reads a document as a description.
+// add decodes one document of a file, and adds its resource to the fleet. It refuses a resource that is defined twice.
 func (f *fleet) add(file string, from *spec.Origin, source string) error {
 	i := Item{source: source, Origin: from, artifactFile: file}
 	i.Kind, i.Names = fleetfile.Identify(from.Value)
@@ -80,6 +80,7 @@ func ReadItems(env *command.Env, paths []string) ([]Item, error) {
 	return f.items, nil
 }
 
+// readFleet reads the resources in files and directories, resolves extends, and sorts the resources by kind.
 func readFleet(env *command.Env, paths []string) (*fleet, error) {
 	f := &fleet{sources: map[string]string{}}
 	defer noteSubdirectories(env.Out, f, paths) // also with an error, which a skipped directory may explain
@@ -116,6 +117,7 @@ func readFleet(env *command.Env, paths []string) (*fleet, error) {
 	return f, nil
 }
 
+// addFile adds each document of a file to a fleet.
 func addFile(env *command.Env, f *fleet, file string) error {
 	docs, err := spec.ParseFile(env, &f.reader, file)
 	if err != nil {
@@ -138,7 +140,7 @@ func addFile(env *command.Env, f *fleet, file string) error {
 	return nil
 }
 
-// locate adds their lines to the fields that a node has refused. Its error begins with the item's source.
+// locate adds FILE:LINE to the fields that a node has refused. The node's error begins with the source of the item at fault.
 func (f *fleet) locate(cmd *cobra.Command, err error) error {
 	problem, isProblem := errors.AsType[*client.Problem](err)
 	if !isProblem {
@@ -201,14 +203,15 @@ func completeTemplates(list []Item, reader *yamlfile.Reader) error {
 		}
 	}
 
-	// Only now, or a default would be inherited by a template with an image.
+	// Defaults come after inheritance. Otherwise a template with an image would inherit the driver of a process.
 	for _, t := range h.templates {
 		templatecmd.CompleteDriver(t.Fields)
 	}
 	return nil
 }
 
-// resolve merges the last template of a chain, in which each extends the next.
+// resolve merges the inherited fields into the last template of chain. Each template in chain extends the next one, so a repeated
+// name is a cycle.
 func (h inheritance) resolve(chain []string) error {
 	t := h.templates[chain[len(chain)-1]]
 	value, extends := t.Fields[fleetfile.ExtendsField]
@@ -238,6 +241,7 @@ func (h inheritance) resolve(chain []string) error {
 	return nil
 }
 
+// errUnknown returns the error for a template that extends a name which the files do not define.
 func (h inheritance) errUnknown(t *Item, name string) error {
 	err := exit.Usagef("%s: %s extends %q, which these files do not define", t.Origin.PlaceOf(fleetfile.ExtendsField), t, name)
 	err.Hint = "add the file that defines it with -f; templates in the cluster cannot be extended"
@@ -268,7 +272,7 @@ func (i *Item) inherit(base *Item) {
 	i.Origin.Base = base.Origin
 }
 
-// sizeOf measures the fields of a description.
+// sizeOf counts the values and the bytes of text in a description.
 func sizeOf(value any) yamlfile.Size {
 	size := yamlfile.Size{Values: 1}
 	switch value := value.(type) {

@@ -31,7 +31,7 @@ type fileFlags struct {
 	waitsForWatch bool // only apply has --wait-watch
 	compose       composeFlags
 
-	// programs are those that the files name by path; request finds them, and all below.
+	// request fills the fields below. programs are the artifacts that the files name by path.
 	programs []localProgram
 	stage    stage
 	fleet    fleet
@@ -58,7 +58,8 @@ func (f *fileFlags) noArgs(cmd *cobra.Command, args []string) error {
 		return nil
 	}
 	err := exit.Usagef("unexpected argument %q", args[0])
-	if err.Hint = "each file or directory needs its own -f: -f " + args[0]; len(f.files) > 0 && cmd.Flags().Changed("prune") {
+	err.Hint = "each file or directory needs its own -f: -f " + args[0]
+	if len(f.files) > 0 && cmd.Flags().Changed("prune") {
 		err.Hint += "; to name resources to delete, use an equals sign: --prune=KIND/NAME"
 	}
 	return err
@@ -68,12 +69,13 @@ func (f *fileFlags) isCompose() bool { return f.project != nil }
 
 func (f *fileFlags) prunesAll() bool { return slices.Equal(f.prune, []string{pruneAll}) }
 
-// request reads the files. The caller closes the stage.
+// request reads the files, and builds the request of plan or apply. The caller closes f.stage.
 func (f *fileFlags) request(ctx context.Context, env *command.Env, c *client.Client) (req client.ApplyRequest, err error) {
 	if len(f.files) == 0 {
 		return req, &exit.UsageError{Text: "no file specified", Hint: "pass a file or directory with -f"}
 	}
-	if req.Prune = f.prunesAll(); !req.Prune {
+	req.Prune = f.prunesAll()
+	if !req.Prune {
 		for _, text := range f.prune {
 			kind, name, _ := strings.Cut(text, "/")
 			if name == "" {
@@ -130,7 +132,7 @@ func (f *fileFlags) plan(ctx context.Context, c *client.Client, req client.Apply
 	return plan, f.fleet.checkBlanks(plan)
 }
 
-// shown returns a node's plan without what must not be printed.
+// shown passes on the result of a call that returns a plan. For a Compose project, it hides the commands, which may hold passwords.
 func (f *fileFlags) shown(plan *fsm.Plan, err error) (*fsm.Plan, error) {
 	if err == nil && f.isCompose() {
 		hideCommands(plan)
@@ -222,7 +224,7 @@ func UnmountedVolumeText(path string) string {
 	return fmt.Sprintf("the image declares VOLUME %s, but no volume is mounted there, so its files are deleted with each instance", output.EscapeField(path))
 }
 
-// warnOfPlannedImages is [deploycmd.deployment.warnOfImage] for the groups of a plan.
+// warnOfPlannedImages warns of each planned group that no node may launch, or whose image has an ignored HEALTHCHECK or VOLUME.
 func warnOfPlannedImages(out *output.Printer, plan *fsm.Plan) {
 	for _, i := range plan.Items {
 		WarnIfUnlaunchable(out, i)
@@ -232,8 +234,8 @@ func warnOfPlannedImages(out *output.Printer, plan *fsm.Plan) {
 	}
 }
 
-// warnOfAppliedImages asks again about the images that no node had at the plan. The nodes refuse to launch the
-// groups in guarded without their volumes.
+// warnOfAppliedImages warns about the images that no node could inspect at the time of the plan. guarded lists the groups that
+// cannot start without a volume for each VOLUME.
 func warnOfAppliedImages(ctx context.Context, out *output.Printer, c *client.Client, plan *fsm.Plan, guarded []string) {
 	for _, i := range plan.Items {
 		if i.Image == nil || i.Image.Known {

@@ -42,6 +42,8 @@ type artifactUse struct {
 	within string
 }
 
+// artifactUses returns the fields of a template that may name an artifact: its program, its mounted files and the seeds of its
+// volumes.
 func artifactUses(template spec.Document) []artifactUse {
 	uses := []artifactUse{{object: template, key: artifactField}}
 	for _, list := range []artifactUse{{within: "files", key: artifactField}, {within: "volumes", key: "seed"}} {
@@ -99,8 +101,8 @@ func hashPrograms(ctx context.Context, list []Item) ([]localProgram, error) {
 	return programs, nil
 }
 
-// programPath resolves a path that is written in a file. It must stay in the file's directory, also
-// through links: the file may be someone else's, and must not get the user's other files uploaded.
+// programPath resolves an artifact's path relative to the file that names it. It refuses a path that leaves the file's directory,
+// also through a link, so that a file from someone else cannot upload the user's other files.
 func programPath(file, written string) (string, error) {
 	const byDigest = "upload it with `paceline artifact upload PATH -o name`, and write the digest"
 	errOutside := &fsm.Error{Message: "must be a relative path inside the file's directory", Hint: "move the file above the program, or " + byDigest}

@@ -227,12 +227,12 @@ func groupRetry(env *command.Env) *cobra.Command {
 }
 
 func groupStatus(env *command.Env) *cobra.Command {
-	var again *bool
+	var watch *bool
 	cmd := env.Verb("status NAME", "Show a group's desired and actual state", "paceline group status web\npaceline group status web --watch", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			return showGroupStatus(ctx, env.Out, c, args[0], *again)
+			return showGroupStatus(ctx, env.Out, c, args[0], *watch)
 		})
-	again = command.WatchFlag(cmd)
+	watch = command.WatchFlag(cmd)
 	return env.Complete(cmd, command.GroupNames)
 }
 
@@ -244,8 +244,8 @@ func groupWatch(env *command.Env) *cobra.Command {
 	return env.Complete(cmd, command.GroupNames)
 }
 
-// statusOf is a group's status, with its service for those who look at it.
-type statusOf struct {
+// detailedStatus is a group's status with the details that only the output for people has.
+type detailedStatus struct {
 	*client.GroupStatus
 	service *fsm.Service
 	nodes   string
@@ -254,8 +254,8 @@ type statusOf struct {
 	watched *fsm.Rollout
 }
 
-// versions says how many instances are of which version.
-func versions(list []client.VersionCount) string {
+// describeVersions returns the number of instances of each version, such as "2 on web v3, 1 on web v4".
+func describeVersions(list []client.VersionCount) string {
 	parts := make([]string, len(list))
 	for k, v := range list {
 		parts[k] = fmt.Sprintf("%d on %s v%d", v.Current, v.Template, v.Version)
@@ -263,11 +263,12 @@ func versions(list []client.VersionCount) string {
 	return strings.Join(parts, ", ")
 }
 
-func showGroupStatus(ctx context.Context, out *output.Printer, c *client.Client, name string, again bool) error {
-	read := func(ctx context.Context, opts ...client.Option) (*statusOf, error) {
+// showGroupStatus prints a group's status and its instances; with watch, again after each change.
+func showGroupStatus(ctx context.Context, out *output.Printer, c *client.Client, name string, watch bool) error {
+	read := func(ctx context.Context, opts ...client.Option) (*detailedStatus, error) {
 		st, err := c.GroupStatus(ctx, name, opts...)
 		if err != nil || !out.ForPeople() {
-			return &statusOf{GroupStatus: st}, err
+			return &detailedStatus{GroupStatus: st}, err
 		}
 		g, err := c.GetGroup(ctx, name)
 		if err != nil {
@@ -277,9 +278,9 @@ func showGroupStatus(ctx context.Context, out *output.Printer, c *client.Client,
 		if err != nil {
 			return nil, err
 		}
-		return &statusOf{st, g.Service, nodesOf(g), logcmd.ReadFailedOutput(ctx, out, c, logcmd.CurrentFailure(st)), watched}, nil
+		return &detailedStatus{st, g.Service, nodesOf(g), logcmd.ReadFailedOutput(ctx, out, c, logcmd.CurrentFailure(st)), watched}, nil
 	}
-	return command.Watch(ctx, out, again, read, func(w io.Writer, st *statusOf) error {
+	return command.Watch(ctx, out, watch, read, func(w io.Writer, st *detailedStatus) error {
 		switch out.Format {
 		case "json", "yaml", "jsonl":
 			return out.EncodeTo(w, st.GroupStatus)
@@ -292,7 +293,7 @@ func showGroupStatus(ctx context.Context, out *output.Printer, c *client.Client,
 		if st.Priority > 0 {
 			_, _ = output.Printf(w, "priority   %d\n", st.Priority)
 		}
-		_, _ = output.Printf(w, "versions   %s\n", output.Dash(versions(st.Versions)))
+		_, _ = output.Printf(w, "versions   %s\n", output.Dash(describeVersions(st.Versions)))
 		if r := st.Rollout; r != nil && !r.IsFirst() && r.State != fsm.RolloutSucceeded {
 			_, _ = output.Printf(w, "rollout    %s, %s\n", r.Title(), strings.TrimSuffix(string(r.State)+": "+output.EscapeField(errtext.Outcome(r.Outcome)), ": "))
 		}
@@ -309,7 +310,7 @@ func showGroupStatus(ctx context.Context, out *output.Printer, c *client.Client,
 		printMaintenance(out, w, st.GroupStatus)
 		_, _ = output.Printf(w, "why        %s\n", st.Explanation)
 		if st.LastChange != nil {
-			_, _ = output.Printf(w, "changed    %s\n", lastChange(out, st.LastChange))
+			_, _ = output.Printf(w, "changed    %s\n", describeLastChange(out, st.LastChange))
 		}
 		if err != nil {
 			return err
@@ -331,6 +332,7 @@ func groupBackupFields(cmd *cobra.Command, f *spec.Fields) {
 
 var backupMethods = []string{string(fsm.BackupByFiles), string(fsm.BackupByCommands), string(fsm.BackupExcluded), "auto"}
 
+// backupMethod reads --backup. The value auto removes the field.
 func backupMethod(cmd *cobra.Command) (any, error) {
 	method := cmd.Flags().Lookup("backup").Value.String()
 	switch {
@@ -342,13 +344,13 @@ func backupMethod(cmd *cobra.Command) (any, error) {
 	return method, nil
 }
 
-// lastChange tells the history of a group's size, apart from how it stands now.
-func lastChange(out *output.Printer, x *client.SizeChange) string {
+// describeLastChange describes the last change of a group's size: when, by whom and why.
+func describeLastChange(out *output.Printer, x *client.SizeChange) string {
 	by := cmp.Or(x.Policy, x.Actor)
 	return fmt.Sprintf("%s, %s ago, by %s: %s", output.SizeChange(x.From, x.To), out.Age(x.At), output.Dash(by), x.Reason)
 }
 
-// groupItemView is [groupView] with what runs.
+// groupItemView is [groupView] for a list, with the numbers of running and healthy instances.
 func groupItemView(out *output.Printer) output.View[client.GroupItem] {
 	v := output.View[client.GroupItem]{Name: func(g *client.GroupItem) string { return g.Name }}
 	for _, c := range groupView(out).Columns {

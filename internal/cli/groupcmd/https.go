@@ -69,8 +69,8 @@ func completeHTTPSPatch(ctx context.Context, c *client.Client, cmd *cobra.Comman
 	return CompleteHTTPS(cmd, patch, g.Service)
 }
 
-// CompleteHTTPS converts international host names, and checks the HTTPS flags against the service as it is, which may
-// be nil. No flag but --https and --https-secret turns HTTPS on, and --https=false creates no service.
+// CompleteHTTPS checks the HTTPS flags against the stored service old, which may be nil, and converts international host names to
+// ASCII. Only --https and --https-secret turn HTTPS on. --https=false does not create a service.
 func CompleteHTTPS(cmd *cobra.Command, d spec.Document, old *fsm.Service) error {
 	flag := httpsFlagOf(cmd)
 	if flag == "" {

@@ -45,7 +45,7 @@ func instanceView(out *output.Printer) output.View[fsm.Instance] {
 	})
 }
 
-// protectionNote is what follows the state of a protected instance.
+// protectionNote returns the suffix for the STATE cell of a protected instance; "" for other instances.
 func protectionNote(p *fsm.Protection, now time.Time) string {
 	switch {
 	case !p.InForce(now):
@@ -188,7 +188,7 @@ func instanceLogs(env *command.Env) *cobra.Command {
 	return cmd
 }
 
-// healthCell shows the reason for a health where that says more than the health itself.
+// healthCell returns the reason for an instance's health if there is one other than a timeout, and otherwise the health itself.
 func healthCell(i *fsm.Instance) string {
 	if i.HealthReason == fsm.HealthTimeout {
 		return string(i.Health)
@@ -228,7 +228,8 @@ func instanceLaunch(env *command.Env) *cobra.Command {
 	return env.Complete(cmd, command.GroupNames)
 }
 
-// awaitLaunch follows the instance and not its group, which converges with a replacement too.
+// awaitLaunch waits until a launched instance serves, and fails if it ends first. It does not watch the group, which would also
+// become healthy with a replacement.
 func awaitLaunch(ctx context.Context, out *output.Printer, c *client.Client, i *fsm.Instance, span time.Duration, index uint64) (*fsm.Instance, error) {
 	isSettled := func(now *fsm.Instance) bool {
 		i = now
@@ -250,7 +251,7 @@ func awaitLaunch(ctx context.Context, out *output.Printer, c *client.Client, i *
 	return nil, fmt.Errorf("%s; the desired size was not lowered again, see: paceline group status %s", describe(i), i.Group)
 }
 
-// variablesNote is what follows the state of an instance that differs from its template.
+// variablesNote returns the suffix for the STATE cell of an instance with extra variables; "" for other instances.
 func variablesNote(i *fsm.Instance) string {
 	if i.ExtraVariables == 0 {
 		return ""

@@ -39,7 +39,7 @@ func turnsPublic(cmd *cobra.Command) bool { return cmd.Flag("internal").Value.St
 // readInternal returns --internal as a merge patch, so that a port or protocol that it omits stays.
 func readInternal(cmd *cobra.Command) (any, error) {
 	if turnsPublic(cmd) {
-		return (*fsm.InternalListener)(nil), nil // null, with a type that a file's null does not have
+		return (*fsm.InternalListener)(nil), nil // a typed nil encodes as null, but differs from a null in a file
 	}
 	if flag := firstPublicFlag(cmd); flag != "" {
 		return nil, fmt.Errorf("--internal cannot be used with --%s, which is for public services", flag)
@@ -57,6 +57,7 @@ func firstPublicFlag(cmd *cobra.Command) string {
 	return ""
 }
 
+// parseInternal converts a value of --internal, such as 5432/tcp, into the fields of the internal listener.
 func parseInternal(text string) (map[string]any, error) {
 	protocols := []string{fsm.ProtocolHTTP, fsm.ProtocolTCP}
 	switch {
@@ -92,8 +93,8 @@ func CheckInternalSyntax(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// completeInternalPatch completes an update that makes a service internal or public, by the group as it is. It reports
-// whether it has settled the service's listeners.
+// completeInternalPatch completes an update that makes the stored service internal or public, and refuses public flags for a service
+// that stays internal. It reports whether the patch now has its final listeners.
 func completeInternalPatch(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) (isSettled bool, err error) {
 	isNamed := cmd.Flags().Changed("internal")
 	if !isNamed && firstPublicFlag(cmd) == "" {
@@ -121,8 +122,8 @@ func completeInternalPatch(ctx context.Context, c *client.Client, cmd *cobra.Com
 		WithHint("to make it public, add --internal=false")
 }
 
-// unpublish removes what is public from a service that becomes internal. A TCP service stays one, unless the patch
-// names a protocol.
+// unpublish adds the removal of all public settings to the patch of a service that becomes internal. A TCP service keeps its
+// protocol, unless the patch names another.
 func unpublish(g *fsm.Group, patch spec.Document) {
 	for _, field := range []string{"listeners", "hosts", "pathPrefix", "https", "canonicalHost", "stripPathPrefix"} {
 		patch.Set("service."+field, nil)
@@ -136,9 +137,9 @@ func unpublish(g *fsm.Group, patch spec.Document) {
 	}
 }
 
-// publish names the listeners of an internal service that becomes public. The cluster refuses to choose them.
+// publish sets the listeners in the patch of an internal service that becomes public, because the API has no default for that case.
 func publish(cmd *cobra.Command, g *fsm.Group, patch spec.Document) error {
-	public, err := listeners(cmd)
+	public, err := readListeners(cmd)
 	if err != nil {
 		return err
 	}
@@ -154,8 +155,8 @@ func publish(cmd *cobra.Command, g *fsm.Group, patch spec.Document) error {
 	return nil
 }
 
-// DropEmptyPublicService removes the service that --internal=false alone would create: the flag publishes only what
-// was internal. It also removes the flag's null, which only a patch may have.
+// DropEmptyPublicService undoes the effect of --internal=false on a service that is not internal. It removes the flag's null from
+// the document, and the service too if nothing else is set, so that the flag alone creates no service.
 func DropEmptyPublicService(d spec.Document) {
 	service, _ := d["service"].(map[string]any)
 	_, isFromFlag := service["internal"].(*fsm.InternalListener)
@@ -191,7 +192,7 @@ func PrintInternal(out *output.Printer, g *fsm.Group) error {
 	)
 }
 
-// PrintLinks lists the variables that a group's instances get from links. It omits what the token cannot read.
+// PrintLinks lists the variables that a group's instances get from links. It omits templates and groups that the token cannot read.
 func PrintLinks(ctx context.Context, out *output.Printer, c *client.Client, g *fsm.Group) error {
 	if !out.ForPeople() {
 		return nil

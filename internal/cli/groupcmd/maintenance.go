@@ -52,7 +52,7 @@ maintenance. A version that is deployed meanwhile gets no requests, so only its 
 }
 
 func startMaintenance(ctx context.Context, out *output.Printer, c *client.Client, cmd *cobra.Command, group string, retryAfter time.Duration) (err error) {
-	if retryAfter == 0 { // which the API would take for the default
+	if retryAfter == 0 { // the API would read 0 as the default
 		return exit.Usagef("--retry-after must be between 1s and 24h")
 	}
 
@@ -92,7 +92,7 @@ func maintenancePage(ctx context.Context, c *client.Client, m *fsm.Maintenance) 
 	return "the built-in page"
 }
 
-// maintenanceMark is what the cell of a group's column adds during maintenance.
+// maintenanceMark returns the suffix for a cell of a group's table: " (maintenance)" in the column ROUTES during maintenance.
 func maintenanceMark(title string, since time.Time) string {
 	if title != "ROUTES" || since.IsZero() {
 		return ""
@@ -100,7 +100,7 @@ func maintenanceMark(title string, since time.Time) string {
 	return " (maintenance)"
 }
 
-// showGroup shows a group, and in a table also that it is in maintenance. Documents hold only what can be applied.
+// showGroup shows a group. A table also marks maintenance; JSON and YAML do not, because they must stay valid input for apply.
 func showGroup(ctx context.Context, out *output.Printer, c *client.Client, g *fsm.Group) error {
 	v := groupView(out)
 	if !out.ForPeople() || g.Service == nil {
@@ -109,7 +109,7 @@ func showGroup(ctx context.Context, out *output.Printer, c *client.Client, g *fs
 
 	m, err := c.GetMaintenance(ctx, g.Name)
 	switch client.CodeOf(err) {
-	case fsm.NotFound, fsm.NotOffered: // also of a node that predates maintenance
+	case fsm.NotFound, fsm.NotOffered: // no maintenance, or a node that predates it
 		return output.Show(out, v, g)
 	}
 	if err != nil {
@@ -129,7 +129,7 @@ func printMaintenance(out *output.Printer, w io.Writer, st *client.GroupStatus) 
 	}
 }
 
-// NoteMaintenance says what maintenance means for a deploy.
+// NoteMaintenance notes that a new version gets no requests while its group is in maintenance.
 func NoteMaintenance(out *output.Printer, st *client.GroupStatus) {
 	if !st.MaintenanceSince.IsZero() {
 		out.Notef("note: group %s is in maintenance, so the new version gets no requests to be judged by; "+

@@ -62,7 +62,7 @@ func sizeFlag(cmd *cobra.Command) string {
 	return command.FirstGiven(cmd, "min", "max", "desired", "scale-on")
 }
 
-// CompleteGroupPatch checks and completes the fields of an update, by the group as it is.
+// CompleteGroupPatch checks the flags of an update against the stored group, and adds the stored values that the patch must keep.
 func CompleteGroupPatch(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) error {
 	if err := completeHTTPSPatch(ctx, c, cmd, name, patch); err != nil {
 		return err
@@ -123,6 +123,7 @@ func withoutBlanks(list []string) []string {
 	return slices.DeleteFunc(slices.Clone(list), func(text string) bool { return text == "" })
 }
 
+// readDependencies parses the values of --start-after.
 func readDependencies(texts []string) ([]fsm.Dependency, error) {
 	list := []fsm.Dependency{}
 	for _, text := range withoutBlanks(texts) {

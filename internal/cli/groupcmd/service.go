@@ -21,7 +21,7 @@ import (
 // which few need, is set by a file.
 func serviceFields(cmd *cobra.Command, f *spec.Fields) {
 	cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		if name == "sticky" { // its name before
+		if name == "sticky" { // the flag's name in earlier releases
 			name = "sessions"
 		}
 		return pflag.NormalizedName(name)
@@ -29,16 +29,16 @@ func serviceFields(cmd *cobra.Command, f *spec.Fields) {
 	cmd.Flags().Bool("no-service", false, "do not route traffic to the group")
 	cmd.Flags().Bool("route", false, "route requests from the nodes' shared listener to the group")
 	f.Tie(cmd, "no-service", "service", func(c *cobra.Command) (any, error) { return nil, checkNoService(c) })
-	// A listing of listeners that is empty means the shared one.
+	// An empty list of listeners means the shared listener.
 	f.Tie(cmd, "route", "service.listeners", func(c *cobra.Command) (any, error) {
 		if c.Flags().Changed("listen") {
-			return listeners(c)
+			return readListeners(c)
 		}
-		return []any{}, isTrue(c, "route")
+		return []any{}, refuseFalse(c, "route")
 	})
 	cmd.Flags().StringArray("listen", nil, "dedicated port for the service on every node, as PORT, PORT/tcp or PORT:CONTAINER-PORT/tcp, or none (repeatable); "+
 		"an update keeps the shared listener unless --route=false is set")
-	f.Tie(cmd, "listen", "service.listeners", func(c *cobra.Command) (any, error) { return listeners(c) })
+	f.Tie(cmd, "listen", "service.listeners", func(c *cobra.Command) (any, error) { return readListeners(c) })
 	f.List(cmd, "host", "service.hosts", "host name to match, or a wildcard such as *.example.org (repeatable; default: any host)")
 	f.Text(cmd, "path-prefix", "service.pathPrefix", "path prefix to match")
 	internalField(cmd, f)
@@ -60,18 +60,18 @@ func serviceFields(cmd *cobra.Command, f *spec.Fields) {
 	command.CompleteNothing(cmd, "listen", "host", "path-prefix", "hash-on", "session-ttl", "session-cookie")
 }
 
-// checkNoService checks that --no-service is not given with what makes a service.
+// checkNoService refuses --no-service together with any flag that configures a service.
 func checkNoService(c *cobra.Command) error {
 	for _, flag := range append([]string{"route", "internal", "listen", "host", "path-prefix", "balancer", "hash-on", "route-by-shard", "shard-key", "shard-wait", "sessions", "session-ttl", "session-cookie", "session-same-site", "error-page", "buffer-requests", "instance-protocol"}, spec.SiteFlags...) {
 		if c.Flags().Changed(flag) {
 			return fmt.Errorf("--no-service cannot be used with --%s", flag)
 		}
 	}
-	return isTrue(c, "no-service")
+	return refuseFalse(c, "no-service")
 }
 
-// isTrue refuses --flag=false, of which nobody could say what it means.
-func isTrue(c *cobra.Command, flag string) error {
+// refuseFalse refuses --flag=false for a flag that has no opposite.
+func refuseFalse(c *cobra.Command, flag string) error {
 	if on, err := c.Flags().GetBool(flag); err != nil || !on {
 		return errors.Join(err, fmt.Errorf("--%s cannot be set to false", flag))
 	}
@@ -80,15 +80,13 @@ func isTrue(c *cobra.Command, flag string) error {
 
 // listeners reads --listen, and adds the shared listener when --route is given
 // as well.
-func listeners(c *cobra.Command) ([]fsm.Listener, error) {
+func readListeners(c *cobra.Command) ([]fsm.Listener, error) {
 	texts, err := c.Flags().GetStringArray("listen")
 	if err != nil {
 		return nil, err
 	}
 	out := []fsm.Listener{}
-	if shared, err := c.Flags().GetBool("route"); err != nil {
-		return nil, err
-	} else if shared {
+	if shared, _ := c.Flags().GetBool("route"); shared {
 		out = append(out, fsm.Listener{})
 	}
 	for _, text := range texts {
@@ -107,18 +105,18 @@ func listeners(c *cobra.Command) ([]fsm.Listener, error) {
 	return out, nil
 }
 
-// keepListeners keeps a service's shared listener when an update names only its
-// own ports, and its own ports when it names only the shared one.
+// keepListeners completes the listeners in a patch, which replaces the whole list. With only --listen, the service keeps its shared
+// listener. With only --route, it keeps its dedicated ports.
 func keepListeners(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, d spec.Document) error {
-	listen := cmd.Flags().Changed("listen")
-	if listen == cmd.Flags().Changed("route") {
+	setsOwnPorts := cmd.Flags().Changed("listen")
+	if setsOwnPorts == cmd.Flags().Changed("route") {
 		return nil
 	}
 	g, err := c.GetGroup(ctx, name, command.Strong)
 	if err != nil || g.Service == nil {
 		return err
 	}
-	out, err := listeners(cmd)
+	out, err := readListeners(cmd)
 	if err != nil {
 		return err
 	}
@@ -127,21 +125,22 @@ func keepListeners(ctx context.Context, c *client.Client, cmd *cobra.Command, na
 		have = []fsm.Listener{{}}
 	}
 	for _, l := range have {
-		if (l.Port == 0) == listen {
+		isShared := l.Port == 0
+		if isShared == setsOwnPorts { // the flags do not replace this kind of listener
 			out = append(out, l)
 		}
 	}
 	if len(out) == 0 {
 		return exit.Usagef("--listen none would leave group %s without a port; add --route to use the shared port, or use --no-service", name)
 	}
-	if len(out) == 1 && out[0].Port == 0 { // as a service has it that names none
+	if len(out) == 1 && out[0].Port == 0 { // only the shared listener is left, which is stored as an empty list
 		out = out[:0]
 	}
 	d.Set("service.listeners", out)
 	return nil
 }
 
-// Routes says briefly which requests a service accepts.
+// Routes describes the requests that a service accepts, such as "shop.test /api on shared,:8080".
 func Routes(s *fsm.Service) string {
 	if s == nil {
 		return ""
@@ -185,7 +184,7 @@ func Routes(s *fsm.Service) string {
 	return text
 }
 
-// describeBalancing tells how a service chooses an instance and passes requests to it.
+// describeBalancing describes how a service chooses an instance and passes requests to it.
 func describeBalancing(s *fsm.Service) string {
 	if s == nil {
 		return ""

@@ -43,7 +43,7 @@ func siteFields(cmd *cobra.Command, f *spec.Fields) {
 	secret := flags.String("basic-auth", "", "ask for a password: the `SECRET` with lines of USER:PASSWORD, or none")
 	f.Tie(cmd, "basic-auth", "service.basicAuthSecret", func(*cobra.Command) (any, error) {
 		if *secret == "none" {
-			return (*string)(nil), nil // null, with a type that a file's null does not have
+			return (*string)(nil), nil // a typed nil encodes as null, but differs from a null in a file
 		}
 		if !fsm.ValidName(*secret) { // it may be a password
 			return nil, errors.New("--basic-auth must be none, or the name of a secret that you have stored with: paceline secret set NAME < FILE")
@@ -77,8 +77,8 @@ func responseHeaders(lines, hidden []string) (map[string]any, error) {
 	return headers, nil
 }
 
-// listOrNull reads a repeatable flag whose values may also be separated by commas. Only its keyword empties the list:
-// an empty value is more likely an unset variable.
+// listOrNull reads a repeatable flag whose values may also be separated by commas. The keyword, such as "none", removes the list. An
+// empty value is refused, because it is probably an unset variable.
 func listOrNull(c *cobra.Command, flag, keyword string) ([]string, error) {
 	given, err := c.Flags().GetStringArray(flag)
 	if err != nil {
@@ -97,7 +97,7 @@ func listOrNull(c *cobra.Command, flag, keyword string) ([]string, error) {
 	return nil, nil
 }
 
-// siteSummary tells briefly who may use a service, and how its responses are changed.
+// siteSummary describes a service's access rules and compression, as a suffix that begins with a comma.
 func siteSummary(s *fsm.Service) (text string) {
 	if len(s.AllowFrom) > 0 {
 		text += ", listed addresses only"

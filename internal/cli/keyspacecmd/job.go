@@ -69,7 +69,7 @@ The job is canceled when the command exits. --timeout limits how long it may run
 	return env.Complete(cmd, keyspaceNames)
 }
 
-// bar draws how much is done.
+// bar draws a progress bar.
 func bar(done, all int) string {
 	const width = 20
 	full := width * done / max(1, all)
@@ -79,6 +79,7 @@ func bar(done, all int) string {
 // jobRow is a line of a result for people.
 type jobRow struct{ group, key, value string }
 
+// showJob prints a job's result: a single value as it is, and otherwise a table whose groups are sorted by value, highest first.
 func showJob(out *output.Printer, r *client.JobResult) error {
 	if out.ForPrograms() {
 		return out.Encode(r)
@@ -93,7 +94,7 @@ func showJob(out *output.Printer, r *client.JobResult) error {
 	var rows []jobRow
 	switch result := r.Result.(type) {
 	case map[string]any:
-		add("GROUP", func(r *jobRow) string { return onLine(r.group) })
+		add("GROUP", func(r *jobRow) string { return abbreviate(r.group) })
 		for _, name := range slices.SortedFunc(maps.Keys(result), func(x, y string) int {
 			a, _ := result[x].(float64)
 			b, _ := result[y].(float64)
@@ -113,13 +114,13 @@ func showJob(out *output.Printer, r *client.JobResult) error {
 		return err
 	}
 	if slices.ContainsFunc(rows, func(r jobRow) bool { return r.key != "" }) {
-		add("KEY", func(r *jobRow) string { return onLine(r.key) })
+		add("KEY", func(r *jobRow) string { return abbreviate(r.key) })
 	}
 	add("VALUE", func(r *jobRow) string { return r.value })
 	return output.WriteRows(out, out.Stdout, v, rows)
 }
 
-// rowsOf takes apart what a job has computed of one group.
+// rowsOf converts the result of one group, a value or a list, into rows.
 func rowsOf(result any) (rows []jobRow) {
 	switch result := result.(type) {
 	case []any:

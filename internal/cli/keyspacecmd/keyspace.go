@@ -53,11 +53,11 @@ var keyspaceView = output.NewView([]output.Column[fsm.Keyspace]{
 
 // Command makes `paceline keyspace`.
 func Command(env *command.Env) *cobra.Command {
-	r := spec.Resource[fsm.Keyspace]{Env: env, Kind: "keyspace", View: keyspaceView, Names: []command.Namer{keyspaceNames}, Fields: keyspaceFields, Preset: impliedRange}
+	r := spec.Resource[fsm.Keyspace]{Env: env, Kind: "keyspace", View: keyspaceView, Names: []command.Namer{keyspaceNames}, Fields: keyspaceFields, Preset: setImpliedStrategy}
 	r.FlagGroups = keyspaceFlagGroups
 	update := r.Update("paceline keyspace update orders --frozen\npaceline keyspace update orders --release-timeout 2m")
 
-	r.After = func(_ context.Context, _ *output.Printer, _ *client.Client, k *fsm.Keyspace) error { // an update keeps the layout
+	r.After = func(_ context.Context, _ *output.Printer, _ *client.Client, k *fsm.Keyspace) error { // set after Update, because an update keeps the layout
 		env.Out.Warn(k.Warnings())
 		return nil
 	}
@@ -96,8 +96,8 @@ func keyspaceFields(cmd *cobra.Command) *spec.Fields {
 	return f
 }
 
-// impliedRange makes a description with splits one of a range keyspace.
-func impliedRange(d spec.Document) {
+// setImpliedStrategy sets the strategy range in a description that has splits and names no strategy.
+func setImpliedStrategy(d spec.Document) {
 	if _, has := d["splits"]; has && d["strategy"] == nil {
 		d["strategy"] = fsm.ByRange
 	}
@@ -139,9 +139,11 @@ func keyspaceDelete(env *command.Env) *cobra.Command {
 	var yes bool
 	cmd := env.Verb("delete NAME", "Delete a keyspace and the data stored on nodes; data held by owner instances is not affected", "paceline keyspace delete orders --yes", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			if k, err := c.GetKeyspace(ctx, args[0]); err != nil {
+			k, err := c.GetKeyspace(ctx, args[0])
+			if err != nil {
 				return err
-			} else if k.Owners == "" && !yes {
+			}
+			if k.Owners == "" && !yes {
 				return &exit.UsageError{Text: "this deletes all data in keyspace " + k.Name, Hint: "add --yes to confirm"}
 			}
 			if err := c.DeleteKeyspace(ctx, args[0], w.Options()...); err != nil {
@@ -171,7 +173,7 @@ var shardNodeView = output.NewView([]output.Column[client.ShardNode]{
 	{Title: "INCOMING", Cell: func(n *client.ShardNode) string { return strconv.Itoa(n.Coming) }},
 })
 
-// multiNodeView shows nodes that all take writes.
+// multiNodeView shows the nodes of a keyspace in which every replica accepts writes.
 var multiNodeView = output.View[client.ShardNode]{
 	Name: shardNodeView.Name,
 	Columns: []output.Column[client.ShardNode]{
@@ -181,10 +183,10 @@ var multiNodeView = output.View[client.ShardNode]{
 }
 
 func keyspaceStatus(env *command.Env) *cobra.Command {
-	var again *bool
+	var watch *bool
 	cmd := env.Verb("status NAME", "Show shard placement and moves in progress", "paceline keyspace status orders\npaceline keyspace status orders --watch", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			return command.Watch(ctx, env.Out, *again, keyspaceStatusReader(c, args[0]), func(w io.Writer, st *client.KeyspaceStatus) error {
+			return command.Watch(ctx, env.Out, *watch, keyspaceStatusReader(c, args[0]), func(w io.Writer, st *client.KeyspaceStatus) error {
 				return showKeyspaceStatus(env.Out, w, st)
 			})
 		})
@@ -194,16 +196,17 @@ func keyspaceStatus(env *command.Env) *cobra.Command {
   INCOMING  shards that it is still copying
   BEHIND    with --replication multi, shards for which it may be missing writes
 MEMORY is what the keys of all keyspaces take on the node, and its limit (--store-memory).`
-	again = command.WatchFlag(cmd)
+	watch = command.WatchFlag(cmd)
 	return env.Complete(cmd, keyspaceNames)
 }
 
-// keyspaceStatusReader blocks only briefly while keys are being copied, because their number is not in the state.
+// keyspaceStatusReader returns a reader of a keyspace's status. During a reshard it blocks only briefly, because the number of
+// copied keys changes without a change of the cluster's state.
 func keyspaceStatusReader(c *client.Client, name string) func(context.Context, ...client.Option) (*client.KeyspaceStatus, error) {
 	isResharding := false
 	return func(ctx context.Context, opts ...client.Option) (*client.KeyspaceStatus, error) {
 		if isResharding {
-			opts = append(opts, client.WithFilter("wait", reshardLookEach.String()))
+			opts = append(opts, client.WithFilter("wait", reshardPoll.String()))
 		}
 
 		st, err := c.KeyspaceStatus(ctx, name, opts...)
@@ -219,7 +222,7 @@ func showKeyspaceStatus(out *output.Printer, w io.Writer, st *client.KeyspaceSta
 	case "name":
 	default:
 		if st.Replicas > 0 {
-			_, _ = output.Printf(w, "%s: %s\n%s\n", st.Keyspace, placed(st), st.Explanation)
+			_, _ = output.Printf(w, "%s: %s\n%s\n", st.Keyspace, describePlacement(st), st.Explanation)
 			ShowReshard(out, w, st.Reshard)
 			nodes := shardNodeView
 			if st.Replication == fsm.Multi {
@@ -241,8 +244,8 @@ func showKeyspaceStatus(out *output.Printer, w io.Writer, st *client.KeyspaceSta
 	return output.WriteRows(out, w, shardOwnerView, st.Owners)
 }
 
-// placed counts the shards of a keyspace whose data the nodes keep.
-func placed(st *client.KeyspaceStatus) string {
+// describePlacement summarizes the shards of a keyspace that the nodes store: how many are settled, moving or short of replicas.
+func describePlacement(st *client.KeyspaceStatus) string {
 	all, lost := "", fmt.Sprintf(", %d without a leader", st.Leaderless)
 	if st.Replication == fsm.Multi {
 		all, lost = ", all writable", ""
@@ -277,7 +280,8 @@ func keyspaceRecover(env *command.Env) *cobra.Command {
 const lostKeysAdvice = ". Restoring a backup deletes the surviving keys, so save them first with `paceline kv export`; " +
 	"follow docs/troubleshooting.md#restore-lost-keys"
 
-// emptyShardsNote says what a recovery has lost.
+// emptyShardsNote returns the end of the sentence about a recovery, which reports the shards that came back empty. Older nodes
+// report fewer counts.
 func emptyShardsNote(r *client.Recovered) string {
 	switch {
 	case r.Shards == 0:

@@ -22,7 +22,7 @@ func keyView(out *output.Printer) output.View[client.KeyValue] {
 	return output.View[client.KeyValue]{
 		Name: exactKey,
 		Columns: []output.Column[client.KeyValue]{
-			{Title: "KEY", Cell: func(v *client.KeyValue) string { return onLine(exactKey(v)) }},
+			{Title: "KEY", Cell: func(v *client.KeyValue) string { return abbreviate(exactKey(v)) }},
 			{Title: "VALUE", Cell: valueCell},
 			{Title: "EXPIRES", Cell: func(v *client.KeyValue) string {
 				if v.ExpiresAt.IsZero() {
@@ -49,11 +49,11 @@ func valueCell(v *client.KeyValue) string {
 	if v.Base64 != "" {
 		return "(binary)"
 	}
-	return onLine(v.Value)
+	return abbreviate(v.Value)
 }
 
-// onLine shows the beginning of a text on one line.
-func onLine(text string) string {
+// abbreviate returns the first 60 characters of a text, with unprintable ones escaped as in Go.
+func abbreviate(text string) string {
 	const most = 60
 
 	var out strings.Builder
@@ -123,16 +123,16 @@ func (k *keyCondition) parse(arg string) (keyspace, key string, opts []client.Op
 	return keyspace, key, opts, err
 }
 
-// keyLevel is the flag that names the least which a request must promise.
-type keyLevel string
+// keyConsistency is --consistency: the weakest guarantee that a request accepts.
+type keyConsistency string
 
-func (l *keyLevel) add(cmd *cobra.Command) {
+func (l *keyConsistency) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar((*string)(l), "consistency", "",
 		"minimum consistency: strong (reads return the latest value), weak (at most 10m stale) or eventual (default: what the keyspace offers)")
 	command.CompleteWords(cmd, "consistency", "strong", "weak", "eventual")
 }
 
-func (l keyLevel) options() []client.Option {
+func (l keyConsistency) options() []client.Option {
 	if l == "" {
 		return nil
 	}
@@ -141,7 +141,7 @@ func (l keyLevel) options() []client.Option {
 
 func kvPut(env *command.Env) *cobra.Command {
 	var file string
-	var level keyLevel
+	var level keyConsistency
 	var ttl time.Duration
 	var k keyCondition
 	var wait time.Duration
@@ -195,7 +195,7 @@ func kvPut(env *command.Env) *cobra.Command {
 
 func kvGet(env *command.Env) *cobra.Command {
 	var maxStale time.Duration
-	var level keyLevel
+	var level keyConsistency
 	var wait keyWait
 	cmd := env.Verb("get KEYSPACE/KEY", "Print the raw value of a key, or wait until it changes",
 		"paceline kv get orders/alice\npaceline kv get orders/alice -o json    # with its revision\npaceline kv get orders/alice --max-stale 10s\n"+

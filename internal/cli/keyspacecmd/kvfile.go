@@ -57,6 +57,7 @@ func kvImport(env *command.Env) *cobra.Command {
 	return env.Complete(cmd, keyspaceNames)
 }
 
+// importKeys checks the input if it is a file, writes its entries, and reports the counts.
 func importKeys(ctx context.Context, out *output.Printer, m *importer, in io.Reader) error {
 	if err := checkImport(ctx, in, m.input); err != nil {
 		return err
@@ -66,16 +67,16 @@ func importKeys(ctx context.Context, out *output.Printer, m *importer, in io.Rea
 		return err
 	}
 
-	told := time.Now()
+	shownAt := time.Now()
 	err = eachEntry(ctx, entries, func(e kvfile.Entry) error {
-		if time.Since(told) > tellEvery {
-			told = time.Now()
+		if time.Since(shownAt) > progressEvery {
+			shownAt = time.Now()
 			out.Progress("%s", m.progress())
 		}
 		return m.add(ctx, e)
 	})
 	_, isInputError := errors.AsType[*textfile.Error](err)
-	if err == nil || isInputError { // the lines before a mistake or a cut are written, wherever a batch would end
+	if err == nil || isInputError { // write all entries before a mistake in the input
 		err = errors.Join(err, m.flush(ctx))
 	}
 	out.Progress("")
@@ -88,6 +89,7 @@ func importKeys(ctx context.Context, out *output.Printer, m *importer, in io.Rea
 	return out.Say("%s", m.progress())
 }
 
+// openImport returns a reader of an export's entries. It refuses a backup.
 func openImport(in io.Reader, name string) (*kvfile.Reader, error) {
 	buffered := bufio.NewReader(in)
 	head, _ := buffered.Peek(len(archive.Header)) // the import reports input that is short or unreadable
@@ -113,7 +115,8 @@ func eachEntry(ctx context.Context, entries *kvfile.Reader, take func(kvfile.Ent
 	return context.Cause(ctx)
 }
 
-// checkImport reads a regular file ahead of the import, so that one with a mistake changes nothing. A pipe cannot be read twice.
+// checkImport reads a regular file once before the import, so that a file with a mistake changes nothing. It skips a pipe, which
+// cannot be read twice.
 func checkImport(ctx context.Context, in io.Reader, name string) error {
 	file, isFile := in.(*os.File)
 	if !isFile {
@@ -142,7 +145,7 @@ func checkImport(ctx context.Context, in io.Reader, name string) error {
 // maxTrackedKeys bounds the memory of [duplicateKeys] to about 40 MB.
 const maxTrackedKeys = 1_000_000
 
-// duplicateKeys counts the keys that an input repeats. It only informs: no write depends on it.
+// duplicateKeys counts the keys that an input repeats. The count is only for a note; no write depends on it.
 type duplicateKeys struct {
 	seed  maphash.Seed
 	seen  map[uint64]struct{}
@@ -185,8 +188,8 @@ func (d *duplicateKeys) report(w io.Writer, name string, overwrite bool) {
 	_, _ = output.Printf(w, "note: %s has %s, first %.60q on line %d; %s\n", name, count, d.first.Key, d.first.Line, outcome)
 }
 
-// tellEvery is the time between two reports of progress.
-const tellEvery = time.Second
+// progressEvery is the time between two reports of progress.
+const progressEvery = time.Second
 
 // exportMark is the first or the last line of an export. An export that broke off has no last one.
 type exportMark struct {
@@ -226,6 +229,7 @@ func (x *exporter) write(v client.ExportedKey) error {
 	return x.lines.Encode(v)
 }
 
+// run writes all keys between the first and the last line of an export. On an older cluster, it falls back on listing them.
 func (x *exporter) run(ctx context.Context, warnings io.Writer) error {
 	if err := x.lines.Encode(exportMark{Export: exportBegin}); err != nil {
 		return err
@@ -268,7 +272,7 @@ func (x *exporter) list(ctx context.Context) error {
 			item.Key = ""
 			item.BinaryKey = []byte(exactKey(&v))
 		}
-		if strings.ContainsRune(item.Key, utf8.RuneError) { // a client of Redis has made it, and an older node cannot list it
+		if strings.ContainsRune(item.Key, utf8.RuneError) { // an older node garbles a binary key, which then cannot be found
 			if _, _, err := x.client.GetKey(ctx, x.keyspace, v.Key); client.CodeOf(err) == fsm.NotFound {
 				x.skipped++
 				continue

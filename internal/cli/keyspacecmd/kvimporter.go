@@ -49,16 +49,16 @@ type importer struct {
 	duplicates duplicateKeys
 	shortened  int // keys that expire later than a duration can say
 
-	written, there, expired atomic.Int64
-	// doubtful counts the keys of there that an earlier attempt, whose outcome is unknown, may have written.
+	written, existed, expired atomic.Int64
+	// doubtful counts the keys in existed that an earlier attempt, whose outcome is unknown, may have written.
 	doubtful atomic.Int64
 }
 
 func (m *importer) progress() string {
-	return fmt.Sprintf("wrote %s to %s (%d already existed, %d expired)", format.Count(int(m.written.Load()), "key"), m.keyspace, m.there.Load(), m.expired.Load())
+	return fmt.Sprintf("wrote %s to %s (%d already existed, %d expired)", format.Count(int(m.written.Load()), "key"), m.keyspace, m.existed.Load(), m.expired.Load())
 }
 
-// printNotes says what the counts of progress do not.
+// printNotes prints notes on duplicate keys, uncertain writes and shortened expiry times.
 func (m *importer) printNotes(w io.Writer) {
 	m.duplicates.report(w, m.input, m.overwrite)
 	if n := m.doubtful.Load(); n > 0 {
@@ -69,7 +69,8 @@ func (m *importer) printNotes(w io.Writer) {
 	}
 }
 
-// ttlOf returns the time that an entry has left, or 0 if it does not expire. It counts one that has expired.
+// ttlOf returns an entry's remaining time to live, or 0 if it never expires. For an expired entry it adds to m.expired, and isLive
+// is false.
 func (m *importer) ttlOf(e kvfile.Entry) (ttl time.Duration, isLive bool) {
 	if e.ExpiresAt.IsZero() {
 		return 0, true
@@ -82,6 +83,7 @@ func (m *importer) ttlOf(e kvfile.Entry) (ttl time.Duration, isLive bool) {
 	return ttl, ttl > 0
 }
 
+// add adds an entry to the current round, and writes the round once it is full.
 func (m *importer) add(ctx context.Context, e kvfile.Entry) error {
 	ttl, isLive := m.ttlOf(e)
 	if !isLive {
@@ -101,7 +103,7 @@ func (m *importer) add(ctx context.Context, e kvfile.Entry) error {
 	case isPending && m.overwrite:
 		m.pending[place] = e
 	case isPending:
-		m.there.Add(1)
+		m.existed.Add(1)
 	default:
 		m.places[e.Key] = len(m.pending)
 		m.pending = append(m.pending, e)
@@ -114,7 +116,7 @@ func (m *importer) add(ctx context.Context, e kvfile.Entry) error {
 	return m.flush(ctx)
 }
 
-// flush writes the pending entries: in batches where it can, and one by one what is large or has failed there.
+// flush writes the pending entries. Small ones go in batches. Large ones, and those that failed in a batch, are written one by one.
 func (m *importer) flush(ctx context.Context) error {
 	var batch []kvfile.Entry
 	var single []singleWrite
@@ -152,7 +154,7 @@ func singleWrites(entries []kvfile.Entry, mayBeWritten bool) []singleWrite {
 	return writes
 }
 
-// writeBatch returns the entries that may not have been written.
+// writeBatch writes entries in one request, and returns the entries that must be written again one by one.
 func (m *importer) writeBatch(ctx context.Context, entries []kvfile.Entry) (failed []singleWrite) {
 	if m.lacksBatches {
 		return singleWrites(entries, false)
@@ -179,13 +181,14 @@ func (m *importer) writeBatch(ctx context.Context, entries []kvfile.Entry) (fail
 	}
 
 	m.written.Add(int64(result.Written))
-	m.there.Add(int64(result.Skipped))
+	m.existed.Add(int64(result.Skipped))
 	for _, place := range result.Failed {
 		failed = append(failed, singleWrite{Entry: sent[place], mayBeWritten: true})
 	}
 	return failed
 }
 
+// writeEach writes entries one by one, with up to [importWriters] at a time. It stops at the first error.
 func (m *importer) writeEach(ctx context.Context, entries []singleWrite) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -217,7 +220,8 @@ func (m *importer) errAt(e kvfile.Entry, err error) error {
 	return &located
 }
 
-// write writes one value. What is not certain is written again: a key that exists then stays as it is.
+// write writes one entry, and retries while the cluster is unavailable or the outcome is unknown. Without --overwrite, an existing
+// key stays as it is.
 func (m *importer) write(ctx context.Context, e singleWrite) error {
 	var opts []client.Option
 	if !m.overwrite {
@@ -242,7 +246,7 @@ func (m *importer) write(ctx context.Context, e singleWrite) error {
 			m.written.Add(1)
 			return nil
 		case fsm.StaleRevision:
-			m.there.Add(1)
+			m.existed.Add(1)
 			if e.mayBeWritten {
 				m.doubtful.Add(1)
 			}

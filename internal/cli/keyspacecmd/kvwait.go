@@ -88,7 +88,8 @@ func (k waitedKey) awaitChange(ctx context.Context, span time.Duration, revision
 	return value, info, k.explainTimeout(ctx, err, span, "has not changed")
 }
 
-// create repeats a write that requires the key to be absent, whenever the key has become so.
+// create calls put, which requires that the key does not exist. While it exists, create waits for its deletion and tries again, for
+// at most span.
 func (k waitedKey) create(ctx context.Context, span time.Duration, put func() (*client.KeyInfo, error)) (*client.KeyInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, span) // not for put, whose outcome must be known
 	defer cancel()
@@ -108,7 +109,7 @@ func (k waitedKey) create(ctx context.Context, span time.Duration, put func() (*
 	}
 }
 
-// explainTimeout says how the key was left, if err is the end of --wait.
+// explainTimeout rewords err if the time of --wait has run out. state ends the message, such as "still exists".
 func (k waitedKey) explainTimeout(ctx context.Context, err error, span time.Duration, state string) error {
 	if client.CodeOf(err) != client.CodeTimeout || !errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return err

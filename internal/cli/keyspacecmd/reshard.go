@@ -97,6 +97,7 @@ func (o *reshardOptions) check(cmd *cobra.Command) error {
 	return nil
 }
 
+// previewReshard prints the plan of a reshard for --dry-run, and fails if the cluster would refuse the reshard.
 func previewReshard(ctx context.Context, out *output.Printer, c *client.Client, req *layoutRequest) error {
 	var plan client.ReshardPlan
 	if err := req.send(ctx, c, "/reshard/plan", &plan); err != nil {
@@ -117,8 +118,8 @@ func previewReshard(ctx context.Context, out *output.Printer, c *client.Client, 
 	return &client.Problem{Title: "Refused", Code: fsm.OutOfMemory, Detail: "the reshard would be refused: " + plan.Refusal, Hint: plan.Hint}
 }
 
-// confirmLayout prints the warnings of a layout before the keyspace gets it. In a terminal it asks, unless the present
-// layout has a warning too. The node reports what is wrong with a request.
+// confirmLayout prints the warnings about a requested layout. In a terminal it also asks for confirmation, unless the present layout
+// has a warning too. It leaves validation to the node.
 func confirmLayout(ctx context.Context, env *command.Env, c *client.Client, req *layoutRequest, isConfirmed bool) error {
 	k, err := c.GetKeyspace(ctx, req.keyspace, command.Strong)
 	if err != nil {
@@ -128,13 +129,14 @@ func confirmLayout(ctx context.Context, env *command.Env, c *client.Client, req 
 	warnings := req.warningsFor(k)
 	env.Out.Warn(warnings)
 
-	isNews := len(warnings) > 0 && len(k.Warnings()) == 0 && !k.IsResharding()
-	if isNews && !isConfirmed && env.In.CanPrompt() {
+	isNewWarning := len(warnings) > 0 && len(k.Warnings()) == 0 && !k.IsResharding()
+	if isNewWarning && !isConfirmed && env.In.CanPrompt() {
 		return env.In.PromptFor(ctx, k.Name)
 	}
 	return nil
 }
 
+// runReshard starts a reshard and follows it, unless --no-wait is set. With --wait, it also waits until the shards have settled.
 func runReshard(ctx context.Context, env *command.Env, c *client.Client, req *layoutRequest, o reshardOptions) error {
 	if err := confirmLayout(ctx, env, c, req, o.yes); err != nil {
 		return err
@@ -148,7 +150,7 @@ func runReshard(ctx context.Context, env *command.Env, c *client.Client, req *la
 
 	if k.IsResharding() && o.noWait {
 		st := &client.ReshardStatus{Keyspace: k.Name, Generation: k.Reshard.Generation, State: k.Reshard.State, Shards: k.Reshard.To.Shards, StartedAt: k.Reshard.StartedAt}
-		return saidOfReshard(env.Out, st, "keyspace %s is being resharded to %s; follow it with: paceline keyspace status %[1]s --watch", k.Name, format.Count(st.Shards, "shard"))
+		return sayWithStatus(env.Out, st, "keyspace %s is being resharded to %s; follow it with: paceline keyspace status %[1]s --watch", k.Name, format.Count(st.Shards, "shard"))
 	}
 
 	var ended *client.ReshardStatus
@@ -162,7 +164,7 @@ func runReshard(ctx context.Context, env *command.Env, c *client.Client, req *la
 
 	if *o.wait > 0 { // the shards are served already; some may move, to be as many on each node
 		isSettled := func(st *client.KeyspaceStatus) bool { return st.Settled+st.Owned == st.Shards }
-		if err := await.Until(ctx, env.Out, *o.wait, meta.Index, command.ReaderOf(c.KeyspaceStatus, k.Name), isSettled, placed); err != nil {
+		if err := await.Until(ctx, env.Out, *o.wait, meta.Index, command.ReaderOf(c.KeyspaceStatus, k.Name), isSettled, describePlacement); err != nil {
 			return err
 		}
 	}
@@ -170,7 +172,7 @@ func runReshard(ctx context.Context, env *command.Env, c *client.Client, req *la
 	if ended == nil {
 		return env.Out.Say("keyspace %s has %s", k.Name, format.Count(k.Shards, "shard"))
 	}
-	return saidOfReshard(env.Out, ended, "keyspace %s has %s: %s", k.Name, format.Count(ended.Shards, "shard"), ended.Explanation)
+	return sayWithStatus(env.Out, ended, "keyspace %s has %s: %s", k.Name, format.Count(ended.Shards, "shard"), ended.Explanation)
 }
 
 func abortReshard(ctx context.Context, out *output.Printer, c *client.Client, name string) error {
@@ -207,6 +209,7 @@ func showLayoutChanges(out *output.Printer, plan *client.ReshardPlan) {
 	showLayoutChange(out, "removes", "entry", "entries", missingFrom(quotedEntries(to), quotedEntries(from)))
 }
 
+// showLayoutChange prints a line such as `adds 2 boundaries: "g", "p"`, unless there are no items.
 func showLayoutChange(out *output.Printer, verb, singular, plural string, items []string) {
 	if len(items) == 0 {
 		return
@@ -232,7 +235,7 @@ func quotedSplits(l fsm.Layout) (list []string) {
 	return list
 }
 
-// quotedEntries includes the shards, so an entry that moves is both removed and added.
+// quotedEntries returns a directory's entries as "key"=shard. An entry that moves to another shard so shows as removed and added.
 func quotedEntries(l fsm.Layout) (list []string) {
 	for _, key := range slices.Sorted(maps.Keys(l.Directory)) {
 		list = append(list, fmt.Sprintf("%q=%d", key, l.Directory[key]))

@@ -58,6 +58,7 @@ type layoutRequest struct {
 	options []client.Option
 }
 
+// request builds the requested layout from the file and the flags. Splits or a directory imply their strategy.
 func (l *layoutFlags) request(ctx context.Context, env *command.Env, c *client.Client, cmd *cobra.Command, keyspace string) (*layoutRequest, error) {
 	d, from, err := readLayout(env, l.file, keyspace)
 	if err != nil {
@@ -78,7 +79,7 @@ func (l *layoutFlags) request(ctx context.Context, env *command.Env, c *client.C
 	}
 
 	if d["splits"] != nil && !isEmptyCollection(d["splits"]) {
-		impliedRange(d)
+		setImpliedStrategy(d)
 	}
 	if d["directory"] != nil && !isEmptyCollection(d["directory"]) && d["strategy"] == nil {
 		d["strategy"] = fsm.ByDirectory
@@ -128,7 +129,7 @@ func isZero(value any) bool { return fmt.Sprint(value) == "0" }
 
 const zeroShardsHint = "use a number from 1 to 16384; omit it to change only the splits or the directory"
 
-// checkLayoutFile refuses what a reshard would otherwise ignore.
+// checkLayoutFile refuses fields that a reshard would silently ignore: other settings of a keyspace, and fields without a value.
 func checkLayoutFile(d spec.Document, from *spec.Origin) error {
 	for _, field := range slices.Sorted(maps.Keys(d)) {
 		if isKeyspaceSetting(field) {
@@ -151,7 +152,8 @@ func checkLayoutFile(d spec.Document, from *spec.Origin) error {
 	return nil
 }
 
-// extend adds splits or entries to those that the keyspace has.
+// extend adds the values of --split or --entry to the keyspace's present layout, and makes the request conditional on the keyspace's
+// revision.
 func (l *layoutFlags) extend(ctx context.Context, c *client.Client, req *layoutRequest) error {
 	if req.layout["splits"] != nil || req.layout["directory"] != nil || (len(l.addedSplits) > 0 && len(l.addedEntries) > 0) {
 		return exit.Usagef("--split and --entry add to the present layout, so they cannot be used together, or with a list of splits or entries")
@@ -183,6 +185,7 @@ func (l *layoutFlags) extend(ctx context.Context, c *client.Client, req *layoutR
 	return err
 }
 
+// withSplits returns a keyspace's splits and the added ones, sorted and without duplicates.
 func withSplits(k *fsm.Keyspace, added []string) ([]string, error) {
 	if k.Strategy != fsm.ByRange {
 		return nil, &exit.UsageError{Text: "keyspace " + k.Name + " is divided by " + k.Strategy + ", so it has no range to split", Hint: "use --shards, or add --strategy range"}
@@ -198,6 +201,7 @@ func withSplits(k *fsm.Keyspace, added []string) ([]string, error) {
 	return slices.CompactFunc(splits, func(a, b string) bool { return k.Compare(a, b) == 0 }), nil
 }
 
+// withEntries returns a keyspace's directory with the added entries, which have the form key=shard.
 func withEntries(k *fsm.Keyspace, added []string) (map[string]int, error) {
 	if k.Strategy == fsm.ByRange {
 		return nil, &exit.UsageError{Text: "keyspace " + k.Name + " is divided by range, so it has no directory", Hint: "use --split, or add --strategy directory"}
@@ -245,7 +249,7 @@ func (r *layoutRequest) warningsFor(k *fsm.Keyspace) []string {
 	return k.WithLayout(to).Warnings()
 }
 
-// explain adds the lines of the file to an error, and says when the node's version is its cause.
+// explain adds FILE:LINE to a node's error, or rewords it if the node is too old for the layout.
 func (r *layoutRequest) explain(cmd *cobra.Command, err error) error {
 	p, is := errors.AsType[*client.Problem](err)
 	if !is {

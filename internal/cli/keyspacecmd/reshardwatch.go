@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// reshardLookEach bounds a blocking read, because the number of copied keys is not in the state.
-	reshardLookEach = 500 * time.Millisecond
-	// reshardLogEach is the time between lines of progress without a terminal.
-	reshardLogEach = 5 * time.Second
+	// reshardPoll bounds a blocking read, because the number of copied keys is not in the state.
+	reshardPoll = 500 * time.Millisecond
+	// reshardLogEvery is the time between lines of progress without a terminal.
+	reshardLogEvery = 5 * time.Second
 	// pauseRecordedWithin is how long to wait for the length of the pause, which a new leader never records.
 	pauseRecordedWithin = 2 * time.Second
 )
@@ -39,7 +39,7 @@ type reshardWatch struct {
 	loggedAt time.Time
 }
 
-// run returns nil once the layout is switched.
+// run follows the reshard for at most limit. It returns nil once the keyspace has switched to the new layout.
 func (w *reshardWatch) run(ctx context.Context, limit time.Duration) error {
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -72,7 +72,7 @@ func (w *reshardWatch) lastSeen() string {
 
 func (w *reshardWatch) follow(ctx context.Context) error {
 	for w.status == nil || !w.status.HasEnded() {
-		if err := w.look(ctx); err != nil {
+		if err := w.poll(ctx); err != nil {
 			return err
 		}
 		w.showProgress()
@@ -85,10 +85,11 @@ func (w *reshardWatch) follow(ctx context.Context) error {
 	return nil
 }
 
-// look reads the status once it may have changed. It ignores a node that is behind.
-func (w *reshardWatch) look(ctx context.Context) error {
+// poll reads the reshard's status after a change or a short wait. If the node is behind, it repeats the read with strong
+// consistency.
+func (w *reshardWatch) poll(ctx context.Context) error {
 	var meta client.Meta
-	st, err := w.c.ReshardStatus(ctx, w.keyspace, client.Capture(&meta), client.WithIndex(w.index, reshardLookEach))
+	st, err := w.c.ReshardStatus(ctx, w.keyspace, client.Capture(&meta), client.WithIndex(w.index, reshardPoll))
 	if client.CodeOf(err) == fsm.NotFound || (err == nil && meta.Index < w.index) {
 		st, err = w.c.ReshardStatus(ctx, w.keyspace, client.Capture(&meta), command.Strong)
 	}
@@ -104,13 +105,14 @@ func (w *reshardWatch) look(ctx context.Context) error {
 	return nil
 }
 
-// awaitPause waits a little for the length of the pause. The reshard has succeeded, so a failed read is no error.
+// awaitPause waits briefly until the leader has recorded how long writes were paused. The reshard has succeeded, so it ignores
+// errors.
 func (w *reshardWatch) awaitPause(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, pauseRecordedWithin)
 	defer cancel()
 
 	for w.copies && w.status.Paused == 0 {
-		if w.look(ctx) != nil {
+		if w.poll(ctx) != nil {
 			return
 		}
 	}
@@ -121,7 +123,7 @@ func (w *reshardWatch) showProgress() {
 	case w.status.HasEnded():
 	case output.IsTerminal(w.out.Stderr):
 		w.out.Progress("%s", w.status.Explanation)
-	case w.out.ForPeople() && time.Since(w.loggedAt) >= reshardLogEach:
+	case w.out.ForPeople() && time.Since(w.loggedAt) >= reshardLogEvery:
 		w.loggedAt = time.Now()
 		w.out.Notef("%s", w.status.Explanation)
 	}
@@ -138,8 +140,8 @@ func ShowReshard(out *output.Printer, w io.Writer, st *client.ReshardStatus) {
 	}
 }
 
-// saidOfReshard prints a sentence. Programs get the reshard's status beside it.
-func saidOfReshard(out *output.Printer, st *client.ReshardStatus, format string, args ...any) error {
+// sayWithStatus prints a sentence. Programs get the sentence and the reshard's status in one object.
+func sayWithStatus(out *output.Printer, st *client.ReshardStatus, format string, args ...any) error {
 	if !out.ForPrograms() {
 		return out.Say(format, args...)
 	}

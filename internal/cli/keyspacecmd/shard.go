@@ -138,7 +138,7 @@ var shardView = output.NewView([]output.Column[fsm.ShardView]{
 	{Title: "EPOCH", Wide: true, Cell: func(s *fsm.ShardView) string { return strconv.FormatUint(s.Epoch, 10) }},
 })
 
-// keysOf says which keys a shard has: "slots 0-15", or "h … p" for those from h to before p.
+// keysOf describes a shard's keys: "slots 0-15", or "h … p" for the keys from h up to but not including p.
 func keysOf(s *fsm.ShardView) string {
 	if s.FirstSlot != nil && s.LastSlot != nil {
 		return fmt.Sprintf("slots %d-%d", *s.FirstSlot, *s.LastSlot)
@@ -152,7 +152,7 @@ func keysOf(s *fsm.ShardView) string {
 // ShardCommand makes `paceline shard`.
 func ShardCommand(env *command.Env) *cobra.Command {
 	var p command.PageFlags
-	var again *bool
+	var watch *bool
 	var owner, top string
 	var pinned bool
 	list := env.Verb("list KEYSPACE", "List a keyspace's shards and their owners", "paceline shard list orders\npaceline shard list orders --watch\npaceline shard list orders --top requests   # the busiest", command.Exactly(1),
@@ -167,7 +167,7 @@ func ShardCommand(env *command.Env) *cobra.Command {
 				}
 				return c.ListShards(ctx, args[0], opts...)
 			})
-			return command.WatchList(ctx, env.Out, *again, shardView, read)
+			return command.WatchList(ctx, env.Out, *watch, shardView, read)
 		})
 	list.Long = `List a keyspace's shards and their owners.
 
@@ -180,7 +180,7 @@ With --top, IDLE is the time since the last request; a dash if the present leade
 	list.Flags().BoolVar(&pinned, "pinned", false, "only show pinned shards")
 	list.Flags().StringVar(&top, "top", "", "show the top shards by requests (per second, over the last 10s), keys or bytes; only for data stored on nodes")
 	p.Add(list)
-	again = command.WatchFlag(list)
+	watch = command.WatchFlag(list)
 	return command.Noun("shard", "Inspect and pin the shards of a keyspace", env.Complete(list, keyspaceNames), shardGet(env), shardPin(env), shardUnpin(env))
 }
 
@@ -196,7 +196,7 @@ func shardGet(env *command.Env) *cobra.Command {
 	return env.Complete(cmd, keyspaceNames, shardNumbers)
 }
 
-// topShards shows the greatest shards of a keyspace.
+// topShards shows the shards of a keyspace with the most requests, keys or bytes.
 func topShards(ctx context.Context, out *output.Printer, c *client.Client, keyspace, by string, limit int) error {
 	if !slices.Contains([]string{"requests", "keys", "bytes"}, by) {
 		return exit.Usagef("--top must be requests, keys or bytes, not %q", by)

@@ -55,6 +55,7 @@ func accessLogFlags(out *output.Printer, cmd *cobra.Command) *accessLog {
 // isWanted reports whether any of its flags was given.
 func (l *accessLog) isWanted() bool { return l.isAsked || l.query != (client.AccessLogQuery{}) }
 
+// run prints the newest requests to a group, and with --follow polls for further ones.
 func (l *accessLog) run(ctx context.Context, c *client.Client, group string, o client.LogOptions) error {
 	switch {
 	case !l.isAsked:
@@ -77,7 +78,7 @@ func (l *accessLog) run(ctx context.Context, c *client.Client, group string, o c
 	}
 	l.explainSilence(ctx, c, g)
 
-	for o.Follow && async.Sleep(ctx, logsEach) {
+	for o.Follow && async.Sleep(ctx, logsPoll) {
 		err := l.printNew(ctx, c, group, maxAccessRecords)
 		switch {
 		case err == nil || ctx.Err() != nil:
@@ -90,7 +91,7 @@ func (l *accessLog) run(ctx context.Context, c *client.Client, group string, o c
 	return nil
 }
 
-// explainSilence says why there are no new records, or none at all.
+// explainSilence notes why a group has no records, or gets no new ones.
 func (l *accessLog) explainSilence(ctx context.Context, c *client.Client, g *fsm.Group) {
 	switch {
 	case g.Service != nil && g.Service.AccessLog != nil && !*g.Service.AccessLog:
@@ -126,7 +127,7 @@ func (l *accessLog) printNew(ctx context.Context, c *client.Client, group string
 		l.out.NoteLines("-- showing only the newest %d requests; narrow them with --since, --status, --client or --path", most)
 	}
 
-	// A slow node has answered later than the others, whose records since then are still to come.
+	// The nodes responded at different times during the fetch, so the next poll must also cover its duration.
 	since := records[0].Time.Add(-accessOverlap - time.Since(began))
 	if since.After(l.query.Since) {
 		l.query.Since = since
@@ -143,7 +144,7 @@ func (l *accessLog) printNew(ctx context.Context, c *client.Client, group string
 	return nil
 }
 
-// fetch returns the newest records of the query, and whether there are older ones. It names nodes that stop responding.
+// fetch returns up to most records, newest first, and whether there are older ones. It notes each node that has stopped responding.
 func (l *accessLog) fetch(ctx context.Context, c *client.Client, group string, most int) (records []client.AccessRecord, isCut bool, err error) {
 	var cursor string
 	var missing []string

@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	logsEach    = time.Second // between two looks at a group's instances, at least
+	logsPoll    = time.Second // the shortest pause between two reads of a group's instances
 	maxLogLine  = 64 << 10    // a longer line is cut in two
 	newLogLines = 1000        // of an instance that appears while its group is followed
 )
@@ -97,8 +97,7 @@ func PrintInstanceLog(ctx context.Context, out *output.Printer, c *client.Client
 	return err
 }
 
-// logOutput is where output of instances goes: to a terminal, only what cannot
-// command it.
+// logOutput returns the writer for the output of instances. On a terminal, it escapes sequences that would control the terminal.
 func logOutput(out *output.Printer, to io.Writer) io.Writer {
 	to = output.Unescaped(to)
 	if output.IsTerminal(out.Stdout) {
@@ -107,9 +106,8 @@ func logOutput(out *output.Printer, to io.Writer) io.Writer {
 	return to
 }
 
-// groupLogs writes the output of a group's instances, each line with the end of
-// its instance's id and the node's name. What becomes of instances is told on
-// standard error.
+// groupLogs prints the output of a group's instances, each line with the instance's short ID and its node. It reports the end of an
+// instance on standard error.
 type groupLogs struct {
 	out     *output.Printer
 	c       *client.Client
@@ -122,6 +120,7 @@ type groupLogs struct {
 	wg sync.WaitGroup
 }
 
+// run prints the logs of the group's instances. With --follow, it reads them concurrently, and adds each new instance.
 func (g *groupLogs) run(ctx context.Context) error {
 	defer g.wg.Wait()
 	ctx, g.cancel = context.WithCancelCause(ctx)
@@ -131,7 +130,7 @@ func (g *groupLogs) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	shown := worthReading(all)
+	shown := instancesToShow(all)
 	if !g.options.Since.IsZero() {
 		shown = aliveSince(all, g.options.Since)
 	}
@@ -147,7 +146,7 @@ func (g *groupLogs) run(ctx context.Context) error {
 	}
 	ofNew := g.options
 	ofNew.Tail = newLogLines
-	for g.options.Follow && async.Sleep(ctx, logsEach) {
+	for g.options.Follow && async.Sleep(ctx, logsPoll) {
 		all, err = g.instances(ctx, client.Capture(&meta), client.WithIndex(meta.Index, command.WatchEach))
 		if client.CodeOf(err) == fsm.NotFound {
 			return err // the group was removed
@@ -175,9 +174,9 @@ func (g *groupLogs) instances(ctx context.Context, opts ...client.Option) ([]fsm
 	return l.Items, nil
 }
 
-// worthReading are the living instances, after the last one that died: why it did
-// is what people look for. Of a group without either it is the last one that ended.
-func worthReading(all []fsm.Instance) []fsm.Instance {
+// instancesToShow returns the instance that failed last, because users look for the cause, and then the living instances. If the
+// group has neither, it returns the instance that stopped last.
+func instancesToShow(all []fsm.Instance) []fsm.Instance {
 	var living []fsm.Instance
 	var dead, ended *fsm.Instance
 	for k := range all {
@@ -216,29 +215,28 @@ func aliveSince(all []fsm.Instance, since time.Time) []fsm.Instance {
 	return append(ended, living...)
 }
 
-// follow reads an instance's output until it has ended, over as many connections
-// as it takes.
+// follow prints an instance's output until the instance has ended. It reconnects if the stream breaks.
 func (g *groupLogs) follow(ctx context.Context, i fsm.Instance, o client.LogOptions) {
 	for ctx.Err() == nil {
 		o.Offset = g.read(ctx, i, o)
 		now, err := g.c.GetInstance(ctx, i.ID)
 		if err == nil && now.State.Terminal() && !i.State.Terminal() {
-			g.tellEnd(now)
+			g.noteEnd(now)
 		}
-		if err == nil && now.State.Terminal() || client.CodeOf(err) == fsm.NotFound || !async.Sleep(ctx, logsEach) {
+		if err == nil && now.State.Terminal() || client.CodeOf(err) == fsm.NotFound || !async.Sleep(ctx, logsPoll) {
 			return
 		}
 	}
 }
 
-// read copies output until there is no more, and returns where to go on.
+// read prints an instance's output until its stream ends, and returns the offset from which to continue.
 func (g *groupLogs) read(ctx context.Context, i fsm.Instance, o client.LogOptions) int64 {
 	r, err := g.c.InstanceLogs(ctx, i.ID, o, client.Once())
 	if err != nil {
 		if exit.CodeOf(err) == exit.Denied { // the same holds for all instances of the group
 			g.cancel(err)
 		}
-		if ctx.Err() == nil && client.CodeOf(err) != fsm.NotFound { // which has not begun yet
+		if ctx.Err() == nil && client.CodeOf(err) != fsm.NotFound { // an instance that has not started has no log yet
 			g.say("cannot read the logs of %s on %s: %v", output.ShortID(i.ID), i.Node, err)
 		}
 		return o.Offset
@@ -258,15 +256,16 @@ func (g *groupLogs) read(ctx context.Context, i fsm.Instance, o client.LogOption
 		g.say("the log stream of %s on %s was interrupted: %v", output.ShortID(i.ID), i.Node, err)
 	}
 	if i.State.Terminal() {
-		g.tellEnd(&i)
+		g.noteEnd(&i)
 	}
 	return r.Offset
 }
 
-func (g *groupLogs) tellEnd(i *fsm.Instance) {
+func (g *groupLogs) noteEnd(i *fsm.Instance) {
 	g.say("%s on %s %s %s ago: %s", output.ShortID(i.ID), i.Node, i.State, g.out.Age(i.Since), output.Dash(i.Reason))
 }
 
+// say prints a note on standard error, between two lines of the logs.
 func (g *groupLogs) say(format string, args ...any) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -333,8 +332,8 @@ type logRecord struct {
 	Line string    `json:"line"`
 }
 
-// logRecords returns a writer that turns a log into records, which source names the instance of.
-// isStamped says that its lines begin with timestamps.
+// logRecords returns a writer that encodes each line of a log as a record. source returns a record with the line's instance.
+// isStamped is true if the lines begin with timestamps.
 func logRecords(out *output.Printer, to io.Writer, source func() logRecord, isStamped bool) *lineWriter {
 	return &lineWriter{to: to, render: func(w io.Writer, line []byte) {
 		record := source()
@@ -346,6 +345,6 @@ func logRecords(out *output.Printer, to io.Writer, source func() logRecord, isSt
 		}
 
 		record.Line = string(line)
-		_ = out.EncodeStreamed(w, record) // out is a buffer
+		_ = out.EncodeStreamed(w, record) // w is a buffer
 	}}
 }

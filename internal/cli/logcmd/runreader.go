@@ -16,7 +16,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/text/termtext"
 )
 
-// runWait says what a run that has no node yet is waiting for, or "".
+// runWait returns the reason why a pending run waits for a volume, or "".
 func runWait(ctx context.Context, c *client.Client, r *fsm.Run) string {
 	if r.State != fsm.RunPending {
 		return ""
@@ -74,7 +74,7 @@ type RunReader struct {
 	records *lineWriter
 }
 
-// ShowRunLog prints the output of a run as the result of a command, and so as records in the formats for programs.
+// ShowRunLog prints a run's output for `runs logs`. Unlike [RunReader.Read] alone, it gives programs records on standard output.
 func ShowRunLog(ctx context.Context, out *output.Printer, c *client.Client, run *fsm.Run, follow bool) error {
 	reader := &RunReader{Out: out, Client: c, Run: run}
 	if out.ForPrograms() {
@@ -87,8 +87,8 @@ func ShowRunLog(ctx context.Context, out *output.Printer, c *client.Client, run 
 	return nil
 }
 
-// Read copies what the run has printed; with follow, until it has ended. It looks at the state
-// first, so it has all output of a run that it sees ended.
+// Read prints the run's output so far, or with follow until the run has ended. It reads the run's state before its log, so that it
+// misses no output of a run that has ended.
 func (f *RunReader) Read(ctx context.Context, follow bool) error {
 	out := logOutput(f.Out, f.Out.Stdout)
 	switch {
@@ -104,7 +104,8 @@ func (f *RunReader) Read(ctx context.Context, follow bool) error {
 		}
 		f.Run = r
 		f.printWait(ctx)
-		switch err = command.IgnoreNotFound(f.copy(ctx, out)); { // it may not have begun
+		err = command.IgnoreNotFound(f.copy(ctx, out)) // a run that has not started has no log
+		switch {
 		case !follow:
 			return err
 		case r.State.Terminal():
@@ -130,7 +131,8 @@ func (f *RunReader) copy(ctx context.Context, out io.Writer) error {
 		}
 		n, err := io.Copy(out, log)
 		_ = log.Close()
-		if f.offset = log.Offset; n == 0 || err != nil {
+		f.offset = log.Offset
+		if n == 0 || err != nil {
 			return err
 		}
 	}

@@ -122,8 +122,7 @@ func HealthCommand(env *command.Env) *cobra.Command {
 	return cmd
 }
 
-// ownEndpoint is where the node of the same container listens: its own
-// address, or loopback when it listens on all.
+// ownEndpoint returns the endpoint of a node on this machine that listens on addr. An address for all interfaces becomes loopback.
 func ownEndpoint(addr string) []string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {

@@ -83,7 +83,7 @@ func writeFindings(b *strings.Builder, st *client.Status, obstacle string) {
 
 // writeVerdict writes the first line of a status.
 func writeVerdict(b *strings.Builder, st *client.Status, problems, warnings int, obstacle string) {
-	g := starting(st.Groups)
+	g := leastHealthyGroup(st.Groups)
 
 	switch {
 	case problems > 0 && warnings > 0:

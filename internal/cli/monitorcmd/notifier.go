@@ -133,7 +133,7 @@ become the leader, so each of them must be able to reach the receiver.`
 	return env.Complete(cmd, notifierNames)
 }
 
-// showNotifierTest prints what has succeeded.
+// showNotifierTest prints which deliveries of a test have succeeded.
 func showNotifierTest(out *output.Printer, result *client.NotifierTest) error {
 	if out.ForPrograms() {
 		return out.Encode(result)
@@ -150,6 +150,7 @@ func showNotifierTest(out *output.Printer, result *client.NotifierTest) error {
 	return nil
 }
 
+// notifierTestError returns an error about the deliveries of a test that have failed, or nil.
 func notifierTestError(result *client.NotifierTest) error {
 	switch {
 	case result.Error != "" && result.HeartbeatError != "":

@@ -33,25 +33,26 @@ const (
 
 // StatusCommand makes `paceline status`.
 func StatusCommand(env *command.Env) *cobra.Command {
-	var again *bool
+	var watch *bool
 	var check bool
 	cmd := env.Verb("status", "Show an overview of the cluster, its problems and warnings",
 		"paceline status\npaceline status --watch\npaceline status --check || echo 'something is wrong'", command.Exactly(0),
 		func(ctx context.Context, c *client.Client, _ []string) error {
-			return showClusterStatus(ctx, env, c, *again, check)
+			return showClusterStatus(ctx, env, c, *watch, check)
 		})
 	cmd.Flags().BoolVar(&check, "check", false, "exit with code 1 if there are problems; warnings do not count")
-	again = command.WatchFlag(cmd)
+	watch = command.WatchFlag(cmd)
 	return cmd
 }
 
-func showClusterStatus(ctx context.Context, env *command.Env, c *client.Client, again, check bool) error {
+// showClusterStatus prints the cluster's status; with watch, again after each change. With check, problems are an error.
+func showClusterStatus(ctx context.Context, env *command.Env, c *client.Client, watch, check bool) error {
 	env.Cluster.SkipStaleWarning()
 	problems := 0
 	read := func(ctx context.Context, opts ...client.Option) (*client.Status, error) {
 		return c.Status(ctx, append(opts, client.WithFilter("wait", clustercmd.LeaderlessEach))...)
 	}
-	err := command.Watch(ctx, env.Out, again, read, func(w io.Writer, st *client.Status) error {
+	err := command.Watch(ctx, env.Out, watch, read, func(w io.Writer, st *client.Status) error {
 		faults, _ := faultsOf(st)
 		problems = len(faults)
 
@@ -87,8 +88,8 @@ func StatusOrHelp(env *command.Env, cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// launchObstacle says why a group that lacks instances cannot get them, or "". The cluster reports that as a problem
-// only once it has lasted. A read that fails proves nothing.
+// launchObstacle returns why a group cannot launch its missing instances, or "". The cluster reports that as a problem only after a
+// while, so this asks the first few such groups. It ignores failed reads.
 func launchObstacle(ctx context.Context, c *client.Client, st *client.Status) string {
 	if len(st.Problems) > 0 {
 		return ""
@@ -109,12 +110,12 @@ func launchObstacle(ctx context.Context, c *client.Client, st *client.Status) st
 	return ""
 }
 
-// showStatus writes the verdict, the problems, and then what there is.
+// showStatus prints the verdict and the findings, and then the tables of nodes, pools, groups, volumes and keyspaces.
 func showStatus(out *output.Printer, w io.Writer, st *client.Status, obstacle string) error {
 	var b strings.Builder
 	writeFindings(&b, st, obstacle)
-	for _, door := range st.Cluster.Insecure {
-		_, _ = output.Printf(&b, "INSECURE: %s\n", door)
+	for _, opening := range st.Cluster.Insecure {
+		_, _ = output.Printf(&b, "INSECURE: %s\n", opening)
 	}
 	q := st.Cluster.Quorum
 	leader := "no leader"
@@ -193,8 +194,8 @@ func nodeSummaryView(out *output.Printer, st *client.Status) output.View[client.
 	})
 }
 
-// starting is the group that lacks the most instances, or nil if none does.
-func starting(groups []client.GroupSummary) *client.GroupSummary {
+// leastHealthyGroup returns the group that lacks the most healthy instances, or nil if none lacks any.
+func leastHealthyGroup(groups []client.GroupSummary) *client.GroupSummary {
 	var most *client.GroupSummary
 	lacks := 0
 	for k := range groups {
@@ -225,7 +226,7 @@ func groupSummaryView(out *output.Printer) output.View[client.GroupSummary] {
 
 var signOf = map[fsm.Operator]string{fsm.Greater: ">", fsm.Less: "<", fsm.GreaterEqual: "≥", fsm.LessEqual: "≤"}
 
-// policiesOf tells each policy with the last value of its metric, a line for each.
+// policiesOf returns a cell with a line for each policy: its rule, and the last value of its metric.
 func policiesOf(g *client.GroupSummary) string {
 	var lines []string
 	for _, p := range g.Policies {

@@ -41,7 +41,8 @@ func TopCommand(env *command.Env) *cobra.Command {
 			if every < minEvery || every > maxEvery {
 				return exit.Usagef("--every must be between %s and %s", minEvery, maxEvery)
 			}
-			live, patience := !once && output.IsTerminal(env.Out.Stdout) && !cmd.Flag("output").Changed, topPatience
+			live := !once && output.IsTerminal(env.Out.Stdout) && !cmd.Flag("output").Changed
+			patience := topPatience
 			if live {
 				patience = topLivePatience
 			}
@@ -132,6 +133,7 @@ func topView() output.View[topRow] {
 	})
 }
 
+// topState returns the STATE cell of a service or an instance.
 func topState(r *topRow) string {
 	switch {
 	case r.instance == nil && r.service.Gone, r.instance != nil && r.instance.State == "":
@@ -151,7 +153,7 @@ func decimal(v *float64) string {
 	return strconv.FormatFloat(*v, 'f', 1, 64)
 }
 
-// showTop writes one table in the asked format.
+// showTop prints the traffic of one interval in the format of --output.
 func showTop(out *output.Printer, w io.Writer, t *top.Table) error {
 	switch out.Format {
 	case "json", "yaml", "jsonl":

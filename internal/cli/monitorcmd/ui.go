@@ -70,8 +70,8 @@ func (u UI) Start(ctx context.Context, c *client.Client) (<-chan error, error) {
 	if err != nil {
 		return nil, err
 	}
-	door := newUIDoor(c, l.Addr().String(), u.Demo)
-	link := "http://" + door.host + "/ui/#login=" + door.key
+	gateway := newUIGateway(c, l.Addr().String(), u.Demo)
+	link := "http://" + gateway.host + "/ui/#login=" + gateway.key
 	if u.Demo != nil {
 		link += "&demo"
 	}
@@ -79,7 +79,7 @@ func (u UI) Start(ctx context.Context, c *client.Client) (<-chan error, error) {
 	if !u.NoOpen {
 		openBrowser(link)
 	}
-	s := &http.Server{Handler: door, ReadHeaderTimeout: uiHeaderTime, ErrorLog: log.New(u.Err, "", 0)}
+	s := &http.Server{Handler: gateway, ReadHeaderTimeout: uiHeaderTime, ErrorLog: log.New(u.Err, "", 0)}
 	context.AfterFunc(ctx, func() { _ = s.Close() })
 	ended := make(chan error, 1)
 	go func() { ended <- s.Serve(l) }()
@@ -100,9 +100,9 @@ func openBrowser(link string) {
 	}
 }
 
-// uiDoor serves the cluster's web UI to one browser of this machine. The browser gets a
+// uiGateway serves the cluster's web UI to one browser of this machine. The browser gets a
 // session of this process only; the token stays here.
-type uiDoor struct {
+type uiGateway struct {
 	host     string
 	sessions signin.Sessions[struct{}]
 	pages    *http.CrossOriginProtection
@@ -113,12 +113,12 @@ type uiDoor struct {
 	key string // of the link; "" when it was used
 }
 
-func newUIDoor(c *client.Client, host string, demo http.Handler) *uiDoor {
-	return &uiDoor{
+func newUIGateway(c *client.Client, host string, demo http.Handler) *uiGateway {
+	return &uiGateway{
 		host: host, demo: demo, key: rand.Text(), pages: http.NewCrossOriginProtection(),
 		proxy: &httputil.ReverseProxy{
 			Transport: c, FlushInterval: -1, // events go on at once
-			ErrorLog: log.New(io.Discard, "", 0), // a stream that breaks with its node is no news: the page opens another
+			ErrorLog: log.New(io.Discard, "", 0), // a broken stream needs no log, because the page reconnects
 			Rewrite: func(r *httputil.ProxyRequest) {
 				for _, own := range []string{"Cookie", signin.Header, "Origin", "Referer", "Sec-Fetch-Site"} {
 					r.Out.Header.Del(own)
@@ -132,10 +132,10 @@ func newUIDoor(c *client.Client, host string, demo http.Handler) *uiDoor {
 }
 
 // ServeHTTP implements [http.Handler].
-func (d *uiDoor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (d *uiGateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, signedIn, _ := d.sessions.Find(r, time.Now())
 	switch err := d.pages.Check(r); {
-	case r.Host != d.host: // a name that leads here may be a stranger's
+	case r.Host != d.host: // another name may be an attempt at DNS rebinding
 		refuse(w, http.StatusForbidden, fsm.Forbidden, "unexpected Host header; use http://"+d.host)
 	case err != nil:
 		refuse(w, http.StatusForbidden, fsm.Forbidden, "cross-origin requests are not allowed to make changes")
@@ -154,14 +154,14 @@ func (d *uiDoor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// isUIFile reports whether a request is for a file of the UI, which everybody may have. A
-// balancer on the way must not read the path as another one.
+// isUIFile reports whether a request is for a static file of the UI, which needs no session. It accepts only clean paths, so that no
+// proxy on the way can read the path as another one.
 func isUIFile(r *http.Request) bool {
 	return r.Method == http.MethodGet && strings.HasPrefix(r.URL.Path, "/ui/") && r.URL.RawPath == "" && strings.TrimSuffix(r.URL.Path, "/") == path.Clean(r.URL.Path)
 }
 
-// signIn takes the key of the link, once.
-func (d *uiDoor) signIn(w http.ResponseWriter, r *http.Request) {
+// signIn exchanges the key in the link for a session. The key works once.
+func (d *uiGateway) signIn(w http.ResponseWriter, r *http.Request) {
 	sent := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
 	d.mu.Lock()
 	good := d.key != "" && subtle.ConstantTimeCompare([]byte(sent), []byte(d.key)) == 1
@@ -175,7 +175,7 @@ func (d *uiDoor) signIn(w http.ResponseWriter, r *http.Request) {
 	}
 	session := client.SignedIn{Session: d.sessions.Begin(w, r, struct{}{}, time.Now())}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(session) // the browser has gone
+	_ = json.NewEncoder(w).Encode(session) // it fails only if the browser has gone
 }
 
 func refuse(w http.ResponseWriter, status int, code fsm.Kind, detail string) {

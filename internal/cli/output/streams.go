@@ -73,8 +73,8 @@ func EscapeLines(s string) string { return termtext.Lines(s) }
 // Verbatim marks an argument of [Printf] whose line feeds must stay, because the CLI has laid it out itself.
 type Verbatim string
 
-// Printf is [fmt.Fprintf] for all that the CLI prints. It escapes the control characters of the arguments, line
-// feeds included, so that a name or a reason cannot pose as a line of the CLI's own.
+// Printf is [fmt.Fprintf] for all text that the CLI prints. It escapes the control characters of the arguments, line feeds included,
+// so that a name or a reason cannot look like a separate line of output.
 func Printf(w io.Writer, format string, args ...any) (int, error) {
 	return io.WriteString(w, sprintf(format, args...))
 }

@@ -26,7 +26,7 @@ func stageFields(cmd *cobra.Command, f *spec.Fields) {
 	f.Duration(cmd, "keep", "update.keep", "how long to keep the old instances after a blue/green switch (default 5m)")
 }
 
-// parseShares wants the percent sign: other tools count instances here.
+// parseShares reads --canary, such as "5%,25%". It requires the percent sign, because other tools take a number of instances here.
 func parseShares(text string) ([]int, error) {
 	shares := []int{}
 	if text == "none" {
@@ -53,7 +53,7 @@ func groupPromote(env *command.Env) *cobra.Command {
 				return nil, err
 			}
 			req := client.PromoteRequest{All: all}
-			if r := st.Rollout; r != nil { // a step that passes by itself meanwhile must not cost the next one
+			if r := st.Rollout; r != nil { // if this step passes meanwhile, the request must not skip the next one
 				req.Rollout, req.Share = cmp.Or(*rollout, r.ID), cmp.Or(*share, r.NextShare())
 			}
 			return c.PromoteRollout(ctx, group, req, opts...)
@@ -64,14 +64,15 @@ func groupPromote(env *command.Env) *cobra.Command {
 	return cmd
 }
 
-// comparison puts the canaries' measurement beside that of their baseline; "" if there is none.
-func comparison(r *fsm.Rollout) string {
+// canaryFigures compares the canaries' measurement with their baseline's; "" if there is none.
+func canaryFigures(r *fsm.Rollout) string {
 	return compareMeasurements(r.Canary, r.Baseline, r.FromName())
 }
 
-// compareMeasurements puts a new version's measurement c beside b, that of the old one; "" if c is empty.
-func compareMeasurements(c, b fsm.Measurement, oldName string) string {
-	if c.Requests == 0 {
+// compareMeasurements compares the new version's measurement with the old one's, such as "errors 2.0% (v3: 0.1%)". It returns "" if
+// the new version had no requests.
+func compareMeasurements(next, old fsm.Measurement, oldName string) string {
+	if next.Requests == 0 {
 		return ""
 	}
 	rate := func(n, of uint64) string {
@@ -80,18 +81,18 @@ func compareMeasurements(c, b fsm.Measurement, oldName string) string {
 		}
 		return fmt.Sprintf("%.1f%%", 100*float64(n)/float64(of))
 	}
-	text := fmt.Sprintf("errors %s (%s: %s)", rate(c.Errors, c.Requests), oldName, rate(b.Errors, b.Requests))
-	if c.ClientErrors+b.ClientErrors > 0 {
-		text += fmt.Sprintf("   4xx %s (%s)", rate(c.ClientErrors, c.Requests), rate(b.ClientErrors, b.Requests))
+	text := fmt.Sprintf("errors %s (%s: %s)", rate(next.Errors, next.Requests), oldName, rate(old.Errors, old.Requests))
+	if next.ClientErrors+old.ClientErrors > 0 {
+		text += fmt.Sprintf("   4xx %s (%s)", rate(next.ClientErrors, next.Requests), rate(old.ClientErrors, old.Requests))
 	}
 
 	switch { // a p99 of 0 was not measured, as during the warm-up
-	case c.P99 == 0:
+	case next.P99 == 0:
 		return text
-	case b.P99 == 0:
-		return text + "   p99 " + millis(c.P99)
+	case old.P99 == 0:
+		return text + "   p99 " + millis(next.P99)
 	}
-	return text + fmt.Sprintf("   p99 %s (%s)", millis(c.P99), millis(b.P99))
+	return text + fmt.Sprintf("   p99 %s (%s)", millis(next.P99), millis(old.P99))
 }
 
 func millis(d fsm.Duration) string {
@@ -101,35 +102,35 @@ func millis(d fsm.Duration) string {
 	return fmt.Sprintf("%d ms", d.Std().Milliseconds())
 }
 
-// retellEvery is how often the narrator repeats a line in which only numbers have changed.
-const retellEvery = 15 * time.Second
+// repeatEvery is how often the narrator repeats a line in which only numbers have changed.
+const repeatEvery = 15 * time.Second
 
-// tellStage says which share the new version has, how it does, and what the rollout waits for.
-func (n *narrator) tellStage(r *fsm.Rollout) {
+// reportStage prints the completed canary steps, the new version's share of traffic with its figures, and the reason for a wait.
+func (n *narrator) reportStage(r *fsm.Rollout) {
 	for _, share := range r.Shares[:r.Passed] {
 		if share < fsm.AllTraffic {
 			n.say("   %d%% step complete", share)
 		}
 	}
-	switch figures := comparison(r); {
+	switch figures := canaryFigures(r); {
 	case r.HasSwitched():
 		n.say("   all traffic goes to %s       to switch back: paceline group rollback %s", r.To, r.Group)
 	case r.Share > 0 && r.Share == r.NextShare() && figures != "":
-		n.retell(r, fmt.Sprintf("   canary   %d%% of requests   %s", r.Share, figures))
+		n.sayThrottled(r, fmt.Sprintf("   canary   %d%% of requests   %s", r.Share, figures))
 	}
 	if r.Waiting != "" {
-		n.retell(r, "   waiting: "+r.Waiting)
+		n.sayThrottled(r, "   waiting: "+r.Waiting)
 		if r.Share > 0 && r.Share == r.NextShare() && r.Canary.Requests == 0 {
 			n.say("   to continue without waiting: paceline group promote %s", r.Group)
 		}
 	}
 }
 
-// retell says a line, unless one with other numbers was said in this stage a moment ago.
-func (n *narrator) retell(r *fsm.Rollout, line string) {
+// sayThrottled prints a line, unless a line that differs only in its numbers was printed in this stage within [repeatEvery].
+func (n *narrator) sayThrottled(r *fsm.Rollout, line string) {
 	key := fmt.Sprint(r.Passed, strings.FieldsFunc(line, func(c rune) bool { return !unicode.IsLetter(c) }))
-	if now := time.Now(); now.Sub(n.toldAt[key]) >= retellEvery {
-		n.toldAt[key] = now
+	if now := time.Now(); now.Sub(n.printedAt[key]) >= repeatEvery {
+		n.printedAt[key] = now
 		n.say("%s", line)
 	}
 }

@@ -55,11 +55,11 @@ func (f Follower) Follow(ctx context.Context, r *fsm.Rollout, index uint64, want
 		}
 		r = st.Rollout
 		if want == fsm.RolloutSucceeded {
-			f.tellRunFirst(ctx, n, *st)
+			f.printRunFirst(ctx, n, *st)
 			redirect.warn(ctx, st)
 		}
-		f.noteFailure(ctx, n, st)
-		n.tell(st)
+		f.fetchFailedOutput(ctx, n, st)
+		n.report(st)
 		if r.State.Terminal() || r.NeedsPerson() {
 			return true
 		}
@@ -71,7 +71,7 @@ func (f Follower) Follow(ctx context.Context, r *fsm.Rollout, index uint64, want
 	again := fmt.Sprintf("the rollout continues; to watch it: paceline rollout status %s --watch", r.Group)
 	switch {
 	case ctx.Err() != nil:
-		return &client.Problem{Title: "Interrupted", Code: client.CodeTimeout, Detail: "stopped watching", Hint: cmp.Or(wayOn(r), again)}
+		return &client.Problem{Title: "Interrupted", Code: client.CodeTimeout, Detail: "stopped watching", Hint: cmp.Or(nextStepHint(r), again)}
 	case err != nil:
 		p := exit.ProblemOf(err)
 		if p.Code != fsm.NotFound {
@@ -91,7 +91,7 @@ func (f Follower) concludeRollout(ctx context.Context, n *narrator, r *fsm.Rollo
 	case f.WaitsForWatch:
 		r, err = f.followWatch(ctx, n, r)
 	default:
-		n.tellWatchContinues(r)
+		n.reportUnawaitedWatch(r)
 	}
 	if err == nil && !f.Out.ForPeople() {
 		err = output.Show(f.Out, View(f.Out), r)
@@ -108,9 +108,9 @@ func (f Follower) concludeRollout(ctx context.Context, n *narrator, r *fsm.Rollo
 	return nil
 }
 
-// errRollout is the error for a rollout that has not led where it should.
+// errRollout returns the error for a rollout that has not reached the wanted state.
 func errRollout(r *fsm.Rollout) error {
-	p := &client.Problem{Title: "Rollout", Code: "rollout_failed", Hint: wayOn(r)}
+	p := &client.Problem{Title: "Rollout", Code: "rollout_failed", Hint: nextStepHint(r)}
 	switch r.State {
 	case fsm.RolloutStalled:
 		p.Code, p.Detail = client.CodeTimeout, fmt.Sprintf("the rollout of %s has stalled: %s", r.To, r.Outcome)
@@ -135,45 +135,46 @@ func errRollout(r *fsm.Rollout) error {
 	return p
 }
 
-// narrator tells the story of a rollout, each line once.
+// narrator prints the progress of a rollout, each line once.
 type narrator struct {
-	out    io.Writer
-	told   map[string]bool
-	toldAt map[string]time.Time
-	// served stays set while the release to go back to has had all its instances healthy.
+	out       io.Writer
+	printed   map[string]bool
+	printedAt map[string]time.Time
+	// served is true as long as all instances of the old release have stayed healthy.
 	served bool
 	// share is the greatest share of traffic that the new release was seen with.
 	share int
-	// toldRun is the id of the run whose output was printed.
-	toldRun int
+	// printedRun is the id of the run whose output was printed.
+	printedRun int
 	// output is that of a failed launch, and askedAbout the last instance whose output was requested.
-	output     *logcmd.FailedOutput
-	askedAbout string
-	toldOutput bool
+	output           *logcmd.FailedOutput
+	askedAbout       string
+	hasPrintedOutput bool
 }
 
 func newNarrator(out *output.Printer, r *fsm.Rollout) *narrator {
-	n := &narrator{out: out.Stdout, told: map[string]bool{}, toldAt: map[string]time.Time{}, served: !r.State.Terminal()}
+	n := &narrator{out: out.Stdout, printed: map[string]bool{}, printedAt: map[string]time.Time{}, served: !r.State.Terminal()}
 	if !out.ForPeople() {
 		n.out = io.Discard
 	}
 	return n
 }
 
+// say prints a line, unless it has printed the same line before.
 func (n *narrator) say(format string, args ...any) {
-	if line := output.EscapeField(fmt.Sprintf(format, args...)); !n.told[line] {
-		n.told[line] = true
+	if line := output.EscapeField(fmt.Sprintf(format, args...)); !n.printed[line] {
+		n.printed[line] = true
 		_, _ = fmt.Fprintln(n.out, line)
 	}
 }
 
-// tell says what is new in a group's status.
-func (n *narrator) tell(st *client.GroupStatus) {
+// report prints the news in a group's status: first a headline, then the lines for the rollout's state.
+func (n *narrator) report(st *client.GroupStatus) {
 	r := st.Rollout
-	if len(n.told) == 0 && r.State != fsm.RolloutRollingBack {
-		n.say("%s   %s", r.Title(), pace(st))
+	if len(n.printed) == 0 && r.State != fsm.RolloutRollingBack {
+		n.say("%s   %s", r.Title(), describePace(st))
 		for _, change := range r.Changes {
-			if strings.HasPrefix(change, "secret ") { // nobody has typed it
+			if strings.HasPrefix(change, "secret ") { // the user may not know of this change
 				n.say("   with %s", change)
 			}
 		}
@@ -185,24 +186,24 @@ func (n *narrator) tell(st *client.GroupStatus) {
 	n.served = n.served && st.Desired > 0 && st.Healthy >= st.Desired && r.Replaced == 0
 	switch r.State {
 	case fsm.RolloutRunning:
-		n.tellStage(r)
+		n.reportStage(r)
 		if r.Watch.State == fsm.WatchComparing { // after a blue/green switch
 			n.say("   %s", DescribeWatch(r))
 		}
-		n.tellProgress(st)
+		n.reportProgress(st)
 	case fsm.RolloutPaused:
-		n.say("   %s; %s", r.Outcome, wayOn(r))
+		n.say("   %s; %s", r.Outcome, nextStepHint(r))
 	case fsm.RolloutStalled:
-		n.tellOutput()
+		n.printOutput()
 	case fsm.RolloutSucceeded:
-		n.tellSuccess(r)
+		n.reportSuccess(r)
 	case fsm.RolloutFailed, fsm.RolloutRollingBack, fsm.RolloutRolledBack:
-		n.tellFailure(r)
+		n.reportFailure(r)
 	}
 }
 
-// pace says how many instances are replaced, and how many at a time.
-func pace(st *client.GroupStatus) string {
+// describePace describes how many instances a rollout replaces, and how many at a time.
+func describePace(st *client.GroupStatus) string {
 	text, surge := format.Count(st.Desired, "instance"), st.Update.Surge(st.Desired)
 	switch {
 	case len(st.Rollout.Shares) > 0:
@@ -225,7 +226,8 @@ func pace(st *client.GroupStatus) string {
 	return fmt.Sprintf("%s, %d extra at a time", text, surge)
 }
 
-func (n *narrator) tellProgress(st *client.GroupStatus) {
+// reportProgress prints the new version's launches that have failed or are not healthy yet, and how many are healthy.
+func (n *narrator) reportProgress(st *client.GroupStatus) {
 	r := st.Rollout
 	for _, i := range st.Instances {
 		switch why, _, _ := strings.Cut(i.Reason, fsm.OutputMarker); {
@@ -248,7 +250,8 @@ func (n *narrator) tellProgress(st *client.GroupStatus) {
 // mayOverlapBakes reports whether instances after the first may replace old ones before they have baked.
 func mayOverlapBakes(u fsm.Update) bool { return u.Bake == nil && u.MaxSurge == nil }
 
-func (n *narrator) tellSuccess(r *fsm.Rollout) {
+// reportSuccess prints the last line of a successful rollout.
+func (n *narrator) reportSuccess(r *fsm.Rollout) {
 	switch {
 	case r.Outcome != "":
 		n.say("   done; %s", r.Outcome)
@@ -261,20 +264,22 @@ func (n *narrator) tellSuccess(r *fsm.Rollout) {
 	}
 }
 
-func (n *narrator) tellFailure(r *fsm.Rollout) {
-	why, lastLine, printed := strings.Cut(errtext.Outcome(r.Outcome), fsm.OutputMarker)
+// reportFailure prints why a rollout has failed, the failed instance's output, and the state of the rollback.
+func (n *narrator) reportFailure(r *fsm.Rollout) {
+	why, lastLine, hasLastLine := strings.Cut(errtext.Outcome(r.Outcome), fsm.OutputMarker)
 	share := n.share
 	isCanary := share > 0 && share < fsm.AllTraffic && r.NextShare() > 0
-	if figures := comparison(r); isCanary && figures != "" {
+	if figures := canaryFigures(r); isCanary && figures != "" {
 		n.say("   canary   %d%% of requests   %s", share, figures)
 	}
 	if strings.Contains(why, "launches failed") {
 		why = "stopped after " + why
 	}
-	if n.say("%s   %s", r.Title(), why); printed {
+	n.say("%s   %s", r.Title(), why)
+	if hasLastLine {
 		n.say("     %s", lastLine)
 	}
-	n.tellOutput()
+	n.printOutput()
 	switch back := r.FromName(); {
 	case r.Waiting != "":
 		n.say("   waiting: %s", r.Waiting)
@@ -290,11 +295,11 @@ func (n *narrator) tellFailure(r *fsm.Rollout) {
 	}
 }
 
-// noteFailure keeps the output of a rollout's first failed launch, and of the last one once the
-// rollout has gone wrong. The first is read at once, because logs are removed with their instances.
-func (f Follower) noteFailure(ctx context.Context, n *narrator, st *client.GroupStatus) {
+// fetchFailedOutput gives the narrator the output of the first failed launch, and of the newest one once the rollout no longer runs.
+// It reads the first at once, because a log is removed with its instance.
+func (f Follower) fetchFailedOutput(ctx context.Context, n *narrator, st *client.GroupStatus) {
 	i := logcmd.NewestFailure(st.Instances, st.Rollout)
-	if i == nil || i.ID == n.askedAbout || n.toldOutput {
+	if i == nil || i.ID == n.askedAbout || n.hasPrintedOutput {
 		return
 	}
 	if n.output != nil && st.Rollout.State == fsm.RolloutRunning {
@@ -307,44 +312,48 @@ func (f Follower) noteFailure(ctx context.Context, n *narrator, st *client.Group
 	}
 }
 
-// tellOutput prints the output of the failed launch, once.
-func (n *narrator) tellOutput() {
-	if n.output != nil && !n.toldOutput {
+// printOutput prints the output of the failed launch, once.
+func (n *narrator) printOutput() {
+	if n.output != nil && !n.hasPrintedOutput {
 		n.output.Write(n.out, "   ")
-		n.toldOutput = true
+		n.hasPrintedOutput = true
 	}
 }
 
-// tellRunFirst prints the output of a rollout's runFirst, once, from its start to its end.
-func (f Follower) tellRunFirst(ctx context.Context, n *narrator, st client.GroupStatus) {
+// printRunFirst prints the output of a rollout's runFirst command until that ends, once for each run.
+func (f Follower) printRunFirst(ctx context.Context, n *narrator, st client.GroupStatus) {
 	rollout := *st.Rollout
-	if rollout.Run == 0 || rollout.Run == n.toldRun {
+	if rollout.Run == 0 || rollout.Run == n.printedRun {
 		return
 	}
 	r, err := f.Client.GetRun(ctx, rollout.Group, rollout.Run, command.Strong)
 	if err != nil || r.State.Unclaimed() {
 		return
 	}
-	n.toldRun = r.ID
-	if r.State.Terminal() && r.EndedAt.Before(rollout.StartedAt) || r.IsDone() && r.EndedAt.Before(rollout.JudgedFrom) { // old news
+	n.printedRun = r.ID
+	endedBeforeRollout := r.State.Terminal() && r.EndedAt.Before(rollout.StartedAt)
+	doneBeforeJudging := r.IsDone() && r.EndedAt.Before(rollout.JudgedFrom)
+	if endedBeforeRollout || doneBeforeJudging {
 		return
 	}
-	if st.Rollout = &rollout; rollout.State != fsm.RolloutRunning {
+	st.Rollout = &rollout
+	if rollout.State != fsm.RolloutRunning {
 		rollout.State = "" // the headline only: the outcome comes after the output
 	}
-	n.tell(&st)
+	n.report(&st)
 	n.say("   output of %s on %s:", r.Title(), output.Dash(r.Node))
-	_ = (&logcmd.RunReader{Out: f.Out, Client: f.Client, Run: r}).Read(ctx, true) // the rollout tells how it has ended
+	_ = (&logcmd.RunReader{Out: f.Out, Client: f.Client, Run: r}).Read(ctx, true) // the rollout's outcome reports a failure
 }
 
-// volumeWait bounds the following of a rollout that waits for a volume. Such a rollout does not stall, however long it waits.
+// volumeWait limits how long a command follows a rollout that waits for a volume, because such a rollout never stalls.
 type volumeWait struct {
 	downSince time.Time
 	// err says why following should end; nil while it should go on.
 	err error
 }
 
-// observe says what the rollout waits for, and sets err once waiting is of no use or has lasted for the rollout's deadline.
+// observe reports a volume whose node is down. It sets err if a user must act, or if the node has been down for longer than the
+// rollout's deadline.
 func (w *volumeWait) observe(n *narrator, st *client.GroupStatus) {
 	w.err = await.ErrVolumeBlocks(st)
 	if w.err != nil {

@@ -46,7 +46,7 @@ func (w *redirectWarning) warn(ctx context.Context, st *client.GroupStatus) {
 	}
 }
 
-// inspect prints the warning if an instance has earned it. A template that lists its statuses has chosen them.
+// inspect prints the warning if an instance's check has passed with a redirect, unless its template lists the statuses that pass.
 func (w *redirectWarning) inspect(ctx context.Context, i *fsm.Instance) error {
 	ctx, cancel := context.WithTimeout(ctx, redirectTimeout)
 	defer cancel()

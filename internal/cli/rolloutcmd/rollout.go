@@ -113,7 +113,7 @@ func rolloutStatus(env *command.Env) *cobra.Command {
 	return env.Complete(cmd, command.GroupNames)
 }
 
-// showRollout prints a group's latest rollout, with the watch of watched; see WatchedRollout.
+// showRollout prints a group's latest rollout. The lines about the watch come from watched; see [WatchedRollout].
 func showRollout(out *output.Printer, st *client.GroupStatus, watched *fsm.Rollout) error {
 	r := st.Rollout
 	var lines [][2]string
@@ -130,7 +130,7 @@ func showRollout(out *output.Printer, st *client.GroupStatus, watched *fsm.Rollo
 	if r.Share > 0 {
 		line("share", fmt.Sprintf("%d%% of traffic for the last %s", r.Share, out.Age(r.ShareSince)))
 	}
-	line("measured", comparison(r))
+	line("measured", canaryFigures(r))
 	line("waiting", r.Waiting)
 	if !r.State.Terminal() {
 		line("replaced", fmt.Sprintf("%d of %d", min(r.Replaced, st.Desired), st.Desired))
@@ -138,13 +138,13 @@ func showRollout(out *output.Printer, st *client.GroupStatus, watched *fsm.Rollo
 	}
 	line("watch", DescribeWatch(watched))
 	line("compared", watchFigures(watched))
-	line("next", cmp.Or(wayOn(r), afterWatch(r)))
+	line("next", cmp.Or(nextStepHint(r), hintAfterWatch(r)))
 	_, err := fmt.Fprint(out.Stdout, output.Labeled(11, lines))
 	return err
 }
 
-// wayOn names the commands for a rollout that waits for a person.
-func wayOn(r *fsm.Rollout) string {
+// nextStepHint names the commands that continue or roll back a rollout which waits for a user; "" for other rollouts.
+func nextStepHint(r *fsm.Rollout) string {
 	back := ""
 	if !r.From.IsZero() && !r.Rollback {
 		back = fmt.Sprintf("; to roll back: paceline group rollback %s", r.Group)
@@ -253,7 +253,7 @@ func groupPause(env *command.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return env.Out.Say("%s is paused; %s", r.Title(), wayOn(r))
+			return env.Out.Say("%s is paused; %s", r.Title(), nextStepHint(r))
 		})
 	rollout = ifRolloutFlag(cmd)
 	return env.Complete(cmd, command.GroupNames)

@@ -29,7 +29,8 @@ func WaitWatchFlag(cmd *cobra.Command) {
 	}
 }
 
-// WatchedRollout returns the rollout whose watch has begun the rollback r, or else r itself.
+// WatchedRollout returns the rollout whose watch explains r. That is the previous rollout if its failed watch has begun the rollback
+// r, and otherwise r itself.
 func WatchedRollout(ctx context.Context, c *client.Client, r *fsm.Rollout, opts ...client.Option) (*fsm.Rollout, error) {
 	if r == nil || !r.Rollback {
 		return r, nil
@@ -69,7 +70,7 @@ func (f Follower) AwaitCurrentWatch(ctx context.Context, group string) error {
 
 // followWatch reports the states of a rollout's watch, and returns the rollout once the watch has ended.
 func (f Follower) followWatch(ctx context.Context, n *narrator, r *fsm.Rollout) (*fsm.Rollout, error) {
-	n.tellWatch(r)
+	n.reportWatch(r)
 	if !r.Watch.State.Active() {
 		return r, nil
 	}
@@ -79,7 +80,7 @@ func (f Follower) followWatch(ctx context.Context, n *narrator, r *fsm.Rollout) 
 	}
 	_, err := client.WaitFor(ctx, 0, read, func(now *fsm.Rollout) bool {
 		if now.Watch.State != r.Watch.State {
-			n.tellWatch(now)
+			n.reportWatch(now)
 		}
 		r = now
 		return !r.Watch.State.Active()
@@ -111,7 +112,7 @@ func (f Follower) concludeWatch(ctx context.Context, n *narrator, r *fsm.Rollout
 		p.Hint = "check the instance logs: paceline logs " + r.Group
 	case fsm.WatchReported:
 		p.Detail = fmt.Sprintf("%s shows signs of harm, and was not rolled back: %s", r.To, r.Watch.Outcome)
-		p.Hint = afterReport(r)
+		p.Hint = hintAfterHarm(r)
 	case fsm.WatchEnded:
 		p.Code = fsm.Conflict
 		p.Detail = fmt.Sprintf("the watch of %s ended early: %s", r.To, r.Watch.Outcome)
@@ -148,8 +149,8 @@ func (f Follower) awaitRollback(ctx context.Context, n *narrator, r *fsm.Rollout
 	return nil
 }
 
-// tellWatch prints the state of a watch. A watch may enter a state several times, and each is printed.
-func (n *narrator) tellWatch(r *fsm.Rollout) {
+// reportWatch prints the state of a watch. A watch may enter a state several times, and each is printed.
+func (n *narrator) reportWatch(r *fsm.Rollout) {
 	for _, line := range []string{DescribeWatch(r), watchFigures(r)} {
 		if line != "" {
 			_, _ = fmt.Fprintln(n.out, "   "+output.EscapeField(line))
@@ -157,10 +158,10 @@ func (n *narrator) tellWatch(r *fsm.Rollout) {
 	}
 }
 
-// tellWatchContinues tells a user who does not wait for the watch what it does, or has already found.
-func (n *narrator) tellWatchContinues(r *fsm.Rollout) {
+// reportUnawaitedWatch prints, for a user without --wait-watch, how long the watch continues, or its result if it has ended.
+func (n *narrator) reportUnawaitedWatch(r *fsm.Rollout) {
 	if !r.Watch.State.Active() {
-		n.tellWatch(r)
+		n.reportWatch(r)
 		return
 	}
 	n.say("   the watch continues for %s; %s", watchLeft(r), waitWatchHint(r))
@@ -171,7 +172,7 @@ func watchLeft(r *fsm.Rollout) time.Duration {
 	return max(r.Watch.Until.Sub(r.Watch.Since), 0).Round(time.Second)
 }
 
-// DescribeWatch says what a rollout's watch does or has found; "" if there is none.
+// DescribeWatch describes the state and the outcome of a rollout's watch; "" if there is none.
 func DescribeWatch(r *fsm.Rollout) string {
 	var text string
 	switch r.Watch.State {
@@ -208,13 +209,13 @@ func watchFigures(r *fsm.Rollout) string {
 	return compareMeasurements(r.Watch.New, r.Watch.Old, r.FromName())
 }
 
-// afterWatch names the command for what a watch leaves to do; "" if there is nothing.
-func afterWatch(r *fsm.Rollout) string {
+// hintAfterWatch names the next command for a watch that is active or has found harm; "" otherwise.
+func hintAfterWatch(r *fsm.Rollout) string {
 	switch {
 	case r.Watch.State.Active():
 		return waitWatchHint(r)
 	case r.Watch.State == fsm.WatchReported:
-		return afterReport(r)
+		return hintAfterHarm(r)
 	}
 	return ""
 }
@@ -223,8 +224,9 @@ func waitWatchHint(r *fsm.Rollout) string {
 	return fmt.Sprintf("to wait for its end: paceline rollout status %s --wait-watch", r.Group)
 }
 
-// afterReport suggests no rollback after a restart or a new secret value: it would change the version instead.
-func afterReport(r *fsm.Rollout) string {
+// hintAfterHarm returns the hint for a watch that has found harm. It suggests no rollback after a restart or a new secret value,
+// because that would change the version.
+func hintAfterHarm(r *fsm.Rollout) string {
 	hint := "check the instance logs: paceline logs " + r.Group
 	if r.From.SameVersion(r.To) {
 		return hint

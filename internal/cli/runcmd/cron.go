@@ -58,7 +58,7 @@ func cronFields(cmd *cobra.Command) *spec.Fields {
 func cronArgs(cmd *cobra.Command, args []string) error {
 	names := len(args)
 	if dash := cmd.ArgsLenAtDash(); dash >= 0 {
-		names -= cmd.Flags().NArg() - dash // args may have one more than was typed; see cli.splitName
+		names -= cmd.Flags().NArg() - dash // count from the end, because GROUP/NAME has become two arguments
 	}
 
 	if names != 2 {
@@ -70,7 +70,7 @@ func cronArgs(cmd *cobra.Command, args []string) error {
 
 // cronWriter makes create or update. Unlike those of other resources, they accept a command as arguments.
 func cronWriter(env *command.Env, verb, use, short, example string) *cobra.Command {
-	r := spec.Resource[fsm.Cron]{Env: env, Kind: fsm.KindCron, View: cronView(), After: tellNextStart}
+	r := spec.Resource[fsm.Cron]{Env: env, Kind: fsm.KindCron, View: cronView(), After: noteNextStart}
 	var file string
 	var w command.WriteFlags
 	var f *spec.Fields
@@ -113,8 +113,8 @@ func cronWriter(env *command.Env, verb, use, short, example string) *cobra.Comma
 	return env.Complete(cmd, command.GroupNames, CronNames)
 }
 
-// tellNextStart prints when a cron that was written runs next, so that a mistake in its expression shows at once.
-func tellNextStart(ctx context.Context, out *output.Printer, c *client.Client, cron *fsm.Cron) error {
+// noteNextStart prints when a cron that was written runs next, so that a mistake in its expression shows at once.
+func noteNextStart(ctx context.Context, out *output.Printer, c *client.Client, cron *fsm.Cron) error {
 	item, err := cronItem(ctx, c, cron, command.Strong)
 	if err == nil && !item.NextStartAt.IsZero() {
 		out.Notef("next start: %s", out.NextStart(item.NextStartAt, item.TimeZone))
@@ -122,7 +122,7 @@ func tellNextStart(ctx context.Context, out *output.Printer, c *client.Client, c
 	return err
 }
 
-// cronItem returns a cron as a listing has it.
+// cronItem returns a cron's entry in its group's list, which adds the next start and the running runs.
 func cronItem(ctx context.Context, c *client.Client, cron *fsm.Cron, opts ...client.Option) (*client.CronItem, error) {
 	list, err := c.GroupCrons(ctx, cron.Group, opts...)
 	if err != nil {
@@ -296,6 +296,7 @@ func cronResultView(out *output.Printer) output.View[fsm.CronResult] {
 
 func cronSchedule(c *fsm.Cron) string { return c.At + " " + cmp.Or(c.TimeZone, "UTC") }
 
+// cronState returns the STATE cell of a cron.
 func cronState(c *client.CronItem) string {
 	switch {
 	case len(c.Running) > 0:

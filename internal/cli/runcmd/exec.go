@@ -101,7 +101,7 @@ func findExecTarget(ctx context.Context, c *client.Client, typed string) (string
 	return id, nil
 }
 
-// runWithConsole starts an interactive run and attaches to it.
+// runWithConsole starts an interactive run and attaches to it. It stops the run if attaching fails before the command starts.
 func runWithConsole(ctx context.Context, env *command.Env, c *client.Client, group string, req client.RunRequest, flags consoleFlags) error {
 	req.Interactive = true
 	r, err := c.StartRun(context.WithoutCancel(ctx), group, req) // an interrupt needs the run's id to stop it
@@ -125,7 +125,7 @@ func runWithConsole(ctx context.Context, env *command.Env, c *client.Client, gro
 		if err != nil && !started.Load() {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopRunTimeout)
 			defer cancel()
-			_, _ = c.StopRun(ctx, r.Group, r.ID) // or it fails for want of a client
+			_, _ = c.StopRun(ctx, r.Group, r.ID) // otherwise the run would wait for a client, and fail
 		}
 		return ended, err
 	})
@@ -162,7 +162,8 @@ func withConsole(ctx context.Context, env *command.Env, flags consoleFlags, open
 	return nil
 }
 
-// explainConsole leaves a refusal of the API its usual exit code.
+// explainConsole returns the error for a console that has failed. If the API has refused the console, or no node has responded, the
+// error keeps its usual exit code. Any other error exits with [exit.NoStatus].
 func explainConsole(err error, hasStarted bool) error {
 	p := exit.ProblemOf(err)
 	if !hasStarted && (p.Status != 0 || p.Code == client.CodeUnreachable) {

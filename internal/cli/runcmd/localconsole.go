@@ -39,6 +39,7 @@ type localConsole struct {
 	saved   *term.State
 }
 
+// newLocalConsole connects this program's streams to a console, as -i and -t ask. The caller closes it.
 func newLocalConsole(ctx context.Context, env *command.Env, flags consoleFlags) *localConsole {
 	l := &localConsole{}
 	l.console = client.Console{Stdout: escapeOnTerminal(env.Out.Stdout), Stderr: escapeOnTerminal(env.Out.Stderr), Started: l.begin}
@@ -100,6 +101,7 @@ func describeTerminal(ctx context.Context, env *command.Env) *client.Terminal {
 	return t
 }
 
+// terminalSize returns the size of the first standard stream that is a terminal, or 80 by 24.
 func terminalSize(env *command.Env) client.TerminalSize {
 	for _, stream := range []any{output.Unescaped(env.Out.Stdout), env.In.Stdin, output.Unescaped(env.Out.Stderr)} {
 		f := terminalFile(stream)
@@ -113,7 +115,7 @@ func terminalSize(env *command.Env) client.TerminalSize {
 	return client.TerminalSize{Rows: 24, Columns: 80}
 }
 
-// begin is called when the command has started. Until then, Ctrl-C interrupts this program.
+// begin puts the keyboard into raw mode once the command has started. Until then, Ctrl-C interrupts this program.
 func (l *localConsole) begin() (err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -146,7 +148,8 @@ func (l *localConsole) close() {
 	l.stop()
 }
 
-// consoleInput is standard input. It returns [io.EOF] only for an end that the user has meant.
+// consoleInput is standard input. It returns [io.EOF] only if the data has really ended, and not after an interrupt or a closed
+// terminal.
 type consoleInput struct {
 	ctx        context.Context
 	from       io.Reader

@@ -138,15 +138,17 @@ func groupAndCommand(c *cobra.Command, args []string) error {
 	return nil
 }
 
-// runToEnd follows a run, and stops it when the user interrupts.
+// runToEnd prints a run's output until it ends, and returns an error unless it has succeeded. After an interrupt, it stops the run
+// and keeps printing until a second interrupt.
 func runToEnd(ctx context.Context, out *output.Printer, f *logcmd.RunReader) error {
 	err := f.Read(ctx, true)
 	if ctx.Err() != nil {
-		again, stop := signal.NotifyContext(context.WithoutCancel(ctx), os.Interrupt, syscall.SIGTERM)
+		untilSecondSignal, stop := signal.NotifyContext(context.WithoutCancel(ctx), os.Interrupt, syscall.SIGTERM)
 		defer stop()
 		out.Notef("stopping run %d", f.Run.ID)
-		if _, err = f.Client.StopRun(again, f.Run.Group, f.Run.ID); err == nil {
-			err = f.Read(again, true)
+		_, err = f.Client.StopRun(untilSecondSignal, f.Run.Group, f.Run.ID)
+		if err == nil {
+			err = f.Read(untilSecondSignal, true)
 		}
 	}
 	if err != nil {
@@ -205,6 +207,7 @@ func runsList(env *command.Env) *cobra.Command {
 		func(r *fsm.Run) string { return r.Group }, (*client.Client).Runs)
 }
 
+// runsAnswer makes the verb retry or accept, which decides about a migration that blocks a rollout, and follows the rollout.
 func runsAnswer(env *command.Env, answer fsm.RunAnswer, short string) *cobra.Command {
 	var detach *bool
 	cmd := runVerb(env, string(answer), short, func(ctx context.Context, c *client.Client, group string, id int) error {

@@ -117,7 +117,8 @@ func ScalingFields(cmd *cobra.Command, f *spec.Fields) {
 	}
 }
 
-// rateReader reads a flag if it is a percentage, or if it is not; the other form is set to 0.
+// rateReader returns the reader of one of the two fields that a flag such as --grow-rate sets: the percentage, or the number of
+// instances. The field that does not match the flag's form gets 0.
 func rateReader(flag string, percent bool) func(*cobra.Command) (any, error) {
 	return func(c *cobra.Command) (any, error) {
 		text, isPercent := strings.CutSuffix(c.Flag(flag).Value.String(), "%")
@@ -172,7 +173,7 @@ func suspensionView(out *output.Printer) output.View[fsm.Suspension] {
 	}
 }
 
-// scopedVerb is a command about one policy, one group, or with --all every group.
+// scopedVerb makes a verb that applies to one policy, one group, or with --all every group.
 func scopedVerb(env *command.Env, verb, short, example string, run func(ctx context.Context, c *client.Client, group, policy string) error) *cobra.Command {
 	var all bool
 	cmd := env.Verb(verb+" [GROUP] [POLICY]", short, example, command.Args(cobra.MaximumNArgs(2)),

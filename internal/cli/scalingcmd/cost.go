@@ -68,7 +68,7 @@ func CostCommand(env *command.Env) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				defer tellCostNotes(env.Out, *cost)
+				defer printCostNotes(env.Out, *cost)
 				return output.Show(env.Out, costView(), cost)
 			}
 			list, err := command.AllPages(ctx, c.Costs)
@@ -79,13 +79,13 @@ func CostCommand(env *command.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			defer tellCostNotes(env.Out, list...)
+			defer printCostNotes(env.Out, list...)
 			return showCosts(env.Out, client.CostList{Items: list, Pools: pools})
 		})
 	return env.Complete(cmd, command.GroupNames)
 }
 
-func tellCostNotes(out *output.Printer, costs ...client.Cost) {
+func printCostNotes(out *output.Printer, costs ...client.Cost) {
 	if !out.ForPeople() {
 		return
 	}

@@ -107,7 +107,7 @@ func decisionReplay(env *command.Env) *cobra.Command {
 	return env.Complete(cmd, command.GroupNames, decisionIDs)
 }
 
-// replay is the outcome of deciding again.
+// replay counts the recorded decisions that give the same result when they are evaluated again, and lists the others.
 type replay struct {
 	Same int `json:"same"`
 	// Skipped counts the decisions of older versions, which have no record.
@@ -121,6 +121,7 @@ type replayDifference struct {
 	Replayed string `json:"replayed"`
 }
 
+// check evaluates one recorded decision again, and counts the outcome.
 func (r *replay) check(d *fsm.Decision) error {
 	if d.Record == nil {
 		r.Skipped++
@@ -150,6 +151,7 @@ func (r *replay) checkOne(ctx context.Context, c *client.Client, group, text str
 	return r.check(d)
 }
 
+// checkFile checks each decision in a file of `decision export`.
 func (r *replay) checkFile(env *command.Env, path string) error {
 	in, err := env.In.Open(path)
 	if err != nil {
@@ -179,6 +181,7 @@ func (r *replay) checkFile(env *command.Env, path string) error {
 	}
 }
 
+// report prints the outcome, and returns an error if a decision differs or there was none.
 func (r *replay) report(out *output.Printer) (err error) {
 	total := r.Same + len(r.Different)
 	if total == 0 {
@@ -201,7 +204,7 @@ func (r *replay) report(out *output.Printer) (err error) {
 	return err
 }
 
-// decisionView answers the question why a group scaled, or did not.
+// decisionView shows scaling decisions with their reasons.
 func decisionView(out *output.Printer) output.View[fsm.Decision] {
 	return output.NewView([]output.Column[fsm.Decision]{
 		{Title: "ID", Cell: func(d *fsm.Decision) string { return strconv.FormatUint(d.ID, 10) }},
@@ -223,7 +226,7 @@ func metricsOf(d *fsm.Decision) string {
 	return output.ListCell(lines)
 }
 
-// proposalsOf tells each policy's part, a line for each, then the limits.
+// proposalsOf returns a cell with a line for each policy's proposal, and then for each limit that changed the size.
 func proposalsOf(d *fsm.Decision) string {
 	var lines []string
 	for _, p := range d.Proposals {

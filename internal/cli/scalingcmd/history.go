@@ -114,7 +114,7 @@ func historyImport(env *command.Env) *cobra.Command {
 	return env.Complete(cmd, command.GroupNames)
 }
 
-// showImport reports an import into a group whose policies use some metrics.
+// showImport prints the result of an import. It warns of imported metrics that are not in used, the metrics of the group's policies.
 func showImport(out *output.Printer, group string, done *client.HistoryImport, used []string) error {
 	if len(done.Unused) > 0 {
 		remedy := "it has no policy with a metric yet"

@@ -53,7 +53,8 @@ func (s *loadSource) add(cmd *cobra.Command) {
 	f.Bool(cmd, "scatter", "input.model.scatter", "add random variation to each second's arrivals")
 }
 
-// read fills a request from the flags. It returns the subject of a file, or nil if the cluster has the load.
+// read fills a request from the flags. With -f, it also returns the load and the settings to simulate locally. Without -f it returns
+// nil, and the cluster simulates the group's history.
 func (s *loadSource) read(env *command.Env, args []string, req any) (*whatif.Subject, error) {
 	d := spec.Document{}
 	if s.file != "" {
@@ -91,7 +92,7 @@ func (s *loadSource) read(env *command.Env, args []string, req any) (*whatif.Sub
 	return subject, nil
 }
 
-// readSettings takes those of --policies, and adds the policies of --scale-on whose names are free.
+// readSettings reads the settings of --policies into the subject, and adds each policy of --scale-on whose name is not taken.
 func (s *loadSource) readSettings(env *command.Env, subject *whatif.Subject) error {
 	if s.policies != "" {
 		items, err := filecmd.ReadItems(env, []string{s.policies})
@@ -115,7 +116,8 @@ func (s *loadSource) readSettings(env *command.Env, subject *whatif.Subject) err
 	return err
 }
 
-// takeSettings gives the subject the settings of its group, or of the only group that is described.
+// takeSettings copies a group's limits, price and policies from the items of a file into the subject. If the subject names no group,
+// the file must describe exactly one.
 func takeSettings(subject *whatif.Subject, items []filecmd.Item) error {
 	var groups []string
 	for _, i := range items {
@@ -158,7 +160,7 @@ func takeSettings(subject *whatif.Subject, items []filecmd.Item) error {
 
 var csvFlagNames = []string{"column", "time-column", "where", "time-zone", "dst", "date-order", "decimal", "duplicates", "interval", "counts"}
 
-// csvFlags settle what a CSV file of load leaves open.
+// csvFlags are the flags that resolve ambiguities in a CSV file of load.
 type csvFlags struct{ loadcsv.Options }
 
 func (c *csvFlags) add(cmd *cobra.Command) {
@@ -180,7 +182,7 @@ func (c *csvFlags) add(cmd *cobra.Command) {
 	f.BoolVar(&c.Counts, "counts", false, "the values are counts per step, such as CloudWatch's sums; convert them to rates per second")
 }
 
-// read reads a file, and prints what it has assumed.
+// read reads a CSV file, and notes the assumptions that it had to make.
 func (c *csvFlags) read(env *command.Env, path string) (*loadcsv.Table, error) {
 	in, err := env.In.Open(path)
 	if err != nil {

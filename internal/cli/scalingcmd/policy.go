@@ -254,6 +254,7 @@ func MetricsCommand(env *command.Env) *cobra.Command {
 	return command.Noun("metrics", "Push custom metrics for scaling policies", env.Complete(push, command.GroupNames))
 }
 
+// readSamples returns the samples of a file and of METRIC=VALUE arguments. instance applies only to the arguments.
 func readSamples(env *command.Env, file string, args []string, instance string) (*client.MetricsRequest, error) {
 	req := &client.MetricsRequest{}
 	d, from, err := spec.ReadDocument(env, file, spec.KindSamples)

@@ -52,8 +52,8 @@ with that flag. Only admins can change pools.`
 		create, update, command.WithWatch(list), poolGet(env), poolDelete(env), poolUndelete(env), poolDiscard(env),
 		poolReader(env, "show", "Show a node pool with its machines; -o wide adds recently deleted ones", describePool),
 		poolReader(env, "why", "Explain a node pool's size: its last decisions, and what it waits for", explainPool),
-		poolSwitch(env, "suspend", "Stop a node pool from adding and removing nodes", true),
-		poolSwitch(env, "resume", "Let a suspended node pool add and remove nodes again", false))
+		suspensionVerb(env, "suspend", "Stop a node pool from adding and removing nodes", true),
+		suspensionVerb(env, "resume", "Let a suspended node pool add and remove nodes again", false))
 }
 
 func poolFields(cmd *cobra.Command) *spec.Fields {
@@ -83,7 +83,7 @@ func poolFields(cmd *cobra.Command) *spec.Fields {
 
 var poolNames = command.ListedNames((*client.Client).ListPools, func(p *client.Pool) string { return p.Name })
 
-// awaitPool waits until a pool is within its limits and at rest.
+// awaitPool waits until a pool's size is within its limits, and no node is joining or leaving.
 func awaitPool(ctx context.Context, out *output.Printer, c *client.Client, name string, span time.Duration, index uint64) error {
 	if span == 0 {
 		return nil
@@ -108,7 +108,8 @@ func poolGet(env *command.Env) *cobra.Command {
 	return env.Complete(cmd, poolNames)
 }
 
-func poolSwitch(env *command.Env, verb, short string, suspended bool) *cobra.Command {
+// suspensionVerb makes `pool suspend` or `pool resume`.
+func suspensionVerb(env *command.Env, verb, short string, suspended bool) *cobra.Command {
 	var w command.WriteFlags
 	cmd := env.Verb(verb+" NAME", short, "paceline pool "+verb+" workers", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
@@ -149,7 +150,7 @@ Until then, "paceline pool undelete" cancels the deletion.`
 	return env.Complete(cmd, poolNames)
 }
 
-// awaitPoolDeleted reports what has become of a deleted pool, at once if span is 0.
+// awaitPoolDeleted waits up to span until a pool is gone. If span is 0, it only reports whether the pool is gone already.
 func awaitPoolDeleted(ctx context.Context, out *output.Printer, c *client.Client, name string, span time.Duration, index uint64) error {
 	var err error
 	if span == 0 {

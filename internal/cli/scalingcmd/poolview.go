@@ -104,7 +104,7 @@ func poolSize(n client.PoolCounts) string {
 	return text
 }
 
-// poolProgress says in one line how a pool stands and what holds it up.
+// poolProgress describes a pool's size and its obstacles in one line.
 func poolProgress(p *client.Pool) string {
 	return output.EscapeField(strings.Join(append([]string{"pool " + p.Name + " has " + poolSize(p.Counts)}, poolObstacles(p)...), "; "))
 }
@@ -114,8 +114,8 @@ func poolObstacles(p *client.Pool) []string {
 	status := &p.Status
 	obstacles := slices.Clone(status.Waiting)
 	add := func(part, text string) {
-		isSaid := slices.ContainsFunc(obstacles, func(said string) bool { return strings.Contains(said, part) })
-		if !isSaid {
+		isListed := slices.ContainsFunc(obstacles, func(listed string) bool { return strings.Contains(listed, part) })
+		if !isListed {
 			obstacles = append(obstacles, text)
 		}
 	}
@@ -129,7 +129,7 @@ func poolObstacles(p *client.Pool) []string {
 	if p.Deleting && len(status.Unknown) > 0 {
 		obstacles = append(obstacles, fmt.Sprintf("the provider lists %s that the cluster does not know; see: paceline status", format.Count(len(status.Unknown), "machine")))
 	}
-	if p.Deleting { // the rest only keeps it from growing
+	if p.Deleting { // the other obstacles only keep a pool from growing
 		return obstacles
 	}
 
@@ -155,17 +155,17 @@ func poolObstacles(p *client.Pool) []string {
 
 // poolReader makes a command that describes one pool to people, and prints all of it for programs.
 func poolReader(env *command.Env, verb, short string, describe func(*output.Printer, io.Writer, *client.Pool) error) *cobra.Command {
-	var again *bool
+	var watch *bool
 	cmd := env.Verb(verb+" NAME", short, "paceline pool "+verb+" workers\npaceline pool "+verb+" workers --watch", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			return command.Watch(ctx, env.Out, *again, command.ReaderOf(c.GetPool, args[0]), func(w io.Writer, p *client.Pool) error {
+			return command.Watch(ctx, env.Out, *watch, command.ReaderOf(c.GetPool, args[0]), func(w io.Writer, p *client.Pool) error {
 				if !env.Out.ForPeople() {
 					return output.WriteOne(env.Out, w, poolView, p)
 				}
 				return describe(env.Out, w, p)
 			})
 		})
-	again = command.WatchFlag(cmd)
+	watch = command.WatchFlag(cmd)
 	return env.Complete(cmd, poolNames)
 }
 
@@ -204,7 +204,7 @@ func describePool(out *output.Printer, w io.Writer, p *client.Pool) error {
 	return output.AppendTable(out, w, machineView(out), machines)
 }
 
-// explainPool begins with the decision that is being carried out, or else with the pool's size.
+// explainPool prints `pool why`: the decision in progress or else the pool's size, then its obstacles and its earlier decisions.
 func explainPool(out *output.Printer, w io.Writer, p *client.Pool) error {
 	if p.Deleting {
 		return explainPoolDeletion(out, w, p)
@@ -259,7 +259,7 @@ func explainPoolDeletion(out *output.Printer, w io.Writer, p *client.Pool) error
 	return output.WriteTable(out, w, machineView(out), left)
 }
 
-// isUnderWay reports whether a decision still describes where a pool is going.
+// isUnderWay reports whether a pool is still adding or removing the nodes of a decision.
 func isUnderWay(d *fsm.NodePoolDecision, p *client.Pool) bool {
 	if d.To > d.From {
 		return p.Counts.Joining > 0 && len(p.Status.UnneededSince) == 0

@@ -104,7 +104,7 @@ func ReadDocument(env *command.Env, path, kind string) (Document, *Origin, error
 	if err != nil {
 		return nil, nil, err
 	}
-	if said, _ := d["kind"].(string); strings.EqualFold(said, kind) {
+	if named, _ := d["kind"].(string); strings.EqualFold(named, kind) {
 		delete(d, "kind")
 	}
 
@@ -120,7 +120,8 @@ func (o *Origin) decode(decoder *yamlfile.Decoder, kind string) (Document, error
 	return fields, AsUsage(err)
 }
 
-// DecodeLocally decodes fields of the document into v, for a command that uses them without sending them to a node.
+// DecodeLocally decodes fields of the document into v, for a command that uses them without sending them to a node. After a failure,
+// it decodes the file again strictly, because that error names the line.
 func (o *Origin) DecodeLocally(v any, d Document, kind string) error {
 	err := DecodeInto(v, d, o.String())
 	if err == nil {
@@ -149,7 +150,8 @@ func (o *Origin) CheckEntries(d Document) error {
 	return o.checkWithin(o.Value, d, 0)
 }
 
-// checkWithin checks the entries in one object of the file. fields is that object after flags and inheritance.
+// checkWithin refuses entries without a value in one object of the file: the document itself at depth 0, or its health check. fields
+// is the same object after flags and inheritance were applied.
 func (o *Origin) checkWithin(v *yamlfile.Value, fields map[string]any, depth int) error {
 	for _, f := range v.Fields {
 		inner, _ := fields[f.Key].(map[string]any)
@@ -163,7 +165,7 @@ func (o *Origin) checkWithin(v *yamlfile.Value, fields map[string]any, depth int
 		}
 
 		for _, entry := range f.Value.Fields {
-			value, isKept := inner[entry.Key] // extends has removed it, or a flag has set it
+			value, isKept := inner[entry.Key] // extends may have removed the entry, or a flag may have set it
 			if isKept && value == nil && entry.Value.Text != "null" {
 				return exit.Usagef("%s:%d: %s has no value", o.File, entry.Line, entry.Key).
 					WithHint(`write "" for an empty value, put the value in quotes, or remove the line`)
@@ -202,7 +204,7 @@ func (o *Origin) Locate(cmd *cobra.Command, err error) error {
 		return err
 	}
 
-	if rest, isOfBody := strings.CutPrefix(problem.Detail, "body: "); isOfBody { // a file has none
+	if rest, isOfBody := strings.CutPrefix(problem.Detail, "body: "); isOfBody { // the user knows the request's body as a file
 		problem.Detail = o.File + ": " + rest
 	}
 
@@ -232,8 +234,8 @@ func (o *Origin) CheckInheritedBlanks(changes []fsm.Difference) error {
 	return o.Base.CheckInheritedBlanks(slices.DeleteFunc(slices.Clone(changes), isOverridden))
 }
 
-// CheckBlanks refuses to write d to a path of the API if that would remove a stored limit or host only because the
-// file has the field without a value, as after an unset variable.
+// CheckBlanks refuses a write that would remove a stored limit or host only because the file has that field without a value, for
+// example after an unset variable. path is the resource's path in the API, and d the document to write.
 func (o *Origin) CheckBlanks(ctx context.Context, c *client.Client, path string, d Document) error {
 	if o == nil || o.Blanks.IsEmpty() {
 		return nil

@@ -33,7 +33,7 @@ type Resource[T any] struct {
 	View  output.View[T]
 	// Names complete the arguments.
 	Names []command.Namer
-	// Fields adds the flags that set the resource's fields, and flagGroups are their headings in the help, if any.
+	// Fields adds the flags that set the resource's fields, and FlagGroups are their headings in the help, if any.
 	Fields     func(*cobra.Command) *Fields
 	FlagGroups []command.FlagGroup
 	// Waits adds --wait, which waits until the group that was written is healthy.
@@ -47,7 +47,7 @@ type Resource[T any] struct {
 	HasOtherChanges func(*cobra.Command) bool
 	// Upload sends the files that flags name, and puts their digests into the document.
 	Upload func(context.Context, *output.Printer, *client.Client, *cobra.Command, Document) error
-	// Preset adds defaults to the document, and check compares it with the flags. An update calls neither.
+	// Preset adds defaults to the document, and Check compares it with the flags. An update calls neither.
 	Preset func(Document)
 	Check  func(*cobra.Command, Document) error
 	// Keep completes the patch of an update with stored values that the patch would otherwise remove.
@@ -205,8 +205,8 @@ func (r Resource[T]) pathNames(args []string, d Document) ([]string, error) {
 	return append(slices.Clone(args), name), nil
 }
 
-// createsOnly reports whether create must refuse an existing resource: always, unless
-// --if-revision names the one to replace.
+// createsOnly reports whether create must refuse an existing resource. It must, unless --if-revision names the revision to replace
+// and --create-only was not given.
 func createsOnly(cmd *cobra.Command) bool {
 	only, _ := cmd.Flags().GetBool("create-only")
 	asked := only && cmd.Flags().Changed("create-only")
@@ -314,7 +314,7 @@ func Submit(ctx context.Context, c *client.Client, method, path string, d Docume
 		return &Written{Answer: answer}, nil
 	}
 
-	for _, field := range []string{"status", "counts", "machines"} { // what the cluster records is no change of the user's
+	for _, field := range []string{"status", "counts", "machines"} { // the cluster changes these fields, not the user
 		delete(before, field)
 		delete(after, field)
 	}

@@ -44,7 +44,7 @@ func shellSyntaxIn(words []string) string {
 	}
 
 	namesShell := slices.ContainsFunc(words, func(w string) bool { return slices.Contains(shells, path.Base(w)) })
-	mayBeForShell := words[0] == "" && len(words) > 1 && words[1] == "-c" // the executable is an image's, or stays
+	mayBeForShell := words[0] == "" && len(words) > 1 && words[1] == "-c" // the executable comes from the image or the stored template
 	hasScript := namesShell || mayBeForShell
 	isFind := slices.Contains(words, "-exec") || slices.Contains(words, "-execdir") // these end with a semicolon
 	for _, word := range words {
@@ -86,17 +86,17 @@ func WarnOfShellSyntax(out *output.Printer, subject string, words []string) {
 // It also notes variables that no shell will expand.
 func WarnOfCommands(out *output.Printer, kind, name string, d Document) {
 	if kind == fsm.KindTemplate {
-		tellLiteralReferences(out, name, d)
+		noteLiteralReferences(out, name, d)
 	}
 	if commandFields[kind] == nil {
 		return
 	}
 
-	// Flags and files have put lists and objects of several types into it.
+	// Encoding and decoding gives the lists and objects from flags and from files the same Go types.
 	var fields map[string]any
 	raw, err := d.JSON()
 	if err != nil || json.Unmarshal(raw, &fields) != nil {
-		return // sending it reports that
+		return // the write that follows reports the error
 	}
 
 	for _, field := range commandFields[kind] {
@@ -139,7 +139,7 @@ func literalReferences(d Document) (names []string) {
 	}
 	raw, err := d.JSON()
 	if err != nil || json.Unmarshal(raw, &t) != nil {
-		return nil // sending it reports that
+		return nil // the write that follows reports the error
 	}
 
 	// The process driver always replaces this one.
@@ -153,8 +153,9 @@ func literalReferences(d Document) (names []string) {
 	return names
 }
 
-// tellLiteralReferences quotes no value, which may be a password.
-func tellLiteralReferences(out *output.Printer, template string, d Document) {
+// noteLiteralReferences notes each variable that seems to refer to another one but is not expanded. It prints no values, which may
+// be passwords.
+func noteLiteralReferences(out *output.Printer, template string, d Document) {
 	for _, name := range literalReferences(d) {
 		out.Notef("note: template %s: %s seems to refer to another variable, but is passed as it is; to replace references: --expand %[2]s, or list it under expand",
 			template, name)

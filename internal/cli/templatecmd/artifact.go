@@ -74,8 +74,8 @@ type Uploaded struct {
 	Command string
 }
 
-// UploadArtifact uploads an executable, a directory, a tar or a tar.gz unless the cluster has
-// it, and says so in one line.
+// UploadArtifact uploads an executable, a directory, a tar or a tar.gz, unless the cluster has it already. It prints one line about
+// the result.
 func UploadArtifact(ctx context.Context, out *output.Printer, c *client.Client, path string) (up Uploaded, err error) {
 	return UploadPacked(ctx, out, c, path, PackPath(ctx, path))
 }
@@ -104,7 +104,7 @@ func packToFile(out *output.Printer, path string, pack PackFunc) (packed *os.Fil
 	return packed, digest, nil
 }
 
-// digestOf is [UploadPacked] for a dry run.
+// digestOf packs a path and returns its digest, without uploading it. Dry runs use it.
 func digestOf(out *output.Printer, path string, pack PackFunc) (string, error) {
 	packed, digest, err := packToFile(out, path, pack)
 	if err != nil {
@@ -188,8 +188,9 @@ type uploadProgress struct {
 // ReadAt implements [io.ReaderAt].
 func (p *uploadProgress) ReadAt(b []byte, at int64) (int, error) {
 	n, err := p.file.ReadAt(b, at)
-	switch percent := 100 * (at + int64(n)) / p.size; {
-	case p.shown.Swap(percent) == percent:
+	percent := 100 * (at + int64(n)) / p.size
+	switch {
+	case p.shown.Swap(percent) == percent: // the line would not change
 	case percent == 100:
 		_, _ = output.Printf(p.out, output.EraseLine+"copying %s to other nodes", p.name)
 	default:
@@ -198,8 +199,8 @@ func (p *uploadProgress) ReadAt(b []byte, at int64) (int, error) {
 	return n, err
 }
 
-// uploadForTemplate uploads the path that --artifact names, and puts its digest into the template. A new
-// template also gets the evident command. A path in a file is not followed: the file may be a stranger's.
+// uploadForTemplate uploads the files of --mount and the path of --artifact, and puts their digests into the template. It ignores
+// paths in a file of -f, which someone else may have written.
 func uploadForTemplate(ctx context.Context, out *output.Printer, c *client.Client, cmd *cobra.Command, template spec.Document) error {
 	if err := uploadTemplateFiles(ctx, out, c, cmd, template); err != nil {
 		return err
@@ -217,7 +218,8 @@ func uploadForTemplate(ctx context.Context, out *output.Printer, c *client.Clien
 	return nil
 }
 
-// describe puts the artifact into a template, with its evident command or driver unless they are named.
+// describe sets a template's artifact. Unless the template names them, it also sets the command to the artifact's only executable,
+// and the driver to docker for an image.
 func (up Uploaded) describe(template spec.Document, keepCommand bool) {
 	template["artifact"] = up.Digest
 	if template["command"] == nil && up.Command != "" && !keepCommand {

@@ -16,7 +16,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/input/units"
 )
 
-// checkFields are the flags of a template's health check.
+// checkFields adds the flags of a template's health check.
 func checkFields(cmd *cobra.Command, f *spec.Fields) {
 	f.Text(cmd, "check", "healthCheck.type", "health check type: http, tcp, grpc, exec, ttl or none")
 	f.Text(cmd, "check-http", "healthCheck.path", "path for an HTTP health check; implies --check http")
@@ -120,6 +120,7 @@ func parseExposed(text string) (int, error) {
 	return port, nil
 }
 
+// parseTmpfs reads a value of --tmpfs, such as /tmp:size=64m,exec.
 func parseTmpfs(text string) (m fsm.Tmpfs, err error) {
 	var options string
 	m.Path, options, _ = strings.Cut(text, ":")
@@ -152,6 +153,7 @@ func backupFields(cmd *cobra.Command, f *spec.Fields) {
 	f.Tie(cmd, "backup-restore-before-start", "backup", backupCommands)
 }
 
+// backupCommands reads the three --backup-* flags as the template's field backup. An empty command removes the whole field.
 func backupCommands(cmd *cobra.Command) (any, error) {
 	commands := map[string]any{}
 	for _, field := range []string{"dump", "restore"} {

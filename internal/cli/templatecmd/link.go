@@ -99,7 +99,7 @@ func NeedsBase(cmd *cobra.Command, patch spec.Document) bool {
 	return ChangesLinks(cmd) || changesMounts(cmd) || dependsOnVariables(cmd, patch)
 }
 
-// completeTemplatePatch completes the fields of an update, by the template as it is.
+// completeTemplatePatch merges the flags that change variables, volumes and links with the stored template.
 func completeTemplatePatch(ctx context.Context, out *output.Printer, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) error {
 	if !NeedsBase(cmd, patch) {
 		return nil
@@ -127,7 +127,8 @@ func linksOf(t *fsm.Template) string {
 	return output.Dash(strings.Join(list, ","))
 }
 
-// removeNamed removes the entries of a list that a repeatable flag names, and prints missing for a name that has none.
+// removeNamed returns a list without the entries that a repeatable flag names. For a name that matches no entry, it prints a note
+// with the format missing.
 func removeNamed[T any](out *output.Printer, cmd *cobra.Command, flag string, list []T, matches func(string) func(T) bool, missing string) []T {
 	names, _ := cmd.Flags().GetStringArray(flag)
 	list = slices.Clone(list)

@@ -46,6 +46,7 @@ func ChangesFiles(cmd *cobra.Command) bool {
 // LocalMount is one --mount.
 type LocalMount struct{ Source, path string }
 
+// readLocalMounts parses the values of --mount.
 func readLocalMounts(cmd *cobra.Command) (mounts []LocalMount, _ error) {
 	list, _ := cmd.Flags().GetStringArray("mount")
 	for _, text := range list {
@@ -125,7 +126,7 @@ func isMountedAt(at string) func(fsm.FileMount) bool {
 	return func(m fsm.FileMount) bool { return m.Path == path.Clean(at) }
 }
 
-// uploadMount only finds the digest if c is nil.
+// uploadMount uploads the source of one --mount, and returns the template's entry for it. If c is nil, it only computes the digest.
 func uploadMount(ctx context.Context, out *output.Printer, c *client.Client, local LocalMount) (m fsm.FileMount, err error) {
 	pack, file, err := local.Packer(ctx)
 	if err != nil {

@@ -40,8 +40,8 @@ func SecretCommand(env *command.Env) *cobra.Command {
 		env.Complete(set, command.SecretNames), create, env.Complete(update, command.SecretNames), secretList(env), get, env.Complete(secretDelete(env), command.SecretNames))
 }
 
-// secretCondition returns the options with which a verb writes a secret. It also checks them itself: before the user
-// types a value, and because nodes of earlier releases ignore them.
+// secretCondition returns the precondition of create or update. It also checks the precondition itself, so that the command fails
+// before the user types a value, and because nodes of earlier releases ignore it.
 func secretCondition(ctx context.Context, out *output.Printer, c *client.Client, verb, name string) ([]client.Option, error) {
 	if verb == "set" {
 		return nil, nil
@@ -89,7 +89,8 @@ func secretWriter(env *command.Env, verb, short string) *cobra.Command {
 		})
 }
 
-// holdsCertificate reports whether a service has its certificate in a secret. It only chooses a message, so errors count as no.
+// holdsCertificate reports whether a service takes its certificate from a secret. The result only selects a message, so an error
+// counts as false.
 func holdsCertificate(ctx context.Context, c *client.Client, name string, value []byte) bool {
 	if !bytes.Contains(value, []byte("CERTIFICATE")) {
 		return false
@@ -98,8 +99,8 @@ func holdsCertificate(ctx context.Context, c *client.Client, name string, value 
 	return err == nil && slices.ContainsFunc(l, func(cert client.Certificate) bool { return cert.Secret == name })
 }
 
-// mayRollOut reports whether a new value of a secret may start a rollout. It only chooses a message, so what two
-// listings cannot decide counts as yes.
+// mayRollOut reports whether a new value of a secret may start a rollout. The result only selects a message, so it is true when in
+// doubt: after an error, or for a group that runs an older version of its template.
 func mayRollOut(ctx context.Context, c *client.Client, secret string) bool {
 	groups, err := c.ListGroups(ctx, client.WithLimit(command.MaxPage))
 	if err != nil || groups.Next != "" {
@@ -121,7 +122,7 @@ func mayRollOut(ctx context.Context, c *client.Client, secret string) bool {
 	})
 }
 
-// secretValue reads a value as it is, or asks a person for a line.
+// secretValue reads a secret's value from standard input, byte for byte. On a terminal, it prompts for one line.
 func secretValue(env *command.Env, name string) ([]byte, error) {
 	if env.In.CanPrompt() {
 		line, err := env.In.AskSecret("value of " + name + ": ")

@@ -68,7 +68,7 @@ func Command(env *command.Env) *cobra.Command {
 		Env: env, Kind: "template", View: templateView(env.Out), Names: []command.Namer{command.TemplateNames}, Fields: TemplateFields,
 		FlagGroups: spec.DeployFlagGroups,
 
-		Upload: uploadForTemplate, Preset: CompleteDriver, Keep: completeTemplatePatch, After: tellOutdated,
+		Upload: uploadForTemplate, Preset: CompleteDriver, Keep: completeTemplatePatch, After: noteOutdatedGroups,
 		HasOtherChanges: removesVariables,
 	}
 	create := r.Create("paceline template create web --command @sample --cpu 0.2 --memory 64 --check-http /healthz\n" +
@@ -142,8 +142,7 @@ func stopFields(cmd *cobra.Command, f *spec.Fields) {
 	command.CompleteWords(cmd, "stop-signal", signals...)
 }
 
-// executable reads --command, and refuses a whole command line with the flags
-// that would be right.
+// executable reads --command. It refuses a value with arguments, and suggests the equivalent --arg flags.
 func executable(c *cobra.Command) (string, error) {
 	line, err := c.Flags().GetString("command")
 	words := strings.Fields(line)
@@ -166,9 +165,8 @@ func executable(c *cobra.Command) (string, error) {
 	return "", e
 }
 
-// tellOutdated names the groups that stay on another version of a template, and
-// the commands that move them.
-func tellOutdated(ctx context.Context, out *output.Printer, c *client.Client, t *fsm.Template) error {
+// noteOutdatedGroups names each group that runs another version of a template, with the command that updates it.
+func noteOutdatedGroups(ctx context.Context, out *output.Printer, c *client.Client, t *fsm.Template) error {
 	for g, err := range client.Pages(ctx, c.ListGroups, client.WithFilter("template", t.Name), client.WithLimit(command.MaxPage)) {
 		if err != nil {
 			return err

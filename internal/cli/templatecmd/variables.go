@@ -24,16 +24,17 @@ func variableFields(cmd *cobra.Command, f *spec.Fields) {
 	f.Tie(cmd, "expand", "expand", func(c *cobra.Command) (any, error) { return c.Flags().GetStringArray("expand") })
 }
 
-// removesVariables reports whether a flag is given that only [KeepVariables] can turn into a change.
+// removesVariables reports whether --unset-env or --no-expand is given. They set no field until [KeepVariables] has run.
 func removesVariables(cmd *cobra.Command) bool {
 	return cmd.Flags().Changed("unset-env") || cmd.Flags().Changed("no-expand")
 }
 
-// dependsOnVariables reports whether a patch can only be completed, or commented on, with the template's variables.
+// dependsOnVariables reports whether [KeepVariables] needs the stored template's variables for a patch.
 func dependsOnVariables(cmd *cobra.Command, patch spec.Document) bool {
 	return removesVariables(cmd) || cmd.Flags().Changed("env-file") || cmd.Flags().Changed("expand") || hasDollarSign(patch)
 }
 
+// hasDollarSign reports whether a patch sets a variable to a value that may refer to another variable.
 func hasDollarSign(patch spec.Document) bool {
 	for _, value := range spec.ObjectAt(patch, "environment") {
 		if text, _ := value.(string); strings.Contains(text, "$") {
@@ -57,7 +58,7 @@ func KeepVariables(out *output.Printer, cmd *cobra.Command, base *fsm.Template, 
 		}
 	}
 	if cmd.Flags().Changed("env-file") {
-		tellKeptVariables(out, base, patch)
+		noteKeptVariables(out, base, patch)
 	}
 
 	if _, isInFile := patch["expand"]; isInFile && !cmd.Flags().Changed("expand") {
@@ -116,7 +117,8 @@ func unsetVariable(out *output.Printer, base *fsm.Template, patch spec.Document,
 	return nil
 }
 
-func tellKeptVariables(out *output.Printer, base *fsm.Template, patch spec.Document) {
+// noteKeptVariables names the stored variables that stay, although --env-file lacks them.
+func noteKeptVariables(out *output.Printer, base *fsm.Template, patch spec.Document) {
 	var kept []string
 	for _, name := range slices.Sorted(maps.Keys(base.Environment)) {
 		if _, isNamed := spec.ObjectAt(patch, "environment")[name]; !isNamed {
@@ -128,8 +130,8 @@ func tellKeptVariables(out *output.Printer, base *fsm.Template, patch spec.Docum
 	}
 }
 
-// EnvFileField adds --env-file. It must follow --env, whose place in the document it takes: it sets
-// the variables of the files in their order, and then those of --env.
+// EnvFileField adds --env-file. Call it after adding --env: it overwrites that flag's field with the variables of the files, in
+// their order, and then of --env.
 func EnvFileField(cmd *cobra.Command, f *spec.Fields) {
 	paths := cmd.Flags().StringArray("env-file", nil, "file with environment variables, one NAME=VALUE per line (repeatable); --env takes precedence")
 	f.Tie(cmd, "env-file", "environment", func(c *cobra.Command) (any, error) {

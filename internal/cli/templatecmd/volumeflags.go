@@ -60,7 +60,8 @@ func readMounts(cmd *cobra.Command) ([]fsm.VolumeMount, error) {
 	return mounts, nil
 }
 
-// parseMount reads [GROUP/]NAME[:PATH][:OPTIONS], and explains the forms that only Docker has. The server checks the rest.
+// parseMount reads [GROUP/]NAME[:PATH][:OPTIONS]. It refuses the forms that only Docker accepts, such as a path on the host. The
+// server checks the rest.
 func parseMount(text string) (m fsm.VolumeMount, err error) {
 	spec := text
 	if at := strings.LastIndex(text, ":"); at >= 0 && setMountOptions(&m, text[at+1:]) {
@@ -103,7 +104,8 @@ func mountOptions(m *fsm.VolumeMount) []mountOption {
 	return []mountOption{{"shared", &m.Shared}, {"overlap", &m.Overlap}, {"ro", &m.ReadOnly}, {"nocopy", &m.NoCopy}, {"may-be-empty", &m.MayBeEmpty}}
 }
 
-// setMountOptions reports whether a text is a list of options. Docker's rw changes nothing.
+// setMountOptions parses a list of options, such as "shared,ro", into m, and reports whether it is one. It accepts and ignores
+// Docker's rw.
 func setMountOptions(m *fsm.VolumeMount, list string) bool {
 	var parsed fsm.VolumeMount
 	options := append(mountOptions(&parsed), mountOption{"rw", new(bool)})

@@ -101,7 +101,7 @@ func acmeRequest(env *command.Env, cmd *cobra.Command) (req client.ACMERequest, 
 	return req, err
 }
 
-// contentOf reads the file that a flag names. An absent or empty flag stays as it is.
+// contentOf returns the content of the file that a flag names. It returns nil for an absent flag, and "" for an empty one.
 func contentOf(env *command.Env, path *string) (*string, error) {
 	if path == nil || *path == "" {
 		return path, nil

@@ -150,7 +150,8 @@ func showCertificate(out *output.Printer, c *client.Certificate) error {
 	return lines.Print(out.Stdout)
 }
 
-// loneCertificateWarning returns "" unless a certificate is served without its issuer's. c must have its chain.
+// loneCertificateWarning returns a warning if a certificate's chain lacks its issuer's certificate, or "". c must include its chain,
+// which lists omit.
 func loneCertificateWarning(c *client.Certificate) string {
 	if !pemcert.LacksIssuer([]byte(c.Chain)) {
 		return ""
@@ -158,7 +159,8 @@ func loneCertificateWarning(c *client.Certificate) string {
 	return fmt.Sprintf("the certificate of %s has no intermediate, so only clients that trust %s itself accept it; for a public CA, use fullchain.pem", c.Host, c.Issuer)
 }
 
-// WarnOfLoneCertificate prints [loneCertificateWarning] for a supplied certificate from a listing.
+// WarnOfLoneCertificate prints [loneCertificateWarning] for a certificate from a secret. It fetches the chain, which a list's item
+// lacks.
 func WarnOfLoneCertificate(ctx context.Context, out *output.Printer, c *client.Client, listed *client.Certificate) {
 	if listed.Secret == "" {
 		return
@@ -168,6 +170,7 @@ func WarnOfLoneCertificate(ctx context.Context, out *output.Printer, c *client.C
 	}
 }
 
+// addFailure adds the lines about a failed order to a description. f may be nil.
 func addFailure(out *output.Printer, lines *output.Details, f *fsm.CertificateFailure) {
 	if f == nil {
 		return

@@ -45,7 +45,8 @@ func HasCertificate(c *client.Certificate) bool {
 	return !c.Outdated && (c.State == client.CertificateValid || c.State == client.CertificateExpiring)
 }
 
-// Run returns the certificates as they were last read. That the time is over is no error.
+// Run polls until the certificates are settled or the limit has passed, and returns them as last read. Reaching the limit is not an
+// error.
 func (w *CertificateWait) Run(ctx context.Context, limit time.Duration) ([]client.Certificate, error) {
 	deadline := time.Now().Add(limit)
 	w.progress = map[string]string{}
@@ -69,7 +70,8 @@ func (w *CertificateWait) Run(ctx context.Context, limit time.Duration) ([]clien
 	}
 }
 
-// isSettled prints what has changed, and reports whether waiting longer is of no use.
+// isSettled prints the progress of orders. It reports true once no order is in progress, and all nodes serve the certificates or
+// [maxServePolls] have passed.
 func (w *CertificateWait) isSettled(certs []client.Certificate) bool {
 	isOrdering, isSpreading := false, false
 	for _, c := range certs {
@@ -95,7 +97,7 @@ func (w *CertificateWait) printProgress(c *client.Certificate) {
 	w.progress[c.Host] = c.Progress
 }
 
-// awaitHost waits for a host's certificate other than the replaced one, and shows it.
+// awaitHost waits until a host has a certificate, and shows it. A certificate with the fingerprint replaced does not count.
 func awaitHost(ctx context.Context, out *output.Printer, c *client.Client, host, replaced string, limit time.Duration) error {
 	w := &CertificateWait{Out: out, replaced: replaced, Read: func(ctx context.Context) ([]client.Certificate, error) {
 		cert, err := c.GetCertificate(ctx, host, command.Strong)
@@ -122,7 +124,8 @@ func awaitHost(ctx context.Context, out *output.Printer, c *client.Client, host,
 	return showCertificate(out, cert)
 }
 
-// ErrNoCertificate gives the CA's reason, the remedy and the time of the next attempt.
+// ErrNoCertificate returns the error for a host that lacks its certificate, with the CA's reason, the remedy and the time of the
+// next attempt.
 func ErrNoCertificate(out *output.Printer, c *client.Certificate) *client.Problem {
 	p := &client.Problem{Title: "No certificate", Code: exit.CodeNoCertificate, Detail: fmt.Sprintf("no certificate for %s: %s", c.Host, whyMissing(c))}
 	if c.Fingerprint != "" && c.State != client.CertificateExpired {
@@ -176,10 +179,10 @@ func WarnOfCertificates(out *output.Printer, certs []client.Certificate) {
 		out.Notef("warning: no node has --https-addr, so nothing is served over HTTPS; %s", listenerHint)
 	}
 
-	told := []string{fsm.FailureNoListener}
+	warnedCodes := []string{fsm.FailureNoListener}
 	for _, c := range certs {
 		switch {
-		case c.Failure != nil && c.Failure.Waiting && slices.Contains(told, c.Failure.Code):
+		case c.Failure != nil && c.Failure.Waiting && slices.Contains(warnedCodes, c.Failure.Code):
 		case c.Blocked || c.State == client.CertificateExpired:
 			WarnOf(out, ErrNoCertificate(out, &c))
 		case c.State == client.CertificateExpiring:
@@ -187,7 +190,7 @@ func WarnOfCertificates(out *output.Printer, certs []client.Certificate) {
 		}
 
 		if c.Failure != nil {
-			told = append(told, c.Failure.Code)
+			warnedCodes = append(warnedCodes, c.Failure.Code)
 		}
 	}
 }
@@ -197,7 +200,7 @@ func WarnOf(out *output.Printer, p *client.Problem) {
 	out.Notef("warning: %s", strings.TrimSuffix(p.Detail+"; "+p.Hint, "; "))
 }
 
-// CheckCertificates warns after a write of a group that does not wait for certificates.
+// CheckCertificates warns of problems with a group's certificates, for a write that does not wait for them.
 func CheckCertificates(ctx context.Context, out *output.Printer, c *client.Client, g *fsm.Group) error {
 	if !g.Service.HasHTTPS() {
 		return nil
@@ -208,7 +211,7 @@ func CheckCertificates(ctx context.Context, out *output.Printer, c *client.Clien
 	return err
 }
 
-// CheckAppliedCertificates does the same for the groups that an apply has written.
+// CheckAppliedCertificates is [CheckCertificates] for the groups whose services an apply has changed.
 func CheckAppliedCertificates(ctx context.Context, out *output.Printer, c *client.Client, plan *fsm.Plan) error {
 	var groups []string
 	for _, i := range plan.Items {

@@ -109,14 +109,14 @@ func (f *endpointFlags) options() []client.Option {
 
 func serviceGet(env *command.Env) *cobra.Command {
 	var f endpointFlags
-	var again *bool
+	var watch *bool
 	cmd := env.Verb("get NAME", "Show a service's endpoints",
 		"paceline service get web\npaceline service get web --passing -o name   # one address per line", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			return showService(ctx, env.Out, c, args[0], &f, *again)
+			return showService(ctx, env.Out, c, args[0], &f, *watch)
 		})
 	f.add(cmd)
-	again = command.WatchFlag(cmd)
+	watch = command.WatchFlag(cmd)
 	return env.Complete(cmd, command.GroupNames)
 }
 
@@ -130,12 +130,12 @@ func serviceWatch(env *command.Env) *cobra.Command {
 	return env.Complete(cmd, command.GroupNames)
 }
 
-// showService shows a service; a watch blocks on the server for that service.
-func showService(ctx context.Context, out *output.Printer, c *client.Client, name string, f *endpointFlags, again bool) error {
+// showService shows a service's endpoints; with watch, again after each change.
+func showService(ctx context.Context, out *output.Printer, c *client.Client, name string, f *endpointFlags, watch bool) error {
 	read := func(ctx context.Context, opts ...client.Option) (*client.ServiceView, error) {
 		return c.Service(ctx, name, append(f.options(), opts...)...)
 	}
-	return command.Watch(ctx, out, again, read, func(w io.Writer, v *client.ServiceView) error {
+	return command.Watch(ctx, out, watch, read, func(w io.Writer, v *client.ServiceView) error {
 		switch out.Format {
 		case "json", "yaml", "jsonl":
 			return out.EncodeTo(w, v)

@@ -131,7 +131,7 @@ func sessionDelete(env *command.Env) *cobra.Command {
 	return env.Complete(cmd, command.GroupNames)
 }
 
-// sessionData is a noun within the noun: what a session holds.
+// sessionData makes `paceline session data`.
 func sessionData(env *command.Env) *cobra.Command {
 	return command.Noun("data", "Manage the data of sticky and shared sessions", dataGet(env), dataPut(env), dataDelete(env))
 }

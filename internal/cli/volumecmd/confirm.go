@@ -14,7 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/output"
 )
 
-// confirmation has the flags of a command that may give up data.
+// confirmation has the flags of a command that may lose data.
 type confirmation struct {
 	env      *command.Env
 	cmd      *cobra.Command
@@ -28,7 +28,7 @@ func (f *confirmation) add(cmd *cobra.Command) {
 	cmd.Flags().Uint64Var(&f.revision, "if-revision", 0, "fail unless the volume is at this revision")
 }
 
-// read returns the volume as it is now, with its revision as the precondition of the change.
+// read returns a volume's current state, and checks --if-revision. The caller sends the volume's revision with its change.
 func (f *confirmation) read(ctx context.Context, c *client.Client, title string) (*client.Volume, error) {
 	v, err := readVolume(ctx, c, title, command.Strong)
 	switch {
@@ -56,7 +56,7 @@ func explainStale(v *client.Volume, err error) error {
 	return fsm.Errorf(fsm.StaleRevision, "volume", v.Title(), "has changed since it was read, so nothing was done").WithHint("run the command again")
 }
 
-// instanceWarning is for a change that lets a group start on other data while its old instance may still run.
+// instanceWarning returns a warning if a volume's old instance may still run, for a change that starts the group on other data.
 func instanceWarning(v *client.Volume) []string {
 	if text := onlyCopyWarning(v); text != "" {
 		return []string{"warning: " + text}
@@ -105,7 +105,8 @@ No other command deletes data, and this cannot be undone. Delete the group first
 	return env.Complete(cmd, volumeNames)
 }
 
-// deletionEffects lists the directories that a deletion removes. It refuses early what is not worth a confirmation.
+// deletionEffects returns the lines that the user confirms before a deletion: the directories to remove, and warnings. node is the
+// value of --copy. It fails if the cluster would refuse the deletion.
 func deletionEffects(out *output.Printer, v *client.Volume, node string) ([]string, error) {
 	var list []string
 	if node == "" && v.ID != "" {
@@ -141,6 +142,7 @@ func deletionEffects(out *output.Printer, v *client.Volume, node string) ([]stri
 	return slices.Insert(list, 0, fmt.Sprintf("This permanently deletes data of volume %s:", v.Title())), nil
 }
 
+// deleteVolume deletes a volume, or only its retired copies on a node if one is given.
 func deleteVolume(ctx context.Context, out *output.Printer, c *client.Client, v *client.Volume, node string) error {
 	if node != "" {
 		after, err := c.DeleteVolumeCopies(ctx, v.Group, v.Name, node, v.Revision)
@@ -148,9 +150,9 @@ func deleteVolume(ctx context.Context, out *output.Printer, c *client.Client, v 
 			return explainStale(v, err)
 		}
 		if warnIfNotMember(ctx, out, c, node) {
-			return saidOfVolume(out, after, "the retired copies of volume %s on node %s are no longer listed", v.Title(), node)
+			return sayOrShow(out, after, "the retired copies of volume %s on node %s are no longer listed", v.Title(), node)
 		}
-		return saidOfVolume(out, after, "the retired copies of volume %s on node %s are being deleted", v.Title(), node)
+		return sayOrShow(out, after, "the retired copies of volume %s on node %s are being deleted", v.Title(), node)
 	}
 
 	after, err := c.DeleteVolume(ctx, v.Group, v.Name, v.Revision)
@@ -161,7 +163,7 @@ func deleteVolume(ctx context.Context, out *output.Printer, c *client.Client, v 
 	for _, holder := range nodesWithDirectories(v) {
 		warnIfNotMember(ctx, out, c, holder)
 	}
-	return saidOfVolume(out, after, "volume %s is being deleted", v.Title())
+	return sayOrShow(out, after, "volume %s is being deleted", v.Title())
 }
 
 // nodesWithDirectories returns the nodes of a volume and of its copies, each once.
@@ -209,7 +211,7 @@ func volumeAbandon(env *command.Env) *cobra.Command {
 			if err != nil {
 				return explainStale(v, err)
 			}
-			return saidOfVolume(env.Out, after, "volume %s was abandoned, and is now empty; see: paceline group status %s", v.Title(), v.Group)
+			return sayOrShow(env.Out, after, "volume %s was abandoned, and is now empty; see: paceline group status %s", v.Title(), v.Group)
 		})
 	cmd.Long = cmd.Short + `.
 
@@ -221,6 +223,7 @@ it needs no abandon, and no client writes to an empty volume meanwhile.`
 	return env.Complete(cmd, volumeNames)
 }
 
+// abandonEffects returns the lines that the user confirms before a volume is abandoned.
 func abandonEffects(out *output.Printer, v *client.Volume) []string {
 	what := "volume " + v.Title()
 	if v.NodeDown {
@@ -261,7 +264,7 @@ func volumeAdopt(env *command.Env) *cobra.Command {
 			if err != nil {
 				return explainStale(v, err)
 			}
-			return saidOfVolume(env.Out, after, "volume %s is now the copy on node %s; see: paceline group status %s", v.Title(), after.Node, v.Group)
+			return sayOrShow(env.Out, after, "volume %s is now the copy on node %s; see: paceline group status %s", v.Title(), after.Node, v.Group)
 		})
 	cmd.Long = cmd.Short + `.
 
@@ -276,7 +279,7 @@ If the volume's node is down, make sure that the machine is really off.`
 	return env.Complete(cmd, volumeNames, command.NodeNames)
 }
 
-// checkAdoptable refuses early what is not worth a confirmation.
+// checkAdoptable refuses an adoption that cannot succeed, before the user is asked to confirm it.
 func checkAdoptable(v *client.Volume, req client.AdoptVolumeRequest) error {
 	isSelected := func(c client.VolumeCopy) bool {
 		return c.Directory != "" && c.Node == req.Node && (req.ID == "" || c.ID == req.ID) && (req.Generation == 0 || c.Generation == req.Generation)
@@ -301,6 +304,7 @@ func checkAdoptable(v *client.Volume, req client.AdoptVolumeRequest) error {
 	return fsm.Errorf(fsm.NotFound, "node", req.Node, "has no such copy of volume %s", v.Title()).WithHint("%s", hint)
 }
 
+// adoptionEffects returns the lines that the user confirms before a node's copy is adopted.
 func adoptionEffects(out *output.Printer, v *client.Volume, node string) []string {
 	effects := []string{fmt.Sprintf("This makes the copy on node %s the data of volume %s. Writes that only other copies have are no longer used.", node, v.Title())}
 	if v.Directory != "" {

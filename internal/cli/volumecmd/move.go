@@ -83,18 +83,18 @@ func cancelMove(ctx context.Context, out *output.Printer, c *client.Client, grou
 	if err != nil {
 		return err
 	}
-	return saidOfVolume(out, v, "the move was canceled; volume %s stays on node %s", v.Title(), v.Node)
+	return sayOrShow(out, v, "the move was canceled; volume %s stays on node %s", v.Title(), v.Node)
 }
 
-// saidOfVolume prints a sentence for people, and the volume for programs.
-func saidOfVolume(out *output.Printer, v *client.Volume, format string, args ...any) error {
+// sayOrShow prints a sentence for people, and the volume for programs.
+func sayOrShow(out *output.Printer, v *client.Volume, format string, args ...any) error {
 	if !out.ForPeople() {
 		return output.Show(out, volumeView(out), v)
 	}
 	return out.Say(format, args...)
 }
 
-// describeMove says in a few words where a volume's move stands.
+// describeMove describes the target, the phase and the progress of a volume's move.
 func describeMove(v *client.Volume) string {
 	m := v.Move
 	text := "to node " + m.To + ": " + movePhase(m)
@@ -142,6 +142,7 @@ type moveWatch struct {
 	changedAt, loggedAt time.Time
 }
 
+// run follows a move until the instance is healthy on the target, for at most limit.
 func (w *moveWatch) run(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -164,6 +165,7 @@ func (w *moveWatch) run(ctx context.Context, limit time.Duration) error {
 	return err
 }
 
+// errGaveUp returns the error for a command that stops waiting while the move continues.
 func (w *moveWatch) errGaveUp(detail string) error {
 	hint := fmt.Sprintf("the move continues; to watch it: paceline volume move %s %s", w.volume.Title(), w.to)
 	if w.volume.Node == w.to {
@@ -172,7 +174,7 @@ func (w *moveWatch) errGaveUp(detail string) error {
 	return &client.Problem{Title: "Timeout", Code: client.CodeTimeout, Detail: detail, Hint: hint}
 }
 
-// awaitSwitch returns once the volume is on the target, or will not get there without a user.
+// awaitSwitch polls until the volume is on the target. It fails if the move was canceled, has failed or makes no progress.
 func (w *moveWatch) awaitSwitch(ctx context.Context) error {
 	if w.volume.Move != nil {
 		w.say("moving the volumes of group %s from node %s to %s", w.volume.Group, w.volume.Node, w.to)
@@ -207,8 +209,8 @@ func (w *moveWatch) awaitSwitch(ctx context.Context) error {
 	}
 }
 
-// checkSameData fails once the volume no longer holds the data that was to be moved. Only a move, an abandon and an
-// adoption change a volume's node. The generation cannot tell them apart: an adopted partial copy has that of the move.
+// checkSameData fails if an abandon or an adoption has replaced the volume's data during the move. Both can put the volume on the
+// target too, and an adopted partial copy even has the move's generation.
 func (w *moveWatch) checkSameData(v *client.Volume) error {
 	var what string
 	switch {
@@ -241,7 +243,7 @@ func (w *moveWatch) checkStillOnTarget(st *client.GroupStatus) error {
 	return nil
 }
 
-// read is strong, because a node that is behind would not know the move, which then looks canceled.
+// read reads the volume with strong consistency. A node that is behind would not know the move, which would look canceled.
 func (w *moveWatch) read(ctx context.Context) error {
 	v, err := w.c.GetVolume(ctx, w.volume.Group, w.volume.Name, command.Strong)
 	if err == nil {
@@ -297,14 +299,15 @@ func (w *moveWatch) awaitInstance(ctx context.Context) error {
 	}
 }
 
+// conclude prints the result of a move that began on the node from.
 func (w *moveWatch) conclude(from string) error {
 	v := w.volume
 	if from == w.to {
-		return saidOfVolume(w.out, v, "volume %s is on node %s", v.Title(), w.to)
+		return sayOrShow(w.out, v, "volume %s is on node %s", v.Title(), w.to)
 	}
 
 	w.say("the copy on node %s is kept, unused; to delete it: paceline volume delete %s --copy %[1]s", from, v.Title())
-	return saidOfVolume(w.out, v, "volume %s has moved to node %s", v.Title(), w.to)
+	return sayOrShow(w.out, v, "volume %s has moved to node %s", v.Title(), w.to)
 }
 
 func (w *moveWatch) say(format string, args ...any) {

@@ -53,7 +53,7 @@ The command waits until the instance is healthy.`
 	return env.Complete(cmd, command.GroupNames)
 }
 
-// revert shows what a revert does, and has it done once the user has confirmed it.
+// revert prints the effects of a revert, asks the user to confirm, and sends the request.
 func (f *confirmation) revert(ctx context.Context, c *client.Client, group, id string, opts ...client.Option) error {
 	if !fsm.ValidName(group) {
 		return &exit.UsageError{Text: fmt.Sprintf("%q is not the name of a group", group), Hint: "see: paceline volume list"}
@@ -82,7 +82,8 @@ func (f *confirmation) revert(ctx context.Context, c *client.Client, group, id s
 	return explainStale(v, err)
 }
 
-// findEarlierCopy returns the copy with an ID that a revert leads to, or the default one for "", with its volume.
+// findEarlierCopy returns the copy that a revert returns to, with its volume: the copy with the ID, or the default one for "". The
+// volume is nil if there is no such copy.
 func findEarlierCopy(volumes []client.Volume, id string) (*client.Volume, client.VolumeCopy) {
 	for k, v := range volumes {
 		for _, c := range v.Copies {
@@ -94,6 +95,7 @@ func findEarlierCopy(volumes []client.Volume, id string) (*client.Volume, client
 	return nil, client.VolumeCopy{}
 }
 
+// revertEffects returns the lines that the user confirms before a group returns to an earlier copy.
 func revertEffects(out *output.Printer, v *client.Volume, to client.VolumeCopy) []string {
 	version := "The version that last ran on it is not known, so the group is held until you deploy or restart it."
 	if to.Earlier.Template != "" {

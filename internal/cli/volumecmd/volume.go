@@ -41,7 +41,7 @@ func volumeView(out *output.Printer) output.View[client.Volume] {
 
 func volumeState(v *client.Volume) string { return strings.ReplaceAll(v.State, "_", " ") }
 
-// volumeSize is "" for a volume that has no directory yet.
+// volumeSize returns a volume's size; "" if it has no directory yet.
 func volumeSize(v *client.Volume) string {
 	if v.Node == "" || v.State == client.VolumeCreating {
 		return ""
@@ -56,7 +56,7 @@ func knownSize(bytes *int64) string {
 	return format.Bytes(*bytes)
 }
 
-// volumeNote says what the state of a volume does not.
+// volumeNote returns the explanation of a volume's state for the NOTE column, or "".
 func volumeNote(v *client.Volume) string {
 	switch {
 	case v.Reason != "":
@@ -197,7 +197,7 @@ func describeVolume(out *output.Printer, w io.Writer, v *client.Volume) error {
 	return lines.Print(w)
 }
 
-// onlyCopyWarning is for a missing volume that an instance still uses; "" for others.
+// onlyCopyWarning warns that the running instance of a missing volume may hold the only copy of its data; "" for other volumes.
 func onlyCopyWarning(v *client.Volume) string {
 	if v.State != client.VolumeMissing || v.Instance == "" || v.NodeDown || strings.HasPrefix(v.Reason, client.ReasonOldDisk) {
 		return ""
@@ -340,7 +340,7 @@ func SummaryView(out *output.Printer) output.View[client.VolumeSummary] {
 	})
 }
 
-// restoreInstead names the restore of a volume, as an alternative to giving it up.
+// restoreInstead returns the sentence that suggests restoring a volume from a backup instead of abandoning it.
 func restoreInstead(out *output.Printer, v *client.Volume) string {
 	offer := "If you have a backup of it"
 	switch {
