@@ -3,6 +3,7 @@ package scaling_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -107,7 +108,7 @@ func (w *world) tick() {
 		}
 	}
 	before := w.carrying()
-	main, served := len(w.pool(w.split().Main())), w.servedNodes()
+	main, served := w.servingInMainPool(), w.servedNodes()
 	planner := scaling.Planner{Term: fsmtest.Term, NewID: w.id, Evidence: w.measure(), Findings: w.findings()}
 	planner.Problems = map[string][]scaling.Problem{"web": w.problems}
 	planner.AwaitsProblems = w.awaitsProblems
@@ -125,10 +126,17 @@ func (w *world) tick() {
 	if !g.EveryNode && w.carrying() < min(before, g.Desired-g.Update.MaxUnavailable) && !w.mayDropBadVersion() {
 		w.t.Fatalf("a plan has left %d of %d healthy: %+v", healthy, g.Desired, p.Commands())
 	}
-	if now := w.split(); !now.IsZero() && len(w.pool(now.Main())) < min(main, g.Desired) && w.rollout().State != fsm.RolloutRollingBack {
+	if now := w.split(); !now.IsZero() && w.servingInMainPool() < min(main, g.Desired) && w.rollout().State != fsm.RolloutRollingBack {
 		w.t.Fatalf("a plan has left too few instances where the traffic goes: %+v", p.Commands())
 	}
 	w.fewest, w.most = min(w.fewest, healthy), max(w.most, active)
+}
+
+// servingInMainPool counts the healthy instances of the main pool. It leaves out the old instance that joins the pool
+// for a comparison after a blue/green switch, because that instance leaves again whatever the size of the pool.
+func (w *world) servingInMainPool() int {
+	split := w.split()
+	return len(slices.DeleteFunc(w.pool(split.Main()), func(i *fsm.Instance) bool { return i.ID == split.Control }))
 }
 
 // next is what the node of an instance reports now.
