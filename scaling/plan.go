@@ -125,6 +125,7 @@ func (p Planner) Plan(s *fsm.State, now time.Time) Plan {
 	}
 
 	// Watches get the capacity that is left.
+	plan.Groups = slices.Grow(plan.Groups, len(drafts))
 	for _, d := range drafts {
 		d.planControl()
 		plan.Groups = append(plan.Groups, d.groupPlan())

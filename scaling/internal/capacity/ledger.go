@@ -74,9 +74,10 @@ type groupZone struct{ group, zone string }
 
 // NewLedger reads a state. The nodes in avoid get no placements; its values say why, as in "does not respond".
 func NewLedger(s *fsm.State, now time.Time, avoid map[string]string) *Ledger {
+	groups := s.Groups.Len()
 	l := &Ledger{
-		Templates: NewTemplates(s), Now: now, Instances: map[string]instance.List{}, DisplacedBy: map[string]instance.List{},
-		VolumeNodes: map[string]string{}, named: map[string]*Node{}, claims: map[string]*Claims{}, zones: map[groupZone]int{},
+		Templates: NewTemplates(s), Now: now, Instances: make(map[string]instance.List, groups), DisplacedBy: map[string]instance.List{},
+		VolumeNodes: map[string]string{}, named: map[string]*Node{}, claims: map[string]*Claims{}, zones: make(map[groupZone]int, 2*groups),
 	}
 	for name, g := range s.Groups.All() {
 		if s.VolumeSets.Len() > 0 && s.NeedsVolumes(g) {

@@ -28,7 +28,10 @@ type Volumes struct {
 
 // Of returns a group's volumes.
 func Of(l *capacity.Ledger, g *fsm.Group) Volumes {
-	v := Volumes{sets: l.State.MountedSets(g.Name, g.Release()), group: g, ledger: l}
+	v := Volumes{group: g, ledger: l}
+	if _, hasVolumes := l.VolumeNodes[g.Name]; hasVolumes {
+		v.sets = l.State.MountedSets(g.Name, g.Release())
+	}
 	if len(v.sets) > 0 {
 		v.Set = v.sets[0]
 	}
