@@ -50,7 +50,8 @@ type Backoff struct {
 	evidence map[string]bool
 }
 
-// Needs reports whether the next pass needs an instance's row to compute the same back-off.
+// Needs reports whether the next pass needs an instance's row to compute the same back-off. It is not a method, because
+// package scaling exports Backoff.
 func Needs(b Backoff, i *fsm.Instance) bool { return b.evidence[i.ID] }
 
 // Rules are the settings of one release's back-off.
@@ -77,7 +78,7 @@ func Of(launched instance.List, r Rules, now time.Time) Backoff {
 	var all, withoutTrials instance.List // the first failure of each generation
 	var lastFailure, firstHeld time.Time
 	for _, i := range h.failures {
-		if i.LaunchedAt.Sub(lastFailure) > quiet {
+		if i.LaunchedAt.Sub(lastFailure) > quiet { // the count begins again
 			all, withoutTrials = nil, nil
 		}
 		lastFailure = i.Since
@@ -105,7 +106,7 @@ func Of(launched instance.List, r Rules, now time.Time) Backoff {
 		b.evidence[i.ID] = true
 	}
 	if b.Held > 0 {
-		b.Until = compare.Sooner(b.Until, h.nextStable)
+		b.Until = compare.Sooner(b.Until, h.nextStable) // a stable instance ends the back-off
 	}
 	if b.Held > 0 && r.HasTrials {
 		b.Trial = compare.Later(firstHeld, h.lastLaunch).Add(trialEvery(b.Failures))

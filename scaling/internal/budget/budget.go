@@ -42,19 +42,21 @@ func floor(g *group.Group) int {
 	switch {
 	case !g.IsUpdating:
 		return g.Spec.Desired
-	case !g.Traffic.IsZero(): // the main side must be whole, so the other sides' ready instances do not count
-		return g.Spec.Desired + Ready(g) - g.Usable[g.MainSide()].Serving()
+	case !g.Traffic.IsZero(): // the main side alone must have the desired size
+		onOtherSides := Ready(g) - g.Usable[g.MainSide()].Serving()
+		return g.Spec.Desired + onOtherSides
 	}
 	return min(g.Spec.Desired, g.Keep[group.Old]+g.NumBaked())
 }
 
 // Replaced returns how many leaving instances may stop because enough other instances are ready.
 func Replaced(g *group.Group) int {
-	return max(0, min(Ready(g)+len(g.Leaving)-floor(g), len(g.Leaving)))
+	stillNeeded := max(0, floor(g)-Ready(g))
+	return max(0, len(g.Leaving)-stillNeeded)
 }
 
-// Disruptions returns how many more instances may be on their way in or out. It may be negative. An instance that
-// cannot be stopped does not count, or it would hold up repairs for ever.
+// Disruptions returns how many more instances may be starting or ending at the same time. It may be negative. An overdue
+// instance does not count, because it would hold up repairs for ever.
 func Disruptions(g *group.Group) int {
 	ending := len(g.Ending) - g.Ending.Count(g.IsOverdue)
 	starting := g.NumUsable() - Ready(g)
@@ -109,9 +111,9 @@ func EarlyStops(g *group.Group, headroom int) int {
 	switch {
 	case g.StopsFirst() && headroom > 0: // replace the terminated instances before stopping more
 		return 0
-	case surgesForRepair(g), !OtherChecksDue(g).IsZero():
+	case surgesForRepair(g), !OtherChecksDue(g).IsZero(): // a mass failure is under way, or may be beginning
 		return 0
-	case drainSurge(g) > 0, isStuck: // serving instances wait until the surge is free again, or their node can stop them
+	case drainSurge(g) > 0, isStuck: // serving instances wait for the surge, or for the stuck instance to end
 		return min(Expendable(g), len(g.Leaving)-g.Leaving.Serving())
 	}
 	return min(Expendable(g), len(g.Leaving)-g.Leaving.Count(g.State.IsRetained))

@@ -23,7 +23,7 @@ type Allowance struct {
 }
 
 // AfterBackoff holds back one launch for each failed instance whose delay is not over. The others go ahead, because one
-// instance that keeps crashing must not keep its group from growing. If none does, there is a trial launch now and then.
+// crashing instance must not keep its group from growing. If all are held back, a trial launch goes ahead now and then.
 func AfterBackoff(g *group.Group, s group.Side, missing int) Allowance {
 	b := g.Sources[s].Backoff
 	a := Allowance{Wake: g.IfAhead(b.Until)}
@@ -32,7 +32,7 @@ func AfterBackoff(g *group.Group, s group.Side, missing int) Allowance {
 		a.Launches = missing
 	case missing > b.Held:
 		a.Launches = missing - b.Held
-	case b.Trial.IsZero() || g.Now.Before(b.Trial):
+	case b.Trial.IsZero() || g.Now.Before(b.Trial): // no trial is due
 		a.Wake = compare.Sooner(a.Wake, b.Trial)
 	default:
 		a.Launches, a.IsTrial = 1, true
@@ -70,7 +70,7 @@ func (a Allowance) WithinRepairPace(g *group.Group, s group.Side) Allowance {
 	return a
 }
 
-// repairPauseEnd returns until when repairs pause because an instance launched during the failure is unhealthy too, or zero.
+// repairPauseEnd returns the end of a pause in the repairs, or zero. They pause when a replacement turns unhealthy too.
 func repairPauseEnd(g *group.Group) time.Time {
 	failing := g.Instances.Where(instance.IsSick)
 

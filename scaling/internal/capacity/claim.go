@@ -22,7 +22,7 @@ func (n *Node) SetAside(need Need) Reservation {
 	if !n.ports[need.port] {
 		free.port = need.port
 	}
-	awaited := Need{need.cpu - free.cpu, need.memory - free.memory, need.port - free.port}
+	awaited := Need{need.cpu - free.cpu, need.memory - free.memory, need.port - free.port} // the port is free or awaited
 
 	n.take(free)
 	n.Freeing.cpu -= awaited.cpu
@@ -104,7 +104,8 @@ func (c *Claim) Cancel() (nodes []*Node) {
 	return nodes
 }
 
-// Renew follows Cancel and a placement. It reserves the nodes again for as many instances as were not placed.
+// Renew restores the canceled reservations that a placement has not used. Each placed instance uses one up: the
+// reservation on its own node, or else the last one.
 func (c *Claim) Renew(canceled []*Node, placedOn []string) {
 	unplaced := len(canceled) - len(placedOn)
 	for _, name := range placedOn {
@@ -119,7 +120,8 @@ func (c *Claim) Renew(canceled []*Node, placedOn []string) {
 	}
 }
 
-// ReservationText returns a clause for the reason of a failed placement, if reservations play a part in it.
+// ReservationText explains a failed placement that is due to a reservation or a protected instance, or returns "".
+// The text is a clause to follow the placement's reason.
 func (l *Ledger) ReservationText(g *fsm.Group, own *Claim, need Need) string {
 	if own.Pending() > 0 {
 		return "; capacity is reserved for it, and is free once other instances have stopped"

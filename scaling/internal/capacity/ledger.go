@@ -191,10 +191,10 @@ func (l *Ledger) ShunFailures(launched instance.List) {
 	restartedAt := map[string]time.Time{}
 	for _, i := range launched {
 		switch {
-		case !i.StableAt.IsZero() && !endedWithNode(i):
+		case !i.StableAt.IsZero() && !endedWithNode(i): // the release has worked here
 			delete(strikes, i.Node)
-		case l.Now.Sub(i.Since) >= FailurePenalty:
-		case endedWithNode(i) && (restartedAt[i.Node].IsZero() || i.LaunchedAt.Before(restartedAt[i.Node])):
+		case l.Now.Sub(i.Since) >= FailurePenalty: // too long ago
+		case endedWithNode(i) && (restartedAt[i.Node].IsZero() || i.LaunchedAt.Before(restartedAt[i.Node])): // the first restart
 			restartedAt[i.Node] = compare.Sooner(restartedAt[i.Node], i.Since)
 		case i.NodeFault:
 			strikes[i.Node] += enough
@@ -205,7 +205,7 @@ func (l *Ledger) ShunFailures(launched instance.List) {
 	l.Shun(func(n *Node) bool { return strikes[n.Name] >= enough })
 }
 
-// BindVolumes follows a placement. A group's first one chooses the node of its volumes, also for the groups that share them.
+// BindVolumes ties a group's volumes to the node of its first placement, and with them the groups that share the volumes.
 func (l *Ledger) BindVolumes(group, node string) {
 	if l.VolumeNodes[group] != "" {
 		return

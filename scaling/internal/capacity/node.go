@@ -114,7 +114,7 @@ func (f *Freeing) Add(n Need) {
 	}
 }
 
-// Node is a node's page in the ledger.
+// Node is a node with its free capacity, as the placements of the pass leave it.
 type Node struct {
 	*fsm.Node
 	Free

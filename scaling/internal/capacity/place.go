@@ -55,7 +55,7 @@ func Best(candidates []*Node, group string, t *fsm.Template, zones map[string]in
 	return best
 }
 
-// compareNodes puts the better node for a group's next instance first. It is too hot for [cmp.Or], which evaluates every criterion.
+// compareNodes puts the better node for a group's next instance first. It avoids [cmp.Or], which evaluates every criterion.
 func compareNodes(a, b *Node, group string, zones map[string]int) int {
 	if c := compare.FalseFirst(a.IsShunned, b.IsShunned); c != 0 {
 		return c

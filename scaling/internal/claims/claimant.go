@@ -39,7 +39,8 @@ func newClaimant(m *member) *claimant {
 		return nil
 	}
 
-	// An unhealthy instance counts while its own capacity can take its replacement, so a broken check displaces nothing.
+	// An unhealthy instance on a ready node still counts toward the minimum, because its replacement can reuse its
+	// capacity. So a broken health check displaces nothing.
 	isGone := func(i *fsm.Instance) bool {
 		return m.State.IsRetained(i) || (instance.IsSick(i) && !m.Ledger.IsReady(i.Node))
 	}
@@ -55,7 +56,7 @@ func newClaimant(m *member) *claimant {
 	}
 }
 
-// emptyNodes returns the eligible nodes on which an every-node group has no instance. It claims no others.
+// emptyNodes returns the eligible nodes on which an every-node group has no instance. The group reserves only these nodes.
 func emptyNodes(g *group.Group) map[*capacity.Node]bool {
 	empty := map[*capacity.Node]bool{}
 	for _, s := range g.Slots {
@@ -82,7 +83,8 @@ func (c *claimant) belowMinimum() int { return c.Spec.MinSize - c.size - c.claim
 func (c *claimant) toReplace() int {
 	stopped := len(c.vacancies) - c.vacancies.Count(isLoss)
 	leaving := len(c.Leaving) - c.Leaving.Count(c.State.IsRetained) // retained instances are among the losses
-	return max(len(c.losses)+leaving+stopped, 1-c.size) - c.claims.Instances()
+	toWakeUp := 1 - c.size
+	return max(len(c.losses)+leaving+stopped, toWakeUp) - c.claims.Instances()
 }
 
 // toRollOut returns how many more reservations the rollout's present step needs.
@@ -125,7 +127,7 @@ func (c *claimant) reserveVacancy(left *fsm.Instance) {
 	}
 }
 
-// reserveAnywhere reserves nodes for up to count instances of these sides, for each side as far as it fits.
+// reserveAnywhere reserves nodes for up to count missing instances in total. It serves the sides in order.
 func (c *claimant) reserveAnywhere(sides []group.Side, count int) {
 	for _, s := range sides {
 		for ; count > 0 && c.unreserved(s) > 0; count-- {
@@ -142,8 +144,8 @@ func (c *claimant) bestNodeFor(s group.Side) *capacity.Node {
 	return c.bestNode(c.nodesFor(s), &c.claims.Sides[s], needOf(c.Group, s))
 }
 
-// bestNode returns a node on which an instance fits now, or else later, or nil. It spreads a claim's reservations as
-// launches are spread, so that they keep no other group from a node.
+// bestNode returns a node on which an instance fits now, or else later, or nil. It spreads a claim's reservations over
+// the nodes, so that they do not fill a node that another group depends on.
 func (c *claimant) bestNode(nodes []*capacity.Node, claim *capacity.Claim, need capacity.Need) (best *capacity.Node) {
 	reserved := claim.ByNode()
 	order := func(a, b *capacity.Node) int {

@@ -12,7 +12,8 @@ import (
 	"github.com/pacelinehq/paceline/scaling/internal/group"
 )
 
-// member is a group during this stage. It follows the stage's decision about it, which is nil while there is none.
+// member is a group during this stage. Its decision is nil until it displaces or is displaced. From then on, Group
+// points to the decision's After.
 type member struct {
 	*group.Group
 	decision *group.Decision
@@ -137,7 +138,8 @@ func reserveMinimums(claimants []*claimant, vs *victims) {
 
 		reserveVacancies(peers, (*claimant).belowMinimum)
 		for _, c := range peers {
-			c.reserveAnywhere(c.sides, min(c.belowMinimum(), len(c.losses)-c.claims.Instances()))
+			unreservedLosses := len(c.losses) - c.claims.Instances()
+			c.reserveAnywhere(c.sides, min(c.belowMinimum(), unreservedLosses))
 		}
 		for _, c := range peers {
 			c.reserveAnywhere(c.sides, c.belowMinimum())
@@ -152,8 +154,9 @@ func reserveMinimums(claimants []*claimant, vs *victims) {
 func reserveReplacements(l *capacity.Ledger, claimants []*claimant) {
 	reserveVacancies(claimants, func(c *claimant) int { return max(c.toReplace(), c.toRollOut()) })
 	for _, c := range claimants {
+		rolloutSides := slices.DeleteFunc(slices.Clone(c.sides), func(s group.Side) bool { return s == group.Old })
 		c.reserveAnywhere(c.sides, c.toReplace())
-		c.reserveAnywhere(slices.DeleteFunc(slices.Clone(c.sides), func(s group.Side) bool { return s == group.Old }), c.toRollOut())
+		c.reserveAnywhere(rolloutSides, c.toRollOut())
 		c.reserveForRun()
 		if c.claims.Instances() > 0 {
 			l.Claimants = append(l.Claimants, c.claims)

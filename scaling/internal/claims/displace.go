@@ -101,7 +101,7 @@ func (c *claimant) searches(s group.Side) []search {
 
 // compareHarm orders two sets of victims: the lower priority first, then fewer that serve, then fewer.
 func compareHarm(a, b []victim) int {
-	highest := func(list []victim) int { return list[len(list)-1].priority() }
+	highest := func(list []victim) int { return list[len(list)-1].priority() } // victims are sorted by priority
 	busy := func(list []victim) (n int) {
 		for _, v := range list {
 			if v.usefulness == serving {

@@ -68,8 +68,8 @@ func vacancies(g *group.Group) (list instance.List) {
 	return list
 }
 
-// leavesGap reports whether an ending or ended instance leaves a gap in its group. After a scale-in or a finished rollout
-// it does not: to take its capacity again would be growth.
+// leavesGap reports whether an ending or ended instance has yet to be replaced. One that a scale-in or a finished rollout
+// has stopped needs no replacement.
 func leavesGap(g *group.Group, i *fsm.Instance) bool {
 	switch {
 	case instance.IsDisplaced(i), wasControl(g, i):
@@ -83,7 +83,7 @@ func leavesGap(g *group.Group, i *fsm.Instance) bool {
 }
 
 // Evidence returns the ended rows that prove which instances a group below its desired size has lost and not replaced.
-// It includes the rows after a loss, or a replacement would be counted for another loss.
+// It includes all later rows, because without them a replacement could be paired with the wrong loss.
 func Evidence(g *group.Group) instance.List {
 	if g.NumUsable() >= g.Spec.Desired || len(Unreplaced(g, isLoss))+len(Unreplaced(g, instance.IsDisplaced)) == 0 {
 		return nil

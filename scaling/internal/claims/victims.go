@@ -30,13 +30,14 @@ func usefulnessOf(m *member, i *fsm.Instance) usefulness {
 	return serving
 }
 
-// surplus is how far a group is above its minimum, counting only the instances that are at least as useful as the index.
+// surplus is how far a group is above its minimum, for each level of usefulness. For example, surplus[serving] counts only
+// the serving instances, and surplus[broken] counts all.
 type surplus [usefulnesses]int
 
 // without returns the surplus after the stop of an instance, and whether that stop keeps the minimum.
 func (s surplus) without(u usefulness) (rest surplus, isAllowed bool) {
 	isAllowed = u == uncounted || s[u] > 0
-	for k := range u + 1 {
+	for k := range u + 1 { // the instance counted at its own level and at all lower ones
 		s[k]--
 	}
 	return s, isAllowed
@@ -116,7 +117,8 @@ func (vs *victims) addGroup(m *member) {
 	vs.spare[m] = spare
 }
 
-// find returns the victims for a search, or nil. All of them are needed, and their groups keep their minimums.
+// find returns the victims for a search, or nil. It collects a node's instances, the least valuable first, until the need
+// fits. It skips an instance whose stop would take its group below the minimum.
 func (vs *victims) find(q search) []victim {
 	if vs.byNode == nil {
 		vs.build()
@@ -132,7 +134,7 @@ func (vs *victims) find(q search) []victim {
 			break
 		}
 		if _, isAllowed := vs.spare[v.owner].without(v.usefulness); isAllowed && q.fitsWithout([]victim{v}) {
-			return []victim{v}
+			return []victim{v} // one stop is enough
 		}
 
 		spare, isKnown := spareAfterChosen[v.owner]

@@ -20,7 +20,7 @@ const linkPatience = 5 * time.Minute
 // noFinding is shared by all groups on which the proxies have not reported.
 var noFinding canary.Finding
 
-// readFacts looks up what the state says of a group. The first fields are read; the others are derived from them.
+// readFacts reads a group's facts from the state. The order matters, because later fields are derived from earlier ones.
 func readFacts(pass *group.Pass, row *fsm.Group) (f *group.Facts, wake time.Time) {
 	s, spec := pass.State, withStrategy(pass.State, row)
 	f = &group.Facts{
@@ -37,7 +37,7 @@ func readFacts(pass *group.Pass, row *fsm.Group) (f *group.Facts, wake time.Time
 	f.IsUpdating = !f.Previous.IsZero() || f.Instances.Any(func(i *fsm.Instance) bool { return i.State.Active() && f.IsOutdated(i) })
 
 	f.Sources[group.Own] = sourceOf(f, spec.Release())
-	needsOld := f.IsTrying() || f.Sources[group.Own].Backoff.Failures > 0 // a release that a user rolls back is the last resort
+	needsOld := f.IsTrying() || f.Sources[group.Own].Backoff.Failures > 0 // in a rollback, the old side is the last resort
 	if !f.Previous.IsZero() && needsOld && f.RollbackObstacle() == "" {
 		f.Sources[group.Old] = sourceOf(f, f.Previous)
 		f.Sources[group.Baseline] = f.Sources[group.Old]
@@ -136,8 +136,8 @@ func failsTogether(f *group.Facts) bool {
 // isUnproven reports whether an instance counts for or against a version that has not worked yet.
 func isUnproven(f *group.Facts, i *fsm.Instance) bool { return f.IsTrying() && f.IsJudged(i) }
 
-// finding returns the proxies' finding if it is about the group's present comparison. It drops a suspicion that rests
-// on a time without any instance, unless the new version caused that gap.
+// finding returns the proxies' finding if it is about the group's present comparison. It ignores the errors of a gap, which
+// is a time in which the group had no instance, unless the new version caused the gap.
 func finding(f *group.Facts) *canary.Finding {
 	reported := f.Findings[f.Spec.Name].Comparison
 	if reported.IsZero() || reported != f.State.Comparison(f.Spec.Name) {

@@ -49,7 +49,7 @@ func assignSlot(f *group.Facts, r *group.Roster, slot *group.Slot, i *fsm.Instan
 	case isUsable && f.IsOutdated(i) && slot.Old == nil:
 		slot.Old = i
 		r.Usable[group.Old] = append(r.Usable[group.Old], i)
-	case slot != nil && slot.IsEmpty():
+	case slot != nil && slot.IsEmpty(): // the node has only unhealthy instances
 		slot.Unhealthy = i
 		r.Leaving = append(r.Leaving, i)
 	default:

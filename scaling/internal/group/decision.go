@@ -79,7 +79,7 @@ func (d *Decision) Stop(list instance.List, cause string) {
 	d.StopWith(list, fsm.StopInstances{Cause: cause})
 }
 
-// StopWith drains instances by a command that it completes, and moves them to the roster's Ending.
+// StopWith drains instances, and moves them to the roster's Ending. It fills in the command's instances and term.
 func (d *Decision) StopWith(list instance.List, c fsm.StopInstances) {
 	if len(list) == 0 {
 		return
@@ -112,7 +112,7 @@ func (d *Decision) StopForCapacity(list instance.List, c fsm.StopInstances) {
 	d.After.ExpectFreeing(list)
 }
 
-// Launch launches a side's instances on the nodes of a placement, by a command that it completes.
+// Launch launches a side's instances on the nodes of a placement. It fills in the command's group, release and launches.
 func (d *Decision) Launch(s Side, p capacity.Placement, c fsm.LaunchInstances) {
 	d.addPlacement(p)
 	if len(p.Nodes) == 0 {

@@ -53,8 +53,8 @@ func (g *Group) leastUsefulFirst(s Side) instance.Order {
 	}
 }
 
-// crowdedFirst returns an order with three criteria: major, then the place (a node or a zone) in which most other
-// instances of the list would stay, then minor.
+// crowdedFirst returns an order that thins out crowded places (nodes or zones). It sorts by major, then by the number of
+// instances that would stay in the same place, most first, and then by minor.
 func crowdedFirst(list instance.List, major, minor instance.Order, placeOf func(*fsm.Instance) string) instance.Order {
 	inPlace := map[string]int{}
 	outlivedBy := map[*fsm.Instance]int{} // how many instances of its place stop after it

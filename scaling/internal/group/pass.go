@@ -33,7 +33,7 @@ type Pass struct {
 	ExpectsNode    func(s *fsm.State, group string) bool
 }
 
-// IfAhead returns a time that is still to come, and zero for any other. That makes a deadline a wake time.
+// IfAhead returns t if it is in the future, and zero otherwise. It turns a deadline into a wake time.
 func (p *Pass) IfAhead(t time.Time) time.Time {
 	if t.After(p.Now) {
 		return t

@@ -15,7 +15,8 @@ import (
 	"github.com/pacelinehq/paceline/scaling/internal/rollout"
 )
 
-// everyNode builds the decision of [EveryNode]. Its Group and its slots are the decision's After, and so follow each step.
+// everyNode builds the decision of [EveryNode]. Its Group and its slots point into the decision's After, so each step
+// sees the stops and launches of the steps before.
 type everyNode struct {
 	*group.Group
 	decision *group.Decision
@@ -84,7 +85,7 @@ func (e everyNode) stopSurplus() {
 			if !i.Serves() || holdsUpRollout || !hasOtherWork(e.Ledger, i.Node) {
 				e.decision.Stop(instance.List{i}, fmt.Sprintf("node %s is drained", i.Node))
 			}
-		case i.Serves() && isStarting:
+		case i.Serves() && isStarting: // it stays until the starting instances serve
 		case k < 0:
 			e.decision.Stop(instance.List{i}, fmt.Sprintf("node %s is no longer eligible for the group", i.Node))
 		case i.Serves() && e.IsProtected(i):
@@ -176,24 +177,24 @@ func (e everyNode) fillOwn() {
 
 	var p capacity.Placement
 	for k, s := range next {
-		s.IsLaunching = true
+		s.IsLaunching = true // even if the launch has to wait, so that fillOld leaves the node empty
 		switch {
-		case k >= allowance.Launches:
+		case k >= allowance.Launches: // the back-off or the launch rate holds it
 		case s.Old == nil && e.canStart(s, group.Own):
 			p.Nodes = append(p.Nodes, s.Node.Name)
 		case s.Old == nil: // the node waits for an instance to terminate
-		case mayAdd > 0 && e.canStart(s, group.Own):
+		case mayAdd > 0 && e.canStart(s, group.Own): // start beside the old instance
 			p.Nodes = append(p.Nodes, s.Node.Name)
 			mayAdd--
-		case mayStop > 0 || !s.OldServes():
+		case mayStop > 0 || !s.OldServes(): // stop the old instance first
 			e.replaceOld(s)
-			if s.Old == nil {
+			if s.Old == nil { // it was not protected
 				mayStop--
 			}
 		}
 	}
 
-	if len(pending) == 0 || !e.IsUpdating { // until then, the rollout has other nodes to go on with
+	if len(pending) == 0 || !e.IsUpdating { // a rollout reports the blocked nodes only when no other is left
 		p.Causes, p.Reason = blocked, reason.Shorten(capacity.CausesText(blocked))
 		for _, c := range blocked {
 			p.Unplaced += len(c.Nodes)
@@ -211,7 +212,7 @@ func (e everyNode) lackingOwn() (pending []*group.Slot, blocked []capacity.Cause
 		}
 
 		obstacle := e.SlotObstacle(s, group.Own)
-		if obstacle == "" && s.OldServes() && e.Spec.Update.MaxUnavailable == 0 {
+		if obstacle == "" && s.OldServes() && e.Spec.Update.MaxUnavailable == 0 { // it must fit beside the old instance
 			obstacle = s.Node.Lacks(e.Sources[group.Own].Template)
 		}
 		switch {
@@ -230,14 +231,15 @@ func (e everyNode) lackingOwn() (pending []*group.Slot, blocked []capacity.Cause
 	return pending, blocked
 }
 
-// canWait reports whether a node loses nothing by getting the new release later. Where both releases fail, they take turns.
+// canWait reports whether a node loses nothing by getting the new release later: it runs the old release, could run it, or
+// was broken before. On a node where both releases fail, they take turns.
 func (e everyNode) canWait(s *group.Slot) bool {
 	isOldsTurn := s.OldFailures < max(1, s.OwnFailures)
 	return s.Old != nil || e.wasBroken(s) || (isOldsTurn && e.SlotObstacle(s, group.Old) == "")
 }
 
-// wasBroken reports whether a node could not run the group before the rollout began. Such a node does not hold up the
-// others. A node that the rollout has emptied does, or an outage that fails all starts would empty all nodes.
+// wasBroken reports whether a node could not run the group even before the rollout began. Such a node does not count
+// against maxUnavailable. A node that the rollout has emptied counts, so that an outage cannot empty all nodes.
 func (e everyNode) wasBroken(s *group.Slot) bool {
 	if e.Rollout == nil {
 		return false
@@ -255,7 +257,8 @@ func (e everyNode) canStart(s *group.Slot, side group.Side) bool {
 	return (isVacant || !e.StopsFirst()) && e.Ledger.Barred(s.Node, e.Spec, t) == "" && s.Node.Fits(capacity.NeedOf(t))
 }
 
-// budgets returns how many more serving instances the rollout may stop, and beside how many it may start a second one.
+// budgets returns what is left of maxUnavailable and of maxSurge: how many more serving old instances may stop, and on how
+// many more nodes a new instance may start beside the old one.
 func (e everyNode) budgets() (mayStop, mayAdd int) {
 	if rollout.DropsBadVersion(e.Group) {
 		return len(e.slots), 0

@@ -38,23 +38,24 @@ func Fill(g *group.Group, s group.Side) group.Decision {
 	}
 
 	p := place(g, s, count)
-	if len(p.Nodes) > max(headroom, 0) {
-		d.Add(stopEarly(g, len(p.Nodes)-headroom))
-	}
-	if g.StopsFirst() { // a later pass launches the others, once the stopped instances have terminated
-		p.Nodes = p.Nodes[:min(len(p.Nodes), max(headroom, 0))]
+	placed, withoutStops := len(p.Nodes), max(headroom, 0)
+	if placed > withoutStops {
+		d.Add(stopEarly(g, placed-headroom))
+		if g.StopsFirst() { // a later pass launches the others, once the stopped instances have terminated
+			p.Nodes = p.Nodes[:withoutStops]
+		}
 	}
 	if p.Unplaced > 0 {
 		d.Add(unblock(d.After, source.Template))
 	}
-	d.Launch(s, p, launchCommand(g, s, count-p.Unplaced, allowance.IsTrial))
+	d.Launch(s, p, launchCommand(g, s, placed, allowance.IsTrial))
 	return d
 }
 
 // place chooses nodes for a side's instances, in the free capacity and in the capacity that is reserved for the side.
 func place(g *group.Group, s group.Side, count int) capacity.Placement {
 	source := &g.Sources[s]
-	if s != group.Own { // the own side is placed first, by the counts with which the ledger begins
+	if s != group.Own { // each side spreads by itself, and the ledger begins with the counts of the own side
 		g.Ledger.SpreadAmong(g.Spec.Name, g.Usable[s])
 	}
 	g.Ledger.ShunFailures(source.Launched)

@@ -58,8 +58,9 @@ func isQuiet(g *group.Group) bool {
 	return canLaunch && isWhole && g.Rollout == nil && g.Control == nil && !g.Instances.Any(isUnsettled)
 }
 
-// imbalance returns the best accepted node to move an instance to, and the instances that could move there: those whose
-// zone, or whose node within the same zone, has two more. Machines of the webhook driver never move.
+// imbalance returns the best accepted node to move an instance to, and the instances that could move there. An instance
+// could move if its zone has at least two instances more than the target's zone. Within one zone, the nodes are compared
+// instead. Machines of the webhook driver never move.
 func imbalance(g *group.Group, accepts func(*capacity.Node) bool) (to *capacity.Node, crowded instance.List) {
 	t := g.Sources[group.Own].Template
 	if t == nil || t.Driver == fsm.DriverWebhook {

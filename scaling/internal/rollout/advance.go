@@ -22,10 +22,10 @@ type stall struct {
 	wake   time.Time
 }
 
-// orAt returns the stall with one more reason to wake.
+// orAt returns the stall with the earlier of its own wake time and another one.
 func (s stall) orAt(wake time.Time) stall { return stall{s.reason, compare.Sooner(s.wake, wake)} }
 
-// stallAfter returns the stall of a rollout that has until a deadline to get past something.
+// stallAfter reports a stall once a deadline has passed, and waits until then. awaited says what the rollout waits for.
 func stallAfter(g *group.Group, deadline time.Time, awaited string) stall {
 	if g.Now.Before(deadline) {
 		return stall{wake: deadline}
@@ -43,7 +43,7 @@ func Advance(g *group.Group, placed capacity.Placement) group.Progress {
 	}
 
 	c := command(g, g.Rollout.RolloutProgress)
-	c.Excuse = OldIsIll(g) && len(badLaunches(g)) > 0
+	c.Excuse = OldIsIll(g) && len(badLaunches(g)) > 0 // failures during an outage do not count against the version
 	var s stall
 	switch {
 	case waitsOnVolumes(g, placed):
@@ -139,7 +139,7 @@ func nodeFaults(g *group.Group) (faults instance.List) {
 	return faults
 }
 
-// lacksCapacity reports whether a launch found no node, and nothing that is under way will change that.
+// lacksCapacity reports whether a launch found no node, and no stop, launch, reservation or silent node may change that.
 func lacksCapacity(g *group.Group, placed capacity.Placement) bool {
 	return placed.Unplaced > 0 && len(g.Ending)+g.Launching == 0 && !hasReservations(g) && !g.HasSilentNodes()
 }

@@ -70,7 +70,7 @@ func isComplete(g *group.Group) bool {
 	hasOld := g.Instances.Any(func(i *fsm.Instance) bool { return !i.State.Terminal() && isAwaited(g, i) })
 	hasSteps := StepShare(g) > 0 || len(g.Usable[baseline]) > g.Usable[baseline].Count(g.IsProtected)
 
-	// A smaller size must not end a rollout that waits for a person.
+	// A scale-in might stop the last old instance. That must not complete a rollout that is paused or has failed.
 	staysFailed := g.RolloutIs(fsm.RolloutFailed) && (baked == 0 || !g.Previous.IsZero())
 	awaitsPerson := g.RolloutIs(fsm.RolloutPaused) || staysFailed || cannotTry(g)
 	return baked >= g.Keep[own] && !g.IsBaking && !hasOld && !hasSteps && !awaitsPerson
@@ -113,8 +113,9 @@ func badLaunches(g *group.Group) instance.List {
 	})
 }
 
-// launchVerdict says that the version has failed to start, or returns "". That takes several bad launches, more than
-// good ones, on two nodes if two can run it, while the old version is well. placedOn are the nodes of this pass's launches.
+// launchVerdict says that the version has failed to start, or returns "". It needs several bad launches, more bad than
+// good ones, and a healthy old version. Failures on a single node do not suffice while another node can try the version.
+// placedOn are the nodes of this pass's launches.
 func launchVerdict(g *group.Group, placedOn []string) string {
 	bad, good := badLaunches(g), len(g.Usable[own])
 	if len(bad) < EnoughFailures || len(bad) <= good || !oldIsWell(g) {
@@ -140,8 +141,8 @@ func canRunElsewhere(g *group.Group, failed instance.List, placedOn []string) bo
 	})
 }
 
-// oldIsWell reports whether at least half of the wanted old instances serve. It does not expect instances that the
-// group lacked when the rollout began.
+// oldIsWell reports whether at least half of the expected old instances serve. Instances that the group already lacked
+// when the rollout began are not expected.
 func oldIsWell(g *group.Group) bool {
 	if oldFailsInOutage(g) {
 		return false
@@ -150,9 +151,11 @@ func oldIsWell(g *group.Group) bool {
 	expected := g.Want[old]
 	if g.Rollout != nil && g.Rollout.BaseSize > 0 {
 		neverRan := g.Spec.Desired - BaseSize(g)
-		expected = min(expected, max(expected-neverRan, len(remaining(g))))
+		hasRun := max(expected-neverRan, len(remaining(g)))
+		expected = min(expected, hasRun)
 	}
-	return 2*g.Instances.Count(func(i *fsm.Instance) bool { return g.IsOutdated(i) && i.Serves() }) >= expected
+	serving := g.Instances.Count(func(i *fsm.Instance) bool { return g.IsOutdated(i) && i.Serves() })
+	return 2*serving >= expected
 }
 
 // OldIsIll reports whether the old version fails too, as when a database is down. Old instances that are only starting

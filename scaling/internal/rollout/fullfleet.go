@@ -28,7 +28,8 @@ func IsReplacing(g *group.Group) bool {
 // BaseSize returns the size from which maxUnavailable counts.
 func BaseSize(g *group.Group) int { return min(g.Rollout.BaseSize, g.Spec.Desired) }
 
-// spareServing returns how many serving instances may stop now. A group that has reached its desired size counts from that.
+// spareServing returns how many serving instances may stop within maxUnavailable. That counts from the base size, or from
+// the desired size once the group has reached it.
 func spareServing(g *group.Group) int {
 	available := budget.Ready(g) + g.Leaving.Serving()
 	size := BaseSize(g)
@@ -43,9 +44,10 @@ func remaining(g *group.Group) instance.List {
 	return slices.Concat(g.Usable[old], g.Usable[baseline], g.Leaving.Where(g.IsOutdated))
 }
 
-// isEnoughReplaced reports whether the new instances alone satisfy maxUnavailable, and the minimum as far as the group had it.
+// isEnoughReplaced reports whether the baked new instances alone satisfy maxUnavailable and the group's minimum.
 func isEnoughReplaced(g *group.Group) bool {
-	return g.NumBaked() >= max(1, BaseSize(g)-g.Spec.Update.MaxUnavailable, min(BaseSize(g), g.Spec.MinSize))
+	minimum := min(g.Spec.MinSize, BaseSize(g)) // the group may have begun below its minimum
+	return g.NumBaked() >= max(1, minimum, BaseSize(g)-g.Spec.Update.MaxUnavailable)
 }
 
 // ownClaim returns the ledger's entry for the new instances.
@@ -81,7 +83,7 @@ func MakeCapacity(g *group.Group) group.Decision {
 	}
 
 	isFinishing := isEnoughReplaced(g) && len(remaining(g)) <= atOnce
-	if isFinishing { // an old instance in a gap that is too small for a new one would have to stop again
+	if isFinishing { // launch no more old instances, because they would have to stop again
 		d.After.Want[old] = 0
 	}
 	if isFinishing && underWay == 0 {
@@ -91,7 +93,7 @@ func MakeCapacity(g *group.Group) group.Decision {
 	return d
 }
 
-// affordable returns the first swaps, as far as they stop no more than spare serving instances.
+// affordable returns the first swaps that together stop at most spare serving instances.
 func affordable(swaps []swap, spare int) []swap {
 	for k, s := range swaps {
 		spare -= s.stops.Serving()
@@ -127,7 +129,7 @@ func concludeShort(g *group.Group) group.Progress {
 	if isBusy || hasOld {
 		return group.Progress{}
 	}
-	if !isEnoughReplaced(g) && (baked == 0 || isShortByVersion(g)) {
+	if !isEnoughReplaced(g) && (baked == 0 || isShortByVersion(g)) { // a version must not succeed by shrinking its group
 		return group.Progress{}
 	}
 

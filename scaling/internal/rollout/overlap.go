@@ -14,8 +14,8 @@ import (
 // pause between two findings, so that a finding usually includes the instance's first requests.
 const overlapAfter = 1500 * time.Millisecond
 
-// overlapBakes lets instances count as baked early, once the rollout's first instance has baked (ADR 98). An instance
-// that has replaced an old one keeps counting, but not after a failed launch: then the old version fills its place again.
+// overlapBakes chooses the new instances that count as baked although they are still baking (ADR 98). Only the rollout's
+// first instance has to bake fully before an old one stops. After a failed launch, no instance counts early.
 //
 //	first   ├─────── bake ───────┤
 //	second                        ├─┼───── bake ───────┤ succeeded
@@ -27,10 +27,10 @@ func overlapBakes(g *group.Group) (s group.Shares, wake time.Time) {
 	}
 
 	baked := g.NumBaked()
-	gainsTime := g.Spec.Desired > 2*stepSize(g) // every rollout takes two bakes
+	gainsTime := g.Spec.Desired > 2*stepSize(g) // a rollout takes two bakes even with an overlap
 	advances := baked > 0 && gainsTime && !isInDoubt(g)
 
-	allowed := g.Rollout.Replaced
+	allowed := g.Rollout.Replaced // an instance that has replaced an old one keeps counting
 	if advances {
 		allowed += max(0, stepSize(g)-len(g.Ending)) // draining instances must not pile up
 	}
@@ -38,7 +38,7 @@ func overlapBakes(g *group.Group) (s group.Shares, wake time.Time) {
 	ready, wake := readyToCount(g, advances)
 	ready = ready.First(allowed)
 	if len(ready) > baked {
-		s.IsBaking = !advances || baked <= stepSize(g)
+		s.IsBaking = !advances || baked <= stepSize(g) // success needs a second full bake, and no doubt
 		s.Early = map[*fsm.Instance]bool{}
 		for _, i := range ready[baked:] {
 			s.Early[i] = true
@@ -47,8 +47,8 @@ func overlapBakes(g *group.Group) (s group.Shares, wake time.Time) {
 	return s, compare.Sooner(wake, g.NextBake(own))
 }
 
-// readyToCount returns the new instances that have served for overlapAfter, the longest serving first. Unless the
-// rollout advances, it only returns instances that have baked or may have counted before.
+// readyToCount returns the new instances that have served for overlapAfter, the longest serving first. If the rollout does
+// not advance, an instance must also have baked, or have served since before the rollout's last progress.
 func readyToCount(g *group.Group, advances bool) (ready instance.List, wake time.Time) {
 	for _, i := range g.Usable[own].Where(instance.Serves) {
 		since := group.ServingSince(i)
@@ -99,7 +99,7 @@ func needsTimeToStart(g *group.Group) bool {
 	return false
 }
 
-// isInDoubt reports whether the next old instance has to wait for a whole bake. That needs no proof of harm.
+// isInDoubt reports whether the new version is uncertain enough that the next old instance waits for a whole bake.
 func isInDoubt(g *group.Group) bool {
 	return !g.HasFinding() || g.Finding.Doubtful || g.RolloutIs(fsm.RolloutPaused) || g.IsMassFailure
 }

@@ -53,12 +53,13 @@ func split(g *group.Group) (s group.Shares, wake time.Time) {
 	return s, wake
 }
 
-// splitForReplacing lets the own side run ahead of its baked instances by maxSurge + maxUnavailable. The old side has the rest.
+// splitForReplacing divides the size in a rolling update. The new release may have maxSurge + maxUnavailable instances
+// more than have baked. The old side gives up one instance for each baked one, and maxUnavailable more.
 func splitForReplacing(g *group.Group, s group.Shares) (_ group.Shares, wake time.Time) {
 	desired, baked := g.Spec.Desired, g.NumBaked()
 	step := min(s.Keep[own], baked+stepSize(g))
 	switch {
-	case g.RolloutIs(fsm.RolloutPaused):
+	case g.RolloutIs(fsm.RolloutPaused): // stay at the step that the rollout has reached
 		step = min(step, max(baked, g.Rollout.Step))
 	case g.RolloutIs(fsm.RolloutFailed):
 		s.Keep[own] = max(0, desired-g.Usable[old].Serving()) // a scale-in stops the bad version first
@@ -95,10 +96,10 @@ func stepSize(g *group.Group) int { return g.Surge() + g.Spec.Update.MaxUnavaila
 func splitForStep(g *group.Group, s group.Shares) group.Shares {
 	share := StepShare(g)
 	n := fsm.InstancesFor(share, g.Spec.Desired)
-	if share < fsm.AllTraffic { // a size that goes up and down must not restart the measurement each time
+	if share < fsm.AllTraffic { // keep the canaries after a scale-in, because each stop restarts the measurement
 		n = max(n, min(len(g.Usable[own]), fsm.InstancesFor(share, g.Spec.MaxSize)))
 	}
-	if g.RolloutIs(fsm.RolloutPaused) && g.Traffic.Share != share {
+	if g.RolloutIs(fsm.RolloutPaused) && g.Traffic.Share != share { // launch nothing for the next step
 		n = min(n, max(g.Rollout.Step, CanariesNeeded(g)))
 	}
 
@@ -112,7 +113,7 @@ func splitForStep(g *group.Group, s group.Shares) group.Shares {
 func limitHarm(g *group.Group) (s group.Shares, wake time.Time) {
 	s = g.Shares
 	isPaused, wake := PausesForHarm(g)
-	if isPaused {
+	if isPaused { // keep the old instances, and launch new ones only to fill gaps
 		s.Keep[old] = max(s.Keep[old], min(len(g.Usable[old]), g.Spec.Desired))
 		s.Want[own] = min(s.Want[own], max(len(g.Usable[own]), g.Spec.Desired-len(g.Usable[old])))
 	}
@@ -138,7 +139,7 @@ func holdForVolumes(g *group.Group) group.Shares {
 	return s
 }
 
-// sizeBaseline gives each canary an old instance that is as fresh. Baseline instances also stay while the main side is short.
+// sizeBaseline plans one baseline instance for each canary. Baseline instances also stay while too few of the main side serve.
 func sizeBaseline(g *group.Group) group.Shares {
 	s := g.Shares
 	switch share := StepShare(g); {

@@ -82,7 +82,7 @@ func judge(g *group.Group) judgement {
 	isKnown := e != nil && e.Split == g.Traffic
 	for _, i := range g.Instances {
 		switch {
-		case g.Traffic.PoolOf(i) == fsm.PoolStable, i.HealthyAt.IsZero():
+		case g.Traffic.PoolOf(i) == fsm.PoolStable, i.HealthyAt.IsZero(): // it is not measured
 		case compare.Later(i.HealthyAt, i.Since).After(g.Traffic.Since):
 			return spoiledBecause("an instance was added or removed")
 		case isKnown && i.State.Active() && !slices.Contains(e.Nodes, i.Node):
@@ -127,8 +127,8 @@ func judgeSlow(g *group.Group, v canary.Verdict) judgement {
 	return judgement{Verdict: v}
 }
 
-// warmAt returns when the canaries that lack an equally fresh baseline instance have served for the time of a step.
-// It returns zero if there are none.
+// warmAt returns when all cold canaries will have served for the time of a step, or zero if none is cold. A canary is cold
+// if the baseline has no instance that is as young, so that the comparison is unfair to it.
 func warmAt(g *group.Group) (at time.Time) {
 	for _, c := range g.Usable[own].Where(instance.Serves) {
 		isAsFresh := func(i *fsm.Instance) bool { return !i.HealthyAt.Before(c.LaunchedAt) }
@@ -165,7 +165,8 @@ func canaryVerdict(g *group.Group) (v verdict, wake time.Time) {
 func advanceStep(g *group.Group, c fsm.AdvanceRollout, placed capacity.Placement) (fsm.AdvanceRollout, stall) {
 	j := judge(g)
 	c.Remeasure = j.isSpoiled
-	if n, was := j.Canary.Requests, c.Canary.Requests; n < was || n > was+was/20 { // a long step must not write every second
+	measured, recorded := j.Canary.Requests, c.Canary.Requests
+	if measured < recorded || measured > recorded+recorded/20 { // record growth in steps of 5 %, not every second
 		c.Canary, c.Baseline = j.Canary, j.Baseline
 	}
 

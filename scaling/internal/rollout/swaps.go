@@ -17,7 +17,8 @@ type swap struct {
 	stops instance.List
 }
 
-// findSwaps finds nodes for up to n new instances, each at the price of the fewest serving old ones. It changes nothing.
+// findSwaps finds nodes for up to n new instances, so that the fewest serving old instances have to stop. It works on
+// copies of the nodes, and leaves the ledger as it is.
 func findSwaps(g *group.Group, n int) (swaps []swap, wake time.Time) {
 	t := g.Sources[own].Template
 	if n <= 0 || t == nil {
@@ -60,7 +61,8 @@ func findSwaps(g *group.Group, n int) (swaps []swap, wake time.Time) {
 	return swaps, wake
 }
 
-// cheapestSwap tries, on each node, the first of its stoppable instances until a new one fits. It returns zero if none does.
+// cheapestSwap returns the cheapest swap of all nodes, or zero if there is none. A node's swap is the shortest beginning
+// of its stoppable instances that frees enough capacity.
 func cheapestSwap(g *group.Group, nodes []*capacity.Node, stoppable map[string]instance.List, order instance.Order) (best swap) {
 	need := capacity.NeedOf(g.Sources[own].Template)
 	for _, node := range nodes {
@@ -68,7 +70,8 @@ func cheapestSwap(g *group.Group, nodes []*capacity.Node, stoppable map[string]i
 		for ; k < len(list) && !node.FitsAfter(freed, need); k++ {
 			freed.Add(g.Ledger.NeedOf(list[k]))
 		}
-		if s := (swap{node, list[:k]}); node.FitsAfter(freed, need) && (best.node == nil || s.isCheaperThan(best, order)) {
+		s := swap{node, list[:k]}
+		if node.FitsAfter(freed, need) && (best.node == nil || s.isCheaperThan(best, order)) {
 			best = s
 		}
 	}
@@ -84,8 +87,8 @@ func (s swap) isCheaperThan(other swap, order instance.Order) bool {
 	return cost < 0
 }
 
-// OldStopOrder refines the stop order of the old side: among instances that serve, and among those that do not, the
-// instances go first whose capacity a new one needs.
+// OldStopOrder is the stop order of the old side. On a full fleet it prefers the instances whose capacity a new instance
+// needs, but it never moves a serving instance ahead of one that does not serve.
 func OldStopOrder(g *group.Group) (_ instance.Order, wake time.Time) {
 	order := g.StopOrder(old)
 	missing := g.Want[own] - len(g.Usable[own])

@@ -77,7 +77,7 @@ func waitsOnVolumes(g *group.Group, placed capacity.Placement) bool {
 	return g.Volumes.Exist() && (g.Volumes.Wait() != "" || g.SuccessorObstacle != "" || cannotStartAtAll(g, placed) || AwaitsFetch(g))
 }
 
-// cannotStartAtAll reports whether a group without any instance found no node, and waits for none.
+// cannotStartAtAll reports whether a group without any instance found no node, and no silent node or reservation may help.
 func cannotStartAtAll(g *group.Group, placed capacity.Placement) bool {
 	hasInstance := g.NumActive()+len(g.Ending) > 0
 	return placed.Unplaced > 0 && !hasInstance && !g.HasSilentNodes() && ownClaim(g).Pending() == 0
@@ -91,7 +91,7 @@ func advanceOnVolumes(g *group.Group, c fsm.AdvanceRollout, placed capacity.Plac
 	switch {
 	case g.Volumes.Wait() != "":
 		c.Waiting = g.Volumes.Wait()
-	case g.SuccessorObstacle != "" && g.HasSilentNodes():
+	case g.SuccessorObstacle != "" && g.HasSilentNodes(): // the obstacle may vanish when the node responds
 	case g.SuccessorObstacle != "":
 		c.Waiting = ""
 		s.reason = fmt.Sprintf("the old instance stays, because %s could not start: %s", g.Spec.Release(), g.SuccessorObstacle)
@@ -102,7 +102,7 @@ func advanceOnVolumes(g *group.Group, c fsm.AdvanceRollout, placed capacity.Plac
 		c.Waiting = ""
 	default:
 		c.Waiting = FetchText(g)
-		c.Excuse = fetchError(g) != "" && !wasFailing
+		c.Excuse = fetchError(g) != "" && !wasFailing // sets JudgedFrom, from which fetchPatience counts
 		s = fetchStall(g)
 	}
 	return c, s

@@ -27,7 +27,6 @@ func ForMove(g *group.Group) group.Decision {
 func ForDeletion(g *group.Group) group.Decision {
 	d := group.Unchanged(g)
 	d.Stop(g.Active(), "the group was deleted")
-	d.After.Usable, d.After.Leaving = g.Usable, g.Leaving // the group must not seem to lack instances
 	if len(d.After.Ending) == 0 && len(g.State.LivingRuns(g.Spec.Name)) == 0 {
 		d.Propose(fsm.RemoveGroup{Group: g.Spec.Name})
 	}
@@ -49,7 +48,7 @@ func Trim(g *group.Group, s group.Side) group.Decision {
 		d.WakeAt(g.Protections[i].Until)
 	}
 	keep := max(g.Keep[s], len(protected))
-	if s == group.Own || g.Spec.Closed() {
+	if s == group.Own || g.Spec.Closed() { // maxSize overrides protection
 		keep = max(g.Keep[s], min(keep, g.Spec.MaxSize))
 	}
 
@@ -83,8 +82,8 @@ func trimOrder(g *group.Group, s group.Side) (order instance.Order, wake time.Ti
 	return g.StopOrder(s), wake
 }
 
-// Spares stops the leaving instances outside the main pool of a traffic split, so that they use none of its budget.
-// Canaries and baseline instances that their share needs linger until their replacements serve, if there is a surge.
+// Spares stops the leaving instances outside the main pool of a traffic split, so that the main pool keeps the whole
+// budget. A canary or baseline instance lingers until its replacement serves, if its share of the traffic needs it.
 func Spares(g *group.Group) group.Decision {
 	d := group.Unchanged(g)
 	if len(g.Leaving) == 0 {

@@ -48,7 +48,7 @@ func (w watcher) awaitControl() step {
 	for k, i := range ended {
 		isNodesFault := i.NodeFault || i.State == fsm.Lost
 		switch {
-		case isNodesFault && k+1 < rollout.EnoughFailures:
+		case isNodesFault && k+1 < rollout.EnoughFailures: // PlanControl tries again
 		case i.State == fsm.Failed && i.HealthyAt.IsZero():
 			return report(watch.Outcome, fmt.Sprintf("an instance of %s failed to start: %s", old, reason.OrUnknown(i.Reason)))
 		default:
@@ -93,7 +93,7 @@ func (w watcher) rollBack(verdict string) step {
 	return step{state: fsm.WatchRolledBack, outcome: verdict}
 }
 
-// acquit ends a comparison, which began at a time, if the old version does no better than the new one.
+// acquit ends a comparison in which the old version does no better than the new one, once it has lasted minComparison.
 func (w watcher) acquit(began time.Time) step {
 	var text string
 	switch old := w.watched.FromName(); w.Finding.Harm {
@@ -141,7 +141,7 @@ func PlanControl(g *group.Group, placed capacity.Placement) (group.Decision, gro
 	switch {
 	case g.Control != nil && (isFull || placed.Unplaced > 0):
 		s = resume("a comparison was cut short, because the group needs the capacity")
-	case g.Control != nil:
+	case g.Control != nil: // the comparison goes on
 	case isFull:
 		s = w.lacksCapacity("the group uses all of its surge")
 	case placed.Unplaced > 0:
