@@ -286,6 +286,23 @@ func TestFirstPlacementBindsTheRestOfThePass(t *testing.T) {
 	}
 }
 
+func TestRestoredVolumesIgnoreTheFailuresOfOtherGroups(t *testing.T) {
+	wiki := template("wiki", 0.1)
+	wiki.Template.Volumes = []fsm.VolumeMount{{Name: "data"}}
+	owner := group("wiki", 1, 1, 1)
+	owner.Group.Template = "wiki"
+	s := newScene(t, group("web", 1, 1, 1))
+	s.step(0)
+	failure := fsm.InstanceReport{ID: s.livingOn("n1").ID, State: fsm.Failed, NodeFault: true}
+	s.must(t, fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{failure}})
+	s.setUp(wiki, owner, fsm.CommitBackup{Backup: "b", Attempt: "a", Loads: []fsm.PlannedLoad{{Group: "wiki", Files: true}}})
+
+	s.step(time.Minute) // web shuns n1 for its replacement
+	if node := s.State().VolumeNode("wiki"); node != "n1" {
+		t.Errorf("the volume is on node %q, want n1", node)
+	}
+}
+
 func TestInstanceOutlastsItsOnlyNode(t *testing.T) {
 	w := newWorld(t, 1, fsm.Update{})
 	only := w.living()[0]

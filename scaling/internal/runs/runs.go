@@ -178,6 +178,7 @@ func PlaceVolumes(g *group.Group) group.Decision {
 		return d
 	}
 
+	g.Ledger.ShunFailures(g.Sources[group.Own].Launched)
 	if node := book(g, t); node != "" {
 		d.RunNodes = []string{node}
 		d.Propose(fsm.PlaceVolumes{Group: g.Spec.Name, Node: node, Term: g.Term})

@@ -158,7 +158,6 @@ func (w watcher) launchControl() (group.Decision, step) {
 	w.Ledger.ShunFailures(w.Instances.Where(func(i *fsm.Instance) bool { return i.Release() == from }))
 	if suspect := w.suspectNode(); suspect != nil {
 		w.Ledger.Shun(func(n *capacity.Node) bool { return n != suspect })
-		defer w.Ledger.ShunFailures(nil)
 	}
 
 	d := group.Unchanged(w.Group)
