@@ -27,5 +27,5 @@ type Cause = capacity.Cause
 // with the fewest instances of the group, then a disk that is not low, then the most free resources, then the fewest
 // instances of any group, then the first name. The same fleet always gives the same placement.
 func Place(f *Fleet, g *fsm.Group, t *fsm.Template, count int) Placement {
-	return f.ledger.Place(g, t, count)
+	return f.ledger.Place(g, t, count, capacity.ShunNone)
 }

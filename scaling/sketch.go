@@ -122,7 +122,7 @@ func (k *Sketch) Missing() []Demand { return k.missing }
 
 // Place reserves nodes for as much of a demand as fits, and returns how many instances are left.
 func (k *Sketch) Place(d Demand) (unplaced int) {
-	placement := k.ledger.Place(d.Group, d.Template, d.Count)
+	placement := k.ledger.Place(d.Group, d.Template, d.Count, capacity.ShunNone)
 
 	one := d
 	one.Count = 1

@@ -433,7 +433,7 @@ func TestWatchRules(t *testing.T) {
 		{Name: "the hold ends", File: "internal/rollout/harm.go", With: "g.BakeTime() + maxHold", Without: "time.Hour"},
 		{Name: "pauses", File: "internal/watch/watch.go", With: "w.after(w.pauseEnd(), alarm)", Without: "alarm"},
 		{Name: "a healthy control first", File: "internal/watch/control.go", With: "w.Control == nil || w.Control.HealthyAt.IsZero()", Without: "w.Control == nil"},
-		{Name: "the control joins the errors", File: "internal/watch/control.go", With: "w.Ledger.Shun(func(n *capacity.Node) bool { return n != suspect })", Without: ""},
+		{Name: "the control joins the errors", File: "internal/watch/control.go", With: "shun = func(n *capacity.Node) bool { return n != suspect }", Without: ""},
 		{Name: "older problems", File: "internal/watch/watch.go", With: "!p.Since.Before(begun) &&", Without: "!begun.IsZero() &&"},
 		{Name: "a rollout's own disruption", File: "internal/watch/watch.go", With: "w.watched.EndedAt.Add(problemsLinger)", Without: "w.watched.EndedAt"},
 		{Name: "the control yields", File: "internal/watch/control.go", With: "g.Control != nil && (isFull ||", Without: "g.Control != nil && (false ||"},

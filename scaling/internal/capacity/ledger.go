@@ -176,16 +176,9 @@ func (l *Ledger) SpreadAmong(group string, instances instance.List) {
 	}
 }
 
-// Shun makes the nodes for which it is true the last choice of placements, until the next call.
-func (l *Ledger) Shun(isShunned func(*Node) bool) {
-	for _, n := range l.Nodes {
-		n.IsShunned = isShunned(n)
-	}
-}
-
 // ShunFailures shuns the nodes on which a release has lately failed twice, or once by the node's fault, and has not
 // worked since. One restart of a machine or an engine does not count. The release's instances must be oldest first.
-func (l *Ledger) ShunFailures(launched instance.List) {
+func (l *Ledger) ShunFailures(launched instance.List) Shun {
 	const enough = 2
 	strikes := map[string]int{}
 	restartedAt := map[string]time.Time{}
@@ -202,7 +195,7 @@ func (l *Ledger) ShunFailures(launched instance.List) {
 			strikes[i.Node]++
 		}
 	}
-	l.Shun(func(n *Node) bool { return strikes[n.Name] >= enough })
+	return func(n *Node) bool { return strikes[n.Name] >= enough }
 }
 
 // BindVolumes ties a group's volumes to the node of its first placement, and with them the groups that share the volumes.

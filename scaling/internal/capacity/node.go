@@ -122,8 +122,6 @@ type Node struct {
 	Freeing Freeing
 	// Counts has, by group, the active instances and the instances that failed here a short while ago.
 	Counts map[string]int
-	// IsShunned makes the node the last choice; see [Ledger.Shun].
-	IsShunned bool
 	// IsInPool keeps new volumes off the node unless their group selects it by labels: they would prevent its removal.
 	IsInPool bool
 

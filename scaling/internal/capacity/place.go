@@ -20,13 +20,28 @@ type Placement struct {
 	Reason   string
 }
 
+// Shun reports whether a placement should use a node only if the instance fits on no other.
+type Shun func(*Node) bool
+
+// ShunNone is the [Shun] of a placement that may use all nodes alike.
+func ShunNone(*Node) bool { return false }
+
+// Preferred returns the candidates that are not shunned.
+func (s Shun) Preferred(candidates []*Node) []*Node {
+	return slices.DeleteFunc(slices.Clone(candidates), s)
+}
+
 // Place chooses nodes for new instances of a group, and books the instances on them.
-func (l *Ledger) Place(g *fsm.Group, t *fsm.Template, count int) Placement {
+func (l *Ledger) Place(g *fsm.Group, t *fsm.Template, count int, shun Shun) Placement {
 	var p Placement
 	candidates := l.Candidates(g, t)
+	preferred := shun.Preferred(candidates)
 	zones := l.ZoneCounts(g)
 	for range count {
-		best := Best(candidates, g.Name, t, zones)
+		best := Best(preferred, g.Name, t, zones)
+		if best == nil {
+			best = Best(candidates, g.Name, t, zones)
+		}
 		if best == nil {
 			break
 		}
@@ -57,9 +72,6 @@ func Best(candidates []*Node, group string, t *fsm.Template, zones map[string]in
 
 // compareNodes puts the better node for a group's next instance first. It avoids [cmp.Or], which evaluates every criterion.
 func compareNodes(a, b *Node, group string, zones map[string]int) int {
-	if c := compare.FalseFirst(a.IsShunned, b.IsShunned); c != 0 {
-		return c
-	}
 	if c := cmp.Compare(zones[a.Zone], zones[b.Zone]); c != 0 {
 		return c
 	}

@@ -58,11 +58,10 @@ func place(g *group.Group, s group.Side, count int) capacity.Placement {
 	if s != group.Own { // each side spreads by itself, and the ledger begins with the counts of the own side
 		g.Ledger.SpreadAmong(g.Spec.Name, g.Usable[s])
 	}
-	g.Ledger.ShunFailures(source.Launched)
 
 	claim := &g.Ledger.ClaimsOf(g.Spec.Name).Sides[s]
 	reserved := claim.Cancel()
-	p := g.Ledger.Place(g.Spec, source.Template, count)
+	p := g.Ledger.Place(g.Spec, source.Template, count, g.Ledger.ShunFailures(source.Launched))
 	claim.Renew(reserved, p.Nodes)
 
 	claim.Unplaced = p.Unplaced

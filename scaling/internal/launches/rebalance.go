@@ -29,9 +29,9 @@ func Rebalance(g *group.Group) group.Decision {
 		return d
 	}
 
-	g.Ledger.ShunFailures(g.Sources[group.Own].Launched)
+	isShunned := g.Ledger.ShunFailures(g.Sources[group.Own].Launched)
 	to, crowded := imbalance(g, func(n *capacity.Node) bool {
-		return g.Now.Sub(n.Since) >= spreadAfter && !n.IsShunned && !hasFailedMove(g, n)
+		return g.Now.Sub(n.Since) >= spreadAfter && !isShunned(n) && !hasFailedMove(g, n)
 	})
 	crowded = crowded.Where(func(i *fsm.Instance) bool { return g.Now.Sub(i.LaunchedAt) >= moveAfter })
 	if len(crowded) == 0 {

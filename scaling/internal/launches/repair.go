@@ -27,9 +27,8 @@ func Repair(g *group.Group) group.Decision {
 		return d
 	}
 
-	g.Ledger.Shun(func(n *capacity.Node) bool { return n.Name == failing.Node })
-	defer g.Ledger.ShunFailures(nil)
-	if p := g.Ledger.Place(g.Spec, t, 1); p.Unplaced == 0 {
+	shun := func(n *capacity.Node) bool { return n.Name == failing.Node }
+	if p := g.Ledger.Place(g.Spec, t, 1, shun); p.Unplaced == 0 {
 		cause := fmt.Sprintf("replaces instance %s, which passes its health check but fails its requests", failing.ID)
 		d.Launch(group.Own, p, fsm.LaunchInstances{Moves: failing.ID, Repair: count, Replaces: true, Cause: cause})
 	}

@@ -122,8 +122,7 @@ func place(g *group.Group, r *fsm.Run) (node, obstacle string) {
 		return "", obstacle
 	}
 
-	g.Ledger.Shun(func(n *capacity.Node) bool { return slices.Contains(r.FaultyNodes, n.Name) })
-	node = book(g, t)
+	node = book(g, t, func(n *capacity.Node) bool { return slices.Contains(r.FaultyNodes, n.Name) })
 	if node == "" && !g.HasSilentNodes() {
 		_, obstacle = g.Ledger.WhyNoNode(g.Spec, t)
 	}
@@ -131,8 +130,10 @@ func place(g *group.Group, r *fsm.Run) (node, obstacle string) {
 }
 
 // book takes the capacity for a template from the best node, and binds the group's volumes to it. It returns "" if none fits.
-func book(g *group.Group, t *fsm.Template) (node string) {
-	best := capacity.Best(g.Ledger.Candidates(g.Spec, t), g.Spec.Name, t, nil)
+func book(g *group.Group, t *fsm.Template, shun capacity.Shun) (node string) {
+	candidates := g.Ledger.Candidates(g.Spec, t)
+	preferred := capacity.Best(shun.Preferred(candidates), g.Spec.Name, t, nil)
+	best := cmp.Or(preferred, capacity.Best(candidates, g.Spec.Name, t, nil))
 	if best == nil {
 		return ""
 	}
@@ -178,8 +179,8 @@ func PlaceVolumes(g *group.Group) group.Decision {
 		return d
 	}
 
-	g.Ledger.ShunFailures(g.Sources[group.Own].Launched)
-	if node := book(g, t); node != "" {
+	shun := g.Ledger.ShunFailures(g.Sources[group.Own].Launched)
+	if node := book(g, t, shun); node != "" {
 		d.RunNodes = []string{node}
 		d.Propose(fsm.PlaceVolumes{Group: g.Spec.Name, Node: node, Term: g.Term})
 	}

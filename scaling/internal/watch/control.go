@@ -155,13 +155,13 @@ func PlanControl(g *group.Group, placed capacity.Placement) (group.Decision, gro
 // launchControl places the control, on the node of the errors if there is one.
 func (w watcher) launchControl() (group.Decision, step) {
 	from := w.watched.From
-	w.Ledger.ShunFailures(w.Instances.Where(func(i *fsm.Instance) bool { return i.Release() == from }))
+	shun := w.Ledger.ShunFailures(w.Instances.Where(func(i *fsm.Instance) bool { return i.Release() == from }))
 	if suspect := w.suspectNode(); suspect != nil {
-		w.Ledger.Shun(func(n *capacity.Node) bool { return n != suspect })
+		shun = func(n *capacity.Node) bool { return n != suspect }
 	}
 
 	d := group.Unchanged(w.Group)
-	p := w.Ledger.Place(w.Spec, w.Ledger.Template(from), 1)
+	p := w.Ledger.Place(w.Spec, w.Ledger.Template(from), 1, shun)
 	if p.Unplaced > 0 {
 		return d, w.lacksCapacity(p.Reason)
 	}
