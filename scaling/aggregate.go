@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/internal/compare"
 )
 
 // cursor remembers, for the samples that concern a group as a whole, up to
@@ -47,7 +48,7 @@ func newCollection(s *fsm.State, samples []MetricSample, allAnswered bool, seen 
 			c.proxies[m.Node] = true
 		case m.Instance == "":
 			key := cursorKey{m.Node, m.Group, m.Metric}
-			if c.seen[key] = later(later(seen[key], c.seen[key]), m.At); m.At.After(seen[key]) {
+			if c.seen[key] = compare.Later(compare.Later(seen[key], c.seen[key]), m.At); m.At.After(seen[key]) {
 				kept = append(kept, m)
 			}
 		case last < 0 || !m.sameSeries(kept[last]):

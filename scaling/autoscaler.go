@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/scaling/internal/compare"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
@@ -140,7 +141,7 @@ func (a *Autoscaler) firstTick(now time.Time) time.Time {
 	var last time.Time
 	s := a.cluster.State()
 	for _, g := range s.Groups.All() {
-		last = later(last, s.BasisOf(g).Memory.Last.At)
+		last = compare.Later(last, s.BasisOf(g).Memory.Last.At)
 	}
 	next := last.Add(a.cfg.Interval)
 	if next.Before(now) || next.After(now.Add(a.cfg.Interval)) {

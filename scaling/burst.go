@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/scaling/internal/compare"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
@@ -30,7 +31,7 @@ func (r *run) watchBursts(ctx context.Context, until time.Time) {
 	}
 
 	timeout := min(policy.BurstInterval, r.cfg.Interval) / 2
-	for at := time.Now(); at.Add(timeout).Before(until); at = later(at.Add(policy.BurstInterval), time.Now()) {
+	for at := time.Now(); at.Add(timeout).Before(until); at = compare.Later(at.Add(policy.BurstInterval), time.Now()) {
 		if !async.Sleep(ctx, time.Until(at)) {
 			return
 		}
@@ -89,7 +90,7 @@ func (r *run) evaluateBursts(ctx context.Context, demand map[string]fsm.Burst) {
 
 func countServing(s *fsm.State, group string) (n int) {
 	for _, i := range s.InstancesOf(group) {
-		if serves(i) {
+		if i.Serves() {
 			n++
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/internal/compare"
 )
 
 // The built-in metrics; see [fsm.BuiltinMetrics].
@@ -73,9 +74,9 @@ func (c *census) take(s *fsm.State, g *fsm.Group, b *fsm.Basis) {
 		if i.State.Terminal() {
 			continue
 		}
-		c.hasControl = c.hasControl || (i.IsControl() && serves(i))
+		c.hasControl = c.hasControl || (i.IsControl() && i.Serves())
 		c.hasUnmeasured = c.hasUnmeasured || s.IsOnDownNode(i)
-		m := member{id: id, serves: serves(i), weight: max(1, c.nodeWeights[i.Node]), pool: c.split.PoolOf(i), age: c.now.Sub(later(i.HealthyAt, i.Since))}
+		m := member{id: id, serves: i.Serves(), weight: max(1, c.nodeWeights[i.Node]), pool: c.split.PoolOf(i), age: c.now.Sub(compare.Later(i.HealthyAt, i.Since))}
 		if c.members = append(c.members, m); m.serves {
 			c.serving, c.weights = c.serving+1, c.weights+m.weight
 			if i.Protection.InForce(c.now) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/internal/reason"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
@@ -66,7 +67,7 @@ func (r *run) gather(ctx context.Context) observer {
 func resultOf(source string, v float64, err error) fsm.Reading {
 	switch {
 	case err != nil:
-		return fsm.Reading{Problem: shorten(strings.ToValidUTF8(err.Error(), "?"))}
+		return fsm.Reading{Problem: reason.Storable(err.Error())}
 	case !isFinite(v):
 		return fsm.Reading{Problem: source + " returned NaN or infinity; check for division by zero"}
 	case v < 0:
@@ -174,7 +175,7 @@ func (r *reader) compute(text string) fsm.Reading {
 	if f == nil {
 		var err error
 		if f, err = policy.ParseFormula(text); err != nil {
-			return fsm.Reading{Problem: shorten("the formula " + err.Error())}
+			return fsm.Reading{Problem: reason.Shorten("the formula " + err.Error())}
 		}
 		r.formulas[text] = f
 	}
@@ -186,7 +187,7 @@ func (r *reader) compute(text string) fsm.Reading {
 		case !found:
 			return fsm.Reading{Problem: "its input " + metric + " has no samples"}
 		case in.Problem != "":
-			return fsm.Reading{Problem: shorten("its input " + metric + " has no value: " + in.Problem)}
+			return fsm.Reading{Problem: reason.Shorten("its input " + metric + " has no value: " + in.Problem)}
 		case in.Total < 0:
 			return fsm.Reading{Problem: "its input " + metric + " is negative"}
 		default:

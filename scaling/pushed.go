@@ -77,7 +77,7 @@ func (counts servingCounts) of(s *fsm.State, group string) int {
 	}
 
 	for _, i := range s.InstancesOf(group) {
-		if serves(i) {
+		if i.Serves() {
 			n++
 		}
 	}

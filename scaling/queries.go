@@ -5,11 +5,11 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/internal/reason"
 )
 
 // Querier answers the queries of policies.
@@ -160,7 +160,7 @@ func (r *run) ask(ctx context.Context, query string) fsm.Reading {
 	reading := resultOf("the query", v, err)
 	reading.Partial = warning != ""
 	if r.cluster.State().Level() >= fsm.LevelOperations {
-		reading.Warning = shorten(strings.ToValidUTF8(warning, "?"))
+		reading.Warning = reason.Storable(warning)
 	}
 	return reading
 }

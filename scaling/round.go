@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/internal/reason"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
@@ -75,7 +76,7 @@ func (r *run) record(ctx context.Context, revision uint64, list []*evaluated) []
 	for _, e := range list {
 		cause := ""
 		if e.Evaluation.To != e.Evaluation.From {
-			cause = shorten(policy.Reason(&e.Record))
+			cause = reason.Shorten(policy.Reason(&e.Record))
 		}
 		round.Add(e.group, &e.Evaluation, cause)
 	}
@@ -103,7 +104,7 @@ func (r *run) recordSingly(ctx context.Context, list []*evaluated) []string {
 		e := &list[k].Evaluation
 		d := fsm.Decision{Group: list[k].group, At: e.At, From: e.From, To: e.To, Winner: e.Winner, Record: &list[k].Record}
 		policy.Describe(&d)
-		d.Record, d.Reason = nil, shorten(d.Reason)
+		d.Record, d.Reason = nil, reason.Shorten(d.Reason)
 		switch _, err := r.cluster.Propose(ctx, fsm.RecordDecision{Decision: d, Term: r.term}); {
 		case err == nil:
 			r.cfg.Metrics.decided(e)

@@ -75,6 +75,9 @@ func (e *GroupExplanation) failuresInARow() string {
 	return format.Count(e.Failures, "failure") + " in a row: " + reason.OrUnknown(e.LastFailure)
 }
 
+// seconds rounds up, so that a wait that is not over never reads "0s".
+func seconds(d time.Duration) time.Duration { return (d + time.Second - 1).Truncate(time.Second) }
+
 func timeLeft(now, end time.Time) time.Duration { return seconds(max(0, end.Sub(now))) }
 
 // addHealth describes the instances that are on down nodes, starting or unhealthy.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/internal/compare"
 )
 
 // MetricSample is one measurement on its way to the autoscaler.
@@ -202,7 +203,7 @@ func (r *ring) add(p point, limit int) {
 		r.samples[r.next] = p
 		r.next = (r.next + 1) % limit
 	}
-	r.newest = later(r.newest, p.at)
+	r.newest = compare.Later(r.newest, p.at)
 }
 
 func isFinite(v float64) bool { return !math.IsNaN(v) && !math.IsInf(v, 0) }
