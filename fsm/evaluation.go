@@ -190,7 +190,7 @@ type Basis struct {
 	Memory      Memory        `json:"memory,omitzero"`
 	// Legacy selects the rules from before [LevelOperations]. A record has [Evaluation.Rules] in its place.
 	Legacy bool `json:"-"`
-	// MaxRules selects an earlier version of the rules than [CurrentRules]; 0 means the current one.
+	// MaxRules selects an earlier version of the rules; 0 means the newest one.
 	MaxRules int `json:"-"`
 }
 

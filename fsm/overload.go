@@ -2,9 +2,9 @@ package fsm
 
 import "slices"
 
-// CurrentRules is the version of the autoscaler's rules from [LevelApplications] on; see [Evaluation.Rules].
-// Version 1 applies from [LevelOperations] on.
-const CurrentRules = 2
+// CurrentRules is the version of the autoscaler's rules that came with [LevelOperations]; see [Evaluation.Rules].
+// Programs may depend on its value, so it stays although [LevelApplications] has version 2.
+const CurrentRules = 1
 
 // OverloadState is what the autoscaler is doing about an overload.
 type OverloadState string

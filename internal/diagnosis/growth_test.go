@@ -12,7 +12,7 @@ func TestGrowthUseless(t *testing.T) {
 	load := fsm.Policy{Group: "web", Name: "load", Type: fsm.PolicyTarget, Metric: "memory", Target: 50}
 	c.Must(fsm.PutPolicy{Policy: load})
 	evaluate := func(growth fsm.Growth) {
-		e := fsm.Evaluation{Observation: fsm.Observation{At: c.in.Now}, From: 3, Need: 3, To: 3, Rules: fsm.CurrentRules}
+		e := fsm.Evaluation{Observation: fsm.Observation{At: c.in.Now}, From: 3, Need: 3, To: 3, Rules: 2}
 		e.Findings = []fsm.Finding{{Policy: "load", Verdict: fsm.VerdictWon, Size: 3, Growth: growth}}
 		round := fsm.RecordRound{Term: fsmtest.Term, Revision: c.State().Revision()}
 		round.Add("web", &e, "")

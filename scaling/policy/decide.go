@@ -35,8 +35,11 @@ func Decide(b *fsm.Basis, o *fsm.Observation) fsm.Evaluation {
 	return d.Evaluation
 }
 
-// rulesOfGrowth is the version of the rules that has added fixed parts, the stop of useless growth and safety.go.
-const rulesOfGrowth = 2
+const (
+	// rulesOfGrowth is the version of the rules that has added fixed parts, the stop of useless growth and safety.go.
+	rulesOfGrowth = 2
+	newestRules   = rulesOfGrowth
+)
 
 // decider is an evaluation in the making.
 type decider struct {
@@ -51,7 +54,7 @@ func newDecider(b *fsm.Basis, o *fsm.Observation) decider {
 		Observation: *o, From: b.Desired, Need: b.Desired, To: b.Desired, Findings: make([]fsm.Finding, 0, len(b.Policies)),
 	}}
 	if !b.Legacy {
-		d.Rules = cmp.Or(b.MaxRules, fsm.CurrentRules)
+		d.Rules = cmp.Or(b.MaxRules, newestRules)
 	}
 	d.grow, d.shrink = restraintsOf(b)
 	d.adaptWindow()
@@ -149,7 +152,7 @@ func (d *decider) choose() {
 // basisOf returns the basis of a record, with the rules that decided it.
 func basisOf(r *fsm.Record) *fsm.Basis {
 	b := r.Basis
-	b.Legacy, b.MaxRules = r.Evaluation.Rules == 0, min(r.Evaluation.Rules, fsm.CurrentRules)
+	b.Legacy, b.MaxRules = r.Evaluation.Rules == 0, min(r.Evaluation.Rules, newestRules)
 	return &b
 }
 

@@ -34,7 +34,7 @@ func TestDecisionsOfARelease(t *testing.T) {
 			t.Errorf("record %d:\n got %+v\nwant %+v", records, e, r.Evaluation)
 		}
 
-		r.Evaluation.Rules = fsm.CurrentRules
+		r.Evaluation.Rules = 2
 		if _, same := policy.Replay(&r); !same {
 			changedByNewerRules++
 		}
