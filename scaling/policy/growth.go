@@ -57,7 +57,7 @@ func (d *decider) trackGrowth(p *fsm.Policy) fsm.Growth {
 	case d.RollingOut: // the sizes may differ in their versions
 		g.Before, g.Waiting = fsm.GrowthPoint{}, false
 	case g.Before.Serving > 0:
-		d.compareSizes(p, &g)
+		d.compareSizes(p, &g, r)
 	}
 
 	if g.Failures > 0 && (isReached || g.Latest.Mean > (1+meanNoise)*g.Base.Mean) {
@@ -126,8 +126,14 @@ func (d *decider) isTrulyLoaded(p *fsm.Policy, g *fsm.Growth, r fsm.Reading) boo
 	return hasRisen || r.Saturated || d.traffic.overloaded
 }
 
+// wouldSeeOverload reports whether anything but a level mean would show an overload. For a pushed metric, only a route does.
+func (d *decider) wouldSeeOverload(p *fsm.Policy) bool {
+	_, hasRoute := d.Reading("requests")
+	return fsm.IsBuiltin(p.Metric) || hasRoute
+}
+
 // compareSizes judges the last change of size.
-func (d *decider) compareSizes(p *fsm.Policy, g *fsm.Growth) {
+func (d *decider) compareSizes(p *fsm.Policy, g *fsm.Growth, r fsm.Reading) {
 	if d.haveRequestsChanged(g) {
 		g.Before, g.Waiting = fsm.GrowthPoint{}, false
 		forgetFailures(g)
@@ -136,6 +142,7 @@ func (d *decider) compareSizes(p *fsm.Policy, g *fsm.Growth) {
 
 	if g.Waiting && hasMeanMoved(g) {
 		g.Waiting = false
+		g.Latest.Mean = min(r.Value, maxTotal) // the smoothed mean includes readings of the previous size
 		forgetFailures(g)
 	}
 
@@ -147,8 +154,11 @@ func (d *decider) compareSizes(p *fsm.Policy, g *fsm.Growth) {
 	fixed := fixedPartBetween(g.Before, g.Latest)
 	isReached := g.Latest.Mean < reachedBelow*goalOf(p)
 	isInVain := g.Waiting && g.Latest.Serving > g.Before.Serving
+	isUseless := isInVain && !isReached && fixed >= max(reachedBelow*goalOf(p), uselessShare*g.Before.Mean)
 	switch {
-	case isInVain && !isReached && fixed >= max(reachedBelow*goalOf(p), uselessShare*g.Before.Mean):
+	case isUseless && !d.wouldSeeOverload(p): // a group that is too small does more harm than one that is too large
+		g.Reachable = true
+	case isUseless:
 		d.failGrowth(g)
 	case p.TracksLoad() && age <= compareWithin && d.isSteady(p, g):
 		learnFixedPart(p, g, fixed)

@@ -66,6 +66,9 @@ func TestForecastsLeaveOutTheFixedPart(t *testing.T) {
 func TestUselessGrowthStopsAndBacksOff(t *testing.T) {
 	for _, g := range []*gauge{{Name: "memory", Fixed: 80, Noise: 0.02}, {Name: "cpu", Fixed: 80}, {Name: "threads", Fixed: 80, Every: 12}} {
 		w := scaledOn(g, 70)
+		if !fsm.IsBuiltin(g.Name) { // a route shows that no requests wait
+			w.before = func(_ *fsm.Basis, o *fsm.Observation) { o.Readings = append(o.Readings, reading("requests", 0)) }
+		}
 		w.run(4*time.Minute).expect(t, "growth does not help: more than 2 instances did not lower it to 70; next attempt in", 2, 3)
 
 		w.run(2 * time.Hour)
@@ -80,6 +83,14 @@ func TestUselessGrowthStopsAndBacksOff(t *testing.T) {
 		if w.run(3 * time.Minute); w.Desired < 5 {
 			t.Errorf("%s: real load has not ended the back-off: %v", g.Name, w.changes())
 		}
+	}
+}
+
+// Without a route, nothing tells a pushed metric at its ceiling from a fixed part.
+func TestWorkersThatAreBusyFromTheStartGrow(t *testing.T) {
+	w := scaledOn(&gauge{Name: "threads", Ceiling: 8, Load: 90}, 6)
+	if w.run(4 * time.Minute); w.Desired < 15 {
+		t.Errorf("90 jobs at 6 each have made the sizes %v: %s", w.changes(), policy.Reason(&w.last))
 	}
 }
 

@@ -113,14 +113,47 @@ func (d drawn) violation() string {
 	return ""
 }
 
-// Seeds 1580 and 1877 fail by the known limit that DESIGN.md describes: noise hides a last change of one instance.
+const (
+	// seedOfLateReadings draws a world in which readings of the previous size could spoil the last measurement.
+	seedOfLateReadings = 1580
+	// seedOfHiddenFixedPart draws the known limit of DESIGN.md: noise hides the only change of size that lasts.
+	seedOfHiddenFixedPart = 1877
+)
+
+func expectSettled(t *testing.T, seed int) {
+	t.Helper()
+	d := drawWorld(seed)
+	if text := d.violation(); text != "" {
+		setup, _ := json.Marshal([]any{d.gauges, d.Policies})
+		t.Errorf("seed %d: %s; its sizes are %v\nstarts take %d evaluations; %s", seed, text, d.changes(), d.startup, setup)
+	}
+}
+
 func TestEveryGroupSettlesAtItsNeed(t *testing.T) {
-	for seed := range tier.Seeds(10, 20, 1000) {
-		d := drawWorld(seed)
-		if text := d.violation(); text != "" {
-			setup, _ := json.Marshal([]any{d.gauges, d.Policies})
-			t.Errorf("seed %d: %s; its sizes are %v\nstarts take %d evaluations; %s", seed, text, d.changes(), d.startup, setup)
+	for seed := range tier.Seeds(10, 20, 2000) {
+		if seed != seedOfHiddenFixedPart {
+			expectSettled(t, seed)
 		}
+	}
+}
+
+func TestLateReadingsDoNotSpoilAMeasurement(t *testing.T) { expectSettled(t, seedOfLateReadings) }
+
+func TestKnownLimitNoiseHidesTheFixedPart(t *testing.T) {
+	d := drawWorld(seedOfHiddenFixedPart)
+	if d.violation() == "" {
+		t.Fatal("the group settles at its need now; delete this test, and the limit in DESIGN.md")
+	}
+
+	g, finding := d.gauges[0], d.last.Evaluation.Findings[0]
+	withoutFixedPart := math.Ceil(1.1 * 1.04 * (g.Fixed*float64(d.Desired) + g.Load) / goal)
+	if finding.Growth.Measured || d.Desired < d.need || float64(d.Desired) > withoutFixedPart {
+		t.Errorf("the group fails in another way: its sizes are %v, with %+v", d.changes(), finding.Growth)
+	}
+
+	d.Desired += 10 // the documented remedy
+	if d.run(time.Hour); d.Desired > d.need+1 {
+		t.Errorf("a change of size by hand has not helped: the sizes are %v, but it needs %d", d.changes(), d.need)
 	}
 }
 
