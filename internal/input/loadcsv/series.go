@@ -97,27 +97,29 @@ func (s series) ownStep() time.Duration {
 // placement says which steps the rows of a series belong to.
 type placement struct {
 	series
-	// slot returns the first step of a row, and held is for how many steps the row counts.
+	// slot returns the first step of a row, and held is for how many steps the row counts at most.
 	slot func(at time.Time) int
 	held int
+	// period is the time over which a value was counted.
+	period time.Duration
 }
 
 // place moves a series as a whole onto the steps, so that jitter leaves no holes in it. A faster one is averaged instead.
 func (t *rows) place(s series, g grid) placement {
 	own := s.ownStep()
 	if own < g.step*3/4 {
-		return placement{s, g.slot, 1}
+		return placement{s, g.slot, 1, g.step}
 	}
 
 	first := t.stamps[s.positions[0]].at
 	firstSlot := max(0, int(first.Sub(g.start)/g.step))
 	slot := func(at time.Time) int { return firstSlot + int((at.Sub(first)+g.step/2)/g.step) }
 
-	held := int((own + g.step/2) / g.step)
-	if len(s.distances) < 2 || held > maxHeldSteps { // one distance is no rhythm
-		held = 1
+	held := int((own + g.step*9/10) / g.step)                     // rounded up, but not for jitter
+	if held == 1 || held > maxHeldSteps || len(s.distances) < 2 { // one distance is no rhythm
+		return placement{s, slot, 1, g.step}
 	}
-	return placement{s, slot, held}
+	return placement{s, slot, held, own}
 }
 
 // combinedTable puts each series on the same steps, and then combines their values in each step.
@@ -179,7 +181,7 @@ func (t *rows) combineColumn(c *column, placements []placement, g grid, length i
 
 // eachStep visits the steps in which a series has rows, with its value there.
 func (t *rows) eachStep(c *column, p placement, g grid, visit func(slot int, v float64)) {
-	rule, divisor := t.stepRule(c, g.step*time.Duration(p.held))
+	rule, divisor := t.stepRule(c, p.period)
 	var inStep, atTime []float64
 	for k, position := range p.positions {
 		at := t.stamps[position].at
