@@ -121,6 +121,32 @@ func TestReplacementsThatFailTooAreLaunchedOnceAMinute(t *testing.T) {
 	})
 }
 
+func TestMassFailureWaitsForALinkedGroup(t *testing.T) {
+	inWard(t, fsm.NewestLevel, group("web", 3, 3, 9), func(w *ward) {
+		db, app := describe(part{name: "db"}), template("app", 0.1)
+		db.Templates[0].Template.Resources.CPU = 1000 // no node can run it
+		app.Template.HealthCheck, app.Template.Links = &httpCheck, []fsm.Link{{Group: "db"}}
+		w.must(w.t, db.Templates[0], db.Groups[0], app, group("web", 3, 3, 9))
+		elapse(3 * time.Minute)
+
+		w.first = nil
+		for id, i := range w.State().InstancesOf("web") {
+			if i.Serves() {
+				w.first = append(w.first, id)
+			}
+		}
+		w.fail(w.first...)
+		elapse(5*time.Minute - time.Second)
+		w.expect("while the linked group may be the cause", 3, 0)
+
+		elapse(3 * time.Second)
+		w.expect("after the pause", 3, 1)
+
+		elapse(3 * time.Minute)
+		w.expect("once a replacement has helped", 0, 3)
+	})
+}
+
 func TestMassFailureDoesNotSlowAScaleOut(t *testing.T) {
 	inWard(t, fsm.NewestLevel, group("web", 8, 1, 20), func(w *ward) {
 		w.fail(w.first...)

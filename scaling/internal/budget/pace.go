@@ -2,16 +2,22 @@ package budget
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/internal/compare"
 	"github.com/pacelinehq/paceline/scaling/internal/group"
 	"github.com/pacelinehq/paceline/scaling/internal/instance"
+	"github.com/pacelinehq/paceline/scaling/internal/outage"
 )
 
-// repairPause is the pause after the launch of a replacement that did not help in a mass failure.
-const repairPause = time.Minute
+const (
+	// repairPause is the pause after the launch of a replacement that did not help in a mass failure.
+	repairPause = time.Minute
+	// linkPause is the pause before each replacement in a mass failure while a linked group is down.
+	linkPause = 5 * time.Minute
+)
 
 // Allowance is how many of a side's missing instances may be launched now. Each method narrows it by one more limit.
 type Allowance struct {
@@ -62,7 +68,7 @@ func (a Allowance) WithinRepairPace(g *group.Group, s group.Side) Allowance {
 	step := cmp.Or(g.Surge(), max(1, g.Spec.Desired/inFluxShare))
 	starting := g.Launching + g.Instances.Count(func(i *fsm.Instance) bool { return i.State.Active() && i.Health == fsm.Unknown })
 	replacements := max(0, step-starting)
-	if pauseEnd := repairPauseEnd(g); !pauseEnd.IsZero() {
+	if pauseEnd := compare.Later(repairPauseEnd(g), linkPauseEnd(g, s)); !pauseEnd.IsZero() {
 		replacements = 0
 		a.Wake = compare.Sooner(a.Wake, pauseEnd)
 	}
@@ -84,6 +90,30 @@ func repairPauseEnd(g *group.Group) time.Time {
 		}
 	}
 	return time.Time{}
+}
+
+// linkPauseEnd returns until when repairs pause because a linked group is down, or zero. That group is the likely cause,
+// and a replacement would fail too. The pause ends because the link may be optional, or the two groups may need each other.
+func linkPauseEnd(g *group.Group, s group.Side) time.Time {
+	source := g.Sources[s]
+	isDown := func(l fsm.Link) bool { return l.Group != g.Spec.Name && outage.IsDown(g.State, l.Group) }
+	if source.Template == nil || !slices.ContainsFunc(source.Template.Links, isDown) {
+		return time.Time{}
+	}
+
+	var began, lastLaunch time.Time
+	for _, i := range source.Launched {
+		lastLaunch = compare.Later(lastLaunch, i.LaunchedAt)
+		if instance.IsSick(i) {
+			began = compare.Sooner(began, i.HealthSince)
+		}
+	}
+
+	hasHelped := func(i *fsm.Instance) bool { return i.Serves() && i.LaunchedAt.After(began) }
+	if source.Launched.Any(hasHelped) {
+		return time.Time{}
+	}
+	return g.IfAhead(compare.Later(began, lastLaunch).Add(linkPause))
 }
 
 // WithinLaunchRate keeps the launches of one window within the burst. It counts them in the state, so that a new leader

@@ -90,7 +90,7 @@ func (f finder) lastFailure(group string, symptoms Symptoms) (cause string, at t
 	linked := f.sharedLinks(f.state.Comparison(group))
 	for _, name := range linked {
 		// A linked group that serves may fail only because of the new version's requests.
-		if f.isDown(name) || (symptoms.OldFails && f.symptomsOf(name).Fails) {
+		if IsDown(f.state, name) || (symptoms.OldFails && f.symptomsOf(name).Fails) {
 			return fmt.Sprintf("the linked group %s was failing", name), f.now
 		}
 	}
@@ -124,15 +124,15 @@ func (f finder) linksOf(r fsm.Release) (groups []string) {
 	return groups
 }
 
-// isDown reports whether a group should run, but has no healthy instance.
-func (f finder) isDown(group string) bool {
-	for _, i := range f.state.InstancesOf(group) {
+// IsDown reports whether a group should run, but has no healthy instance.
+func IsDown(s *fsm.State, group string) bool {
+	for _, i := range s.InstancesOf(group) {
 		if i.Serves() {
 			return false
 		}
 	}
 
-	g, exists := f.state.Groups.Get(group)
+	g, exists := s.Groups.Get(group)
 	return exists && g.Desired > 0
 }
 
