@@ -91,6 +91,7 @@ func TestWatchAndTheProblemsOfItsGroup(t *testing.T) {
 		"a loop goes on":      {quick, loop, 0, time.Hour, false, reported, "web is in trouble; not rolled back", true},
 		"it is older":         {quick, failing, -time.Minute, time.Hour, false, passed, named, false},
 		"the usual errors":    {quick, failing, 0, time.Hour, true, passed, named, false},
+		"at one instance":     {quick, scaling.ProblemInstance, 0, time.Hour, true, passed, named, false},
 		"no comparison":       {onlyReports, failing, 0, time.Hour, false, reported, "web is in trouble; not rolled back", false},
 		"the rollout's own":   {onlyReports, failing, 0, 35 * time.Second, false, passed, "no sign of harm", false},
 		"too early to report": {briefly, failing, 0, time.Hour, false, passed, named, false},

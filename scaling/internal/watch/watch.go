@@ -202,7 +202,8 @@ func (w watcher) newProblem() (found group.Problem) {
 			begun = begun.Add(-problemsLead)
 		}
 
-		mayBeUsual := p.Kind == group.ProblemErrors && (!w.HasFinding() || w.Finding.FailedBefore)
+		isAboutErrors := p.Kind == group.ProblemErrors || p.Kind == group.ProblemInstance
+		mayBeUsual := isAboutErrors && (!w.HasFinding() || w.Finding.FailedBefore)
 		if !p.Since.Before(begun) && !mayBeUsual && (found.Kind == 0 || p.Kind == group.ProblemLoop) {
 			found = p
 		}
