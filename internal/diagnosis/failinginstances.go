@@ -14,7 +14,7 @@ import (
 const (
 	loneSteps    = 4    // steps in which it fails outageShare of its requests
 	loneErrors   = 10   // errors in those steps
-	peerRequests = 10   // requests to the other instances since then, which show that they work
+	peerRequests = 10   // successes of the other instances since then, which show that they work
 	peerShare    = 0.05 // the other instances fail less than this share
 )
 
@@ -95,11 +95,11 @@ func (s series) sumSince(from time.Time) (sum Flow) {
 	return sum
 }
 
-// peersWork reports whether the other instances have had requests since a time, and have hardly failed any. Samples have
-// only instances with errors, so the others' requests are those of the group that the suspect did not get.
+// peersWork reports whether the other instances have served requests since a time, and have hardly failed any. Samples have
+// only instances with errors, so the others' successes are the group's successes less the suspect's.
 func peersWork(suspect *fsm.Instance, flows map[*fsm.Instance]series, total series, from time.Time) bool {
 	own := flows[suspect].sumSince(from)
-	requests := float64(total.sumSince(from).Requests) - float64(own.Requests)
+	served := successes(total.sumSince(from)) - successes(own)
 
 	var errors float64
 	for i, s := range flows {
@@ -107,8 +107,10 @@ func peersWork(suspect *fsm.Instance, flows map[*fsm.Instance]series, total seri
 			errors += float64(s.sumSince(from).Errors)
 		}
 	}
-	return requests >= peerRequests && errors < peerShare*requests && 2*errors < float64(own.Errors)
+	return served >= peerRequests && errors < peerShare*served && 2*errors < float64(own.Errors)
 }
+
+func successes(f Flow) float64 { return float64(f.Requests) - float64(f.Errors) }
 
 // hasNodeFinding reports whether a node has a problem or was away lately, which may be the cause of its instances' errors.
 // The rules of nodes come first.

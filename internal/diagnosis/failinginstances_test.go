@@ -19,6 +19,15 @@ func firstFails(string, int) diagnosis.Sample {
 	return retried(30, map[string]diagnosis.Flow{"web-1": {Requests: 10, Errors: 10}})
 }
 
+// allFail has all requests of a step fail, ten of them at the first instance.
+func allFail(requests uint64) func(string, int) diagnosis.Sample {
+	return func(string, int) diagnosis.Sample {
+		s := web(diagnosis.Flow{Requests: requests, Errors: requests})
+		s.Instances = map[string]diagnosis.Flow{"web-1": {Requests: 10, Errors: 10}}
+		return s
+	}
+}
+
 func TestInstanceFailsAlone(t *testing.T) {
 	c := newCluster(t)
 	c.send(firstFails)
@@ -55,9 +64,15 @@ func TestNoInstanceIsAccusedInDoubt(t *testing.T) {
 	}
 
 	for name, arrange := range map[string]func(*cluster){
-		"another one fails too":       always(30, map[string]diagnosis.Flow{"web-1": {Requests: 10, Errors: 10}, "web-2": {Requests: 10, Errors: 2}}),
-		"it serves most requests":     always(30, map[string]diagnosis.Flow{"web-1": {Requests: 10, Errors: 4}}),
-		"the others have no requests": always(10, map[string]diagnosis.Flow{"web-1": {Requests: 10, Errors: 10}}),
+		"another one fails too":                                 always(30, map[string]diagnosis.Flow{"web-1": {Requests: 10, Errors: 10}, "web-2": {Requests: 10, Errors: 2}}),
+		"it serves most requests":                               always(30, map[string]diagnosis.Flow{"web-1": {Requests: 10, Errors: 4}}),
+		"the others have no requests":                           func(c *cluster) { c.send(allFail(10)) },
+		"the other requests fail before they reach an instance": func(c *cluster) { c.send(allFail(30)) },
+		"a busier one has as many errors":                       always(300, map[string]diagnosis.Flow{"web-1": {Requests: 2, Errors: 2}, "web-2": {Requests: 200, Errors: 2}}),
+		"it has only a few errors": func(c *cluster) {
+			oneError := retried(30, map[string]diagnosis.Flow{"web-1": {Requests: 1, Errors: 1}})
+			c.send(func(node string, step int) diagnosis.Sample { return onlyIf(node == "n1" && step < 8, oneError, 30) })
+		},
 		"its node has a problem": func(c *cluster) {
 			c.setConditions("n1", fsm.ConditionResourcesExhausted)
 			c.send(firstFails)
