@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -13,11 +14,9 @@ import (
 type failures struct {
 	instances int
 	// waves counts instances that failed together as one.
-	waves int
-	since time.Time
-	// reason and launchedAt are those of the newest.
-	reason     string
-	launchedAt time.Time
+	waves  int
+	since  time.Time
+	newest *fsm.Instance
 }
 
 // failureReason says why an instance exited, or why it was stopped as unhealthy.
@@ -29,11 +28,11 @@ func failureReason(i *fsm.Instance) string {
 }
 
 // recentFailures returns the group's kills for memory, or its other failures. Those of another
-// version do not count: a deploy or a rollback may have fixed them. Nor do those that a node caused, as by a reboot.
+// release do not count: a deploy, a secret or a rollback may have fixed them. Nor do those that a node caused, as by a reboot.
 func (g *group) recentFailures(now time.Time, forMemory bool) failures {
 	var list []*fsm.Instance
 	for _, i := range g.instances {
-		isCurrent := i.Template == g.Template && i.Version == g.Version
+		isCurrent := i.Release() == g.Release()
 		hasFailed := i.State == fsm.Failed || i.UnhealthyReason != ""
 		if hasFailed && !i.NodeFault && isCurrent && now.Sub(i.Since) <= loopWindow && i.RanOutOfMemory() == forMemory {
 			list = append(list, i)
@@ -45,8 +44,7 @@ func (g *group) recentFailures(now time.Time, forMemory bool) failures {
 		return failures{}
 	}
 
-	newest := list[len(list)-1]
-	f := failures{instances: len(list), since: list[0].Since, reason: failureReason(newest), launchedAt: newest.LaunchedAt}
+	f := failures{instances: len(list), since: list[0].Since, newest: list[len(list)-1]}
 	var wave time.Time
 	for _, i := range list {
 		if i.LaunchedAt.After(wave) || i.Since.Sub(wave) > sameFailure {
@@ -60,17 +58,43 @@ func (g *group) recentFailures(now time.Time, forMemory bool) failures {
 func crashLoop(d *diagnosis) {
 	for _, g := range d.groups {
 		f := g.recentFailures(d.Now, false)
-		if f.waves >= crashesInLoop && !d.endedWithDependency(g, f) {
-			d.report(g.Name, d.onset(crashing, g.Name, f.since), d.logsHint(g),
-				"group %s is in a crash loop: at least %d instances failed in the last 5 minutes%s", g.Name, f.instances, because(f.reason))
+		if f.waves < crashesInLoop || d.endedWithDependency(g, f) {
+			continue
+		}
+
+		change := ""
+		if secret := d.secretOnTrial(g); secret != "" {
+			change = " with the new value of secret " + secret
+		}
+		d.report(g.Name, d.onset(crashing, g.Name, f.since), d.logsHint(g),
+			"group %s is in a crash loop%s: at least %d instances failed in the last 5 minutes%s", g.Name, change, f.instances, because(failureReason(f.newest)))
+	}
+}
+
+// secretOnTrial returns the secret whose new value the group is rolling out, or "".
+func (d *diagnosis) secretOnTrial(g *group) string {
+	r := d.State.ActiveRollout(g.Name)
+	if r == nil || r.To != g.Release() {
+		return ""
+	}
+
+	t, err := d.State.TemplateAt(r.To.Template, r.To.Version)
+	if err != nil {
+		return ""
+	}
+	for _, variable := range slices.Sorted(maps.Keys(t.Secrets)) {
+		secret, exists := d.State.Secrets.Get(t.Secrets[variable].Secret)
+		if exists && secret.Version > 1 && secret.UpdatedAt.Equal(r.StartedAt) {
+			return secret.Name
 		}
 	}
+	return ""
 }
 
 // endedWithDependency reports whether a group is whole again, and no launch has failed since a dependency returned.
 // The loop would otherwise outlast the findings of that dependency, and be left without its cause.
 func (d *diagnosis) endedWithDependency(g *group, f failures) bool {
-	hasReturned := func(other *group) bool { return other.servingSince().After(f.launchedAt) }
+	hasReturned := func(other *group) bool { return other.servingSince().After(f.newest.LaunchedAt) }
 	return g.healthy >= g.Desired && slices.ContainsFunc(d.dependenciesOf(g), hasReturned)
 }
 

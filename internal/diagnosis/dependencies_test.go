@@ -279,3 +279,28 @@ func TestACrashLoopEndsWhenItsDependencyReturns(t *testing.T) {
 	c.fail("api-4", "exit status 1")
 	c.expect("crash_loop api")
 }
+
+func TestACrashLoopNamesAChangedSecret(t *testing.T) {
+	c := newCluster(t)
+	password := fsm.PutSecret{Secret: "password", Key: sealed.Key, Sealed: sealed.Data}
+	api := fsm.Template{Name: "api", Driver: "process", Command: fsm.SampleCommand, Secrets: map[string]fsm.SecretUse{"PASSWORD": {Secret: "password"}}}
+	advance := func(state fsm.RolloutState) {
+		c.Must(fsm.AdvanceRollout{Group: "api", Term: fsmtest.Term, Revision: c.State().LastRollout("api").Revision, RolloutProgress: fsm.RolloutProgress{State: state}})
+	}
+	c.Must(fsm.CloseCluster{Key: make([]byte, 32), DataKey: sealed.Key}, password)
+	c.Must(fsm.PutTemplate{Template: api}, fsm.PutGroup{Group: fsm.Group{Name: "api", Template: "api", MaxSize: 9, Desired: 1}})
+	c.runOn("api", "n1")
+	advance(fsm.RolloutSucceeded)
+	c.pass(time.Minute)
+
+	c.Must(password)
+	for _, id := range []string{"api-a", "api-b", "api-c"} {
+		c.Run("api", id, "n1", fsmtest.Address, fsm.Unknown)
+		c.pass(10 * time.Second)
+		c.fail(id, "exit status 1")
+	}
+	contains(t, c.expect("crash_loop api")[0].Message, "crash loop with the new value of secret password")
+
+	advance(fsm.RolloutRollingBack)
+	c.expect("secret_rolled_back api")
+}
