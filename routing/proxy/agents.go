@@ -104,8 +104,7 @@ func (w *agentWatch) probeAgent(node string, check nodeCheck, failures []erring)
 
 func (w *agentWatch) ejectAll(failures []erring) {
 	for _, f := range failures {
-		e := &f.u.ejection
 		w.ejector.eject(f.t, f.u.instance, min(probeAgain, f.t.spec.Health.EjectFor.Std()), false, whyAgentAway)
-		e.agentAway.Store(e.out.Load()) // too many may be out already
+		f.u.ejection.awaitAgent()
 	}
 }

@@ -3,6 +3,7 @@
 package proxy_test
 
 import (
+	"net"
 	"net/http"
 	"sync/atomic"
 	"testing"
@@ -52,6 +53,35 @@ func TestFailingInstanceIsAvoidedWhileItsAgentIsAway(t *testing.T) {
 
 	isAway.Store(false)
 	eventually(t, "the instance is back", func() bool { return f.p.Ejected("web") == 0 })
+}
+
+// killAgentOf starts an instance on n2 that fails its requests once that node's agent refuses connections.
+func (f *fleet) killAgentOf(id string) {
+	f.t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.71:0") // no other test reuses the port at this address
+	must(f.t, err)
+	agent := &http.Server{Handler: http.NotFoundHandler()}
+	defer func() { must(f.t, agent.Close()) }()
+	go func() { _ = agent.Serve(l) }()
+
+	var isKilled atomic.Bool
+	f.abroad("n2", l.Addr().String(), id, f.server(failsWhile(&isKilled)))
+	f.askUntil("the agent is reached", func() bool { return f.p.HasReachedAgent("n2") })
+	isKilled.Store(true)
+}
+
+func TestFailingInstanceOfAKilledAgentIsEjected(t *testing.T) {
+	f := newFleet(t, fsm.Service{}, withoutProbes(), withTiming((*proxy.Proxy).ProbeAgentsAtOnce))
+	f.handler("i1", echo)
+	f.killAgentOf("i2")
+	f.askUntil("the instance is ejected", func() bool { return f.p.Ejected("web") == 1 })
+}
+
+func TestKilledAgentDoesNotEmptyAService(t *testing.T) {
+	f := newFleet(t, fsm.Service{}, withoutProbes(), withTiming((*proxy.Proxy).ProbeAgentsAtOnce))
+	f.killAgentOf("i1")
+	f.askUntil("the ejection is refused", func() bool { return f.p.Event("web", "capped") > 0 })
+	f.wantEvents("ejection", 0)
 }
 
 // The agent's port may be behind a firewall, so only the silence of an agent that has responded before counts.

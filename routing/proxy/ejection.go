@@ -62,6 +62,14 @@ func (e *ejection) eject(now, first time.Duration, why string) bool {
 	return true
 }
 
+// awaitAgent keeps an ejected instance out until its agent responds. An instance that is in, as when too many are out
+// already, must not get the mark: only the end of an ejection clears it.
+func (e *ejection) awaitAgent() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.agentAway.Store(e.out.Load())
+}
+
 // due reports whether it is time to probe the ejected instance. If so, it is not
 // due again until probed or postpone.
 func (e *ejection) due(now time.Duration) bool {
