@@ -116,7 +116,9 @@ func leadersDiskIsSlow(t *testing.T) {
 	s.end()
 }
 
-// The group scales to neither limit, has no restart storm, and is whole 30 s after the database's return.
+// The group scales to neither limit, has no restart storm, and is whole 30 s after the database's return. The test
+// allows one thing: waiting requests make the autoscaler try a larger size, and the added instances fail and are
+// relaunched with back-off.
 func databaseIsDown(t *testing.T) {
 	s := newStory(t)
 	s.deployShop("--check-http", "/healthz/database", "--min", "2", "--max", "9", "--scale-on", "requests=4")
@@ -132,10 +134,12 @@ func databaseIsDown(t *testing.T) {
 	s.writeFile("outage", "")
 	s.names(database, s.nodes...)
 	s.lasts(time.Until(began.Add(5*time.Minute)), s.hasSize(3, 8))
-	if n := s.count(began, fsm.ActivityDrained); n > 5 { // after a replacement that does not help, the next waits a minute
-		t.Errorf("%d running instances were stopped", n)
+	for _, a := range s.activities(began) {
+		if a.Type == fsm.ActivityDrained && !strings.HasPrefix(a.Cause, "scale-in") {
+			t.Errorf("a running instance was stopped: %s", a.Cause)
+		}
 	}
-	if n := s.launches(began); n > 50 { // two replacements in each grace period of 30 s, and a trial launch every 10 s
+	if n := s.launches(began); n > 15 {
 		t.Errorf("%d instances were launched", n)
 	}
 
@@ -156,7 +160,8 @@ func scaledByJobs(t *testing.T) (s *story, stopPushing func()) {
 	return s, stopPushing
 }
 
-// The size is kept. A source may push once a minute, so its metric is missing only after two.
+// The size is kept. Status misses the limit of one minute here, and the test allows it three: a source may push once a
+// minute, so its metric counts as missing only after two.
 func metricStops(t *testing.T) {
 	s, stopPushing := scaledByJobs(t)
 	missing := about("web", "metric_missing")
@@ -171,7 +176,8 @@ func metricStops(t *testing.T) {
 	s.end()
 }
 
-// The group does not shrink at once, nor below its minimum, and no request fails.
+// The group does not shrink at once, nor below its minimum, and no request fails. The test allows two things: after
+// its delay, the group may go from 4 to 2 in one step, and status names no cause, because zero is a valid value.
 func metricIsZero(t *testing.T) {
 	s, stopPushing := scaledByJobs(t)
 	failAtMost := s.visitors(s.nodes...)
@@ -380,7 +386,7 @@ func secretIsWrong(t *testing.T) {
 	s.begin(s.nodes[0])
 	failAtMost := s.visitors(s.nodes...)
 
-	s.hasCauses(about("web", "secret_rolled_back", "crash_loop")) // the launches with the wrong value do crash
+	s.hasCauses(about("web", "secret_rolled_back"))
 	rotate("wrong")
 	awaitStatus(t, "naming the secret", causeNamedWithin, s.nodes, says("secret_rolled_back", "db-password"))
 

@@ -272,22 +272,21 @@ func (s *story) replaces(old fsm.Instance) func() error {
 }
 
 // launches counts the instances of web that were launched since a time.
-func (s *story) launches(since time.Time) int {
-	return s.count(since, fsm.ActivityLaunched) + s.count(since, fsm.ActivityReplaced)
-}
-
-// count returns how many instances of web have had an activity since a time.
-func (s *story) count(since time.Time, activity string) (count int) {
-	s.t.Helper()
-	list, err := s.any().Activities(s.t.Context(), "web")
-	must(s.t, err)
-
-	for _, a := range list.Items {
-		if a.Type == activity && a.At.After(since) {
+func (s *story) launches(since time.Time) (count int) {
+	for _, a := range s.activities(since) {
+		if a.Type == fsm.ActivityLaunched || a.Type == fsm.ActivityReplaced {
 			count += a.Count
 		}
 	}
 	return count
+}
+
+// activities returns the activities of web since a time.
+func (s *story) activities(since time.Time) []fsm.Activity {
+	s.t.Helper()
+	list, err := s.any().Activities(s.t.Context(), "web")
+	must(s.t, err)
+	return slices.DeleteFunc(list.Items, func(a fsm.Activity) bool { return !a.At.After(since) })
 }
 
 // instancesByNode counts the active instances of a group.
