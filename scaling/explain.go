@@ -86,7 +86,10 @@ func Explain(s *fsm.State, group string, now time.Time, lim Limits, spared map[s
 // planAlone finishes the plan of one group. It plans the other groups' claims only if this one needs capacity.
 func planAlone(d *draft) GroupPlan {
 	d.planStops()
-	if g := d.After; g.AwaitedRun != nil || max(g.Missing(group.Own), g.Missing(group.Old), g.Missing(group.Baseline)) > 0 {
+
+	g := d.After
+	lacksInstances := max(g.Missing(group.Own), g.Missing(group.Old), g.Missing(group.Baseline)) > 0
+	if lacksInstances || g.AwaitedRun != nil { // plan the group anew among all others
 		drafts := planAllStops(g.Pass)
 		reserveCapacity(g.Pass, drafts)
 		d = drafts[slices.IndexFunc(drafts, func(other *draft) bool { return other.After.Spec.Name == g.Spec.Name })]
@@ -105,13 +108,16 @@ func (e *GroupExplanation) readPlan(g *group.Group, plan GroupPlan) {
 
 	e.Unplaced, e.UnplacedReason = plan.Placement.Unplaced, plan.Placement.Reason
 	if e.Unplaced > 0 && !g.Spec.EveryNode { // a plan tries only as many as the surge and the launch rate allow
-		e.Unplaced = max(e.Unplaced, e.Desired-e.Active-len(plan.Placement.Nodes))
+		stillMissing := e.Desired - e.Active - len(plan.Placement.Nodes)
+		e.Unplaced = max(e.Unplaced, stillMissing)
 	}
 }
 
+// countDisplaced counts the missing instances that were stopped for other groups, and names these groups.
 func (e *GroupExplanation) countDisplaced(g *group.Group) {
 	var groups []string
-	for _, i := range claims.Unreplaced(g, instance.IsDisplaced).Last(max(0, e.Desired-e.Active)) {
+	missing := max(0, e.Desired-e.Active)
+	for _, i := range claims.Unreplaced(g, instance.IsDisplaced).Last(missing) {
 		groups = append(groups, i.DisplacedBy)
 	}
 
@@ -120,6 +126,7 @@ func (e *GroupExplanation) countDisplaced(g *group.Group) {
 	e.DisplacedBy = reason.List(slices.Compact(groups))
 }
 
+// countInstances counts the instances by their condition. An instance on a down node counts only as that, and as protected.
 func (e *GroupExplanation) countInstances(g *group.Group) {
 	e.Protected = g.Instances.Count(func(i *fsm.Instance) bool { return i.Protection.InForce(g.Now) })
 	e.OnDownNodes = g.Instances.Count(func(i *fsm.Instance) bool { return i.State.Active() && g.State.IsOnDownNode(i) })

@@ -32,32 +32,12 @@ type Move struct {
 // planner on a copy of the state, in which every launch becomes healthy and every stop ends at once.
 // Avoid is as in [Planner].
 func PreviewDrain(s *fsm.State, node string, now time.Time, avoid map[string]string) ([]Move, error) {
-	p := preview{groups: map[string]*drainedGroup{}, node: node, now: now}
-	for _, i := range s.Instances.All() {
-		if i.Node == node && i.State.Active() {
-			g := cmp.Or(p.groups[i.Group], &drainedGroup{})
-			g.ids, p.groups[i.Group] = append(g.ids, i.ID), g
-		}
-	}
-	for _, i := range s.Instances.All() {
-		if g := p.groups[i.Group]; g != nil && i.Node != node && i.State.Active() && i.Health == fsm.Unknown {
-			g.starting = append(g.starting, i.Node)
-		}
-	}
-	made := 0
-	planner := Planner{Term: s.Term(), Avoid: avoid, NewID: func() string { made++; return fmt.Sprintf("preview-%09d", made) }}
-	s, err := s.Suppose(now, fsm.DrainNode{Node: node, Drain: true})
-	for pass, more := 0, true; err == nil && more && pass < maxPreviewPasses; pass++ {
-		if s, err = s.Suppose(p.now, promptReports(s)...); err == nil {
-			at := p.now
-			plan := planner.Plan(s, at)
-			more = p.note(s, plan)
-			s, err = s.Suppose(at, plan.Commands()...)
-		}
-	}
+	p := newPreview(s, node, now)
+	s, err := p.drain(s, avoid)
 	if err != nil {
 		return nil, err
 	}
+
 	var moves []Move
 	for _, name := range slices.Sorted(maps.Keys(p.groups)) {
 		moves = append(moves, p.outcome(s, name))
@@ -79,19 +59,71 @@ type drainedGroup struct {
 	obstacle string   // of the last placement
 }
 
+// newPreview finds the groups that have active instances on a node, and the launches that they have under way elsewhere.
+func newPreview(s *fsm.State, node string, now time.Time) *preview {
+	p := &preview{groups: map[string]*drainedGroup{}, node: node, now: now}
+	for _, i := range s.Instances.All() {
+		if i.Node == node && i.State.Active() {
+			g := cmp.Or(p.groups[i.Group], &drainedGroup{})
+			g.ids = append(g.ids, i.ID)
+			p.groups[i.Group] = g
+		}
+	}
+	for _, i := range s.Instances.All() {
+		if g := p.groups[i.Group]; g != nil && i.Node != node && i.State.Active() && i.Health == fsm.Unknown {
+			g.starting = append(g.starting, i.Node)
+		}
+	}
+	return p
+}
+
+// drain returns a copy of the state in which the node is drained, and passes have run until the outcome is settled.
+func (p *preview) drain(s *fsm.State, avoid map[string]string) (*fsm.State, error) {
+	launched := 0
+	newID := func() string {
+		launched++
+		return fmt.Sprintf("preview-%09d", launched)
+	}
+	planner := Planner{Term: s.Term(), Avoid: avoid, NewID: newID}
+
+	s, err := s.Suppose(p.now, fsm.DrainNode{Node: p.node, Drain: true})
+	if err != nil {
+		return nil, err
+	}
+	for pass, more := 0, true; more && pass < maxPreviewPasses; pass++ {
+		at := p.now // note may move p.now ahead
+		if s, err = s.Suppose(at, promptReports(s)...); err != nil {
+			return nil, err
+		}
+
+		plan := planner.Plan(s, at)
+		more = p.note(s, plan)
+		if s, err = s.Suppose(at, plan.Commands()...); err != nil {
+			return nil, err
+		}
+	}
+	return s, nil
+}
+
 // note records a plan and sets the time of the next pass. It reports whether that pass can change the outcome.
 func (p *preview) note(s *fsm.State, plan Plan) (more bool) {
 	var wake time.Time
 	for _, gp := range plan.Groups {
-		more = more || gp.Launches+gp.Drains > 0 // any group takes and frees room
-		if g := p.groups[gp.Group]; g != nil {
-			g.targets, g.obstacle = append(g.targets, gp.Placement.Nodes...), gp.Placement.Reason
-			if m := p.outcome(s, gp.Group); m.Stay+m.End > 0 && g.obstacle == "" {
-				wake, more = compare.Sooner(wake, gp.Wake), more || len(gp.Commands) > 0
-			}
+		more = more || gp.Launches+gp.Drains > 0 // any group takes and frees capacity
+		g := p.groups[gp.Group]
+		if g == nil {
+			continue
+		}
+
+		g.targets = append(g.targets, gp.Placement.Nodes...)
+		g.obstacle = gp.Placement.Reason
+		m := p.outcome(s, gp.Group)
+		if mayStillMove := m.Stay+m.End > 0 && g.obstacle == ""; mayStillMove {
+			wake = compare.Sooner(wake, gp.Wake)
+			more = more || len(gp.Commands) > 0
 		}
 	}
-	if !more { // a back-off, the launch rate or a rollout's bake time holds it up
+	if !more { // skip to the end of the back-off, launch window or bake that holds the drain up
 		p.now = compare.Later(p.now, wake)
 	}
 	return more || plan.More || !wake.IsZero()
@@ -122,6 +154,7 @@ func (p *preview) outcome(s *fsm.State, group string) Move {
 		return m
 	}
 
+	// Each launch turns an instance that has ended into one that has moved.
 	targets := slices.Concat(g.targets, g.starting)
 	for _, node := range targets[:min(m.End, len(targets))] {
 		m.To[node]++

@@ -53,6 +53,7 @@ func (e *GroupExplanation) sentence(g *group.Group) string {
 	return strings.Join(c, "; ")
 }
 
+// headline returns the sentence's first clause, which compares the running instances with the desired size.
 func (e *GroupExplanation) headline(g *group.Group) string {
 	switch {
 	case g.Spec.Deleting:
@@ -119,7 +120,7 @@ func (c *clauses) addRollout(e *GroupExplanation, g *group.Group) {
 	}
 }
 
-// addPlacement describes the instances that are on the wrong node.
+// addPlacement says what ties the group to a node, or which instances have to leave their node.
 func (c *clauses) addPlacement(g *group.Group) {
 	switch {
 	case g.Volumes.DumpWait() != "":

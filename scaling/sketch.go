@@ -101,7 +101,8 @@ func (k *Sketch) readMissing(g group.Group) {
 	}
 }
 
-// readEveryNode books the instances that an every-node group is about to launch.
+// readEveryNode books the instances that an every-node group is about to launch, and remembers the group for nodes that are
+// opened later.
 func (k *Sketch) readEveryNode(g *group.Group) {
 	t := g.Sources[group.Own].Template
 	if t == nil {
@@ -142,6 +143,8 @@ func (k *Sketch) Place(d Demand) (unplaced int) {
 	return placement.Unplaced
 }
 
+// addMovable adds to the work that needs another node if this one goes. It merges demands of the same group and template, so
+// a negative count takes work away.
 func (k *Sketch) addMovable(node string, d Demand) {
 	list := k.movable[node]
 	for n := range slices.Backward(list) {
@@ -169,7 +172,8 @@ func (k *Sketch) Fit(n *fsm.Node, d Demand) (count int, obstacle string) {
 // Open makes a pool's node ready: a new one, or one that is draining. It cannot be rolled back.
 func (k *Sketch) Open(n *fsm.Node) { k.ledger.Put(k.opened(n)) }
 
-// opened returns a copy of a pool's node as it would be if it were ready.
+// opened returns a copy of a pool's node as it would be if it were ready, with the instances that every-node groups would
+// launch on it.
 func (k *Sketch) opened(n *fsm.Node) *capacity.Node {
 	ready := *n
 	ready.State = fsm.NodeStateReady
@@ -209,10 +213,10 @@ func (k *Sketch) Evacuate(node string) *fsm.Group {
 	k.Close(node)
 
 	for _, d := range k.movable[node] {
-		if d.Count == 0 {
+		if d.Count == 0 { // its placement was rolled back
 			continue
 		}
-		if wasReady {
+		if wasReady { // only instances on ready nodes count in their zone
 			k.ledger.AddToZone(d.Group.Name, p.Zone, -d.Count)
 			k.undo = append(k.undo, func() { k.ledger.AddToZone(d.Group.Name, p.Zone, d.Count) })
 		}

@@ -28,12 +28,14 @@ func newDraft(pass *group.Pass, row *fsm.Group) *draft {
 	return d
 }
 
-// planStops comes before the launches, because at the maximum size and on a full fleet the stops make the capacity.
+// planStops ends the group's pass if a restore, a deletion, its rollout or its watch has a command that changes the state.
+// Otherwise it stops each side's surplus. It comes before the launches, because at the maximum size and on a full fleet the
+// stops make the capacity.
 func (d *draft) planStops() {
 	g := &d.After
 	d.Add(stops.ForMove(g))
 
-	rollBack, wake := g.Volumes.ExpiredLoad()
+	rollBack, wake := g.Volumes.RollBackAbandonedRestore()
 	d.WakeAt(wake)
 	switch {
 	case rollBack != nil:
@@ -69,7 +71,8 @@ func (d *draft) settleBy(stage func(*group.Group) group.Progress) {
 	}
 }
 
-// planLaunches fills the sides in the capacity that is free or reserved for the group, and records the progress.
+// planLaunches fills the sides in the capacity that is free or reserved for the group, and records the rollout's progress. A
+// group that has no other command may repair or move an instance. Last, it forgets ended instances and plans the runs.
 func (d *draft) planLaunches() {
 	g := &d.After
 	switch {

@@ -47,6 +47,7 @@ type Backoff struct {
 	// Reason is the reason of the newest failure.
 	Reason string
 
+	// evidence has the IDs of the failed instances from which the back-off follows.
 	evidence map[string]bool
 }
 
@@ -66,7 +67,8 @@ type Rules struct {
 	HasTrials bool
 }
 
-// Of computes the back-off of one release from all of its instances.
+// Of computes the back-off of one release from all of its instances. It replays their failures, oldest first. Each failure
+// holds one launch, for a delay that doubles with each generation.
 func Of(launched instance.List, r Rules, now time.Time) Backoff {
 	h := historyOf(launched, r, now)
 	if len(h.failures) == 0 {
@@ -89,7 +91,8 @@ func Of(launched instance.List, r Rules, now time.Time) Backoff {
 		}
 
 		withoutTrials = addGeneration(withoutTrials, i)
-		delay := min(r.Min<<min(len(withoutTrials)-1, maxGenerations), r.Max)
+		doublings := min(len(withoutTrials)-1, maxGenerations)
+		delay := min(r.Min<<doublings, r.Max)
 		if until := i.Since.Add(delay); until.After(now) {
 			b.Held++
 			b.Until = compare.Sooner(b.Until, until)
@@ -130,6 +133,7 @@ type history struct {
 	lastLaunch, nextStable time.Time
 }
 
+// historyOf sums up the instances of one release. It drops the failures from before the release last worked.
 func historyOf(launched instance.List, r Rules, now time.Time) (h history) {
 	workedAt := r.RetriedAt
 	for _, i := range launched {

@@ -37,7 +37,8 @@ func NextReady(g *group.Group) time.Time {
 	return time.Time{}
 }
 
-// floor returns how many instances must be ready: the desired size, less the instances that a rollout may have unavailable.
+// floor returns how many instances must be [Ready] before a leaving instance may stop as replaced. Outside an update, that
+// is the desired size.
 func floor(g *group.Group) int {
 	switch {
 	case !g.IsUpdating:
@@ -46,7 +47,7 @@ func floor(g *group.Group) int {
 		onOtherSides := Ready(g) - g.Usable[g.MainSide()].Serving()
 		return g.Spec.Desired + onOtherSides
 	}
-	return min(g.Spec.Desired, g.Keep[group.Old]+g.NumBaked())
+	return min(g.Spec.Desired, g.Keep[group.Old]+g.NumBaked()) // the old side's share already allows for maxUnavailable
 }
 
 // Replaced returns how many leaving instances may stop because enough other instances are ready.
@@ -60,7 +61,8 @@ func Replaced(g *group.Group) int {
 func Disruptions(g *group.Group) int {
 	ending := len(g.Ending) - g.Ending.Count(g.IsOverdue)
 	starting := g.NumUsable() - Ready(g)
-	return max(1, g.Spec.Desired/inFluxShare) - ending - starting
+	allowed := max(1, g.Spec.Desired/inFluxShare)
+	return allowed - ending - starting
 }
 
 // Expendable returns how many leaving instances may stop if their replacements cannot start otherwise.
@@ -71,7 +73,8 @@ func Expendable(g *group.Group) int { return max(Replaced(g), min(Disruptions(g)
 // a leaving instance on a down node does not count.
 func Headroom(g *group.Group, s group.Side) int {
 	if g.StopsFirst() {
-		return min(ceiling(g, s), max(g.Spec.Desired, 1)) - g.NumActive() - len(g.Ending)
+		size := max(g.Spec.Desired, 1) // at size 0, one instance may try a new version
+		return min(ceiling(g, s), size) - g.NumActive() - len(g.Ending)
 	}
 	return ceiling(g, s) - g.NumActive() + g.Leaving.Count(g.State.IsRetained)
 }
@@ -114,9 +117,12 @@ func EarlyStops(g *group.Group, headroom int) int {
 	case surgesForRepair(g), !OtherChecksDue(g).IsZero(): // a mass failure is under way, or may be beginning
 		return 0
 	case drainSurge(g) > 0, isStuck: // serving instances wait for the surge, or for the stuck instance to end
-		return min(Expendable(g), len(g.Leaving)-g.Leaving.Serving())
+		notServing := len(g.Leaving) - g.Leaving.Serving()
+		return min(Expendable(g), notServing)
 	}
-	return min(Expendable(g), len(g.Leaving)-g.Leaving.Count(g.State.IsRetained))
+
+	usingHeadroom := len(g.Leaving) - g.Leaving.Count(g.State.IsRetained) // Headroom already leaves out instances on down nodes
+	return min(Expendable(g), usingHeadroom)
 }
 
 // OtherChecksDue returns until when early stops wait because an instance has only just turned unhealthy, or zero. It
@@ -132,7 +138,8 @@ func OtherChecksDue(g *group.Group) time.Time {
 			continue
 		}
 		check := g.Spec.Check(t)
-		if due := i.HealthSince.Add(min(check.Interval.Std()+check.Timeout.Std(), maxCheckRound)); g.Now.Before(due) {
+		round := min(check.Interval.Std()+check.Timeout.Std(), maxCheckRound)
+		if due := i.HealthSince.Add(round); g.Now.Before(due) {
 			return due
 		}
 	}

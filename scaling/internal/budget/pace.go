@@ -65,9 +65,9 @@ func (a Allowance) WithinRepairPace(g *group.Group, s group.Side) Allowance {
 	}
 
 	absent := max(0, g.Spec.Desired-g.NumActive())
-	step := cmp.Or(g.Surge(), max(1, g.Spec.Desired/inFluxShare))
+	atOnce := cmp.Or(g.Surge(), max(1, g.Spec.Desired/inFluxShare))
 	starting := g.Launching + g.Instances.Count(func(i *fsm.Instance) bool { return i.State.Active() && i.Health == fsm.Unknown })
-	replacements := max(0, step-starting)
+	replacements := max(0, atOnce-starting)
 	if pauseEnd := compare.Later(repairPauseEnd(g), linkPauseEnd(g, s)); !pauseEnd.IsZero() {
 		replacements = 0
 		a.Wake = compare.Sooner(a.Wake, pauseEnd)
@@ -80,7 +80,7 @@ func (a Allowance) WithinRepairPace(g *group.Group, s group.Side) Allowance {
 func repairPauseEnd(g *group.Group) time.Time {
 	failing := g.Instances.Where(instance.IsSick)
 
-	var began time.Time
+	var began time.Time // when the mass failure began; an instance that was launched later is a replacement
 	for _, i := range failing {
 		began = compare.Sooner(began, i.HealthSince)
 	}
@@ -116,8 +116,8 @@ func linkPauseEnd(g *group.Group, s group.Side) time.Time {
 	return g.IfAhead(compare.Later(began, lastLaunch).Add(linkPause))
 }
 
-// WithinLaunchRate keeps the launches of one window within the burst. It counts them in the state, so that a new leader
-// does not begin a new window.
+// WithinLaunchRate allows at most [launchBurst] launches within any LaunchWindow. It counts the launches from the instances'
+// rows, so that a new leader does not begin a new window.
 func (a Allowance) WithinLaunchRate(g *group.Group) Allowance {
 	recent := g.Launching
 	var oldest time.Time
@@ -130,7 +130,8 @@ func (a Allowance) WithinLaunchRate(g *group.Group) Allowance {
 
 	if free := max(0, launchBurst(g)-recent); a.Launches > free {
 		a.Launches = free
-		a.Wake = compare.Sooner(a.Wake, cmp.Or(oldest, g.Now).Add(g.Limits.LaunchWindow))
+		oldestExpires := cmp.Or(oldest, g.Now).Add(g.Limits.LaunchWindow)
+		a.Wake = compare.Sooner(a.Wake, oldestExpires)
 	}
 	return a
 }

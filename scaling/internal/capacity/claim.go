@@ -24,6 +24,7 @@ func (n *Node) SetAside(need Need) Reservation {
 	}
 	awaited := Need{need.cpu - free.cpu, need.memory - free.memory, need.port - free.port} // the port is free or awaited
 
+	// Neither part is left for other placements.
 	n.take(free)
 	n.Freeing.cpu -= awaited.cpu
 	n.Freeing.memory -= awaited.memory
@@ -107,14 +108,14 @@ func (c *Claim) Cancel() (nodes []*Node) {
 // Renew restores the canceled reservations that a placement has not used. Each placed instance uses one up: the
 // reservation on its own node, or else the last one.
 func (c *Claim) Renew(canceled []*Node, placedOn []string) {
-	unplaced := len(canceled) - len(placedOn)
+	toRenew := len(canceled) - len(placedOn)
 	for _, name := range placedOn {
 		if k := slices.IndexFunc(canceled, func(n *Node) bool { return n.Name == name }); k >= 0 {
 			canceled = slices.Delete(canceled, k, k+1)
 		}
 	}
 	for _, n := range canceled {
-		if c.Len() < unplaced {
+		if c.Len() < toRenew {
 			c.Reserve(n, c.need)
 		}
 	}
@@ -130,6 +131,7 @@ func (l *Ledger) ReservationText(g *fsm.Group, own *Claim, need Need) string {
 		return fmt.Sprintf("; instance %s of group %s is protected from displacement", own.BlockedBy.ID, own.BlockedBy.Group)
 	}
 
+	// Name the other groups that have reserved free capacity which this group could have used.
 	isInTheWay := func(r Reservation) bool {
 		return r.free.IsEnoughFor(need) && l.Allows(g, r.node) && !g.IsExposedOn(r.node.Node)
 	}

@@ -134,7 +134,9 @@ func (l *Ledger) addInstance(i *fsm.Instance) {
 	if !ok {
 		return
 	}
-	if g, exists := l.State.Groups.Get(i.Group); !exists || (i.Release() == g.Release() && !l.State.IsMisplaced(g, i)) {
+	g, exists := l.State.Groups.Get(i.Group)
+	willBeReplaced := exists && (i.Release() != g.Release() || l.State.IsMisplaced(g, i))
+	if !willBeReplaced {
 		l.countForSpread(i)
 	}
 	if !i.State.Terminal() {
@@ -187,7 +189,8 @@ func (l *Ledger) ShunFailures(launched instance.List) Shun {
 		case !i.StableAt.IsZero() && !endedWithNode(i): // the release has worked here
 			delete(strikes, i.Node)
 		case l.Now.Sub(i.Since) >= FailurePenalty: // too long ago
-		case endedWithNode(i) && (restartedAt[i.Node].IsZero() || i.LaunchedAt.Before(restartedAt[i.Node])): // the first restart
+		case endedWithNode(i) && (restartedAt[i.Node].IsZero() || i.LaunchedAt.Before(restartedAt[i.Node])):
+			// The node's first restart is no strike, however many instances it has ended.
 			restartedAt[i.Node] = compare.Sooner(restartedAt[i.Node], i.Since)
 		case i.NodeFault:
 			strikes[i.Node] += enough

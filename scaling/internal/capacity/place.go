@@ -59,7 +59,8 @@ func (l *Ledger) Place(g *fsm.Group, t *fsm.Template, count int, shun Shun) Plac
 	return p
 }
 
-// Best returns the node on which a group's next instance should run, or nil if it fits on no candidate.
+// Best returns the node on which a group's next instance or run should start, or nil if it fits on no candidate. zones
+// counts the group's instances by zone; nil ignores zones.
 func Best(candidates []*Node, group string, t *fsm.Template, zones map[string]int) (best *Node) {
 	need := NeedOf(t)
 	for _, n := range candidates {
@@ -118,7 +119,8 @@ func (l *Ledger) Candidates(g *fsm.Group, t *fsm.Template) []*Node {
 		}
 	}
 
-	// If the flags of all nodes refuse the template, the launch should fail at once with a node's own message.
+	// Drop the nodes whose flags refuse the template. If all refuse it, keep them, so that the launch fails at once with a
+	// node's own message.
 	refuses := func(n *Node) bool {
 		_, refuses := permit.Refuses(n.Node, t)
 		return refuses
@@ -162,8 +164,8 @@ func (l *Ledger) sharingObstacle(n *Node, g *fsm.Group, t *fsm.Template) string 
 		return ""
 	}
 
-	var together fsm.Resources
-	others := l.State.SharingGroups(g.Name)[1:]
+	var together fsm.Resources                  // for one instance of each group
+	others := l.State.SharingGroups(g.Name)[1:] // the first is the group itself
 	for _, name := range others {
 		other, exists := l.State.Groups.Get(name)
 		if !exists || other.Deleting {

@@ -19,7 +19,8 @@ type claimant struct {
 	// sides are the sides that lack instances, the group's own release first.
 	sides []group.Side
 	// size is the number of instances that count toward the group's minimum.
-	size              int
+	size int
+	// losses have failed, were lost or are on a down node, and have no successor. vacancies have left capacity to reuse.
 	losses, vacancies instance.List
 	// reused has the vacancies that have a reservation.
 	reused map[*fsm.Instance]bool
@@ -27,11 +28,12 @@ type claimant struct {
 	candidates [group.NumSides][]*capacity.Node
 }
 
-// newClaimant returns nil for a group that needs no capacity.
+// newClaimant finds the sides for which a group needs capacity, and how far the group is from its minimum. It returns nil
+// for a group that needs no capacity.
 func newClaimant(m *member) *claimant {
 	var sides []group.Side
 	for s := range group.NumSides {
-		if lacksCapacity(m.Group, s) && (s == group.Old || !m.IsHeld()) {
+		if needsCapacity(m.Group, s) && (s == group.Old || !m.IsHeld()) { // a held rollout launches only the old release
 			sides = append(sides, s)
 		}
 	}
@@ -45,7 +47,7 @@ func newClaimant(m *member) *claimant {
 		return m.State.IsRetained(i) || (instance.IsSick(i) && !m.Ledger.IsReady(i.Node))
 	}
 	size := m.NumActive() - m.Leaving.Count(isGone)
-	if m.Spec.EveryNode {
+	if m.Spec.EveryNode { // each empty node puts it one below its minimum
 		size = m.Spec.MinSize - len(emptyNodes(m.Group))
 	}
 
@@ -78,13 +80,14 @@ func (c *claimant) belowBase() int {
 // belowMinimum returns how many more reservations bring the group to its minimum.
 func (c *claimant) belowMinimum() int { return c.Spec.MinSize - c.size - c.claims.Instances() }
 
-// toReplace returns how many more reservations make up for instances that have ended or are leaving. The first instance
-// of a group that wakes up counts as a replacement.
+// toReplace returns how many more reservations make up for instances that have ended or are leaving. The first instance of a
+// group that wakes from size 0 counts as a replacement.
 func (c *claimant) toReplace() int {
 	stopped := len(c.vacancies) - c.vacancies.Count(isLoss)
 	leaving := len(c.Leaving) - c.Leaving.Count(c.State.IsRetained) // retained instances are among the losses
 	toWakeUp := 1 - c.size
-	return max(len(c.losses)+leaving+stopped, toWakeUp) - c.claims.Instances()
+	replacements := len(c.losses) + leaving + stopped
+	return max(replacements, toWakeUp) - c.claims.Instances()
 }
 
 // toRollOut returns how many more reservations the rollout's present step needs.
@@ -98,7 +101,8 @@ func (c *claimant) toRollOut() int {
 // unreserved returns how many of a side's missing instances have no reservation.
 func (c *claimant) unreserved(s group.Side) int { return max(0, c.Missing(s)-c.claims.Sides[s].Len()) }
 
-// nodesFor returns the nodes that may run one more instance of a side, whether or not they are full.
+// nodesFor returns the nodes that may run one more instance of a side, whether or not they are full. For an every-node
+// group, these are the nodes on which it has neither an instance nor a reservation.
 func (c *claimant) nodesFor(s group.Side) []*capacity.Node {
 	if c.candidates[s] == nil {
 		c.candidates[s] = c.Ledger.Candidates(c.Spec, c.Sources[s].Template)

@@ -79,15 +79,18 @@ func reserveForVolumes(g *group.Group) {
 
 	claims := g.Ledger.ClaimsOf(g.Spec.Name)
 	for _, s := range []group.Side{group.Own, group.Old} {
-		if lacksCapacity(g, s) && home.FitsLater(needOf(g, s)) {
+		if needsCapacity(g, s) && home.FitsLater(needOf(g, s)) {
 			claims.Sides[s].Reserve(home, needOf(g, s))
-			break
+			break // the group has size 1, so one reservation is enough
 		}
 	}
 
 	move := g.Volumes.Set.Move
 	if move != nil && move.Phase != fsm.MoveFailed && g.Spec.Desired > 0 && g.Ledger.Node(move.To) != nil {
 		claims.Move.Reserve(g.Ledger.Node(move.To), needOf(g, group.Own))
+
+		// A failed placement names the Claimants that are in its way. reserveReplacements lists only groups that lack
+		// instances, which a moving group may not.
 		g.Ledger.Claimants = append(g.Ledger.Claimants, claims)
 	}
 }
@@ -96,13 +99,14 @@ func needOf(g *group.Group, s group.Side) capacity.Need {
 	return capacity.NeedOf(g.Sources[s].Template)
 }
 
-// lacksCapacity reports whether a side misses instances that need some of a node's capacity.
-func lacksCapacity(g *group.Group, s group.Side) bool {
+// needsCapacity reports whether a side misses instances that need some of a node's capacity.
+func needsCapacity(g *group.Group, s group.Side) bool {
 	return g.Missing(s) > 0 && !needOf(g, s).IsZero()
 }
 
-// reserveVacancies gives groups the nodes that they have vacated, as long as they want more. The newest vacancy goes
-// first, because the capacity of an older one on the same node may have been taken since.
+// reserveVacancies reserves for groups the nodes that their instances have left, while wanted says that a group needs more.
+// Instances that are still ending go first, and then the newest, because the capacity of an older vacancy on the same node
+// may have been taken since.
 func reserveVacancies(claimants []*claimant, wanted func(*claimant) int) {
 	type vacancy struct {
 		owner *claimant
@@ -125,8 +129,9 @@ func reserveVacancies(claimants []*claimant, wanted func(*claimant) int) {
 	}
 }
 
-// reserveMinimums serves the groups below their minimum, one priority at a time. Among peers, groups that have lost
-// instances go before groups that never had them.
+// reserveMinimums serves the groups below their minimum, one priority at a time. The peers of one priority take four rounds:
+// each gets the nodes that it has vacated, then nodes for the instances that it has lost, then nodes for the rest of its
+// minimum. Only then may it displace other groups.
 func reserveMinimums(claimants []*claimant, vs *victims) {
 	for len(claimants) > 0 {
 		n := 1
@@ -158,7 +163,7 @@ func reserveReplacements(l *capacity.Ledger, claimants []*claimant) {
 		c.reserveAnywhere(c.sides, c.toReplace())
 		c.reserveAnywhere(rolloutSides, c.toRollOut())
 		c.reserveForRun()
-		if c.claims.Instances() > 0 {
+		if c.claims.Instances() > 0 { // a failed placement of another group may name this one
 			l.Claimants = append(l.Claimants, c.claims)
 		}
 	}

@@ -13,7 +13,8 @@ import (
 // crashLoop is the number of failures in a row from which a release displaces nothing.
 const crashLoop = 2
 
-// displace stops instances of other groups until the claimant's minimum has reservations, or no more stops would help.
+// displace stops instances of other groups until the claimant's minimum has reservations, or no more stops would help. It
+// displaces nothing for a release that keeps failing or cannot launch, because the stops would be in vain.
 func (c *claimant) displace(vs *victims) {
 	if c.belowMinimum() <= 0 || c.IsSettled || c.State.Level() < fsm.LevelOperations {
 		return
@@ -86,11 +87,12 @@ func (c *claimant) protectedVictim(s group.Side, vs *victims) (found *fsm.Instan
 // its own priority if it replaces a lost instance. An every-node group can only replace one on the node where it was lost.
 func (c *claimant) searches(s group.Side) []search {
 	need, nodes := needOf(c.Group, s), c.nodesFor(s)
+	// A loss justifies only a replacement that is no larger than the lost instance.
 	lost := c.losses.Where(func(i *fsm.Instance) bool { return c.Ledger.NeedOf(i).IsEnoughFor(need) })
 
 	list := make([]search, len(nodes))
 	for k, n := range nodes {
-		list[k] = search{n, need, c.Spec.Priority - 1}
+		list[k] = search{node: n, need: need, maxPriority: c.Spec.Priority - 1}
 		wasHere := func(i *fsm.Instance) bool { return i.Node == n.Name }
 		if len(lost) > c.claims.Instances() && (!c.Spec.EveryNode || lost.Any(wasHere)) {
 			list[k].maxPriority = c.Spec.Priority

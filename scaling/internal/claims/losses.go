@@ -8,8 +8,8 @@ import (
 	"github.com/pacelinehq/paceline/scaling/internal/instance"
 )
 
-// gapRowsPerInstance bounds the ended rows that a group keeps as evidence of its losses, by its desired size.
-const gapRowsPerInstance = 3
+// evidencePerInstance bounds the ended rows that a group keeps as evidence of its losses, by its desired size.
+const evidencePerInstance = 3
 
 // isLoss reports whether an instance has ended without being told to.
 func isLoss(i *fsm.Instance) bool {
@@ -45,7 +45,7 @@ func PairSuccessors(gone, launched instance.List) (successors, unreplaced instan
 			continue
 		}
 		successors = append(successors, launched[k])
-		launched = launched[k+1:]
+		launched = launched[k+1:] // each successor replaces only one instance
 	}
 	return successors, unreplaced
 }
@@ -53,7 +53,7 @@ func PairSuccessors(gone, launched instance.List) (successors, unreplaced instan
 // vacancies returns the instances whose capacity the group may reuse: its own that have left a node, and those of other
 // groups that it has displaced. A later launch on the same node uses a vacancy up.
 func vacancies(g *group.Group) (list instance.List) {
-	left := slices.Concat(g.Ended, g.Ending).Where(func(i *fsm.Instance) bool { return leavesGap(g, i) })
+	left := slices.Concat(g.Ended, g.Ending).Where(func(i *fsm.Instance) bool { return leavesVacancy(g, i) })
 	byNode := map[string]instance.List{}
 	for _, i := range append(left, g.Ledger.DisplacedBy[g.Spec.Name]...) {
 		byNode[i.Node] = append(byNode[i.Node], i)
@@ -68,9 +68,10 @@ func vacancies(g *group.Group) (list instance.List) {
 	return list
 }
 
-// leavesGap reports whether an ending or ended instance has yet to be replaced. One that a scale-in or a finished rollout
-// has stopped needs no replacement.
-func leavesGap(g *group.Group, i *fsm.Instance) bool {
+// leavesVacancy reports whether a group may want to reuse the capacity of an ending or ended instance. A displaced
+// instance's capacity belongs to another group. A stopped instance counts only if it stopped during the present rollout or,
+// if it is not outdated, since the group last got its size.
+func leavesVacancy(g *group.Group, i *fsm.Instance) bool {
 	switch {
 	case instance.IsDisplaced(i), wasControl(g, i):
 		return false
@@ -89,7 +90,7 @@ func Evidence(g *group.Group) instance.List {
 		return nil
 	}
 
-	rows := instance.List(slices.SortedStableFunc(slices.Values(g.Ended), bySince)).Last(gapRowsPerInstance * g.Spec.Desired)
+	rows := instance.List(slices.SortedStableFunc(slices.Values(g.Ended), bySince)).Last(evidencePerInstance * g.Spec.Desired)
 	first := slices.IndexFunc(rows, func(i *fsm.Instance) bool { return isLoss(i) || instance.IsDisplaced(i) })
 	if first < 0 {
 		return nil

@@ -20,6 +20,7 @@ const (
 	uncounted usefulness = -1 // a watch's control, which counts toward no minimum
 )
 
+// usefulnessOf ranks an active instance of a group.
 func usefulnessOf(m *member, i *fsm.Instance) usefulness {
 	switch {
 	case instance.IsSick(i) || m.Avoid[i.Node] != "":
@@ -79,6 +80,7 @@ type victims struct {
 	ignoresProtection bool
 }
 
+// build indexes the victims of all groups by node: the lowest priority first, then the least useful, then the newest.
 func (vs *victims) build() {
 	vs.byNode, vs.spare, vs.futile = map[string][]victim{}, map[*member]surplus{}, map[search]bool{}
 	for k := range vs.members {
@@ -91,7 +93,8 @@ func (vs *victims) build() {
 	}
 }
 
-// addGroup adds a watch's control, and the unprotected instances of a group that is above its minimum and can use other nodes.
+// addGroup indexes a group's possible victims, and records its surplus. A watch's control is one, and so are the instances
+// of a group that is above its minimum and can use other nodes. Protected instances are left out.
 func (vs *victims) addGroup(m *member) {
 	add := func(i *fsm.Instance, u usefulness) {
 		vs.byNode[i.Node] = append(vs.byNode[i.Node], victim{i, m, u, m.Ledger.NeedOf(i)})
@@ -107,7 +110,7 @@ func (vs *victims) addGroup(m *member) {
 	spare := surplus{-minimum, -minimum, -minimum}
 	for _, i := range active {
 		u := usefulnessOf(m, i)
-		for k := range u + 1 {
+		for k := range u + 1 { // the instance counts at its own level and at all lower ones
 			spare[k]++
 		}
 		if vs.ignoresProtection || !m.IsProtected(i) {
@@ -130,7 +133,7 @@ func (vs *victims) find(q search) []victim {
 	spareAfterChosen := map[*member]surplus{}
 	var chosen []victim
 	for _, v := range vs.byNode[q.node.Name] {
-		if v.priority() > q.maxPriority {
+		if v.priority() > q.maxPriority { // the list is sorted by priority
 			break
 		}
 		if _, isAllowed := vs.spare[v.owner].without(v.usefulness); isAllowed && q.fitsWithout([]victim{v}) {

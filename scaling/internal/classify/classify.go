@@ -36,10 +36,10 @@ func protectionOf(f *group.Facts, i *fsm.Instance) (p group.Protection, isProtec
 
 // sortInstances puts each instance into one list of a roster.
 func sortInstances(f *group.Facts) (r group.Roster, wake time.Time) {
-	isRebalanced := map[string]bool{} // by ID: rebalancing has launched a successor
+	hasSuccessor := map[string]bool{} // by ID: rebalancing or a repair has launched an instance to take its place
 	for _, i := range f.Instances {
 		if i.Moves != "" && i.State.Active() && !instance.IsSick(i) && f.Ledger.IsReady(i.Node) {
-			isRebalanced[i.Moves] = true
+			hasSuccessor[i.Moves] = true
 		}
 	}
 
@@ -55,7 +55,7 @@ func sortInstances(f *group.Facts) (r group.Roster, wake time.Time) {
 
 		leaves, graceEnd := mustLeave(f, i)
 		wake = compare.Sooner(wake, graceEnd)
-		if leaves || isRebalanced[i.ID] {
+		if leaves || hasSuccessor[i.ID] {
 			r.Leaving = append(r.Leaving, i)
 		} else {
 			side := sideOf(f, i)
@@ -65,6 +65,7 @@ func sortInstances(f *group.Facts) (r group.Roster, wake time.Time) {
 	return r, wake
 }
 
+// sideOf returns the side toward whose share a usable instance counts.
 func sideOf(f *group.Facts, i *fsm.Instance) group.Side {
 	switch {
 	case f.Traffic.PoolOf(i) == fsm.PoolBaseline:
@@ -93,8 +94,9 @@ func mustLeave(f *group.Facts, i *fsm.Instance) (leaves bool, graceEnd time.Time
 	return (hasLostNode && graceEnd.IsZero()) || f.IsMisplaced(i) || f.IsConfirmedSick(i), graceEnd
 }
 
-// RecoveryEnd returns until when an unhealthy instance with volumes keeps its place, or zero if it does not. The
-// instance may only be slow, it still gets the requests, and its replacement would begin with an outage.
+// RecoveryEnd returns until when an unhealthy instance with volumes keeps its place, or zero if it does not. An instance
+// that times out or flaps may only be slow. It still gets the requests, and its replacement would begin with an outage. A
+// version on trial gets no such time, unless it is the group's first.
 func RecoveryEnd(f *group.Facts, i *fsm.Instance) time.Time {
 	mayBeSlow := i.HealthReason == fsm.HealthTimeout || i.HealthReason == fsm.HealthFlapping
 	isNewVersion := isUnproven(f, i) && !f.Rollout.IsFirst()
@@ -104,8 +106,8 @@ func RecoveryEnd(f *group.Facts, i *fsm.Instance) time.Time {
 	return f.IfAhead(i.HealthSince.Add(volumePatience))
 }
 
-// RestartEnd returns until when an instance that serves on a down node keeps its place, or zero if it does not. It may
-// stay because its node has announced that it will return.
+// RestartEnd returns until when an instance that still serves on a down node keeps its place, or zero if it does not. A node
+// that announces its restart gets a grace period to return. Its instances wait that long, unless the wait could do harm.
 func RestartEnd(f *group.Facts, i *fsm.Instance) time.Time {
 	if !f.State.IsRetained(i) {
 		return time.Time{}
@@ -113,7 +115,8 @@ func RestartEnd(f *group.Facts, i *fsm.Instance) time.Time {
 
 	n := f.Ledger.Node(i.Node)
 	isRollingOut := f.Rollout != nil && !f.Rollout.IsFirst() // the instance would prove a version without any traffic
-	if n.Drained() || isRollingOut || needsItsLinks(f, i) || !isCheckedByLeader(f, i) || overloadsOthers(f) {
+	mayFailUnnoticed := needsItsLinks(f, i) || !isCheckedByLeader(f, i)
+	if n.Drained() || isRollingOut || mayFailUnnoticed || overloadsOthers(f) {
 		return time.Time{}
 	}
 	return f.IfAhead(n.GraceUntil)
@@ -126,8 +129,8 @@ func overloadsOthers(f *group.Facts) bool {
 	return f.Spec.Service != nil && others > 0 && retained > others
 }
 
-// isCheckedByLeader reports whether the leader's probe is as good as the instance's own check. For an exec or ttl
-// check the probe only connects, which a hung instance accepts too.
+// isCheckedByLeader reports whether the leader, which probes the instances of down nodes, can repeat an instance's health
+// check. For an exec or ttl check the probe only connects, which a hung instance accepts too.
 func isCheckedByLeader(f *group.Facts, i *fsm.Instance) bool {
 	t := f.Ledger.Template(i.Release())
 	return t != nil && slices.Contains([]string{fsm.CheckHTTP, fsm.CheckTCP, fsm.CheckGRPC, fsm.CheckNone}, f.Spec.Check(t).Type)
@@ -141,6 +144,7 @@ func needsItsLinks(f *group.Facts, i *fsm.Instance) bool {
 		return false
 	}
 
+	// The instance gets requests if sessions stick to it, or if no instance on another node can take them.
 	isSticky := f.Spec.Service != nil && f.Spec.Service.Stickiness.Strategy == fsm.StickyTable
 	servesInstead := func(other *fsm.Instance) bool { return other.Serves() && !f.State.IsOnDownNode(other) }
 	return isSticky || !f.Instances.Any(servesInstead)

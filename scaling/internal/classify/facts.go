@@ -80,10 +80,11 @@ func protections(f *group.Facts) (found map[*fsm.Instance]group.Protection) {
 	return found
 }
 
-// startWait says which other group the rollout waits for before its runFirst or its first launch, or returns "".
+// startWait says which other group the rollout waits for before its runFirst or its first launch, or returns "". The wait
+// for a group that must start first has no limit. A runFirst also waits for the linked groups, but only for linkPatience.
 func startWait(f *group.Facts) (wait string, wake time.Time) {
 	run := f.AwaitedRun
-	if run != nil && run.State != fsm.RunPending {
+	if run != nil && run.State != fsm.RunPending { // the run has a node, so the wait is over
 		return "", time.Time{}
 	}
 
@@ -136,8 +137,9 @@ func failsTogether(f *group.Facts) bool {
 // isUnproven reports whether an instance counts for or against a version that has not worked yet.
 func isUnproven(f *group.Facts, i *fsm.Instance) bool { return f.IsTrying() && f.IsJudged(i) }
 
-// finding returns the proxies' finding if it is about the group's present comparison. It ignores the errors of a gap, which
-// is a time in which the group had no instance, unless the new version caused the gap.
+// finding returns the proxies' finding if it is about the group's present comparison, and otherwise an empty one. A gap is a
+// time in which the group had no instance. A suspicion that rests on a gap is dropped, unless the new version caused the
+// gap.
 func finding(f *group.Facts) *canary.Finding {
 	reported := f.Findings[f.Spec.Name].Comparison
 	if reported.IsZero() || reported != f.State.Comparison(f.Spec.Name) {
@@ -147,7 +149,7 @@ func finding(f *group.Facts) *canary.Finding {
 	found := f.Findings[f.Spec.Name]
 	if found.RestsOnGap && !isGapVersionsFault(f, f.State.LastRollout(f.Spec.Name)) {
 		found.Suspicion = ""
-		if found.Reason == "" {
+		if found.Reason == "" { // the figures belonged only to the suspicion
 			found.New, found.Old = fsm.Measurement{}, fsm.Measurement{}
 		}
 	}
@@ -158,7 +160,7 @@ func finding(f *group.Facts) *canary.Finding {
 // is if the last of its instances to end has failed. A user's stop, a move, and a lost node or volume are not its fault.
 func isGapVersionsFault(f *group.Facts, r *fsm.Rollout) bool {
 	t := f.Ledger.Template(r.To)
-	if f.Volumes.Wait() != "" || (t != nil && f.Volumes.LaunchObstacle(r.To, t) != "") {
+	if f.Volumes.Wait() != "" || (t != nil && f.Volumes.LaunchObstacle(r.To, t) != "") { // its volumes kept it from starting
 		return false
 	}
 

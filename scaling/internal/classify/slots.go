@@ -20,6 +20,7 @@ func sortIntoSlots(f *group.Facts, unslotted group.Roster) group.Roster {
 		slotOn[name] = &r.Slots[k]
 	}
 
+	// The first instance to reach a slot keeps it.
 	bestFirst := func(a, b *fsm.Instance) int {
 		return cmp.Or(
 			compare.FalseFirst(instance.IsSick(a), instance.IsSick(b)),
@@ -77,8 +78,9 @@ func noteHistory(f *group.Facts, slot *group.Slot, i *fsm.Instance) {
 	}
 
 	wasStable := !i.StableAt.IsZero() && !i.StableAt.After(f.Now)
+	wasHealthy := !i.HealthyAt.IsZero()
 	switch {
-	case wasStable, !i.HealthyAt.IsZero() && !instance.HasFailed(i):
+	case wasStable, wasHealthy && !instance.HasFailed(i): // the launch has worked, so the count begins again
 		*failures = 0
 	case instance.HasFailed(i):
 		*failures++

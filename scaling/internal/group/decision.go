@@ -112,7 +112,8 @@ func (d *Decision) StopForCapacity(list instance.List, c fsm.StopInstances) {
 	d.After.ExpectFreeing(list)
 }
 
-// Launch launches a side's instances on the nodes of a placement. It fills in the command's group, release and launches.
+// Launch launches a side's instances on the nodes of a placement. It fills in the command's group, release and launches, and
+// ties volumes that have no node yet to the chosen node.
 func (d *Decision) Launch(s Side, p capacity.Placement, c fsm.LaunchInstances) {
 	d.addPlacement(p)
 	if len(p.Nodes) == 0 {
@@ -131,7 +132,7 @@ func (d *Decision) Launch(s Side, p capacity.Placement, c fsm.LaunchInstances) {
 	release := g.Sources[s].Release
 	if g.State.Level() >= fsm.LevelDeployments {
 		c.Release = release
-	} else if s == Old && g.State.Level() >= fsm.LevelTruth {
+	} else if s == Old && g.State.Level() >= fsm.LevelTruth { // this level can name only a template version
 		c.Template, c.Version = release.Template, release.Version
 	}
 	d.Propose(c)

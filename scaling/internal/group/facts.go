@@ -153,12 +153,13 @@ func (f *Facts) IsOnDrainingNode(i *fsm.Instance) bool {
 
 // IsOverdue reports whether an ending instance should have ended long ago, as when its container engine is down.
 func (f *Facts) IsOverdue(i *fsm.Instance) bool {
-	if i.State.Active() { // this pass stops it
+	if i.State.Active() { // this pass has only just stopped it, so its row still reads active
 		return false
 	}
 	rule := cmp.Or(f.Ledger.Template(i.Release()), &fsm.Template{}).StopOrDefault()
-	late := f.Now.Sub(i.Since) - (rule.Grace.Std() + rule.Drain.Std() + rule.Timeout.Std() + stopMargin)
-	return late > 0 && late > shardrelease.Timeout(f.State, i.Group)
+	allowed := rule.Grace.Std() + rule.Drain.Std() + rule.Timeout.Std() + stopMargin
+	late := f.Now.Sub(i.Since) - allowed
+	return late > 0 && late > shardrelease.Timeout(f.State, i.Group) // an owner of shards also gets time to release them
 }
 
 // IsStuck reports whether an ending instance will not terminate soon.

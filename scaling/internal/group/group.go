@@ -109,10 +109,13 @@ func (g *Group) Missing(s Side) int {
 	if !g.Traffic.IsZero() { // while the traffic is split, no side can stand in for another
 		return missing
 	}
-	return min(missing, max(g.Keep[Own], g.Spec.Desired+g.Surge())-g.NumUsable())
+
+	mostUsable := max(g.Keep[Own], g.Spec.Desired+g.Surge()) // of all sides together
+	return min(missing, mostUsable-g.NumUsable())
 }
 
-// MainSide returns the side that must be able to serve all requests while the traffic is split.
+// MainSide returns the side that must be able to serve all requests while the traffic is split. That is the old side, until
+// a blue/green switch or a rollback gives the traffic to the group's own release.
 func (g *Group) MainSide() Side {
 	if g.Traffic.Main() == fsm.PoolCanary || g.RolloutIs(fsm.RolloutRollingBack) {
 		return Own

@@ -25,6 +25,7 @@ func (g *Group) StopOrder(s Side) instance.Order {
 		}
 	}
 
+	// Each order extends an earlier one, and crowdedFirst inserts the crowding between its two orders.
 	byUse := g.leastUsefulFirst(s)
 	bySessions := func(a, b *fsm.Instance) int { return cmp.Or(byUse(a, b), cmp.Compare(sessions[a.ID], sessions[b.ID])) }
 	byRequests := func(a, b *fsm.Instance) int {
@@ -34,8 +35,9 @@ func (g *Group) StopOrder(s Side) instance.Order {
 	return crowdedFirst(g.Usable[s], byUse, byNode, func(i *fsm.Instance) string { return i.Zone })
 }
 
-// leastUsefulFirst puts protected instances last. Of the others, those go first that do not serve yet, then those on
-// a node that is not ready, then those that are not known to be good.
+// leastUsefulFirst puts protected instances last. Before them come, in this order: instances that do not serve yet,
+// instances on a node that is not ready, and instances that are not known to be good. A new instance is known to be good
+// once it has baked, and an old one if it has the release to which the group would roll back.
 func (g *Group) leastUsefulFirst(s Side) instance.Order {
 	isKnownGood := func(i *fsm.Instance) bool {
 		if s == Old {

@@ -36,6 +36,7 @@ func EveryNode(g *group.Group) group.Decision {
 		e.slots = append(e.slots, &e.Slots[k])
 	}
 
+	// Free the group's reservations, so that its launches can use the capacity.
 	claims := g.Ledger.ClaimsOf(g.Spec.Name)
 	reserved := [][]*capacity.Node{group.Own: claims.Sides[group.Own].Cancel(), group.Old: claims.Sides[group.Old].Cancel()}
 	e.stopSurplus()
@@ -73,12 +74,13 @@ func (e everyNode) vacate(s *group.Slot, i *fsm.Instance, cause string) {
 // awaitProtection asks for a pass when an instance's protection ends.
 func (e everyNode) awaitProtection(i *fsm.Instance) { e.decision.WakeAt(e.Protections[i].Until) }
 
-// stopSurplus stops the instances that have no slot. Serving ones wait while others are starting. On a draining node they
-// wait until the node is otherwise empty, so that a log shipper sees the last lines.
+// stopSurplus stops the instances that have no slot: their node is not eligible, or has another instance. Serving ones wait
+// while other nodes start their first instance. On a draining node they wait until the node is otherwise empty, so that a
+// log shipper sees the last lines.
 func (e everyNode) stopSurplus() {
 	isStarting := len(e.Surplus) > 0 && slices.ContainsFunc(e.slots, e.getsFirstInstance)
 	for _, i := range e.Surplus {
-		k := slices.IndexFunc(e.slots, func(s *group.Slot) bool { return s.Node.Name == i.Node })
+		slot := slices.IndexFunc(e.slots, func(s *group.Slot) bool { return s.Node.Name == i.Node })
 		switch {
 		case e.IsOnDrainingNode(i):
 			holdsUpRollout := e.IsOutdated(i) && len(e.Usable[group.Old]) == 0
@@ -86,12 +88,12 @@ func (e everyNode) stopSurplus() {
 				e.decision.Stop(instance.List{i}, fmt.Sprintf("node %s is drained", i.Node))
 			}
 		case i.Serves() && isStarting: // it stays until the starting instances serve
-		case k < 0:
+		case slot < 0: // the node has no slot
 			e.decision.Stop(instance.List{i}, fmt.Sprintf("node %s is no longer eligible for the group", i.Node))
 		case i.Serves() && e.IsProtected(i):
 			e.awaitProtection(i)
 		default:
-			e.vacate(e.slots[k], i, fmt.Sprintf("node %s has another instance of the group", i.Node))
+			e.vacate(e.slots[slot], i, fmt.Sprintf("node %s has another instance of the group", i.Node))
 		}
 	}
 }
@@ -101,13 +103,14 @@ func (e everyNode) getsFirstInstance(s *group.Slot) bool {
 	if s.OwnFailures > 0 || s.Old != nil || s.Unhealthy != nil {
 		return false
 	}
-	if s.Own != nil {
+	if s.Own != nil { // it is starting until its first health check
 		return s.Own.Health == fsm.Unknown
 	}
 	return e.SlotObstacle(s, group.Own) == ""
 }
 
-// hasOtherWork reports whether a node has a run, or an instance that a drain moves away.
+// hasOtherWork reports whether a node has a run, or an instance that a drain moves away. A drain moves neither the instances
+// of every-node groups nor instances whose volumes are on the node.
 func hasOtherWork(l *capacity.Ledger, node string) bool {
 	for _, r := range l.State.Runs.All() {
 		if r.Node == node && !r.State.Terminal() {
@@ -160,7 +163,9 @@ func (e everyNode) stopUnhealthy() {
 	}
 }
 
-// fillOwn brings the group's release to as many nodes as the rollout allows.
+// fillOwn brings the group's release to as many nodes as the rollout allows. On a node with an old instance, the new one
+// starts beside it within maxSurge, or else the old one stops first within maxUnavailable. The placement names the nodes
+// that cannot get the release.
 func (e everyNode) fillOwn() {
 	missing := e.Want[group.Own] - len(e.Usable[group.Own])
 	if e.Sources[group.Own].Template == nil || missing <= 0 {
@@ -170,7 +175,7 @@ func (e everyNode) fillOwn() {
 	pending, blocked := e.lackingOwn()
 	next := pending[:min(missing, len(pending))]
 	allowance := e.allowance(group.Own, len(next))
-	mayStop, mayAdd := e.budgets()
+	mayStop, mayAdd := e.stopsAndSurgeLeft()
 	if !rollout.DropsBadVersion(e.Group) { // mayStop grows as instances bake
 		e.decision.WakeAt(e.NextBake(group.Own))
 	}
@@ -244,9 +249,11 @@ func (e everyNode) wasBroken(s *group.Slot) bool {
 	if e.Rollout == nil {
 		return false
 	}
-	if s.OldFailures > 0 {
+	if s.OldFailures > 0 { // broken, if the old release already failed here
 		return s.OldFailsSince.Before(e.Rollout.StartedAt)
 	}
+
+	// Otherwise broken, if the node has an obstacle although the rollout has stopped nothing here.
 	return s.LastStop.Before(e.Rollout.StartedAt) && e.SlotObstacle(s, group.Own) != ""
 }
 
@@ -257,9 +264,9 @@ func (e everyNode) canStart(s *group.Slot, side group.Side) bool {
 	return (isVacant || !e.StopsFirst()) && e.Ledger.Barred(s.Node, e.Spec, t) == "" && s.Node.Fits(capacity.NeedOf(t))
 }
 
-// budgets returns what is left of maxUnavailable and of maxSurge: how many more serving old instances may stop, and on how
+// stopsAndSurgeLeft returns what is left of maxUnavailable and of maxSurge: how many more serving old instances may stop, and on how
 // many more nodes a new instance may start beside the old one.
-func (e everyNode) budgets() (mayStop, mayAdd int) {
+func (e everyNode) stopsAndSurgeLeft() (mayStop, mayAdd int) {
 	if rollout.DropsBadVersion(e.Group) {
 		return len(e.slots), 0
 	}
@@ -268,9 +275,9 @@ func (e everyNode) budgets() (mayStop, mayAdd int) {
 	for _, s := range e.slots {
 		isAvailable := s.OldServes() || (s.Own != nil && e.HasBaked(s.Own))
 		switch {
-		case s.Own != nil && s.OldServes():
+		case s.Own != nil && s.OldServes(): // the node uses the surge
 			mayAdd--
-		case !isAvailable && (s.Own != nil || !e.wasBroken(s)):
+		case !isAvailable && (s.Own != nil || !e.wasBroken(s)): // the node is unavailable because of the rollout
 			mayStop--
 		}
 	}

@@ -16,7 +16,8 @@ import (
 	"github.com/pacelinehq/paceline/scaling/internal/reason"
 )
 
-// Fill launches the instances that a side lacks, as far as its volumes, its budgets and the nodes allow.
+// Fill launches the instances that a side lacks, as far as its volumes, its budgets and the nodes allow. It stops leaving
+// instances early if the launches would exceed the group's ceiling, or if an unhealthy instance holds the capacity.
 func Fill(g *group.Group, s group.Side) group.Decision {
 	d := group.Unchanged(g)
 	source, missing := &g.Sources[s], g.Missing(s)
@@ -46,7 +47,7 @@ func Fill(g *group.Group, s group.Side) group.Decision {
 		}
 	}
 	if p.Unplaced > 0 {
-		d.Add(unblock(d.After, source.Template))
+		d.Add(stopSickForCapacity(d.After, source.Template))
 	}
 	d.Launch(s, p, launchCommand(g, s, placed, allowance.IsTrial))
 	return d
@@ -87,9 +88,9 @@ func stopEarly(g *group.Group, n int) group.Decision {
 	return d
 }
 
-// unblock stops one unhealthy instance whose replacement finds no node, if the replacement could then start on the
+// stopSickForCapacity stops one unhealthy instance whose replacement finds no node, if the replacement could then start on the
 // instance's own node. A serving instance stays until there is capacity.
-func unblock(g group.Group, t *fsm.Template) group.Decision {
+func stopSickForCapacity(g group.Group, t *fsm.Template) group.Decision {
 	d := group.Unchanged(&g)
 	if budget.Expendable(&g) == 0 || !budget.OtherChecksDue(&g).IsZero() {
 		return d

@@ -21,8 +21,9 @@ const (
 	failedMovePause = 24 * time.Hour
 )
 
-// Rebalance moves one instance of a quiet group to a node that has been ready for a while. It launches the successor,
-// whose row makes the instance leave in a later pass. Each move makes the group more even, so the moving ends.
+// Rebalance moves one instance of a quiet group from a crowded zone or node to a node that has been ready for a while. It
+// only launches the successor. The successor's row names the moved instance, which a later pass then sorts as leaving. Each
+// move makes the group more even, so the moving ends.
 func Rebalance(g *group.Group) group.Decision {
 	d := group.Unchanged(g)
 	if !isQuiet(g) || g.StopsFirst() || g.NumActive() >= g.Spec.MaxSize+g.Surge() {
@@ -79,7 +80,7 @@ func imbalance(g *group.Group, accepts func(*capacity.Node) bool) (to *capacity.
 		return fullestZone-zones[n.Zone] >= 2 || fullestNode[n.Zone]-n.Counts[name] >= 2
 	}
 	if !slices.ContainsFunc(g.Ledger.Nodes, evensOut) {
-		return nil, nil
+		return nil, nil // the usual case, which saves the search for candidates
 	}
 
 	targets := slices.DeleteFunc(g.Ledger.Candidates(g.Spec, t), func(n *capacity.Node) bool { return !evensOut(n) || !accepts(n) })
@@ -90,11 +91,11 @@ func imbalance(g *group.Group, accepts func(*capacity.Node) bool) (to *capacity.
 
 	return to, g.Usable[group.Own].Where(func(i *fsm.Instance) bool {
 		from := g.Ledger.Node(i.Node)
-		more := zones[from.Zone] - zones[to.Zone]
+		lead := zones[from.Zone] - zones[to.Zone]
 		if from.Zone == to.Zone {
-			more = from.Counts[name] - to.Counts[name]
+			lead = from.Counts[name] - to.Counts[name]
 		}
-		return more >= 2 && !g.IsProtected(i)
+		return lead >= 2 && !g.IsProtected(i)
 	})
 }
 
@@ -114,7 +115,8 @@ func IsFailedMove(g *group.Group, i *fsm.Instance) bool {
 	return failedSoon && !g.IsOutdated(i) && g.Now.Sub(i.Since) < failedMovePause
 }
 
-// Concentration says that one node has most of the group's instances although rebalancing could move one, or returns "".
+// Concentration says that one node has most of the group's instances although another node could take one, or returns "". If
+// a failed move keeps rebalancing off that other node, it says so too.
 func Concentration(g *group.Group) string {
 	if g.IsUpdating || g.Spec.EveryNode || g.Volumes.Exist() || g.Spec.Deleting {
 		return ""
@@ -129,7 +131,8 @@ func Concentration(g *group.Group) string {
 		}
 	}
 	most := perNode[fullest]
-	if most < 2 || 2*most <= max(len(serving), g.Spec.Desired) {
+	size := max(len(serving), g.Spec.Desired)
+	if most < 2 || 2*most <= size {
 		return ""
 	}
 

@@ -16,17 +16,18 @@ import (
 	"github.com/pacelinehq/paceline/scaling/internal/rollout"
 )
 
-// Ended returns the commands that forget all ended instances but the newest few, and all that are old.
+// Ended returns the commands that forget ended instances: those older than KeepEndedFor, and those beyond the newest
+// KeepEnded. A row stays while it is needed for its logs, or as evidence for another stage.
 func Ended(g *group.Group) (commands []fsm.Command) {
 	newest := g.Ended.Sorted(func(a, b *fsm.Instance) int { return cmp.Or(b.Since.Compare(a.Since), cmp.Compare(b.ID, a.ID)) })
-	kept := slices.Concat(failuresWithLogs(g, newest), claims.Evidence(g))
+	needed := slices.Concat(failuresWithLogs(g, newest), claims.Evidence(g))
 
 	var gone instance.List
 	for k, i := range newest {
 		isOld := g.Now.Sub(i.Since) > g.Limits.KeepEndedFor
 		isExcess := k >= g.Limits.KeepEnded && !isCounted(g, i)
-		pacesMoves := launches.IsFailedMove(g, i) || repair.IsRemembered(i, g.Now)
-		if (isOld || isExcess) && !slices.Contains(kept, i) && !rollout.IsHarmEvidence(g, i) && !pacesMoves {
+		delaysNextMove := launches.IsFailedMove(g, i) || repair.IsRemembered(i, g.Now)
+		if (isOld || isExcess) && !slices.Contains(needed, i) && !rollout.IsHarmEvidence(g, i) && !delaysNextMove {
 			gone = append(gone, i)
 		}
 	}

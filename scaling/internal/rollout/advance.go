@@ -38,7 +38,7 @@ func Advance(g *group.Group, placed capacity.Placement) group.Progress {
 	if g.Rollout == nil || g.RolloutIs(fsm.RolloutFailed) {
 		return group.Progress{}
 	}
-	if end := concludeShort(g); end.Command != nil {
+	if end := concludeBelowDesired(g); end.Command != nil {
 		return end
 	}
 
@@ -54,6 +54,7 @@ func Advance(g *group.Group, placed capacity.Placement) group.Progress {
 		c, s = advanceReplacing(g, c, placed)
 	}
 
+	// A rollback keeps its state when it stalls, and a paused rollout records no stall.
 	obstacle := strings.ToValidUTF8(s.reason, "?") // or the stored text would never equal the proposed one
 	switch c.State {
 	case fsm.RolloutRollingBack:
@@ -65,16 +66,18 @@ func Advance(g *group.Group, placed capacity.Placement) group.Progress {
 		}
 	}
 
-	if !c.Excuse && !c.Remeasure && c.RolloutProgress == g.Rollout.RolloutProgress {
+	hasNews := c.Excuse || c.Remeasure || c.RolloutProgress != g.Rollout.RolloutProgress
+	if !hasNews {
 		return group.Progress{Wake: s.wake}
 	}
 	return group.Progress{Command: c, Wake: s.wake}
 }
 
-// advanceReplacing counts the instances that were replaced, and notes a wait for a protected instance.
+// advanceReplacing adds the progress of a rolling update to the command: how many instances are replaced, and which
+// protected instance the rollout waits for. It also says whether the rollout has stalled.
 func advanceReplacing(g *group.Group, c fsm.AdvanceRollout, placed capacity.Placement) (_ fsm.AdvanceRollout, s stall) {
 	progressAt := g.Rollout.ProgressAt
-	if c.State == fsm.RolloutRollingBack {
+	if c.State == fsm.RolloutRollingBack { // a rollback records no count, so each instance that starts is its progress
 		for _, i := range g.Usable[own].Where(instance.Serves) {
 			progressAt = compare.Later(progressAt, i.Since)
 		}
@@ -104,13 +107,13 @@ func replacingStall(g *group.Group, placed capacity.Placement, progressAt time.T
 		return stall{reason: budget.TerminationObstacle(g)}
 	case cannotTry(g):
 		return stall{reason: "the version cannot be tested while maxSize is 0"}
-	case g.NumBaked() >= g.Keep[own]: // old instances may drain for as long as their template allows
+	case g.NumBaked() >= g.Keep[own]: // only the old instances' end is awaited, for as long as their template allows
 		if late := g.Ending.Where(g.IsOutdated).Where(g.IsOverdue); len(late) > 0 {
 			return stall{reason: fmt.Sprintf("instance %s is not stopping; check the log of node %s", late[0].ID, late[0].Node)}
 		}
 		return stall{}
 	case g.NumBaked() == len(g.Usable[own]) && lacksCapacity(g, placed):
-		if g.ExpectsNode != nil && g.ExpectsNode(g.State, g.Spec.Name) && g.Now.Before(deadline) {
+		if g.ExpectsNode != nil && g.ExpectsNode(g.State, g.Spec.Name) && g.Now.Before(deadline) { // a pool will add a node
 			return stall{wake: deadline}
 		}
 		advice, wake := capacityAdvice(g)
@@ -118,7 +121,7 @@ func replacingStall(g *group.Group, placed capacity.Placement, progressAt time.T
 	case failure != "":
 		return stall{reason: failure}
 	case len(faults) >= EnoughFailures && !canRunElsewhere(g, faults, placed.Nodes):
-		// Nodes that share a machine learn only by a launch that an old instance has the port.
+		// If nodes share a machine, an old instance on another node may hold the port. Only a failed launch shows that.
 		hasFixedPort := capacity.FixedPort(g.Sources[own].Template) != 0
 		return stall{reason: "no node can start it: " + faults[len(faults)-1].Reason + stopFirstAdvice(g, hasFixedPort)}
 	case OldIsIll(g):
@@ -150,7 +153,8 @@ func hasReservations(g *group.Group) bool {
 	return claims.Sides[own].Len()+claims.Sides[baseline].Len() > 0
 }
 
-// awaitedProtection names the protected old instance that the rollout waits for longest, or returns "".
+// awaitedProtection describes the protected old instance that the rollout waits for longest, or returns "". isEndless is set
+// if its protection never expires.
 func awaitedProtection(g *group.Group) (text string, isEndless bool) {
 	var awaited instance.List
 	for _, s := range []group.Side{old, baseline} {
@@ -191,13 +195,14 @@ func capacityAdvice(g *group.Group) (advice string, wake time.Time) {
 		return unavailableAdvice(g, needed), wake
 	}
 	fits, faultWake := fitsInPlace(g, g.Spec.Desired)
-	return shrinkAdvice(g, min(fits, len(g.Usable[old])+len(g.Usable[own]))), compare.Sooner(wake, faultWake)
+	present := len(g.Usable[old]) + len(g.Usable[own])
+	return shrinkAdvice(g, min(fits, present)), compare.Sooner(wake, faultWake)
 }
 
-// shrinkAdvice tells the user to shrink the group to a size that fits. In a rollout without a base size, missing
-// instances count as unavailable, so a group that is too large for the fleet would never stop an old instance.
+// shrinkAdvice tells the user to shrink the group to a size that fits. Unless a rollout has a [BaseSize], missing instances
+// count against maxUnavailable, so a group that is too large for the fleet would never stop an old instance.
 func shrinkAdvice(g *group.Group, size int) string {
-	if size == 0 || size >= g.Spec.Desired {
+	if size == 0 || size >= g.Spec.Desired { // shrinking would not help
 		return stopFirstAdvice(g, size > 0)
 	}
 

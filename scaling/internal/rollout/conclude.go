@@ -49,7 +49,7 @@ func Conclude(g *group.Group) group.Progress {
 		p.State = fsm.RolloutRolledBack
 	case complete && g.NumBaked() > 0:
 		p = fsm.RolloutProgress{State: fsm.RolloutSucceeded, Step: g.Keep[own], Replaced: g.Keep[own]}
-	case complete:
+	case complete: // the group has size 0, so no instance has tried the version
 		p = fsm.RolloutProgress{State: fsm.RolloutSucceeded, Outcome: fsm.NotTried}
 	case failure != "" && g.IsTrying():
 		p.State, p.Outcome = afterFailure(g, failure)
@@ -67,8 +67,9 @@ func command(g *group.Group, p fsm.RolloutProgress) fsm.AdvanceRollout {
 // isComplete reports whether the group's release has its whole size, baked, and no old instance or step is left.
 func isComplete(g *group.Group) bool {
 	baked := g.NumBaked()
-	hasOld := g.Instances.Any(func(i *fsm.Instance) bool { return !i.State.Terminal() && isAwaited(g, i) })
-	hasSteps := StepShare(g) > 0 || len(g.Usable[baseline]) > g.Usable[baseline].Count(g.IsProtected)
+	hasOld := g.Instances.Any(func(i *fsm.Instance) bool { return !i.State.Terminal() && mustEndFirst(g, i) })
+	baselineToStop := len(g.Usable[baseline]) - g.Usable[baseline].Count(g.IsProtected)
+	hasSteps := StepShare(g) > 0 || baselineToStop > 0
 
 	// A scale-in might stop the last old instance. That must not complete a rollout that is paused or has failed.
 	staysFailed := g.RolloutIs(fsm.RolloutFailed) && (baked == 0 || !g.Previous.IsZero())
@@ -76,8 +77,9 @@ func isComplete(g *group.Group) bool {
 	return baked >= g.Keep[own] && !g.IsBaking && !hasOld && !hasSteps && !awaitsPerson
 }
 
-// isAwaited reports whether a rollout waits for the end of an instance. It does not wait for one that is stranded on a down node.
-func isAwaited(g *group.Group, i *fsm.Instance) bool {
+// mustEndFirst reports whether an instance must end before the rollout is complete. Every old instance must, unless it is
+// stranded: its node cannot learn of the stop.
+func mustEndFirst(g *group.Group, i *fsm.Instance) bool {
 	return g.IsOutdated(i) && !g.State.IsStranded(i)
 }
 
@@ -88,7 +90,8 @@ func cannotTry(g *group.Group) bool {
 	return g.Spec.Closed() && g.IsTrying() && !g.Previous.IsZero() && !isJob
 }
 
-// afterFailure returns the state and the outcome of a rollout whose version has failed.
+// afterFailure returns the state and the outcome of a rollout whose version has failed. The rollout rolls back if the
+// group's settings ask for that. If only a user may roll back, the outcome says why, and gives the command.
 func afterFailure(g *group.Group, failure string) (state fsm.RolloutState, outcome string) {
 	obstacle := g.RollbackObstacle()
 	switch {
@@ -151,7 +154,8 @@ func oldIsWell(g *group.Group) bool {
 	expected := g.Want[old]
 	if g.Rollout != nil && g.Rollout.BaseSize > 0 {
 		neverRan := g.Spec.Desired - BaseSize(g)
-		hasRun := max(expected-neverRan, len(remaining(g)))
+		stillActive := len(yetToReplace(g))
+		hasRun := max(expected-neverRan, stillActive)
 		expected = min(expected, hasRun)
 	}
 	serving := g.Instances.Count(func(i *fsm.Instance) bool { return g.IsOutdated(i) && i.Serves() })

@@ -25,7 +25,8 @@ func IsReplacing(g *group.Group) bool {
 	return !awaitsPerson && StepShare(g) == 0 && g.Traffic.Main() != fsm.PoolCanary
 }
 
-// BaseSize returns the size from which maxUnavailable counts.
+// BaseSize returns the size from which maxUnavailable counts: the instances that ran when the rollout began, up to the
+// desired size.
 func BaseSize(g *group.Group) int { return min(g.Rollout.BaseSize, g.Spec.Desired) }
 
 // spareServing returns how many serving instances may stop within maxUnavailable. That counts from the base size, or from
@@ -36,11 +37,12 @@ func spareServing(g *group.Group) int {
 	if available >= g.Spec.Desired {
 		size = g.Spec.Desired
 	}
-	return available - (size - g.Spec.Update.MaxUnavailable)
+	mustServe := size - g.Spec.Update.MaxUnavailable
+	return available - mustServe
 }
 
-// remaining returns the active instances that the rollout has yet to replace.
-func remaining(g *group.Group) instance.List {
+// yetToReplace returns the active instances that the rollout has yet to replace.
+func yetToReplace(g *group.Group) instance.List {
 	return slices.Concat(g.Usable[old], g.Usable[baseline], g.Leaving.Where(g.IsOutdated))
 }
 
@@ -58,7 +60,8 @@ func isOutOfCapacity(g *group.Group) bool {
 	return IsReplacing(g) && ownClaim(g).Unplaced > 0 && !g.HasSilentNodes()
 }
 
-// MakeCapacity stops old instances, within maxUnavailable, and reserves their capacity for the new instances that found no node.
+// MakeCapacity lets a rollout proceed when its new instances have found no node. It swaps old instances for new ones, within
+// maxUnavailable. Near the end, it also stops the last old instances, for which no new ones fit.
 func MakeCapacity(g *group.Group) group.Decision {
 	d := group.Unchanged(g)
 	if !isOutOfCapacity(g) {
@@ -71,10 +74,11 @@ func MakeCapacity(g *group.Group) group.Decision {
 	}
 
 	claim := ownClaim(g)
-	atOnce := max(1, g.Spec.Update.MaxUnavailable)
 	unbaked := len(g.Usable[own]) - g.NumBaked()
 	underWay := g.Launching + unbaked + claim.Pending()
-	swaps, wake := findSwaps(g, min(claim.Unplaced-claim.Pending(), atOnce-underWay))
+	lackingNodes := claim.Unplaced - claim.Pending() // a pending reservation already has its node
+	mayBegin := swapsAtOnce(g) - underWay
+	swaps, wake := findSwaps(g, min(lackingNodes, mayBegin))
 	d.WakeAt(wake)
 	for _, s := range affordable(swaps, spareServing(g)) {
 		d.StopForCapacity(s.stops, fsm.StopInstances{Cause: fmt.Sprintf("replaced by %s, which needs its capacity", g.Spec.Release())})
@@ -82,12 +86,22 @@ func MakeCapacity(g *group.Group) group.Decision {
 		underWay++
 	}
 
-	isFinishing := isEnoughReplaced(g) && len(remaining(g)) <= atOnce
-	if isFinishing { // launch no more old instances, because they would have to stop again
-		d.After.Want[old] = 0
+	if isEnoughReplaced(g) && len(yetToReplace(g)) <= swapsAtOnce(g) {
+		d.Add(retireOldSide(&d.After, underWay))
 	}
-	if isFinishing && underWay == 0 {
-		last := remaining(g).Where(func(i *fsm.Instance) bool { return !g.IsProtected(i) })
+	return d
+}
+
+// swapsAtOnce returns how many new instances may be under way on a full fleet: waiting for capacity, starting or baking.
+func swapsAtOnce(g *group.Group) int { return max(1, g.Spec.Update.MaxUnavailable) }
+
+// retireOldSide winds down the last old instances of a rollout on a full fleet. It ends their launches, because they
+// would have to stop again. Once no new instance is under way, it stops those that are not protected.
+func retireOldSide(g *group.Group, underWay int) group.Decision {
+	d := group.Unchanged(g)
+	d.After.Want[old] = 0
+	if underWay == 0 {
+		last := yetToReplace(g).Where(func(i *fsm.Instance) bool { return !g.IsProtected(i) })
 		d.StopForCapacity(last, fsm.StopInstances{Cause: fmt.Sprintf("replaced by %s, of which no more instances fit", g.Spec.Release())})
 	}
 	return d
@@ -97,7 +111,7 @@ func MakeCapacity(g *group.Group) group.Decision {
 func affordable(swaps []swap, spare int) []swap {
 	for k, s := range swaps {
 		spare -= s.stops.Serving()
-		if spare < 0 && s.stops.Serving() > 0 {
+		if spare < 0 && s.stops.Serving() > 0 { // a swap that stops no serving instance is always affordable
 			return swaps[:k]
 		}
 	}
@@ -112,20 +126,21 @@ func unavailableNeeded(g *group.Group) (needed int, wake time.Time) {
 
 	swaps, wake := findSwaps(g, 1)
 	if len(swaps) > 0 {
-		needed = g.Spec.Update.MaxUnavailable + swaps[0].stops.Serving() - spareServing(g)
+		shortfall := swaps[0].stops.Serving() - spareServing(g) // of the cheapest swap
+		needed = g.Spec.Update.MaxUnavailable + shortfall
 	}
 	return needed, wake
 }
 
-// concludeShort ends a rollout that has replaced every instance, although some of the desired size found no node.
-func concludeShort(g *group.Group) group.Progress {
+// concludeBelowDesired ends a rollout that has replaced every instance, although some of the desired size found no node.
+func concludeBelowDesired(g *group.Group) group.Progress {
 	if !isOutOfCapacity(g) {
 		return group.Progress{}
 	}
 
 	baked := g.NumBaked()
 	isBusy := baked < len(g.Usable[own]) || g.IsBaking || g.Launching > 0 || hasReservations(g)
-	hasOld := len(remaining(g)) > 0 || g.Ending.Any(func(i *fsm.Instance) bool { return isAwaited(g, i) })
+	hasOld := len(yetToReplace(g)) > 0 || g.Ending.Any(func(i *fsm.Instance) bool { return mustEndFirst(g, i) })
 	if isBusy || hasOld {
 		return group.Progress{}
 	}

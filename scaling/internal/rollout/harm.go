@@ -35,9 +35,9 @@ func harmVerdict(g *group.Group) verdict {
 }
 
 // MemoryVerdict says that a rollout's version keeps running out of memory while the old one did not, or returns "".
-// Kills on one node prove nothing while the version serves on other nodes.
+// Memory kills on one node prove nothing while the version serves on other nodes.
 func MemoryVerdict(g *group.Group, r *fsm.Rollout) string {
-	kills := Kills(g, r).Where(func(i *fsm.Instance) bool { return !i.Since.Before(r.JudgedFrom) })
+	kills := MemoryKills(g, r).Where(func(i *fsm.Instance) bool { return !i.Since.Before(r.JudgedFrom) })
 	if len(kills) < repeatedKills || lastOldKill(g, r) != nil || onlyRaisesMemory(g, r) {
 		return ""
 	}
@@ -50,8 +50,8 @@ func MemoryVerdict(g *group.Group, r *fsm.Rollout) string {
 	return fmt.Sprintf("%d instances ran out of memory, which those of %s did not", len(kills), r.FromName())
 }
 
-// Kills returns the instances of a rollout's release that ran out of memory.
-func Kills(g *group.Group, r *fsm.Rollout) instance.List {
+// MemoryKills returns the instances of a rollout's release that ran out of memory.
+func MemoryKills(g *group.Group, r *fsm.Rollout) instance.List {
 	return g.Instances.Where(func(i *fsm.Instance) bool { return i.Release() == r.To && i.RanOutOfMemory() })
 }
 
@@ -78,7 +78,8 @@ func IsHarmEvidence(g *group.Group, i *fsm.Instance) bool {
 	}
 
 	r := g.State.LastRollout(g.Spec.Name)
-	return i.ControlOf == r.ID || i == lastOldKill(g, r) || slices.Contains(Kills(g, r).Last(g.Limits.KeepEnded), i)
+	newestKills := MemoryKills(g, r).Last(g.Limits.KeepEnded)
+	return i.ControlOf == r.ID || i == lastOldKill(g, r) || slices.Contains(newestKills, i)
 }
 
 // PausesForHarm reports whether old instances stay a little longer because harm is likely. Once they are gone, only a
@@ -91,7 +92,7 @@ func PausesForHarm(g *group.Group) (pauses bool, wake time.Time) {
 		return false, time.Time{}
 	}
 
-	var healthyAt time.Time
+	var healthyAt time.Time // of the newest baked instance, from which the pause counts
 	for _, i := range g.Usable[own].Where(g.HasBaked) {
 		healthyAt = compare.Later(healthyAt, i.HealthyAt)
 	}
@@ -123,6 +124,7 @@ func uselessRelease(g *group.Group) (fsm.Release, bool) {
 		return fsm.Release{}, false
 	}
 
+	// This rollout reverts an earlier one, whose watch has the figures.
 	watched, ok := g.State.Rollouts.Get(fsm.RolloutKey(r.Group, r.Reverts))
 	return r.From, ok && failsMostRequests(watched.Watch.New, watched.Watch.Old)
 }

@@ -25,7 +25,8 @@ func AdvanceHeld(g *group.Group, runObstacle string) (result group.Progress) {
 	return result
 }
 
-// progressBehindGroup returns the state of a rollout that waits for another group.
+// progressBehindGroup returns the state of a rollout that waits for another group. The rollout stalls once neither group has
+// made progress within its deadline. A rollout that is neither running nor stalled stays as it is.
 func progressBehindGroup(g *group.Group) (p fsm.RolloutProgress, wake time.Time) {
 	if !g.RolloutIs(fsm.RolloutRunning) && !g.RolloutIs(fsm.RolloutStalled) {
 		return g.Rollout.RolloutProgress, wake
@@ -35,15 +36,16 @@ func progressBehindGroup(g *group.Group) (p fsm.RolloutProgress, wake time.Time)
 	if g.State.AwaitedGroup(g.Spec) == "" { // a wait for links ends by itself
 		return p, wake
 	}
-	s := stallAfter(g, lastProgressAhead(g).Add(g.Spec.Update.DeadlineOrDefault()), g.StartWait)
+	s := stallAfter(g, lastProgressWithLinks(g).Add(g.Spec.Update.DeadlineOrDefault()), g.StartWait)
 	if s.reason != "" {
 		p.State, p.Outcome = fsm.RolloutStalled, reason.Shorten(s.reason)
 	}
 	return p, s.wake
 }
 
-// lastProgressAhead returns when this rollout, or the rollout of a linked group, last made progress. A running migration counts.
-func lastProgressAhead(g *group.Group) time.Time {
+// lastProgressWithLinks returns when this rollout, or the rollout of a linked group, last made progress. While a linked group's
+// runFirst is running, that is now.
+func lastProgressWithLinks(g *group.Group) time.Time {
 	at := g.Rollout.ProgressAt
 	for _, name := range g.State.LinkedGroups(g.Spec.Name) {
 		if run := g.State.AwaitedRun(name); run != nil && run.State.Claimed() {

@@ -37,7 +37,7 @@ func overlapBakes(g *group.Group) (s group.Shares, wake time.Time) {
 
 	ready, wake := readyToCount(g, advances)
 	ready = ready.First(allowed)
-	if len(ready) > baked {
+	if len(ready) > baked { // the baked instances come first in the list, and the rest count early
 		s.IsBaking = !advances || baked <= stepSize(g) // success needs a second full bake, and no doubt
 		s.Early = map[*fsm.Instance]bool{}
 		for _, i := range ready[baked:] {
@@ -47,8 +47,9 @@ func overlapBakes(g *group.Group) (s group.Shares, wake time.Time) {
 	return s, compare.Sooner(wake, g.NextBake(own))
 }
 
-// readyToCount returns the new instances that have served for overlapAfter, the longest serving first. If the rollout does
-// not advance, an instance must also have baked, or have served since before the rollout's last progress.
+// readyToCount returns the new instances that may count as baked, the longest serving first. Each has served for
+// overlapAfter. Unless the overlap advances, only instances that may already count qualify: those that have baked, or have
+// served since before the rollout's last progress.
 func readyToCount(g *group.Group, advances bool) (ready instance.List, wake time.Time) {
 	for _, i := range g.Usable[own].Where(instance.Serves) {
 		since := group.ServingSince(i)
@@ -80,23 +81,26 @@ func MayOverlap(g *group.Group) bool {
 	}
 
 	willBeWatched := g.Spec.Service != nil && u.WatchOrDefault() > 0 && g.State.WatchObstacle(g.Spec, g.Rollout) == ""
-	return willBeWatched && !needsTimeToStart(g)
+	return willBeWatched && healthyMeansReady(g)
 }
 
-// needsTimeToStart reports whether a healthy instance may not be able to replace another one yet: nothing checks it,
-// it gets its traffic slowly, or it has shards to take over.
-func needsTimeToStart(g *group.Group) bool {
+// healthyMeansReady reports whether a new instance can take over from an old one as soon as it is healthy. It cannot if
+// nothing checks its health, if it gets its traffic slowly, or if it has shards to take over.
+func healthyMeansReady(g *group.Group) bool {
 	t := g.Sources[own].Template
-	if t == nil || g.Spec.Check(t).Type == fsm.CheckNone || g.Spec.Service.Balancer.SlowStart > 0 {
-		return true
+	if t == nil { // the template was deleted, so its health check is unknown
+		return false
+	}
+	if g.Spec.Check(t).Type == fsm.CheckNone || g.Spec.Service.Balancer.SlowStart > 0 {
+		return false
 	}
 
 	for _, k := range g.State.Keyspaces.All() {
 		if k.Owners == g.Spec.Name {
-			return true
+			return false
 		}
 	}
-	return false
+	return true
 }
 
 // isInDoubt reports whether the new version is uncertain enough that the next old instance waits for a whole bake.

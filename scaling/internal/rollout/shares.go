@@ -42,7 +42,7 @@ func split(g *group.Group) (s group.Shares, wake time.Time) {
 	s.Want[own], s.Keep[own] = size, size
 
 	switch {
-	case !g.IsUpdating:
+	case !g.IsUpdating: // the own side has the whole size
 	case StepShare(g) > 0:
 		s = splitForStep(g, s)
 	case g.Traffic.Main() == fsm.PoolCanary: // after a blue/green switch, old instances are only the last resort
@@ -97,10 +97,13 @@ func splitForStep(g *group.Group, s group.Shares) group.Shares {
 	share := StepShare(g)
 	n := fsm.InstancesFor(share, g.Spec.Desired)
 	if share < fsm.AllTraffic { // keep the canaries after a scale-in, because each stop restarts the measurement
-		n = max(n, min(len(g.Usable[own]), fsm.InstancesFor(share, g.Spec.MaxSize)))
+		atMaxSize := fsm.InstancesFor(share, g.Spec.MaxSize)
+		present := min(len(g.Usable[own]), atMaxSize)
+		n = max(n, present)
 	}
 	if g.RolloutIs(fsm.RolloutPaused) && g.Traffic.Share != share { // launch nothing for the next step
-		n = min(n, max(g.Rollout.Step, CanariesNeeded(g)))
+		reached := max(g.Rollout.Step, CanariesNeeded(g))
+		n = min(n, reached)
 	}
 
 	whole := max(g.Spec.Desired, 1)
@@ -114,8 +117,11 @@ func limitHarm(g *group.Group) (s group.Shares, wake time.Time) {
 	s = g.Shares
 	isPaused, wake := PausesForHarm(g)
 	if isPaused { // keep the old instances, and launch new ones only to fill gaps
-		s.Keep[old] = max(s.Keep[old], min(len(g.Usable[old]), g.Spec.Desired))
-		s.Want[own] = min(s.Want[own], max(len(g.Usable[own]), g.Spec.Desired-len(g.Usable[old])))
+		presentOld := min(len(g.Usable[old]), g.Spec.Desired)
+		s.Keep[old] = max(s.Keep[old], presentOld)
+
+		notCoveredByOld := g.Spec.Desired - len(g.Usable[old])
+		s.Want[own] = min(s.Want[own], max(len(g.Usable[own]), notCoveredByOld))
 	}
 	if DropsBadVersion(g) {
 		s.Want[old], s.Keep[old] = 0, 0
@@ -149,6 +155,8 @@ func sizeBaseline(g *group.Group) group.Shares {
 		s.Want[baseline] = CanariesNeeded(g)
 		s.Keep[baseline] = max(s.Want[baseline], len(g.Usable[baseline]))
 	}
-	s.Keep[baseline] = max(s.Keep[baseline], g.Spec.Desired-g.Usable[g.MainSide()].Serving())
+
+	mainSideLacks := g.Spec.Desired - g.Usable[g.MainSide()].Serving()
+	s.Keep[baseline] = max(s.Keep[baseline], mainSideLacks)
 	return s
 }

@@ -42,7 +42,7 @@ func CanariesNeeded(g *group.Group) int {
 // awaitedInstances says which instances the step still waits for, or returns "".
 func awaitedInstances(g *group.Group) string {
 	ready, wanted := g.Usable[own].Serving(), max(g.Want[own], 1)
-	if StepShare(g) == fsm.AllTraffic {
+	if StepShare(g) == fsm.AllTraffic { // a blue/green switch moves all traffic at once, so it waits for the bake
 		ready = g.NumBaked()
 	}
 	if ready < wanted {
@@ -79,17 +79,17 @@ func judge(g *group.Group) judgement {
 	}
 
 	e := g.Evidence[g.Spec.Name]
-	isKnown := e != nil && e.Split == g.Traffic
+	hasCounts := e != nil && e.Split == g.Traffic // the proxies have reported on the present split
 	for _, i := range g.Instances {
 		switch {
 		case g.Traffic.PoolOf(i) == fsm.PoolStable, i.HealthyAt.IsZero(): // it is not measured
 		case compare.Later(i.HealthyAt, i.Since).After(g.Traffic.Since):
 			return spoiledBecause("an instance was added or removed")
-		case isKnown && i.State.Active() && !slices.Contains(e.Nodes, i.Node):
+		case hasCounts && i.State.Active() && !slices.Contains(e.Nodes, i.Node):
 			return spoiledBecause("node " + i.Node + " is not responding")
 		}
 	}
-	if !isKnown {
+	if !hasCounts {
 		return undecided(g, "")
 	}
 
@@ -114,7 +114,8 @@ func judgeIncomplete(g *group.Group, e *group.Evidence) judgement {
 	return spoiledBecause("a node lost its request counts")
 }
 
-// judgeSlow gives slow canaries time. If they were cold when the measurement began, they are measured anew once they are warm.
+// judgeSlow withholds the verdict on slow canaries until they are warm, and have been measured for minSlowTime. If they were
+// cold when the measurement began, they are measured anew once they are warm.
 func judgeSlow(g *group.Group, v canary.Verdict) judgement {
 	if warm := warmAt(g); g.Traffic.Since.Before(warm) {
 		v.Outcome, v.Reason = canary.Undecided, "slower so far, but a canary may still be warming up"
@@ -161,7 +162,8 @@ func canaryVerdict(g *group.Group) (v verdict, wake time.Time) {
 	return v, j.wake
 }
 
-// advanceStep sets the share of a step, passes the step, or says what it waits for.
+// advanceStep adds the progress of a canary step or a blue/green switch to the command. It records the latest figures. Then
+// it sets the step's share of the traffic, passes the step, or says what the step waits for.
 func advanceStep(g *group.Group, c fsm.AdvanceRollout, placed capacity.Placement) (fsm.AdvanceRollout, stall) {
 	j := judge(g)
 	c.Remeasure = j.isSpoiled
@@ -181,7 +183,7 @@ func advanceStep(g *group.Group, c fsm.AdvanceRollout, placed capacity.Placement
 		if protected, _ := awaitedProtection(g); protected != "" { // it may use the capacity that the step needs
 			c.Waiting += "; " + protected
 		}
-	case c.Share != share:
+	case c.Share != share: // the instances are ready, so the step and its measurement begin
 		c.Share, c.Canary, c.Baseline = share, fsm.Measurement{}, fsm.Measurement{}
 	case share < fsm.AllTraffic && j.Outcome != canary.Sound:
 		c.Waiting = awaitedVerdict(g, j)
@@ -206,7 +208,8 @@ func awaitedVerdict(g *group.Group, j judgement) string {
 	return cmp.Or(j.Reason, g.Rollout.Waiting) // the last reason stays until the proxies have reported
 }
 
-// stepStall says why a step that is waiting for something has stalled.
+// stepStall says why a waiting step has stalled: its instances find no node, or its deadline has passed. waiting says what
+// the step waits for, or is "".
 func stepStall(g *group.Group, placed capacity.Placement, waiting string) stall {
 	if waiting == "" {
 		return stall{}
@@ -216,7 +219,7 @@ func stepStall(g *group.Group, placed capacity.Placement, waiting string) stall 
 	}
 
 	allowed := g.BakeTime() + g.Spec.Update.DeadlineOrDefault()
-	if g.Traffic.Share == StepShare(g) {
+	if g.Traffic.Share == StepShare(g) { // the step has begun, and its own duration is no delay
 		allowed += g.Spec.Update.StageTime(g.Traffic.Share)
 	}
 	lastFailure := cmp.Or(g.Sources[own].Backoff.Reason, g.Sources[old].Backoff.Reason)

@@ -27,13 +27,13 @@ func findSwaps(g *group.Group, n int) (swaps []swap, wake time.Time) {
 
 	order := g.StopOrder(old)
 	stoppable := map[string]instance.List{}
-	for _, i := range remaining(g).Sorted(order) {
+	for _, i := range yetToReplace(g).Sorted(order) {
 		if !g.IsProtected(i) {
 			stoppable[i.Node] = append(stoppable[i.Node], i)
 		}
 	}
 
-	var copies []*capacity.Node
+	var copies []*capacity.Node // of the nodes that have an instance to stop, and have not lately been at fault
 	for _, node := range g.Ledger.Candidates(g.Spec, t) {
 		switch faultEnd := nodeFaultEnd(g, node); {
 		case len(stoppable[node.Name]) == 0:
@@ -50,6 +50,7 @@ func findSwaps(g *group.Group, n int) (swaps []swap, wake time.Time) {
 			break
 		}
 
+		// Book the swap on the copy, so that the next round sees it.
 		for _, i := range best.stops {
 			best.node.Freeing.Add(g.Ledger.NeedOf(i))
 		}
@@ -61,8 +62,8 @@ func findSwaps(g *group.Group, n int) (swaps []swap, wake time.Time) {
 	return swaps, wake
 }
 
-// cheapestSwap returns the cheapest swap of all nodes, or zero if there is none. A node's swap is the shortest beginning
-// of its stoppable instances that frees enough capacity.
+// cheapestSwap returns the cheapest swap of all nodes, or zero if there is none. On each node it takes stoppable instances
+// in order, until they free enough capacity for a new one.
 func cheapestSwap(g *group.Group, nodes []*capacity.Node, stoppable map[string]instance.List, order instance.Order) (best swap) {
 	need := capacity.NeedOf(g.Sources[own].Template)
 	for _, node := range nodes {
@@ -100,7 +101,7 @@ func OldStopOrder(g *group.Group) (_ instance.Order, wake time.Time) {
 	rank := map[*fsm.Instance]int{} // lowest for the cheapest swap, and 0 for an instance that is in none
 	for k, s := range swaps {
 		for _, i := range s.stops {
-			rank[i] = k - len(swaps)
+			rank[i] = k - len(swaps) // negative, so that it goes before an instance without a rank
 		}
 	}
 	return func(a, b *fsm.Instance) int {

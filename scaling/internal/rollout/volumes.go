@@ -108,7 +108,8 @@ func advanceOnVolumes(g *group.Group, c fsm.AdvanceRollout, placed capacity.Plac
 	return c, s
 }
 
-// fetchStall says that the fetch takes too long, or keeps failing in a rollout that is never given up, such as a user's rollback.
+// fetchStall reports a stall if the fetch of the program has passed the rollout's deadline, or keeps failing. A fetch that
+// keeps failing gets here only in a rollout that is never given up, such as a user's rollback.
 func fetchStall(g *group.Group) stall {
 	keepsFailing, wake := fetchKeepsFailing(g)
 	if keepsFailing {

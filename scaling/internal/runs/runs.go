@@ -52,15 +52,17 @@ func Plan(g *group.Group) group.Decision {
 	return d
 }
 
+// planRun decides whether one living run gets a node, is stopped, or waits. A user's run that finds no node is stopped at
+// once, so that the user learns why.
 func planRun(g *group.Group, r *fsm.Run) outcome {
 	switch {
-	case r.State == fsm.RunStopping, r.State == fsm.RunPending && r.First:
+	case r.State == fsm.RunStopping, r.State == fsm.RunPending && r.First: // it is already stopping, or is left to PlaceAwaited
 		return outcome{}
 	case g.Spec.Deleting && !r.First: // a deleted group waits for its runFirst
 		return outcome{stopCause: "the group was deleted"}
 	case r.IsScheduled() && r.State.Unclaimed():
 		return planScheduled(g, r)
-	case r.State != fsm.RunPending:
+	case r.State != fsm.RunPending: // it has a node
 		return stopAt(g, r.PlacedAt.Add(r.Timeout.Std()), "timed out after "+r.Timeout.String())
 	case g.Volumes.RunWait() != "" && !g.State.IsLoadRun(r):
 		return stopAt(g, r.CreatedAt.Add(volumePatience), fmt.Sprintf("could not start within %s: %s", volumePatience, g.Volumes.RunWait()))
@@ -99,20 +101,21 @@ func PlaceAwaited(g *group.Group) (d group.Decision, obstacle string) {
 	}
 
 	claim := &g.Ledger.ClaimsOf(g.Spec.Name).Run
-	reserved := claim.Cancel()
+	reserved := claim.Cancel() // frees the reserved capacity for this placement
 	node, obstacle := place(g, g.AwaitedRun)
 	if node != "" {
 		return launch(g, g.AwaitedRun, node), ""
 	}
 
 	claim.Renew(reserved, nil)
-	if claim.Pending() > 0 {
+	if claim.Pending() > 0 { // ending instances will free the capacity
 		return d, ""
 	}
 	return d, obstacle
 }
 
-// place books a run on a node, or says why no node takes it. While a node is silent, both results may be "".
+// place books a run on a node, or says why no node takes it. While some node does not respond, a lack of capacity is not
+// final, so both results may be "".
 func place(g *group.Group, r *fsm.Run) (node, obstacle string) {
 	t := g.Ledger.TemplateOfRun(r)
 	if t == nil {
@@ -129,7 +132,8 @@ func place(g *group.Group, r *fsm.Run) (node, obstacle string) {
 	return node, obstacle
 }
 
-// book takes the capacity for a template from the best node, and binds the group's volumes to it. It returns "" if none fits.
+// book takes the capacity for a template from the best node, and binds the group's volumes to that node. It uses a shunned
+// node only if no other fits, and returns "" if none does.
 func book(g *group.Group, t *fsm.Template, shun capacity.Shun) (node string) {
 	candidates := g.Ledger.Candidates(g.Spec, t)
 	preferred := capacity.Best(shun.Preferred(candidates), g.Spec.Name, t, nil)
@@ -175,7 +179,8 @@ func cronObstacle(g *group.Group, r *fsm.Run) string {
 func PlaceVolumes(g *group.Group) group.Decision {
 	d := group.Unchanged(g)
 	set, t := g.Volumes.Set, g.Sources[group.Own].Template
-	if !set.AwaitsFiles() || set.Group != g.Spec.Name || set.Node != "" || t == nil || g.IsSettled {
+	needsNode := set.AwaitsFiles() && set.Group == g.Spec.Name && set.Node == "" // only the owner places shared volumes
+	if !needsNode || t == nil || g.IsSettled {
 		return d
 	}
 

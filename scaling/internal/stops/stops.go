@@ -1,5 +1,6 @@
 // Package stops has the stages that choose instances to stop. To keep an instance from being stopped, give it a
-// protection in package classify.
+// protection in package classify. A reason that holds only for scale-ins belongs in [Trim] instead. Trim also stops the
+// own side's surplus in a rollout, so such a reason must check that the group is not updating.
 package stops
 
 import (
@@ -14,7 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/scaling/internal/rollout"
 )
 
-// ForMove stops a group's instances, even protected ones, for the final pass of a move of its volumes.
+// ForMove stops a group's instances, even protected ones, while its volumes are frozen for the last copy of a move.
 func ForMove(g *group.Group) group.Decision {
 	d := group.Unchanged(g)
 	if to := g.Volumes.FrozenFor(g.Usable[group.Old]); to != "" {
@@ -47,16 +48,19 @@ func Trim(g *group.Group, s group.Side) group.Decision {
 	for _, i := range protected {
 		d.WakeAt(g.Protections[i].Until)
 	}
-	keep := max(g.Keep[s], len(protected))
+
+	keepForProtection := len(protected)
 	if s == group.Own || g.Spec.Closed() { // maxSize overrides protection
-		keep = max(g.Keep[s], min(keep, g.Spec.MaxSize))
+		keepForProtection = min(keepForProtection, g.Spec.MaxSize)
 	}
+	keep := max(g.Keep[s], keepForProtection)
+	sparesProtected := protects && len(protected) <= keep
 
 	order, wake := trimOrder(g, s)
 	d.WakeAt(wake)
-	sorted := g.Usable[s].Sorted(order)
+	sorted := g.Usable[s].Sorted(order) // protected instances come last
 	d.After.Usable[s] = sorted
-	d.StopWith(sorted.First(len(sorted)-keep), fsm.StopInstances{Cause: cause, SpareProtected: protects && len(protected) <= keep})
+	d.StopWith(sorted.First(len(sorted)-keep), fsm.StopInstances{Cause: cause, SpareProtected: sparesProtected})
 	return d
 }
 
@@ -82,8 +86,9 @@ func trimOrder(g *group.Group, s group.Side) (order instance.Order, wake time.Ti
 	return g.StopOrder(s), wake
 }
 
-// Spares stops the leaving instances outside the main pool of a traffic split, so that the main pool keeps the whole
-// budget. A canary or baseline instance lingers until its replacement serves, if its share of the traffic needs it.
+// Spares stops the leaving instances that a traffic split can spare: those outside its main pool. They would otherwise use
+// up the main pool's budget for replacements. A canary or baseline instance lingers until its replacement serves, if its
+// share of the traffic needs it.
 func Spares(g *group.Group) group.Decision {
 	d := group.Unchanged(g)
 	if len(g.Leaving) == 0 {

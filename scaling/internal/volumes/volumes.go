@@ -66,8 +66,8 @@ func (v *Volumes) MovingTo(phase fsm.MovePhase) string {
 	return ""
 }
 
-// FrozenFor returns the target of a move that needs the group's instances stopped, or "". An old instance may be the
-// guest of a volume that the group's release no longer mounts.
+// FrozenFor returns the target node of a move that needs the group's instances stopped, or "". It also checks the volumes of
+// the old instances, which may mount a shared volume that the group's release no longer does.
 func (v *Volumes) FrozenFor(old instance.List) string {
 	if to := v.MovingTo(fsm.MoveFrozen); to != "" || v.ledger.State.VolumeSets.Len() == 0 {
 		return to
@@ -96,7 +96,8 @@ func (v *Volumes) Wait() string {
 	return v.SharingWait()
 }
 
-// RunWait says what a pending run has to wait for, or returns "".
+// RunWait says what a pending run has to wait for, or returns "". Beyond the reasons of [Volumes.Wait], a run waits for the
+// whole restore of a dump, and for a move that is in its waiting phase.
 func (v *Volumes) RunWait() string {
 	if v.Exist() && v.Set.Loading != "" {
 		return "its volumes await the dump of backup " + v.Set.Loading
@@ -129,13 +130,15 @@ func (v *Volumes) SharingWait() string {
 	return v.ownerWait()
 }
 
-// ownerWait names an owner that has yet to start on a new volume which the group mounts, or returns "". The node
-// enforces this order. The planner waits too, so that the owner's long first start does not fail the guest's rollout.
+// ownerWait names another group that has yet to start on a new volume which it owns and this group mounts, or returns "".
+// The node starts the owner first in any case. The planner waits too, so that the owner's long first start does not fail
+// this group's rollout.
 func (v *Volumes) ownerWait() string {
 	s := v.ledger.State
 	for _, vs := range v.sets {
 		owner, exists := s.Groups.Get(vs.Group)
-		if !exists || vs.Group == v.group.Name || (owner.Desired == 0 && s.AwaitedRun(owner.Name) == nil) {
+		willStart := exists && (owner.Desired != 0 || s.AwaitedRun(owner.Name) != nil)
+		if !willStart || vs.Group == v.group.Name {
 			continue
 		}
 
@@ -185,9 +188,10 @@ func (v *Volumes) RestartObstacle(present instance.List) string {
 	return obstacle
 }
 
-// ExpiredLoad returns the command that undoes a restore whose lease has run out, or else the time when it runs out.
-// A group that is being deleted does not wait for that, because nothing is planned for it once it is gone.
-func (v *Volumes) ExpiredLoad() (rollBack fsm.Command, wake time.Time) {
+// RollBackAbandonedRestore returns the command that undoes a restore of the group's volumes which no node continues. The
+// restoring node holds a lease, which it renews while it works. Until the lease expires there is no command, and wake is the
+// expiry. A group that is being deleted rolls back at once, because nothing is planned for it once it is gone.
+func (v *Volumes) RollBackAbandonedRestore() (rollBack fsm.Command, wake time.Time) {
 	vs, _ := v.ledger.State.VolumeSets.Get(v.group.Name)
 	if !vs.HasLease() {
 		return nil, time.Time{}

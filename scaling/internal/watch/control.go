@@ -45,10 +45,11 @@ func (w watcher) whileComparing() step {
 func (w watcher) awaitControl() step {
 	watch, old := w.watched.Watch, w.watched.FromName()
 	ended := w.Instances.Where(func(i *fsm.Instance) bool { return i.ControlOf == w.watched.ID && !i.LaunchedAt.Before(watch.Since) })
-	for k, i := range ended {
+	for k, i := range ended { // the earlier controls of this comparison
 		isNodesFault := i.NodeFault || i.State == fsm.Lost
+		hasTriesLeft := k+1 < rollout.EnoughFailures
 		switch {
-		case isNodesFault && k+1 < rollout.EnoughFailures: // PlanControl tries again
+		case isNodesFault && hasTriesLeft: // PlanControl tries again
 		case i.State == fsm.Failed && i.HealthyAt.IsZero():
 			return report(watch.Outcome, fmt.Sprintf("an instance of %s failed to start: %s", old, reason.OrUnknown(i.Reason)))
 		default:
@@ -60,14 +61,15 @@ func (w watcher) awaitControl() step {
 	return w.after(watch.Since.Add(limit), report(watch.Outcome, fmt.Sprintf("no instance of %s became healthy within %s", old, limit)))
 }
 
-// judge acts on a comparison with a healthy control.
+// judge acts on a comparison whose control is healthy. It rolls back a version whose harm is proven, and resumes the watch
+// if the old version does no better. Otherwise the comparison goes on until its time is over.
 func (w watcher) judge() step {
 	switch kills := rollout.MemoryVerdict(w.Group, w.watched); {
 	case w.Finding.Harm == canary.HarmProven:
 		return w.rollBack(w.Finding.Reason)
 	case kills != "" && w.Finding.Harm != canary.HarmOld:
 		return w.rollBack(kills)
-	case w.AwaitsProblems:
+	case w.AwaitsProblems: // the version cannot be cleared before the group's problems are known
 		return step{}
 	}
 
@@ -86,6 +88,7 @@ func (w watcher) judge() step {
 
 func (w watcher) canCompareAgain() bool { return w.Now.Before(w.watched.Watch.Until) }
 
+// rollBack ends the watch with a rollback. The outcome warns if the rollout had a runFirst, whose effects remain.
 func (w watcher) rollBack(verdict string) step {
 	if w.watched.Run != 0 {
 		verdict = reason.Join(verdict, "its runFirst command was not undone")
@@ -109,7 +112,8 @@ func (w watcher) acquit(began time.Time) step {
 	return w.after(began.Add(minComparison), resume(cmp.Or(w.Finding.Reason, text)))
 }
 
-// withoutVerdict ends an undecided comparison if its control runs on the wrong node, or when its time is over.
+// withoutVerdict ends an undecided comparison if its control is not on the node of the errors, or after maxComparison. The
+// watch then resumes. It ends with a report instead if a sign of harm remains, and no time is left for another comparison.
 func (w watcher) withoutVerdict() step {
 	if n := w.suspectNode(); n != nil && n.Name != w.Control.Node && w.canCompareAgain() {
 		return resume(fmt.Sprintf("no verdict: the errors are on node %s, so %s must run there", n.Name, w.watched.FromName()))

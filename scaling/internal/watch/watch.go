@@ -123,7 +123,7 @@ func (w watcher) whileWatching() step {
 	switch {
 	case hasAlarm && !isOver:
 		return w.after(w.pauseEnd(), alarm).orAt(alarm.wake)
-	case hasAlarm && inGrace && watch.Since.Before(watch.Until):
+	case hasAlarm && inGrace && watch.Since.Before(watch.Until): // no comparison has ended since the watch's end
 		return alarm
 	case !isOver, awaitsFinding && inGrace:
 		return step{wake: alarm.wake}
@@ -131,6 +131,7 @@ func (w watcher) whileWatching() step {
 	return step{state: fsm.WatchPassed, outcome: w.passedOutcome(), wake: alarm.wake}
 }
 
+// passedOutcome returns the outcome of a watch that has passed, with any doubt that remains.
 func (w watcher) passedOutcome() string {
 	switch problems := w.Problems[w.Spec.Name]; {
 	case w.State.Maintenances.Has(w.Spec.Name):
@@ -180,11 +181,11 @@ func (w watcher) onSignOfHarm() step {
 // onProblem answers a problem in the group's status, which is the weakest sign. obstacle rules a comparison out, or is "".
 func (w watcher) onProblem(problem, obstacle string) step {
 	switch {
-	case obstacle != "":
+	case obstacle != "": // report it below
 	case w.Spec.Service != nil:
 		return step{state: fsm.WatchComparing, outcome: problem}
-	case len(rollout.Kills(w.Group, w.watched)) > 0 && w.Now.Before(w.watched.Watch.Until):
-		return step{} // a kill on another node would still be a verdict
+	case len(rollout.MemoryKills(w.Group, w.watched)) > 0 && w.Now.Before(w.watched.Watch.Until):
+		return step{} // wait, because a further memory kill could still justify a rollback
 	default:
 		obstacle = "the group has no traffic to compare"
 	}
@@ -193,8 +194,8 @@ func (w watcher) onProblem(problem, obstacle string) step {
 	return w.after(w.watched.EndedAt.Add(problemsLinger), report(problem, obstacle))
 }
 
-// newProblem returns a problem that has begun with the rollout or since, a loop if there is one; zero for none. It ignores
-// the errors of a group that has always had some, because they come and go as a problem.
+// newProblem returns a problem that began with the rollout or later, or zero. It prefers a crash loop. It ignores failing
+// requests if the group also had some before the rollout, or if that is not known yet.
 func (w watcher) newProblem() (found group.Problem) {
 	for _, p := range w.Problems[w.Spec.Name] {
 		begun := w.watched.StartedAt
@@ -211,8 +212,9 @@ func (w watcher) newProblem() (found group.Problem) {
 	return found
 }
 
-// afterSwitch compares the versions between a blue/green switch and the rollout's end. The old instances still run, so
-// one of them gets traffic again. The verdict is left to rollout.Conclude.
+// afterSwitch compares the versions between a blue/green switch and the rollout's end. The old instances still run, so on a
+// sign of harm one of them gets traffic again, and serves as the control. afterSwitch only begins and ends such comparisons;
+// rollout.Conclude acts on proven harm.
 func (w watcher) afterSwitch() step {
 	watch := w.watched.Watch
 	kept := w.Usable[group.Old].Where(func(i *fsm.Instance) bool { return i.Serves() && i.Release() == w.watched.From })
@@ -223,7 +225,8 @@ func (w watcher) afterSwitch() step {
 			return step{}
 		}
 		onSuspectNode := slices.IndexFunc(kept, func(i *fsm.Instance) bool { return i.Node == w.Finding.Node })
-		return w.after(w.pauseEnd(), step{state: fsm.WatchComparing, outcome: sign, instance: kept[max(0, onSuspectNode)].ID})
+		control := kept[max(0, onSuspectNode)] // the first one, if none is on the node of the errors
+		return w.after(w.pauseEnd(), step{state: fsm.WatchComparing, outcome: sign, instance: control.ID})
 	}
 
 	if !slices.Contains(kept.IDs(), watch.Instance) {
