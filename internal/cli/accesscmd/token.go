@@ -86,7 +86,7 @@ func tokenCreate(env *command.Env) *cobra.Command {
 	return cmd
 }
 
-// days reads the --ttl of a token; 0 if there is none.
+// parseTTL reads the --ttl of a token; 0 if there is none.
 func parseTTL(text string) (time.Duration, error) {
 	if text == "" {
 		return 0, nil
@@ -120,7 +120,7 @@ func tokenDelete(env *command.Env) *cobra.Command {
 	cmd := env.Verb("delete TOKEN", "Revoke a token and close its open sessions and streams", "paceline token delete ci", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			token, err := command.FindListed(ctx, c, "token", args[0], tokenView(env.Out), (*client.Client).ListTokens)
-			if err != nil { // this must not prevent the revocation, which reports a real fault itself
+			if err != nil { // revoke the token anyway, and assume the widest role in the search for its remains
 				token = &fsm.Token{Name: args[0], Role: fsm.RoleAdmin}
 			}
 			if err := c.DeleteToken(ctx, args[0]); err != nil {

@@ -45,14 +45,14 @@ func backupSave(env *command.Env) *cobra.Command {
 			}
 
 			var err error
-			out := env.Out.Stdout
+			summaryOut := env.Out.Stdout
 			switch {
 			case args[0] != "-":
 				err = saveToFile(args[0], save, func() bool { return summary.Incomplete() })
 			case output.IsTerminal(env.Out.Stdout):
 				return &exit.UsageError{Text: "a backup is binary, and standard output is a terminal", Hint: "name a file, or redirect the output"}
 			default:
-				out = env.Out.Stderr
+				summaryOut = env.Out.Stderr // standard output carries the backup
 				err = save(output.Unescaped(env.Out.Stdout))
 			}
 			if summary == nil {
@@ -61,7 +61,7 @@ func backupSave(env *command.Env) *cobra.Command {
 			if err == nil {
 				recordBackup(ctx, env.Out, c, summary)
 			}
-			return errors.Join(err, showBackup(env.Out, out, summary))
+			return errors.Join(err, showBackup(env.Out, summaryOut, summary))
 		})
 	cmd.Long = cmd.Short + ".\n\nThe file is encrypted to the cluster's recovery key. If a dump or another part fails, the rest is saved and the exit code is 1.\n" +
 		"An existing file is overwritten only if it is a backup, or empty."
@@ -161,7 +161,7 @@ func backupRestore(env *command.Env) *cobra.Command {
 			switch {
 			case cmd.Flags().Changed("only") && len(o.Only) == 0: // an unset variable must not restore everything
 				return exit.Usagef("--only is empty; it must name state, keyspace/NAME, volume/GROUP or secret/NAME")
-			case cmd.Flags().Changed("as") && o.As == "": // nor overwrite the live group
+			case cmd.Flags().Changed("as") && o.As == "": // an unset variable must not overwrite the live group
 				return exit.Usagef("--as is empty; it must be the name of the copy")
 			case o.As != "" && (len(o.Only) != 1 || !strings.HasPrefix(o.Only[0], archive.Volume)):
 				return &exit.UsageError{Text: "--as takes one volume", Hint: "name it, as in --only volume/db"}
@@ -214,7 +214,7 @@ func sendBackup[R any](ctx context.Context, out *output.Printer, c *client.Clien
 	if _, err := archive.NewReader(io.TeeReader(file, &head), key); err != nil {
 		return nil, err
 	}
-	if _, err := c.Cluster(ctx); err != nil { // finds a node that responds
+	if _, err := c.Cluster(ctx); err != nil { // finds a node that responds, because the file can be read only once
 		return nil, err
 	}
 
@@ -227,7 +227,7 @@ func restoreBackup(ctx context.Context, out *output.Printer, c *client.Client, f
 	report, err := sendBackup(ctx, out, c, file, o.RecoveryKey, func(file io.Reader, progress func(client.BackupProgress)) (*client.RestoreReport, error) {
 		return c.RestoreBackup(ctx, file, o, progress)
 	})
-	if report == nil || (err != nil && !out.ForPeople()) { // a program gets one document
+	if report == nil || (err != nil && !out.ForPeople()) { // in JSON or YAML, the error is the only document
 		return err
 	}
 	return cmp.Or(err, out.Report(out.Stdout, report, report.Backup.ID, describeRestore(report)))

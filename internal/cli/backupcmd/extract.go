@@ -67,9 +67,9 @@ type extraction struct {
 
 	// size describes what was written.
 	size string
-	// inexact counts the attributes that files could not get, and firstInexact is one of them.
-	inexact      int
-	firstInexact error
+	// failedAttributes counts the attributes that files could not get, and firstAttributeErr is one of them.
+	failedAttributes  int
+	firstAttributeErr error
 }
 
 func (x *extraction) checkArguments() error {
@@ -91,8 +91,8 @@ func (x *extraction) run(ctx context.Context, file io.Reader) error {
 		return err
 	}
 
-	if x.inexact > 0 {
-		x.out.Notef("warning: %s could not be set; the first: %s", format.Count(x.inexact, "attribute"), output.EscapeField(x.firstInexact.Error()))
+	if x.failedAttributes > 0 {
+		x.out.Notef("warning: %s could not be set; the first: %s", format.Count(x.failedAttributes, "attribute"), output.EscapeField(x.firstAttributeErr.Error()))
 	}
 	return x.out.Say("extracted %s to %s: %s", x.part, x.to, x.size)
 }
@@ -192,15 +192,15 @@ func (x *extraction) writeFiles(ctx context.Context, part io.Reader) error {
 			return volumecopy.Tree{Dir: path}, err
 		},
 		Tolerate: func(problem error) {
-			x.inexact++
-			x.firstInexact = cmp.Or(x.firstInexact, problem)
+			x.failedAttributes++
+			x.firstAttributeErr = cmp.Or(x.firstAttributeErr, problem)
 		},
 	})
 	if err != nil {
 		return err
 	}
 
-	files := int(contents.Files) - len(contents.Trees)
+	files := int(contents.Files) - len(contents.Trees) // Files also counts each volume's own directory
 	x.size = format.Count(files, "file") + " with " + partSize(0, contents.Bytes) + ", in " + output.EscapeField(strings.Join(contents.Trees, ", "))
 	return dir.Commit()
 }

@@ -24,8 +24,8 @@ import (
 func backupScheduleCommand(env *command.Env) *cobra.Command {
 	list := command.ListAll(env, "list", "List backup schedules with their newest backups", "paceline backup schedule list",
 		backupScheduleView(env.Out), (*client.Client).ListBackupSchedules)
-	create := backupScheduleWriter(env, "create", "Create a backup schedule", "paceline backup schedule create nightly --at '0 3 * * *' --dir /mnt/backups --keep 14")
-	update := backupScheduleWriter(env, "update", "Update a backup schedule; fields that you do not specify are unchanged", "paceline backup schedule update nightly --keep 30")
+	create := scheduleWriteVerb(env, "create", "Create a backup schedule", "paceline backup schedule create nightly --at '0 3 * * *' --dir /mnt/backups --keep 14")
+	update := scheduleWriteVerb(env, "update", "Update a backup schedule; fields that you do not specify are unchanged", "paceline backup schedule update nightly --keep 30")
 	return command.Noun("schedule", "Save backups at regular times",
 		backupScheduleSet(env), create, update, command.WithWatch(list), backupScheduleShow(env), backupScheduleRun(env), backupScheduleDelete(env))
 }
@@ -54,7 +54,8 @@ func backupScheduleFields(cmd *cobra.Command) *spec.Fields {
 	return f
 }
 
-// fillBackupSchedule adds the fields that flags set to a merge patch. One kind of target removes the other.
+// fillBackupSchedule adds the fields that flags set to a merge patch. A schedule has one target, so --dir sets s3 to null, and --s3
+// sets dir to null.
 func fillBackupSchedule(cmd *cobra.Command, f *spec.Fields, d spec.Document) error {
 	if err := f.Fill(cmd, d); err != nil {
 		return err
@@ -83,8 +84,9 @@ func fillBackupSchedule(cmd *cobra.Command, f *spec.Fields, d spec.Document) err
 	return nil
 }
 
-// backupScheduleWriter makes create, update, or set, which is either.
-func backupScheduleWriter(env *command.Env, verb, short, example string) *cobra.Command {
+// scheduleWriteVerb makes the verb create, update or set. The verb set creates a schedule that is missing, and updates one that
+// exists.
+func scheduleWriteVerb(env *command.Env, verb, short, example string) *cobra.Command {
 	var file string
 	var w command.WriteFlags
 	var f *spec.Fields
@@ -115,7 +117,7 @@ func backupScheduleWriter(env *command.Env, verb, short, example string) *cobra.
 }
 
 func backupScheduleSet(env *command.Env) *cobra.Command {
-	cmd := backupScheduleWriter(env, "set", "Create a backup schedule, or change the fields that you specify",
+	cmd := scheduleWriteVerb(env, "set", "Create a backup schedule, or change the fields that you specify",
 		"paceline backup schedule set nightly --at '0 3 * * *' --dir /mnt/backups --keep 14\n"+
 			"paceline backup schedule set offsite --at '30 3 * * *' --s3 s3://backups/production --s3-endpoint https://s3.example.com --s3-access-key-id AKIA123 --s3-secret backup-key\n"+
 			"paceline backup schedule set nightly --paused=false")
@@ -127,12 +129,12 @@ A failed or overdue backup is a problem in "paceline status". Test a new schedul
 	return cmd
 }
 
-// writeBackupSchedule creates or patches a schedule, as the verb and the schedule's existence require. It shows the result, and
-// notes deletions by a lower --keep and a new target.
+// writeBackupSchedule creates or patches a schedule, as the verb and the schedule's existence require, and shows the result. It
+// notes how many backups a lower --keep will delete, and suggests testing a new target.
 func writeBackupSchedule(ctx context.Context, out *output.Printer, c *client.Client, verb, name string, changes spec.Document, opts []client.Option) error {
 	old, err := c.GetBackupSchedule(ctx, name, command.Strong)
 	switch {
-	case client.CodeOf(err) == fsm.NotFound && verb != "update", err == nil && verb == "create":
+	case client.CodeOf(err) == fsm.NotFound && verb != "update", err == nil && verb == "create": // the node refuses the second case
 		err = createBackupSchedule(ctx, c, name, changes, opts)
 	case err == nil && len(changes) == 0:
 		err = &exit.UsageError{Text: "no changes specified", Hint: "see: paceline backup schedule " + verb + " --help"}
@@ -151,7 +153,7 @@ func writeBackupSchedule(ctx context.Context, out *output.Printer, c *client.Cli
 		return err
 	}
 
-	keepsFewer := old != nil && !b.S3.UploadOnly && (b.Keep < old.Keep || old.S3.UploadOnly)
+	keepsFewer := old != nil && !b.S3.UploadOnly && (b.Keep < old.Keep || old.S3.UploadOnly) // an upload-only schedule keeps all backups
 	if keepsFewer && len(b.Status.Files) >= b.Keep {
 		out.Notef("after the next backup, about %d of the %d existing ones are deleted", len(b.Status.Files)+1-b.Keep, len(b.Status.Files))
 	}
@@ -258,8 +260,8 @@ func awaitScheduledBackup(ctx context.Context, out *output.Printer, c *client.Cl
 
 	read := command.ReaderOf(c.GetBackupSchedule, requested.Name)
 
-	const forOtherBackups = 24 * time.Hour // other schedules may run first
-	err := await.Until(ctx, out, requested.TimeoutOrDefault()+forOtherBackups, 0, read, hasEnded, progress)
+	const queueAllowance = 24 * time.Hour // other schedules may run first
+	err := await.Until(ctx, out, requested.TimeoutOrDefault()+queueAllowance, 0, read, hasEnded, progress)
 	switch {
 	case err != nil:
 		return err

@@ -40,15 +40,16 @@ func backupsKept(b *client.BackupScheduleItem) string {
 	return strconv.Itoa(b.Keep)
 }
 
-// describeLeftovers names the newest files that failed attempts may have left. One of them may be the newest backup.
+// describeLeftovers tells the user how to find the files of the last few failed attempts, by the suffixes of their names (oldest
+// first). An attempt can fail after it has saved a whole backup, for example if the leader stops before it records the success.
 func describeLeftovers(suffixes []string) string {
-	const most = 3
+	const mostListed = 3
 	if len(suffixes) == 0 {
 		return ""
 	}
 
-	newest := suffixes[max(0, len(suffixes)-most):]
-	return format.Count(len(suffixes), "failed attempt") + " may have left a whole file; the newest would end in " + strings.Join(newest, ", ")
+	listed := suffixes[max(0, len(suffixes)-mostListed):]
+	return format.Count(len(suffixes), "failed attempt") + " may have left a whole file; the newest would end in " + strings.Join(listed, ", ")
 }
 
 func backupScheduleState(b *client.BackupScheduleItem) string {

@@ -45,14 +45,14 @@ func (m *progressMeter) show(p client.BackupProgress) {
 	if m.isTerminal {
 		every, format = time.Second/4, "\r\x1b[K%s"
 	}
-	isNew := p.Step != m.step
-	if !isNew && time.Since(m.shown) < every {
+	isNewStep := p.Step != m.step
+	if !isNewStep && time.Since(m.shown) < every {
 		return
 	}
 	m.step, m.shown = p.Step, time.Now()
 
 	text := shortDigests(output.EscapeField(p.Step))
-	if p.Bytes > 0 && !isNew {
+	if p.Bytes > 0 && !isNewStep {
 		text += ": " + partSize(p.Keys, p.Bytes)
 	}
 	_, _ = output.Printf(m.w, format, text)

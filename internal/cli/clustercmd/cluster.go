@@ -20,8 +20,8 @@ import (
 	"github.com/pacelinehq/paceline/internal/sys/userfile"
 )
 
-// LeaderlessEach bounds a blocking read of the cluster's status. Without a leader, no write would ever end it.
-const LeaderlessEach = "2s"
+// StatusWaitLimit bounds a blocking read of the cluster's status. Without a leader, no write would ever end it.
+const StatusWaitLimit = "2s"
 
 // Command makes `paceline cluster`.
 func Command(env *command.Env) *cobra.Command {
@@ -56,7 +56,7 @@ func clusterStatus(env *command.Env) *cobra.Command {
 	cmd := env.Verb("status", "Show the leader, members and failure tolerance", "paceline cluster status\npaceline cluster status --watch", command.Exactly(0),
 		func(ctx context.Context, c *client.Client, _ []string) error {
 			read := func(ctx context.Context, opts ...client.Option) (*client.ClusterStatus, error) {
-				return c.Cluster(ctx, append(opts, client.WithFilter("wait", LeaderlessEach))...)
+				return c.Cluster(ctx, append(opts, client.WithFilter("wait", StatusWaitLimit))...)
 			}
 			return command.Watch(ctx, env.Out, *watch, read, func(w io.Writer, st *client.ClusterStatus) error {
 				switch env.Out.Format {
@@ -81,8 +81,8 @@ func clusterStatus(env *command.Env) *cobra.Command {
 				if len(st.Away) > 0 {
 					_, _ = output.Printf(w, "away       %s; absent nodes rejoin automatically unless removed with `paceline node remove NAME`\n", strings.Join(st.Away, ", "))
 				}
-				for _, opening := range st.Insecure {
-					_, _ = output.Printf(w, "INSECURE   %s\n", opening)
+				for _, weakness := range st.Insecure {
+					_, _ = output.Printf(w, "INSECURE   %s\n", weakness)
 				}
 				_, _ = fmt.Fprintln(w)
 				return output.WriteTable(env.Out, w, memberView(st.Leader), st.Members)

@@ -18,8 +18,8 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/output"
 )
 
-// runsInternal returns the INTERNAL cell: whether a node may run instances of internal services.
-func runsInternal(n *fsm.Node) string {
+// internalCell returns the INTERNAL cell: whether a node may run instances of internal services.
+func internalCell(n *fsm.Node) string {
 	switch {
 	case n.PrivateInstances == nil:
 		return "-"
@@ -44,7 +44,7 @@ func nodeView(out *output.Printer, showsListeners bool) output.View[fsm.Node] {
 		{Title: "TRAFFIC", Wide: !showsListeners, Cell: func(n *fsm.Node) string { return output.Dash(n.Traffic) }},
 		{Title: "HTTP", Wide: !showsListeners, Cell: func(n *fsm.Node) string { return output.Dash(n.HTTP) }},
 		{Title: "HTTPS", Wide: !showsListeners, Cell: func(n *fsm.Node) string { return output.Dash(n.HTTPS) }},
-		{Title: "INTERNAL", Wide: !showsListeners, Cell: runsInternal},
+		{Title: "INTERNAL", Wide: !showsListeners, Cell: internalCell},
 		{Title: "SINCE", Cell: func(n *fsm.Node) string { return out.Age(n.Since) }},
 		{Title: "REASON", Cell: nodeReason},
 	})
@@ -141,19 +141,18 @@ func nodeLeave(env *command.Env) *cobra.Command {
 				return err
 			}
 
-			// Any node passes the request on, except those of older versions. So the node itself is
-			// asked if it is among the endpoints.
-			asked := c
-			own := slices.IndexFunc(c.Endpoints(), func(e string) bool { return command.HostOf(e) == n.API })
-			if own >= 0 {
-				asked, err = env.Cluster.ConnectTo(slices.Concat(c.Endpoints()[own:], c.Endpoints()[:own])...)
+			// Older nodes do not forward this request, so the leaving node's endpoint is tried first, if the client has it.
+			target := c
+			ownEndpoint := slices.IndexFunc(c.Endpoints(), func(e string) bool { return command.HostOf(e) == n.API })
+			if ownEndpoint >= 0 {
+				target, err = env.Cluster.ConnectTo(slices.Concat(c.Endpoints()[ownEndpoint:], c.Endpoints()[:ownEndpoint])...)
 				if err != nil {
 					return err
 				}
-				defer asked.Close()
+				defer target.Close()
 			}
 
-			if err := asked.LeaveNode(ctx, args[0]); err != nil {
+			if err := target.LeaveNode(ctx, args[0]); err != nil {
 				return err
 			}
 			return env.Out.Say("node %s has left the cluster", args[0])
@@ -164,7 +163,8 @@ If it holds a volume, move that first with "paceline volume move".`
 	return env.Complete(cmd, command.NodeNames)
 }
 
-// nodeReason says why a node is in its state, and lists its conditions. Those of a node that is down are out of date.
+// nodeReason returns why a node is in its state, and its conditions. It omits the conditions of a node that is down, which are out
+// of date.
 func nodeReason(n *fsm.Node) string {
 	if n.State == fsm.NodeStateDown {
 		return n.Reason

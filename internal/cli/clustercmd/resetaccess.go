@@ -33,8 +33,8 @@ func clusterResetAccess(env *command.Env) *cobra.Command {
 			text := "all tokens and invitations revoked; to create a new token, run `paceline token create NAME` on a node.\n" +
 				"curl, Prometheus and other clients also need the new CA certificate: `paceline cluster authority`.\n" +
 				"The recovery key was revoked too, so backups fail until you run `paceline cluster recovery-key FILE`; keep the old key for the old backups"
-			replaced, left := stored.describeReset()
-			text += bulleted("The cluster is replacing:", replaced) + bulleted("It cannot replace these; do that yourself:", left)
+			replaced, forUser := stored.describeReset()
+			text += bulleted("The cluster is replacing:", replaced) + bulleted("It cannot replace these; do that yourself:", forUser)
 			return env.Out.Say("%s", output.Verbatim(text))
 		})
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm revoking all tokens and invitations")
@@ -92,14 +92,14 @@ func readCredentials(ctx context.Context, c *client.Client) (s storedCredentials
 
 // describeReset returns two lists for the report of a reset: the credentials that the cluster replaces, and those that the user must
 // replace.
-func (s *storedCredentials) describeReset() (replaced, left []string) {
-	var ordered, supplied []string
+func (s *storedCredentials) describeReset() (replaced, forUser []string) {
+	var acmeHosts, certificateSecrets []string
 	for _, c := range s.certificates {
 		switch {
 		case c.Secret != "":
-			supplied = append(supplied, c.Secret)
+			certificateSecrets = append(certificateSecrets, c.Secret)
 		case c.Fingerprint != "":
-			ordered = append(ordered, c.Host)
+			acmeHosts = append(acmeHosts, c.Host)
 		}
 	}
 	add := func(list *[]string, names []string, format string) {
@@ -112,36 +112,36 @@ func (s *storedCredentials) describeReset() (replaced, left []string) {
 	if isAutomatic {
 		replaced = append(replaced, "the keys of session cookies, so sticky sessions begin anew")
 	} else {
-		left = append(left, "the keys of session cookies and of the ACME account: repeat this command when every node is upgraded")
+		forUser = append(forUser, "the keys of session cookies and of the ACME account: repeat this command when every node is upgraded")
 	}
 
 	switch {
 	case isAutomatic && s.acme.Configured && !s.acme.Paused:
 		replaced = append(replaced, "the key of the ACME account at the configured CA")
-		add(&replaced, ordered, "the certificates of %s; see: paceline certificate list")
+		add(&replaced, acmeHosts, "the certificates of %s; see: paceline certificate list")
 	case s.acme.Paused:
-		left = append(left, "the key of the ACME account, and its certificates: orders are paused until you run `paceline certificate configure --yes`")
+		forUser = append(forUser, "the key of the ACME account, and its certificates: orders are paused until you run `paceline certificate configure --yes`")
 	default:
-		add(&left, ordered, "the certificates of %s: paceline certificate renew HOST")
+		add(&forUser, acmeHosts, "the certificates of %s: paceline certificate renew HOST")
 	}
 
-	add(&left, ordered, "the earlier certificates of %s: they stay valid until you revoke them at their CA")
-	add(&left, supplied, "the certificates in the secrets %s: get new ones with new keys, and revoke the old ones")
+	add(&forUser, acmeHosts, "the earlier certificates of %s: they stay valid until you revoke them at their CA")
+	add(&forUser, certificateSecrets, "the certificates in the secrets %s: get new ones with new keys, and revoke the old ones")
 	if s.acme.EABKeyID != "" {
-		add(&left, []string{s.acme.EABKeyID}, "the key of the external ACME account %s: get a new one, and pass it to `paceline certificate configure`; "+
+		add(&forUser, []string{s.acme.EABKeyID}, "the key of the external ACME account %s: get a new one, and pass it to `paceline certificate configure`; "+
 			"at a CA that cannot change an account's key, renewals wait for that, and the old account stays usable")
 	}
 	if s.acme.Configured {
-		left = append(left, "ACME accounts at CAs that the cluster has used before: close them there")
+		forUser = append(forUser, "ACME accounts at CAs that the cluster has used before: close them there")
 	}
 
-	others := slices.DeleteFunc(slices.Clone(s.secrets), func(name string) bool { return slices.Contains(supplied, name) })
-	add(&left, others, "the secrets %s: change each value where it is used, then run `paceline secret set NAME`")
+	others := slices.DeleteFunc(slices.Clone(s.secrets), func(name string) bool { return slices.Contains(certificateSecrets, name) })
+	add(&forUser, others, "the secrets %s: change each value where it is used, then run `paceline secret set NAME`")
 	if s.isPartial {
-		left = append(left, "secrets and certificates that could not be read; see `paceline secret list` and `paceline certificate list`")
+		forUser = append(forUser, "secrets and certificates that could not be read; see `paceline secret list` and `paceline certificate list`")
 	}
 
-	return replaced, append(left,
+	return replaced, append(forUser,
 		"the tokens of running instances: paceline group restart GROUP",
 		"passwords in templates' variables and in volumes",
 		"keys and secrets in earlier backups: repeat this command after you restore one",

@@ -55,7 +55,7 @@ func (cells UsageCells) readNodes(ctx context.Context, c *client.Client) {
 
 // ReadInstances fills the cells of the page of instances that the options select. It ignores errors.
 func (cells UsageCells) ReadInstances(ctx context.Context, c *client.Client, opts ...client.Option) {
-	// In a watch, only the read of the instances blocks, and gives the next index.
+	// In a watch, opts make a read block and capture its index. The last two options undo that for this read.
 	page, err := c.ListInstanceUsage(ctx, append(slices.Clone(opts), client.WithIndex(0, time.Second), client.Capture(&client.Meta{}))...)
 	if err != nil {
 		return

@@ -80,19 +80,19 @@ func (list GroupLister[T]) Across(ctx context.Context, c *client.Client, groups 
 // ListByGroup makes "list [GROUP]" for a noun that the API lists only by group. Without a group, each row names its own.
 func ListByGroup[T any](env *Env, short, example string, v output.View[T], groupOf func(*T) string, list GroupLister[T]) *cobra.Command {
 	// The column GROUP is shown for all groups, and with -o wide if the view has it.
-	var isOfAll bool
+	var listsAllGroups bool
 	isWideColumn := v.Columns[0].Title == "GROUP"
 	if isWideColumn {
 		v.Columns = v.Columns[1:]
 	}
-	isShown := func() bool { return isOfAll || (isWideColumn && env.Out.Format == "wide") }
+	isShown := func() bool { return listsAllGroups || (isWideColumn && env.Out.Format == "wide") }
 	v.Columns = slices.Concat([]output.Column[T]{{Title: "GROUP", Cell: groupOf, When: isShown}}, v.Columns)
 
 	var cmd *cobra.Command
 	cmd = ListVerb(env, "list [GROUP]", short, example, Args(cobra.MaximumNArgs(1)), v,
 		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[T], error) {
-			isOfAll = len(args) == 0
-			if !isOfAll {
+			listsAllGroups = len(args) == 0
+			if !listsAllGroups {
 				return list(c, ctx, args[0], opts...)
 			}
 

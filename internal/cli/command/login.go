@@ -127,7 +127,8 @@ func (conn *Connector) usedLogin() (login client.Credentials, used bool) {
 }
 
 // refreshLogin saves the cluster's current nodes in the login, at most once per [refreshEvery]. The file's modification time records
-// the last attempt. Verbs of `paceline node` always refresh, because they may change the members.
+// the last attempt. Verbs of `paceline node` always refresh, because they may change the members. It changes only a login
+// that trusts nothing but the cluster's CA; see [isPinned].
 func (conn *Connector) refreshLogin(ctx context.Context, cmd *cobra.Command, c *client.Client) {
 	login, used := conn.usedLogin()
 	if !used || !conn.reached.Load() || !isPinned(login) || !slices.Equal(c.Endpoints(), login.Endpoints) {
@@ -185,8 +186,8 @@ func (conn *Connector) saveEndpoints(ctx context.Context, c *client.Client, logi
 	}
 
 	// The user may have logged out, or in to another cluster, during the request.
-	now, err := conn.savedLogin()
-	if err != nil || !reflect.DeepEqual(now, login) {
+	onDisk, err := conn.savedLogin()
+	if err != nil || !reflect.DeepEqual(onDisk, login) {
 		return
 	}
 	_ = writePrivate(path, next) // a later command tries again

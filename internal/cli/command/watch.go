@@ -13,8 +13,8 @@ import (
 )
 
 // WatchList is [Watch] for a list.
-func WatchList[T any](ctx context.Context, out *output.Printer, isOn bool, v output.View[T], read Reader[*client.List[T]]) error {
-	return Watch(ctx, out, isOn, read, func(w io.Writer, l *client.List[T]) error {
+func WatchList[T any](ctx context.Context, out *output.Printer, isWatching bool, v output.View[T], read Reader[*client.List[T]]) error {
+	return Watch(ctx, out, isWatching, read, func(w io.Writer, l *client.List[T]) error {
 		return output.WriteList(out, w, v, l.Items, l.Next)
 	})
 }
@@ -22,15 +22,15 @@ func WatchList[T any](ctx context.Context, out *output.Printer, isOn bool, v out
 // WatchEach is the longest time for which a read blocks on the server before it is repeated.
 const WatchEach = 30 * time.Second
 
-// Watch reads a value and prints it with render. If isOn is set, it does so again after each change, until the user
+// Watch reads a value and prints it with render. With isWatching, it does so again after each change, until the user
 // interrupts it. A terminal is redrawn; a file or a pipe gets one version after the other.
-func Watch[T any](ctx context.Context, out *output.Printer, isOn bool, read Reader[T], render func(io.Writer, T) error) error {
+func Watch[T any](ctx context.Context, out *output.Printer, isWatching bool, read Reader[T], render func(io.Writer, T) error) error {
 	var meta client.Meta
 	opts := []client.Option{client.Capture(&meta)}
 	var last []byte
 	for {
 		v, err := read(ctx, opts...)
-		if err != nil && isOn && ctx.Err() != nil { // an interrupt is how a watch ends
+		if err != nil && isWatching && ctx.Err() != nil { // an interrupt is how a watch ends
 			return nil
 		}
 		if err != nil {
@@ -43,7 +43,7 @@ func Watch[T any](ctx context.Context, out *output.Printer, isOn bool, read Read
 		}
 		if !bytes.Equal(buffer.Bytes(), last) {
 			last = buffer.Bytes()
-			if isOn && output.IsTerminal(out.Stdout) {
+			if isWatching && output.IsTerminal(out.Stdout) {
 				const clearScreen = "\x1b[H\x1b[2J"
 				_, _ = io.WriteString(output.Unescaped(out.Stdout), clearScreen)
 			}
@@ -52,7 +52,7 @@ func Watch[T any](ctx context.Context, out *output.Printer, isOn bool, read Read
 			}
 		}
 
-		if !isOn {
+		if !isWatching {
 			return nil
 		}
 		opts = []client.Option{client.Capture(&meta), client.WithIndex(meta.Index, WatchEach)}

@@ -30,7 +30,7 @@ func (b *buildFlags) add(cmd *cobra.Command) {
 	f.StringVar(&b.options.Platform, "platform", "", "platform to build for, such as linux/arm64 (default: that of the nodes)")
 }
 
-// check refuses flags that do not fit together, and completes the options.
+// check refuses flags that do not fit together, and fills b.options from the arguments and --build-arg.
 func (b *buildFlags) check(cmd *cobra.Command, group string, paths []string) error {
 	example := "paceline deploy " + group + " . --build"
 	switch {
@@ -68,8 +68,8 @@ func (d *deployment) buildProgram(ctx context.Context, cmd *cobra.Command) (*doc
 
 // noteDockerfile points out --build for a directory that has a Dockerfile, and is about to be uploaded as it is.
 func (d *deployment) noteDockerfile(dir string) {
-	isProcessAlready := d.template["command"] != nil
-	if _, err := os.Stat(filepath.Join(dir, "Dockerfile")); err == nil && !isProcessAlready {
+	namesCommand := d.template["command"] != nil
+	if _, err := os.Stat(filepath.Join(dir, "Dockerfile")); err == nil && !namesCommand {
 		d.out.Notef("note: %s has a Dockerfile, which is used only with --build", dir)
 	}
 }

@@ -77,10 +77,10 @@ func Command(env *command.Env) *cobra.Command {
 			if err := d.prepare(ctx, cmd, args[1:]); err != nil {
 				return err
 			}
-			if err := d.completeTemplate(ctx, cmd); err != nil {
+			if err := d.mergeWithRunningTemplate(ctx, cmd); err != nil {
 				return err
 			}
-			scalingcmd.TellPushedMetric(env.Out, cmd, d.name)
+			scalingcmd.NotePushedMetric(env.Out, cmd, d.name)
 			spec.WarnOfCommands(env.Out, fsm.KindTemplate, d.name, d.template)
 			opts := slices.Concat(scalingcmd.ScaleOn(cmd), volumecmd.ChangeVolumes(cmd))
 			if d.isDryRun {
@@ -135,7 +135,8 @@ interrupted, 5 a newer deploy superseded it, 8 the version is rolled out but a c
 	return env.Complete(cmd, command.GroupNames)
 }
 
-// prepare uploads the program, if a path is given, and reads the group.
+// prepare checks the arguments, uploads the program if a path is given, reads the stored group into d.before, and resolves the
+// group's flags against it.
 func (d *deployment) prepare(ctx context.Context, cmd *cobra.Command, paths []string) (err error) {
 	if !fsm.ValidName(d.name) {
 		return &exit.UsageError{Text: fmt.Sprintf("invalid group name %q: use lowercase letters, digits and dashes", d.name), Hint: "the group name comes first: paceline deploy web ./build/web"}
@@ -153,12 +154,12 @@ func (d *deployment) prepare(ctx context.Context, cmd *cobra.Command, paths []st
 	d.before, err = d.c.GetGroup(ctx, d.name, command.Strong)
 	if client.CodeOf(err) == fsm.NotFound {
 		groupcmd.DropEmptyPublicService(d.group)
-		return cmp.Or(groupcmd.CompleteHTTPS(cmd, d.group, nil), d.checkProgram(ctx))
+		return cmp.Or(groupcmd.ResolveHTTPSFlags(cmd, d.group, nil), d.checkProgram(ctx))
 	}
 	if err != nil {
 		return err
 	}
-	return groupcmd.CompleteGroupPatch(ctx, d.c, cmd, d.name, d.group)
+	return groupcmd.ResolveGroupPatch(ctx, d.c, cmd, d.name, d.group)
 }
 
 // uploadProgram uploads what is at a path, or the image that is built from it.
@@ -181,9 +182,9 @@ func (d *deployment) uploadProgram(ctx context.Context, cmd *cobra.Command, path
 	return err
 }
 
-// completeTemplate completes the template's patch. A patch replaces a list as a whole, so flags such as --link and --unmount are
-// merged with the lists of the version that the group runs.
-func (d *deployment) completeTemplate(ctx context.Context, cmd *cobra.Command) error {
+// mergeWithRunningTemplate merges flags such as --link and --unmount with the lists of the version that the group runs, because a
+// patch replaces a list as a whole. It also uploads the files of --mount.
+func (d *deployment) mergeWithRunningTemplate(ctx context.Context, cmd *cobra.Command) error {
 	if !templatecmd.NeedsBase(cmd, d.template) && !templatecmd.ChangesFiles(cmd) {
 		return nil
 	}
@@ -193,19 +194,19 @@ func (d *deployment) completeTemplate(ctx context.Context, cmd *cobra.Command) e
 	}
 
 	base := cmp.Or(change.Base, &fsm.Template{})
-	if err := templatecmd.KeepLinks(d.out, cmd, base, d.template); err != nil {
+	if err := templatecmd.MergeLinks(d.out, cmd, base, d.template); err != nil {
 		return err
 	}
-	if err := templatecmd.KeepVariables(d.out, cmd, base, d.template); err != nil {
+	if err := templatecmd.MergeVariables(d.out, cmd, base, d.template); err != nil {
 		return err
 	}
-	if err := templatecmd.KeepMounts(d.out, cmd, base, d.template); err != nil || !templatecmd.ChangesFiles(cmd) {
+	if err := templatecmd.MergeVolumes(d.out, cmd, base, d.template); err != nil || !templatecmd.ChangesFiles(cmd) {
 		return err
 	}
 
 	uploader := d.c
 	if d.isDryRun {
-		uploader = nil
+		uploader = nil // MergeFiles then only computes digests
 	}
 	d.mounted, err = templatecmd.MergeFiles(ctx, d.out, uploader, cmd, base, d.template)
 	return err
@@ -224,10 +225,10 @@ func (d *deployment) checkProgram(ctx context.Context) error {
 	return err
 }
 
-// write sends the deploy, and returns the group with the release to follow.
+// write sends the deploy, prints its notes and changes, and returns the group with the version and the rollout to follow.
 func (d *deployment) write(ctx context.Context, opts []client.Option) (*fsm.Group, error) {
 	done, err := d.c.Deploy(ctx, d.name, client.DeployRequest{Template: d.template, Group: d.group}, opts...)
-	if client.CodeOf(err) == fsm.NotOffered { // the only error after which other writes are safe and may succeed
+	if client.CodeOf(err) == fsm.NotOffered { // an older cluster, which has written nothing
 		return d.writeSeparately(ctx, opts)
 	}
 	if err != nil {
@@ -260,7 +261,8 @@ func (d *deployment) printChanges(changes []fsm.Difference) {
 	}
 }
 
-// follow follows the rollout that leads to g's version: a new one, or one that is in progress or must be resumed.
+// follow follows the rollout that leads to g's version: a new one, or one that is in progress or must be resumed. With detach, it
+// only shows the rollout. For a new group, it then prints how clients reach the group.
 func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) error {
 	var meta client.Meta
 	st, err := d.c.GroupStatus(ctx, g.Name, command.Strong, client.Capture(&meta))
@@ -288,7 +290,8 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 	if err != nil {
 		return err
 	}
-	if b := d.before; b != nil && b.Rollout == g.Rollout && (!slices.Equal(b.Update.Canary, g.Update.Canary) || b.Update.BlueGreen != g.Update.BlueGreen) {
+	isSameRollout := d.before != nil && d.before.Rollout == g.Rollout
+	if isSameRollout && (!slices.Equal(d.before.Update.Canary, g.Update.Canary) || d.before.Update.BlueGreen != g.Update.BlueGreen) {
 		d.out.Notef("note: the rollout in progress keeps its original steps; to skip them: paceline group promote %s --all", g.Name)
 	}
 	if detach {

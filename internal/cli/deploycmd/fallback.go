@@ -27,7 +27,7 @@ func (d *deployment) writeSeparately(ctx context.Context, opts []client.Option) 
 	}
 
 	g, err := d.writeGroup(ctx, t, opts)
-	if err != nil && change.Current == nil { // the next deploy must not inherit the new template; a node refuses this if a group uses it
+	if err != nil && change.Current == nil { // the next deploy must not inherit the new template; a node keeps it if a group uses it
 		_ = d.c.DeleteTemplate(ctx, t.Name, client.IfRevision(t.Revision))
 	}
 	return g, err
@@ -68,12 +68,12 @@ func (d *deployment) writeTemplate(ctx context.Context, change deploy.Template) 
 		return change.Base, nil
 	}
 
-	unchanged := client.IfAbsent()
+	precondition := client.IfAbsent()
 	if change.Current != nil {
-		unchanged = client.IfRevision(change.Current.Revision)
+		precondition = client.IfRevision(change.Current.Revision)
 	}
-	next, err = d.c.PutTemplate(ctx, *next, unchanged)
-	if err == nil && change.IsBase(next) { // the tag of an image has not moved
+	next, err = d.c.PutTemplate(ctx, *next, precondition)
+	if err == nil && change.IsBase(next) { // the node has resolved the image's tag to the same digest as before
 		return change.Base, nil
 	}
 	return next, d.explainConflict(err, fsm.StaleRevision)
@@ -106,7 +106,8 @@ func (d *deployment) writeGroup(ctx context.Context, t *fsm.Template, opts []cli
 	return g, nil
 }
 
-// explainConflict rewords an error of one of some kinds, which mean that another client has written between the deploy's own writes.
+// explainConflict rewords an error whose code is among kinds. Such a code means that another client has written between the deploy's
+// own writes.
 func (d *deployment) explainConflict(err error, kinds ...fsm.Kind) error {
 	if err == nil || !slices.Contains(kinds, client.CodeOf(err)) {
 		return err

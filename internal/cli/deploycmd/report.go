@@ -31,7 +31,8 @@ func (d *deployment) printRoute(ctx context.Context, s *fsm.Service) error {
 	return d.out.Say("every node routes to this group: %s (%s)", groupcmd.Routes(s), describeSharedPorts(nodes))
 }
 
-// missingKeyspace returns the keyspace by which a service routes if it does not exist, or "". Other errors prove nothing.
+// missingKeyspace returns the name of the keyspace by which a service routes, if that keyspace does not exist. It returns ""
+// otherwise, also if the read fails.
 func (d *deployment) missingKeyspace(ctx context.Context, s *fsm.Service) string {
 	if s == nil || s.RouteByShard == nil {
 		return ""
@@ -71,7 +72,8 @@ func describeSharedPorts(nodes []fsm.Node) string {
 	return "the shared port is " + strings.Join(ports, ", ")
 }
 
-// warnOfImage warns of an image's ignored HEALTHCHECK, and of its VOLUME paths that have no volume. The report may be nil.
+// warnOfImage warns of an image's ignored HEALTHCHECK, and of its VOLUME paths that have no volume. If no node could inspect the
+// image yet, it records that for warnOfFetchedImage. The report may be nil.
 func (d *deployment) warnOfImage(report *client.ImageReport) {
 	d.imageIsUnknown = report != nil && !report.Known
 	if report == nil {
@@ -89,7 +91,8 @@ func (d *deployment) warnOfImage(report *client.ImageReport) {
 	}
 }
 
-// warnOfFetchedImage asks again about an image that no node had at the deploy.
+// warnOfFetchedImage prints the warnings about an image that no node had when the deploy began, and that the rollout has pulled
+// since.
 func (d *deployment) warnOfFetchedImage(ctx context.Context) {
 	if !d.imageIsUnknown {
 		return
@@ -151,7 +154,7 @@ func (d *deployment) hostsToAwait(ctx context.Context, cmd *cobra.Command, g *fs
 		old = d.before.Service
 	}
 	hasNewSource := !old.HasHTTPS() || old.HTTPS.Secret != g.Service.HTTPS.Secret
-	isAsked := cmd.Flags().Changed("https") || cmd.Flags().Changed("https-secret")
+	hasHTTPSFlag := cmd.Flags().Changed("https") || cmd.Flags().Changed("https-secret")
 
 	certs, err := trafficcmd.CertificatesOf(ctx, d.c, g.Name)
 	d.out.WarnUnchecked(err)
@@ -161,14 +164,15 @@ func (d *deployment) hostsToAwait(ctx context.Context, cmd *cobra.Command, g *fs
 		isServed := func(c client.Certificate) bool {
 			return c.Host == host && trafficcmd.HasCertificate(&c) && len(c.ServedBy) > 0
 		}
-		if hasNewSource || !slices.Contains(old.Hosts, host) || (isAsked && !slices.ContainsFunc(certs, isServed)) {
+		if hasNewSource || !slices.Contains(old.Hosts, host) || (hasHTTPSFlag && !slices.ContainsFunc(certs, isServed)) {
 			hosts = append(hosts, host)
 		}
 	}
 	return hosts
 }
 
-// awaitCertificates runs after a successful rollout. It reports each host, and returns the first failure.
+// awaitCertificates waits up to --https-wait for the hosts' certificates, after a successful rollout. It prints each host's result,
+// except for the first failure, which it returns.
 func (d *deployment) awaitCertificates(ctx context.Context, cmd *cobra.Command, hosts []string) error {
 	limit, _ := cmd.Flags().GetDuration("https-wait")
 	if len(hosts) == 0 || limit <= 0 {

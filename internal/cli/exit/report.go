@@ -162,13 +162,13 @@ func (n FlagNames) Name(field string) string {
 	return field
 }
 
-// valueOf finds the fields that a message names with their value, as in "is 3,
+// fieldWithValue finds the fields that a message names with their value, as in "is 3,
 // above maxSize 2".
-var valueOf = regexp.MustCompile(`\b[a-z]+[A-Z]\w+ -?\d`)
+var fieldWithValue = regexp.MustCompile(`\b[a-z]+[A-Z]\w+ -?\d`)
 
 // message replaces the fields in the text of an error with their flags.
 func (n FlagNames) message(text string) string {
-	return valueOf.ReplaceAllStringFunc(text, func(s string) string {
+	return fieldWithValue.ReplaceAllStringFunc(text, func(s string) string {
 		field, value, _ := strings.Cut(s, " ")
 		return n.Name(field) + " " + value
 	})

@@ -112,8 +112,9 @@ directory, hidden files and those not named .yaml, .yml or .json are skipped.`
 	return cmd
 }
 
-// applyPlan gets a plan, uploads its programs and secrets, applies exactly that plan, and waits for its groups if asked to. Planning
-// first means that the command knows the changes even if the apply's response is lost.
+// applyPlan gets a plan, uploads its artifacts and secrets, applies exactly that plan, prints the result, and waits for the groups
+// if wait is not 0. It refuses a plan that needs a review, unless --plan has its hash. Planning first means that the command knows
+// the changes even if the apply's response is lost.
 func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req client.ApplyRequest, f *fileFlags, wait time.Duration) error {
 	var meta client.Meta
 	plan, err := f.plan(ctx, c, req, client.Capture(&meta))
@@ -130,9 +131,9 @@ func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req c
 		return &exit.UsageError{Text: "nothing was changed: " + why, Hint: "to apply this plan, add --plan " + plan.Hash}
 	}
 	if !req.Reshard && slices.ContainsFunc(plan.Items, func(i fsm.PlanItem) bool { return i.Reshards }) {
-		f.programs = nil // the node is going to reject the request
+		f.artifacts = nil // skip the uploads: without --reshard, the node will reject the request
 	}
-	if err := uploadPrograms(ctx, out, c, f.programs); err != nil {
+	if err := uploadArtifacts(ctx, out, c, f.artifacts); err != nil {
 		return err
 	}
 	if err := createSecrets(ctx, c, f.secrets); err != nil {
@@ -140,13 +141,13 @@ func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req c
 	}
 	req.Plan = plan.Hash
 	if plan.Hash != "" { // a plan without changes has no hash
-		done, err := f.shown(c.Apply(ctx, req, client.Capture(&meta)))
+		applied, err := f.redacted(c.Apply(ctx, req, client.Capture(&meta)))
 		if err != nil {
 			dropSecrets(ctx, c, f.secrets)
 			return err
 		}
-		if len(done.Items) > 0 {
-			plan = done
+		if len(applied.Items) > 0 {
+			plan = applied
 		}
 	}
 	f.isApplied = true
@@ -161,7 +162,18 @@ func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req c
 	}
 	out.WarnUnchecked(trafficcmd.CheckAppliedCertificates(ctx, out, c, plan))
 
-	items := plan.Items
+	err = f.awaitGroups(ctx, out, c, req, plan.Items, wait, meta.Index)
+
+	var needVolumes []string
+	if f.isCompose() {
+		needVolumes = f.project.result.Pulled
+	}
+	warnOfAppliedImages(ctx, out, c, planned, needVolumes)
+	return err
+}
+
+// awaitGroups waits for the groups among the applied items, for at most wait in all, and returns the first failure.
+func (f *fileFlags) awaitGroups(ctx context.Context, out *output.Printer, c *client.Client, req client.ApplyRequest, items []fsm.PlanItem, wait time.Duration, index uint64) (err error) {
 	if f.isCompose() {
 		items = inOrderOf(req, items)
 	}
@@ -169,18 +181,12 @@ func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req c
 	rollouts := rolloutcmd.Follower{Out: out.OnStderr(), Client: c, WaitsForWatch: f.waitsForWatch}
 	for _, i := range items {
 		if wait > 0 && i.Kind == fsm.KindGroup {
-			err = cmp.Or(err, awaitApplied(ctx, out, c, rollouts, i, deadline, wait, meta.Index))
+			err = cmp.Or(err, awaitApplied(ctx, out, c, rollouts, i, deadline, wait, index))
 		}
 		if err != nil && f.isCompose() { // later services may be waiting for this one
 			break
 		}
 	}
-
-	var guarded []string
-	if f.isCompose() {
-		guarded = f.project.result.Pulled
-	}
-	warnOfAppliedImages(ctx, out, c, planned, guarded)
 	return err
 }
 
@@ -207,14 +213,14 @@ func reasonToReview(plan *fsm.Plan, prunesAll bool) string {
 
 // awaitApplied follows a group's rollout on standard error, and waits until the group is healthy or gone.
 func awaitApplied(ctx context.Context, out *output.Printer, c *client.Client, rollouts rolloutcmd.Follower, i fsm.PlanItem, deadline time.Time, wait time.Duration, index uint64) error {
-	left := func() time.Duration {
+	timeLeft := func() time.Duration {
 		if wait == await.NoTimeLimit { // a rollout ends or stalls by itself, but a group may stay unhealthy
 			return time.Minute
 		}
 		return max(time.Until(deadline).Round(time.Millisecond), time.Millisecond)
 	}
 	if i.Result == fsm.PlanDeleted {
-		return await.Gone(ctx, out, left(), "group "+i.Name, index, command.ReaderOf(c.GetGroup, i.Name))
+		return await.Gone(ctx, out, timeLeft(), "group "+i.Name, index, command.ReaderOf(c.GetGroup, i.Name))
 	}
 	untilDeadline, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
@@ -235,5 +241,5 @@ func awaitApplied(ctx context.Context, out *output.Printer, c *client.Client, ro
 			return err
 		}
 	}
-	return await.Group(ctx, out, c, i.Name, fsm.Release{}, left(), index)
+	return await.Group(ctx, out, c, i.Name, fsm.Release{}, timeLeft(), index)
 }

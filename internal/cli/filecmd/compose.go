@@ -173,7 +173,7 @@ func (f *fileFlags) makeArtifacts(
 ) (map[string]string, error) {
 	digests := map[string]string{}
 	for _, u := range uploads {
-		var made localProgram
+		var made localArtifact
 		var err error
 
 		switch path := filepath.Join(project.Dir, filepath.FromSlash(u.Path)); {
@@ -189,7 +189,7 @@ func (f *fileFlags) makeArtifacts(
 		}
 
 		digests[u.ID] = made.digest
-		f.programs = append(f.programs, made)
+		f.artifacts = append(f.artifacts, made)
 	}
 	return digests, nil
 }

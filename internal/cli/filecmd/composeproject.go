@@ -43,7 +43,7 @@ func (p *composeProject) translate() error {
 		result.SetArtifact(u.ID, p.digests[u.ID])
 		req.Uploads = append(req.Uploads, p.digests[u.ID])
 	}
-	if req.Prune { // of this project only
+	if req.Prune { // a Compose project prunes only its own resources
 		req.Prune, req.Delete = false, result.Leftovers
 	}
 
@@ -100,7 +100,7 @@ func applyProject(ctx context.Context, out *output.Printer, c *client.Client, re
 	deadline := time.Now().Add(wait)
 	failure := applyPlan(ctx, out, c, req, f, wait)
 
-	for range f.project.result.Pulled { // each round settles at least one
+	for range f.project.result.Pulled { // each round adds the volumes of at least one of these groups
 		if failure == nil || !f.isApplied || req.Plan != "" || !f.prepareSecondApply(ctx, c) {
 			break
 		}
@@ -109,7 +109,7 @@ func applyProject(ctx context.Context, out *output.Printer, c *client.Client, re
 		}
 
 		out.Notef("note: an image that the nodes have just pulled declares a VOLUME; applying again, with a volume for it")
-		if out.ForPrograms() { // they expect one document
+		if out.ForPrograms() { // standard output already has the one document that a program expects
 			out = out.OnStderr()
 		}
 		failure = applyPlan(ctx, out, c, f.project.request, f, wait)
@@ -120,7 +120,7 @@ func applyProject(ctx context.Context, out *output.Printer, c *client.Client, re
 // prepareSecondApply translates an applied project again, for the cluster as it is now. It reports whether to apply the result: a
 // group must gain a volume, no review may be needed, and nothing else may change, because that would undo another user's change.
 func (f *fileFlags) prepareSecondApply(ctx context.Context, c *client.Client) bool {
-	f.isApplied, f.pull, f.secrets, f.programs = false, false, nil, nil
+	f.isApplied, f.pull, f.secrets, f.artifacts = false, false, nil, nil
 
 	p := f.project
 	facts, err := f.factsOf(ctx, c, p.files)

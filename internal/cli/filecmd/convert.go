@@ -58,7 +58,7 @@ project that runs already, use "paceline export": convert does not know where it
 // replaceUploads replaces each artifact in the result with a local path. It returns the steps that apply would have done and that
 // are now left to the user.
 func replaceUploads(project *compose.Project, result *compose.Result) (steps []compose.Message) {
-	first := func(at compose.Place, format string, args ...any) {
+	addStep := func(at compose.Place, format string, args ...any) {
 		steps = append(steps, compose.Message{Places: []compose.Place{at}, Text: "before you apply the output, " + fmt.Sprintf(format, args...)})
 	}
 
@@ -67,16 +67,16 @@ func replaceUploads(project *compose.Project, result *compose.Result) (steps []c
 		switch {
 		case u.Build != nil:
 			path = "./" + u.Service + ".tar"
-			first(u.Source, "build the image: %s && docker save -o %s %s", buildCommand(project, u.Build), path, convertedTag)
+			addStep(u.Source, "build the image: %s && docker save -o %s %s", buildCommand(project, u.Build), path, convertedTag)
 		case u.Path == "":
 			path = "./" + u.Name
-			first(u.Source, "create %s with the content for this mount", path)
+			addStep(u.Source, "create %s with the content for this mount", path)
 		}
 		result.SetArtifact(u.ID, path)
 	}
 
 	for _, s := range result.Secrets {
-		first(s.Source, "create the secret: %s", setSecretCommand(s))
+		addStep(s.Source, "create the secret: %s", setSecretCommand(s))
 	}
 	return steps
 }

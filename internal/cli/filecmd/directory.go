@@ -158,10 +158,10 @@ func noteSkipped(out *output.Printer, l fileList) {
 func checkSkipped(f *fleet) error {
 	var reader yamlfile.Reader
 	for _, file := range f.skipped {
-		held := lostResource(&reader, file, f)
-		if held != "" {
+		lost := lostResource(&reader, file, f)
+		if lost != "" {
 			return &exit.UsageError{
-				Text: "cannot prune: " + held,
+				Text: "cannot prune: " + lost,
 				Hint: "rename the file or pass it with its own -f to keep its resources; remove it, or prune by name, to delete them",
 			}
 		}
@@ -177,22 +177,22 @@ func lostResource(reader *yamlfile.Reader, file string, f *fleet) string {
 		return ""
 	}
 
-	isLikely := looksLikeFleetFile(file)
+	hasFleetName := looksLikeFleetFile(file)
 	text, err := readSkipped(file)
 	switch {
-	case isLikely && errors.Is(err, os.ErrPermission):
+	case hasFleetName && errors.Is(err, os.ErrPermission):
 		return file + " is skipped and cannot be read, so it may define resources"
-	case err != nil, !isLikely && !hasKind(text):
+	case err != nil, !hasFleetName && !hasKind(text):
 		return ""
-	case len(text) > yamlfile.MaxFileBytes && isLikely && hasKind(text):
+	case len(text) > yamlfile.MaxFileBytes && hasFleetName && hasKind(text):
 		return file + " is skipped and too large to parse, so it may define resources"
 	case len(text) > yamlfile.MaxFileBytes:
 		return ""
 	}
 
-	// A script may contain a description, but only a file that is one can be parsed.
+	// A script may embed a resource's YAML, so a parse error counts only in a file that is named like a fleet file.
 	docs, err := reader.Parse(file, text)
-	if (err != nil && isLikely && hasKind(text)) || errors.Is(err, textfile.ErrTooLarge) {
+	if (err != nil && hasFleetName && hasKind(text)) || errors.Is(err, textfile.ErrTooLarge) {
 		return file + " is skipped and cannot be parsed, so it may define resources"
 	}
 

@@ -104,7 +104,7 @@ func readFleet(env *command.Env, paths []string) (*fleet, error) {
 		return nil, exit.Usagef("no resources found in %s", strings.Join(paths, ", "))
 	}
 
-	if err := completeTemplates(f.items, &f.reader); err != nil {
+	if err := resolveTemplates(f.items, &f.reader); err != nil {
 		return nil, err
 	}
 	for _, i := range f.items {
@@ -124,13 +124,13 @@ func addFile(env *command.Env, f *fleet, file string) error {
 		return err
 	}
 
-	isTaken := map[int]bool{}
+	isLineTaken := map[int]bool{}
 	for n, from := range docs {
 		source := from.String()
-		if isTaken[from.Value.Line] { // as in JSON without line breaks
+		if isLineTaken[from.Value.Line] { // documents share a line in JSON without line breaks
 			source += fmt.Sprintf(", document %d", n+1)
 		}
-		isTaken[from.Value.Line] = true
+		isLineTaken[from.Value.Line] = true
 
 		if err := f.add(file, from, source); err != nil {
 			return err
@@ -183,8 +183,8 @@ type inheritance struct {
 	reader    *yamlfile.Reader // inherited fields count against its limits
 }
 
-// completeTemplates gives each template its inherited fields, and then its default driver.
-func completeTemplates(list []Item, reader *yamlfile.Reader) error {
+// resolveTemplates gives each template its inherited fields, and then its default driver.
+func resolveTemplates(list []Item, reader *yamlfile.Reader) error {
 	h := inheritance{templates: map[string]*Item{}, reader: reader}
 	for k, i := range list {
 		_, extends := i.Fields[fleetfile.ExtendsField]
@@ -205,7 +205,7 @@ func completeTemplates(list []Item, reader *yamlfile.Reader) error {
 
 	// Defaults come after inheritance. Otherwise a template with an image would inherit the driver of a process.
 	for _, t := range h.templates {
-		templatecmd.CompleteDriver(t.Fields)
+		templatecmd.SetDefaultDriver(t.Fields)
 	}
 	return nil
 }
@@ -257,7 +257,7 @@ func (h inheritance) errUnknown(t *Item, name string) error {
 // inherit applies a template's own fields to a copy of those of its base, as a merge patch.
 func (i *Item) inherit(base *Item) {
 	inherited := client.MergePatch(nil, base.Fields)
-	for _, field := range []string{"version", "revision", "createdAt"} { // of what `get -o yaml` prints
+	for _, field := range []string{"version", "revision", "createdAt"} { // `get -o yaml` prints these, and they describe only the base
 		delete(inherited, field)
 	}
 

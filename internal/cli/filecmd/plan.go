@@ -31,12 +31,12 @@ type fileFlags struct {
 	waitsForWatch bool // only apply has --wait-watch
 	compose       composeFlags
 
-	// request fills the fields below. programs are the artifacts that the files name by path.
-	programs []localProgram
-	stage    stage
-	fleet    fleet
-	secrets  []localSecret
-	project  *composeProject
+	// request fills the fields below. artifacts are those that the files name by path.
+	artifacts []localArtifact
+	stage     stage
+	fleet     fleet
+	secrets   []localSecret
+	project   *composeProject
 	// isApplied is set once the cluster has accepted the request.
 	isApplied bool
 }
@@ -104,11 +104,11 @@ func (f *fileFlags) request(ctx context.Context, env *command.Env, c *client.Cli
 	f.fleet = *read
 
 	items := f.fleet.items
-	f.programs, err = hashPrograms(ctx, items)
+	f.artifacts, err = hashArtifacts(ctx, items)
 	if err != nil {
 		return req, err
 	}
-	for _, p := range f.programs {
+	for _, p := range f.artifacts {
 		req.Uploads = append(req.Uploads, p.digest)
 	}
 
@@ -125,15 +125,15 @@ func (f *fileFlags) request(ctx context.Context, env *command.Env, c *client.Cli
 
 // plan asks a node for the plan of the request, and checks the blank fields of the files against it.
 func (f *fileFlags) plan(ctx context.Context, c *client.Client, req client.ApplyRequest, opts ...client.Option) (*fsm.Plan, error) {
-	plan, err := f.shown(c.Plan(ctx, req, opts...))
+	plan, err := f.redacted(c.Plan(ctx, req, opts...))
 	if err != nil {
 		return nil, err
 	}
 	return plan, f.fleet.checkBlanks(plan)
 }
 
-// shown passes on the result of a call that returns a plan. For a Compose project, it hides the commands, which may hold passwords.
-func (f *fileFlags) shown(plan *fsm.Plan, err error) (*fsm.Plan, error) {
+// redacted passes on the result of a call that returns a plan. For a Compose project, it hides the commands, which may hold passwords.
+func (f *fileFlags) redacted(plan *fsm.Plan, err error) (*fsm.Plan, error) {
 	if err == nil && f.isCompose() {
 		hideCommands(plan)
 	}
@@ -234,9 +234,9 @@ func warnOfPlannedImages(out *output.Printer, plan *fsm.Plan) {
 	}
 }
 
-// warnOfAppliedImages warns about the images that no node could inspect at the time of the plan. guarded lists the groups that
+// warnOfAppliedImages warns about the images that no node could inspect at the time of the plan. needVolumes lists the groups that
 // cannot start without a volume for each VOLUME.
-func warnOfAppliedImages(ctx context.Context, out *output.Printer, c *client.Client, plan *fsm.Plan, guarded []string) {
+func warnOfAppliedImages(ctx context.Context, out *output.Printer, c *client.Client, plan *fsm.Plan, needVolumes []string) {
 	for _, i := range plan.Items {
 		if i.Image == nil || i.Image.Known {
 			continue
@@ -245,7 +245,7 @@ func warnOfAppliedImages(ctx context.Context, out *output.Printer, c *client.Cli
 		report, err := c.GroupImage(ctx, i.Name, command.Strong, client.Once())
 		switch {
 		case err != nil: // the files are applied either way
-		case slices.Contains(guarded, i.Name) && len(report.UnmountedVolumes) > 0:
+		case slices.Contains(needVolumes, i.Name) && len(report.UnmountedVolumes) > 0:
 			paths := output.EscapeField(strings.Join(report.UnmountedVolumes, ", "))
 			out.Notef("warning: group %s cannot start without a volume for its image's VOLUME %s; the next apply adds one", i.Name, paths)
 		default:

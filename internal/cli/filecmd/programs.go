@@ -27,8 +27,8 @@ import (
 // artifactField is a digest in the API. In a file it may be a path.
 const artifactField = "artifact"
 
-// localProgram is an artifact that a file names by its path.
-type localProgram struct {
+// localArtifact is an artifact that a file names by its path.
+type localArtifact struct {
 	path   string
 	pack   templatecmd.PackFunc
 	digest string
@@ -56,54 +56,55 @@ func artifactUses(template spec.Document) []artifactUse {
 	return uses
 }
 
-// hashPrograms replaces the paths of artifacts with their digests, and returns each program once.
-func hashPrograms(ctx context.Context, list []Item) ([]localProgram, error) {
+// hashArtifacts replaces each local path in the templates' artifact fields with the digest of its content, and returns the artifacts
+// to upload, each once. It uploads nothing.
+func hashArtifacts(ctx context.Context, items []Item) ([]localArtifact, error) {
 	type source struct {
 		path    string
-		isMount bool
+		isMount bool // a mounted archive stays packed, so one path can have two digests
 	}
-	var programs []localProgram
+	var artifacts []localArtifact
 	digests := map[source]string{}
 
-	for _, i := range list {
+	for _, i := range items {
 		for _, use := range artifactUses(i.Fields) {
-			written, _ := use.object[use.key].(string)
-			if i.Kind != fsm.KindTemplate || written == "" || strings.HasPrefix(written, fsm.DigestPrefix) {
+			pathInFile, _ := use.object[use.key].(string)
+			if i.Kind != fsm.KindTemplate || pathInFile == "" || strings.HasPrefix(pathInFile, fsm.DigestPrefix) {
 				continue
 			}
 
-			file, field := i.artifactFile, artifactField
+			file, field := i.artifactFile, artifactField // an inherited path is relative to the file that wrote it
 			if use.within != "" {
 				file, field = i.Origin.OwnerOf(use.within).File, use.within
 			}
-			path, err := programPath(file, written)
+			path, err := artifactPath(file, pathInFile)
 			if err != nil {
-				return nil, errProgram(i, field, written, err)
+				return nil, errArtifact(i, field, pathInFile, err)
 			}
 
 			from := source{path: path, isMount: use.within != ""}
 			if digests[from] == "" {
-				var program localProgram
+				var hashed localArtifact
 				if from.isMount {
-					program, err = hashMount(ctx, path)
+					hashed, err = hashMount(ctx, path)
 				} else {
-					program, err = hashPacked(path, templatecmd.PackPath(ctx, path))
+					hashed, err = hashPacked(path, templatecmd.PackPath(ctx, path))
 				}
 				if err != nil {
-					return nil, errProgram(i, field, written, err)
+					return nil, errArtifact(i, field, pathInFile, err)
 				}
-				programs = append(programs, program)
-				digests[from] = program.digest
+				artifacts = append(artifacts, hashed)
+				digests[from] = hashed.digest
 			}
 			use.object[use.key] = digests[from]
 		}
 	}
-	return programs, nil
+	return artifacts, nil
 }
 
-// programPath resolves an artifact's path relative to the file that names it. It refuses a path that leaves the file's directory,
+// artifactPath resolves an artifact's path relative to the file that names it. It refuses a path that leaves the file's directory,
 // also through a link, so that a file from someone else cannot upload the user's other files.
-func programPath(file, written string) (string, error) {
+func artifactPath(file, written string) (string, error) {
 	const byDigest = "upload it with `paceline artifact upload PATH -o name`, and write the digest"
 	errOutside := &fsm.Error{Message: "must be a relative path inside the file's directory", Hint: "move the file above the program, or " + byDigest}
 
@@ -151,7 +152,7 @@ func isStream(file string) bool {
 	return err != nil || !info.Mode().IsRegular()
 }
 
-func errProgram(i Item, field, written string, err error) error {
+func errArtifact(i Item, field, written string, err error) error {
 	subject := fmt.Sprintf("%s: artifact %q", i.Origin.PlaceOf(field), written)
 
 	bad, isKnown := errors.AsType[*fsm.Error](err)
@@ -161,15 +162,15 @@ func errProgram(i Item, field, written string, err error) error {
 	return exit.Usagef("%s cannot be archived: %v", subject, err)
 }
 
-// uploadPrograms uploads the programs that a plan was made for.
-func uploadPrograms(ctx context.Context, out *output.Printer, c *client.Client, programs []localProgram) error {
-	for _, p := range programs {
-		up, err := templatecmd.UploadPacked(ctx, out, c, p.path, p.pack)
+// uploadArtifacts uploads the artifacts that a plan was made for. It fails if one has changed since it was hashed.
+func uploadArtifacts(ctx context.Context, out *output.Printer, c *client.Client, artifacts []localArtifact) error {
+	for _, a := range artifacts {
+		up, err := templatecmd.UploadPacked(ctx, out, c, a.path, a.pack)
 		if err != nil {
 			return err
 		}
-		if up.Digest != p.digest {
-			return &exit.UsageError{Text: p.path + " changed during the apply; nothing was applied", Hint: "wait until the build has finished, and apply again"}
+		if up.Digest != a.digest {
+			return &exit.UsageError{Text: a.path + " changed during the apply; nothing was applied", Hint: "wait until the build has finished, and apply again"}
 		}
 	}
 	return nil
@@ -185,14 +186,14 @@ func (s *stage) close() {
 }
 
 // image builds an image, and also returns the paths that it declares as volumes.
-func (s *stage) image(ctx context.Context, out *output.Printer, c *client.Client, u compose.Upload) (localProgram, []string, error) {
+func (s *stage) image(ctx context.Context, out *output.Printer, c *client.Client, u compose.Upload) (localArtifact, []string, error) {
 	b := u.Build
 	built, err := BuildImage(ctx, out, c, dockerbuild.Options{
 		Context: b.Context, Dockerfile: b.Dockerfile, Inline: b.Inline, Target: b.Target, Platform: b.Platform,
 		Args: b.Args, Labels: b.Labels, Name: u.Service,
 	})
 	if err != nil {
-		return localProgram{}, nil, err
+		return localArtifact{}, nil, err
 	}
 	s.images = append(s.images, built)
 
@@ -200,22 +201,22 @@ func (s *stage) image(ctx context.Context, out *output.Printer, c *client.Client
 	return program, built.Volumes, err
 }
 
-func hashPacked(path string, pack templatecmd.PackFunc) (localProgram, error) {
+func hashPacked(path string, pack templatecmd.PackFunc) (localArtifact, error) {
 	digest, err := pack(io.Discard)
-	return localProgram{path: path, pack: pack, digest: digest}, err
+	return localArtifact{path: path, pack: pack, digest: digest}, err
 }
 
 // hashMount hashes a directory, or one file as it is, even if that is an archive.
-func hashMount(ctx context.Context, path string) (localProgram, error) {
+func hashMount(ctx context.Context, path string) (localArtifact, error) {
 	pack, _, err := templatecmd.LocalMount{Source: path}.Packer(ctx)
 	if err != nil {
-		return localProgram{}, err
+		return localArtifact{}, err
 	}
 	return hashPacked(path, pack)
 }
 
-// hashContent hashes the artifact of one file with a text.
-func hashContent(name, text string) (localProgram, error) {
+// hashContent hashes an artifact that consists of one file, with this name and text.
+func hashContent(name, text string) (localArtifact, error) {
 	return hashPacked(name, func(w io.Writer) (string, error) { return artifact.PackContent(w, name, []byte(text), false) })
 }
 

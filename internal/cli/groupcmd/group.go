@@ -39,7 +39,7 @@ func groupView(out *output.Printer) output.View[fsm.Group] {
 		{Title: "ROUTES", Cell: func(g *fsm.Group) string { return output.Dash(groupRoutes(g)) }},
 		{Title: "BALANCER", Wide: true, Cell: func(g *fsm.Group) string { return output.Dash(describeBalancing(g.Service)) }},
 		{Title: "ZONES", Wide: true, Cell: func(g *fsm.Group) string { return output.Dash(strings.Join(g.Zones, ",")) }},
-		{Title: "NODES", Wide: true, Cell: func(g *fsm.Group) string { return output.Dash(nodesOf(g)) }},
+		{Title: "NODES", Wide: true, Cell: func(g *fsm.Group) string { return output.Dash(describeNodes(g)) }},
 		{Title: "PRIORITY", Wide: true, Cell: func(g *fsm.Group) string { return strconv.Itoa(g.Priority) }},
 		{Title: "SCALED", Cell: func(g *fsm.Group) string { return out.Age(g.LastScaledAt) }},
 		{Title: "AGE", Cell: func(g *fsm.Group) string { return out.Age(g.CreatedAt) }},
@@ -51,18 +51,18 @@ func groupView(out *output.Printer) output.View[fsm.Group] {
 func Command(env *command.Env) *cobra.Command {
 	r := spec.Resource[fsm.Group]{Env: env, Kind: "group", View: groupView(env.Out), Names: []command.Namer{command.GroupNames}, Fields: groupFields, Waits: true, CreateReplaces: true}
 	r.Keep = func(ctx context.Context, _ *output.Printer, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) error {
-		return CompleteGroupPatch(ctx, c, cmd, name, patch)
+		return ResolveGroupPatch(ctx, c, cmd, name, patch)
 	}
 	r.HasOtherChanges = func(cmd *cobra.Command) bool {
 		return scalingcmd.ScaleOn(cmd) != nil || volumecmd.AllowsVolumeChanges(cmd)
 	}
 	r.Options = func(cmd *cobra.Command, name string) []client.Option {
-		scalingcmd.TellPushedMetric(env.Out, cmd, name)
+		scalingcmd.NotePushedMetric(env.Out, cmd, name)
 		return slices.Concat(scalingcmd.ScaleOn(cmd), volumecmd.ChangeVolumes(cmd))
 	}
 	r.FlagGroups = spec.DeployFlagGroups
 	r.Preset = DropEmptyPublicService
-	r.Check = func(cmd *cobra.Command, d spec.Document) error { return CompleteHTTPS(cmd, d, nil) }
+	r.Check = func(cmd *cobra.Command, d spec.Document) error { return ResolveHTTPSFlags(cmd, d, nil) }
 	r.After = afterGroupWrite
 	cmd := command.Noun("group", "Manage groups of instances",
 		groupStatus(env), r.Create(createGroup), r.Update(updateGroup), groupGet(env), groupList(env), groupDelete(env), groupScale(env), groupRetry(env), groupMaintenance(env), groupWatch(env))
@@ -112,7 +112,7 @@ const (
 		"paceline group update web --balancer least_requests"
 )
 
-// showSettled waits for a group, when asked to, and shows it.
+// showSettled shows a group. If wait is not 0, it first waits until the group is healthy after the write with this log index.
 func showSettled(ctx context.Context, out *output.Printer, c *client.Client, g *fsm.Group, wait time.Duration, index uint64) error {
 	if err := await.Group(ctx, out, c, g.Name, fsm.Release{}, wait, index); err != nil {
 		return err
@@ -278,7 +278,7 @@ func showGroupStatus(ctx context.Context, out *output.Printer, c *client.Client,
 		if err != nil {
 			return nil, err
 		}
-		return &detailedStatus{st, g.Service, nodesOf(g), logcmd.ReadFailedOutput(ctx, out, c, logcmd.CurrentFailure(st)), watched}, nil
+		return &detailedStatus{st, g.Service, describeNodes(g), logcmd.ReadFailedOutput(ctx, out, c, logcmd.CurrentFailure(st)), watched}, nil
 	}
 	return command.Watch(ctx, out, watch, read, func(w io.Writer, st *detailedStatus) error {
 		switch out.Format {
@@ -367,9 +367,10 @@ func groupItemView(out *output.Printer) output.View[client.GroupItem] {
 	return v
 }
 
-// afterGroupWrite says which volumes of a group start empty, and warns about its certificates.
+// afterGroupWrite notes which volumes of a group start empty, and warns about nodes that may lack its access rules and about its
+// certificates.
 func afterGroupWrite(ctx context.Context, out *output.Printer, c *client.Client, g *fsm.Group) error {
-	if g.MaxSize <= 1 { // no other group has volumes
+	if g.MaxSize <= 1 { // a group with volumes has at most one instance
 		for _, v := range volumecmd.VolumesOf(ctx, c, g.Name) {
 			if v.State == client.VolumePending || v.State == client.VolumeCreating {
 				out.Notef("note: volume %s is new and empty", v.Title())

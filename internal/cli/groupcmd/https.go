@@ -46,8 +46,8 @@ func parseHSTS(text string) (string, error) {
 	return age.String(), nil
 }
 
-// httpsFlagOf returns the last of [httpsFlags] that was given, or "".
-func httpsFlagOf(cmd *cobra.Command) (given string) {
+// lastHTTPSFlag returns the last of [httpsFlags] that was given, or "".
+func lastHTTPSFlag(cmd *cobra.Command) (given string) {
 	for _, flag := range httpsFlags {
 		if cmd.Flags().Changed(flag) {
 			given = flag
@@ -56,9 +56,9 @@ func httpsFlagOf(cmd *cobra.Command) (given string) {
 	return given
 }
 
-// completeHTTPSPatch is [CompleteHTTPS] for an update of a group.
-func completeHTTPSPatch(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) error {
-	if httpsFlagOf(cmd) == "" {
+// resolveHTTPSPatch is [ResolveHTTPSFlags] for an update. It reads the stored group only if an HTTPS flag is given.
+func resolveHTTPSPatch(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) error {
+	if lastHTTPSFlag(cmd) == "" {
 		return asciiHosts(patch)
 	}
 
@@ -66,35 +66,37 @@ func completeHTTPSPatch(ctx context.Context, c *client.Client, cmd *cobra.Comman
 	if err != nil {
 		return err
 	}
-	return CompleteHTTPS(cmd, patch, g.Service)
+	return ResolveHTTPSFlags(cmd, patch, g.Service)
 }
 
-// CompleteHTTPS checks the HTTPS flags against the stored service old, which may be nil, and converts international host names to
-// ASCII. Only --https and --https-secret turn HTTPS on. --https=false does not create a service.
-func CompleteHTTPS(cmd *cobra.Command, d spec.Document, old *fsm.Service) error {
-	flag := httpsFlagOf(cmd)
+// ResolveHTTPSFlags checks the HTTPS flags against the stored service (nil if there is none), and converts the international host
+// names in the group's document to ASCII. If --https=false has nothing to turn off, it deletes the flag's keys from the document,
+// because even an empty service object would create a service.
+func ResolveHTTPSFlags(cmd *cobra.Command, group spec.Document, stored *fsm.Service) error {
+	flag := lastHTTPSFlag(cmd)
 	if flag == "" {
-		return asciiHosts(d)
+		return asciiHosts(group)
 	}
-	isOn, _ := cmd.Flags().GetBool("https")
-	isOff := !isOn && cmd.Flags().Changed("https")
+	turnsOn, _ := cmd.Flags().GetBool("https")
+	turnsOff := !turnsOn && cmd.Flags().Changed("https")
 	hasSecret := cmd.Flag("https-secret").Value.String() != ""
+	hasFile := cmd.Flags().Changed("file") // the file may define a service, also with HTTPS
 
 	switch {
 	case cmd.Flags().Changed("no-service"):
 		return exit.Usagef("--no-service cannot be used with --%s", flag)
-	case isOff && flag != "https":
+	case turnsOff && flag != "https": // --https is first in httpsFlags, so another one is given too
 		return exit.Usagef("--https=false cannot be used with --%s", flag)
-	case isOff && !old.HasHTTPS():
-		service, _ := d["service"].(map[string]any)
+	case turnsOff && !stored.HasHTTPS():
+		service, _ := group["service"].(map[string]any)
 		delete(service, "https")
-		if len(service) == 0 && !cmd.Flags().Changed("file") {
-			delete(d, "service")
+		if len(service) == 0 && !hasFile {
+			delete(group, "service")
 		}
-	case !isOn && !hasSecret && !old.HasHTTPS() && !cmd.Flags().Changed("file"):
+	case !turnsOn && !hasSecret && !stored.HasHTTPS() && !hasFile:
 		return exit.Usagef("--%s needs a service with HTTPS; add --https", flag)
 	}
-	return asciiHosts(d)
+	return asciiHosts(group)
 }
 
 // asciiHosts is [fleetfile.ASCIIHosts] with a usage error.

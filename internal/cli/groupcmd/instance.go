@@ -168,11 +168,11 @@ func instanceHeartbeat(env *command.Env) *cobra.Command {
 			if failure != "" {
 				beat = client.Heartbeat{Status: client.HeartbeatFail, Output: failure}
 			}
-			taken, err := c.SendHeartbeat(ctx, args[0], beat)
+			accepted, err := c.SendHeartbeat(ctx, args[0], beat)
 			if err != nil {
 				return err
 			}
-			return env.Out.Say("instance %s: heartbeat accepted; the next one is due within %s", args[0], taken.TTL)
+			return env.Out.Say("instance %s: heartbeat accepted; the next one is due within %s", args[0], accepted.TTL)
 		})
 	cmd.Flags().StringVar(&failure, "fail", "", "report the instance as unhealthy, with this reason")
 	return cmd

@@ -61,7 +61,7 @@ func firstPublicFlag(cmd *cobra.Command) string {
 func parseInternal(text string) (map[string]any, error) {
 	protocols := []string{fsm.ProtocolHTTP, fsm.ProtocolTCP}
 	switch {
-	case text == "true":
+	case text == "true": // a bare --internal
 		return map[string]any{}, nil
 	case slices.Contains(protocols, text):
 		return map[string]any{"protocol": text}, nil
@@ -93,11 +93,11 @@ func CheckInternalSyntax(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// completeInternalPatch completes an update that makes the stored service internal or public, and refuses public flags for a service
+// resolveInternalPatch fills in an update that makes the stored service internal or public, and refuses public flags for a service
 // that stays internal. It reports whether the patch now has its final listeners.
-func completeInternalPatch(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) (isSettled bool, err error) {
-	isNamed := cmd.Flags().Changed("internal")
-	if !isNamed && firstPublicFlag(cmd) == "" {
+func resolveInternalPatch(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) (hasFinalListeners bool, err error) {
+	hasInternalFlag := cmd.Flags().Changed("internal")
+	if !hasInternalFlag && firstPublicFlag(cmd) == "" {
 		return false, nil
 	}
 
@@ -105,17 +105,17 @@ func completeInternalPatch(ctx context.Context, c *client.Client, cmd *cobra.Com
 	switch {
 	case err != nil:
 		return false, err
-	case isNamed && !turnsPublic(cmd):
+	case hasInternalFlag && !turnsPublic(cmd):
 		unpublish(g, patch)
 		return true, nil
 	case !g.Service.IsInternal():
 		return false, nil
-	case isNamed:
+	case hasInternalFlag:
 		return true, publish(cmd, g, patch)
 	}
 
 	service, _ := patch["service"].(map[string]any)
-	if _, isInFile := service["internal"]; isInFile {
+	if _, isInFile := service["internal"]; isInFile { // the file of -f decides whether the service stays internal
 		return false, nil
 	}
 	return false, exit.Usagef("--%s is for public services, and group %s is internal", firstPublicFlag(cmd), name).
@@ -149,7 +149,7 @@ func publish(cmd *cobra.Command, g *fsm.Group, patch spec.Document) error {
 			WithHint(fmt.Sprintf("add --listen %d/tcp", g.Service.Internal.Port))
 	}
 	if len(public) == 0 {
-		public = []fsm.Listener{{}}
+		public = []fsm.Listener{{}} // the shared listener
 	}
 	patch.Set("service.listeners", public)
 	return nil
@@ -184,11 +184,11 @@ func PrintInternal(out *output.Printer, g *fsm.Group) error {
 		return nil
 	}
 
-	to := g.Service.Internal
+	listener := g.Service.Internal
 	link, flag := trafficcmd.ExampleLink(g.Name)
 	return errors.Join(
-		out.Say("%s is internal: every node serves it on 127.0.0.1:%s (or its --internal-addr) and to its containers", g.Name, to),
-		out.Say("to give another group %s: paceline deploy GROUP --link %s", strings.Join(link.Variables(to), ", "), flag),
+		out.Say("%s is internal: every node serves it on 127.0.0.1:%s (or its --internal-addr) and to its containers", g.Name, listener),
+		out.Say("to give another group %s: paceline deploy GROUP --link %s", strings.Join(link.Variables(listener), ", "), flag),
 	)
 }
 
@@ -206,8 +206,8 @@ func PrintLinks(ctx context.Context, out *output.Printer, c *client.Client, g *f
 		text := "linked to " + l.Group
 		target, err := c.GetGroup(ctx, l.Group)
 		if err == nil && target.Service.IsInternal() {
-			to := target.Service.Internal
-			text += fmt.Sprintf(" (port %s): %s", to, strings.Join(l.Variables(to), ", "))
+			listener := target.Service.Internal
+			text += fmt.Sprintf(" (port %s): %s", listener, strings.Join(l.Variables(listener), ", "))
 		}
 		if err := out.Say("%s", text); err != nil {
 			return err

@@ -166,8 +166,8 @@ func readPage(cmd *cobra.Command, flag string, limit int) (string, error) {
 	}
 
 	name := command.InputName(path)
-	mostBytes := 2*limit + 2 // of UTF-16 with its byte order mark
-	text := textfile.NewReader(in, name, int64(mostBytes), 0)
+	maxFileBytes := 2*limit + 2 // limit counts UTF-8; a UTF-16 file may be twice as long, plus its byte order mark
+	text := textfile.NewReader(in, name, int64(maxFileBytes), 0)
 	text.KeepCRLF = true
 	raw, err := text.ReadAll()
 	page := strings.TrimLeft(string(raw), "\ufeff")

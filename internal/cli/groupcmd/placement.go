@@ -62,9 +62,9 @@ func sizeFlag(cmd *cobra.Command) string {
 	return command.FirstGiven(cmd, "min", "max", "desired", "scale-on")
 }
 
-// CompleteGroupPatch checks the flags of an update against the stored group, and adds the stored values that the patch must keep.
-func CompleteGroupPatch(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) error {
-	if err := completeHTTPSPatch(ctx, c, cmd, name, patch); err != nil {
+// ResolveGroupPatch checks the flags of an update against the stored group, and adds the stored values that the patch must keep.
+func ResolveGroupPatch(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) error {
+	if err := resolveHTTPSPatch(ctx, c, cmd, name, patch); err != nil {
 		return err
 	}
 	if sizeFlag(cmd) != "" {
@@ -77,8 +77,8 @@ func CompleteGroupPatch(ctx context.Context, c *client.Client, cmd *cobra.Comman
 		}
 	}
 
-	isSettled, err := completeInternalPatch(ctx, c, cmd, name, patch)
-	if err != nil || isSettled {
+	hasFinalListeners, err := resolveInternalPatch(ctx, c, cmd, name, patch)
+	if err != nil || hasFinalListeners {
 		return err
 	}
 	DropEmptyPublicService(patch)
@@ -87,16 +87,16 @@ func CompleteGroupPatch(ctx context.Context, c *client.Client, cmd *cobra.Comman
 
 // checkSizeFlags refuses a size for an existing group that stays on every node. The API would ignore it.
 func checkSizeFlags(cmd *cobra.Command, g *fsm.Group, patch spec.Document) error {
-	_, switches := patch["everyNode"]
-	if !g.EveryNode || switches {
+	_, setsEveryNode := patch["everyNode"]
+	if !g.EveryNode || setsEveryNode {
 		return nil
 	}
 	return exit.Usagef("--%s cannot be used: group %s runs one instance on every node", sizeFlag(cmd), g.Name).
 		WithHint("choose its nodes with --node-label, or add --every-node=false")
 }
 
-// nodesOf describes the nodes that a group runs on, apart from zones; "" for any.
-func nodesOf(g *fsm.Group) string {
+// describeNodes describes the nodes that a group runs on, apart from zones; "" for any.
+func describeNodes(g *fsm.Group) string {
 	labels := strings.Join(g.NodeSelector(), ",")
 	switch {
 	case !g.EveryNode:

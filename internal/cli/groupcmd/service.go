@@ -78,65 +78,65 @@ func refuseFalse(c *cobra.Command, flag string) error {
 	return nil
 }
 
-// listeners reads --listen, and adds the shared listener when --route is given
+// readListeners reads --listen, and adds the shared listener when --route is given
 // as well.
 func readListeners(c *cobra.Command) ([]fsm.Listener, error) {
 	texts, err := c.Flags().GetStringArray("listen")
 	if err != nil {
 		return nil, err
 	}
-	out := []fsm.Listener{}
+	listeners := []fsm.Listener{}
 	if shared, _ := c.Flags().GetBool("route"); shared {
-		out = append(out, fsm.Listener{})
+		listeners = append(listeners, fsm.Listener{})
 	}
 	for _, text := range texts {
 		if text == "none" {
 			continue
 		}
-		port, protocol, named := strings.Cut(text, "/")
+		port, protocol, hasProtocol := strings.Cut(text, "/")
 		port, target, hasTarget := strings.Cut(port, ":")
 		n, err := strconv.Atoi(port)
 		targetPort, _ := strconv.Atoi(target)
-		if err != nil || (named && protocol == "") || (hasTarget && targetPort == 0) {
+		if err != nil || (hasProtocol && protocol == "") || (hasTarget && targetPort == 0) {
 			return nil, fmt.Errorf("--listen must be PORT, PORT/tcp or PORT:CONTAINER-PORT/tcp, not %q", text)
 		}
-		out = append(out, fsm.Listener{Port: n, Protocol: protocol, TargetPort: targetPort})
+		listeners = append(listeners, fsm.Listener{Port: n, Protocol: protocol, TargetPort: targetPort})
 	}
-	return out, nil
+	return listeners, nil
 }
 
-// keepListeners completes the listeners in a patch, which replaces the whole list. With only --listen, the service keeps its shared
-// listener. With only --route, it keeps its dedicated ports.
-func keepListeners(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, d spec.Document) error {
+// keepListeners adds to a patch the stored listeners that the flags do not replace, because a patch replaces the whole list. With
+// only --listen, the service keeps its shared listener. With only --route, it keeps its dedicated ports.
+func keepListeners(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) error {
 	setsOwnPorts := cmd.Flags().Changed("listen")
-	if setsOwnPorts == cmd.Flags().Changed("route") {
+	if setsOwnPorts == cmd.Flags().Changed("route") { // both flags give the whole list, and neither leaves it alone
 		return nil
 	}
 	g, err := c.GetGroup(ctx, name, command.Strong)
 	if err != nil || g.Service == nil {
 		return err
 	}
-	out, err := readListeners(cmd)
+	listeners, err := readListeners(cmd)
 	if err != nil {
 		return err
 	}
-	have := g.Service.Listeners
-	if len(have) == 0 {
-		have = []fsm.Listener{{}}
+	stored := g.Service.Listeners
+	if len(stored) == 0 {
+		stored = []fsm.Listener{{}} // an empty list means the shared listener
 	}
-	for _, l := range have {
+	for _, l := range stored {
 		isShared := l.Port == 0
 		if isShared == setsOwnPorts { // the flags do not replace this kind of listener
-			out = append(out, l)
+			listeners = append(listeners, l)
 		}
 	}
-	if len(out) == 0 {
+	if len(listeners) == 0 {
 		return exit.Usagef("--listen none would leave group %s without a port; add --route to use the shared port, or use --no-service", name)
 	}
-	if len(out) == 1 && out[0].Port == 0 { // only the shared listener is left, which is stored as an empty list
-		out = out[:0]
+	if len(listeners) == 1 && listeners[0].Port == 0 { // only the shared listener is left, which is stored as an empty list
+		listeners = listeners[:0]
 	}
-	d.Set("service.listeners", out)
+	patch.Set("service.listeners", listeners)
 	return nil
 }
 
@@ -152,7 +152,7 @@ func Routes(s *fsm.Service) string {
 		return httpsRoutes(s)
 	}
 	full := s.WithDefaults()
-	tcp, http, shared := []string{}, []string{}, false
+	tcp, http, hasShared := []string{}, []string{}, false
 	for _, l := range full.Listeners {
 		switch {
 		case l.TargetPort != 0:
@@ -160,15 +160,15 @@ func Routes(s *fsm.Service) string {
 		case l.Protocol == fsm.ProtocolTCP:
 			tcp = append(tcp, fmt.Sprintf(":%d/tcp", l.Port))
 		case l.Port == 0:
-			shared = true
+			hasShared = true
 		default:
 			http = append(http, fmt.Sprintf(":%d", l.Port))
 		}
 	}
-	if shared && len(http) > 0 {
+	if hasShared && len(http) > 0 {
 		http = append([]string{"shared"}, http...)
 	}
-	if !shared && len(http) == 0 {
+	if !hasShared && len(http) == 0 {
 		return strings.Join(tcp, ",")
 	}
 	text := "any host"
@@ -178,8 +178,8 @@ func Routes(s *fsm.Service) string {
 	if full.PathPrefix != "" {
 		text += " " + full.PathPrefix
 	}
-	if on := append(http, tcp...); len(on) > 0 {
-		text += " on " + strings.Join(on, ",")
+	if ports := append(http, tcp...); len(ports) > 0 {
+		text += " on " + strings.Join(ports, ",")
 	}
 	return text
 }

@@ -45,7 +45,7 @@ func siteFields(cmd *cobra.Command, f *spec.Fields) {
 		if *secret == "none" {
 			return (*string)(nil), nil // a typed nil encodes as null, but differs from a null in a file
 		}
-		if !fsm.ValidName(*secret) { // it may be a password
+		if !fsm.ValidName(*secret) { // the error does not quote the value, which may be a password
 			return nil, errors.New("--basic-auth must be none, or the name of a secret that you have stored with: paceline secret set NAME < FILE")
 		}
 		return *secret, nil
@@ -72,7 +72,7 @@ func responseHeaders(lines, hidden []string) (map[string]any, error) {
 		headers[http.CanonicalHeaderKey(name)] = value
 	}
 	for _, name := range hidden {
-		headers[http.CanonicalHeaderKey(name)] = ""
+		headers[http.CanonicalHeaderKey(name)] = "" // an empty value hides the header
 	}
 	return headers, nil
 }

@@ -115,7 +115,7 @@ func keyspaceGet(env *command.Env) *cobra.Command {
 	return env.Complete(cmd, keyspaceNames)
 }
 
-// keyspaceViewOf also shows the optional settings that a keyspace has.
+// keyspaceViewOf returns keyspaceView, with the wide columns made visible for the optional settings that k has.
 func keyspaceViewOf(k *fsm.Keyspace) output.View[fsm.Keyspace] {
 	isSet := map[string]bool{"DATABASE": k.Database != nil, "QUOTA": k.Quota() > 0, "EVICTION": k.Eviction != ""}
 
@@ -219,9 +219,9 @@ func showKeyspaceStatus(out *output.Printer, w io.Writer, st *client.KeyspaceSta
 	switch out.Format {
 	case "json", "yaml", "jsonl":
 		return out.EncodeTo(w, st)
-	case "name":
+	case "name": // only the owners, below
 	default:
-		if st.Replicas > 0 {
+		if st.Replicas > 0 { // the nodes store the data
 			_, _ = output.Printf(w, "%s: %s\n%s\n", st.Keyspace, describePlacement(st), st.Explanation)
 			ShowReshard(out, w, st.Reshard)
 			nodes := shardNodeView
@@ -246,12 +246,12 @@ func showKeyspaceStatus(out *output.Printer, w io.Writer, st *client.KeyspaceSta
 
 // describePlacement summarizes the shards of a keyspace that the nodes store: how many are settled, moving or short of replicas.
 func describePlacement(st *client.KeyspaceStatus) string {
-	all, lost := "", fmt.Sprintf(", %d without a leader", st.Leaderless)
+	writable, leaderless := "", fmt.Sprintf(", %d without a leader", st.Leaderless)
 	if st.Replication == fsm.Multi {
-		all, lost = ", all writable", ""
+		writable, leaderless = ", all writable", ""
 	}
 	return fmt.Sprintf("%s by %s on %s each%s; %d settled, %d moving, %d under-replicated%s",
-		format.Count(st.Shards, "shard"), st.Strategy, format.Count(st.Replicas, "node"), all, st.Settled, st.Moving, st.Short, lost)
+		format.Count(st.Shards, "shard"), st.Strategy, format.Count(st.Replicas, "node"), writable, st.Settled, st.Moving, st.Short, leaderless)
 }
 
 func keyspaceLookup(env *command.Env) *cobra.Command {

@@ -103,11 +103,11 @@ func (k *keyCondition) add(cmd *cobra.Command) {
 }
 
 func (k *keyCondition) options() ([]client.Option, error) {
-	revised := k.flags.Changed("if-revision")
+	hasRevision := k.flags.Changed("if-revision")
 	switch {
-	case revised && k.create:
+	case hasRevision && k.create:
 		return nil, exit.Usagef("--create-only cannot be used with --if-revision")
-	case revised: // 0 as well: no value has it, and the write is refused
+	case hasRevision: // also for revision 0, which no value has, so the write is refused
 		return []client.Option{client.IfRevision(k.revision)}, nil
 	case k.create:
 		return []client.Option{client.IfAbsent()}, nil

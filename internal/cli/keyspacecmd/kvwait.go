@@ -71,7 +71,7 @@ func (k waitedKey) next(ctx context.Context, revision uint64) ([]byte, client.Ke
 
 // awaitChange returns the key's next value after a revision, or after its present one.
 func (k waitedKey) awaitChange(ctx context.Context, span time.Duration, revision uint64) ([]byte, client.KeyInfo, error) {
-	if revision == unknownRevision {
+	if revision == unknownRevision { // next returns the present revision at once
 		_, now, err := k.next(ctx, revision)
 		if err != nil {
 			return nil, now, err

@@ -162,7 +162,7 @@ func runReshard(ctx context.Context, env *command.Env, c *client.Client, req *la
 		ended, meta.Index = w.status, w.index
 	}
 
-	if *o.wait > 0 { // the shards are served already; some may move, to be as many on each node
+	if *o.wait > 0 { // the shards are served already, but some may still move to balance the nodes
 		isSettled := func(st *client.KeyspaceStatus) bool { return st.Settled+st.Owned == st.Shards }
 		if err := await.Until(ctx, env.Out, *o.wait, meta.Index, command.ReaderOf(c.KeyspaceStatus, k.Name), isSettled, describePlacement); err != nil {
 			return err

@@ -98,7 +98,7 @@ func readLayout(env *command.Env, path, keyspace string) (spec.Document, *spec.O
 	if err != nil || path == "" {
 		return d, from, err
 	}
-	if _, has := d["kind"]; has {
+	if _, has := d["kind"]; has { // ReadDocument removes the field if it says keyspace
 		return nil, nil, exit.Usagef("%s: kind is %s; expected keyspace", from.PlaceOf("kind"), from.Value.Get("kind").Describe())
 	}
 	if name, has := d["name"]; has && name != keyspace {

@@ -29,9 +29,9 @@ const (
 
 // accessLog prints the requests to a group's service.
 type accessLog struct {
-	out     *output.Printer
-	isAsked bool
-	query   client.AccessLogQuery
+	out           *output.Printer
+	hasAccessFlag bool
+	query         client.AccessLogQuery
 
 	// shown is the time of each node's newest record so far. Records before floor are left out of the tail.
 	shown   map[string]time.Time
@@ -41,7 +41,7 @@ type accessLog struct {
 
 func accessLogFlags(out *output.Printer, cmd *cobra.Command) *accessLog {
 	l := &accessLog{out: out, shown: map[string]time.Time{}}
-	cmd.Flags().BoolVar(&l.isAsked, "access", false, "show the HTTP requests to the group on all nodes, refused ones too, instead of its output")
+	cmd.Flags().BoolVar(&l.hasAccessFlag, "access", false, "show the HTTP requests to the group on all nodes, refused ones too, instead of its output")
 	cmd.Flags().StringVar(&l.query.Status, "status", "", "with --access, only responses with a status such as 404, or of a class such as 5xx")
 	cmd.Flags().StringVar(&l.query.Client, "client", "", "with --access, only requests from an IP address or CIDR range")
 	cmd.Flags().StringVar(&l.query.Path, "path", "", "with --access, only requests whose path begins with this text")
@@ -52,13 +52,13 @@ func accessLogFlags(out *output.Printer, cmd *cobra.Command) *accessLog {
 	return l
 }
 
-// isWanted reports whether any of its flags was given.
-func (l *accessLog) isWanted() bool { return l.isAsked || l.query != (client.AccessLogQuery{}) }
+// isWanted reports whether --access or one of its filters was given.
+func (l *accessLog) isWanted() bool { return l.hasAccessFlag || l.query != (client.AccessLogQuery{}) }
 
 // run prints the newest requests to a group, and with --follow polls for further ones.
 func (l *accessLog) run(ctx context.Context, c *client.Client, group string, o client.LogOptions) error {
 	switch {
-	case !l.isAsked:
+	case !l.hasAccessFlag:
 		return exit.Usagef("--status, --client and --path need --access")
 	case o.Tail < 0 || o.Tail > maxAccessRecords:
 		return exit.Usagef("--tail must be between 1 and %d with --access", maxAccessRecords)

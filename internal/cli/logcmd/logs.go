@@ -144,8 +144,8 @@ func (g *groupLogs) run(ctx context.Context) error {
 	for _, i := range all {
 		g.seen[i.ID] = true
 	}
-	ofNew := g.options
-	ofNew.Tail = newLogLines
+	newInstanceOptions := g.options
+	newInstanceOptions.Tail = newLogLines
 	for g.options.Follow && async.Sleep(ctx, logsPoll) {
 		all, err = g.instances(ctx, client.Capture(&meta), client.WithIndex(meta.Index, command.WatchEach))
 		if client.CodeOf(err) == fsm.NotFound {
@@ -154,7 +154,7 @@ func (g *groupLogs) run(ctx context.Context) error {
 		for _, i := range all {
 			if !g.seen[i.ID] {
 				g.seen[i.ID] = true
-				g.wg.Go(func() { g.follow(ctx, i, ofNew) })
+				g.wg.Go(func() { g.follow(ctx, i, newInstanceOptions) })
 			}
 		}
 	}
@@ -178,25 +178,25 @@ func (g *groupLogs) instances(ctx context.Context, opts ...client.Option) ([]fsm
 // group has neither, it returns the instance that stopped last.
 func instancesToShow(all []fsm.Instance) []fsm.Instance {
 	var living []fsm.Instance
-	var dead, ended *fsm.Instance
+	var lastFailed, lastStopped *fsm.Instance
 	for k := range all {
 		i := &all[k]
 		switch {
 		case !i.State.Terminal():
 			living = append(living, *i)
-		case i.State != fsm.Stopped && (dead == nil || i.Since.After(dead.Since)):
-			dead = i
-		case i.State == fsm.Stopped && (ended == nil || i.Since.After(ended.Since)):
-			ended = i
+		case i.State != fsm.Stopped && (lastFailed == nil || i.Since.After(lastFailed.Since)):
+			lastFailed = i
+		case i.State == fsm.Stopped && (lastStopped == nil || i.Since.After(lastStopped.Since)):
+			lastStopped = i
 		}
 	}
-	if dead == nil && len(living) == 0 {
-		dead = ended
+	switch {
+	case lastFailed != nil:
+		return append([]fsm.Instance{*lastFailed}, living...)
+	case len(living) == 0 && lastStopped != nil:
+		return []fsm.Instance{*lastStopped}
 	}
-	if dead == nil {
-		return living
-	}
-	return append([]fsm.Instance{*dead}, living...)
+	return living
 }
 
 // aliveSince returns the instances that may have written after a time: those that have ended since
@@ -220,7 +220,7 @@ func (g *groupLogs) follow(ctx context.Context, i fsm.Instance, o client.LogOpti
 	for ctx.Err() == nil {
 		o.Offset = g.read(ctx, i, o)
 		now, err := g.c.GetInstance(ctx, i.ID)
-		if err == nil && now.State.Terminal() && !i.State.Terminal() {
+		if err == nil && now.State.Terminal() && !i.State.Terminal() { // read has noted an end from before the command began
 			g.noteEnd(now)
 		}
 		if err == nil && now.State.Terminal() || client.CodeOf(err) == fsm.NotFound || !async.Sleep(ctx, logsPoll) {

@@ -16,8 +16,8 @@ import (
 	"github.com/pacelinehq/paceline/internal/text/termtext"
 )
 
-// runWait returns the reason why a pending run waits for a volume, or "".
-func runWait(ctx context.Context, c *client.Client, r *fsm.Run) string {
+// reasonForWaiting returns the reason why a pending run waits for a volume, or "".
+func reasonForWaiting(ctx context.Context, c *client.Client, r *fsm.Run) string {
 	if r.State != fsm.RunPending {
 		return ""
 	}
@@ -36,7 +36,7 @@ func runWait(ctx context.Context, c *client.Client, r *fsm.Run) string {
 
 // printWait prints what the run is waiting for, unless it has just done so.
 func (f *RunReader) printWait(ctx context.Context) {
-	why := runWait(ctx, f.Client, f.Run)
+	why := reasonForWaiting(ctx, f.Client, f.Run)
 	if why == "" || why == f.printedWait {
 		return
 	}

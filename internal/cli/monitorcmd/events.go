@@ -71,7 +71,7 @@ func printEvents(ctx context.Context, out *output.Printer, events func(func(clie
 		if err != nil {
 			return err
 		}
-		if e.Type == client.EventStale { // it passes all filters, so scripts must not get it as a line
+		if e.Type == client.EventStale { // no filter removes this event, so it must stay out of standard output
 			out.Notef("warning: %s", e.Message)
 			continue
 		}

@@ -81,7 +81,7 @@ func writeFindings(b *strings.Builder, st *client.Status, obstacle string) {
 	}
 }
 
-// writeVerdict writes the first line of a status.
+// writeVerdict writes the first line of a status. obstacle is the result of [launchObstacle].
 func writeVerdict(b *strings.Builder, st *client.Status, problems, warnings int, obstacle string) {
 	g := leastHealthyGroup(st.Groups)
 

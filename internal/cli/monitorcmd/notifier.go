@@ -139,12 +139,12 @@ func showNotifierTest(out *output.Printer, result *client.NotifierTest) error {
 		return out.Encode(result)
 	}
 
-	switch message, heartbeat := result.Error == "", result.Heartbeat && result.HeartbeatError == ""; {
-	case message && heartbeat:
+	switch messageArrived, heartbeatArrived := result.Error == "", result.Heartbeat && result.HeartbeatError == ""; {
+	case messageArrived && heartbeatArrived:
 		return out.Say("node %s delivered a test message and a heartbeat", result.Node)
-	case message:
+	case messageArrived:
 		return out.Say("node %s delivered a test message", result.Node)
-	case heartbeat:
+	case heartbeatArrived:
 		return out.Say("node %s delivered a heartbeat", result.Node)
 	}
 	return nil

@@ -25,8 +25,8 @@ import (
 )
 
 const (
-	// bareTime is how long `paceline` without a command looks for a node.
-	bareTime = 300 * time.Millisecond
+	// bareCommandTimeout is how long `paceline` without a command looks for a node.
+	bareCommandTimeout = 300 * time.Millisecond
 	// maxGroupsAskedWhy bounds the requests of [launchObstacle], each of which costs the node a plan.
 	maxGroupsAskedWhy = 3
 )
@@ -50,7 +50,7 @@ func showClusterStatus(ctx context.Context, env *command.Env, c *client.Client, 
 	env.Cluster.SkipStaleWarning()
 	problems := 0
 	read := func(ctx context.Context, opts ...client.Option) (*client.Status, error) {
-		return c.Status(ctx, append(opts, client.WithFilter("wait", clustercmd.LeaderlessEach))...)
+		return c.Status(ctx, append(opts, client.WithFilter("wait", clustercmd.StatusWaitLimit))...)
 	}
 	err := command.Watch(ctx, env.Out, watch, read, func(w io.Writer, st *client.Status) error {
 		faults, _ := faultsOf(st)
@@ -76,7 +76,7 @@ func StatusOrHelp(env *command.Env, cmd *cobra.Command, args []string) error {
 		return command.RunNoun(cmd, args)
 	}
 
-	c, err := env.Cluster.ConnectWithin(bareTime)
+	c, err := env.Cluster.ConnectWithin(bareCommandTimeout)
 	if err != nil {
 		return cmd.Help()
 	}
@@ -114,8 +114,8 @@ func launchObstacle(ctx context.Context, c *client.Client, st *client.Status) st
 func showStatus(out *output.Printer, w io.Writer, st *client.Status, obstacle string) error {
 	var b strings.Builder
 	writeFindings(&b, st, obstacle)
-	for _, opening := range st.Cluster.Insecure {
-		_, _ = output.Printf(&b, "INSECURE: %s\n", opening)
+	for _, weakness := range st.Cluster.Insecure {
+		_, _ = output.Printf(&b, "INSECURE: %s\n", weakness)
 	}
 	q := st.Cluster.Quorum
 	leader := "no leader"
@@ -123,7 +123,7 @@ func showStatus(out *output.Printer, w io.Writer, st *client.Status, obstacle st
 		leader = "leader " + st.Cluster.Leader
 	}
 	voters := fmt.Sprintf("%d of %d voters healthy, can lose %d", q.Healthy, q.Voters, max(0, q.CanLose))
-	if st.Cluster.Leader == "" && q.CanLose >= 0 { // dead ones may be counted for some seconds
+	if st.Cluster.Leader == "" && q.CanLose >= 0 { // dead voters may count as healthy for some seconds
 		voters = fmt.Sprintf("%s, health not yet known", format.Count(q.Voters, "voter"))
 	}
 	_, _ = output.Printf(&b, "\ncluster    %s, %s\n", leader, voters)
@@ -196,14 +196,14 @@ func nodeSummaryView(out *output.Printer, st *client.Status) output.View[client.
 
 // leastHealthyGroup returns the group that lacks the most healthy instances, or nil if none lacks any.
 func leastHealthyGroup(groups []client.GroupSummary) *client.GroupSummary {
-	var most *client.GroupSummary
-	lacks := 0
+	var worst *client.GroupSummary
+	mostMissing := 0
 	for k := range groups {
-		if g := &groups[k]; !g.Deleting && g.Desired-g.Healthy > lacks {
-			most, lacks = g, g.Desired-g.Healthy
+		if g := &groups[k]; !g.Deleting && g.Desired-g.Healthy > mostMissing {
+			worst, mostMissing = g, g.Desired-g.Healthy
 		}
 	}
-	return most
+	return worst
 }
 
 func groupSummaryView(out *output.Printer) output.View[client.GroupSummary] {

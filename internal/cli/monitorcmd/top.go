@@ -46,15 +46,15 @@ func TopCommand(env *command.Env) *cobra.Command {
 			if live {
 				patience = topLivePatience
 			}
-			k := collect.New(collect.Config{
+			collector := collect.New(collect.Config{
 				Endpoints: c.Endpoints(), Within: patience, Now: time.Now,
 				Connect: func(endpoint string) (*client.Client, error) { return env.Cluster.ConnectTo(endpoint) },
 			})
-			defer k.Close()
+			defer collector.Close()
 			if live {
-				return screen.Run(ctx, screen.Config{Read: k.Read, Every: every, Plain: env.Out.IsPlain()}, env.In.Stdin, output.Unescaped(env.Out.Stdout))
+				return screen.Run(ctx, screen.Config{Read: collector.Read, Every: every, Plain: env.Out.IsPlain()}, env.In.Stdin, output.Unescaped(env.Out.Stdout))
 			}
-			t, err := topOnce(ctx, k, every)
+			t, err := topOnce(ctx, collector, every)
 			if err != nil {
 				return err
 			}
@@ -71,15 +71,15 @@ Without a terminal, or with --once or --output, top takes two samples, prints th
 }
 
 // topOnce takes two readings, one interval apart.
-func topOnce(ctx context.Context, k *collect.Collector, every time.Duration) (*top.Table, error) {
-	before, err := k.Read(ctx)
+func topOnce(ctx context.Context, collector *collect.Collector, every time.Duration) (*top.Table, error) {
+	before, err := collector.Read(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if !async.Sleep(ctx, every) {
 		return nil, errors.New("interrupted before the second sample")
 	}
-	after, err := k.Read(ctx)
+	after, err := collector.Read(ctx)
 	if err != nil {
 		return nil, err
 	}

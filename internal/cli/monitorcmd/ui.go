@@ -33,14 +33,14 @@ const uiHeaderTime = 10 * time.Second
 
 // UICommand makes `paceline ui`.
 func UICommand(env *command.Env) *cobra.Command {
-	var quiet bool
+	var noOpen bool
 	var port int
 	cmd := env.Verb("ui", "Open the web UI in a browser, already signed in", "paceline ui\npaceline ui --no-open --port 7799", command.Exactly(0),
 		func(ctx context.Context, c *client.Client, _ []string) error {
 			if _, err := c.Cluster(ctx); err != nil {
 				return err
 			}
-			ended, err := UI{Port: port, NoOpen: quiet, Out: env.Out.Stdout, Err: env.Out.Stderr}.Start(ctx, c)
+			ended, err := UI{Port: port, NoOpen: noOpen, Out: env.Out.Stdout, Err: env.Out.Stderr}.Start(ctx, c)
 			if err != nil {
 				return err
 			}
@@ -49,7 +49,7 @@ func UICommand(env *command.Env) *cobra.Command {
 			}
 			return nil
 		})
-	cmd.Flags().BoolVar(&quiet, "no-open", false, "print the link instead of opening a browser; safer on a shared machine")
+	cmd.Flags().BoolVar(&noOpen, "no-open", false, "print the link instead of opening a browser; safer on a shared machine")
 	cmd.Flags().IntVar(&port, "port", 0, "local port to serve the UI on (default: a free port)")
 	return cmd
 }

@@ -33,9 +33,9 @@ func parseShares(text string) ([]int, error) {
 		return shares, nil
 	}
 	for part := range strings.SplitSeq(strings.ReplaceAll(text, " ", ""), ",") {
-		digits, signed := strings.CutSuffix(part, "%")
+		digits, hasPercentSign := strings.CutSuffix(part, "%")
 		share, err := strconv.Atoi(digits)
-		if err != nil || !signed {
+		if err != nil || !hasPercentSign {
 			return nil, fmt.Errorf("--canary must be whole percentages such as 5%%,25%%, or none, not %q", text)
 		}
 		shares = append(shares, share)

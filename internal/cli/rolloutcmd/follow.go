@@ -36,8 +36,8 @@ func NewFollower(out *output.Printer, c *client.Client, cmd *cobra.Command) Foll
 	return Follower{Out: out, Client: c, WaitsForWatch: waitsForWatch}
 }
 
-// Follow prints the progress of a rollout until it has ended or needs a person. It fails unless the rollout reaches the
-// wanted state. index is that of a state which has the rollout.
+// Follow prints the progress of a rollout until it has ended, needs a user's decision, or is blocked by a volume. It fails unless
+// the rollout reaches the state want. index is a log index at which the rollout exists; older responses are ignored.
 func (f Follower) Follow(ctx context.Context, r *fsm.Rollout, index uint64, want fsm.RolloutState) error {
 	n := newNarrator(f.Out, r)
 	redirect := &redirectWarning{client: f.Client, out: f.Out.Stderr}
@@ -54,7 +54,7 @@ func (f Follower) Follow(ctx context.Context, r *fsm.Rollout, index uint64, want
 			return false
 		}
 		r = st.Rollout
-		if want == fsm.RolloutSucceeded {
+		if want == fsm.RolloutSucceeded { // the next two steps concern the new version, which a rollback abandons
 			f.printRunFirst(ctx, n, *st)
 			redirect.warn(ctx, st)
 		}
@@ -68,14 +68,14 @@ func (f Follower) Follow(ctx context.Context, r *fsm.Rollout, index uint64, want
 		return volumes.err != nil
 	})
 
-	again := fmt.Sprintf("the rollout continues; to watch it: paceline rollout status %s --watch", r.Group)
+	continuesHint := fmt.Sprintf("the rollout continues; to watch it: paceline rollout status %s --watch", r.Group)
 	switch {
 	case ctx.Err() != nil:
-		return &client.Problem{Title: "Interrupted", Code: client.CodeTimeout, Detail: "stopped watching", Hint: cmp.Or(nextStepHint(r), again)}
+		return &client.Problem{Title: "Interrupted", Code: client.CodeTimeout, Detail: "stopped watching", Hint: cmp.Or(nextStepHint(r), continuesHint)}
 	case err != nil:
 		p := exit.ProblemOf(err)
-		if p.Code != fsm.NotFound {
-			p.Hint = again
+		if p.Code != fsm.NotFound { // a deleted group has no rollout to watch
+			p.Hint = continuesHint
 		}
 		return &p
 	case volumes.err != nil:
@@ -140,8 +140,8 @@ type narrator struct {
 	out       io.Writer
 	printed   map[string]bool
 	printedAt map[string]time.Time
-	// served is true as long as all instances of the old release have stayed healthy.
-	served bool
+	// oldKeptServing is true as long as all instances of the old release have stayed healthy.
+	oldKeptServing bool
 	// share is the greatest share of traffic that the new release was seen with.
 	share int
 	// printedRun is the id of the run whose output was printed.
@@ -153,7 +153,7 @@ type narrator struct {
 }
 
 func newNarrator(out *output.Printer, r *fsm.Rollout) *narrator {
-	n := &narrator{out: out.Stdout, printed: map[string]bool{}, printedAt: map[string]time.Time{}, served: !r.State.Terminal()}
+	n := &narrator{out: out.Stdout, printed: map[string]bool{}, printedAt: map[string]time.Time{}, oldKeptServing: !r.State.Terminal()}
 	if !out.ForPeople() {
 		n.out = io.Discard
 	}
@@ -183,7 +183,7 @@ func (n *narrator) report(st *client.GroupStatus) {
 		}
 	}
 	n.share = max(n.share, r.Share)
-	n.served = n.served && st.Desired > 0 && st.Healthy >= st.Desired && r.Replaced == 0
+	n.oldKeptServing = n.oldKeptServing && st.Desired > 0 && st.Healthy >= st.Desired && r.Replaced == 0
 	switch r.State {
 	case fsm.RolloutRunning:
 		n.reportStage(r)
@@ -280,18 +280,18 @@ func (n *narrator) reportFailure(r *fsm.Rollout) {
 		n.say("     %s", lastLine)
 	}
 	n.printOutput()
-	switch back := r.FromName(); {
+	switch oldVersion := r.FromName(); {
 	case r.Waiting != "":
 		n.say("   waiting: %s", r.Waiting)
-	case r.AsksAbout != 0:
+	case r.AsksAbout != 0: // the hint of the error tells the user how to decide
 	case r.From.IsZero():
 		n.say("there is no earlier version to roll back to, so the group keeps retrying this one")
-	case r.State == fsm.RolloutRolledBack && n.served && isCanary:
-		n.say("rolled back to %s, which kept serving %d%% of traffic throughout", back, fsm.AllTraffic-share)
-	case r.State == fsm.RolloutRolledBack && n.served && r.ShareSince.IsZero():
-		n.say("rolled back to %s, which kept serving throughout", back)
+	case r.State == fsm.RolloutRolledBack && n.oldKeptServing && isCanary:
+		n.say("rolled back to %s, which kept serving %d%% of traffic throughout", oldVersion, fsm.AllTraffic-share)
+	case r.State == fsm.RolloutRolledBack && n.oldKeptServing && r.ShareSince.IsZero():
+		n.say("rolled back to %s, which kept serving throughout", oldVersion)
 	case r.State == fsm.RolloutRolledBack:
-		n.say("rolled back to %s", back)
+		n.say("rolled back to %s", oldVersion)
 	}
 }
 
@@ -326,14 +326,14 @@ func (f Follower) printRunFirst(ctx context.Context, n *narrator, st client.Grou
 	if rollout.Run == 0 || rollout.Run == n.printedRun {
 		return
 	}
-	r, err := f.Client.GetRun(ctx, rollout.Group, rollout.Run, command.Strong)
-	if err != nil || r.State.Unclaimed() {
+	run, err := f.Client.GetRun(ctx, rollout.Group, rollout.Run, command.Strong)
+	if err != nil || run.State.Unclaimed() {
 		return
 	}
-	n.printedRun = r.ID
-	endedBeforeRollout := r.State.Terminal() && r.EndedAt.Before(rollout.StartedAt)
-	doneBeforeJudging := r.IsDone() && r.EndedAt.Before(rollout.JudgedFrom)
-	if endedBeforeRollout || doneBeforeJudging {
+	n.printedRun = run.ID
+	endedBeforeRollout := run.State.Terminal() && run.EndedAt.Before(rollout.StartedAt)
+	doneBeforeJudging := run.IsDone() && run.EndedAt.Before(rollout.JudgedFrom)
+	if endedBeforeRollout || doneBeforeJudging { // the output belongs to an earlier attempt
 		return
 	}
 	st.Rollout = &rollout
@@ -341,8 +341,8 @@ func (f Follower) printRunFirst(ctx context.Context, n *narrator, st client.Grou
 		rollout.State = "" // the headline only: the outcome comes after the output
 	}
 	n.report(&st)
-	n.say("   output of %s on %s:", r.Title(), output.Dash(r.Node))
-	_ = (&logcmd.RunReader{Out: f.Out, Client: f.Client, Run: r}).Read(ctx, true) // the rollout's outcome reports a failure
+	n.say("   output of %s on %s:", run.Title(), output.Dash(run.Node))
+	_ = (&logcmd.RunReader{Out: f.Out, Client: f.Client, Run: run}).Read(ctx, true) // the rollout's outcome reports a failure
 }
 
 // volumeWait limits how long a command follows a rollout that waits for a volume, because such a rollout never stalls.

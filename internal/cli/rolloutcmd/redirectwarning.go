@@ -24,7 +24,7 @@ const (
 type redirectWarning struct {
 	client *client.Client
 	out    io.Writer
-	// asked are the instances whose checks could not be read.
+	// asked are the instances whose checks were requested. done is set once a request has succeeded.
 	asked []string
 	done  bool
 }

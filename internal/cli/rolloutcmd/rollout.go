@@ -145,23 +145,23 @@ func showRollout(out *output.Printer, st *client.GroupStatus, watched *fsm.Rollo
 
 // nextStepHint names the commands that continue or roll back a rollout which waits for a user; "" for other rollouts.
 func nextStepHint(r *fsm.Rollout) string {
-	back := ""
+	alternatives := ""
 	if !r.From.IsZero() && !r.Rollback {
-		back = fmt.Sprintf("; to roll back: paceline group rollback %s", r.Group)
+		alternatives = fmt.Sprintf("; to roll back: paceline group rollback %s", r.Group)
 	}
 	if r.AsksAbout != 0 {
-		return fsm.AnswerHint(r.Group, r.AsksAbout) + back
+		return fsm.AnswerHint(r.Group, r.AsksAbout) + alternatives
 	}
 	if share := r.NextShare(); share > 0 && share < fsm.AllTraffic && r.State == fsm.RolloutStalled {
-		back = fmt.Sprintf("; to skip the step: paceline group promote %s", r.Group) + back
+		alternatives = fmt.Sprintf("; to skip the step: paceline group promote %s", r.Group) + alternatives
 	}
 	switch r.State {
 	case fsm.RolloutPaused:
-		return fmt.Sprintf("to continue: paceline group resume %s", r.Group) + back
+		return fmt.Sprintf("to continue: paceline group resume %s", r.Group) + alternatives
 	case fsm.RolloutFailed:
-		return fmt.Sprintf("deploy a working version, or retry: paceline group resume %s", r.Group) + back
+		return fmt.Sprintf("deploy a working version, or retry: paceline group resume %s", r.Group) + alternatives
 	case fsm.RolloutStalled:
-		return fmt.Sprintf("the rollout will continue automatically when it can; to watch it: paceline rollout status %s --watch", r.Group) + back
+		return fmt.Sprintf("the rollout will continue automatically when it can; to watch it: paceline rollout status %s --watch", r.Group) + alternatives
 	}
 	return ""
 }

@@ -130,8 +130,8 @@ func (f Follower) awaitRollback(ctx context.Context, n *narrator, r *fsm.Rollout
 	read := func(ctx context.Context, opts ...client.Option) (*fsm.Rollout, error) {
 		return f.Client.GetRollout(ctx, r.Group, r.ID+1, append(opts, command.Strong)...)
 	}
-	back, err := client.WaitFor(ctx, 0, read, func(back *fsm.Rollout) bool {
-		return back.State.Terminal() || back.State == fsm.RolloutPaused || back.NeedsPerson()
+	rollback, err := client.WaitFor(ctx, 0, read, func(rollback *fsm.Rollout) bool {
+		return rollback.State.Terminal() || rollback.State == fsm.RolloutPaused || rollback.NeedsPerson()
 	})
 
 	hint := "see: paceline rollout status " + r.Group
@@ -140,10 +140,10 @@ func (f Follower) awaitRollback(ctx context.Context, n *narrator, r *fsm.Rollout
 		return &client.Problem{Title: "Interrupted", Code: client.CodeTimeout, Detail: "stopped waiting for the rollback", Hint: hint}
 	case err != nil:
 		return err
-	case !back.State.Terminal():
-		detail := fmt.Sprintf("the rollback to %s is %s: %s", back.To, back.State, back.Outcome)
+	case !rollback.State.Terminal():
+		detail := fmt.Sprintf("the rollback to %s is %s: %s", rollback.To, rollback.State, rollback.Outcome)
 		return &client.Problem{Title: "Rollout", Code: client.CodeTimeout, Detail: output.EscapeLines(detail), Hint: hint}
-	case back.State == fsm.RolloutSucceeded:
+	case rollback.State == fsm.RolloutSucceeded:
 		n.say("rolled back to %s", r.FromName())
 	}
 	return nil

@@ -22,7 +22,7 @@ import (
 
 // CronCommand makes `paceline cron`.
 func CronCommand(env *command.Env) *cobra.Command {
-	create := cronWriter(env, "create", "create GROUP NAME --at EXPRESSION -- COMMAND [ARG...]", "Run a command of a group on a schedule",
+	create := cronWriteVerb(env, "create", "create GROUP NAME --at EXPRESSION -- COMMAND [ARG...]", "Run a command of a group on a schedule",
 		"paceline cron create web nightly --at '0 3 * * *' --time-zone Europe/Berlin -- bin/manage nightly\n"+
 			"paceline cron create web mail --at '*/5 * * * *' --timeout 4m -- bin/manage send-mail")
 	create.Long = create.Short + `.
@@ -32,7 +32,7 @@ a failed run is not repeated. While a run is still running, the next start is sk
 missed start is made up, unless it is older than --deadline. Failed runs and missed starts are problems in
 "paceline status".`
 
-	update := cronWriter(env, "update", "update GROUP NAME [-- COMMAND [ARG...]]", "Update, pause or resume a cron; fields that you do not specify are unchanged",
+	update := cronWriteVerb(env, "update", "update GROUP NAME [-- COMMAND [ARG...]]", "Update, pause or resume a cron; fields that you do not specify are unchanged",
 		"paceline cron update web nightly --at '30 2 * * *'\npaceline cron update web nightly -- bin/manage nightly --all\n"+
 			"paceline cron update web nightly --paused\npaceline cron update web nightly --paused=false")
 
@@ -68,8 +68,8 @@ func cronArgs(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// cronWriter makes create or update. Unlike those of other resources, they accept a command as arguments.
-func cronWriter(env *command.Env, verb, use, short, example string) *cobra.Command {
+// cronWriteVerb makes create or update. Unlike those of other resources, they accept a command as arguments.
+func cronWriteVerb(env *command.Env, verb, use, short, example string) *cobra.Command {
 	r := spec.Resource[fsm.Cron]{Env: env, Kind: fsm.KindCron, View: cronView(), After: noteNextStart}
 	var file string
 	var w command.WriteFlags
@@ -333,7 +333,7 @@ func describeCron(out *output.Printer, c *client.CronItem) error {
 	}
 
 	results := c.Status.Results
-	if failure := c.Status.LastFailure; failure.Outcome != "" && failure.EndedAt.Before(results[len(results)-1].EndedAt) {
+	if failure := c.Status.LastFailure; failure.Outcome != "" && failure.EndedAt.Before(results[len(results)-1].EndedAt) { // too old to be among the results
 		results = slices.Concat(results, []fsm.CronResult{failure})
 	}
 	return output.AppendTable(out, out.Stdout, cronResultView(out), results)

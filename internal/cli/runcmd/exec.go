@@ -95,7 +95,8 @@ func findExecTarget(ctx context.Context, c *client.Client, typed string) (string
 	}
 
 	id, err := command.WholeID(ctx, c, typed)
-	if err != nil || (id == typed && fsm.ValidName(typed) && len(id) != output.InstanceIDLength) {
+	isUnknownGroup := id == typed && fsm.ValidName(typed) && len(id) != output.InstanceIDLength // no instance matches either
+	if err != nil || isUnknownGroup {
 		return "", err
 	}
 	return id, nil
@@ -148,7 +149,7 @@ func withConsole(ctx context.Context, env *command.Env, flags consoleFlags, open
 	defer local.close()
 
 	ended, err := open(local.ctx, local.console)
-	local.close()
+	local.close() // restores the terminal before anything is printed
 
 	if err != nil {
 		return explainConsole(err, local.hasStarted())

@@ -80,12 +80,12 @@ func terminalFile(stream any) *os.File {
 
 // describeTerminal returns the user's terminal, whose size it follows until ctx ends.
 func describeTerminal(ctx context.Context, env *command.Env) *client.Terminal {
-	changes := watchWindow(ctx)
+	awaitResize := watchWindow(ctx)
 	resized := make(chan client.TerminalSize)
 	t := &client.Terminal{Type: env.Getenv("TERM"), Size: terminalSize(env), Resized: resized}
 
 	go func(last client.TerminalSize) {
-		for changes() {
+		for awaitResize() {
 			size := terminalSize(env)
 			if size == last {
 				continue

@@ -28,10 +28,10 @@ func GroupVerbs(env *command.Env) []*cobra.Command {
 }
 
 func groupWhy(env *command.Env) *cobra.Command {
-	var again *bool
+	var watch *bool
 	cmd := env.Verb("why NAME", "Explain a group's size and what would change it", "paceline group why web\npaceline group why web --watch", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			return command.Watch(ctx, env.Out, *again, command.ReaderOf(c.Why, args[0]), func(w io.Writer, why *fsm.Why) error {
+			return command.Watch(ctx, env.Out, *watch, command.ReaderOf(c.Why, args[0]), func(w io.Writer, why *fsm.Why) error {
 				if !env.Out.ForPeople() || len(why.Policies) > 0 || len(why.Blocked) > 0 {
 					return showWhy(env.Out, w, why, "")
 				}
@@ -46,11 +46,12 @@ func groupWhy(env *command.Env) *cobra.Command {
 				return showWhy(env.Out, w, why, autoscaleHint(g))
 			})
 		})
-	again = command.WatchFlag(cmd)
+	watch = command.WatchFlag(cmd)
 	return env.Complete(cmd, command.GroupNames)
 }
 
-// autoscaleHint is a command that gives a group its first policies. It changes a limit only if they need that.
+// autoscaleHint returns a command that gives a group its first policies. The command sets --min or --max only if the present limits
+// would keep the policies from working.
 func autoscaleHint(g *fsm.Group) string {
 	words := []string{"paceline group update", g.Name}
 	metric, minSize := "requests=100", g.MinSize
@@ -106,12 +107,12 @@ func ScalingFields(cmd *cobra.Command, f *spec.Fields) {
 		"grow":   "minimum time after a policy has grown the group before it may grow again",
 		"shrink": "minimum time after a size change before the group may shrink",
 	}
-	for _, way := range []string{"grow", "shrink"} {
-		path, rate := "scaling."+way+".", way+"-rate"
-		f.Duration(cmd, way+"-window", path+"window", way+" only after it has been needed for this long")
-		f.Duration(cmd, way+"-cooldown", path+"cooldown", cooldownUsage[way])
-		f.Percent(cmd, way+"-tolerance", path+"tolerance", way+" only when the load is past the threshold by this margin, such as 10%")
-		cmd.Flags().String(rate, "", way+" by at most this many instances per minute, such as 4 or 25%; 0 for no limit")
+	for _, direction := range []string{"grow", "shrink"} {
+		path, rate := "scaling."+direction+".", direction+"-rate"
+		f.Duration(cmd, direction+"-window", path+"window", direction+" only after it has been needed for this long")
+		f.Duration(cmd, direction+"-cooldown", path+"cooldown", cooldownUsage[direction])
+		f.Percent(cmd, direction+"-tolerance", path+"tolerance", direction+" only when the load is past the threshold by this margin, such as 10%")
+		cmd.Flags().String(rate, "", direction+" by at most this many instances per minute, such as 4 or 25%; 0 for no limit")
 		f.Tie(cmd, rate, path+"ratePercent", rateReader(rate, true))
 		f.Tie(cmd, rate, path+"rate", rateReader(rate, false))
 	}
@@ -119,14 +120,14 @@ func ScalingFields(cmd *cobra.Command, f *spec.Fields) {
 
 // rateReader returns the reader of one of the two fields that a flag such as --grow-rate sets: the percentage, or the number of
 // instances. The field that does not match the flag's form gets 0.
-func rateReader(flag string, percent bool) func(*cobra.Command) (any, error) {
+func rateReader(flag string, readsPercentField bool) func(*cobra.Command) (any, error) {
 	return func(c *cobra.Command) (any, error) {
 		text, isPercent := strings.CutSuffix(c.Flag(flag).Value.String(), "%")
 		n, err := strconv.Atoi(text)
 		if err != nil {
 			return nil, fmt.Errorf("--%s must be a whole number or a percentage, such as 4 or 25%%", flag)
 		}
-		if isPercent != percent {
+		if isPercent != readsPercentField {
 			return 0, nil
 		}
 		return n, nil
@@ -138,11 +139,11 @@ func ScaleOn(cmd *cobra.Command) []client.Option {
 	if !cmd.Flags().Changed("scale-on") {
 		return nil
 	}
-	return []client.Option{client.ScaleOn(cmp.Or(cmd.Flag("scale-on").Value.String(), "="))}
+	return []client.Option{client.ScaleOn(cmp.Or(cmd.Flag("scale-on").Value.String(), "="))} // "=" makes the node refuse an empty flag; the client would omit ""
 }
 
-// TellPushedMetric says if --scale-on names a metric that the cluster does not measure.
-func TellPushedMetric(out *output.Printer, cmd *cobra.Command, group string) {
+// NotePushedMetric prints how to push the metric of --scale-on, if the cluster does not measure that metric itself.
+func NotePushedMetric(out *output.Printer, cmd *cobra.Command, group string) {
 	text, _ := cmd.Flags().GetString("scale-on") // empty for a command without the flag
 	if metric, _, ok := strings.Cut(text, "="); ok && fsm.ValidMetric(metric) && !fsm.IsBuiltin(metric) {
 		out.Notef("note: %s is not a built-in metric like requests or cpu; push it every 2s: paceline metrics push %s %s=VALUE", metric, group, metric)
@@ -181,7 +182,7 @@ func scopedVerb(env *command.Env, verb, short, example string, run func(ctx cont
 			if all == (len(args) > 0) || slices.Contains(args, "") {
 				return exit.Usagef("specify a group, a group and a policy, or --all")
 			}
-			args = append(args, "", "")
+			args = append(args, "", "") // an omitted group or policy means all
 			return run(ctx, c, args[0], args[1])
 		})
 	cmd.Flags().BoolVar(&all, "all", false, "apply to the whole autoscaler")

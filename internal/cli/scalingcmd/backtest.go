@@ -66,6 +66,8 @@ func BacktestCommand(env *command.Env) *cobra.Command {
 	return env.Complete(cmd, command.GroupNames)
 }
 
+// run simulates the load of a file locally, or has the cluster simulate a group's history. It checks the report files first, so that
+// a bad path does not waste the simulation.
 func (r *backtestRun) run(ctx context.Context, c *client.Client, args []string) error {
 	for _, path := range []string{r.html, r.svg} {
 		if path == "" {
@@ -89,24 +91,24 @@ func (r *backtestRun) run(ctx context.Context, c *client.Client, args []string) 
 		r.req.Changes = append(r.req.Changes, change)
 	}
 
-	subject, err := r.source.read(r.env, args, &r.req)
+	fileLoad, err := r.source.read(r.env, args, &r.req)
 	if err != nil {
 		return err
 	}
-	var b *client.Backtest
-	if subject != nil {
-		b, err = whatif.Backtest(ctx, *subject, r.req)
+	var result *client.Backtest
+	if fileLoad != nil {
+		result, err = whatif.Backtest(ctx, *fileLoad, r.req)
 	} else {
-		b, err = c.Backtest(ctx, args[0], r.req)
+		result, err = c.Backtest(ctx, args[0], r.req)
 	}
 	if err != nil {
 		return err
 	}
-	return cmp.Or(printReport(r.env.Out, b, b.Group, backtestText(b)), r.draw(b, r.html, page.HTML), r.draw(b, r.svg, page.SVG))
+	return cmp.Or(printReport(r.env.Out, result, result.Group, backtestText(result)), r.writeChart(result, r.html, page.HTML), r.writeChart(result, r.svg, page.SVG))
 }
 
-// draw writes a page or a picture, if it has a path.
-func (r *backtestRun) draw(b *client.Backtest, path string, render func(*client.Backtest, string) []byte) error {
+// writeChart renders a backtest into the file of --html or --svg. It does nothing for an empty path.
+func (r *backtestRun) writeChart(b *client.Backtest, path string, render func(*client.Backtest, string) []byte) error {
 	if path == "" {
 		return nil
 	}
@@ -123,13 +125,13 @@ func groupAdvise(env *command.Env) *cobra.Command {
 		"paceline group advise web\npaceline group advise web --days 14 --above 0.1% --capacity 120", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			var req client.AdviceRequest
-			subject, err := source.read(env, args, &req)
+			fileLoad, err := source.read(env, args, &req)
 			if err != nil {
 				return err
 			}
 			var advice *client.Advice
-			if subject != nil {
-				advice, err = whatif.Advise(ctx, *subject, req)
+			if fileLoad != nil {
+				advice, err = whatif.Advise(ctx, *fileLoad, req)
 			} else {
 				advice, err = c.Advise(ctx, args[0], req)
 			}

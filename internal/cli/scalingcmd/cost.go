@@ -16,7 +16,7 @@ import (
 )
 
 func costView() output.View[client.Cost] {
-	recorded := func(c *client.Cost, text string) string {
+	ifRecorded := func(c *client.Cost, text string) string {
 		if c.Recorded == 0 {
 			return "-"
 		}
@@ -27,11 +27,11 @@ func costView() output.View[client.Cost] {
 		{Title: "INSTANCES", Cell: func(c *client.Cost) string { return strconv.Itoa(c.Instances) }},
 		{Title: "PER HOUR", Cell: func(c *client.Cost) string { return whatif.Money(c.PerHour) }},
 		{Title: "THIS MONTH", Cell: func(c *client.Cost) string { return whatif.Money(c.Month) }},
-		{Title: "INSTANCE-HOURS", Cell: func(c *client.Cost) string { return recorded(c, whatif.Hours(c.InstanceHours)) }},
-		{Title: "PEAK", Cell: func(c *client.Cost) string { return recorded(c, strconv.Itoa(c.Peak)) }},
+		{Title: "INSTANCE-HOURS", Cell: func(c *client.Cost) string { return ifRecorded(c, whatif.Hours(c.InstanceHours)) }},
+		{Title: "PEAK", Cell: func(c *client.Cost) string { return ifRecorded(c, strconv.Itoa(c.Peak)) }},
 		{Title: "FIXED AT PEAK", Cell: func(c *client.Cost) string { return whatif.Money(c.Fixed) }},
-		{Title: "SAVED", Cell: func(c *client.Cost) string { return recorded(c, whatif.Percent(c.Saved)) }},
-		{Title: "RECORDED", Cell: func(c *client.Cost) string { return recorded(c, format.Span(c.Recorded.Std())) }},
+		{Title: "SAVED", Cell: func(c *client.Cost) string { return ifRecorded(c, whatif.Percent(c.Saved)) }},
+		{Title: "RECORDED", Cell: func(c *client.Cost) string { return ifRecorded(c, format.Span(c.Recorded.Std())) }},
 	})
 }
 
@@ -47,7 +47,7 @@ var poolCostView = output.NewView([]output.Column[client.PoolCost]{
 // showCosts writes the groups, and then the pools. Formats that have one row for each group leave the pools out.
 func showCosts(out *output.Printer, list client.CostList) error {
 	if len(list.Pools) > 0 && (out.Format == "json" || out.Format == "yaml") {
-		list.Items = append([]client.Cost{}, list.Items...)
+		list.Items = append([]client.Cost{}, list.Items...) // encodes as [], not as null
 		return out.EncodeIndented(out.Stdout, list)
 	}
 

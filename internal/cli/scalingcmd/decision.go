@@ -127,14 +127,14 @@ func (r *replay) check(d *fsm.Decision) error {
 		r.Skipped++
 		return nil
 	}
-	b := &d.Record.Basis
-	if slices.Contains(b.Suspensions, nil) || slices.ContainsFunc(b.Policies, func(p *fsm.Policy) bool { return p == nil || p.Validate() != nil }) {
+	basis := &d.Record.Basis
+	if slices.Contains(basis.Suspensions, nil) || slices.ContainsFunc(basis.Policies, func(p *fsm.Policy) bool { return p == nil || p.Validate() != nil }) {
 		return exit.Usagef("the record of decision %d has an invalid policy or suspension; export it again", d.ID)
 	}
-	if again, same := policy.Replay(d.Record); same && again.To == d.To {
+	if replayed, same := policy.Replay(d.Record); same && replayed.To == d.To {
 		r.Same++
 	} else {
-		r.Different = append(r.Different, replayDifference{d.ID, d.Reason, policy.Reason(&fsm.Record{Basis: *b, Evaluation: again})})
+		r.Different = append(r.Different, replayDifference{d.ID, d.Reason, policy.Reason(&fsm.Record{Basis: *basis, Evaluation: replayed})})
 	}
 	return nil
 }
@@ -245,26 +245,26 @@ func proposalsOf(d *fsm.Decision) string {
 func groupDecisions(env *command.Env) *cobra.Command {
 	var p command.PageFlags
 	var filter decisionFilter
-	var again *bool
+	var watch *bool
 	cmd := env.Verb("decisions NAME", "List a group's scaling decisions and their reasons",
 		"paceline group decisions web\npaceline group decisions web --changed\npaceline group decisions web -o wide   # what each policy proposed", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			only, err := filter.options(env.Out)
+			filterOpts, err := filter.options(env.Out)
 			if err != nil {
 				return err
 			}
 			read := command.Pages(&p, func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Decision], error) {
-				l, err := c.Decisions(ctx, args[0], append(opts, only...)...)
+				l, err := c.Decisions(ctx, args[0], append(opts, filterOpts...)...)
 				if err == nil && len(l.Items) == 0 && filter == (decisionFilter{}) {
 					env.Out.Notef("hint: policies are evaluated every 5s, and a group without policies has no decisions; see: paceline policy --help")
 				}
 				return l, err
 			})
-			return command.WatchList(ctx, env.Out, *again, decisionView(env.Out), read)
+			return command.WatchList(ctx, env.Out, *watch, decisionView(env.Out), read)
 		})
 	p.Add(cmd)
 	filter.add(cmd)
-	again = command.WatchFlag(cmd)
+	watch = command.WatchFlag(cmd)
 	return env.Complete(cmd, command.GroupNames)
 }
 

@@ -99,7 +99,7 @@ func (s *loadSource) readSettings(env *command.Env, subject *whatif.Subject) err
 		if err != nil {
 			return err
 		}
-		if err := takeSettings(subject, items); err != nil {
+		if err := copySettings(subject, items); err != nil {
 			return err
 		}
 	}
@@ -107,8 +107,8 @@ func (s *loadSource) readSettings(env *command.Env, subject *whatif.Subject) err
 	if s.scaleOn == "" {
 		return nil
 	}
-	set, err := policy.ScaleOn(subject.Group, s.scaleOn)
-	for _, p := range set {
+	defaults, err := policy.ScaleOn(subject.Group, s.scaleOn)
+	for _, p := range defaults {
 		if !slices.ContainsFunc(subject.Basis.Policies, func(q *fsm.Policy) bool { return q.Name == p.Name }) {
 			subject.Basis.Policies = append(subject.Basis.Policies, &p)
 		}
@@ -116,9 +116,9 @@ func (s *loadSource) readSettings(env *command.Env, subject *whatif.Subject) err
 	return err
 }
 
-// takeSettings copies a group's limits, price and policies from the items of a file into the subject. If the subject names no group,
+// copySettings copies a group's limits, price and policies from the items of a file into the subject. If the subject names no group,
 // the file must describe exactly one.
-func takeSettings(subject *whatif.Subject, items []filecmd.Item) error {
+func copySettings(subject *whatif.Subject, items []filecmd.Item) error {
 	var groups []string
 	for _, i := range items {
 		if (i.Kind == "group" || i.Kind == "policy") && !slices.Contains(groups, i.Names[0]) {
@@ -139,7 +139,7 @@ func takeSettings(subject *whatif.Subject, items []filecmd.Item) error {
 			var t fsm.Template
 			err = i.Origin.DecodeLocally(&t, spec.Document{"pricePerHour": i.Fields["pricePerHour"]}, i.Kind)
 			prices[i.Names[0]] = t.PricePerHour
-		case i.Names[0] != subject.Group:
+		case i.Names[0] != subject.Group: // another group's item
 		case i.Kind == "group":
 			var g fsm.Group
 			err = i.Origin.DecodeLocally(&g, i.Fields, i.Kind)

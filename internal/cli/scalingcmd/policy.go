@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 
@@ -49,8 +50,8 @@ func policyView(out *output.Printer, status map[string]fsm.PolicyStatus) output.
 	}
 }
 
-// signs are the operators as people write them. The table is never changed.
-var signs = map[string]fsm.Operator{">": fsm.Greater, "<": fsm.Less, ">=": fsm.GreaterEqual, "<=": fsm.LessEqual}
+// operatorBySign maps the short forms of --operator to operators.
+var operatorBySign = map[string]fsm.Operator{">": fsm.Greater, "<": fsm.Less, ">=": fsm.GreaterEqual, "<=": fsm.LessEqual}
 
 // PolicyCommand makes `paceline policy`.
 func PolicyCommand(env *command.Env) *cobra.Command {
@@ -58,7 +59,7 @@ func PolicyCommand(env *command.Env) *cobra.Command {
 		Env: env, Kind: "policy", Group: true, View: policyView(env.Out, nil), Names: []command.Namer{command.GroupNames, policyNames}, Fields: policyFields,
 		FlagGroups: policyFlagGroups,
 		After: func(ctx context.Context, _ *output.Printer, c *client.Client, p *fsm.Policy) error {
-			return cmp.Or(tellLowerTarget(ctx, env.Out, c, p), tellUnknownMetric(ctx, env.Out, c, p))
+			return cmp.Or(noteLowerTarget(ctx, env.Out, c, p), noteUnknownMetric(ctx, env.Out, c, p))
 		},
 	}
 	create := r.Create("paceline policy create web load --type target --metric requests --target 100\n" +
@@ -73,15 +74,15 @@ func PolicyCommand(env *command.Env) *cobra.Command {
 // policyFields are the flags that describe a policy.
 func policyFields(cmd *cobra.Command) *spec.Fields {
 	f := &spec.Fields{}
-	metrics := make([]string, 0, 8)
-	help := "metric to scale on: "
+	metricCompletions := make([]string, 0, 8)
+	metricHelp := "metric to scale on: "
 	for _, m := range fsm.BuiltinMetrics() {
-		metrics = append(metrics, m.Name+"\t"+m.Unit)
-		help += m.Name + " (" + m.Unit + "), "
+		metricCompletions = append(metricCompletions, m.Name+"\t"+m.Unit)
+		metricHelp += m.Name + " (" + m.Unit + "), "
 	}
-	f.Text(cmd, "metric", "metric", help+"a metric that you push, or a name for the result of --query or --formula")
+	f.Text(cmd, "metric", "metric", metricHelp+"a metric that you push, or a name for the result of --query or --formula")
 	f.Text(cmd, "type", "type", "policy type: step (the default), target, predictive or schedule")
-	f.Tie(cmd, "mode", "enabled", func(*cobra.Command) (any, error) { return true, nil }) // or the mode would not count
+	f.Tie(cmd, "mode", "enabled", func(*cobra.Command) (any, error) { return true, nil }) // enabled=false would override the mode
 	f.Text(cmd, "mode", "mode", "on (the default), off, or shadow (only report what the policy would do)")
 	f.Text(cmd, "query", "query", "Prometheus query that provides the metric")
 	f.Duration(cmd, "query-interval", "queryInterval", "time between two runs of --query, at most 10m (default: every evaluation)")
@@ -101,7 +102,7 @@ func policyFields(cmd *cobra.Command) *spec.Fields {
 	cmd.Flags().String("operator", "", "comparison: greater, less, greater_equal or less_equal (or >, <, >=, <=)")
 	f.Tie(cmd, "operator", "operator", func(c *cobra.Command) (any, error) {
 		o, err := c.Flags().GetString("operator")
-		return cmp.Or(signs[o], fsm.Operator(o)), err
+		return cmp.Or(operatorBySign[o], fsm.Operator(o)), err
 	})
 	f.Number(cmd, "threshold", "threshold", "value to compare the metric with")
 	f.Integer(cmd, "periods", "evaluationPeriods", fmt.Sprintf("consecutive evaluations (one every 5s), or samples of a rarer metric, that must breach the threshold (default %d for a new policy)", fsm.UsualPeriods))
@@ -113,7 +114,7 @@ func policyFields(cmd *cobra.Command) *spec.Fields {
 	command.CompleteWords(cmd, "operator", "greater", "less", "greater_equal", "less_equal")
 	command.CompleteWords(cmd, "direction", "up", "down")
 	command.CompleteWords(cmd, "adjustment-type", "absolute", "percentage")
-	command.CompleteWords(cmd, "metric", metrics...)
+	command.CompleteWords(cmd, "metric", metricCompletions...)
 	command.CompleteWords(cmd, "type", "step", "target", "predictive", "schedule")
 	command.CompleteWords(cmd, "mode", "on", "off", "shadow")
 	return f
@@ -130,8 +131,9 @@ func readSteps(c *cobra.Command) (any, error) {
 	return steps, err
 }
 
-// tellLowerTarget says that another policy on the same metric will overrule this one.
-func tellLowerTarget(ctx context.Context, out *output.Printer, c *client.Client, p *fsm.Policy) error {
+// noteLowerTarget notes each other active policy with a lower target on the same metric. Such a policy proposes a larger size, which
+// overrules p.
+func noteLowerTarget(ctx context.Context, out *output.Printer, c *client.Client, p *fsm.Policy) error {
 	if !p.TracksLoad() || !p.On() {
 		return nil
 	}
@@ -139,26 +141,26 @@ func tellLowerTarget(ctx context.Context, out *output.Printer, c *client.Client,
 	if err != nil {
 		return err
 	}
-	for _, q := range list.Items {
-		if q.Name != p.Name && q.TracksLoad() && q.On() && q.Metric == p.Metric && q.Target < p.Target {
-			out.Notef("note: policy %s has a lower target (%s), and the largest proposed size wins; update that policy too", q.Name, output.Decimal(q.Target))
+	for _, other := range list.Items {
+		if other.Name != p.Name && other.TracksLoad() && other.On() && other.Metric == p.Metric && other.Target < p.Target {
+			out.Notef("note: policy %s has a lower target (%s), and the largest proposed size wins; update that policy too", other.Name, output.Decimal(other.Target))
 		}
 	}
 	return nil
 }
 
-// tellUnknownMetric says that a policy waits for values of a metric which the
-// cluster does not measure itself, and has not recorded for the group yet.
-func tellUnknownMetric(ctx context.Context, out *output.Printer, c *client.Client, p *fsm.Policy) error {
+// noteUnknownMetric notes that a policy's metric is neither built in nor in the group's last decision. It suggests a built-in metric
+// with a similar name, or else the command that pushes a sample.
+func noteUnknownMetric(ctx context.Context, out *output.Printer, c *client.Client, p *fsm.Policy) error {
 	if p.Metric == "" || p.DefinesMetric() {
 		return nil
 	}
-	known := &cobra.Command{SuggestionsMinimumDistance: 2} // cobra finds what is like a word
+	speller := &cobra.Command{SuggestionsMinimumDistance: 2} // a dummy command, for cobra's spelling suggestions
 	for _, m := range fsm.BuiltinMetrics() {
 		if m.Name == p.Metric {
 			return nil
 		}
-		known.AddCommand(&cobra.Command{Use: m.Name, Run: func(*cobra.Command, []string) {}})
+		speller.AddCommand(&cobra.Command{Use: m.Name, Run: func(*cobra.Command, []string) {}})
 	}
 	last, err := c.Decisions(ctx, p.Group, client.WithLimit(1))
 	if err != nil {
@@ -170,8 +172,8 @@ func tellUnknownMetric(ctx context.Context, out *output.Printer, c *client.Clien
 		}
 	}
 	text := fmt.Sprintf("note: %s is not a built-in metric, and group %s has no samples of it yet", p.Metric, p.Group)
-	if near := known.SuggestionsFor(p.Metric); len(near) > 0 {
-		text += "; did you mean " + near[0] + "?"
+	if similar := speller.SuggestionsFor(p.Metric); len(similar) > 0 {
+		text += "; did you mean " + similar[0] + "?"
 	} else {
 		text += fmt.Sprintf("; to push one: paceline metrics push %s %s=VALUE", p.Group, p.Metric)
 	}
@@ -194,7 +196,7 @@ func policyList(env *command.Env) *cobra.Command {
 		if err != nil || !env.Out.ForPeople() || len(list.Items) == 0 {
 			return list, err
 		}
-		if why, err := c.Why(ctx, group); err == nil { // a node of the release before cannot tell
+		if why, err := c.Why(ctx, group); err == nil { // optional: an older node does not report it
 			for _, st := range why.Policies {
 				status[group+"/"+st.Policy] = st
 			}
@@ -271,7 +273,7 @@ func readSamples(env *command.Env, file string, args []string, instance string) 
 		if !ok || err != nil {
 			return nil, exit.Usagef("expected METRIC=VALUE with a numeric value, not %q", arg)
 		}
-		if value-value != 0 { // NaN and the infinities, which JSON cannot carry
+		if math.IsNaN(value) || math.IsInf(value, 0) { // JSON cannot carry these
 			return nil, exit.Usagef("%q is not a finite number", arg)
 		}
 		req.Samples = append(req.Samples, client.MetricSample{Metric: name, Value: value, Instance: instance})

@@ -50,8 +50,8 @@ with that flag. Only admins can change pools.`
 
 	return command.Noun("pool", "Manage node pools, which add and remove machines",
 		create, update, command.WithWatch(list), poolGet(env), poolDelete(env), poolUndelete(env), poolDiscard(env),
-		poolReader(env, "show", "Show a node pool with its machines; -o wide adds recently deleted ones", describePool),
-		poolReader(env, "why", "Explain a node pool's size: its last decisions, and what it waits for", explainPool),
+		poolReadVerb(env, "show", "Show a node pool with its machines; -o wide adds recently deleted ones", describePool),
+		poolReadVerb(env, "why", "Explain a node pool's size: its last decisions, and what it waits for", explainPool),
 		suspensionVerb(env, "suspend", "Stop a node pool from adding and removing nodes", true),
 		suspensionVerb(env, "resume", "Let a suspended node pool add and remove nodes again", false))
 }

@@ -113,15 +113,15 @@ func poolProgress(p *client.Pool) string {
 func poolObstacles(p *client.Pool) []string {
 	status := &p.Status
 	obstacles := slices.Clone(status.Waiting)
-	add := func(part, text string) {
-		isListed := slices.ContainsFunc(obstacles, func(listed string) bool { return strings.Contains(listed, part) })
+	addUnlessMentioned := func(keyword, text string) {
+		isListed := slices.ContainsFunc(obstacles, func(listed string) bool { return strings.Contains(listed, keyword) })
 		if !isListed {
 			obstacles = append(obstacles, text)
 		}
 	}
 
 	if p.Suspended {
-		add("suspended", "the pool is suspended")
+		addUnlessMentioned("suspended", "the pool is suspended")
 	}
 	if status.ProviderError != "" {
 		obstacles = append(obstacles, "the provider cannot be used: "+status.ProviderError)
@@ -134,7 +134,7 @@ func poolObstacles(p *client.Pool) []string {
 	}
 
 	if status.Mismatch != "" {
-		add(status.Mismatch, status.Mismatch)
+		addUnlessMentioned(status.Mismatch, status.Mismatch)
 	}
 	for _, zone := range slices.Sorted(maps.Keys(status.Backoffs)) {
 		b := status.Backoffs[zone]
@@ -153,8 +153,8 @@ func poolObstacles(p *client.Pool) []string {
 	return obstacles
 }
 
-// poolReader makes a command that describes one pool to people, and prints all of it for programs.
-func poolReader(env *command.Env, verb, short string, describe func(*output.Printer, io.Writer, *client.Pool) error) *cobra.Command {
+// poolReadVerb makes a command that describes one pool to people, and prints all of it for programs.
+func poolReadVerb(env *command.Env, verb, short string, describe func(*output.Printer, io.Writer, *client.Pool) error) *cobra.Command {
 	var watch *bool
 	cmd := env.Verb(verb+" NAME", short, "paceline pool "+verb+" workers\npaceline pool "+verb+" workers --watch", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
@@ -262,7 +262,7 @@ func explainPoolDeletion(out *output.Printer, w io.Writer, p *client.Pool) error
 // isUnderWay reports whether a pool is still adding or removing the nodes of a decision.
 func isUnderWay(d *fsm.NodePoolDecision, p *client.Pool) bool {
 	if d.To > d.From {
-		return p.Counts.Joining > 0 && len(p.Status.UnneededSince) == 0
+		return p.Counts.Joining > 0 && len(p.Status.UnneededSince) == 0 // a pool with unneeded nodes is no longer growing
 	}
 	return d.To < d.From && p.Counts.Leaving > 0 && p.Counts.Nodes >= d.To
 }

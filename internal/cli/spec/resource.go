@@ -136,7 +136,7 @@ func (w *writeCommand[T]) run(ctx context.Context, c *client.Client, args []stri
 	if err != nil {
 		return err
 	}
-	if err := w.complete(ctx, c, d, from); err != nil {
+	if err := w.fillDocument(ctx, c, d, from); err != nil {
 		return err
 	}
 
@@ -164,9 +164,9 @@ func (w *writeCommand[T]) run(ctx context.Context, c *client.Client, args []stri
 	return from.Locate(w.cmd, w.Write(ctx, c, w.verb, names, d, opts, w.wait))
 }
 
-// complete adds the flags and the uploads to the document of the file. The document of an update is a patch, in
+// fillDocument adds the flags and the uploads to the document of the file. The document of an update is a patch, in
 // which an empty entry removes a value and a default would overwrite one, so it gets neither checks nor defaults.
-func (w *writeCommand[T]) complete(ctx context.Context, c *client.Client, d Document, from *Origin) error {
+func (w *writeCommand[T]) fillDocument(ctx context.Context, c *client.Client, d Document, from *Origin) error {
 	isWhole := w.verb != "update"
 	if err := w.fieldFlags.Fill(w.cmd, d); err != nil {
 		return err

@@ -65,8 +65,8 @@ func needsExpansion(word string) bool {
 		return false
 	}
 
-	isLeft := func(match []string) bool { return !slices.Contains(expandedByDrivers, match[1]) }
-	return strings.Contains(word, "$(") || slices.ContainsFunc(shellVariable.FindAllStringSubmatch(word, -1), isLeft)
+	staysUnexpanded := func(match []string) bool { return !slices.Contains(expandedByDrivers, match[1]) }
+	return strings.Contains(word, "$(") || slices.ContainsFunc(shellVariable.FindAllStringSubmatch(word, -1), staysUnexpanded)
 }
 
 // WarnOfShellSyntax warns of a command that seems written for a shell. It is no error: any word can be a valid argument.

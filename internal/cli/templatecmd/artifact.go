@@ -125,9 +125,9 @@ func UploadPacked(ctx context.Context, out *output.Printer, c *client.Client, pa
 		return up, err
 	}
 	if abs, err := filepath.Abs(path); err == nil {
-		path = abs // "." has a name, too
+		path = abs // so that "." is named after its directory
 	}
-	name, line := filepath.Base(path), "%s (%s, %s) is already on %s\n"
+	name, resultFormat := filepath.Base(path), "%s (%s, %s) is already on %s\n"
 	if up.Artifact, err = c.KeepArtifact(ctx, digest); client.CodeOf(err) == fsm.NotFound {
 		content := &uploadProgress{file: packed, out: io.Discard, name: name, size: size}
 		if output.IsTerminal(out.Stderr) {
@@ -135,7 +135,7 @@ func UploadPacked(ctx context.Context, out *output.Printer, c *client.Client, pa
 		}
 		up.Artifact, err = c.PutArtifact(ctx, digest, name, content, size)
 		_, _ = io.WriteString(content.out, output.EraseLine)
-		line = "uploaded %s (%s, %s) to %s\n"
+		resultFormat = "uploaded %s (%s, %s) to %s\n"
 	}
 	if err != nil {
 		return up, err
@@ -149,14 +149,14 @@ func UploadPacked(ctx context.Context, out *output.Printer, c *client.Client, pa
 	if !out.ForPeople() {
 		w = out.Stderr
 	}
-	_, err = output.Printf(w, line, name, format.Bytes(size), fsm.ShortDigest(digest), format.Count(len(up.Nodes), "node"))
+	_, err = output.Printf(w, resultFormat, name, format.Bytes(size), fsm.ShortDigest(digest), format.Count(len(up.Nodes), "node"))
 	return up, err
 }
 
 // DescribeArtifact is [UploadArtifact] for a dry run: it only reads the path.
 func DescribeArtifact(ctx context.Context, out *output.Printer, path string) (up Uploaded, err error) {
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		if _, err := digestOf(out, path, PackPath(ctx, path)); err != nil { // for its warnings
+		if _, err := digestOf(out, path, PackPath(ctx, path)); err != nil { // packing warns of .env files
 			return up, err
 		}
 	}
@@ -214,13 +214,13 @@ func uploadForTemplate(ctx context.Context, out *output.Printer, c *client.Clien
 	if err != nil {
 		return err
 	}
-	up.describe(template, cmd.Name() == "update")
+	up.fillTemplate(template, cmd.Name() == "update")
 	return nil
 }
 
-// describe sets a template's artifact. Unless the template names them, it also sets the command to the artifact's only executable,
+// fillTemplate sets a template's artifact. Unless the template names them, it also sets the command to the artifact's only executable,
 // and the driver to docker for an image.
-func (up Uploaded) describe(template spec.Document, keepCommand bool) {
+func (up Uploaded) fillTemplate(template spec.Document, keepCommand bool) {
 	template["artifact"] = up.Digest
 	if template["command"] == nil && up.Command != "" && !keepCommand {
 		template["command"] = up.Command

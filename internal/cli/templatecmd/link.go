@@ -59,9 +59,9 @@ func readLinks(cmd *cobra.Command) ([]fsm.Link, error) {
 	return links, nil
 }
 
-// KeepLinks merges --link and --unlink into the links of base, which is empty for a new template. A patch replaces a list
+// MergeLinks merges --link and --unlink into the links of base, which is empty for a new template. A patch replaces a list
 // as a whole.
-func KeepLinks(out *output.Printer, cmd *cobra.Command, base *fsm.Template, patch spec.Document) error {
+func MergeLinks(out *output.Printer, cmd *cobra.Command, base *fsm.Template, patch spec.Document) error {
 	if !ChangesLinks(cmd) {
 		return nil
 	}
@@ -99,8 +99,8 @@ func NeedsBase(cmd *cobra.Command, patch spec.Document) bool {
 	return ChangesLinks(cmd) || changesMounts(cmd) || dependsOnVariables(cmd, patch)
 }
 
-// completeTemplatePatch merges the flags that change variables, volumes and links with the stored template.
-func completeTemplatePatch(ctx context.Context, out *output.Printer, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) error {
+// mergeWithStoredTemplate merges the flags that change variables, volumes and links with the stored template.
+func mergeWithStoredTemplate(ctx context.Context, out *output.Printer, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) error {
 	if !NeedsBase(cmd, patch) {
 		return nil
 	}
@@ -109,13 +109,13 @@ func completeTemplatePatch(ctx context.Context, out *output.Printer, c *client.C
 	if err != nil {
 		return err
 	}
-	if err := KeepVariables(out, cmd, t, patch); err != nil {
+	if err := MergeVariables(out, cmd, t, patch); err != nil {
 		return err
 	}
-	if err := KeepMounts(out, cmd, t, patch); err != nil {
+	if err := MergeVolumes(out, cmd, t, patch); err != nil {
 		return err
 	}
-	return KeepLinks(out, cmd, t, patch)
+	return MergeLinks(out, cmd, t, patch)
 }
 
 // linksOf lists a template's links as --link spells them.

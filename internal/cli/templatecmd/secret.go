@@ -30,9 +30,9 @@ func secretView(out *output.Printer) output.View[fsm.Secret] {
 
 // SecretCommand makes `paceline secret`.
 func SecretCommand(env *command.Env) *cobra.Command {
-	set := secretWriter(env, "set", "Set a secret from standard input; instances that use it are replaced one by one")
-	create := secretWriter(env, "create", "Set a secret that does not exist yet")
-	update := secretWriter(env, "update", "Set a secret that exists")
+	set := secretWriteVerb(env, "set", "Set a secret from standard input; instances that use it are replaced one by one")
+	create := secretWriteVerb(env, "create", "Set a secret that does not exist yet")
+	update := secretWriteVerb(env, "update", "Set a secret that exists")
 	get := command.GetListed(env, "secret", "get NAME", "Show a secret's version and author, without its value", "paceline secret get shop-db",
 		secretView(env.Out), (*client.Client).ListSecrets)
 
@@ -57,8 +57,8 @@ func secretCondition(ctx context.Context, out *output.Printer, c *client.Client,
 	return []client.Option{client.IfAbsent()}, command.IgnoreNotFound(err)
 }
 
-// secretWriter makes set, create or update.
-func secretWriter(env *command.Env, verb, short string) *cobra.Command {
+// secretWriteVerb makes set, create or update.
+func secretWriteVerb(env *command.Env, verb, short string) *cobra.Command {
 	example := "paceline secret " + verb + " shop-db"
 	return env.Verb(verb+" NAME", short, example+" < password-file\n"+example+"      # prompts for the value", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
@@ -114,8 +114,8 @@ func mayRollOut(ctx context.Context, c *client.Client, secret string) bool {
 	withoutSecret := map[fsm.Release]bool{}
 	for _, t := range templates.Items {
 		uses := slices.Collect(maps.Values(t.Secrets))
-		isGiven := slices.ContainsFunc(uses, func(u fsm.SecretUse) bool { return u.Secret == secret })
-		withoutSecret[fsm.Release{Template: t.Name, Version: t.Version}] = !isGiven
+		usesSecret := slices.ContainsFunc(uses, func(u fsm.SecretUse) bool { return u.Secret == secret })
+		withoutSecret[fsm.Release{Template: t.Name, Version: t.Version}] = !usesSecret
 	}
 	return slices.ContainsFunc(groups.Items, func(g client.GroupItem) bool {
 		return !withoutSecret[fsm.Release{Template: g.Template, Version: g.Version}]

@@ -68,7 +68,7 @@ func Command(env *command.Env) *cobra.Command {
 		Env: env, Kind: "template", View: templateView(env.Out), Names: []command.Namer{command.TemplateNames}, Fields: TemplateFields,
 		FlagGroups: spec.DeployFlagGroups,
 
-		Upload: uploadForTemplate, Preset: CompleteDriver, Keep: completeTemplatePatch, After: noteOutdatedGroups,
+		Upload: uploadForTemplate, Preset: SetDefaultDriver, Keep: mergeWithStoredTemplate, After: noteOutdatedGroups,
 		HasOtherChanges: removesVariables,
 	}
 	create := r.Create("paceline template create web --command @sample --cpu 0.2 --memory 64 --check-http /healthz\n" +
@@ -86,8 +86,8 @@ func Command(env *command.Env) *cobra.Command {
 	return command.Noun("template", "Manage instance templates", create, update, r.Put(), templateGet(env), templateList(env), templateVersions(env), templateDiff(env), templateDelete(env))
 }
 
-// CompleteDriver fills in a template's default driver, because older nodes require the field.
-func CompleteDriver(template spec.Document) { template["driver"] = deploy.DriverOf(template) }
+// SetDefaultDriver fills in a template's default driver, because older nodes require the field.
+func SetDefaultDriver(template spec.Document) { template["driver"] = deploy.DriverOf(template) }
 
 // TemplateFields are the flags that describe a template.
 func TemplateFields(cmd *cobra.Command) *spec.Fields {

@@ -24,12 +24,12 @@ func variableFields(cmd *cobra.Command, f *spec.Fields) {
 	f.Tie(cmd, "expand", "expand", func(c *cobra.Command) (any, error) { return c.Flags().GetStringArray("expand") })
 }
 
-// removesVariables reports whether --unset-env or --no-expand is given. They set no field until [KeepVariables] has run.
+// removesVariables reports whether --unset-env or --no-expand is given. They set no field until [MergeVariables] has run.
 func removesVariables(cmd *cobra.Command) bool {
 	return cmd.Flags().Changed("unset-env") || cmd.Flags().Changed("no-expand")
 }
 
-// dependsOnVariables reports whether [KeepVariables] needs the stored template's variables for a patch.
+// dependsOnVariables reports whether [MergeVariables] needs the stored template's variables for a patch.
 func dependsOnVariables(cmd *cobra.Command, patch spec.Document) bool {
 	return removesVariables(cmd) || cmd.Flags().Changed("env-file") || cmd.Flags().Changed("expand") || hasDollarSign(patch)
 }
@@ -44,9 +44,9 @@ func hasDollarSign(patch spec.Document) bool {
 	return false
 }
 
-// KeepVariables merges --unset-env, --expand and --no-expand into a patch of base, and names the variables that stay
+// MergeVariables merges --unset-env, --expand and --no-expand into a patch of base, and names the variables that stay
 // although --env-file lacks them.
-func KeepVariables(out *output.Printer, cmd *cobra.Command, base *fsm.Template, patch spec.Document) error {
+func MergeVariables(out *output.Printer, cmd *cobra.Command, base *fsm.Template, patch spec.Document) error {
 	if !dependsOnVariables(cmd, patch) {
 		return nil
 	}
@@ -68,13 +68,13 @@ func KeepVariables(out *output.Printer, cmd *cobra.Command, base *fsm.Template, 
 	literal, _ := cmd.Flags().GetStringArray("no-expand")
 
 	// A new value without references, such as the password pa$$word, is meant literally.
-	isPlainNow := func(name string) bool {
+	becomesLiteral := func(name string) bool {
 		value, isSet := spec.ObjectAt(patch, "environment")[name].(string)
 		return isSet && value != base.Environment[name] && !spec.LikelyReference.MatchString(value)
 	}
 
 	var expand []string
-	for _, name := range slices.Concat(slices.DeleteFunc(slices.Clone(base.Expand), isPlainNow), added) {
+	for _, name := range slices.Concat(slices.DeleteFunc(slices.Clone(base.Expand), becomesLiteral), added) {
 		if !slices.Contains(expand, name) && !slices.Contains(unset, name) && !slices.Contains(literal, name) {
 			expand = append(expand, name)
 		}

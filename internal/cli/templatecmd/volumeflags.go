@@ -50,7 +50,7 @@ func readMounts(cmd *cobra.Command) ([]fsm.VolumeMount, error) {
 			return nil, err
 		case slices.Contains(detached, m.Name):
 			return nil, fmt.Errorf("--volume and --detach-volume both name %s; --volume alone changes its path", m.Name)
-		case slices.Contains(mounts, m):
+		case slices.Contains(mounts, m): // an exact repetition is harmless
 		case slices.ContainsFunc(mounts, mountsVolume(m.Name)):
 			return nil, fmt.Errorf("--volume names %s twice, but a volume has one path", m.Name)
 		default:
@@ -69,14 +69,14 @@ func parseMount(text string) (m fsm.VolumeMount, err error) {
 	}
 
 	name, path, hasPath := strings.Cut(spec, ":")
-	isDrive := len(name) == 1 && (strings.HasPrefix(path, `\`) || (strings.ToLower(name) != name && strings.HasPrefix(path, "/")))
+	isWindowsDrive := len(name) == 1 && (strings.HasPrefix(path, `\`) || (strings.ToLower(name) != name && strings.HasPrefix(path, "/")))
 
 	switch {
 	case name == "" || (hasPath && path == ""):
 		return m, fmt.Errorf("--volume must be NAME or NAME:PATH, such as data:/var/lib/data, not %q", text)
 	case name[0] == '/' && !hasPath:
 		return m, &exit.UsageError{Text: fmt.Sprintf("--volume %q needs a name", text), Hint: "--volume " + output.ShellWord("data:"+text)}
-	case isDrive || strings.ContainsAny(name[:1], `/.~$\`):
+	case isWindowsDrive || strings.ContainsAny(name[:1], `/.~$\`):
 		return m, exit.Usagef("--volume %q names a directory of the host, which cannot be mounted: the node creates a volume's directory itself", text).
 			WithHint("give the volume a name, as in --volume data:/var/lib/data; for files that the program only reads, use --mount")
 	case strings.Contains(path, ":"):
@@ -121,7 +121,7 @@ func setMountOptions(m *fsm.VolumeMount, list string) bool {
 	return true
 }
 
-// spellMount is the reverse of parseMount.
+// spellMount returns a volume as --volume spells it; it is the reverse of parseMount.
 func spellMount(m fsm.VolumeMount) string {
 	var options []string
 	for _, o := range mountOptions(&m) {
@@ -138,9 +138,9 @@ func mountsVolume(name string) func(fsm.VolumeMount) bool {
 	return func(m fsm.VolumeMount) bool { return m.Name == name }
 }
 
-// KeepMounts merges --volume and --detach-volume into the volumes of base, which is empty for a new template. A patch
+// MergeVolumes merges --volume and --detach-volume into the volumes of base, which is empty for a new template. A patch
 // replaces a list as a whole.
-func KeepMounts(out *output.Printer, cmd *cobra.Command, base *fsm.Template, patch spec.Document) error {
+func MergeVolumes(out *output.Printer, cmd *cobra.Command, base *fsm.Template, patch spec.Document) error {
 	if !changesMounts(cmd) {
 		return nil
 	}

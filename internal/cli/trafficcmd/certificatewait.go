@@ -35,8 +35,8 @@ type CertificateWait struct {
 	servePolls int
 }
 
-// has reports whether a host has the certificate that is waited for.
-func (w *CertificateWait) has(c *client.Certificate) bool {
+// isAwaited reports whether c is the certificate that the wait is for: a usable one, and not the one being replaced.
+func (w *CertificateWait) isAwaited(c *client.Certificate) bool {
 	return HasCertificate(c) && c.Fingerprint != w.replaced
 }
 
@@ -76,7 +76,7 @@ func (w *CertificateWait) isSettled(certs []client.Certificate) bool {
 	isOrdering, isSpreading := false, false
 	for _, c := range certs {
 		switch {
-		case w.has(&c):
+		case w.isAwaited(&c):
 			isSpreading = isSpreading || len(c.NotServedBy) > 0
 		case c.Progress != "":
 			isOrdering = true
@@ -113,10 +113,10 @@ func awaitHost(ctx context.Context, out *output.Printer, c *client.Client, host,
 
 	cert := &certs[0]
 	switch {
-	case !w.has(cert) && cert.Progress != "":
+	case !w.isAwaited(cert) && cert.Progress != "":
 		return &client.Problem{Title: "Timeout", Code: client.CodeTimeout, Detail: fmt.Sprintf("timed out after %s: %s", limit, whyMissing(cert)),
 			Hint: "the order continues in the background; only this command stopped waiting"}
-	case !w.has(cert):
+	case !w.isAwaited(cert):
 		return ErrNoCertificate(out, cert)
 	case len(cert.ServedBy) == 0:
 		return ErrNotServed(cert)

@@ -161,15 +161,15 @@ func dataInfoView(out *output.Printer) output.View[client.SessionDataInfo] {
 
 func dataPut(env *command.Env) *cobra.Command {
 	var w command.WriteFlags
-	var file, text, media string
+	var file, text, contentType string
 	var ttl time.Duration
 	var cmd *cobra.Command
 	cmd = env.Verb("put GROUP SESSION", "Set a session's data (up to 4 KiB, any content type)",
 		"paceline session data put web anna -d '{\"cart\":[7]}' --type application/json --ttl 30m\npaceline session data put web anna -f cart.bin", command.Exactly(2),
 		command.Showing(env.Out, dataInfoView(env.Out), func(ctx context.Context, c *client.Client, args []string) (*client.SessionDataInfo, error) {
 			body := []byte(text)
-			switch sent := cmd.Flags().Changed("data"); {
-			case sent == (file != ""):
+			switch hasData := cmd.Flags().Changed("data"); {
+			case hasData == (file != ""):
 				return nil, exit.Usagef("specify the data with either --data or --file")
 			case file != "":
 				var err error
@@ -177,11 +177,11 @@ func dataPut(env *command.Env) *cobra.Command {
 					return nil, err
 				}
 			}
-			return c.PutSessionData(ctx, args[0], args[1], body, media, ttl, w.Options()...)
+			return c.PutSessionData(ctx, args[0], args[1], body, contentType, ttl, w.Options()...)
 		}))
 	cmd.Flags().StringVarP(&file, "file", "f", "", "read the data from this file, or - for standard input")
 	cmd.Flags().StringVarP(&text, "data", "d", "", "data to store")
-	cmd.Flags().StringVar(&media, "type", "", "content type to store with the data")
+	cmd.Flags().StringVar(&contentType, "type", "", "content type to store with the data")
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "time until the data expires, even if the session is used (default: it lasts while the session is used)")
 	w.AddCreate(cmd)
 	return env.Complete(cmd, command.GroupNames)

@@ -136,7 +136,7 @@ func deletionEffects(out *output.Printer, v *client.Volume, node string) ([]stri
 		return nil, fsm.Errorf(fsm.NotFound, "volume", v.Title(), "has no retired copy on node %s", node).WithHint("see: paceline volume get %s", v.Title())
 	case node != "" && (v.State == client.VolumeMissing || v.NodeDown):
 		list = append(list, "warning: the volume itself is unavailable, so this may be the only copy of its data.")
-	case v.NodeDown: // a new group of that name gets a new volume
+	case v.NodeDown: // a new group of that name would get a new volume while the old instance may still run
 		list = append(list, DownNodeWarning(v.Node))
 	}
 	return slices.Insert(list, 0, fmt.Sprintf("This permanently deletes data of volume %s:", v.Title())), nil
