@@ -101,7 +101,7 @@ func checkNodeLabels(ctx context.Context, c *client.Client, name string) error {
 }
 
 // errIfAbandoned returns an error if a group will never run a release: its rollout has failed or was rolled back, or a later rollout
-// has replaced it.
+// has replaced it. A group's first rollout has no From, and does not count as abandoned: there is no release to return to.
 func errIfAbandoned(st *client.GroupStatus, release fsm.Release) error {
 	r := st.Rollout
 	switch {

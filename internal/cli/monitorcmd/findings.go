@@ -32,18 +32,18 @@ func faultsOf(st *client.Status) (problems, warnings []*fault) {
 
 	byCause := map[int]*fault{}
 	for k, p := range all {
-		at := indexOfCause(k)
-		if byCause[at] == nil {
-			byCause[at] = &fault{cause: all[at]}
-			if k < len(st.Problems) {
-				problems = append(problems, byCause[at])
+		cause := indexOfCause(k)
+		if byCause[cause] == nil {
+			byCause[cause] = &fault{cause: all[cause]}
+			if k < len(st.Problems) { // problems come first, so a fault with any problem is filed as one
+				problems = append(problems, byCause[cause])
 			} else {
-				warnings = append(warnings, byCause[at])
+				warnings = append(warnings, byCause[cause])
 			}
 		}
 
-		if at != k {
-			byCause[at].effects = append(byCause[at].effects, p)
+		if cause != k {
+			byCause[cause].effects = append(byCause[cause].effects, p)
 		}
 	}
 	return problems, warnings

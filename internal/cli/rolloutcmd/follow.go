@@ -230,19 +230,28 @@ func describePace(st *client.GroupStatus) string {
 func (n *narrator) reportProgress(st *client.GroupStatus) {
 	r := st.Rollout
 	for _, i := range st.Instances {
-		switch why, _, _ := strings.Cut(i.Reason, fsm.OutputMarker); {
-		case i.Release() != r.To || i.LaunchedAt.Before(r.JudgedFrom) || why == "":
+		why, _, _ := strings.Cut(i.Reason, fsm.OutputMarker)
+		if i.Release() != r.To || i.LaunchedAt.Before(r.JudgedFrom) || why == "" {
+			continue
+		}
+
+		switch {
 		case i.State == fsm.Failed:
 			n.say("   launch failed on %s: %s", i.Node, why)
 		case i.State == fsm.Running && i.Health == fsm.Unknown:
 			n.say("   an instance on %s is %s", i.Node, why)
 		}
 	}
-	switch {
-	case r.Replaced == 0 || r.Replaced >= st.Desired || r.From.IsZero():
-	case r.Rollback, mayOverlapBakes(st.Update) && r.Replaced > 1:
+
+	isMidway := r.Replaced != 0 && r.Replaced < st.Desired && !r.From.IsZero()
+	if !isMidway {
+		return
+	}
+
+	mayNotHaveBaked := r.Rollback || (mayOverlapBakes(st.Update) && r.Replaced > 1)
+	if mayNotHaveBaked {
 		n.say("   %d healthy, continuing", r.Replaced)
-	default:
+	} else {
 		n.say("   %d healthy for %s, continuing", r.Replaced, st.Update.BakeOrDefault())
 	}
 }

@@ -156,7 +156,8 @@ func UploadPacked(ctx context.Context, out *output.Printer, c *client.Client, pa
 // DescribeArtifact is [UploadArtifact] for a dry run: it only reads the path.
 func DescribeArtifact(ctx context.Context, out *output.Printer, path string) (up Uploaded, err error) {
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		if _, err := digestOf(out, path, PackPath(ctx, path)); err != nil { // packing warns of .env files
+		// Pack the directory and discard the result, so that a dry run warns of .env files as an upload does.
+		if _, err := digestOf(out, path, PackPath(ctx, path)); err != nil {
 			return up, err
 		}
 	}

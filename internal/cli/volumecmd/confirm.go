@@ -179,8 +179,8 @@ func nodesWithDirectories(v *client.Volume) (nodes []string) {
 	return slices.Compact(nodes)
 }
 
-// warnIfNotMember warns that a deletion does not reach a node that has left the cluster, and reports whether it has.
-func warnIfNotMember(ctx context.Context, out *output.Printer, c *client.Client, node string) bool {
+// warnIfNotMember warns, if the node has left the cluster, that its directory will not be deleted.
+func warnIfNotMember(ctx context.Context, out *output.Printer, c *client.Client, node string) (hasLeft bool) {
 	_, err := c.GetNode(ctx, node, command.Strong)
 	if client.CodeOf(err) != fsm.NotFound {
 		return false

@@ -147,7 +147,7 @@ func finding(f *group.Facts) *canary.Finding {
 	}
 
 	found := f.Findings[f.Spec.Name]
-	if found.RestsOnGap && !isGapVersionsFault(f, f.State.LastRollout(f.Spec.Name)) {
+	if found.RestsOnGap && !isVersionToBlameForGap(f, f.State.LastRollout(f.Spec.Name)) {
 		found.Suspicion = ""
 		if found.Reason == "" { // the figures belonged only to the suspicion
 			found.New, found.Old = fsm.Measurement{}, fsm.Measurement{}
@@ -156,9 +156,9 @@ func finding(f *group.Facts) *canary.Finding {
 	return &found
 }
 
-// isGapVersionsFault reports whether a rollout's version is to blame for a time in which the group had no instance. It
-// is if the last of its instances to end has failed. A user's stop, a move, and a lost node or volume are not its fault.
-func isGapVersionsFault(f *group.Facts, r *fsm.Rollout) bool {
+// isVersionToBlameForGap reports whether a rollout's version caused a time in which the group had no instance. The version
+// is to blame if its most recently ended instance failed, but not for a user's stop, a move, or a lost node or volume.
+func isVersionToBlameForGap(f *group.Facts, r *fsm.Rollout) bool {
 	t := f.Ledger.Template(r.To)
 	if f.Volumes.Wait() != "" || (t != nil && f.Volumes.LaunchObstacle(r.To, t) != "") { // its volumes kept it from starting
 		return false

@@ -119,6 +119,7 @@ func affordable(swaps []swap, spare int) []swap {
 }
 
 // unavailableNeeded returns the maxUnavailable with which a rollout that finds no node would proceed, or 0 if none helps.
+// That is the present setting, plus the further serving instances that must stop for one new instance to fit.
 func unavailableNeeded(g *group.Group) (needed int, wake time.Time) {
 	if !IsReplacing(g) {
 		return 0, time.Time{}

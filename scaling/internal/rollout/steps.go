@@ -129,7 +129,7 @@ func judgeSlow(g *group.Group, v canary.Verdict) judgement {
 }
 
 // warmAt returns when all cold canaries will have served for the time of a step, or zero if none is cold. A canary is cold
-// if the baseline has no instance that is as young, so that the comparison is unfair to it.
+// if more canaries than baseline instances have become healthy since its launch, so that the comparison is unfair to it.
 func warmAt(g *group.Group) (at time.Time) {
 	for _, c := range g.Usable[own].Where(instance.Serves) {
 		isAsFresh := func(i *fsm.Instance) bool { return !i.HealthyAt.Before(c.LaunchedAt) }
