@@ -73,6 +73,13 @@ func TestNoInstanceIsAccusedInDoubt(t *testing.T) {
 			oneError := retried(30, map[string]diagnosis.Flow{"web-1": {Requests: 1, Errors: 1}})
 			c.send(func(node string, step int) diagnosis.Sample { return onlyIf(node == "n1" && step < 8, oneError, 30) })
 		},
+		"the rate limit refuses the other requests": func(c *cluster) {
+			c.send(func(string, int) diagnosis.Sample {
+				s := web(diagnosis.Flow{Requests: 30, Errors: 10, Causes: map[string]uint64{"instance_5xx": 10, "rate_limit": 20}})
+				s.Instances = map[string]diagnosis.Flow{"web-1": {Requests: 10, Errors: 10}}
+				return s
+			})
+		},
 		"its node has a problem": func(c *cluster) {
 			c.setConditions("n1", fsm.ConditionResourcesExhausted)
 			c.send(firstFails)
