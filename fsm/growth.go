@@ -7,7 +7,7 @@ type Growth struct {
 	Fixed float64 `json:"fixed,omitempty"`
 	// Measured is true once a change of size has shown Fixed, even if it is 0.
 	Measured bool `json:"measured,omitempty"`
-	// Reachable is true if the mean has been below the policy's target or threshold.
+	// Reachable is true if the mean has been below the policy's target or threshold, or if nothing else would show an overload.
 	Reachable bool `json:"reachable,omitempty"`
 	// Latest is the newest complete reading.
 	Latest GrowthPoint `json:"latest,omitzero"`
