@@ -206,14 +206,15 @@ func shrinkAdvice(g *group.Group, size int) string {
 		return stopFirstAdvice(g, size > 0)
 	}
 
-	flags := fmt.Sprintf("--max %d", size)
+	command := "paceline group update " + g.Spec.Name
 	if g.Spec.MinSize > size {
-		flags = fmt.Sprintf("--min %d %s", size, flags)
+		command += fmt.Sprintf(" --min %d", size)
 	}
+	command += fmt.Sprintf(" --max %d", size)
 	if g.Spec.Update.MaxUnavailable == 0 {
-		flags += " --max-unavailable 1"
+		command += " --max-unavailable 1"
 	}
-	return fmt.Sprintf("; add nodes, or shrink the group from %d to what fits: paceline group update %s %s", g.Spec.Desired, g.Spec.Name, flags)
+	return fmt.Sprintf("; add nodes, or shrink the group from %d to what fits: %s", g.Spec.Desired, command)
 }
 
 // stopFirstAdvice tells the user to let an old instance stop before a new one starts, if that helps and is not allowed yet.
