@@ -14,9 +14,12 @@ func TestRolloutsAreWatched(t *testing.T) {
 	const rollbacks, maxSeeds = 3, 40
 	faults := []sim.FaultKind{sim.KillLeader, sim.KillLeader, sim.IsolateLeader, sim.PowerNode, sim.NewVersion}
 
+	// A version leaks until its watch ends, which the last fault can postpone by 135 s. Its failed launches then back off for up to 5 minutes.
+	const convergeWithin = 10 * time.Minute
+
 	var sum sim.Stats
 	for seed := 1; sum.WatchRollbacks < rollbacks || seed <= simSeeds()/4; seed++ {
-		r := simulate(t, sim.Options{Seed: uint64(seed), Faults: faults, Clients: 1, Load: 2 * time.Minute, Leaks: true})
+		r := simulate(t, sim.Options{Seed: uint64(seed), Faults: faults, Clients: 1, Load: 2 * time.Minute, Leaks: true, ConvergeWithin: convergeWithin})
 		sum.Add(r.Stats)
 		if len(r.Violations) > 0 || (seed >= maxSeeds && sum.WatchRollbacks < rollbacks) {
 			t.Fatalf("seed %d, %d rollbacks: %s\nsee %s", seed, sum.WatchRollbacks, strings.Join(r.Violations, "\n"), dump(t, r))
