@@ -28,6 +28,7 @@ func (r *Reconciler) gatherFindings(ctx context.Context, events chan<- struct{})
 
 	var tracker outage.Tracker
 	var last map[string]canary.Finding
+	var lastOutages map[string]outage.Outage
 	for async.Sleep(ctx, judgeEvery) {
 		s := r.cluster.State()
 		findings, hasSilentNode := assessAll(ctx, meters, s)
@@ -41,11 +42,16 @@ func (r *Reconciler) gatherFindings(ctx context.Context, events chan<- struct{})
 
 		r.outages.Store(&outages)
 		r.findings.Store(&findings)
-		if !maps.EqualFunc(findings, last, isSameResult) {
+		if !maps.EqualFunc(findings, last, isSameResult) || !maps.EqualFunc(outages, lastOutages, pausesAlike) {
 			notify(events)
 		}
-		last = findings
+		last, lastOutages = findings, outages
 	}
+}
+
+// pausesAlike reports whether two outages have the same effect on a rollout.
+func pausesAlike(a, b outage.Outage) bool {
+	return a.FailsOld == b.FailsOld && a.LinkDownSince.Equal(b.LinkDownSince)
 }
 
 // isSameResult reports whether two findings differ only in their figures.

@@ -1,6 +1,8 @@
 package scaling_test
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -128,6 +130,7 @@ func TestFailingInstanceIsReplacedWithGrowingPauses(t *testing.T) {
 		if successor.Node == failing.Node {
 			t.Errorf("the successor is on %s again", failing.Node)
 		}
+		w.hasActivity("replaces instance " + failing.ID + ", which fails its requests; enough other instances are healthy")
 		failing = successor
 	}
 	w.want("most active", w.most, 4)
@@ -138,4 +141,78 @@ func TestFailingInstanceThatCannotStartFirstStays(t *testing.T) {
 	w.accuse(w.in(fsm.Running)[0])
 	w.run(time.Minute)
 	w.want("instances", w.State().Instances.Len(), 3)
+}
+
+// linkedWorld has three instances of web, which link the healthy group db.
+func linkedWorld(t *testing.T) *world {
+	u := fsm.Update{Bake: new(fsm.Duration(10 * time.Second))}
+	return newWorld(t, 3, u, judged, atNewestLevel, func(w *world) {
+		db := describe(part{name: "db"})
+		db.Groups[0].Group.MinSize, db.Groups[0].Group.Desired = 0, 0
+		w.must(t, db.Templates[0], db.Groups[0])
+		w.links = []fsm.Link{{Group: "db"}}
+	})
+}
+
+// loseDatabase leaves db without a healthy instance: it should have one, which no node can run.
+func (w *world) loseDatabase() {
+	db := describe(part{name: "db"})
+	db.Templates[0].Template.Resources.CPU = 1000
+	w.must(w.t, db.Templates[0], db.Groups[0], fsm.SetDesired{Group: "db", To: 1})
+}
+
+func (w *world) runningOf(version int) int {
+	return len(slices.DeleteFunc(w.in(fsm.Running), func(i *fsm.Instance) bool { return i.Group != "web" || i.Version != version }))
+}
+
+func TestADatabasesDeathInADeployStopsNoOldInstance(t *testing.T) {
+	w := linkedWorld(t)
+	old := w.group().Version
+	w.deploy(good)
+	w.run(5 * time.Second)
+
+	w.loseDatabase()
+	w.run(20 * time.Second) // the new instance has baked before any check fails
+	w.want("old instances before the checks fail", w.runningOf(old), 3)
+
+	w.dbDown = true
+	w.run(4 * time.Minute)
+	w.want("old instances", w.runningOf(old), 3)
+	w.want("new instances", w.runningOf(old+1), 1)
+
+	w.run(20 * time.Minute)
+	w.want("old instances after a long outage", w.runningOf(old), 3)
+}
+
+func TestALinkThatNobodyNeedsDelaysADeployOnlyBriefly(t *testing.T) {
+	w := linkedWorld(t)
+	w.loseDatabase()
+	w.deploy(good)
+	w.want("minutes of the rollout", int(w.until(fsm.RolloutSucceeded).Minutes()), 1)
+}
+
+func TestAScaleInKeepsASurgeWhileALinkedGroupIsDown(t *testing.T) {
+	w := linkedWorld(t)
+	version := w.group().Version
+	w.loseDatabase()
+	w.dbDown = true
+	w.run(10 * time.Second)
+
+	for _, step := range []struct{ size, running int }{{2, 3}, {1, 2}, {0, 0}} {
+		w.must(t, fsm.SetDesired{Group: "web", To: step.size})
+		w.run(10 * time.Second)
+		w.want(fmt.Sprint("instances at size ", step.size), w.runningOf(version), step.running)
+	}
+	w.hasActivity("scale-in: desired is 1")
+}
+
+func (w *world) hasActivity(cause string) {
+	w.t.Helper()
+	var causes []string
+	for _, a := range w.State().Activities.Backward("web/") {
+		causes = append(causes, a.Cause)
+	}
+	if !slices.Contains(causes, cause) {
+		w.t.Errorf("want %q among the activities %q", cause, causes)
+	}
 }

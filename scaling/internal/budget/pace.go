@@ -116,6 +116,21 @@ func linkPauseEnd(g *group.Group, s group.Side) time.Time {
 	return g.IfAhead(compare.Later(began, lastLaunch).Add(linkPause))
 }
 
+// KeptForLink returns how many unhealthy instances stay beyond the group's size because a linked group is down, and until
+// when. They will probably recover with that group. Only a surge stays, so that a user can still take load off that group.
+func KeptForLink(g *group.Group) (kept int, until time.Time) {
+	sick := g.Leaving.Count(instance.IsSick)
+	if sick == 0 {
+		return 0, time.Time{}
+	}
+
+	until = compare.Later(linkPauseEnd(g, group.Own), linkPauseEnd(g, group.Old))
+	if until.IsZero() {
+		return 0, time.Time{}
+	}
+	return min(sick, g.Surge(), g.Spec.Desired), until
+}
+
 // WithinLaunchRate allows at most [launchBurst] launches within any LaunchWindow. It counts the launches from the instances'
 // rows, so that a new leader does not begin a new window.
 func (a Allowance) WithinLaunchRate(g *group.Group) Allowance {

@@ -44,9 +44,15 @@ func (r *Roster) Active() instance.List {
 
 // LeaveCause says why the leaving instances are replaced.
 func (r *Roster) LeaveCause() string {
+	repairs := r.Usable[Own].Where(func(i *fsm.Instance) bool { return i.Repair > 0 })
+
 	var nodes, causes []string
 	for _, i := range r.Leaving {
-		if !instance.IsSick(i) && !slices.Contains(nodes, i.Node) {
+		switch {
+		case instance.IsSick(i):
+		case repairs.Any(func(successor *fsm.Instance) bool { return successor.Moves == i.ID }):
+			causes = append(causes, "replaces instance "+i.ID+", which fails its requests")
+		case !slices.Contains(nodes, i.Node):
 			nodes = append(nodes, i.Node)
 		}
 	}

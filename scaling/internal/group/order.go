@@ -69,11 +69,14 @@ func crowdedFirst(list instance.List, major, minor instance.Order, placeOf func(
 	}
 }
 
-// LeaveOrder sorts leaving instances in the order in which to stop them: not serving, then on a down node, then the oldest.
+// LeaveOrder sorts leaving instances in the order in which to stop them: not serving, then on a down node, then unhealthy
+// with a version that has not worked yet, then the oldest. So if both versions fail, the known one is left to recover.
 func (g *Group) LeaveOrder(a, b *fsm.Instance) int {
+	failsOnTrial := func(i *fsm.Instance) bool { return instance.IsSick(i) && g.IsTrying() && !g.IsOutdated(i) }
 	return cmp.Or(
 		cmp.Compare(instance.Readiness(a), instance.Readiness(b)),
 		compare.FalseFirst(g.State.IsOnDownNode(b), g.State.IsOnDownNode(a)),
+		compare.FalseFirst(failsOnTrial(b), failsOnTrial(a)),
 		cmp.Compare(a.ID, b.ID),
 	)
 }

@@ -26,6 +26,8 @@ type Outage struct {
 	HasHurt bool
 	// FailsOld reports whether the outage is still going on, and the old version fails in it too.
 	FailsOld bool
+	// LinkDownSince is when a linked group was first seen without a healthy instance; zero while all have one.
+	LinkDownSince time.Time
 }
 
 // Symptoms are what the proxies and the status show of one group.
@@ -82,6 +84,14 @@ func (f finder) update(group string, o Outage) Outage {
 	goesOn := at.Equal(f.now) && symptoms.Fails && !symptoms.OldDoesWorse
 	o.FailsOld = goesOn && (o.FailsOld || symptoms.OldFails)
 	o.HasHurt = o.HasHurt || symptoms.Fails
+
+	isDown := func(name string) bool { return name != group && IsDown(f.state, name) }
+	switch {
+	case !slices.ContainsFunc(f.sharedLinks(f.state.Comparison(group)), isDown):
+		o.LinkDownSince = time.Time{}
+	case o.LinkDownSince.IsZero():
+		o.LinkDownSince = f.now
+	}
 	return o
 }
 

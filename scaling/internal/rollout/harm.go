@@ -18,6 +18,9 @@ const (
 	repeatedKills = 2
 	// maxHold is how much longer than the bake time an old instance stays while harm is likely.
 	maxHold = 20 * time.Second
+	// linkHold is how long old instances stay after a linked group has gone down. By then, health checks and proxies have
+	// shown whether the old version needs that group.
+	linkHold = time.Minute
 )
 
 // harmVerdict judges the rollout's version by its traffic and its memory. It leaves canary steps to [canaryVerdict].
@@ -83,10 +86,13 @@ func IsHarmEvidence(g *group.Group, i *fsm.Instance) bool {
 }
 
 // PausesForHarm reports whether old instances stay a little longer because harm is likely. Once they are gone, only a
-// watch could prove the harm. They also stay throughout an outage in which both versions fail.
+// watch could prove the harm. They also stay at the start of a linked group's outage, and throughout an outage in which
+// both versions fail.
 func PausesForHarm(g *group.Group) (pauses bool, wake time.Time) {
-	if oldFailsInOutage(g) && g.Traffic.IsZero() && g.Usable[own].Serving() > 0 {
-		return true, time.Time{}
+	linkHoldEnd := g.IfAhead(g.Outages[g.Spec.Name].LinkDownSince.Add(linkHold))
+	isInOutage := oldFailsInOutage(g) || (g.IsTrying() && !linkHoldEnd.IsZero())
+	if isInOutage && g.Traffic.IsZero() && g.Usable[own].Serving() > 0 {
+		return true, linkHoldEnd
 	}
 	if g.Rollout == nil || !g.Traffic.IsZero() || g.Finding.Harm != canary.HarmLikely {
 		return false, time.Time{}

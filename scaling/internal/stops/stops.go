@@ -113,12 +113,21 @@ func Spares(g *group.Group) group.Decision {
 	return d
 }
 
-// Replaced stops the leaving instances whose replacements are healthy.
+// Replaced stops the leaving instances whose replacements are healthy, and those that the group's size no longer needs.
 func Replaced(g *group.Group) group.Decision {
 	d := group.Unchanged(g)
 	d.WakeAt(budget.NextReady(g))
-	if len(g.Leaving) > 0 {
-		d.Stop(g.Leaving.Sorted(g.LeaveOrder).First(budget.Replaced(g)), g.LeaveCause()+"; enough other instances are healthy")
+	if len(g.Leaving) == 0 {
+		return d
 	}
+
+	cause := g.LeaveCause() + "; enough other instances are healthy"
+	if !g.IsUpdating && len(g.Leaving) > g.Spec.Desired {
+		cause, _ = trimCause(g, group.Own)
+	}
+
+	kept, wake := budget.KeptForLink(g)
+	d.WakeAt(wake)
+	d.Stop(g.Leaving.Sorted(g.LeaveOrder).First(budget.Replaced(g)-kept), cause)
 	return d
 }
