@@ -1,5 +1,7 @@
 package client
 
+import "github.com/pacelinehq/paceline/fsm"
+
 // MergePatch applies a JSON merge patch (RFC 7396): null removes, objects merge,
 // everything else replaces.
 func MergePatch(doc, patch map[string]any) map[string]any {
@@ -20,14 +22,16 @@ func MergePatch(doc, patch map[string]any) map[string]any {
 	return doc
 }
 
-// DropCheckFields prepares a template for a patch: a health check that gets another type loses
+// DropCheckFields prepares a template for a patch: a check that gets another type loses
 // the fields that only its old type has.
 func DropCheckFields(row, patch map[string]any) {
-	old, _ := row["healthCheck"].(map[string]any)
-	check, _ := patch["healthCheck"].(map[string]any)
-	if kind, named := check["type"]; named && kind != old["type"] {
-		for _, field := range []string{"path", "service", "command", "ttl", "host", "headers", "statuses", "https"} {
-			delete(old, field)
+	for _, name := range fsm.CheckFields() {
+		old, _ := row[name].(map[string]any)
+		check, _ := patch[name].(map[string]any)
+		if kind, named := check["type"]; named && kind != old["type"] {
+			for _, field := range []string{"path", "service", "command", "ttl", "host", "headers", "statuses", "https"} {
+				delete(old, field)
+			}
 		}
 	}
 }

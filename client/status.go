@@ -145,6 +145,8 @@ type GroupCounts struct {
 	Running int `json:"running"`
 	// Healthy is the number of running instances that pass their health check or have none.
 	Healthy int `json:"healthy"`
+	// Passing is the number of healthy instances that pass their traffic check. It is omitted if none has such a check.
+	Passing *int `json:"passing,omitempty"`
 	// OnDownNodes is the number of instances that wait for a node that is down. They may still run, but never count as healthy.
 	OnDownNodes int `json:"onDownNodes,omitempty"`
 }
@@ -175,6 +177,10 @@ type GroupSummary struct {
 	EveryNode bool `json:"everyNode,omitempty"`
 	// Deleting is set while the instances of a deleted group are drained.
 	Deleting bool `json:"deleting,omitempty"`
+	// Set is the name of the set of which the group is a member.
+	Set string `json:"set,omitempty"`
+	// ServesSet is true if the set's name leads to this member.
+	ServesSet bool `json:"servesSet,omitempty"`
 	GroupCounts
 	// Policies are the group's policies, with their latest metric values.
 	Policies []PolicySummary `json:"policies"`

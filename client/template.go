@@ -14,7 +14,7 @@ const Masked = "\x00"
 
 // TemplateView is a template in the API's JSON: a variable whose value the reader
 // may not see is null there, which a map of strings would take for "". So is
-// a header of the health check, which is [Masked] in the view itself.
+// a header of a check, which is [Masked] in the view itself.
 type TemplateView struct {
 	fsm.Template
 	// Environment takes the place of the template's own; nil stands for [Masked].
@@ -37,10 +37,12 @@ func (v *TemplateView) template() *fsm.Template {
 // plainView is a [TemplateView] without its JSON methods.
 type plainView TemplateView
 
-// viewWithHeaders is the JSON form of a [TemplateView] whose health check may have null for a header.
+// viewWithHeaders is the JSON form of a [TemplateView] whose checks may have null for a header.
 type viewWithHeaders struct {
 	plainView
-	HealthCheck *checkView `json:"healthCheck,omitempty"`
+	HealthCheck  *checkView `json:"healthCheck,omitempty"`
+	TrafficCheck *checkView `json:"trafficCheck,omitempty"`
+	CatchUpCheck *checkView `json:"catchUpCheck,omitempty"`
 }
 
 type checkView struct {
@@ -48,11 +50,29 @@ type checkView struct {
 	Headers map[string]*string `json:"headers,omitempty"`
 }
 
+func viewCheck(c *fsm.HealthCheck) *checkView {
+	if c == nil {
+		return nil
+	}
+	return &checkView{*c, maskedToNull(c.Headers)}
+}
+
+// checkOr returns the check that was decoded, or the fallback if the JSON had none.
+func (c *checkView) checkOr(fallback *fsm.HealthCheck) *fsm.HealthCheck {
+	if c == nil {
+		return fallback
+	}
+
+	c.HealthCheck.Headers = nullToMasked(c.Headers)
+	return &c.HealthCheck
+}
+
 // MarshalJSON implements [json.Marshaler].
 func (v TemplateView) MarshalJSON() ([]byte, error) {
 	var form any = plainView(v)
-	if c := v.HealthCheck; c != nil && len(c.Headers) > 0 {
-		form = viewWithHeaders{plainView(v), &checkView{*c, maskedToNull(c.Headers)}}
+	hasHeaders := func(c *fsm.HealthCheck) bool { return c != nil && len(c.Headers) > 0 }
+	if hasHeaders(v.HealthCheck) || hasHeaders(v.TrafficCheck) || hasHeaders(v.CatchUpCheck) {
+		form = viewWithHeaders{plainView(v), viewCheck(v.HealthCheck), viewCheck(v.TrafficCheck), viewCheck(v.CatchUpCheck)}
 	}
 
 	var out bytes.Buffer
@@ -70,10 +90,9 @@ func (v *TemplateView) UnmarshalJSON(data []byte) error {
 	}
 
 	*v = TemplateView(form.plainView)
-	if c := form.HealthCheck; c != nil {
-		c.HealthCheck.Headers = nullToMasked(c.Headers)
-		v.HealthCheck = &c.HealthCheck
-	}
+	v.HealthCheck = form.HealthCheck.checkOr(v.HealthCheck)
+	v.TrafficCheck = form.TrafficCheck.checkOr(v.TrafficCheck)
+	v.CatchUpCheck = form.CatchUpCheck.checkOr(v.CatchUpCheck)
 	return nil
 }
 

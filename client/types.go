@@ -92,8 +92,11 @@ type ServiceEndpoint struct {
 	Address string `json:"address"`
 	// Health is the result of its health check.
 	Health fsm.Health `json:"health"`
-	// Draining is true if the instance is shutting down and should receive only requests of its existing sessions.
+	// Draining is true if the instance should receive only requests of its existing sessions: it is shutting down, or
+	// fails its traffic check.
 	Draining bool `json:"draining"`
+	// Traffic is the result of its traffic check: passing or failing. It is omitted without such a check.
+	Traffic fsm.CheckResult `json:"traffic,omitempty"`
 	// Weight is the endpoint's share of the requests, 1 to 256.
 	Weight int `json:"weight"`
 }

@@ -166,6 +166,7 @@ func isolatedTemplate(g *Group, saved *Template) *Template {
 	t.RunFirst, t.Links, t.SecurityGroups, t.Networking = nil, nil, nil, nil
 	t.Secrets = maps.Clone(saved.Secrets)
 	t.HealthCheck = isolatedCheck(g, saved)
+	t.TrafficCheck, t.CatchUpCheck = nil, nil
 
 	t.Volumes = slices.DeleteFunc(slices.Clone(saved.Volumes), VolumeMount.IsGuest) // they would be the live ones
 	for k := range t.Volumes {

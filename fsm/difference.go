@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"maps"
 	"reflect"
+	"slices"
 	"strings"
 )
 
@@ -71,7 +72,7 @@ func Compare(before, after map[string]any) []Difference {
 		switch {
 		case reflect.DeepEqual(c.From, c.To), field == "revision", field == "rollout", strings.HasSuffix(field, "At") && !strings.Contains(field, "."):
 			continue
-		case strings.HasPrefix(field, "environment."), strings.HasPrefix(field, "healthCheck.headers."), field == "userData", field == "service.errorPage", field == "rootCas":
+		case strings.HasPrefix(field, "environment."), isCheckHeader(field), field == "userData", field == "service.errorPage", field == "rootCas":
 			c.From, c.To = nil, nil
 		}
 		list = append(list, c)
@@ -127,4 +128,10 @@ func flattenSwitch(name string, before, after, from, to map[string]any) {
 	maps.DeleteFunc(from, isWithin)
 	maps.DeleteFunc(to, isWithin)
 	from[path], to[path] = old, next
+}
+
+// isCheckHeader reports whether a field is a request header of one of a template's checks. Its value may be a password.
+func isCheckHeader(field string) bool {
+	check, _, isHeader := strings.Cut(field, ".headers.")
+	return isHeader && slices.Contains(CheckFields(), check)
 }

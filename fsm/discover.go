@@ -27,7 +27,8 @@ type Endpoint struct {
 	Zone        string
 	Address     string
 	Health      Health
-	Draining    bool
+	// Draining is true if the instance gets no new traffic: it is shutting down, or fails its traffic check.
+	Draining bool
 }
 
 // Endpoint returns what routing and discovery see of an instance; ok is false
@@ -39,7 +40,7 @@ func (i *Instance) Endpoint() (e Endpoint, ok bool) {
 	}
 	return Endpoint{
 		Instance: i.ID, Incarnation: i.Incarnation, Node: i.Node, Zone: i.Zone,
-		Address: i.Address, Health: i.Health, Draining: i.State == Draining,
+		Address: i.Address, Health: i.Health, Draining: i.State == Draining || i.Traffic == CheckFailing,
 	}, true
 }
 

@@ -35,7 +35,9 @@ func (s *State) IsOnDownNode(i *Instance) bool {
 	return exists && n.State == NodeStateDown && !i.State.Terminal() && !s.IsMachine(i)
 }
 
-func (s *State) servesOnNodeThatIsUp(i *Instance) bool { return i.Serves() && !s.IsOnDownNode(i) }
+func (s *State) servesOnNodeThatIsUp(i *Instance) bool {
+	return i.Serves() && i.Traffic != CheckFailing && !s.IsOnDownNode(i)
+}
 
 // preferNodesThatAreUp leaves out the instances on down nodes if another one serves.
 func (s *State) preferNodesThatAreUp(instances iter.Seq2[string, *Instance]) iter.Seq2[string, *Instance] {

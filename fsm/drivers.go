@@ -65,7 +65,10 @@ func CheckDriver(t *Template) error {
 		isPublished := check.Port == networking.Port || check.Port == networking.ContainerPort
 		f.check(check.Port == 0 || isPublished, "healthCheck.port", "must be left out: a container publishes one port")
 	case DriverWebhook:
-		f.check(check.Type != CheckExec, "healthCheck.type", "cannot be exec: no node can run a command on a machine")
+		const noExec = "cannot be exec: no node can run a command on a machine"
+		f.check(check.Type != CheckExec, "healthCheck.type", noExec)
+		f.check(t.TrafficCheckOrDefault().Type != CheckExec, "trafficCheck.type", noExec)
+		f.check(t.CatchUpCheckOrDefault().Type != CheckExec, "catchUpCheck.type", noExec)
 		f.check(t.Artifact == "", "artifact", "does not reach a machine; use image or userData")
 	}
 	return f.err("template", t.Name)

@@ -43,6 +43,9 @@ type Group struct {
 	Project string `json:"project,omitempty"`
 	// Aliases are further host names of the group in its project.
 	Aliases []string `json:"aliases,omitempty"`
+	// Set makes the group a member of a set in its project, such as one server of a replicated database. Members have
+	// one instance each, never share a node, and stop one at a time. The set's name leads to the member that serves.
+	Set string `json:"set,omitempty"`
 	// StartAfter are the groups that a new version waits for before its runFirst and its first instance.
 	StartAfter []Dependency `json:"startAfter,omitempty"`
 	// Update is the rollout strategy.
@@ -174,6 +177,7 @@ func (g *Group) validate(level int) error {
 	f.labels("labels", g.Labels)
 	g.validatePlacement(&f)
 	g.validateProject(&f)
+	g.validateSet(&f)
 	g.validateStartAfter(&f)
 	f.check(g.Priority >= 0 && g.Priority <= maxPriority, "priority", "must be between 0 and %d", maxPriority)
 	g.Update.validate(&f)

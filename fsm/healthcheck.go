@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-// HealthCheck determines whether an instance can serve traffic.
+// HealthCheck determines whether an instance can serve traffic. Traffic checks and catch-up checks have the same fields.
 type HealthCheck struct {
 	// Type is "http", "tcp", "grpc", "exec", "ttl" or "none".
 	Type string `json:"type"`
@@ -114,44 +114,45 @@ func parseStatusRange(text string) (low, high int, ok bool) {
 	return low, high, errLow == nil && errHigh == nil && low >= 200 && low <= high && high <= 599
 }
 
-func (c *HealthCheck) validate(f *fieldErrors) {
+// validate checks the check that a template has in the given field.
+func (c *HealthCheck) validate(f *fieldErrors, field string) {
 	types := []string{CheckNone, CheckHTTP, CheckTCP, CheckGRPC, CheckExec, CheckTTL}
-	f.check(slices.Contains(types, c.Type), "healthCheck.type", "must be one of %s", strings.Join(types, ", "))
-	f.check(c.Type != CheckExec || len(c.Command) > 0, "healthCheck.command", "is required for an exec check")
-	f.check(c.Service == "" || c.Type == CheckGRPC, "healthCheck.service", "is for grpc checks only")
-	f.check(len(c.Service) <= maxGRPCService && utf8.ValidString(c.Service), "healthCheck.service", "must be at most %d bytes of UTF-8", maxGRPCService)
-	f.check(c.Path == "" || strings.HasPrefix(c.Path, "/"), "healthCheck.path", "must begin with /")
-	f.port("healthCheck.port", c.Port)
-	f.check(c.TTL == 0 || c.Type == CheckTTL, "healthCheck.ttl", "is for ttl checks only")
-	f.span("healthCheck.ttl", c.TTL, time.Hour)
-	f.check(c.TTL == 0 || c.TTL.Std() >= 100*time.Millisecond, "healthCheck.ttl", "must be at least 100ms")
-	f.span("healthCheck.interval", c.Interval, time.Hour)
-	f.span("healthCheck.timeout", c.Timeout, time.Minute)
-	f.span("healthCheck.grace", c.Grace, time.Hour)
-	f.check(c.Interval == 0 || c.Interval.Std() >= 100*time.Millisecond, "healthCheck.interval", "must be at least 100ms")
-	f.check(c.Rise >= 0 && c.Rise <= 100, "healthCheck.rise", "must be between 0 and 100")
-	f.check(c.Fall >= 0 && c.Fall <= 100, "healthCheck.fall", "must be between 0 and 100")
-	c.validateHTTP(f)
+	f.check(slices.Contains(types, c.Type), field+".type", "must be one of %s", strings.Join(types, ", "))
+	f.check(c.Type != CheckExec || len(c.Command) > 0, field+".command", "is required for an exec check")
+	f.check(c.Service == "" || c.Type == CheckGRPC, field+".service", "is for grpc checks only")
+	f.check(len(c.Service) <= maxGRPCService && utf8.ValidString(c.Service), field+".service", "must be at most %d bytes of UTF-8", maxGRPCService)
+	f.check(c.Path == "" || strings.HasPrefix(c.Path, "/"), field+".path", "must begin with /")
+	f.port(field+".port", c.Port)
+	f.check(c.TTL == 0 || c.Type == CheckTTL, field+".ttl", "is for ttl checks only")
+	f.span(field+".ttl", c.TTL, time.Hour)
+	f.check(c.TTL == 0 || c.TTL.Std() >= 100*time.Millisecond, field+".ttl", "must be at least 100ms")
+	f.span(field+".interval", c.Interval, time.Hour)
+	f.span(field+".timeout", c.Timeout, time.Minute)
+	f.span(field+".grace", c.Grace, time.Hour)
+	f.check(c.Interval == 0 || c.Interval.Std() >= 100*time.Millisecond, field+".interval", "must be at least 100ms")
+	f.check(c.Rise >= 0 && c.Rise <= 100, field+".rise", "must be between 0 and 100")
+	f.check(c.Fall >= 0 && c.Fall <= 100, field+".fall", "must be between 0 and 100")
+	c.validateHTTP(f, field)
 }
 
 // validateHTTP checks the settings that only http checks have.
-func (c *HealthCheck) validateHTTP(f *fieldErrors) {
+func (c *HealthCheck) validateHTTP(f *fieldErrors, field string) {
 	if c.Type != CheckHTTP {
 		const message = "is for http checks only"
-		f.check(c.Host == "", "healthCheck.host", message)
-		f.check(len(c.Headers) == 0, "healthCheck.headers", message)
-		f.check(len(c.Statuses) == 0, "healthCheck.statuses", message)
-		f.check(!c.HTTPS, "healthCheck.https", message)
+		f.check(c.Host == "", field+".host", message)
+		f.check(len(c.Headers) == 0, field+".headers", message)
+		f.check(len(c.Statuses) == 0, field+".statuses", message)
+		f.check(!c.HTTPS, field+".https", message)
 		return
 	}
 
-	f.check(c.Host == "" || checkHostPattern.MatchString(c.Host), "healthCheck.host", "must be a host name or address with an optional port, such as example.org")
-	f.checkHeaders("healthCheck.headers", c.Headers)
+	f.check(c.Host == "" || checkHostPattern.MatchString(c.Host), field+".host", "must be a host name or address with an optional port, such as example.org")
+	f.checkHeaders(field, c.Headers)
 
-	f.check(len(c.Statuses) <= maxCheckStatuses, "healthCheck.statuses", "has %d entries, at most %d are allowed", len(c.Statuses), maxCheckStatuses)
+	f.check(len(c.Statuses) <= maxCheckStatuses, field+".statuses", "has %d entries, at most %d are allowed", len(c.Statuses), maxCheckStatuses)
 	for _, text := range c.Statuses[:min(len(c.Statuses), maxCheckStatuses)] {
 		_, _, ok := parseStatusRange(text)
-		f.check(ok, "healthCheck.statuses", "has %.16q; use a status from 200 to 599, or a range such as 200-299", text)
+		f.check(ok, field+".statuses", "has %.16q; use a status from 200 to 599, or a range such as 200-299", text)
 	}
 }
 
@@ -165,7 +166,12 @@ var connectionHeaders = []string{"connection", "content-length", "expect", "keep
 
 // checkHeaders validates the headers of a health check. Values are often credentials, so no message quotes
 // one, nor an invalid name, which may be a whole header line.
-func (f *fieldErrors) checkHeaders(field string, headers map[string]string) {
+func (f *fieldErrors) checkHeaders(check string, headers map[string]string) {
+	field, hostField := check+".headers", check+".host"
+	if check == "healthCheck" {
+		hostField += " (--check-host)"
+	}
+
 	if len(headers) > maxCheckHeaders {
 		f.add(field, "has %d entries, at most %d are allowed", len(headers), maxCheckHeaders)
 		return
@@ -179,7 +185,7 @@ func (f *fieldErrors) checkHeaders(field string, headers map[string]string) {
 		}
 
 		entry, lower := field+"."+name, strings.ToLower(name)
-		f.check(lower != "host", entry, "cannot be set here; use healthCheck.host (--check-host)")
+		f.check(lower != "host", entry, "cannot be set here; use %s", hostField)
 		f.check(!slices.Contains(connectionHeaders, lower), entry, "cannot be set, because it controls the connection")
 		f.check(spellings[lower] == "", entry, "is the same header as %s; use one spelling", spellings[lower])
 		spellings[lower] = name

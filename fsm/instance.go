@@ -107,6 +107,14 @@ type Instance struct {
 	HealthSince time.Time `json:"healthSince,omitzero"`
 	// HealthyAt is when the instance first became healthy. It is recorded at feature level 9 and later.
 	HealthyAt time.Time `json:"healthyAt,omitzero"`
+	// Traffic is the result of the traffic check of an active instance: passing or failing. It is omitted without such
+	// a check. A failing instance gets no new traffic.
+	Traffic CheckResult `json:"traffic,omitempty"`
+	// TrafficSince is when the traffic check last began to pass; omitted if it has never passed.
+	TrafficSince time.Time `json:"trafficSince,omitzero"`
+	// CatchUp is the result of the catch-up check of an active instance: passing or failing. It is omitted without such
+	// a check.
+	CatchUp CheckResult `json:"catchUp,omitempty"`
 	// Protection protects the instance from scale-in and rollouts while it is active.
 	Protection *Protection `json:"protection,omitempty"`
 	// StableAt is when the instance completes 30s of continuous health. It may be in the future, and is cleared if the
@@ -195,6 +203,7 @@ func (tx *Tx) step(i *Instance, to InstanceState, reason string, change func(*In
 		}
 		if !to.Active() {
 			i.Protection = nil
+			i.Traffic, i.CatchUp = "", ""
 		}
 		if change != nil {
 			change(i)
@@ -310,6 +319,9 @@ type InstanceReport struct {
 	Ports *PublishedPorts `json:"ports,omitempty"`
 	// HealthReason goes with Health, also when it is empty.
 	HealthReason string `json:"healthReason,omitempty"`
+	// Traffic and CatchUp go with [Running]. They are used from [LevelApplications] on.
+	Traffic CheckResult `json:"traffic,omitempty"`
+	CatchUp CheckResult `json:"catchUp,omitempty"`
 	// NodeFault goes with [Failed]. It is used from [LevelDeployments] on.
 	NodeFault bool `json:"nodeFault,omitempty"`
 	// ExitCode, if it is known, goes with the end of a [Run]. NotBegun says that its command has certainly not begun.
@@ -369,6 +381,7 @@ func (tx *Tx) report(i *Instance, r InstanceReport) bool {
 		if r.Health != "" {
 			i.setHealth(tx, r.Health, r.HealthReason)
 		}
+		i.recordResults(r, tx.Meta.Time)
 	}
 	r.Reason = r.Reason[:min(len(r.Reason), maxReason)]
 	r.HealthReason = r.HealthReason[:min(len(r.HealthReason), maxReason)]

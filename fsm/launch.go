@@ -131,12 +131,15 @@ func (tx *Tx) launch(g *Group, l Launch, c LaunchInstances, extraVariables int) 
 	if err := tx.checkManualLaunchesSince(l); err != nil {
 		return nil, err
 	}
+
+	traffic, catchUp := tx.initialResults(c.Release)
 	put(tx, &tx.State.GroupInstances, &GroupInstance{Group: g.Name, Instance: l.ID})
 	return put(tx, &tx.State.Instances, &Instance{
 		ID: l.ID, Group: g.Name, Template: c.Release.Template, Version: c.Release.Version,
 		Rollout: c.Release.Rollout, SecretsAt: c.Release.SecretsAt, Moves: c.Moves, BaselineOf: c.BaselineOf, ControlOf: c.ControlOf,
 		Repair: c.Repair, Node: n.Name, Zone: n.Zone, State: Planned, Health: Unknown, ExtraVariables: extraVariables,
 		Trial: c.Trial, Loading: tx.IsLoading(g.Name), Term: c.Term, LaunchedAt: tx.Meta.Time, Since: tx.Meta.Time,
+		Traffic: traffic, CatchUp: catchUp,
 	}), nil
 }
 

@@ -37,7 +37,7 @@ func (s *State) MainInstances(group string) iter.Seq2[string, *Instance] {
 	}
 	var serves [NumPools]bool
 	for _, i := range all {
-		if i.Serves() {
+		if i.Serves() && i.Traffic != CheckFailing {
 			serves[split.PoolOf(i)] = true
 		}
 	}

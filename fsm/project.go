@@ -41,7 +41,8 @@ func (g *Group) HostNames() []string {
 }
 
 // NamesFor returns the host names that a group's containers of a template can use, each with the group that it leads to.
-// A name of the project hides a link's. Jobs have none, because nothing would answer.
+// The name of a set leads to PROJECT.SET; no group has a dot in its name. A name of the project hides a link's.
+// Jobs have none, because nothing would answer.
 func (s *State) NamesFor(g *Group, t *Template) map[string]string {
 	names := map[string]string{}
 	for _, l := range t.Links {
@@ -65,6 +66,9 @@ func (s *State) NamesFor(g *Group, t *Template) map[string]string {
 			if !member.Deleting || names[name] == "" { // its names are free for others
 				names[name] = member.Name
 			}
+		}
+		if member.Set != "" && (!member.Deleting || names[member.Set] == "") {
+			names[member.Set] = member.Project + "." + member.Set
 		}
 	}
 	return names
@@ -122,7 +126,7 @@ func (tx *Tx) checkProject(g, old *Group) error {
 
 	// Patterns have no other wildcard, so one that matches this text ends in a * and matches every member.
 	all := g.Project + "-*"
-	isKept := g.Project == before.Project && slices.Equal(g.Aliases, before.Aliases)
+	isKept := g.Project == before.Project && slices.Equal(g.Aliases, before.Aliases) && g.Set == before.Set
 	if !isKept && tx.mayTouch("project", all) != nil {
 		return ErrNotCovered(tx.caller, "project", g.Project).
 			WithHint("add groups and aliases with a token that covers %s; this token can then keep deploying", all)
@@ -151,6 +155,9 @@ func (tx *Tx) checkNamesAreFree(g *Group) error {
 		if at >= 0 {
 			return Errorf(Conflict, "group", g.Name, "cannot be named %s in project %s: group %s has that name", taken[at], g.Project, other.Name).
 				WithHint("remove the alias from one of them")
+		}
+		if err := tx.checkSetNames(g, other, taken); err != nil {
+			return err
 		}
 	}
 	return nil

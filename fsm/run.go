@@ -83,6 +83,7 @@ func (s RunSpec) Template(t *Template) *Template {
 		once.Command, once.Args = s.Command[0], s.Command[1:]
 	}
 	once.HealthCheck, once.Networking, once.RunFirst = nil, nil, nil
+	once.TrafficCheck, once.CatchUpCheck = nil, nil
 	once.Resources = Resources{
 		CPU:        cmp.Or(s.Resources.CPU, t.Resources.CPU),
 		MemoryMiB:  cmp.Or(s.Resources.MemoryMiB, t.Resources.MemoryMiB),

@@ -132,10 +132,10 @@ func (s *State) serving(group string) (list []*Instance) {
 // takers tells which of those that serve are [State.SessionTakers].
 func takers(living []*Instance) func(*Instance) bool {
 	want := Unknown
-	if slices.ContainsFunc(living, (*Instance).Serves) {
+	if slices.ContainsFunc(living, (*Instance).GetsTraffic) {
 		want = Healthy
 	}
-	return func(i *Instance) bool { return i.State == Running && i.Health == want }
+	return func(i *Instance) bool { return i.State == Running && i.Health == want && i.Traffic != CheckFailing }
 }
 
 // sessionFleet is the instances of a group, as the [affinity.Fleet] of one command.

@@ -52,8 +52,14 @@ type Template struct {
 	// Secrets are the secrets to provide to the instance, keyed by environment variable or file name.
 	Secrets     map[string]SecretUse `json:"secrets,omitempty"`
 	HealthCheck *HealthCheck         `json:"healthCheck,omitempty"`
-	Stop        *Stop                `json:"stop,omitempty"`
-	Networking  *Networking          `json:"networking,omitempty"`
+	// TrafficCheck decides whether a healthy instance gets new traffic, and never replaces it. It runs every second by
+	// default. One negative response fails it; fall counts only timeouts. A container's port is the one inside it.
+	TrafficCheck *HealthCheck `json:"trafficCheck,omitempty"`
+	// CatchUpCheck passes when a member of a set has caught up with the others, so that another member may stop. It
+	// works like TrafficCheck, runs every 2s by default, and cannot be of type ttl.
+	CatchUpCheck *HealthCheck `json:"catchUpCheck,omitempty"`
+	Stop         *Stop        `json:"stop,omitempty"`
+	Networking   *Networking  `json:"networking,omitempty"`
 	// Container has the settings that only containers have, such as their user.
 	Container *Container `json:"container,omitempty"`
 	// Links give instances and runs the addresses of internal services, as environment variables.
@@ -188,8 +194,9 @@ func (t *Template) validateAt(level int) error {
 	t.validateFiles(&f)
 	t.validateBackup(&f)
 	if t.HealthCheck != nil {
-		t.HealthCheck.validate(&f)
+		t.HealthCheck.validate(&f, "healthCheck")
 	}
+	t.validateTrafficChecks(&f)
 	if t.Stop != nil {
 		t.Stop.validate(&f, level)
 	}

@@ -11,19 +11,20 @@ import (
 
 // fieldSynonyms lists, for a field, what other systems and the CLI's flags call it, as [plainWord] writes that.
 var fieldSynonyms = map[string][]string{
-	"stickiness":  {"session", "sticky", "stickysession", "affinity", "sessionaffinity"},
-	"balancer":    {"loadbalancer", "loadbalancing", "algorithm"},
-	"hosts":       {"domain"},
-	"desired":     {"replica", "count", "size", "instance"},
-	"zones":       {"availabilityzone"},
-	"template":    {"launchtemplate", "instancetemplate"},
-	"command":     {"cmd", "entrypoint"},
-	"environment": {"variable"},
-	"healthCheck": {"check"},
-	"memoryMiB":   {"memory"},
-	"shards":      {"partition", "shardcount", "numshard"},
-	"replicas":    {"replicationfactor"},
-	"owners":      {"group"},
+	"stickiness":   {"session", "sticky", "stickysession", "affinity", "sessionaffinity"},
+	"balancer":     {"loadbalancer", "loadbalancing", "algorithm"},
+	"hosts":        {"domain"},
+	"desired":      {"replica", "count", "size", "instance"},
+	"zones":        {"availabilityzone"},
+	"template":     {"launchtemplate", "instancetemplate"},
+	"command":      {"cmd", "entrypoint"},
+	"environment":  {"variable"},
+	"healthCheck":  {"check"},
+	"trafficCheck": {"readinessprobe", "readinesscheck"},
+	"memoryMiB":    {"memory"},
+	"shards":       {"partition", "shardcount", "numshard"},
+	"replicas":     {"replicationfactor"},
+	"owners":       {"group"},
 }
 
 // guessField returns the field that an unknown one of a struct was probably meant to be, or "": the same under

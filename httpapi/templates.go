@@ -69,7 +69,7 @@ func getTemplate(c *call) error {
 	})
 }
 
-// viewTemplate hides the values of the environment and of the health check's headers, which
+// viewTemplate hides the values of the environment and of the checks' headers, which
 // may be passwords, from those who may not change the template's groups.
 func (c *call) viewTemplate(t *fsm.Template) *client.TemplateView {
 	v := client.ViewTemplate(t)
@@ -80,21 +80,35 @@ func (c *call) viewTemplate(t *fsm.Template) *client.TemplateView {
 	for name := range v.Environment {
 		v.Environment[name] = nil
 	}
-	if t.HealthCheck != nil {
-		check := *t.HealthCheck // the row is shared
-		check.Headers = map[string]string{}
-		for name := range t.HealthCheck.Headers {
-			check.Headers[name] = client.Masked
-		}
-		v.HealthCheck = &check
-	}
+	v.HealthCheck = maskHeaders(t.HealthCheck)
+	v.TrafficCheck = maskHeaders(t.TrafficCheck)
+	v.CatchUpCheck = maskHeaders(t.CatchUpCheck)
 	return v
+}
+
+// maskHeaders returns a copy of a check without the values of its headers.
+func maskHeaders(c *fsm.HealthCheck) *fsm.HealthCheck {
+	if c == nil {
+		return nil
+	}
+
+	check := *c // the row is shared
+	check.Headers = map[string]string{}
+	for name := range c.Headers {
+		check.Headers[name] = client.Masked
+	}
+	return &check
 }
 
 // hideValues does to the exported fields of a resource what viewTemplate does to a template.
 func hideValues(fields map[string]any) {
-	check, _ := fields["healthCheck"].(map[string]any)
-	for _, field := range []any{fields["environment"], check["headers"]} {
+	hidden := []any{fields["environment"]}
+	for _, name := range fsm.CheckFields() {
+		check, _ := fields[name].(map[string]any)
+		hidden = append(hidden, check["headers"])
+	}
+
+	for _, field := range hidden {
 		values, _ := field.(map[string]any)
 		for name := range values {
 			values[name] = nil

@@ -41,6 +41,10 @@ type serviceExtension struct {
 	Backup   *fsm.BackupCommands   `json:"backup"`
 	Once     *bool                 `json:"once"`
 	Overlap  bool                  `json:"overlap"`
+	// Set and the two checks are short for the same fields under Group and Template.
+	Set          string           `json:"set"`
+	TrafficCheck *fsm.HealthCheck `json:"trafficCheck"`
+	CatchUpCheck *fsm.HealthCheck `json:"catchUpCheck"`
 	// Group and Template are merged into the result.
 	Group    *fsm.Group    `json:"group"`
 	Template *fsm.Template `json:"template"`
@@ -163,7 +167,7 @@ func (f fields) merge(other fields) fields {
 		switch {
 		case value == nil:
 			delete(f, key)
-		case f.object(key) != nil && other.object(key) != nil && key != "healthCheck": // the fields of one type are invalid for another
+		case f.object(key) != nil && other.object(key) != nil && !slices.Contains(fsm.CheckFields(), key): // the fields of one type are invalid for another
 			f.object(key).merge(other.object(key))
 		default:
 			f[key] = value

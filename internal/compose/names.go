@@ -63,6 +63,10 @@ func (t *translation) setAliases() {
 // NAME:PORT or as X_HOST with X_PORT. Under Docker Compose a port works without being declared; here it must be known.
 func (t *translation) mentionedPorts(s *service) (ports []int) {
 	names := t.namesOf(s)
+	if set := s.setName(); set != "" {
+		names = append(names, set)
+	}
+
 	quoted := make([]string, len(names))
 	for k, name := range names {
 		quoted[k] = regexp.QuoteMeta(name)

@@ -106,6 +106,7 @@ func (t *translation) placeOfField(group, field string, otherwise Place) Place {
 		{"secrets", "secrets"}, {"container.user", "user"}, {"container.hostname", "hostname"}, {"container.tmpfs", "tmpfs"},
 		{"container.entrypoint", "entrypoint"}, {"container.workingDir", "working_dir"}, {"container.ports", "ports"},
 		{"service.listeners", "ports"}, {"service", extensionKey}, {"stop.signal", "stop_signal"}, {"stop.timeout", "stop_grace_period"},
+		{"set", extensionKey}, {"trafficCheck", extensionKey}, {"catchUpCheck", extensionKey},
 	} {
 		if strings.HasPrefix(field, source[0]) {
 			return t.at(t.services[k], source[1])

@@ -173,6 +173,7 @@ func (t *translation) addServices() {
 
 		s.template = fsm.Template{Name: group, Driver: fsm.DriverDocker, Backup: s.extension.Backup}
 		s.group = fsm.Group{Name: group, Template: group, Project: t.Name}
+		s.joinSet()
 		t.services = append(t.services, s)
 	}
 }

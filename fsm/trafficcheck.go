@@ -1,0 +1,98 @@
+package fsm
+
+import "time"
+
+// A health check decides whether an instance is replaced. The two checks of this file never do: the traffic check
+// decides whether it gets traffic, and the catch-up check whether another member of its set may stop.
+
+// CheckResult is the result of an instance's traffic check or catch-up check. It is empty if the instance has no such
+// check, or is no longer active.
+type CheckResult string
+
+// The results of a check. A new instance begins as failing.
+const (
+	CheckPassing CheckResult = "passing"
+	CheckFailing CheckResult = "failing"
+)
+
+// CheckFields returns the JSON names of the fields of a [Template] that hold a [HealthCheck].
+func CheckFields() []string { return []string{"healthCheck", "trafficCheck", "catchUpCheck"} }
+
+// GetsTraffic reports whether the instance may get new requests and connections.
+func (i *Instance) GetsTraffic() bool { return i.Serves() && !i.Loading && i.Traffic != CheckFailing }
+
+// TrafficCheckOrDefault returns the template's traffic check with every default filled in. Its type is none if the
+// template has no such check.
+func (t *Template) TrafficCheckOrDefault() HealthCheck {
+	return checkEvery(t.TrafficCheck, time.Second)
+}
+
+// CatchUpCheckOrDefault is like [Template.TrafficCheckOrDefault], for the catch-up check.
+func (t *Template) CatchUpCheckOrDefault() HealthCheck {
+	return checkEvery(t.CatchUpCheck, 2*time.Second)
+}
+
+// checkEvery fills in the defaults of a health check, but with another default interval and without a grace period.
+func checkEvery(check *HealthCheck, interval time.Duration) HealthCheck {
+	c := (&Template{HealthCheck: check}).CheckOrDefault()
+	c.Grace = 0
+	if check != nil && c.Type != CheckTTL {
+		c.Interval = check.Interval.Or(interval)
+	}
+	return c
+}
+
+func (t *Template) validateTrafficChecks(f *fieldErrors) {
+	const noGrace = "is for health checks only: this check never replaces an instance"
+	if c := t.TrafficCheck; c != nil {
+		c.validate(f, "trafficCheck")
+		f.check(c.Grace == 0, "trafficCheck.grace", noGrace)
+
+		sharesHeartbeats := c.Type == CheckTTL && t.CheckOrDefault().Type == CheckTTL
+		f.check(!sharesHeartbeats, "trafficCheck.type", "cannot be ttl if the health check is: a heartbeat does not name its check")
+	}
+
+	if c := t.CatchUpCheck; c != nil {
+		c.validate(f, "catchUpCheck")
+		f.check(c.Grace == 0, "catchUpCheck.grace", noGrace)
+		f.check(c.Type != CheckTTL, "catchUpCheck.type", "cannot be ttl; use http, tcp, grpc or exec")
+	}
+}
+
+// initialResults returns the results of the traffic check and the catch-up check with which a release is launched.
+func (s *State) initialResults(r Release) (traffic, catchUp CheckResult) {
+	t, err := s.TemplateAt(r.Template, r.Version)
+	if err != nil {
+		return "", ""
+	}
+
+	if t.TrafficCheckOrDefault().Type != CheckNone {
+		traffic = CheckFailing
+	}
+	if t.CatchUpCheckOrDefault().Type != CheckNone {
+		catchUp = CheckFailing
+	}
+	return traffic, catchUp
+}
+
+// recordResults stores the results in a report, for the checks that a running instance has. A repeated result keeps
+// TrafficSince, so that a restarted agent does not renew an old claim to serve.
+func (i *Instance) recordResults(r InstanceReport, now time.Time) {
+	if i.State != Running {
+		return
+	}
+
+	if i.Traffic.changesTo(r.Traffic) {
+		i.Traffic = r.Traffic
+		if i.Traffic == CheckPassing {
+			i.TrafficSince = now
+		}
+	}
+	if i.CatchUp.changesTo(r.CatchUp) {
+		i.CatchUp = r.CatchUp
+	}
+}
+
+func (r CheckResult) changesTo(next CheckResult) bool {
+	return r != "" && next != r && (next == CheckPassing || next == CheckFailing)
+}
