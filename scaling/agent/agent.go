@@ -412,14 +412,14 @@ func (a *Agent) Heartbeat(ctx context.Context, id string, failure error) (time.D
 	if err != nil {
 		return 0, err
 	}
-	if check := t.CheckOrDefault(); check.Type != fsm.CheckTTL {
+	if check := t.CheckOrDefault(); check.Type != fsm.CheckTTL && t.TrafficCheckOrDefault().Type != fsm.CheckTTL {
 		return 0, fsm.Errorf(fsm.Conflict, "instance", id, "has a health check of type %q, which does not accept heartbeats", check.Type).
 			WithHint("to use heartbeats, set the healthCheck of template %s to {\"type\": \"ttl\"}", t.Name)
 	}
 	if w := a.worker(id); w != nil {
-		if c := w.checks.Load(); c != nil && c.beat(ctx, heartbeatError(failure)) {
+		if ttl, isTaken := w.beat(ctx, heartbeatError(failure)); isTaken {
 			a.met.heartbeats.Inc()
-			return c.spec.TTL.Std(), nil
+			return ttl, nil
 		}
 	}
 	return 0, fsm.Errorf(fsm.Unavailable, "instance", id, "is %s and is not being health-checked", row.State).

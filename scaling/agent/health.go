@@ -167,7 +167,7 @@ func (c *checker) awaitHealth(ctx context.Context) bool {
 // checkOnce runs a check and records its result.
 func (c *checker) checkOnce(ctx context.Context) (v verdict, timedOut bool) {
 	_, release := c.pauses.prevent(ctx)
-	r := c.ask(ctx)
+	r := c.probe.within(ctx, c.spec.Timeout.Std())
 	release()
 	if ctx.Err() != nil {
 		return inconclusive, false
@@ -199,7 +199,7 @@ func (c *checker) listen(ctx context.Context) {
 				timer.Reset(left)
 				continue
 			}
-			err = c.missedHeartbeat(-left)
+			err = missedHeartbeat(c.spec.TTL, -left)
 		case <-grace:
 			if left := c.pauses.until(ctx, graceEnd); left > 0 {
 				grace = after(left)

@@ -8,11 +8,12 @@ import (
 
 // metrics counts what the health monitor of this node sees.
 type metrics struct {
-	edges      *prometheus.CounterVec
-	flaps      prometheus.Counter
-	flapping   prometheus.Gauge
-	heartbeats prometheus.Counter
-	runs       *prometheus.CounterVec
+	edges          *prometheus.CounterVec
+	flaps          prometheus.Counter
+	flapping       prometheus.Gauge
+	heartbeats     prometheus.Counter
+	trafficChanges *prometheus.CounterVec
+	runs           *prometheus.CounterVec
 }
 
 // newMetrics makes the series, all at zero, and registers them unless reg is
@@ -30,17 +31,22 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			"Instances on this node that are currently held unhealthy for flapping."))),
 		heartbeats: prometheus.NewCounter(prometheus.CounterOpts(opts("heartbeats_total",
 			"Heartbeats accepted from instances on this node."))),
+		trafficChanges: prometheus.NewCounterVec(prometheus.CounterOpts(opts("traffic_changes_total",
+			"Changes of the traffic checks of instances on this node, by new result.")), []string{"result"}),
 		runs: prometheus.NewCounterVec(prometheus.CounterOpts(opts("runs_total",
 			"One-off commands run on this node, by outcome.")), []string{"outcome"}),
 	}
 	for _, h := range []fsm.Health{fsm.Healthy, fsm.Unhealthy} {
 		m.edges.WithLabelValues(string(h))
 	}
+	for _, r := range []fsm.CheckResult{fsm.CheckPassing, fsm.CheckFailing} {
+		m.trafficChanges.WithLabelValues(string(r))
+	}
 	for _, s := range []fsm.RunState{fsm.RunSucceeded, fsm.RunFailed, fsm.RunUnknown} {
 		m.runs.WithLabelValues(string(s))
 	}
 	if reg != nil {
-		reg.MustRegister(m.edges, m.flaps, m.flapping, m.heartbeats, m.runs)
+		reg.MustRegister(m.edges, m.flaps, m.flapping, m.heartbeats, m.trafficChanges, m.runs)
 	}
 	return m
 }

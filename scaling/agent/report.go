@@ -75,6 +75,10 @@ func merge(old, n fsm.InstanceReport) fsm.InstanceReport {
 	if n.Address == "" {
 		n.Address, n.PublicAddress, n.Ports = old.Address, old.PublicAddress, old.Ports
 	}
+	if n.State == old.State {
+		n.Traffic = cmp.Or(n.Traffic, old.Traffic)
+		n.CatchUp = cmp.Or(n.CatchUp, old.CatchUp)
+	}
 	n.PID = cmp.Or(n.PID, old.PID)
 	n.Incarnation = cmp.Or(n.Incarnation, old.Incarnation)
 	if n.TokenSHA256 == nil && n.State == old.State {

@@ -47,34 +47,34 @@ var errStalled = notChecked(errors.New("this node has stalled"))
 
 func notChecked(cause error) error { return fmt.Errorf("%w: %w", driver.ErrNotChecked, cause) }
 
-// ask makes one check.
-func (c *checker) ask(ctx context.Context) result {
+// within makes one check that has a timeout.
+func (probe probeFunc) within(ctx context.Context, timeout time.Duration) result {
 	r := result{begun: time.Now()}
-	ctx, cancel := context.WithDeadline(ctx, r.begun.Add(c.spec.Timeout.Std()))
+	ctx, cancel := context.WithDeadline(ctx, r.begun.Add(timeout))
 	defer cancel()
 
-	r.status, r.err = c.probe(ctx)
+	r.status, r.err = probe(ctx)
 	r.took = time.Since(r.begun)
 
 	switch {
 	case r.err == nil, errors.Is(r.err, driver.ErrNotChecked):
-	case r.took > c.spec.Timeout.Std()+stallMargin:
+	case r.took > timeout+stallMargin:
 		r.err = errStalled
 	default:
-		r.timedOut = r.took >= c.spec.Timeout.Std()
+		r.timedOut = r.took >= timeout
 	}
 	return r
 }
 
 // missedHeartbeat is the error for a ttl that has been over for some time.
-func (c *checker) missedHeartbeat(late time.Duration) error {
+func missedHeartbeat(ttl fsm.Duration, late time.Duration) error {
 	if late > stallMargin {
 		return errStalled
 	}
 	if cause := shortage.Probe(); cause != nil { // the heartbeat could not have been received
 		return notChecked(cause)
 	}
-	return fmt.Errorf("no heartbeat for %s", c.spec.TTL)
+	return fmt.Errorf("no heartbeat for %s", ttl)
 }
 
 // judge returns the verdict on a result.

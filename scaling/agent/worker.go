@@ -48,6 +48,8 @@ type worker struct {
 	abandon context.CancelFunc
 	// checks is the instance's checker while there is one.
 	checks atomic.Pointer[checker]
+	// traffic runs the traffic check while the instance has one and is supervised.
+	traffic atomic.Pointer[resultChecker]
 	// flaps is whether the agent counts the instance as flapping.
 	flaps bool
 	// nodeFault is set if the instance has failed because of this node.
@@ -267,6 +269,8 @@ func (w *worker) supervise(ctx context.Context, st driver.Status, exit <-chan dr
 	w.reportRunning(st, check)
 	w.serving.Store(&w.driver)
 	defer w.serving.Store(nil)
+	stopResultChecks := w.startResultChecks(ctx, st)
+	defer stopResultChecks()
 	if check.Type == fsm.CheckNone {
 		return w.watchOver(ctx, &checker{}, exit)
 	}

@@ -14,6 +14,7 @@ import (
 	"context"
 	"errors"
 	"regexp"
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -160,7 +161,7 @@ func SpecOf(i *fsm.Instance, t *fsm.Template) Spec {
 		ID: i.ID, Group: i.Group, Node: i.Node, Zone: i.Zone, Term: i.Term,
 		Command: t.Command, Args: t.Args, Image: t.Image, InstanceType: t.InstanceType, SecurityGroups: t.SecurityGroups,
 		Environment: t.Environment, Expand: t.Expand, AllowedEnv: t.AllowedEnv, UserData: t.UserData, Resources: t.Resources, Isolated: t.CopyOf != "",
-		Container: t.Container, CopyOf: t.CopyOf,
+		Container: withCheckedPorts(t), CopyOf: t.CopyOf,
 	}
 	s.MountPaths = t.MountPaths()
 	s.MountInVolume = t.MountInVolume()
@@ -169,6 +170,28 @@ func SpecOf(i *fsm.Instance, t *fsm.Template) Spec {
 		s.ContainerPort = t.Networking.ContainerPort
 	}
 	return s
+}
+
+// withCheckedPorts returns a template's container settings with the ports of its traffic check and its catch-up check,
+// which the node reaches only if they are published.
+func withCheckedPorts(t *fsm.Template) *fsm.Container {
+	container := t.Container
+	for _, check := range []fsm.HealthCheck{t.TrafficCheckOrDefault(), t.CatchUpCheckOrDefault()} {
+		connects := slices.Contains([]string{fsm.CheckHTTP, fsm.CheckTCP, fsm.CheckGRPC}, check.Type)
+		if t.Driver != fsm.DriverDocker || !connects || check.Port == 0 {
+			continue
+		}
+
+		var copied fsm.Container // the template is shared
+		if container != nil {
+			copied = *container
+		}
+		if !slices.Contains(copied.Ports, check.Port) {
+			copied.Ports = append(slices.Clone(copied.Ports), check.Port)
+		}
+		container = &copied
+	}
+	return container
 }
 
 // StopSpec says how to end an instance.
