@@ -13,7 +13,10 @@ import (
 // newHostNames returns the names of the containers whose driver has a directory.
 func (n *Node) newHostNames(driverDir string) (*hostnames.Service, error) {
 	dir, err := filepath.Abs(filepath.Join(driverDir, ".relays"))
-	return hostnames.New(hostnames.Config{Node: n.cfg.Name, Cluster: n.cluster, Dir: dir, ProxyAddress: n.internalAddress, Logger: n.log}), err
+	return hostnames.New(hostnames.Config{
+		Node: n.cfg.Name, Cluster: n.cluster, Dir: dir, ProxyAddress: n.internalAddress, Stale: n.cluster.Stale, Logger: n.log,
+		FailsLocally: func(id string) bool { return n.agent.FailsTrafficCheck(id) }, // the agent is made later
+	}), err
 }
 
 // internalAddress returns where the node's processes reach an internal port, or "" if that is not open.

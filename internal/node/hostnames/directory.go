@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"log/slog"
 	"maps"
 	"net"
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -35,13 +37,19 @@ var (
 	errNoRoute   = errors.New("no instance has that port")
 )
 
-// Directory finds the instances of groups for a node's relays.
+// Directory finds the instances of groups and sets for a node's relays.
 type Directory struct {
 	cluster routing.Cluster
 	// proxyAddress returns the address of an internal port, or "" unless the node's proxy has it open.
 	proxyAddress func(ctx context.Context, port int) string
-	changed      async.Signal
-	losses       loss.Checker
+	// failsLocally and stale are [Config].FailsLocally and [Config].Stale.
+	failsLocally func(id string) bool
+	stale        func() time.Duration
+	log          *slog.Logger
+
+	changed          async.Signal
+	losses           loss.Checker
+	notServingResets atomic.Uint64
 
 	mu sync.Mutex
 	// results are by group. A port that was seen open is not probed again, because some servers count that as an attack.
@@ -108,6 +116,10 @@ func (d *Directory) openPorts(ctx context.Context, group string) (ports []int, i
 }
 
 func (d *Directory) routes(s *fsm.State, group string) map[int]*route {
+	if project, set, isSet := parseSet(group); isSet {
+		return routesOfSet(s, project, set)
+	}
+
 	g, exists := s.Groups.Get(group)
 	if !exists || (g.Project == "" && !g.Service.IsInternal()) { // another group may have the name by now
 		return nil
@@ -218,6 +230,11 @@ func (d *Directory) destinations(ctx context.Context, group string, port int) (l
 	r := d.routes(s, group)[port]
 	if r == nil {
 		return nil
+	}
+
+	// Only a dial reads the node's own result: nothing would reopen a port that it had closed.
+	if _, _, isSet := parseSet(group); isSet {
+		r.healthy = slices.DeleteFunc(r.healthy, func(e endpoint) bool { return d.failsLocally(e.instance.ID) })
 	}
 
 	endpoints := d.seenOpen(group, r.healthy)

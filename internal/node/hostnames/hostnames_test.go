@@ -28,6 +28,9 @@ type scene struct {
 	t       *testing.T
 	service *hostnames.Service
 	proxy   string
+	// failsHere has the ID of the instance whose check fails on the node, and stale the age of the node's state.
+	failsHere atomic.Value
+	stale     atomic.Int64
 }
 
 func newScene(t *testing.T) *scene {
@@ -38,6 +41,8 @@ func newScene(t *testing.T) *scene {
 	s.service = hostnames.New(hostnames.Config{
 		Node: "n1", Cluster: s.Cluster, Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
 		ProxyAddress: func(context.Context, int) string { return s.proxy },
+		FailsLocally: func(id string) bool { return s.failsHere.Load() == id },
+		Stale:        func() time.Duration { return time.Duration(s.stale.Load()) },
 	})
 
 	var running sync.WaitGroup

@@ -37,9 +37,16 @@ func routesOf(s *fsm.State, g *fsm.Group) map[int]*route {
 		return routes[port]
 	}
 
+	// Peers need a member's own name in order to become healthy, so it depends on no check and bypasses the proxy.
+	isMember := g.Set != ""
+
 	mainPorts := declaredMainPorts(s, g, g.Release())
 	for _, i := range s.InstancesOf(g.Name) {
 		e, isRouted := i.Endpoint()
+		if isMember {
+			e.Draining = i.State == fsm.Draining
+		}
+
 		for port, address := range addressesOf(s, g, i) {
 			if address == i.Address { // also of an ended instance: a group of size 0 has no other record of its image's port
 				mainPorts = append(mainPorts, port)
@@ -55,7 +62,7 @@ func routesOf(s *fsm.State, g *fsm.Group) map[int]*route {
 		}
 	}
 
-	if g.Service.IsInternal() {
+	if g.Service.IsInternal() && !isMember {
 		service := g.Service.WithDefaults().Internal
 		for _, port := range mainPorts {
 			if r := at(port); !r.hasOtherThanMain() {

@@ -30,7 +30,11 @@ type Config struct {
 	Dir string
 	// ProxyAddress returns the address of an internal port, or "" unless the node's proxy has it open.
 	ProxyAddress func(ctx context.Context, port int) string
-	Logger       *slog.Logger
+	// FailsLocally reports whether an instance of this node fails its traffic check, which the state may not show yet.
+	FailsLocally func(id string) bool
+	// Stale returns the age of the node's state.
+	Stale  func() time.Duration
+	Logger *slog.Logger
 }
 
 // Service tells the Docker driver which names to provide, and serves their relays.
@@ -44,6 +48,7 @@ type Service struct {
 func New(cfg Config) *Service {
 	directory := &Directory{
 		cluster: cfg.Cluster, proxyAddress: cfg.ProxyAddress, losses: loss.Checker{Logger: cfg.Logger}, results: map[string]map[probed]*probeResult{},
+		failsLocally: cfg.FailsLocally, stale: cfg.Stale, log: cfg.Logger,
 	}
 	return &Service{Server: relay.NewServer(cfg.Dir, directory), cfg: cfg, directory: directory}
 }
@@ -116,7 +121,7 @@ func (s *Service) follow(ctx context.Context) {
 }
 
 func concernsNames(c fsm.Change) bool {
-	return c.Table == fsm.TableGroups || c.Table == fsm.TableInstances || c.Table == fsm.TableRuns
+	return c.Table == fsm.TableGroups || c.Table == fsm.TableInstances || c.Table == fsm.TableRuns || c.Table == fsm.TableNodes
 }
 
 // keepUpdated calls update only with a confirmed state: an old one would take away names that are in use.
