@@ -95,6 +95,8 @@ func consulEntryOf(s *fsm.State, g *fsm.Group, e *client.ServiceEndpoint) consul
 	switch {
 	case passing(e):
 		status = "passing"
+	case e.Traffic == fsm.CheckFailing:
+		output = "the instance fails its traffic check"
 	case e.Draining:
 		output = "the instance is draining"
 	}

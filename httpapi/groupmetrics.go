@@ -11,10 +11,11 @@ import (
 // sessions: every node tells the same.
 type groupCollector struct{ cluster Cluster }
 
-var groupSizes = struct{ desired, running, healthy, onDownNodes *prometheus.Desc }{
+var groupSizes = struct{ desired, running, healthy, passing, onDownNodes *prometheus.Desc }{
 	prometheus.NewDesc("paceline_group_desired", "Desired number of instances in a group.", []string{"group"}, nil),
 	prometheus.NewDesc("paceline_group_running", "Running instances in a group.", []string{"group"}, nil),
 	prometheus.NewDesc("paceline_group_healthy", "Running, healthy instances in a group.", []string{"group"}, nil),
+	prometheus.NewDesc("paceline_group_passing", "Healthy instances that pass their traffic check, in a group that has one.", []string{"group"}, nil),
 	prometheus.NewDesc("paceline_group_on_down_nodes", "Instances of a group that wait for a node that is down; they never count as healthy.", []string{"group"}, nil),
 }
 
@@ -23,6 +24,7 @@ func (groupCollector) Describe(out chan<- *prometheus.Desc) {
 	out <- groupSizes.desired
 	out <- groupSizes.running
 	out <- groupSizes.healthy
+	out <- groupSizes.passing
 	out <- groupSizes.onDownNodes
 	out <- groupWatch
 }
@@ -42,6 +44,9 @@ func (c groupCollector) Collect(out chan<- prometheus.Metric) {
 		gauge(groupSizes.running, n.Running)
 		gauge(groupSizes.healthy, n.Healthy)
 		gauge(groupSizes.onDownNodes, n.OnDownNodes)
+		if n.Passing != nil {
+			gauge(groupSizes.passing, *n.Passing)
+		}
 		collectWatch(out, s, name)
 	}
 }

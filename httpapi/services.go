@@ -67,7 +67,7 @@ func endpointsAmong(s *fsm.State, instances iter.Seq2[string, *fsm.Instance]) []
 		node, _ := s.Nodes.Get(e.Node)
 		list = append(list, client.ServiceEndpoint{
 			Instance: e.Instance, Incarnation: e.Incarnation, Node: e.Node, Zone: e.Zone, Address: e.Address,
-			Health: e.Health, Draining: e.Draining, Weight: node.Weight(),
+			Health: e.Health, Draining: e.Draining, Traffic: i.Traffic, Weight: node.Weight(),
 		})
 	}
 	return list
@@ -91,13 +91,13 @@ func summaryOf(s *fsm.State, g *fsm.Group) *client.ServiceSummary {
 		sum.Hosts, sum.PathPrefix, sum.Listeners = g.Service.Hosts, g.Service.PathPrefix, g.Service.WithDefaults().Listeners
 	}
 	for _, i := range s.MainInstances(g.Name) {
-		e, ok := i.Endpoint()
+		_, ok := i.Endpoint()
 		switch {
 		case !ok:
 			continue
-		case e.Draining:
+		case i.State == fsm.Draining:
 			sum.Draining++
-		case e.Health == fsm.Healthy:
+		case i.GetsTraffic():
 			sum.Passing++
 		}
 		sum.Endpoints++

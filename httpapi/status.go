@@ -212,6 +212,7 @@ func (v *overview) addGroups() {
 		row := client.GroupSummary{
 			Name: name, Template: g.Template, Version: g.Version, Desired: g.Desired, MinSize: g.MinSize, MaxSize: g.MaxSize,
 			EveryNode: g.EveryNode, Deleting: g.Deleting, GroupCounts: t.GroupCounts, Explanation: v.explainGroup(g, t),
+			Set: g.Set, ServesSet: servesSet(v.state, g),
 		}
 		v.out.Groups = append(v.out.Groups, row)
 	}
@@ -220,6 +221,11 @@ func (v *overview) addGroups() {
 	for k := range v.out.Groups {
 		v.out.Groups[k].Policies = v.policies(v.out.Groups[k].Name)
 	}
+}
+
+// servesSet reports whether a group is a member to which the name of its set leads.
+func servesSet(s *fsm.State, g *fsm.Group) bool {
+	return slices.ContainsFunc(s.SetInstances(g.Project, g.Set), func(i *fsm.Instance) bool { return i.Group == g.Name })
 }
 
 // explainGroup says how a group stands. What it waits for is said of those with
@@ -366,6 +372,13 @@ func countInstance(c *client.GroupCounts, s *fsm.State, i *fsm.Instance) {
 		if i.Health == fsm.Healthy && !isOnDownNode {
 			c.Healthy++
 		}
+	}
+
+	if i.Traffic != "" && c.Passing == nil {
+		c.Passing = new(int)
+	}
+	if i.Traffic == fsm.CheckPassing && i.GetsTraffic() && !isOnDownNode {
+		*c.Passing++
 	}
 }
 

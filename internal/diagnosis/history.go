@@ -35,6 +35,7 @@ const (
 	reshardBlocked              // a reshard has shards that can neither be filled nor switched to
 	notMember                   // a node is in the state, but not in Raft
 	heldUp                      // a rollout waits for protected instances
+	leaderless                  // a set has a healthy member, but none that serves
 
 	tooFew       // a group has too few healthy instances
 	crashing     // a group's instances keep failing
@@ -73,6 +74,11 @@ func (h History) Observe(in Input) History {
 		}
 		if f := g.recentFailures(in.Now, true); f.waves >= killsInLoop {
 			noteSince(beingKilled, g.Name, f.since)
+		}
+	}
+	for _, set := range d.checkedSets() {
+		if d.isLeaderless(set) {
+			note(leaderless, set.first.Name)
 		}
 	}
 	for _, k := range d.keyspaces {

@@ -16,6 +16,10 @@ const (
 
 	usualProtection = 30 * time.Second // a rollout may wait for a protected instance for so long
 
+	usualHandover      = 5 * time.Second  // two members of a set may pass their traffic check for so long
+	usualElection      = 25 * time.Second // a set may lack a serving member for so long
+	usualFirstElection = 2 * time.Minute  // and one that has never had any for so long
+
 	usualReshard = 15 * time.Minute // a reshard may copy for so long
 	abortTold    = time.Hour        // a reshard that the cluster aborted is reported for so long
 

@@ -110,6 +110,8 @@ var rules = []Rule{
 	{"no_eligible_node", warning, client.ProblemGroup, noEligibleNode},
 	{"instances_misplaced", warning, client.ProblemGroup, instancesMisplaced},
 	{"too_few_healthy", problem, client.ProblemGroup, tooFewHealthy},
+	{"set_serves_twice", problem, client.ProblemGroup, setServesTwice},
+	{"set_not_serving", problem, client.ProblemGroup, setNotServing},
 	{"requests_failing", problem, client.ProblemGroup, requestsFailing},
 	{"instance_failing", warning, client.ProblemGroup, instanceFailing},
 	{"requests_waiting", problem, client.ProblemGroup, requestsWaiting},

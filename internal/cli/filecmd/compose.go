@@ -227,7 +227,7 @@ func (f *fileFlags) reasonToReview(plan *fsm.Plan) string {
 }
 
 // hiddenFields hold commands, into which a Compose file may have interpolated a password.
-var hiddenFields = []string{"args", "command", "container.entrypoint", "healthCheck.command", "runFirst.command", "backup.dump", "backup.restore"}
+var hiddenFields = []string{"args", "command", "container.entrypoint", "healthCheck.command", "trafficCheck.command", "catchUpCheck.command", "runFirst.command", "backup.dump", "backup.restore"}
 
 // hideCommands removes the commands from a plan, as the node has removed the values of variables.
 func hideCommands(plan *fsm.Plan) {

@@ -151,8 +151,8 @@ func exportJSON(out *output.Printer, items []client.Description) error {
 func warnOfExport(out *output.Printer, d client.Description, fields map[string]any) (warnings []string) {
 	warn := func(text string) { warnings = append(warnings, d.Kind+" "+d.Name+" "+text) }
 
-	check, _ := fields["healthCheck"].(map[string]any)
-	if hasNull(fields["environment"]) || hasNull(check["headers"]) {
+	hasHiddenHeader := func(name string) bool { return hasNull(spec.ObjectAt(fields, name)["headers"]) }
+	if hasNull(fields["environment"]) || slices.ContainsFunc(fsm.CheckFields(), hasHiddenHeader) {
 		warn("has null in place of values that this token may not read; fill them in before running plan or apply")
 	}
 	if d.Kind == fsm.KindGroup && fields["version"] != nil {

@@ -36,6 +36,7 @@ func groupView(out *output.Printer) output.View[fsm.Group] {
 		{Title: "DESIRED", Cell: func(g *fsm.Group) string { return strconv.Itoa(g.Desired) }},
 		{Title: "MIN", Cell: func(g *fsm.Group) string { return strconv.Itoa(g.MinSize) }},
 		{Title: "MAX", Cell: func(g *fsm.Group) string { return strconv.Itoa(g.MaxSize) }},
+		{Title: "SET", IsOptional: true, Cell: func(g *fsm.Group) string { return g.Set }},
 		{Title: "ROUTES", Cell: func(g *fsm.Group) string { return output.Dash(groupRoutes(g)) }},
 		{Title: "BALANCER", Wide: true, Cell: func(g *fsm.Group) string { return output.Dash(describeBalancing(g.Service)) }},
 		{Title: "ZONES", Wide: true, Cell: func(g *fsm.Group) string { return output.Dash(strings.Join(g.Zones, ",")) }},
@@ -357,7 +358,7 @@ func groupItemView(out *output.Printer) output.View[client.GroupItem] {
 		cell := func(g *client.GroupItem) string {
 			return c.Cell(&g.Group) + maintenanceMark(c.Title, g.MaintenanceSince)
 		}
-		v.Columns = append(v.Columns, output.Column[client.GroupItem]{Title: c.Title, Wide: c.Wide, IsList: c.IsList, Cell: cell})
+		v.Columns = append(v.Columns, output.Column[client.GroupItem]{Title: c.Title, Wide: c.Wide, IsList: c.IsList, IsOptional: c.IsOptional, Cell: cell})
 		if c.Title == "DESIRED" {
 			v.Columns = append(v.Columns,
 				output.Column[client.GroupItem]{Title: "RUNNING", Cell: func(g *client.GroupItem) string { return strconv.Itoa(g.Status.Running) }},

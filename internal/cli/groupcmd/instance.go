@@ -32,6 +32,8 @@ func instanceView(out *output.Printer) output.View[fsm.Instance] {
 			return string(i.State) + protectionNote(i.Protection, out.Now()) + variablesNote(i)
 		}},
 		{Title: "HEALTH", Cell: healthCell},
+		{Title: "TRAFFIC", IsOptional: true, Cell: func(i *fsm.Instance) string { return string(i.Traffic) }},
+		{Title: "CATCH-UP", IsOptional: true, Cell: func(i *fsm.Instance) string { return string(i.CatchUp) }},
 		{Title: "TEMPLATE", Wide: true, Cell: func(i *fsm.Instance) string { return fmt.Sprintf("%s v%d", i.Template, i.Version) }},
 		{Title: "ADDRESS", Cell: func(i *fsm.Instance) string {
 			if i.PublicAddress != "" {

@@ -114,6 +114,8 @@ func projectFields(cmd *cobra.Command, f *spec.Fields) {
 	aliases := cmd.Flags().StringArray("alias", nil, "further host name in the project (repeatable; replaces all existing ones, '' removes them)")
 	f.Tie(cmd, "alias", "aliases", func(*cobra.Command) (any, error) { return withoutBlanks(*aliases), nil })
 
+	f.Text(cmd, "set", "set", "set in the project whose members never share a node and stop one at a time; its name leads to the member that serves; '' leaves it")
+
 	dependencies := cmd.Flags().StringArray("start-after", nil, "start a new version only when another group is healthy "+
 		"(GROUP, GROUP:started or GROUP:completed, repeatable; replaces all existing ones, '' removes them)")
 	f.Tie(cmd, "start-after", "startAfter", func(*cobra.Command) (any, error) { return readDependencies(*dependencies) })

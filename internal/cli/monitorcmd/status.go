@@ -213,6 +213,8 @@ func groupSummaryView(out *output.Printer) output.View[client.GroupSummary] {
 		{Title: "DESIRED", Cell: func(g *client.GroupSummary) string { return strconv.Itoa(g.Desired) }},
 		{Title: "RUNNING", Cell: func(g *client.GroupSummary) string { return strconv.Itoa(g.Running) }},
 		{Title: "HEALTHY", Cell: func(g *client.GroupSummary) string { return strconv.Itoa(g.Healthy) }},
+		{Title: "PASSING", IsOptional: true, Cell: passingOf},
+		{Title: "SET", IsOptional: true, Cell: setOf},
 		{Title: "LIMITS", Cell: limitsOf},
 		{Title: "POLICIES", IsList: true, Cell: policiesOf},
 		{Title: "NOW", Cell: func(g *client.GroupSummary) string {
@@ -282,6 +284,21 @@ func stateWithConditions(n *client.NodeSummary, st *client.Status) string {
 		return state
 	}
 	return state + " (" + strings.Join(codes, ", ") + ")"
+}
+
+// passingOf returns how many instances pass their traffic check, or "" for a group without one.
+func passingOf(g *client.GroupSummary) string {
+	if g.Passing == nil {
+		return ""
+	}
+	return strconv.Itoa(*g.Passing)
+}
+
+func setOf(g *client.GroupSummary) string {
+	if g.ServesSet {
+		return g.Set + " (serves)"
+	}
+	return g.Set
 }
 
 func limitsOf(g *client.GroupSummary) string {

@@ -21,6 +21,8 @@ type Column[T any] struct {
 	IsList bool
 	// When says whether the table has the column; nil for always.
 	When func() bool
+	// IsOptional leaves the column out if all of its cells are empty. Otherwise an empty cell shows a dash.
+	IsOptional bool
 }
 
 // text returns an item's cell, with its control characters escaped.
@@ -28,7 +30,15 @@ func (c Column[T]) text(item *T) string {
 	if c.IsList {
 		return EscapeLines(c.Cell(item))
 	}
+	if c.IsOptional {
+		return Dash(EscapeField(c.Cell(item)))
+	}
 	return EscapeField(c.Cell(item))
+}
+
+// isUnused reports whether the column is optional, and has nothing to show of the items.
+func (c Column[T]) isUnused(items []T) bool {
+	return c.IsOptional && !slices.ContainsFunc(items, func(item T) bool { return c.Cell(&item) != "" })
 }
 
 // ListCell returns a cell with each text on a line of its own, for a column with IsList.
@@ -119,7 +129,7 @@ func WriteRows[T any](out *Printer, w io.Writer, v View[T], items []T) error {
 // WriteTable writes items as a table, whatever the format.
 func WriteTable[T any](out *Printer, w io.Writer, v View[T], items []T) error {
 	columns := slices.DeleteFunc(slices.Clone(v.Columns), func(c Column[T]) bool {
-		return (c.Wide && out.Format != "wide") || (c.When != nil && !c.When())
+		return (c.Wide && out.Format != "wide") || (c.When != nil && !c.When()) || c.isUnused(items)
 	})
 
 	t := table.NewWriter()

@@ -150,12 +150,12 @@ func (o *Origin) CheckEntries(d Document) error {
 	return o.checkWithin(o.Value, d, 0)
 }
 
-// checkWithin refuses entries without a value in one object of the file: the document itself at depth 0, or its health check. fields
+// checkWithin refuses entries without a value in one object of the file: the document itself at depth 0, or one of its checks. fields
 // is the same object after flags and inheritance were applied.
 func (o *Origin) checkWithin(v *yamlfile.Value, fields map[string]any, depth int) error {
 	for _, f := range v.Fields {
 		inner, _ := fields[f.Key].(map[string]any)
-		if f.Key == "healthCheck" && depth == 0 {
+		if slices.Contains(fsm.CheckFields(), f.Key) && depth == 0 {
 			if err := o.checkWithin(f.Value, inner, 1); err != nil {
 				return err
 			}

@@ -16,7 +16,7 @@ import (
 
 // commandFields are the fields that take a command, by kind. A template's command continues in its args.
 var commandFields = map[string][]string{
-	fsm.KindTemplate: {"command", "container.entrypoint", "runFirst.command", "healthCheck.command", "backup.dump", "backup.restore"},
+	fsm.KindTemplate: {"command", "container.entrypoint", "runFirst.command", "healthCheck.command", "trafficCheck.command", "catchUpCheck.command", "backup.dump", "backup.restore"},
 	fsm.KindCron:     {"command"},
 }
 

@@ -122,6 +122,7 @@ func TemplateFields(cmd *cobra.Command) *spec.Fields {
 	f.Integer(cmd, "container-port", "networking.containerPort", "port on which the program listens inside its container, if the image does not expose exactly that one")
 	containerFields(cmd, f)
 	checkFields(cmd, f)
+	trafficFields(cmd, f)
 	stopFields(cmd, f)
 	f.Number(cmd, "price", "pricePerHour", "hourly price per instance")
 	return f

@@ -59,6 +59,7 @@ var endpointView = output.View[client.ServiceEndpoint]{
 		{Title: "INSTANCE", Cell: func(e *client.ServiceEndpoint) string { return e.Instance }},
 		{Title: "ADDRESS", Cell: func(e *client.ServiceEndpoint) string { return e.Address }},
 		{Title: "HEALTH", Cell: healthOf},
+		{Title: "TRAFFIC", IsOptional: true, Cell: func(e *client.ServiceEndpoint) string { return string(e.Traffic) }},
 		{Title: "NODE", Cell: func(e *client.ServiceEndpoint) string { return e.Node }},
 		{Title: "ZONE", Cell: func(e *client.ServiceEndpoint) string { return output.Dash(e.Zone) }},
 		{Title: "WEIGHT", Wide: true, Cell: func(e *client.ServiceEndpoint) string { return strconv.Itoa(e.Weight) }},
@@ -67,7 +68,7 @@ var endpointView = output.View[client.ServiceEndpoint]{
 }
 
 func healthOf(e *client.ServiceEndpoint) string {
-	if e.Draining {
+	if e.Draining && e.Traffic != fsm.CheckFailing {
 		return "draining"
 	}
 	return string(e.Health)

@@ -164,7 +164,7 @@ const TABLE = [
   ['no_capacity', here(nodes, limits)],
   ['no_eligible_node instances_misplaced', here(nodes, editGroup)],
   ['instances_concentrated', here(onGroup(restart))],
-  ['too_few_healthy group_degraded', here(instances, logs)],
+  ['too_few_healthy group_degraded set_serves_twice set_not_serving', here(instances, logs)],
   ['crash_loop', here(logs, onGroup(rollBack))],
   ['out_of_memory out_of_memory_loop', here(logs, limits)],
   ['requests_failing', here(failedRequests, logs)],

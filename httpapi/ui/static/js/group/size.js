@@ -138,6 +138,7 @@ const { compare } = new Intl.Collator('en', { numeric: true })
 const byNode = memo(instances => [...Map.groupBy(living(instances), i => i.node)].sort(([a], [b]) => compare(a, b)).flatMap(([, list]) => list))
 
 function stateOf(i) {
+  if (lookOf(i) === 'healthy' && i.traffic) return [i.health, h('small', null, ` ${i.traffic === 'passing' ? 'passes' : 'fails'} its traffic check`)]
   if (lookOf(i) !== 'doubt') return i.state === 'running' ? i.health : i.state
   return [h('span', { class: 'short' }, 'unknown'), h('small', null, ` ${i.node} is not responding`)]
 }

@@ -1,0 +1,54 @@
+package diagnosis_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
+)
+
+// withCheckedSet adds the members db1 and db2, which have not passed their traffic check yet.
+func withCheckedSet(t *testing.T) *cluster {
+	c := newCluster(t)
+	check := &fsm.HealthCheck{Type: fsm.CheckHTTP, Path: "/primary"}
+	c.RunMember("db1", "n1", fsmtest.Address, check)
+	c.RunMember("db2", "n2", fsmtest.Address, check)
+	return c
+}
+
+func TestSetServesTwice(t *testing.T) {
+	c := withCheckedSet(t)
+	c.ReportTraffic("db2", fsm.CheckPassing)
+	c.expectQuiet(time.Minute)
+
+	c.ReportTraffic("db1", fsm.CheckPassing)
+	c.expect() // the other member may be about to report
+	c.pass(2 * diagnosis.Step)
+	contains(t, c.expect("set_serves_twice shop-db1")[0].Message, "shop-db2, shop-db1 pass their traffic check")
+
+	c.in.Age = time.Minute
+	if !c.diagnose().Unknown("set_serves_twice", "shop-db1") {
+		t.Error("an old state is judged")
+	}
+
+	c.in.Age = 0
+	c.ReportTraffic("db2", fsm.CheckFailing)
+	c.expect()
+}
+
+func TestSetNotServing(t *testing.T) {
+	c := withCheckedSet(t)
+	c.expectQuiet(2 * time.Minute) // a new set has to form first
+	c.pass(diagnosis.Step)
+	contains(t, c.expect("set_not_serving shop-db1")[0].Message, "connections to db are refused")
+
+	c.ReportTraffic("db2", fsm.CheckPassing)
+	c.expectQuiet(time.Minute)
+
+	c.ReportTraffic("db2", fsm.CheckFailing)
+	c.expectQuiet(25 * time.Second)
+	c.pass(diagnosis.Step)
+	c.expect("set_not_serving shop-db1")
+}
