@@ -167,9 +167,9 @@ var connectionHeaders = []string{"connection", "content-length", "expect", "keep
 // checkHeaders validates the headers of a health check. Values are often credentials, so no message quotes
 // one, nor an invalid name, which may be a whole header line.
 func (f *fieldErrors) checkHeaders(check string, headers map[string]string) {
-	field, hostField := check+".headers", check+".host"
+	field, useHost := check+".headers", "cannot be set here; use "+check+".host"
 	if check == "healthCheck" {
-		hostField += " (--check-host)"
+		useHost = "cannot be set here; use healthCheck.host (--check-host)"
 	}
 
 	if len(headers) > maxCheckHeaders {
@@ -185,7 +185,7 @@ func (f *fieldErrors) checkHeaders(check string, headers map[string]string) {
 		}
 
 		entry, lower := field+"."+name, strings.ToLower(name)
-		f.check(lower != "host", entry, "cannot be set here; use %s", hostField)
+		f.check(lower != "host", entry, "%s", useHost)
 		f.check(!slices.Contains(connectionHeaders, lower), entry, "cannot be set, because it controls the connection")
 		f.check(spellings[lower] == "", entry, "is the same header as %s; use one spelling", spellings[lower])
 		spellings[lower] = name

@@ -187,7 +187,7 @@ func TestServices(t *testing.T) {
 			`{"command":["/bin/sh","-c","curl $URL"],"fall":3,"grace":"10m30s","interval":"10s","timeout":"30s","type":"exec"}`)}},
 		{"a member of a set", web(`x-paceline: {set: db, trafficCheck: {type: http, path: /primary}, catchUpCheck: {type: tcp}}`, "  app: {image: app, environment: {URL: 'db:5432'}}"),
 			want{fields: is("group/shop-web set", `"db"`, "template/shop-web trafficCheck", `{"path":"/primary","type":"http"}`,
-				"template/shop-web catchUpCheck.type", `"tcp"`, "template/shop-web networking.containerPort", "5432")}},
+				"template/shop-web catchUpCheck.type", `"tcp"`, "template/shop-web container.ports", "[5432]")}},
 		{"a set with a service's name", web(`x-paceline: {set: web}`), want{refusal: "compose.yaml:4: group shop-web: set is also a host name"}},
 		{"limits", web(`deploy: {resources: {limits: {cpus: "0.1", memory: 1g}}}`), want{fields: is("template/shop-web resources", `{"cpu":0.1,"memoryMiB":1024}`)}},
 		{"another service's build", web(`command: work`, "  app: {image: 'app:1', build: .}").with("Dockerfile", "FROM scratch"),
