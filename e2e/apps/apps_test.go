@@ -49,10 +49,14 @@ func TestRecipesUnderLoad(t *testing.T) {
 
 	s.phase("the rolling update", s.update)
 	s.phase("scale-in", func() { s.scale(2) })
-	s.phase("the drain", s.drain)
+	restarted := s.nodes[:1]
+	if isFull() {
+		s.phase("the drain", s.drain)
+		restarted = s.nodes
+	}
 
 	s.load.allowCutStreams()
-	for _, n := range s.nodes {
+	for _, n := range restarted {
 		s.phase("the restart of "+n.name, func() { s.restart(n) })
 	}
 

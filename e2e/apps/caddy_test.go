@@ -49,6 +49,7 @@ localhost:8443 {
 // TestCaddyAsCA orders from step-ca, as Debian's caddy has it. Unlike Pebble it leaves a failed authorization pending,
 // validates only at ports 80 and 443, and cannot change an account's key.
 func TestCaddyAsCA(t *testing.T) {
+	tier.Require(t, tier.Nightly)
 	skipUnlessSelected(t, "caddy")
 	caddy := tier.RequireProgram(t, "caddy")
 	if os.Getenv(isolatedVariable) == "" {

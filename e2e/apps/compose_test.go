@@ -67,29 +67,24 @@ var paceline = platform{
 }
 
 // TestComposeFiles runs the same files and checks under Docker Compose, and on a cluster that the manual's commands form.
-// The ci tier only starts one product on the cluster.
 func TestComposeFiles(t *testing.T) {
+	tier.Require(t, tier.Nightly)
 	skipUnlessSelected(t, "compose")
 	h := startHosts(interruptible(t), t)
-	selected := tier.Pick(nil, products[:1], products)
 
 	runOn := func(on platform, entries []*host) {
 		t.Run(on.name, func(t *testing.T) {
-			for _, p := range selected {
+			for _, p := range products {
 				t.Run(p.name, func(t *testing.T) { (&trial{t: t, product: p, platform: on, hosts: h, entries: entries}).run() })
 			}
 		})
 	}
-	if isFull() {
-		runOn(dockerCompose, h.all[:1])
-	}
+	runOn(dockerCompose, h.all[:1])
 
 	g := readGuide(t, h)
 	g.formCluster(t)
 	runOn(paceline, h.all)
-	if isFull() {
-		t.Run("guide", g.deploy)
-	}
+	t.Run("guide", g.deploy)
 }
 
 // trial takes one product through its life on one platform.
@@ -114,9 +109,6 @@ func (r *trial) run() {
 	r.deploy()
 	r.addAndCheck("started")
 	r.checkPrivatePorts()
-	if !isFull() {
-		return
-	}
 
 	r.do(r.platform.restart)
 	r.addAndCheck("restarted")

@@ -23,6 +23,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/harness"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // sampleFlags deploy the built-in sample server.
@@ -67,7 +68,7 @@ func TestHTTPS(t *testing.T) {
 		{"a CA outside the machine", s.outsideCAIsRefused},
 		{"TLS-ALPN-01", s.validateByALPN},
 		{"a restart without a quorum", s.restartWithoutQuorum},
-		{"100 hosts by HTTP-01", s.validateManyByHTTP},
+		{"many hosts by HTTP-01", s.validateManyByHTTP},
 		{"curl", s.tryCurl},
 		{"wrong DNS", s.wrongDNS},
 		{"a supplied certificate", s.supplyCertificate},
@@ -154,12 +155,13 @@ func (s *httpsSuite) restartWithoutQuorum() {
 
 func (s *httpsSuite) validateManyByHTTP() {
 	var hosts []string
-	for i := range 100 {
+	for i := range tier.Pick(0, 6, 100) {
 		hosts = append(hosts, fmt.Sprintf("h%03d.example.test", i))
 	}
 	s.pointAtNodes(hosts)
 
-	for group, own := range map[string][]string{"many-a": hosts[:50], "many-b": hosts[50:]} { // a service has at most 64 hosts
+	half := len(hosts) / 2
+	for group, own := range map[string][]string{"many-a": hosts[:half], "many-b": hosts[half:]} { // a service has at most 64 hosts
 		out, code := s.tryCLI("deploy " + group + sampleFlags + "--https" + hostFlags(own))
 		if code != 0 && !strings.Contains(out, resolverFailure) {
 			s.t.Fatalf("deploy exits with %d:\n%s", code, out)
@@ -171,7 +173,7 @@ func (s *httpsSuite) validateManyByHTTP() {
 	s.checkValidations(hosts, fsm.ChallengeHTTP)
 	s.expect(s.cli("certificate list"), hosts...)
 
-	if s.ca.refusedNonces() == 0 { // of over 500 requests, each with a chance of 5%
+	if isFull() && s.ca.refusedNonces() == 0 { // of over 500 requests, each with a chance of 5%
 		s.t.Error("the CA refused no nonce")
 	}
 	s.t.Logf("%d certificates from %d orders, with %d refused nonces", len(hosts), len(s.ca.ordersOf(hosts...)), s.ca.refusedNonces())
@@ -232,6 +234,10 @@ func (s *httpsSuite) tryCurl() {
 
 // wrongDNS deploys a second version with two new hosts, of which one points at somebody else's server.
 func (s *httpsSuite) wrongDNS() {
+	if !isFull() { // it waits for a rollout, and for orders to fail
+		return
+	}
+
 	const right, wrong = "right.example.test", "wrong.example.test"
 	s.ca.point(right, s.nodes[1].ip)
 	s.ca.point(wrong, s.startOtherServer())

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // The rows that are written before the clients write without a break, and from then until the backup begins.
@@ -44,16 +45,21 @@ func TestRecipesAreRestored(t *testing.T) {
 
 	for _, phase := range []struct {
 		name string
+		tier tier.Tier
 		run  func()
 	}{
-		{"the deploys", r.deployOnOneNode},
-		{"the backup", r.saveUnderWrites},
-		{"the live cluster", r.restoreAndRevert},
-		{"a lost machine", r.restoreWithoutMachine},
-		{"a new cluster", r.restoreIntoNewCluster},
-		{"a rollback", r.rollBackRedis},
-		{"new passwords", r.restoreWithNewPasswords},
+		{"the deploys", tier.CI, r.deployOnOneNode},
+		{"the backup", tier.CI, r.saveUnderWrites},
+		{"the live cluster", tier.CI, r.restoreAndRevert},
+		{"a lost machine", tier.Nightly, r.restoreWithoutMachine},
+		{"a new cluster", tier.Nightly, r.restoreIntoNewCluster},
+		{"a rollback", tier.Nightly, r.rollBackRedis},
+		{"new passwords", tier.Nightly, r.restoreWithNewPasswords},
 	} {
+		if !tier.Includes(phase.tier) {
+			continue
+		}
+
 		began := time.Now()
 		phase.run()
 		t.Logf("%s took %s", phase.name, time.Since(began).Round(time.Second))
@@ -197,10 +203,6 @@ func (r *restores) restoreAndRevert() {
 }
 
 func (r *restores) restoreWithoutMachine() {
-	if !isFull() { // it waits until the node is marked down
-		return
-	}
-
 	lost := r.nodes[0]
 	for _, st := range r.stores {
 		if holder := (&database{shop: r.shop, group: st.group}).holder(); holder != lost {
@@ -238,10 +240,6 @@ func (r *restores) rollBackRedis() {
 
 // restoreWithNewPasswords loads dumps that have the earlier passwords of the superusers.
 func (r *restores) restoreWithNewPasswords() {
-	if !isFull() {
-		return
-	}
-
 	r.stores = []*backedUpStore{r.storeOf("db"), r.storeOf("mariadb")}
 	must(r.t, r.storeOf("db").try(`psql -c "ALTER ROLE shop PASSWORD 'new'"`))
 

@@ -17,16 +17,26 @@ import (
 )
 
 const (
-	// The numbers of deploys and rollbacks of each database.
-	shortRollouts, fullRollouts = 3, 20
+	// rollouts is the number of deploys and rollbacks of each database.
+	rollouts = 20
 	// commitPause is the time between two commits of one connection.
 	commitPause = 50 * time.Millisecond
 )
 
-// isFull selects the full form of the test. The short one has every phase, with fewer faults.
+// isFull reports whether the long form of a test is asked for.
 func isFull() bool { return tier.Includes(tier.Nightly) }
 
+// TestShopPage runs the commands of docs/shop.md, except those for the database as a container.
+func TestShopPage(t *testing.T) {
+	skipUnlessSelected(t, "shop")
+	s := startShop(t)
+	s.deployShop()
+	s.followPage()
+}
+
+// TestShop runs the whole page, and then takes both databases through faults while clients commit.
 func TestShop(t *testing.T) {
+	tier.Require(t, tier.Nightly)
 	skipUnlessSelected(t, "shop")
 	s := startShop(t)
 	go s.watcher.run(s.ctx)
@@ -37,6 +47,7 @@ func TestShop(t *testing.T) {
 	}{
 		{"the first apply", s.deployShop},
 		{"the rest of the page", s.followPage},
+		{"the database as a container", s.deployContainerDatabase},
 		{"the start of the clients", s.startClients},
 		{"deploys and rollbacks", s.rollOutDatabases},
 		{"agent restarts", s.restartAgents},
@@ -53,11 +64,9 @@ func TestShop(t *testing.T) {
 		t.Logf("%s took %s", phase.name, time.Since(began).Round(time.Second))
 	}
 
-	for k, d := range s.databases {
+	for _, d := range s.databases {
 		t.Logf("%s has all %d committed rows", d.group, len(d.ledger.committed()))
-		if k == 0 || isFull() {
-			d.plantViolations()
-		}
+		d.plantViolations()
 	}
 
 	if refused := s.host.Outside.Refused(); len(refused) > 0 {
@@ -97,11 +106,6 @@ func (s *shop) rollOutDatabases() {
 
 // rollOut makes every third rollout a rollback.
 func (d *database) rollOut() error {
-	rollouts := shortRollouts
-	if isFull() {
-		rollouts = fullRollouts
-	}
-
 	for k := 1; k <= rollouts; k++ {
 		command := "paceline group rollback " + d.group
 		if k%3 != 0 {
@@ -139,9 +143,6 @@ func (s *shop) restartAgents() {
 
 	s.interrupt(s.stopGracefully, nil, holder)
 	s.expectServers(pids, "after a restart of the agent", s.nodes...)
-	if !isFull() {
-		return
-	}
 
 	s.interrupt(s.crash, func() {
 		s.awaitDown(holder)
@@ -160,9 +161,6 @@ func (s *shop) powerCuts() {
 
 	s.interrupt(s.cutPower, func() { s.expectWaiting(holder) }, holder)
 	awaitDatabases()
-	if !isFull() {
-		return
-	}
 
 	s.interrupt(s.cutPower, nil, holder)
 	awaitDatabases()
@@ -189,12 +187,7 @@ func (s *shop) expectWaiting(holder *node) {
 func (s *shop) partitions() {
 	holder, pids := s.databases[0].holder(), s.serverPIDs()
 
-	rounds := []bool{true}
-	if isFull() {
-		rounds = []bool{false, true}
-	}
-
-	for _, deploys := range rounds {
+	for _, deploys := range []bool{false, true} {
 		heal, err := s.partition(holder)
 		if err != nil {
 			s.skipped = append(s.skipped, fmt.Sprint("the partitions: ", err))

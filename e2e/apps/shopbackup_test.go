@@ -15,6 +15,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/internal/testing/harness"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 var shopKeyspaces = map[string]string{"carts": "--shards 64", "locks": "--shards 16 --in-memory", "views": "--shards 16 --replication multi"}
@@ -24,6 +25,7 @@ const shopKeys = 500
 // TestShopBackup destroys all machines of the shop, restores its scheduled backup onto new ones, and compares every key.
 // TestRecipesAreRestored checks the rows of its database.
 func TestShopBackup(t *testing.T) {
+	tier.Require(t, tier.Nightly)
 	skipUnlessSelected(t, "shop")
 	vault := t.TempDir()
 	s := startShop(t, "--backup-dir", vault)

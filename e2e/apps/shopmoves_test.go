@@ -55,23 +55,12 @@ var moveKills = []moveKill{
 	{victim: "target", stage: stageSwitched, cutsPower: true},
 }
 
-// shortMoveKills has one kill for each database. Its stages last long enough to be seen on a busy machine.
-var shortMoveKills = []moveKill{
-	{victim: "source", stage: stageCopying},
-	{victim: "target", stage: stageSwitched, cutsPower: true},
-}
-
 // maxMissedStages is how often a move may be too quick for its kill.
 const maxMissedStages = 10
 
 func (s *shop) moveWithKills() {
-	for k, d := range s.databases {
-		kills := moveKills
-		if !isFull() {
-			kills = shortMoveKills[k : k+1]
-		}
-
-		for _, kill := range kills {
+	for _, d := range s.databases {
+		for _, kill := range moveKills {
 			for missed := 0; !d.move(kill); missed++ {
 				if missed == maxMissedStages {
 					s.t.Fatalf("%s: no move was seen during %s", d.group, kill.stage)

@@ -191,7 +191,7 @@ func (s *shop) deployImage() {
 	s.sh("cd examples/shop\n" + rest)
 }
 
-// followPage runs the remaining commands of the page, and checks what they print.
+// followPage runs the sections on using and changing the shop, and checks what they print.
 func (s *shop) followPage() {
 	s.eventually("the shop", func() error { // apply does not wait for the certificate
 		_, err := s.request(s.nodes[0], "https://shop.example.com/")
@@ -207,7 +207,10 @@ func (s *shop) followPage() {
 	if holder := db.holder(); holder != target {
 		s.t.Fatalf("the volume is on %s after its move to %s", holder.name, target.name)
 	}
+}
 
+// deployContainerDatabase expects the order of followPage in the second database.
+func (s *shop) deployContainerDatabase() {
 	if s.hasDocker {
 		s.deployImage()
 		s.expectOutput(s.sh("paceline exec container-db -- psql -c 'SELECT item FROM orders_order'"), " teapot\n")
