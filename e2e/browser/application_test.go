@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // markup is what users may put into any text. A page that treats it as markup has an element with this id.
@@ -38,29 +40,31 @@ type application struct {
 	address string
 }
 
-// The steps run in order, and each leaves the groups healthy.
+// The steps run in order, and each leaves the groups healthy. The nightly steps wait for rollouts.
 func TestApplication(t *testing.T) {
 	address := fleetCluster(t)
 	application{T: t, address: address}.create()
 
 	for _, step := range []struct {
 		name string
+		tier tier.Tier
 		run  func(application)
 	}{
-		{"overview", application.overview},
-		{"logs", application.logs},
-		{"settings", application.settings},
-		{"crons", application.crons},
-		{"restart and rollback", application.restartAndRollback},
-		{"usage", application.usage},
-		{"charts", application.charts},
-		{"access log", application.accessLog},
-		{"backups", application.backups},
-		{"search", application.search},
-		{"failed rollout", application.failedRollout},
-		{"volumes", application.volumes},
+		{"overview", tier.Quick, application.overview},
+		{"logs", tier.Quick, application.logs},
+		{"settings", tier.Quick, application.settings},
+		{"crons", tier.Quick, application.crons},
+		{"restart and rollback", tier.Nightly, application.restartAndRollback},
+		{"usage", tier.Quick, application.usage},
+		{"charts", tier.Nightly, application.charts},
+		{"access log", tier.Quick, application.accessLog},
+		{"backups", tier.Quick, application.backups},
+		{"search", tier.Quick, application.search},
+		{"failed rollout", tier.Nightly, application.failedRollout},
+		{"volumes", tier.Nightly, application.volumes},
 	} {
 		t.Run(step.name, func(t *testing.T) {
+			tier.Require(t, step.tier)
 			a := application{t, browser(t), address}
 			must(t, chromedp.Do(a.tab, chromedp.EmulateViewport(1280, 800), chromedp.Navigate(address+"/ui/"), chromedp.WaitReady(".view")))
 			step.run(a)

@@ -9,6 +9,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/pacelinehq/paceline/internal/testing/harness"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // trio is a closed cluster of three processes.
@@ -94,6 +95,7 @@ func TestUpgradeUnderPage(t *testing.T) {
 
 // The instance of a group with a volume outlasts its node, and keeps its healthy row.
 func TestNodeOfVolumeFails(t *testing.T) {
+	tier.Require(t, tier.Nightly)
 	t.Parallel()
 	ctx := browser(t)
 	c := newTrio(t)

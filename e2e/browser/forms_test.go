@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // hostile is text that a page, a shell, a terminal and YAML could each take for something else.
@@ -308,6 +310,7 @@ func TestSecretsTokensNotifiers(t *testing.T) {
 
 // What was typed outlasts the leader that has served the page, and the end of a session. Another token does not get it.
 func TestDraftsOutlastTheLeader(t *testing.T) {
+	tier.Require(t, tier.Nightly)
 	t.Parallel()
 	k := newKeyboard(t)
 	c := newTrio(t)

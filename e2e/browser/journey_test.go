@@ -48,6 +48,7 @@ func removeContainers(t *testing.T, images ...string) {
 
 // An operator's day, by keyboard and without the CLI. Only the first token and the recovery key come from a terminal.
 func TestOperatorsDay(t *testing.T) {
+	tier.Require(t, tier.Nightly)
 	t.Parallel()
 	k := newKeyboard(t)
 	good, bad := importImages(t)

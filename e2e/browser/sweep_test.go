@@ -17,6 +17,8 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/chromedp"
+
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // lowContrast lists texts, those in fields too, whose contrast with what is behind them is below 4.5:1.
@@ -55,20 +57,33 @@ type sight struct {
 	prepare string // statements for drive, run before the checks
 }
 
-// sweep checks sights, and the sheet of each kind of act on them, in light and dark, on a desk and on
-// a phone, and once with the Tab key. The tab must show a page of the UI.
+// The widths of a sweep, in pixels.
+const phone, desk = 390, 1280
+
+// sweep checks sights, and the sheet of each kind of act on them, in light and dark on a phone. The nightly
+// tier checks them on a desk too, and there with the Tab key. The tab must show a page of the UI.
 // With PACELINE_UI_SHOTS=DIR it saves pictures.
 func sweep(t testing.TB, ctx context.Context, sights []sight) {
+	t.Helper()
+	if tier.Includes(tier.Nightly) {
+		sweepAt(t, ctx, sights, phone, desk)
+	} else {
+		sweepAt(t, ctx, sights, phone)
+	}
+}
+
+// sweepAt is sweep at the given widths, in every tier. It leaves each sight at the width of a desk.
+func sweepAt(t testing.TB, ctx context.Context, sights []sight, widths ...int64) {
 	t.Helper()
 	emulateScheme(t, ctx, "light")
 	drive(t, ctx, "const contrast = () => "+lowContrast+", names = () => "+nameless+"\n"+sweepChecks)
 	for _, s := range sights {
 		drive(t, ctx, fmt.Sprintf("await visit(%q, %q);\n%s", s.path, s.ready, s.prepare))
-		for i, width := range []int64{390, 1280} {
+		for _, width := range widths {
 			must(t, chromedp.Do(ctx, chromedp.EmulateViewport(width, 800)))
 			for where := s.path; ; {
 				inspect(t, ctx, fmt.Sprintf("%s at %d px", where, width))
-				if i == 0 {
+				if width == phone {
 					checkCommand(t, where, eval[string](t, ctx, `document.querySelector('#sheet form:valid [data-as=CLI]')?.textContent ?? ''`))
 				} else {
 					tabThrough(t, ctx, where)
@@ -80,6 +95,7 @@ func sweep(t testing.TB, ctx context.Context, sights []sight) {
 				where = s.path + ", sheet " + sheet
 			}
 		}
+		must(t, chromedp.Do(ctx, chromedp.EmulateViewport(desk, 800)))
 	}
 }
 
@@ -175,7 +191,7 @@ func TestSweepFinds(t *testing.T) {
 	ctx := browser(f)
 	eval[string](t, ctx, `void (new Image().src = 'http://127.0.0.2:9/') ?? ''`)
 	must(t, chromedp.Do(ctx, chromedp.Navigate(base+"/ui/none"), chromedp.WaitReady(".view")))
-	sweep(f, ctx, []sight{{prepare: `
+	sweepAt(f, ctx, []sight{{prepare: `
 	  const { h, render } = await import('/ui/js/dom.js'), { act } = await import('/ui/js/act.js')
 	  render(document.body.appendChild(document.createElement('div')), [
 	    h('p', { id: 'pale' }, 'pale'), h('p', { id: 'faint' }, 'faint'), h('input', { id: 'field', title: 'x', value: 'typed' }),
@@ -192,7 +208,7 @@ func TestSweepFinds(t *testing.T) {
 	  $('#ringless').style.outline = 'none'
 	  $('#away').style.cssText = 'position: fixed; top: -99px'
 	  $('#moves').animate({ translate: '9px' }, 1)
-	  setTimeout(() => { throw new Error('planted') })`}})
+	  setTimeout(() => { throw new Error('planted') })`}}, phone, desk)
 	drive(t, ctx, `(await import('/ui/js/main.js')).pages.planted = name => name`)
 	checkAllSwept(f, ctx)
 	f.mu.Lock()

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // Every route passes the sweep. States that need more data are swept by the tests of their pages.
@@ -62,6 +64,7 @@ func TestPages(t *testing.T) {
 
 // So does a large cluster with long names.
 func TestPagesOfLargeCluster(t *testing.T) {
+	tier.Require(t, tier.Nightly)
 	sweep(t, openLarge(t), []sight{
 		{path: "/ui/", ready: ".spark"},
 		{path: "/ui/nodes", prepare: `store.apply({ nodes: { n1: { ...state.nodes[0], state: 'draining', version: 'v99' } } })`}, // with the notice of the upgrade

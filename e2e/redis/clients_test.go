@@ -76,7 +76,7 @@ type lock struct {
 // TestLocks takes and releases locks with redsync while nodes are killed, frozen and restarted. No lock has
 // two owners, and each owner's number is higher than those before it.
 func TestLocks(t *testing.T) {
-	faults, goal := 4, int64(1000)
+	faults, goal := 2, int64(1000)
 	if tier.Includes(tier.Nightly) {
 		faults, goal = 40, 10_000
 	}

@@ -11,12 +11,15 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 const hashSlots = 16384
 
 // TestClusterClientFollowsReshards keeps one cluster client of go-redis busy while 3 shards become 20 and then 7.
 func TestClusterClientFollowsReshards(t *testing.T) {
+	tier.Require(t, tier.Nightly)
 	first := start(t, 3)[0]
 	first.reshard(3)
 	cluster := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{fmt.Sprintf("127.0.0.1:%d", first.Base+6)}, ReadTimeout: patience})

@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/pacelinehq/paceline/internal/testing/harness"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // server has the ports of Paceline or Redis on the loopback address.
@@ -40,6 +41,7 @@ func TestUses(t *testing.T) {
 		runUses(t, paceline, func(u use) string { return u.failure })
 	})
 	t.Run("redis-server", func(t *testing.T) {
+		tier.Require(t, tier.Nightly) // it checks the uses, and not Paceline
 		t.Parallel()
 		runUses(t, startRedis(t), func(use) string { return "" })
 	})
