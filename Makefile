@@ -170,11 +170,11 @@ test-apps: bin/testsum ## Test Django, Node.js, nginx, gRPC, HTTPS and the shop;
 test-upgrade: bin/testsum ## Upgrade clusters of releases under traffic, which it builds from git history; TIER=nightly takes all releases
 	@$(TEST) -count=1 -run Upgrade ./e2e
 
-test-compose: bin/testsum ## Test docker-compose.yml; TIER=nightly adds the faults; needs a Docker engine
-	@$(TEST) -count=1 -run TestCompose ./e2e
+test-compose: bin/testsum ## Take the tour and the faults with docker-compose.yml; SEEDS=1 shortens it; needs a Docker engine
+	@$(call testsum,nightly,$(SEEDS)) -timeout 2h -count=1 -run TestCompose ./e2e
 
-test-ui: ## Test the web UI in a real browser; needs Chromium
-	cd e2e/browser && $(GO) test -count=1 -timeout $(TIMEOUT) ./...
+test-ui: ## Test the web UI in a real browser; TIER=nightly adds the wide screen and the Tab key; needs Chromium
+	cd e2e/browser && PACELINE_TIER=$(TIER) $(GO) test -count=1 -timeout $(TIMEOUT) $(ARGS) ./...
 
 test-openapi: ## Validate the OpenAPI document, generate a client from it, and take the tour with that
 	cd e2e/openapi && $(GO) test -count=1 -vet=off -timeout $(TIMEOUT) ./...

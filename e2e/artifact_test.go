@@ -15,6 +15,7 @@ import (
 
 // TestArtifacts uploads a real program, runs it on a node that has no copy as well, and loses copies.
 func TestArtifacts(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	f := running(t, 4, "--allow-artifacts")
 	says := func(want string, args ...string) string {

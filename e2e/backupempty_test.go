@@ -63,7 +63,7 @@ update: {bake: 1ms}
 `
 
 func TestAnEmptyBackupSaysSo(t *testing.T) {
-	inCI(t)
+	full(t)
 	t.Parallel()
 	f := running(t, 1, "--allow-artifacts")
 	d := newDrill(f)

@@ -48,6 +48,9 @@ func TestFileBackup(t *testing.T) {
 	must(t, os.WriteFile(fileOn(home, "rows"), []byte("damaged"), 0o640))
 	must(t, os.WriteFile(fileOn(home, "later"), nil, 0o640))
 	restore()
+	if !isFull() { // the rest waits until the node is marked down
+		return
+	}
 
 	home.kill()
 	home.endInstances()

@@ -33,7 +33,7 @@ done
 
 func TestFilesAreOfOneMoment(t *testing.T) {
 	t.Parallel()
-	inCI(t)
+	full(t)
 	f := running(t, 1, "--allow-artifacts")
 	d := newDrill(f)
 	must(t, os.WriteFile(filepath.Join(d.dir, "db", "start"), fmt.Appendf(nil, counterProgram, counterFiles), 0o755))

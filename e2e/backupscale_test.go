@@ -75,7 +75,7 @@ func (f *fleet) countKeys() (keys int) {
 // TestRestoreThatFailsLosesNothing restores keys that do not fit beside the live ones, and then kills the node in the middle of a restore.
 func TestRestoreThatFailsLosesNothing(t *testing.T) {
 	t.Parallel()
-	inCI(t)
+	full(t)
 	f := redisFleet(t, 1, "--store-memory", "8")
 	f.keyspace(fsm.Keyspace{Name: "default"})
 	f.setKeys(5000, 1000)

@@ -91,7 +91,7 @@ func TestCanaryIsJudged(t *testing.T) {
 // TestCanaryShares counts who answers at each share. Sessions stay where they are through all steps and the switch.
 func TestCanaryShares(t *testing.T) {
 	t.Parallel()
-	inCI(t)
+	full(t)
 	requests := rounds(900, 10_000)
 	for _, sessions := range []string{"sticky", "stateless"}[:rounds(1, 2)] {
 		f := deployed(t, 3, 200*time.Millisecond)

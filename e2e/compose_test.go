@@ -93,7 +93,7 @@ func (c *composed) container(n *node) string { return c.project.Container(n.name
 
 // TestCompose runs the cluster as containers: it becomes healthy, survives the
 // loss of its leader's container, and heals when every container is created
-// again, with other addresses, each time by itself. CI's case is TestComposeTour.
+// again, with other addresses, each time by itself. CI's case is TestComposeFailover in e2e/browser.
 func TestCompose(t *testing.T) {
 	full(t)
 	c := compose(t, 3)

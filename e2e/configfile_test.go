@@ -12,6 +12,7 @@ import (
 
 // A node takes its file as written, except for the name in an existing data directory.
 func TestConfigurationFile(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	f := newFleet(t, 1)
 	n, file := f.nodes[0], filepath.Join(f.dir, "node.yaml")

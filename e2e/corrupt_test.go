@@ -51,7 +51,8 @@ func fillLog(t testing.TB, f *fleet, canary string) {
 func TestFlippedEntry(t *testing.T) {
 	t.Parallel()
 	inCI(t)
-	for _, at := range [][2]string{{"follower", "boltdb"}, {"leader", "boltdb"}, {"follower", "wal"}, {"leader", "wal"}} {
+	places := [][2]string{{"leader", "wal"}, {"follower", "wal"}, {"leader", "boltdb"}, {"follower", "boltdb"}}
+	for _, at := range places[:rounds(1, len(places))] {
 		which, store := at[0], at[1]
 		t.Run(which+" with "+store, func(t *testing.T) {
 			f := running(t, 3, "--raft-log-store", store)
@@ -99,7 +100,7 @@ func TestFlippedEntry(t *testing.T) {
 // may heal, or refuse to start and say so; it must neither crash nor differ.
 func TestDamagedLog(t *testing.T) {
 	t.Parallel()
-	inCI(t)
+	full(t)
 	for _, store := range []string{"boltdb", "wal"} {
 		t.Run(store, func(t *testing.T) { damagedLog(t, running(t, 3, "--raft-log-store", store)) })
 	}

@@ -18,7 +18,7 @@ import (
 // own way. Every one must be tried a few times and no more, and say why; the
 // nodes and a healthy group beside them live on.
 func TestBadInstances(t *testing.T) {
-	inCI(t)
+	full(t)
 	f := running(t, 3, "--allow", "/bin/false", "--allow", "/nonexistent/program", "--allow", "/etc/hostname", "--allow", "/bin/sleep")
 	sick := sample()
 	sick.HealthCheck.Path, sick.HealthCheck.Grace = "/nothing-here", fsm.Duration(500*time.Millisecond)
@@ -75,10 +75,8 @@ func TestBadInstances(t *testing.T) {
 	}
 	t.Run("each backs off", func(t *testing.T) { f.backsOff(t, "exits") })
 	statusNames(t, f.nodes, about("exits", "crash_loop"))
-	if isFull() { // a lack of capacity is reported after 10 s
-		for _, k := range cases {
-			statusNames(t, f.nodes, about(k.name, "crash_loop", "too_few_healthy", "no_capacity"))
-		}
+	for _, k := range cases {
+		statusNames(t, f.nodes, about(k.name, "crash_loop", "too_few_healthy", "no_capacity"))
 	}
 	f.whole()
 	if after := f.pids("healthy"); fmt.Sprint(before) != fmt.Sprint(after) {
@@ -86,13 +84,11 @@ func TestBadInstances(t *testing.T) {
 	}
 	f.twins()
 
-	if isFull() {
-		for _, k := range cases {
-			_, err := f.any().DeleteGroup(t.Context(), k.name)
-			must(t, err)
-		}
-		statusClears(t, f.nodes)
+	for _, k := range cases {
+		_, err := f.any().DeleteGroup(t.Context(), k.name)
+		must(t, err)
 	}
+	statusClears(t, f.nodes)
 }
 
 // backsOff waits for launches of a crashing group and looks at the pauses

@@ -79,7 +79,7 @@ func TestCrowds(t *testing.T) {
 	upload := crowdHead("POST", "/", "Content-Length: 1000000") + strings.Repeat("x", 17<<10)
 
 	// A finding outlasts its crowd, so the next one has another.
-	for _, c := range []crowdKind{
+	kinds := []crowdKind{
 		{name: "idle", clients: 3 * crowdBudget, addresses: 250, request: crowdHead("GET", "/"), finding: site},
 		{name: "slow", clients: 3 * crowdBudget, addresses: 250, request: "GET / HTTP/1.1\r\nHost: crow", finding: nobody},
 		webSocketCrowd(3*crowdBudget/2, site),
@@ -88,7 +88,8 @@ func TestCrowds(t *testing.T) {
 			finding: "goes to group crowded, mostly from one address.",
 		},
 		{name: "uploads", clients: 3 * crowdBudget / 2, addresses: 4, request: upload, finding: site},
-	} {
+	}
+	for _, c := range kinds[:rounds(1, len(kinds))] {
 		n.withstand(c)
 	}
 }

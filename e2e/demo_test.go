@@ -26,6 +26,7 @@ func wantFailovers(t *testing.T, out string, faults ...string) {
 }
 
 func TestDemoPrintsTheErrorOfANode(t *testing.T) {
+	t.Parallel()
 	out := alone(t, "if PACELINE_INSTANCE_USER=root paceline demo --dir data; then exit 1; fi")
 	if !regexp.MustCompile(`n\d exited unexpectedly:\n.*instances never run as root`).MatchString(out) {
 		t.Errorf("the node's error is missing:\n%s", out)

@@ -52,6 +52,7 @@ until_ok() { for _ in $(seq 200); do "$@" >/dev/null 2>&1 && return; sleep 0.1; 
 
 // TestAgentExample runs the example of `paceline agent --help` as it is printed.
 func TestAgentExample(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	help, _ := paceline(t.Context(), "agent", "--help")
 	example := regexp.MustCompile(`(?s)# three nodes on one machine.*?\n  done\n`).FindString(help)
@@ -74,6 +75,7 @@ paceline cluster status`)
 // TestReadmeSession runs the README's section "Deploy a program" as it is printed. The deploy and the REST calls
 // of the section on Docker go to the same local cluster, which has the same ports.
 func TestReadmeSession(t *testing.T) {
+	full(t)
 	raw, err := os.ReadFile("../README.md")
 	must(t, err)
 	block := func(with string) string {
@@ -100,6 +102,7 @@ curl() { command curl --fail-with-body "$@"; }
 }
 
 func TestDevSavesBackupsToItsDirectory(t *testing.T) {
+	t.Parallel()
 	alone(t, within+`
 paceline dev --nodes 1 --backup-dir vault & dev=$!
 until_ok paceline cluster recovery-key recovery.key
@@ -112,6 +115,7 @@ kill -INT $dev; wait $dev`)
 // TestQuietDev starts and ends local clusters. They say nothing that sounds
 // like trouble, and remember that their instances were told to end.
 func TestQuietDev(t *testing.T) {
+	full(t)
 	out := alone(t, within+`
 dev() { n=$((n+1)); paceline dev "$@" >out$n 2>>log & pid=$!; until_ok grep -q 'cluster ready' out$n; }
 end() { kill -INT $pid; wait $pid || { cat log; exit 1; }; }
@@ -145,6 +149,7 @@ echo "--- log"; cat log`)
 
 // TestDevInterruptedWhileStarting: Ctrl-C before the cluster is ready ends it with status 0 and no error.
 func TestDevInterruptedWhileStarting(t *testing.T) {
+	t.Parallel()
 	out := alone(t, `
 paceline dev --data-dir data & pid=$!
 for _ in $(seq 6000); do [ -e data/cluster.key ] && break; sleep 0.005; done
@@ -173,6 +178,7 @@ func TestUnknownVariable(t *testing.T) {
 // TestDevOutlivesItsNodes: the local cluster goes on when one of its nodes is
 // removed, and when one leaves.
 func TestDevOutlivesItsNodes(t *testing.T) {
+	full(t)
 	alone(t, within+`
 paceline dev & dev=$!
 until_ok paceline node get n3

@@ -55,7 +55,7 @@ func TestTermLeader(t *testing.T) {
 	inCI(t)
 	f := running(t, 3)
 	l := begin(t, f)
-	for range repeats(3, 30) {
+	for range repeats(1, 30) {
 		l.goesOn(20)
 		leader := f.leader()
 		l.leave(leader)
@@ -149,7 +149,7 @@ func TestKillAll(t *testing.T) {
 	inCI(t)
 	f := running(t, 3)
 	l := begin(t, f)
-	for range repeats(2, 20) {
+	for range repeats(1, 20) {
 		l.goesOn(60)
 		l.hit(f.nodes...)
 		f.killAll()
@@ -165,7 +165,7 @@ func TestKillAll(t *testing.T) {
 
 // TestRollingRestart restarts one node after the other, as an upgrade does.
 func TestRollingRestart(t *testing.T) {
-	inCI(t)
+	full(t)
 	f := running(t, 3)
 	l := begin(t, f)
 	for _, n := range f.nodes {
@@ -181,7 +181,7 @@ func TestRollingRestart(t *testing.T) {
 
 // TestNewAddress brings one node back with its data at another address.
 func TestNewAddress(t *testing.T) {
-	inCI(t)
+	full(t)
 	f := running(t, 3)
 	l := begin(t, f)
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
@@ -200,7 +200,7 @@ func TestNewAddress(t *testing.T) {
 
 // TestSwappedAddresses brings all nodes back, each at the address of another.
 func TestSwappedAddresses(t *testing.T) {
-	inCI(t)
+	full(t)
 	f := running(t, 3)
 	l := begin(t, f)
 	l.goesOn(20)

@@ -25,7 +25,7 @@ const (
 // files. Its API takes new connections all the same, and it stays the leader. The test prints
 // how long the API takes with and without the flood, in turns.
 func TestFlood(t *testing.T) {
-	inCI(t)
+	full(t)
 	var own syscall.Rlimit
 	must(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &own))
 	tier.RequireProgram(t, "prlimit")
@@ -33,9 +33,6 @@ func TestFlood(t *testing.T) {
 		t.Skipf("needs a limit of %d open files", floodClients+1000)
 	}
 	f := newFleet(t, 3)
-	if !isFull() {
-		f.flags = []string{"--profile", "wan"} // tests that run beside this one must not cause an election
-	}
 	for _, n := range f.nodes {
 		n.under = []string{"prlimit", fmt.Sprintf("--nofile=%d", floodFiles)}
 	}
@@ -112,6 +109,7 @@ func (n *node) flood(meanwhile func()) {
 
 // A Redis port must reach its limit, and evict, before the node runs out of descriptors.
 func TestRedisLimitFollowsOpenFiles(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	tier.RequireProgram(t, "prlimit")
 

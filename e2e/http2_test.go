@@ -10,6 +10,7 @@ import (
 // TestHTTP2 asks with curl which protocols the TLS ports offer. The port for Redis must not offer
 // HTTP/2, with which a web page could get past its check for HTTP requests.
 func TestHTTP2(t *testing.T) {
+	t.Parallel()
 	out := alone(t, within+`
 paceline agent --name n1 --data-dir data --bootstrap-expect 1 --open-api --redis-addr 127.0.0.1:6379 2>log & pid=$!
 until_ok paceline health --ready

@@ -149,7 +149,7 @@ func TestAnImageKeepsItsUserAndItsVolume(t *testing.T) {
 // TestAStrictNodeSaysWhatItDoesNotAllow deploys an image that needs root, and one that no node may run.
 func TestAStrictNodeSaysWhatItDoesNotAllow(t *testing.T) {
 	t.Parallel()
-	inCI(t)
+	full(t)
 	f := unprivilegedDockerFleet(t, 1, "--allow-artifacts")
 	d := newDrill(f)
 	writeBuildContext(f, filepath.Join(d.dir, "app"))

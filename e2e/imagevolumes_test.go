@@ -60,7 +60,8 @@ func serveImage(t *testing.T) string {
 }
 
 func TestComposeKeepsTheVolumeOfAnImageThatNobodyHasPulled(t *testing.T) {
-	full(t)
+	t.Parallel()
+	inCI(t)
 	needs(t, "docker", "ldd")
 	if err := exec.Command("docker", "info").Run(); err != nil {
 		t.Skipf("no Docker engine answers: %v", err)

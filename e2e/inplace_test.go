@@ -87,7 +87,7 @@ func TestUpgradeInPlace(t *testing.T) {
 // each node survives in the release's process, and the feature level rises after the last node.
 func TestUpgradeInPlaceFromRelease(t *testing.T) {
 	t.Parallel()
-	inCI(t)
+	full(t)
 	from := release.Latest()
 	s := installBinary(t, 3, releaseBinary(t, from))
 	s.reachesLevel(from.Level) // 0.4.0 is ready before that
@@ -292,7 +292,7 @@ func (s *installation) checkSupervision(n *node) {
 // TestUpgradeInPlaceRefusals has one node refuse each upgrade that would do harm.
 func TestUpgradeInPlaceRefusals(t *testing.T) {
 	t.Parallel()
-	inCI(t)
+	full(t)
 	s := install(t, 1)
 	n := s.nodes[0]
 

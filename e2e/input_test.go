@@ -102,6 +102,7 @@ func TestTwin(t *testing.T) {
 
 // TestBusyPorts starts nodes whose ports are taken.
 func TestBusyPorts(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	f := newFleet(t, 1)
 	n := f.nodes[0]
@@ -118,6 +119,7 @@ func TestBusyPorts(t *testing.T) {
 // TestOpenBind refuses to serve other machines by accident: a cluster without a key has no
 // certificates.
 func TestOpenBind(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	f := running(t, 1, "--insecure")
 	n := f.nodes[0]
@@ -129,6 +131,7 @@ func TestOpenBind(t *testing.T) {
 // TestUnreachableJoin starts one node of three: it says whom it waits for,
 // tries again and again, and is part of the cluster once the others are there.
 func TestUnreachableJoin(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	f := newFleet(t, 3)
 	first := f.nodes[0]
@@ -196,6 +199,7 @@ func TestNoQuorum(t *testing.T) {
 
 // TestBadRequests sends what no node may accept.
 func TestBadRequests(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	f := running(t, 1)
 	c := f.nodes[0].cli()
@@ -258,6 +262,7 @@ func described(t testing.TB, c *client.Client) string {
 // TestOnce sends writes again under the same Idempotency-Key, to every node
 // and after a change of leader: the answer is that of the first one.
 func TestOnce(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	f := running(t, 3)
 	mustPut(t, f.any(), "idle", "")

@@ -111,7 +111,7 @@ func (f *fleet) twins() {
 // TestReadopt stops and kills a node and starts it again: it finds its
 // instances by their processes, and never makes another copy.
 func TestReadopt(t *testing.T) {
-	inCI(t)
+	full(t)
 	f := running(t, 3)
 	group(t, f, "web", 6, 9, sample())
 	before := f.pids("web")
@@ -147,6 +147,7 @@ func TestReadopt(t *testing.T) {
 // TestReadoptAll kills all nodes and starts them again: the instances have
 // run on all the time and are the same.
 func TestReadoptAll(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	f := running(t, 3)
 	group(t, f, "web", 6, 9, sample())
@@ -188,6 +189,7 @@ func TestNodeLost(t *testing.T) {
 // TestDrainNode moves instances away from a node, and never has fewer than
 // the minimum that serve.
 func TestDrainNode(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	f := running(t, 3)
 	const size = 6

@@ -29,6 +29,7 @@ http {
 
 // TestSharedVolumesAndMountedFiles has nginx serve what another group writes, through deploys, a move and a restore.
 func TestSharedVolumesAndMountedFiles(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	needs(t, "docker", "nginx", "curl")
 	if err := exec.Command("docker", "info").Run(); err != nil {
@@ -73,6 +74,9 @@ func TestSharedVolumesAndMountedFiles(t *testing.T) {
 	d.run(f, []byte("[ -e /static/.env ] || (echo > /srv/x) || (echo > /etc/nginx.conf) || (echo > /static/x) || (echo > /run/secrets/key) || exit 7"), 7, "exec -i front -- /bin/sh")
 	d.run(f, nil, 0, "volume get app/data", "front")
 	d.run(f, nil, 5, "group delete app", "is mounted by group front")
+	if !isFull() {
+		return
+	}
 
 	write("nginx.conf", fmt.Sprintf(frontConfiguration, "two"))
 	d.run(f, nil, 0, "deploy front --mount nginx.conf:/etc/nginx.conf")

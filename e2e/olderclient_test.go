@@ -6,12 +6,11 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/internal/testing/release"
-	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // TestOlderCLIKeepsNewerSettings deploys and applies with the CLI of 0.2.0, as a pipeline that nobody has upgraded does.
 func TestOlderCLIKeepsNewerSettings(t *testing.T) {
-	tier.Require(t, tier.CI)
+	full(t)
 	t.Parallel()
 	second, err := release.Find("0.2.0")
 	must(t, err)

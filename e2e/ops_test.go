@@ -192,6 +192,7 @@ func (f *fleet) matches(name string) {
 
 // TestRecover loses two nodes of three for good and goes on with the third.
 func TestRecover(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	f := running(t, 3)
 	for i := range 10 {
@@ -318,6 +319,7 @@ func (n *node) endsInstances(own []record) {
 // TestRemoveLiving: a node that is alive is removed only by force, and ends with
 // its instances.
 func TestRemoveLiving(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	f := running(t, 3)
 	group(t, f, "web", 3, 6, sample())

@@ -29,7 +29,7 @@ func TestPartitions(t *testing.T) {
 		{"leader and one follower cut from each other", func(a *node, o []*node) { w.cut(a, o[0]) }, false},
 		{"followers cut from each other", func(_ *node, o []*node) { w.cut(o[0], o[1]) }, false},
 	}
-	for i, k := range kinds {
+	for i, k := range kinds[:rounds(1, len(kinds))] {
 		t.Run(k.name, func(t *testing.T) {
 			l.goesOn(20)
 			leader := f.leader()
@@ -84,7 +84,7 @@ func (l *load) coldReads(t *testing.T, n *node, key string) {
 // TestGossipCut loses gossip only: that is a hint and no more, so nothing may
 // be taken for dead.
 func TestGossipCut(t *testing.T) {
-	inCI(t)
+	full(t)
 	f, w := cutFleet(t, 3)
 	group(t, f, "web", 3, 3, sample())
 	before := f.ids("web")

@@ -5,8 +5,6 @@ package e2e_test
 import (
 	"strings"
 	"testing"
-
-	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // asOnMacOS leaves only 127.0.0.1, and has $paceline run as an ordinary user, in a directory that is removed at the end.
@@ -22,11 +20,11 @@ paceline="setpriv --reuid 65534 --regid 65534 --clear-groups $own/paceline"
 nothing_runs() { ! grep -qs 'PACELINE_INSTANCE=' /proc/[0-9]*/environ; }
 `
 
-// TestPortableDemo runs the demo as macOS does. CI interrupts it after the failover.
+// TestPortableDemo runs the demo as macOS does.
 func TestPortableDemo(t *testing.T) {
+	full(t)
 	needs(t, "setpriv")
-	const afterFailover, end = "Add more load", "demo shards"
-	last := tier.Pick(afterFailover, afterFailover, end)
+	const last = "demo shards"
 
 	out := alone(t, asOnMacOS+`
 PACELINE_PORTABLE_DRIVER=true $paceline demo --dir "$own/data" >out 2>&1 & demo=$!
@@ -44,6 +42,7 @@ until_ok nothing_runs`)
 }
 
 func TestPortableDev(t *testing.T) {
+	t.Parallel()
 	needs(t, "setpriv")
 	alone(t, asOnMacOS+`
 timeout 60 paceline dev --portable-driver 2>&1 | grep 'never run as root'

@@ -194,6 +194,7 @@ func TestProjects(t *testing.T) {
 
 // TestLinksByName has a migration reach a linked Redis by name on its image's port, with a password from a reference.
 func TestLinksByName(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	f, image := containerFleet(t, 1)
 

@@ -22,7 +22,7 @@ import (
 // as the manual prints them. Every key that had a replica on a survivor must be readable afterwards,
 // and every other key after the import.
 func TestRecoveryProcedure(t *testing.T) {
-	inCI(t)
+	full(t)
 	steps := recoverySteps(t)
 	stop, inspect, force, rejoin, listNodes, recoverKeyspace := steps[0], steps[1], steps[2], steps[3], steps[4], steps[5]
 	removeNode, check, importKeys := steps[6], steps[7], steps[8]
@@ -120,7 +120,7 @@ func TestRecoveryProcedure(t *testing.T) {
 // unreachable but still listed as ready. That is an error, not a recovery of 0 shards.
 func TestKeyspaceRecoverTooEarly(t *testing.T) {
 	t.Parallel()
-	inCI(t)
+	full(t)
 	f := running(t, 3)
 	f.keyspace(fsm.Keyspace{Name: "orders", Shards: 16, Replicas: 1})
 	for _, n := range f.nodes {

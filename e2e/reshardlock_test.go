@@ -13,6 +13,7 @@ import (
 )
 
 func TestLockSurvivesReshard(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	f := running(t, 3)
 	f.keyspace(fsm.Keyspace{Name: "locks", Shards: 32})

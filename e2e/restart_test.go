@@ -123,7 +123,7 @@ func TestStartAlone(t *testing.T) {
 // first moment until it is ready.
 func TestRestartsTellTheTruth(t *testing.T) {
 	t.Parallel()
-	inCI(t)
+	full(t)
 	f := withDNS(t)
 	l := begin(t, f)
 	var r findings

@@ -164,6 +164,7 @@ func TestRolloutIsJudged(t *testing.T) {
 // with the exit code that its comment names, or with 0.
 func TestDeploymentsGuide(t *testing.T) {
 	t.Parallel()
+	full(t)
 	out := runGuide(t, "../docs/rollouts.md", "")
 	for _, part := range []string{"3 of 3 healthy", "3 of 3 replaced", "is already running", "no such key db_url", "rolled back to v2", "web v2 → v1", "is paused"} {
 		if !strings.Contains(out, part) {
@@ -175,6 +176,7 @@ func TestDeploymentsGuide(t *testing.T) {
 // TestMigrationsGuide does the same with docs/migrations.md.
 func TestMigrationsGuide(t *testing.T) {
 	t.Parallel()
+	full(t)
 	out := runGuide(t, "../docs/migrations.md", "")
 	for _, part := range []string{"migrate up: schema 1", "run 2 (migrate up) failed", "SCHEMA: is not set", "migrate status: schema 1", "timed out after 300ms"} {
 		if !strings.Contains(out, part) {

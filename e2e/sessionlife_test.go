@@ -292,6 +292,7 @@ http {
 
 // TestCacheInFrontSharesNoSession has several clients fetch the same URLs through nginx's cache.
 func TestCacheInFrontSharesNoSession(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	nginx := tier.RequireProgram(t, "nginx")
 

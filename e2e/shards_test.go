@@ -25,14 +25,13 @@ import (
 // TestShardedApplication writes to the example application while its instances come, go, are
 // killed and are frozen for longer than they may be, and while it is pinned and resharded. No acknowledged write is lost.
 func TestShardedApplication(t *testing.T) {
-	inCI(t)
+	full(t)
 	dir, err := os.MkdirTemp("", "paceline-shards-") // the instances' user must get in
 	must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	data := filepath.Join(dir, "data")
 	must(t, errors.Join(os.Chmod(dir, 0o755), os.Mkdir(data, 0o777), os.Chmod(data, 0o777)))
 	must(t, harness.Build(dir+"/", "examples/shardstore"))
-	parallelIfPaced(t) // after the build, which the nodes of other tests would starve
 	f := running(t, 3, "--allow", dir+"/")
 	tmpl := sample()
 	tmpl.Name, tmpl.Command, tmpl.Environment = "store", filepath.Join(dir, "shardstore"), map[string]string{"DATA": data}

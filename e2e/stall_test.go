@@ -73,7 +73,7 @@ func thawDisk(t testing.TB, n *node) {
 // TestStalledDisk stalls the leader's disk under load: Raft alone would go on
 // with heartbeats and hang every write for ever.
 func TestStalledDisk(t *testing.T) {
-	inCI(t)
+	full(t)
 	f := loopFleet(t, 3)
 	l := begin(t, f)
 	for round := range repeats(2, 10) {
@@ -93,7 +93,5 @@ func TestStalledDisk(t *testing.T) {
 	}
 	l.finish(true)
 	f.equalStates()
-	if isFull() { // a condition outlasts its cause by 10 s
-		statusClears(t, f.nodes)
-	}
+	statusClears(t, f.nodes)
 }

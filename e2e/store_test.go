@@ -52,6 +52,7 @@ func TestStore(t *testing.T) {
 // TestStoreAfterLostQuorum recovers a cluster from one node. The others come back without their part of the
 // cluster's log, but with their stores: no acknowledged write is lost.
 func TestStoreAfterLostQuorum(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	f := running(t, 3)
 	f.keyspace(fsm.Keyspace{Name: "orders", Shards: 16})

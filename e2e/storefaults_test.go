@@ -15,8 +15,7 @@ import (
 // TestStoreFaults does to one node with shards what disks, operators and clients do. Each time writes go on at
 // the others, and all shards are where they should be soon after. No acknowledged write is lost, and none is read old.
 func TestStoreFaults(t *testing.T) {
-	parallelIfPaced(t)
-	inCI(t)
+	full(t)
 	f := loopFleet(t, 3)
 	create := func(name string) {
 		t.Helper()
@@ -75,19 +74,15 @@ func TestStoreFaults(t *testing.T) {
 		t.Log(fault.name)
 		fault.begin()
 		f.written(writers)
-		if isFull() {
-			for _, want := range fault.named {
-				statusNames(t, f.others(victim), want)
-			}
+		for _, want := range fault.named {
+			statusNames(t, f.others(victim), want)
 		}
 		fault.heal()
 		f.whole()
 		f.settled("orders", 3)
 		f.settled("drafts", 3)
 		f.written(writers)
-		if isFull() {
-			statusClears(t, f.nodes)
-		}
+		statusClears(t, f.nodes)
 	}
 	for _, n := range f.nodes {
 		if list, err := n.cli().ListKeys(t.Context(), "drafts", ""); err != nil || len(list.Items) != 0 {

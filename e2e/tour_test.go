@@ -13,7 +13,7 @@ import (
 
 // TestComposeTour runs docs/tour.md as it is printed, each time on a new cluster and with another leader.
 func TestComposeTour(t *testing.T) {
-	inCI(t)
+	full(t)
 	t.Parallel()
 
 	for round := range repeats(1, 10) {

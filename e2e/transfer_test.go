@@ -13,7 +13,7 @@ import (
 // TestTransfers hands leadership to living, stopped and frozen nodes in turn, while a client writes.
 // No write may fail. The longest one is logged.
 func TestTransfers(t *testing.T) {
-	inCI(t)
+	full(t)
 	f := running(t, 3)
 	var longest time.Duration
 

@@ -17,17 +17,19 @@ import (
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
-// fromEachRelease runs a test with three nodes of each release in the nightly tier, and of only one before it.
-func fromEachRelease(t *testing.T, inCI release.Release, test func(t *testing.T, f *releaseFleet)) {
+// fromEachRelease runs a test with three nodes of each release in the nightly tier, and of only the latest before it.
+func fromEachRelease(t *testing.T, test func(t *testing.T, f *releaseFleet)) {
 	tier.Require(t, tier.CI)
 	t.Parallel()
 
 	for _, from := range release.List() {
 		t.Run(from.Name(), func(t *testing.T) {
-			if from != inCI {
+			if from != release.Latest() {
 				tier.Require(t, tier.Nightly)
 			}
-			t.Parallel()
+			if isFull() { // a parallel subtest starts after all other tests, so the one of CI would run alone at the end
+				t.Parallel()
+			}
 			test(t, runningRelease(t, from))
 		})
 	}
@@ -64,7 +66,7 @@ func (f *releaseFleet) replace(n *node, bin string, traffic *upgradeTraffic) {
 // TestRollingUpgrade replaces the release node by node, under traffic. While one node and while
 // two are new, an old and a new one each lead, and the cluster is changed through both.
 func TestRollingUpgrade(t *testing.T) {
-	fromEachRelease(t, release.Latest(), func(t *testing.T, f *releaseFleet) {
+	fromEachRelease(t, func(t *testing.T, f *releaseFleet) {
 		inv := f.fill(false) // the new binary replays the release's whole log
 		f.startChurn()
 		traffic := f.startTraffic(inv)
@@ -94,7 +96,7 @@ func TestRollingUpgrade(t *testing.T) {
 // TestHeldUpgradeRollsBack upgrades the latest release with its level held, has the new binary write
 // every kind of data, and returns to the release node by node, under traffic.
 func TestHeldUpgradeRollsBack(t *testing.T) {
-	tier.Require(t, tier.CI)
+	full(t)
 	t.Parallel()
 	f := runningRelease(t, release.Latest())
 	for _, n := range f.nodes {
@@ -129,7 +131,8 @@ func TestHeldUpgradeRollsBack(t *testing.T) {
 // TestStopAllUpgrade stops every node and starts the new binary on the release's Raft snapshots.
 // Then it restores the release's backup, into that cluster and into a new one.
 func TestStopAllUpgrade(t *testing.T) {
-	fromEachRelease(t, release.List()[0], func(t *testing.T, f *releaseFleet) {
+	full(t)
+	fromEachRelease(t, func(t *testing.T, f *releaseFleet) {
 		inv := f.fill(true)
 		f.noMismatch()
 		for _, n := range f.nodes {

@@ -13,6 +13,7 @@ import (
 // TestInstanceUser runs a node as root in a directory that only root may enter,
 // with a binary in another such one.
 func TestInstanceUser(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	needs(t)
 	f := newFleet(t, 1)

@@ -360,7 +360,7 @@ var ends = []struct {
 // these instances any more.
 func TestVanishedNode(t *testing.T) {
 	inCI(t)
-	for _, k := range ends {
+	for _, k := range ends[:rounds(1, len(ends))] {
 		t.Run(k.name, func(t *testing.T) {
 			f, w := cutFleet(t, 3)
 			services(t, f)

@@ -18,7 +18,7 @@ import (
 // first on the volume's node, then on all nodes.
 func TestDataDirectoryWithOnlyVolumes(t *testing.T) {
 	t.Parallel()
-	inCI(t)
+	full(t)
 	f := running(t, 3)
 	deploy := []string{"deploy", "db", "--command", fsm.SampleCommand, "--check", "tcp", "--volume", "data"}
 	f.cli(deploy...)

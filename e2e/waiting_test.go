@@ -16,6 +16,7 @@ import (
 
 // A waiter on each node takes the lock of docs/key-value.md in turn: after a release, and after the expiry of the others'.
 func TestLockWaitersTakeTurns(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	f := running(t, 3)
 	f.keyspace(fsm.Keyspace{Name: "locks", Shards: 1})

@@ -15,6 +15,7 @@ import (
 // TestScaleFromZero has clients ask for a group that has no instance: each
 // request, at whichever node, waits until one has started. None fails.
 func TestScaleFromZero(t *testing.T) {
+	t.Parallel()
 	inCI(t)
 	f := running(t, 3)
 	tmpl := sample()

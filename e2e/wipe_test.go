@@ -13,7 +13,7 @@ import (
 // TestNewDisk gives a dead voter a new, empty disk, in the way that the guide
 // tells: it is removed first, and joins as a node that knows nothing.
 func TestNewDisk(t *testing.T) {
-	inCI(t)
+	full(t)
 	f := running(t, 3)
 	l := begin(t, f)
 	n := f.leader()
