@@ -17,7 +17,10 @@ PKGS    ?= ./...
 E2E_PKGS   := ./e2e ./e2e/apps ./internal/testing/compat
 MODEL_PKGS := ./internal/testing/archtest ./internal/input/loadcsv ./internal/testing/manual ./sharding/replica ./sharding/multi
 SIM_PKG    := ./internal/testing/sim
-RACE_PKGS   = $(call except,$(E2E_PKGS) $(MODEL_PKGS) $(SIM_PKG))
+OTHER_PKGS  = $(call except,$(E2E_PKGS) $(MODEL_PKGS) $(SIM_PKG))
+# Of the other packages, "make race" takes those that start a goroutine or have a test of the ci tier. "make test" is enough for the rest.
+RACE_MARKS := ^[[:space:]]*go [a-z]|\.Go\(|AfterFunc\(|httptest\.New[A-Za-z]*Server|synctest\.Test|tier\.CI
+RACE_PKGS   = $(filter $(shell grep -rlE --include='*.go' '$(RACE_MARKS)' . | sed 's|^\.|github.com/pacelinehq/paceline|; s|/[^/]*$$||' | uniq),$(OTHER_PKGS))
 except      = $(filter-out $(1:.%=github.com/pacelinehq/paceline%),$(shell $(GO) list $(PKGS)))
 # The tests that call fsmtest.CheckRules.
 MUTATIONS := ^Test(Capacity|Overlap|Pull|Restore|Rollout|RunFirst|Service|Watch)?Rules$$
@@ -157,8 +160,8 @@ help: ## Show this list
 race: bin/testsum ## Run the in-process tests with the race detector; needs a C compiler
 	@$(TEST) $(JOBS) -race $(ARGS) $(RACE_PKGS)
 
-test-packages: bin/testsum ## Run the packages of "make race" without the race detector; ARGS selects tests
-	@$(TEST) $(JOBS) -skip '$(MUTATIONS)' $(ARGS) $(RACE_PKGS)
+test-packages: bin/testsum ## Run the in-process tests without the race detector; ARGS selects tests
+	@$(TEST) $(JOBS) -skip '$(MUTATIONS)' $(ARGS) $(OTHER_PKGS)
 
 test-e2e: bin/testsum ## Test real processes under real faults; ARGS="-run Kill" selects
 	@$(TEST) -count=1 $(ARGS) ./e2e

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // documented is an operation as a reader of the OpenAPI document sees it.
@@ -87,6 +88,7 @@ func isWebSocket(path string) bool { return strings.HasSuffix(path, "/console") 
 
 // Every operation has an example, which succeeds with a response that fits the document.
 func TestEveryExampleSucceeds(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	c := readContract(t, newAPI(t))
 	for _, r := range httpapi.Routes() {
 		t.Run(r.ID, func(t *testing.T) {

@@ -14,11 +14,14 @@ import (
 	"strings"
 	"testing"
 	"unicode"
+
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // fielddocs.json has the Go comments of the API's types, for the OpenAPI
 // document of a binary that has no sources: "Group" and "Group.minSize".
 func TestFieldDocs(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	docs := map[string]string{}
 	for _, dir := range []string{"../fsm/types", "../fsm", "../fsm/affinity", "../client", "."} {
 		files, err := filepath.Glob(dir + "/*.go")

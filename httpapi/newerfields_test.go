@@ -15,6 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/testing/kindtest"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 var sampleDigest = "sha256:" + strings.Repeat("a", 64)
@@ -171,6 +172,7 @@ func jsonText(v any) string {
 // TestOlderClientsKeepEveryNewerField omits each field alone as a client of the level below it, and
 // then all that each release does not know. No way of writing may change the resource.
 func TestOlderClientsKeepEveryNewerField(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	a := newWithSamples(t)
 	for _, s := range resourceSamples {
 		stored, etag := s.read(a)

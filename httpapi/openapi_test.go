@@ -20,6 +20,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/testing/kindtest"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // contract is the OpenAPI document as its readers see it, with a validator that
@@ -130,6 +131,7 @@ func closeSchemas(t *testing.T, doc any) {
 
 // The answers to every GET, and to requests that fail, are as the document says.
 func TestAnswersAreAsDescribed(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	a := newAPI(t, withHistory(t), func(c *httpapi.Config) {
 		c.Fleet, c.Notifiers = fakeFleet{}, anyURL{}
 		c.NodeMetrics = func(context.Context, string) ([]byte, error) { return []byte("up 1\n"), nil }

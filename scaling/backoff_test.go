@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling"
 )
 
@@ -86,6 +87,7 @@ func (s *scene) play(d time.Duration, works bool) (launched []time.Duration, ful
 // TestTrials: a group that is held back tries one launch again and again, and
 // is complete soon after the cause is gone.
 func TestTrials(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	for _, k := range []struct {
 		name   string
 		level  int

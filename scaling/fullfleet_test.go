@@ -232,6 +232,7 @@ func (f *fullFleet) disturb(rng *rand.Rand, name, node string) {
 
 // TestFullFleets checks the rules for scarce capacity on random fleets.
 func TestFullFleets(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	var seen fleetCounts
 	for seed := range tier.Seeds(6, 6, 80_000) {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
@@ -252,6 +253,7 @@ func TestFullFleets(t *testing.T) {
 
 // TestFullFleetsFindPlantedBugs proves that the oracle sees a breach of each invariant.
 func TestFullFleetsFindPlantedBugs(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	dropStops := func(cause string) func(*fullFleet, []fsm.Command) []fsm.Command {
 		return func(_ *fullFleet, list []fsm.Command) []fsm.Command {
 			return slices.DeleteFunc(list, func(c fsm.Command) bool {

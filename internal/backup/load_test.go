@@ -13,6 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 var beforeStart = client.RestoreOptions{LoadBeforeStart: []string{"volume/db"}}
@@ -280,6 +281,7 @@ var faults = map[string]func(w *world, since int, do func() error) error{
 }
 
 func TestARestoreInterruptedAtEachStep(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	for name, fault := range faults {
 		for _, test := range []struct {
 			program program

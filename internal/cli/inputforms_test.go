@@ -19,6 +19,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/input/textfile/textfiletest"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // emptyCluster serves the API, and returns a function that runs a command on standard input.
@@ -165,6 +166,7 @@ func saveFleet(random *rand.Rand, docs []any) string {
 
 // However a fleet is saved, it describes the same resources.
 func TestEveryFormOfAFleetIsTheSame(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	t.Parallel()
 	run := emptyCluster(t)
 	plain, _ := json.Marshal(sampleFleet())

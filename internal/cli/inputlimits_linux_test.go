@@ -26,7 +26,7 @@ func numbered(n int, format string) string {
 
 // Each input is refused by a process that the kernel would end after 5 s of CPU, or above 400 MB of data.
 func TestFleetLimitsUnderCaps(t *testing.T) {
-	tier.Require(t, tier.CI)
+	tier.SkipWithRaceDetector(t)
 	t.Parallel()
 	caps := "ulimit -d 400000 && ulimit -t 5"
 	if info, _ := debug.ReadBuildInfo(); slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
@@ -84,6 +84,7 @@ func TestFleetLimitsUnderCaps(t *testing.T) {
 
 // Ten times the resources allocate at most about ten times the memory, in the CLI and the node together.
 func TestPlanGrowsLinearly(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	run := emptyCluster(t)
 	allocated := func(resources int) uint64 {
 		text := "x-env: &env\n" + numbered(10, "  V%[1]s: value\n") +

@@ -21,6 +21,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/testing/kindtest"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // kindColumns are what every kind of resource does, unless its sample has the reason why not.
@@ -40,6 +41,7 @@ var kindColumns = map[string]func(*kindWorld, kindtest.Sample){
 
 // TestEveryKindConforms also fails for an exception that is no longer needed.
 func TestEveryKindConforms(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	for _, s := range kindtest.Samples() {
 		for column, reason := range s.Except {
 			if kindColumns[column] == nil || reason == "" {

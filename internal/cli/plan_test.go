@@ -17,6 +17,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/cli"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // randomFleet draws valid documents. Two fleets share names, and take each other's hosts.
@@ -49,6 +50,7 @@ func randomFleet(t *rapid.T) (docs []string) {
 
 // Each of rapid's checks applies two directories, one over the other.
 func TestRandomDirectories(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	t.Parallel()
 	tempDir := t.TempDir
 	rapid.Check(t, func(t *rapid.T) {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/app"
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // exceptions are the commands that lack what all others have: a verb, a name form, the completion of an
@@ -61,6 +62,7 @@ var verbs = []string{"list", "get", "show", "create", "update", "delete"}
 
 // TestEveryCommandIsRegular runs each command with -o json, and then walks the command tree.
 func TestEveryCommandIsRegular(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	dir, err := filepath.Abs("testdata/regular") // the working directory changes
 	if err != nil {
 		t.Fatal(err)

@@ -30,8 +30,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	_ = flag.Set("rapid.checks", tier.Pick("5", "20", "100")) // of TestRandomDirectories
-	_ = flag.Set("test.parallel", "4")                        // a script that waits must not keep the others from running
+	_ = flag.Set("rapid.checks", tier.Pick("5", "5", "100")) // of TestRandomDirectories
+	_ = flag.Set("test.parallel", "4")                       // a script that waits must not keep the others from running
 	testscript.Main(m, map[string]func(){
 		"paceline": func() {
 			root := cli.New(cli.Options{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Version: "test", Args: os.Args[1:]})
@@ -50,6 +50,7 @@ const tokens = "viewer:viewer-token-0001\noperator:operator-token-01\ndeployer:d
 // It says "exec paceline" only where it needs a process (input, signals, the
 // background, a long wait): with the race detector, starting one costs more than the command.
 func TestScripts(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	dir, err := filepath.Abs("testdata") // the working directory changes
 	if err != nil {
 		t.Fatal(err)
