@@ -15,6 +15,8 @@ func (s *State) RunObstacle(g *Group, r Release, n *Node) string {
 		return "it lacks the group's zone or node labels"
 	case g.IsExposedOn(n):
 		return "its instances listen on a public address"
+	case s.MemberNodes(g)[n.Name] != "":
+		return "it has member " + s.MemberNodes(g)[n.Name] + " of set " + g.Set
 	case err != nil:
 		return ""
 	case !slices.Contains(n.Drivers, t.Driver):

@@ -275,7 +275,7 @@ func (c PutGroup) put(tx *Tx) (*Group, error) {
 	if err := tx.resolveVersion(&g); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(tx.checkProject(&g, old), tx.checkStartAfter(&g, old)); err != nil {
+	if err := cmp.Or(tx.checkProject(&g, old), tx.checkStartAfter(&g, old), tx.checkSet(&g, old)); err != nil {
 		return nil, err
 	}
 	if err := tx.sizeToNodes(&g); err != nil {

@@ -281,6 +281,11 @@ func (c StopInstances) Apply(tx *Tx) (any, error) {
 		if !i.State.Active() || c.SpareProtected && i.Protection.InForce(tx.Meta.Time) {
 			continue
 		}
+		if c.Term != 0 { // a user's stop takes no turn
+			if err := tx.checkTurn(i); err != nil {
+				return nil, err
+			}
+		}
 		to := Draining
 		if i.State == Planned {
 			to = Stopped

@@ -61,6 +61,9 @@ func (c LaunchInstances) place(tx *Tx, extraVariables int) ([]*Instance, error) 
 	if err := tx.checkRunFirst(g.Name); err != nil && c.Release.SameVersion(g.Release()) {
 		return nil, err
 	}
+	if err := tx.checkUpdateTurn(g, c.Release); err != nil {
+		return nil, err
+	}
 	if err := tx.checkDumpsLoaded(c.Group, false); err != nil {
 		return nil, err
 	}
@@ -129,6 +132,9 @@ func (tx *Tx) launch(g *Group, l Launch, c LaunchInstances, extraVariables int) 
 		return nil, Errorf(Conflict, "instance", l.ID, "exists already")
 	}
 	if err := tx.checkManualLaunchesSince(l); err != nil {
+		return nil, err
+	}
+	if err := tx.checkApart(g.Name, l.Node); err != nil {
 		return nil, err
 	}
 

@@ -149,6 +149,9 @@ func (c RegisterNode) Apply(tx *Tx) (any, error) {
 		n.Stopping = false
 		n.resumeDrain(drain)
 	}
+	if n.State == NodeStateDraining && tx.hasActiveMember(n.Name) { // a member catches up from the return of its node
+		n.Since = tx.Meta.Time
+	}
 	row := put(tx, &tx.State.Nodes, &n)
 	tx.noteMachineJoined(row)
 	tx.handOverMachines("")

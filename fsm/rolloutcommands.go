@@ -56,6 +56,9 @@ func (c AdvanceRollout) Apply(tx *Tx) (any, error) {
 	if c.State == RolloutRollingBack {
 		tx.giveRelease(g, r.From)
 	}
+	if c.State != r.State && (c.State == RolloutRollingBack || c.State == RolloutFailed) {
+		tx.rollBackWaitingMembers(g, "failed")
+	}
 	tx.notifyFailedRollout(r, c.RolloutProgress)
 	return tx.moveRollout(&next, c.State, c.Outcome), nil
 }
@@ -100,6 +103,7 @@ func (c RollBackGroup) Apply(tx *Tx) (any, error) {
 		if err := tx.checkShares(g.Name); err != nil {
 			return nil, err
 		}
+		tx.rollBackWaitingMembers(g, "was rolled back")
 		return tx.moveRollout(r, RolloutRollingBack, tx.byActor("taken back", c.Reason)), nil
 	}
 	to, err := tx.earlierRelease(g, c.Version)
@@ -115,6 +119,7 @@ func (c RollBackGroup) Apply(tx *Tx) (any, error) {
 	if err := cmp.Or(tx.checkNewPorts(ports), tx.checkShares(g.Name)); err != nil { // another group may have taken the old version's port
 		return nil, err
 	}
+	tx.rollBackWaitingMembers(g, "was rolled back")
 	return r, nil
 }
 

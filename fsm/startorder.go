@@ -258,6 +258,11 @@ func (s *State) lackOf(d Dependency) string {
 		return ""
 	}
 
+	// A set works without any one of its members.
+	if s.otherMemberServes(g) {
+		return ""
+	}
+
 	// An old version that serves will do if the new one has failed: it must not hold up a fix of its dependents.
 	rollout := s.ActiveRollout(g.Name)
 	hasFailed := rollout != nil && rollout.State == RolloutFailed

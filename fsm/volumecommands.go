@@ -241,5 +241,5 @@ func (c AdoptVolume) check(s *State, vs *VolumeSet, v Volume) error {
 			return Errorf(Conflict, "volume", title, "must be on node %s, like %s", vs.Node, vs.Title(other.Name))
 		}
 	}
-	return s.checkNotBeingRemoved(c.Node)
+	return cmp.Or(s.checkNotBeingRemoved(c.Node), s.checkApart(c.Group, c.Node))
 }

@@ -19,7 +19,8 @@ type MovePhase string
 const (
 	// MoveCopying copies the files while the instance runs.
 	MoveCopying MovePhase = "copying"
-	// MoveWaiting starts no further run, and waits for the end of those that have begun.
+	// MoveWaiting starts no further run, and waits for the end of those that have begun. A member of a set also waits
+	// for its turn to stop.
 	MoveWaiting MovePhase = "waiting"
 	// MoveFrozen stops the instance and copies the rest.
 	MoveFrozen MovePhase = "frozen"
@@ -338,14 +339,14 @@ func (c FreezeVolumes) Apply(tx *Tx) (any, error) {
 }
 
 // FreezeWaits reports whether the move of a group's volumes must not stop their users yet: runs use them or the
-// volumes that move with them, or those are still being copied.
+// volumes that move with them, or those are still being copied, or the group is a member of a set and must wait its turn.
 func (s *State) FreezeWaits(group string) bool {
 	hasRuns := func(owner string) bool {
 		_, runs := s.VolumeUsers(owner)
 		return len(runs) > 0
 	}
 	isBehind := func(other *VolumeSet) bool { return other.isCopying() || (other.Move != nil && hasRuns(other.Group)) }
-	return hasRuns(group) || slices.ContainsFunc(s.ConnectedSets(group), isBehind)
+	return hasRuns(group) || s.moveAwaitsTurn(group) || slices.ContainsFunc(s.ConnectedSets(group), isBehind)
 }
 
 // checkCompanionsFollow refuses a move that would leave behind volumes which some group needs beside these.

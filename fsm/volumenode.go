@@ -46,9 +46,16 @@ func (s *State) setsOfGroup(group string) []*VolumeSet {
 }
 
 // AcceptsLaunches reports whether a node's state allows a new instance or run of a group. A draining node
-// accepts those of the groups whose volumes it holds, because they can run nowhere else.
+// accepts those of the groups whose volumes it holds, because they can run nowhere else. It accepts no member of a
+// set, whose other members do the work meanwhile.
 func (s *State) AcceptsLaunches(n *Node, group string) bool {
-	return n.State == NodeStateReady || (n.State == NodeStateDraining && s.VolumeNode(group) == n.Name)
+	if n.State != NodeStateDraining {
+		return n.State == NodeStateReady
+	}
+
+	g, exists := s.Groups.Get(group)
+	isMember := exists && g.Set != ""
+	return !isMember && s.VolumeNode(group) == n.Name
 }
 
 // IsBeingRemoved reports whether the removal of the node has begun, so that it accepts no volume.

@@ -83,7 +83,11 @@ func (i *PlanItem) explainVolumes(s *State, old *Group, before *VolumeSet) {
 		}
 	}
 
-	if isRollout && len(after.Attached()) > 0 && old.Desired > 0 {
+	switch {
+	case !isRollout || len(after.Attached()) == 0 || old.Desired == 0:
+	case g.Set != "":
+		i.say("is updated in turn with the other members of set %s", g.Set)
+	default:
 		i.say("is down from the stop of its instance until the next one is healthy")
 	}
 }

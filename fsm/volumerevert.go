@@ -276,7 +276,8 @@ func (c RevertVolumes) Apply(tx *Tx) (any, error) {
 
 // RevertTarget returns the volumes that [RevertVolumes] would return to, or why it would be refused.
 func (s *State) RevertTarget(group, id string) (*EarlierVolumes, error) {
-	if _, err := s.livingGroup(group); err != nil {
+	g, err := s.livingGroup(group)
+	if err != nil {
 		return nil, err
 	}
 	vs, exists := s.VolumeSets.Get(group)
@@ -295,6 +296,9 @@ func (s *State) RevertTarget(group, id string) (*EarlierVolumes, error) {
 	}
 
 	if err := cmp.Or(vs.checkNoFallback(), s.checkNotBeingRemoved(to.Node), s.checkNoRunOnVolumes(group)); err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(s.checkNoMemberHasData(g), s.checkApart(group, to.Node)); err != nil {
 		return nil, err
 	}
 	return to, nil

@@ -6,10 +6,10 @@ import (
 )
 
 // StrategyOf returns the rollout strategy that applies to a group. One with volumes stops its instance first, unless
-// they allow an overlap.
+// they allow an overlap. A member of a set always does.
 func (s *State) StrategyOf(g *Group) Update {
 	u := g.Strategy()
-	if s.NeedsVolumes(g) && !s.overlaps(g) {
+	if g.Set != "" || (s.NeedsVolumes(g) && !s.overlaps(g)) {
 		u.MaxSurge, u.MaxUnavailable = new(0), 1
 	}
 	return u
@@ -137,6 +137,9 @@ func (tx *Tx) placeOnVolumes(group, node string) error {
 
 	for _, name := range tx.SharingGroups(group) {
 		if vs := tx.AttachedVolumes(name); vs != nil && isPending(vs) {
+			if err := tx.checkApart(name, node); err != nil {
+				return err
+			}
 			vs = vs.clone()
 			vs.bind(node)
 			tx.storeVolumes(vs)

@@ -99,6 +99,8 @@ func (s *State) WatchObstacle(g *Group, r *Rollout) string {
 		return "the new version may have converted the data on its volume"
 	case s.CheckMounts(g.Name, r.From) != nil:
 		return fmt.Sprintf("%s has other volumes", r.FromName())
+	case g.Set != "":
+		return "a member of a set has no place for another instance"
 	case g.EveryNode:
 		return "a group that runs on every node has no place for another instance"
 	case g.Update.Surge(g.Desired) == 0:

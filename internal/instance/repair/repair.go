@@ -24,6 +24,8 @@ func Obstacle(s *fsm.State, g *fsm.Group, i *fsm.Instance, now time.Time) string
 	switch {
 	case s.NeedsVolumes(g):
 		return "a group with volumes cannot start a replacement first"
+	case g.Set != "":
+		return "a member of a set cannot start a replacement first"
 	case g.EveryNode:
 		return "a group that runs on every node cannot start a replacement first"
 	case g.Update.Surge(g.Desired) == 0:
