@@ -33,7 +33,10 @@ func (d drainProgress) status() client.DrainStatus {
 	}
 
 	for _, g := range d.state.Groups.All() {
-		if d.state.VolumeNode(g.Name) != d.node.Name {
+		switch {
+		case g.Set != "":
+			out.Pending = append(out.Pending, d.ofMember(g)...)
+		case d.state.VolumeNode(g.Name) != d.node.Name:
 			out.Pending = append(out.Pending, d.ofGroup(g)...)
 		}
 	}
@@ -62,11 +65,16 @@ func (d drainProgress) staying() (list []client.DrainStaying) {
 		for _, v := range vs.Volumes {
 			title := vs.Title(v.Name)
 			s := client.DrainStaying{Kind: "volume", Name: title, Message: fmt.Sprintf("volume %s stays on node %s", title, vs.Node)}
-			if v.Attached && d.state.Groups.Has(group) {
+			s.Hint = fmt.Sprintf("to move it: paceline volume move %s NODE", title)
+
+			switch g, exists := d.state.Groups.Get(group); {
+			case !v.Attached || !exists:
+			case g.Set != "":
+				s.Message += fmt.Sprintf(", and member %s of set %s does not run while the node is drained", group, g.Set)
+				s.Hint = d.state.DrainedMemberHint(g, vs.Node)
+			default:
 				s.Message += ", and so does group " + group
 			}
-
-			s.Hint = fmt.Sprintf("to move it: paceline volume move %s NODE", title)
 			if vs.Move != nil {
 				s.Hint = fmt.Sprintf("its move to node %s is not complete; see: paceline volume get %s", vs.Move.To, title)
 			}
@@ -124,6 +132,36 @@ func (d drainProgress) ofGroup(g *fsm.Group) []client.DrainPending {
 		p.Message += d.ownObstacle()
 	}
 	return []client.DrainPending{p}
+}
+
+// ofMember returns what a member of a set waits for, if anything: its turn to stop, and then its replacement if another
+// node can take it. A member that stays stopped holds up no drain.
+func (d drainProgress) ofMember(g *fsm.Group) []client.DrainPending {
+	hasVolumes := d.state.NeedsVolumes(g)
+	isReplaced := !hasVolumes && d.state.FreeNodeFor(g) != ""
+	for _, i := range d.state.InstancesOf(g.Name) {
+		switch {
+		case i.State.Terminal() || d.state.IsOnDownNode(i):
+		case i.Node == d.node.Name:
+			return []client.DrainPending{d.memberOnNode(g)}
+		default:
+			isReplaced = !hasVolumes
+		}
+	}
+
+	if isReplaced {
+		return d.ofGroup(g)
+	}
+	return nil
+}
+
+// memberOnNode describes a member that has yet to stop.
+func (d drainProgress) memberOnNode(g *fsm.Group) client.DrainPending {
+	message := fmt.Sprintf("node %s still has member %s of set %s", d.node.Name, g.Name, g.Set)
+	if d.explain != nil {
+		message += because(d.explain(g.Name))
+	}
+	return client.DrainPending{Kind: "group", Name: g.Name, Count: 1, Message: message + d.ownObstacle(), Hint: "see: paceline group status " + g.Name}
 }
 
 // ofKeyspace returns what a keyspace waits for, if anything: shards that need the node, and replicas that are being copied.

@@ -196,3 +196,22 @@ func TestDrainNamesVolumesAndDoesNotWaitForThem(t *testing.T) {
 		t.Errorf("got %+v", st)
 	}
 }
+
+func TestDrainStatusWaitsUntilAMemberHasStopped(t *testing.T) {
+	a := newAPI(t)
+	c := a.cluster
+	c.Node(fsm.Node{Name: "old"})
+	c.Node(fsm.Node{Name: "free"})
+	c.RunMember(fsmtest.MemberTemplate("shop-db1"), "old", fsm.CheckPassing)
+	c.Must(fsm.DrainNode{Node: "old", Drain: true})
+	status := func() client.DrainStatus {
+		return want[client.DrainStatus](t, a.do("GET", "/v1/nodes/old/drain/status", ""), 200)
+	}
+
+	wantDrain(t, status(), "shop-db1", "node old still has member shop-db1 of set db", false)
+	c.StopVolumeUsers("shop-db1")
+	wantDrain(t, status(), "shop-db1", "", false)
+	if hint := status().Staying[0].Hint; !strings.Contains(hint, "paceline volume move shop-db1/data free") {
+		t.Errorf("the hint is %q", hint)
+	}
+}

@@ -31,3 +31,6 @@ func (r *Reconciler) Remembered() int {
 func (p *Planner) ObserveOutages(t *outage.Tracker, s *fsm.State, now time.Time, silent []string) {
 	p.outages = t.Observe(s, now, silent, symptomsOf(s, p.Findings, p.Problems))
 }
+
+// Targets are the nodes that the reconciler asks before it carries out the plan.
+func (p Plan) Targets() []string { return p.targets() }

@@ -72,8 +72,8 @@ type GroupPlan struct {
 	// RunNodes are the nodes that get runs, or volumes that await files.
 	RunNodes []string
 
-	// displacesOn are the nodes on which instances of other groups stop for this one.
-	displacesOn []string
+	// reliesOn is [group.Decision.ReliesOn].
+	reliesOn []string
 }
 
 // Backoff is how a group's recent failures hold its next launches back. Failures counts them, and Reason is the newest
@@ -89,13 +89,13 @@ func (p Plan) Commands() []fsm.Command {
 	return list
 }
 
-// targets are the nodes that the plan launches instances on.
+// targets are the nodes that must respond for the plan to work, above all those on which it launches instances.
 func (p Plan) targets() []string {
 	var list []string
 	for _, g := range p.Groups {
 		list = append(list, g.Placement.Nodes...)
 		list = append(list, g.RunNodes...)
-		list = append(list, g.displacesOn...)
+		list = append(list, g.reliesOn...)
 	}
 	slices.Sort(list)
 	return slices.Compact(list)

@@ -149,6 +149,11 @@ func (p *preview) outcome(s *fsm.State, group string) Move {
 		m.Reason = "the group runs on every node; its instance stops after the node's other instances and runs"
 		return m
 	}
+	isMember := exists && row.Set != "" && row.Desired > 0
+	if isMember && m.Stay > 0 {
+		m.Reason = "it stops in its turn: " + s.MemberWait(row, p.now)
+		return m
+	}
 	if s.VolumeNode(group) == p.node && m.Stay > 0 {
 		m.Reason = "its volumes are on the node"
 		return m
@@ -163,6 +168,8 @@ func (p *preview) outcome(s *fsm.State, group string) Move {
 	switch {
 	case m.Stay > 0:
 		m.Reason = cmp.Or(g.obstacle, "the group has too few healthy instances elsewhere")
+	case m.End > 0 && isMember:
+		m.Reason = fmt.Sprintf("it is a member of set %s, and stops; %s", row.Set, s.DrainedMemberHint(row, p.node))
 	case m.End > 0:
 		m.Reason = cmp.Or(g.obstacle, "the group has enough other instances")
 	}

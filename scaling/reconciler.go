@@ -186,12 +186,14 @@ func (r *Reconciler) Spared() map[string]string {
 func (r *Reconciler) plan(p Planner, s *fsm.State) Plan {
 	now := r.cluster.Now()
 	plan := p.Plan(s, now)
-	if r.nodes == nil || len(r.silent(plan.targets())) == 0 {
+	targets := plan.targets()
+	if r.nodes == nil || len(r.silent(targets)) == 0 {
 		return plan
 	}
 	var ready []string
 	for name, n := range s.Nodes.All() {
-		if n.State == fsm.NodeStateReady || (n.State == fsm.NodeStateDraining && len(s.VolumesOn(name)) > 0) {
+		isStillNeeded := n.State == fsm.NodeStateDraining && (len(s.VolumesOn(name)) > 0 || slices.Contains(targets, name))
+		if n.State == fsm.NodeStateReady || isStillNeeded {
 			ready = append(ready, name)
 		}
 	}

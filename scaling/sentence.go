@@ -39,6 +39,7 @@ func (e *GroupExplanation) sentence(g *group.Group) string {
 	c.addHealth(e, g)
 	c.addRollout(e, g)
 	c.addPlacement(g)
+	c.addSet(g)
 
 	c.addIf(e.Draining > 0 && !g.Spec.Deleting, "%d draining", e.Draining)
 	stopsFirst := budget.WhyStopsFirst(g) + ", a replacement starts once the old instance has terminated"
@@ -140,6 +141,19 @@ func (c *clauses) addPlacement(g *group.Group) {
 		c.addCount(len(healthy)-len(onReadyNodes), "to be moved off their node")
 		c.addCount(len(misplaced)-misplaced.Count(g.IsExposed), "to be moved to a node that has the group's node labels")
 		c.addCount(misplaced.Count(g.IsExposed), "on a public address, to be moved to a node with a private one")
+	}
+}
+
+// addSet says what a member waits for in its set, and how one that a drain has stopped can run again.
+func (c *clauses) addSet(g *group.Group) {
+	if g.Spec.Set == "" || g.Spec.Desired == 0 {
+		return
+	}
+
+	wait := g.State.MemberWait(g.Spec, g.Now)
+	c.addIf(wait != "", "it waits for its turn: %s", wait)
+	if n := g.Volumes.Node(); n != nil && n.State == fsm.NodeStateDraining && g.NumActive() == 0 {
+		*c = append(*c, g.State.DrainedMemberHint(g.Spec, n.Name))
 	}
 }
 

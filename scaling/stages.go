@@ -34,6 +34,9 @@ func newDraft(pass *group.Pass, row *fsm.Group) *draft {
 func (d *draft) planStops() {
 	g := &d.After
 	d.Add(stops.ForMove(g))
+	if g.Spec.Set != "" {
+		d.Add(stops.ForDrain(g))
+	}
 
 	rollBack, wake := g.Volumes.RollBackAbandonedRestore()
 	d.WakeAt(wake)
@@ -137,6 +140,6 @@ func (d *draft) groupPlan() GroupPlan {
 	return GroupPlan{
 		Group: d.After.Spec.Name, Commands: d.Commands, Wake: d.Wake, Placement: d.Placement,
 		Launches: d.After.Launching, Replacements: d.Replacements, Drains: d.Drains, Trial: d.IsTrial,
-		Backoff: d.After.Sources[group.Own].Backoff, RunNodes: d.RunNodes, displacesOn: d.DisplacesOn,
+		Backoff: d.After.Sources[group.Own].Backoff, RunNodes: d.RunNodes, reliesOn: d.ReliesOn,
 	}
 }

@@ -339,6 +339,11 @@ func TestRemoval(t *testing.T) {
 			w.nodes(1)
 			w.group(fsm.Group{Name: "db", Desired: 1, MaxSize: 1, NodeLabels: w.pool.Labels}, volume())
 		}, waiting: "it holds volume db/data"},
+		{name: "a member of a set", setUp: func(w *world) {
+			w.pool.Deleting = true
+			w.nodes(1)
+			w.group(fsm.Group{Name: "shop-db1", Project: "shop", Set: "db", Desired: 1, MinSize: 1, MaxSize: 1}, cores(1))
+		}, waiting: "it runs member shop-db1 of set db"},
 		{name: "deleted", setUp: func(w *world) { w.pool.Min = 2; w.nodes(2); w.web(8); w.pool.Deleting = true }, want: "-w-1 -w-2", reason: "was deleted"},
 		{name: "a drain that cannot end", setUp: func(w *world) { w.nodes(1); w.web(1); w.pool.Deleting = true; w.SetDraining("w-1", true) }, waiting: "no other pool"},
 		{name: "a lowered max", setUp: func(w *world) { w.nodes(3); w.web(12); w.pool.Max = 2 }, want: "-w-1", reason: "above its max of 2 nodes"},

@@ -151,6 +151,9 @@ func (p *planner) pin(node string) string {
 	if volumes := p.State.VolumesOn(node); len(volumes) > 0 {
 		return "it holds volume " + volumes[0]
 	}
+	if g := p.work().member[node]; g != nil {
+		return fmt.Sprintf("it runs member %s of set %s", g.Name, g.Set)
+	}
 	for _, vs := range p.State.VolumeSets.All() {
 		if vs.Move != nil && vs.Move.To == node {
 			return fmt.Sprintf("the volumes of %s are moving to it", vs.Group)
@@ -261,10 +264,12 @@ func (pl *pool) explainDrains() {
 type nodeWork struct {
 	protected map[string]*fsm.Instance
 	oldestRun map[string]*fsm.Run
+	// member is a member of a set, which a drain would stop without waiting for a replacement.
+	member map[string]*fsm.Group
 }
 
 func readWork(s *fsm.State, now time.Time) nodeWork {
-	w := nodeWork{protected: map[string]*fsm.Instance{}, oldestRun: map[string]*fsm.Run{}}
+	w := nodeWork{protected: map[string]*fsm.Instance{}, oldestRun: map[string]*fsm.Run{}, member: map[string]*fsm.Group{}}
 	for _, i := range s.Instances.All() {
 		if i.State.Active() && i.Protection.InForce(now) && w.protected[i.Node] == nil {
 			w.protected[i.Node] = i
@@ -275,6 +280,17 @@ func readWork(s *fsm.State, now time.Time) nodeWork {
 		oldest := w.oldestRun[r.Node]
 		if !r.State.Terminal() && (oldest == nil || r.PlacedAt.Before(oldest.PlacedAt)) {
 			w.oldestRun[r.Node] = r
+		}
+	}
+
+	for name, g := range s.Groups.All() {
+		if g.Set == "" {
+			continue
+		}
+		for _, i := range s.InstancesOf(name) {
+			if i.State.Active() {
+				w.member[i.Node] = g
+			}
 		}
 	}
 	return w

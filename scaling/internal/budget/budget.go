@@ -165,5 +165,8 @@ func WhyStopsFirst(g *group.Group) string {
 	if g.Volumes.Exist() {
 		return "with volumes"
 	}
+	if g.Spec.Set != "" {
+		return "in a set"
+	}
 	return "with maxSurge 0"
 }

@@ -68,6 +68,8 @@ type Ledger struct {
 	claims map[string]*Claims
 	// zones counts each group's instances by zone. It leaves out nodes that are not ready, whose instances will move.
 	zones map[groupZone]int
+	// sets is nil until a member of a set is planned.
+	sets map[setKey]*setBook
 }
 
 type groupZone struct{ group, zone string }

@@ -91,12 +91,21 @@ func compareNodes(a, b *Node, group string, zones map[string]int) int {
 	return cmp.Compare(a.Name, b.Name)
 }
 
-// ZoneCounts counts a group's instances in each of its zones.
+// ZoneCounts counts a group's instances in each of its zones. The other members of its set count too.
 func (l *Ledger) ZoneCounts(g *fsm.Group) map[string]int {
 	zones := map[string]int{}
 	for _, n := range l.Nodes {
 		if g.Allows(n.Node) {
 			zones[n.Zone] = l.zones[groupZone{g.Name, n.Zone}]
+		}
+	}
+	if g.Set == "" {
+		return zones
+	}
+
+	for _, n := range l.Nodes {
+		if _, isAllowed := zones[n.Zone]; isAllowed && l.memberOn(g, n.Name) != "" {
+			zones[n.Zone]++
 		}
 	}
 	return zones
@@ -136,6 +145,8 @@ func (l *Ledger) Barred(n *Node, g *fsm.Group, t *fsm.Template) string {
 	switch {
 	case !l.State.AcceptsLaunches(n.Node, g.Name):
 		return "is " + string(n.State)
+	case g.Set != "" && l.memberOn(g, n.Name) != "":
+		return "is taken by another member of set " + g.Set
 	case n.avoid != "":
 		return n.avoid
 	case n.isBeingRemoved && len(t.Volumes) > 0:

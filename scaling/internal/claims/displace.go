@@ -50,7 +50,7 @@ func (c *claimant) displaceFor(s group.Side, vs *victims) {
 			vs.stop(v, fsm.StopInstances{Cause: cause, DisplacedBy: c.Spec.Name})
 		}
 		d := c.decide()
-		d.DisplacesOn = append(d.DisplacesOn, node.Name)
+		d.ReliesOn = append(d.ReliesOn, node.Name)
 		c.reserve(s, node)
 	}
 }

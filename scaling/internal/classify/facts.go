@@ -37,7 +37,7 @@ func readFacts(pass *group.Pass, row *fsm.Group) (f *group.Facts, wake time.Time
 	f.IsUpdating = !f.Previous.IsZero() || f.Instances.Any(func(i *fsm.Instance) bool { return i.State.Active() && f.IsOutdated(i) })
 
 	f.Sources[group.Own] = sourceOf(f, spec.Release())
-	needsOld := f.IsTrying() || f.Sources[group.Own].Backoff.Failures > 0 // in a rollback, the old side is the last resort
+	needsOld := f.IsTrying() || f.StartWait != "" || f.Sources[group.Own].Backoff.Failures > 0 // in a rollback, the old side is the last resort
 	if !f.Previous.IsZero() && needsOld && f.RollbackObstacle() == "" {
 		f.Sources[group.Old] = sourceOf(f, f.Previous)
 		f.Sources[group.Baseline] = f.Sources[group.Old]
@@ -45,9 +45,9 @@ func readFacts(pass *group.Pass, row *fsm.Group) (f *group.Facts, wake time.Time
 	return f, wake
 }
 
-// withStrategy returns a group whose Update has the defaults of its placement and its volumes.
+// withStrategy returns a group whose Update has the defaults of its placement, its set and its volumes.
 func withStrategy(s *fsm.State, g *fsm.Group) *fsm.Group {
-	if !g.EveryNode && !s.NeedsVolumes(g) {
+	if !g.EveryNode && g.Set == "" && !s.NeedsVolumes(g) {
 		return g
 	}
 
@@ -81,7 +81,8 @@ func protections(f *group.Facts) (found map[*fsm.Instance]group.Protection) {
 }
 
 // startWait says which other group the rollout waits for before its runFirst or its first launch, or returns "". The wait
-// for a group that must start first has no limit. A runFirst also waits for the linked groups, but only for linkPatience.
+// for a group that must start first has no limit, nor has that for another member of its set. A runFirst also waits for the
+// linked groups, but only for linkPatience.
 func startWait(f *group.Facts) (wait string, wake time.Time) {
 	run := f.AwaitedRun
 	if run != nil && run.State != fsm.RunPending { // the run has a node, so the wait is over
@@ -89,8 +90,11 @@ func startWait(f *group.Facts) (wait string, wake time.Time) {
 	}
 
 	wait = f.State.AwaitedGroup(f.Spec)
+	if wait == "" {
+		wait, wake = f.State.UpdateWait(f.Spec, f.Now)
+	}
 	if wait != "" || run == nil {
-		return wait, time.Time{}
+		return wait, wake
 	}
 
 	wait, deadline := f.State.AwaitedLink(f.Spec), run.CreatedAt.Add(linkPatience)

@@ -28,10 +28,13 @@ type Decision struct {
 	Wake time.Time
 
 	// The remaining fields are reported by scaling.GroupPlan.
-	Placement             capacity.Placement
-	Replacements, Drains  int
-	IsTrial               bool
-	RunNodes, DisplacesOn []string
+	Placement            capacity.Placement
+	Replacements, Drains int
+	IsTrial              bool
+	RunNodes             []string
+	// ReliesOn are further nodes that must respond: those on which instances of other groups stop for this one, and those of
+	// the members that work on while this one stops.
+	ReliesOn []string
 }
 
 // Unchanged returns the decision to do nothing, to which a stage adds its stops and launches.
@@ -62,7 +65,7 @@ func (d *Decision) Add(next Decision) {
 	d.Drains += next.Drains
 	d.IsTrial = d.IsTrial || next.IsTrial
 	d.RunNodes = append(d.RunNodes, next.RunNodes...)
-	d.DisplacesOn = append(d.DisplacesOn, next.DisplacesOn...)
+	d.ReliesOn = append(d.ReliesOn, next.ReliesOn...)
 }
 
 // addPlacement collects the nodes of all placements, and keeps the reason of the first one that fell short.
@@ -79,8 +82,12 @@ func (d *Decision) Stop(list instance.List, cause string) {
 	d.StopWith(list, fsm.StopInstances{Cause: cause})
 }
 
-// StopWith drains instances, and moves them to the roster's Ending. It fills in the command's instances and term.
+// StopWith drains instances, and moves them to the roster's Ending. It fills in the command's instances and term. It leaves
+// out an instance of a member whose turn it is not.
 func (d *Decision) StopWith(list instance.List, c fsm.StopInstances) {
+	if d.After.Spec.Set != "" {
+		list = d.inTurn(list)
+	}
 	if len(list) == 0 {
 		return
 	}
@@ -108,8 +115,9 @@ func (d *Decision) StopWith(list instance.List, c fsm.StopInstances) {
 // StopForCapacity drains unprotected instances, and lets reservations count on their capacity.
 func (d *Decision) StopForCapacity(list instance.List, c fsm.StopInstances) {
 	c.SpareProtected = true
+	ending := len(d.After.Ending)
 	d.StopWith(list, c)
-	d.After.ExpectFreeing(list)
+	d.After.ExpectFreeing(d.After.Ending[ending:])
 }
 
 // Launch launches a side's instances on the nodes of a placement. It fills in the command's group, release and launches, and
@@ -125,6 +133,7 @@ func (d *Decision) Launch(s Side, p capacity.Placement, c fsm.LaunchInstances) {
 	for _, node := range p.Nodes {
 		c.Launches = append(c.Launches, g.NewLaunch(node))
 		g.Volumes.Bind(node)
+		g.Ledger.KeepOthersOff(g.Spec, node)
 	}
 	if s == Baseline {
 		c.BaselineOf = g.Rollout.ID

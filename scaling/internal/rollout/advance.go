@@ -45,7 +45,9 @@ func Advance(g *group.Group, placed capacity.Placement) group.Progress {
 	c := command(g, g.Rollout.RolloutProgress)
 	c.Excuse = OldIsIll(g) && len(badLaunches(g)) > 0 // failures during an outage do not count against the version
 	var s stall
-	switch {
+	switch turn := awaitedTurn(g); {
+	case turn != "": // the deadline does not run
+		c.Waiting = turn
 	case waitsOnVolumes(g, placed):
 		c, s = advanceOnVolumes(g, c, placed)
 	case StepShare(g) > 0:
@@ -71,6 +73,15 @@ func Advance(g *group.Group, placed capacity.Placement) group.Progress {
 		return group.Progress{Wake: s.wake}
 	}
 	return group.Progress{Command: c, Wake: s.wake}
+}
+
+// awaitedTurn says what the stop of a member's old instance waits for in its set, or returns "".
+func awaitedTurn(g *group.Group) string {
+	if g.Spec.Set == "" || len(g.Usable[old]) <= g.Keep[old] {
+		return ""
+	}
+	wait, _ := g.TurnWait(g.Usable[old][0])
+	return wait
 }
 
 // advanceReplacing adds the progress of a rolling update to the command: how many instances are replaced, and which

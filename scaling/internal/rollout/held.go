@@ -33,7 +33,7 @@ func progressBehindGroup(g *group.Group) (p fsm.RolloutProgress, wake time.Time)
 	}
 
 	p = fsm.RolloutProgress{State: fsm.RolloutRunning, Waiting: reason.Shorten(g.StartWait)}
-	if g.State.AwaitedGroup(g.Spec) == "" { // a wait for links ends by itself
+	if g.State.AwaitedGroup(g.Spec) == "" { // a wait for links ends by itself, and one for a member has no deadline
 		return p, wake
 	}
 	s := stallAfter(g, lastProgressWithLinks(g).Add(g.Spec.Update.DeadlineOrDefault()), g.StartWait)

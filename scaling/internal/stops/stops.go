@@ -24,6 +24,16 @@ func ForMove(g *group.Group) group.Decision {
 	return d
 }
 
+// ForDrain stops the instance of a set's member on a draining node. It does not wait for a replacement, because the other
+// members do the work meanwhile.
+func ForDrain(g *group.Group) group.Decision {
+	d := group.Unchanged(g)
+	for _, i := range g.Active().Where(g.IsOnDrainingNode) {
+		d.Stop(instance.List{i}, fmt.Sprintf("node %s is drained", i.Node))
+	}
+	return d
+}
+
 // ForDeletion stops all instances of a group that is being deleted, and removes the group once it is empty.
 func ForDeletion(g *group.Group) group.Decision {
 	d := group.Unchanged(g)

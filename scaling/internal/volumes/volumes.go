@@ -53,6 +53,7 @@ func (v *Volumes) Node() *capacity.Node {
 func (v *Volumes) Bind(node string) {
 	if v.Exist() {
 		v.ledger.BindVolumes(v.group.Name, node)
+		v.ledger.KeepOthersOff(v.group, node)
 	}
 }
 
@@ -92,6 +93,8 @@ func (v *Volumes) Wait() string {
 		return capacity.VolumeNodeText(n.Name, "is down")
 	case v.MovingTo(fsm.MoveFrozen) != "":
 		return "its volumes are moving to node " + v.MovingTo(fsm.MoveFrozen)
+	case n != nil && n.State == fsm.NodeStateDraining && v.group.Set != "":
+		return capacity.VolumeNodeText(n.Name, "is drained")
 	}
 	return v.SharingWait()
 }
