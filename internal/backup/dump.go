@@ -22,16 +22,30 @@ func (v *saver) saveVolumes(ctx context.Context) error {
 
 	for k, group := range groups {
 		v.isLastPart = k == len(groups)-1
-		parts := len(v.Summary.Parts)
-		if err := v.saveVolumeSet(ctx, group); err != nil {
-			return err
-		}
+		v.leaveOutDetached(group)
 
-		if len(v.Summary.Parts) > parts {
-			v.judgeCopy(group)
+		var err error
+		switch members := v.equivalentMembers(group); {
+		case len(members) == 0:
+			err = v.saveGroup(ctx, group)
+		case members[0].Name == group:
+			err = v.saveOneOf(ctx, members)
+		}
+		if err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// saveGroup saves the volumes of a group, and judges the copy.
+func (v *saver) saveGroup(ctx context.Context, group string) error {
+	parts := len(v.Summary.Parts)
+	err := v.saveVolumeSet(ctx, group)
+	if len(v.Summary.Parts) > parts {
+		v.judgeCopy(group)
+	}
+	return err
 }
 
 // goodCopyOf begins the name of the omission that says why a saved part may be empty.
@@ -85,17 +99,21 @@ func (v *saver) doubtAbout(group string) string {
 	if isTried && !vs.Healthy.SameVersion(g.Release()) {
 		return g.Release().String() + " has not been healthy on the data"
 	}
-	return ""
+	return v.doubtAboutMember(g)
+}
+
+func (v *saver) leaveOutDetached(group string) {
+	vs, _ := v.state.VolumeSets.Get(group)
+	for _, volume := range vs.Volumes {
+		if !volume.Attached && volume.MayHaveData() {
+			v.leaveOut(archive.Volume+vs.Title(volume.Name), "it is detached")
+		}
+	}
 }
 
 func (v *saver) saveVolumeSet(ctx context.Context, group string) error {
 	vs, _ := v.state.VolumeSets.Get(group)
 	name := archive.Volume + group
-	for _, volume := range vs.Volumes {
-		if !volume.Attached && volume.MayHaveData() {
-			v.leaveOut(name+"/"+volume.Name, "it is detached")
-		}
-	}
 	if !slices.ContainsFunc(vs.Attached(), fsm.Volume.MayHaveData) && !v.state.IsLoading(group) {
 		return nil
 	}

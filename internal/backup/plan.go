@@ -170,6 +170,9 @@ func (p *plan) check(b *archive.Contents, live *fsm.State) error {
 			return err
 		}
 	}
+	if err := p.checkSets(next, live); err != nil {
+		return err
+	}
 	for _, name := range p.named(archive.Keyspace) {
 		if k, exists := live.Keyspaces.Get(name); exists && k.Owners != "" && next == live {
 			return fsm.Errorf(fsm.Conflict, "keyspace", name, "belongs to group %s now, and cannot be replaced", k.Owners).WithHint("delete it first: paceline keyspace delete %s", name)

@@ -1,0 +1,134 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/backup/archive"
+)
+
+// The members of a set hold the same data, so a backup saves one of them. Several copies would be restored as several
+// databases, of which the oldest might win. A member whose group names a backup method is saved like any other group.
+
+// standing says how well a member represents its set. The lowest is tried first.
+type standing int
+
+const (
+	serving standing = iota
+	caughtUp
+	behind
+	unreachable
+)
+
+// equivalentMembers returns the members of a group's set of which the backup needs one, in the order in which to try them.
+// It returns nil unless the group is among them.
+func (v *saver) equivalentMembers(group string) []*fsm.Group {
+	g, exists := v.state.Groups.Get(group)
+	if !exists || !v.canRepresentSet(g) {
+		return nil
+	}
+
+	members := slices.DeleteFunc(v.state.SetMembers(g.Project, g.Set), func(m *fsm.Group) bool { return !v.canRepresentSet(m) })
+	createdAt := func(m *fsm.Group) time.Time { return v.state.AttachedVolumes(m.Name).Attached()[0].CreatedAt }
+	slices.SortStableFunc(members, func(a, b *fsm.Group) int { // a new volume may have replaced an abandoned one, and still be empty
+		return cmp.Or(cmp.Compare(v.standingOf(a), v.standingOf(b)), createdAt(a).Compare(createdAt(b)))
+	})
+	return members
+}
+
+// canRepresentSet reports whether a group is a member that has data and a way to save it, and names no method of its own.
+func (v *saver) canRepresentSet(g *fsm.Group) bool {
+	if g.Set == "" || g.Backup.Method != "" || slices.Contains(v.exclude, archive.Volume+g.Name) {
+		return false
+	}
+	return v.state.BackupMethodOf(g.Name) != "" && slices.ContainsFunc(v.state.AttachedVolumes(g.Name).Attached(), fsm.Volume.MayHaveData)
+}
+
+func (v *saver) standingOf(g *fsm.Group) standing {
+	servesSet := func(i *fsm.Instance) bool { return i.Group == g.Name && i.Traffic == fsm.CheckPassing }
+	n, exists := v.state.Nodes.Get(v.state.VolumeNode(g.Name))
+	switch lag, _ := v.state.MemberLag(g, v.Summary.CreatedAt); {
+	case !exists || n.State == fsm.NodeStateDown:
+		return unreachable
+	case slices.ContainsFunc(v.state.SetInstances(g.Project, g.Set), servesSet):
+		return serving
+	case lag == "":
+		return caughtUp
+	}
+	return behind
+}
+
+// saveOneOf tries members in order until one is saved. Only the failure of the last one makes the backup incomplete.
+func (v *saver) saveOneOf(ctx context.Context, members []*fsm.Group) error {
+	for k, g := range members {
+		parts, goodCopies, omissions := len(v.Summary.Parts), len(v.Summary.VolumeIDs), len(v.Summary.LeftOut)
+		if err := v.saveGroup(ctx, g.Name); err != nil {
+			return err
+		}
+
+		if len(v.Summary.Parts) > parts {
+			for _, untried := range members[k+1:] {
+				v.leaveOut(archive.Volume+untried.Name, "set "+g.Set+" is saved through member "+g.Name)
+			}
+			if len(v.Summary.VolumeIDs) > goodCopies {
+				v.protectOthers(g, members)
+			}
+			return nil
+		}
+
+		for n := omissions; n < len(v.Summary.LeftOut) && k < len(members)-1; n++ {
+			v.Summary.LeftOut[n].Failed = false
+		}
+	}
+	return nil
+}
+
+// protectOthers counts the good copy of one member as a copy of the others' volumes too. So they are reported as saved, and a
+// schedule's retention does not keep further files for each member that has once served.
+func (v *saver) protectOthers(saved *fsm.Group, members []*fsm.Group) {
+	for _, other := range members {
+		for _, volume := range v.state.AttachedVolumes(other.Name).Attached() {
+			if other != saved {
+				v.Summary.VolumeIDs = append(v.Summary.VolumeIDs, volume.ID)
+			}
+		}
+	}
+}
+
+// doubtAboutMember says why the copy of a member may lack the data of its set, or returns "".
+func (v *saver) doubtAboutMember(g *fsm.Group) string {
+	if len(v.equivalentMembers(g.Name)) == 0 || len(v.state.OtherMembers(g)) == 0 || v.standingOf(g) <= caughtUp {
+		return ""
+	}
+
+	lag, _ := v.state.MemberLag(g, v.Summary.CreatedAt)
+	return "no member of set " + g.Set + " that has caught up could be saved, and this one " + lag
+}
+
+// checkSets refuses to restore a member's volumes while another member keeps its data, with which it would overwrite them.
+// A member that is stopped counts too, because it will return. next is the state after the restore.
+func (p *plan) checkSets(next, live *fsm.State) error {
+	for _, group := range p.named(archive.Volume) {
+		for _, other := range slices.Concat(otherMembers(next, group), otherMembers(live, group)) {
+			vs, _ := live.VolumeSets.Get(other.Name)
+			if vs.DataID() == "" || p.restores(archive.Volume+other.Name) {
+				continue
+			}
+
+			return fsm.Errorf(fsm.Conflict, "group", group, "cannot be restored while member %s of set %s has data, which would overwrite it", other.Name, other.Set).
+				WithHint("try the file first with `paceline backup drill`; then remove each other member, as in "+
+					"`paceline group delete %s --wait` and `paceline volume delete %s`; restore; and apply them again", other.Name, vs.Title(vs.Volumes[0].Name))
+		}
+	}
+	return nil
+}
+
+func otherMembers(s *fsm.State, group string) []*fsm.Group {
+	if g, exists := s.Groups.Get(group); exists {
+		return s.OtherMembers(g)
+	}
+	return nil
+}
