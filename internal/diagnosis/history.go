@@ -36,6 +36,7 @@ const (
 	notMember                   // a node is in the state, but not in Raft
 	heldUp                      // a rollout waits for protected instances
 	leaderless                  // a set has a healthy member, but none that serves
+	awaitingTurn                // a member of a set waits for another member
 
 	tooFew       // a group has too few healthy instances
 	crashing     // a group's instances keep failing
@@ -68,6 +69,9 @@ func (h History) Observe(in Input) History {
 		}
 		if len(HoldingUp(in.State, g.Group, in.Now)) > 0 {
 			note(heldUp, g.Name)
+		}
+		if in.State.MemberWait(g.Group, in.Now) != "" {
+			note(awaitingTurn, g.Name)
 		}
 		if f := g.recentFailures(in.Now, false); f.waves >= crashesInLoop {
 			noteSince(crashing, g.Name, f.since)

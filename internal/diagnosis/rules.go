@@ -94,6 +94,7 @@ var rules = []Rule{
 
 	{"volume_missing", problem, client.ProblemGroup, volumeMissing},
 	{"group_waits_for_node", problem, client.ProblemGroup, groupWaitsForNode},
+	{"member_drained", warning, client.ProblemGroup, memberDrained},
 	{"dump_awaited", problem, client.ProblemGroup, dumpAwaited},
 	{"group_held", problem, client.ProblemGroup, groupHeld},
 	{"volume_mounts_differ", problem, client.ProblemGroup, volumeMountsDiffer},
@@ -101,6 +102,7 @@ var rules = []Rule{
 	{"group_unlaunchable", problem, client.ProblemGroup, groupUnlaunchable},
 	{"rollout_stuck", problem, client.ProblemGroup, rolloutStuck},
 	{"rollout_held", warning, client.ProblemGroup, rolloutHeld},
+	{"set_waiting", warning, client.ProblemGroup, setWaiting},
 	{"secret_rolled_back", problem, client.ProblemGroup, secretRolledBack},
 	{"metric_missing", problem, client.ProblemGroup, metricMissing},
 	{"link_missing", problem, client.ProblemGroup, linkMissing},

@@ -34,6 +34,10 @@ func volumeMissing(d *diagnosis) {
 			}
 
 			effect, hint := "cannot start an instance:", adoptHint(vs, v)
+			if replace := d.replaceMemberHint(g, vs.Title(v.Name)); replace != "" {
+				hint = replace
+			}
+
 			switch {
 			case strings.HasPrefix(v.Reason, client.ReasonOldDisk):
 				hint = fmt.Sprintf("run node %s only on the disk with the newest data, and shut down its clones; then: paceline volume adopt %s %[1]s --force",
@@ -77,7 +81,7 @@ func groupWaitsForNode(d *diagnosis) {
 		switch {
 		case holder.isDown() && needsNode:
 			g.isBlocked = true
-			d.report(g.Name, holder.since, fmt.Sprintf("start node %s; %s", holder.name, fsm.GoneNodeHint(title)),
+			d.report(g.Name, holder.since, fmt.Sprintf("start node %s; %s", holder.name, d.goneNodeHint(g, title)),
 				"group %s waits for node %s, which is down and holds volume %s%s", g.Name, holder.name, title, g.mayStillRun())
 		case g.stranded != nil:
 			n := d.nodeNamed[g.stranded.Node]

@@ -152,10 +152,11 @@ const TABLE = [
 
   ['volume_missing detached_volume_missing dump_awaited group_held volume_mounts_differ volume_move_failed volume_copies_retired', elsewhere(DATA, volumes)],
   ['group_waits_for_node', elsewhere(NODES, nodes)],
+  ['member_drained', here(nodes)],
   ['artifact_lost', elsewhere(FILES, onGroup(rollBack))],
   ['instance_user_differs', elsewhere(MACHINE, onGroup(restart))],
   ['rollout_stuck', here(link('Rollout', '/ui/groups/SUBJECT'), onGroup(rollBack))],
-  ['rollout_held', here(instances)],
+  ['rollout_held set_waiting', here(instances)],
   ['watch_rolled_back', here(rollouts)],
   ['watch_reported', here(rollouts, onGroup(rollBack))],
   ['secret_rolled_back', here(link('Secrets', '/ui/secrets'), onGroup(restart))],
