@@ -44,6 +44,7 @@ func (w *World) converge(ctx context.Context) bool {
 	for pause(limit, convergeEvery) == nil {
 		w.undrainReturned(limit)
 		w.attendVolume(limit)
+		w.attendSet(limit)
 		if why = w.notConverged(); len(why) == 0 {
 			w.stats.Converged = time.Since(began)
 			w.finalReads()

@@ -52,6 +52,14 @@ func (d *crashableDriver) Stop(ctx context.Context, id string, s driver.StopSpec
 	return d.Driver.Stop(ctx, id, s)
 }
 
+// Exec implements [driver.Driver]. The fake driver gives every command the result of the health check.
+func (d *crashableDriver) Exec(ctx context.Context, id string, command []string) error {
+	if command[0] == trafficCommand || command[0] == catchUpCommand {
+		return d.m.w.database.check(d.m, id, command[0])
+	}
+	return d.Driver.Exec(ctx, id, command)
+}
+
 // Remove implements [driver.Driver].
 func (d *crashableDriver) Remove(ctx context.Context, id string) error {
 	if d.crashed() {
@@ -87,6 +95,7 @@ func (m *machine) recordLaunch(ctx context.Context, s driver.Spec) error {
 	}
 	m.w.launches.record(launch{id: s.ID, group: s.Group, node: m.name, term: s.Term, index: index, at: time.Since(m.w.began)})
 	m.w.programs.launch(s)
+	m.w.database.launch(s)
 	m.w.checkMigration(s)
 	m.launchCron(s)
 	if slices.Contains(s.Args, brokenVersion) || (s.Group == steadyGroup().Name && m.w.launchesFail.Load()) {

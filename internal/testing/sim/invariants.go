@@ -50,6 +50,7 @@ type invariants struct {
 	rejected []rejection
 	// checkPools checks each changed row in a run with a node pool; otherwise it is nil.
 	checkPools func(*fsm.State, fsm.Change)
+	sets       *setInvariants
 
 	decisions, scalings, launches, quarantined int
 	audited                                    int // records of the audit trail
@@ -78,7 +79,7 @@ func newInvariants(w *World) *invariants {
 		w: w, applied: map[string][]uint64{}, requests: map[string][]uint64{}, claims: map[string]claim{},
 		seen: map[string]bool{}, lastChange: map[string]time.Time{}, declared: map[string]fsm.Group{},
 		recovered: map[string]time.Time{}, lastLoss: map[string]time.Time{}, pastSizes: map[string][]pastSize{},
-		memories: map[string]fsm.Memory{}, surged: map[string]bool{}, retained: map[string]int{},
+		memories: map[string]fsm.Memory{}, surged: map[string]bool{}, retained: map[string]int{}, sets: newSetInvariants(w),
 	}
 	for _, g := range autoGroups() {
 		inv.declared[g.Name] = g
@@ -122,6 +123,9 @@ func (inv *invariants) checkEntry(prev, next *fsm.State, term uint64, e *fsm.Ent
 			}
 		}
 		inv.checkCommand(prev, next, term, c)
+	}
+	if inv.w.opt.Sets {
+		inv.sets.checkEntry(next, o.Changes, inv.stoppedByReconciler(e))
 	}
 	inv.checkState(prev, next)
 	if n := next.Quarantine.Len(); n > inv.quarantined {

@@ -258,6 +258,7 @@ func (m *machine) crash(power bool) {
 		m.disk.Crash()
 	}
 	if power {
+		m.w.database.cutPower(m)
 		m.driver.EndAll()
 	}
 	if n != nil {

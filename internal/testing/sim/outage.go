@@ -53,6 +53,9 @@ func (w *World) groups() []fsm.Group {
 	if w.opt.Volumes {
 		list = append(list, groupWithVolume())
 	}
+	if w.opt.Sets {
+		list = append(list, memberGroups()...)
+	}
 	return list
 }
 

@@ -90,6 +90,10 @@ const (
 	BugRetiredCopy Bug = "a retired copy is used"
 	// BugIncompleteMove: a move loses the last write.
 	BugIncompleteMove Bug = "a move loses a write"
+	// BugMembersStopTogether: with each member of a set, the leader stops a second one.
+	BugMembersStopTogether Bug = "members of a set stop together"
+	// BugUpdateSpreads: the leader gives the version that has failed in one member of a set to the next.
+	BugUpdateSpreads Bug = "a failed update spreads"
 	// BugUnaskedInstances: the instances of a down node are lost although they respond.
 	BugUnaskedInstances Bug = "instances that respond are lost"
 	// BugEarlyRetirement: a retained instance stops when its replacement is launched.
@@ -118,6 +122,7 @@ func Bugs() []Bug {
 		BugSharedVolume, BugRecreatedVolume, BugRetiredCopy, BugIncompleteMove, BugTornTransaction, BugIgnoredWatch,
 		BugUnaskedInstances, BugEarlyRetirement, BugUnseenRequests, BugImaginedRequests,
 		BugNoDetour, BugSilentLinks, BugBlamedLink, BugSilentDisks,
+		BugMembersStopTogether, BugUpdateSpreads,
 	}
 }
 
@@ -175,6 +180,8 @@ func (m *machine) wrap(c node.Cluster) node.Cluster {
 		return &buggyLeader{Cluster: c, bug: m.w.opt.Bug}
 	case BugUnaskedInstances, BugEarlyRetirement:
 		return &hastyLeader{Cluster: c, bug: m.w.opt.Bug}
+	case BugMembersStopTogether, BugUpdateSpreads:
+		return &carelessLeader{Cluster: c, bug: m.w.opt.Bug}
 	case BugUndoneWatch:
 		return &undoneWatch{Cluster: c}
 	case BugRepeatedStart, BugSkippedStart:

@@ -58,6 +58,8 @@ var planted = []plantedBug{
 	{sim.BugRecreatedVolume, []sim.FaultKind{}, []string{"volume created once"}},
 	{sim.BugRetiredCopy, []sim.FaultKind{}, []string{"volume is the newest"}},
 	{sim.BugIncompleteMove, []sim.FaultKind{}, []string{"volume keeps its data"}},
+	{sim.BugMembersStopTogether, []sim.FaultKind{}, []string{"set members stop in turn"}},
+	{sim.BugUpdateSpreads, []sim.FaultKind{}, []string{"set gives a bad version to one member"}},
 	{sim.BugUnaskedInstances, nil, []string{"repairs keep what serves"}},
 	{sim.BugEarlyRetirement, nil, []string{"repairs keep what serves"}},
 	{sim.BugUnseenRequests, nil, []string{"repairs keep what serves"}},
@@ -96,6 +98,9 @@ func TestPlantedBugs(t *testing.T) {
 				}
 				if strings.HasPrefix(p.seenBy[0], "volume") {
 					o.Volumes, o.Clients, o.Load = true, sim.NoClients, 2*time.Minute
+				}
+				if strings.HasPrefix(p.seenBy[0], "set") {
+					o.Sets, o.Clients, o.Load, o.ConvergeWithin = true, sim.NoClients, 4*time.Minute, time.Minute
 				}
 				if fault, is := repairs[p.bug]; is {
 					o = repairOptions(int(o.Seed), fault)

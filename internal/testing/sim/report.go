@@ -38,6 +38,8 @@ type Stats struct {
 	Transactions TransactionStats
 	// Volumes counts the launches on volumes.
 	Volumes VolumeStats
+	// Sets counts the stops and broken versions of a set's members.
+	Sets SetStats
 	// Pools counts what has happened to the machines of a node pool.
 	Pools PoolStats
 	// Named counts, by kind, how often a node had to name a trouble, and Cleared how often one had to report no problem.
@@ -62,6 +64,7 @@ func (s *Stats) Add(o Stats) {
 	s.Crons.add(o.Crons)
 	s.Reshards.add(o.Reshards)
 	s.Volumes.add(o.Volumes)
+	s.Sets.add(o.Sets)
 	s.Pools.add(o.Pools)
 	s.Transactions.add(o.Transactions)
 	s.Cleared += o.Cleared

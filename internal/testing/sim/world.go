@@ -61,6 +61,8 @@ type Options struct {
 	// Volumes adds a group with a volume, a user who deploys and moves it, and faults of its nodes.
 	// It does not go with an Outage either.
 	Volumes bool
+	// Sets adds a set of three members, and a user who deploys, drains and moves them. It does not go with an Outage.
+	Sets bool
 	// Faults are the kinds of fault to draw from; all by default. An empty list
 	// that is not nil means none.
 	Faults []FaultKind
@@ -111,6 +113,7 @@ type World struct {
 	migrations     *migrations
 	crons          *cronLedger
 	volumes        *volumeLedger
+	database       *database
 	history        *history
 	netFaults      *netFaults
 	stats          Stats
@@ -188,6 +191,7 @@ func newWorld(o Options) *World {
 	w.programs.byID = map[string]program{}
 	w.crons = newCronLedger()
 	w.volumes = &volumeLedger{launches: map[string]volumeLaunch{}}
+	w.database = &database{startedAt: map[string]time.Time{}, cutAt: map[string]time.Time{}}
 	w.history = &history{began: w.began}
 	w.checker = newChecker(w)
 	w.netFaults = newNetFaults(w)
@@ -278,6 +282,9 @@ func (w *World) runLoad(ctx context.Context, schedule []Fault) {
 	}
 	if w.opt.Volumes {
 		wg.Go(func() { w.operateVolume(load) })
+	}
+	if w.opt.Sets {
+		wg.Go(func() { w.operateSet(load) })
 	}
 	wg.Go(func() { w.pushMetrics(load) })
 	wg.Go(func() { w.injectFaults(load, schedule) })
