@@ -23,7 +23,7 @@ RACE_MARKS := ^[[:space:]]*go [a-z]|\.Go\(|AfterFunc\(|httptest\.New[A-Za-z]*Ser
 RACE_PKGS   = $(filter $(shell grep -rlE --include='*.go' '$(RACE_MARKS)' . | sed 's|^\.|github.com/pacelinehq/paceline|; s|/[^/]*$$||' | uniq),$(OTHER_PKGS))
 except      = $(filter-out $(1:.%=github.com/pacelinehq/paceline%),$(shell $(GO) list $(PKGS)))
 # The tests that call fsmtest.CheckRules.
-MUTATIONS := ^Test(Capacity|Overlap|Pull|Restore|Rollout|RunFirst|Service|Watch)?Rules$$
+MUTATIONS := ^Test(Capacity|Overlap|Pull|Restore|Rollout|RunFirst|Service|Turn|Watch)?Rules$$
 # Many tests mostly wait. With only two packages at a time, one of two cores would wait with them.
 JOBS    ?= $(shell [ "$$(getconf _NPROCESSORS_ONLN)" -le 2 ] && echo -p 3)
 # The tier of the targets beyond "make test", and the number of random runs if not the tier's; see docs/testing.md.

@@ -202,7 +202,7 @@ func TestDrainStatusWaitsUntilAMemberHasStopped(t *testing.T) {
 	c := a.cluster
 	c.Node(fsm.Node{Name: "old"})
 	c.Node(fsm.Node{Name: "free"})
-	c.RunMember(fsmtest.MemberTemplate("shop-db1"), "old", fsm.CheckPassing)
+	c.RunMemberOnVolumes(fsmtest.MemberTemplate("shop-db1"), "old", fsm.CheckPassing)
 	c.Must(fsm.DrainNode{Node: "old", Drain: true})
 	status := func() client.DrainStatus {
 		return want[client.DrainStatus](t, a.do("GET", "/v1/nodes/old/drain/status", ""), 200)

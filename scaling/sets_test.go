@@ -389,6 +389,15 @@ func TestSetSatisfiesADependencyOnAnyMember(t *testing.T) {
 	}
 }
 
+func TestSetRevertsNoMemberBesideTheDataOfAnother(t *testing.T) {
+	w := newSetWorld(t, nil)
+	w.markDown("n1")
+	load := fsm.PlannedLoad{Group: db1, Replaces: w.State().AttachedVolumes(db1).DataID(), Files: true}
+	w.must(t, fsm.CommitBackup{Backup: "b", Attempt: "a", Loads: []fsm.PlannedLoad{load}})
+	w.reboot("n1")
+	w.refuses(fsm.RevertVolumes{Group: db1}, "cannot revert while member shop-db2 of set db has data")
+}
+
 func TestSetStopsAllMembersThatAUserDeletes(t *testing.T) {
 	w := newSetWorld(t, nil)
 	w.Must(fsm.DeleteGroup{Group: db1}, fsm.DeleteGroup{Group: db2})
@@ -398,7 +407,7 @@ func TestSetStopsAllMembersThatAUserDeletes(t *testing.T) {
 	}
 }
 
-func TestRulesOfSets(t *testing.T) {
+func TestTurnRules(t *testing.T) {
 	const turn, update, placement = "../fsm/setturn.go", "../fsm/setupdate.go", "../fsm/setplacement.go"
 	fsmtest.CheckRules(t, []fsmtest.Rule{
 		{Name: "the state refuses a stop", File: "../fsm/instance.go", With: "if c.Term != 0 { // a user's", Without: "if false { // a user's"},

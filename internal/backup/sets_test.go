@@ -25,7 +25,7 @@ func setCluster(id string) *fsmtest.Cluster {
 		t := fsmtest.MemberTemplate("shop-" + n)
 		t.Backup = dbTemplate.Template.Backup
 		c.Node(fsm.Node{Name: "n" + n})
-		c.RunMember(t, "n"+n, fsm.CheckFailing)
+		c.RunMemberOnVolumes(t, "n"+n, fsm.CheckFailing)
 	}
 	c.ReportChecks("shop-1-1", fsm.CheckFailing, fsm.CheckFailing)
 	c.ReportChecks("shop-3-1", fsm.CheckPassing, fsm.CheckFailing)

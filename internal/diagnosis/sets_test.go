@@ -13,7 +13,7 @@ func newMemberCluster(t *testing.T) *cluster {
 	c := newCluster(t)
 	for n, traffic := range map[string]fsm.CheckResult{"1": fsm.CheckPassing, "2": fsm.CheckFailing} {
 		c.addNode("w" + n)
-		c.RunMember(fsmtest.MemberTemplate("shop-"+n), "w"+n, traffic)
+		c.RunMemberOnVolumes(fsmtest.MemberTemplate("shop-"+n), "w"+n, traffic)
 		c.Must(fsm.ConfirmBackup{Volumes: []string{c.State().AttachedVolumes("shop-" + n).LoadID()}, StartedAt: c.in.Now})
 	}
 	c.expectQuiet(time.Minute)

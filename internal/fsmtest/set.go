@@ -16,9 +16,9 @@ func MemberGroup(name string) fsm.Group {
 	return fsm.Group{Name: name, Template: name, MinSize: 1, MaxSize: 1, Desired: 1, Project: "shop", Set: "db"}
 }
 
-// RunMember puts a member whose instance, NAME-1, is healthy on a node and passes its catch-up check. traffic is the result
+// RunMemberOnVolumes puts a member whose instance, NAME-1, is healthy on a node and passes its catch-up check. traffic is the result
 // of its traffic check.
-func (c *Cluster) RunMember(t fsm.Template, node string, traffic fsm.CheckResult) {
+func (c *Cluster) RunMemberOnVolumes(t fsm.Template, node string, traffic fsm.CheckResult) {
 	c.Must(fsm.PutTemplate{Template: t}, fsm.PutGroup{Group: MemberGroup(t.Name)})
 	c.RunOnVolumes(t.Name, t.Name+"-1", node)
 	c.ReportChecks(t.Name+"-1", traffic, fsm.CheckPassing)
