@@ -41,7 +41,7 @@ func TestLostMemberIsReplacedWhileAnotherIsHealthy(t *testing.T) {
 	c.expectHint("group_waits_for_node", "start node w2; if the machine is gone for good, replace the member: paceline volume abandon shop-2/data")
 
 	c.Report("shop-1-1", fsm.Failed, "")
-	c.expectHint("group_waits_for_node", "paceline volume adopt shop-2/data NODE")
+	c.expectHint("group_waits_for_node", "start node w2; if the machine is gone for good, use its disk or a copy")
 }
 
 func TestMissingVolumeOfAMember(t *testing.T) {
