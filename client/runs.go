@@ -10,8 +10,12 @@ import (
 
 // RunRequest asks for a command to run once.
 type RunRequest struct {
-	// Command is the executable, named as in a template, and its arguments. No shell reads it.
-	Command []string `json:"command"`
+	// Command is the executable, named as in a template, and its arguments. No shell reads it. It is required without OwnCommand.
+	Command []string `json:"command,omitempty"`
+	// OwnCommand runs what an instance would run, in place of Command. It requires feature level 13.
+	OwnCommand bool `json:"ownCommand,omitempty"`
+	// Args replace the template's args, and need OwnCommand. A container keeps its entry point.
+	Args []string `json:"args,omitempty"`
 	// Timeout is how long it may take before it is stopped; 1h by default, 24h at most.
 	Timeout fsm.Duration `json:"timeout,omitzero"`
 	// Resources are the run's limits, which it also reserves on its node. Omitted ones are the template's.

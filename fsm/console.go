@@ -142,7 +142,7 @@ func (c OpenConsole) attach(tx *Tx, r *Run, i *Instance) (any, error) {
 			WithHint("see: paceline runs list %s", r.Group)
 	}
 	row := AuditRow{Table: TableRuns, Key: r.key(), Before: r.Revision, After: r.Revision}
-	return &Console{Instance: i, Program: r.Command[0], Row: row}, nil
+	return &Console{Instance: i, Program: r.program(), Row: row}, nil
 }
 
 // Describe adds to a record of the audit trail what it is about.

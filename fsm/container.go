@@ -41,7 +41,26 @@ type Container struct {
 	NoPortVariable bool `json:"noPortVariable,omitempty"`
 	// Ports are further TCP ports of the container, beside networking.containerPort. A free port of the node maps to each.
 	Ports []int `json:"ports,omitempty"`
+	// Ulimits replace the engine's default resource limits. A node lowers a limit that exceeds its --docker-max-limit.
+	// They require feature level 13.
+	Ulimits []Ulimit `json:"ulimits,omitempty"`
+	// PidsLimit is how many processes and threads the container may have: 4096 by default, and -1 for as many as the
+	// node's --docker-max-limit allows. It requires feature level 13.
+	PidsLimit int64 `json:"pidsLimit,omitempty"`
 }
+
+// Ulimit is a resource limit of a container's processes, in the units of setrlimit(2). -1 is unlimited.
+type Ulimit struct {
+	// Name is the resource as Docker names it, such as nofile or memlock.
+	Name string `json:"name"`
+	// Soft is the limit that a process starts with.
+	Soft int64 `json:"soft"`
+	// Hard is the value to which a process may raise its soft limit.
+	Hard int64 `json:"hard"`
+}
+
+// ulimitNames are the resources that Docker can limit.
+const ulimitNames = "core cpu data fsize locks memlock msgqueue nice nofile nproc rss rtprio rttime sigpending stack"
 
 // Tmpfs is a directory of a container that is kept in memory, and is lost with the container.
 type Tmpfs struct {
@@ -124,6 +143,28 @@ func (t *Template) validateContainer(f *fieldErrors) {
 	c.validateEntrypoint(f)
 	c.validatePorts(f)
 	c.validateTmpfs(f, t.Volumes)
+	c.validateLimits(f)
+}
+
+func (c *Container) validateLimits(f *fieldErrors) {
+	f.check(c.PidsLimit >= -1, "container.pidsLimit", "must be a number of processes, or -1 for the most that the node allows")
+
+	names := strings.Fields(ulimitNames)
+	if len(c.Ulimits) > len(names) {
+		f.add("container.ulimits", "has %d entries, at most %d are allowed", len(c.Ulimits), len(names))
+		return
+	}
+
+	for k, u := range c.Ulimits {
+		field := fmt.Sprintf("container.ulimits[%d].", k)
+		isRepeated := slices.ContainsFunc(c.Ulimits[:k], func(earlier Ulimit) bool { return earlier.Name == u.Name })
+		isWithinHard := u.Hard == -1 || (u.Soft != -1 && u.Soft <= u.Hard)
+
+		f.check(slices.Contains(names, u.Name), field+"name", "must be one of %s", strings.Join(names, ", "))
+		f.check(!isRepeated, field+"name", "is named twice")
+		f.check(u.Hard >= -1, field+"hard", "must be 0 or more, or -1 for unlimited")
+		f.check(u.Soft >= -1 && isWithinHard, field+"soft", "must be between 0 and the hard limit, or -1 if that is unlimited too")
+	}
 }
 
 func (c *Container) validateEntrypoint(f *fieldErrors) {

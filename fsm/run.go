@@ -60,8 +60,11 @@ type RunSpec struct {
 	// Command is the executable, specified as in a template, and its arguments. It runs without a shell.
 	Command []string `json:"command,omitempty"`
 	// OwnCommand takes the place of Command: it runs what an instance would run, such as the image's own command. It
-	// is for the runFirst of a job: a group with maxSize 0, which runs once for each version.
+	// is for the runFirst of a job: a group with maxSize 0, which runs once for each version. From feature level 13 on,
+	// a one-off run may have it too.
 	OwnCommand bool `json:"ownCommand,omitempty"`
+	// Args replace the template's args, and need OwnCommand. A container keeps its entry point. They require feature level 13.
+	Args []string `json:"args,omitempty"`
 	// Timeout is how long the command may run before it is stopped; 1h by default, 24h at most.
 	Timeout Duration `json:"timeout,omitzero"`
 	// Resources are the run's limits, which it also reserves on its node. Omitted ones are the template's.
@@ -70,10 +73,24 @@ type RunSpec struct {
 
 // CommandLine returns the command for people to read.
 func (s RunSpec) CommandLine() string {
-	if s.OwnCommand {
+	switch {
+	case len(s.Args) > 0:
+		return strings.Join(s.Args, " ")
+	case s.OwnCommand:
 		return "the template's own command"
 	}
 	return strings.Join(s.Command, " ")
+}
+
+// program names what the run executes, for the audit trail.
+func (s RunSpec) program() string {
+	switch {
+	case len(s.Args) > 0:
+		return s.Args[0]
+	case s.OwnCommand:
+		return s.CommandLine()
+	}
+	return s.Command[0]
 }
 
 // Template returns a template that runs the command in the place of t's own, without a check or a fixed port.
@@ -81,6 +98,9 @@ func (s RunSpec) Template(t *Template) *Template {
 	once := *t
 	if !s.OwnCommand {
 		once.Command, once.Args = s.Command[0], s.Command[1:]
+	}
+	if len(s.Args) > 0 {
+		once.Args = s.Args
 	}
 	once.HealthCheck, once.Networking, once.RunFirst = nil, nil, nil
 	once.TrafficCheck, once.CatchUpCheck = nil, nil
@@ -101,6 +121,9 @@ func (s RunSpec) validate(f *fieldErrors, prefix string, t *Template) {
 		f.add(prefix+"command", "needs the driver process or docker; the driver %s cannot tell how a command has ended", t.Driver)
 	case s.OwnCommand:
 		f.check(len(s.Command) == 0, prefix+"command", "cannot be combined with ownCommand")
+		s.validateArgs(f, prefix+"args", t)
+	case len(s.Args) > 0:
+		f.add(prefix+"args", "need ownCommand; the arguments of another command are a part of command")
 	case len(s.Command) == 0 || s.Command[0] == "":
 		f.add(prefix+"command", "is required")
 	default:
@@ -109,6 +132,19 @@ func (s RunSpec) validate(f *fieldErrors, prefix string, t *Template) {
 		for _, e := range found.list {
 			f.check(e.Field == "artifact", prefix+"command", "%s", e.Message)
 		}
+	}
+}
+
+// validateArgs checks Args by the rules for the template's own.
+func (s RunSpec) validateArgs(f *fieldErrors, field string, t *Template) {
+	if len(s.Args) == 0 {
+		return
+	}
+
+	var found fieldErrors
+	s.Template(t).validateCommand(&found, t.environmentRules(LevelApplications).longest)
+	for _, e := range found.list {
+		f.check(!strings.HasPrefix(e.Field, "args"), field, "%s", e.Message)
 	}
 }
 
@@ -360,7 +396,7 @@ func (c StartRun) Apply(tx *Tx) (any, error) {
 	}
 	var f fieldErrors
 	c.validate(&f, "", t)
-	f.check(!c.OwnCommand, "ownCommand", "is only for runFirst")
+	f.check(!c.OwnCommand || tx.Level() >= LevelApplications, "ownCommand", "is only for runFirst")
 	if err := cmp.Or(f.err("run", ""), tx.mayJoin(t.SecurityGroups), tx.secretsExist(t), tx.checkLinks(t), tx.CheckMounts(g.Name, release)); err != nil {
 		return nil, err
 	}

@@ -56,7 +56,7 @@ func startRun(c *call) error {
 	if err := c.body(&req, nil); err != nil {
 		return err
 	}
-	spec := fsm.RunSpec{Command: req.Command, Timeout: req.Timeout, Resources: req.Resources}
+	spec := fsm.RunSpec{Command: req.Command, OwnCommand: req.OwnCommand, Args: req.Args, Timeout: req.Timeout, Resources: req.Resources}
 	return c.createRun(fsm.StartRun{Group: c.param("group"), RunSpec: spec, Version: req.Version, Interactive: req.Interactive})
 }
 

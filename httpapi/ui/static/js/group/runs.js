@@ -26,7 +26,7 @@ export const runs = g => known(read(pathOf(g, 'runs')), ({ items }) => {
 function row(g, r) {
   const open = param('run') === String(r.id) && output(r)
   return entry(r.id, [h('b', null, `Run ${r.id}`), h('small', null, r.first ? 'Migration for ' : 'Using ', versionName(r.release, g))], [
-    r.ownCommand ? h('p', null, 'The template’s own command') : h('code', null, r.command.join(' ')),
+    r.ownCommand && !r.args ? h('p', null, 'The template’s own command') : h('code', null, (r.args ?? r.command).join(' ')),
     h('p', null, h('span', { class: !r.answer && ['failed', 'unknown'].includes(r.state) && 'short' }, `The run ${states[r.state]}. `),
       sentence(r.reason), answers[r.answer]),
     h('p', null, h('small', null, r.scheduledAt ? `Scheduled by ${r.cron} ` : ['Requested ', r.actor && `by ${r.actor} `], when(r.createdAt), r.node && `; ${r.endedAt ? 'ran on' : 'assigned to'} ${r.node}`,
