@@ -28,6 +28,9 @@ func Pack(ctx context.Context, w io.Writer, source string) (digest string, err e
 		if err != nil {
 			return "", err
 		}
+		if err := checkImage(ctx, source); err != nil {
+			return "", err
+		}
 		return packDir(ctx, w, source, append(rules, ignoreRule{segments: []string{"**", ".git"}, dirsOnly: true}))
 	case !info.Mode().IsRegular():
 		return "", invalid("is neither a file nor a directory").WithHint("write it to a file first")
@@ -40,6 +43,9 @@ func Pack(ctx context.Context, w io.Writer, source string) (digest string, err e
 	}
 	defer removeQuietly(dir)
 	if err := unpack(ctx, source, dir, filepath.Base(source), func(int64) error { return nil }); err != nil {
+		return "", err
+	}
+	if err := checkImage(ctx, dir); err != nil {
 		return "", err
 	}
 	return packDir(ctx, w, dir, nil)

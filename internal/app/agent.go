@@ -29,7 +29,7 @@ var agentFlagGroups = []command.FlagGroup{
 	}},
 	{Title: "Security", Flags: []string{"cluster-key-file", "token-file", "api-cert", "api-key", "open-api", "allow-host", "insecure"}},
 	{Title: "Instance", Flags: []string{"cpu", "memory", "trust-deployers", "allow", "allow-artifacts", "allow-env", "instance-user", "instance-tasks", "instance-address", "instance-ports", "portable-driver"}},
-	{Title: "Docker Driver", Flags: []string{"docker", "docker-socket", "docker-allow-image", "docker-allow-network", "docker-allow-root"}},
+	{Title: "Docker Driver", Flags: []string{"docker", "docker-socket", "docker-allow-image", "docker-allow-network", "docker-allow-root", "docker-max-limit"}},
 	{Title: "Webhook Driver", Flags: []string{"webhook-url", "webhook-key-file", "webhook-ca-file"}},
 	{Title: "Node Pool", Flags: []string{"pool-command", "pool-download-url"}},
 	{Title: "Proxy", Flags: []string{"traffic-addr", "traffic-cert", "traffic-key", "trusted-proxies", "proxy-protocol", "access-log", "shutdown-delay"}},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node/remote"
+	"github.com/pacelinehq/paceline/internal/sys/ulimit"
 	"github.com/pacelinehq/paceline/scaling/driver/docker"
 )
 
@@ -36,6 +37,9 @@ func (n *Node) addDockerDriver() error {
 		cfg.VolumeUser = fmt.Sprintf("%d:%d", os.Geteuid(), os.Getegid())
 	}
 	if cfg.PortMin, cfg.PortMax, err = n.cfg.PortRange(); err != nil {
+		return err
+	}
+	if cfg.MaxLimits, err = ulimit.Parse(c.MaxLimits); err != nil {
 		return err
 	}
 	if n.hostNames, err = n.newHostNames(dir); err != nil {

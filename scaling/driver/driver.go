@@ -247,7 +247,7 @@ type Status struct {
 	Ports *fsm.PublishedPorts
 	// Check is the health check that the program declares, if its template asks for that; nil for none.
 	Check *fsm.HealthCheck
-	// UserNote says that the instance runs as another user than its program expects, and how to change that. The reason
+	// UserNote says that the instance runs as another user than its program expects, or that SELinux confines it. The reason
 	// of a failure quotes it.
 	UserNote string
 	// Exit is set when Phase is Ended.

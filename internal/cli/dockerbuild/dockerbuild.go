@@ -49,7 +49,8 @@ type Image struct {
 	// Ports are the TCP ports of its EXPOSE, and Volumes the paths of its VOLUME, in order.
 	Ports   []int
 	Volumes []string
-	// HasDigest is false if it was neither pulled nor pushed. With the containerd store, it is always true.
+	// HasDigest is false if it was neither pulled nor pushed. With the containerd store, it is true unless the engine reports
+	// where images came from, as it does from API 1.53 on.
 	HasDigest bool
 }
 
@@ -71,15 +72,29 @@ func Build(ctx context.Context, o Options) (*Built, error) {
 	}
 
 	b := &Built{Archive: filepath.Join(dir, filepath.Base(cmp.Or(o.Name, "image"))+".tar")}
-	if err := b.build(ctx, o, filepath.Join(dir, "id")); err != nil {
+	if err := b.buildAndSave(ctx, o, filepath.Join(dir, "id")); err != nil {
 		b.Close()
 		return nil, err
 	}
 	return b, nil
 }
 
-// build runs docker build, which writes the image's ID to idFile, and saves the image to the archive.
-func (b *Built) build(ctx context.Context, o Options, idFile string) error {
+// buildAndSave builds a second time if the image cannot be saved. A node on the same engine removes an image soon after its last
+// container, and a build that has just found that image in its cache then loses it.
+func (b *Built) buildAndSave(ctx context.Context, o Options, idFile string) (err error) {
+	for range 2 {
+		if err = build(ctx, o, idFile); err != nil {
+			return err
+		}
+		if err = b.save(ctx, idFile); err == nil || ctx.Err() != nil {
+			break
+		}
+	}
+	return err
+}
+
+// build runs docker build, which writes the image's ID to idFile.
+func build(ctx context.Context, o Options, idFile string) error {
 	cmd := command(ctx, o.arguments(idFile)...)
 	cmd.Stdout, cmd.Stderr = o.Progress, o.Progress
 	if o.Inline != "" {
@@ -88,10 +103,11 @@ func (b *Built) build(ctx context.Context, o Options, idFile string) error {
 
 	// With an attestation, which has the time of the build, an unchanged build would be a new image.
 	cmd.Env = append([]string{"BUILDX_NO_DEFAULT_ATTESTATIONS=1"}, os.Environ()...)
-	if err := explain(ctx, cmd.Run(), "build", ""); err != nil {
-		return err
-	}
+	return explain(ctx, cmd.Run(), "build", "")
+}
 
+// save describes the image whose ID is in idFile, and saves it to the archive.
+func (b *Built) save(ctx context.Context, idFile string) error {
 	id, err := os.ReadFile(idFile) //archtest:ok docker has written it
 	if err != nil {
 		return fmt.Errorf("docker build has reported no image: %w", err)
@@ -145,9 +161,19 @@ func (o Options) arguments(idFile string) []string {
 type inspection struct {
 	RepoDigests []string
 	ID          string
+	Identity    *struct{ Pull []json.RawMessage }
 	Config      struct {
 		ExposedPorts, Volumes map[string]struct{}
 	}
+}
+
+// hasDigest reports whether the image may have come from a registry. The containerd store lists the ID of every image as its digest.
+func (i inspection) hasDigest() bool {
+	isOwnID := func(digest string) bool { return strings.HasSuffix(digest, "@"+i.ID) }
+	if i.Identity != nil && slices.ContainsFunc(i.RepoDigests, isOwnID) {
+		return len(i.Identity.Pull) > 0
+	}
+	return len(i.RepoDigests) > 0
 }
 
 // Inspect describes an image that the user's engine has. It pulls nothing.
@@ -166,7 +192,7 @@ func Inspect(ctx context.Context, reference string) (img Image, found bool, err 
 	}
 
 	config := list[0].Config
-	img = Image{ID: list[0].ID, Volumes: slices.Sorted(maps.Keys(config.Volumes)), HasDigest: len(list[0].RepoDigests) > 0}
+	img = Image{ID: list[0].ID, Volumes: slices.Sorted(maps.Keys(config.Volumes)), HasDigest: list[0].hasDigest()}
 	for text := range config.ExposedPorts {
 		if port, err := strconv.Atoi(strings.TrimSuffix(text, "/tcp")); err == nil {
 			img.Ports = append(img.Ports, port)

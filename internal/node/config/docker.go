@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/sys/fileowner"
+	"github.com/pacelinehq/paceline/internal/sys/ulimit"
 	"github.com/pacelinehq/paceline/scaling/driver/docker"
 )
 
@@ -20,6 +21,8 @@ type Docker struct {
 	Images    []string
 	Networks  []string
 	AllowRoot bool
+	// MaxLimits have the form NAME=NUMBER.
+	MaxLimits []string
 }
 
 func (c *Docker) flags(f *pflag.FlagSet) {
@@ -28,6 +31,8 @@ func (c *Docker) flags(f *pflag.FlagSet) {
 	f.StringSliceVar(&c.Images, "docker-allow-image", c.Images, "image that templates may run: a name without a tag, a prefix ending in /, or * for all; repeatable")
 	f.StringSliceVar(&c.Networks, "docker-allow-network", c.Networks, "Docker network that templates may list in securityGroups; repeatable")
 	f.BoolVar(&c.AllowRoot, "docker-allow-root", c.AllowRoot, "run containers as the image's user, which may be root, instead of --instance-user")
+	f.StringSliceVar(&c.MaxLimits, "docker-max-limit", c.MaxLimits,
+		"highest ulimit that a container gets, or with the name pids its most processes, as `NAME=NUMBER`; repeatable (nofile=1048576 and pids=16384 unless set)")
 }
 
 func (c *Docker) check(bad reportFunc) {
@@ -36,6 +41,9 @@ func (c *Docker) check(bad reportFunc) {
 	}
 	if c.On && !filepath.IsAbs(c.Socket) {
 		bad("docker-socket", "%q must be an absolute path", c.Socket)
+	}
+	if _, err := ulimit.Parse(c.MaxLimits); err != nil {
+		bad("docker-max-limit", "%v", err)
 	}
 	for _, pattern := range c.Images {
 		name := pattern

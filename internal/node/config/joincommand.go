@@ -12,7 +12,7 @@ import (
 var sharedFlags = []string{
 	"port-base", "profile", "max-voters", "dead-node-grace", "evaluation-interval", "shutdown-delay", "restart-grace",
 	"trust-deployers", "allow-artifacts", "allow", "allow-env", "instance-user", "instance-tasks", "instance-ports", "allow-public-instances",
-	"docker", "docker-socket", "docker-allow-image", "docker-allow-network", "docker-allow-root",
+	"docker", "docker-socket", "docker-allow-image", "docker-allow-network", "docker-allow-root", "docker-max-limit",
 }
 
 // JoinCommand returns a shell command that starts a node like this one on another machine, with an invitation.

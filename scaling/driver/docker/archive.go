@@ -2,33 +2,29 @@ package docker
 
 import (
 	"archive/tar"
-	"bufio"
 	"bytes"
-	"compress/gzip"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/moby/moby/client"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/input/imagelayer"
 )
 
 const (
 	// artifactImages is the name of all images that come from artifacts.
 	artifactImages = "paceline-artifact"
 	maxManifest    = 4 << 20
-	maxLayers      = 127
-	// maxExpansion is how many times its size a compressed layer may unpack to, beyond a MiB.
-	maxExpansion = 100
 )
 
 // load brings the image of an unpacked `docker save` archive into the engine, unless the engine has it.
@@ -49,13 +45,13 @@ func (d *Driver) load(ctx context.Context, dir, name string) (image, error) {
 	if img, err := d.inspectImage(ctx, a.tag); !isNotFound(err) {
 		return img, err
 	}
-	for k := range a.layers {
-		if ctx.Err() != nil {
-			return image{}, unavailable("timed out loading the image")
-		}
-		if err := a.verify(k); err != nil {
-			return image{}, badArchive(err)
-		}
+	switch err := a.verify(ctx); {
+	case ctx.Err() != nil:
+		return image{}, unavailable("timed out loading the image")
+	case errors.Is(err, imagelayer.ErrTooLarge):
+		return image{}, fsm.Errorf(fsm.Invalid, "artifact", "", "cannot be loaded: %v; %s", err, imagelayer.Remedy)
+	case err != nil:
+		return image{}, badArchive(err)
 	}
 	r, w := io.Pipe()
 	var writer sync.WaitGroup
@@ -100,6 +96,8 @@ type archive struct {
 	config          []byte
 	tag             string
 	layers, digests []string
+	// unpacked describes the layers, once they are verified.
+	unpacked []imagelayer.Layer
 }
 
 // choose reads the archive's only image, or the one with a name.
@@ -133,8 +131,8 @@ func (a *archive) choose(name string) (err error) {
 	// The directory is named by the artifact's digest. An archive with another's configuration must not find that one's image loaded.
 	sum := sha256.Sum256(slices.Concat([]byte(filepath.Base(a.root.Name())), a.config))
 	a.tag, a.layers, a.digests = fmt.Sprintf("%s:%x", artifactImages, sum), list[0].Layers, config.RootFS.Digests
-	if len(a.layers) != len(a.digests) || len(a.layers) > maxLayers {
-		return fmt.Errorf("it contains %d layers, and its image lists %d; at most %d are allowed", len(a.layers), len(a.digests), maxLayers)
+	if len(a.layers) != len(a.digests) || len(a.layers) > imagelayer.MaxLayers {
+		return fmt.Errorf("it contains %d layers, and its image lists %d; at most %d are allowed", len(a.layers), len(a.digests), imagelayer.MaxLayers)
 	}
 	return nil
 }
@@ -166,34 +164,40 @@ func (a *archive) readJSON(name string, v any) (raw []byte, err error) {
 	return raw, err
 }
 
-// otherCompressions begin the streams that the engine would unpack without a limit: bzip2, xz and zstd.
-var otherCompressions = []string{"BZh", "\xfd7zX", "\x28\xb5\x2f\xfd"}
+// verify bounds the layers, and compares each with its digest. The engine does not if it has that layer already, which would give
+// an archive the files of other images.
+func (a *archive) verify(ctx context.Context) (err error) {
+	a.unpacked, err = imagelayer.Describe(ctx, anyPath{a.root}, a.layers)
+	if err != nil {
+		return err
+	}
 
-// verify compares a layer with its digest. The engine does not if it has that layer already, which
-// would give an archive the files of other images.
-func (a *archive) verify(k int) error {
-	return a.read(a.layers[k], func(r io.Reader, size int64) (err error) {
-		buffered := bufio.NewReader(r)
-		magic, _ := buffered.Peek(4) // a shorter file is not compressed
-		begins := func(prefix string) bool { return strings.HasPrefix(string(magic), prefix) }
-		if slices.ContainsFunc(otherCompressions, begins) || bytes.HasSuffix(magic, []byte("\x2a\x4d\x18")) { // a frame that zstd skips
-			return errors.New("uses a compression other than gzip")
+	for k, layer := range a.unpacked {
+		if layer.Digest != a.digests[k] {
+			return fmt.Errorf("%s: does not match its digest", a.layers[k])
 		}
-		if r = buffered; begins("\x1f\x8b") {
-			if r, err = gzip.NewReader(r); err != nil {
-				return err
-			}
+	}
+	return nil
+}
+
+// anyPath opens the files of an archive also by paths such as ./layer.tar, which [os.Root.FS] refuses.
+type anyPath struct{ root *os.Root }
+
+// Open implements [fs.FS].
+func (p anyPath) Open(name string) (fs.File, error) { return p.root.Open(name) }
+
+// readLayer is read for a verified layer. It unpacks zstd, which engines before version 23 cannot.
+func (a *archive) readLayer(k int, use func(io.Reader, int64) error) error {
+	return a.read(a.layers[k], func(r io.Reader, size int64) error {
+		if !a.unpacked[k].IsZstd {
+			return use(r, size)
 		}
-		sum := sha256.New()
-		switch _, err := io.CopyN(sum, r, size*maxExpansion+1<<20); {
-		case err == nil:
-			return fmt.Errorf("unpacks to more than %d times its size", maxExpansion)
-		case !errors.Is(err, io.EOF):
+
+		content, _, err := imagelayer.Unpack(r)
+		if err != nil {
 			return err
-		case fmt.Sprintf("sha256:%x", sum.Sum(nil)) != a.digests[k]:
-			return errors.New("does not match its digest")
 		}
-		return nil
+		return errors.Join(use(content, a.unpacked[k].Size), content.Close())
 	})
 }
 
@@ -208,9 +212,9 @@ func (a *archive) write(w io.Writer) error {
 		return err
 	}
 	m := manifest{Config: "config.json", RepoTags: []string{a.tag}}
-	for k, layer := range a.layers {
+	for k := range a.layers {
 		m.Layers = append(m.Layers, fmt.Sprintf("%d.tar", k))
-		if err := a.read(layer, func(r io.Reader, size int64) error { return add(m.Layers[k], r, size) }); err != nil {
+		if err := a.readLayer(k, func(r io.Reader, size int64) error { return add(m.Layers[k], r, size) }); err != nil {
 			return err
 		}
 	}

@@ -54,6 +54,9 @@ type Config struct {
 	VolumeUser string
 	// TrustsDeployers allows root for containers that keep their image's user, or whose template names one.
 	TrustsDeployers bool
+	// MaxLimits are the highest ulimits that containers get, by name, and under "pids" their most processes. -1 is no bound, and
+	// a name that is absent has a default.
+	MaxLimits map[string]int64
 	// HostIsPublic refuses to publish more than one port of a container.
 	HostIsPublic bool
 	// Host is the IP address on which ports from PortMin to PortMax are published.
@@ -74,7 +77,7 @@ type Driver struct {
 	tasks  async.Group
 	// starting is shared by launches, so that no image is removed between its loading and its use.
 	starting  sync.RWMutex
-	rootDir   atomic.Pointer[string] // of the engine, once it is known
+	facts     atomic.Pointer[engineFacts]
 	launches  launchCalls
 	lastUsers atomic.Pointer[imageUsers]
 	added     addedImages

@@ -199,7 +199,7 @@ func TestBadArchives(t *testing.T) {
 	}{
 		{"layer.tar", zipped(layer), "no space left", fsm.Unavailable}, // a good one, and a full disk
 		{"layer.tar", "", "does not match its digest", fsm.Invalid},
-		{"layer.tar", zipped(make([]byte, 4<<20)), "100 times", fsm.Invalid},
+		{"layer.tar", zipped(make([]byte, 4<<20)), "does not match its digest", fsm.Invalid},
 		{"layer.tar", "BZh9", "other than gzip", fsm.Invalid},
 		{"manifest.json", "ELF", "manifest.json", fsm.Invalid},
 		{"manifest.json", "[{},{}]", "contains 2 images", fsm.Invalid},

@@ -32,7 +32,7 @@ func (d *Driver) StartHelper(ctx context.Context, args []string, dirs []driver.H
 
 	host := &containertypes.HostConfig{
 		ReadonlyRootfs: true, CapAdd: fileCapabilities, Init: new(false), AutoRemove: true,
-		Resources: containertypes.Resources{PidsLimit: new(int64(maxProcesses))},
+		Resources: containertypes.Resources{PidsLimit: new(int64(defaultProcesses))},
 	}
 	for _, dir := range dirs {
 		host.Mounts = append(host.Mounts, mount.Mount{Type: mount.TypeBind, Source: dir.Source, Target: dir.Path, ReadOnly: dir.ReadOnly})

@@ -82,7 +82,7 @@ func (d *Driver) joinNames(ctx context.Context, c *container, s driver.Spec) err
 	case err == nil:
 		return nil
 	case isRequired || ctx.Err() != nil:
-		return fsm.Errorf(fsm.Unavailable, "instance", s.ID, "cannot get the host names of its project: %v", err)
+		return fsm.Errorf(fsm.Unavailable, "instance", s.ID, "cannot get the host names of its project: %v", d.withSELinuxNote(ctx, err))
 	}
 	d.cfg.Logger.Warn("a container gets its links only as variables, not as host names", "instance", s.ID, "error", err)
 	return nil

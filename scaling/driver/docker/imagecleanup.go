@@ -156,7 +156,7 @@ func (d *Driver) unusedImages(s *fsm.State, now time.Time) map[string]addedImage
 }
 
 // removeAdded never uses force: the engine keeps an image that has a container or another name. What it keeps for a
-// container, or what a launch may be about to use, is tried again later.
+// container, what has a tag of the operator's, or what a launch may be about to use, is tried again later.
 func (d *Driver) removeAdded(ctx context.Context, name string, added addedImage) error {
 	if !d.starting.TryLock() {
 		return nil
@@ -165,6 +165,9 @@ func (d *Driver) removeAdded(ctx context.Context, name string, added addedImage)
 
 	img, err := d.inspectImage(ctx, name)
 	if err == nil && img.ID == added.ID {
+		if img.wouldLoseTags(name) {
+			return nil
+		}
 		err = d.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
 			_, err := api.ImageRemove(ctx, name, client.ImageRemoveOptions{PruneChildren: true})
 			return err
@@ -181,4 +184,11 @@ func (d *Driver) removeAdded(ctx context.Context, name string, added addedImage)
 		return err
 	}
 	return d.added.edit(func(byName map[string]addedImage) { delete(byName, name) })
+}
+
+// wouldLoseTags reports whether a name is a digest, and the image has a tag in the same repository. The containerd store removes
+// such tags with the digest.
+func (i image) wouldLoseTags(name string) bool {
+	ref, err := parseRef(name)
+	return err == nil && ref.Digest != "" && i.hasTagIn(ref)
 }

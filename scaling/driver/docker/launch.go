@@ -17,11 +17,8 @@ import (
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
-const (
-	// secretsMount is $PACELINE_SECRETS in a container.
-	secretsMount = "/run/paceline-secrets"
-	maxProcesses = 4096
-)
+// secretsMount is $PACELINE_SECRETS in a container.
+const secretsMount = "/run/paceline-secrets"
 
 // Start implements [driver.Driver].
 func (d *Driver) Start(ctx context.Context, s driver.Spec) (driver.Status, error) {
@@ -113,6 +110,8 @@ func (d *Driver) launch(ctx context.Context, s driver.Spec) (*container, error) 
 	case mentions(err, "address already in use", "port is already allocated"):
 		err = fsm.Errorf(fsm.Unavailable, "port", portsText(ports), "is in use on %s", d.cfg.Host)
 	case mentions(err, "no space left", "bind source path"):
+	case mentions(err, "setting rlimit"):
+		err = fsm.Errorf(fsm.Forbidden, "container", "", "has ulimits above those that the engine of node %s can set; lower them, or bound them with --docker-max-limit: %v", d.cfg.Node, err)
 	case refusedAs(err, errdefs.ErrInvalidArgument), mentions(err, "no command specified", "unable to find user", "unable to find group"):
 		err = fsm.Errorf(fsm.Invalid, "container", "", "cannot start: %v", err)
 	case refusedAs(err, errdefs.ErrInternal):
@@ -127,6 +126,8 @@ func (d *Driver) run(ctx context.Context, c *container, s driver.Spec, req clien
 		return err
 	}
 	d.addVolumes(req, s.Mounts.Volumes)
+	d.noteSELinux(ctx, req)
+	d.dropIgnoredDiskLimit(ctx, req, s.ID)
 
 	d.addOwnNames(req, s)
 	req.Name = c.name
@@ -137,9 +138,7 @@ func (d *Driver) run(ctx context.Context, c *container, s driver.Spec, req clien
 	}
 	err := d.launchCall(ctx, c, create)
 	if mentions(err, "storage-opt", "storage opt", "quota") {
-		d.cfg.Logger.Warn("the docker engine cannot limit the disk of an instance", "instance", s.ID, "error", err)
-		req.HostConfig.StorageOpt = nil
-		req.Config.Labels[labelLimits] += ", except disk"
+		d.dropDiskLimit(req, s.ID, err.Error())
 		err = d.launchCall(ctx, c, create)
 	}
 
@@ -204,6 +203,7 @@ func (d *Driver) describe(s driver.Spec, img image, who runAs, ports fsm.Publish
 
 	req := client.ContainerCreateOptions{Config: config, HostConfig: d.confine(s, who)}
 	applySettings(req, s)
+	d.applyLimits(req, s)
 	return req, d.publish(req, ports)
 }
 
@@ -213,7 +213,6 @@ func (d *Driver) confine(s driver.Spec, who runAs) *containertypes.HostConfig {
 		NetworkMode: defaultNetwork, SecurityOpt: []string{"no-new-privileges"}, CapDrop: []string{"ALL"}, CapAdd: d.capabilities(s, who),
 		Resources: containertypes.Resources{
 			NanoCPUs: int64(s.Resources.CPU * 1e9), Memory: s.Resources.MemoryMiB << 20, MemorySwap: s.Resources.MemoryMiB << 20,
-			PidsLimit: new(int64(maxProcesses)),
 		},
 		OomScoreAdj: driver.OOMScoreAdj,
 		LogConfig:   containertypes.LogConfig{Type: "json-file", Config: map[string]string{"max-size": "2m", "max-file": "2"}},

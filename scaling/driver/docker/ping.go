@@ -62,24 +62,3 @@ func (l *launchCalls) check() error {
 	}
 	return nil
 }
-
-// RootDir returns the directory in which the engine keeps images and containers, or "" if it does not say.
-func (d *Driver) RootDir(ctx context.Context) string {
-	if known := d.rootDir.Load(); known != nil {
-		return *known
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
-	defer cancel()
-
-	var result client.SystemInfoResult
-	err := d.engine.call(ctx, func(ctx context.Context, api *client.Client) (err error) {
-		result, err = api.Info(ctx, client.InfoOptions{})
-		return err
-	})
-	if err != nil {
-		return ""
-	}
-	d.rootDir.Store(&result.Info.DockerRootDir)
-	return result.Info.DockerRootDir
-}
