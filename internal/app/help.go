@@ -13,7 +13,7 @@ var topics = []struct {
 }{
 	{"Everyday", []string{"dev", "deploy", "status", "logs", "apply"}},
 	{"Programs", []string{"artifact", "cron", "exec", "group", "instance", "rollout", "run", "runs", "secret", "template"}},
-	{"Declarative files", []string{"convert", "export", "plan"}},
+	{"Declarative files", []string{"compose", "convert", "export", "plan"}},
 	{"Scaling", []string{"autoscaler", "backtest", "cost", "decision", "history", "metrics", "policy", "pool"}},
 	{"Traffic", []string{"certificate", "service", "session"}},
 	{"Data", []string{"backup", "job", "keyspace", "kv", "shard", "volume"}},

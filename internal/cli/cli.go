@@ -19,6 +19,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/backupcmd"
 	"github.com/pacelinehq/paceline/internal/cli/clustercmd"
 	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/composecmd"
 	"github.com/pacelinehq/paceline/internal/cli/deploycmd"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/cli/filecmd"
@@ -53,6 +54,7 @@ var commands = map[string]func(*command.Env) *cobra.Command{
 	"secret":   templatecmd.SecretCommand,
 	"template": templatecmd.Command,
 
+	"compose": composecmd.Command,
 	"convert": filecmd.ConvertCommand,
 	"export":  filecmd.ExportCommand,
 	"plan":    filecmd.PlanCommand,
@@ -181,7 +183,12 @@ const rootExample = `  paceline dev &
 // Run executes the root command, prints its error on standard error, and returns the exit code.
 func Run(ctx context.Context, root *cobra.Command, args []string) int {
 	adaptFlags(root)
-	root.SetArgs(await.JoinFlag(args))
+	rewritten, isCompose := composecmd.SpellOutFlags(root, args)
+	if !isCompose {
+		rewritten = await.JoinFlag(args)
+	}
+
+	root.SetArgs(rewritten)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return exit.OK

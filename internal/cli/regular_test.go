@@ -25,7 +25,7 @@ import (
 // exceptions are the commands that lack what all others have: a verb, a name form, the completion of an
 // argument, or JSON output. TestEveryCommandIsRegular fails for a lack that is not here, and for a row that is not needed.
 var exceptions = []struct{ commands, lacks, reason string }{
-	{"audit autoscaler backup cluster cluster.snapshot decision demo history job metrics", "all verbs", "it groups actions, and names no resource"},
+	{"audit autoscaler backup cluster cluster.snapshot compose decision demo history job metrics", "all verbs", "it groups actions, and names no resource"},
 	{"artifact", "verb update", "an artifact is named by its content"},
 	{"certificate", "verb create, verb update, verb delete", "certificates follow the hosts of HTTPS services"},
 	{"instance", "verb create, verb update, verb delete", "a group owns its instances: launch resizes it, and stop gets a replacement"},
@@ -54,7 +54,7 @@ var exceptions = []struct{ commands, lacks, reason string }{
 	{"agent dev sample ui", "JSON", "a server, which has no result"},
 	{"demo demo.compose demo.fleet demo.locks demo.shards", "JSON", "a presentation for people"},
 	{"recover upgrade", "JSON", "it has JSON as keygen does, but cannot run here without the data directory of a node"},
-	{"exec session.data.get", "JSON", "the output is the user's own, byte for byte"},
+	{"exec compose.exec session.data.get", "JSON", "the output is the user's own, byte for byte"},
 }
 
 // verbs are those of every noun.

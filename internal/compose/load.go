@@ -26,6 +26,8 @@ type Options struct {
 	Name string
 	// Environment has the variables of the user's shell.
 	Environment map[string]string
+	// Selection is nil for plan, apply and convert.
+	Selection *Selection
 }
 
 // Project is everything that [Translate] needs to know of the user's files.
@@ -47,6 +49,7 @@ type Project struct {
 	home      string // the user's directory, without links
 	isNamed   bool   // by more than its directory
 	notes     messages
+	selection *Selection
 }
 
 // reader loads one project.
@@ -92,7 +95,8 @@ func Load(ctx context.Context, o Options) (*Project, error) {
 	if err := r.loadModel(ctx, details, o); err != nil {
 		return nil, r.errLibrary(err)
 	}
-	p.Name = slug(p.model.Name)
+	p.Name, p.selection = slug(p.model.Name), o.Selection
+	p.activateSelection()
 
 	for _, name := range p.model.ServiceNames() {
 		s := p.model.Services[name]

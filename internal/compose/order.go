@@ -20,7 +20,7 @@ func (t *translation) orderServices() {
 	rank := func(s *service) int {
 		isReadOnly := func(v types.ServiceVolumeConfig) bool { return v.ReadOnly && v.Type == types.VolumeTypeVolume }
 		switch {
-		case s.isTask || s.GetScale() == 0:
+		case s.isTask || s.GetScale() == 0 || len(s.Profiles) > 0:
 			return 3
 		case slices.ContainsFunc(s.Volumes, isReadOnly):
 			return 2

@@ -104,7 +104,7 @@ func (t *translation) placeOfField(group, field string, otherwise Place) Place {
 	for _, source := range [][2]string{
 		{"args", "command"}, {"environment", "environment"}, {"healthCheck", "healthcheck"}, {"volumes", "volumes"}, {"files", "volumes"},
 		{"secrets", "secrets"}, {"container.user", "user"}, {"container.hostname", "hostname"}, {"container.tmpfs", "tmpfs"},
-		{"container.entrypoint", "entrypoint"}, {"container.workingDir", "working_dir"}, {"container.ports", "ports"},
+		{"container.ulimits", "ulimits"}, {"container.entrypoint", "entrypoint"}, {"container.workingDir", "working_dir"}, {"container.ports", "ports"},
 		{"service.listeners", "ports"}, {"service", extensionKey}, {"stop.signal", "stop_signal"}, {"stop.timeout", "stop_grace_period"},
 		{"set", extensionKey}, {"trafficCheck", extensionKey}, {"catchUpCheck", extensionKey},
 	} {

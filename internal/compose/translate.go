@@ -1,7 +1,6 @@
 package compose
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -21,6 +20,8 @@ type Facts struct {
 	Resources []fsm.Ref
 	// Volumes has the names of each group's volumes, also of a group that was deleted.
 	Volumes map[string][]string
+	// Level is the cluster's feature level; 0 means the newest.
+	Level int
 	// IsRestricted is true if the token is not an admin's.
 	IsRestricted bool
 	// Pull resolves tags again, instead of keeping the digests that the cluster has.
@@ -49,6 +50,8 @@ type Result struct {
 	Pulled []string
 	// Leftovers are the project's resources in the cluster that its files no longer describe.
 	Leftovers []fsm.Ref
+	// Held are the stopped services of a [Selection] that its resources keep stopped. The caller starts them after the apply.
+	Held []string
 	// Reviews are the reasons why it may be applied only with the hash of its plan.
 	Reviews []string
 	// Notes name every difference from Docker Compose.
@@ -81,6 +84,14 @@ type translation struct {
 
 // Translate returns the resources of a project, all of them valid. An error is a [*Refusal].
 func Translate(p *Project, facts Facts) (*Result, error) {
+	result, err := translate(p, facts)
+	if err != nil && len(p.namedServices()) > 0 {
+		return translate(p.withoutUnusedServices(facts), facts)
+	}
+	return result, err
+}
+
+func translate(p *Project, facts Facts) (*Result, error) {
 	t := &translation{Project: p, facts: facts, notes: slices.Clone(p.notes)}
 
 	t.judgeKeys()
@@ -90,6 +101,7 @@ func Translate(p *Project, facts Facts) (*Result, error) {
 	for _, s := range t.services {
 		t.setImage(s)
 		t.setContainer(s)
+		t.setLimits(s)
 		t.setCheck(s)
 		t.setSize(s)
 		t.requireVolumes(s)
@@ -113,9 +125,15 @@ func Translate(p *Project, facts Facts) (*Result, error) {
 	}
 
 	t.findLeftovers()
+	t.applySelection()
 	t.findReviews()
 	t.result.Notes = t.notes.sorted()
 	return &t.result, nil
+}
+
+// hasApplications reports whether the cluster accepts the fields of [fsm.LevelApplications].
+func (t *translation) hasApplications() bool {
+	return t.facts.Level == 0 || t.facts.Level >= fsm.LevelApplications
 }
 
 func (t *translation) note(at Place, format string, args ...any) {
@@ -201,10 +219,8 @@ func (t *translation) noteProject() {
 // findLeftovers names what the files no longer describe. A service whose profile is off is none.
 func (t *translation) findLeftovers() {
 	var spared []string
-	for name, s := range t.model.DisabledServices {
-		own, _ := s.Extensions[extensionKey].(map[string]any)
-		suffix, _ := own["name"].(string)
-		spared = append(spared, t.Name+"-"+cmp.Or(suffix, slug(name)))
+	for _, s := range t.model.DisabledServices {
+		spared = append(spared, t.groupOf(s))
 	}
 
 	for _, ref := range t.facts.Resources {
@@ -219,7 +235,10 @@ func (t *translation) findLeftovers() {
 		}
 
 		t.result.Leftovers = append(t.result.Leftovers, ref)
-		if ref.Kind != fsm.KindTemplate {
+		switch {
+		case ref.Kind == fsm.KindGroup && t.selection != nil:
+			t.note(t.file, "group %s is no longer in these files; only --remove-orphans deletes it", ref.Name)
+		case ref.Kind != fsm.KindTemplate:
 			t.note(t.file, "%s %s is no longer in these files; only --prune deletes it", ref.Kind, ref.Name)
 		}
 	}

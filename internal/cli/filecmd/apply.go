@@ -47,8 +47,8 @@ func ApplyCommand(env *command.Env) *cobra.Command {
 		"paceline apply -f web.yaml\npaceline apply -f compose.yaml --wait\npaceline apply -f fleet/ --wait=10m\npaceline apply -f fleet/ --prune=policy/web/night\n"+
 			"paceline template get web -o yaml | sed s/v1/v2/ | paceline apply -f -", f.noArgs,
 		func(ctx context.Context, c *client.Client, _ []string) error {
-			if strings.Trim(hash, "0123456789abcdef") != "" {
-				return exit.Usagef("--plan %q is not a hash; use the hash from the last line of `paceline plan`", hash)
+			if err := checkHash(hash); err != nil {
+				return err
 			}
 			if hash == "" && cmd.Flags().Changed("plan") { // an unset variable must not switch the check off
 				return exit.Usagef("--plan is empty; use the hash from the last line of `paceline plan`")
@@ -98,7 +98,7 @@ one. Its artifact may be a path inside the file's directory, such as ./app, whic
 
 A Docker Compose file becomes a template and a group for each service; further files override it.
 Its images are built with your Docker, its missing secrets are created, and --prune deletes only
-within its project. See "paceline convert".
+within its project. See "paceline compose" and "paceline convert".
 
 A keyspace with another layout than in the cluster is rejected without --reshard.
 
@@ -110,6 +110,14 @@ directory, hidden files and those not named .yaml, .yml or .json are skipped.`
 	cmd.Flags().Lookup("wait").NoOptDefVal = await.ToEnd
 	rolloutcmd.WaitWatchFlag(cmd)
 	return cmd
+}
+
+// checkHash refuses a value of --plan that no plan can have.
+func checkHash(hash string) error {
+	if strings.Trim(hash, "0123456789abcdef") != "" {
+		return exit.Usagef("--plan %q is not a hash; use the hash from the last line of `paceline plan`", hash)
+	}
+	return nil
 }
 
 // applyPlan gets a plan, uploads its artifacts and secrets, applies exactly that plan, prints the result, and waits for the groups
@@ -125,10 +133,9 @@ func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req c
 	planned := plan // the response to the apply lacks the reports on images
 	warnOfPlannedImages(out, planned)
 	if why := f.reasonToReview(plan); why != "" && req.Plan == "" {
-		if err := showPlan(out, plan); err != nil {
+		if err := f.review(ctx, out, plan, why); err != nil {
 			return err
 		}
-		return &exit.UsageError{Text: "nothing was changed: " + why, Hint: "to apply this plan, add --plan " + plan.Hash}
 	}
 	if !req.Reshard && slices.ContainsFunc(plan.Items, func(i fsm.PlanItem) bool { return i.Reshards }) {
 		f.artifacts = nil // skip the uploads: without --reshard, the node will reject the request
@@ -150,9 +157,9 @@ func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req c
 			plan = applied
 		}
 	}
-	f.isApplied = true
+	f.isApplied, f.applied = true, plan.Items
 
-	if err := output.WriteList(out, out.Stdout, appliedView, plan.Items, ""); err != nil {
+	if err := f.showApplied(out, plan.Items); err != nil {
 		return err
 	}
 	for _, i := range plan.Items {
@@ -170,6 +177,30 @@ func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req c
 	}
 	warnOfAppliedImages(ctx, out, c, planned, needVolumes)
 	return err
+}
+
+// review shows a plan that needs a review, and fails unless the user confirms it.
+func (f *fileFlags) review(ctx context.Context, out *output.Printer, plan *fsm.Plan, why string) error {
+	if err := showPlan(out, plan); err != nil {
+		return err
+	}
+	if f.confirm == nil {
+		return &exit.UsageError{Text: "nothing was changed: " + why, Hint: "to apply this plan, add --plan " + plan.Hash}
+	}
+
+	out.Notef("this plan needs your review: %s", why)
+	return f.confirm(ctx)
+}
+
+// showApplied prints the results of an apply.
+func (f *fileFlags) showApplied(out *output.Printer, items []fsm.PlanItem) error {
+	if f.isQuiet {
+		items = slices.DeleteFunc(slices.Clone(items), func(i fsm.PlanItem) bool { return i.Result == fsm.PlanUnchanged })
+		if len(items) == 0 {
+			return nil
+		}
+	}
+	return output.WriteList(out, out.Stdout, appliedView, items, "")
 }
 
 // awaitGroups waits for the groups among the applied items, for at most wait in all, and returns the first failure.

@@ -37,14 +37,17 @@ func (f *composeFlags) add(cmd *cobra.Command) {
 func (f *composeFlags) isGiven() bool { return f.name != "" || len(f.envFiles)+len(f.profiles) > 0 }
 
 func (f *composeFlags) load(ctx context.Context, files []string) (*compose.Project, error) {
-	environment := map[string]string{}
+	project, err := compose.Load(ctx, compose.Options{Files: files, EnvFiles: f.envFiles, Profiles: f.profiles, Name: f.name, Environment: shellVariables()})
+	return project, errCompose(err)
+}
+
+func shellVariables() map[string]string {
+	variables := map[string]string{}
 	for _, variable := range os.Environ() {
 		name, value, _ := strings.Cut(variable, "=")
-		environment[name] = value
+		variables[name] = value
 	}
-
-	project, err := compose.Load(ctx, compose.Options{Files: files, EnvFiles: f.envFiles, Profiles: f.profiles, Name: f.name, Environment: environment})
-	return project, errCompose(err)
+	return variables
 }
 
 // errCompose makes a refusal a usage error, with one line for each reason.
@@ -73,11 +76,7 @@ func printComposeNotes(out *output.Printer, notes []compose.Message) {
 }
 
 // composeRequest translates a Compose project for the cluster as it is. It builds images, and changes nothing there.
-func (f *fileFlags) composeRequest(ctx context.Context, out *output.Printer, c *client.Client, req client.ApplyRequest) (client.ApplyRequest, error) {
-	project, err := f.compose.load(ctx, f.files)
-	if err != nil {
-		return req, err
-	}
+func (f *fileFlags) composeRequest(ctx context.Context, out *output.Printer, c *client.Client, project *compose.Project, req client.ApplyRequest) (client.ApplyRequest, error) {
 	facts, err := f.factsOf(ctx, c, project)
 	if err != nil {
 		return req, err
@@ -108,7 +107,9 @@ func (f *fileFlags) composeRequest(ctx context.Context, out *output.Printer, c *
 		return req, err
 	}
 
-	printComposeNotes(out, append(f.project.result.Notes, secretNotes...))
+	if !f.isQuiet {
+		printComposeNotes(out, append(f.project.result.Notes, secretNotes...))
+	}
 	for _, reason := range f.project.result.Reviews {
 		out.Notef("warning: %s", reason)
 	}
@@ -124,6 +125,10 @@ func (f *fileFlags) factsOf(ctx context.Context, c *client.Client, project *comp
 
 	_, err := c.ListBackupSchedules(ctx) // only an admin may list them, so this tests the token's role
 	facts.IsRestricted = client.CodeOf(err) == fsm.Forbidden
+
+	if status, err := c.Cluster(ctx); err == nil { // without it, a node refuses the fields that are too new
+		facts.Level = status.FeatureLevel
+	}
 
 	all, err := c.Export(ctx, command.Strong)
 	if err != nil {

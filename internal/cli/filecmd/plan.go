@@ -30,6 +30,9 @@ type fileFlags struct {
 	pull          bool
 	waitsForWatch bool // only apply has --wait-watch
 	compose       composeFlags
+	// isQuiet is [ComposeApply.IsQuiet]. confirm, if set, asks the user about a plan that needs a review, in place of --plan.
+	isQuiet bool
+	confirm func(context.Context) error
 
 	// request fills the fields below. artifacts are those that the files name by path.
 	artifacts []localArtifact
@@ -37,8 +40,9 @@ type fileFlags struct {
 	fleet     fleet
 	secrets   []localSecret
 	project   *composeProject
-	// isApplied is set once the cluster has accepted the request.
+	// isApplied is set once the cluster has accepted the request, and applied then has the results.
 	isApplied bool
+	applied   []fsm.PlanItem
 }
 
 func (f *fileFlags) add(cmd *cobra.Command) {
@@ -72,7 +76,7 @@ func (f *fileFlags) prunesAll() bool { return slices.Equal(f.prune, []string{pru
 // request reads the files, and builds the request of plan or apply. The caller closes f.stage.
 func (f *fileFlags) request(ctx context.Context, env *command.Env, c *client.Client) (req client.ApplyRequest, err error) {
 	if len(f.files) == 0 {
-		return req, &exit.UsageError{Text: "no file specified", Hint: "pass a file or directory with -f"}
+		return req, &exit.UsageError{Text: "no file specified", Hint: "pass a file or directory with -f; `paceline compose up` finds a Compose file by itself"}
 	}
 	req.Prune = f.prunesAll()
 	if !req.Prune {
@@ -88,7 +92,11 @@ func (f *fileFlags) request(ctx context.Context, env *command.Env, c *client.Cli
 	req.Reshard = f.reshard
 
 	if compose.IsFile(f.files[0]) {
-		return f.composeRequest(ctx, env.Out, c, req)
+		project, err := f.compose.load(ctx, f.files)
+		if err != nil {
+			return req, err
+		}
+		return f.composeRequest(ctx, env.Out, c, project, req)
 	}
 	if f.compose.isGiven() || f.pull {
 		return req, exit.Usagef("--project-name, --env-file, --profile and --pull are for Compose files, and %s is none", f.files[0])

@@ -42,8 +42,7 @@ func Command(env *command.Env) *cobra.Command {
 
 			_, err := c.GetGroup(ctx, args[0])
 			if err == nil {
-				g := &groupLogs{out: env.Out, c: c, group: args[0], options: o, seen: map[string]bool{}}
-				return g.run(ctx)
+				return newGroupLogs(env.Out, c, args[0], o, new(sync.Mutex)).run(ctx)
 			}
 			if client.CodeOf(err) != fsm.NotFound {
 				return err
@@ -115,9 +114,16 @@ type groupLogs struct {
 	options client.LogOptions
 	seen    map[string]bool // instances whose output is shown, or was before
 	cancel  context.CancelCauseFunc
+	prefix  func(fsm.Instance) string // of each line
+	task    *fsm.Run                  // whose output is shown too; nil for none
 
-	mu sync.Mutex // of the two outputs
+	mu *sync.Mutex // of the two outputs, which other groups may share
 	wg sync.WaitGroup
+}
+
+func newGroupLogs(out *output.Printer, c *client.Client, group string, o client.LogOptions, outputs *sync.Mutex) *groupLogs {
+	prefix := func(i fsm.Instance) string { return fmt.Sprintf("%s %s | ", output.ShortID(i.ID), i.Node) }
+	return &groupLogs{out: out, c: c, group: group, options: o, seen: map[string]bool{}, prefix: prefix, mu: outputs}
 }
 
 // run prints the logs of the group's instances. With --follow, it reads them concurrently, and adds each new instance.
@@ -133,6 +139,9 @@ func (g *groupLogs) run(ctx context.Context) error {
 	shown := instancesToShow(all)
 	if !g.options.Since.IsZero() {
 		shown = aliveSince(all, g.options.Since)
+	}
+	if g.task != nil && g.task.Instance != "" {
+		shown = append(shown, fsm.Instance{ID: g.task.Instance, Node: g.task.Node})
 	}
 	for _, i := range shown {
 		if g.options.Follow {
@@ -243,7 +252,7 @@ func (g *groupLogs) read(ctx context.Context, i fsm.Instance, o client.LogOption
 	}
 	defer func() { _ = r.Close() }()
 
-	lines := prefixedLines(g, fmt.Sprintf("%s %s | ", output.ShortID(i.ID), i.Node))
+	lines := prefixedLines(g, g.prefix(i))
 	out := logOutput(g.out, lines)
 	if g.out.ForPrograms() {
 		lines = logRecords(g.out, g, func() logRecord { return logRecord{Instance: i.ID, Node: i.Node} }, o.Timestamps)

@@ -19,15 +19,15 @@ import (
 // stopRunTimeout bounds the cancellation of an interactive run that has not started.
 const stopRunTimeout = 5 * time.Second
 
-// consoleFlags are -i and -t.
-type consoleFlags struct{ stdin, tty bool }
+// Console says what a command gets of this program's console: -i and -t.
+type Console struct{ Stdin, TTY bool }
 
-func (f *consoleFlags) add(cmd *cobra.Command) {
-	cmd.Flags().BoolVarP(&f.stdin, "interactive", "i", false, "pass standard input to the command")
-	cmd.Flags().BoolVarP(&f.tty, "tty", "t", false, "give the command a terminal; use with -i for a shell")
+func (f *Console) add(cmd *cobra.Command) {
+	cmd.Flags().BoolVarP(&f.Stdin, "interactive", "i", false, "pass standard input to the command")
+	cmd.Flags().BoolVarP(&f.TTY, "tty", "t", false, "give the command a terminal; use with -i for a shell")
 }
 
-func (f *consoleFlags) isSet() bool { return f.stdin || f.tty }
+func (f *Console) isSet() bool { return f.Stdin || f.TTY }
 
 // consoleError is a console that has ended without the command's exit status.
 type consoleError struct{ problem client.Problem }
@@ -43,7 +43,7 @@ func (e *consoleError) ProgramExitCode() int { return exit.NoStatus }
 
 // ExecCommand makes `paceline exec`.
 func ExecCommand(env *command.Env) *cobra.Command {
-	var flags consoleFlags
+	var flags Console
 	cmd := env.Verb("exec GROUP|INSTANCE -- COMMAND [ARG...]", "Run a command inside a running instance",
 		"paceline exec -it web -- sh\npaceline exec -i db -- psql < dump.sql\npaceline exec db -- pg_dump > dump.sql", targetAndCommand,
 		func(ctx context.Context, c *client.Client, args []string) error {
@@ -56,11 +56,11 @@ func ExecCommand(env *command.Env) *cobra.Command {
 				return err
 			}
 
+			if instance == "" {
+				return Exec(ctx, env, c, args[0], args[1:], flags)
+			}
 			return withConsole(ctx, env, flags, func(ctx context.Context, con client.Console) (client.ConsoleExit, error) {
-				if instance != "" {
-					return c.Exec(ctx, instance, args[1:], con)
-				}
-				return c.ExecInGroup(ctx, args[0], args[1:], con)
+				return c.Exec(ctx, instance, args[1:], con)
 			})
 		})
 	cmd.Long = `Run a command inside a running instance, with its user, limits, sandbox and environment, and exit with its status.
@@ -72,6 +72,13 @@ The command is killed when this program is interrupted, the connection is lost, 
 sees that as the end of its input. The exit code is 125 if the command could not start or has no exit status.`
 	flags.add(cmd)
 	return env.Complete(cmd, command.GroupNames)
+}
+
+// Exec runs a command inside an instance of a group, and returns its exit status as an error.
+func Exec(ctx context.Context, env *command.Env, c *client.Client, group string, words []string, flags Console) error {
+	return withConsole(ctx, env, flags, func(ctx context.Context, con client.Console) (client.ConsoleExit, error) {
+		return c.ExecInGroup(ctx, group, words, con)
+	})
 }
 
 func targetAndCommand(c *cobra.Command, args []string) error {
@@ -102,8 +109,8 @@ func findExecTarget(ctx context.Context, c *client.Client, typed string) (string
 	return id, nil
 }
 
-// runWithConsole starts an interactive run and attaches to it. It stops the run if attaching fails before the command starts.
-func runWithConsole(ctx context.Context, env *command.Env, c *client.Client, group string, req client.RunRequest, flags consoleFlags) error {
+// RunWithConsole starts an interactive run and attaches to it. It stops the run if attaching fails before the command starts.
+func RunWithConsole(ctx context.Context, env *command.Env, c *client.Client, group string, req client.RunRequest, flags Console) error {
 	req.Interactive = true
 	r, err := c.StartRun(context.WithoutCancel(ctx), group, req) // an interrupt needs the run's id to stop it
 	if err != nil {
@@ -133,18 +140,18 @@ func runWithConsole(ctx context.Context, env *command.Env, c *client.Client, gro
 }
 
 // checkConsole refuses flags that would damage the input, and warns of input that would be ignored.
-func checkConsole(env *command.Env, flags consoleFlags) error {
-	if flags.stdin && flags.tty && terminalFile(env.In.Stdin) == nil {
+func checkConsole(env *command.Env, flags Console) error {
+	if flags.Stdin && flags.TTY && terminalFile(env.In.Stdin) == nil {
 		return &exit.UsageError{Text: "-t needs a terminal as standard input", Hint: "to pass a file or a pipe, use -i without -t"}
 	}
-	if !flags.stdin && isRedirected(env.In.Stdin) {
+	if !flags.Stdin && isRedirected(env.In.Stdin) {
 		env.Out.Notef("warning: standard input is not passed to the command; add -i to pass it (</dev/null silences this)")
 	}
 	return nil
 }
 
 // withConsole connects a command to this program's input and output, and turns its end into an error with an exit code.
-func withConsole(ctx context.Context, env *command.Env, flags consoleFlags, open func(context.Context, client.Console) (client.ConsoleExit, error)) error {
+func withConsole(ctx context.Context, env *command.Env, flags Console, open func(context.Context, client.Console) (client.ConsoleExit, error)) error {
 	local := newLocalConsole(ctx, env, flags)
 	defer local.close()
 

@@ -40,21 +40,21 @@ type localConsole struct {
 }
 
 // newLocalConsole connects this program's streams to a console, as -i and -t ask. The caller closes it.
-func newLocalConsole(ctx context.Context, env *command.Env, flags consoleFlags) *localConsole {
+func newLocalConsole(ctx context.Context, env *command.Env, flags Console) *localConsole {
 	l := &localConsole{}
 	l.console = client.Console{Stdout: escapeOnTerminal(env.Out.Stdout), Stderr: escapeOnTerminal(env.Out.Stderr), Started: l.begin}
 
-	if flags.stdin && flags.tty {
+	if flags.Stdin && flags.TTY {
 		l.keyboard = terminalFile(env.In.Stdin)
 		l.ctx, l.stop = signal.NotifyContext(ctx, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGPIPE)
 	} else {
 		l.ctx, l.stop = context.WithCancel(ctx)
 	}
 
-	if flags.stdin && env.In.Stdin != nil {
+	if flags.Stdin && env.In.Stdin != nil {
 		l.console.Stdin = &consoleInput{ctx: l.ctx, from: env.In.Stdin, isKeyboard: l.keyboard != nil}
 	}
-	if flags.tty {
+	if flags.TTY {
 		l.console.Stdout = output.Unescaped(env.Out.Stdout)
 		l.console.Terminal = describeTerminal(l.ctx, env)
 	}

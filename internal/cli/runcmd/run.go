@@ -71,7 +71,7 @@ func Command(env *command.Env) *cobra.Command {
 	var req client.RunRequest
 	var memory int
 	var detach bool
-	var console consoleFlags
+	var console Console
 	cmd := env.Verb("run GROUP -- COMMAND [ARG...]", "Run a one-off command with a group's program, settings and secrets",
 		"paceline run web -- bin/web migrate\npaceline run web --timeout 4h --detach -- bin/web reindex --all\npaceline run -it web -- bin/manage shell", groupAndCommand,
 		func(ctx context.Context, c *client.Client, args []string) error {
@@ -85,15 +85,15 @@ func Command(env *command.Env) *cobra.Command {
 			req.Command, req.Resources.MemoryMiB = args[1:], int64(memory)
 			spec.WarnOfShellSyntax(env.Out, "the command", req.Command)
 			if console.isSet() {
-				return runWithConsole(ctx, env, c, args[0], req, console)
+				return RunWithConsole(ctx, env, c, args[0], req, console)
+			}
+			if detach {
+				return StartDetached(ctx, env.Out, c, args[0], req)
 			}
 
 			r, err := c.StartRun(context.WithoutCancel(ctx), args[0], req) // an interrupt needs the run's id to stop it
 			if err != nil {
 				return err
-			}
-			if detach {
-				return output.Show(env.Out, runView(env.Out), r)
 			}
 			return runToEnd(ctx, env.Out, &logcmd.RunReader{Out: env.Out, Client: c, Run: r})
 		})
@@ -114,6 +114,15 @@ program is interrupted or the connection is lost. See also "paceline exec" and "
 	cmd.Flags().BoolVarP(&detach, "detach", "d", false, "return immediately instead of waiting for the command to finish")
 	console.add(cmd)
 	return env.Complete(cmd, command.GroupNames)
+}
+
+// StartDetached starts a run, and shows it.
+func StartDetached(ctx context.Context, out *output.Printer, c *client.Client, group string, req client.RunRequest) error {
+	r, err := c.StartRun(context.WithoutCancel(ctx), group, req) // after an interrupt, the user still needs the run's id
+	if err != nil {
+		return err
+	}
+	return output.Show(out, runView(out), r)
 }
 
 // isRedirected reports whether the input is a pipe or a file with content. It reads nothing: that could

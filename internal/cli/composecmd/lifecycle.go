@@ -1,0 +1,175 @@
+package composecmd
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/await"
+	"github.com/pacelinehq/paceline/internal/cli/rolloutcmd"
+	"github.com/pacelinehq/paceline/internal/cli/runcmd"
+	"github.com/pacelinehq/paceline/internal/compose"
+	"github.com/pacelinehq/paceline/internal/text/format"
+)
+
+// patience is how long a service may take to stop or to start. It is twice the time that a first start has to pass its check.
+const patience = 2 * fsm.ImageGrace
+
+func (v *verbs) stop() *cobra.Command {
+	cmd := v.memberVerb("stop", "Stop services, and keep their settings and volumes", "paceline compose stop\npaceline compose stop worker",
+		func(ctx context.Context, p *project, named []string) error {
+			members := p.choose(named)
+			if err := p.stop(ctx, members); err != nil {
+				return err
+			}
+
+			for _, m := range members {
+				if crons, _ := runcmd.CronNames(ctx, p.client, []string{m.Name}); len(crons) > 0 { // only for a note
+					p.out.Notef("note: the crons of service %s still run; see: paceline cron list %s", m.service, m.Name)
+				}
+			}
+			return p.out.Say("project %s: %s stopped", p.name, countServers(members))
+		})
+	cmd.Long = cmd.Short + `.
+
+Dependents stop first. A service stays stopped, whatever its minimum size and its policies, until
+start, restart, up or an apply. A task or a one-off run that is under way continues.`
+	return cmd
+}
+
+func (v *verbs) start() *cobra.Command {
+	cmd := v.memberVerb("start", "Start stopped services at their earlier size", "paceline compose start\npaceline compose start worker",
+		func(ctx context.Context, p *project, named []string) error {
+			members, err := p.chooseCreated(named)
+			if err != nil {
+				return err
+			}
+			if err := p.start(ctx, members, patience); err != nil {
+				return err
+			}
+			return p.out.Say("project %s: %s started", p.name, countServers(members))
+		})
+	cmd.Long = cmd.Short + `.
+
+Each service starts once those that it depends on are healthy. To apply changes of the files, use up.`
+	return cmd
+}
+
+func (v *verbs) restart() *cobra.Command {
+	cmd := v.memberVerb("restart", "Replace the containers of services, and start stopped ones", "paceline compose restart\npaceline compose restart web",
+		func(ctx context.Context, p *project, named []string) error {
+			members, err := p.chooseCreated(named)
+			if err != nil {
+				return err
+			}
+			if err := p.restart(ctx, members); err != nil {
+				return err
+			}
+			return p.out.Say("project %s: %s restarted", p.name, countServers(members))
+		})
+	cmd.Long = cmd.Short + `.
+
+Each restart is a rollout of the same version, so files outside volumes are lost. To apply changes of
+the files, use up.`
+	cmd.Flags().Bool("no-deps", false, "has no effect: only the named services are restarted")
+	return cmd
+}
+
+// servers returns the members that can be stopped and started. Tasks cannot, nor can services that were only run.
+func servers(members []*member) []*member {
+	return slices.DeleteFunc(slices.Clone(members), func(m *member) bool {
+		return m.Deleting || (!compose.HasSize(m.Group) && !compose.IsStopped(m.Group))
+	})
+}
+
+func countServers(members []*member) string { return format.Count(len(servers(members)), "service") }
+
+// stop stops members, dependents first, and waits until their containers are gone.
+func (p *project) stop(ctx context.Context, members []*member) error {
+	for _, wave := range slices.Backward(p.waves(servers(members))) {
+		var meta client.Meta
+		for _, m := range wave {
+			if compose.IsStopped(m.Group) { // an interrupted command may have left its containers stopping
+				continue
+			}
+			if _, err := p.client.PatchGroup(ctx, m.Name, compose.StopPatch(m.Group), client.Capture(&meta)); err != nil {
+				return err
+			}
+		}
+		if err := p.awaitWave(ctx, wave, "stopped", patience, meta.Index); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// start gives stopped members their size again, dependents last, and waits at most span for each of them to be healthy.
+func (p *project) start(ctx context.Context, members []*member, span time.Duration) error {
+	for _, wave := range p.waves(members) {
+		var meta client.Meta
+		var started []*member
+		for _, m := range wave {
+			if !compose.IsStopped(m.Group) {
+				continue
+			}
+
+			patch, err := compose.StartPatch(m.Group)
+			if err != nil {
+				return err
+			}
+			if _, err := p.client.PatchGroup(ctx, m.Name, patch, client.Capture(&meta)); err != nil {
+				return err
+			}
+			started = append(started, m)
+		}
+		if err := p.awaitWave(ctx, started, "started", span, meta.Index); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitWave waits until members have their desired size after the write with a log index, and reports each with a word.
+func (p *project) awaitWave(ctx context.Context, wave []*member, word string, span time.Duration, index uint64) error {
+	for _, m := range wave {
+		if err := await.Group(ctx, p.out, p.client, m.Name, fsm.Release{}, span, index); err != nil {
+			return err
+		}
+		p.out.Notef("%s %s", m.service, word)
+	}
+	return nil
+}
+
+// restart replaces the containers of members, and starts those that are stopped, dependents last.
+func (p *project) restart(ctx context.Context, members []*member) error {
+	for _, wave := range p.waves(members) {
+		var meta client.Meta
+		var rollouts []*fsm.Rollout
+		for _, m := range wave {
+			if !compose.HasSize(m.Group) {
+				continue
+			}
+
+			r, err := p.client.RestartGroup(ctx, m.Name, client.WithReason("compose restart"), client.Capture(&meta))
+			if err != nil {
+				return err
+			}
+			rollouts = append(rollouts, r)
+		}
+
+		if err := p.start(ctx, wave, patience); err != nil {
+			return err
+		}
+		for _, r := range rollouts {
+			follower := rolloutcmd.Follower{Out: p.out.OnStderr(), Client: p.client}
+			if err := follower.Follow(ctx, r, meta.Index, fsm.RolloutSucceeded); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,153 @@
+package composecmd
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/mattn/go-shellwords"
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/output"
+	"github.com/pacelinehq/paceline/internal/cli/runcmd"
+	"github.com/pacelinehq/paceline/internal/compose"
+)
+
+// runTimeout is the longest that the cluster allows, because Docker Compose has no limit.
+const runTimeout = fsm.Duration(24 * time.Hour)
+
+// consoleFlags are the flags of run and exec for input and a terminal, both of which are on by default.
+type consoleFlags struct{ hasStdin, wantsTTY, noTTY bool }
+
+// add also ends the command's flags at the service's name, so that later ones belong to the user's command.
+func (f *consoleFlags) add(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.SetInterspersed(false)
+	flags.BoolVarP(&f.hasStdin, "interactive", "i", true, "pass standard input to the command")
+	flags.BoolVarP(&f.noTTY, "no-tty", "T", false, "give the command no terminal; it gets one only if input and output are terminals")
+
+	flags.BoolVar(&f.noTTY, "no-TTY", false, "the same as --no-tty")
+	flags.BoolVarP(&f.wantsTTY, "tty", "t", true, "the default")
+	_ = flags.MarkHidden("no-TTY")
+	_ = flags.MarkHidden("tty")
+}
+
+func (f consoleFlags) console(env *command.Env) runcmd.Console {
+	isTerminal := env.In.CanPrompt() && output.IsTerminal(env.Out.Stdout)
+	return runcmd.Console{Stdin: f.hasStdin, TTY: f.wantsTTY && !f.noTTY && isTerminal}
+}
+
+// commandOf returns the arguments after the service's name, without a leading "--".
+func commandOf(args []string) []string {
+	if len(args) > 1 && args[1] == "--" {
+		return args[2:]
+	}
+	return args[1:]
+}
+
+func (v *verbs) exec() *cobra.Command {
+	var flags consoleFlags
+	hasCommand := func(_ *cobra.Command, args []string) error {
+		if len(args) == 0 || len(commandOf(args)) == 0 {
+			return &exit.UsageError{Text: "expected a service, and then the command", Hint: "paceline compose exec web sh"}
+		}
+		return nil
+	}
+
+	cmd := v.Verb("exec SERVICE [--] COMMAND [ARG...]", "Run a command inside a running container of a service",
+		"paceline compose exec web sh\npaceline compose exec -T db psql -U shop < dump.sql", hasCommand,
+		func(ctx context.Context, c *client.Client, args []string) error {
+			p, err := v.open(ctx, c)
+			if err != nil {
+				return err
+			}
+			if err := p.checkNames(args[:1]); err != nil {
+				return err
+			}
+			members, err := p.chooseCreated(args[:1])
+			if err != nil {
+				return err
+			}
+
+			if compose.IsStopped(members[0].Group) {
+				return fsm.Errorf(fsm.Conflict, "service", args[0], "is stopped").WithHint("start it: paceline compose start %s", args[0])
+			}
+			return runcmd.Exec(ctx, v.Env, c, members[0].Name, commandOf(args), flags.console(v.Env))
+		})
+	flags.add(cmd)
+	return v.completeServices(cmd)
+}
+
+func (v *verbs) run() *cobra.Command {
+	var up upFlags
+	var flags consoleFlags
+	var isDetached bool
+	var cmd *cobra.Command
+	hasService := func(_ *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return &exit.UsageError{Text: "expected a service", Hint: "paceline compose run --rm web bin/migrate"}
+		}
+		return nil
+	}
+
+	cmd = v.Verb("run SERVICE [--] [COMMAND] [ARG...]", "Run a one-off command in a new container of a service",
+		"paceline compose run --rm web bin/migrate\npaceline compose run --rm --no-deps --entrypoint sh web", hasService,
+		func(ctx context.Context, c *client.Client, args []string) error {
+			req, err := runRequest(cmd, commandOf(args))
+			if err != nil {
+				return err
+			}
+
+			up.selection.Services, up.selection.IsForRun, up.apply.IsQuiet = args[:1], true, true
+			p, _, err := v.bringUp(ctx, c, up)
+			if err != nil {
+				return err
+			}
+			members, err := p.chooseCreated(args[:1])
+			if err != nil {
+				return err
+			}
+			template, err := c.GetTemplate(ctx, members[0].Template, command.Strong)
+			if err != nil {
+				return err
+			}
+
+			req.Version = template.Version
+			if isDetached {
+				return runcmd.StartDetached(ctx, v.Out, c, members[0].Name, req)
+			}
+			return runcmd.RunWithConsole(ctx, v.Env, c, members[0].Name, req, flags.console(v.Env))
+		})
+	cmd.Long = cmd.Short + `, and exit with its status.
+
+It starts the services that this one depends on, as up does. The container has the image and settings
+that the files have now, and the service's volumes. The service itself is neither started nor changed.
+COMMAND replaces the service's command and follows its entry point. It may run for 24 hours.`
+
+	up.add(cmd)
+	flags.add(cmd)
+	cmd.Flags().Bool("rm", false, "has no effect: the container is always removed")
+	cmd.Flags().BoolVarP(&isDetached, "detach", "d", false, "return immediately, and keep the output for paceline runs logs")
+	cmd.Flags().String("entrypoint", "", "`command` that replaces the entry point")
+	return v.completeServices(cmd)
+}
+
+// runRequest returns the run of a command line, which follows the service's entry point or that of --entrypoint.
+func runRequest(cmd *cobra.Command, words []string) (client.RunRequest, error) {
+	if !cmd.Flags().Changed("entrypoint") {
+		return client.RunRequest{OwnCommand: true, Args: words, Timeout: runTimeout}, nil
+	}
+
+	entrypoint, err := shellwords.Parse(cmd.Flag("entrypoint").Value.String())
+	if err != nil {
+		return client.RunRequest{}, exit.Usagef("--entrypoint is not a command: %v", err)
+	}
+	if len(entrypoint)+len(words) == 0 {
+		return client.RunRequest{}, exit.Usagef("an empty --entrypoint needs a command after the service")
+	}
+	return client.RunRequest{Command: slices.Concat(entrypoint, words), Timeout: runTimeout}, nil
+}
