@@ -117,7 +117,7 @@ func TestStoppedServicesAreHeldUnlessATaskNeedsThem(t *testing.T) {
 
 	o := shop.selecting(t, only(), facts)
 	o.expect(t, want{fields: is("group/shop-db maxSize", "1", "group/shop-web maxSize", "0", "group/shop-web labels", `{"compose.stopped":"min-2.desired-4.max-5"}`)})
-	if !slices.Equal(o.Held, []string{"web"}) {
+	if !slices.Equal(o.Held, []string{"shop-web"}) {
 		t.Errorf("%v are held", o.Held)
 	}
 

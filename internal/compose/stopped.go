@@ -76,7 +76,7 @@ func (t *translation) holdStopped() {
 			wanted := s.group
 			wanted.Desired = min(max(before.Desired, wanted.MinSize), wanted.MaxSize)
 			t.patch(fsm.KindGroup, s, StopPatch(&wanted))
-			t.result.Held = append(t.result.Held, s.Name)
+			t.result.Held = append(t.result.Held, s.group.Name)
 		default:
 			for _, d := range s.group.StartAfter {
 				isNeeded[d.Group] = true

@@ -50,7 +50,7 @@ type Result struct {
 	Pulled []string
 	// Leftovers are the project's resources in the cluster that its files no longer describe.
 	Leftovers []fsm.Ref
-	// Held are the stopped services of a [Selection] that its resources keep stopped. The caller starts them after the apply.
+	// Held are the stopped groups of a [Selection] that its resources keep stopped. The caller starts them after the apply.
 	Held []string
 	// Reviews are the reasons why it may be applied only with the hash of its plan.
 	Reviews []string

@@ -114,14 +114,15 @@ func (v *verbs) bringUp(ctx context.Context, c *client.Client, f upFlags) (*proj
 	if limit > 0 {
 		span = max(time.Until(deadline), time.Millisecond)
 	}
-	return p, applied, p.start(ctx, p.choose(applied.Held), span)
+	held := slices.DeleteFunc(slices.Clone(p.members), func(m *member) bool { return !slices.Contains(applied.Held, m.Name) })
+	return p, applied, p.start(ctx, held, span)
 }
 
 // untouched returns the members of the named services, or of all applied ones, whose containers an apply has left as they were.
 func (p *project) untouched(applied *filecmd.Applied, named []string) []*member {
 	return slices.DeleteFunc(p.choose(named), func(m *member) bool {
 		isKept := func(i fsm.PlanItem) bool { return i.Kind == fsm.KindGroup && i.Name == m.Name && i.Rollout == 0 }
-		return slices.Contains(applied.Held, m.service) || !slices.ContainsFunc(applied.Items, isKept)
+		return slices.Contains(applied.Held, m.Name) || !slices.ContainsFunc(applied.Items, isKept)
 	})
 }
 

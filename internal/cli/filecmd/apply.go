@@ -206,7 +206,8 @@ func (f *fileFlags) showApplied(out *output.Printer, items []fsm.PlanItem) error
 // awaitGroups waits for the groups among the applied items, for at most wait in all, and returns the first failure.
 func (f *fileFlags) awaitGroups(ctx context.Context, out *output.Printer, c *client.Client, req client.ApplyRequest, items []fsm.PlanItem, wait time.Duration, index uint64) (err error) {
 	if f.isCompose() {
-		items = inOrderOf(req, items)
+		isHeld := func(i fsm.PlanItem) bool { return slices.Contains(f.project.result.Held, i.Name) }
+		items = slices.DeleteFunc(inOrderOf(req, items), isHeld) // their rollouts cannot be judged before they are started
 	}
 	deadline := time.Now().Add(wait)
 	rollouts := rolloutcmd.Follower{Out: out.OnStderr(), Client: c, WaitsForWatch: f.waitsForWatch}

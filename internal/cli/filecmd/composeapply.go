@@ -44,7 +44,7 @@ type ComposeApply struct {
 // Applied is the result of a [ComposeApply].
 type Applied struct {
 	Items []fsm.PlanItem
-	// Held are the services that the caller has yet to start; see [compose.Result.Held].
+	// Held are the groups that the caller has yet to start; see [compose.Result.Held].
 	Held []string
 }
 
