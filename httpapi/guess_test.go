@@ -64,7 +64,7 @@ func TestUnknownFieldsNameTheRightOnes(t *testing.T) {
 		{"group", `{"availabilityZones":[]}`, "zones"},
 		{"group", `{"max":3}`, "maxSize"},
 		{"template", `{"cpu":1}`, "resources.cpu"},
-		{"template", `{"port":80}`, "healthCheck.port or networking.port or container.ports"},
+		{"template", `{"port":80}`, "healthCheck.port or trafficCheck.port or catchUpCheck.port or networking.port or container.ports"},
 		{"template", `{"env":{}}`, "environment"},
 		{"keyspace", `{"group":"web"}`, "owners"},
 		{"keyspace", `{"replicationFactor":3}`, "replicas"},

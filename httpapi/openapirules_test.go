@@ -188,6 +188,9 @@ func eachField(s *schema, at []string, seen map[string]bool, visit func(at []str
 
 	fields := s.resolved().Properties
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		if name == "catchUpCheck" { // its schema is tried at healthCheck, for which the example has a type
+			continue
+		}
 		if field := fields[name]; !field.ReadOnly {
 			below := append(slices.Clone(at), name)
 			visit(below, field)
