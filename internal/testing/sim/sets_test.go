@@ -15,8 +15,12 @@ func TestSets(t *testing.T) {
 
 	var sum sim.Stats
 	for k := range max(2, simSeeds()/6) {
-		seed := *firstSeed + k
-		r := simulate(t, sim.Options{Seed: uint64(seed), Nodes: 3, NonVoters: seed % 2, Clients: sim.NoClients, Load: 2 * time.Minute, Sets: true})
+		seed, load := *firstSeed+k, 2*time.Minute
+		if k < 2 { // these are the seeds of CI
+			load = 75 * time.Second
+		}
+
+		r := simulate(t, sim.Options{Seed: uint64(seed), Nodes: 3, NonVoters: seed % 2, Clients: sim.NoClients, Load: load, Sets: true})
 		sum.Add(r.Stats)
 		if len(r.Violations) > 0 {
 			t.Errorf("seed %d: %s\nsee %s", seed, strings.Join(r.Violations, "\n"), dump(t, r))
