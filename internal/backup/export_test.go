@@ -41,3 +41,12 @@ func LooksEmpty(restored, empty, saved string) bool {
 	}
 	return looksEmpty(digest(restored), digest(empty), digest(saved))
 }
+
+// ProtectOthers returns a summary in which the copy of a member also counts for the others of its set.
+func ProtectOthers(s *fsm.State, member string, summary client.BackupSummary) client.BackupSummary {
+	v := &saver{state: s}
+	v.Summary = summary
+	g, _ := s.Groups.Get(member)
+	v.protectOthers(g, s.SetMembers(g.Project, g.Set))
+	return v.Summary
+}

@@ -63,7 +63,9 @@ func (v *saver) standingOf(g *fsm.Group) standing {
 
 // saveOneOf tries members in order until one is saved. Only the failure of the last one makes the backup incomplete.
 func (v *saver) saveOneOf(ctx context.Context, members []*fsm.Group) error {
+	isLastPart := v.isLastPart
 	for k, g := range members {
+		v.isLastPart = isLastPart && k == len(members)-1 // a dump that hangs must leave time for the next member
 		parts, goodCopies, omissions := len(v.Summary.Parts), len(v.Summary.VolumeIDs), len(v.Summary.LeftOut)
 		if err := v.saveGroup(ctx, g.Name); err != nil {
 			return err
@@ -87,12 +89,24 @@ func (v *saver) saveOneOf(ctx context.Context, members []*fsm.Group) error {
 }
 
 // protectOthers counts the good copy of one member as a copy of the others' volumes too. So they are reported as saved, and a
-// schedule's retention does not keep further files for each member that has once served.
+// schedule's retention does not keep further files for each member that has once served. An empty copy is listed as empty
+// for them too, or it would displace their last copy that has data.
 func (v *saver) protectOthers(saved *fsm.Group, members []*fsm.Group) {
+	isEmptyAt := map[string]bool{}
+	for _, volume := range v.state.AttachedVolumes(saved.Name).Attached() {
+		if slices.Contains(v.Summary.EmptyVolumeIDs, volume.ID) {
+			isEmptyAt[volume.Path] = true
+		}
+	}
+
 	for _, other := range members {
+		if other == saved {
+			continue
+		}
 		for _, volume := range v.state.AttachedVolumes(other.Name).Attached() {
-			if other != saved {
-				v.Summary.VolumeIDs = append(v.Summary.VolumeIDs, volume.ID)
+			v.Summary.VolumeIDs = append(v.Summary.VolumeIDs, volume.ID)
+			if isEmptyAt[volume.Path] {
+				v.Summary.EmptyVolumeIDs = append(v.Summary.EmptyVolumeIDs, volume.ID)
 			}
 		}
 	}
@@ -109,10 +123,17 @@ func (v *saver) doubtAboutMember(g *fsm.Group) string {
 }
 
 // checkSets refuses to restore a member's volumes while another member keeps its data, with which it would overwrite them.
-// A member that is stopped counts too, because it will return. next is the state after the restore.
-func (p *plan) checkSets(next, live *fsm.State) error {
+// A member that is stopped counts too, because it will return, and so does a deleted one whose volumes are left, because
+// the next apply attaches them again. saved is the backup's state, and next the state after the restore.
+func (p *plan) checkSets(saved, next, live *fsm.State) error {
+	stillExists := func(g *fsm.Group) bool { return live.Groups.Has(g.Name) }
 	for _, group := range p.named(archive.Volume) {
-		for _, other := range slices.Concat(otherMembers(next, group), otherMembers(live, group)) {
+		others := slices.Concat(otherMembers(next, group), otherMembers(live, group))
+		if g, exists := next.Groups.Get(group); exists && g.Set != "" {
+			others = append(others, slices.DeleteFunc(otherMembers(saved, group), stillExists)...)
+		}
+
+		for _, other := range others {
 			vs, _ := live.VolumeSets.Get(other.Name)
 			if vs.DataID() == "" || p.restores(archive.Volume+other.Name) {
 				continue

@@ -1,6 +1,7 @@
 package backup_test
 
 import (
+	"context"
 	"io"
 	"log/slog"
 	"slices"
@@ -57,7 +58,7 @@ func TestBackupSavesOneMemberOfASet(t *testing.T) {
 			if test.change != nil {
 				c.Must(test.change)
 			}
-			async.Sleep(t.Context(), c.Now().Add(time.Minute).Sub(time.Now()))
+			async.Sleep(t.Context(), time.Until(c.Now().Add(time.Minute)))
 
 			dumps := slowDumps{"shop-1": {writes: 1}, "shop-2": {writes: 1}, "shop-3": {writes: 1}}
 			for _, group := range test.failing {
@@ -78,6 +79,34 @@ func TestBackupSavesOneMemberOfASet(t *testing.T) {
 				t.Errorf("%s: %+v", name, s)
 			}
 		})
+	}
+}
+
+func TestMemberWhoseDumpHangsLeavesTimeForTheNext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := securedCluster{Cluster: setCluster("c"), key: peer.NewSecret()}
+		async.Sleep(t.Context(), time.Until(c.Now().Add(time.Minute)))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+
+		dumps := slowDumps{"shop-2": {writes: 10}, "shop-3": {writes: 1, waits: 24 * time.Hour}}
+		service := backup.New(backup.Config{Cluster: c, Consoles: dumps, Log: slog.New(slog.DiscardHandler)})
+		s, err := service.Save(ctx, io.Discard, client.BackupOptions{}, nil)
+		if err != nil || len(s.Parts) != 1 || s.Parts[0].Name != "volume/shop-2" {
+			t.Errorf("%+v, %v", s, err)
+		}
+	})
+}
+
+func TestEmptyCopyOfAMemberIsEmptyForTheWholeSet(t *testing.T) {
+	s := setCluster("c").State()
+	ids := []string{s.AttachedVolumes("shop-3").Volumes[0].ID}
+
+	for _, empty := range [][]string{nil, ids} {
+		got := backup.ProtectOthers(s, "shop-3", client.BackupSummary{VolumeIDs: slices.Clone(ids), EmptyVolumeIDs: slices.Clone(empty)})
+		if len(got.VolumeIDs) != 3 || len(got.EmptyVolumeIDs) != 3*len(empty) {
+			t.Errorf("of %v, these are empty: %v", got.VolumeIDs, got.EmptyVolumeIDs)
+		}
 	}
 }
 
@@ -106,6 +135,7 @@ func TestRestoreOfAMemberNeedsTheOthersGone(t *testing.T) {
 	for _, group := range others {
 		live.Must(fsm.DeleteGroup{Group: group}, fsm.RemoveGroup{Group: group})
 	}
+	wantRefusal("their volumes are left for the next apply", only)
 	wantRefusal("the state brings them back", client.RestoreOptions{Replace: []string{"state", "volume/shop-3"}})
 
 	for _, group := range others {
