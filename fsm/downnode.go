@@ -38,14 +38,14 @@ func (s *State) IsOnDownNode(i *Instance) bool {
 }
 
 func (s *State) servesOnNodeThatIsUp(i *Instance) bool {
-	return i.Serves() && i.Traffic != CheckFailing && !s.IsOnDownNode(i)
+	return i.servesAndPasses() && !s.IsOnDownNode(i)
 }
 
-// preferNodesThatAreUp leaves out the instances on down nodes if another one serves.
-func (s *State) preferNodesThatAreUp(instances iter.Seq2[string, *Instance]) iter.Seq2[string, *Instance] {
+// preferNodesThatAreUp leaves out the instances on down nodes if another one is usable.
+func (s *State) preferNodesThatAreUp(instances iter.Seq2[string, *Instance], isUsable func(*Instance) bool) iter.Seq2[string, *Instance] {
 	hasOther := false
 	for _, i := range instances {
-		hasOther = s.servesOnNodeThatIsUp(i)
+		hasOther = isUsable(i) && !s.IsOnDownNode(i)
 		if hasOther {
 			break
 		}

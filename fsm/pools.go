@@ -30,14 +30,25 @@ func hashNumber(n, seed uint64) uint64 {
 // their requests, so they get only the main pool of a split, and its fallback while none of it serves. They never get
 // the control of a watch, and get instances on down nodes only while no other serves.
 func (s *State) MainInstances(group string) iter.Seq2[string, *Instance] {
-	split, all := s.TrafficSplit(group), s.preferNodesThatAreUp(withoutControls(s.InstancesOf(group)))
+	return s.mainInstances(group, (*Instance).servesAndPasses)
+}
+
+// ShardCandidates is [State.MainInstances] without regard to traffic checks, which must not move shards. An owner may
+// well pass its check only once it has loaded them.
+func (s *State) ShardCandidates(group string) iter.Seq2[string, *Instance] {
+	return s.mainInstances(group, (*Instance).Serves)
+}
+
+// mainInstances falls back to another pool, or to down nodes, while no preferred instance is usable.
+func (s *State) mainInstances(group string, isUsable func(*Instance) bool) iter.Seq2[string, *Instance] {
+	split, all := s.TrafficSplit(group), s.preferNodesThatAreUp(withoutControls(s.InstancesOf(group)), isUsable)
 	split.Control = ""
 	if split.IsZero() {
 		return all
 	}
 	var serves [NumPools]bool
 	for _, i := range all {
-		if i.Serves() && i.Traffic != CheckFailing {
+		if isUsable(i) {
 			serves[split.PoolOf(i)] = true
 		}
 	}

@@ -60,7 +60,7 @@ func (s *State) checkPin(k *Keyspace, shard *ShardView, i *Instance) error {
 }
 
 func (s *State) isMainInstance(i *Instance) bool {
-	for id := range s.MainInstances(i.Group) {
+	for id := range s.ShardCandidates(i.Group) {
 		if id == i.ID {
 			return true
 		}

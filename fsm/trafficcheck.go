@@ -19,7 +19,9 @@ const (
 func CheckFields() []string { return []string{"healthCheck", "trafficCheck", "catchUpCheck"} }
 
 // GetsTraffic reports whether the instance may get new requests and connections.
-func (i *Instance) GetsTraffic() bool { return i.Serves() && !i.Loading && i.Traffic != CheckFailing }
+func (i *Instance) GetsTraffic() bool { return i.servesAndPasses() && !i.Loading }
+
+func (i *Instance) servesAndPasses() bool { return i.Serves() && i.Traffic != CheckFailing }
 
 // TrafficCheckOrDefault returns the template's traffic check with every default filled in. Its type is none if the
 // template has no such check.

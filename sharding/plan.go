@@ -97,7 +97,7 @@ func candidates(s *fsm.State, k *fsm.Keyspace, shards []fsm.Shard) (list []owner
 		owns[shard.Owner] = true
 	}
 	outgoing := s.OutgoingInstances(k.Owners)
-	for id, i := range s.MainInstances(k.Owners) {
+	for id, i := range s.ShardCandidates(k.Owners) {
 		if fit := i.Health == fsm.Healthy; i.State == fsm.Running && (fit || owns[id]) {
 			list = append(list, owner{id: id, fit: fit, isOutgoing: outgoing[id]})
 		}
