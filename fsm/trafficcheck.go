@@ -1,6 +1,9 @@
 package fsm
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // A health check decides whether an instance is replaced. The two checks of this file never do: the traffic check
 // decides whether it gets traffic, and the catch-up check whether another member of its set may stop.
@@ -32,6 +35,18 @@ func (t *Template) TrafficCheckOrDefault() HealthCheck {
 // CatchUpCheckOrDefault is like [Template.TrafficCheckOrDefault], for the catch-up check.
 func (t *Template) CatchUpCheckOrDefault() HealthCheck {
 	return checkEvery(t.CatchUpCheck, 2*time.Second)
+}
+
+// CheckedPorts returns the ports inside a container that its traffic check and its catch-up check name. The node reaches
+// them only if it publishes them.
+func (t *Template) CheckedPorts() (ports []int) {
+	for _, check := range []HealthCheck{t.TrafficCheckOrDefault(), t.CatchUpCheckOrDefault()} {
+		connects := slices.Contains([]string{CheckHTTP, CheckTCP, CheckGRPC}, check.Type)
+		if t.Driver == DriverDocker && connects && check.Port != 0 {
+			ports = append(ports, check.Port)
+		}
+	}
+	return ports
 }
 
 // checkEvery fills in the defaults of a health check, but with another default interval and without a grace period.

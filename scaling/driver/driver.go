@@ -172,26 +172,25 @@ func SpecOf(i *fsm.Instance, t *fsm.Template) Spec {
 	return s
 }
 
-// withCheckedPorts returns a template's container settings with the ports of its traffic check and its catch-up check,
-// which the node reaches only if they are published.
+// withCheckedPorts returns a template's container settings with its [fsm.Template.CheckedPorts].
 func withCheckedPorts(t *fsm.Template) *fsm.Container {
-	container := t.Container
-	for _, check := range []fsm.HealthCheck{t.TrafficCheckOrDefault(), t.CatchUpCheckOrDefault()} {
-		connects := slices.Contains([]string{fsm.CheckHTTP, fsm.CheckTCP, fsm.CheckGRPC}, check.Type)
-		if t.Driver != fsm.DriverDocker || !connects || check.Port == 0 {
-			continue
-		}
-
-		var copied fsm.Container // the template is shared
-		if container != nil {
-			copied = *container
-		}
-		if !slices.Contains(copied.Ports, check.Port) {
-			copied.Ports = append(slices.Clone(copied.Ports), check.Port)
-		}
-		container = &copied
+	checked := t.CheckedPorts()
+	if len(checked) == 0 {
+		return t.Container
 	}
-	return container
+
+	var container fsm.Container // a copy, because the template is shared
+	if t.Container != nil {
+		container = *t.Container
+	}
+
+	container.Ports = slices.Clone(container.Ports)
+	for _, port := range checked {
+		if !slices.Contains(container.Ports, port) {
+			container.Ports = append(container.Ports, port)
+		}
+	}
+	return &container
 }
 
 // StopSpec says how to end an instance.

@@ -3,6 +3,7 @@
 package permit
 
 import (
+	"cmp"
 	"fmt"
 	"path"
 	"slices"
@@ -104,10 +105,16 @@ func refusesContainer(n *fsm.Node, t *fsm.Template) Refusal {
 		return Refusal{"does not allow root in containers", "--trust-deployers"}
 	}
 
+	const privateFlags = "a private --instance-address, or --allow-public-instances"
+	isPublic := n.PrivateInstances != nil && !*n.PrivateInstances
 	isFurther := func(port int) bool { return t.Networking == nil || port != t.Networking.ContainerPort }
-	if slices.ContainsFunc(t.ContainerOrDefault().Ports, isFurther) && n.PrivateInstances != nil && !*n.PrivateInstances {
-		return Refusal{"would publish container.ports on a public address", "a private --instance-address, or --allow-public-instances"}
+	if slices.ContainsFunc(t.ContainerOrDefault().Ports, isFurther) && isPublic {
+		return Refusal{"would publish container.ports on a public address", privateFlags}
 	}
+	if checksFurtherPort(t) && isPublic {
+		return Refusal{"would publish the port of a traffic check or catch-up check on a public address", privateFlags}
+	}
+
 	if at := t.MountInVolume(); at != "" && !n.Allows.Root {
 		return Refusal{"does not allow the mount at " + at + " inside a volume", "--trust-deployers"}
 	}
@@ -118,6 +125,17 @@ func refusesContainer(n *fsm.Node, t *fsm.Template) Refusal {
 		}
 	}
 	return Refusal{}
+}
+
+// checksFurtherPort reports whether a check names another port than the container's main one. It is false if the image
+// decides the main port, which only the node knows.
+func checksFurtherPort(t *fsm.Template) bool {
+	if t.Networking == nil {
+		return false
+	}
+
+	mainPort := cmp.Or(t.Networking.ContainerPort, t.Networking.Port)
+	return mainPort != 0 && slices.ContainsFunc(t.CheckedPorts(), func(port int) bool { return port != mainPort })
 }
 
 func refusesProcess(allows *fsm.NodeAllows, t *fsm.Template) Refusal {

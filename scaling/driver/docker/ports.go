@@ -57,7 +57,7 @@ func (d *Driver) furtherPorts(s driver.Spec, img image, main int) ([]int, error)
 		return nil, nil
 	case d.cfg.HostIsPublic && len(ports) > 0:
 		return nil, fsm.Errorf(fsm.Unavailable, "node", d.cfg.Node,
-			"would publish container.ports on a public address; give it a private --instance-address, or --allow-public-instances")
+			"would publish container.ports or the port of a check on a public address; give it a private --instance-address, or --allow-public-instances")
 	case d.cfg.HostIsPublic || !s.PublishExposed:
 		return ports, nil
 	}
