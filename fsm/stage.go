@@ -28,7 +28,7 @@ type Measurement struct {
 
 // NextShare returns the share of the stage that the rollout has to pass; 0 if none is left.
 func (r *Rollout) NextShare() int {
-	if r.Passed < len(r.Shares) {
+	if 0 <= r.Passed && r.Passed < len(r.Shares) {
 		return r.Shares[r.Passed]
 	}
 	return 0
