@@ -21,6 +21,7 @@ type Reading struct {
 	// Repeated is true if the source has given no new value since the last reading that step policies counted.
 	Repeated bool `json:"repeated,omitempty"`
 	// Shared is true for a value of the whole group: one that was pushed for it, or the result of a query or formula.
+	// Together with Problem, it means that a value which used to be pushed is overdue.
 	Shared bool `json:"shared,omitempty"`
 	// Saturated is true for cpu if the instances each keep a core busy, or all of a smaller share.
 	Saturated bool `json:"saturated,omitempty"`

@@ -7,8 +7,11 @@ type Growth struct {
 	Fixed float64 `json:"fixed,omitempty"`
 	// Measured is true once a change of size has shown Fixed, even if it is 0.
 	Measured bool `json:"measured,omitempty"`
-	// Reachable is true if the mean has been below the policy's target or threshold, or if nothing else would show an overload.
+	// Reachable is true if the mean has been below the policy's target or threshold.
 	Reachable bool `json:"reachable,omitempty"`
+	// AtCeiling is true while a mean that added instances did not lower is taken for an overload, because nothing shows
+	// whether the instances are busy.
+	AtCeiling bool `json:"atCeiling,omitempty"`
 	// Latest is the newest complete reading.
 	Latest GrowthPoint `json:"latest,omitzero"`
 	// Before is the last reading at the previous size, while the two sizes are being compared.
@@ -38,17 +41,9 @@ type GrowthPoint struct {
 	Requests float64 `json:"requests,omitempty"`
 }
 
-// HoldTotal replaces the newest of a metric's totals with that of the previous size while the policy is waiting. The mean may
-// still be from the previous size, and then the total only mirrors the change of size.
-func (g *Growth) HoldTotal(totals []float64) {
-	if g.Waiting && g.Before.Total > 0 {
-		totals[len(totals)-1] = g.Before.Total
-	}
-}
-
 // growth defines the format of a finding's growth, which policies on requests and queues lack.
 func (p *packer) growth(g *Growth) {
-	fields := []any{&g.Fixed, &g.Measured, &g.Reachable, &g.Waiting, &g.Failures, &g.RetryAt}
+	fields := []any{&g.Fixed, &g.Measured, &g.Reachable, &g.AtCeiling, &g.Waiting, &g.Failures, &g.RetryAt}
 	for _, point := range []*GrowthPoint{&g.Latest, &g.Before, &g.Base} {
 		fields = append(fields, &point.At, &point.Since, &point.Serving, &point.Mean, &point.Total, &point.Requests)
 	}

@@ -83,8 +83,8 @@ func (m *Memory) AppendTotals(to []float64, metric string, o *Observation) []flo
 	return append(to, NoSample)
 }
 
-// AppendMeans appends the recent means of a metric as they are after an observation.
-func (m *Memory) AppendMeans(to []float64, metric string, o *Observation) []float64 {
+// appendMeans appends the recent means of a metric as they are after an observation.
+func (m *Memory) appendMeans(to []float64, metric string, o *Observation) []float64 {
 	for _, l := range m.Loads {
 		if l.Metric == metric {
 			to = m.appendEarlier(to, l.Means, o)
@@ -120,8 +120,10 @@ func (m *Memory) loadAfter(b *Basis, metric string, e *Evaluation) RecentLoad {
 			continue
 		}
 
-		growth.HoldTotal(load.Totals)
-		load.Means = m.AppendMeans(make([]float64, 0, RecentSamples), metric, &e.Observation)
+		if growth.Waiting && growth.Before.Total > 0 { // the policy has decided on the total of the previous size
+			load.Totals[len(load.Totals)-1] = growth.Before.Total
+		}
+		load.Means = m.appendMeans(make([]float64, 0, RecentSamples), metric, &e.Observation)
 		break
 	}
 	return load

@@ -48,7 +48,7 @@ func newestEvaluation() *fsm.Evaluation {
 	e.Readings[0].Warning, e.Readings[0].Repeated = "a store is down", true
 	e.Connected, e.Readings[0].Shared, e.Readings[0].Saturated, e.Readings[0].Every = true, true, true, fsm.Duration(time.Minute)
 	e.Findings[0].Growth = fsm.Growth{
-		Fixed: 1, Measured: true, Reachable: true, Waiting: true, Failures: 2, RetryAt: 3,
+		Fixed: 1, Measured: true, Reachable: true, AtCeiling: true, Waiting: true, Failures: 2, RetryAt: 3,
 		Latest: fsm.GrowthPoint{At: 4, Since: 5, Serving: 6, Mean: 7, Requests: 8, Total: 19},
 		Before: fsm.GrowthPoint{At: 9, Since: 10, Serving: 11, Mean: 12, Requests: 13, Total: 20},
 		Base:   fsm.GrowthPoint{At: 14, Since: 15, Serving: 16, Mean: 17, Requests: 18, Total: 21},

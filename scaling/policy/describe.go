@@ -261,6 +261,8 @@ func (d *decider) clampText(c fsm.Clamp) string {
 	switch c.Limit {
 	case limitData:
 		return "no scale-in while a metric is missing or incomplete"
+	case limitZero:
+		return "scale-in goes in steps: the metric is 0 while requests arrive, so its source may be broken"
 	case limitConnected:
 		return "open connections keep 1 instance"
 	case limitHistory:

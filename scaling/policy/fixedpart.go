@@ -26,10 +26,28 @@ func fixedPartBetween(a, b fsm.GrowthPoint) float64 {
 	return (b.Mean*float64(b.Serving) - a.Mean*float64(a.Serving)) / float64(b.Serving-a.Serving)
 }
 
+// appendMeans appends the recent means of a metric, ending with the present one. Means age and have gaps as totals do, so
+// it passes them as the totals of another memory.
+func (d *decider) appendMeans(to []float64, metric string) []float64 {
+	means := fsm.Memory{Loads: []fsm.RecentLoad{{Metric: metric}}}
+	means.Last.At = d.basis.Memory.Last.At
+	for _, l := range d.basis.Memory.Loads {
+		if l.Metric == metric {
+			means.Loads[0].Totals = l.Means
+		}
+	}
+
+	present := fsm.Observation{At: d.At, Interval: d.Interval, Readings: []fsm.Reading{{Metric: metric, Total: fsm.NoSample}}}
+	if r, ok := d.Reading(metric); ok {
+		present.Readings[0].Total = r.Value
+	}
+	return means.AppendTotals(to, metric, &present)
+}
+
 // isSteady reports whether the recent means are so level that no ramp or noise can pass for a fixed part.
 func (d *decider) isSteady(p *fsm.Policy, g *fsm.Growth) bool {
 	var buffer [fsm.RecentSamples]float64
-	means := d.basis.Memory.AppendMeans(buffer[:0], p.Metric, &d.Observation)
+	means := d.appendMeans(buffer[:0], p.Metric)
 	span := min(compareAfter.Seconds(), float64(len(means))*d.interval())
 
 	low, high := g.Latest.Mean, g.Latest.Mean
@@ -86,7 +104,7 @@ func (d *decider) recentShares(p *fsm.Policy, totals []float64, fixed float64) r
 	}
 
 	var buffer [fsm.RecentSamples]float64
-	shares := d.basis.Memory.AppendMeans(buffer[:0], p.Metric, &d.Observation)
+	shares := d.appendMeans(buffer[:0], p.Metric)
 	for age := 1; age <= min(len(shares), len(totals)); age++ {
 		share, total := &shares[len(shares)-age], totals[len(totals)-age]
 		if *share != fsm.NoSample {

@@ -26,6 +26,8 @@ const (
 	reachedBelow = 0.98
 	// uselessShare is the share of the mean that must be fixed for growth to be useless.
 	uselessShare = 0.9
+	// idleCPU is the percentage of cpu below which a worker is taken to have no work.
+	idleCPU = 2
 )
 
 // trackGrowth advances what a policy knows about the effect of added instances.
@@ -49,6 +51,7 @@ func (d *decider) trackGrowth(p *fsm.Policy) fsm.Growth {
 	reviseFixedPart(&g)
 	isReached := g.Latest.Mean < reachedBelow*goalOf(p)
 	g.Reachable = g.Reachable || isReached
+	g.AtCeiling = g.AtCeiling && !isReached && !d.wouldSeeOverload(p)
 
 	switch {
 	case d.isTrulyLoaded(p, &g, r):
@@ -123,13 +126,15 @@ func smoothed(last, next float64) float64 {
 // A metric that has once been below its target has no fixed part above it. Memory is the exception: it fills up when idle, too.
 func (d *decider) isTrulyLoaded(p *fsm.Policy, g *fsm.Growth, r fsm.Reading) bool {
 	hasRisen := g.Reachable && g.Latest.Mean >= reachedBelow*goalOf(p) && p.Metric != "memory"
-	return hasRisen || r.Saturated || d.traffic.overloaded
+	return hasRisen || g.AtCeiling || r.Saturated || d.traffic.overloaded
 }
 
-// wouldSeeOverload reports whether anything but a level mean would show an overload. For a pushed metric, only a route does.
+// wouldSeeOverload reports whether anything but a level mean would show an overload. For a pushed metric, a route does,
+// and so does the cpu of instances that use hardly any.
 func (d *decider) wouldSeeOverload(p *fsm.Policy) bool {
 	_, hasRoute := d.Reading("requests")
-	return fsm.IsBuiltin(p.Metric) || hasRoute
+	cpu, hasCPU := d.Reading("cpu")
+	return fsm.IsBuiltin(p.Metric) || hasRoute || (hasCPU && cpu.Value < idleCPU)
 }
 
 // compareSizes judges the last change of size.
@@ -157,7 +162,7 @@ func (d *decider) compareSizes(p *fsm.Policy, g *fsm.Growth, r fsm.Reading) {
 	isUseless := isInVain && !isReached && fixed >= max(reachedBelow*goalOf(p), uselessShare*g.Before.Mean)
 	switch {
 	case isUseless && !d.wouldSeeOverload(p): // a group that is too small does more harm than one that is too large
-		g.Reachable = true
+		g.AtCeiling = true
 	case isUseless:
 		d.failGrowth(g)
 	case p.TracksLoad() && age <= compareWithin && d.isSteady(p, g):

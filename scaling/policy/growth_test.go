@@ -86,12 +86,60 @@ func TestUselessGrowthStopsAndBacksOff(t *testing.T) {
 	}
 }
 
-// Without a route, nothing tells a pushed metric at its ceiling from a fixed part.
-func TestWorkersThatAreBusyFromTheStartGrow(t *testing.T) {
-	w := scaledOn(&gauge{Name: "threads", Ceiling: 8, Load: 90}, 6)
-	if w.run(4 * time.Minute); w.Desired < 15 {
-		t.Errorf("90 jobs at 6 each have made the sizes %v: %s", w.changes(), policy.Reason(&w.last))
+// alsoReads adds a steady reading to each further evaluation.
+func (w *world) alsoReads(metric string, value float64) *world {
+	w.before = func(_ *fsm.Basis, o *fsm.Observation) {
+		o.Readings = append(o.Readings, fsm.Reading{Metric: metric, Value: value, Total: value * float64(o.Serving)})
 	}
+	return w
+}
+
+// Without a route, only cpu tells a pushed metric at its ceiling from a fixed part. Some drivers do not measure it.
+func TestWorkersThatAreBusyFromTheStartGrow(t *testing.T) {
+	for _, metric := range []string{"cpu", "unrelated"} {
+		w := scaledOn(&gauge{Name: "threads", Ceiling: 8, Load: 90}, 6).alsoReads(metric, 5)
+		if w.run(4 * time.Minute); w.Desired < 15 {
+			t.Errorf("%s: 90 jobs at 6 each have made the sizes %v: %s", metric, w.changes(), policy.Reason(&w.last))
+		}
+	}
+}
+
+func TestIdleWorkersAboveTheirTargetDoNotGrow(t *testing.T) {
+	w := scaledOn(&gauge{Name: "threads", Fixed: 8}, 6).alsoReads("cpu", 0.3)
+	w.run(4*time.Minute).expect(t, "growth does not help", 2, 3)
+	if w.run(4 * time.Hour); slices.Max(w.sizes) > 8 || w.Desired > 3 {
+		t.Errorf("the sizes are %v", w.changes())
+	}
+}
+
+func TestARouteEndsThePresumedOverloadOfWorkers(t *testing.T) {
+	w := scaledOn(&gauge{Name: "threads", Fixed: 6.2}, 6)
+	w.MaxSize = 200
+	if g := w.run(150 * time.Second).last.Evaluation.Findings[0].Growth; !g.AtCeiling || g.Reachable {
+		t.Fatalf("without a route: %+v", g)
+	}
+
+	w.alsoReads("requests", 0).run(10 * time.Minute)
+	if g := w.last.Evaluation.Findings[0].Growth; g.Failures == 0 || slices.Max(w.sizes) == w.MaxSize {
+		t.Errorf("with a route, the sizes are %v: %+v", w.changes(), g)
+	}
+}
+
+func TestAMetricThatDropsToZeroUnderTrafficShrinksInSteps(t *testing.T) {
+	dropsToZero := func(requests float64) *world {
+		g := &gauge{Name: "queue", IsQueue: true, Load: 500}
+		w := scaledOn(g, 50).alsoReads("requests", requests)
+		w.Desired, w.sizes = 12, []int{12}
+		w.run(time.Minute)
+		g.Load = 0
+		return w.run(3 * time.Minute)
+	}
+
+	dropsToZero(0).expect(t, "", 12, 8, 5, 2)
+
+	w := dropsToZero(5)
+	w.expect(t, "its source may be broken", 12, 9, 7)
+	w.run(time.Hour).expect(t, "", 12, 9, 7, 6, 5, 4, 3, 2)
 }
 
 func TestUselessStepsStop(t *testing.T) {

@@ -52,7 +52,9 @@ func DefaultSet(group, metric string, target float64) []fsm.Policy {
 func (d *decider) track(p *fsm.Policy, f *fsm.Finding, r fsm.Reading) {
 	var buffer [fsm.RecentSamples]float64
 	totals := d.basis.Memory.AppendTotals(buffer[:0], p.Metric, &d.Observation)
-	f.Growth.HoldTotal(totals)
+	if g := &f.Growth; g.Waiting && g.Before.Total > 0 { // a mean of the previous size makes a total that only mirrors the change
+		totals[len(totals)-1] = g.Before.Total
+	}
 	fixed := fixedPartInUse(p, &f.Growth, r)
 
 	d.learnSwing(p, f, totals)

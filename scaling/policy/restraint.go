@@ -15,6 +15,7 @@ const (
 	limitWindow    = "window"
 	limitCooldown  = "cooldown"
 	limitRate      = "rate"
+	limitZero      = "zeroMetric"
 	limitConnected = "connections"
 	limitCeiling   = "ceiling"
 	limitFloor     = "floor"
@@ -99,6 +100,7 @@ func (d *decider) restrain() {
 	if r := d.restraint(); r.rate > 0 || r.ratePercent > 0 {
 		d.hold(limitRate, d.sizeWithinRate(r))
 	}
+	d.doubtZero()
 }
 
 func (d *decider) grows() bool { return d.Need > d.From }

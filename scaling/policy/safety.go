@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -12,9 +13,15 @@ import (
 //  2. Open connections keep one instance, unless a limit says zero.
 //  3. A group that a request has woken keeps its instance for a while, unless a ceiling says zero.
 //     Under that ceiling no request wakes the group; see [fsm.State.HasZeroCeiling].
+//  4. A tracked custom metric that is 0 while requests arrive shrinks the group only in steps. Its source may be broken,
+//     and each step gives an overload the time to show.
 
-// wakeHold is how long a group that a request has woken is not put back to 0.
-const wakeHold = time.Minute
+const (
+	// wakeHold is how long a group that a request has woken is not put back to 0.
+	wakeHold = time.Minute
+	// By rule 4, a group loses at most one in zeroShare of its instances, and at least one, in each zeroPause.
+	zeroShare, zeroPause = 4, 30 * time.Second
+)
 
 // lacksData reports whether a policy forbids a scale-in by rule 1. The leader repeats the value of a slow
 // source until the next one is overdue, so a missing reading is an overdue one.
@@ -62,4 +69,26 @@ func (d *decider) keepWoken() {
 	if _, most := d.bounds(); most > 0 || d.Rules < rulesOfGrowth {
 		d.clamp(limitWoken, 1)
 	}
+}
+
+// doubtZero applies rule 4. A shrink rate that the user has set replaces it.
+func (d *decider) doubtZero() {
+	if d.To >= d.From || d.Rules < rulesOfGrowth || d.basis.Scaling.Shrink.HasRate() || !d.restsOnZero() {
+		return
+	}
+
+	step := max(1, d.From/zeroShare)
+	if d.At.Sub(d.basis.Memory.ShrankAt) < zeroPause {
+		step = 0
+	}
+	d.hold(limitZero, d.From-step)
+}
+
+// restsOnZero reports whether the winning policy tracks a custom metric that is 0, although requests arrive.
+func (d *decider) restsOnZero() bool {
+	requests, _ := d.Reading("requests")
+	return requests.Total > 0 && slices.ContainsFunc(d.basis.Policies, func(p *fsm.Policy) bool {
+		r, ok := readingFor(p, &d.Observation)
+		return p.Name == d.Winner && p.TracksLoad() && !fsm.IsBuiltin(p.Metric) && ok && r.Total == 0
+	})
 }

@@ -19,8 +19,9 @@ const goal = 100
 // drawn is a world under steady load with two compatible policies, and the sizes that they call for.
 type drawn struct {
 	*world
-	// need includes the headroom and the tolerance for shrinking. least leaves out what a policy may do without.
-	need, least int
+	// need includes the headroom and the tolerance for shrinking, and exact only the headroom. least leaves out what a
+	// policy may do without.
+	need, exact, least int
 }
 
 func oneOf[T any](r *rand.Rand, values ...T) T { return values[r.IntN(len(values))] }
@@ -61,7 +62,7 @@ func drawAnyWorld(r *rand.Rand) drawn {
 	first := d.Desired
 	d.addPolicy(r, "a", d.gauges[0])
 	d.addPolicy(r, "b", oneOf(r, d.gauges...))
-	d.need = max(d.need, first)
+	d.need, d.exact = max(d.need, first), max(d.exact, first)
 	return d
 }
 
@@ -91,7 +92,13 @@ func (d *drawn) addPolicy(r *rand.Rand, name string, g *gauge) {
 		p.Schedule.Duration = *minutes(600)
 	}
 
+	exact := need
+	if p.TracksLoad() {
+		exact = 1.1 * bare
+	}
+
 	d.Policies = append(d.Policies, p)
+	d.exact = max(d.exact, int(math.Ceil(exact)))
 	d.need, d.least = max(d.need, int(math.Ceil(need))), max(d.least, int(math.Ceil(least)))
 }
 
@@ -120,21 +127,32 @@ const (
 	seedOfHiddenFixedPart = 1877
 )
 
-func expectSettled(t *testing.T, seed int) {
+// expectSettled checks the world of a seed. It returns by how many instances its last hour has exceeded its need plus headroom.
+func expectSettled(t *testing.T, seed int) (excess int) {
 	t.Helper()
 	d := drawWorld(seed)
 	if text := d.violation(); text != "" {
 		setup, _ := json.Marshal([]any{d.gauges, d.Policies})
 		t.Errorf("seed %d: %s; its sizes are %v\nstarts take %d evaluations; %s", seed, text, d.changes(), d.startup, setup)
 	}
+	return slices.Max(d.sizes[len(d.sizes)-int(time.Hour/interval):]) - d.exact
 }
 
+// A group settles within one instance of its need plus headroom. One in 200 may keep a second one, where the tolerance for
+// shrinking and the error of a measured fixed part add up.
 func TestEveryGroupSettlesAtItsNeed(t *testing.T) {
-	for seed := range tier.Seeds(10, 20, 2000) {
-		if seed != seedOfHiddenFixedPart {
-			expectSettled(t, seed)
+	seeds := tier.Seeds(10, 20, 2000)
+
+	var above []int
+	for seed := range seeds {
+		if seed != seedOfHiddenFixedPart && expectSettled(t, seed) > 1 {
+			above = append(above, seed)
 		}
 	}
+	if len(above) > seeds/200 {
+		t.Errorf("these seeds settle more than one instance above their need plus headroom: %v", above)
+	}
+	t.Logf("%d of %d seeds keep a second instance", len(above), seeds)
 }
 
 func TestLateReadingsDoNotSpoilAMeasurement(t *testing.T) { expectSettled(t, seedOfLateReadings) }
