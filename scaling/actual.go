@@ -10,7 +10,7 @@ func (e *GroupExplanation) Actual() policy.Actual {
 	}
 
 	return policy.Actual{
-		Healthy: e.Healthy, Unhealthy: e.Unhealthy, Starting: e.Active - e.Healthy - e.Unhealthy,
+		Healthy: e.Healthy, Unhealthy: e.Unhealthy, Starting: e.Active - e.Healthy - e.Unhealthy, Protected: e.Protected,
 		Unplaced: e.Unplaced, UnplacedReason: e.UnplacedReason, Stalled: e.Stalled,
 		Misplaced: e.Misplaced, Exposed: e.Exposed, Displaced: e.Displaced, DisplacedBy: e.DisplacedBy,
 		Failures: e.Failures, LastFailure: e.LastFailure, NextLaunchAt: next,

@@ -49,6 +49,13 @@ func TestWhyNamesWhatLimitsTheSize(t *testing.T) {
 			1, func(c *fsmtest.Cluster) { c.Run("pay", "pay1", "n1", fsmtest.Address, fsm.Unknown) }, 0,
 			[]string{"pay stays at (0 healthy, 1 starting)", "scales out"}, "failing",
 		},
+		"protected workers delay a scale-in": {
+			1, func(c *fsmtest.Cluster) {
+				run(c, "pay", 1, 2)
+				c.Must(fsm.ProtectInstance{Instance: "pay1", Protect: true}, fsm.ProtectInstance{Instance: "pay2", Protect: true})
+			}, 0,
+			[]string{"pay has 2 instances instead of 1: protected instances delay the scale-in", "2 instances protected"}, "stays at",
+		},
 		"all run": {3, func(c *fsmtest.Cluster) { run(c, "pay", 1, 2, 3) }, 0, []string{"pay stays at\n", "scales out"}, "not help"},
 	} {
 		cluster := fsmtest.New()

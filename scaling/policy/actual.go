@@ -16,6 +16,8 @@ type Actual struct {
 	Unhealthy int
 	// Starting instances are placed, but not healthy yet.
 	Starting int
+	// Protected instances are spared by a scale-in.
+	Protected int
 	// Unplaced instances fit on no node, for UnplacedReason.
 	Unplaced       int
 	UnplacedReason string
@@ -35,7 +37,7 @@ type Actual struct {
 	NextLaunchAt time.Time
 }
 
-// ExplainActual adds to an explanation what keeps a group below its desired size. Where that is
+// ExplainActual adds to an explanation what keeps a group from its desired size. Where that is
 // the nodes' capacity or failing launches, it replaces the advice about load and maxSize, because a
 // higher desired size would change nothing.
 func ExplainActual(why *fsm.Why, a Actual, now time.Time) {
@@ -47,6 +49,10 @@ func ExplainActual(why *fsm.Why, a Actual, now time.Time) {
 	if a.Exposed > 0 && a.Unplaced > 0 {
 		why.Blocked = append(why.Blocked, fmt.Sprintf("%s of the internal service cannot leave a public address: %s; see: paceline node list -o wide",
 			format.Count(a.Exposed, "instance"), a.UnplacedReason))
+	}
+	if active := a.Healthy + a.Unhealthy + a.Starting; min(a.Protected, active) > why.Desired {
+		why.Summary = fmt.Sprintf("%s has %s instead of %d: protected instances delay the scale-in", why.Group, format.Count(active, "instance"), why.Desired)
+		why.Blocked = append(why.Blocked, fmt.Sprintf("%s protected from scale-in; see: paceline group status %s", format.Count(a.Protected, "instance"), why.Group))
 	}
 	if a.Healthy >= why.Desired {
 		return
