@@ -115,8 +115,8 @@ func (t *rows) place(s series, g grid) placement {
 	firstSlot := max(0, int(first.Sub(g.start)/g.step))
 	slot := func(at time.Time) int { return firstSlot + int((at.Sub(first)+g.step/2)/g.step) }
 
-	held := int((own + g.step*9/10) / g.step)                     // rounded up, but not for jitter
-	if held == 1 || held > maxHeldSteps || len(s.distances) < 2 { // one distance is no rhythm
+	held := int((own + g.step*9/10) / g.step)                         // rounded up, but not for jitter
+	if own <= g.step || held > maxHeldSteps || len(s.distances) < 2 { // one distance is no rhythm
 		return placement{s, slot, 1, g.step}
 	}
 	return placement{s, slot, held, own}
@@ -186,6 +186,7 @@ func (t *rows) eachStep(c *column, p placement, g grid, visit func(slot int, v f
 	for k, position := range p.positions {
 		at := t.stamps[position].at
 		slot, nextSlot := p.slot(at), math.MaxInt
+		end := slot + p.held
 		atTime = append(atTime, c.values[position])
 		if k+1 < len(p.positions) {
 			next := t.stamps[p.positions[k+1]].at
@@ -193,6 +194,9 @@ func (t *rows) eachStep(c *column, p placement, g grid, visit func(slot int, v f
 				continue
 			}
 			nextSlot = p.slot(next)
+			if next.Sub(at) <= time.Duration(p.held)*g.step+g.step/4 { // a series that drifts skips a step, although it lacks no row
+				end = nextSlot
+			}
 		}
 
 		inStep = append(inStep, combine(atTime, t.Duplicates))
@@ -201,7 +205,7 @@ func (t *rows) eachStep(c *column, p placement, g grid, visit func(slot int, v f
 			continue
 		}
 
-		for covered := slot; covered < min(slot+p.held, nextSlot); covered++ {
+		for covered := slot; covered < min(end, nextSlot); covered++ {
 			visit(covered, combine(inStep, rule)/divisor)
 		}
 		inStep = inStep[:0]

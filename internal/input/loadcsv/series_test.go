@@ -75,3 +75,20 @@ func TestEachSeriesCountsOnceInEveryStep(t *testing.T) {
 		}
 	}
 }
+
+func TestASeriesThatDriftsLeavesNoHoles(t *testing.T) {
+	for _, every := range []int{61, 62, 63, 64, 65, 123} {
+		text := "Series;Time;x\n"
+		for k := range 100 {
+			text += rowsOf("a", 1, 60*k) + rowsOf("b", 2, every*k)
+		}
+
+		table, err := loadcsv.Read(strings.NewReader(text), options{Duplicates: "sum", Interval: "1m"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !slices.Equal(table.Columns[0][:100], slices.Repeat([]float64{3}, 100)) {
+			t.Errorf("every %d s: %s", every, summary(table))
+		}
+	}
+}
