@@ -160,24 +160,22 @@ func scaledByJobs(t *testing.T) (s *story, stopPushing func()) {
 	return s, stopPushing
 }
 
-// The size is kept. Status misses the limit of one minute here, and the test allows it three: a source may push once a
-// minute, so its metric counts as missing only after two.
+// The size is kept.
 func metricStops(t *testing.T) {
 	s, stopPushing := scaledByJobs(t)
 	missing := about("web", "metric_missing")
 	s.hasCauses(missing)
 
 	stopPushing()
-	s.lasts(2*time.Minute, s.hasSize(4, 4))
 	s.names(missing, s.nodes...)
-	must(t, s.hasSize(4, 4)())
+	s.lasts(2*time.Minute, s.hasSize(4, 4))
 
 	s.push(160)
 	s.end()
 }
 
-// The group does not shrink at once, nor below its minimum, and no request fails. The test allows two things: after
-// its delay, the group may go from 4 to 2 in one step, and status names no cause, because zero is a valid value.
+// The group shrinks gradually and not below its minimum, and no request fails. Status has no cause to name: an empty queue
+// looks the same. The decisions say that the source may be broken.
 func metricIsZero(t *testing.T) {
 	s, stopPushing := scaledByJobs(t)
 	failAtMost := s.visitors(s.nodes...)
@@ -185,7 +183,12 @@ func metricIsZero(t *testing.T) {
 	stopPushing()
 	s.push(0)
 	s.lasts(30*time.Second, s.hasSize(4, 4))
-	s.await(3*time.Minute, "the minimum", s.runsOnly(1, 2))
+	s.await(3*time.Minute, "the first step", s.hasSize(3, 3))
+	s.lasts(15*time.Second, s.hasSize(3, 3))
+	if out := s.cli("group", "decisions", "web", "--changed"); !strings.Contains(out, "source may be broken") {
+		t.Errorf("the decisions lack the doubt:\n%s", out)
+	}
+	s.await(time.Minute, "the minimum", s.runsOnly(1, 2))
 	s.lasts(15*time.Second, s.hasSize(2, 2))
 
 	failAtMost(0)

@@ -11,12 +11,17 @@ import (
 // missing only when it is overdue. It is not replicated: a new leader knows a source's rhythm after two samples.
 type sharedSamples map[groupMetric]sharedSeries
 
+// overdueKept is how long a source that has stopped is remembered. By then, the status reports any missing metric.
+const overdueKept = 5 * time.Minute
+
 // sharedSeries is one metric of one group. Its times are by the leader's clock.
 type sharedSeries struct {
 	value     float64
 	arrivedAt time.Time
 	// gap is the time between the last two rounds that had a sample; 0 after the first.
 	gap time.Duration
+	// longestGap is the longest gap so far. A source that pushes in bursts has short gaps too.
+	longestGap time.Duration
 }
 
 // repeat adds to a round the last value of each metric that has no new sample, but is not overdue.
@@ -27,8 +32,9 @@ func (known sharedSamples) repeat(in *inputs) {
 		}
 
 		series := sharedSeries{value: values.value(), arrivedAt: in.now}
-		if last, ok := known[key]; ok {
+		if last, ok := known[key]; ok && in.now.Sub(last.arrivedAt) <= policy.MaxSampleGap+in.interval {
 			series.gap = in.now.Sub(last.arrivedAt)
+			series.longestGap = max(last.longestGap, series.gap)
 		}
 		known[key] = series
 	}
@@ -36,13 +42,19 @@ func (known sharedSamples) repeat(in *inputs) {
 	for key, series := range known {
 		age := in.now.Sub(series.arrivedAt)
 		switch {
-		case age > policy.MaxSampleGap || age < 0:
+		case age > overdueKept || age < 0:
 			delete(known, key)
-		case age > 0 && age < 2*series.gap:
+		case age > 0 && age < 2*series.gap && age <= policy.MaxSampleGap:
 			in.byGroup[key.group] = append(in.byGroup[key.group], &MetricSample{Group: key.group, Metric: key.metric, Value: series.value})
 			in.repeatedShared[key] = true
 		}
 	}
+}
+
+// hasStopped reports whether a source has been silent for twice as long as ever before.
+func (known sharedSamples) hasStopped(key groupMetric, now time.Time) bool {
+	series := known[key]
+	return series.longestGap > 0 && now.Sub(series.arrivedAt) >= 2*series.longestGap
 }
 
 // every returns the time between two samples of a metric that is slower than the evaluations, and otherwise 0.

@@ -45,6 +45,29 @@ func TestAMetricPushedOnceAMinuteScalesIn(t *testing.T) {
 	}
 }
 
+func TestASourceHasStoppedWhenItBreaksItsRhythm(t *testing.T) {
+	for name, k := range map[string]struct {
+		pushers
+		hasStopped bool
+	}{
+		"a fast one":            {pushers{[]string{""}, 5, 0, []float64{3, 3, 3}}, true},
+		"a single sample":       {pushers{[]string{""}, 5, 0, []float64{3}}, false},
+		"one that may be slow":  {pushers{[]string{""}, 10, 0, []float64{3, -1, -1, -1, -1, -1, 3, 3}}, false},
+		"one that is long gone": {pushers{[]string{""}, 60, 0, []float64{3, 3, -1, -1, -1, -1}}, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := threeInstances(t, fsm.NewestLevel)
+			c.must(t, policyOn("jobs", "", ""))
+			k.push(t, c)
+
+			last := c.memory().Last
+			if r, ok := last.Reading("jobs"); ok || r.Shared != k.hasStopped {
+				t.Errorf("%s: the reading is %+v", name, r)
+			}
+		})
+	}
+}
+
 // slowServer answers every query with 0 after some time, and counts them.
 type slowServer struct {
 	takes   time.Duration

@@ -186,6 +186,10 @@ func (d *diagnosis) causeOfErrors(id identity) identity {
 			return fault
 		}
 	}
+
+	if i, exists := d.State.Instances.Get(d.result.FailingInstances[g.Name]); exists && slices.Contains(g.failingAt, d.nodeNamed[i.Node]) {
+		return d.firstFound(g.Name, "instance_failing")
+	}
 	return d.failingDependency(id)
 }
 

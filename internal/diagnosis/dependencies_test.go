@@ -56,6 +56,16 @@ func (c *cluster) failAt(ids ...string) {
 	})
 }
 
+// failBriefly has the instance of app on n3 fail for 15 s, after which all requests succeed.
+func (c *cluster) failBriefly() {
+	c.failAt("app-3")
+	c.pass(15 * time.Second)
+	c.send(func(string, int) diagnosis.Sample {
+		return diagnosis.Sample{Groups: map[string]diagnosis.Flow{"app": {Requests: 10}}}
+	})
+	c.pass(diagnosis.Step)
+}
+
 // crashLoop has the first instance of a group and two replacements fail within 20 s.
 func (c *cluster) crashLoop(name string) {
 	c.fail(name+"-1", "exit status 1")
@@ -186,6 +196,20 @@ func TestCausesOutsideTheGroup(t *testing.T) {
 			},
 			[]string{"requests_failing app"},
 			"the requests have failed at node n3, which was away for a moment",
+		},
+		"errors that have ended go when the node is back": {
+			func(c *cluster) { c.failBriefly(); c.crash("n3", 1) },
+			nil,
+			"",
+		},
+		"but stay if no node was away": {(*cluster).failBriefly, []string{"requests_failing app"}, logs},
+		"one failing instance explains the errors of its group": {
+			func(c *cluster) {
+				c.failAt("app-3")
+				c.pass(30 * time.Second)
+			},
+			[]string{"requests_failing app < instance_failing app", "instance_failing app"},
+			logs,
 		},
 		"a flapping node explains the errors of its proxy": {
 			func(c *cluster) {

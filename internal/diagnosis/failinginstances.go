@@ -110,9 +110,9 @@ func peersWork(suspect *fsm.Instance, flows map[*fsm.Instance]series, total seri
 	return served >= peerRequests && errors < peerShare*served && 2*errors < float64(own.Errors)
 }
 
-// successes leaves out the requests that the rate limit has refused: they are no errors, but no instance has served them.
+// successes returns the requests that instances have served. Of the proxy's own responses, older nodes count only those of the rate limit.
 func successes(f Flow) float64 {
-	return float64(f.Requests) - float64(f.Errors) - float64(f.Causes["rate_limit"])
+	return float64(f.Requests) - float64(f.Errors) - float64(max(f.Unserved, f.Causes["rate_limit"]))
 }
 
 // hasNodeFinding reports whether a node has a problem or was away lately, which may be the cause of its instances' errors.

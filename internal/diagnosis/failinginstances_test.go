@@ -80,6 +80,13 @@ func TestNoInstanceIsAccusedInDoubt(t *testing.T) {
 				return s
 			})
 		},
+		"the proxy asks the other clients for a password": func(c *cluster) {
+			c.send(func(string, int) diagnosis.Sample {
+				s := web(diagnosis.Flow{Requests: 30, Errors: 10, Unserved: 20})
+				s.Instances = map[string]diagnosis.Flow{"web-1": {Requests: 10, Errors: 10}}
+				return s
+			})
+		},
 		"its node has a problem": func(c *cluster) {
 			c.setConditions("n1", fsm.ConditionResourcesExhausted)
 			c.send(firstFails)

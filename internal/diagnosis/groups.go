@@ -342,8 +342,13 @@ func metricMissing(d *diagnosis) {
 		}
 
 		for _, p := range b.Policies {
+			patience := blindFor
+			if r, ok := b.Memory.Last.Reading(p.Metric); !ok && r.Shared {
+				patience = stoppedFor
+			}
+
 			since := b.Memory.Last.Finding(p.Name).Since
-			if p.TracksLoad() && since != 0 && d.Now.Sub(time.Unix(since, 0)) > blindFor {
+			if p.TracksLoad() && since != 0 && d.Now.Sub(time.Unix(since, 0)) > patience {
 				d.report(g.Name, time.Unix(since, 0), "see: paceline group why "+g.Name,
 					"group %s cannot autoscale: policy %s has no data for %s", g.Name, p.Name, p.Metric)
 			}

@@ -2,8 +2,10 @@ package diagnosis_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
 
@@ -28,4 +30,64 @@ func TestGrowthUseless(t *testing.T) {
 	load.Target = 80
 	c.Must(fsm.PutPolicy{Policy: load})
 	c.expect()
+}
+
+// scalesOnJobs gives web the policy "load", with a target of 10 jobs.
+func scalesOnJobs(t *testing.T) *cluster {
+	c := newCluster(t)
+	c.Must(fsm.PutPolicy{Policy: fsm.Policy{Group: "web", Name: "load", Type: fsm.PolicyTarget, Metric: "jobs", Target: 10}})
+	return c
+}
+
+// evaluateFor records the same evaluation of web in each step.
+func (c *cluster) evaluateFor(d time.Duration, e fsm.Evaluation) {
+	for range d / diagnosis.Step {
+		e.At, e.From, e.To, e.Rules = c.in.Now, 3, 3, 2
+		round := fsm.RecordRound{Term: fsmtest.Term, Revision: c.State().Revision()}
+		round.Add("web", &e, "")
+		c.Must(round)
+		c.pass(diagnosis.Step)
+	}
+}
+
+func TestGroupAtMax(t *testing.T) {
+	c := scalesOnJobs(t)
+	row, _ := c.State().Groups.Get("web")
+	g := *row
+	g.MaxSize = 3
+	c.Must(fsm.PutGroup{Group: g})
+	limited := func(jobs float64) fsm.Evaluation {
+		e := fsm.Evaluation{Need: 4, Winner: "load", Clamps: []fsm.Clamp{{Limit: "maxSize", From: 4, To: 3}}}
+		e.Readings = []fsm.Reading{{Metric: "jobs", Value: jobs, Total: jobs}}
+		e.Findings = []fsm.Finding{{Policy: "load", Verdict: fsm.VerdictWon, Size: 4}}
+		return e
+	}
+
+	c.evaluateFor(2*time.Minute, limited(29)) // only the headroom is missing
+	c.expect()
+
+	c.evaluateFor(40*time.Second, limited(35))
+	c.expect()
+
+	c.evaluateFor(10*time.Second, limited(35))
+	contains(t, c.expect("group_at_max web")[0].Message, "at its maximum of 3 instances")
+
+	c.evaluateFor(diagnosis.Step, limited(29))
+	c.expect()
+}
+
+func TestASourceThatHasStoppedIsReportedSooner(t *testing.T) {
+	for after, readings := range map[time.Duration][]fsm.Reading{
+		30 * time.Second: {{Metric: "jobs", Shared: true, Problem: "its source has stopped pushing"}},
+		2 * time.Minute:  nil,
+	} {
+		c := scalesOnJobs(t)
+		e := fsm.Evaluation{Need: 3, Findings: []fsm.Finding{{Policy: "load", Verdict: fsm.VerdictNoData, Since: c.in.Now.Unix()}}}
+		e.Readings = readings
+		c.evaluateFor(after-diagnosis.Step, e)
+		c.expect()
+
+		c.evaluateFor(2*diagnosis.Step, e)
+		c.expect("metric_missing web")
+	}
 }

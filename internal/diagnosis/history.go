@@ -37,6 +37,7 @@ const (
 	heldUp                      // a rollout waits for protected instances
 	leaderless                  // a set has a healthy member, but none that serves
 	awaitingTurn                // a member of a set waits for another member
+	aboveMax                    // a group's load needs more instances than its maximum size
 
 	tooFew       // a group has too few healthy instances
 	crashing     // a group's instances keep failing
@@ -72,6 +73,9 @@ func (h History) Observe(in Input) History {
 		}
 		if in.State.MemberWait(g.Group, in.Now) != "" {
 			note(awaitingTurn, g.Name)
+		}
+		if d.policyAboveMax(g) != "" {
+			note(aboveMax, g.Name)
 		}
 		if f := g.recentFailures(in.Now, false); f.waves >= crashesInLoop {
 			noteSince(crashing, g.Name, f.since)

@@ -11,6 +11,8 @@ const (
 	usualCopy      = 15 * time.Second // a shard may be short of replicas for so long while it is copied
 	usualRemoval   = 5 * time.Second  // a node that leaves is in the state for so long after Raft has dropped it
 	blindFor       = 2 * time.Minute  // a policy may lack its metric for so long
+	stoppedFor     = 30 * time.Second // or for so long, if its source has broken its rhythm
+	usualPeak      = 45 * time.Second // a group's load may exceed its maximum size for so long
 	quarantineTold = 24 * time.Hour   // a command that panicked is reported for so long
 	watchTold      = time.Hour        // a watch that rolled back or reported is named for so long
 

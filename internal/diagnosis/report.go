@@ -63,6 +63,8 @@ type Flow struct {
 	Errors uint64 `json:"e,omitempty"`
 	// Causes splits the errors by the proxy's names for their causes.
 	Causes map[string]uint64 `json:"c,omitempty"`
+	// Unserved counts the requests that are no errors, but that no instance has served: the proxy itself has responded, as with 401.
+	Unserved uint64 `json:"u,omitempty"`
 	// Waiting is the number of requests in a queue at the end of the step.
 	Waiting uint64 `json:"w,omitempty"`
 	// Pending is the number of requests that instances hold without responding. It is set only in a

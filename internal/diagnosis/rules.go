@@ -119,6 +119,7 @@ var rules = []Rule{
 	{"requests_waiting", problem, client.ProblemGroup, requestsWaiting},
 	{"trial_undone", warning, client.ProblemGroup, trialUndone},
 	{"growth_useless", warning, client.ProblemGroup, growthUseless},
+	{"group_at_max", warning, client.ProblemGroup, groupAtMax},
 	{"requests_hanging", warning, client.ProblemGroup, requestsHanging},
 	{"out_of_memory_loop", problem, client.ProblemGroup, outOfMemoryLoop},
 	{"crash_loop", problem, client.ProblemGroup, crashLoop},

@@ -49,6 +49,7 @@ func (f Flow) hasQueue() bool {
 func (f *Flow) add(o Flow) {
 	f.Requests += o.Requests
 	f.Errors += o.Errors
+	f.Unserved += o.Unserved
 	f.Waiting += o.Waiting
 	f.Pending += o.Pending
 	f.FailingSince = firstSet(f.FailingSince, o.FailingSince)
@@ -167,12 +168,25 @@ func requestsFailing(d *diagnosis) {
 			continue
 		}
 
-		share := 100 * float64(run.failed()) / float64(max(run.Requests, run.failed()))
 		g.failingAt = d.nodesWithErrors(g, run)
+		if d.hasEndedWithAbsence(g, total.sumSince(run.until)) {
+			continue
+		}
+
+		share := 100 * float64(run.failed()) / float64(max(run.Requests, run.failed()))
 		d.report(g.Name, time.Unix(run.FailingSince, 0).Add(-Step).UTC(), d.errorsHint(g, run),
 			"%.0f%% of requests to group %s%s are failing (%d of %d %s)%s",
 			share, g.Name, where, run.failed(), run.Requests, run.period(d.Now), because(mainCause(run.Flow)))
 	}
+}
+
+// hasEndedWithAbsence reports whether a group's errors arose at a node that was away and is back, and the later requests have
+// all succeeded. The finding then ends together with that node's, or it would blame the group for its last seconds.
+func (d *diagnosis) hasEndedWithAbsence(g *group, later Flow) bool {
+	isBack := func(n *node) bool {
+		return d.wasRecentlyAway(n) && d.firstFound(n.name, trafficFaults...) == (identity{})
+	}
+	return later.Requests > 0 && later.failed() == 0 && slices.ContainsFunc(g.failingAt, isBack)
 }
 
 // errorsHint is the remedy for failing requests. It also covers causes that have no finding yet, or none any more.

@@ -4,6 +4,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/routing/history"
 	"github.com/pacelinehq/paceline/routing/proxy"
@@ -34,6 +35,7 @@ func (t *Traffic) recordSample(number int64) {
 	}
 
 	sample := sampleOf(steps[0])
+	addUnserved(sample, steps[0], t.cluster.State())
 	source, hasDemand := t.proxy.(demandSource)
 	if hasDemand {
 		addDemand(sample, source)
@@ -41,6 +43,24 @@ func (t *Traffic) recordSample(number int64) {
 
 	samples := diagnosis.AppendSample(t.Samples(), sample)
 	t.samples.Store(&samples)
+}
+
+// addUnserved notes in a sample how many of each group's successful responses came from the proxy itself.
+func addUnserved(sample diagnosis.Sample, step history.Step, s *fsm.State) {
+	successes := func(f history.Flow) uint64 { return f.Requests - min(f.Requests, f.Errors) }
+
+	served := map[string]uint64{}
+	for id, f := range step.Instances {
+		if i, exists := s.Instances.Get(id); exists {
+			served[i.Group] += successes(f)
+		}
+	}
+
+	for group, f := range sample.Groups {
+		all := successes(step.Groups[group])
+		f.Unserved = all - min(all, served[group])
+		sample.Groups[group] = f
+	}
 }
 
 // addDemand adds unfinished requests to a sample: each group's waiting ones, and the pending ones of a group that has
