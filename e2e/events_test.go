@@ -175,7 +175,7 @@ func metricStops(t *testing.T) {
 }
 
 // The group shrinks gradually and not below its minimum, and no request fails. Status has no cause to name: an empty queue
-// looks the same. The decisions say that the source may be broken.
+// looks the same. "group why" says that the source may be broken.
 func metricIsZero(t *testing.T) {
 	s, stopPushing := scaledByJobs(t)
 	failAtMost := s.visitors(s.nodes...)
@@ -185,8 +185,8 @@ func metricIsZero(t *testing.T) {
 	s.lasts(30*time.Second, s.hasSize(4, 4))
 	s.await(3*time.Minute, "the first step", s.hasSize(3, 3))
 	s.lasts(15*time.Second, s.hasSize(3, 3))
-	if out := s.cli("group", "decisions", "web", "--changed"); !strings.Contains(out, "source may be broken") {
-		t.Errorf("the decisions lack the doubt:\n%s", out)
+	if out := s.cli("group", "why", "web"); !strings.Contains(out, "source may be broken") {
+		t.Errorf("the explanation lacks the doubt:\n%s", out)
 	}
 	s.await(time.Minute, "the minimum", s.runsOnly(1, 2))
 	s.lasts(15*time.Second, s.hasSize(2, 2))
