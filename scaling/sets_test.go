@@ -213,7 +213,9 @@ func TestSetStopsNothingAfterTheRebootOfADrainingNode(t *testing.T) {
 	w := newSetWorld(t, nil)
 	w.crash(db1)
 	w.Must(fsm.DrainNode{Node: "n3", Drain: true})
-	w.until("db1 has almost caught up", func() bool { return w.instance(db1).Serves() && w.now.Sub(w.instance(db1).Since) >= catchUpTime-time.Second })
+	w.until("db1 has almost caught up", func() bool {
+		return w.instance(db1).Serves() && w.now.Sub(w.instance(db1).Since) >= catchUpTime-time.Second
+	})
 
 	w.silent["n3"] = true
 	w.reboot("n3")
