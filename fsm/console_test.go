@@ -1,6 +1,7 @@
 package fsm_test
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -45,5 +46,44 @@ func TestOnlyItsCreatorAttachesToARun(t *testing.T) {
 		if err := h.ask(actor, fsm.OpenConsole{Instance: "01R"}); fsm.KindOf(err) != want {
 			t.Errorf("%s: %v, want %q", actor, err, want)
 		}
+	}
+}
+
+func TestARunOfTheOwnCommand(t *testing.T) {
+	h := consoleCluster(t)
+	anna := h.actor("anna")
+	run := func(spec fsm.RunSpec) fsm.StartRun {
+		return fsm.StartRun{Group: "shop-web", RunSpec: spec, Interactive: true}
+	}
+	own := fsm.RunSpec{OwnCommand: true, Args: []string{"--password=hunter2"}}
+
+	h.must(fsm.RaiseLevel{To: fsm.LevelSafeguards})
+	h.wantKind(fsm.Invalid, anna, run(fsm.RunSpec{OwnCommand: true}))
+	if h.m.State().CheckLevel(run(own)) == nil {
+		t.Error("args pass the gate below their level")
+	}
+
+	h.must(fsm.RaiseLevel{To: fsm.LevelApplications})
+	h.wantKind(fsm.Invalid, anna, run(fsm.RunSpec{Command: []string{"/sh"}, Args: own.Args}))
+	h.wantKind(fsm.Invalid, anna, run(fsm.RunSpec{Command: []string{"/sh"}, OwnCommand: true}))
+	h.wantKind(fsm.Invalid, anna, run(fsm.RunSpec{OwnCommand: true, Args: []string{"a\x00"}}))
+	h.wantKind(fsm.Forbidden, h.actor("group-only"), run(own))
+	h.wantKind("", anna, run(own))
+
+	once := own.Template(&fsm.Template{Command: "/web", Args: []string{"serve"}})
+	if once.Command != "/web" || !slices.Equal(once.Args, own.Args) {
+		t.Errorf("the run executes %s %q", once.Command, once.Args)
+	}
+
+	// The audit trail has no argument, not even the first.
+	h.must(fsm.PlaceRun{Group: "shop-web", Run: 1, Term: 1, Launch: fsm.Launch{ID: "01R", Node: "n1"}})
+	attach, err := fsm.Seal(fsm.OpenConsole{Instance: "01R"}, anna, "")
+	must(t, err)
+
+	entry := fsm.Entry{Time: start, Commands: []fsm.Envelope{attach}}
+	outcome := apply(t, h.m, []fsm.LogEntry{{Index: h.index + 1, Term: 1, Data: entry.Encode()}})[0]
+	must(t, outcome.Errs[0])
+	if len(outcome.Audit) != 1 || outcome.Audit[0].Program != "the template's own command" {
+		t.Errorf("the audit trail has %+v", outcome.Audit)
 	}
 }

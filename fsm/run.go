@@ -71,24 +71,24 @@ type RunSpec struct {
 	Resources Resources `json:"resources,omitzero"`
 }
 
+// ownCommandText is what people read in place of the command of a run with OwnCommand.
+const ownCommandText = "the template's own command"
+
 // CommandLine returns the command for people to read.
 func (s RunSpec) CommandLine() string {
 	switch {
 	case len(s.Args) > 0:
 		return strings.Join(s.Args, " ")
 	case s.OwnCommand:
-		return "the template's own command"
+		return ownCommandText
 	}
 	return strings.Join(s.Command, " ")
 }
 
-// program names what the run executes, for the audit trail.
+// program names what the run executes, for the audit trail. Even the first of Args may be confidential.
 func (s RunSpec) program() string {
-	switch {
-	case len(s.Args) > 0:
-		return s.Args[0]
-	case s.OwnCommand:
-		return s.CommandLine()
+	if s.OwnCommand {
+		return ownCommandText
 	}
 	return s.Command[0]
 }
