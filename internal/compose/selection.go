@@ -56,15 +56,20 @@ func (p *Project) groupOf(s types.ServiceConfig) string {
 	return p.Name + "-" + cmp.Or(suffix, slug(s.Name))
 }
 
-// OutlivesDown reports whether `docker compose down -v` would keep the data of a volume, given its name in the cluster: it
-// stands for an external volume, or for a directory of the project.
+// OutlivesDown reports whether `down -v` keeps the data of a volume, given its name in the cluster. Only a volume that the files
+// declare as their own, and an anonymous one of their services, is deleted: one that has left the files may have been external.
 func (p *Project) OutlivesDown(volume string) bool {
 	for key, definition := range p.model.Volumes {
 		if shortened(slug(key), maxName) == volume {
 			return bool(definition.External)
 		}
 	}
-	return volume == "dir" || strings.HasPrefix(volume, "dir-")
+
+	isDirectory := strings.HasPrefix(volume, "dir-")
+	isAnonymous := slices.ContainsFunc(p.Services(), func(s Service) bool {
+		return strings.HasPrefix(volume, strings.TrimPrefix(s.Group, p.Name+"-")+"-at-")
+	})
+	return isDirectory || !isAnonymous
 }
 
 // namedServices returns the services that the user has named; none if the whole project is meant.
@@ -243,6 +248,12 @@ func (t *translation) prepareForRun(s *service) {
 // dropUnselected removes the resources of other services and the backup schedules, with the uploads and secrets that only they need.
 func (t *translation) dropUnselected() {
 	r := &t.result
+	for _, resource := range r.Resources {
+		if resource.Kind == fsm.KindBackupSchedule && !slices.Contains(t.facts.Resources, resource.Ref) {
+			t.note(t.file, "backup schedule %s is NOT created, because services are named; an up without names creates it", resource.Name)
+		}
+	}
+
 	r.Resources = slices.DeleteFunc(r.Resources, func(resource Resource) bool {
 		isOfSelected := resource.Kind != fsm.KindBackupSchedule && t.serviceOfGroup(resource.Scope()) != nil
 		return !isOfSelected && resource.Kind != fsm.KindACME

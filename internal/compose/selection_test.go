@@ -74,6 +74,13 @@ func TestASelectionChangesNoOwner(t *testing.T) {
 	shop.selecting(t, only("dump"), first.applied(t)).wantGroups(t, "dump")
 }
 
+func TestASelectionNamesTheBackupsThatItLeavesOut(t *testing.T) {
+	project := web(`tty: true`, "x-paceline: {backups: {all: {at: '@daily', dir: x}}}")
+	if notes := project.selecting(t, only("web"), compose.Facts{}).notes; !strings.Contains(notes, "backup schedule shop-all is NOT created") {
+		t.Errorf("the notes are:\n%s", notes)
+	}
+}
+
 func TestOnlyWholeServicesAreOrphans(t *testing.T) {
 	facts := shop.translate(t, compose.Facts{}).applied(t)
 	facts.Groups["shop-old"] = &fsm.Group{Name: "shop-old", Project: "shop"}
@@ -129,7 +136,10 @@ func TestDownKeepsWhatDockerComposeKeeps(t *testing.T) {
 	project, err := compose.Load(t.Context(), compose.Options{Files: []string{filepath.Join(dir, "compose.yaml")}})
 	must(t, err)
 
-	for volume, stays := range map[string]bool{"dir-pg": true, "ext": true, "a-b": false, "dir-x": false, "web-at-anonymous": false} {
+	for volume, stays := range map[string]bool{
+		"dir-pg": true, "ext": true, "a-b": false, "dir-x": false, "web-at-anonymous": false,
+		"left-the-files": true, "orphan-at-data": true,
+	} {
 		if project.OutlivesDown(volume) != stays {
 			t.Errorf("volume %s stays: %t", volume, !stays)
 		}

@@ -28,7 +28,7 @@ It deletes the groups of the services in all profiles, with their policies and c
 and image digests stay, so a later up continues with the same data.
 
 With -v it also deletes the data of named and anonymous volumes, after you have confirmed their list.
-As under Docker Compose, external volumes and those that stand for a directory of the project stay.`
+External volumes stay, as do those for a directory of the project and those that have left the files.`
 
 	flags := cmd.Flags()
 	flags.BoolVarP(&f.deletesVolumes, "volumes", "v", false, "also delete the services' volumes, which cannot be undone")
@@ -130,7 +130,7 @@ func (p *project) volumesOf(ctx context.Context, members []*member, named []stri
 // noteWhatStays names the volumes that down has kept, and after a down of the whole project its orphans.
 func (p *project) noteWhatStays(deleted []*member, kept []client.Volume, isWhole bool) {
 	for _, v := range kept {
-		p.out.Notef("note: volume %s is kept for the next up; to delete its data: paceline volume delete %[1]s", v.Title())
+		p.out.Notef("note: volume %s is kept; to delete its data: paceline volume delete %[1]s", v.Title())
 	}
 	for _, m := range p.members {
 		if isWhole && !slices.Contains(deleted, m) {
