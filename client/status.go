@@ -147,6 +147,8 @@ type GroupCounts struct {
 	Healthy int `json:"healthy"`
 	// Passing is the number of healthy instances that pass their traffic check. It is omitted if none has such a check.
 	Passing *int `json:"passing,omitempty"`
+	// Completed is the number of instances that have exited with status 0 and are not replaced; 1 for a job that has completed.
+	Completed int `json:"completed,omitempty"`
 	// OnDownNodes is the number of instances that wait for a node that is down. They may still run, but never count as healthy.
 	OnDownNodes int `json:"onDownNodes,omitempty"`
 }

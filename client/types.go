@@ -202,6 +202,8 @@ type GroupStatus struct {
 	Running int `json:"running"`
 	// Healthy is the number of running instances that pass their health check.
 	Healthy int `json:"healthy"`
+	// Completed is the number of instances that have exited with status 0 and are not replaced; 1 for a job that has completed.
+	Completed int `json:"completed,omitempty"`
 	// OnDownNodes is the number of instances that wait for a node that is down. They may still run, but never count as healthy.
 	OnDownNodes int `json:"onDownNodes,omitempty"`
 	// MinSize and MaxSize limit the desired size.
@@ -217,8 +219,8 @@ type GroupStatus struct {
 	Rollout *fsm.Rollout `json:"rollout,omitempty"`
 	// Update says how rollouts replace the instances.
 	Update fsm.Update `json:"update,omitzero"`
-	// Converged is true if exactly Desired instances are running and healthy, all at the group's version, and none is
-	// starting or stopping.
+	// Converged is true if exactly Desired instances are running and healthy or have completed, all at the group's
+	// version, and none is starting or stopping.
 	Converged bool `json:"converged"`
 	// UnprovenMs is how much longer the instances of a converged group must run to rule out a crash on startup. It is
 	// 0 if there is a health check.

@@ -58,7 +58,7 @@ func (c ApplyDescriptions) Apply(tx *Tx) (any, error) {
 	for _, p := range c.Groups {
 		ports = append(ports, tx.portsOf(p.Group.Name))
 	}
-	plan := &Plan{Items: make([]PlanItem, len(steps))}
+	plan, mark := &Plan{Items: make([]PlanItem, len(steps))}, len(tx.changes)
 	for k, s := range steps {
 		plan.Items[k] = PlanItem{Ref: s.Ref, Result: PlanUnchanged}
 		if err := a.take(s, &plan.Items[k]); err != nil {
@@ -78,6 +78,9 @@ func (c ApplyDescriptions) Apply(tx *Tx) (any, error) {
 		if i.Kind == KindTemplate && i.Result == PlanChanged {
 			plan.Items[k].explainOutdated(tx.State)
 		}
+	}
+	for _, r := range tx.runAgainOnEmptyVolumes(mark) {
+		plan.explainRerun(tx.State, r)
 	}
 	return plan, plan.seal(tx.State, c.Plan)
 }

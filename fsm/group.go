@@ -48,6 +48,13 @@ type Group struct {
 	Set string `json:"set,omitempty"`
 	// StartAfter are the groups that a new version waits for before its runFirst and its first instance.
 	StartAfter []Dependency `json:"startAfter,omitempty"`
+	// MayComplete makes exit status 0 final: such an instance has completed, and is not replaced. The group runs again
+	// for a new version, on a restart, and when it or a group of its startAfter gets an empty volume; so does a job. It has
+	// no effect unless minSize equals maxSize, nor in a set.
+	MayComplete bool `json:"mayComplete,omitempty"`
+	// DockerChecks, even if empty, gives the checks of containers Docker's timing. It also waives the image's check, or
+	// the default check of the port, if no instance passes it.
+	DockerChecks *DockerChecks `json:"dockerChecks,omitempty"`
 	// Update is the rollout strategy.
 	Update Update `json:"update,omitzero"`
 	// Scaling limits how policies resize the group.
@@ -61,6 +68,10 @@ type Group struct {
 	// name. The cluster sets it for a group of containers that is created at feature level 12, unless that takes over
 	// the volumes of a group without it. It never changes.
 	ImageUser bool `json:"imageUser,omitempty"`
+	// Completed counts the instances that have completed; omitted if none has.
+	Completed Completion `json:"completed,omitzero"`
+	// CheckWaived is true if the instance that last became healthy did so only because its check was waived.
+	CheckWaived bool `json:"checkWaived,omitempty"`
 	// Deleting is true while the instances of a deleted group are draining.
 	Deleting bool `json:"deleting,omitempty"`
 	// LastScaledAt is when Desired last changed.
@@ -84,8 +95,8 @@ var groupTable = tableSpec[Group]{
 
 var groupKind = declare(kindSpec[Group]{
 	name: KindGroup, path: "/v1/groups/{group}", role: RoleDeployer, level: LevelCanaries,
-	status:   []string{"rollout", "imageUser", "deleting", "lastScaledAt", "wokenAt", "retriedAt", "secretsAt", "createdAt", "updatedAt", "revision"},
-	volatile: []string{"rollout", "lastScaledAt", "wokenAt", "retriedAt", "secretsAt", "updatedAt"},
+	status:   []string{"rollout", "imageUser", "completed", "checkWaived", "deleting", "lastScaledAt", "wokenAt", "retriedAt", "secretsAt", "createdAt", "updatedAt", "revision"},
+	volatile: []string{"rollout", "completed", "checkWaived", "lastScaledAt", "wokenAt", "retriedAt", "secretsAt", "updatedAt"},
 	table:    &groupTable,
 	rows:     func(s *State) *Table[Group] { return &s.Groups },
 	commands: []commandEntry{entry[PutGroup](), entry[DeleteGroup]()},
@@ -179,6 +190,8 @@ func (g *Group) validate(level int) error {
 	g.validateProject(&f)
 	g.validateSet(&f)
 	g.validateStartAfter(&f)
+	f.check(!g.MayComplete || !g.EveryNode, "mayComplete", "cannot be used with everyNode: each node needs a running instance")
+	g.DockerChecks.validate(&f)
 	f.check(g.Priority >= 0 && g.Priority <= maxPriority, "priority", "must be between 0 and %d", maxPriority)
 	g.Update.validate(&f)
 	f.check(len(g.Update.Canary) == 0 || g.Service != nil, "update.canary", "needs a service (--route): a canary is judged by the requests that proxies send it")
@@ -226,7 +239,7 @@ func (PutGroup) Name() string { return "PutGroup" }
 
 // Apply implements [Command]; its value is the [*Group].
 func (c PutGroup) Apply(tx *Tx) (any, error) {
-	ports := tx.portsOf(c.Group.Name)
+	ports, mark := tx.portsOf(c.Group.Name), len(tx.changes)
 	g, err := c.put(tx)
 	if err == nil && tx.pending == nil { // an apply checks ports and links after its last write
 		err = cmp.Or(tx.checkNewPorts(ports), tx.checkReleases(g))
@@ -236,6 +249,11 @@ func (c PutGroup) Apply(tx *Tx) (any, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+
+	if tx.pending == nil { // an apply does this after its last write
+		tx.runAgainOnEmptyVolumes(mark)
+		g, _ = tx.Groups.Get(g.Name)
 	}
 	return g, nil
 }
@@ -336,6 +354,7 @@ func (tx *Tx) checkService(g, old *Group) error {
 func (tx *Tx) storeGroup(g, old *Group) *Group {
 	g.Deleting, g.CreatedAt, g.UpdatedAt = false, tx.Meta.Time, tx.Meta.Time
 	g.LastScaledAt, g.WokenAt, g.RetriedAt = time.Time{}, time.Time{}, time.Time{}
+	g.Completed, g.CheckWaived = Completion{}, false
 	if old == nil {
 		tx.created = true
 		tx.record(g.Name, Activity{Type: ActivityCreated, To: g.Desired, Cause: "the group was created"})
@@ -343,6 +362,10 @@ func (tx *Tx) storeGroup(g, old *Group) *Group {
 	}
 	g.CreatedAt, g.LastScaledAt, g.WokenAt = old.CreatedAt, old.LastScaledAt, old.WokenAt
 	g.RetriedAt, g.Revision = old.RetriedAt, old.Revision
+	g.CheckWaived = old.CheckWaived && g.DockerChecks != nil
+	if g.countsCompletions() {
+		g.Completed = old.Completed
+	}
 	same := *g
 	same.UpdatedAt = old.UpdatedAt
 	if reflect.DeepEqual(&same, old) {

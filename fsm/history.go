@@ -165,6 +165,8 @@ const (
 	ActivityKeptInternal = "kept_internal"
 	// ActivityVolume is a change of the group's volumes.
 	ActivityVolume = "volume"
+	// ActivityCompleted is used from [LevelApplications] on.
+	ActivityCompleted = "completed"
 )
 
 // Activity records an action on a group, and its cause.

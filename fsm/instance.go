@@ -29,7 +29,7 @@ const (
 	Draining InstanceState = "draining"
 	// Stopping has been told to end.
 	Stopping InstanceState = "stopping"
-	// Stopped has ended because it was told to.
+	// Stopped has ended because it was told to, or has completed.
 	Stopped InstanceState = "stopped"
 	// Failed has ended by itself, or could not be launched.
 	Failed InstanceState = "failed"
@@ -97,8 +97,9 @@ type Instance struct {
 	// Health is the result of the instance's health check.
 	Health Health `json:"health"`
 	// HealthReason is "flapping" while the instance is considered unhealthy because its health changes too often,
-	// regardless of its last check, and "timeout" if it is unhealthy and its last check timed out. The API sets it to
-	// "node down" while an instance's node is down.
+	// regardless of its last check, and "timeout" if it is unhealthy and its last check timed out. It is "waived" while
+	// the instance counts as healthy although it fails its check. The API sets it to "node down" while an instance's
+	// node is down.
 	HealthReason string `json:"healthReason,omitempty"`
 	// UnhealthyReason is why the instance was unhealthy when it was told to stop; empty if it was not. It is recorded
 	// at feature level 3 and later.
@@ -329,6 +330,9 @@ type InstanceReport struct {
 	CatchUp CheckResult `json:"catchUp,omitempty"`
 	// NodeFault goes with [Failed]. It is used from [LevelDeployments] on.
 	NodeFault bool `json:"nodeFault,omitempty"`
+	// Completed goes with [Failed], and says that the instance has exited with status 0 of its own accord. It is used
+	// from [LevelApplications] on.
+	Completed bool `json:"completed,omitempty"`
 	// ExitCode, if it is known, goes with the end of a [Run]. NotBegun says that its command has certainly not begun.
 	ExitCode *int `json:"exitCode,omitempty"`
 	NotBegun bool `json:"notBegun,omitempty"`
@@ -372,6 +376,7 @@ func (c ReportInstances) Apply(tx *Tx) (any, error) {
 }
 
 func (tx *Tx) report(i *Instance, r InstanceReport) bool {
+	r = tx.judgeWaiver(i, r)
 	fill := func(i *Instance) {
 		if r.Address != "" && !tx.IsCopy(i.Group) { // without one, neither proxies nor discovery know it
 			i.Address, i.PublicAddress, i.Ports = r.Address, r.PublicAddress, r.Ports
@@ -400,12 +405,18 @@ func (tx *Tx) report(i *Instance, r InstanceReport) bool {
 				i.Reason = r.Reason
 			}
 		})
+		tx.noteWaiver(i, r)
+		return true
+	}
+	if r.State == Failed && r.Completed && tx.CanComplete(i) {
+		tx.complete(i, r.Reason, fill)
 		return true
 	}
 	next, err := tx.step(i, r.State, r.Reason, fill)
 	if err != nil {
 		return false
 	}
+	tx.noteWaiver(i, r)
 	if next.State == Starting && len(r.TokenSHA256) > 0 {
 		put(tx, &tx.State.instanceTokens, &instanceToken{Instance: i.ID, SHA256: r.TokenSHA256})
 	}

@@ -120,10 +120,14 @@ func (i *PlanItem) explainGroupWrite(old, g *Group) {
 		return
 	}
 
-	if g.Desired > old.Desired {
-		i.say("starts %s", countInstances(g.Desired-old.Desired))
-	} else if g.Desired < old.Desired {
-		i.say("deletes %s", countInstances(old.Desired-g.Desired))
+	change := g.Desired - old.Desired
+	if g.Release() == old.Release() { // instances that have completed neither start nor stop
+		change = g.Wanted() - old.Wanted()
+	}
+	if change > 0 {
+		i.say("starts %s", countInstances(change))
+	} else if change < 0 {
+		i.say("deletes %s", countInstances(-change))
 	}
 	if !g.EveryNode && len(g.NodeLabels) > 0 && !slices.Equal(old.NodeSelector(), g.NodeSelector()) {
 		i.say("moves its instances off nodes that lack %s", strings.Join(g.NodeSelector(), ", "))

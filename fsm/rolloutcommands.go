@@ -150,7 +150,7 @@ func (s *State) earlierRelease(g *Group, version int) (Release, error) {
 		WithHint("see: paceline rollout list %s", g.Name)
 }
 
-// RestartGroup begins a rollout to the version that the group has.
+// RestartGroup begins a rollout to the version that the group has. A group that has completed runs again.
 type RestartGroup struct {
 	Group  string `json:"group"`
 	Reason string `json:"reason,omitempty"`
@@ -166,6 +166,9 @@ func (c RestartGroup) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 	tx.releaseHold(g.Name)
+	if tx.HasCompleted(g) {
+		return tx.runAgain(g, cmp.Or(c.Reason, "a restart")), nil
+	}
 	return tx.restart(g, cmp.Or(c.Reason, "a restart")), nil
 }
 

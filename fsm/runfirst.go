@@ -29,10 +29,23 @@ func (r *Run) isFirstOf(t *Template) bool {
 	return r.First && r.Release.Template == t.Name && r.Release.Version == t.Version && !r.CreatedAt.Before(t.CreatedAt)
 }
 
-// preventsRepeat reports whether a run is the finished runFirst of a version that can still be deployed.
+// preventsRepeat reports whether a run is the finished runFirst of a version that can still be deployed. From
+// [LevelApplications] on, only a version's newest such run counts, because a job may run again and again.
 func (s *State) preventsRepeat(r *Run) bool {
 	t, err := s.TemplateAt(r.Release.Template, r.Release.Version)
-	return err == nil && r.isFirstOf(t) && r.IsDone()
+	if err != nil || !r.isFirstOf(t) || !r.IsDone() {
+		return false
+	}
+	if s.Level() < LevelApplications {
+		return true
+	}
+
+	for _, other := range s.Runs.Prefix(r.Group + "/") {
+		if other.ID > r.ID && other.isFirstOf(t) && other.IsDone() {
+			return false
+		}
+	}
+	return true
 }
 
 // forwardRollout returns the rollout that brings a group a new version, or nil. Ways back and

@@ -249,6 +249,10 @@ func (h *heldSecret) key() string { return RolloutKey(h.Group, h.Rollout) + "/" 
 // rollOutSecret brings a secret's new value to a group, and holds the old one, which may be
 // nil, for the way back.
 func (tx *Tx) rollOutSecret(g *Group, name string, old *Secret) {
+	if tx.HasCompleted(g) { // nothing runs with the old value, and a rollout would repeat the work
+		return
+	}
+
 	if back := tx.LastGood(g); old != nil && tx.releaseGives(back, name) {
 		if h := (&heldSecret{g.Name, back.Rollout, *old}); !tx.heldSecrets.Has(h.key()) {
 			put(tx, &tx.State.heldSecrets, h)

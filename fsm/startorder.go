@@ -12,7 +12,7 @@ type Dependency struct {
 	// Group is the group to wait for.
 	Group string `json:"group"`
 	// Until is what its current version must have reached: "started" (an instance runs), "healthy" (one passes its
-	// check; the default) or "completed" (its runFirst is done).
+	// check; the default) or "completed" (its runFirst is done, or else its instances have completed).
 	Until string `json:"until,omitempty"`
 }
 
@@ -163,7 +163,7 @@ func (s *State) AwaitedGroup(g *Group) string {
 			return lack
 		}
 	}
-	return ""
+	return s.lackBeforeRepeat(g)
 }
 
 // allDependencies lists the living groups that a group starts after, directly or through others.
@@ -241,7 +241,10 @@ func (s *State) awaitsFirstLaunch(g *Group) bool {
 }
 
 // lackOf says what a dependency has yet to do, or returns "". A group that was deleted lacks nothing.
-func (s *State) lackOf(d Dependency) string {
+func (s *State) lackOf(d Dependency) string { return s.lackOfVersion(d, true) }
+
+// lackOfVersion is [State.lackOf]. acceptsOld lets an old version stand in for a new one that has failed.
+func (s *State) lackOfVersion(d Dependency, acceptsOld bool) string {
 	g, err := s.livingGroup(d.Group)
 	if err != nil {
 		return ""
@@ -251,6 +254,9 @@ func (s *State) lackOf(d Dependency) string {
 	}
 
 	until := cmp.Or(d.Until, UntilHealthy)
+	if lack, isDecided := s.completionOf(g, until); isDecided {
+		return lack
+	}
 	if t, err := s.TemplateAt(g.Template, g.Version); err == nil && until == UntilCompleted && t.RunFirst == nil {
 		return fmt.Sprintf("group %s cannot complete: it has no runFirst; make it a job with runFirst.ownCommand, or wait until it is healthy", g.Name)
 	}
@@ -265,10 +271,10 @@ func (s *State) lackOf(d Dependency) string {
 
 	// An old version that serves will do if the new one has failed: it must not hold up a fix of its dependents.
 	rollout := s.ActiveRollout(g.Name)
-	hasFailed := rollout != nil && rollout.State == RolloutFailed
+	hasFailed := acceptsOld && rollout != nil && rollout.State == RolloutFailed
 	for _, i := range s.InstancesOf(g.Name) {
 		isUp := i.State == Running && !i.Loading && (hasFailed || i.Release().SameVersion(g.Release()))
-		if isUp && (until == UntilStarted || i.Serves()) {
+		if isUp && (until == UntilStarted || (i.Serves() && !i.IsWaived())) {
 			return ""
 		}
 	}

@@ -140,7 +140,11 @@ func (c AbandonVolume) Apply(tx *Tx) (any, error) {
 		vs.Volumes[k] = fresh
 		tx.recordVolume(c.Group, "%s", tx.byActor("volume "+vs.Title(v.Name)+" was abandoned", ""))
 	}
-	return tx.storeVolumes(vs), nil
+
+	mark := len(tx.changes)
+	vs = tx.storeVolumes(vs)
+	tx.runAgainOnEmptyVolumes(mark)
+	return vs, nil
 }
 
 // endVolumeUsers gives up the instance on the volumes of a node that is gone, so that no proxy routes

@@ -138,6 +138,9 @@ func (s *State) CheckLoadable(group string) error {
 	if g.Desired == 0 {
 		return Errorf(Conflict, "group", group, "has no instance to load its dump into").WithHint("start one: paceline group update %s --min 1 --max 1", group)
 	}
+	if g.Wanted() == 0 {
+		return Errorf(Conflict, "group", group, "has completed, so it has no instance to load its dump into").WithHint("start one: paceline group restart %s", group)
+	}
 	return nil
 }
 

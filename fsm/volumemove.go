@@ -240,7 +240,7 @@ func (s *State) checkMoveTarget(vs *VolumeSet, to string) error {
 			return Errorf(Conflict, "node", to, "cannot run group %s: %s", g.Name, obstacle).WithHint("see: paceline node list -o wide")
 		}
 
-		if t, err := s.TemplateAt(g.Template, g.Version); err == nil && g.Desired > 0 {
+		if t, err := s.TemplateAt(g.Template, g.Version); err == nil && g.Wanted() > 0 {
 			others = append(others, t.Resources)
 		}
 	}

@@ -98,7 +98,7 @@ func (c BeginRemoval) Apply(tx *Tx) (any, error) {
 // launchObstacle says why a node cannot start one more instance of a group at present, or "". others is what must fit beside it.
 func (s *State) launchObstacle(g *Group, n *Node, others ...Resources) string {
 	t, err := s.TemplateAt(g.Template, g.Version)
-	if err != nil || g.Desired == 0 {
+	if err != nil || g.Wanted() == 0 {
 		return ""
 	}
 	c, isFaulty := n.LaunchObstacle(t.Driver)

@@ -102,7 +102,7 @@ func (c AdvanceWatch) check(s *State, g *Group, r *Rollout) error {
 // secrets are deleted.
 func (tx *Tx) firstWatch(r *Rollout, outcome string) RolloutWatch {
 	g, exists := tx.Groups.Get(r.Group)
-	if tx.Level() < LevelOperations || !exists || r.Rollback || r.From.IsZero() || outcome == NotTried {
+	if tx.Level() < LevelOperations || !exists || r.Rollback || r.From.IsZero() || outcome == NotTried || g.NumCompleted() > 0 || outcome == RanToCompletion {
 		return RolloutWatch{}
 	}
 
