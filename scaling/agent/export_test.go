@@ -41,3 +41,11 @@ func NewTCPCheck(st driver.Status, c fsm.HealthCheck, proxied bool) func(context
 		return check(ctx)
 	}
 }
+
+// CheckedPorts returns the ports that the default check of a group with dockerChecks tries.
+var CheckedPorts = checkedPorts
+
+// AnyOf returns a check that passes if one of two does.
+func AnyOf(a, b func(context.Context) (int, error)) func(context.Context) (int, error) {
+	return anyOf([]probeFunc{a, b})
+}

@@ -61,6 +61,8 @@ type edge struct {
 	// held is how long a flapping instance has to be healthy; 0 for one that
 	// does not flap.
 	held time.Duration
+	// isWaived says that the instance counts as healthy although its check fails with err.
+	isWaived bool
 }
 
 // checker checks one instance.
@@ -74,6 +76,10 @@ type checker struct {
 	urgent bool
 	// isOfImage says that the check was written for Docker.
 	isOfImage bool
+	// timing, unless it is nil, decides when a new instance is checked.
+	timing *dockerTiming
+	// mayWaive, unless it is nil, reports whether the instance may outlive its grace.
+	mayWaive func() bool
 	// overtime is how long checks that time out extend the grace.
 	overtime time.Duration
 	overload *overload
@@ -97,12 +103,17 @@ type checker struct {
 
 // newChecker goes on from what the row says.
 func newChecker(spec fsm.HealthCheck, row *fsm.Instance, log *checkLog, probe probeFunc) *checker {
+	health := row.Health
+	if row.IsWaived() { // its next pass must be an edge
+		health = fsm.Unhealthy
+	}
+
 	return &checker{
 		id: row.ID, log: log, spec: spec, probe: probe, overload: &overload{}, edges: make(chan edge),
 		beats: make(chan error), done: make(chan struct{}),
 		failed: make(chan struct{}, 1), expired: make(chan struct{}),
-		track: tracker{health: row.Health, rise: spec.Rise, fall: spec.Fall},
-		damp:  newDamper(row.Health, row.HealthReason == fsm.HealthFlapping, spec.Interval.Std()),
+		track: tracker{health: health, rise: spec.Rise, fall: spec.Fall},
+		damp:  newDamper(health, row.HealthReason == fsm.HealthFlapping, spec.Interval.Std()),
 	}
 }
 
@@ -123,7 +134,7 @@ func (c *checker) run(ctx context.Context) {
 	}
 }
 
-// awaitHealth checks a new instance until it is healthy, and reports whether it became so. Only a failed check
+// awaitHealth checks a new instance until it is healthy or waived, and reports whether it became so. Only a failed check
 // that began at the end of the grace, or later, expires it: the instance gets the whole grace, whatever the interval.
 func (c *checker) awaitHealth(ctx context.Context) bool {
 	interval := c.spec.Interval.Std()
@@ -137,11 +148,15 @@ func (c *checker) awaitHealth(ctx context.Context) bool {
 	}
 
 	deadline := c.pauses.now(ctx).Add(c.spec.Grace.Std())
-	isOvertime := false
+	isOvertime, isFirst := false, true
 
 	backoff := async.Backoff{First: min(first, interval), Max: interval}
 	for wait := backoff.First; c.track.health == fsm.Unknown; wait = backoff.Next(wait) {
-		pause := min(jitter(wait), c.pauses.until(ctx, deadline))
+		pause := jitter(wait)
+		if c.timing != nil {
+			pause = c.timing.wait(time.Now(), c.spec.Interval.Std(), isFirst)
+		}
+		pause, isFirst = min(pause, c.pauses.until(ctx, deadline)), false
 		if isOvertime {
 			pause = min(interval, overtimeInterval)
 		}
@@ -156,7 +171,11 @@ func (c *checker) awaitHealth(ctx context.Context) bool {
 		}
 
 		mayBeSlow := timedOut && c.pauses.until(ctx, deadline.Add(c.overtime)) > 0
-		if isOvertime && v == failed && !mayBeSlow {
+		switch {
+		case !isOvertime || v != failed || mayBeSlow:
+		case c.mayWaive != nil && c.mayWaive():
+			c.waiveGrace(ctx)
+		default:
 			close(c.expired)
 			return false
 		}
@@ -282,6 +301,9 @@ func (w *worker) reportHealth(c *checker, e edge) {
 	r := fsm.InstanceReport{State: fsm.Running, Health: e.health, Reason: healthReason(c.spec, e), HealthReason: w.timeoutReason(e.err)}
 	if e.held > 0 {
 		r.HealthReason = fsm.HealthFlapping
+	}
+	if e.isWaived {
+		r.HealthReason = fsm.HealthWaived
 	}
 	w.flapping(e.held > 0)
 	w.agent.met.edge(e)

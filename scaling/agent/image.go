@@ -28,10 +28,11 @@ func (a *Agent) withUsers(spec driver.Spec) driver.Spec {
 // checkOf returns the health check of a running instance: its template's, or else its image's, or else its group's default.
 func (w *worker) checkOf(st driver.Status) fsm.HealthCheck {
 	t := w.template()
+	check := reachableCheck(w.group().Check(t), t)
 	if st.Check != nil && t.HealthCheck == nil {
-		return *st.Check
+		check = *st.Check
 	}
-	return reachableCheck(w.group().Check(t), t)
+	return w.timingOf(st).withGrace(check, t.HealthCheck != nil)
 }
 
 // withUserNote adds to the reason of a failed start that the node has replaced the image's user, which is the usual cause.

@@ -79,6 +79,8 @@ func (w *worker) updateReason(u *reasonUpdates) {
 func healthReason(spec fsm.HealthCheck, e edge) string {
 	reason := "health check passed"
 	switch {
+	case e.err != nil && e.isWaived:
+		reason = "health check waived: " + e.err.Error()
 	case e.err != nil && spec.Fall == 1:
 		reason = "health check failed: " + e.err.Error()
 	case e.err != nil:

@@ -32,7 +32,7 @@ type view struct {
 //	draining   wait stop.grace, then for requests in flight; report stopping
 //	stopping   Stop, with more time for an owner of shards; report stopped
 //	ended or gone, and it still runs: Stop, report nothing
-//	it ends by itself: report failed
+//	it ends by itself: report failed, or completed
 type worker struct {
 	agent *Agent
 	id    string
@@ -54,6 +54,10 @@ type worker struct {
 	flaps bool
 	// nodeFault is set if the instance has failed because of this node.
 	nodeFault bool
+	// exit is how the instance ended while this worker watched it; nil for an end that it only found. hasCompleted is set
+	// once that exit is known to be final.
+	exit         *driver.Exit
+	hasCompleted bool
 	// token is what the instance calls the API with; empty when it has its own.
 	token       string
 	artifactDir string // for the launch
@@ -223,11 +227,11 @@ func (w *worker) keep(ctx context.Context, st driver.Status) {
 		return
 	}
 	why, reason := w.supervise(ctx, st, exit)
-	reason = w.withUserNote(reason, st)
 	switch why {
 	case exited:
-		w.settle(ctx, w.endState(), reason)
+		w.settleExit(ctx, st, reason)
 	case sick:
+		reason = w.withUserNote(reason, st)
 		w.report(fsm.InstanceReport{State: fsm.Running, Health: fsm.Unhealthy, Reason: reason})
 		if _, ok := w.stop(ctx); ok {
 			w.settle(ctx, fsm.Failed, reason)
@@ -263,6 +267,9 @@ func (w *worker) supervise(ctx context.Context, st driver.Status, exit <-chan dr
 		return released, ""
 	}
 	if st.Phase == driver.Ended {
+		if !w.nodeFault { // it has ended during its launch
+			w.exit = st.Exit
+		}
 		return exited, reasonOf(st)
 	}
 	check := w.checkOf(st)
@@ -276,9 +283,13 @@ func (w *worker) supervise(ctx context.Context, st driver.Status, exit <-chan dr
 	}
 	checks, stop := context.WithCancel(ctx)
 	row := w.rowOrEmpty()
-	c := newChecker(check, row, &w.agent.checks, w.agent.prober.probe(w.driver, st, check))
+	c := newChecker(check, row, &w.agent.checks, w.probeOf(st, check))
 	c.urgent = w.usesVolumes()
 	c.isOfImage = check.Type == fsm.CheckExec && (st.Check != nil || w.template().ContainerOrDefault().ImageDefaults)
+	if c.isOfImage {
+		c.timing = w.timingOf(st)
+	}
+	c.mayWaive = w.mayWaive
 	c.overtime = w.overtime()
 	c.overload = w.overloadOf(st, check)
 	c.pauses = w.pauses
@@ -299,12 +310,14 @@ func (w *worker) watchOver(ctx context.Context, c *checker, exit <-chan driver.S
 			return cutShort, ""
 		case st := <-exit:
 			w.nodeFault = st.Exit != nil && st.Exit.NodeFault
+			w.exit = st.Exit
 			return exited, reasonOf(st)
 		case <-w.wake:
 			if !w.wanted() {
 				return released, ""
 			}
 		case e := <-c.edges:
+			e = w.withWaiver(e)
 			reason.changed(e)
 			w.reportHealth(c, e)
 		case <-reason.failures():
@@ -352,6 +365,7 @@ func (w *worker) settle(ctx context.Context, state fsm.InstanceState, reason str
 	for !w.over() {
 		w.report(fsm.InstanceReport{
 			State: state, Reason: reason, NodeFault: w.nodeFault && state == fsm.Failed, ExitCode: w.exitCode, NotBegun: w.once != nil && w.notBegun,
+			Completed: w.hasCompleted && state == fsm.Failed,
 		})
 		if !w.sleepUpTo(ctx, settleEvery, w.over) {
 			return

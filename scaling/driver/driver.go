@@ -246,6 +246,8 @@ type Status struct {
 	Ports *fsm.PublishedPorts
 	// Check is the health check that the program declares, if its template asks for that; nil for none.
 	Check *fsm.HealthCheck
+	// CheckStart has the start period and the start interval that the program declares, if its template asks for its check.
+	CheckStart fsm.DockerChecks `json:",omitzero"`
 	// UserNote says that the instance runs as another user than its program expects, or that SELinux confines it. The reason
 	// of a failure quotes it.
 	UserNote string

@@ -79,6 +79,10 @@ func checksMainPort(s *fsm.State, g *fsm.Group, i *fsm.Instance) bool {
 		return false
 	}
 
+	if g.DockerChecks != nil && t.HealthCheck == nil { // the check may be waived, or pass on another port
+		return false
+	}
+
 	check := g.Check(t)
 	return check.Port == 0 && slices.Contains([]string{fsm.CheckTCP, fsm.CheckHTTP, fsm.CheckGRPC}, check.Type)
 }

@@ -23,15 +23,16 @@ import (
 
 // The labels of a container. All are always set, so none can come from its image.
 const (
-	labelOwner    = "paceline.owner"
-	labelInstance = "paceline.instance"
-	labelGroup    = "paceline.group"
-	labelTerm     = "paceline.term"
-	labelAddress  = "paceline.address"
-	labelLimits   = "paceline.limits"
-	labelPortName = "paceline.port-name"
-	labelUserNote = "paceline.user-note"
-	labelCheck    = "paceline.check"
+	labelOwner      = "paceline.owner"
+	labelInstance   = "paceline.instance"
+	labelGroup      = "paceline.group"
+	labelTerm       = "paceline.term"
+	labelAddress    = "paceline.address"
+	labelLimits     = "paceline.limits"
+	labelPortName   = "paceline.port-name"
+	labelUserNote   = "paceline.user-note"
+	labelCheck      = "paceline.check"
+	labelCheckStart = "paceline.check-start"
 )
 
 const (
@@ -155,6 +156,7 @@ func (c *container) begin(found inspection, adopted bool) {
 			ID: c.id, Group: labels[labelGroup], Term: term, Phase: driver.Running, PID: found.State.Pid,
 			Address: labels[labelAddress], StartedAt: parseTime(found.State.StartedAt), Adopted: adopted, Limits: labels[labelLimits],
 			PortName: labels[labelPortName], Ports: found.publishedPorts(), Check: checkOfLabel(labels[labelCheck]), UserNote: labels[labelUserNote],
+			CheckStart: checkStartOfLabel(labels[labelCheckStart]),
 		}
 	})
 }

@@ -71,6 +71,8 @@ type Driver struct {
 	owner  string
 	engine engine
 	ports  *driver.Ports
+	// exitPatience is how long [Driver.ConfirmExit] watches the engine.
+	exitPatience time.Duration
 
 	life   context.Context
 	cancel context.CancelFunc
@@ -96,7 +98,7 @@ type Driver struct {
 func New(cfg Config) (*Driver, error) {
 	cfg.Host, cfg.Logger = cmp.Or(cfg.Host, "127.0.0.1"), cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	d := &Driver{
-		cfg: cfg, engine: engine{socket: cfg.Socket},
+		cfg: cfg, engine: engine{socket: cfg.Socket}, exitPatience: defaultExitPatience,
 		ports:      driver.NewPorts(cfg.Host, cfg.PortMin, cfg.PortMax, rand.Int()),
 		containers: map[string]*container{}, busy: map[string]bool{},
 		launches: launchCalls{hungAfter: launchHungAfter, begun: map[*container]time.Time{}},

@@ -3,6 +3,7 @@ package docker
 import (
 	"context"
 	"io"
+	"time"
 
 	"github.com/moby/moby/client"
 
@@ -26,6 +27,9 @@ func QueueOutput(ctx context.Context, from io.Reader, isRunning func() bool) (co
 	go q.fill(from, true)
 	return q.copyTo
 }
+
+// SetExitPatience sets how long ConfirmExit watches the engine.
+func SetExitPatience(d *Driver, patience time.Duration) { d.exitPatience = patience }
 
 // TakeEveryLaunchForHung must be called before the first launch.
 func TakeEveryLaunchForHung(d *Driver) { d.launches.hungAfter = 0 }

@@ -194,7 +194,7 @@ func (d *Driver) describe(s driver.Spec, img image, who runAs, ports fsm.Publish
 		Labels: map[string]string{
 			labelOwner: d.owner, labelInstance: s.ID, labelGroup: s.Group, labelTerm: strconv.FormatUint(s.Term, 10),
 			labelAddress: net.JoinHostPort(d.cfg.Host, strconv.Itoa(ports[0].Node)), labelLimits: "docker engine", labelPortName: portName,
-			labelUserNote: who.note, labelCheck: checkLabel(s, img),
+			labelUserNote: who.note, labelCheck: checkLabel(s, img), labelCheckStart: checkStartLabel(s, img),
 		},
 	}
 	if !settingsOf(s).NoPortVariable {

@@ -134,3 +134,24 @@ func checkOfLabel(label string) (check *fsm.HealthCheck) {
 	}
 	return check
 }
+
+// checkStartLabel returns the value of [labelCheckStart]: the image's start period and start interval, within the limits
+// of a group's. They also apply to a check of the template, because Docker merges the two checks field by field.
+func checkStartLabel(s driver.Spec, img image) string {
+	if img.Config == nil || img.Config.Healthcheck == nil || !settingsOf(s).ImageDefaults {
+		return ""
+	}
+
+	h := img.Config.Healthcheck
+	start := fsm.DockerChecks{StartPeriod: fsm.Duration(min(max(h.StartPeriod, 0), time.Hour))}
+	if h.StartInterval > 0 {
+		start.StartInterval = fsm.Duration(min(max(h.StartInterval, time.Second), time.Hour))
+	}
+	raw, _ := json.Marshal(start) // durations always encode
+	return string(raw)
+}
+
+func checkStartOfLabel(label string) (start fsm.DockerChecks) {
+	_ = json.Unmarshal([]byte(label), &start) // the label may be empty
+	return start
+}
