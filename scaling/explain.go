@@ -21,6 +21,8 @@ type GroupExplanation struct {
 	Running   int `json:"running"`
 	Healthy   int `json:"healthy"`
 	Unhealthy int `json:"unhealthy"`
+	// Completed instances have exited with status 0, and are not replaced. It is 1 for a job that has completed.
+	Completed int `json:"completed,omitempty"`
 	// Suspect instances are unhealthy for their own node, but answer another
 	// one, and are not replaced.
 	Suspect int `json:"suspect,omitempty"`
@@ -73,7 +75,7 @@ func Explain(s *fsm.State, group string, now time.Time, lim Limits, spared map[s
 	d := newDraft(Planner{Limits: lim, NewID: func() string { return "" }, Spared: spared}.newPass(s, now), row)
 	g := d.After // as it is before the plan
 	e := GroupExplanation{
-		Group: group, Desired: row.Desired, Active: g.NumActive(), Draining: len(g.Ending),
+		Group: group, Desired: row.Desired, Completed: s.Completions(row), Active: g.NumActive(), Draining: len(g.Ending),
 		Stalled: g.RolloutIs(fsm.RolloutStalled), Concentration: launches.Concentration(&g),
 	}
 	e.countInstances(&g)
@@ -108,7 +110,7 @@ func (e *GroupExplanation) readPlan(g *group.Group, plan GroupPlan) {
 
 	e.Unplaced, e.UnplacedReason = plan.Placement.Unplaced, plan.Placement.Reason
 	if e.Unplaced > 0 && !g.Spec.EveryNode { // a plan tries only as many as the surge and the launch rate allow
-		stillMissing := e.Desired - e.Active - len(plan.Placement.Nodes)
+		stillMissing := g.Spec.Desired - e.Active - len(plan.Placement.Nodes)
 		e.Unplaced = max(e.Unplaced, stillMissing)
 	}
 }
@@ -116,7 +118,7 @@ func (e *GroupExplanation) readPlan(g *group.Group, plan GroupPlan) {
 // countDisplaced counts the missing instances that were stopped for other groups, and names these groups.
 func (e *GroupExplanation) countDisplaced(g *group.Group) {
 	var groups []string
-	missing := max(0, e.Desired-e.Active)
+	missing := max(0, g.Spec.Desired-e.Active)
 	for _, i := range claims.Unreplaced(g, instance.IsDisplaced).Last(missing) {
 		groups = append(groups, i.DisplacedBy)
 	}

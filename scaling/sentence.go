@@ -59,6 +59,10 @@ func (e *GroupExplanation) headline(g *group.Group) string {
 	switch {
 	case g.Spec.Deleting:
 		return fmt.Sprintf("being deleted; %s left", format.Count(e.Active+e.Draining, "instance"))
+	case e.Completed > 0 && g.Spec.Desired == 0 && e.Active == 0:
+		return "completed"
+	case e.Completed > 0:
+		return fmt.Sprintf("%d of %d running; %d completed", e.Running, e.Desired, e.Completed)
 	case e.Running > e.Desired:
 		return fmt.Sprintf("%d running (%d desired)", e.Running, e.Desired)
 	}

@@ -22,9 +22,9 @@ var noFinding canary.Finding
 
 // readFacts reads a group's facts from the state. The order matters, because later fields are derived from earlier ones.
 func readFacts(pass *group.Pass, row *fsm.Group) (f *group.Facts, wake time.Time) {
-	s, spec := pass.State, withStrategy(pass.State, row)
+	s, spec := pass.State, withoutCompleted(withStrategy(pass.State, row))
 	f = &group.Facts{
-		Pass: pass, Spec: spec, Volumes: volumes.Of(pass.Ledger, spec),
+		Pass: pass, Spec: spec, Completed: row.NumCompleted(), Volumes: volumes.Of(pass.Ledger, spec),
 		Rollout: s.ActiveRollout(row.Name), Traffic: s.TrafficSplit(row.Name), AwaitedRun: s.AwaitedRun(row.Name),
 	}
 	f.Instances, f.Control = withoutControl(pass.Ledger.Instances[row.Name])
@@ -38,7 +38,8 @@ func readFacts(pass *group.Pass, row *fsm.Group) (f *group.Facts, wake time.Time
 
 	f.Sources[group.Own] = sourceOf(f, spec.Release())
 	needsOld := f.IsTrying() || f.StartWait != "" || f.Sources[group.Own].Backoff.Failures > 0 // in a rollback, the old side is the last resort
-	if !f.Previous.IsZero() && needsOld && f.RollbackObstacle() == "" {
+	wouldRepeat := f.Completed > 0 || row.Completed.Release == f.Previous                      // an old instance would redo work that is done
+	if !f.Previous.IsZero() && needsOld && !wouldRepeat && f.RollbackObstacle() == "" {
 		f.Sources[group.Old] = sourceOf(f, f.Previous)
 		f.Sources[group.Baseline] = f.Sources[group.Old]
 	}
@@ -54,6 +55,20 @@ func withStrategy(s *fsm.State, g *fsm.Group) *fsm.Group {
 	resolved := *g
 	resolved.Update = s.StrategyOf(g)
 	return &resolved
+}
+
+// withoutCompleted returns a group whose sizes leave out the instances that have completed, so that no stage replaces
+// them. Its count is 0, or they would be subtracted twice.
+func withoutCompleted(g *fsm.Group) *fsm.Group {
+	if g.NumCompleted() == 0 {
+		return g
+	}
+
+	rest := *g
+	rest.Desired = g.Wanted()
+	rest.MinSize = min(g.MinSize, rest.Desired)
+	rest.Completed.Count = 0
+	return &rest
 }
 
 // withoutControl separates a watch's active control, which may be nil, from the group's other instances.

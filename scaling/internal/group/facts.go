@@ -47,8 +47,10 @@ type Protection struct {
 // Facts is what is known of a group before anything is planned. It does not change during a pass.
 type Facts struct {
 	*Pass
-	// Spec is the group's row, with the defaults of its update strategy filled in.
+	// Spec is the group's row, with the defaults of its update strategy filled in. Its sizes leave out Completed.
 	Spec *fsm.Group
+	// Completed counts the instances of the group's release that have done their work.
+	Completed int
 	// Instances are living and ended, oldest first. They leave out Control.
 	Instances instance.List
 	// Control is the active old instance with which a watch compares the new version, or nil.

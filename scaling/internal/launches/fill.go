@@ -129,7 +129,7 @@ func launchCommand(g *group.Group, s group.Side, n int, isTrial bool) fsm.Launch
 func lastUnexpectedEnd(g *group.Group) (newest *fsm.Instance) {
 	sizedAt := compare.Later(g.Spec.CreatedAt, g.Spec.LastScaledAt)
 	for _, i := range g.Ended {
-		counts := i.State != fsm.Stopped || g.StopsFirst()
+		counts := i.State != fsm.Stopped || (g.StopsFirst() && !i.HasCompleted())
 		if counts && i.Since.After(sizedAt) && (newest == nil || i.Since.After(newest.Since)) {
 			newest = i
 		}

@@ -143,7 +143,7 @@ func IsDown(s *fsm.State, group string) bool {
 	}
 
 	g, exists := s.Groups.Get(group)
-	return exists && g.Desired > 0
+	return exists && g.Wanted() > 0
 }
 
 // nodeFailedAt returns the last time at which an instance's node is known to have failed under it; zero for never.

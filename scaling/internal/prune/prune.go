@@ -20,7 +20,7 @@ import (
 // KeepEnded. A row stays while it is needed for its logs, or as evidence for another stage.
 func Ended(g *group.Group) (commands []fsm.Command) {
 	newest := g.Ended.Sorted(func(a, b *fsm.Instance) int { return cmp.Or(b.Since.Compare(a.Since), cmp.Compare(b.ID, a.ID)) })
-	needed := slices.Concat(failuresWithLogs(g, newest), claims.Evidence(g))
+	needed := slices.Concat(failuresWithLogs(g, newest), completedWithLogs(g, newest), claims.Evidence(g))
 
 	var gone instance.List
 	for k, i := range newest {
@@ -44,6 +44,11 @@ func failuresWithLogs(g *group.Group, newest instance.List) instance.List {
 	failed = failed.Where(func(i *fsm.Instance) bool { return g.Now.Sub(i.Since) <= g.Limits.KeepFailedFor })
 	successors, _ := claims.PairSuccessors(failed, g.Instances)
 	return append(failed, successors...)
+}
+
+// completedWithLogs returns the instances that the group counts as completed. They stay until it runs again.
+func completedWithLogs(g *group.Group, newest instance.List) instance.List {
+	return newest.Where(func(i *fsm.Instance) bool { return i.HasCompleted() && !g.IsOutdated(i) }).First(g.Completed)
 }
 
 // isCounted reports whether a back-off, the rollout's verdict or the launch rate counts an ended instance.

@@ -49,6 +49,8 @@ func Conclude(g *group.Group) group.Progress {
 		p.State = fsm.RolloutRolledBack
 	case complete && g.NumBaked() > 0:
 		p = fsm.RolloutProgress{State: fsm.RolloutSucceeded, Step: g.Keep[own], Replaced: g.Keep[own]}
+	case complete && hasRunToCompletion(g):
+		p = fsm.RolloutProgress{State: fsm.RolloutSucceeded, Outcome: fsm.RanToCompletion}
 	case complete: // the group has size 0, so no instance has tried the version
 		p = fsm.RolloutProgress{State: fsm.RolloutSucceeded, Outcome: fsm.NotTried}
 	case failure != "" && g.IsTrying():
@@ -72,9 +74,16 @@ func isComplete(g *group.Group) bool {
 	hasSteps := StepShare(g) > 0 || baselineToStop > 0
 
 	// A scale-in might stop the last old instance. That must not complete a rollout that is paused or has failed.
-	staysFailed := g.RolloutIs(fsm.RolloutFailed) && (baked == 0 || !g.Previous.IsZero())
+	staysFailed := g.RolloutIs(fsm.RolloutFailed) && (baked+g.Completed == 0 || !g.Previous.IsZero())
 	awaitsPerson := g.RolloutIs(fsm.RolloutPaused) || staysFailed || cannotTry(g)
 	return baked >= g.Keep[own] && !g.IsBaking && !hasOld && !hasSteps && !awaitsPerson
+}
+
+// hasRunToCompletion reports whether a complete rollout has no instance because its instances, or its job's run, have completed.
+func hasRunToCompletion(g *group.Group) bool {
+	t := g.Sources[own].Template
+	hasRunJob := g.Spec.MayComplete && t != nil && t.IsJob() && g.Rollout.Run != 0
+	return g.Completed > 0 || hasRunJob
 }
 
 // mustEndFirst reports whether an instance must end before the rollout is complete. Every old instance must, unless it is

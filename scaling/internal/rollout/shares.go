@@ -35,7 +35,7 @@ func Hold(g *group.Group) group.Shares {
 // split divides the desired size between the group's own release and the old ones.
 func split(g *group.Group) (s group.Shares, wake time.Time) {
 	size := g.Spec.Desired
-	if g.IsTrying() && !g.Rollout.IsFirst() && !g.RolloutIs(fsm.RolloutFailed) && !g.Spec.Closed() {
+	if g.IsTrying() && !g.Rollout.IsFirst() && !g.RolloutIs(fsm.RolloutFailed) && !g.Spec.Closed() && g.Completed == 0 {
 		size = max(size, 1) // at size 0, one instance tries the version
 	}
 	s = g.Shares
