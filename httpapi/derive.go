@@ -221,6 +221,7 @@ func groupEvent(c fsm.Change, g *fsm.Group) (client.Event, bool) {
 	}
 	same := *g
 	same.Rollout = old.Rollout
+	same.Completed, same.CheckWaived = old.Completed, old.CheckWaived
 	same.Desired, same.LastScaledAt, same.WokenAt = old.Desired, old.LastScaledAt, old.WokenAt
 	same.RetriedAt, same.UpdatedAt, same.Revision = old.RetriedAt, old.UpdatedAt, old.Revision
 	if reflect.DeepEqual(&same, old) {

@@ -113,9 +113,9 @@ func (d drainProgress) ofGroup(g *fsm.Group) []client.DrainPending {
 	case living > 0:
 		p.Count = living
 		p.Message = fmt.Sprintf("node %s still has %s of group %s", d.node.Name, format.Count(living, "instance"), g.Name)
-	case ended > 0 && healthy < g.Desired && !g.Deleting && !g.EveryNode:
-		p.Count = g.Desired - healthy
-		p.Message = fmt.Sprintf("group %s has %d of %d instances healthy", g.Name, healthy, g.Desired)
+	case ended > 0 && healthy < g.Wanted() && !g.Deleting && !g.EveryNode:
+		p.Count = g.Wanted() - healthy
+		p.Message = fmt.Sprintf("group %s has %d of %d instances healthy", g.Name, healthy, g.Wanted())
 	default:
 		return nil
 	}

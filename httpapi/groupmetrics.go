@@ -19,9 +19,13 @@ var groupSizes = struct{ desired, running, healthy, passing, onDownNodes *promet
 	prometheus.NewDesc("paceline_group_on_down_nodes", "Instances of a group that wait for a node that is down; they never count as healthy.", []string{"group"}, nil),
 }
 
+var groupCompleted = prometheus.NewDesc("paceline_group_completed",
+	"Instances of a group that have exited with status 0 and are not replaced; 1 for a job that has completed.", []string{"group"}, nil)
+
 // Describe implements [prometheus.Collector].
 func (groupCollector) Describe(out chan<- *prometheus.Desc) {
 	out <- groupSizes.desired
+	out <- groupCompleted
 	out <- groupSizes.running
 	out <- groupSizes.healthy
 	out <- groupSizes.passing
@@ -41,6 +45,7 @@ func (c groupCollector) Collect(out chan<- prometheus.Metric) {
 			out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(n), name)
 		}
 		gauge(groupSizes.desired, g.Desired)
+		gauge(groupCompleted, s.Completions(g))
 		gauge(groupSizes.running, n.Running)
 		gauge(groupSizes.healthy, n.Healthy)
 		gauge(groupSizes.onDownNodes, n.OnDownNodes)

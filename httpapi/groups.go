@@ -84,6 +84,7 @@ var groupResource = resource[fsm.Group]{
 			// What the server sets is dropped, so that a row that was read can be
 			// edited and put back.
 			g.Revision, g.Rollout, g.Deleting, g.ImageUser = 0, 0, false, false
+			g.Completed, g.CheckWaived = fsm.Completion{}, false
 			g.CreatedAt, g.UpdatedAt = time.Time{}, time.Time{}
 			g.LastScaledAt, g.WokenAt, g.RetriedAt, g.SecretsAt = time.Time{}, time.Time{}, time.Time{}, 0
 		})
@@ -174,7 +175,7 @@ func groupStatus(c *call) error {
 // statusOfGroup counts a group's instances.
 func statusOfGroup(s *fsm.State, g *fsm.Group) client.GroupStatus {
 	st := client.GroupStatus{
-		Group: g.Name, Template: g.Template, Version: g.Version, Deleting: g.Deleting,
+		Group: g.Name, Template: g.Template, Version: g.Version, Deleting: g.Deleting, Completed: s.Completions(g),
 		Desired: g.Desired, MinSize: g.MinSize, MaxSize: g.MaxSize, Update: s.StrategyOf(g), Rollout: s.LastRollout(g.Name),
 		EveryNode: g.EveryNode, Priority: g.Priority, MaintenanceSince: maintenanceSince(s, g.Name),
 		Volumes: volumeViews(s, g.Name, volumeDisks{}),
@@ -214,7 +215,7 @@ func statusOfGroup(s *fsm.State, g *fsm.Group) client.GroupStatus {
 		st.Instances, st.Truncated = slices.Clone(st.Instances[n:]), true
 	}
 	r := s.ActiveRollout(g.Name)
-	st.Converged = current == g.Desired && living == g.Desired && (r == nil || r.From.IsZero() || g.Closed())
+	st.Converged = current == g.Wanted() && living == g.Wanted() && (r == nil || r.From.IsZero() || g.Closed())
 	return st
 }
 
@@ -250,6 +251,12 @@ func explain(st *client.GroupStatus) string {
 	parts := []string{fmt.Sprintf("%d of %d running, %d healthy", st.Running, st.Desired, st.Healthy)}
 	if st.Running > st.Desired {
 		parts[0] = fmt.Sprintf("%d running (%d desired), %d healthy", st.Running, st.Desired, st.Healthy)
+	}
+	switch {
+	case st.Completed > 0 && st.Completed >= st.Desired && st.Current == 0:
+		parts[0] = "completed"
+	case st.Completed > 0:
+		parts = append(parts, fmt.Sprintf("%d completed", st.Completed))
 	}
 	for _, state := range []fsm.InstanceState{fsm.Planned, fsm.Starting, fsm.Draining, fsm.Stopping, fsm.Failed, fsm.Lost} {
 		if n := st.States[state]; n > 0 {

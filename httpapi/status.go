@@ -209,6 +209,7 @@ func (v *overview) addGroups() {
 		if t == nil {
 			t = &groupTally{}
 		}
+		t.Completed = v.state.Completions(g)
 		row := client.GroupSummary{
 			Name: name, Template: g.Template, Version: g.Version, Desired: g.Desired, MinSize: g.MinSize, MaxSize: g.MaxSize,
 			EveryNode: g.EveryNode, Deleting: g.Deleting, GroupCounts: t.GroupCounts, Explanation: v.explainGroup(g, t),
@@ -237,6 +238,12 @@ func (v *overview) explainGroup(g *fsm.Group, t *groupTally) string {
 	}
 
 	text := fmt.Sprintf("%d desired, %d healthy", g.Desired, t.Healthy)
+	switch {
+	case v.state.HasCompleted(g) && t.Current == 0:
+		text = "completed"
+	case t.Completed > 0:
+		text += fmt.Sprintf(", %d completed", t.Completed)
+	}
 	if g.Deleting {
 		text = fmt.Sprintf("being deleted, %d left", t.Current)
 	} else if r := v.state.LastRollout(g.Name); r != nil && !r.From.IsZero() && !r.State.Terminal() {
@@ -401,6 +408,7 @@ func (s *Server) explainStatus(st *client.GroupStatus) {
 func withCounts(s *fsm.State, groups iter.Seq2[string, *fsm.Group]) iter.Seq2[string, *client.GroupItem] {
 	return each(groups, func(g *fsm.Group) *client.GroupItem {
 		item := &client.GroupItem{Group: *g, MaintenanceSince: maintenanceSince(s, g.Name)}
+		item.Status.Completed = s.Completions(g)
 		for _, i := range s.InstancesOf(g.Name) {
 			countInstance(&item.Status, s, i)
 		}

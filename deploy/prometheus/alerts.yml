@@ -89,14 +89,18 @@ groups:
           summary: "The load history on {{ $labels.instance }} keeps failing ({{ $labels.cause }})"
           description: "Forecasts and backtests may be missing data. Check the node's logs for details."
       - alert: PacelineGroupLacksInstances
-        expr: max by (job, group) (paceline_group_healthy) < max by (job, group) (paceline_group_desired)
+        expr: >-
+          max by (job, group) (paceline_group_healthy) < max by (job, group) (paceline_group_desired)
+          unless max by (job, group) (paceline_group_healthy) + max by (job, group) (paceline_group_completed) >= max by (job, group) (paceline_group_desired)
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.group }} has fewer healthy instances than desired"
           description: "See `paceline status`."
       - alert: PacelineGroupDown
-        expr: max by (job, group) (paceline_group_healthy) == 0 and max by (job, group) (paceline_group_desired) > 0
+        expr: >-
+          max by (job, group) (paceline_group_healthy) == 0 and max by (job, group) (paceline_group_desired) > 0
+          unless max by (job, group) (paceline_group_completed) >= max by (job, group) (paceline_group_desired)
         for: 2m
         labels: {severity: critical}
         annotations:

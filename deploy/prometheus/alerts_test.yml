@@ -110,6 +110,9 @@ tests:
     input_series:
       - {series: 'paceline_group_desired{group="web"}', values: 0x30 1x30}
       - {series: 'paceline_group_healthy{group="web"}', values: 0x61}
+      - {series: 'paceline_group_desired{group="seed"}', values: 1x61}
+      - {series: 'paceline_group_healthy{group="seed"}', values: 0x61}
+      - {series: 'paceline_group_completed{group="seed"}', values: 1x61}
       - *up
     promql_expr_test:
       - *quiet

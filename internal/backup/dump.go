@@ -190,5 +190,8 @@ func (v *saver) instanceToDump(ctx context.Context, g *fsm.Group, vs *fsm.Volume
 	if g.Desired == 0 {
 		return nil, errors.New("its group is scaled to 0")
 	}
+	if g.Wanted() == 0 {
+		return nil, errors.New("its group has completed, so no instance can make the dump")
+	}
 	return nil, fmt.Errorf("its group has no running instance of %s", g.Release())
 }

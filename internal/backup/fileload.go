@@ -113,7 +113,7 @@ func (l *loader) loadFiles(ctx context.Context) error {
 	}
 
 	checked := &fsm.Instance{}
-	if g, exists := l.cfg.Cluster.State().Groups.Get(l.group); !exists || g.Desired > 0 {
+	if g, exists := l.cfg.Cluster.State().Groups.Get(l.group); !exists || g.Wanted() > 0 {
 		if checked, err = l.awaitInstance(ctx, l.earlierStopSpan()); err != nil {
 			return err
 		}

@@ -19,6 +19,8 @@ type group struct {
 	active    int
 	healthy   int
 	unhealthy int
+	// completed counts the instances that Desired leaves out, because they have completed.
+	completed int
 	// unreachable counts the healthy instances on nodes that do not respond.
 	unreachable int
 	// unreached counts those of [Evidence.Unreached]. They do not count as healthy.
@@ -35,7 +37,7 @@ type group struct {
 func (d *diagnosis) collectGroups() {
 	d.groupNamed = map[string]*group{}
 	for name, row := range d.State.Groups.All() {
-		d.groupNamed[name] = &group{Group: row}
+		d.groupNamed[name] = newGroup(row)
 		d.groups = append(d.groups, d.groupNamed[name])
 	}
 

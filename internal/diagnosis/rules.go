@@ -127,6 +127,8 @@ var rules = []Rule{
 	{"watch_rolled_back", warning, client.ProblemGroup, watchRolledBack},
 	{"watch_reported", warning, client.ProblemGroup, watchReported},
 	{"group_degraded", warning, client.ProblemGroup, groupDegraded},
+	{"service_completed", warning, client.ProblemGroup, serviceCompleted},
+	{"check_waived", warning, client.ProblemGroup, checkWaived},
 	{"instances_concentrated", warning, client.ProblemGroup, instancesConcentrated},
 	{"instance_user_differs", warning, client.ProblemGroup, instanceUserDiffers},
 	{"group_in_maintenance", warning, client.ProblemGroup, groupInMaintenance},

@@ -14,8 +14,8 @@ import (
 	"github.com/pacelinehq/paceline/internal/text/errtext"
 )
 
-// Group waits until a group has its desired number of healthy instances, of a release if one is given. It fails as soon
-// as waiting is of no use, and returns at once if span is 0.
+// Group waits until a group has its desired number of healthy or completed instances, of a release if one is given. It fails
+// as soon as waiting is of no use, and returns at once if span is 0.
 func Group(ctx context.Context, out *output.Printer, c *client.Client, name string, release fsm.Release, span time.Duration, index uint64) error {
 	if span == 0 {
 		return nil
@@ -26,7 +26,11 @@ func Group(ctx context.Context, out *output.Printer, c *client.Client, name stri
 
 	w := &groupWait{client: c, name: name, release: release}
 	err := Until(ctx, out, span, index, w.read, w.isOver, w.describe)
-	if err == nil && w.failure == nil && w.wasUnproven {
+	switch {
+	case err != nil || w.failure != nil:
+	case w.hasCompleted:
+		out.Notef("group %s has completed", name)
+	case w.wasUnproven:
 		out.Notef("group %s has no health check; its instances have stayed up for a few seconds", name)
 	}
 	return cmp.Or(w.failure, err)
@@ -40,7 +44,9 @@ type groupWait struct {
 	// unproven is how much longer instances without a health check must run before they count as healthy.
 	unproven    time.Duration
 	wasUnproven bool
-	block       volumeBlock
+	// hasCompleted is true if the group has no instance because its work is done.
+	hasCompleted bool
+	block        volumeBlock
 	// failure says why the group will not become healthy.
 	failure error
 }
@@ -60,6 +66,7 @@ func (w *groupWait) read(ctx context.Context, opts ...client.Option) (*client.Gr
 func (w *groupWait) isOver(st *client.GroupStatus) bool {
 	w.unproven = time.Duration(st.UnprovenMs) * time.Millisecond
 	w.wasUnproven = w.wasUnproven || w.unproven > 0
+	w.hasCompleted = st.Completed > 0 && st.Current == 0 && st.Desired > 0
 	w.failure = cmp.Or(errIfAbandoned(st, w.release), w.block.observe(st))
 
 	hasRelease := w.release.IsZero() || st.Version == w.release.Version

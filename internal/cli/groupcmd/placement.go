@@ -119,6 +119,8 @@ func projectFields(cmd *cobra.Command, f *spec.Fields) {
 	dependencies := cmd.Flags().StringArray("start-after", nil, "start a new version only when another group is healthy "+
 		"(GROUP, GROUP:started or GROUP:completed, repeatable; replaces all existing ones, '' removes them)")
 	f.Tie(cmd, "start-after", "startAfter", func(*cobra.Command) (any, error) { return readDependencies(*dependencies) })
+
+	f.Bool(cmd, "may-complete", "mayComplete", "do not replace an instance that exits with status 0; --min must equal --max")
 }
 
 func withoutBlanks(list []string) []string {

@@ -44,7 +44,7 @@ func NewestFailure(instances []fsm.Instance, r *fsm.Rollout) (newest *fsm.Instan
 // CurrentFailure returns the failed instance that explains a group's status, or nil. A group that has
 // recovered from a crash needs no explanation.
 func CurrentFailure(st *client.GroupStatus) *fsm.Instance {
-	if st.Healthy < st.Desired {
+	if st.Healthy+st.Completed < st.Desired {
 		return NewestFailure(st.Instances, nil)
 	}
 	if st.Rollout != nil && st.Rollout.State != fsm.RolloutSucceeded {

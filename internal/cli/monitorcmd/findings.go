@@ -95,7 +95,7 @@ func writeVerdict(b *strings.Builder, st *client.Status, problems, warnings int,
 	case warnings > 0:
 		_, _ = output.Printf(b, "no problems, %s\n\n", format.Count(warnings, "warning"))
 	case g != nil:
-		_, _ = output.Printf(b, "no problems; group %s is starting: %d of %d healthy\n", g.Name, g.Healthy, g.Desired)
+		_, _ = output.Printf(b, "no problems; group %s is starting: %d of %d healthy\n", g.Name, g.Healthy, g.Desired-g.Completed)
 	case len(st.Unreported) > 0:
 		b.WriteString("no problems found\n")
 	default:

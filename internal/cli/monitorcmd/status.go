@@ -97,7 +97,7 @@ func launchObstacle(ctx context.Context, c *client.Client, st *client.Status) st
 
 	asked := 0
 	for _, g := range st.Groups {
-		if g.Deleting || g.Current >= g.Desired || asked == maxGroupsAskedWhy {
+		if g.Deleting || g.Current+g.Completed >= g.Desired || asked == maxGroupsAskedWhy {
 			continue
 		}
 
@@ -199,8 +199,9 @@ func leastHealthyGroup(groups []client.GroupSummary) *client.GroupSummary {
 	var worst *client.GroupSummary
 	mostMissing := 0
 	for k := range groups {
-		if g := &groups[k]; !g.Deleting && g.Desired-g.Healthy > mostMissing {
-			worst, mostMissing = g, g.Desired-g.Healthy
+		g := &groups[k]
+		if missing := g.Desired - g.Completed - g.Healthy; !g.Deleting && missing > mostMissing {
+			worst, mostMissing = g, missing
 		}
 	}
 	return worst

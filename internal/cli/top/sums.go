@@ -159,7 +159,7 @@ func (s *sums) service(name string, r *Reading) Service {
 	}
 	for _, g := range r.Groups {
 		if g.Name == name {
-			row.Desired, row.Gone = g.Desired, false
+			row.Desired, row.Gone = g.Wanted(), false
 		}
 	}
 	rest := maps.Clone(s.instances[name])

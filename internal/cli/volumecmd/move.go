@@ -284,7 +284,7 @@ func (w *moveWatch) awaitInstance(ctx context.Context) error {
 		if err := w.checkStillOnTarget(st); err != nil {
 			return err
 		}
-		if st.Healthy >= st.Desired && st.UnprovenMs == 0 {
+		if st.Healthy+st.Completed >= st.Desired && st.UnprovenMs == 0 {
 			return nil
 		}
 

@@ -1,6 +1,6 @@
 // Healthy instances against the desired size. A rollout can run more instances
 // than are desired, and "20 of 16" would look like a bug, so the surplus is explained.
-import { instancesOf, tally, unreachable } from './judge.js'
+import { completed, instancesOf, tally, unreachable, wanted } from './judge.js'
 import { num } from './words.js'
 
 /**
@@ -40,14 +40,15 @@ function countCanaries(rollout, state) {
  * @returns {{ healthy: number, hasSurplus: boolean, detail: string }}
  */
 export function health(groups, state) {
-  const total = { healthy: 0, desired: 0, canary: 0, rollout: 0 }
+  const total = { healthy: 0, desired: 0, completed: 0, canary: 0, rollout: 0 }
 
   for (const group of groups) {
     const { healthy } = tally(group, state)
     total.healthy += healthy
-    total.desired += group.desired
+    total.desired += wanted(group)
+    total.completed += completed(group)
 
-    const surplus = healthy - group.desired
+    const surplus = healthy - wanted(group)
     if (surplus <= 0) continue
 
     const rollout = state.rollouts.find(r => r.group === group.name && (!r.endedAt || r.watch?.state === 'comparing'))
@@ -63,5 +64,6 @@ export function health(groups, state) {
   if (total.rollout > 0) notes.push(`${num(total.rollout)} for a rollout`)
 
   const hasSurplus = total.healthy > total.desired || notes.length > 1
+  if (groups.length === 1 && total.completed > 0 && total.desired === 0 && !hasSurplus) return { healthy: 0, hasSurplus: true, detail: '(completed)' }
   return { healthy: total.healthy, hasSurplus, detail: hasSurplus ? `(${notes.join(', ')})` : `of ${num(total.desired)}` }
 }

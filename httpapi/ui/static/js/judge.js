@@ -15,6 +15,15 @@ export const unreachable = state => silent(state.cluster.members)(state.nodes)
 
 export const instancesOf = (state, group) => byGroup(state.instances).get(group) ?? []
 
+/** The instances of a group's release that have exited with status 0, and are not replaced. */
+export function completed(group) {
+  const isOwn = ['template', 'version', 'rollout', 'secretsAt'].every(field => group.completed?.release[field] === group[field])
+  return isOwn ? group.completed?.count ?? 0 : 0
+}
+
+/** How many instances of a group should be running. */
+export const wanted = group => Math.max(0, group.desired - completed(group))
+
 /** How a group stands. An instance on a node that is out of reach is unknown, whatever its row says. */
 export function tally(group, state) {
   const down = unreachable(state)
@@ -53,7 +62,7 @@ function titleOf(worst, more) {
 function progress(state) {
   if (state.groups.length === 0) return 'No groups yet.'
 
-  const growing = state.groups.filter(g => !g.deleting && tally(g, state).healthy < g.desired)
+  const growing = state.groups.filter(g => !g.deleting && tally(g, state).healthy < wanted(g))
   const rollouts = state.rollouts.filter(r => r.from && (!r.endedAt || r.watch?.state === 'comparing'))
   const changes = [...growing.map(g => `${g.name} is scaling out to ${g.desired}`), ...rollouts.map(describeRollout)]
 

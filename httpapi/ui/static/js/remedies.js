@@ -166,6 +166,8 @@ const TABLE = [
   ['no_eligible_node instances_misplaced', here(nodes, editGroup)],
   ['instances_concentrated', here(onGroup(restart))],
   ['too_few_healthy group_degraded set_serves_twice set_not_serving', here(instances, logs)],
+  ['service_completed', here(logs, onGroup(restart))],
+  ['check_waived', here(instances, logs)],
   ['crash_loop', here(logs, onGroup(rollBack))],
   ['out_of_memory out_of_memory_loop', here(logs, limits)],
   ['requests_failing', here(failedRequests, logs)],

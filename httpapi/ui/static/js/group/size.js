@@ -3,7 +3,7 @@
 import { h } from '../dom.js'
 import { chart, gaps, room, timeAxis, timeScale } from '../chart.js'
 import { instanceCells, instanceUsage } from '../fleet/usage.js'
-import { instancesOf, tally } from '../judge.js'
+import { instancesOf, tally, wanted } from '../judge.js'
 import { memo } from '../memo.js'
 import { known, param, setParams } from '../parts.js'
 import { read, state } from '../store.js'
@@ -31,7 +31,7 @@ export function size(g, draw) {
   const graphs = h('section', { class: 'charts', 'aria-label': 'Charts' }, rangeButtons(range), charts(g, range, decisions, chosen, at, draw))
   const list = h('section', { key: 'instances' }, h('h2', null, 'Instances'), instances(g))
   return [
-    tally(g, state).healthy < g.desired && !showsFailure(g) && failureOf(g, g),
+    tally(g, state).healthy < wanted(g) && !showsFailure(g) && failureOf(g, g),
     explains(g, at) ? [h('div', { key: 'why', class: 'split' }, graphs, reasons(g, at, chosen)), list]
       : [list, h('div', { key: 'charts' }, h('h2', null, 'History'), graphs)],
     h('section', { key: 'story' }, h('h2', null, 'Recent activity'), known(read(pathOf(g, 'activities')), ({ items }) => story(told(items), false))),
