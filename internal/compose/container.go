@@ -115,6 +115,8 @@ const (
 const minGrace = 5 * time.Minute
 
 func (t *translation) setCheck(s *service) {
+	t.setCheckStart(s)
+
 	h := s.HealthCheck
 	switch {
 	case h == nil:
@@ -123,8 +125,8 @@ func (t *translation) setCheck(s *service) {
 		s.template.HealthCheck = &fsm.HealthCheck{Type: fsm.CheckNone}
 		return
 	case len(h.Test) == 0:
-		if h.Interval != nil || h.Timeout != nil || h.Retries != nil || h.StartPeriod != nil {
-			t.note(t.at(s, "healthcheck"), "healthcheck has no effect without a test: the image's check keeps its own times")
+		if h.Interval != nil || h.Timeout != nil || h.Retries != nil {
+			t.note(t.at(s, "healthcheck"), "interval, timeout and retries have no effect without a test: the image's check keeps its own")
 		}
 		return
 	}
@@ -134,19 +136,9 @@ func (t *translation) setCheck(s *service) {
 		command = []string{"/bin/sh", "-c", strings.Join(command, " ")}
 	}
 
-	within := func(key string, d *types.Duration, otherwise, least, most time.Duration) time.Duration {
-		if d == nil || *d == 0 {
-			return otherwise
-		}
-		bounded := min(max(time.Duration(*d), least), most)
-		if bounded != time.Duration(*d) {
-			t.note(t.at(s, "healthcheck", key), "healthcheck.%s is limited to %s", key, bounded)
-		}
-		return bounded
-	}
-	interval := within("interval", h.Interval, checkInterval, 100*time.Millisecond, time.Hour)
-	timeout := within("timeout", h.Timeout, checkTimeout, 0, time.Minute)
-	startPeriod := within("start_period", h.StartPeriod, 0, 0, time.Hour)
+	interval := t.checkTime(s, "interval", h.Interval, checkInterval, 100*time.Millisecond, time.Hour)
+	timeout := t.checkTime(s, "timeout", h.Timeout, checkTimeout, 0, time.Minute)
+	startPeriod := t.checkTime(s, "start_period", h.StartPeriod, 0, 0, time.Hour)
 
 	const maxRetries = 100
 	retries := checkRetries
@@ -163,4 +155,31 @@ func (t *translation) setCheck(s *service) {
 		Type: fsm.CheckExec, Command: command, Fall: retries,
 		Interval: fsm.Duration(interval), Timeout: fsm.Duration(timeout), Grace: fsm.Duration(grace),
 	}
+}
+
+// setCheckStart gives the service's check Docker's timing, whether the file or the image defines it. The start period is a
+// field of the group, because a new template would restart the container.
+func (t *translation) setCheckStart(s *service) {
+	if !t.hasApplications() {
+		return
+	}
+
+	h := cmp.Or(s.HealthCheck, &types.HealthCheckConfig{})
+	s.group.DockerChecks = &fsm.DockerChecks{
+		StartPeriod:   fsm.Duration(t.checkTime(s, "start_period", h.StartPeriod, 0, 0, time.Hour)),
+		StartInterval: fsm.Duration(t.checkTime(s, "start_interval", h.StartInterval, 0, 100*time.Millisecond, time.Hour)),
+	}
+}
+
+// checkTime returns a key of a service's healthcheck within its bounds, or otherwise if it is absent.
+func (t *translation) checkTime(s *service, key string, d *types.Duration, otherwise, least, most time.Duration) time.Duration {
+	if d == nil || *d == 0 {
+		return otherwise
+	}
+
+	bounded := min(max(time.Duration(*d), least), most)
+	if bounded != time.Duration(*d) {
+		t.note(t.at(s, "healthcheck", key), "healthcheck.%s is limited to %s", key, bounded)
+	}
+	return bounded
 }

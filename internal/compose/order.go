@@ -54,7 +54,7 @@ func (t *translation) orderServices() {
 	t.services = ordered
 }
 
-// isTask reports whether a service is meant to end. Compose does not say so, and a task that is restarted would repeat its work.
+// isTask reports whether a service is known to end, and gets the guarantees of a run.
 func (t *translation) isTask(s *service) bool {
 	if s.extension.Once != nil {
 		return *s.extension.Once
@@ -78,8 +78,9 @@ func (t *translation) isTask(s *service) bool {
 		return first != nil && first.OwnCommand && !staysUp && !s.hasPort()
 	}
 
+	// Where a service can complete, its exit decides. An older cluster would repeat its work for ever, so it needs a guess.
 	staysDown := s.Restart == types.RestartPolicyNo || policy.Condition == "none"
-	return staysDown && t.looksLikeTask(s)
+	return !t.hasApplications() && staysDown && t.looksLikeTask(s)
 }
 
 func (s *service) hasPort() bool { return len(s.Ports)+len(s.Expose)+len(s.extension.Hosts) > 0 }

@@ -133,7 +133,8 @@ func (t *translation) hasOpenNetwork(s *service) bool {
 		return true
 	}
 
-	t.note(t.at(s, "networks"), "an internal network does not block outgoing connections")
+	t.note(t.at(s, "networks"), "service %s is NOT isolated by its internal network: it can connect anywhere, "+
+		"and other projects and machines of the nodes' private network reach its declared ports; protect it with a password", s.Name)
 	return false
 }
 

@@ -60,7 +60,7 @@ var samples = map[string]string{
 	"labels annotations sysctls storage_opt driver_opts additional_contexts": `{"a": "b"}`,
 	"cap_drop security_opt group_add dns_opt external_links device_cgroup_rules cache_from cache_to tags entitlements link_local_ips " +
 		"services.*.devices services.*.models": `["a"]`,
-	"pull_refresh_after start_interval delay monitor window": `"1s"`,
+	"pull_refresh_after delay monitor window": `"1s"`,
 	"extra_hosts": `["a:10.0.0.1"]`, "ssh": `["default"]`, "build.secrets": `["x"]`, "ulimits": `{"nofile": 1}`, "gpus": `"all"`, "umask": `"0022"`,
 	"logging ipam": `{"driver": "a"}`, "blkio_config": `{"weight": 10}`, "credential_spec": `{"file": "a"}`, "provider": `{"type": "a"}`,
 	"pre_start post_start pre_stop": `[{"command": "a"}]`, "develop": `{"watch": [{"path": "a", "action": "rebuild"}]}`,

@@ -33,17 +33,6 @@ func (t *translation) setSize(s *service) {
 	case mode == "global":
 		g.MinSize, g.MaxSize, g.EveryNode = 0, 0, true
 	}
-
-	const always = "a container is replaced also if it exits with status 0; for a task that ends, set x-paceline.once"
-	if !s.isTask && (s.Restart == types.RestartPolicyNo || strings.HasPrefix(s.Restart, types.RestartPolicyOnFailure)) {
-		t.note(t.at(s, "restart"), always)
-	}
-	if !s.isTask && s.Restart == "" && deployOf(s).RestartPolicy == nil && t.looksLikeTask(s) {
-		t.note(t.at(s), always)
-	}
-	if policy := deployOf(s).RestartPolicy; !s.isTask && policy != nil && policy.Condition != "" && policy.Condition != "any" {
-		t.note(t.at(s, "deploy", "restart_policy", "condition"), always)
-	}
 }
 
 func (t *translation) setResources(s *service) {

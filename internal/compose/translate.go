@@ -108,6 +108,7 @@ func translate(p *Project, facts Facts) (*Result, error) {
 		t.setDependencies(s)
 		t.setPorts(s)
 		t.setUpdate(s)
+		t.setCompletion(s)
 		t.mountConfigs(s)
 		t.mountSecrets(s)
 	}
@@ -116,6 +117,7 @@ func translate(p *Project, facts Facts) (*Result, error) {
 	t.mountVolumes()
 	t.notePrivateUploads()
 	t.noteProject()
+	t.noteDefaults()
 
 	if len(t.refusals) == 0 { // or validation would repeat them in other words
 		t.addResources()
@@ -207,7 +209,7 @@ func (t *translation) isOthersTemplate(name string) bool {
 
 // noteProject names the differences that concern all services.
 func (t *translation) noteProject() {
-	t.note(t.file, "project %s: its containers are spread over the nodes, and replaced when they exit or fail their check", t.Name)
+	t.note(t.file, "project %s: its containers are spread over the nodes, and a replacement has none of the files that were written outside volumes", t.Name)
 	if len(t.unset) > 0 {
 		t.note(t.file, "these variables are not set, and count as empty: %s", strings.Join(t.unset, ", "))
 	}

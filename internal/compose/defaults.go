@@ -1,0 +1,72 @@
+package compose
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// The notes of this file are about keys that a file lacks: the defaults of Paceline that Docker Compose does not have,
+// and the protections that a project loses. A text that names no service is printed once, with all of its places.
+
+// noteDefaults names the defaults and the lost protections of the project and its services.
+func (t *translation) noteDefaults() {
+	if !t.hasApplications() {
+		t.note(t.file, "until all nodes are upgraded, exits, checks and undeclared ports behave as in 0.4.0: for example, a container that exits with status 0 is replaced")
+	}
+
+	t.note(t.file, "a new version must become healthy, or it is rolled back; a public service without a volume, or one with replicas, runs beside its old version meanwhile")
+	t.note(t.file, "declared ports, also those of an image's EXPOSE, are open on the nodes' private addresses, to other projects and to other machines of that network; "+
+		"on one node, containers reach all ports of each other by address; keep passwords on your databases")
+	t.note(t.file, "containers have no-new-privileges (no sudo), fewer capabilities (no raw sockets), a limit of processes, and 4 MB of logs; "+
+		"services reach each other only over TCP, and do not see each other's addresses")
+
+	for _, s := range t.services {
+		t.noteDefaultChecks(s)
+		t.noteOpenLogin(s)
+	}
+}
+
+// noteDefaultChecks names the checks that a service gets without asking, and what waits for them.
+func (t *translation) noteDefaultChecks(s *service) {
+	isOff := s.HealthCheck != nil && s.template.HealthCheck != nil && len(s.template.HealthCheck.Command) == 0
+	isReplaced := s.extension.written.object("template")["healthCheck"] != nil
+	if s.isTask || isOff || isReplaced || !t.hasApplications() {
+		return
+	}
+
+	at, isRouted := t.at(s), s.group.Service != nil
+	if s.template.HealthCheck == nil {
+		t.note(at, "without a healthcheck, the image's HEALTHCHECK applies: a container that begins to fail it is replaced once, "+
+			"and one that never passes counts as healthy after 5 minutes; to turn it off, write healthcheck: {disable: true}")
+	}
+	if s.template.HealthCheck == nil && isRouted {
+		t.note(at, "if the image has no HEALTHCHECK either, the check is that a published port accepts connections; for a site, that is its HTTP port")
+	}
+	if isRouted && s.group.DockerChecks.StartPeriod == 0 {
+		t.note(at, "requests reach a container only after a check has passed, and as under Docker the first healthcheck runs after one interval, here at most a minute; "+
+			"for earlier checks, set healthcheck.start_period")
+	}
+}
+
+// noteOpenLogin warns of a database without a password, which only Docker's networks have protected.
+func (t *translation) noteOpenLogin(s *service) {
+	variables := s.Environment.ToMapping()
+	for _, name := range slices.Sorted(maps.Keys(variables)) {
+		if allowsAnyLogin(name, variables[name]) {
+			t.note(t.at(s, "environment"), "service %s has %s, so ANYONE on the nodes' private network can log in, also other projects; set a password", s.Name, name)
+		}
+	}
+}
+
+// allowsAnyLogin reports whether a variable makes the image of a well-known database accept logins without a password.
+func allowsAnyLogin(name, value string) bool {
+	if name == "POSTGRES_HOST_AUTH_METHOD" {
+		return value == "trust"
+	}
+
+	isOn, err := strconv.ParseBool(value)
+	isOff := value == "" || strings.EqualFold(value, "no") || (err == nil && !isOn)
+	return strings.Contains(name, "ALLOW_EMPTY") && strings.HasSuffix(name, "PASSWORD") && !isOff
+}

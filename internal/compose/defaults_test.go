@@ -1,0 +1,55 @@
+package compose_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/compose"
+)
+
+const (
+	mayComplete  = "group/shop-web mayComplete"
+	dockerChecks = "group/shop-web dockerChecks"
+)
+
+func TestWhichServicesMayComplete(t *testing.T) {
+	const replaced = "is replaced after any exit"
+	runCases(t, []translationCase{
+		{"no policy", web(`command: seed`), want{fields: is(mayComplete, "true", "group/shop-web maxSize", "1"), note: "only exit status 0 is final"}},
+		{"no", web(`command: seed`, `    restart: "no"`), want{fields: is(mayComplete, "true", "group/shop-web maxSize", "1")}},
+		{"on failure", web(`restart: on-failure:3`), want{fields: is(mayComplete, "true"), note: "compose.yaml:4: the number of restarts is not limited"}},
+		{"always", web(`restart: always`), want{fields: is(mayComplete, "null")}},
+		{"unless stopped", web(`restart: unless-stopped`), want{fields: is(mayComplete, "null")}},
+		{"a condition goes first", web(`restart: always`, "    deploy: {restart_policy: {condition: none}}"), want{fields: is(mayComplete, "true")}},
+		{"a task", web(`restart: always`, "    x-paceline: {once: true}"), want{fields: is(mayComplete, "true"), note: "a task also runs again"}},
+		{"a published port", web(`ports: ["81:80"]`), want{fields: is(mayComplete, "true"), note: "for a server, write restart: always"}},
+		{"global", web(`deploy: {mode: global}`), want{fields: is(mayComplete, "null"), note: replaced}},
+		{"scaled", web(`x-paceline: {maxSize: 3}`), want{fields: is(mayComplete, "null"), note: replaced}},
+		{"in a set", web(`x-paceline: {set: site}`), want{fields: is(mayComplete, "null"), note: replaced}},
+	})
+}
+
+func TestAnOlderClusterGetsTheOldTranslation(t *testing.T) {
+	older := compose.Facts{Level: fsm.LevelApplications - 1}
+	web(`command: seed`, `    restart: "no"`).translate(t, older).expect(t,
+		want{fields: is(mayComplete, "null", dockerChecks, "null", "group/shop-web maxSize", "0"), note: "behave as in 0.4.0"})
+}
+
+func TestDefaultsAreNamed(t *testing.T) {
+	runCases(t, []translationCase{
+		{"the image's check", web(`tty: true`), want{fields: is(dockerChecks, "{}"), note: "the image's HEALTHCHECK applies"}},
+		{"a start period for it", web(`healthcheck: {start_period: 2h, start_interval: 1s}`),
+			want{fields: is(dockerChecks, `{"startInterval":"1s","startPeriod":"1h0m0s"}`, "template/shop-web healthCheck", "null"), note: "start_period is limited"}},
+		{"the check of a port", web(`ports: ["81:80"]`), want{note: "a published port accepts connections"}},
+		{"the wait for requests", web(`ports: ["81:80"]`, "    healthcheck: {test: ok}"), want{note: "set healthcheck.start_period"}},
+		{"an internal network", web(`tty: true`, "networks: {default: {internal: true}}"), want{note: "service web is NOT isolated"}},
+		{"trust", web(`environment: {POSTGRES_HOST_AUTH_METHOD: trust}`), want{note: "service web has POSTGRES_HOST_AUTH_METHOD, so ANYONE"}},
+		{"no password", web(`environment: {MARIADB_ALLOW_EMPTY_ROOT_PASSWORD: "yes"}`), want{note: "so ANYONE"}},
+	})
+
+	notes := web(`environment: {ALLOW_EMPTY_PASSWORD: "no"}`, "    healthcheck: {disable: true}", `    ports: ["81:80"]`).translate(t, compose.Facts{}).notes
+	if strings.Contains(notes, "ANYONE") || strings.Contains(notes, "HEALTHCHECK") {
+		t.Errorf("some notes do not apply:\n%s", notes)
+	}
+}
