@@ -91,4 +91,11 @@ func TestASeederCompletesAndAStoppedServerIsReplaced(t *testing.T) {
 			t.Errorf("%s lacks %q:\n%s", command, want, out)
 		}
 	}
+
+	// Unlike apply, up runs the seeder again.
+	t.Log(f.cli("compose", "-f", file, "up", "-d"))
+	await("once-seed", "stopped stopped")
+	if out := f.cli("compose", "-f", file, "ps", "seed"); !strings.Contains(out, "completed") {
+		t.Errorf("ps prints:\n%s", out)
+	}
 }

@@ -55,7 +55,8 @@ func (v *verbs) start() *cobra.Command {
 		})
 	cmd.Long = cmd.Short + `.
 
-Each service starts once those that it depends on are healthy. To apply changes of the files, use up.`
+Each service starts once those that it depends on are healthy, and one that has completed runs again.
+To apply changes of the files, use up.`
 	return cmd
 }
 
@@ -108,6 +109,7 @@ func (p *project) stop(ctx context.Context, members []*member) error {
 }
 
 // start gives stopped members their size again, dependents last, and waits at most span for each of them to be healthy.
+// Members that have completed run again.
 func (p *project) start(ctx context.Context, members []*member, span time.Duration) error {
 	for _, wave := range p.waves(members) {
 		var meta client.Meta
@@ -129,6 +131,9 @@ func (p *project) start(ctx context.Context, members []*member, span time.Durati
 		if err := p.awaitWave(ctx, started, "started", span, meta.Index); err != nil {
 			return err
 		}
+		if err := p.repeatCompleted(ctx, wave); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -144,31 +149,44 @@ func (p *project) awaitWave(ctx context.Context, wave []*member, word string, sp
 	return nil
 }
 
-// restart replaces the containers of members, and starts those that are stopped, dependents last.
+// restart replaces the containers of members, and starts those that are stopped or have completed, dependents last.
 func (p *project) restart(ctx context.Context, members []*member) error {
 	for _, wave := range p.waves(members) {
-		var meta client.Meta
-		var rollouts []*fsm.Rollout
+		var sized, others []*member
 		for _, m := range wave {
-			if !compose.HasSize(m.Group) {
-				continue
+			if compose.HasSize(m.Group) {
+				sized = append(sized, m)
+			} else {
+				others = append(others, m)
 			}
-
-			r, err := p.client.RestartGroup(ctx, m.Name, client.WithReason("compose restart"), client.Capture(&meta))
-			if err != nil {
-				return err
-			}
-			rollouts = append(rollouts, r)
 		}
 
-		if err := p.start(ctx, wave, patience); err != nil {
+		if err := p.start(ctx, others, patience); err != nil {
 			return err
 		}
-		for _, r := range rollouts {
-			follower := rolloutcmd.Follower{Out: p.out.OnStderr(), Client: p.client}
-			if err := follower.Follow(ctx, r, meta.Index, fsm.RolloutSucceeded); err != nil {
-				return err
-			}
+		if err := p.rollAgain(ctx, sized, "compose restart"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// rollAgain begins a rollout of the version that each member has, and then follows them all.
+func (p *project) rollAgain(ctx context.Context, members []*member, reason string) error {
+	var meta client.Meta
+	var rollouts []*fsm.Rollout
+	for _, m := range members {
+		r, err := p.client.RestartGroup(ctx, m.Name, client.WithReason(reason), client.Capture(&meta))
+		if err != nil {
+			return err
+		}
+		rollouts = append(rollouts, r)
+	}
+
+	follower := rolloutcmd.Follower{Out: p.out.OnStderr(), Client: p.client}
+	for _, r := range rollouts {
+		if err := follower.Follow(ctx, r, meta.Index, fsm.RolloutSucceeded); err != nil {
+			return err
 		}
 	}
 	return nil

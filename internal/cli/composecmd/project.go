@@ -35,6 +35,8 @@ type member struct {
 	service string
 	// isOrphan is true if the files no longer have the service.
 	isOrphan bool
+	// hasCompleted is true if the service had no container when the project was read, because its work was done.
+	hasCompleted bool
 }
 
 // load reads the project's files. With a selection, it refuses names that they do not define.
@@ -81,6 +83,7 @@ func readProject(ctx context.Context, out *output.Printer, c *client.Client, nam
 		}
 
 		m := &member{Group: &item.Group, service: strings.TrimPrefix(item.Name, name+"-"), isOrphan: files != nil}
+		m.hasCompleted = item.Status.Completed > 0 && item.Status.Current == 0
 		for _, s := range p.services() {
 			if s.Group == item.Name {
 				m.service, m.isOrphan = s.Name, false

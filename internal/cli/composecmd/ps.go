@@ -124,6 +124,8 @@ func withoutInstance(r row, m *member, st *client.GroupStatus, task *fsm.Run) ro
 		r.State, r.Node, r.Since, r.Reason = string(task.State), task.Node, task.CreatedAt, output.OneLine(task.Reason)
 	case compose.IsStopped(m.Group):
 		r.State, r.Since = "stopped", m.LastScaledAt
+	case st.Completed > 0 && st.Completed >= st.Desired:
+		r.State, r.Since = "completed", m.Completed.At
 	case !compose.HasSize(m.Group):
 		r.State, r.Since = "created", m.CreatedAt
 	default:

@@ -68,8 +68,8 @@ func (v *verbs) up() *cobra.Command {
 
 This is "paceline apply --wait" for the project, or for the named services and those that they depend
 on. It names each difference from Docker Compose, and waits until the services are healthy, also with
--d. A new version that fails is rolled back. Without -d, it then follows the logs; Ctrl-C leaves the
-services running.
+-d. A new version that fails is rolled back. Services and tasks that have completed run again. Without
+-d, it then follows the logs; Ctrl-C leaves the services running.
 
 A change that an old checkout or a wrong .env could cause, such as a new public port, shows its plan
 and asks first. Without a terminal, it needs --plan.`
@@ -100,6 +100,15 @@ func (v *verbs) bringUp(ctx context.Context, c *client.Client, f upFlags) (*proj
 	limit := time.Duration(f.waitSeconds) * time.Second
 	deadline := time.Now().Add(limit)
 	f.apply.Pull, f.apply.Wait = f.pull == "always", cmp.Or(limit, await.NoTimeLimit)
+	if !f.selection.IsForRun {
+		f.apply.BeforeWait = func(ctx context.Context, items []fsm.PlanItem) error {
+			p, err := readProject(ctx, v.Out, c, files.Name, files)
+			if err != nil {
+				return err
+			}
+			return p.repeatUnchanged(ctx, items)
+		}
+	}
 	applied, err := f.apply.Apply(ctx, v.Env, c, files)
 	if err != nil {
 		return nil, nil, err

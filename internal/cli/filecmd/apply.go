@@ -169,6 +169,12 @@ func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req c
 	}
 	out.WarnUnchecked(trafficcmd.CheckAppliedCertificates(ctx, out, c, plan))
 
+	if beforeWait := f.beforeWait; beforeWait != nil {
+		f.beforeWait = nil // a second apply of the same command must repeat nothing
+		if err := beforeWait(ctx, plan.Items); err != nil {
+			return err
+		}
+	}
 	err = f.awaitGroups(ctx, out, c, req, plan.Items, wait, meta.Index)
 
 	var needVolumes []string

@@ -39,6 +39,8 @@ type ComposeApply struct {
 	RemoveOrphans bool
 	// IsQuiet omits the notes and the unchanged resources, and leaves standard output to another command.
 	IsQuiet bool
+	// BeforeWait, if set, is called once with the applied items. It may give them further rollouts to wait for.
+	BeforeWait func(context.Context, []fsm.PlanItem) error
 }
 
 // Applied is the result of a [ComposeApply].
@@ -54,7 +56,7 @@ func (a ComposeApply) Apply(ctx context.Context, env *command.Env, c *client.Cli
 		return nil, err
 	}
 
-	f := &fileFlags{pull: a.Pull, isQuiet: a.IsQuiet}
+	f := &fileFlags{pull: a.Pull, isQuiet: a.IsQuiet, beforeWait: a.BeforeWait}
 	defer f.stage.close()
 	if env.In.CanPrompt() {
 		f.confirm = func(ctx context.Context) error { return env.In.PromptFor(ctx, project.Name) }

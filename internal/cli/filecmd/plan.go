@@ -33,6 +33,8 @@ type fileFlags struct {
 	// isQuiet is [ComposeApply.IsQuiet]. confirm, if set, asks the user about a plan that needs a review, in place of --plan.
 	isQuiet bool
 	confirm func(context.Context) error
+	// beforeWait is [ComposeApply.BeforeWait], until it has been called.
+	beforeWait func(context.Context, []fsm.PlanItem) error
 
 	// request fills the fields below. artifacts are those that the files name by path.
 	artifacts []localArtifact
