@@ -91,9 +91,16 @@ func (s *State) CanComplete(i *Instance) bool {
 	}
 
 	// A site's new version that only prints its usage has failed, and must not take the place of the one that serves.
+	return g.Service == nil || g.NumCompleted() > 0 || !s.replacesServer(g)
+}
+
+// replacesServer reports whether a group is moving to a new version from one that has not wholly completed.
+func (s *State) replacesServer(g *Group) bool {
 	r := s.forwardRollout(g.Name)
-	replacesServer := r != nil && !r.From.IsZero() && r.From != g.Completed.Release && g.NumCompleted() == 0
-	return g.Service == nil || !replacesServer
+	if r == nil || r.From.IsZero() {
+		return false
+	}
+	return r.From != g.Completed.Release || g.Completed.Count < g.Desired
 }
 
 // complete stops an instance for which [State.CanComplete] holds, and counts it. fill copies the rest of its report.

@@ -43,9 +43,7 @@ func (s *State) MayWaiveCheck(i *Instance) bool {
 	}
 
 	// The old version may have stopped already, so only the group remembers that it passed.
-	r := s.forwardRollout(g.Name)
-	replacesServer := r != nil && !r.From.IsZero() && r.From != g.Completed.Release
-	if replacesServer && !g.CheckWaived {
+	if s.replacesServer(g) && !g.CheckWaived {
 		return false
 	}
 

@@ -289,6 +289,24 @@ func TestASiteWhoseNewVersionExitsIsRolledBack(t *testing.T) {
 	p.wantRollout("site", fsm.RolloutRolledBack, "exit status 0")
 }
 
+func TestOneCompletedReplicaKeepsTheRollback(t *testing.T) {
+	for _, behaves := range []string{completes, failsCheck} {
+		t.Run(behaves, func(t *testing.T) {
+			site := service{name: "site", change: func(g *fsm.Group) {
+				g.Service, g.MinSize, g.MaxSize = &fsm.Service{}, 2, 2
+				g.Update = fsm.Update{MaxSurge: new(0), MaxUnavailable: 2}
+			}}
+			p := newProject(t, site)
+			p.finish("site")
+
+			site.behaves = behaves
+			p.apply(site)
+			p.run(10 * time.Minute)
+			p.wantRollout("site", fsm.RolloutRolledBack, "launches failed")
+		})
+	}
+}
+
 func TestANewSecretRepeatsNothing(t *testing.T) {
 	p := newProject(t, service{name: "other"})
 	setSecret := func(value string) { p.must(t, fsm.PutSecret{Secret: "key", Key: "k", Sealed: []byte(value)}) }
