@@ -127,6 +127,14 @@ func (tx *Tx) complete(i *Instance, reason string, fill func(*Instance)) {
 	edit(tx, &tx.State.Groups, g, func(g *Group) { g.Completed = next })
 }
 
+// dropOldCompletion forgets the count of a release that another has replaced for good. A later rollback returns to that
+// very release, and would otherwise stop the group's instances and start none.
+func (tx *Tx) dropOldCompletion(g *Group) {
+	if g.Completed.Count > 0 && g.NumCompleted() == 0 {
+		edit(tx, &tx.State.Groups, g, func(g *Group) { g.Completed = Completion{} })
+	}
+}
+
 // runAgain begins a rollout of the version that a completed group has. Like a group's first rollout it has no release
 // to roll back to, so it waits for startAfter, and no old release runs beside it.
 func (tx *Tx) runAgain(g *Group, reason string) *Rollout {

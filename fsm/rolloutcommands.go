@@ -56,6 +56,9 @@ func (c AdvanceRollout) Apply(tx *Tx) (any, error) {
 	if c.State == RolloutRollingBack {
 		tx.giveRelease(g, r.From)
 	}
+	if c.State == RolloutSucceeded {
+		tx.dropOldCompletion(g)
+	}
 	if c.State != r.State && (c.State == RolloutRollingBack || c.State == RolloutFailed) {
 		tx.rollBackWaitingMembers(g, "failed")
 	}

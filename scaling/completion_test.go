@@ -307,6 +307,20 @@ func TestOneCompletedReplicaKeepsTheRollback(t *testing.T) {
 	}
 }
 
+func TestARollbackStartsAServerThatHadCompleted(t *testing.T) {
+	db := service{name: "db"}
+	p := newProject(t, db)
+	p.finish("db")
+
+	db.behaves = "2"
+	p.apply(db)
+	p.wantStarts(2*time.Minute, "db:1 db:2")
+	p.wantRollout("db", fsm.RolloutSucceeded, "")
+
+	p.must(t, fsm.RollBackGroup{Group: "db"})
+	p.wantStarts(time.Minute, "db:1")
+}
+
 func TestANewSecretRepeatsNothing(t *testing.T) {
 	p := newProject(t, service{name: "other"})
 	setSecret := func(value string) { p.must(t, fsm.PutSecret{Secret: "key", Key: "k", Sealed: []byte(value)}) }
