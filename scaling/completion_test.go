@@ -42,6 +42,7 @@ type project struct {
 
 func newProject(t *testing.T, services ...service) *project {
 	p := &project{scene: newScene(t, fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))} // plans need a key
+
 	for _, name := range []string{"p1", "p2"} { // for the members of a project
 		private := node(name, name, 16)
 		private.Node.PrivateInstances = new(true)
