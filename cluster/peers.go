@@ -23,6 +23,7 @@ const (
 
 	kindConsole peer.Kind = 'x' // the input and output of a command
 	kindVolume  peer.Kind = 'v' // the files of volumes, to or from a backup
+	kindPort    peer.Kind = 'p' // a connection to a container's undeclared port
 )
 
 // The methods of the peer port that this package answers itself.

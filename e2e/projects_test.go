@@ -83,15 +83,20 @@ func containerFleet(t *testing.T, nodes int) (f *fleet, image string) {
 
 // redisImage builds the image of containerFleet. clearUpAfter has the containers of a node removed when the test ends.
 func redisImage(t *testing.T) (image string, clearUpAfter func(*node)) {
-	needs(t, "docker", "redis-server", "redis-cli", "ldd")
+	return imageWith(t, "redis-server", "redis-cli", "bash", "sleep")
+}
+
+// imageWith is [redisImage] for any programs of /usr/bin.
+func imageWith(t *testing.T, programs ...string) (image string, clearUpAfter func(*node)) {
+	needs(t, append([]string{"docker", "ldd"}, programs...)...)
 	if err := exec.Command("docker", "info").Run(); err != nil {
 		t.Skipf("no Docker engine answers: %v", err)
 	}
 
 	usesNodeImage.Store(true) // for the relays
 	image = fmt.Sprintf("paceline-e2e-%s-%d", strings.ToLower(t.Name()), os.Getpid())
-	outputOf(t, "sh", "-ec", `programs="/usr/bin/redis-server /usr/bin/redis-cli /usr/bin/bash /usr/bin/sleep"
-		tar -ch $programs $(ldd $programs | grep -o '/[^ ]*\.so[^ ]*' | sort -u) | docker import -c 'EXPOSE 6379' -c 'ENV PATH=/usr/bin' - $0`, image)
+	outputOf(t, "sh", "-ec", `programs=$(printf '/usr/bin/%s ' $1)
+		tar -ch $programs $(ldd $programs | grep -o '/[^ ]*\.so[^ ]*' | sort -u) | docker import -c 'EXPOSE 6379' -c 'ENV PATH=/usr/bin' - $0`, image, strings.Join(programs, " "))
 
 	var owners []string
 	t.Cleanup(func() { // after the nodes have ended

@@ -39,8 +39,12 @@ type Group struct {
 	// Service configures routing to the group's instances. If omitted, no traffic is routed.
 	Service *Service `json:"service,omitempty"`
 	// Project lets the containers of all groups with this value reach each other by name, on the ports that their
-	// templates and images declare. The group's name must be PROJECT-NAME. A group cannot leave its project.
+	// templates and images declare, or on all with allPorts. The group's name must be PROJECT-NAME. A group cannot leave
+	// its project.
 	Project string `json:"project,omitempty"`
+	// AllPorts lets the project reach every TCP port on which the group's containers listen, declared or not. Undeclared
+	// ports are not published on the nodes. A change restarts nothing. It requires feature level 13.
+	AllPorts bool `json:"allPorts,omitempty"`
 	// Aliases are further host names of the group in its project.
 	Aliases []string `json:"aliases,omitempty"`
 	// Set makes the group a member of a set in its project, such as one server of a replicated database. Members have

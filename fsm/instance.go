@@ -151,6 +151,8 @@ type Instance struct {
 	PublicAddress string `json:"publicAddress,omitempty"`
 	// Ports are all published ports of a container, including that of Address. They are recorded at feature level 12.
 	Ports *PublishedPorts `json:"ports,omitempty"`
+	// Listening has the ports on which a container listens, if its group has allPorts.
+	Listening *Listening `json:"listening,omitempty"`
 	// PID is the process ID on the node.
 	PID int `json:"pid,omitempty"`
 	// Reason says why the instance is in its state.
@@ -323,6 +325,8 @@ type InstanceReport struct {
 	PublicAddress string `json:"publicAddress,omitempty"`
 	// Ports goes with Address. It is used from [LevelSafeguards] on.
 	Ports *PublishedPorts `json:"ports,omitempty"`
+	// Listening replaces the instance's list; an empty one removes it. It is used from [LevelApplications] on.
+	Listening *Listening `json:"listening,omitempty"`
 	// HealthReason goes with Health, also when it is empty.
 	HealthReason string `json:"healthReason,omitempty"`
 	// Traffic and CatchUp go with [Running]. They are used from [LevelApplications] on.
@@ -381,6 +385,7 @@ func (tx *Tx) report(i *Instance, r InstanceReport) bool {
 		if r.Address != "" && !tx.IsCopy(i.Group) { // without one, neither proxies nor discovery know it
 			i.Address, i.PublicAddress, i.Ports = r.Address, r.PublicAddress, r.Ports
 		}
+		i.recordListening(r.Listening)
 		if r.PID != 0 {
 			i.PID = r.PID
 		}

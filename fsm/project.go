@@ -91,6 +91,7 @@ func (s *State) members(project string) (list []*Group) {
 func (g *Group) validateProject(f *fieldErrors) {
 	if g.Project == "" {
 		f.check(len(g.Aliases) == 0, "aliases", "need a project (--project)")
+		f.check(!g.AllPorts, "allPorts", "needs a project (--project)")
 		return
 	}
 

@@ -46,7 +46,7 @@ var resourceSamples = withOtherKinds([]resourceSample{
 			"readOnly":true,"noPortVariable":true,"ports":[22],"tmpfs":[{"path":"/tmp","sizeMiB":8,"mode":"1777","exec":true},{"path":"/cache","sizeMiB":9}]},
 		"files":[{"path":"/etc/blog.conf","artifact":"` + sampleDigest + `","file":"run"},{"path":"/theme","artifact":"` + sampleDigest + `"}],
 		"volumes":[{"name":"media","path":"/media","shared":true,"overlap":true,"mayBeEmpty":true,"seed":"` + sampleDigest + `"},{"name":"logs","path":"/logs","overlap":true,"noCopy":true}]}`},
-	{fsm.Group{}, "groups/blog-app", "group blog-app", `{"template":"blog-app","minSize":0,"maxSize":1,"project":"blog","aliases":["www"],"startAfter":[{"group":"db","until":"started"}],
+	{fsm.Group{}, "groups/blog-app", "group blog-app", `{"template":"blog-app","minSize":0,"maxSize":1,"project":"blog","allPorts":true,"aliases":["www"],"startAfter":[{"group":"db","until":"started"}],
 		"service":{"listeners":[{},{"port":2222,"protocol":"tcp","targetPort":22}],"hosts":["blog.example.com"],"canonicalHost":"blog.example.com",
 			"pathPrefix":"/blog","stripPathPrefix":true,"assetPaths":["/blog/assets"],"responseHeaders":{"X-Frame-Options":"DENY"},"compress":true,
 			"allowFrom":["203.0.113.0/24"],"basicAuthSecret":"users","accessLog":false}}`},

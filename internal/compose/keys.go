@@ -99,7 +99,7 @@ func networkRules() []Rule {
 	return []Rule{
 		{"ports ports.[].target ports.[].published ports.[].host_ip ports.[].protocol ports.[].app_protocol", Honoured, "see [Ports](../compose.md#ports). UDP is refused"},
 		{"ports.[].mode ports.[].name", NoEffect, "every node accepts a published port"},
-		{"expose", Honoured, "reachable by the service's name, like the ports that its image declares"},
+		{"expose", Honoured, "other services reach every TCP port without it; a declared port is published on the node's private address, so its connections are direct and outlast restarts of nodes"},
 		{"hostname container_name links networks networks.* networks.*.aliases", Honoured, "more names of the service in its project; `hostname` is also the container's own"},
 		{"network_mode", Honoured, "`bridge` and `default` mean the project's network. All others are refused"},
 		{"networks.*.driver_opts networks.*.gw_priority networks.*.interface_name networks.*.ipv4_address networks.*.ipv6_address networks.*.link_local_ips " +

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/pacelinehq/paceline/fsm"
 )
 
 // namesOf returns the host names under which Docker Compose lets other services reach one.
@@ -57,10 +59,47 @@ func (t *translation) setAliases() {
 			}
 		}
 	}
+
+	for _, s := range t.services {
+		if name := t.containerNameOf(s); name != "" && holders[name] == nil {
+			holders[name] = s
+			s.group.Aliases = append(s.group.Aliases, name)
+		}
+	}
+}
+
+// containerNameOf returns the name that Docker Compose gives a service's first container, or "" if the group cannot have
+// it as an alias. A group that exists does not gain it, because a new alias interrupts the group's connections.
+func (t *translation) containerNameOf(s *service) string {
+	name := strings.ToLower(t.Name + "-" + s.Name + "-1")
+	existing := t.facts.Groups[s.group.Name]
+	if s.ContainerName != "" || (existing != nil && !slices.Contains(existing.Aliases, name)) {
+		return ""
+	}
+
+	with := fsm.Group{Name: s.group.Name, Template: s.group.Name, Project: t.Name, Aliases: append(slices.Clone(s.group.Aliases), name)}
+	if with.Validate() != nil { // the name is too long, or one too many
+		return ""
+	}
+	return name
+}
+
+// openAllPorts lets the services reach each other on every TCP port, as under Docker Compose.
+func (t *translation) openAllPorts() {
+	if !t.hasApplications() {
+		return
+	}
+
+	for _, s := range t.services {
+		s.group.AllPorts = true
+	}
+	if len(t.services) > 1 {
+		t.note(t.file, "a port that is not declared opens within seconds, and its connections end when a node restarts; expose avoids that")
+	}
 }
 
 // mentionedPorts returns the ports at which the project's variables and commands say that they reach a service, as
-// NAME:PORT or as X_HOST with X_PORT. Under Docker Compose a port works without being declared; here it must be known.
+// NAME:PORT or as X_HOST with X_PORT. They count as declared, so their connections outlast restarts of nodes.
 func (t *translation) mentionedPorts(s *service) (ports []int) {
 	names := t.namesOf(s)
 	if set := s.setName(); set != "" {

@@ -113,6 +113,7 @@ func translate(p *Project, facts Facts) (*Result, error) {
 		t.mountSecrets(s)
 	}
 	t.setAliases()
+	t.openAllPorts()
 	t.checkPublishedPorts()
 	t.mountVolumes()
 	t.notePrivateUploads()

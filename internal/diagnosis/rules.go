@@ -130,6 +130,8 @@ var rules = []Rule{
 	{"service_completed", warning, client.ProblemGroup, serviceCompleted},
 	{"check_waived", warning, client.ProblemGroup, checkWaived},
 	{"instances_concentrated", warning, client.ProblemGroup, instancesConcentrated},
+	{"ports_unlisted", warning, client.ProblemGroup, portsUnlisted},
+	{"ports_withheld", warning, client.ProblemGroup, portsWithheld},
 	{"instance_user_differs", warning, client.ProblemGroup, instanceUserDiffers},
 	{"group_in_maintenance", warning, client.ProblemGroup, groupInMaintenance},
 	{"session_cookie_shared", warning, client.ProblemGroup, sessionCookieShared},

@@ -42,6 +42,7 @@ func (n *Node) addDockerDriver() error {
 	if cfg.MaxLimits, err = ulimit.Parse(c.MaxLimits); err != nil {
 		return err
 	}
+	n.portStreams = n.newPortStreams()
 	if n.hostNames, err = n.newHostNames(dir); err != nil {
 		return err
 	}
@@ -51,6 +52,7 @@ func (n *Node) addDockerDriver() error {
 	if err != nil {
 		return err
 	}
+	n.containers = d
 	n.drivers = append(n.drivers, d)
 	n.remote.images.Serve(d, n.cluster)
 	n.remote.images.ServeVolumes(inImageOrArtifact(n, d.ImageVolumes))

@@ -7,7 +7,7 @@ import (
 	"strconv"
 
 	"github.com/pacelinehq/paceline/internal/node/hostnames"
-	"github.com/pacelinehq/paceline/scaling/driver/docker"
+	"github.com/pacelinehq/paceline/internal/node/portstream"
 )
 
 // newHostNames returns the names of the containers whose driver has a directory.
@@ -15,8 +15,26 @@ func (n *Node) newHostNames(driverDir string) (*hostnames.Service, error) {
 	dir, err := filepath.Abs(filepath.Join(driverDir, ".relays"))
 	return hostnames.New(hostnames.Config{
 		Node: n.cfg.Name, Cluster: n.cluster, Dir: dir, ProxyAddress: n.internalAddress, Stale: n.cluster.Stale, Logger: n.log,
-		FailsLocally: func(id string) bool { return n.agent.FailsTrafficCheck(id) }, // the agent is made later
+		DialListed: n.portStreams.Dial,
+		// The agent and the driver are made later.
+		FailsLocally: func(id string) bool { return n.agent.FailsTrafficCheck(id) },
+		RelayNetworks: func(ctx context.Context, group string) ([]string, error) {
+			return n.containers.RelayNetworks(ctx, group)
+		},
 	}), err
+}
+
+// newPortStreams returns the node's connections to undeclared ports, and accepts those of other nodes.
+func (n *Node) newPortStreams() *portstream.Streams {
+	streams := portstream.New(portstream.Config{
+		Node: n.cfg.Name, Cluster: n.cluster, Logger: n.log,
+		DialInstance: func(ctx context.Context, id string, port int) (*net.TCPConn, error) {
+			return n.containers.DialInstance(ctx, id, port) // the driver is made later
+		},
+	})
+	streams.Register(n.reg)
+	n.cluster.HandlePortStreams(streams.Serve)
+	return streams
 }
 
 // internalAddress returns where the node's processes reach an internal port, or "" if that is not open.
@@ -34,10 +52,13 @@ func (n *Node) internalAddress(ctx context.Context, port int) string {
 
 // startHostNames serves the relays of a node that runs containers.
 func (n *Node) startHostNames(ctx context.Context) {
-	for _, d := range n.drivers {
-		if engine, ok := d.(*docker.Driver); ok && n.hostNames != nil {
-			n.reg.MustRegister(n.hostNames)
-			n.wg.Go(func() { n.hostNames.Run(ctx, engine.UpdateHostNames) })
-		}
+	if n.containers == nil {
+		return
 	}
+
+	n.reg.MustRegister(n.hostNames)
+	n.wg.Go(func() {
+		defer n.portStreams.Close()
+		n.hostNames.Run(ctx, n.containers.UpdateHostNames)
+	})
 }

@@ -28,6 +28,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/node/credentials"
 	"github.com/pacelinehq/paceline/internal/node/hostnames"
 	"github.com/pacelinehq/paceline/internal/node/oldproxy"
+	"github.com/pacelinehq/paceline/internal/node/portstream"
 	"github.com/pacelinehq/paceline/internal/node/remote"
 	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/internal/volume"
@@ -38,6 +39,7 @@ import (
 	"github.com/pacelinehq/paceline/scaling"
 	"github.com/pacelinehq/paceline/scaling/agent"
 	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/driver/docker"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 	"github.com/pacelinehq/paceline/scaling/history"
 	"github.com/pacelinehq/paceline/sharding"
@@ -145,6 +147,10 @@ type Node struct {
 	certs      *credentials.Certificates
 	access     *credentials.Access
 	localToken string
+
+	// containers and portStreams are nil without --docker.
+	containers  *docker.Driver
+	portStreams *portstream.Streams
 
 	diagnostics diagnostics
 	routes      routes // at the start, if the node detects its address

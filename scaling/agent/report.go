@@ -81,6 +81,7 @@ func merge(old, n fsm.InstanceReport) fsm.InstanceReport {
 	}
 	n.PID = cmp.Or(n.PID, old.PID)
 	n.Incarnation = cmp.Or(n.Incarnation, old.Incarnation)
+	n.Listening = cmp.Or(n.Listening, old.Listening)
 	if n.TokenSHA256 == nil && n.State == old.State {
 		n.TokenSHA256 = old.TokenSHA256
 	}

@@ -52,6 +52,8 @@ type worker struct {
 	traffic atomic.Pointer[resultChecker]
 	// flaps is whether the agent counts the instance as flapping.
 	flaps bool
+	// ports is set when the supervision of a container begins.
+	ports *portWatcher
 	// nodeFault is set if the instance has failed because of this node.
 	nodeFault bool
 	// exit is how the instance ended while this worker watched it; nil for an end that it only found. hasCompleted is set
@@ -274,6 +276,8 @@ func (w *worker) supervise(ctx context.Context, st driver.Status, exit <-chan dr
 	}
 	check := w.checkOf(st)
 	w.reportRunning(st, check)
+	stopWatchingPorts := w.watchPorts(ctx, st)
+	defer stopWatchingPorts()
 	w.serving.Store(&w.driver)
 	defer w.serving.Store(nil)
 	stopResultChecks := w.startResultChecks(ctx, st)
@@ -318,6 +322,7 @@ func (w *worker) watchOver(ctx context.Context, c *checker, exit <-chan driver.S
 			}
 		case e := <-c.edges:
 			e = w.withWaiver(e)
+			w.reportPortsBefore(ctx, e)
 			reason.changed(e)
 			w.reportHealth(c, e)
 		case <-reason.failures():

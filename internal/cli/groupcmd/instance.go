@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -45,6 +46,18 @@ func instanceView(out *output.Printer) output.View[fsm.Instance] {
 		{Title: "SINCE", Cell: func(i *fsm.Instance) string { return out.Age(i.Since) }},
 		{Title: "REASON", Cell: func(i *fsm.Instance) string { return i.Reason }},
 	})
+}
+
+// listeningCell returns the ports on which a container listens, and why they may be incomplete; "" if none are recorded.
+func listeningCell(i *fsm.Instance) string {
+	var parts []string
+	for _, port := range i.ListeningPorts() {
+		parts = append(parts, strconv.Itoa(port))
+	}
+	if i.Listening != nil && i.Listening.Problem != "" {
+		parts = append(parts, "("+i.Listening.Problem+")")
+	}
+	return strings.Join(parts, " ")
 }
 
 // protectionNote returns the suffix for the STATE cell of a protected instance; "" for other instances.
@@ -99,7 +112,11 @@ func instanceGet(env *command.Env) *cobra.Command {
 				usage.ReadInstances(ctx, c, client.WithFilter("id", i.ID))
 			}
 
-			err = output.Show(env.Out, clustercmd.WithUsage(instanceView(env.Out), usage), i)
+			view := instanceView(env.Out)
+			listening := output.Column[fsm.Instance]{Title: "LISTENS ON", IsOptional: true, Cell: listeningCell}
+			view.Columns = slices.Insert(view.Columns, len(view.Columns)-1, listening) // the reason stays last
+
+			err = output.Show(env.Out, clustercmd.WithUsage(view, usage), i)
 			logcmd.ReadFailedOutput(ctx, env.Out, c, i).PrintSection(env.Out.Stdout)
 			return err
 		})

@@ -110,6 +110,7 @@ func describeNodes(g *fsm.Group) string {
 // projectFields are the flags of a group's names and of its place in the start order.
 func projectFields(cmd *cobra.Command, f *spec.Fields) {
 	f.Text(cmd, "project", "project", "project whose containers reach each other by name; the group's name must be PROJECT-NAME")
+	f.Bool(cmd, "all-ports", "allPorts", "let the project reach every TCP port that the containers listen on, also undeclared ones")
 
 	aliases := cmd.Flags().StringArray("alias", nil, "further host name in the project (repeatable; replaces all existing ones, '' removes them)")
 	f.Tie(cmd, "alias", "aliases", func(*cobra.Command) (any, error) { return withoutBlanks(*aliases), nil })

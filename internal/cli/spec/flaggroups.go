@@ -25,7 +25,7 @@ var DeployFlagGroups = []command.FlagGroup{
 	{Title: "Traffic Check", Flags: []string{"traffic-check", "traffic-check-http", "traffic-check-command", "traffic-check-port"}},
 	{Title: "Shutdown", Flags: []string{"stop-grace", "stop-drain", "stop-signal", "stop-signal-all", "stop-timeout"}},
 	{Title: "Size and Placement", Flags: []string{"desired", "min", "max", "priority", "zone", "node-label", "every-node"}},
-	{Title: "Project", Flags: []string{"project", "alias", "start-after", "may-complete"}},
+	{Title: "Project", Flags: []string{"project", "all-ports", "alias", "start-after", "may-complete"}},
 	{Title: "Set", Flags: []string{"set", "catch-up-check", "catch-up-check-http", "catch-up-check-command", "catch-up-check-port"}},
 	{Title: "Routing", Flags: []string{"route", "internal", "listen", "host", "path-prefix", "balancer", "hash-on", "route-by-shard", "shard-key", "shard-wait", "sessions", "session-ttl", "session-cookie", "session-same-site", "error-page", "buffer-requests", "instance-protocol", "no-service"}},
 	{Title: "Site", Flags: SiteFlags},

@@ -46,6 +46,10 @@ type Directory struct {
 	failsLocally func(id string) bool
 	stale        func() time.Duration
 	log          *slog.Logger
+	// node, dialListed and relayNetworks are those of [Config].
+	node          string
+	dialListed    func(ctx context.Context, i *fsm.Instance, port int) (*net.TCPConn, error)
+	relayNetworks func(ctx context.Context, group string) ([]string, error)
 
 	changed          async.Signal
 	losses           loss.Checker
@@ -112,7 +116,7 @@ func (d *Directory) openPorts(ctx context.Context, group string) (ports []int, i
 		}
 		isSettled = isSettled && len(open) == len(all)
 	}
-	return ports, isConfirmed, isSettled
+	return d.withListedPorts(s, group, ports), isConfirmed, isSettled
 }
 
 func (d *Directory) routes(s *fsm.State, group string) map[int]*route {
@@ -208,17 +212,27 @@ func (d *Directory) Dial(ctx context.Context, group string, port int) (_ *net.TC
 
 	for {
 		isConfirmed := d.cluster.Confirmed()
-		err := errNoRoute
-		for _, to := range d.destinations(ctx, group, port) {
-			var conn *net.TCPConn
-			if conn, err = dial(ctx, to.address); err == nil {
-				return conn, to.label, nil
-			}
-		}
-		if isConfirmed || !async.Sleep(ctx, probeBackoff.First) {
-			return nil, "", err
+		conn, label, err := d.dialOnce(ctx, group, port)
+		if err == nil || isConfirmed || !async.Sleep(ctx, probeBackoff.First) {
+			return conn, label, err
 		}
 	}
+}
+
+// dialOnce tries each destination of a declared port. A port that has none may be undeclared.
+func (d *Directory) dialOnce(ctx context.Context, group string, port int) (conn *net.TCPConn, label string, err error) {
+	destinations := d.destinations(ctx, group, port)
+	if len(destinations) == 0 {
+		return d.dialUndeclared(ctx, group, port)
+	}
+
+	for _, to := range destinations {
+		conn, err = dial(ctx, to.address)
+		if err == nil {
+			return conn, to.label, nil
+		}
+	}
+	return nil, "", err
 }
 
 // destination is an instance or the node's proxy. The proxy has no label, because it guards its own connections.

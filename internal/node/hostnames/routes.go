@@ -37,23 +37,15 @@ func routesOf(s *fsm.State, g *fsm.Group) map[int]*route {
 		return routes[port]
 	}
 
-	// Peers need a member's own name in order to become healthy, so it depends on no check and bypasses the proxy.
-	isMember := g.Set != ""
-
 	mainPorts := declaredMainPorts(s, g, g.Release())
 	for _, i := range s.InstancesOf(g.Name) {
-		e, isRouted := i.Endpoint()
-		if isMember {
-			e.Draining = i.State == fsm.Draining
-		}
-
 		for port, address := range addressesOf(s, g, i) {
 			if address == i.Address { // also of an ended instance: a group of size 0 has no other record of its image's port
 				mainPorts = append(mainPorts, port)
 			}
 
 			switch {
-			case !isRouted || e.Draining:
+			case !takesConnections(g, i):
 			case i.Serves():
 				at(port).healthy = append(at(port).healthy, endpoint{i, address, address == i.Address && checksMainPort(s, g, i)})
 			default:
@@ -62,7 +54,7 @@ func routesOf(s *fsm.State, g *fsm.Group) map[int]*route {
 		}
 	}
 
-	if g.Service.IsInternal() && !isMember {
+	if g.Service.IsInternal() && g.Set == "" { // the proxy would follow a member's checks
 		service := g.Service.WithDefaults().Internal
 		for _, port := range mainPorts {
 			if r := at(port); !r.hasOtherThanMain() {
@@ -71,6 +63,16 @@ func routesOf(s *fsm.State, g *fsm.Group) map[int]*route {
 		}
 	}
 	return routes
+}
+
+// takesConnections reports whether a group's name may lead to one of its instances. Peers need a set member's own name
+// in order to become healthy, so that name depends on no check.
+func takesConnections(g *fsm.Group, i *fsm.Instance) bool {
+	e, isRouted := i.Endpoint()
+	if g.Set != "" {
+		return isRouted && i.State != fsm.Draining
+	}
+	return isRouted && !e.Draining
 }
 
 func checksMainPort(s *fsm.State, g *fsm.Group, i *fsm.Instance) bool {

@@ -3,6 +3,7 @@ package hostnames
 import (
 	"context"
 	"log/slog"
+	"net"
 	"reflect"
 	"slices"
 	"sync"
@@ -30,6 +31,10 @@ type Config struct {
 	Dir string
 	// ProxyAddress returns the address of an internal port, or "" unless the node's proxy has it open.
 	ProxyAddress func(ctx context.Context, port int) string
+	// DialListed connects to a port that an instance lists. An error of kind [fsm.Unavailable] concerns its whole node.
+	DialListed func(ctx context.Context, i *fsm.Instance, port int) (*net.TCPConn, error)
+	// RelayNetworks asks the engine in which networks a group's relay is.
+	RelayNetworks func(ctx context.Context, group string) ([]string, error)
 	// FailsLocally reports whether an instance of this node fails its traffic check, which the state may not show yet.
 	FailsLocally func(id string) bool
 	// Stale returns the age of the node's state.
@@ -49,6 +54,7 @@ func New(cfg Config) *Service {
 	directory := &Directory{
 		cluster: cfg.Cluster, proxyAddress: cfg.ProxyAddress, losses: loss.Checker{Logger: cfg.Logger}, results: map[string]map[probed]*probeResult{},
 		failsLocally: cfg.FailsLocally, stale: cfg.Stale, log: cfg.Logger,
+		node: cfg.Node, dialListed: cfg.DialListed, relayNetworks: cfg.RelayNetworks,
 	}
 	return &Service{Server: relay.NewServer(cfg.Dir, directory), cfg: cfg, directory: directory}
 }

@@ -7,17 +7,18 @@
 package mysqlprobe
 
 import (
-	"bufio"
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"os"
-	"strings"
+	"slices"
 	"sync"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/sys/listeners"
 )
 
 const (
@@ -198,29 +199,6 @@ func failLogin(c net.Conn, in io.Reader) {
 
 // Listens reports whether a socket is known to listen on a TCP port in the network of a process. It needs Linux.
 func Listens(pid, port int) bool {
-	return listensIn(fmt.Sprintf("/proc/%d/net/tcp", pid), port) || listensIn(fmt.Sprintf("/proc/%d/net/tcp6", pid), port)
-}
-
-// listensIn stops at the first connection: the kernel lists listening sockets first, and a proxy's table is long.
-func listensIn(table string, port int) bool {
-	const stateListen = "0A"
-
-	f, err := os.Open(table)
-	if err != nil {
-		return false
-	}
-	defer f.Close() //nolint:errcheck // only read
-
-	lines := bufio.NewScanner(f)
-	lines.Scan() // the titles
-	for lines.Scan() {
-		fields := bytes.Fields(lines.Bytes())
-		if len(fields) < 4 || string(fields[3]) != stateListen {
-			return false
-		}
-		if strings.HasSuffix(string(fields[1]), fmt.Sprintf(":%04X", port)) {
-			return true
-		}
-	}
-	return false
+	sockets, _ := listeners.Of(pid) // none is known
+	return slices.ContainsFunc(sockets, func(s netip.AddrPort) bool { return int(s.Port()) == port })
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/containerd/errdefs"
 	containertypes "github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 
 	"github.com/pacelinehq/paceline/internal/async"
@@ -48,6 +50,7 @@ type inspection struct {
 	Config     containertypes.Config
 	HostConfig containertypes.HostConfig
 	State      containertypes.State
+	Networks   map[string]*network.EndpointSettings
 }
 
 // parseTime reads one of the engine's times; it is zero for an event that has not happened.
@@ -102,6 +105,9 @@ type container struct {
 	console    atomic.Pointer[session] // until it is attached
 	pauseMu    sync.Mutex              // held during a pause
 
+	// bridgeAddress is nil until [Driver.locate] has found it.
+	bridgeAddress atomic.Pointer[netip.Addr]
+
 	mu  sync.Mutex
 	rec record
 }
@@ -111,6 +117,7 @@ func (c *container) inspect(ctx context.Context) (found inspection, err error) {
 		result, err := api.ContainerInspect(ctx, c.name, client.ContainerInspectOptions{})
 		all := result.Container
 		found = inspection{ID: all.ID, Config: valueOf(all.Config), HostConfig: valueOf(all.HostConfig), State: valueOf(all.State)}
+		found.Networks = valueOf(all.NetworkSettings).Networks
 		return err
 	})
 	return found, err

@@ -154,6 +154,7 @@ const TABLE = [
   ['group_waits_for_node', elsewhere(NODES, nodes)],
   ['member_drained', here(nodes)],
   ['artifact_lost', elsewhere(FILES, onGroup(rollBack))],
+  ['ports_unlisted ports_withheld', elsewhere(FILES, instances)],
   ['instance_user_differs', elsewhere(MACHINE, onGroup(restart))],
   ['rollout_stuck', here(link('Rollout', '/ui/groups/SUBJECT'), onGroup(rollBack))],
   ['rollout_held set_waiting', here(instances)],

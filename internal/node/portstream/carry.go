@@ -1,0 +1,131 @@
+package portstream
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// A frame is a length of 16 bits and that many bytes. The empty frame is the end mark: its sender's program has closed
+// its direction. A stream that ends without the mark becomes a reset, so that no program takes a part for the whole.
+const (
+	headerSize = 2
+	maxPayload = 16<<10 - headerSize // a frame fills one TLS record
+	// lastWordsTime is how long a side that has broken may take to deliver what it has sent before.
+	lastWordsTime = 15 * time.Second
+)
+
+// link copies bytes between a program's socket and a stream to another node.
+type link struct {
+	socket *net.TCPConn
+	stream net.Conn
+	// hasSentMark is set just before the end mark is written, because the other node may close as soon as it has it.
+	hasSentMark atomic.Bool
+	// isSocketBroken says that a write has failed. It has consumed the socket's error, so a read would see a clean end.
+	isSocketBroken atomic.Bool
+}
+
+// newLink makes the socket reset when it is closed, which it also does if the node is killed.
+func newLink(socket *net.TCPConn, stream net.Conn) *link {
+	_ = socket.SetLinger(0) // or the first read fails too
+	return &link{socket: socket, stream: stream}
+}
+
+// carry copies until both directions have ended or ctx ends, and closes both sides.
+func (l *link) carry(ctx context.Context) {
+	defer context.AfterFunc(ctx, l.abort)()
+
+	var isSent bool
+	var sending sync.WaitGroup
+	sending.Go(func() { isSent = l.send() })
+	isReceived := l.receive()
+	sending.Wait()
+
+	if isSent && isReceived {
+		_ = l.socket.SetLinger(-1) // so that the program still gets the last bytes
+	}
+	l.abort()
+}
+
+// abort closes both sides. The socket is reset, unless carry has seen both directions end.
+func (l *link) abort() {
+	_ = l.socket.Close()
+	_ = l.stream.Close()
+}
+
+// send copies from the socket to the stream, and reports whether it has passed on a clean end.
+func (l *link) send() (isClean bool) {
+	frame := make([]byte, headerSize+maxPayload)
+	for {
+		n, err := l.socket.Read(frame[headerSize:]) // a socket returns either bytes or an error
+		isEnd := errors.Is(err, io.EOF) && !l.isSocketBroken.Load()
+		if err != nil && !isEnd {
+			l.abort()
+			return false
+		}
+
+		l.hasSentMark.Store(isEnd)
+		binary.BigEndian.PutUint16(frame, uint16(n))
+		if _, err := l.stream.Write(frame[:headerSize+n]); err != nil {
+			_ = l.socket.SetWriteDeadline(time.Now().Add(lastWordsTime))
+			return false
+		}
+		if isEnd {
+			return true
+		}
+	}
+}
+
+// receive copies from the stream to the socket, and reports whether it has passed on a clean end.
+func (l *link) receive() (isClean bool) {
+	buffer := make([]byte, maxPayload)
+	for {
+		payload, err := readFrame(l.stream, buffer)
+		if err != nil {
+			l.abort()
+			return false
+		}
+		if len(payload) == 0 {
+			_ = l.socket.CloseWrite() // or send fails too
+			return l.awaitOwnMark()
+		}
+
+		if _, err := l.socket.Write(payload); err != nil {
+			l.isSocketBroken.Store(true)
+			_ = l.stream.SetWriteDeadline(time.Now().Add(lastWordsTime))
+			return false
+		}
+	}
+}
+
+// awaitOwnMark watches a stream that has delivered its mark, and reports whether it lasts until this side has sent its
+// own. Otherwise a server that ignores the end of its input would keep the link after the other node has died.
+func (l *link) awaitOwnMark() bool {
+	if !l.hasSentMark.Load() {
+		_, _ = l.stream.Read(make([]byte, 1)) // the other node sends no more, and closes when it has both marks
+	}
+	if !l.hasSentMark.Load() {
+		l.abort()
+		return false
+	}
+	return true
+}
+
+// readFrame returns the payload of the next frame, in the buffer.
+func readFrame(stream io.Reader, buffer []byte) ([]byte, error) {
+	if _, err := io.ReadFull(stream, buffer[:headerSize]); err != nil {
+		return nil, err
+	}
+
+	size := int(binary.BigEndian.Uint16(buffer))
+	if size > len(buffer) {
+		return nil, errors.New("the frame is too long")
+	}
+	_, err := io.ReadFull(stream, buffer[:size])
+	return buffer[:size], err
+}

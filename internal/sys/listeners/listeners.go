@@ -1,0 +1,77 @@
+// Package listeners reads which TCP sockets listen in the network namespace of a process. It needs Linux's /proc.
+package listeners
+
+import (
+	"bufio"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"os"
+	"strconv"
+	"strings"
+)
+
+// stateListen is the state of a listening socket in the kernel's tables.
+const stateListen = "0A"
+
+// Of returns the addresses of the listening sockets in a process's network. IPv4 addresses are never mapped to IPv6.
+func Of(pid int) ([]netip.AddrPort, error) {
+	return read(os.DirFS(fmt.Sprintf("/proc/%d/net", pid)))
+}
+
+func read(tables fs.FS) ([]netip.AddrPort, error) {
+	v4, err := readTable(tables, "tcp")
+	if err != nil {
+		return nil, err
+	}
+
+	v6, err := readTable(tables, "tcp6")
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // a kernel without IPv6 has no such table
+		return nil, err
+	}
+	return append(v4, v6...), nil
+}
+
+// readTable stops at the first connection: the kernel lists listening sockets first, and a proxy's table is long.
+func readTable(tables fs.FS, name string) (addresses []netip.AddrPort, _ error) {
+	f, err := tables.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close() //nolint:errcheck // only read
+
+	lines := bufio.NewScanner(f)
+	lines.Scan() // the titles
+	for lines.Scan() {
+		fields := strings.Fields(lines.Text())
+		if len(fields) < 4 || fields[3] != stateListen {
+			break
+		}
+
+		address, isValid := parseAddress(fields[1])
+		if !isValid {
+			return nil, fmt.Errorf("table %s has the invalid address %q", name, fields[1])
+		}
+		addresses = append(addresses, address)
+	}
+	return addresses, lines.Err()
+}
+
+// parseAddress reads ADDRESS:PORT in hexadecimal. The kernel prints the address as 32-bit words in the machine's byte order.
+func parseAddress(text string) (_ netip.AddrPort, isValid bool) {
+	words, portText, _ := strings.Cut(text, ":")
+	raw, addressErr := hex.DecodeString(words)
+	port, portErr := strconv.ParseUint(portText, 16, 16)
+	if addressErr != nil || portErr != nil {
+		return netip.AddrPort{}, false
+	}
+
+	for k := 0; k+4 <= len(raw); k += 4 {
+		binary.NativeEndian.PutUint32(raw[k:], binary.BigEndian.Uint32(raw[k:]))
+	}
+	address, isValid := netip.AddrFromSlice(raw)
+	return netip.AddrPortFrom(address.Unmap(), uint16(port)), isValid
+}
