@@ -101,7 +101,8 @@ func (r *relay) follow(ctx context.Context) {
 	}
 }
 
-// listenOn closes all other ports, and reports whether these are open.
+// listenOn closes all other ports, and reports whether these are open. One that fails does not keep the rest closed: an
+// instance may list any port, also that of the engine's resolver in this container.
 func (r *relay) listenOn(ctx context.Context, ports []string) bool {
 	for port, l := range r.listeners {
 		if !slices.Contains(ports, port) {
@@ -110,6 +111,7 @@ func (r *relay) listenOn(ctx context.Context, ports []string) bool {
 		}
 	}
 
+	areOpen := true
 	for _, port := range ports {
 		if r.listeners[port] != nil {
 			continue
@@ -118,12 +120,13 @@ func (r *relay) listenOn(ctx context.Context, ports []string) bool {
 		l, err := net.Listen("tcp4", net.JoinHostPort(r.Host, port))
 		if err != nil {
 			r.Logger.Warn("cannot open a port; will retry", "port", port, "error", err)
-			return false
+			areOpen = false
+			continue
 		}
 		r.listeners[port] = l
 		r.tasks.Go(func() { r.accept(ctx, l, port) })
 	}
-	return true
+	return areOpen
 }
 
 func (r *relay) accept(ctx context.Context, l net.Listener, port string) {

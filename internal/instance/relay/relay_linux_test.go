@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -20,6 +21,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/pacelinehq/paceline/internal/instance/relay"
+	"github.com/pacelinehq/paceline/internal/testing/eventually"
 	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
@@ -29,13 +31,15 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type directory struct {
 	port     int
 	instance string
+	// earlierPorts are named before the port, and lead nowhere.
+	earlierPorts []int
 	// lost gets a channel to report the instance as gone, and the number of connections that were reset.
 	lost chan chan int
 }
 
 func (d directory) Ports(ctx context.Context, group string) iter.Seq[[]int] {
 	return func(yield func([]int) bool) {
-		if group == "db" && yield([]int{d.port}) {
+		if group == "db" && yield(slices.Concat(d.earlierPorts, []int{d.port})) {
 			<-ctx.Done()
 		}
 	}
@@ -274,4 +278,27 @@ func TestProtocolStaysAsItIs(t *testing.T) {
 		}
 		must(t, conn.Close())
 	}
+}
+
+func TestAPortThatIsTakenKeepsNoOtherClosed(t *testing.T) {
+	s := newScene(t)
+	s.stopNode()
+
+	_, port, _ := net.SplitHostPort(harness.FreeAddr(t))
+	host, _, _ := net.SplitHostPort(s.address)
+	taken, err := net.Listen("tcp4", net.JoinHostPort(host, "0"))
+	must(t, err)
+	t.Cleanup(func() { _ = taken.Close() })
+
+	s.earlierPorts = []int{taken.Addr().(*net.TCPAddr).Port}
+	s.port, _ = strconv.Atoi(port)
+	serve(t, s.dir, s.directory)
+
+	eventually.True(t, "the later port is open", func() bool {
+		conn, err := net.Dial("tcp", net.JoinHostPort(host, port))
+		if err == nil {
+			_ = conn.Close()
+		}
+		return err == nil
+	})
 }
