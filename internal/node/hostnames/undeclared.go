@@ -102,11 +102,12 @@ func (d *Directory) dialUndeclared(ctx context.Context, relay string, port int) 
 	return nil, "", err
 }
 
-// checkNoOutsider returns an error unless the relay of a group that can be linked is only in networks of its project.
+// checkNoOutsider returns an error unless the relay of a group is only in networks of its project.
 // It asks the engine, because a container can still run when the state has ended it, or is too old to know it.
+// A group that cannot be linked now is checked too: a container that linked it before may be left.
 func (d *Directory) checkNoOutsider(ctx context.Context, s *fsm.State, relay string) error {
 	g, isGroup := s.Groups.Get(relay)
-	if !isGroup || !g.Service.IsInternal() {
+	if !isGroup { // no link leads to a set
 		return nil
 	}
 

@@ -168,3 +168,14 @@ func TestUndeclaredPortsFollowTheTrafficCheck(t *testing.T) {
 	l.failsHere = "db1"
 	l.wantDials("shop.db")
 }
+
+func TestALeftoverOutsiderReachesNoGroupThatIsNoLongerInternal(t *testing.T) {
+	l := newListing(t)
+	l.RunListening(shopAPI, "api", "n2", 9000)
+
+	l.networks = []string{"project.shop", "group.mail"}
+	l.wantDials("shop-api")
+
+	l.networks = []string{"project.shop"}
+	l.wantDials("shop-api", "api")
+}
