@@ -14,11 +14,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/sys/tcpend"
 )
 
 const (
@@ -153,15 +153,15 @@ func (r *relay) serve(ctx context.Context, client *net.TCPConn, port string) {
 	}
 	_ = instance.SetKeepAliveConfig(keepAlive) // or it has the defaults
 
-	p := &pair{client: client, instance: instance}
+	p := &pair{client: newSide(client), instance: newSide(instance)}
 	defer context.AfterFunc(ctx, p.abort)()
 	if label != "" {
 		defer r.guard(ctx, label, p)()
 	}
 
 	var upload sync.WaitGroup
-	upload.Go(func() { p.forward(instance, client) })
-	p.forward(client, instance)
+	upload.Go(func() { p.forward(p.instance, p.client) })
+	p.forward(p.client, p.instance)
 	upload.Wait()
 
 	_ = client.Close()
@@ -170,34 +170,39 @@ func (r *relay) serve(ctx context.Context, client *net.TCPConn, port string) {
 
 // pair is a client's connection with the one to its instance.
 type pair struct {
-	client, instance *net.TCPConn
-	// isBroken says that a write has failed. It has consumed the socket's error, so a read would see a clean end.
-	isBroken atomic.Bool
+	client, instance side
 }
 
+// side is one connection of a pair. All writes go through its writer.
+type side struct {
+	conn   *net.TCPConn
+	writer *tcpend.Writer
+}
+
+func newSide(conn *net.TCPConn) side { return side{conn: conn, writer: tcpend.NewWriter(conn)} }
+
 func (p *pair) abort() {
-	reset(p.client)
-	reset(p.instance)
+	reset(p.client.conn)
+	reset(p.instance.conn)
 }
 
 // forward copies one direction, and passes its end on. If a side breaks, what it has sent is still forwarded, and then
 // the other gets a reset, so that it cannot take a part for the whole.
-func (p *pair) forward(to, from *net.TCPConn) {
+func (p *pair) forward(to, from side) {
 	buffer := make([]byte, bufferSize) // io.Copy would splice, and hold a pipe for as long as the connection is idle
 	for {
-		n, readErr := from.Read(buffer)
+		n, readErr := from.conn.Read(buffer)
 		if n > 0 {
-			if _, err := to.Write(buffer[:n]); err != nil {
-				p.isBroken.Store(true)
-				_ = from.SetWriteDeadline(time.Now().Add(nodePatience)) // the other direction must not wait for a client that only sends
+			if _, err := to.writer.Write(buffer[:n]); err != nil {
+				_ = from.conn.SetWriteDeadline(time.Now().Add(nodePatience)) // the other direction must not wait for a client that only sends
 				return
 			}
 		}
 
 		switch {
 		case readErr == nil:
-		case errors.Is(readErr, io.EOF) && !p.isBroken.Load():
-			_ = to.CloseWrite()
+		case errors.Is(readErr, io.EOF) && !from.writer.HasFailed():
+			_ = to.conn.CloseWrite()
 			return
 		default:
 			p.abort()

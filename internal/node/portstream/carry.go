@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/sys/tcpend"
 )
 
 // A frame is a length of 16 bits and that many bytes. The empty frame is the end mark: its sender's program has closed
@@ -18,26 +20,21 @@ const (
 	maxPayload = 16<<10 - headerSize // a frame fills one TLS record
 	// lastWordsTime is how long a side that has broken may take to deliver what it has sent before.
 	lastWordsTime = 15 * time.Second
-	// writeVerdictTime is how long the end of a socket waits for a write that is under way. After a reset, that fails at once.
-	writeVerdictTime = time.Second
 )
 
 // link copies bytes between a program's socket and a stream to another node.
 type link struct {
-	socket *net.TCPConn
-	stream net.Conn
+	socket   *net.TCPConn
+	toSocket *tcpend.Writer
+	stream   net.Conn
 	// hasSentMark is set just before the end mark is written, because the other node may close as soon as it has it.
 	hasSentMark atomic.Bool
-	// isSocketBroken says that a write has failed. It has consumed the socket's error, so a read would see a clean end.
-	isSocketBroken atomic.Bool
-	// writing holds a token from the start of a write to the socket until isSocketBroken has its outcome.
-	writing chan struct{}
 }
 
 // newLink makes the socket reset when it is closed, which it also does if the node is killed.
 func newLink(socket *net.TCPConn, stream net.Conn) *link {
 	_ = socket.SetLinger(0) // or the first read fails too
-	return &link{socket: socket, stream: stream, writing: make(chan struct{}, 1)}
+	return &link{socket: socket, toSocket: tcpend.NewWriter(socket), stream: stream}
 }
 
 // carry copies until both directions have ended or ctx ends, and closes both sides.
@@ -67,7 +64,7 @@ func (l *link) send() (isClean bool) {
 	frame := make([]byte, headerSize+maxPayload)
 	for {
 		n, err := l.socket.Read(frame[headerSize:]) // a socket returns either bytes or an error
-		isEnd := errors.Is(err, io.EOF) && !l.hasWriteFailed()
+		isEnd := errors.Is(err, io.EOF) && !l.toSocket.HasFailed()
 		if err != nil && !isEnd {
 			l.abort()
 			return false
@@ -99,34 +96,11 @@ func (l *link) receive() (isClean bool) {
 			return l.awaitOwnMark()
 		}
 
-		if err := l.writeSocket(payload); err != nil {
+		if _, err := l.toSocket.Write(payload); err != nil {
 			_ = l.stream.SetWriteDeadline(time.Now().Add(lastWordsTime))
 			return false
 		}
 	}
-}
-
-// writeSocket writes to the socket, and records a failure for hasWriteFailed.
-func (l *link) writeSocket(payload []byte) error {
-	l.writing <- struct{}{}
-	defer func() { <-l.writing }()
-
-	_, err := l.socket.Write(payload)
-	if err != nil {
-		l.isSocketBroken.Store(true)
-	}
-	return err
-}
-
-// hasWriteFailed reports whether the end that a read has seen is a reset. A reset wakes the read and the write together,
-// and only one gets the error, so it waits for a write that is under way. One that stays blocked has an intact socket.
-func (l *link) hasWriteFailed() bool {
-	select {
-	case l.writing <- struct{}{}:
-		<-l.writing
-	case <-time.After(writeVerdictTime):
-	}
-	return l.isSocketBroken.Load()
 }
 
 // awaitOwnMark watches a stream that has delivered its mark, and reports whether it lasts until this side has sent its

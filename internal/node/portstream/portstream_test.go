@@ -174,26 +174,6 @@ func TestABrokenConnectionIsNoEnd(t *testing.T) {
 	s.wantNoStreams()
 }
 
-func TestAnEndWaitsForTheWriteThatMayHaveTakenAReset(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := &link{writing: make(chan struct{}, 1)}
-		l.writing <- struct{}{}
-		if l.hasWriteFailed() {
-			t.Error("a write that stays blocked counts as failed")
-		}
-
-		verdict := make(chan bool)
-		go func() { verdict <- l.hasWriteFailed() }()
-		synctest.Wait()
-
-		l.isSocketBroken.Store(true)
-		<-l.writing
-		if !<-verdict {
-			t.Error("the end counts as clean, although the write under way has failed")
-		}
-	})
-}
-
 func TestAServerThatIgnoresTheEndKeepsNoStreamOfAStoppedNode(t *testing.T) {
 	s := newScene(t)
 	client, server := s.connect()
