@@ -25,6 +25,8 @@ const (
 	// nodePatience is how long a new connection waits for a node that restarts, and for its answer.
 	nodePatience = 15 * time.Second
 	retryPause   = 100 * time.Millisecond
+	// reopenPause is the time between two attempts at a port that could not be opened.
+	reopenPause = time.Second
 
 	maxConnections = 8192
 	// maxDials bounds the descriptors that one relay can take of its node.
@@ -60,6 +62,7 @@ type Config struct {
 type relay struct {
 	Config
 	listeners   map[string]net.Listener // by port
+	failedPorts []string                // those that the last attempt could not open
 	connections chan struct{}
 	dials       chan struct{}
 	guards      guards
@@ -90,11 +93,30 @@ func (r *relay) follow(ctx context.Context) {
 	defer node.Close() //nolint:errcheck // nothing is lost
 	defer context.AfterFunc(ctx, func() { _ = node.Close() })()
 
+	var ports []string
+	var line string
 	for lines := bufio.NewReader(node); ; {
-		line, err := lines.ReadString('\n')
-		if err != nil || !r.listenOn(ctx, strings.Fields(line)) {
+		part, err := lines.ReadString('\n')
+		isRetry := errors.Is(err, os.ErrDeadlineExceeded)
+		if err != nil && !isRetry {
 			return
 		}
+
+		line += part // the deadline can cut a line
+		if !isRetry {
+			ports, line = strings.Fields(line), ""
+		}
+
+		var retryAt time.Time
+		if !r.listenOn(ctx, ports) {
+			retryAt = time.Now().Add(reopenPause)
+		}
+		_ = node.SetReadDeadline(retryAt) // or the next read fails too
+		if isRetry {
+			continue
+		}
+
+		// A port that failed is confirmed too, or each container that needs this relay would wait for it.
 		if _, err := io.WriteString(node, "\n"); err != nil {
 			return
 		}
@@ -111,7 +133,7 @@ func (r *relay) listenOn(ctx context.Context, ports []string) bool {
 		}
 	}
 
-	areOpen := true
+	var failed []string
 	for _, port := range ports {
 		if r.listeners[port] != nil {
 			continue
@@ -119,14 +141,18 @@ func (r *relay) listenOn(ctx context.Context, ports []string) bool {
 
 		l, err := net.Listen("tcp4", net.JoinHostPort(r.Host, port))
 		if err != nil {
-			r.Logger.Warn("cannot open a port; will retry", "port", port, "error", err)
-			areOpen = false
+			if !slices.Contains(r.failedPorts, port) {
+				r.Logger.Warn("cannot open a port; will retry", "port", port, "error", err)
+			}
+			failed = append(failed, port)
 			continue
 		}
 		r.listeners[port] = l
 		r.tasks.Go(func() { r.accept(ctx, l, port) })
 	}
-	return areOpen
+
+	r.failedPorts = failed
+	return len(failed) == 0
 }
 
 func (r *relay) accept(ctx context.Context, l net.Listener, port string) {

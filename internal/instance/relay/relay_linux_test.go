@@ -292,10 +292,13 @@ func TestAPortThatIsTakenKeepsNoOtherClosed(t *testing.T) {
 
 	s.earlierPorts = []int{taken.Addr().(*net.TCPAddr).Port}
 	s.port, _ = strconv.Atoi(port)
-	serve(t, s.dir, s.directory)
+	s.startNode() // it waits for the relay's confirmation
+	s.address = net.JoinHostPort(host, port)
+	s.connect()
 
-	eventually.True(t, "the later port is open", func() bool {
-		conn, err := net.Dial("tcp", net.JoinHostPort(host, port))
+	must(t, taken.Close())
+	eventually.True(t, "the port is opened once it is free", func() bool {
+		conn, err := net.Dial("tcp", taken.Addr().String())
 		if err == nil {
 			_ = conn.Close()
 		}

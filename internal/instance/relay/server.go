@@ -237,7 +237,7 @@ func (s *Server) countReady(group string, change int) {
 	s.changed.Fire()
 }
 
-// Await returns once a relay of a group has opened its ports.
+// Await returns once a relay of a group has opened those of its ports that it can.
 func (s *Server) Await(ctx context.Context, group string) error {
 	for {
 		changed := s.changed.Wait()
