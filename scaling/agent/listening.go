@@ -21,7 +21,7 @@ const (
 	portsEvery      = 2 * time.Second
 	// portsTimeout bounds a reading that has to ask the engine.
 	portsTimeout = 5 * time.Second
-	// After its first promptPortReports, an instance leaves portsSlowEvery between two reports. Passive FTP changes its
+	// An instance may send promptPortReports in a row, and earns one back in each portsSlowEvery. Passive FTP changes its
 	// ports all the time, and each report is a write that wakes every node. A reading that keeps failing is as slow.
 	promptPortReports = 20
 	portsSlowEvery    = 10 * time.Second
@@ -38,9 +38,37 @@ type portWatcher struct {
 	lister portLister
 
 	mu      sync.Mutex // held during a reading
-	reports int
+	reports portReports
 	// failures counts the readings in a row that have failed.
 	failures int
+}
+
+// portReports paces the reports of one container's ports.
+type portReports struct {
+	last   fsm.Listening
+	lastAt time.Time
+	// refilledAt is when the container has all its prompt reports again.
+	refilledAt time.Time
+}
+
+// isRepeat reports whether a list was sent a moment ago. The state may lag, or the cluster may have no leader.
+func (r *portReports) isRepeat(found fsm.Listening, now time.Time) bool {
+	return isSameListening(found, r.last) && now.Sub(r.lastAt) < portsSlowEvery
+}
+
+// record notes a report, and reports whether it has left no prompt one.
+func (r *portReports) record(found fsm.Listening, now time.Time) (isSpent bool) {
+	r.last, r.lastAt = found, now
+	if r.refilledAt.Before(now) {
+		r.refilledAt = now
+	}
+
+	r.refilledAt = r.refilledAt.Add(portsSlowEvery)
+	return r.refilledAt.Sub(now) > (promptPortReports-1)*portsSlowEvery
+}
+
+func isSameListening(a, b fsm.Listening) bool {
+	return slices.Equal(a.Ports, b.Ports) && a.Problem == b.Problem
 }
 
 // watchPorts reports the ports of a container until stop is called. Stop waits for the last report, because a later one
@@ -96,8 +124,8 @@ func (p *portWatcher) update(ctx context.Context) (mustSlowDown bool) {
 		found = p.read(ctx, stored)
 	}
 
-	isSame := slices.Equal(found.Ports, stored.Ports) && found.Problem == stored.Problem
-	if isSame || ctx.Err() != nil {
+	now := time.Now()
+	if isSameListening(found, stored) || p.reports.isRepeat(found, now) || ctx.Err() != nil {
 		return p.failures > 1
 	}
 
@@ -106,8 +134,7 @@ func (p *portWatcher) update(ctx context.Context) (mustSlowDown bool) {
 			"instance", row.ID, "group", row.Group, "error", found.Problem)
 	}
 	p.worker.report(fsm.InstanceReport{Listening: &found})
-	p.reports++
-	return p.reports >= promptPortReports
+	return p.reports.record(found, now)
 }
 
 // read returns what the state should have. A failure closes no port. It becomes a problem only if it happens twice in a

@@ -1,0 +1,44 @@
+package agent
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+func TestPromptPortReportsRefill(t *testing.T) {
+	var reports portReports
+	now := time.Unix(1000, 0)
+
+	for _, step := range []struct {
+		pause time.Duration
+		want  int
+	}{{0, 20}, {30 * time.Second, 3}, {time.Hour, 20}} {
+		now = now.Add(step.pause)
+		sent := 1
+		for sent < 100 && !reports.record(fsm.Listening{Ports: []int{sent}}, now) {
+			sent++
+		}
+
+		if sent != step.want {
+			t.Errorf("%d prompt reports after a pause of %v, want %d", sent, step.pause, step.want)
+		}
+	}
+}
+
+func TestAListOfPortsIsRepeatedOnlySlowly(t *testing.T) {
+	var reports portReports
+	now, web := time.Unix(1000, 0), fsm.Listening{Ports: []int{80}}
+	reports.record(web, now)
+
+	if !reports.isRepeat(web, now.Add(time.Second)) {
+		t.Error("the same list is sent again at once")
+	}
+	if reports.isRepeat(fsm.Listening{Ports: []int{81}}, now) {
+		t.Error("another list is held back")
+	}
+	if reports.isRepeat(web, now.Add(portsSlowEvery)) {
+		t.Error("a list that has not arrived is never sent again")
+	}
+}
