@@ -26,8 +26,6 @@ const (
 	reachedBelow = 0.98
 	// uselessShare is the share of the mean that must be fixed for growth to be useless.
 	uselessShare = 0.9
-	// idleCPU is the percentage of cpu below which a worker is taken to have no work.
-	idleCPU = 2
 )
 
 // trackGrowth advances what a policy knows about the effect of added instances.
@@ -129,12 +127,11 @@ func (d *decider) isTrulyLoaded(p *fsm.Policy, g *fsm.Growth, r fsm.Reading) boo
 	return hasRisen || g.AtCeiling || r.Saturated || d.traffic.overloaded
 }
 
-// wouldSeeOverload reports whether anything but a level mean would show an overload. For a pushed metric, a route does,
-// and so does the cpu of instances that use hardly any.
+// wouldSeeOverload reports whether anything but a level mean would show an overload. For a pushed metric, only a route does.
+// Low cpu proves nothing: a busy worker that waits for other servers uses hardly any.
 func (d *decider) wouldSeeOverload(p *fsm.Policy) bool {
 	_, hasRoute := d.Reading("requests")
-	cpu, hasCPU := d.Reading("cpu")
-	return fsm.IsBuiltin(p.Metric) || hasRoute || (hasCPU && cpu.Value < idleCPU)
+	return fsm.IsBuiltin(p.Metric) || hasRoute
 }
 
 // compareSizes judges the last change of size.

@@ -94,21 +94,13 @@ func (w *world) alsoReads(metric string, value float64) *world {
 	return w
 }
 
-// Without a route, only cpu tells a pushed metric at its ceiling from a fixed part. Some drivers do not measure it.
+// Without a route, nothing tells a pushed metric at its ceiling from a fixed part. Workers that wait for other servers use hardly any cpu.
 func TestWorkersThatAreBusyFromTheStartGrow(t *testing.T) {
-	for _, metric := range []string{"cpu", "unrelated"} {
-		w := scaledOn(&gauge{Name: "threads", Ceiling: 8, Load: 90}, 6).alsoReads(metric, 5)
+	for _, cpu := range []float64{0.3, 5} {
+		w := scaledOn(&gauge{Name: "threads", Ceiling: 8, Load: 90}, 6).alsoReads("cpu", cpu)
 		if w.run(4 * time.Minute); w.Desired < 15 {
-			t.Errorf("%s: 90 jobs at 6 each have made the sizes %v: %s", metric, w.changes(), policy.Reason(&w.last))
+			t.Errorf("at %g%% cpu, 90 tasks at 6 each have made the sizes %v: %s", cpu, w.changes(), policy.Reason(&w.last))
 		}
-	}
-}
-
-func TestIdleWorkersAboveTheirTargetDoNotGrow(t *testing.T) {
-	w := scaledOn(&gauge{Name: "threads", Fixed: 8}, 6).alsoReads("cpu", 0.3)
-	w.run(4*time.Minute).expect(t, "growth does not help", 2, 3)
-	if w.run(4 * time.Hour); slices.Max(w.sizes) > 8 || w.Desired > 3 {
-		t.Errorf("the sizes are %v", w.changes())
 	}
 }
 
