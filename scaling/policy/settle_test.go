@@ -141,7 +141,7 @@ func expectSettled(t *testing.T, seed int) (excess int) {
 // A group settles within one instance of its need plus headroom. One in 200 may keep a second one, where the tolerance for
 // shrinking and the error of a measured fixed part add up.
 func TestEveryGroupSettlesAtItsNeed(t *testing.T) {
-	seeds := tier.Seeds(10, 20, 2000)
+	seeds := tier.Seeds(20, 20, 2000)
 
 	var above []int
 	for seed := range seeds {
