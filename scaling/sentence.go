@@ -109,6 +109,8 @@ func (c *clauses) addRollout(e *GroupExplanation, g *group.Group) {
 	isInStep := rollout.StepShare(g) > 0
 	isBaking := g.Usable[group.Own].Serving() > g.NumBaked()
 	isPaused, _ := rollout.PausesForHarm(g)
+	beneath := g.Outages[g.Spec.Name]
+	isInOutage := beneath.FailsOld || !beneath.LinkDownSince.IsZero()
 	bake := g.BakeTime().String()
 	if rollout.MayOverlap(g) {
 		bake = "up to " + bake
@@ -117,7 +119,8 @@ func (c *clauses) addRollout(e *GroupExplanation, g *group.Group) {
 	c.addIf(e.Outdated > 0 && !g.Spec.Deleting, "%d to be replaced by %s v%d", e.Outdated, g.Spec.Template, g.Spec.Version)
 	c.addIf(isInStep, "the new version gets %d%% of the traffic", g.Traffic.Share)
 	c.addIf(e.Outdated > 0 && isBaking && !isInStep, "the next one stops once its replacement has been healthy for %s", bake)
-	c.addIf(isPaused, "replacement waits briefly, because the new version seems to do worse")
+	c.addIf(isPaused && isInOutage && e.Outdated > 0, "replacement waits, because %s", beneath.Cause)
+	c.addIf(isPaused && !isInOutage, "replacement waits briefly, because the new version seems to do worse")
 	c.addIf(g.Control != nil, "1 more instance of the old version runs for a comparison")
 	c.addIf(rollout.OldIsIll(g), rollout.IllAsWell)
 	if g.IsUpdating && e.Failures > 0 && e.NextLaunchAt.IsZero() {
