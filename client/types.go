@@ -272,7 +272,7 @@ type ProtectRequest struct {
 type ProtectedInstance struct {
 	fsm.Instance
 	// AwaitedBy is "rollout" or "scale_in" while the group waits to stop this instance; otherwise it is omitted. The
-	// worker should then finish its job, take no further one, and remove its protection.
+	// worker should then finish its task, take no further one, and remove its protection.
 	AwaitedBy string `json:"awaitedBy,omitempty"`
 }
 

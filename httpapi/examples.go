@@ -89,7 +89,7 @@ var examples = map[string]example{
 	"plan":  {body: exampleFiles},
 	"apply": {body: exampleFiles},
 
-	"send-heartbeat":   {body: `{"status": "pass", "output": "12 jobs in the queue"}`},
+	"send-heartbeat":   {body: `{"status": "pass", "output": "12 tasks in the queue"}`},
 	"protect-instance": {body: `{"for": "30m"}`},
 	"release-shards":   {body: `{"shards": [{"shard": 3, "epoch": 1}]}`},
 

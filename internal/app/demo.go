@@ -85,7 +85,7 @@ needs Linux, leaves nothing running, and fails if any request fails or any key i
 	}
 	cmd.Flags().StringVar(&o.Page, "page", "", "file to write the backtest report to (default: a temporary file)")
 	cmd.Flags().BoolVar(&ui, "ui", false, "run the demo in the browser, with a button to kill the leader")
-	cmd.Flags().BoolVar(&noOpen, "no-open", false, "like --ui, but print the link instead of opening a browser")
+	cmd.Flags().BoolVar(&noOpen, "no-open", false, "like --ui, but print the URL instead of opening a browser")
 	cmd.AddCommand(composeDemoCommand(&o), shards, locks, fleet)
 	cmd.PersistentFlags().StringVar(&o.Dir, "dir", "", "directory for the nodes' data and logs, kept after the demo (default: a temporary directory)")
 	return cmd

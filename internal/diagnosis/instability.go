@@ -135,7 +135,7 @@ func nodeKeepsRestarting(d *diagnosis) {
 func nodeKeepsDroppingOut(d *diagnosis) {
 	for _, n := range d.nodes {
 		if count, is := n.dropouts.frequent(d.Now, frequentDropouts); is {
-			d.report(n.name, n.dropouts.Since, "check its network link, and whether its machine freezes or is overloaded; to move its work away: paceline node drain "+n.name,
+			d.report(n.name, n.dropouts.Since, "check its network connection, and whether its machine freezes or is overloaded; to move its work away: paceline node drain "+n.name,
 				"node %s is unstable: it has lost contact with the leader at least %d times in 5 minutes, for 3 s or more", n.name, count)
 		}
 	}

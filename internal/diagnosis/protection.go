@@ -77,7 +77,7 @@ func rolloutHeld(d *diagnosis) {
 		}
 
 		if since, hasLasted := d.lasted(heldUp, g.Name, usualProtection); hasLasted {
-			d.report(g.Name, since, "a worker should lift its protection between jobs; to stop it although it is busy: paceline instance unprotect "+ids[0],
+			d.report(g.Name, since, "a worker should lift its protection between tasks; to stop it although it is busy: paceline instance unprotect "+ids[0],
 				"the rollout of group %s waits for %s", g.Name, DescribeHoldingUp(ids))
 		}
 	}

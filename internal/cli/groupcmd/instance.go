@@ -158,7 +158,7 @@ func instanceProtect(env *command.Env) *cobra.Command {
 			}
 
 			if p.AwaitedBy != "" {
-				env.Out.Notef("note: a %s of group %s waits for this instance; when its job is done: paceline instance unprotect %s",
+				env.Out.Notef("note: a %s of group %s waits for this instance; when its task is done: paceline instance unprotect %s",
 					strings.ReplaceAll(p.AwaitedBy, "_", "-"), p.Group, p.ID)
 			}
 

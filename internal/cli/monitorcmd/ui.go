@@ -49,7 +49,7 @@ func UICommand(env *command.Env) *cobra.Command {
 			}
 			return nil
 		})
-	cmd.Flags().BoolVar(&noOpen, "no-open", false, "print the link instead of opening a browser; safer on a shared machine")
+	cmd.Flags().BoolVar(&noOpen, "no-open", false, "print the URL instead of opening a browser; safer on a shared machine")
 	cmd.Flags().IntVar(&port, "port", 0, "local port to serve the UI on (default: a free port)")
 	return cmd
 }
@@ -75,7 +75,7 @@ func (u UI) Start(ctx context.Context, c *client.Client) (<-chan error, error) {
 	if u.Demo != nil {
 		link += "&demo"
 	}
-	_, _ = output.Printf(u.Out, "the web UI is at %s\nthe link works only once, and the UI is available while this command runs; press Ctrl-C to stop\n", link)
+	_, _ = output.Printf(u.Out, "the web UI is at %s\nthe URL works only once, and the UI is available while this command runs; press Ctrl-C to stop\n", link)
 	if !u.NoOpen {
 		openBrowser(link)
 	}
@@ -145,7 +145,7 @@ func (d *uiGateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		d.sessions.End(r, time.Now())
 		w.WriteHeader(http.StatusNoContent)
 	case !signedIn && !isUIFile(r):
-		refuse(w, http.StatusUnauthorized, fsm.Unauthorized, "this link was already used or belongs to an earlier session; run `paceline ui` again")
+		refuse(w, http.StatusUnauthorized, fsm.Unauthorized, "this URL was already used or belongs to an earlier session; run `paceline ui` again")
 	case d.demo != nil && strings.HasPrefix(r.URL.Path, "/demo/"):
 		d.demo.ServeHTTP(w, r)
 	default:
@@ -170,7 +170,7 @@ func (d *uiGateway) signIn(w http.ResponseWriter, r *http.Request) {
 	}
 	d.mu.Unlock()
 	if !good {
-		refuse(w, http.StatusUnauthorized, fsm.Unauthorized, "this link was already used; run `paceline ui` again")
+		refuse(w, http.StatusUnauthorized, fsm.Unauthorized, "this URL was already used; run `paceline ui` again")
 		return
 	}
 	session := client.SignedIn{Session: d.sessions.Begin(w, r, struct{}{}, time.Now())}

@@ -87,7 +87,7 @@ func policyFields(cmd *cobra.Command) *spec.Fields {
 	f.Text(cmd, "query", "query", "Prometheus query that provides the metric")
 	f.Duration(cmd, "query-interval", "queryInterval", "time between two runs of --query, at most 10m (default: every evaluation)")
 	f.Duration(cmd, "query-timeout", "queryTimeout", "how long --query may take, at most 1m (default 1s)")
-	f.Text(cmd, "formula", "formula", "formula that computes the metric from other metrics, such as 'requests + 5 * jobs'")
+	f.Text(cmd, "formula", "formula", "formula that computes the metric from other metrics, such as 'requests + 5 * tasks'")
 	f.Integer(cmd, "fallback", "fallback.size", "size to propose when the metric has been missing for --fallback-after")
 	f.Duration(cmd, "fallback-after", "fallback.after", "how long the metric must be missing before --fallback applies (default 5m)")
 	f.Number(cmd, "target", "target", "capacity per instance, in units of the metric; headroom is added")

@@ -100,7 +100,7 @@ const FIELDS = [
   field('query', 'query', 'Prometheus query', MEASURED, { rare: true }),
   field('queryInterval', 'query-interval', 'Run the query every', MEASURED, { rare: true, placeholder: '5s' }),
   field('queryTimeout', 'query-timeout', 'Query timeout', MEASURED, { rare: true, placeholder: '1s' }),
-  field('formula', 'formula', 'Formula', MEASURED, { rare: true, placeholder: 'requests + 5 * jobs' }),
+  field('formula', 'formula', 'Formula', MEASURED, { rare: true, placeholder: 'requests + 5 * tasks' }),
   field('fallback.size', 'fallback', 'Fallback size (no data)', MEASURED, { ...whole, rare: true }),
   field('fallback.after', 'fallback-after', 'Fall back after', MEASURED, { rare: true, placeholder: '5m' }),
 ]
