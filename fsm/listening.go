@@ -18,7 +18,7 @@ type Listening struct {
 func (i *Instance) ListeningPorts() []int { return valueOr(i.Listening, Listening{}).Ports }
 
 // recordListening stores the list of a report, unless that is nil. It drops numbers that are no ports, because a relay
-// that cannot open one of its ports confirms none.
+// of 0.4.0 that cannot open one of its ports confirms none.
 func (i *Instance) recordListening(reported *Listening) {
 	if reported == nil {
 		return
