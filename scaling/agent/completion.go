@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -12,6 +13,10 @@ import (
 // exitPatience is how long after an exit the node must still be up, if the driver cannot confirm exits. Servers also
 // exit with status 0 when their machine shuts down.
 const exitPatience = 3 * time.Second
+
+// serverAge is how long an instance must have run, with an open port, to count as a server. No exit of a server is final,
+// because the engine does not see a signal that was sent on the machine itself.
+const serverAge = time.Hour
 
 // exitConfirmer is a driver that can find out whether an instance has exited of its own accord.
 type exitConfirmer interface {
@@ -48,6 +53,10 @@ func (w *worker) mayHaveCompleted() bool {
 
 // confirmExit takes a few seconds, and returns an error if something else may have caused the instance's exit.
 func (w *worker) confirmExit(ctx context.Context) error {
+	if row := w.rowOrEmpty(); len(row.ListeningPorts()) > 0 && time.Since(row.LaunchedAt) > serverAge {
+		return errors.New("it has run for over an hour and listens on a port, like a server")
+	}
+
 	if d, canConfirm := w.driver.(exitConfirmer); canConfirm {
 		if err := d.ConfirmExit(ctx, w.id); err != nil {
 			return err

@@ -36,6 +36,14 @@ func TestOnlyAnExitThatNobodyCausedIsFinal(t *testing.T) {
 			end(w, clean)
 		}
 	}
+	listensFor := func(age time.Duration) func(*world) {
+		return func(w *world) {
+			report := fsm.InstanceReport{ID: "i1", State: fsm.Running, Listening: &fsm.Listening{Ports: []int{5432}}}
+			w.Must(fsm.ReportInstances{Node: node, NodeIncarnation: w.epoch, Reports: []fsm.InstanceReport{report}})
+			w.pass(age)
+			end(w, clean)
+		}
+	}
 
 	for name, c := range map[string]struct {
 		happens              func(*world)
@@ -46,6 +54,8 @@ func TestOnlyAnExitThatNobodyCausedIsFinal(t *testing.T) {
 		"an unknown status": {happens: func(w *world) { end(w, driver.Exit{}) }},
 		"with its engine":   {happens: func(w *world) { end(w, driver.Exit{Known: true, NodeFault: true}) }, nodeFault: true},
 		"confirmed":         {happens: judged(nil), completes: true},
+		"a brief listener":  {happens: listensFor(time.Minute), completes: true},
+		"an old server":     {happens: listensFor(61 * time.Minute)},
 		"a signal":          {happens: judged(errors.New("it was stopped by a signal"))},
 		"an engine's stop":  {happens: judged(fsm.Errorf(fsm.Unavailable, "docker engine", "", "is not responding")), nodeFault: true},
 		"during a reboot": {nodeFault: true, happens: func(w *world) {

@@ -83,7 +83,7 @@ func readProject(ctx context.Context, out *output.Printer, c *client.Client, nam
 		}
 
 		m := &member{Group: &item.Group, service: strings.TrimPrefix(item.Name, name+"-"), isOrphan: files != nil}
-		m.hasCompleted = item.Status.Completed > 0 && item.Status.Current == 0
+		m.hasCompleted = item.Status.Completed >= max(item.Desired, 1) && item.Status.Current == 0
 		for _, s := range p.services() {
 			if s.Group == item.Name {
 				m.service, m.isOrphan = s.Name, false
