@@ -1,4 +1,4 @@
-package portstream
+package portstream_test
 
 import (
 	"bytes"
@@ -18,6 +18,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/node/portstream"
 	"github.com/pacelinehq/paceline/internal/testing/eventually"
 )
 
@@ -29,7 +30,7 @@ var shopDB = fsm.Group{Name: "shop-db", Template: "shop-db", Project: "shop", Al
 type scene struct {
 	*fsmtest.Cluster
 	t      *testing.T
-	n1, n2 *Streams
+	n1, n2 *portstream.Streams
 	// servers has the container's end of each connection, and stream is the newest stream.
 	servers chan *net.TCPConn
 	stream  atomic.Pointer[net.TCPConn]
@@ -42,15 +43,15 @@ func newScene(t *testing.T) *scene {
 	s.Node(fsm.Node{Name: "n2"})
 	s.RunListening(shopDB, "db", "n2", 9000)
 
-	s.n1 = New(Config{Node: "n1", Cluster: s, Logger: slog.New(slog.DiscardHandler)})
-	s.n2 = New(Config{Node: "n2", Cluster: s, DialInstance: s.dialInstance, Logger: slog.New(slog.DiscardHandler)})
+	s.n1 = portstream.New(portstream.Config{Node: "n1", Cluster: s, Logger: slog.New(slog.DiscardHandler)})
+	s.n2 = portstream.New(portstream.Config{Node: "n2", Cluster: s, DialInstance: s.dialInstance, Logger: slog.New(slog.DiscardHandler)})
 	t.Cleanup(s.n1.Close)
 	t.Cleanup(s.n2.Close)
 	return s
 }
 
 func (s *scene) DialPortStream(ctx context.Context, _ string) (net.Conn, error) {
-	accepted, dialled, err := loopbackPair(ctx)
+	accepted, dialled, err := portstream.LoopbackPair(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +61,7 @@ func (s *scene) DialPortStream(ctx context.Context, _ string) (net.Conn, error) 
 }
 
 func (s *scene) dialInstance(ctx context.Context, _ string, _ int) (*net.TCPConn, error) {
-	accepted, dialled, err := loopbackPair(ctx)
+	accepted, dialled, err := portstream.LoopbackPair(ctx)
 	if err == nil {
 		s.servers <- accepted
 	}
@@ -97,7 +98,7 @@ func (s *scene) wantRefusal(id string, port int) {
 
 func (s *scene) wantNoStreams() {
 	s.t.Helper()
-	eventually.True(s.t, "all streams have ended", func() bool { return s.n1.numOpen()+s.n2.numOpen() == 0 })
+	eventually.True(s.t, "all streams have ended", func() bool { return s.n1.NumOpen()+s.n2.NumOpen() == 0 })
 }
 
 func must(t *testing.T, err error) {
@@ -200,14 +201,11 @@ func TestOnlyListedPortsOfOwnInstancesAreReached(t *testing.T) {
 }
 
 func TestStreamsAreLimited(t *testing.T) {
-	for name, limitOf := range map[string]func(*scene) *limit{
-		"dialled":      func(s *scene) *limit { return &s.n1.dialled },
-		"accepted":     func(s *scene) *limit { return &s.n2.accepted },
-		"per instance": func(s *scene) *limit { return &s.n2.perInstance },
-	} {
+	for _, name := range []string{"streams from other nodes", "streams to one instance", "streams to other nodes"} {
 		t.Run(name, func(t *testing.T) {
 			s := newScene(t)
-			limitOf(s).max = 1
+			s.n1.LimitToOne(name)
+			s.n2.LimitToOne(name)
 			client, _ := s.connect()
 			s.wantRefusal("db", 9000)
 
@@ -220,7 +218,7 @@ func TestStreamsAreLimited(t *testing.T) {
 
 // silentCluster has nodes that never finish a handshake.
 type silentCluster struct {
-	Cluster
+	portstream.Cluster
 	handshakes atomic.Int64
 }
 
@@ -233,7 +231,7 @@ func (c *silentCluster) DialPortStream(ctx context.Context, _ string) (net.Conn,
 func TestHandshakesWithOneNodeTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &silentCluster{}
-		s := New(Config{Node: "n1", Cluster: c})
+		s := portstream.New(portstream.Config{Node: "n1", Cluster: c})
 		defer s.Close()
 
 		for _, node := range []string{"n2", "n3"} {
@@ -242,7 +240,7 @@ func TestHandshakesWithOneNodeTakeTurns(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		if n := c.handshakes.Load(); n != 2*maxHandshakes {
+		if n := c.handshakes.Load(); n != 2*portstream.MaxHandshakes {
 			t.Errorf("%d handshakes with two nodes are under way", n)
 		}
 	})
