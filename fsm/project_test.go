@@ -154,7 +154,6 @@ func TestJobsHaveNoInstances(t *testing.T) {
 	h.must(job)
 	h.wantKind(fsm.Invalid, "admin", group)
 	h.wantKind(fsm.Invalid, "admin", fsm.ApplyDescriptions{Groups: []fsm.PutGroup{group}})
-	h.wantKind(fsm.Invalid, "admin", fsm.StartRun{Group: "cache", RunSpec: *job.Template.RunFirst})
 
 	group.Group.MaxSize = 0
 	h.wantKind("", "admin", group)

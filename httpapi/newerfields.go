@@ -136,7 +136,7 @@ func (n *newerFields) isSection(t reflect.Type, stored any) bool {
 // elementKeys names the field that identifies an element, for each type of which a resource has a list.
 var elementKeys = map[string]string{
 	"Dependency": "group", "FileMount": "path", "Link": "group", "Listener": "port",
-	"Step": "threshold", "Tmpfs": "path", "VolumeMount": "name",
+	"Step": "threshold", "Tmpfs": "path", "Ulimit": "name", "VolumeMount": "name",
 }
 
 // keepInList pairs the elements that have the same key, in order.
