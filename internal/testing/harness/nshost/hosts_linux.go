@@ -96,16 +96,19 @@ func (h *Hosts) start(ctx context.Context, binary string) (err error) {
 	}
 
 	for _, m := range h.All {
-		err := m.first.Await(ctx, engineLimit, func() error {
-			// The link is made after the host has its own /run. Before that, docker would reach the real machine's engine.
-			_, err := m.Run(ctx, "test -L /usr/local/sbin/sudo && docker version")
-			return err
-		})
-		if err != nil {
+		if err := m.awaitEngine(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (m *Host) awaitEngine(ctx context.Context) error {
+	return m.first.Await(ctx, engineLimit, func() error {
+		// The link is made after the host has its own /run. Before that, docker would reach the real machine's engine.
+		_, err := m.Run(ctx, "test -L /usr/local/sbin/sudo && docker version")
+		return err
+	})
 }
 
 func (m *Host) start(ctx context.Context, binary string) (err error) {
