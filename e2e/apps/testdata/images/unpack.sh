@@ -11,10 +11,13 @@ cache=$1
 shift
 
 # Packages that only maintainer scripts and unused features need.
-unneeded='^(adduser|apache2.*|debconf|dpkg|init-system-helpers|libapache2.*|libllvm.*|libperl.*|libz3.*|locales|logrotate|passwd|perl.*|python3.*|libpython3.*|ucf|usrmerge|cron.*|systemd.*|iproute2)$'
+unneeded='^(adduser|apache2.*|debconf|dpkg|init-system-helpers|libapache2.*|libllvm.*|libperl.*|libz3.*|locales|logrotate|passwd|perl.*|ucf|usrmerge|cron.*|systemd.*|iproute2)$'
 
-# closure LIST prints the packages that an empty system needs for those of a list.
+# closure LIST prints the packages that an empty system needs for those of a list. Python is left out, unless the list names it.
 closure() {
+  local unneeded=$unneeded
+  grep -qw python3 "$1" || unneeded+='|^(lib)?python3'
+
   xargs -a "$1" apt-get install --simulate --no-install-recommends -o Dir::State::status=/dev/null -o Dir::Cache::pkgcache= |
     awk '$1 == "Inst" { print $2 }' | grep -Ev "$unneeded" | sort
 }
