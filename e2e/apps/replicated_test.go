@@ -73,7 +73,7 @@ func startReplicatedSet(t *testing.T, recipe setRecipe) *replicatedSet {
 	s.copyRecipe(t)
 	s.writeVersion(t, "")
 
-	t.Cleanup(func() { s.explainFailure(t) })
+	defer s.explainFailure(t)
 	s.run(t, pageBlock(t, s.heading))
 	s.settle(t)
 	return s
@@ -135,6 +135,7 @@ func (s *replicatedSet) await(t *testing.T, what string, check func() error) {
 // phase runs a subtest. Each begins and ends with a whole set, so it can run alone, but not after a failure.
 func (s *replicatedSet) phase(t *testing.T, name string, run func(*testing.T)) {
 	if !t.Run(name, run) {
+		s.explainFailure(t)
 		t.FailNow()
 	}
 }

@@ -76,7 +76,12 @@ func (r *sentinelSet) addKeys(t *testing.T, from []*host) {
 			return nil
 		})
 
-		if got := strings.Fields(r.run(t, cli+" keys '*' | sort")); !slices.Equal(got, r.keys) {
+		var listed string
+		r.await(t, "a read from "+i.Group, func() (err error) {
+			listed, err = r.try(cli + " keys '*' | sort")
+			return err
+		})
+		if got := strings.Fields(listed); !slices.Equal(got, r.keys) {
 			t.Fatalf("%s finds the keys %v, want %v", i.Group, got, r.keys)
 		}
 	}
