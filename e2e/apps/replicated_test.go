@@ -17,6 +17,8 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/internal/testing/harness/nshost"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
@@ -121,13 +123,8 @@ func (s *replicatedSet) run(t *testing.T, script string) string {
 
 func (s *replicatedSet) await(t *testing.T, what string, check func() error) {
 	t.Helper()
-	if err := poll(s.hosts.ctx, 2*patience, func() error {
-		err := check()
-		if err != nil {
-			time.Sleep(time.Second) // most checks start processes, which would slow the hosts down
-		}
-		return err
-	}); err != nil {
+	// Most checks start processes, so more frequent ones would slow the hosts down.
+	if err := harness.Poll(s.hosts.ctx, 2*patience, time.Second, check); err != nil {
 		t.Fatalf("waiting for %s: %v", what, err)
 	}
 }
@@ -243,11 +240,10 @@ func (s *replicatedSet) fewestWorking(operate func()) int {
 	result := make(chan int, 1)
 	go func() {
 		fewest := 3
-		for ctx.Err() == nil {
+		for async.Sleep(ctx, 500*time.Millisecond) {
 			if members, err := observer.working(); err == nil {
 				fewest = min(fewest, len(members))
 			}
-			time.Sleep(500 * time.Millisecond)
 		}
 		result <- fewest
 	}()

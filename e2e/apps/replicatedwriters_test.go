@@ -14,6 +14,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/async"
 )
 
 const (
@@ -64,7 +66,10 @@ func writerNames(on ...*host) []string {
 
 // dialApplication connects to the host's own instance, from within the host.
 func dialApplication(m *host) (conn net.Conn, err error) {
-	time.Sleep(2 * time.Second) // the lookup starts a process, and fails for as long as the host is off
+	// The lookup starts a process, and fails for as long as the host is off, so it must be rare.
+	if !async.Sleep(m.hosts.ctx, 2*time.Second) {
+		return nil, m.hosts.ctx.Err()
+	}
 
 	running, err := listInstances(m, "shop-web --state running --node "+m.name)
 	if len(running) == 0 {
@@ -79,14 +84,13 @@ func dialApplication(m *host) (conn net.Conn, err error) {
 }
 
 func (w *rowWriters) write(ctx context.Context, web *http.Client, name string) {
-	for ctx.Err() == nil {
+	for async.Sleep(ctx, writePause) {
 		row := w.lastRow.Add(1)
 		if err := putRow(ctx, web, row); err != nil {
 			w.add(entry{Host: name, Error: time.Now().Format(time.TimeOnly) + " " + err.Error()})
 		} else {
 			w.add(entry{Host: name, Row: row, At: unixSeconds(time.Now())})
 		}
-		time.Sleep(writePause)
 	}
 }
 
