@@ -359,7 +359,7 @@ func (s *replicatedSet) restoreBackup(t *testing.T, saved fsm.Instance) {
 	s.desk = s.hosts.workstation()
 	script := s.asFirstMember(pageBlock(t, "Restore the whole set"), saved)
 
-	restore := regexp.MustCompile(`paceline backup restore .*`).FindString(script)
+	restore := regexp.MustCompile(`paceline backup restore [^&\n]*`).FindString(script)
 	if _, err := s.try(restore); err == nil || !strings.Contains(err.Error(), "set "+s.set) {
 		t.Fatalf("a restore beside the running members: got %v, want a refusal that names the set", err)
 	}

@@ -30,6 +30,7 @@ func TestReplicatedPostgres(t *testing.T) {
 	p := &patroniSet{replicatedSet: s, writers: startRowWriters(t, s.hosts)}
 	p.checkRows(t)
 
+	p.phase(t, "authentication", p.refuseAnonymousClients)
 	p.phase(t, "deploy", func(t *testing.T) { p.expectPromotions(t, 1, func() { p.deployNextVersion(t) }) })
 	p.phase(t, "secret", p.rotatePassword)
 	p.phase(t, "crashing", p.deployCrashingVersion)
@@ -42,6 +43,13 @@ func TestReplicatedPostgres(t *testing.T) {
 		p.phase(t, fault.name, func(t *testing.T) { p.loseEachMachine(t, fault) })
 	}
 	p.phase(t, "planted", p.plantViolations)
+}
+
+// refuseAnonymousClients calls PostgreSQL, Patroni's API and etcd of another member without a password or certificate.
+func (p *patroniSet) refuseAnonymousClients(t *testing.T) {
+	p.run(t, `paceline exec shop-db1 -- sh -c 'psql -w -h db2 -c "" 2>&1 | grep "no password supplied" &&
+		curl -s -o /dev/null -w "%{http_code}" -X POST http://db2:8008/reload | grep 401 &&
+		! curl -sk -m 5 https://db2:2381/version && ! curl -sk -m 5 https://db2:2380/version'`)
 }
 
 // sql runs a statement on the primary.

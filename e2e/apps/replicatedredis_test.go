@@ -29,6 +29,9 @@ func TestReplicatedRedis(t *testing.T) {
 		})
 	}
 
+	phase("authentication", func(t *testing.T) {
+		r.run(t, `for port in 6379 26379; do paceline exec cache-redis1 -- redis-cli -h redis2 -p $port ping | grep NOAUTH; done`)
+	})
 	phase("deploy", r.deployNextVersion)
 	for _, fault := range machineFaults {
 		phase(fault.name, func(t *testing.T) { r.loseMaster(t, fault) })

@@ -21,7 +21,8 @@ bootstrap:
     postgresql:
       use_pg_rewind: true
       parameters:
-        max_slot_wal_keep_size: 10GB  # A member that is away must not fill the primary's disk.
+        wal_keep_size: 4GB  # Patroni drops the slot of a member that is away, so that member can catch up only from these files.
+        max_slot_wal_keep_size: 10GB  # A stuck member must not fill the primary's disk.
 
 postgresql:
   listen: 0.0.0.0:5432
