@@ -49,3 +49,15 @@ var CheckedPorts = checkedPorts
 func AnyOf(a, b func(context.Context) (int, error)) func(context.Context) (int, error) {
 	return anyOf([]probeFunc{a, b})
 }
+
+// PortReports limits how often an instance's ports are reported.
+type PortReports = portReports
+
+// PortsSlowEvery is the pause between two reports once the prompt ones are spent.
+const PortsSlowEvery = portsSlowEvery
+
+func (r *portReports) Record(found fsm.Listening, now time.Time) bool { return r.record(found, now) }
+
+func (r *portReports) IsRepeat(found fsm.Listening, now time.Time) bool {
+	return r.isRepeat(found, now)
+}

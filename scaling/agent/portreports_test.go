@@ -1,14 +1,15 @@
-package agent
+package agent_test
 
 import (
 	"testing"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/agent"
 )
 
 func TestPromptPortReportsRefill(t *testing.T) {
-	var reports portReports
+	var reports agent.PortReports
 	now := time.Unix(1000, 0)
 
 	for _, step := range []struct {
@@ -17,7 +18,7 @@ func TestPromptPortReportsRefill(t *testing.T) {
 	}{{0, 20}, {30 * time.Second, 3}, {time.Hour, 20}} {
 		now = now.Add(step.pause)
 		sent := 1
-		for sent < 100 && !reports.record(fsm.Listening{Ports: []int{sent}}, now) {
+		for sent < 100 && !reports.Record(fsm.Listening{Ports: []int{sent}}, now) {
 			sent++
 		}
 
@@ -28,17 +29,17 @@ func TestPromptPortReportsRefill(t *testing.T) {
 }
 
 func TestAListOfPortsIsRepeatedOnlySlowly(t *testing.T) {
-	var reports portReports
+	var reports agent.PortReports
 	now, web := time.Unix(1000, 0), fsm.Listening{Ports: []int{80}}
-	reports.record(web, now)
+	reports.Record(web, now)
 
-	if !reports.isRepeat(web, now.Add(time.Second)) {
+	if !reports.IsRepeat(web, now.Add(time.Second)) {
 		t.Error("the same list is sent again at once")
 	}
-	if reports.isRepeat(fsm.Listening{Ports: []int{81}}, now) {
+	if reports.IsRepeat(fsm.Listening{Ports: []int{81}}, now) {
 		t.Error("another list is held back")
 	}
-	if reports.isRepeat(web, now.Add(portsSlowEvery)) {
+	if reports.IsRepeat(web, now.Add(agent.PortsSlowEvery)) {
 		t.Error("a list that has not arrived is never sent again")
 	}
 }

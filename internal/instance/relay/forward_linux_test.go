@@ -1,4 +1,4 @@
-package relay
+package relay_test
 
 import (
 	"errors"
@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/instance/relay"
 )
 
 // socketPair returns both ends of a loopback connection.
@@ -35,14 +37,15 @@ func socketPair(t *testing.T) (near, far *net.TCPConn) {
 func TestAResetThatAWriteHasTakenIsNoEnd(t *testing.T) {
 	toClient, client := socketPair(t)
 	toServer, server := socketPair(t)
-	p := &pair{client: newSide(toClient), instance: newSide(toServer)}
+	instance, forwardToClient := relay.NewPair(toClient, toServer)
 
-	reset(server)
+	_ = server.SetLinger(0)
+	_ = server.Close()
 	for err := error(nil); err == nil; { // the deadline bounds it
-		_, err = p.instance.writer.Write([]byte("?"))
+		_, err = instance.Write([]byte("?"))
 	}
 
-	p.forward(p.client, p.instance)
+	forwardToClient()
 	if _, err := io.ReadAll(client); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("the client reads %v", err)
 	}

@@ -1,9 +1,11 @@
-package tcpend
+package tcpend_test
 
 import (
 	"io"
 	"testing"
 	"testing/synctest"
+
+	"github.com/pacelinehq/paceline/internal/sys/tcpend"
 )
 
 // blockedSocket holds each write until it gets its outcome.
@@ -15,7 +17,7 @@ func TestAnEndWaitsForTheWriteThatMayHaveTakenAReset(t *testing.T) {
 	for _, outcome := range []error{nil, io.ErrClosedPipe} {
 		synctest.Test(t, func(t *testing.T) {
 			socket := make(blockedSocket)
-			w := NewWriter(socket)
+			w := tcpend.NewWriter(socket)
 			go func() { _, _ = w.Write([]byte("?")) }()
 			synctest.Wait()
 
