@@ -117,7 +117,7 @@ func (p *patroniSet) rotatePassword(t *testing.T) {
 
 // deployCrashingVersion gives Patroni an address on which it cannot listen.
 func (p *patroniSet) deployCrashingVersion(t *testing.T) {
-	p.expectOneMemberHit(t, func() {
+	p.expectOneMemberHit(t, 0, func() {
 		if out, err := p.apply(t, "PATRONI_RESTAPI_LISTEN: nowhere", "--wait"); err == nil {
 			t.Errorf("the apply succeeded:\n%s", out)
 		}
@@ -125,8 +125,9 @@ func (p *patroniSet) deployCrashingVersion(t *testing.T) {
 }
 
 // deployLaggingVersion makes a replica insist on TLS, which the primary lacks. It is healthy, and never catches up.
+// The old file then makes a further version, which is a deploy of all members.
 func (p *patroniSet) deployLaggingVersion(t *testing.T) {
-	p.expectOneMemberHit(t, func() {
+	p.expectOneMemberHit(t, 1, func() {
 		_, err := p.apply(t, "PATRONI_REPLICATION_SSLMODE: require", "")
 		must(t, err)
 		p.await(t, "a member that waits for the updated one", func() error {
@@ -139,22 +140,27 @@ func (p *patroniSet) deployLaggingVersion(t *testing.T) {
 	})
 }
 
-// expectOneMemberHit expects that a deploy replaces instances of one replica, and of no other member.
-func (p *patroniSet) expectOneMemberHit(t *testing.T, deploy func()) {
+// expectOneMemberHit expects that the first version which deploy starts runs in one member only.
+func (p *patroniSet) expectOneMemberHit(t *testing.T, promotions int, deploy func()) {
 	before, err := p.instances()
 	must(t, err)
-	p.expectPromotions(t, 0, func() { p.inTurns(t, deploy) })
+	p.expectPromotions(t, promotions, func() { p.inTurns(t, deploy) })
 
-	after, err := p.instances()
+	launched, err := p.instances()
 	must(t, err)
-	reached := map[string]bool{}
-	for _, i := range after {
-		if !slices.ContainsFunc(before, func(old fsm.Instance) bool { return old.ID == i.ID }) {
-			reached[i.Group] = true
-		}
+	launched = slices.DeleteFunc(launched, func(i fsm.Instance) bool {
+		return slices.ContainsFunc(before, func(old fsm.Instance) bool { return old.ID == i.ID })
+	})
+	if len(launched) == 0 {
+		t.Fatal("the bad version was never launched")
 	}
-	if len(reached) != 1 {
-		t.Errorf("the bad version replaced instances of %v, want one member", reached)
+
+	// IDs sort by time, and the members' templates have the same history, so their version numbers agree.
+	first := slices.MinFunc(launched, func(a, b fsm.Instance) int { return strings.Compare(a.ID, b.ID) })
+	for _, i := range launched {
+		if i.Version == first.Version && i.Group != first.Group {
+			t.Errorf("the bad version reached %s and %s", first.Group, i.Group)
+		}
 	}
 }
 
