@@ -348,7 +348,7 @@ func (s *replicatedSet) saveBackup(t *testing.T) fsm.Instance {
 	primary := s.settle(t)
 	out := s.run(t, "cp ../recovery.key .\n"+pageBlock(t, "Back up and restore"))
 
-	saved := regexp.MustCompile(`(?m)^volume +(\S+):.* of `).FindAllStringSubmatch(out, -1)
+	saved := regexp.MustCompile(`(?m)^volume +(\S+): `).FindAllStringSubmatch(out, -1)
 	if len(saved) != 1 || saved[0][1] != primary.Group {
 		t.Fatalf("want a backup of %s alone:\n%s", primary.Group, out)
 	}
