@@ -65,7 +65,7 @@ func deployedQueries(t *testing.T) (all []promQuery) {
 // The parts of PromQL that the files use. Any other word counts as a metric, and so fails the test.
 var (
 	promGrouping = regexp.MustCompile(`\w+ by \(([^)]*)\)`)
-	promSyntax   = regexp.MustCompile(promGrouping.String() + `|\w+\(|\[.*?\]| (and|or) `)
+	promSyntax   = regexp.MustCompile(promGrouping.String() + `|\w+\(|\[.*?\]| (and|or|unless) `)
 	promSelector = regexp.MustCompile(`\b([A-Za-z_]\w*)(\{.*?"\})?`)
 	promMatcher  = regexp.MustCompile(`(\w+)\s*[=!~]+\s*"(.*?)"`)
 	promTemplate = regexp.MustCompile(`\{\{ ?(?:\$labels\.)?(\w+) ?\}\}`)
