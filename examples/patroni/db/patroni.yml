@@ -4,7 +4,9 @@ scope: db
 restapi:
   listen: 0.0.0.0:8008
 
-etcd3:
+# This is etcd's API version 2. With etcd3, Patroni 3.0.2 renews the leader's key without comparing it. A primary that
+# was frozen then takes the key back from its successor, and the successor's commits are lost.
+etcd:
   host: 127.0.0.1:2379
   use_proxies: true  # Talk only to this member's etcd.
 
