@@ -31,22 +31,28 @@ services:
     depends_on: [server]
 `
 
-func TestASeederCompletesAndAStoppedServerIsReplaced(t *testing.T) {
-	inCI(t)
-	t.Parallel()
+// composeNode starts one node with Docker, and writes a Compose file from a format that takes the image's name.
+func composeNode(t *testing.T, format string) (*fleet, string) {
 	needs(t, "docker", "ldd")
 	if err := exec.Command("docker", "info").Run(); err != nil {
 		t.Skipf("no Docker engine answers: %v", err)
 	}
 
 	file := filepath.Join(t.TempDir(), "compose.yaml")
-	must(t, os.WriteFile(file, fmt.Appendf(nil, completionFile, serveImage(t)), 0o600))
+	must(t, os.WriteFile(file, fmt.Appendf(nil, format, serveImage(t)), 0o600))
 	f := running(t, 1, "--docker", "--trust-deployers")
 	owner := ownerFilter(f.nodes[0])
 	t.Cleanup(func() {
 		f.shutDown()
 		harness.RemoveContainers(t, owner)
 	})
+	return f, file
+}
+
+func TestASeederCompletesAndAStoppedServerIsReplaced(t *testing.T) {
+	inCI(t)
+	t.Parallel()
+	f, file := composeNode(t, completionFile)
 
 	// await waits until a group's instances, oldest first, are in some states, and returns the first one.
 	await := func(group, want string) (first fsm.Instance) {

@@ -3,14 +3,8 @@
 package e2e_test
 
 import (
-	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 const dayFile = `
@@ -34,19 +28,7 @@ volumes: {data: }
 
 func TestComposeVerbsKeepTheDataThroughADay(t *testing.T) {
 	full(t)
-	needs(t, "docker", "ldd")
-	if err := exec.Command("docker", "info").Run(); err != nil {
-		t.Skipf("no Docker engine answers: %v", err)
-	}
-
-	file := filepath.Join(t.TempDir(), "compose.yaml")
-	must(t, os.WriteFile(file, fmt.Appendf(nil, dayFile, serveImage(t)), 0o600))
-	f := running(t, 1, "--docker", "--trust-deployers")
-	owner := ownerFilter(f.nodes[0])
-	t.Cleanup(func() {
-		f.shutDown()
-		harness.RemoveContainers(t, owner)
-	})
+	f, file := composeNode(t, dayFile)
 
 	for _, step := range []struct{ args, prints string }{
 		{"up|-d", "created"},
