@@ -42,7 +42,7 @@ func TestComposeVerbsKeepTheDataThroughADay(t *testing.T) {
 		{"exec|db|/bin/cat|/data/row", "kept"},
 		{"down|-v|--yes", "1 volume deleted"},
 		{"up|--wait", "created"},
-		{"exec|db|/bin/sh|-c|test -e /data/row || echo empty", "empty"},
+		{"exec|db|/bin/sh|-c|test ! -e /data/row && echo empty", "empty"},
 	} {
 		args := append([]string{"--endpoint", f.nodes[0].api(), "compose", "-f", file}, strings.Split(step.args, "|")...)
 		out, code := paceline(t.Context(), args...)
