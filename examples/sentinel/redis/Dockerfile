@@ -4,6 +4,5 @@ COPY bin /usr/local/bin
 RUN install -d -o redis /data
 USER redis
 WORKDIR /data
-# Redis, Sentinel, and the port that is open while a member is new.
-EXPOSE 6379 26379 6380
+EXPOSE 6379 26379
 CMD ["start"]
