@@ -68,7 +68,7 @@ func scriptCommands() map[string]func(*testscript.TestScript, bool, []string) {
 		"pricedpool": pricedPool, "reshard": reshard, "execcode": execCode,
 
 		"advance": advance, "rounds": rounds, "report": report, "launch": launch, "forget": forget, "broken": broken, "run": run, "code": code, "follows": follows, "unheard": unheard,
-		"webhooks": webhooks, "undelivered": undelivered, "watch": advanceWatch, "ca": ca, "oldnode": oldnode,
+		"webhooks": webhooks, "undelivered": undelivered, "watch": advanceWatch, "ca": ca, "oldnode": oldnode, "oldcluster": oldCluster,
 		"volumes": volumes, "image": image, "hostile": hostile, "tame": tame, "sweep": sweep, "machines": machines, "planned": planned,
 	}
 }
@@ -139,6 +139,25 @@ func setup(e *testscript.Env, change func(*httpapi.Config)) error {
 
 func clusterOf(ts *testscript.TestScript) *httpapitest.Cluster {
 	return ts.Value(clusterKey{}).(*httpapitest.Cluster)
+}
+
+// oldcluster LEVEL sends the following commands to an empty cluster at a feature level.
+func oldCluster(ts *testscript.TestScript, _ bool, args []string) {
+	level, err := strconv.Atoi(args[0])
+	ts.Check(err)
+	cluster := httpapitest.NewAt("n1", level)
+	cluster.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))
+	status := func() client.ClusterStatus {
+		st := cluster.Status()
+		st.FeatureLevel = level
+		return st
+	}
+	s, err := httpapi.New(httpapi.Config{Open: httpapitest.Open, Node: "n1", Version: "test", Cluster: cluster, Status: status, Volumes: &httpapitest.Disks{Cluster: cluster}})
+	ts.Check(err)
+
+	node := httptest.NewServer(s)
+	ts.Defer(node.Close)
+	ts.Setenv("PACELINE_ENDPOINTS", node.URL)
 }
 
 // report ID STATE [HEALTH] says as the node what became of an instance.

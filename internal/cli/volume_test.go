@@ -3,6 +3,7 @@ package cli_test
 import (
 	"context"
 	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/rogpeppe/go-internal/testscript"
@@ -89,11 +90,17 @@ func failVolumeNode(c *httpapitest.Cluster, group string) *fsm.VolumeSet {
 type registry struct {
 	cluster         *httpapitest.Cluster
 	volumes, pulled sync.Map // by image
+	digests         sync.Map // by tag
 }
 
 type registryKey struct{}
 
-func (*registry) ResolveImage(_ context.Context, image string) (string, error) { return image, nil }
+func (r *registry) ResolveImage(_ context.Context, image string) (string, error) {
+	if digest, isTagged := r.digests.Load(image); isTagged {
+		return image + "@" + digest.(string), nil
+	}
+	return image, nil
+}
 
 func (*registry) ResolvePrivateImage(_ context.Context, image string, _ *fsm.Secret) (string, error) {
 	return image, nil
@@ -108,12 +115,16 @@ func (r *registry) ImageVolumes(_ context.Context, group string, t *fsm.Template
 	return declared.([]string), true
 }
 
-// image push IMAGE PATH… adds an image that declares each path as a VOLUME; image pull IMAGE brings it to the nodes.
+// image push IMAGE PATH… adds an image that declares each path as a VOLUME; image pull IMAGE brings it to the nodes;
+// image tag IMAGE DIGIT points its tag at the digest that repeats the digit.
 func image(ts *testscript.TestScript, _ bool, args []string) {
 	r := ts.Value(registryKey{}).(*registry)
-	if args[0] == "pull" {
+	switch args[0] {
+	case "pull":
 		r.pulled.Store(args[1], true)
-		return
+	case "tag":
+		r.digests.Store(args[1], fsm.DigestPrefix+strings.Repeat(args[2], 64))
+	default:
+		r.volumes.Store(args[1], args[2:])
 	}
-	r.volumes.Store(args[1], args[2:])
 }

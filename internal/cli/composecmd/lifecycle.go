@@ -11,7 +11,6 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli/await"
 	"github.com/pacelinehq/paceline/internal/cli/rolloutcmd"
-	"github.com/pacelinehq/paceline/internal/cli/runcmd"
 	"github.com/pacelinehq/paceline/internal/compose"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
@@ -26,18 +25,13 @@ func (v *verbs) stop() *cobra.Command {
 			if err := p.stop(ctx, members); err != nil {
 				return err
 			}
-
-			for _, m := range members {
-				if crons, _ := runcmd.CronNames(ctx, p.client, []string{m.Name}); len(crons) > 0 { // only for a note
-					p.out.Notef("note: the crons of service %s still run; see: paceline cron list %s", m.service, m.Name)
-				}
-			}
 			return p.out.Say("project %s: %s stopped", p.name, countServers(members))
 		})
 	cmd.Long = cmd.Short + `.
 
 Dependents stop first. A service stays stopped, whatever its minimum size and its policies, until
-start, restart, up or an apply. A task or a one-off run that is under way continues.`
+start, restart, up or an apply. Its crons are paused until then, but an apply resumes only those that
+are in the files. A task, a cron's command or a one-off run that is under way continues.`
 	return cmd
 }
 
@@ -48,15 +42,18 @@ func (v *verbs) start() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := p.start(ctx, members, patience); err != nil {
+
+			members = p.withStoppedDependencies(members)
+			if err := p.start(ctx, members); err != nil {
 				return err
 			}
 			return p.out.Say("project %s: %s started", p.name, countServers(members))
 		})
 	cmd.Long = cmd.Short + `.
 
-Each service starts once those that it depends on are healthy, and one that has completed runs again.
-To apply changes of the files, use up.`
+It first starts the stopped services that the named ones depend on, and waits until they are healthy.
+A service that has completed runs again, and the crons that stop has paused are resumed. To apply
+changes of the files, use up.`
 	return cmd
 }
 
@@ -89,8 +86,14 @@ func servers(members []*member) []*member {
 
 func countServers(members []*member) string { return format.Count(len(servers(members)), "service") }
 
-// stop stops members, dependents first, and waits until their containers are gone.
+// stop pauses the crons of members, stops the members, dependents first, and waits until their containers are gone.
 func (p *project) stop(ctx context.Context, members []*member) error {
+	for _, m := range members {
+		if err := p.pauseCrons(ctx, m); err != nil {
+			return err
+		}
+	}
+
 	for _, wave := range slices.Backward(p.waves(servers(members))) {
 		var meta client.Meta
 		for _, m := range wave {
@@ -101,20 +104,23 @@ func (p *project) stop(ctx context.Context, members []*member) error {
 				return err
 			}
 		}
-		if err := p.awaitWave(ctx, wave, "stopped", patience, meta.Index); err != nil {
+		if err := p.awaitWave(ctx, wave, "stopped", meta.Index); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// start gives stopped members their size again, dependents last, and waits at most span for each of them to be healthy.
+// start gives stopped members their crons and their size again, dependents last, and waits until they are healthy.
 // Members that have completed run again.
-func (p *project) start(ctx context.Context, members []*member, span time.Duration) error {
+func (p *project) start(ctx context.Context, members []*member) error {
 	for _, wave := range p.waves(members) {
 		var meta client.Meta
 		var started []*member
 		for _, m := range wave {
+			if err := p.resumeCrons(ctx, m); err != nil {
+				return err
+			}
 			if !compose.IsStopped(m.Group) {
 				continue
 			}
@@ -128,7 +134,7 @@ func (p *project) start(ctx context.Context, members []*member, span time.Durati
 			}
 			started = append(started, m)
 		}
-		if err := p.awaitWave(ctx, started, "started", span, meta.Index); err != nil {
+		if err := p.awaitWave(ctx, started, "started", meta.Index); err != nil {
 			return err
 		}
 		if err := p.repeatCompleted(ctx, wave); err != nil {
@@ -139,14 +145,22 @@ func (p *project) start(ctx context.Context, members []*member, span time.Durati
 }
 
 // awaitWave waits until members have their desired size after the write with a log index, and reports each with a word.
-func (p *project) awaitWave(ctx context.Context, wave []*member, word string, span time.Duration, index uint64) error {
+func (p *project) awaitWave(ctx context.Context, wave []*member, word string, index uint64) error {
 	for _, m := range wave {
-		if err := await.Group(ctx, p.out, p.client, m.Name, fsm.Release{}, span, index); err != nil {
+		if err := await.Group(ctx, p.out, p.client, m.Name, fsm.Release{}, p.timeLeft(), index); err != nil {
 			return err
 		}
 		p.out.Notef("%s %s", m.service, word)
 	}
 	return nil
+}
+
+// timeLeft returns how long to wait for one service.
+func (p *project) timeLeft() time.Duration {
+	if p.deadline.IsZero() {
+		return patience
+	}
+	return max(time.Until(p.deadline).Round(time.Millisecond), time.Millisecond)
 }
 
 // restart replaces the containers of members, and starts those that are stopped or have completed, dependents last.
@@ -161,8 +175,13 @@ func (p *project) restart(ctx context.Context, members []*member) error {
 			}
 		}
 
-		if err := p.start(ctx, others, patience); err != nil {
+		if err := p.start(ctx, others); err != nil {
 			return err
+		}
+		for _, m := range sized {
+			if err := p.resumeCrons(ctx, m); err != nil {
+				return err
+			}
 		}
 		if err := p.rollAgain(ctx, sized, "compose restart"); err != nil {
 			return err
@@ -183,6 +202,11 @@ func (p *project) rollAgain(ctx context.Context, members []*member, reason strin
 		rollouts = append(rollouts, r)
 	}
 
+	if !p.deadline.IsZero() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, p.deadline)
+		defer cancel()
+	}
 	follower := rolloutcmd.Follower{Out: p.out.OnStderr(), Client: p.client}
 	for _, r := range rollouts {
 		if err := follower.Follow(ctx, r, meta.Index, fsm.RolloutSucceeded); err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -27,6 +28,8 @@ type project struct {
 	// files is nil if only -p names the project.
 	files   *compose.Project
 	members []*member
+	// deadline ends every wait for a service to start; zero without --wait-timeout.
+	deadline time.Time
 }
 
 // member is a group of a project.
@@ -161,6 +164,23 @@ func (p *project) chooseCreated(named []string) ([]*member, error) {
 		return nil, fsm.Errorf(fsm.NotFound, "project", p.name, "has no services in the cluster").WithHint(hint)
 	}
 	return chosen, nil
+}
+
+// withStoppedDependencies adds the stopped members that some members depend on, directly or not.
+func (p *project) withStoppedDependencies(chosen []*member) []*member {
+	isNeeded := map[string]bool{}
+	for _, m := range slices.Backward(slices.Concat(p.waves(p.members)...)) {
+		if isNeeded[m.Name] || slices.Contains(chosen, m) {
+			for _, d := range m.StartAfter {
+				isNeeded[d.Group] = true
+			}
+		}
+	}
+
+	return slices.DeleteFunc(slices.Clone(p.members), func(m *member) bool {
+		isStoppedDependency := isNeeded[m.Name] && compose.IsStopped(m.Group)
+		return !isStoppedDependency && !slices.Contains(chosen, m)
+	})
 }
 
 // waves sorts members into lists, each of which depends only on earlier ones.

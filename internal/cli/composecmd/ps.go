@@ -69,6 +69,9 @@ func (v *verbs) ps() *cobra.Command {
 					return err
 				}
 				rows = append(rows, own...)
+				if m.isOrphan {
+					p.out.Notef("note: service %s is not in the files; to delete it: paceline compose down %[1]s", m.service)
+				}
 			}
 
 			view := rowView(p.out, rows)

@@ -76,6 +76,9 @@ func (v *verbs) exec() *cobra.Command {
 			if compose.IsStopped(members[0].Group) {
 				return fsm.Errorf(fsm.Conflict, "service", args[0], "is stopped").WithHint("start it: paceline compose start %s", args[0])
 			}
+			if members[0].hasCompleted || !compose.HasSize(members[0].Group) {
+				return fsm.Errorf(fsm.Conflict, "service", args[0], "has no container that keeps running").WithHint("use a new container: paceline compose run --rm %s COMMAND", args[0])
+			}
 			return runcmd.Exec(ctx, v.Env, c, members[0].Name, commandOf(args), flags.console(v.Env))
 		})
 	flags.add(cmd)
@@ -99,6 +102,9 @@ func (v *verbs) run() *cobra.Command {
 		func(ctx context.Context, c *client.Client, args []string) error {
 			req, err := runRequest(cmd, commandOf(args))
 			if err != nil {
+				return err
+			}
+			if err := checkLevel(ctx, c, req); err != nil {
 				return err
 			}
 
@@ -134,6 +140,23 @@ COMMAND replaces the service's command and follows its entry point. It may run f
 	cmd.Flags().BoolVarP(&isDetached, "detach", "d", false, "return immediately, and keep the output for paceline runs logs")
 	cmd.Flags().String("entrypoint", "", "`command` that replaces the entry point")
 	return v.completeServices(cmd)
+}
+
+// checkLevel refuses a run that the cluster is too old for, before anything is built or started for it.
+func checkLevel(ctx context.Context, c *client.Client, req client.RunRequest) error {
+	if !req.OwnCommand {
+		return nil
+	}
+
+	status, err := c.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+	if isTooOld := status.FeatureLevel > 0 && status.FeatureLevel < fsm.LevelApplications; !isTooOld { // 0 is an unknown level
+		return nil
+	}
+	return fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but a run with the service's entry point needs level %d", status.FeatureLevel, fsm.LevelApplications).
+		WithHint("upgrade every node first, or name the whole command: paceline compose run --entrypoint '' SERVICE COMMAND")
 }
 
 // runRequest returns the run of a command line, which follows the service's entry point or that of --entrypoint.

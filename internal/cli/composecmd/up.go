@@ -97,17 +97,19 @@ func (v *verbs) bringUp(ctx context.Context, c *client.Client, f upFlags) (*proj
 		v.Out.Notef("note: --remove-orphans deletes nothing if services are named")
 	}
 
+	before, err := readProject(ctx, v.Out, c, files.Name, files)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	var deadline time.Time
 	limit := time.Duration(f.waitSeconds) * time.Second
-	deadline := time.Now().Add(limit)
 	f.apply.Pull, f.apply.Wait = f.pull == "always", cmp.Or(limit, await.NoTimeLimit)
-	if !f.selection.IsForRun {
-		f.apply.BeforeWait = func(ctx context.Context, items []fsm.PlanItem) error {
-			p, err := readProject(ctx, v.Out, c, files.Name, files)
-			if err != nil {
-				return err
-			}
-			return p.repeatUnchanged(ctx, items)
+	f.apply.BeforeWait = func(ctx context.Context, items []fsm.PlanItem) error {
+		if limit > 0 { // builds and uploads do not count
+			deadline = time.Now().Add(limit)
 		}
+		return before.afterApply(ctx, f.selection, items)
 	}
 	applied, err := f.apply.Apply(ctx, v.Env, c, files)
 	if err != nil {
@@ -115,16 +117,30 @@ func (v *verbs) bringUp(ctx context.Context, c *client.Client, f upFlags) (*proj
 	}
 
 	p, err := readProject(ctx, v.Out, c, files.Name, files)
-	if err != nil || len(applied.Held) == 0 {
-		return p, applied, err
+	if err != nil {
+		return nil, nil, err
 	}
 
-	span := patience
-	if limit > 0 {
-		span = max(time.Until(deadline), time.Millisecond)
-	}
+	p.deadline = deadline
 	held := slices.DeleteFunc(slices.Clone(p.members), func(m *member) bool { return !slices.Contains(applied.Held, m.Name) })
-	return p, applied, p.start(ctx, held, span)
+	return p, applied, p.start(ctx, held)
+}
+
+// afterApply does what an apply leaves undone: it resumes paused crons, and for up it repeats completed services. p is the project
+// from before the apply.
+func (p *project) afterApply(ctx context.Context, selection compose.Selection, items []fsm.PlanItem) error {
+	if selection.IsForRun {
+		return p.settleCrons(ctx, items, selection.Services)
+	}
+	if err := p.settleCrons(ctx, items, nil); err != nil {
+		return err
+	}
+
+	applied, err := readProject(ctx, p.out, p.client, p.name, p.files)
+	if err != nil {
+		return err
+	}
+	return applied.repeatUnchanged(ctx, items)
 }
 
 // untouched returns the members of the named services, or of all applied ones, whose containers an apply has left as they were.
@@ -147,7 +163,7 @@ func (p *project) attach(ctx context.Context, named []string) error {
 	if err := p.printLogs(ctx, members, client.LogOptions{Follow: true}, true); err != nil {
 		return err
 	}
-	p.out.Notef("the services keep running; to stop them: paceline compose stop %s", strings.Join(named, " "))
+	p.out.Notef("the services keep running; to stop them: %s", strings.Join(append([]string{"paceline compose stop"}, named...), " "))
 	return nil
 }
 
