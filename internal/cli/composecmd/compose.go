@@ -23,7 +23,7 @@ type verbs struct {
 func Command(env *command.Env) *cobra.Command {
 	v := &verbs{Env: env}
 	cmd := command.Noun("compose", "Run a Docker Compose project with the verbs of docker compose",
-		v.up(), v.down(), v.ps(), v.logs(), v.restart(), v.stop(), v.start(), v.pull(), v.run(), v.exec())
+		v.up(), v.down(), v.ps(), v.logs(), v.restart(), v.stop(), v.start(), v.pull(), v.run(), v.exec(), v.build(), v.config())
 	cmd.Long = cmd.Short + `.
 
 The project is the compose.yaml or docker-compose.yml of the working directory or of one above it, or

@@ -12,8 +12,8 @@ import (
 
 // lackingVerbs are the other verbs of Docker Compose, each with what to do instead.
 var lackingVerbs = []struct{ names, remedy string }{
-	{"build create", "up builds the images and creates the services: paceline compose up -d"},
-	{"config convert", "to see what the project becomes, use `paceline convert compose.yaml` or `paceline plan -f compose.yaml`"},
+	{"create", "up builds the images and creates the services: paceline compose up -d"},
+	{"convert", "see: paceline compose config"},
 	{"rm", "down deletes services, and keeps their volumes: paceline compose down SERVICE"},
 	{"kill pause", "stop the service: paceline compose stop SERVICE"},
 	{"unpause", "start the service: paceline compose start SERVICE"},
@@ -57,6 +57,14 @@ var lackingFlags = []struct{ verbs, flags, remedy string }{
 	{"up", "attach no-attach attach-dependencies no-log-prefix timestamps", upRemedy + ", and then use `paceline compose logs -f`"},
 	{"up", "watch/w menu quiet-build", "omit it"},
 	{"up", "yes/y", "a change that needs a review prints a hash; pass it as --plan"},
+
+	{"build", "build-arg", "set build.args in the file, so that up builds the same image"},
+	{"build", "with-dependencies", "name those services too, or none for all"},
+	{"build", "push", "up uploads the images to the cluster; for a registry, use docker compose"},
+	{"build", "quiet/q force-rm no-rm builder memory/m ssh check print provenance sbom", "omit it"},
+	{"config", "format", "use -o json or -o yaml"},
+	{"config", "images volumes profiles networks hash variables environment no-interpolate no-normalize no-path-resolution no-consistency no-env-resolution resolve-image-digests",
+		"it needs no cluster, so use docker compose for it"},
 
 	{"ps", "filter status orphans no-trunc", "use --format json, and pass that to jq"},
 	{"logs", "index", "to read one container: paceline logs INSTANCE"},

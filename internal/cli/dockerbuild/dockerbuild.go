@@ -37,6 +37,8 @@ type Options struct {
 	Args, Labels     map[string]string
 	// ArgsFromEnvironment are arguments whose values docker takes from the environment, and so stay out of its command line.
 	ArgsFromEnvironment []string
+	// NoCache repeats every step, and Pull looks for newer base images.
+	NoCache, Pull bool
 	// Name is that of the archive's file, without its extension; "image" by default.
 	Name string
 	// Progress gets docker's output; nil discards it.
@@ -145,6 +147,12 @@ func (o Options) arguments(idFile string) []string {
 	}
 	add("target", o.Target)
 	add("platform", o.Platform)
+	if o.NoCache {
+		args = append(args, "--no-cache")
+	}
+	if o.Pull {
+		args = append(args, "--pull")
+	}
 	for _, name := range slices.Sorted(maps.Keys(o.Args)) {
 		add("build-arg", name+"="+o.Args[name])
 	}

@@ -190,7 +190,7 @@ func (f *fileFlags) makeArtifacts(
 			made, err = hashMount(ctx, path)
 		}
 		if err != nil {
-			return nil, errUpload(u, err)
+			return nil, ErrUpload(u, err)
 		}
 
 		digests[u.ID] = made.digest
@@ -199,8 +199,8 @@ func (f *fileFlags) makeArtifacts(
 	return digests, nil
 }
 
-// errUpload adds the place in the Compose file to the error of an upload or a build.
-func errUpload(u compose.Upload, err error) error {
+// ErrUpload adds the place in the Compose file to the error of an upload or a build.
+func ErrUpload(u compose.Upload, err error) error {
 	if _, isOfArtifact := errors.AsType[*fsm.Error](err); isOfArtifact && u.Build == nil {
 		err = templatecmd.ErrPacking("./"+u.Path, err)
 	}

@@ -26,20 +26,11 @@ func ConvertCommand(env *command.Env) *cobra.Command {
 		Example: command.Indent("paceline convert compose.yaml\npaceline convert compose.yaml compose.production.yaml > shop.yaml"),
 		Args:    command.Args(cobra.MinimumNArgs(1)),
 		RunE: func(cmd *cobra.Command, files []string) error {
-			if env.Out.Format == "name" {
-				return exit.Usagef("convert writes YAML or JSON, not names")
-			}
 			project, err := f.load(cmd.Context(), files)
 			if err != nil {
 				return err
 			}
-			result, err := compose.Translate(project, compose.Facts{})
-			if err != nil {
-				return errCompose(err)
-			}
-
-			printComposeNotes(env.Out, append(result.Notes, replaceUploads(project, result)...))
-			return printResources(env.Out, result.Resources)
+			return PrintConverted(env.Out, project)
 		},
 	}
 	cmd.Long = cmd.Short + `.
@@ -53,6 +44,26 @@ plan and apply read Compose files themselves, so convert only to leave Compose b
 project that runs already, use "paceline export": convert does not know where its data is.`
 	f.add(cmd)
 	return cmd
+}
+
+// Convert translates a project without a cluster.
+func Convert(project *compose.Project) (*compose.Result, error) {
+	result, err := compose.Translate(project, compose.Facts{})
+	return result, errCompose(err)
+}
+
+// PrintConverted prints a project as Paceline's own files, and its notes on standard error.
+func PrintConverted(out *output.Printer, project *compose.Project) error {
+	if out.Format == "name" {
+		return exit.Usagef("convert writes YAML or JSON, not names")
+	}
+	result, err := Convert(project)
+	if err != nil {
+		return err
+	}
+
+	printComposeNotes(out, append(result.Notes, replaceUploads(project, result)...))
+	return printResources(out, result.Resources)
 }
 
 // replaceUploads replaces each artifact in the result with a local path. It returns the steps that apply would have done and that

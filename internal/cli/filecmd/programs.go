@@ -187,11 +187,7 @@ func (s *stage) close() {
 
 // image builds an image, and also returns the paths that it declares as volumes.
 func (s *stage) image(ctx context.Context, out *output.Printer, c *client.Client, u compose.Upload) (localArtifact, []string, error) {
-	b := u.Build
-	built, err := BuildImage(ctx, out, c, dockerbuild.Options{
-		Context: b.Context, Dockerfile: b.Dockerfile, Inline: b.Inline, Target: b.Target, Platform: b.Platform,
-		Args: b.Args, Labels: b.Labels, Name: u.Service,
-	})
+	built, err := BuildImage(ctx, out, c, BuildOptions(u))
 	if err != nil {
 		return localArtifact{}, nil, err
 	}
@@ -199,6 +195,15 @@ func (s *stage) image(ctx context.Context, out *output.Printer, c *client.Client
 
 	program, err := hashPacked(built.Archive, templatecmd.PackPath(ctx, built.Archive))
 	return program, built.Volumes, err
+}
+
+// BuildOptions describes the build of an upload that is an image.
+func BuildOptions(u compose.Upload) dockerbuild.Options {
+	b := u.Build
+	return dockerbuild.Options{
+		Context: b.Context, Dockerfile: b.Dockerfile, Inline: b.Inline, Target: b.Target, Platform: b.Platform,
+		Args: b.Args, Labels: b.Labels, Name: u.Service,
+	}
 }
 
 func hashPacked(path string, pack templatecmd.PackFunc) (localArtifact, error) {
