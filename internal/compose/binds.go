@@ -59,7 +59,7 @@ func (t *translation) placeBind(src *source) (isVolume bool) {
 		t.note(at, "%s becomes the volume %s, on a node; its files do not appear here", src.title, src.volume)
 		return true
 	default:
-		t.note(at, "%s is missing or empty, so the container gets an empty directory", src.title)
+		t.note(at, "%s is missing or empty, so the container gets a directory with only the file %s", src.title, EmptyFile)
 		for _, m := range src.mounts {
 			m.service.template.Files = append(m.service.template.Files, fsm.FileMount{Path: m.target, Artifact: t.upload(at, Upload{Name: EmptyFile})})
 		}

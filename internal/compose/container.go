@@ -24,6 +24,9 @@ func (t *translation) setContainer(s *service) {
 		User: userOf(s.User), Hostname: strings.ToLower(s.Hostname), WorkingDir: s.WorkingDir, ReadOnly: s.ReadOnly,
 		Entrypoint: s.Entrypoint, SharedMemoryMiB: mebibytes(s.ShmSize), Init: new(s.Init != nil && *s.Init),
 	}
+	if name := s.template.Container.Hostname; name != s.Hostname {
+		t.note(t.at(s, "hostname"), "the host name is %s, in lower case", name)
+	}
 	if s.Entrypoint != nil && len(s.Entrypoint) == 0 {
 		s.template.Container.Entrypoint = []string{""}
 	}

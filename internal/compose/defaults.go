@@ -21,10 +21,13 @@ func (t *translation) noteDefaults() {
 		"on one node, containers reach all ports of each other by address; keep passwords on your databases")
 	t.note(t.file, "containers have no-new-privileges (no sudo), fewer capabilities (no raw sockets), a limit of processes, and 4 MB of logs; "+
 		"services reach each other only over TCP, and do not see each other's addresses")
+	t.note(t.file, "containers get variables that begin with PACELINE_, and are killed first if their node runs out of memory; "+
+		"without shm_size, /dev/shm has 256 MB, or as much as the memory limit")
 
 	for _, s := range t.services {
 		t.noteDefaultChecks(s)
 		t.noteOpenLogin(s)
+		t.noteUnsetVariables(s)
 	}
 }
 
@@ -47,6 +50,13 @@ func (t *translation) noteDefaultChecks(s *service) {
 	if isRouted && s.group.DockerChecks.StartPeriod == 0 {
 		t.note(at, "requests reach a container only after a check has passed, and as under Docker the first healthcheck runs after one interval, here at most a minute; "+
 			"for earlier checks, set healthcheck.start_period")
+	}
+}
+
+// noteUnsetVariables names the variables that Docker Compose would remove from the image's. A template can only set one.
+func (t *translation) noteUnsetVariables(s *service) {
+	if slices.Contains(slices.Collect(maps.Values(s.Environment)), nil) {
+		t.note(t.at(s, "environment"), "a variable without a value keeps the value of its image, if that has one; to override it, give it an empty value")
 	}
 }
 

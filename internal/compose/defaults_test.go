@@ -46,6 +46,13 @@ func TestDefaultsAreNamed(t *testing.T) {
 		{"an internal network", web(`tty: true`, "networks: {default: {internal: true}}"), want{note: "service web is NOT isolated"}},
 		{"trust", web(`environment: {POSTGRES_HOST_AUTH_METHOD: trust}`), want{note: "service web has POSTGRES_HOST_AUTH_METHOD, so ANYONE"}},
 		{"no password", web(`environment: {MARIADB_ALLOW_EMPTY_ROOT_PASSWORD: "yes"}`), want{note: "so ANYONE"}},
+		{"a variable without a value", web(`environment: [NOWHERE]`), want{note: "compose.yaml:4: a variable without a value keeps"}},
+		{"a host name in upper case", web(`hostname: Box`), want{note: "the host name is box"}},
+		{"the host name with a volume", web(`volumes: [/data]`), want{note: "has its group's name as its host name"}},
+		{"an anonymous volume", web(`volumes: [/data]`), want{note: "outlasts compose down"}},
+		{"replicas", web(`scale: 2`), want{note: "with replicas has one address"}},
+		{"a memory limit", web(`mem_limit: 64m`), want{note: "gets no swap"}},
+		{"a plain dependency on a task", web(`depends_on: [seed]`, "  seed: {image: seed, x-paceline: {once: true}}"), want{note: "service web starts only after seed has completed"}},
 	})
 
 	notes := web(`environment: {ALLOW_EMPTY_PASSWORD: "no"}`, "    healthcheck: {disable: true}", `    ports: ["81:80"]`).translate(t, compose.Facts{}).notes

@@ -99,12 +99,15 @@ func (t *translation) sourcesOf(s *service) (sources []source) {
 	for _, target := range t.imageVolumes(s) {
 		if !isMounted(target) && !slices.Contains(s.template.MountPaths(), target) {
 			t.note(t.at(s), "service %s keeps a volume at %s, as under Docker Compose; if its files need not last, mount a tmpfs there", s.Name, target)
+			t.note(t.at(s), anonymousNote)
 			t.reviewImageVolume(s, target)
 			sources = append(sources, anonymous(mount{service: s, at: t.at(s), target: target, isOfImage: true}))
 		}
 	}
 	return sources
 }
+
+const anonymousNote = "an anonymous volume outlasts compose down, and the next up mounts it again; down -v deletes it"
 
 // anonymous returns the source of a volume without a name.
 func anonymous(m mount) source {
@@ -131,6 +134,7 @@ func (t *translation) sourceOf(s *service, v types.ServiceVolumeConfig) (src sou
 	switch {
 	case v.Type == types.VolumeTypeTmpfs:
 	case v.Type == types.VolumeTypeVolume && v.Source == "":
+		t.note(m.at, anonymousNote)
 		return anonymous(m), true
 	case v.Type == types.VolumeTypeVolume:
 		t.checkDefinition(v.Source)

@@ -65,6 +65,9 @@ func (t *translation) setAliases() {
 			holders[name] = s
 			s.group.Aliases = append(s.group.Aliases, name)
 		}
+		if s.hasReplicas() {
+			t.note(t.at(s), "the name of a service with replicas has one address, which leads to any healthy container; no name leads to a particular one")
+		}
 	}
 }
 

@@ -109,6 +109,9 @@ func (t *translation) setDependencies(s *service) {
 		case s.DependsOn[name].Condition == types.ServiceConditionHealthy:
 			until = fsm.UntilHealthy
 		}
+		if other.isTask && s.DependsOn[name].Condition != types.ServiceConditionCompletedSuccessfully {
+			t.note(t.at(s, "depends_on", name), "service %s starts only after %s has completed, because that is a task", s.Name, name)
+		}
 		if !s.DependsOn[name].Required {
 			t.note(t.at(s, "depends_on", name, "required"), "service %s waits for %s also if that fails, although it is not required", s.Name, name)
 		}

@@ -45,6 +45,9 @@ func (t *translation) setResources(s *service) {
 	if s.template.Resources != (fsm.Resources{}) {
 		t.note(t.at(s), "a limit of CPU or memory also reserves that much: the container starts only on a node that has it free")
 	}
+	if s.template.Resources.MemoryMiB > 0 {
+		t.note(t.at(s), "a container with a memory limit gets no swap")
+	}
 }
 
 func (t *translation) setConstraints(s *service) {
