@@ -233,9 +233,7 @@ func TestTheCopyOfAContainerIsIsolated(t *testing.T) {
 }
 
 func rowServerImage(t *testing.T) string {
-	if err := exec.Command("docker", "info").Run(); err != nil {
-		t.Skipf("no Docker engine answers: %v", err)
-	}
+	needsEngine(t)
 
 	dir, image := t.TempDir(), fmt.Sprintf("paceline-e2e-rows-%d", os.Getpid())
 	outputOf(t, "env", "CGO_ENABLED=0", "go", "build", "-o", filepath.Join(dir, "rowserver"), "./testdata/rowserver")

@@ -5,7 +5,6 @@ package e2e_test
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -34,9 +33,7 @@ services:
 // composeNode starts one node with Docker, and writes a Compose file from a format that takes the image's name.
 func composeNode(t *testing.T, format string) (*fleet, string) {
 	needs(t, "docker", "ldd")
-	if err := exec.Command("docker", "info").Run(); err != nil {
-		t.Skipf("no Docker engine answers: %v", err)
-	}
+	needsEngine(t)
 
 	file := filepath.Join(t.TempDir(), "compose.yaml")
 	must(t, os.WriteFile(file, fmt.Appendf(nil, format, serveImage(t)), 0o600))

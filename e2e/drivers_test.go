@@ -61,9 +61,7 @@ func TestMachines(t *testing.T) {
 // TestContainers runs an image of nothing but our binary, through a crash of its node, and then archives of it.
 func TestContainers(t *testing.T) {
 	full(t)
-	if err := exec.Command("docker", "info").Run(); err != nil {
-		t.Skipf("no Docker engine answers: %v", err)
-	}
+	needsEngine(t)
 	name, bin := fmt.Sprintf("paceline-e2e-%d", os.Getpid()), os.Getenv(binEnv)
 	outputOf(t, "sh", "-c", `tar -C "$0" -c "$1" | docker import - "$2"`, filepath.Dir(bin), filepath.Base(bin), name)
 	t.Cleanup(func() {

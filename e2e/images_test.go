@@ -48,9 +48,10 @@ func writeBuildContext(f *fleet, dir string) {
 // unprivilegedDockerFleet runs each node as a user of its own, who is in the group of the engine's socket.
 func unprivilegedDockerFleet(t *testing.T, count int, flags ...string) *fleet {
 	needs(t, "docker", "setpriv", "ldd")
+	needsEngine(t)
 	socket, err := os.Stat("/var/run/docker.sock")
-	if err != nil || exec.Command("docker", "info").Run() != nil {
-		t.Skip("needs a Docker engine")
+	if err != nil {
+		t.Skipf("needs a Docker engine at its usual socket: %v", err)
 	}
 
 	f := newFleet(t, count, append(flags, "--docker")...)

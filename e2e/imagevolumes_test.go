@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path"
 	"path/filepath"
 	"runtime"
@@ -63,9 +62,7 @@ func TestComposeKeepsTheVolumeOfAnImageThatNobodyHasPulled(t *testing.T) {
 	t.Parallel()
 	inCI(t)
 	needs(t, "docker", "ldd")
-	if err := exec.Command("docker", "info").Run(); err != nil {
-		t.Skipf("no Docker engine answers: %v", err)
-	}
+	needsEngine(t)
 
 	image := serveImage(t)
 	f := running(t, 1, "--docker", "--trust-deployers")

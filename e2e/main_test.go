@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -114,5 +115,13 @@ func needs(t testing.TB, programs ...string) {
 	}
 	for _, p := range programs {
 		tier.RequireProgram(t, p)
+	}
+}
+
+// needsEngine skips a test for want of a Docker engine.
+func needsEngine(t testing.TB) {
+	t.Helper()
+	if err := exec.Command("docker", "info").Run(); err != nil {
+		t.Skipf("no Docker engine answers: %v", err)
 	}
 }

@@ -32,9 +32,7 @@ func TestSharedVolumesAndMountedFiles(t *testing.T) {
 	t.Parallel()
 	inCI(t)
 	needs(t, "docker", "nginx", "curl")
-	if err := exec.Command("docker", "info").Run(); err != nil {
-		t.Skipf("no Docker engine answers: %v", err)
-	}
+	needsEngine(t)
 
 	image := importPrograms(t, "sh", "sleep", "nginx")
 	f := running(t, 2, "--docker", "--docker-allow-image", image, "--allow-artifacts", "--profile", "wan")

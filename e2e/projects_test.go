@@ -89,9 +89,7 @@ func redisImage(t *testing.T) (image string, clearUpAfter func(*node)) {
 // imageWith is [redisImage] for any programs of /usr/bin.
 func imageWith(t *testing.T, programs ...string) (image string, clearUpAfter func(*node)) {
 	needs(t, append([]string{"docker", "ldd"}, programs...)...)
-	if err := exec.Command("docker", "info").Run(); err != nil {
-		t.Skipf("no Docker engine answers: %v", err)
-	}
+	needsEngine(t)
 
 	usesNodeImage.Store(true) // for the relays
 	image = fmt.Sprintf("paceline-e2e-%s-%d", strings.ToLower(t.Name()), os.Getpid())
