@@ -494,6 +494,7 @@ func (tx *Tx) removeGroup(g *Group) {
 	delPrefix(tx, &tx.State.heldSecrets, prefix)
 	tx.sessions().Drop(g.Name)
 	tx.forgetGuest(g.Name)
+	tx.rememberSet(g)
 	del(tx, &tx.State.Groups, g.Name)
 	tx.dropUnusedVersions(g.Template)
 

@@ -139,14 +139,3 @@ func (s *State) otherMemberServes(g *Group) bool {
 	isUp := func(i *Instance) bool { return i.Serves() && !i.Loading && !s.IsOnDownNode(i) }
 	return slices.ContainsFunc(s.OtherMembers(g), func(other *Group) bool { return s.findInstance(other.Name, isUp) != nil })
 }
-
-// checkNoMemberHasData refuses to give a member older data while another member has data, which would overwrite it.
-func (s *State) checkNoMemberHasData(g *Group) error {
-	for _, other := range s.OtherMembers(g) {
-		if vs, _ := s.VolumeSets.Get(other.Name); vs.DataID() != "" {
-			return Errorf(Conflict, "group", g.Name, "cannot revert while %s has data, which would overwrite the earlier volumes", other.memberTitle()).
-				WithHint("save a backup, and delete the other members and their volumes first; then apply them again")
-		}
-	}
-	return nil
-}

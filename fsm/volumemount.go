@@ -220,7 +220,7 @@ func (tx *Tx) attachVolumes(g *Group, to Release, change bool) error {
 	if !tx.Groups.Has(g.Name) { // the numbers of versions and rollouts may begin again
 		vs.Healthy, vs.Prepared = Release{}, VolumePreparation{}
 	}
-	vs.Held = ""
+	vs.Held, vs.FormerSet = "", SetName{}
 	if len(vs.Volumes) == 0 && len(mounts) > 0 {
 		vs.ImageUser = g.ImageUser
 	}

@@ -42,6 +42,12 @@ func (tx *Tx) mergeRestoredVolumes(old, saved *State) {
 		tx.deleteCopyVolumes(name)
 	}
 
+	for name, g := range old.Groups.All() {
+		if !tx.Groups.Has(name) {
+			tx.rememberSet(g)
+		}
+	}
+
 	for _, from := range collect(saved.VolumeSets.All()) {
 		from = from.clone()
 		tx.distrust(from, reason)

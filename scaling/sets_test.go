@@ -397,7 +397,12 @@ func TestSetRevertsNoMemberBesideTheDataOfAnother(t *testing.T) {
 	load := fsm.PlannedLoad{Group: db1, Replaces: w.State().AttachedVolumes(db1).DataID(), Files: true}
 	w.must(t, fsm.CommitBackup{Backup: "b", Attempt: "a", Loads: []fsm.PlannedLoad{load}})
 	w.reboot("n1")
-	w.refuses(fsm.RevertVolumes{Group: db1}, "cannot revert while member shop-db2 of set db has data")
+	const refusal = "cannot revert while member shop-db2 of set db has data"
+	w.refuses(fsm.RevertVolumes{Group: db1}, refusal)
+
+	w.StopVolumeUsers(db2)
+	w.Must(fsm.DeleteGroup{Group: db2}, fsm.RemoveGroup{Group: db2})
+	w.refuses(fsm.RevertVolumes{Group: db1}, refusal)
 }
 
 func TestSetStopsAllMembersThatAUserDeletes(t *testing.T) {

@@ -170,7 +170,7 @@ func (p *plan) check(b *archive.Contents, live *fsm.State) error {
 			return err
 		}
 	}
-	if err := p.checkSets(b.State, next, live); err != nil {
+	if err := p.checkSets(next, live); err != nil {
 		return err
 	}
 	for _, name := range p.named(archive.Keyspace) {

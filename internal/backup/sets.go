@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -124,32 +125,32 @@ func (v *saver) doubtAboutMember(g *fsm.Group) string {
 
 // checkSets refuses to restore a member's volumes while another member keeps its data, with which it would overwrite them.
 // A member that is stopped counts too, because it will return, and so does a deleted one whose volumes are left, because
-// the next apply attaches them again. saved is the backup's state, and next the state after the restore.
-func (p *plan) checkSets(saved, next, live *fsm.State) error {
-	stillExists := func(g *fsm.Group) bool { return live.Groups.Has(g.Name) }
+// the next apply attaches them again. next is the state after the restore.
+func (p *plan) checkSets(next, live *fsm.State) error {
 	for _, group := range p.named(archive.Volume) {
-		others := slices.Concat(otherMembers(next, group), otherMembers(live, group))
-		if g, exists := next.Groups.Get(group); exists && g.Set != "" {
-			others = append(others, slices.DeleteFunc(otherMembers(saved, group), stillExists)...)
-		}
-
-		for _, other := range others {
-			vs, _ := live.VolumeSets.Get(other.Name)
-			if vs.DataID() == "" || p.restores(archive.Volume+other.Name) {
+		for other, vs := range live.VolumeSets.All() {
+			set := commonSet(group, other, next, live)
+			if set == "" || vs.DataID() == "" || p.restores(archive.Volume+other) {
 				continue
 			}
 
-			return fsm.Errorf(fsm.Conflict, "group", group, "cannot be restored while member %s of set %s has data, which would overwrite it", other.Name, other.Set).
-				WithHint("try the file first with `paceline backup drill`; then remove each other member, as in "+
-					"`paceline group delete %s --wait` and `paceline volume delete %s`; restore; and apply them again", other.Name, vs.Title(vs.Volumes[0].Name))
+			remedy := fmt.Sprintf("`paceline volume delete %s`", vs.Title(vs.Volumes[0].Name))
+			if live.Groups.Has(other) {
+				remedy = fmt.Sprintf("`paceline group delete %s --wait` and %s", other, remedy)
+			}
+			return fsm.Errorf(fsm.Conflict, "group", group, "cannot be restored while member %s of set %s has data, which would overwrite it", other, set).
+				WithHint("try the file first with `paceline backup drill`; then remove each other member, as in %s; restore; and apply them again", remedy)
 		}
 	}
 	return nil
 }
 
-func otherMembers(s *fsm.State, group string) []*fsm.Group {
-	if g, exists := s.Groups.Get(group); exists {
-		return s.OtherMembers(g)
+// commonSet returns the name of a set that each of two groups is in, before or after the restore, or "".
+func commonSet(group, other string, next, live *fsm.State) string {
+	for _, set := range []fsm.SetName{next.SetOf(group), live.SetOf(group)} {
+		if set.Name != "" && (set == next.SetOf(other) || set == live.SetOf(other)) {
+			return set.Name
+		}
 	}
-	return nil
+	return ""
 }

@@ -145,3 +145,26 @@ func TestRestoreOfAMemberNeedsTheOthersGone(t *testing.T) {
 		t.Errorf("without the others: %v", err)
 	}
 }
+
+func TestRestoreNoticesADeletedMemberThatTheBackupLacks(t *testing.T) {
+	early := setCluster("old")
+	deleteMember(early, "shop-1")
+	early.Must(fsm.DeleteVolume{Group: "shop-1", Volume: "data"})
+	b := &archive.Contents{State: early.State()}
+	b.Summary = client.BackupSummary{ID: "b", ClusterID: "old", CreatedAt: savedAt, Parts: []client.BackupPart{{Name: "volume/shop-3"}}}
+
+	live := setCluster("old")
+	deleteMember(live, "shop-1")
+	deleteMember(live, "shop-2")
+	live.Must(fsm.DeleteVolume{Group: "shop-2", Volume: "data"})
+
+	_, _, err := backup.Plan(b, live.State(), client.RestoreOptions{Only: []string{"volume/shop-3"}}, savedAt)
+	if err == nil || !strings.Contains(err.Error(), "member shop-1 of set db has data") {
+		t.Errorf("got %v, want a refusal that names shop-1", err)
+	}
+}
+
+func deleteMember(c *fsmtest.Cluster, group string) {
+	c.StopVolumeUsers(group)
+	c.Must(fsm.DeleteGroup{Group: group}, fsm.RemoveGroup{Group: group})
+}
