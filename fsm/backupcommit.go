@@ -159,7 +159,10 @@ func (c CommitBackup) checkState(s *State) error {
 		next = s.restore.staged().state
 	}
 
+	var groups []string
 	for _, l := range c.Loads {
+		groups = append(groups, l.Group)
+
 		vs, _ := s.VolumeSets.Get(l.Group)
 		if vs.DataID() != l.Replaces {
 			return errChangedSincePlan("volume of group", l.Group)
@@ -171,7 +174,7 @@ func (c CommitBackup) checkState(s *State) error {
 			return err
 		}
 	}
-	return nil
+	return s.CheckSetsOfRestore(next, groups)
 }
 
 // MachineGroups returns the groups whose instances are machines of a provisioner.

@@ -7,47 +7,58 @@ import (
 	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
 
-func TestVolumesRememberTheSetOfTheirDeletedGroup(t *testing.T) {
-	const member = "shop-db1"
-	remove := func(c *fsmtest.Cluster) {
-		c.StopVolumeUsers(member)
-		c.Must(fsm.DeleteGroup{Group: member}, fsm.RemoveGroup{Group: member})
+func TestWhichDataBlocksTheRestoreOfAMember(t *testing.T) {
+	const first, second = "shop-db1", "shop-db2"
+	outsider := func(name string) fsm.PutGroup {
+		g := fsmtest.MemberGroup(name)
+		g.Set = ""
+		return fsm.PutGroup{Group: g}
 	}
-	outsider := fsmtest.MemberGroup(member)
-	outsider.Set = ""
+	remove := func(c *fsmtest.Cluster) {
+		c.StopVolumeUsers(second)
+		c.Must(fsm.DeleteGroup{Group: second}, fsm.RemoveGroup{Group: second})
+	}
 
+	// In the state alone, the first group is in no set, and the second does not exist.
 	for name, tc := range map[string]struct {
-		change func(c *fsmtest.Cluster, before *fsm.State)
-		want   fsm.SetName
+		change    func(c *fsmtest.Cluster, alone *fsm.State)
+		isBlocked bool
 	}{
-		"deleted": {
-			change: func(c *fsmtest.Cluster, _ *fsm.State) { remove(c) },
-			want:   fsm.SetName{Project: "shop", Name: "db"},
-		},
-		"dropped by the restore of a snapshot": {
-			change: func(c *fsmtest.Cluster, before *fsm.State) { c.Must(restoreCommands(before, 1)...) },
-			want:   fsm.SetName{Project: "shop", Name: "db"},
-		},
-		"created again outside the set, and deleted": {
-			change: func(c *fsmtest.Cluster, _ *fsm.State) {
-				remove(c)
-				c.Must(fsm.PutGroup{Group: outsider})
-				remove(c)
-			},
-		},
+		"a member":                       {func(*fsmtest.Cluster, *fsm.State) {}, true},
+		"a deleted member":               {func(c *fsmtest.Cluster, _ *fsm.State) { remove(c) }, true},
+		"a snapshot from before the set": {func(c *fsmtest.Cluster, alone *fsm.State) { c.Must(restoreCommands(alone, 1)...) }, true},
+		"a group that has left":          {func(c *fsmtest.Cluster, _ *fsm.State) { c.Must(outsider(second)) }, false},
+		"a deleted member's data in a group outside the set": {func(c *fsmtest.Cluster, _ *fsm.State) {
+			remove(c)
+			c.Must(outsider(second))
+		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newTickingCluster()
-			before := c.State()
-			c.RunMemberOnVolumes(fsmtest.MemberTemplate(member), "n1", fsm.CheckPassing)
+			c.RunMemberOnVolumes(fsmtest.MemberTemplate(first), "n1", fsm.CheckPassing)
+			c.Must(outsider(first))
+			alone := c.State()
 
-			tc.change(c, before)
-			if s := c.State(); s.Groups.Has(member) || !s.VolumeSets.Has(member) {
-				t.Fatal("want volumes without their group")
-			}
-			if got := c.State().SetOf(member); got != tc.want {
-				t.Errorf("got %+v, want %+v", got, tc.want)
+			c.Must(fsm.PutGroup{Group: fsmtest.MemberGroup(first)})
+			c.RunMemberOnVolumes(fsmtest.MemberTemplate(second), "n2", fsm.CheckFailing)
+			tc.change(c, alone)
+
+			if err := c.State().CheckSetsOfRestore(c.State(), []string{first}); (err != nil) != tc.isBlocked {
+				t.Errorf("got %v, want a refusal: %t", err, tc.isBlocked)
 			}
 		})
+	}
+}
+
+func TestMembersWaitUntilARestoredMemberIsLoaded(t *testing.T) {
+	const first, second = "shop-db1", "shop-db2"
+	c := newTickingCluster()
+	for _, name := range []string{first, second} {
+		c.Must(fsm.PutTemplate{Template: fsmtest.MemberTemplate(name)}, fsm.PutGroup{Group: fsmtest.MemberGroup(name)})
+	}
+	c.Must(fsm.CommitBackup{Backup: "b", Attempt: "a", Loads: []fsm.PlannedLoad{{Group: first, Files: true}}})
+
+	if got := c.State().AwaitedDump(second); got != first {
+		t.Errorf("the empty member waits for %q, want %s", got, first)
 	}
 }

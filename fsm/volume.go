@@ -139,7 +139,8 @@ type VolumeSet struct {
 	KeepsOwners bool `json:"keepsOwners,omitempty"`
 	// CopyOf is set if the group is a copy from a backup. Its volumes are deleted with it.
 	CopyOf *CopySource `json:"copyOf,omitempty"`
-	// FormerSet is the set of which the group was a member when it was deleted. It requires feature level 13.
+	// FormerSet is the set that the group was in when it was deleted, or when a restore took it out. It ends with the
+	// next version of the group, and requires feature level 13.
 	FormerSet SetName `json:"formerSet,omitzero"`
 	// Guests has what is remembered of the groups that mount the shared volumes.
 	Guests []VolumeGuest `json:"guests,omitempty"`

@@ -96,8 +96,8 @@ func (s *State) LinkedGroups(group string) []string {
 	return found[1:]
 }
 
-// AwaitedDump returns a linked group whose dump must be loaded before a group launches an instance, or "". A group
-// that awaits a dump of its own launches anyway, or two that link each other would wait for ever.
+// AwaitedDump returns a linked group, or another member of its set, whose dump must be loaded before a group launches an
+// instance, or "". A group that awaits a dump of its own launches anyway, or two that link each other would wait for ever.
 func (s *State) AwaitedDump(group string) string {
 	_, isAnyLoading := find(&s.VolumeSets, func(vs *VolumeSet) bool { return vs.Loading != "" })
 	if !isAnyLoading || s.IsLoading(group) {
@@ -109,7 +109,7 @@ func (s *State) AwaitedDump(group string) string {
 			return linked
 		}
 	}
-	return ""
+	return s.loadingMember(group)
 }
 
 // checkDumpsLoaded refuses a launch of a group, or a run, that would find an empty or half-loaded database.

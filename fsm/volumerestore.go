@@ -43,7 +43,7 @@ func (tx *Tx) mergeRestoredVolumes(old, saved *State) {
 	}
 
 	for name, g := range old.Groups.All() {
-		if !tx.Groups.Has(name) {
+		if restored, exists := tx.Groups.Get(name); !exists || restored.Set == "" {
 			tx.rememberSet(g)
 		}
 	}

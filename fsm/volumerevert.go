@@ -276,8 +276,7 @@ func (c RevertVolumes) Apply(tx *Tx) (any, error) {
 
 // RevertTarget returns the volumes that [RevertVolumes] would return to, or why it would be refused.
 func (s *State) RevertTarget(group, id string) (*EarlierVolumes, error) {
-	g, err := s.livingGroup(group)
-	if err != nil {
+	if _, err := s.livingGroup(group); err != nil {
 		return nil, err
 	}
 	vs, exists := s.VolumeSets.Get(group)
@@ -298,7 +297,7 @@ func (s *State) RevertTarget(group, id string) (*EarlierVolumes, error) {
 	if err := cmp.Or(vs.checkNoFallback(), s.checkNotBeingRemoved(to.Node), s.checkNoRunOnVolumes(group)); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(s.checkNoMemberHasData(g), s.checkApart(group, to.Node)); err != nil {
+	if err := cmp.Or(s.checkSetOfRevert(group), s.checkApart(group, to.Node)); err != nil {
 		return nil, err
 	}
 	return to, nil

@@ -391,11 +391,16 @@ func TestSetSatisfiesADependencyOnAnyMember(t *testing.T) {
 	}
 }
 
-func TestSetRevertsNoMemberBesideTheDataOfAnother(t *testing.T) {
+func TestSetRestoresAndRevertsNoMemberBesideTheDataOfAnother(t *testing.T) {
 	w := newSetWorld(t, nil)
 	w.markDown("n1")
 	load := fsm.PlannedLoad{Group: db1, Replaces: w.State().AttachedVolumes(db1).DataID(), Files: true}
-	w.must(t, fsm.CommitBackup{Backup: "b", Attempt: "a", Loads: []fsm.PlannedLoad{load}})
+	restore := fsm.CommitBackup{Backup: "b", Attempt: "a", Loads: []fsm.PlannedLoad{load}}
+	w.refuses(restore, "cannot be restored while member shop-db2 of set db has data")
+
+	alone := fsmtest.MemberGroup(db1)
+	alone.Set = ""
+	w.Must(fsm.PutGroup{Group: alone}, restore, fsm.PutGroup{Group: fsmtest.MemberGroup(db1)})
 	w.reboot("n1")
 	const refusal = "cannot revert while member shop-db2 of set db has data"
 	w.refuses(fsm.RevertVolumes{Group: db1}, refusal)

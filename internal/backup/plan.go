@@ -170,7 +170,7 @@ func (p *plan) check(b *archive.Contents, live *fsm.State) error {
 			return err
 		}
 	}
-	if err := p.checkSets(next, live); err != nil {
+	if err := live.CheckSetsOfRestore(next, p.named(archive.Volume)); err != nil {
 		return err
 	}
 	for _, name := range p.named(archive.Keyspace) {

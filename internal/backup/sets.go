@@ -3,7 +3,6 @@ package backup
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -121,36 +120,4 @@ func (v *saver) doubtAboutMember(g *fsm.Group) string {
 
 	lag, _ := v.state.MemberLag(g, v.Summary.CreatedAt)
 	return "no member of set " + g.Set + " that has caught up could be saved, and this one " + lag
-}
-
-// checkSets refuses to restore a member's volumes while another member keeps its data, with which it would overwrite them.
-// A member that is stopped counts too, because it will return, and so does a deleted one whose volumes are left, because
-// the next apply attaches them again. next is the state after the restore.
-func (p *plan) checkSets(next, live *fsm.State) error {
-	for _, group := range p.named(archive.Volume) {
-		for other, vs := range live.VolumeSets.All() {
-			set := commonSet(group, other, next, live)
-			if set == "" || vs.DataID() == "" || p.restores(archive.Volume+other) {
-				continue
-			}
-
-			remedy := fmt.Sprintf("`paceline volume delete %s`", vs.Title(vs.Volumes[0].Name))
-			if live.Groups.Has(other) {
-				remedy = fmt.Sprintf("`paceline group delete %s --wait` and %s", other, remedy)
-			}
-			return fsm.Errorf(fsm.Conflict, "group", group, "cannot be restored while member %s of set %s has data, which would overwrite it", other, set).
-				WithHint("try the file first with `paceline backup drill`; then remove each other member, as in %s; restore; and apply them again", remedy)
-		}
-	}
-	return nil
-}
-
-// commonSet returns the name of a set that each of two groups is in, before or after the restore, or "".
-func commonSet(group, other string, next, live *fsm.State) string {
-	for _, set := range []fsm.SetName{next.SetOf(group), live.SetOf(group)} {
-		if set.Name != "" && (set == next.SetOf(other) || set == live.SetOf(other)) {
-			return set.Name
-		}
-	}
-	return ""
 }
