@@ -34,13 +34,15 @@ func (t *translation) placeBind(src *source) (isVolume bool) {
 		src.seed = t.runningSeed(src)
 		if choice == chooseImport && src.seed == "" {
 			t.note(at, "%s is NOT imported, because the volume %s exists; copy the files in with `paceline exec -i`", src.title, src.volume)
+		} else if choice == chooseImport {
+			t.note(at, "%s was imported once, so the container sees the volume %s, and NOT your present files or those of a new image", src.title, src.volume)
 		}
 		return true
 	case kind == pathUnreadable:
 		t.refuse(at, "for a volume without its files, add x-paceline: {mounts: {"+src.title+": empty}} at the top", "%s is not a file or directory that you may read", src.title)
 	case choice == chooseImport && kind == pathDirectory:
 		src.seed = t.upload(at, Upload{Path: src.local.relative})
-		t.note(at, "%s is copied into the volume %s once, without its owners and modes; later changes of it are not", src.title, src.volume)
+		t.note(at, "%s is copied into the volume %s once, without its owners and modes; later changes of it, or of the image, do NOT reach the container", src.title, src.volume)
 		return true
 	case choice == chooseImport:
 		t.refuse(at, "put the files there, or choose empty", "%s is to be imported, but is not a directory with files", src.title)
@@ -49,8 +51,7 @@ func (t *translation) placeBind(src *source) (isVolume bool) {
 	case kind == pathFile:
 		t.mountEverywhere(src, Upload{Name: path.Base(src.local.relative), Path: src.local.relative})
 	case kind == pathDirectory && isWritable && choice == "":
-		t.refuse(at, "if it only reads them, append :ro; otherwise add x-paceline: {mounts: {"+src.title+": import}} at the top, "+
-			"or empty for a volume without them", "%s has files, and service %s may write to it", src.title, src.mounts[0].service.Name)
+		t.refuse(at, t.remedyForWritable(src), "%s has files, and service %s may write to it", src.title, src.mounts[0].service.Name)
 	case kind == pathDirectory:
 		t.mountEverywhere(src, Upload{Path: src.local.relative})
 	case t.wasUploaded(src):
@@ -65,6 +66,16 @@ func (t *translation) placeBind(src *source) (isVolume bool) {
 		}
 	}
 	return false
+}
+
+// remedyForWritable lists the choices for a writable directory with files. One that the image is built from usually holds
+// code, which an import would freeze at its first version.
+func (t *translation) remedyForWritable(src *source) string {
+	remedy := "if it only reads them, append :ro; otherwise add x-paceline: {mounts: {" + src.title + ": import}} at the top, or empty for a volume without them"
+	if b := src.mounts[0].service.Build; b != nil && isWithin(t.paths[b.Context].relative, src.local.relative) {
+		return "if the Dockerfile copies these files into the image, remove the mount; " + remedy
+	}
+	return remedy
 }
 
 func (t *translation) mountEverywhere(src *source, u Upload) {

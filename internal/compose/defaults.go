@@ -28,6 +28,8 @@ func (t *translation) noteDefaults() {
 		t.noteDefaultChecks(s)
 		t.noteOpenLogin(s)
 		t.noteUnsetVariables(s)
+		t.noteDefaultUser(s)
+		t.noteHostAddress(s)
 	}
 }
 
@@ -57,6 +59,23 @@ func (t *translation) noteDefaultChecks(s *service) {
 func (t *translation) noteUnsetVariables(s *service) {
 	if slices.Contains(slices.Collect(maps.Values(s.Environment)), nil) {
 		t.note(t.at(s, "environment"), "a variable without a value keeps the value of its image, if that has one; to override it, give it an empty value")
+	}
+}
+
+// noteDefaultUser warns that an image may not get the root that it expects. A service that asks for root does not start on such a node.
+func (t *translation) noteDefaultUser(s *service) {
+	if s.User == "" && t.facts.RootlessNode != "" {
+		t.note(t.at(s), "an image that expects root runs as ANOTHER USER on nodes without --trust-deployers, such as %s, and may fail to write its files", t.facts.RootlessNode)
+	}
+}
+
+// noteHostAddress names the addresses by which a container reaches the machine of its Docker engine.
+func (t *translation) noteHostAddress(s *service) {
+	texts := slices.Concat(slices.Collect(maps.Values(s.Environment.ToMapping())), s.Command, s.Entrypoint)
+	for _, address := range []string{"172.17.0.1", "host.docker.internal"} {
+		if slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, address) }) {
+			t.note(t.at(s), "%s does NOT lead to your machine, because a container can run on any node; use a service's name, or an address that all nodes reach", address)
+		}
 	}
 }
 

@@ -51,6 +51,9 @@ func TestDefaultsAreNamed(t *testing.T) {
 		{"the host name with a volume", web(`volumes: [/data]`), want{note: "has its group's name as its host name"}},
 		{"an anonymous volume", web(`volumes: [/data]`), want{note: "outlasts compose down"}},
 		{"replicas", web(`scale: 2`), want{note: "with replicas has one address"}},
+		{"a failing check", web(`healthcheck: {test: ok, start_period: 10s}`), want{note: "and gets no requests"}},
+		{"the engine's address", web(`environment: {API: "http://172.17.0.1:8001"}`), want{note: "172.17.0.1 does NOT lead to your machine"}},
+		{"the engine's name", web(`command: call host.docker.internal`), want{note: "host.docker.internal does NOT lead"}},
 		{"a memory limit", web(`mem_limit: 64m`), want{note: "gets no swap"}},
 		{"a plain dependency on a task", web(`depends_on: [seed]`, "  seed: {image: seed, x-paceline: {once: true}}"), want{note: "service web starts only after seed has completed"}},
 	})
@@ -59,4 +62,41 @@ func TestDefaultsAreNamed(t *testing.T) {
 	if strings.Contains(notes, "ANYONE") || strings.Contains(notes, "HEALTHCHECK") {
 		t.Errorf("some notes do not apply:\n%s", notes)
 	}
+}
+
+func TestALostRootIsNamed(t *testing.T) {
+	const note = "runs as ANOTHER USER on nodes without --trust-deployers, such as n2"
+	rootless := compose.Facts{RootlessNode: "n2"}
+	web(`tty: true`).translate(t, rootless).expect(t, want{note: note})
+
+	if notes := web(`user: "1000"`).translate(t, rootless).notes; strings.Contains(notes, note) {
+		t.Errorf("a service with a user of its own has the note:\n%s", notes)
+	}
+}
+
+func TestABuildThatComposeWouldPullIsNamed(t *testing.T) {
+	const note = "is built and NOT pulled"
+	for keys, isNamed := range map[string]bool{
+		"image: shop/web":                      true,
+		"image: shop/web, pull_policy: always": true,
+		"image: shop/web, pull_policy: build":  false,
+		"tty: true":                            false,
+	} {
+		out := files{"compose.yaml": "services: {web: {build: ., " + keys + "}}\n", "Dockerfile": "FROM scratch\n"}.translate(t, compose.Facts{})
+		if out.refusal != "" || strings.Contains(out.notes, note) != isNamed {
+			t.Errorf("%s: want the note: %t, got %s%s", keys, isNamed, out.refusal, out.notes)
+		}
+	}
+}
+
+func TestMountedCodeIsNeverSilentlyOld(t *testing.T) {
+	project := files{"compose.yaml": "services: {web: {build: ., volumes: ['.:/app']}}\n", "Dockerfile": "FROM scratch\n"}
+	if refusal := project.translate(t, compose.Facts{}).refusal; !strings.Contains(refusal, "remove the mount") {
+		t.Errorf("the refusal lacks the usual remedy: %s", refusal)
+	}
+
+	project["compose.yaml"] += "x-paceline: {mounts: {.: import}}\n"
+	first := project.translate(t, compose.Facts{})
+	first.expect(t, want{note: "do NOT reach the container"})
+	project.translate(t, first.applied(t)).expect(t, want{note: "NOT your present files"})
 }

@@ -76,7 +76,7 @@ func serviceRules() []Rule {
 		{"logging", NoEffect, "output is kept for `paceline logs`"},
 		{"pull_policy", Honoured, "`always` resolves the tag at each apply. Periods get a note"},
 		{"pull_refresh_after", NoEffect, "a tag keeps its digest until you apply with --pull"},
-		{"attach stdin_open tty", NoEffect, "containers have no terminal; use `paceline exec`"},
+		{"attach stdin_open tty", NoEffect, "containers have no terminal and no input, so a shell or a watcher that reads its input exits at once; for a terminal, use `paceline exec`"},
 		{"develop", NoEffect, "it is for `docker compose watch`"},
 		{"pre_start", Refused, "make it a service, and depend on that with condition: service_completed_successfully"},
 		{"post_start pre_stop", Refused, "move the command into the entrypoint"},

@@ -24,6 +24,8 @@ type Facts struct {
 	Level int
 	// IsRestricted is true if the token is not an admin's.
 	IsRestricted bool
+	// RootlessNode is one of the nodes with Docker that let no container run as root; empty if none is known.
+	RootlessNode string
 	// Pull resolves tags again, instead of keeping the digests that the cluster has.
 	Pull bool
 	// EmptyArtifact is the digest of the artifact that has only an [EmptyFile].

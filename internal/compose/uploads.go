@@ -94,6 +94,10 @@ func (t *translation) setImage(s *service) {
 		t.refuse(at, "choose that of your nodes with platform", "the build of %s has several platforms", builder.Name)
 	}
 
+	if builder.Image != "" && builder.PullPolicy != types.PullPolicyBuild && builder.PullPolicy != types.PullPolicyNever {
+		t.note(at, "an image with a build is built and NOT pulled, whereas Docker Compose tries the registry first; to pull it, remove build")
+	}
+
 	build := &Build{Context: b.Context, Inline: b.DockerfileInline, Target: b.Target, Platform: builder.Platform, Args: b.Args.ToMapping(), Labels: b.Labels}
 	if build.Inline == "" {
 		build.Dockerfile = dockerfileOf(b)

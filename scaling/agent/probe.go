@@ -227,7 +227,7 @@ func (p *prober) tcp(ctx context.Context, addr string, check fsm.HealthCheck, pr
 	}
 
 	if p.mysql.Hold(c, addr, min(proxyPatience, check.Timeout.Std()/2)) != nil {
-		return noResponse{errors.New("the connection was closed immediately"), "the container must listen on 0.0.0.0:$PORT"}
+		return noResponse{errors.New("the connection was closed immediately"), "the program is still starting, or does not listen on 0.0.0.0 at the container's port"}
 	}
 	return nil
 }

@@ -130,6 +130,8 @@ func (f *fileFlags) factsOf(ctx context.Context, c *client.Client, project *comp
 		facts.Level = status.FeatureLevel
 	}
 
+	facts.RootlessNode = rootlessNode(ctx, c)
+
 	all, err := c.Export(ctx, command.Strong)
 	if err != nil {
 		return facts, err
@@ -197,6 +199,17 @@ func (f *fileFlags) makeArtifacts(
 		f.artifacts = append(f.artifacts, made)
 	}
 	return digests, nil
+}
+
+// rootlessNode returns a node with Docker that lets no container run as root, or "". It is for a note, so an error hides only that.
+func rootlessNode(ctx context.Context, c *client.Client) string {
+	nodes, _ := command.AllPages(ctx, c.ListNodes)
+	for _, n := range nodes {
+		if slices.Contains(n.Drivers, fsm.DriverDocker) && n.Allows != nil && !n.Allows.Root {
+			return n.Name
+		}
+	}
+	return ""
 }
 
 // ErrUpload adds the place in the Compose file to the error of an upload or a build.
