@@ -46,7 +46,7 @@ func (t *translation) setCompletion(s *service) {
 	switch {
 	case s.isTask:
 		g.MayComplete = true
-		t.note(t.at(s), "a task also runs again on compose up, and when a volume of it or of a dependency starts empty; after a failure it needs compose up, or paceline runs retry")
+		t.explain(t.at(s), "a task also runs again on compose up, and when a volume of it or of a dependency starts empty; after a failure it needs compose up, or paceline runs retry")
 	case policy.afterSuccess:
 	case isScaled || s.setName() != "":
 		t.note(at, "a service that is global, scales or belongs to a set is replaced after any exit, also with status 0")
@@ -59,12 +59,12 @@ func (t *translation) setCompletion(s *service) {
 // noteCompletion names the differences of a service that may complete.
 func (t *translation) noteCompletion(s *service, policy restartPolicy, at Place) {
 	if !policy.afterFailure {
-		t.note(at, "without a restart policy, only exit status 0 is final: a crash, docker stop or a lost node causes a replacement; for a command that must not be repeated, set x-paceline.once")
+		t.explain(at, "without a restart policy, only exit status 0 is final: a crash, docker stop or a lost node causes a replacement; for a command that must not be repeated, set x-paceline.once")
 	}
 	if policy.limitsAttempts {
 		t.note(at, "the number of restarts is not limited: a container that keeps failing is replaced at growing intervals")
 	}
 	if s.group.Service != nil {
-		t.note(at, "if a service with a published port exits with status 0, it stays down and status warns, but a new version that does so is rolled back; for a server, write restart: always")
+		t.explain(at, "if a service with a published port exits with status 0, it stays down and status warns, but a new version that does so is rolled back; for a server, write restart: always")
 	}
 }

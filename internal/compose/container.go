@@ -152,7 +152,7 @@ func (t *translation) setCheck(s *service) {
 		t.note(t.at(s, "healthcheck", "retries"), "healthcheck.retries is limited to %d", maxRetries)
 	}
 
-	t.note(t.at(s, "healthcheck"), "a container that fails its healthcheck is replaced, not only marked, and gets no requests; "+
+	t.explain(t.at(s, "healthcheck"), "a container that fails its healthcheck is replaced, not only marked, and gets no requests; "+
 		"so the image must have the check's program; for a slow start raise start_period, or set disable: true")
 	grace := min(max(startPeriod+time.Duration(retries)*interval, minGrace), time.Hour)
 	s.template.HealthCheck = &fsm.HealthCheck{

@@ -16,12 +16,12 @@ func (t *translation) noteDefaults() {
 		t.note(t.file, "until all nodes are upgraded, exits, checks and undeclared ports behave as in 0.4.0: for example, a container that exits with status 0 is replaced")
 	}
 
-	t.note(t.file, "a new version must become healthy, or it is rolled back; a public service without a volume, or one with replicas, runs beside its old version meanwhile")
-	t.note(t.file, "declared ports, also those of an image's EXPOSE, are open on the nodes' private addresses, to other projects and to other machines of that network; "+
+	t.explain(t.file, "a new version must become healthy, or it is rolled back; a public service without a volume, or one with replicas, runs beside its old version meanwhile")
+	t.explain(t.file, "declared ports, also those of an image's EXPOSE, are open on the nodes' private addresses, to other projects and to other machines of that network; "+
 		"on one node, containers reach all ports of each other by address; keep passwords on your databases")
-	t.note(t.file, "containers have no-new-privileges (no sudo), fewer capabilities (no raw sockets), a limit of processes, and 4 MB of logs; "+
+	t.explain(t.file, "containers have no-new-privileges (no sudo), fewer capabilities (no raw sockets), a limit of processes, and 4 MB of logs; "+
 		"services reach each other only over TCP, and do not see each other's addresses")
-	t.note(t.file, "containers get variables that begin with PACELINE_, and are killed first if their node runs out of memory; "+
+	t.explain(t.file, "containers get variables that begin with PACELINE_, and are killed first if their node runs out of memory; "+
 		"without shm_size, /dev/shm has 256 MB, or as much as the memory limit")
 
 	for _, s := range t.services {
@@ -43,14 +43,14 @@ func (t *translation) noteDefaultChecks(s *service) {
 
 	at, isRouted := t.at(s), s.group.Service != nil
 	if s.template.HealthCheck == nil {
-		t.note(at, "without a healthcheck, the image's HEALTHCHECK applies: a container that begins to fail it is replaced once, "+
+		t.explain(at, "without a healthcheck, the image's HEALTHCHECK applies: a container that begins to fail it is replaced once, "+
 			"and one that never passes counts as healthy after 5 minutes; to turn it off, write healthcheck: {disable: true}")
 	}
 	if s.template.HealthCheck == nil && isRouted {
-		t.note(at, "if the image has no HEALTHCHECK either, the check is that a published port accepts connections; for a site, that is its HTTP port")
+		t.explain(at, "if the image has no HEALTHCHECK either, the check is that a published port accepts connections; for a site, that is its HTTP port")
 	}
 	if isRouted && s.group.DockerChecks.StartPeriod == 0 {
-		t.note(at, "requests reach a container only after a check has passed, and as under Docker the first healthcheck runs after one interval, here at most a minute; "+
+		t.explain(at, "requests reach a container only after a check has passed, and as under Docker the first healthcheck runs after one interval, here at most a minute; "+
 			"for earlier checks, set healthcheck.start_period")
 	}
 }
@@ -58,7 +58,7 @@ func (t *translation) noteDefaultChecks(s *service) {
 // noteUnsetVariables names the variables that Docker Compose would remove from the image's. A template can only set one.
 func (t *translation) noteUnsetVariables(s *service) {
 	if slices.Contains(slices.Collect(maps.Values(s.Environment)), nil) {
-		t.note(t.at(s, "environment"), "a variable without a value keeps the value of its image, if that has one; to override it, give it an empty value")
+		t.explain(t.at(s, "environment"), "a variable without a value keeps the value of its image, if that has one; to override it, give it an empty value")
 	}
 }
 

@@ -37,7 +37,7 @@ func (t *translation) requireVolumes(s *service) {
 		t.review("group %s may have files at a VOLUME of its image, and would get a new volume without them", s.group.Name)
 	}
 	if !isOnNodes && !isKnown && databaseVolumes(s.template.Image) == nil {
-		t.note(t.at(s, "image"), "if this image declares a VOLUME that is not mounted, its first start is refused, and then needs a volume there; apply --wait adds that")
+		t.explain(t.at(s, "image"), "if this image declares a VOLUME that is not mounted, its first start is refused, and then needs a volume there; apply --wait adds that")
 	}
 }
 

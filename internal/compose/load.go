@@ -204,7 +204,7 @@ func (r *reader) noteOverrideFile(files []string) {
 		override := strings.TrimSuffix(files[0], extension) + ".override" + other
 		isNamed := slices.ContainsFunc(files, func(file string) bool { return filepath.Clean(file) == filepath.Clean(override) })
 		if _, err := os.Lstat(override); err == nil && !isNamed {
-			r.project.notes.add(Place{File: override}, "is not read, as with `docker compose -f`", "to apply it, add a second -f")
+			r.project.notes.add(Place{File: override}, Message{Text: "is not read, as with `docker compose -f`", Remedy: "to apply it, add a second -f"})
 		}
 	}
 }

@@ -31,6 +31,8 @@ type Message struct {
 	// Places are all to which the text applies, in order.
 	Places       []Place
 	Text, Remedy string
+	// IsGeneral is true for a note on how Paceline works, which most projects get.
+	IsGeneral bool
 }
 
 // String returns "FILE:LINE,LINE: text; remedy".
@@ -57,10 +59,11 @@ func (m Message) String() string {
 // messages has each text once.
 type messages []Message
 
-func (l *messages) add(at Place, text, remedy string) {
-	k := slices.IndexFunc(*l, func(m Message) bool { return m.Text == text })
+func (l *messages) add(at Place, m Message) {
+	k := slices.IndexFunc(*l, func(other Message) bool { return other.Text == m.Text })
 	if k < 0 {
-		*l = append(*l, Message{Places: []Place{at}, Text: text, Remedy: remedy})
+		m.Places = []Place{at}
+		*l = append(*l, m)
 		return
 	}
 

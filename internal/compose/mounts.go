@@ -99,7 +99,7 @@ func (t *translation) sourcesOf(s *service) (sources []source) {
 	for _, target := range t.imageVolumes(s) {
 		if !isMounted(target) && !slices.Contains(s.template.MountPaths(), target) {
 			t.note(t.at(s), "service %s keeps a volume at %s, as under Docker Compose; if its files need not last, mount a tmpfs there", s.Name, target)
-			t.note(t.at(s), anonymousNote)
+			t.explain(t.at(s), anonymousNote)
 			t.reviewImageVolume(s, target)
 			sources = append(sources, anonymous(mount{service: s, at: t.at(s), target: target, isOfImage: true}))
 		}
@@ -134,7 +134,7 @@ func (t *translation) sourceOf(s *service, v types.ServiceVolumeConfig) (src sou
 	switch {
 	case v.Type == types.VolumeTypeTmpfs:
 	case v.Type == types.VolumeTypeVolume && v.Source == "":
-		t.note(m.at, anonymousNote)
+		t.explain(m.at, anonymousNote)
 		return anonymous(m), true
 	case v.Type == types.VolumeTypeVolume:
 		t.checkDefinition(v.Source)

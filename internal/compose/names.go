@@ -66,7 +66,7 @@ func (t *translation) setAliases() {
 			s.group.Aliases = append(s.group.Aliases, name)
 		}
 		if s.hasReplicas() {
-			t.note(t.at(s), "the name of a service with replicas has one address, which leads to any healthy container; no name leads to a particular one")
+			t.explain(t.at(s), "the name of a service with replicas has one address, which leads to any healthy container; no name leads to a particular one")
 		}
 	}
 }
@@ -97,7 +97,7 @@ func (t *translation) openAllPorts() {
 		s.group.AllPorts = true
 	}
 	if len(t.services) > 1 {
-		t.note(t.file, "a port that is not declared opens within seconds, and its connections end when a node restarts; expose avoids that")
+		t.explain(t.file, "a port that is not declared opens within seconds, and its connections end when a node restarts; expose avoids that")
 	}
 }
 

@@ -83,7 +83,7 @@ func (t *translation) publish(route *fsm.Service, main int, m mapping) {
 		t.note(m.at, "nodes that serve HTTPS have ports 80 and 443 themselves, and refuse these; there, use x-paceline.hosts")
 	}
 	if listener.Protocol == fsm.ProtocolTCP {
-		t.note(m.at, "a published port is raw TCP, without the client's address; with x-paceline.hosts or app_protocol: http, requests are logged, judged and get X-Forwarded-For")
+		t.explain(m.at, "a published port is raw TCP, without the client's address; with x-paceline.hosts or app_protocol: http, requests are logged, judged and get X-Forwarded-For")
 	}
 }
 

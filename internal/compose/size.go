@@ -43,10 +43,10 @@ func (t *translation) setResources(s *service) {
 	s.template.Resources.CPU, _ = strconv.ParseFloat(strconv.FormatFloat(float64(cores), 'f', -1, 32), 64)
 	s.template.Resources.MemoryMiB = mebibytes(cmp.Or(s.MemLimit, limits.MemoryBytes))
 	if s.template.Resources != (fsm.Resources{}) {
-		t.note(t.at(s), "a limit of CPU or memory also reserves that much: the container starts only on a node that has it free")
+		t.explain(t.at(s), "a limit of CPU or memory also reserves that much: the container starts only on a node that has it free")
 	}
 	if s.template.Resources.MemoryMiB > 0 {
-		t.note(t.at(s), "a container with a memory limit gets no swap")
+		t.explain(t.at(s), "a container with a memory limit gets no swap")
 	}
 }
 

@@ -41,6 +41,11 @@ type Facts struct {
 	Created []string
 }
 
+// HasProject reports whether the cluster has a group of a project.
+func (f Facts) HasProject(name string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(f.Groups)), func(g *fsm.Group) bool { return g.Project == name })
+}
+
 // Result is a project as Paceline's resources.
 type Result struct {
 	Resources []Resource
@@ -142,11 +147,16 @@ func (t *translation) hasApplications() bool {
 }
 
 func (t *translation) note(at Place, format string, args ...any) {
-	t.notes.add(at, fmt.Sprintf(format, args...), "")
+	t.notes.add(at, Message{Text: fmt.Sprintf(format, args...)})
+}
+
+// explain adds a general note, which a user needs to read only once.
+func (t *translation) explain(at Place, text string) {
+	t.notes.add(at, Message{Text: text, IsGeneral: true})
 }
 
 func (t *translation) refuse(at Place, remedy, format string, args ...any) {
-	t.refusals.add(at, fmt.Sprintf(format, args...), remedy)
+	t.refusals.add(at, Message{Text: fmt.Sprintf(format, args...), Remedy: remedy})
 }
 
 // at returns where a key of a service is written.
@@ -217,7 +227,7 @@ func (t *translation) noteProject() {
 		t.note(t.file, "these variables are not set, and count as empty: %s", strings.Join(t.unset, ", "))
 	}
 	if len(t.model.WithoutUnnecessaryResources().Networks) > 1 {
-		t.note(t.documents.at("networks"), "networks do not separate services: each reaches all others of the project")
+		t.explain(t.documents.at("networks"), "networks do not separate services: each reaches all others of the project")
 	}
 }
 

@@ -107,8 +107,14 @@ func (f *fileFlags) composeRequest(ctx context.Context, out *output.Printer, c *
 		return req, err
 	}
 
-	if !f.isQuiet {
-		printComposeNotes(out, append(f.project.result.Notes, secretNotes...))
+	notes := append(f.project.result.Notes, secretNotes...)
+	switch {
+	case f.isQuiet:
+	case f.isUp && facts.HasProject(project.Name):
+		printComposeNotes(out, slices.DeleteFunc(slices.Clone(notes), func(note compose.Message) bool { return note.IsGeneral }))
+		out.Notef("note: the general differences from Docker Compose are not repeated; `paceline plan` lists them")
+	default:
+		printComposeNotes(out, notes)
 	}
 	for _, reason := range f.project.result.Reviews {
 		out.Notef("warning: %s", reason)

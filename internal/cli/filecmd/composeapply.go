@@ -56,7 +56,7 @@ func (a ComposeApply) Apply(ctx context.Context, env *command.Env, c *client.Cli
 		return nil, err
 	}
 
-	f := &fileFlags{pull: a.Pull, isQuiet: a.IsQuiet, beforeWait: a.BeforeWait}
+	f := &fileFlags{pull: a.Pull, isUp: true, isQuiet: a.IsQuiet, beforeWait: a.BeforeWait}
 	defer f.stage.close()
 	if env.In.CanPrompt() {
 		f.confirm = func(ctx context.Context) error { return env.In.PromptFor(ctx, project.Name) }
