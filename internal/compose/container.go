@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/mattn/go-shellwords"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -39,8 +40,27 @@ func (t *translation) setContainer(s *service) {
 		s.template.Stop = &stop
 	}
 
+	t.noteCutCommand(s, "command")
+	t.noteCutCommand(s, "entrypoint")
 	t.checkIsolation(s)
 	t.notePasswords(s)
+}
+
+// noteCutCommand names a command that is written as a text with an operator of the shell. The library drops the operator
+// and all that follows, whereas Docker Compose 1 passes them to the program.
+func (t *translation) noteCutCommand(s *service, key string) {
+	for _, doc := range t.documents {
+		written := get(doc.root, "services", s.Name, key)
+		if written == nil {
+			continue
+		}
+
+		parser := shellwords.NewParser()
+		if _, err := parser.Parse(written.Value); err == nil && parser.Position >= 0 {
+			t.note(t.at(s, key), "%s ENDS at its first unquoted ; & | < or >, because no shell runs it; to run all of it, write sh -c '…'", key)
+		}
+		return
+	}
 }
 
 // userOf completes what "${UID}:${GID}" leaves if a variable is not set. To Docker, no user before a colon is root.

@@ -54,12 +54,14 @@ func TestDefaultsAreNamed(t *testing.T) {
 		{"a failing check", web(`healthcheck: {test: ok, start_period: 10s}`), want{note: "and gets no requests"}},
 		{"the engine's address", web(`environment: {API: "http://172.17.0.1:8001"}`), want{note: "172.17.0.1 does NOT lead to your machine"}},
 		{"the engine's name", web(`command: call host.docker.internal`), want{note: "host.docker.internal does NOT lead"}},
+		{"a command with an operator", web(`command: migrate && serve`), want{note: "compose.yaml:4: command ENDS at its first"}},
 		{"a memory limit", web(`mem_limit: 64m`), want{note: "gets no swap"}},
 		{"a plain dependency on a task", web(`depends_on: [seed]`, "  seed: {image: seed, x-paceline: {once: true}}"), want{note: "service web starts only after seed has completed"}},
 	})
 
-	notes := web(`environment: {ALLOW_EMPTY_PASSWORD: "no"}`, "    healthcheck: {disable: true}", `    ports: ["81:80"]`).translate(t, compose.Facts{}).notes
-	if strings.Contains(notes, "ANYONE") || strings.Contains(notes, "HEALTHCHECK") {
+	notes := web(`environment: {ALLOW_EMPTY_PASSWORD: "no"}`, "    healthcheck: {disable: true}", `    ports: ["81:80"]`,
+		`    command: sh -c "migrate && serve"`, `    entrypoint: [a, "&&"]`).translate(t, compose.Facts{}).notes
+	if strings.Contains(notes, "ANYONE") || strings.Contains(notes, "ENDS") || strings.Contains(notes, "HEALTHCHECK") {
 		t.Errorf("some notes do not apply:\n%s", notes)
 	}
 }
