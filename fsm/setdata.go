@@ -55,7 +55,8 @@ func (s *State) setsAcross(next *State, group string) []SetName {
 func (s *State) memberWithData(next *State, group string, replaced []string) (*VolumeSet, string) {
 	for _, set := range s.setsAcross(next, group) {
 		for other, vs := range s.VolumeSets.All() {
-			if vs.DataID() != "" && !slices.Contains(replaced, other) && slices.Contains(s.setsAcross(next, other), set) {
+			mayHaveData := vs.DataID() != "" || vs.Node != "" // a member that was just launched will copy the present data
+			if mayHaveData && !slices.Contains(replaced, other) && slices.Contains(s.setsAcross(next, other), set) {
 				return vs, set.Name
 			}
 		}

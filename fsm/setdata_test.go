@@ -50,6 +50,21 @@ func TestWhichDataBlocksTheRestoreOfAMember(t *testing.T) {
 	}
 }
 
+func TestAMemberThatWasJustLaunchedBlocksARestore(t *testing.T) {
+	const first, second = "shop-db1", "shop-db2"
+	c := newTickingCluster()
+	c.RunMemberOnVolumes(fsmtest.MemberTemplate(first), "n1", fsm.CheckPassing)
+	c.Must(fsm.PutTemplate{Template: fsmtest.MemberTemplate(second)}, fsm.PutGroup{Group: fsmtest.MemberGroup(second)})
+	if err := c.State().CheckSetsOfRestore(c.State(), []string{first}); err != nil {
+		t.Errorf("before the launch: %v", err)
+	}
+
+	c.Must(fsm.LaunchInstances{Group: second, Term: fsmtest.Term, Launches: []fsm.Launch{{ID: "starting", Node: "n2"}}})
+	if c.State().CheckSetsOfRestore(c.State(), []string{first}) == nil {
+		t.Error("the restore is accepted beside a member that is starting")
+	}
+}
+
 func TestMembersWaitUntilARestoredMemberIsLoaded(t *testing.T) {
 	const first, second = "shop-db1", "shop-db2"
 	c := newTickingCluster()
