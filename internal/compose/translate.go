@@ -41,11 +41,6 @@ type Facts struct {
 	Created []string
 }
 
-// HasProject reports whether the cluster has a group of a project.
-func (f Facts) HasProject(name string) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(f.Groups)), func(g *fsm.Group) bool { return g.Project == name })
-}
-
 // Result is a project as Paceline's resources.
 type Result struct {
 	Resources []Resource

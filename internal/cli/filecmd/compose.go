@@ -108,11 +108,12 @@ func (f *fileFlags) composeRequest(ctx context.Context, out *output.Printer, c *
 	}
 
 	notes := append(f.project.result.Notes, secretNotes...)
+	isNewGroup := func(r compose.Resource) bool { return r.Kind == fsm.KindGroup && facts.Groups[r.Name] == nil }
 	switch {
 	case f.isQuiet:
-	case f.isUp && facts.HasProject(project.Name):
+	case f.isUp && !slices.ContainsFunc(f.project.result.Resources, isNewGroup):
 		printComposeNotes(out, slices.DeleteFunc(slices.Clone(notes), func(note compose.Message) bool { return note.IsGeneral }))
-		out.Notef("note: the general differences from Docker Compose are not repeated; `paceline plan` lists them")
+		out.Notef("note: the general differences from Docker Compose are not repeated; `paceline plan -f FILE` lists them")
 	default:
 		printComposeNotes(out, notes)
 	}

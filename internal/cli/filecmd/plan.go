@@ -33,7 +33,7 @@ type fileFlags struct {
 	// isQuiet is [ComposeApply.IsQuiet]. confirm, if set, asks the user about a plan that needs a review, in place of --plan.
 	isQuiet bool
 	confirm func(context.Context) error
-	// isUp is true for [ComposeApply], which prints the general notes only for a new project.
+	// isUp is true for [ComposeApply], which prints the general notes only if it creates a group.
 	isUp bool
 	// beforeWait is [ComposeApply.BeforeWait], until it has been called.
 	beforeWait func(context.Context, []fsm.PlanItem) error
