@@ -22,6 +22,9 @@ func reportView() {
 	containerID := regexp.MustCompile(`^[0-9a-f]{12}$`)
 	for _, variable := range os.Environ() {
 		name, value, _ := strings.Cut(variable, "=")
+		if name == "affinity:container" { // Compose 1 gives a recreated container this hint for the first Docker Swarm
+			continue
+		}
 		report("env "+name, fmt.Sprintf("%q", containerID.ReplaceAllString(value, "ID")))
 	}
 	report("host name", containerID.ReplaceAllString(read("/proc/sys/kernel/hostname"), "ID"))
