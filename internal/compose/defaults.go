@@ -23,6 +23,8 @@ func (t *translation) noteDefaults() {
 		"services reach each other only over TCP, and do not see each other's addresses")
 	t.explain(t.file, "containers get variables that begin with PACELINE_, and are killed first if their node runs out of memory; "+
 		"without shm_size, /dev/shm has 256 MB, or as much as the memory limit")
+	t.explain(t.file, "a service's own name is 0.0.0.0 in its container, unless that name is its hostname, and other names lead to a relay; "+
+		"so the members of a cluster, such as Cassandra's, must announce names and NOT IP addresses")
 
 	for _, s := range t.services {
 		t.noteDefaultChecks(s)

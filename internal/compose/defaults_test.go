@@ -55,6 +55,7 @@ func TestDefaultsAreNamed(t *testing.T) {
 		{"the engine's address", web(`environment: {API: "http://172.17.0.1:8001"}`), want{note: "172.17.0.1 does NOT lead to your machine"}},
 		{"the engine's name", web(`command: call host.docker.internal`), want{note: "host.docker.internal does NOT lead"}},
 		{"a command with an operator", web(`command: migrate && serve`), want{note: "compose.yaml:4: command ENDS at its first"}},
+		{"a service's own name", web(`command: --seeds=web`), want{note: "own name is 0.0.0.0"}},
 		{"a memory limit", web(`mem_limit: 64m`), want{note: "gets no swap"}},
 		{"a plain dependency on a task", web(`depends_on: [seed]`, "  seed: {image: seed, x-paceline: {once: true}}"), want{note: "service web starts only after seed has completed"}},
 	})

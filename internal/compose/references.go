@@ -19,7 +19,10 @@ import (
 // maxFiles bounds the files of a project.
 const maxFiles = 100
 
-const moveInside = "copy it into the project's directory, which is that of the first Compose file"
+const moveInside = "copy it into the project's directory, which is that of the first Compose file; or " + includeAbove
+
+// includeAbove widens the project's directory. An included file's name does not count.
+const includeAbove = "write a compose.yaml above it that has only the project's name and `include` with this file"
 
 // fileRole says how the library resolves the paths in a file.
 type fileRole struct {

@@ -89,7 +89,7 @@ func (t *translation) setImage(s *service) {
 	case !filepath.IsAbs(b.Context):
 		t.refuse(at, "clone it into the project, or build and push the image yourself", "the build context of %s is not a local directory", builder.Name)
 	case t.paths[b.Context].kind == pathOutside || t.paths[dockerfileOf(b)].kind == pathOutside:
-		t.refuse(at, "write a compose.yaml above it that has only `include` with this file", "the build of %s uses a path outside the project", builder.Name)
+		t.refuse(at, includeAbove, "the build of %s uses a path outside the project", builder.Name)
 	case len(b.Platforms) > 1 && builder.Platform == "":
 		t.refuse(at, "choose that of your nodes with platform", "the build of %s has several platforms", builder.Name)
 	}
