@@ -211,6 +211,15 @@ func (s *replicatedSet) awaitSuccessor(t *testing.T, lost *host) (successor fsm.
 	return successor
 }
 
+// awaitDown waits until the leader has confirmed that a machine is lost.
+func (s *replicatedSet) awaitDown(t *testing.T, lost *host) {
+	t.Helper()
+	s.await(t, lost.name+" to be down", func() error {
+		_, err := s.try("paceline node list | grep '^" + lost.name + " .* down '")
+		return err
+	})
+}
+
 func (s *replicatedSet) hostOf(i fsm.Instance) *host {
 	return s.hosts.all[slices.IndexFunc(s.hosts.all, func(m *host) bool { return m.name == i.Node })]
 }
@@ -329,6 +338,7 @@ func (s *replicatedSet) abandonPrimary(t *testing.T) {
 
 	s.without(t, lost, powerLoss, func() {
 		s.awaitSuccessor(t, lost)
+		s.awaitDown(t, lost)
 		s.await(t, "the remedy in status", func() error {
 			out, _ := s.try("paceline status || true")
 			if !strings.Contains(out, strings.TrimSuffix(abandon, " --yes\n")) {

@@ -259,10 +259,7 @@ func (p *patroniSet) loseMachine(t *testing.T, victim *host, fault machineFault,
 			return
 		}
 
-		p.await(t, victim.name+" to be down", func() error {
-			_, err := p.try("paceline node list | grep '^" + victim.name + " .* down '")
-			return err
-		})
+		p.awaitDown(t, victim)
 		p.awaitWrites(t, survivors...)
 		t.Logf("the longest pause on the other machines was %.1fs", longestPause(p.writers.committedOn(survivors), began).Seconds())
 	})
