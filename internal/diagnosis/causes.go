@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -129,7 +130,9 @@ func (d *diagnosis) causeOf(id identity) identity {
 		return d.causeOfShortage(id)
 	case "requests_failing":
 		return d.causeOfErrors(id)
-	case "crash_loop", "requests_waiting", "requests_hanging", "trial_undone":
+	case "requests_waiting", "requests_hanging":
+		return cmp.Or(d.failingDependency(id), d.absentHost(id))
+	case "crash_loop", "trial_undone":
 		return d.failingDependency(id)
 	case "backup_failed":
 		return d.firstFound(id.name, "backup_key_missing")
@@ -190,7 +193,22 @@ func (d *diagnosis) causeOfErrors(id identity) identity {
 	if i, exists := d.State.Instances.Get(d.result.FailingInstances[g.Name]); exists && slices.Contains(g.failingAt, d.nodeNamed[i.Node]) {
 		return d.firstFound(g.Name, "instance_failing")
 	}
+
+	if g.isUnreached {
+		return cmp.Or(d.failingDependency(id), d.absentHost(id))
+	}
 	return d.failingDependency(id)
+}
+
+// absentHost returns the finding of a node that is away, while its instance of a group still counts as healthy. That lasts
+// while the cluster has no quorum. If several nodes are away, none of them has most of the errors.
+func (d *diagnosis) absentHost(effect identity) identity {
+	for _, i := range d.groupNamed[effect.name].instances {
+		if fault := d.firstFound(i.Node, "node_down", "node_unreachable"); i.Serves() && d.mayExplain(fault, effect) {
+			return fault
+		}
+	}
+	return identity{}
 }
 
 // nodesThatCost lists the nodes that have cost a group instances; none if an instance has a fault of its own.

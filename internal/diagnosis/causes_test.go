@@ -119,3 +119,21 @@ func TestSummaryAndDetail(t *testing.T) {
 		t.Errorf("got  %q\nwant %q", got, want)
 	}
 }
+
+func TestTwoLostNodesExplainRequestsThatReachNoInstance(t *testing.T) {
+	for want, sample := range map[string]diagnosis.Sample{
+		"requests_failing web < node_unreachable n2": failing(30, 20, "no_connection"),
+		"requests_waiting web < node_unreachable n2": web(diagnosis.Flow{Requests: 30, Waiting: 200}),
+		"requests_failing web":                       failing(30, 20, "instance_5xx"),
+	} {
+		c := newCluster(t)
+		c.send(func(string, int) diagnosis.Sample { return sample })
+		c.pass(25 * time.Second)
+		c.in.Cluster.Members[1].Status = "dead"
+		c.in.Cluster.Members[2].Status = "dead"
+
+		if got := c.causes(); !slices.Contains(got, want) {
+			t.Errorf("got %q, want %q among them", got, want)
+		}
+	}
+}

@@ -32,6 +32,7 @@ type group struct {
 	isBlocked   bool         // reported as waiting for a volume or a node
 	isShort     bool         // reported as too_few_healthy
 	failingAt   []*node      // have nearly all errors of its requests_failing
+	isUnreached bool         // nearly all of those errors are no responses of its instances
 }
 
 func (d *diagnosis) collectGroups() {

@@ -169,6 +169,7 @@ func requestsFailing(d *diagnosis) {
 		}
 
 		g.failingAt = d.nodesWithErrors(g, run)
+		g.isUnreached = float64(run.passedOn()) <= (1-nodeShare)*float64(run.failed())
 		if d.hasEndedWithAbsence(g, total.sumSince(run.until)) {
 			continue
 		}
