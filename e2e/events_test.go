@@ -166,6 +166,7 @@ func metricStops(t *testing.T) {
 	missing := about("web", "metric_missing")
 	s.hasCauses(missing)
 
+	s.pause(15 * time.Second) // a source of one sample has no rhythm, and might push once a minute
 	stopPushing()
 	s.names(missing, s.nodes...)
 	s.lasts(2*time.Minute, s.hasSize(4, 4))
