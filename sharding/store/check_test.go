@@ -318,5 +318,6 @@ func passOverCutOffNode(t *testing.T, w limited) *storetest.Node {
 	w.Start("n1", bad)
 	w.Start("n3", &storetest.Disk{})
 	w.Until("n3 has replaced n2", func() bool { return settled(w.World, "orders", "n3") })
+	pass(10 * time.Second) // otherwise a late hello from n1 could tell n2 of the leap, before n2 has asked
 	return n2
 }
