@@ -117,8 +117,8 @@ func leadersDiskIsSlow(t *testing.T) {
 }
 
 // The group scales to neither limit, has no restart storm, and is whole 30 s after the database's return. The test
-// allows one thing: waiting requests make the autoscaler try a larger size, and the added instances fail and are
-// relaunched with back-off.
+// allows one thing: waiting requests make the autoscaler try a larger size. The added instances fail, and one trial
+// launch follows each minute.
 func databaseIsDown(t *testing.T) {
 	s := newStory(t)
 	s.deployShop("--check-http", "/healthz/database", "--min", "2", "--max", "9", "--scale-on", "requests=4")

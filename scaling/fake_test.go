@@ -173,6 +173,8 @@ type agents struct {
 	sick map[string]bool
 	// slow is how long a start takes.
 	slow time.Duration
+	// startsFail makes each start end as if its health check had never passed.
+	startsFail bool
 }
 
 const agentTick = 100 * time.Millisecond
@@ -213,6 +215,11 @@ func (a *agents) report(i *fsm.Instance) (fsm.InstanceReport, bool) {
 			return r, false
 		}
 		r.State, r.Health, r.Address = fsm.Running, fsm.Healthy, i.Node+":80"
+		a.c.with(func() {
+			if a.startsFail {
+				r = fsm.InstanceReport{ID: i.ID, State: fsm.Failed, Reason: "never became healthy"}
+			}
+		})
 	case fsm.Running:
 		if a.crash != nil {
 			if after, reason, is := a.crash(i); is && time.Since(i.Since) >= after {

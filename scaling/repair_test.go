@@ -159,6 +159,51 @@ func TestMassFailureDoesNotSlowAScaleOut(t *testing.T) {
 	})
 }
 
+func TestScaleOutWhoseStartsFailInAMassFailureMakesOneTrialAMinute(t *testing.T) {
+	inWard(t, fsm.NewestLevel, group("web", 4, 1, 9), func(w *ward) {
+		w.with(func() { w.agents.startsFail = true })
+		w.fail(w.first...)
+		w.must(w.t, fsm.SetDesired{Group: "web", To: 7})
+
+		elapse(time.Second)
+		w.expect("at first", 4, 3)
+
+		launched := map[string]bool{}
+		for range 20*60 - 10 {
+			elapse(time.Second)
+			for id := range w.State().InstancesOf("web") {
+				launched[id] = true
+			}
+		}
+		if later := len(launched) - 7; later != 19 {
+			t.Errorf("%d more launches in 20 minutes, want 19", later)
+		}
+
+		w.with(func() {
+			w.agents.startsFail = false
+			clear(w.agents.sick)
+		})
+		elapse(time.Second)
+		w.expect("as soon as the cause is gone", 4, 3)
+	})
+}
+
+func TestOneGoodStartEndsTheTrialsOfAMassFailure(t *testing.T) {
+	inWard(t, fsm.NewestLevel, group("web", 4, 1, 9), func(w *ward) {
+		w.with(func() { w.agents.startsFail = true })
+		w.fail(w.first...)
+		w.must(w.t, fsm.SetDesired{Group: "web", To: 7})
+		elapse(startUp + time.Second)
+
+		w.with(func() { w.agents.startsFail = false })
+		elapse(time.Minute - startUp)
+		w.expect("while the trial launch starts", 4, 1)
+
+		elapse(startUp + time.Second)
+		w.expect("once it is healthy: the scale-out and a replacement", 4, 4)
+	})
+}
+
 // TestMassFailureWithoutASurge: an older level has none for repairs, and the group must still be repaired.
 func TestMassFailureWithoutASurge(t *testing.T) {
 	stopsFirst := group("web", 4, 4, 4)

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// repairPause is the pause after the launch of a replacement that did not help in a mass failure.
+	// repairPause is the pause after a launch that did not help in a mass failure.
 	repairPause = time.Minute
 	// linkPause is the pause before each replacement in a mass failure while a linked group is down.
 	linkPause = 5 * time.Minute
@@ -57,8 +57,8 @@ func skipsBackoff(g *group.Group) bool {
 	return last.Node != g.Volumes.Set.Node || (last.State == fsm.Stopped && !instance.HasFailed(last))
 }
 
-// WithinRepairPace replaces only a few instances at a time in a mass failure. It does not hold back launches that
-// replace no instance, or launches of a release that is not failing, which may be the remedy.
+// WithinRepairPace replaces only a few instances at a time in a mass failure. It does not hold back launches of a release
+// that is not failing, which may be the remedy. A scale-out may be the remedy too, so it goes ahead until a start fails.
 func (a Allowance) WithinRepairPace(g *group.Group, s group.Side) Allowance {
 	if !g.IsMassFailure || !g.Sources[s].Launched.Any(instance.IsSick) {
 		return a
@@ -73,7 +73,45 @@ func (a Allowance) WithinRepairPace(g *group.Group, s group.Side) Allowance {
 		a.Wake = compare.Sooner(a.Wake, pauseEnd)
 	}
 	a.Launches = min(a.Launches, absent+replacements)
+
+	if startsFail(g, s) {
+		return a.asTrialLaunch(g, s)
+	}
 	return a
+}
+
+// startsFail reports whether a side's instances fail before they are ever healthy, and no launch has succeeded since.
+// An instance that crashes later does not count: under an overload it may need more peers, and not fewer.
+func startsFail(g *group.Group, s group.Side) bool {
+	source := g.Sources[s]
+	if source.Backoff.Failures == 0 || g.State.Level() < fsm.LevelAutoscaling { // older levels lack HealthyAt
+		return false
+	}
+
+	var failedLaunch, goodLaunch time.Time
+	for _, i := range source.Launched {
+		switch {
+		case !i.HealthyAt.IsZero():
+			goodLaunch = compare.Later(goodLaunch, i.LaunchedAt)
+		case i.State == fsm.Failed && i.Since.After(g.Spec.RetriedAt):
+			failedLaunch = compare.Later(failedLaunch, i.LaunchedAt)
+		}
+	}
+	return failedLaunch.After(goodLaunch)
+}
+
+// asTrialLaunch allows one trial launch after each repairPause. The back-off alone is too weak here, because its first
+// delays are much shorter than the grace period that each failed start takes.
+func (a Allowance) asTrialLaunch(g *group.Group, s group.Side) Allowance {
+	var lastLaunch time.Time
+	for _, i := range g.Sources[s].Launched {
+		lastLaunch = compare.Later(lastLaunch, i.LaunchedAt)
+	}
+
+	if due := g.IfAhead(lastLaunch.Add(repairPause)); !due.IsZero() {
+		return Allowance{Wake: compare.Sooner(a.Wake, due)}
+	}
+	return Allowance{Launches: min(a.Launches, 1), IsTrial: true, Wake: a.Wake}
 }
 
 // repairPauseEnd returns the end of a pause in the repairs, or zero. They pause when a replacement turns unhealthy too.
