@@ -237,6 +237,10 @@ test-install: bin/testsum ## Run the demo from the .deb, from the archive and fr
 bench: ## Run the Go package benchmarks
 	$(GO) test -tags '$(TAGS)' -run '^$$' -bench . -benchmem $(PKGS)
 
+bench-regress: build ## Compare CPU time, idle cost and a deploy with the last release, and fail if a row is worse (Linux); ARGS="-run write -baseline BINARY" selects
+	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
+	bin/paceline-bench regress -paceline bin/paceline $(ARGS)
+
 bench-core: build ## Compare with a three-node etcd; ARGS="-run writes -reps 1" selects parts
 	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/ . go.etcd.io/etcd/server/v3
 	@mv bin/bench bin/paceline-bench && mv bin/server bin/etcd

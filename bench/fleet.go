@@ -11,7 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 )
 
@@ -23,7 +22,6 @@ type fleet struct {
 	api     string
 	traffic string // where the node's proxy listens; empty without one
 	https   string // its HTTPS listener; empty without one
-	debug   string // where it serves profiles; empty unless they are wanted
 	self    string // this binary, which is the origins' as well
 	dir     string
 	cpus    cpuLayout
@@ -67,13 +65,12 @@ func launchFleet(ctx context.Context, o *routeOptions, binary, dir string, traff
 		f.https = addr(4)
 		args = append(args, "--https-addr", f.https)
 	}
-	if o.profiles != "" {
-		f.debug = addr(5)
-		args = append(args, "--debug-addr", f.debug)
-	}
 	f.agent = &proc{
 		binary: binary, args: append(args, o.pacelineArgs...), log: filepath.Join(dir, "paceline.log"),
 		env: []string{"GOMAXPROCS=1"},
+	}
+	if o.profiles != "" {
+		f.agent.serveProfiles(addr(5))
 	}
 	if err := f.agent.start(); err != nil {
 		return nil, err
@@ -218,13 +215,9 @@ func (f *fleet) remove(ctx context.Context, id string) error {
 	return f.call(ctx, http.MethodDelete, "/v1/instances/"+id, nil, nil)
 }
 
-// stop ends the node, and then the origins: a node that stops leaves its
-// instances running, and here nobody comes back for them.
+// stop ends the node, and then the origins.
 func (f *fleet) stop() {
 	f.agent.stop()
-	for _, pid := range marked("PACELINE_DIR=" + f.dir + "/") {
-		_ = syscall.Kill(pid, syscall.SIGKILL)
-		_, _ = syscall.Wait4(pid, nil, 0, nil) // ours, see harness.AdoptOrphans; or gone
-	}
+	killInstancesBelow(f.dir)
 	_ = os.RemoveAll(f.dir)
 }

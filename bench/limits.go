@@ -57,6 +57,21 @@ const (
 	importDeadline    = 2 * time.Minute // from the last secret to the last certificate's first handshake
 )
 
+// Bounds of the comparison with a release.
+const (
+	minPairs      = 2
+	warmTurns     = 4  // of each side, before a load is measured
+	measuredTurns = 16 // of each side in one pair
+	writesPerTurn = 1000
+	readsPerTurn  = 2000
+
+	regressSettling = 2 * time.Second // before the idle window
+	regressIdle     = 4 * time.Second
+
+	deployedInstances = 12
+	deployBake        = 500 * time.Millisecond
+)
+
 // Bounds of the comparison with Swarm.
 const (
 	smallService = 3 // containers

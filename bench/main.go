@@ -30,7 +30,7 @@ func main() {
 }
 
 func run(ctx context.Context, args []string) error {
-	const usage = "say what to measure: paceline-bench core|fleet|redis|routing|sharding|swarm [flags]"
+	const usage = "say what to measure: paceline-bench core|fleet|redis|regress|routing|sharding|swarm [flags]"
 	if len(args) == 0 {
 		return errors.New(usage)
 	}
@@ -41,6 +41,8 @@ func run(ctx context.Context, args []string) error {
 		return runFleet(ctx, args[1:])
 	case "redis":
 		return runRedis(ctx, args[1:])
+	case "regress":
+		return runRegress(ctx, args[1:])
 	case "routing":
 		return runRouting(ctx, args[1:])
 	case "sharding":
@@ -137,13 +139,20 @@ func parse(args []string) (*options, string, error) {
 	return o, *outputTo, err
 }
 
+// describeMachine returns what every report says about its run.
+func describeMachine() Environment {
+	load, _ := os.ReadFile("/proc/loadavg") // only Linux has it
+	return Environment{
+		Time: time.Now().UTC().Format(time.RFC3339), Command: strings.Join(os.Args, " "), Load: strings.TrimSpace(string(load)),
+		CPUs: runtime.NumCPU(), Go: runtime.Version(), Kernel: kernel(), Systems: map[string]string{},
+	}
+}
+
 // environment describes the machine and what is measured on it.
 func environment(o *options) (Environment, error) {
 	fsync, err := fsyncMedian(o.dir)
-	e := Environment{
-		Time: time.Now().UTC().Format(time.RFC3339), Command: strings.Join(os.Args, " "),
-		CPUs: runtime.NumCPU(), Go: runtime.Version(), Kernel: kernel(), FsyncMs: ms(fsync), Systems: map[string]string{},
-	}
+	e := describeMachine()
+	e.FsyncMs = ms(fsync)
 	for _, s := range o.systems {
 		arg := cmp.Or(map[string]string{peer: "--version"}[s.name()], "version")
 		text, err := exec.Command(s.binary(), arg).Output()

@@ -25,17 +25,19 @@ type paceline struct {
 	path string
 	// args are added to each node's command line.
 	args []string
+	// profiled nodes serve their profiles.
+	profiled bool
 }
 
 func (p *paceline) name() string   { return ours }
 func (p *paceline) binary() string { return p.path }
 
 func (p *paceline) procs(dir string) ([]*proc, []string, error) {
-	ports, err := freePorts(3 * nodes)
+	ports, err := freePorts(4 * nodes)
 	if err != nil {
 		return nil, nil, err
 	}
-	addr := func(node, k int) string { return local(ports[3*node+k]) }
+	addr := func(node, k int) string { return local(ports[4*node+k]) }
 	var join, endpoints []string
 	for i := range nodes {
 		join = append(join, addr(i, 2))
@@ -49,6 +51,9 @@ func (p *paceline) procs(dir string) ([]*proc, []string, error) {
 			"--api-addr", addr(i, 0), "--peer-addr", addr(i, 1), "--gossip-addr", addr(i, 2), "--traffic-addr", "off",
 			"--bootstrap-expect", fmt.Sprint(nodes), "--join", strings.Join(join, ","),
 		}, p.args...)})
+		if p.profiled {
+			procs[i].serveProfiles(addr(i, 3))
+		}
 	}
 	return procs, endpoints, nil
 }
@@ -91,12 +96,16 @@ func leaderName(endpoint string) (string, error) {
 }
 
 func (p *paceline) dial(endpoint string, clients int) (conn, error) {
+	return newPaceConn(endpoint, clients), nil
+}
+
+func newPaceConn(endpoint string, clients int) *paceConn {
 	return &paceConn{base: "http://" + endpoint, http: &fasthttp.HostClient{
 		Addr: endpoint, MaxConns: max(clients, maxInFlight),
 		// Retries would hide errors that are to be counted.
 		MaxIdemponentCallAttempts: 1, RetryIfErr: neverRetry,
 		MaxConnWaitTimeout: attemptDeadline, NoDefaultUserAgentHeader: true, DisablePathNormalizing: true,
-	}}, nil
+	}}
 }
 
 func neverRetry(*fasthttp.Request, int, error) (resetTimeout, retry bool) { return false, false }

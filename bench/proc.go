@@ -22,11 +22,18 @@ type proc struct {
 	args   []string
 	env    []string // beside the environment of this process
 	log    string
+	debug  string // where a paceline node serves profiles; empty unless they are wanted
 	// session gives it a session of its own, and so its own share of CPU time where the kernel has autogroups.
 	session bool
 
 	// Process is the latest run.
 	*harness.Process
+}
+
+// serveProfiles makes a paceline node that has not started yet serve its profiles at an address.
+func (p *proc) serveProfiles(addr string) {
+	p.debug = addr
+	p.args = append(p.args, "--debug-addr", addr)
 }
 
 // start runs the process; its output goes to the end of the log file.
@@ -71,6 +78,15 @@ func statusMiB(pid int, field string) (float64, error) {
 		}
 	}
 	return 0, fmt.Errorf("no %s in the status of process %d", field, pid)
+}
+
+// killInstancesBelow kills the instances of the nodes with their data below dir. A node that stops leaves its
+// instances running, and here nobody comes back for them.
+func killInstancesBelow(dir string) {
+	for _, pid := range marked("PACELINE_DIR=" + dir + "/") {
+		_ = syscall.Kill(pid, syscall.SIGKILL)
+		_, _ = syscall.Wait4(pid, nil, 0, nil) // ours, see harness.AdoptOrphans; or gone
+	}
 }
 
 // ownPorts serves all clusters of a run, which follow one another.

@@ -57,7 +57,7 @@ func sectionNames() []string {
 // wrk have; it returns the processor time of the proxy.
 func loadWrk(ctx context.Context, o *routeOptions, st *stage, path, script string, conns int) (*wrkResult, time.Duration, error) {
 	var res *wrkResult
-	cpu, err := st.cpuOf(ctx, o, func(window time.Duration) (err error) {
+	cpu, err := st.cpuOf(o, func(window time.Duration) (err error) {
 		res, err = runWrk(ctx, st.addr, path, conns, window, script)
 		return err
 	})

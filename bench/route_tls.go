@@ -29,7 +29,7 @@ func measureH2load(ctx context.Context, o *routeOptions, st *stage, r *report, s
 	if err := load(0); err != nil {
 		return err
 	}
-	cpu, err := st.cpuOf(ctx, o, load)
+	cpu, err := st.cpuOf(o, load)
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func measureHandshake(ctx context.Context, o *routeOptions, st *stage, r *report
 }
 
 func loadHandshakes(ctx context.Context, o *routeOptions, st *stage) (count int, cpu time.Duration, err error) {
-	cpu, err = st.cpuOf(ctx, o, func(window time.Duration) (err error) {
+	cpu, err = st.cpuOf(o, func(window time.Duration) (err error) {
 		count, err = st.certs.handshakes(ctx, st.addr, window)
 		return err
 	})
@@ -81,7 +81,7 @@ func measureCertificates(ctx context.Context, o *routeOptions, many *stage, r *r
 		}
 	}
 
-	idle, err := many.cpuOf(ctx, o, func(window time.Duration) error { return pause(ctx, window) })
+	idle, err := many.cpuOf(o, func(window time.Duration) error { return pause(ctx, window) })
 	if err != nil {
 		return err
 	}

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -142,10 +141,7 @@ func (o *routeOptions) findBaseline(ctx context.Context) {
 // prepare divides the machine, finds out which of the systems can be measured
 // here, and describes both.
 func prepare(o *routeOptions) (Environment, error) {
-	e := Environment{
-		Time: time.Now().UTC().Format(time.RFC3339), Command: strings.Join(os.Args, " "),
-		CPUs: runtime.NumCPU(), Go: runtime.Version(), Kernel: kernel(), Systems: map[string]string{},
-	}
+	e := describeMachine()
 	var err error
 	if o.self, err = os.Executable(); err != nil {
 		return e, err
@@ -183,9 +179,6 @@ func prepare(o *routeOptions) (Environment, error) {
 	checkTools(o, e.Systems)
 	if len(o.proxies) == 0 {
 		return e, errors.New("nothing is left to measure; tools/install-bench-peers.sh installs the peers")
-	}
-	if text, err := os.ReadFile("/proc/loadavg"); err == nil {
-		e.Load = strings.TrimSpace(string(text))
 	}
 	o.log("%d CPUs, proxy on %v, load and origins on %v; load average %s: latencies need a quiet machine",
 		e.CPUs, o.cpus.proxy, o.cpus.load, e.Load)

@@ -130,10 +130,11 @@ func cpuOf(procs []*proc) (time.Duration, error) {
 	return cpuTime(pids)
 }
 
-// stop ends all nodes and removes their data.
+// stop ends all nodes and their instances, and removes their data.
 func (c *cluster) stop() {
 	for _, p := range c.nodes {
 		p.stop()
 	}
+	killInstancesBelow(c.dir)
 	_ = os.RemoveAll(c.dir)
 }
