@@ -119,17 +119,17 @@ func (e *evidence) provenHarm(old string) (string, *pair) {
 	for k := range numWindows {
 		s, established := &e.Concurrent[k], &e.Established[k]
 		switch {
-		case s.provesErrors(outrightErrors, minFailingCohorts),
-			s.Span >= lasting && s.provesErrors(grossErrors, minCohorts) && e.stillFails(grossErrors):
+		case e.blamesNew(s, outrightErrors, minFailingCohorts),
+			s.Span >= lasting && e.blamesNew(s, grossErrors, minCohorts) && e.stillFails(grossErrors):
 			return describeErrors("fails more than "+old, &s.Raw), &s.Raw
-		case established.provesErrors(outrightErrors, minFailingCohorts):
+		case e.blamesNew(established, outrightErrors, minFailingCohorts):
 			return describeErrors("fails more than "+old, &established.Raw), &established.Raw
 		case s.TimedSpan >= lasting && s.isSlow(provenSlowOdds) && e.isStillSlow() && e.isLoadEven():
 			return describeLatency("is slower than "+old, &s.Raw), &s.Raw
 		}
 	}
 
-	if s := &e.Warm; s.Span >= slightLasting && s.provesErrors(slightErrors, minCohorts) && e.stillFails(slightErrors) {
+	if s := &e.Warm; s.Span >= slightLasting && e.blamesNew(s, slightErrors, minCohorts) && e.stillFails(slightErrors) {
 		return describeErrors("fails more than "+old, &s.Raw), &s.Raw
 	}
 	if node := e.harmOnNode(); node != "" {
@@ -186,6 +186,11 @@ func (e *evidence) hasOldStoppedWorking(p *pair) bool {
 }
 
 func errorsOf(c *counts) fraction { return c.errors() }
+
+// blamesNew reports whether some traffic proves that the new version fails more, and no sick node explains that.
+func (e *evidence) blamesNew(s *strata, t threshold, cohorts int) bool {
+	return s.provesErrors(t, cohorts) && !e.restsOnSickNode(s)
+}
 
 // provesErrors reports whether the new version fails more, and no luck of requests, sessions or nodes explains that.
 func (s *strata) provesErrors(t threshold, cohorts int) bool {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/scaling/canary"
 )
 
@@ -128,6 +129,22 @@ func TestAssess(t *testing.T) {
 		"old works on that node":     {[]phase{{20, halfOnFirst, good}}, proven, true, "fails more than v7 on node n1"},
 		"old fails on that node too": {[]phase{past, {5, good, traffic{}}, {20, halfOnFirst, traffic{requests: 10, errors: 8}}}, canary.HarmShared, true, "on node n1, but so does v7"},
 		"the only new node is sick":  {[]phase{{20, traffic{requests: 10, errors: 8}, halfOnFirst}}, likely, true, ""},
+		"the new version fails a little more on its sick node": {[]phase{
+			{20, traffic{requests: 10, errors: 9}, halfOnFirst},
+		}, likely, true, ""},
+		"the old instance has left the sick node": {[]phase{
+			{10, traffic{requests: 10, errors: 8}, halfOnFirst}, {30, traffic{requests: 10, errors: 8}, traffic{requests: 20, node: 1}},
+		}, likely, true, ""},
+		"an outage begins as the second new instance starts": {[]phase{
+			{10, traffic{requests: 10, errors: 8}, halfOnFirst}, {10, traffic{requests: 10, errors: 8}, traffic{requests: 20, node: 1}},
+			{1, traffic{requests: 20, errors: 20, node: 1}, traffic{requests: 20, errors: 20, node: 1}},
+		}, likely, true, ""},
+		"the new version fails far more on its sick node": {[]phase{
+			{5, down, traffic{requests: 20, errors: 3, onFirstNode: true}},
+		}, proven, true, ""},
+		"an outage is no sick node": {[]phase{
+			{40, down, down}, {15, down, good},
+		}, proven, false, ""},
 		"a burst on one node": {[]phase{
 			{3, traffic{requests: 200, errors: 40, onFirstNode: true}, many}, {17, calmOnBoth, many}, {150, calmOnBoth, traffic{}},
 		}, unknown, false, ""},
@@ -179,6 +196,15 @@ func TestAssess(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSickNodeRules(t *testing.T) {
+	fsmtest.CheckRules(t, []fsmtest.Rule{
+		{Name: "a sick node proves nothing", File: "assess.go", With: " && !e.restsOnSickNode(s)", Without: ""},
+		{Name: "most attempts suffice", File: "nodes.go", With: "2*p.Attempts > s.", Without: "p.Attempts >= 0.999*s."},
+		{Name: "an outage is no sick node", File: "nodes.go", With: "return isSick && ", Without: "return (isSick || true) && "},
+		{Name: "far more errors count", File: "nodes.go", With: " && !grossErrorsOnNode.isExceeded(w.New.onNode(node).errors(), here)", Without: ""},
+	}, "^TestAssess$")
 }
 
 // TestTimeoutsFromBeforeTheComparisonProveNothing has an outage that ends as the old instance starts.

@@ -169,3 +169,20 @@ func (s *strata) errorsHoldAcrossNodes(margin float64) bool {
 	node := slices.IndexFunc(w.New.Nodes, func(p part) bool { return p.Attempts > 0 })
 	return node < 0 || w.New.errors().rate()-w.Old.onNode(node).errors().rate() >= margin
 }
+
+// restsOnSickNode reports whether most of the new version's attempts in some traffic were on one node, and that node is
+// sick: the old version has failed about as much there, and more than on its other nodes. The long window still shows
+// that after the old instance has stopped.
+func (e *evidence) restsOnSickNode(s *strata) bool {
+	hasMost := func(p part) bool { return 2*p.Attempts > s.Weighted.New.Attempts }
+	node := slices.IndexFunc(s.Weighted.New.Nodes, hasMost)
+	if node < 0 {
+		return false
+	}
+
+	w := &e.Concurrent[long].Weighted
+	here := w.Old.onNode(node).errors()
+	elsewhere := w.Old.errors().without(here)
+	isSick := sampleOf(w.Old.Nodes, part.errors).cohorts >= 2 && grossErrors.isExceeded(here, elsewhere)
+	return isSick && !grossErrorsOnNode.isExceeded(w.New.onNode(node).errors(), here)
+}
