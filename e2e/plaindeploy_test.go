@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -45,8 +46,10 @@ type deployCase struct {
 	// isGood says that the version must stay.
 	isGood    bool
 	hasOutage bool
-	// isOnOneNode confines the failures to a node, another one in each run. isGRPC sends calls of gRPC.
-	isOnOneNode, isGRPC bool
+	// position confines the failures to the node that the rollout reaches first (1), second or third, unless it is 0.
+	position int
+	// isGRPC sends calls of gRPC.
+	isGRPC bool
 	// needsCgroups says that the memory limit must be enforced.
 	needsCgroups bool
 	// maxFailed limits the median of failed requests, unless it is 0.
@@ -63,7 +66,9 @@ var deployCases = []deployCase{
 }
 
 var partialHarmCases = []deployCase{
-	{name: "one-node", env: []string{"FAIL_SHARE=1"}, isOnOneNode: true},
+	{name: "node-first", env: []string{"FAIL_SHARE=1"}, position: 1, maxFailed: 30},
+	{name: "node-middle", env: []string{"FAIL_SHARE=1"}, position: 2, maxFailed: 150},
+	{name: "node-last", env: []string{"FAIL_SHARE=1"}, position: 3, maxFailed: 150},
 	{name: "grpc", env: []string{"FAIL_SHARE=1"}, isGRPC: true},
 	{name: "rare", env: []string{"FAIL_SHARE=0.03"}},
 }
@@ -242,8 +247,8 @@ func (d *plainDeploy) measure() *deployResult {
 	for _, variable := range d.env {
 		args = append(args, "--env", variable)
 	}
-	if d.isOnOneNode {
-		args = append(args, "--env", "FAIL_NODE="+d.fleet.nodes[d.run%len(d.fleet.nodes)].name)
+	if d.position > 0 {
+		args = append(args, "--env", "FAIL_IF="+d.servePositions())
 	}
 	out, code := d.deploy(args...)
 	stop()
@@ -266,6 +271,25 @@ func (d *plainDeploy) measure() *deployResult {
 
 	d.awaitVersion(wantVersion)
 	return result
+}
+
+// servePositions returns a URL at which each new instance asks whether its node has the case's position. The order of
+// the nodes is not known in advance, because it depends on the other groups.
+func (d *plainDeploy) servePositions() string {
+	var mu sync.Mutex
+	var reached []string
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		mu.Lock()
+		defer mu.Unlock()
+
+		node := r.URL.Query().Get("node")
+		if !slices.Contains(reached, node) {
+			reached = append(reached, node)
+		}
+		fmt.Fprint(w, slices.Index(reached, node)+1 == d.position)
+	}))
+	d.t.Cleanup(server.Close)
+	return server.URL + "/?node="
 }
 
 func (d *plainDeploy) result() *deployResult {

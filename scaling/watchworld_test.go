@@ -27,6 +27,8 @@ type proxies struct {
 	outage bool
 	// override, if set, edits each finding.
 	override func(*canary.Finding)
+	// load, if set, makes the findings from requests instead.
+	load *meteredLoad
 	// together is for how many seconds both versions have got traffic.
 	together int
 }
@@ -42,7 +44,10 @@ func (w *world) findings() map[string]canary.Finding {
 	}
 
 	f := canary.Finding{Comparison: c}
-	if !w.noTraffic && w.getsTraffic(c.New) {
+	switch {
+	case w.proxies.load != nil:
+		f = w.proxies.load.serve(w, c)
+	case !w.noTraffic && w.getsTraffic(c.New):
 		w.compare(&f)
 	}
 	if w.proxies.override != nil {

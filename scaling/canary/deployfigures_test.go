@@ -22,7 +22,7 @@ type deployFigure struct {
 var deployFigures = []deployFigure{
 	{deployScenario{name: "target/equal"}, 6, 10_000, 0, 0.2, 0},
 	{deployScenario{name: "target/equal, a sick node", sickNode: true}, 3, 10_000, 0, 1, 0},
-	{deployScenario{name: "target/fails on one node", fails: 1, onOneNode: true, isCalm: true, isErrorFree: true, neverEjects: true}, 3, 1000, 100, 100, 0},
+	{failsOnNode("target/fails on the first node", 1), 3, 1000, 100, 100, 30},
 	{deployScenario{name: "target/fails 3 in 100", fails: 0.03, isCalm: true, isErrorFree: true}, 2, 1000, 100, 100, 0},
 	{deployScenario{name: "target/fails everything", fails: 1, isCalm: true}, 9, 1000, 100, 100, 30},
 	{deployScenario{name: "target/fails one in five from its 30th second", fails: 0.2, from: 30 * time.Second, isCalm: true}, 2, 1000, 99, 100, 0},
@@ -42,6 +42,16 @@ var deployFigures = []deployFigure{
 	{deployScenario{name: "3 in 100, with outages and usual errors", fails: 0.03}, 0, 300, 40, 100, 0},
 	{deployScenario{name: "3 in 100, ten instances", fails: 0.03, size: 10, isCalm: true, isErrorFree: true}, 0, 300, 50, 100, 0},
 	{deployScenario{name: "equal, 1000 requests a second", rate: 1000, size: 10}, 0, 100, 0, 2, 0},
+	{failsOnNode("target/fails on the middle node", 2), 9, 1000, 100, 100, 150},
+	{failsOnNode("target/fails on the last node", 3), 9, 1000, 100, 100, 150},
+	{deployScenario{name: "equal, a node is sick before/a third fails", sickBefore: 0.33, neverEjects: true}, 0, 1000, 0, 1, 0},
+	{deployScenario{name: "equal, a node is sick before/all fail", sickBefore: 1, neverEjects: true}, 0, 1000, 0, 1, 0},
+	{deployScenario{name: "equal, a node is sick before/most fail, slow launches", sickBefore: 0.7, startUp: 20 * time.Second, neverEjects: true}, 0, 1000, 0, 2, 0},
+}
+
+// failsOnNode is a version that responds with 500 to every request on the node at a position of the rollout.
+func failsOnNode(name string, position int) deployScenario {
+	return deployScenario{name: name, fails: 1, onOneNode: true, position: position, isCalm: true, isErrorFree: true, neverEjects: true}
 }
 
 func TestDeployFigures(t *testing.T) {

@@ -13,8 +13,9 @@ import (
 
 // The model's times. It has the defaults of a group, but compares more often and longer than a watch does.
 const (
-	startUp        = 2 * time.Second
+	usualStartUp   = 2 * time.Second
 	bake           = 10 * time.Second
+	maxHold        = 20 * time.Second
 	overlapAfter   = 1500 * time.Millisecond
 	watchTime      = 5 * time.Minute
 	comparisonTime = 3 * time.Minute
@@ -34,10 +35,15 @@ type deployScenario struct {
 	// What the new version does worse from an age of its instances on: shares of its requests, and a factor on latency.
 	fails, hangs, slower float64
 	from                 time.Duration
-	// onOneNode confines its failures to a node, which each deploy draws.
+	// onOneNode confines its failures to a node.
 	onOneNode bool
+	// sickBefore is the share of requests that both versions fail on one node, from before the rollout on.
+	sickBefore float64
+	// position is the place of that node in the rollout, from 1 to 3. If it is 0, each deploy draws one.
+	position int
 
 	size     int
+	startUp  time.Duration
 	rate     float64
 	sessions int // with a hash balancer; one of them always fails
 	// isCalm has no outages. sickNode fails a third of the requests on one node, from the end of the rollout on.
@@ -104,7 +110,7 @@ type deployResult struct {
 func oneOf[T any](r *rand.Rand, list ...T) T { return list[r.IntN(len(list))] }
 
 func newDeployModel(s deployScenario, r *rand.Rand) *deployModel {
-	s.size, s.rate = cmp.Or(s.size, 3), cmp.Or(s.rate, 30)
+	s.size, s.rate, s.startUp = cmp.Or(s.size, 3), cmp.Or(s.rate, 30), cmp.Or(s.startUp, usualStartUp)
 	m := &deployModel{
 		deployScenario: s, r: r,
 		latency: oneOf(r, 5e6, 20e6, 100e6), sigma: oneOf(r, 0.1, 0.6, 1), errorRate: oneOf(r, 0, 0, 0.001, 0.01, 0.1),
@@ -125,8 +131,9 @@ func newDeployModel(s deployScenario, r *rand.Rand) *deployModel {
 		m.meters[k] = canary.NewMeter(fsm.Comparison{})
 		m.meters[k].NameNodes(0, modelNodes)
 	}
-	if s.onOneNode {
-		m.badNode = r.IntN(len(modelNodes))
+	if s.onOneNode || s.sickBefore > 0 {
+		position := cmp.Or(s.position, 1+r.IntN(len(modelNodes)))
+		m.badNode = (s.size + position - 1) % len(modelNodes) // launches take the nodes in turn
 	}
 	if s.isErrorFree {
 		m.errorRate = 0
@@ -138,7 +145,7 @@ func newDeployModel(s deployScenario, r *rand.Rand) *deployModel {
 }
 
 func (m *deployModel) launch(isNew bool) *modelInstance {
-	i := &modelInstance{isNew: isNew, node: m.launches % 3, healthyAt: m.now + startUp, key: m.r.Uint64()}
+	i := &modelInstance{isNew: isNew, node: m.launches % 3, healthyAt: m.now + m.startUp, key: m.r.Uint64()}
 	m.launches++
 	m.instances = append(m.instances, i)
 	return i
@@ -165,16 +172,22 @@ func (m *deployModel) rerouteAll() {
 	}
 }
 
-// keepOld stops all but n old instances.
+// keepOld stops all but n old instances, each on the node that has the most instances.
 func (m *deployModel) keepOld(n int) {
-	before := len(m.instances)
-	m.instances = slices.DeleteFunc(m.instances, func(i *modelInstance) bool {
-		if !i.isNew {
-			n--
+	for m.count(func(i *modelInstance) bool { return !i.isNew }) > n {
+		var onNode [3]int
+		var old []*modelInstance
+		for _, i := range m.instances {
+			if i.serves {
+				onNode[i.node]++
+			}
+			if !i.isNew {
+				old = append(old, i)
+			}
 		}
-		return !i.isNew && n < 0
-	})
-	if len(m.instances) < before {
+
+		stopped := slices.MaxFunc(old, func(a, b *modelInstance) int { return cmp.Compare(onNode[a.node], onNode[b.node]) })
+		m.instances = slices.DeleteFunc(m.instances, func(i *modelInstance) bool { return i == stopped })
 		m.rerouteAll()
 	}
 }
@@ -229,12 +242,15 @@ func (m *deployModel) admit() {
 	}
 }
 
-// replace takes the steps of a rollout whose bakes overlap.
+// replace takes the steps of a rollout whose bakes overlap. It pauses after a bake while harm is likely.
 func (m *deployModel) replace(f canary.Finding) {
 	servedFor := func(d time.Duration) int {
 		return m.count(func(i *modelInstance) bool { return i.isNew && m.now >= i.healthyAt+d })
 	}
 	baked, surge := servedFor(bake), max(1, m.size/4)
+	if f.Harm == canary.HarmLikely && baked > servedFor(bake+maxHold) && m.replaced < m.size {
+		return
+	}
 	overlaps := baked > 0 && !f.Doubtful
 
 	m.replaced = max(m.replaced, baked)
@@ -341,6 +357,9 @@ func (m *deployModel) faults(i *modelInstance) outage {
 	}
 	if m.sickNode && m.succeededAt != 0 && i.node == 1 {
 		o.fails += 0.33
+	}
+	if i.node == m.badNode {
+		o.fails += m.sickBefore
 	}
 
 	for _, shared := range m.outages {

@@ -3,7 +3,7 @@
 //
 //	LATENCY      how long each request takes
 //	FAIL_SHARE   the share of requests, from 0 to 1, that get a 500
-//	FAIL_NODE    the only node on which that happens
+//	FAIL_IF      a URL that is asked at the start, with the node's name appended; that happens only if it responds "true"
 //	FAIL_AFTER   how long the process works before that begins
 //	HOARD_AFTER  how long it runs before it allocates hoardBytes
 //	VERSION      the body of each response
@@ -16,6 +16,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"log"
 	"math/rand/v2"
 	"net"
@@ -64,7 +65,7 @@ func newHandler() http.HandlerFunc {
 	latency := duration("LATENCY")
 	failFrom := time.Now().Add(duration("FAIL_AFTER"))
 	failShare, _ := strconv.ParseFloat(os.Getenv("FAIL_SHARE"), 64) // 0 if it is not set
-	if node := os.Getenv("FAIL_NODE"); node != "" && node != os.Getenv("PACELINE_NODE") {
+	if url := os.Getenv("FAIL_IF"); url != "" && !ask(url+os.Getenv("PACELINE_NODE")) {
 		failShare = 0
 	}
 	version := os.Getenv("VERSION")
@@ -82,6 +83,21 @@ func newHandler() http.HandlerFunc {
 		}
 		fmt.Fprint(w, version)
 	}
+}
+
+// ask reports whether a URL responds with "true".
+func ask(url string) bool {
+	resp, err := http.Get(url)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer resp.Body.Close()
+
+	body, err := io.ReadAll(resp.Body)
+	if err != nil {
+		log.Fatal(err)
+	}
+	return string(body) == "true"
 }
 
 func endCall(w http.ResponseWriter, body string, isFaulty bool) {

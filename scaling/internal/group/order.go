@@ -11,7 +11,10 @@ import (
 
 // StopOrder sorts a side's instances in the order in which to stop them. The criteria are, by weight: the least
 // useful, the most crowded zone, the fewest sessions, the most crowded node, the fewest requests, and the newest.
-func (g *Group) StopOrder(s Side) instance.Order {
+func (g *Group) StopOrder(s Side) instance.Order { return g.StopOrderBeside(s, nil) }
+
+// StopOrderBeside is like [Group.StopOrder], but some instances of another side crowd their zones and nodes too.
+func (g *Group) StopOrderBeside(s Side, others instance.List) instance.Order {
 	sessions := map[string]int{}
 	if g.Spec.Service != nil {
 		for _, slot := range g.State.SessionStats(g.Spec.Name).Slots {
@@ -31,8 +34,8 @@ func (g *Group) StopOrder(s Side) instance.Order {
 	byRequests := func(a, b *fsm.Instance) int {
 		return cmp.Or(bySessions(a, b), cmp.Compare(requests[a.ID], requests[b.ID]), b.LaunchedAt.Compare(a.LaunchedAt), cmp.Compare(b.ID, a.ID))
 	}
-	byNode := crowdedFirst(g.Usable[s], bySessions, byRequests, func(i *fsm.Instance) string { return i.Node })
-	return crowdedFirst(g.Usable[s], byUse, byNode, func(i *fsm.Instance) string { return i.Zone })
+	byNode := crowdedFirst(g.Usable[s], others, bySessions, byRequests, func(i *fsm.Instance) string { return i.Node })
+	return crowdedFirst(g.Usable[s], others, byUse, byNode, func(i *fsm.Instance) string { return i.Zone })
 }
 
 // leastUsefulFirst puts protected instances last. Before them come, in this order: instances that do not serve yet,
@@ -56,9 +59,13 @@ func (g *Group) leastUsefulFirst(s Side) instance.Order {
 }
 
 // crowdedFirst returns an order that thins out crowded places (nodes or zones). It sorts by major, then by the number of
-// instances that would stay in the same place, most first, and then by minor.
-func crowdedFirst(list instance.List, major, minor instance.Order, placeOf func(*fsm.Instance) string) instance.Order {
+// instances that would stay in the same place, most first, and then by minor. The others stay in any case.
+func crowdedFirst(list, others instance.List, major, minor instance.Order, placeOf func(*fsm.Instance) string) instance.Order {
 	inPlace := map[string]int{}
+	for _, i := range others {
+		inPlace[placeOf(i)]++
+	}
+
 	outlivedBy := map[*fsm.Instance]int{} // how many instances of its place stop after it
 	for _, i := range slices.Backward(list.Sorted(minor)) {
 		outlivedBy[i] = inPlace[placeOf(i)]

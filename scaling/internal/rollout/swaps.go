@@ -88,10 +88,13 @@ func (s swap) isCheaperThan(other swap, order instance.Order) bool {
 	return cost < 0
 }
 
-// OldStopOrder is the stop order of the old side. On a full fleet it prefers the instances whose capacity a new instance
-// needs, but it never moves a serving instance ahead of one that does not serve.
+// OldStopOrder is the stop order of the old side. Baked new instances count as crowding, so old instances stay longest on
+// the nodes that the new version has yet to reach. Only there can they prove that it fails on one node (ADR 79).
+//
+// On a full fleet the order prefers the instances whose capacity a new instance needs, but it never moves a serving
+// instance ahead of one that does not serve.
 func OldStopOrder(g *group.Group) (_ instance.Order, wake time.Time) {
-	order := g.StopOrder(old)
+	order := g.StopOrderBeside(old, g.Usable[own].Where(g.HasBaked))
 	missing := g.Want[own] - len(g.Usable[own])
 	if !IsReplacing(g) || fitsAlready(g, missing) {
 		return order, wake
