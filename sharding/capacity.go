@@ -134,6 +134,11 @@ func (p *placement) fits(h *host, shard int, percent int64) bool {
 	return planned*100 <= report.Limit*percent
 }
 
+// hasCopy reports whether a host has reported data of a shard, however old.
+func (p *placement) hasCopy(h *host, shard int) bool {
+	return p.capacity != nil && p.capacity.reports[h.name].Shards[p.keyspace.Name][shard] > 0
+}
+
 // fillPercent returns how full a host may get for a shard that has some replicas.
 func (p *placement) fillPercent(replicas int) int64 {
 	switch {

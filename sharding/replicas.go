@@ -176,7 +176,8 @@ func (p *placement) bestAddition(shard int, on []*host) (best *host) {
 	return best
 }
 
-// even moves replicas from the nodes that have most to those that have fewest, one by one.
+// even moves replicas from the nodes that have most to those that have fewest, one by one. A node first gets the shards
+// of which it still has an old copy, because it then needs only their changes.
 func (p *placement) even() {
 	for n, on := range p.shards {
 		for _, h := range on {
@@ -184,32 +185,34 @@ func (p *placement) even() {
 		}
 	}
 
-	for moved := true; moved; {
-		moved = false
-		byCopies := slices.Clone(p.hosts)
-		slices.SortStableFunc(byCopies, func(a, b *host) int { return cmp.Compare(b.copies, a.copies) })
-		for _, from := range byCopies {
-			for _, to := range slices.Backward(byCopies) {
-				if from.copies-to.copies > 1 && to.fit && p.move(from, to) {
-					moved = true
-					break
-				}
-			}
-			if moved {
-				break
+	for p.moveOne(p.hasCopy) {
+	}
+	for p.moveOne(func(*host, int) bool { return true }) {
+	}
+}
+
+// moveOne moves a replica to a host that has at least two fewer, and reports whether it has found one that mayGet allows.
+func (p *placement) moveOne(mayGet func(h *host, shard int) bool) bool {
+	byCopies := slices.Clone(p.hosts)
+	slices.SortStableFunc(byCopies, func(a, b *host) int { return cmp.Compare(b.copies, a.copies) })
+	for _, from := range byCopies {
+		for _, to := range slices.Backward(byCopies) {
+			if from.copies-to.copies > 1 && to.fit && p.move(from, to, mayGet) {
+				return true
 			}
 		}
 	}
+	return false
 }
 
 // move gives one replica of a host to another, if the shard's zones allow it. It prefers a shard that
 // the host does not lead.
-func (p *placement) move(from, to *host) bool {
+func (p *placement) move(from, to *host, mayGet func(h *host, shard int) bool) bool {
 	best := -1
 	var next []*host
 	for _, n := range from.held {
 		on := p.shards[n]
-		if slices.Contains(on, to) {
+		if slices.Contains(on, to) || !mayGet(to, n) {
 			continue
 		}
 		at := slices.Index(on, from)

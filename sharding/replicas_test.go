@@ -102,3 +102,42 @@ func check(t *rapid.T, before, after []fsm.Replicas, nodes []string, even bool) 
 		t.Fatalf("%d replicas moved, and a node has %d", moved, all/len(nodes))
 	}
 }
+
+func TestReturningNodeGetsTheShardsThatItStillHas(t *testing.T) {
+	s := &stores{Cluster: fsmtest.New()}
+	s.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
+	reports := map[string]sharding.NodeMemory{}
+	for _, name := range []string{"n0", "n1", "n2", "n3", "n4"} {
+		s.join(name, "")
+		reports[name] = sharding.NodeMemory{}
+	}
+	s.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: shards}})
+	s.plan()
+
+	had := map[int]int64{}
+	for n, row := range s.State().ReplicasOf("orders") {
+		if slices.Contains(row.Target, "n2") {
+			had[n] = 1000
+		}
+	}
+	reports["n2"] = sharding.NodeMemory{Shards: map[string]map[int]int64{"orders": had}}
+	s.Must(fsm.DrainNode{Node: "n2", Drain: true})
+	s.plan()
+	s.Must(fsm.DrainNode{Node: "n2"})
+
+	k, _ := s.State().Keyspaces.Get("orders")
+	plans, _ := sharding.PlanReplicasWithin(s.State(), k, s.Now(), sharding.NewCapacity(s.State(), reports))
+	got := 0
+	for _, plan := range plans {
+		if !slices.Contains(plan.Target, "n2") {
+			continue
+		}
+		got++
+		if had[plan.Shard] == 0 {
+			t.Errorf("n2 gets shard %d, which it never had", plan.Shard)
+		}
+	}
+	if got < len(had)-1 {
+		t.Errorf("n2 gets %d shards, and had %d", got, len(had))
+	}
+}
