@@ -45,13 +45,20 @@ type check struct {
 	unchecked bool
 	// retained keeps a table that the shard does not concern any more, until [Replica.Release].
 	retained bool
-	leap     Leap
-	// aside is a table that a leap has passed over, until the store has saved it. From then on the table
-	// isSuperseded, and no copy may build on it.
+	// isStale is set by [Replica.KeepStale]. Such a table is retained, too.
+	isStale bool
+	leap    Leap
+	// aside is a table that a leap has passed over, or that has failed the digest, until the store has saved it. From then
+	// on the table isSuperseded, and no copy may build on it.
 	aside        *table
 	isSuperseded bool
-	differs      bool
+	// isUnproven is set once a leader has sent no digest for a copy that was built on the table.
+	isUnproven bool
+	differs    bool
 }
+
+// needsFullCopy reports whether no copy may build on the table.
+func (c *check) needsFullCopy() bool { return c.isSuperseded || c.isUnproven }
 
 // Events are what a replica has found out, for the operator.
 type Events struct {
@@ -76,8 +83,8 @@ func (r *Replica) Distrust(row fsm.Replicas, store uint64) {
 // RetainIfBypassed keeps a table until [Replica.Release] if a row has left it out under a leader that it has no copy from. That
 // leader may have been unchecked. A store calls it before [Replica.See].
 func (r *Replica) RetainIfBypassed(row fsm.Replicas, store uint64) {
-	if r.table.high() != 0 && r.table.epoch < row.Epoch && !slices.Contains(row.InSync, store) {
-		r.check.retained = true
+	if r.table.epoch < row.Epoch {
+		r.Retain(row, store)
 	}
 }
 
@@ -85,7 +92,9 @@ func (r *Replica) RetainIfBypassed(row fsm.Replicas, store uint64) {
 func (r *Replica) IsUnchecked() bool { return r.check.unchecked }
 
 // IsInDoubt reports whether the replica may still need [Replica.Compare] or [Replica.Release].
-func (r *Replica) IsInDoubt() bool { return r.check.unchecked || r.check.retained }
+func (r *Replica) IsInDoubt() bool {
+	return !r.check.isStale && (r.check.unchecked || r.check.retained)
+}
 
 // AwaitsCheck reports whether the replica was appointed, and needs [Replica.Compare].
 func (r *Replica) AwaitsCheck() bool {
@@ -192,17 +201,17 @@ func (r *Replica) yieldTo(leap Leap) bool {
 // Leap returns the last takeover without a check that the table comes from.
 func (r *Replica) Leap() Leap { return r.check.leap }
 
-// IsRetained reports whether the table is not wanted any more, and is kept until [Replica.Release].
-func (r *Replica) IsRetained() bool { return r.check.retained && r.isUnwanted() }
+// IsRetained reports whether the table is not wanted any more, and waits for [Replica.Release] or [Replica.KeepStale].
+func (r *Replica) IsRetained() bool { return r.check.retained && !r.check.isStale && r.isUnwanted() }
 
-// Release deletes a retained replica, given the leap of the shard's leader, unless it must be set aside first.
+// Release deletes a retained or stale replica that is not wanted, given the leap of the shard's leader, unless it must be set aside first.
 func (r *Replica) Release(leap Leap) {
-	if r.IsRetained() && r.yieldTo(leap) {
+	if r.check.retained && r.isUnwanted() && r.yieldTo(leap) {
 		r.discard()
 	}
 }
 
-// ToSetAside returns the values of a replica that a leap has passed over. The replica keeps them, and refuses
+// ToSetAside returns the values of a replica that may have more than its leader. The replica keeps them, and refuses
 // copies, until [Replica.WasSetAside].
 func (r *Replica) ToSetAside() (values Frozen, isDue bool) {
 	return Frozen{r.check.aside}, r.check.aside != nil

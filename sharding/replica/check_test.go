@@ -53,7 +53,11 @@ func (w *world) compare(s step) {
 	}
 
 	witness := w.replica(other, s.a)
-	r.Release(witness.Leap())
+	if s.c == 2 {
+		w.keepStale(n, r, witness.Leap())
+	} else {
+		r.Release(witness.Leap())
+	}
 	w.review(n, r)
 	if r.AwaitsCheck() && r.Compare(witness.Has()) {
 		w.counts.outranked++

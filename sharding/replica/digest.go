@@ -15,10 +15,14 @@ func scramble(n Number) uint64 {
 	return x ^ x>>31
 }
 
-// seal adds the table's digest to a message that ends with its newest entry. Earlier releases ignore the field.
+// seal adds the table's digest to a message that ends with its newest entry, or that ends a copy. Earlier releases
+// ignore the field.
 func (t *table) seal(m *Message) {
-	if m.upTo >= t.high() {
+	switch {
+	case m.upTo >= t.high():
 		m.forgot = t.digest()
+	case m.last: // it has all committed entries, so the later ones can be undone
+		m.forgot = t.clone(m.upTo).digest()
 	}
 }
 

@@ -6,6 +6,16 @@ func (r *Replica) Forgot() Number { return r.table.forgot }
 // Known is the number up to which the replica knows everything to be committed.
 func (r *Replica) Known() Number { return r.table.known }
 
+// IsHello reports whether a message begins a copy.
+func (m *Message) IsHello() bool { return m.kind == hello }
+
+// StripDigest makes a message one that a leader of 0.4.0 sends.
+func (m *Message) StripDigest() {
+	if m.kind == tail || m.kind == extend {
+		m.forgot = 0
+	}
+}
+
 // KeyTree is the index of a table.
 type KeyTree struct{ tree *keyTree }
 

@@ -102,6 +102,9 @@ func (r *Replica) See(row fsm.Replicas, store uint64, targets []uint64) {
 	if r.lead != nil && changed {
 		r.lead.joining, r.lead.holds = 0, false // it is decided, one way or the other
 	}
+	if r.check.isStale && slices.Contains(row.InSync, store) { // a recovery has appointed this store, and counted it as empty
+		r.discard()
+	}
 	if r.isUnwanted() {
 		r.Resign()
 		r.follower, r.cleaner = follower{}, nil
@@ -165,7 +168,9 @@ func (r *Replica) Receive(m *Message, seen uint64) *Message {
 	case m.kind == extend:
 		r.extend(m)
 	case m.piece == f.piece && !f.ready:
-		r.build(m)
+		if !r.build(m) {
+			return m.answer(lost, seen)
+		}
 	}
 	if !f.ready {
 		a := m.answer(taken, seen)
@@ -188,7 +193,7 @@ func (r *Replica) Confirm(answer *Message) {
 // begins returns what a new copy can be built on: all that is known to be committed, or what
 // an unfinished copy has.
 func (r *Replica) begins() Number {
-	if r.follower.base != 0 || r.check.isSuperseded {
+	if r.follower.base != 0 || r.check.needsFullCopy() {
 		return r.follower.base
 	}
 	return r.table.known
@@ -226,14 +231,15 @@ func (r *Replica) trim(to Number) {
 }
 
 // build takes a part of a copy. The table that counts stays as it is until one change puts the
-// copy in its place.
-func (r *Replica) build(m *Message) {
+// copy in its place. It returns false if the copy is rejected.
+func (r *Replica) build(m *Message) (isTaken bool) {
 	f := &r.follower
 	if m.piece == 0 {
 		c := Change{kind: begin, known: m.since, origin: ownTable}
 		switch {
 		case m.since == 0:
 			c.origin = nothing
+			r.dropStaleBase()
 		case f.base != 0:
 			c.origin = lastCopy
 		}
@@ -248,14 +254,21 @@ func (r *Replica) build(m *Message) {
 			f.base = c.known
 		}
 		r.change(c)
-		return
+		return true
 	}
 	r.change(Change{kind: follow, entries: m.entries})
-	if m.last {
-		r.change(Change{kind: count, epoch: m.epoch})
-		f.ready, f.base = true, 0
-		r.check = check{leap: f.leap}
+	if !m.last {
+		return true
 	}
+
+	if !r.mayCount(m) {
+		r.rejectCopy(m)
+		return false
+	}
+	r.change(Change{kind: count, epoch: m.epoch})
+	f.ready, f.base = true, 0
+	r.check = check{leap: f.leap}
+	return true
 }
 
 // Leads reports whether this store leads the shard, as far as it knows.

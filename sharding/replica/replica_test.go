@@ -54,8 +54,12 @@ func TestWalks(t *testing.T) {
 		sum.counts.splits += w.counts.splits
 		sum.counts.outranked += w.counts.outranked
 		sum.counts.blamed += w.counts.blamed
+		sum.stale.add(w.stale)
 	}
-	t.Logf("%d walks: %+v", walks, sum.counts)
+	t.Logf("%d walks: %+v, of stale tables: %+v", walks, sum.counts, sum.stale)
+	if c := sum.stale; min(c.caughtUp, c.replaced, c.dropped) < walks/50 || c.split < walks/200 {
+		t.Errorf("the walks do too little with stale tables: %+v", c)
+	}
 	if c := sum.counts; c.joins < walks/10 || c.deleted < walks/20 || c.reads < walks || c.splits < walks/10 || c.outranked < walks/50 || c.blamed < walks/100 {
 		t.Errorf("the walks do too little: %+v", c)
 	}
@@ -76,6 +80,8 @@ func walk(seed uint64, length int) (*world, setup, []step) {
 			s, routine = routine[0], routine[1:]
 		case len(routine) == 0 && seed%3 == 0 && r.IntN(30) == 0:
 			routine = w.powerCut(r)
+		case len(routine) == 0 && seed%5 < 2 && r.IntN(20) == 0:
+			routine = w.absence(r)
 		case len(routine) == 0 && w.liar != "" && r.IntN(4) == 0:
 			s = w.choose(r, compare)
 		case len(routine) == 0 && seed%2 == 0 && r.IntN(12) == 0:

@@ -47,11 +47,27 @@ var rules = []fsmtest.Rule{
 	{Name: "a replica that is behind does not lead", File: "check.go", With: "if (standing{epoch, high}).isAhead(r.table.standing()) {", Without: "if false {"},
 	{Name: "the parts of an unchecked shard are unchecked", File: "split.go", With: "unchecked: r.check.unchecked, ", Without: ""},
 	{Name: "a leader expects committed entries only of stores in sync", File: "check.go", With: "if slices.Contains(l.r.row.InSync, hello.to) {", Without: "if true {"},
+	{Name: "a copy on a retained table needs the leader's digest", File: "stale.go", With: "return last.forgot == r.next.digest()", Without: "return true"},
+	{Name: "a copy on a retained table does not count without a digest", File: "stale.go", With: "return last.forgot == r.next.digest()", Without: "return last.forgot == 0 || last.forgot == r.next.digest()"},
+	{Name: "the last message of a copy has a digest", File: "digest.go", With: "case m.last:", Without: "case false:"},
+	{Name: "that digest leaves out later entries", File: "digest.go", With: "t.clone(m.upTo).digest()", Without: "t.digest()"},
+	{Name: "a copy without a digest is rejected only once", File: "stale.go", With: "r.check.isUnproven = true", Without: ""},
+	{Name: "a full copy of several rounds needs no digest", File: "stale.go", With: " || r.check.needsFullCopy():", Without: ":"},
+	{Name: "a table that differs is set aside", File: "stale.go", With: "r.check.aside = r.table.clone(r.table.high())", Without: "r.check.isSuperseded = true"},
+	{Name: "a table that a leap has passed over does not become stale", File: "stale.go", With: " && r.yieldTo(leap)", Without: ""},
+	{Name: "only a table that nobody wants becomes stale", File: "stale.go", With: "if r.IsRetained() && ", Without: "if "},
+	{Name: "a stale table is not dropped before it is set aside", File: "stale.go", With: "r.check.isStale && r.check.aside == nil", Without: "r.check.isStale"},
+	{Name: "a stale table never leads", File: "replica.go", With: "if r.check.isStale && slices", Without: "if false && slices"},
+	{Name: "a stale table goes before a full copy", File: "replica.go", With: "r.dropStaleBase()", Without: ""},
+	{Name: "a copy that counts is not stale", File: "replica.go", With: "check{leap: f.leap}", Without: "check{leap: f.leap, isStale: r.check.isStale}"},
+	{Name: "the parts of a stale table are stale", File: "split.go", With: "tables[n], r.check.isStale", Without: "tables[n], false"},
 	{Name: "an undone entry gives way to the one before it", File: "table.go", With: "if prev != nil {", Without: "if false {"},
 }
 
 // TestRules proves that the tests find each rule's absence.
-func TestRules(t *testing.T) { fsmtest.CheckRules(t, rules, "TestLoss|TestStories|TestWalks") }
+func TestRules(t *testing.T) {
+	fsmtest.CheckRules(t, rules, "TestLoss|TestStale|TestStories|TestWalks")
+}
 
 // pullRules are those of the copy of a reshard.
 var pullRules = []fsmtest.Rule{

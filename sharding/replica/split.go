@@ -42,10 +42,11 @@ func (r *Replica) Split(c Change, parts []*Replica) {
 func (r *Replica) ReplaySplit(c Change, parts []*Replica) {
 	tables := r.table.split(len(parts), func(key string) int { return fsm.ShardOfSlot(int(sharding.Slot(key)), c.division) - r.id.Shard*c.parts })
 	for n, p := range parts {
+		isStale := p.check.isStale
 		if p.table.high() == 0 { // else it has a part already, which is not older
-			p.table = tables[n]
+			p.table, isStale = tables[n], r.check.isStale
 		}
-		p.check = check{unchecked: r.check.unchecked, retained: r.check.retained, leap: r.check.leap}
+		p.check = check{unchecked: r.check.unchecked, retained: r.check.retained || isStale, isStale: isStale, leap: r.check.leap}
 	}
 	r.Retire()
 }

@@ -15,40 +15,43 @@ import (
 type op int
 
 const (
-	see      op = iota // n: its own state moves on by b entries at most
-	write              // n, key, b: 0 put, 1 delete, 2 put if absent, 3 put two keys
-	read               // n, key: a strong read begins
-	weak               // n, key
-	answer             // n, shard: it tells its clients what it can; b: 1 it asks the cluster whether it leads
-	send               // n, shard, b: a message to node b
-	talk               // n, shard, b: as send, answered at once, up to c times
-	deliver            // n, to, b: message b between the two; c: 0 once, 1 it comes again, 2 it is lost
-	join               // n, shard, b: it proposes that node b joins
-	dropOut            // n, shard, b: … that store b leaves
-	hand               // n, shard, b: … that store b leads; 0: it only settles what is open
-	decide             // the oldest proposal reaches the cluster
-	suspect            // n, a: who leads instead, b: 1 if n leaves the sets too
-	plan               // a: shard, b: set of nodes
-	split              // each shard is split, if all leaders hold their writes
-	crash              // n, a: notes that survive
-	start              // n
-	empty              // n: its disk is lost
-	backup             // n
-	restore            // n: it gets the old copy of its disk
-	swap               // n, a: two dead nodes exchange their disks
-	slow               // n: its disk becomes slow, or quick
-	syncs              // n
-	clean              // n, shard
-	trim               // n: it drops what its log needs no longer
-	recovers           // a: how many log entries are lost
-	rest               // all faults end, and all must settle
-	hold               // n: it takes no writes for what it leads, until that changes
-	lie                // n, a: its disk loses so many synced notes
-	compare            // n, shard, b: its replica from the disk hears from node b; c: 1 it gives up waiting
+	see       op = iota // n: its own state moves on by b entries at most
+	write               // n, key, b: 0 put, 1 delete, 2 put if absent, 3 put two keys
+	read                // n, key: a strong read begins
+	weak                // n, key
+	answer              // n, shard: it tells its clients what it can; b: 1 it asks the cluster whether it leads
+	send                // n, shard, b: a message to node b
+	talk                // n, shard, b: as send, answered at once, up to c times
+	deliver             // n, to, b: message b between the two; c: 0 once, 1 it comes again, 2 it is lost
+	join                // n, shard, b: it proposes that node b joins
+	dropOut             // n, shard, b: … that store b leaves
+	hand                // n, shard, b: … that store b leads; 0: it only settles what is open
+	decide              // the oldest proposal reaches the cluster
+	suspect             // n, a: who leads instead, b: 1 if n leaves the sets too
+	plan                // a: shard, b: set of nodes
+	split               // each shard is split, if all leaders hold their writes
+	crash               // n, a: notes that survive
+	start               // n
+	empty               // n: its disk is lost
+	backup              // n
+	restore             // n: it gets the old copy of its disk
+	swap                // n, a: two dead nodes exchange their disks
+	slow                // n: its disk becomes slow, or quick
+	syncs               // n
+	clean               // n, shard
+	trim                // n: it drops what its log needs no longer
+	recovers            // a: how many log entries are lost
+	rest                // all faults end, and all must settle
+	hold                // n: it takes no writes for what it leads, until that changes
+	lie                 // n, a: its disk loses so many synced notes
+	compare             // n, shard, b: its replica from the disk hears from node b; c: 1 it gives up waiting, 2 it stays as stale
+	away                // n: it learns that it was down, a: 1, or forgets that
+	dropStale           // n, shard
+	downgrade           // n: it sends no digests from now on
 	ops
 )
 
-var names = strings.Fields("see write read weak answer send talk deliver join drop hand decide suspect plan split crash start empty backup restore swap slow sync clean trim recover rest hold lie compare")
+var names = strings.Fields("see write read weak answer send talk deliver join drop hand decide suspect plan split crash start empty backup restore swap slow sync clean trim recover rest hold lie compare away dropstale downgrade")
 
 // step is an action with its numbers. The same steps always do the same.
 type step struct {
@@ -109,6 +112,8 @@ func (w *world) take(s step) error {
 		w.hold(n)
 	case compare:
 		w.compare(s)
+	case dropStale:
+		w.dropStale(s.n, s.a)
 	case split:
 		w.splitShards()
 	case clean:
@@ -170,6 +175,10 @@ func (w *world) fault(s step) {
 			w.load(o)
 			w.say("%s and %s exchange their disks", n.name, o.name)
 		}
+	case away:
+		n.wasDown = s.a == 1
+	case downgrade:
+		n.isOld = true
 	case slow:
 		n.slow = !n.slow
 		w.settle(s.n)
@@ -213,7 +222,7 @@ func (w *world) deliver(p parcel) {
 	}
 	a := m.Refuse(w.states[n.view].Revision())
 	if r != nil {
-		a = r.Receive(m, w.states[n.view].Revision())
+		a = w.receive(n, r, m)
 	}
 	w.review(n, r)
 	w.settle(p.to)
@@ -284,7 +293,11 @@ func (w *world) send(n, shard, to int) bool {
 	if r == nil || to == n || store == 0 || (r.IsProvisional() && !r.Owes(store)) {
 		return false
 	}
-	w.post(parcel{from: n, to: to, raw: replica.AppendMessage(nil, r.Message(store))})
+	m := r.Message(store)
+	if w.nodes[n].isOld {
+		m.StripDigest()
+	}
+	w.post(parcel{from: n, to: to, raw: replica.AppendMessage(nil, m)})
 	return true
 }
 

@@ -55,13 +55,16 @@ type world struct {
 	err     error
 	trace   []string
 	counts  struct{ writes, reads, joins, deleted, crashes, splits, outranked, blamed int }
+	stale   staleCounts
 }
 
 // node is a process with its disk.
 type node struct {
 	name     string
 	up, slow bool
-	view     int // its own state: a place in world.states
+	wasDown  bool // it retains the tables that rows leave out
+	isOld    bool // it sends no digests
+	view     int  // its own state: a place in world.states
 	store    uint64
 	disk     disk
 	synced   int // up to here a crash leaves the notes
@@ -344,6 +347,9 @@ func (w *world) seeRows(i, at int, distrust bool) {
 		if distrust {
 			w.replica(n, shard).Distrust(row, n.store)
 		}
+		if n.wasDown && !slices.Contains(targets, n.store) {
+			w.replica(n, shard).Retain(row, n.store)
+		}
 		w.replica(n, shard).See(row, n.store, targets)
 	}
 	w.settle(i)
@@ -370,7 +376,7 @@ func (w *world) split(n *node) {
 			r.Retire()
 			delete(n.replicas, id)
 		default:
-			n.divide(id, replica.Split(id, k), r.Split)
+			w.splitReplica(n, r, replica.Split(id, k))
 		}
 	}
 }
@@ -441,7 +447,7 @@ func (w *world) check() {
 				if n.disk.id == w.liar && (!n.up || r == nil || r.IsUnchecked()) {
 					continue
 				}
-				if r == nil || w.top(r, key).at(t.depth) != t {
+				if r == nil || r.IsStale() || w.top(r, key).at(t.depth) != t {
 					w.fail("%s is in sync for shard %d without %s, which a client was told", n.name, shard, t)
 				}
 			}

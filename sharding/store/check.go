@@ -198,7 +198,7 @@ func (c *checker) newestState(ctx context.Context) (*fsm.State, error) {
 	return c.cluster.StrongState(ctx)
 }
 
-// consult compares candidates with another store. Each then leads, is handed over to that store, or is released.
+// consult compares candidates with another store. Each then leads, is handed over to that store, becomes stale, or is released.
 func (c *checker) consult(ctx context.Context, before *fsm.State, q question, candidates []candidate) {
 	node := before.NodeWith(q.store)
 	list, err := askHolds(ctx, c.cluster, node, q.keyspace)
@@ -229,6 +229,8 @@ func (c *checker) consult(ctx context.Context, before *fsm.State, q question, ca
 
 		switch h, isKnown := report.of(s.id); {
 		case !isKnown || !slices.Contains(row.InSync, q.store):
+		case s.IsRetained() && c.keepsStale():
+			s.KeepStale(h.Leap)
 		case s.IsRetained():
 			s.Release(h.Leap)
 		case s.Compare(h.Epoch, h.High):

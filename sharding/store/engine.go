@@ -122,8 +122,10 @@ type engine struct {
 	// confirmed is when this store has seen the cluster's newest state, in Unix time.
 	confirmed atomic.Int64
 	copied    atomic.Int64 // see [Store.IsCopying]; in Unix time
-	ctx       context.Context
-	wg        async.Group
+	// returned is when the store saw its first state, or last learned that its node was down.
+	returned atomic.Pointer[time.Time]
+	ctx      context.Context
+	wg       async.Group
 }
 
 // openEngine reads the log.
@@ -139,6 +141,7 @@ func openEngine(cfg Config, disk Log) (*engine, error) {
 	e.memory = newMemory()
 	e.setAside = cfg.SetAside
 	e.seen.Store(fsm.NewState())
+	e.returned.Store(new(time.Time))
 	first, last := disk.Bounds()
 	for at := first; at <= last && last > 0; at++ {
 		record, err := disk.Read(at)
@@ -393,6 +396,10 @@ func (e *engine) see(st *fsm.State) error {
 		return errReplaced
 	}
 	old := e.seen.Load()
+	wasDown := e.wasDown(old, st)
+	if wasDown || old.Index() == 0 {
+		e.noteReturn()
+	}
 	moved := old.Stores.Len() != st.Stores.Len() // a store, to another node
 	restarted := false
 	for _, store := range st.Stores.All() {
@@ -419,7 +426,7 @@ func (e *engine) see(st *fsm.State) error {
 				continue
 			}
 			for n := range row.Shards {
-				e.seeShard(st, k, row.First+n, row.Shards[n])
+				e.seeShard(st, k, row.First+n, row.Shards[n], wasDown)
 			}
 		}
 	}
@@ -456,7 +463,7 @@ func (e *engine) forget(gone func(replica.ID) bool) {
 	}
 }
 
-func (e *engine) seeShard(st *fsm.State, k *fsm.Keyspace, shard int, row fsm.Replicas) {
+func (e *engine) seeShard(st *fsm.State, k *fsm.Keyspace, shard int, row fsm.Replicas, wasDown bool) {
 	id := replica.IDOf(k, shard)
 	if e.shard(id) == nil && !slices.Contains(row.Target, e.node) && !slices.Contains(row.InSync, e.number) {
 		return
@@ -484,6 +491,9 @@ func (e *engine) seeShard(st *fsm.State, k *fsm.Keyspace, shard int, row fsm.Rep
 	}
 	if !k.InMemory {
 		s.RetainIfBypassed(row, e.number)
+	}
+	if wasDown && !k.InMemory && !slices.Contains(targets, e.number) {
+		s.Retain(row, e.number)
 	}
 	s.See(row, e.number, targets)
 	s.leads.Store(s.Leads())

@@ -39,7 +39,7 @@ func (s *Store) holds(_ context.Context, raw []byte) ([]byte, error) {
 	list := []held{}
 	e.seeing.Lock() // in the middle of a split, neither a shard nor its parts might be listed
 	e.each(func(r *shard) {
-		if r.id.Keyspace != keyspace {
+		if r.id.Keyspace != keyspace || r.IsStale() { // a stale replica counts as deleted
 			return
 		}
 

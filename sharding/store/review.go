@@ -31,7 +31,7 @@ const (
 	FaultWaiting FaultKind = "waiting"
 	// FaultUnchecked: the replica leads, or has led, although no other one has responded.
 	FaultUnchecked FaultKind = "unchecked"
-	// FaultSetAside: the replica had more than a leader that was unchecked. See [Config.SetAside].
+	// FaultSetAside: the replica had more than a leader that was unchecked, or returned with other values than its leader. See [Config.SetAside].
 	FaultSetAside FaultKind = "set_aside"
 	// FaultDiffers: the replica has other values than its leader.
 	FaultDiffers FaultKind = "differs"
@@ -41,7 +41,7 @@ var faultMessages = map[FaultKind]string{
 	FaultLostWrites: "the disk has lost writes that it had synced; copying them from other replicas",
 	FaultWaiting:    "shards are waiting for another replica, to check that this disk has all their writes",
 	FaultUnchecked:  "no other replica has responded; serving shards without checking that this disk has all their writes",
-	FaultSetAside:   "replicas may have writes that their unchecked leader lacks; their keys were saved to files",
+	FaultSetAside:   "replicas may have writes that their leader lacks; their keys were saved to files",
 	FaultDiffers:    "replicas have other values than their leader",
 }
 

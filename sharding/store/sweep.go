@@ -31,7 +31,7 @@ const (
 	historyPercent = 12
 )
 
-// sweep frees memory until ctx ends: it deletes expired values, evicts, and drops tombstones and history.
+// sweep frees memory until ctx ends: it deletes stale replicas and expired values, evicts, and drops tombstones and history.
 func (e *engine) sweep(ctx context.Context) {
 	tick := time.NewTicker(sweepEvery)
 	defer tick.Stop()
@@ -61,14 +61,20 @@ func (m *memory) needsSweep() bool {
 
 // sweepShards sweeps each shard once, and reports whether work is left.
 func (e *engine) sweepShards() (more bool) {
+	e.yieldStale() // first, so that no key is evicted for them
+
 	now := e.cluster.Now()
 	own := e.memory.totals()
 	dropsHistory := reaches(e.memory.history.Load(), own.Limit, historyPercent)
+	dropsStale := !e.keepsStale()
 	eviction := newEviction(e, now)
 
 	e.each(func(s *shard) {
 		if dropsHistory {
 			s.dropHistory()
+		}
+		if dropsStale {
+			e.dropUnplannedStale(s)
 		}
 
 		if s.multi == nil {
