@@ -31,7 +31,7 @@ type Cluster interface {
 	Now() time.Time
 }
 
-// Liveness is the view of gossip and probes on the nodes.
+// Liveness is the view of gossip and probes on the nodes. Its methods are called concurrently.
 type Liveness interface {
 	// Alive reports whether a node answers, and whether anything is known of
 	// it at all.

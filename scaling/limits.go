@@ -15,6 +15,11 @@ const (
 	// parallelProposals lets the cluster commit proposals of different
 	// groups together.
 	parallelProposals = 16
+	// parallelNodeChecks is how many nodes the reconciler asks at once whether they respond. The calls use open streams.
+	parallelNodeChecks = 128
+	// dialHeadStart is how long the node watcher waits for one node before it also checks the next. A check may dial, and
+	// a new leader that began all its handshakes at once would delay its first writes.
+	dialHeadStart = 2 * time.Millisecond
 	// parallelQuestions is how many unhealthy instances are asked at once, and
 	// questionMargin what a question may take beyond the check's own timeout.
 	parallelQuestions = 64

@@ -88,55 +88,74 @@ func (w *NodeWatcher) Run(ctx context.Context, term uint64) error {
 // leader suspected has to be confirmed again.
 func (w *NodeWatcher) look(s *fsm.State, before map[string]suspicion) map[string]suspicion {
 	now := time.Now()
+	nodes := nodesNotDown(s)
+	alive, known := make([]bool, len(nodes)), make([]bool, len(nodes))
+	staggered(len(nodes), dialHeadStart, func(k int) { alive[k], known[k] = w.nodes.Alive(nodes[k].Name) })
+
 	silent := map[string]suspicion{}
-	for name, n := range s.Nodes.All() {
-		alive, known := w.nodes.Alive(name)
-		if n.State == fsm.NodeStateDown || (alive && known) {
+	for k, n := range nodes {
+		if alive[k] && known[k] {
 			continue
 		}
-		sus := suspicion{incarnation: n.Incarnation, since: now, known: known}
-		if b, ok := before[name]; ok && b.incarnation == n.Incarnation {
+		sus := suspicion{incarnation: n.Incarnation, since: now, known: known[k]}
+		if b, ok := before[n.Name]; ok && b.incarnation == n.Incarnation {
 			sus.since = b.since
-			if known && !b.known {
+			if sus.known && !b.known {
 				sus.since = now // the hint is new
 			}
 		}
-		silent[name] = sus
+		silent[n.Name] = sus
 	}
 	return silent
 }
 
-// declare proposes NodeDown for each node that was silent for long enough. It waits for no probe.
-func (w *NodeWatcher) declare(ctx context.Context, s *fsm.State, silent map[string]suspicion, instances *prober, term uint64) {
-	up := 0
+func nodesNotDown(s *fsm.State) (nodes []*fsm.Node) {
 	for _, n := range s.Nodes.All() {
 		if n.State != fsm.NodeStateDown {
-			up++
+			nodes = append(nodes, n)
 		}
 	}
+	return nodes
+}
+
+// declare proposes NodeDown for each node that was silent for long enough. It waits for no probe.
+func (w *NodeWatcher) declare(ctx context.Context, s *fsm.State, silent map[string]suspicion, instances *prober, term uint64) {
+	isViewInDoubt := len(silent)*2 > len(nodesNotDown(s))
+	var due []string
 	for name, sus := range silent {
 		needed := w.cfg.Confirm
-		if !sus.known || len(silent)*2 > up || isUpgrading(s, name) {
+		if !sus.known || isViewInDoubt || isUpgrading(s, name) {
 			needed = w.cfg.ConfirmSlow
 		}
-		quiet := time.Since(sus.since)
-		if quiet < needed || ctx.Err() != nil {
-			continue
+		if time.Since(sus.since) >= needed {
+			due = append(due, name)
 		}
-		responding, _ := instances.verdicts(s, name)
-		down := fsm.NodeDown{Node: name, Incarnation: sus.incarnation, Reason: "the node stopped responding", Term: term}
-		if len(responding) > 0 {
-			down.Responding = &responding
-		}
-		_, err := w.cluster.Propose(ctx, down)
-		if err != nil {
-			w.cfg.Metrics.failures.WithLabelValues(loopNodeWatcher).Inc()
-			w.cfg.Log.Warn("cannot mark an unresponsive node as down yet", "peer", name, "error", err)
-			continue
-		}
-		w.cfg.Metrics.nodesDown.Inc()
-		w.cfg.Log.Warn("node declared down", "peer", name, "suspected_for", seconds(quiet), "responding_instances", len(responding))
 	}
+
+	inParallel(len(due), parallelProposals, func(k int) {
+		responding, _ := instances.verdicts(s, due[k])
+		w.markDown(ctx, due[k], silent[due[k]], responding, term)
+	})
+}
+
+// markDown proposes NodeDown for one node. responding names its instances that are retained.
+func (w *NodeWatcher) markDown(ctx context.Context, name string, sus suspicion, responding []string, term uint64) {
+	if ctx.Err() != nil {
+		return
+	}
+
+	quiet := time.Since(sus.since)
+	down := fsm.NodeDown{Node: name, Incarnation: sus.incarnation, Reason: "the node stopped responding", Term: term}
+	if len(responding) > 0 {
+		down.Responding = &responding
+	}
+	if _, err := w.cluster.Propose(ctx, down); err != nil {
+		w.cfg.Metrics.failures.WithLabelValues(loopNodeWatcher).Inc()
+		w.cfg.Log.Warn("cannot mark an unresponsive node as down yet", "peer", name, "error", err)
+		return
+	}
+	w.cfg.Metrics.nodesDown.Inc()
+	w.cfg.Log.Warn("node declared down", "peer", name, "suspected_for", seconds(quiet), "responding_instances", len(responding))
 }
 
 // isUpgrading reports whether a node has announced an upgrade in place, during which its proxy and instances serve.

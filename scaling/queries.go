@@ -75,7 +75,7 @@ func (r *run) runInRound(ctx context.Context, queries []query, answers map[query
 	var mu sync.Mutex
 	slices.SortFunc(queries, func(a, b query) int { return r.timedOut[a].Compare(r.timedOut[b]) })
 	timedOut := map[query]time.Time{}
-	inParallel(len(queries), func(k int) {
+	inParallel(len(queries), parallelProposals, func(k int) {
 		began, hasTurn := time.Now(), ctx.Err() == nil
 		reading := r.ask(ctx, queries[k].text)
 		mu.Lock()

@@ -204,7 +204,7 @@ func (r *Reconciler) plan(p Planner, s *fsm.State) Plan {
 // silent names those of the nodes that do not answer, and says so.
 func (r *Reconciler) silent(nodes []string) map[string]string {
 	answers := make([]bool, len(nodes))
-	inParallel(len(nodes), func(k int) { answers[k] = r.nodes.Answers(nodes[k]) })
+	inParallel(len(nodes), parallelNodeChecks, func(k int) { answers[k] = r.nodes.Answers(nodes[k]) })
 	silent := map[string]string{}
 	for k, name := range nodes {
 		if !answers[k] {
@@ -225,7 +225,7 @@ func (r *Reconciler) carryOut(ctx context.Context, plan *Plan) (uint64, error) {
 		}
 	}
 	indexes, errs := make([]uint64, len(busy)), make([]error, len(busy))
-	inParallel(len(busy), func(k int) {
+	inParallel(len(busy), parallelProposals, func(k int) {
 		for _, c := range busy[k].Commands {
 			res, err := r.cluster.Propose(ctx, c)
 			if err != nil {
@@ -284,19 +284,4 @@ func notify(events chan<- struct{}) {
 	case events <- struct{}{}:
 	default: // one is waiting already
 	}
-}
-
-// inParallel calls work for 0 to n-1, a bounded number at a time, and returns
-// when all are done.
-func inParallel(n int, work func(k int)) {
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, parallelProposals)
-	for k := range n {
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			work(k)
-		})
-	}
-	wg.Wait()
 }

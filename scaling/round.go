@@ -100,7 +100,7 @@ func (r *run) record(ctx context.Context, revision uint64, list []*evaluated) []
 // recordSingly is record during an upgrade, while a member does not know rounds.
 func (r *run) recordSingly(ctx context.Context, list []*evaluated) []string {
 	skipped := make([]string, len(list))
-	inParallel(len(list), func(k int) {
+	inParallel(len(list), parallelProposals, func(k int) {
 		e := &list[k].Evaluation
 		d := fsm.Decision{Group: list[k].group, At: e.At, From: e.From, To: e.To, Winner: e.Winner, Record: &list[k].Record}
 		policy.Describe(&d)
