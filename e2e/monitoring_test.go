@@ -119,6 +119,7 @@ func TestMonitoringNames(t *testing.T) {
 	setExpiringCertificate(t, n, "shop-tls", "shop.test")
 	for _, command := range []string{
 		"deploy web --command @sample --cpu 0.1 --host shop.test --https-secret shop-tls --https-wait 0 --detach",
+		"deploy blog --command @sample --cpu 0.1 --host blog.test --detach",
 		"keyspace create carts --shards 16", "keyspace create files --shards 16 --owners web",
 		"deploy db --command @sample --cpu 0.1 --volume data --detach", // it is in no backup
 		"deploy broken --command @sample --cpu 1000 --detach",          // a problem, for paceline_status_finding
@@ -129,6 +130,13 @@ func TestMonitoringNames(t *testing.T) {
 	}
 	var names exportedNames
 	eventually(t, settleDeadline, "the node exports all names", func() error { // an instance's use comes with its first samples
+		visit, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.traffic()+"/", nil)
+		must(t, err)
+		visit.Host = "blog.test"
+		page, err := n.http.Do(visit) // a group's histogram comes with its first request
+		must(t, err)
+		must(t, page.Body.Close())
+
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.api()+"/metrics", nil)
 		must(t, err)
 		res, err := n.http.Do(req)

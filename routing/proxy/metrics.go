@@ -41,7 +41,7 @@ var (
 	descMisdirected      = desc("misdirected_requests_total", "Requests refused with 421 because their host has another certificate than their connection.")
 
 	descRequests  = desc("requests_total", "Requests handled, by status class; \"none\" if no response was sent.", "group", "code")
-	descDuration  = desc("request_seconds", "Time until the response headers.", groupLabel...)
+	descDuration  = desc("request_seconds", "Time until the response headers; absent before the group's first request on this node.", groupLabel...)
 	descInFlight  = desc("requests_in_flight", "Requests in flight.", groupLabel...)
 	descWaiting   = desc("requests_waiting", "Requests and TCP connections waiting for an instance.", groupLabel...)
 	descEndpoints = desc("endpoints", "Instances, by whether they receive requests.", "group", "state")
@@ -170,7 +170,9 @@ func collectService(t *target, count counterFunc, gauge gaugeFunc, ch chan<- pro
 	} {
 		count(descEvents, v, t.group, name)
 	}
-	ch <- durations(descDuration, &t.stats, t.group)
+	if t.stats.requests.Load() > 0 { // the histogram has more series than the rest of a group
+		ch <- durations(descDuration, &t.stats, t.group)
+	}
 }
 
 // The buckets that are exported: two an octave, from some 60 µs to a minute.

@@ -62,3 +62,27 @@ paceline_proxy_requests_total{code="none",group="web"} 0
 		t.Errorf("samples: %v", samples)
 	}
 }
+
+func TestOnlyTheHistogramOfAGroupWaitsForItsFirstRequest(t *testing.T) {
+	f := newFleet(t, fsm.Service{})
+	f.handler("i1", echo)
+	count := func(names ...string) int {
+		n, err := testutil.GatherAndCount(f.metrics, names...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return n
+	}
+
+	const histogram = "paceline_proxy_request_seconds"
+	idle := count()
+	if count(histogram) != 0 {
+		t.Error("an idle group has a histogram")
+	}
+
+	f.ask(get).want(t, 200, "*")
+	f.quiet()
+	if histograms, added := count(histogram), count()-idle; histograms != 1 || added != 1 {
+		t.Errorf("after the first request: %d histograms among %d new metrics, want 1 and 1", histograms, added)
+	}
+}
