@@ -181,5 +181,6 @@ var afterEntry = []func(*Tx){
 	(*Tx).removeOutput,
 	(*Tx).followTLSHosts,
 	(*Tx).indexServices,
+	(*Tx).indexRoutes,
 	func(tx *Tx) { table.Withhold(tx.changes) }, // last: nobody reads the rows of private tables after it
 }

@@ -82,3 +82,18 @@ func plainDropUnusedVersions(tx *Tx, name string) {
 		del(tx, &tx.State.TemplateVersions, key)
 	}
 }
+
+// WithoutRouteIndex has every entry compare a service with all others, until undo is called.
+func WithoutRouteIndex() (undo func()) {
+	steps := afterEntry
+	afterEntry = append(slices.Clone(steps), func(tx *Tx) { tx.routes = routeIndex{} })
+	return func() { afterEntry = steps }
+}
+
+// PossibleRivals returns the groups with which the next entry would compare a service.
+func (s *State) PossibleRivals(service *Service) (names []string) {
+	for name := range (&Tx{State: s.fork()}).possibleRivals(service) {
+		names = append(names, name)
+	}
+	return names
+}

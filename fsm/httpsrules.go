@@ -116,7 +116,7 @@ func (tx *Tx) checkHTTPS(g *Group) error {
 
 func (tx *Tx) checkTLSNames(g *Group) error {
 	claims := tx.newClaims(g)
-	for name, other := range tx.Groups.All() {
+	for name, other := range tx.possibleRivals(g.Service) {
 		if name == g.Name || other.Service == nil || tx.pending[Ref{KindGroup, name}] {
 			continue
 		}

@@ -437,7 +437,7 @@ func (tx *Tx) checkRoutes(g *Group) error {
 	}
 	claims := tx.newClaims(g)
 	services := 0
-	for name, other := range tx.Groups.All() {
+	for name, other := range tx.possibleRivals(g.Service) {
 		if name == g.Name || other.Service == nil {
 			continue
 		}

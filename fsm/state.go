@@ -21,6 +21,7 @@ type State struct {
 	// downNodesAreEmpty is true only if no down node has a living instance; false means not known.
 	// It saves a scan and never changes a result, so it is neither hashed nor saved.
 	downNodesAreEmpty bool
+	routes            routeIndex
 
 	Clusters         Table[ClusterInfo]
 	Nodes            Table[Node]
@@ -213,6 +214,9 @@ func (s *State) tables() []table.Any {
 func (s *State) fork() *State {
 	next := *s
 	next.generation++
+	if s.routes.groups != s.Groups.Digest() { // a preview has changed groups, and only a whole entry indexes them
+		next.routes = routeIndex{}
+	}
 	return &next
 }
 
