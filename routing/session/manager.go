@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
@@ -20,8 +19,6 @@ type Manager struct {
 	*Assigner
 	log  *slog.Logger
 	keys atomic.Pointer[ring]
-
-	pause atomic.Int64 // between two recordings of uses
 
 	mu    sync.Mutex
 	used  map[string]*uses // by group
@@ -37,9 +34,7 @@ type ring struct {
 // NewManager returns a manager. Run records uses.
 func NewManager(c Cluster, log *slog.Logger) *Manager {
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
-	m := &Manager{Assigner: NewAssigner(c), log: log.With("part", "sessions"), used: map[string]*uses{}}
-	m.pause.Store(int64(touchEvery))
-	return m
+	return &Manager{Assigner: NewAssigner(c), log: log.With("part", "sessions"), used: map[string]*uses{}}
 }
 
 // Keys returns the keys of the newest state that Use was given, or nil when it
@@ -51,10 +46,8 @@ func (m *Manager) Keys() *Keys {
 	return nil
 }
 
-// Use takes the keys and the times to live of a state. It is called by one goroutine at a time.
+// Use takes the keys of a state. It is called by one goroutine at a time.
 func (m *Manager) Use(s *fsm.State) {
-	m.pause.Store(int64(recordingPause(s)))
-
 	row := s.Sessions.CookieKeys()
 	if r := m.keys.Load(); len(row) == 0 || r != nil && slices.Equal(r.row, row) {
 		return
@@ -77,7 +70,7 @@ func (m *Manager) Use(s *fsm.State) {
 // Run records the uses of sessions until ctx ends, then those that are left,
 // and closes the assigner.
 func (m *Manager) Run(ctx context.Context) {
-	for async.Sleep(ctx, time.Duration(m.pause.Load())) {
+	for async.Sleep(ctx, recordingPause(m.cluster.State())) {
 		m.record(ctx)
 	}
 
