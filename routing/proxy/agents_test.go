@@ -112,6 +112,7 @@ func TestAttemptsWithoutAResponseCountAtTheirInstance(t *testing.T) {
 	f := newFleet(t, fsm.Service{}, withoutProbes())
 	f.script("i1", func(*rawConn) {})
 	f.ask(post("hi")).want(t, 502, "*")
+	f.quiet() // a request is counted after its response
 
 	f.p.Counts(func(_, instance string, c proxy.Count) {
 		if c.Requests != 1 || c.Errors != 1 {
