@@ -87,6 +87,51 @@ func NewRoutes(groups iter.Seq2[string, *fsm.Group]) *Routes {
 	return r
 }
 
+// With returns routes that also have the services of further groups, and leaves r as it is. It takes far less
+// time than [NewRoutes] for all groups. Should two services overlap, the one in r wins.
+func (r *Routes) With(groups iter.Seq2[string, *fsm.Group]) *Routes {
+	added := NewRoutes(groups)
+	return &Routes{
+		ports: merged(r.ports, added.ports, (*portRoutes).with),
+		tls: tlsHosts{
+			exact:    merged(r.tls.exact, added.tls.exact, (*TLSHost).with),
+			wildcard: merged(r.tls.wildcard, added.tls.wildcard, (*TLSHost).with),
+		},
+		internal: merged(r.internal, added.internal, func(first, _ InternalPort) InternalPort { return first }),
+	}
+}
+
+// merged returns the entries of two maps, and changes neither. join combines the values of a key that both have.
+func merged[K comparable, V any](old, added map[K]V, join func(old, added V) V) map[K]V {
+	if len(added) == 0 {
+		return old
+	}
+
+	all := maps.Clone(old)
+	for key, value := range added {
+		if before, exists := old[key]; exists {
+			value = join(before, value)
+		}
+		all[key] = value
+	}
+	return all
+}
+
+func (p *portRoutes) with(added *portRoutes) *portRoutes {
+	return &portRoutes{
+		tcp:      cmp.Or(p.tcp, added.tcp),
+		exact:    merged(p.exact, added.exact, joinRoutes),
+		wildcard: merged(p.wildcard, added.wildcard, joinRoutes),
+		any:      joinRoutes(p.any, added.any),
+	}
+}
+
+func joinRoutes(old, added []prefixRoute) []prefixRoute {
+	all := slices.Concat(old, added)
+	sortByPrefix(all)
+	return all
+}
+
 func (r *Routes) addInternal(l *fsm.InternalListener, group string) {
 	_, isTaken := r.internal[l.Port]
 	if l.Port != 0 && !isTaken {

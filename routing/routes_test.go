@@ -3,6 +3,7 @@ package routing_test
 import (
 	"iter"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -191,6 +192,40 @@ func TestRoutesFindTheBest(t *testing.T) {
 			if want := reference(services, port, host, path); got != want {
 				t.Fatalf("%q %q on %d is for %q, want %q", host, path, port, got, want)
 			}
+		}
+	})
+}
+
+// Routes that were extended are those that are built at once, and the routes before stay as they were.
+func TestRoutesWithFurtherGroups(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		all := drawServices(t)
+		cut := string(rune('a' + rapid.IntRange(0, len(all)).Draw(t, "cut")))
+		first, further := map[string]*fsm.Service{}, map[string]*fsm.Service{}
+		for _, name := range slices.Sorted(maps.Keys(all)) {
+			s := all[name]
+			switch rapid.IntRange(0, 4).Draw(t, "kind") {
+			case 0, 1:
+				s.HTTPS = &fsm.HTTPS{}
+			case 2:
+				s.Internal = &fsm.InternalListener{Port: rapid.IntRange(1, 2).Draw(t, "port")}
+			case 3:
+				s.Listeners = []fsm.Listener{{Port: 81, Protocol: fsm.ProtocolTCP}}
+			}
+
+			if name < cut {
+				first[name] = s
+			} else {
+				further[name] = s
+			}
+		}
+
+		before := routes(first)
+		if !reflect.DeepEqual(before.With(groups(further)), routes(all)) {
+			t.Error("the extended routes differ from those of all groups")
+		}
+		if !reflect.DeepEqual(before, routes(first)) {
+			t.Error("the earlier routes were changed")
 		}
 	})
 }

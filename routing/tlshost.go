@@ -18,6 +18,10 @@ func (h *TLSHost) Name() string { return h.name }
 // path that none of the host's services takes never falls through to those of a wildcard.
 func (h *TLSHost) Group(path []byte) (group string, ok bool) { return match(h.routes, path) }
 
+func (h *TLSHost) with(added *TLSHost) *TLSHost {
+	return &TLSHost{name: h.name, routes: joinRoutes(h.routes, added.routes)}
+}
+
 // tlsHosts are the routes of the HTTP and HTTPS listeners.
 type tlsHosts struct {
 	exact    map[string]*TLSHost

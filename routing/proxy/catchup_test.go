@@ -18,7 +18,9 @@ type stalledWatch struct {
 }
 
 func (c stalledWatch) Watch(ctx context.Context, _ uint64) iter.Seq2[fsm.ChangeSet, error] {
-	close(c.begun)
+	if ctx.Err() == nil { // the planner also asks for past changes, without waiting
+		close(c.begun)
+	}
 	return func(func(fsm.ChangeSet, error) bool) { <-ctx.Done() }
 }
 

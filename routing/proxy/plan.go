@@ -5,6 +5,7 @@ import (
 	"io"
 	"maps"
 	"math"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -19,6 +20,8 @@ import (
 // state. It is immutable.
 type plan struct {
 	index     uint64
+	revision  uint64 // of the state
+	basis     planBasis
 	digest    uint64 // of the state's ServiceIndexes
 	complete  bool   // a leader has confirmed the state: there are no other services
 	routes    *routing.Routes
@@ -58,6 +61,7 @@ type planner struct {
 	dialled  *connSet[*upConn]
 	current  atomic.Pointer[plan] // nil before the first
 	outdated chan struct{}        // asks the janitor for a new plan
+	ejected  atomic.Uint64        // counts the changes of ejections in all services
 
 	mu       sync.Mutex // held while a plan is made
 	services map[string]*service
@@ -73,9 +77,15 @@ func (p *planner) targets() map[string]*target {
 	return nil
 }
 
+// noteEjection makes the next plan see that an instance of a service was ejected or is back.
+func (p *planner) noteEjection(s *service) {
+	s.ejected.Add(1)
+	p.ejected.Add(1)
+}
+
 // replanSoon has the janitor make a new plan, after an instance of a service was ejected or is back.
 func (p *planner) replanSoon(s *service) {
-	s.ejected.Add(1)
+	p.noteEjection(s)
 	select {
 	case p.outdated <- struct{}{}:
 	default:
@@ -136,41 +146,100 @@ func (p *planner) replanned(group string) *target {
 // replan makes the next plan from a state; complete says that a leader has
 // confirmed it. p.mu is held.
 func (p *planner) replan(s *fsm.State, complete bool) {
-	old := p.targets()
-	next := &plan{index: s.Index(), complete: complete, targets: map[string]*target{}, idle: map[int]time.Duration{}}
-	next.digest = s.ServiceIndexes.Digest()
+	last, old := p.current.Load(), p.targets()
+	next := &plan{index: s.Index(), revision: s.Revision(), digest: s.ServiceIndexes.Digest(), complete: complete}
 	next.readNodes(s, p.cfg.Zone)
-	next.routes = routing.NewRoutes(s.Groups.All())
-	for name, g := range s.Groups.All() {
-		if g.Service == nil {
-			continue
-		}
-		t := p.retarget(s, next, g, old[name])
-		next.targets[name] = t
-		next.guardPrefix(t)
-		for _, l := range t.spec.Listeners {
-			next.idle[l.Port] = max(next.idle[l.Port], t.spec.Timeouts.Idle.Std())
-		}
-		if t.spec.HTTPS != nil {
-			next.idleHTTPS = max(next.idleHTTPS, t.spec.Timeouts.Idle.Std())
-		}
+	next.basis = p.basisOf(s, next)
+
+	groups, areKnown := p.changedGroups(s, last, next)
+	if !areKnown {
+		groups = allGroups(s, old)
+	}
+	next.targets = p.retargetAll(s, next, groups, old)
+
+	if added, isAll := addedServices(groups, old, next.targets); areKnown && isAll {
+		next.extendRoutes(s, last, added)
+	} else {
+		next.buildRoutes(s)
 	}
 	p.current.Store(next)
-	maps.DeleteFunc(p.services, func(name string, _ *service) bool { return next.targets[name] == nil })
-	for name, before := range old {
-		now := next.targets[name]
-		if now == nil { // it may come back with access rules
-			before.exposure.end()
-		}
-		p.departed = append(p.departed, before.retireMissing(now)...)
-		if now != before { // whoever waits for an instance looks again
-			before.queue.signal(math.MaxInt)
-			before.paused.signal(math.MaxInt)
-			close(before.replaced)
-			before.tenures.sweep(now)
+
+	for _, name := range groups {
+		if before, now := old[name], next.targets[name]; before != nil && now != before {
+			p.replaceTarget(before, now)
 		}
 	}
 	p.forgetDeparted()
+}
+
+// retargetAll returns the targets of the next plan: the old ones, but for some groups.
+func (p *planner) retargetAll(s *fsm.State, next *plan, groups []string, old map[string]*target) map[string]*target {
+	if len(groups) == 0 {
+		return old
+	}
+
+	targets := maps.Clone(old)
+	if targets == nil {
+		targets = map[string]*target{}
+	}
+	for _, name := range groups {
+		if g, exists := s.Groups.Get(name); exists && g.Service != nil {
+			targets[name] = p.retarget(s, next, g, old[name])
+		} else {
+			delete(targets, name)
+		}
+	}
+	return targets
+}
+
+// replaceTarget ends a target that the newest plan no longer has. now is its successor, or nil.
+func (p *planner) replaceTarget(before, now *target) {
+	if now == nil {
+		delete(p.services, before.group)
+		before.exposure.end() // it may come back with access rules
+	}
+	p.departed = append(p.departed, before.retireMissing(now)...)
+
+	// Whoever waits for an instance looks again.
+	before.queue.signal(math.MaxInt)
+	before.paused.signal(math.MaxInt)
+	close(before.replaced)
+	before.tenures.sweep(now)
+}
+
+// buildRoutes makes the routes of all services.
+func (n *plan) buildRoutes(s *fsm.State) {
+	n.routes, n.idle = routing.NewRoutes(s.Groups.All()), map[int]time.Duration{}
+	for _, t := range n.targets {
+		n.noteListeners(t)
+	}
+}
+
+// extendRoutes takes the routes of the last plan, and adds those of new services.
+func (n *plan) extendRoutes(s *fsm.State, last *plan, added []string) {
+	n.routes = last.routes.With(func(yield func(string, *fsm.Group) bool) {
+		for _, name := range added {
+			if g, _ := s.Groups.Get(name); !yield(name, g) {
+				return
+			}
+		}
+	})
+
+	n.guarded, n.idle, n.idleHTTPS = slices.Clip(last.guarded), maps.Clone(last.idle), last.idleHTTPS
+	for _, name := range added {
+		n.noteListeners(n.targets[name])
+	}
+}
+
+// noteListeners adds what a service asks of its listeners: a guard for its prefix, and its idle timeout.
+func (n *plan) noteListeners(t *target) {
+	n.guardPrefix(t)
+	for _, l := range t.spec.Listeners {
+		n.idle[l.Port] = max(n.idle[l.Port], t.spec.Timeouts.Idle.Std())
+	}
+	if t.spec.HTTPS != nil {
+		n.idleHTTPS = max(n.idleHTTPS, t.spec.Timeouts.Idle.Std())
+	}
 }
 
 func (n *plan) readNodes(s *fsm.State, zone string) {
@@ -216,6 +285,7 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 		return before
 	}
 	t := &target{service: svc, spec: g.Service.WithDefaults(), stamp: stamp, all: map[string]*upstream{}, tags: map[[16]byte]*upstream{}}
+	t.declared = g.Service
 	t.shards, t.replaced = p.shardMapOf(s, t), make(chan struct{})
 	t.split = s.TrafficSplit(g.Name)
 	t.tally = tallyFor(p, t.split, before)
@@ -283,9 +353,6 @@ func (p *planner) findUpstreams(s *fsm.State, t, before *target) (usable, steady
 // retireMissing closes the idle connections of instances that the next target
 // does not have, and returns those instances.
 func (t *target) retireMissing(next *target) (retired []*instance) {
-	if t == next {
-		return nil
-	}
 	for id, u := range t.all {
 		if next == nil || next.all[id] == nil || next.all[id].instance != u.instance {
 			u.retire()

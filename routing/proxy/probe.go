@@ -228,7 +228,7 @@ func (p *prober) ejectUnresponsive(list []candidate, nodeDead bool, why string) 
 		e.unresponsive.Store(true)
 		if nodeDead {
 			e.nodeDead.Store(true)
-			c.t.ejected.Add(1) // the next plan must see it, also if the instance was out before
+			p.plans.noteEjection(c.t.service) // the next plan must see it, also if the instance was out before
 		}
 		p.ejector.eject(c.t, c.u.instance, min(probeAgain, c.t.spec.Health.EjectFor.Std()), nodeDead, why)
 		if !e.out.Load() { // too many are out already; the next probe judges it anew

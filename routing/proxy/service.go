@@ -72,6 +72,8 @@ type target struct {
 	spec  fsm.Service // with its defaults
 	split fsm.TrafficSplit
 	tally *tally // nil unless the split is judged
+	// declared is the service in the group's row. It stays the same pointer while only other parts of the row change.
+	declared *fsm.Service
 	// compared is nil unless the group has a [fsm.Comparison].
 	compared *comparedVersions
 
@@ -96,7 +98,7 @@ type target struct {
 }
 
 // targetStamp identifies what a target was made from. An equal stamp means that the target
-// need not be made anew.
+// need not be made anew. Whatever a field is made from must also be in [planBasis] or in [groupOfChange].
 type targetStamp struct {
 	index   uint64 // of the service; see fsm.ServiceIndex
 	nodes   uint64 // the sum of what the nodes' rows say of zones and weights
