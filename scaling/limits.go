@@ -12,6 +12,9 @@ import (
 const (
 	// reportTime is how long agents may need to send a new leader the reports that waited for one.
 	reportTime = 4 * time.Second
+	// pausePerGroup is how long the reconciler rests after a pass, for each group, before it follows the next event.
+	// Planning an idle group takes a few microseconds, so a stream of events uses a small, fixed share of a core.
+	pausePerGroup = 50 * time.Microsecond
 	// parallelProposals lets the cluster commit proposals of different
 	// groups together.
 	parallelProposals = 16

@@ -115,8 +115,9 @@ func (r *Reconciler) Run(ctx context.Context, term uint64) error {
 
 // wait returns true when it is time for a pass: after d, or after an event and
 // the debounce. A fixed debounce bounds how long a stream of events can put a
-// pass off.
+// pass off. A pass plans every group, so the pause between two passes that events cause grows with the groups.
 func (r *Reconciler) wait(ctx context.Context, events <-chan struct{}, d time.Duration) bool {
+	rested := time.Now().Add(time.Duration(r.cluster.State().Groups.Len()) * pausePerGroup)
 	select {
 	case <-ctx.Done():
 		return false
@@ -124,7 +125,7 @@ func (r *Reconciler) wait(ctx context.Context, events <-chan struct{}, d time.Du
 		return true
 	case <-events:
 	}
-	return async.Sleep(ctx, r.cfg.Debounce)
+	return async.Sleep(ctx, max(r.cfg.Debounce, time.Until(rested)))
 }
 
 // pass makes one plan and carries it out. It returns how long to wait for the
