@@ -269,12 +269,12 @@ func startOne(t *testing.T, instances string, env node.Environment) *node.Node {
 	return n
 }
 
-func eventually(t *testing.T, what string, holds func() bool) {
+func eventually(t testing.TB, what string, holds func() bool) {
 	t.Helper()
 	eventuallyWithin(t, patience, what, holds)
 }
 
-func eventuallyWithin(t *testing.T, limit time.Duration, what string, holds func() bool) {
+func eventuallyWithin(t testing.TB, limit time.Duration, what string, holds func() bool) {
 	t.Helper()
 	end := time.After(limit)
 	tick := time.NewTicker(20 * time.Millisecond)
