@@ -19,14 +19,14 @@ type slowCluster struct {
 }
 
 func (c *slowCluster) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
-	time.Sleep(20 * time.Millisecond)
+	time.Sleep(20 * time.Millisecond) //archtest:ok virtual time: the callers run in a bubble
 	return c.cluster.Propose(ctx, cmd)
 }
 
 func (c *slowCluster) Alive(node string) (alive, known bool) {
 	if alive, known = c.cluster.Alive(node); !alive {
 		c.dials.Add(1)
-		time.Sleep(200 * time.Millisecond)
+		time.Sleep(200 * time.Millisecond) //archtest:ok virtual time: the callers run in a bubble
 	}
 	return alive, known
 }
@@ -34,7 +34,7 @@ func (c *slowCluster) Alive(node string) (alive, known bool) {
 func (c *slowCluster) Answers(node string) bool {
 	answers := c.cluster.Answers(node)
 	if !answers {
-		time.Sleep(500 * time.Millisecond)
+		time.Sleep(500 * time.Millisecond) //archtest:ok virtual time: the callers run in a bubble
 	}
 	return answers
 }
@@ -113,7 +113,7 @@ func (h *handshakes) Alive(string) (alive, known bool) {
 	if h.open.Add(1) > 1 {
 		h.overlaps.Add(1)
 	}
-	time.Sleep(time.Millisecond)
+	time.Sleep(time.Millisecond) //archtest:ok virtual time: the callers run in a bubble
 	h.open.Add(-1)
 	return true, true
 }

@@ -86,7 +86,7 @@ func awaitGroups(b *testing.B, nodes []*node.Node, groups int) {
 	for _, n := range nodes {
 		eventually(b, fmt.Sprint(groups, " groups"), func() bool { return n.Cluster().State().Groups.Len() == groups })
 	}
-	time.Sleep(200 * time.Millisecond)
+	time.Sleep(200 * time.Millisecond) //archtest:ok no condition shows that all loops have acted, and their work is to be measured
 }
 
 // cost is what this process has used.
