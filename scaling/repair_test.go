@@ -163,10 +163,10 @@ func TestScaleOutWhoseStartsFailInAMassFailureMakesOneTrialAMinute(t *testing.T)
 	inWard(t, fsm.NewestLevel, group("web", 4, 1, 9), func(w *ward) {
 		w.with(func() { w.agents.startsFail = true })
 		w.fail(w.first...)
-		w.must(w.t, fsm.SetDesired{Group: "web", To: 7})
+		w.must(w.t, fsm.SetDesired{Group: "web", To: 9})
 
 		elapse(time.Second)
-		w.expect("at first", 4, 3)
+		w.expect("at first", 4, 5)
 
 		launched := map[string]bool{}
 		for range 20*60 - 10 {
@@ -175,7 +175,7 @@ func TestScaleOutWhoseStartsFailInAMassFailureMakesOneTrialAMinute(t *testing.T)
 				launched[id] = true
 			}
 		}
-		if later := len(launched) - 7; later != 19 {
+		if later := len(launched) - 9; later != 19 {
 			t.Errorf("%d more launches in 20 minutes, want 19", later)
 		}
 
@@ -184,7 +184,25 @@ func TestScaleOutWhoseStartsFailInAMassFailureMakesOneTrialAMinute(t *testing.T)
 			clear(w.agents.sick)
 		})
 		elapse(time.Second)
-		w.expect("as soon as the cause is gone", 4, 3)
+		w.expect("as soon as the cause is gone", 4, 5)
+	})
+}
+
+func TestAFaultyNodeDoesNotSlowAScaleOutInAMassFailure(t *testing.T) {
+	inWard(t, fsm.NewestLevel, group("web", 4, 1, 9), func(w *ward) {
+		w.fail(w.first...)
+		elapse(time.Second)
+		for id, i := range w.State().InstancesOf("web") {
+			if i.State == fsm.Starting {
+				node, _ := w.State().Nodes.Get(i.Node)
+				report := fsm.InstanceReport{ID: id, State: fsm.Failed, Reason: "the engine is down", NodeFault: true}
+				w.must(w.t, fsm.ReportInstances{Node: i.Node, NodeIncarnation: node.Incarnation, Reports: []fsm.InstanceReport{report}})
+			}
+		}
+
+		w.must(w.t, fsm.SetDesired{Group: "web", To: 7})
+		elapse(3 * time.Second)
+		w.expect("the scale-out and a replacement", 4, 4)
 	})
 }
 

@@ -93,7 +93,7 @@ func startsFail(g *group.Group, s group.Side) bool {
 		switch {
 		case !i.HealthyAt.IsZero():
 			goodLaunch = compare.Later(goodLaunch, i.LaunchedAt)
-		case i.State == fsm.Failed && i.Since.After(g.Spec.RetriedAt):
+		case i.State == fsm.Failed && !i.NodeFault && i.Since.After(g.Spec.RetriedAt):
 			failedLaunch = compare.Later(failedLaunch, i.LaunchedAt)
 		}
 	}

@@ -148,9 +148,11 @@ func sourceOf(f *group.Facts, r fsm.Release) group.Source {
 
 // failsTogether reports whether most of the group is unhealthy. The cause is then probably a shortage or a shared
 // dependency, so the instances are replaced slowly. The failures of a new version are left to its rollout.
+// Instances that have yet to start are not counted, or a scale-out would hide the failure.
 func failsTogether(f *group.Facts) bool {
 	failing := f.Instances.Count(func(i *fsm.Instance) bool { return instance.IsSick(i) && !isUnproven(f, i) })
-	return failing >= 2 && 2*failing > f.Spec.Desired
+	checked := f.Instances.Count(func(i *fsm.Instance) bool { return i.State == fsm.Running && i.Health != fsm.Unknown })
+	return failing >= 2 && 2*failing > min(checked, f.Spec.Desired)
 }
 
 // isUnproven reports whether an instance counts for or against a version that has not worked yet.
