@@ -273,7 +273,7 @@ bench-routing: build ## Compare the proxy with the last release, haproxy, nginx 
 	bin/paceline-bench routing -paceline bin/paceline -out bench/results/routing.json $(ARGS)
 
 bench-tls: ## Run the TLS sections of bench-routing in a short form; ARGS="-profile bin/profiles" saves the node's CPU profiles
-	@$(MAKE) --no-print-directory bench-routing ARGS='-run tls,handshake,http2,certificates -reps 3 -dur 1s -warm 300ms -out bench/results/tls.json $(ARGS)'
+	@$(MAKE) --no-print-directory bench-routing ARGS='-run tls,handshake,http2,http2-rate,certificates -reps 3 -dur 1s -warm 300ms -out bench/results/tls.json $(ARGS)'
 
 bench-scaling: ## Compare the autoscaler with models of HPA, Knative, AWS and others; SEED=2 generates different loads
 	$(BENCH) -timeout 60m -run TestFigures -v ./scaling/backtest -seed $(or $(SEED),1)

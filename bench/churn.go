@@ -21,7 +21,7 @@ func mostlyQuick(conn int) string {
 // measureChurn changes the group in all ways that the API has while requests
 // run at full rate. None may fail: an origin is drained before it is ended.
 func measureChurn(ctx context.Context, o *routeOptions, st *stage, r *report) error {
-	l, w, err := newLoop(st, 0, churnDeadline, mostlyQuick)
+	l, w, err := newLoop(st, churnDeadline, mostlyQuick)
 	if err != nil {
 		return err
 	}

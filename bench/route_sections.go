@@ -40,6 +40,7 @@ func routeSections() []routeSection {
 		{"tls", "h2load", nil, with(setup{certificates: 1}), measureTLS},
 		{"handshake", "", nil, with(setup{certificates: 1}), measureHandshake},
 		{"http2", "h2load", nil, with(setup{certificates: 1}), measureHTTP2},
+		{"http2-rate", "", nil, with(setup{certificates: 1}), measureHTTP2Rate},
 		{"websocket", "", []string{ours, baseline}, with(setup{certificates: 1}), measureWebSockets},
 		{"certificates", "", []string{ours}, with(setup{certificates: manyCertificates}), measureCertificates},
 	}
@@ -197,48 +198,48 @@ func getWith(cli *http.Client, url, cookie string) (string, error) {
 	return string(body), err
 }
 
-// newLoop makes a generator towards a proxy; it is closed by the caller.
-func newLoop(st *stage, rate int, window time.Duration, pathOf func(int) string) (*loop, *epollWire, error) {
+// newLoop makes a closed loop towards a proxy; its wire is closed by the caller.
+func newLoop(st *stage, window time.Duration, pathOf func(int) string) (*loop, *epollWire, error) {
 	w, err := newEpollWire(st.addr, saturationConns, pathOf)
 	if err != nil {
 		return nil, nil, err
 	}
-	return &loop{wire: w, conns: saturationConns, rate: rate, window: window, deadline: attemptDeadline, now: time.Now}, w, nil
+	return &loop{wire: w, conns: saturationConns, window: window, deadline: attemptDeadline, now: time.Now}, w, nil
 }
 
 func root(int) string { return "/" }
 
 func measureRate(ctx context.Context, o *routeOptions, st *stage, r *report) error {
-	l, w, err := newLoop(st, o.rate, o.warm, root)
+	w, err := newEpollWire(st.addr, saturationConns, root)
 	if err != nil {
 		return err
 	}
 	defer w.close()
-	if _, err := l.run(ctx); err != nil {
+	return measureOpenLoop(ctx, o, st, r, "rate", w)
+}
+
+// measureOpenLoop sends requests over a wire at the fixed rate.
+func measureOpenLoop(ctx context.Context, o *routeOptions, st *stage, r *report, section string, w wire) error {
+	l := &loop{wire: w, conns: saturationConns, rate: o.rate, deadline: attemptDeadline, now: time.Now}
+	var res *loadResult
+	used, err := st.cpuOf(o, func(window time.Duration) (err error) {
+		l.window = window
+		res, err = l.run(ctx)
 		return err
-	}
-	from, err := cpuTime(st.pids)
+	})
 	if err != nil {
 		return err
 	}
-	l.window = o.window
-	res, err := l.run(ctx)
-	if err != nil {
-		return err
-	}
-	to, err := cpuTime(st.pids)
-	if err != nil {
-		return err
-	}
-	cpu := perRequest(to-from, res.ops+res.errs)
+
+	cpu := perRequest(used, res.ops+res.errs)
 	for _, q := range []struct {
 		name string
 		at   float64
 	}{{"p50", 0.5}, {"p99", 0.99}, {"p99.9", 0.999}} {
-		r.add(st.name, key{"rate", q.name, "ms", median}, ms(res.quantile(q.at)))
+		r.add(st.name, key{section, q.name, "ms", median}, ms(res.quantile(q.at)))
 	}
-	r.add(st.name, key{"rate", "CPU a request", "µs", median}, cpu)
-	r.add(st.name, key{"rate", "failed", "", sum}, float64(res.errs))
+	r.add(st.name, key{section, "CPU a request", "µs", median}, cpu)
+	r.add(st.name, key{section, "failed", "", sum}, float64(res.errs))
 	o.log("  %s: %d answers, p50 %.2f ms, p99 %.2f ms, p99.9 %.2f ms, CPU %.1f µs a request, failed %s", st.name, res.ops,
 		ms(res.quantile(0.5)), ms(res.quantile(0.99)), ms(res.quantile(0.999)), cpu, failuresOf(l))
 	return nil
@@ -290,7 +291,7 @@ func measureKill(ctx context.Context, o *routeOptions, st *stage, r *report) err
 	if len(list) == 0 || list[0].PID <= 0 {
 		return fmt.Errorf("no origin has a process: %v", list)
 	}
-	l, w, err := newLoop(st, 0, o.window, root)
+	l, w, err := newLoop(st, o.window, root)
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,15 @@ func measureHTTP2(ctx context.Context, o *routeOptions, st *stage, r *report) er
 	return measureH2load(ctx, o, st, r, "http2", h2loadShape{"h2", http2Conns, saturationConns / http2Conns})
 }
 
+func measureHTTP2Rate(ctx context.Context, o *routeOptions, st *stage, r *report) error {
+	w, err := newHTTP2Wire(st.addr, st.certs, saturationConns)
+	if err != nil {
+		return err
+	}
+	defer w.close()
+	return measureOpenLoop(ctx, o, st, r, "http2-rate", w)
+}
+
 func measureH2load(ctx context.Context, o *routeOptions, st *stage, r *report, section string, shape h2loadShape) error {
 	var succeeded, failed int
 	var perSecond float64
