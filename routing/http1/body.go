@@ -2,7 +2,8 @@ package http1
 
 import (
 	"io"
-	"net"
+
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 )
 
 // CopyOptions say how a body is passed on.
@@ -126,11 +127,11 @@ func (r *Reader) some(s *sink, n int64) ([]byte, error) {
 // spliceTo lets the kernel move a body between two sockets. It is not done
 // where the kernel cannot.
 func (r *Reader) spliceTo(s *sink, n int64) (done bool, err error) {
-	src, ok := r.src.(*net.TCPConn)
+	src, ok := socket.TCP(r.src)
 	if !ok {
 		return false, nil
 	}
-	dst, ok := s.w.(*net.TCPConn)
+	dst, ok := socket.TCP(s.w)
 	if !ok {
 		return false, nil
 	}

@@ -7,6 +7,8 @@ import (
 	"net"
 	"os"
 	"syscall"
+
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 )
 
 // waiter reads from a socket and borrows the buffer only for the moment in which
@@ -34,12 +36,11 @@ func (w *waiter) open(src io.Reader) bool {
 	}
 	w.tried = true
 	var c syscall.Conn
-	switch s := src.(type) {
-	case *net.TCPConn:
-		c = s
-	case *net.UnixConn:
-		c = s
-	default:
+	if tcp, is := socket.TCP(src); is {
+		c = tcp
+	} else if unix, is := src.(*net.UnixConn); is {
+		c = unix
+	} else {
 		return false
 	}
 	raw, err := c.SyscallConn()
@@ -56,7 +57,7 @@ func (w *waiter) open(src io.Reader) bool {
 func (w *waiter) try(fd uintptr) bool {
 	b := getBuffer(w.size)
 	for {
-		w.n, w.err = syscall.Read(int(fd), b.b)
+		w.n, w.err = socket.ReadNow(fd, b.b)
 		if w.err != syscall.EINTR {
 			break
 		}

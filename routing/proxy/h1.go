@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/routing/http1"
 )
 
@@ -58,7 +59,7 @@ func (c *conn) interruptBody() {
 
 // reset implements [downstream]. It leaves out the end of TLS, which would be a clean one.
 func (c *conn) reset() {
-	resetOnClose(c.nc)
+	socket.ResetOnClose(c.nc)
 	_ = c.nc.Close()
 }
 

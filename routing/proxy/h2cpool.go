@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 )
 
 // h2cPool holds the HTTP/2 connections to one instance: one, and more only when its streams are used up.
@@ -142,7 +144,7 @@ func (p *h2cPool) reset() {
 	defer p.mu.Unlock()
 
 	for _, c := range p.conns {
-		resetOnClose(c.socket)
+		socket.ResetOnClose(c.socket)
 		_ = c.socket.Close()
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/routing"
 )
 
@@ -97,7 +98,7 @@ func newConn(l *listener, nc net.Conn) *conn {
 	peer := addrOf(nc.RemoteAddr())
 	trusted := l.kind != kindInternal && l.p.trusts(peer)
 	c := &conn{
-		timedConn: timedConn{Conn: nc, clk: l.p.clock}, l: l, nc: nc,
+		timedConn: timedConn{Conn: socket.Direct(nc), clk: l.p.clock}, l: l, nc: nc,
 		party: party{p: l.p, at: &l.endpoint, peer: peer, local: nc.LocalAddr(), proto: "http", trusted: trusted},
 	}
 	tcp, _ := nc.(*net.TCPConn)
@@ -110,7 +111,7 @@ func (l *listener) serve(c *conn) {
 	if c.trusted && l.p.cfg.ProxyProtocol && !c.acceptProxyHeader() {
 		return
 	}
-	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+	if tcp, ok := c.nc.(*net.TCPConn); ok {
 		c.raw, _ = tcp.SyscallConn() // without it the connection keeps its buffer while idle
 	}
 	if l.protocol == fsm.ProtocolTCP {

@@ -3,12 +3,12 @@ package proxy
 import (
 	"context"
 	"math"
-	"net"
 	"sync"
 	"sync/atomic"
 
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/instance/loss"
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 )
 
 // lossWatch resets the connections to instances that are gone, by the rule of package loss. The janitor runs it, so
@@ -98,7 +98,7 @@ func (i *instance) resetConnections() int {
 	})
 
 	for _, c := range open {
-		resetOnClose(c.Conn)
+		socket.ResetOnClose(c.Conn)
 		c.client.reset()
 	}
 	i.cancelWaits(true)
@@ -107,13 +107,6 @@ func (i *instance) resetConnections() int {
 	}
 	i.h2c.reset()
 	return len(open)
-}
-
-// resetOnClose makes Close send a reset in place of a clean end.
-func resetOnClose(c net.Conn) {
-	if tcp, ok := c.(*net.TCPConn); ok {
-		_ = tcp.SetLinger(0)
-	}
 }
 
 // attachedClient is the client of a tunnel, or of a response that is still arriving. Closing the instance's side is not

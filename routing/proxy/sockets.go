@@ -3,6 +3,7 @@ package proxy
 import (
 	"net"
 
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/routing/http1"
 )
 
@@ -44,7 +45,7 @@ func (x *exchange) chargeProgress(c *upConn, copied int64) {
 
 // chargeUpload is chargeTransfer for a request's body. The windows of HTTP/2 bound what its clients have sent.
 func (x *exchange) chargeUpload(c *upConn) {
-	instance, isSocket := c.Conn.(*net.TCPConn)
+	instance, isSocket := socket.TCP(c.Conn)
 	length := int64(tunedSocketBytes)
 	if x.req.Body == http1.BodyLength {
 		length = min(length, x.req.Length)
@@ -66,7 +67,7 @@ func (x *exchange) chargeUpload(c *upConn) {
 }
 
 func limitReceived(c net.Conn) {
-	if tcp, ok := c.(*net.TCPConn); ok {
+	if tcp, ok := socket.TCP(c); ok {
 		_ = tcp.SetReadBuffer(receivedBytes)
 	}
 }

@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"errors"
-	"net"
 	"os"
 	"slices"
 	"sync"
@@ -10,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
 )
@@ -61,7 +61,7 @@ type direction struct {
 func (c *conn) relay(uc *upConn, idle time.Duration) int64 {
 	if c.at.kind != kindInternal {
 		c.boundSockets(uc)
-		if instance, ok := uc.Conn.(*net.TCPConn); ok {
+		if instance, ok := socket.TCP(uc.Conn); ok {
 			limitUnsent(instance)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/sys/shortage"
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/routing/balance"
 	"github.com/pacelinehq/paceline/routing/http1"
 )
@@ -177,11 +178,11 @@ func (i *instance) connectAt(ctx context.Context, clk clock, address string, tim
 	if err != nil {
 		return nil, err
 	}
-	c := &upConn{timedConn: timedConn{Conn: nc, clk: clk}, inst: i}
-	c.reader = http1.NewReader(nc, responseLimits())
+	c := &upConn{timedConn: timedConn{Conn: socket.Direct(nc), clk: clk}, inst: i}
+	c.reader = http1.NewReader(c.Conn, responseLimits())
 	if s, ok := nc.(syscall.Conn); ok {
 		c.raw, _ = s.SyscallConn() // without it, alive cannot tell
-		c.peek = func(fd uintptr) { c.unread = readable(fd) }
+		c.peek = func(fd uintptr) { c.unread = !isQuiet(fd) }
 	}
 	i.dialled.add(c, math.MaxInt)
 	if err := ctx.Err(); err != nil { // the proxy may have closed all before this one was known

@@ -22,8 +22,38 @@ func Direct(c net.Conn) net.Conn {
 
 type direct struct {
 	net.Conn
-	lingerer
+	tcp *net.TCPConn
 	raw syscall.RawConn
+}
+
+// TCP returns the TCP connection that c is, or that [Direct] has wrapped.
+func TCP(c any) (*net.TCPConn, bool) {
+	if d, is := c.(*direct); is {
+		return d.tcp, true
+	}
+	tcp, is := c.(*net.TCPConn)
+	return tcp, is
+}
+
+// CloseWrite is [net.TCPConn.CloseWrite].
+func (d *direct) CloseWrite() error { return d.tcp.CloseWrite() }
+
+// SetLinger is [net.TCPConn.SetLinger].
+func (d *direct) SetLinger(seconds int) error { return d.tcp.SetLinger(seconds) }
+
+// ReadNow is [syscall.Read] for a socket that does not block. b must not be empty.
+func ReadNow(fd uintptr, b []byte) (int, error) {
+	n, errno := callDirectly(syscall.SYS_READ, fd, b)
+	if errno != 0 {
+		return 0, errno
+	}
+	return n, nil
+}
+
+// callDirectly reads or writes once.
+func callDirectly(call, fd uintptr, b []byte) (int, syscall.Errno) {
+	n, _, errno := syscall.RawSyscall(call, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)))
+	return int(n), errno
 }
 
 // Read implements [net.Conn].
@@ -94,13 +124,13 @@ func (t *transfer) release() {
 // try moves bytes, and reports false if it has to wait for the socket. A read ends with its first bytes.
 func (t *transfer) try(fd uintptr) bool {
 	for t.done < len(t.b) {
-		n, _, errno := syscall.RawSyscall(t.call, fd, uintptr(unsafe.Pointer(&t.b[t.done])), uintptr(len(t.b)-t.done))
+		n, errno := callDirectly(t.call, fd, t.b[t.done:])
 		switch errno {
 		case syscall.EINTR:
 		case syscall.EAGAIN:
 			return false
 		case 0:
-			if t.done += int(n); t.call == syscall.SYS_READ {
+			if t.done += n; t.call == syscall.SYS_READ {
 				return true
 			}
 		default:

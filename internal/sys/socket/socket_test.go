@@ -45,6 +45,26 @@ func TestBytesArriveInOrder(t *testing.T) {
 	}
 }
 
+func TestADirectConnectionIsStillOneOfTCP(t *testing.T) {
+	direct, plain := pair(t)
+	for _, c := range []net.Conn{direct, plain} {
+		if tcp, ok := socket.TCP(c); !ok || tcp.LocalAddr() != c.LocalAddr() {
+			t.Errorf("%T: got %v, %v", c, tcp, ok)
+		}
+	}
+	pipe, _ := net.Pipe()
+	if _, ok := socket.TCP(pipe); ok {
+		t.Error("a pipe counts as TCP")
+	}
+
+	if err := direct.(interface{ CloseWrite() error }).CloseWrite(); err != nil {
+		t.Fatal(err)
+	}
+	if n, err := plain.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+		t.Errorf("after CloseWrite, the peer reads %d bytes and %v", n, err)
+	}
+}
+
 func TestErrorsAreThoseOfPackageNet(t *testing.T) {
 	for want, cause := range map[error]func(direct net.Conn, plain *net.TCPConn){
 		os.ErrDeadlineExceeded: func(direct net.Conn, _ *net.TCPConn) { _ = direct.SetDeadline(time.Now()) },
