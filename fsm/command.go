@@ -3,6 +3,7 @@ package fsm
 import (
 	"encoding/json"
 	"fmt"
+	"reflect"
 
 	jsonv2 "github.com/go-json-experiment/json"
 )
@@ -32,21 +33,25 @@ type Result struct {
 	Replayed bool
 }
 
-// decoder makes a command from its body.
-type decoder func(body []byte) (Command, error)
+// decoder makes a command from its body. It may overwrite spare, which is nil or an earlier result of any decoder.
+type decoder func(body []byte, spare Command) (Command, error)
 
 // decodeJSON reads what json.Marshal of this package wrote. It is the decoder
 // that the standard library has from Go 1.27 on, which takes half the time of
 // the older one; every replica decodes every command and many rows.
 func decodeJSON(raw []byte, v any) error { return jsonv2.Unmarshal(raw, v) }
 
-// as is the decoder of one command type.
-func as[C Command](body []byte) (Command, error) {
-	var c C
-	if err := decodeJSON(body, &c); err != nil {
-		return nil, err
+// as is the decoder of one command type. It returns a *C, and reuses a spare of that type. That is safe
+// because the methods of C get a copy of the value, so no row or result can point into it.
+func as[C Command](body []byte, spare Command) (Command, error) {
+	c, isReusable := any(spare).(*C)
+	if !isReusable {
+		c = new(C)
 	}
-	return c, nil
+
+	var empty C
+	*c = empty // the decoder would keep absent fields, and add to maps that rows still hold
+	return any(c).(Command), decodeJSON(body, c)
 }
 
 // CommandNames lists every command, in the order of the table.
@@ -121,11 +126,20 @@ func bodyOf(c Command) any {
 
 // Open decodes the command of an envelope.
 func (e Envelope) Open() (Command, error) {
+	c, err := e.decode(nil)
+	if err != nil {
+		return nil, err
+	}
+	return reflect.Indirect(reflect.ValueOf(c)).Interface().(Command), nil
+}
+
+// decode is Open without a copy: the command may be a pointer, and may overwrite spare.
+func (e Envelope) decode(spare Command) (Command, error) {
 	known, ok := commandsByName[e.Name]
 	if !ok {
 		return nil, &UnknownCommandError{Name: e.Name}
 	}
-	c, err := known.decode(e.Body)
+	c, err := known.decode(e.Body, spare)
 	if err != nil {
 		// Not the decoder's own words: the answer may become a row, and those
 		// differ between its versions.

@@ -72,8 +72,8 @@ func TestCostOfAWrite(t *testing.T) {
 		name, value string
 		limit       cost
 	}{
-		{"a new row", "x", cost{allocations: 23, allocatedBytes: 3700, keptBytes: 400}},
-		{"a new version", "y", cost{allocations: 39, allocatedBytes: 6200, keptBytes: 30}},
+		{"a new row", "x", cost{allocations: 20, allocatedBytes: 2350, keptBytes: 400}},
+		{"a new version", "y", cost{allocations: 36, allocatedBytes: 4800, keptBytes: 30}},
 	} {
 		got := costOfWrites(t, m, c.value)
 		t.Logf("%s: %.1f allocations of %.0f bytes, of which %.0f are kept", c.name, got.allocations, got.allocatedBytes, got.keptBytes)

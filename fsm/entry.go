@@ -102,7 +102,7 @@ func EncodeCommands(list []Envelope) []byte { return appendCommands(nil, list) }
 // DecodeCommands reads what EncodeCommands wrote. The result refers to b.
 func DecodeCommands(b []byte) ([]Envelope, error) {
 	r := reader{b: b}
-	list := r.commands()
+	list := r.commands(nil)
 	return list, r.done()
 }
 
@@ -126,19 +126,28 @@ func entrySum(b []byte) uint32 {
 
 // DecodeEntry checks and reads an entry. The result refers to data.
 func DecodeEntry(data []byte) (*Entry, error) {
-	if err := CheckEntry(data); err != nil {
+	e := &Entry{}
+	if err := e.decode(data); err != nil {
 		return nil, err
 	}
+	return e, nil
+}
+
+// decode is DecodeEntry into e, whose list of commands it overwrites.
+func (e *Entry) decode(data []byte) error {
+	if err := CheckEntry(data); err != nil {
+		return err
+	}
 	if data[2] > entryVersion {
-		return nil, &TooNewError{Version: int(data[2])}
+		return &TooNewError{Version: int(data[2])}
 	}
 	r := reader{b: data[entryHeader:]}
-	e := &Entry{Time: time.Unix(0, int64(r.uvarint())).UTC()}
+	e.Time = time.Unix(0, int64(r.uvarint())).UTC()
 	e.Batch.Node = string(r.bytes())
 	e.Batch.Boot = r.uvarint()
 	e.Batch.Seq = r.uvarint()
-	e.Commands = r.commands()
-	return e, r.done()
+	e.Commands = r.commands(e.Commands)
+	return r.done()
 }
 
 func appendBytes[S string | []byte](b []byte, s S) []byte {
@@ -233,13 +242,14 @@ func (r *reader) text(likely string) string {
 	return likely
 }
 
-func (r *reader) commands() []Envelope {
+// commands reads a list of commands, into spare if it has the capacity.
+func (r *reader) commands(spare []Envelope) []Envelope {
 	n := r.uvarint()
 	if n > MaxBatch {
 		r.bad = true
 		return nil
 	}
-	list := make([]Envelope, 0, n)
+	list := slices.Grow(spare[:0], int(n))
 	var last Envelope
 	for range n {
 		flags := r.byte()

@@ -96,7 +96,7 @@ func ListedLevels() map[string]LevelEntry {
 func CommandBodies() map[string]any {
 	bodies := map[string]any{}
 	for _, c := range commands {
-		empty, _ := c.decode([]byte("{}"))
+		empty, _ := Envelope{Name: c.name, Body: []byte("{}")}.Open()
 		bodies[c.name] = bodyOf(empty)
 	}
 	return bodies

@@ -46,6 +46,8 @@ type Outcome struct {
 type Machine struct {
 	state   atomic.Pointer[State]
 	digests digestRing
+	// entry is the entry that is being applied. The next one reuses its list of commands.
+	entry Entry
 }
 
 // NewMachine returns a machine that holds the empty state.
@@ -82,7 +84,7 @@ func (m *Machine) Apply(entries []LogEntry) ([]Outcome, error) {
 			continue
 		}
 		var o Outcome
-		if o, next, err = applyEntry(next, e); err != nil {
+		if o, next, err = m.applyEntry(next, e); err != nil {
 			break
 		}
 		outcomes = append(outcomes, o)
@@ -94,11 +96,13 @@ func (m *Machine) Apply(entries []LogEntry) ([]Outcome, error) {
 
 // applyEntry applies one entry to a state and returns the state after it, or
 // the same state on error.
-func applyEntry(s *State, log LogEntry) (Outcome, *State, error) {
-	e, err := DecodeEntry(log.Data)
-	if err != nil {
+func (m *Machine) applyEntry(s *State, log LogEntry) (Outcome, *State, error) {
+	e := &m.entry
+	if err := e.decode(log.Data); err != nil {
 		return Outcome{}, s, err
 	}
+	defer clear(e.Commands) // they would keep the entry's data in memory
+
 	for _, c := range e.Commands {
 		if _, known := commandsByName[c.Name]; !known && !c.Ignorable {
 			return Outcome{}, s, &UnknownCommandError{Name: c.Name}
@@ -179,13 +183,15 @@ func (tx *Tx) applyOne(c Envelope) (Result, error) {
 			return res.replay(r, c.Fingerprint, hash)
 		}
 	}
-	cmd, err := c.Open()
+	cmd, err := c.decode(tx.decoded)
 	if err != nil {
 		if _, unknown := errors.AsType[*UnknownCommandError](err); unknown { // ignorable, or the entry would not be here
 			return res, nil
 		}
 		return res, err
 	}
+	tx.decoded = cmd
+
 	if c.Precondition != (Precondition{}) {
 		// The refusal is not remembered: the hash does not cover the precondition, which a retry may have corrected.
 		if err := c.Precondition.Check(tx.State, tx.Meta.Time); err != nil {
@@ -279,6 +285,7 @@ func (s *State) DryRun(list []Envelope, now time.Time) (bad map[int]error) {
 func (s *State) dryRunFrom(list []Envelope, from int, now time.Time) (at int, why any) {
 	defer func() { why = recover() }()
 	tx := &Tx{State: s.fork(), Meta: Meta{Index: s.index + 1, Term: s.term, Time: later(s.time, now)}}
+	tx.changes = make([]Change, 0, len(list)-from)
 	for at = from; at < len(list); at++ {
 		_, _ = tx.applyOne(list[at])
 	}

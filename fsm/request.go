@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"encoding/json"
 	"strings"
 	"time"
@@ -76,6 +77,11 @@ func (tx *Tx) askedFor(c Envelope) []byte {
 	if c.Name != (PutTemplate{}).Name() || tx.Level() < LevelTruth {
 		return c.Body
 	}
+	mayHaveAdditions := bytes.Contains(c.Body, []byte(`"refusedEnv"`)) || bytes.Contains(c.Body, []byte(`"allowedEnv"`))
+	if !mayHaveAdditions { // the command need not be decoded twice
+		return c.Body
+	}
+
 	cmd, err := c.Open()
 	p, _ := cmd.(PutTemplate)
 	if err != nil || len(p.RefusedEnv)+len(p.Template.AllowedEnv) == 0 {

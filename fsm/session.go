@@ -25,7 +25,7 @@ func (c SessionCommand) Apply(tx *Tx) (any, error) {
 // sessionEntry is [entry] for a command of package affinity.
 func sessionEntry[C affinity.Command]() commandEntry {
 	var zero C
-	return commandEntry{name: zero.Name(), decode: func(body []byte) (Command, error) {
+	return commandEntry{name: zero.Name(), decode: func(body []byte, _ Command) (Command, error) {
 		c := any(new(C)).(affinity.Command) // a pointer, which needs no copy
 		return SessionCommand{c}, decodeJSON(body, c)
 	}}

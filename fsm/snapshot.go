@@ -165,7 +165,8 @@ func (w *sectionWriter) section(name string, rows func(func(string) error) error
 	w.raw([]byte(name))
 	err := rows(func(row string) error {
 		w.uvarint(uint64(len(row)) + 1)
-		w.raw([]byte(row))
+		w.buf = append(w.buf[:0], row...) // a conversion would allocate as much as the whole state
+		w.raw(w.buf)
 		return w.err
 	})
 	if w.err == nil {

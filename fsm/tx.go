@@ -80,6 +80,8 @@ type Tx struct {
 	pending map[Ref]bool
 	// declaredPorts are the ports that the command names. None of them is allocated.
 	declaredPorts []int
+	// decoded is the last command that was decoded. The next command of its type reuses its memory.
+	decoded Command
 }
 
 // journal returns where the writes of the transaction are counted and recorded.
