@@ -32,10 +32,16 @@ type bodyReader struct {
 	tooDeep bool
 }
 
+// tokenizers is a pool of decoders, each of which is larger than most bodies.
+var tokenizers = sync.Pool{New: func() any { return new(jsontext.Decoder) }}
+
 // read reads a body into what v points to. What does not fit is left out, and is
 // among the faults. The error is that of a body which is no JSON at all.
 func (f *faults) read(raw []byte, v any) error {
-	r := bodyReader{faults: f, Decoder: jsontext.NewDecoder(bytes.NewBuffer(raw), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))}
+	r := bodyReader{faults: f, Decoder: tokenizers.Get().(*jsontext.Decoder)}
+	defer tokenizers.Put(r.Decoder)
+	r.Reset(bytes.NewBuffer(raw), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+
 	r.value(reflect.ValueOf(v).Elem())
 	r.token()
 	switch {

@@ -121,12 +121,13 @@ var templateResource = resource[fsm.Template]{
 	noun: "template", command: fsm.PutTemplate{}.Name(), table: templates,
 	key: func(c *call) string { return c.param("template") },
 	read: func(c *call, body decoder) (func(*uint64) fsm.Command, error) {
-		var t fsm.Template
+		var cmd fsm.PutTemplate
+		t := &cmd.Template
 		name := c.param("template")
 		var sent string
 		// What the server sets is ignored, so that a row that was read can be
 		// edited and put back.
-		err := body(&t, func() {
+		err := body(t, func() {
 			sent, t.Name = t.Name, name
 			t.Driver = cmp.Or(t.Driver, deploy.DefaultDriver(t.Image != ""))
 			t.Version, t.Revision, t.CreatedAt, t.AllowedEnv = 0, 0, time.Time{}, nil
@@ -134,16 +135,15 @@ var templateResource = resource[fsm.Template]{
 		if err := sameName("template", "name", name, sent, err); err != nil {
 			return nil, err
 		}
-		if err := c.checkPrice(&t); err != nil {
+		if err := c.checkPrice(t); err != nil {
 			return nil, err
 		}
-		if err := c.checkArtifacts(&t); err != nil {
+		if err := c.checkArtifacts(t); err != nil {
 			return nil, err
 		}
-		if err := c.prepareForDriver(&t); err != nil {
+		if err := c.prepareForDriver(t); err != nil {
 			return nil, err
 		}
-		cmd := fsm.PutTemplate{Template: t}
 		return func(revision *uint64) fsm.Command {
 			cmd.IfRevision = revision
 			return cmd

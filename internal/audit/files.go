@@ -30,6 +30,7 @@ type files struct {
 	segments []segment // oldest first
 	Coverage           // To is what has been written, or is known to have no lines
 	marked   uint64    // the index of the last mark
+	spare    []byte    // the buffer of an earlier write
 }
 
 type segment struct {
@@ -119,9 +120,12 @@ func (f *files) write(r run) error {
 		f.To = r.after
 	}
 	if len(r.entries) > 0 {
-		lines, err := encode(r.entries...)
+		lines, err := encode(f.spare, r.entries...)
 		if err != nil {
 			return err
+		}
+		if cap(lines) <= maxSpare {
+			f.spare = lines
 		}
 		if err := f.append(lines); err != nil {
 			return err

@@ -88,7 +88,7 @@ func (o *ownLog) flush(now time.Time, node string) error {
 }
 
 func (o *ownLog) write(records []fsm.AuditRecord) error {
-	lines, err := encode(records)
+	lines, err := encode(nil, records)
 	if err != nil {
 		return err
 	}

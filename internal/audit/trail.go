@@ -26,6 +26,8 @@ const (
 	// heavy load would take a processor from the clients for tens of milliseconds.
 	flushAt   = 512
 	usualLine = 320 // bytes; most lines are shorter
+	// maxSpare is the size of the largest buffer of lines that is kept for the next write.
+	maxSpare = 4 * flushAt * usualLine
 )
 
 // Config configures a trail.
@@ -187,9 +189,10 @@ func (t *Trail) complain(err error) {
 	}
 }
 
-// encode returns the lines of records.
-func encode(entries ...[]fsm.AuditRecord) ([]byte, error) {
-	lines := bytes.NewBuffer(make([]byte, 0, count(entries)*usualLine))
+// encode returns the lines of records, in spare if it has the capacity.
+func encode(spare []byte, entries ...[]fsm.AuditRecord) ([]byte, error) {
+	lines := bytes.NewBuffer(spare[:0])
+	lines.Grow(count(entries) * usualLine)
 	enc := json.NewEncoder(lines)
 	for _, records := range entries {
 		for i := range records {
