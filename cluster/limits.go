@@ -38,7 +38,7 @@ const (
 
 	// Log and snapshots.
 	maxCachedLogs     = 1024     // entries kept in memory for replication
-	maxCachedLogBytes = 4 << 20  // their data
+	maxCachedLogBytes = 1 << 20  // their data
 	maxSnapshot       = 4 << 30  // bytes of a snapshot from outside
 	maxHeldTail       = 32 << 20 // entries held back while the node heals
 	maxAppendEntries  = 64       // entries in one replication message

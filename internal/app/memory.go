@@ -13,7 +13,8 @@ import (
 // cluster is new, and large and quiet when the state is: a fixed GOGC collects
 // the first far too often and doubles the second for nothing. The heap may
 // grow by what is allocated in four seconds, within bounds, or by a share of what
-// lives, if that is more. Above 32 MiB it at most doubles.
+// lives, if that is more. The upper bound is 32 MiB until 96 MiB are live. A larger heap
+// takes so long to collect that each further live byte adds a byte to the bound.
 const (
 	gcHeadroomMin = 2 << 20  // bytes
 	gcHeadroomMax = 32 << 20 // bytes
@@ -22,6 +23,7 @@ const (
 	gcMemory      = 10       // seconds for which a burst counts: memory that is given back between bursts has to be faulted in again
 	gcPercentMax  = 1000
 	gcBaseHeap    = 4 << 20  // the runtime scales this by GOGC, and never collects a smaller heap
+	gcCheapHeap   = 96 << 20 // bytes
 	gcLargeHeap   = 64 << 20 // bytes
 	gcQuietRate   = 2 << 20  // bytes allocated in a second
 	gcEvery       = time.Second
@@ -46,7 +48,7 @@ func tuneGC(ctx context.Context, isCopying func() bool) {
 	metrics.Read(samples)
 	before := samples[1].Value.Uint64() // what the program's initialization has allocated is no load
 
-	var most uint64         // the largest headroom since memory was given back
+	var most uint64         // the largest headroom for a load since memory was given back
 	var relaxedUntil uint64 // a number of collections
 	rates := make([]uint64, gcMemory)
 	last := 0
@@ -54,7 +56,7 @@ func tuneGC(ctx context.Context, isCopying func() bool) {
 		metrics.Read(samples)
 		live, total := max(samples[0].Value.Uint64(), gcBaseHeap), samples[1].Value.Uint64()
 		rates = append(rates[1:], total-before)
-		room := headroom(live, slices.Max(rates))
+		room := loadHeadroom(live, slices.Max(rates))
 
 		cycles := samples[2].Value.Uint64()
 		if isCopying() {
@@ -65,13 +67,14 @@ func tuneGC(ctx context.Context, isCopying func() bool) {
 		}
 
 		// Small changes are not worth the pause that SetGCPercent takes.
-		if p := int(min(room*100/live, gcPercentMax)); p < last*3/4 || p > last*5/4 {
+		if p := int(min(max(room*100/live, gcShare), gcPercentMax)); p < last*9/10 || p > last*5/4 {
 			debug.SetGCPercent(p)
 			last = p
 		}
 		// A load has ended. The runtime would take minutes to give its headroom back.
 		most = max(most, room)
-		if room < most/2 && !wouldDelayRequests(live, total-before) {
+		hasExcess := most > live*gcShare/100
+		if room < most/2 && hasExcess && !wouldDelayRequests(live, total-before) {
 			debug.FreeOSMemory()
 			most = 0 // room was computed from a live heap that may have included the load
 		}
@@ -88,8 +91,9 @@ func tuneGC(ctx context.Context, isCopying func() bool) {
 // then stalls requests for hundreds of milliseconds, on all replicas at once when a copy ends.
 func wouldDelayRequests(live, rate uint64) bool { return live > gcLargeHeap && rate > gcQuietRate }
 
-// headroom returns by how many bytes a live heap may grow, given the bytes allocated
+// loadHeadroom returns by how many bytes a load may grow a live heap, given the bytes allocated
 // in the last second.
-func headroom(live, rate uint64) uint64 {
-	return max(min(max(gcSeconds*rate, gcHeadroomMin), max(gcHeadroomMax, live)), live*gcShare/100)
+func loadHeadroom(live, rate uint64) uint64 {
+	bound := gcHeadroomMax + max(live, gcCheapHeap) - gcCheapHeap
+	return min(max(gcSeconds*rate, gcHeadroomMin), bound)
 }

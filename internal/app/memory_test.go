@@ -74,6 +74,15 @@ func TestALargeHeapIsGivenBackOnlyAtRest(t *testing.T) {
 	})
 }
 
+// TestHeadroomUnderLoad allocates more in a second than any of the heaps may grow by.
+func TestHeadroomUnderLoad(t *testing.T) {
+	for liveMiB, wantMiB := range map[uint64]uint64{8: 32, 80: 32, 96: 32, 128: 64, 1024: 960} {
+		if got := app.LoadHeadroom(liveMiB<<20, 1<<30) >> 20; got != wantMiB {
+			t.Errorf("a heap of %d MiB may grow by %d MiB, want %d", liveMiB, got, wantMiB)
+		}
+	}
+}
+
 func TestALargeHeapMayDoubleDuringCopies(t *testing.T) {
 	t.Setenv("GOGC", "")
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
