@@ -52,13 +52,8 @@ type check struct {
 	// on the table isSuperseded, and no copy may build on it.
 	aside        *table
 	isSuperseded bool
-	// isUnproven is set once a leader has sent no digest for a copy that was built on the table.
-	isUnproven bool
-	differs    bool
+	differs      bool
 }
-
-// needsFullCopy reports whether no copy may build on the table.
-func (c *check) needsFullCopy() bool { return c.isSuperseded || c.isUnproven }
 
 // Events are what a replica has found out, for the operator.
 type Events struct {

@@ -10,9 +10,14 @@ func (r *Replica) Known() Number { return r.table.known }
 func (m *Message) IsHello() bool { return m.kind == hello }
 
 // StripDigest makes a message one that a leader of 0.4.0 sends.
-func (m *Message) StripDigest() {
+func (m *Message) StripDigest() { m.setDigest(0) }
+
+// SpoilDigest gives a message a digest that no table has.
+func (m *Message) SpoilDigest() { m.setDigest(2) }
+
+func (m *Message) setDigest(digest Number) {
 	if m.kind == tail || m.kind == extend {
-		m.forgot = 0
+		m.forgot = digest
 	}
 }
 

@@ -193,7 +193,7 @@ func (r *Replica) Confirm(answer *Message) {
 // begins returns what a new copy can be built on: all that is known to be committed, or what
 // an unfinished copy has.
 func (r *Replica) begins() Number {
-	if r.follower.base != 0 || r.check.needsFullCopy() {
+	if r.follower.base != 0 || r.check.isSuperseded {
 		return r.follower.base
 	}
 	return r.table.known

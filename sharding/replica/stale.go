@@ -11,9 +11,8 @@ import (
 // sees it, and it may be dropped at any moment. Its only use is as the base of a copy, which then carries only the changes.
 //
 //	retained ─ KeepStale ─► stale ─┬─ a copy on top of it has the leader's digest ─► the copy counts
-//	                               ├─ the copy has another digest ─► set aside ─┐
-//	                               ├─ the leader sends no digest ───────────────┴─► a copy from nothing
-//	                               └─ DropStale, a copy from nothing, or a recovery ─► deleted
+//	                               ├─ the copy has another digest ─► set aside ─► a copy from nothing
+//	                               └─ DropStale, no digest, a copy from nothing, or a recovery ─► deleted
 
 // Retain keeps a table that a row has left out until [Replica.Release] or [Replica.KeepStale]. A store whose node was
 // declared down calls it before [Replica.See].
@@ -49,15 +48,18 @@ func (r *Replica) dropStaleBase() {
 }
 
 // mayCount reports whether a finished copy may replace the table, given the copy's last message. A copy that was built on a
-// retained table must have the leader's digest.
+// retained table must have the leader's digest. Leaders of 0.4.0 and earlier send no digest; their copy counts
+// unless the table is stale.
 func (r *Replica) mayCount(last *Message) bool {
 	switch {
-	case last.since == 0 || r.check.needsFullCopy(): // it was built on nothing, in one round or in several
+	case last.since == 0 || r.check.isSuperseded: // it was built on nothing, in one round or in several
 		return true
 	case !r.check.retained:
 		return true
 	case slices.Contains(r.row.InSync, r.store): // either side may be right, so [Replica.Differs] only reports a difference
 		return true
+	case last.forgot == 0:
+		return !r.check.isStale
 	}
 	return last.forgot == r.next.digest()
 }
@@ -68,8 +70,8 @@ func (r *Replica) rejectCopy(last *Message) {
 	r.follower, r.next = follower{}, nil
 
 	switch {
-	case last.forgot == 0: // leaders of 0.4.0 and earlier send no digest
-		r.check.isUnproven = true
+	case last.forgot == 0:
+		r.DropStale()
 	case r.check.aside == nil:
 		r.check.aside = r.table.clone(r.table.high())
 	}

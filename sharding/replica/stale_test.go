@@ -30,7 +30,8 @@ type comeback struct {
 	row              fsm.Replicas
 	leader, returned *replica.Replica
 	leaderDisk, disk *tape
-	isLeaderOld      bool
+	// alter, if set, changes each message of the leader.
+	alter func(*replica.Message)
 	// setAside has the keys that the returned replica had saved.
 	setAside map[string]bool
 }
@@ -94,8 +95,8 @@ func (c *comeback) returnStale() {
 func (c *comeback) talk(most int) {
 	for n := 0; n < most && c.leader.Owes(2); n++ {
 		m := c.leader.Message(2)
-		if c.isLeaderOld {
-			m.StripDigest()
+		if c.alter != nil {
+			c.alter(m)
 		}
 		c.leader.Hear(c.returned.Receive(m, c.row.Version))
 
@@ -202,7 +203,7 @@ func TestStaleTableOfABusyShardGetsOnlyTheChanges(t *testing.T) {
 
 func TestStaleTableIsReplacedByALeaderWithoutDigests(t *testing.T) {
 	c := newComeback(t)
-	c.isLeaderOld = true
+	c.alter = (*replica.Message).StripDigest
 	c.change()
 	c.returnStale()
 	if !c.catchUp() || len(c.setAside) > 0 {
@@ -210,10 +211,23 @@ func TestStaleTableIsReplacedByALeaderWithoutDigests(t *testing.T) {
 	}
 }
 
-// The shard is so busy that the full copy takes a second round, which builds on the first.
-func TestStaleRuleEndsForALeaderWithoutDigests(t *testing.T) {
+// In a rolling upgrade, a node restarts so quickly that it stays in the plans.
+func TestStaleRuleSparesAShortRestartUnderALeaderWithoutDigests(t *testing.T) {
 	c := newComeback(t)
-	c.isLeaderOld = true
+	c.alter = (*replica.Message).StripDigest
+	c.change()
+	c.returned = c.replayed(c.disk.notes)
+	c.returned.Distrust(c.row, 2)
+	c.plan(1, 2)
+	if c.catchUp() {
+		t.Error("a short restart has caused a full copy")
+	}
+}
+
+// The shard is so busy that the full copy takes a second round, which builds on the first.
+func TestStaleRuleRejectsOnlyOneCopy(t *testing.T) {
+	c := newComeback(t)
+	c.alter = (*replica.Message).SpoilDigest
 	c.restart()
 	c.plan(1, 2)
 	c.talk(3 + 2) // the rejected copy, and the beginning of the full one
