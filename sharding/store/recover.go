@@ -27,7 +27,7 @@ type held struct {
 }
 
 // holds answers with what this store has of a keyspace.
-func (s *Store) holds(_ context.Context, raw []byte) ([]byte, error) {
+func (s *Store) holds(ctx context.Context, raw []byte) ([]byte, error) {
 	var keyspace uint64
 	e := s.engine.Load()
 	if e == nil {
@@ -37,9 +37,14 @@ func (s *Store) holds(_ context.Context, raw []byte) ([]byte, error) {
 		return nil, err
 	}
 	list := []held{}
+	hidesStale := false
 	e.seeing.Lock() // in the middle of a split, neither a shard nor its parts might be listed
 	e.each(func(r *shard) {
-		if r.id.Keyspace != keyspace || r.IsStale() { // a stale replica counts as deleted
+		if r.id.Keyspace != keyspace {
+			return
+		}
+		if r.IsStale() { // it counts as deleted
+			hidesStale = true
 			return
 		}
 
@@ -55,6 +60,13 @@ func (s *Store) holds(_ context.Context, raw []byte) ([]byte, error) {
 		list = append(list, h)
 	})
 	e.seeing.Unlock()
+
+	if hidesStale && e.mayBeRecovered(ctx, keyspace) {
+		if err := e.eraseStale(ctx, keyspace); err != nil {
+			return nil, err
+		}
+	}
+
 	if layout, has := e.layouts.of(keyspace); has {
 		list = append(list, held{Layout: &layout})
 	}
@@ -113,6 +125,12 @@ const recoverAttempts = 5
 // read, as happens when the leader places shards again just after nodes were declared down.
 type recovery struct{ recovered, skipped, empty, lost int }
 
+// needsRecovery reports whether a shard has been served, and has no leader on a node that is up.
+func needsRecovery(st *fsm.State, row fsm.Replicas) bool {
+	node, exists := st.Nodes.Get(st.NodeWith(row.Leader))
+	return row.Epoch != 0 && (!exists || node.State == fsm.NodeStateDown)
+}
+
 func (s *Store) recoverOnce(ctx context.Context, keyspace string, acceptLoss bool) (recovery, error) {
 	st, found, silent, err := s.findAll(ctx, keyspace)
 	if err != nil {
@@ -121,8 +139,7 @@ func (s *Store) recoverOnce(ctx context.Context, keyspace string, acceptLoss boo
 	var changes []fsm.ReplicaChange
 	empty, lost := 0, 0
 	for n, row := range st.ReplicasOf(keyspace) {
-		node, lives := st.Nodes.Get(st.NodeWith(row.Leader))
-		if row.Epoch == 0 || lives && node.State != fsm.NodeStateDown {
+		if !needsRecovery(st, row) {
 			continue
 		}
 		best := fsm.ReplicaChange{Shard: n, Version: row.Version, Alone: true}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -32,6 +33,37 @@ func (e *engine) dropUnplannedStale(s *shard) {
 	if s.IsStale() && !slices.Contains(s.Targets(), e.number) {
 		s.DropStale()
 	}
+}
+
+// mayBeRecovered reports whether a keyspace has a shard that needs a recovery, or the cluster does not respond.
+func (e *engine) mayBeRecovered(ctx context.Context, keyspace uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, holdsTimeout/2) // the node that asks must still get its response
+	defer cancel()
+	st, err := e.cluster.StrongState(ctx)
+	if err != nil {
+		return true
+	}
+
+	for name, k := range st.Keyspaces.All() {
+		if k.ID == keyspace {
+			return slices.ContainsFunc(st.ReplicasOf(name), func(row fsm.Replicas) bool { return needsRecovery(st, row) })
+		}
+	}
+	return false
+}
+
+// eraseStale deletes the stale replicas of a keyspace, and waits for the disk. A recovery counts them as empty, and may
+// appoint this store. After a crash they would no longer be stale, and would serve keys that were deleted since.
+func (e *engine) eraseStale(ctx context.Context, keyspace uint64) error {
+	e.seeing.Lock() // or a split could hide shards
+	e.each(func(s *shard) {
+		if s.id.Keyspace == keyspace {
+			s.DropStale()
+		}
+	})
+	e.seeing.Unlock()
+
+	return e.writer.flush(ctx)
 }
 
 // yieldStale deletes stale replicas while memory or disk space is short. Replicas that a plan has given back go only when

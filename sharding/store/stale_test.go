@@ -360,3 +360,47 @@ func TestStaleReplicasAreNotRecovered(t *testing.T) {
 		}
 	})
 }
+
+// The node crashes before it has written anything that follows from its appointment.
+func TestStaleReplicasStayDeletedAfterARecoveryAndACrash(t *testing.T) {
+	withAbsence(t, orders, 4, func(t *testing.T, a absence) {
+		disk := a.leave()
+		a.delete("gone", deletedKeys)
+		a.comeBackDrained(disk)
+		for _, node := range []string{"n1", "n2", "n4"} {
+			a.Kill(node)
+		}
+
+		var synced atomic.Uint64
+		a.Nodes()["n3"].Delay.Store(new(func(c fsm.Command) {
+			if change, is := c.(fsm.ChangeReplicas); is && change.By == 0 {
+				_, last := disk.Bounds()
+				synced.CompareAndSwap(0, last)
+			}
+		}))
+		if got, err := a.store("n3").RecoverAndReport(t.Context(), "orders", true); err != nil || got.Lost != shards {
+			t.Fatalf("the recovery is %+v, %v", got, err)
+		}
+
+		a.Kill("n3").LoseAfter(synced.Load())
+		a.Start("n3", disk)
+		pass(5 * time.Second)
+		if left := a.held("n3").Bytes; left != 0 {
+			t.Errorf("n3 serves %d bytes of stale replicas", left)
+		}
+	})
+}
+
+// A node that compares its replicas asks the same question as a recovery.
+func TestStaleReplicasStayWhileAllShardsHaveLeaders(t *testing.T) {
+	withAbsence(t, orders, 4, func(t *testing.T, a absence) {
+		held := a.held("n3").Bytes
+		a.comeBackDrained(a.leave())
+		if recovered, err := a.store("n1").Recover(t.Context(), "orders", false); err != nil || recovered != 0 {
+			t.Fatalf("%d shards were recovered: %v", recovered, err)
+		}
+		if left := a.held("n3").Bytes; left != held {
+			t.Errorf("n3 has kept %d of its %d bytes", left, held)
+		}
+	})
+}
