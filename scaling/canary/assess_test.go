@@ -2,6 +2,7 @@ package canary_test
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -198,13 +199,63 @@ func TestAssess(t *testing.T) {
 	}
 }
 
+// TestSickNodeIsRememberedWhenNodesChange has both versions fail on n2. After the old instance there has stopped, the
+// nodes get other numbers.
+func TestSickNodeIsRememberedWhenNodesChange(t *testing.T) {
+	for name, later := range map[string][]string{
+		"a node joins":         {"n0", "n1", "n2", "n3"},
+		"a node leaves":        {"n2", "n3"},
+		"the sick node leaves": {"n1", "n3"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := canary.NewMeter(fsm.Comparison{})
+			var now time.Duration
+			serve := func(seconds int, nodes, oldOn []string) {
+				m.NameNodes(now, nodes)
+				m.Reroute(now, 1, len(oldOn))
+				for range seconds {
+					for k, on := range append([]string{"n2"}, oldOn...) {
+						recordSecond(m, now, k == 0, slices.Index(nodes, on), on == "n2")
+					}
+
+					now += time.Second
+					if f := canary.Assess(m.Read(now), "v7"); f.Harm == canary.HarmProven {
+						t.Fatalf("after %s: %s", now, f.Reason)
+					}
+				}
+			}
+
+			nodes := []string{"n1", "n2", "n3"}
+			serve(30, nodes, []string{"n2", "n3"})
+			serve(20, nodes, []string{"n3"})
+			serve(40, later, []string{"n3"})
+		})
+	}
+}
+
+// recordSecond records ten attempts at an instance, of which eight fail on a sick node. A node that has left gets none.
+func recordSecond(m *canary.Meter, now time.Duration, isNew bool, node int, isSick bool) {
+	if node < 0 {
+		return
+	}
+
+	for k := range 10 {
+		a := canary.Attempt{IsNew: isNew, Node: node, Began: now, Ended: now, Status: 200}
+		if isSick && k < 8 {
+			a.Status = 500
+		}
+		m.Record(a)
+	}
+}
+
 func TestSickNodeRules(t *testing.T) {
 	fsmtest.CheckRules(t, []fsmtest.Rule{
 		{Name: "a sick node proves nothing", File: "assess.go", With: " && !e.restsOnSickNode(s)", Without: ""},
 		{Name: "most attempts suffice", File: "nodes.go", With: "2*p.Attempts > s.", Without: "p.Attempts >= 0.999*s."},
 		{Name: "an outage is no sick node", File: "nodes.go", With: "return isSick && ", Without: "return (isSick || true) && "},
 		{Name: "far more errors count", File: "nodes.go", With: " && !grossErrorsOnNode.isExceeded(w.New.onNode(node).errors(), here)", Without: ""},
-	}, "^TestAssess$")
+		{Name: "a node keeps its counts when others join", File: "meter.go", With: "m.comparable.numberedBy(m.allNodes)", Without: "m.comparable"},
+	}, "^Test(Assess|SickNodeIsRemembered.*)$")
 }
 
 // TestTimeoutsFromBeforeTheComparisonProveNothing has an outage that ends as the old instance starts.

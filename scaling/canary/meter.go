@@ -69,6 +69,8 @@ type Meter struct {
 	// gap books the requests that failed while neither version had an instance.
 	gap   timeline
 	nodes []string
+	// allNodes numbers the nodes in a reading: the present nodes, and then those that have left.
+	allNodes []string
 
 	lifetime, past counts
 	isPastClosed   bool // the old version has left once
@@ -105,8 +107,10 @@ func (m *Meter) NameNodes(now time.Duration, names []string) {
 		return
 	}
 
-	m.nodes = names
+	left := slices.DeleteFunc(m.allNodes, func(name string) bool { return slices.Contains(names, name) })
+	m.nodes, m.allNodes = names, slices.Concat(names, left)
 	m.comparable.cut(now, names)
+	m.established.cut(now, names)
 	m.completed.cut(now, names)
 }
 
@@ -194,17 +198,18 @@ func (m *Meter) begunWith(a *Attempt) *counts {
 func (m *Meter) Read(now time.Duration) *Reading {
 	r := &Reading{Comparison: m.comparison}
 	e := &r.evidence
+	concurrent, established := m.comparable.numberedBy(m.allNodes), m.established.numberedBy(m.allNodes)
 	for k, length := range windows {
-		e.Concurrent[k] = m.comparable.since(now - length).strata()
-		e.Established[k] = m.established.since(now - length).strata()
+		e.Concurrent[k] = concurrent.since(now - length).strata()
+		e.Established[k] = established.since(now - length).strata()
 		e.Completed[k] = m.completed.since(now - length).total()
 		e.Gap[k] = m.gap.since(now - length).total().New.Attempts
 	}
 
 	e.NewInstances, e.OldInstances = m.newInstances, m.oldInstances
 	if e.hasBoth() {
-		e.Present = m.comparable.since(max(m.bothSince, now-longWindow)).strata()
-		e.Warm = m.comparable.since(max(m.bothSince, now-sampleWindow)).warm().strata()
+		e.Present = concurrent.since(max(m.bothSince, now-longWindow)).strata()
+		e.Warm = concurrent.since(max(m.bothSince, now-sampleWindow)).warm().strata()
 	}
 	e.Nodes = m.readNodes(now)
 	e.IsOldCold = now < m.oldColdUntil

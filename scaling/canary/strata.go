@@ -65,6 +65,36 @@ func (t timeline) since(moment time.Duration) timeline {
 	return t[k:]
 }
 
+// numberedBy returns the intervals with each node's counts at its place in names, which has all of their nodes.
+// Sums add counts by their place, and that changes when a node joins or leaves.
+func (t timeline) numberedBy(names []string) timeline {
+	t = slices.Clone(t)
+	for k, i := range t {
+		if slices.Equal(i.nodes, names[:len(i.nodes)]) {
+			continue
+		}
+
+		moved := *i
+		moved.nodes = names
+		moved.New.Nodes = renumbered(i.New.Nodes, i.nodes, names)
+		moved.Old.Nodes = renumbered(i.Old.Nodes, i.nodes, names)
+		t[k] = &moved
+	}
+	return t
+}
+
+// renumbered moves the part of each node from its place in one list of names to its place in another.
+func renumbered(parts []part, from, to []string) (moved []part) {
+	for node := range min(len(parts), len(from)) {
+		if parts[node] != (part{}) {
+			place := slices.Index(to, from[node])
+			moved = grown(moved, place+1)
+			moved[place] = parts[node]
+		}
+	}
+	return moved
+}
+
 // total sums up the intervals.
 func (t timeline) total() (sum pair) {
 	for _, i := range t {
