@@ -105,20 +105,56 @@ func TestOneNodeHarmCostsFewRequestsInEveryPosition(t *testing.T) {
 }
 
 func TestOneNodeThatIsSickRollsNothingBack(t *testing.T) {
-	forEachPosition(t, func(t *testing.T, prepare func(*world), position int) {
-		w, _ := deployUnderLoad(t, prepare, position, 2, 3)
-		w.until(fsm.RolloutSucceeded)
-		for w.watch().State.Active() && w.now.Sub(w.rollout().EndedAt) < time.Hour {
-			w.tick()
-		}
-		w.want("the version", w.group().Version, 3)
-	})
+	for _, startTime := range []time.Duration{0, 3 * time.Minute} {
+		t.Run(fmt.Sprint("starts take ", startTime), func(t *testing.T) {
+			forEachPosition(t, func(t *testing.T, prepare func(*world), position int) {
+				w, _ := deployUnderLoad(t, prepare, position, 2, 3)
+				w.startTime = startTime
+				w.until(fsm.RolloutSucceeded)
+				for w.watch().State.Active() && w.now.Sub(w.rollout().EndedAt) < time.Hour {
+					w.tick()
+				}
+				w.want("the version", w.group().Version, 3)
+			})
+		})
+	}
+}
+
+func TestOneNodeThatMayBeSickKeepsItsOldInstance(t *testing.T) {
+	for name, c := range map[string]struct {
+		finding canary.Finding
+		stays   bool
+	}{
+		"a suspicion":                 {canary.Finding{Suspicion: "errors", Doubtful: true}, true},
+		"doubt, and errors before":    {canary.Finding{Doubtful: true, FailedBefore: true}, true},
+		"doubt, and no errors before": {canary.Finding{Doubtful: true}, false},
+		"errors before, and no doubt": {canary.Finding{FailedBefore: true}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, 3, fsm.Update{}, inZones("a", "b", "c"), served, judged)
+			w.proxies.override = func(f *canary.Finding) {
+				c.finding.Comparison = f.Comparison
+				*f = c.finding
+			}
+			w.deploy(good)
+			for deadline := w.now.Add(time.Minute); len(w.servingOf(2)) == 3 && w.now.Before(deadline); {
+				w.tick()
+			}
+
+			w.serving(map[int]int{2: 2, 3: 1})
+			isBesideNew := func(i *fsm.Instance) bool { return i.Node == w.servingOf(3)[0].Node }
+			if stays := slices.ContainsFunc(w.servingOf(2), isBesideNew); stays != c.stays {
+				t.Errorf("the old instance beside the new one stays: %t, want %t", stays, c.stays)
+			}
+		})
+	}
 }
 
 func TestOneNodeRules(t *testing.T) {
 	fsmtest.CheckRules(t, []fsmtest.Rule{
-		{Name: "old instances stay where new ones will come", File: "internal/rollout/swaps.go", With: "g.Usable[own].Where(g.HasBaked))", Without: "nil)"},
+		{Name: "old instances stay where new ones will come", File: "internal/rollout/swaps.go", With: "(old, baked, ", Without: "(old, nil, "},
+		{Name: "an old instance stays on a node that may be sick", File: "internal/rollout/swaps.go", With: "witness(g, baked))", Without: "nil)"},
 		{Name: "new instances crowd their zone", File: "internal/group/order.go", With: "others, byUse", Without: "nil, byUse"},
 		{Name: "new instances crowd their node", File: "internal/group/order.go", With: "others, bySessions", Without: "nil, bySessions"},
-	}, "^TestOneNodeHarm")
+	}, "^TestOneNode(Harm|That)")
 }

@@ -52,6 +52,8 @@ type world struct {
 	tracker      outage.Tracker
 	// hasService gives the group one, even if it has no stages.
 	hasService bool
+	// startTime is how long an instance takes to start.
+	startTime time.Duration
 	// fewest and most are the numbers of healthy and of active instances since the last deploy.
 	fewest, most int
 }
@@ -146,7 +148,7 @@ func (w *world) next(i *fsm.Instance) fsm.InstanceReport {
 	r := fsm.InstanceReport{ID: i.ID, State: fsm.Running, Health: fsm.Healthy, Address: i.Node + ":80"}
 	failed := fsm.InstanceReport{ID: i.ID, State: fsm.Failed, Reason: "exit status 3"}
 	switch age, is := w.now.Sub(i.Since), w.behaves[i.Version]; {
-	case i.State == fsm.Planned:
+	case i.State == fsm.Planned, i.State == fsm.Starting && age < w.startTime:
 		r.State, r.Health = fsm.Starting, ""
 	case i.State == fsm.Draining && i.Node == w.hanging:
 		r.State, r.Health = i.State, i.Health

@@ -172,8 +172,9 @@ func (m *deployModel) rerouteAll() {
 	}
 }
 
-// keepOld stops all but n old instances, each on the node that has the most instances.
-func (m *deployModel) keepOld(n int) {
+// keepOld stops all but n old instances, each on the node that has the most instances. With sparesWitness, an old
+// instance on the node of the first new one stops last.
+func (m *deployModel) keepOld(n int, sparesWitness bool) {
 	for m.count(func(i *modelInstance) bool { return !i.isNew }) > n {
 		var onNode [3]int
 		var old []*modelInstance
@@ -184,6 +185,11 @@ func (m *deployModel) keepOld(n int) {
 			if !i.isNew {
 				old = append(old, i)
 			}
+		}
+
+		witness := slices.IndexFunc(old, func(i *modelInstance) bool { return i.node == m.size%len(modelNodes) })
+		if sparesWitness && witness >= 0 && len(old) > 1 {
+			old = slices.Delete(old, witness, witness+1)
 		}
 
 		stopped := slices.MaxFunc(old, func(a, b *modelInstance) int { return cmp.Compare(onNode[a.node], onNode[b.node]) })
@@ -257,7 +263,8 @@ func (m *deployModel) replace(f canary.Finding) {
 	if overlaps {
 		m.replaced = servedFor(overlapAfter)
 	}
-	m.keepOld(m.size - m.replaced)
+	mayBeSick := f.Suspicion != "" || (f.Doubtful && f.FailedBefore)
+	m.keepOld(m.size-m.replaced, baked == 1 && mayBeSick)
 
 	wanted := min(m.size, m.replaced+surge)
 	for range wanted - m.count(func(i *modelInstance) bool { return i.isNew }) {
@@ -284,7 +291,7 @@ func (m *deployModel) watch(f canary.Finding) {
 	case m.comparingSince == 0:
 	case isSettled, suspect >= 0 && suspect != m.control.node, m.now >= m.comparingSince+comparisonTime:
 		m.comparingSince, m.pausedUntil = 0, m.now+comparisonGap
-		m.keepOld(0)
+		m.keepOld(0, false)
 	}
 }
 

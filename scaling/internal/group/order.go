@@ -11,10 +11,11 @@ import (
 
 // StopOrder sorts a side's instances in the order in which to stop them. The criteria are, by weight: the least
 // useful, the most crowded zone, the fewest sessions, the most crowded node, the fewest requests, and the newest.
-func (g *Group) StopOrder(s Side) instance.Order { return g.StopOrderBeside(s, nil) }
+func (g *Group) StopOrder(s Side) instance.Order { return g.StopOrderBeside(s, nil, nil) }
 
 // StopOrderBeside is like [Group.StopOrder], but some instances of another side crowd their zones and nodes too.
-func (g *Group) StopOrderBeside(s Side, others instance.List) instance.Order {
+// spared, unless it is nil, stops after all instances that are as useful.
+func (g *Group) StopOrderBeside(s Side, others instance.List, spared *fsm.Instance) instance.Order {
 	sessions := map[string]int{}
 	if g.Spec.Service != nil {
 		for _, slot := range g.State.SessionStats(g.Spec.Name).Slots {
@@ -29,7 +30,10 @@ func (g *Group) StopOrderBeside(s Side, others instance.List) instance.Order {
 	}
 
 	// Each order extends an earlier one, and crowdedFirst inserts the crowding between its two orders.
-	byUse := g.leastUsefulFirst(s)
+	leastUseful := g.leastUsefulFirst(s)
+	byUse := func(a, b *fsm.Instance) int {
+		return cmp.Or(leastUseful(a, b), compare.FalseFirst(a == spared, b == spared))
+	}
 	bySessions := func(a, b *fsm.Instance) int { return cmp.Or(byUse(a, b), cmp.Compare(sessions[a.ID], sessions[b.ID])) }
 	byRequests := func(a, b *fsm.Instance) int {
 		return cmp.Or(bySessions(a, b), cmp.Compare(requests[a.ID], requests[b.ID]), b.LaunchedAt.Compare(a.LaunchedAt), cmp.Compare(b.ID, a.ID))

@@ -94,7 +94,8 @@ func (s swap) isCheaperThan(other swap, order instance.Order) bool {
 // On a full fleet the order prefers the instances whose capacity a new instance needs, but it never moves a serving
 // instance ahead of one that does not serve.
 func OldStopOrder(g *group.Group) (_ instance.Order, wake time.Time) {
-	order := g.StopOrderBeside(old, g.Usable[own].Where(g.HasBaked))
+	baked := g.Usable[own].Where(g.HasBaked)
+	order := g.StopOrderBeside(old, baked, witness(g, baked))
 	missing := g.Want[own] - len(g.Usable[own])
 	if !IsReplacing(g) || fitsAlready(g, missing) {
 		return order, wake
@@ -113,6 +114,23 @@ func OldStopOrder(g *group.Group) (_ instance.Order, wake time.Time) {
 		}
 		return rank[a] - rank[b]
 	}, wake
+}
+
+// witness returns an old instance on the node of the only baked new one if that node may be sick, or nil. Until the
+// new version serves on a second node, nothing else shows whether the node is at fault.
+func witness(g *group.Group, baked instance.List) *fsm.Instance {
+	f := g.Finding
+	mayBeSick := f.Suspicion != "" || (f.Doubtful && f.FailedBefore) // a sick node may be part of the old version's past
+	if len(baked) != 1 || !mayBeSick {
+		return nil
+	}
+
+	for _, i := range g.Usable[old] {
+		if i.Serves() && i.Node == baked[0].Node {
+			return i
+		}
+	}
+	return nil
 }
 
 // fitsAlready reports whether n new instances fit without a stop.
