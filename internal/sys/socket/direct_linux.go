@@ -6,7 +6,6 @@ import (
 	"os"
 	"sync"
 	"syscall"
-	"unsafe"
 )
 
 // Direct returns a TCP connection that makes its system calls itself, and any other value as it is.
@@ -48,12 +47,6 @@ func ReadNow(fd uintptr, b []byte) (int, error) {
 		return 0, errno
 	}
 	return n, nil
-}
-
-// callDirectly reads or writes once.
-func callDirectly(call, fd uintptr, b []byte) (int, syscall.Errno) {
-	n, _, errno := syscall.RawSyscall(call, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)))
-	return int(n), errno
 }
 
 // Read implements [net.Conn].
