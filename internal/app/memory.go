@@ -49,6 +49,7 @@ func tuneGC(ctx context.Context, isCopying func() bool) {
 	before := samples[1].Value.Uint64() // what the program's initialization has allocated is no load
 
 	var most uint64         // the largest headroom for a load since memory was given back
+	var largest uint64      // the largest live heap since then
 	var relaxedUntil uint64 // a number of collections
 	rates := make([]uint64, gcMemory)
 	last := 0
@@ -71,12 +72,13 @@ func tuneGC(ctx context.Context, isCopying func() bool) {
 			debug.SetGCPercent(p)
 			last = p
 		}
-		// A load has ended. The runtime would take minutes to give its headroom back.
-		most = max(most, room)
-		hasExcess := most > live*gcShare/100
-		if room < most/2 && hasExcess && !wouldDelayRequests(live, total-before) {
+		// The runtime would take minutes to give back the memory of a load that has ended, or of deleted data.
+		most, largest = max(most, room), max(largest, live)
+		hasLoadEnded := room < most/2 && most > live*gcShare/100
+		hasShrunk := largest > gcLargeHeap && live < largest/2
+		if (hasLoadEnded || hasShrunk) && !wouldDelayRequests(live, total-before) {
 			debug.FreeOSMemory()
-			most = 0 // room was computed from a live heap that may have included the load
+			most, largest = 0, 0 // both were computed from a live heap that may have included the load
 		}
 		before = total
 		select {

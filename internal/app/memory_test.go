@@ -74,6 +74,30 @@ func TestALargeHeapIsGivenBackOnlyAtRest(t *testing.T) {
 	})
 }
 
+func TestMemoryOfDeletedDataIsGivenBack(t *testing.T) {
+	t.Setenv("GOGC", "")
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+
+	synctest.Test(t, func(t *testing.T) {
+		data := make([]byte, 80<<20)
+		runtime.GC()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go app.TuneGC(ctx, func() bool { return false })
+		<-time.After(time.Second / 2) // in virtual time
+		runtime.KeepAlive(data)
+		runtime.GC()
+
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		<-time.After(time.Minute)
+		runtime.ReadMemStats(&after)
+		if forced := after.NumForcedGC - before.NumForcedGC; forced != 1 {
+			t.Errorf("%d forced collections after the heap has shrunk, want 1", forced)
+		}
+	})
+}
+
 // TestHeadroomUnderLoad allocates more in a second than any of the heaps may grow by.
 func TestHeadroomUnderLoad(t *testing.T) {
 	for liveMiB, wantMiB := range map[uint64]uint64{8: 32, 80: 32, 96: 32, 128: 64, 1024: 960} {
