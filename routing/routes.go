@@ -106,6 +106,9 @@ func merged[K comparable, V any](old, added map[K]V, join func(old, added V) V) 
 	if len(added) == 0 {
 		return old
 	}
+	if len(old) == 0 {
+		return added
+	}
 
 	all := maps.Clone(old)
 	for key, value := range added {
