@@ -34,3 +34,8 @@ func (p *Planner) ObserveOutages(t *outage.Tracker, s *fsm.State, now time.Time,
 
 // Targets are the nodes that the reconciler asks before it carries out the plan.
 func (p Plan) Targets() []string { return p.targets() }
+
+// WaitForPass waits as the reconciler does between two passes.
+func WaitForPass(ctx context.Context, r *Reconciler, events <-chan struct{}, d time.Duration) {
+	r.wait(ctx, events, d)
+}

@@ -67,3 +67,17 @@ func TestASingleChangeIsPlannedAtOnceAmongManyGroups(t *testing.T) {
 		}
 	})
 }
+
+func TestThePauseAmongManyGroupsDelaysNoDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := withIdleGroups(t, 2000)
+		events := make(chan struct{}, 1)
+		events <- struct{}{}
+
+		began := time.Now()
+		scaling.WaitForPass(t.Context(), scaling.NewReconciler(scaling.ReconcilerConfig{}, c, c), events, 20*time.Millisecond)
+		if took := time.Since(began); took != 20*time.Millisecond { // in virtual time
+			t.Errorf("a pass that was due in 20 ms began after %v", took)
+		}
+	})
+}

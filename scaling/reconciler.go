@@ -117,7 +117,8 @@ func (r *Reconciler) Run(ctx context.Context, term uint64) error {
 // the debounce. A fixed debounce bounds how long a stream of events can put a
 // pass off. A pass plans every group, so the pause between two passes that events cause grows with the groups.
 func (r *Reconciler) wait(ctx context.Context, events <-chan struct{}, d time.Duration) bool {
-	rested := time.Now().Add(time.Duration(r.cluster.State().Groups.Len()) * pausePerGroup)
+	pause := time.Duration(r.cluster.State().Groups.Len()) * pausePerGroup
+	rested := time.Now().Add(min(pause, d))
 	select {
 	case <-ctx.Done():
 		return false
