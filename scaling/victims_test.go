@@ -62,6 +62,24 @@ func TestScaleInSparesSessionsAndRequests(t *testing.T) {
 	}
 }
 
+func TestScaleInKeepsTheInstanceThatGetsTraffic(t *testing.T) {
+	for passing := range 3 {
+		app := template("app", 0.1)
+		app.Template.HealthCheck, app.Template.TrafficCheck = &httpCheck, &httpCheck
+		s := newScene(t, app, group("web", 3, 1, 3))
+		s.step(0)
+		s.settle()
+		list := s.in(fsm.Running)
+		s.ReportTraffic(list[passing].ID, fsm.CheckPassing)
+
+		s.must(t, fsm.SetDesired{Group: "web", To: 1})
+		s.step(0)
+		if left := s.in(fsm.Running); len(left) != 1 || !left[0].GetsTraffic() {
+			t.Errorf("only instance %d passed its traffic check, and %d are left, not it alone", passing, len(left))
+		}
+	}
+}
+
 // TestScaleInKeepsTheSpread: a node that has come back has the newest instance, and
 // keeps it while others have more.
 func TestScaleInKeepsTheSpread(t *testing.T) {

@@ -43,8 +43,9 @@ func (g *Group) StopOrderBeside(s Side, others instance.List, spared *fsm.Instan
 }
 
 // leastUsefulFirst puts protected instances last. Before them come, in this order: instances that do not serve yet,
-// instances on a node that is not ready, and instances that are not known to be good. A new instance is known to be good
-// once it has baked, and an old one if it has the release to which the group would roll back.
+// instances on a node that is not ready, instances that are not known to be good, and instances that fail their traffic
+// check. A new instance is known to be good once it has baked, and an old one if it has the release to which the group
+// would roll back.
 func (g *Group) leastUsefulFirst(s Side) instance.Order {
 	isKnownGood := func(i *fsm.Instance) bool {
 		if s == Old {
@@ -58,6 +59,7 @@ func (g *Group) leastUsefulFirst(s Side) instance.Order {
 			cmp.Compare(instance.Readiness(a), instance.Readiness(b)),
 			compare.FalseFirst(g.Ledger.IsReady(a.Node), g.Ledger.IsReady(b.Node)),
 			compare.FalseFirst(isKnownGood(a), isKnownGood(b)),
+			compare.FalseFirst(a.GetsTraffic(), b.GetsTraffic()),
 		)
 	}
 }
