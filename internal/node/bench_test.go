@@ -30,22 +30,20 @@ func threeNodes(b testing.TB, traffic bool) []*node.Node {
 	b.Helper()
 	nodes := startNodes(b, traffic)
 	c := nodes[0].Cluster()
-	propose(b, nodes, fsm.PutTemplate{Template: fsm.Template{Name: "web", Driver: "process", Command: fsm.SampleCommand}})
+	propose(b, nodes, template("web", fsm.HealthCheck{Type: fsm.CheckNone})) // a service's default check would need a port
 	propose(b, nodes, fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "web", MinSize: 10, Desired: 10, MaxSize: 10, Service: &fsm.Service{
 		Stickiness: fsm.Stickiness{Strategy: fsm.StickyTable},
 		Timeouts:   fsm.Timeouts{Queue: fsm.Duration(time.Second)}, // the instances refuse connections
 	}}})
-	for _, err := range c.Watch(b.Context(), 0) {
+	eventually(b, "ten instances are healthy", func() bool {
 		healthy := 0
 		for _, i := range c.State().InstancesOf("web") {
 			if e, ok := i.Endpoint(); ok && e.Health == fsm.Healthy {
 				healthy++
 			}
 		}
-		if err != nil || healthy == 10 {
-			break
-		}
-	}
+		return healthy == 10
+	})
 	return nodes
 }
 
