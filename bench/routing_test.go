@@ -190,7 +190,7 @@ func TestWhatIsMissingIsSaid(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	versions := map[string]string{}
 	checkTools(o, versions)
-	if len(o.proxies) != 0 || len(versions) != 0 || !slices.Equal(o.sections, []string{"rate", "idle", "churn", "kill", "handshake", "websocket", "certificates"}) {
+	if len(o.proxies) != 0 || len(versions) != 0 || !slices.Equal(o.sections, []string{"rate", "idle", "churn", "kill", "handshake", "http2-rate", "websocket", "certificates"}) {
 		t.Errorf("left %v and %v", o.proxies, o.sections)
 	}
 	all := strings.Join(o.notes, "\n")
