@@ -46,8 +46,9 @@ type Outcome struct {
 type Machine struct {
 	state   atomic.Pointer[State]
 	digests digestRing
-	// entry is the entry that is being applied. The next one reuses its list of commands.
-	entry Entry
+	// entry is the entry that is being applied. The next one reuses its list of commands. It is a pointer because the
+	// released Machine is comparable.
+	entry *Entry
 }
 
 // NewMachine returns a machine that holds the empty state.
@@ -97,7 +98,11 @@ func (m *Machine) Apply(entries []LogEntry) ([]Outcome, error) {
 // applyEntry applies one entry to a state and returns the state after it, or
 // the same state on error.
 func (m *Machine) applyEntry(s *State, log LogEntry) (Outcome, *State, error) {
-	e := &m.entry
+	if m.entry == nil {
+		m.entry = &Entry{}
+	}
+
+	e := m.entry
 	if err := e.decode(log.Data); err != nil {
 		return Outcome{}, s, err
 	}
