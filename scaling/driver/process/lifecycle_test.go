@@ -29,7 +29,10 @@ func (n *node) editRecord(t *testing.T, id string, edit func(rec map[string]any)
 	b, err := os.ReadFile(path)
 	must(t, err)
 	var rec map[string]any
+	var exact struct{ Lineage uint64 } // too large for a float64
 	must(t, json.Unmarshal(b, &rec))
+	must(t, json.Unmarshal(b, &exact))
+	rec["lineage"] = exact.Lineage
 	edit(rec)
 	b, err = json.Marshal(rec)
 	must(t, err)

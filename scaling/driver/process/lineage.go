@@ -17,13 +17,16 @@ import (
 // environment, as PHP-FPM does. So each instance has a lineage: a random value of RLIMIT_LOCKS, which Linux does not
 // enforce, which all descendants inherit, and which /proc shows to everybody (ADR 93).
 
+// minLineage is far above any limit that an operator would set.
+const minLineage = math.MaxInt / 2
+
 // newLineage returns 0 if the machine's hard limit leaves no room for one.
 func newLineage() uint64 {
 	var own unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_LOCKS, &own) != nil || own.Max < math.MaxInt {
 		return 0
 	}
-	return math.MaxInt/2 + rand.Uint64N(math.MaxInt/2)
+	return minLineage + rand.Uint64N(minLineage)
 }
 
 // forkWithLineage calls start, whose process inherits a lineage; none for 0. Meanwhile this process has it as its
@@ -39,19 +42,32 @@ func forkWithLineage(lineage uint64, start func() error) error {
 	})
 }
 
-// isAncestorOf reports whether a process has inherited the instance's lineage.
-func (r *record) isAncestorOf(pid int) bool {
-	if r.Lineage == 0 {
-		return false
+// hasMarked reports whether a process has inherited the instance's lineage, or the variables in marked.
+func (r *record) hasMarked(pid int, marked []string) bool {
+	lineage := lineageOf(pid)
+	if lineage == 0 || r.Lineage == 0 {
+		return hasEnv(pid, marked)
 	}
 
-	limits, err := readProc("/proc/" + strconv.Itoa(pid) + "/limits")
-	_, rest, _ := bytes.Cut(limits, []byte("\nMax file locks "))
-	if err != nil || !bytes.HasPrefix(bytes.TrimLeft(rest, " "), []byte(strconv.FormatUint(r.Lineage, 10)+" ")) {
+	// A stop asks this of every process, so it does not read the environments of other instances.
+	if lineage != r.Lineage {
 		return false
 	}
 
 	// No descendant is older than the first process.
 	p, err := readStat(pid)
-	return err == nil && p.start >= r.Start
+	return (err == nil && p.start >= r.Start) || hasEnv(pid, marked)
+}
+
+// lineageOf returns the lineage of a process, or 0 if it has none.
+func lineageOf(pid int) uint64 {
+	limits, _ := readProc("/proc/" + strconv.Itoa(pid) + "/limits")
+	_, row, _ := bytes.Cut(limits, []byte("\nMax file locks "))
+	soft, _, _ := bytes.Cut(bytes.TrimLeft(row, " "), []byte(" "))
+
+	limit, err := strconv.ParseUint(string(soft), 10, 64)
+	if err != nil || limit < minLineage || limit >= math.MaxInt {
+		return 0
+	}
+	return limit
 }

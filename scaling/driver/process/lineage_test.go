@@ -62,6 +62,18 @@ func TestAChildThatHidesEndsWithItsInstanceWithoutCgroups(t *testing.T) {
 	}
 }
 
+func TestAChildWithoutTheLineageIsFoundByItsEnvironment(t *testing.T) {
+	n := open(t, allowShell)
+	st := n.run(t, shell("resets", strings.Replace(hiding, "env -i", "prlimit --locks=1000:", 1)))
+	isAlive := n.childOf(t, "resets")
+
+	_, err := n.Stop(t.Context(), "resets", driver.StopSpec{Term: st.Term, Signal: "TERM", Timeout: time.Minute})
+	must(t, err)
+	if isAlive() {
+		t.Error("the child has outlived its instance")
+	}
+}
+
 func TestAHelperThatStartsBesideAnInstanceDoesNotInheritItsLineage(t *testing.T) {
 	const lineage = 1234567890
 	for name, start := range map[string]func(*exec.Cmd) error{

@@ -85,7 +85,7 @@ func leftoversAmong(candidates []int, dir string, r *record) []procStat {
 	grouped := cgroupMembers(r.Cgroup)
 	belongs := func(pid int) bool {
 		session, err := unix.Getsid(pid)
-		return (err == nil && bySession && session == r.PID) || slices.Contains(grouped, pid) || r.isAncestorOf(pid) || hasEnv(pid, marked)
+		return (err == nil && bySession && session == r.PID) || slices.Contains(grouped, pid) || r.hasMarked(pid, marked)
 	}
 
 	var left []procStat

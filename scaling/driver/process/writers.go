@@ -106,7 +106,7 @@ func (i *instance) membership() func(procStat) bool {
 	i.consoles.mu.Unlock()
 
 	return func(p procStat) bool {
-		return slices.Contains(sessions, p.session) || slices.Contains(members, p.pid) || r.isAncestorOf(p.pid) || hasEnv(p.pid, marked) || writesTo(p.pid, output)
+		return slices.Contains(sessions, p.session) || slices.Contains(members, p.pid) || r.hasMarked(p.pid, marked) || writesTo(p.pid, output)
 	}
 }
 
