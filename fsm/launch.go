@@ -98,10 +98,8 @@ func (s *State) countActive(group string) (active int) {
 
 // ceiling is the most active instances that the launches may leave.
 func (c LaunchInstances) ceiling(s *State, g *Group) int {
-	if s.surgesToReplace(g) {
-		return s.Ceiling(g, g.Update.Surge(g.MaxSize))
-	}
-	if c.Release.IsZero() || c.Moves == "" && c.Release == g.Release() && !s.runsOtherRelease(g) && s.TrafficSplit(g.Name).IsZero() {
+	onlyGrows := c.Release.IsZero() || c.Moves == "" && c.Release == g.Release() && !s.runsOtherRelease(g) && s.TrafficSplit(g.Name).IsZero()
+	if onlyGrows && !s.surgesToReplace(g) { // the latter visits every instance
 		return g.MaxSize
 	}
 	return s.Ceiling(g, g.Update.Surge(g.MaxSize))
