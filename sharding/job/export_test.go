@@ -2,6 +2,9 @@ package job
 
 import "github.com/pacelinehq/paceline/sharding/store"
 
+// LineOf returns what instances get of an entry.
+var LineOf = lineOf
+
 // AnswerSoon has the node compute for one shard a call.
 func (j *Jobs) AnswerSoon() { j.answerWithin = -1 }
 

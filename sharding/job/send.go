@@ -20,14 +20,29 @@ import (
 	"github.com/pacelinehq/paceline/sharding/store"
 )
 
-// HeaderTask has the id of a task. Who gets a task again, at another instance, sees the same id.
+// HeaderTask has the id of a task. A task keeps it when it is sent again to another instance, but not after a node's death or a reshard.
 const HeaderTask = "Paceline-Task"
 
 // line is a value as instances get it.
 type line struct {
-	Key    string `json:"key"`
-	Value  string `json:"value,omitempty"`
-	Base64 []byte `json:"base64,omitempty"` // if it is not text
+	Key       string  `json:"key"`                 // has U+FFFD for each byte that is not text
+	KeyBase64 []byte  `json:"keyBase64,omitempty"` // if the key is not text
+	Value     *string `json:"value,omitempty"`     // if the value is text, even an empty one
+	Base64    []byte  `json:"base64,omitempty"`    // if it is not
+}
+
+func lineOf(e *store.Entry) line {
+	l := line{Key: e.Key}
+	if !utf8.ValidString(e.Key) {
+		l.KeyBase64 = []byte(e.Key)
+	}
+
+	if utf8.ValidString(e.Value) {
+		l.Value = &e.Value
+	} else {
+		l.Base64 = []byte(e.Value)
+	}
+	return l
 }
 
 // sender has the instances of a group compute over the values of shards.
@@ -66,11 +81,7 @@ func (s *sender) shard(ctx context.Context, from *store.Frozen) (err error) {
 			return false
 		}
 		before := body.Len()
-		l := line{Key: e.Key, Value: e.Value}
-		if !utf8.ValidString(e.Value) {
-			l.Value, l.Base64 = "", []byte(e.Value)
-		}
-		if err = lines.Encode(l); body.Len() > maxTask {
+		if err = lines.Encode(lineOf(e)); body.Len() > maxTask {
 			send(before)
 		}
 		s.out.Keys++
