@@ -107,8 +107,8 @@ type Balancer struct {
 	ZoneAware bool `json:"zoneAware,omitempty"`
 	// SlowStart is the period over which a new instance ramps up to its full share of traffic.
 	SlowStart Duration `json:"slowStart,omitzero"`
-	// PanicThresholdPercent is the percentage of available instances below which traffic goes to all instances, to
-	// avoid overloading the remaining ones; 50 by default, 0 disables it.
+	// PanicThresholdPercent is the percentage of available instances below which traffic also goes to
+	// unhealthy and ejected instances, to avoid overloading the remaining ones; 50 by default, 0 disables it.
 	PanicThresholdPercent *int `json:"panicThresholdPercent,omitempty"`
 }
 

@@ -324,7 +324,7 @@ func delEx(x *exec) {
 	x.bool(deletes)
 }
 
-// fence answers with the number of the write that gave a lock to its owner. Each later owner has a higher one, so
+// fence answers with the number of the latest write to an owner's lock. Each later owner has a higher one, so
 // that the storage behind the lock can refuse what an earlier owner still sends.
 func fence(x *exec) {
 	switch e := x.Get(x.args[0]); {

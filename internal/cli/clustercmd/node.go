@@ -128,7 +128,7 @@ func nodeRemove(env *command.Env) *cobra.Command {
 			return env.Out.Say("node %s removed", args[0])
 		})
 	cmd.Aliases = []string{"delete"}
-	cmd.Flags().BoolVar(&force, "force", false, "remove the node even if it is alive; its instances are lost and replaced on other nodes")
+	cmd.Flags().BoolVar(&force, "force", false, "remove the node even if it is alive or a keyspace needs its shards, which can lose keys; its instances are replaced on other nodes")
 	wait = await.Flag(cmd, "the node is removed")
 	return env.Complete(cmd, command.NodeNames)
 }

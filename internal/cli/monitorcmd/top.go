@@ -62,7 +62,7 @@ func TopCommand(env *command.Env) *cobra.Command {
 		})
 	cmd.Long = `Show requests, errors, latency and state for each service and its instances, using the metrics of all nodes.
 Rates are computed between two consecutive samples. FAIL/S counts failed attempts to reach an instance, even if
-another instance then served the request. Latency is not measured per instance.
+another instance then served the request.
 
 Without a terminal, or with --once or --output, top takes two samples, prints the rates and exits.`
 	cmd.Flags().DurationVar(&every, "every", time.Second, "time between samples")
