@@ -44,30 +44,27 @@ func forkWithLineage(lineage uint64, start func() error) error {
 
 // hasMarked reports whether a process has inherited the instance's lineage, or the variables in marked.
 func (r *record) hasMarked(pid int, marked []string) bool {
-	lineage := lineageOf(pid)
-	if lineage == 0 || r.Lineage == 0 {
+	if r.Lineage == 0 {
 		return hasEnv(pid, marked)
 	}
 
-	// A stop asks this of every process, so it does not read the environments of other instances.
-	if lineage != r.Lineage {
-		return false
+	limit := lockLimit(pid)
+	if limit == r.Lineage { // no descendant is older than the first process
+		p, err := readStat(pid)
+		return (err == nil && p.start >= r.Start) || hasEnv(pid, marked)
 	}
 
-	// No descendant is older than the first process.
-	p, err := readStat(pid)
-	return (err == nil && p.start >= r.Start) || hasEnv(pid, marked)
+	// A stop asks this of every process, so it does not read the environments of other instances.
+	hasOtherLineage := limit >= minLineage && limit < math.MaxInt
+	return !hasOtherLineage && hasEnv(pid, marked)
 }
 
-// lineageOf returns the lineage of a process, or 0 if it has none.
-func lineageOf(pid int) uint64 {
+// lockLimit returns the soft RLIMIT_LOCKS of a process, or 0 if it is unlimited or the process has ended.
+func lockLimit(pid int) uint64 {
 	limits, _ := readProc("/proc/" + strconv.Itoa(pid) + "/limits")
 	_, row, _ := bytes.Cut(limits, []byte("\nMax file locks "))
 	soft, _, _ := bytes.Cut(bytes.TrimLeft(row, " "), []byte(" "))
 
-	limit, err := strconv.ParseUint(string(soft), 10, 64)
-	if err != nil || limit < minLineage || limit >= math.MaxInt {
-		return 0
-	}
+	limit, _ := strconv.ParseUint(string(soft), 10, 64)
 	return limit
 }
