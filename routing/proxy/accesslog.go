@@ -70,10 +70,13 @@ func (x *exchange) log() {
 		r.Reason = x.err.Error()
 	}
 	x.w.visit.keep(&r)
-	if !isSampled {
-		return
+	if isSampled {
+		x.logSample(&r)
 	}
+}
 
+// logSample writes a request to the node's own log.
+func (x *exchange) logSample(r *AccessRecord) {
 	attrs := append(r.attrs(), slog.Duration("head", x.latency))
 	if x.attempts.retries > 0 {
 		attrs = append(attrs, slog.Int("retries", x.attempts.retries))

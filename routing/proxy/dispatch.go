@@ -15,20 +15,36 @@ import (
 // dispatch finds the service of a request, checks its limits, and lets an exchange answer.
 // It reports whether the client may send another request.
 func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) bool {
+	x, again := p.beginExchange(from, to, w, quota)
+	if x == nil {
+		return again
+	}
+
+	admittedBy := x.t // the exchange may go on with a later plan's
+	again = x.run()
+	x.finish()
+	admittedBy.stats.inflight.Add(-1)
+	x.report()
+	return again
+}
+
+// beginExchange admits a request. If it declines the request instead, it returns nil, and whether the client may send another.
+// It is apart from dispatch because its stack frame is large: below it, each HTTP/2 stream would have to grow its stack.
+func (p *Proxy) beginExchange(from *party, to downstream, w *work, quota *connQuota) (x *exchange, again bool) {
 	req, now := &w.req, p.clock.now()
 	w.visit = visit{from: from, began: now}
 	if m := string(req.Method); m == http.MethodConnect || m == http.MethodTrace {
-		return decline(to, w, nil, problem{status: http.StatusMethodNotAllowed, code: "invalid", message: "the proxy does not support this method"})
+		return nil, decline(to, w, nil, problem{status: http.StatusMethodNotAllowed, code: "invalid", message: "the proxy does not support this method"})
 	}
 	if !utf8.Valid(req.Target) { // an instance might decode an overlong form to "." or "/"
 		p.stats.malformed.Add(1)
-		return decline(to, w, nil, problem{status: http.StatusBadRequest, code: "invalid", close: true,
+		return nil, decline(to, w, nil, problem{status: http.StatusBadRequest, code: "invalid", close: true,
 			message: "the request target is not valid UTF-8; percent-encode its non-ASCII bytes"})
 	}
 	pl := p.plans.current.Load()
 	if string(req.Path) == ReadyPath {
 		w.visit.from = nil // load balancers would fill the log
-		return decline(to, w, nil, p.readiness(p.plans.caughtUp(), from.at.kind))
+		return nil, decline(to, w, nil, p.readiness(p.plans.caughtUp(), from.at.kind))
 	}
 	var own problem
 	group, ok := from.route(pl, req, &own)
@@ -38,11 +54,11 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) 
 	}
 	if own.status != 0 {
 		w.visit.t = pl.targets[group]
-		return decline(to, w, nil, own)
+		return nil, decline(to, w, nil, own)
 	}
 	if !ok {
 		p.stats.unrouted.Add(1)
-		return decline(to, w, nil, pl.unrouted())
+		return nil, decline(to, w, nil, pl.unrouted())
 	}
 
 	t := pl.targets[group]
@@ -55,40 +71,36 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) 
 	w.visit.t = t
 	if from.at.kind != kindInternal && (t.hasGate || pl.guarded != nil) {
 		if own, isOver := from.gate(pl, t, w); isOver {
-			return decline(to, w, t, own)
+			return nil, decline(to, w, t, own)
 		}
 	}
 
 	t.arrivals.count.Add(1)
 	if t.stamp.maintenance != nil {
-		return t.declineForMaintenance(to, w)
+		return nil, t.declineForMaintenance(to, w)
 	}
 	if len(t.spec.PathPrefix) > len("/") && routing.HasDotSegment(req.Path) {
-		return decline(to, w, t, problem{status: http.StatusBadRequest, code: "invalid",
+		return nil, decline(to, w, t, problem{status: http.StatusBadRequest, code: "invalid",
 			message: "the path contains a . or .. segment, which could escape the service's path prefix"})
 	}
 	if !quota.take(t, client, now) {
 		t.events.connLimited.Add(1)
-		return decline(to, w, t, problem{status: http.StatusServiceUnavailable, code: "exhausted", cause: causeConnectionLimit,
+		return nil, decline(to, w, t, problem{status: http.StatusServiceUnavailable, code: "exhausted", cause: causeConnectionLimit,
 			message: "the service has reached its connection limit", retryAfter: time.Second, close: true})
 	}
 	if a, isOver := admit(t, client, req, now); isOver {
-		return decline(to, w, t, a)
+		return nil, decline(to, w, t, a)
 	}
 	if !claim.Take(requestCost(req)) {
-		return decline(to, w, t, overloaded())
+		return nil, decline(to, w, t, overloaded())
 	}
 	t.budget.earn(t.spec.Retry.BudgetPercent)
 	t.stats.inflight.Add(1)
-	x := &w.x // empty, see work.forget
+	x = &w.x // empty, see work.forget
 	x.to, x.w, x.began, x.claim = to, w, now, claim
 	x.begin(from, t, req, client, now)
 	from.requests.begun.Add(1)
-	again := x.run()
-	x.finish()
-	t.stats.inflight.Add(-1)
-	x.report()
-	return again
+	return x, false
 }
 
 // completeRequest adds what a routed request leaves implied.
