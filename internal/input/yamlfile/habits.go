@@ -21,7 +21,7 @@ var habits = []struct{ beside, names, remedy string }{
 	{"driver", "volumeMounts", "use volumes"},
 	{"driver", "imagePullSecrets", "use registrySecret"},
 	{"driver", "build", "build it first, and name it in image or artifact"},
-	{"driver", "restart restartPolicy", "remove it: a group always replaces an instance that exits"},
+	{"driver", "restart restartPolicy", "remove it: a group replaces an instance that exits, unless the group has mayComplete"},
 	{"memoryMiB", "limits requests reservations memory", "write cpu and memoryMiB directly under resources"},
 	{"minSize", "replicas scale deploy", "use minSize, maxSize and desired"},
 	{"minSize", "ports port expose", "use service.listeners, such as [{port: 8080}]"},
