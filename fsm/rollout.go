@@ -395,7 +395,12 @@ func (tx *Tx) rollOutChange(g, old *Group, reason string) error {
 	if err := tx.checkLaunchable(g.Release()); err != nil {
 		return err
 	}
-	g.setRelease(tx.beginRollout(g, Rollout{From: tx.LastGood(old), To: g.Release(), Run: tx.runFirstFor(g), Reason: cmp.Or(reason, "a new version")}).To)
+
+	from := tx.LastGood(old)
+	if tx.Level() >= LevelApplications && tx.isJobOfServer(g, from) {
+		from = Release{}
+	}
+	g.setRelease(tx.beginRollout(g, Rollout{From: from, To: g.Release(), Run: tx.runFirstFor(g), Reason: cmp.Or(reason, "a new version")}).To)
 	return nil
 }
 

@@ -283,6 +283,32 @@ func TestOrderReachesThroughAnUnchangedGroup(t *testing.T) {
 	s.wantBegun(0, "api worker")
 }
 
+func TestAJobBecomesAServer(t *testing.T) {
+	job := part{name: "app", runFirst: &fsm.RunSpec{OwnCommand: true}}
+	s := newProduct(t, job)
+	s.wantBegun(0, "app/run")
+	s.endRun("app", exited(0))
+	s.wantBegun(0, "")
+
+	job.version = "2"
+	s.must(t, describe(job))
+	s.wantBegun(0, "app/run")
+	run := s.State().LivingRuns("app")[0]
+	s.must(t, fsm.ReportInstances{Node: run.Node, NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: run.Instance, State: fsm.Starting}}})
+
+	// The server does not start beside the run, and has no version to roll back to.
+	s.must(t, describe(part{name: "app"}))
+	s.wantBegun(0, "app/run")
+	s.endRun("app", exited(0))
+	s.wantBegun(0, "app")
+	s.bringUp("app", fsm.Healthy)
+	s.step(0)
+	s.step(time.Minute)
+	if r := s.State().LastRollout("app"); r.State != fsm.RolloutSucceeded || !r.From.IsZero() || !r.Previous.IsZero() {
+		t.Errorf("the rollout is %+v", r)
+	}
+}
+
 func TestOnlyARunFirstCompletes(t *testing.T) {
 	s := newProduct(t, part{name: "seed"}, part{name: "web", startAfter: after("seed", fsm.UntilCompleted)})
 	s.wantBegun(0, "seed")
