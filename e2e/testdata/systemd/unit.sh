@@ -57,7 +57,7 @@ keeps_running
 
 step "its output is stored while the node is stopped"
 systemctl stop paceline
-log=$(dirname "$(readlink "/proc/$pid/fd/1")")/log
+log=$(dirname "$(readlink "/proc/$pid/fd/2")")/log # the writer redirects its descriptor 1 for each mktemp
 has_lines() { [ "$(wc -l <"$log")" -ge "$1" ]; }
 eventually has_lines $(($(wc -l <"$log") + 2))
 systemctl start paceline
