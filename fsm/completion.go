@@ -49,7 +49,7 @@ func (s *State) HasCompleted(g *Group) bool {
 	if !g.MayComplete {
 		return false
 	}
-	if !s.isJob(g) {
+	if !s.isJob(g.Release()) {
 		return g.NumCompleted() > 0 && g.Wanted() == 0
 	}
 	return s.ActiveRollout(g.Name) == nil && s.failedRunOf(Dependency{Group: g.Name, Until: UntilCompleted}, &Rollout{}) == ""
@@ -57,14 +57,14 @@ func (s *State) HasCompleted(g *Group) bool {
 
 // Completions returns the count that users see: the group's completed instances, or 1 for a job that has completed.
 func (s *State) Completions(g *Group) int {
-	if s.HasCompleted(g) && s.isJob(g) {
+	if s.HasCompleted(g) && s.isJob(g.Release()) {
 		return 1
 	}
 	return g.NumCompleted()
 }
 
-func (s *State) isJob(g *Group) bool {
-	t, err := s.TemplateAt(g.Template, g.Version)
+func (s *State) isJob(r Release) bool {
+	t, err := s.TemplateAt(r.Template, r.Version)
 	return err == nil && t.IsJob()
 }
 

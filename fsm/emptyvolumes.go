@@ -39,7 +39,7 @@ func (tx *Tx) runAgainOnEmptyVolumes(mark int) (reruns []rerun) {
 		k := slices.IndexFunc(empty, func(v emptyVolume) bool { return slices.Contains(owners, v.owner) })
 		switch {
 		case k < 0:
-		case hasCompleted && (g.Desired > 0 || tx.isJob(g)):
+		case hasCompleted && (g.Desired > 0 || tx.isJob(g.Release())):
 			r := tx.runAgain(g, fmt.Sprintf("volume %s starts empty", empty[k].title))
 			reruns = append(reruns, rerun{rollout: r, cause: empty[k]})
 		default:

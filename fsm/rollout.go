@@ -84,7 +84,7 @@ type Rollout struct {
 	Reason string `json:"reason"`
 	// Changes are the fields that differ between the two versions, at most 16, and the secrets with a new value.
 	Changes []string `json:"changes,omitempty"`
-	// From is the release to roll back to; omitted if no release has succeeded yet.
+	// From is the release to roll back to; omitted if there is none, as before the first success.
 	From Release `json:"from,omitzero"`
 	// To is the release that is rolled out.
 	To Release `json:"to"`
@@ -397,7 +397,7 @@ func (tx *Tx) rollOutChange(g, old *Group, reason string) error {
 	}
 
 	from := tx.LastGood(old)
-	if tx.Level() >= LevelApplications && tx.isJobOfServer(g, from) {
+	if tx.Level() >= LevelApplications && tx.isJob(from) && !tx.isJob(g.Release()) { // a group with instances cannot roll back to a job
 		from = Release{}
 	}
 	g.setRelease(tx.beginRollout(g, Rollout{From: from, To: g.Release(), Run: tx.runFirstFor(g), Reason: cmp.Or(reason, "a new version")}).To)

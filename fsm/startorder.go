@@ -56,12 +56,6 @@ func checkJob(g *Group, t *Template) error {
 		WithHint("for a group with instances, name the command in runFirst.command")
 }
 
-// isJobOfServer reports whether a release is a job, while the group may have instances. The group cannot roll back to it.
-func (s *State) isJobOfServer(g *Group, r Release) bool {
-	t, err := s.TemplateAt(r.Template, r.Version)
-	return err == nil && checkJob(g, t) != nil
-}
-
 // checkStartAfter refuses a cycle, and a new dependency that does not exist or that the caller's token does not cover.
 // old is nil for a new group.
 func (tx *Tx) checkStartAfter(g, old *Group) error {

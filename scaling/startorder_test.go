@@ -309,6 +309,22 @@ func TestAJobBecomesAServer(t *testing.T) {
 	}
 }
 
+func TestAJobBecomesAServerBeforeItGetsASize(t *testing.T) {
+	s := newProduct(t, part{name: "app", runFirst: &fsm.RunSpec{OwnCommand: true}})
+	s.step(0)
+	s.endRun("app", exited(0))
+	s.step(0)
+
+	empty := describe(part{name: "app"})
+	g := &empty.Groups[0].Group
+	g.MinSize, g.MaxSize, g.Desired = 0, 0, 0
+	s.must(t, empty)
+	s.wantBegun(0, "")
+
+	s.must(t, describe(part{name: "app"}))
+	s.wantBegun(0, "app")
+}
+
 func TestOnlyARunFirstCompletes(t *testing.T) {
 	s := newProduct(t, part{name: "seed"}, part{name: "web", startAfter: after("seed", fsm.UntilCompleted)})
 	s.wantBegun(0, "seed")
