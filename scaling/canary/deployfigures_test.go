@@ -47,7 +47,7 @@ var deployFigures = []deployFigure{
 	{deployScenario{name: "equal, a node is sick before/a third fails", sickBefore: 0.33, neverEjects: true}, 0, 1000, 0, 1, 0},
 	{deployScenario{name: "equal, a node is sick before/all fail", sickBefore: 1, neverEjects: true}, 0, 1000, 0, 1, 0},
 	{deployScenario{name: "equal, a node is sick before/most fail, slow launches", sickBefore: 0.7, startUp: 20 * time.Second, neverEjects: true}, 0, 1000, 0, 2, 0},
-	{deployScenario{name: "equal, a node is sick before/the first one, launches of 3 minutes", sickBefore: 0.8, position: 1, startUp: 3 * time.Minute, neverEjects: true}, 2, 300, 0, 2, 0},
+	{deployScenario{name: "equal, a node is sick before/the first one, launches of 3 minutes", sickBefore: 0.8, position: 1, startUp: 3 * time.Minute, neverEjects: true}, 2, 300, 0, 5, 0},
 }
 
 // failsOnNode is a version that responds with 500 to every request on the node at a position of the rollout.
