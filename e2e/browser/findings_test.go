@@ -25,7 +25,7 @@ const findingTools = applicationTools + `
 // Each rule of the diagnosis has controls, or says why the browser cannot help. No link of a remedy leads nowhere.
 // The codes are those of the manual, which the diagnosis's TestDocsListEveryCode holds to its rules.
 func TestEveryFindingHasARemedy(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/monitoring.md")
+	manual, err := os.ReadFile("../../docs/reference/monitoring.md")
 	must(t, err)
 
 	codes := ""

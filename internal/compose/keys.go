@@ -142,7 +142,7 @@ func deployRules() []Rule {
 		{"deploy.endpoint_mode", NoEffect, "a name leads to the service's healthy containers"},
 		{"cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpuset", NoEffect, "limit the CPU with cpus"},
 		{"mem_swappiness memswap_limit oom_kill_disable oom_score_adj", NoEffect, "limit the memory with mem_limit"},
-		{"ulimits ulimits.* ulimits.*.soft ulimits.*.hard pids_limit deploy.resources.limits.pids", Honoured, "up to [the node's bounds](../drivers.md#open-files-and-processes); a higher value is lowered with a note"},
+		{"ulimits ulimits.* ulimits.*.soft ulimits.*.hard pids_limit deploy.resources.limits.pids", Honoured, "up to [the node's bounds](containers.md#bounds-of-ulimits); a higher value is lowered with a note"},
 		{"blkio_config cgroup_parent storage_opt sysctls umask", NoEffect, "containers get the defaults of the node and its Docker engine"},
 	}
 }

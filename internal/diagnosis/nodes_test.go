@@ -15,7 +15,7 @@ import (
 )
 
 func TestDocsListEveryCode(t *testing.T) {
-	page, err := os.ReadFile("../../docs/monitoring.md")
+	page, err := os.ReadFile("../../docs/reference/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,14 +34,14 @@ func TestDocsListEveryCode(t *testing.T) {
 
 		at := slices.Index(documented, r.Code+" "+r.Severity)
 		if at < 0 {
-			t.Errorf("docs/monitoring.md lacks the row | `%s` | %s | … |", r.Code, r.Severity)
+			t.Errorf("docs/reference/monitoring.md lacks the row | `%s` | %s | … |", r.Code, r.Severity)
 			continue
 		}
 		documented = slices.Delete(documented, at, at+1)
 	}
 
 	if len(documented) > 0 {
-		t.Errorf("docs/monitoring.md has rows without a rule: %q", documented)
+		t.Errorf("docs/reference/monitoring.md has rows without a rule: %q", documented)
 	}
 }
 
