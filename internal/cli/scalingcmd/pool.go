@@ -72,7 +72,7 @@ func poolFields(cmd *cobra.Command) *spec.Fields {
 	f.Integer(cmd, "max", "max", "most machines, including those that are being created or deleted")
 	f.Number(cmd, "spare-cpu", "spare.cpu", "CPU cores to keep free, so that new instances need not wait for a machine")
 	f.Integer(cmd, "spare-memory", "spare.memoryMiB", "memory to keep free, in MiB or with a unit")
-	f.Integer(cmd, "rate", "rate", "most machines to request in a minute (default 5)")
+	f.Integer(cmd, "rate", "rate", "most machines to request, and most to drain, in a minute (default 5)")
 	f.Duration(cmd, "remove-after", "removeAfter", "how long a node must be unneeded before it is removed (default 10m)")
 	f.Duration(cmd, "join-timeout", "joinTimeout", "how long a machine may take to join before it is deleted (default 10m)")
 	f.Bool(cmd, "suspended", "suspended", "neither add nor remove nodes")
