@@ -63,6 +63,21 @@ func TestVolumeRolloutDoesNotWaitIfNothingServes(t *testing.T) {
 	w.want("version", w.only().Version, 3)
 }
 
+// The node starts a job's run only after the server has left the volume, so the server must not wait for that run.
+func TestAServerOnAVolumeStopsWhenItBecomesAJob(t *testing.T) {
+	w := newVolumeWorld(t)
+	job := w.version(good)
+	job.Template.RunFirst = &fsm.RunSpec{OwnCommand: true}
+	w.must(t, job)
+	w.change(func(g *fsm.Group) { g.Version, g.MinSize, g.MaxSize, g.Desired = 0, 0, 0, 0 })
+
+	w.run(time.Minute)
+	w.want("living instances", len(w.living()), 0)
+	if r := w.lastRun(); r.State != fsm.RunPlanned {
+		t.Errorf("the run is %s, want planned", r.State)
+	}
+}
+
 func TestVolumeRollsBackOnlyWhatWasNeverHealthy(t *testing.T) {
 	w := newVolumeWorld(t)
 	w.deploy(exits)

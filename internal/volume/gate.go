@@ -177,7 +177,7 @@ func (m *Manager) checkReady(id Identity, v fsm.Volume) error {
 	return fmt.Errorf("volume %s is being created", id.Title())
 }
 
-// mayShare reports whether a launch may begin beside a user. Runs share the volumes with the instance and
+// mayShare reports whether a launch may begin beside a user. Most runs share the volumes with the instance and
 // with each other, and so do guests, whom the state has checked. What the state does not have as living is an orphan, which the agent is stopping.
 func (m *Manager) mayShare(launching *fsm.Instance, other string) bool {
 	s := m.cfg.Cluster.State()
@@ -186,9 +186,21 @@ func (m *Manager) mayShare(launching *fsm.Instance, other string) bool {
 		return false
 	}
 
-	isRun := s.RunByInstance(launching.ID) != nil || s.RunByInstance(other) != nil
+	isRun := isSharingRun(s, launching.ID) || isSharingRun(s, other)
 	mayOverlap := s.MayOverlap(launching.Release()) && s.MayOverlap(row.Release())
 	return isRun || mayOverlap || row.Group != launching.Group
+}
+
+// isSharingRun reports whether an ID is a run that may use the volumes beside its group's instance. A job's run may not:
+// it is the group's own program, so it counts as an instance when a server becomes a job or is rolled back from one.
+func isSharingRun(s *fsm.State, id string) bool {
+	r := s.RunByInstance(id)
+	if r == nil {
+		return false
+	}
+
+	isJob := r.First && r.OwnCommand
+	return !isJob
 }
 
 // mount records the drivers in the markers, and opens the directories to the instance.

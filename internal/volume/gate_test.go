@@ -119,6 +119,56 @@ func TestRunsShareTheVolumeWithTheInstance(t *testing.T) {
 	})
 }
 
+// startJob turns the group into a job, and places the job's run.
+func (w *world) startJob(id string) {
+	job := template("2")
+	job.Template.RunFirst = &fsm.RunSpec{OwnCommand: true}
+	w.Must(job, fsm.PutGroup{Group: fsm.Group{Name: "db", Template: "db", Version: 2}})
+	w.Must(fsm.PlaceRun{Group: "db", Run: 1, Term: fsmtest.Term, Launch: fsm.Launch{ID: id, Node: "n1"}})
+	w.sweep()
+}
+
+func (w *world) wantRun(id string, want fsm.RunState) {
+	w.t.Helper()
+	if r := w.State().RunByInstance(id); r.State != want {
+		w.t.Fatalf("%s is %s (%s), want %s", id, r.State, r.Reason, want)
+	}
+}
+
+func TestAJobWaitsForTheServerThatItReplaces(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.launch("server")
+		w.startJob("job")
+		w.wantNoLaunch("job")
+
+		w.end("server")
+		w.pass(time.Second)
+		w.wantRun("job", fsm.RunRunning)
+	})
+}
+
+func TestARollbackToAServerWaitsForTheJob(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.launch("i1")
+		w.pass(time.Minute)
+		w.startJob("job")
+		w.end("i1")
+		w.pass(time.Second)
+		w.wantRun("job", fsm.RunRunning)
+
+		w.Must(fsm.RollBackGroup{Group: "db"})
+		w.Must(fsm.PutGroup{Group: fsm.Group{Name: "db", Template: "db", Version: 1, MaxSize: 1}})
+		w.launch("i2")
+		w.sweep()
+		w.want("i2", fsm.Starting, "job still uses the volume")
+		w.wantNoLaunch("i2")
+
+		w.Must(fsm.StopRun{Group: "db", Run: 1})
+		w.pass(time.Second)
+		w.want("i2", fsm.Running, "")
+	})
+}
+
 func TestNothingIsLaunchedUnderTheLock(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.launch("i1")
