@@ -22,7 +22,11 @@ import (
 // Rows must not be modified by readers. Tables of nouns that are many and
 // seldom read are kept encoded (see [Spec].Encoded): a row then costs the
 // bytes of its JSON, and each read decodes a fresh copy.
-type Table[T any] struct{ table }
+type Table[T any] struct{ typed[*T] }
+
+// typed has the methods of a [Table] whose rows have the pointer type P. Go compiles generic code once for all pointer types,
+// but once for each struct type, and it does so in each package that sees the state. See DESIGN.md before you add a method.
+type typed[P any] struct{ table }
 
 // table is a [Table] whatever its noun. It is not generic because Go compiles the methods
 // of a generic type, and those of its B-tree, again for each noun in each package that sees the state.
@@ -46,14 +50,14 @@ func New[T any](spec *Spec[T], revision func(row any) *uint64) Table[T] {
 		name: spec.Name, noun: spec.Noun, encoded: spec.Encoded, private: spec.Private, archive: spec.Archive, hashed: spec.Hashed,
 		key: func(v any) string { return spec.Key(v.(*T)) }, empty: func() any { return new(T) }, revision: revision,
 	}
-	return Table[T]{table{spec: rows, rows: btree.NewMap[string, *row](degree)}}
+	return Table[T]{typed[*T]{table{spec: rows, rows: btree.NewMap[string, *row](degree)}}}
 }
 
 // Rows is a [Table] that can be written, whatever its noun.
 type Rows struct{ table }
 
 // Of returns a table as its Rows.
-func Of[T any](t *Table[T]) *Rows { return (*Rows)(t) }
+func Of[T any](t *Table[T]) *Rows { return (*Rows)(&t.typed) }
 
 // row is one entry: decoded rows carry value and sum, encoded rows raw only
 // (their sum is the hash of raw, and is recomputed when the row goes).
@@ -87,22 +91,22 @@ type rowSpec struct {
 }
 
 // Get returns the row with a key. The row must not be modified.
-func (t *Table[T]) Get(key string) (*T, bool) {
-	v, ok := Of(t).Get(key).(*T)
+func (t *typed[P]) Get(key string) (P, bool) {
+	v, ok := (*Rows)(t).Get(key).(P)
 	return v, ok
 }
 
 // Has reports whether there is a row with a key, without decoding it.
-func (t *Table[T]) Has(key string) bool {
-	_, ok := t.table.rows.Get(key)
+func (t *table) Has(key string) bool {
+	_, ok := t.rows.Get(key)
 	return ok
 }
 
 // Lookup is Get with a [types.NotFound] error.
-func (t *Table[T]) Lookup(key string) (*T, error) {
+func (t *typed[P]) Lookup(key string) (P, error) {
 	v, ok := t.Get(key)
 	if !ok {
-		return nil, types.Missing(t.table.spec.noun, key)
+		return v, types.Missing(t.table.spec.noun, key)
 	}
 	return v, nil
 }
@@ -114,34 +118,32 @@ type EncodedRow struct {
 }
 
 // LookupEncoded is Lookup without decoding the row. It is for encoded tables only.
-func (t *Table[T]) LookupEncoded(key string) (*EncodedRow, error) {
-	r, ok := t.table.rows.Get(key)
+func (t *table) LookupEncoded(key string) (*EncodedRow, error) {
+	r, ok := t.rows.Get(key)
 	if !ok {
-		return nil, types.Missing(t.table.spec.noun, key)
+		return nil, types.Missing(t.spec.noun, key)
 	}
 	return &EncodedRow{JSON: r.raw, Revision: r.revision}, nil
 }
 
 // All yields every row in key order.
-func (t *Table[T]) All() iter.Seq2[string, *T] { return t.From("") }
+func (t *typed[P]) All() iter.Seq2[string, P] {
+	return func(yield func(string, P) bool) { ascend(&t.table, "", "", yield) }
+}
 
 // From yields the rows whose key is pivot or greater, in key order.
-func (t *Table[T]) From(pivot string) iter.Seq2[string, *T] { return t.walk(span{from: pivot}) }
+func (t *typed[P]) From(pivot string) iter.Seq2[string, P] {
+	return func(yield func(string, P) bool) { ascend(&t.table, pivot, "", yield) }
+}
 
 // Prefix yields the rows whose key begins with prefix, in key order.
-func (t *Table[T]) Prefix(prefix string) iter.Seq2[string, *T] {
-	return t.walk(span{from: prefix, prefix: prefix})
+func (t *typed[P]) Prefix(prefix string) iter.Seq2[string, P] {
+	return func(yield func(string, P) bool) { ascend(&t.table, prefix, prefix, yield) }
 }
 
 // Backward yields the rows whose key begins with prefix, last key first.
-func (t *Table[T]) Backward(prefix string) iter.Seq2[string, *T] {
-	return t.walk(span{prefix: prefix, backward: true})
-}
-
-func (t *Table[T]) walk(s span) iter.Seq2[string, *T] {
-	return func(yield func(string, *T) bool) {
-		t.table.walk(s, func(key string, v any) bool { return yield(key, v.(*T)) })
-	}
+func (t *typed[P]) Backward(prefix string) iter.Seq2[string, P] {
+	return func(yield func(string, P) bool) { descend(&t.table, prefix, yield) }
 }
 
 // Values yields every row in key order.
@@ -162,19 +164,23 @@ func (t *Rows) RowContains(key, text string) bool {
 	return exists && strings.Contains(r.raw, text)
 }
 
-// span selects the rows whose key begins with prefix: upward from a key, or backward from the last.
-type span struct {
-	from, prefix string
-	backward     bool
+// ascend yields the rows from a key upward, as long as their keys begin with prefix. If it were inlined,
+// its closure would be compiled for each noun; the same goes for descend.
+//
+//go:noinline
+func ascend[P any](t *table, from, prefix string, yield func(string, P) bool) {
+	t.rows.Ascend(from, func(key string, r *row) bool {
+		return strings.HasPrefix(key, prefix) && yield(key, t.spec.decode(r).(P))
+	})
 }
 
-func (t *table) walk(s span, yield func(string, any) bool) {
-	visit := func(key string, r *row) bool { return strings.HasPrefix(key, s.prefix) && yield(key, t.spec.decode(r)) }
-	if s.backward {
-		t.rows.Descend(s.prefix+"\xff", visit)
-	} else {
-		t.rows.Ascend(s.from, visit)
-	}
+// descend yields the rows whose key begins with prefix, last key first.
+//
+//go:noinline
+func descend[P any](t *table, prefix string, yield func(string, P) bool) {
+	t.rows.Descend(prefix+"\xff", func(key string, r *row) bool {
+		return strings.HasPrefix(key, prefix) && yield(key, t.spec.decode(r).(P))
+	})
 }
 
 // Keys returns the keys that begin with prefix, in order, without decoding a row.
@@ -214,7 +220,7 @@ func (t *table) Digest() uint64 { return t.sum }
 // so that a transaction pays for the tables that it writes only. The tree's
 // own Copy writes to the tree that it copies; it is given a header that
 // nobody else has.
-func (t *table) own(generation uint64) {
+func (t *Rows) own(generation uint64) {
 	if t.owner == generation {
 		return
 	}
@@ -224,7 +230,7 @@ func (t *table) own(generation uint64) {
 
 // set stores a row and returns the one it replaces, or nil. Only a table that
 // is owned may be changed.
-func (t *table) set(key string, r *row) (old *row) {
+func (t *Rows) set(key string, r *row) (old *row) {
 	if at := strings.Index(r.raw, key); at >= 0 {
 		key = r.raw[at:][:len(key)] // needs no memory of its own
 	}
@@ -238,7 +244,7 @@ func (t *table) set(key string, r *row) (old *row) {
 }
 
 // remove deletes a row and returns it, or nil.
-func (t *table) remove(key string) (old *row) {
+func (t *Rows) remove(key string) (old *row) {
 	prev, had := t.rows.Delete(key)
 	if !had {
 		return nil
