@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/artifact"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // zstdZeros returns a zstd frame of so many GiB of zeros: a header, and run-length blocks of 128 KiB.
@@ -20,6 +21,7 @@ func zstdZeros(gib int) []byte {
 }
 
 func TestAnImageThatNoNodeWouldUnpackIsRefusedBeforeItsUpload(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	t.Parallel()
 	const oneImage, twoImages = `[{"Layers":["layer"]}]`, `[{"Layers":["layer"]},{"Layers":[]}]`
 

@@ -60,6 +60,7 @@ type world struct {
 
 // newWorld returns a group at its maximum size whose first version has succeeded.
 func newWorld(t *testing.T, size int, u fsm.Update, prepare ...func(*world)) *world {
+	tier.SkipWithRaceDetector(t) // a world calls only the pure planner
 	w := &world{scene: newScene(t), behaves: map[int]string{}}
 	w.now = w.State().Time()
 	w.Clock = func() time.Time { return w.now }
@@ -238,7 +239,6 @@ func (s *scene) explain(after time.Duration) string {
 // TestRandomRollouts mixes everything that users and faults can do. In the end the group has
 // its size, of one good version.
 func TestRandomRollouts(t *testing.T) {
-	tier.SkipWithRaceDetector(t)
 	for seed := range tier.Seeds(10, 10, 20_000) {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(uint64(seed), 14))

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/routing/balance"
 )
 
@@ -53,6 +54,7 @@ func remapOf(t *testing.T, es []balance.Endpoint, removed, sessions int) remap {
 // rendezvous is so even that the chance in these outweighs it, so it has more.
 // Maglev's collateral depends on who goes: it is the mean of ten removals.
 func TestRemap(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	cases := []struct {
 		name     string
 		es       []balance.Endpoint
