@@ -28,6 +28,9 @@ var step = regexp.MustCompile(`(?m)^(?:until (\S+) )?([a-z][a-z -]*) \|(.*)$`)
 // dataKeys are the fields whose keys are data and not names of fields.
 var dataKeys = []string{"environment", "labels", "nodeLabels", "metrics"}
 
+// chanceFact shows only if two commands happen to share a log entry, which no pace ensures. The API's list has the same field.
+var chanceFact = Fact{"output", "audit list | .items[]", "number"}
+
 // Observe runs the scenario against a new node, and returns what only a running program shows:
 // exit codes, the fields of -o json, the API, the labels of metrics, and the variables of instances.
 // A pause before each line imitates a slow machine.
@@ -45,6 +48,7 @@ func (p *Program) Observe(ctx context.Context, pause time.Duration) (Surface, er
 
 	_, refused := n.run(ctx, "group", "list", "--timeout", "1s")
 	o.found.add("exit-codes", "group list, without a node", exitCode(refused))
+	delete(o.found, chanceFact)
 	return o.found, err
 }
 
