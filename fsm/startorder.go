@@ -47,7 +47,7 @@ func hasDependency(list []Dependency, group string) bool {
 // IsJob reports whether the template only runs its own command, once for each version.
 func (t *Template) IsJob() bool { return t.RunFirst != nil && t.RunFirst.OwnCommand }
 
-// checkJob refuses instances of a job: the run would be a second server beside the old one, on the same volumes.
+// checkJob refuses instances of a job: its run is the same program, and could not share their volumes.
 func checkJob(g *Group, t *Template) error {
 	if !t.IsJob() || (g.MaxSize == 0 && !g.EveryNode) {
 		return nil

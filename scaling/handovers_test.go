@@ -110,7 +110,6 @@ func (w *shardedWorld) wantBalanced(size int) {
 }
 
 func TestADeployHandsEachShardOverOnce(t *testing.T) {
-	tier.SkipWithRaceDetector(t)
 	for seed := range tier.Seeds(20, 20, 5000) {
 		rng := rand.New(rand.NewPCG(uint64(seed), 70))
 		size := 1 + rng.IntN(9)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
-	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
@@ -16,7 +15,6 @@ import (
 // In these tests the first version of the group is 2, and the first one deployed is 3.
 
 func TestRolloutKeepsItsBounds(t *testing.T) {
-	tier.SkipWithRaceDetector(t)
 	for _, k := range []struct {
 		size                  int
 		update                fsm.Update

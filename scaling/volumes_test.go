@@ -9,7 +9,6 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
-	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling"
 )
 
@@ -63,13 +62,18 @@ func TestVolumeRolloutDoesNotWaitIfNothingServes(t *testing.T) {
 	w.want("version", w.only().Version, 3)
 }
 
-// The node starts a job's run only after the server has left the volume, so the server must not wait for that run.
-func TestAServerOnAVolumeStopsWhenItBecomesAJob(t *testing.T) {
+func TestAJobGetsItsNodeAfterTheServerHasLeftTheVolume(t *testing.T) {
 	w := newVolumeWorld(t)
 	job := w.version(good)
 	job.Template.RunFirst = &fsm.RunSpec{OwnCommand: true}
 	w.must(t, job)
 	w.change(func(g *fsm.Group) { g.Version, g.MinSize, g.MaxSize, g.Desired = 0, 0, 0, 0 })
+
+	w.tick()
+	w.waitsFor("instance " + w.only().ID + " must leave the volumes first")
+	if r := w.lastRun(); r.State != fsm.RunPending {
+		t.Fatalf("beside the server, the run is %s, want pending", r.State)
+	}
 
 	w.run(time.Minute)
 	w.want("living instances", len(w.living()), 0)
@@ -346,7 +350,6 @@ func TestInstanceOutlastsItsOnlyNode(t *testing.T) {
 }
 
 func TestRolloutKeepsWhatOutlastsItsOnlyNode(t *testing.T) {
-	tier.SkipWithRaceDetector(t)
 	const size = 2
 	strategies := []fsm.Update{{}, {MaxUnavailable: 1}, {MaxSurge: new(0), MaxUnavailable: 2}, canarySteps, blueGreen}
 

@@ -137,6 +137,9 @@ func (m *Manager) mountedBy(row *fsm.Instance, t *fsm.Template) (ids []Identity,
 		return nil, errors.New("the launch is no longer wanted") // the agent is about to cancel it
 	}
 
+	if isOutdatedJob(s, row) {
+		return nil, errLasting{fmt.Errorf("group %s no longer wants %s", row.Group, row.Release())}
+	}
 	if err := s.CheckVolumesUsable(row.Group, row.Release()); err != nil {
 		if slices.ContainsFunc(s.MountedSets(row.Group, row.Release()), (*fsm.VolumeSet).IsFrozen) {
 			return nil, err
@@ -195,13 +198,18 @@ func (m *Manager) mayShare(launching *fsm.Instance, other string) bool {
 // it is the group's own program, so it counts as an instance when a server becomes a job or is rolled back from one.
 func isSharingRun(s *fsm.State, id string) bool {
 	r := s.RunByInstance(id)
-	if r == nil {
-		return false
-	}
-
-	isJob := r.First && r.OwnCommand
-	return !isJob
+	return r != nil && !isJob(r)
 }
+
+// isOutdatedJob reports whether a launch is a job's run whose group has moved to another version. If that run waited
+// behind the group's server, it would start on the data whenever the server stops.
+func isOutdatedJob(s *fsm.State, launching *fsm.Instance) bool {
+	r := s.RunByInstance(launching.ID)
+	g, exists := s.Groups.Get(launching.Group)
+	return r != nil && isJob(r) && exists && !g.Release().SameVersion(r.Release)
+}
+
+func isJob(r *fsm.Run) bool { return r.First && r.OwnCommand }
 
 // mount records the drivers in the markers, and opens the directories to the instance.
 func (m *Manager) mount(group string, ids []Identity, t *fsm.Template, drivers []string) (mounts driver.Mounts, err error) {

@@ -147,6 +147,23 @@ func TestAJobWaitsForTheServerThatItReplaces(t *testing.T) {
 	})
 }
 
+func TestAJobThatIsRolledBackWhileItWaitsNeverStarts(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.launch("server")
+		w.startJob("job")
+		w.Must(fsm.RollBackGroup{Group: "db"})
+		w.end("server")
+		w.sweep()
+
+		w.wantNoLaunch("job")
+		r, err := w.State().LookupRun("db", 1)
+		must(t, err)
+		if r.State != fsm.RunCanceled {
+			t.Errorf("the run is %s (%s), want canceled", r.State, r.Reason)
+		}
+	})
+}
+
 func TestARollbackToAServerWaitsForTheJob(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.launch("i1")

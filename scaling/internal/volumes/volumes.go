@@ -100,7 +100,7 @@ func (v *Volumes) Wait() string {
 }
 
 // RunWait says what a pending run has to wait for, or returns "". Beyond the reasons of [Volumes.Wait], a run waits for the
-// whole restore of a dump, and for a move that is in its waiting phase.
+// whole restore of a dump, for a move that is in its waiting phase, and for the server that a job replaces.
 func (v *Volumes) RunWait() string {
 	if v.Exist() && v.Set.Loading != "" {
 		return "its volumes await the dump of backup " + v.Set.Loading
@@ -108,7 +108,24 @@ func (v *Volumes) RunWait() string {
 	if to := v.MovingTo(fsm.MoveWaiting); to != "" {
 		return "its volumes are moving to node " + to
 	}
-	return v.Wait()
+	return cmp.Or(v.Wait(), v.serverWait())
+}
+
+// serverWait names an instance that is still on the volumes of a group that has become a job, or returns "". The node
+// keeps the two apart in any case. The planner waits too, because a pending run has no timeout yet and can be canceled.
+func (v *Volumes) serverWait() string {
+	s, release := v.ledger.State, v.group.Release()
+	if t := v.ledger.Template(release); !v.Exist() || t == nil || !t.IsJob() {
+		return ""
+	}
+
+	for _, i := range v.ledger.Instances[v.group.Name] {
+		mayOverlap := s.MayOverlap(release) && s.MayOverlap(i.Release())
+		if !i.State.Terminal() && s.UsesVolumes(i) && !mayOverlap {
+			return fmt.Sprintf("instance %s must leave the volumes first", i.ID)
+		}
+	}
+	return ""
 }
 
 // DumpWait says which dump of a backup must be loaded before the group launches an instance, or returns "".
