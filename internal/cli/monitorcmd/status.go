@@ -128,7 +128,7 @@ func showStatus(out *output.Printer, w io.Writer, st *client.Status, obstacle st
 	}
 	_, _ = output.Printf(&b, "\ncluster    %s, %s\n", leader, voters)
 	s := st.Sessions
-	_, _ = output.Printf(&b, "sessions   %d sticky (%d orphaned), %d shared\n\n", s.Sticky, s.Orphaned, s.Shared)
+	_, _ = output.Printf(&b, "sessions   %d sticky (%d orphaned), %d with data\n\n", s.Sticky, s.Orphaned, s.Shared)
 	if _, err := io.WriteString(w, b.String()); err != nil {
 		return err
 	}
