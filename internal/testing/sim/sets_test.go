@@ -16,7 +16,7 @@ func TestSets(t *testing.T) {
 	var sum sim.Stats
 	for k := range max(2, simSeeds()/6) {
 		seed, load := *firstSeed+k, 2*time.Minute
-		if k < 2 { // these are the seeds of CI
+		if seed <= 2 { // these are the seeds of CI
 			load = 75 * time.Second
 		}
 

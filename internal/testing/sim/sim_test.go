@@ -107,9 +107,9 @@ func TestRollouts(t *testing.T) {
 	losses := simSeeds()
 	faults := []sim.FaultKind{sim.KillLeader, sim.KillLeader, sim.KillLeader, sim.IsolateLeader, sim.PowerNode, sim.NewVersion, sim.NewVersion, sim.NewVersion}
 	var sum sim.Stats
-	for seed := 1; sum.LossesInRollouts < losses; seed++ {
+	for seed := *firstSeed; sum.LossesInRollouts < losses; seed++ {
 		r := simulate(t, sim.Options{Seed: uint64(seed), Faults: faults, Clients: 1, Load: 2 * time.Minute, Migrations: seed%4 != 0, Stages: seed%3 != 0})
-		if sum.Add(r.Stats); len(r.Violations) > 0 || seed > losses {
+		if sum.Add(r.Stats); len(r.Violations) > 0 || seed >= *firstSeed+losses {
 			t.Fatalf("seed %d, %d losses: %s\nsee %s", seed, sum.LossesInRollouts, strings.Join(r.Violations, "\n"), dump(t, r))
 		}
 	}

@@ -13,11 +13,12 @@ func TestVolumes(t *testing.T) {
 	onlyInSim(t)
 
 	var sum sim.Stats
-	for seed := range max(2, simSeeds()/6) {
-		r := simulate(t, sim.Options{Seed: uint64(seed + 1), Clients: sim.NoClients, Load: 2 * time.Minute, Volumes: true})
+	for k := range max(2, simSeeds()/6) {
+		seed := *firstSeed + k
+		r := simulate(t, sim.Options{Seed: uint64(seed), Clients: sim.NoClients, Load: 2 * time.Minute, Volumes: true})
 		sum.Add(r.Stats)
 		if len(r.Violations) > 0 {
-			t.Errorf("seed %d: %s\nsee %s", seed+1, strings.Join(r.Violations, "\n"), dump(t, r))
+			t.Errorf("seed %d: %s\nsee %s", seed, strings.Join(r.Violations, "\n"), dump(t, r))
 		}
 	}
 	reportVolumes(t, sum.Volumes)

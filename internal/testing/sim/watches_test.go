@@ -18,10 +18,11 @@ func TestRolloutsAreWatched(t *testing.T) {
 	const convergeWithin = 10 * time.Minute
 
 	var sum sim.Stats
-	for seed := 1; sum.WatchRollbacks < rollbacks || seed <= simSeeds()/4; seed++ {
+	for runs := 1; sum.WatchRollbacks < rollbacks || runs <= simSeeds()/4; runs++ {
+		seed := *firstSeed + runs - 1
 		r := simulate(t, sim.Options{Seed: uint64(seed), Faults: faults, Clients: 1, Load: 2 * time.Minute, Leaks: true, ConvergeWithin: convergeWithin})
 		sum.Add(r.Stats)
-		if len(r.Violations) > 0 || (seed >= maxSeeds && sum.WatchRollbacks < rollbacks) {
+		if len(r.Violations) > 0 || (runs >= maxSeeds && sum.WatchRollbacks < rollbacks) {
 			t.Fatalf("seed %d, %d rollbacks: %s\nsee %s", seed, sum.WatchRollbacks, strings.Join(r.Violations, "\n"), dump(t, r))
 		}
 	}
