@@ -38,8 +38,6 @@ export CGO_ENABLED := 0
 # The race detector would wait a second at each program's end, and would map its own memory
 # anew, in small pages, for each large allocation. It finds the same races either way.
 export GORACE ?= atexit_sleep_ms=0 clear_shadow_mmap_threshold=1073741824 no_huge_pages_for_shadow=0
-# Under the detector, inlining makes our own packages much slower to compile, and hardly faster to run.
-RACE := -race '-gcflags=github.com/pacelinehq/paceline/...=-dwarf=false -l'
 # The readers of untrusted input: package and target.
 FUZZ    ?= routing/http1:FuzzRequest routing/http1:FuzzResponse routing/http1:FuzzChunked \
            internal/input/loadcsv:FuzzRead internal/input/loadcsv:FuzzNumber internal/input/loadcsv:FuzzTime \
@@ -160,7 +158,7 @@ help: ## Show this list
 ##@ More tests (.ci/run runs what a change must pass)
 
 race: bin/testsum ## Run the in-process tests with the race detector; needs a C compiler
-	@$(TEST) $(JOBS) $(RACE) $(ARGS) $(RACE_PKGS)
+	@$(TEST) $(JOBS) -race $(ARGS) $(RACE_PKGS)
 
 test-packages: bin/testsum ## Run the in-process tests without the race detector; ARGS selects tests
 	@$(TEST) $(JOBS) -skip '$(MUTATIONS)' $(ARGS) $(OTHER_PKGS)
