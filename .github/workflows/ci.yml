@@ -37,7 +37,7 @@ jobs:
           ${{ fromJSON(github.event_name == 'schedule'
           && '["nightly-packages", "nightly-mutations", "nightly-models", "nightly-race", "nightly-fuzz", "nightly-platforms", "nightly-sim",
           "nightly-sim-seeds", "nightly-sim-deploys", "nightly-sim-crons", "nightly-sim-elections", "nightly-sim-repairs", "nightly-sim-reshards", "nightly-sim-pools", "nightly-e2e",
-          "nightly-upgrades", "nightly-apps", "nightly-restores", "nightly-restores-stopped",
+          "nightly-compose", "nightly-crowds", "nightly-transfers", "nightly-upgrades", "nightly-apps", "nightly-restores", "nightly-restores-stopped",
           "nightly-replicated", "nightly-failovers", "nightly-freezes", "nightly-sentinel", "nightly-browser", "nightly-measure", "nightly-soak", "nightly-events", "nightly-systems"]'
           || '["race", "lint sim compat", "e2e", "apps browser"]') }}
     steps:
