@@ -153,7 +153,7 @@ func (w *World) checkVolumeUsers(launch volumeLaunch) {
 	for _, m := range w.allMachines() {
 		for _, id := range m.usersOf(w.volumes.directories...) {
 			other, isRecorded := w.volumes.launches[id]
-			mayShare := other.mount == launch.mount && (other.isRun || launch.isRun)
+			mayShare := other.mount.Dir == launch.mount.Dir && (other.isRun || launch.isRun)
 			if isRecorded && other.id == launch.id && !mayShare {
 				w.violate("volume has one user", "%s is launched while %s runs", launch, other)
 			}
