@@ -13,6 +13,9 @@ import (
 // UplinkOf returns the port of a bridge that leads out of the machine.
 var UplinkOf = uplinkOf
 
+// CreateNetwork creates a network for host names.
+var CreateNetwork = (*Driver).createNetwork
+
 // ContainerName is what the engine calls the container of an instance.
 func ContainerName(d *Driver, id string) string { return d.newContainer(id).name }
 

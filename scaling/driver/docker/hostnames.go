@@ -126,14 +126,19 @@ func (d *Driver) buildNetwork(ctx context.Context, key string) ([]string, error)
 
 // createNetwork makes a bridge that leads nowhere: the machine has no address on it, and routes nothing from it.
 func (d *Driver) createNetwork(ctx context.Context, name string) (err error) {
-	for range createRetries { // another node on this engine may take the same subnet
+	// Another node on this engine may take the same subnet. While the engine creates or removes that network, it holds
+	// the subnet without listing it. So no subnet is tried twice.
+	var tried []netip.Prefix
+	for range createRetries {
 		err = d.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
 			all, err := api.NetworkList(ctx, client.NetworkListOptions{})
 			if err != nil {
 				return err
 			}
 
-			subnet := freeSubnet(name, all.Items)
+			subnet := freeSubnet(name, all.Items, tried)
+			tried = append(tried, subnet)
+
 			upper := subnet.Addr().As4()
 			upper[2]++
 			_, err = api.NetworkCreate(ctx, name, client.NetworkCreateOptions{
@@ -152,8 +157,8 @@ func (d *Driver) createNetwork(ctx context.Context, name string) (err error) {
 	return err
 }
 
-// freeSubnet returns a subnet that no network overlaps. If there is none, the engine refuses the one that it returns.
-func freeSubnet(name string, networks []network.Summary) (subnet netip.Prefix) {
+// freeSubnet returns an untried subnet that no network overlaps. If there is none, the engine refuses the one that it returns.
+func freeSubnet(name string, networks []network.Summary, tried []netip.Prefix) (subnet netip.Prefix) {
 	overlaps := func(n network.Summary) bool {
 		return slices.ContainsFunc(n.IPAM.Config, func(c network.IPAMConfig) bool { return c.Subnet.Overlaps(subnet) })
 	}
@@ -161,7 +166,7 @@ func freeSubnet(name string, networks []network.Summary) (subnet netip.Prefix) {
 	for step := range uint32(subnets) {
 		k := (crc32.ChecksumIEEE([]byte(name)) + step) % subnets
 		subnet = netip.PrefixFrom(netip.AddrFrom4([4]byte{198, byte(18 + k/128), byte(k % 128 * 2), 0}), subnetBits)
-		if !slices.ContainsFunc(networks, overlaps) {
+		if !slices.Contains(tried, subnet) && !slices.ContainsFunc(networks, overlaps) {
 			break
 		}
 	}

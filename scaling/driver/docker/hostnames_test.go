@@ -4,12 +4,19 @@ package docker_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"io"
+	"net/http"
 	"os"
+	"sync/atomic"
 	"testing"
+
+	"github.com/moby/moby/api/types/network"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/driver/docker"
 )
 
 // brokenNames has a directory that cannot exist. Only the instance "member" depends on them.
@@ -43,4 +50,27 @@ func TestOnlyProjectsDependOnHostNames(t *testing.T) {
 	}
 
 	n.run(t, app("linked", ""))
+}
+
+func TestASubnetThatIsHeldButNotListedIsAvoided(t *testing.T) {
+	var held atomic.Value // the first subnet that is asked for
+	n := openAt(t, standIn(t, oldestAPI, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/networks/create" {
+			_, _ = io.WriteString(w, "[]")
+			return
+		}
+
+		var request network.CreateRequest
+		_ = json.NewDecoder(r.Body).Decode(&request)
+		subnet := request.IPAM.Config[0].Subnet
+		held.CompareAndSwap(nil, subnet)
+		if subnet == held.Load() {
+			w.WriteHeader(http.StatusForbidden)
+			_, _ = io.WriteString(w, `{"message":"Pool overlaps with other one on this address space"}`)
+			return
+		}
+		_, _ = io.WriteString(w, "{}")
+	}))
+
+	must(t, docker.CreateNetwork(n.Driver, t.Context(), "shop"))
 }
