@@ -22,6 +22,22 @@ func beInstance() bool {
 		fmt.Println("no configuration")
 		os.Exit(4)
 	}
+	s := &http.Server{Addr: os.Getenv("PACELINE_ADDRESS") + ":" + os.Getenv("PORT"), Handler: instanceHandler(), ReadHeaderTimeout: time.Second}
+	term := make(chan os.Signal, 1)
+	signal.Notify(term, syscall.SIGTERM)
+	go func() {
+		select {
+		case <-term:
+		case <-time.After(2 * time.Minute):
+		}
+		_ = s.Close()
+	}()
+	_ = s.ListenAndServe()
+	return true
+}
+
+// instanceHandler has a path for each kind of response to a health check.
+func instanceHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/healthz", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("/moved", func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/broken", http.StatusFound) })
@@ -36,18 +52,7 @@ func beInstance() bool {
 		fmt.Println("somebody read all of it")
 		os.Exit(5)
 	})
-	s := &http.Server{Addr: os.Getenv("PACELINE_ADDRESS") + ":" + os.Getenv("PORT"), Handler: mux, ReadHeaderTimeout: time.Second}
-	term := make(chan os.Signal, 1)
-	signal.Notify(term, syscall.SIGTERM)
-	go func() {
-		select {
-		case <-term:
-		case <-time.After(2 * time.Minute):
-		}
-		_ = s.Close()
-	}()
-	_ = s.ListenAndServe()
-	return true
+	return mux
 }
 
 var errSick = errors.New("sick")

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -197,6 +198,12 @@ func refusingPort(t *testing.T) int {
 
 func TestHealthChecksAsTheyAre(t *testing.T) {
 	port := refusingPort(t)
+
+	// A check that must fail has a short grace period, within which a busy machine may not have started the instance.
+	server := httptest.NewServer(instanceHandler())
+	t.Cleanup(server.Close)
+	listening := server.Listener.Addr().(*net.TCPAddr).Port
+
 	for _, k := range []struct {
 		name   string
 		check  fsm.HealthCheck
@@ -208,8 +215,8 @@ func TestHealthChecksAsTheyAre(t *testing.T) {
 		{"tcp", fsm.HealthCheck{Type: fsm.CheckTCP}, ""},
 		{"exec", fsm.HealthCheck{Type: fsm.CheckExec, Command: []string{"/bin/true"}}, ""},
 		{"rise", fsm.HealthCheck{Type: fsm.CheckTCP, Rise: 3}, ""},
-		{"http with an error", fsm.HealthCheck{Type: fsm.CheckHTTP, Path: "/broken"}, "returned 418 I'm a teapot"},
-		{"http that is slow", fsm.HealthCheck{Type: fsm.CheckHTTP, Path: "/slow", Timeout: fsm.Duration(50 * time.Millisecond)}, "timed out"},
+		{"http with an error", fsm.HealthCheck{Type: fsm.CheckHTTP, Path: "/broken", Port: listening}, "returned 418 I'm a teapot"},
+		{"http that is slow", fsm.HealthCheck{Type: fsm.CheckHTTP, Path: "/slow", Port: listening, Timeout: fsm.Duration(50 * time.Millisecond)}, "timed out"},
 		{"http on another port", fsm.HealthCheck{Type: fsm.CheckHTTP, Path: "/healthz", Port: port}, "connection refused"},
 		{"tcp on another port", fsm.HealthCheck{Type: fsm.CheckTCP, Port: port}, "connection refused"},
 		{"exec that fails", fsm.HealthCheck{Type: fsm.CheckExec, Command: []string{"/bin/false"}}, "failed: exit status 1"},
