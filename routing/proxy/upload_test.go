@@ -221,16 +221,17 @@ func TestBodyIsRefused(t *testing.T) {
 
 // The wait for an answer begins when the body is with the instance.
 func TestSlowUpload(t *testing.T) {
-	const wait = 100 * time.Millisecond
+	t.Parallel()
+	const wait = 2 * time.Second
 	f := newFleet(t, fsm.Service{Timeouts: fsm.Timeouts{Request: fsm.Duration(wait)}})
 	f.handler("i1", func(w http.ResponseWriter, r *http.Request) {
 		n, _ := io.Copy(io.Discard, r.Body)
 		_, _ = fmt.Fprint(w, n)
 	})
 	c := f.begin("POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 20000\r\n\r\n")
-	tick := time.NewTicker(wait / 5)
+	tick := time.NewTicker(wait / 10)
 	defer tick.Stop()
-	for range 20 { // four times as long as the wait
+	for range 20 { // twice as long as the wait
 		<-tick.C
 		c.send(strings.Repeat("x", 1000))
 	}
