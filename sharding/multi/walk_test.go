@@ -1,6 +1,7 @@
 package multi_test
 
 import (
+	"flag"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,12 +13,15 @@ import (
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
+var firstSeed = flag.Uint64("seed", 0, "the first seed of TestWalks")
+
 // TestWalks takes the copies of a shard at random through crashes, late, lost and repeated messages, lost disks and moves. After
 // each rest all must have the same, and the latest write that a client was told of.
 func TestWalks(t *testing.T) {
 	walks := tier.Seeds(500, 500, 1_000_000)
 	var writes, forgotten, joins, crashes, cleaned int
-	for seed := range uint64(walks) {
+	for k := range uint64(walks) {
+		seed := *firstSeed + k
 		w := walk(seed, false)
 		if w.err != nil {
 			trace := walk(seed, true).trace

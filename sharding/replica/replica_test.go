@@ -1,6 +1,7 @@
 package replica_test
 
 import (
+	"flag"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -33,11 +34,14 @@ func TestStories(t *testing.T) {
 	}
 }
 
+var firstSeed = flag.Uint64("seed", 0, "the first seed of TestWalks")
+
 // TestWalks takes random steps. Each fourth walk ends in a calm, in which all must settle.
 func TestWalks(t *testing.T) {
 	walks := tier.Seeds(600, 600, 1_000_000)
 	var sum world
-	for seed := range uint64(walks) {
+	for k := range uint64(walks) {
+		seed := *firstSeed + k
 		w, u, steps := walk(seed, 300)
 		if w.err == nil && seed%4 == 0 && !w.over {
 			steps = append(steps, step{op: rest})

@@ -56,6 +56,7 @@ type world struct {
 	trace   []string
 	counts  struct{ writes, reads, joins, deleted, crashes, splits, outranked, blamed int }
 	stale   staleCounts
+	rowsOf  map[*fsm.State][]fsm.Replicas // a cache, because every step reads the rows
 }
 
 // node is a process with its disk.
@@ -157,7 +158,7 @@ type request struct {
 type setup struct{ min, replicas, shards int }
 
 func newWorld(u setup) *world {
-	w := &world{min: u.min, term: 1, machine: fsm.NewMachine(), ghosts: map[written]*ghost{}, told: map[string]*ghost{}}
+	w := &world{min: u.min, term: 1, machine: fsm.NewMachine(), ghosts: map[written]*ghost{}, told: map[string]*ghost{}, rowsOf: map[*fsm.State][]fsm.Replicas{}}
 	w.do(fsm.InitCluster{ID: "c"})
 	w.do(fsm.RaiseLevel{To: fsm.NewestLevel})
 	w.do(fsm.RecordLeader{Node: "n0", Term: w.term})
@@ -207,9 +208,13 @@ func (w *world) do(cmd fsm.Command) error {
 	return out[0].Errs[0]
 }
 
-// shards returns the shards that have keys.
+// shards returns the shards that have keys. The caller must not change them.
 func (w *world) shards(s *fsm.State) []fsm.Replicas {
-	rows := s.ReplicasOf("k")
+	rows, isCached := w.rowsOf[s]
+	if !isCached {
+		rows = s.ReplicasOf("k")
+		w.rowsOf[s] = rows
+	}
 	return rows[:len(rows)/leastShards]
 }
 
