@@ -24,6 +24,8 @@ RACE_PKGS   = $(filter $(shell grep -rlE --include='*.go' '$(RACE_MARKS)' . | se
 except      = $(filter-out $(1:.%=github.com/pacelinehq/paceline%),$(shell $(GO) list $(PKGS)))
 # The tests that call fsmtest.CheckRules.
 MUTATIONS := ^Test(Capacity|Overlap|Pull|Restore|Rollout|RunFirst|Service|Turn|Watch)?Rules$$
+# What "make test-packages" and "make models" leave out. SKIP adds a pattern.
+LEFT_OUT   = $(MUTATIONS)$(if $(SKIP),|$(SKIP))
 # Many tests mostly wait. With only two packages at a time, one of two cores would wait with them.
 JOBS    ?= $(shell [ "$$(getconf _NPROCESSORS_ONLN)" -le 2 ] && echo -p 3)
 # The tier of the targets beyond "make test", and the number of random runs if not the tier's; see docs/testing.md.
@@ -161,7 +163,7 @@ race: bin/testsum ## Run the in-process tests with the race detector; needs a C 
 	@$(TEST) $(JOBS) -race $(ARGS) $(RACE_PKGS)
 
 test-packages: bin/testsum ## Run the in-process tests without the race detector; ARGS selects tests
-	@$(TEST) $(JOBS) -skip '$(MUTATIONS)' $(ARGS) $(OTHER_PKGS)
+	@$(TEST) $(JOBS) -skip '$(LEFT_OUT)' $(ARGS) $(OTHER_PKGS)
 
 test-e2e: bin/testsum ## Test real processes under real faults; ARGS="-run Kill" selects
 	@$(TEST) -count=1 $(ARGS) ./e2e
@@ -211,7 +213,7 @@ nightly: ## Run the long forms, which take hours; PARTS=sim selects, SEEDS=20 sh
 	@.ci/run $(or $(PARTS:%=nightly-%),nightly)
 
 models: bin/testsum ## Walk through the models of replication a million times; SEEDS=1000 for fewer
-	@$(call testsum,nightly,$(SEEDS)) -timeout 24h -skip '$(MUTATIONS)' $(MODEL_PKGS)
+	@$(call testsum,nightly,$(SEEDS)) -timeout 24h -skip '$(LEFT_OUT)' $(MODEL_PKGS)
 
 mutations: bin/testsum ## Take each rule out of the planners and of replication, and expect their tests to fail
 	@$(call testsum,nightly) -timeout 6h -run '$(MUTATIONS)' $(sort $(dir $(shell grep -rl --include='*_test.go' fsmtest.CheckRules .)))
