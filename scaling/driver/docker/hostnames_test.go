@@ -53,7 +53,7 @@ func TestOnlyProjectsDependOnHostNames(t *testing.T) {
 }
 
 func TestASubnetThatIsHeldButNotListedIsAvoided(t *testing.T) {
-	var held atomic.Value // the first subnet that is asked for
+	var first, second atomic.Value // the engine holds the first two subnets that it is asked for
 	n := openAt(t, standIn(t, oldestAPI, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/networks/create" {
 			_, _ = io.WriteString(w, "[]")
@@ -63,11 +63,13 @@ func TestASubnetThatIsHeldButNotListedIsAvoided(t *testing.T) {
 		var request network.CreateRequest
 		_ = json.NewDecoder(r.Body).Decode(&request)
 		subnet := request.IPAM.Config[0].Subnet
-		held.CompareAndSwap(nil, subnet)
-		if subnet == held.Load() {
-			w.WriteHeader(http.StatusForbidden)
-			_, _ = io.WriteString(w, `{"message":"Pool overlaps with other one on this address space"}`)
-			return
+		for _, held := range []*atomic.Value{&first, &second} {
+			held.CompareAndSwap(nil, subnet)
+			if subnet == held.Load() {
+				w.WriteHeader(http.StatusForbidden)
+				_, _ = io.WriteString(w, `{"message":"Pool overlaps with other one on this address space"}`)
+				return
+			}
 		}
 		_, _ = io.WriteString(w, "{}")
 	}))
