@@ -106,7 +106,9 @@ func leadersDiskIsSlow(t *testing.T) {
 	failAtMost := s.visitors(s.nodes...)
 
 	slow := about(victim.name, "disk_slow", "disk_stalled")
-	s.hasCauses(slow)
+	// If the victim stands for election, it applies nothing while it syncs its vote. Status reports that before it has
+	// enough probes to call the disk slow.
+	s.hasCauses(slow, about(victim.name, "log_not_applied"))
 	heal := victim.slowSyncs(1500 * time.Millisecond)
 	s.names(slow, others...)
 	mustPut(t, s.client(others...), "written", "during the fault")
@@ -426,6 +428,7 @@ func instanceForks(t *testing.T) {
 	s.deployWeb()
 	s.begin(s.nodes[0])
 
+	s.hasCauses(about("web", "group_degraded")) // until the replacement is healthy
 	victim := s.injure("fork")
 	s.await(time.Minute, "its replacement", s.replaces(victim))
 	s.await(time.Minute, "the end of its children", func() error {
