@@ -25,6 +25,7 @@ except      = $(filter-out $(1:.%=github.com/pacelinehq/paceline%),$(shell $(GO)
 # The tests that call fsmtest.CheckRules.
 MUTATIONS := ^Test(Capacity|Overlap|Pull|Restore|Rollout|RunFirst|Service|Turn|Watch)?Rules$$
 # What "make test-packages" and "make models" leave out. SKIP adds a pattern.
+SKIP      :=
 LEFT_OUT   = $(MUTATIONS)$(if $(SKIP),|$(SKIP))
 # Many tests mostly wait. With only two packages at a time, one of two cores would wait with them.
 JOBS    ?= $(shell [ "$$(getconf _NPROCESSORS_ONLN)" -le 2 ] && echo -p 3)
@@ -213,7 +214,7 @@ nightly: ## Run the long forms, which take hours; PARTS=sim selects, SEEDS=20 sh
 	@.ci/run $(or $(PARTS:%=nightly-%),nightly)
 
 models: bin/testsum ## Walk through the models of replication a million times; SEEDS=1000 for fewer
-	@$(call testsum,nightly,$(SEEDS)) -timeout 24h -skip '$(LEFT_OUT)' $(MODEL_PKGS)
+	@$(call testsum,nightly,$(SEEDS)) -timeout 24h -skip '$(LEFT_OUT)' $(ARGS) $(MODEL_PKGS)
 
 mutations: bin/testsum ## Take each rule out of the planners and of replication, and expect their tests to fail
 	@$(call testsum,nightly) -timeout 6h -run '$(MUTATIONS)' $(sort $(dir $(shell grep -rl --include='*_test.go' fsmtest.CheckRules .)))
