@@ -37,7 +37,7 @@ jobs:
           ${{ fromJSON(github.event_name == 'schedule'
           && '["nightly-packages", "nightly-rollouts", "nightly-fleets", "nightly-mutations", "nightly-models", "nightly-race", "nightly-fuzz", "nightly-platforms", "nightly-sim",
           "nightly-sim-seeds", "nightly-sim-deploys", "nightly-sim-crons", "nightly-sim-elections", "nightly-sim-repairs", "nightly-sim-reshards", "nightly-sim-pools", "nightly-e2e",
-          "nightly-compose", "nightly-crowds", "nightly-transfers", "nightly-upgrades", "nightly-apps", "nightly-compose-files", "nightly-shop", "nightly-restores", "nightly-restores-stopped",
+          "nightly-health", "nightly-demos", "nightly-compose", "nightly-crowds", "nightly-transfers", "nightly-upgrades", "nightly-apps", "nightly-compose-files", "nightly-shop", "nightly-restores", "nightly-restores-stopped",
           "nightly-replicated", "nightly-failovers", "nightly-freezes", "nightly-sentinel", "nightly-browser", "nightly-measure", "nightly-soak", "nightly-events", "nightly-systems"]'
           || '["race", "lint sim compat", "e2e", "apps browser"]') }}
     steps:
