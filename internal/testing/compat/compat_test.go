@@ -138,7 +138,7 @@ func TestSurfacePlanted(t *testing.T) {
 		{`"max-voters"`, `"voters"`, "environment: agent: PACELINE_MAX_VOTERS"},
 		{`"PACELINE_GROUP`, `"PACELINE_TEAM`, "environment: instance: PACELINE_GROUP"},
 		{`"template.created"`, `"template.added"`, "events: template: created"},
-		{`ExitNotFound = 4`, `ExitNotFound = 8`, "exit-codes: group get missing: 4"},
+		{`NotFound = 4`, `NotFound = 8`, "exit-codes: group get missing: 4"},
 		{`json:"dataBytes"`, `json:"bytes"`, "http: GET /v1/groups/{group}/sessions 200 .: dataBytes:integer"},
 		{`json:"dataBytes"`, `json:"bytes"`, "output: session stats web | .: dataBytes"},
 		{`/undrain"`, `/resume"`, "http: POST /v1/nodes/{node}/undrain: id=undrain-node"},
