@@ -146,7 +146,7 @@ func TestParseKey(t *testing.T) {
 	swapped := []byte(text)
 	swapped[10], swapped[11] = swapped[11], swapped[10]
 	if swapped[10] == swapped[11] {
-		swapped[10] = "01"[swapped[10]&1]
+		swapped[10] = "10"[swapped[10]&1] // differs, also from a 0 or a 1
 	}
 	for _, bad := range []string{"", "plk1-", text[:len(text)-1], text + "0", text[5:], strings.ToUpper(text), string(swapped)} {
 		_, err := peer.ParseKey(bad)
