@@ -248,14 +248,8 @@ func (s *Store) round(ctx context.Context, st *fsm.State, k *fsm.Keyspace, list 
 		s.ask(ctx, list[0].node, list, out)
 		return
 	}
-	nodes := map[string][]int{}
-	for i, r := range list {
-		if out[i].err == errWaits {
-			nodes[r.node] = append(nodes[r.node], i)
-		}
-	}
 	var wg sync.WaitGroup
-	for node, places := range nodes {
+	for node, places := range placesByNode(list, out) {
 		wg.Go(func() {
 			part := make([]*request, len(places))
 			for n, i := range places {
@@ -269,6 +263,26 @@ func (s *Store) round(ctx context.Context, st *fsm.State, k *fsm.Keyspace, list 
 		})
 	}
 	wg.Wait()
+}
+
+// placesByNode returns the places of the waiting requests that each node gets. All requests for a shard follow the first
+// one, and so keep their order if this node has gained or lost the shard while they were being addressed.
+func placesByNode(list []*request, out []reply) map[string][]int {
+	places := map[string][]int{}
+	nodeOf := map[replica.ID]string{}
+	for i, r := range list {
+		if !out[i].waits() {
+			continue
+		}
+
+		node, isChosen := nodeOf[r.id]
+		if !isChosen {
+			node = r.node
+			nodeOf[r.id] = node
+		}
+		places[node] = append(places[node], i)
+	}
+	return places
 }
 
 // address writes on a request which shard it is for, and returns the node that should lead that. If all replicas take
