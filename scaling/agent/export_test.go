@@ -32,6 +32,9 @@ func NewOverload(check func(context.Context) (int, error), seen Activity) func(c
 	return o.explainsTimeout
 }
 
+// RedialIfLate is how checks connect.
+var RedialIfLate = redialIfLate
+
 // NewTCPCheck returns the tcp check of an instance. It returns when its connection is closed, as that is by the next check.
 func NewTCPCheck(st driver.Status, c fsm.HealthCheck, proxied bool) func(context.Context) (int, error) {
 	p := newProber()

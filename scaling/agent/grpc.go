@@ -52,7 +52,7 @@ func newGRPCClient() *http.Client {
 	return &http.Client{
 		Transport: &http.Transport{
 			Proxy: nil, Protocols: protocols, DisableKeepAlives: true, DisableCompression: true,
-			MaxResponseHeaderBytes: maxProbeHeader,
+			DialContext: dialInstance, MaxResponseHeaderBytes: maxProbeHeader,
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}

@@ -67,7 +67,7 @@ func checkRequest(ctx context.Context, addr string, c fsm.HealthCheck) (*http.Re
 
 // checkTransport returns a transport for one check, because the TLS server name is a setting of the transport.
 func checkTransport(c fsm.HealthCheck) *http.Transport {
-	t := &http.Transport{DisableKeepAlives: true, DisableCompression: true, MaxResponseHeaderBytes: maxProbeHeader}
+	t := &http.Transport{DialContext: dialInstance, DisableKeepAlives: true, DisableCompression: true, MaxResponseHeaderBytes: maxProbeHeader}
 	if c.HTTPS {
 		host := url.URL{Host: c.Host}
 		t.TLSClientConfig = &tls.Config{ServerName: host.Hostname(), InsecureSkipVerify: true} //nolint:gosec // no certificate names an instance's address

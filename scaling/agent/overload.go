@@ -113,6 +113,7 @@ func (o *overload) beginLateCheck(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, lateCheckLimit)
 		defer cancel()
 
+		ctx = context.WithValue(ctx, lateCheckKey{}, true)
 		if _, err := o.check(ctx); err == nil {
 			o.latePassedAt.Store(new(time.Now()))
 		}

@@ -35,10 +35,9 @@ type prober struct {
 	// that hang elsewhere must not hold up the checks of this node's own.
 	questions chan struct{}
 	// late are the slots of checks that go on beyond their timeout.
-	late   chan struct{}
-	h2c    *http.Client
-	dialer net.Dialer
-	mysql  mysqlprobe.Prober
+	late  chan struct{}
+	h2c   *http.Client
+	mysql mysqlprobe.Prober
 	// shortage is the newest that has kept a check from running; nil for none.
 	shortage atomic.Pointer[seenShortage]
 }
@@ -217,7 +216,7 @@ func portName(st driver.Status, c fsm.HealthCheck) string {
 
 // tcp connects. If proxied, the other side must then send something, or keep the connection for a moment.
 func (p *prober) tcp(ctx context.Context, addr string, check fsm.HealthCheck, proxied bool) error {
-	c, err := p.dialer.DialContext(ctx, "tcp", addr)
+	c, err := dialInstance(ctx, "tcp", addr)
 	if err != nil {
 		return brief(ctx, err)
 	}

@@ -1,0 +1,45 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"net"
+	"time"
+)
+
+// A full accept queue drops new connections, and the kernel repeats them after a second at first, and after a minute
+// in the end. Clients take each free place long before that. So a late check first makes many short attempts.
+const (
+	shortDialTimeout = 50 * time.Millisecond
+	// maxShortDials last until the next late check may begin, so that they do not add up while an instance hangs.
+	maxShortDials = int(lateCheckEvery / shortDialTimeout)
+)
+
+// lateCheckKey marks the context of a late check. An HTTP transport passes nothing else from a request to its dialer.
+type lateCheckKey struct{}
+
+// dialInstance opens the connection of a check.
+func dialInstance(ctx context.Context, network, addr string) (net.Conn, error) {
+	return redialIfLate(ctx, func(ctx context.Context) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	})
+}
+
+// redialIfLate dials once, after the short attempts of a late check. That last attempt also reaches a distant instance.
+func redialIfLate(ctx context.Context, dial func(context.Context) (net.Conn, error)) (net.Conn, error) {
+	if ctx.Value(lateCheckKey{}) == nil {
+		return dial(ctx)
+	}
+
+	for range maxShortDials {
+		attempt, cancel := context.WithTimeout(ctx, jitter(shortDialTimeout))
+		conn, err := dial(attempt)
+		cancel()
+
+		failure, ofNetwork := errors.AsType[net.Error](err)
+		if !ofNetwork || !failure.Timeout() {
+			return conn, err
+		}
+	}
+	return dial(ctx)
+}
