@@ -151,6 +151,10 @@ main() {
     "${@:2}"
     exit
     ;;
+  --parts)
+    printf '%s\n' "${NIGHTLY[@]}"
+    exit
+    ;;
   '') set -- ${ROUNDS[*]} ;;
   nightly) set -- "${NIGHTLY[@]}" ;;
   esac

@@ -15,12 +15,16 @@ jobs:
   check:
     runs-on: ubuntu-latest
     timeout-minutes: 20
+    outputs:
+      nightly: ${{ steps.parts.outputs.nightly }}
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
         with:
           go-version-file: go.mod
       - run: .ci/run check test
+      - id: parts
+        run: echo "nightly=$(.ci/run --parts | jq -Rnc '[inputs]')" >>"$GITHUB_OUTPUT"
 
   stages:
     needs: check
@@ -35,10 +39,7 @@ jobs:
       matrix:
         stages: >-
           ${{ fromJSON(github.event_name == 'schedule'
-          && '["nightly-packages", "nightly-rollouts", "nightly-fleets", "nightly-mutations", "nightly-models", "nightly-race", "nightly-fuzz", "nightly-platforms", "nightly-sim",
-          "nightly-sim-seeds", "nightly-sim-deploys", "nightly-sim-crons", "nightly-sim-elections", "nightly-sim-repairs", "nightly-sim-reshards", "nightly-sim-pools", "nightly-e2e",
-          "nightly-health", "nightly-demos", "nightly-compose", "nightly-crowds", "nightly-transfers", "nightly-upgrades", "nightly-apps", "nightly-compose-files", "nightly-shop", "nightly-restores", "nightly-restores-stopped",
-          "nightly-replicated", "nightly-failovers", "nightly-freezes", "nightly-sentinel", "nightly-browser", "nightly-measure", "nightly-soak", "nightly-events", "nightly-systems"]'
+          && needs.check.outputs.nightly
           || '["race", "lint sim compat", "e2e", "apps browser"]') }}
     steps:
       - uses: actions/checkout@v4
