@@ -24,7 +24,8 @@ jobs:
           go-version-file: go.mod
       - run: .ci/run check test
       - id: parts
-        run: echo "nightly=$(.ci/run --parts | jq -Rnc '[inputs]')" >>"$GITHUB_OUTPUT"
+        shell: bash # with pipefail
+        run: .ci/run --parts | jq -Rnr '"nightly=\([inputs])"' >>"$GITHUB_OUTPUT"
 
   stages:
     needs: check
