@@ -2,9 +2,7 @@ package loss_test
 
 import (
 	"context"
-	"fmt"
 	"net"
-	"syscall"
 	"testing"
 	"time"
 
@@ -74,25 +72,8 @@ func accepting(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// silent returns an address whose queue of connections is full, so that the system drops requests for more.
-func silent(t *testing.T) string {
-	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
-	must(t, err)
-	t.Cleanup(func() { _ = syscall.Close(fd) })
-	must(t, syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
-	must(t, syscall.Listen(fd, 0))
-	name, err := syscall.Getsockname(fd)
-	must(t, err)
-
-	address := fmt.Sprint("127.0.0.1:", name.(*syscall.SockaddrInet4).Port)
-	conn, err := net.Dial("tcp", address)
-	must(t, err)
-	t.Cleanup(func() { _ = conn.Close() })
-	return address
-}
-
 func TestConfirm(t *testing.T) {
-	open, closed, off := accepting(t), harness.FreeAddr(t), silent(t)
+	open, closed, off := accepting(t), harness.FreeAddr(t), harness.SilentAddr(t)
 	_, port, _ := net.SplitHostPort(off)
 	offAbroad := "0.0.0.0:" + port // reaches that listener, and is no loopback address
 
@@ -130,7 +111,7 @@ func TestInterruptedProbeResetsNothing(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 
-	if _, mustReset := new(loss.Checker).Confirm(ctx, loss.Suspicion{}, silent(t)); mustReset {
+	if _, mustReset := new(loss.Checker).Confirm(ctx, loss.Suspicion{}, harness.SilentAddr(t)); mustReset {
 		t.Error("a probe that was not made counts as silence")
 	}
 }

@@ -2,13 +2,11 @@ package hostnames_test
 
 import (
 	"context"
-	"fmt"
-	"net"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // The relay of the set db in project shop.
@@ -92,7 +90,7 @@ func TestAnUnconfirmedStateResetsNothing(t *testing.T) {
 func TestACutOffNodeResetsOnlyASilentMember(t *testing.T) {
 	t.Parallel()
 	s := newScene(t)
-	off := silentAddress(t)
+	off := harness.SilentAddr(t)
 	s.Node(fsm.Node{Name: "n2", API: off})
 	s.RunMember("db2", "n2", off, roleCheck)
 	s.ReportTraffic("db2", fsm.CheckPassing)
@@ -104,21 +102,4 @@ func TestACutOffNodeResetsOnlyASilentMember(t *testing.T) {
 	s.RunMember("db3", "n3", s.proxy, roleCheck)
 	s.ReportTraffic("db3", fsm.CheckPassing)
 	s.wantReset(setRelay, "db3,n3,"+s.proxy, false)
-}
-
-// silentAddress returns an address whose queue of connections is full, so that the system drops requests for more.
-func silentAddress(t *testing.T) string {
-	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
-	must(t, err)
-	t.Cleanup(func() { _ = syscall.Close(fd) })
-	must(t, syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
-	must(t, syscall.Listen(fd, 0))
-	name, err := syscall.Getsockname(fd)
-	must(t, err)
-
-	address := fmt.Sprint("127.0.0.1:", name.(*syscall.SockaddrInet4).Port)
-	conn, err := net.Dial("tcp", address)
-	must(t, err)
-	t.Cleanup(func() { _ = conn.Close() })
-	return address
 }
