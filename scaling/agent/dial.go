@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// A full accept queue drops new connections, and the kernel repeats them after a second at first, and after a minute
-// in the end. Clients take each free place long before that. So a late check first makes many short attempts.
+// A full accept queue drops SYNs, and the kernel retransmits them at intervals that grow from a second to a minute.
+// Clients take each free place long before that. So a late check first makes many short attempts.
 const (
 	shortDialTimeout = 50 * time.Millisecond
-	// maxShortDials last until the next late check may begin, so that they do not add up while an instance hangs.
+	// maxShortDials ends the short attempts when the next late check may begin, so that only one check redials at a time.
 	maxShortDials = int(lateCheckEvery / shortDialTimeout)
 )
 
@@ -25,14 +25,15 @@ func dialInstance(ctx context.Context, network, addr string) (net.Conn, error) {
 	})
 }
 
-// redialIfLate dials once, after the short attempts of a late check. That last attempt also reaches a distant instance.
+// redialIfLate dials once for an ordinary check. A late check makes short attempts, and then a long one, which also
+// reaches a distant instance.
 func redialIfLate(ctx context.Context, dial func(context.Context) (net.Conn, error)) (net.Conn, error) {
 	if ctx.Value(lateCheckKey{}) == nil {
 		return dial(ctx)
 	}
 
 	for range maxShortDials {
-		attempt, cancel := context.WithTimeout(ctx, jitter(shortDialTimeout))
+		attempt, cancel := context.WithTimeout(ctx, jitter(shortDialTimeout)) // out of step with the server
 		conn, err := dial(attempt)
 		cancel()
 

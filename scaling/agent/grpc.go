@@ -58,7 +58,7 @@ func newGRPCClient() *http.Client {
 	}
 }
 
-func (p *prober) grpc(ctx context.Context, addr, service string) error {
+func checkGRPC(ctx context.Context, addr, service string) error {
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addr+grpcCheckPath, bytes.NewReader(healthRequest(service)))
 	if err != nil {
 		return err
@@ -66,7 +66,11 @@ func (p *prober) grpc(ctx context.Context, addr, service string) error {
 	r.Header.Set("Content-Type", "application/grpc")
 	r.Header.Set("Te", "trailers")
 	r.Header.Set("User-Agent", userAgent)
-	resp, err := p.h2c.Do(r)
+
+	client := newGRPCClient()
+	defer client.CloseIdleConnections() // also cancels a connection attempt that outlives the check
+
+	resp, err := client.Do(r)
 	if err != nil {
 		return notGRPC(brief(ctx, err))
 	}

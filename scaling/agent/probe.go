@@ -36,7 +36,6 @@ type prober struct {
 	questions chan struct{}
 	// late are the slots of checks that go on beyond their timeout.
 	late  chan struct{}
-	h2c   *http.Client
 	mysql mysqlprobe.Prober
 	// shortage is the newest that has kept a check from running; nil for none.
 	shortage atomic.Pointer[seenShortage]
@@ -50,12 +49,11 @@ type seenShortage struct {
 func newProber() *prober {
 	return &prober{
 		slots: make(chan struct{}, maxChecks), late: make(chan struct{}, maxLateChecks),
-		h2c: newGRPCClient(), questions: make(chan struct{}, maxQuestions),
+		questions: make(chan struct{}, maxQuestions),
 	}
 }
 
 func (p *prober) close() {
-	p.h2c.CloseIdleConnections()
 	p.mysql.Close()
 }
 
@@ -162,7 +160,7 @@ func (p *prober) ask(ctx context.Context, addr string, c fsm.HealthCheck, proxie
 	case fsm.CheckTCP:
 		return 0, p.tcp(ctx, addr, c, proxied)
 	case fsm.CheckGRPC:
-		return 0, p.grpc(ctx, addr, c.Service)
+		return 0, checkGRPC(ctx, addr, c.Service)
 	}
 	return 0, fmt.Errorf("check type %q is not a network check", c.Type)
 }
