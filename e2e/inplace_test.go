@@ -237,20 +237,20 @@ func (s *installation) failToUpgrade(n *node) {
 	must(s.t, err)
 	defer taken.Close() //nolint:errcheck // it accepts nothing
 
-	binary := s.read(os.Getenv(binEnv))
+	binary := os.Getenv(binEnv)
 	for _, c := range []struct {
 		binary, config string
 		code           int
 		says           string
 	}{
-		{"\x7fELF, cut off", "{}", 1, "exec format error"},
-		{"#!/bin/sh\nexit 2\n", "{}", 1, "it has exited (exit status 2)"},
+		{s.write("damaged", "\x7fELF, cut off"), "{}", 1, "exec format error"},
+		{s.write("failing", "#!/bin/sh\nexit 2\n"), "{}", 1, "it has exited (exit status 2)"},
 		{binary, "colour: red", 1, "colour"},
 		{binary, "cluster-key-file: /etc/hostname", 5, "restart the node instead"},
 		{binary, "token-file: /nowhere", 1, "/nowhere"},
 		{binary, "peer-addr: " + taken.Addr().String(), 1, "address already in use"},
 	} {
-		s.write(n.name+"/paceline", c.binary)
+		s.copyFile(n.name+"/paceline", c.binary)
 		s.write(n.name+"/agent.yaml", c.config)
 		s.refuses(n, c.code, c.says)
 		eventually(s.t, settleDeadline, n.name+" is ready after the failure", n.ready)

@@ -38,7 +38,7 @@ args:
 func TestUpgradeInPlaceWithContainers(t *testing.T) {
 	full(t)
 	s := &installation{t: t, files: t.TempDir()}
-	binary := s.write("n1/paceline", s.read(os.Getenv(binEnv)))
+	binary := s.copyFile("n1/paceline", os.Getenv(binEnv))
 	t.Setenv(binEnv, binary)
 
 	var image string

@@ -57,11 +57,11 @@ func installBinary(t *testing.T, nodes int, binary string) *installation {
 
 	self, err := os.Executable()
 	must(t, err)
-	s.write("programs/"+streamServer, s.read(self))
+	s.copyFile("programs/"+streamServer, self)
 	s.write("programs/postgres", postgresScript)
 
 	for _, n := range f.nodes {
-		n.binary = s.write(n.name+"/paceline", s.read(binary))
+		n.binary = s.copyFile(n.name+"/paceline", binary)
 		n.flags = []string{
 			"--config", s.write(n.name+"/agent.yaml", "{}"), "--allow", s.files + "/programs/", "--allow", "/bin/sh",
 			"--internal-addr", n.ip, "--https-addr", s.https(n), "--dns-addr", "on", "--profile", "wan",
@@ -93,6 +93,15 @@ func (s *installation) write(name, content string) string {
 	cmd := exec.Command("install", "-D", "/dev/stdin", path)
 	cmd.Stdin = strings.NewReader(content)
 	must(s.t, cmd.Run())
+	return path
+}
+
+// copyFile is write for a large file. Copying a binary in this process's memory can pause all its clients for over a
+// second, which is as long as a retiring proxy waits after its GOAWAY.
+func (s *installation) copyFile(name, source string) string {
+	s.t.Helper()
+	path := filepath.Join(s.files, name)
+	must(s.t, exec.Command("install", "-D", source, path).Run())
 	return path
 }
 
@@ -193,7 +202,7 @@ func (s *installation) upgrade(n *node, flags ...string) (result upgraded) {
 
 func (s *installation) reinstall(n *node) {
 	s.t.Helper()
-	s.write(n.name+"/paceline", s.read(os.Getenv(binEnv)))
+	s.copyFile(n.name+"/paceline", os.Getenv(binEnv))
 }
 
 // refuses expects an upgrade to fail with an exit code and a text.
