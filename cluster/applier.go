@@ -280,7 +280,7 @@ func (a *applier) restore(r io.Reader) error {
 
 	a.isCopy.Store(false)
 	a.held, a.heldBytes = nil, 0
-	// After healing, the state may be newer than the snapshot's position. It
+	// After healing or a replay, the state may be newer than the snapshot's position. It
 	// must not move back, or the entries in between would be applied twice.
 	if s.Index() < index {
 		s = s.At(index, term)

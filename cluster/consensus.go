@@ -64,6 +64,8 @@ func (c *consensus) start(a *applier) error {
 	if err := a.replay(logs, committed); err != nil {
 		c.log.Warn("cannot replay the log; deferring until there is a leader", "error", err)
 	}
+	c.shortenLongLog(committed)
+
 	seen := make(chan raft.Observation, 64)
 	r.RegisterObserver(raft.NewObserver(seen, false, func(o *raft.Observation) bool {
 		_, is := o.Data.(raft.LeaderObservation)
@@ -316,25 +318,47 @@ func (c *consensus) blocksElection(candidate *raft.RequestPreVoteRequest) bool {
 	return false
 }
 
-// shortenLog takes a Raft snapshot that covers an entry, so that the next start
-// does not read the entry again. It waits until Raft itself has applied the
-// entry, which after a start happens later than in this node's state.
+// shortenLongLog takes a snapshot that is already due when the node starts. Raft first checks for that after
+// SnapshotInterval, so a node that keeps restarting sooner would replay a longer log each time.
+func (c *consensus) shortenLongLog(committed uint64) {
+	covered, err := c.files.logs.covered()
+	if err == nil && committed > covered && committed-covered >= c.cfg.Timing.SnapshotThreshold {
+		c.shortenLog(committed)
+	}
+}
+
+// shortenLog takes a Raft snapshot that covers an entry, so that the next start does not read the entry again.
+// An earlier snapshot does not count, because it may hold the state from before a healing.
 func (c *consensus) shortenLog(index uint64) {
 	c.futures.Go(func() {
-		backoff := async.Backoff{First: retryWaitMax, Max: c.cfg.Timing.Reconcile}
+		if !c.awaitDelivery(index) {
+			return
+		}
+
+		backoff := async.Backoff{First: retryWaitMax, Max: c.cfg.Timing.SnapshotInterval}
 		for wait := backoff.First; async.Sleep(c.ctx, wait); wait = backoff.Next(wait) {
-			r := c.raft.Load()
-			if r == nil || r.AppliedIndex() < index {
+			if err := c.raft.Load().Snapshot().Error(); err != nil {
+				c.log.Info("cannot take a Raft snapshot yet", "error", err)
 				continue
 			}
 			if covered, err := c.files.logs.covered(); err == nil && covered >= index {
 				return
 			}
-			if err := r.Snapshot().Error(); err != nil {
-				c.log.Info("cannot take a Raft snapshot yet", "error", err)
-			}
 		}
 	})
+}
+
+// awaitDelivery waits until Raft has queued an entry for the applier, which after a start happens only once there
+// is a leader. It reports false if the node stops first.
+func (c *consensus) awaitDelivery(index uint64) bool {
+	for {
+		if r := c.raft.Load(); r != nil && r.AppliedIndex() >= index {
+			return true
+		}
+		if !async.Sleep(c.ctx, retryWaitMax) {
+			return false
+		}
+	}
 }
 
 // announce tells this node's Raft that an entry of the leader's own term is committed. The

@@ -365,3 +365,6 @@ type Dropouts = dropouts
 func (d *dropouts) Note(follower string, term uint64, now time.Time) bool {
 	return d.note(follower, term, now, dropoutAfter)
 }
+
+// SnapshotIndex returns the index of the newest Raft snapshot, or 0.
+func (c *Cluster) SnapshotIndex() (uint64, error) { return c.consensus.files.logs.covered() }

@@ -267,6 +267,27 @@ func testDivergedNodeHeals(t *testing.T) {
 	}
 }
 
+func TestHealingReplacesADivergedSnapshot(t *testing.T) {
+	virtual(t, testHealingReplacesADivergedSnapshot)
+}
+
+func testHealingReplacesADivergedSnapshot(t *testing.T) {
+	f := running(t, 3)
+	victim := f.followers()[0]
+	<-time.After(5 * time.Second) // until the new cluster writes nothing more
+
+	victim.Diverge(withTemplate("wrong"))
+	must(t, victim.SnapshotNow())
+	f.until(victim.name+" heals", func() bool { return !victim.State().Templates.Has("wrong") })
+	<-time.After(time.Second)
+
+	f.killAll()
+	f.start(victim)
+	if victim.State().Templates.Has("wrong") {
+		t.Error("the node has started with the state from before its healing")
+	}
+}
+
 func TestTwoVoicesOnlyAlarm(t *testing.T) { virtual(t, testTwoVoicesOnlyAlarm) }
 
 func testTwoVoicesOnlyAlarm(t *testing.T) {

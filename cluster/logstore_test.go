@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"go.etcd.io/bbolt"
 
@@ -37,6 +38,41 @@ func TestLogStoreServes(t *testing.T) {
 		mustPut(t, away.Cluster, "after")
 		same(t, f)
 	})
+}
+
+func TestAStartTakesASnapshotThatIsDue(t *testing.T) { virtual(t, testAStartTakesASnapshotThatIsDue) }
+
+func testAStartTakesASnapshotThatIsDue(t *testing.T) {
+	const threshold = 100
+	f := running(t, 3, func(c *cluster.Config) {
+		c.Timing.SnapshotInterval, c.Timing.SnapshotThreshold, c.Timing.TrailingLogs = time.Hour, threshold, 3
+	})
+	n, others := f.nodes[0], f.nodes[1:]
+	restart := func() (snapshotIndex uint64) {
+		f.killAll()
+		f.start(n)
+		<-time.After(15 * time.Second) // without a leader
+		f.start(others...)
+		f.settled()
+		<-time.After(3 * time.Second)
+
+		snapshotIndex, err := n.SnapshotIndex()
+		must(t, err)
+		return snapshotIndex
+	}
+
+	putMany(t, n.Cluster, "t", 2*threshold)
+	first := restart()
+	if first < threshold {
+		t.Fatalf("after a long log, the snapshot ends at entry %d", first)
+	}
+
+	putMany(t, n.Cluster, "later", 5)
+	if second := restart(); second != first {
+		t.Errorf("after a short log, the snapshot has moved from entry %d to %d", first, second)
+	}
+	f.allSee("t0", "later4")
+	same(t, f)
 }
 
 func inBolt(c *cluster.Config) { c.LogStore = cluster.LogStoreBolt }
