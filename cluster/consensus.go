@@ -63,8 +63,9 @@ func (c *consensus) start(a *applier) error {
 	c.raft.Store(r)
 	if err := a.replay(logs, committed); err != nil {
 		c.log.Warn("cannot replay the log; deferring until there is a leader", "error", err)
+	} else {
+		c.shortenLongLog(committed)
 	}
-	c.shortenLongLog(committed)
 
 	seen := make(chan raft.Observation, 64)
 	r.RegisterObserver(raft.NewObserver(seen, false, func(o *raft.Observation) bool {

@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -38,12 +39,14 @@ func checkStores(s *Stores) (err error) {
 			err = fmt.Errorf("read failed: %v", p)
 		}
 	}()
-	covered, newest, err := wholeSnapshot(s.Snapshots)
+	covered, damaged, err := wholeSnapshot(s.Snapshots)
 	if err != nil {
 		return err
 	}
-	if covered < newest {
-		s.Snapshots = olderSnapshots{s.Snapshots, covered, newest}
+	newest := covered
+	if len(damaged) > 0 {
+		newest = slices.Max(slices.Collect(maps.Values(damaged)))
+		s.Snapshots = olderSnapshots{s.Snapshots, damaged}
 	}
 	first, err := s.Log.FirstIndex()
 	if err != nil {
@@ -120,32 +123,47 @@ func checkVote(s Stores, last uint64) error {
 // one. Raft does not start when it can read no snapshot.
 type olderSnapshots struct {
 	raft.SnapshotStore
-	whole, damaged uint64
+	damaged map[string]uint64 // by ID, because a later snapshot may have the same index
 }
 
 // List implements [raft.SnapshotStore].
 func (s olderSnapshots) List() ([]*raft.SnapshotMeta, error) {
 	list, err := s.SnapshotStore.List()
-	return slices.DeleteFunc(list, func(m *raft.SnapshotMeta) bool { return m.Index > s.whole && m.Index <= s.damaged }), err
+	return slices.DeleteFunc(list, func(m *raft.SnapshotMeta) bool {
+		_, isDamaged := s.damaged[m.ID]
+		return isDamaged
+	}), err
 }
 
 // wholeSnapshot returns the index of the newest intact snapshot, 0 for none, and
-// that of the newest one.
-func wholeSnapshot(snaps raft.SnapshotStore) (whole, newest uint64, err error) {
+// the indexes of the newer ones by their IDs.
+func wholeSnapshot(snaps raft.SnapshotStore) (whole uint64, damaged map[string]uint64, err error) {
 	list, err := snaps.List()
 	if err != nil {
-		return 0, 0, err
+		return 0, nil, err
 	}
+
+	damaged = map[string]uint64{}
 	for _, meta := range list { // newest first
-		newest = max(newest, meta.Index)
-		var index, term uint64
-		if n, _ := fmt.Sscanf(meta.ID, "%d-%d-", &term, &index); n == 2 && (index != meta.Index || term != meta.Term) {
-			continue
+		if isIntact(snaps, meta) {
+			return meta.Index, damaged, nil
 		}
-		if _, r, err := snaps.Open(meta.ID); err == nil { // compares checksums
-			closeQuietly(r)
-			return meta.Index, newest, nil
-		}
+		damaged[meta.ID] = meta.Index
 	}
-	return 0, newest, nil
+	return 0, damaged, nil
+}
+
+// isIntact reports whether a snapshot's position agrees with its ID, and its content with its checksum.
+func isIntact(snaps raft.SnapshotStore, meta *raft.SnapshotMeta) bool {
+	var index, term uint64
+	if n, _ := fmt.Sscanf(meta.ID, "%d-%d-", &term, &index); n == 2 && (index != meta.Index || term != meta.Term) {
+		return false
+	}
+
+	_, r, err := snaps.Open(meta.ID)
+	if err != nil {
+		return false
+	}
+	closeQuietly(r)
+	return true
 }

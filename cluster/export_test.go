@@ -368,3 +368,6 @@ func (d *dropouts) Note(follower string, term uint64, now time.Time) bool {
 
 // SnapshotIndex returns the index of the newest Raft snapshot, or 0.
 func (c *Cluster) SnapshotIndex() (uint64, error) { return c.consensus.files.logs.covered() }
+
+// CheckStores is what a node does with its stores before Raft reads them.
+var CheckStores = checkStores

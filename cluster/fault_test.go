@@ -278,8 +278,14 @@ func testHealingReplacesADivergedSnapshot(t *testing.T) {
 
 	victim.Diverge(withTemplate("wrong"))
 	must(t, victim.SnapshotNow())
+	diverged, err := victim.SnapshotIndex()
+	must(t, err)
+
 	f.until(victim.name+" heals", func() bool { return !victim.State().Templates.Has("wrong") })
 	<-time.After(time.Second)
+	if healed := victim.State().Index(); healed > diverged {
+		t.Fatalf("the snapshot at entry %d does not cover the healed state at entry %d", diverged, healed)
+	}
 
 	f.killAll()
 	f.start(victim)
