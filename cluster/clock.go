@@ -15,6 +15,8 @@ const (
 	// clockSlowdown is by how much the cluster's time slows down while it is
 	// ahead of the members' clocks: by one part in this number.
 	clockSlowdown = 10
+	// clockSlack is how far the time of a new entry may normally differ from a node's.
+	clockSlack = clockEvery / clockSlowdown
 )
 
 // clock gives the cluster's time, which log entries carry and with which all
@@ -43,6 +45,8 @@ type clock struct {
 	// median is how far the members' clocks are ahead of the steady time. It is nil
 	// until this node has read a quorum of them in its present period of leadership.
 	median *time.Duration
+	// doubted is the time of an entry that was well behind this follower's, or nil.
+	doubted *clockReading
 }
 
 // clockReading is how far a member's clock is ahead of the steady time.
@@ -77,16 +81,41 @@ func (k *clock) now() (t time.Time, known bool) {
 // leader follows only an entry that is well ahead of its own clock. Small
 // differences are normal: its clock advances while an entry is committed, and
 // adjust may have set it back a little.
+//
+// A follower ignores entries that are well behind its clock, until they have come at the pace of a clock for a while.
+// It applies old entries when it catches up, and a key that it wrote by their time would expire too early.
 func (k *clock) applied(t time.Time) {
 	if t.IsZero() {
 		return
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if shift := int64(t.Sub(k.steady())); !k.known.Load() || !k.leads || shift > k.shift.Load()+int64(clockEvery/clockSlowdown) {
-		k.shift.Store(shift)
-		k.known.Store(true)
+
+	now := k.steady()
+	entry := clockReading{ahead: t.Sub(now), at: now}
+	step := entry.ahead - time.Duration(k.shift.Load())
+	switch {
+	case !k.known.Load():
+	case k.leads && step <= clockSlack:
+		return
+	case step < -clockSlack:
+		if k.doubted == nil || !entry.continues(*k.doubted) {
+			k.doubted = new(entry)
+		}
+		if now.Sub(k.doubted.at) < clockEvery {
+			return
+		}
 	}
+
+	k.doubted = nil
+	k.shift.Store(int64(entry.ahead))
+	k.known.Store(true)
+}
+
+// continues reports whether a leader's time can have run from an earlier reading to this one.
+func (r clockReading) continues(earlier clockReading) bool {
+	lost := earlier.ahead - r.ahead
+	return lost >= -clockSlack && lost <= clockSlack+r.at.Sub(earlier.at)/clockSlowdown
 }
 
 // heard records the time of a member's clock.

@@ -1,13 +1,16 @@
 package cluster_test
 
 import (
+	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/fsm"
 )
 
 const (
@@ -72,6 +75,39 @@ func testLeaderWithAWrongClock(t *testing.T) {
 	}
 }
 
+// After an outage, the nodes continue from the time of their snapshots. A write that waits for the election must not get
+// that time, or a lease that it creates would have expired already.
+func TestFirstWritesAfterAnOutageHaveTheCurrentTime(t *testing.T) {
+	virtual(t, testFirstWritesAfterAnOutageHaveTheCurrentTime)
+}
+
+func testFirstWritesAfterAnOutageHaveTheCurrentTime(t *testing.T) {
+	f := running(t, 3, func(c *cluster.Config) { c.Timing.SnapshotInterval, c.Timing.SnapshotThreshold = time.Second, 20 })
+	putMany(t, f.leader().Cluster, "old", 40)
+	for _, n := range f.nodes {
+		f.awaitSnapshot(n)
+	}
+
+	for round := range 5 {
+		f.killAll()
+		<-time.After(time.Hour)
+		f.start(f.nodes...)
+
+		var writers sync.WaitGroup
+		for _, n := range f.nodes {
+			writers.Go(func() {
+				result, err := n.Propose(within(t), put(fmt.Sprint(n.name, "-", round)))
+				if err != nil {
+					t.Error(err)
+				} else if age := time.Since(result.Value.(*fsm.Template).CreatedAt); age > time.Minute {
+					t.Errorf("the write of %s is %v old", n.name, age)
+				}
+			})
+		}
+		writers.Wait()
+	}
+}
+
 // A log that is years ahead, as the first release could write it, still has a
 // time that goes on.
 func TestTimeGoesOnInALogThatIsAhead(t *testing.T) {
@@ -96,6 +132,30 @@ func TestTimeGoesOnInALogThatIsAhead(t *testing.T) {
 		}
 		if got, _ := k.Ahead(); got != time.Until(k.Now()) {
 			t.Errorf("the time is said to be ahead by %v, want %v", got, time.Until(k.Now()))
+		}
+	})
+}
+
+func TestOldEntriesSetNoFollowerBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := cluster.NewClock(nil)
+		k.Applied(time.Now())
+		for _, step := range []struct {
+			name                   string
+			after, age, wantBehind time.Duration
+		}{
+			{"a late entry", time.Second, time.Second, 0},
+			{"one from the start of an outage", time.Hour, time.Hour, 0},
+			{"one from the middle of a long backlog", 10 * time.Second, time.Minute, 0},
+			{"a new one", time.Second, time.Millisecond, time.Millisecond},
+			{"the first of a leader whose time runs slower", time.Minute, 6 * time.Second, time.Millisecond},
+			{"its next", 10 * time.Second, 7 * time.Second, 7 * time.Second},
+		} {
+			<-time.After(step.after)
+			k.Applied(time.Now().Add(-step.age))
+			if behind := time.Since(k.Now()); behind != step.wantBehind {
+				t.Errorf("%s: the time is %v behind, want %v", step.name, behind, step.wantBehind)
+			}
 		}
 	})
 }

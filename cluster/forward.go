@@ -117,12 +117,15 @@ func (f *forwarder) servePropose(ctx context.Context, req []byte) ([]byte, error
 	return r.encode()
 }
 
-// commitHere commits a batch, with this node as the leader.
+// commitHere commits a batch, with this node as the leader. No batch goes before the leader's first entry: until then,
+// the cluster's time may lack the length of an outage, and what the batch creates would age by that much at once.
 func (f *forwarder) commitHere(ctx context.Context, id fsm.BatchID, envs []fsm.Envelope) (batchReply, error) {
-	now, known := f.replica.clock.now()
-	if !known || !f.raft.status().leads() {
+	f.awaitFirstEntry(ctx, f.raft)
+	if f.raft.leaderTerm() == 0 {
 		return batchReply{}, peer.ErrNotLeader
 	}
+
+	now := f.replica.Now()
 	entry := fsm.Entry{Time: now, Batch: id, Commands: f.screened(envs, now)}
 	r, err := f.raft.append(ctx, entry.Encode())
 	return f.replica.recent.answer(id, r), err

@@ -37,18 +37,18 @@ type raftLeader interface {
 //	    ▲                    │                               │
 //	    └────────────────────┴──lost: context ends, jobs end─┘
 //
-// The tasks of one term end before those of the next begin.
+// The tasks of one term end before those of the next begin. Reads and writes do not wait for that.
 type leadership struct {
 	*process
 	raft  raftLeader
 	peers caller
 	jobs  []leaderJob
+	// working is held while the tasks of a term run.
+	working chan struct{}
 }
 
 func newLeadership(p *process, r raftLeader, peers caller) *leadership {
-	l := &leadership{process: p, raft: r, peers: peers}
-	l.jobs = []leaderJob{{"advance cluster clock", l.keepTime}, {"announce commits", l.announceCommits}}
-	return l
+	return &leadership{process: p, raft: r, peers: peers, working: make(chan struct{}, 1)}
 }
 
 // WhileLeader registers a task that runs each time this node becomes the leader,
@@ -92,8 +92,8 @@ func (l *leadership) run(ctx context.Context) {
 	}
 }
 
-// begin starts a period of leadership, after the work of the one before has
-// ended. end ends it; done closes when its work has ended.
+// begin starts a period of leadership, after the one before has
+// ended. end ends it; done closes when it has ended.
 func (l *leadership) begin(ctx context.Context, before <-chan struct{}) (end func(), done chan struct{}) {
 	ctx, end = context.WithCancel(ctx)
 	done = make(chan struct{})
@@ -119,8 +119,34 @@ func (l *leadership) lead(ctx context.Context) {
 	l.transferred.gain(term)
 	l.countTransfer()
 	l.log.Info("leading", "term", term, "index", l.replica.position())
+	l.wg.Go(func() { l.runRegistered(ctx, term) })
+	l.runJobs(ctx, term, []leaderJob{{"advance cluster clock", l.keepTime}, {"announce commits", l.announceCommits}})
+}
+
+// runRegistered runs the tasks of [leadership.WhileLeader], once those of earlier terms have ended.
+func (l *leadership) runRegistered(ctx context.Context, term uint64) {
+	late := time.AfterFunc(lateTasksAfter, func() {
+		l.log.Warn("leader tasks wait for a task of an earlier term; transfer leadership if this lasts", "term", term)
+	})
+	select {
+	case l.working <- struct{}{}:
+		defer func() { <-l.working }()
+	case <-ctx.Done():
+	}
+	late.Stop()
+
+	if ctx.Err() == nil {
+		l.runJobs(ctx, term, l.jobs)
+	}
+}
+
+// lateTasksAfter is how long the tasks of a term wait for earlier ones before that is logged.
+const lateTasksAfter = 10 * time.Second
+
+// runJobs runs tasks side by side, until all have ended.
+func (l *leadership) runJobs(ctx context.Context, term uint64, list []leaderJob) {
 	var jobs sync.WaitGroup
-	for _, j := range l.jobs {
+	for _, j := range list {
 		jobs.Go(func() { l.keep(ctx, j, term) })
 	}
 	jobs.Wait()
@@ -142,6 +168,24 @@ func (l *leadership) settleIn(ctx context.Context) (uint64, error) {
 		}
 		if !leads || !async.Sleep(ctx, wait) {
 			return 0, cmp.Or(err, ctx.Err(), peer.ErrNotLeader)
+		}
+	}
+}
+
+// awaitFirstEntry holds a request while this node is elected, but has not applied an entry of its term yet. If the
+// request were refused, its sender would pause for longer than that entry takes.
+func (p *process) awaitFirstEntry(ctx context.Context, r raftView) {
+	if r.leaderTerm() != 0 {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, p.cfg.Timing.Heartbeat)
+	defer cancel()
+	for {
+		_, changed := r.leader()
+		isSettling := r.status().leads() && r.leaderTerm() == 0
+		if !isSettling || !waitChange(ctx, changed, 0) {
+			return
 		}
 	}
 }
@@ -186,11 +230,11 @@ func (l *leadership) once(ctx context.Context, j leaderJob, term uint64) (err er
 
 // hearClocks reads the members' clocks, and returns once a quorum of the voters
 // is known, this node included. A new leader needs answers from a quorum for its
-// first entry anyway. It waits longer in a new cluster, because a cluster time that
-// is set too far ahead can never go back.
+// first entry anyway. A node that has known no leader since its start waits longer: without the clocks, a
+// new cluster may get a time that is too far ahead, and a restarted one keeps the time of its last entry.
 func (l *leadership) hearClocks(ctx context.Context) {
 	patience := l.cfg.Timing.Heartbeat
-	if !l.replica.clock.known.Load() {
+	if !l.replica.clock.known.Load() || l.replica.asOf().IsZero() {
 		patience = l.cfg.Timing.PeerTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
@@ -202,9 +246,13 @@ func (l *leadership) hearClocks(ctx context.Context) {
 		return
 	}
 	for answered := range askAll(ctx, &l.wg, unknown, func(node string) bool {
-		// Answers that come later are used by the next adjustment.
-		_, err := l.peers.ask(l.ctx, patience, node)
-		return err == nil
+		for wait := leaderBackoff.First; ; wait = leaderBackoff.Next(wait) {
+			// Answers that come after the quorum are used by the next adjustment.
+			_, err := l.peers.ask(l.ctx, patience, node)
+			if err == nil || !async.Sleep(ctx, wait) {
+				return err == nil
+			}
+		}
 	}) {
 		if answered {
 			known++

@@ -169,26 +169,8 @@ func (r *reads) vouchedIndex(caller peer.Hello, callerTerm uint64) (n notice, ok
 	return n, isQuorum && isCurrent && n.term != 0 && n.term == callerTerm && n.term == r.raft.leaderTerm()
 }
 
-// awaitFirstEntry holds a question while this node is elected, but has not applied an entry of its term yet. If it
-// were refused, its asker would pause for longer than that entry takes.
-func (r *reads) awaitFirstEntry(ctx context.Context) {
-	if r.raft.leaderTerm() != 0 {
-		return
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timing.Heartbeat)
-	defer cancel()
-	for {
-		_, changed := r.raft.leader()
-		isSettling := r.raft.status().leads() && r.raft.leaderTerm() == 0
-		if !isSettling || !waitChange(ctx, changed, 0) {
-			return
-		}
-	}
-}
-
 func (r *reads) serveReadIndex(ctx context.Context, req []byte) ([]byte, error) {
-	r.awaitFirstEntry(ctx)
+	r.awaitFirstEntry(ctx, r.raft)
 	callerTerm, _ := binary.Uvarint(req) // 0 from older versions
 	if n, ok := r.vouchedIndex(peer.CallerFrom(ctx), callerTerm); ok {
 		return n.encode(), nil
@@ -202,7 +184,7 @@ func (r *reads) serveReadIndex(ctx context.Context, req []byte) ([]byte, error) 
 
 // serveApplied returns the index that this node has applied as the leader.
 func (r *reads) serveApplied(ctx context.Context, _ []byte) ([]byte, error) {
-	r.awaitFirstEntry(ctx)
+	r.awaitFirstEntry(ctx, r.raft)
 	term := r.raft.leaderTerm()
 	if term == 0 {
 		return nil, peer.ErrNotLeader
