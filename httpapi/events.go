@@ -196,7 +196,7 @@ func (c *call) follow(run func(*stream) error) error {
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	defer context.AfterFunc(c.s.open, cancel)()
-	defer c.s.held.hold(c.caller, c.s.cfg.Cluster.Now(), cancel)()
+	defer c.s.holdToken(c.caller, cancel)()
 	defer c.s.sessions.Hold(c.gin.Request, time.Now(), cancel)()
 	if _, err := c.s.stillValid(c.caller); err != nil { // it was revoked before it was held
 		return err

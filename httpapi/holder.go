@@ -108,6 +108,11 @@ func (s *Server) unexpired(t *fsm.Token) (*fsm.Token, error) {
 	if t.Expired(s.cfg.Cluster.Now()) {
 		return nil, fsm.Errorf(fsm.Unauthorized, "token", t.Name, "expired at %s", t.ExpiresAt.UTC().Format(time.DateTime))
 	}
+
+	// Until a restarted node hears of a leader, its cluster time lacks the time for which it was off.
+	if t.Expired(time.Now()) && s.cfg.Cluster.Stale() >= DataPatience {
+		return nil, errCannotTell()
+	}
 	return t, nil
 }
 

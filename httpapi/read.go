@@ -173,7 +173,7 @@ func (c *call) waiting(wait time.Duration) (ctx context.Context, done func()) {
 	c.unhurried()
 	ctx, cancel := context.WithTimeout(c.ctx, wait)
 	stop := context.AfterFunc(c.s.open, cancel)
-	release := c.s.held.hold(c.caller, c.s.cfg.Cluster.Now(), cancel)
+	release := c.s.holdToken(c.caller, cancel)
 	return ctx, func() {
 		stop()
 		release()

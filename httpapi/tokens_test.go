@@ -8,7 +8,9 @@ import (
 	"net/http/httptest"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
@@ -147,6 +149,51 @@ func TestSessions(t *testing.T) {
 	if before, out, after := status(cookie, half), a.do("DELETE", "/v1/session", "", cookie, half).Code, status(cookie, half); before != 200 || out != 204 || after != 401 {
 		t.Errorf("signed in: %d, signing out: %d, then: %d", before, out, after)
 	}
+}
+
+// stoppedClock is a cluster whose time stands still, as it does for a node that is off.
+type stoppedClock struct {
+	httpapi.Cluster
+	at *atomic.Pointer[time.Time]
+}
+
+func (c stoppedClock) Now() time.Time { return *c.at.Load() }
+
+func TestTokenExpiresWhileItsNodeIsOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var clusterTime atomic.Pointer[time.Time]
+		clusterTime.Store(new(time.Now()))
+		a := newAPI(t, func(c *httpapi.Config) {
+			c.TokenFile = tokenFile(t, goodTokens)
+			c.Cluster = stoppedClock{c.Cluster, &clusterTime}
+		})
+		a.cluster.Must(fsm.CloseCluster{Key: make([]byte, ed25519.PublicKeySize)})
+		short := a.makeToken(`{"name":"short","role":"viewer","ttl":"30s"}`)
+		long := a.makeToken(`{"name":"long","role":"viewer","ttl":"1h"}`)
+		<-time.After(time.Minute)
+
+		for _, c := range []struct {
+			name, token string
+			age         time.Duration
+			want        int
+		}{
+			{"it has expired meanwhile", short, time.Minute, http.StatusServiceUnavailable},
+			{"it has not expired", long, time.Minute, http.StatusOK},
+			{"only the machine's clock is ahead", short, 0, http.StatusOK},
+		} {
+			a.cluster.Grow(c.age)
+			if w := a.do("GET", "/v1/groups?consistency=stale", "", c.token); w.Code != c.want {
+				t.Errorf("%s: %d, want %d: %s", c.name, w.Code, c.want, w.Body)
+			}
+		}
+
+		stream := a.begin("/v1/events", long, "Accept: text/event-stream")
+		clusterTime.Store(new(time.Now().Add(time.Hour)))
+		stepped := time.Now()
+		if w := <-stream; w.Code != http.StatusOK || time.Since(stepped) > httpapi.DataPatience {
+			t.Errorf("the stream ended with %d, %v after the time had stepped past its token's end", w.Code, time.Since(stepped))
+		}
+	})
 }
 
 // What a token has begun ends with it.

@@ -1,15 +1,16 @@
 package httpapi
 
 import (
+	"context"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 )
 
 // tokenWatch ends what goes on for long, such as streams, when the token that it was begun
-// with is revoked or expires.
+// with is revoked.
 type tokenWatch struct {
 	mu   sync.Mutex
 	held map[*holding]struct{}
@@ -20,8 +21,32 @@ type holding struct {
 	end   func()
 }
 
-// hold has end called when a token is good no more, until release is called.
-func (w *tokenWatch) hold(t *fsm.Token, now time.Time, end func()) (release func()) {
+// holdToken has end called when a token is revoked or expires, until release is called.
+func (s *Server) holdToken(t *fsm.Token, end func()) (release func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	if !t.ExpiresAt.IsZero() {
+		go s.endAtExpiry(ctx, t, end)
+	}
+
+	forget := s.held.hold(t, end)
+	return func() {
+		cancel()
+		forget()
+	}
+}
+
+// endAtExpiry checks a token now and then, because the cluster's time steps forward when a restarted node finds its leader.
+func (s *Server) endAtExpiry(ctx context.Context, t *fsm.Token, end func()) {
+	for async.Sleep(ctx, min(t.ExpiresAt.Sub(s.cfg.Cluster.Now()), DataPatience)) {
+		if _, err := s.unexpired(t); err != nil {
+			end()
+			return
+		}
+	}
+}
+
+// hold has end called when a token is revoked, until release is called.
+func (w *tokenWatch) hold(t *fsm.Token, end func()) (release func()) {
 	h := &holding{t, end}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -29,12 +54,7 @@ func (w *tokenWatch) hold(t *fsm.Token, now time.Time, end func()) (release func
 		w.held = map[*holding]struct{}{}
 	}
 	w.held[h] = struct{}{}
-	stop := func() bool { return true }
-	if !t.ExpiresAt.IsZero() {
-		stop = time.AfterFunc(t.ExpiresAt.Sub(now), end).Stop
-	}
 	return func() {
-		stop()
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		delete(w.held, h)
