@@ -247,7 +247,11 @@ func (i *injection) changeMembership() {
 	if len(i.w.allMachines()) >= maxMachines {
 		return
 	}
-	m := i.w.addMachine(i.f.Variant%3 == 0 && i.f.Kind == AddNode)
+	peers := i.w.laterPeers()
+	m := i.w.addMachineWith(func(m *machine) {
+		m.nonVoter = i.f.Variant%3 == 0 && i.f.Kind == AddNode
+		m.laterPeers = peers
+	})
 	i.note("%s joins", m.name)
 	i.w.netFaults.apply()
 	m.start(context.Background())
@@ -261,6 +265,18 @@ func (i *injection) changeMembership() {
 		defer cancel()
 		i.note("%v", i.w.removeMember(ctx, old))
 	}
+}
+
+// laterPeers returns the gossip addresses of the members that are no founders, or have changed their address.
+func (w *World) laterPeers() (peers []string) {
+	for _, m := range w.allMachines() {
+		m.mu.Lock()
+		if !m.retired && (m.num > w.opt.Nodes || m.addressChanges > 0) {
+			peers = append(peers, m.ip+":7702")
+		}
+		m.mu.Unlock()
+	}
+	return peers
 }
 
 // removeMember removes a node from the cluster for good. While the outcome is

@@ -43,6 +43,8 @@ type machine struct {
 	disk     *Disk
 	secrets  *cluster.Keys
 	driver   *fake.Driver
+	// laterPeers are the gossip addresses that it joins besides the founders' first ones, which may all be gone.
+	laterPeers []string
 	// lifecycle is held while the process is started or ended. It is a channel
 	// because virtual time stands still while a goroutine waits for a mutex.
 	lifecycle chan struct{}
@@ -204,7 +206,7 @@ func (m *machine) config(ip string) config.Config {
 	return config.Config{
 		Name: m.name, Zone: fmt.Sprintf("z%d", m.num%3), DataDir: "/sim", InstanceAddress: ip,
 		APIAddr: ip + ":7700", PeerAddr: ip + ":7701", GossipAddr: ip + ":7702", Insecure: true,
-		BootstrapExpect: m.w.opt.Nodes, Join: join, NonVoter: m.nonVoter, CPU: 64, MemoryMiB: 64 << 10,
+		BootstrapExpect: m.w.opt.Nodes, Join: append(join, m.laterPeers...), NonVoter: m.nonVoter, CPU: 64, MemoryMiB: 64 << 10,
 		EvaluationInterval: evaluationInterval, Version: "sim",
 		Logger: slog.New(&logHandler{log: m.w.log, node: m.name}),
 	}.WithDefaults()
