@@ -101,7 +101,8 @@ func (s *installation) write(name, content string) string {
 func (s *installation) copyFile(name, source string) string {
 	s.t.Helper()
 	path := filepath.Join(s.files, name)
-	must(s.t, exec.Command("install", "-D", source, path).Run())
+	must(s.t, exec.Command("install", "-D", source, path+".new").Run()) // source may be path itself
+	must(s.t, os.Rename(path+".new", path))
 	return path
 }
 
