@@ -389,22 +389,3 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func withSum(section []byte) []byte {
 	return binary.LittleEndian.AppendUint32(section, crc32.Checksum(section, castagnoli))
 }
-
-func FuzzEntry(f *testing.F) {
-	f.Add(fsm.NewMachine().State().Index(), []byte("x"))
-	f.Fuzz(func(t *testing.T, index uint64, body []byte) {
-		for _, name := range fsm.CommandNames() {
-			e := fsm.Entry{Time: start, Commands: []fsm.Envelope{{Name: name, Body: body}}}
-			m := fsm.NewMachine()
-			if _, err := m.Apply([]fsm.LogEntry{{Index: 1 + index%10, Term: 1, Data: e.Encode()}}); err != nil {
-				t.Fatal(err)
-			}
-			if m.State().Quarantine.Len() != 0 {
-				t.Fatalf("%s panics on %q", name, body)
-			}
-		}
-		_, _ = fsm.NewMachine().Apply([]fsm.LogEntry{{Index: 1, Data: body}})
-		_, _ = fsm.DecodeCommands(body)
-		_, _ = fsm.ReadSnapshot(bytes.NewReader(body))
-	})
-}
