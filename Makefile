@@ -200,6 +200,9 @@ fuzz: ## Fuzz each target with FUZZTIME inputs (100000x)
 	@set -e; for t in $(FUZZ); do echo "fuzz $$t"; \
 		$(GO) test -tags '$(TAGS)' -vet=off -run '^$$' -fuzz "^$${t#*:}$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 100x ./$${t%:*}; done
 
+fuzz-targets: ## List the targets of "make fuzz"; TIER=nightly has more
+	@printf '%s\n' $(FUZZ)
+
 cover: bin/testsum ## Measure what "make test" covers of each package, into bin/cover.html
 	@$(call testsum,quick) $(JOBS) -coverprofile bin/cover.out $(PKGS)
 	@$(GO) tool cover -html bin/cover.out -o bin/cover.html

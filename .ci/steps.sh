@@ -66,7 +66,7 @@ step() {
 # run_stage STAGE calls the stage's function. A slice, such as nightly-sim-seeds-3, passes its number.
 run_stage() {
   local begin=$SECONDS budget
-  "stage_${1%-[0-9]}" "${1##*-}"
+  "stage_${1%-[0-9]*}" "${1##*-}"
 
   budget=$(budget_of "$1")
   if [[ -n $budget ]] && ((SECONDS - begin > budget)); then
@@ -101,7 +101,7 @@ run_stages() {
   for round in "${ROUNDS[@]}" "${NIGHTLY[@]}"; do
     chosen=()
     for stage in $round; do
-      if is_in "$stage" "$@" || is_in "${stage%-[0-9]}" "$@"; then
+      if is_in "$stage" "$@" || is_in "${stage%-[0-9]*}" "$@"; then
         chosen+=("$stage")
       fi
     done
@@ -161,7 +161,7 @@ main() {
 
   local stage
   for stage; do
-    if ! is_in "$stage" "${ROUNDS[@]}" "${NIGHTLY[@]}" "${NIGHTLY[@]%-[0-9]}"; then
+    if ! is_in "$stage" "${ROUNDS[@]}" "${NIGHTLY[@]}" "${NIGHTLY[@]%-[0-9]*}"; then
       echo "there is no stage \"$stage\"; choose from: ${ROUNDS[*]} ${NIGHTLY[*]}" >&2
       exit 2
     fi
