@@ -24,7 +24,7 @@ func TestHeldUntilThereIsAnInstance(t *testing.T) {
 
 func TestQueueIsBounded(t *testing.T) {
 	f := newFleet(t, fsm.Service{
-		Limits: fsm.ServiceLimits{MaxQueue: 1}, Timeouts: fsm.Timeouts{Queue: fsm.Duration(200 * time.Millisecond)},
+		Limits: fsm.ServiceLimits{MaxQueue: 1}, Timeouts: fsm.Timeouts{Queue: fsm.Duration(time.Hour)},
 	})
 	first := f.askAll(1)
 	f.waits(1)
@@ -32,7 +32,14 @@ func TestQueueIsBounded(t *testing.T) {
 	if r.want(t, 503, "*"); r.Header.Get("Retry-After") != "1" || f.p.Event("web", "queue_full") != 1 {
 		t.Errorf("a full queue answers %v", r.Header)
 	}
-	r = <-first
+
+	f.handler("i1", echo)
+	wantAll(t, first, 200, "*")
+}
+
+func TestQueueTimesOut(t *testing.T) {
+	f := newFleet(t, fsm.Service{Timeouts: fsm.Timeouts{Queue: fsm.Duration(200 * time.Millisecond)}})
+	r := f.ask(get)
 	if r.want(t, 503, "*"); r.Header.Get("Retry-After") != "1" || f.p.Event("web", "queue_timeout") != 1 {
 		t.Errorf("a wait that was too long answers %v", r.Header)
 	}
