@@ -29,6 +29,8 @@ func FuzzEntry(f *testing.F) {
 		}
 		f.Add(uint16(k), accepted[name].body)
 	}
+	entry := fsm.Entry{Time: start, Commands: []fsm.Envelope{{Name: "InitCluster", Body: accepted["InitCluster"].body}}}
+	f.Add(uint16(0), entry.Encode())
 
 	m := fsm.NewMachine()
 	f.Fuzz(func(t *testing.T, command uint16, body []byte) {
