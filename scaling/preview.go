@@ -45,6 +45,16 @@ func PreviewDrain(s *fsm.State, node string, now time.Time, avoid map[string]str
 	return moves, nil
 }
 
+// SketchAfterDrain returns the fleet as the drain that [PreviewDrain] plays would leave it.
+func SketchAfterDrain(s *fsm.State, node string, now time.Time) (*Sketch, error) {
+	p := newPreview(s, node, now)
+	s, err := p.drain(s, nil)
+	if err != nil {
+		return nil, err
+	}
+	return NewSketch(s, p.now), nil
+}
+
 // preview follows the groups that have instances on a node through the passes of its drain.
 type preview struct {
 	node   string

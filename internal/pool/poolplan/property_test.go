@@ -64,7 +64,12 @@ func (w *world) play(t *testing.T, d time.Duration) (decisions int) {
 }
 
 func TestRandomLoadStaysInBoundsAndSettles(t *testing.T) {
+	list := []uint64{491} // the reconciler's placement leaves less spare capacity than the sketch's
 	for seed := range seeds() {
+		list = append(list, seed)
+	}
+
+	for _, seed := range list {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 1))
 			w := randomWorld(r)

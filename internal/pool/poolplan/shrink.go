@@ -37,6 +37,7 @@ type selection struct {
 // shrink finds the nodes that are not needed, and drains those that are due.
 func (p *planner) shrink() {
 	candidates := p.candidates()
+	lacks := p.spareLacks()
 
 	// The replica planner is slow and seldom objects, so it first sees the whole selection.
 	rollBack := p.sketch.Checkpoint()
@@ -53,7 +54,7 @@ func (p *planner) shrink() {
 	for _, c := range s.chosen {
 		p.drainIfDue(c, suspect)
 	}
-	p.confirmDrains(s.chosen)
+	p.confirmDrains(s.chosen, lacks)
 	for _, pl := range p.pools {
 		pl.explainDrains()
 	}
