@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 const (
@@ -105,6 +106,31 @@ func testFirstWritesAfterAnOutageHaveTheCurrentTime(t *testing.T) {
 			})
 		}
 		writers.Wait()
+	}
+}
+
+func TestRestartedLeaderWaitsForTheClocks(t *testing.T) {
+	for name, hinder := range map[string]func(*node){
+		"clocks are refused at first": func(n *node) {
+			n.opened = func(c *cluster.Cluster) { c.RefuseStatusFor(10 * time.Second) }
+		},
+		"gossip finds nobody": func(n *node) { n.cfg.Join = []string{harness.Loopback + ":1"} },
+	} {
+		runVirtual(t, name, func(t *testing.T) {
+			f := running(t, 3)
+			f.killAll()
+			<-time.After(time.Hour)
+			for _, n := range f.nodes {
+				hinder(n)
+			}
+			f.start(f.nodes...)
+
+			leader := f.leader()
+			mustPut(t, leader.Cluster, "t")
+			if age := time.Since(leader.State().Time()); age > time.Minute {
+				t.Errorf("the first write is %v old", age)
+			}
+		})
 	}
 }
 

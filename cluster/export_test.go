@@ -371,3 +371,14 @@ func (c *Cluster) SnapshotIndex() (uint64, error) { return c.consensus.files.log
 
 // CheckStores is what a node does with its stores before Raft reads them.
 var CheckStores = checkStores
+
+// RefuseStatusFor makes the calls that read this node's clock fail for a while. Raft is not affected.
+func (c *Cluster) RefuseStatusFor(d time.Duration) {
+	until := time.Now().Add(d)
+	c.peers.port.Handle(methodStatus, func(ctx context.Context, req []byte) ([]byte, error) {
+		if time.Now().Before(until) {
+			return nil, context.DeadlineExceeded
+		}
+		return c.peers.serveStatus(ctx, req)
+	})
+}

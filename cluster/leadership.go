@@ -159,7 +159,10 @@ func (l *leadership) runJobs(ctx context.Context, term uint64, list []leaderJob)
 func (l *leadership) settleIn(ctx context.Context) (uint64, error) {
 	for wait := leaderBackoff.First; ; wait = leaderBackoff.Next(wait) {
 		term := l.raft.status().term
-		l.hearClocks(ctx)
+		if err := l.awaitClocks(ctx, term); err != nil {
+			return 0, err
+		}
+
 		l.replica.clock.adjust(l.clockQuorum(term))
 		r, err := l.raft.append(ctx, l.firstEntry(term).Encode())
 		leads := l.raft.status().state == raft.Leader
@@ -228,22 +231,39 @@ func (l *leadership) once(ctx context.Context, j leaderJob, term uint64) (err er
 	return j.run(ctx, term)
 }
 
-// hearClocks reads the members' clocks, and returns once a quorum of the voters
-// is known, this node included. A new leader needs answers from a quorum for its
-// first entry anyway. A node that has known no leader since its start waits longer: without the clocks, a
-// new cluster may get a time that is too far ahead, and a restarted one keeps the time of its last entry.
-func (l *leadership) hearClocks(ctx context.Context) {
-	patience := l.cfg.Timing.Heartbeat
-	if !l.replica.clock.known.Load() || l.replica.asOf().IsZero() {
-		patience = l.cfg.Timing.PeerTimeout
+// awaitClocks reads the members' clocks before the first entry of a term. A node that has known no leader since its
+// start waits for a quorum of them for as long as it leads. Without the clocks, a new cluster may get a time that is too
+// far ahead, and a restarted one would keep the time of its last entry, and accept tokens that have expired since.
+// Only the first leader after a recovery goes on without them; see [leadership.clockQuorum].
+func (l *leadership) awaitClocks(ctx context.Context, term uint64) error {
+	if l.replica.clock.known.Load() && !l.replica.asOf().IsZero() {
+		l.hearClocks(ctx, l.cfg.Timing.Heartbeat)
+		return nil
 	}
+
+	for !l.hearClocks(ctx, l.cfg.Timing.PeerTimeout) && l.clockQuorum(term) > 1 {
+		if !async.Sleep(ctx, leaderBackoff.First) {
+			return ctx.Err()
+		}
+		l.log.Warn("the new leader accepts no writes until it has read the clocks of a quorum", "missing", l.unknownClocks(l.raft.servers().voters()))
+	}
+	return nil
+}
+
+// unknownClocks returns the other voters of whose clocks there is no recent reading.
+func (l *leadership) unknownClocks(voters []string) []string {
+	return slices.DeleteFunc(without(voters, l.cfg.Name), l.replica.clock.knows)
+}
+
+// hearClocks reads the voters' clocks until it knows a quorum of them, this node included, and reports whether it does.
+func (l *leadership) hearClocks(ctx context.Context, patience time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	voters := l.raft.servers().voters()
-	unknown := slices.DeleteFunc(without(voters, l.cfg.Name), l.replica.clock.knows)
+	unknown := l.unknownClocks(voters)
 	known, need := len(voters)-len(unknown), len(voters)/2+1
 	if known >= need {
-		return
+		return true
 	}
 	for answered := range askAll(ctx, &l.wg, unknown, func(node string) bool {
 		for wait := leaderBackoff.First; ; wait = leaderBackoff.Next(wait) {
@@ -258,9 +278,10 @@ func (l *leadership) hearClocks(ctx context.Context) {
 			known++
 		}
 		if known >= need {
-			return
+			return true
 		}
 	}
+	return false
 }
 
 // clockQuorum returns how many clocks must have been read before the time is adjusted. The first entry after a

@@ -139,7 +139,7 @@ func (p *peers) call(ctx context.Context, limit time.Duration, node, method stri
 
 // probe implements [caller].
 func (p *peers) probe(ctx context.Context, limit time.Duration, node string) (peer.Hello, error) {
-	addr, known := p.dir.addr(node)
+	addr, known := addressBook{p.dir, p.raft}.Addr(node)
 	if !known {
 		return peer.Hello{}, peer.ErrNotSent
 	}
@@ -305,9 +305,10 @@ func (b addressBook) Addr(node string) (string, bool) {
 		return addr, true
 	}
 
-	all := b.raft.servers() // in a large cluster, the log may bring a new node seconds before gossip does
-	addr := all.addr(node)
-	return addr, addr != "" && all.isLarge()
+	// Calls must reach every node that Raft reaches. The log may bring a new node seconds before gossip does,
+	// and gossip finds nobody if an unsecured cluster restarts with outdated join addresses.
+	addr := b.raft.servers().addr(node)
+	return addr, addr != ""
 }
 
 // Heard implements [peer.Members].

@@ -113,16 +113,12 @@ func (s *raftStream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Con
 
 // dial opens a new stream to a node.
 func (s *raftStream) dial(name string, timeout time.Duration) (*peer.Stream, error) {
-	at, known := s.dir.addr(name)
-	if !known {
-		at = s.raft.servers().addr(name)
-	}
-	if at == "" || s.raft.status().isWithdrawn() {
+	if s.raft.status().isWithdrawn() {
 		return nil, peer.ErrNotSent
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	stream, err := s.port.DialAddr(ctx, at, name, kindRaft)
+	stream, err := s.port.Dial(ctx, name, kindRaft)
 	if err != nil {
 		return nil, err
 	}
