@@ -112,6 +112,10 @@ func (d *door) takeIn(ctx context.Context, s *peer.Stream, req joinRequest) (Clu
 			return key, fsm.Errorf(fsm.Conflict, "node", n.Node, "was removed from the cluster").
 				WithHint("run `paceline node invite` on a member, and start the node with the invitation that it prints")
 		}
+		if i != nil && d.isPastByOwnClockOnly(i.ExpiresAt) {
+			return key, fsm.Errorf(fsm.Unavailable, "invitation", i.ID, "has expired by the clock of node %s, but not by cluster time", d.cfg.Name).
+				WithHint("check the nodes' clocks")
+		}
 		cmd = fsm.UseInvitation{NewMember: n, Invitation: s.Invitation(), From: hostOf(s.RemoteAddr().String())}
 	}
 	if err := record(ctx, d.writes, cmd); err != nil {
@@ -119,6 +123,12 @@ func (d *door) takeIn(ctx context.Context, s *peer.Stream, req joinRequest) (Clu
 	}
 	key, _, err = d.roster.newestKey(ctx) // it may have been renewed meanwhile
 	return key, err
+}
+
+// isPastByOwnClockOnly reports whether a time has passed on this machine, but not in cluster time, which can be
+// behind after an outage. The state machine checks an expiry by cluster time alone. The zero time gives false.
+func (d *door) isPastByOwnClockOnly(t time.Time) bool {
+	return d.replica.Now().Before(t) && !d.replica.clock.wall().Before(t)
 }
 
 // runsElsewhere reports whether a node answers whose key is not the given one.

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cluster/peer"
@@ -122,6 +124,40 @@ func testInvitation(t *testing.T) {
 	f.start(first)
 	mustPut(t, first.Cluster, "mine")
 	sees(t, at, "mine")
+}
+
+// Of two clocks, cluster time follows the one that has missed an outage.
+func TestInvitationExpiresByEitherClock(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		var outage atomic.Int64
+		f := running(t, 1, private)
+		at := f.add(1, private, func(c *cluster.Config) {
+			c.Clock = func() time.Time { return time.Now().Add(time.Duration(outage.Load())) }
+		})
+		at.cfg.Join = []string{f.nodes[0].cfg.PeerAddr}
+		f.invite(at)
+		f.start(at)
+		mustPut(t, at.Cluster, "joined")
+		outage.Store(int64(2 * time.Hour))
+
+		for _, c := range []struct {
+			id   string
+			ttl  time.Duration
+			want string
+		}{
+			{"expired-by-both", time.Second, "has expired at"},
+			{"expired-by-one", time.Hour, "has expired by the clock of node " + at.name},
+			{"valid", 3 * time.Hour, "<nil>"},
+		} {
+			invitation, err := at.Invite(within(t), c.id, 1, fsm.Duration(c.ttl))
+			must(t, err)
+			<-time.After(2 * time.Second)
+
+			if err := f.join(f.add(1, private), invitation, at); !strings.Contains(fmt.Sprint(err), c.want) {
+				t.Errorf("%s: %v, want %q", c.id, err, c.want)
+			}
+		}
+	})
 }
 
 // A machine knows the cluster that it was invited to, and tells no other its secrets.

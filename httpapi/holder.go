@@ -104,16 +104,22 @@ func (s *Server) Holder(ctx context.Context, text string, near bool) (*fsm.Token
 	return s.unexpired(t)
 }
 
+// usualClockLag is how far cluster time may be behind a machine's clock when nothing is wrong.
+const usualClockLag = 2 * time.Second
+
+// unexpired checks a token by cluster time and by this machine's clock. Cluster time can be behind after an outage,
+// and the node cannot tell that from a fast clock of its own.
 func (s *Server) unexpired(t *fsm.Token) (*fsm.Token, error) {
-	if t.Expired(s.cfg.Cluster.Now()) {
-		return nil, fsm.Errorf(fsm.Unauthorized, "token", t.Name, "expired at %s", t.ExpiresAt.UTC().Format(time.DateTime))
+	now := s.cfg.Cluster.Now()
+	if !t.Expired(now) && !t.Expired(time.Now()) {
+		return t, nil
 	}
 
-	// Until a restarted node hears of a leader, its cluster time lacks the time for which it was off.
-	if t.Expired(time.Now()) && s.cfg.Cluster.Stale() >= DataPatience {
-		return nil, errCannotTell()
+	if t.Expired(now.Add(usualClockLag)) {
+		return nil, fsm.Errorf(fsm.Unauthorized, "token", t.Name, "expired at %s", t.ExpiresAt.UTC().Format(time.DateTime))
 	}
-	return t, nil
+	return nil, fsm.Errorf(fsm.Unavailable, "token", t.Name, "has expired by the clock of node %s, but not by cluster time", s.cfg.Node).
+		WithHint("check the nodes' clocks, or use another token")
 }
 
 // stillValid returns a token as the state has it now.

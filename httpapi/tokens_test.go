@@ -168,6 +168,7 @@ func TestTokenExpiresWhileItsNodeIsOff(t *testing.T) {
 			c.Cluster = stoppedClock{c.Cluster, &clusterTime}
 		})
 		a.cluster.Must(fsm.CloseCluster{Key: make([]byte, ed25519.PublicKeySize)})
+		due := a.makeToken(`{"name":"due","role":"viewer","ttl":"1s"}`)
 		short := a.makeToken(`{"name":"short","role":"viewer","ttl":"30s"}`)
 		long := a.makeToken(`{"name":"long","role":"viewer","ttl":"1h"}`)
 		<-time.After(time.Minute)
@@ -179,12 +180,19 @@ func TestTokenExpiresWhileItsNodeIsOff(t *testing.T) {
 		}{
 			{"it has expired meanwhile", short, time.Minute, http.StatusServiceUnavailable},
 			{"it has not expired", long, time.Minute, http.StatusOK},
-			{"only the machine's clock is ahead", short, 0, http.StatusOK},
+			{"the leader's time is old too", short, 0, http.StatusServiceUnavailable},
+			{"cluster time has nearly reached its end", due, 0, http.StatusUnauthorized},
 		} {
 			a.cluster.Grow(c.age)
 			if w := a.do("GET", "/v1/groups?consistency=stale", "", c.token); w.Code != c.want {
-				t.Errorf("%s: %d, want %d: %s", c.name, w.Code, c.want, w.Body)
+				t.Fatalf("%s: %d, want %d: %s", c.name, w.Code, c.want, w.Body)
 			}
+		}
+
+		brief := a.makeToken(`{"name":"brief","role":"viewer","ttl":"3s"}`)
+		created := time.Now()
+		if w := <-a.begin("/v1/events", brief, "Accept: text/event-stream"); w.Code != http.StatusOK || time.Since(created) != 3*time.Second {
+			t.Errorf("the stream of a token for 3s ended with %d after %v", w.Code, time.Since(created))
 		}
 
 		stream := a.begin("/v1/events", long, "Accept: text/event-stream")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
@@ -37,7 +38,7 @@ func (s *Server) holdToken(t *fsm.Token, end func()) (release func()) {
 
 // endAtExpiry checks a token now and then, because the cluster's time steps forward when a restarted node finds its leader.
 func (s *Server) endAtExpiry(ctx context.Context, t *fsm.Token, end func()) {
-	for async.Sleep(ctx, min(t.ExpiresAt.Sub(s.cfg.Cluster.Now()), DataPatience)) {
+	for async.Sleep(ctx, min(t.ExpiresAt.Sub(s.cfg.Cluster.Now()), time.Until(t.ExpiresAt), DataPatience)) {
 		if _, err := s.unexpired(t); err != nil {
 			end()
 			return
