@@ -62,6 +62,34 @@ func TestVolumeRolloutDoesNotWaitIfNothingServes(t *testing.T) {
 	w.want("version", w.only().Version, 3)
 }
 
+func TestVolumeRolloutAfterAFaultOfItsNode(t *testing.T) {
+	for name, c := range map[string]struct{ faults, incarnation, version int }{
+		"one restart":     {faults: 1, incarnation: 1, version: 3},
+		"two restarts":    {faults: 2, incarnation: 1, version: 2},
+		"a failed launch": {faults: 1, incarnation: 0, version: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newVolumeWorld(t)
+			w.deploy(good)
+			w.prepare("")
+			w.tick()
+			w.launchesAtOnce(w.home)
+
+			for range c.faults {
+				fault := fsm.InstanceReport{ID: w.only().ID, State: fsm.Failed, NodeFault: true, Incarnation: c.incarnation}
+				w.must(t, fsm.ReportInstances{Node: w.home, NodeIncarnation: 1, Reports: []fsm.InstanceReport{fault}})
+				w.step(0) // the new version is in its back-off
+				w.tick()
+			}
+			w.want("version", w.only().Version, c.version)
+
+			w.run(5 * time.Minute)
+			w.until(fsm.RolloutSucceeded)
+			w.serving(map[int]int{3: 1})
+		})
+	}
+}
+
 func TestAJobGetsItsNodeAfterTheServerHasLeftTheVolume(t *testing.T) {
 	w := newVolumeWorld(t)
 	job := w.version(good)

@@ -168,11 +168,14 @@ func fitsInPlace(g *group.Group, limit int) (fits int, wake time.Time) {
 }
 
 // nodeFaultEnd returns until when a node is avoided because a new instance failed there by the node's fault, or zero.
+// Only a node that placement shuns is avoided, so one restart of a machine does not bring the old version back.
 func nodeFaultEnd(g *group.Group, node *capacity.Node) time.Time {
-	for _, i := range g.Instances {
-		if i.NodeFault && i.Node == node.Name && g.IsJudged(i) && g.Now.Sub(i.Since) < capacity.FailurePenalty {
-			return i.Since.Add(capacity.FailurePenalty)
-		}
+	launched := g.Sources[own].Launched
+	faults := launched.Where(func(i *fsm.Instance) bool {
+		return i.NodeFault && i.Node == node.Name && g.Now.Sub(i.Since) < capacity.FailurePenalty
+	})
+	if !faults.Any(g.IsJudged) || !g.Ledger.ShunFailures(launched)(node) {
+		return time.Time{}
 	}
-	return time.Time{}
+	return faults[0].Since.Add(capacity.FailurePenalty)
 }
