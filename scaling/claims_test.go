@@ -301,11 +301,34 @@ func TestCapacityLostToALargerVersionStallsARollout(t *testing.T) {
 	f.expectRollout("web", fsm.RolloutStalled, "memory")
 }
 
+// The loss justifies only a displacement for the small old release. It frees enough for the new release, which then starts.
+func TestStalledRolloutReplacesItsOnlyInstance(t *testing.T) {
+	f := threePlaces(t, fsm.Group{Name: "batch", Desired: 3})
+	f.addNode("small", 8, 2000)
+	web := fsm.Group{Name: "web", MinSize: 1, Desired: 1, MaxSize: 1, Update: fsm.Update{MaxUnavailable: 1}}
+	f.deploy(web, fsm.Resources{MemoryMiB: 2000}, 0)
+	f.settle()
+	f.deploy(f.group("web"), large, 0)
+	f.settle()
+	f.expectRollout("web", fsm.RolloutStalled, "")
+
+	f.setNode("small", false)
+	f.expect(map[string]int{"web": 1, "batch": 2})
+	f.expectDisplacements(1)
+}
+
 func TestCapacityRules(t *testing.T) {
 	fsmtest.CheckRules(t, []fsmtest.Rule{
 		{Name: "displacement", File: "internal/claims/claims.go", With: "c.displace(vs)", Without: "_ = c"},
 		{Name: "base size", File: "internal/rollout/fullfleet.go", With: "min(g.Rollout.BaseSize, g.Spec.Desired)", Without: "g.Spec.Desired"},
 		{Name: "reservations", File: "internal/capacity/claim.go", With: "n.SetAside(need))", Without: "n.Copy().SetAside(Need{}))"},
 		{Name: "victims keep their minimum", File: "internal/claims/victims.go", With: "s[u] > 0", Without: "s[u] > -9"},
-	}, "^TestFullFleets$")
+		{Name: "stand-ins", File: "internal/claims/displace.go", With: "c.cancelsStandIn(q.node, list)", Without: "false"},
+		{Name: "new for stand-in", File: "internal/claims/displace.go", With: "if n.FitsAfter(freed, need) {", Without: "if false {"},
+		{Name: "no old claim near the end", File: "internal/claims/claimant.go", With: "!rollout.IsNearEnd(g)", Without: "true"},
+		{Name: "swaps by size", File: "internal/rollout/swaps.go", With: "shortfallWithout(next) > 0", Without: "false"},
+		{Name: "the replaced are no surplus", File: "internal/claims/victims.go", With: "Contains(replaced, i)", Without: "Contains(replaced, nil)"},
+		{Name: "early stops come last", File: "internal/budget/budget.go", With: "mayBeReplaced && i.Serves()", Without: "mayBeReplaced && false"},
+		{Name: "successors of successors", File: "internal/claims/losses.go", With: "len(further) > 0", Without: "false"},
+	}, "^Test(FullFleets|RareFleets|StalledRolloutReplacesItsOnlyInstance)$")
 }

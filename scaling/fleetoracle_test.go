@@ -3,6 +3,7 @@ package scaling_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -192,6 +193,13 @@ func (o *fleetOracle) checkDisplacement(before, after *fsm.State, victim *fsm.In
 	owner, _ := before.Groups.Get(victim.Group)
 	claimant, _ := before.Groups.Get(by)
 	_, _, left := tally(after, owner.Name)
+	if r := before.ActiveRollout(owner.Name); r != nil && left >= min(r.BaseSize, owner.Desired)-owner.Update.MaxUnavailable {
+		// After the displacement, the group's own rollout may use what is left of maxUnavailable, even below the minimum.
+		left += len(instancesWhere(after, func(i *fsm.Instance) bool {
+			was, isOld := before.Instances.Get(i.ID)
+			return i.Group == owner.Name && isOld && was.Serves() && strings.HasSuffix(i.Reason, "which needs its capacity")
+		}))
+	}
 	kept := instancesWhere(after, func(i *fsm.Instance) bool {
 		return i.Group == by && i.State.Active() && before.Instances.Has(i.ID)
 	})

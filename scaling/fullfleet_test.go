@@ -1,6 +1,7 @@
 package scaling_test
 
 import (
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -230,24 +231,44 @@ func (f *fullFleet) disturb(rng *rand.Rand, name, node string) {
 	}
 }
 
+var firstFleet = flag.Int("seed", 0, "the first seed of TestFullFleets")
+
+func checkFullFleet(t *testing.T, seed int) fleetCounts {
+	f := newFullFleet(t)
+	simulateFullFleet(f, seed)
+	if len(f.oracle.violations) > 0 {
+		t.Errorf("%s\n%s", f.oracle.violations[0], f.describe())
+	}
+	return f.oracle.fleetCounts
+}
+
 // TestFullFleets checks the rules for scarce capacity on random fleets.
 func TestFullFleets(t *testing.T) {
 	tier.SkipWithRaceDetector(t)
 	var seen fleetCounts
-	for seed := range tier.Seeds(6, 6, 80_000) {
-		t.Run(strconv.Itoa(seed), func(t *testing.T) {
-			f := newFullFleet(t)
-			simulateFullFleet(f, seed)
-			if len(f.oracle.violations) > 0 {
-				t.Errorf("%s\n%s", f.oracle.violations[0], f.describe())
-			}
-			seen.add(f.oracle.fleetCounts)
-		})
+	for k := range tier.Seeds(6, 6, 80_000) {
+		seed := *firstFleet + k
+		t.Run(strconv.Itoa(seed), func(t *testing.T) { seen.add(checkFullFleet(t, seed)) })
 	}
 
 	t.Logf("%+v", seen)
-	if seen.displacements == 0 || seen.shortRollouts == 0 || seen.belowMinimum == 0 {
+	if *firstFleet == 0 && (seen.displacements == 0 || seen.shortRollouts == 0 || seen.belowMinimum == 0) {
 		t.Errorf("the fleets were not full enough: %+v", seen)
+	}
+}
+
+// TestRareFleets plays histories that only one seed in thousands produces. TestCapacityRules proves that they still do.
+func TestRareFleets(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
+	for name, seed := range map[string]int{
+		"a rollout displaces nothing for an old instance that it would not launch": 14843,
+		"a rollout near its end reserves nothing for the old release":              18190,
+		"one large old instance stops instead of three small ones":                 11928,
+		"a rebalanced instance is no surplus":                                      75611,
+		"a rebalanced instance serves on when a rollout begins":                    29767,
+		"a replaced loss stays replaced when rows are pruned":                      22134,
+	} {
+		t.Run(name, func(t *testing.T) { checkFullFleet(t, seed) })
 	}
 }
 

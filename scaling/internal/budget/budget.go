@@ -121,8 +121,10 @@ func EarlyStops(g *group.Group, headroom int) int {
 		return min(Expendable(g), notServing)
 	}
 
-	usingHeadroom := len(g.Leaving) - g.Leaving.Count(g.State.IsRetained) // Headroom already leaves out instances on down nodes
-	return min(Expendable(g), usingHeadroom)
+	// Headroom already leaves out instances on down nodes. A serving instance waits while other launches may yet replace it.
+	mayBeReplaced := !g.StopsFirst() && (headroom > 0 || g.NumUsable() > Ready(g))
+	stays := func(i *fsm.Instance) bool { return g.State.IsRetained(i) || (mayBeReplaced && i.Serves()) }
+	return min(Expendable(g), len(g.Leaving)-g.Leaving.Count(stays))
 }
 
 // OtherChecksDue returns until when early stops wait because an instance has only just turned unhealthy, or zero. It

@@ -172,6 +172,21 @@ func (n *Node) FitsAfter(freed Freeing, need Need) bool {
 	return hasCPU && hasMemory && hasPort
 }
 
+// Shortfall measures how far an instance is from fitting once some capacity has been given back. It adds up the lacking
+// shares of the instance's CPU, memory and port, so it is 0 if the instance fits.
+func (n *Node) Shortfall(freed Freeing, need Need) (sum float64) {
+	if need.cpu > 0 {
+		sum += max(0, 1-float64(n.cpu+freed.cpu)/float64(need.cpu))
+	}
+	if need.memory > 0 {
+		sum += max(0, 1-float64(n.memory+freed.memory)/float64(need.memory))
+	}
+	if !n.FitsAfter(freed, Need{port: need.port}) {
+		sum++
+	}
+	return sum
+}
+
 // FreeShare returns the scarcer of the node's free CPU and memory, as a share of its total.
 func (n *Node) FreeShare() float64 {
 	share := func(free, total int64) float64 {

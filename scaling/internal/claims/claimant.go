@@ -33,7 +33,7 @@ type claimant struct {
 func newClaimant(m *member) *claimant {
 	var sides []group.Side
 	for s := range group.NumSides {
-		if needsCapacity(m.Group, s) && (s == group.Old || !m.IsHeld()) { // a held rollout launches only the old release
+		if needsCapacity(m.Group, s) && mayClaim(m.Group, s) {
 			sides = append(sides, s)
 		}
 	}
@@ -56,6 +56,16 @@ func newClaimant(m *member) *claimant {
 		losses:    append(Unreplaced(m.Group, isLoss), m.Leaving.Where(m.State.IsRetained)...),
 		vacancies: vacancies(m.Group), reused: map[*fsm.Instance]bool{},
 	}
+}
+
+// mayClaim reports whether a side would launch in scarce capacity. A held rollout launches only the old release, and a
+// rollout near its end only the new one, as long as it may launch that.
+func mayClaim(g *group.Group, s group.Side) bool {
+	if s == group.Old {
+		triesOwn := g.Missing(group.Own) > 0 && g.Sources[group.Own].Backoff.Held == 0
+		return !triesOwn || !rollout.IsNearEnd(g)
+	}
+	return !g.IsHeld()
 }
 
 // emptyNodes returns the eligible nodes on which an every-node group has no instance. The group reserves only these nodes.

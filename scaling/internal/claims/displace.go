@@ -3,6 +3,7 @@ package claims
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/internal/budget"
@@ -68,11 +69,40 @@ func (c *claimant) chooseVictims(s group.Side, vs *victims) (best *capacity.Node
 	presence := func(n *capacity.Node) int { return n.Counts[c.Spec.Name] + reserved[n] }
 	for _, q := range c.searches(s) {
 		list := vs.find(q)
-		if list != nil && (best == nil || cmp.Or(compareHarm(list, chosen), presence(q.node)-presence(best)) < 0) {
+		if list == nil || (s == group.Old && c.cancelsStandIn(q.node, list)) {
+			continue
+		}
+		if best == nil || cmp.Or(compareHarm(list, chosen), presence(q.node)-presence(best)) < 0 {
 			best, chosen = q.node, list
 		}
 	}
 	return best, chosen
+}
+
+// cancelsStandIn reports whether victims would stop in vain for an old instance. Once a new instance would fit in place of the
+// group's instances on the node, the rollout wants no stand-in any more. The victims would return, and be displaced again.
+func (c *claimant) cancelsStandIn(n *capacity.Node, list []victim) bool {
+	if c.unreserved(group.Old) > c.StandIns || !slices.Contains(c.nodesFor(group.Own), n) {
+		return false
+	}
+
+	need, freed := needOf(c.Group, group.Own), n.Freeing
+	for _, v := range list {
+		freed.Add(v.need)
+	}
+	for range c.claims.Sides[group.Old].ByNode()[n] {
+		freed.Add(needOf(c.Group, group.Old))
+	}
+	if n.FitsAfter(freed, need) { // a new instance uses the capacity instead
+		return false
+	}
+
+	for _, i := range c.Active() {
+		if i.Node == n.Name {
+			freed.Add(c.Ledger.NeedOf(i))
+		}
+	}
+	return n.FitsAfter(freed, need)
 }
 
 // protectedVictim returns an instance whose protection prevents a displacement for a side, or nil.

@@ -22,15 +22,15 @@ func wasControl(g *group.Group, i *fsm.Instance) bool { return i.ControlOf != 0 
 // Unreplaced returns the ending and ended instances of a kind for which the group has launched no successor, oldest first.
 func Unreplaced(g *group.Group, isOfKind func(*fsm.Instance) bool) instance.List {
 	gone := slices.Concat(g.Ended, g.Ending).Where(func(i *fsm.Instance) bool { return isOfKind(i) && !wasControl(g, i) })
-	_, unreplaced := PairSuccessors(gone, g.Instances)
+	_, unreplaced := pairSuccessors(gone, g.Instances)
 	return unreplaced
 }
 
 func bySince(a, b *fsm.Instance) int { return a.Since.Compare(b.Since) }
 
-// PairSuccessors pairs each ended instance with another one that was launched after its end. It returns those
+// pairSuccessors pairs each ended instance with another one that was launched after its end. It returns those
 // successors, and the instances that have none. An instance that is still ending has none.
-func PairSuccessors(gone, launched instance.List) (successors, unreplaced instance.List) {
+func pairSuccessors(gone, launched instance.List) (successors, unreplaced instance.List) {
 	if len(gone) == 0 {
 		return nil, nil
 	}
@@ -50,6 +50,16 @@ func PairSuccessors(gone, launched instance.List) (successors, unreplaced instan
 	return successors, unreplaced
 }
 
+// WithSuccessors returns losses together with their successors. A successor that was lost or displaced brings its own.
+func WithSuccessors(losses, launched instance.List) instance.List {
+	successors, _ := pairSuccessors(losses, launched)
+	further := successors.Without(losses...).Where(func(i *fsm.Instance) bool { return isLoss(i) || instance.IsDisplaced(i) })
+	if len(further) > 0 {
+		return WithSuccessors(slices.Concat(losses, further), launched)
+	}
+	return slices.Concat(losses, successors)
+}
+
 // vacancies returns the instances whose capacity the group may reuse: its own that have left a node, and those of other
 // groups that it has displaced. A later launch on the same node uses a vacancy up.
 func vacancies(g *group.Group) (list instance.List) {
@@ -61,7 +71,7 @@ func vacancies(g *group.Group) (list instance.List) {
 
 	for _, n := range g.Ledger.Nodes {
 		if gone := byNode[n.Name]; len(gone) > 0 && n.State == fsm.NodeStateReady {
-			_, unused := PairSuccessors(gone, g.Instances.Where(func(i *fsm.Instance) bool { return i.Node == n.Name }))
+			_, unused := pairSuccessors(gone, g.Instances.Where(func(i *fsm.Instance) bool { return i.Node == n.Name }))
 			list = append(list, unused...)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/internal/budget"
 	"github.com/pacelinehq/paceline/scaling/internal/capacity"
 	"github.com/pacelinehq/paceline/scaling/internal/instance"
 )
@@ -108,7 +109,12 @@ func (vs *victims) addGroup(m *member) {
 		return
 	}
 	spare := surplus{-minimum, -minimum, -minimum}
+	replaced := m.Leaving.Sorted(m.LeaveOrder).First(budget.Replaced(m.Group))
 	for _, i := range active {
+		if i.Serves() && slices.Contains(replaced, i) { // it is about to stop, so it cannot keep the minimum
+			continue
+		}
+
 		u := usefulnessOf(m, i)
 		for k := range u + 1 { // the instance counts at its own level and at all lower ones
 			spare[k]++

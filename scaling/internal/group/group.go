@@ -92,6 +92,8 @@ func (s *Slot) OldServes() bool { return s.Old != nil && s.Old.Serves() }
 type Shares struct {
 	// Each side launches until it has Want usable instances, and stops the instances beyond Keep.
 	Want, Keep [NumSides]int
+	// StandIns is the part of the old side's share that maxUnavailable would give up if a new instance fitted in its place.
+	StandIns int
 	// Early has the instances that count as baked although they still bake, because the rollout overlaps bakes.
 	Early map[*fsm.Instance]bool
 	// IsBaking is set if the rollout may not succeed yet, although all of its instances may count as baked.

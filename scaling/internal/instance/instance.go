@@ -77,6 +77,14 @@ func (l List) Sorted(order Order) List {
 // First returns the first n instances, or as many as there are.
 func (l List) First(n int) List { return l[:max(0, min(n, len(l)))] }
 
+// Without returns the other instances.
+func (l List) Without(some ...*fsm.Instance) List {
+	if len(some) == 0 {
+		return l
+	}
+	return l.Where(func(i *fsm.Instance) bool { return !slices.Contains(some, i) })
+}
+
 // Last returns the last n instances, or as many as there are.
 func (l List) Last(n int) List { return l[max(0, len(l)-n):] }
 

@@ -42,8 +42,7 @@ func Ended(g *group.Group) (commands []fsm.Command) {
 func failuresWithLogs(g *group.Group, newest instance.List) instance.List {
 	failed := newest.Where(instance.HasFailed).First(g.Limits.KeepEnded)
 	failed = failed.Where(func(i *fsm.Instance) bool { return g.Now.Sub(i.Since) <= g.Limits.KeepFailedFor })
-	successors, _ := claims.PairSuccessors(failed, g.Instances)
-	return append(failed, successors...)
+	return claims.WithSuccessors(failed, g.Instances)
 }
 
 // completedWithLogs returns the instances that the group counts as completed. They stay until it runs again.

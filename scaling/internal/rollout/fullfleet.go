@@ -52,6 +52,16 @@ func isEnoughReplaced(g *group.Group) bool {
 	return g.NumBaked() >= max(1, minimum, BaseSize(g)-g.Spec.Update.MaxUnavailable)
 }
 
+// IsNearEnd reports whether a rollout can do without its last old instances if the fleet is full.
+func IsNearEnd(g *group.Group) bool {
+	if !IsReplacing(g) || g.Spec.EveryNode {
+		return false
+	}
+
+	isPaused, _ := PausesForHarm(g)
+	return !isPaused && isEnoughReplaced(g) && len(yetToReplace(g)) <= swapsAtOnce(g)
+}
+
 // ownClaim returns the ledger's entry for the new instances.
 func ownClaim(g *group.Group) *capacity.Claim { return &g.Ledger.ClaimsOf(g.Spec.Name).Sides[own] }
 
@@ -86,7 +96,7 @@ func MakeCapacity(g *group.Group) group.Decision {
 		underWay++
 	}
 
-	if isEnoughReplaced(g) && len(yetToReplace(g)) <= swapsAtOnce(g) {
+	if IsNearEnd(g) {
 		d.Add(retireOldSide(&d.After, underWay))
 	}
 	return d

@@ -29,6 +29,7 @@ func Hold(g *group.Group) group.Shares {
 	s := g.Shares
 	s.Want[own] = 0
 	s.Want[old], s.Keep[old] = g.Spec.Desired, g.Spec.Desired
+	s.StandIns = 0
 	return s
 }
 
@@ -79,9 +80,13 @@ func splitForReplacing(g *group.Group, s group.Shares) (_ group.Shares, wake tim
 	}
 
 	s.Want[own] = step
-	s.Keep[old] = max(0, desired-min(step, baked+unavailable))
+	oldShare := func(unavailable int) int { return max(0, desired-min(step, baked+unavailable)) }
+	s.Keep[old] = oldShare(unavailable)
 	if g.Sources[old].Template != nil {
 		s.Want[old] = s.Keep[old]
+		if g.Sources[own].Template != nil {
+			s.StandIns = s.Keep[old] - oldShare(g.Spec.Update.MaxUnavailable)
+		}
 	} else { // only new instances can replace old ones that end
 		s.Want[own] = max(step, desired-len(g.Usable[old]))
 	}

@@ -2,6 +2,7 @@ package rollout
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -51,32 +52,61 @@ func findSwaps(g *group.Group, n int) (swaps []swap, wake time.Time) {
 		}
 
 		// Book the swap on the copy, so that the next round sees it.
-		for _, i := range best.stops {
-			best.node.Freeing.Add(g.Ledger.NeedOf(i))
-		}
+		best.node.Freeing = freedBy(g, best.node.Freeing, best.stops...)
 		best.node.SetAside(capacity.NeedOf(t))
 		name := best.node.Name
-		stoppable[name] = stoppable[name][len(best.stops):]
+		stoppable[name] = stoppable[name].Without(best.stops...)
 		swaps = append(swaps, swap{g.Ledger.Node(name), best.stops})
 	}
 	return swaps, wake
 }
 
-// cheapestSwap returns the cheapest swap of all nodes, or zero if there is none. On each node it takes stoppable instances
-// in order, until they free enough capacity for a new one.
+// cheapestSwap returns the cheapest swap of all nodes, or zero if there is none.
 func cheapestSwap(g *group.Group, nodes []*capacity.Node, stoppable map[string]instance.List, order instance.Order) (best swap) {
-	need := capacity.NeedOf(g.Sources[own].Template)
 	for _, node := range nodes {
-		list, freed, k := stoppable[node.Name], node.Freeing, 0
-		for ; k < len(list) && !node.FitsAfter(freed, need); k++ {
-			freed.Add(g.Ledger.NeedOf(list[k]))
-		}
-		s := swap{node, list[:k]}
-		if node.FitsAfter(freed, need) && (best.node == nil || s.isCheaperThan(best, order)) {
+		s := swapOn(g, node, stoppable[node.Name])
+		if s.node != nil && (best.node == nil || s.isCheaperThan(best, order)) {
 			best = s
 		}
 	}
 	return best
+}
+
+// swapOn takes stoppable instances until a new one fits on their node, or returns zero if it never does. Old instances
+// may be of several releases and sizes. So of those that serve, it takes the first that frees most of what is lacking.
+func swapOn(g *group.Group, node *capacity.Node, stoppable instance.List) swap {
+	need, freed := capacity.NeedOf(g.Sources[own].Template), node.Freeing
+	shortfallWithout := func(i *fsm.Instance) float64 { return node.Shortfall(freedBy(g, freed, i), need) }
+
+	var stops instance.List
+	for !node.FitsAfter(freed, need) {
+		rest := stoppable.Without(stops...)
+		if len(rest) == 0 {
+			return swap{}
+		}
+
+		next := rest[0]
+		if next.Serves() && shortfallWithout(next) > 0 {
+			next = slices.MinFunc(rest, func(a, b *fsm.Instance) int { return cmp.Compare(shortfallWithout(a), shortfallWithout(b)) })
+		}
+		stops = append(stops, next)
+		freed = freedBy(g, freed, next)
+	}
+
+	for _, i := range stops.Where(instance.Serves) { // later stops may have made an earlier one needless
+		if others := stops.Without(i); node.FitsAfter(freedBy(g, node.Freeing, others...), need) {
+			stops = others
+		}
+	}
+	return swap{node, stops}
+}
+
+// freedBy adds the capacity of stopping instances to what is being freed already.
+func freedBy(g *group.Group, freed capacity.Freeing, stops ...*fsm.Instance) capacity.Freeing {
+	for _, i := range stops {
+		freed.Add(g.Ledger.NeedOf(i))
+	}
+	return freed
 }
 
 // isCheaperThan prefers the swap that stops fewer serving instances, then fewer instances, then the first in the stop order.
