@@ -253,7 +253,9 @@ func (w *world) propose(i int) bool {
 		return false
 	}
 	if w.sync(i); c.Drop != 0 {
-		if at := w.nodeOf(c.Drop); at < 0 || w.nodes[at].away {
+		// A store that was given up returns too late unless the leader has heard of its return.
+		isGivenUp := func(m multi.Member) bool { return m.Store == c.Drop && m.Lost }
+		if w.nodeOf(c.Drop) < 0 || slices.ContainsFunc(n.members, isGivenUp) {
 			w.lost = true
 		}
 	}

@@ -57,6 +57,7 @@ type node struct {
 	copy    *multi.Copy
 	skew    int64 // of its clock
 	waiting []replica.Entry
+	members []multi.Member // as it has last seen them
 }
 
 // parcel is a message, or a command for the cluster.
@@ -186,7 +187,8 @@ func (w *world) see(i, at int) {
 	n, s := w.nodes[i], w.states[at]
 	n.view = at
 	if row, has := s.ReplicasAt("k", 0); has {
-		n.copy.See(row, n.store, w.members(s), s.Revision())
+		n.members = w.members(s)
+		n.copy.See(row, n.store, n.members, s.Revision())
 	}
 }
 

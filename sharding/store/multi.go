@@ -87,7 +87,8 @@ func (e *engine) members(st *fsm.State, row fsm.Replicas) (list []multi.Member) 
 		m := multi.Member{Store: number, Lost: true}
 		for _, store := range st.Stores.All() {
 			if store.Number == number {
-				m.Since, m.Lost = store.Since, st.GivenUp(store, e.cluster.Now())
+				m.Since = store.Since
+				m.Lost = e.cluster.State().GivenUp(store, e.cluster.Now()) // st is not renewed when only a node changes
 			}
 		}
 		list = append(list, m)
@@ -229,35 +230,51 @@ func (s *Store) serveMulti(ctx context.Context, raw []byte) ([]byte, error) {
 func (e *engine) tendMulti(ctx context.Context) {
 	ctx = fsm.WithActor(ctx, "store of "+e.node)
 	for async.Tick(ctx, tendMultiEvery) {
-		changes := map[uint64][]fsm.ReplicaChange{}
-		e.seeing.Lock()
-		st := e.seen.Load()
-		e.each(func(s *shard) {
-			if s.multi != nil {
-				if c, due := e.compare(st, s); due {
-					changes[s.id.Keyspace] = append(changes[s.id.Keyspace], c)
-				}
+		st, changes, drops := e.compareAll()
+		if drops { // by an old state, a node that has returned may seem given up, and it would lose its last writes
+			if _, err := e.cluster.StrongState(ctx); err != nil {
+				continue
 			}
-		})
-		e.seeing.Unlock()
+			st, changes, _ = e.compareAll()
+		}
 		if len(changes) > 0 && e.writer.flush(ctx) == nil { // what another store is to delete is here, and stays
 			e.propose(ctx, st, changes)
 		}
 	}
 }
 
+// compareAll compares all shards by the state that was seen last. It returns the changes by keyspace, and whether one drops a store.
+func (e *engine) compareAll() (st *fsm.State, changes map[uint64][]fsm.ReplicaChange, drops bool) {
+	e.seeing.Lock()
+	defer e.seeing.Unlock()
+
+	st, changes = e.seen.Load(), map[uint64][]fsm.ReplicaChange{}
+	e.each(func(s *shard) {
+		if s.multi == nil {
+			return
+		}
+		if c, due := e.compare(st, s); due {
+			changes[s.id.Keyspace] = append(changes[s.id.Keyspace], c)
+			drops = drops || c.Drop != 0
+		}
+	})
+	return st, changes, drops
+}
+
 // compare asks the other stores with a shard if one may lack something, and returns the next change of the shard's row. The caller has
 // the shard's lock, and that of [engine.see].
 func (e *engine) compare(st *fsm.State, s *shard) (c fsm.ReplicaChange, due bool) {
-	if row := s.multi.Row(); len(row.InSync) > len(row.Target) { // one of them may have been away for too long
+	c, due = s.multi.Next()
+	if row := s.multi.Row(); len(row.InSync) > len(row.Target) || c.Drop != 0 { // a store may have been away for too long, or be back
 		s.multi.See(row, e.number, e.members(st, row), st.Revision())
+		c, due = s.multi.Next()
 	}
 	for _, store := range s.multi.Others() {
 		if node := st.NodeWith(store); node != "" && s.multi.ShouldAsk(store) {
 			e.linkFor(node, 2).add(s)
 		}
 	}
-	if c, due = s.multi.Next(); c.Drop != 0 {
+	if c.Drop != 0 {
 		// A node that has just come back gets its place in the plan again.
 		n, has := st.Nodes.Get(st.NodeWith(c.Drop))
 		due = due && !(has && n.State == fsm.NodeStateReady && e.cluster.Now().Sub(n.Since) < comeBack)

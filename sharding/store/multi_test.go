@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/sharding/store"
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
@@ -99,5 +100,41 @@ func TestMultiOffers(t *testing.T) {
 		if !same(w, map[string]string{"k": ""}) {
 			t.Error("a value has not expired everywhere")
 		}
+	})
+}
+
+// A replaced node is back within the hour, but cannot hand over its writes yet. It is given up only after another hour's absence.
+func TestMultiKeepsANodeThatHasReturned(t *testing.T) {
+	inWorld(t, 3, fsm.Keyspace{Name: "carts", Shards: shards, Replicas: 2, Replication: fsm.Multi}, func(t *testing.T, w *storetest.World) {
+		n3, _ := w.State().Nodes.Get("n3")
+		disk, _ := w.State().StoreOn("n3")
+		inSync := func() int {
+			return len(slices.DeleteFunc(w.State().ReplicasOf("carts"), func(r fsm.Replicas) bool { return !slices.Contains(r.InSync, disk.Number) }))
+		}
+		w.Until("n3 has shards", func() bool { return inSync() > 0 })
+		w.Kill("n3")
+		w.Must(fsm.DrainNode{Node: "n3", Drain: true})
+		<-time.After(2 * time.Minute)
+		before := inSync()
+		w.Hide("shard-serves", "") // a probe would end the lag
+		<-time.After(time.Second)
+
+		for _, n := range w.Nodes() {
+			n.Lag.Store(w.State())
+		}
+		w.Must(fsm.RegisterNode{Node: fsm.Node{Name: "n3", Incarnation: n3.Incarnation + 1}})
+		for _, n := range w.Nodes() {
+			n.Skew.Store(int64(time.Hour))
+		}
+		<-time.After(10 * time.Second)
+		if before == 0 || inSync() != before {
+			t.Fatal("n3 was given up although it had returned")
+		}
+
+		for _, n := range w.Nodes() {
+			n.Lag.Store(nil)
+		}
+		w.Must(fsm.NodeDown{Node: "n3", Incarnation: n3.Incarnation + 1, Term: fsmtest.Term})
+		w.Until("n3 is given up", func() bool { return inSync() == 0 })
 	})
 }

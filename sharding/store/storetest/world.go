@@ -46,6 +46,7 @@ type Node struct {
 	alive    context.Context
 	stop     func()
 	Cut      atomic.Pointer[fsm.State] // the node is cut off, and knows this state only
+	Lag      atomic.Pointer[fsm.State] // the node knows this state only, until its next strong read or watch
 	Skew     atomic.Int64              // by how many nanoseconds its idea of the cluster's time is ahead
 	// Delay, if set, is called before each proposal of the node.
 	Delay atomic.Pointer[func(fsm.Command)]
@@ -58,7 +59,7 @@ func (n *Node) Now() time.Time { return n.World.Now().Add(time.Duration(n.Skew.L
 
 // State is what the node knows.
 func (n *Node) State() *fsm.State {
-	if st := n.Cut.Load(); st != nil {
+	if st := cmp.Or(n.Cut.Load(), n.Lag.Load()); st != nil {
 		return st
 	}
 	return n.World.State()
@@ -77,6 +78,7 @@ func (n *Node) Propose(ctx context.Context, c fsm.Command) (fsm.Result, error) {
 
 // Watch ends with ctx if the node is cut off.
 func (n *Node) Watch(ctx context.Context, from uint64) iter.Seq2[fsm.ChangeSet, error] {
+	n.Lag.Store(nil)
 	return func(yield func(fsm.ChangeSet, error) bool) {
 		for set, err := range n.World.Watch(ctx, from) {
 			if n.Cut.Load() != nil {
@@ -302,6 +304,7 @@ func (n *Node) StrongState(context.Context) (*fsm.State, error) {
 	if n.Cut.Load() != nil {
 		return nil, fsm.Errorf(fsm.NoLeader, "cluster", "", "cut off")
 	}
+	n.Lag.Store(nil)
 	return n.State(), nil
 }
 
