@@ -168,7 +168,7 @@ func (l *leadership) introduce(hello *Message) {
 	leap := l.r.check.leap
 	hello.since, hello.forgot, hello.at = Number(leap.In), Number(leap.Epoch), leap.High
 	if slices.Contains(l.r.row.InSync, hello.to) {
-		hello.upTo = l.committed
+		hello.upTo = l.r.table.lastCommitted
 	}
 }
 
@@ -177,7 +177,7 @@ func (m *Message) leap() Leap { return Leap{In: uint64(m.since), Epoch: uint64(m
 
 // judge compares the table with a leader's introduction, and reports whether a copy may replace it.
 func (r *Replica) judge(hello *Message) (mayCopy bool) {
-	if r.check.unchecked && r.table.high() < hello.upTo && !r.table.isPart {
+	if r.check.unchecked && r.table.high() < hello.upTo {
 		r.events.LostWrites = true
 	}
 	return r.yieldTo(hello.leap())

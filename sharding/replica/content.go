@@ -124,7 +124,6 @@ func (c *content) apply(ch Change) {
 			c.next.put(e)
 		}
 	case count:
-		c.next.isPart = c.table.isPart && c.table.epoch == ch.epoch // the cleaner keeps the epoch
 		c.table, c.next = c.next, nil
 		c.table.commit(ch.known)
 		c.table.logged = c.table.known

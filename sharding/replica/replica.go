@@ -69,6 +69,9 @@ func (r *Replica) change(c Change) {
 		return
 	case count, drop: // nothing of this table is known to be on the disk
 		r.noted, r.sure = nil, 0
+	case lead: // until this note is on the disk, a crash leaves the table ranked below others that lack its entries
+		r.noted = nil
+		r.sure = 0
 	}
 	r.noted = append(r.noted, noted{place, r.table.high()})
 	if place == 0 {

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/sharding"
@@ -63,13 +64,15 @@ func (t *table) split(count int, part func(key string) int) []*table {
 	for n := range parts {
 		p := newTable()
 		p.known, p.forgot, p.epoch, p.from = t.known, t.forgot, t.epoch, t.from
-		p.isPart = true
 		parts[n] = p
 	}
 	t.keys.ascend("", func(e *Entry) bool {
 		p := parts[part(e.Key)]
 		p.keys.set(e)
 		p.count(e, 1)
+		if e.Number <= t.known {
+			p.lastCommitted = max(p.lastCommitted, e.Number)
+		}
 		return true
 	})
 	for i, e := range t.recent {
@@ -89,6 +92,13 @@ func (t *table) split(count int, part func(key string) int) []*table {
 func (r *Replica) Hold() (committed bool) {
 	r.lead.holds = true
 	return r.lead.committed >= r.table.high()
+}
+
+// MaySplit reports whether all followers in sync have exactly the leader's entries. A follower that has had no copy in this
+// epoch may have an earlier leader's uncommitted write of several keys. After a split, only some parts might undo it.
+func (r *Replica) MaySplit() bool {
+	mayDiffer := func(store uint64) bool { return store != r.store && (!r.Streams(store) || r.Lacks(store)) }
+	return r.Leads() && !slices.ContainsFunc(r.row.InSync, mayDiffer)
 }
 
 // Held reports whether a leader takes no writes.

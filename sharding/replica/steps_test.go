@@ -109,7 +109,7 @@ func (w *world) take(s step) error {
 	case plan:
 		w.plan(s.a, s.b)
 	case hold:
-		w.hold(n)
+		w.hold(s.n)
 	case compare:
 		w.compare(s)
 	case dropStale:
@@ -258,15 +258,17 @@ func (w *world) leading(n, shard int) *replica.Replica {
 }
 
 // hold has a node take no writes for what it leads.
-func (w *world) hold(n *node) {
+func (w *world) hold(i int) {
+	n := w.nodes[i]
 	if !n.up {
 		return
 	}
 	committed := true
 	for _, r := range n.replicas {
-		committed = committed && ((r.Leads() && r.Hold()) || (!r.Leads() && !r.AwaitsCheck()))
+		committed = committed && ((r.Leads() && r.Hold() && r.MaySplit()) || (!r.Leads() && !r.AwaitsCheck()))
 	}
 	if committed {
+		w.sync(i)
 		n.held = w.states[n.view].Revision()
 	}
 }

@@ -33,8 +33,9 @@ type table struct {
 	tombstoneBytes, expiringBytes int
 	// sum adds up the scrambled numbers of the newest values. Deletions are left out: each replica forgets them by itself.
 	sum uint64
-	// isPart is set from a split until the next copy. The highest number may then be below the shard's commit number.
-	isPart bool
+	// lastCommitted is the number of a committed entry: the newest, but for forgotten deletions. Every replica in sync is that far.
+	// That is not true of known, which after a split may be the number of another part's entry.
+	lastCommitted Number
 }
 
 func newTable() *table {
@@ -99,6 +100,7 @@ func (t *table) count(e *Entry, n int) {
 
 // place adds a committed entry, in any order.
 func (t *table) place(e *Entry) {
+	t.lastCommitted = max(t.lastCommitted, e.Number)
 	if old := t.newest(e.Key); old == nil || old.Number < e.Number {
 		t.set(e)
 	}
@@ -132,6 +134,7 @@ func (t *table) commit(n Number) {
 	}
 	for i := len(t.recent) - len(t.after(t.known)); i < len(t.recent) && t.recent[i].Number <= n; i++ {
 		t.replaced[i] = nil
+		t.lastCommitted = t.recent[i].Number
 		t.pending -= t.recent[i].size()
 	}
 	t.known = n

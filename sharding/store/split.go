@@ -17,7 +17,7 @@ const (
 	callHold = "shard-hold"
 	// holdTimeout is how long leaders take no writes for a split that does not come.
 	holdTimeout = time.Second
-	// splitPause is the time after a split that could not be made, in which writes go on.
+	// splitPause is the least time after a split that could not be made, in which writes go on.
 	splitPause = 500 * time.Millisecond
 )
 
@@ -81,7 +81,8 @@ func (e *engine) drop(id replica.ID) {
 	delete(e.shards, id)
 }
 
-// Split divides the shards of a keyspace until there are so many, while all of them serve. It waits until each has a leader.
+// Split divides the shards of a keyspace until there are so many, while all of them serve. It waits until each has a leader,
+// and the followers in sync have caught up with that leader.
 func (s *Store) Split(ctx context.Context, keyspace string, shards int) (*fsm.Keyspace, error) {
 	for {
 		st, err := s.cfg.Cluster.StrongState(ctx)
@@ -99,6 +100,7 @@ func (s *Store) Split(ctx context.Context, keyspace string, shards int) (*fsm.Ke
 			return nil, fsm.Errorf(fsm.Conflict, "", "", "the cluster has nodes that cannot split shards").
 				WithHint("upgrade every node first; `paceline node list -o wide` shows their versions")
 		}
+		began := time.Now()
 		seen, err := s.holdWrites(ctx, st, k)
 		if err == nil {
 			k, err = s.split(ctx, keyspace, shards, seen)
@@ -106,7 +108,7 @@ func (s *Store) Split(ctx context.Context, keyspace string, shards int) (*fsm.Ke
 		if kind := fsm.KindOf(err); err == nil || kind != fsm.StaleRevision && kind != fsm.Unavailable {
 			return k, err
 		}
-		if !async.Sleep(ctx, splitPause) {
+		if !async.Sleep(ctx, max(splitPause, 2*time.Since(began))) { // writes go on for longer than they were held
 			return nil, err
 		}
 	}
@@ -162,7 +164,7 @@ func (s *Store) holdWrites(ctx context.Context, st *fsm.State, k *fsm.Keyspace) 
 	return seen, err
 }
 
-// serveHold holds the writes to the shards of a keyspace that this store leads, and answers once all before are committed.
+// serveHold holds the writes to the shards of a keyspace that this store leads, and answers once they may be split.
 func (s *Store) serveHold(ctx context.Context, raw []byte) ([]byte, error) {
 	e := s.engine.Load()
 	if e == nil {
@@ -182,13 +184,13 @@ func (s *Store) serveHold(ctx context.Context, raw []byte) ([]byte, error) {
 				return
 			}
 			committed := e.hold(s, now)
-			waits = waits || !committed
+			waits = waits || !committed || !s.MaySplit()
 		})
-		if !waits {
-			return binary.AppendUvarint(nil, seen), nil
+		if !waits { // this store's disk may still have a write that an earlier leader's copy has undone
+			return binary.AppendUvarint(nil, seen), e.writer.flush(ctx)
 		}
 		if !async.Sleep(ctx, heldPause) {
-			return nil, fsm.Errorf(fsm.Unavailable, "", "", "the store has uncommitted writes")
+			return nil, fsm.Errorf(fsm.Unavailable, "", "", "the store has uncommitted writes, or a replica has not caught up")
 		}
 	}
 }

@@ -127,3 +127,43 @@ func TestNoSplit(t *testing.T) {
 		}
 	})
 }
+
+// A dead leader may have a write that its successor lacks. While it stays in sync, the split waits.
+func TestSplitWaitsForTheFormerLeader(t *testing.T) {
+	inWorld(t, 2, fsm.Keyspace{Name: "orders", Shards: 16, Replicas: 2, MinInSync: 2}, func(t *testing.T, w *storetest.World) {
+		w.Until("the shards are there", func() bool { return settled(w, "orders", "n1") })
+		disk := w.Kill("n2")
+		w.Until("n1 leads all shards", func() bool {
+			return !slices.ContainsFunc(w.State().ReplicasOf("orders"), func(r fsm.Replicas) bool { return w.State().NodeWith(r.Leader) != "n1" })
+		})
+		split := func() error {
+			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+			defer cancel()
+			_, err := w.Nodes()["n1"].Store.Split(ctx, "orders", 32)
+			return err
+		}
+
+		if err := split(); fsm.KindOf(err) != fsm.Unavailable {
+			t.Fatalf("the split without n2: %v", err)
+		}
+		w.Start("n2", disk)
+		if err := split(); err != nil {
+			t.Errorf("the split with n2: %v", err)
+		}
+	})
+}
+
+// No write drops the silent node from an idle shard, and after the first split it has had no copy of the parts.
+func TestSplitGoesOnWithoutASpareReplica(t *testing.T) {
+	inWorld(t, 3, fsm.Keyspace{Name: "orders", Shards: 16, Replicas: 3, MinInSync: 2}, func(t *testing.T, w *storetest.World) {
+		w.Until("the shards are there", func() bool { return settled(w, "orders", "n1") })
+		w.Nodes()["n3"].Cut.Store(w.State())
+		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+		defer cancel()
+		for _, shards := range []int{32, 64} {
+			if _, err := w.Nodes()["n1"].Store.Split(ctx, "orders", shards); err != nil {
+				t.Fatalf("%d shards: %v", shards, err)
+			}
+		}
+	})
+}

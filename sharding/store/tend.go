@@ -190,7 +190,11 @@ func (e *engine) nextChange(st *fsm.State, s *shard) (c fsm.ReplicaChange, due b
 		return c, s.writesPaused() && !s.Waits()
 	}
 	if s.Held() { // the split comes first; if it does not come, a new version of the shard keeps it off
-		return c, now.Sub(s.held) > holdTimeout
+		isOver := now.Sub(s.held) > holdTimeout
+		if isOver && spare { // as for a write, so that the next attempt need not wait for it
+			c.Drop = e.absentFollower(st, s, now)
+		}
+		return c, isOver
 	}
 	if join, may, missing := e.nextJoin(s, spare, now); may {
 		return join, true
@@ -331,6 +335,19 @@ func (e *engine) sendMissing(st *fsm.State, s *shard) (busy bool) {
 		}
 	}
 	return busy
+}
+
+// absentFollower returns a store in sync that has had no copy from this leader and does not respond, or 0.
+func (e *engine) absentFollower(st *fsm.State, s *shard, now time.Time) uint64 {
+	for _, number := range s.Row().InSync {
+		if number == e.number || s.Streams(number) {
+			continue
+		}
+		if node := st.NodeWith(number); node == "" || e.link(node, true).silent(now) > e.lateness.patience(st, now) {
+			return number
+		}
+	}
+	return 0
 }
 
 // unresponsive returns the stores for which an entry waits, and which have not answered for too long.
