@@ -62,6 +62,8 @@ type shard struct {
 	held     time.Time   // since when it takes no writes, if it does not; see [Store.Split]
 	leads    atomic.Bool // as Leads says, for those without the lock
 	active   bool        // it is in the list of those that may have something to do
+
+	splitAnnounced time.Time // when this leader last heard that the shard is to be split
 }
 
 // Note implements [replica.Journal].

@@ -84,8 +84,12 @@ func (e *engine) drop(id replica.ID) {
 // Split divides the shards of a keyspace until there are so many, while all of them serve. It waits until each has a leader,
 // and the followers in sync have caught up with that leader.
 func (s *Store) Split(ctx context.Context, keyspace string, shards int) (*fsm.Keyspace, error) {
+	var obstacle error // of the last attempt that was not cut short by ctx
 	for {
 		st, err := s.cfg.Cluster.StrongState(ctx)
+		if obstacle != nil && ctx.Err() != nil {
+			return nil, obstacle
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -103,13 +107,18 @@ func (s *Store) Split(ctx context.Context, keyspace string, shards int) (*fsm.Ke
 		began := time.Now()
 		seen, err := s.holdWrites(ctx, st, k)
 		if err == nil {
+			obstacle = nil
 			k, err = s.split(ctx, keyspace, shards, seen)
 		}
 		if kind := fsm.KindOf(err); err == nil || kind != fsm.StaleRevision && kind != fsm.Unavailable {
 			return k, err
 		}
-		if !async.Sleep(ctx, max(splitPause, 2*time.Since(began))) { // writes go on for longer than they were held
-			return nil, err
+		if obstacle == nil || ctx.Err() == nil {
+			obstacle = err
+		}
+		held := min(time.Since(began), holdTimeout)
+		if !async.Sleep(ctx, max(splitPause, 2*held)) { // writes go on for longer than they were held
+			return nil, obstacle
 		}
 	}
 }
@@ -126,8 +135,6 @@ func (s *Store) split(ctx context.Context, keyspace string, shards int, seen uin
 // holdWrites has the leaders of a keyspace's shards take no writes until their shards change, and returns the revision of
 // a state by which all of them do so.
 func (s *Store) holdWrites(ctx context.Context, st *fsm.State, k *fsm.Keyspace) (seen uint64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
-	defer cancel()
 	nodes := map[string]bool{}
 	for n, row := range st.ReplicasOf(k.Name) {
 		node := st.NodeWith(row.Leader)
@@ -135,16 +142,17 @@ func (s *Store) holdWrites(ctx context.Context, st *fsm.State, k *fsm.Keyspace) 
 			return 0, errLeaderless(k, n)
 		}
 	}
-	delete(nodes, "")         // nobody has had these shards yet
-	for node := range nodes { // before others hold writes in vain
-		if !serving(ctx, s.cfg.Cluster, node) {
-			return 0, fsm.Errorf(fsm.Unavailable, "node", node, "leads shards of keyspace %s and is not responding", k.Name)
-		}
-	}
+	delete(nodes, "") // nobody has had these shards yet
 	raw, err := json.Marshal(k.ID)
 	if err != nil {
 		return 0, err
 	}
+	if err := s.prepareSplit(ctx, nodes, k, raw); err != nil {
+		return 0, err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
+	defer cancel()
 	seen = st.Revision()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -183,6 +191,7 @@ func (s *Store) serveHold(ctx context.Context, raw []byte) ([]byte, error) {
 			if s.id.Keyspace != keyspace || s.Row().Leader != e.number {
 				return
 			}
+			s.announceSplit(now) // an older node announces nothing before it asks for the hold
 			committed := e.hold(s, now)
 			waits = waits || !committed || !s.MaySplit()
 		})

@@ -143,8 +143,12 @@ func TestSplitWaitsForTheFormerLeader(t *testing.T) {
 			return err
 		}
 
-		if err := split(); fsm.KindOf(err) != fsm.Unavailable {
+		if err := split(); fsm.KindOf(err) != fsm.Unavailable || !strings.Contains(err.Error(), "on n2") {
 			t.Fatalf("the split without n2: %v", err)
+		}
+		w.Hide("shard-prepare-split", "") // as if n2 had failed just after that check
+		if err := split(); fsm.KindOf(err) != fsm.Unavailable {
+			t.Fatalf("the unprepared split without n2: %v", err)
 		}
 		w.Start("n2", disk)
 		if err := split(); err != nil {
@@ -155,8 +159,18 @@ func TestSplitWaitsForTheFormerLeader(t *testing.T) {
 
 // No write drops the silent node from an idle shard, and after the first split it has had no copy of the parts.
 func TestSplitGoesOnWithoutASpareReplica(t *testing.T) {
+	t.Run("prepared", func(t *testing.T) { splitWithoutSpare(t, true) })
+	t.Run("nodes that do not know the preparation", func(t *testing.T) { splitWithoutSpare(t, false) })
+}
+
+func splitWithoutSpare(t *testing.T, prepares bool) {
 	inWorld(t, 3, fsm.Keyspace{Name: "orders", Shards: 16, Replicas: 3, MinInSync: 2}, func(t *testing.T, w *storetest.World) {
 		w.Until("the shards are there", func() bool { return settled(w, "orders", "n1") })
+		if !prepares {
+			for _, n := range w.Nodes() {
+				n.Handle("shard-prepare-split", nil)
+			}
+		}
 		w.Nodes()["n3"].Cut.Store(w.State())
 		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 		defer cancel()
@@ -164,6 +178,106 @@ func TestSplitGoesOnWithoutASpareReplica(t *testing.T) {
 			if _, err := w.Nodes()["n1"].Store.Split(ctx, "orders", shards); err != nil {
 				t.Fatalf("%d shards: %v", shards, err)
 			}
+		}
+	})
+}
+
+// Some shards cannot be split without n3. Meanwhile, the shards that n3 does not have take writes without a pause.
+func TestWaitingSplitHoldsNoWrites(t *testing.T) {
+	inWorld(t, 3, fsm.Keyspace{Name: "orders", Shards: 16, Replicas: 2, MinInSync: 2}, func(t *testing.T, w *storetest.World) {
+		w.Until("the shards are there", func() bool { return settled(w, "orders", "n1") })
+		s := w.Nodes()["n1"].Store
+		put := func(key string) error {
+			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+			defer cancel()
+			_, err := s.Put(ctx, "orders", key, nil, 0, nil)
+			return err
+		}
+		w.Kill("n3")
+		<-time.After(time.Second)
+		key := ""
+		w.Until("a key needs no n3", func() bool {
+			key += "k"
+			return put(key) == nil
+		})
+
+		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
+		defer cancel()
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() {
+			if _, err := s.Split(ctx, "orders", 32); err == nil || !strings.Contains(err.Error(), "on n3") {
+				t.Errorf("the split without n3: %v", err)
+			}
+		})
+		for ctx.Err() == nil {
+			if err := put(key); err != nil {
+				t.Fatal(err)
+			}
+			<-time.After(50 * time.Millisecond)
+		}
+	})
+}
+
+// After a power cut, n1 waits for n2 to compare their replicas. When that wait is over, a split goes on without n2, as a write would.
+func TestSplitAfterPowerCut(t *testing.T) {
+	afterPowerCut(t, 2, func(t *testing.T, c cut) {
+		split := func(limit time.Duration) error {
+			ctx, cancel := context.WithTimeout(t.Context(), limit)
+			defer cancel()
+			_, err := c.store("n1").Split(ctx, "orders", 2*shards)
+			return err
+		}
+		c.start("n1")
+
+		if err := split(5 * time.Second); err == nil || !strings.Contains(err.Error(), "on n2") {
+			t.Errorf("the split during the wait: %v", err)
+		}
+		if err := split(time.Minute); err != nil {
+			t.Errorf("the split after the wait: %v", err)
+		}
+	})
+}
+
+func TestFailedSplitLetsTheGoodCopyWin(t *testing.T) {
+	afterPowerCut(t, 2, func(t *testing.T, c cut) {
+		c.start("n1")
+		ctx, cancel := context.WithTimeout(t.Context(), 19*time.Second) // just before n1 stops waiting for n2
+		defer cancel()
+		if _, err := c.store("n1").Split(ctx, "orders", 2*shards); err == nil {
+			t.Fatal("the split did not wait for n2")
+		}
+
+		pass(10 * time.Second)
+		c.start("n2")
+		pass(2 * time.Second)
+		c.wantKeys(cutKeys)
+	})
+}
+
+// The follower has had its copy, and falls silent with a write outstanding.
+func TestSplitNamesTheNodeThatAWriteWaitsFor(t *testing.T) {
+	inWorld(t, 2, fsm.Keyspace{Name: "orders", Shards: 1, Replicas: 2, MinInSync: 2}, func(t *testing.T, w *storetest.World) {
+		putAll(t, w, "n1", "orders", 1)
+		leader := w.State().NodeWith(replicasOfKey(w, "0").Leader)
+		follower := map[string]string{"n1": "n2", "n2": "n1"}[leader]
+		disk := w.Kill(follower)
+		if putWithin(t, 5*time.Second, w.Nodes()[leader], "orders", "k", "v") == nil {
+			t.Fatal("the write did not wait")
+		}
+		split := func() error {
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			defer cancel()
+			_, err := w.Nodes()[leader].Store.Split(ctx, "orders", 16)
+			return err
+		}
+
+		if err := split(); err == nil || !strings.Contains(err.Error(), "on "+follower) {
+			t.Errorf("the split without the follower: %v", err)
+		}
+		w.Start(follower, disk)
+		if err := split(); err != nil {
+			t.Errorf("the split with the follower: %v", err)
 		}
 	})
 }

@@ -138,6 +138,7 @@ func New(cfg Config) *Store {
 	cfg.Cluster.Handle(callWatch, s.serveWatch)
 	cfg.Cluster.Handle(callChanged, s.serveChanged)
 	cfg.Cluster.Handle(callHolds, s.holds)
+	cfg.Cluster.Handle(callPrepareSplit, s.servePrepareSplit)
 	cfg.Cluster.Handle(callHold, s.serveHold)
 	cfg.Cluster.Handle(callFresh, s.serveFresh)
 	cfg.Cluster.Handle(callMulti, s.serveMulti)

@@ -152,7 +152,7 @@ func (e *engine) nextChange(st *fsm.State, s *shard) (c fsm.ReplicaChange, due b
 	}
 	c = fsm.ReplicaChange{Shard: s.number, Version: row.Version}
 	if s.IsProvisional() { // its witnesses stay in sync, so that a better one can still lead
-		if s.keyspace.MinInSync == 1 && (s.Waits() || s.Held()) { // it can serve only without them
+		if s.keyspace.MinInSync == 1 && (s.Waits() || s.Held() || s.expectsSplit(now)) { // it can serve only without them
 			s.EndProvisional()
 		}
 		return c, false
@@ -189,12 +189,13 @@ func (e *engine) nextChange(st *fsm.State, s *shard) (c fsm.ReplicaChange, due b
 		s.pauseWrites(now)
 		return c, s.writesPaused() && !s.Waits()
 	}
-	if s.Held() { // the split comes first; if it does not come, a new version of the shard keeps it off
-		isOver := now.Sub(s.held) > holdTimeout
-		if isOver && spare { // as for a write, so that the next attempt need not wait for it
-			c.Drop = e.absentFollower(st, s, now)
+	if spare && s.expectsSplit(now) { // a split goes on without a silent follower, as a write does
+		if c.Drop = e.absentFollower(st, s, now); c.Drop != 0 {
+			return c, true
 		}
-		return c, isOver
+	}
+	if s.Held() { // the split comes first; if it does not come, a new version of the shard keeps it off
+		return c, now.Sub(s.held) > holdTimeout
 	}
 	if join, may, missing := e.nextJoin(s, spare, now); may {
 		return join, true
