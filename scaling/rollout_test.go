@@ -2,6 +2,7 @@ package scaling_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -49,6 +50,30 @@ func TestRolloutKeepsItsBounds(t *testing.T) {
 				w.want("the group's version", w.group().Version, version)
 				w.want("fewest healthy", w.fewest, k.fewest)
 				w.want("most active", w.most, k.most)
+			})
+		}
+	}
+}
+
+// A user stops an old or a new instance, at any second of the first batch. The instance stays draining,
+// and each tick checks that no plan relies on it.
+func TestRolloutDoesNotRelyOnStoppedInstance(t *testing.T) {
+	for name, version := range map[string]int{"old": 2, "new": 3} {
+		for after := 3 * time.Second; after <= 14*time.Second; after += time.Second {
+			t.Run(fmt.Sprint(name, " after ", after), func(t *testing.T) {
+				w := newWorld(t, 3, fsm.Update{})
+				w.deploy(good)
+				w.run(after)
+
+				running := w.in(fsm.Running)
+				stopped := running[slices.IndexFunc(running, func(i *fsm.Instance) bool { return i.Version == version })]
+				w.hanging = stopped.Node
+				w.must(t, fsm.StopInstances{Instances: []string{stopped.ID}})
+				w.run(15 * time.Second)
+
+				w.hanging = ""
+				w.until(fsm.RolloutSucceeded)
+				w.serving(map[int]int{3: 3})
 			})
 		}
 	}

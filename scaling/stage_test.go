@@ -92,6 +92,18 @@ func TestCanarySteps(t *testing.T) {
 	}
 }
 
+func TestShareWaitsForReplacementOfStoppedCanary(t *testing.T) {
+	w := newWorld(t, 6, canarySteps)
+	w.deploy(good)
+	w.run(2 * time.Second)
+
+	starting := w.in(fsm.Starting)
+	stopped := starting[slices.IndexFunc(starting, func(i *fsm.Instance) bool { return i.Version == 3 })]
+	w.hanging = stopped.Node
+	w.must(t, fsm.StopInstances{Instances: []string{stopped.ID}})
+	w.reaches(5, 6, 1, 1)
+}
+
 func TestBadCanaryIsTakenBack(t *testing.T) {
 	for behaviour, why := range map[string]string{wrong: "worse than v2", slow: "worse than v2", diesLate: "a canary crashed: exit status 3", fallsIll: "launches failed"} {
 		t.Run(behaviour, func(t *testing.T) {
