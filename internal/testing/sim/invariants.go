@@ -37,6 +37,8 @@ type invariants struct {
 	// that stops serving, a larger desired size, or a lost node. The key ""
 	// stands for all groups.
 	lastLoss map[string]time.Time
+	// userStops holds the instances that users have stopped, by id.
+	userStops map[string]userStop
 	// recovered is the log time at which each instance became healthy again, or
 	// each node ready again.
 	recovered map[string]time.Time
@@ -55,6 +57,7 @@ type invariants struct {
 	decisions, scalings, launches, quarantined int
 	audited                                    int // records of the audit trail
 	shares                                     int // that were checked when they were set
+	excusedStops                               int // times that a check counted an instance which a user had just stopped
 	lossesInRollouts                           int // changes of leader while a rollout was under way
 }
 
@@ -80,6 +83,7 @@ func newInvariants(w *World) *invariants {
 		seen: map[string]bool{}, lastChange: map[string]time.Time{}, declared: map[string]fsm.Group{},
 		recovered: map[string]time.Time{}, lastLoss: map[string]time.Time{}, pastSizes: map[string][]pastSize{},
 		memories: map[string]fsm.Memory{}, surged: map[string]bool{}, retained: map[string]int{}, sets: newSetInvariants(w),
+		userStops: map[string]userStop{},
 	}
 	for _, g := range autoGroups() {
 		inv.declared[g.Name] = g
@@ -102,6 +106,7 @@ func (inv *invariants) checkEntry(prev, next *fsm.State, term uint64, e *fsm.Ent
 	if ahead := time.Until(next.Time()); ahead > maxClockLead {
 		inv.w.violate("log time", "it is ahead by %v at index %d", ahead, next.Index())
 	}
+	inv.noteUserStops(prev, next, e, o)
 	// The changes come first, because a plan in the entry cannot have known the
 	// entry's other effects, such as a node that came back.
 	for _, c := range o.Changes {
@@ -233,12 +238,13 @@ func (inv *invariants) checkLaunchWanted(s *fsm.State, group string, isMove bool
 // checkMinSize checks that draining leaves a group near its minimum size (I7). A
 // loop may drain a quarter of the desired size at once.
 func (inv *invariants) checkMinSize(prev, next *fsm.State) {
+	isActive := func(i *fsm.Instance) bool { return i.State.Active() }
 	for name, d := range inv.declared {
 		g, ok := next.Groups.Get(name)
 		if !ok || countDrained(prev, next, name) == 0 || inv.changedRecently(next, name) {
 			continue
 		}
-		if n := countActive(next, name); n < d.MinSize-max(1, g.Desired/4) {
+		if n := inv.countAsPlanned(next, name, isActive); n < d.MinSize-max(1, g.Desired/4) {
 			inv.w.violate("I7 limits", "group %s was drained to %d at index %d, its minimum is %d", name, n, next.Index(), d.MinSize)
 		}
 	}
@@ -256,7 +262,7 @@ func (inv *invariants) checkUpdateCapacity(prev, next *fsm.State, ended []string
 		if !ok || i.Release() == g.Release() || inv.lostRecently(next, i.Group) || inv.lostRecently(next, "") || onDrainedNode(prev, i) {
 			continue
 		}
-		if n := countHealthy(next, i.Group); n < g.Desired {
+		if n := inv.countAsPlanned(next, i.Group, (*fsm.Instance).Serves); n < g.Desired {
 			inv.w.violate("updates keep capacity", "%s of group %s was replaced at index %d, and %d of %d serve", id, i.Group, next.Index(), n, g.Desired)
 		}
 	}

@@ -173,8 +173,11 @@ func (p *buggyAPI) Propose(ctx context.Context, c fsm.Command) (fsm.Result, erro
 }
 
 // wrap returns the cluster as a node's control loops and agent see it, with the
-// planted bug if there is one.
+// racing user and the planted bug if there are any.
 func (m *machine) wrap(c node.Cluster) node.Cluster {
+	if m.w.opt.RacingStops {
+		c = &racingUser{Cluster: c}
+	}
 	switch m.w.opt.Bug {
 	case BugDoubleLaunch, BugAboveMax, BugEarlyEnd:
 		return &buggyLeader{Cluster: c, bug: m.w.opt.Bug}

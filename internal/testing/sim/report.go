@@ -28,6 +28,8 @@ type Stats struct {
 	Migrations, Questions int
 	// Shares counts the shares of traffic that were checked when they were set.
 	Shares int
+	// ExcusedStops is how often a check counted an instance that a user had just stopped.
+	ExcusedStops int
 	// WatchRollbacks counts the rollbacks that watches began.
 	WatchRollbacks int
 	// Crons counts the scheduled times of crons by what has become of them.
@@ -60,6 +62,7 @@ func (s *Stats) Add(o Stats) {
 	s.LossesInRollouts += o.LossesInRollouts
 	s.Migrations += o.Migrations
 	s.Shares += o.Shares
+	s.ExcusedStops += o.ExcusedStops
 	s.WatchRollbacks += o.WatchRollbacks
 	s.Crons.add(o.Crons)
 	s.Reshards.add(o.Reshards)
@@ -116,6 +119,7 @@ func (w *World) report(schedule []Fault) *Report {
 	s := &r.Stats
 	s.Transactions = countTransactions(r.pairOps)
 	s.LossesInRollouts = w.checker.invariants.lossesInRollouts
+	s.ExcusedStops = w.checker.invariants.excusedStops
 	s.Shares = w.checker.invariants.shares
 	s.WatchRollbacks = len(w.checker.invariants.rejected)
 	s.Migrations, s.Questions = len(w.migrations.begun), len(w.migrations.answered)

@@ -58,16 +58,10 @@ func (inv *invariants) checkNewShare(s *fsm.State, old, now *fsm.Rollout) {
 		return
 	}
 	inv.shares++
-	canaries, baseline := 0, 0
-	for _, i := range s.InstancesOf(now.Group) {
-		switch {
-		case !i.Serves():
-		case i.Release() == now.To:
-			canaries++
-		case i.BaselineOf == now.ID:
-			baseline++
-		}
-	}
+	isCanary := func(i *fsm.Instance) bool { return i.Serves() && i.Release() == now.To }
+	isBaseline := func(i *fsm.Instance) bool { return i.Serves() && !isCanary(i) && i.BaselineOf == now.ID }
+	canaries := inv.countAsPlanned(s, now.Group, isCanary)
+	baseline := inv.countAsPlanned(s, now.Group, isBaseline)
 	g, _ := s.Groups.Get(now.Group)
 	if need := fsm.InstancesFor(now.Share, g.Desired); canaries < need || baseline < need && !now.HasSwitched() {
 		inv.w.violate("shares have instances", "%s of size %d gives %d %% to %d canaries, with a baseline of %d, at index %d",

@@ -53,6 +53,8 @@ type Options struct {
 	Migrations bool
 	// Stages gives rollouts canary steps and blue/green switches.
 	Stages bool
+	// RacingStops lets a user stop instances between the plans of a rollout and their proposals.
+	RacingStops bool
 	// Leaks lets new versions run out of memory while they are watched.
 	Leaks bool
 	// Crons adds scheduled runs, and faults at the moments when they are due. Their failures are problems in
