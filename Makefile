@@ -49,7 +49,7 @@ FUZZ    ?= routing/http1:FuzzRequest routing/http1:FuzzResponse routing/http1:Fu
            internal/input/textfile:FuzzRead internal/text/termtext:FuzzWriter internal/input/kvfile:FuzzReader internal/volume/volumecopy:FuzzStream \
            $(if $(filter nightly,$(TIER)), fsm:FuzzEntry fsm/affinity:FuzzDecode httpapi:FuzzPutTemplate sharding/resp/internal/luascript:FuzzParsers)
 # A number of inputs, not a time: when the time is up, Go 1.26 may report a
-# "context deadline exceeded" that is no finding (golang/go#75804).
+# "context deadline exceeded" that is no finding (golang/go#75804). The nightly parts use FUZZ_INPUTS of .ci/run.
 FUZZTIME ?= $(if $(filter nightly,$(TIER)),10000000x,100000x)
 
 BUILD := CGO_ENABLED=0 $(GO) build -trimpath -tags '$(TAGS)' -ldflags '$(LDFLAGS)'
