@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -17,32 +16,27 @@ const (
 	multiKeys     = 5
 	multiClients  = 2
 	firstMulti    = 400
+	// multiKeysFor is how long the clients write one set of keys.
+	multiKeysFor = 2 * time.Second
 )
-
-// latest has for each key the latest write that a client was told of.
-type latest struct {
-	mu    sync.Mutex
-	byKey [multiKeys]store.Value
-	wrote int
-}
-
-func (l *latest) told(k int, v store.Value) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.wrote++; v.Revision > l.byKey[k].Revision {
-		l.byKey[k] = v
-	}
-}
 
 func (w *World) createMulti(ctx context.Context) error {
 	return w.proposeUntilApplied(ctx, "setup-multi", fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: multiKeyspace, Shards: keyspaceShards, Replication: fsm.Multi}})
 }
 
-func multiKey(k int) string { return fmt.Sprint("cart-", k) }
+// multiKey names the k-th key at a time of the load. Only a key's final value is checked, so the keys change before
+// later writes can hide a lost one. The first key stays, so that its writes span whole faults.
+func multiKey(k int, elapsed time.Duration) string {
+	if k == 0 {
+		return "cart-0"
+	}
+	return fmt.Sprintf("cart-%d-%d", k, elapsed/multiKeysFor)
+}
 
 // writeMulti writes and deletes keys at random nodes, also at those that are cut off.
 func (w *World) writeMulti(ctx context.Context, num int) {
 	c := &loadClient{w: w, num: firstMulti + num, rng: w.newRand(4000 + uint64(num))}
+	began := time.Now()
 	for n := 0; pause(ctx, 5*time.Millisecond+time.Duration(c.rng.Int64N(int64(100*time.Millisecond)))) == nil; n++ {
 		m := c.node()
 		if m == nil {
@@ -52,19 +46,21 @@ func (w *World) writeMulti(ctx context.Context, num int) {
 		if keys == nil {
 			continue
 		}
-		k := c.rng.IntN(multiKeys)
+		key := multiKey(c.rng.IntN(multiKeys), time.Since(began))
 		try, cancel := context.WithTimeout(context.Background(), keyTimeout)
+		var write MultiWrite
 		var v store.Value
 		var err error
 		if c.rng.IntN(4) == 0 {
-			v, err = keys.Delete(try, multiKeyspace, multiKey(k), nil)
-			v.Value = nil
+			v, err = keys.Delete(try, multiKeyspace, key, nil)
 		} else {
-			v, err = keys.Put(try, multiKeyspace, multiKey(k), []byte(strconv.Itoa(c.num*1_000_000+n)), 0, nil)
+			write.Value = strconv.Itoa(c.num*1_000_000 + n)
+			v, err = keys.Put(try, multiKeyspace, key, []byte(write.Value), 0, nil)
 		}
 		if cancel(); err == nil && m.sameProcess(epoch) {
-			w.latest.told(k, v)
+			write.Revision = v.Revision
 		}
+		w.multiHistory.add(key, write)
 	}
 }
 
@@ -73,7 +69,7 @@ func (w *World) notConvergedMulti(say func(string, ...any)) {
 	if !w.opt.Keyspace {
 		return
 	}
-	for k := range multiKeys {
+	for _, key := range w.multiHistory.keys() {
 		var first *store.Value
 		for _, m := range w.remaining() {
 			keys, _ := m.keys()
@@ -81,15 +77,15 @@ func (w *World) notConvergedMulti(say func(string, ...any)) {
 				return // somebody else says so
 			}
 			ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
-			v, err := keys.Get(ctx, multiKeyspace, multiKey(k))
+			v, err := keys.Get(ctx, multiKeyspace, key)
 			if cancel(); err != nil {
-				say("%s does not answer for %s: %v", m.name, multiKey(k), err)
-				continue
+				say("%s does not answer for %s: %v", m.name, key, err)
+				return // each further key could take as long
 			}
 			if first == nil {
 				first = &v
 			} else if first.Revision != v.Revision || string(first.Value) != string(v.Value) {
-				say("%s is %s at %d on one node, and %s at %d on %s", multiKey(k), first.Value, first.Revision, v.Value, v.Revision, m.name)
+				say("%s is %s at %d on one node, and %s at %d on %s", key, first.Value, first.Revision, v.Value, v.Revision, m.name)
 			}
 		}
 	}
@@ -100,16 +96,16 @@ func (w *World) finalMultiReads() {
 	if len(w.remaining()) < len(w.allMachines()) {
 		return
 	}
-	if w.latest.wrote == 0 {
+	if !w.multiHistory.hasAck {
 		w.violate("liveness", "keyspace %s has taken no write", multiKeyspace)
 	}
-	for k, want := range w.latest.byKey {
+	for _, key := range w.multiHistory.keys() {
 		keys, _ := w.liveMachines()[0].keys()
 		ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
-		v, err := keys.Get(ctx, multiKeyspace, multiKey(k))
+		v, err := keys.Get(ctx, multiKeyspace, key)
 		cancel()
-		if deleted := want.Value == nil; err != nil || v.Revision < want.Revision && !(deleted && v.Revision == 0) {
-			w.violate("the later write wins", "%s is %q at %d, and %q was acknowledged at %d: %v", multiKey(k), v.Value, v.Revision, want.Value, want.Revision, err)
+		if writes := w.multiHistory.byKey[key]; err != nil || !LastWriteWon(writes, v) {
+			w.violate("the later write wins", "%s is %q at %d after the writes %+v: %v", key, v.Value, v.Revision, writes, err)
 		}
 	}
 }

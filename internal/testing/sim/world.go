@@ -123,7 +123,7 @@ type World struct {
 	keys           keyChoice
 	pairs          pairHistory
 	clusterKey     peer.Secret // of the founders
-	latest         latest
+	multiHistory   multiHistory
 	began          time.Time
 	dir            string // has the nodes' audit trails
 	// customize changes how a node process is set up; it may be nil.
