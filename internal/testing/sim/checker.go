@@ -39,7 +39,7 @@ type progress struct {
 // newChecker returns a checker at the beginning of the log.
 func newChecker(w *World) *checker {
 	return &checker{
-		w: w, journal: &journal{w: w, at: map[uint64]*raft.Log{}, byNode: map[position]*raft.Log{}}, machine: fsm.NewMachine(), invariants: newInvariants(w),
+		w: w, journal: newJournal(w.violate), machine: fsm.NewMachine(), invariants: newInvariants(w),
 		digests: map[uint64]uint64{0: fsm.NewState().Digest()}, leaders: map[uint64]string{}, progress: map[string]progress{},
 	}
 }

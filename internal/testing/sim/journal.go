@@ -12,12 +12,16 @@ import (
 // counts, because it has every committed entry. Its entry may be of a lower term
 // than one that another leader has written and never replicated.
 type journal struct {
-	w  *World
+	violate func(check, format string, args ...any)
+
 	mu sync.Mutex
 	at map[uint64]*raft.Log
 	// committed is the highest index that is known to be committed. No entry up
 	// to it may change.
 	committed uint64
+	// commitTerm has, for each committed index, the highest term at the time when the commit became known.
+	// A leader of an earlier term need not have the entry, and may still write its own at that index.
+	commitTerm map[uint64]uint64
 	// term is the highest of any entry. byNode has the entry that each node has written last at each index.
 	term   uint64
 	byNode map[position]*raft.Log
@@ -28,12 +32,17 @@ type position struct {
 	index uint64
 }
 
+func newJournal(violate func(check, format string, args ...any)) *journal {
+	return &journal{violate: violate, at: map[uint64]*raft.Log{}, commitTerm: map[uint64]uint64{}, byNode: map[position]*raft.Log{}}
+}
+
 // add merges an entry that a node writes, and checks it against the entries of
 // the other nodes.
 func (j *journal) add(node string, l *raft.Log) {
 	j.mu.Lock()
 	have := j.at[l.Index]
-	overwrites := have != nil && l.Term > have.Term && l.Index <= j.committed
+	mustKeep := l.Index <= j.committed && l.Term >= j.commitTerm[l.Index]
+	overwrites := have != nil && l.Term > have.Term && mustKeep
 	differs := have != nil && l.Term == have.Term && (l.Type != have.Type || !bytes.Equal(l.Data, have.Data))
 	if have == nil || l.Term > have.Term && l.Term >= j.term && !overwrites {
 		j.at[l.Index] = l
@@ -46,9 +55,9 @@ func (j *journal) add(node string, l *raft.Log) {
 	j.mu.Unlock()
 	switch {
 	case overwrites:
-		j.w.violate("I3 committed stays", "node %s writes an entry of term %d at index %d, where one of term %d was committed", node, l.Term, l.Index, have.Term)
+		j.violate("I3 committed stays", "node %s writes an entry of term %d at index %d, where one of term %d was committed", node, l.Term, l.Index, have.Term)
 	case differs:
-		j.w.violate("log matching", "node %s writes another entry than the others at index %d, term %d", node, l.Index, l.Term)
+		j.violate("log matching", "node %s writes another entry than the others at index %d, term %d", node, l.Index, l.Term)
 	}
 }
 
@@ -66,7 +75,10 @@ func (j *journal) adopt(leader string, before uint64) {
 func (j *journal) commit(from, index uint64) (list []*raft.Log, missing uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.committed = max(j.committed, index)
+	for j.committed < index {
+		j.committed++
+		j.commitTerm[j.committed] = j.term
+	}
 	for i := from + 1; i <= index; i++ {
 		l := j.at[i]
 		if l == nil {
