@@ -24,8 +24,8 @@ func (w *World) createMulti(ctx context.Context) error {
 	return w.proposeUntilApplied(ctx, "setup-multi", fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: multiKeyspace, Shards: keyspaceShards, Replication: fsm.Multi}})
 }
 
-// multiKey names the k-th key at a time of the load. Only a key's final value is checked, so the keys change before
-// later writes can hide a lost one. The first key stays, so that its writes span whole faults.
+// multiKey names the k-th key at a time of the load. Only a key's final value is checked, and a later write hides a lost one.
+// The keys therefore change, which gives each period its own final values. The first key stays, so that its writes span whole faults.
 func multiKey(k int, elapsed time.Duration) string {
 	if k == 0 {
 		return "cart-0"
