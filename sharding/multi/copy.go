@@ -137,6 +137,9 @@ func (c *Copy) Wipe() {
 
 func (c *Copy) inSync(store uint64) bool { return slices.Contains(c.row.InSync, store) }
 
+// isMember reports whether this store has the shard, or should have it. An empty copy stays behind after its shard has moved away.
+func (c *Copy) isMember() bool { return c.self.Target || c.Serves() }
+
 // Serves reports whether the copy has what it should, and answers reads.
 func (c *Copy) Serves() bool { return c.inSync(c.self.Store) }
 

@@ -120,7 +120,7 @@ func (c *Copy) Lacks(store uint64) bool {
 	if c.walk.from != 0 {
 		return c.walk.from == store
 	}
-	return c.inSync(store) && !c.have.cover(c.told[store].have)
+	return c.isMember() && c.inSync(store) && !c.have.cover(c.told[store].have)
 }
 
 // ShouldAsk reports whether a store may lack something, or have something that is missing here.
@@ -129,7 +129,7 @@ func (c *Copy) ShouldAsk(store uint64) bool {
 		return c.walk.from == store
 	}
 	i := slices.IndexFunc(c.members, func(m Member) bool { return m.Store == store })
-	if i < 0 {
+	if i < 0 || !c.isMember() {
 		return false
 	}
 	t, heard := c.fresh(c.members[i])

@@ -140,3 +140,19 @@ func TestWriteBetweenPieces(t *testing.T) {
 		t.Errorf("the copy has %v, want write %d", got, named.Number)
 	}
 }
+
+// TestOnlyMembersWantWrites reports a write to a member and to a store that should not have the shard.
+func TestOnlyMembersWantWrites(t *testing.T) {
+	w := three(t)
+	writer := w.nodes[0]
+	writer.copy.Write(1000, &replica.Entry{Key: "k"})
+
+	for i, isMember := range map[int]bool{1: true, 3: false} {
+		w.asks(0, i)
+
+		c := w.nodes[i].copy
+		if lacks, asks := c.Lacks(writer.store), c.ShouldAsk(writer.store); lacks != isMember || asks != isMember {
+			t.Errorf("n%d: Lacks = %t and ShouldAsk = %t, want %t", i, lacks, asks, isMember)
+		}
+	}
+}

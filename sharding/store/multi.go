@@ -152,7 +152,7 @@ func (e *engine) exchangeMulti(ctx context.Context, l *link) error {
 		if s.multi.Completes(a) {
 			s.multi.currentAt = time.Now()
 		}
-		again := s.multi.Lacks(store)
+		again := s.multi.Lacks(store) && !a.Refused() // tendMulti retries after a refusal
 		s.mu.Unlock()
 		if again {
 			l.add(s)
