@@ -137,7 +137,7 @@ func (c *Copy) Wipe() {
 
 func (c *Copy) inSync(store uint64) bool { return slices.Contains(c.row.InSync, store) }
 
-// isMember reports whether this store has the shard, or should have it. An empty copy stays behind after its shard has moved away.
+// isMember reports whether this store has the shard, or should have it. An empty copy remains after its shard has moved away.
 func (c *Copy) isMember() bool { return c.self.Target || c.Serves() }
 
 // Serves reports whether the copy has what it should, and answers reads.

@@ -90,7 +90,7 @@ func (m *Message) Refuse() *Message {
 	return &Message{shard: m.shard, from: m.to, to: m.from, number: m.number, refused: true}
 }
 
-// Refused reports whether the sender has declined the question. Asking again at once is of no use.
+// Refused reports whether the sender has declined the question.
 func (m *Message) Refused() bool { return m.refused }
 
 // From is the store that has sent the message.
