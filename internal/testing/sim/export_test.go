@@ -1,6 +1,10 @@
 package sim
 
-import "github.com/hashicorp/raft"
+import (
+	"github.com/hashicorp/raft"
+
+	"github.com/pacelinehq/paceline/internal/diagnosis"
+)
 
 var NewJournal = newJournal
 
@@ -11,4 +15,8 @@ func (j *journal) Add(node string, index, term uint64) {
 func (j *journal) Commit(index uint64) []*raft.Log {
 	list, _ := j.commit(0, index)
 	return list
+}
+
+func IsNamedIn(kind TroubleKind, subject string, r diagnosis.Result) bool {
+	return trouble{kind, subject}.isNamedIn(r, "n1")
 }

@@ -187,7 +187,11 @@ func (w *World) diagnoseAll(ctx context.Context, machines []*machine) map[*machi
 
 func describeFindings(findings []client.StatusProblem) (lines []string) {
 	for _, p := range findings {
-		lines = append(lines, fmt.Sprintf("%s: %s", p.Code, p.Message))
+		line := fmt.Sprintf("%s: %s", p.Code, p.Message)
+		if p.Cause.Code != "" {
+			line += " (caused by " + p.Cause.Code + ")"
+		}
+		lines = append(lines, line)
 	}
 	return lines
 }

@@ -37,12 +37,23 @@ type trouble struct {
 
 // isNamedIn reports whether the diagnosis of a node points a reader to the trouble.
 func (t trouble) isNamedIn(r diagnosis.Result, at string) bool {
-	// A drained node holds no replicas, so their loss is only a warning.
-	isDrained := func(p client.StatusProblem) bool { return p.Code == "too_few_nodes" && p.Name == t.subject }
-	if t.kind == ReplicasMissing && slices.ContainsFunc(r.Warnings, isDrained) {
+	if slices.ContainsFunc(r.Warnings, t.isNamedByWarning) {
 		return true
 	}
 	return slices.ContainsFunc(r.Problems, func(p client.StatusProblem) bool { return t.isNamedBy(p, at) })
+}
+
+// isNamedByWarning reports whether a warning is enough to name the trouble.
+func (t trouble) isNamedByWarning(p client.StatusProblem) bool {
+	isSubject := p.Name == t.subject
+
+	switch t.kind {
+	case ReplicasMissing: // a drained node holds no replicas, so their loss is only a warning
+		return isSubject && p.Code == "too_few_nodes"
+	case InstancesMissing: // the node is the problem until it is declared down, which may take a minute
+		return isSubject && p.Code == "group_degraded" && p.Cause.Code == "node_unreachable"
+	}
+	return false
 }
 
 // isExplainedBy reports whether a diagnosis names the broken link, and the trouble is that or an error at one of its ends.
