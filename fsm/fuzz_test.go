@@ -2,6 +2,7 @@ package fsm_test
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -31,6 +32,7 @@ func FuzzEntry(f *testing.F) {
 	}
 	entry := fsm.Entry{Time: start, Commands: []fsm.Envelope{{Name: "InitCluster", Body: accepted["InitCluster"].body}}}
 	f.Add(uint16(0), entry.Encode())
+	f.Add(uint16(slices.Index(names, "RaiseLevel")), fmt.Appendf(nil, `{"to":%d}`, fsm.NewestLevel+1))
 
 	m := fsm.NewMachine()
 	f.Fuzz(func(t *testing.T, command uint16, body []byte) {
@@ -81,6 +83,12 @@ func applyRaw(t testing.TB, m *fsm.Machine, name string, body []byte) (isAccepte
 	index := m.State().Index() + 1
 	e := fsm.Entry{Time: start.Add(time.Duration(index) * time.Second), Commands: []fsm.Envelope{{Name: name, Body: body}}}
 	outcomes, err := m.Apply([]fsm.LogEntry{{Index: index, Term: 1, Data: e.Encode()}})
-	must(t, err)
+	if err != nil {
+		c, _ := e.Commands[0].Open()
+		if raise, is := c.(fsm.RaiseLevel); is && raise.To > fsm.NewestLevel {
+			return false // the machine must stop before a level that it does not know
+		}
+		t.Fatal(err)
+	}
 	return outcomes[0].Errs[0] == nil
 }
