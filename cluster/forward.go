@@ -153,8 +153,8 @@ const rejectedName = "paceline.rejected"
 
 var rejectedMark = []byte(rejectedName)
 
-// screened returns the commands with the harmful ones replaced: unknown commands,
-// and those that panic in a dry run. In the log they would stop every replica.
+// screened returns the commands with the harmful ones replaced: unknown commands and levels,
+// and commands that panic in a dry run. In the log they would stop every replica.
 func (f *forwarder) screened(envs []fsm.Envelope, now time.Time) []fsm.Envelope {
 	bad := f.dryRun(f.replica.State(), envs, now)
 	for k, env := range envs {
@@ -178,13 +178,26 @@ func (f *forwarder) screened(envs []fsm.Envelope, now time.Time) []fsm.Envelope 
 	return envs
 }
 
-// known returns an error for a command that this version does not know.
+// known returns an error for a command or a feature level that this version does not know.
 func (f *forwarder) known(env fsm.Envelope) error {
+	if env.Name == (fsm.RaiseLevel{}).Name() {
+		return checkRaise(env)
+	}
 	if _, is := slices.BinarySearch(f.commands, env.Name); is || env.Ignorable {
 		return nil
 	}
 	return fsm.Errorf(fsm.Internal, "command", env.Name, "is not supported by the leader").
 		WithHint("upgrade all nodes to the same version")
+}
+
+// checkRaise repeats the proposer's check of a RaiseLevel, because the proposer's version may know more levels.
+func checkRaise(env fsm.Envelope) error {
+	raise, err := env.Open()
+	if err != nil {
+		return err
+	}
+	_, err = fsm.Seal(raise, "", "")
+	return err
 }
 
 // rejection returns the replacement for a refused command, with its error.

@@ -137,6 +137,22 @@ func testUnknownCommandIsNotProposed(t *testing.T) {
 	}
 }
 
+// newerRaise is a RaiseLevel as a newer version sends it: the proposer's own check lets it pass.
+type newerRaise struct{ fsm.RaiseLevel }
+
+func TestLeaderRefusesAnUnknownLevel(t *testing.T) { virtual(t, testLeaderRefusesAnUnknownLevel) }
+
+func testLeaderRefusesAnUnknownLevel(t *testing.T) {
+	f := running(t, 3)
+	raise := newerRaise{fsm.RaiseLevel{To: fsm.NewestLevel + 1}}
+	for _, n := range f.nodes {
+		if _, err := n.Propose(within(t), raise); fsm.KindOf(err) != fsm.Invalid {
+			t.Errorf("an unknown level through %s: %v", n.name, err)
+		}
+		mustPut(t, n.Cluster, "after-"+n.name)
+	}
+}
+
 func TestErrorsOfCommandsComeBack(t *testing.T) { virtual(t, testErrorsOfCommandsComeBack) }
 
 func testErrorsOfCommandsComeBack(t *testing.T) {

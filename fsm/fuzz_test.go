@@ -86,7 +86,7 @@ func applyRaw(t testing.TB, m *fsm.Machine, name string, body []byte) (isAccepte
 	if err != nil {
 		c, _ := e.Commands[0].Open()
 		if raise, is := c.(fsm.RaiseLevel); is && raise.To > fsm.NewestLevel {
-			return false // the machine must stop before a level that it does not know
+			return false // intended: see TestUnknownLevelStopsTheLog
 		}
 		t.Fatal(err)
 	}
