@@ -69,7 +69,7 @@ func serviceRules() []Rule {
 		{"depends_on.*.restart", NoEffect, "a service keeps running when one that it depends on is replaced"},
 		{"healthcheck healthcheck.test healthcheck.disable healthcheck.interval healthcheck.timeout healthcheck.retries healthcheck.start_period healthcheck.start_interval", Honoured,
 			"a check inside the container, [with Docker's timing](../drivers.md#checks-with-dockers-timing); by default the image's. A container that fails the file's check is replaced. " +
-				"It has at least 5 minutes to pass for the first time"},
+				"It has [a limited time](containers.md#with-dockerchecks) to pass for the first time"},
 		{"restart", Honoured, "if it is absent, `no` or `on-failure`, a container that exits with status 0 [has completed](../start-order.md#let-a-group-complete). After any other end, it is replaced"},
 		{"stop_signal stop_grace_period", Honoured, "the template's `stop`"},
 		{"labels label_file annotations", NoEffect, noLabels},
