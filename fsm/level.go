@@ -33,11 +33,13 @@ const (
 	LevelOperations = 11
 	// LevelSafeguards adds projects, mounts, shared volumes, site settings, shard pins and backups of files.
 	LevelSafeguards = 12
-	// LevelApplications adds what is new since release 0.4.0; levels.txt lists it.
+	// LevelApplications adds sets, traffic checks, routes by shard, the data of sessions, and services that complete.
 	LevelApplications = 13
+	// LevelStateful adds what is new since release 0.5.0; levels.txt lists it.
+	LevelStateful = 14
 
 	// NewestLevel is the highest level that this version knows.
-	NewestLevel = LevelApplications
+	NewestLevel = LevelStateful
 )
 
 // Level is the feature level that every member of the cluster knows, 0 before
