@@ -20,6 +20,7 @@ const slowAftermath = 2 * time.Second
 type Disk struct {
 	mu        sync.Mutex
 	logs      *raft.InmemStore
+	stable    stableValues
 	snapshots *snapshots
 	epoch     int // counts crashes: a write of an earlier epoch is dropped
 	latency   time.Duration
@@ -46,7 +47,7 @@ type Disk struct {
 
 // NewDisk returns an empty disk.
 func NewDisk() *Disk {
-	return &Disk{logs: raft.NewInmemStore(), snapshots: &snapshots{}}
+	return &Disk{logs: raft.NewInmemStore(), stable: newStableValues(), snapshots: &snapshots{}}
 }
 
 // SetLatency makes every further append take this long.
@@ -185,7 +186,7 @@ func (d *Disk) WriteIdentity(b []byte) error {
 func (d *Disk) SetAside() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.logs, d.snapshots = raft.NewInmemStore(), &snapshots{}
+	d.logs, d.stable, d.snapshots = raft.NewInmemStore(), newStableValues(), &snapshots{}
 	return nil
 }
 
@@ -293,7 +294,10 @@ func (v *processDisk) DeleteRange(from, to uint64) error {
 
 // Set implements [raft.StableStore].
 func (v *processDisk) Set(key, value []byte) error {
-	return v.write(func() error { return v.disk.logs.Set(key, value) })
+	return v.write(func() error {
+		v.disk.stable.texts[string(key)] = value
+		return v.disk.logs.Set(key, value)
+	})
 }
 
 // Get implements [raft.StableStore].
@@ -305,7 +309,10 @@ func (v *processDisk) Get(key []byte) ([]byte, error) {
 
 // SetUint64 implements [raft.StableStore].
 func (v *processDisk) SetUint64(key []byte, value uint64) error {
-	return v.write(func() error { return v.disk.logs.SetUint64(key, value) })
+	return v.write(func() error {
+		v.disk.stable.numbers[string(key)] = value
+		return v.disk.logs.SetUint64(key, value)
+	})
 }
 
 // GetUint64 implements [raft.StableStore].

@@ -80,3 +80,34 @@ func TestDiskThatForgets(t *testing.T) {
 		t.Errorf("after the crash the log ends at %d", n)
 	}
 }
+
+func TestDiskRevertsToItsImage(t *testing.T) {
+	d := sim.NewDisk()
+	write := func(n uint64) {
+		s, err := d.Open()
+		must(t, err)
+		must(t, s.Log.StoreLog(&raft.Log{Index: n, Term: n}))
+		must(t, s.Stable.SetUint64([]byte("term"), n))
+
+		records, err := d.OpenStore()
+		must(t, err)
+		must(t, records.Append([][]byte{{byte(n)}}))
+	}
+
+	write(1)
+	image := d.Image()
+	for range 2 { // an image does not change with the disk
+		write(2)
+		d.Revert(image)
+
+		s, err := d.Open()
+		must(t, err)
+		term, err := s.Stable.GetUint64([]byte("term"))
+		must(t, err)
+		records, err := d.OpenStore()
+		must(t, err)
+		if _, record := records.Bounds(); last(t, s.Log) != 1 || term != 1 || record != 1 {
+			t.Fatalf("the disk has entry %d, term %d and record %d, want 1 of each", last(t, s.Log), term, record)
+		}
+	}
+}
