@@ -43,7 +43,7 @@ func TestTrafficCheck(t *testing.T) {
 	f.cli("deploy", "shop", "--traffic-check-http", "/never")
 	f.converged("shop")
 	for _, i := range f.active("shop") {
-		if i.Version != 2 || i.Traffic != fsm.CheckFailing {
+		if !i.IsControl() && (i.Version != 2 || i.Traffic != fsm.CheckFailing) {
 			t.Errorf("after the rollout: %+v", i)
 		}
 	}

@@ -15,12 +15,14 @@ const problemsEvery = 5 * time.Second
 // ProblemKind is a kind of problem that a version can cause.
 type ProblemKind = group.ProblemKind
 
-// The kinds of problems: requests fail, requests wait, instances keep failing, or one healthy instance fails its requests.
+// The kinds of problems: requests fail, requests wait, instances keep failing, one healthy instance fails its requests,
+// or all healthy instances fail their traffic check.
 const (
-	ProblemErrors   = group.ProblemErrors
-	ProblemQueue    = group.ProblemQueue
-	ProblemLoop     = group.ProblemLoop
-	ProblemInstance = group.ProblemInstance
+	ProblemErrors     = group.ProblemErrors
+	ProblemQueue      = group.ProblemQueue
+	ProblemLoop       = group.ProblemLoop
+	ProblemInstance   = group.ProblemInstance
+	ProblemNotServing = group.ProblemNotServing
 )
 
 // Problem is a problem of a group as a status reports it: its Kind, its Message, Since when it has existed, and for a

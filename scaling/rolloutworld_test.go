@@ -35,6 +35,7 @@ type world struct {
 	port                          int               // of the next version
 	mounts                        []fsm.VolumeMount // of the next version
 	check                         *fsm.HealthCheck  // of the next version
+	trafficCheck                  *fsm.HealthCheck  // of the next version
 	links                         []fsm.Link        // of the next version
 	fullDisk                      string            // a node that can start nothing, and says so
 	crashing                      string            // a node on which every new instance exits
@@ -83,6 +84,7 @@ func (w *world) version(behaviour string) fsm.PutTemplate {
 	c.Template.Args, c.Template.Networking = []string{strconv.Itoa(last.Version + 1)}, &fsm.Networking{Port: w.port}
 	c.Template.Volumes = w.mounts
 	c.Template.HealthCheck = w.check
+	c.Template.TrafficCheck = w.trafficCheck
 	c.Template.Links = w.links
 	return c
 }

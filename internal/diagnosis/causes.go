@@ -131,7 +131,9 @@ func (d *diagnosis) causeOf(id identity) identity {
 	case "requests_failing":
 		return d.causeOfErrors(id)
 	case "requests_waiting", "requests_hanging":
-		return cmp.Or(d.failingDependency(id), d.absentHost(id))
+		return cmp.Or(d.firstFound(id.name, groupNotServing), d.failingDependency(id), d.absentHost(id))
+	case groupNotServing:
+		return cmp.Or(d.firstFound(id.name, "set_not_serving"), d.failingDependency(id))
 	case "crash_loop", "trial_undone":
 		return d.failingDependency(id)
 	case "backup_failed":
@@ -182,6 +184,9 @@ func (d *diagnosis) causeOfErrors(id identity) identity {
 	g := d.groupNamed[id.name]
 	if outage := d.firstFound(g.Name, outages...); outage != (identity{}) && g.healthy == 0 {
 		return outage
+	}
+	if fault := d.firstFound(g.Name, groupNotServing); d.mayExplain(fault, id) {
+		return fault
 	}
 
 	for _, n := range g.failingAt {

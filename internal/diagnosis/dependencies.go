@@ -47,7 +47,7 @@ func (d *diagnosis) faultsForClients(g *group, withRequests bool) (faults []iden
 	if g.healthy == g.unreachable {
 		faults = append(faults, d.firstFound(g.Name, outages...), d.firstFound(g.Name, "group_degraded"))
 	}
-	faults = append(faults, d.firstFound(g.Name, loops...), d.firstFound(g.Name, "group_in_maintenance"))
+	faults = append(faults, d.firstFound(g.Name, loops...), d.firstFound(g.Name, "group_in_maintenance", groupNotServing))
 
 	if withRequests {
 		faults = append(faults, d.firstFound(g.Name, requestFaults...), d.faultOfAllNodes(g))

@@ -36,6 +36,7 @@ const (
 	notMember                   // a node is in the state, but not in Raft
 	heldUp                      // a rollout waits for protected instances
 	leaderless                  // a set has a healthy member, but none that serves
+	unserving                   // the healthy instances of a routed group all fail their traffic check
 	awaitingTurn                // a member of a set waits for another member
 	aboveMax                    // a group's load needs more instances than its maximum size
 
@@ -73,6 +74,9 @@ func (h History) Observe(in Input) History {
 		}
 		if in.State.MemberWait(g.Group, in.Now) != "" {
 			note(awaitingTurn, g.Name)
+		}
+		if d.failsTrafficCheck(g) {
+			note(unserving, g.Name)
 		}
 		if d.policyAboveMax(g) != "" {
 			note(aboveMax, g.Name)

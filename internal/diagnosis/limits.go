@@ -21,6 +21,7 @@ const (
 	usualHandover      = 5 * time.Second  // two members of a set may pass their traffic check for so long
 	usualElection      = 25 * time.Second // a set may lack a serving member for so long
 	usualFirstElection = 2 * time.Minute  // and one that has never had any for so long
+	usualWarmUp        = 25 * time.Second // a group that has served may fail its traffic check for so long, unless requests wait
 
 	usualReshard = 15 * time.Minute // a reshard may copy for so long
 	abortTold    = time.Hour        // a reshard that the cluster aborted is reported for so long

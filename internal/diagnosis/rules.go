@@ -114,6 +114,7 @@ var rules = []Rule{
 	{"too_few_healthy", problem, client.ProblemGroup, tooFewHealthy},
 	{"set_serves_twice", problem, client.ProblemGroup, setServesTwice},
 	{"set_not_serving", problem, client.ProblemGroup, setNotServing},
+	{groupNotServing, problem, client.ProblemGroup, groupsNotServing},
 	{"requests_failing", problem, client.ProblemGroup, requestsFailing},
 	{"instance_failing", warning, client.ProblemGroup, instanceFailing},
 	{"requests_waiting", problem, client.ProblemGroup, requestsWaiting},

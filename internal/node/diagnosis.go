@@ -182,6 +182,7 @@ var versionProblems = map[string]scaling.ProblemKind{
 	"requests_failing":   scaling.ProblemErrors,
 	"requests_waiting":   scaling.ProblemQueue,
 	"instance_failing":   scaling.ProblemInstance,
+	"group_not_serving":  scaling.ProblemNotServing,
 	"crash_loop":         scaling.ProblemLoop,
 	"out_of_memory_loop": scaling.ProblemLoop,
 }

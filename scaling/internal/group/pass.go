@@ -84,12 +84,14 @@ type Evidence struct {
 // ProblemKind is a kind of problem that a version can cause.
 type ProblemKind int
 
-// The kinds of problems: requests fail, requests wait, instances keep failing, or one healthy instance fails its requests.
+// The kinds of problems: requests fail, requests wait, instances keep failing, one healthy instance fails its requests,
+// or all healthy instances fail their traffic check.
 const (
 	ProblemErrors ProblemKind = iota + 1
 	ProblemQueue
 	ProblemLoop
 	ProblemInstance
+	ProblemNotServing
 )
 
 // Problem is a problem of a group, as a status reports it.

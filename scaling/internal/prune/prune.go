@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/instance/repair"
+	"github.com/pacelinehq/paceline/internal/instance/serving"
 	"github.com/pacelinehq/paceline/scaling/internal/backoff"
 	"github.com/pacelinehq/paceline/scaling/internal/claims"
 	"github.com/pacelinehq/paceline/scaling/internal/group"
@@ -20,7 +21,7 @@ import (
 // KeepEnded. A row stays while it is needed for its logs, or as evidence for another stage.
 func Ended(g *group.Group) (commands []fsm.Command) {
 	newest := g.Ended.Sorted(func(a, b *fsm.Instance) int { return cmp.Or(b.Since.Compare(a.Since), cmp.Compare(b.ID, a.ID)) })
-	needed := slices.Concat(failuresWithLogs(g, newest), completedWithLogs(g, newest), claims.Evidence(g))
+	needed := slices.Concat(failuresWithLogs(g, newest), completedWithLogs(g, newest), claims.Evidence(g), lastThatServed(g))
 
 	var gone instance.List
 	for k, i := range newest {
@@ -48,6 +49,15 @@ func failuresWithLogs(g *group.Group, newest instance.List) instance.List {
 // completedWithLogs returns the instances that the group counts as completed. They stay until it runs again.
 func completedWithLogs(g *group.Group, newest instance.List) instance.List {
 	return newest.Where(func(i *fsm.Instance) bool { return i.HasCompleted() && !g.IsOutdated(i) }).First(g.Completed)
+}
+
+// lastThatServed returns the newest instance that has served, while another one fails its traffic check. Without that row,
+// the watch and the status would take the group for a standby.
+func lastThatServed(g *group.Group) instance.List {
+	if g.Spec.Service == nil || !g.Instances.Any(func(i *fsm.Instance) bool { return i.Traffic == fsm.CheckFailing }) {
+		return nil
+	}
+	return g.Instances.Where(func(i *fsm.Instance) bool { return serving.HasServed(g.State, i) }).Last(1)
 }
 
 // isCounted reports whether a back-off, the rollout's verdict or the launch rate counts an ended instance.

@@ -32,6 +32,8 @@ func (w watcher) whileComparing() step {
 		return resume("the group was scaled to 0 during a comparison")
 	case w.Control != nil && !w.Ledger.IsReady(w.Control.Node):
 		return resume(fmt.Sprintf("the instance of %s had to leave node %s", w.watched.FromName(), w.Control.Node))
+	case w.watched.Watch.Outcome == neverPassed && !w.awaitsFirstPass():
+		return resume("the new version needed time to pass its traffic check")
 	case w.Control == nil || w.Control.HealthyAt.IsZero():
 		return w.awaitControl()
 	case instance.IsSick(w.Control):
@@ -69,6 +71,8 @@ func (w watcher) judge() step {
 		return w.rollBack(w.Finding.Reason)
 	case kills != "" && w.Finding.Harm != canary.HarmOld:
 		return w.rollBack(kills)
+	case w.awaitsFirstPass():
+		return w.judgeFirstPass()
 	case w.AwaitsProblems: // the version cannot be cleared before the group's problems are known
 		return step{}
 	}

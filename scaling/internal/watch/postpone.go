@@ -1,6 +1,8 @@
 package watch
 
 import (
+	"time"
+
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/canary"
 	"github.com/pacelinehq/paceline/scaling/internal/compare"
@@ -17,7 +19,7 @@ func (w watcher) unlessPostponed(s step) step {
 	}
 
 	postponed := resume("no verdict yet, because " + outage.Cause)
-	limit := w.watched.EndedAt.Add(w.Spec.Update.WatchOrDefault() + w.Spec.Update.DeadlineOrDefault())
+	limit := w.postponementLimit()
 	switch isOver := !w.Now.Before(watch.Until); {
 	case !isOver && watch.State == fsm.WatchComparing:
 		return postponed
@@ -28,6 +30,11 @@ func (w watcher) unlessPostponed(s step) step {
 		return postponed
 	}
 	return report("the group failed while "+outage.Cause, "the new version could not be judged")
+}
+
+// postponementLimit returns the time beyond which an outage postpones no verdict.
+func (w watcher) postponementLimit() time.Time {
+	return w.watched.EndedAt.Add(w.Spec.Update.WatchOrDefault() + w.Spec.Update.DeadlineOrDefault())
 }
 
 // isHarmProven reports whether the version has done harm that the old one did not.

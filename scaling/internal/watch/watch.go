@@ -105,6 +105,8 @@ func Advance(g *group.Group) group.Progress {
 		return w.progress(step{state: fsm.WatchEnded, outcome: "update.watch was set to 0"})
 	case w.watched.Watch.State == fsm.WatchComparing:
 		return w.progress(w.whileComparing())
+	case w.awaitsFirstPass():
+		return w.progress(w.untilFirstPass())
 	}
 	return w.progress(w.whileWatching())
 }
@@ -127,6 +129,8 @@ func (w watcher) whileWatching() step {
 		return alarm
 	case !isOver, awaitsFinding && inGrace:
 		return step{wake: alarm.wake}
+	case w.notServing() != "":
+		return report(w.notServing(), "no comparison has shown that the version is the cause")
 	}
 	return step{state: fsm.WatchPassed, outcome: w.passedOutcome(), wake: alarm.wake}
 }
@@ -195,9 +199,14 @@ func (w watcher) onProblem(problem, obstacle string) step {
 }
 
 // newProblem returns a problem that began with the rollout or later, or zero. It prefers a crash loop. It ignores failing
-// requests if the group also had some before the rollout, or if that is not known yet.
+// requests if the group also had some before the rollout, or if that is not known yet. It leaves a version that has
+// never passed its traffic check to untilFirstPass.
 func (w watcher) newProblem() (found group.Problem) {
 	for _, p := range w.Problems[w.Spec.Name] {
+		if p.Kind == group.ProblemNotServing && (w.notServing() == "" || w.awaitsFirstPass()) {
+			continue
+		}
+
 		begun := w.watched.StartedAt
 		if p.Kind != group.ProblemLoop {
 			begun = begun.Add(-problemsLead)

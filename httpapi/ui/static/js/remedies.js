@@ -169,7 +169,7 @@ const TABLE = [
   ['too_few_healthy group_degraded set_serves_twice set_not_serving', here(instances, logs)],
   ['service_completed', here(logs, onGroup(restart))],
   ['check_waived', here(instances, logs)],
-  ['crash_loop', here(logs, onGroup(rollBack))],
+  ['crash_loop group_not_serving', here(logs, onGroup(rollBack))],
   ['out_of_memory out_of_memory_loop', here(logs, limits)],
   ['requests_failing', here(failedRequests, logs)],
   ['instance_failing', here(link('Group', '/ui/groups/SUBJECT'), logs)],
