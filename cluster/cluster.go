@@ -67,7 +67,7 @@ func Open(cfg Config) (*Cluster, error) {
 		follower.run, c.reads.seekConfirmation, healer.watchDigests, c.leadership.run, failover.watchLeader, failover.watchDisk,
 		c.consensus.adjustTimers, c.consensus.watchLostVote, founding.run, c.admission.seek, c.admission.watchProgress, c.admission.endRecovery,
 		c.presence.watchIdentity, c.presence.recordLevel, c.presence.watchTwin, c.presence.gossip.keepJoining, c.foreign.watch,
-		c.consensus.stream.prepareFailover, c.consensus.withdrawal.restartAfterRepair, mirror.run,
+		c.consensus.stream.prepareFailover, c.consensus.withdrawal.restartAfterRepair, mirror.run, c.consensus.awaitVoters,
 	}
 	for range maxBatchesFlying {
 		c.loops = append(c.loops, c.writes.run)

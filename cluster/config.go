@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/safeguard"
 )
 
 // The log stores that a data directory may hold.
@@ -95,6 +96,8 @@ type Config struct {
 	// Network and Storage replace the real ones; nil means the real ones.
 	Network Network
 	Storage Storage
+	// Omit is for this module's tests, which prove that they fail without a check.
+	Omit safeguard.Set
 }
 
 // Trail is a node's audit trail. It follows what the node applies, and must not hold it up.

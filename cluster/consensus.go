@@ -12,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/node/safeguard"
 )
 
 // consensus runs hashicorp/raft, and is the only part that gives it orders.
@@ -55,6 +56,9 @@ func (c *consensus) start(a *applier) error {
 
 	c.trans = newRaftTransport(c.process, c.raftState, c.stream, c.pacer)
 	logs, snaps := c.files.logs, snapshotStore{c.files.Snapshots}
+	if c.self.role() == roleUnconfirmed && !c.cfg.Omit.Has(safeguard.ColdStartWait) {
+		c.trans.coldStart.hold()
+	}
 	committed := logs.recall() // before Raft appends anything
 	r, err := raft.NewRaft(c.config(), raftFSM{a, logs}, logs, stable, snaps, c.trans)
 	if err != nil {
@@ -85,6 +89,11 @@ func (c *consensus) start(a *applier) error {
 		}
 	})
 	return nil
+}
+
+// awaitVoters runs the wait after a cold start.
+func (c *consensus) awaitVoters(ctx context.Context) {
+	c.trans.coldStart.run(ctx, c.process, c.raftState, c.caller)
 }
 
 // config returns the configuration of hashicorp/raft.

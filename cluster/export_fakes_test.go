@@ -354,6 +354,8 @@ func (f *Fake) append(context.Context, []byte) (batchReply, error) {
 	return batchReply{Term: f.now().Term}, nil
 }
 
+func (*Fake) lastEntry() logEnd { return logEnd{} }
+
 func (f *Fake) leaderTerm() uint64               { return f.state.ready.Load() }
 func (f *Fake) setLeaderTerm(term uint64) uint64 { return f.state.setLeaderTerm(term) }
 func (f *Fake) elections() <-chan bool           { return f.events }

@@ -178,6 +178,9 @@ type progress struct {
 	Position uint64 `json:"position"`
 	Term     uint64 `json:"term"`
 	Leader   string `json:"leader,omitempty"`
+	// LastTerm is the term of the last entry. WasLed says that the node had a leader within [runningFor]. Releases up to 0.5.0 send neither.
+	LastTerm uint64 `json:"lastTerm,omitempty"`
+	WasLed   bool   `json:"wasLed,omitempty"`
 	// Clock is the machine's time in nanoseconds; nodes of the first release send
 	// 0.
 	Clock int64 `json:"clock,omitempty"`
@@ -193,6 +196,10 @@ func (p *peers) serveStatus(ctx context.Context, req []byte) ([]byte, error) {
 	leader, _ := p.raft.leader()
 	s := p.raft.status()
 	mine := progress{Last: s.last, Position: p.replica.ownPosition(), Term: s.term, Leader: leader, Outside: !p.self.role().hears()}
+	mine.WasLed = time.Since(p.replica.asOf()) < runningFor
+	if leader == "" { // only an election needs it
+		mine.LastTerm = p.raft.lastEntry().term
+	}
 	if s.isWithdrawn() { // without a log, it is the last choice in a failover, also for earlier releases
 		mine.Last, mine.Outside = 0, true
 	}

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 
@@ -18,6 +19,7 @@ type raftView interface {
 	// entries of earlier terms, or 0.
 	leaderTerm() uint64
 	status() raftStatus
+	lastEntry() logEnd
 	servers() servers
 }
 
@@ -81,6 +83,26 @@ func (s *raftState) servers() servers {
 		return r.GetConfiguration().Configuration().Servers
 	}
 	return nil
+}
+
+// lastEntry returns the end of the log as Raft names it in elections, which is the snapshot's if that is further.
+func (s *raftState) lastEntry() logEnd {
+	r := s.raft.Load()
+	if r == nil {
+		return logEnd{}
+	}
+
+	stats := r.Stats()
+	endOf := func(part string) (e logEnd) {
+		e.term, _ = strconv.ParseUint(stats["last_"+part+"_term"], 10, 64)
+		e.index, _ = strconv.ParseUint(stats["last_"+part+"_index"], 10, 64)
+		return e
+	}
+	log, snapshot := endOf("log"), endOf("snapshot")
+	if log.index < snapshot.index {
+		return snapshot
+	}
+	return log
 }
 
 // setLeaderTerm sets the term in which this node is ready to lead, and returns the former one.

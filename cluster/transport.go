@@ -167,6 +167,7 @@ type raftTransport struct {
 	pacer *pacer
 	// candidate is the last request for a pre-vote that this node has got.
 	candidate atomic.Pointer[raft.RequestPreVoteRequest]
+	coldStart coldStart
 	// silence measures late heartbeats.
 	silence silence
 	// dropouts measures the silences of followers.
@@ -190,7 +191,8 @@ func newRaftTransport(p *process, r raftView, stream *raftStream, pacer *pacer) 
 		for {
 			select {
 			case rpc := <-t.NetworkTransport.Consumer():
-				if t.refuses(rpc) || !t.node.self.role().votes() && abstain(rpc) {
+				mayVote := t.node.self.role().votes() && t.coldStart.allowsMessage(rpc.Command)
+				if t.refuses(rpc) || (!mayVote && abstain(rpc)) {
 					continue
 				}
 				rpc = t.observe(rpc)

@@ -11,6 +11,9 @@ func (t *raftTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, req
 	if !t.node.self.role().votes() {
 		return errAbstains
 	}
+	if !t.coldStart.allowsMessage(req) {
+		return nil // not granted
+	}
 	err := t.askVoter(func() error { return t.NetworkTransport.RequestVote(id, to, req, resp) })
 	if err == nil && !t.believes(resp.Term) {
 		return errTerm
@@ -22,6 +25,9 @@ func (t *raftTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, req
 func (t *raftTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if !t.node.self.role().votes() {
 		return errAbstains
+	}
+	if !t.coldStart.allowsMessage(req) {
+		return nil // not granted
 	}
 	err := t.askVoter(func() error { return t.NetworkTransport.RequestPreVote(id, to, req, resp) })
 	if err == nil && !t.believes(resp.Term) {

@@ -30,6 +30,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/node/oldproxy"
 	"github.com/pacelinehq/paceline/internal/node/portstream"
 	"github.com/pacelinehq/paceline/internal/node/remote"
+	"github.com/pacelinehq/paceline/internal/node/safeguard"
 	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/internal/volume"
 	"github.com/pacelinehq/paceline/internal/volume/volumebackup"
@@ -84,6 +85,8 @@ type Environment struct {
 	Wrap func(Cluster) Cluster
 	// WrapStore does the same for the store.
 	WrapStore func(store.Cluster) store.Cluster
+	// Omit plants the bug that some checks are missing.
+	Omit safeguard.Set
 
 	// Sockets gives the node its listeners, and Takeover says that another node still serves on them.
 	Sockets  *socket.Set
@@ -255,7 +258,7 @@ func (n *Node) newCluster() (err error) {
 		NonVoter: n.cfg.NonVoter, MaxVoters: n.cfg.MaxVoters, DeadVoterGrace: n.cfg.DeadNodeGrace, HoldFeatureLevel: n.heldLevel(), Keys: keys,
 		Timing: timing, LogStore: n.cfg.LogStore, OnOldLog: n.holdVolumes, DiskRestartDelay: n.env.diskRestartDelay,
 		Logger: n.base, Metrics: n.reg, Network: n.env.Network, Storage: n.env.Storage, Clock: n.env.Clock,
-		OnDropout: n.diagnostics.instability.noteDropout,
+		OnDropout: n.diagnostics.instability.noteDropout, Omit: n.env.Omit,
 	}
 	if n.trail != nil {
 		cfg.Trail = n.trail

@@ -42,7 +42,7 @@ var layers = slices.Concat(topLevel, families, narrower)
 var topLevel = []layer{
 	{dir: "fsm"},
 	{dir: "artifact", may: []string{"fsm"}},
-	{dir: "cluster", may: []string{"fsm"}},
+	{dir: "cluster", may: []string{"fsm", "internal/node/safeguard"}},
 	{dir: "scaling", may: []string{"fsm", "internal/cron/calendar", "internal/deploy/permit", "internal/instance"}, testsMay: []string{"sharding", "internal/pool/poolplan/plantest"}},
 	{dir: "sharding", may: []string{"fsm"}},
 	{dir: "routing", may: []string{"fsm", "sharding", "scaling/canary", "internal/instance/loss", "internal/node/nodeaddr", "internal/node/oldproxy"}, testsMay: []string{"scaling/agent"}},
@@ -113,6 +113,7 @@ var narrower = []layer{
 	{dir: "internal/node/nodeaddr", may: []string{"fsm"}},
 	{dir: "internal/node/oldproxy", may: []string{"fsm", "internal/instance/loss"}},
 	{dir: "internal/node/placement", may: []string{"fsm", "client", "scaling"}},
+	{dir: "internal/node/safeguard"},
 	{dir: "internal/pool/provider", may: []string{"fsm", "internal/instance/redact"}},
 	{dir: harnessDir, may: []string{testTools + "/egress", testTools + "/tier"}},
 

@@ -1,0 +1,17 @@
+// Package safeguard names the checks that a test can leave out of a node, to prove that it fails without them.
+// No flag or file sets them.
+package safeguard
+
+// Set is a set of checks.
+type Set uint
+
+// The checks that can be left out.
+const (
+	// ColdStartWait makes voters wait for each other after a cold start.
+	ColdStartWait Set = 1 << iota
+	// SaveLostLog compares a node's log with its leader's, and saves what the node must give up.
+	SaveLostLog
+)
+
+// Has reports whether the set includes a check.
+func (s Set) Has(check Set) bool { return s&check != 0 }
