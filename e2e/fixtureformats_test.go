@@ -39,6 +39,10 @@ func TestReleaseFormats(t *testing.T) {
 
 		t.Run("sessions in a Raft snapshot", func(t *testing.T) { readsSessions(t, state, inv) })
 		t.Run("sessions in a backup", func(t *testing.T) { readsSessions(t, backup, inv) })
+		if f.hasApplications() {
+			t.Run("a sticky session's data in a Raft snapshot", func(t *testing.T) { readsStickyData(t, state) })
+			t.Run("a sticky session's data in a backup", func(t *testing.T) { readsStickyData(t, backup) })
+		}
 		if !f.secured() {
 			return
 		}

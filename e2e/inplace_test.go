@@ -90,7 +90,7 @@ func TestUpgradeInPlaceFromRelease(t *testing.T) {
 	full(t)
 	from := release.Latest()
 	s := installBinary(t, 3, releaseBinary(t, from))
-	s.reachesLevel(from.Level) // 0.4.0 is ready before that
+	s.reachesLevel(from.Level)
 
 	setExpiringCertificate(t, s.nodes[0], "tls", webHost)
 	s.deploy("web", s.streamTemplate(), 3, "hosts: ["+webHost+"], https: {secret: tls}")

@@ -87,6 +87,9 @@ func (f *releaseFleet) fill(compact bool) *inventory {
 	if f.hasProjects() {
 		f.fillProjects()
 	}
+	if f.hasApplications() {
+		f.fillApplications()
+	}
 	f.fillSessions(inv)
 
 	if compact {

@@ -83,6 +83,10 @@ func (f *releaseFleet) inventoryPaths() []response {
 	if f.hasProjects() {
 		groups, templates = append(groups, projectGroups...), append(templates, projectGroups...)
 	}
+	if f.hasApplications() {
+		groups, templates = append(groups, applicationGroups...), append(templates, applicationGroups...)
+		list = append(list, f.applicationPaths()...)
+	}
 	var users []string
 	for k := range sessionCount {
 		users = append(users, fmt.Sprint("user-", k))
@@ -317,6 +321,10 @@ func (f *releaseFleet) stillHonours(inv *inventory) {
 	if f.hasProjects() {
 		f.stillServesProjects()
 		f.keepsPin()
+	}
+	if f.hasApplications() {
+		f.checksTraffic()
+		f.stillRoutesByShard()
 	}
 }
 
