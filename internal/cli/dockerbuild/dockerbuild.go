@@ -26,6 +26,9 @@ var ErrNoDocker = errors.New("building an image needs the docker command, which 
 // stopTimeout is how long docker has to clean up after an interrupt.
 const stopTimeout = 10 * time.Second
 
+// maxRebuilds allows one rebuild for each cause that buildAndSave names.
+const maxRebuilds = 2
+
 // Options describe a build.
 type Options struct {
 	// Context is the directory to build.
@@ -74,30 +77,47 @@ func Build(ctx context.Context, o Options) (*Built, error) {
 	}
 
 	b := &Built{Archive: filepath.Join(dir, filepath.Base(cmp.Or(o.Name, "image"))+".tar")}
-	if err := b.buildAndSave(ctx, o, filepath.Join(dir, "id")); err != nil {
+	if err := b.buildAndSave(ctx, o, report{dir}); err != nil {
 		b.Close()
 		return nil, err
 	}
 	return b, nil
 }
 
-// buildAndSave builds a second time if the image cannot be saved. A node on the same engine removes an image soon after its last
-// container, and a build that has just found that image in its cache then loses it.
-func (b *Built) buildAndSave(ctx context.Context, o Options, idFile string) (err error) {
-	for range 2 {
-		if err = build(ctx, o, idFile); err != nil {
+// buildAndSave builds again, from the cache, if the image cannot be saved. That has two causes:
+//   - With the containerd image store, buildx before 0.36 reports an ID that the engine does not know. Its metadata has the right one.
+//   - A node on the same engine removes an image soon after its last container, and a build that has just found that image
+//     in its cache then loses it.
+func (b *Built) buildAndSave(ctx context.Context, o Options, r report) error {
+	if err := build(ctx, o, r.idFlag()); err != nil {
+		return err
+	}
+
+	o.NoCache, o.Pull = false, false
+	for rebuilds := 0; ; rebuilds++ {
+		err := b.save(ctx, r)
+		if err == nil || ctx.Err() != nil || rebuilds == maxRebuilds {
 			return err
 		}
-		if err = b.save(ctx, idFile); err == nil || ctx.Err() != nil {
-			break
+		if err := rebuild(ctx, o, r); err != nil {
+			return err
 		}
 	}
-	return err
 }
 
-// build runs docker build, which writes the image's ID to idFile.
-func build(ctx context.Context, o Options, idFile string) error {
-	cmd := command(ctx, o.arguments(idFile)...)
+// rebuild repeats a build and asks for its metadata. The classic builder refuses that flag, so it is run without.
+func rebuild(ctx context.Context, o Options, r report) error {
+	silent := o
+	silent.Progress = nil
+	if build(ctx, silent, r.idFlag(), r.metadataFlag()) == nil {
+		return nil
+	}
+	return build(ctx, o, r.idFlag())
+}
+
+// build runs docker build with further flags.
+func build(ctx context.Context, o Options, flags ...string) error {
+	cmd := command(ctx, o.arguments(flags)...)
 	cmd.Stdout, cmd.Stderr = o.Progress, o.Progress
 	if o.Inline != "" {
 		cmd.Stdin = strings.NewReader(o.Inline)
@@ -108,29 +128,30 @@ func build(ctx context.Context, o Options, idFile string) error {
 	return explain(ctx, cmd.Run(), "build", "")
 }
 
-// save describes the image whose ID is in idFile, and saves it to the archive.
-func (b *Built) save(ctx context.Context, idFile string) error {
-	id, err := os.ReadFile(idFile) //archtest:ok docker has written it
+// save describes the image that the build has reported, and saves it to the archive.
+func (b *Built) save(ctx context.Context, r report) error {
+	ids, err := r.ids()
 	if err != nil {
 		return fmt.Errorf("docker build has reported no image: %w", err)
 	}
 
-	var found bool
-	b.Image, found, err = Inspect(ctx, strings.TrimSpace(string(id)))
-	if err != nil {
-		return err
+	for _, id := range ids {
+		image, found, err := Inspect(ctx, id)
+		if err != nil {
+			return err
+		}
+		if found {
+			b.Image = image
+			_, err = output(ctx, "save", "--output", b.Archive, b.ID)
+			return err
+		}
 	}
-	if !found {
-		return errors.New("the builder has not loaded the image into the engine; select the default one: docker buildx use default")
-	}
-
-	_, err = output(ctx, "save", "--output", b.Archive, b.ID)
-	return err
+	return errors.New("the builder has not loaded the image into the engine; select the default one: docker buildx use default")
 }
 
 // arguments returns the arguments of docker build. Each value is joined to its flag, so that it cannot be read as another flag.
-func (o Options) arguments(idFile string) []string {
-	args := []string{"build", "--iidfile=" + idFile}
+func (o Options) arguments(flags []string) []string {
+	args := append([]string{"build"}, flags...)
 	add := func(flag, value string) {
 		if value != "" {
 			args = append(args, "--"+flag+"="+value)

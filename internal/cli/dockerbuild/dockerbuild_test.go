@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/pacelinehq/paceline/internal/cli/dockerbuild"
@@ -36,21 +38,84 @@ func TestALocalImageIsRecognizedInBothStores(t *testing.T) {
 	}
 }
 
-// losingDocker stands in for a docker command whose first image is gone before it is saved.
-const losingDocker = `#!/bin/sh
+// standIn is a docker command that notes its builds in the file $BUILDS. Its engine knows only the image $KNOWN, and
+// only from build number $KEPT on. With $CLASSIC, it has no metadata.
+const standIn = `#!/bin/sh
 case $1 in
-build) echo sha256:a >"${2#--iidfile=}"; echo >>"$0.builds" ;;
-image) echo '[{"Id":"sha256:a"}]' ;;
-save) { read -r _ && read -r _; } <"$0.builds" ;;
+build)
+	for word; do
+		case $word in
+		--iidfile=*) echo sha256:config >"${word#*=}" ;;
+		--metadata-file=*)
+			[ -z "$CLASSIC" ] || { echo "unknown flag" >&2; exit 125; }
+			echo '{"containerimage.digest":"sha256:manifest"}' >"${word#*=}"
+			;;
+		esac
+	done
+	echo "$*" >>"$BUILDS"
+	;;
+image)
+	builds=0
+	while read -r _; do builds=$((builds + 1)); done <"$BUILDS"
+	[ "$4" = "$KNOWN" ] && [ $builds -ge "$KEPT" ] || { echo "No such image: $4" >&2; exit 1; }
+	echo "[{\"Id\":\"$4\"}]"
+	;;
+save) [ "$4" = "$KNOWN" ] ;;
 esac
 `
 
-func TestAnImageThatANodeRemovesMeanwhileIsBuiltAgain(t *testing.T) {
-	fakeDocker(t, losingDocker)
+func TestTheBuiltImageIsFound(t *testing.T) {
+	for name, c := range map[string]struct {
+		known, classic string
+		builds         int
+	}{
+		"the classic store":                     {"sha256:config", "", 1},
+		"the classic builder":                   {"sha256:config", "yes", 1},
+		"the classic builder, image removed":    {"sha256:config", "yes", 2},
+		"containerd, old buildx":                {"sha256:manifest", "", 2},
+		"containerd, old buildx, image removed": {"sha256:manifest", "", 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			log := useStandIn(t, c.known, c.classic, c.builds)
 
-	built, err := dockerbuild.Build(t.Context(), dockerbuild.Options{Context: "."})
-	if err != nil {
-		t.Fatal(err)
+			var progress strings.Builder
+			built, err := dockerbuild.Build(t.Context(), dockerbuild.Options{Context: ".", NoCache: true, Progress: &progress})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer built.Close()
+
+			builds, err := os.ReadFile(log)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if built.ID != c.known || progress.Len() > 0 {
+				t.Errorf("the image is %s, want %s; the user saw %q", built.ID, c.known, &progress)
+			}
+			if strings.Count(string(builds), "\n") != c.builds || strings.Count(string(builds), "--no-cache") != 1 {
+				t.Errorf("want %d builds, and only the first without the cache:\n%s", c.builds, builds)
+			}
+		})
 	}
-	built.Close()
+}
+
+func TestABuilderThatLoadsNoImageIsNamed(t *testing.T) {
+	useStandIn(t, "sha256:other", "", 1)
+
+	_, err := dockerbuild.Build(t.Context(), dockerbuild.Options{Context: "."})
+	if err == nil || !strings.Contains(err.Error(), "has not loaded the image") {
+		t.Errorf("got %v", err)
+	}
+}
+
+// useStandIn installs standIn, and returns the file in which it notes its builds.
+func useStandIn(t *testing.T, known, classic string, kept int) string {
+	fakeDocker(t, standIn)
+
+	log := filepath.Join(t.TempDir(), "builds")
+	t.Setenv("BUILDS", log)
+	t.Setenv("KNOWN", known)
+	t.Setenv("CLASSIC", classic)
+	t.Setenv("KEPT", strconv.Itoa(kept))
+	return log
 }
