@@ -29,6 +29,8 @@ type calm struct {
 	created int
 	voters  []string
 	listErr error
+	// hangs makes create wait until its time is up, and createsNothing makes it leave no machine.
+	hangs, createsNothing bool
 }
 
 // withCalm runs a test with a pool whose min keeps both machines. The loop starts with the first call of pass.
@@ -84,11 +86,16 @@ func (c *calm) expectCreated(when string, want int) {
 	}
 }
 
-func (c *calm) Create(_ context.Context, r provider.Request) error {
+func (c *calm) Create(ctx context.Context, r provider.Request) error {
 	c.guard.Lock()
-	defer c.guard.Unlock()
-	c.exists[r.ID] = true
+	c.exists[r.ID] = !c.createsNothing
 	c.created++
+	c.guard.Unlock()
+
+	if c.hangs {
+		<-ctx.Done()
+		return ctx.Err()
+	}
 	return nil
 }
 

@@ -17,6 +17,8 @@ const (
 	drainDeadline = time.Hour
 	// listsToBeGone is how many complete lists in a row must lack a machine whose node is down.
 	listsToBeGone = 2
+
+	createFailed = "the provider could not create it"
 )
 
 // removalBackoff is the pause between two attempts to remove or delete a machine.
@@ -31,10 +33,12 @@ type progress struct {
 	busy      bool // a call about the machine is running
 	created   bool // create has returned, with createErr
 	createErr error
-	deletedAt time.Time // when delete last succeeded
-	retryAt   time.Time
-	pause     time.Duration
-	unlisted  int // complete lists in a row that lacked it
+	// timeoutErr is the error of a create that ran out of time. The cloud may still be starting the machine.
+	timeoutErr error
+	deletedAt  time.Time // when delete last succeeded
+	retryAt    time.Time
+	pause      time.Duration
+	unlisted   int // complete lists in a row that lacked it
 
 	suspendedAt time.Time // when its pool was last seen suspended
 }
@@ -106,14 +110,16 @@ func (r *leader) awaitJoin(ctx context.Context, s *fsm.State, m *fsm.PoolMachine
 		r.create(ctx, s, m, pool)
 		return
 	case p.createErr != nil:
-		condemn.Reason, condemn.Error, condemn.Failed = "the provider could not create it", p.createErr.Error(), true
+		condemn.Reason, condemn.Error, condemn.Failed = createFailed, p.createErr.Error(), true
 	case p.created && m.State == fsm.PoolMachineRequested:
 		r.advance(ctx, m, fsm.AdvancePoolMachine{To: fsm.PoolMachineCreated})
 		return
 	case r.Cluster.Now().Sub(m.RequestedAt) >= timeout && r.hasLedFor(timeout):
 		condemn.Reason = fmt.Sprintf("it did not join within %s", timeout)
 		condemn.Error = condemn.Reason
-		condemn.Failed = m.Confirmed || p.busy // otherwise the leader that requested it may never have called create
+		condemn.Failed = m.Confirmed || p.busy || p.timeoutErr != nil // otherwise the leader that requested it may never have called create
+	case r.wasNeverCreated(s, m) && p.timeoutErr != nil:
+		condemn.Reason, condemn.Error, condemn.Failed = createFailed, p.timeoutErr.Error(), true
 	case r.wasNeverCreated(s, m):
 		condemn.Reason = "the leader changed before it was created"
 	case !s.Invitations.Has(m.ID) && !s.Members.Has(m.ID):
@@ -147,9 +153,22 @@ func (r *leader) create(ctx context.Context, s *fsm.State, m *fsm.PoolMachine, p
 	}
 
 	p.busy = true
-	call := func(ctx context.Context) error { return r.Provider.Create(ctx, request) }
+	timedOut := false
+	call := func(ctx context.Context) error {
+		err := r.Provider.Create(ctx, request)
+		timedOut = err != nil && ctx.Err() != nil
+		return err
+	}
+
 	r.start(ctx, left, r.Metrics.counted("create", call), func(err error) {
-		p.busy, p.created, p.createErr = false, true, err
+		p.busy = false
+		if timedOut {
+			p.timeoutErr = err
+			r.Log.Warn("the provider is slow to create a pool machine; waiting for it to join", "pool", m.Pool, "machine", m.ID, "error", err)
+			return
+		}
+
+		p.created, p.createErr = true, err
 		if err != nil {
 			r.Log.Warn("cannot create a pool machine", "pool", m.Pool, "machine", m.ID, "error", err)
 		}
