@@ -18,8 +18,8 @@ jobs:
     outputs:
       nightly: ${{ steps.parts.outputs.nightly }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
+      - uses: actions/checkout@v6
+      - uses: actions/setup-go@v6
         with:
           go-version-file: go.mod
       - run: .ci/run check test
@@ -31,7 +31,8 @@ jobs:
     needs: check
     runs-on: ubuntu-latest
     timeout-minutes: ${{ github.event_name == 'schedule' && 300 || 45 }}
-    # The tests install Debian 12's packages, and create namespaces and mounts. Those that need a Docker engine are skipped.
+    # The tests install Debian 12's packages, and create namespaces and mounts. The container gets the host's Docker socket,
+    # but not its files or loopback. The tests of containers are skipped, because the image has no docker program.
     container:
       image: golang:1.26-bookworm
       options: --privileged --init
@@ -43,12 +44,12 @@ jobs:
           && needs.check.outputs.nightly
           || '["race", "lint sim compat", "e2e", "apps browser"]') }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           fetch-depth: 0 # the releases are built from the history
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run ${{ matrix.stages }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         if: failure()
         with:
           name: logs-${{ strategy.job-index }}

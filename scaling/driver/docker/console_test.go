@@ -22,9 +22,7 @@ import (
 // toolsImage imports an image of some of this machine's programs, with their libraries.
 func toolsImage(t *testing.T, name string, programs ...string) string {
 	tier.Require(t, tier.Nightly)
-	if _, err := ask("GET", "/_ping", nil); err != nil {
-		t.Skipf("needs a Docker engine: %v", err)
-	}
+	needsEngine(t)
 
 	files := map[string]string{}
 	for _, program := range programs {

@@ -140,12 +140,19 @@ func openAt(t *testing.T, socket string) *node {
 	return n
 }
 
-// open returns a driver of the real engine, or skips the test.
-func open(t *testing.T) *node {
-	tier.Require(t, tier.CI)
+// needsEngine skips a test unless this machine runs a Docker engine. A socket alone is no proof: a container of a CI job
+// gets its host's socket, but has neither the files nor the loopback that the engine sees. It also lacks the docker program.
+func needsEngine(t *testing.T) {
+	tier.RequireProgram(t, "docker")
 	if _, err := ask("GET", "/_ping", nil); err != nil {
 		t.Skipf("needs a Docker engine: %v", err)
 	}
+}
+
+// open returns a driver of the real engine, or skips the test.
+func open(t *testing.T) *node {
+	tier.Require(t, tier.CI)
+	needsEngine(t)
 	t.Parallel()
 	_, err := appLayer()
 	must(t, err)
