@@ -4,4 +4,5 @@ package resp
 var (
 	AppendProblem = appendProblem
 	Encode        = encode
+	MovedError    = movedError
 )

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/sharding"
+	"github.com/pacelinehq/paceline/sharding/resp"
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
 
@@ -43,6 +44,18 @@ func TestTheNextLeaderForwardsInsteadOfRedirecting(t *testing.T) {
 			t.Errorf("during the hand-over: %q, %v", got, err)
 		}
 	})
+}
+
+func TestARedirectionWritesAddressesAsRedisDoes(t *testing.T) {
+	for address, want := range map[string]string{
+		"10.0.0.1:7706":   "MOVED 12182 10.0.0.1:7706",
+		"db.example:7706": "MOVED 12182 db.example:7706",
+		"[fd00::1]:7706":  "MOVED 12182 fd00::1:7706",
+	} {
+		if got := resp.MovedError([]byte("foo"), address); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
 }
 
 // keyOfShard returns a key of a shard of the keyspace default.

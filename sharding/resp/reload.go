@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/sharding"
 )
 
 // Most cluster clients reload their slot map when a connection fails. go-redis does so only after a
@@ -157,6 +156,6 @@ func (c *client) promptReload(ctx context.Context, k *fsm.Keyspace, key []byte) 
 	}
 
 	c.knownLoss = loss
-	c.refuse(ctx, "MOVED %d %s", sharding.Slot(string(key)), address)
+	c.refuse(ctx, "%s", movedError(key, address))
 	return true
 }
