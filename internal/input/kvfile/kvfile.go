@@ -133,13 +133,29 @@ func (r *Reader) entry(o *object) (Entry, error) {
 	}
 
 	e := Entry{Key: string(key), Value: value, Line: r.scanner.start}
-	expiry := strings.Replace(o.text[fieldExpiresAt], " ", "T", 1) // Python and SQL write a space
-	if o.has[fieldExpiresAt] && e.ExpiresAt.UnmarshalText([]byte(expiry)) != nil {
-		return Entry{}, fail(`"expiresAt" is not a time with a zone`, timeRemedy)
+	if o.has[fieldExpiresAt] {
+		var isTime bool
+		if e.ExpiresAt, isTime = parseExpiry(o.text[fieldExpiresAt]); !isTime {
+			return Entry{}, fail(`"expiresAt" is not a time with a zone`, timeRemedy)
+		}
 	}
 
 	r.keys++
 	return e, nil
+}
+
+// expiryLayouts are RFC 3339, and its forms with the offsets of strftime (+0100) and of PostgreSQL (+01).
+var expiryLayouts = []string{time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07"}
+
+// parseExpiry reads a time with a zone.
+func parseExpiry(text string) (_ time.Time, ok bool) {
+	text = strings.Replace(text, " ", "T", 1) // Python and SQL write a space
+	for _, layout := range expiryLayouts {
+		if t, err := time.Parse(layout, text); err == nil {
+			return t, true
+		}
+	}
+	return time.Time{}, false
 }
 
 // either returns the bytes that an object gives as text in one field, or as base64 in another.

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/internal/input/kvfile"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
@@ -156,4 +157,16 @@ func FuzzReader(f *testing.F) {
 			t.Fatalf("got %q=%q, but encoding/json reads %q=%q", e.Key, e.Value, same.Key, same.Value)
 		}
 	})
+}
+
+func TestEachFormOfAnOffsetIsRead(t *testing.T) {
+	want := time.Date(2030, 1, 31, 11, 0, 0, 5e8, time.UTC)
+	for _, expiry := range []string{
+		"2030-01-31T11:00:00.5Z", "2030-01-31T12:00:00.5+01:00", "2030-01-31T12:00:00.500+0100", "2030-01-31 12:00:00.5+01", "2030-01-31T07:30:00.5-0330",
+	} {
+		e, err := kvfile.NewReader(strings.NewReader(`{"key":"k","value":"x","expiresAt":"`+expiry+`"}`), "f").Next()
+		if err != nil || !e.ExpiresAt.Equal(want) {
+			t.Errorf("%s: got %v, %v", expiry, e.ExpiresAt, err)
+		}
+	}
 }
