@@ -100,6 +100,10 @@ func (r *reader) readEnvFile(file types.EnvFile, into map[string]string, lookup 
 		return errReading(name, err)
 	}
 
+	if !bytes.Contains(bytes.TrimRight(text, "\n"), []byte("\n")) { // its lines may end with CR alone
+		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
+	}
+
 	if file.Format == "raw" {
 		parseRaw(string(text), into)
 		return nil

@@ -193,6 +193,8 @@ func TestServices(t *testing.T) {
 		{"variables", web(`env_file: [a.env, {path: b.env, required: false}]`, "    environment: {B: own, C: '${C:-c}', D: , E: }").
 			with("a.env", "\ufeffA=\"${E} x\"\r\nB=file\r\n").with(".env", "E=e\n"),
 			want{fields: is("template/shop-web environment", `{"A":"e x","B":"own","C":"c","E":"e"}`)}},
+		{"a .env whose lines end with CR", web(`environment: {A: $A, B: $B}`).with(".env", "A=a\rB=b\r"),
+			want{fields: is("template/shop-web environment", `{"A":"a","B":"b"}`)}},
 		{"a variable that is not set", web(`command: ${A} ${B:-}`), want{note: "count as empty: A\n"}},
 		{"a required variable", web(`user: ${A:?say who}`), want{refusal: "compose.yaml:4: the variable A is required: say who"}},
 		{"an env file of the host", web(`env_file: /opt/app/env`), want{refusal: "compose.yaml:4: env_file /opt/app/env is outside"}},
