@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/url"
+	"os"
 	"strings"
 	"time"
 
@@ -63,6 +64,12 @@ func newBucket(b fsm.BackupBucket, secretKey string, dial dialFunc) (*Bucket, er
 	})
 	if err != nil {
 		return nil, err
+	}
+
+	// For an endpoint of AWS, the library connects to the dual-stack host, which nodes without IPv4 need. An egress
+	// allow-list may lack that host, so the variable of AWS's own tools turns it off.
+	if strings.EqualFold(os.Getenv("AWS_USE_DUALSTACK_ENDPOINT"), "false") {
+		s3.SetS3EnableDualstack(false)
 	}
 
 	folder := ""
