@@ -13,7 +13,7 @@ etcd:
 bootstrap:
   initdb: [data-checksums]
   post_init: create-app
-  # These settings are read once. Change them later with `ctl edit-config`.
+  # These settings are read once. Change them later with `ctl edit-config --force --set NAME=VALUE`.
   dcs:
     ttl: 20  # A primary that is silent for this many seconds is replaced. Patroni allows no less.
     loop_wait: 2
