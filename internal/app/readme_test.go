@@ -10,8 +10,9 @@ import (
 )
 
 var (
-	comment = regexp.MustCompile(`(?m)\s*(^| )# .*$`)
-	link    = regexp.MustCompile(`\]\((\S+?)\)`)
+	comment    = regexp.MustCompile(`(?m)\s*(^| )# .*$`)
+	shellBlock = regexp.MustCompile("(?s)```sh\n.*?```")
+	link       = regexp.MustCompile(`\]\((\S+?)\)`)
 )
 
 // The Chinese README has the same commands and leads to the same pages.
@@ -42,5 +43,23 @@ func TestReadmesSayTheSame(t *testing.T) {
 	}
 	if !slices.Equal(english, chinese) {
 		t.Errorf("only README.zh-CN.md has %q", chinese[len(english):])
+	}
+}
+
+// By default, an interactive zsh reads a # as an argument.
+func TestReadmeCommandsHaveNoComments(t *testing.T) {
+	for _, file := range []string{"README.md", "README.zh-CN.md"} {
+		raw, err := os.ReadFile(filepath.Join(repository, file))
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		blocks := shellBlock.FindAllString(string(raw), -1)
+		if len(blocks) == 0 {
+			t.Errorf("%s has no commands", file)
+		}
+		if found := comment.FindString(strings.Join(blocks, "\n")); found != "" {
+			t.Errorf("%s: move the comment %q out of its block", file, found)
+		}
 	}
 }
