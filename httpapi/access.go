@@ -44,6 +44,13 @@ func (c *call) admit() error {
 		return nil
 	}
 	who, err := c.identify()
+	if who != nil && err == nil && c.caller == nobody { // a request may be admitted again while it waits
+		c.holder = c.holderOf(who)
+		if err := c.holdConn(); err != nil {
+			return err
+		}
+	}
+
 	c.conn().SetAuthenticated(who != nil && who != anybody)
 	switch {
 	case err != nil:

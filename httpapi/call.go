@@ -19,6 +19,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/fairlimit"
 )
 
 // call is one request on its way through the API.
@@ -46,6 +47,12 @@ type call struct {
 
 	// callerInstance is the instance whose token the request has; nil for other callers.
 	callerInstance *fsm.Instance
+	// holder is whom the request's connection and waits are charged to; zero until the caller is known.
+	holder fairlimit.Holder
+	// releaseConn ends the request's hold on its connection; nil if it has none.
+	releaseConn func()
+	// isTurnedAway says that the caller has too many connections.
+	isTurnedAway bool
 	// contact ends when the node has lost the cluster; nil until the request blocks.
 	contact context.Context
 
@@ -106,15 +113,17 @@ func (c *call) run() error {
 	if err := c.refusePages(); err != nil {
 		return err
 	}
+
+	defer func() {
+		if c.releaseConn != nil {
+			c.releaseConn()
+		}
+	}()
 	if err := c.admit(); err != nil {
 		if kind := fsm.KindOf(err); kind == fsm.Unauthorized || kind == fsm.Forbidden {
 			c.note(err)
 		}
 		return err
-	}
-	if c.caller != nobody { // also where it needs no token, or another request of the connection has none
-		release := c.conn().Hold()
-		defer release()
 	}
 
 	err := c.handle()

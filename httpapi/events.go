@@ -180,13 +180,11 @@ type stream struct {
 // stream runs an answer that goes on until run returns. io.EOF, and any error
 // after the first byte, just end it.
 func (c *call) stream(run func(*stream) error) error {
-	m := c.s.metrics
-	if m.openStreams.Add(1) > MaxStreams {
-		m.openStreams.Add(-1)
-		return fsm.Errorf(fsm.Exhausted, "node", c.s.cfg.Node, "has reached its limit of %d open streams", MaxStreams)
+	release, err := c.occupy(c.s.waits.streams)
+	if err != nil {
+		return err
 	}
-	m.streams.Inc()
-	defer func() { m.openStreams.Add(-1); m.streams.Dec() }()
+	defer release()
 	return c.follow(run)
 }
 

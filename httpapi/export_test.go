@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"log/slog"
 	"maps"
 	"net/http"
 	"reflect"
@@ -11,10 +12,10 @@ import (
 var EventsOf = eventsOf
 
 // Watchers is how many readers wait for services.
-func (s *Server) Watchers() int64 { return s.metrics.openWatches.Load() }
+func (s *Server) Watchers() int64 { return int64(s.waits.watchers.Usage().Used) }
 
-// AddWatchers counts some that are not there.
-func (s *Server) AddWatchers(n int64) { s.metrics.openWatches.Add(n) }
+// LimitWaits gives blocking reads, streams and watchers a lower limit each. Metrics keep showing the earlier pools.
+func (s *Server) LimitWaits(n int) { s.waits = newWaitPools(n, n, n, slog.New(slog.DiscardHandler)) }
 
 // Feeds is of how many services somebody waits for news.
 func (s *Server) Feeds() int {

@@ -20,8 +20,8 @@ import (
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 )
 
-// overHTTP2 serves an API with TLS on a pipe, and returns a function that sends a GET over HTTP/2.
-func overHTTP2(t *testing.T) (*api, func(path, accept string) *http.Response) {
+// withHTTP2 returns the option that serves HTTP/2 as n1, and the CA that its clients need.
+func withHTTP2(t *testing.T) (func(*httpapi.Config), *x509.CertPool) {
 	t.Helper()
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	must(t, err)
@@ -33,12 +33,19 @@ func overHTTP2(t *testing.T) (*api, func(path, accept string) *http.Response) {
 	roots := x509.NewCertPool()
 	roots.AddCert(leaf)
 
-	a := newAPI(t, func(cfg *httpapi.Config) {
+	return func(cfg *httpapi.Config) {
 		cfg.Secure = func(l net.Listener) net.Listener {
 			certificate := tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private}
 			return tls.NewListener(l, &tls.Config{Certificates: []tls.Certificate{certificate}, NextProtos: []string{"h2"}})
 		}
-	})
+	}, roots
+}
+
+// overHTTP2 serves an API with TLS on a pipe, and returns a function that sends a GET over HTTP/2.
+func overHTTP2(t *testing.T) (*api, func(path, accept string) *http.Response) {
+	t.Helper()
+	secure, roots := withHTTP2(t)
+	a := newAPI(t, secure)
 	pipe := piped(t, a).conn
 	transport := &http.Transport{
 		ForceAttemptHTTP2: true,

@@ -44,7 +44,7 @@ func (c *call) awaitKey(keys Keys) (store.Value, error) {
 		return v, err
 	}
 
-	release, err := c.countBlocked()
+	release, err := c.occupy(c.s.waits.blocked)
 	if err != nil {
 		return v, err
 	}

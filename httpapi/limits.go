@@ -26,7 +26,8 @@ const (
 	// MaxFieldErrors bounds the field errors of one problem.
 	MaxFieldErrors = 64
 
-	// DefaultConnections caps the open connections of a server.
+	// DefaultConnections caps the open connections of a server. It and the next three limits each have a reserve of a
+	// quarter on top, for the tokens that hold little.
 	DefaultConnections = 16384
 	// MaxStreams caps the open event and log streams.
 	MaxStreams = 1024

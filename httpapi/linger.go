@@ -18,6 +18,11 @@ func (c *call) linger() {
 	}
 	conn := http.NewResponseController(c.gin.Writer)
 
+	if c.isTurnedAway { // a slow body must not keep its connection open
+		_ = conn.SetReadDeadline(time.Now())
+		return
+	}
+
 	if r.ProtoMajor == 1 {
 		_ = conn.Flush()
 		body := lingerReader{ctx: c.s.open, body: r.Body, conn: conn, end: time.Now().Add(lingerTimeout)}

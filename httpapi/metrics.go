@@ -3,12 +3,12 @@ package httpapi
 import (
 	"cmp"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pacelinehq/paceline/internal/sys/connlimit"
+	"github.com/pacelinehq/paceline/internal/sys/fairlimit"
 )
 
 // metrics counts requests by route. Every series is in the first scrape, at
@@ -18,13 +18,8 @@ type metrics struct {
 	requests *prometheus.CounterVec
 	latency  *prometheus.HistogramVec
 	inFlight *prometheus.GaugeVec
-	streams  prometheus.Gauge
-	watchers prometheus.Gauge
 	encoded  prometheus.Counter
 	byRoute  map[*route]func() *routeMetrics
-
-	openStreams atomic.Int64
-	openWatches atomic.Int64
 }
 
 type routeMetrics struct {
@@ -35,7 +30,7 @@ type routeMetrics struct {
 
 var classes = [6]string{1: "1xx", 2: "2xx", 3: "3xx", 4: "4xx", 5: "5xx"}
 
-func newMetrics(reg prometheus.Registerer, routes []*route, conns *connlimit.Limiter) (*metrics, error) {
+func newMetrics(reg prometheus.Registerer, routes []*route, conns *connlimit.Limiter, waits waitPools) (*metrics, error) {
 	labels := []string{"route", "method"}
 	m := &metrics{
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -48,12 +43,6 @@ func newMetrics(reg prometheus.Registerer, routes []*route, conns *connlimit.Lim
 		inFlight: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "paceline_http_requests_in_flight", Help: "Requests in flight.",
 		}, labels),
-		streams: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "paceline_http_streams", Help: "Open event and log streams.",
-		}),
-		watchers: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "paceline_http_service_watchers", Help: "Clients watching a service with a blocking read or a stream.",
-		}),
 		encoded: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "paceline_http_service_encodes_total", Help: "Service responses encoded; all readers of the same version share one.",
 		}),
@@ -66,7 +55,7 @@ func newMetrics(reg prometheus.Registerer, routes []*route, conns *connlimit.Lim
 		Name: "paceline_http_connections_evicted_total", Help: "Connections without a token that were closed because the API was at its limit.",
 	}, func() float64 { return float64(conns.Usage().Evicted) })
 
-	for _, c := range []prometheus.Collector{m, m.streams, m.watchers, m.encoded, open, evicted} {
+	for _, c := range append(limitMetrics(conns, waits), m, m.encoded, open, evicted) {
 		if err := reg.Register(c); err != nil {
 			return nil, err
 		}
@@ -75,6 +64,31 @@ func newMetrics(reg prometheus.Registerer, routes []*route, conns *connlimit.Lim
 		m.add(r)
 	}
 	return m, nil
+}
+
+// limitMetrics returns the series of the limits that are shared between tokens.
+func limitMetrics(conns *connlimit.Limiter, waits waitPools) []prometheus.Collector {
+	used := func(pool *fairlimit.Pool, opts prometheus.GaugeOpts) prometheus.Collector {
+		return prometheus.NewGaugeFunc(opts, func() float64 { return float64(pool.Usage().Used) })
+	}
+	refused := func() float64 {
+		return float64(conns.Claims().Refused + waits.blocked.Usage().Refused + waits.streams.Usage().Refused + waits.watchers.Usage().Refused)
+	}
+
+	return []prometheus.Collector{
+		used(waits.blocked, prometheus.GaugeOpts{
+			Name: "paceline_http_blocking_reads", Help: "Blocking reads that are waiting, excluding those of services.",
+		}),
+		used(waits.streams, prometheus.GaugeOpts{
+			Name: "paceline_http_streams", Help: "Open event and log streams.",
+		}),
+		used(waits.watchers, prometheus.GaugeOpts{
+			Name: "paceline_http_service_watchers", Help: "Clients watching a service with a blocking read or a stream.",
+		}),
+		prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "paceline_http_limit_refusals_total", Help: "Requests refused at the limit of connections, blocking reads, streams or service watchers.",
+		}, refused),
+	}
 }
 
 // Describe implements [prometheus.Collector] for the series of routes.

@@ -117,7 +117,7 @@ func (c *call) block(index uint64, wait time.Duration) error {
 	if c.s.cfg.Cluster.State().Index() >= index || wait == 0 {
 		return nil
 	}
-	release, err := c.countBlocked()
+	release, err := c.occupy(c.s.waits.blocked)
 	if err != nil {
 		return err
 	}
@@ -128,15 +128,6 @@ func (c *call) block(index uint64, wait time.Duration) error {
 		return err
 	}
 	return c.waitedEnough()
-}
-
-// countBlocked counts the request among the blocking reads, until release is called.
-func (c *call) countBlocked() (release func(), err error) {
-	if c.s.blocked.Add(1) > MaxBlocked {
-		c.s.blocked.Add(-1)
-		return nil, fsm.Errorf(fsm.Exhausted, "node", c.s.cfg.Node, "has reached its limit of %d blocking reads", MaxBlocked)
-	}
-	return func() { c.s.blocked.Add(-1) }, nil
 }
 
 // blocking is [call.waiting] for a change of the cluster. It also ends when the node has lost the cluster, so that the

@@ -19,6 +19,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/signin"
 	"github.com/pacelinehq/paceline/internal/sys/connlimit"
+	"github.com/pacelinehq/paceline/internal/sys/fairlimit"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
@@ -118,7 +119,8 @@ type Config struct {
 	AllowEnv []string
 	// WriteTimeout bounds a write; [DefaultWriteTimeout] when 0.
 	WriteTimeout time.Duration
-	// Connections caps the open connections; [DefaultConnections] when 0. At the cap, those without a token yield.
+	// Connections caps the open connections; [DefaultConnections] when 0. A quarter more are a reserve for the tokens
+	// that hold few. When that is in use too, connections without a token yield.
 	Connections int
 	Logger      *slog.Logger
 }
@@ -143,7 +145,7 @@ type Server struct {
 	directory *directory
 	turn      atomic.Uint64 // of the instances that sessions are routed to
 	leaving   atomic.Pointer[string]
-	blocked   atomic.Int64
+	waits     waitPools
 	csvFiles  atomic.Int64 // imports and exports under way
 
 	simulating sync.Mutex // held by the backtest that runs
@@ -179,7 +181,8 @@ func New(cfg Config) (*Server, error) {
 	cfg.Cluster = guardedCluster{cfg.Cluster}
 	cfg.sessionDefaults()
 	s := &Server{cfg: cfg, log: cfg.Logger, ids: newRequestIDs(), pages: http.NewCrossOriginProtection()}
-	s.conns = connlimit.New(connlimit.Config{Max: cfg.Connections, Logger: cfg.Logger})
+	s.conns = connlimit.New(connlimit.Config{Max: cfg.Connections, Reserve: fairlimit.ReserveOf(cfg.Connections), Logger: cfg.Logger})
+	s.waits = newWaitPools(MaxBlocked, MaxStreams, MaxWatchers, cfg.Logger)
 	s.life, s.end = context.WithCancel(context.Background())
 	s.open, s.stop = context.WithCancel(s.life)
 	if err := s.Reload(); err != nil {
@@ -188,7 +191,7 @@ func New(cfg Config) (*Server, error) {
 	s.routes = routes()
 	s.openapi = sync.OnceValues(func() ([]byte, error) { return document(s.routes) })
 	var err error
-	if s.metrics, err = newMetrics(cfg.Registerer, s.routes, s.conns); err != nil {
+	if s.metrics, err = newMetrics(cfg.Registerer, s.routes, s.conns, s.waits); err != nil {
 		return nil, err
 	}
 	s.directory = newDirectory(cfg.Cluster.State().Index(), s.metrics.encoded)

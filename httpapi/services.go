@@ -231,7 +231,7 @@ func (c *call) awaitFeed(service string, at func() uint64, index uint64, wait ti
 	if began > index || wait == 0 {
 		return nil
 	}
-	release, err := c.watching()
+	release, err := c.occupy(c.s.waits.watchers)
 	if err != nil {
 		return err
 	}
@@ -252,15 +252,4 @@ func (c *call) awaitFeed(service string, at func() uint64, index uint64, wait ti
 			return c.waitedEnough()
 		}
 	}
-}
-
-// watching counts the caller among those who wait for services.
-func (c *call) watching() (release func(), err error) {
-	m := c.s.metrics
-	if m.openWatches.Add(1) > MaxWatchers {
-		m.openWatches.Add(-1)
-		return nil, fsm.Errorf(fsm.Exhausted, "node", c.s.cfg.Node, "has reached its limit of %d service watchers", MaxWatchers)
-	}
-	m.watchers.Inc()
-	return func() { m.openWatches.Add(-1); m.watchers.Dec() }, nil
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 )
 
@@ -242,23 +241,6 @@ func TestServiceEndsBackwards(t *testing.T) {
 	block("/v1/services/web")
 	must(t, a.server.Shutdown(t.Context()))
 	want[client.ServiceView](t, <-answer, 200)
-}
-
-func TestWatchersAreBounded(t *testing.T) {
-	if httpapi.MaxWatchers+httpapi.MaxBlocked+httpapi.MaxStreams >= httpapi.DefaultConnections {
-		t.Error("those who wait can take every connection")
-	}
-	a := newAPI(t)
-	path := fmt.Sprintf("/v1/services/web?wait=1ms&index=%d", a.cluster.State().Index())
-	a.server.AddWatchers(httpapi.MaxWatchers)
-	for range 2 {
-		problem(t, a.do("GET", path, ""), 429, fsm.Exhausted)
-	}
-	a.server.AddWatchers(-1)
-	want[client.ServiceView](t, a.do("GET", path, ""), 200)
-	if n := a.server.Watchers(); n != httpapi.MaxWatchers-1 {
-		t.Errorf("%d watchers are left, want %d", n, httpapi.MaxWatchers-1)
-	}
 }
 
 // TestReaderWhoGoes: a reader who ends a wait himself is no error of the server.

@@ -33,7 +33,7 @@ func (c *call) followService() error {
 			w.sent = sent
 		}
 	}
-	release, err := c.watching()
+	release, err := c.occupy(c.s.waits.watchers)
 	if err != nil {
 		return err
 	}

@@ -64,16 +64,16 @@ func readTokens(text string) (set []*fsm.Token, err error) {
 	return set, nil
 }
 
-// inFile returns the rights of a token of the file.
+// inFile returns the rights of a token of the file. Such tokens have no name, so Revision tells them apart.
 func (s *Server) inFile(text string) (found *fsm.Token) {
 	set := s.fileTokens.Load()
 	if set == nil {
 		return nil
 	}
 	hash := fsm.HashToken(text)
-	for _, t := range *set { // all of them, so that the time says nothing
+	for k, t := range *set { // all of them, so that the time says nothing
 		if subtle.ConstantTimeCompare(hash, t.Hash) == 1 {
-			found = &fsm.Token{Role: t.Role, Data: t.Data}
+			found = &fsm.Token{Role: t.Role, Data: t.Data, Revision: uint64(k + 1)}
 		}
 	}
 	return found

@@ -31,6 +31,8 @@ type Report struct {
 	Shedding *Shedding `json:"shedding,omitempty"`
 	// CrowdedPorts are the API and Redis ports that have lately reached their limit of connections.
 	CrowdedPorts []CrowdedPort `json:"crowdedPorts,omitempty"`
+	// FullPools are the limits on waiting requests that the API has lately reached.
+	FullPools []FullPool `json:"fullPools,omitempty"`
 	// RefusingLogins are the groups at which the node has lately refused a first login, because too many waited for bcrypt.
 	RefusingLogins []string `json:"refusingLogins,omitempty"`
 	// Instability is what the node has counted of faults that come and go.

@@ -72,6 +72,7 @@ var rules = []Rule{
 	{"logins_refused", warning, client.ProblemNode, loginsRefused},
 	{portFull, problem, client.ProblemNode, portsAtLimit},
 	{portCrowded, warning, client.ProblemNode, portsAtLimit},
+	{"waits_full", problem, client.ProblemNode, waitsFull},
 	{cpuPressure, warning, client.ProblemNode, nodePressure},
 	{memoryPressure, warning, client.ProblemNode, nodePressure},
 	{descriptorPressure, warning, client.ProblemNode, nodePressure},

@@ -89,7 +89,7 @@ func (n *Node) ownReport() diagnosis.Report {
 	return diagnosis.Report{
 		Samples: n.remote.traffic.Samples(), Conditions: n.conditions(), Users: n.diagnostics.users,
 		Machine: n.machine(), Clock: n.wallClock(), Links: n.brokenLinks(), Shedding: n.shedding(),
-		KeysFailingFor: n.keysFailingFor(), CrowdedPorts: n.crowdedPorts(), RefusingLogins: n.refusingLogins(),
+		KeysFailingFor: n.keysFailingFor(), CrowdedPorts: n.crowdedPorts(), FullPools: n.fullPools(), RefusingLogins: n.refusingLogins(),
 		Instability: n.reportInstability(),
 	}
 }
@@ -132,6 +132,19 @@ func (n *Node) crowdedPorts() (list []diagnosis.CrowdedPort) {
 	}
 	for _, r := range n.redis {
 		add(r.name, r.Connections())
+	}
+	return list
+}
+
+func (n *Node) fullPools() (list []diagnosis.FullPool) {
+	if n.api == nil {
+		return nil
+	}
+
+	for _, u := range n.api.Waits() {
+		if !u.FullSince.IsZero() {
+			list = append(list, diagnosis.FullPool{Name: u.Name, Limit: u.Limit, Since: n.cluster.Now().Add(-time.Since(u.FullSince))})
+		}
 	}
 	return list
 }

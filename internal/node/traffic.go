@@ -70,7 +70,8 @@ func (n *Node) newProxy() error {
 	return nil
 }
 
-// apiConnections keeps the API within half of the descriptors that traffic leaves, so that Raft and checks have the rest.
+// apiConnections keeps the API within half of the descriptors that traffic leaves, or five eighths with its own reserve.
+// Raft and checks have the rest.
 func apiConnections() int {
 	_, reserve := openfiles.Divide(openfiles.Limit())
 	return int(min(reserve/2, httpapi.DefaultConnections))

@@ -6,10 +6,12 @@ import (
 	"net/netip"
 	"sync/atomic"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/sys/fairlimit"
 )
 
-// Conn is a connection with a place. It is evictable unless it is authenticated or held. SetAuthenticated and Hold
-// do nothing on a nil Conn.
+// Conn is a connection with a place. It is evictable unless it is authenticated or held. SetAuthenticated, Hold and
+// Claim do nothing on a nil Conn.
 type Conn struct {
 	net.Conn
 	limiter *Limiter
@@ -19,6 +21,9 @@ type Conn struct {
 	isAuthenticated atomic.Bool
 	holds           int
 	isClosed        bool
+	// holder has claimed the connection; zero for nobody.
+	holder           fairlimit.Holder
+	wasAuthenticated bool
 	// entry is its place among the [candidates], and since is when it got that; nil while it is not evictable.
 	entry *list.Element
 	since time.Time
@@ -55,6 +60,39 @@ func (c *Conn) Hold() (release func()) {
 	return func() { c.change(func() { c.holds-- }) }
 }
 
+// Claim charges a held connection to a holder, in place of an earlier one. It reports false if the holder has too many,
+// and the caller should then close the connection.
+//
+// The charge ends with the last hold, unless the client has ever authenticated. Then it lasts while the connection is
+// open, or a client could keep any number within their grace by sending its token only now and then.
+func (c *Conn) Claim(h fairlimit.Holder) (isGranted bool) {
+	if c == nil {
+		return true
+	}
+
+	c.change(func() {
+		if c.holder == h {
+			isGranted = true
+			return
+		}
+
+		isGranted = c.limiter.claims.Take(h)
+		if isGranted {
+			c.dropClaim()
+			c.holder = h
+		}
+	})
+	return isGranted
+}
+
+// dropClaim ends the charge, if there is one. The limiter's lock is held.
+func (c *Conn) dropClaim() {
+	if c.holder != (fairlimit.Holder{}) {
+		c.limiter.claims.Release(c.holder)
+		c.holder = fairlimit.Holder{}
+	}
+}
+
 // Close closes the connection and frees its place.
 func (c *Conn) Close() error {
 	err := c.Conn.Close()
@@ -68,12 +106,17 @@ func (c *Conn) Close() error {
 	return err
 }
 
-// change edits the connection under the limiter's lock, and updates the candidates.
+// change edits the connection under the limiter's lock, and updates its charge and the candidates.
 func (c *Conn) change(edit func()) {
 	l := c.limiter
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	edit()
+
+	c.wasAuthenticated = c.wasAuthenticated || c.isAuthenticated.Load()
+	if c.isClosed || (c.holds == 0 && !c.wasAuthenticated) {
+		c.dropClaim()
+	}
 
 	isEvictable := !c.isClosed && !c.isAuthenticated.Load() && c.holds == 0
 	switch {

@@ -3,6 +3,8 @@
 // At the cap, a new connection evicts an unauthenticated one: the oldest from the address that has the most. A
 // connection first gets a second to authenticate, so a burst of legitimate clients waits instead of evicting each
 // other. Authenticated connections are never evicted.
+//
+// A port with a reserve also keeps one authenticated client from filling it; see [Conn.Claim].
 package connlimit
 
 import (
@@ -11,6 +13,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/sys/fairlimit"
 )
 
 const (
@@ -24,8 +28,11 @@ const (
 
 // Config describes one port.
 type Config struct {
-	// Max is the most open connections.
+	// Max is the most open connections, apart from Reserve.
 	Max int
+	// Reserve comes on top of Max, for the holders that have claimed few connections. Nobody can claim its last quarter,
+	// so the port can always accept a connection and learn whose it is.
+	Reserve int
 	// Refusal is sent to a new client when no connection can be evicted. If it is empty, the client waits.
 	Refusal string
 	Logger  *slog.Logger
@@ -33,7 +40,8 @@ type Config struct {
 
 // Limiter counts the connections of one port.
 type Limiter struct {
-	cfg Config
+	cfg    Config
+	claims *fairlimit.Pool
 
 	mu        sync.Mutex
 	open      int
@@ -52,8 +60,13 @@ func New(cfg Config) *Limiter {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Limiter{cfg: cfg}
+
+	claims := fairlimit.New(fairlimit.Config{Name: "connections", Limit: cfg.Max, Reserve: cfg.Reserve * 3 / 4, Logger: cfg.Logger})
+	return &Limiter{cfg: cfg, claims: claims}
 }
+
+// Claims returns the state of the connections that are charged to a holder.
+func (l *Limiter) Claims() fairlimit.Usage { return l.claims.Usage() }
 
 // Usage is the state of a port.
 type Usage struct {
@@ -62,7 +75,8 @@ type Usage struct {
 	Evicted uint64
 	// CrowdedSince is when the port began to run out of places; zero if it has not done so lately.
 	CrowdedSince time.Time
-	// IsFull says that a client has lately been refused, or has waited, because no connection could be evicted.
+	// IsFull says that a client has lately been refused, or has waited, because no connection could be evicted. It also
+	// says that holders have lately claimed Max connections.
 	IsFull bool
 }
 
@@ -74,6 +88,11 @@ func (l *Limiter) Usage() Usage {
 	u := Usage{Open: l.open, Max: l.cfg.Max, Evicted: l.evicted, IsFull: time.Since(l.fullAt) < crowdedFor}
 	if time.Since(l.crowdedAt) < crowdedFor {
 		u.CrowdedSince = l.crowdedSince
+	}
+
+	if since := l.claims.Usage().FullSince; !since.IsZero() {
+		u.IsFull = true
+		u.CrowdedSince = since
 	}
 	return u
 }
@@ -100,7 +119,7 @@ func (l *Limiter) admit(raw net.Conn, arrived time.Time) (*Conn, shortage) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if l.open < l.cfg.Max {
+	if l.open < l.cfg.Max+l.cfg.Reserve {
 		c := &Conn{Conn: raw, limiter: l, client: clientOf(raw.RemoteAddr())}
 		l.open++
 		l.evictable.add(c)

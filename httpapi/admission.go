@@ -1,0 +1,80 @@
+package httpapi
+
+import (
+	"hash/maphash"
+	"log/slog"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/fairlimit"
+)
+
+// Whatever a client can hold for long is charged to its token: connections, blocking reads, streams and watchers. Each
+// has a limit, and a reserve for the tokens that hold little (ADR 119).
+
+// waitPools count the requests that wait.
+type waitPools struct {
+	blocked, streams, watchers *fairlimit.Pool
+}
+
+func newWaitPools(blocked, streams, watchers int, log *slog.Logger) waitPools {
+	pool := func(name string, limit int) *fairlimit.Pool {
+		return fairlimit.New(fairlimit.Config{Name: name, Limit: limit, Reserve: fairlimit.ReserveOf(limit), Logger: log})
+	}
+	return waitPools{pool("blocking reads", blocked), pool("open streams", streams), pool("service watchers", watchers)}
+}
+
+// Waits returns how much of the limits on blocking reads, streams and service watchers is in use.
+func (s *Server) Waits() []fairlimit.Usage {
+	return []fairlimit.Usage{s.waits.blocked.Usage(), s.waits.streams.Usage(), s.waits.watchers.Usage()}
+}
+
+// occupy charges a place in a pool to the caller, until release is called.
+func (c *call) occupy(pool *fairlimit.Pool) (release func(), err error) {
+	if !pool.Take(c.holder) {
+		return nil, errAtLimit(c.s.cfg.Node, pool.Usage())
+	}
+	return func() { pool.Release(c.holder) }, nil
+}
+
+func errAtLimit(node string, u fairlimit.Usage) error {
+	return fsm.Errorf(fsm.Exhausted, "node", node, "has reached its limit of %d %s", u.Limit, u.Name).
+		WithHint("use fewer with this token, or spread them over more nodes")
+}
+
+// holdConn protects the request's connection from eviction, and charges it to the caller. If the caller has too many,
+// the connection closes after the response.
+func (c *call) holdConn() error {
+	release := c.conn().Hold()
+	if c.conn().Claim(c.holder) {
+		c.releaseConn = release
+		return nil
+	}
+
+	release()
+	c.gin.Writer.Header().Set("Connection", "close")
+	c.isTurnedAway = true
+	return errAtLimit(c.s.cfg.Node, c.s.conns.Claims())
+}
+
+var holderSeed = maphash.MakeSeed()
+
+// holderOf returns whom the places of a request are charged to, given the token that it was identified by.
+func (c *call) holderOf(who *fsm.Token) fairlimit.Holder {
+	switch {
+	case c.callerInstance != nil:
+		return fairlimit.Holder{Kind: "instance", Name: c.callerInstance.ID}
+	case len(who.Hash) > 0:
+		return fairlimit.Holder{Kind: "token", Name: who.Name}
+	case who != anybody:
+		return fairlimit.Holder{Kind: "local token with role", Name: who.Role, Key: who.Revision}
+	}
+
+	// An open API trusts its clients, and must only tell them apart. Many share an address, so a token counts although
+	// nobody checks it, and the routes of instances are counted separately.
+	remote, _ := addresses(c.gin.Request)
+	h := fairlimit.Holder{Kind: "address", Name: remote.String(), Key: maphash.String(holderSeed, c.credentials().Get("Authorization"))}
+	if c.route.own == "instance" || c.route.own == "keyspace" {
+		h.Kind = "instances at"
+	}
+	return h
+}
