@@ -117,7 +117,7 @@ func TestShardKeys(t *testing.T) {
 		"path:2": { // after the prefix /app
 			{getOf("/app/rooms/lobby/messages?x=1"), 200, "lobby"},
 			{getOf("/app/rooms/%6cobby"), 200, "lobby"},
-			{getOf("/app/rooms/a%2Fb+%0D%0Aö"), 200, "a%2Fb+%0D%0A%C3%B6"},
+			{getOf("/app/rooms/a%2Fb+%0D%0Aö"), 200, "a%2Fb%2B%0D%0A%C3%B6"},
 			{getOf("/app/rooms/%256c"), 200, "%256c"},
 			{getOf("/app/rooms/"), 400, "the shard key is missing; it belongs in segment 2 of the path"},
 			{getOf("/app"), 400, "is missing"},

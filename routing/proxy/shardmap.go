@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -113,10 +114,13 @@ func (t tenure) appendFields(b []byte, key string) []byte {
 	b = appendNumberField(b, shardEpochField, t.epoch)
 	b = appendNumberField(b, shardGenerationField, t.generation)
 	if key != "" {
-		b = http1.AppendField(b, shardKeyField, url.PathEscape(key))
+		b = http1.AppendField(b, shardKeyField, escapeKey(key))
 	}
 	return b
 }
+
+// escapeKey percent-encodes a key, so that decoders of paths and of forms agree: the latter read a bare + as a space.
+func escapeKey(key string) string { return strings.ReplaceAll(url.PathEscape(key), "+", "%2B") }
 
 func appendNumberField(b []byte, name string, n uint64) []byte {
 	b = append(append(b, name...), ": "...)
