@@ -115,6 +115,8 @@ func mayTransform(resp *http1.Response) bool {
 	switch {
 	case resp.Body == http1.BodyNone, resp.Body == http1.BodyLength && resp.Length < minCompressed:
 		return false
+	case resp.Status == http.StatusResetContent: // it must have no content, and an encoder's frame would be some
+		return false
 	case resp.Status == http.StatusPartialContent, hasField(resp.Fields, "Content-Range"), hasField(resp.Fields, "Trailer"):
 		return false
 	}

@@ -88,6 +88,15 @@ func TestCompression(t *testing.T) {
 	s.ask("HEAD /5000 HTTP/1.1\r\nHost: a.test\r\nAccept-Encoding: gzip\r\n\r\n").want(t, 200, "")
 }
 
+func TestResetContentIsNotCompressed(t *testing.T) {
+	s, _ := newWebsite(t, fsm.Service{Compress: true})
+	s.script("i1", answers("HTTP/1.1 205 Reset Content\r\nContent-Type: text/plain\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"))
+
+	r := s.ask("GET / HTTP/1.1\r\nHost: a.test\r\nAccept-Encoding: gzip\r\n\r\n")
+	r.want(t, http.StatusResetContent, "")
+	wantFields(t, r.Response, map[string]string{"Content-Encoding": ""})
+}
+
 func TestTextWithoutRepeatsIsCompressed(t *testing.T) {
 	var text strings.Builder
 	for k := range 3000 {
