@@ -37,12 +37,42 @@ func overridesCacheControl(name []byte) bool {
 
 // cacheDirectives returns the directives of the Cache-Control fields that are passed on.
 func cacheDirectives(resp *http1.Response) (directives [][]byte) {
-	for k := range resp.Fields {
-		if !resp.Fields[k].Hop {
-			directives = append(directives, listElements(resp.Fields[k:k+1], cacheControl)...)
+	for _, f := range resp.Fields {
+		if f.Hop || !http1.EqualName(f.Name, cacheControl) {
+			continue
+		}
+
+		for rest := f.Value; len(rest) > 0; {
+			var directive []byte
+			directive, rest = cutDirective(rest)
+			if len(directive) > 0 {
+				directives = append(directives, directive)
+			}
 		}
 	}
 	return directives
+}
+
+// cutDirective splits a list at its first comma outside quotes, as in private="Set-Cookie, X-User".
+// It omits a directive whose quote never ends, which would swallow those that are added after it.
+func cutDirective(list []byte) (directive, rest []byte) {
+	isQuoted := false
+	for k := 0; k < len(list); k++ {
+		switch {
+		case list[k] == '"':
+			isQuoted = !isQuoted
+		case list[k] == '\\' && isQuoted:
+			k++
+		case list[k] == ',' && !isQuoted:
+			return bytes.TrimSpace(list[:k]), list[k+1:]
+		}
+	}
+
+	if isQuoted {
+		_, rest, _ = bytes.Cut(list, []byte(","))
+		return nil, rest
+	}
+	return bytes.TrimSpace(list), nil
 }
 
 // isForSharedCaches reports whether an instance wants shared caches to reuse a response. Caches may also store responses

@@ -356,6 +356,10 @@ var cacheCases = map[string]string{
 	"Cache-Control: public|Connection: Cache-Control":       "private",
 	"Expires: 0": "private",
 
+	`Cache-Control: private="Set-Cookie, X-User", max-age=60`: "private, max-age=60",
+	`Cache-Control: no-cache="X-A, public", x="\", public"`:   `private, no-cache="X-A, public", x="\", public"`,
+	`Cache-Control: x="endless, no-store`:                     "private, no-store",
+
 	"Cache-Control: public":                 "",
 	"Cache-Control: MAX-AGE=60":             "",
 	"Cache-Control: max-age=0, s-maxage=60": "",
