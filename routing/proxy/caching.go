@@ -11,13 +11,22 @@ import (
 
 const cacheControl = "Cache-Control"
 
-// makePrivate rewrites a response's Cache-Control for the browser's cache alone.
-func makePrivate(resp *http1.Response) {
+// noCachedCookie keeps a cookie out of CloudFront, which stores even private responses if its minimum TTL is above 0.
+const noCachedCookie = `no-cache="Set-Cookie"`
+
+// makePrivate rewrites a response's Cache-Control for the browser's cache alone, and adds further directives.
+func makePrivate(resp *http1.Response, further ...string) {
 	directives := [][]byte{[]byte("private")}
 	for _, d := range cacheDirectives(resp) {
 		name, _, _ := bytes.Cut(d, []byte("="))
 		if !http1.EqualName(name, "public") && !http1.EqualName(name, "private") && !http1.EqualName(name, "s-maxage") {
 			directives = append(directives, d)
+		}
+	}
+
+	for _, d := range further {
+		if !slices.ContainsFunc(directives, func(have []byte) bool { return string(have) == d }) {
+			directives = append(directives, []byte(d))
 		}
 	}
 

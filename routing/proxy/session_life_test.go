@@ -342,7 +342,8 @@ func TestAnIDWithoutAStampIsRenewed(t *testing.T) {
 	}
 }
 
-// cacheCases are headers of assets, with the Cache-Control of a response that has a new session's cookie; "" if it gets none.
+// cacheCases are headers of assets, with the Cache-Control of a response that has a new session's cookie, up to
+// the directive for CloudFront; "" if it gets none.
 var cacheCases = map[string]string{
 	"X-None: 1":                                             "private",
 	"Cache-Control: no-store":                               "private, no-store",
@@ -358,6 +359,7 @@ var cacheCases = map[string]string{
 
 	`Cache-Control: private="Set-Cookie, X-User", max-age=60`: "private, max-age=60",
 	`Cache-Control: no-cache="X-A, public", x="\", public"`:   `private, no-cache="X-A, public", x="\", public"`,
+	`Cache-Control: no-cache="Set-Cookie"`:                    "private",
 	`Cache-Control: x="endless, no-store`:                     "private, no-store",
 
 	"Cache-Control: public":                 "",
@@ -378,7 +380,7 @@ func TestNoSharedCacheMayStoreACookie(t *testing.T) {
 			override := r.Header.Get("X-Accel-Expires") + r.Header.Get("CDN-Cache-Control")
 
 			isUntouched := !hasCookie && !strings.Contains(control, "private")
-			isPrivate := hasCookie && control == want && override == ""
+			isPrivate := hasCookie && control == want+`, no-cache="Set-Cookie"` && override == ""
 			if (want == "" && !isUntouched) || (want != "" && !isPrivate) {
 				t.Errorf("%s, %s: %v", strategy, respond, r.Header)
 			}

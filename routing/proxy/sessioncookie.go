@@ -26,7 +26,7 @@ func (s *sessionState) setCookie(resp *http1.Response) {
 		return
 	}
 	if resp.Status != http.StatusSwitchingProtocols {
-		makePrivate(resp)
+		makePrivate(resp, noCachedCookie)
 	}
 
 	name := s.k.t.spec.Stickiness.CookieName
