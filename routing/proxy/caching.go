@@ -84,12 +84,24 @@ func cutDirective(list []byte) (directive, rest []byte) {
 	return bytes.TrimSpace(list), nil
 }
 
+// isPersonal reports whether a response shows that it is for one client.
+func isPersonal(req *http1.Request, resp *http1.Response) bool {
+	isRead := string(req.Method) == http.MethodGet || string(req.Method) == http.MethodHead
+	isStream := resp.Status == http.StatusSwitchingProtocols || isEventStream(resp)
+	if !isRead || isStream || passedField(resp.Fields, "Set-Cookie") != nil {
+		return true
+	}
+
+	return slices.ContainsFunc(cacheDirectives(resp), func(d []byte) bool {
+		name, _, _ := bytes.Cut(d, []byte("="))
+		return http1.EqualName(name, "private") || http1.EqualName(name, "no-store")
+	})
+}
+
 // isForSharedCaches reports whether an instance wants shared caches to reuse a response. Caches may also store responses
 // for which it is false, so it only tells which are worth keeping cacheable, never which are safe.
 func isForSharedCaches(req *http1.Request, resp *http1.Response) bool {
-	isRead := string(req.Method) == http.MethodGet || string(req.Method) == http.MethodHead
-	isPersonal := resp.Status == http.StatusSwitchingProtocols || isEventStream(resp) || passedField(resp.Fields, "Set-Cookie") != nil
-	if !isRead || isPersonal {
+	if isPersonal(req, resp) {
 		return false
 	}
 
@@ -97,7 +109,7 @@ func isForSharedCaches(req *http1.Request, resp *http1.Response) bool {
 	for _, d := range cacheDirectives(resp) {
 		name, value, _ := bytes.Cut(d, []byte("="))
 		switch string(bytes.ToLower(name)) {
-		case "private", "no-store", "no-cache":
+		case "no-cache":
 			return false
 		case "public":
 			isPublic = true

@@ -34,7 +34,7 @@ func (x *exchange) forward(c *upConn) bool {
 		endStream := x.session.beginStream()
 		defer endStream()
 	}
-	if x.session.seal {
+	if x.session.seal || x.session.hasPending {
 		x.session.setCookie(&c.resp)
 	}
 	if x.status == http.StatusSwitchingProtocols {

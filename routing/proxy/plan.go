@@ -290,6 +290,7 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 	t.split = s.TrafficSplit(g.Name)
 	t.tally = tallyFor(p, t.split, before)
 	t.hash = newHashSource(&t.spec)
+	t.cookie = newCookieSpec(&t.spec)
 	t.hsts = hstsValue(t.spec.HTTPS)
 	t.exposure = exposureOf(t, before)
 	if p.isRestricted(g.Name) {

@@ -92,6 +92,7 @@ type target struct {
 	// onDownNodes has the ids of the instances whose node is down; nil for none.
 	onDownNodes map[string]bool
 
+	cookie   cookieSpec
 	hsts     string // see hstsValue
 	exposure exposure
 	site

@@ -58,6 +58,8 @@ type sessionState struct {
 	deferred bool   // it is not committed by this request; see sessionCommits
 	noQuorum bool   // it cannot be placed, and the service wants none without
 
+	hasPending bool // the request has a pending cookie, which its response is to delete
+
 	cameFrom process         // that the request's cookie names; zero for none
 	proposed *upstream       // for a new session that is compared; nil leaves the choice to the cluster
 	expired  *session.Ticket // of a cookie whose session has ended, unless this node's state is behind
@@ -71,24 +73,31 @@ type process struct {
 
 // open finds out which session the request belongs to, and notes its use.
 func (s *sessionState) open() {
-	st := &s.k.t.spec.Stickiness
-	cookie := http1.CookieValue(s.k.req.Fields, st.CookieName)
-	if st.Strategy == fsm.StickyTable {
+	cookie := http1.CookieValue(s.k.req.Fields, s.k.t.cookie.name)
+	pending := http1.CookieValue(s.k.req.Fields, s.k.t.cookie.pendingName)
+	switch {
+	case s.k.t.spec.Stickiness.Strategy != fsm.StickyTable:
+		s.openID(cookie, pending)
+	case s.k.p.sessionKeys() == nil:
+		return
+	default:
 		s.openTicket(cookie)
-	} else {
-		s.openID(cookie)
+		if !s.known {
+			s.adoptPending(pending)
+		}
 	}
+
+	s.hasPending = pending != nil
 	s.use().note()
 }
 
 // openTicket reads the cookie of a sticky session.
 func (s *sessionState) openTicket(cookie []byte) {
-	keys := s.k.p.sessionKeys()
-	if cookie == nil || keys == nil {
+	if cookie == nil {
 		return
 	}
 
-	t, err := keys.Open(s.k.t.group, cookie, s.k.p.unix())
+	t, err := s.k.p.sessionKeys().Open(s.k.t.group, cookie, s.k.p.unix())
 	switch {
 	case err == nil:
 		s.accept(&t)
@@ -114,7 +123,7 @@ func (s *sessionState) resume() bool {
 		return false
 	}
 
-	*s = sessionState{k: s.k}
+	*s = sessionState{k: s.k, hasPending: s.hasPending}
 	s.accept(t)
 	s.ticket.Expires = 0 // a ticket under a retired key may claim any time
 	return true

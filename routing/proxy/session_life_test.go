@@ -98,6 +98,8 @@ func respondsAsAsked(c *rawConn) {
 			c.say("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n" + fields + "\r\n")
 		case strings.Contains(fields, "event-stream"):
 			c.say("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n" + fields + "\r\n0\r\n\r\n")
+		case strings.Contains(h, "/missing HTTP/"):
+			c.say("HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n" + fields + "\r\n")
 		case field(h, "If-None-Match") != "":
 			c.say("HTTP/1.1 304 Not Modified\r\n" + fields + "\r\n")
 		default:

@@ -17,29 +17,88 @@ import (
 // during a stream, so this is the longest stream after which the client finds its session again.
 const cookieGrace = 30 * 24 * time.Hour
 
-// setCookie adds the session's cookie to a response, and keeps shared caches from storing that response: a cache would
+// cookieSpec has the names and attributes of a service's cookies.
+type cookieSpec struct {
+	name, stampName, pendingName string
+
+	path     string // percent-encoded
+	sameSite string // as the attribute spells it
+}
+
+func newCookieSpec(s *fsm.Service) cookieSpec {
+	name := s.Stickiness.CookieName
+	return cookieSpec{
+		name: name, stampName: name + stampSuffix, pendingName: name + pendingSuffix,
+		path: string(appendEscaped(nil, cookiePath(s.PathPrefix))), sameSite: sameSiteOf(&s.Stickiness),
+	}
+}
+
+// covers reports whether browsers send the cookies for a path of the service's route. The route also
+// accepts its prefix without the final slash, or in another percent-encoding.
+func (c *cookieSpec) covers(path []byte) bool {
+	return c.path == "/" || bytes.HasPrefix(path, []byte(c.path))
+}
+
+// isBarePrefix reports whether a path is that of the cookies without its final slash.
+func (c *cookieSpec) isBarePrefix(path []byte) bool {
+	return !c.covers(path) && string(path) == strings.TrimRight(c.path, "/")
+}
+
+// setCookie adds the session's cookies to a response, and keeps shared caches from storing that response: a cache would
 // give the session to every later client. It leaves an asset that is meant for such caches alone if the cookie can
-// wait. A page never makes it wait, because a service may have only cacheable pages. This is the only place that sets the cookie.
+// wait. A page never makes it wait, because a service may have only cacheable pages. This is the only place that sets the cookies.
 func (s *sessionState) setCookie(resp *http1.Response) {
-	isSharedAsset := isAsset(s.k.req, resp) && isForSharedCaches(s.k.req, resp)
-	if s.wouldReplaceWithheldCookie() || (isSharedAsset && s.canCookieWait()) {
+	c, offer := &s.k.t.cookie, s.offer(resp)
+	if offer == offerShared {
 		return
 	}
 	if resp.Status != http.StatusSwitchingProtocols {
 		makePrivate(resp, noCachedCookie)
 	}
 
-	name := s.k.t.spec.Stickiness.CookieName
-	if s.id == "" {
-		s.addCookie(resp, s.k.p.sessionKeys().Append([]byte(name+"="), s.k.t.group, &s.ticket))
-		return
+	switch offer {
+	case offerPending:
+		s.addCookie(resp, s.appendValue([]byte(c.pendingName+"=")), min(pendingLife, s.k.t.spec.Stickiness.TTL.Std()))
+	case offerReal:
+		if s.seal {
+			s.addRealCookies(resp)
+		}
+		if s.hasPending { // or it would become the session after a logout
+			s.addCookie(resp, []byte(c.pendingName+"="), 0)
+		}
 	}
+}
 
-	s.stamp.expires = s.k.p.unix() + s.ttl()
-	if s.isNew || !setsCookie(resp, name) { // a renewal must not undo the instance's login or logout
-		s.addCookie(resp, []byte(name+"="+s.id))
+// offer returns which cookie a response carries.
+func (s *sessionState) offer(resp *http1.Response) cookieOffer {
+	req := s.k.req
+	switch {
+	case s.isNew && s.seal:
+		return offerFor(req, resp, &s.k.t.cookie)
+	case isAsset(req, resp) && isForSharedCaches(req, resp) && s.canCookieWait():
+		return offerShared
 	}
-	s.addCookie(resp, s.stamp.appendTo([]byte(name+stampSuffix+"=")))
+	return offerReal
+}
+
+// addRealCookies adds the session's cookie, and the stamp of an id.
+func (s *sessionState) addRealCookies(resp *http1.Response) {
+	c, maxAge := &s.k.t.cookie, s.k.t.spec.Stickiness.TTL.Std()+cookieGrace
+	if s.id == "" || s.isNew || !setsCookie(resp, c.name) { // a renewal must not undo the instance's login or logout
+		s.addCookie(resp, s.appendValue([]byte(c.name+"=")), maxAge)
+	}
+	if s.id != "" {
+		s.stamp.expires = s.k.p.unix() + s.ttl()
+		s.addCookie(resp, s.stamp.appendTo([]byte(c.stampName+"=")), maxAge)
+	}
+}
+
+// appendValue appends the session's id, or its sealed ticket.
+func (s *sessionState) appendValue(b []byte) []byte {
+	if s.id != "" {
+		return append(b, s.id...)
+	}
+	return s.k.p.sessionKeys().Append(b, s.k.t.group, &s.ticket)
 }
 
 // setsCookie reports whether a response sets or deletes the cookie of a name.
@@ -49,19 +108,10 @@ func setsCookie(resp *http1.Response, name string) bool {
 	})
 }
 
-// wouldReplaceWithheldCookie reports whether the browser may have a cookie that it has not sent. It withholds a strict
-// cookie when the user follows a link from another site, and yet would accept a new one in its place.
-func (s *sessionState) wouldReplaceWithheldCookie() bool {
-	isStrict := s.k.t.spec.Stickiness.SameSite == "strict"
-	return s.isNew && isStrict && string(http1.Lookup(s.k.req.Fields, "Sec-Fetch-Site")) == "cross-site"
-}
-
 // canCookieWait reports whether the session loses nothing if a later response carries the cookie. It cannot wait
 // if the cookie is the only record of the session's use.
 func (s *sessionState) canCookieWait() bool {
 	switch {
-	case s.isNew:
-		return true
 	case s.id == "":
 		return !s.ticket.Provisional
 	case s.stamp.expires == 0: // the id does not expire, and the client may be one that never returns a stamp
@@ -72,14 +122,14 @@ func (s *sessionState) canCookieWait() bool {
 }
 
 // addCookie adds a Set-Cookie field for a NAME=VALUE pair, with the service's attributes.
-func (s *sessionState) addCookie(resp *http1.Response, b []byte) {
+func (s *sessionState) addCookie(resp *http1.Response, b []byte, maxAge time.Duration) {
 	st := &s.k.t.spec.Stickiness
 	b = append(b, "; Path="...)
-	b = appendEscaped(b, cookiePath(s.k.t.spec.PathPrefix))
+	b = append(b, s.k.t.cookie.path...)
 	b = append(b, "; Max-Age="...)
-	b = strconv.AppendInt(b, int64((st.TTL.Std()+cookieGrace)/time.Second), 10)
+	b = strconv.AppendInt(b, int64(maxAge/time.Second), 10)
 	b = append(b, "; HttpOnly; SameSite="...)
-	b = append(b, sameSiteOf(st)...)
+	b = append(b, s.k.t.cookie.sameSite...)
 
 	needsSecure := st.SameSite == "none" // or browsers refuse the cookie
 	if needsSecure || (s.k.isSecure(s.k.req) && !st.Insecure) {

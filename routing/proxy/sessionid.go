@@ -45,11 +45,14 @@ func (s stamp) appendTo(b []byte) []byte {
 }
 
 // openID reads the cookies of a hash or shared session. Whoever makes up an id only makes up a session.
-func (s *sessionState) openID(cookie []byte) {
+func (s *sessionState) openID(cookie, pending []byte) {
 	s.id = string(cookie)
-	s.stamp = parseStamp(http1.CookieValue(s.k.req.Fields, s.k.t.spec.Stickiness.CookieName+stampSuffix))
+	s.stamp = parseStamp(http1.CookieValue(s.k.req.Fields, s.k.t.cookie.stampName))
 	if session.ValidID(s.id) && !s.hasIDExpired() {
 		s.seal = s.isDue(s.stamp.expires)
+		return
+	}
+	if s.adoptPending(pending) {
 		return
 	}
 
