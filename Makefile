@@ -49,7 +49,7 @@ FUZZ    ?= routing/http1:FuzzRequest routing/http1:FuzzResponse routing/http1:Fu
            internal/input/textfile:FuzzRead internal/text/termtext:FuzzWriter internal/input/kvfile:FuzzReader internal/volume/volumecopy:FuzzStream \
            $(if $(filter nightly,$(TIER)), fsm:FuzzEntry fsm/affinity:FuzzDecode httpapi:FuzzPutTemplate sharding/resp/internal/luascript:FuzzParsers)
 # A number of inputs, not a time: when the time is up, Go 1.26 may report a
-# "context deadline exceeded" that is no finding (golang/go#75804). The nightly parts use FUZZ_INPUTS of .ci/run.
+# "context deadline exceeded" that is no finding (golang/go#75804). The nightly parts set it in .ci/nightly.sh.
 FUZZTIME ?= $(if $(filter nightly,$(TIER)),10000000x,100000x)
 
 BUILD := CGO_ENABLED=0 $(GO) build -trimpath -tags '$(TAGS)' -ldflags '$(LDFLAGS)'
@@ -59,6 +59,8 @@ testsum = { echo 1000000 >/proc/self/timerslack_ns; } 2>/dev/null; \
           PACELINE_TIER=$(1) PACELINE_SEEDS=$(2) bin/testsum $(if $(SKIPS),-skips -slow 50) -- -tags '$(TAGS)' -vet=off -timeout $(TIMEOUT)
 TEST   = $(call testsum,$(TIER),$(SEEDS))
 BENCH  = PACELINE_TIER=bench PACELINE_SEEDS=$(SEEDS) $(GO) test -count=1 -tags '$(TAGS)' -vet=off
+
+LIST_TARGETS = awk -F ':.*\#\# ' '/^\#\#@/ {printf "%s%s\n", gap, substr($$0, 5); gap = "\n"} /^[a-z0-9-]+:.*\#\# / {printf "  %-16s %s\n", $$1, $$2}'
 
 .DEFAULT_GOAL := help
 
@@ -81,7 +83,34 @@ check: bin/testsum ## Check the format, the architecture rules, the manual and f
 test: bin/testsum ## Run the quick tier of all tests; needs only Go
 	@$(call testsum,quick) $(JOBS) $(PKGS)
 
-##@ Containers and releases
+race: bin/testsum ## Run the in-process tests with the race detector; PKGS=./cluster selects; needs a C compiler
+	@$(TEST) $(JOBS) -race $(ARGS) $(RACE_PKGS)
+
+fmt: ## Format the code and its imports
+	@files=$$(git ls-files -co --exclude-standard '*.go' | grep -v /testdata/); \
+		$(TOOL) goimports -local github.com/pacelinehq/paceline -w $$files && gofmt -s -w $$files
+
+lint: vet staticcheck errcheck ## Run vet, staticcheck and errcheck, and list dead code
+	-@$(TOOL) deadcode -tags '$(TAGS)' -test ./... | sed 's/^/dead code: /'
+
+docs: ## Generate the OpenAPI document and docs/reference from the code
+	$(GO) test -tags '$(TAGS)' -vet=off ./httpapi -run '^TestFieldDocs$$' -update
+	$(GO) test -tags '$(TAGS)' -vet=off ./httpapi -run '^TestOpenAPIGolden$$' -update
+	$(GO) test -tags '$(TAGS)' -vet=off ./internal/testing/manual -run '^TestReferenceIsCurrent$$' -update
+
+clean: ## Remove everything that was built
+	rm -rf bin build dist
+
+nightly: ## Run the long forms, which take hours; PARTS=sim selects, SEEDS=20 shortens
+	@.ci/run $(or $(PARTS:%=nightly-%),nightly)
+
+help: ## Show the common targets
+	@sed '/^##@ Releases/,$$d' Makefile | $(LIST_TARGETS)
+
+help-all: ## Show all targets: releases, more tests and benchmarks
+	@cat $(MAKEFILE_LIST) | $(LIST_TARGETS)
+
+##@ Containers and packages
 
 compose-up: image ## Start three nodes as containers, without a registry; COMPOSE_PROFILES=five starts five
 	$(COMPOSE) up -d --no-build
@@ -104,6 +133,8 @@ image: ## Build the container image from scratch; needs no registry
 dist: ## Build archives, .deb packages and checksums into dist/; PLATFORMS=linux/amd64 builds only that
 	@GO='$(GO)' TAGS='$(TAGS)' LDFLAGS='$(LDFLAGS)' VERSION='$(VERSION)' DIST='$(DIST)' tools/dist.sh $(PLATFORMS)
 
+##@ Releases
+
 build-windows: ## Build bin/paceline.exe, which has the client commands for Windows
 	GOOS=windows GOARCH=amd64 $(BUILD) -o bin/paceline.exe ./cmd/paceline
 
@@ -115,13 +146,6 @@ release-data: ## Write the test data of a new release, RELEASE=97b98e1, with its
 	fsm/testdata/releases/record.sh '$(RELEASE)'
 
 ##@ Code and docs
-
-fmt: ## Format the code and its imports
-	@files=$$(git ls-files -co --exclude-standard '*.go' | grep -v /testdata/); \
-		$(TOOL) goimports -local github.com/pacelinehq/paceline -w $$files && gofmt -s -w $$files
-
-lint: vet staticcheck errcheck ## Run vet, staticcheck and errcheck, and list dead code
-	-@$(TOOL) deadcode -tags '$(TAGS)' -test ./... | sed 's/^/dead code: /'
 
 vet:
 	$(GO) vet -tags '$(TAGS)' ./...
@@ -141,27 +165,13 @@ lint-js: ## Lint and type-check new JavaScript files; needs Debian's eslint and 
 lint-py: ## Lint and type-check Python files; needs Debian's flake8 and mypy
 	tools/pycheck/check.sh
 
-docs: ## Generate the OpenAPI document and docs/reference from the code
-	$(GO) test -tags '$(TAGS)' -vet=off ./httpapi -run '^TestFieldDocs$$' -update
-	$(GO) test -tags '$(TAGS)' -vet=off ./httpapi -run '^TestOpenAPIGolden$$' -update
-	$(GO) test -tags '$(TAGS)' -vet=off ./internal/testing/manual -run '^TestReferenceIsCurrent$$' -update
-
 pictures: build ## Generate docs/img/scaling-*.svg with paceline backtest
 	tools/scaling-pictures.sh bin/paceline docs/img
 
 screenshots: build ## Capture screenshots of a busy cluster's web UI in docs/img/ui-*.png; needs Chromium, takes three minutes
 	cd e2e/browser && PACELINE_BIN='$(CURDIR)/bin/paceline' $(GO) test -count=1 -v -run '^TestScreenshots$$' . -screenshots '$(CURDIR)/docs/img' $(ARGS)
 
-clean: ## Remove everything that was built
-	rm -rf bin build dist
-
-help: ## Show this list
-	@awk -F ':.*## ' '/^##@/ {printf "%s%s\n", gap, substr($$0, 5); gap = "\n"} /^[a-z0-9-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
-
 ##@ More tests (.ci/run runs what a change must pass)
-
-race: bin/testsum ## Run the in-process tests with the race detector; needs a C compiler
-	@$(TEST) $(JOBS) -race $(ARGS) $(RACE_PKGS)
 
 test-packages: bin/testsum ## Run the in-process tests without the race detector; ARGS selects tests
 	@$(TEST) $(JOBS) -skip '$(LEFT_OUT)' $(ARGS) $(OTHER_PKGS)
@@ -213,9 +223,6 @@ bin/testsum: tools/testsum/main.go tools/testsum/summary.go
 
 ##@ Long tests
 
-nightly: ## Run the long forms, which take hours; PARTS=sim selects, SEEDS=20 shortens
-	@.ci/run $(or $(PARTS:%=nightly-%),nightly)
-
 models: bin/testsum ## Walk through the models of replication a million times; SEEDS=1000 for fewer
 	@$(call testsum,nightly,$(SEEDS)) -timeout 24h -skip '$(LEFT_OUT)' $(ARGS) $(MODEL_PKGS)
 
@@ -238,86 +245,7 @@ test-systemd: bin/testsum ## Test the unit under Debian 12 and 13, and upgrades 
 test-install: bin/testsum ## Run the demo from the .deb, from the archive and from go install; needs the same
 	@$(call testsum,nightly) -count=1 -timeout 40m -run '^TestInstall$$' ./e2e
 
-##@ Benchmarks
-
-bench: ## Run the Go package benchmarks
-	$(GO) test -tags '$(TAGS)' -run '^$$' -bench . -benchmem $(PKGS)
-
-bench-regress: build ## Compare CPU time, idle cost and a deploy with the last release, and fail if a row is worse (Linux); ARGS="-run write -baseline BINARY" selects
-	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
-	bin/paceline-bench regress -paceline bin/paceline $(ARGS)
-
-bench-core: build ## Compare with a three-node etcd; ARGS="-run writes -reps 1" selects parts
-	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/ . go.etcd.io/etcd/server/v3
-	@mv bin/bench bin/paceline-bench && mv bin/server bin/etcd
-	bin/paceline-bench core -paceline bin/paceline -out bench/results/core.json $(ARGS)
-
-bench-keys: build ## Compare the key-value store with a three-node etcd, and the Redis port with redis-server
-	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/ . go.etcd.io/etcd/server/v3
-	@mv bin/bench bin/paceline-bench && mv bin/server bin/etcd
-	bin/paceline-bench redis -paceline bin/paceline
-	bin/paceline-bench core -paceline bin/paceline -systems keys,etcd -run writes,reads -clients 1,64 -out bench/results/keys.json $(ARGS)
-
-bench-sharding: build ## Compare with Redis Cluster on a million keys while nodes join, fail and return; ARGS="-run join,redis" selects parts
-	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
-	bin/paceline-bench sharding -paceline bin/paceline $(ARGS)
-
-bench-fleet: build ## Measure joins, idle cost, a rollout and failures with 3, 25 and 50 agents (Linux, root); ARGS="-nodes 25 -idle 1m" shortens it, "-baseline BINARY" compares the idle cost
-	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
-	bin/paceline-bench fleet -paceline bin/paceline $(ARGS)
-
-bench-swarm: build ## Compare with Docker Swarm on three hosts of namespaces (Linux, root, dockerd); ARGS="-run scale,update -reps 1" selects parts
-	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
-	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/ ./swarmapp
-	bin/paceline-bench swarm -paceline bin/paceline $(ARGS)
-
-bench-sim-fleet: ## Simulate 200 nodes with 10,000 instances in one process; NODES=50 for fewer
-	GOMEMLIMIT=$(or $(GOMEMLIMIT),15GiB) $(BENCH) -timeout 2h -run TestLargeFleet -v ./internal/testing/sim -nodes $(or $(NODES),200)
-
-bench-routing: build ## Compare the proxy with the last release, haproxy, nginx and caddy (Linux); tools/install-bench-peers.sh installs the peers
-	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
-	bin/paceline-bench routing -paceline bin/paceline -out bench/results/routing.json $(ARGS)
-
-bench-tls: ## Run the TLS sections of bench-routing in a short form; ARGS="-profile bin/profiles" saves the node's CPU profiles
-	@$(MAKE) --no-print-directory bench-routing ARGS='-run tls,handshake,http2,http2-rate,certificates -reps 3 -dur 1s -warm 300ms -out bench/results/tls.json $(ARGS)'
-
-bench-scaling: ## Compare the autoscaler with models of HPA, Knative, AWS and others; SEED=2 generates different loads
-	$(BENCH) -timeout 60m -run TestFigures -v ./scaling/backtest -seed $(or $(SEED),1)
-	$(GO) test -count=1 -tags '$(TAGS)' -run 'TestLostLeaders|TestCostOfARound|TestStateOfAGroup' -v ./scaling -groups 1000
-
-bench-pools: ## Replay recorded load on a node pool and compare its node-hours with foresight's; time the pool planner
-	$(BENCH) -timeout 30m -run TestPoolFigures -v ./scaling/backtest
-	$(GO) test -count=1 -tags '$(TAGS)' -run '^$$' -bench Plan ./internal/pool/poolplan
-
-bench-rollout: SEEDS = 500
-bench-rollout: ## Benchmark rollouts under load, with bad versions and with 500 leader failures (Linux)
-	$(BENCH) -parallel 1 -timeout 30m -run TestRollout -v ./e2e
-	$(BENCH) -timeout 30m -run 'TestRollouts$$' -v ./internal/testing/sim
-
-bench-deploy: ## Benchmark how plain deploys of bad and good versions are judged under load; RUNS=10 of each (Linux, root for the memory case)
-	$(BENCH) -timeout 30m -run TestDeployFigures -v ./scaling/canary
-	$(GO) test -count=1 -tags '$(TAGS)' -run '^$$' -bench Comparison ./routing/proxy
-	$(BENCH) -timeout 45m -run 'TestPlainDeployFigures|TestPartialHarm' -v ./e2e -deploy-runs $(or $(RUNS),10)
-
-bench-canary: ## Benchmark canary analysis on 10,000 generated canaries, then bad versions and traffic splits on real proxies (Linux)
-	$(BENCH) -timeout 30m -run TestFigures -v ./scaling/canary
-	$(BENCH) -parallel 4 -timeout 30m -run TestCanary -v ./e2e
-
-bench-volumes: ## Measure PostgreSQL's downtime in a deploy and in a move of 1 GiB, against its own restart (Linux, root)
-	e2e/apps/install.sh
-	$(BENCH) -timeout 30m -run TestVolumeFigures -v ./e2e/apps
-
-bench-backup: ## Compare the backup and restore of 1 GiB in 100,000 files with restic (Linux, root, restic); FILES=10000 for fewer
-	$(BENCH) -timeout 30m -run TestFileBackupFigures -v ./e2e -backup-files $(or $(FILES),100000) $(ARGS)
-
-measure-vanish: ## Measure how long an unreachable or frozen node stalls clients (needs root), and how gossip handles packet loss
-	$(BENCH) -timeout 30m -run TestMeasureVanish -v ./e2e
-	$(BENCH) -timeout 60m -run TestMeasureGossip ./internal/testing/sim -v -gossip.hours 6
-
-bench-ui: ## Measure each web UI page's update time on a large cluster, and its memory use over an hour of events
-	cd e2e/browser && $(GO) test -run '^$$' -bench . -benchtime 1x
-
-bench-faults: ## Measure failovers, a cluster short of CPU, backups and idle memory with real processes (Linux)
-	$(BENCH) -timeout 2h -run 'TestMeasureFailover|TestMeasureStore|TestMeasureStarved|TestMeasureBackup|TestIdleMemory' -v ./e2e $(ARGS)
+# The build of the container image has no bench/.
+-include bench/benchmarks.mk
 
 .PHONY: $(shell awk -F : '/^[a-z0-9-]+:/ {print $$1}' $(MAKEFILE_LIST))

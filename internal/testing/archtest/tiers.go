@@ -12,8 +12,9 @@ import (
 
 // The files whose commands run the tests.
 const (
-	makefile = "Makefile"
-	ciScript = ".ci/run"
+	makefile   = "Makefile"
+	benchmarks = "bench/benchmarks.mk"
+	ciScript   = ".ci/run"
 )
 
 const tierPackage = Module + "/" + testTools + "/tier"
@@ -56,7 +57,8 @@ func checkSkips(c *checker, f *File, fn *ast.FuncDecl, switches []string) {
 	name := fn.Name.Name
 	isTest := strings.HasPrefix(name, "Test")
 	reportUnlessNamed := func(n ast.Node, format string) {
-		if !isTest || !c.mentions(makefile, name) {
+		isNamed := c.mentions(makefile, name) || c.mentions(benchmarks, name)
+		if !isTest || !isNamed {
 			c.report(f, n.Pos(), format, name)
 		}
 	}
