@@ -63,10 +63,36 @@ step() {
   fi
 }
 
-# run_stage STAGE calls the stage's function. A slice, such as nightly-sim-seeds-3, passes its number.
+# print_stages ROW prints the stages of a row of nightly_parts.
+print_stages() {
+  if (($2 == 1)); then
+    echo "nightly-$1"
+  else
+    seq -f "nightly-$1-%g" "$2"
+  fi
+}
+
+install_for_row() { install_for "$3"; }
+
+run_row() { "${@:5}"; }
+
+# with_row STAGE FUNCTION calls a function with the row of a nightly stage, such as nightly-sim-seeds-3.
+with_row() {
+  local wanted=${1%-[0-9]*} action=$2
+  export PART=${1#nightly-} SLICE=${1##*-}
+
+  if_wanted() { [[ nightly-$1 != "$wanted" ]] || "$action" "$@"; }
+  nightly_parts if_wanted
+}
+
+# run_stage STAGE calls the stage's function, or the command of a nightly part.
 run_stage() {
   local begin=$SECONDS budget
-  "stage_${1%-[0-9]*}" "${1##*-}"
+  if [[ $1 == nightly-* ]]; then
+    with_row "$1" run_row
+  else
+    "stage_$1"
+  fi
 
   budget=$(budget_of "$1")
   if [[ -n $budget ]] && ((SECONDS - begin > budget)); then

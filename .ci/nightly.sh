@@ -1,0 +1,148 @@
+# The parts of "make nightly". Each should take at most 30 minutes, so long ones have slices with different seeds or tests.
+
+# The tests that have a part of their own, by the start of their names.
+readonly SIM_SEEDS=Seeds SIM_DEPLOYS='Rollouts|Sets|Volumes' SIM_CRONS=ScheduledRuns SIM_ELECTIONS=MajorityElects SIM_REPAIRS='Repairs|PowerCuts'
+readonly SIM_RESHARDS=ReshardSeeds SIM_POOLS='Pool|PlantedPool'
+readonly UPGRADES='RollingUpgrade|StopAllUpgrade|HeldUpgrade|UpgradeInPlace' MEASURE=Measure BAD_DEPLOYS='PlainDeployFigures|PartialHarm'
+readonly SOAK=HealthyHour EVENTS=Events SYSTEMS='Systemd|Install|Ansible' RESTORES=RestoresUnderFaults
+readonly COMPOSE_TESTS=Compose TOUR=ComposeTour CROWDS=Crowds TRANSFERS=Transfers HEALTH='AbsentAgent|Overload'
+readonly DEMOS='Demo|PoolDemo|PortableDemo|ReadmeSession' RESTARTS=RestartsTellTheTruth
+readonly PATRONI=ReplicatedPostgres SENTINEL=ReplicatedRedis COMPOSE_FILES=ComposeFiles SHOP=Shop
+readonly ROLLOUTS='RandomRollouts|RandomWatches' FLEETS=FullFleets
+
+# nightly_parts is the table of the parts. It calls its argument for each row with:
+#   the part's name, its number of slices, what to install for it (see install_for), what it covers, and its command.
+# The command finds its name in PART and its slice in SLICE.
+nightly_parts() {
+  local row=$1
+  $row packages 1 e2e 'the long forms of the in-process packages' long_packages
+  $row rollouts 1 - 'the planner in random rollouts and watches' part make test-packages PKGS=./scaling ARGS="-run '^Test($ROLLOUTS)'"
+  $row fleets 2 - 'the planner on 80,000 random fleets that lack capacity' full_fleets
+  $row mutations 1 - 'the rules of the planners, of replication and of backups' part make mutations
+  $row models 2 - 'a million random walks each through sharding/replica and sharding/multi' model_walks
+  $row race 1 race 'the ci tier of all in-process packages, under the race detector' race_all
+  $row race-long 1 race 'the long forms of cluster, the CLI, audit and backup, under the race detector' race_long
+  $row race-sim 2 race '50 seeds of the simulation, under the race detector' race_simulation
+  $row fuzz 26 - 'the readers of untrusted input, with ten million inputs each' fuzz_slice
+  $row platforms 1 - 'all packages, built for Windows and vetted for macOS' other_platforms
+
+  $row sim 1 - "the simulation's own checks, by planted bugs; gossip, outages and internal/diagnosis" other_simulations
+  $row sim-seeds 12 - 'cluster, fsm, scaling and sharding under random faults' part simulate_slice 168 "$SIM_SEEDS"
+  $row sim-deploys 8 - 'rollouts, sets and volumes through leader losses' part simulate_slice 252 "$SIM_DEPLOYS"
+  $row sim-reshards 8 - 'reshards in sharding/store' part simulate_slice 252 "$SIM_RESHARDS"
+  $row sim-crons 1 - 'internal/cron through leader losses' part simulate "$SIM_CRONS"
+  $row sim-elections 2 - 'elections in cluster' part simulate_slice 10000 "$SIM_ELECTIONS"
+  $row sim-repairs 1 - 'repairs in scaling, and power cuts in sharding/store' part simulate "$SIM_REPAIRS"
+  $row sim-pools 1 - 'internal/pool' part simulate "$SIM_POOLS"
+
+  $row e2e 5 e2e-all 'the whole binary under all faults, and the long guides' other_e2e
+  $row restarts 1 - 'cluster, httpapi and routing through 200 restarts under load' part e2e "$RESTARTS"
+  $row health 1 e2e 'working instances through five minutes of overload, or without their agent' part e2e "$HEALTH"
+  $row demos 1 e2e "internal/app/demo and the README's session" part e2e "$DEMOS"
+  $row compose 1 e2e 'docker-compose.yml under faults, and internal/cli/composecmd' part e2e "$COMPOSE_TESTS" "$TOUR"
+  $row tour 1 e2e "docs/tour.md and the README's failover, on 15 new clusters" part e2e "$TOUR"
+  $row crowds 1 e2e 'the proxy with more clients than a node can hold' part e2e "$CROWDS"
+  $row transfers 1 e2e '201 transfers of leadership' part e2e "$TRANSFERS"
+  $row upgrades 1 e2e 'upgrades from every release and in place, and planted changes of public names' all_upgrades
+  $row measure 2 e2e 'failovers, backups and starved nodes; in the second slice, bad deploys' measure_slice
+  $row soak 1 e2e 'an hour without a false alarm; it needs a quiet machine' part e2e "$SOAK"
+  $row events 1 strace 'the diagnosis of twenty ordinary events, from a flapping link to a full disk' part e2e "$EVENTS"
+  $row systems 1 systems 'systemd, the packages and Ansible' part e2e "$SYSTEMS"
+  $row browser 1 browser 'every page of the web UI, on a wide screen and by the Tab key' stage_browser
+
+  $row apps 1 apps "routing, certificates, backups and the Redis port, with other people's programs" test_apps "$RESTORES|$PATRONI|$SENTINEL|$COMPOSE_FILES|$SHOP"
+  $row compose-files 1 e2e 'three products under Docker Compose and under Paceline' part apps "$COMPOSE_FILES"
+  $row shop 1 e2e 'volumes and backups, with a shop on PostgreSQL' part apps "$SHOP"
+  $row restores 1 e2e 'a fault at each step of loading a dump into a running instance' part apps "$RESTORES/dump"
+  $row restores-stopped 1 e2e 'the same for restores before the instance starts' part apps "$RESTORES" /dump
+  $row replicated 1 e2e 'a set with Patroni: deploys, drains and restores' part apps "$PATRONI" '/(power|freeze|cut)'
+  $row failovers 1 e2e "that set's name through 9 power cuts" part apps "$PATRONI/power"
+  $row freezes 1 e2e 'the same with 9 frozen machines and 9 partitions' part apps "$PATRONI/(freeze|cut)"
+  $row sentinel 1 e2e 'the recipe for Redis with Sentinel' part apps "$SENTINEL"
+}
+
+# part COMMAND... runs a command as the one step of the part.
+part() { step "$PART" "$@"; }
+
+# e2e TESTS [SKIPPED] and apps TESTS [SKIPPED] run the tests whose names begin so.
+e2e() { make test-e2e ARGS="-run '^Test($1)' ${2:+-skip '^Test($2)'}"; }
+apps() { make test-apps ARGS="-run '^Test$1' ${2:+-skip '$2'}"; }
+
+simulate() { make sim ARGS="-run '^Test($1)'"; }
+
+# simulate_slice SEEDS TESTS runs this slice's seeds. Some tests take a quarter or a sixth of them, so a slice has a multiple of 12.
+simulate_slice() {
+  local seeds=${SEEDS:-$1}
+  make sim SEEDS="$seeds" ARGS="-run '^Test($2)'" SIM_PKG="./internal/testing/sim -args -seed $(((SLICE - 1) * seeds + 1))"
+}
+
+other_simulations() {
+  part make sim ARGS="-skip '^Test($SIM_SEEDS|$SIM_DEPLOYS|$SIM_CRONS|$SIM_ELECTIONS|$SIM_REPAIRS|$SIM_RESHARDS|$SIM_POOLS)'"
+}
+
+long_packages() {
+  part make test-packages SKIP="^Test($ROLLOUTS|$FLEETS)"
+  step other-models make models SKIP=^TestWalks
+}
+
+full_fleets() {
+  local seeds=${SEEDS:-40000}
+  part make test-packages SEEDS="$seeds" ARGS="-run ^Test$FLEETS" OTHER_PKGS="./scaling -args -seed $(((SLICE - 1) * seeds))"
+}
+
+model_walks() {
+  local seeds=${SEEDS:-500000}
+  part make models SEEDS="$seeds" ARGS='-run ^TestWalks' MODEL_PKGS="./sharding/replica ./sharding/multi -args -seed $(((SLICE - 1) * seeds))"
+}
+
+race_all() {
+  part make race TIER=ci
+  step race-xds test_module routing/xds -race
+}
+
+# Seed 8 has found a bug under the race detector.
+race_long() {
+  part make race RACE_PKGS='./cluster ./internal/cli ./internal/audit ./internal/backup'
+  step race-seed make race RACE_PKGS='./internal/testing/sim -args -seed 8 -load 25s' TIER=quick SEEDS=
+}
+
+race_simulation() {
+  local seeds=${SEEDS:-25}
+  part make race SEEDS="$seeds" ARGS='-run TestSeeds' RACE_PKGS="./internal/testing/sim -args -seed $(((SLICE - 1) * seeds + 1))"
+}
+
+# Each of the first 22 slices has one target, and further targets go to the first slices again. The slow targets
+# also have the last slices, and the slices of a target share its inputs.
+fuzz_slice() {
+  local slow=(internal/node/config:FuzzResolve httpapi:FuzzPutTemplate httpapi:FuzzPutTemplate sharding/resp/internal/luascript:FuzzParsers)
+  local first=22 all_inputs=10000000 targets slices
+  if ((SLICE > first)); then
+    targets=${slow[SLICE - first - 1]}
+  else
+    targets=$(make --silent fuzz-targets | awk -v slice="$SLICE" -v first=$first 'NR % first == slice % first' | xargs)
+  fi
+
+  slices=$(printf '%s\n' "$targets" "${slow[@]}" | grep -cxF "$targets")
+  part make fuzz FUZZ="$targets" FUZZTIME="${FUZZTIME:-$(((all_inputs + slices - 1) / slices))x}"
+}
+
+other_platforms() {
+  step windows make build-windows
+  step darwin make vet-darwin
+}
+
+# The tests without a part of their own are divided by the start of their names into slices of similar length.
+other_e2e() {
+  local slices=('[A-F]' '[G-Q]' R 'S[a-h]' 'S[^a-h]|[^A-S]')
+  part e2e "${slices[SLICE - 1]}" "$RESTARTS|$HEALTH|$DEMOS|$COMPOSE_TESTS|$CROWDS|$TRANSFERS|$UPGRADES|$MEASURE|$BAD_DEPLOYS|$SOAK|$EVENTS|$SYSTEMS"
+}
+
+all_upgrades() {
+  part e2e "$UPGRADES"
+  stage_compat
+}
+
+measure_slice() {
+  local slices=("$MEASURE" "$BAD_DEPLOYS")
+  part e2e "${slices[SLICE - 1]}"
+}
