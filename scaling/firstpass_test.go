@@ -163,3 +163,56 @@ func TestTheLastInstanceThatServedIsRemembered(t *testing.T) {
 	w.tick()
 	w.want("ended instances", len(w.in(fsm.Stopped)), 0)
 }
+
+// Both versions need a database that Paceline does not know. It returns just after the deadline.
+func TestAControlThatPassesJustBeforeTheNewVersionProvesNothing(t *testing.T) {
+	for want, newPasses := range map[fsm.WatchState]bool{fsm.WatchPassed: true, fsm.WatchRolledBack: false} {
+		t.Run(string(want), func(t *testing.T) {
+			w := newWorld(t, 2, untilDeadline, withService, judged, withTrafficCheck)
+			w.noTraffic = true
+			w.reportTraffic(w.newInstance(), fsm.CheckPassing)
+			w.deploy(good)
+			w.until(fsm.RolloutSucceeded)
+			w.run(checkDeadline + 5*time.Second)
+
+			w.reportTraffic(w.controls()[0], fsm.CheckPassing)
+			w.run(10 * time.Second)
+			w.want("controls", len(w.controls()), 1)
+
+			if newPasses {
+				w.reportTraffic(w.newInstance(), fsm.CheckPassing)
+			}
+			w.untilWatch(want, "traffic check")
+		})
+	}
+}
+
+func TestAGroupThatWakesAfterAWhileMayWarmUp(t *testing.T) {
+	w := failingItsCheck(t, untilDeadline)
+	w.must(t, fsm.SetDesired{Group: "web", To: 0})
+	w.run(checkDeadline - 2*time.Second)
+
+	w.must(t, fsm.SetDesired{Group: "web", To: 1})
+	w.run(15 * time.Second)
+	w.want("controls", len(w.controls()), 1)
+
+	w.reportTraffic(w.newInstance(), fsm.CheckPassing)
+	w.untilWatch(fsm.WatchPassed, "needed time")
+}
+
+func TestATrafficCheckThatFailsInMaintenanceIsOnlyReported(t *testing.T) {
+	for name, tt := range map[string]struct {
+		begins      time.Duration
+		comparisons int
+	}{"from the start": {0, 0}, "during a comparison": {time.Minute, 1}} {
+		t.Run(name, func(t *testing.T) {
+			w := failingItsCheck(t, untilDeadline)
+			w.run(tt.begins)
+			w.must(t, fsm.StartMaintenance{Group: "web"})
+
+			w.untilWatch(fsm.WatchReported, neverPassed+"; not rolled back: the group is in maintenance")
+			w.want("seconds until the report", w.sinceRollout(), 180)
+			w.want("comparisons", w.watch().Comparisons, tt.comparisons)
+		})
+	}
+}

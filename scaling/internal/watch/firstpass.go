@@ -20,6 +20,11 @@ const (
 	// firstPassGrace is how long after the rollout a control starts, unless requests wait. A control competes for a
 	// primary's lock, so the new instances try first.
 	firstPassGrace = 25 * time.Second
+	// controlLead is how long a control must have served alone before a rollback. When a dependency returns, or a group
+	// wakes, the control may merely be the first to pass.
+	controlLead = 25 * time.Second
+	// inMaintenance rules a rollback out: a program may fail its check because of the work that is being done.
+	inMaintenance = "the group is in maintenance"
 )
 
 // awaitsFirstPass reports whether the new version has been healthy, but has never passed its traffic check, in a routed
@@ -62,6 +67,8 @@ func (w watcher) untilFirstPass() step {
 	switch {
 	case w.Spec.Desired == 0:
 		return w.after(deadline, report(neverPassed, "the group was scaled to 0"))
+	case w.State.Maintenances.Has(w.Spec.Name):
+		return w.after(deadline, report(neverPassed, inMaintenance))
 	case obstacle != "" && alarm.state != "":
 		return alarm
 	case obstacle != "":
@@ -84,10 +91,14 @@ func (w watcher) judgeFirstPass() step {
 	outage := w.Outages[w.Spec.Name]
 
 	switch {
+	case w.State.Maintenances.Has(w.Spec.Name):
+		return w.after(w.firstPassDeadline(), report(neverPassed, inMaintenance))
 	case w.Now.Before(outage.Until):
 		return w.after(w.postponementLimit(), report(neverPassed, outage.Cause)).orAt(outage.Until)
 	case w.Control.GetsTraffic():
-		return w.after(w.firstPassDeadline(), w.rollBack(fmt.Sprintf("%s within %s, while an instance of %s serves", neverPassed, limit, old)))
+		servesSince := compare.Later(w.Control.HealthyAt, w.Control.TrafficSince)
+		due := compare.Later(w.firstPassDeadline(), servesSince.Add(controlLead))
+		return w.after(due, w.rollBack(fmt.Sprintf("%s within %s, while an instance of %s serves", neverPassed, limit, old)))
 	}
 	return w.after(w.Control.HealthyAt.Add(limit), report(neverPassed, fmt.Sprintf("the instance of %s fails its own too", old)))
 }
