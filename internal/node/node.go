@@ -57,6 +57,9 @@ type Environment struct {
 	// OpenStore opens the log with this node's part of the keyspaces' data. With a Storage of its own
 	// a node has none unless this is set.
 	OpenStore func() (store.Log, error)
+	// SetAsideDir is where replicas are saved before they are replaced, instead of in the data directory. With OpenStore
+	// they are not saved unless this is set.
+	SetAsideDir string
 	// ProbeDisk measures the disk of a Storage of its own, which is not probed unless this is set.
 	ProbeDisk func(dir string) (conditions.Space, error)
 	// Drivers run instances beside the built-in driver of processes. One that has

@@ -2,6 +2,7 @@ package node
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -35,11 +36,11 @@ func (n *Node) replicaChecks() (checks []conditions.Check) {
 	return checks
 }
 
-// setAsideDir holds the keys of replicas that had more than a leader which took over unchecked.
+// setAsideDir holds the keys of replicas that may have had writes which the cluster lacks.
 type setAsideDir string
 
 func (n *Node) setAsideDir() setAsideDir {
-	return setAsideDir(filepath.Join(n.cfg.DataDir, "store.set-aside"))
+	return setAsideDir(cmp.Or(n.env.SetAsideDir, filepath.Join(n.cfg.DataDir, "store.set-aside")))
 }
 
 func (d setAsideDir) hasFiles() bool {
@@ -53,8 +54,7 @@ func (d setAsideDir) save(keyspace string, shard int, values iter.Seq[*store.Ent
 		return err
 	}
 
-	name := fmt.Sprintf("%s.%d.%s.jsonl", url.PathEscape(keyspace), shard, time.Now().UTC().Format("20060102T150405Z"))
-	path := filepath.Join(string(d), name)
+	path := d.newPath(fmt.Sprintf("%s.%d.%s", url.PathEscape(keyspace), shard, time.Now().UTC().Format("20060102T150405Z")))
 	file, err := durable.Create(path, 0o600)
 	if err != nil {
 		return err
@@ -72,6 +72,17 @@ func (d setAsideDir) save(keyspace string, shard int, values iter.Seq[*store.Ent
 		return err
 	}
 	return file.CommitNew(path)
+}
+
+// newPath returns the path of a file that does not exist yet. Shards of two layouts can have the same number.
+func (d setAsideDir) newPath(stem string) string {
+	path := filepath.Join(string(d), stem+".jsonl")
+	for n := 2; ; n++ {
+		if _, err := os.Lstat(path); err != nil {
+			return path
+		}
+		path = filepath.Join(string(d), fmt.Sprintf("%s-%d.jsonl", stem, n))
+	}
 }
 
 // lastEncodable is the latest time that JSON can hold.

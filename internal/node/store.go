@@ -24,8 +24,11 @@ func (n *Node) newStore() error {
 			return nil // there is no directory
 		}
 		directory = n.storeDir()
-		setAside = n.setAsideDir().save
 		open = func() (store.Log, error) { return wal.OpenRecords(directory.Path()) }
+	}
+
+	if directory != nil || n.env.SetAsideDir != "" {
+		setAside = n.setAsideDir().save
 	}
 
 	var seen store.Cluster = storeCluster{n.cluster}

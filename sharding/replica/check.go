@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"math"
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -32,12 +33,34 @@ func (s standing) isAhead(of standing) bool {
 
 func (t *table) standing() standing { return standing{t.epoch, t.high()} }
 
-// Leap records that a replica began to lead without a check. It passes from leader to follower, in memory. Zero is none.
+// Leap records that a replica from a disk began to lead, without having heard of every other one. It passes from leader to
+// follower, in memory. Zero is none.
 type Leap struct {
-	// In is the epoch of that takeover. Epoch and High are the result of [Replica.Has] before it.
+	// In is the epoch of that takeover. Epoch and High are the result of [Replica.Has] before it. After a check, Epoch
+	// is the highest possible one.
 	In    uint64 `json:"in"`
 	Epoch uint64 `json:"epoch"`
 	High  Number `json:"high"`
+}
+
+// checkedEpoch is the Epoch of a leap that a witness or a recovery has confirmed. No standing is ahead of it, so a longer
+// tail does not count against that leader. Releases up to 0.5.0 pass such a leap on, and never act on it.
+const checkedEpoch = math.MaxUint64
+
+// passesOver reports whether a table may have acknowledged writes that the leader of the leap lacked.
+func (l Leap) passesOver(t *table) bool {
+	if t.epoch >= l.In { // it is a copy of that leader's table
+		return false
+	}
+	return t.lastCommitted > l.High || t.standing().isAhead(standing{l.Epoch, l.High})
+}
+
+// leapFrom returns the leap of a takeover in the row's epoch, by a table that stands in an earlier one.
+func (r *Replica) leapFrom(epoch uint64) Leap {
+	if r.check.isRebased { // standings of two histories cannot be compared, so it passes over every other table
+		return Leap{In: r.row.Epoch}
+	}
+	return Leap{In: r.row.Epoch, Epoch: epoch, High: r.table.high()}
 }
 
 // check is what a replica knows of the completeness of its table.
@@ -47,10 +70,13 @@ type check struct {
 	retained bool
 	// isStale is set by [Replica.KeepStale]. Such a table is retained, too.
 	isStale bool
-	leap    Leap
+	// isRebased is set by [Replica.Rebase].
+	isRebased bool
+	leap      Leap
 	// aside is a table that a leap has passed over, or that has failed the digest, until the store has saved it. From then
-	// on the table isSuperseded, and no copy may build on it.
+	// on the table isSuperseded, and no copy may build on it, unless it staysInUse.
 	aside        *table
+	staysInUse   bool
 	isSuperseded bool
 	differs      bool
 }
@@ -103,19 +129,24 @@ func (r *Replica) IsProvisional() bool { return r.check.unchecked && r.lead != n
 // It returns true if that replica must lead. Otherwise this one leads: with one bad disk, either this one is
 // good, or it has as much as a good one.
 func (r *Replica) Compare(epoch uint64, high Number) (isBehind bool) {
-	if (standing{epoch, high}).isAhead(r.table.standing()) {
+	if r.IsBehind(epoch, high) {
 		return true
 	}
 
-	r.check = check{}
+	r.check.leap = r.leapFrom(checkedEpoch)
 	r.assume()
 	return false
+}
+
+// IsBehind reports whether a replica with this result of [Replica.Has] may have acknowledged writes that this one lacks.
+func (r *Replica) IsBehind(epoch uint64, high Number) bool {
+	return standing{epoch, high}.isAhead(r.table.standing())
 }
 
 // LeadUnchecked has a replica that awaits its check lead provisionally, because no other one responds.
 func (r *Replica) LeadUnchecked() {
 	if r.lead == nil {
-		r.check.leap = Leap{In: r.row.Epoch, Epoch: r.table.epoch, High: r.table.high()}
+		r.check.leap = r.leapFrom(r.table.epoch)
 		r.lead = r.takeOver()
 	}
 }
@@ -129,9 +160,12 @@ func (r *Replica) LeadAlone() {
 // accept takes the leadership that the row gives to this store, unless a check must come first.
 func (r *Replica) accept() {
 	switch {
-	case !r.check.unchecked || r.row.Alone == r.row.Epoch: // a recovery has compared all stores
+	case r.row.Alone == r.row.Epoch && r.row.Anew != r.row.Epoch: // a recovery has compared the stores that responded
+		r.check.leap = r.leapFrom(checkedEpoch)
 		r.assume()
-	case len(r.row.InSync) == 1:
+	case !r.check.unchecked:
+		r.assume()
+	case len(r.row.InSync) == 1 && !slices.ContainsFunc(r.targets, func(store uint64) bool { return store != r.store }):
 		r.LeadAlone()
 	}
 }
@@ -180,20 +214,46 @@ func (r *Replica) judge(hello *Message) (mayCopy bool) {
 	if r.check.unchecked && r.table.high() < hello.upTo {
 		r.events.LostWrites = true
 	}
+	if r.table.reaches(hello.epoch + 1) { // the cluster has lost that epoch, and the table would ignore the leader's lower numbers
+		r.setAside()
+	}
 	return r.yieldTo(hello.leap())
 }
 
 // yieldTo reports whether the table may go. One that a leap has passed over must be set aside first.
 func (r *Replica) yieldTo(leap Leap) bool {
-	c, own := &r.check, r.table.standing()
-	isPassedOver := own.epoch < leap.In && own.isAhead(standing{leap.Epoch, leap.High})
-	if isPassedOver && c.aside == nil && !c.isSuperseded {
-		c.aside = r.table.clone(own.high)
+	if leap.passesOver(r.table) {
+		r.setAside()
 	}
-	return c.aside == nil
+	return r.check.aside == nil
 }
 
-// Leap returns the last takeover without a check that the table comes from.
+// hasWritesMissingIn reports whether a leader's copy provably lacks a committed entry of the table. It needs no leap, but
+// cannot tell a lost key from one whose deletion the leader has forgotten.
+func (t *table) hasWritesMissingIn(other *table) (isMissing bool) {
+	t.keys.ascend("", func(e *Entry) bool {
+		if e = t.committed(e); e == nil {
+			return true
+		}
+
+		if theirs := other.newest(e.Key); theirs != nil {
+			isMissing = theirs.Number < e.Number
+		} else {
+			isMissing = !e.Deleted && e.Number > other.forgot
+		}
+		return !isMissing
+	})
+	return isMissing
+}
+
+// setAside has the store save the table, unless it is doing so, or the table was saved and waits for its replacement.
+func (r *Replica) setAside() {
+	if c := &r.check; c.aside == nil && !c.isSuperseded {
+		c.aside = r.table.clone(r.table.high())
+	}
+}
+
+// Leap returns the last takeover from a disk that the table comes from.
 func (r *Replica) Leap() Leap { return r.check.leap }
 
 // IsRetained reports whether the table is not wanted any more, and waits for [Replica.Release] or [Replica.KeepStale].
@@ -218,7 +278,8 @@ func (r *Replica) WasSetAside(values Frozen) {
 		return
 	}
 
-	r.check.aside, r.check.isSuperseded = nil, true
+	r.check.isSuperseded = !r.check.staysInUse
+	r.check.aside, r.check.staysInUse = nil, false
 	if r.isUnwanted() {
 		r.discard()
 	}

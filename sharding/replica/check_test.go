@@ -44,6 +44,10 @@ func (w *world) compare(s step) {
 	if r.Row().Epoch != row.Epoch {
 		return
 	}
+	if r.AwaitsCheck() && len(row.InSync) == 1 {
+		r.LeadAlone()
+		return
+	}
 	if s.c == 1 && r.AwaitsCheck() && n.disk.id != w.liar { // the lying disk would lose writes, and say so
 		r.LeadUnchecked()
 		return

@@ -26,9 +26,17 @@ func (t *table) seal(m *Message) {
 	}
 }
 
-// verify compares the table with the digest of a message that it has taken.
+// verify compares the table with the digest of a message that it has taken. Either side of a difference may be right,
+// so the table stays in use. It is saved at once, because a move or a full copy may replace it at any later time.
 func (r *Replica) verify(m *Message) {
-	if m.kind != piece && m.forgot != 0 && m.upTo == r.table.high() {
-		r.check.differs = m.forgot != r.table.digest()
+	if m.kind == piece || m.forgot == 0 || m.upTo != r.table.high() {
+		return
 	}
+
+	r.check.differs = m.forgot != r.table.digest()
+	if r.check.differs && !r.hasDiffered && r.check.aside == nil {
+		r.setAside()
+		r.check.staysInUse = true
+	}
+	r.hasDiffered = r.check.differs
 }

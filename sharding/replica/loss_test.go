@@ -2,6 +2,7 @@ package replica_test
 
 import (
 	"maps"
+	"slices"
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -30,11 +31,22 @@ func TestLossOnceAcceptedReachesAReturningStore(t *testing.T) {
 	leader.Write(&replica.Entry{Key: "new"})
 
 	returning.See(row, 1, []uint64{2, 1})
+	var saved []string
 	for range 9 {
 		leader.Hear(returning.Receive(leader.Message(1), row.Version))
+		if values, isDue := returning.ToSetAside(); isDue {
+			values.Scan("", func(e *replica.Entry) bool {
+				saved = append(saved, e.Key)
+				return true
+			})
+			returning.WasSetAside(values)
+		}
 	}
 
 	if got, want := valuesOf(returning), valuesOf(leader); !maps.Equal(got, want) {
 		t.Errorf("the returning store has %v, and its leader %v", got, want)
+	}
+	if !slices.Equal(saved, []string{"lost"}) {
+		t.Errorf("the returning store has saved %v", saved)
 	}
 }

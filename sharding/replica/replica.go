@@ -34,6 +34,8 @@ type Replica struct {
 	// keeps is the number above which committed entries stay in order, if keepsHistory; see [Replica.KeepHistory].
 	keeps        Number
 	keepsHistory bool
+	// hasDiffered is the result of the last comparison of digests. It outlasts leaders, so a difference is saved only once.
+	hasDiffered bool
 	// gone is set when the shard was split: others have what it had.
 	gone bool
 }
@@ -48,6 +50,7 @@ type follower struct {
 	copy, piece uint64 // the copy that it takes, and the next piece of that
 	ready       bool   // the copy counts
 	base        Number // up to here an unfinished copy is whole; 0 for none
+	isFull      bool   // its first round began with nothing
 	leap        Leap   // of the leader that sends the copy
 }
 
@@ -161,7 +164,7 @@ func (r *Replica) Receive(m *Message, seen uint64) *Message {
 	case m.kind == hello && !r.judge(m):
 		return m.answer(refused, seen)
 	case m.kind == hello:
-		*f = follower{copy: m.copy, base: f.base, leap: m.leap()}
+		*f = follower{copy: m.copy, base: f.base, isFull: f.isFull && f.base != 0, leap: m.leap()}
 		a := m.answer(ready, seen)
 		a.upTo = r.begins()
 		return a
@@ -241,7 +244,7 @@ func (r *Replica) build(m *Message) (isTaken bool) {
 		c := Change{kind: begin, known: m.since, origin: ownTable}
 		switch {
 		case m.since == 0:
-			c.origin = nothing
+			c.origin, f.isFull = nothing, true
 			r.dropStaleBase()
 		case f.base != 0:
 			c.origin = lastCopy
@@ -264,6 +267,11 @@ func (r *Replica) build(m *Message) (isTaken bool) {
 		return true
 	}
 
+	if f.isFull && !r.check.isSuperseded && r.table.hasWritesMissingIn(r.next) {
+		r.follower, r.next = follower{}, nil
+		r.setAside()
+		return false
+	}
 	if !r.mayCount(m) {
 		r.rejectCopy(m)
 		return false

@@ -44,8 +44,8 @@ var rules = []fsmtest.Rule{
 	{Name: "the parts of a shard inherit which deletions are forgotten", File: "split.go", With: "= t.known, t.forgot,", Without: "= t.known, 0,"},
 	{Name: "the parts of a shard inherit what can be undone", File: "split.go", With: "p.replaced = append(p.replaced, t.replaced[i])", Without: "_ = i; p.replaced = append(p.replaced, nil)"},
 	{Name: "after a split, numbers begin with the new epoch", File: "leadership.go", With: "firstOf(l.r.row.Epoch)+Number(l.count)", Without: "l.r.table.high()+Number(i+1)"},
-	{Name: "a replica from the disk waits for its check", File: "check.go", With: "case !r.check.unchecked || r.row.Alone", Without: "case true || r.row.Alone"},
-	{Name: "a replica that is behind does not lead", File: "check.go", With: "if (standing{epoch, high}).isAhead(r.table.standing()) {", Without: "if false {"},
+	{Name: "a replica from the disk waits for its check", File: "check.go", With: "case !r.check.unchecked:", Without: "case true:"},
+	{Name: "a replica that is behind does not lead", File: "check.go", With: "if r.IsBehind(epoch, high) {", Without: "if false {"},
 	{Name: "a disk is blamed only for an entry of its own part", File: "check.go", With: "l.r.table.lastCommitted", Without: "l.committed"},
 	{Name: "a leader commits once its disk says that it leads", File: "replica.go", With: "\t\tr.sure = 0\n", Without: ""},
 	{Name: "the parts of an unchecked shard are unchecked", File: "split.go", With: "unchecked: r.check.unchecked, ", Without: ""},
@@ -65,12 +65,20 @@ var rules = []fsmtest.Rule{
 	{Name: "a stale table goes before a full copy", File: "replica.go", With: "r.dropStaleBase()", Without: ""},
 	{Name: "a copy that counts is not stale", File: "replica.go", With: "check{leap: f.leap}", Without: "check{leap: f.leap, isStale: r.check.isStale}"},
 	{Name: "the parts of a stale table are stale", File: "split.go", With: "tables[n], r.check.isStale", Without: "tables[n], false"},
+	{Name: "a table with newer committed entries than its leader had is set aside", File: "check.go", With: "t.lastCommitted > l.High || ", Without: ""},
+	{Name: "a full copy that lacks a committed entry does not replace it unsaved", File: "replica.go", With: "if f.isFull && ", Without: "if false && "},
+	{Name: "a longer tail is not set aside after a check", File: "check.go", With: "const checkedEpoch = math.MaxUint64", Without: "const checkedEpoch = math.MaxUint64 & 0"},
+	{Name: "a table of a later epoch than its leader's is set aside", File: "check.go", With: "r.table.reaches(hello.epoch + 1)", Without: "false"},
+	{Name: "a table that begins to differ is saved", File: "digest.go", With: "r.check.differs && !r.hasDiffered", Without: "false"},
+	{Name: "a difference is saved once", File: "digest.go", With: " && !r.hasDiffered", Without: ""},
+	{Name: "a rebased table passes over every other one", File: "check.go", With: "if r.check.isRebased {", Without: "if false {"},
+	{Name: "a rebased table has no number of a later epoch", File: "rebase.go", With: "if !r.table.reaches(epoch) {", Without: "if true {"},
 	{Name: "an undone entry gives way to the one before it", File: "table.go", With: "if prev != nil {", Without: "if false {"},
 }
 
 // TestRules proves that the tests find each rule's absence.
 func TestRules(t *testing.T) {
-	fsmtest.CheckRules(t, rules, "TestLoss|TestStale|TestStories|TestWalks")
+	fsmtest.CheckRules(t, rules, "TestAside|TestLoss|TestStale|TestStories|TestWalks")
 }
 
 // pullRules are those of the copy of a reshard.

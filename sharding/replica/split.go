@@ -48,6 +48,7 @@ func (r *Replica) ReplaySplit(c Change, parts []*Replica) {
 			p.table, isStale = tables[n], r.check.isStale
 		}
 		p.check = check{unchecked: r.check.unchecked, retained: r.check.retained || isStale, isStale: isStale, leap: r.check.leap}
+		p.check.isRebased, p.check.isSuperseded = r.check.isRebased, r.check.isRebased
 	}
 	r.Retire()
 }

@@ -19,7 +19,9 @@ const (
 	maxCheckPause = 500 * time.Millisecond
 	// maxCheckWait is how long an unchecked replica that was appointed waits for another one, before it leads all the same.
 	maxCheckWait = 20 * time.Second
-	// maxOpeningWait takes its place while the other store is reading its log, or responds and cannot lead yet.
+	// maxFormerWait takes its place if no other store is in sync. It covers nodes that start together.
+	maxFormerWait = 5 * time.Second
+	// maxOpeningWait takes the place of both while the other store is reading its log, or responds and cannot lead yet.
 	maxOpeningWait = 5 * time.Minute
 	// holdsTimeout lets a candidate ask several times within maxCheckWait.
 	holdsTimeout = 5 * time.Second
@@ -59,6 +61,15 @@ type checker struct {
 	waiting map[*shard]time.Time
 	asking  sync.Map // the questions that are under way
 	heard   sync.Map // when each store last responded, if only that it is still reading its log
+	// ruledOut has a [former] for each store out of sync that has no better replica than a candidate.
+	ruledOut sync.Map
+}
+
+// former is a store that should have a candidate's shard, and is not in sync. It may have been, so it can have writes that the only
+// disk in sync has lost.
+type former struct {
+	candidate
+	store uint64
 }
 
 // check has unchecked and retained replicas compared with others, until ctx ends.
@@ -108,6 +119,7 @@ func (c *checker) advance(ctx context.Context, candidates []candidate) {
 	waited := c.waiting
 	c.waiting = map[*shard]time.Time{}
 	if len(candidates) == 0 {
+		c.ruledOut.Clear()
 		return
 	}
 
@@ -153,16 +165,36 @@ func (c *checker) awaited(st *fsm.State, s candidate, waited time.Duration) []ui
 	}
 
 	witnesses := c.witnesses(st, row.InSync)
-	isExpected := slices.ContainsFunc(witnesses, func(store uint64) bool { return c.isExpected(st, store) })
-	switch {
-	case len(witnesses) == 0:
-		s.LeadAlone()
-		c.beganToLead(s.shard)
-	case !s.Leads() && (waited > maxOpeningWait || (waited > maxCheckWait && !isExpected)):
+	if len(witnesses) == 0 {
+		return c.awaitedFormers(st, s, waited)
+	}
+
+	if !s.Leads() && c.hasWaitedEnough(st, witnesses, waited, maxCheckWait) {
 		s.LeadUnchecked()
 		c.beganToLead(s.shard)
 	}
 	return witnesses
+}
+
+// awaitedFormers is [checker.awaited] for the only replica in sync. The caller has the shard's lock.
+func (c *checker) awaitedFormers(st *fsm.State, s candidate, waited time.Duration) []uint64 {
+	formers := slices.DeleteFunc(c.witnesses(st, s.Targets()), func(store uint64) bool {
+		_, isRuledOut := c.ruledOut.Load(former{s, store})
+		return isRuledOut
+	})
+	if len(formers) > 0 && !c.hasWaitedEnough(st, formers, waited, maxFormerWait) {
+		return formers
+	}
+
+	s.LeadAlone()
+	c.beganToLead(s.shard)
+	return nil
+}
+
+// hasWaitedEnough reports whether a wait for some stores is over its limit, which is higher while one of them is expected.
+func (c *checker) hasWaitedEnough(st *fsm.State, stores []uint64, waited, limit time.Duration) bool {
+	isExpected := slices.ContainsFunc(stores, func(store uint64) bool { return c.isExpected(st, store) })
+	return waited > maxOpeningWait || (waited > limit && !isExpected)
 }
 
 // witnesses returns the stores of a list that other nodes have.
@@ -228,7 +260,14 @@ func (c *checker) consult(ctx context.Context, before *fsm.State, q question, ca
 		}
 
 		switch h, isKnown := report.of(s.id); {
-		case !isKnown || !slices.Contains(row.InSync, q.store):
+		case !isKnown:
+		case s.AwaitsCheck() && len(c.witnesses(st, row.InSync)) == 0:
+			if c.isBetterFormer(former{s, q.store}, h, row) {
+				change := fsm.ReplicaChange{Shard: s.number, Version: row.Version, Add: q.store, Seen: st.Revision(), Lead: q.store}
+				changes[s.keyspace.ID] = append(changes[s.keyspace.ID], change)
+			}
+		case !slices.Contains(row.InSync, q.store):
+		case s.IsRetained() && h.IsWaiting: // the leader has no leap yet
 		case s.IsRetained() && c.keepsStale():
 			s.KeepStale(h.Leap)
 		case s.IsRetained():
@@ -242,6 +281,17 @@ func (c *checker) consult(ctx context.Context, before *fsm.State, q question, ca
 		s.mu.Unlock()
 	}
 	c.propose(ctx, st, changes)
+}
+
+// isBetterFormer reports whether a store out of sync must join and lead, given what it holds. It has to have seen the very row
+// that the change names, because by another one it may delete its replica. The caller has the shard's lock.
+func (c *checker) isBetterFormer(f former, h held, row fsm.Replicas) bool {
+	if h.Version == 0 || !f.IsBehind(h.Epoch, h.High) {
+		c.ruledOut.Store(f, true)
+		wake(c.wakeCheck)
+		return false
+	}
+	return h.Version == row.Version && !f.Leads()
 }
 
 // beganToLead does for one shard what [engine.see] does after a takeover. The caller has the shard's lock.

@@ -207,17 +207,99 @@ func TestLogThatLostItsRewritesIsRefused(t *testing.T) {
 	})
 }
 
-// An earlier release has let the damaged replica lead, and built the others' copies on entries that it lacks.
-func TestReplicasThatDifferAreNamed(t *testing.T) {
-	afterPowerCut(t, 2, func(_ *testing.T, c cut) {
+// The node with the good copy was away, so the bad disk is the only one in sync.
+func TestFormerReplicaWinsOverTheOnlyOneInSync(t *testing.T) {
+	withLimits(t, fsm.Keyspace{Name: "orders", Shards: shards, Replicas: 2}, make([]int64, 2), func(t *testing.T, w limited) {
+		_, before := w.Nodes()["n1"].Disk().Bounds()
+		putAll(t, w.World, "n2", "orders", cutKeys)
+		good := w.Kill("n2")
+		for n := range 10 * shards {
+			w.Until("a write", func() bool {
+				return putWithin(t, 5*time.Second, w.Nodes()["n1"], "orders", fmt.Sprint("alone", n), "v") == nil
+			})
+		}
+
+		bad := w.Kill("n1")
+		bad.LoseAfter(before)
+		w.Start("n1", bad)
+		pass(time.Second)
+		w.Start("n2", good)
+
+		w.wantKeys(cutKeys)
+		w.wantFaults("n2")
+	})
+}
+
+// The only witness has lost the same writes as the replica that leads.
+func TestCopyWithNewerCommittedWritesIsSetAside(t *testing.T) {
+	afterPowerCut(t, 2, func(t *testing.T, c cut) {
 		c.Hide("shard-holds", "[]")
 		c.start("n1")
 		pass(time.Second)
 		c.start("n2")
 
-		c.wantKeys(0)
-		c.wantFaults("n2", store.FaultDiffers)
+		c.wantFaults("n2", store.FaultSetAside)
+		if saved := c.disks["n2"].SavedKeys(); len(saved) != cutKeys {
+			t.Errorf("%d of %d keys were set aside", len(saved), cutKeys)
+		}
 	})
+}
+
+// An earlier release has let a damaged replica lead, so it lacks old entries and has the newest ones.
+func TestReplicasThatDifferAreNamedAndSaved(t *testing.T) {
+	withLimits(t, fsm.Keyspace{Name: "orders", Shards: shards, Replicas: 2}, make([]int64, 2), func(t *testing.T, w limited) {
+		disk := w.Nodes()["n1"].Disk()
+		_, holeFrom := disk.Bounds()
+		putAll(t, w.World, "n2", "orders", 1)
+		pass(2 * time.Second)
+		_, holeTo := disk.Bounds()
+		for n := range 10 * shards {
+			w.Until("a write", func() bool {
+				return putWithin(t, 5*time.Second, w.Nodes()["n1"], "orders", fmt.Sprint("new", n), "v") == nil
+			})
+		}
+
+		c := cut{w, w.CutPower()}
+		loseRecords(t, disk, holeFrom, holeTo)
+		c.start("n1")
+		pass(time.Second)
+		c.start("n2")
+		pass(30 * time.Second)
+
+		var saved []string
+		var differences []string
+		for node, n := range w.Nodes() {
+			saved = append(saved, n.Disk().SavedKeys()...)
+			for _, f := range n.Store.Faults() {
+				if f.Kind == store.FaultDiffers {
+					differences = append(differences, fmt.Sprint(node, f.Leaders))
+				}
+			}
+		}
+		if got := fmt.Sprint(differences); got != "[n1[n2]]" && got != "[n2[n1]]" {
+			t.Errorf("the followers that differ, with their leaders: %s", got)
+		}
+		if !slices.Contains(saved, "0") {
+			t.Errorf("the key that only one side has is not among the saved ones: %v", saved)
+		}
+	})
+}
+
+// loseRecords takes the records after one, up to another, out of a log.
+func loseRecords(t *testing.T, disk *storetest.Disk, after, upTo uint64) {
+	var later [][]byte
+	for _, last := disk.Bounds(); upTo < last; upTo++ {
+		record, err := disk.Read(upTo + 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		later = append(later, record)
+	}
+
+	disk.LoseAfter(after)
+	if err := disk.Append(later); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func TestRecoverTellsEmptyShardsFromLostOnes(t *testing.T) {

@@ -81,6 +81,7 @@ func (e *engine) oldest() (oldest *shard) {
 func (e *engine) trim(ctx context.Context) {
 	keep := e.writer.identify(e.self.record())
 	e.layouts.rewrite(e.writer, e.seen.Load())
+	e.lineage.rewrite(e.writer, e.seen.Load())
 	e.each(func(s *shard) {
 		if n := s.needs.Oldest(); n != 0 {
 			keep = min(keep, n)

@@ -24,7 +24,7 @@ const (
 	recordOpened  = 'o' // an identity
 	recordChanges = 'c'
 	recordMulti   = 'm' // changes of shards to which every replica takes writes
-	recordLayout  = 'l' // see [layouts]
+	recordLayout  = 'l' // see [layouts] and [lineage]
 )
 
 // identity is what a disk says of itself.
@@ -109,6 +109,8 @@ type engine struct {
 	space     diskSpace
 	moves     movePacer
 	layouts   layouts
+	lineage   *lineage
+	lostLogs  func() map[string]uint64
 	faults    *faultLedger
 	setAside  func(keyspace string, shard int, values iter.Seq[*Entry]) error
 	wakeFill  chan struct{} // a target of a reshard may need a cohort
@@ -142,6 +144,10 @@ func openEngine(cfg Config, disk Log) (*engine, error) {
 	}
 	e.memory = newMemory()
 	e.setAside = cfg.SetAside
+	e.lineage, e.lostLogs = newLineage(), cfg.LostLogs
+	if e.lostLogs == nil {
+		e.lostLogs = func() map[string]uint64 { return nil }
+	}
 	e.seen.Store(fsm.NewState())
 	e.returned.Store(new(time.Time))
 	first, last := disk.Bounds()
@@ -181,7 +187,7 @@ func (e *engine) replay(record []byte, at uint64) error {
 	case len(record) > 0 && record[0] == recordMulti:
 		return e.replayMulti(record[1:], at)
 	case len(record) > 0 && record[0] == recordLayout:
-		return e.layouts.replay(record[1:])
+		return errors.Join(e.layouts.replay(record[1:]), e.lineage.replay(record[1:]))
 	}
 	return errors.New("unknown record type")
 }
@@ -391,6 +397,9 @@ func matters(c fsm.Change) bool {
 func (e *engine) see(st *fsm.State) error {
 	e.seeing.Lock()
 	defer e.seeing.Unlock()
+	if err := e.noticeLosses(); err != nil {
+		return err
+	}
 	if st.Index() < e.seen.Load().Index() {
 		return nil
 	}
@@ -469,6 +478,9 @@ func (e *engine) seeShard(st *fsm.State, k *fsm.Keyspace, shard int, row fsm.Rep
 	id := replica.IDOf(k, shard)
 	if e.shard(id) == nil && !slices.Contains(row.Target, e.node) && !slices.Contains(row.InSync, e.number) {
 		return
+	}
+	if !k.InMemory {
+		e.lineage.note(e.writer, st, k)
 	}
 	var targets []uint64
 	for _, node := range row.Target {

@@ -31,7 +31,9 @@ func (l *layouts) replay(raw []byte) error {
 		return err
 	}
 
-	l.byKeyspace[r.Keyspace] = r.Stored
+	if r.Keyspace != 0 { // else it is a [lineageRecord]
+		l.byKeyspace[r.Keyspace] = r.Stored
+	}
 	return nil
 }
 

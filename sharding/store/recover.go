@@ -22,6 +22,10 @@ type held struct {
 	// IsEmpty marks a replica without entries. It has no epoch here, so that no release prefers it to one with data.
 	IsEmpty bool         `json:"empty,omitempty"`
 	Leap    replica.Leap `json:"leap,omitzero"`
+	// Version is that of the shard's row which the store has seen, and IsWaiting marks a leader that still awaits its check.
+	// Releases up to 0.5.0 leave both out.
+	Version   uint64 `json:"version,omitempty"`
+	IsWaiting bool   `json:"waiting,omitempty"`
 	// Layout, in an item without a shard, is the newest layout of a resharded keyspace that the store has seen.
 	Layout *fsm.StoredLayout `json:"layout,omitempty"`
 }
@@ -49,12 +53,13 @@ func (s *Store) holds(ctx context.Context, raw []byte) ([]byte, error) {
 		}
 
 		h := held{Shard: r.id.Shard, Of: r.id.Division, Generation: r.id.Generation, Leap: r.Leap()}
+		h.Version, h.IsWaiting = r.Row().Version, r.AwaitsCheck() && !r.Leads()
 		switch epoch, high := r.has(); {
 		case high != 0:
 			h.Epoch, h.High = epoch, high
 		case epoch != 0 && r.keyspace != nil:
 			h.IsEmpty = true
-		default:
+		case !h.IsWaiting:
 			return
 		}
 		list = append(list, h)

@@ -31,7 +31,7 @@ const (
 	FaultWaiting FaultKind = "waiting"
 	// FaultUnchecked: the replica leads, or has led, although no other one has responded.
 	FaultUnchecked FaultKind = "unchecked"
-	// FaultSetAside: the replica had more than a leader that was unchecked, or returned with other values than its leader. See [Config.SetAside].
+	// FaultSetAside: the replica may have writes that its leader lacks, or is of a history that the cluster has lost. See [Config.SetAside].
 	FaultSetAside FaultKind = "set_aside"
 	// FaultDiffers: the replica has other values than its leader.
 	FaultDiffers FaultKind = "differs"
@@ -50,6 +50,8 @@ type Fault struct {
 	Kind     FaultKind
 	Keyspace string
 	Shards   []int // ascending
+	// Leaders are the nodes that lead those shards, sorted. Only [FaultDiffers] has them.
+	Leaders []string
 }
 
 // faultyShard is one replica with one fault.
@@ -57,6 +59,7 @@ type faultyShard struct {
 	kind     FaultKind
 	keyspace string
 	shard    int
+	leader   string // the other side of a difference
 }
 
 // faultLedger remembers the faults of replicas, also when the store is opened again.
@@ -128,6 +131,9 @@ func groupFaults(list []faultyShard) (groups []Fault) {
 		}
 		last := &groups[len(groups)-1]
 		last.Shards = append(last.Shards, f.shard)
+		if at, isListed := slices.BinarySearch(last.Leaders, f.leader); !isListed && f.leader != "" {
+			last.Leaders = slices.Insert(last.Leaders, at, f.leader)
+		}
 	}
 	return groups
 }
@@ -152,7 +158,9 @@ func (e *engine) review(ctx context.Context) {
 			}
 			s.NoteCommitted()
 
-			named := func(kind FaultKind) faultyShard { return faultyShard{kind, s.keyspace.Name, s.number} }
+			named := func(kind FaultKind) faultyShard {
+				return faultyShard{kind: kind, keyspace: s.keyspace.Name, shard: s.number}
+			}
 			events := s.TakeEvents()
 			if events.LostWrites {
 				occurred = append(occurred, named(FaultLostWrites))
@@ -160,7 +168,9 @@ func (e *engine) review(ctx context.Context) {
 			if events.Leaped {
 				occurred = append(occurred, named(FaultUnchecked))
 			}
-			if values, isDue := s.ToSetAside(); isDue {
+			if values, isDue := s.ToSetAside(); isDue && s.keyspace.InMemory { // its values never reach a disk
+				s.WasSetAside(values)
+			} else if isDue {
 				aside = append(aside, passedOver{named(FaultSetAside), s, values})
 			}
 
@@ -173,7 +183,9 @@ func (e *engine) review(ctx context.Context) {
 					lasting = append(lasting, named(FaultWaiting))
 				}
 			case s.Differs():
-				lasting = append(lasting, named(FaultDiffers))
+				differs := named(FaultDiffers)
+				differs.leader = e.seen.Load().NodeWith(s.Row().Leader)
+				lasting = append(lasting, differs)
 			}
 		})
 		waited = waiting

@@ -75,6 +75,9 @@ type Config struct {
 	// SetAside saves the values of a replica that may have more than its leader, durably, before a copy replaces it. Without
 	// it they are lost.
 	SetAside func(keyspace string, shard int, values iter.Seq[*Entry]) error
+	// LostLogs returns, by an ID of each loss, from which index this node has given up entries of its Raft log that may have been
+	// committed. It must outlast restarts, and have a loss before the node's state shows the other history.
+	LostLogs func() map[string]uint64
 }
 
 // Commands carries out requests of another protocol, each in one shard.
@@ -122,11 +125,13 @@ type Store struct {
 	buffers  chan struct{} // see [Store.ReserveBuffer]
 	// failure is why the store is closed; see [Store.Failure].
 	failure atomic.Pointer[error]
+	// saved has the replicas of a lost history that are in files already, while others could not be saved yet.
+	saved map[replica.ID]bool
 }
 
 // New returns a store. It answers other nodes from now on.
 func New(cfg Config) *Store {
-	s := &Store{cfg: cfg, buffers: newBuffers(cfg.MemoryLimit)}
+	s := &Store{cfg: cfg, saved: map[replica.ID]bool{}, buffers: newBuffers(cfg.MemoryLimit)}
 	cfg.Cluster.Handle(callReplicate, func(ctx context.Context, raw []byte) ([]byte, error) {
 		e := s.engine.Load()
 		if e == nil {
@@ -290,6 +295,9 @@ func (s *Store) serve(ctx context.Context) (err error) {
 	}
 	e.space.load = s.Load
 	e.faults = &s.faults
+	if err := s.checkHistory(e); err != nil {
+		return err
+	}
 	defer s.engine.Store(nil)
 	return e.run(ctx, func() {
 		s.engine.Store(e)

@@ -24,7 +24,7 @@ func Replicas(list func() []store.Fault) Check {
 		named := map[fsm.ConditionType][]string{}
 		for _, f := range list() {
 			if kind, has := replicaConditions[f.Kind]; has {
-				named[kind] = append(named[kind], nameShards(f))
+				named[kind] = append(named[kind], nameShards(f)+nameLeaders(f))
 			}
 		}
 
@@ -52,6 +52,14 @@ func nameShards(f store.Fault) string {
 		list += fmt.Sprintf(" and %d more", len(f.Shards)-most)
 	}
 	return fmt.Sprintf("keyspace %s, shards %s", f.Keyspace, list)
+}
+
+// nameLeaders returns a text such as ", led by n1 and n2", or "" for a fault with only one side.
+func nameLeaders(f store.Fault) string {
+	if len(f.Leaders) == 0 {
+		return ""
+	}
+	return ", led by " + strings.Join(f.Leaders, " and ")
 }
 
 // ReplicasSetAside reports a directory with the keys of replicas, which only an operator deletes.

@@ -195,6 +195,7 @@ func (w *World) Boot(name string, d *Disk) *Node {
 	w.Must(fsm.RegisterNode{Node: fsm.Node{Name: name, Incarnation: boot}})
 	n.Store = store.New(store.Config{Node: name, Incarnation: boot, Cluster: n, Commands: w.commands, Open: d.Open, Logger: slog.New(slog.DiscardHandler), SpareLog: max(1, d.SpareLog),
 		MemoryLimit: d.MemoryLimit, MaxInheritedLimit: d.MaxInheritedLimit, SetAside: d.setAside,
+		LostLogs: func() map[string]uint64 { return d.LostLogs },
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	n.alive = ctx
@@ -327,6 +328,8 @@ type Disk struct {
 	Free *atomic.Int64
 	// OpenTime is how long it takes to open the log.
 	OpenTime time.Duration
+	// LostLogs is what the next process reports as [store.Config.LostLogs].
+	LostLogs map[string]uint64
 
 	mu      sync.Mutex
 	first   uint64

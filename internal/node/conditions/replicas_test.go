@@ -1,0 +1,19 @@
+package conditions_test
+
+import (
+	"testing"
+
+	"github.com/pacelinehq/paceline/internal/node/conditions"
+	"github.com/pacelinehq/paceline/sharding/store"
+)
+
+func TestDifferenceNamesTheLeaders(t *testing.T) {
+	check := conditions.Replicas(func() []store.Fault {
+		return []store.Fault{{Kind: store.FaultDiffers, Keyspace: "orders", Shards: []int{1, 4}, Leaders: []string{"n1", "n3"}}}
+	})
+
+	const want = "keyspace orders, shards 1, 4, led by n1 and n3"
+	if got := check(t.Context()); len(got) != 1 || got[0].Message != want {
+		t.Errorf("the conditions are %+v, want one with %q", got, want)
+	}
+}

@@ -1,0 +1,166 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
+// errHistoryLost ends an opening of the store, so that the next one saves its replicas.
+var errHistoryLost = errors.New("the cluster has lost changes that the store has acted on")
+
+// checkHistory has an engine leave a part of the cluster's history that it has acted on, and that the cluster has lost. It runs
+// before the engine sees a row or responds to anybody. See ADR 117.
+func (s *Store) checkHistory(e *engine) error {
+	st := e.cluster.State()
+	own, has := st.Stores.Get(e.self.Store)
+	if !has || own.Opened != e.self.Opened {
+		return errReplaced
+	}
+
+	losses := e.lostLogs()
+	if e.lineage.isAffectedBy(losses) || e.isAheadOf(own.Since) {
+		if err := e.leaveLostHistory(st, own.Since, s.saved); err != nil {
+			return err
+		}
+	}
+
+	e.lineage.noteHandled(e.writer, losses)
+	return nil
+}
+
+// noticeLosses returns errHistoryLost if the node has given up entries that the engine has acted on since it was opened.
+func (e *engine) noticeLosses() error {
+	losses := e.lostLogs()
+	if e.lineage.isAffectedBy(losses) {
+		return errHistoryLost
+	}
+
+	e.lineage.noteHandled(e.writer, losses)
+	return nil
+}
+
+// leaveLostHistory saves the replicas, and then keeps only those that are in sync. attached is the revision at which the store
+// was attached, and saved has the replicas that an earlier attempt has saved.
+func (e *engine) leaveLostHistory(st *fsm.State, attached uint64, saved map[replica.ID]bool) error {
+	fates := map[replica.ID]fate{}
+	unsaved := int64(0)
+	e.each(func(s *shard) {
+		fates[s.id] = e.fateOf(st, s)
+		if fates[s.id].isSaved && !saved[s.id] {
+			_, bytes := s.size()
+			unsaved += int64(bytes)
+		}
+	})
+	if err := e.checkSpaceToSave(unsaved); err != nil {
+		return err
+	}
+
+	for id, f := range fates {
+		if f.isSaved && !saved[id] {
+			if err := e.saveLost(f.keyspace, e.shard(id)); err != nil {
+				return fmt.Errorf("%w, and shard %d of keyspace %s cannot be saved: %w", errHistoryLost, id.Shard, f.keyspace, err)
+			}
+			saved[id] = true
+		}
+	}
+	if len(saved) > 0 {
+		e.log.Warn("the cluster has lost changes that this store has acted on; the keys of its replicas were saved to files", "count", len(saved))
+	}
+	clear(saved)
+
+	e.forget(func(id replica.ID) bool { return fates[id].isDropped })
+	e.each(func(s *shard) {
+		if s.multi == nil && fates[s.id].isSaved {
+			s.Rebase(attached)
+		}
+	})
+	return nil
+}
+
+// checkSpaceToSave returns an error if files with so many bytes of keys could fill the disk, which the Raft log needs too.
+func (e *engine) checkSpaceToSave(bytes int64) error {
+	needed := bytes + bytes/2 // Base64 adds a third
+	if free, isKnown := e.freeDisk(); isKnown && free < needed {
+		return fmt.Errorf("%w, and saving its keys needs %d MiB of free disk space; free some, or enlarge the disk", errHistoryLost, needed>>20+1)
+	}
+	return nil
+}
+
+// isAheadOf reports whether the disk has a keyspace or an epoch from a revision that the cluster has only just reached. That
+// proves a loss even if this node's Raft log has not noticed one.
+func (e *engine) isAheadOf(revision uint64) (isAhead bool) {
+	e.each(func(s *shard) {
+		_, high := s.has()
+		isAhead = isAhead || s.Reaches(revision) || (high != 0 && s.id.Keyspace >= revision)
+	})
+	return isAhead
+}
+
+// fate is what becomes of a replica from a lost history.
+type fate struct {
+	keyspace           string // names the file
+	isSaved, isDropped bool
+}
+
+// fateOf decides about a replica, whose lock the caller has. The replicas of a multi keyspace merge their writes, so they stay.
+func (e *engine) fateOf(st *fsm.State, s *shard) fate {
+	k := keyspaceWithID(st, s.id.Keyspace)
+	origin, isKnown := e.lineage.originOf(s.id.Keyspace)
+	if k != nil && isKnown && !origin.Created.Equal(k.CreatedAt) {
+		k = nil // another keyspace has got the ID
+	}
+
+	_, high := s.has()
+	f := fate{keyspace: origin.Name, isSaved: high != 0}
+	switch {
+	case k != nil:
+		f.keyspace = k.Name
+	case !isKnown:
+		f.keyspace = fmt.Sprint("unknown-", s.id.Keyspace)
+	}
+
+	switch {
+	case k == nil:
+		f.isDropped = !st.MayBeLost(s.id.Keyspace)
+	case st.NeedsRecovery(k.Name): // the recovery chooses among all copies
+	case s.multi != nil:
+		f.isSaved = f.isSaved && !e.isInSync(st, k, s.id)
+	default:
+		f.isDropped = !e.isInSync(st, k, s.id)
+	}
+	return f
+}
+
+// isInSync reports whether a state has this store in sync for a shard, or for any of the parts into which it was split.
+func (e *engine) isInSync(st *fsm.State, k *fsm.Keyspace, id replica.ID) bool {
+	first, parts := id.In(k)
+	if shard, isCurrent := id.NumberIn(k); isCurrent {
+		first, parts = shard, 1
+	} else if id.Generation != k.Generation {
+		return false
+	}
+
+	for shard := first; shard < first+parts; shard++ {
+		if row, _ := st.ReplicasAt(k.Name, shard); slices.Contains(row.InSync, e.number) {
+			return true
+		}
+	}
+	return false
+}
+
+// saveLost writes the newest values of a replica to a file. Nothing else uses the replica yet.
+func (e *engine) saveLost(keyspace string, s *shard) error {
+	if e.setAside == nil {
+		return nil
+	}
+
+	scan := s.FreezeAll().Scan
+	if s.multi != nil {
+		scan = s.multi.Scan
+	}
+	return e.setAside(keyspace, s.id.Shard, func(yield func(*Entry) bool) { scan("", yield) })
+}
