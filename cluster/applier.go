@@ -30,6 +30,8 @@ type settler interface {
 type applyObserver interface {
 	halted(why stopReason)
 	restored(index uint64)
+	// installing is called without the lock, before a Raft snapshot replaces the state. An error prevents that.
+	installing(s *fsm.State) error
 }
 
 // applier applies committed entries to the replica and wakes those who wait for
@@ -60,6 +62,7 @@ func (a *applier) apply(logs []*raft.Log) []any {
 			entries = append(entries, fsm.LogEntry{Index: l.Index, Term: l.Term, Data: l.Data})
 		}
 	}
+	before := a.machine.State()
 	outcomes, err := a.applyEntries(entries)
 	results := make([]any, len(logs))
 	k := 0
@@ -77,6 +80,7 @@ func (a *applier) apply(logs []*raft.Log) []any {
 		results[i] = r
 	}
 	if last := logs[len(logs)-1].Index; err == nil {
+		a.extendSpans(before, results)
 		a.advance(last)
 		if last >= a.machine.State().Index() {
 			a.isCopy.Store(false)
@@ -85,6 +89,17 @@ func (a *applier) apply(logs []*raft.Log) []any {
 		a.heldPos = max(a.heldPos, last)
 	}
 	return results
+}
+
+// extendSpans records the entries that were applied to a state.
+func (a *applier) extendSpans(before *fsm.State, results []any) {
+	now := nanoseconds(before.Time())
+	for _, result := range results {
+		if r := result.(*applied); r.index > before.Index() {
+			now = max(now, nanoseconds(r.outcome.Time))
+			a.spans.add(entryID{Index: r.index, Term: r.term, Time: now})
+		}
+	}
 }
 
 // replay applies the entries of a log from this node's position up to an index.
@@ -178,6 +193,7 @@ func (a *applier) halt(why stopReason) {
 	if a.stop.CompareAndSwap(nil, &why) {
 		a.heldFrom, a.held, a.heldBytes = a.machine.State().Index(), nil, 0
 		a.heldPos = a.pos.Load()
+		a.spans.set(nil)
 		a.moved.Fire()
 		a.observer.halted(why)
 	}
@@ -188,6 +204,13 @@ func (a *applier) diverged(majority []string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.halt(stopReason{err: errDiverged, heals: true, majority: majority})
+}
+
+// suspend stops applying for a reason that no other node's state removes.
+func (a *applier) suspend(why error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.halt(stopReason{err: why})
 }
 
 // hold keeps entries until the node has healed. Beyond its limit it drops them,
@@ -256,6 +279,7 @@ func (a *applier) install(s *fsm.State) {
 
 func (a *applier) replace(s *fsm.State) {
 	a.machine.Replace(s)
+	a.spans.endAt(lastApplied(s))
 	a.changes.reset(s)
 	a.clock.applied(s.Time())
 	a.trail.Jumped(s.Index())
@@ -271,6 +295,10 @@ func (a *applier) restore(r io.Reader) error {
 	if err != nil {
 		return err
 	}
+	if err := a.observer.installing(s); err != nil {
+		return err
+	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.isCopy.Load() && a.stop.Load() == nil && a.machine.State().Index() > max(index, s.Index()) {
@@ -301,6 +329,8 @@ func notServing(err error) error {
 type raftFSM struct {
 	*applier
 	logs *logStore // nil where the log is only read
+	// beforeSnapshot is called before a snapshot is written, after which the log is shortened. It may be nil.
+	beforeSnapshot func()
 }
 
 var _ raft.BatchingFSM = raftFSM{}
@@ -332,18 +362,22 @@ func (f raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if f.isCopy.Load() {
 		return nil, errAheadOfLog
 	}
-	return raftSnapshot{s, f.trail}, nil
+	return raftSnapshot{s, f.trail, f.beforeSnapshot}, nil
 }
 
 // raftSnapshot writes an immutable state while later entries are applied.
 type raftSnapshot struct {
-	state *fsm.State
-	trail Trail
+	state  *fsm.State
+	trail  Trail
+	before func()
 }
 
 // Persist implements [raft.FSMSnapshot].
 func (s raftSnapshot) Persist(sink raft.SnapshotSink) error {
 	s.trail.Sync()
+	if s.before != nil {
+		s.before()
+	}
 	err := writePositioned(sink, s.state)
 	if err != nil {
 		return errors.Join(err, sink.Cancel())

@@ -59,6 +59,8 @@ func Open(cfg Config) (*Cluster, error) {
 	c.presence = newPresence(door)
 	founding := newFounding(p, c.consensus, c.peers, door, c.writes)
 	c.admission = newAdmission(p, c.consensus, c.peers, c.reads)
+	c.consensus.forks.rejoiner, c.consensus.forks.halt = c.admission, c.applier.suspend
+	p.saveUnproven = c.consensus.forks.saveUnproven
 	c.members = newMembers(p, c.consensus, c.peers, c.writes, c.keyring)
 	c.foreign = newForeignPeers(c.keyring)
 	mirror := &mirror{process: p, raft: c.consensus.withdrawal.raft, peers: c.peers, applier: c.applier, writeTime: c.consensus.writeTime}
@@ -81,7 +83,7 @@ func Open(cfg Config) (*Cluster, error) {
 		methodStatus: c.peers.serveStatus, methodDigest: healer.serveDigest, methodTransfer: c.leadership.serveTransfer,
 		methodPrepare: founding.servePrepare, methodBootstrap: founding.serveBootstrap, methodBye: c.presence.serveBye,
 		methodAdmit: c.members.serveAdmit, methodRemoved: c.members.serveRemoved, methodDepart: c.serveDepart,
-		methodTransferred: c.leadership.serveTransferred,
+		methodTransferred: c.leadership.serveTransferred, methodCompare: c.consensus.forks.serveCompare,
 	} {
 		c.Handle(method, h)
 	}

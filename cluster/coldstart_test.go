@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node/safeguard"
 )
 
@@ -31,8 +32,10 @@ func (f *fleet) copyDisk(n *node) (revert func()) {
 // reverted is a copy from before.
 func revertedFleet(t *testing.T, change func(f *fleet, good *node), opts ...option) (f *fleet, good, reverted, away *node) {
 	t.Helper()
-	f = running(t, 3, opts...)
+	f = running(t, 3, append(opts, closed)...)
 	good, reverted, away = f.leader(), f.followers()[0], f.followers()[1]
+	f.until("the cluster knows tokens", func() bool { return good.State().Level() == fsm.NewestLevel })
+	mustPropose(t, good.Cluster, fsm.CreateToken{Token: fsm.Token{Name: "ci", Role: "viewer", Hash: make([]byte, 32)}})
 	mustPut(t, good.Cluster, "shared")
 	f.allSee("shared")
 

@@ -81,6 +81,9 @@ type Config struct {
 	// a cloned or reverted disk. last is the log's last index. The log is given up only after the call has succeeded;
 	// an error stops the node. It may be nil.
 	OnOldLog func(last uint64) error
+	// OnLoss is called before the node gives up entries that were, or may have been, committed, because the leader
+	// lacks them. They are given up only after the call has succeeded. It may be called twice for one loss, and may be nil.
+	OnLoss func(Loss) error
 	// OnDropout is called on the leader when a follower responds again after a silence of several seconds, during which
 	// another follower kept responding. A restart is such a silence too; the follower's incarnation tells them apart.
 	// It must not block, and may be nil.

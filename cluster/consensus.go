@@ -20,6 +20,7 @@ type consensus struct {
 	*process
 	*raftState
 	files  *raftFiles
+	forks  *forkGuard
 	stream *raftStream
 	pacer  *pacer
 	trans  *raftTransport // nil until Raft starts
@@ -41,7 +42,8 @@ func newConsensus(p *process, state *raftState, peers *peers) *consensus {
 		caller: peers, transferring: make(chan struct{}, 1),
 	}
 	c.withdrawal = newWithdrawal(p, state, peers, c.leaderships)
-	c.files.withdrawal = c.withdrawal
+	c.forks = newForkGuard(p, state, c.files, peers)
+	c.files.withdrawal, c.files.forks = c.withdrawal, c.forks
 	c.pacer = &pacer{node: p, raft: state, arrived: c.arrived}
 	return c
 }
@@ -54,13 +56,16 @@ func (c *consensus) start(a *applier) error {
 		return errUnopened(c.cfg.DataDir, err)
 	}
 
-	c.trans = newRaftTransport(c.process, c.raftState, c.stream, c.pacer)
+	c.trans = newRaftTransport(c.process, c.raftState, c.stream, c.pacer, c.forks)
 	logs, snaps := c.files.logs, snapshotStore{c.files.Snapshots}
 	if c.self.role() == roleUnconfirmed && !c.cfg.Omit.Has(safeguard.ColdStartWait) {
 		c.trans.coldStart.hold()
 	}
+	if covered, _ := logs.covered(); covered > 0 { // Raft reports an error
+		c.replica.spans.set(c.self.identity().Spans)
+	}
 	committed := logs.recall() // before Raft appends anything
-	r, err := raft.NewRaft(c.config(), raftFSM{a, logs}, logs, stable, snaps, c.trans)
+	r, err := raft.NewRaft(c.config(), raftFSM{a, logs, c.saveSpans}, logs, stable, snaps, c.trans)
 	if err != nil {
 		return errors.Join(errUnusable(c.cfg.DataDir, err), c.trans.Close())
 	}
@@ -89,6 +94,13 @@ func (c *consensus) start(a *applier) error {
 		}
 	})
 	return nil
+}
+
+// saveSpans keeps the spans for the next start. Without them, the node only knows less about old entries.
+func (c *consensus) saveSpans() {
+	if err := c.self.save(func(id *identity) { id.Spans = c.replica.spans.get() }); err != nil && c.ctx.Err() == nil {
+		c.log.Warn("cannot write the identity file", "error", err)
+	}
 }
 
 // awaitVoters runs the wait after a cold start.
@@ -374,6 +386,10 @@ func (c *consensus) awaitDelivery(index uint64) bool {
 // announce tells this node's Raft that an entry of the leader's own term is committed. The
 // leader would send the same message itself a little later.
 func (c *consensus) announce(ctx context.Context, n notice) {
+	if !c.forks.trusts(leaderID{n.leader, n.term}) {
+		return
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timing.Heartbeat)
 	defer cancel()
 	// An error means that Raft is busy or stopping.

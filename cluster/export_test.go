@@ -227,6 +227,13 @@ func (c *Cluster) ReplaceNewest() error {
 	return c.consensus.files.logs.DeleteRange(c.position(), last)
 }
 
+// RefuseComparisons makes a node respond as one of release 0.5.0, which lacks the call.
+func (c *Cluster) RefuseComparisons() {
+	c.Handle(methodCompare, func(context.Context, []byte) ([]byte, error) {
+		return nil, fsm.Errorf(fsm.Unavailable, "method", methodCompare, "is not known")
+	})
+}
+
 // ClosePort ends the node's streams to others, while its gossip goes on.
 func (c *Cluster) ClosePort() { c.peers.port.Close() }
 
@@ -247,7 +254,8 @@ type onLost func(error)
 func (f onLost) lostPlace(err error)  { f(err) }
 func (onLost) diskFailed(error)       {}
 func (onLost) appended(time.Duration) {}
-func (onLost) replaces(_, _ uint64)   {}
+
+func (onLost) replaces(_, _ uint64, _ bool) error { return nil }
 
 // CachedBytes is the size of a logStore's cache.
 func CachedBytes(s raft.LogStore) int { return s.(*logStore).bytes }

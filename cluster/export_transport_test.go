@@ -35,7 +35,8 @@ func (f *Fake) RunRaft(t *testing.T, stable raft.StableStore) (_ *raft.Raft, _ r
 	stream := newRaftStream(f.p, &f.state, peer.New(peer.Config{}))
 	conf := raft.DefaultConfig()
 	conf.LocalID, conf.Logger = "n1", hclog.NewNullLogger()
-	own := newRaftTransport(f.p, &f.state, stream, &pacer{node: f.p, raft: &f.state, arrived: func() (uint64, <-chan struct{}) { return 0, nil }})
+	forks := newForkGuard(f.p, &f.state, &raftFiles{logs: newLogStore(raft.NewInmemStore(), nil, nil)}, f)
+	own := newRaftTransport(f.p, &f.state, stream, &pacer{node: f.p, raft: &f.state, arrived: func() (uint64, <-chan struct{}) { return 0, nil }}, forks)
 	r, err := raft.NewRaft(conf, &raft.MockFSM{}, raft.NewInmemStore(), stable, raft.NewDiscardSnapshotStore(), own)
 	if err != nil {
 		t.Fatal(err)

@@ -192,7 +192,7 @@ func (h *healer) heal(ctx context.Context, trusted []string) bool {
 		s, err := h.peers.fetchState(ctx, name)
 		if err != nil {
 			h.log.Warn("cannot fetch state from peer", "peer", name, "error", err)
-		} else if h.applier.heal(s) {
+		} else if h.mayReplace(s) && h.applier.heal(s) {
 			h.met.heals.Inc()
 			h.setAlarm("")
 			h.log.Info("resynced state from peer", "from", name, "index", s.Index())
@@ -201,6 +201,21 @@ func (h *healer) heal(ctx context.Context, trusted []string) bool {
 		}
 	}
 	return false
+}
+
+// mayReplace reports whether this node's state may be given up for another.
+func (h *healer) mayReplace(other *fsm.State) bool {
+	why := h.replica.stop.Load()
+	hasDiverged := why != nil && errors.Is(why.err, errDiverged)
+	return !hasDiverged || h.saveUnproven(other) == nil
+}
+
+// installing implements [applyObserver]. A snapshot in which a revoked token works again may be of another history.
+func (h *healer) installing(s *fsm.State) error {
+	if len(Loss{State: h.replica.State(), Current: s}.RevivedTokens()) == 0 {
+		return nil
+	}
+	return h.saveUnproven(s)
 }
 
 // restored implements [applyObserver].

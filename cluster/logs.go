@@ -63,8 +63,9 @@ type logObserver interface {
 	diskFailed(err error)
 	// lostPlace says that Raft has to be restarted: it and the store disagree about the log.
 	lostPlace(err error)
-	// replaces names the entries that Raft deletes to replace them.
-	replaces(from, to uint64)
+	// replaces names the entries that Raft deletes to replace them. isInSnapshot says that a snapshot
+	// covers the first. An error prevents the deletion.
+	replaces(from, to uint64, isInSnapshot bool) error
 }
 
 func newLogStore(store raft.LogStore, snaps raft.SnapshotStore, o logObserver) *logStore {
@@ -211,8 +212,10 @@ func (s *logStore) DeleteRange(from, to uint64) error {
 	if err != nil {
 		return err
 	}
-	if covered, err := s.covered(); err == nil && to >= last && from > covered {
-		s.observer.replaces(from, to)
+	if to >= last {
+		if err := s.announceCut(from, to); err != nil {
+			return err
+		}
 	}
 	s.mu.Lock()
 	s.reset()
@@ -233,6 +236,19 @@ func (s *logStore) DeleteRange(from, to uint64) error {
 		s.committed.Store(from - 1) // the replacements may be uncommitted
 	}
 	return nil
+}
+
+// announceCut tells the observer of a deletion that reaches the end of the log, unless it only shortens the log after a snapshot.
+func (s *logStore) announceCut(from, to uint64) error {
+	first, err := s.FirstIndex()
+	if err != nil {
+		return err
+	}
+	covered, err := s.covered()
+	if err != nil || (from <= first && to <= covered) {
+		return err
+	}
+	return s.observer.replaces(from, to, from <= covered)
 }
 
 // commit records that the log is committed up to an index.

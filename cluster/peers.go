@@ -35,6 +35,7 @@ const (
 	methodTerm      = "raft.term"
 	methodStatus    = "raft.status"
 	methodDigest    = "raft.digest"
+	methodCompare   = "raft.compare"
 	methodAdmit     = "raft.admit"
 	methodLeave     = "raft.leave"
 	methodDepart    = "raft.depart"

@@ -29,6 +29,8 @@ type process struct {
 	replica *replica
 
 	transferred transferredTerms
+	// saveUnproven is [forkGuard.saveUnproven].
+	saveUnproven func(current *fsm.State) error
 
 	ctx      context.Context
 	cancel   context.CancelFunc
@@ -68,6 +70,7 @@ func newProcess(cfg Config) (*process, error) {
 		return nil, err
 	}
 	p := &process{cfg: cfg, log: cfg.Logger.With("node", cfg.Name), met: newMetrics(), created: time.Now(), stopped: make(chan struct{})}
+	p.saveUnproven = func(*fsm.State) error { return nil }
 	if cfg.Network == nil {
 		p.cfg.Network = tcpNetwork{log: p.log}
 	}

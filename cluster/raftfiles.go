@@ -24,6 +24,7 @@ type raftFiles struct {
 	logs *logStore    // wraps Stores.Log once the role is chosen
 
 	withdrawal *withdrawal
+	forks      *forkGuard
 }
 
 func errUnusable(dir string, err error) error {
@@ -39,7 +40,7 @@ func (f *raftFiles) open() (err error) {
 			return fsm.Errorf(fsm.Unavailable, "data directory", f.cfg.DataDir, "contains an old Raft log that cannot be moved: %v", err).
 				WithHint("check that the directory is writable")
 		}
-		if err := f.self.save(func(id *identity) { id.SetAside, id.Abstains = false, false }); err != nil {
+		if err := f.self.save(func(id *identity) { id.SetAside, id.Abstains, id.Spans = false, false, nil }); err != nil {
 			return err
 		}
 	}
@@ -132,14 +133,7 @@ func (f *raftFiles) lostPlace(err error) {
 	f.fail(fmt.Errorf("%w: cannot write the Raft log while replacing entries: %v", ErrRestart, err))
 }
 
-// replaces implements [logObserver]. If Raft replaces entries that this node has applied, it
-// logs an error and restarts the node without their effects. That happens only when a majority
-// has lost committed entries.
-func (f *raftFiles) replaces(from, to uint64) {
-	if applied := f.replica.ownPosition(); from <= applied {
-		f.met.replaced.Inc()
-		f.log.Error("COMMITTED ENTRIES ARE BEING DELETED: the leader lacks entries that this node has applied; acknowledged writes may be lost",
-			"from", from, "to", to, "applied", applied)
-		f.fail(fmt.Errorf("%w: committed entries were replaced", ErrRestart))
-	}
+// replaces implements [logObserver].
+func (f *raftFiles) replaces(from, to uint64, isInSnapshot bool) error {
+	return f.forks.beforeReplacing(from, to, isInSnapshot)
 }

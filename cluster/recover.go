@@ -147,6 +147,7 @@ type nobody struct{}
 func (nobody) settle(*fsm.Outcome, []byte) {}
 func (nobody) halted(stopReason)           {}
 func (nobody) restored(uint64)             {}
+func (nobody) installing(*fsm.State) error { return nil }
 
 // nextConfiguration returns the Raft configuration with the new voters.
 func nextConfiguration(o RecoverOptions, old raft.Configuration, report *RecoverReport) (next raft.Configuration, err error) {

@@ -212,6 +212,10 @@ func (a *admission) watchProgress(ctx context.Context) {
 		if err != nil || p.Position <= last {
 			behind = 0
 		} else if behind++; behind == stuckChecks {
+			if a.saveUnproven(nil) != nil {
+				behind = 0
+				continue
+			}
 			a.log.Error("this node's log is not advancing although the leader is committing; discarding the log", "index", last, "leader", leader)
 			a.distrustLog(a.raft.status().last, p.Position)
 			return

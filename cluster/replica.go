@@ -30,6 +30,7 @@ type replica struct {
 	changes changeRing
 	recent  recentBatches
 	fresh   freshness
+	spans   termSpans
 	watch   stopwatch // of the running apply
 	// pos is the index up to which this node has applied. Unlike the state's
 	// index it also counts Raft's configuration entries.

@@ -315,6 +315,8 @@ type identity struct {
 	// SetAside says that the next start begins with an empty log, because a
 	// leader has taken the node's vote away.
 	SetAside bool `json:"setAside,omitempty"`
+	// Spans describe the entries up to the newest snapshot.
+	Spans []termSpan `json:"spans,omitempty"`
 	// Closed says that the node has had a cluster key. One that has lost its keys does
 	// not open its ports.
 	Closed bool `json:"closed,omitempty"`

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"strings"
 	"sync"
@@ -165,6 +166,7 @@ type raftTransport struct {
 	beat  chan raft.RPC
 	gate  gate
 	pacer *pacer
+	forks *forkGuard
 	// candidate is the last request for a pre-vote that this node has got.
 	candidate atomic.Pointer[raft.RequestPreVoteRequest]
 	coldStart coldStart
@@ -179,13 +181,13 @@ type raftTransport struct {
 }
 
 // newRaftTransport returns a transport over the given stream layer.
-func newRaftTransport(p *process, r raftView, stream *raftStream, pacer *pacer) *raftTransport {
+func newRaftTransport(p *process, r raftView, stream *raftStream, pacer *pacer, forks *forkGuard) *raftTransport {
 	t := &raftTransport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			ServerAddressProvider: p.dir, Stream: stream, Logger: &raftLogger{log: p.log}, Timeout: p.cfg.Timing.PeerTimeout,
 			MaxPool: maxIdleStreams, MsgpackUseNewTimeFormat: true,
 		}),
-		node: p, raft: r, pacer: pacer, inbox: make(chan raft.RPC), beat: make(chan raft.RPC, 1), done: make(chan struct{}),
+		node: p, raft: r, pacer: pacer, forks: forks, inbox: make(chan raft.RPC), beat: make(chan raft.RPC, 1), done: make(chan struct{}),
 	}
 	t.wg.Go(func() {
 		for {
@@ -195,10 +197,7 @@ func newRaftTransport(p *process, r raftView, stream *raftStream, pacer *pacer) 
 				if t.refuses(rpc) || (!mayVote && abstain(rpc)) {
 					continue
 				}
-				rpc = t.observe(rpc)
-				rpc.Command = hearNewcomer(rpc.Command, t.node.cfg.Name, t.isNewcomer)
-				rpc.Command = boundCommit(rpc.Command) // after observe, which learns from the true index how far behind this node is
-				t.deliver(rpc)
+				t.guard(rpc, t.receive)
 			case rpc := <-t.beat:
 				t.deliver(rpc)
 			case <-t.done:
@@ -207,6 +206,42 @@ func newRaftTransport(p *process, r raftView, stream *raftStream, pacer *pacer) 
 		}
 	})
 	return t
+}
+
+// guard passes a message on, at once or after the [forkGuard] has cleared it. Its stream waits for the response, so a
+// leader's messages stay in order.
+func (t *raftTransport) guard(rpc raft.RPC, pass func(raft.RPC)) {
+	if t.forks.passes(rpc.Command) {
+		pass(rpc)
+		return
+	}
+
+	isStarted := t.node.wg.Go(func() {
+		if err := t.forks.clear(t.node.ctx, rpc.Command); err != nil {
+			refuse(rpc, err)
+		} else {
+			pass(rpc)
+		}
+	})
+	if !isStarted {
+		refuse(rpc, errNotInRaft)
+	}
+}
+
+// refuse responds with an error in Raft's place. It reads a snapshot to its end, which would otherwise pass for the next message.
+func refuse(rpc raft.RPC, err error) {
+	if rpc.Reader != nil {
+		_, _ = io.Copy(io.Discard, rpc.Reader) // a broken stream ends by itself
+	}
+	rpc.Respond(nil, err)
+}
+
+// receive gives another node's message to Raft, as Raft has to see it.
+func (t *raftTransport) receive(rpc raft.RPC) {
+	rpc = t.observe(rpc)
+	rpc.Command = hearNewcomer(rpc.Command, t.node.cfg.Name, t.isNewcomer)
+	rpc.Command = boundCommit(rpc.Command) // after observe, which learns from the true index how far behind this node is
+	t.deliver(rpc)
 }
 
 // deliver gives a message to Raft's main loop, unless the transport closes first.
@@ -276,10 +311,16 @@ func (t *raftTransport) onHeartbeat(rpc raft.RPC) {
 		t.silence.note(string(req.ID), req.Term, time.Now())
 	}
 	if req.Term != now.term {
-		t.deliver(rpc)
+		t.guard(rpc, t.deliver)
 		return
 	}
 	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: header(t.node.cfg.Name), Term: now.term, LastLog: now.last, Success: true}, nil)
+	if leader, _ := senderOf(req); !t.forks.trusts(leader) {
+		t.forks.clearSoon(leader)
+		if t.node.replica.Halted() == nil { // with a leader, it would serve strong reads
+			return
+		}
+	}
 	select {
 	case t.beat <- raft.RPC{Command: req, RespChan: make(chan raft.RPCResponse, 1)}:
 	default: // the one that waits says the same
@@ -357,7 +398,7 @@ func (t *raftTransport) observe(rpc raft.RPC) raft.RPC {
 	}
 	answer, to := make(chan raft.RPCResponse, 1), rpc.RespChan
 	rpc.RespChan = answer
-	t.wg.Go(func() {
+	t.node.wg.Go(func() {
 		select {
 		case r := <-answer:
 			switch resp := r.Response.(type) {

@@ -1,0 +1,315 @@
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/safeguard"
+)
+
+// losses collects what the nodes of a fleet save.
+type losses struct {
+	mu     sync.Mutex
+	byNode map[string][]cluster.Loss
+	isFull atomic.Bool
+}
+
+func (l *losses) option(c *cluster.Config) {
+	name := c.Name
+	c.OnLoss = func(loss cluster.Loss) error {
+		if l.isFull.Load() {
+			return os.ErrPermission
+		}
+
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.byNode == nil {
+			l.byNode = map[string][]cluster.Loss{}
+		}
+		if !loss.IsRoutine {
+			l.byNode[name] = append(l.byNode[name], loss)
+		}
+		return nil
+	}
+}
+
+func (l *losses) of(n *node) []cluster.Loss {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.byNode[n.name])
+}
+
+// first returns the first loss of a node, which must have one.
+func (l *losses) first(t *testing.T, n *node) cluster.Loss {
+	t.Helper()
+	list := l.of(n)
+	if len(list) == 0 {
+		t.Fatalf("%s has saved nothing", n.name)
+	}
+	return list[0]
+}
+
+// none fails if one of the nodes has a loss.
+func (l *losses) none(t *testing.T, nodes ...*node) {
+	t.Helper()
+	for _, n := range nodes {
+		for _, loss := range l.of(n) {
+			t.Errorf("%s reports the loss of entries %d to %d: %v", n.name, loss.From, loss.To, changedNames(loss))
+		}
+	}
+}
+
+func changedNames(loss cluster.Loss) (names []string) {
+	for _, record := range loss.Records {
+		for _, row := range record.Rows {
+			names = append(names, row.Key)
+		}
+	}
+	return names
+}
+
+// converge restarts the nodes that ask for it, until all have one template and lack another.
+func (f *fleet) converge(has, lacks string) {
+	f.t.Helper()
+	f.eventually("all nodes have one history", func() (err error) {
+		for _, n := range f.nodes {
+			if errors.Is(n.Err(), cluster.ErrRestart) {
+				f.restarts(n)
+			}
+			if s := n.State(); !s.Templates.Has(has) || s.Templates.Has(lacks) || n.Halted() != nil {
+				err = fmt.Errorf("%s is at index %d: %s", n.name, s.Index(), n.Status().Problem)
+			}
+		}
+		return err
+	})
+}
+
+// goOnWithout starts two voters, and has them write once they no longer wait for the third.
+func (f *fleet) goOnWithout(reverted, away *node, writes int) {
+	f.t.Helper()
+	f.start(reverted, away)
+	putMany(f.t, away.Cluster, "new", writes)
+}
+
+// changeLeaders raises the term, without a write.
+func (f *fleet) changeLeaders(times int) {
+	for range times {
+		from := f.leader()
+		f.transferTo(f.followers()[0].name, func() *node { return from })
+	}
+}
+
+func shortLog(c *cluster.Config) {
+	c.Timing.SnapshotInterval, c.Timing.SnapshotThreshold, c.Timing.TrailingLogs = 100*time.Millisecond, 20, 5
+}
+
+func TestLateVoterSavesWhatItGivesUp(t *testing.T) {
+	for name, c := range map[string]struct {
+		// The elections and the writes in the history that is lost, and the writes in the other one.
+		elections, lost, kept int
+		isShort               bool
+	}{
+		"the leader has a higher term":             {elections: 0, lost: 3, kept: 1},
+		"both histories use one term":              {elections: 1, lost: 3, kept: 10},
+		"the late voter has the higher term":       {elections: 4, lost: 3, kept: 1},
+		"the leader sends a snapshot":              {elections: 0, lost: 3, kept: 60, isShort: true},
+		"the snapshot has the late voter's term":   {elections: 1, lost: 3, kept: 60, isShort: true},
+		"the late voter's snapshot is beyond it":   {elections: 0, lost: 60, kept: 1, isShort: true},
+		"both have shortened their logs meanwhile": {elections: 1, lost: 60, kept: 120, isShort: true},
+	} {
+		runVirtual(t, name, func(t *testing.T) {
+			var saved losses
+			opts := []option{saved.option, neverOld}
+			if c.isShort {
+				opts = append(opts, shortLog)
+			}
+			f, good, reverted, away := revertedFleet(t, func(f *fleet, good *node) {
+				f.changeLeaders(c.elections)
+				mustPropose(t, good.Cluster, fsm.DeleteToken{Token: "ci"})
+				putMany(t, good.Cluster, "lost", c.lost)
+				<-time.After(time.Second)
+			}, opts...)
+
+			f.goOnWithout(reverted, away, c.kept)
+			<-time.After(time.Second)
+			f.start(good)
+			f.converge("new0", "lost0")
+			f.votes(good)
+			same(t, f)
+
+			saved.none(t, reverted, away)
+			loss := saved.first(t, good)
+			names := append(changedNames(loss), loss.RevivedTokens()...)
+			if !loss.IsCommitted || !slices.Contains(names, "ci") || slices.Contains(names, "shared") {
+				t.Errorf("the loss is committed: %t, and names %v", loss.IsCommitted, names)
+			}
+			if last := fmt.Sprint("lost", c.lost-1); !loss.State.Templates.Has(last) {
+				t.Errorf("the saved state lacks %s", last)
+			}
+			if loss.IsPartial != (c.lost > 20) {
+				t.Errorf("the list of changes is partial: %t", loss.IsPartial)
+			}
+		})
+	}
+}
+
+func TestWithoutTheComparisonALossIsSilent(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		var saved losses
+		f, good, reverted, away := revertedFleet(t, putLater, saved.option, func(c *cluster.Config) { c.Omit = safeguard.SaveLostLog })
+		f.goOnWithout(reverted, away, 1)
+		f.start(good)
+		f.converge("new0", "later")
+		saved.none(t, good)
+	})
+}
+
+// The log cannot prove that its last entry was committed.
+func TestLostLastEntryIsSavedAsUncertain(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		var saved losses
+		f, good, reverted, away := revertedFleet(t, putLater, saved.option)
+		f.goOnWithout(reverted, away, 1)
+		f.start(good)
+		f.converge("new0", "later")
+
+		if loss := saved.first(t, good); loss.IsCommitted || !slices.Equal(changedNames(loss), []string{"later"}) {
+			t.Errorf("the loss is committed: %t, and names %v", loss.IsCommitted, changedNames(loss))
+		}
+	})
+}
+
+func putTwo(f *fleet, good *node) { putMany(f.t, good.Cluster, "lost", 2) }
+
+func TestNothingIsGivenUpUntilItIsSaved(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		var saved losses
+		f, good, reverted, away := revertedFleet(t, putTwo, saved.option)
+		f.goOnWithout(reverted, away, 1)
+
+		saved.isFull.Store(true)
+		f.start(good)
+		<-time.After(30 * time.Second)
+		if good.Err() != nil || !good.State().Templates.Has("lost0") || good.Confirmed() {
+			t.Fatalf("the node has gone on without saving: %v", good.Err())
+		}
+
+		saved.isFull.Store(false)
+		f.converge("new0", "lost0")
+		saved.first(t, good)
+	})
+}
+
+// The late voter returns while the others have no leader, and wins with its higher term. Neither can be admitted without the other.
+func TestTwoVotersCanLoseToALateOne(t *testing.T) {
+	for name, opts := range map[string][]option{"in their logs": nil, "in their snapshots": {shortLog}} {
+		runVirtual(t, name, func(t *testing.T) {
+			var saved losses
+			f, good, reverted, away := revertedFleet(t, func(f *fleet, good *node) {
+				f.changeLeaders(4)
+				putTwo(f, good)
+			}, append(opts, saved.option)...)
+			f.goOnWithout(reverted, away, 30)
+			<-time.After(time.Second)
+			f.killAll()
+
+			f.start(f.nodes...)
+			f.converge("lost1", "new0")
+			saved.none(t, good)
+			for _, n := range []*node{reverted, away} {
+				if loss := saved.first(t, n); !loss.IsCommitted || !loss.State.Templates.Has("new29") {
+					t.Errorf("%s has not saved its last write as committed", n.name)
+				}
+			}
+		})
+	}
+}
+
+func TestLeaderThatCannotCompare(t *testing.T) {
+	for name, c := range map[string]struct {
+		elections, lost, kept int
+		opts                  []option
+	}{
+		"it replaces entries":           {0, 3, 1, nil},
+		"it sends a snapshot":           {0, 3, 60, []option{shortLog}},
+		"it has used the same term":     {1, 3, 10, nil},
+		"the fork is inside a snapshot": {0, 60, 100, []option{shortLog, func(c *cluster.Config) { c.Timing.TrailingLogs = 1000 }}},
+	} {
+		runVirtual(t, name, func(t *testing.T) {
+			var saved losses
+			f, good, reverted, away := revertedFleet(t, func(f *fleet, good *node) {
+				f.changeLeaders(c.elections)
+				mustPropose(t, good.Cluster, fsm.DeleteToken{Token: "ci"})
+				putMany(t, good.Cluster, "lost", c.lost)
+				<-time.After(time.Second)
+			}, append(c.opts, saved.option)...)
+
+			for _, n := range []*node{reverted, away} {
+				n.opened = (*cluster.Cluster).RefuseComparisons
+			}
+			f.goOnWithout(reverted, away, c.kept)
+			<-time.After(time.Second)
+			f.start(good)
+			f.converge("new0", "lost0")
+
+			loss := saved.first(t, good)
+			if names := append(changedNames(loss), loss.RevivedTokens()...); !slices.Contains(names, "ci") {
+				t.Errorf("the loss names %v", names)
+			}
+		})
+	}
+}
+
+func TestOrdinaryFaultsLoseNothing(t *testing.T) {
+	// strand leaves a write in the leader's log alone.
+	strand := func(f *fleet) (leader *node, others []*node) {
+		leader, others = f.leader(), f.followers()
+		for _, n := range others {
+			f.kill(n)
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
+		defer cancel()
+		if _, err := leader.Propose(ctx, put("stranded")); err == nil {
+			f.t.Fatal("a write was committed without a quorum")
+		}
+		return leader, others
+	}
+
+	for name, fault := range map[string]func(*fleet){
+		"a power cut": func(f *fleet) {
+			strand(f)
+			f.killAll()
+			f.start(f.nodes...)
+		},
+		"a voter returns after the log was shortened, and all have restarted": func(f *fleet) {
+			late, others := f.nodes[0], f.nodes[1:]
+			f.kill(late)
+			putMany(f.t, others[0].Cluster, "more", 60)
+			<-time.After(time.Second)
+			f.killAll()
+			f.goOnWithout(others[0], others[1], 1)
+			f.start(late)
+		},
+	} {
+		runVirtual(t, name, func(t *testing.T) {
+			var saved losses
+			f := running(t, 3, saved.option, shortLog)
+			putMany(t, f.leader().Cluster, "old", 30)
+			f.allSee("old29")
+
+			fault(f)
+			mustPut(t, f.nodes[0].Cluster, "after")
+			f.allSee("after")
+			saved.none(t, f.nodes...)
+		})
+	}
+}
