@@ -298,6 +298,11 @@ func (c *Client) LeaveNode(ctx context.Context, name string, opts ...Option) err
 	return c.act(ctx, http.MethodPost, path("nodes", name, "leave"), nil, opts)
 }
 
+// AcknowledgeLoss ends the findings changes_lost and changes_in_doubt of a node. The files that it has saved stay.
+func (c *Client) AcknowledgeLoss(ctx context.Context, node string, opts ...Option) (*Done, error) {
+	return send[Done](ctx, c, http.MethodPost, path("nodes", node, "acknowledge"), nil, opts)
+}
+
 // Cluster reads the cluster's status as the answering node sees it.
 func (c *Client) Cluster(ctx context.Context, opts ...Option) (*ClusterStatus, error) {
 	return get[ClusterStatus](ctx, c, path("cluster"), opts)

@@ -35,6 +35,7 @@ func withAllParts(t *testing.T, disks *httpapitest.Disks) func(*httpapi.Config) 
 		c.Notifiers = silentNotifiers{}
 		c.Fleet = fakeFleet{}
 		c.NodeMetrics = func(context.Context, string) ([]byte, error) { return []byte("up 1\n"), nil }
+		c.AcknowledgeLoss = func(context.Context, string) (int, error) { return 1, nil }
 		c.Served = servedByTwo{}
 		c.Heartbeats = &httpapitest.Hearts{}
 		c.AskToLeave = func(context.Context, string) error { return nil }

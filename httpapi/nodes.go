@@ -31,6 +31,8 @@ func nodeRoutes() []*route {
 			access: Operator, read: true, answer: client.DrainStatus{}, handle: getDrainStatus},
 		{id: "undrain-node", method: http.MethodPost, path: one + "/undrain", tag: tag, summary: "Allow instances to be placed on a node again",
 			access: Operator, write: true, body: client.DrainRequest{}, bodyOptional: true, answer: fsm.Node{}, target: nodeTarget, etag: etagOfRow, handle: drainNode(false)},
+		{id: "acknowledge-loss", noted: true, method: http.MethodPost, path: one + "/acknowledge", tag: tag, summary: "Acknowledge the lost changes that a node reports",
+			access: Admin, write: true, answer: client.Done{}, target: nodeTarget, handle: acknowledgeLoss},
 		{id: "leave-node", noted: true, method: http.MethodPost, path: one + "/leave", tag: tag, summary: "Make a running node leave the cluster",
 			access: Admin, write: true, timeout: leaveTimeout, answer: client.Done{}, target: nodeTarget, handle: leaveNode},
 		{id: "remove-node", noted: true, method: http.MethodDelete, path: one, tag: tag, summary: "Remove a node that is permanently gone",
@@ -65,6 +67,25 @@ func drainNode(drain bool) func(*call) error {
 		name := c.param("node")
 		return save(c, fsm.DrainNode{Node: name, Drain: drain, Reason: req.Reason}, nodes, name)
 	}
+}
+
+func acknowledgeLoss(c *call) error {
+	_, n, err := stateWith(c, c.node)
+	if err != nil {
+		return err
+	}
+	if c.s.cfg.AcknowledgeLoss == nil {
+		return unavailable("does not keep lost changes")
+	}
+
+	count, err := c.s.cfg.AcknowledgeLoss(c.ctx, n.Name)
+	if err != nil {
+		return err
+	}
+	if count == 0 {
+		return c.json(http.StatusOK, client.Done{Message: fmt.Sprintf("node %s reports no lost changes", n.Name)})
+	}
+	return c.json(http.StatusOK, client.Done{Message: fmt.Sprintf("acknowledged the lost changes of node %s; their files stay in log.set-aside in its data directory", n.Name)})
 }
 
 func leaveNode(c *call) error {

@@ -135,6 +135,7 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 	a := newAPI(t, withHistory(t), func(c *httpapi.Config) {
 		c.Fleet, c.Notifiers = fakeFleet{}, anyURL{}
 		c.NodeMetrics = func(context.Context, string) ([]byte, error) { return []byte("up 1\n"), nil }
+		c.AcknowledgeLoss = func(context.Context, string) (int, error) { return 1, nil }
 	})
 	want[any](t, a.do("POST", "/v1/groups/web/history", "t_seconds,cpu\n0,1\n60,2", "Content-Type: text/csv"), 200)
 	routeSession(t, a, "shared")

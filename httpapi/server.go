@@ -89,6 +89,9 @@ type Config struct {
 	History History
 	// AskToLeave has another node leave the cluster; nil lets only this node leave.
 	AskToLeave func(ctx context.Context, node string) error
+	// AcknowledgeLoss has a node stop reporting the changes that it has given up, and returns how many losses that
+	// ends; nil refuses it as unavailable.
+	AcknowledgeLoss func(ctx context.Context, node string) (int, error)
 	// Inviter lets machines join the cluster; nil refuses it as unavailable.
 	Inviter Inviter
 	// Jobs computes over that data; nil refuses it as unavailable.

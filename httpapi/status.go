@@ -33,6 +33,7 @@ func getStatus(c *call) error {
 	evidence := c.s.evidence(c.ctx)
 	result := diagnosis.Diagnose(diagnosis.Input{
 		Node: c.s.cfg.Node, State: s, Now: c.s.cfg.Cluster.Now(), Age: c.stale, Cluster: cluster, Evidence: evidence,
+		IsForAdmin: Access(c.caller.Role).allows(Admin),
 	})
 
 	v := &overview{

@@ -180,6 +180,15 @@ tests:
       - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineStatusProblem"})', eval_time: 1h, exp_samples: [{value: 1}]}
   - interval: 1m
     input_series:
+      - {series: 'paceline_status_finding{severity="problem",code="changes_lost",name="n1"}', values: _x31 1x30}
+      - {series: 'paceline_status_finding{severity="warning",code="changes_in_doubt",name="n2"}', values: _x31 1x30}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineChangesLost"})', eval_time: 1h, exp_samples: [{value: 2}]}
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineStatusProblem"})', eval_time: 1h, exp_samples: []}
+  - interval: 1m
+    input_series:
       - {series: 'paceline_status_finding{severity="warning",code="group_in_maintenance",name="web"}', values: 1x61}
       - {series: 'paceline_status_finding{severity="warning",code="certificate_expiring",name="shop.example.com",instance="n1"}', values: _x31 1x30}
       - {series: 'paceline_status_finding{severity="warning",code="certificate_expiring",name="shop.example.com",instance="n2"}', values: _x31 1x30}

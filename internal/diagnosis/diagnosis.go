@@ -21,6 +21,8 @@ type Input struct {
 	// Age is how old the state is.
 	Age     time.Duration
 	Cluster client.ClusterStatus
+	// IsForAdmin lets messages name what only admins may list.
+	IsForAdmin bool
 	Evidence
 }
 

@@ -37,6 +37,8 @@ type Report struct {
 	RefusingLogins []string `json:"refusingLogins,omitempty"`
 	// Instability is what the node has counted of faults that come and go.
 	Instability Instability `json:"instability,omitzero"`
+	// Losses are the changes that the node has given up, until an admin acknowledges them.
+	Losses []Loss `json:"losses,omitempty"`
 }
 
 // IsRecent reports whether a report still describes its node at a cluster time.

@@ -31,6 +31,8 @@ var rules = []Rule{
 	{"command_quarantined", problem, client.ProblemQuarantined, commandQuarantined},
 	{"stale_state", problem, client.ProblemOldAnswer, staleState},
 
+	{changesLost, problem, client.ProblemNode, changesGivenUp},
+	{changesInDoubt, warning, client.ProblemNode, changesGivenUp},
 	{string(PeerPortBlocked), problem, client.ProblemNode, linkBroken},
 	{string(LargePacketsLost), problem, client.ProblemNode, linkBroken},
 	{string(InstancePortBlocked), problem, client.ProblemNode, linkBroken},

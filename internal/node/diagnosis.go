@@ -90,7 +90,7 @@ func (n *Node) ownReport() diagnosis.Report {
 		Samples: n.remote.traffic.Samples(), Conditions: n.conditions(), Users: n.diagnostics.users,
 		Machine: n.machine(), Clock: n.wallClock(), Links: n.brokenLinks(), Shedding: n.shedding(),
 		KeysFailingFor: n.keysFailingFor(), CrowdedPorts: n.crowdedPorts(), FullPools: n.fullPools(), RefusingLogins: n.refusingLogins(),
-		Instability: n.reportInstability(),
+		Instability: n.reportInstability(), Losses: n.reportLosses(),
 	}
 }
 
@@ -185,7 +185,7 @@ func (n *Node) diagnose(ctx context.Context) diagnosis.Result {
 	evidence := n.evidence(ctx) // first, because it may wait
 
 	in := n.diagnosisInput()
-	in.Evidence = evidence
+	in.Evidence, in.IsForAdmin = evidence, true
 	return diagnosis.Diagnose(in)
 }
 

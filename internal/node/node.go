@@ -27,6 +27,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/credentials"
 	"github.com/pacelinehq/paceline/internal/node/hostnames"
+	"github.com/pacelinehq/paceline/internal/node/lostlog"
 	"github.com/pacelinehq/paceline/internal/node/oldproxy"
 	"github.com/pacelinehq/paceline/internal/node/portstream"
 	"github.com/pacelinehq/paceline/internal/node/remote"
@@ -77,6 +78,9 @@ type Environment struct {
 	// AuditDir is where the audit trail is kept; with a Storage of its own a node has none
 	// unless this is set.
 	AuditDir string
+	// LostLogDir is where entries that the leader lacks are saved, instead of in the data directory. With a Storage of its
+	// own a node saves and reports none unless this is set.
+	LostLogDir string
 	// VolumeDir is where volumes are kept instead of in the data directory.
 	VolumeDir string
 	// Keys take the place of those in the data directory.
@@ -130,6 +134,7 @@ type Node struct {
 	monitor     *conditions.Monitor
 	trail       *audit.Trail     // nil without a directory
 	accessLog   *accesslog.Store // nil without a directory or a proxy
+	lostLogs    *lostlog.Dir
 	remote      remotes
 	// reconciler is asked which instances it spares.
 	reconciler *scaling.Reconciler
@@ -208,7 +213,7 @@ func New(cfg config.Config, env Environment) (n *Node, err error) {
 		n.cfg.APIAddr = n.listen.Addr().String()
 	}
 	for _, build := range []func() error{
-		n.newCluster, n.newRemotes, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newInternalPorts, n.newDNS, n.newRedis,
+		n.openLostLogs, n.newCluster, n.newRemotes, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newInternalPorts, n.newDNS, n.newRedis,
 		n.listenAdded, n.newVolumes, n.newMover, n.newVolumeFiles, n.newLoops, n.newMonitor, n.serveRemotes, n.newBackups, n.newDiagnostics, n.newNotifications, n.newACME, n.newCron, n.newBackupSchedules, n.newNodePools, n.newAPI,
 	} {
 		if err := build(); err != nil {
@@ -261,7 +266,7 @@ func (n *Node) newCluster() (err error) {
 		NonVoter: n.cfg.NonVoter, MaxVoters: n.cfg.MaxVoters, DeadVoterGrace: n.cfg.DeadNodeGrace, HoldFeatureLevel: n.heldLevel(), Keys: keys,
 		Timing: timing, LogStore: n.cfg.LogStore, OnOldLog: n.holdVolumes, DiskRestartDelay: n.env.diskRestartDelay,
 		Logger: n.base, Metrics: n.reg, Network: n.env.Network, Storage: n.env.Storage, Clock: n.env.Clock,
-		OnDropout: n.diagnostics.instability.noteDropout, Omit: n.env.Omit,
+		OnDropout: n.diagnostics.instability.noteDropout, OnLoss: n.saveLoss, Omit: n.env.Omit,
 	}
 	if n.trail != nil {
 		cfg.Trail = n.trail
@@ -376,15 +381,16 @@ func (n *Node) newAPI() (err error) {
 		Ready: n.ready, Metrics: n, Logs: n.remote.logs, Traffic: n.remote.traffic, Heartbeats: n.remote.heartbeats, Sessions: n.sessions,
 		Keys: n.Keys(), Jobs: n.Jobs(), Inviter: credentials.Inviter{Cluster: n.cluster, Config: &n.cfg}, Secrets: n.cluster, Registerer: n.reg, Gatherer: n.reg,
 		TokenFile: n.cfg.TokenFile, OwnToken: n.localToken, Open: n.access.IsOpen, Authority: authority,
-		Secure:      n.access.SecureHTTP,
-		AccessLogs:  n.remote.accessLogs,
-		Consoles:    n.remote.consoles,
-		Notifiers:   n.newSender(),
-		Served:      n.remote.certificates,
-		Volumes:     n.remote.volumes,
-		NodeMetrics: n.remote.metrics.Of,
-		AskToLeave:  n.cluster.AskToLeave,
-		AllowHosts:  n.cfg.AllowHosts, AllowEnv: n.cfg.Allows().Environment, Images: n.remote.images, Fleet: fleet{n.cluster, n.remote.checks}, Logger: n.log,
+		Secure:          n.access.SecureHTTP,
+		AccessLogs:      n.remote.accessLogs,
+		Consoles:        n.remote.consoles,
+		Notifiers:       n.newSender(),
+		Served:          n.remote.certificates,
+		Volumes:         n.remote.volumes,
+		NodeMetrics:     n.remote.metrics.Of,
+		AskToLeave:      n.cluster.AskToLeave,
+		AcknowledgeLoss: n.remote.losses.Acknowledge,
+		AllowHosts:      n.cfg.AllowHosts, AllowEnv: n.cfg.Allows().Environment, Images: n.remote.images, Fleet: fleet{n.cluster, n.remote.checks}, Logger: n.log,
 	}
 	if n.trail != nil {
 		cfg.Audit = n.trail

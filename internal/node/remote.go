@@ -22,6 +22,7 @@ type remotes struct {
 	images       *remote.Images
 	inFlight     *remote.InFlight
 	logs         *remote.Logs
+	losses       *remote.Losses
 	output       *remote.Output
 	ports        *remote.Ports
 	redis        *remote.RedisAddresses
@@ -45,6 +46,7 @@ func (n *Node) newRemotes() error {
 	r.checks = remote.NewChecks(n.cluster)
 	r.images = remote.NewImages(n.cluster)
 	r.inFlight = remote.NewInFlight(n.cluster)
+	r.losses = remote.NewLosses(n.cluster)
 	r.metrics = remote.NewMetrics(n.cluster)
 	r.ports = remote.NewPorts(n.cluster)
 	r.redis = remote.NewRedisAddresses(n.cfg.Name, n.cluster, n.ownRedisAddress)
@@ -90,6 +92,7 @@ func (n *Node) serveRemotes() error {
 	r.heartbeats.Serve()
 	r.inFlight.Serve(dataPlane)
 	r.logs.Serve()
+	r.losses.Serve(n.lostLogs.Acknowledge)
 	r.metrics.Serve(n.reg)
 	r.output.Serve(n.agent)
 	r.ports.Serve(&n.cfg, n.portOpener())

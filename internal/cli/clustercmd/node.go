@@ -53,6 +53,7 @@ func nodeView(out *output.Printer, showsListeners bool) output.View[fsm.Node] {
 // NodeCommand makes `paceline node`.
 func NodeCommand(env *command.Env) *cobra.Command {
 	return command.Noun("node", "Manage the cluster's nodes", nodeList(env), nodeGet(env), nodeDrain(env), nodeUndrain(env), nodeRemove(env), nodeLeave(env),
+		nodeAcknowledge(env),
 		nodeInvite(env), nodeInvitations(env), env.Complete(nodeUninvite(env), command.ListedNames((*client.Client).ListInvitations, invitationView(env.Out).Name)))
 }
 
@@ -160,6 +161,21 @@ func nodeLeave(env *command.Env) *cobra.Command {
 	cmd.Long = `Make a running node leave the cluster. It stops its instances and exits with 0. Run this on any node,
 or wherever you are logged in. Drain the node first: it cannot leave while keyspaces need its shards.
 If it holds a volume, move that first with "paceline volume move".`
+	return env.Complete(cmd, command.NodeNames)
+}
+
+func nodeAcknowledge(env *command.Env) *cobra.Command {
+	cmd := env.Verb("acknowledge NAME", "Acknowledge the lost changes that a node reports", "paceline node acknowledge n2", command.Exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			done, err := c.AcknowledgeLoss(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			return env.Out.Say("%s", done.Message)
+		})
+	cmd.Long = `End the findings changes_lost and changes_in_doubt of a node. After a voter's disk was reverted, a node
+may have had changes that the cluster lacks, and "paceline status" lists them. First repeat those that you need,
+above all revocations: this command restores nothing. The saved files stay in log.set-aside in the node's data directory.`
 	return env.Complete(cmd, command.NodeNames)
 }
 

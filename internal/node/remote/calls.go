@@ -94,6 +94,8 @@ var (
 	callConditions = call[uint64, conditions.Report]{name: "conditions"}
 	// callReport returns a node's report for a diagnosis.
 	callReport = call[reportRequest, diagnosis.Report]{name: "diagnosis-report"}
+	// callAcknowledge has a node stop reporting the changes that it has given up, and returns how many losses that ends.
+	callAcknowledge = call[none, int]{name: "acknowledge-losses", timeout: 5 * time.Second}
 	// callMetrics returns a node's metrics in Prometheus's text format.
 	callMetrics = call[none, []byte]{name: "metrics", timeout: 5 * time.Second}
 	// callVolumes lists the directories of volumes on a node's disk.

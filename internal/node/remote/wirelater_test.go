@@ -33,6 +33,7 @@ func newLaterWire() *wire {
 	remote.NewSamples(w).ServeDemand(nil)
 	remote.NewImages(w).ServeHealthChecks(func(context.Context, string, string) (bool, error) { return true, nil })
 	remote.NewInstancePorts("n1", w, nil).Serve()
+	remote.NewLosses(w).Serve(func() (int, error) { return 2, nil })
 	remote.NewMetrics(w).Serve(registry)
 	remote.NewReports("n2", w, func() diagnosis.Report { return diagnosis.Report{Clock: noon} }, time.Now).Serve()
 	remote.NewUsage(w).Serve(local{})
@@ -49,6 +50,7 @@ func TestWireFormatOfLaterCalls(t *testing.T) {
 	_, _ = remote.NewMetrics(w).Of(ctx, "n2")
 	remote.NewUsage(w).Of(ctx, []string{"n2"})
 	_ = remote.NewVolumes(w).Sync(ctx, &fsm.Node{Name: "n2", Incarnation: 1}, "db", "load-1")
+	_, _ = remote.NewLosses(w).Acknowledge(ctx, "n2")
 	// The clients of these two are loops, which have tests of their own.
 	_, _ = w.Call(ctx, "n2", "connect", []byte("web-1"))
 	_, _ = w.Call(ctx, "n2", "diagnosis-report", []byte(`{"after":1,"last":2}`))
@@ -59,6 +61,7 @@ func TestWireFormatOfLaterCalls(t *testing.T) {
 		"metrics  -> # HELP up Up.\n# TYPE up gauge\nup 0\n",
 		`instance-usage  -> {"web-1":{"cpu":0.5,"memoryBytes":7}}`,
 		`sync-volumes {"group":"db","loadId":"load-1","incarnation":1} -> null`,
+		"acknowledge-losses  -> 2",
 		`connect web-1 -> false`,
 		`diagnosis-report {"after":1,"last":2} -> {"clock":"2030-01-01T12:00:00Z"}`,
 	}

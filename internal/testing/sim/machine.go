@@ -163,7 +163,7 @@ func (m *machine) start(ctx context.Context) {
 	env := node.Environment{
 		Network: m.w.net.Host(ip), Storage: m.disk, OpenStore: m.disk.OpenStore, Drivers: []driver.Driver{&crashableDriver{Driver: m.driver, m: m, epoch: epoch}},
 		AuditDir: filepath.Join(m.w.dir, m.name), NoAPI: true, Clock: m.clock, Timing: timing, Wrap: m.wrap, WrapStore: m.wrapStore, Keys: m.secrets,
-		ProbeDisk: m.disk.Probe, VolumeDir: m.volumeDir(), Witness: m, Activity: m.activity,
+		ProbeDisk: m.disk.Probe, VolumeDir: m.volumeDir(), LostLogDir: filepath.Join(m.w.dir, m.name+".lost"), Witness: m, Activity: m.activity,
 	}
 	if m.w.customize != nil {
 		m.w.customize(m, &cfg, &env)
