@@ -55,7 +55,7 @@ type LogQuery struct {
 	Tail int
 	// Offset is where to go on, in bytes; below 0 for none.
 	Offset int64
-	// Wait is how long to wait for output when there is none at Offset yet.
+	// Wait is how long the source may wait for output when there is none at Offset yet.
 	Wait time.Duration
 	// Since leaves out what is known to be older.
 	Since time.Time `json:",omitzero"`

@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -12,8 +13,9 @@ import (
 
 const (
 	logPoll = 100 * time.Millisecond
-	// remoteLogWait is how long another node waits for output. A call that takes longer counts as failed.
-	remoteLogWait = 500 * time.Millisecond
+	// maxLogCalls bounds the calls for logs to one node. A node serves 256 calls of another at a time, and requests for
+	// keys and the reports of a status must not queue behind a client's followers.
+	maxLogCalls = 64
 )
 
 type logsRequest struct {
@@ -31,11 +33,15 @@ type Logs struct {
 	node    string
 	cluster Cluster
 	agent   LogReader
+
+	mu sync.Mutex
+	// running has one element for each call under way, by node.
+	running map[string]chan struct{}
 }
 
 // NewLogs returns the client of a node.
 func NewLogs(node string, c Cluster, agent LogReader) *Logs {
-	return &Logs{node: node, cluster: c, agent: agent}
+	return &Logs{node: node, cluster: c, agent: agent, running: map[string]chan struct{}{}}
 }
 
 // Serve responds with the logs of this node's instances.
@@ -56,8 +62,8 @@ func (l *Logs) Logs(ctx context.Context, instance string, q httpapi.LogQuery) (c
 		return l.localLogs(ctx, instance, q)
 	}
 
-	q.Wait = min(q.Wait, remoteLogWait)
-	chunk, err = callLogs.ask(ctx, l.cluster, i.Node, logsRequest{Instance: instance, Query: q})
+	q.Wait = 0 // a call that waited would keep its place; followers ask again
+	chunk, err = l.ask(ctx, i.Node, logsRequest{Instance: instance, Query: q})
 	if fsm.KindOf(err) == fsm.NotFound { // it never started, or its log is gone
 		return chunk, err
 	}
@@ -65,6 +71,29 @@ func (l *Logs) Logs(ctx context.Context, instance string, q httpapi.LogQuery) (c
 		return chunk, fsm.Errorf(fsm.Unavailable, "instance", instance, "cannot fetch logs from node %s: %v", i.Node, err)
 	}
 	return chunk, nil
+}
+
+// ask calls a node as soon as fewer than maxLogCalls to it are under way.
+func (l *Logs) ask(ctx context.Context, node string, req logsRequest) (httpapi.LogChunk, error) {
+	running := l.runningAt(node)
+	select {
+	case running <- struct{}{}:
+	case <-ctx.Done():
+		return httpapi.LogChunk{}, ctx.Err()
+	}
+	defer func() { <-running }()
+
+	return callLogs.ask(ctx, l.cluster, node, req)
+}
+
+func (l *Logs) runningAt(node string) chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if l.running[node] == nil {
+		l.running[node] = make(chan struct{}, maxLogCalls)
+	}
+	return l.running[node]
 }
 
 // localLogs reads the log of an instance of this node, and waits up to q.Wait for output.
