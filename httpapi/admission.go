@@ -44,16 +44,22 @@ func errAtLimit(node string, u fairlimit.Usage) error {
 // holdConn protects the request's connection from eviction, and charges it to the caller. If the caller has too many,
 // the connection closes after the response.
 func (c *call) holdConn() error {
-	release := c.conn().Hold()
-	if c.conn().Claim(c.holder) {
+	if release, isGranted := c.conn().Hold(c.holder); isGranted {
 		c.releaseConn = release
 		return nil
 	}
 
-	release()
 	c.gin.Writer.Header().Set("Connection", "close")
 	c.isTurnedAway = true
 	return errAtLimit(c.s.cfg.Node, c.s.conns.Claims())
+}
+
+// closeIfCharged closes a connection after a 401 if it is still charged to a token. Otherwise, a client that retries
+// would keep the API full after its token was revoked.
+func (c *call) closeIfCharged() {
+	if c.conn().WasAuthenticated() {
+		c.gin.Writer.Header().Set("Connection", "close")
+	}
 }
 
 var holderSeed = maphash.MakeSeed()

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"strings"
 	"testing"
 
@@ -129,6 +130,52 @@ func TestOneTokenCannotTakeAllConnections(t *testing.T) {
 			}
 		})
 	}
+}
+
+// floodedAPI has a viewer's token from a file on all its connections, and a function that replaces the file.
+func floodedAPI(t *testing.T) (dial func() *line, flood []*line, reload func(tokens string)) {
+	file := tokenFile(t, "viewer:"+viewerToken+"\n")
+	a := newAPI(t, withSmallLimit, func(c *httpapi.Config) { c.TokenFile = file })
+	dial = listening(t, a)
+	for range smallLimit {
+		l := dial()
+		l.ask("GET", "/v1/groups", asViewer)
+		l.wantStatus(http.StatusOK)
+		flood = append(flood, l)
+	}
+
+	return dial, flood, func(tokens string) {
+		must(t, os.WriteFile(file, []byte(tokens), 0o600))
+		must(t, a.server.Reload())
+	}
+}
+
+func TestARevokedTokenLosesItsConnections(t *testing.T) {
+	_, flood, reload := floodedAPI(t)
+	reload("admin:" + adminToken + "\n")
+
+	for _, l := range flood {
+		l.ask("GET", "/v1/groups", asViewer)
+		res, err := http.ReadResponse(l.r, nil)
+		must(t, err)
+		must(t, res.Body.Close())
+		if res.StatusCode != http.StatusUnauthorized || !res.Close {
+			t.Fatalf("the status is %d, and closing is %t", res.StatusCode, res.Close)
+		}
+	}
+}
+
+func TestAReloadKeepsTheTokensOfAFileApart(t *testing.T) {
+	dial, _, reload := floodedAPI(t)
+	reload("viewer:another-viewers-token\nviewer:" + viewerToken + "\n")
+
+	other := dial()
+	other.ask("GET", "/v1/groups", "Authorization: Bearer another-viewers-token")
+	other.wantStatus(http.StatusOK)
+
+	excess := dial()
+	excess.ask("GET", "/v1/groups", asViewer)
+	excess.wantStatus(http.StatusTooManyRequests)
 }
 
 func TestOneTokenCannotFillTheAPIOverHTTP2(t *testing.T) {

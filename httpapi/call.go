@@ -208,6 +208,7 @@ func (c *call) fail(err error) {
 	}
 	if p.Status == http.StatusUnauthorized {
 		c.gin.Writer.Header().Set("WWW-Authenticate", `Bearer realm="paceline"`)
+		c.closeIfCharged()
 	}
 	_ = c.render(p.Status, typeProblem, p)
 }

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"crypto/subtle"
+	"hash/maphash"
 	"os"
 	"strings"
 
@@ -64,16 +65,17 @@ func readTokens(text string) (set []*fsm.Token, err error) {
 	return set, nil
 }
 
-// inFile returns the rights of a token of the file. Such tokens have no name, so Revision tells them apart.
+// inFile returns the rights of a token of the file. Such tokens have no name, so Revision tells them apart,
+// also across a reload.
 func (s *Server) inFile(text string) (found *fsm.Token) {
 	set := s.fileTokens.Load()
 	if set == nil {
 		return nil
 	}
 	hash := fsm.HashToken(text)
-	for k, t := range *set { // all of them, so that the time says nothing
+	for _, t := range *set { // all of them, so that the time says nothing
 		if subtle.ConstantTimeCompare(hash, t.Hash) == 1 {
-			found = &fsm.Token{Role: t.Role, Data: t.Data, Revision: uint64(k + 1)}
+			found = &fsm.Token{Role: t.Role, Data: t.Data, Revision: maphash.Bytes(holderSeed, hash)}
 		}
 	}
 	return found

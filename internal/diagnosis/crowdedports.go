@@ -47,7 +47,7 @@ func portsAtLimit(d *diagnosis) {
 		switch reason := strings.Join(limits, ", and "); {
 		case reason == "":
 		case wantsFull:
-			hint := fmt.Sprintf("look for a client that leaks connections, or spread the clients over more nodes; the limit also depends on the open files of node %s (LimitNOFILE in its unit)", n.name)
+			hint := fmt.Sprintf("look for a client that leaks connections (after a 429, the log names its token), or spread the clients over more nodes; the limit also depends on the open files of node %s (LimitNOFILE in its unit)", n.name)
 			d.report(n.name, since, hint, "node %s cannot accept more connections: %s", n.name, reason)
 		default:
 			hint := fmt.Sprintf("the log of node %s names the address with the most: fix the client or probe that leaks connections, or block it", n.name)

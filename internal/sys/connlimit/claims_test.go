@@ -19,22 +19,21 @@ func TestHowLongAClaimLasts(t *testing.T) {
 			}
 		}
 
-		release := c.Hold()
-		c.Claim(fairlimit.Holder{Key: 1})
-		c.Claim(fairlimit.Holder{Key: 2})
+		first, _ := c.Hold(fairlimit.Holder{Key: 1})
+		second, _ := c.Hold(fairlimit.Holder{Key: 2})
+		first()
 		wantClaims("held", 1)
-		release()
+		second()
 		wantClaims("released", 0)
 
-		release = c.Hold()
-		c.Claim(fairlimit.Holder{Key: 1})
+		release, _ := c.Hold(fairlimit.Holder{Key: 1})
 		c.SetAuthenticated(true)
 		release()
 		c.SetAuthenticated(false)
 		wantClaims("once authenticated", 1)
 
 		_ = c.Close()
-		c.Claim(fairlimit.Holder{Key: 2})
+		c.Hold(fairlimit.Holder{Key: 2})
 		wantClaims("closed", 0)
 	})
 }
@@ -49,8 +48,7 @@ func TestClaimsLeavePlacesFree(t *testing.T) {
 				t.Fatalf("client %d has no place", k)
 			}
 
-			c.Hold()
-			if c.Claim(fairlimit.Holder{Key: k + 1}) {
+			if _, isGranted := c.Hold(fairlimit.Holder{Key: k + 1}); isGranted {
 				granted++
 			} else {
 				_ = c.Close()

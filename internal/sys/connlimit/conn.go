@@ -11,7 +11,7 @@ import (
 )
 
 // Conn is a connection with a place. It is evictable unless it is authenticated or held. SetAuthenticated, Hold and
-// Claim do nothing on a nil Conn.
+// WasAuthenticated may be called on a nil Conn.
 type Conn struct {
 	net.Conn
 	limiter *Limiter
@@ -50,39 +50,51 @@ func (c *Conn) SetAuthenticated(is bool) {
 	}
 }
 
-// Hold protects the connection until release is called, for work that was admitted without credentials.
-func (c *Conn) Hold() (release func()) {
+// WasAuthenticated reports whether the client has ever had valid credentials on this connection.
+func (c *Conn) WasAuthenticated() bool {
 	if c == nil {
-		return func() {}
+		return false
 	}
 
-	c.change(func() { c.holds++ })
-	return func() { c.change(func() { c.holds-- }) }
+	c.limiter.mu.Lock()
+	defer c.limiter.mu.Unlock()
+	return c.wasAuthenticated
 }
 
-// Claim charges a held connection to a holder, in place of an earlier one. It reports false if the holder has too many,
-// and the caller should then close the connection.
+// Hold protects the connection until release is called, and charges it to a holder, in place of an earlier one. It does
+// neither if the holder has too many, and the caller should then close the connection.
 //
 // The charge ends with the last hold, unless the client has ever authenticated. Then it lasts while the connection is
 // open, or a client could keep any number within their grace by sending its token only now and then.
-func (c *Conn) Claim(h fairlimit.Holder) (isGranted bool) {
+func (c *Conn) Hold(h fairlimit.Holder) (release func(), isGranted bool) {
 	if c == nil {
-		return true
+		return func() {}, true
 	}
 
 	c.change(func() {
-		if c.holder == h {
-			isGranted = true
-			return
-		}
-
-		isGranted = c.limiter.claims.Take(h)
+		isGranted = c.claim(h)
 		if isGranted {
-			c.dropClaim()
-			c.holder = h
+			c.holds++
 		}
 	})
-	return isGranted
+	if !isGranted {
+		return nil, false
+	}
+	return func() { c.change(func() { c.holds-- }) }, true
+}
+
+// claim moves the charge to a holder, unless it has too many. The limiter's lock is held.
+func (c *Conn) claim(h fairlimit.Holder) (isGranted bool) {
+	if c.holder == h {
+		return true
+	}
+	if !c.limiter.claims.Take(h) {
+		return false
+	}
+
+	c.dropClaim()
+	c.holder = h
+	return true
 }
 
 // dropClaim ends the charge, if there is one. The limiter's lock is held.

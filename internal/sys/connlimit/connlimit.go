@@ -4,7 +4,7 @@
 // connection first gets a second to authenticate, so a burst of legitimate clients waits instead of evicting each
 // other. Authenticated connections are never evicted.
 //
-// A port with a reserve also keeps one authenticated client from filling it; see [Conn.Claim].
+// A port with a reserve also keeps one authenticated client from filling it; see [Conn.Hold].
 package connlimit
 
 import (

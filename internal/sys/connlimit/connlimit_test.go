@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/sys/connlimit"
+	"github.com/pacelinehq/paceline/internal/sys/fairlimit"
 )
 
 // client is the server's end of a connection.
@@ -78,6 +79,11 @@ func (p port) dial(from string) *client {
 	p.backlog <- c
 	synctest.Wait()
 	return c
+}
+
+func hold(c *connlimit.Conn) (release func()) {
+	release, _ = c.Hold(fairlimit.Holder{Key: 1})
+	return release
 }
 
 func pass(d time.Duration) {
@@ -153,7 +159,7 @@ func TestABurstWaitsInsteadOfEvictingItself(t *testing.T) {
 
 func TestProtectionEnds(t *testing.T) {
 	for name, protect := range map[string]func(*connlimit.Conn) (end func()){
-		"hold": (*connlimit.Conn).Hold,
+		"hold": hold,
 		"token": func(c *connlimit.Conn) func() {
 			c.SetAuthenticated(true)
 			return func() { c.SetAuthenticated(false) }
@@ -205,7 +211,7 @@ func TestPollingClientsHideNeitherIdleOnesNorAFullPort(t *testing.T) {
 		poll := func() {
 			for range 10 {
 				for _, c := range pollers {
-					release := c.accepted.Load().Hold()
+					release := hold(c.accepted.Load())
 					release()
 					synctest.Wait()
 				}
