@@ -9,6 +9,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cluster/wal"
 	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/internal/node/safeguard"
 	"github.com/pacelinehq/paceline/sharding/job"
 	"github.com/pacelinehq/paceline/sharding/resp"
 	"github.com/pacelinehq/paceline/sharding/store"
@@ -41,10 +42,23 @@ func (n *Node) newStore() error {
 	n.store = store.New(store.Config{
 		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: seen, Commands: n.commands, Logger: n.log, Open: open,
 		MemoryLimit: limit, MaxInheritedLimit: maxInherited,
-		Directory: directory, SetAside: setAside,
+		Directory: directory, SetAside: setAside, LostLogs: n.lostIndexes,
 	})
 	n.jobs = job.New(job.Config{Node: n.cfg.Name, Cluster: storeCluster{n.cluster}, Store: n.store})
 	return n.reg.Register(storeCollector{n.store})
+}
+
+// lostIndexes implements [store.Config.LostLogs].
+func (n *Node) lostIndexes() map[string]uint64 {
+	if n.env.Omit.Has(safeguard.SaveLostKeys) {
+		return nil
+	}
+
+	from := map[string]uint64{}
+	for _, r := range n.lostLogs.List() {
+		from[r.ID] = r.From
+	}
+	return from
 }
 
 // storeDir is the directory of the store's log.

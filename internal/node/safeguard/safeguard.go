@@ -11,6 +11,8 @@ const (
 	ColdStartWait Set = 1 << iota
 	// SaveLostLog compares a node's log with its leader's, and saves what the node must give up.
 	SaveLostLog
+	// SaveLostKeys tells the store of those losses, so that it saves its replicas.
+	SaveLostKeys
 )
 
 // Has reports whether the set includes a check.
