@@ -1,7 +1,7 @@
 # The parts of "make nightly". Each should take at most 30 minutes, so long ones have slices with different seeds or tests.
 
 # The tests that have a part of their own, by the start of their names.
-readonly SIM_SEEDS=Seeds SIM_DEPLOYS='Rollouts|Sets|Volumes' SIM_CRONS=ScheduledRuns SIM_ELECTIONS=MajorityElects SIM_REPAIRS='Repairs|PowerCuts'
+readonly SIM_SEEDS=Seeds SIM_DEPLOYS='Rollouts|Sets|Volumes' SIM_CRONS=ScheduledRuns SIM_ELECTIONS=MajorityElects SIM_REPAIRS='Repairs|PowerCuts' SIM_REVERTS=Reverts
 readonly SIM_RESHARDS=ReshardSeeds SIM_POOLS='Pool|PlantedPool'
 readonly UPGRADES='RollingUpgrade|StopAllUpgrade|HeldUpgrade|UpgradeInPlace' MEASURE=Measure BAD_DEPLOYS='PlainDeployFigures|PartialHarm'
 readonly SOAK=HealthyHour EVENTS=Events SYSTEMS='Systemd|Install|Ansible' RESTORES=RestoresUnderFaults
@@ -33,6 +33,7 @@ nightly_parts() {
   $row sim-crons 1 - 'internal/cron through leader losses' part simulate "$SIM_CRONS"
   $row sim-elections 2 - 'elections in cluster' part simulate_slice 10000 "$SIM_ELECTIONS"
   $row sim-repairs 1 - 'repairs in scaling, and power cuts in sharding/store' part simulate "$SIM_REPAIRS"
+  $row sim-reverts 1 - 'reverted disks in cluster and sharding/store' part simulate "$SIM_REVERTS"
   $row sim-pools 1 - 'internal/pool' part simulate "$SIM_POOLS"
 
   $row e2e 5 e2e-all 'the whole binary under all faults, and the long guides' other_e2e
@@ -77,7 +78,7 @@ simulate_slice() {
 }
 
 other_simulations() {
-  part make sim ARGS="-skip '^Test($SIM_SEEDS|$SIM_DEPLOYS|$SIM_CRONS|$SIM_ELECTIONS|$SIM_REPAIRS|$SIM_RESHARDS|$SIM_POOLS)'"
+  part make sim ARGS="-skip '^Test($SIM_SEEDS|$SIM_DEPLOYS|$SIM_CRONS|$SIM_ELECTIONS|$SIM_REPAIRS|$SIM_REVERTS|$SIM_RESHARDS|$SIM_POOLS)'"
 }
 
 long_packages() {

@@ -42,6 +42,8 @@ type Stats struct {
 	Volumes VolumeStats
 	// Sets counts the stops and broken versions of a set's members.
 	Sets SetStats
+	// Reverts counts what a reverted disk has undone.
+	Reverts RevertStats
 	// Pools counts what has happened to the machines of a node pool.
 	Pools PoolStats
 	// Named counts, by kind, how often a node had to name a trouble, and Cleared how often one had to report no problem.
