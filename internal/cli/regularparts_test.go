@@ -22,6 +22,7 @@ import (
 
 // withAllParts gives the API the parts that other scripts do without, so that every command can succeed.
 func withAllParts(c *httpapi.Config) {
+	c.AcknowledgeLoss = func(context.Context, string) (int, error) { return 1, nil }
 	cluster := c.Cluster.(*httpapitest.Cluster)
 	backups := &tinyBackups{cluster: cluster}
 
