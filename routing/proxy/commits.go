@@ -51,7 +51,8 @@ func (c *sessionCommits) agreed(now time.Duration) { c.quorumUntil.Store(int64(n
 // defersNew reports whether a new session is to be provisional.
 func (s *sessionState) defersNew() bool {
 	k, now := s.k, s.k.now()
-	isAdmitted := k.p.commits.admitsNew(now, &k.t.newSessions, len(upgradeOf(k.req)) > 0)
+	isWorthAWrite := !isThrowaway(k.req, &k.t.cookie) || s.expired != nil // the write shows whether that session has ended
+	isAdmitted := isWorthAWrite && k.p.commits.admitsNew(now, &k.t.newSessions, len(upgradeOf(k.req)) > 0)
 	return !isAdmitted && k.p.commits.mayDefer(now, k.t.spec.Stickiness.RefuseWithoutQuorum)
 }
 

@@ -51,7 +51,11 @@ func offerFor(req *http1.Request, resp *http1.Response, c *cookieSpec) cookieOff
 		}
 		return offerPending
 	}
+	return offerForPage(req, c)
+}
 
+// offerForPage is offerFor for a request that is no subresource. Its response does not matter.
+func offerForPage(req *http1.Request, c *cookieSpec) cookieOffer {
 	// A POST is often redirected, and the GET that follows must not overwrite the POST's pending cookie.
 	isStrict, isSafe := c.sameSite == "Strict", isSafeMethod(req)
 	isStrictLink := isStrict && string(http1.Lookup(req.Fields, "Sec-Fetch-Site")) == "cross-site"
@@ -64,6 +68,11 @@ func offerFor(req *http1.Request, resp *http1.Response, c *cookieSpec) cookieOff
 		return offerPending
 	}
 	return offerReal
+}
+
+// isThrowaway reports whether a new session will probably get no cookie, and so end with its first request.
+func isThrowaway(req *http1.Request, c *cookieSpec) bool {
+	return isSubresource(req) || offerForPage(req, c) == offerNone
 }
 
 // subresources are the values of Sec-Fetch-Dest for the files that a page loads.

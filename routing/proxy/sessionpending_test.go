@@ -1,6 +1,7 @@
 package proxy_test
 
 import (
+	"encoding/hex"
 	"maps"
 	"net/http"
 	"slices"
@@ -122,6 +123,41 @@ func TestOtherRequestsGetTheCookieAtOnce(t *testing.T) {
 		if r, _ := b.send(shops[b.sameSite].visitor()); firstCookie(r) != "paceline" {
 			t.Errorf("%+v: the response has %v", b, r.Header)
 		}
+	}
+}
+
+// hasRow reports whether the cluster has committed a sticky session.
+func (s *sessionSite) hasRow(t *testing.T, id string) bool {
+	t.Helper()
+	key, err := hex.DecodeString(id)
+	if err != nil || len(key) != 16 {
+		t.Fatalf("the instance got the session %q", id)
+	}
+	_, has := s.State().Session("web", [16]byte(key))
+	return has
+}
+
+func TestARequestThatGetsNoCookieCommitsNoSession(t *testing.T) {
+	shops := map[string]*sessionSite{"": newShop(t, fsm.StickyTable, ""), "strict": newShop(t, fsm.StickyTable, "strict")}
+	for name, b := range blindRequests {
+		v := shops[b.sameSite].visitor()
+		if _, id := b.send(v); b.cookie == "" && v.site.hasRow(t, id) {
+			t.Errorf("%s: the cluster has a session that no client can return to", name)
+		}
+		if !v.site.hasRow(t, v.browse()) {
+			t.Errorf("%s: the cluster lacks the session of the next page", name)
+		}
+	}
+}
+
+// Only a commit shows a node that is behind whether the cookie's session has ended.
+func TestAnAssetWithAnExpiredCookieAsksTheCluster(t *testing.T) {
+	s := newSessionSite(t, sticky)
+	v := s.visitor()
+	ended := v.get()
+	s.pass(2 * lifeTTL)
+	if id := v.get(asImage, asAsset); id == ended || !s.hasRow(t, id) {
+		t.Errorf("after session %s, session %s was not committed", ended, id)
 	}
 }
 
