@@ -85,14 +85,16 @@ func TestAVisitorKeepsTheSession(t *testing.T) {
 				t.Errorf("a first visit by POST has session %s, and then %s; another visitor has %s", bens, returned.Session, annas)
 			}
 
-			annas = visit(t, anna, shop).Session
 			for _, a := range shopAssets {
 				loadAsset(t, anna, a)
 				loadAsset(t, ben, a)
-				annasPage, bensPage := visit(t, anna, shop), visit(t, ben, shop)
-				if annasPage.Session != annas || bensPage.Session != bens {
-					t.Fatalf("%s has replaced the sessions %s and %s with %s and %s", a.path, annas, bens, annasPage.Session, bensPage.Session)
-				}
+			}
+
+			annasPage, bensPage := visit(t, anna, shop), visit(t, ben, shop)
+			if annasPage.Session != annas || bensPage.Session != bens {
+				t.Errorf("the assets have replaced the sessions %s and %s with %s and %s", annas, bens, annasPage.Session, bensPage.Session)
+			}
+			for _, a := range shopAssets {
 				if served := bensPage.Served[prefix+a.path]; served == 0 || (served == 1) != a.isCached {
 					t.Errorf("%d of 2 requests for %s have reached the instance", served, a.path)
 				}
