@@ -23,6 +23,8 @@ type content struct {
 	me Origin
 	// clock is the highest that was seen.
 	clock replica.Number
+	// forgot says up to where the deletions of each origin may be forgotten, here or by a copy that has filled this one.
+	forgot marks
 	// next has writes that have come in pieces. They count when the last piece is there.
 	next []*Entry
 	// began is what the marks were when the first of these pieces came.
@@ -37,6 +39,10 @@ type content struct {
 	expiring       int // of the values
 	tombstoneBytes int
 	nextBytes      int
+
+	// sum is that of the values that are live at the cutoff, a cluster time. See [digest].
+	sum    uint64
+	cutoff int64
 }
 
 func newContent() content {
@@ -60,7 +66,7 @@ const (
 	again
 	// drop deletes everything.
 	drop
-	// expire forgets the entries up to a horizon that are dead at a time.
+	// expire forgets the entries up to a horizon that are dead at a time. Without a horizon, see [forgotten].
 	expire
 )
 
@@ -73,6 +79,12 @@ type Change struct {
 	// horizon and now are those of expire.
 	horizon replica.Number
 	now     int64
+}
+
+// forgotten returns the change that records a horizon for the origins of some marks, and forgets nothing. Its marks are zero and
+// the horizon stands in the place of the time, so that it has no effect on release 0.5.0.
+func forgotten(origins marks, horizon replica.Number) Change {
+	return Change{kind: expire, have: origins.at(0), now: int64(horizon)}
 }
 
 // After returns which records of the log a shard needs after a change that a record has.
@@ -105,11 +117,18 @@ func (c *content) apply(ch Change) {
 		c.nextBytes += sizeOf(ch.entries)
 		return
 	case drop:
+		cutoff := c.cutoff
 		*c = newContent()
+		c.cutoff = cutoff
 		return
 	case again:
 		c.forgetOmitted()
 	case expire:
+		if ch.horizon == 0 {
+			c.forgot = c.forgot.with(ch.have.at(replica.Number(ch.now)))
+			return
+		}
+		c.forgot = c.forgot.with(ch.have.at(ch.horizon))
 		c.forgetDead(ch.horizon, ch.now)
 		ch.kind = put // for the marks, which keep a repeated write from bringing back what is forgotten
 	}
@@ -140,20 +159,28 @@ func (c *content) apply(ch Change) {
 // forgetOmitted drops the entries that were here before the shard was written anew, and whose keys the pieces omit.
 // A shortened log may have a write without the deletion that came before it and won.
 func (c *content) forgetOmitted() {
+	for _, e := range c.omitted(c.next, c.began) {
+		c.forget(e)
+	}
+}
+
+// omitted returns the entries that some marks cover, and whose keys are missing from a sorted list.
+func (c *content) omitted(list []*Entry, have marks) (omitted []*Entry) {
 	byKey := func(e *Entry, key string) int { return cmp.Compare(e.Key, key) }
 
-	var omitted []*Entry
 	c.keys.Scan(func(e *Entry) bool {
-		_, isWritten := slices.BinarySearchFunc(c.next, e.Key, byKey)
-		if !isWritten && e.Number <= c.began.of(e.Origin) {
+		_, isListed := slices.BinarySearchFunc(list, e.Key, byKey)
+		if !isListed && e.Number <= have.of(e.Origin) {
 			omitted = append(omitted, e)
 		}
 		return true
 	})
+	return omitted
+}
 
-	for _, e := range omitted {
-		c.forget(e)
-	}
+// hasForgottenMore reports whether a copy with some marks may lack deletions that are forgotten here.
+func (c *content) hasForgottenMore(have marks) bool {
+	return slices.ContainsFunc(c.forgot, func(k mark) bool { return have.of(k.Origin) < min(k.clock, c.have.of(k.Origin)) })
 }
 
 // merge adds a write, unless there is a later one of the key.
@@ -199,6 +226,9 @@ func (c *content) count(e *Entry, n int) {
 	c.values += n
 	if e.At != 0 {
 		c.expiring += n
+	}
+	if e.Live(c.cutoff) {
+		c.sum += uint64(n) * scramble(e)
 	}
 }
 

@@ -48,6 +48,9 @@ type Copy struct {
 	walk  walk
 	given map[uint64]frozen // what others are getting in pieces
 	clean *string           // behind which key the shard is written down again; nil for not
+
+	check    check
+	compared map[uint64]comparison // by store
 }
 
 // told is what another store has said last.
@@ -63,26 +66,35 @@ type walk struct {
 	from   uint64 // 0 for none
 	behind string
 	upTo   marks
+	forgot replica.Number // as in its answers
 }
 
 // frozen is what a copy had at one moment.
 type frozen struct {
-	keys *btree.BTreeG[*Entry]
-	have marks
+	keys   *btree.BTreeG[*Entry]
+	have   marks
+	forgot replica.Number // as in the answers; 0 unless the walk is full
 }
 
 // New returns an empty copy of a shard.
 func New(id replica.ID, j Journal, l replica.Limits) *Copy {
-	return &Copy{id: id, journal: j, limits: l, content: newContent(), told: map[uint64]told{}, goals: map[uint64]marks{}, asked: map[uint64]uint64{}, given: map[uint64]frozen{}}
+	return &Copy{
+		id: id, journal: j, limits: l, content: newContent(),
+		told: map[uint64]told{}, goals: map[uint64]marks{}, asked: map[uint64]uint64{}, given: map[uint64]frozen{}, compared: map[uint64]comparison{},
+	}
 }
 
 // Replay makes a change that the journal has had, before the copy sees any row.
 func (c *Copy) Replay(ch Change) {
 	c.apply(ch)
 	c.trim()
+	c.check = check{restarted: true, unchecked: c.me != Origin{}}
 }
 
 func (c *Copy) change(ch Change) {
+	if ch.me != (Origin{}) {
+		c.check.unchecked = false // the origin is confirmed, or new
+	}
 	c.apply(ch)
 	c.trim()
 	c.place = c.journal.Note(c.id, ch)
@@ -121,6 +133,7 @@ func (c *Copy) See(row fsm.Replicas, store uint64, members []Member, seen uint64
 		c.walk = walk{} // another one has the same
 	}
 	c.stopped = c.stopped || !c.self.Target && slices.ContainsFunc(members, func(m Member) bool { return m.Target && c.inSync(m.Store) })
+	c.checkOrigin()
 }
 
 // Seen says that the row and the members are still the same at a later revision.
@@ -129,7 +142,9 @@ func (c *Copy) Seen(revision uint64) { c.seen = max(c.seen, revision) }
 // Wipe deletes everything.
 func (c *Copy) Wipe() {
 	c.walk, c.clean = walk{}, nil
+	c.check = check{}
 	clear(c.asked)
+	clear(c.compared)
 	if c.keys.Len() > 0 || len(c.have) > 0 || len(c.next) > 0 {
 		c.change(Change{kind: drop})
 	}
@@ -160,11 +175,12 @@ func (c *Copy) WriteAfter(now int64, floor replica.Number, list ...*replica.Entr
 	c.change(ch)
 }
 
-// mark returns the change by which this copy has made all its writes up to now.
+// mark returns the change by which this copy has made all its writes up to now. An unchecked copy cannot claim that of its
+// origin, so it takes a new one.
 func (c *Copy) mark(now int64) Change {
 	me := c.me
-	if me == (Origin{}) {
-		me = Origin{c.self.Store, c.seen}
+	if me == (Origin{}) || c.check.unchecked {
+		me = Origin{c.self.Store, c.seen + uint64(now)}
 	}
 	return Change{kind: put, me: me, have: marks{{me, max(c.clock+1, replica.Number(now)<<countBits)}}}
 }
@@ -178,6 +194,7 @@ func (c *Copy) Forget(now int64) { c.sweep(now, false) }
 func (c *Copy) ForgetDurably(now int64) { c.sweep(now, true) }
 
 func (c *Copy) sweep(now int64, durably bool) {
+	c.SetTime(now)
 	c.trimDelivered()
 
 	// While the shard is written anew, the pieces may have a value that only its deletion keeps from coming back in a replay.
@@ -190,7 +207,7 @@ func (c *Copy) sweep(now int64, durably bool) {
 	if forgotten > 0 && durably {
 		c.change(Change{kind: expire, have: c.have, horizon: horizon, now: now})
 	}
-	if waits > c.have.of(c.me) {
+	if waits > c.have.of(c.me) && !c.check.unchecked {
 		c.change(c.mark(now))
 	}
 }
@@ -245,6 +262,9 @@ func (c *Copy) Clean() (done bool) {
 		return false
 	}
 	c.clean = nil
+	if len(c.forgot) > 0 {
+		c.journal.Note(c.id, forgotten(c.forgot, c.forgot.highest()))
+	}
 	c.place = c.journal.Note(c.id, Change{kind: again, me: c.me, have: c.have})
 	return true
 }

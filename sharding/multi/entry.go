@@ -15,7 +15,8 @@ const countBits = 10
 // before.
 type Origin struct {
 	Store uint64
-	// Since is the revision of the state that the store knew at its first write.
+	// Since tells the origins of one store apart. It is the revision of the state that the store knew at its first write, plus
+	// the time of that write, because a cluster that has lost the end of its log issues revisions again.
 	Since uint64
 }
 
@@ -58,6 +59,22 @@ func (m marks) cover(other marks) bool {
 }
 
 func (m marks) same(other marks) bool { return m.cover(other) && other.cover(m) }
+
+// at returns marks of the same origins, all with one clock.
+func (m marks) at(clock replica.Number) marks {
+	out := slices.Clone(m)
+	for i := range out {
+		out[i].clock = clock
+	}
+	return out
+}
+
+func (m marks) highest() (clock replica.Number) {
+	for _, k := range m {
+		clock = max(clock, k.clock)
+	}
+	return clock
+}
 
 // with returns the higher one of each two marks.
 func (m marks) with(other marks) marks {

@@ -22,6 +22,7 @@ func (c *Copy) Ask(to uint64) *Message {
 
 func (c *Copy) sign(m *Message) *Message {
 	m.shard, m.from, m.seen, m.me, m.have, m.stopped, m.place = c.id, c.self.Store, c.seen, c.me, c.have, c.stopped, c.place
+	m.digest = c.digest()
 	return m
 }
 
@@ -32,17 +33,21 @@ func (c *Copy) MayLeave(m *Message) bool { return m.place <= c.synced }
 // Answer answers a question, if it knows that the other store should have the shard.
 func (c *Copy) Answer(m *Message) *Message {
 	c.hear(m)
+	c.compare(m)
+	c.checkOrigin()
+
 	a := c.sign(&Message{number: m.number, to: m.from, behind: m.behind, upTo: m.upTo})
 	knows := slices.ContainsFunc(c.members, func(o Member) bool { return o.Store == m.from })
 	given, has := c.given[m.from]
-	if m.to != c.self.Store || !knows || c.seen < m.asked || m.behind != "" && !(has && m.upTo.same(given.have)) {
+	if m.to != c.self.Store || !knows || c.isFromEarlierProcess(m) || c.seen < m.asked || m.behind != "" && !(has && m.upTo.same(given.have)) {
 		a.refused, a.behind, a.upTo = true, "", nil
 		return a
 	}
 	lacks := func(e *Entry) bool { return e.Number > m.have.of(e.Origin) }
 	if m.behind == "" {
 		a.upTo = c.have
-		if m.have.cover(c.since) {
+		isBehind := c.hasForgottenMore(m.have)
+		if !isBehind && m.have.cover(c.since) {
 			for _, e := range c.recent {
 				if lacks(e) && c.newest(e.Key) == e {
 					a.entries = append(a.entries, e)
@@ -51,9 +56,17 @@ func (c *Copy) Answer(m *Message) *Message {
 			return a
 		}
 		// What comes in pieces must be from one moment: a later write may have taken the place of one that the marks name.
-		c.given[m.from] = frozen{c.keys.Copy(), c.have}
+		given = frozen{keys: c.keys.Copy(), have: c.have}
+		if isBehind {
+			given.forgot = c.forgot.highest()
+		}
+		c.given[m.from] = given
 	}
-	if a.entries, a.more = walkOver(c.given[m.from].keys, m.behind, lacks, c.limits); !a.more {
+
+	if a.forgot = given.forgot; a.forgot != 0 { // the asker finds forgotten deletions by the keys that are missing
+		lacks = func(*Entry) bool { return true }
+	}
+	if a.entries, a.more = walkOver(given.keys, m.behind, lacks, c.limits); !a.more {
 		delete(c.given, m.from)
 	}
 	return a
@@ -61,46 +74,74 @@ func (c *Copy) Answer(m *Message) *Message {
 
 // hear notes what another store has.
 func (c *Copy) hear(m *Message) {
-	t := c.told[m.from]
+	t, have, stopped := c.told[m.from], m.have, m.stopped
 	switch {
 	case m.seen < t.seen:
 		return
 	case m.seen == t.seen: // they may come in any order
-		m.have = t.have.with(m.have)
-		m.stopped = m.stopped || t.stopped
+		have = t.have.with(have)
+		stopped = stopped || t.stopped
 	}
-	c.told[m.from] = told{m.seen, m.me, m.have, m.stopped}
+	c.told[m.from] = told{m.seen, m.me, have, stopped}
 }
 
 // Take takes the answer to a question.
 func (c *Copy) Take(m *Message) {
 	c.hear(m)
-	if m.number != c.asked[m.from] || !c.inSync(m.from) {
-		return // late
+	c.checkOrigin() // while the marks still show what the disk has lost
+	if c.awaits(m) {
+		c.takeEntries(m)
+		delete(c.asked, m.from)
 	}
-	delete(c.asked, m.from)
-	goesOn := c.walk.from == m.from
-	if m.refused {
-		if goesOn {
-			c.walk = walk{}
-		}
+	c.compare(m)
+	c.checkOrigin()
+}
+
+// awaits reports whether a message answers the last question to an in-sync store.
+func (c *Copy) awaits(m *Message) bool { return m.number == c.asked[m.from] && c.inSync(m.from) }
+
+// fitsWalk reports whether the entries of an answer can be taken, given the pieces that have come so far.
+func (c *Copy) fitsWalk(m *Message) bool {
+	switch {
+	case m.refused || c.isFromEarlierProcess(m):
+		return false
+	case m.behind != "":
+		return c.walk.from == m.from && c.walk.forgot == m.forgot
+	}
+	return c.walk.from == 0 || (!m.more && m.forgot == 0) // another store gives the same
+}
+
+func (c *Copy) takeEntries(m *Message) {
+	if !c.fitsWalk(m) {
+		c.Silent(m.from)
 		return
 	}
-	ch := Change{kind: put, entries: m.entries, have: m.upTo}
-	switch {
-	case m.more && (goesOn || c.walk.from == 0):
-		if ch.kind, ch.have = add, nil; m.behind == "" {
+
+	if m.more {
+		ch := Change{kind: add, entries: m.entries}
+		if m.behind == "" {
 			ch.kind = begin
 		}
-		c.walk, c.clean = walk{m.from, m.entries[len(m.entries)-1].Key, m.upTo}, nil
-	case m.more: // another store gives the same
-		return
-	case goesOn && m.behind != "":
-		ch.kind, c.walk = whole, walk{}
-	case len(m.entries) == 0 && c.have.cover(m.upTo):
+		c.walk, c.clean = walk{m.from, m.entries[len(m.entries)-1].Key, m.upTo, m.forgot}, nil
+		c.change(ch)
 		return
 	}
-	c.change(ch)
+
+	obsolete := c.obsolete(m)
+	if !c.forgot.cover(m.upTo.at(m.forgot)) { // this copy will lack the same deletions
+		c.change(forgotten(m.upTo, m.forgot))
+	}
+
+	ch := Change{kind: put, entries: m.entries, have: m.upTo}
+	if m.behind != "" {
+		ch.kind, c.walk = whole, walk{}
+	}
+	switch {
+	case len(obsolete) > 0:
+		c.repair(ch, obsolete)
+	case ch.kind == whole || len(m.entries) > 0 || !c.have.cover(m.upTo):
+		c.change(ch)
+	}
 }
 
 // Completes reports whether an answer that was taken has left this copy with all that an in-sync one had.
@@ -133,7 +174,8 @@ func (c *Copy) ShouldAsk(store uint64) bool {
 		return false
 	}
 	t, heard := c.fresh(c.members[i])
-	return !heard || c.Ahead(store) || !c.have.cover(t.have)
+	awaitsCheck := c.check.unchecked && !c.knowsRestart(c.members[i])
+	return !heard || awaitsCheck || c.shouldCompare(store) || c.Ahead(store) || !c.have.cover(t.have)
 }
 
 // Ahead reports whether a store has not said yet that it has all that is here.

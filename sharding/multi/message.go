@@ -1,6 +1,7 @@
 package multi
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 
@@ -19,12 +20,16 @@ type Message struct {
 	me          Origin
 	have        marks
 	stopped     bool // the sender takes no writes any more
+	digest      digest
 	// behind is the key after which an answer begins, and more says that another one follows. When all have come, everything up to
 	// the marks upTo is there.
 	behind  string
 	more    bool
 	upTo    marks
 	entries []*Entry
+	// forgot is set in the answers of a full walk, which has all the sender's entries: the asker lacks writes up to this horizon,
+	// and some may be deletions that the sender has forgotten. It travels in the place of asked, which only questions have.
+	forgot replica.Number
 
 	place uint64 // in the sender's log; what the message says is on the disk once that is
 }
@@ -37,15 +42,21 @@ const (
 	flagMore
 )
 
+// The digest is in the upper bits of the flags, which release 0.5.0 ignores.
+const (
+	stepShift = 16
+	sumShift  = 32
+)
+
 // AppendMessage encodes a message.
 func AppendMessage(b []byte, m *Message) []byte {
-	flags := uint64(0)
+	flags := uint64(m.digest.sum)<<sumShift | uint64(m.digest.step)<<stepShift
 	for n, is := range []bool{m.asks, m.refused, m.stopped, m.more} {
 		if is {
 			flags |= 1 << n
 		}
 	}
-	for _, n := range []uint64{m.shard.Keyspace, uint64(m.shard.Shard), m.from, m.to, m.number, flags, m.seen, m.asked} {
+	for _, n := range []uint64{m.shard.Keyspace, uint64(m.shard.Shard), m.from, m.to, m.number, flags, m.seen, cmp.Or(m.asked, uint64(m.forgot))} {
 		b = binary.AppendUvarint(b, n)
 	}
 	b = replica.AppendText(appendMarks(appendOrigin(b, m.me), m.have), m.behind)
@@ -59,6 +70,10 @@ func ReadMessages(b []byte) (list []*Message, err error) {
 		flags := r.Uint()
 		m.asks, m.refused, m.stopped, m.more = flags&flagAsks != 0, flags&flagRefused != 0, flags&flagStopped != 0, flags&flagMore != 0
 		m.seen, m.asked, m.me, m.have = r.Uint(), r.Uint(), r.origin(), r.marks()
+		m.digest = digest{sum: uint32(flags >> sumShift), step: uint16(flags >> stepShift)}
+		if !m.asks {
+			m.asked, m.forgot = 0, replica.Number(m.asked)
+		}
 		m.behind, m.upTo, m.entries = string(r.Bytes()), r.marks(), r.entries()
 		if r.Bad {
 			return nil, errors.New("cannot decode shard message")

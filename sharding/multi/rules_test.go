@@ -13,14 +13,26 @@ var rules = []fsmtest.Rule{
 	{Name: "a copy tells what is on its disk", File: "exchange.go", With: "return m.place <= c.synced", Without: "return true"},
 	{Name: "a restart goes on from the highest number on the disk", File: "content.go", With: "		c.clock = max(c.clock, k.clock)\n", Without: "		_ = k\n"},
 	{Name: "who is not in sync begins with nothing", File: "copy.go", With: "if len(row.InSync) > 0 && !c.Serves() {", Without: "if false {"},
-	{Name: "a late answer is none", File: "exchange.go", With: "if m.number != c.asked[m.from] ||", Without: "if"},
+	{Name: "a late answer is none", File: "exchange.go", With: "m.number == c.asked[m.from] && ", Without: ""},
 	{Name: "who joins has all that the leader had", File: "exchange.go", With: "heard && t.have.cover(c.goals[m.Store])", Without: "heard"},
-	{Name: "pieces are from one moment", File: "exchange.go", With: "frozen{c.keys.Copy(), c.have}", Without: "frozen{c.keys, c.have}"},
+	{Name: "pieces are from one moment", File: "exchange.go", With: "frozen{keys: c.keys.Copy(),", Without: "frozen{keys: c.keys,"},
 	{Name: "a shard written anew replaces what the log had before", File: "content.go", With: "		c.forgetOmitted()\n", Without: ""},
 	{Name: "pieces count together", File: "content.go", With: "	case add:\n		c.next = append(c.next, ch.entries...)\n		c.nextBytes += sizeOf(ch.entries)\n		return\n", Without: "	case add:\n		ch.kind = put\n"},
+	{Name: "an unchecked copy writes as a new origin", File: "copy.go", With: "(Origin{}) || c.check.unchecked {", Without: "(Origin{}) {"},
+	{Name: "an unchecked copy takes no origin for a sweep", File: "copy.go", With: " && !c.check.unchecked {", Without: " {"},
+	{Name: "no member has more of the origin", File: "check.go", With: " && !hasMore\n", Without: "\n"},
+	{Name: "a member confirms the origin by a state that has the restart", File: "check.go", With: "heard && t.seen >= c.self.Since", Without: "heard && t.seen > 0"},
+	{Name: "nothing is taken from an earlier process", File: "exchange.go", With: "m.refused || c.isFromEarlierProcess(m)", Without: "m.refused"},
+	{Name: "a copy that lacks forgotten deletions gets a full walk", File: "exchange.go", With: "c.hasForgottenMore(m.have)", Without: "false"},
+	{Name: "the horizon outlasts a shortened log", File: "copy.go", With: "if len(c.forgot) > 0 {", Without: "if false {"},
+	{Name: "a copy inherits the horizon", File: "exchange.go", With: "		c.change(forgotten(m.upTo, m.forgot))\n", Without: ""},
+	{Name: "only entries up to the horizon are obsolete", File: "check.go", With: "return e.Number > m.forgot", Without: "return false"},
+	{Name: "a repair writes the whole shard anew", File: "check.go", With: "	c.clean = nil\n", Without: ""},
+	{Name: "copies are compared at equal marks", File: "digest.go", With: " && m.have.same(c.have)", Without: ""},
+	{Name: "values that expire soon are not compared", File: "digest.go", With: "			c.sum -= scramble(e)\n", Without: ""},
 }
 
 // TestRules proves that the walks find each rule's absence.
 func TestRules(t *testing.T) {
-	fsmtest.CheckRules(t, rules, "TestWalks|TestLateWrite|TestRestart|TestShortenedLog|TestWriteBetweenPieces")
+	fsmtest.CheckRules(t, rules, "TestWalks|TestLateWrite|TestRestart|TestShortenedLog|TestWriteBetweenPieces|TestReverted|TestExpir")
 }

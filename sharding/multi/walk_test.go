@@ -15,11 +15,11 @@ import (
 
 var firstSeed = flag.Uint64("seed", 0, "the first seed of TestWalks")
 
-// TestWalks takes the copies of a shard at random through crashes, late, lost and repeated messages, lost disks and moves. After
-// each rest all must have the same, and the latest write that a client was told of.
+// TestWalks takes the copies of a shard at random through crashes, late, lost and repeated messages, lost or reverted disks and moves.
+// After each rest all must have the same, and the latest write that a client was told of.
 func TestWalks(t *testing.T) {
 	walks := tier.Seeds(500, 500, 1_000_000)
-	var writes, forgotten, joins, crashes, cleaned int
+	var writes, forgotten, joins, crashes, cleaned, reverts, repairs int
 	for k := range uint64(walks) {
 		seed := *firstSeed + k
 		w := walk(seed, false)
@@ -29,15 +29,18 @@ func TestWalks(t *testing.T) {
 		}
 		writes, forgotten, joins = writes+w.counts.writes, forgotten+w.counts.forgotten, joins+w.counts.joins
 		crashes, cleaned = crashes+w.counts.crashes, cleaned+w.counts.cleaned
+		reverts, repairs = reverts+w.counts.reverts, repairs+w.counts.repairs
 	}
 	t.Logf("%d writes, %d deletions forgotten, %d joins, %d crashes, %d logs shortened", writes, forgotten, joins, crashes, cleaned)
-	if forgotten == 0 || joins == 0 || cleaned == 0 {
+	t.Logf("%d disks lost writes, %d copies dropped obsolete values", reverts, repairs)
+	if forgotten == 0 || joins == 0 || cleaned == 0 || repairs == 0 {
 		t.Error("the walks have missed something")
 	}
 }
 
 func walk(seed uint64, talks bool) *world {
 	w := newWorld(seed, talks)
+	w.damages = seed%8 == 1
 	for range 1 + w.r.IntN(3) {
 		for range 30 + w.r.IntN(200) {
 			w.step()
@@ -68,8 +71,12 @@ func (w *world) step() {
 			}
 		}
 	}
+	if w.damages && n.up && w.r.IntN(6) == 0 {
+		w.diskStep(i)
+		return
+	}
 	if !n.up {
-		if a < 30 {
+		if a < 30 || (w.damages && !w.isDamaged) { // an image could bring back writes that were given up
 			w.start(i)
 		} else if a < 33 {
 			w.say("%s loses its disk", n.name)
@@ -126,19 +133,23 @@ func (w *world) fault(i int) {
 func (w *world) now(n *node) int64 { return w.clock + n.skew }
 
 func (w *world) write(i int) {
-	n := w.nodes[i]
-	if !n.copy.TakesWrites() {
-		return
-	}
-	w.clock++
 	e := &replica.Entry{Key: w.keys[w.r.IntN(len(w.keys))], Deleted: w.r.IntN(2) == 0}
 	list := []*replica.Entry{e}
 	if len(w.keys) > 1 && w.r.IntN(5) == 0 {
 		list = append(list, &replica.Entry{Key: w.keys[(slices.Index(keys, e.Key)+1)%len(w.keys)]})
 	}
+	w.writeEntries(i, list...)
+}
+
+func (w *world) writeEntries(i int, list ...*replica.Entry) {
+	n := w.nodes[i]
+	if !n.copy.TakesWrites() {
+		return
+	}
+	w.clock++
 	n.copy.Write(w.now(n), list...)
 	for _, e := range list {
-		n.waiting = append(n.waiting, *e)
+		n.waiting = append(n.waiting, written{*e, n.copy.OriginOf(e.Key)})
 		if e.Deleted {
 			w.deleted[e.Key] = max(w.deleted[e.Key], e.Number)
 		}
@@ -206,6 +217,9 @@ func (w *world) pass(at int, again bool) {
 	case !n.up:
 	case !m.Asks():
 		before := w.shows(n)
+		if len(n.copy.Obsolete(m)) > 0 {
+			w.counts.repairs++
+		}
 		if n.copy.Take(m); before != w.shows(n) {
 			w.say("%s takes an answer of n%d and has %s", n.name, from, w.shows(n))
 		}
@@ -284,6 +298,7 @@ func (w *world) clean(i int) {
 	}
 	if keep -= w.r.IntN(keep - n.first + 1); keep > n.first { // other shards may need older records
 		n.notes, n.first = slices.Clone(n.notes[keep-n.first:]), keep
+		n.tail = n.end() // the store notices if a shortened log loses what replaced its beginning
 		w.counts.cleaned++
 	}
 	w.checkReplay(n)
@@ -314,6 +329,12 @@ func (w *world) rest() {
 			w.start(i)
 		}
 	}
+	w.exchange()
+	w.settled()
+}
+
+// exchange lets all nodes talk and propose until nothing changes any more.
+func (w *world) exchange() {
 	for round, before := 0, -1; before != w.progress() && round < 100; round++ {
 		before = w.progress()
 		for i := range w.nodes {
@@ -342,7 +363,6 @@ func (w *world) rest() {
 			}
 		}
 	}
-	w.settled()
 }
 
 // progress grows with everything that happens in a rest.
@@ -376,6 +396,7 @@ func (w *world) settled() {
 			}
 		}
 	}
+	w.isDamaged = false
 	for _, key := range keys {
 		e, best := first.copy.Newest(key), w.best[key]
 		if !w.lost && (e == nil && !best.Deleted && w.deleted[key] < best.Number || e != nil && e.Number < best.Number) {
@@ -395,6 +416,9 @@ func (w *world) settled() {
 			}
 		}
 		w.lost = false
+		for _, n := range w.nodes {
+			n.image, n.tail = nil, n.end()
+		}
 	}
 }
 

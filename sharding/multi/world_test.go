@@ -31,15 +31,18 @@ type world struct {
 	best, floor map[string]replica.Entry
 	deleted     map[string]replica.Number // the latest deletion of each key, whether a client was told or not
 	// lost is set when a disk was lost, or a store given up: what only that had is gone.
-	lost   bool
-	over   bool
-	keys   []string // that clients use
-	moves  bool     // the shard moves often
-	quiet  bool     // clients pause, so that deletions can be forgotten
-	err    error
-	talks  bool
-	trace  []string
-	counts struct{ writes, forgotten, joins, crashes, cleaned int }
+	lost         bool
+	isDamaged    bool // a disk has lost writes since the last rest
+	acknowledged []written
+	damages      bool // disks are reverted, and lose their last writes
+	over         bool
+	keys         []string // that clients use
+	moves        bool     // the shard moves often
+	quiet        bool     // clients pause, so that deletions can be forgotten
+	err          error
+	talks        bool
+	trace        []string
+	counts       struct{ writes, forgotten, joins, crashes, cleaned, reverts, repairs int }
 }
 
 // node is a process with its disk.
@@ -56,8 +59,11 @@ type node struct {
 	synced  int
 	copy    *multi.Copy
 	skew    int64 // of its clock
-	waiting []replica.Entry
+	waiting []written
 	members []multi.Member // as it has last seen them
+	// image is the disk at an earlier moment of this process; nil for none. Notes from tail on can be lost without a trace.
+	image *image
+	tail  int
 }
 
 // parcel is a message, or a command for the cluster.
@@ -147,11 +153,17 @@ func (w *world) sync(i int) {
 	n.synced = n.end()
 	n.copy.Synced(uint64(n.synced))
 	for _, e := range n.waiting {
-		if b := w.best[e.Key]; e.Number > b.Number {
-			w.best[e.Key] = e
-		}
+		w.expect(e.Entry)
 	}
+	w.acknowledged = append(w.acknowledged, n.waiting...)
 	n.waiting = nil
+}
+
+// expect notes a write that a client can rely on.
+func (w *world) expect(e replica.Entry) {
+	if e.Number > w.best[e.Key].Number {
+		w.best[e.Key] = e
+	}
 }
 
 // load makes the copy that a node's disk holds.
@@ -188,6 +200,7 @@ func (w *world) see(i, at int) {
 	n.view = at
 	if row, has := s.ReplicasAt("k", 0); has {
 		n.members = w.members(s)
+		n.copy.SetTime(w.now(n))
 		n.copy.See(row, n.store, n.members, s.Revision())
 	}
 }
@@ -213,6 +226,7 @@ func (w *world) start(i int) {
 	_ = w.do(fsm.AttachStore{Node: n.name, Incarnation: w.process, Store: n.id, Opened: n.opened, Process: w.process})
 	st, _ := w.state().StoreOn(n.name)
 	n.up, n.away, n.store, n.opened = true, false, st.Number, w.process
+	n.image, n.tail = nil, n.end()
 	w.load(n)
 	w.say("%s starts with store %d", n.name, n.store)
 	w.see(i, len(w.states)-1)
@@ -225,6 +239,10 @@ func (w *world) nodeOf(store uint64) int {
 // check holds after each step: every copy that answers reads has what all had after the last rest.
 func (w *world) check() {
 	for _, n := range w.nodes {
+		w.checkReports(n)
+		if w.isDamaged {
+			continue // until they have exchanged their writes
+		}
 		if !n.up || !n.copy.Serves() || !slices.Contains(w.row().InSync, n.store) {
 			continue
 		}

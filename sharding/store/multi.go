@@ -31,6 +31,8 @@ type merged struct {
 	backlog int64
 	// currentAt is when the copy last had all that another one had.
 	currentAt time.Time
+	// unsaved is the last failure of [engine.saveObsolete], until the copy has dropped those values.
+	unsaved unsaved
 }
 
 // Committed implements [values].
@@ -68,6 +70,7 @@ func (e *engine) replayMulti(record []byte, at uint64) error {
 // seeMulti takes the row of a shard, whose lock the caller has.
 func (e *engine) seeMulti(st *fsm.State, s *shard, row fsm.Replicas) {
 	s.merge()
+	s.multi.SetTime(e.cluster.Now().UnixMilli())
 	s.multi.See(row, e.number, e.members(st, row), st.Revision())
 }
 
@@ -124,10 +127,12 @@ func (e *engine) exchangeMulti(ctx context.Context, l *link) error {
 	var questions []*multi.Message
 	for _, s := range list {
 		s.mu.Lock()
-		s.multi.Seen(e.seen.Load().Revision())
-		questions = append(questions, s.multi.Ask(store))
+		if time.Since(s.multi.unsaved.at) >= saveAgainAfter {
+			s.multi.Seen(e.seen.Load().Revision())
+			questions = append(questions, s.multi.Ask(store))
+			asked[s.id] = s
+		}
 		s.mu.Unlock()
-		asked[s.id] = s
 	}
 	raw, err := e.encodeMulti(ctx, questions)
 	if err != nil {
@@ -146,11 +151,15 @@ func (e *engine) exchangeMulti(ctx context.Context, l *link) error {
 			continue
 		}
 		delete(asked, a.Shard())
+		if !e.saveObsolete(s, a) {
+			continue
+		}
 		s.mu.Lock()
 		e.noteCopying(s.multi.Row())
 		s.multi.Take(a)
 		if s.multi.Completes(a) {
 			s.multi.currentAt = time.Now()
+			s.multi.unsaved = unsaved{}
 		}
 		again := s.multi.Lacks(store) && !a.Refused() // tendMulti retries after a refusal
 		s.mu.Unlock()
@@ -249,10 +258,12 @@ func (e *engine) compareAll() (st *fsm.State, changes map[uint64][]fsm.ReplicaCh
 	defer e.seeing.Unlock()
 
 	st, changes = e.seen.Load(), map[uint64][]fsm.ReplicaChange{}
+	now := e.cluster.Now().UnixMilli()
 	e.each(func(s *shard) {
 		if s.multi == nil {
 			return
 		}
+		s.multi.SetTime(now)
 		if c, due := e.compare(st, s); due {
 			changes[s.id.Keyspace] = append(changes[s.id.Keyspace], c)
 			drops = drops || c.Drop != 0
@@ -287,6 +298,7 @@ func (e *engine) beginMulti(ctx context.Context, s *shard, b *begun) {
 	r, tx := b.request, &b.tx
 	if !r.reads() {
 		e.awaitBacklog(ctx)
+		e.awaitOrigin(ctx, s)
 	}
 	if !r.reads() && e.writer.waitRoom(ctx) != nil {
 		b.reply = e.behind()

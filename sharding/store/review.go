@@ -33,7 +33,7 @@ const (
 	FaultUnchecked FaultKind = "unchecked"
 	// FaultSetAside: the replica may have writes that its leader lacks, or is of a history that the cluster has lost. See [Config.SetAside].
 	FaultSetAside FaultKind = "set_aside"
-	// FaultDiffers: the replica has other values than its leader.
+	// FaultDiffers: the replica has other values than its leader, or than another replica of a multi keyspace.
 	FaultDiffers FaultKind = "differs"
 )
 
@@ -42,7 +42,7 @@ var faultMessages = map[FaultKind]string{
 	FaultWaiting:    "shards are waiting for another replica, to check that this disk has all their writes",
 	FaultUnchecked:  "no other replica has responded; serving shards without checking that this disk has all their writes",
 	FaultSetAside:   "replicas may have writes that their leader lacks; their keys were saved to files",
-	FaultDiffers:    "replicas have other values than their leader",
+	FaultDiffers:    "replicas have other values than those on another node",
 }
 
 // Fault names the replicas on this node that have one kind of fault in a keyspace.
@@ -52,6 +52,8 @@ type Fault struct {
 	Shards   []int // ascending
 	// Leaders are the nodes that lead those shards, sorted. Only [FaultDiffers] has them.
 	Leaders []string
+	// Peers takes the place of Leaders in a multi keyspace: the nodes whose replicas have other values.
+	Peers []string
 }
 
 // faultyShard is one replica with one fault.
@@ -60,6 +62,7 @@ type faultyShard struct {
 	keyspace string
 	shard    int
 	leader   string // the other side of a difference
+	peer     string // the same in a multi keyspace
 }
 
 // faultLedger remembers the faults of replicas, also when the store is opened again.
@@ -130,12 +133,19 @@ func groupFaults(list []faultyShard) (groups []Fault) {
 			groups = append(groups, Fault{Kind: f.kind, Keyspace: f.keyspace})
 		}
 		last := &groups[len(groups)-1]
-		last.Shards = append(last.Shards, f.shard)
-		if at, isListed := slices.BinarySearch(last.Leaders, f.leader); !isListed && f.leader != "" {
-			last.Leaders = slices.Insert(last.Leaders, at, f.leader)
-		}
+		last.Shards = slices.Compact(append(last.Shards, f.shard))
+		last.Leaders = withNode(last.Leaders, f.leader)
+		last.Peers = withNode(last.Peers, f.peer)
 	}
 	return groups
+}
+
+// withNode adds a name to a sorted list, unless it is empty or there already.
+func withNode(list []string, name string) []string {
+	if at, isListed := slices.BinarySearch(list, name); !isListed && name != "" {
+		return slices.Insert(list, at, name)
+	}
+	return list
 }
 
 // passedOver is a replica that must be set aside.
@@ -153,7 +163,12 @@ func (e *engine) review(ctx context.Context) {
 		var aside []passedOver
 		waiting := map[*shard]bool{}
 		e.each(func(s *shard) {
-			if s.keyspace == nil || s.multi != nil {
+			if s.keyspace == nil {
+				return
+			}
+			if s.multi != nil {
+				lasts, isNew := e.multiFaults(s)
+				lasting, occurred = append(lasting, lasts...), append(occurred, isNew...)
 				return
 			}
 			s.NoteCommitted()

@@ -73,7 +73,7 @@ type Config struct {
 	// Directory holds the log. Without it, a damaged store is not repaired.
 	Directory Directory
 	// SetAside saves the values of a replica that may have more than its leader, durably, before a copy replaces it. Without
-	// it they are lost.
+	// it they are lost. For the keys that other replicas of a multi keyspace have deleted, the keyspace's name ends in ".deleted".
 	SetAside func(keyspace string, shard int, values iter.Seq[*Entry]) error
 	// LostLogs returns, by an ID of each loss, from which index this node has given up entries of its Raft log that may have been
 	// committed. It must outlast restarts, and have a loss before the node's state shows the other history.

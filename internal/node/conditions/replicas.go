@@ -24,7 +24,7 @@ func Replicas(list func() []store.Fault) Check {
 		named := map[fsm.ConditionType][]string{}
 		for _, f := range list() {
 			if kind, has := replicaConditions[f.Kind]; has {
-				named[kind] = append(named[kind], nameShards(f)+nameLeaders(f))
+				named[kind] = append(named[kind], nameShards(f)+nameOtherSide(f))
 			}
 		}
 
@@ -54,12 +54,15 @@ func nameShards(f store.Fault) string {
 	return fmt.Sprintf("keyspace %s, shards %s", f.Keyspace, list)
 }
 
-// nameLeaders returns a text such as ", led by n1 and n2", or "" for a fault with only one side.
-func nameLeaders(f store.Fault) string {
-	if len(f.Leaders) == 0 {
-		return ""
+// nameOtherSide returns a text such as ", led by n1 and n2", or "" for a fault with only one side.
+func nameOtherSide(f store.Fault) string {
+	switch {
+	case len(f.Leaders) > 0:
+		return ", led by " + strings.Join(f.Leaders, " and ")
+	case len(f.Peers) > 0:
+		return ", compared with " + strings.Join(f.Peers, " and ")
 	}
-	return ", led by " + strings.Join(f.Leaders, " and ")
+	return ""
 }
 
 // ReplicasSetAside reports a directory with the keys of replicas, which only an operator deletes.

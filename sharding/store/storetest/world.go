@@ -336,6 +336,7 @@ type Disk struct {
 	records [][]byte
 	bytes   int64
 	saved   []string // the keys of replicas that were set aside
+	saveErr error
 }
 
 // Open returns the log for one process.
@@ -380,10 +381,21 @@ func (d *Disk) LoseAfter(at uint64) {
 func (d *Disk) setAside(_ string, _ int, values iter.Seq[*store.Entry]) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if d.saveErr != nil {
+		return d.saveErr
+	}
+
 	for e := range values {
 		d.saved = append(d.saved, e.Key)
 	}
 	return nil
+}
+
+// FailSetAside lets every attempt to set a replica aside fail with an error, or succeed again (nil).
+func (d *Disk) FailSetAside(err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.saveErr = err
 }
 
 // SavedKeys returns the keys of the replicas that were set aside.
