@@ -22,17 +22,23 @@ func TestLossOfOneDiskKeepsTheShard(t *testing.T) {
 
 // The walks recover with the store that has most, so they never give up a committed write.
 func TestLossOnceAcceptedReachesAReturningStore(t *testing.T) {
+	t.Run("in the epoch of the recovery", func(t *testing.T) { returnAfterAcceptedLoss(t, 2) })
+	t.Run("when its leap is forgotten", func(t *testing.T) { returnAfterAcceptedLoss(t, 3) })
+}
+
+// returnAfterAcceptedLoss has a store return in an epoch, after a recovery in epoch 2 has given up its write.
+func returnAfterAcceptedLoss(t *testing.T, epoch uint64) {
 	returning := soleLeader(&noteCounter{}, 1, 0)
 	returning.Write(&replica.Entry{Key: "lost"})
 
-	row := fsm.Replicas{Version: 2, Epoch: 2, Alone: 2, Leader: 2, InSync: []uint64{2}}
+	row := fsm.Replicas{Version: epoch, Epoch: epoch, Alone: 2, Leader: 2, InSync: []uint64{2}}
 	leader := replica.New(returning.ID(), &noteCounter{}, pullLimits)
 	leader.See(row, 2, []uint64{2, 1})
 	leader.Write(&replica.Entry{Key: "new"})
 
 	returning.See(row, 1, []uint64{2, 1})
 	var saved []string
-	for range 9 {
+	for range 20 {
 		leader.Hear(returning.Receive(leader.Message(1), row.Version))
 		if values, isDue := returning.ToSetAside(); isDue {
 			values.Scan("", func(e *replica.Entry) bool {

@@ -78,7 +78,7 @@ var rules = []fsmtest.Rule{
 
 // TestRules proves that the tests find each rule's absence.
 func TestRules(t *testing.T) {
-	fsmtest.CheckRules(t, rules, "TestAside|TestLoss|TestStale|TestStories|TestWalks")
+	fsmtest.CheckRules(t, rules, "TestAside|TestLoss|TestRebase|TestStale|TestStories|TestWalks")
 }
 
 // pullRules are those of the copy of a reshard.
