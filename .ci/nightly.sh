@@ -1,7 +1,7 @@
 # The parts of "make nightly". Each should take at most 30 minutes, so long ones have slices with different seeds or tests.
 
 # The tests that have a part of their own, by the start of their names.
-readonly SIM_SEEDS=Seeds SIM_DEPLOYS='Rollouts|Sets|Volumes' SIM_CRONS=ScheduledRuns SIM_ELECTIONS=MajorityElects SIM_REPAIRS='Repairs|PowerCuts' SIM_REVERTS=Reverts
+readonly SIM_SEEDS=Seeds SIM_DEPLOYS='Rollouts|Sets|Volumes' SIM_CRONS=ScheduledRuns SIM_ELECTIONS=MajorityElects SIM_REPAIRS='Repairs|PowerCuts|MultiDisks' SIM_REVERTS=Reverts
 readonly SIM_RESHARDS=ReshardSeeds SIM_POOLS='Pool|PlantedPool'
 readonly UPGRADES='RollingUpgrade|StopAllUpgrade|HeldUpgrade|UpgradeInPlace' MEASURE=Measure BAD_DEPLOYS='PlainDeployFigures|PartialHarm'
 readonly SOAK=HealthyHour EVENTS=Events SYSTEMS='Systemd|Install|Ansible' RESTORES=RestoresUnderFaults

@@ -60,6 +60,10 @@ const (
 	BugLostRecords Bug = "written keys are lost by a crash"
 	// BugSelfVouching: a replica that was read from a disk leads without being compared with another one.
 	BugSelfVouching Bug = "a replica vouches for itself"
+	// BugSilentForgetting: a multi-writer replica does not say that it has forgotten deletions.
+	BugSilentForgetting Bug = "deletions are forgotten silently"
+	// BugKeptOrigin: a restarted multi-writer replica claims to have all its own writes.
+	BugKeptOrigin Bug = "a replica claims its lost writes"
 	// BugCachedKeys: a node answers with what it has read before.
 	BugCachedKeys Bug = "keys are read from a cache"
 	// BugAgeless: a replica says that what it has is new.
@@ -122,6 +126,7 @@ func Bugs() []Bug {
 		BugSharedVolume, BugRecreatedVolume, BugRetiredCopy, BugIncompleteMove, BugTornTransaction, BugIgnoredWatch,
 		BugUnaskedInstances, BugEarlyRetirement, BugUnseenRequests, BugImaginedRequests,
 		BugNoDetour, BugSilentLinks, BugBlamedLink, BugSilentDisks,
+		BugSilentForgetting, BugKeptOrigin,
 		BugMembersStopTogether, BugUpdateSpreads,
 	}
 }

@@ -43,6 +43,8 @@ var planted = []plantedBug{
 	{sim.BugWrongClocks, []sim.FaultKind{}, []string{"log time"}},
 	{sim.BugLostRecords, []sim.FaultKind{sim.PowerAll}, []string{"linearizability: register key"}},
 	{sim.BugSelfVouching, nil, []string{keysSurvive}},
+	{sim.BugSilentForgetting, nil, []string{multiConverges}},
+	{sim.BugKeptOrigin, nil, []string{multiConverges}},
 	{sim.BugCachedKeys, []sim.FaultKind{}, []string{"linearizability: register key"}},
 	{sim.BugAgeless, []sim.FaultKind{sim.Isolate, sim.RaftCut}, []string{"weak read of a key"}},
 	{sim.BugForgedTrail, []sim.FaultKind{}, []string{"audit trail"}},
@@ -108,6 +110,10 @@ func TestPlantedBugs(t *testing.T) {
 				}
 				if p.bug == sim.BugSelfVouching {
 					o = powerCutOptions(int(o.Seed))
+					o.Bug = p.bug
+				}
+				if p.seenBy[0] == multiConverges {
+					o = multiDiskOptions(int(2*o.Seed + 1)) // a reverted disk
 					o.Bug = p.bug
 				}
 				if p.bug == sim.BugUndoneWatch {

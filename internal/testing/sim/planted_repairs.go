@@ -2,6 +2,8 @@ package sim
 
 import (
 	"context"
+	"sync"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node"
@@ -45,6 +47,10 @@ func (m *machine) wrapStore(c store.Cluster) store.Cluster {
 		return withoutDetour{c}
 	case BugSelfVouching:
 		return selfVouching{c}
+	case BugSilentForgetting:
+		return silentlyForgetting{c}
+	case BugKeptOrigin:
+		return keepingOrigin{c, sync.OnceValue(time.Now)}
 	}
 	return c
 }

@@ -76,6 +76,8 @@ type Options struct {
 	// PowerCut, unless empty, cuts the power of all machines after the load, and does this to the store of one. It has a
 	// keyspace of its own, so it does not go with Keyspace.
 	PowerCut Damage
+	// MultiDisk is like PowerCut, for a multi-writer keyspace on three nodes, of which another one is away for a time.
+	MultiDisk Damage
 	// Bug is the planted bug, to prove that the checks find it.
 	Bug Bug
 	// Verbose is called with each line of the run's log, if it is not nil.
@@ -169,6 +171,9 @@ func Run(o Options) *Report {
 		}
 		if o.PowerCut != "" {
 			w.runPowerCut(ctx)
+		}
+		if o.MultiDisk != "" {
+			w.runMultiDisks(ctx)
 		}
 
 		healedAt := time.Now()
