@@ -243,17 +243,19 @@ func (l *leadership) hear(m *Message) {
 	l.commit()
 }
 
-// join returns the change by which a store joins those in sync, if it may. It must have all that is
-// committed and all that was there when the leader took over, and must say so by a state that knows
-// the row which the change names: by an older one it may have deleted its replica.
-func (l *leadership) join(store uint64) (c fsm.ReplicaChange, may bool) {
+// mayJoin reports whether a store may join those in sync. It must have all that is committed and all
+// that was there when the leader took over, and must say so by a state that knows the row which the
+// change names: by an older one it may have deleted its replica.
+func (l *leadership) mayJoin(store uint64) bool {
 	p, row := l.follower(store), &l.r.row
-	if l.joining != 0 || slices.Contains(row.InSync, store) ||
-		p.stage != streaming || p.sure < max(l.committed, l.held) || p.seen < row.Version {
-		return c, false
-	}
+	return l.joining == 0 && !slices.Contains(row.InSync, store) &&
+		p.stage == streaming && p.sure >= max(l.committed, l.held) && p.seen >= row.Version
+}
+
+// join makes writes wait for a store, and returns the change that adds it.
+func (l *leadership) join(store uint64) fsm.ReplicaChange {
 	l.joining = store
-	return fsm.ReplicaChange{Shard: l.r.id.Shard, Version: row.Version, Add: store, Seen: p.seen}, true
+	return fsm.ReplicaChange{Shard: l.r.id.Shard, Version: l.r.row.Version, Add: store, Seen: l.follower(store).seen}
 }
 
 // copying reports whether a follower needs what the table has now.

@@ -419,12 +419,15 @@ func (r *Replica) Restarted(store uint64) {
 	}
 }
 
-// Join returns the change by which a store joins those in sync, if it may.
+// MayJoin reports whether [Replica.Join] would accept a store, and begins no join.
+func (r *Replica) MayJoin(store uint64) bool { return r.lead != nil && r.lead.mayJoin(store) }
+
+// Join returns the change by which a store joins those in sync, if it may. From then on, writes wait for that store.
 func (r *Replica) Join(store uint64) (fsm.ReplicaChange, bool) {
-	if r.lead == nil {
+	if !r.MayJoin(store) {
 		return fsm.ReplicaChange{}, false
 	}
-	return r.lead.join(store)
+	return r.lead.join(store), true
 }
 
 // Joining reports whether a proposal to join has an unknown outcome. A change that names no store

@@ -10,8 +10,8 @@ import (
 // of a loss or the walks must find that.
 var rules = []fsmtest.Rule{
 	{Name: "the commit number never falls", File: "leadership.go", With: "if n <= l.committed {\n\t\treturn\n", Without: "if n == l.committed {\n\t\treturn\n"},
-	{Name: "who joins has all that the leader held when it took over", File: "leadership.go", With: "p.sure < max(l.committed, l.held) ||", Without: "p.sure < l.committed ||"},
-	{Name: "who joins has said so by a state that knows the row", File: "leadership.go", With: " || p.seen < row.Version {", Without: " {"},
+	{Name: "who joins has all that the leader held when it took over", File: "leadership.go", With: "p.sure >= max(l.committed, l.held) &&", Without: "p.sure >= l.committed &&"},
+	{Name: "who joins has said so by a state that knows the row", File: "leadership.go", With: " && p.seen >= row.Version", Without: ""},
 	{Name: "who joins has not been started again since", File: "../../fsm/replicas.go", With: " && c.Seen >= s.Since", Without: ""},
 	{Name: "a write waits for a store that may have joined", File: "leadership.go", With: "l.joining == 0 {", Without: "true {"},
 	{Name: "a proposed join counts until a new version decides it", File: "replica.go", With: "r.lead != nil && changed", Without: "r.lead != nil && (changed || true)"},

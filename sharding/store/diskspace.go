@@ -200,39 +200,6 @@ func (s *shard) inSync() []uint64 {
 	return s.Row().InSync
 }
 
-// goesOnWithout reports whether a store is full, and a shard has enough other replicas. The caller has the shard's lock.
-func (e *engine) goesOnWithout(s *shard, store uint64) bool {
-	if s.keyspace.InMemory || !e.hasFullDisk(store) {
-		return false
-	}
-
-	_, enoughLeft := e.fullDiskReplica(s)
-	return enoughLeft
-}
-
-// leaveFullDisk returns the change by which a shard that is led here goes on without a full store, if it has enough
-// others. The caller has the shard's lock.
-func (e *engine) leaveFullDisk(s *shard, c fsm.ReplicaChange, now time.Time) (fsm.ReplicaChange, bool) {
-	full, enoughLeft := e.fullDiskReplica(s)
-	if full == 0 || !enoughLeft {
-		return c, false
-	}
-	if full != e.number {
-		c.Drop = full
-		return c, true
-	}
-
-	inSync := s.inSync()
-	at := slices.IndexFunc(inSync, func(store uint64) bool { return !e.hasFullDisk(store) && s.Streams(store) })
-	if at < 0 {
-		return c, false
-	}
-
-	c.Lead = inSync[at]
-	s.pauseWrites(now)
-	return c, s.writesPaused() && !s.Waits()
-}
-
 // admitToDisk cancels a request that stores a value in a shard which depends on a full disk. The caller has the shard's lock.
 func (e *engine) admitToDisk(s *shard, b *begun) {
 	if len(b.tx.writes) == 0 {

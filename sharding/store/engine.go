@@ -93,21 +93,17 @@ type engine struct {
 	number   uint64 // of the store
 	writer   *writer
 	memory   *memory
+	tender   *tender
 	seen     atomic.Pointer[fsm.State] // up to which all rows were seen
 	seeing   sync.Mutex                // while seen moves on
 
 	mu        sync.RWMutex
 	shards    map[replica.ID]*shard
 	links     map[string][3]*link // for new entries, for copies, and for shards to which every replica takes writes
-	active    map[*shard]struct{} // leaders that may have something to do
-	ready     chan struct{}       // one of them can do it now
 	lateness  lateness
-	activated chan struct{}     // one was added to them
-	bans      map[uint64]banned // stores that were too slow
 	fresh     fresh
 	watches   watches
 	space     diskSpace
-	moves     movePacer
 	layouts   layouts
 	lineage   *lineage
 	lostLogs  func() map[string]uint64
@@ -136,13 +132,13 @@ type engine struct {
 func openEngine(cfg Config, disk Log) (*engine, error) {
 	e := &engine{
 		node: cfg.Node, cluster: cfg.Cluster, commands: cfg.Commands, log: cfg.Logger, disk: disk, spareLog: cmp.Or(cfg.SpareLog, spareLog), writer: newWriter(disk),
-		shards: map[replica.ID]*shard{}, links: map[string][3]*link{}, active: map[*shard]struct{}{}, ready: make(chan struct{}, 1), activated: make(chan struct{}, 1),
-		bans:    map[uint64]banned{},
+		shards: map[replica.ID]*shard{}, links: map[string][3]*link{},
 		layouts: layouts{byKeyspace: map[uint64]fsm.StoredLayout{}}, wakeFill: make(chan struct{}, 1),
 		wakeCheck: make(chan struct{}, 1),
 		fresh:     fresh{byNode: map[string]freshness{}, asking: map[string]chan struct{}{}},
 	}
 	e.memory = newMemory()
+	e.tender = newTender(e)
 	e.setAside = cfg.SetAside
 	e.lineage, e.lostLogs = newLineage(), cfg.LostLogs
 	if e.lostLogs == nil {
@@ -295,7 +291,7 @@ func (e *engine) run(ctx context.Context, open func()) error {
 	e.wg.Go(func() { failed <- e.watch(ctx) })
 	e.wg.Go(func() { e.check(ctx) })
 	e.wg.Go(func() { e.review(ctx) })
-	e.wg.Go(func() { e.tend(ctx) })
+	e.wg.Go(func() { e.tender.run(ctx) })
 	e.wg.Go(func() { e.watchDisk(ctx) })
 	e.wg.Go(func() { e.tendMulti(ctx) })
 	e.wg.Go(func() { e.clean(ctx) })
@@ -316,7 +312,7 @@ func (e *engine) synced(s *shard, place uint64) {
 	s.Synced(place)
 	if s.Leads() {
 		e.spread(s)
-		e.awake(s)
+		e.tender.wakeIfDrained(s)
 	}
 }
 
@@ -327,18 +323,7 @@ func (e *engine) spread(s *shard) {
 			e.link(store.Node, s.urgent(store.Number)).add(s)
 		}
 	}
-	e.activate(s)
-}
-
-// activate has [engine.tend] look at a shard, whose lock the caller has.
-func (e *engine) activate(s *shard) {
-	if !s.active {
-		s.active = true
-		e.mu.Lock()
-		e.active[s] = struct{}{}
-		e.mu.Unlock()
-		wake(e.activated)
-	}
+	e.tender.activate(s)
 }
 
 // link returns the way to a node for new entries, or for copies.

@@ -6,6 +6,9 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
+// maxHandOver is the longest that writes wait while the cluster records a shard's next leader.
+const maxHandOver = time.Second
+
 // handOver is a proposal that another store lead a shard. A write that begins while the proposal is
 // in flight may be cut off by the change of leader, and its client would not know the outcome.
 type handOver struct {
@@ -32,8 +35,8 @@ func (s *shard) handingOver() bool {
 
 // endFailedHandOvers lets writes go on in the shards whose proposals have changed nothing. In the
 // others, the wait ends when the shard sees its new row.
-func (e *engine) endFailedHandOvers(proposed []*shard) {
-	st := e.cluster.State()
+func (t *tender) endFailedHandOvers(proposed []*shard) {
+	st := t.e.cluster.State()
 	for _, s := range proposed {
 		s.mu.Lock()
 		row, _ := st.ReplicasAt(s.keyspace.Name, s.number)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding/store/internal/insync"
 )
 
 const (
@@ -26,7 +27,7 @@ type lateness struct {
 
 // note records how long a store has taken to respond.
 func (l *lateness) note(took time.Duration) {
-	if took*latenessFactor <= patience {
+	if took*latenessFactor <= insync.MinPatience {
 		return
 	}
 
@@ -40,13 +41,13 @@ func (l *lateness) note(took time.Duration) {
 // patience returns how long an entry waits for a store now.
 func (l *lateness) patience(st *fsm.State, now time.Time) time.Duration {
 	if st.Stores.Len() <= maxFewStores {
-		return patience
+		return insync.MinPatience
 	}
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if now.Sub(l.at) > latenessLasts {
-		return patience
+		return insync.MinPatience
 	}
 	return min(latenessFactor*l.worst, maxPatience)
 }

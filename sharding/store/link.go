@@ -116,7 +116,7 @@ func (l *link) silent(now time.Time) time.Duration {
 	return now.Sub(l.since)
 }
 
-// run sends until ctx ends. What a failed call had comes again with [engine.tend].
+// run sends until ctx ends. What a failed call had comes again with [tender.sendMissing].
 func (l *link) run(ctx context.Context) {
 	for {
 		select {
@@ -199,7 +199,7 @@ func (e *engine) send(ctx context.Context, l *link, list []*shard, bytes int) er
 
 		s.mu.Lock()
 		s.Hear(a)
-		e.awake(s)
+		e.tender.wakeIfDrained(s)
 		if s.Lacks(store) && !a.Refused() {
 			e.link(l.node, s.urgent(store)).add(s)
 		}

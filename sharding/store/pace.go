@@ -126,7 +126,7 @@ func (s *shard) lacksReplica(st *fsm.State) bool {
 	return alive < len(row.Target)
 }
 
-// movePacer spreads the last steps of moves over time. Only [engine.tend] uses it.
+// movePacer spreads the last steps of moves over time. Only [tender.run] uses it.
 type movePacer struct {
 	handOvers      int // begun since the time below
 	handOversSince time.Time
@@ -143,17 +143,10 @@ func (p *movePacer) beginPass(now time.Time) {
 	}
 }
 
-// takeHandOver reports whether another hand-over may begin, and counts it. Each has the new leader
-// compare the shard with all its replicas.
-func (p *movePacer) takeHandOver() bool {
-	p.handOvers++
-	return p.handOvers <= handOversPerTend
-}
+// mayHandOver reports whether another hand-over may begin. Each makes the new leader compare the shard with all its replicas.
+func (p *movePacer) mayHandOver() bool { return p.handOvers < handOversPerTend }
 
-// takeDrop reports whether a replica that has moved away may be dropped now.
-func (p *movePacer) takeDrop(now time.Time) bool {
-	if p.mayDrop {
-		p.dropped = now
-	}
-	return p.mayDrop
-}
+func (p *movePacer) noteHandOver() { p.handOvers++ }
+
+// noteDrop starts the wait for the next pass with drops. The other shards of this pass may still drop.
+func (p *movePacer) noteDrop(now time.Time) { p.dropped = now }

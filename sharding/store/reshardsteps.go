@@ -235,7 +235,7 @@ func (c *cohort) seal(ctx context.Context, shards []*shard, ends map[int]sourceE
 	return nil
 }
 
-// expireHolds has the holds of a reshard time out now. Writes go on only when [engine.tend] has changed the shards' rows,
+// expireHolds has the holds of a reshard time out now. Writes go on only when [tender] has changed the shards' rows,
 // which keeps the switch off, so this is safe at any time.
 func (e *engine) expireHolds(q stepRequest) {
 	e.each(func(s *shard) {

@@ -273,7 +273,7 @@ func (e *engine) lockForWrite(ctx context.Context, s *shard) (leads bool, err er
 			s.mu.Unlock()
 			return false, nil
 		}
-		have, need, stuck := len(s.Row().InSync), s.keyspace.MinInSync, s.progress.stuck
+		have, need, stuck := len(s.Row().InSync), s.keyspace.MinInSync, s.progress.Stuck
 		if s.IsProvisional() && need > 1 { // the write could not be committed, and would end the chance of a better replica
 			stuck = e.witnessNodes(s)
 		}

@@ -209,7 +209,7 @@ func (s *Store) serveHold(ctx context.Context, raw []byte) ([]byte, error) {
 func (e *engine) hold(s *shard, now time.Time) (committed bool) {
 	if s.Leads() && !s.Held() {
 		s.held = now
-		e.activate(s)
+		e.tender.activate(s)
 	}
 	return s.Leads() && s.Hold()
 }

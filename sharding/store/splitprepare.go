@@ -63,7 +63,7 @@ func (s *Store) servePrepareSplit(_ context.Context, request []byte) ([]byte, er
 		s.announceSplit(now)
 		if node := e.awaitedBySplit(st, s); node != "" {
 			awaited = node
-			e.activate(s)
+			e.tender.activate(s)
 		}
 	})
 	return []byte(awaited), nil
@@ -77,7 +77,7 @@ func (e *engine) awaitedBySplit(st *fsm.State, s *shard) string {
 		}
 	}
 	if s.Waits() {
-		return s.progress.stuck
+		return s.progress.Stuck
 	}
 	return ""
 }

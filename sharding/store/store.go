@@ -234,15 +234,19 @@ func (s *Store) HandOver(ctx context.Context) {
 		return
 	}
 	e.leaving.Store(true)
+	o := observer{e: e, bans: &e.tender.bans}
 	for leads := true; leads; {
 		if e.see(e.cluster.State()) != nil { // in the middle of a split, the store seems to lead nothing
 			return
 		}
 		leads = false
 		e.each(func(s *shard) {
-			if s.Leads() && e.successor(s) != 0 {
+			if !s.Leads() {
+				return
+			}
+			if o.observe(e.seen.Load(), s, time.Now()).Successor() != 0 {
 				leads = true
-				e.activate(s)
+				e.tender.activate(s)
 			}
 		})
 		if leads && !async.Sleep(ctx, tendEvery) {

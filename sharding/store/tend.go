@@ -1,115 +1,217 @@
 package store
 
 import (
-	"cmp"
 	"context"
+	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/sharding/replica"
+	"github.com/pacelinehq/paceline/sharding/store/internal/insync"
 )
 
-const (
-	tendEvery = 50 * time.Millisecond
-	// patience is how long an entry waits for a store before that leaves those in sync.
-	patience = 500 * time.Millisecond
-	// maxStandstill is the same for a store that answers and does not take the entry: its state is behind.
-	maxStandstill = 2 * time.Second
-	// proposalTimeout is after how long a proposal to join counts as lost.
-	proposalTimeout = 2 * time.Second
-	// pause is how long writes wait at most, and pauseEvery the time between two pauses.
-	pause      = 150 * time.Millisecond
-	pauseEvery = time.Second
-	// maxHandOver bounds the longer pause while the cluster records a shard's next leader.
-	maxHandOver = time.Second
-	// leadsAtLeast is how long a store leads before it hands over to the one that should lead: that
-	// one may have been out of reach.
-	leadsAtLeast = 2 * time.Second
-	// A store that was too slow stays out for this time, and twice as long each further time.
-	minBan = 10 * time.Second
-	maxBan = 10 * time.Minute
-)
+const tendEvery = 50 * time.Millisecond
 
-// banned is a store that was too slow.
-type banned struct {
-	until time.Time
-	last  time.Duration
-}
-
-// progress is what [engine.tend] knows of a shard that is led here.
+// progress is what the [tender] remembers of a shard in the epoch in which this store leads it.
 type progress struct {
-	epoch    uint64
-	since    time.Time // when the epoch began here
-	proposed time.Time // when a store was last proposed to join
-	streams  time.Time // since when one that is to join gets new entries
-	// paused is when writes began to wait, so that another store can catch up, and join or lead.
-	paused time.Time
+	epoch uint64
+	insync.Memory
 	// handOver is the proposal of another leader, for whose outcome writes wait.
 	handOver handOver
-	// committed is how far the entries were committed, and moved since when others have waited behind
-	// them; it is zero while none waits.
-	committed replica.Number
-	moved     time.Time
-	// stuck is a node for which writes would wait in vain; "" for none.
-	stuck string
 }
 
-// tend does what the leaders of shards have to do for the set of those in sync, until ctx ends.
-func (e *engine) tend(ctx context.Context) {
-	ctx = fsm.WithActor(ctx, "store of "+e.node)
+// tender moves the shards that this store leads toward their targets. It gathers each shard's facts, lets
+// [insync.Decide] choose the next step, and carries that out. It makes no choices of its own.
+type tender struct {
+	e    *engine
+	bans banList
+	// Only the goroutine of [tender.run] uses these two.
+	observer observer
+	moves    movePacer
+
+	mu     sync.Mutex
+	active map[*shard]struct{} // shards that may have something to do
+
+	activated chan struct{} // a shard has become active
+	drained   chan struct{} // a paused shard has committed all its writes
+}
+
+func newTender(e *engine) *tender {
+	t := &tender{e: e, active: map[*shard]struct{}{}, activated: make(chan struct{}, 1), drained: make(chan struct{}, 1)}
+	t.observer = observer{e: e, bans: &t.bans}
+	return t
+}
+
+// run makes passes over the active shards until ctx ends.
+func (t *tender) run(ctx context.Context) {
+	ctx = fsm.WithActor(ctx, "store of "+t.e.node)
 	tick := time.NewTicker(tendEvery)
 	defer tick.Stop()
+
 	for {
 		select {
 		case <-tick.C:
-		case <-e.ready:
+		case <-t.drained:
 		case <-ctx.Done():
 			return
 		}
-		e.mu.RLock()
-		list := make([]*shard, 0, len(e.active))
-		for s := range e.active {
-			list = append(list, s)
-		}
-		e.mu.RUnlock()
-		st := e.seen.Load()
-		changes := map[uint64][]fsm.ReplicaChange{}
-		var handedOver []*shard
-		e.moves.beginPass(time.Now())
-		for _, s := range list {
-			s.mu.Lock()
-			if c, due := e.nextChange(st, s); due {
-				c.Shard = s.number
-				changes[s.keyspace.ID] = append(changes[s.keyspace.ID], c)
-				if s.beginHandOver(c) {
-					handedOver = append(handedOver, s)
-				}
-			}
-			s.mu.Unlock()
-		}
-		e.propose(ctx, st, changes)
-		e.endFailedHandOvers(handedOver)
 
+		list := t.activeShards()
+		t.pass(ctx, list)
 		if len(list) == 0 {
-			e.awaitActive(ctx, tick)
+			t.awaitActive(ctx, tick)
 		}
 	}
 }
 
-// awaitActive stops the ticker until a shard has something to do, or ctx ends.
-func (e *engine) awaitActive(ctx context.Context, tick *time.Ticker) {
+// pass takes one step for each shard, and proposes the changes of a keyspace together.
+func (t *tender) pass(ctx context.Context, list []*shard) {
+	st := t.e.seen.Load()
+	changes := map[uint64][]fsm.ReplicaChange{}
+	var handedOver []*shard
+
+	t.moves.beginPass(time.Now())
+	for _, s := range list {
+		s.mu.Lock()
+		if c, due := t.step(st, s); due {
+			c.Shard = s.number
+			changes[s.keyspace.ID] = append(changes[s.keyspace.ID], c)
+			if s.beginHandOver(c) {
+				handedOver = append(handedOver, s)
+			}
+		}
+		s.mu.Unlock()
+	}
+
+	t.e.propose(ctx, st, changes)
+	t.endFailedHandOvers(handedOver)
+}
+
+// step gathers, decides and applies, and returns the change to propose. The caller holds the shard's lock throughout:
+// otherwise a write could be committed without a store that has just been found fit to join.
+func (t *tender) step(st *fsm.State, s *shard) (c fsm.ReplicaChange, due bool) {
+	if !s.Leads() {
+		t.rest(s)
+		return c, false
+	}
+
+	hasUnsent := t.sendMissing(st, s)
+	now := time.Now()
+	if epoch := s.Row().Epoch; s.progress.epoch != epoch {
+		s.progress = progress{epoch: epoch, Memory: insync.Memory{LeadsSince: now}}
+	}
+
+	facts := t.observer.observe(st, s, now)
+	facts.HasUnsent = hasUnsent
+	facts.MayHandOver = t.moves.mayHandOver()
+	facts.MayDrop = t.moves.mayDrop
+
+	d := insync.Decide(facts)
+	t.apply(s, d, now)
+	return s.beginChange(d)
+}
+
+// apply carries out the effects of a decision.
+func (t *tender) apply(s *shard, d insync.Decision, now time.Time) {
+	s.progress.Memory = d.Memory
+	if d.Bans {
+		t.bans.add(d.Store, now)
+	}
+	if d.EndsProvisional {
+		s.EndProvisional()
+	}
+	if d.UsesHandOver {
+		t.moves.noteHandOver()
+	}
+	if d.UsesDrop {
+		t.moves.noteDrop(now)
+	}
+	if d.Rests {
+		t.rest(s)
+	}
+}
+
+// beginChange returns the change that a decision proposes, if any. From now on, writes wait for a store that it adds.
+func (s *shard) beginChange(d insync.Decision) (c fsm.ReplicaChange, due bool) {
+	c.Version = s.Row().Version
+	switch d.Action {
+	case insync.None:
+		return c, false
+	case insync.Join:
+		return s.Join(d.Store)
+	case insync.Drop:
+		c.Drop = d.Store
+	case insync.Lead:
+		c.Lead = d.Store
+	case insync.Renew: // a change that names no store
+	}
+	return c, true
+}
+
+// sendMissing queues the shard for every store that lacks something, and reports whether any does.
+func (t *tender) sendMissing(st *fsm.State, s *shard) (hasUnsent bool) {
+	for _, store := range st.Stores.All() {
+		if store.Node != "" && s.Owes(store.Number) {
+			hasUnsent = true
+			t.e.link(store.Node, s.urgent(store.Number)).add(s)
+		}
+	}
+	return hasUnsent
+}
+
+// activate includes a shard in the passes. The caller has the shard's lock.
+func (t *tender) activate(s *shard) {
+	if s.active {
+		return
+	}
+
+	s.active = true
+	t.mu.Lock()
+	t.active[s] = struct{}{}
+	t.mu.Unlock()
+	wake(t.activated)
+}
+
+// rest leaves a shard out of the passes until it is activated again. The caller has the shard's lock.
+func (t *tender) rest(s *shard) {
+	s.active = false
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.active, s)
+}
+
+func (t *tender) activeShards() []*shard {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.AppendSeq(make([]*shard, 0, len(t.active)), maps.Keys(t.active))
+}
+
+// awaitActive stops the ticker until a shard is activated, or ctx ends.
+func (t *tender) awaitActive(ctx context.Context, tick *time.Ticker) {
 	tick.Stop()
 	defer tick.Reset(tendEvery)
 
 	select {
-	case <-e.activated:
+	case <-t.activated:
 	case <-ctx.Done():
 	}
 }
 
-// propose has the cluster change who has shards, by keyspace.
+// wakeIfDrained starts a pass at once if a shard's writes are paused and all earlier ones are committed, which keeps
+// the pause short. The caller has the shard's lock.
+func (t *tender) wakeIfDrained(s *shard) {
+	if s.Leads() && s.writesPaused() && !s.Waits() {
+		wake(t.drained)
+	}
+}
+
+// writesPaused reports whether a new write has to wait.
+func (s *shard) writesPaused() bool {
+	return s.Held() || s.progress.PausesWrites(time.Now()) || s.handingOver()
+}
+
+// propose submits one command for each keyspace that has changes.
 func (e *engine) propose(ctx context.Context, st *fsm.State, changes map[uint64][]fsm.ReplicaChange) {
 	for name, k := range st.Keyspaces.All() {
 		if len(changes[k.ID]) == 0 || k.ID == 0 {
@@ -126,7 +228,7 @@ func (e *engine) propose(ctx context.Context, st *fsm.State, changes map[uint64]
 	}
 }
 
-// withoutDeadLeaders drops the changes by which a store would lead that does not answer, or that is about to stop.
+// withoutDeadLeaders drops the hand-overs to stores that do not respond, or that are shutting down.
 func (e *engine) withoutDeadLeaders(ctx context.Context, st *fsm.State, changes []fsm.ReplicaChange) []fsm.ReplicaChange {
 	serves := map[uint64]bool{0: true, e.number: true}
 	return slices.DeleteFunc(changes, func(c fsm.ReplicaChange) bool {
@@ -135,267 +237,4 @@ func (e *engine) withoutDeadLeaders(ctx context.Context, st *fsm.State, changes 
 		}
 		return !serves[c.Lead]
 	})
-}
-
-// nextChange returns the next step from the stores that are in sync to those that should be. The
-// caller has the shard's lock.
-func (e *engine) nextChange(st *fsm.State, s *shard) (c fsm.ReplicaChange, due bool) {
-	row, targets := s.Row(), s.Targets()
-	if !s.Leads() {
-		e.rest(s)
-		return c, false
-	}
-	busy := e.sendMissing(st, s)
-	now := time.Now()
-	if s.progress.epoch != row.Epoch {
-		s.progress = progress{epoch: row.Epoch, since: now}
-	}
-	c = fsm.ReplicaChange{Shard: s.number, Version: row.Version}
-	if s.IsProvisional() { // its witnesses stay in sync, so that a better one can still lead
-		if s.keyspace.MinInSync == 1 && (s.Waits() || s.Held() || s.expectsSplit(now)) { // it can serve only without them
-			s.EndProvisional()
-		}
-		return c, false
-	}
-	if s.Joining() {
-		return c, now.Sub(s.progress.proposed) > proposalTimeout
-	}
-	spare := len(row.InSync) > s.keyspace.MinInSync
-	s.progress.stuck = ""
-	if e.cluster.State().Level() >= fsm.LevelOperations { // before that, others do not hear of a full disk, and hand the shard back
-		if leave, due := e.leaveFullDisk(s, c, now); due {
-			return leave, true
-		}
-	}
-	for _, number := range e.unresponsive(st, s, now) {
-		switch {
-		case number == e.number: // another disk may be quicker
-			if to := slices.IndexFunc(row.InSync, func(o uint64) bool { return o != number && !e.isBanned(o) }); to >= 0 {
-				c.Lead = row.InSync[to]
-				return c, true
-			}
-		case spare:
-			e.ban(number)
-			c.Drop = number
-			return c, true
-		default:
-			s.progress.stuck = cmp.Or(st.NodeWith(number), "a removed node")
-		}
-	}
-	if e.leaving.Load() {
-		if c.Lead = e.successor(s); c.Lead == 0 {
-			return c, false
-		}
-		s.pauseWrites(now)
-		return c, s.writesPaused() && !s.Waits()
-	}
-	if spare && s.expectsSplit(now) { // a split goes on without a silent follower, as a write does
-		if c.Drop = e.absentFollower(st, s, now); c.Drop != 0 {
-			return c, true
-		}
-	}
-	if s.Held() { // the split comes first; if it does not come, a new version of the shard keeps it off
-		return c, now.Sub(s.held) > holdTimeout
-	}
-	if join, may, missing := e.nextJoin(s, spare, now); may {
-		return join, true
-	} else if missing && !s.Exhausted() {
-		return e.dropDetached(st, s, c, spare)
-	}
-	return e.finishMove(s, c, targets, spare, busy, now)
-}
-
-// nextJoin returns the change by which a store joins that should have the shard, and whether one is missing.
-func (e *engine) nextJoin(s *shard, spare bool, now time.Time) (join fsm.ReplicaChange, may, missing bool) {
-	row, targets := s.Row(), s.Targets()
-	missing = len(targets) < len(row.Target)
-	for _, number := range targets {
-		if slices.Contains(row.InSync, number) {
-			continue
-		}
-		missing = true
-		if (e.isBanned(number) && spare) || e.goesOnWithout(s, number) {
-			continue
-		}
-		if join, may := s.Join(number); may {
-			s.progress.proposed, s.progress.streams = now, time.Time{}
-			return join, true, true
-		}
-		if e.isSilent(number, now) { // no pause would help it
-			continue
-		}
-		if s.progress.streams.IsZero() && s.Streams(number) {
-			s.progress.streams = now
-		}
-		if !s.progress.streams.IsZero() && now.Sub(s.progress.streams) > pauseEvery {
-			s.pauseWrites(now) // it does not catch up with the writes
-		}
-	}
-	return join, false, missing
-}
-
-// dropDetached takes out a store that no node has any more.
-func (e *engine) dropDetached(st *fsm.State, s *shard, c fsm.ReplicaChange, spare bool) (fsm.ReplicaChange, bool) {
-	for _, number := range s.Row().InSync {
-		if number != e.number && st.NodeWith(number) == "" && spare {
-			c.Drop = number
-			return c, true
-		}
-	}
-	return c, false
-}
-
-// finishMove hands a shard over to the store that should lead, and takes out those that should not have it.
-func (e *engine) finishMove(s *shard, c fsm.ReplicaChange, targets []uint64, spare, busy bool, now time.Time) (fsm.ReplicaChange, bool) {
-	row := s.Row()
-	switch {
-	case s.Exhausted():
-		c.Lead = e.number
-	case len(targets) == 0:
-		return c, false
-	case targets[0] != e.number:
-		c.Lead = targets[0] // once it has answered in this epoch
-		if now.Sub(s.progress.since) < leadsAtLeast || !s.Streams(c.Lead) || e.goesOnWithout(s, c.Lead) || e.isSilent(c.Lead, now) {
-			return c, false
-		}
-		if s.mayPause(now) && e.moves.takeHandOver() {
-			s.pauseWrites(now)
-		}
-		return c, s.writesPaused() && !s.Waits()
-	default:
-		left := slices.IndexFunc(row.InSync, func(o uint64) bool { return !slices.Contains(targets, o) })
-		if left < 0 && !busy {
-			e.rest(s)
-		}
-		if left < 0 || !spare || !e.moves.takeDrop(now) {
-			return c, false
-		}
-		c.Drop = row.InSync[left]
-	}
-	return c, true
-}
-
-// successor returns the store that leads a shard if this one does not; 0 for none.
-func (e *engine) successor(s *shard) uint64 {
-	st := e.seen.Load()
-	for _, number := range s.Row().InSync {
-		node, has := st.Nodes.Get(st.NodeWith(number))
-		if number != e.number && has && node.State != fsm.NodeStateDown && !e.isBanned(number) {
-			return number
-		}
-	}
-	return 0
-}
-
-// awake has [engine.tend] look at once if writes to a shard wait only for it: all before them are committed. The caller has the
-// shard's lock.
-func (e *engine) awake(s *shard) {
-	if s.Leads() && s.writesPaused() && !s.Waits() {
-		select {
-		case e.ready <- struct{}{}:
-		default:
-		}
-	}
-}
-
-// pauseWrites lets new writes wait for a moment, now and then.
-func (s *shard) pauseWrites(now time.Time) {
-	if s.mayPause(now) {
-		s.progress.paused = now
-	}
-}
-
-// mayPause reports whether the last pause of writes was long enough ago.
-func (s *shard) mayPause(now time.Time) bool { return now.Sub(s.progress.paused) > pauseEvery }
-
-// isSilent reports whether a store has not answered for so long that writes should not wait for it.
-func (e *engine) isSilent(store uint64, now time.Time) bool {
-	node := e.seen.Load().NodeWith(store)
-	return node == "" || e.link(node, true).silent(now) > patience
-}
-
-// writesPaused reports whether a new write has to wait.
-func (s *shard) writesPaused() bool {
-	return s.Held() || time.Since(s.progress.paused) < pause || s.handingOver()
-}
-
-// rest says that a shard has nothing to do until it changes.
-func (e *engine) rest(s *shard) {
-	s.active = false
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	delete(e.active, s)
-}
-
-// sendMissing sends to all stores of a shard what they lack, and reports whether there is anything.
-func (e *engine) sendMissing(st *fsm.State, s *shard) (busy bool) {
-	for _, store := range st.Stores.All() {
-		if store.Node != "" && s.Owes(store.Number) {
-			busy = true
-			e.link(store.Node, s.urgent(store.Number)).add(s)
-		}
-	}
-	return busy
-}
-
-// absentFollower returns a store in sync that has had no copy from this leader and does not respond, or 0.
-func (e *engine) absentFollower(st *fsm.State, s *shard, now time.Time) uint64 {
-	for _, number := range s.Row().InSync {
-		if number == e.number || s.Streams(number) {
-			continue
-		}
-		if node := st.NodeWith(number); node == "" || e.link(node, true).silent(now) > e.lateness.patience(st, now) {
-			return number
-		}
-	}
-	return 0
-}
-
-// unresponsive returns the stores for which an entry waits, and which have not answered for too long.
-func (e *engine) unresponsive(st *fsm.State, s *shard, now time.Time) (list []uint64) {
-	p := &s.progress
-	if !s.Waits() { // the time until the next write is no standstill
-		p.moved = time.Time{}
-		return nil
-	}
-
-	if _, committed := s.Told(e.number); committed != p.committed || p.moved.IsZero() {
-		p.committed, p.moved = committed, now
-	}
-
-	limit := e.lateness.patience(st, now)
-	for _, number := range s.Awaited() {
-		node := st.NodeWith(number)
-		silent := limit + 1 // no node has the store
-		switch {
-		case number == e.number:
-			silent = e.writer.silent(now)
-		case node != "":
-			silent = e.link(node, true).silent(now)
-		}
-		if silent > limit || now.Sub(p.moved) > max(limit, maxStandstill) {
-			list = append(list, number)
-		}
-	}
-	return list
-}
-
-func (e *engine) ban(number uint64) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	b := e.bans[number]
-	if now := time.Now(); now.After(b.until) {
-		if now.Sub(b.until) > maxBan { // that was long ago
-			b.last = 0
-		}
-		b.last = async.Backoff{First: minBan, Max: maxBan}.Next(b.last)
-		b.until = now.Add(b.last)
-		e.bans[number] = b
-	}
-}
-
-func (e *engine) isBanned(number uint64) bool {
-	e.mu.RLock()
-	defer e.mu.RUnlock()
-	return time.Now().Before(e.bans[number].until)
 }
