@@ -33,6 +33,8 @@ type merged struct {
 	currentAt time.Time
 	// unsaved is the last failure of [engine.saveObsolete], until the copy has dropped those values.
 	unsaved unsaved
+	// taking is held from the saving of obsolete values until they are dropped, so that two answers do not both save them.
+	taking sync.Mutex
 }
 
 // Committed implements [values].
@@ -151,19 +153,7 @@ func (e *engine) exchangeMulti(ctx context.Context, l *link) error {
 			continue
 		}
 		delete(asked, a.Shard())
-		if !e.saveObsolete(s, a) {
-			continue
-		}
-		s.mu.Lock()
-		e.noteCopying(s.multi.Row())
-		s.multi.Take(a)
-		if s.multi.Completes(a) {
-			s.multi.currentAt = time.Now()
-			s.multi.unsaved = unsaved{}
-		}
-		again := s.multi.Lacks(store) && !a.Refused() // tendMulti retries after a refusal
-		s.mu.Unlock()
-		if again {
+		if e.takeAnswer(s, a, store) {
 			l.add(s)
 		}
 	}
@@ -177,6 +167,25 @@ func (e *engine) exchangeMulti(ctx context.Context, l *link) error {
 		s.mu.Unlock()
 	}
 	return err
+}
+
+// takeAnswer gives a copy the answer of a store, and reports whether to ask that store again at once.
+func (e *engine) takeAnswer(s *shard, a *multi.Message, store uint64) (again bool) {
+	s.multi.taking.Lock()
+	defer s.multi.taking.Unlock()
+	if !e.saveObsolete(s, a) {
+		return false
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e.noteCopying(s.multi.Row())
+	s.multi.Take(a)
+	if s.multi.Completes(a) {
+		s.multi.currentAt = time.Now()
+		s.multi.unsaved = unsaved{}
+	}
+	return s.multi.Lacks(store) && !a.Refused() // tendMulti retries after a refusal
 }
 
 // encodeMulti returns messages when what they say is on the disk.

@@ -84,7 +84,7 @@ func (e *engine) multiFaults(s *shard) (lasting, occurred []faultyShard) {
 	}
 
 	stores := s.multi.Differing()
-	if s.multi.unsaved.store != 0 && s.multi.Serves() {
+	if s.multi.Serves() && s.multi.unsaved.store != 0 && s.multi.Lacks(s.multi.unsaved.store) {
 		stores = append(stores, s.multi.unsaved.store)
 	}
 	for _, store := range stores {
