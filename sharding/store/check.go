@@ -63,6 +63,8 @@ type checker struct {
 	heard   sync.Map // when each store last responded, if only that it is still reading its log
 	// ruledOut has a [former] for each store out of sync that has no better replica than a candidate.
 	ruledOut sync.Map
+	// outranked has the time at which each candidate last found a witness ahead.
+	outranked sync.Map
 }
 
 // former is a store that should have a candidate's shard, and is not in sync. It may have been, so it can have writes that the only
@@ -120,6 +122,7 @@ func (c *checker) advance(ctx context.Context, candidates []candidate) {
 	c.waiting = map[*shard]time.Time{}
 	if len(candidates) == 0 {
 		c.ruledOut.Clear()
+		c.outranked.Clear()
 		return
 	}
 
@@ -272,7 +275,9 @@ func (c *checker) consult(ctx context.Context, before *fsm.State, q question, ca
 			s.KeepStale(h.Leap)
 		case s.IsRetained():
 			s.Release(h.Leap)
+		case !s.IsBehind(h.Epoch, h.High) && c.isHandingOver(s): // a new epoch would rank it above the better replica
 		case s.Compare(h.Epoch, h.High):
+			c.outranked.Store(s, time.Now())
 			change := fsm.ReplicaChange{Shard: s.number, Version: row.Version, Lead: q.store}
 			changes[s.keyspace.ID] = append(changes[s.keyspace.ID], change)
 		default:
@@ -281,6 +286,12 @@ func (c *checker) consult(ctx context.Context, before *fsm.State, q question, ca
 		s.mu.Unlock()
 	}
 	c.propose(ctx, st, changes)
+}
+
+// isHandingOver reports whether a candidate has just found a witness ahead, which is to lead.
+func (c *checker) isHandingOver(s candidate) bool {
+	at, has := c.outranked.Load(s)
+	return has && time.Since(at.(time.Time)) < holdsTimeout
 }
 
 // isBetterFormer reports whether a store out of sync must join and lead, given what it holds. It has to have seen the very row

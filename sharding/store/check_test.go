@@ -403,3 +403,33 @@ func passOverCutOffNode(t *testing.T, w limited) *storetest.Node {
 	pass(10 * time.Second) // otherwise a late hello from n1 could tell n2 of the leap, before n2 has asked
 	return n2
 }
+
+// Two disks have lost the same writes. The good replica responds first, and the hand-over to it is still under way when the
+// other bad one responds. If the appointed replica led meanwhile, its new epoch would rank it above the good one.
+func TestReplicaThatIsBehindOneWitnessIgnoresTheOther(t *testing.T) {
+	withLimits(t, fsm.Keyspace{Name: "orders", Shards: shards, Replicas: 3}, make([]int64, 3), func(t *testing.T, w limited) {
+		putAll(t, w.World, "n2", "orders", cutKeys/2)
+		pass(2 * time.Second)
+		_, end1 := w.Nodes()["n1"].Disk().Bounds()
+		_, end2 := w.Nodes()["n2"].Disk().Bounds()
+		putAll(t, w.World, "n2", "orders", cutKeys)
+		pass(2 * time.Second)
+
+		c := cut{w, w.CutPower()}
+		c.disks["n1"].LoseAfter(end1)
+		c.disks["n2"].LoseAfter(end2)
+		slowHandOver := func(cmd fsm.Command) {
+			if _, isChange := cmd.(fsm.ChangeReplicas); isChange {
+				pass(2 * time.Second)
+			}
+		}
+		for _, node := range []string{"n1", "n3", "n2"} {
+			c.Start(node, c.disks[node]).Delay.Store(&slowHandOver)
+			pass(600 * time.Millisecond)
+		}
+
+		pass(15 * time.Second)
+		c.wantFaults("n3")
+		c.wantKeys(cutKeys)
+	})
+}
