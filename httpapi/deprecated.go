@@ -15,8 +15,8 @@ type RouteInfo struct {
 // Deprecated: Read /openapi.json.
 func Routes() []RouteInfo {
 	var list []RouteInfo
-	for _, r := range routes() {
-		list = append(list, RouteInfo{r.id, r.method, r.path, r.access, string(r.data)})
+	for _, r := range unservedTopics().routes() {
+		list = append(list, RouteInfo{r.ID, r.Method, r.Path, r.Access, string(r.Data)})
 	}
 	return list
 }

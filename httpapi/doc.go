@@ -1,11 +1,9 @@
-// Package httpapi serves Paceline's HTTP API: one table of routes, from which
-// the router, the access checks, the metrics and the OpenAPI document are made.
+// Package httpapi serves Paceline's HTTP API. It is only kept compatible, and is not meant for users: a program calls the
+// API through package client.
 //
-// Handlers are thin. A read takes one immutable state, at the asked
-// consistency, and renders rows of it; a write checks its body, proposes one
-// command and renders the command's value. What the cluster, the metrics sink
-// and the logs are is declared here as small interfaces and supplied by the
-// node.
+// This package is the wiring. It makes the core (internal/api), gives each topic (internal/groupapi and its like) the
+// dependencies that the topic declares, and joins their routes into one table. The router, the access checks, the metrics
+// and the OpenAPI document are all made from that table.
 //
-// See DESIGN.md beside this file for the invariants and the rejected ideas.
+// DESIGN.md says where things are and how to add a route, and lists the invariants and the rejected ideas.
 package httpapi

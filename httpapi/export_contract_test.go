@@ -8,6 +8,9 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/httpapi/internal/api"
+	"github.com/pacelinehq/paceline/httpapi/internal/openapi"
+	"github.com/pacelinehq/paceline/httpapi/internal/scalingapi"
 )
 
 // Contract is what the route table declares of an operation.
@@ -23,20 +26,20 @@ type Contract struct {
 	Paged, Labelled, Socket bool
 }
 
-func contractOf(r *route) Contract {
-	e := examples[r.id]
+func contractOf(r *api.Route) Contract {
+	e := openapi.Examples[r.ID]
 	return Contract{
-		ID: r.id, Method: r.method, Path: r.path, Answer: reflect.TypeOf(r.answer),
-		HasBody: r.body != nil || r.media != "", HasJSONBody: r.body != nil, HasExample: e.body != "" || e.file != "",
-		AcceptsPreconditions: r.acceptsPreconditions(), NeedsGuardedCommand: r.target != nil && r.isOneCommand(),
-		HasETag: r.etag != 0, Revalidates: r.revalidates(),
-		Paged: r.paged, Labelled: r.labelled, Socket: r.status == http.StatusSwitchingProtocols,
+		ID: r.ID, Method: r.Method, Path: r.Path, Answer: reflect.TypeOf(r.Answer),
+		HasBody: r.Body != nil || r.Media != "", HasJSONBody: r.Body != nil, HasExample: e.Body != "" || e.File != "",
+		AcceptsPreconditions: r.AcceptsPreconditions(), NeedsGuardedCommand: r.Target != nil && r.IsOneCommand(),
+		HasETag: r.ETag != 0, Revalidates: r.Revalidates(),
+		Paged: r.Paged, Labelled: r.Labelled, Socket: r.Status == http.StatusSwitchingProtocols,
 	}
 }
 
 // Contracts returns those of all operations.
 func Contracts() (list []Contract) {
-	for _, r := range routes() {
+	for _, r := range table() {
 		list = append(list, contractOf(r))
 	}
 	return list
@@ -47,12 +50,13 @@ type PlantedFault struct {
 	Name, Operation string
 	// Finding is a part of what the contract test must report.
 	Finding string
-	plant   func(*route)
+	plant   func(*api.Route)
 }
 
 // Contract returns that of an operation of this server, after planting a fault if it has one.
 func (s *Server) Contract(id string, fault PlantedFault) Contract {
-	r := s.routes[slices.IndexFunc(s.routes, func(r *route) bool { return r.id == id })]
+	routes := s.core.Routes()
+	r := routes[slices.IndexFunc(routes, func(r *api.Route) bool { return r.ID == id })]
 	if fault.plant != nil {
 		fault.plant(r)
 	}
@@ -61,40 +65,32 @@ func (s *Server) Contract(id string, fault PlantedFault) Contract {
 
 // PlantedFaults are mistakes that the author of a route can make.
 var PlantedFaults = []PlantedFault{
-	{"ignores a precondition", "put-secret", "If-Match of another revision", func(r *route) {
-		r.target, r.conditional = nil, true
+	{"ignores a precondition", "put-secret", "If-Match of another revision", func(r *api.Route) {
+		r.Target, r.Conditional = nil, true
 	}},
-	{"checks another row", "drain-node", "If-None-Match", func(r *route) { r.target = groupTarget }},
-	{"proposes without the precondition", "retry-group", "lacks the precondition", func(r *route) {
-		r.handle = func(c *call) error {
-			c.ctx = c.gin.Request.Context()
-			return retryGroup(c)
+	{"checks another row", "drain-node", "If-None-Match", func(r *api.Route) { r.Target = api.GroupTarget }},
+	{"proposes without the precondition", "retry-group", "lacks the precondition", func(r *api.Route) {
+		handle := r.Handle
+		r.Handle = func(c *api.Call) error {
+			c.Ctx = c.Request().Context()
+			return handle(c)
 		}
 	}},
-	{"cuts a list", "list-all-activities", "pages of one item", func(r *route) {
-		r.handle = func(c *call) error {
-			p, s, err := c.statePage()
+	{"cuts a list", "list-all-activities", "pages of one item", func(r *api.Route) {
+		r.Handle = func(c *api.Call) error {
+			p, s, err := c.StatePage()
 			if err != nil {
 				return err
 			}
-			return c.json(http.StatusOK, client.List[*fsm.Activity]{Items: newestActivities(s, time.Time{}, time.Time{}, p.limit)})
+			return c.JSON(http.StatusOK, client.List[*fsm.Activity]{Items: scalingapi.NewestActivities(s, time.Time{}, time.Time{}, p.Limit)})
 		}
 	}},
-	{"has no pages", "list-all-activities", "neither paged nor", func(r *route) { r.paged = false }},
-	{"has no label filter", "list-nodes", "no label filter", func(r *route) { r.labelled = false }},
-	{"lacks an example", "scale-group", "no example", func(r *route) { r.id = "resize-group" }},
-	{"sends no ETag", "get-why", "ETag", func(r *route) { r.etag = etagOfSettings }},
-	{"never gives 304", "get-pool", "304", func(r *route) { r.etag = etagOfRow }},
+	{"has no pages", "list-all-activities", "neither paged nor", func(r *api.Route) { r.Paged = false }},
+	{"has no label filter", "list-nodes", "no label filter", func(r *api.Route) { r.Labelled = false }},
+	{"lacks an example", "scale-group", "no example", func(r *api.Route) { r.ID = "resize-group" }},
+	{"sends no ETag", "get-why", "ETag", func(r *api.Route) { r.ETag = api.ETagOfSettings }},
+	{"never gives 304", "get-pool", "304", func(r *api.Route) { r.ETag = api.ETagOfRow }},
 }
 
 // AwaitEvents returns once the list of events has those of the cluster's present state.
-func (s *Server) AwaitEvents() {
-	index := s.cfg.Cluster.State().Index()
-	for {
-		_, _, news := s.hub.after(place{index: index})
-		if s.hub.end().index >= index {
-			return
-		}
-		<-news
-	}
-}
+func (s *Server) AwaitEvents() { s.topics.events.Await(s.core.Cluster().State().Index()) }

@@ -1,58 +1,73 @@
 package httpapi
 
 import (
-	"log/slog"
 	"maps"
 	"net/http"
 	"reflect"
 	"slices"
+	"sync"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/httpapi/internal/api"
+	"github.com/pacelinehq/paceline/httpapi/internal/eventapi"
+	"github.com/pacelinehq/paceline/httpapi/internal/jsonbody"
+	"github.com/pacelinehq/paceline/httpapi/internal/openapi"
+	"github.com/pacelinehq/paceline/internal/sys/fairlimit"
 )
 
+// table is the table of routes, for tests that need no server.
+func table() []*api.Route { return unservedTopics().routes() }
+
+var allKinds = sync.OnceValue(func() api.Kinds { return unservedTopics().kinds })
+
 // EventsOf derives the events of a change set.
-var EventsOf = eventsOf
+func EventsOf(set fsm.ChangeSet) []client.Event { return eventapi.EventsOf(allKinds(), set) }
 
 // Watchers is how many readers wait for services.
-func (s *Server) Watchers() int64 { return int64(s.waits.watchers.Usage().Used) }
-
-// LimitWaits gives blocking reads, streams and watchers a lower limit each. Metrics keep showing the earlier pools.
-func (s *Server) LimitWaits(n int) { s.waits = newWaitPools(n, n, n, slog.New(slog.DiscardHandler)) }
-
-// Feeds is of how many services somebody waits for news.
-func (s *Server) Feeds() int {
-	s.directory.mu.Lock()
-	defer s.directory.mu.Unlock()
-	return len(s.directory.feeds)
+func (s *Server) Watchers() int64 {
+	waits := s.Waits()
+	at := slices.IndexFunc(waits, func(u fairlimit.Usage) bool { return u.Name == "service watchers" })
+	return int64(waits[at].Used)
 }
 
+// LimitWaits gives blocking reads, streams and watchers a lower limit each.
+func (s *Server) LimitWaits(n int) { s.core.LimitWaits(n) }
+
+// Feeds is how many services have waiting readers.
+func (s *Server) Feeds() int { return s.topics.services.Feeds() }
+
 // WithoutOutput cuts the output of instances from a JSON document.
-func WithoutOutput(document []byte) []byte { return withoutOutput(document) }
+func WithoutOutput(document []byte) []byte { return api.WithoutOutput(document) }
 
 // ElementKeys names the field by which the elements of a list are paired.
-var ElementKeys = elementKeys
+var ElementKeys = jsonbody.ElementKeys
 
 // IsReadOnly reports whether only the cluster sets a field.
-func IsReadOnly(typeName, field string) bool { return slices.Contains(notes[typeName].readOnly, field) }
+func IsReadOnly(typeName, field string) bool {
+	return slices.Contains(jsonbody.Notes[typeName].ReadOnly, field)
+}
 
 // PutBodies returns the type of every JSON body of a PUT.
 func PutBodies() (types []reflect.Type) {
-	for _, r := range routes() {
-		if r.method == http.MethodPut && r.body != nil {
-			types = append(types, reflect.TypeOf(r.body))
+	for _, r := range table() {
+		if r.Method == http.MethodPut && r.Body != nil {
+			types = append(types, reflect.TypeOf(r.Body))
 		}
 	}
 	return types
 }
 
 // Document renders the OpenAPI document.
-func Document() ([]byte, error) { return document(routes()) }
+func Document() ([]byte, error) { return openapi.Render(table()) }
 
 // IDsOfExamples returns the operations that have a row among the examples.
-func IDsOfExamples() []string { return slices.Sorted(maps.Keys(examples)) }
+func IDsOfExamples() []string { return slices.Sorted(maps.Keys(openapi.Examples)) }
 
 // PathExamples has the example of each parameter of a path.
-var PathExamples = pathExamples
+var PathExamples = openapi.PathExamples
 
 // IsOpenToOwners reports whether a route accepts the token of an instance whose group owns the keyspace in its path.
 func IsOpenToOwners(id string) bool {
-	return slices.ContainsFunc(routes(), func(r *route) bool { return r.id == id && r.own == "keyspace" })
+	return slices.ContainsFunc(table(), func(r *api.Route) bool { return r.ID == id && r.Own == "keyspace" })
 }

@@ -23,7 +23,7 @@ import (
 func TestFieldDocs(t *testing.T) {
 	tier.SkipWithRaceDetector(t)
 	docs := map[string]string{}
-	for _, dir := range []string{"../fsm/types", "../fsm", "../fsm/affinity", "../client", "."} {
+	for _, dir := range []string{"../fsm/types", "../fsm", "../fsm/affinity", "../client", "internal/*"} {
 		files, err := filepath.Glob(dir + "/*.go")
 		if err != nil || len(files) == 0 {
 			t.Fatal(dir, err)
@@ -48,7 +48,7 @@ func TestFieldDocs(t *testing.T) {
 	enc.SetEscapeHTML(false)
 	enc.SetIndent("", "  ")
 	must(t, enc.Encode(docs))
-	const path = "fielddocs.json"
+	const path = "internal/openapi/fielddocs.json"
 	if *update {
 		must(t, os.WriteFile(path, got.Bytes(), 0o644))
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/scaling/agent"
 	"github.com/pacelinehq/paceline/scaling/driver/docker"
 )
@@ -35,6 +36,13 @@ type loginRequest struct {
 
 // Images resolves the tag of an image on a node that has a Docker engine.
 type Images struct{ cluster Cluster }
+
+// The API finds these features by type assertion.
+var (
+	_ httpapi.PrivateImages        = (*Images)(nil)
+	_ httpapi.ImageInspector       = (*Images)(nil)
+	_ httpapi.HealthCheckInspector = (*Images)(nil)
+)
 
 // NewImages returns the client.
 func NewImages(c Cluster) *Images { return &Images{cluster: c} }

@@ -27,9 +27,9 @@ var eventSuffixes = map[string]func(declared) bool{
 	},
 }
 
-// eventTypes finds the types of events in the functions of httpapi that derive them.
+// eventTypes finds the types of events in the functions below httpapi that derive them.
 func eventTypes(src *source) (*catalog, error) {
-	files, err := src.files("httpapi")
+	files, err := src.files("httpapi/internal/*")
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func eventLiterals(files []*ast.File) []string {
 				list = append(list, text)
 			}
 		case *ast.CallExpr:
-			if lastName(n.Fun) == "accessEvent" { // (change, noun, name, changed, removed)
+			if lastName(n.Fun) == "AccessEvent" { // (change, noun, name, changed, removed)
 				noun, _ := stringOf(n.Args[1])
 				changed, _ := stringOf(n.Args[3])
 				removed, _ := stringOf(n.Args[4])

@@ -39,15 +39,15 @@ type metricHelper struct {
 // metricHelpers has the helpers by directory and function. A metric with a literal name needs no entry.
 // e2e.TestMetricsReference compares the result with a running node.
 var metricHelpers = map[string]metricHelper{
-	"cluster.metricOpts": {prefix: "paceline_cluster_"},
-	"cluster.counter":    {prefix: "paceline_cluster_"},
-	"cluster.gauge":      {prefix: "paceline_cluster_"},
-	"cluster.histogram":  {prefix: "paceline_cluster_", histograms: true},
-	"scaling.counter":    {prefix: "paceline_scaling_"},
-	"scaling.vec":        {prefix: "paceline_scaling_", labelArgs: 1},
-	"scaling/agent.opts": {prefix: "paceline_agent_"},
-	"routing/proxy.desc": {prefix: "paceline_proxy_", labelArgs: -1, histograms: true},
-	"httpapi.series":     {prefix: "paceline_sessions", labels: []string{"group"}},
+	"cluster.metricOpts":                 {prefix: "paceline_cluster_"},
+	"cluster.counter":                    {prefix: "paceline_cluster_"},
+	"cluster.gauge":                      {prefix: "paceline_cluster_"},
+	"cluster.histogram":                  {prefix: "paceline_cluster_", histograms: true},
+	"scaling.counter":                    {prefix: "paceline_scaling_"},
+	"scaling.vec":                        {prefix: "paceline_scaling_", labelArgs: 1},
+	"scaling/agent.opts":                 {prefix: "paceline_agent_"},
+	"routing/proxy.desc":                 {prefix: "paceline_proxy_", labelArgs: -1, histograms: true},
+	"httpapi/internal/sessionapi.series": {prefix: "paceline_sessions", labels: []string{"group"}},
 }
 
 // metrics renders a table of the metrics for each subsystem.

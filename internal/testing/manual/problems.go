@@ -34,9 +34,9 @@ func problemCodes(src *source, root *cobra.Command) (*catalog, error) {
 	return codes, nil
 }
 
-// httpStatuses reads httpapi.statusOf: the status for each kind, by the Go name of the kind.
+// httpStatuses reads api.StatusOf: the status for each kind, by the Go name of the kind.
 func httpStatuses(src *source) (map[string]string, error) {
-	value, err := src.lookup("httpapi", "statusOf")
+	value, err := src.lookup("httpapi/internal/api", "StatusOf")
 	if err != nil {
 		return nil, err
 	}

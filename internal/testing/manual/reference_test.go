@@ -78,8 +78,8 @@ func TestPlantedChanges(t *testing.T) {
 		{name: "field", stale: "resources.md", file: "httpapi/testdata/openapi.json", old: `"pricePerHour":`, new: `"planted":`},
 		{name: "operation", stale: "api.md", file: "httpapi/testdata/openapi.json", old: `"/v1/groups":`, new: `"/v1/planted":`},
 		{name: "metric", stale: "metrics.md", file: "cluster/metrics.go", old: `"heals_total"`, new: `"planted_total"`},
-		{name: "status", stale: "problem-codes.md", file: "httpapi/problem.go", old: "http.StatusGatewayTimeout", new: "http.StatusBadGateway"},
-		{name: "renamed event", err: "node.joined", file: "httpapi/derive.go", old: `"node.joined"`, new: `"node.planted"`},
+		{name: "status", stale: "problem-codes.md", file: "httpapi/internal/api/problem.go", old: "http.StatusGatewayTimeout", new: "http.StatusBadGateway"},
+		{name: "renamed event", err: "node.joined", file: "httpapi/internal/eventapi/derive.go", old: `"node.joined"`, new: `"node.planted"`},
 		{name: "new event", err: "group.planted", file: "fsm/history.go", old: "\tActivityLost ", new: "\tActivityPlanted = \"planted\"\n\tActivityLost "},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -24,7 +24,7 @@ func newSource(repo fs.FS) *source {
 	return &source{repo: repo, parsed: map[string][]*ast.File{}}
 }
 
-// files returns the files of the package in dir, without tests.
+// files returns the files of the package in dir, without tests. dir may be a pattern.
 func (s *source) files(dir string) ([]*ast.File, error) {
 	if files, ok := s.parsed[dir]; ok {
 		return files, nil

@@ -1,0 +1,181 @@
+package httpapi
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/scaling/policy"
+)
+
+// Config is what a [Server] is made of. Node, Cluster and Status are required.
+type Config struct {
+	// Node is this node's name, told in Paceline-Served-By.
+	Node string
+	// Version is the product's version, shown at /.
+	Version string
+	// Cluster is the replicated state.
+	Cluster Cluster
+	// Status describes the cluster as this node sees it.
+	Status func() client.ClusterStatus
+	// Explain says in a sentence why a group is as it is; nil for a plain
+	// account of its instances.
+	Explain func(group string) string
+	// Evidence supplies recent traffic and other live data for the problems in a status; nil finds
+	// only those that follow from the state and from Status.
+	Evidence func(ctx context.Context) diagnosis.Evidence
+	// Forecast tells what a predictive policy expects, and whether it has a forecast; nil for none.
+	Forecast func(ctx context.Context, p *fsm.Policy, now time.Time, horizon time.Duration) (float64, bool)
+	// Ready adds checks to /readyz.
+	Ready func() []client.Check
+	// Metrics takes pushed samples; nil refuses them as unavailable.
+	Metrics MetricsSink
+	// Logs reads instances' logs; nil refuses them as unavailable.
+	Logs LogSource
+	// Consoles reaches the commands of consoles; nil refuses them as unavailable.
+	Consoles Consoles
+	// Output reads the last lines of an instance, masked; nil refuses them as unavailable.
+	Output func(ctx context.Context, i *fsm.Instance) (client.InstanceOutput, error)
+	// Actual says what keeps a group below its desired size; nil explains only the desired size.
+	Actual func(s *fsm.State, group string) (policy.Actual, error)
+	// NodeMetrics returns the metrics of any node, in Prometheus's text format; nil refuses them as unavailable.
+	NodeMetrics func(ctx context.Context, node string) ([]byte, error)
+	// Fleet previews drains and reads health checks; nil refuses them as unavailable.
+	Fleet Fleet
+	// InstanceUsage asks nodes what their instances use, and returns that by ID; with nil, none is measured.
+	InstanceUsage func(ctx context.Context, nodes []string) map[string]client.ProcessUsage
+	// Images resolves the tags of images; nil stores them as they are.
+	Images Images
+	// Traffic tells what the proxies have counted; nil refuses it as unavailable.
+	Traffic TrafficSource
+	// Heartbeats takes those of instances; nil refuses them as unavailable.
+	Heartbeats Heartbeats
+	// Sessions assigns sessions; nil proposes a command for each.
+	Sessions Sessions
+	// Keys keeps the data of keyspaces; nil refuses it as unavailable.
+	Keys Keys
+	// Secrets seals and opens secrets; nil refuses them as unavailable.
+	Secrets Secrets
+	// Served asks the nodes which certificates they serve; nil reports none.
+	Served ServedCertificates
+	// Volumes asks the nodes for the directories of volumes; nil reports none, and no sizes.
+	Volumes VolumeSource
+	// Notifiers checks and tests notifiers; nil refuses them as unavailable.
+	Notifiers Notifiers
+	// Artifacts takes uploads; nil refuses them as unavailable.
+	Artifacts Artifacts
+	// Backups saves and restores backups; nil refuses them as unavailable.
+	Backups Backups
+	// Audit tells who has changed what; nil refuses it as unavailable.
+	Audit AuditTrail
+	// AccessLogs has the requests to services; nil refuses them as unavailable.
+	AccessLogs AccessLogs
+	// History tells the past load and cost of groups; nil refuses it as unavailable.
+	History History
+	// AskToLeave has another node leave the cluster; nil lets only this node leave.
+	AskToLeave func(ctx context.Context, node string) error
+	// AcknowledgeLoss has a node stop reporting the changes that it has given up, and returns how many losses that
+	// ends; nil refuses it as unavailable.
+	AcknowledgeLoss func(ctx context.Context, node string) (int, error)
+	// Inviter lets machines join the cluster; nil refuses it as unavailable.
+	Inviter Inviter
+	// Jobs computes over that data; nil refuses it as unavailable.
+	Jobs Jobs
+	// SessionData keeps the data of sessions; nil keeps it in the
+	// replicated state.
+	SessionData SessionStore
+	// Registerer and Gatherer are for Prometheus; nil for a registry of the
+	// server's own.
+	Registerer prometheus.Registerer
+	Gatherer   prometheus.Gatherer
+	// TokenFile has a `role:token` line for each of its tokens, which are good beside those
+	// of the state.
+	TokenFile string
+	// OwnToken makes a program of this machine an admin; empty for none.
+	OwnToken string
+	// Open reports whether requests between two addresses need no token; nil for none.
+	Open func(remote, local netip.Addr) bool
+	// Secure has the connections of a listener speak TLS; nil for plain text.
+	Secure func(net.Listener) net.Listener
+	// Authority is named in new tokens; nil in a cluster without one.
+	Authority Authority
+	// AllowHosts are names that requests may give as Host if they
+	// need no token, beside addresses and names without a dot.
+	AllowHosts []string
+	// AllowEnv are variables that new template versions may set although they
+	// make programs load code.
+	AllowEnv []string
+	// WriteTimeout bounds a write; [DefaultWriteTimeout] when 0.
+	WriteTimeout time.Duration
+	// Connections caps the open connections; [DefaultConnections] when 0. A quarter more are a reserve for the tokens
+	// that hold few. When that is in use too, connections without a token yield.
+	Connections int
+	Logger      *slog.Logger
+}
+
+func (cfg *Config) setDefaults() {
+	if cfg.Logger == nil {
+		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	if cfg.WriteTimeout <= 0 {
+		cfg.WriteTimeout = DefaultWriteTimeout
+	}
+	if cfg.Connections <= 0 {
+		cfg.Connections = DefaultConnections
+	}
+	if cfg.Registerer == nil || cfg.Gatherer == nil {
+		own := prometheus.NewRegistry()
+		cfg.Registerer, cfg.Gatherer = own, own
+	}
+}
+
+// Cluster is what the API needs of the replicated state and its membership.
+type Cluster interface {
+	fsm.Cluster
+	// Now is the cluster's time, which the times in the state are compared with.
+	Now() time.Time
+	// WaitIndex returns a state whose index is at least index.
+	WaitIndex(ctx context.Context, index uint64) (*fsm.State, error)
+	// StrongState returns a state that reflects every write that was
+	// acknowledged before the call.
+	StrongState(ctx context.Context) (*fsm.State, error)
+	// LeaderState returns a state at least as new as the leader's.
+	LeaderState(ctx context.Context) (*fsm.State, error)
+	// Halted says why this node's state must not be answered from; nil when it
+	// may be.
+	Halted() error
+	// Confirmed reports whether a leader has confirmed this node's state since
+	// the node started. Before, what the state does not have may exist.
+	Confirmed() bool
+	// Stale is the age of this node's state.
+	Stale() time.Duration
+
+	// Leave takes this node out of the cluster.
+	Leave(ctx context.Context) error
+	// RemoveMember takes another node out of the cluster; one that lives only
+	// with force.
+	RemoveMember(ctx context.Context, name string, force bool) error
+	// TransferLeadership hands leadership over; to may be empty.
+	TransferLeadership(ctx context.Context, to string) error
+
+	// SaveSnapshot writes the state.
+	SaveSnapshot(ctx context.Context, w io.Writer) error
+	// RestoreSnapshot checks a snapshot and replaces the state everywhere.
+	RestoreSnapshot(ctx context.Context, r io.Reader, recovery string) error
+}
+
+// Fleet tells what only the planners and the agents know.
+type Fleet interface {
+	// PreviewDrain returns what draining a node would do in a state.
+	PreviewDrain(s *fsm.State, node string) ([]client.DrainMove, error)
+	// Checks asks an instance's node for its last health checks, newest first.
+	Checks(ctx context.Context, i *fsm.Instance) ([]client.CheckResult, error)
+}

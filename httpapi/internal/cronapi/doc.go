@@ -1,0 +1,2 @@
+// Package cronapi serves crons.
+package cronapi

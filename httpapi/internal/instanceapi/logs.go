@@ -1,0 +1,202 @@
+package instanceapi
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/httpapi/internal/api"
+	"github.com/pacelinehq/paceline/httpapi/internal/limits"
+	"github.com/pacelinehq/paceline/internal/async"
+)
+
+// logTimeLayout is RFC 3339 with a fixed width, so that lines sort by time.
+const logTimeLayout = "2006-01-02T15:04:05.000Z"
+
+// instanceLogs sends the log in chunks: one, all since a time, or for as long
+// as the instance and the client live.
+func (h *Handlers) instanceLogs(c *api.Call) error {
+	i, err := c.Cluster().State().InstanceOrRun(c.Param("instance"))
+	if err != nil {
+		return err
+	}
+
+	q := LogQuery{Tail: c.Query.Number("tail", limits.DefaultTail), Offset: -1, Since: c.Query.Since(), Timestamps: c.Query.Flag("timestamps")}
+	if q.Tail > limits.MaxTail {
+		return api.InvalidField("query", "", "tail", "must be at most "+strconv.Itoa(limits.MaxTail))
+	}
+
+	allSince := !q.Since.IsZero() && c.Query.Get("tail") == ""
+	if c.Query.Get("offset") != "" {
+		q.Offset = c.Query.Number64("offset")
+	} else if allSince {
+		q.Offset = 0
+	}
+
+	switch {
+	case c.Query.Flag("follow"):
+		return c.Stream(func(out *api.Stream) error { return h.followLog(c, out, i.ID, q) })
+	case allSince:
+		return h.wholeLog(c, i.ID, q)
+	}
+	return h.logOnce(c, i.ID, q)
+}
+
+func setLogOffset(c *api.Call, offset int64) {
+	c.Writer().Header().Set(client.HeaderLogOffset, strconv.FormatInt(offset, 10))
+}
+
+func (h *Handlers) logOnce(c *api.Call, id string, q LogQuery) error {
+	chunk, err := h.deps.Logs.Logs(c.Ctx, id, q)
+	if err != nil {
+		return err
+	}
+
+	text := logText{isStamped: q.Timestamps}
+	setLogOffset(c, chunk.Next)
+	c.Send(http.StatusOK, api.TypeText, text.of(chunk))
+	return nil
+}
+
+// wholeLog sends what a query selects, up to the present end of the log. It returns an error
+// even after the response has begun, which cuts the connection: a part must not look like the whole.
+func (h *Handlers) wholeLog(c *api.Call, id string, q LogQuery) error {
+	last, err := h.deps.Logs.Logs(c.Ctx, id, LogQuery{Offset: -1, Tail: 1})
+	if err != nil {
+		return err
+	}
+
+	var failure error
+	err = c.Stream(func(out *api.Stream) error {
+		failure = h.copyLog(c, out, id, q, last.Next)
+		return failure
+	})
+	if failure != nil {
+		return failure
+	}
+	return err
+}
+
+// copyLog sends the chunks of a log up to an offset.
+func (h *Handlers) copyLog(c *api.Call, out *api.Stream, id string, q LogQuery, end int64) error {
+	text := logText{isStamped: q.Timestamps}
+	for {
+		chunk, err := h.deps.Logs.Logs(out.Ctx, id, q)
+		if err != nil {
+			return err
+		}
+
+		excess := min(max(0, chunk.Next-end), int64(len(chunk.Data)))
+		chunk.Data = chunk.Data[:int64(len(chunk.Data))-excess]
+		chunk.Next -= excess
+
+		setLogOffset(c, end)
+		out.Open(api.TypeText[0])
+		if err := out.Write(text.of(chunk)); err != nil {
+			return err
+		}
+
+		if chunk.Next >= end || len(chunk.Data) == 0 {
+			return nil
+		}
+		q.Offset = chunk.Next
+	}
+}
+
+func (h *Handlers) followLog(c *api.Call, out *api.Stream, id string, q LogQuery) error {
+	text := logText{isStamped: q.Timestamps}
+	for {
+		chunk, err := h.deps.Logs.Logs(out.Ctx, id, q)
+		if err != nil {
+			return err
+		}
+		if !out.Begun {
+			setLogOffset(c, chunk.Next-int64(len(chunk.Data)))
+		}
+		out.Open(api.TypeText[0])
+		if len(chunk.Data) > 0 {
+			if err := out.Write(text.of(chunk)); err != nil {
+				return io.EOF
+			}
+		}
+		if chunk.Ended && len(chunk.Data) == 0 {
+			return io.EOF
+		}
+		q.Offset, q.Wait = chunk.Next, limits.LogWait
+		if len(chunk.Data) == 0 && !async.Sleep(out.Ctx, limits.LogPoll) {
+			return io.EOF
+		}
+	}
+}
+
+// logText makes the body of a response from the successive chunks of a log.
+type logText struct {
+	isStamped bool
+	// inLine is set if the last chunk has ended inside a line, which has its timestamp.
+	inLine bool
+}
+
+func (t *logText) of(chunk LogChunk) []byte {
+	if !t.isStamped {
+		return chunk.Data
+	}
+
+	var out []byte
+	stamp, times := "-", chunk.Times
+	offset := chunk.Next - int64(len(chunk.Data))
+	for line := range bytes.Lines(chunk.Data) {
+		for len(times) > 0 && times[0].Offset <= offset {
+			stamp = times[0].At.UTC().Format(logTimeLayout)
+			times = times[1:]
+		}
+
+		if !t.inLine {
+			out = append(append(out, stamp...), ' ')
+		}
+		out = append(out, line...)
+
+		offset += int64(len(line))
+		t.inLine = line[len(line)-1] != '\n'
+	}
+	return out
+}
+
+// LogQuery says which part of an instance's log is wanted.
+type LogQuery struct {
+	// Tail is the number of last lines, when Offset is below 0.
+	Tail int
+	// Offset is where to go on, in bytes; below 0 for none.
+	Offset int64
+	// Wait is how long the source may wait for output when there is none at Offset yet.
+	Wait time.Duration
+	// Since leaves out what is known to be older.
+	Since time.Time `json:",omitzero"`
+	// Timestamps asks for [Times].
+	Timestamps bool `json:",omitempty"`
+}
+
+// LogChunk is a part of an instance's log.
+type LogChunk struct {
+	Data []byte
+	// Next is the offset after Data.
+	Next int64
+	// Ended says that no more output will come.
+	Ended bool
+	// Times says when the lines of Data were written, as far as that is known, in the order of their offsets.
+	Times []LogTime `json:",omitempty"`
+}
+
+// LogTime is when the lines were written that begin from an offset up to that of the next LogTime.
+type LogTime struct {
+	Offset int64
+	At     time.Time
+}
+
+// LogSource reads the logs of instances, on whatever node they run.
+type LogSource interface {
+	Logs(ctx context.Context, instance string, q LogQuery) (LogChunk, error)
+}

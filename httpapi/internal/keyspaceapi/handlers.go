@@ -1,0 +1,58 @@
+// Package keyspaceapi serves keyspaces, with their shards, reshards, keys and jobs.
+package keyspaceapi
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/pacelinehq/paceline/httpapi/internal/api"
+)
+
+// Deps lists everything that the handlers need besides the request.
+type Deps struct {
+	Keys         Keys // nil on a node without a store
+	Jobs         Jobs // may be nil
+	WriteTimeout time.Duration
+}
+
+// Handlers serves the routes of this package.
+type Handlers struct {
+	deps Deps
+
+	// The optional features of Keys. Each is nil if Keys lacks it.
+	awaiter   keyAwaiter
+	batches   batchKeys
+	buffers   bufferReserver
+	bulk      bulkKeys
+	recovery  emptyCounter
+	resharder resharder
+	usage     usageReporter
+}
+
+// New returns the handlers. It resolves missing and optional dependencies.
+func New(deps Deps) *Handlers {
+	h := &Handlers{deps: deps}
+	h.awaiter, _ = deps.Keys.(keyAwaiter)
+	h.batches, _ = deps.Keys.(batchKeys)
+	h.buffers, _ = deps.Keys.(bufferReserver)
+	h.bulk, _ = deps.Keys.(bulkKeys)
+	h.recovery, _ = deps.Keys.(emptyCounter)
+	h.resharder, _ = deps.Keys.(resharder)
+	h.usage, _ = deps.Keys.(usageReporter)
+	return h
+}
+
+// withJobs returns a handler, or one that refuses the request if the node has no store.
+func (h *Handlers) withJobs(handle api.Handler) api.Handler {
+	if h.deps.Jobs == nil {
+		return func(c *api.Call) error { return api.Unavailable(c.Node() + " has no store") }
+	}
+	return handle
+}
+
+// Collectors returns the metrics of shards and reshards. A scrape ends with ctx.
+func (h *Handlers) Collectors(ctx context.Context, cluster api.Cluster) []prometheus.Collector {
+	return []prometheus.Collector{shardCollector{cluster}, reshardCollector{ctx, cluster, h.resharder}}
+}

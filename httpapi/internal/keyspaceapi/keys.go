@@ -1,0 +1,300 @@
+package keyspaceapi
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+	"unicode/utf8"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/httpapi/internal/api"
+	"github.com/pacelinehq/paceline/httpapi/internal/limits"
+	"github.com/pacelinehq/paceline/sharding/store"
+)
+
+// Keys reads and writes the data of keyspaces that the nodes keep.
+type Keys interface {
+	// Get returns a value without a revision if there is none.
+	Get(ctx context.Context, keyspace, key string) (store.Value, error)
+	// GetWeak reads from a replica that was up to date at most maxStale ago, and returns how long ago that was.
+	GetWeak(ctx context.Context, keyspace, key string, maxStale time.Duration) (store.Value, time.Duration, error)
+	// Put and Delete take the revision that the value must have; nil for any, 0 for none.
+	Put(ctx context.Context, keyspace, key string, value []byte, ttl time.Duration, condition *uint64) (store.Value, error)
+	Delete(ctx context.Context, keyspace, key string, condition *uint64) (store.Value, error)
+	// List returns the first values with a prefix whose keys come after another, and whether there are more.
+	List(ctx context.Context, keyspace, prefix, after string, limit int) (list []store.Value, more bool, err error)
+	// Load returns what the shards have and are asked for, and the nodes that do not respond.
+	Load(ctx context.Context, keyspace string) (list []store.Load, silent []string, err error)
+	// Copies returns what nodes hold of some shards and of a key, by node and shard. A node that does not respond is absent.
+	Copies(ctx context.Context, k *fsm.Keyspace, shards map[string][]int, key string) map[string]map[int]store.Copy
+	// Split divides the shards of a keyspace until there are so many.
+	Split(ctx context.Context, keyspace string, shards int) (*fsm.Keyspace, error)
+	// Keyspace returns a keyspace whose data the nodes keep.
+	Keyspace(ctx context.Context, name string) (*fsm.Keyspace, error)
+	// Behind returns for each node in how many shards of a keyspace it is not known to have all writes yet.
+	Behind(ctx context.Context, keyspace uint64) map[string]int
+	// Recover gives shards that nobody can serve to the stores that have most of them.
+	Recover(ctx context.Context, keyspace string, acceptLoss bool) (recovered int, err error)
+}
+
+// KeyRoutes returns the routes of keys and values.
+func (h *Handlers) KeyRoutes() []*api.Route {
+	const tag, all = "keys", "/v1/keyspaces/{keyspace}/keys"
+	const one = all + "/{key}"
+	level := api.Param{Name: "consistency", Kind: "string", Enum: []string{"strong", "weak", "eventual"},
+		Doc: "The minimum consistency. The default is strong, except in keyspaces where every replica accepts writes, which support only eventual."}
+	// Values may be secrets, and are no business of a dashboard.
+	return []*api.Route{
+		{ID: "get-key", Method: http.MethodGet, Path: one, Tag: tag, Summary: "Read the value of a key, or wait until it changes",
+			Access: api.Viewer, Data: api.DataRead, Produces: "*/*", Headers: []string{client.HeaderExpiresAt}, ETag: api.ETagOfRow, Handle: h.withKeys(h.getKey),
+			Query: []api.Param{level, {Name: "maxStale", Kind: "string", Doc: "Allow any replica that is at most this far behind to respond, such as 5s. Without it, the response reflects every acknowledged write."},
+				{Name: "index", Kind: "integer", Doc: "Block while the key has this revision, or with 0 while it does not exist, until wait elapses. With If-None-Match, that header names the revision."},
+				api.ReadParams[3]}},
+		{ID: "put-key", Method: http.MethodPut, Path: one, Tag: tag, Summary: "Write the value of a key, up to 1 MiB of any type",
+			Access: api.Viewer, Data: api.DataWrite, Conditional: true, Media: api.Octets, Answer: client.KeyInfo{}, ETag: api.ETagOfRow, Handle: h.withKeys(h.putKey),
+			Query: []api.Param{level, {Name: "ttl", Kind: "string", Doc: "How long the value is kept, such as 30m. By default it does not expire."},
+				{Name: "keyEncoding", Kind: "string", Enum: []string{"base64url"}, Doc: "The key in the path is encoded, without padding, and may be any bytes."}}},
+		{ID: "delete-key", Method: http.MethodDelete, Path: one, Tag: tag, Summary: "Delete a key",
+			Access: api.Viewer, Data: api.DataWrite, Conditional: true, Status: http.StatusNoContent, Handle: h.withKeys(deleteKey), Query: []api.Param{level}},
+		{ID: "list-keys", Method: http.MethodGet, Path: all, Tag: tag, Summary: "List keys and values, sorted by key",
+			Access: api.Viewer, Data: api.DataRead, Paged: true, Answer: client.List[client.KeyValue]{}, Handle: h.withKeys(listKeys),
+			Query: []api.Param{level, {Name: "prefix", Kind: "string", Doc: "Only keys with this prefix."}}},
+		{ID: "get-key-copies", Method: http.MethodGet, Path: "/v1/keyspaces/{keyspace}/copies", Tag: tag, Summary: "Compare a key's value across the replicas of its shard",
+			Access: api.Viewer, Data: api.DataRead, Read: true, Answer: client.KeyCopies{}, Handle: h.withKeys(getKeyCopies),
+			Query: []api.Param{{Name: "key", Kind: "string", Required: true, Doc: "The key."}}},
+		{ID: "get-keyspace-load", Method: http.MethodGet, Path: "/v1/keyspaces/{keyspace}/load", Tag: tag, Summary: "List the size and request rate of a keyspace's shards, highest first",
+			Access: api.Viewer, Answer: client.KeyspaceLoad{}, Handle: h.withKeys(keyspaceLoad),
+			Query: []api.Param{
+				{Name: "by", Kind: "string", Doc: "The sort order: requests (the default), keys or bytes."},
+				{Name: "limit", Kind: "integer", Least: 1, ByDefault: usualTop, Doc: "Maximum number of shards; 20 by default."},
+			}},
+		{ID: "recover-keyspace", Method: http.MethodPost, Path: "/v1/keyspaces/{keyspace}/recover", Tag: tag, Summary: "Recover shards whose replicas are lost, using the newest remaining data",
+			Access: api.Admin, Answer: client.Recovered{}, Handle: h.withKeys(h.recoverKeyspace),
+			Query: []api.Param{{Name: "acceptLoss", Kind: "boolean", Doc: "Recover even if unreachable nodes may hold newer data. A shard without a surviving replica comes back empty."}}},
+	}
+}
+
+// withKeys gives a handler the store, and a context that ends with the write timeout. Without a store, the request is refused.
+func (h *Handlers) withKeys(handle func(context.Context, *api.Call, Keys) error) api.Handler {
+	if h.deps.Keys == nil {
+		return func(c *api.Call) error {
+			return fsm.Errorf(fsm.Unavailable, "node", c.Node(), "has no store")
+		}
+	}
+
+	return func(c *api.Call) error {
+		if c.Request().Header.Get(client.HeaderIdempotencyKey) != "" {
+			return api.InvalidField("request", "", client.HeaderIdempotencyKey, "is not supported for keys; make the write conditional with If-Match")
+		}
+		ctx, cancel := context.WithTimeout(c.Ctx, h.deps.WriteTimeout)
+		defer cancel()
+		return handle(ctx, c, h.deps.Keys)
+	}
+}
+
+// keyAge returns the age of a response that a shard's leader has confirmed, which is 0. A keyspace in which every replica
+// accepts writes has no such leader, so it refuses a request that needs one.
+func keyAge(ctx context.Context, c *api.Call, keys Keys) (time.Duration, error) {
+	k, err := keys.Keyspace(ctx, c.Param("keyspace"))
+	if err != nil || !k.Multi() {
+		return 0, err
+	}
+	if level := client.Consistency(c.Query.Get("consistency")); level != "" && level != client.Eventual {
+		return 0, fsm.Errorf(fsm.NotOffered, "keyspace", k.Name, "accepts writes on every replica, so it does not support %s consistency", level).
+			WithHint("use a keyspace with --replication primary")
+	}
+	return api.Ageless, nil
+}
+
+func errNoKey(key string) error { return fsm.Errorf(fsm.NotFound, "key", key, "does not exist") }
+
+func (h *Handlers) getKey(ctx context.Context, c *api.Call, keys Keys) error {
+	maxStale, err := c.Query.Span("maxStale", -1, limits.MaxWait)
+	if err != nil {
+		return err
+	}
+	age, err := keyAge(ctx, c, keys)
+	if err != nil {
+		return err
+	}
+	if level := client.Consistency(c.Query.Get("consistency")); maxStale < 0 && age == 0 && (level == client.Weak || level == client.Eventual) {
+		maxStale = limits.MaxWait
+	}
+	var v store.Value
+	switch {
+	case blocksForKey(c):
+		v, err = h.awaitKey(c, keys)
+	case maxStale < 0:
+		v, err = keys.Get(ctx, c.Param("keyspace"), c.Param("key"))
+	default:
+		v, age, err = keys.GetWeak(ctx, c.Param("keyspace"), c.Param("key"), maxStale)
+	}
+	if err != nil {
+		return err
+	}
+	c.Complete, c.Stale = true, age
+	if v.Revision == 0 {
+		return errNoKey(c.Param("key"))
+	}
+	header := c.Writer().Header()
+	c.ETag(v.Revision)
+	if !v.Expires.IsZero() {
+		header.Set(client.HeaderExpiresAt, v.Expires.Format(time.RFC3339Nano))
+	}
+	if c.HasTag(v.Revision) {
+		return c.Empty(http.StatusNotModified)
+	}
+	api.MarkAsUserData(c)
+	c.Send(http.StatusOK, []string{api.Octets}, v.Value)
+	return nil
+}
+
+func (h *Handlers) putKey(ctx context.Context, c *api.Call, keys Keys) error {
+	ttl := time.Duration(0)
+	if v := c.Query.Get("ttl"); c.Query.Has("ttl") {
+		var err error
+		if ttl, err = time.ParseDuration(v); err != nil || ttl <= 0 {
+			return api.InvalidField("query", "", "ttl", "must be a duration above 0, such as 30m")
+		}
+	}
+	release := h.reserveBuffer(ctx, c)
+	defer release()
+
+	body, err := c.SmallBody(store.MaxValue, "value")
+	if err != nil {
+		return err
+	}
+	condition, err := c.WantedRevision()
+	if err != nil {
+		return err
+	}
+	age, err := keyAge(ctx, c, keys)
+	if err != nil {
+		return err
+	}
+	v, err := h.putEncodedKey(ctx, c, keys, body, ttl, condition)
+	if err != nil {
+		return err
+	}
+	c.Stale = age
+	c.ETag(v.Revision)
+	return c.JSON(http.StatusOK, client.KeyInfo{Key: v.Key, Revision: v.Revision, ExpiresAt: v.Expires})
+}
+
+func deleteKey(ctx context.Context, c *api.Call, keys Keys) error {
+	condition, err := c.Condition(nil)
+	if err != nil {
+		return err
+	}
+	age, err := keyAge(ctx, c, keys)
+	if err != nil {
+		return err
+	}
+	v, err := keys.Delete(ctx, c.Param("keyspace"), c.Param("key"), condition)
+	if err != nil {
+		return err
+	}
+	c.Complete, c.Stale = true, age
+	if v.Revision == 0 {
+		return errNoKey(c.Param("key"))
+	}
+	return c.Empty(http.StatusNoContent)
+}
+
+// emptyCounter is a [Keys] that also reports how many recovered shards came back empty, and may have lost data.
+type emptyCounter interface {
+	RecoverAndReport(ctx context.Context, keyspace string, acceptLoss bool) (store.Recovery, error)
+}
+
+var _ emptyCounter = (*store.Store)(nil)
+
+func (h *Handlers) recoverKeyspace(ctx context.Context, c *api.Call, keys Keys) error {
+	if h.recovery != nil {
+		r, err := h.recovery.RecoverAndReport(ctx, c.Param("keyspace"), c.Query.Flag("acceptLoss"))
+		if err != nil {
+			return err
+		}
+		return c.JSON(http.StatusOK, client.Recovered{Shards: r.Shards, Empty: &r.Empty, Lost: &r.Lost})
+	}
+
+	n, err := keys.Recover(ctx, c.Param("keyspace"), c.Query.Flag("acceptLoss"))
+	if err != nil {
+		return err
+	}
+	return c.JSON(http.StatusOK, client.Recovered{Shards: n})
+}
+
+func listKeys(ctx context.Context, c *api.Call, keys Keys) error {
+	p, err := c.Page()
+	if err != nil {
+		return err
+	}
+	age, err := keyAge(ctx, c, keys)
+	if err != nil {
+		return err
+	}
+	found, more, err := keys.List(ctx, c.Param("keyspace"), c.Query.Get("prefix"), p.After, p.Limit)
+	if err != nil {
+		return err
+	}
+	c.Complete, c.Stale = true, age
+	out := client.List[client.KeyValue]{Items: []client.KeyValue{}}
+	if more {
+		out.Next = api.CursorOf(found[len(found)-1].Key)
+	}
+	for _, v := range found {
+		item := client.KeyValue{KeyInfo: client.KeyInfo{Key: v.Key, Revision: v.Revision, ExpiresAt: encodableTime(v.Expires)}}
+		if !utf8.ValidString(v.Key) {
+			item.KeyBase64 = base64.StdEncoding.EncodeToString([]byte(v.Key))
+		}
+
+		if utf8.Valid(v.Value) {
+			item.Value = string(v.Value)
+		} else {
+			item.Base64 = base64.StdEncoding.EncodeToString(v.Value)
+		}
+		out.Items = append(out.Items, item)
+	}
+	return c.JSON(http.StatusOK, out)
+}
+
+// usualTop is how many shards a list of the greatest has.
+const usualTop = 20
+
+func keyspaceLoad(ctx context.Context, c *api.Call, keys Keys) error {
+	size := func(l client.ShardLoad) float64 { return l.Requests }
+	switch by := c.Query.Get("by"); by {
+	case "", "requests":
+	case "keys":
+		size = func(l client.ShardLoad) float64 { return float64(l.Keys) }
+	case "bytes":
+		size = func(l client.ShardLoad) float64 { return float64(l.Bytes) }
+	default:
+		return api.InvalidField("query", "", "by", "must be requests, keys or bytes")
+	}
+	limit, err := strconv.Atoi(cmp.Or(c.Query.Get("limit"), strconv.Itoa(usualTop)))
+	if err != nil || limit < 1 {
+		return api.InvalidField("query", "", "limit", "must be a number above 0")
+	}
+	list, silent, err := keys.Load(ctx, c.Param("keyspace"))
+	if err != nil {
+		return err
+	}
+	out := client.KeyspaceLoad{Silent: silent, Shards: []client.ShardLoad{}}
+	for _, l := range list {
+		if l.Keys == 0 && l.Requests == 0 && l.Used.IsZero() {
+			continue
+		}
+		out.Keys, out.Bytes, out.Requests = out.Keys+l.Keys, out.Bytes+l.Bytes, out.Requests+l.Requests
+		out.Shards = append(out.Shards, client.ShardLoad(l))
+	}
+	slices.SortStableFunc(out.Shards, func(a, b client.ShardLoad) int { return cmp.Compare(size(b), size(a)) })
+	out.Shards = out.Shards[:min(limit, len(out.Shards))]
+	c.Complete, c.Stale = true, 0
+	return c.JSON(http.StatusOK, out)
+}

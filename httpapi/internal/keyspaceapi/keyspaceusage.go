@@ -1,0 +1,57 @@
+package keyspaceapi
+
+import (
+	"context"
+	"slices"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/httpapi/internal/api"
+	"github.com/pacelinehq/paceline/sharding/store"
+)
+
+// usageReporter is implemented by [Keys] that know what a keyspace takes in memory.
+type usageReporter interface {
+	Usage(ctx context.Context, keyspace string) (store.Usage, error)
+}
+
+var _ usageReporter = (*store.Store)(nil)
+
+// addUsage adds the memory of a keyspace and its nodes to a status, which is complete enough without it.
+func (h *Handlers) addUsage(c *api.Call, st *client.KeyspaceStatus, k *fsm.Keyspace) {
+	if h.usage == nil || k.Owners != "" {
+		return
+	}
+
+	u, err := h.usage.Usage(c.Ctx, k.Name)
+	if err != nil {
+		return
+	}
+
+	st.Usage = &client.KeyspaceUsage{
+		Keys: u.Keys, Expiring: u.Expiring, Bytes: u.Bytes, QuotaBytes: u.Quota, Eviction: u.Eviction, Refused: u.Refused, Evicted: u.Evicted, Silent: u.Silent,
+	}
+	for _, n := range u.Nodes {
+		at := slices.IndexFunc(st.Nodes, func(row client.ShardNode) bool { return row.Node == n.Node })
+		if at >= 0 {
+			st.Nodes[at].MemoryBytes = n.Bytes
+			st.Nodes[at].MemoryLimitBytes = n.Limit
+		}
+	}
+}
+
+// bufferReserver is implemented by [Keys] that limit how many large values a node reads at a time.
+type bufferReserver interface {
+	ReserveBuffer(ctx context.Context) (release func())
+}
+
+var _ bufferReserver = (*store.Store)(nil)
+
+// reserveBuffer waits until the node has the memory for the request's body, if that may be large.
+func (h *Handlers) reserveBuffer(ctx context.Context, c *api.Call) (release func()) {
+	length := c.Request().ContentLength
+	if h.buffers == nil || (length >= 0 && length < store.LargeRequest) {
+		return func() {}
+	}
+	return h.buffers.ReserveBuffer(ctx)
+}

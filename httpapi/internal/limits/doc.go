@@ -1,0 +1,2 @@
+// Package limits has the limits and timeouts of the HTTP API.
+package limits

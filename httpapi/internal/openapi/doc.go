@@ -1,0 +1,2 @@
+// Package openapi renders the OpenAPI document from the table of routes.
+package openapi

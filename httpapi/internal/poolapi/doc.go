@@ -1,0 +1,2 @@
+// Package poolapi serves node pools and their machines.
+package poolapi

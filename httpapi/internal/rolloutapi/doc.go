@@ -1,0 +1,2 @@
+// Package rolloutapi serves the rollouts and runs of groups.
+package rolloutapi

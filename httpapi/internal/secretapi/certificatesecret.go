@@ -1,0 +1,111 @@
+package secretapi
+
+import (
+	"strings"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/httpapi/internal/api"
+	"github.com/pacelinehq/paceline/internal/cert/pemcert"
+)
+
+// Apply cannot open secrets, so these checks give users their error at once. Two writes that race can pass them;
+// the leader then refuses the import, and the last good certificate keeps being served.
+
+// maxNamesShown bounds the names of a certificate in an error.
+const maxNamesShown = 5
+
+// CheckSuppliedCertificate refuses a group whose secret has no certificate for a host that it adds. Hosts that it
+// has already pass, so that an expired certificate blocks no deploy. It reads a strong state: the secret has
+// usually been set a moment ago, perhaps through another node.
+func (h *Handlers) CheckSuppliedCertificate(c *api.Call, g *fsm.Group) error {
+	name := g.Service.CertificateSecret()
+	if name == "" || h.deps.Secrets == nil || !c.Reaches("secret", name) { // Apply decides whether the token needs the secret
+		return nil
+	}
+	s, err := c.StrongState()
+	if err != nil {
+		return err
+	}
+
+	var old *fsm.Service
+	if stored, exists := s.Groups.Get(g.Name); exists {
+		old = stored.Service
+	}
+	hosts := g.Service.NewCertificateHosts(old)
+	secret, exists := s.Secrets.Get(name)
+	if len(hosts) == 0 || !exists { // Apply reports a missing secret
+		return nil
+	}
+
+	value, err := h.deps.Secrets.OpenSecret(c.Ctx, secret)
+	if err != nil {
+		return err
+	}
+	if why := whyUnusable(c, value, hosts); why != "" {
+		return fsm.Errorf(fsm.Invalid, "secret", name, "is not usable as the certificate of group %s: %s", g.Name, why).
+			WithHint("store a chain and its key: cat fullchain.pem privkey.pem | paceline secret set %s", name)
+	}
+	return nil
+}
+
+// checkCertificateValue refuses a new value for a secret unless it suits every service that has its certificate in it.
+func checkCertificateValue(c *api.Call, s *fsm.State, name string, value []byte) error {
+	users := s.CertificateUsers(name)
+	if len(users) == 0 {
+		return nil
+	}
+
+	var hosts []string
+	for _, group := range users {
+		g, _ := s.Groups.Get(group)
+		hosts = append(hosts, g.Service.Hosts...)
+	}
+	if why := whyUnusable(c, value, hosts); why != "" {
+		return fsm.Errorf(fsm.Invalid, "secret", name, "holds the certificate of group %s, and the new value is not usable: %s", strings.Join(users, ", "), why).
+			WithHint("nothing was changed; to move to other hosts, store their certificate in a new secret, and update --host and --https-secret together")
+	}
+	return checkKeepsIssuers(c, s, name, value, hosts)
+}
+
+// checkKeepsIssuers refuses a usable value for a certificate's secret if clients could not verify it as they do the present one.
+func checkKeepsIssuers(c *api.Call, s *fsm.State, name string, value []byte, hosts []string) error {
+	now := c.Cluster().Now()
+	bundle, err := pemcert.Parse(value, now)
+	for _, host := range hosts {
+		if row, exists := s.Certificates.Get(host); err == nil && exists && row.Current != nil && row.Current.Secret == name {
+			err = bundle.KeepIssuers([]byte(row.Current.Chain), now)
+		}
+	}
+
+	if err != nil {
+		return fsm.Errorf(fsm.Invalid, "secret", name, "holds a certificate that is being served, and the new one would break its site: %v", err).
+			WithHint("nothing was changed; to serve a lone certificate anyway, store it in a new secret, and pass that to --https-secret")
+	}
+	return nil
+}
+
+// whyUnusable describes why a secret's value is no certificate for all the hosts, or "". It quotes only the
+// certificate's names, which every client of the service sees.
+func whyUnusable(c *api.Call, value []byte, hosts []string) string {
+	bundle, err := pemcert.Parse(value, c.Cluster().Now())
+	if err != nil {
+		return err.Error()
+	}
+
+	for _, host := range hosts {
+		if bundle.Covers(host) {
+			continue
+		}
+
+		names := bundle.Leaf.DNSNames
+		shown := strings.Join(names[:min(len(names), maxNamesShown)], ",")
+		if len(names) > maxNamesShown {
+			shown += ",..."
+		}
+		if shown == "" || !api.Printable(shown) {
+			return "the certificate is not for " + host
+		}
+		return "the certificate is for " + shown + ", not for " + host
+	}
+	return ""
+}

@@ -1,0 +1,20 @@
+package statusapi
+
+import (
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/backup/protection"
+)
+
+// addVolumes lists the mounted volumes that have data.
+func (v *overview) addVolumes() {
+	var rows []client.VolumeSummary
+	for group, vs := range v.state.VolumeSets.All() {
+		for _, volume := range vs.Attached() {
+			b := protection.Of(v.state, vs, volume, v.now)
+			if b.State != "" && v.state.Groups.Has(group) {
+				rows = append(rows, client.VolumeSummary{Group: group, Name: volume.Name, Node: vs.Node, Backup: b})
+			}
+		}
+	}
+	v.out.Volumes = troubledFirst(v, client.ProblemVolume, rows, func(row client.VolumeSummary) string { return row.Group })
+}

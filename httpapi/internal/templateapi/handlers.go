@@ -1,0 +1,39 @@
+// Package templateapi serves templates, their versions, and the artifacts and images that they run.
+package templateapi
+
+import (
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/httpapi/internal/api"
+)
+
+// Deps lists everything that the handlers need besides the request.
+type Deps struct {
+	Artifacts Artifacts // may be nil
+	Images    Images    // may be nil: tags are then stored as they are
+	// AllowEnv lists the variables that may be set although they make programs load code.
+	AllowEnv []string
+}
+
+// Handlers serves the routes of this package.
+type Handlers struct {
+	deps             Deps
+	templateResource api.Resource[fsm.Template]
+
+	// The optional features of Images. Each is nil if Images lacks it.
+	privateImages  PrivateImages
+	inspector      ImageInspector
+	checkInspector HealthCheckInspector
+}
+
+// New returns the handlers. It resolves missing and optional dependencies.
+func New(deps Deps) *Handlers {
+	h := &Handlers{deps: deps}
+	h.privateImages, _ = deps.Images.(PrivateImages)
+	h.inspector, _ = deps.Images.(ImageInspector)
+	h.checkInspector, _ = deps.Images.(HealthCheckInspector)
+	h.templateResource = h.newTemplateResource()
+	return h
+}
+
+// Resource returns how templates are written.
+func (h *Handlers) Resource() api.Resource[fsm.Template] { return h.templateResource }

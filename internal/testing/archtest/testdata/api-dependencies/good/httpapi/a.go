@@ -1,0 +1,5 @@
+package httpapi
+
+import "github.com/pacelinehq/paceline/httpapi/internal/groupapi"
+
+var groups = groupapi.New(groupapi.Deps{})

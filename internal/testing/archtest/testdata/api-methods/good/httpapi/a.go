@@ -1,0 +1,7 @@
+package httpapi
+
+import "github.com/pacelinehq/paceline/httpapi/internal/api"
+
+type holder struct{ c *api.Call }
+
+func (holder) more() {}
