@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -17,6 +18,16 @@ const placementPatience = 30 * time.Second
 // placementBackoff is the pause between two checks for that plan.
 var placementBackoff = async.Backoff{First: 50 * time.Millisecond, Max: time.Second}
 
+// readiness tracks whether the store has received its shards since it was opened. See ADR 100.
+type readiness struct {
+	e *engine
+
+	caughtUp atomic.Bool // see [Store.CaughtUp]; it is never cleared
+	// placed and placedInMemory are set by [readiness.trackPlacement].
+	placed, placedInMemory atomic.Bool
+	silentSeconds          atomic.Int64 // see [readiness.countSilence]
+}
+
 // CaughtUp reports whether the store has had all shards that plans have given it since it opened. Until then the next node must
 // not be restarted: it may be the last one with some data. Shards that the store cannot get do not count.
 func (s *Store) CaughtUp() bool {
@@ -24,28 +35,32 @@ func (s *Store) CaughtUp() bool {
 	if e == nil {
 		return s.cannotTakePart()
 	}
-	if e.caughtUp.Load() {
+	return e.readiness.isCaughtUp()
+}
+
+func (rd *readiness) isCaughtUp() bool {
+	if rd.caughtUp.Load() {
 		return true
 	}
 
-	isPlaced, isPlacedInMemory := e.placed.Load(), e.placedInMemory.Load() // before the state is read, so that the state has the plan
-	st := e.cluster.State()
-	self, isRegistered := st.Nodes.Get(e.node)
+	isPlaced, isPlacedInMemory := rd.placed.Load(), rd.placedInMemory.Load() // before the state is read, so that the state has the plan
+	st := rd.e.cluster.State()
+	self, isRegistered := st.Nodes.Get(rd.e.node)
 	if !isRegistered {
 		return false
 	}
 
-	isAnyMissing, isAnyObtainable := e.missingShards(st, self)
+	isAnyMissing, isAnyObtainable := rd.missingShards(st, self)
 	switch {
-	case isAnyObtainable && !e.isCopyingStalled():
+	case isAnyObtainable && !rd.isCopyingStalled():
 		return false
 	case !isPlaced: // it gets no further shards until the drain or the fault ends
 		return self.Drained() || (isPlacedInMemory && hasDiskFault(self))
-	case isAnyMissing || e.isDiskUnfit(self): // not kept, because the obstacle may end
+	case isAnyMissing || rd.isDiskUnfit(self): // not kept, because the obstacle may end
 		return true
 	}
 
-	e.caughtUp.Store(true)
+	rd.caughtUp.Store(true)
 	return true
 }
 
@@ -59,7 +74,7 @@ func (s *Store) cannotTakePart() bool {
 
 // missingShards reports whether this store lacks any shard that is planned for it, and whether one of them
 // has both a source and a place here.
-func (e *engine) missingShards(st *fsm.State, self *fsm.Node) (isAnyMissing, isAnyObtainable bool) {
+func (rd *readiness) missingShards(st *fsm.State, self *fsm.Node) (isAnyMissing, isAnyObtainable bool) {
 	sources := map[uint64]bool{}
 	for _, store := range st.Stores.All() {
 		n, exists := st.Nodes.Get(store.Node)
@@ -68,9 +83,9 @@ func (e *engine) missingShards(st *fsm.State, self *fsm.Node) (isAnyMissing, isA
 	isSource := func(store uint64) bool { return sources[store] }
 
 	for name, k := range st.Keyspaces.All() {
-		hasPlace := k.InMemory || !e.isDiskUnfit(self)
+		hasPlace := k.InMemory || !rd.isDiskUnfit(self)
 		for _, r := range st.ReplicasOf(name) {
-			if !slices.Contains(r.Target, e.node) || slices.Contains(r.InSync, e.number) {
+			if !slices.Contains(r.Target, rd.e.node) || slices.Contains(r.InSync, rd.e.number) {
 				continue
 			}
 			if hasPlace && slices.ContainsFunc(r.InSync, isSource) {
@@ -83,8 +98,8 @@ func (e *engine) missingShards(st *fsm.State, self *fsm.Node) (isAnyMissing, isA
 }
 
 // isDiskUnfit reports whether the store's disk accepts no further shards.
-func (e *engine) isDiskUnfit(self *fsm.Node) bool {
-	return hasDiskFault(self) || e.space.refusesCopies.Load()
+func (rd *readiness) isDiskUnfit(self *fsm.Node) bool {
+	return hasDiskFault(self) || rd.e.space.refusesCopies.Load()
 }
 
 // isOutOfService reports whether a node has a condition under which its store serves nothing. For the node of
@@ -100,13 +115,13 @@ func hasDiskFault(n *fsm.Node) bool {
 	return has && !isOutOfService(n)
 }
 
-// trackPlacement sets [engine.placed] once the plans have considered this store. A node that was down is in no plan,
+// trackPlacement sets [readiness.placed] once the plans have considered this store. A node that was down is in no plan,
 // so until then it seems to lack nothing. Plans that are made during a fault of its disk count only for keyspaces in memory.
-func (e *engine) trackPlacement(ctx context.Context, memory sharding.MemoryReporter) {
-	for self := e.awaitPlacement(ctx, memory); self != nil; self = e.awaitPlacement(ctx, memory) {
-		e.placedInMemory.Store(true)
+func (rd *readiness) trackPlacement(ctx context.Context, memory sharding.MemoryReporter) {
+	for self := rd.awaitPlacement(ctx, memory); self != nil; self = rd.awaitPlacement(ctx, memory) {
+		rd.placedInMemory.Store(true)
 		if !hasDiskFault(self) {
-			e.placed.Store(true)
+			rd.placed.Store(true)
 			return
 		}
 
@@ -114,30 +129,30 @@ func (e *engine) trackPlacement(ctx context.Context, memory sharding.MemoryRepor
 			if !async.Sleep(ctx, placementBackoff.Max) {
 				return
 			}
-			self, _ = e.cluster.State().Nodes.Get(e.node)
+			self, _ = rd.e.cluster.State().Nodes.Get(rd.e.node)
 		}
 	}
 }
 
 // awaitPlacement returns the node's row for which the plans are complete, or nil when ctx ends. The leader
 // records nothing when no plan changes, and therefore the store computes the leader's plan itself.
-func (e *engine) awaitPlacement(ctx context.Context, memory sharding.MemoryReporter) *fsm.Node {
-	planner := sharding.NewCoordinator(e.cluster, e.log)
+func (rd *readiness) awaitPlacement(ctx context.Context, memory sharding.MemoryReporter) *fsm.Node {
+	planner := sharding.NewCoordinator(rd.e.cluster, rd.e.log)
 	planner.LimitByMemory(memory)
 
 	since := time.Now()
 	for pause := placementBackoff.First; ; pause = placementBackoff.Next(pause) {
-		st := e.cluster.State()
-		self, isRegistered := st.Nodes.Get(e.node)
+		st := rd.e.cluster.State()
+		self, isRegistered := st.Nodes.Get(rd.e.node)
 		isEligible := isRegistered && self.State == fsm.NodeStateReady
 
 		switch {
-		case isEligible && !isOutOfService(self) && planner.HasPlaced(ctx, st, e.node):
+		case isEligible && !isOutOfService(self) && planner.HasPlaced(ctx, st, rd.e.node):
 			return self
-		case !isEligible || e.follows(ctx) != nil: // no plan can be expected
+		case !isEligible || rd.e.follows(ctx) != nil: // no plan can be expected
 			since = time.Now()
 		case time.Since(since) > placementPatience:
-			e.log.Warn("the leader has not planned the expected shards for this node; no longer waiting for them", "waited", placementPatience)
+			rd.e.log.Warn("the leader has not planned the expected shards for this node; no longer waiting for them", "waited", placementPatience)
 			return self
 		}
 

@@ -271,7 +271,7 @@ func (c *checker) consult(ctx context.Context, before *fsm.State, q question, ca
 			}
 		case !slices.Contains(row.InSync, q.store):
 		case s.IsRetained() && h.IsWaiting: // the leader has no leap yet
-		case s.IsRetained() && c.keepsStale():
+		case s.IsRetained() && c.stale.keeps():
 			s.KeepStale(h.Leap)
 		case s.IsRetained():
 			s.Release(h.Leap)
@@ -309,7 +309,7 @@ func (c *checker) isBetterFormer(f former, h held, row fsm.Replicas) bool {
 func (e *engine) beganToLead(s *shard) {
 	s.leads.Store(true)
 	e.spread(s)
-	wake(e.wakeFill)
+	wake(e.resharder.wake)
 }
 
 // askHolds asks the store of a node what it has of a keyspace.

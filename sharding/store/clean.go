@@ -15,49 +15,56 @@ const (
 	maxCleaned = 64
 )
 
-// clean keeps the log at twice the size of what is live: it writes the shards anew of which the log has
-// the oldest records, and drops those.
-func (e *engine) clean(ctx context.Context) {
+// cleaner keeps the log at twice the size of the live data. It rewrites the shards that need the oldest records, and
+// then drops those records.
+type cleaner struct {
+	e *engine
+	// spareLog is how large the log may be beyond twice the live data.
+	spareLog int64
+}
+
+// run cleans until ctx ends.
+func (c *cleaner) run(ctx context.Context) {
 	for async.Sleep(ctx, cleanEvery) {
-		if e.compactForSpace(ctx) {
+		if c.compactForSpace(ctx) {
 			continue
 		}
 
-		_, last := e.disk.Bounds()
+		_, last := c.e.disk.Bounds()
 		live := int64(0)
-		e.each(func(s *shard) {
+		c.e.each(func(s *shard) {
 			if s.needs.Oldest() != 0 { // else it is in memory only
 				_, bytes := s.size()
 				live += int64(bytes)
 			}
 		})
 		for range maxCleaned {
-			s := e.oldest()
-			if s == nil || !s.needsRecordUpTo(last) || e.disk.Size() <= 2*live+e.spareLog || !e.rewrite(ctx, s, e.disk.Size() > 4*(live+e.spareLog)) {
+			s := c.oldest()
+			if s == nil || !s.needsRecordUpTo(last) || c.e.disk.Size() <= 2*live+c.spareLog || !c.rewrite(ctx, s, c.e.disk.Size() > 4*(live+c.spareLog)) {
 				break
 			}
 		}
-		if e.disk.Size() > 2*live+e.spareLog {
-			e.trim(ctx)
+		if c.e.disk.Size() > 2*live+c.spareLog {
+			c.trim(ctx)
 		}
 	}
 }
 
 // rewrite writes a shard anew, piece by piece, and reports whether it needs older records no longer. With force it
 // does so while others copy the shard.
-func (e *engine) rewrite(ctx context.Context, s *shard, force bool) bool {
+func (c *cleaner) rewrite(ctx context.Context, s *shard, force bool) bool {
 	s.mu.Lock()
 	before := s.needs.Oldest()
 	s.mu.Unlock()
 	for done := false; !done; {
-		if e.writer.waitRoom(ctx) != nil {
+		if c.e.writer.waitRoom(ctx) != nil {
 			return false
 		}
 		s.mu.Lock()
 		if s.multi != nil {
 			done = s.multi.Clean()
 		} else {
-			done = s.Clean(s.oldTombstones(e.cluster.Now()), force)
+			done = s.Clean(s.oldTombstones(c.e.cluster.Now()), force)
 		}
 		s.mu.Unlock()
 	}
@@ -67,9 +74,9 @@ func (e *engine) rewrite(ctx context.Context, s *shard, force bool) bool {
 }
 
 // oldest returns the shard that needs the oldest record.
-func (e *engine) oldest() (oldest *shard) {
+func (c *cleaner) oldest() (oldest *shard) {
 	at := uint64(0)
-	e.each(func(s *shard) {
+	c.e.each(func(s *shard) {
 		if n := s.needs.Oldest(); n != 0 && (at == 0 || n < at) {
 			oldest, at = s, n
 		}
@@ -78,21 +85,60 @@ func (e *engine) oldest() (oldest *shard) {
 }
 
 // trim drops the records that nobody needs. What took their place is on the disk before.
-func (e *engine) trim(ctx context.Context) {
-	keep := e.writer.identify(e.self.record())
-	e.layouts.rewrite(e.writer, e.seen.Load())
-	e.lineage.rewrite(e.writer, e.seen.Load())
-	e.each(func(s *shard) {
+func (c *cleaner) trim(ctx context.Context) {
+	keep := c.e.writer.identify(c.e.self.record())
+	c.e.layouts.rewrite(c.e.writer, c.e.seen.Load())
+	c.e.lineage.rewrite(c.e.writer, c.e.seen.Load())
+	c.e.each(func(s *shard) {
 		if n := s.needs.Oldest(); n != 0 {
 			keep = min(keep, n)
 		}
 	})
-	e.self.Keeps = max(e.self.Keeps, keep)
-	e.writer.identify(e.self.record()) // a log that loses this record may have lost those before it, too
-	if e.writer.flush(ctx) != nil {
+	c.e.self.Keeps = max(c.e.self.Keeps, keep)
+	c.e.writer.identify(c.e.self.record()) // a log that loses this record may have lost those before it, too
+	if c.e.writer.flush(ctx) != nil {
 		return
 	}
-	if err := e.disk.DropBefore(keep); err != nil {
-		e.log.Warn("cannot truncate the store's log", "error", err)
+	if err := c.e.disk.DropBefore(keep); err != nil {
+		c.e.log.Warn("cannot truncate the store's log", "error", err)
 	}
+}
+
+// compactForSpace takes the place of the usual cleaning on a disk where that might not fit, and reports whether it does.
+// It writes each shard once, and only if all of them fit.
+func (c *cleaner) compactForSpace(ctx context.Context) (isShort bool) {
+	free, known := c.e.space.free()
+	if !known {
+		return false
+	}
+
+	live := c.e.space.liveBytes()
+	if free >= 2*live+4*diskHeadroom {
+		return false
+	}
+
+	// The less is free, the less garbage is waited for.
+	garbage := c.e.disk.Size() - live
+	if free < live || garbage < max(minGarbage, min(live+c.spareLog, free-live-2*diskHeadroom)) {
+		return true
+	}
+
+	c.e.space.compacting.Store(true)
+	defer c.e.space.compacting.Store(false)
+
+	_, last := c.e.disk.Bounds()
+	for s := c.oldest(); s != nil && s.needsRecordUpTo(last); s = c.oldest() {
+		if !c.rewrite(ctx, s, true) {
+			break
+		}
+	}
+	c.trim(ctx)
+	return true
+}
+
+// needsRecordUpTo reports whether a shard has not been written anew since a record.
+func (s *shard) needsRecordUpTo(record uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.needs.Oldest() <= record
 }

@@ -42,29 +42,36 @@ type source struct {
 	isOwed bool      // it did not respond to the last pull
 }
 
-// fillTargets starts a cohort for the targets that this store leads and none fills, until ctx ends.
-func (e *engine) fillTargets(ctx context.Context) {
+// resharder is this store's part in reshards. It starts the cohorts that fill its targets, and carries out the steps of
+// a switch for the cluster's leader.
+type resharder struct {
+	e    *engine
+	wake chan struct{} // a target may need a cohort
+}
+
+// run starts a cohort for the targets that this store leads and none fills, until ctx ends.
+func (r *resharder) run(ctx context.Context) {
 	for {
 		select {
-		case <-e.wakeFill:
+		case <-r.wake:
 		case <-ctx.Done():
 			return
 		}
 
-		st := e.seen.Load()
+		st := r.e.seen.Load()
 		for _, k := range st.Keyspaces.All() {
 			if layout, exists := st.ReshardTarget(k); exists {
-				e.startCohort(ctx, k, layout)
+				r.startCohort(ctx, k, layout)
 			}
 		}
 	}
 }
 
-func (e *engine) startCohort(ctx context.Context, k, layout *fsm.Keyspace) {
-	c := &cohort{e: e, k: k, layout: layout, generation: layout.Generation, turn: make(chan struct{}, 1), targets: map[int]*target{}}
+func (r *resharder) startCohort(ctx context.Context, k, layout *fsm.Keyspace) {
+	c := &cohort{e: r.e, k: k, layout: layout, generation: layout.Generation, turn: make(chan struct{}, 1), targets: map[int]*target{}}
 	c.turn <- struct{}{} // until the targets are empty
 
-	e.each(func(s *shard) {
+	r.e.each(func(s *shard) {
 		isFree := s.cohort == nil && s.Leads() && s.isReshardTarget()
 		if isFree && s.id.Generation == c.generation && k.Reshard.Fills(s.number) {
 			s.cohort = c
@@ -73,7 +80,7 @@ func (e *engine) startCohort(ctx context.Context, k, layout *fsm.Keyspace) {
 		}
 	})
 	if len(c.targets) > 0 {
-		e.wg.Go(func() { c.run(ctx) })
+		r.e.wg.Go(func() { c.run(ctx) })
 	}
 }
 

@@ -35,7 +35,7 @@ func (c *cohort) release(n int) {
 	s.mu.Lock()
 	s.cohort = nil
 	s.mu.Unlock()
-	wake(c.e.wakeFill)
+	wake(c.e.resharder.wake)
 }
 
 func (c *cohort) releaseLost() {
@@ -89,7 +89,7 @@ func (c *cohort) write(ctx context.Context, entries []*Entry) {
 			continue
 		}
 
-		reason := c.e.lacksCapacity(t.shard, byTarget[n])
+		reason := c.lacksCapacity(t.shard, byTarget[n])
 		if reason == "" {
 			c.writeLocked(t, byTarget[n])
 		}
@@ -150,20 +150,20 @@ func (c *cohort) wipePage(ctx context.Context, n int, from string, isDoomed func
 }
 
 // lacksCapacity returns why a target must not get some entries; "" if it may. The caller has its lock.
-func (e *engine) lacksCapacity(s *shard, entries []*Entry) (reason string) {
+func (c *cohort) lacksCapacity(s *shard, entries []*Entry) (reason string) {
 	bytes := int64(0)
 	for _, entry := range entries {
 		bytes += s.entrySize(entry)
 	}
 
-	st := e.seen.Load()
+	st := c.e.seen.Load()
 	for _, store := range s.receivers() {
-		if r := e.estimate(store); reaches(r.Bytes+bytes, r.Limit, abortPercent) {
+		if r := c.e.estimate(store); reaches(r.Bytes+bytes, r.Limit, abortPercent) {
 			return fmt.Sprintf("node %s reached %d%% of its memory limit of %d MiB for keys and values", st.NodeWith(store), abortPercent, r.Limit>>20)
 		}
 	}
 
-	if full, _ := e.fullDiskReplica(s); full != 0 {
+	if full, _ := c.e.space.fullReplica(s); full != 0 {
 		return fmt.Sprintf("the disk of node %s is full", st.NodeWith(full))
 	}
 	return ""

@@ -38,8 +38,9 @@ type boundedLog interface {
 	Free() (int64, error)
 }
 
-// diskSpace is what a store knows of its own disk, and of those of others.
+// diskSpace measures the store's disk, tracks which other stores are full, and refuses what would not fit.
 type diskSpace struct {
+	e    *engine
 	load func(ctx context.Context, keyspace string) ([]Load, []string, error) // [Store.Load]
 
 	full atomic.Bool
@@ -59,9 +60,9 @@ func (s *Store) DiskIsFull() bool {
 	return e != nil && e.space.full.Load() && e.seen.Load().Replicas.Len() > 0
 }
 
-// freeDisk returns how many more bytes the log can take, if that is known.
-func (e *engine) freeDisk() (free int64, known bool) {
-	log, is := e.disk.(boundedLog)
+// free returns how many more bytes the log can take, if that is known.
+func (d *diskSpace) free() (free int64, known bool) {
+	log, is := d.e.disk.(boundedLog)
 	if !is {
 		return 0, false
 	}
@@ -76,9 +77,9 @@ func diskBytes(keys, bytes int) int64 {
 	return int64(bytes) - savedPerKey*int64(keys)
 }
 
-// liveOnDisk estimates what a compaction writes.
-func (e *engine) liveOnDisk() (live int64) {
-	e.each(func(s *shard) {
+// liveBytes estimates what a compaction writes.
+func (d *diskSpace) liveBytes() (live int64) {
+	d.e.each(func(s *shard) {
 		if s.needs.Oldest() != 0 {
 			live += diskBytes(s.size())
 		}
@@ -86,65 +87,65 @@ func (e *engine) liveOnDisk() (live int64) {
 	return live
 }
 
-// watchDisk measures the disk until ctx ends.
-func (e *engine) watchDisk(ctx context.Context) {
-	if _, is := e.disk.(boundedLog); !is {
+// run measures the disk until ctx ends.
+func (d *diskSpace) run(ctx context.Context) {
+	if _, is := d.e.disk.(boundedLog); !is {
 		return
 	}
 
 	for {
 		select {
 		case <-time.After(async.UntilTick(measureEvery)):
-		case <-e.writer.grown:
+		case <-d.e.writer.grown:
 		case <-ctx.Done():
 			return
 		}
 
-		if free, isFull := e.measureDisk(ctx); isFull {
-			e.space.refusesCopies.Store(!e.copiesFit(ctx, free))
+		if free, isFull := d.measure(ctx); isFull {
+			d.refusesCopies.Store(!d.copiesFit(ctx, free))
 		}
 	}
 }
 
-// measureDisk finds out whether the store is full, and tells the others if it is.
-func (e *engine) measureDisk(ctx context.Context) (free int64, isFull bool) {
-	wasFull := e.space.full.Load()
-	wasCompacting := e.space.compacting.Load()
-	free, known := e.freeDisk()
+// measure finds out whether the store is full, and tells the others if it is.
+func (d *diskSpace) measure(ctx context.Context) (free int64, isFull bool) {
+	wasFull := d.full.Load()
+	wasCompacting := d.compacting.Load()
+	free, known := d.free()
 	if known {
-		live := e.liveOnDisk()
-		spare := min(free-minFreeDisk, free+e.disk.Size()-2*live-diskHeadroom)
-		if !wasCompacting && !e.space.compacting.Load() { // other files may have taken the space for it
+		live := d.liveBytes()
+		spare := min(free-minFreeDisk, free+d.e.disk.Size()-2*live-diskHeadroom)
+		if !wasCompacting && !d.compacting.Load() { // other files may have taken the space for it
 			spare = min(spare, free-live)
 		}
 		isFull = spare < 0 || (wasFull && spare < resumeMargin)
 	}
 
 	if isFull != wasFull {
-		e.space.full.Store(isFull)
-		e.space.refusesCopies.Store(isFull)
+		d.full.Store(isFull)
+		d.refusesCopies.Store(isFull)
 	}
 	if isFull {
-		e.announceFull(ctx)
+		d.announceFull(ctx)
 	}
 	return free, isFull
 }
 
-func (e *engine) announceFull(ctx context.Context) {
-	st := e.cluster.State()
+func (d *diskSpace) announceFull(ctx context.Context) {
+	st := d.e.cluster.State()
 	if st.Level() < fsm.LevelOperations {
 		return
 	}
 
 	for _, store := range st.Stores.All() {
-		if store.Node == "" || store.Number == e.number {
+		if store.Node == "" || store.Number == d.e.number {
 			continue
 		}
 
-		e.wg.Go(func() {
+		d.e.wg.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, fullFor)
 			defer cancel()
-			_, _ = e.cluster.Call(ctx, store.Node, callFull, strconv.AppendUint(nil, e.number, 10)) // it is repeated each second
+			_, _ = d.e.cluster.Call(ctx, store.Node, callFull, strconv.AppendUint(nil, d.e.number, 10)) // it is repeated each second
 		})
 	}
 }
@@ -166,26 +167,26 @@ func (s *Store) serveFull(_ context.Context, raw []byte) ([]byte, error) {
 	return nil, nil
 }
 
-// hasFullDisk reports whether a store is known to lack the disk space to grow.
-func (e *engine) hasFullDisk(store uint64) bool {
-	if store == e.number {
-		return e.space.full.Load()
+// isFull reports whether a store is known to lack the disk space to grow.
+func (d *diskSpace) isFull(store uint64) bool {
+	if store == d.e.number {
+		return d.full.Load()
 	}
-	if e.space.anyFullUntil.Load() == 0 {
+	if d.anyFullUntil.Load() == 0 {
 		return false
 	}
 
-	until, has := e.space.othersFull.Load(store)
+	until, has := d.othersFull.Load(store)
 	return has && time.Now().Before(until.(time.Time))
 }
 
-// fullDiskReplica returns an in-sync store that is full, or 0, and whether the shard can go on without those. A multi
+// fullReplica returns an in-sync store that is full, or 0, and whether the shard can go on without those. A multi
 // shard cannot, because each replica may have writes of its own. The caller has the shard's lock.
-func (e *engine) fullDiskReplica(s *shard) (full uint64, enoughLeft bool) {
+func (d *diskSpace) fullReplica(s *shard) (full uint64, enoughLeft bool) {
 	inSync := s.inSync()
 	left := len(inSync)
 	for _, store := range inSync {
-		if !s.keyspace.InMemory && e.hasFullDisk(store) {
+		if !s.keyspace.InMemory && d.isFull(store) {
 			full = store
 			left--
 		}
@@ -200,37 +201,37 @@ func (s *shard) inSync() []uint64 {
 	return s.Row().InSync
 }
 
-// admitToDisk cancels a request that stores a value in a shard which depends on a full disk. The caller has the shard's lock.
-func (e *engine) admitToDisk(s *shard, b *begun) {
+// admit cancels a request that stores a value in a shard which depends on a full disk. The caller has the shard's lock.
+func (d *diskSpace) admit(s *shard, b *begun) {
 	if len(b.tx.writes) == 0 {
 		return
 	}
 
-	full, enoughLeft := e.fullDiskReplica(s)
+	full, enoughLeft := d.fullReplica(s)
 	if full == 0 || enoughLeft || !slices.ContainsFunc(b.tx.writes, func(w *Entry) bool { return !w.Deleted }) {
 		return
 	}
 
 	b.tx.Cancel()
-	b.reply = reply{err: e.errDiskFull(full)}
+	b.reply = reply{err: d.errFull(full)}
 }
 
-func (e *engine) errDiskFull(store uint64) error {
-	return fsm.Errorf(fsm.OutOfMemory, "node", e.seen.Load().NodeWith(store), "has no disk space for more keys and values").
+func (d *diskSpace) errFull(store uint64) error {
+	return fsm.Errorf(fsm.OutOfMemory, "node", d.e.seen.Load().NodeWith(store), "has no disk space for more keys and values").
 		WithHint("delete keys or keyspaces, or free disk space on that node; see `paceline status`")
 }
 
 // refusesCopy reports whether the store has no disk space to catch up with a shard. The caller has the shard's lock.
-func (e *engine) refusesCopy(s *shard) bool {
-	return e.space.refusesCopies.Load() && s.keyspace != nil && !s.keyspace.InMemory && !slices.Contains(s.Row().InSync, e.number)
+func (d *diskSpace) refusesCopy(s *shard) bool {
+	return d.refusesCopies.Load() && s.keyspace != nil && !s.keyspace.InMemory && !slices.Contains(s.Row().InSync, d.e.number)
 }
 
 // copiesFit reports whether the disk can take the shards in which this store is not in sync, and then a compaction.
-func (e *engine) copiesFit(ctx context.Context, free int64) bool {
+func (d *diskSpace) copiesFit(ctx context.Context, free int64) bool {
 	ctx, cancel := context.WithTimeout(ctx, measureEvery)
 	defer cancel()
 
-	st := e.seen.Load()
+	st := d.e.seen.Load()
 	needed := int64(0)
 	for name, k := range st.Keyspaces.All() {
 		rows := st.ReplicasOf(name)
@@ -238,7 +239,7 @@ func (e *engine) copiesFit(ctx context.Context, free int64) bool {
 			continue
 		}
 
-		loads, _, err := e.space.load(ctx, name)
+		loads, _, err := d.load(ctx, name)
 		if err != nil {
 			return false
 		}
@@ -248,51 +249,12 @@ func (e *engine) copiesFit(ctx context.Context, free int64) bool {
 		}
 
 		for n, row := range rows {
-			if slices.Contains(row.InSync, e.number) {
+			if slices.Contains(row.InSync, d.e.number) {
 				needed += sizes[n]
-			} else if slices.Contains(row.Target, e.node) {
+			} else if slices.Contains(row.Target, d.e.node) {
 				needed += 2 * sizes[n] // a leader that has not reported its size is not sending a copy either
 			}
 		}
 	}
 	return ctx.Err() == nil && needed <= free
-}
-
-// compactForSpace takes the place of the usual cleaning on a disk where that might not fit, and reports whether it does.
-// It writes each shard once, and only if all of them fit.
-func (e *engine) compactForSpace(ctx context.Context) (isShort bool) {
-	free, known := e.freeDisk()
-	if !known {
-		return false
-	}
-
-	live := e.liveOnDisk()
-	if free >= 2*live+4*diskHeadroom {
-		return false
-	}
-
-	// The less is free, the less garbage is waited for.
-	garbage := e.disk.Size() - live
-	if free < live || garbage < max(minGarbage, min(live+e.spareLog, free-live-2*diskHeadroom)) {
-		return true
-	}
-
-	e.space.compacting.Store(true)
-	defer e.space.compacting.Store(false)
-
-	_, last := e.disk.Bounds()
-	for s := e.oldest(); s != nil && s.needsRecordUpTo(last); s = e.oldest() {
-		if !e.rewrite(ctx, s, true) {
-			break
-		}
-	}
-	e.trim(ctx)
-	return true
-}
-
-// needsRecordUpTo reports whether a shard has not been written anew since a record.
-func (s *shard) needsRecordUpTo(record uint64) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.needs.Oldest() <= record
 }

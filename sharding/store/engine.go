@@ -87,65 +87,65 @@ type engine struct {
 	commands Commands
 	log      *slog.Logger
 	disk     Log
-	// spareLog is how large the log may be beside twice what is live.
-	spareLog int64
 	self     identity
 	number   uint64 // of the store
 	writer   *writer
 	memory   *memory
-	tender   *tender
 	seen     atomic.Pointer[fsm.State] // up to which all rows were seen
 	seeing   sync.Mutex                // while seen moves on
+
+	// The jobs that have state of their own.
+	tender    *tender
+	cleaner   *cleaner
+	space     *diskSpace
+	resharder *resharder
+	readiness *readiness
+	stale     *staleKeeper
+	weak      *weakReader
+	history   *historyGuard
 
 	mu        sync.RWMutex
 	shards    map[replica.ID]*shard
 	links     map[string][3]*link // for new entries, for copies, and for shards to which every replica takes writes
 	lateness  lateness
-	fresh     fresh
 	watches   watches
-	space     diskSpace
 	layouts   layouts
 	lineage   *lineage
-	lostLogs  func() map[string]uint64
 	faults    *faultLedger
 	setAside  func(keyspace string, shard int, values iter.Seq[*Entry]) error
-	wakeFill  chan struct{} // a target of a reshard may need a cohort
 	wakeCheck chan struct{} // a replica may await its check, or be retained
 	// leaving is set when others are to lead all shards, because the node stops.
-	leaving  atomic.Bool
-	caughtUp atomic.Bool // see [Store.CaughtUp]
-	// placed and placedInMemory are set by [engine.trackPlacement].
-	placed, placedInMemory atomic.Bool
+	leaving atomic.Bool
 	// isChecked is set once no replica in sync is unchecked.
-	isChecked     atomic.Bool
-	silentSeconds atomic.Int64 // see [engine.countSilence]
+	isChecked atomic.Bool
 	// confirmed is when this store has seen the cluster's newest state, in Unix time.
 	confirmed atomic.Int64
 	copied    atomic.Int64 // see [Store.IsCopying]; in Unix time
-	// returned is when the store saw its first state, or last learned that its node was down.
-	returned atomic.Pointer[time.Time]
-	ctx      context.Context
-	wg       async.Group
+	ctx       context.Context
+	wg        async.Group
 }
 
 // openEngine reads the log.
 func openEngine(cfg Config, disk Log) (*engine, error) {
 	e := &engine{
-		node: cfg.Node, cluster: cfg.Cluster, commands: cfg.Commands, log: cfg.Logger, disk: disk, spareLog: cmp.Or(cfg.SpareLog, spareLog), writer: newWriter(disk),
+		node: cfg.Node, cluster: cfg.Cluster, commands: cfg.Commands, log: cfg.Logger, disk: disk, writer: newWriter(disk),
 		shards: map[replica.ID]*shard{}, links: map[string][3]*link{},
-		layouts: layouts{byKeyspace: map[uint64]fsm.StoredLayout{}}, wakeFill: make(chan struct{}, 1),
+		layouts:   layouts{byKeyspace: map[uint64]fsm.StoredLayout{}},
 		wakeCheck: make(chan struct{}, 1),
-		fresh:     fresh{byNode: map[string]freshness{}, asking: map[string]chan struct{}{}},
 	}
 	e.memory = newMemory()
 	e.tender = newTender(e)
+	e.cleaner = &cleaner{e: e, spareLog: cmp.Or(cfg.SpareLog, spareLog)}
+	e.space = &diskSpace{e: e}
+	e.resharder = &resharder{e: e, wake: make(chan struct{}, 1)}
+	e.readiness = &readiness{e: e}
+	e.history = newHistoryGuard(e, cfg.LostLogs)
+	e.stale = &staleKeeper{e: e}
+	e.weak = &weakReader{e: e, byNode: map[string]freshness{}, asking: map[string]chan struct{}{}}
+
 	e.setAside = cfg.SetAside
-	e.lineage, e.lostLogs = newLineage(), cfg.LostLogs
-	if e.lostLogs == nil {
-		e.lostLogs = func() map[string]uint64 { return nil }
-	}
+	e.lineage = newLineage()
 	e.seen.Store(fsm.NewState())
-	e.returned.Store(new(time.Time))
 	first, last := disk.Bounds()
 	for at := first; at <= last && last > 0; at++ {
 		record, err := disk.Read(at)
@@ -284,7 +284,7 @@ func (e *engine) run(ctx context.Context, open func()) error {
 	if err := e.see(e.cluster.State()); err != nil {
 		return err
 	}
-	e.measureDisk(ctx)
+	e.space.measure(ctx)
 	open()
 	failed := make(chan error, 2)
 	e.wg.Go(func() { failed <- e.writer.run(ctx, e.synced) })
@@ -292,12 +292,12 @@ func (e *engine) run(ctx context.Context, open func()) error {
 	e.wg.Go(func() { e.check(ctx) })
 	e.wg.Go(func() { e.review(ctx) })
 	e.wg.Go(func() { e.tender.run(ctx) })
-	e.wg.Go(func() { e.watchDisk(ctx) })
+	e.wg.Go(func() { e.space.run(ctx) })
 	e.wg.Go(func() { e.tendMulti(ctx) })
-	e.wg.Go(func() { e.clean(ctx) })
+	e.wg.Go(func() { e.cleaner.run(ctx) })
 	e.wg.Go(func() { e.sweep(ctx) })
-	e.wg.Go(func() { e.pollUsage(ctx) })
-	e.wg.Go(func() { e.fillTargets(ctx) })
+	e.wg.Go(func() { newUsagePoller(e).run(ctx) })
+	e.wg.Go(func() { e.resharder.run(ctx) })
 	return <-failed
 }
 
@@ -382,7 +382,7 @@ func matters(c fsm.Change) bool {
 func (e *engine) see(st *fsm.State) error {
 	e.seeing.Lock()
 	defer e.seeing.Unlock()
-	if err := e.noticeLosses(); err != nil {
+	if err := e.history.noticeLosses(); err != nil {
 		return err
 	}
 	if st.Index() < e.seen.Load().Index() {
@@ -392,9 +392,9 @@ func (e *engine) see(st *fsm.State) error {
 		return errReplaced
 	}
 	old := e.seen.Load()
-	wasDown := e.wasDown(old, st)
+	wasDown := e.stale.wasDown(old, st)
 	if wasDown || old.Index() == 0 {
-		e.noteReturn()
+		e.stale.noteReturn()
 	}
 	moved := old.Stores.Len() != st.Stores.Len() // a store, to another node
 	restarted := false
@@ -428,7 +428,7 @@ func (e *engine) see(st *fsm.State) error {
 	}
 	e.forget(goneFrom(st, live))
 	e.seen.Store(st)
-	wake(e.wakeFill)
+	wake(e.resharder.wake)
 	wake(e.wakeCheck)
 	e.each(func(s *shard) {
 		if s.Leads() {

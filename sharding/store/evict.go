@@ -28,10 +28,10 @@ func (s *shard) eviction() string {
 }
 
 // wakeEviction starts a sweep if any keyspace evicts.
-func (e *engine) wakeEviction(st *fsm.State) {
+func (m *memory) wakeEviction(st *fsm.State) {
 	for _, k := range st.Keyspaces.All() {
 		if k.Eviction != "" {
-			wake(e.memory.wakeSweep)
+			wake(m.wakeSweep)
 		}
 	}
 }

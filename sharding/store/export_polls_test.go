@@ -4,10 +4,10 @@ import "github.com/pacelinehq/paceline/fsm"
 
 // NeedsRecentReports reports whether a store that uses so much of its limit asks all its peers at each poll.
 func NeedsRecentReports(st *fsm.State, bytes, limit int64) bool {
-	e := &engine{memory: &memory{limit: limit}}
-	e.memory.bytes.Store(bytes)
-	e.memory.peers.Store(&peers{})
-	return e.needsRecentReports(st)
+	m := &memory{limit: limit}
+	m.bytes.Store(bytes)
+	m.peers.Store(&peers{})
+	return m.needsRecentReports(st)
 }
 
 // FirstIdlePoll returns the stores that are asked first, of those from 1 to count. All but one have reported.

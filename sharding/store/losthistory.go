@@ -12,6 +12,19 @@ import (
 // errHistoryLost ends an opening of the store, so that the next one saves its replicas.
 var errHistoryLost = errors.New("the cluster has lost changes that the store has acted on")
 
+// historyGuard notices when the cluster has lost changes that the store has acted on, and saves the replicas.
+type historyGuard struct {
+	e        *engine
+	lostLogs func() map[string]uint64 // see [Config.LostLogs]
+}
+
+func newHistoryGuard(e *engine, lostLogs func() map[string]uint64) *historyGuard {
+	if lostLogs == nil {
+		lostLogs = func() map[string]uint64 { return nil }
+	}
+	return &historyGuard{e: e, lostLogs: lostLogs}
+}
+
 // checkHistory has an engine leave a part of the cluster's history that it has acted on, and that the cluster has lost. It runs
 // before the engine sees a row or responds to anybody. See ADR 117.
 func (s *Store) checkHistory(e *engine) error {
@@ -21,9 +34,9 @@ func (s *Store) checkHistory(e *engine) error {
 		return errReplaced
 	}
 
-	losses := e.lostLogs()
-	if e.lineage.isAffectedBy(losses) || e.isAheadOf(own.Since) {
-		if err := e.leaveLostHistory(st, own.Since, s.saved); err != nil {
+	losses := e.history.lostLogs()
+	if e.lineage.isAffectedBy(losses) || e.history.isAheadOf(own.Since) {
+		if err := e.history.leave(st, own.Since, s.saved); err != nil {
 			return err
 		}
 	}
@@ -33,47 +46,47 @@ func (s *Store) checkHistory(e *engine) error {
 }
 
 // noticeLosses returns errHistoryLost if the node has given up entries that the engine has acted on since it was opened.
-func (e *engine) noticeLosses() error {
-	losses := e.lostLogs()
-	if e.lineage.isAffectedBy(losses) {
+func (g *historyGuard) noticeLosses() error {
+	losses := g.lostLogs()
+	if g.e.lineage.isAffectedBy(losses) {
 		return errHistoryLost
 	}
 
-	e.lineage.noteHandled(e.writer, losses)
+	g.e.lineage.noteHandled(g.e.writer, losses)
 	return nil
 }
 
-// leaveLostHistory saves the replicas, and then keeps only those that are in sync. attached is the revision at which the store
+// leave saves the replicas, and then keeps only those that are in sync. attached is the revision at which the store
 // was attached, and saved has the replicas that an earlier attempt has saved.
-func (e *engine) leaveLostHistory(st *fsm.State, attached uint64, saved map[replica.ID]bool) error {
+func (g *historyGuard) leave(st *fsm.State, attached uint64, saved map[replica.ID]bool) error {
 	fates := map[replica.ID]fate{}
 	unsaved := int64(0)
-	e.each(func(s *shard) {
-		fates[s.id] = e.fateOf(st, s)
+	g.e.each(func(s *shard) {
+		fates[s.id] = g.fateOf(st, s)
 		if fates[s.id].isSaved && !saved[s.id] {
 			_, bytes := s.size()
 			unsaved += int64(bytes)
 		}
 	})
-	if err := e.checkSpaceToSave(unsaved); err != nil {
+	if err := g.checkSpaceToSave(unsaved); err != nil {
 		return err
 	}
 
 	for id, f := range fates {
 		if f.isSaved && !saved[id] {
-			if err := e.saveLost(f.keyspace, e.shard(id)); err != nil {
+			if err := g.saveLost(f.keyspace, g.e.shard(id)); err != nil {
 				return fmt.Errorf("%w, and shard %d of keyspace %s cannot be saved: %w", errHistoryLost, id.Shard, f.keyspace, err)
 			}
 			saved[id] = true
 		}
 	}
 	if len(saved) > 0 {
-		e.log.Warn("the cluster has lost changes that this store has acted on; the keys of its replicas were saved to files", "count", len(saved))
+		g.e.log.Warn("the cluster has lost changes that this store has acted on; the keys of its replicas were saved to files", "count", len(saved))
 	}
 	clear(saved)
 
-	e.forget(func(id replica.ID) bool { return fates[id].isDropped })
-	e.each(func(s *shard) {
+	g.e.forget(func(id replica.ID) bool { return fates[id].isDropped })
+	g.e.each(func(s *shard) {
 		if s.multi == nil && fates[s.id].isSaved {
 			s.Rebase(attached)
 		}
@@ -82,9 +95,9 @@ func (e *engine) leaveLostHistory(st *fsm.State, attached uint64, saved map[repl
 }
 
 // checkSpaceToSave returns an error if files with so many bytes of keys could fill the disk, which the Raft log needs too.
-func (e *engine) checkSpaceToSave(bytes int64) error {
+func (g *historyGuard) checkSpaceToSave(bytes int64) error {
 	needed := bytes + bytes/2 // Base64 adds a third
-	if free, isKnown := e.freeDisk(); isKnown && free < needed {
+	if free, isKnown := g.e.space.free(); isKnown && free < needed {
 		return fmt.Errorf("%w, and saving its keys needs %d MiB of free disk space; free some, or enlarge the disk", errHistoryLost, needed>>20+1)
 	}
 	return nil
@@ -92,8 +105,8 @@ func (e *engine) checkSpaceToSave(bytes int64) error {
 
 // isAheadOf reports whether the disk has a keyspace or an epoch from a revision that the cluster has only just reached. That
 // proves a loss even if this node's Raft log has not noticed one.
-func (e *engine) isAheadOf(revision uint64) (isAhead bool) {
-	e.each(func(s *shard) {
+func (g *historyGuard) isAheadOf(revision uint64) (isAhead bool) {
+	g.e.each(func(s *shard) {
 		_, high := s.has()
 		isAhead = isAhead || s.Reaches(revision) || (high != 0 && s.id.Keyspace >= revision)
 	})
@@ -107,9 +120,9 @@ type fate struct {
 }
 
 // fateOf decides about a replica, whose lock the caller has. The replicas of a multi keyspace merge their writes, so they stay.
-func (e *engine) fateOf(st *fsm.State, s *shard) fate {
+func (g *historyGuard) fateOf(st *fsm.State, s *shard) fate {
 	k := keyspaceWithID(st, s.id.Keyspace)
-	origin, isKnown := e.lineage.originOf(s.id.Keyspace)
+	origin, isKnown := g.e.lineage.originOf(s.id.Keyspace)
 	if k != nil && isKnown && !origin.Created.Equal(k.CreatedAt) {
 		k = nil // another keyspace has got the ID
 	}
@@ -128,15 +141,15 @@ func (e *engine) fateOf(st *fsm.State, s *shard) fate {
 		f.isDropped = !st.MayBeLost(s.id.Keyspace)
 	case st.NeedsRecovery(k.Name): // the recovery chooses among all copies
 	case s.multi != nil:
-		f.isSaved = f.isSaved && !e.isInSync(st, k, s.id)
+		f.isSaved = f.isSaved && !g.isInSync(st, k, s.id)
 	default:
-		f.isDropped = !e.isInSync(st, k, s.id)
+		f.isDropped = !g.isInSync(st, k, s.id)
 	}
 	return f
 }
 
 // isInSync reports whether a state has this store in sync for a shard, or for any of the parts into which it was split.
-func (e *engine) isInSync(st *fsm.State, k *fsm.Keyspace, id replica.ID) bool {
+func (g *historyGuard) isInSync(st *fsm.State, k *fsm.Keyspace, id replica.ID) bool {
 	first, parts := id.In(k)
 	if shard, isCurrent := id.NumberIn(k); isCurrent {
 		first, parts = shard, 1
@@ -145,7 +158,7 @@ func (e *engine) isInSync(st *fsm.State, k *fsm.Keyspace, id replica.ID) bool {
 	}
 
 	for shard := first; shard < first+parts; shard++ {
-		if row, _ := st.ReplicasAt(k.Name, shard); slices.Contains(row.InSync, e.number) {
+		if row, _ := st.ReplicasAt(k.Name, shard); slices.Contains(row.InSync, g.e.number) {
 			return true
 		}
 	}
@@ -153,8 +166,8 @@ func (e *engine) isInSync(st *fsm.State, k *fsm.Keyspace, id replica.ID) bool {
 }
 
 // saveLost writes the newest values of a replica to a file. Nothing else uses the replica yet.
-func (e *engine) saveLost(keyspace string, s *shard) error {
-	if e.setAside == nil {
+func (g *historyGuard) saveLost(keyspace string, s *shard) error {
+	if g.e.setAside == nil {
 		return nil
 	}
 
@@ -162,5 +175,5 @@ func (e *engine) saveLost(keyspace string, s *shard) error {
 	if s.multi != nil {
 		scan = s.multi.Scan
 	}
-	return e.setAside(keyspace, s.id.Shard, func(yield func(*Entry) bool) { scan("", yield) })
+	return g.e.setAside(keyspace, s.id.Shard, func(yield func(*Entry) bool) { scan("", yield) })
 }

@@ -179,7 +179,7 @@ func (e *engine) takeAnswer(s *shard, a *multi.Message, store uint64) (again boo
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	e.noteCopying(s.multi.Row())
+	e.readiness.noteCopying(s.multi.Row())
 	s.multi.Take(a)
 	if s.multi.Completes(a) {
 		s.multi.currentAt = time.Now()
@@ -322,7 +322,7 @@ func (e *engine) beginMulti(ctx context.Context, s *shard, b *begun) {
 
 	b.merged = true
 	e.apply(s, b, r.reads())
-	e.admitToDisk(s, b)
+	e.space.admit(s, b)
 	e.admit(s, b)
 	if len(tx.writes) > 0 {
 		s.multi.Seen(e.seen.Load().Revision())

@@ -20,7 +20,7 @@ const (
 
 // awaitOrigin delays a write to a copy that has just restarted, so that an ordinary restart needs no new origin.
 func (e *engine) awaitOrigin(ctx context.Context, s *shard) {
-	for time.Since(*e.returned.Load()) < originPatience && e.asksForOrigin(s) {
+	for e.stale.returnedWithin(originPatience) && e.asksForOrigin(s) {
 		if !async.Sleep(ctx, catchUpPoll) {
 			return
 		}

@@ -214,25 +214,36 @@ func (s *shard) noteWritten(growth int64) {
 	}
 }
 
-// pollUsage keeps the reports of the other stores recent, until ctx ends. A peer that hangs delays no other.
-func (e *engine) pollUsage(ctx context.Context) {
+// usagePoller asks the other stores how much memory they use, for [memory.peers]. Only the goroutine of run uses its fields.
+type usagePoller struct {
+	e *engine
+	// asking is set, by store, while a request is in flight.
+	asking map[uint64]*atomic.Bool
+	polls  polls
+}
+
+func newUsagePoller(e *engine) *usagePoller {
+	return &usagePoller{e: e, asking: map[uint64]*atomic.Bool{}, polls: polls{turn: int(e.number)}}
+}
+
+// run keeps the reports of the other stores recent, until ctx ends. A peer that hangs delays no other.
+func (u *usagePoller) run(ctx context.Context) {
 	tick := time.NewTicker(pollEvery)
 	defer tick.Stop()
 
-	polls := &polls{asking: map[uint64]*atomic.Bool{}, turn: int(e.number)}
 	for isUrgent := false; ; {
-		st := e.cluster.State()
+		st := u.e.cluster.State()
 		if st.Level() >= fsm.LevelOperations && st.Replicas.Len() > 0 {
-			e.pollPeers(ctx, st, polls, isUrgent || e.needsRecentReports(st))
+			u.pollPeers(ctx, st, isUrgent || u.e.memory.needsRecentReports(st))
 		}
 
 		async.Sleep(ctx, minPollPause)
 		select {
 		case <-tick.C:
 			isUrgent = false
-		case <-e.memory.wakePolls:
+		case <-u.e.memory.wakePolls:
 			isUrgent = true
-			e.wakeEviction(st)
+			u.e.memory.wakeEviction(st)
 		case <-ctx.Done():
 			return
 		}
@@ -241,22 +252,20 @@ func (e *engine) pollUsage(ctx context.Context) {
 
 // needsRecentReports reports whether a node is short of memory, or a keyspace has a quota or multi's bound on its
 // backlog. Old reports would have eviction repeat what others have done.
-func (e *engine) needsRecentReports(st *fsm.State) bool {
+func (m *memory) needsRecentReports(st *fsm.State) bool {
 	for _, k := range st.Keyspaces.All() {
 		if k.QuotaMiB > 0 || k.Multi() {
 			return true
 		}
 	}
 
-	own := e.memory.totals()
-	return e.memory.peers.Load().isTight || (own.Limit > 0 && reaches(own.Bytes, own.Limit, WarnPercent))
+	own := m.totals()
+	return m.peers.Load().isTight || (own.Limit > 0 && reaches(own.Bytes, own.Limit, WarnPercent))
 }
 
-// polls is what [engine.pollUsage] remembers.
+// polls chooses whose turn it is while no report is urgent.
 type polls struct {
-	// asking says, by store, whether a request is under way.
-	asking map[uint64]*atomic.Bool
-	turn   int
+	turn int
 	// total is the sum of all stores' bytes as last seen, and unchanged counts the turns since it has changed.
 	total     int64
 	unchanged int
@@ -291,52 +300,51 @@ func (p *polls) next(all []*fsm.Store, reports map[uint64]peer, ownBytes int64) 
 }
 
 // pollPeers asks all stores that are up, or those whose turn it is.
-func (e *engine) pollPeers(ctx context.Context, st *fsm.State, polls *polls, asksAll bool) {
+func (u *usagePoller) pollPeers(ctx context.Context, st *fsm.State, asksAll bool) {
 	var due []*fsm.Store
 	isUp := map[uint64]bool{}
 	for _, store := range st.Stores.All() {
 		n, exists := st.Nodes.Get(store.Node)
-		if exists && n.State != fsm.NodeStateDown && store.Number != e.number {
+		if exists && n.State != fsm.NodeStateDown && store.Number != u.e.number {
 			isUp[store.Number] = true
 			due = append(due, store)
 		}
 	}
 
 	if asksAll || len(due) <= idlePolls {
-		e.memory.unpolled.Store(0)
+		u.e.memory.unpolled.Store(0)
 	} else {
-		due = polls.next(due, e.memory.peers.Load().byStore, e.memory.bytes.Load())
+		due = u.polls.next(due, u.e.memory.peers.Load().byStore, u.e.memory.bytes.Load())
 	}
 
-	asking := polls.asking
 	for _, store := range due {
-		if asking[store.Number] == nil {
-			asking[store.Number] = &atomic.Bool{}
+		if u.asking[store.Number] == nil {
+			u.asking[store.Number] = &atomic.Bool{}
 		}
 
-		busy := asking[store.Number]
+		busy := u.asking[store.Number]
 		if busy.CompareAndSwap(false, true) {
-			e.wg.Go(func() {
+			u.e.wg.Go(func() {
 				defer busy.Store(false)
-				e.pollPeer(ctx, store)
+				u.pollPeer(ctx, store)
 			})
 		}
 	}
 
-	maps.DeleteFunc(asking, func(store uint64, _ *atomic.Bool) bool { return !isUp[store] })
-	e.memory.editPeers(func(all map[uint64]peer) {
+	maps.DeleteFunc(u.asking, func(store uint64, _ *atomic.Bool) bool { return !isUp[store] })
+	u.e.memory.editPeers(func(all map[uint64]peer) {
 		maps.DeleteFunc(all, func(store uint64, _ peer) bool { return !isUp[store] })
 	})
 }
 
-func (e *engine) pollPeer(ctx context.Context, store *fsm.Store) {
+func (u *usagePoller) pollPeer(ctx context.Context, store *fsm.Store) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 
-	asked, written := time.Now(), e.memory.written.Load()
-	r, err := askUsage(ctx, e.cluster, store.Node, counters)
+	asked, written := time.Now(), u.e.memory.written.Load()
+	r, err := askUsage(ctx, u.e.cluster, store.Node, counters)
 
-	e.memory.editPeers(func(all map[uint64]peer) {
+	u.e.memory.editPeers(func(all map[uint64]peer) {
 		last := all[store.Number]
 		switch {
 		case err == nil:

@@ -66,8 +66,8 @@ func (s *Store) holds(ctx context.Context, raw []byte) ([]byte, error) {
 	})
 	e.seeing.Unlock()
 
-	if hidesStale && e.mayBeRecovered(ctx, keyspace) {
-		if err := e.eraseStale(ctx, keyspace); err != nil {
+	if hidesStale && e.stale.mayBeRecovered(ctx, keyspace) {
+		if err := e.stale.erase(ctx, keyspace); err != nil {
 			return nil, err
 		}
 	}

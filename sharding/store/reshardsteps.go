@@ -59,38 +59,38 @@ func (s *Store) serveReshard(ctx context.Context, raw []byte) ([]byte, error) {
 
 	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
 	defer cancel()
-	result, err := e.step(ctx, q)
+	result, err := e.resharder.step(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	return json.Marshal(result)
 }
 
-func (e *engine) step(ctx context.Context, q stepRequest) (result stepResult, err error) {
+func (r *resharder) step(ctx context.Context, q stepRequest) (result stepResult, err error) {
 	switch q.Step {
 	case stepAwaitWrites:
-		return result, until(ctx, "the new shards do not take writes yet", func() bool { return e.takesWritesIn(q) })
+		return result, until(ctx, "the new shards do not take writes yet", func() bool { return r.takesWritesIn(q) })
 	case stepEndHolds:
-		e.expireHolds(q)
+		r.expireHolds(q)
 		return result, nil
 	}
 
-	st := e.seen.Load() // before any shard is held: what changes later ends the hold
+	st := r.e.seen.Load() // before any shard is held: what changes later ends the hold
 	k, layout, err := reshardIn(st, q.Keyspace, q.Generation)
 	if err != nil {
 		return result, err
 	}
-	sources, hasSources := e.ledIn(st, k, k.IsReshardSource)
-	targets, hasTargets := e.ledIn(st, layout, k.Reshard.Fills)
+	sources, hasSources := r.ledIn(st, k, k.IsReshardSource)
+	targets, hasTargets := r.ledIn(st, layout, k.Reshard.Fills)
 	if !hasSources || !hasTargets {
 		return result, errShardsChange()
 	}
 
 	switch q.Step {
 	case stepHoldSources:
-		result.Ends, err = e.holdSources(ctx, sources)
+		result.Ends, err = r.holdSources(ctx, sources)
 	case stepSealTargets:
-		err = e.sealTargets(ctx, targets, q.Ends)
+		err = r.sealTargets(ctx, targets, q.Ends)
 	}
 
 	result.Seen = st.Revision()
@@ -103,10 +103,10 @@ func errShardsChange() error {
 }
 
 // ledIn returns those of some shards that this store leads in a state, and false if it has deleted one since.
-func (e *engine) ledIn(st *fsm.State, k *fsm.Keyspace, isWanted func(shard int) bool) (list []*shard, hasAll bool) {
+func (r *resharder) ledIn(st *fsm.State, k *fsm.Keyspace, isWanted func(shard int) bool) (list []*shard, hasAll bool) {
 	for n, row := range st.ReplicasOf(k.Name) {
-		if row.Leader == e.number && isWanted(n) {
-			list = append(list, e.shard(replica.IDOf(k, n)))
+		if row.Leader == r.e.number && isWanted(n) {
+			list = append(list, r.e.shard(replica.IDOf(k, n)))
 		}
 	}
 	return list, !slices.Contains(list, nil)
@@ -140,7 +140,7 @@ func until(ctx context.Context, reason string, holds func() bool) error {
 }
 
 // holdSources pauses the writes to shards, and returns their last numbers once those are committed.
-func (e *engine) holdSources(ctx context.Context, sources []*shard) (map[int]sourceEnd, error) {
+func (r *resharder) holdSources(ctx context.Context, sources []*shard) (map[int]sourceEnd, error) {
 	ends := map[int]sourceEnd{}
 	now := time.Now()
 
@@ -148,7 +148,7 @@ func (e *engine) holdSources(ctx context.Context, sources []*shard) (map[int]sou
 		isDone := true
 		for _, s := range sources {
 			s.mu.Lock()
-			isCommitted := s.isReshardSource() && e.hold(s, now)
+			isCommitted := s.isReshardSource() && r.e.hold(s, now)
 			committed, _ := s.Position()
 			ends[s.number] = sourceEnd{committed, s.Loss()}
 			s.mu.Unlock()
@@ -160,7 +160,7 @@ func (e *engine) holdSources(ctx context.Context, sources []*shard) (map[int]sou
 }
 
 // sealTargets returns when shards have committed all that their sources have, and take no more.
-func (e *engine) sealTargets(ctx context.Context, targets []*shard, ends map[int]sourceEnd) error {
+func (r *resharder) sealTargets(ctx context.Context, targets []*shard, ends map[int]sourceEnd) error {
 	byCohort := map[*cohort][]*shard{}
 	for _, s := range targets {
 		s.mu.Lock()
@@ -237,8 +237,8 @@ func (c *cohort) seal(ctx context.Context, shards []*shard, ends map[int]sourceE
 
 // expireHolds has the holds of a reshard time out now. Writes go on only when [tender] has changed the shards' rows,
 // which keeps the switch off, so this is safe at any time.
-func (e *engine) expireHolds(q stepRequest) {
-	e.each(func(s *shard) {
+func (r *resharder) expireHolds(q stepRequest) {
+	r.e.each(func(s *shard) {
 		if s.id.Keyspace == q.Keyspace && s.Held() {
 			s.held = time.Time{}
 		}
@@ -246,15 +246,15 @@ func (e *engine) expireHolds(q stepRequest) {
 }
 
 // takesWritesIn reports whether this store has seen a switch, and each new shard that it leads sends writes to its replicas.
-func (e *engine) takesWritesIn(q stepRequest) bool {
-	k := keyspaceWithID(e.seen.Load(), q.Keyspace)
+func (r *resharder) takesWritesIn(q stepRequest) bool {
+	k := keyspaceWithID(r.e.seen.Load(), q.Keyspace)
 	if k == nil || k.Generation < q.Generation {
 		return false
 	}
 
 	takesWrites := true
-	e.each(func(s *shard) {
-		isWaitedFor := func(store uint64) bool { return store != e.number && !s.Streams(store) }
+	r.e.each(func(s *shard) {
+		isWaitedFor := func(store uint64) bool { return store != r.e.number && !s.Streams(store) }
 		if s.id.Generation == q.Generation && s.Leads() && slices.ContainsFunc(s.Row().InSync, isWaitedFor) {
 			takesWrites = false
 		}

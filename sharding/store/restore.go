@@ -89,8 +89,8 @@ func (e *engine) writePage(s *shard, after replica.Number, page []*Entry, restor
 		}
 	}
 
-	if full, enoughLeft := e.fullDiskReplica(s); full != 0 && !enoughLeft && len(page) > 0 {
-		return e.errDiskFull(full)
+	if full, enoughLeft := e.space.fullReplica(s); full != 0 && !enoughLeft && len(page) > 0 {
+		return e.space.errFull(full)
 	}
 
 	if !restore(after, page) {

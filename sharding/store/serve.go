@@ -205,7 +205,7 @@ func (e *engine) carryOut(s *shard, b *begun, onlyReads bool) {
 		return
 	}
 
-	e.admitToDisk(s, b)
+	e.space.admit(s, b)
 	e.admit(s, b)
 	if len(tx.writes) == 0 { // what was read may not be committed yet
 		b.done = make(chan bool, 1)

@@ -15,35 +15,35 @@ const stallSeconds = 30
 
 // isCopyingStalled reports whether the store waits in vain for its missing shards, for example behind a broken link.
 // Silence is the evidence, because leaders send the copies: the store's own calls may well succeed.
-func (e *engine) isCopyingStalled() bool { return e.silentSeconds.Load() >= stallSeconds }
+func (rd *readiness) isCopyingStalled() bool { return rd.silentSeconds.Load() >= stallSeconds }
 
 // noteCopying ends a stall if a message has arrived for a shard in which the store is not in sync.
-func (e *engine) noteCopying(row fsm.Replicas) {
-	if !e.caughtUp.Load() && !slices.Contains(row.InSync, e.number) {
-		e.silentSeconds.Store(0)
+func (rd *readiness) noteCopying(row fsm.Replicas) {
+	if !rd.caughtUp.Load() && !slices.Contains(row.InSync, rd.e.number) {
+		rd.silentSeconds.Store(0)
 	}
 }
 
 // countSilence counts the seconds that the store waits for obtainable shards, until it has caught up. A second
 // does not count while the node is frozen or cut off from the cluster: then its state may be old.
-func (e *engine) countSilence(ctx context.Context) {
-	for !e.caughtUp.Load() && async.Sleep(ctx, time.Second) {
-		st := e.cluster.State()
-		self, isRegistered := st.Nodes.Get(e.node)
+func (rd *readiness) countSilence(ctx context.Context) {
+	for !rd.caughtUp.Load() && async.Sleep(ctx, time.Second) {
+		st := rd.e.cluster.State()
+		self, isRegistered := st.Nodes.Get(rd.e.node)
 		if !isRegistered {
 			continue
 		}
 
-		if _, isAnyObtainable := e.missingShards(st, self); !isAnyObtainable {
-			e.silentSeconds.Store(0)
+		if _, isAnyObtainable := rd.missingShards(st, self); !isAnyObtainable {
+			rd.silentSeconds.Store(0)
 			continue
 		}
-		if e.follows(ctx) != nil {
+		if rd.e.follows(ctx) != nil {
 			continue
 		}
 
-		if e.silentSeconds.Add(1) == stallSeconds {
-			e.log.Warn("nothing arrives for this node's missing shards, so they do not delay its readiness; look for a broken link in paceline status",
+		if rd.silentSeconds.Add(1) == stallSeconds {
+			rd.e.log.Warn("nothing arrives for this node's missing shards, so they do not delay its readiness; look for a broken link in paceline status",
 				"waited", stallSeconds*time.Second)
 		}
 	}

@@ -306,8 +306,8 @@ func (s *Store) serve(ctx context.Context) (err error) {
 	return e.run(ctx, func() {
 		s.engine.Store(e)
 		s.failure.Store(nil)
-		e.wg.Go(func() { e.trackPlacement(e.ctx, s) })
-		e.wg.Go(func() { e.countSilence(e.ctx) })
+		e.wg.Go(func() { e.readiness.trackPlacement(e.ctx, s) })
+		e.wg.Go(func() { e.readiness.countSilence(e.ctx) })
 	})
 }
 
@@ -336,10 +336,10 @@ func (e *engine) receive(ctx context.Context, raw []byte) ([]byte, error) {
 			continue
 		}
 		s.mu.Lock()
-		if e.refusesCopy(s) {
+		if e.space.refusesCopy(s) {
 			answers[i] = m.Refuse(seen)
 		} else {
-			e.noteCopying(s.Row())
+			e.readiness.noteCopying(s.Row())
 			answers[i] = s.Receive(m, seen)
 			onDisk = onDisk || s.keyspace == nil || !s.keyspace.InMemory
 		}

@@ -61,12 +61,12 @@ func (m *memory) needsSweep() bool {
 
 // sweepShards sweeps each shard once, and reports whether work is left.
 func (e *engine) sweepShards() (more bool) {
-	e.yieldStale() // first, so that no key is evicted for them
+	e.stale.yield() // first, so that no key is evicted for them
 
 	now := e.cluster.Now()
 	own := e.memory.totals()
 	dropsHistory := reaches(e.memory.history.Load(), own.Limit, historyPercent)
-	dropsStale := !e.keepsStale()
+	dropsStale := !e.stale.keeps()
 	eviction := newEviction(e, now)
 
 	e.each(func(s *shard) {
@@ -74,7 +74,7 @@ func (e *engine) sweepShards() (more bool) {
 			s.dropHistory()
 		}
 		if dropsStale {
-			e.dropUnplannedStale(s)
+			e.stale.dropUnplanned(s)
 		}
 
 		if s.multi == nil {

@@ -83,7 +83,7 @@ func (o *observer) observeStore(st *fsm.State, s *shard, number uint64, now time
 		Node:     h.node,
 		IsDown:   h.isDown,
 		IsBanned: o.bans.has(number, now),
-		IsFull:   !s.keyspace.InMemory && o.e.hasFullDisk(number),
+		IsFull:   !s.keyspace.InMemory && o.e.space.isFull(number),
 	}
 	if number == o.e.number {
 		store.Silence = o.e.writer.silent(now)

@@ -27,8 +27,10 @@ type freshness struct {
 	revision uint64
 }
 
-// fresh has the freshness by the node that leads.
-type fresh struct {
+// weakReader serves reads from this store's replicas. It tracks their freshness by the node that leads them.
+type weakReader struct {
+	e *engine
+
 	mu     sync.Mutex
 	byNode map[string]freshness
 	asking map[string]chan struct{}
@@ -44,7 +46,7 @@ func (s *Store) GetWeak(ctx context.Context, keyspace, key string, maxStale time
 			if _, err := s.address(st, k, r); err != nil {
 				return v, 0, err
 			}
-			if entry, age, ok := e.weak(ctx, r, maxStale); ok && entry != nil {
+			if entry, age, ok := e.weak.read(ctx, r, maxStale); ok && entry != nil {
 				return valueOf(entry), age, nil
 			} else if ok {
 				return v, age, nil
@@ -62,67 +64,66 @@ func (s *Store) GetWeak(ctx context.Context, keyspace, key string, maxStale time
 	return v, 0, err
 }
 
-// weak reads from the own replica of a shard, if that is fresh enough or can be made so.
-func (e *engine) weak(ctx context.Context, r *request, maxStale time.Duration) (entry *Entry, age time.Duration, ok bool) {
-	s := e.shard(r.id)
+// read returns a value from this store's replica of a shard, if that is fresh enough or can be made so.
+func (w *weakReader) read(ctx context.Context, r *request, maxStale time.Duration) (entry *Entry, age time.Duration, ok bool) {
+	s := w.e.shard(r.id)
 	if s == nil {
 		return nil, 0, false
 	}
 	for range 2 {
 		s.mu.Lock()
 		row := s.Row()
-		leader := e.seen.Load().NodeWith(row.Leader)
-		f := e.fresh.of(leader)
+		leader := w.e.seen.Load().NodeWith(row.Leader)
+		f := w.freshnessOf(leader)
 		entry = s.Committed(r.key)
 		isStaged := s.isStaged() // this store has not seen the switch yet
 		s.mu.Unlock()
 		if isStaged {
 			return nil, 0, false
 		}
-		if age = time.Since(f.at); slices.Contains(row.InSync, e.number) && row.Version <= f.revision && age <= maxStale {
-			if entry != nil && !entry.Live(e.cluster.Now().UnixMilli()) {
+		if age = time.Since(f.at); slices.Contains(row.InSync, w.e.number) && row.Version <= f.revision && age <= maxStale {
+			if entry != nil && !entry.Live(w.e.cluster.Now().UnixMilli()) {
 				entry = nil
 			}
 			return entry, age, true
 		}
-		if leader == "" || !slices.Contains(row.InSync, e.number) || !e.refresh(ctx, leader) {
+		if leader == "" || !slices.Contains(row.InSync, w.e.number) || !w.refresh(ctx, leader) {
 			return nil, 0, false
 		}
 	}
 	return nil, 0, false
 }
 
-func (f *fresh) of(node string) freshness {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.byNode[node]
+func (w *weakReader) freshnessOf(node string) freshness {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.byNode[node]
 }
 
 // refresh has a leader bring this store up to date. Readers that come at the same time share that.
-func (e *engine) refresh(ctx context.Context, leader string) bool {
-	f := &e.fresh
-	f.mu.Lock()
-	done := f.asking[leader]
+func (w *weakReader) refresh(ctx context.Context, leader string) bool {
+	w.mu.Lock()
+	done := w.asking[leader]
 	if done == nil {
 		done = make(chan struct{})
-		f.asking[leader] = done
-		runs := e.wg.Go(func() {
+		w.asking[leader] = done
+		runs := w.e.wg.Go(func() {
 			defer close(done)
 			at := time.Now()
-			revision, err := e.askFresh(e.ctx, leader)
-			f.mu.Lock()
-			defer f.mu.Unlock()
-			delete(f.asking, leader)
+			revision, err := w.askFresh(w.e.ctx, leader)
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			delete(w.asking, leader)
 			if err == nil {
-				f.byNode[leader] = freshness{at, revision}
+				w.byNode[leader] = freshness{at, revision}
 			}
 		})
 		if !runs { // the store is being closed
-			delete(f.asking, leader)
+			delete(w.asking, leader)
 			close(done)
 		}
 	}
-	f.mu.Unlock()
+	w.mu.Unlock()
 	select {
 	case <-done:
 		return true
@@ -132,10 +133,10 @@ func (e *engine) refresh(ctx context.Context, leader string) bool {
 }
 
 // askFresh returns the revision by which a leader has brought this store up to date, once all shards here know it.
-func (e *engine) askFresh(ctx context.Context, leader string) (uint64, error) {
+func (w *weakReader) askFresh(ctx context.Context, leader string) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, freshTimeout)
 	defer cancel()
-	answer, err := e.cluster.CallData(ctx, leader, callFresh, binary.AppendUvarint(nil, e.number))
+	answer, err := w.e.cluster.CallData(ctx, leader, callFresh, binary.AppendUvarint(nil, w.e.number))
 	if err != nil {
 		return 0, err
 	}
@@ -144,11 +145,11 @@ func (e *engine) askFresh(ctx context.Context, leader string) (uint64, error) {
 	if in.Bad {
 		return 0, errors.New("cannot decode response")
 	}
-	st, err := e.cluster.WaitIndex(ctx, index)
+	st, err := w.e.cluster.WaitIndex(ctx, index)
 	if err != nil {
 		return 0, err
 	}
-	return revision, e.see(st)
+	return revision, w.e.see(st)
 }
 
 // serveFresh brings another store up to date: it returns when that knows all that was committed when the
