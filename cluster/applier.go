@@ -80,7 +80,7 @@ func (a *applier) apply(logs []*raft.Log) []any {
 		results[i] = r
 	}
 	if last := logs[len(logs)-1].Index; err == nil {
-		a.extendSpans(before, results)
+		a.extendSpans(before, logs, results)
 		a.advance(last)
 		if last >= a.machine.State().Index() {
 			a.isCopy.Store(false)
@@ -92,13 +92,20 @@ func (a *applier) apply(logs []*raft.Log) []any {
 }
 
 // extendSpans records the entries that were applied to a state.
-func (a *applier) extendSpans(before *fsm.State, results []any) {
+func (a *applier) extendSpans(before *fsm.State, logs []*raft.Log, results []any) {
 	now := nanoseconds(before.Time())
-	for _, result := range results {
-		if r := result.(*applied); r.index > before.Index() {
-			now = max(now, nanoseconds(r.outcome.Time))
-			a.spans.add(entryID{Index: r.index, Term: r.term, Time: now})
+	for k, result := range results {
+		r := result.(*applied)
+		if r.index <= before.Index() {
+			continue
 		}
+
+		now = max(now, nanoseconds(r.outcome.Time))
+		until := now
+		if r.outcome.Duplicate { // the state ignores its time, but a node that has not applied it cannot know that
+			until = max(now, timeOf(logs[k]))
+		}
+		a.spans.add(termSpan{Term: r.term, First: r.index, Last: r.index, From: now, Until: until})
 	}
 }
 

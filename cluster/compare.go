@@ -97,14 +97,14 @@ func (h history) find(entries []entryID, last uint64) ([]finding, error) {
 		case e.Index < reliable || h.logs.GetLog(e.Index, &l) != nil:
 			found[k] = findInSpans(spans, e)
 		default:
-			found[k] = compareEntry(&l, e)
+			found[k] = compareEntry(&l, e, spans)
 		}
 	}
 	return found, nil
 }
 
 // compareEntry compares an entry of the log with another node's at the same index.
-func compareEntry(l *raft.Log, e entryID) finding {
+func compareEntry(l *raft.Log, e entryID, spans []termSpan) finding {
 	sum := sumOf(l)
 	switch {
 	case l.Term != e.Term:
@@ -113,8 +113,8 @@ func compareEntry(l *raft.Log, e entryID) finding {
 		return entryDiffers
 	case e.Sum != 0 && l.Type != raft.LogCommand:
 		return entryDiffers
-	case e.Sum == 0 && sum != 0 && timeOf(l) > e.Time: // no state is older than its last entry
-		return entryDiffers
+	case e.Sum == 0 && sum != 0 && timeOf(l) > e.Time: // only a repeated batch is newer than the state after it
+		return findInSpans(spans, e)
 	}
 	return entryPresent
 }
@@ -140,6 +140,19 @@ func (h history) commands(from, to uint64, since int64, limit int) (list []entry
 	return list
 }
 
+// lastingEntry returns the entry from an index on whose effects are the last to leave this node: that of the snapshot, or else
+// the first command after it. It is zero if there is none.
+func (h history) lastingEntry(from, to uint64) entryID {
+	snapshot, err := h.snapshot()
+	if err == nil && snapshot.Index() >= max(1, from) {
+		return lastApplied(snapshot)
+	}
+	if first := h.commands(from, to, 0, 1); len(first) > 0 {
+		return first[0]
+	}
+	return entryID{}
+}
+
 // newest returns the ID of a state's last entry, and those of the commands that follow it in the log.
 func (h history) newest(s *fsm.State, last uint64) []entryID {
 	applied := lastApplied(s)
@@ -147,7 +160,7 @@ func (h history) newest(s *fsm.State, last uint64) []entryID {
 	if h.logs.GetLog(applied.Index, &l) == nil && l.Term == applied.Term {
 		applied.Sum = sumOf(&l)
 	}
-	return append([]entryID{applied}, h.commands(applied.Index+1, last, applied.Time, maxCompared-1)...)
+	return append([]entryID{applied}, h.commands(applied.Index+1, last, applied.Time, maxCompared-2)...) // leaves room for a fork
 }
 
 // serveCompare is the leader's side of a [comparison]. A leader that is behind the asking node's term has normally been

@@ -79,7 +79,8 @@ type forkGuard struct {
 	// turn holds a token during a comparison. cleared is the leader of the last one.
 	turn    chan struct{}
 	cleared atomic.Pointer[clearance]
-	// failingSince is when comparisons began to fail. It belongs to the holder of the turn.
+	// failingSince is when comparisons with the leader failing began to fail. Both belong to the holder of the turn.
+	failing      clearance
 	failingSince time.Time
 	// isUnproven says that the last comparison gave no result.
 	isUnproven atomic.Bool
@@ -107,7 +108,16 @@ func (g *forkGuard) clearanceOf(l leaderID) clearance {
 // trusts reports whether a leader's word needs no comparison. That includes the next leader of a node that was
 // current a moment ago, so that a failover waits for no call.
 func (g *forkGuard) trusts(l leaderID) bool {
-	return time.Since(g.replica.asOf()) < currentFor*g.cfg.Timing.Patience || g.isCleared(l)
+	isCurrent := time.Since(g.replica.asOf()) < currentFor*g.cfg.Timing.Patience
+	return (isCurrent && !g.hasRestartedSince(g.replica.State(), l.name)) || g.isCleared(l)
+}
+
+// hasRestartedSince reports whether a state has registered another process of a node than the present one. That process
+// may have started with another history.
+func (g *forkGuard) hasRestartedSince(s *fsm.State, node string) bool {
+	then, isRegistered := s.Nodes.Get(node)
+	now, _ := g.dir.get(node)
+	return isRegistered && then.Incarnation != now.Inc
 }
 
 // passes reports whether Raft may have a message without [forkGuard.clear].
@@ -197,15 +207,17 @@ func (g *forkGuard) check(ctx context.Context, l leaderID) error {
 		return nil
 	}
 
-	found, err := g.compare(ctx, l, entries)
+	found, err := g.compare(ctx, l, slices.Concat(entries, g.keptFork()))
 	switch {
 	case err == nil:
-		g.failingSince = time.Time{}
+		g.failing = clearance{}
 		g.isUnproven.Store(found[0] == entryUnknown)
-		err = g.act(ctx, l, judgeFindings(entries, found, committed, end.term, l.term), state, end.index)
+		v := judgeFindings(entries, found[:len(entries)], committed, end.term, l.term)
+		v.mustRejoin = v.mustRejoin || slices.ContainsFunc(found[len(entries):], finding.isLost)
+		err = g.act(ctx, l, v, state, end.index)
 	case errors.Is(err, peer.ErrNotLeader) && l.term < g.raft.status().term:
 		return nil // Raft tells it that it was deposed
-	case g.givesUp(err):
+	case g.givesUp(cleared, err):
 		g.log.Debug("following a leader without comparing the logs", "leader", l.name, "error", err)
 		g.isUnproven.Store(true)
 		err = ctx.Err()
@@ -217,8 +229,39 @@ func (g *forkGuard) check(ctx context.Context, l leaderID) error {
 	return err
 }
 
+// keptFork returns the lost entry that [forkGuard.rememberFork] has recorded, if it is still a part of this node's history.
+func (g *forkGuard) keptFork() []entryID {
+	fork := []entryID{g.self.identity().Fork}
+	if fork[0].Index == 0 {
+		return nil
+	}
+
+	found, err := g.history().find(fork, g.raft.status().last)
+	if err == nil && found[0] != entryPresent {
+		return nil
+	}
+	return fork
+}
+
+// yields reports whether this node leaves elections to others, because its state has lost changes. That is bounded: only
+// nodes of its own history may be left.
+func (g *forkGuard) yields() bool {
+	return time.Since(g.created) < g.cfg.Timing.Stuck && len(g.keptFork()) > 0
+}
+
+// rememberFork records an entry of a loss for later processes. Raft may append a leader's entries before this node is
+// admitted. After a restart, its last entries would then pass a comparison although its state has the lost changes.
+func (g *forkGuard) rememberFork(loss Loss) error {
+	if len(g.keptFork()) > 0 {
+		return nil
+	}
+
+	fork := g.history().lastingEntry(loss.From, loss.To)
+	return g.self.save(func(id *identity) { id.Fork = fork })
+}
+
 // givesUp reports whether another attempt to compare is pointless after an error. Releases up to 0.5.0 lack the call.
-func (g *forkGuard) givesUp(err error) bool {
+func (g *forkGuard) givesUp(leader clearance, err error) bool {
 	if refusal, is := errors.AsType[*fsm.Error](err); is && refusal.Noun == "method" && refusal.Kind == fsm.Unavailable {
 		return true
 	}
@@ -226,8 +269,8 @@ func (g *forkGuard) givesUp(err error) bool {
 		return false
 	}
 
-	if g.failingSince.IsZero() {
-		g.failingSince = time.Now()
+	if g.failing != leader {
+		g.failing, g.failingSince = leader, time.Now()
 	}
 	return time.Since(g.failingSince) >= compareFor
 }
@@ -279,11 +322,7 @@ func (g *forkGuard) withCurrent(ctx context.Context, leader string, loss Loss) L
 // mayHaveCommittedTail reports whether entries that the leader lacks can have been committed without this node's
 // knowledge. A restart forgets the commit of the last append, and another voter can lose entries only by a restart.
 func (g *forkGuard) mayHaveCommittedTail(s *fsm.State) bool {
-	hasRestarted := func(voter string) bool {
-		then, isRegistered := s.Nodes.Get(voter)
-		now, isKnown := g.dir.get(voter)
-		return !isRegistered || !isKnown || then.Incarnation != now.Inc
-	}
+	hasRestarted := func(voter string) bool { return !s.Nodes.Has(voter) || g.hasRestartedSince(s, voter) }
 	return !g.self.role().isConfirmed() && slices.ContainsFunc(without(g.raft.servers().voters(), g.cfg.Name), hasRestarted)
 }
 
@@ -325,6 +364,9 @@ func (g *forkGuard) save(loss Loss) error {
 	if !loss.IsCommitted {
 		g.log.Warn("the leader lacks entries of this node that may have been committed", "from", loss.From, "to", loss.To)
 		return nil
+	}
+	if err := g.rememberFork(loss); err != nil {
+		return fmt.Errorf("cannot write the identity file: %w", err)
 	}
 	g.isSaved.Store(true)
 	g.met.replaced.Inc()

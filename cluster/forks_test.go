@@ -313,3 +313,95 @@ func TestOrdinaryFaultsLoseNothing(t *testing.T) {
 		})
 	}
 }
+
+// The late voter wins a failover, and Raft takes its entries for those of the other history, which has used the same term.
+func TestCurrentNodeComparesItselfWithARestartedLeader(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		var saved losses
+		f, good, reverted, away := revertedFleet(t, func(f *fleet, good *node) {
+			f.changeLeaders(1)
+			putMany(t, good.Cluster, "lost", 30)
+		}, saved.option)
+		f.goOnWithout(reverted, away, 3)
+		mustPropose(t, away.Cluster, fsm.RegisterNode{Node: fsm.Node{Name: good.name, Incarnation: good.cfg.Incarnation}})
+		<-time.After(time.Second)
+
+		leader, follower := f.leader(), f.followers()[0]
+		if follower.State().Term() > good.State().Term() {
+			t.Skip("a split vote has given the other history the newer log")
+		}
+		f.kill(leader)
+		f.start(good)
+		f.until("the follower has saved its writes", func() bool { return len(saved.of(follower)) > 0 })
+
+		f.start(leader)
+		f.converge("lost29", "new0")
+		saved.none(t, good)
+	})
+}
+
+// While the leader needs a loser for its quorum, Raft appends to that node's log. Its last entry then proves nothing.
+func TestRestartDoesNotHideALoss(t *testing.T) {
+	for name, c := range map[string]struct {
+		elections, kept int
+		opts            []option
+	}{
+		"both histories use one term":   {1, 3, nil},
+		"the fork is inside a snapshot": {4, 25, []option{shortLog, func(c *cluster.Config) { c.Timing.TrailingLogs = 1000 }}},
+	} {
+		runVirtual(t, name, func(t *testing.T) {
+			var saved losses
+			f, good, reverted, away := revertedFleet(t, func(f *fleet, good *node) {
+				f.changeLeaders(c.elections)
+				putMany(t, good.Cluster, "lost", 60)
+			}, append(c.opts, saved.option)...)
+			f.goOnWithout(reverted, away, c.kept)
+			<-time.After(time.Second)
+			f.killAll()
+
+			f.start(good, away)
+			f.until("the late voter leads", func() bool { return good.Confirmed() && away.Halted() != nil })
+			putMany(t, good.Cluster, "after", 3)
+			f.killAll()
+
+			slow := &good.cfg.Timing // the logs are equal, and the loser would be the first to ask for votes
+			slow.Heartbeat, slow.Election = slow.Patience, slow.Patience
+			f.start(good, away)
+			f.until("the loser has stopped serving again", func() bool { return away.Halted() != nil })
+			if count := len(saved.of(away)); count != 1 {
+				t.Errorf("the loser has saved %d losses, want 1", count)
+			}
+
+			f.start(reverted)
+			f.converge("after0", "new0")
+		})
+	}
+}
+
+// A batch that is sent again gets a new time, which the state does not take.
+func TestRepeatedBatchIsNoFork(t *testing.T) {
+	first := fsm.Entry{Time: time.Unix(1000, 0), Batch: fsm.BatchID{Node: "n1", Boot: 1, Seq: 1}}
+	again := first
+	again.Time = first.Time.Add(time.Second)
+
+	byState, byLog := cluster.DeniesOwnHistory(t, first, again)
+	if byState || byLog {
+		t.Errorf("a leader denies its own history to a node with its state: %t, with its log: %t", byState, byLog)
+	}
+}
+
+func TestFailedComparisonsCountPerLeader(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		givesUp := cluster.NewGivesUp()
+		givesUp("n1")
+		<-time.After(time.Minute)
+
+		if givesUp("n2") {
+			t.Error("the node follows the next leader after one failed call")
+		}
+		<-time.After(time.Minute)
+		if !givesUp("n2") {
+			t.Error("the node never follows a leader that it cannot call")
+		}
+	})
+}

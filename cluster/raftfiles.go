@@ -40,7 +40,7 @@ func (f *raftFiles) open() (err error) {
 			return fsm.Errorf(fsm.Unavailable, "data directory", f.cfg.DataDir, "contains an old Raft log that cannot be moved: %v", err).
 				WithHint("check that the directory is writable")
 		}
-		if err := f.self.save(func(id *identity) { id.SetAside, id.Abstains, id.Spans = false, false, nil }); err != nil {
+		if err := f.self.save(func(id *identity) { id.SetAside, id.Abstains, id.Spans, id.Fork = false, false, nil, entryID{} }); err != nil {
 			return err
 		}
 	}

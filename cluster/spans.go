@@ -46,18 +46,18 @@ func (t *termSpans) set(list []termSpan) {
 	t.list = slices.Clone(list)
 }
 
-// add records the next entry that was applied.
-func (t *termSpans) add(e entryID) {
+// add records the span of the next entry that was applied.
+func (t *termSpans) add(next termSpan) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
 	last := len(t.list) - 1
 	switch {
-	case last >= 0 && e.Index <= t.list[last].Last:
-	case last >= 0 && e.Term == t.list[last].Term:
-		t.list[last].Last, t.list[last].Until = e.Index, e.Time
+	case last >= 0 && next.Last <= t.list[last].Last:
+	case last >= 0 && next.Term == t.list[last].Term:
+		t.list[last].Last, t.list[last].Until = next.Last, max(t.list[last].Until, next.Until)
 	default:
-		t.list = append(t.list, termSpan{Term: e.Term, First: e.Index, Last: e.Index, From: e.Time, Until: e.Time})
+		t.list = append(t.list, next)
 		t.list = t.list[max(0, len(t.list)-maxSpans):]
 	}
 }
@@ -72,8 +72,7 @@ func (t *termSpans) endAt(e entryID) {
 		return
 	}
 	t.list = slices.DeleteFunc(t.list, func(s termSpan) bool { return s.Term > e.Term })
-	last := &t.list[len(t.list)-1]
-	last.Last, last.Until = e.Index, e.Time
+	t.list[len(t.list)-1].Last = e.Index
 }
 
 // findInSpans reports whether a command's entry is among those that the spans describe.

@@ -317,6 +317,8 @@ type identity struct {
 	SetAside bool `json:"setAside,omitempty"`
 	// Spans describe the entries up to the newest snapshot.
 	Spans []termSpan `json:"spans,omitempty"`
+	// Fork is a committed entry of this node that a leader lacked.
+	Fork entryID `json:"fork,omitzero"`
 	// Closed says that the node has had a cluster key. One that has lost its keys does
 	// not open its ports.
 	Closed bool `json:"closed,omitempty"`

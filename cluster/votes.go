@@ -11,7 +11,7 @@ func (t *raftTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, req
 	if !t.node.self.role().votes() {
 		return errAbstains
 	}
-	if !t.coldStart.allowsMessage(req) {
+	if !t.coldStart.allowsMessage(req) || t.forks.yields() {
 		return nil // not granted
 	}
 	err := t.askVoter(func() error { return t.NetworkTransport.RequestVote(id, to, req, resp) })
@@ -26,7 +26,7 @@ func (t *raftTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, 
 	if !t.node.self.role().votes() {
 		return errAbstains
 	}
-	if !t.coldStart.allowsMessage(req) {
+	if !t.coldStart.allowsMessage(req) || t.forks.yields() {
 		return nil // not granted
 	}
 	err := t.askVoter(func() error { return t.NetworkTransport.RequestPreVote(id, to, req, resp) })
