@@ -58,6 +58,17 @@ func (c *Copy) isFromEarlierProcess(m *Message) bool {
 	return slices.ContainsFunc(c.members, func(o Member) bool { return o.Store == m.from && m.seen < o.Since })
 }
 
+// forgetLostRevisions forgets what a member has said before its restart, if it did so by a revision that the cluster has not
+// reached. That may be of a history that the cluster has lost, and [Copy.hear] would ignore the new process until then.
+func (c *Copy) forgetLostRevisions(members []Member, seen uint64) {
+	for _, m := range members {
+		hasRestarted := slices.ContainsFunc(c.members, func(old Member) bool { return old.Store == m.Store && old.Since != m.Since })
+		if hasRestarted && c.told[m.Store].seen > seen {
+			delete(c.told, m.Store)
+		}
+	}
+}
+
 // Obsolete returns the values that [Copy.Take] would drop for an answer, because the sender has deleted them and forgotten the
 // deletions. The caller saves them first: a sender whose disk lost writes under release 0.5.0 may never have had them.
 func (c *Copy) Obsolete(m *Message) (values []*replica.Entry) {

@@ -115,6 +115,7 @@ func (c *Copy) OnDisk() bool { return c.place <= c.synced }
 // See takes the shard's row as a newer state has it, with all its members and the revision of that state. A copy that is not in sync
 // begins anew with each version of the row: what it has may have been deleted meanwhile, and the deletion forgotten.
 func (c *Copy) See(row fsm.Replicas, store uint64, members []Member, seen uint64) {
+	c.forgetLostRevisions(members, seen)
 	changed := row.Version != c.row.Version
 	c.row, c.members, c.seen, c.self = row, members, max(c.seen, seen), Member{Store: store}
 	if i := slices.IndexFunc(members, func(m Member) bool { return m.Store == store }); i >= 0 {

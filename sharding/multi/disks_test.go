@@ -361,3 +361,29 @@ func TestRevertedCopyKeepsWhatCannotHaveBeenForgotten(t *testing.T) {
 	c.Take(w.nodes[0].copy.Answer(c.Ask(w.nodes[0].store).WithoutMarks())) // a full walk
 	w.wantKeys(t, "later lost", 2)
 }
+
+type noJournal struct{}
+
+func (noJournal) Note(replica.ID, multi.Change) uint64 { return 0 }
+
+// A store that was cut off speaks by a history that the cluster has lost. It then restarts, and speaks by a lower revision.
+func TestRestartAfterLostHistoryIsHeard(t *testing.T) {
+	const before, attached, lost = 10, 20, 100
+	see := func(c *multi.Copy, store, since, revision uint64) *multi.Copy {
+		members := []multi.Member{{Store: 1, Since: 1, Target: true}, {Store: 2, Since: since, Target: true}}
+		c.See(fsm.Replicas{Version: 1, Leader: 1, InSync: []uint64{1, 2}}, store, members, revision)
+		return c
+	}
+	empty := func() *multi.Copy { return multi.New(replica.ID{}, noJournal{}, replica.Limits{}) }
+
+	kept := see(empty(), 1, 1, before)
+	kept.Answer(see(empty(), 2, 1, lost).Ask(1))
+	see(kept, 1, attached, attached)
+
+	restarted := see(empty(), 2, attached, attached)
+	restarted.Write(1, &replica.Entry{Key: "k"})
+	kept.Answer(restarted.Ask(1))
+	if !kept.Lacks(2) {
+		t.Error("the write of the restarted store is never fetched")
+	}
+}
