@@ -33,8 +33,8 @@ type merged struct {
 	currentAt time.Time
 	// unsaved is the last failure of [engine.saveObsolete], until the copy has dropped those values.
 	unsaved unsaved
-	// taking is held from the saving of obsolete values until they are dropped, so that two answers do not both save them.
-	taking sync.Mutex
+	// isSaving is set while obsolete values are saved. No other answer is taken meanwhile, because it would save them again.
+	isSaving bool
 }
 
 // Committed implements [values].
@@ -171,14 +171,12 @@ func (e *engine) exchangeMulti(ctx context.Context, l *link) error {
 
 // takeAnswer gives a copy the answer of a store, and reports whether to ask that store again at once.
 func (e *engine) takeAnswer(s *shard, a *multi.Message, store uint64) (again bool) {
-	s.multi.taking.Lock()
-	defer s.multi.taking.Unlock()
-	if !e.saveObsolete(s, a) {
-		return false
-	}
-
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.multi.isSaving || !e.saveObsolete(s, a) {
+		return false // tendMulti asks again
+	}
+
 	e.readiness.noteCopying(s.multi.Row())
 	s.multi.Take(a)
 	if s.multi.Completes(a) {

@@ -52,25 +52,25 @@ type unsaved struct {
 }
 
 // saveObsolete sets aside the live values that an answer will drop from a copy, and reports whether the answer may be taken.
+// The caller has the shard's lock, which is released while the file is written.
 func (e *engine) saveObsolete(s *shard, answer *multi.Message) bool {
-	s.mu.Lock()
-	keyspace, number, values := s.keyspace, s.number, s.multi.Obsolete(answer)
-	s.mu.Unlock()
-
-	values = slices.DeleteFunc(values, func(v *Entry) bool { return !v.Live(e.cluster.Now().UnixMilli()) })
+	values := slices.DeleteFunc(s.multi.Obsolete(answer), func(v *Entry) bool { return !v.Live(e.cluster.Now().UnixMilli()) })
 	if len(values) == 0 || e.setAside == nil {
 		return true
 	}
 
+	keyspace, number := s.keyspace, s.number
+	s.multi.isSaving = true
+	s.mu.Unlock()
 	err := e.setAside(keyspace.Name+deletedSuffix, number, slices.Values(values))
+	s.mu.Lock()
+	s.multi.isSaving = false
 	if err == nil {
 		return true
 	}
+
 	e.log.Error("cannot save the keys that other replicas have deleted; this replica stays outdated until they are saved",
 		"keyspace", keyspace.Name, "shard", number, "error", err)
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.multi.Silent(answer.From())
 	s.multi.unsaved = unsaved{time.Now(), answer.From()}
 	return false

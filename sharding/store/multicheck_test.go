@@ -63,6 +63,21 @@ func TestRevertedMultiReplicaDropsDeletedKeys(t *testing.T) {
 	})
 }
 
+// The answer of the second node arrives while the keys are saved for that of the first.
+func TestRevertedMultiReplicaSavesKeysOnce(t *testing.T) {
+	afterForgottenDeletions(t, func(t *testing.T, c cut, written map[string]string) {
+		c.disks["n1"].SetAsideTime = time.Second
+		c.start("n1", "n2", "n3")
+
+		c.Until("all have the last writes", func() bool { return same(c.World, written) })
+		pass(10 * time.Second)
+		c.wantFaults("n1", store.FaultLostWrites)
+		if saved := c.disks["n1"].SavedKeys(); len(saved) != cutKeys {
+			t.Errorf("%d keys were set aside, want %d", len(saved), cutKeys)
+		}
+	})
+}
+
 func TestMultiReplicaDropsNothingThatItCannotSave(t *testing.T) {
 	afterForgottenDeletions(t, func(t *testing.T, c cut, written map[string]string) {
 		c.disks["n1"].FailSetAside(errors.New("disk full"))

@@ -328,6 +328,8 @@ type Disk struct {
 	Free *atomic.Int64
 	// OpenTime is how long it takes to open the log.
 	OpenTime time.Duration
+	// SetAsideTime is how long it takes to save the keys of a replica.
+	SetAsideTime time.Duration
 	// LostLogs is what the next process reports as [store.Config.LostLogs].
 	LostLogs map[string]uint64
 
@@ -379,6 +381,8 @@ func (d *Disk) LoseAfter(at uint64) {
 }
 
 func (d *Disk) setAside(_ string, _ int, values iter.Seq[*store.Entry]) error {
+	time.Sleep(d.SetAsideTime) //archtest:ok virtual time
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.saveErr != nil {
