@@ -35,27 +35,65 @@ type multiDisks struct {
 	late                   *machine          // starts after the others; nil for none
 	want                   map[string]string // "" for a deleted key
 	writes                 int
+	// isWorstCase takes the image before all deletions, has them forgotten, and starts all machines together. Every check is needed then.
+	isWorstCase bool
+	// loseHistory, unless nil, makes changes of the state that only the holder keeps. It runs last before the power cut.
+	loseHistory func()
 }
 
 // runMultiDisks writes to a multi-writer keyspace on three machines, stops one, cuts the power of the others, and damages a disk.
 func (w *World) runMultiDisks(ctx context.Context) {
 	rng := w.newRand(7200)
+	machines, order := w.allMachines(), rng.Perm(3)
+	r := &multiDisks{w: w, rng: rng, victim: machines[order[0]], absent: machines[order[1]], holder: machines[order[2]]}
+	r.isWorstCase = w.opt.Bug != BugNone
+	if !r.isWorstCase {
+		r.late = []*machine{nil, nil, r.absent, r.holder}[rng.IntN(4)]
+	}
+	r.run(ctx, w.awaitShards)
+}
+
+// runMultiWriter is a run of [multiDisks] in which the holder starts late, so that the two others lose the end of Raft's history.
+func (r *revertRun) runMultiWriter(ctx context.Context) {
+	disks := &multiDisks{w: r.w, rng: r.rng, victim: r.victim, absent: r.away, holder: r.witness, late: r.witness}
+	disks.loseHistory = func() {
+		if r.rng.IntN(2) == 0 { // the victim then writes as an origin of which its disk will know nothing
+			r.victim.crash(false)
+			r.victim.start(ctx)
+			disks.writeRound(ctx, multiDiskKeys/3, r.victim, r.witness)
+		}
+		for n := range 3 {
+			r.ledger.createTemplate(r.witness, fmt.Sprint("lost-", n))
+		}
+	}
+
+	disks.run(ctx, r.settle)
+	r.check(ctx)
+	if r.w.stats.Reverts.Changes == 0 {
+		r.w.violate("liveness", "the run has lost no history")
+	}
+}
+
+// run creates the keyspace, waits for its shards with settle, and goes through the damage.
+func (r *multiDisks) run(ctx context.Context, settle func(context.Context) bool) {
+	w := r.w
 	k := fsm.Keyspace{Name: keyspace, Shards: multiDiskShards, Replicas: 3, Replication: fsm.Multi}
 	setup, cancel := context.WithTimeout(ctx, setupTime)
 	defer cancel()
-	if w.awaitNewestLevel(setup) != nil || w.proposeUntilApplied(setup, "setup-keyspace", fsm.PutKeyspace{Keyspace: k}) != nil || !w.awaitShards(ctx) {
+	if w.awaitNewestLevel(setup) != nil || w.proposeUntilApplied(setup, "setup-keyspace", fsm.PutKeyspace{Keyspace: k}) != nil || !settle(ctx) {
 		w.violate("liveness", "the keyspace could not be created")
 		return
 	}
 
-	machines, order := w.allMachines(), rng.Perm(3)
-	r := &multiDisks{w: w, rng: rng, victim: machines[order[0]], absent: machines[order[1]], holder: machines[order[2]], want: map[string]string{}}
-	r.late = []*machine{nil, nil, r.absent, r.holder}[rng.IntN(4)]
+	r.want = map[string]string{}
 	image := r.writeBeforeDamage(ctx)
+	if r.loseHistory != nil {
+		r.loseHistory()
+	}
 	r.damage(image)
 	r.restart(ctx)
 
-	if wrong := r.awaitAgreement(ctx, machines...); wrong != "" {
+	if wrong := r.awaitAgreement(ctx, w.allMachines()...); wrong != "" {
 		w.violate("multi-writer replicas converge", "%s", wrong)
 	}
 	r.checkFaults(ctx)
@@ -69,18 +107,13 @@ func (r *multiDisks) writeBeforeDamage(ctx context.Context) (image DiskImage) {
 		for n := range keys {
 			steps = append(steps, func() { r.write(ctx, through[r.rng.IntN(len(through))], fmt.Sprint("key-", n)) })
 		}
-		steps = append(steps, func() {
-			if wrong := r.awaitAgreement(ctx, through...); wrong != "" {
-				r.w.violate("liveness", "before the damage: %s", wrong)
-			}
-			_ = pause(ctx, time.Second) // for the disks
-		})
+		steps = append(steps, func() { r.awaitDisks(ctx, through...) })
 	}
 
 	round(multiDiskKeys, all...)
 	round(multiDiskKeys, all...)
 	writing := len(steps)
-	if r.rng.IntN(8) > 0 {
+	if r.isWorstCase || r.rng.IntN(8) > 0 {
 		steps = append(steps, func() { _ = pause(ctx, forgetTime) })
 	}
 	steps = append(steps, func() {
@@ -88,13 +121,16 @@ func (r *multiDisks) writeBeforeDamage(ctx context.Context) (image DiskImage) {
 		r.w.log.add("fault", r.absent.name+" loses power")
 		_ = pause(ctx, time.Duration(r.rng.IntN(8000))*time.Millisecond)
 	})
-	if r.rng.IntN(2) == 0 {
+	if !r.isWorstCase && r.rng.IntN(2) == 0 {
 		round(multiDiskKeys/3, r.victim, r.holder) // new writes of all keys would hide those that come back
 	}
 
 	imageAt := r.rng.IntN(len(steps))
 	if r.rng.IntN(2) == 0 { // when most keys exist, and their deletions are still to come
 		imageAt = writing/4 + r.rng.IntN(writing/2)
+	}
+	if r.isWorstCase {
+		imageAt = writing / 2
 	}
 	for n, step := range steps {
 		if n == imageAt {
@@ -105,6 +141,22 @@ func (r *multiDisks) writeBeforeDamage(ctx context.Context) (image DiskImage) {
 	return image
 }
 
+// writeRound writes the first keys through some machines, and waits until all of these have them.
+func (r *multiDisks) writeRound(ctx context.Context, keys int, through ...*machine) {
+	for n := range keys {
+		r.write(ctx, through[r.rng.IntN(len(through))], fmt.Sprint("key-", n))
+	}
+	r.awaitDisks(ctx, through...)
+}
+
+// awaitDisks waits until the disks of some machines have all writes.
+func (r *multiDisks) awaitDisks(ctx context.Context, machines ...*machine) {
+	if wrong := r.awaitAgreement(ctx, machines...); wrong != "" {
+		r.w.violate("liveness", "before the damage: %s", wrong)
+	}
+	_ = pause(ctx, time.Second)
+}
+
 func (r *multiDisks) damage(image DiskImage) {
 	var wg sync.WaitGroup
 	wg.Go(func() { r.victim.crash(true) })
@@ -112,9 +164,11 @@ func (r *multiDisks) damage(image DiskImage) {
 	wg.Wait()
 
 	switch damage := r.w.opt.MultiDisk; {
+	case r.loseHistory != nil:
+		r.victim.disk.Revert(image)
 	case damage != OldSnapshot:
 		r.victim.disk.damageRecords(damage, 0, r.rng)
-	case r.late == r.holder: // the two others could not keep Raft's history, on which the run's other checks rest
+	case r.late == r.holder: // a whole disk would lose Raft's history, which only a [Revert] allows
 		r.victim.disk.RevertStore(image)
 	default:
 		r.victim.disk.Revert(image)

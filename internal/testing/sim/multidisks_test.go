@@ -47,3 +47,9 @@ func TestMultiDisks(t *testing.T) {
 		t.Error("no damaged store was named")
 	}
 }
+
+// TestMultiDisksWithLostHistory reverts a whole disk, and starts the only node that has missed nothing late.
+func TestMultiDisksWithLostHistory(t *testing.T) {
+	onlyInSim(t)
+	forReverts(t, revertSeeds(1, 100), sim.Revert{IsLate: true, IsMultiWriter: true}, wantNoViolations)
+}

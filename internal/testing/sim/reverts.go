@@ -24,6 +24,8 @@ type Revert struct {
 	IsLate bool
 	// KeepsDisks makes it an ordinary power cut.
 	KeepsDisks bool
+	// IsMultiWriter uses a multi-writer keyspace, whose replicas must lose nothing. It needs IsLate.
+	IsMultiWriter bool
 	// Omit leaves checks out of the nodes.
 	Omit safeguard.Set
 	// Verbose is as in [Options].
@@ -72,7 +74,11 @@ func (o Revert) Run() *Report {
 
 	ctx, cancel := context.WithCancel(context.Background())
 	w.startAll(ctx)
-	r.run(ctx)
+	if o.IsMultiWriter {
+		r.runMultiWriter(ctx)
+	} else {
+		r.run(ctx)
+	}
 	cancel()
 	return w.finish(nil)
 }
