@@ -263,7 +263,7 @@ func downNodeWarnings(ctx context.Context, c *client.Client, parts []string) (wa
 			continue
 		}
 
-		for _, v := range volumecmd.VolumesOf(ctx, c, group) {
+		for _, v := range command.VolumesOf(ctx, c, group) {
 			if v.NodeDown && !slices.Contains(warnings, volumecmd.DownNodeWarning(v.Node)) {
 				warnings = append(warnings, volumecmd.DownNodeWarning(v.Node))
 			}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/cli/output"
+	"github.com/pacelinehq/paceline/internal/input/fleetfile"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
 	"github.com/pacelinehq/paceline/internal/sys/userfile"
 )
@@ -143,4 +144,13 @@ func (in *Input) Confirm(ctx context.Context, word string, yes bool, effects []s
 		return &exit.UsageError{Text: "nothing was changed: this needs confirmation", Hint: "add --yes, or run it in a terminal"}
 	}
 	return in.PromptFor(ctx, word)
+}
+
+// ASCIIHost is [fleetfile.ASCIIHost] with a usage error.
+func ASCIIHost(host string) (string, error) {
+	ascii, err := fleetfile.ASCIIHost(host)
+	if err != nil {
+		return "", exit.Usagef("%v", err)
+	}
+	return ascii, nil
 }

@@ -203,3 +203,12 @@ func WithWatch(list *cobra.Command) *cobra.Command {
 	WatchFlag(list)
 	return list
 }
+
+// VolumesOf reads the volumes of a group for a note. An older cluster has none, so it ignores errors.
+func VolumesOf(ctx context.Context, c *client.Client, group string) []client.Volume {
+	l, err := c.ListVolumes(ctx, client.WithFilter("group", group), client.WithoutSizes(), client.Once())
+	if err != nil {
+		return nil
+	}
+	return l.Items
+}

@@ -10,7 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli/await"
-	"github.com/pacelinehq/paceline/internal/cli/rolloutcmd"
+	"github.com/pacelinehq/paceline/internal/cli/follow"
 	"github.com/pacelinehq/paceline/internal/compose"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
@@ -207,7 +207,7 @@ func (p *project) rollAgain(ctx context.Context, members []*member, reason strin
 		ctx, cancel = context.WithDeadline(ctx, p.deadline)
 		defer cancel()
 	}
-	follower := rolloutcmd.Follower{Out: p.out.OnStderr(), Client: p.client}
+	follower := follow.Follower{Out: p.out.OnStderr(), Client: p.client}
 	for _, r := range rollouts {
 		if err := follower.Follow(ctx, r, meta.Index, fsm.RolloutSucceeded); err != nil {
 			return err

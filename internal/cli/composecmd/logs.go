@@ -9,7 +9,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
-	"github.com/pacelinehq/paceline/internal/cli/logcmd"
+	"github.com/pacelinehq/paceline/internal/cli/logs"
 )
 
 // allLines is what --tail all asks for: the most that the API returns of one instance.
@@ -61,13 +61,13 @@ func parseTail(text string) (int, error) {
 
 // printLogs prints the output of members. That of a task is the output of its last run.
 func (p *project) printLogs(ctx context.Context, members []*member, o client.LogOptions, hasPrefix bool) error {
-	var sources []logcmd.Source
+	var sources []logs.Source
 	for _, m := range members {
 		task, err := p.lastTaskRun(ctx, m)
 		if err != nil {
 			return err
 		}
-		sources = append(sources, logcmd.Source{Group: m.Name, Title: m.service, Run: task, IsBare: !hasPrefix})
+		sources = append(sources, logs.Source{Group: m.Name, Title: m.service, Run: task, IsBare: !hasPrefix})
 	}
-	return logcmd.PrintGroups(ctx, p.out, p.client, sources, o)
+	return logs.PrintGroups(ctx, p.out, p.client, sources, o)
 }

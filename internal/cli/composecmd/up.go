@@ -15,7 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/cli/filecmd"
-	"github.com/pacelinehq/paceline/internal/cli/volumecmd"
+	"github.com/pacelinehq/paceline/internal/cli/groupflags"
 	"github.com/pacelinehq/paceline/internal/compose"
 )
 
@@ -80,7 +80,7 @@ and asks first. Without a terminal, it needs --plan.`
 	flags.BoolVar(&waits, "wait", false, "the same as --detach")
 	flags.Uint32Var(&f.waitSeconds, "wait-timeout", 0, "exit with code 3 if the services are not healthy after so many `seconds`")
 	flags.BoolVar(&recreates, "force-recreate", false, "also replace the containers of services that have not changed")
-	flags.BoolVar(&f.apply.ChangeVolumes, "change-volumes", false, volumecmd.ChangeVolumesHelp)
+	flags.BoolVar(&f.apply.ChangeVolumes, "change-volumes", false, groupflags.ChangeVolumesHelp)
 	return v.completeServices(cmd)
 }
 

@@ -16,13 +16,13 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/await"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/follow"
 	"github.com/pacelinehq/paceline/internal/cli/groupcmd"
+	"github.com/pacelinehq/paceline/internal/cli/groupflags"
 	"github.com/pacelinehq/paceline/internal/cli/output"
-	"github.com/pacelinehq/paceline/internal/cli/rolloutcmd"
-	"github.com/pacelinehq/paceline/internal/cli/scalingcmd"
 	"github.com/pacelinehq/paceline/internal/cli/spec"
-	"github.com/pacelinehq/paceline/internal/cli/templatecmd"
-	"github.com/pacelinehq/paceline/internal/cli/volumecmd"
+	"github.com/pacelinehq/paceline/internal/cli/templateflags"
+	"github.com/pacelinehq/paceline/internal/cli/upload"
 	"github.com/pacelinehq/paceline/internal/deploy"
 )
 
@@ -36,7 +36,7 @@ type deployment struct {
 	// template and group are the fields that the flags name.
 	template, group spec.Document
 	// upload is the new program; its Artifact is nil if the program stays.
-	upload templatecmd.Uploaded
+	upload upload.Uploaded
 	// mounted are the digests of the files that --mount names.
 	mounted []string
 	// imageIsUnknown says that no node could inspect the image at the deploy.
@@ -44,7 +44,7 @@ type deployment struct {
 	// isDryRun says that nothing is uploaded or written.
 	isDryRun bool
 	build    *buildFlags
-	follower rolloutcmd.Follower
+	follower follow.Follower
 }
 
 // Command makes `paceline deploy`.
@@ -70,7 +70,7 @@ func Command(env *command.Env) *cobra.Command {
 			"paceline deploy front --image nginx:1.27 --mount ./nginx.conf:/etc/nginx/nginx.conf --volume web/uploads:/srv:ro\n"+
 			"paceline deploy web --env-file .env --check-host example.org --buffer-requests",
 		command.Args(cobra.RangeArgs(1, 2)), func(ctx context.Context, c *client.Client, args []string) error {
-			d := &deployment{out: env.Out, c: c, name: args[0], template: spec.Document{}, group: spec.Document{}, isDryRun: *dryRun, build: &build, follower: rolloutcmd.NewFollower(env.Out, c, cmd)}
+			d := &deployment{out: env.Out, c: c, name: args[0], template: spec.Document{}, group: spec.Document{}, isDryRun: *dryRun, build: &build, follower: follow.New(env.Out, c, cmd)}
 			if err := cmp.Or(templateFields.Fill(cmd, d.template), groupFields.Fill(cmd, d.group)); err != nil {
 				return err
 			}
@@ -80,9 +80,9 @@ func Command(env *command.Env) *cobra.Command {
 			if err := d.mergeWithRunningTemplate(ctx, cmd); err != nil {
 				return err
 			}
-			scalingcmd.NotePushedMetric(env.Out, cmd, d.name)
+			groupflags.NotePushedMetric(env.Out, cmd, d.name)
 			spec.WarnOfCommands(env.Out, fsm.KindTemplate, d.name, d.template)
-			opts := slices.Concat(scalingcmd.ScaleOn(cmd), volumecmd.ChangeVolumes(cmd))
+			opts := slices.Concat(groupflags.ScaleOn(cmd), groupflags.ChangeVolumes(cmd))
 			if d.isDryRun {
 				return d.plan(ctx, opts)
 			}
@@ -123,13 +123,13 @@ A failed order never rolls the version back.
 
 Exit codes: 0 the version is fully rolled out, 1 the rollout failed, 3 the rollout stalled or watching was
 interrupted, 5 a newer deploy superseded it, 8 the version is rolled out but a certificate is missing.`
-	templateFields = templatecmd.TemplateFields(cmd)
+	templateFields = templateflags.Fields(cmd)
 	_ = cmd.Flags().MarkHidden("artifact") // PATH says it
 	build.add(cmd)
-	groupcmd.SettingFields(cmd, &groupFields)
-	reason, detach = rolloutcmd.ReasonFlag(cmd), rolloutcmd.DetachFlag(cmd)
+	groupflags.Fields(cmd, &groupFields)
+	reason, detach = follow.ReasonFlag(cmd), follow.DetachFlag(cmd)
 	dryRun = cmd.Flags().Bool("dry-run", false, "show what would change, without uploading or changing anything; unlike plan, it exits with 0 if there are changes")
-	rolloutcmd.WaitWatchFlag(cmd)
+	follow.WaitWatchFlag(cmd)
 	httpsWaitFlag(cmd)
 	command.GroupFlags(cmd, spec.DeployFlagGroups)
 	return env.Complete(cmd, command.GroupNames)
@@ -141,7 +141,7 @@ func (d *deployment) prepare(ctx context.Context, cmd *cobra.Command, paths []st
 	if !fsm.ValidName(d.name) {
 		return &exit.UsageError{Text: fmt.Sprintf("invalid group name %q: use lowercase letters, digits and dashes", d.name), Hint: "the group name comes first: paceline deploy web ./build/web"}
 	}
-	if err := cmp.Or(groupcmd.CheckInternalSyntax(cmd, paths), d.build.check(cmd, d.name, paths)); err != nil {
+	if err := cmp.Or(groupflags.CheckInternalSyntax(cmd, paths), d.build.check(cmd, d.name, paths)); err != nil {
 		return err
 	}
 	if len(paths) > 0 {
@@ -153,13 +153,13 @@ func (d *deployment) prepare(ctx context.Context, cmd *cobra.Command, paths []st
 
 	d.before, err = d.c.GetGroup(ctx, d.name, command.Strong)
 	if client.CodeOf(err) == fsm.NotFound {
-		groupcmd.DropEmptyPublicService(d.group)
-		return cmp.Or(groupcmd.ResolveHTTPSFlags(cmd, d.group, nil), d.checkProgram(ctx))
+		groupflags.DropEmptyPublicService(d.group)
+		return cmp.Or(groupflags.ResolveHTTPS(cmd, d.group, nil), d.checkProgram(ctx))
 	}
 	if err != nil {
 		return err
 	}
-	return groupcmd.ResolveGroupPatch(ctx, d.c, cmd, d.name, d.group)
+	return groupflags.ResolvePatch(ctx, d.c, cmd, d.name, d.group)
 }
 
 // uploadProgram uploads what is at a path, or the image that is built from it.
@@ -175,9 +175,9 @@ func (d *deployment) uploadProgram(ctx context.Context, cmd *cobra.Command, path
 	d.noteDockerfile(path)
 
 	if d.isDryRun {
-		d.upload, err = templatecmd.DescribeArtifact(ctx, d.out, path)
+		d.upload, err = upload.Describe(ctx, d.out, path)
 	} else {
-		d.upload, err = templatecmd.UploadArtifact(ctx, d.out, d.c, path)
+		d.upload, err = upload.Artifact(ctx, d.out, d.c, path)
 	}
 	return err
 }
@@ -185,7 +185,7 @@ func (d *deployment) uploadProgram(ctx context.Context, cmd *cobra.Command, path
 // mergeWithRunningTemplate merges flags such as --link and --unmount with the lists of the version that the group runs, because a
 // patch replaces a list as a whole. It also uploads the files of --mount.
 func (d *deployment) mergeWithRunningTemplate(ctx context.Context, cmd *cobra.Command) error {
-	if !templatecmd.NeedsBase(cmd, d.template) && !templatecmd.ChangesFiles(cmd) {
+	if !templateflags.NeedsBase(cmd, d.template) && !templateflags.ChangesFiles(cmd) {
 		return nil
 	}
 	change, err := d.readTemplate(ctx)
@@ -194,13 +194,13 @@ func (d *deployment) mergeWithRunningTemplate(ctx context.Context, cmd *cobra.Co
 	}
 
 	base := cmp.Or(change.Base, &fsm.Template{})
-	if err := templatecmd.MergeLinks(d.out, cmd, base, d.template); err != nil {
+	if err := templateflags.MergeLinks(d.out, cmd, base, d.template); err != nil {
 		return err
 	}
-	if err := templatecmd.MergeVariables(d.out, cmd, base, d.template); err != nil {
+	if err := templateflags.MergeVariables(d.out, cmd, base, d.template); err != nil {
 		return err
 	}
-	if err := templatecmd.MergeVolumes(d.out, cmd, base, d.template); err != nil || !templatecmd.ChangesFiles(cmd) {
+	if err := templateflags.MergeVolumes(d.out, cmd, base, d.template); err != nil || !templateflags.ChangesFiles(cmd) {
 		return err
 	}
 
@@ -208,7 +208,7 @@ func (d *deployment) mergeWithRunningTemplate(ctx context.Context, cmd *cobra.Co
 	if d.isDryRun {
 		uploader = nil // MergeFiles then only computes digests
 	}
-	d.mounted, err = templatecmd.MergeFiles(ctx, d.out, uploader, cmd, base, d.template)
+	d.mounted, err = templateflags.MergeFiles(ctx, d.out, uploader, cmd, base, d.template)
 	return err
 }
 
@@ -295,7 +295,7 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 		d.out.Notef("note: the rollout in progress keeps its original steps; to skip them: paceline group promote %s --all", g.Name)
 	}
 	if detach {
-		return output.Show(d.out, rolloutcmd.View(d.out), r)
+		return output.Show(d.out, follow.RolloutView(d.out), r)
 	}
 	if err := d.follower.Follow(ctx, r, meta.Index, want); err != nil || d.before != nil || !d.out.ForPeople() {
 		return err
@@ -340,5 +340,5 @@ func (d *deployment) reportUnchanged(ctx context.Context, g *fsm.Group, index ui
 	if err != nil {
 		return err
 	}
-	return output.Show(d.out, rolloutcmd.View(d.out), r)
+	return output.Show(d.out, follow.RolloutView(d.out), r)
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/filecmd"
 	"github.com/pacelinehq/paceline/internal/cli/groupcmd"
 	"github.com/pacelinehq/paceline/internal/cli/output"
-	"github.com/pacelinehq/paceline/internal/cli/templatecmd"
+	"github.com/pacelinehq/paceline/internal/cli/templateflags"
 	"github.com/pacelinehq/paceline/internal/cli/trafficcmd"
 )
 
@@ -133,7 +133,7 @@ func (d *deployment) printPrivateServices(ctx context.Context, cmd *cobra.Comman
 			return err
 		}
 	}
-	if !templatecmd.ChangesLinks(cmd) {
+	if !templateflags.ChangesLinks(cmd) {
 		return nil
 	}
 	return groupcmd.PrintLinks(ctx, d.out, d.c, g)

@@ -15,8 +15,8 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/await"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/follow"
 	"github.com/pacelinehq/paceline/internal/cli/output"
-	"github.com/pacelinehq/paceline/internal/cli/rolloutcmd"
 	"github.com/pacelinehq/paceline/internal/cli/trafficcmd"
 	"github.com/pacelinehq/paceline/internal/deploy"
 	"github.com/pacelinehq/paceline/internal/input/fleetfile"
@@ -109,7 +109,7 @@ directory, hidden files and those not named .yaml, .yml or .json are skipped.`
 	cmd.Flags().StringVar(&hash, "plan", "", "apply only the plan with this `hash`; exit with code 5 if the changes would differ")
 	wait = await.Flag(cmd, "the groups have finished their rollouts and are healthy")
 	cmd.Flags().Lookup("wait").NoOptDefVal = await.ToEnd
-	rolloutcmd.WaitWatchFlag(cmd)
+	follow.WaitWatchFlag(cmd)
 	return cmd
 }
 
@@ -217,7 +217,7 @@ func (f *fileFlags) awaitGroups(ctx context.Context, out *output.Printer, c *cli
 		items = slices.DeleteFunc(inOrderOf(req, items), isHeld) // their rollouts cannot be judged before they are started
 	}
 	deadline := time.Now().Add(wait)
-	rollouts := rolloutcmd.Follower{Out: out.OnStderr(), Client: c, WaitsForWatch: f.waitsForWatch}
+	rollouts := follow.Follower{Out: out.OnStderr(), Client: c, WaitsForWatch: f.waitsForWatch}
 	for _, i := range items {
 		if wait > 0 && i.Kind == fsm.KindGroup {
 			err = cmp.Or(err, awaitApplied(ctx, out, c, rollouts, i, deadline, wait, index))
@@ -251,7 +251,7 @@ func reasonToReview(plan *fsm.Plan, prunesAll bool) string {
 }
 
 // awaitApplied follows a group's rollout on standard error, and waits until the group is healthy or gone.
-func awaitApplied(ctx context.Context, out *output.Printer, c *client.Client, rollouts rolloutcmd.Follower, i fsm.PlanItem, deadline time.Time, wait time.Duration, index uint64) error {
+func awaitApplied(ctx context.Context, out *output.Printer, c *client.Client, rollouts follow.Follower, i fsm.PlanItem, deadline time.Time, wait time.Duration, index uint64) error {
 	timeLeft := func() time.Duration {
 		if wait == await.NoTimeLimit { // a rollout ends or stalls by itself, but a group may stay unhealthy
 			return time.Minute

@@ -18,7 +18,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/dockerbuild"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/cli/output"
-	"github.com/pacelinehq/paceline/internal/cli/templatecmd"
+	"github.com/pacelinehq/paceline/internal/cli/upload"
 	"github.com/pacelinehq/paceline/internal/compose"
 )
 
@@ -222,7 +222,7 @@ func rootlessNode(ctx context.Context, c *client.Client) string {
 // ErrUpload adds the place in the Compose file to the error of an upload or a build.
 func ErrUpload(u compose.Upload, err error) error {
 	if _, isOfArtifact := errors.AsType[*fsm.Error](err); isOfArtifact && u.Build == nil {
-		err = templatecmd.ErrPacking("./"+u.Path, err)
+		err = upload.ErrPacking("./"+u.Path, err)
 	}
 
 	located := exit.Usagef("%s: %v", u.Source, err)

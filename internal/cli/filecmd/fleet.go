@@ -14,7 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/cli/spec"
-	"github.com/pacelinehq/paceline/internal/cli/templatecmd"
+	"github.com/pacelinehq/paceline/internal/cli/templateflags"
 	"github.com/pacelinehq/paceline/internal/input/fleetfile"
 	"github.com/pacelinehq/paceline/internal/input/yamlfile"
 	"github.com/pacelinehq/paceline/internal/text/spell"
@@ -205,7 +205,7 @@ func resolveTemplates(list []Item, reader *yamlfile.Reader) error {
 
 	// Defaults come after inheritance. Otherwise a template with an image would inherit the driver of a process.
 	for _, t := range h.templates {
-		templatecmd.SetDefaultDriver(t.Fields)
+		templateflags.SetDefaultDriver(t.Fields)
 	}
 	return nil
 }

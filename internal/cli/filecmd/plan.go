@@ -13,9 +13,9 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/groupflags"
 	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/cli/spec"
-	"github.com/pacelinehq/paceline/internal/cli/volumecmd"
 	"github.com/pacelinehq/paceline/internal/compose"
 )
 
@@ -53,7 +53,7 @@ func (f *fileFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVarP(&f.files, "file", "f", nil, "YAML or JSON file, a directory of such files, - for standard input, or a Compose file (repeatable)")
 	cmd.Flags().StringSliceVar(&f.prune, "prune", nil, "delete all resources that the files do not define, or only those in a `list`: --prune=group/old,policy/web/night")
 	cmd.Flags().Lookup("prune").NoOptDefVal = pruneAll
-	cmd.Flags().BoolVar(&f.changeVolumes, "change-volumes", false, volumecmd.ChangeVolumesHelp)
+	cmd.Flags().BoolVar(&f.changeVolumes, "change-volumes", false, groupflags.ChangeVolumesHelp)
 	cmd.Flags().BoolVar(&f.reshard, "reshard", false, "allow keyspaces to get other shards, splits or directory entries, which moves their keys")
 	_ = cmd.Flags().SetAnnotation("reshard", exit.FieldsAnnotation, []string{"reshard"})
 	cmd.Flags().BoolVar(&f.pull, "pull", false, "resolve the image tags of a Compose project again, instead of keeping their digests")

@@ -20,7 +20,8 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/cli/spec"
-	"github.com/pacelinehq/paceline/internal/cli/templatecmd"
+	"github.com/pacelinehq/paceline/internal/cli/templateflags"
+	"github.com/pacelinehq/paceline/internal/cli/upload"
 	"github.com/pacelinehq/paceline/internal/compose"
 )
 
@@ -30,7 +31,7 @@ const artifactField = "artifact"
 // localArtifact is an artifact that a file names by its path.
 type localArtifact struct {
 	path   string
-	pack   templatecmd.PackFunc
+	pack   upload.PackFunc
 	digest string
 }
 
@@ -88,7 +89,7 @@ func hashArtifacts(ctx context.Context, items []Item) ([]localArtifact, error) {
 				if from.isMount {
 					hashed, err = hashMount(ctx, path)
 				} else {
-					hashed, err = hashPacked(path, templatecmd.PackPath(ctx, path))
+					hashed, err = hashPacked(path, upload.PackPath(ctx, path))
 				}
 				if err != nil {
 					return nil, errArtifact(i, field, pathInFile, err)
@@ -165,7 +166,7 @@ func errArtifact(i Item, field, written string, err error) error {
 // uploadArtifacts uploads the artifacts that a plan was made for. It fails if one has changed since it was hashed.
 func uploadArtifacts(ctx context.Context, out *output.Printer, c *client.Client, artifacts []localArtifact) error {
 	for _, a := range artifacts {
-		up, err := templatecmd.UploadPacked(ctx, out, c, a.path, a.pack)
+		up, err := upload.Packed(ctx, out, c, a.path, a.pack)
 		if err != nil {
 			return err
 		}
@@ -193,7 +194,7 @@ func (s *stage) image(ctx context.Context, out *output.Printer, c *client.Client
 	}
 	s.images = append(s.images, built)
 
-	program, err := hashPacked(built.Archive, templatecmd.PackPath(ctx, built.Archive))
+	program, err := hashPacked(built.Archive, upload.PackPath(ctx, built.Archive))
 	return program, built.Volumes, err
 }
 
@@ -206,14 +207,14 @@ func BuildOptions(u compose.Upload) dockerbuild.Options {
 	}
 }
 
-func hashPacked(path string, pack templatecmd.PackFunc) (localArtifact, error) {
+func hashPacked(path string, pack upload.PackFunc) (localArtifact, error) {
 	digest, err := pack(io.Discard)
 	return localArtifact{path: path, pack: pack, digest: digest}, err
 }
 
 // hashMount hashes a directory, or one file as it is, even if that is an archive.
 func hashMount(ctx context.Context, path string) (localArtifact, error) {
-	pack, _, err := templatecmd.LocalMount{Source: path}.Packer(ctx)
+	pack, _, err := templateflags.LocalMount{Source: path}.Packer(ctx)
 	if err != nil {
 		return localArtifact{}, err
 	}

@@ -1,11 +1,11 @@
-package rolloutcmd_test
+package follow_test
 
 import (
 	"testing"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/cli/rolloutcmd"
+	"github.com/pacelinehq/paceline/internal/cli/follow"
 )
 
 func TestUnmeasuredLatencyIsLeftOut(t *testing.T) {
@@ -22,7 +22,7 @@ func TestUnmeasuredLatencyIsLeftOut(t *testing.T) {
 		{measured, warming, rates + "   p99 20 ms"},
 		{measured, measured, rates + "   p99 20 ms (20 ms)"},
 	} {
-		got := rolloutcmd.CompareMeasurements(c.next, c.old, "v1")
+		got := follow.CompareMeasurements(c.next, c.old, "v1")
 		if got != c.want {
 			t.Errorf("got %q, want %q", got, c.want)
 		}

@@ -1,4 +1,4 @@
-// Package groupcmd has the commands group and instance, and the flags of a group, which deploy shares.
+// Package groupcmd has the commands group and instance.
 package groupcmd
 
 import (
@@ -18,7 +18,9 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/await"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
-	"github.com/pacelinehq/paceline/internal/cli/logcmd"
+	"github.com/pacelinehq/paceline/internal/cli/follow"
+	"github.com/pacelinehq/paceline/internal/cli/groupflags"
+	"github.com/pacelinehq/paceline/internal/cli/logs"
 	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/cli/rolloutcmd"
 	"github.com/pacelinehq/paceline/internal/cli/runcmd"
@@ -52,18 +54,18 @@ func groupView(out *output.Printer) output.View[fsm.Group] {
 func Command(env *command.Env) *cobra.Command {
 	r := spec.Resource[fsm.Group]{Env: env, Kind: "group", View: groupView(env.Out), Names: []command.Namer{command.GroupNames}, Fields: groupFields, Waits: true, CreateReplaces: true}
 	r.Keep = func(ctx context.Context, _ *output.Printer, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) error {
-		return ResolveGroupPatch(ctx, c, cmd, name, patch)
+		return groupflags.ResolvePatch(ctx, c, cmd, name, patch)
 	}
 	r.HasOtherChanges = func(cmd *cobra.Command) bool {
-		return scalingcmd.ScaleOn(cmd) != nil || volumecmd.AllowsVolumeChanges(cmd)
+		return groupflags.ScaleOn(cmd) != nil || groupflags.AllowsVolumeChanges(cmd)
 	}
 	r.Options = func(cmd *cobra.Command, name string) []client.Option {
-		scalingcmd.NotePushedMetric(env.Out, cmd, name)
-		return slices.Concat(scalingcmd.ScaleOn(cmd), volumecmd.ChangeVolumes(cmd))
+		groupflags.NotePushedMetric(env.Out, cmd, name)
+		return slices.Concat(groupflags.ScaleOn(cmd), groupflags.ChangeVolumes(cmd))
 	}
 	r.FlagGroups = spec.DeployFlagGroups
-	r.Preset = DropEmptyPublicService
-	r.Check = func(cmd *cobra.Command, d spec.Document) error { return ResolveHTTPSFlags(cmd, d, nil) }
+	r.Preset = groupflags.DropEmptyPublicService
+	r.Check = func(cmd *cobra.Command, d spec.Document) error { return groupflags.ResolveHTTPS(cmd, d, nil) }
 	r.After = afterGroupWrite
 	cmd := command.Noun("group", "Manage groups of instances",
 		groupStatus(env), r.Create(createGroup), r.Update(updateGroup), groupGet(env), groupList(env), groupDelete(env), groupScale(env), groupRetry(env), groupMaintenance(env), groupWatch(env))
@@ -79,24 +81,8 @@ func groupFields(cmd *cobra.Command) *spec.Fields {
 	f.Integer(cmd, "version", "version", "template version (default: the latest)")
 	f.Integer(cmd, "desired", "desired", "desired number of instances")
 	f.Pairs(cmd, "label", "labels", "label to set")
-	SettingFields(cmd, f)
+	groupflags.Fields(cmd, f)
 	return f
-}
-
-// SettingFields are the flags of a group that deploy has too.
-func SettingFields(cmd *cobra.Command, f *spec.Fields) {
-	f.Integer(cmd, "min", "minSize", "minimum number of instances")
-	f.Integer(cmd, "max", "maxSize", "maximum number of instances")
-	f.List(cmd, "zone", "zones", "zone to place instances in (repeatable)")
-	placementFields(cmd, f)
-	projectFields(cmd, f)
-	f.Integer(cmd, "priority", "priority", "priority for scarce capacity, from 0 to 1000; below --min, the group may displace instances of lower ones")
-	serviceFields(cmd, f)
-	httpsFields(cmd, f)
-	rolloutcmd.UpdateFields(cmd, f)
-	scalingcmd.ScalingFields(cmd, f)
-	volumecmd.ChangeVolumesFlag(cmd)
-	groupBackupFields(cmd, f)
 }
 
 // Examples of the verbs that all resources have.
@@ -250,8 +236,8 @@ type detailedStatus struct {
 	*client.GroupStatus
 	service *fsm.Service
 	nodes   string
-	failure *logcmd.FailedOutput
-	// watched is the rollout whose watch explains what the group runs; see rolloutcmd.WatchedRollout.
+	failure *logs.FailedOutput
+	// watched is the rollout whose watch explains what the group runs; see follow.WatchedRollout.
 	watched *fsm.Rollout
 }
 
@@ -275,11 +261,11 @@ func showGroupStatus(ctx context.Context, out *output.Printer, c *client.Client,
 		if err != nil {
 			return nil, err
 		}
-		watched, err := rolloutcmd.WatchedRollout(ctx, c, st.Rollout)
+		watched, err := follow.WatchedRollout(ctx, c, st.Rollout)
 		if err != nil {
 			return nil, err
 		}
-		return &detailedStatus{st, g.Service, describeNodes(g), logcmd.ReadFailedOutput(ctx, out, c, logcmd.CurrentFailure(st)), watched}, nil
+		return &detailedStatus{st, g.Service, describeNodes(g), logs.ReadFailedOutput(ctx, out, c, logs.CurrentFailure(st)), watched}, nil
 	}
 	return command.Watch(ctx, out, watch, read, func(w io.Writer, st *detailedStatus) error {
 		switch out.Format {
@@ -299,7 +285,7 @@ func showGroupStatus(ctx context.Context, out *output.Printer, c *client.Client,
 			_, _ = output.Printf(w, "rollout    %s, %s\n", r.Title(), strings.TrimSuffix(string(r.State)+": "+output.EscapeField(errtext.Outcome(r.Outcome)), ": "))
 		}
 		if r := st.watched; r != nil && r.Watch.State != "" && r.Watch.State != fsm.WatchPassed {
-			_, _ = output.Printf(w, "watch      %s\n", rolloutcmd.DescribeWatch(r))
+			_, _ = output.Printf(w, "watch      %s\n", follow.DescribeWatch(r))
 		}
 		if st.nodes != "" {
 			_, _ = output.Printf(w, "nodes      %s\n", st.nodes)
@@ -320,29 +306,6 @@ func showGroupStatus(ctx context.Context, out *output.Printer, c *client.Client,
 		st.failure.PrintSection(w)
 		return err
 	})
-}
-
-// groupBackupFields are the flags that say how a group's volumes are backed up.
-func groupBackupFields(cmd *cobra.Command, f *spec.Fields) {
-	cmd.Flags().String("backup", "", "how the volumes are backed up: files, commands, none, or auto (the default: the template's commands, or else files)")
-	f.Tie(cmd, "backup", "backup.method", backupMethod)
-	command.CompleteWords(cmd, "backup", backupMethods...)
-
-	f.Duration(cmd, "backup-max-pause", "backup.maxPause", "how long a backup of the files may pause the program, at most 1m (default 5s)")
-}
-
-var backupMethods = []string{string(fsm.BackupByFiles), string(fsm.BackupByCommands), string(fsm.BackupExcluded), "auto"}
-
-// backupMethod reads --backup. The value auto removes the field.
-func backupMethod(cmd *cobra.Command) (any, error) {
-	method := cmd.Flags().Lookup("backup").Value.String()
-	switch {
-	case method == "auto":
-		return nil, nil
-	case !slices.Contains(backupMethods, method):
-		return nil, &exit.UsageError{Text: "--backup must be files, commands, none or auto", Hint: "to give the template a dump command, use --backup-dump"}
-	}
-	return method, nil
 }
 
 // describeLastChange describes the last change of a group's size: when, by whom and why.
@@ -372,7 +335,7 @@ func groupItemView(out *output.Printer) output.View[client.GroupItem] {
 // certificates.
 func afterGroupWrite(ctx context.Context, out *output.Printer, c *client.Client, g *fsm.Group) error {
 	if g.MaxSize <= 1 { // a group with volumes has at most one instance
-		for _, v := range volumecmd.VolumesOf(ctx, c, g.Name) {
+		for _, v := range command.VolumesOf(ctx, c, g.Name) {
 			if v.State == client.VolumePending || v.State == client.VolumeCreating {
 				out.Notef("note: volume %s is new and empty", v.Title())
 			}
@@ -380,4 +343,16 @@ func afterGroupWrite(ctx context.Context, out *output.Printer, c *client.Client,
 	}
 	WarnOfUnreachedNodes(ctx, out, c, g)
 	return trafficcmd.CheckCertificates(ctx, out, c, g)
+}
+
+// describeNodes describes the nodes that a group runs on, apart from zones; "" for any.
+func describeNodes(g *fsm.Group) string {
+	labels := strings.Join(g.NodeSelector(), ",")
+	switch {
+	case !g.EveryNode:
+		return labels
+	case labels == "":
+		return "every node"
+	}
+	return "every node with " + labels
 }

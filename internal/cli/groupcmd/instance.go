@@ -16,10 +16,10 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/await"
 	"github.com/pacelinehq/paceline/internal/cli/clustercmd"
 	"github.com/pacelinehq/paceline/internal/cli/command"
-	"github.com/pacelinehq/paceline/internal/cli/logcmd"
+	"github.com/pacelinehq/paceline/internal/cli/logs"
 	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/cli/spec"
-	"github.com/pacelinehq/paceline/internal/cli/templatecmd"
+	"github.com/pacelinehq/paceline/internal/cli/templateflags"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
@@ -117,7 +117,7 @@ func instanceGet(env *command.Env) *cobra.Command {
 			view.Columns = slices.Insert(view.Columns, len(view.Columns)-1, listening) // the reason stays last
 
 			err = output.Show(env.Out, clustercmd.WithUsage(view, usage), i)
-			logcmd.ReadFailedOutput(ctx, env.Out, c, i).PrintSection(env.Out.Stdout)
+			logs.ReadFailedOutput(ctx, env.Out, c, i).PrintSection(env.Out.Stdout)
 			return err
 		})
 }
@@ -201,9 +201,9 @@ func instanceLogs(env *command.Env) *cobra.Command {
 	var o client.LogOptions
 	cmd := instanceVerb(env, "logs ID", "Show an instance's logs", "paceline instance logs 7QK3ZN --tail 20\npaceline instance logs 7QK3ZN -f",
 		func(ctx context.Context, c *client.Client, args []string) error {
-			return logcmd.PrintInstanceLog(ctx, env.Out, c, args[0], o)
+			return logs.PrintInstance(ctx, env.Out, c, args[0], o)
 		})
-	logcmd.LogFlags(env.Out, cmd, &o)
+	logs.Flags(env.Out, cmd, &o)
 	return cmd
 }
 
@@ -242,7 +242,7 @@ func instanceLaunch(env *command.Env) *cobra.Command {
 	f.Text(cmd, "zone", "zone", "zone to launch in (default: the one that spreads the group best)")
 	f.Text(cmd, "node", "node", "node to launch on")
 	f.Pairs(cmd, "env", "environment", "environment variable for this instance, but not its replacement; requires role deployer")
-	templatecmd.EnvFileField(cmd, &f)
+	templateflags.EnvFileField(cmd, &f)
 	wait = await.Flag(cmd, "the instance is healthy")
 	return env.Complete(cmd, command.GroupNames)
 }
@@ -266,7 +266,7 @@ func awaitLaunch(ctx context.Context, out *output.Printer, c *client.Client, i *
 		return i, err
 	}
 
-	logcmd.ReadFailedOutput(ctx, out, c, i).PrintSection(out.Stderr)
+	logs.ReadFailedOutput(ctx, out, c, i).PrintSection(out.Stderr)
 	return nil, fmt.Errorf("%s; the desired size was not lowered again, see: paceline group status %s", describe(i), i.Group)
 }
 

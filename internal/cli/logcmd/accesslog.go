@@ -15,6 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/logs"
 	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
@@ -78,7 +79,7 @@ func (l *accessLog) run(ctx context.Context, c *client.Client, group string, o c
 	}
 	l.explainSilence(ctx, c, g)
 
-	for o.Follow && async.Sleep(ctx, logsPoll) {
+	for o.Follow && async.Sleep(ctx, logs.Poll) {
 		err := l.printNew(ctx, c, group, maxAccessRecords)
 		switch {
 		case err == nil || ctx.Err() != nil:

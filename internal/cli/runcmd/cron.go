@@ -15,7 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
-	"github.com/pacelinehq/paceline/internal/cli/logcmd"
+	"github.com/pacelinehq/paceline/internal/cli/logs"
 	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/cli/spec"
 )
@@ -202,7 +202,7 @@ func cronRun(env *command.Env) *cobra.Command {
 			if detach {
 				return output.Show(env.Out, runView(env.Out), r)
 			}
-			return runToEnd(ctx, env.Out, &logcmd.RunReader{Out: env.Out, Client: c, Run: r})
+			return runToEnd(ctx, env.Out, &logs.RunReader{Out: env.Out, Client: c, Run: r})
 		})
 	cmd.Long = cmd.Short + `, print its output, and exit with its status, as "paceline run" does.
 

@@ -11,7 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
-	"github.com/pacelinehq/paceline/internal/cli/logcmd"
+	"github.com/pacelinehq/paceline/internal/cli/logs"
 	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/cli/spec"
 )
@@ -126,7 +126,7 @@ func RunWithConsole(ctx context.Context, env *command.Env, c *client.Client, gro
 		}
 
 		var ended client.ConsoleExit
-		err := (&logcmd.RunReader{Out: env.Out, Client: c, Run: r}).AwaitPlacement(ctx)
+		err := (&logs.RunReader{Out: env.Out, Client: c, Run: r}).AwaitPlacement(ctx)
 		if err == nil {
 			ended, err = c.AttachRun(ctx, r, con)
 		}

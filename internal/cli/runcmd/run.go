@@ -18,9 +18,9 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
-	"github.com/pacelinehq/paceline/internal/cli/logcmd"
+	"github.com/pacelinehq/paceline/internal/cli/follow"
+	"github.com/pacelinehq/paceline/internal/cli/logs"
 	"github.com/pacelinehq/paceline/internal/cli/output"
-	"github.com/pacelinehq/paceline/internal/cli/rolloutcmd"
 	"github.com/pacelinehq/paceline/internal/cli/spec"
 	"github.com/pacelinehq/paceline/internal/input/units"
 )
@@ -95,7 +95,7 @@ func Command(env *command.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return runToEnd(ctx, env.Out, &logcmd.RunReader{Out: env.Out, Client: c, Run: r})
+			return runToEnd(ctx, env.Out, &logs.RunReader{Out: env.Out, Client: c, Run: r})
 		})
 	cmd.Long = `Run a command once on one node, print its output, and exit with its status.
 
@@ -149,7 +149,7 @@ func groupAndCommand(c *cobra.Command, args []string) error {
 
 // runToEnd prints a run's output until it ends, and returns an error unless it has succeeded. After an interrupt, it stops the run
 // and keeps printing until a second interrupt.
-func runToEnd(ctx context.Context, out *output.Printer, f *logcmd.RunReader) error {
+func runToEnd(ctx context.Context, out *output.Printer, f *logs.RunReader) error {
 	err := f.Read(ctx, true)
 	if ctx.Err() != nil {
 		untilSecondSignal, stop := signal.NotifyContext(context.WithoutCancel(ctx), os.Interrupt, syscall.SIGTERM)
@@ -190,12 +190,12 @@ func RunsCommand(env *command.Env) *cobra.Command {
 		}
 		return output.Show(env.Out, runView(env.Out), r)
 	})
-	var follow bool
-	logs := runVerb(env, "logs", "Show a run's logs", func(ctx context.Context, c *client.Client, group string, id int) error {
-		return logcmd.ShowRunLog(ctx, env.Out, c, &fsm.Run{Group: group, ID: id}, follow)
+	var follows bool
+	showLogs := runVerb(env, "logs", "Show a run's logs", func(ctx context.Context, c *client.Client, group string, id int) error {
+		return logs.PrintRun(ctx, env.Out, c, &fsm.Run{Group: group, ID: id}, follows)
 	})
-	logs.Flags().BoolVarP(&follow, "follow", "f", false, "stream logs until the run finishes")
-	return command.Noun("runs", "Manage one-off commands, such as migrations", runsList(env), get, logs, stop,
+	showLogs.Flags().BoolVarP(&follows, "follow", "f", false, "stream logs until the run finishes")
+	return command.Noun("runs", "Manage one-off commands, such as migrations", runsList(env), get, showLogs, stop,
 		runsAnswer(env, fsm.RetryRun, "Retry a migration that is blocking a rollout"),
 		runsAnswer(env, fsm.AcceptRun, "Mark a migration that is blocking a rollout as done"))
 }
@@ -226,11 +226,11 @@ func runsAnswer(env *command.Env, answer fsm.RunAnswer, short string) *cobra.Com
 			return err
 		}
 		if *detach {
-			return output.Show(env.Out, rolloutcmd.View(env.Out), r)
+			return output.Show(env.Out, follow.RolloutView(env.Out), r)
 		}
-		return rolloutcmd.Follower{Out: env.Out, Client: c}.Follow(ctx, r, meta.Index, fsm.RolloutSucceeded)
+		return follow.Follower{Out: env.Out, Client: c}.Follow(ctx, r, meta.Index, fsm.RolloutSucceeded)
 	})
-	detach = rolloutcmd.DetachFlag(cmd)
+	detach = follow.DetachFlag(cmd)
 	return cmd
 }
 

@@ -3,7 +3,6 @@ package templatecmd
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -158,27 +157,4 @@ func secretDelete(env *command.Env) *cobra.Command {
 			}
 			return env.Out.Say("secret %s deleted", args[0])
 		})
-}
-
-// secretUses reads --secret and --secret-file of a template.
-func secretUses(c *cobra.Command) (any, error) {
-	uses := map[string]any{}
-	for flag, as := range map[string]string{"secret": fsm.SecretAsVariable, "secret-file": fsm.SecretAsFile} {
-		list, err := c.Flags().GetStringArray(flag)
-		if err != nil {
-			return nil, err
-		}
-		for _, kv := range list {
-			name, secret, ok := strings.Cut(kv, "=")
-			if !ok {
-				return nil, fmt.Errorf("--%s must be NAME=SECRET, not %q", flag, kv)
-			}
-			if as == fsm.SecretAsFile && strings.HasPrefix(name, "/") {
-				uses[secretFileAt(name)] = map[string]any{"secret": secret, "as": as, "path": name}
-				continue
-			}
-			uses[name] = map[string]any{"secret": secret, "as": as}
-		}
-	}
-	return uses, nil
 }

@@ -14,9 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/cert/pemcert"
 	"github.com/pacelinehq/paceline/internal/cli/await"
 	"github.com/pacelinehq/paceline/internal/cli/command"
-	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/cli/output"
-	"github.com/pacelinehq/paceline/internal/input/fleetfile"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
@@ -70,7 +68,7 @@ func certificateGet(env *command.Env) *cobra.Command {
 	cmd := env.Verb("get HOST", "Show a host's certificate, or why it has none",
 		"paceline certificate get shop.example.com\npaceline certificate get shop.example.com --wait", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			host, err := ASCIIHost(args[0])
+			host, err := command.ASCIIHost(args[0])
 			if err != nil {
 				return err
 			}
@@ -92,7 +90,7 @@ func certificateRenew(env *command.Env) *cobra.Command {
 	var wait *time.Duration
 	cmd := env.Verb("renew HOST", "Order a host's certificate now", "paceline certificate renew shop.example.com --wait", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			host, err := ASCIIHost(args[0])
+			host, err := command.ASCIIHost(args[0])
 			if err != nil {
 				return err
 			}
@@ -207,13 +205,4 @@ func whyMissing(c *client.Certificate) string {
 		return output.OneLine(c.Failure.Reason)
 	}
 	return cmp.Or(c.Progress, "the certificate is "+c.State)
-}
-
-// ASCIIHost is [fleetfile.ASCIIHost] with a usage error.
-func ASCIIHost(host string) (string, error) {
-	ascii, err := fleetfile.ASCIIHost(host)
-	if err != nil {
-		return "", exit.Usagef("%v", err)
-	}
-	return ascii, nil
 }

@@ -270,18 +270,9 @@ func PrintVolumes(w io.Writer, volumes []client.Volume) {
 	}
 }
 
-// VolumesOf reads the volumes of a group for a note. An older cluster has none, so it ignores errors.
-func VolumesOf(ctx context.Context, c *client.Client, group string) []client.Volume {
-	l, err := c.ListVolumes(ctx, client.WithFilter("group", group), client.WithoutSizes(), client.Once())
-	if err != nil {
-		return nil
-	}
-	return l.Items
-}
-
 // NoteKeptVolumes says that the volumes of a deleted group stay.
 func NoteKeptVolumes(ctx context.Context, out *output.Printer, c *client.Client, group string) {
-	for _, v := range VolumesOf(ctx, c, group) {
+	for _, v := range command.VolumesOf(ctx, c, group) {
 		switch {
 		case v.CopyOf != nil:
 			out.Notef("note: volume %s is a copy from a backup, and is deleted with its group", v.Title())
@@ -354,26 +345,4 @@ func restoreInstead(out *output.Printer, v *client.Volume) string {
 
 func restoreVolumeCommand(v *client.Volume) string {
 	return "paceline backup restore FILE --only volume/" + v.Group + " --recovery-key-file KEY"
-}
-
-// ChangeVolumesHelp is the help of --change-volumes.
-const ChangeVolumesHelp = "allow a version that drops a volume, or mounts it elsewhere; no data is deleted"
-
-// ChangeVolumesFlag adds --change-volumes to a command.
-func ChangeVolumesFlag(cmd *cobra.Command) {
-	cmd.Flags().Bool("change-volumes", false, ChangeVolumesHelp)
-}
-
-// AllowsVolumeChanges reports whether --change-volumes is set. A command need not have the flag.
-func AllowsVolumeChanges(cmd *cobra.Command) bool {
-	allows, _ := cmd.Flags().GetBool("change-volumes")
-	return allows
-}
-
-// ChangeVolumes returns the option for --change-volumes, if it is set.
-func ChangeVolumes(cmd *cobra.Command) []client.Option {
-	if !AllowsVolumeChanges(cmd) {
-		return nil
-	}
-	return []client.Option{client.WithChangeVolumes()}
 }

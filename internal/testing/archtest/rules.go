@@ -81,6 +81,8 @@ func Rules() []Rule {
 			Why: "a fix reaches only one copy of a back-off or a formatter"},
 		{Name: "cli-fields", check: checkCLIFields, Waivable: true,
 			Why: "a line feed in a user's text would let it pose as a line of the CLI's own"},
+		{Name: "cli-topics", check: checkCLITopics,
+			Why: "what topics take from each other ties them together; the core is the place to share"},
 		{Name: "test-sleep", check: checkTestSleep, Waivable: true,
 			Why: "a sleep is either too short and flaky or too long and slow"},
 		{Name: "test-polling", check: checkPolling, Waivable: true, Ratchet: true,

@@ -1,8 +1,7 @@
-package groupcmd
+package groupflags
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -15,9 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
-	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/cli/spec"
-	"github.com/pacelinehq/paceline/internal/cli/trafficcmd"
 )
 
 // publicFlags are the flags that only a public service can have.
@@ -168,50 +165,4 @@ func DropEmptyPublicService(d spec.Document) {
 	if len(service) == 0 {
 		delete(d, "service")
 	}
-}
-
-// groupRoutes says briefly how a group is reached: by which requests, or through which variables of a link.
-func groupRoutes(g *fsm.Group) string {
-	if !g.Service.IsInternal() {
-		return Routes(g.Service)
-	}
-	return Routes(g.Service) + " as " + trafficcmd.LinkedAddress(g.Name, g.Service.Internal)
-}
-
-// PrintInternal says where an internal service listens, and how other groups reach it.
-func PrintInternal(out *output.Printer, g *fsm.Group) error {
-	if !out.ForPeople() || !g.Service.IsInternal() {
-		return nil
-	}
-
-	listener := g.Service.Internal
-	link, flag := trafficcmd.ExampleLink(g.Name)
-	return errors.Join(
-		out.Say("%s is internal: every node serves it on 127.0.0.1:%s (or its --internal-addr) and to its containers", g.Name, listener),
-		out.Say("to give another group %s: paceline deploy GROUP --link %s", strings.Join(link.Variables(listener), ", "), flag),
-	)
-}
-
-// PrintLinks lists the variables that a group's instances get from links. It omits templates and groups that the token cannot read.
-func PrintLinks(ctx context.Context, out *output.Printer, c *client.Client, g *fsm.Group) error {
-	if !out.ForPeople() {
-		return nil
-	}
-	t, err := c.GetTemplateVersion(ctx, g.Template, g.Version)
-	if err != nil {
-		return nil
-	}
-
-	for _, l := range t.Links {
-		text := "linked to " + l.Group
-		target, err := c.GetGroup(ctx, l.Group)
-		if err == nil && target.Service.IsInternal() {
-			listener := target.Service.Internal
-			text += fmt.Sprintf(" (port %s): %s", listener, strings.Join(l.Variables(listener), ", "))
-		}
-		if err := out.Say("%s", text); err != nil {
-			return err
-		}
-	}
-	return nil
 }

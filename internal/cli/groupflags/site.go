@@ -1,7 +1,6 @@
-package groupcmd
+package groupflags
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -10,13 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli/command"
-	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/cli/spec"
-	"github.com/pacelinehq/paceline/internal/cli/templatecmd"
-	"github.com/pacelinehq/paceline/internal/cli/trafficcmd"
+	"github.com/pacelinehq/paceline/internal/cli/templateflags"
 )
 
 // siteFields are the flags of a service that refuse, redirect or rewrite requests and responses.
@@ -27,7 +23,7 @@ func siteFields(cmd *cobra.Command, f *spec.Fields) {
 		if *host == "none" {
 			return "", nil
 		}
-		return trafficcmd.ASCIIHost(*host)
+		return command.ASCIIHost(*host)
 	})
 	f.Bool(cmd, "strip-path-prefix", "service.stripPathPrefix", "remove the path prefix from the path that instances get")
 
@@ -62,7 +58,7 @@ func siteFields(cmd *cobra.Command, f *spec.Fields) {
 // responseHeaders returns the merge patch of --response-header and --hide-header. Names are canonical, so that another
 // spelling replaces a header.
 func responseHeaders(lines, hidden []string) (map[string]any, error) {
-	given, err := templatecmd.ParseHeaders(lines)
+	given, err := templateflags.ParseHeaders(lines)
 	if err != nil {
 		return nil, errors.New("--response-header must be 'NAME: VALUE'")
 	}
@@ -95,41 +91,4 @@ func listOrNull(c *cobra.Command, flag, keyword string) ([]string, error) {
 		return nil, fmt.Errorf("--%s %s cannot be combined with other values", flag, keyword)
 	}
 	return nil, nil
-}
-
-// siteSummary describes a service's access rules and compression, as a suffix that begins with a comma.
-func siteSummary(s *fsm.Service) (text string) {
-	if len(s.AllowFrom) > 0 {
-		text += ", listed addresses only"
-	}
-	if s.BasicAuthSecret != "" {
-		text += ", passwords in " + s.BasicAuthSecret
-	}
-	if s.Compress {
-		text += ", compressed"
-	}
-	return text
-}
-
-// WarnOfUnreachedNodes names the nodes that may not have learned a group's access rules.
-func WarnOfUnreachedNodes(ctx context.Context, out *output.Printer, c *client.Client, g *fsm.Group) {
-	if !g.Service.IsRestricted() {
-		return
-	}
-	cluster, err := c.Cluster(ctx)
-	if err != nil {
-		out.WarnUnchecked(err)
-		return
-	}
-
-	unreached := cluster.Away
-	for _, m := range cluster.Members {
-		if m.Status != "alive" {
-			unreached = append(unreached, m.Name)
-		}
-	}
-	if len(unreached) > 0 {
-		out.NoteLines("warning: the cluster cannot reach %s; until it can, a proxy that still runs there serves group %s by its earlier access rules",
-			strings.Join(unreached, ", "), g.Name)
-	}
 }

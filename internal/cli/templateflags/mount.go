@@ -1,4 +1,4 @@
-package templatecmd
+package templateflags
 
 import (
 	"context"
@@ -20,6 +20,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/cli/spec"
+	"github.com/pacelinehq/paceline/internal/cli/upload"
 )
 
 // maxMountedFile bounds a single file of --mount, which is read into memory.
@@ -67,13 +68,13 @@ func readLocalMounts(cmd *cobra.Command) (mounts []LocalMount, _ error) {
 }
 
 // Packer returns how a source is packed, and the name that it has in its artifact if it is a single file.
-func (m LocalMount) Packer(ctx context.Context) (pack PackFunc, file string, err error) {
+func (m LocalMount) Packer(ctx context.Context) (pack upload.PackFunc, file string, err error) {
 	info, err := os.Stat(m.Source)
 	switch {
 	case err != nil:
 		return nil, "", exit.Usagef("cannot read what is to be mounted: %v", err)
 	case info.IsDir():
-		return PackPath(ctx, m.Source), "", nil
+		return upload.PackPath(ctx, m.Source), "", nil
 	case !info.Mode().IsRegular():
 		return nil, "", exit.Usagef("%s is neither a file nor a directory", m.Source)
 	case info.Size() > maxMountedFile:
@@ -135,11 +136,11 @@ func uploadMount(ctx context.Context, out *output.Printer, c *client.Client, loc
 
 	m = fsm.FileMount{Path: local.path, File: file}
 	if c == nil {
-		m.Artifact, err = digestOf(out, local.Source, pack)
+		m.Artifact, err = upload.DigestOf(out, local.Source, pack)
 		return m, err
 	}
 
-	up, err := UploadPacked(ctx, out, c, local.Source, pack)
+	up, err := upload.Packed(ctx, out, c, local.Source, pack)
 	if err != nil {
 		return m, err
 	}
@@ -147,8 +148,8 @@ func uploadMount(ctx context.Context, out *output.Printer, c *client.Client, loc
 	return m, nil
 }
 
-// uploadTemplateFiles applies --mount and --unmount for the commands that write a template.
-func uploadTemplateFiles(ctx context.Context, out *output.Printer, c *client.Client, cmd *cobra.Command, template spec.Document) (err error) {
+// UploadFiles applies --mount and --unmount for the commands that write a template.
+func UploadFiles(ctx context.Context, out *output.Printer, c *client.Client, cmd *cobra.Command, template spec.Document) (err error) {
 	if !ChangesFiles(cmd) {
 		return nil
 	}

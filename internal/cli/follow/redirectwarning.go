@@ -1,4 +1,4 @@
-package rolloutcmd
+package follow
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package groupcmd
+package groupflags
 
 import (
 	"context"
@@ -62,8 +62,8 @@ func sizeFlag(cmd *cobra.Command) string {
 	return command.FirstGiven(cmd, "min", "max", "desired", "scale-on")
 }
 
-// ResolveGroupPatch checks the flags of an update against the stored group, and adds the stored values that the patch must keep.
-func ResolveGroupPatch(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) error {
+// ResolvePatch checks the flags of an update against the stored group, and adds the stored values that the patch must keep.
+func ResolvePatch(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) error {
 	if err := resolveHTTPSPatch(ctx, c, cmd, name, patch); err != nil {
 		return err
 	}
@@ -93,18 +93,6 @@ func checkSizeFlags(cmd *cobra.Command, g *fsm.Group, patch spec.Document) error
 	}
 	return exit.Usagef("--%s cannot be used: group %s runs one instance on every node", sizeFlag(cmd), g.Name).
 		WithHint("choose its nodes with --node-label, or add --every-node=false")
-}
-
-// describeNodes describes the nodes that a group runs on, apart from zones; "" for any.
-func describeNodes(g *fsm.Group) string {
-	labels := strings.Join(g.NodeSelector(), ",")
-	switch {
-	case !g.EveryNode:
-		return labels
-	case labels == "":
-		return "every node"
-	}
-	return "every node with " + labels
 }
 
 // projectFields are the flags of a group's names and of its place in the start order.

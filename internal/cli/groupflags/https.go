@@ -1,4 +1,4 @@
-package groupcmd
+package groupflags
 
 import (
 	"context"
@@ -11,7 +11,6 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/cli/spec"
-	"github.com/pacelinehq/paceline/internal/cli/trafficcmd"
 	"github.com/pacelinehq/paceline/internal/input/fleetfile"
 	"github.com/pacelinehq/paceline/internal/input/units"
 )
@@ -56,7 +55,7 @@ func lastHTTPSFlag(cmd *cobra.Command) (given string) {
 	return given
 }
 
-// resolveHTTPSPatch is [ResolveHTTPSFlags] for an update. It reads the stored group only if an HTTPS flag is given.
+// resolveHTTPSPatch is [ResolveHTTPS] for an update. It reads the stored group only if an HTTPS flag is given.
 func resolveHTTPSPatch(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) error {
 	if lastHTTPSFlag(cmd) == "" {
 		return asciiHosts(patch)
@@ -66,13 +65,13 @@ func resolveHTTPSPatch(ctx context.Context, c *client.Client, cmd *cobra.Command
 	if err != nil {
 		return err
 	}
-	return ResolveHTTPSFlags(cmd, patch, g.Service)
+	return ResolveHTTPS(cmd, patch, g.Service)
 }
 
-// ResolveHTTPSFlags checks the HTTPS flags against the stored service (nil if there is none), and converts the international host
+// ResolveHTTPS checks the HTTPS flags against the stored service (nil if there is none), and converts the international host
 // names in the group's document to ASCII. If --https=false has nothing to turn off, it deletes the flag's keys from the document,
 // because even an empty service object would create a service.
-func ResolveHTTPSFlags(cmd *cobra.Command, group spec.Document, stored *fsm.Service) error {
+func ResolveHTTPS(cmd *cobra.Command, group spec.Document, stored *fsm.Service) error {
 	flag := lastHTTPSFlag(cmd)
 	if flag == "" {
 		return asciiHosts(group)
@@ -105,13 +104,4 @@ func asciiHosts(d spec.Document) error {
 		return exit.Usagef("%v", err)
 	}
 	return nil
-}
-
-// httpsRoutes describes a service with HTTPS by its URLs and its dedicated ports.
-func httpsRoutes(s *fsm.Service) string {
-	text := trafficcmd.HTTPSURLs(s.Hosts, s.PathPrefix)
-	for _, port := range s.OwnPorts() {
-		text += fmt.Sprintf(",:%d", port)
-	}
-	return text
 }

@@ -1,4 +1,4 @@
-package templatecmd
+package templateflags
 
 import (
 	"fmt"
@@ -64,7 +64,7 @@ func readMounts(cmd *cobra.Command) ([]fsm.VolumeMount, error) {
 // server checks the rest.
 func parseMount(text string) (m fsm.VolumeMount, err error) {
 	spec := text
-	if at := strings.LastIndex(text, ":"); at >= 0 && setMountOptions(&m, text[at+1:]) {
+	if at := strings.LastIndex(text, ":"); at >= 0 && setmountOptions(&m, text[at+1:]) {
 		spec = text[:at]
 	}
 
@@ -104,9 +104,9 @@ func mountOptions(m *fsm.VolumeMount) []mountOption {
 	return []mountOption{{"shared", &m.Shared}, {"overlap", &m.Overlap}, {"ro", &m.ReadOnly}, {"nocopy", &m.NoCopy}, {"may-be-empty", &m.MayBeEmpty}}
 }
 
-// setMountOptions parses a list of options, such as "shared,ro", into m, and reports whether it is one. It accepts and ignores
+// setmountOptions parses a list of options, such as "shared,ro", into m, and reports whether it is one. It accepts and ignores
 // Docker's rw.
-func setMountOptions(m *fsm.VolumeMount, list string) bool {
+func setmountOptions(m *fsm.VolumeMount, list string) bool {
 	var parsed fsm.VolumeMount
 	options := append(mountOptions(&parsed), mountOption{"rw", new(bool)})
 	for name := range strings.SplitSeq(list, ",") {
@@ -119,19 +119,6 @@ func setMountOptions(m *fsm.VolumeMount, list string) bool {
 
 	*m = parsed
 	return true
-}
-
-// spellMount returns a volume as --volume spells it; it is the reverse of parseMount.
-func spellMount(m fsm.VolumeMount) string {
-	var options []string
-	for _, o := range mountOptions(&m) {
-		if *o.isSet {
-			options = append(options, o.name)
-		}
-	}
-
-	parts := []string{strings.TrimPrefix(m.Owner+"/"+m.Name, "/"), m.Path, strings.Join(options, ",")}
-	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), ":")
 }
 
 func mountsVolume(name string) func(fsm.VolumeMount) bool {
@@ -172,11 +159,15 @@ func MergeVolumes(out *output.Printer, cmd *cobra.Command, base *fsm.Template, p
 	return nil
 }
 
-// mountsOf lists a template's volumes as --volume spells them.
-func mountsOf(t *fsm.Template) string {
-	var list []string
-	for _, m := range t.Volumes {
-		list = append(list, spellMount(m))
+// SpellMount returns a volume as --volume spells it; it is the reverse of parseMount.
+func SpellMount(m fsm.VolumeMount) string {
+	var options []string
+	for _, o := range mountOptions(&m) {
+		if *o.isSet {
+			options = append(options, o.name)
+		}
 	}
-	return output.Dash(strings.Join(list, ","))
+
+	parts := []string{strings.TrimPrefix(m.Owner+"/"+m.Name, "/"), m.Path, strings.Join(options, ",")}
+	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), ":")
 }

@@ -1,4 +1,4 @@
-package logcmd
+package logs
 
 import (
 	"context"

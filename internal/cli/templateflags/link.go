@@ -1,4 +1,4 @@
-package templatecmd
+package templateflags
 
 import (
 	"context"
@@ -99,8 +99,8 @@ func NeedsBase(cmd *cobra.Command, patch spec.Document) bool {
 	return ChangesLinks(cmd) || changesMounts(cmd) || dependsOnVariables(cmd, patch)
 }
 
-// mergeWithStoredTemplate merges the flags that change variables, volumes and links with the stored template.
-func mergeWithStoredTemplate(ctx context.Context, out *output.Printer, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) error {
+// MergeWithStored merges the flags that change variables, volumes and links with the stored template.
+func MergeWithStored(ctx context.Context, out *output.Printer, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) error {
 	if !NeedsBase(cmd, patch) {
 		return nil
 	}
@@ -116,15 +116,6 @@ func mergeWithStoredTemplate(ctx context.Context, out *output.Printer, c *client
 		return err
 	}
 	return MergeLinks(out, cmd, t, patch)
-}
-
-// linksOf lists a template's links as --link spells them.
-func linksOf(t *fsm.Template) string {
-	var list []string
-	for _, l := range t.Links {
-		list = append(list, strings.TrimSuffix(l.Group+"="+l.As, "="))
-	}
-	return output.Dash(strings.Join(list, ","))
 }
 
 // removeNamed returns a list without the entries that a repeatable flag names. For a name that matches no entry, it prints a note

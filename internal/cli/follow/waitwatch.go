@@ -1,4 +1,4 @@
-package rolloutcmd
+package follow
 
 import (
 	"context"
@@ -151,7 +151,7 @@ func (f Follower) awaitRollback(ctx context.Context, n *narrator, r *fsm.Rollout
 
 // reportWatch prints the state of a watch. A watch may enter a state several times, and each is printed.
 func (n *narrator) reportWatch(r *fsm.Rollout) {
-	for _, line := range []string{DescribeWatch(r), watchFigures(r)} {
+	for _, line := range []string{DescribeWatch(r), WatchFigures(r)} {
 		if line != "" {
 			_, _ = fmt.Fprintln(n.out, "   "+output.EscapeField(line))
 		}
@@ -201,16 +201,16 @@ func DescribeWatch(r *fsm.Rollout) string {
 	return text + ": " + r.Watch.Outcome
 }
 
-// watchFigures puts the measurements behind a watch's state side by side; "" unless both versions have one.
-func watchFigures(r *fsm.Rollout) string {
+// WatchFigures puts the measurements behind a watch's state side by side; "" unless both versions have one.
+func WatchFigures(r *fsm.Rollout) string {
 	if r.Watch.Old.Requests == 0 {
 		return ""
 	}
 	return compareMeasurements(r.Watch.New, r.Watch.Old, r.FromName())
 }
 
-// hintAfterWatch names the next command for a watch that is active or has found harm; "" otherwise.
-func hintAfterWatch(r *fsm.Rollout) string {
+// HintAfterWatch names the next command for a watch that is active or has found harm; "" otherwise.
+func HintAfterWatch(r *fsm.Rollout) string {
 	switch {
 	case r.Watch.State.Active():
 		return waitWatchHint(r)

@@ -1,10 +1,8 @@
-package templatecmd
+package templateflags
 
 import (
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -58,24 +56,6 @@ func ParseHeaders(lines []string) (map[string]any, error) {
 		}
 	}
 	return headers, nil
-}
-
-// checkSummary describes a template's health check in a few words, without the values of its headers.
-func checkSummary(t *fsm.Template) string {
-	check := t.CheckOrDefault()
-	kind := check.Type
-	if check.HTTPS {
-		kind = "https"
-	}
-
-	text := strings.TrimSpace(kind + " " + check.Host + check.Path + check.Service)
-	if len(check.Statuses) > 0 {
-		text += ", status " + strings.Join(check.Statuses, ",")
-	}
-	if len(check.Headers) > 0 {
-		text += ", with " + strings.Join(slices.Sorted(maps.Keys(check.Headers)), ",")
-	}
-	return text
 }
 
 // containerFields are the flags of a template's container section. They have the names that docker run has.

@@ -1,4 +1,5 @@
-package rolloutcmd
+// Package follow prints the progress of a rollout, for every command that begins or watches one.
+package follow
 
 import (
 	"cmp"
@@ -16,7 +17,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/await"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
-	"github.com/pacelinehq/paceline/internal/cli/logcmd"
+	"github.com/pacelinehq/paceline/internal/cli/logs"
 	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/text/errtext"
 	"github.com/pacelinehq/paceline/internal/text/format"
@@ -30,8 +31,8 @@ type Follower struct {
 	WaitsForWatch bool
 }
 
-// NewFollower returns the follower for a command, which need not have --wait-watch.
-func NewFollower(out *output.Printer, c *client.Client, cmd *cobra.Command) Follower {
+// New returns the follower for a command, which need not have --wait-watch.
+func New(out *output.Printer, c *client.Client, cmd *cobra.Command) Follower {
 	waitsForWatch, _ := cmd.Flags().GetBool("wait-watch")
 	return Follower{Out: out, Client: c, WaitsForWatch: waitsForWatch}
 }
@@ -71,7 +72,7 @@ func (f Follower) Follow(ctx context.Context, r *fsm.Rollout, index uint64, want
 	continuesHint := fmt.Sprintf("the rollout continues; to watch it: paceline rollout status %s --watch", r.Group)
 	switch {
 	case ctx.Err() != nil:
-		return &client.Problem{Title: "Interrupted", Code: client.CodeTimeout, Detail: "stopped watching", Hint: cmp.Or(nextStepHint(r), continuesHint)}
+		return &client.Problem{Title: "Interrupted", Code: client.CodeTimeout, Detail: "stopped watching", Hint: cmp.Or(NextStepHint(r), continuesHint)}
 	case err != nil:
 		p := exit.ProblemOf(err)
 		if p.Code != fsm.NotFound { // a deleted group has no rollout to watch
@@ -94,7 +95,7 @@ func (f Follower) concludeRollout(ctx context.Context, n *narrator, r *fsm.Rollo
 		n.reportUnawaitedWatch(r)
 	}
 	if err == nil && !f.Out.ForPeople() {
-		err = output.Show(f.Out, View(f.Out), r)
+		err = output.Show(f.Out, RolloutView(f.Out), r)
 	}
 
 	switch {
@@ -110,7 +111,7 @@ func (f Follower) concludeRollout(ctx context.Context, n *narrator, r *fsm.Rollo
 
 // errRollout returns the error for a rollout that has not reached the wanted state.
 func errRollout(r *fsm.Rollout) error {
-	p := &client.Problem{Title: "Rollout", Code: "rollout_failed", Hint: nextStepHint(r)}
+	p := &client.Problem{Title: "Rollout", Code: "rollout_failed", Hint: NextStepHint(r)}
 	switch r.State {
 	case fsm.RolloutStalled:
 		p.Code, p.Detail = client.CodeTimeout, fmt.Sprintf("the rollout of %s has stalled: %s", r.To, r.Outcome)
@@ -147,7 +148,7 @@ type narrator struct {
 	// printedRun is the id of the run whose output was printed.
 	printedRun int
 	// output is that of a failed launch, and askedAbout the last instance whose output was requested.
-	output           *logcmd.FailedOutput
+	output           *logs.FailedOutput
 	askedAbout       string
 	hasPrintedOutput bool
 }
@@ -192,7 +193,7 @@ func (n *narrator) report(st *client.GroupStatus) {
 		}
 		n.reportProgress(st)
 	case fsm.RolloutPaused:
-		n.say("   %s; %s", r.Outcome, nextStepHint(r))
+		n.say("   %s; %s", r.Outcome, NextStepHint(r))
 	case fsm.RolloutStalled:
 		n.printOutput()
 	case fsm.RolloutSucceeded:
@@ -278,7 +279,7 @@ func (n *narrator) reportFailure(r *fsm.Rollout) {
 	why, lastLine, hasLastLine := strings.Cut(errtext.Outcome(r.Outcome), fsm.OutputMarker)
 	share := n.share
 	isCanary := share > 0 && share < fsm.AllTraffic && r.NextShare() > 0
-	if figures := canaryFigures(r); isCanary && figures != "" {
+	if figures := CanaryFigures(r); isCanary && figures != "" {
 		n.say("   canary   %d%% of requests   %s", share, figures)
 	}
 	if strings.Contains(why, "launches failed") {
@@ -307,7 +308,7 @@ func (n *narrator) reportFailure(r *fsm.Rollout) {
 // fetchFailedOutput gives the narrator the output of the first failed launch, and of the newest one once the rollout no longer runs.
 // It reads the first at once, because a log is removed with its instance.
 func (f Follower) fetchFailedOutput(ctx context.Context, n *narrator, st *client.GroupStatus) {
-	i := logcmd.NewestFailure(st.Instances, st.Rollout)
+	i := logs.NewestFailure(st.Instances, st.Rollout)
 	if i == nil || i.ID == n.askedAbout || n.hasPrintedOutput {
 		return
 	}
@@ -316,7 +317,7 @@ func (f Follower) fetchFailedOutput(ctx context.Context, n *narrator, st *client
 	}
 
 	n.askedAbout = i.ID
-	if out := logcmd.ReadFailedOutput(ctx, f.Out, f.Client, i); out != nil {
+	if out := logs.ReadFailedOutput(ctx, f.Out, f.Client, i); out != nil {
 		n.output = out
 	}
 }
@@ -351,7 +352,7 @@ func (f Follower) printRunFirst(ctx context.Context, n *narrator, st client.Grou
 	}
 	n.report(&st)
 	n.say("   output of %s on %s:", run.Title(), output.Dash(run.Node))
-	_ = (&logcmd.RunReader{Out: f.Out, Client: f.Client, Run: run}).Read(ctx, true) // the rollout's outcome reports a failure
+	_ = (&logs.RunReader{Out: f.Out, Client: f.Client, Run: run}).Read(ctx, true) // the rollout's outcome reports a failure
 }
 
 // volumeWait limits how long a command follows a rollout that waits for a volume, because such a rollout never stalls.

@@ -1,4 +1,4 @@
-package templatecmd
+package templateflags
 
 import (
 	"github.com/spf13/cobra"

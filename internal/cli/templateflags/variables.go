@@ -1,4 +1,4 @@
-package templatecmd
+package templateflags
 
 import (
 	"fmt"
@@ -16,6 +16,29 @@ import (
 	"github.com/pacelinehq/paceline/internal/input/textfile"
 )
 
+// secretUses reads --secret and --secret-file of a template.
+func secretUses(c *cobra.Command) (any, error) {
+	uses := map[string]any{}
+	for flag, as := range map[string]string{"secret": fsm.SecretAsVariable, "secret-file": fsm.SecretAsFile} {
+		list, err := c.Flags().GetStringArray(flag)
+		if err != nil {
+			return nil, err
+		}
+		for _, kv := range list {
+			name, secret, ok := strings.Cut(kv, "=")
+			if !ok {
+				return nil, fmt.Errorf("--%s must be NAME=SECRET, not %q", flag, kv)
+			}
+			if as == fsm.SecretAsFile && strings.HasPrefix(name, "/") {
+				uses[secretFileAt(name)] = map[string]any{"secret": secret, "as": as, "path": name}
+				continue
+			}
+			uses[name] = map[string]any{"secret": secret, "as": as}
+		}
+	}
+	return uses, nil
+}
+
 // variableFields are the flags that remove variables, and that choose those with references.
 func variableFields(cmd *cobra.Command, f *spec.Fields) {
 	cmd.Flags().StringArray("unset-env", nil, "remove an environment variable, also one from --secret (repeatable)")
@@ -24,14 +47,14 @@ func variableFields(cmd *cobra.Command, f *spec.Fields) {
 	f.Tie(cmd, "expand", "expand", func(c *cobra.Command) (any, error) { return c.Flags().GetStringArray("expand") })
 }
 
-// removesVariables reports whether --unset-env or --no-expand is given. They set no field until [MergeVariables] has run.
-func removesVariables(cmd *cobra.Command) bool {
+// RemovesVariables reports whether --unset-env or --no-expand is given. They set no field until [MergeVariables] has run.
+func RemovesVariables(cmd *cobra.Command) bool {
 	return cmd.Flags().Changed("unset-env") || cmd.Flags().Changed("no-expand")
 }
 
 // dependsOnVariables reports whether [MergeVariables] needs the stored template's variables for a patch.
 func dependsOnVariables(cmd *cobra.Command, patch spec.Document) bool {
-	return removesVariables(cmd) || cmd.Flags().Changed("env-file") || cmd.Flags().Changed("expand") || hasDollarSign(patch)
+	return RemovesVariables(cmd) || cmd.Flags().Changed("env-file") || cmd.Flags().Changed("expand") || hasDollarSign(patch)
 }
 
 // hasDollarSign reports whether a patch sets a variable to a value that may refer to another variable.

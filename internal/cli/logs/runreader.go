@@ -1,4 +1,4 @@
-package logcmd
+package logs
 
 import (
 	"context"
@@ -12,7 +12,6 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/cli/output"
-	"github.com/pacelinehq/paceline/internal/cli/volumecmd"
 	"github.com/pacelinehq/paceline/internal/text/termtext"
 )
 
@@ -22,7 +21,7 @@ func reasonForWaiting(ctx context.Context, c *client.Client, r *fsm.Run) string 
 		return ""
 	}
 
-	for _, v := range volumecmd.VolumesOf(ctx, c, r.Group) {
+	for _, v := range command.VolumesOf(ctx, c, r.Group) {
 		switch {
 		case !v.Attached:
 		case v.NodeDown:
@@ -74,8 +73,8 @@ type RunReader struct {
 	records *lineWriter
 }
 
-// ShowRunLog prints a run's output for `runs logs`. Unlike [RunReader.Read] alone, it gives programs records on standard output.
-func ShowRunLog(ctx context.Context, out *output.Printer, c *client.Client, run *fsm.Run, follow bool) error {
+// PrintRun prints a run's output for `runs logs`. Unlike [RunReader.Read] alone, it gives programs records on standard output.
+func PrintRun(ctx context.Context, out *output.Printer, c *client.Client, run *fsm.Run, follow bool) error {
 	reader := &RunReader{Out: out, Client: c, Run: run}
 	if out.ForPrograms() {
 		reader.records = logRecords(out, out.Stdout, func() logRecord { return logRecord{Instance: reader.Run.Instance} }, false)
