@@ -195,9 +195,9 @@ func TestRunFirstInEveryOrder(t *testing.T) {
 
 func TestRunFirstRules(t *testing.T) {
 	fsmtest.CheckRules(t, []fsmtest.Rule{
-		{Name: "launches wait", File: "../fsm/launch.go", With: "c.Release.SameVersion(g.Release())", Without: "false"},
-		{Name: "a restart inherits", File: "../fsm/rolloutcommands.go", With: " Run: tx.wantedRun(g.Name),", Without: ""},
-		{Name: "once for a version", File: "../fsm/runfirst.go", With: "(r.IsDone() || ", Without: "("},
+		{Name: "launches wait", File: "../fsm/instance_launch.go", With: "c.Release.SameVersion(g.Release())", Without: "false"},
+		{Name: "a restart inherits", File: "../fsm/rollout_commands.go", With: " Run: tx.wantedRun(g.Name),", Without: ""},
+		{Name: "once for a version", File: "../fsm/run_first.go", With: "(r.IsDone() || ", Without: "("},
 		{Name: "unknown holds", File: "../fsm/run.go", With: ` || r.State == RunUnknown && r.Answer == ""`, Without: ""},
 		{Name: "a claim is final", File: "../fsm/run.go", With: "report.NotBegun && report.NodeFault", Without: "report.NodeFault"},
 		{Name: "a stop is no success", File: "../fsm/run.go", With: " && !stopped:", Without: ":"},

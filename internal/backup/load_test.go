@@ -336,7 +336,7 @@ func TestRestoreRules(t *testing.T) {
 		{Name: "no reboot before the sync", File: "load.go", With: "Sync(ctx, l.node,", Without: "Sync(ctx, func() *fsm.Node { n, _ := l.cfg.Cluster.State().Nodes.Get(l.node.Name); return n }(),"},
 		{Name: "a second dump", File: "check.go", With: "case looksEmpty(restored, l.empty, l.saved):", Without: "case false:"},
 		{Name: "the lease is renewed", File: "rollback.go", With: "RenewLoads{Attempt: r.attempt}", Without: "RenewLoads{}"},
-		{Name: "files before the start", File: "../../fsm/volumeload.go", With: "return vs.AwaitsFiles()", Without: "return false"},
+		{Name: "files before the start", File: "../../fsm/volume_load.go", With: "return vs.AwaitsFiles()", Without: "return false"},
 		{Name: "health after files", File: "fileload.go", With: "!exists || g.Wanted() > 0", Without: "!exists || g.Wanted() > 1"},
 		{Name: "the leader rolls back", File: "../../scaling/stages.go", With: "case rollBack != nil:", Without: "case false:"},
 	}, "TestWhatWasRestored|TestASlowRestore|TestARestoreInterrupted")

@@ -13,7 +13,7 @@ import (
 	"strings"
 )
 
-const commandsFile = "commands.go"
+const commandsFile = "command_table.go"
 
 // entryFuncs make the rows of the command table.
 var entryFuncs = []string{"entry", "sessionEntry"}

@@ -45,6 +45,8 @@ func Rules() []Rule {
 			Why: "the vocabulary of the log is one explicit table"},
 		{Name: "fsm-command-script", check: checkCommandScripts,
 			Why: "a command that no script uses has no recorded behaviour"},
+		{Name: "fsm-file-topic", check: checkFSMFileTopics,
+			Why: "the listing of fsm is its only map"},
 		{Name: "package-doc", check: checkPackageDoc,
 			Why: "a reader starts at the package's purpose"},
 		{Name: "exported-doc", check: checkExportedDocs,

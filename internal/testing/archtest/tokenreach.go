@@ -3,7 +3,7 @@ package archtest
 import "go/ast"
 
 // reachFile has the one function that decides what a token reaches.
-const reachFile = "fsm/reach.go"
+const reachFile = "fsm/access_reach.go"
 
 func checkTokenReach(c *checker, p *Package) {
 	for _, f := range p.sources() {

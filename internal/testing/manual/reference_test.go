@@ -73,14 +73,14 @@ func TestPlantedChanges(t *testing.T) {
 			root.AddCommand(&cobra.Command{Use: "planted", Run: func(*cobra.Command, []string) {}})
 		}},
 		{name: "flag of agent", stale: "configuration.md", tree: func(_, agent *cobra.Command) { agent.Flags().Bool("planted", false, "") }},
-		{name: "limit", stale: "limits.md", file: "fsm/names.go", old: "= 63", new: "= 64"},
-		{name: "renamed limit", err: "maxName", file: "fsm/names.go", old: "maxName ", new: "maxPlanted "},
+		{name: "limit", stale: "limits.md", file: "fsm/validate_names.go", old: "= 63", new: "= 64"},
+		{name: "renamed limit", err: "maxName", file: "fsm/validate_names.go", old: "maxName ", new: "maxPlanted "},
 		{name: "field", stale: "resources.md", file: "httpapi/testdata/openapi.json", old: `"pricePerHour":`, new: `"planted":`},
 		{name: "operation", stale: "api.md", file: "httpapi/testdata/openapi.json", old: `"/v1/groups":`, new: `"/v1/planted":`},
 		{name: "metric", stale: "metrics.md", file: "cluster/metrics.go", old: `"heals_total"`, new: `"planted_total"`},
 		{name: "status", stale: "problem-codes.md", file: "httpapi/internal/api/problem.go", old: "http.StatusGatewayTimeout", new: "http.StatusBadGateway"},
 		{name: "renamed event", err: "node.joined", file: "httpapi/internal/eventapi/derive.go", old: `"node.joined"`, new: `"node.planted"`},
-		{name: "new event", err: "group.planted", file: "fsm/history.go", old: "\tActivityLost ", new: "\tActivityPlanted = \"planted\"\n\tActivityLost "},
+		{name: "new event", err: "group.planted", file: "fsm/autoscale_decisions.go", old: "\tActivityLost ", new: "\tActivityPlanted = \"planted\"\n\tActivityLost "},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			planted := overlay{repo, fstest.MapFS{}}

@@ -19,7 +19,10 @@ var textsOf = flag.String("texts-of", "", "record the texts of this directory, a
 var textsTo = flag.String("texts-to", "", "the file that -texts-of writes")
 
 // neverStored are the files whose texts only reach readers and logs.
-var neverStored = []string{"entry.go", "snapshot.go", "why.go"}
+var neverStored = []string{
+	"machine_logentry.go", "machine_snapshot.go", "autoscale_explanation.go",
+	"entry.go", "snapshot.go", "why.go", // their names up to 0.5.0
+}
 
 // TestReleaseTexts checks that every text of a release's state machine is still in the source.
 // It guards the texts that the logs of TestReleaseLogs do not reach, such as those of limits.

@@ -7,7 +7,7 @@ import (
 )
 
 // This file checks the settings of a service that shape requests and responses. Those that grant access are in
-// siteaccess.go.
+// service_access.go.
 
 const (
 	maxResponseHeaders     = 32
