@@ -2,6 +2,9 @@
 // commands that change them, and the machine that applies a log of commands to
 // an immutable [State].
 //
+// This package is meant for users. Programs need its resources and errors, which package client returns; the commands and
+// the machine are only kept compatible.
+//
 // The package is pure. Apply reads no clock, no random numbers, no
 // environment and no map in map order; it starts no goroutine and does no I/O.
 // Whatever is not deterministic (time, identifiers, placements) is an input

@@ -1,0 +1,2 @@
+// Package silent does not say for whom it is.
+package silent

@@ -1,0 +1,4 @@
+// Package client calls the API.
+//
+// This package is meant for users.
+package client

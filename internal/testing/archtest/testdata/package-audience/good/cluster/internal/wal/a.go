@@ -1,0 +1,2 @@
+// Package wal is hidden.
+package wal

@@ -1,0 +1,2 @@
+// Command paceline cannot be imported.
+package main
