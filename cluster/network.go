@@ -58,6 +58,8 @@ func inUse(noun, addr string, err error) error {
 // gossipPort is implemented by transports that choose a free port.
 type gossipPort interface{ GetAutoBindPort() int }
 
+var _ gossipPort = (*memberlist.NetTransport)(nil)
+
 // boundGossip returns the address on which a gossip transport really listens.
 func boundGossip(addr string, t memberlist.NodeAwareTransport) string {
 	host, port, err := net.SplitHostPort(addr)

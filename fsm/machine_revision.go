@@ -14,6 +14,14 @@ const AnyRevision = math.MaxUint64
 // revisioned is a row that carries the number of its last change.
 type revisioned interface{ revision() *uint64 }
 
+var _ = []revisioned{
+	(*ACMEAccount)(nil), (*ACMESettings)(nil), (*Artifact)(nil), (*BackupSchedule)(nil), (*Certificate)(nil), (*Cron)(nil),
+	(*Deployed)(nil), (*Group)(nil), (*Instance)(nil), (*InstanceShards)(nil), (*Invitation)(nil), (*KeyChain)(nil),
+	(*Keyspace)(nil), (*Maintenance)(nil), (*Member)(nil), (*Memory)(nil), (*Node)(nil), (*NodePool)(nil), (*Notifier)(nil),
+	(*Policy)(nil), (*PoolMachine)(nil), (*RemovedNode)(nil), (*ReplicaRow)(nil), (*Rollout)(nil), (*Run)(nil), (*Secret)(nil),
+	(*ShardRow)(nil), (*Store)(nil), (*Suspension)(nil), (*Template)(nil), (*Token)(nil), (*VolumeSet)(nil),
+}
+
 // revisionField returns where a row carries its revision, or nil.
 func revisionField(row any) *uint64 {
 	switch r := row.(type) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/node/optional"
 )
 
 const (
@@ -34,34 +35,14 @@ type Stores interface {
 	Serves(ctx context.Context, node string) bool
 }
 
-// refusals is a [Stores] that can tell a store which is closed from one which is late.
-type refusals interface {
-	Probe(ctx context.Context, node string) (serves, isClosed bool)
-}
-
-// checks is a [Stores] that knows whether a store's replicas were compared with others since it read them from its disk.
-type checks interface {
-	IsChecked(ctx context.Context, node string) bool
-}
-
-// connections is a [Cluster] that notices when the process of another node dies.
-type connections interface {
-	Disconnected(node string) bool
-}
-
-// listener is a [Cluster] that knows when it last heard from another node.
-type listener interface {
-	HeardWithin(node string, d time.Duration) bool
-}
-
 // ReplaceLostLeaders returns a job of the cluster's leader: it has another store lead each shard whose leader is gone or
 // hangs.
 func (c *Coordinator) ReplaceLostLeaders(stores Stores) func(ctx context.Context, term uint64) error {
 	return func(ctx context.Context, term uint64) error {
 		ctx = fsm.WithActor(ctx, "shards")
 		p := &prober{stores: stores, missed: map[string]int{}, dropped: map[string]bool{}, unheard: map[string]bool{}}
-		p.connections, _ = c.cluster.(connections)
-		p.listener, _ = c.cluster.(listener)
+		p.connections, _ = c.cluster.(optional.Connections)
+		p.listener, _ = c.cluster.(optional.Listener)
 
 		var settled *fsm.State // in which no shard needed another leader
 		for async.Sleep(ctx, probeEvery) {
@@ -106,7 +87,7 @@ func (c *Coordinator) replaceLeaders(ctx context.Context, s *fsm.State, term uin
 // keepWitnesses leaves a lost leader in sync where its successor is unchecked. The successor's disk may have lost
 // writes, and then the old leader must keep its replica. checked remembers the responses, by store.
 func (p *prober) keepWitnesses(ctx context.Context, s *fsm.State, changes []fsm.ReplicaChange, checked map[uint64]bool) {
-	stores, canTell := p.stores.(checks)
+	stores, canTell := p.stores.(optional.StoreChecks)
 	if !canTell {
 		return
 	}
@@ -142,8 +123,8 @@ func (p *prober) keepWitnesses(ctx context.Context, s *fsm.State, changes []fsm.
 // prober asks stores whether they serve.
 type prober struct {
 	stores      Stores
-	connections connections // may be nil
-	listener    listener    // may be nil
+	connections optional.Connections // may be nil
+	listener    optional.Listener    // may be nil
 	// missed counts, for each store that was asked, how often in a row it has not answered.
 	missed map[string]int
 	turn   int
@@ -256,7 +237,7 @@ func (p *prober) probe(ctx context.Context, s *fsm.State) {
 }
 
 func (p *prober) ask(ctx context.Context, node string) (serves, isClosed bool) {
-	if stores, canTell := p.stores.(refusals); canTell {
+	if stores, canTell := p.stores.(optional.StoreProber); canTell {
 		return stores.Probe(ctx, node)
 	}
 	return p.stores.Serves(ctx, node), false

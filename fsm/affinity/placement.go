@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/pacelinehq/paceline/fsm/internal/optional"
 	"github.com/pacelinehq/paceline/fsm/internal/table"
 	"github.com/pacelinehq/paceline/fsm/types"
 )
@@ -23,11 +24,6 @@ type Fleet interface {
 	// PoolFor returns the pool for the group's nth new session, or for an orphaned one.
 	// It is one of the open pools, those that take sessions, if there is any.
 	PoolFor(isNew bool, nth uint64, open [Pools]bool) int
-}
-
-// outgoingFleet is a [Fleet] that knows which instances are about to stop. Its Version covers them.
-type outgoingFleet interface {
-	Outgoing() map[string]bool
 }
 
 // An instance that stays takes the sessions of outgoing ones until it has more than crowdedFactor times the mean, and more than
@@ -59,7 +55,7 @@ type slotStatus struct {
 
 func statusOf(slots []slot, fleet Fleet) *slotStatus {
 	s := &slotStatus{version: fleet.Version(), states: make([]slotState, len(slots))}
-	if f, knows := fleet.(outgoingFleet); knows {
+	if f, knows := fleet.(optional.OutgoingFleet); knows {
 		s.outgoing = f.Outgoing()
 	}
 

@@ -43,11 +43,14 @@ func (n *Node) artifactPlatform(s *fsm.State) string {
 	return runtime.GOOS + "/" + runtime.GOARCH
 }
 
+// exposer is a driver that knows whether its instances can read a file.
+type exposer interface{ Exposes(file string) bool }
+
 // exposedKeys lists the keys of this node that uploaded programs can read, as open doors.
 func (n *Node) exposedKeys() (doors []string) {
 	c := &n.cfg
 	for _, each := range n.drivers {
-		d, can := each.(interface{ Exposes(file string) bool })
+		d, can := each.(exposer)
 		if !can || !c.AllowsArtifacts() || c.ExposesDockerSocket() { // in the last case the node starts no processes
 			continue
 		}

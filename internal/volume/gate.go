@@ -232,9 +232,12 @@ func (m *Manager) mount(group string, ids []Identity, t *fsm.Template, drivers [
 	return mounts, m.store.link(group, ids)
 }
 
+// Confiner is a driver that knows whether it keeps instances from each other's volumes.
+type Confiner interface{ Confines() bool }
+
 // isUnconfined reports whether this node's process instances can open each other's volumes.
 func (m *Manager) isUnconfined() bool {
-	d, canTell := m.driver("process").(interface{ Confines() bool })
+	d, canTell := m.driver("process").(Confiner)
 	return canTell && !d.Confines()
 }
 

@@ -17,9 +17,9 @@ const gatePatience = 15 * time.Second
 // ErrPauseExpired is the error of a pause that has reached its limit.
 var ErrPauseExpired = errors.New("the pause reached its limit")
 
-// pauser is a [driver.VolumeDriver] that can pause the users of volumes until resume is called, or until a deadline even
+// Pauser is a [driver.VolumeDriver] that can pause the users of volumes until resume is called, or until a deadline even
 // if the node dies. resume fails unless they were paused all that time.
-type pauser interface {
+type Pauser interface {
 	PauseVolumeUsers(ctx context.Context, group string, volumes []driver.Volume, deadline time.Time) (resume func() error, err error)
 }
 
@@ -111,14 +111,14 @@ func (m *Manager) beginPause(ctx context.Context, group string, p *pause) error 
 }
 
 // pausersOf returns the drivers that have users of some directories.
-func (m *Manager) pausersOf(ctx context.Context, group string, dirs []Directory) (pausers []pauser, err error) {
+func (m *Manager) pausersOf(ctx context.Context, group string, dirs []Directory) (pausers []Pauser, err error) {
 	users, err := m.usersOf(ctx, group, dirs, "")
 	if err != nil {
 		return nil, err
 	}
 
 	for _, u := range slices.CompactFunc(users, func(a, b user) bool { return a.driver == b.driver }) {
-		d, canPause := m.driver(u.driver).(pauser)
+		d, canPause := m.driver(u.driver).(Pauser)
 		if !canPause {
 			return nil, fmt.Errorf("driver %s cannot pause %s", u.driver, u.id)
 		}

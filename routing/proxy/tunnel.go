@@ -1,7 +1,9 @@
 package proxy
 
 import (
+	"crypto/tls"
 	"errors"
+	"net"
 	"os"
 	"slices"
 	"sync"
@@ -80,6 +82,8 @@ func (c *conn) relay(uc *upConn, idle time.Duration) int64 {
 
 // closeWriter is a connection that can end one direction alone.
 type closeWriter interface{ CloseWrite() error }
+
+var _, _ closeWriter = (*net.TCPConn)(nil), (*tls.Conn)(nil)
 
 // Write implements [io.Writer]. It charges the buffers, ours and the kernel's, during each write: that
 // lasts for as long as the peer does not read.

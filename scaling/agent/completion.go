@@ -7,6 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/node/optional"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -17,12 +18,6 @@ const exitPatience = 3 * time.Second
 // serverAge is how long an instance must have run, with an open port, to count as a server. No exit of a server is final,
 // because the engine does not see a signal that was sent on the machine itself.
 const serverAge = time.Hour
-
-// exitConfirmer is a driver that can find out whether an instance has exited of its own accord.
-type exitConfirmer interface {
-	// ConfirmExit returns an error unless it is sure of that. The kind Unavailable blames the node.
-	ConfirmExit(ctx context.Context, id string) error
-}
 
 // settleExit reports an instance that has ended by itself: as completed if its exit is final, and otherwise as failed.
 // In any doubt it has failed, and is replaced (ADR 113).
@@ -57,7 +52,7 @@ func (w *worker) confirmExit(ctx context.Context) error {
 		return errors.New("it has run for over an hour and listens on a port, like a server")
 	}
 
-	if d, canConfirm := w.driver.(exitConfirmer); canConfirm {
+	if d, canConfirm := w.driver.(optional.ExitConfirmer); canConfirm {
 		if err := d.ConfirmExit(ctx, w.id); err != nil {
 			return err
 		}

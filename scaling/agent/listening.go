@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/node/optional"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -27,15 +28,10 @@ const (
 	portsSlowEvery    = 10 * time.Second
 )
 
-// portLister is a driver that knows on which TCP ports an instance listens.
-type portLister interface {
-	ListeningPorts(ctx context.Context, id string) ([]int, error)
-}
-
 // portWatcher keeps [fsm.Instance.Listening] of a running container up to date. See ADR 114.
 type portWatcher struct {
 	worker *worker
-	lister portLister
+	lister optional.PortLister
 
 	mu      sync.Mutex // held during a reading
 	reports portReports
@@ -74,7 +70,7 @@ func isSameListening(a, b fsm.Listening) bool {
 // watchPorts reports the ports of a container until stop is called. Stop waits for the last report, because a later one
 // would be merged into the report of the instance's end, and erase its cause.
 func (w *worker) watchPorts(ctx context.Context, st driver.Status) (stop func()) {
-	lister, canList := w.driver.(portLister)
+	lister, canList := w.driver.(optional.PortLister)
 	if !canList || st.Address == "" { // an isolated container has none
 		return func() {}
 	}

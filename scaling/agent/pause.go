@@ -5,23 +5,17 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/optional"
 )
-
-// pausingVolumes are [Volumes] that pause the instances of a group while its files are backed up.
-type pausingVolumes interface {
-	// PreventPause waits until a group is not paused, and keeps it so until release is called. paused is the
-	// length of all of its pauses so far.
-	PreventPause(ctx context.Context, group string) (paused time.Duration, release func(), err error)
-}
 
 // pauses are those of the groups whose volumes an instance mounts. The zero value is for one that is never paused.
 type pauses struct {
-	volumes pausingVolumes
+	volumes optional.PausingVolumes
 	groups  []string
 }
 
 func (a *Agent) pausesOf(group string, t *fsm.Template) pauses {
-	volumes, canPause := a.cfg.Volumes.(pausingVolumes)
+	volumes, canPause := a.cfg.Volumes.(optional.PausingVolumes)
 	if !canPause || len(t.Volumes) == 0 {
 		return pauses{}
 	}

@@ -1,11 +1,17 @@
 package resp
 
-import "context"
+import (
+	"context"
+
+	"github.com/pacelinehq/paceline/sharding/store"
+)
 
 // bufferReserver is implemented by a [Store] that limits how many large requests a node reads at a time.
 type bufferReserver interface {
 	ReserveBuffer(ctx context.Context) (release func())
 }
+
+var _ bufferReserver = (*store.Store)(nil)
 
 // reservation is a connection's turn to read large commands and carry them out. Its zero value never waits.
 type reservation struct {

@@ -6,15 +6,11 @@ import (
 	"github.com/tidwall/redcon"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/optional"
 )
 
 // leastDatabases is how many databases Redis has by default. Tools expect at least these.
 const leastDatabases = 16
-
-// strongReader is a cluster that can return its newest state.
-type strongReader interface {
-	StrongState(ctx context.Context) (*fsm.State, error)
-}
 
 // selectDB moves the connection to the keyspace that an admin has given a number. Database 0 is the keyspace of AUTH.
 func selectDB(c *client, ctx context.Context, args [][]byte) {
@@ -48,7 +44,7 @@ func selectDB(c *client, ctx context.Context, args [][]byte) {
 // lookUpDatabase returns the keyspace of a number, or tells the client why it cannot have it.
 func (c *client) lookUpDatabase(ctx context.Context, number int) (keyspace string, ok bool) {
 	st := c.s.cfg.Cluster.State()
-	if cluster, is := c.s.cfg.Cluster.(strongReader); is { // this node may not know yet that the number has moved
+	if cluster, is := c.s.cfg.Cluster.(optional.StrongReader); is { // this node may not know yet that the number has moved
 		var err error
 		if st, err = cluster.StrongState(ctx); err != nil {
 			c.fail("ERR cannot look up database %d: %v", number, err)

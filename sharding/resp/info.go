@@ -26,6 +26,8 @@ type usageReporter interface {
 	RecentUsage() map[string]store.Usage
 }
 
+var _ usageReporter = (*store.Store)(nil)
+
 // infoSections have only what is measured. A field of Redis that has no meaning here is left out, not set to 0.
 var infoSections = []struct {
 	title string

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/node/optional"
 )
 
 // The log frees its oldest segment only after all live data was written again, so a log that has filled its disk
@@ -32,11 +33,6 @@ const (
 	callFull = "shard-full"
 	fullFor  = 3 * time.Second
 )
-
-// boundedLog is a [Log] that knows how many more bytes it can take.
-type boundedLog interface {
-	Free() (int64, error)
-}
 
 // diskSpace measures the store's disk, tracks which other stores are full, and refuses what would not fit.
 type diskSpace struct {
@@ -62,7 +58,7 @@ func (s *Store) DiskIsFull() bool {
 
 // free returns how many more bytes the log can take, if that is known.
 func (d *diskSpace) free() (free int64, known bool) {
-	log, is := d.e.disk.(boundedLog)
+	log, is := d.e.disk.(optional.BoundedLog)
 	if !is {
 		return 0, false
 	}
@@ -89,7 +85,7 @@ func (d *diskSpace) liveBytes() (live int64) {
 
 // run measures the disk until ctx ends.
 func (d *diskSpace) run(ctx context.Context) {
-	if _, is := d.e.disk.(boundedLog); !is {
+	if _, is := d.e.disk.(optional.BoundedLog); !is {
 		return
 	}
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/optional"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -114,9 +115,7 @@ func checkUnchanged(st *fsm.State, k *fsm.Keyspace) error {
 
 // bulkCall returns the way to call on the stream for large files if there is one, so that no client's request waits behind it.
 func bulkCall(c Cluster) func(ctx context.Context, node, method string, req []byte) ([]byte, error) {
-	if files, has := c.(interface {
-		CallFiles(ctx context.Context, node, method string, req []byte) ([]byte, error)
-	}); has {
+	if files, has := c.(optional.FilesCaller); has {
 		return files.CallFiles
 	}
 	return c.Call

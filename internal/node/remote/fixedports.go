@@ -7,12 +7,8 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/optional"
 )
-
-// strongReader is a cluster that can read a state with all that is committed.
-type strongReader interface {
-	StrongState(ctx context.Context) (*fsm.State, error)
-}
 
 // serveOwnPort responds with the purpose for which this node itself uses a port, or "". Unlike the ports of
 // services, fixed ports also concern nodes without a proxy.
@@ -78,7 +74,7 @@ func (p *Ports) stateFor(ctx context.Context, groups []fsm.PutGroup) *fsm.State 
 		_, err := s.TemplateAt(put.Group.Template, put.Group.Version)
 		return put.Group.Version == 0 || err != nil
 	}
-	reader, canRead := p.cluster.(strongReader)
+	reader, canRead := p.cluster.(optional.StrongReader)
 	if !canRead || !slices.ContainsFunc(groups, isUncertain) {
 		return s
 	}

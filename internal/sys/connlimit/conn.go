@@ -2,6 +2,7 @@ package connlimit
 
 import (
 	"container/list"
+	"crypto/tls"
 	"net"
 	"net/netip"
 	"sync/atomic"
@@ -29,13 +30,18 @@ type Conn struct {
 	since time.Time
 }
 
-// Of returns the Conn below wrappers that have a NetConn method, as TLS does; nil if there is none.
+// Wrapper is a connection around another one.
+type Wrapper interface{ NetConn() net.Conn }
+
+var _ Wrapper = (*tls.Conn)(nil)
+
+// Of returns the Conn below any number of [Wrapper]s; nil if there is none.
 func Of(c net.Conn) *Conn {
 	for {
 		switch layer := c.(type) {
 		case *Conn:
 			return layer
-		case interface{ NetConn() net.Conn }:
+		case Wrapper:
 			c = layer.NetConn()
 		default:
 			return nil

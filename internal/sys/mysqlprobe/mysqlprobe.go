@@ -86,7 +86,7 @@ func (p *Prober) leave(c net.Conn, address string, read []byte) {
 		_ = c.Close()
 		return
 	}
-	if half, can := c.(interface{ CloseWrite() error }); can && !p.known[address] && len(read) == 0 {
+	if half, can := c.(closeWriter); can && !p.known[address] && len(read) == 0 {
 		_ = half.CloseWrite() // or the read fails too
 	}
 
@@ -202,3 +202,8 @@ func Listens(pid, port int) bool {
 	sockets, _ := listeners.Of(pid) // none is known
 	return slices.ContainsFunc(sockets, func(s netip.AddrPort) bool { return int(s.Port()) == port })
 }
+
+// closeWriter is a connection that can end one direction alone.
+type closeWriter interface{ CloseWrite() error }
+
+var _ closeWriter = (*net.TCPConn)(nil)

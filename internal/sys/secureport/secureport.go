@@ -10,6 +10,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/sys/connlimit"
 )
 
 // handshake is the first byte of TLS.
@@ -145,6 +147,8 @@ type begun struct {
 
 // NetConn returns the connection below, as [tls.Conn.NetConn] does.
 func (b *begun) NetConn() net.Conn { return b.Conn }
+
+var _ connlimit.Wrapper = (*begun)(nil)
 
 func (b *begun) Read(p []byte) (int, error) {
 	if len(b.first) > 0 && len(p) > 0 {

@@ -40,6 +40,11 @@ func (d *direct) CloseWrite() error { return d.tcp.CloseWrite() }
 // SetLinger is [net.TCPConn.SetLinger].
 func (d *direct) SetLinger(seconds int) error { return d.tcp.SetLinger(seconds) }
 
+var (
+	_ lingerer                        = (*direct)(nil)
+	_ interface{ CloseWrite() error } = (*direct)(nil) // the proxy asserts it
+)
+
 // ReadNow is [syscall.Read] for a socket that does not block. b must not be empty.
 func ReadNow(fd uintptr, b []byte) (int, error) {
 	n, errno := callDirectly(syscall.SYS_READ, fd, b)

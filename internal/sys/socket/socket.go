@@ -34,3 +34,5 @@ func ResetOnClose(c net.Conn) {
 }
 
 type lingerer interface{ SetLinger(seconds int) error }
+
+var _ lingerer = (*net.TCPConn)(nil)

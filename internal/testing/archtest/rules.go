@@ -65,6 +65,8 @@ func Rules() []Rule {
 			Why: "a reader takes the line for a test and misses the write"},
 		{Name: "mixed-operators", check: checkMixedOperators, Ratchet: true,
 			Why: "a condition must be readable without a table of precedence"},
+		{Name: "optional-interface", check: checkOptionalInterfaces, Waivable: true,
+			Why: "if the methods drift apart, the code still compiles and the feature is silently skipped"},
 		{Name: "no-init", check: checkInit,
 			Why: "init hides the order of things; tables and constructors show it"},
 		{Name: "log-keys", check: checkLogKeys,

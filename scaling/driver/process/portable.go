@@ -173,3 +173,5 @@ func (d *portable) Close() error { return d.close(func() {}) }
 
 // Exposes reports that instances can read every file of the node.
 func (d *portable) Exposes(string) bool { return true }
+
+var _ interface{ Exposes(file string) bool } = (*portable)(nil) // the node asserts it

@@ -1,0 +1,7 @@
+package b
+
+type Pinger interface{ Ping() }
+
+type flusher interface{ Flush() }
+
+var _ flusher = file{}

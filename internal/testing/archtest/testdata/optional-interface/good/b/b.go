@@ -1,0 +1,3 @@
+package b
+
+type Pinger interface{ Ping() }

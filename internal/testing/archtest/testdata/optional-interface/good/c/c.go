@@ -1,0 +1,5 @@
+package c
+
+import "github.com/pacelinehq/paceline/b"
+
+var _ b.Pinger = engine{}
