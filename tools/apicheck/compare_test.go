@@ -73,3 +73,25 @@ func TestCompare(t *testing.T) {
 		t.Errorf("a removed package gives %q", got)
 	}
 }
+
+func TestAdded(t *testing.T) {
+	const row = "type Row struct{ A int };"
+	for _, tc := range []struct {
+		name, old, currentInner, current string
+		want                             []string
+	}{
+		{"nothing exported", row, "", row + "func b() {}; func (Row) c() {}; type d struct{ E int }", nil},
+		{"top level", "", "", "func A() {}; const B = 1; var C int", []string{"fsm: A", "fsm: B", "fsm: C"}},
+		{"field and method", row, "", "type Row struct{ A, B int }; func (*Row) C() {}", []string{"fsm: Row.B", "fsm: Row.C"}},
+		{"members of a new type", "", "", row + "type I interface{ M() }", []string{"fsm: I", "fsm: I.M", "fsm: Row", "fsm: Row.A"}},
+		{"moved behind an alias", row, row, "type Row = inner.Row", nil},
+		{"method behind an alias", row, row + "func (Row) B() {}", "type Row = inner.Row", []string{"fsm: Row.B"}},
+		{"promoted from a hidden type", row, "", "type Row struct{ A int; *part }; type part struct{ *part }; func (part) B() {}", []string{"fsm: Row.B"}},
+		{"promoted from a public type", row + "type Big struct{ Row }", "", "type Row struct{ A, B int }; type Big struct{ Row }", []string{"fsm: Row.B"}},
+	} {
+		got := added(treeOf(t, "", tc.old), treeOf(t, tc.currentInner, tc.current))
+		if !slices.Equal(got, tc.want) {
+			t.Errorf("%s: got %q, want %q", tc.name, got, tc.want)
+		}
+	}
+}

@@ -1,5 +1,6 @@
 // Command apicheck prints the incompatible changes between the public Go packages of two source
-// trees of Paceline, one a line. It exits with 0 also if there are some; internal/testing/compat judges them.
+// trees of Paceline, one a line, and then each new exported name after "+ ".
+// It exits with 0 also if there are some; internal/testing/compat judges them.
 //
 //	apicheck OLD NEW
 package main
@@ -42,6 +43,9 @@ func run(args []string) error {
 
 	for _, change := range compare(before, after) {
 		fmt.Println(change)
+	}
+	for _, name := range added(before, after) {
+		fmt.Println("+", name)
 	}
 	return nil
 }
