@@ -2,7 +2,6 @@ package artifact
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"math/rand/v2"
@@ -11,14 +10,15 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 	"github.com/pacelinehq/paceline/internal/sys/shortage"
 )
 
 // The calls between stores.
-const (
-	callRead    = "artifact-read"    // one chunk
-	callCopy    = "artifact-copy"    // answers when the node has an intact copy
-	callSuspect = "artifact-suspect" // the node's bytes were wrong
+var (
+	callRead    = declare("artifact-read")    // one chunk
+	callCopy    = declare("artifact-copy")    // answers when the node has an intact copy
+	callSuspect = declare("artifact-suspect") // the node's bytes were wrong
 )
 
 // request has all that the other node needs, because its state may be old.
@@ -29,24 +29,29 @@ type request struct {
 	From   []string `json:"from,omitempty"`
 }
 
-func handle(c Cluster, method string, serve func(context.Context, request) ([]byte, error)) {
-	c.Handle(method, func(ctx context.Context, raw []byte) ([]byte, error) {
-		var r request
-		if json.Unmarshal(raw, &r) != nil || !fsm.ValidDigest(r.Digest) || r.Size > fsm.MaxArtifact {
-			return nil, fsm.Errorf(fsm.Invalid, "request", method, "is malformed")
+// declare returns the call of a method. Its response is a chunk, or empty.
+func declare(method string) rpc.Call[request, []byte] {
+	return rpc.Call[request, []byte]{Name: method, Malformed: func(error) error { return errMalformed(method) }}
+}
+
+func errMalformed(method string) error {
+	return fsm.Errorf(fsm.Invalid, "request", method, "is malformed")
+}
+
+// handle serves a call's valid requests.
+func handle(c Cluster, call rpc.Call[request, []byte], serve func(context.Context, request) ([]byte, error)) {
+	call.Serve(c, func(ctx context.Context, r request) ([]byte, error) {
+		if !fsm.ValidDigest(r.Digest) || r.Size > fsm.MaxArtifact {
+			return nil, errMalformed(call.Name)
 		}
 		return serve(ctx, r)
 	})
 }
 
-func (s *Store) call(ctx context.Context, timeout time.Duration, node, method string, r request) ([]byte, error) {
-	raw, err := json.Marshal(r)
-	if err != nil {
-		return nil, err
-	}
+func (s *Store) call(ctx context.Context, timeout time.Duration, node string, call rpc.Call[request, []byte], r request) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return s.cfg.Cluster.CallFiles(ctx, node, method, raw)
+	return call.Ask(ctx, s.cfg.Cluster.CallFiles, node, r)
 }
 
 func (s *Store) serveRead(_ context.Context, r request) ([]byte, error) {

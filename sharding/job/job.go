@@ -37,8 +37,8 @@ func New(cfg Config) *Jobs {
 		cfg.Transport = &http.Transport{DialContext: (&net.Dialer{Timeout: dialWithin}).DialContext, DisableKeepAlives: true}
 	}
 	j := &Jobs{cfg: cfg, places: make(chan struct{}, maxJobs), answerWithin: answerWithin, served: map[string]func(){}}
-	cfg.Cluster.Handle(callPart, j.servePart)
-	cfg.Cluster.Handle(callStop, j.serveStop)
+	callPart.Serve(cfg.Cluster, j.servePart)
+	callStop.Serve(cfg.Cluster, j.serveStop)
 	return j
 }
 

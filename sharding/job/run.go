@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"maps"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 	"github.com/pacelinehq/paceline/sharding/store"
 )
 
@@ -153,10 +153,6 @@ func (j *Jobs) ask(ctx context.Context, st *fsm.State, c *call) {
 func (j *Jobs) call(ctx context.Context, c *call) error {
 	until, _ := ctx.Deadline()
 	c.Within = time.Until(until)
-	raw, err := json.Marshal(c.part)
-	if err != nil {
-		return err
-	}
 	waits, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -165,16 +161,17 @@ func (j *Jobs) call(ctx context.Context, c *call) error {
 		j.awaitSilence(waits, c.node)
 		cancel()
 	})
-	raw, err = j.cfg.Cluster.Call(waits, c.node, callPart, raw)
+	response, err := callPart.Ask(waits, j.cfg.Cluster.Call, c.node, c.part)
 	if waits.Err() != nil { // the node does not know that nobody needs its answer
 		short, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopWithin)
 		defer cancel()
-		_, _ = j.cfg.Cluster.Call(short, c.node, callStop, []byte(c.ID))
+		_, _ = callStop.Ask(short, j.cfg.Cluster.Call, c.node, rpc.Text(c.ID))
 	}
 	if err != nil {
 		return err
 	}
-	return json.Unmarshal(raw, &c.answer)
+	c.answer = response
+	return nil
 }
 
 // awaitSilence returns when a node seems to be lost, or ctx has ended.

@@ -2,17 +2,20 @@ package job
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 )
 
 // The calls between nodes.
-const (
-	callPart = "job-part"
-	callStop = "job-stop"
+var (
+	callPart = rpc.Call[part, answer]{Name: "job-part", Malformed: func(cause error) error {
+		return fsm.Errorf(fsm.Invalid, "", "", "the job is malformed: %v", cause)
+	}}
+	// callStop gets the ID of a part.
+	callStop = rpc.Call[rpc.Text, rpc.None]{Name: "job-stop"}
 )
 
 // part is what one node is asked for.
@@ -50,21 +53,17 @@ type answer struct {
 }
 
 // servePart computes over the shards that this node leads. It may leave some out, so that nobody waits long for an answer.
-func (j *Jobs) servePart(ctx context.Context, raw []byte) ([]byte, error) {
-	var p part
-	if err := json.Unmarshal(raw, &p); err != nil {
-		return nil, fsm.Errorf(fsm.Invalid, "", "", "the job is malformed: %v", err)
-	}
+func (j *Jobs) servePart(ctx context.Context, p part) (answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.Within)
 	defer cancel()
 	defer j.stoppable(p.ID, cancel)()
 	out := answer{}
 	if err := j.compute(ctx, &p, &out); ctx.Err() != nil {
-		return nil, fsm.Errorf(fsm.Unavailable, "", "", "the job was canceled")
+		return answer{}, fsm.Errorf(fsm.Unavailable, "", "", "the job was canceled")
 	} else if err != nil {
-		return nil, err
+		return answer{}, err
 	}
-	return json.Marshal(&out)
+	return out, nil
 }
 
 func (j *Jobs) compute(ctx context.Context, p *part, out *answer) error {
@@ -111,11 +110,11 @@ func (j *Jobs) stoppable(id string, stop func()) func() {
 }
 
 // serveStop ends a call whose answer nobody waits for any more.
-func (j *Jobs) serveStop(_ context.Context, id []byte) ([]byte, error) {
+func (j *Jobs) serveStop(_ context.Context, id rpc.Text) (rpc.None, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if stop := j.served[string(id)]; stop != nil {
 		stop()
 	}
-	return nil, nil
+	return rpc.None{}, nil
 }

@@ -23,7 +23,7 @@ type accessLogRequest struct {
 
 // Serve responds from this node's logs; own is nil if it has none.
 func (a *AccessLogs) Serve(own *accesslog.Store) {
-	callAccessLog.serve(a.cluster, func(ctx context.Context, q accessLogRequest) ([]client.AccessRecord, error) {
+	callAccessLog.Serve(a.cluster, func(ctx context.Context, q accessLogRequest) ([]client.AccessRecord, error) {
 		if own == nil {
 			return []client.AccessRecord{}, nil
 		}
@@ -33,7 +33,7 @@ func (a *AccessLogs) Serve(own *accesslog.Store) {
 
 // AccessLog implements [httpapi.AccessLogs]. It merges the records of all nodes, newest first.
 func (a *AccessLogs) AccessLog(ctx context.Context, g *fsm.Group, q client.AccessLogQuery) (*client.AccessLog, error) {
-	responses := callAccessLog.gather(ctx, a.cluster, accessLogRequest{accesslog.KeyOf(g.Name, g.CreatedAt), q})
+	responses := callAccessLog.Gather(ctx, a.cluster, accessLogRequest{accesslog.KeyOf(g.Name, g.CreatedAt), q})
 
 	all := []client.AccessRecord{}
 	for _, records := range responses {

@@ -39,7 +39,7 @@ func NewActivity(c Cluster) *Activity { return &Activity{cluster: c, turn: make(
 
 // Serve responds for this node's proxy, which is nil if it has none.
 func (a *Activity) Serve(proxy ActivitySource) {
-	callActivity.serve(a.cluster, func(_ context.Context, node string) (map[string]instanceActivity, error) {
+	callActivity.Serve(a.cluster, func(_ context.Context, node string) (map[string]instanceActivity, error) {
 		seen := map[string]instanceActivity{}
 		if proxy == nil {
 			return seen, nil
@@ -76,7 +76,7 @@ func (a *Activity) Of(ctx context.Context, node string) map[string]agent.Activit
 func (a *Activity) gather(ctx context.Context, node string) map[string]agent.Activity {
 	askedAt := time.Now()
 	all := map[string]agent.Activity{}
-	for _, seen := range callActivity.gather(ctx, a.cluster, node) {
+	for _, seen := range callActivity.Gather(ctx, a.cluster, node) {
 		for id, one := range seen {
 			sum := all[id]
 			sum.InUse = sum.InUse || one.InUse

@@ -10,16 +10,16 @@ type Audit struct{ cluster Cluster }
 // Serve responds with this node's trail, and makes the client ready.
 func (a *Audit) Serve(c Cluster, trail Handler) {
 	a.cluster = c
-	callAudit.serve(c, trail)
+	callAudit.Serve(c, trail)
 }
 
 // AskTrail implements audit.Peers.
 func (a *Audit) AskTrail(ctx context.Context, node string, req []byte) ([]byte, error) {
-	return callAudit.ask(ctx, a.cluster, node, req)
+	return callAudit.Ask(ctx, a.cluster.Call, node, req)
 }
 
 // AskTrails implements audit.Peers.
 func (a *Audit) AskTrails(ctx context.Context, req []byte) (responses map[string][]byte, missing []string) {
-	responses = callAudit.gather(ctx, a.cluster, req)
+	responses = callAudit.Gather(ctx, a.cluster, req)
 	return responses, appendMissing(nil, a.cluster.State(), responses)
 }

@@ -52,7 +52,7 @@ func NetworkStackID() string {
 
 // Serve responds with the ports that this node has open.
 func (b *Bridges) Serve(own InternalListeners) {
-	callBridgePorts.serve(b.cluster, func(_ context.Context, q bridgePorts) ([]int, error) {
+	callBridgePorts.Serve(b.cluster, func(_ context.Context, q bridgePorts) ([]int, error) {
 		if q.Machine == "" || q.Machine != b.machine {
 			return []int{}, nil
 		}
@@ -63,7 +63,7 @@ func (b *Bridges) Serve(own InternalListeners) {
 // Open returns the subset of ports that a node of this cluster has open at a gateway of this machine.
 func (b *Bridges) Open(ctx context.Context, gateway netip.Addr, ports []int) (open []int) {
 	request := bridgePorts{Machine: b.machine, Gateway: gateway, Ports: ports}
-	for _, list := range callBridgePorts.gather(ctx, b.cluster, request) {
+	for _, list := range callBridgePorts.Gather(ctx, b.cluster, request) {
 		open = append(open, list...)
 	}
 	return open

@@ -15,7 +15,7 @@ type DemandSource interface {
 // ServeDemand responds for this node's proxy, which is nil if it has none. The response is packed,
 // because the leader decodes one from every node every second.
 func (s *Samples) ServeDemand(proxy DemandSource) {
-	callDemand.serve(s.cluster, func(context.Context, struct{}) ([]byte, error) {
+	callDemand.Serve(s.cluster, func(context.Context, struct{}) ([]byte, error) {
 		var list []scaling.MetricSample
 		if proxy != nil {
 			proxy.LatestDemand(func(group string, arriving, waiting float64) {
@@ -33,7 +33,7 @@ func (s *Samples) ServeDemand(proxy DemandSource) {
 func (s *Samples) CollectDemand(ctx context.Context) map[string]fsm.Burst {
 	sums := map[string]fsm.Burst{}
 	var list []scaling.MetricSample
-	_ = callDemand.askAll(ctx, s.cluster, struct{}{}, func(_ string, packed []byte) (err error) {
+	_ = callDemand.AskAll(ctx, s.cluster, struct{}{}, func(_ string, packed []byte) (err error) {
 		list, err = scaling.UnpackSamples(list[:0], packed)
 		for _, part := range list {
 			sum := sums[part.Group]

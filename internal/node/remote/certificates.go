@@ -48,7 +48,7 @@ func NewCertificates(c Cluster) *Certificates { return &Certificates{cluster: c}
 
 // Serve responds for this node. The source is nil on a node without an HTTP or HTTPS listener.
 func (c *Certificates) Serve(source CertificateSource) {
-	callCertificates.serve(c.cluster, func(_ context.Context, hosts []string) (map[string]HostTLS, error) {
+	callCertificates.Serve(c.cluster, func(_ context.Context, hosts []string) (map[string]HostTLS, error) {
 		found := map[string]HostTLS{}
 		if source == nil {
 			return found, nil
@@ -129,7 +129,7 @@ func (c *Certificates) ask(ctx context.Context, hosts []string, chosen func(*fsm
 func (c *Certificates) askNode(ctx context.Context, node string, hosts []string) map[string]HostTLS {
 	found := map[string]HostTLS{}
 	for some := range slices.Chunk(hosts, maxHostsPerCall) {
-		response, err := callCertificates.ask(ctx, c.cluster, node, some)
+		response, err := callCertificates.Ask(ctx, c.cluster.Call, node, some)
 		if err != nil {
 			return nil
 		}

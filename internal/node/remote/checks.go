@@ -6,6 +6,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 	"github.com/pacelinehq/paceline/scaling/agent"
 )
 
@@ -22,7 +23,7 @@ func NewChecks(c Cluster) *Checks { return &Checks{cluster: c} }
 
 // Serve responds with the checks of this node's instances.
 func (c *Checks) Serve(log CheckLog) {
-	callChecks.serve(c.cluster, func(_ context.Context, id text) ([]client.CheckResult, error) {
+	callChecks.Serve(c.cluster, func(_ context.Context, id rpc.Text) ([]client.CheckResult, error) {
 		list := []client.CheckResult{}
 		for _, r := range slices.Backward(log.Checks(string(id))) {
 			list = append(list, client.CheckResult{
@@ -35,7 +36,7 @@ func (c *Checks) Serve(log CheckLog) {
 
 // Of returns the checks of an instance, newest first.
 func (c *Checks) Of(ctx context.Context, i *fsm.Instance) ([]client.CheckResult, error) {
-	list, err := callChecks.ask(ctx, c.cluster, i.Node, text(i.ID))
+	list, err := callChecks.Ask(ctx, c.cluster.Call, i.Node, rpc.Text(i.ID))
 	switch {
 	case isUnknownCall(err):
 		return nil, fsm.Errorf(fsm.Conflict, "node", i.Node, "runs a version that does not record health check history").WithHint("upgrade the node")

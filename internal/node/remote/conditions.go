@@ -19,14 +19,14 @@ func NewConditions(c Cluster) *Conditions { return &Conditions{cluster: c} }
 
 // Serve responds with this node's report, which must not wait for the disk.
 func (c *Conditions) Serve(report func(leaderIndex uint64) conditions.Report) {
-	callConditions.serve(c.cluster, func(_ context.Context, index uint64) (conditions.Report, error) {
+	callConditions.Serve(c.cluster, func(_ context.Context, index uint64) (conditions.Report, error) {
 		return report(index), nil
 	})
 }
 
 // Collect implements [conditions.Nodes]. Nodes of older releases refuse the call, and are left out.
 func (c *Conditions) Collect(ctx context.Context, index uint64) map[string]conditions.Report {
-	return callConditions.gather(ctx, c.cluster, index)
+	return callConditions.Gather(ctx, c.cluster, index)
 }
 
 // Unopened returns the ports that a node's proxy cannot open, each with the reason. Of several nodes on one

@@ -13,14 +13,14 @@ import (
 // serveOwnPort responds with the purpose for which this node itself uses a port, or "". Unlike the ports of
 // services, fixed ports also concern nodes without a proxy.
 func (p *Ports) serveOwnPort(own Listeners) {
-	callOwnPort.serve(p.cluster, func(_ context.Context, port int) (string, error) {
+	callOwnPort.Serve(p.cluster, func(_ context.Context, port int) (string, error) {
 		return own.PortUse(port), nil
 	})
 }
 
 // nodeUsing returns the first node that uses a port itself, and the purpose. It returns "" if no node reports one.
 func (p *Ports) nodeUsing(ctx context.Context, port int) (node, use string) {
-	uses := callOwnPort.gather(ctx, p.cluster, port)
+	uses := callOwnPort.Gather(ctx, p.cluster, port)
 	for _, node := range slices.Sorted(maps.Keys(uses)) {
 		if uses[node] != "" {
 			return node, uses[node]

@@ -33,7 +33,7 @@ func NewHeartbeats(node string, c Cluster, agent HeartbeatReceiver) *Heartbeats 
 
 // Serve accepts the heartbeats that other nodes forward.
 func (h *Heartbeats) Serve() {
-	callHeartbeat.serve(h.cluster, func(ctx context.Context, req beatRequest) (client.HeartbeatTaken, error) {
+	callHeartbeat.Serve(h.cluster, func(ctx context.Context, req beatRequest) (client.HeartbeatTaken, error) {
 		return h.localBeat(ctx, req.Instance, req.Beat)
 	})
 }
@@ -48,7 +48,7 @@ func (h *Heartbeats) Heartbeat(ctx context.Context, instance string, beat client
 	if i.Node == h.node || i.State.Terminal() {
 		return h.localBeat(ctx, instance, beat)
 	}
-	return callHeartbeat.ask(ctx, h.cluster, i.Node, beatRequest{Instance: instance, Beat: beat})
+	return callHeartbeat.Ask(ctx, h.cluster.Call, i.Node, beatRequest{Instance: instance, Beat: beat})
 }
 
 func (h *Heartbeats) localBeat(ctx context.Context, instance string, beat client.Heartbeat) (client.HeartbeatTaken, error) {

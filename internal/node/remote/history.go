@@ -15,9 +15,9 @@ type History struct{ cluster FilesCluster }
 func NewHistory(c FilesCluster) *History { return &History{cluster: c} }
 
 // Serve responds with the history that this node has stored.
-func (h *History) Serve(store Handler) { h.cluster.Handle(callHistory.name, store) }
+func (h *History) Serve(store Handler) { h.cluster.Handle(callHistory.Name, store) }
 
 // AskHistory implements history.Peers. It uses the stream for files, so that no samples wait behind it.
 func (h *History) AskHistory(ctx context.Context, node string, request []byte) ([]byte, error) {
-	return h.cluster.CallFiles(ctx, node, callHistory.name, request)
+	return h.cluster.CallFiles(ctx, node, callHistory.Name, request)
 }

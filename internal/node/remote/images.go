@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 	"github.com/pacelinehq/paceline/scaling/agent"
 	"github.com/pacelinehq/paceline/scaling/driver/docker"
 )
@@ -49,25 +50,25 @@ func NewImages(c Cluster) *Images { return &Images{cluster: c} }
 
 // Serve resolves images for other nodes. A node without an engine does not call it.
 func (i *Images) Serve(engine ImageResolver, secrets agent.Secrets) {
-	callImage.serve(i.cluster, func(ctx context.Context, image text) (text, error) {
+	callImage.Serve(i.cluster, func(ctx context.Context, image rpc.Text) (rpc.Text, error) {
 		resolved, err := engine.ResolveWithLogin(ctx, string(image), "")
-		return text(resolved), err
+		return rpc.Text(resolved), err
 	})
 
-	callImageLogin.serve(i.cluster, func(ctx context.Context, req loginRequest) (text, error) {
+	callImageLogin.Serve(i.cluster, func(ctx context.Context, req loginRequest) (rpc.Text, error) {
 		login, err := secrets.OpenSecret(ctx, &req.Login)
 		if err != nil {
 			return "", err
 		}
 		resolved, err := engine.ResolveWithLogin(ctx, req.Image, string(login))
-		return text(resolved), err
+		return rpc.Text(resolved), err
 	})
 
-	callImageLookup.serve(i.cluster, func(ctx context.Context, image string) (docker.Stored, error) {
+	callImageLookup.Serve(i.cluster, func(ctx context.Context, image string) (docker.Stored, error) {
 		return engine.Lookup(ctx, image)
 	})
-	callImageKeep.serve(i.cluster, func(ctx context.Context, local docker.Stored) (done, error) {
-		return done{}, engine.Keep(ctx, local)
+	callImageKeep.Serve(i.cluster, func(ctx context.Context, local docker.Stored) (rpc.Done, error) {
+		return rpc.Done{}, engine.Keep(ctx, local)
 	})
 }
 
@@ -109,11 +110,11 @@ func (i *Images) ResolvePrivateImage(ctx context.Context, image string, login *f
 		return "", errMayBeLocal(image, silent[0])
 	}
 
-	resolved, err := askInTurn(ctx, nodes, func(ctx context.Context, node string) (text, error) {
+	resolved, err := askInTurn(ctx, nodes, func(ctx context.Context, node string) (rpc.Text, error) {
 		if login == nil {
-			return callImage.ask(ctx, i.cluster, node, text(image))
+			return callImage.Ask(ctx, i.cluster.Call, node, rpc.Text(image))
 		}
-		return callImageLogin.ask(ctx, i.cluster, node, loginRequest{Image: image, Login: *login})
+		return callImageLogin.Ask(ctx, i.cluster.Call, node, loginRequest{Image: image, Login: *login})
 	})
 	if err != nil {
 		return "", errUnresolved(image, err)
@@ -124,9 +125,9 @@ func (i *Images) ResolvePrivateImage(ctx context.Context, image string, login *f
 // askInTurn asks nodes in order until one resolves the image. It asks the next node when a call has failed, or has
 // taken [resolveStagger]. If all fail, it returns the most informative error: a registry's "not found" is preferred,
 // and "forbidden", which concerns only one node's flags, is the last choice.
-func askInTurn(ctx context.Context, nodes []string, ask func(ctx context.Context, node string) (text, error)) (text, error) {
+func askInTurn(ctx context.Context, nodes []string, ask func(ctx context.Context, node string) (rpc.Text, error)) (rpc.Text, error) {
 	type response struct {
-		image text
+		image rpc.Text
 		err   error
 	}
 

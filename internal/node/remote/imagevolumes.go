@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 )
 
 // How long the nodes may take to inspect an image, and one node to fetch and unpack an archive.
@@ -31,8 +32,8 @@ func (i *Images) ServeVolumes(declared Inspection[[]string]) {
 // ServeHealthChecks responds with whether an image or an archive has a HEALTHCHECK. A node without an engine does not call it.
 func (i *Images) ServeHealthChecks(has Inspection[bool]) { serveInspection(i, callImageCheck, has) }
 
-func serveInspection[T any](i *Images, c call[inspectRequest, T], inspect Inspection[T]) {
-	c.serve(i.cluster, func(ctx context.Context, req inspectRequest) (T, error) {
+func serveInspection[T any](i *Images, c rpc.Call[inspectRequest, T], inspect Inspection[T]) {
+	c.Serve(i.cluster, func(ctx context.Context, req inspectRequest) (T, error) {
 		return inspect(ctx, req.Image, req.Artifact)
 	})
 }
@@ -49,7 +50,7 @@ func (i *Images) ImageHasHealthCheck(ctx context.Context, group string, t *fsm.T
 }
 
 // inspectImage asks all nodes about a template's image, and returns the response of the node whose name sorts first.
-func inspectImage[T any](ctx context.Context, i *Images, c call[inspectRequest, T], group string, t *fsm.Template) (found T, known bool) {
+func inspectImage[T any](ctx context.Context, i *Images, c rpc.Call[inspectRequest, T], group string, t *fsm.Template) (found T, known bool) {
 	request := inspectRequest{Image: t.Image, Artifact: t.Artifact}
 	if t.Artifact != "" {
 		return inspectArchive(ctx, i, c, group, request)
@@ -58,7 +59,7 @@ func inspectImage[T any](ctx context.Context, i *Images, c call[inspectRequest, 
 	ctx, cancel := context.WithTimeout(ctx, imageVolumesTimeout)
 	defer cancel()
 
-	responses := c.gather(ctx, i.cluster, request)
+	responses := c.Gather(ctx, i.cluster, request)
 	if len(responses) == 0 {
 		return found, false
 	}
@@ -66,7 +67,7 @@ func inspectImage[T any](ctx context.Context, i *Images, c call[inspectRequest, 
 }
 
 // inspectArchive asks one node only, because it may have to fetch the archive.
-func inspectArchive[T any](ctx context.Context, i *Images, c call[inspectRequest, T], group string, request inspectRequest) (found T, known bool) {
+func inspectArchive[T any](ctx context.Context, i *Images, c rpc.Call[inspectRequest, T], group string, request inspectRequest) (found T, known bool) {
 	node := nodeForArchive(i.cluster.State(), group)
 	if node == "" {
 		return found, false
@@ -75,7 +76,7 @@ func inspectArchive[T any](ctx context.Context, i *Images, c call[inspectRequest
 	ctx, cancel := context.WithTimeout(ctx, archiveVolumesTimeout)
 	defer cancel()
 
-	found, err := c.ask(ctx, i.cluster, node, request)
+	found, err := c.Ask(ctx, i.cluster.Call, node, request)
 	return found, err == nil
 }
 

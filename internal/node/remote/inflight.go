@@ -17,7 +17,7 @@ func NewInFlight(c Cluster) *InFlight { return &InFlight{cluster: c} }
 
 // Serve responds for this node's proxy, which is nil if it has none.
 func (f *InFlight) Serve(proxy RequestCounter) {
-	callInFlight.serve(f.cluster, func(_ context.Context, instances []string) ([]string, error) {
+	callInFlight.Serve(f.cluster, func(_ context.Context, instances []string) ([]string, error) {
 		busy := []string{}
 		for _, id := range instances {
 			if proxy != nil && f.uses(proxy, id) {
@@ -43,7 +43,7 @@ func (f *InFlight) uses(proxy RequestCounter, id string) bool {
 // Busy returns, by node, the instances that its proxy still uses. A node that does not respond is left out,
 // and the agent decides how long to wait for it.
 func (f *InFlight) Busy(ctx context.Context, instances []string) map[string][]string {
-	return callInFlight.gather(ctx, idleIfOlder{f.cluster}, instances)
+	return callInFlight.Gather(ctx, idleIfOlder{f.cluster}, instances)
 }
 
 // idleIfOlder responds with an empty list for nodes of a release without the call. They can never tell, so

@@ -14,6 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 	"github.com/pacelinehq/paceline/internal/sys/shortage"
 )
 
@@ -71,7 +72,7 @@ func NewInstancePorts(node string, c ClockCluster, dial Dialer) *InstancePorts {
 
 // Serve connects to the instance of this node that the request names, and responds whether that has worked.
 func (p *InstancePorts) Serve() {
-	callConnect.serve(p.cluster, func(ctx context.Context, id text) (bool, error) {
+	callConnect.Serve(p.cluster, func(ctx context.Context, id rpc.Text) (bool, error) {
 		i, exists := p.cluster.State().Instances.Get(string(id))
 		accepts := exists && i.Node == p.node && p.connect(ctx, i, ownConnectTimeout) == nil
 		return accepts, nil
@@ -143,7 +144,7 @@ func (p *InstancePorts) probe(ctx context.Context, i *fsm.Instance) portVerdict 
 		return portUnchecked
 	}
 
-	accepts, err := callConnect.ask(ctx, p.cluster, i.Node, text(i.ID))
+	accepts, err := callConnect.Ask(ctx, p.cluster.Call, i.Node, rpc.Text(i.ID))
 	if err != nil {
 		return portUnchecked
 	}

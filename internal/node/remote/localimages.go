@@ -58,7 +58,7 @@ func (i *Images) lookUp(ctx context.Context, nodes []string, image string, needs
 
 // lookUpAt asks one node. A node whose flags forbid the image, or whose release lacks the call, counts as not having it.
 func (i *Images) lookUpAt(ctx context.Context, node, image string) (docker.Stored, error) {
-	found, err := callImageLookup.ask(ctx, i.cluster, node, image)
+	found, err := callImageLookup.Ask(ctx, i.cluster.Call, node, image)
 	if fsm.KindOf(err) == fsm.Forbidden || isUnknownCall(err) {
 		return docker.Stored{}, nil
 	}
@@ -74,11 +74,11 @@ func (i *Images) keepEverywhere(ctx context.Context, source string, stored map[s
 	defer wg.Wait()
 	for node, other := range stored {
 		if node != source && other.Content == local.Content {
-			wg.Go(func() { _, _ = callImageKeep.ask(ctx, i.cluster, node, local) })
+			wg.Go(func() { _, _ = callImageKeep.Ask(ctx, i.cluster.Call, node, local) })
 		}
 	}
 
-	if _, err := callImageKeep.ask(ctx, i.cluster, source, local); err != nil {
+	if _, err := callImageKeep.Ask(ctx, i.cluster.Call, source, local); err != nil {
 		return "", fsm.Errorf(fsm.Unavailable, "image", local.Pin, "cannot be pinned on node %s: %v", source, err).WithHint("try again")
 	}
 	return local.Pin, nil

@@ -46,7 +46,7 @@ func NewLogs(node string, c Cluster, agent LogReader) *Logs {
 
 // Serve responds with the logs of this node's instances.
 func (l *Logs) Serve() {
-	callLogs.serve(l.cluster, func(ctx context.Context, req logsRequest) (httpapi.LogChunk, error) {
+	callLogs.Serve(l.cluster, func(ctx context.Context, req logsRequest) (httpapi.LogChunk, error) {
 		return l.localLogs(ctx, req.Instance, req.Query)
 	})
 }
@@ -83,7 +83,7 @@ func (l *Logs) ask(ctx context.Context, node string, req logsRequest) (httpapi.L
 	}
 	defer func() { <-running }()
 
-	return callLogs.ask(ctx, l.cluster, node, req)
+	return callLogs.Ask(ctx, l.cluster.Call, node, req)
 }
 
 func (l *Logs) runningAt(node string) chan struct{} {

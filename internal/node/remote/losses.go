@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 )
 
 // Losses acknowledges the changes that a node has given up. That is recorded on the node's disk, because the log is what has failed.
@@ -14,12 +15,12 @@ func NewLosses(c Cluster) *Losses { return &Losses{cluster: c} }
 
 // Serve lets other nodes acknowledge this node's losses.
 func (l *Losses) Serve(acknowledge func() (int, error)) {
-	callAcknowledge.serve(l.cluster, func(context.Context, none) (int, error) { return acknowledge() })
+	callAcknowledge.Serve(l.cluster, func(context.Context, rpc.None) (int, error) { return acknowledge() })
 }
 
 // Acknowledge returns how many losses of a node it has acknowledged. Releases up to 0.5.0 report none.
 func (l *Losses) Acknowledge(ctx context.Context, node string) (int, error) {
-	count, err := callAcknowledge.ask(ctx, l.cluster, node, none{})
+	count, err := callAcknowledge.Ask(ctx, l.cluster.Call, node, rpc.None{})
 	if err != nil && !isUnknownCall(err) {
 		return 0, fsm.Errorf(fsm.Unavailable, "node", node, "did not record the acknowledgement: %v", err).
 			WithHint("check that the node runs, and that its data directory is writable")

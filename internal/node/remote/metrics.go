@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 )
 
 // Metrics fetches the metrics of a node, for clients that cannot ask it themselves.
@@ -18,7 +19,7 @@ func NewMetrics(c Cluster) *Metrics { return &Metrics{cluster: c} }
 
 // Serve responds with this node's metrics in Prometheus's text format.
 func (m *Metrics) Serve(own prometheus.Gatherer) {
-	callMetrics.serve(m.cluster, func(context.Context, none) ([]byte, error) {
+	callMetrics.Serve(m.cluster, func(context.Context, rpc.None) ([]byte, error) {
 		families, err := own.Gather()
 		if err != nil {
 			return nil, err
@@ -36,7 +37,7 @@ func (m *Metrics) Serve(own prometheus.Gatherer) {
 
 // Of returns the metrics of a node.
 func (m *Metrics) Of(ctx context.Context, node string) ([]byte, error) {
-	page, err := callMetrics.ask(ctx, m.cluster, node, none{})
+	page, err := callMetrics.Ask(ctx, m.cluster.Call, node, rpc.None{})
 	switch {
 	case isUnknownCall(err):
 		return nil, fsm.Errorf(fsm.Conflict, "node", node, "runs a version that serves its metrics only at its own /metrics").WithHint("upgrade the node")

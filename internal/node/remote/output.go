@@ -6,6 +6,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 	"github.com/pacelinehq/paceline/scaling/agent"
 )
 
@@ -28,7 +29,7 @@ func NewOutput(c Cluster, logs httpapi.LogSource) *Output { return &Output{clust
 
 // Serve responds with the output of this node's instances.
 func (o *Output) Serve(reader OutputReader) {
-	callOutput.serve(o.cluster, func(ctx context.Context, id text) (client.InstanceOutput, error) {
+	callOutput.Serve(o.cluster, func(ctx context.Context, id rpc.Text) (client.InstanceOutput, error) {
 		out, err := reader.Output(ctx, string(id))
 		return client.InstanceOutput(out), err
 	})
@@ -36,7 +37,7 @@ func (o *Output) Serve(reader OutputReader) {
 
 // Of returns the output of an instance or a run.
 func (o *Output) Of(ctx context.Context, i *fsm.Instance) (client.InstanceOutput, error) {
-	out, err := callOutput.ask(ctx, o.cluster, i.Node, text(i.ID))
+	out, err := callOutput.Ask(ctx, o.cluster.Call, i.Node, rpc.Text(i.ID))
 	switch {
 	case isUnknownCall(err):
 		return o.fromEarlierRelease(ctx, i)
@@ -54,7 +55,7 @@ func (o *Output) fromEarlierRelease(ctx context.Context, i *fsm.Instance) (clien
 		return client.InstanceOutput{Withheld: "node " + i.Node + " runs a version that cannot mask secrets"}, nil
 	}
 
-	ctx, cancel := callOutput.withTimeout(ctx)
+	ctx, cancel := context.WithTimeout(ctx, callOutput.Timeout)
 	defer cancel()
 	chunk, err := o.logs.Logs(ctx, i.ID, httpapi.LogQuery{Offset: -1, Tail: earlierReleaseLines})
 	if err != nil {

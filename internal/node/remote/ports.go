@@ -85,7 +85,7 @@ func NewPorts(c Cluster) *Ports { return &Ports{cluster: c} }
 func (p *Ports) Serve(own Listeners, opener PortOpener) {
 	p.own = own
 	p.serveOwnPort(own)
-	callPorts.serve(p.cluster, func(_ context.Context, ports []int) (map[int]portUse, error) {
+	callPorts.Serve(p.cluster, func(_ context.Context, ports []int) (map[int]portUse, error) {
 		uses := map[int]portUse{}
 		if opener == nil {
 			return uses, nil
@@ -154,7 +154,7 @@ func (p *Ports) usesOfPorts(ctx context.Context, ports []int) portUses {
 	if len(ports) == 0 {
 		return nil
 	}
-	return callPorts.gather(ctx, p.cluster, ports)
+	return callPorts.Gather(ctx, p.cluster, ports)
 }
 
 // Problems reports which nodes cannot open a port of a group, and why.

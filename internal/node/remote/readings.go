@@ -3,6 +3,7 @@ package remote
 import (
 	"context"
 
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 	"github.com/pacelinehq/paceline/scaling"
 	"github.com/pacelinehq/paceline/scaling/canary"
 )
@@ -16,7 +17,7 @@ var _ scaling.Meters = (*Tallies)(nil)
 
 // ServeReadings responds with the readings of this node's proxy, which is nil if it has none.
 func (t *Tallies) ServeReadings(source ReadingSource) {
-	callReadings.serve(t.cluster, func(context.Context, none) (map[string]*canary.Reading, error) {
+	callReadings.Serve(t.cluster, func(context.Context, rpc.None) (map[string]*canary.Reading, error) {
 		if source == nil {
 			return nil, nil
 		}
@@ -26,7 +27,7 @@ func (t *Tallies) ServeReadings(source ReadingSource) {
 
 // Readings implements [scaling.Meters]. A node that does not respond is left out, which only means less evidence.
 func (t *Tallies) Readings(ctx context.Context, take func(readings map[string]*canary.Reading)) {
-	for _, readings := range callReadings.gather(ctx, t.cluster, none{}) {
+	for _, readings := range callReadings.Gather(ctx, t.cluster, rpc.None{}) {
 		take(readings)
 	}
 }

@@ -3,6 +3,8 @@ package remote
 import (
 	"context"
 	"sync"
+
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 )
 
 // RedisAddresses finds the Redis Cluster port of each node, and remembers it until that node restarts.
@@ -27,7 +29,7 @@ func NewRedisAddresses(node string, c Cluster, own func() string) *RedisAddresse
 
 // Serve responds with this node's address.
 func (a *RedisAddresses) Serve() {
-	callRedis.serve(a.cluster, func(context.Context, none) (text, error) { return text(a.own()), nil })
+	callRedis.Serve(a.cluster, func(context.Context, rpc.None) (rpc.Text, error) { return rpc.Text(a.own()), nil })
 }
 
 // Of returns where cluster clients reach a node; "" if that is not known.
@@ -47,7 +49,7 @@ func (a *RedisAddresses) Of(ctx context.Context, node string) string {
 		return known.address
 	}
 
-	address, err := callRedis.ask(ctx, a.cluster, node, none{})
+	address, err := callRedis.Ask(ctx, a.cluster.Call, node, rpc.None{})
 	if err != nil {
 		return known.address // the address from before its restart is probably still right
 	}

@@ -68,7 +68,7 @@ func NewReports(node string, c ReportCluster, own func() diagnosis.Report, wall 
 
 // Serve responds with this node's report.
 func (r *Reports) Serve() {
-	callReport.serve(r.cluster, func(_ context.Context, q reportRequest) (diagnosis.Report, error) {
+	callReport.Serve(r.cluster, func(_ context.Context, q reportRequest) (diagnosis.Report, error) {
 		return q.trim(r.own()), nil
 	})
 }
@@ -206,12 +206,12 @@ func (r *Reports) update(ctx context.Context, node string, before diagnosis.Repo
 
 // ask fetches a node's report. Nodes of earlier releases have none, so it falls back on their traffic history.
 func (r *Reports) ask(ctx context.Context, node string, q reportRequest) (diagnosis.Report, error) {
-	report, err := callReport.ask(ctx, r.cluster, node, q)
+	report, err := callReport.Ask(ctx, r.cluster.Call, node, q)
 	if err == nil || ctx.Err() != nil {
 		return report, err
 	}
 
-	steps, err := callTraffic.ask(ctx, r.cluster, node, q.After)
+	steps, err := callTraffic.Ask(ctx, r.cluster.Call, node, q.After)
 	report = diagnosis.Report{}
 	for _, step := range steps {
 		report.Samples = append(report.Samples, sampleOf(step))

@@ -23,7 +23,7 @@ func NewSamples(c Cluster) *Samples { return &Samples{cluster: c} }
 
 // Serve responds with the samples that this node has taken since a time.
 func (s *Samples) Serve(since func(time.Time) []scaling.MetricSample) {
-	callSamples.serve(s.cluster, func(_ context.Context, req samplesRequest) ([]byte, error) {
+	callSamples.Serve(s.cluster, func(_ context.Context, req samplesRequest) ([]byte, error) {
 		list := since(time.Now().Add(-req.Within))
 		if req.Packed {
 			return scaling.PackSamples(list), nil
@@ -35,7 +35,7 @@ func (s *Samples) Serve(since func(time.Time) []scaling.MetricSample) {
 // Collect implements [scaling.Collector]. If some nodes fail, it returns the samples of the others, with an error.
 func (s *Samples) Collect(ctx context.Context, within time.Duration) (all []scaling.MetricSample, err error) {
 	req := samplesRequest{Within: within, Packed: s.cluster.State().Level() >= fsm.LevelAutoscaling}
-	err = callSamples.askAll(ctx, s.cluster, req, func(_ string, response []byte) (err error) {
+	err = callSamples.AskAll(ctx, s.cluster, req, func(_ string, response []byte) (err error) {
 		if req.Packed {
 			all, err = scaling.UnpackSamples(all, response)
 			return err

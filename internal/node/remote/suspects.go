@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 )
 
 // LeaderCluster is a [Cluster] that knows its leader.
@@ -31,7 +32,7 @@ func NewSuspects(node string, c LeaderCluster, r Reconciler) *Suspects {
 
 // Serve responds with the instances that this node's reconciler spares.
 func (s *Suspects) Serve() {
-	callSuspects.serve(s.cluster, func(context.Context, none) (map[string]string, error) {
+	callSuspects.Serve(s.cluster, func(context.Context, rpc.None) (map[string]string, error) {
 		return s.reconciler.Spared(), nil
 	})
 }
@@ -51,7 +52,7 @@ func (s *Suspects) Of(state *fsm.State, group string) map[string]string {
 		return s.reconciler.Spared()
 	}
 
-	spared, err := callSuspects.ask(context.Background(), s.cluster, leader, none{})
+	spared, err := callSuspects.Ask(context.Background(), s.cluster.Call, leader, rpc.None{})
 	if err != nil {
 		return nil
 	}

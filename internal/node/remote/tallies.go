@@ -3,6 +3,7 @@ package remote
 import (
 	"context"
 
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 	"github.com/pacelinehq/paceline/scaling/canary"
 )
 
@@ -19,7 +20,7 @@ func NewTallies(c Cluster) *Tallies { return &Tallies{cluster: c} }
 
 // Serve responds with the tallies of this node's proxy, which is nil if it has none.
 func (t *Tallies) Serve(source TallySource) {
-	callTallies.serve(t.cluster, func(context.Context, none) (map[string]*canary.Tally, error) {
+	callTallies.Serve(t.cluster, func(context.Context, rpc.None) (map[string]*canary.Tally, error) {
 		if source == nil {
 			return nil, nil
 		}
@@ -29,7 +30,7 @@ func (t *Tallies) Serve(source TallySource) {
 
 // Tallies implements [scaling.Proxies]. A node that does not respond is left out, and the caller notices that.
 func (t *Tallies) Tallies(ctx context.Context, take func(node string, tallies map[string]*canary.Tally)) {
-	_ = callTallies.askAll(ctx, t.cluster, none{}, func(node string, tallies map[string]*canary.Tally) error {
+	_ = callTallies.AskAll(ctx, t.cluster, rpc.None{}, func(node string, tallies map[string]*canary.Tally) error {
 		take(node, tallies)
 		return nil
 	})

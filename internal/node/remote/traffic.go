@@ -59,8 +59,8 @@ func NewTraffic(node string, c ClockCluster, counter TrafficCounter) *Traffic {
 
 // Serve responds with what this node has recorded.
 func (t *Traffic) Serve() {
-	callTrafficDetails.serve(t.cluster, t.serveTrafficDetails)
-	callTraffic.serve(t.cluster, func(_ context.Context, after int64) ([]history.Step, error) {
+	callTrafficDetails.Serve(t.cluster, t.serveTrafficDetails)
+	callTraffic.Serve(t.cluster, func(_ context.Context, after int64) ([]history.Step, error) {
 		return t.own.Since(after), nil
 	})
 }
@@ -128,7 +128,7 @@ func (t *Traffic) trafficOfAll(ctx context.Context, after, oldest int64) map[str
 	// Other callers wait for this round too, so the first caller's cancellation must not end it.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), trafficTimeout)
 	defer cancel()
-	nodes := callTraffic.gather(ctx, t.cluster, after)
+	nodes := callTraffic.Gather(ctx, t.cluster, after)
 	nodes[t.node] = t.own.Since(after) // the local steps also have the fields that are not sent
 	t.asked, t.after, t.nodes = time.Now(), after, nodes
 	return nodes

@@ -41,7 +41,7 @@ func (t *Traffic) serveTrafficDetails(_ context.Context, q detailsRequest) (deta
 // TrafficDetails implements [httpapi.TrafficSource].
 func (t *Traffic) TrafficDetails(ctx context.Context, group string) (*client.TrafficDetails, error) {
 	last := history.StepAt(t.cluster.Now().Add(-trafficSettled))
-	responses := callTrafficDetails.gather(ctx, t.cluster, detailsRequest{Group: group, Last: last})
+	responses := callTrafficDetails.Gather(ctx, t.cluster, detailsRequest{Group: group, Last: last})
 	out := detailsView(responses)
 	out.Missing = appendMissing(out.Missing, t.cluster.State(), responses)
 	return out, nil

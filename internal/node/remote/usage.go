@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -24,7 +25,7 @@ func NewUsage(c Cluster) *Usage { return &Usage{cluster: c} }
 
 // Serve responds with the usage of this node's instances, by ID.
 func (u *Usage) Serve(source UsageSource) {
-	callUsage.serve(u.cluster, func(context.Context, none) (map[string]client.ProcessUsage, error) {
+	callUsage.Serve(u.cluster, func(context.Context, rpc.None) (map[string]client.ProcessUsage, error) {
 		own := map[string]client.ProcessUsage{}
 		for i, used := range source.Usage() {
 			if used.HasCPU {
@@ -40,12 +41,12 @@ func (u *Usage) Of(ctx context.Context, nodes []string) map[string]client.Proces
 	var mu sync.Mutex
 	var calls sync.WaitGroup
 	all := map[string]client.ProcessUsage{}
-	slots := make(chan struct{}, maxPulls)
+	slots := make(chan struct{}, rpc.MaxPulls)
 
 	for _, node := range nodes {
 		slots <- struct{}{}
 		calls.Go(func() {
-			usage, err := callUsage.ask(ctx, u.cluster, node, none{})
+			usage, err := callUsage.Ask(ctx, u.cluster.Call, node, rpc.None{})
 			<-slots
 			if err != nil {
 				return

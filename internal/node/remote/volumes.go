@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 )
 
 // Volumes asks all nodes for the directories of volumes on their disks.
@@ -18,12 +19,12 @@ func NewVolumes(c Cluster) *Volumes { return &Volumes{cluster: c} }
 
 // Serve responds for this node. A node that cannot list its directories fails the call, and so counts as silent.
 func (v *Volumes) Serve(list func(context.Context) (client.NodeVolumes, error)) {
-	callVolumes.serve(v.cluster, func(ctx context.Context, _ none) (client.NodeVolumes, error) { return list(ctx) })
+	callVolumes.Serve(v.cluster, func(ctx context.Context, _ rpc.None) (client.NodeVolumes, error) { return list(ctx) })
 }
 
 // Volumes implements [httpapi.VolumeSource]. Both lists are in the order of the nodes' names.
 func (v *Volumes) Volumes(ctx context.Context) (found []client.NodeVolumes, silent []string) {
-	responses := callVolumes.gather(ctx, v.cluster, none{})
+	responses := callVolumes.Gather(ctx, v.cluster, rpc.None{})
 	for _, node := range slices.Sorted(maps.Keys(responses)) {
 		found = append(found, responses[node])
 	}
@@ -39,14 +40,14 @@ type syncRequest struct {
 
 // ServeSync syncs this node's volumes for the node that has loaded them.
 func (v *Volumes) ServeSync(sync func(group, loadID string, incarnation uint64) error) {
-	callSyncVolumes.serve(v.cluster, func(_ context.Context, req syncRequest) (done, error) {
-		return done{}, sync(req.Group, req.LoadID, req.Incarnation)
+	callSyncVolumes.Serve(v.cluster, func(_ context.Context, req syncRequest) (rpc.Done, error) {
+		return rpc.Done{}, sync(req.Group, req.LoadID, req.Incarnation)
 	})
 }
 
 // Sync has a node sync the volumes of a group. The error is [errors.ErrUnsupported] if its release cannot.
 func (v *Volumes) Sync(ctx context.Context, n *fsm.Node, group, loadID string) error {
-	_, err := callSyncVolumes.ask(ctx, v.cluster, n.Name, syncRequest{Group: group, LoadID: loadID, Incarnation: n.Incarnation})
+	_, err := callSyncVolumes.Ask(ctx, v.cluster.Call, n.Name, syncRequest{Group: group, LoadID: loadID, Incarnation: n.Incarnation})
 	if isUnknownCall(err) {
 		return errors.ErrUnsupported
 	}

@@ -81,7 +81,7 @@ func TestEveryCallIsPinned(t *testing.T) {
 	}
 
 	var declared, pinned []string
-	for _, match := range regexp.MustCompile(`\{name: "([^"]+)"`).FindAllSubmatch(source, -1) {
+	for _, match := range regexp.MustCompile(`\{Name: "([^"]+)"`).FindAllSubmatch(source, -1) {
 		declared = append(declared, string(match[1]))
 	}
 	for _, w := range []*wire{newWire(), newLaterWire()} {

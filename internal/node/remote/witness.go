@@ -60,7 +60,7 @@ func NewWitness(node string, c LivenessCluster, agent Prober, instanceHost func(
 
 // Serve checks the instances that the leader names.
 func (w *Witness) Serve() {
-	callWitness.serve(w.cluster, func(ctx context.Context, req witnessRequest) (witnessResponse, error) {
+	callWitness.Serve(w.cluster, func(ctx context.Context, req witnessRequest) (witnessResponse, error) {
 		i, err := w.cluster.State().Instances.Lookup(req.Instance)
 		if err != nil {
 			return witnessResponse{}, err
@@ -92,7 +92,7 @@ func (w *Witness) Ask(ctx context.Context, i *fsm.Instance, c fsm.HealthCheck) (
 			break
 		}
 
-		response, err := callWitness.ask(ctx, w.cluster, name, witnessRequest{Instance: i.ID})
+		response, err := callWitness.Ask(ctx, w.cluster.Call, name, witnessRequest{Instance: i.ID})
 		if err == nil && response.Asked {
 			return judged(name, response)
 		}

@@ -16,7 +16,7 @@ type layer struct {
 }
 
 // everywhere is what each layer but fsm may import: helpers that know at most fsm.
-var everywhere = []string{"internal/async", "internal/cert/pemcert", "internal/input", "internal/node/optional", "internal/signin", "internal/sys", "internal/text"}
+var everywhere = []string{"internal/async", "internal/cert/pemcert", "internal/input", "internal/node/optional", "internal/node/rpc", "internal/signin", "internal/sys", "internal/text"}
 
 // testTools and fsmTest are what the tests of every layer may import.
 const (
@@ -114,6 +114,7 @@ var narrower = []layer{
 	{dir: "internal/node/oldproxy", may: []string{"fsm", "internal/instance/loss"}},
 	{dir: "internal/node/optional", may: []string{"fsm"}},
 	{dir: "internal/node/placement", may: []string{"fsm", "client", "scaling"}},
+	{dir: "internal/node/rpc", may: []string{"fsm"}},
 	{dir: "internal/node/safeguard"},
 	{dir: "internal/pool/provider", may: []string{"fsm", "internal/instance/redact"}},
 	{dir: harnessDir, may: []string{testTools + "/egress", testTools + "/tier"}},
