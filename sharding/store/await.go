@@ -2,18 +2,15 @@ package store
 
 import (
 	"context"
-	"encoding/json"
 	"sync"
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
 const (
-	callWatch   = "shard-watch"
-	callChanged = "shard-changed"
-
 	// renewEvery is how often a waiter repeats its watch. It bounds the delay of a change whose notice is lost or never sent.
 	renewEvery = time.Second
 	// unwatchedPause is how long a waiter pauses if no store accepts its watch, as during a failover or on release 0.4.0.
@@ -91,36 +88,23 @@ func (s *Store) watch(ctx context.Context, keyspace string, watched watchedKey, 
 		return response, ErrNotSent
 	}
 
-	raw, err := json.Marshal(watchRequest{watchedKey: watched, Place: read.id.Place(), Revision: revision, Node: s.cfg.Node})
-	if err != nil {
-		return response, err
-	}
+	request := watchRequest{watchedKey: watched, Place: read.id.Place(), Revision: revision, Node: s.cfg.Node}
 	ctx, cancel := context.WithTimeout(ctx, readAttempt)
 	defer cancel()
-	raw, err = s.cfg.Cluster.Call(ctx, node, callWatch, raw)
-	if err != nil {
-		return response, err
-	}
-
-	err = json.Unmarshal(raw, &response)
-	return response, err
+	return callWatch.Ask(ctx, s.cfg.Cluster.Call, node, request)
 }
 
 // serveWatch records a watch, and then looks at the key. In that order, a write is either seen or announced.
-func (s *Store) serveWatch(ctx context.Context, raw []byte) ([]byte, error) {
-	var r watchRequest
-	if err := json.Unmarshal(raw, &r); err != nil {
-		return nil, err
-	}
+func (s *Store) serveWatch(ctx context.Context, r watchRequest) (watchResponse, error) {
 	e := s.engine.Load()
 	if e == nil {
-		return nil, errClosed()
+		return watchResponse{}, errClosed()
 	}
 
 	e.watches.add(r.watchedKey, r.Node)
 	shard := e.shard(replica.IDAt(r.Keyspace, r.Place))
 	if shard == nil || !shard.lockToList(ctx) {
-		return nil, errClosed()
+		return watchResponse{}, errClosed()
 	}
 	tx := shard.begin(e.cluster.Now(), true)
 	value := tx.Get(r.Key)
@@ -133,7 +117,7 @@ func (s *Store) serveWatch(ctx context.Context, raw []byte) ([]byte, error) {
 	if value != nil && value.At != 0 {
 		response.RenewIn = time.Duration(min(value.At-tx.now, renewEvery.Milliseconds())) * time.Millisecond
 	}
-	return json.Marshal(response)
+	return response, nil
 }
 
 // announce notifies the nodes that watch the keys of committed writes, and ends those watches.
@@ -147,24 +131,14 @@ func (e *engine) announce(keyspace uint64, writes []*Entry) {
 }
 
 func (e *engine) notify(node string, watched watchedKey) {
-	raw, err := json.Marshal(watched)
-	if err != nil {
-		panic(err) // it is a number and a text
-	}
-
 	ctx, cancel := context.WithTimeout(e.ctx, renewEvery)
 	defer cancel()
-	_, _ = e.cluster.Call(ctx, node, callChanged, raw) // the waiter's next renewal makes up for a lost notice
+	_, _ = callChanged.Ask(ctx, e.cluster.Call, node, watched) // the waiter's next renewal makes up for a lost notice
 }
 
-func (s *Store) serveChanged(_ context.Context, raw []byte) ([]byte, error) {
-	var watched watchedKey
-	if err := json.Unmarshal(raw, &watched); err != nil {
-		return nil, err
-	}
-
+func (s *Store) serveChanged(_ context.Context, watched watchedKey) (rpc.None, error) {
 	s.waiters.wake(watched)
-	return nil, nil
+	return rpc.None{}, nil
 }
 
 // waiters are the calls of [Store.Await] on this node.

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 	"strings"
 	"sync"
@@ -317,13 +316,7 @@ func askHolds(ctx context.Context, c Cluster, node string, keyspace uint64) (lis
 	ctx, cancel := context.WithTimeout(ctx, holdsTimeout)
 	defer cancel()
 
-	raw, _ := json.Marshal(keyspace) // a number always encodes
-	answer, err := c.Call(ctx, node, callHolds, raw)
-	if err != nil {
-		return nil, err
-	}
-	err = json.Unmarshal(answer, &list)
-	return list, err
+	return callHolds.Ask(ctx, c.Call, node, keyspace)
 }
 
 // holdings is a store's response to [callHolds].

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"encoding/json"
 	"sync"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -10,7 +9,6 @@ import (
 )
 
 const (
-	callCopies = "shard-copies"
 	// previewBytes is how much of a value a [Copy] has.
 	previewBytes = 256
 )
@@ -46,10 +44,8 @@ func (s *Store) Copies(ctx context.Context, k *fsm.Keyspace, shards map[string][
 			for _, n := range list {
 				q.Places = append(q.Places, replica.IDOf(k, n).Place())
 			}
-			raw, _ := json.Marshal(q) // numbers and bytes always encode
-			var part map[int]Copy
-			answer, err := s.cfg.Cluster.Call(ctx, node, callCopies, raw)
-			if err != nil || json.Unmarshal(answer, &part) != nil {
+			part, err := callCopies.Ask(ctx, s.cfg.Cluster.Call, node, q)
+			if err != nil {
 				return
 			}
 			mu.Lock()
@@ -62,14 +58,10 @@ func (s *Store) Copies(ctx context.Context, k *fsm.Keyspace, shards map[string][
 }
 
 // serveCopies leaves out the shards that this store does not know, as when it has not seen a split yet.
-func (s *Store) serveCopies(_ context.Context, raw []byte) ([]byte, error) {
+func (s *Store) serveCopies(_ context.Context, q copiesQuestion) (map[int]Copy, error) {
 	e := s.engine.Load()
 	if e == nil {
 		return nil, errClosed()
-	}
-	var q copiesQuestion
-	if err := json.Unmarshal(raw, &q); err != nil {
-		return nil, err
 	}
 	out := map[int]Copy{}
 	for i, n := range q.Shards {
@@ -93,5 +85,5 @@ func (s *Store) serveCopies(_ context.Context, raw []byte) ([]byte, error) {
 		own.mu.Unlock()
 		out[n] = c
 	}
-	return json.Marshal(out)
+	return out, nil
 }

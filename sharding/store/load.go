@@ -3,16 +3,11 @@ package store
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"math"
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/pacelinehq/paceline/fsm"
 )
-
-const callLoad = "shard-load"
 
 // loadOver is the time over which requests are averaged.
 const loadOver = 10 * time.Second
@@ -54,19 +49,11 @@ func (s *Store) Load(ctx context.Context, keyspace string) (list []Load, silent 
 	for _, row := range st.ReplicasOf(keyspace) {
 		nodes[cmp.Or(st.NodeWith(row.Leader), "none")] = true
 	}
-	raw, err := json.Marshal(k.ID)
-	if err != nil {
-		return nil, nil, err
-	}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for node := range nodes {
 		wg.Go(func() {
-			var part []Load
-			answer, err := s.cfg.Cluster.Call(ctx, node, callLoad, raw)
-			if err == nil {
-				err = json.Unmarshal(answer, &part)
-			}
+			part, err := callLoad.Ask(ctx, s.cfg.Cluster.Call, node, k.ID)
 			mu.Lock()
 			defer mu.Unlock()
 			if list = append(list, part...); err != nil {
@@ -81,14 +68,10 @@ func (s *Store) Load(ctx context.Context, keyspace string) (list []Load, silent 
 }
 
 // serveLoad answers for the shards that this store leads.
-func (s *Store) serveLoad(_ context.Context, raw []byte) ([]byte, error) {
+func (s *Store) serveLoad(_ context.Context, keyspace uint64) ([]Load, error) {
 	e := s.engine.Load()
 	if e == nil {
 		return nil, errClosed()
-	}
-	var keyspace uint64
-	if err := json.Unmarshal(raw, &keyspace); err != nil {
-		return nil, fsm.Errorf(fsm.Invalid, "", "", "the keyspace has an invalid ID: %v", err)
 	}
 	list := []Load{}
 	now := time.Now()
@@ -100,5 +83,5 @@ func (s *Store) serveLoad(_ context.Context, raw []byte) ([]byte, error) {
 			list = append(list, l)
 		}
 	})
-	return json.Marshal(list)
+	return list, nil
 }

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"encoding/json"
 	"sync"
 	"time"
 
@@ -13,8 +12,7 @@ import (
 )
 
 const (
-	callMulti  = "shard-multi"
-	callBehind = "shard-behind"
+	callMulti = "shard-multi"
 	// maxAsked is about how many shards one call asks for.
 	maxAsked = 4096
 	// comeBack is how long a node that was away keeps the shards that it should not have any more.
@@ -372,10 +370,6 @@ func (s *shard) has() (epoch uint64, high replica.Number) {
 
 // Behind returns for each node in how many shards of a keyspace it is not known to have all writes yet.
 func (s *Store) Behind(ctx context.Context, keyspace uint64) map[string]int {
-	raw, err := json.Marshal(keyspace)
-	if err != nil {
-		panic(err) // it is a number
-	}
 	out := map[string]int{}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -384,9 +378,8 @@ func (s *Store) Behind(ctx context.Context, keyspace uint64) map[string]int {
 			continue
 		}
 		wg.Go(func() {
-			var part map[string]int
-			answer, err := s.cfg.Cluster.Call(ctx, st.Node, callBehind, raw)
-			if err != nil || json.Unmarshal(answer, &part) != nil {
+			part, err := callBehind.Ask(ctx, s.cfg.Cluster.Call, st.Node, keyspace)
+			if err != nil {
 				return // another node answers for its shards soon
 			}
 			mu.Lock()
@@ -401,14 +394,10 @@ func (s *Store) Behind(ctx context.Context, keyspace uint64) map[string]int {
 }
 
 // serveBehind answers for the shards whose row this store looks after.
-func (s *Store) serveBehind(_ context.Context, raw []byte) ([]byte, error) {
+func (s *Store) serveBehind(_ context.Context, keyspace uint64) (map[string]int, error) {
 	e := s.engine.Load()
 	if e == nil {
 		return nil, errClosed()
-	}
-	var keyspace uint64
-	if err := json.Unmarshal(raw, &keyspace); err != nil {
-		return nil, fsm.Errorf(fsm.Invalid, "", "", "the keyspace has an invalid ID: %v", err)
 	}
 	out := map[string]int{}
 	st := e.seen.Load()
@@ -422,5 +411,5 @@ func (s *Store) serveBehind(_ context.Context, raw []byte) ([]byte, error) {
 			}
 		}
 	})
-	return json.Marshal(out)
+	return out, nil
 }

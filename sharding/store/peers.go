@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"encoding/json"
 	"maps"
 	"math"
 	"sync/atomic"
@@ -10,10 +9,10 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 )
 
 const (
-	callUsage = "shard-usage"
 	// Peers are asked for their usage every pollEvery, and sooner while writes come, but never more often than minPollPause.
 	// While none come and nothing depends on recent reports, only idlePolls peers are asked each time, in turns.
 	// Once a whole round has shown no change, only quietPolls are.
@@ -84,21 +83,21 @@ const (
 )
 
 // serveUsage reports this store's memory.
-func (s *Store) serveUsage(_ context.Context, raw []byte) ([]byte, error) {
+func (s *Store) serveUsage(_ context.Context, asked rpc.Text) (report, error) {
 	e := s.engine.Load()
 	if e == nil {
-		return nil, errClosed()
+		return report{}, errClosed()
 	}
 
-	if detail(raw) == recounted {
+	if detail(asked) == recounted {
 		e.each((*shard).recount)
 	}
 
 	r := e.memory.report()
-	if detail(raw) == byShard {
+	if detail(asked) == byShard {
 		r.Shards = e.shardSizes()
 	}
-	return json.Marshal(r)
+	return r, nil
 }
 
 func (e *engine) shardSizes() map[uint64]map[uint64]int64 {
@@ -115,14 +114,8 @@ func (e *engine) shardSizes() map[uint64]map[uint64]int64 {
 	return sizes
 }
 
-func askUsage(ctx context.Context, c Cluster, node string, d detail) (r report, err error) {
-	raw, err := c.CallData(ctx, node, callUsage, []byte(d))
-	if err != nil {
-		return r, err
-	}
-
-	err = json.Unmarshal(raw, &r)
-	return r, err
+func askUsage(ctx context.Context, c Cluster, node string, d detail) (report, error) {
+	return callUsage.Ask(ctx, c.CallData, node, rpc.Text(d))
 }
 
 // peer is the last report of another store.

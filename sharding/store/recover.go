@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 	"strings"
 	"sync"
@@ -31,14 +30,10 @@ type held struct {
 }
 
 // holds answers with what this store has of a keyspace.
-func (s *Store) holds(ctx context.Context, raw []byte) ([]byte, error) {
-	var keyspace uint64
+func (s *Store) holds(ctx context.Context, keyspace uint64) ([]held, error) {
 	e := s.engine.Load()
 	if e == nil {
 		return nil, errClosed()
-	}
-	if err := json.Unmarshal(raw, &keyspace); err != nil {
-		return nil, err
 	}
 	list := []held{}
 	hidesStale := false
@@ -75,7 +70,7 @@ func (s *Store) holds(ctx context.Context, raw []byte) ([]byte, error) {
 	if layout, has := e.layouts.of(keyspace); has {
 		list = append(list, held{Layout: &layout})
 	}
-	return json.Marshal(list)
+	return list, nil
 }
 
 // Recover gives shards that nobody can serve to the stores that have most of them, and returns how many
@@ -295,21 +290,13 @@ func renumber(k *fsm.Keyspace, found map[uint64][]held) {
 // askAll asks every store what it has of a keyspace, and names those that do not answer.
 func (s *Store) askAll(ctx context.Context, st *fsm.State, keyspace uint64) (found map[uint64][]held, silent []string) {
 	found = map[uint64][]held{}
-	raw, err := json.Marshal(keyspace)
-	if err != nil {
-		panic(err) // it is a number
-	}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for id, store := range st.Stores.All() {
 		wg.Go(func() {
-			var list []held
-			answer, err := []byte(nil), ErrNotSent
+			list, err := []held(nil), ErrNotSent
 			if store.Node != "" {
-				answer, err = s.cfg.Cluster.Call(ctx, store.Node, callHolds, raw)
-			}
-			if err == nil {
-				err = json.Unmarshal(answer, &list)
+				list, err = callHolds.Ask(ctx, s.cfg.Cluster.Call, store.Node, keyspace)
 			}
 			mu.Lock()
 			defer mu.Unlock()

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 	"time"
 
@@ -10,8 +9,6 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
-
-const callReshard = "shard-reshard"
 
 // The steps of a switch, which the cluster's leader asks of the stores in this order.
 const (
@@ -47,23 +44,15 @@ type stepResult struct {
 	Current    int   `json:"current,omitempty"`
 }
 
-func (s *Store) serveReshard(ctx context.Context, raw []byte) ([]byte, error) {
-	var q stepRequest
-	if err := json.Unmarshal(raw, &q); err != nil {
-		return nil, err
-	}
+func (s *Store) serveReshard(ctx context.Context, q stepRequest) (stepResult, error) {
 	e := s.engine.Load()
 	if e == nil {
-		return nil, errClosed()
+		return stepResult{}, errClosed()
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
 	defer cancel()
-	result, err := e.resharder.step(ctx, q)
-	if err != nil {
-		return nil, err
-	}
-	return json.Marshal(result)
+	return e.resharder.step(ctx, q)
 }
 
 func (r *resharder) step(ctx context.Context, q stepRequest) (result stepResult, err error) {

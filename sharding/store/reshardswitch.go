@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"encoding/json"
 	"maps"
 	"slices"
 	"sync"
@@ -212,13 +211,12 @@ func (s *Store) switchLayout(ctx context.Context, r reshard) error {
 func (s *Store) askStep(ctx context.Context, nodes []string, q stepRequest) (results []stepResult, err error) {
 	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
 	defer cancel()
-	raw, _ := json.Marshal(q) // numbers and texts always encode
 
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, node := range nodes {
 		wg.Go(func() {
-			result, failure := s.askNodeStep(ctx, node, raw)
+			result, failure := s.askNodeStep(ctx, node, q)
 
 			mu.Lock()
 			defer mu.Unlock()
@@ -233,15 +231,12 @@ func (s *Store) askStep(ctx context.Context, nodes []string, q stepRequest) (res
 	return results, err
 }
 
-func (s *Store) askNodeStep(ctx context.Context, node string, request []byte) (result stepResult, err error) {
+func (s *Store) askNodeStep(ctx context.Context, node string, q stepRequest) (result stepResult, err error) {
 	if node == "" {
 		return result, fsm.Errorf(fsm.NoLeader, "", "", "a shard has no leader")
 	}
 
-	raw, err := s.cfg.Cluster.Call(ctx, node, callReshard, request)
-	if err == nil {
-		err = json.Unmarshal(raw, &result)
-	}
+	result, err = callReshard.Ask(ctx, s.cfg.Cluster.Call, node, q)
 	if err != nil {
 		return result, fsm.Errorf(fsm.Unavailable, "node", node, "is not ready: %v", err)
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"sync"
 	"time"
 
@@ -14,7 +13,6 @@ import (
 )
 
 const (
-	callHold = "shard-hold"
 	// holdTimeout is how long leaders take no writes for a split that does not come.
 	holdTimeout = time.Second
 	// splitPause is the least time after a split that could not be made, in which writes go on.
@@ -143,11 +141,7 @@ func (s *Store) holdWrites(ctx context.Context, st *fsm.State, k *fsm.Keyspace) 
 		}
 	}
 	delete(nodes, "") // nobody has had these shards yet
-	raw, err := json.Marshal(k.ID)
-	if err != nil {
-		return 0, err
-	}
-	if err := s.prepareSplit(ctx, nodes, k, raw); err != nil {
+	if err := s.prepareSplit(ctx, nodes, k); err != nil {
 		return 0, err
 	}
 
@@ -158,7 +152,7 @@ func (s *Store) holdWrites(ctx context.Context, st *fsm.State, k *fsm.Keyspace) 
 	var wg sync.WaitGroup
 	for node := range nodes {
 		wg.Go(func() {
-			answer, failed := s.cfg.Cluster.Call(ctx, node, callHold, raw)
+			answer, failed := callHold.Ask(ctx, s.cfg.Cluster.Call, node, k.ID)
 			in := replica.Reader{B: answer}
 			by := in.Uint()
 			mu.Lock()
@@ -173,14 +167,10 @@ func (s *Store) holdWrites(ctx context.Context, st *fsm.State, k *fsm.Keyspace) 
 }
 
 // serveHold holds the writes to the shards of a keyspace that this store leads, and answers once they may be split.
-func (s *Store) serveHold(ctx context.Context, raw []byte) ([]byte, error) {
+func (s *Store) serveHold(ctx context.Context, keyspace uint64) ([]byte, error) {
 	e := s.engine.Load()
 	if e == nil {
 		return nil, errClosed()
-	}
-	var keyspace uint64
-	if err := json.Unmarshal(raw, &keyspace); err != nil {
-		return nil, err
 	}
 	seen := e.seen.Load().Revision() // before any is held: what changes later ends the hold
 	ctx, cancel := context.WithTimeout(ctx, holdTimeout)

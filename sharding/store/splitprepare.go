@@ -3,27 +3,26 @@ package store
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 )
 
 const (
-	callPrepareSplit = "shard-prepare-split"
 	// splitNotice is how long a leader expects a split after it last heard of it. It spans the time between two attempts.
 	splitNotice = 4 * holdTimeout
 )
 
 // prepareSplit announces a split to the nodes that lead shards of the keyspace. It returns an error if the split has to wait, so
 // that no leader holds writes in vain. Safety does not depend on it: [Store.serveHold] checks each shard again.
-func (s *Store) prepareSplit(ctx context.Context, leaders map[string]bool, k *fsm.Keyspace, request []byte) (err error) {
+func (s *Store) prepareSplit(ctx context.Context, leaders map[string]bool, k *fsm.Keyspace) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
 	defer cancel()
 
 	results := make(chan error, len(leaders))
 	for node := range leaders {
-		go func() { results <- s.prepareSplitAt(ctx, node, k, request) }()
+		go func() { results <- s.prepareSplitAt(ctx, node, k) }()
 	}
 	for range leaders {
 		err = cmp.Or(err, <-results)
@@ -31,12 +30,12 @@ func (s *Store) prepareSplit(ctx context.Context, leaders map[string]bool, k *fs
 	return err
 }
 
-func (s *Store) prepareSplitAt(ctx context.Context, node string, k *fsm.Keyspace, request []byte) error {
-	awaited, err := s.cfg.Cluster.Call(ctx, node, callPrepareSplit, request)
+func (s *Store) prepareSplitAt(ctx context.Context, node string, k *fsm.Keyspace) error {
+	awaited, err := callPrepareSplit.Ask(ctx, s.cfg.Cluster.Call, node, k.ID)
 	if ctx.Err() != nil || !serving(ctx, s.cfg.Cluster, node) {
 		return fsm.Errorf(fsm.Unavailable, "node", node, "leads shards of keyspace %s and is not responding", k.Name)
 	}
-	if err != nil || len(awaited) == 0 { // an older node does not know the call
+	if err != nil || awaited == "" { // an older node does not know the call
 		return nil
 	}
 	return fsm.Errorf(fsm.Unavailable, "keyspace", k.Name, "cannot be split until the replicas on %s have caught up", awaited).
@@ -44,14 +43,10 @@ func (s *Store) prepareSplitAt(ctx context.Context, node string, k *fsm.Keyspace
 }
 
 // servePrepareSplit responds with the name of a node for which a split of the shards that are led here would wait, if there is one.
-func (s *Store) servePrepareSplit(_ context.Context, request []byte) ([]byte, error) {
+func (s *Store) servePrepareSplit(_ context.Context, keyspace uint64) (rpc.Text, error) {
 	e := s.engine.Load()
 	if e == nil {
-		return nil, errClosed()
-	}
-	var keyspace uint64
-	if err := json.Unmarshal(request, &keyspace); err != nil {
-		return nil, err
+		return "", errClosed()
 	}
 
 	st, now := e.seen.Load(), time.Now()
@@ -66,7 +61,7 @@ func (s *Store) servePrepareSplit(_ context.Context, request []byte) ([]byte, er
 			e.tender.activate(s)
 		}
 	})
-	return []byte(awaited), nil
+	return rpc.Text(awaited), nil
 }
 
 // awaitedBySplit returns a node whose replica is in sync, but would not catch up just because writes are held, or "".

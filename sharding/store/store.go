@@ -91,7 +91,6 @@ const (
 	callReplicate = "shard-replicate"
 	callKeys      = "shard-keys"
 	callServes    = "shard-serves"
-	callHolds     = "shard-holds"
 )
 
 // probeTimeout is how long a store may take to say that it serves.
@@ -140,22 +139,22 @@ func New(cfg Config) *Store {
 		return e.receive(ctx, raw)
 	})
 	cfg.Cluster.Handle(callKeys, s.serveKeys)
-	cfg.Cluster.Handle(callWatch, s.serveWatch)
-	cfg.Cluster.Handle(callChanged, s.serveChanged)
-	cfg.Cluster.Handle(callHolds, s.holds)
-	cfg.Cluster.Handle(callPrepareSplit, s.servePrepareSplit)
-	cfg.Cluster.Handle(callHold, s.serveHold)
+	callWatch.Serve(cfg.Cluster, s.serveWatch)
+	callChanged.Serve(cfg.Cluster, s.serveChanged)
+	callHolds.Serve(cfg.Cluster, s.holds)
+	callPrepareSplit.Serve(cfg.Cluster, s.servePrepareSplit)
+	callHold.Serve(cfg.Cluster, s.serveHold)
 	cfg.Cluster.Handle(callFresh, s.serveFresh)
 	cfg.Cluster.Handle(callMulti, s.serveMulti)
-	cfg.Cluster.Handle(callBehind, s.serveBehind)
-	cfg.Cluster.Handle(callLoad, s.serveLoad)
-	cfg.Cluster.Handle(callUsage, s.serveUsage)
-	cfg.Cluster.Handle(callCopies, s.serveCopies)
+	callBehind.Serve(cfg.Cluster, s.serveBehind)
+	callLoad.Serve(cfg.Cluster, s.serveLoad)
+	callUsage.Serve(cfg.Cluster, s.serveUsage)
+	callCopies.Serve(cfg.Cluster, s.serveCopies)
 	cfg.Cluster.Handle(callFull, s.serveFull)
 	cfg.Cluster.Handle(callSnapshot, s.serveSnapshot)
 	cfg.Cluster.Handle(callRestore, s.serveRestore)
 	cfg.Cluster.Handle(callPull, s.servePull)
-	cfg.Cluster.Handle(callReshard, s.serveReshard)
+	callReshard.Serve(cfg.Cluster, s.serveReshard)
 	cfg.Cluster.Handle(callServes, func(ctx context.Context, req []byte) ([]byte, error) {
 		e := s.engine.Load()
 		if e == nil || e.leaving.Load() {

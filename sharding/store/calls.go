@@ -1,0 +1,36 @@
+package store
+
+import (
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
+)
+
+// The calls between stores that use JSON. Those that carry the data of shards have binary formats, and are declared with
+// their topics. A request of type uint64 is the ID of a keyspace.
+var (
+	// callWatch asks a shard's leader to report the next change of a key, and callChanged reports it.
+	callWatch   = rpc.Call[watchRequest, watchResponse]{Name: "shard-watch"}
+	callChanged = rpc.Call[watchedKey, rpc.None]{Name: "shard-changed"}
+
+	// callHolds returns what a store has of a keyspace.
+	callHolds = rpc.Call[uint64, []held]{Name: "shard-holds"}
+	// callCopies returns a store's copies of a key, by shard.
+	callCopies = rpc.Call[copiesQuestion, map[int]Copy]{Name: "shard-copies"}
+	// callLoad returns the load of the shards that a store leads.
+	callLoad = rpc.Call[uint64, []Load]{Name: "shard-load", Malformed: errInvalidKeyspaceID}
+	// callBehind returns, for each node, the number of shards in which it may lack writes.
+	callBehind = rpc.Call[uint64, map[string]int]{Name: "shard-behind", Malformed: errInvalidKeyspaceID}
+	// callUsage gets a [detail], and returns a store's use of memory.
+	callUsage = rpc.Call[rpc.Text, report]{Name: "shard-usage"}
+
+	// callPrepareSplit announces a split, and returns a node for which it would have to wait, or "".
+	callPrepareSplit = rpc.Call[uint64, rpc.Text]{Name: "shard-prepare-split"}
+	// callHold holds writes for a split, and returns the revision of the store's state as a uvarint.
+	callHold = rpc.Call[uint64, []byte]{Name: "shard-hold"}
+	// callReshard has a store take one step of a reshard.
+	callReshard = rpc.Call[stepRequest, stepResult]{Name: "shard-reshard"}
+)
+
+func errInvalidKeyspaceID(cause error) error {
+	return fsm.Errorf(fsm.Invalid, "", "", "the keyspace has an invalid ID: %v", cause)
+}
