@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 )
 
 // raftFounder is Raft as founding needs it.
@@ -131,21 +131,17 @@ func (f *founding) tryBootstrap(ctx context.Context) string {
 // bootstrapWith collects the promises of all founders and then tells them to
 // begin. It returns the reason when it fails.
 func (f *founding) bootstrapWith(ctx context.Context, set founders) string {
-	body, err := json.Marshal(set)
-	if err != nil {
-		return err.Error()
-	}
 	if err := f.promiseTo(ctx, set); err != nil {
 		return err.Error()
 	}
-	if why := f.askFounders(ctx, set, methodPrepare, body); why != "" {
+	if why := f.askFounders(ctx, set, callPrepare); why != "" {
 		return why
 	}
 	if err := f.bootstrapLog(set); err != nil {
 		return err.Error()
 	}
 	// Without this message the others would learn of it from Raft.
-	f.askFounders(ctx, set, methodBootstrap, body)
+	f.askFounders(ctx, set, callBootstrap)
 	// No other node can have been elected: campaign without waiting for a timeout.
 	f.raft.campaign(ctx)
 	return ""
@@ -153,10 +149,10 @@ func (f *founding) bootstrapWith(ctx context.Context, set founders) string {
 
 // askFounders sends a message to the other founders and returns the first
 // refusal.
-func (f *founding) askFounders(ctx context.Context, set founders, method string, body []byte) string {
+func (f *founding) askFounders(ctx context.Context, set founders, call rpc.Call[founders, rpc.None]) string {
 	others, agreed := without(set.names(), f.cfg.Name), 0
 	for refusal := range askAll(ctx, &f.wg, others, func(node string) string {
-		if _, err := f.peers.call(ctx, f.cfg.Timing.PeerTimeout, node, method, body); err != nil {
+		if _, err := call.Ask(ctx, sendWithin(f.peers, f.cfg.Timing.PeerTimeout), node, set); err != nil {
 			return fmt.Sprintf("node %s: %v", node, err)
 		}
 		return ""
@@ -173,20 +169,12 @@ func (f *founding) askFounders(ctx context.Context, set founders, method string,
 }
 
 // servePrepare and serveBootstrap are the other founders' side of bootstrapWith.
-func (f *founding) servePrepare(ctx context.Context, req []byte) ([]byte, error) {
-	var set founders
-	if err := json.Unmarshal(req, &set); err != nil {
-		return nil, err
-	}
-	return nil, f.promiseTo(ctx, set)
+func (f *founding) servePrepare(ctx context.Context, set founders) (rpc.None, error) {
+	return rpc.None{}, f.promiseTo(ctx, set)
 }
 
-func (f *founding) serveBootstrap(_ context.Context, req []byte) ([]byte, error) {
-	var set founders
-	if err := json.Unmarshal(req, &set); err != nil {
-		return nil, err
-	}
-	return nil, f.bootstrapLog(set)
+func (f *founding) serveBootstrap(_ context.Context, set founders) (rpc.None, error) {
+	return rpc.None{}, f.bootstrapLog(set)
 }
 
 // promiseTo promises this node to a set of founders, or returns why it cannot.

@@ -80,13 +80,18 @@ func Open(cfg Config) (*Cluster, error) {
 	for method, h := range map[string]peer.Handler{
 		methodPropose: hurrying(forwarder.servePropose), methodCommitted: follower.serveCommitted,
 		methodReadIndex: hurrying(c.reads.serveReadIndex), methodApplied: hurrying(c.reads.serveApplied), methodTerm: c.peers.serveTerm,
-		methodStatus: c.peers.serveStatus, methodDigest: healer.serveDigest, methodTransfer: c.leadership.serveTransfer,
-		methodPrepare: founding.servePrepare, methodBootstrap: founding.serveBootstrap, methodBye: c.presence.serveBye,
-		methodAdmit: c.members.serveAdmit, methodRemoved: c.members.serveRemoved, methodDepart: c.serveDepart,
-		methodTransferred: c.leadership.serveTransferred, methodCompare: c.consensus.forks.serveCompare,
+		methodDigest: healer.serveDigest, methodTransfer: c.leadership.serveTransfer,
+		methodRemoved: c.members.serveRemoved, methodDepart: c.serveDepart,
+		methodTransferred: c.leadership.serveTransferred,
 	} {
 		c.Handle(method, h)
 	}
+	callStatus.Serve(c, c.peers.serveStatus)
+	callCompare.Serve(c, c.consensus.forks.serveCompare)
+	callAdmit.Serve(c, c.members.serveAdmit)
+	callBye.Serve(c, c.presence.serveBye)
+	callPrepare.Serve(c, founding.servePrepare)
+	callBootstrap.Serve(c, founding.serveBootstrap)
 	for _, method := range []string{methodLeave, methodRemove, methodRenew, methodReset} {
 		c.Handle(method, c.members.serveRequest(method))
 	}

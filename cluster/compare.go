@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"hash/crc32"
 
 	"github.com/hashicorp/raft"
@@ -165,9 +164,8 @@ func (h history) newest(s *fsm.State, last uint64) []entryID {
 
 // serveCompare is the leader's side of a [comparison]. A leader that is behind the asking node's term has normally been
 // deposed, and lacks newer entries. So it responds only if a quorum without that node is still in its term.
-func (g *forkGuard) serveCompare(ctx context.Context, body []byte) ([]byte, error) {
-	var req comparison
-	if json.Unmarshal(body, &req) != nil || len(req.Entries) > maxCompared {
+func (g *forkGuard) serveCompare(ctx context.Context, req comparison) ([]finding, error) {
+	if len(req.Entries) > maxCompared {
 		return nil, errMalformed
 	}
 
@@ -193,22 +191,19 @@ func (g *forkGuard) serveCompare(ctx context.Context, body []byte) ([]byte, erro
 	if !leads() {
 		return nil, peer.ErrNotLeader
 	}
-	return json.Marshal(found)
+	return found, nil
 }
 
 // compare asks a leader which of some entries it has.
 func (g *forkGuard) compare(ctx context.Context, l leaderID, entries []entryID) (found []finding, err error) {
 	term := max(g.raft.status().term, g.replica.State().Term()) // a copied state may be ahead of Raft
-	req, err := json.Marshal(comparison{Node: g.cfg.Name, Term: term, LeaderTerm: l.term, Entries: entries})
-	if err != nil {
-		return nil, err
-	}
+	req := comparison{Node: g.cfg.Name, Term: term, LeaderTerm: l.term, Entries: entries}
 
-	resp, err := g.peers.call(ctx, g.cfg.Timing.PeerTimeout, l.name, methodCompare, req)
+	found, err = callCompare.Ask(ctx, sendWithin(g.peers, g.cfg.Timing.PeerTimeout), l.name, req)
 	if err != nil {
 		return nil, err
 	}
-	if json.Unmarshal(resp, &found) != nil || len(found) != len(entries) {
+	if len(found) != len(entries) {
 		return nil, errMalformed
 	}
 	return found, nil

@@ -244,8 +244,7 @@ func (f *Fake) Members() (remove func(name string) error, admit func(name string
 	f.state.ready.Store(f.now().Term)
 	part := newMembers(f.p, f, f, f, f)
 	return func(name string) error { return part.removeChecked(f.p.ctx, methodLeave, name) }, func(name string, inc uint64) error {
-		req, _ := json.Marshal(peerInfo{Name: name, Inc: inc})
-		_, err := part.serveAdmit(f.p.ctx, req)
+		_, err := part.serveAdmit(f.p.ctx, peerInfo{Name: name, Inc: inc})
 		return err
 	}
 }
@@ -270,7 +269,7 @@ func (f *Fake) Founding() (try func() string, promise, begin func(asker string, 
 			return err
 		}
 	}
-	return func() string { return part.tryBootstrap(f.p.ctx) }, ask(part.servePrepare), ask(part.serveBootstrap)
+	return func() string { return part.tryBootstrap(f.p.ctx) }, ask(callPrepare.Handler(part.servePrepare)), ask(callBootstrap.Handler(part.serveBootstrap))
 }
 
 func (f *Fake) fails(order string) error {

@@ -387,6 +387,6 @@ func (c *Cluster) RefuseStatusFor(d time.Duration) {
 		if time.Now().Before(until) {
 			return nil, context.DeadlineExceeded
 		}
-		return c.peers.serveStatus(ctx, req)
+		return callStatus.Handler(c.peers.serveStatus)(ctx, req)
 	})
 }

@@ -3,7 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"maps"
 	"slices"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 )
 
 // raftElector is Raft as failover needs it.
@@ -100,9 +100,8 @@ func (f *failover) peerAgrees(ctx context.Context, name string) bool {
 	defer cancel()
 	others := without(f.raft.servers().voters(), name, f.cfg.Name)
 	for unreachable := range askAll(ctx, &f.wg, others, func(node string) bool {
-		resp, err := f.peers.call(ctx, 0, node, methodStatus, []byte(name))
-		var p progress
-		return err == nil && json.Unmarshal(resp, &p) == nil && p.Unreachable
+		p, err := callStatus.Ask(ctx, sendWithin(f.peers, 0), node, rpc.Text(name))
+		return err == nil && p.Unreachable
 	}) {
 		if unreachable {
 			return true

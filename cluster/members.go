@@ -3,7 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"maps"
 	"slices"
 	"sync"
@@ -209,11 +208,7 @@ func (ms *members) dropAbandonedRestore(ctx context.Context) {
 // not include that node. From then on, no node that lacks this entry can win an
 // election, whatever the admitted node has forgotten. It runs on the leader; plan
 // makes the node a voter again later.
-func (ms *members) serveAdmit(ctx context.Context, req []byte) ([]byte, error) {
-	var who peerInfo
-	if err := json.Unmarshal(req, &who); err != nil {
-		return nil, err
-	}
+func (ms *members) serveAdmit(ctx context.Context, who peerInfo) ([]byte, error) {
 	term := ms.raft.leaderTerm()
 	if term == 0 || who.Name == ms.cfg.Name {
 		return nil, peer.ErrNotLeader

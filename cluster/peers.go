@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"io"
 	"iter"
@@ -14,6 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 )
 
 // The streams that this package has on the peer port, beside calls.
@@ -193,7 +193,7 @@ type progress struct {
 
 // serveStatus returns this node's progress. If the request names a node, it also
 // reports whether that node can be reached from here.
-func (p *peers) serveStatus(ctx context.Context, req []byte) ([]byte, error) {
+func (p *peers) serveStatus(ctx context.Context, req rpc.Text) (progress, error) {
 	leader, _ := p.raft.leader()
 	s := p.raft.status()
 	mine := progress{Last: s.last, Position: p.replica.ownPosition(), Term: s.term, Leader: leader, Outside: !p.self.role().hears()}
@@ -209,15 +209,12 @@ func (p *peers) serveStatus(ctx context.Context, req []byte) ([]byte, error) {
 		_, err := p.probe(ctx, p.cfg.Timing.Redial, string(req))
 		mine.Unreachable = err != nil && !errors.Is(err, peer.ErrSlow)
 	}
-	return json.Marshal(mine)
+	return mine, nil
 }
 
 // ask implements [caller]. It also records the time of the node's clock.
 func (p *peers) ask(ctx context.Context, limit time.Duration, node string) (its progress, err error) {
-	resp, err := p.call(ctx, limit, node, methodStatus, nil)
-	if err == nil {
-		err = json.Unmarshal(resp, &its)
-	}
+	its, err = callStatus.Ask(ctx, sendWithin(p, limit), node, "")
 	if err != nil {
 		return its, err
 	}

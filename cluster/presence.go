@@ -2,12 +2,12 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/node/rpc"
 )
 
 // presence tells the other nodes this node's addresses, name and cluster id, and says goodbye
@@ -157,28 +157,25 @@ func (p *presence) watchIdentity(ctx context.Context) {
 // sayBye tells the other nodes that this process stops, so that they need not
 // detect it.
 func (p *presence) sayBye(ctx context.Context) {
-	body, err := json.Marshal(p.dir.me())
-	if err != nil {
-		return
+	me := p.dir.me()
+	send := func(ctx context.Context, node, method string, request []byte) ([]byte, error) {
+		return p.port.Call(ctx, node, peer.Core, method, request)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, byeTimeout)
 	defer cancel()
 	var told async.Group
 	for _, r := range p.dir.all() {
 		if p.isAlive(r) {
 			told.Go(func() {
-				_, _ = p.port.Call(ctx, r.Name, peer.Core, methodBye, body) // gossip says it as well
+				_, _ = callBye.Ask(ctx, send, r.Name, me) // gossip says it as well
 			})
 		}
 	}
 	told.Wait()
 }
 
-func (p *presence) serveBye(_ context.Context, req []byte) ([]byte, error) {
-	var i peerInfo
-	err := json.Unmarshal(req, &i)
-	if err == nil {
-		p.dir.mark(i.Name, i.Inc, StatusLeft)
-	}
-	return nil, err
+func (p *presence) serveBye(_ context.Context, i peerInfo) (rpc.None, error) {
+	p.dir.mark(i.Name, i.Inc, StatusLeft)
+	return rpc.None{}, nil
 }

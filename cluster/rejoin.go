@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -132,11 +131,7 @@ func (a *admission) askToBeAdmitted(ctx context.Context, leader string) (yes not
 	if row, known := a.dir.get(leader); known && row.Level < fsm.LevelTruth {
 		return yes, errOldLeader
 	}
-	req, err := json.Marshal(a.dir.me())
-	if err != nil {
-		return yes, err
-	}
-	resp, err := a.peers.call(ctx, defaultProposeWait, leader, methodAdmit, req)
+	resp, err := callAdmit.Ask(ctx, sendWithin(a.peers, defaultProposeWait), leader, a.dir.me())
 	if err == nil {
 		yes.term, yes.index, _, err = decodePair(resp)
 	}
