@@ -43,7 +43,7 @@ const (
 // checkPackageAudience reports a package that users can import, unless its comment says whether they should.
 func checkPackageAudience(c *checker, p *Package) {
 	src := p.sources()
-	isHidden := slices.Contains(strings.Split(p.Dir, "/"), "internal") || p.Dir == "httpapi"
+	isHidden := slices.Contains(strings.Split(p.Dir, "/"), "internal")
 	if len(src) == 0 || isHidden || p.name() == "main" || within(p.Dir, "e2e") { // e2e has only tests
 		return
 	}

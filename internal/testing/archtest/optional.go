@@ -10,7 +10,7 @@ import (
 // checkOptionalInterfaces reports each test for one of our interfaces, as in `x, ok := v.(I)`, unless the tree has a
 // compile-time check `var _ I = …`. It also reports a test for an interface without a name, which cannot have one.
 func checkOptionalInterfaces(c *checker, p *Package) {
-	if p.isTestHelper() || within(p.Dir, testTools) || within(p.Dir, "httpapi") {
+	if p.isTestHelper() || within(p.Dir, testTools) || within(p.Dir, "httpapi") { // httpapi checks its interfaces by their aliases
 		return
 	}
 
