@@ -55,6 +55,25 @@ func TestAsideGoWritesThatAFullCopyLacks(t *testing.T) {
 	}
 }
 
+func TestSampleProvesOnlyLostWrites(t *testing.T) {
+	for _, last := range []replica.Entry{{Key: "new"}, {Key: "k0", Value: "changed"}, {Key: "k0", Deleted: true}} {
+		c := newComeback(t)
+		before := len(c.leaderDisk.notes)
+		c.leader.Write(&last)
+		c.talk(100)
+		sample := c.returned.Sample()
+		if !c.replayed(c.leaderDisk.notes[:before]).LacksAnyOf(sample) {
+			t.Errorf("the loss of %+v is not found", last)
+		}
+
+		c.leader.Write(&replica.Entry{Key: last.Key, Deleted: true}, &replica.Entry{Key: "k29", Value: "later"})
+		c.leader.ForgetReplayed()
+		if c.leader.LacksAnyOf(sample) {
+			t.Errorf("after %+v, later changes count as a loss", last)
+		}
+	}
+}
+
 func TestAsideGoesNoUncommittedTail(t *testing.T) {
 	c := newComeback(t)
 	before := len(c.leaderDisk.notes)

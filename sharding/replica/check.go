@@ -228,24 +228,6 @@ func (r *Replica) yieldTo(leap Leap) bool {
 	return r.check.aside == nil
 }
 
-// hasWritesMissingIn reports whether a leader's copy provably lacks a committed entry of the table. It needs no leap, but
-// cannot tell a lost key from one whose deletion the leader has forgotten.
-func (t *table) hasWritesMissingIn(other *table) (isMissing bool) {
-	t.keys.ascend("", func(e *Entry) bool {
-		if e = t.committed(e); e == nil {
-			return true
-		}
-
-		if theirs := other.newest(e.Key); theirs != nil {
-			isMissing = theirs.Number < e.Number
-		} else {
-			isMissing = !e.Deleted && e.Number > other.forgot
-		}
-		return !isMissing
-	})
-	return isMissing
-}
-
 // setAside has the store save the table, unless it is doing so, or the table was saved and waits for its replacement.
 func (r *Replica) setAside() {
 	if c := &r.check; c.aside == nil && !c.isSuperseded {

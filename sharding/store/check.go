@@ -255,6 +255,7 @@ func (c *checker) consult(ctx context.Context, before *fsm.State, q question, ca
 
 	report := newHoldings(q.keyspace, list)
 	changes := map[uint64][]fsm.ReplicaChange{}
+	var retained []retainedReplica
 	for _, s := range candidates {
 		row, isLocked := s.lock(st)
 		if !isLocked {
@@ -270,10 +271,8 @@ func (c *checker) consult(ctx context.Context, before *fsm.State, q question, ca
 			}
 		case !slices.Contains(row.InSync, q.store):
 		case s.IsRetained() && h.IsWaiting: // the leader has no leap yet
-		case s.IsRetained() && c.stale.keeps():
-			s.KeepStale(h.Leap)
 		case s.IsRetained():
-			s.Release(h.Leap)
+			retained = append(retained, retainedReplica{s, h})
 		case !s.IsBehind(h.Epoch, h.High) && c.isHandingOver(s): // a new epoch would rank it above the better replica
 		case s.Compare(h.Epoch, h.High):
 			c.outranked.Store(s, time.Now())
@@ -285,6 +284,7 @@ func (c *checker) consult(ctx context.Context, before *fsm.State, q question, ca
 		s.mu.Unlock()
 	}
 	c.propose(ctx, st, changes)
+	c.release(ctx, st, node, retained)
 }
 
 // isHandingOver reports whether a candidate has just found a witness ahead, which is to lead.

@@ -369,6 +369,29 @@ func TestBetterCopyThatWasCutOffIsSetAside(t *testing.T) {
 	})
 }
 
+// All other stores have restarted since the loss, so nobody remembers the leap.
+func TestBetterCopyIsSetAsideAfterItsLeaderRestarts(t *testing.T) {
+	withLimits(t, fsm.Keyspace{Name: "orders", Shards: shards, Replicas: 2}, make([]int64, 2), func(t *testing.T, w limited) {
+		n2 := passOverCutOffNode(t, w)
+		for n := range 10 * shards {
+			w.Until("a write", func() bool {
+				return putWithin(t, 5*time.Second, w.Nodes()["n1"], "orders", fmt.Sprint("new", n), "v") == nil
+			})
+		}
+		disk1, disk3 := w.Kill("n1"), w.Kill("n3")
+		w.Start("n1", disk1)
+		w.Start("n3", disk3)
+		pass(10 * time.Second)
+
+		n2.Cut.Store(nil)
+		n2.Store.HandOver(t.Context()) // this makes it see the newest state
+		w.wantFaults("n2", store.FaultSetAside)
+		if saved := n2.Disk().SavedKeys(); len(saved) != cutKeys {
+			t.Errorf("%d of %d keys were set aside", len(saved), cutKeys)
+		}
+	})
+}
+
 func TestBetterCopyIsKeptWhileItsLeaderIsSilent(t *testing.T) {
 	withLimits(t, fsm.Keyspace{Name: "orders", Shards: shards, Replicas: 2}, make([]int64, 2), func(t *testing.T, w limited) {
 		n2 := passOverCutOffNode(t, w)

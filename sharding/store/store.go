@@ -142,6 +142,7 @@ func New(cfg Config) *Store {
 	callWatch.Serve(cfg.Cluster, s.serveWatch)
 	callChanged.Serve(cfg.Cluster, s.serveChanged)
 	callHolds.Serve(cfg.Cluster, s.holds)
+	callLacks.Serve(cfg.Cluster, s.lacks)
 	callPrepareSplit.Serve(cfg.Cluster, s.servePrepareSplit)
 	callHold.Serve(cfg.Cluster, s.serveHold)
 	cfg.Cluster.Handle(callFresh, s.serveFresh)

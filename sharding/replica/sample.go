@@ -1,0 +1,62 @@
+package replica
+
+import (
+	"cmp"
+	"slices"
+)
+
+// A leap is forgotten when its leader restarts. The keys may then still prove that the leader has lost committed entries.
+
+// sampleSize is how many entries a sample has. The leader may have overwritten some of their keys since the loss.
+const sampleSize = 16
+
+// lacks reports whether a leader's table provably lacks a committed entry. It cannot tell a lost key from one whose
+// deletion it has forgotten.
+func (t *table) lacks(e *Entry) bool {
+	if own := t.newest(e.Key); own != nil {
+		return own.Number < e.Number
+	}
+	return !e.Deleted && e.Number > t.forgot
+}
+
+// hasWritesMissingIn reports whether a leader's copy provably lacks a committed entry of the table.
+func (t *table) hasWritesMissingIn(other *table) (isMissing bool) {
+	t.keys.ascend("", func(e *Entry) bool {
+		e = t.committed(e)
+		isMissing = e != nil && other.lacks(e)
+		return !isMissing
+	})
+	return isMissing
+}
+
+// Sample encodes the newest committed entries without their values, for [Replica.LacksAnyOf]. A disk loses its newest
+// writes first.
+func (r *Replica) Sample() []byte {
+	var newest []*Entry
+	keepNewest := func() {
+		slices.SortFunc(newest, func(a, b *Entry) int { return cmp.Compare(b.Number, a.Number) })
+		newest = newest[:min(len(newest), sampleSize)]
+	}
+	r.table.keys.ascend("", func(e *Entry) bool {
+		if e = r.table.committed(e); e != nil {
+			newest = append(newest, e)
+		}
+		if len(newest) == 2*sampleSize {
+			keepNewest()
+		}
+		return true
+	})
+	keepNewest()
+
+	for n, e := range newest {
+		newest[n] = &Entry{Number: e.Number, Key: e.Key, Deleted: e.Deleted}
+	}
+	return AppendEntries(nil, newest)
+}
+
+// LacksAnyOf reports whether a leader provably lacks an entry of another replica's [Replica.Sample].
+func (r *Replica) LacksAnyOf(sample []byte) bool {
+	reader := Reader{B: sample}
+	entries := reader.Entries()
+	return !reader.Bad && slices.ContainsFunc(entries, r.table.lacks)
+}

@@ -1,0 +1,92 @@
+package store
+
+import (
+	"context"
+	"math"
+	"slices"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
+// samplesPerCall keeps a call with the longest keys below the limit of a request between nodes.
+const samplesPerCall = 32
+
+// retainedReplica is a replica that nobody wants any more, with its leader's response to [callHolds].
+type retainedReplica struct {
+	candidate
+	leader held
+}
+
+// sample has the newest committed entries of a replica.
+type sample struct {
+	Keyspace uint64 `json:"keyspace"`
+	Place    uint64 `json:"place"`
+	Entries  []byte `json:"entries"`
+}
+
+// release deletes retained replicas, or makes them stale. Those that may have more than their leader on a node are set
+// aside first. If that node does not respond, they stay.
+func (c *checker) release(ctx context.Context, st *fsm.State, node string, list []retainedReplica) {
+	for part := range slices.Chunk(list, samplesPerCall) {
+		isLost, err := askLacks(ctx, c.cluster, node, part)
+		if err != nil {
+			return
+		}
+
+		for n, s := range part {
+			leap := s.leader.Leap
+			if isLost[n] {
+				leap = replica.Leap{In: math.MaxUint64} // it passes over every table
+			}
+			if _, isLocked := s.lock(st); !isLocked {
+				continue
+			}
+
+			if c.stale.keeps() {
+				s.KeepStale(leap)
+			} else {
+				s.Release(leap)
+			}
+			s.mu.Unlock()
+		}
+	}
+}
+
+// askLacks reports, for each replica, whether its leader on a node provably lacks some of its committed entries.
+func askLacks(ctx context.Context, c Cluster, node string, list []retainedReplica) (isLost []bool, err error) {
+	isLost = make([]bool, len(list))
+	knowsCall := func(s retainedReplica) bool { return s.leader.Version != 0 } // releases up to 0.5.0 do not
+	if !slices.ContainsFunc(list, knowsCall) {
+		return isLost, nil
+	}
+
+	var samples []sample
+	for _, s := range list {
+		s.mu.Lock()
+		samples = append(samples, sample{s.id.Keyspace, s.id.Place(), s.Sample()})
+		s.mu.Unlock()
+	}
+
+	lacking, err := callLacks.Ask(ctx, c.Call, node, samples)
+	copy(isLost, lacking)
+	return isLost, err
+}
+
+// lacks responds to [callLacks].
+func (s *Store) lacks(_ context.Context, samples []sample) ([]bool, error) {
+	e := s.engine.Load()
+	if e == nil {
+		return nil, errClosed()
+	}
+
+	lacking := make([]bool, len(samples))
+	for n, sample := range samples {
+		if r := e.shard(replica.IDAt(sample.Keyspace, sample.Place)); r != nil {
+			r.mu.Lock()
+			lacking[n] = r.Leads() && r.LacksAnyOf(sample.Entries)
+			r.mu.Unlock()
+		}
+	}
+	return lacking, nil
+}
