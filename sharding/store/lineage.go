@@ -61,7 +61,7 @@ func (l *lineage) note(w *writer, st *fsm.State, k *fsm.Keyspace) {
 		return
 	}
 
-	record := lineageRecord{Index: st.Index()}
+	record := lineageRecord{Index: st.Index(), Handled: l.known.Handled} // 0.5.0 may trim the older records
 	if isNew {
 		record.Keyspaces = map[uint64]keyspaceOrigin{k.ID: {name, k.CreatedAt}}
 	}

@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"testing"
@@ -116,6 +117,32 @@ func TestLostEntriesThatTheStoreHasNotSeenSaveNothing(t *testing.T) {
 
 		if saved := disk.SavedKeys(); len(saved) > 0 {
 			t.Errorf("%d keys were saved", len(saved))
+		}
+	})
+}
+
+// After a rollback, 0.5.0 trims the oldest records. An index without the handled losses would then count as affected by them.
+func TestEachIndexIsLoggedWithTheHandledLosses(t *testing.T) {
+	inTwoHistories(t, advance, advance, func(w limited, disk *storetest.Disk, from uint64) {
+		disk.LostLogs = map[string]uint64{"loss": from}
+		_, before := disk.Bounds()
+		w.Start("n1", disk)
+		putAll(w.t, w.World, "n1", "orders", 1)
+		w.Kill("n1")
+
+		indexes := 0
+		for first, last := disk.Bounds(); last >= first && last > before; last-- {
+			record, _ := disk.Read(last)
+			if !bytes.HasPrefix(record, []byte(`l{"index"`)) {
+				continue
+			}
+			indexes++
+			if !bytes.Contains(record, []byte(`"loss"`)) {
+				w.t.Errorf("the log has %s", record)
+			}
+		}
+		if indexes == 0 {
+			w.t.Error("the log has no new index")
 		}
 	})
 }
