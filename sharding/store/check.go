@@ -64,6 +64,8 @@ type checker struct {
 	ruledOut sync.Map
 	// outranked has the time at which each candidate last found a witness ahead.
 	outranked sync.Map
+	// offered has the newest version of the row by which each candidate has proposed that a [former] lead.
+	offered sync.Map
 }
 
 // former is a store that should have a candidate's shard, and is not in sync. It may have been, so it can have writes that the only
@@ -122,6 +124,7 @@ func (c *checker) advance(ctx context.Context, candidates []candidate) {
 	if len(candidates) == 0 {
 		c.ruledOut.Clear()
 		c.outranked.Clear()
+		c.offered.Clear()
 		return
 	}
 
@@ -148,7 +151,11 @@ func (c *checker) advance(ctx context.Context, candidates []candidate) {
 		if _, isOpen := c.asking.LoadOrStore(q, true); !isOpen {
 			c.wg.Go(func() {
 				defer c.asking.Delete(q)
-				c.consult(ctx, st, q, list)
+				if q.store == c.number {
+					c.withdraw(ctx, st, list)
+				} else {
+					c.consult(ctx, st, q, list)
+				}
 			})
 		}
 	}
@@ -168,7 +175,7 @@ func (c *checker) awaited(st *fsm.State, s candidate, waited time.Duration) []ui
 
 	witnesses := c.witnesses(st, row.InSync)
 	if len(witnesses) == 0 {
-		return c.awaitedFormers(st, s, waited)
+		return c.awaitedFormers(st, s, row, waited)
 	}
 
 	if !s.Leads() && c.hasWaitedEnough(st, witnesses, waited, maxCheckWait) {
@@ -178,8 +185,9 @@ func (c *checker) awaited(st *fsm.State, s candidate, waited time.Duration) []ui
 	return witnesses
 }
 
-// awaitedFormers is [checker.awaited] for the only replica in sync. The caller has the shard's lock.
-func (c *checker) awaitedFormers(st *fsm.State, s candidate, waited time.Duration) []uint64 {
+// awaitedFormers is [checker.awaited] for the only replica in sync. It returns this store if that must first
+// [checker.withdraw] an offer. The caller has the shard's lock.
+func (c *checker) awaitedFormers(st *fsm.State, s candidate, row fsm.Replicas, waited time.Duration) []uint64 {
 	formers := slices.DeleteFunc(c.witnesses(st, s.Targets()), func(store uint64) bool {
 		_, isRuledOut := c.ruledOut.Load(former{s, store})
 		return isRuledOut
@@ -187,10 +195,32 @@ func (c *checker) awaitedFormers(st *fsm.State, s candidate, waited time.Duratio
 	if len(formers) > 0 && !c.hasWaitedEnough(st, formers, waited, maxFormerWait) {
 		return formers
 	}
+	if c.isOffered(s, row) {
+		return []uint64{c.number}
+	}
 
 	s.LeadAlone()
 	c.beganToLead(s.shard)
 	return nil
+}
+
+// isOffered reports whether a proposal that a [former] lead may still be applied to a row, or to a later one.
+func (c *checker) isOffered(s candidate, row fsm.Replicas) bool {
+	version, has := c.offered.Load(s)
+	return has && version.(uint64) >= row.Version
+}
+
+// withdraw gives the candidates' rows new versions, so that no earlier offer is applied. A [former] that was appointed late
+// would lack the writes that a candidate has committed alone.
+func (c *checker) withdraw(ctx context.Context, st *fsm.State, candidates []candidate) {
+	changes := map[uint64][]fsm.ReplicaChange{}
+	for _, s := range candidates {
+		if row, isLocked := s.lock(st); isLocked {
+			changes[s.keyspace.ID] = append(changes[s.keyspace.ID], fsm.ReplicaChange{Shard: s.number, Version: row.Version})
+			s.mu.Unlock()
+		}
+	}
+	c.propose(ctx, st, changes)
 }
 
 // hasWaitedEnough reports whether a wait for some stores is over its limit, which is higher while one of them is expected.
@@ -301,7 +331,14 @@ func (c *checker) isBetterFormer(f former, h held, row fsm.Replicas) bool {
 		wake(c.wakeCheck)
 		return false
 	}
-	return h.Version == row.Version && !f.Leads()
+	if h.Version != row.Version || f.Leads() {
+		return false
+	}
+
+	if !c.isOffered(f.candidate, row) {
+		c.offered.Store(f.candidate, row.Version)
+	}
+	return true
 }
 
 // beganToLead does for one shard what [engine.see] does after a takeover. The caller has the shard's lock.

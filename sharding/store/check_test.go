@@ -230,6 +230,45 @@ func TestFormerReplicaWinsOverTheOnlyOneInSync(t *testing.T) {
 	})
 }
 
+// The change that appoints the former replica arrives after the only one in sync has stopped waiting for it.
+func TestLateHandOverToAFormerReplicaUndoesNoWrite(t *testing.T) {
+	withLimits(t, fsm.Keyspace{Name: "orders", Shards: shards, Replicas: 2}, make([]int64, 2), func(t *testing.T, w limited) {
+		_, before := w.Nodes()["n1"].Disk().Bounds()
+		putAll(t, w.World, "n2", "orders", cutKeys)
+		good := w.Kill("n2")
+		putNew := func(prefix string) {
+			for n := range 10 * shards {
+				w.Until("a write", func() bool {
+					return putWithin(t, 5*time.Second, w.Nodes()["n1"], "orders", fmt.Sprint(prefix, n), "v") == nil
+				})
+			}
+		}
+		putNew("alone")
+
+		bad := w.Kill("n1")
+		bad.LoseAfter(before)
+		slowJoins := func(cmd fsm.Command) {
+			if change, isChange := cmd.(fsm.ChangeReplicas); isChange && change.Changes[0].Add != 0 {
+				pass(15 * time.Second)
+			}
+		}
+		n1 := w.Start("n1", bad)
+		n1.Delay.Store(&slowJoins)
+		pass(time.Second)
+		n2 := w.Start("n2", good)
+		putNew("new")
+		n1.Delay.Store(nil)
+
+		pass(time.Minute)
+		if differing := n1.Store.FaultTotals()[store.FaultDiffers] + n2.Store.FaultTotals()[store.FaultDiffers]; differing > 0 {
+			t.Errorf("%d replicas have differed from their leaders", differing)
+		}
+		if saved := bad.SavedKeys(); len(saved) > 0 {
+			t.Errorf("n2 has led without %d keys that n1 had acknowledged", len(saved))
+		}
+	})
+}
+
 // The only witness has lost the same writes as the replica that leads.
 func TestCopyWithNewerCommittedWritesIsSetAside(t *testing.T) {
 	afterPowerCut(t, 2, func(t *testing.T, c cut) {
