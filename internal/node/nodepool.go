@@ -19,6 +19,9 @@ func (n *Node) newNodePools() error {
 	loop := &nodepool.Loop{
 		Cluster: n.view(), Members: poolMembers{n.cluster}, Provider: n.cfg.PoolProvider(),
 		Version: n.row.Version, Metrics: nodepool.NewMetrics(n.cluster.State), Log: n.log,
+		HasLosses: func(ctx context.Context, node string) bool {
+			return len(n.diagnostics.reports.Recent(ctx)[node].Losses) > 0
+		},
 	}
 	if n.store != nil {
 		loop.Memory = n.store

@@ -29,6 +29,7 @@ type calm struct {
 	created int
 	voters  []string
 	listErr error
+	loser   string // the node with lost changes
 	// hangs makes create wait until its time is up, and createsNothing makes it leave no machine.
 	hangs, createsNothing bool
 }
@@ -40,7 +41,7 @@ func withCalm(t *testing.T, test func(c *calm, pass func(time.Duration))) {
 		c := &calm{pair: p, t: t, exists: map[string]bool{p.a: true, p.b: true}}
 		c.edit(func(pool *fsm.NodePool) { pool.Min = 2 })
 
-		loop := &nodepool.Loop{Cluster: c, Members: c, Provider: c, Log: slog.New(slog.DiscardHandler)}
+		loop := &nodepool.Loop{Cluster: c, Members: c, Provider: c, HasLosses: c.hasLosses, Log: slog.New(slog.DiscardHandler)}
 		start := sync.OnceFunc(func() {
 			go func() { _ = loop.Run(t.Context(), fsmtest.Term) }() // it returns no error
 		})
@@ -220,6 +221,43 @@ func TestADrainedVoterThatTheQuorumNeedsStays(t *testing.T) {
 
 		pass(3 * time.Minute)
 		c.expectMachines("after 3m", map[string]bool{c.a: true, c.b: false})
+	})
+}
+
+func (c *calm) hasLosses(_ context.Context, node string) bool {
+	c.guard.Lock()
+	defer c.guard.Unlock()
+	return node == c.loser
+}
+
+func (c *calm) setLoser(node string) {
+	c.guard.Lock()
+	defer c.guard.Unlock()
+	c.loser = node
+}
+
+func TestADrainedNodeStaysWhileItHoldsSavedData(t *testing.T) {
+	setAside := func(c *calm, has bool) {
+		n, _ := c.State().Nodes.Get(c.b)
+		report := fsm.RecordConditions{Node: c.b, Incarnation: n.Incarnation, Term: fsmtest.Term}
+		if has {
+			report.Conditions = []fsm.NodeCondition{{Type: fsm.ConditionReplicaSetAside, Message: "keys were saved"}}
+		}
+		c.Must(report)
+	}
+
+	withCalm(t, func(c *calm, pass func(time.Duration)) {
+		c.setLoser(c.a)
+		setAside(c, true)
+		c.Must(fsm.DeleteNodePool{Pool: workers.Name})
+		c.drain()
+		pass(3 * time.Minute)
+		c.expectMachines("with saved data", map[string]bool{c.a: true, c.b: true})
+
+		c.setLoser("")
+		setAside(c, false)
+		pass(3 * time.Minute)
+		c.expectMachines("after an admin has dealt with it", map[string]bool{c.a: false, c.b: false})
 	})
 }
 

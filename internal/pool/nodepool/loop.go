@@ -70,6 +70,8 @@ type Loop struct {
 	Provider provider.Provider
 	// Memory is nil on a node without a store.
 	Memory sharding.MemoryReporter
+	// HasLosses reports whether a node has saved changes that the cluster has lost, and that no admin has acknowledged. It may be nil.
+	HasLosses func(ctx context.Context, node string) bool
 	// Version is what new machines install.
 	Version string
 	// Metrics may be nil.

@@ -180,6 +180,9 @@ func (r *leader) awaitDrain(ctx context.Context, s *fsm.State, m *fsm.PoolMachin
 	if obstacle == "" && slices.Contains(r.Members.NeededVoters(), m.ID) {
 		obstacle = "the quorum needs its vote"
 	}
+	if obstacle == "" && r.holdsSavedData(ctx, s, m.ID) {
+		obstacle = "it has set aside changes or keys that the cluster may lack; see paceline status"
+	}
 	isLate := r.Cluster.Now().Sub(m.Since) > drainDeadline && r.hasLedFor(drainDeadline)
 
 	switch {
@@ -192,6 +195,17 @@ func (r *leader) awaitDrain(ctx context.Context, s *fsm.State, m *fsm.PoolMachin
 			Reasons: []string{fmt.Sprintf("%s could not be drained within %s: %s", m.ID, drainDeadline, obstacle)},
 		})
 	}
+}
+
+// holdsSavedData reports whether a node's disk has the only copy of changes or keys that it had to give up.
+func (r *leader) holdsSavedData(ctx context.Context, s *fsm.State, node string) bool {
+	n, exists := s.Nodes.Get(node)
+	if !exists {
+		return false
+	}
+
+	_, hasKeys := n.Condition(fsm.ConditionReplicaSetAside)
+	return hasKeys || (r.HasLosses != nil && r.HasLosses(ctx, node))
 }
 
 // countStaying counts the machines of a pool that are up or on their way, and not being removed.
