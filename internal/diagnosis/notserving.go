@@ -46,7 +46,9 @@ func groupsNotServing(d *diagnosis) {
 		}
 
 		if isAwaited || (hasStopped && hasLasted) {
-			d.report(g.Name, since, "check the path and port of its trafficCheck; the log of an instance's node has the reason why the check fails; see also: paceline logs "+g.Name,
+			hint := "check the path and port of its trafficCheck; the log of an instance's node has the reason why the check fails; " +
+				"if a deploy has caused this: paceline group rollback " + g.Name
+			d.report(g.Name, since, hint,
 				"group %s has no instance that passes its traffic check: the proxies send nothing to its %s", g.Name, format.Count(g.healthy, "healthy instance"))
 		}
 	}
