@@ -14,8 +14,8 @@ var (
 
 	// callHolds returns what a store has of a keyspace.
 	callHolds = rpc.Call[uint64, []held]{Name: "shard-holds"}
-	// callLacks returns, for each sample, whether the store leads its shard and lacks one of its entries.
-	callLacks = rpc.Call[[]sample, []bool]{Name: "shard-lacks", Timeout: holdsTimeout}
+	// callLacks returns, for each sample, whether the store lacks one of its entries.
+	callLacks = rpc.Call[[]sample, []verdict]{Name: "shard-lacks", Timeout: holdsTimeout}
 	// callCopies returns a store's copies of a key, by shard.
 	callCopies = rpc.Call[copiesQuestion, map[int]Copy]{Name: "shard-copies"}
 	// callLoad returns the load of the shards that a store leads.

@@ -495,3 +495,23 @@ func TestReplicaThatIsBehindOneWitnessIgnoresTheOther(t *testing.T) {
 		c.wantKeys(cutKeys)
 	})
 }
+
+// A follower's "nothing is lacking" would let a dropped replica delete the only copy of some writes.
+func TestOnlyALeaderJudgesADroppedReplica(t *testing.T) {
+	withLimits(t, fsm.Keyspace{Name: "orders", Shards: shards, Replicas: 2}, make([]int64, 2), func(t *testing.T, w limited) {
+		pass(time.Minute)
+
+		judged := 0
+		for name, n := range w.Nodes() {
+			for _, shard := range n.Store.JudgedShards(t.Context()) {
+				judged++
+				if row, _ := w.State().ReplicasAt("orders", shard); w.State().NodeWith(row.Leader) != name {
+					t.Errorf("%s judges shard %d, which it does not lead", name, shard)
+				}
+			}
+		}
+		if judged != shards {
+			t.Errorf("%d of %d shards have a judge", judged, shards)
+		}
+	})
+}

@@ -1,6 +1,10 @@
 package store
 
-import "github.com/pacelinehq/paceline/sharding/replica"
+import (
+	"context"
+
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
 
 // Addressed is a waiting request, with the node that seemed to lead its shard.
 type Addressed struct {
@@ -17,4 +21,18 @@ func PlacesByNode(requests []Addressed) map[string][]int {
 		out = append(out, reply{err: errWaits})
 	}
 	return placesByNode(list, out)
+}
+
+// JudgedShards returns the numbers of the shards for which the store would judge a dropped replica's sample.
+func (s *Store) JudgedShards(ctx context.Context) (judged []int) {
+	var ids []replica.ID
+	s.engine.Load().each(func(r *shard) { ids = append(ids, r.id) })
+
+	for _, id := range ids {
+		verdicts, err := s.lacks(ctx, []sample{{Keyspace: id.Keyspace, Place: id.Place()}})
+		if err == nil && verdicts[0] != doesNotLead {
+			judged = append(judged, id.Shard)
+		}
+	}
+	return judged
 }

@@ -25,18 +25,30 @@ type sample struct {
 	Entries  []byte `json:"entries"`
 }
 
+// verdict is a leader's response to a sample. Nodes exchange these numbers.
+type verdict int
+
+const (
+	lacksNone verdict = iota
+	lacksSome
+	doesNotLead // the shard is changing its leader, so the question must be repeated
+)
+
 // release deletes retained replicas, or makes them stale. Those that may have more than their leader on a node are set
-// aside first. If that node does not respond, they stay.
+// aside first. If that node does not respond, or does not lead, they stay.
 func (c *checker) release(ctx context.Context, st *fsm.State, node string, list []retainedReplica) {
 	for part := range slices.Chunk(list, samplesPerCall) {
-		isLost, err := askLacks(ctx, c.cluster, node, part)
+		verdicts, err := askLacks(ctx, c.cluster, node, part)
 		if err != nil {
 			return
 		}
 
 		for n, s := range part {
 			leap := s.leader.Leap
-			if isLost[n] {
+			switch verdicts[n] {
+			case doesNotLead:
+				continue
+			case lacksSome:
 				leap = replica.Leap{In: math.MaxUint64} // it passes over every table
 			}
 			if _, isLocked := s.lock(st); !isLocked {
@@ -54,11 +66,11 @@ func (c *checker) release(ctx context.Context, st *fsm.State, node string, list 
 }
 
 // askLacks reports, for each replica, whether its leader on a node provably lacks some of its committed entries.
-func askLacks(ctx context.Context, c Cluster, node string, list []retainedReplica) (isLost []bool, err error) {
-	isLost = make([]bool, len(list))
+func askLacks(ctx context.Context, c Cluster, node string, list []retainedReplica) ([]verdict, error) {
+	verdicts := make([]verdict, len(list))
 	knowsCall := func(s retainedReplica) bool { return s.leader.Version != 0 } // releases up to 0.5.0 do not
 	if !slices.ContainsFunc(list, knowsCall) {
-		return isLost, nil
+		return verdicts, nil
 	}
 
 	var samples []sample
@@ -68,25 +80,30 @@ func askLacks(ctx context.Context, c Cluster, node string, list []retainedReplic
 		s.mu.Unlock()
 	}
 
-	lacking, err := callLacks.Ask(ctx, c.Call, node, samples)
-	copy(isLost, lacking)
-	return isLost, err
+	response, err := callLacks.Ask(ctx, c.Call, node, samples)
+	copy(verdicts, response)
+	return verdicts, err
 }
 
 // lacks responds to [callLacks].
-func (s *Store) lacks(_ context.Context, samples []sample) ([]bool, error) {
+func (s *Store) lacks(_ context.Context, samples []sample) ([]verdict, error) {
 	e := s.engine.Load()
 	if e == nil {
 		return nil, errClosed()
 	}
 
-	lacking := make([]bool, len(samples))
+	verdicts := make([]verdict, len(samples))
 	for n, sample := range samples {
 		if r := e.shard(replica.IDAt(sample.Keyspace, sample.Place)); r != nil {
 			r.mu.Lock()
-			lacking[n] = r.Leads() && r.LacksAnyOf(sample.Entries)
+			switch {
+			case !r.Leads():
+				verdicts[n] = doesNotLead
+			case r.LacksAnyOf(sample.Entries):
+				verdicts[n] = lacksSome
+			}
 			r.mu.Unlock()
 		}
 	}
-	return lacking, nil
+	return verdicts, nil
 }
