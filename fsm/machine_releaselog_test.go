@@ -41,6 +41,7 @@ func TestReleaseLogs(t *testing.T) {
 
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".jsonl.gz"), func(t *testing.T) {
+			t.Parallel()
 			replayRecording(t, readRecording(t, file))
 		})
 	}

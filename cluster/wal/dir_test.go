@@ -185,7 +185,7 @@ func TestDamage(t *testing.T) {
 		whole, err := os.ReadFile(name)
 		must(t, err)
 		written := len(bytes.TrimRight(whole, "\x00"))
-		for at := 0; at < written; at += 13 {
+		for at := 0; at < written; at += tier.Pick(53, 53, 13) {
 			b := bytes.Clone(whole)
 			b[at] ^= 1 << (at % 8)
 			if damaged(t, dir, name, b, all, fmt.Sprintf("byte %d of %s", at, name)) {
