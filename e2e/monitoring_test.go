@@ -88,6 +88,15 @@ func namesOf(scrape string) exportedNames {
 	return names
 }
 
+// addLossFindings adds the finding codes of lost changes, as the reference lists them. One node cannot have these findings.
+func (names exportedNames) addLossFindings(t *testing.T) {
+	page, err := os.ReadFile("../docs/reference/monitoring.md")
+	must(t, err)
+	for _, m := range regexp.MustCompile("(?m)^\\| `(changes_\\w+)` ").FindAllSubmatch(page, -1) {
+		names["paceline_status_finding code="+string(m[1])] = true
+	}
+}
+
 // lacks returns the names that a query uses and the node does not export.
 func (names exportedNames) lacks(q promQuery) (used []string) {
 	var labels []string
@@ -143,6 +152,7 @@ func TestMonitoringNames(t *testing.T) {
 		must(t, err)
 		scrape, err := readAll(res.Body, nil)
 		names = namesOf(string(scrape))
+		names.addLossFindings(t)
 		for _, q := range queries {
 			if missing := names.lacks(q); len(missing) > 0 {
 				err = errors.Join(err, fmt.Errorf("%s: there is no %q", q.Expr, missing))

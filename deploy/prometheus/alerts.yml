@@ -170,11 +170,17 @@ groups:
           summary: "A volume of {{ $labels.name }} is neither backed up nor excluded"
           description: "Run `paceline volume list` for the reason and the age of its last good backup."
       - alert: PacelineChangesLost
-        expr: max by (job, name) (paceline_status_finding{code=~"changes_lost|changes_in_doubt"}) > 0
+        expr: max by (job, name) (paceline_status_finding{code="changes_lost"}) > 0
         labels: {severity: critical}
         annotations:
           summary: "Node {{ $labels.name }} had changes that the cluster lacks; revoked tokens may work again"
           description: "Run `paceline status` as an admin, repeat the changes that it lists, and then run `paceline node acknowledge`."
+      - alert: PacelineChangesInDoubt
+        expr: max by (job, name) (paceline_status_finding{code="changes_in_doubt"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster lacks the last changes of node {{ $labels.name }}, which may have been acknowledged"
+          description: "Run `paceline status` as an admin, check the changes that it lists, and then run `paceline node acknowledge`."
       - alert: PacelineStatusProblem
         expr: max by (job, code, name) (paceline_status_finding{severity="problem",code!="changes_lost"}) > 0
         for: 2m

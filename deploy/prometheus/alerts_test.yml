@@ -185,7 +185,8 @@ tests:
       - *up
     promql_expr_test:
       - *quiet
-      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineChangesLost"})', eval_time: 1h, exp_samples: [{value: 2}]}
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineChangesLost"})', eval_time: 1h, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineChangesInDoubt"})', eval_time: 1h, exp_samples: [{value: 1}]}
       - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineStatusProblem"})', eval_time: 1h, exp_samples: []}
   - interval: 1m
     input_series:
