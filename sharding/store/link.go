@@ -199,9 +199,11 @@ func (e *engine) send(ctx context.Context, l *link, list []*shard, bytes int) er
 
 		s.mu.Lock()
 		s.Hear(a)
-		e.tender.wakeIfDrained(s)
-		if s.Lacks(store) && !a.Refused() {
-			e.link(l.node, s.urgent(store)).add(s)
+		if !a.Refused() { // a refused message is repeated at the tender's next tick, or the two would spin
+			e.tender.wakeIfDrained(s)
+			if s.Lacks(store) {
+				e.link(l.node, s.urgent(store)).add(s)
+			}
 		}
 		s.mu.Unlock()
 	}
