@@ -10,6 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/instance/shardload"
+	"github.com/pacelinehq/paceline/internal/node/optional"
 )
 
 const (
@@ -39,13 +40,15 @@ type Coordinator struct {
 	cluster Cluster
 	log     *slog.Logger
 	memory  MemoryReporter   // nil for no limits
-	witness Witness          // nil never revokes
+	witness optional.Witness // nil never revokes
 	loads   shardload.Source // nil for no counts
 }
 
 // NewCoordinator returns a coordinator.
 func NewCoordinator(c Cluster, log *slog.Logger) *Coordinator {
-	return &Coordinator{cluster: c, log: log}
+	witness, _ := c.(optional.Witness)
+	loads, _ := c.(shardload.Source)
+	return &Coordinator{cluster: c, log: log, witness: witness, loads: loads}
 }
 
 // Run places shards until ctx ends, which gives nil, or until the log is at a later term,

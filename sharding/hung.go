@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/optional"
 )
 
 // An owner that hangs cannot release its shards, so waiting for it only prolongs the outage. But an owner that saves or
@@ -29,16 +30,6 @@ const (
 	usualReleaseTimeout = 30 * time.Second
 )
 
-// Witness checks an instance from a node other than its own.
-type Witness interface {
-	// Ask makes one health check, and returns the node that made it, or "" if none could. The error of a check that
-	// has timed out matches [context.DeadlineExceeded].
-	Ask(ctx context.Context, i *fsm.Instance, c fsm.HealthCheck) (by string, err error)
-}
-
-// RevokeFromHungOwners lets the coordinator take shards at once from owners whose checks time out. Call it before Run.
-func (c *Coordinator) RevokeFromHungOwners(w Witness) { c.witness = w }
-
 // verdict is what the planner knows of an owner that does not respond.
 type verdict int
 
@@ -53,7 +44,7 @@ const (
 // hungOwners finds the owners that hang. It lives for one term of the leader, and a new leader assumes that every list
 // of shards has just changed.
 type hungOwners struct {
-	witness Witness
+	witness optional.Witness
 	now     func() time.Time
 	log     *slog.Logger
 	// news gets a token when a check has ended.
@@ -85,7 +76,7 @@ type suspect struct {
 	verdict        verdict
 }
 
-func newHungOwners(w Witness, now func() time.Time, log *slog.Logger) *hungOwners {
+func newHungOwners(w optional.Witness, now func() time.Time, log *slog.Logger) *hungOwners {
 	return &hungOwners{witness: w, now: now, log: log, news: make(chan struct{}, 1), suspects: map[string]*suspect{}}
 }
 

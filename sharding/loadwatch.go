@@ -24,9 +24,6 @@ const (
 	settleFor = 30 * time.Second
 )
 
-// PlaceByLoad gives the coordinator the proxies' counts, for the placement "load". Call it before [Coordinator.Run].
-func (c *Coordinator) PlaceByLoad(source shardload.Source) { c.loads = source }
-
 // loadWatch collects the loads of keyspaces during one term. It runs beside the passes, so that a proxy that does not
 // respond never delays the shards of a lost owner.
 type loadWatch struct {

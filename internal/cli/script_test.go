@@ -24,6 +24,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/cli"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/keystate/keystatetest"
 	"github.com/pacelinehq/paceline/internal/notify"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling/policy"
@@ -106,7 +107,7 @@ func setup(e *testscript.Env, change func(*httpapi.Config)) error {
 		}
 		config.AccessLogs = someRequests()
 		config.ShardLoads = someShardLoads{}
-		config.DurableKeys = httpapitest.DurableKeys{}
+		config.DurableKeys = keystatetest.Inspector{}
 		change(&config)
 		s, err := httpapi.New(config)
 		if err != nil {

@@ -344,9 +344,7 @@ func (n *Node) newLoops() error {
 	n.cluster.WhileLeader("node watcher", watcher.Run)
 	n.cluster.WhileLeader("launch watcher", scaling.NewLaunchWatcher(view, n.log).Run)
 	n.cluster.WhileLeader("autoscaler", autoscaler.Run)
-	shards := sharding.NewCoordinator(n.cluster, n.log)
-	shards.RevokeFromHungOwners(witness)
-	shards.PlaceByLoad(n.remote.shardLoads)
+	shards := sharding.NewCoordinator(shardsCluster{n.cluster, witness, n.remote.shardLoads}, n.log)
 	if n.store != nil {
 		shards.LimitByMemory(n.store)
 		n.cluster.WhileLeader("shard leaders", shards.ReplaceLostLeaders(n.store))

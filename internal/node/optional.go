@@ -3,6 +3,7 @@ package node
 import (
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cluster/wal"
+	"github.com/pacelinehq/paceline/internal/instance/shardload"
 	"github.com/pacelinehq/paceline/internal/node/conditions"
 	"github.com/pacelinehq/paceline/internal/node/optional"
 	"github.com/pacelinehq/paceline/internal/node/remote"
@@ -17,10 +18,13 @@ import (
 // Other packages find these interfaces by type assertion in the values that a node gives them.
 var (
 	_ optional.StrongReader = (*cluster.Cluster)(nil)
-	_ optional.Connections  = (*cluster.Cluster)(nil)
-	_ optional.Crashes      = (*cluster.Cluster)(nil)
-	_ optional.Listener     = (*cluster.Cluster)(nil)
 	_ optional.FilesCaller  = storeCluster{}
+
+	_ optional.Connections = shardsCluster{}
+	_ optional.Crashes     = shardsCluster{}
+	_ optional.Listener    = shardsCluster{}
+	_ optional.Witness     = shardsCluster{}
+	_ shardload.Source     = shardsCluster{}
 
 	_ optional.StoreProber = (*store.Store)(nil)
 	_ optional.StoreChecks = (*store.Store)(nil)
@@ -39,3 +43,10 @@ var (
 
 	_ conditions.Pinger = (*webhook.Driver)(nil)
 )
+
+// shardsCluster is the cluster for the coordinator of shards, with the checks of owners that hang and the proxies' counts.
+type shardsCluster struct {
+	*cluster.Cluster
+	optional.Witness
+	shardload.Source
+}

@@ -38,6 +38,13 @@ type Listener interface {
 	HeardWithin(node string, d time.Duration) bool
 }
 
+// Witness is a cluster that can check an instance from a node other than its own.
+type Witness interface {
+	// Ask makes one health check, and returns the node that made it, or "" if none could. The error of a check that
+	// has timed out matches [context.DeadlineExceeded].
+	Ask(ctx context.Context, i *fsm.Instance, c fsm.HealthCheck) (by string, err error)
+}
+
 // Departures is a view of the nodes that knows which of them have shut down gracefully.
 type Departures interface {
 	HasLeft(node string) bool

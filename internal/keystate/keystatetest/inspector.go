@@ -1,4 +1,5 @@
-package httpapitest
+// Package keystatetest has durable keys for the tests of the API and the CLI.
+package keystatetest
 
 import (
 	"context"
@@ -9,11 +10,11 @@ import (
 	"github.com/pacelinehq/paceline/internal/keystate"
 )
 
-// DurableKeys gives every group the same keys: "alice" with an alarm, "bob" with one that keeps failing, and one whose
+// Inspector gives every group the same keys: "alice" with an alarm, "bob" with one that keeps failing, and one whose
 // key and value are not printable.
-type DurableKeys struct{}
+type Inspector struct{}
 
-func (DurableKeys) all() []keystate.Details {
+func (Inspector) all() []keystate.Details {
 	at := time.Unix(2e9, 0).UTC()
 	failing := keystate.Alarm{ID: 3, At: at, NextTry: at.Add(time.Minute), IsRinging: true, Failures: 6, LastStatus: 500}
 	return []keystate.Details{
@@ -30,7 +31,7 @@ func (DurableKeys) all() []keystate.Details {
 }
 
 // List implements [keystate.Inspector].
-func (d DurableKeys) List(_ context.Context, _, prefix, after string, limit int) (keys []keystate.Summary, hasMore bool, _ error) {
+func (d Inspector) List(_ context.Context, _, prefix, after string, limit int) (keys []keystate.Summary, hasMore bool, _ error) {
 	for _, key := range d.all() {
 		if key.Key > after && strings.HasPrefix(key.Key, prefix) {
 			keys = append(keys, key.Summary)
@@ -40,7 +41,7 @@ func (d DurableKeys) List(_ context.Context, _, prefix, after string, limit int)
 }
 
 // Inspect implements [keystate.Inspector].
-func (d DurableKeys) Inspect(_ context.Context, _, key string, q keystate.Query) (keystate.Details, error) {
+func (d Inspector) Inspect(_ context.Context, _, key string, q keystate.Query) (keystate.Details, error) {
 	for _, found := range d.all() {
 		if found.Key != key {
 			continue
