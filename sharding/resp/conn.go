@@ -266,10 +266,14 @@ func waitReplicas(c *client, ctx context.Context, _ [][]byte) {
 	}
 }
 
-// row returns the client's keyspace, and makes the default one if it is not there. If there is none, it says so and returns nil.
+// row returns the client's keyspace, and makes the default one if it is not there. If there is none that this
+// port serves, it says so and returns nil.
 func (c *client) row(ctx context.Context) *fsm.Keyspace {
 	for {
 		k, err := c.s.cfg.Store.Keyspace(ctx, c.keyspace)
+		if err == nil && k.Durable != "" { // the audit trail must have every read of them, and this port records none
+			err = fsm.Errorf(fsm.Conflict, "keyspace", k.Name, "has durable keys, which the Redis port does not serve; use `paceline durable list %s`", k.Durable)
+		}
 		if err == nil {
 			return k
 		}

@@ -73,3 +73,18 @@ func TestConnectionsEndWhenTheirDatabaseMoves(t *testing.T) {
 		a.expectClosed(t)
 	})
 }
+
+func TestDurableKeysAreNotServed(t *testing.T) {
+	inCluster(t, func(t *testing.T, p *ports) {
+		p.world.Group("lots", &fsm.Service{RouteByShard: &fsm.ShardRoute{Key: "path:1", Durable: true}})
+		time.Sleep(time.Minute) //archtest:ok virtual time
+
+		const refusal = `-ERR keyspace "lots-data": has durable keys…`
+		a := newPeer(p.dial("a", p.plain))
+		a.do(t, "AUTH lots-data x", "+OK")
+		for _, command := range []string{"GET k", "MGET k l", "EXISTS k", "SCAN 0", "KEYS *", "DBSIZE", "WATCH k", "EVAL_RO return 1 k", "SET k 1"} {
+			a.do(t, command, refusal)
+		}
+		a.do(t, "MULTI | GET k | EXEC", "+OK", "+QUEUED", refusal)
+	})
+}
