@@ -5,13 +5,17 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
 
 const durablePath = "/v1/keyspaces/lots-data"
@@ -79,4 +83,36 @@ func TestReadsOfDurableKeysAreAudited(t *testing.T) {
 	if !slices.Equal(noted, []string{"list-durable-keys lots-data", "get-durable-key lots-data", "list-keys lots-data"}) {
 		t.Errorf("the trail has %q", noted)
 	}
+}
+
+func TestStatusExplainsWhyAnInstanceHasNoDurableKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAPI(t)
+		a.cluster.Template()
+		a.cluster.Group("lots", &fsm.Service{RouteByShard: &fsm.ShardRoute{Key: "path:1", Durable: true}})
+		a.cluster.Run("lots", "owner", "n1", fsmtest.Address, fsm.Healthy)
+		a.cluster.Run("lots", "idle", "n1", fsmtest.Address, fsm.Healthy)
+		a.cluster.Must(fsm.PlanShards{Term: fsmtest.Term, Keyspace: "lots", Plans: []fsm.ShardPlan{{To: "owner"}}})
+		check := func(wanted string) {
+			t.Helper()
+			for _, path := range []string{"/v1/groups/lots/status", "/v1/keyspaces/lots/status"} {
+				got := want[struct{ Explanation string }](t, a.do(http.MethodGet, path, ""), 200).Explanation
+				if !strings.Contains(got, wanted) || strings.Contains(got, "durable keys") != (wanted != "") {
+					t.Errorf("%s says %q, want %q", path, got, wanted)
+				}
+			}
+		}
+		check("")
+
+		both := []string{"owner", "idle"}
+		a.cluster.Must(fsm.RecordOutages{Term: fsmtest.Term, Begin: both})
+		check("; 1 instance without durable keys while the leader cannot reach node n1")
+
+		a.cluster.Must(fsm.RecordOutages{Term: fsmtest.Term, End: both})
+		time.Sleep(10 * time.Second) //archtest:ok virtual time
+		check("; 1 instance without durable keys for another 20s, because the leader could not reach node n1")
+
+		time.Sleep(21 * time.Second) //archtest:ok virtual time
+		check("")
+	})
 }

@@ -7,15 +7,11 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/instance/shardtrial"
+	"github.com/pacelinehq/paceline/internal/keystate"
 )
 
 // An owner of durable keys has no storage without its node's agent. So it loses its shards when the leader cannot reach
 // that agent, and gets none for a while afterwards. See ADR 128.
-const (
-	// firstHold is that time after one outage. It doubles with each repetition, at most maxDoublings times.
-	firstHold    = 30 * time.Second
-	maxDoublings = 3
-)
 
 // recordOutages begins and ends the outages that the probes show, and reports whether there were any.
 func (c *Coordinator) recordOutages(ctx context.Context, s *fsm.State, term uint64, p *prober) (found bool) {
@@ -118,7 +114,7 @@ func (p *planner) holdAfterOutages() {
 
 func (p *planner) isOnHold(o owner) bool {
 	outage := p.instance(o).Outage
-	return outage != nil && !p.hasReached(outage.EndedAt.Add(firstHold<<min(outage.Count-1, maxDoublings)))
+	return outage != nil && !p.hasReached(keystate.HoldEnd(outage))
 }
 
 // canDoWithout reports whether some others can stand in for an owner. A rollout that compares versions by their shards

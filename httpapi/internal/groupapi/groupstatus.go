@@ -14,6 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi/internal/instanceapi"
 	"github.com/pacelinehq/paceline/httpapi/internal/limits"
 	"github.com/pacelinehq/paceline/httpapi/internal/volumeapi"
+	"github.com/pacelinehq/paceline/internal/keystate"
 )
 
 // groupStatus gives a group with its instances, its last change of size, and what is wrong.
@@ -25,6 +26,9 @@ func (h *Handlers) groupStatus(c *api.Call) error {
 	st := statusOfGroup(s, g)
 	st.UnprovenMs = unproven(s, g, &st, c.Cluster().Now()).Milliseconds()
 	h.explainStatus(&st)
+	if outages := keystate.ExplainOutages(s, g.Name, c.Cluster().Now()); outages != "" {
+		st.Explanation += "; " + outages
+	}
 	for _, last := range SizeChanges(s, g, 1, nil) {
 		st.LastChange = &last
 	}
