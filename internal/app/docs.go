@@ -43,6 +43,7 @@ The web UI shows the same pages.`,
 		ValidArgsFunction: func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 			return manual.Names(), cobra.ShellCompDirectiveNoFileComp
 		},
+		PreRunE: cli.CheckFormat,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			words := strings.Join(args, " ")
 			text, isTopic := manual.Read(cmp.Or(words, handbook.Index))

@@ -39,6 +39,19 @@ func TestDocsCommand(t *testing.T) {
 	}
 }
 
+func TestCommandsWithoutAClientRefuseAnUnknownFormat(t *testing.T) {
+	dir := t.TempDir()
+	for _, args := range [][]string{{"docs"}, {"keygen", dir + "/key"}, {"recover", "--name", "n1", "--data-dir", dir}, {"upgrade", "--data-dir", dir}} {
+		var out strings.Builder
+		root := app.NewRoot(cli.Options{Out: &out, Err: &out})
+
+		code := cli.Run(t.Context(), root, append(args, "-o", "bogus"))
+		if code != exit.Usage || !strings.HasPrefix(out.String(), "paceline: --output must be one of") {
+			t.Errorf("%q: exit code %d, and\n%.300s", args, code, out.String())
+		}
+	}
+}
+
 // The binary must give headings the anchors that the links of the pages use.
 func TestCarriedLinksLeadToTheirHeadings(t *testing.T) {
 	manual := handbook.New(docs.Pages)

@@ -9,11 +9,12 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli"
 	"github.com/pacelinehq/paceline/internal/cli/command"
+	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/node"
 )
 
 // recoveryProcedure is the one place that lists the steps; e2e.TestRecoveryProcedure runs them.
-const recoveryProcedure = `"Recover from a lost quorum" in docs/backup-and-recovery.md, ` + "which `paceline docs backup-and-recovery` prints"
+var recoveryProcedure = output.WithDocsCommand("docs/backup-and-recovery.md#recover-from-a-lost-quorum")
 
 func recoverCommand() *cobra.Command {
 	var name, dir string
@@ -33,10 +34,11 @@ artifacts that may exist nowhere else. On the other survivors, delete the
 directory "raft" in it and nothing else.
 
 This is one step of a procedure that also needs "paceline keyspace recover".
-Follow ` + recoveryProcedure + `.`,
+Follow ` + recoveryProcedure,
 		Example: `  paceline recover --name n1 --data-dir /var/lib/paceline
   paceline recover --name n1 --data-dir /var/lib/paceline --force`,
-		Args: command.NoArgs,
+		Args:    command.NoArgs,
+		PreRunE: cli.CheckFormat,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if name == "" || dir == "" {
 				return fsm.Errorf(fsm.Invalid, "recovery", "", "requires --name and --data-dir of the stopped node")
@@ -66,10 +68,10 @@ Follow ` + recoveryProcedure + `.`,
 func recoveryHint(dryRun bool) string {
 	if dryRun {
 		return "Nothing was changed. Compare the last index on all surviving nodes, and use --force only on\n" +
-			"the one with the highest. See " + recoveryProcedure + "."
+			"the one with the highest. See " + recoveryProcedure
 	}
 
 	return "Done. Start this node. On the other survivors, delete only the directory raft: the rest of the\n" +
 		"data directory may hold the last copy of your data. Keyspaces need \"paceline keyspace recover\".\n" +
-		"Continue with " + recoveryProcedure + "."
+		"Continue with " + recoveryProcedure
 }

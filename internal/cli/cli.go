@@ -203,6 +203,11 @@ func Run(ctx context.Context, root *cobra.Command, args []string) int {
 	return exit.CodeOf(err)
 }
 
+// CheckFormat is the PreRunE of a command that calls [Encode]. It refuses an unknown --output before the command has any effect.
+func CheckFormat(cmd *cobra.Command, _ []string) error {
+	return command.CheckFormat(&output.Printer{Format: cmd.Flag("output").Value.String()})
+}
+
 // Encode writes the result of a command that [New] has not made, if --output names a format for programs.
 // JSON is on one line.
 func Encode(cmd *cobra.Command, result any) (isWritten bool, err error) {
