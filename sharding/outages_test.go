@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -25,6 +26,7 @@ const (
 	storeClosed
 	storeStuck // its probes time out, but the node is heard
 	late       // by one lost packet
+	reset      // its probes fail at once, but it accepts connections
 )
 
 // probeTimeout is that of a real store's probe.
@@ -43,6 +45,11 @@ type durableFleet struct {
 	since time.Time
 	// second is a node that shares the condition of n1.
 	second string
+	// script has the conditions of n1 at its next probes, and probed the one at its latest.
+	script []condition
+	probed condition
+	// isQuiet is set if the leader hears nothing from the nodes but the responses to its probes.
+	isQuiet bool
 }
 
 func inDurableFleet(t *testing.T, name string, test func(*testing.T, *durableFleet)) {
@@ -109,8 +116,23 @@ func (f *durableFleet) conditionOf(node string) (c condition, since time.Time) {
 	return f.first, f.since
 }
 
-func (f *durableFleet) Probe(ctx context.Context, node string) (serves, isClosed bool) {
+func (f *durableFleet) conditionAtProbe(node string) condition {
 	c, _ := f.conditionOf(node)
+	if node != "n1" {
+		return c
+	}
+
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if len(f.script) > 0 {
+		c, f.script = f.script[0], f.script[1:]
+	}
+	f.probed = c
+	return c
+}
+
+func (f *durableFleet) Probe(ctx context.Context, node string) (serves, isClosed bool) {
+	c := f.conditionAtProbe(node)
 	switch c {
 	case frozen, storeStuck:
 		async.Sleep(ctx, probeTimeout)
@@ -128,13 +150,17 @@ func (f *durableFleet) Serves(ctx context.Context, node string) bool {
 func (f *durableFleet) StreamEnded() <-chan struct{} { return f.streamEnded }
 
 func (f *durableFleet) RefusesConnections(_ context.Context, node string) bool {
-	c, _ := f.conditionOf(node)
-	return c == killed
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.probed == killed && (node == "n1" || node == f.second)
 }
 
 func (f *durableFleet) HeardWithin(node string, d time.Duration) bool {
 	c, since := f.conditionOf(node)
-	return (c != killed && c != frozen) || time.Since(since) < d
+
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return !f.isQuiet && ((c != killed && c != frozen) || time.Since(since) < d)
 }
 
 // owned counts the shards of a keyspace that an instance owns.
@@ -196,6 +222,40 @@ func TestOnlyFencedShardsFailOverEarly(t *testing.T) {
 			if i, _ := f.State().Instances.Get("n1"); !i.Serves() || f.owned("plain", "n1") != 1 || plain[0].Next+plain[1].Next+plain[2].Next != "" {
 				t.Errorf("the instance is %s, and the ordinary shards are %+v", i.State, plain)
 			}
+		})
+	}
+}
+
+func TestOnlyTwoRefusalsInARowMoveKeys(t *testing.T) {
+	for name, tt := range map[string]struct {
+		script []condition
+		owns   bool
+	}{
+		"one":          {[]condition{killed}, true},
+		"two apart":    {[]condition{killed, reset, killed}, true},
+		"two in a row": {[]condition{killed, killed}, false},
+	} {
+		inDurableFleet(t, name, func(_ *testing.T, f *durableFleet) {
+			f.mu.Lock()
+			f.script = tt.script
+			f.mu.Unlock()
+
+			f.keep(working, time.Second)
+			f.wantOwner(name, tt.owns)
+		})
+	}
+}
+
+// Nothing else may come from a node for a while, so one missed probe says little.
+func TestSilenceIsCountedInProbes(t *testing.T) {
+	for missed, owns := range map[int]bool{4: true, 5: false} {
+		inDurableFleet(t, strconv.Itoa(missed), func(_ *testing.T, f *durableFleet) {
+			f.mu.Lock()
+			f.script, f.isQuiet = slices.Repeat([]condition{reset}, missed), true
+			f.mu.Unlock()
+
+			f.keep(working, 2*time.Second)
+			f.wantOwner("after the missed probes", owns)
 		})
 	}
 }
