@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net"
 	"net/http"
 	"path/filepath"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
@@ -29,6 +31,47 @@ func TestDurableKeysOfAProcess(t *testing.T) {
 	c.run("group", "update", "counter", "--shard-key", "path:2", "--durable")
 	c.run("rollout", "status", "counter", "--watch")
 	c.checkProtocol()
+}
+
+// TestATokenThatAnotherProgramCollectsIsRevoked listens on the port for durable keys while the agent is dead.
+func TestATokenThatAnotherProgramCollectsIsRevoked(t *testing.T) {
+	t.Parallel()
+	inCI(t)
+	c := startCounters(t, 1)
+	c.deploy("counter", c.template, 1, durableRoute)
+	c.want("POST", "a", counted{Count: 1})
+	n, owner := c.nodes[0], c.instances("counter")[0]
+	keysPort := net.JoinHostPort(n.ip, "7707")
+	statusOf := func(url, header, value string) int {
+		req, err := http.NewRequestWithContext(t.Context(), "POST", url, nil)
+		must(t, err)
+		req.Close = true
+		req.Header.Set(header, value)
+		resp, err := http.DefaultClient.Do(req)
+		must(t, err)
+		must(t, resp.Body.Close())
+		return resp.StatusCode
+	}
+
+	n.kill()
+	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", keysPort)
+	must(t, err)
+	collected := make(chan string, 1)
+	other := &http.Server{Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { collected <- r.Header.Get("Authorization") })}
+	go func() { _ = other.Serve(listener) }()
+	statusOf("http://"+owner.Address+"/count/a", "Paceline-Shard-State", "/1/k-a")
+	must(t, other.Close())
+	if len(collected) == 0 {
+		t.Fatal("the owner has not sent its token")
+	}
+
+	c.start(n)
+	eventually(t, 4*settleDeadline, n.name+" is ready", n.ready)
+	c.want("GET", "a", counted{Count: 1})
+	if status := statusOf("http://"+keysPort+"/service/count/a", "Authorization", <-collected); status != http.StatusUnauthorized {
+		t.Errorf("a call with the collected token gets %d", status)
+	}
+	c.want("POST", "a", counted{Count: 2})
 }
 
 // TestDurableKeysOfContainers has an owner on the default bridge, and then one in a project.
@@ -88,12 +131,19 @@ func TestDurableKeysThroughUpgradesInPlace(t *testing.T) {
 			c.deploy("counter", c.template, size, durableRoute)
 			c.settled("counter-data", len(c.nodes))
 
+			owners := c.instances("counter")
 			end := c.beginCounting(c.nodes)
 			for _, n := range c.nodes {
 				c.upgrade(n)
 				c.awaitCounts()
 			}
 			end()
+
+			for _, i := range c.instances("counter") {
+				if !slices.ContainsFunc(owners, func(old fsm.Instance) bool { return old.ID == i.ID }) {
+					t.Errorf("instance %s has replaced an owner", i.ID)
+				}
+			}
 		})
 	}
 }

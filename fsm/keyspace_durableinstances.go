@@ -37,3 +37,24 @@ func (tx *Tx) restartForDurableKeys(g *Group) *Group {
 	}
 	return g
 }
+
+// loseKeyOwners gives up the instances with durable keys that have outlived a node's process, which revokes their tokens.
+// While the node's ports were closed, any program of its machine could listen there and collect those. A planned
+// instance has no token yet.
+func (tx *Tx) loseKeyOwners(node string) {
+	var owners []*Instance
+	for name, g := range tx.Groups.All() {
+		if !g.Service.IsDurable() {
+			continue
+		}
+		for _, i := range tx.InstancesOf(name) {
+			if i.Node == node && i.State != Planned && !i.State.Terminal() {
+				owners = append(owners, i)
+			}
+		}
+	}
+
+	for _, i := range owners {
+		tx.loseInstance(i, "node "+node+" has restarted, and instances with durable keys need a new token")
+	}
+}

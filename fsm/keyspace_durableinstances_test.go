@@ -45,3 +45,40 @@ func TestDurableKeysNeedTheInstancesOwnToken(t *testing.T) {
 		h.wantKind("", "admin", durableGroup("lots", false))
 	}
 }
+
+func TestARestartRevokesTheTokensOfItsKeyOwners(t *testing.T) {
+	h := newDurableCluster(t)
+	register := func(node string, incarnation uint64, inPlace bool) {
+		h.must(fsm.RegisterNode{Node: fsm.Node{Name: node, Incarnation: incarnation, Drivers: []string{"process"}}, InPlace: inPlace})
+	}
+	launch := func(group, id, node string) (isValid func() bool) {
+		token, hash := fsm.NewInstanceToken(id, [16]byte{1})
+		h.must(fsm.LaunchInstances{Group: group, Term: 1, Launches: []fsm.Launch{{ID: id, Node: node}}},
+			fsm.ReportInstances{Node: node, NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: id, State: fsm.Starting, TokenSHA256: hash}}})
+		return func() bool {
+			i, _ := h.m.State().InstanceByToken(token)
+			return i != nil
+		}
+	}
+
+	register("n2", 1, false)
+	lots := durableGroup("lots", true)
+	lots.Group.MaxSize, lots.Group.Desired = 3, 3
+	h.must(lots, durableGroup("web", false))
+	owner, elsewhere, ordinary := launch("lots", "i1", "n1"), launch("lots", "i2", "n2"), launch("web", "i3", "n1")
+	h.must(fsm.LaunchInstances{Group: "lots", Term: 1, Launches: []fsm.Launch{{ID: "planned", Node: "n1"}}})
+
+	register("n1", 1, false)
+	register("n1", 2, true)
+	if !owner() {
+		t.Error("the token is revoked, although the port was never closed")
+	}
+
+	register("n1", 3, false)
+	if owner() || !elsewhere() || !ordinary() {
+		t.Errorf("valid tokens: the owner's %t, that on another node %t, an ordinary instance's %t", owner(), elsewhere(), ordinary())
+	}
+	if i, _ := h.m.State().Instances.Get("planned"); i.State != fsm.Planned {
+		t.Errorf("the instance without a token is %s", i.State)
+	}
+}

@@ -109,6 +109,8 @@ func (n *Node) Validate() error {
 // RegisterNode is how a node says that it has started.
 type RegisterNode struct {
 	Node Node `json:"node"`
+	// InPlace is set if the process has taken over its predecessor's open ports, in an upgrade in place.
+	InPlace bool `json:"inPlace,omitempty"`
 }
 
 // Name implements [Command].
@@ -155,6 +157,9 @@ func (c RegisterNode) Apply(tx *Tx) (any, error) {
 	row := put(tx, &tx.State.Nodes, &n)
 	tx.noteMachineJoined(row)
 	tx.handOverMachines("")
+	if exists && n.Incarnation != old.Incarnation && !c.InPlace {
+		tx.loseKeyOwners(n.Name)
+	}
 	return row, nil
 }
 

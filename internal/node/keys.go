@@ -8,13 +8,10 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/keystate/keyserver"
 )
 
-const (
-	// keysPortTimeout bounds each step of the wait for the port of durable keys when the node starts.
-	keysPortTimeout = 2 * time.Second
-	keysPoll        = 20 * time.Millisecond
-)
+const keysPoll = 20 * time.Millisecond
 
 // keysServer is the server of durable keys for the proxy, which outlasts the node's store in an upgrade in place.
 type keysServer struct {
@@ -42,6 +39,16 @@ func (k *keysServer) passOn(successor keystate.Server) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.server = successor
+}
+
+// newKeysServer returns the server for this process's instances. A predecessor has registered before it yields, and
+// has kept the port open, so its instances count too.
+func (n *Node) newKeysServer() *keysServer {
+	home := keyserver.Home{Node: n.cfg.Name}
+	if n.env.Takeover == nil {
+		home.Incarnation = n.row.Incarnation
+	}
+	return &keysServer{server: keyserver.New(n.cluster, n.store.DurableKeys(), home)}
 }
 
 // KeyServer serves the requests of instances for their durable keys; nil without the proxy or the store.
@@ -95,41 +102,4 @@ func (n *Node) isUsedByOthers(ctx context.Context, instances []string) bool {
 		}
 	}
 	return false
-}
-
-// awaitKeysPort waits a moment until the instances that have outlived the node's last process reach their storage again.
-// It comes before the node's registration, because that releases the requests which other proxies hold for them.
-func (n *Node) awaitKeysPort(ctx context.Context) {
-	if n.keys == nil || n.env.Takeover != nil { // a predecessor has kept the port open
-		return
-	}
-
-	var s *fsm.State
-	err := within(ctx, keysPortTimeout, func(ctx context.Context) (err error) {
-		s, err = n.cluster.StrongState(ctx) // the log may still be replayed
-		return err
-	})
-	if err != nil {
-		return
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, keysPortTimeout)
-	defer cancel()
-	for _, i := range keyOwners(s, n.cfg.Name) {
-		for !n.hasKeysPort(ctx, s, i) {
-			if !async.Sleep(ctx, keysPoll) {
-				n.log.Warn("the port for durable keys is not open yet", "port", n.cfg.KeysPort, "instance", i.ID)
-				return
-			}
-		}
-	}
-}
-
-func (n *Node) hasKeysPort(ctx context.Context, s *fsm.State, i *fsm.Instance) bool {
-	t, err := s.TemplateAt(i.Template, i.Version)
-	if err != nil {
-		return true // nothing says where the instance would look
-	}
-	host, err := n.internal.Host(ctx, t)
-	return err == nil && n.internal.Check(ctx, host, n.cfg.KeysPort) == nil
 }

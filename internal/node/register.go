@@ -41,9 +41,6 @@ func (n *Node) keepRegistered(ctx context.Context) {
 			continue
 		}
 		n.registered.Store(!n.mustRegister(s)) // a node that only adds to its row stays ready
-		if !n.known {
-			n.awaitKeysPort(ctx)
-		}
 		// A node that has stopped applying the log does not see its own registration, and must not flood the leader.
 		if !n.register(ctx) || n.mustRegister(n.cluster.State()) {
 			async.Sleep(ctx, async.Jitter(pause))
@@ -81,7 +78,9 @@ func isComplete(registered *fsm.Node, wanted fsm.Node) bool {
 func (n *Node) register(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
-	_, err := n.cluster.Propose(ctx, fsm.RegisterNode{Node: n.rowAt(n.cluster.State())})
+	s := n.cluster.State()
+	isInPlace := n.env.Takeover != nil && s.Level() >= fsm.LevelStateful
+	_, err := n.cluster.Propose(ctx, fsm.RegisterNode{Node: n.rowAt(s), InPlace: isInPlace})
 	if err == nil {
 		n.log.Info("registered", "incarnation", n.row.Incarnation)
 		return true

@@ -7,7 +7,6 @@ import (
 
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/cert/certstore"
-	"github.com/pacelinehq/paceline/internal/keystate/keyserver"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/memlimit"
 	"github.com/pacelinehq/paceline/internal/sys/openfiles"
@@ -42,7 +41,7 @@ func (n *Node) newProxy() error {
 		cfg.MemoryBytes = memlimit.Detect().TrafficLimit(n.cfg.StoreMemoryMiB << 20)
 	}
 	if n.store != nil {
-		n.keys = &keysServer{server: keyserver.New(n.cluster, n.store.DurableKeys())}
+		n.keys = n.newKeysServer()
 		cfg.Keys, cfg.KeysPort = n.keys, n.cfg.KeysPort
 	}
 	cfg.Secrets = n.cluster

@@ -17,7 +17,7 @@ func TestAllocationsOfAWrite(t *testing.T) {
 
 	w := newWorld()
 	w.old = w.Cluster.State()
-	server := keyserver.New(w, w)
+	server := keyserver.New(w, w, w.home)
 	request := keystate.Request{Token: w.token, Method: http.MethodPost, Path: "/7/k-42", Body: []byte(`{"revision":7,"values":{"count":8}}`)}
 
 	var response keystate.Response

@@ -23,14 +23,31 @@ type Cluster interface {
 	StrongState(ctx context.Context) (*fsm.State, error)
 }
 
+// Home says whose tokens a server accepts. While a node's agent is away, another program can listen on its port and
+// collect tokens. The node's next registration revokes them, and until then they must work at no node.
+type Home struct {
+	// Node has the instances.
+	Node string
+	// Incarnation is that of the process that has opened the port. No token is accepted before its registration.
+	Incarnation uint64
+}
+
+func (h Home) has(s *fsm.State, i *fsm.Instance) bool {
+	n, exists := s.Nodes.Get(h.Node)
+	return i.Node == h.Node && exists && n.Incarnation >= h.Incarnation
+}
+
 // Server implements [keystate.Server].
 type Server struct {
 	cluster Cluster
 	storage keystate.Storage
+	home    Home
 }
 
 // New returns a server.
-func New(c Cluster, storage keystate.Storage) *Server { return &Server{cluster: c, storage: storage} }
+func New(c Cluster, storage keystate.Storage, home Home) *Server {
+	return &Server{cluster: c, storage: storage, home: home}
+}
 
 // Serve implements [keystate.Server].
 func (s *Server) Serve(ctx context.Context, r keystate.Request) keystate.Response {
@@ -114,7 +131,8 @@ func (s *Server) instanceOf(ctx context.Context, token string) (*fsm.Instance, e
 			WithHint("send the header Authorization: Bearer $PACELINE_TOKEN")
 	}
 
-	i, isFinal := s.cluster.State().InstanceByToken(token)
+	state := s.cluster.State()
+	i, isFinal := state.InstanceByToken(token)
 	if !isFinal { // it may have been launched a moment ago
 		ctx, cancel := context.WithTimeout(ctx, Timeout)
 		defer cancel()
@@ -122,11 +140,12 @@ func (s *Server) instanceOf(ctx context.Context, token string) (*fsm.Instance, e
 		if err != nil {
 			return nil, fsm.Errorf(fsm.Unavailable, "", "", "cannot check the token: %v", err)
 		}
-		i, _ = newest.InstanceByToken(token)
+		state = newest
+		i, _ = state.InstanceByToken(token)
 	}
 
-	if i == nil { // an owner that was declared lost may still have requests, which must start again at its successor
-		return nil, fsm.Errorf(keystate.Moved, "", "", "the token is not that of a living instance")
+	if i == nil || !s.home.has(state, i) { // an owner that was declared lost may still have requests, which must start again at its successor
+		return nil, fsm.Errorf(keystate.Moved, "", "", "the token is not that of a living instance of this node")
 	}
 	return i, nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"net/http"
 	"reflect"
 	"strings"
 	"testing"
@@ -21,6 +22,7 @@ type world struct {
 	old       *fsm.State
 	hasQuorum bool
 	token     string
+	home      keyserver.Home
 
 	state  keystate.State
 	err    error
@@ -29,7 +31,7 @@ type world struct {
 }
 
 func newWorld() *world {
-	w := &world{Cluster: fsmtest.New(), hasQuorum: true}
+	w := &world{Cluster: fsmtest.New(), hasQuorum: true, home: keyserver.Home{Node: "n1", Incarnation: 1}}
 	w.Node(fsm.Node{Name: "n1"})
 	w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelStateful})
 	w.Group("lots", &fsm.Service{})
@@ -63,7 +65,7 @@ func (w *world) Write(_ context.Context, c keystate.Caller, change keystate.Chan
 
 func (w *world) ask(t *testing.T, method, query, body string) keystate.Response {
 	w.asked = nil
-	return keyserver.New(w, w).Serve(t.Context(), keystate.Request{Token: w.token, Method: method, Path: "/7-3/k-a%2F", Query: query, Body: []byte(body)})
+	return keyserver.New(w, w, w.home).Serve(t.Context(), keystate.Request{Token: w.token, Method: method, Path: "/7-3/k-a%2F", Query: query, Body: []byte(body)})
 }
 
 func TestAReadCanBeSentBack(t *testing.T) {
@@ -176,4 +178,29 @@ func TestTokens(t *testing.T) {
 	w.Report("i1", fsm.Failed, "")
 	w.old = w.Cluster.State()
 	want(own, 421)
+}
+
+func TestATokenThatAnotherProgramMayHaveCollectedWorksNowhere(t *testing.T) {
+	w := newWorld()
+	w.Node(fsm.Node{Name: "n2"})
+	w.Group("lots", &fsm.Service{RouteByShard: &fsm.ShardRoute{Key: "path:1", Durable: true}})
+	want := func(where string, home keyserver.Home, status int) {
+		t.Helper()
+		w.old, w.home = w.Cluster.State(), home
+		isAccepted := status == http.StatusOK
+
+		if got := w.ask(t, http.MethodGet, "", ""); got.Status != status || (w.asked != nil) != isAccepted {
+			t.Errorf("%s: a read gets %d %s", where, got.Status, got.Body)
+		}
+		if _, err := keyserver.New(w, w, home).GroupOf(t.Context(), w.token); (err == nil) != isAccepted {
+			t.Errorf("%s: a call gets %v", where, err)
+		}
+	}
+
+	restarted := keyserver.Home{Node: "n1", Incarnation: 2}
+	want("at the process that made it", w.home, http.StatusOK)
+	want("at another node", keyserver.Home{Node: "n2", Incarnation: 1}, http.StatusMisdirectedRequest)
+	want("before the next process registers", restarted, http.StatusMisdirectedRequest)
+	w.Node(fsm.Node{Name: "n1", Incarnation: 2})
+	want("after that", restarted, http.StatusMisdirectedRequest)
 }

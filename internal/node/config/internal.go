@@ -19,7 +19,7 @@ var sharedAddressSpace = netip.MustParsePrefix("100.64.0.0/10")
 // internalFlags defines the flags for internal services.
 func (c *Config) internalFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.InternalAddr, "internal-addr", cmp.Or(c.InternalAddr, DefaultInternalAddr), "loopback IP address on which to open the ports of internal services; nodes on one machine should have distinct ones, such as 127.0.0.2")
-	f.IntVar(&c.KeysPort, "keys-port", c.KeysPort, "port at which instances reach their durable keys, on --internal-addr and Docker's bridges; running instances keep the old one (default: --port-base + 7)")
+	f.IntVar(&c.KeysPort, "keys-port", c.KeysPort, "port at which instances reach their durable keys, on --internal-addr and Docker's bridges; change it with a restart (default: --port-base + 7)")
 	f.BoolVar(&c.AllowPublicInstances, "allow-public-instances", c.AllowPublicInstances, "run instances of internal services even if instances listen on a public address; a firewall must then protect --instance-ports")
 }
 
