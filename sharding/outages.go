@@ -58,14 +58,15 @@ func isExpectedBack(s *fsm.State, node string, now time.Time) bool {
 	return exists && (n.Stopping || now.Before(n.GraceUntil))
 }
 
-// isLossOfDurableOwner reports whether a change leaves durable keys without an owner that can serve them.
+// isLossOfDurableOwner reports whether a change leaves durable keys without an owner that can serve them. The proxies hold
+// the requests of one that has begun to drain.
 func isLossOfDurableOwner(s *fsm.State, c fsm.Change) bool {
 	if c.Table != fsm.TableInstances {
 		return false
 	}
 
 	i, isInstance := c.New().(*fsm.Instance)
-	if !isInstance || i == nil || (!i.State.Terminal() && !i.Outage.IsOngoing()) {
+	if !isInstance || i == nil || (i.State.Active() && !i.Outage.IsOngoing()) {
 		return false
 	}
 	_, _, isDurable := s.DurableKeyspaces(i.Group)

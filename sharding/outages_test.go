@@ -361,6 +361,16 @@ func TestTheKeysOfACrashedOwnerSkipTheDebounce(t *testing.T) {
 	})
 }
 
+func TestTheKeysOfADrainingOwnerSkipTheDebounce(t *testing.T) {
+	inDurableFleet(t, "", func(t *testing.T, f *durableFleet) {
+		f.Must(fsm.StopInstances{Instances: []string{"n1"}})
+		f.keep(working, 210*time.Millisecond) // the release timeout, and a little
+		if got := f.owned("lots", "n2") + f.owned("lots", "n3"); got != 256 {
+			t.Errorf("the others own %d shards", got)
+		}
+	})
+}
+
 func TestAPlannedMoveOfDurableKeysEndsOnTime(t *testing.T) {
 	for _, disturbedAfter := range []time.Duration{time.Millisecond, 90 * time.Millisecond, 190 * time.Millisecond} {
 		inDurableFleet(t, disturbedAfter.String(), func(t *testing.T, f *durableFleet) {
