@@ -14,10 +14,13 @@ import (
 // requireVolumes has the nodes refuse a container that would lose the files of a VOLUME. Only they are sure to see the image.
 func (t *translation) requireVolumes(s *service) {
 	declared, isKnown := t.facts.ImageVolumes[cmp.Or(s.template.Artifact, s.Image)]
+	_, isScaled := t.scaleOf(s)
 
 	switch {
 	case s.choosesRequireVolumes():
 		s.template.Container.RequireVolumes = s.extension.Template.ContainerOrDefault().RequireVolumes
+	case isScaled && t.facts.Groups[s.group.Name] != nil: // a change of the template would replace the running containers
+		s.template.Container.RequireVolumes = t.runningTemplate(s).ContainerOrDefault().RequireVolumes
 	case !s.hasReplicas() && (!s.isTask || t.lendsVolumes(s)):
 		s.template.Container.RequireVolumes = true
 	case !isKnown || len(declared) > 0:

@@ -1,6 +1,7 @@
 package compose_test
 
 import (
+	"reflect"
 	"strings"
 	"testing"
 
@@ -93,6 +94,30 @@ func TestScaleReplacesTheSizeOfTheFile(t *testing.T) {
 			translateIn(t, c.files.write(t), o, compose.Facts{}).expect(t, c.want)
 		})
 	}
+}
+
+func TestScaleKeepsTheRunningContainers(t *testing.T) {
+	for _, c := range []struct {
+		replicas string
+		scale    int
+	}{{"1", 3}, {"3", 1}} {
+		project := web("scale: " + c.replicas)
+		before := project.translate(t, compose.Facts{}).applied(t)
+
+		o := compose.Options{Selection: &compose.Selection{Scale: map[string]int{"web": c.scale}}}
+		after := translateIn(t, project.write(t), o, before).applied(t)
+		if got, want := after.Templates["shop-web"].Container, before.Templates["shop-web"].Container; !reflect.DeepEqual(got, want) {
+			t.Errorf("from %s to %d containers: got %+v, want %+v", c.replicas, c.scale, got, want)
+		}
+	}
+}
+
+func TestScaleGivesUpNoVolumeOfAnImage(t *testing.T) {
+	project := web(`restart: always`, "  db: {image: redis}")
+	running := project.translate(t, compose.Facts{}).applied(t)
+
+	o := compose.Options{Selection: &compose.Selection{Scale: map[string]int{"db": 3}}}
+	translateIn(t, project.write(t), o, running).expect(t, want{refusal: "several replicas"})
 }
 
 func TestWhatTheDriverRefusesNeedsNoCluster(t *testing.T) {

@@ -12,6 +12,12 @@ import (
 
 func deployOf(s *service) *types.DeployConfig { return cmp.Or(s.Deploy, &types.DeployConfig{}) }
 
+// scaleOf returns the size that --scale gives a service.
+func (t *translation) scaleOf(s *service) (size int, isScaled bool) {
+	size, isScaled = cmp.Or(t.selection, &Selection{}).Scale[s.Name]
+	return size, isScaled
+}
+
 func (t *translation) setSize(s *service) {
 	t.setResources(s)
 	t.setConstraints(s)
@@ -20,7 +26,7 @@ func (t *translation) setSize(s *service) {
 	g.MinSize = *cmp.Or(own.MinSize, new(s.GetScale()))
 	g.MaxSize = *cmp.Or(own.MaxSize, &g.MinSize)
 
-	scale, isScaled := cmp.Or(t.selection, &Selection{}).Scale[s.Name]
+	scale, isScaled := t.scaleOf(s)
 	isAutoscaled := g.MinSize != g.MaxSize
 	if isScaled {
 		g.MinSize, g.MaxSize = scale, scale
