@@ -102,6 +102,10 @@ func cronSkipped(d *diagnosis) {
 		}
 
 		r := c.Status.Results[0]
-		d.report(c.Key(), earliest(c.Status.FirstSkipAt, r.EndedAt), "see: "+cronCommand("get", c), "cron %s skipped %s%s", c.Key(), startsOf(r), because(r.Reason))
+		hint := "see: " + cronCommand("get", c)
+		if living := d.State.LivingCronRuns(c); len(living) > 0 {
+			hint += fmt.Sprintf("; if the run hangs: paceline runs stop %s %d", c.Group, living[0].ID)
+		}
+		d.report(c.Key(), earliest(c.Status.FirstSkipAt, r.EndedAt), hint, "cron %s skipped %s%s", c.Key(), startsOf(r), because(r.Reason))
 	}
 }

@@ -38,6 +38,7 @@ func TestLifeOfACron(t *testing.T) {
 
 	c.fireCron(0)
 	contains(t, c.expect("cron_skipped batch/task")[0].Message, "run 1 has not ended")
+	contains(t, c.expect("cron_skipped batch/task")[0].Hint, "paceline runs stop batch 1")
 	c.endRun("A", new(1))
 	contains(t, c.expect("cron_failed batch/task")[0].Hint, "paceline runs logs batch 1")
 

@@ -28,7 +28,6 @@ var hints = []struct {
 	{regexp.MustCompile(`change minSize or maxSize of the group first`), "change the limits first with paceline group update GROUP --min N --max N"},
 	{regexp.MustCompile(`set service\.stickiness\.strategy of the group to "(\w+)"`), "paceline group update GROUP --sessions $1"},
 	{regexp.MustCompile(`give the group a service, such as .*"strategy":"(\w+)".*`), "give the group a service with paceline group update GROUP --sessions $1"},
-	{regexp.MustCompile(`another host, path prefix or port`), "a different --host, --path-prefix or --listen"},
 	{regexp.MustCompile(`If-Match: "(\d+)"`), "--if-revision $1"},
 	{regexp.MustCompile(`If-None-Match`), "--create-only"},
 	{regexp.MustCompile(`If-Match`), "--if-revision"},
@@ -43,6 +42,9 @@ func hintFor(c *cobra.Command, hint string) string {
 	}
 	for _, h := range hints {
 		hint = h.pattern.ReplaceAllString(hint, h.text)
+	}
+	if c.Flags().Lookup("path-prefix") != nil { // files have no such flags
+		hint = strings.Replace(hint, "another host, path prefix or port", "a different --host, --path-prefix or --listen", 1)
 	}
 	if c.Flags().Lookup("max-stale") != nil {
 		hint = strings.Replace(hint, "any node can serve a stale read", "a stale read may still work: add --max-stale DURATION", 1)

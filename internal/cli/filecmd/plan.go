@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -226,9 +227,31 @@ func ShowDiff(out *output.Printer, plan *fsm.Plan, lastLine string) error {
 
 func changeTexts(i *fsm.PlanItem) (texts []string) {
 	for _, c := range i.Changes {
-		texts = append(texts, c.String())
+		texts = append(texts, changeText(c))
 	}
 	return texts
+}
+
+// changeText names the mounted files that differ, because their digests would fill several lines.
+func changeText(c fsm.Difference) string {
+	before, hadFiles := c.From.([]any)
+	after, hasFiles := c.To.([]any)
+	if c.Field != "files" || !hadFiles || !hasFiles || len(before) != len(after) {
+		return c.String()
+	}
+
+	var edited []string
+	for n := range after {
+		was, _ := before[n].(map[string]any)
+		is, _ := after[n].(map[string]any)
+		if was["path"] != is["path"] {
+			return c.String()
+		}
+		if !reflect.DeepEqual(was, is) {
+			edited = append(edited, fmt.Sprint(is["path"]))
+		}
+	}
+	return "files at " + strings.Join(edited, " and ")
 }
 
 // UnmountedVolumeText says that files are lost at a VOLUME of an image that has no volume.

@@ -131,7 +131,7 @@ func errNotStarted(s *session, command string) error {
 	var said bytes.Buffer
 	_, _ = s.Wait(&said, &said)
 	return fsm.Errorf(fsm.Invalid, "command", command, "cannot be started: %.400s", strings.ToValidUTF8(strings.TrimSpace(said.String()), "")).
-		WithHint("name a program that is in the image")
+		WithHint("the program, and any user that you name, must exist in the image")
 }
 
 // execTarget is a command inside a container.
