@@ -204,7 +204,7 @@ func (p *patroniSet) continueFromOneReplica(t *testing.T) {
 	must(t, err)
 	survivor := members[slices.IndexFunc(members, func(i fsm.Instance) bool { return i.ID != primary.ID })]
 
-	p.run(t, p.asFirstMember(`for name in db2 db3; do paceline group delete shop-$name --wait; paceline volume delete shop-$name/$name --yes; done`, survivor))
+	p.run(t, p.asFirstMember(`for name in db2 db3; do paceline group delete shop-$name --wait=3m; paceline volume delete shop-$name/$name --yes; done`, survivor))
 	_, err = p.apply(t, "", "")
 	must(t, err)
 	p.await(t, "empty members that refuse to found a database", func() error {
