@@ -147,6 +147,11 @@ func (s *Server) instanceOf(ctx context.Context, token string) (*fsm.Instance, e
 	if i == nil || !s.home.has(state, i) { // an owner that was declared lost may still have requests, which must start again at its successor
 		return nil, fsm.Errorf(keystate.Moved, "", "", "the token is not that of a living instance of this node")
 	}
+
+	// The port was closed while the group had no durable keys, so another program may have collected an older token.
+	if owners, _, isDurable := state.DurableKeyspaces(i.Group); isDurable && i.LaunchedAt.Before(owners.CreatedAt) {
+		return nil, fsm.Errorf(keystate.Moved, "", "", "the instance was launched before its group's keys became durable, and is being replaced")
+	}
 	return i, nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -30,11 +31,13 @@ type world struct {
 	asked  any
 }
 
+var durable = &fsm.Service{RouteByShard: &fsm.ShardRoute{Key: "path:1", Durable: true}}
+
 func newWorld() *world {
 	w := &world{Cluster: fsmtest.New(), hasQuorum: true, home: keyserver.Home{Node: "n1", Incarnation: 1}}
 	w.Node(fsm.Node{Name: "n1"})
 	w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelStateful})
-	w.Group("lots", &fsm.Service{})
+	w.Group("lots", durable)
 	w.old = w.Cluster.State()
 
 	var hash []byte
@@ -183,7 +186,6 @@ func TestTokens(t *testing.T) {
 func TestATokenThatAnotherProgramMayHaveCollectedWorksNowhere(t *testing.T) {
 	w := newWorld()
 	w.Node(fsm.Node{Name: "n2"})
-	w.Group("lots", &fsm.Service{RouteByShard: &fsm.ShardRoute{Key: "path:1", Durable: true}})
 	want := func(where string, home keyserver.Home, status int) {
 		t.Helper()
 		w.old, w.home = w.Cluster.State(), home
@@ -203,4 +205,18 @@ func TestATokenThatAnotherProgramMayHaveCollectedWorksNowhere(t *testing.T) {
 	want("before the next process registers", restarted, http.StatusMisdirectedRequest)
 	w.Node(fsm.Node{Name: "n1", Incarnation: 2})
 	want("after that", restarted, http.StatusMisdirectedRequest)
+}
+
+func TestATokenEndsWithTheDurableKeysOfItsGroup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld()
+		w.Group("lots", &fsm.Service{})
+		time.Sleep(time.Second)
+		w.Group("lots", durable)
+		w.old = w.Cluster.State()
+
+		if got := w.ask(t, http.MethodGet, "", ""); got.Status != http.StatusMisdirectedRequest || w.asked != nil {
+			t.Errorf("a read gets %d %s", got.Status, got.Body)
+		}
+	})
 }
