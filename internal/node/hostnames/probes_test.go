@@ -1,6 +1,7 @@
 package hostnames_test
 
 import (
+	"cmp"
 	"net/netip"
 	"sync/atomic"
 	"testing"
@@ -9,13 +10,10 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// stillNew is a time of launch that stays recent however slowly the test runs.
-var stillNew = time.Now().Add(time.Hour)
-
-// runWithFurtherPort runs a container that declares the main port 5432 and the port 4568, and listens on both. It
+// runWithFurtherPort runs an hour-old container that declares the main port 5432 and the port 4568, and listens on both. It
 // returns the address of the second, and the counts of their connections.
-func (s *scene) runWithFurtherPort(g fsm.Group, launchedAt time.Time) (further string, toMain, toFurther *atomic.Int64) {
-	s.Clock = func() time.Time { return launchedAt }
+func (s *scene) runWithFurtherPort(g fsm.Group) (further string, toMain, toFurther *atomic.Int64) {
+	s.Clock = func() time.Time { return time.Now().Add(-time.Hour) }
 	s.group(g, nil)
 	main, toMain := s.listen("127.0.0.1:0")
 	further, toFurther = s.listen("127.0.0.1:0")
@@ -32,7 +30,7 @@ func (s *scene) runWithFurtherPort(g fsm.Group, launchedAt time.Time) (further s
 // A probe would have opened these ports at once, because they accept connections from the start.
 func TestAPortThatCanBeListedIsNotProbed(t *testing.T) {
 	s := newScene(t)
-	further, toMain, toFurther := s.runWithFurtherPort(fsm.Group{Name: "shop-db", Project: "shop", AllPorts: true}, stillNew)
+	further, toMain, toFurther := s.runWithFurtherPort(fsm.Group{Name: "shop-db", Project: "shop", AllPorts: true})
 	wantPorts := s.watch("shop-db")
 	wantPorts()
 
@@ -49,20 +47,20 @@ func TestAPortThatCanBeListedIsNotProbed(t *testing.T) {
 
 func TestAPortIsProbedWithoutAList(t *testing.T) {
 	for name, c := range map[string]struct {
-		allPorts   bool
-		problem    string
-		stale      time.Duration
-		launchedAt time.Time
+		allPorts bool
+		problem  string
+		stale    time.Duration
+		level    int
 	}{
-		"without allPorts":        {launchedAt: stillNew},
-		"a list that stays empty": {allPorts: true, launchedAt: time.Now().Add(-time.Hour)},
-		"a list that is short":    {allPorts: true, problem: "the node cannot read /proc", launchedAt: stillNew},
-		"without a leader":        {allPorts: true, stale: time.Minute, launchedAt: stillNew},
+		"without allPorts":     {},
+		"a list that is short": {allPorts: true, problem: "the node cannot read /proc"},
+		"without a leader":     {allPorts: true, stale: time.Minute},
+		"beside older agents":  {allPorts: true, level: fsm.LevelApplications},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newScene(t)
+			s := newSceneAt(t, cmp.Or(c.level, fsm.NewestLevel))
 			s.stale.Store(int64(c.stale))
-			s.runWithFurtherPort(fsm.Group{Name: "shop-db", Project: "shop", AllPorts: c.allPorts}, c.launchedAt)
+			s.runWithFurtherPort(fsm.Group{Name: "shop-db", Project: "shop", AllPorts: c.allPorts})
 			s.ReportListening("01A", &fsm.Listening{Problem: c.problem})
 			s.watch("shop-db")(4568, 5432)
 		})
@@ -72,7 +70,7 @@ func TestAPortIsProbedWithoutAList(t *testing.T) {
 func TestFurtherPortsOfAMemberOpenAtOnce(t *testing.T) {
 	s := newScene(t)
 	member := fsm.Group{Name: "shop-db1", Project: "shop", Set: "db", AllPorts: true, MinSize: 1, Desired: 1}
-	further, toMain, toFurther := s.runWithFurtherPort(member, stillNew)
+	further, toMain, toFurther := s.runWithFurtherPort(member)
 
 	s.watch("shop-db1")(4568)
 	s.watch("shop.db")()

@@ -4,14 +4,9 @@ import (
 	"cmp"
 	"math/rand/v2"
 	"slices"
-	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
-
-// emptyListPatience is how long after a start an empty list of ports means that nothing listens. Later, it may also mean
-// that the runtime hides its sockets, as gVisor does.
-const emptyListPatience = 30 * time.Second
 
 // endpoint is a port of an instance.
 type endpoint struct {
@@ -30,10 +25,7 @@ func newEndpoint(g *fsm.Group, i *fsm.Instance, address string) endpoint {
 		return e
 	}
 
-	isComplete := time.Since(i.Since) < emptyListPatience
-	if i.Listening != nil {
-		isComplete = i.Listening.Problem == ""
-	}
+	isComplete := i.Listening == nil || i.Listening.Problem == ""
 	for _, p := range *i.Ports {
 		if i.AddressOf(p.Container) == address {
 			e.isOpen = slices.Contains(i.ListeningPorts(), p.Container)

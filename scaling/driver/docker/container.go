@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -108,8 +107,8 @@ type container struct {
 	console    atomic.Pointer[session] // until it is attached
 	pauseMu    sync.Mutex              // held during a pause
 
-	// bridgeAddress is nil until [Driver.locate] has found it.
-	bridgeAddress atomic.Pointer[netip.Addr]
+	// location is nil until [Driver.locate] has found it.
+	location atomic.Pointer[location]
 
 	mu  sync.Mutex
 	rec record

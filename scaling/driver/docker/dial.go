@@ -17,9 +17,25 @@ import (
 // A port that a container does not declare is not published. The node reaches it at the container's address on the
 // engine's bridge. See ADR 114.
 
+// plainRuntimes are parts of the names of runtimes whose containers use the machine's kernel, so that /proc shows their sockets.
+// Podman reports "oci".
+var plainRuntimes = []string{"runc", "crun", "oci", "nvidia", "youki"}
+
+// location is where the node reaches a container.
+type location struct {
+	// address is on the engine's bridge.
+	address netip.Addr
+	runtime string
+}
+
+// mayHideSockets reports whether the container may have a kernel of its own, as under gVisor or Kata.
+func (l location) mayHideSockets() bool {
+	return l.runtime != "" && !slices.ContainsFunc(plainRuntimes, func(name string) bool { return strings.Contains(l.runtime, name) })
+}
+
 // ListeningPorts returns the sorted TCP ports at which [Driver.DialInstance] can reach a container's programs.
 func (d *Driver) ListeningPorts(ctx context.Context, id string) (ports []int, _ error) {
-	c, address, err := d.locate(ctx, id) // first, because the PID of a remote engine is another process here
+	c, at, err := d.locate(ctx, id) // first, because the PID of a remote engine is another process here
 	if err != nil {
 		return nil, err
 	}
@@ -29,9 +45,13 @@ func (d *Driver) ListeningPorts(ctx context.Context, id string) (ports []int, _ 
 		return nil, fmt.Errorf("the node cannot read /proc of its containers: %w", err)
 	}
 	for _, s := range sockets {
-		if s.Addr().IsUnspecified() || s.Addr() == address {
+		if s.Addr().IsUnspecified() || s.Addr() == at.address {
 			ports = append(ports, int(s.Port()))
 		}
+	}
+
+	if len(ports) == 0 && at.mayHideSockets() {
+		return nil, fmt.Errorf("the node sees no open port, but the runtime %s may hide them", at.runtime)
 	}
 
 	slices.Sort(ports)
@@ -40,12 +60,12 @@ func (d *Driver) ListeningPorts(ctx context.Context, id string) (ports []int, _ 
 
 // DialInstance connects to a port of a running container, whether that is published or not.
 func (d *Driver) DialInstance(ctx context.Context, id string, port int) (*net.TCPConn, error) {
-	c, address, err := d.locate(ctx, id)
+	c, at, err := d.locate(ctx, id)
 	if err != nil {
 		return nil, err
 	}
 
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", netip.AddrPortFrom(address, uint16(port)).String())
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", netip.AddrPortFrom(at.address, uint16(port)).String())
 	if err != nil {
 		return nil, err
 	}
@@ -56,25 +76,25 @@ func (d *Driver) DialInstance(ctx context.Context, id string, port int) (*net.TC
 	return conn.(*net.TCPConn), nil
 }
 
-// locate returns a running container with its address. It asks the engine only until that has succeeded once.
-func (d *Driver) locate(ctx context.Context, id string) (*container, netip.Addr, error) {
+// locate returns a running container with its location. It asks the engine only until that has succeeded once.
+func (d *Driver) locate(ctx context.Context, id string) (*container, location, error) {
 	c, err := d.get(id)
 	if err == nil {
 		err = c.checkHoldsAddress()
 	}
 	if err != nil {
-		return nil, netip.Addr{}, err
+		return nil, location{}, err
 	}
-	if known := c.bridgeAddress.Load(); known != nil {
+	if known := c.location.Load(); known != nil {
 		return c, *known, nil
 	}
 
-	address, err := d.findBridgeAddress(ctx, c)
+	at, err := d.findLocation(ctx, c)
 	if err != nil {
-		return nil, netip.Addr{}, fmt.Errorf("the node cannot reach the container's own address: %w", err)
+		return nil, location{}, fmt.Errorf("the node cannot reach the container's own address: %w", err)
 	}
-	c.bridgeAddress.Store(&address)
-	return c, address, nil
+	c.location.Store(&at)
+	return c, at, nil
 }
 
 // checkHoldsAddress returns an error if the engine may have given the container's address to another container.
@@ -88,12 +108,12 @@ func (c *container) checkHoldsAddress() error {
 	return nil
 }
 
-// findBridgeAddress returns a container's address in its first network, if that has a bridge on this machine. With a
+// findLocation returns a container's location in its first network, if that has a bridge on this machine. With a
 // rootless or remote engine, the same address would lead to something else.
-func (d *Driver) findBridgeAddress(ctx context.Context, c *container) (netip.Addr, error) {
+func (d *Driver) findLocation(ctx context.Context, c *container) (location, error) {
 	found, err := c.inspect(ctx)
 	if err != nil {
-		return netip.Addr{}, err
+		return location{}, err
 	}
 
 	name := string(found.HostConfig.NetworkMode)
@@ -102,14 +122,14 @@ func (d *Driver) findBridgeAddress(ctx context.Context, c *container) (netip.Add
 		networks = []string{name}
 	}
 	if _, err := d.Bridge(ctx, networks); err != nil {
-		return netip.Addr{}, err
+		return location{}, err
 	}
 
 	address := valueOf(found.Networks[name]).IPAddress
 	if !address.IsValid() || address.IsLoopback() || address.IsUnspecified() {
-		return netip.Addr{}, fmt.Errorf("it has no address in network %s", name)
+		return location{}, fmt.Errorf("it has no address in network %s", name)
 	}
-	return address, nil
+	return location{address: address, runtime: found.HostConfig.Runtime}, nil
 }
 
 // RelayNetworks returns the networks whose containers can connect to a group's relay now, named as by [HostNames].

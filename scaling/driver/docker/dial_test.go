@@ -8,14 +8,20 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 )
 
 // withContainer returns a node whose engine has the container "a". It is this process, at an address on the bridge lo.
 func withContainer(t *testing.T, address, info string, isRunning bool) *node {
+	return withContainerOf(t, os.Getpid(), "runc", address, info, isRunning)
+}
+
+func withContainerOf(t *testing.T, pid int, runtime, address, info string, isRunning bool) *node {
 	n := openAt(t, standIn(t, oldestAPI, func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.URL.Path == "/info":
@@ -23,14 +29,15 @@ func withContainer(t *testing.T, address, info string, isRunning bool) *node {
 		case r.URL.Path == "/networks/bridge":
 			_, _ = io.WriteString(w, `{"Driver":"bridge","IPAM":{"Config":[{"Subnet":"127.0.0.0/8"}]},"Options":{"com.docker.network.bridge.name":"lo"}}`)
 		case strings.HasSuffix(r.URL.Path, "-a/json"):
-			_, _ = fmt.Fprintf(w, `{"State":{"Running":%t},"HostConfig":{"NetworkMode":"bridge"},"NetworkSettings":{"Networks":{"bridge":{"IPAddress":%q}}}}`, isRunning, address)
+			_, _ = fmt.Fprintf(w, `{"State":{"Running":%t},"HostConfig":{"NetworkMode":"bridge","Runtime":%q},"NetworkSettings":{"Networks":{"bridge":{"IPAddress":%q}}}}`,
+				isRunning, runtime, address)
 		default:
 			w.WriteHeader(http.StatusNotFound)
 		}
 	}))
 
 	record := filepath.Join(n.cfg.Dir, "a")
-	must(t, os.WriteFile(record, fmt.Appendf(nil, `{"ID":"a","PID":%d}`, os.Getpid()), 0o600))
+	must(t, os.WriteFile(record, fmt.Appendf(nil, `{"ID":"a","PID":%d}`, pid), 0o600))
 	n.cfg.Networks = nil
 	n.reopen(t)
 	return n
@@ -73,5 +80,33 @@ func TestLoopbackPortsAreNotListed(t *testing.T) {
 	ports, err := withContainer(t, "192.0.2.1", `{}`, true).ListeningPorts(t.Context(), "a") // it connects to nothing
 	if err != nil || slices.Contains(ports, private) || !slices.Contains(ports, open) {
 		t.Errorf("got %v, %v; want %d and not %d", ports, err, open, private)
+	}
+}
+
+// Host names trust an empty list, so a runtime with its own kernel must not return one.
+func TestAnEmptyListNeedsARuntimeThatShowsSockets(t *testing.T) {
+	silent := exec.CommandContext(t.Context(), "sleep", "600")
+	silent.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET}
+	if err := silent.Start(); err != nil {
+		t.Skipf("needs a network namespace: %v", err)
+	}
+	t.Cleanup(func() { _ = silent.Wait() }) // the context has killed it
+	listenAt(t, ":0")
+
+	for _, c := range []struct {
+		runtime   string
+		pid       int
+		isRefused bool
+	}{
+		{"runc", silent.Process.Pid, false},
+		{"io.containerd.runc.v2", silent.Process.Pid, false},
+		{"runsc", silent.Process.Pid, true},
+		{"io.containerd.kata.v2", silent.Process.Pid, true},
+		{"unknown", os.Getpid(), false},
+	} {
+		_, err := withContainerOf(t, c.pid, c.runtime, "192.0.2.1", `{}`, true).ListeningPorts(t.Context(), "a") // it connects to nothing
+		if (err != nil) != c.isRefused {
+			t.Errorf("%+v: %v", c, err)
+		}
 	}
 }
