@@ -5,6 +5,7 @@ package agent_test
 import (
 	"net"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -14,11 +15,13 @@ import (
 	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
 )
 
+var frequentCheck = fsm.HealthCheck{Type: fsm.CheckHTTP, Path: "/healthz", Interval: fsm.Duration(100 * time.Millisecond), Grace: fsm.Duration(20 * time.Second)}
+
 // withoutListener makes a cluster whose instances do not listen on their port. They stop only at a signal from the test.
-func withoutListener(t *testing.T) *cluster {
+func withoutListener(t *testing.T, check fsm.HealthCheck) *cluster {
 	return withTemplate(t, func(tpl *fsm.Template) {
 		tpl.Args = []string{"elsewhere"}
-		tpl.HealthCheck.Interval = fsm.Duration(100 * time.Millisecond)
+		tpl.HealthCheck = &check
 		tpl.Stop = &fsm.Stop{Signal: "USR1", Timeout: fsm.Duration(time.Minute)} // a Go program ignores it
 	})
 }
@@ -59,7 +62,7 @@ func (c *cluster) endUnhealthy(t *testing.T, row *fsm.Instance) *fsm.Instance {
 }
 
 func TestAnotherProgramOnThePortOfAnInstance(t *testing.T) {
-	c := withoutListener(t)
+	c := withoutListener(t, frequentCheck)
 	startReal(t, c, node)
 
 	for _, id := range []string{"i1", "i2"} { // the first collision does not excuse the second
@@ -72,9 +75,28 @@ func TestAnotherProgramOnThePortOfAnInstance(t *testing.T) {
 	}
 }
 
+// A worker without a service does not need its port, so it keeps running.
+func TestAnotherProgramOnThePortOfAnUncheckedInstance(t *testing.T) {
+	c := withoutListener(t, fsm.HealthCheck{Type: fsm.CheckNone})
+	c.Must(fsm.PutGroup{Group: fsm.Group{Name: "site", Template: "app", MaxSize: 1, Service: &fsm.Service{}}})
+	startReal(t, c, node)
+
+	for _, group := range []string{"web", "site"} {
+		c.Must(fsm.LaunchInstances{Group: group, Term: 1, Launches: []fsm.Launch{{ID: group + "1", Node: node}}})
+		serveAt(t, c.becomes(t, group+"1", fsm.Running, fsm.Healthy).Address)
+	}
+
+	if row := c.endUnhealthy(t, c.row(t, "site1")); !strings.HasPrefix(row.Reason, "another program listens") || !row.NodeFault {
+		t.Errorf("the instance with a service: %+v", row)
+	}
+	if row := c.row(t, "web1"); !row.Serves() {
+		t.Errorf("the worker: %+v", row)
+	}
+}
+
 // An earlier release has let the instance become healthy.
 func TestAnAdoptedInstanceKeepsItsForeignListener(t *testing.T) {
-	c := withoutListener(t)
+	c := withoutListener(t, frequentCheck)
 	n := startReal(t, c, node)
 	c.Must(fsm.LaunchInstances{Group: "web", Term: 1, Launches: []fsm.Launch{{ID: "i1", Node: node}}})
 	row := c.becomes(t, "i1", fsm.Running, fsm.Unknown)

@@ -279,6 +279,7 @@ func (w *worker) supervise(ctx context.Context, st driver.Status, exit <-chan dr
 		return exited, reasonOf(st)
 	}
 	check := w.checkOf(st)
+	isPortTaken := w.portGuard(check)
 	w.reportRunning(st, check)
 	stopWatchingPorts := w.watchPorts(ctx, st)
 	defer stopWatchingPorts()
@@ -287,7 +288,7 @@ func (w *worker) supervise(ctx context.Context, st driver.Status, exit <-chan dr
 	stopResultChecks := w.startResultChecks(ctx, st)
 	defer stopResultChecks()
 	if check.Type == fsm.CheckNone {
-		return w.watchOver(ctx, &checker{}, exit)
+		return w.watchUnchecked(ctx, isPortTaken, exit)
 	}
 	checks, stop := context.WithCancel(ctx)
 	row := w.rowOrEmpty()
@@ -298,7 +299,7 @@ func (w *worker) supervise(ctx context.Context, st driver.Status, exit <-chan dr
 		c.timing = w.timingOf(st)
 	}
 	c.mayWaive = w.mayWaive
-	c.isPortTaken = w.portGuard(check)
+	c.isPortTaken = isPortTaken
 	c.overtime = w.overtime()
 	c.overload = w.overloadOf(st, check)
 	c.pauses = w.pauses
@@ -309,7 +310,7 @@ func (w *worker) supervise(ctx context.Context, st driver.Status, exit <-chan dr
 	return w.watchOver(ctx, c, exit)
 }
 
-// watchOver is the loop of a running instance. c is the zero checker when
+// watchOver is the loop of a running instance. c has only lostPort when
 // nothing is checked.
 func (w *worker) watchOver(ctx context.Context, c *checker, exit <-chan driver.Status) (ending, string) {
 	reason := newReasonUpdates(c, w.rowOrEmpty())
