@@ -49,6 +49,9 @@ func (r *reader) readVariables(o Options) error {
 	return r.addVariables([]string{filepath.Join(r.project.Dir, ".env")})
 }
 
+// Variable returns the value that the shell or the env files give a variable.
+func (p *Project) Variable(name string) (value string, isSet bool) { return p.variables.Resolve(name) }
+
 // The variables of the shell that choose the env files.
 const (
 	envFilesVariable       = "COMPOSE_ENV_FILES"

@@ -41,7 +41,7 @@ func (f *consoleFlags) add(cmd *cobra.Command) {
 	flags.BoolVarP(&f.hasStdin, "interactive", "i", true, "pass standard input to the command")
 	flags.BoolVarP(&f.noTTY, "no-tty", "T", false, "give the command no terminal; it gets one only if input and output are terminals")
 	flags.StringVarP(&f.user, "user", "u", "", "run as this `user`: a name or a UID, with an optional :GROUP; root needs nodes that allow it")
-	flags.StringArrayVarP(&f.variables, "env", "e", nil, "set a variable, as `NAME=VALUE`, or NAME for its value in your shell (repeatable)")
+	flags.StringArrayVarP(&f.variables, "env", "e", nil, "set a variable, as `NAME=VALUE`, or NAME for its value in your shell or .env (repeatable)")
 
 	flags.BoolVar(&f.noTTY, "no-TTY", false, "the same as --no-tty")
 	flags.BoolVarP(&f.wantsTTY, "tty", "t", true, "the default")
@@ -49,23 +49,41 @@ func (f *consoleFlags) add(cmd *cobra.Command) {
 	_ = flags.MarkHidden("tty")
 }
 
-func (f consoleFlags) console(env *command.Env) (runcmd.Console, error) {
-	variables := map[string]string{}
+// check refuses the -e of other commands, which is short for --endpoint.
+func (f consoleFlags) check() error {
 	for _, text := range f.variables {
-		name, value, hasValue := strings.Cut(text, "=")
-		if _, _, err := net.SplitHostPort(text); !hasValue && (err == nil || strings.Contains(text, "://")) {
-			return runcmd.Console{}, exit.Usagef("-e sets a variable here, as in Docker Compose").WithHint("to name a node, use --endpoint")
+		_, _, err := net.SplitHostPort(text)
+		isEndpoint := err == nil || strings.Contains(text, "://")
+		if isEndpoint && !strings.Contains(text, "=") {
+			return exit.Usagef("-e sets a variable here, as in Docker Compose").WithHint("to name a node, use --endpoint")
 		}
-		if !hasValue {
-			value = env.Getenv(name)
+	}
+	return nil
+}
+
+// console returns what the command gets, except for its user. files may be nil.
+func (f consoleFlags) console(env *command.Env, files *compose.Project) runcmd.Console {
+	isTerminal := env.In.CanPrompt() && output.IsTerminal(env.Out.Stdout)
+	return runcmd.Console{Stdin: f.hasStdin, TTY: f.wantsTTY && !f.noTTY && isTerminal, Environment: variablesOf(f.variables, env.Getenv, files)}
+}
+
+// variablesOf returns the variables of -e. As in Docker Compose, a name without a value has that of the shell or of the env files.
+func variablesOf(flags []string, getenv func(string) string, files *compose.Project) map[string]string {
+	variables := map[string]string{}
+	for _, text := range flags {
+		name, value, isSet := strings.Cut(text, "=")
+		if !isSet {
+			value = getenv(name)
+			isSet = value != ""
 		}
-		if hasValue || value != "" {
+		if !isSet && files != nil {
+			value, isSet = files.Variable(name)
+		}
+		if isSet {
 			variables[name] = value
 		}
 	}
-
-	isTerminal := env.In.CanPrompt() && output.IsTerminal(env.Out.Stdout)
-	return runcmd.Console{Stdin: f.hasStdin, TTY: f.wantsTTY && !f.noTTY && isTerminal, User: f.user, Environment: variables}, nil
+	return variables
 }
 
 // commandOf returns the arguments after the service's name, without a leading "--".
@@ -88,8 +106,7 @@ func (v *verbs) exec() *cobra.Command {
 	cmd := v.Verb("exec SERVICE [--] COMMAND [ARG...]", "Run a command inside a running container of a service",
 		"paceline compose exec web sh\npaceline compose exec -T db psql -U shop < dump.sql", hasCommand,
 		func(ctx context.Context, c *client.Client, args []string) error {
-			console, err := flags.console(v.Env)
-			if err != nil {
+			if err := flags.check(); err != nil {
 				return err
 			}
 			p, err := v.open(ctx, c)
@@ -110,6 +127,9 @@ func (v *verbs) exec() *cobra.Command {
 			if members[0].hasCompleted || !compose.HasSize(members[0].Group) {
 				return fsm.Errorf(fsm.Conflict, "service", args[0], "has no container that keeps running").WithHint("use a new container: paceline compose run --rm %s COMMAND", args[0])
 			}
+
+			console := flags.console(v.Env, p.files)
+			console.User = flags.user
 			return runcmd.Exec(ctx, v.Env, c, members[0].Name, commandOf(args), console)
 		})
 	flags.add(cmd)
@@ -135,16 +155,15 @@ func (v *verbs) run() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			console, err := flags.console(v.Env)
-			if err != nil {
+			if err := flags.check(); err != nil {
 				return err
 			}
 			if isDetached && len(flags.variables) > 0 {
 				return errDetachedVariables
 			}
 
-			req.User, console.User = console.User, "" // it decides the run's node, so it cannot wait for the console
-			if err := checkLevel(ctx, c, req, console); err != nil {
+			req.User = flags.user // it decides the run's node, so it cannot wait for the console
+			if err := checkLevel(ctx, c, req, len(flags.variables) > 0); err != nil {
 				return err
 			}
 
@@ -166,7 +185,7 @@ func (v *verbs) run() *cobra.Command {
 			if isDetached {
 				return runcmd.StartDetached(ctx, v.Out, c, members[0].Name, req)
 			}
-			return runcmd.RunWithConsole(ctx, v.Env, c, members[0].Name, req, console)
+			return runcmd.RunWithConsole(ctx, v.Env, c, members[0].Name, req, flags.console(v.Env, p.files))
 		})
 	cmd.Long = cmd.Short + `, and exit with its status.
 
@@ -183,10 +202,10 @@ COMMAND replaces the service's command and follows its entry point. It may run f
 }
 
 // checkLevel refuses a run that the cluster is too old for, before anything is built or started for it.
-func checkLevel(ctx context.Context, c *client.Client, req client.RunRequest, console runcmd.Console) error {
+func checkLevel(ctx context.Context, c *client.Client, req client.RunRequest, hasVariables bool) error {
 	level, feature, hint := fsm.LevelApplications, "the service's entry point", "upgrade every node first, or name the whole command: paceline compose run --entrypoint '' SERVICE COMMAND"
 	switch {
-	case req.User != "" || len(console.Environment) > 0:
+	case req.User != "" || hasVariables:
 		level, feature, hint = fsm.LevelStateful, "-e or -u", "upgrade every node first"
 	case !req.OwnCommand:
 		return nil

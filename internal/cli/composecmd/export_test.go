@@ -1,0 +1,3 @@
+package composecmd
+
+var VariablesOf = variablesOf
