@@ -46,3 +46,21 @@ func TestACommandWithItsOwnUserAndVariables(t *testing.T) {
 		return err == nil && !strings.Contains(top, "sleep 119")
 	})
 }
+
+func TestACommandIsRootOnlyWhereTheNodeAllowsIt(t *testing.T) {
+	n := open(t) // it does not allow root
+	n.run(t, app("host", ""))
+
+	for _, user := range []string{"root", "0", "000:50"} {
+		exec := driver.ConsoleExec{Console: driver.Console{Overrides: &driver.Overrides{User: user}}, Argv: []string{"/paceline", "version"}}
+		s, err := n.ExecConsole(t.Context(), "host", exec)
+		if err == nil {
+			s.Close()
+		}
+		wantError(t, err, fsm.Forbidden, "is root")
+
+		run := app("run", "")
+		run.ImageUser, run.RunUser = true, user
+		n.refuses(t, run, fsm.Forbidden, "is root")
+	}
+}
