@@ -19,7 +19,8 @@ const demoHelpers = until + `
     method, body: JSON.stringify(body), headers: { 'Paceline-Session': sessionStorage.getItem('session'), 'Content-Type': 'application/json' },
   });`
 
-// The viewer, and nobody else, kills the node that the page reads from; the page draws the failover and stays live.
+// The viewer, and nobody else, kills the leader; the page draws the failover and stays live. The demo hands the leadership to the
+// owner of a counter first, so the victim need not be the page's node. TestUICommandOutlastsItsNode has that case.
 func TestDemo(t *testing.T) {
 	t.Parallel() // it has a cluster of its own
 	ctx := browser(t)
@@ -62,16 +63,14 @@ func TestDemo(t *testing.T) {
 	must(t, chromedp.Do(ctx, chromedp.Navigate(door+"/ui/"), chromedp.WaitReady("#demo button"))) // the story survives a reload
 	told := eval[string](t, ctx, `(async () => {`+demoHelpers+`
 	  await button('Kill the leader')
-	  for (;;) {
-	    const res = await ask('/v1/cluster'), own = res.headers.get('Paceline-Served-By')
-	    if ((await res.json()).leader === own) break
-	    await ask('/v1/cluster/transfer-leadership', 'POST', { to: own })
-	  }
 	  $('#demo button').click()
 	  await until('the chart', () => $('#demo .writes')?.getAttribute('d'))
-	  const victim = () => $('#demo').textContent.match(/(n\d), the leader of term \d+, is dead/)?.[1] // a busy machine may have had another election
+	  const victim = () => $('#demo').textContent.match(/(n\d), the leader of term \d+, is dead/)?.[1]
 	  await until('the kill', victim)
 	  await until('another node than ' + victim(), () => new RegExp('live from (?!' + victim() + ')n').test($('.fresh').textContent))
+	  const has = (selector, pattern) => [...document.querySelectorAll(selector)].some(e => new RegExp(pattern).test(e.textContent))
+	  await until('the election in the list', () => has('.story', 'Node (?!' + victim() + ')n. was elected leader'))
+	  await until('its mark on the chart', () => has('.election-mark', '(?!' + victim() + ')n. elected'))
 	  await until('the verdict on the dead node', () => $('.verdict:is(.watch, .bad)'))
 	  return $('#demo').textContent
 	})()`)

@@ -115,3 +115,22 @@ func TestNodeOfVolumeFails(t *testing.T) {
 	  await see('#page', /0 of 1 healthy, 1 unknown.*data is on `+holder+`, which is down/)
 	  same([instances('db')[0].health, $('.mark.healthy')], ['healthy', null])`)
 }
+
+// A page behind `paceline ui`, as the demo's is, knows only that command's port. It stays live when the node that it reads from dies.
+func TestUICommandOutlastsItsNode(t *testing.T) {
+	t.Parallel()
+	ctx := browser(t)
+	c := newTrio(t)
+	c.connect(strings.Join([]string{c.procs["n1"].API(), c.procs["n2"].API(), c.procs["n3"].API()}, ","))
+
+	out := c.start("ui", "--no-open")
+	out.Scan()
+	_, link, _ := strings.Cut(out.Text(), "the web UI is at ")
+	must(t, chromedp.Do(ctx, chromedp.Navigate(link), chromedp.WaitReady(".view")))
+	first := drive(t, ctx, `await until('a node', () => /live from/.test(text('.fresh'))); return link.node`)
+
+	c.kill(first)
+	drive(t, ctx, `
+	  await until('another node takes over', () => /live from (?!`+first+`)n/.test(text('.fresh')))
+	  await until('the verdict on the dead node', () => text('h1').includes('`+first+`'))`)
+}
