@@ -74,6 +74,20 @@ func TestATokenThatAnotherProgramCollectsIsRevoked(t *testing.T) {
 	c.want("POST", "a", counted{Count: 2})
 }
 
+// The owners would keep sending their tokens to the old port.
+func TestAnUpgradeInPlaceKeepsThePortOfDurableKeys(t *testing.T) {
+	t.Parallel()
+	inCI(t)
+	c := startCounters(t, 1)
+	c.deploy("counter", c.template, 1, durableRoute)
+	n := c.nodes[0]
+
+	c.write(n.name+"/agent.yaml", "keys-port: 7717")
+	c.reinstall(n)
+	c.refuses(n, 5, "another --keys-port")
+	c.want("POST", "a", counted{Count: 1})
+}
+
 // TestDurableKeysOfContainers has an owner on the default bridge, and then one in a project.
 func TestDurableKeysOfContainers(t *testing.T) {
 	full(t)

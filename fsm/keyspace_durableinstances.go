@@ -58,3 +58,23 @@ func (tx *Tx) loseKeyOwners(node string) {
 		tx.loseInstance(i, "node "+node+" has restarted, and instances with durable keys need a new token")
 	}
 }
+
+// loseRestoredKeyOwners keeps a restore from making a token valid again: that of an owner which has ended since the
+// snapshot, or whose group has been without durable keys since.
+func (tx *Tx) loseRestoredKeyOwners(live *State) {
+	for _, k := range collect(tx.Keyspaces.All()) {
+		if k.Durable == "" || k.Owners == "" {
+			continue
+		}
+
+		liveMap, exists := live.durableKeyspace(k.Durable, k.Name)
+		wasDurable := exists && liveMap.CreatedAt.Equal(k.CreatedAt)
+		for _, i := range collect(tx.InstancesOf(k.Owners)) {
+			liveRow, exists := live.Instances.Get(i.ID)
+			isStillOwner := wasDurable && exists && !liveRow.State.Terminal()
+			if !i.State.Terminal() && !isStillOwner {
+				tx.loseInstance(i, "the state was restored from a snapshot")
+			}
+		}
+	}
+}

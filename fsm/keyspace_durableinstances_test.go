@@ -82,3 +82,26 @@ func TestARestartRevokesTheTokensOfItsKeyOwners(t *testing.T) {
 		t.Errorf("the instance without a token is %s", i.State)
 	}
 }
+
+func TestARestoreMakesNoTokenOfAnOwnerValidAgain(t *testing.T) {
+	for name, c := range map[string]struct {
+		since   []fsm.Command
+		isValid bool
+	}{
+		"nothing has changed": {nil, true},
+		"its node restarted":  {[]fsm.Command{fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 2, Drivers: []string{"process"}}}}, false},
+		"the flag was off":    {[]fsm.Command{durableGroup("lots", false)}, false},
+	} {
+		h := newDurableCluster(t)
+		token, hash := fsm.NewInstanceToken("i1", [16]byte{1})
+		h.must(durableGroup("lots", true),
+			fsm.LaunchInstances{Group: "lots", Term: 1, Launches: []fsm.Launch{{ID: "i1", Node: "n1"}}},
+			fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: "i1", State: fsm.Starting, TokenSHA256: hash}}})
+		snapshot := h.m.State()
+
+		h.must(append(c.since, restoreCommands(snapshot, 1)...)...)
+		if i, _ := h.m.State().InstanceByToken(token); (i != nil) != c.isValid {
+			t.Errorf("%s: the token is valid: %t", name, i != nil)
+		}
+	}
+}

@@ -34,6 +34,7 @@ func (tx *Tx) mergeRestored(live *State) {
 	rules := []restoreRule{ // runs and instances are no kinds
 		{order: 6, merge: func(tx *Tx, _ *State) { tx.loseRestoredRuns() }},
 		{order: 9, merge: func(tx *Tx, _ *State) { tx.loseStrandedInstances() }},
+		{order: 9, merge: (*Tx).loseRestoredKeyOwners},
 	}
 	for _, k := range kinds {
 		if k.restore.merge != nil {

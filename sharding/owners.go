@@ -44,7 +44,7 @@ func candidates(s *fsm.State, k *fsm.Keyspace, shards []fsm.Shard) (list []owner
 }
 
 // losesStorage reports whether an instance is about to lose its durable keys' storage, which its node's agent serves. Its
-// shards move to the others. If there is none, they stay, and their requests wait for the agent's return.
+// shards move to the others. If there is none, they stay, and their requests wait for a replacement.
 func losesStorage(s *fsm.State, k *fsm.Keyspace, i *fsm.Instance) bool {
 	if k.Durable == "" {
 		return false

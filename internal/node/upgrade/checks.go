@@ -62,7 +62,22 @@ func (p *Process) checkSuccessor(r Request, hello message) error {
 	if hello.Settings != p.settings {
 		return p.refusal("has another name, data directory, Raft log store or cluster key file in its configuration now").WithHint(hintRestart)
 	}
+
+	// The owners would keep sending their tokens to the old port, at which any program could then listen.
+	if hello.KeysAddr != p.keysAddr && hasDurableKeys(p.Node().Cluster().State()) {
+		return p.refusal("has another --keys-port or --internal-addr in its configuration now, but instances reach their durable keys at %s", p.keysAddr).
+			WithHint(hintRestart)
+	}
 	return nil
+}
+
+func hasDurableKeys(s *fsm.State) bool {
+	for _, g := range s.Groups.All() {
+		if g.Service.IsDurable() {
+			return true
+		}
+	}
+	return false
 }
 
 // awaitMoment waits until the node can yield without harm.

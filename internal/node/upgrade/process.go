@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,6 +27,7 @@ const closeTimeout = 12 * time.Second
 type Process struct {
 	cfg         config.Config // as given
 	settings    settings
+	keysAddr    string
 	path        string // of the installed binary
 	log         *slog.Logger
 	predecessor *Predecessor // nil unless this process takes over
@@ -64,6 +66,7 @@ func NewProcess(cfg config.Config, predecessor *Predecessor) *Process {
 func (p *Process) readSettings(cfg config.Config) error {
 	err := cfg.Normalise()
 	p.settings = settings{Name: cfg.Name, DataDir: cfg.DataDir, LogStore: cfg.LogStore, ClusterKeyFile: cfg.ClusterKeyFile}
+	p.keysAddr = net.JoinHostPort(cfg.InternalAddr, strconv.Itoa(cfg.KeysPort))
 	return err
 }
 

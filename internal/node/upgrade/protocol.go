@@ -135,6 +135,8 @@ type message struct {
 	// Force is that of the request.
 	Force    bool     `json:"force,omitempty"`
 	Settings settings `json:"settings,omitzero"`
+	// KeysAddr is where instances reach their durable keys. A release without them sends none.
+	KeysAddr string `json:"keysAddr,omitempty"`
 }
 
 // settings are those that an upgrade must not change, because the old process could not return afterwards.

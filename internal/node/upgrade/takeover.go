@@ -57,7 +57,7 @@ func (p *Process) AwaitTurn() error {
 		return err
 	}
 	c := p.predecessor.channel
-	if err := c.send(message{Kind: kindHello, Version: p.cfg.Version, Level: fsm.NewestLevel, Settings: p.settings}, nil); err != nil {
+	if err := c.send(message{Kind: kindHello, Version: p.cfg.Version, Level: fsm.NewestLevel, Settings: p.settings, KeysAddr: p.keysAddr}, nil); err != nil {
 		return err
 	}
 
