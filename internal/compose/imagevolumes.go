@@ -23,7 +23,10 @@ func (t *translation) requireVolumes(s *service) {
 		s.template.Container.RequireVolumes = t.runningTemplate(s).ContainerOrDefault().RequireVolumes
 	case !s.hasReplicas() && (!s.isTask || t.lendsVolumes(s)):
 		s.template.Container.RequireVolumes = true
-	case !isKnown || len(declared) > 0:
+	}
+
+	mayLoseFiles := !s.template.Container.RequireVolumes && (!isKnown || len(declared) > 0)
+	if mayLoseFiles && !s.choosesRequireVolumes() {
 		t.note(t.at(s), "a task, or a service with several replicas, gets no volume for a VOLUME of its image: what it writes there is lost with each container")
 	}
 

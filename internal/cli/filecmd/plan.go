@@ -248,7 +248,7 @@ func changeText(c fsm.Difference) string {
 			return c.String()
 		}
 		if !reflect.DeepEqual(was, is) {
-			edited = append(edited, fmt.Sprint(is["path"]))
+			edited = append(edited, output.EscapeField(fmt.Sprint(is["path"])))
 		}
 	}
 	return "files at " + strings.Join(edited, " and ")

@@ -17,9 +17,9 @@ import (
 // A port that a container does not declare is not published. The node reaches it at the container's address on the
 // engine's bridge. See ADR 114.
 
-// plainRuntimes are parts of the names of runtimes whose containers use the machine's kernel, so that /proc shows their sockets.
-// Podman reports "oci".
-var plainRuntimes = []string{"runc", "crun", "oci", "nvidia", "youki"}
+// plainRuntimes are the runtimes whose containers use the machine's kernel, so that /proc shows their sockets. Podman
+// reports "oci", and uses one of the others unless it is told not to.
+var plainRuntimes = []string{"runc", "docker-runc", "io.containerd.runc.v2", "crun", "oci", "nvidia", "youki"}
 
 // location is where the node reaches a container.
 type location struct {
@@ -30,7 +30,7 @@ type location struct {
 
 // mayHideSockets reports whether the container may have a kernel of its own, as under gVisor or Kata.
 func (l location) mayHideSockets() bool {
-	return l.runtime != "" && !slices.ContainsFunc(plainRuntimes, func(name string) bool { return strings.Contains(l.runtime, name) })
+	return l.runtime != "" && !slices.Contains(plainRuntimes, l.runtime)
 }
 
 // ListeningPorts returns the sorted TCP ports at which [Driver.DialInstance] can reach a container's programs.

@@ -102,6 +102,7 @@ func TestAnEmptyListNeedsARuntimeThatShowsSockets(t *testing.T) {
 		{"io.containerd.runc.v2", silent.Process.Pid, false},
 		{"runsc", silent.Process.Pid, true},
 		{"io.containerd.kata.v2", silent.Process.Pid, true},
+		{"kata-qemu-nvidia-gpu", silent.Process.Pid, true},
 		{"unknown", os.Getpid(), false},
 	} {
 		_, err := withContainerOf(t, c.pid, c.runtime, "192.0.2.1", `{}`, true).ListeningPorts(t.Context(), "a") // it connects to nothing
