@@ -209,7 +209,7 @@ func TestOnlyFencedShardsFailOverEarly(t *testing.T) {
 		"frozen":              {frozen, 800 * time.Millisecond, false, true},
 		"frozen for longer":   {frozen, 1490 * time.Millisecond, false, true},
 		"frozen for too long": {frozen, 1600 * time.Millisecond, false, false},
-		"its probes are lost": {storeStuck, 1090 * time.Millisecond, true, true},
+		"its probes are lost": {storeStuck, 1800 * time.Millisecond, true, true},
 		"its store is closed": {storeClosed, time.Minute, false, true},
 		"its store is stuck":  {storeStuck, time.Minute, false, true},
 		"it is late":          {late, time.Minute, true, true},

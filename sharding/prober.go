@@ -20,8 +20,10 @@ const (
 	probesAtOnce = 8
 	// overlapAfter is how long a probe may be open before the next one begins beside it.
 	overlapAfter = 200 * time.Millisecond
-	// Overlapping probes share a connection. So a store may miss one more if its node was heard within heardLately.
-	heardLately = 500 * time.Millisecond
+	// Overlapping probes share a connection, which stalls for 1.4 s if a packet is lost three times. So a store may miss
+	// moreWhenHeard further answers if its node was heard within heardLately.
+	heardLately   = 500 * time.Millisecond
+	moreWhenHeard = 3
 	// maxRefused is how many connections in a row a node must refuse to count as dead.
 	maxRefused = 2
 
@@ -119,7 +121,7 @@ func (p *prober) missesToLose(node string) int {
 	case r.isDropped:
 		return maxMissed
 	case !p.isLargeCluster() && (p.mayBeCutOff || p.isHeard(node, heardLately)):
-		return maxMissed + 1
+		return maxMissed + moreWhenHeard
 	case !isBusy:
 		return maxMissed
 	case p.isHeard(node, lateLimit):
