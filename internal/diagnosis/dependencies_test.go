@@ -328,3 +328,29 @@ func TestACrashLoopNamesAChangedSecret(t *testing.T) {
 	advance(fsm.RolloutRollingBack)
 	c.expect("secret_rolled_back api")
 }
+
+func TestFailedRequestsEndWithThoseOfADependency(t *testing.T) {
+	c := newShop(t)
+	failFor := func(span time.Duration, groups ...string) {
+		c.send(func(string, int) diagnosis.Sample {
+			s := diagnosis.Sample{Groups: map[string]diagnosis.Flow{"api": {Requests: 10}, "db": {Requests: 10}}}
+			for _, name := range groups {
+				s.Groups[name] = diagnosis.Flow{Requests: 10, Errors: 10}
+			}
+			return s
+		})
+		c.pass(span)
+	}
+
+	failFor(time.Minute, "db", "api")
+	failFor(10*time.Second, "api")
+	failFor(15 * time.Second)
+	c.expect("requests_failing api", "requests_failing db")
+
+	failFor(10 * time.Second)
+	c.expect()
+
+	failFor(20*time.Second, "api")
+	failFor(25 * time.Second)
+	c.expect("requests_failing api")
+}

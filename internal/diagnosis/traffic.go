@@ -170,7 +170,9 @@ func requestsFailing(d *diagnosis) {
 
 		g.failingAt = d.nodesWithErrors(g, run)
 		g.isUnreached = float64(run.passedOn()) <= (1-nodeShare)*float64(run.failed())
-		if d.hasEndedWithAbsence(g, total.sumSince(run.until)) {
+		later := total.sumSince(run.until)
+		hasEnded := later.Requests > 0 && later.failed() == 0
+		if hasEnded && (d.hasNodeReturned(g) || d.hasDependencyRecovered(g, run)) { // else the last seconds would blame the group
 			continue
 		}
 
@@ -181,13 +183,21 @@ func requestsFailing(d *diagnosis) {
 	}
 }
 
-// hasEndedWithAbsence reports whether a group's errors arose at a node that was away and is back, and the later requests have
-// all succeeded. The finding then ends together with that node's, or it would blame the group for its last seconds.
-func (d *diagnosis) hasEndedWithAbsence(g *group, later Flow) bool {
-	isBack := func(n *node) bool {
+// hasNodeReturned reports whether a group's errors arose at a node that was away, and whose finding has ended.
+func (d *diagnosis) hasNodeReturned(g *group) bool {
+	return slices.ContainsFunc(g.failingAt, func(n *node) bool {
 		return d.wasRecentlyAway(n) && d.firstFound(n.name, trafficFaults...) == (identity{})
-	}
-	return later.Requests > 0 && later.failed() == 0 && slices.ContainsFunc(g.failingAt, isBack)
+	})
+}
+
+// hasDependencyRecovered reports whether a dependency's finding of failed requests explained a group's errors, and has ended.
+func (d *diagnosis) hasDependencyRecovered(g *group, run failingRun) bool {
+	return slices.ContainsFunc(d.dependenciesOf(g), func(other *group) bool {
+		traffic := d.flows(d.nodes, other.flowIn)
+		_, wasFailing := traffic.failing(run.until, groupShare)
+		_, isFailing := traffic.failing(d.Now, groupShare)
+		return wasFailing && !isFailing
+	})
 }
 
 // errorsHint is the remedy for failing requests. It also covers causes that have no finding yet, or none any more.
