@@ -465,7 +465,7 @@ func runningNodeIsRemoved(t *testing.T) {
 		t.Fatalf("%s has no instance", victim.name)
 	}
 
-	s.hasCauses(about("orders", "replicas_missing"))
+	s.hasCauses(about("orders", "replicas_missing"), about("web", "group_degraded")) // a removed node has no finding of its own
 	s.await(time.Minute, "the removal", func() error {
 		if out, code := paceline(t.Context(), "node", "remove", victim.name, "--force", "-e", others[0].api()); code != 0 {
 			return errors.New(out)
