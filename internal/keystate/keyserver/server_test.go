@@ -211,7 +211,7 @@ func TestATokenEndsWithTheDurableKeysOfItsGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld()
 		w.Group("lots", &fsm.Service{})
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) //archtest:ok virtual time
 		w.Group("lots", durable)
 		w.old = w.Cluster.State()
 
