@@ -78,9 +78,7 @@ func isComplete(registered *fsm.Node, wanted fsm.Node) bool {
 func (n *Node) register(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
-	s := n.cluster.State()
-	isInPlace := n.env.Takeover != nil && s.Level() >= fsm.LevelStateful
-	_, err := n.cluster.Propose(ctx, fsm.RegisterNode{Node: n.rowAt(s), InPlace: isInPlace})
+	err := n.proposeRow(ctx)
 	if err == nil {
 		n.log.Info("registered", "incarnation", n.row.Incarnation)
 		return true
@@ -91,6 +89,18 @@ func (n *Node) register(ctx context.Context) bool {
 		n.log.Warn("cannot register the node; will retry", "err", err)
 	}
 	return false
+}
+
+func (n *Node) proposeRow(ctx context.Context) (err error) {
+	s, hasTakenOver := n.cluster.State(), n.env.Takeover != nil
+	if hasTakenOver && s.Level() < fsm.LevelStateful { // if that level is outdated, the node would lose its owners of durable keys
+		if s, err = n.cluster.StrongState(ctx); err != nil {
+			return err
+		}
+	}
+
+	_, err = n.cluster.Propose(ctx, fsm.RegisterNode{Node: n.rowAt(s), InPlace: hasTakenOver && s.Level() >= fsm.LevelStateful})
+	return err
 }
 
 // ownRowChanged returns when the node's own row, or the feature level, may have changed since an

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"runtime"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
@@ -12,6 +13,9 @@ import (
 
 // maxOldProxies bounds the proxies that keep connections beside the node's.
 const maxOldProxies = 4
+
+// readTimeout bounds the wait for the cluster's newest state.
+const readTimeout = 5 * time.Second
 
 const hintRestart = "restart the node instead"
 
@@ -62,11 +66,25 @@ func (p *Process) checkSuccessor(r Request, hello message) error {
 	if hello.Settings != p.settings {
 		return p.refusal("has another name, data directory, Raft log store or cluster key file in its configuration now").WithHint(hintRestart)
 	}
+	return nil
+}
 
-	// The owners would keep sending their tokens to the old port, at which any program could then listen.
-	if hello.KeysAddr != p.keysAddr && hasDurableKeys(p.Node().Cluster().State()) {
-		return p.refusal("has another --keys-port or --internal-addr in its configuration now, but instances reach their durable keys at %s", p.keysAddr).
-			WithHint(hintRestart)
+// checkKeysAddr refuses a successor that would move the port for durable keys. The owners would keep sending their tokens
+// to the old port, at which any program could then listen. This node's own state may be too old to know of them.
+func (p *Process) checkKeysAddr(ctx context.Context, hello message) error {
+	if hello.KeysAddr == p.keysAddr {
+		return nil
+	}
+
+	const changed = "has another --keys-port or --internal-addr in its configuration now"
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	s, err := p.Node().Cluster().StrongState(ctx)
+	if err != nil {
+		return p.refusal(changed+", and cannot check whether instances use the old address: %v", err).WithHint(hintRestart)
+	}
+	if hasDurableKeys(s) {
+		return p.refusal(changed+", but instances reach their durable keys at %s", p.keysAddr).WithHint(hintRestart)
 	}
 	return nil
 }

@@ -111,6 +111,9 @@ func (p *Process) prepare(ctx context.Context, c *Call) (_ *successor, version s
 	if err := p.awaitMoment(ctx, c); err != nil {
 		return nil, "", err
 	}
+	if err := p.checkKeysAddr(ctx, hello); err != nil { // after the wait, in which a group may have got durable keys
+		return nil, "", err
+	}
 	if _, err := p.sockets.Hold(); err != nil {
 		return nil, "", err
 	}
