@@ -111,6 +111,7 @@ var rules = []Rule{
 	{"metric_missing", problem, client.ProblemGroup, metricMissing},
 	{"link_missing", problem, client.ProblemGroup, linkMissing},
 	{"shard_route_broken", problem, client.ProblemGroup, shardRouteBroken},
+	{"owners_lack_storage", problem, client.ProblemGroup, ownersLackStorage},
 	{"alarms_failing", problem, client.ProblemGroup, alarmsFailing},
 	{"alarms_paused", warning, client.ProblemGroup, alarmsPaused},
 	{"no_private_node", problem, client.ProblemGroup, noPrivateNode},

@@ -47,3 +47,22 @@ func (d *diagnosis) reportMissingDurableKeyspace(group string) {
 		}
 	}
 }
+
+// ownersLackStorage reports a group that keeps instances from before its keys became durable, as it does when the rollout
+// that would have replaced them is rolled back. The storage refuses their tokens.
+func ownersLackStorage(d *diagnosis) {
+	for name, g := range d.State.Groups.All() {
+		owners, _, isDurable := d.State.DurableKeyspaces(name)
+		if !isDurable || g.Deleting {
+			continue
+		}
+
+		for _, i := range d.State.InstancesOf(name) {
+			if i.State.Active() && i.Release() == g.Release() && i.LaunchedAt.Before(owners.CreatedAt) {
+				d.report(name, time.Time{}, "replace them: paceline group restart "+name,
+					"group %s has instances that started before its keys became durable, so they cannot reach the storage", name)
+				break
+			}
+		}
+	}
+}

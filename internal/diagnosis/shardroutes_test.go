@@ -36,6 +36,30 @@ func TestShardRouteThatDoesNotFitItsKeyspace(t *testing.T) {
 	c.expect()
 }
 
+func TestInstancesFromBeforeDurableKeys(t *testing.T) {
+	c := newCluster(t)
+	c.Group("lots", &fsm.Service{Hosts: []string{"lots.test"}})
+	c.runOn("lots", "n1")
+	c.pass(time.Minute)
+	finding := func() client.StatusProblem { return c.findingsOfLots()["owners_lack_storage"] }
+
+	g, _ := c.State().Groups.Get("lots")
+	durable := *g
+	durable.Service = &fsm.Service{Hosts: []string{"lots.test"}, RouteByShard: &fsm.ShardRoute{Key: "path:2", Durable: true}}
+	c.Must(fsm.PutGroup{Group: durable})
+	if p := finding(); p.Code != "" {
+		t.Errorf("while a rollout replaces them, there is the finding %+v", p)
+	}
+
+	c.Must(fsm.RollBackGroup{Group: "lots"})
+	contains(t, finding().Hint, "paceline group restart lots")
+
+	c.Must(fsm.RestartGroup{Group: "lots"})
+	if p := finding(); p.Code != "" {
+		t.Errorf("after the restart, there is the finding %+v", p)
+	}
+}
+
 // routeRooms routes the group chat by a keyspace of two shards. Its instances have a traffic check.
 func (c *cluster) routeRooms() {
 	route := &fsm.Service{Hosts: []string{"chat.test"}, RouteByShard: &fsm.ShardRoute{Keyspace: "rooms", Key: "path:1"}}

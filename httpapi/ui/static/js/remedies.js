@@ -180,6 +180,7 @@ const TABLE = [
   ['metric_missing growth_useless group_at_max shard_limit', here(link('Policies', '/ui/groups/SUBJECT/policies'))],
   ['node_cannot_run', elsewhere(MACHINE, instances)],
   ['link_missing shard_route_broken', here(editGroup)],
+  ['owners_lack_storage', here(onGroup(restart))],
   ['alarms_failing', here(link('Failing alarms', '/ui/groups/SUBJECT/keys?failing=true'))],
   ['alarms_paused', here(link('Keys', '/ui/groups/SUBJECT/keys'))],
   ['no_capacity', here(nodes, limits)],
