@@ -48,8 +48,29 @@ func startSteadyAuction(t *testing.T) *auctionFleet {
 	a := startAuction(t)
 	a.cli("keyspace", "update", "auction", "--placement", "balanced")
 	a.change("scaling out", func() { a.cli("group", "scale", "auction", "3", "--wait") })
+	eventually(t, settleDeadline, "stored shards that are led by their owners' nodes", a.leadersFollowOwners)
 	a.settled("auction-data", len(a.nodes))
 	return a
+}
+
+// leadersFollowOwners returns an error until the planned moves have ended that come some seconds after a change of owners.
+func (a *auctionFleet) leadersFollowOwners() error {
+	owned, err := a.any().ListShards(a.t.Context(), "auction", client.WithLimit(1000))
+	if err != nil {
+		return err
+	}
+	stored, err := a.any().ListShards(a.t.Context(), "auction-data", client.WithLimit(1000))
+	if err != nil {
+		return err
+	}
+
+	for _, shard := range stored.Items {
+		owner := owned.Items[shard.Shard*len(owned.Items)/len(stored.Items)]
+		if shard.Node != owner.Node {
+			return fmt.Errorf("%s leads shard %d, whose owner is on %s", shard.Node, shard.Shard, owner.Node)
+		}
+	}
+	return nil
 }
 
 // wantSteadyShards counts the moves of shards under the ledger's load, then ends the disturbance and checks the ledger.
@@ -58,7 +79,11 @@ func (a *auctionFleet) wantSteadyShards(endDisturbance func()) {
 	span := time.Duration(trials(10)) * time.Minute
 	for end := time.Now().Add(span); time.Now().Before(end) && async.Sleep(a.t.Context(), time.Second); {
 		for _, c := range counters {
+			before := c.moves
 			c.look(a.fleet)
+			if c.moves > before {
+				a.t.Logf("%s: %d moves at %s", c.keyspace, c.moves-before, time.Now().Format(time.TimeOnly))
+			}
 		}
 	}
 
