@@ -26,6 +26,17 @@ func (n *Node) RowAt(s *fsm.State) fsm.Node { return n.rowAt(s) }
 // RedisConnections is the limit of a Redis port for a limit of open files.
 var RedisConnections = redisConnections
 
+// MustAwaitBridges is mustAwaitBridges.
+var MustAwaitBridges = mustAwaitBridges
+
+// Registration is how the node registers if it has a state.
+func (n *Node) Registration(ctx context.Context, s *fsm.State) (fsm.RegisterNode, error) {
+	return n.registration(ctx, s)
+}
+
+// KeyOwners is keyOwners.
+var KeyOwners = keyOwners
+
 // QuorumOf is the quorum that a node reports.
 var QuorumOf = quorumOf
 

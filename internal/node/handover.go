@@ -40,7 +40,12 @@ type Takeover struct {
 	Patience time.Duration
 	// Force has the node start although its store does not open.
 	Force bool
+	// MovesKeysPort is set if the predecessor has served durable keys at another address, which any program can take now.
+	MovesKeysPort bool
 }
+
+// keepsKeysPort reports whether the port for durable keys has stayed open since the node's last process. t may be nil.
+func (t *Takeover) keepsKeysPort() bool { return t != nil && !t.MovesKeysPort }
 
 // Relay proposes a command through the node that has the data directory now.
 type Relay func(context.Context, fsm.Command) (fsm.Result, error)
@@ -132,13 +137,28 @@ func (n *Node) releaseSockets(ctx context.Context) {
 	}
 
 	go func() {
-		ctx, cancel := context.WithTimeout(ctx, takeoverGrace)
-		defer cancel()
-		for !n.openBridges(ctx) && async.Sleep(ctx, bridgesEvery) {
+		began := time.Now()
+		for !n.openBridges(ctx) && mustAwaitBridges(n.cluster.State(), n.cfg.Name, time.Since(began)) && async.Sleep(ctx, bridgesEvery) {
 		}
 		n.env.Sockets.Release()
 		n.lacksBridges.Store(false)
 	}()
+}
+
+// mustAwaitBridges has no time limit while the node has an owner of durable keys: another program could take the port at
+// a bridge, and collect a token that nothing revokes.
+func mustAwaitBridges(s *fsm.State, node string, waited time.Duration) bool {
+	if waited < takeoverGrace {
+		return true
+	}
+
+	for _, i := range s.Instances.All() {
+		g, exists := s.Groups.Get(i.Group)
+		if i.Node == node && !i.State.Terminal() && exists && g.Service.IsDurable() {
+			return true
+		}
+	}
+	return false
 }
 
 // AwaitStore returns the error of a store that cannot open. It gives up without one when ctx ends: a large store takes time.

@@ -3,13 +3,19 @@ package node_test
 import (
 	"context"
 	"maps"
+	"net/netip"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/sys/socket"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
+	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/driver/fake"
 )
 
 // The level must not pass that of a predecessor which may still have to return.
@@ -102,4 +108,69 @@ func TestSuccessorKeepsTheGraceAndHoldsRunsUntilItIsComplete(t *testing.T) {
 		t.Error("the grace has outlasted the takeover")
 	}
 	eventually(t, "the run has begun", runIs(fsm.RunRunning))
+}
+
+func durableService() *fsm.Service {
+	return &fsm.Service{Hosts: []string{"lots.test"}, RouteByShard: &fsm.ShardRoute{Key: "path:2", Durable: true}}
+}
+
+// Whoever takes the old port can collect the owners' tokens.
+func TestOwnersOfDurableKeysOutliveOnlyATakeoverThatKeepsTheirPort(t *testing.T) {
+	t.Parallel()
+	cfg := threeConfigs(t)[0]
+	cfg.BootstrapExpect, cfg.Join = 1, nil
+	cfg.KeysPort = int(netip.MustParseAddrPort(harness.FreeAddr(t)).Port())
+	sockets, machine := socket.NewSet(nil), fake.New("process", fake.Hooks{})
+	start := func(takeover *node.Takeover) *node.Node {
+		return startWith(t, true, []config.Config{cfg}, func(_ *config.Config, env *node.Environment) {
+			env.Sockets, env.Takeover, env.Drivers = sockets, takeover, []driver.Driver{machine}
+		})[0]
+	}
+
+	n := start(nil)
+	eventually(t, "the level has risen", func() bool { return n.Unready() == "" && n.Cluster().State().Level() == fsm.NewestLevel })
+	lots := group("lots", 1)
+	lots.Group.Service = durableService()
+	propose(t, []*node.Node{n}, template("lots", fsm.HealthCheck{Type: fsm.CheckNone}), lots)
+	var owners []*fsm.Instance
+	eventually(t, "the owner runs", func() bool {
+		owners = node.KeyOwners(n.Cluster().State(), cfg.Name)
+		return len(owners) == 1
+	})
+
+	for _, movesPort := range []bool{false, true} {
+		_, err := sockets.Hold()
+		must(t, err)
+		must(t, n.Yield(func(context.Context, fsm.Command) (fsm.Result, error) { return fsm.Result{}, context.Canceled }, nil))
+		n = start(&node.Takeover{Level: fsm.NewestLevel, MovesKeysPort: movesPort})
+		n.CompleteTakeover(t.Context())
+
+		if owner, _ := n.Cluster().State().Instances.Get(owners[0].ID); owner.State.Terminal() != movesPort {
+			t.Fatalf("the port has moved: %t; the owner is %s: %s", movesPort, owner.State, owner.Reason)
+		}
+		if cmd, err := n.Registration(t.Context(), fsmtest.New().State()); err != nil || cmd.InPlace == movesPort {
+			t.Errorf("the port has moved: %t; with an empty state, InPlace is %t: %v", movesPort, cmd.InPlace, err)
+		}
+	}
+}
+
+func TestInheritedSocketsStayOpenForOwnersOfDurableKeys(t *testing.T) {
+	c := fsmtest.New()
+	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
+	c.Node(fsm.Node{Name: "n1"})
+	c.Node(fsm.Node{Name: "n2"})
+	c.Group("lots", durableService())
+	c.Group("web", nil)
+	c.Run("lots", "lots-1", "n1", fsmtest.Address, fsm.Healthy)
+	c.Run("web", "web-1", "n2", fsmtest.Address, fsm.Healthy)
+
+	for _, row := range []struct {
+		node   string
+		waited time.Duration
+		want   bool
+	}{{"n1", time.Hour, true}, {"n2", time.Second, true}, {"n2", time.Hour, false}} {
+		if got := node.MustAwaitBridges(c.State(), row.node, row.waited); got != row.want {
+			t.Errorf("%s after %s: got %t", row.node, row.waited, got)
+		}
+	}
 }

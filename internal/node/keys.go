@@ -41,11 +41,11 @@ func (k *keysServer) passOn(successor keystate.Server) {
 	k.server = successor
 }
 
-// newKeysServer returns the server for this process's instances. A predecessor has registered before it yields, and
-// has kept the port open, so its instances count too.
+// newKeysServer returns the server for this process's instances. A predecessor has registered before it yields, so
+// its instances count too, if the port has stayed open.
 func (n *Node) newKeysServer() *keysServer {
 	home := keyserver.Home{Node: n.cfg.Name}
-	if n.env.Takeover == nil {
+	if !n.env.Takeover.keepsKeysPort() {
 		home.Incarnation = n.row.Incarnation
 	}
 	return &keysServer{server: keyserver.New(n.cluster, n.store.DurableKeys(), home)}

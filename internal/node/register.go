@@ -78,7 +78,10 @@ func isComplete(registered *fsm.Node, wanted fsm.Node) bool {
 func (n *Node) register(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
-	err := n.proposeRow(ctx)
+	cmd, err := n.registration(ctx, n.cluster.State())
+	if err == nil {
+		_, err = n.cluster.Propose(ctx, cmd)
+	}
 	if err == nil {
 		n.log.Info("registered", "incarnation", n.row.Incarnation)
 		return true
@@ -91,16 +94,15 @@ func (n *Node) register(ctx context.Context) bool {
 	return false
 }
 
-func (n *Node) proposeRow(ctx context.Context) (err error) {
-	s, hasTakenOver := n.cluster.State(), n.env.Takeover != nil
-	if hasTakenOver && s.Level() < fsm.LevelStateful { // if that level is outdated, the node would lose its owners of durable keys
+// registration returns the command that registers this process. s may be old, as while the log is replayed.
+func (n *Node) registration(ctx context.Context, s *fsm.State) (_ fsm.RegisterNode, err error) {
+	isInPlace := n.env.Takeover.keepsKeysPort()
+	if isInPlace && s.Level() < fsm.LevelStateful { // if that level is outdated, the node would lose its owners of durable keys
 		if s, err = n.cluster.StrongState(ctx); err != nil {
-			return err
+			return fsm.RegisterNode{}, err
 		}
 	}
-
-	_, err = n.cluster.Propose(ctx, fsm.RegisterNode{Node: n.rowAt(s), InPlace: hasTakenOver && s.Level() >= fsm.LevelStateful})
-	return err
+	return fsm.RegisterNode{Node: n.rowAt(s), InPlace: isInPlace && s.Level() >= fsm.LevelStateful}, nil
 }
 
 // ownRowChanged returns when the node's own row, or the feature level, may have changed since an

@@ -15,7 +15,7 @@ import (
 const maxOldProxies = 4
 
 // readTimeout bounds the wait for the cluster's newest state.
-const readTimeout = 5 * time.Second
+const readTimeout = 2 * time.Second
 
 const hintRestart = "restart the node instead"
 
@@ -59,32 +59,34 @@ func (p *Process) checkSuccessor(r Request, hello message) error {
 	if err := p.checkVersion(r, hello.Version); err != nil {
 		return err
 	}
-	if level := p.Node().Cluster().State().Level(); hello.Level < level {
-		return p.refusal("is at feature level %d, but %s supports only up to %d", level, p.path, hello.Level).
-			WithHint("a cluster cannot be downgraded once its feature level has risen")
-	}
 	if hello.Settings != p.settings {
 		return p.refusal("has another name, data directory, Raft log store or cluster key file in its configuration now").WithHint(hintRestart)
 	}
-	return nil
+	return p.checkState(p.Node().Cluster().State(), hello)
 }
 
-// checkKeysAddr refuses a successor that would move the port for durable keys. The owners would keep sending their tokens
-// to the old port, at which any program could then listen. This node's own state may be too old to know of them.
-func (p *Process) checkKeysAddr(ctx context.Context, hello message) error {
-	if hello.KeysAddr == p.keysAddr {
-		return nil
-	}
-
-	const changed = "has another --keys-port or --internal-addr in its configuration now"
+// checkNewestState repeats checkState after the wait, on the leader's state. An upgrade may go on without that: a successor
+// that cannot apply the log fails, and one that moves the port has its owners replaced.
+func (p *Process) checkNewestState(ctx context.Context, hello message) error {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
+
 	s, err := p.Node().Cluster().StrongState(ctx)
 	if err != nil {
-		return p.refusal(changed+", and cannot check whether instances use the old address: %v", err).WithHint(hintRestart)
+		s = p.Node().Cluster().State()
 	}
-	if hasDurableKeys(s) {
-		return p.refusal(changed+", but instances reach their durable keys at %s", p.keysAddr).WithHint(hintRestart)
+	return p.checkState(s, hello)
+}
+
+// checkState refuses a successor that does not fit a state of the cluster.
+func (p *Process) checkState(s *fsm.State, hello message) error {
+	if hello.Level < s.Level() {
+		return p.refusal("is at feature level %d, but %s supports only up to %d", s.Level(), p.path, hello.Level).
+			WithHint("a cluster cannot be downgraded once its feature level has risen")
+	}
+	if hello.KeysAddr != p.keysAddr && hasDurableKeys(s) {
+		return p.refusal("has another --keys-port or --internal-addr in its configuration now, but instances reach their durable keys at %s", p.keysAddr).
+			WithHint(hintRestart)
 	}
 	return nil
 }

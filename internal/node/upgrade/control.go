@@ -31,6 +31,8 @@ type Call struct {
 	ctx     context.Context // ends with the command
 	steps   chan string
 	outcome chan event
+	// movesKeysPort is set if the successor has another address for durable keys.
+	movesKeysPort bool
 }
 
 func (c *Call) step(text string) {

@@ -95,7 +95,8 @@ func (p *Process) awaitCommit() {
 
 // takeOver starts the node on the predecessor's sockets. After an error the process must exit at once.
 func (p *Process) takeOver(ctx context.Context, cfg config.Config, env node.Environment) error {
-	env.Takeover = &node.Takeover{Level: p.predecessor.start.Level, Force: p.predecessor.start.Force}
+	start := p.predecessor.start
+	env.Takeover = &node.Takeover{Level: start.Level, Force: start.Force, MovesKeysPort: start.KeysAddr != p.keysAddr}
 	p.isBusy.Store(true)
 	p.old.expect(startTimeout)
 

@@ -111,12 +111,13 @@ func (p *Process) prepare(ctx context.Context, c *Call) (_ *successor, version s
 	if err := p.awaitMoment(ctx, c); err != nil {
 		return nil, "", err
 	}
-	if err := p.checkKeysAddr(ctx, hello); err != nil { // after the wait, in which a group may have got durable keys
+	if err := p.checkNewestState(ctx, hello); err != nil {
 		return nil, "", err
 	}
 	if _, err := p.sockets.Hold(); err != nil {
 		return nil, "", err
 	}
+	c.movesKeysPort = hello.KeysAddr != p.keysAddr
 	return next, hello.Version, nil
 }
 
@@ -163,7 +164,7 @@ func (p *Process) handOver(ctx context.Context, next *successor, force bool) err
 			return err
 		}
 	}
-	if err := next.channel.send(message{Kind: kindStart, Level: fsm.NewestLevel, Force: force}, nil); err != nil {
+	if err := next.channel.send(message{Kind: kindStart, Level: fsm.NewestLevel, Force: force, KeysAddr: p.keysAddr}, nil); err != nil {
 		return err
 	}
 
@@ -259,7 +260,7 @@ func (p *Process) comeBack(ctx context.Context, c *Call, old *retiree, failure *
 func (p *Process) startAgain(ctx context.Context, c *Call, old *retiree, failure *fsm.Error) (*node.Node, error) {
 	began := time.Now()
 	for pause := returnBackoff.First; ctx.Err() == nil; pause = returnBackoff.Next(pause) {
-		n, err := old.node.Successor(node.Takeover{Level: fsm.NewestLevel, Patience: returnPatience, Force: true})
+		n, err := old.node.Successor(node.Takeover{Level: fsm.NewestLevel, Patience: returnPatience, Force: true, MovesKeysPort: c.movesKeysPort})
 		if err == nil {
 			err = n.Start(ctx)
 		}
