@@ -91,7 +91,7 @@ func launchedBefore(s *fsm.State, k *fsm.Keyspace) map[string]bool {
 
 	older := map[string]bool{}
 	for _, i := range s.InstancesOf(k.Owners) {
-		if i.LaunchedAt.Before(k.CreatedAt) {
+		if keystate.LacksStorage(i, k) {
 			older[i.ID] = true
 		}
 	}

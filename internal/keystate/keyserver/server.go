@@ -148,8 +148,7 @@ func (s *Server) instanceOf(ctx context.Context, token string) (*fsm.Instance, e
 		return nil, fsm.Errorf(keystate.Moved, "", "", "the token is not that of a living instance of this node")
 	}
 
-	// The port was closed while the group had no durable keys, so another program may have collected an older token.
-	if owners, _, isDurable := state.DurableKeyspaces(i.Group); isDurable && i.LaunchedAt.Before(owners.CreatedAt) {
+	if owners, _, isDurable := state.DurableKeyspaces(i.Group); isDurable && keystate.LacksStorage(i, owners) {
 		return nil, fsm.Errorf(keystate.Moved, "", "", "the instance was launched before its group's keys became durable").
 			WithHint("unless a rollout is replacing it, run: paceline group restart %s", i.Group)
 	}
