@@ -24,8 +24,7 @@ Anyone who has the key can join and control the cluster.
 Nodes that all run on one machine do not need a key file: they share a key that the first node generates.`,
 		Example: `  paceline keygen cluster.key
   paceline keygen --if-missing /var/lib/paceline/cluster.key`,
-		Args:    cobra.ExactArgs(1),
-		PreRunE: cli.CheckFormat,
+		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			made, err := credentials.MakeKeyFile(args[0])
 			switch {

@@ -37,8 +37,7 @@ This is one step of a procedure that also needs "paceline keyspace recover".
 Follow ` + recoveryProcedure,
 		Example: `  paceline recover --name n1 --data-dir /var/lib/paceline
   paceline recover --name n1 --data-dir /var/lib/paceline --force`,
-		Args:    command.NoArgs,
-		PreRunE: cli.CheckFormat,
+		Args: command.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if name == "" || dir == "" {
 				return fsm.Errorf(fsm.Invalid, "recovery", "", "requires --name and --data-dir of the stopped node")

@@ -43,8 +43,7 @@ A change of the unit or its environment needs a restart, and so does a node of
 release 0.3.0 or earlier. The exit code is 4 if no node can be upgraded in place.`,
 		Example: `  sudo install paceline /usr/local/bin/ && sudo paceline upgrade
   paceline upgrade --data-dir data/n1 --drain 10m --unsupervised`,
-		Args:    command.NoArgs,
-		PreRunE: cli.CheckFormat,
+		Args: command.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, os.Interrupt)
 			defer cancel()
