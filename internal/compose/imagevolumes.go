@@ -15,12 +15,14 @@ import (
 func (t *translation) requireVolumes(s *service) {
 	declared, isKnown := t.facts.ImageVolumes[cmp.Or(s.template.Artifact, s.Image)]
 	_, isScaled := t.scaleOf(s)
+	running := t.runningTemplate(s)
+	keepsImage := t.facts.Groups[s.group.Name] != nil && running.Image == s.template.Image && running.Artifact == s.template.Artifact
 
 	switch {
 	case s.choosesRequireVolumes():
 		s.template.Container.RequireVolumes = s.extension.Template.ContainerOrDefault().RequireVolumes
-	case isScaled && t.facts.Groups[s.group.Name] != nil: // a change of the template would replace the running containers
-		s.template.Container.RequireVolumes = t.runningTemplate(s).ContainerOrDefault().RequireVolumes
+	case isScaled && keepsImage: // a change of the template would replace the running containers
+		s.template.Container.RequireVolumes = running.ContainerOrDefault().RequireVolumes
 	case !s.hasReplicas() && (!s.isTask || t.lendsVolumes(s)):
 		s.template.Container.RequireVolumes = true
 	}
@@ -36,7 +38,6 @@ func (t *translation) requireVolumes(s *service) {
 	t.result.Pulled = append(t.result.Pulled, s.group.Name)
 
 	_, isOnNodes := t.facts.UnmountedVolumes[s.group.Name]
-	running := t.runningTemplate(s)
 	wasTask := running.RunFirst != nil && running.RunFirst.OwnCommand
 	ranUnchecked := t.facts.Groups[s.group.Name] != nil && !wasTask && !running.ContainerOrDefault().RequireVolumes
 	if !isOnNodes && ranUnchecked { // once the template has the field, reviewImageVolume would trust it

@@ -112,6 +112,17 @@ func TestScaleKeepsTheRunningContainers(t *testing.T) {
 	}
 }
 
+func TestScaleWithANewImageChecksItsVolumes(t *testing.T) {
+	running := web("scale: 3").translate(t, compose.Facts{}).applied(t)
+	running.Templates["shop-web"].Image = "older"
+
+	o := compose.Options{Selection: &compose.Selection{Scale: map[string]int{"web": 1}}}
+	after := translateIn(t, web("scale: 3").write(t), o, running).applied(t)
+	if !after.Templates["shop-web"].Container.RequireVolumes {
+		t.Error("the only container of a new image may lose the files of a VOLUME")
+	}
+}
+
 func TestScaleGivesUpNoVolumeOfAnImage(t *testing.T) {
 	project := web(`restart: always`, "  db: {image: redis}")
 	running := project.translate(t, compose.Facts{}).applied(t)
