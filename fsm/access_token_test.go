@@ -3,6 +3,7 @@ package fsm_test
 import (
 	"bytes"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -17,6 +18,8 @@ type holder struct {
 	t     *testing.T
 	m     *fsm.Machine
 	index uint64
+	// elapsed is added to the time of the entries.
+	elapsed time.Duration
 }
 
 func (h *holder) ask(actor string, cmd fsm.Command) error {
@@ -24,7 +27,7 @@ func (h *holder) ask(actor string, cmd fsm.Command) error {
 	env, err := fsm.Seal(cmd, actor, "")
 	must(h.t, err)
 	h.index++
-	e := fsm.Entry{Time: start, Commands: []fsm.Envelope{env}}
+	e := fsm.Entry{Time: start.Add(h.elapsed), Commands: []fsm.Envelope{env}}
 	return apply(h.t, h.m, []fsm.LogEntry{{Index: h.index, Term: 1, Data: e.Encode()}})[0].Errs[0]
 }
 

@@ -91,6 +91,7 @@ func TestARestoreMakesNoTokenOfAnOwnerValidAgain(t *testing.T) {
 		"nothing has changed": {nil, true},
 		"its node restarted":  {[]fsm.Command{fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 2, Drivers: []string{"process"}}}}, false},
 		"the flag was off":    {[]fsm.Command{durableGroup("lots", false)}, false},
+		"it was off and on":   {[]fsm.Command{durableGroup("lots", false), durableGroup("lots", true)}, false},
 	} {
 		h := newDurableCluster(t)
 		token, hash := fsm.NewInstanceToken("i1", [16]byte{1})
@@ -99,6 +100,7 @@ func TestARestoreMakesNoTokenOfAnOwnerValidAgain(t *testing.T) {
 			fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: "i1", State: fsm.Starting, TokenSHA256: hash}}})
 		snapshot := h.m.State()
 
+		h.elapsed = time.Minute
 		h.must(append(c.since, restoreCommands(snapshot, 1)...)...)
 		if i, _ := h.m.State().InstanceByToken(token); (i != nil) != c.isValid {
 			t.Errorf("%s: the token is valid: %t", name, i != nil)
