@@ -8,7 +8,7 @@
 // A [Client] knows several endpoints and stays with one while it answers, so
 // that a program reads its own writes. When the endpoint fails, the next one
 // takes over; a write is sent again under the same Idempotency-Key, so that it
-// applies once. Every error is a [*Problem].
+// applies once. Every error but [ErrNotModified] is a [*Problem].
 //
 // The manual has a guide, docs/go-client.md. DESIGN.md beside this file has the invariants.
 package client

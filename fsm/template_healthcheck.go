@@ -37,17 +37,17 @@ type HealthCheck struct {
 	// TTL is how long a heartbeat of a ttl check stays valid; by default Interval if set, otherwise 10s. The instance
 	// sends heartbeats to PUT /v1/instances/{id}/health on any node.
 	TTL Duration `json:"ttl,omitzero"`
-	// Interval is the time between checks; 2s by default.
+	// Interval is the time between checks; 2s by default, 1s for a traffic check.
 	Interval Duration `json:"interval,omitzero"`
 	// Timeout is how long a check may take before it fails; 1s by default.
 	Timeout Duration `json:"timeout,omitzero"`
 	// Rise is the number of consecutive successes after which an instance is healthy; 1 by default.
 	Rise int `json:"rise,omitempty"`
 	// Fall is the number of consecutive failures after which an instance is unhealthy; 3 by default, 1 for a ttl
-	// check.
+	// check. A traffic or catch-up check counts only timeouts.
 	Fall int `json:"fall,omitempty"`
 	// Grace is how long an instance may take to become healthy after it starts; 30s by default, or the heartbeat TTL
-	// if that is longer.
+	// if that is longer. Only a health check can have it.
 	Grace Duration `json:"grace,omitzero"`
 }
 

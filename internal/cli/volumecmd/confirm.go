@@ -99,7 +99,7 @@ func volumeDelete(env *command.Env) *cobra.Command {
 		})
 	cmd.Long = cmd.Short + `.
 
-No other command deletes data, and this cannot be undone. Delete the group first, or deploy it with
+This cannot be undone. Delete the group first, or deploy it with
 --detach-volume NAME --change-volumes. A node that is down deletes the directory when it is back.`
 	cmd.Flags().StringVar(&node, "copy", "", "delete only the retired copies on this `node`")
 	f.add(cmd)
