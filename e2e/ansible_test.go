@@ -138,8 +138,10 @@ func TestAnsible(t *testing.T) {
 		t.Errorf("a run after the upgrade changes something: %s", out)
 	}
 
+	p.deploySlowOwners()
 	p.variables = append(p.variables, "paceline_zone=z")
 	p.run()
+	p.wantHealthyOwners()
 	if got, want := p.events(), "n1 stop, n1 start, n2 stop, n2 start, n3 stop, n3 start"; got != want {
 		t.Errorf("a changed setting: %s, want %s", got, want)
 	}
@@ -152,6 +154,28 @@ func TestAnsible(t *testing.T) {
 		t.Errorf("two new machines: %s", got)
 	}
 	p.joined()
+}
+
+// deploySlowOwners gives each machine an owner of durable keys. One takes longer to become healthy than the playbook to end.
+func (p *playbook) deploySlowOwners() {
+	p.t.Helper()
+	_, err := p.machines[0].run(`paceline apply --wait=5m -f - <<EOF
+{kind: template, name: counter, command: '@sample', healthCheck: {type: tcp, interval: 1s, rise: 20, grace: 5m}}
+---
+{kind: group, name: counter, template: counter, minSize: 3, maxSize: 3, service: {` + durableRoute + `}}
+EOF`)
+	must(p.t, err)
+}
+
+func (p *playbook) wantHealthyOwners() {
+	p.t.Helper()
+	out, err := p.machines[len(p.machines)-1].run("paceline group status counter -o json")
+	must(p.t, err)
+	var st client.GroupStatus
+	must(p.t, json.Unmarshal([]byte(out), &st))
+	if st.Healthy < st.Desired {
+		p.t.Errorf("the playbook has gone on with %d of %d healthy owners", st.Healthy, st.Desired)
+	}
 }
 
 // write has a client of another computer write all the time. The returned function ends it.

@@ -122,6 +122,22 @@
           retries: "{{ paceline_ready_seconds | default(1800) }}" # it may have many shards to copy
           delay: 1
 
+        # The restart has replaced the node's instances with durable keys. A group that stays
+        # unhealthy does not stop the run, because the new settings may be its repair.
+        - name: Wait until the groups with durable keys are healthy
+          ansible.builtin.command:
+            cmd: /usr/local/bin/paceline group list -o jsonl
+          register: listed
+          until: listed.rc == 0 and healthy | zip(desired) | map('min') | list == desired
+          retries: 120
+          delay: 1
+          changed_when: false
+          ignore_errors: true
+          vars:
+            durable: "{{ listed.stdout_lines | map('from_json') | selectattr('service.routeByShard.durable', 'defined') | list }}"
+            healthy: "{{ durable | map(attribute='status.healthy') | list }}"
+            desired: "{{ durable | map(attribute='desired') | list }}"
+
 - name: Join the machines into one cluster
   hosts: paceline
   become: true
