@@ -26,8 +26,8 @@ func (n *Node) RowAt(s *fsm.State) fsm.Node { return n.rowAt(s) }
 // RedisConnections is the limit of a Redis port for a limit of open files.
 var RedisConnections = redisConnections
 
-// MustAwaitBridges is mustAwaitBridges.
-var MustAwaitBridges = mustAwaitBridges
+// LacksBridgeOfOwner is lacksBridgeOfOwner.
+var LacksBridgeOfOwner = lacksBridgeOfOwner
 
 // Registration is how the node registers if it has a state.
 func (n *Node) Registration(ctx context.Context, s *fsm.State) (fsm.RegisterNode, error) {

@@ -138,23 +138,27 @@ func (n *Node) releaseSockets(ctx context.Context) {
 
 	go func() {
 		began := time.Now()
-		for !n.openBridges(ctx) && mustAwaitBridges(n.cluster.State(), n.cfg.Name, time.Since(began)) && async.Sleep(ctx, bridgesEvery) {
+		mustWait := func() bool {
+			return time.Since(began) < takeoverGrace || lacksBridgeOfOwner(n.cluster.State(), n.cfg.Name, n.internal.serves)
+		}
+		for !n.openBridges(ctx) && mustWait() && async.Sleep(ctx, bridgesEvery) {
 		}
 		n.env.Sockets.Release()
 		n.lacksBridges.Store(false)
 	}()
 }
 
-// mustAwaitBridges has no time limit while the node has an owner of durable keys: another program could take the port at
-// a bridge, and collect a token that nothing revokes.
-func mustAwaitBridges(s *fsm.State, node string, waited time.Duration) bool {
-	if waited < takeoverGrace {
-		return true
-	}
-
+// lacksBridgeOfOwner reports whether a container with durable keys is on networks that the node does not serve. If the
+// inherited port closed there, another program could take it, and collect a token that nothing revokes.
+func lacksBridgeOfOwner(s *fsm.State, node string, serves func(networks string) bool) bool {
 	for _, i := range s.Instances.All() {
 		g, exists := s.Groups.Get(i.Group)
-		if i.Node == node && !i.State.Terminal() && exists && g.Service.IsDurable() {
+		if i.Node != node || i.State.Terminal() || !exists || !g.Service.IsDurable() {
+			continue
+		}
+
+		r := i.Release()
+		if t, err := s.TemplateAt(r.Template, r.Version); err == nil && t.Driver == fsm.DriverDocker && !serves(networksOf(t)) {
 			return true
 		}
 	}

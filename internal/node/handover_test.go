@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
@@ -154,23 +153,26 @@ func TestOwnersOfDurableKeysOutliveOnlyATakeoverThatKeepsTheirPort(t *testing.T)
 	}
 }
 
-func TestInheritedSocketsStayOpenForOwnersOfDurableKeys(t *testing.T) {
+func TestInheritedSocketsStayOpenForContainersWithDurableKeys(t *testing.T) {
 	c := fsmtest.New()
 	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
-	c.Node(fsm.Node{Name: "n1"})
-	c.Node(fsm.Node{Name: "n2"})
+	for _, name := range []string{"n1", "n2"} {
+		c.Node(fsm.Node{Name: name, Drivers: []string{"process", fsm.DriverDocker}})
+	}
 	c.Group("lots", durableService())
-	c.Group("web", nil)
 	c.Run("lots", "lots-1", "n1", fsmtest.Address, fsm.Healthy)
-	c.Run("web", "web-1", "n2", fsmtest.Address, fsm.Healthy)
+
+	inContainers := durableService()
+	inContainers.Hosts = []string{"rooms.test"}
+	c.AddContainers(fsm.Group{Name: "rooms", Service: inContainers})
+	c.Run("rooms", "rooms-1", "n2", fsmtest.Address, fsm.Healthy)
 
 	for _, row := range []struct {
-		node   string
-		waited time.Duration
-		want   bool
-	}{{"n1", time.Hour, true}, {"n2", time.Second, true}, {"n2", time.Hour, false}} {
-		if got := node.MustAwaitBridges(c.State(), row.node, row.waited); got != row.want {
-			t.Errorf("%s after %s: got %t", row.node, row.waited, got)
+		node           string
+		isServed, want bool
+	}{{"n1", false, false}, {"n2", false, true}, {"n2", true, false}} {
+		if got := node.LacksBridgeOfOwner(c.State(), row.node, func(string) bool { return row.isServed }); got != row.want {
+			t.Errorf("%+v: got %t", row, got)
 		}
 	}
 }

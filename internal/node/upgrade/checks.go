@@ -55,27 +55,26 @@ func (p *Process) checkVersion(r Request, installed string) error {
 }
 
 // checkSuccessor refuses a successor that cannot use the data directory, or after which this process could not.
-func (p *Process) checkSuccessor(r Request, hello message) error {
+func (p *Process) checkSuccessor(ctx context.Context, r Request, hello message) error {
 	if err := p.checkVersion(r, hello.Version); err != nil {
 		return err
 	}
 	if hello.Settings != p.settings {
 		return p.refusal("has another name, data directory, Raft log store or cluster key file in its configuration now").WithHint(hintRestart)
 	}
-	return p.checkState(p.Node().Cluster().State(), hello)
+	return p.checkState(p.newestState(ctx), hello)
 }
 
-// checkNewestState repeats checkState after the wait, on the leader's state. An upgrade may go on without that: a successor
-// that cannot apply the log fails, and one that moves the port has its owners replaced.
-func (p *Process) checkNewestState(ctx context.Context, hello message) error {
+// newestState returns the leader's state, or else this node's. An upgrade may go on with an old one: a successor that cannot
+// apply the log fails, and one that moves the port for durable keys has its owners replaced.
+func (p *Process) newestState(ctx context.Context) *fsm.State {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 
-	s, err := p.Node().Cluster().StrongState(ctx)
-	if err != nil {
-		s = p.Node().Cluster().State()
+	if s, err := p.Node().Cluster().StrongState(ctx); err == nil {
+		return s
 	}
-	return p.checkState(s, hello)
+	return p.Node().Cluster().State()
 }
 
 // checkState refuses a successor that does not fit a state of the cluster.

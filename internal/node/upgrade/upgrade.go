@@ -105,13 +105,13 @@ func (p *Process) prepare(ctx context.Context, c *Call) (_ *successor, version s
 	if err != nil {
 		return nil, "", p.explain(err)
 	}
-	if err := p.checkSuccessor(c.Request, hello); err != nil {
+	if err := p.checkSuccessor(ctx, c.Request, hello); err != nil {
 		return nil, "", err
 	}
 	if err := p.awaitMoment(ctx, c); err != nil {
 		return nil, "", err
 	}
-	if err := p.checkNewestState(ctx, hello); err != nil {
+	if err := p.checkState(p.Node().Cluster().State(), hello); err != nil { // it may have changed during the wait
 		return nil, "", err
 	}
 	if _, err := p.sockets.Hold(); err != nil {
