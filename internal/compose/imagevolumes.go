@@ -16,7 +16,7 @@ func (t *translation) requireVolumes(s *service) {
 	declared, isKnown := t.facts.ImageVolumes[cmp.Or(s.template.Artifact, s.Image)]
 	_, isScaled := t.scaleOf(s)
 	running := t.runningTemplate(s)
-	keepsImage := t.facts.Groups[s.group.Name] != nil && running.Image == s.template.Image && running.Artifact == s.template.Artifact
+	keepsImage := t.facts.Groups[s.group.Name] != nil && running.Image == s.template.Image // a build's digest is not known yet
 
 	switch {
 	case s.choosesRequireVolumes():

@@ -112,6 +112,18 @@ func TestScaleKeepsTheRunningContainers(t *testing.T) {
 	}
 }
 
+func TestScaleKeepsTheContainersOfABuild(t *testing.T) {
+	project := web(`restart: always`, "  app: {build: {dockerfile_inline: FROM scratch}}")
+	running := project.translate(t, compose.Facts{}).applied(t)
+	running.Templates["shop-app"].Artifact = "sha256:" + strings.Repeat("a", 64)
+
+	o := compose.Options{Selection: &compose.Selection{Scale: map[string]int{"app": 3}}}
+	after := translateIn(t, project.write(t), o, running).applied(t)
+	if got, want := after.Templates["shop-app"].Container, running.Templates["shop-app"].Container; !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
 func TestScaleWithANewImageChecksItsVolumes(t *testing.T) {
 	running := web("scale: 3").translate(t, compose.Facts{}).applied(t)
 	running.Templates["shop-web"].Image = "older"
