@@ -126,7 +126,7 @@
         # unhealthy does not stop the run, because the new settings may be its repair.
         - name: Wait until the groups with durable keys are healthy
           ansible.builtin.command:
-            cmd: /usr/local/bin/paceline group list -o jsonl
+            cmd: /usr/local/bin/paceline group list --all -o jsonl
           register: listed
           until: listed.rc == 0 and healthy | zip(desired) | map('min') | list == desired
           retries: 120
