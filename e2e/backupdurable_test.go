@@ -99,7 +99,9 @@ func (d *drill) saveAmongBidders(f *fleet) (before map[string][]int) {
 	}
 	mu.Unlock()
 
-	d.run(f, nil, 0, "backup save backup")
+	if out := string(d.run(f, nil, 0, "backup save backup")); strings.Contains(out, "left out") {
+		d.t.Errorf("the backup claims to lack something:\n%s", out)
+	}
 	return before
 }
 

@@ -251,6 +251,7 @@ func (v *saver) saveKeyspaces(ctx context.Context) error {
 		case k.Staged != nil:
 		case slices.Contains(v.exclude, name):
 			v.leaveOut(name, "it was excluded")
+		case k.Owners != "" && k.Durable != "": // the state has the shard map, and another keyspace its data
 		case k.Owners != "":
 			v.leaveOut(name, "the instances of group "+k.Owners+" keep its data")
 		default:
