@@ -174,7 +174,9 @@ func (f *failover) rank(ctx context.Context, voters []string, dead string) int {
 //	   ▲                                             │     a follower is told to campaign
 //	   └──still leader when the disk is back─────────┘
 func (f *failover) watchDisk(ctx context.Context) {
-	for async.Sleep(ctx, max(f.cfg.Timing.DiskStall/8, 5*time.Millisecond)) {
+	step := max(f.cfg.Timing.DiskStall/8, 5*time.Millisecond)
+	for pause := step; async.Sleep(ctx, pause); {
+		pause = step
 		_, changed := f.raft.leader()
 		switch stuck, s := f.raft.stuckFor(), f.raft.status(); {
 		case s.state != raft.Leader && !s.stalled:
@@ -186,6 +188,8 @@ func (f *failover) watchDisk(ctx context.Context) {
 		case stuck == 0 && s.stalled && !s.isWithdrawn():
 			f.log.Info("the disk has recovered")
 			f.raft.stall(false)
+		case !s.stalled: // no write can pass the limit sooner, and each wake-up costs an idle leader
+			pause = max(step, f.cfg.Timing.DiskStall-stuck)
 		}
 	}
 }

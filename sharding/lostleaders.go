@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/node/optional"
 )
 
@@ -23,11 +24,13 @@ func (c *Coordinator) ReplaceLostLeaders(stores Stores) func(ctx context.Context
 
 		var settled *fsm.State // in which nothing had to change
 		for isRunning := true; isRunning; isRunning = p.pause(ctx) {
-			s := c.cluster.State()
-			if s.Replicas.Len() == 0 {
-				continue
+			for c.cluster.State().Replicas.Len() == 0 {
+				if !async.Tick(ctx, lookForShardsEvery) {
+					return nil
+				}
 			}
 
+			s := c.cluster.State()
 			p.probe(ctx, s)
 			if ctx.Err() != nil || (s == settled && p.allServe()) {
 				continue

@@ -16,6 +16,8 @@ const (
 	// be missing before others lead their shards.
 	probeEvery = 100 * time.Millisecond
 	maxMissed  = 3
+	// lookForShardsEvery is the pause while no shards are stored. The node's other loops wake it that often anyway.
+	lookForShardsEvery = 250 * time.Millisecond
 	// probesAtOnce is how many of the stores that seem to serve are asked each time. They take turns.
 	probesAtOnce = 8
 	// overlapAfter is how long a probe may be open before the next one begins beside it.
