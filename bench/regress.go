@@ -96,8 +96,8 @@ func (o *regressOptions) prepare(ctx context.Context) (e Environment, err error)
 
 	e = describeMachine()
 	for name, path := range o.binaries {
-		if o.binaries[name], err = filepath.Abs(path); err != nil {
-			return e, err
+		if o.binaries[name], err = copyBinary(path, filepath.Join(o.dir, "bin-"+name)); err != nil {
+			return e, fmt.Errorf("-%s: %w", name, err)
 		}
 		if e.Systems[name], err = versionOf(o.binaries[name], "version"); err != nil {
 			return e, fmt.Errorf("-%s: %w", name, err)
@@ -112,6 +112,24 @@ func (o *regressOptions) prepare(ctx context.Context) (e Environment, err error)
 		return e, err
 	}
 	return e, harness.AdoptOrphans()
+}
+
+// copyBinary copies a binary into a new directory, and returns the copy's absolute path. The page cache then holds both
+// sides alike: a file that the linker has just written can cost an idle node a tenth more CPU time than its copy.
+func copyBinary(path, dir string) (string, error) {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return "", err
+	}
+	if err := os.Mkdir(dir, 0o755); err != nil {
+		return "", err
+	}
+
+	copied := filepath.Join(dir, "paceline")
+	if err := os.WriteFile(copied, content, 0o755); err != nil {
+		return "", err
+	}
+	return filepath.Abs(copied)
 }
 
 // measurePairs measures pairs until there are enough, or the time is up.
