@@ -16,7 +16,10 @@ func (t *translation) requireVolumes(s *service) {
 	declared, isKnown := t.facts.ImageVolumes[cmp.Or(s.template.Artifact, s.Image)]
 	_, isScaled := t.scaleOf(s)
 	running := t.runningTemplate(s)
-	keepsImage := t.facts.Groups[s.group.Name] != nil && running.Image == s.template.Image // a build's digest is not known yet
+	keepsImage := t.facts.Groups[s.group.Name] != nil && running.Image == s.template.Image
+	if s.template.Artifact != "" && len(declared) > 0 && !s.hasReplicas() { // a build's digest is not known yet, and its VOLUME may be new
+		keepsImage = false
+	}
 
 	switch {
 	case s.choosesRequireVolumes():

@@ -124,6 +124,18 @@ func TestScaleKeepsTheContainersOfABuild(t *testing.T) {
 	}
 }
 
+func TestScaleToOneGivesABuildItsVolumes(t *testing.T) {
+	dir := web(`restart: always`, "  app: {build: {dockerfile_inline: FROM scratch}, scale: 3}").write(t)
+	running := translateIn(t, dir, compose.Options{}, compose.Facts{}).applied(t)
+	running.ImageVolumes = map[string][]string{running.Templates["shop-app"].Artifact: {"/data"}}
+
+	o := compose.Options{Selection: &compose.Selection{Scale: map[string]int{"app": 1}}}
+	after := translateIn(t, dir, o, running).applied(t)
+	if volumes := after.Templates["shop-app"].Volumes; len(volumes) != 1 {
+		t.Errorf("the only container has the volumes %v", volumes)
+	}
+}
+
 func TestScaleWithANewImageChecksItsVolumes(t *testing.T) {
 	running := web("scale: 3").translate(t, compose.Facts{}).applied(t)
 	running.Templates["shop-web"].Image = "older"
