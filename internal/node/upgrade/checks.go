@@ -55,14 +55,14 @@ func (p *Process) checkVersion(r Request, installed string) error {
 }
 
 // checkSuccessor refuses a successor that cannot use the data directory, or after which this process could not.
-func (p *Process) checkSuccessor(ctx context.Context, r Request, hello message) error {
+func (p *Process) checkSuccessor(r Request, hello message) error {
 	if err := p.checkVersion(r, hello.Version); err != nil {
 		return err
 	}
 	if hello.Settings != p.settings {
 		return p.refusal("has another name, data directory, Raft log store or cluster key file in its configuration now").WithHint(hintRestart)
 	}
-	return p.checkState(p.newestState(ctx), hello)
+	return p.checkState(p.Node().Cluster().State(), hello)
 }
 
 // newestState returns the leader's state, or else this node's. An upgrade may go on with an old one: a successor that cannot

@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -105,13 +106,14 @@ func (p *Process) prepare(ctx context.Context, c *Call) (_ *successor, version s
 	if err != nil {
 		return nil, "", p.explain(err)
 	}
-	if err := p.checkSuccessor(ctx, c.Request, hello); err != nil {
+	if err := p.checkSuccessor(c.Request, hello); err != nil {
 		return nil, "", err
 	}
 	if err := p.awaitMoment(ctx, c); err != nil {
 		return nil, "", err
 	}
-	if err := p.checkState(p.Node().Cluster().State(), hello); err != nil { // it may have changed during the wait
+	newest := p.newestState(ctx) // it may have changed during the wait
+	if err := cmp.Or(ctx.Err(), p.checkState(newest, hello)); err != nil {
 		return nil, "", err
 	}
 	if _, err := p.sockets.Hold(); err != nil {
