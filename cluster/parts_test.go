@@ -103,6 +103,20 @@ func TestStuckLeaderTellsTheBestFollower(t *testing.T) {
 	})
 }
 
+// The watchdog of a healthy disk sleeps long, but not beyond the moment at which a write could pass the limit.
+func TestAWriteThatNearsTheLimitIsWatchedClosely(t *testing.T) {
+	for phase := time.Duration(0); phase < 400*time.Millisecond; phase += 50 * time.Millisecond {
+		cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
+			f.Set(func(w *world) { w.Leader, w.Stuck, w.Others["n3"].Last = "n1", 340*time.Millisecond, 11 })
+			f.RunFailover()
+			wantOrders(t, f, "below the limit", time.Second+phase, "")
+
+			f.Set(func(w *world) { w.Stuck = 360 * time.Millisecond })
+			wantOrders(t, f, "beyond it", 50*time.Millisecond, "stall true, tell n3")
+		})
+	}
+}
+
 func TestJobsOfTwoTermsNeverOverlap(t *testing.T) {
 	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
 		f.RunLeadership(func(ctx context.Context, term uint64) error {
