@@ -56,7 +56,7 @@ func (f failover) killLeader() {
 
 	f.see(".story", `Node n\d was elected leader in term \d+, replacing `+f.leader)
 	f.see(".facts", `^Leader (?!`+f.leader+`)n\d elected \d+ s ago`)
-	f.until(`$('.election-mark text')?.textContent === state.cluster.leader + ' elected'`)
+	f.until(`[...document.querySelectorAll('.election-mark text')].some(label => label.textContent === state.cluster.leader + ' elected')`)
 
 	f.see("h1", "^Node "+f.leader+" is down")
 	f.see(".nodes .dead", "^"+f.leader+" down$")

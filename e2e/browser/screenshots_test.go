@@ -82,6 +82,7 @@ func TestScreenshots(t *testing.T) {
 			ctx := open(t, path, "light", 1280)
 			must(t, chromedp.Do(ctx, chromedp.EmulateViewport(1280, 900)))
 			<-time.After(6 * time.Second) // rates need a second reading
+			drive(t, ctx, `document.activeElement.blur()`)
 			saveScreenshot(t, ctx, filepath.Join(*screenshotsDir, "ui-"+name+".png"))
 		})
 	}
