@@ -74,9 +74,9 @@ func (p *probed) firstLeads() bool {
 
 func startProbing(t *testing.T, nodes int) *probed { return startProbingWith(t, nodes, false) }
 
-// startProbingWith probes for a second, in which n1 may hang.
+// startProbingWith probes for a second. If n1 hangs, it does so from the first probe.
 func startProbingWith(t *testing.T, nodes int, hangs bool) *probed {
-	p := &probed{Cluster: fsmtest.New()}
+	p := &probed{Cluster: fsmtest.New(), hangs: hangs}
 	p.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 	for n := range nodes {
 		name := fmt.Sprint("n", n+1)
