@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -214,17 +215,14 @@ func testDamagedEntryIsNotSent(t *testing.T) {
 func same(t *testing.T, f *fleet) {
 	t.Helper()
 	f.eventually("all states are equal", func() error {
-		var first *fsm.State
-		for _, n := range f.nodes {
-			if !n.up {
-				continue
-			}
-			s := n.State()
-			if first == nil {
-				first = s
-			}
-			if s.Index() != first.Index() || s.Digest() != first.Digest() {
-				return fmt.Errorf("%s is at index %d with digest %x, another at %d with %x", n.name, s.Index(), s.Digest(), first.Index(), first.Digest())
+		running := slices.DeleteFunc(slices.Clone(f.nodes), func(n *node) bool { return !n.up })
+		for _, n := range running {
+			applied, digest := n.Status().Index, n.State().Digest()
+			for _, other := range running {
+				// Equal states can differ in their index: one from a snapshot may have that of a change of voters.
+				if s := other.State(); applied < s.Index() || digest != s.Digest() {
+					return fmt.Errorf("%s is at index %d with digest %x, %s at %d with %x", n.name, applied, digest, other.name, s.Index(), s.Digest())
+				}
 			}
 		}
 		return nil

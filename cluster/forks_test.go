@@ -144,7 +144,6 @@ func TestLateVoterSavesWhatItGivesUp(t *testing.T) {
 			f.start(good)
 			f.converge("new0", "lost0")
 			f.votes(good)
-			putMany(t, away.Cluster, "last", 1) // a state from a snapshot has its index, which may be that of a change of voters
 			same(t, f)
 
 			saved.none(t, reverted, away)
