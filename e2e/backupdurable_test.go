@@ -42,6 +42,9 @@ func TestBackupOfDurableKeysUnderLoad(t *testing.T) {
 	d.run(old, nil, 0, "deploy auction "+program+" --shard-key path:2 --durable --max 20 --scale-on requests=200 --env DURATION=3 --bake 1ms")
 	acknowledged := d.saveAmongBidders(old)
 
+	// A user who trusted an export would lose the newer bids in the restore.
+	d.run(old, nil, 5, "kv export auction-data", "cannot be exported", "#restore-lost-durable-keys")
+
 	// The cluster's own alarms need no operator.
 	d.run(old, nil, 0, restoreLine+"backup --only keyspace/auction-data --yes")
 	old.awaitClosedLots(acknowledged)
@@ -51,12 +54,26 @@ func TestBackupOfDurableKeysUnderLoad(t *testing.T) {
 		must(t, os.RemoveAll(n.dir))
 	}
 
+	d.readInTemporaryCluster(backupFleet(t), acknowledged)
+
 	f := backupFleet(t)
 	d.run(f, nil, 0, restoreLine+"backup", "the alarms of group auction are paused")
 	saved := f.checkPausedLots(acknowledged)
 
 	d.run(f, nil, 0, "keyspace update auction-data --alarms-paused=false")
 	f.awaitClosedLots(saved)
+}
+
+// readInTemporaryCluster follows "Restore lost durable keys": the data can be read without its group.
+func (d *drill) readInTemporaryCluster(f *fleet, acknowledged map[string][]int) {
+	defer f.killAll()
+
+	d.run(f, nil, 0, restoreLine+"backup --only keyspace/auction-data --yes")
+	d.run(f, nil, 4, "group get auction")
+
+	lots, err := f.readLots()
+	must(d.t, err)
+	must(d.t, lacksBids(lots, acknowledged))
 }
 
 // saveAmongBidders saves a backup under load. It returns the bids, by lot, that were acknowledged before the backup began.

@@ -39,6 +39,10 @@ func (h *Handlers) exportKeys(ctx context.Context, c *api.Call, keys Keys) error
 	if err != nil {
 		return err
 	}
+	if k.Durable != "" { // the file would look like a backup
+		return fsm.Errorf(fsm.Conflict, "keyspace", k.Name, "stores the durable keys of group %s, which cannot be exported or imported", k.Durable).
+			WithHint("save them with `paceline backup save`; before you restore an older backup, read docs/troubleshooting.md#restore-lost-durable-keys")
+	}
 	if h.bulk == nil || c.Cluster().State().Level() < fsm.LevelOperations {
 		return fsm.Errorf(fsm.NotOffered, "cluster", "", "cannot export shards until every node is upgraded").WithHint("list the keys instead")
 	}

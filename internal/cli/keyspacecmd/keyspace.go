@@ -298,8 +298,8 @@ func keyspaceRecover(env *command.Env) *cobra.Command {
 	return env.Complete(cmd, keyspaceNames)
 }
 
-var lostKeysAdvice = output.WithDocsCommand(". Restoring a backup deletes the surviving keys, so save them first with `paceline kv export`; " +
-	"follow docs/troubleshooting.md#restore-lost-keys")
+var lostKeysAdvice = output.WithDocsCommand(". Restoring a backup deletes the surviving keys, so first read " +
+	"docs/troubleshooting.md#restore-lost-keys")
 
 // emptyShardsNote returns the end of the sentence about a recovery, which reports the shards that came back empty. Older nodes
 // report fewer counts.
