@@ -2,6 +2,8 @@ package app_test
 
 import (
 	"context"
+	"os"
+	"os/exec"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
@@ -13,10 +15,30 @@ import (
 	"github.com/pacelinehq/paceline/internal/app"
 )
 
+// ranInOwnProcess runs a test again in a new process, and reports false in that process. These tests depend on the size of
+// the heap, and Cobra never frees the command trees that other tests have built.
+func ranInOwnProcess(t *testing.T) bool {
+	t.Helper()
+	const mark = "TEST_HAS_OWN_HEAP"
+	if os.Getenv(mark) != "" {
+		return false
+	}
+
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
+	cmd.Env = append(os.Environ(), mark+"=1", "GOGC=")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("%v:\n%s", err, out)
+	}
+	return true
+}
+
 // TestMemoryIsGivenBackAfterALoad wants one forced collection, and none while the node rests.
 func TestMemoryIsGivenBackAfterALoad(t *testing.T) {
-	t.Setenv("GOGC", "")
-	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	if ranInOwnProcess(t) {
+		return
+	}
+
+	debug.SetGCPercent(-1)
 	const load = 48 << 20
 	var before, after runtime.MemStats
 	synctest.Test(t, func(t *testing.T) {
@@ -39,8 +61,11 @@ func TestMemoryIsGivenBackAfterALoad(t *testing.T) {
 }
 
 func TestALargeHeapIsGivenBackOnlyAtRest(t *testing.T) {
-	t.Setenv("GOGC", "")
-	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	if ranInOwnProcess(t) {
+		return
+	}
+
+	debug.SetGCPercent(-1)
 	data := make([]byte, 80<<20)
 	defer runtime.KeepAlive(data)
 
@@ -75,8 +100,11 @@ func TestALargeHeapIsGivenBackOnlyAtRest(t *testing.T) {
 }
 
 func TestMemoryOfDeletedDataIsGivenBack(t *testing.T) {
-	t.Setenv("GOGC", "")
-	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	if ranInOwnProcess(t) {
+		return
+	}
+
+	debug.SetGCPercent(-1)
 
 	synctest.Test(t, func(t *testing.T) {
 		data := make([]byte, 80<<20)
@@ -108,8 +136,11 @@ func TestHeadroomUnderLoad(t *testing.T) {
 }
 
 func TestALargeHeapMayDoubleDuringCopies(t *testing.T) {
-	t.Setenv("GOGC", "")
-	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	if ranInOwnProcess(t) {
+		return
+	}
+
+	debug.SetGCPercent(-1)
 	data := make([]byte, 80<<20)
 	defer runtime.KeepAlive(data)
 
