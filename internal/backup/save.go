@@ -157,7 +157,7 @@ func (w *partWriter) writePage(order *archive.PageOrder, shard int, entries []*s
 		page.Entries[n] = archive.Entry{Key: e.Key, Value: e.Value, Revision: uint64(e.Revision()), Expires: e.At}
 	}
 	if !order.Accepts(page) {
-		return fmt.Errorf("shard %d has keys that are out of place, which a restore would refuse; save them with kv export", shard)
+		return fmt.Errorf("shard %d has keys that are out of place, which a restore would refuse; save them with kv export, or durable keys with durable get", shard)
 	}
 
 	w.part.Keys += int64(len(entries))
