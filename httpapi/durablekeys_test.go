@@ -42,6 +42,7 @@ func TestDurableKeysInPages(t *testing.T) {
 	problem(t, a.do(http.MethodGet, durablePath+"/durable-state?key=nobody", ""), 404, fsm.NotFound)
 	problem(t, a.do(http.MethodGet, durablePath+"/durable-state?key=", ""), 422, fsm.Invalid)
 	problem(t, a.do(http.MethodGet, "/v1/keyspaces/carts/durable-keys", ""), 422, fsm.Invalid)
+	problem(t, a.do(http.MethodGet, durablePath+"/export", ""), 409, fsm.Conflict)
 }
 
 func TestDurableKeysWithFailingAlarms(t *testing.T) {

@@ -183,6 +183,9 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 					path = "/v1/keyspaces/events/reshard"
 					want[any](t, a.do(http.MethodPost, path, `{"shards":16}`), 200)
 				}
+				if r.ID == "list-durable-keys" || r.ID == "get-durable-key" {
+					path = strings.Replace(r.Path, "{keyspace}", "lots-data", 1)
+				}
 				if r.ID == "lookup-key" || r.ID == "get-key-copies" || r.ID == "get-durable-key" {
 					path += "?key=alice"
 				}

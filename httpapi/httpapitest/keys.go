@@ -58,7 +58,7 @@ func (k Keys) Delete(_ context.Context, keyspace, key string, condition *uint64)
 	return v, err
 }
 
-// Keyspace implements [httpapi.Keys]. All replicas of "carts" take writes, and "orders" and "GROUP-data" also have durable keys.
+// Keyspace implements [httpapi.Keys]. All replicas of "carts" take writes, and "GROUP-data" has durable keys.
 func (k Keys) Keyspace(_ context.Context, name string) (*fsm.Keyspace, error) {
 	if name == "carts" {
 		return &fsm.Keyspace{Name: name, Replication: fsm.Multi}, nil
@@ -67,7 +67,7 @@ func (k Keys) Keyspace(_ context.Context, name string) (*fsm.Keyspace, error) {
 		return &fsm.Keyspace{Name: name, Durable: group}, nil
 	}
 	_, err := k.alice(name, "alice")
-	return &fsm.Keyspace{Name: name, Durable: "shop"}, err
+	return &fsm.Keyspace{Name: name}, err
 }
 
 // Behind implements [httpapi.Keys].
