@@ -35,11 +35,13 @@ const (
 	LevelSafeguards = 12
 	// LevelApplications adds sets, traffic checks, routes by shard, the data of sessions, and services that complete.
 	LevelApplications = 13
-	// LevelStateful adds what is new since release 0.5.0; levels.txt lists it.
+	// LevelStateful adds durable keys, trials of versions on their shards, and placement by load.
 	LevelStateful = 14
+	// LevelTurns adds what is new since release 0.6.0; levels.txt lists it.
+	LevelTurns = 15
 
 	// NewestLevel is the highest level that this version knows.
-	NewestLevel = LevelStateful
+	NewestLevel = LevelTurns
 )
 
 // Level is the feature level that every member of the cluster knows, 0 before
