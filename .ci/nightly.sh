@@ -3,7 +3,7 @@
 # The tests that have a part of their own, by the start of their names.
 readonly SIM_SEEDS=Seeds SIM_DEPLOYS='Rollouts|Sets|Volumes' SIM_CRONS=ScheduledRuns SIM_ELECTIONS=MajorityElects SIM_REPAIRS='Repairs|PowerCuts|MultiDisks' SIM_REVERTS=Reverts
 readonly SIM_RESHARDS=ReshardSeeds SIM_POOLS='Pool|PlantedPool' SIM_DURABLE=DurableKeys
-readonly UPGRADES='RollingUpgrade|StopAllUpgrade|HeldUpgrade|UpgradeInPlace' MEASURE=Measure BAD_DEPLOYS='PlainDeployFigures|PartialHarm'
+readonly UPGRADES='RollingUpgrade|StopAllUpgrade|HeldUpgrade|UpgradeInPlace|OlderExample' MEASURE=Measure BAD_DEPLOYS='PlainDeployFigures|PartialHarm'
 readonly SOAK=HealthyHour EVENTS=Events SYSTEMS='Systemd|Install|Ansible' RESTORES=RestoresUnderFaults
 readonly COMPOSE_TESTS=Compose TOUR=ComposeTour CROWDS=Crowds TRANSFERS=Transfers HEALTH='AbsentAgent|Overload'
 readonly DEMOS='Demo|PoolDemo|PortableDemo|ReadmeSession' RESTARTS=RestartsTellTheTruth
@@ -49,7 +49,7 @@ nightly_parts() {
   $row visitors 1 e2e "sessions through one visitor's errors, and uploads and gRPC calls through moves of shards" part e2e "$STATE_IN_PROXY"
   $row steady-shards 1 nftables 'no false failover of shards, for ten minutes beside busy loops and ten with packet loss' part e2e "$STEADY_SHARDS"
   $row transfers 1 e2e '201 transfers of leadership' part e2e "$TRANSFERS"
-  $row upgrades 1 e2e 'upgrades from every release and in place, and planted changes of public names' all_upgrades
+  $row upgrades 1 e2e 'upgrades from every release and in place, the examples of 0.6.0, and planted changes of public names' all_upgrades
   $row measure 2 e2e 'failovers, backups and starved nodes; in the second slice, bad deploys' measure_slice
   $row soak 1 e2e 'an hour without a false alarm; it needs a quiet machine' part e2e "$SOAK"
   $row events 1 strace 'the diagnosis of 27 ordinary events, from a flapping link to a full disk' part e2e "$EVENTS"

@@ -90,6 +90,9 @@ func (f *releaseFleet) fill(compact bool) *inventory {
 	if f.hasApplications() {
 		f.fillApplications()
 	}
+	if f.hasDurableKeys() {
+		f.fillDurableKeys()
+	}
 	f.fillSessions(inv)
 
 	if compact {

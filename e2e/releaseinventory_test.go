@@ -87,6 +87,9 @@ func (f *releaseFleet) inventoryPaths() []response {
 		groups, templates = append(groups, applicationGroups...), append(templates, applicationGroups...)
 		list = append(list, f.applicationPaths()...)
 	}
+	if f.hasDurableKeys() { // without the instances, which a restart of their agent replaces
+		list = append(list, f.durablePaths()...)
+	}
 	var users []string
 	for k := range sessionCount {
 		users = append(users, fmt.Sprint("user-", k))
@@ -325,6 +328,9 @@ func (f *releaseFleet) stillHonours(inv *inventory) {
 	if f.hasApplications() {
 		f.checksTraffic()
 		f.stillRoutesByShard()
+	}
+	if f.hasDurableKeys() {
+		f.stillRingsAlarms()
 	}
 }
 

@@ -181,6 +181,9 @@ func TestReleaseFullBackup(t *testing.T) {
 			old.extractsFiles()
 			f.stillServesProjects()
 		}
+		if f.hasDurableKeys() {
+			f.stillRingsAlarms()
+		}
 		f.launchesWithSecret()
 
 		for _, name := range keptKeyspaces {

@@ -115,6 +115,9 @@ func (f *releaseFleet) startTraffic(inv *inventory) *upgradeTraffic {
 			return u.write(n, fmt.Sprintf("/v1/keyspaces/%s/keys/during-%d", keptKeyspaces[k%len(keptKeyspaces)], k), k)
 		})
 	}
+	if f.hasDurableKeys() {
+		u.client(ctx, countInTurn)
+	}
 	return u
 }
 

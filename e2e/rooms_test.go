@@ -28,7 +28,10 @@ const (
 // TestRoomsExample chats in examples/rooms, with a member of each room on each node, while a scale-out moves rooms.
 func TestRoomsExample(t *testing.T) {
 	full(t)
-	s := deployRooms(t)
+	chatThroughScaleOut(t, deployRooms(t, "../examples/rooms"))
+}
+
+func chatThroughScaleOut(t *testing.T, s *installation) {
 	owners := func(rooms []*chatRoom) (list []string) {
 		for _, r := range rooms {
 			shard, err := s.any().LookupKey(t.Context(), "rooms", r.name)
@@ -76,8 +79,8 @@ func TestRoomsExample(t *testing.T) {
 	t.Logf("%d of %d rooms moved; the first has %d acknowledged messages", moved, len(rooms), len(rooms[0].acknowledged))
 }
 
-// deployRooms starts three nodes, and one instance of the example.
-func deployRooms(t *testing.T) *installation {
+// deployRooms starts three nodes, and one instance of the example in a directory.
+func deployRooms(t *testing.T, example string) *installation {
 	tier.RequireProgram(t, nodeJS)
 	if _, err := os.Stat(debianWS); err != nil {
 		t.Skip("needs Debian's node-ws")
@@ -86,7 +89,7 @@ func deployRooms(t *testing.T) *installation {
 	s := install(t, 3)
 	s.reachesNewestLevel()
 	dir := filepath.Join(s.files, "programs/rooms")
-	must(t, os.CopyFS(dir, os.DirFS("../examples/rooms")))
+	must(t, os.CopyFS(dir, os.DirFS(example)))
 	must(t, os.MkdirAll(dir+"/node_modules", 0o755))
 	must(t, exec.Command("cp", "-rL", debianWS, dir+"/node_modules").Run())
 

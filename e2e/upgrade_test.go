@@ -60,6 +60,10 @@ func (f *releaseFleet) replace(n *node, bin string, traffic *upgradeTraffic) {
 	n.start()
 	f.whole()
 	f.keyspacesSettled()
+	if f.hasDurableKeys() {
+		f.settled("timers-data", len(f.nodes))
+		f.converged("timers")
+	}
 	traffic.without(nil)
 }
 

@@ -22,6 +22,7 @@ var releasedLevels = map[int]string{
 	11: "78658e0710884a0c",
 	12: "57d0ac51e7433801",
 	13: "e41540388b6d3778",
+	14: "f5ac69a8f4b67c4c",
 }
 
 // inventory is everything that the log and the snapshots can hold, by its name in levels.txt.

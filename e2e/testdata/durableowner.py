@@ -45,7 +45,13 @@ class Counter(BaseHTTPRequestHandler):
         if self.command == "POST":
             time.sleep(float(query.get("sleep", 0)))
             name = "alarms" if "Paceline-Shard-Alarm" in self.headers else "count"
-            values[name] = values.get(name, 0) + 1
+            if name == "alarms" and values.get("refuses"):
+                raise Refused(500, "the key refuses its alarm")
+
+            if query.get("refuses") != "0":
+                values[name] = values.get(name, 0) + 1
+            if "refuses" in query:
+                values["refuses"] = int(query["refuses"])
             if "alarm" in query:
                 state["alarm"] = float(query["alarm"])
             ask(storage, state)

@@ -53,6 +53,7 @@ func startNode(ctx context.Context, p *Program) (*node, error) {
 		addresses[name] = fmt.Sprintf("%s:%d", harness.Loopback, ports.Base+i)
 		cmd.Env = append(cmd.Env, "PACELINE_"+name+"_ADDR="+addresses[name])
 	}
+	cmd.Env = append(cmd.Env, fmt.Sprint("PACELINE_KEYS_PORT=", ports.Base+len(addresses)))
 
 	n := &node{program: p, dir: dir, api: addresses["API"], traffic: addresses["TRAFFIC"], ports: ports}
 	n.agent, err = harness.Start(cmd, filepath.Join(dir, "log"))
@@ -89,7 +90,11 @@ func get(ctx context.Context, address, path string) ([]byte, error) {
 		return nil, err
 	}
 	req.Header.Set("Authorization", "Bearer "+adminToken)
+	return send(req)
+}
 
+// send returns the body of a request's response, if it is successful.
+func send(req *http.Request) ([]byte, error) {
 	c := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
 	res, err := c.Do(req)
 	if err != nil {
@@ -99,7 +104,7 @@ func get(ctx context.Context, address, path string) ([]byte, error) {
 
 	body, err := io.ReadAll(res.Body)
 	if err == nil && res.StatusCode != http.StatusOK {
-		err = fmt.Errorf("GET %s: %s: %s", path, res.Status, body)
+		err = fmt.Errorf("%s %s: %s: %s", req.Method, req.URL.Path, res.Status, body)
 	}
 	return body, err
 }

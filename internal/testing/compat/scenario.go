@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -105,6 +106,12 @@ func (o observer) take(ctx context.Context, awaited, line string) error {
 	if at := slices.Index(args, "LEAPDAY"); at >= 0 {
 		args[at] = "0 3 29 2 *"
 	}
+	if at := slices.Index(args, "COUNTER"); at >= 0 {
+		args[at] = "visits"
+		if err := o.count(ctx, args[at]); err != nil {
+			return err
+		}
+	}
 
 	var out []byte
 	var failure error
@@ -127,6 +134,20 @@ func (o observer) take(ctx context.Context, awaited, line string) error {
 		}
 		o.addFields(line, "", v)
 	}
+}
+
+// count has the sample in the group "counters" write a durable key.
+func (o observer) count(ctx context.Context, key string) error {
+	return o.until(ctx, func() error {
+		req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+o.traffic+"/counters/"+key, nil)
+		if err != nil {
+			return err
+		}
+		req.Host = "counters.example"
+
+		_, err = send(req)
+		return err
+	})
 }
 
 func exitCode(err error) string {
