@@ -42,7 +42,7 @@ func (k *forwarding) take(f *http1.Field) bool {
 // appendForwarded appends the fields that tell the instance about the client. They
 // continue those of a trusted proxy, and replace those of anyone else. Forwarded is built from
 // X-Forwarded-*, because frameworks differ in which they prefer.
-func (c *party) appendForwarded(b []byte, k *forwarding, host []byte) []byte {
+func (c *party) appendForwarded(b []byte, k *forwarding, host []byte, proto string) []byte {
 	if !c.trusted {
 		*k = forwarding{}
 	}
@@ -60,7 +60,7 @@ func (c *party) appendForwarded(b []byte, k *forwarding, host []byte) []byte {
 	if len(k.xProto) > 0 {
 		b = append(b, k.xProto...)
 	} else {
-		b = append(b, c.proto...)
+		b = append(b, proto...)
 	}
 
 	// Some frameworks take proto and host from the first element, and others from the last.
@@ -73,13 +73,13 @@ func (c *party) appendForwarded(b []byte, k *forwarding, host []byte) []byte {
 		}
 		b = appendForwardedFor(b, withoutPort(node))
 		if isFirst {
-			b = k.appendOrigin(b, c.proto)
+			b = k.appendOrigin(b, proto)
 		}
 		b = append(b, ", "...)
 		isFirst = false
 	}
 	b = appendForwardedNode(append(b, "for="...), c.peer)
-	b = k.appendOrigin(b, c.proto)
+	b = k.appendOrigin(b, proto)
 	return append(b, "\r\n"...)
 }
 

@@ -39,7 +39,11 @@ func (c *party) appendHead(b []byte, req *http1.Request, by *picker) []byte {
 		b = http1.AppendField(b, f.Name, f.Value)
 	}
 	b = appendFraming(b, req)
-	b = c.appendForwarded(b, &known, req.Host)
+	proto := c.proto
+	if c.at.kind == kindKeys {
+		proto = by.t.ownScheme()
+	}
+	b = c.appendForwarded(b, &known, req.Host, proto)
 	if up := upgradeOf(req); len(up) > 0 {
 		b = append(b, "Connection: Upgrade\r\n"...)
 		b = http1.AppendField(b, "Upgrade", up)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"time"
 	"unicode/utf8"
 
@@ -161,9 +162,63 @@ func (c *party) routeCall(pl *plan, req *http1.Request, own *problem) (group str
 		return "", false
 	}
 
+	if c.namesNoHost(req) {
+		host, err := hostOfCall(pl.targets[group], req)
+		if err != nil {
+			*own = problem{status: http.StatusBadRequest, code: "invalid", message: fmt.Sprintf(
+				"the shard key %v; this call has no Host header of its own, so send the host in the header %s", err, shardKeyField)}
+			return "", false
+		}
+		req.Host = []byte(host)
+	}
+
 	req.Path = path
 	dropFields(req.Fields, "Authorization")
 	return group, true
+}
+
+// namesNoHost reports whether a call's host is only the address to which its client has connected.
+func (c *party) namesNoHost(req *http1.Request) bool {
+	local := hostOf(c.local)
+	return len(req.Host) == 0 || bytes.Equal(req.Host, local) || bytes.Equal(req.Host, bytes.TrimSuffix(local, []byte(":80")))
+}
+
+var errKeyNoHost = errors.New("is not a host name")
+
+// hostOfCall returns the host for a call that names none. If keys are hosts, the call must name its key: some clients
+// drop a Host header, and any default would be another key.
+func hostOfCall(t *target, req *http1.Request) (string, error) {
+	if !t.shards.key.isHost() {
+		return t.ownHost(), nil
+	}
+
+	key, err := calledKey(req)
+	if err == nil && !isHostName(key) {
+		return "", errKeyNoHost
+	}
+	return key, err
+}
+
+// calledKey returns the key that a call names in Paceline-Shard-Key. It counts only if the call has none in the usual
+// place, because a program may pass on the headers of its own request.
+func calledKey(req *http1.Request) (string, error) {
+	var found foundKey
+	for k := range req.Fields {
+		if http1.EqualName(req.Fields[k].Name, shardKeyField) {
+			found.add(string(req.Fields[k].Value))
+		}
+	}
+
+	key, err := url.PathUnescape(found.key)
+	switch {
+	case found.err != nil:
+		return "", found.err
+	case err != nil:
+		return "", errKeyEncoding
+	case key == "":
+		return "", errKeyMissing
+	}
+	return key, nil
 }
 
 // isDurable reports whether a target, which may be nil, has durable keys.

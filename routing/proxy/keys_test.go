@@ -2,6 +2,7 @@ package proxy_test
 
 import (
 	"context"
+	"crypto/ed25519"
 	"fmt"
 	"io"
 	"net/http"
@@ -42,6 +43,9 @@ type keysFleet struct {
 func newKeysFleet(t *testing.T, s fsm.Service, owner http.HandlerFunc) *keysFleet {
 	c := newCluster(t)
 	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelStateful}, fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))
+	if s.HasHTTPS() {
+		c.Must(fsm.CloseCluster{Key: make([]byte, ed25519.PublicKeySize), Vault: []byte{1}, DataKey: "k"})
+	}
 	c.Template()
 	c.Must(durableWeb(s))
 
@@ -60,7 +64,9 @@ func newKeysFleet(t *testing.T, s fsm.Service, owner http.HandlerFunc) *keysFlee
 }
 
 func durableWeb(s fsm.Service) fsm.Command {
-	s.RouteByShard = &fsm.ShardRoute{Key: "path:2", Durable: true}
+	if s.RouteByShard == nil {
+		s.RouteByShard = &fsm.ShardRoute{Key: "path:2", Durable: true}
+	}
 	return fsm.ApplyDescriptions{
 		Groups:    []fsm.PutGroup{{Group: fsm.Group{Name: "web", Template: "web", MaxSize: 10, Service: &s}}},
 		Keyspaces: []fsm.PutKeyspace{{Keyspace: fsm.Keyspace{Name: "web", Shards: 1}}},

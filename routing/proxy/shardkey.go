@@ -44,6 +44,9 @@ func (s keySource) String() string {
 	return "the " + s.kind + " " + s.name
 }
 
+// isHost reports whether the key is the request's host.
+func (s keySource) isHost() bool { return s.kind == "header" && strings.EqualFold(s.name, "Host") }
+
 // of returns the key of a request. prefix is the number of bytes of its path that the instance does not get.
 // A request that an application might read as having another key is refused.
 func (s keySource) of(req *http1.Request, prefix int, isTrusted bool) (string, error) {
@@ -56,7 +59,11 @@ func (s keySource) of(req *http1.Request, prefix int, isTrusted bool) (string, e
 	case "query":
 		found.addFromQuery(req.Query, s.name)
 	case "header":
-		found.addFromHeaders(req, s.name, isTrusted)
+		if s.isHost() { // in lower case, without its port
+			found.add(routing.HostName(req.Host))
+		} else {
+			found.addFromHeaders(req, s.name, isTrusted)
+		}
 	case "cookie":
 		found.addFromCookies(req.Fields, s.name)
 	}
@@ -124,13 +131,8 @@ func (f *foundKey) addFromQuery(query []byte, name string) {
 	}
 }
 
-// addFromHeaders skips the fields that the instance does not get. Host counts in lower case, without its port.
+// addFromHeaders skips the fields that the instance does not get.
 func (f *foundKey) addFromHeaders(req *http1.Request, name string, isTrusted bool) {
-	if strings.EqualFold(name, "Host") {
-		f.add(routing.HostName(req.Host))
-		return
-	}
-
 	for k := range req.Fields {
 		field := &req.Fields[k]
 		if !field.Hop && http1.EqualName(field.Name, name) && !isReserved(field.Name, isTrusted) {

@@ -74,6 +74,9 @@ func (k *picker) shardKey() (string, error) {
 	}
 
 	key, err := k.t.shards.key.of(k.req, k.shard.prefix, k.trusted)
+	if errors.Is(err, errKeyMissing) && k.isCall() {
+		key, err = calledKey(k.req)
+	}
 	if err == nil && k.t.isDurable() {
 		err = keystate.CheckKey(key)
 	}
