@@ -75,7 +75,7 @@ func (a *Agent) describeAgain(ctx context.Context, row *fsm.Instance, t *fsm.Tem
 	spec := w.withLinks(driver.SpecOf(row, t))
 	a.addExtraEnvironment(&spec)
 	_, _, err := w.openSecrets(ctx, &spec, t)
-	return spec, err
+	return w.withoutProxyForKeys(spec), err
 }
 
 // runClient is the client of an interactive run.
