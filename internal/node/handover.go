@@ -219,7 +219,7 @@ func (n *Node) Obstacle(force, discardMemory bool) Obstacle {
 	case status.Leader == "" || !n.registered.Load() || !n.cluster.Confirmed():
 		return Obstacle{Awaited: "the cluster to have a leader"}
 	case n.lacksBridges.Load():
-		return Obstacle{Awaited: "the links of containers to open after the last upgrade"}
+		return Obstacle{Awaited: "the ports for containers' links and durable keys to open after the last upgrade"}
 	}
 
 	switch keyspace, isOnlyTarget := onlyInMemoryOn(s, n.cfg.Name); {
@@ -243,7 +243,7 @@ func (n *Node) Obstacle(force, discardMemory bool) Obstacle {
 		}
 	}
 	if err := n.checkBridges(); err != nil {
-		return Obstacle{Refusal: fsm.Errorf(fsm.Unavailable, "node", n.cfg.Name, "could not open the links of its containers again: %v", err).
+		return Obstacle{Refusal: fsm.Errorf(fsm.Unavailable, "node", n.cfg.Name, "could not reopen the ports for its containers' links and durable keys: %v", err).
 			WithHint("check that Docker responds")}
 	}
 	return Obstacle{}

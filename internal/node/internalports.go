@@ -228,7 +228,7 @@ func (p *internalPorts) openMissing(ctx context.Context, before map[string]strin
 
 		failures[networks] = err.Error()
 		if before[networks] != err.Error() {
-			p.log.Warn("containers cannot reach their links; will retry", "template", t.Name, "error", err)
+			p.log.Warn("containers cannot reach their links or durable keys; will retry", "template", t.Name, "error", err)
 		}
 	}
 	return failures

@@ -37,7 +37,7 @@ func (p *Proxy) OpenBridge(addr netip.Addr, device string) error {
 	err := p.ports.addBridge(addr.Unmap(), device)
 	if err != nil {
 		return fsm.Errorf(fsm.Unavailable, "bridge", device, "cannot be used for internal services at %s: %v", addr, err).
-			WithHint("links of containers need Linux 5.7 or later, and a Docker bridge in the node's own network namespace")
+			WithHint("links and durable keys of containers need Linux 5.7 or later, and a Docker bridge in the node's own network namespace")
 	}
 	p.ports.adjust()
 	return nil

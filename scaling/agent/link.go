@@ -44,6 +44,7 @@ func (w *worker) awaitLinks(ctx context.Context, t *fsm.Template) (map[string]st
 		return nil, err
 	}
 
+	awaited := w.describeLinks(t)
 	began := time.Now()
 	reported := ""
 	backoff := async.Backoff{First: retryBackoff.First, Max: linkRetryLast}
@@ -58,10 +59,10 @@ func (w *worker) awaitLinks(ctx context.Context, t *fsm.Template) (map[string]st
 
 		waited := time.Since(began)
 		if waited >= linkTimeout {
-			return nil, fsm.Errorf(fsm.KindOf(err), "", "", "gave up on its links after %s: %v", linkTimeout, err)
+			return nil, fsm.Errorf(fsm.KindOf(err), "", "", "gave up on %s after %s: %v", awaited, linkTimeout, err)
 		}
 
-		reason := fmt.Sprintf("waiting for its links: %v", err)
+		reason := fmt.Sprintf("waiting for %s: %v", awaited, err)
 		if waited >= linkQuietTime && reason != reported {
 			reported = reason
 			w.report(fsm.InstanceReport{State: fsm.Starting, Reason: reason})
@@ -71,6 +72,17 @@ func (w *worker) awaitLinks(ctx context.Context, t *fsm.Template) (map[string]st
 			return nil, ctx.Err()
 		}
 	}
+}
+
+// describeLinks names what a launch waits for, in the words of the user's settings.
+func (w *worker) describeLinks(t *fsm.Template) string {
+	switch {
+	case !w.hasDurableKeys(t):
+		return "its links"
+	case len(t.Links) == 0:
+		return "the storage of its durable keys"
+	}
+	return "its links and the storage of its durable keys"
 }
 
 // hasDurableKeys reports whether the instance gets the addresses of durable keys. Runs and copies have no token for them.

@@ -214,7 +214,7 @@ func TestAnOwnerOfDurableKeysIsNotSentToAnotherService(t *testing.T) {
 		w.pass(5 * time.Second)
 
 		w.wantNoLaunch()
-		const reason = `waiting for its links: node "n1": cannot use port 7707 (--keys-port) for durable keys, because group older has it`
+		const reason = `waiting for the storage of its durable keys: node "n1": cannot use port 7707 (--keys-port) for durable keys, because group older has it`
 		wantReason(t, w.want(t, "i1", fsm.Starting, fsm.Unknown), reason)
 
 		older.Group.Service = nil

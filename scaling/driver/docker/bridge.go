@@ -60,7 +60,7 @@ func (d *Driver) Bridge(ctx context.Context, networks []string) (Bridge, error) 
 	}
 
 	if d.isRootless(ctx) { // a device of the right name would be that of another engine
-		return Bridge{}, unavailable("is rootless, so its containers cannot use links; use an engine that runs as root, or deploy the program as a process")
+		return Bridge{}, unavailable("is rootless, so its containers cannot use links or durable keys; use an engine that runs as root, or deploy the program as a process")
 	}
 
 	if len(networks) == 0 {
@@ -105,7 +105,7 @@ func (d *Driver) isRootless(ctx context.Context) bool {
 // bridgeOf returns the bridge of a network. Its remedies are in the messages, because an instance's reason has no hint.
 func bridgeOf(n network.Inspect) (Bridge, error) {
 	if n.Driver != "bridge" {
-		return Bridge{}, fsm.Errorf(fsm.Invalid, "network", n.Name, "has type %s, but links need a bridge network; add one with --security-group", n.Driver)
+		return Bridge{}, fsm.Errorf(fsm.Invalid, "network", n.Name, "has type %s, but links and durable keys need a bridge network; add one with --security-group", n.Driver)
 	}
 
 	// The gateway is read from the device: engines omit it unless it was configured.
@@ -118,13 +118,14 @@ func bridgeOf(n network.Inspect) (Bridge, error) {
 	b, ok := findBridge(device, subnets)
 	if !ok {
 		return Bridge{}, fsm.Errorf(fsm.Unavailable, "network", n.Name,
-			"has no bridge %s with an IPv4 gateway on this machine, which links need; run the node on the host of an engine that is not rootless, remote or in a VM", device)
+			"has no bridge %s with an IPv4 gateway on this machine, which links and durable keys need; "+
+				"run the node on the host of an engine that is not rootless, remote or in a VM", device)
 	}
 
 	uplink := uplinkOf(devices, device)
 	if uplink != "" {
 		return Bridge{}, fsm.Errorf(fsm.Unavailable, "network", n.Name,
-			"is bridged to %s, so other machines could reach internal services on it; links need another network, from `docker network create`", uplink)
+			"is bridged to %s, so other machines could reach internal services on it; links and durable keys need another network, from `docker network create`", uplink)
 	}
 	return b, nil
 }
