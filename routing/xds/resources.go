@@ -186,12 +186,13 @@ func cluster(s *service) *clusterv3.Cluster {
 
 // maxRequests is how many requests a client may have under way. gRPC counts
 // them by cluster. Without a limit it has to be said: the default is 1024.
+// grpc-java before 1.68.3, and 1.69.0, reads a number above MaxInt32 as negative, and drops every call.
 func maxRequests(s *service) uint32 {
 	each := s.spec.Limits.MaxInFlightPerInstance
 	if each == 0 {
-		return math.MaxUint32
+		return math.MaxInt32
 	}
-	return uint32(min(uint64(each)*uint64(max(1, len(s.endpoints))), math.MaxUint32))
+	return uint32(min(uint64(each)*uint64(max(1, len(s.endpoints))), math.MaxInt32))
 }
 
 // assignment lists the endpoints, in localities. A locality is a zone; where

@@ -205,7 +205,7 @@ func TestResources(t *testing.T) {
 	if got, want := places(), []string{"a/=2 10.0.0.1*0 10.0.0.2*0", "b/=1 2001:db8::3*0"}; !slices.Equal(got, want) {
 		t.Errorf("in turn: %q, want %q", got, want)
 	}
-	if text := get(s, resource.ClusterType, &clusterv3.Cluster{}); strings.Contains(text, "outlier") || !strings.Contains(text, "max_requests:{value:4294967295}") {
+	if text := get(s, resource.ClusterType, &clusterv3.Cluster{}); strings.Contains(text, "outlier") || !strings.Contains(text, "max_requests:{value:2147483647}") {
 		t.Errorf("the cluster has limits that nobody has asked for: %s", text)
 	}
 	c.Group("web", &fsm.Service{Balancer: fsm.Balancer{Policy: fsm.BalanceHash, HashOn: "header:X-User"}})
