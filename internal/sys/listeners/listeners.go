@@ -17,8 +17,11 @@ import (
 // stateListen is the state of a listening socket in the kernel's tables.
 const stateListen = "0A"
 
-// inodeColumn is the index of a socket's inode in a row of those tables.
-const inodeColumn = 9
+// The indexes of a socket's user and inode in a row of those tables.
+const (
+	uidColumn   = 7
+	inodeColumn = 9
+)
 
 // Socket is a listening socket.
 type Socket struct {
@@ -26,6 +29,8 @@ type Socket struct {
 	netip.AddrPort
 	// Link is the target of the links in /proc/PID/fd that refer to the socket.
 	Link string
+	// UID is that of the user who has created the socket.
+	UID int
 }
 
 // Of returns the addresses of the listening sockets in a process's network. IPv4 addresses are never mapped to IPv6.
@@ -75,7 +80,11 @@ func readTable(tables fs.FS, name string) (sockets []Socket, _ error) {
 		if !isValid {
 			return nil, fmt.Errorf("table %s has the invalid address %q", name, fields[1])
 		}
-		sockets = append(sockets, Socket{AddrPort: address, Link: "socket:[" + fields[inodeColumn] + "]"})
+		uid, err := strconv.Atoi(fields[uidColumn])
+		if err != nil {
+			return nil, fmt.Errorf("table %s has the invalid user %q", name, fields[uidColumn])
+		}
+		sockets = append(sockets, Socket{AddrPort: address, Link: "socket:[" + fields[inodeColumn] + "]", UID: uid})
 	}
 	return sockets, lines.Err()
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/pacelinehq/paceline/internal/sys/listeners"
@@ -18,8 +19,9 @@ import (
 // forwarders are the programs that listen for a container, which an instance may have started with "docker run -p".
 var forwarders = []string{"docker-proxy", "dockerd", "rootlesskit", "rootlessport", "conmon", "pasta", "pasta.avx2", "slirp4netns"}
 
-// IsPortTaken reports whether a process outside an instance listens at the instance's address. It
-// returns false in any doubt, as when the kernel hides the descriptors of one of the instance's processes, or of a forwarder.
+// IsPortTaken reports whether a process outside an instance listens at the instance's address. It returns false in any
+// doubt, as when the kernel hides the descriptors of one of the instance's processes, or of a forwarder that may have
+// created the socket.
 func (d *Driver) IsPortTaken(id string) bool {
 	i, err := d.get(id)
 	if err != nil || i.hasSameListener() {
@@ -49,7 +51,7 @@ func (i *instance) hasSameListener() bool {
 // foreignListeners returns the sockets that accept connections to the instance's address, if it certainly has none of them.
 func (i *instance) foreignListeners() []string {
 	r := i.record()
-	sockets := listenersAt(r.Host, r.Port)
+	sockets, users := listenersAt(r.Host, r.Port)
 	if len(sockets) == 0 || i.over() {
 		return nil
 	}
@@ -65,7 +67,9 @@ func (i *instance) foreignListeners() []string {
 		return nil
 	}
 
-	mayForward := func(pid int) bool { return isForwarder(pid) && mayHold(procStat{pid: pid}) }
+	mayForward := func(pid int) bool {
+		return isForwarder(pid) && mayHaveCreated(pid, users) && mayHold(procStat{pid: pid})
+	}
 	if slices.ContainsFunc(pids(), mayForward) {
 		return nil
 	}
@@ -77,11 +81,22 @@ func isForwarder(pid int) bool {
 	return slices.Contains(forwarders, strings.TrimSpace(string(name)))
 }
 
-// listenersAt returns the links of the sockets that accept connections to an address; none if that is unknown.
-func listenersAt(host string, port int) (links []string) {
+// mayHaveCreated reports whether a process may have created a socket of one of some users. Unlike its descriptors, its user
+// is visible to a node without privileges. Any process may have been root before.
+func mayHaveCreated(pid int, users []int) bool {
+	status, _ := readProc(fmt.Sprintf("/proc/%d/status", pid)) // without it, the user is unknown
+	_, rest, isKnown := strings.Cut(string(status), "\nUid:")
+	line, _, _ := strings.Cut(rest, "\n")
+
+	isOwn := func(uid int) bool { return uid == 0 || slices.Contains(strings.Fields(line), strconv.Itoa(uid)) }
+	return !isKnown || slices.ContainsFunc(users, isOwn)
+}
+
+// listenersAt returns the links and the users of the sockets that accept connections to an address; none if that is unknown.
+func listenersAt(host string, port int) (links []string, users []int) {
 	address, err := netip.ParseAddr(host)
 	if err != nil {
-		return nil
+		return nil, nil
 	}
 
 	sockets, _ := listeners.Sockets(os.Getpid()) // none is known
@@ -89,9 +104,10 @@ func listenersAt(host string, port int) (links []string) {
 		isWildcard := s.Addr().IsUnspecified() && (s.Addr().Is6() || address.Is4())
 		if int(s.Port()) == port && (isWildcard || s.Addr() == address) {
 			links = append(links, s.Link)
+			users = append(users, s.UID)
 		}
 	}
-	return links
+	return links, users
 }
 
 // findDescriptor returns a descriptor of a process that has one of some links, or nil.

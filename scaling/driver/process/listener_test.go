@@ -6,10 +6,13 @@ import (
 	"bytes"
 	"net"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/pacelinehq/paceline/internal/text/phrase"
+	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
 
 func TestWhoseListenerIsOnThePort(t *testing.T) {
@@ -53,6 +56,39 @@ func TestTheListenerOfAContainerEngineIsAccepted(t *testing.T) {
 
 	if n.IsPortTaken("wrapper") {
 		t.Error("the proxy counts as another program")
+	}
+}
+
+// Under its systemd unit, a node cannot read the descriptors of dockerd.
+func TestAHiddenContainerEngineExcusesOnlyItsOwnUsersListeners(t *testing.T) {
+	needRoot(t)
+	n := open(t, asNobody)
+	address := n.serve(t, "slow").Address
+
+	sleep, err := exec.LookPath("sleep")
+	must(t, err)
+	program := filepath.Join(t.TempDir(), "dockerd")
+	must(t, os.Symlink(sleep, program))
+	engine := &exec.Cmd{Path: program, Args: []string{"sleep", "600"}}
+	must(t, engine.Start())
+	defer func() {
+		must(t, engine.Process.Kill())
+		_ = engine.Wait() // it reports the signal
+	}()
+
+	for uid, want := range map[int]bool{0: false, nobody: true} {
+		var l net.Listener
+		must(t, process.As(uid, uid, func() (err error) {
+			l, err = net.Listen("tcp", address)
+			return err
+		}))
+		must(t, process.As(nobody, nobody, func() error {
+			if got := n.IsPortTaken("slow"); got != want {
+				t.Errorf("with a listener of user %d: got %t", uid, got)
+			}
+			return nil
+		}))
+		must(t, l.Close())
 	}
 }
 
