@@ -103,6 +103,9 @@ func (p *Proxy) ProbeWaits(suspect, connect, answer time.Duration) {
 // LostGrace sets how long the requests at a lost instance may take to finish.
 func (p *Proxy) LostGrace(d time.Duration) { p.timing.lostGrace = d }
 
+// LateRefusal sets how long the head of an owner's gRPC response waits for its trailers.
+func (p *Proxy) LateRefusal(d time.Duration) { p.timing.lateRefusal = d }
+
 // Resets is how many connections were reset for a cause.
 func (p *Proxy) Resets(cause loss.Cause) uint64 { return p.losses.checker.Resets(cause) }
 

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"time"
 )
 
 // A gRPC owner cannot choose its HTTP status, and its clients treat a reset stream as INTERNAL, which few retry. So it
@@ -19,15 +20,75 @@ const (
 	grpcPrefixSize = 5
 )
 
-// isGRPCRefusal reports whether a response consists only of a gRPC error with the refusal's field. After a head or a
-// message, the owner has begun the call.
+// isGRPCRefusal reports whether a response consists only of a gRPC error with the refusal's field. After a message, the
+// owner has begun the call.
 func (c *upConn) isGRPCRefusal() bool {
-	if !c.hasGRPCResponse() {
-		return false
+	return c.hasGRPCResponse() && hasRefusal(c.call.response.Header)
+}
+
+func hasRefusal(fields http.Header) bool {
+	status := fields.Get(grpcStatusField)
+	return status != "" && status != grpcOK && fields[shardRefusedField] != nil
+}
+
+// hasStatusInTrailers reports whether a gRPC response will end with its status. That of gRPC-Web is part of the body.
+func hasStatusInTrailers(resp *http.Response) bool {
+	return !strings.HasPrefix(resp.Header.Get("Content-Type"), "application/grpc-web") && resp.Header.Get(grpcStatusField) == ""
+}
+
+// awaitRefusal waits for what follows the head of a gRPC response, and copies a refusal from the trailers into the head.
+// Servers on net/http, such as connect-go, send a head before any trailers. The wait is short, because the client of a
+// quiet stream may wait for the head.
+func awaitRefusal(resp *http.Response, most time.Duration) {
+	if !hasStatusInTrailers(resp) {
+		return
 	}
-	head := c.call.response.Header
-	status := head.Get(grpcStatusField)
-	return status != "" && status != grpcOK && head[shardRefusedField] != nil
+	body := readAhead(resp.Body)
+	resp.Body = body
+
+	select {
+	case <-body.done:
+	case <-time.After(most):
+		return
+	}
+	if len(body.first) == 0 && body.err == io.EOF && hasRefusal(resp.Trailer) {
+		resp.Header[grpcStatusField] = resp.Trailer[grpcStatusField]
+		resp.Header[shardRefusedField] = resp.Trailer[shardRefusedField]
+	}
+}
+
+// startedBody is a body whose first read has begun. Closing it ends that read.
+type startedBody struct {
+	io.ReadCloser
+	done  chan struct{} // closed when first and err are the result of that read
+	first []byte
+	err   error
+}
+
+func readAhead(body io.ReadCloser) *startedBody {
+	const size = 512 // most messages then still go to the client in one piece
+	b := &startedBody{ReadCloser: body, done: make(chan struct{})}
+	go func() {
+		defer close(b.done)
+		first := make([]byte, size)
+		n, err := body.Read(first)
+		b.first, b.err = first[:n], err
+	}()
+	return b
+}
+
+// Read implements [io.Reader].
+func (b *startedBody) Read(p []byte) (int, error) {
+	<-b.done
+	switch {
+	case len(b.first) > 0:
+		n := copy(p, b.first)
+		b.first = b.first[n:]
+		return n, nil
+	case b.err != nil:
+		return 0, b.err
+	}
+	return b.ReadCloser.Read(p)
 }
 
 // hasShardMoved reports whether the request's owner has lost its shard, or has been asked to release it.
@@ -55,7 +116,7 @@ type ownerStream struct {
 // newOwnerStream takes the place of a response's body. It returns nil for gRPC-Web, whose status is part of the body,
 // and for a response that has its status already.
 func newOwnerStream(resp *http.Response, cancel context.CancelFunc) *ownerStream {
-	if strings.HasPrefix(resp.Header.Get("Content-Type"), "application/grpc-web") || !expectsTrailers(resp) {
+	if !hasStatusInTrailers(resp) {
 		return nil
 	}
 	s := &ownerStream{ReadCloser: resp.Body, resp: resp, cancel: cancel}

@@ -13,9 +13,9 @@ import (
 
 const tick = "\x00\x00\x00\x00\x04tick"
 
-func newGRPCOwnerFleet(t *testing.T, owner http.HandlerFunc) *fleet {
+func newGRPCOwnerFleet(t *testing.T, owner http.HandlerFunc, opts ...option) *fleet {
 	s := fsm.Service{InstanceProtocol: fsm.InstanceH2C, RouteByShard: &fsm.ShardRoute{Keyspace: "rooms"}}
-	f := newShardFleet(t, s, fsm.Keyspace{Shards: 1}, withTiming(func(p *proxy.Proxy) { p.LostGrace(0) }))
+	f := newShardFleet(t, s, fsm.Keyspace{Shards: 1}, append(opts, withTiming(func(p *proxy.Proxy) { p.LostGrace(0) }))...)
 	f.h2cHandler("i1", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/grpc")
 		owner(w, r)
@@ -62,6 +62,8 @@ func TestGRPCOwnerRefusesACall(t *testing.T) {
 		"without the field": {http.Header{"Grpc-Status": {"14"}}, "", "", "14"},
 		"without an error":  {http.Header{"Grpc-Status": {"0"}, refused: {"true"}}, "", "", "0"},
 		"after a message":   {http.Header{late + "Grpc-Status": {"14"}, late + refused: {"true"}}, tick, tick, "14"},
+		"after a head":      {http.Header{late + "Grpc-Status": {"14"}, late + refused: {"true"}}, "", tick, "0"},
+		"a late error":      {http.Header{late + "Grpc-Status": {"14"}}, "", "", "14"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var calls atomic.Int64
@@ -75,11 +77,25 @@ func TestGRPCOwnerRefusesACall(t *testing.T) {
 					w.Header()[name] = values
 				}
 				_, _ = io.WriteString(w, c.sent)
-			})
+			}, withTiming(func(p *proxy.Proxy) { p.LateRefusal(time.Hour) }))
 
 			wantCall(t, f.grpcCaller()(t.Context(), unsized(tick)), c.messages, c.status) //nolint:bodyclose // grpcCaller closes it
 		})
 	}
+}
+
+func TestTheHeadOfAQuietGRPCStreamArrives(t *testing.T) {
+	hasHead := make(chan struct{})
+	f := newGRPCOwnerFleet(t, func(w http.ResponseWriter, _ *http.Request) {
+		sendNow(w, "")
+		<-hasHead
+		w.Header().Set(http.TrailerPrefix+"Grpc-Status", "0")
+		sendNow(w, tick)
+	})
+
+	resp := f.grpcCaller()(t.Context(), unsized(tick)) //nolint:bodyclose // grpcCaller closes it
+	close(hasHead)
+	wantCall(t, resp, tick, "0")
 }
 
 func TestMovedGRPCStreamEndsBetweenMessages(t *testing.T) {

@@ -132,6 +132,7 @@ func (c *h2cCall) run(ctx context.Context, hc *h2cConn) {
 		if isGRPC(resp.Header.Get("Content-Type")) {
 			resp.Body = &streamBody{ReadCloser: resp.Body, call: c, since: c.env.clock.now()}
 			if c.isToOwner {
+				awaitRefusal(resp, c.env.timing.lateRefusal)
 				c.stream = newOwnerStream(resp, c.cancel)
 			}
 		}

@@ -88,7 +88,10 @@ func writeH2CResponse(w io.Writer, resp *http.Response) error {
 // expectsTrailers reports whether trailers may follow a body whose length is known. A gRPC response that has its status
 // in the head has none, and its client insists that the head ends the stream.
 func expectsTrailers(resp *http.Response) bool {
-	return len(resp.Trailer) > 0 || (isGRPC(resp.Header.Get("Content-Type")) && resp.Header.Get(grpcStatusField) == "")
+	if isGRPC(resp.Header.Get("Content-Type")) && resp.Header.Get(grpcStatusField) == "" {
+		return true // without a look at the trailers, which a read of awaitRefusal may be setting
+	}
+	return len(resp.Trailer) > 0
 }
 
 // writeChunks writes a body in chunks, each in one write, and then its trailers.

@@ -149,6 +149,8 @@ type timing struct {
 	crashNotice time.Duration
 	// lostGrace is how long the requests under way at a lost instance may take to finish.
 	lostGrace time.Duration
+	// lateRefusal is how long the head of an owner's gRPC response waits for trailers that make it a refusal.
+	lateRefusal time.Duration
 }
 
 func standardTiming() timing {
@@ -156,7 +158,7 @@ func standardTiming() timing {
 		head: 10 * time.Second, warm: time.Second, drain: 2 * time.Second, relisten: 2 * time.Second, wake: time.Second, firstPause: 20 * time.Millisecond, stuck: defaultStall,
 		recent: time.Second, suspect: 500 * time.Millisecond, probeConnect: 600 * time.Millisecond, probeAnswer: 600 * time.Millisecond,
 		linger: 30 * time.Second, lingerPause: 5 * time.Second, lingerStream: 500 * time.Millisecond,
-		agentPause: probeAgain, unreachedPause: 30 * time.Second,
+		agentPause: probeAgain, unreachedPause: 30 * time.Second, lateRefusal: 100 * time.Millisecond,
 		crashNotice: 3 * time.Second, lostGrace: 2 * time.Second, abandoned: defaultIdle + defaultStall, holdHead: janitorEvery,
 	}
 }
