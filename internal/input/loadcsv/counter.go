@@ -157,33 +157,64 @@ func (t *rows) convertCounter(c *column, list []series) error {
 	}
 
 	rates := slices.Repeat([]float64{math.NaN()}, len(c.values))
-	var resets, firstLine int
+	var resets []int
+	var averaged time.Duration
+	hasJumps := false
 	for _, s := range list {
-		var last sample
-		var since []int // the positions from the last value on
-		for next := range t.samples(c, s) {
-			switch {
-			case next.parts == 0:
-				since = append(since, next.position)
-				continue
-			case last.parts == 0:
-			case next.value < last.value || (next.parts != last.parts && t.Duplicates != "first" && t.Duplicates != "last"):
-				resets++
-				firstLine = cmp.Or(firstLine, int(t.stamps[next.position].line))
-			default:
-				for _, position := range since {
-					rates[position] = min((next.value-last.value)/next.at.Sub(last.at).Seconds(), maxValue)
-				}
-			}
-			last, since = next, append(since[:0], next.position)
+		increases, lines := t.increasesOf(c, s)
+		resets = append(resets, lines...)
+
+		if rows := scrapePeriod(increases); rows > 0 {
+			averagePeriods(increases, rows)
+			averaged = max(averaged, time.Duration(rows*medianSeconds(increases))*time.Second)
+		}
+		hasJumps = hasJumps || risesInJumps(increases)
+		for _, i := range increases {
+			rates[i.position] = i.rate
 		}
 	}
-
 	c.values = rates
-	if resets > 0 {
-		t.note("the counter in column %s has %s, such as on line %d; its rate is unknown there", t.list([]int{c.index}), format.Count(resets, "reset"), firstLine)
+
+	name := t.list([]int{c.index})
+	if len(resets) > 0 {
+		t.note("the counter in column %s has %s, such as on line %d; its rate is unknown there", name, format.Count(len(resets), "reset"), resets[0])
+	}
+	if averaged > 0 {
+		t.note("the counter in column %s seems to be scraped at another interval than that of the rows, so its rate was averaged over %s; "+
+			"if its regular bursts are real, export its rate instead", name, span(averaged))
+	}
+	if hasJumps && t.interval == 0 {
+		t.note("the counter in column %s rises in jumps, which were read as bursts; if it is scraped less often than the rows say, "+
+			"export its rate, or name the scrape interval with %s", name, t.option("interval", "DURATION"))
 	}
 	return nil
+}
+
+// increasesOf returns the increases between the rows of a series, and the lines of its resets.
+func (t *rows) increasesOf(c *column, s series) (list []increase, resets []int) {
+	var last sample // the last with a value
+	since := 0      // its place in the list
+	for next := range t.samples(c, s) {
+		if n := len(list); n > 0 {
+			list[n-1].length = next.at.Sub(t.stamps[list[n-1].position].at)
+		}
+
+		switch {
+		case next.parts == 0 || last.parts == 0:
+		case next.value < last.value || (next.parts != last.parts && t.Duplicates != "first" && t.Duplicates != "last"):
+			resets = append(resets, int(t.stamps[next.position].line))
+		default:
+			for k := since; k < len(list); k++ {
+				list[k].rate = min((next.value-last.value)/next.at.Sub(last.at).Seconds(), maxValue)
+			}
+		}
+
+		if next.parts > 0 {
+			last, since = next, len(list)
+		}
+		list = append(list, increase{position: next.position, rate: math.NaN()})
+	}
+	return list[:len(list)-1], resets // the last row only ends the step before
 }
 
 // dropLastRows removes the rows at the last time of each series, which only end the step before.

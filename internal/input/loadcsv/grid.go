@@ -218,13 +218,41 @@ func (t *rows) distances() []time.Duration {
 	return distances
 }
 
-// findGrid returns the steps that fit some sorted distances.
+// findGrid returns the steps that the user has chosen, or else those that fit some sorted distances.
 func (t *rows) findGrid(distances []time.Duration) (grid, error) {
-	first := t.stamps[0].at
 	if t.interval > 0 {
-		return grid{start: first.Truncate(t.interval), step: t.interval}, nil
+		return grid{start: t.stamps[0].at.Truncate(t.interval), step: t.interval}, nil
 	}
 
+	g, err := t.guessGrid(distances)
+	if err != nil {
+		return grid{}, err
+	}
+
+	// A count is divided by the step. A short step with many gaps is only the precision of the times, and the rates would be far too high.
+	if t.Counts && g.step < time.Minute && hasManyGaps(distances, g.step) {
+		cause := fmt.Sprintf("the rows are %s to %s apart, so it is unclear which time each count covers", span(distances[0]), span(distances[len(distances)-1]))
+		return grid{}, t.fail(0, cause, "add up the counts of equal steps, such as with "+t.option("interval", "1m"))
+	}
+	return g, nil
+}
+
+// hasManyGaps reports whether more than one in five distances skips a step, or most steps have no row.
+func hasManyGaps(distances []time.Duration, step time.Duration) bool {
+	var gaps, steps int
+	for _, d := range distances {
+		n := int(d.Round(step) / step)
+		steps += n
+		if n > 1 {
+			gaps++
+		}
+	}
+	return 5*gaps > len(distances) || steps > 2*len(distances)
+}
+
+// guessGrid returns the steps that fit some sorted distances.
+func (t *rows) guessGrid(distances []time.Duration) (grid, error) {
+	first := t.stamps[0].at
 	shortest, median := distances[0], distances[(len(distances)-1)/2]
 
 	// Exact times, with or without gaps.
