@@ -67,6 +67,7 @@ func (t Template) Merge() (description []byte, notes []string, err error) {
 	client.DropCheckFields(row, t.Patch)
 	row = client.MergePatch(row, t.Patch)
 	notes = append(notes, t.completeProgram(row)...)
+	notes = append(notes, completeCheck(row)...)
 	if t.Artifact != nil && len(t.Artifact.Programs) > 1 && row["driver"] == driverProcess && !names(row, "command") {
 		return nil, nil, t.errWhichCommand()
 	}
@@ -147,6 +148,27 @@ func (t Template) completeProgram(row map[string]any) (notes []string) {
 		}
 	}
 	return notes
+}
+
+// anyChecksFields are the fields of a health check that do not suggest its type.
+var anyChecksFields = []string{"port", "interval", "timeout", "grace", "rise", "fall"}
+
+// completeCheck gives the default type to a health check that only changes the default check's settings. A container with
+// its image's defaults may have the image's check, which tcp must not replace.
+func completeCheck(row map[string]any) (notes []string) {
+	check, _ := row["healthCheck"].(map[string]any)
+	container, _ := row["container"].(map[string]any)
+	if len(check) == 0 || container["imageDefaults"] == true {
+		return nil
+	}
+	for field := range check {
+		if !slices.Contains(anyChecksFields, field) {
+			return nil
+		}
+	}
+
+	check["type"] = fsm.CheckTCP
+	return []string{"the health check is tcp, the default; for another: --check TYPE"}
 }
 
 // keepsCommand reports whether the old command suits the new artifact: it is in it, or is an interpreter.
