@@ -47,7 +47,9 @@ func TestBackupOfDurableKeysUnderLoad(t *testing.T) {
 	d.run(old, nil, 5, "keyspace recover auction", "are in keyspace auction-data")
 
 	// The cluster's own alarms need no operator.
-	d.run(old, nil, 0, restoreLine+"backup --only keyspace/auction-data --yes")
+	if report := d.run(old, nil, 0, restoreLine+"backup --only keyspace/auction-data --yes"); strings.Contains(string(report), "fencing") {
+		t.Errorf("the restore promises fencing numbers, which durable keys do not have:\n%s", report)
+	}
 	old.awaitClosedLots(acknowledged)
 	old.killAll()
 	for _, n := range old.nodes {

@@ -50,9 +50,9 @@ func (r *restorer) report(ctx context.Context) *client.RestoreReport {
 		return isDump && !r.options.DryRun && !r.hasLoaded(n.now, group)
 	})
 
-	if len(r.plan.named(archive.Keyspace)) > 0 {
+	n.keyspaces()
+	if slices.ContainsFunc(r.plan.named(archive.Keyspace), r.hasFencingNumbers) {
 		report.FencingFloor = uint64(replica.FirstNumber(max(r.plan.minRevision, r.live.Revision())))
-		n.keyspaces()
 		n.fencing(report.FencingFloor)
 	}
 
@@ -207,6 +207,12 @@ func (n *notes) durableKeys() {
 			n.add("restore keyspace/"+name+" too, with --only and --again", "the durable keys of group %s were not restored, and are empty", k.Durable)
 		}
 	}
+}
+
+// hasFencingNumbers reports whether the revisions of a saved keyspace can fence a lock. Those of durable keys can repeat.
+func (r *restorer) hasFencingNumbers(keyspace string) bool {
+	k, exists := r.backup.State.Keyspaces.Get(keyspace)
+	return exists && k.Durable == "" && !k.Multi()
 }
 
 func (n *notes) fencing(floor uint64) {
