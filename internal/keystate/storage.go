@@ -14,13 +14,17 @@ const (
 	MaxName  = 512
 	MaxValue = 1 << 20 // of its JSON
 
-	// One write has at most MaxChanges values and deletions, in a body of at most MaxWrite.
-	MaxChanges = 1000
-	MaxWrite   = 2 << 20
-
-	// One read returns at most MaxReadValues values, whose names and JSON take at most MaxRead.
+	// One read names at most MaxNames values. It returns at most MaxReadValues, whose names and JSON take at most MaxRead.
+	MaxNames      = 1000
 	MaxReadValues = 10_000
 	MaxRead       = 2 << 20
+
+	// One write has at most MaxChanges values and deletions, whose names and JSON take at most MaxWrite. That is all of a
+	// read and more. The store's limit for one request, 4 MiB, must stay above it.
+	MaxChanges = MaxReadValues + 1000
+	MaxWrite   = MaxRead + MaxValue
+	// MaxBody is the size of a write's body. It holds a read in which each byte has become an escape of six.
+	MaxBody = 16 << 20
 
 	// One key has at most MaxValues values, whose names and JSON take at most MaxSize.
 	MaxValues = 100_000

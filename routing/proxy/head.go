@@ -52,7 +52,7 @@ func (c *party) appendHead(b []byte, req *http1.Request, by *picker) []byte {
 	if by.attempts.isSharded {
 		b = by.shard.tenure.appendFields(b, by.shard.key)
 		if by.t.isDurable() {
-			b = by.shard.appendDurableFields(b)
+			b = by.shard.appendDurableFields(b, by.t.stamp.level)
 		}
 	}
 	return append(b, via+"\r\n"...)

@@ -7,12 +7,14 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 	"unicode/utf8"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/keystate"
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/budget"
 )
 
 // While any service has durable keys, the node's port for them is open where the internal ports are. An instance reaches
@@ -61,16 +63,13 @@ func (c *conn) readWrite() ([]byte, error) {
 		return nil, nil
 	case isBodyKept(req) && req.Length <= smallHead:
 		return c.readSmall(req.Length)
-	case req.Length > keystate.MaxWrite:
+	case req.Length > keystate.MaxBody:
 		return nil, errWriteTooLarge
 	}
 
-	size := int64(keystate.MaxWrite)
-	if req.Body == http1.BodyLength {
-		size = req.Length
-	}
-	if !c.claim.Take(memory(bodyCopies * size)) {
-		return nil, errOverloaded
+	body := writeBuffer{claim: &c.claim}
+	if err := body.reserve(int(req.Length)); err != nil {
+		return nil, err
 	}
 	if req.ExpectContinue {
 		c.writeIn(c.now(), answerTimeout)
@@ -79,10 +78,39 @@ func (c *conn) readWrite() ([]byte, error) {
 		}
 	}
 
-	body := bytes.NewBuffer(make([]byte, 0, max(req.Length, 0)))
 	c.phase = phaseBody
-	_, err := c.w.reader.CopyBody(body, req.Body, req.Length, http1.CopyOptions{MaxBytes: keystate.MaxWrite})
-	return body.Bytes(), err
+	_, err := c.w.reader.CopyBody(&body, req.Body, req.Length, http1.CopyOptions{MaxBytes: keystate.MaxBody})
+	return body.bytes, err
+}
+
+// writeBuffer collects the body of a write, and charges a claim for it. A chunked body is charged as it arrives.
+type writeBuffer struct {
+	claim   *budget.Claim
+	bytes   []byte
+	charged int // bytes of the body
+}
+
+// reserve makes sure that a body of a size is charged and fits.
+func (b *writeBuffer) reserve(size int) error {
+	if size <= b.charged {
+		return nil
+	}
+	if !b.claim.Take(memory(bodyCopies * int64(size-b.charged))) {
+		return errOverloaded
+	}
+
+	b.charged = size
+	b.bytes = slices.Grow(b.bytes, size-len(b.bytes))
+	return nil
+}
+
+// Write implements [io.Writer].
+func (b *writeBuffer) Write(p []byte) (int, error) {
+	if err := b.reserve(len(b.bytes) + len(p)); err != nil {
+		return 0, err
+	}
+	b.bytes = append(b.bytes, p...)
+	return len(p), nil
 }
 
 // writeProblem returns the response to a write whose body was not read.
@@ -93,7 +121,7 @@ func writeProblem(err error) problem {
 		return overloaded()
 	case isBad && bad.Status == http.StatusRequestEntityTooLarge:
 		return problem{status: bad.Status, code: "too_large", close: true,
-			message: fmt.Sprintf("a write has at most %d MiB; nothing was changed", keystate.MaxWrite>>20)}
+			message: fmt.Sprintf("the body of a write has at most %d MiB; nothing was changed", keystate.MaxBody>>20)}
 	}
 	return problem{status: http.StatusBadRequest, code: "invalid", close: true, message: "cannot read the body, so nothing was changed: " + err.Error()}
 }

@@ -40,7 +40,7 @@ type keysFleet struct {
 	keys string // the address of that port
 }
 
-func newKeysFleet(t *testing.T, s fsm.Service, owner http.HandlerFunc) *keysFleet {
+func newKeysFleet(t *testing.T, s fsm.Service, owner http.HandlerFunc, opts ...option) *keysFleet {
 	c := newCluster(t)
 	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelStateful}, fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))
 	if s.HasHTTPS() {
@@ -51,12 +51,13 @@ func newKeysFleet(t *testing.T, s fsm.Service, owner http.HandlerFunc) *keysFlee
 
 	f := &keysFleet{}
 	f.port, f.keys = tcpPort(t)
-	f.fleet = newFleetOf(t, c, withConfig(func(c *proxy.Config) {
+	onNode := withConfig(func(c *proxy.Config) {
 		c.Node, c.InternalAddr, c.Keys, c.KeysPort = "n2", "127.0.0.1", echoKeys{}, f.port
 		c.Predecessors = func() oldproxy.Usage {
 			return oldproxy.Usage{Instances: map[string]oldproxy.InstanceUsage{"i1": {Routed: true}}}
 		}
-	}))
+	})
+	f.fleet = newFleetOf(t, c, append([]option{onNode}, opts...)...)
 	f.handler("i1", owner)
 	f.Must(fsm.PlanShards{Term: f.State().Term(), Keyspace: "web", Plans: []fsm.ShardPlan{{To: "i1"}}})
 	eventually(t, "the plan has the owner", func() bool { return f.p.AdjustedIndex() >= f.State().Index() })
@@ -96,15 +97,15 @@ func TestStorageRequestsShareAConnection(t *testing.T) {
 
 	c := dial(t, f.keys)
 	c.ask(getOf("/state/7/k-%2F?name=x", "Authorization: Bearer t")).want(t, 200, "t GET /7/k-%2F name=x 0")
-	for _, size := range []int{2, 10_000, keystate.MaxWrite} {
+	for _, size := range []int{2, 10_000, keystate.MaxBody} {
 		c.ask(write(size)+strings.Repeat("x", size)).want(t, 200, fmt.Sprint("t POST /7/k-a  ", size))
 	}
 	c.ask(head+"Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n").want(t, 200, "t POST /7/k-a  2")
 	c.ask(head+"Expect: 100-continue\r\nContent-Length: 2\r\n\r\n").want(t, 100, "")
 	c.ask("{}").want(t, 200, "t POST /7/k-a  2")
-	c.ask(write(keystate.MaxWrite+1)).wantProblem(t, 413, "nothing was changed")
+	c.ask(write(keystate.MaxBody+1)).wantProblem(t, 413, "nothing was changed")
 
-	tooLarge := fmt.Sprintf("%sTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", head, keystate.MaxWrite+1, strings.Repeat("x", keystate.MaxWrite+1))
+	tooLarge := fmt.Sprintf("%sTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", head, keystate.MaxBody+1, strings.Repeat("x", keystate.MaxBody+1))
 	dial(t, f.keys).ask(tooLarge).wantProblem(t, 413, "nothing was changed")
 }
 

@@ -167,9 +167,9 @@ func (t tenure) appendFields(b []byte, key string) []byte {
 }
 
 // appendDurableFields tells the owner of a durable key where its storage is, and whether the request is an alarm.
-func (s *shardState) appendDurableFields(b []byte) []byte {
+func (s *shardState) appendDurableFields(b []byte, level int) []byte {
 	b = append(b, keystate.StateHeader+": "...)
-	b = keystate.Address{Key: s.key, Epoch: s.tenure.epoch, Alarm: s.alarm}.AppendPath(b)
+	b = keystate.Address{Key: s.key, Epoch: s.tenure.epoch, Alarm: s.alarm}.AppendPath(b, level)
 	b = append(b, "\r\n"...)
 	if s.alarm != 0 {
 		b = appendNumberField(b, keystate.AlarmHeader, s.alarm)

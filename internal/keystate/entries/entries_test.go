@@ -209,7 +209,7 @@ func TestLimitsOfARequest(t *testing.T) {
 		"ancient alarm":   {setAlarm(0, keystate.AlarmChange{At: time.Date(1, 2, 3, 0, 0, 0, 0, time.UTC)}), ""},
 		"large value":     {write(0, value("a", keystate.MaxValue+1)), fsm.TooLarge},
 		"many values":     {write(0, numbered(0, keystate.MaxChanges+1, 1)...), fsm.TooLarge},
-		"large write":     {write(0, numbered(0, 2, keystate.MaxValue)...), fsm.TooLarge},
+		"large write":     {write(0, numbered(0, 3, keystate.MaxValue)...), fsm.TooLarge},
 		"long name":       {write(0, value(longest+"n", 1)), fsm.Invalid},
 		"no name":         {write(0, value("", 1)), fsm.Invalid},
 		"binary name":     {write(0, value("\xff", 1)), fsm.Invalid},
@@ -219,7 +219,7 @@ func TestLimitsOfARequest(t *testing.T) {
 		"distant alarm":   {setAlarm(0, keystate.AlarmChange{At: time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)}), fsm.Invalid},
 		"negative limit":  {query(keystate.Query{Limit: -1}), fsm.Invalid},
 		"long prefix":     {query(keystate.Query{Prefix: longest + "n"}), fsm.Invalid},
-		"many names":      {query(keystate.Query{Names: slices.Repeat([]string{"a"}, keystate.MaxChanges+1)}), fsm.TooLarge},
+		"many names":      {query(keystate.Query{Names: slices.Repeat([]string{"a"}, keystate.MaxNames+1)}), fsm.TooLarge},
 		"future revision": {write(1), fsm.StaleRevision},
 	} {
 		_, err := newShard(t).do(strings.Repeat("%", keystate.MaxKey), c.request)
@@ -231,7 +231,7 @@ func TestLimitsOfARequest(t *testing.T) {
 
 func TestLimitsOfAKey(t *testing.T) {
 	for name, c := range map[string]struct{ writes, count, size, page int }{
-		"count": {keystate.MaxValues / keystate.MaxChanges, keystate.MaxChanges, 1, keystate.MaxReadValues},
+		"count": {keystate.MaxValues / 1000, 1000, 1, keystate.MaxReadValues},
 		"size":  {keystate.MaxSize / keystate.MaxValue, 1, keystate.MaxValue - 6, 2},
 	} {
 		s := newShard(t)

@@ -49,8 +49,8 @@ func (r *Request) Check() error {
 
 func checkQuery(q keystate.Query) error {
 	switch {
-	case len(q.Names) > keystate.MaxChanges:
-		return fsm.Errorf(fsm.TooLarge, "", "", "the read has %d names; at most %d are allowed", len(q.Names), keystate.MaxChanges)
+	case len(q.Names) > keystate.MaxNames:
+		return fsm.Errorf(fsm.TooLarge, "", "", "the read has %d names; at most %d are allowed", len(q.Names), keystate.MaxNames)
 	case q.Limit < 0:
 		return fsm.Errorf(fsm.Invalid, "", "", "the limit must not be negative")
 	case len(q.Prefix) > keystate.MaxName || len(q.After) > keystate.MaxName:

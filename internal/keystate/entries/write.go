@@ -1,6 +1,8 @@
 package entries
 
 import (
+	"bytes"
+
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/keystate"
 )
@@ -40,6 +42,15 @@ func (k *key) write(c keystate.Change) error {
 	return nil
 }
 
+// manyValues is the number of values above which a write skips those that it only spells differently. Each entry repeats
+// the key, so a long key's edits of a whole read would not fit into one request of the store.
+const manyValues = 1000
+
+// isRespelled reports whether two values differ only in white space and escapes.
+func isRespelled(old string, json []byte) bool {
+	return bytes.Equal(keystate.Shorten([]byte(old)), keystate.Shorten(json))
+}
+
 // edit is a change of a value's entry.
 type edit struct {
 	name string
@@ -53,6 +64,9 @@ func (k *key) plan(edits []edit, values []keystate.Value) (_ []edit, stores bool
 		name := k.valueName(v.Name)
 		old, exists := k.shard.Get(name)
 		if old == string(v.JSON) { // no JSON is empty, so this also skips the deletion of a missing value
+			continue
+		}
+		if len(values) > manyValues && exists && isRespelled(old, v.JSON) {
 			continue
 		}
 

@@ -1,18 +1,12 @@
 package keyserver
 
 import (
-	"bytes"
-	"cmp"
 	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
 	"maps"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -56,89 +50,6 @@ func parseQuery(text string) (keystate.Query, error) {
 		}
 	}
 	return q, nil
-}
-
-// writeBody is the body of a write. It accepts all fields of a read, so that a program can send back what it has read.
-type writeBody struct {
-	Revision *uint64                    `json:"revision"`
-	Values   map[string]json.RawMessage `json:"values"`
-	Alarm    json.RawMessage            `json:"alarm"`
-	More     bool                       `json:"more"`
-}
-
-const writeHint = `send JSON such as {"revision": 7, "values": {"high": 130}, "alarm": 60}`
-
-// parseChange reads the body of a write. The result does not point into it.
-func parseChange(body []byte) (keystate.Change, error) {
-	var w writeBody
-	if err := decode(body, &w); err != nil {
-		return keystate.Change{}, invalid("the body is not a write: %.200s", err).WithHint(writeHint)
-	}
-	if w.Revision == nil {
-		return keystate.Change{}, invalid("the write lacks the revision that was read").WithHint(writeHint)
-	}
-
-	change := keystate.Change{Revision: *w.Revision, Values: make([]keystate.Value, 0, len(w.Values))}
-	for name, value := range w.Values {
-		if isNull(value) {
-			value = nil
-		}
-		change.Values = append(change.Values, keystate.Value{Name: name, JSON: value})
-	}
-	slices.SortFunc(change.Values, func(a, b keystate.Value) int { return strings.Compare(a.Name, b.Name) })
-
-	var err error
-	change.Alarm, err = parseAlarm(w.Alarm)
-	return change, err
-}
-
-// decode is strict, because a field with a misspelt name would be a write that is acknowledged and lost.
-func decode(body []byte, w *writeBody) error {
-	if !utf8.Valid(body) { // the decoder would replace bytes of names
-		return errors.New("it is not valid UTF-8")
-	}
-
-	d := json.NewDecoder(bytes.NewReader(body))
-	d.DisallowUnknownFields()
-	err := d.Decode(w)
-	if wrong, is := errors.AsType[*json.UnmarshalTypeError](err); is {
-		return fmt.Errorf("%s cannot be a JSON %s", cmp.Or(wrong.Field, "it"), wrong.Value)
-	}
-	switch {
-	case errors.Is(err, io.EOF):
-		return errors.New("it is empty")
-	case err == nil && len(bytes.TrimSpace(body[d.InputOffset():])) > 0:
-		return errors.New("it has text after its JSON")
-	}
-	return err
-}
-
-func isNull(value json.RawMessage) bool { return string(value) == "null" }
-
-// parseAlarm returns nil if the write has no such field.
-func parseAlarm(value json.RawMessage) (*keystate.AlarmChange, error) {
-	const hint = `give a delay in seconds, a time such as "2027-01-03T10:00:00Z", or null to cancel it`
-	switch {
-	case value == nil:
-		return nil, nil
-	case isNull(value):
-		return &keystate.AlarmChange{Cancel: true}, nil
-	case value[0] == '"':
-		var at time.Time
-		if json.Unmarshal(value, &at) != nil {
-			return nil, invalid("the alarm %.64s is not a time with a zone", value).WithHint(hint)
-		}
-		return &keystate.AlarmChange{At: at}, nil
-	}
-
-	seconds, err := strconv.ParseFloat(string(value), 64)
-	switch {
-	case err != nil:
-		return nil, invalid("the alarm %.64s is neither a delay nor a time", value).WithHint(hint)
-	case seconds > keystate.MaxDelay.Seconds(): // a Unix time, most likely
-		return nil, invalid("the alarm's delay of %.64s seconds is more than ten years", value).WithHint(hint)
-	}
-	return &keystate.AlarmChange{Delay: time.Duration(max(seconds, 0) * float64(time.Second))}, nil
 }
 
 // encodeRead returns the response to a read. It copies the values as they were written.

@@ -1,6 +1,8 @@
 package keyserver_test
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -104,12 +106,82 @@ func TestWrites(t *testing.T) {
 		`{"revision": 0, "alarm": null}`:         {Values: none, Alarm: &keystate.AlarmChange{Cancel: true}},
 		`{"revision": 0, "alarm": 1.5}`:          {Values: none, Alarm: &keystate.AlarmChange{Delay: 1500 * time.Millisecond}},
 		`{"revision": 0, "alarm": -1e300}`:       {Values: none, Alarm: &keystate.AlarmChange{}},
+
+		"\uFEFF" + `{"revision": 1}`:                            {Revision: 1, Values: none},
+		`{"revision": 1.2345678E7}`:                             {Revision: 12345678, Values: none},
+		`{"Revision": 0, "Values": null}`:                       {Values: none},
+		`{"revision": 0, "values": [ ]}`:                        {Values: none},
+		`{"revision": 0, "values": {"\ud83d\ude00": "\ud83d"}}`: {Values: []keystate.Value{{Name: "😀", JSON: []byte(`"\ud83d"`)}}},
+
+		`{"revision": 0, "alarm": "0001-01-01T00:00:00Z"}`:      {Values: none},
+		`{"revision": 0, "alarm": "0001-01-01T00:00:00"}`:       {Values: none},
+		`{"revision": 0, "alarm": "0001-01-01T01:00:00+01:00"}`: {Values: none},
 	} {
 		got := w.ask(t, "POST", "", body)
 		if !reflect.DeepEqual(w.asked, want) {
 			t.Errorf("%s has become %+v: %s", body, w.asked, got.Body)
 		}
 	}
+}
+
+func TestFormsOfAnAlarmsTime(t *testing.T) {
+	w, want := newWorld(), time.Date(2030, 1, 31, 11, 0, 0, 0, time.UTC)
+	for _, text := range []string{
+		"2030-01-31T12:00:00+01:00", "2030-01-31T12:00:00+0100", "2030-01-31T12:00:00.000+0100", `2030-01-31T12:00:00\u002B01:00`,
+		"2030-01-31 12:00:00+01", "2030-01-31T11:00Z",
+	} {
+		got := w.ask(t, "POST", "", `{"revision": 0, "alarm": "`+text+`"}`)
+		if change, _ := w.asked.(keystate.Change); change.Alarm == nil || !change.Alarm.At.Equal(want) {
+			t.Errorf("%s has become %+v: %s", text, change.Alarm, got.Body)
+		}
+	}
+}
+
+func TestTheDepthOfAValue(t *testing.T) {
+	w := newWorld()
+	for depth, want := range map[int]int{9998: 200, 9999: 400} { // as the page of limits has it
+		body := `{"revision": 0, "values": {"a": ` + strings.Repeat("[", depth) + strings.Repeat("]", depth) + "}}"
+		if got := w.ask(t, "POST", "", body); got.Status != want {
+			t.Errorf("depth %d: got %d %s", depth, got.Status, got.Body)
+		}
+	}
+}
+
+// FuzzValues compares the values of a write with those that encoding/json finds, also after they are shortened.
+func FuzzValues(f *testing.F) {
+	f.Add(`{}`)
+	f.Add(`{ "a\\" : "\"},:" , "\u00e9:": {"b": [1, {"c": "]"}], "d": null},"e":null, "f":"\ud83d\ude00\ud83d \/"}`)
+
+	w := newWorld()
+	f.Fuzz(func(t *testing.T, object string) {
+		got := w.ask(t, "POST", "", `{"revision": 0, "values": `+object+"}")
+		var want map[string]json.RawMessage
+		if got.Status != http.StatusOK || json.Unmarshal([]byte(object), &want) != nil {
+			return
+		}
+
+		values := w.asked.(keystate.Change).Values
+		if len(values) != len(want) {
+			t.Fatalf("got %q, want %q", values, want)
+		}
+		for _, v := range values {
+			if text := cmp.Or(string(v.JSON), "null"); text != string(want[v.Name]) {
+				t.Errorf("%q is %s, want %s", v.Name, text, want[v.Name])
+			}
+			if short := keystate.Shorten(want[v.Name]); !reflect.DeepEqual(decoded(t, short), decoded(t, want[v.Name])) {
+				t.Errorf("%s was shortened to %s", want[v.Name], short)
+			}
+		}
+	})
+}
+
+func decoded(t *testing.T, text []byte) (value any) {
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.UseNumber()
+	if err := d.Decode(&value); err != nil {
+		t.Fatalf("%s: %v", text, err)
+	}
+	return value
 }
 
 func TestBadInputReachesNoStorage(t *testing.T) {
@@ -126,8 +198,15 @@ func TestBadInputReachesNoStorage(t *testing.T) {
 		{"POST", "", "", "is empty"},
 		{"POST", "", `null`, "lacks the revision"},
 		{"POST", "", `{"values": {}}`, "lacks the revision"},
-		{"POST", "", `{"revision": "1"}`, "revision cannot be a JSON string"},
-		{"POST", "", `{"revision": 1, "values": [1]}`, "values cannot be a JSON array"},
+		{"POST", "", `{"revision": "1"}`, `whole number that was read, not \"1\"`},
+		{"POST", "", `{"revision": 1.5}`, "whole number"},
+		{"POST", "", `{"revision": -1}`, "whole number"},
+		{"POST", "", `{"revision": 1e16}`, "whole number"},
+		{"POST", "", `{"revision": 1, "values": {"a\ud83d": 1, "a\ud83e": 2}}`, "unpaired surrogate"},
+		{"POST", "", `{"revision": 1, "values": {"a": 1, "b": 2, "\u0061": null}}`, `name \"a\" twice`},
+		{"POST", "", `{"revision": 1, "values": {"a": 1}, "Values": {"a": 2}}`, "twice"},
+		{"POST", "", `{"revision": 1, "values": {` + strings.Repeat(`"a":1,`, keystate.MaxChanges) + `"a":1}}`, "more than 11000 values"},
+		{"POST", "", `{"revision": 1, "values": [1]}`, "values must be an object"},
 		{"POST", "", `{"revision": 1, "value": {"a": 1}}`, "unknown field"},
 		{"POST", "", `{"revision": 1, "values": {"a": NaN}}`, "not a write"},
 		{"POST", "", "{\"revision\": 1, \"values\": {\"\xff\": 1}}", "UTF-8"},
