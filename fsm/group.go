@@ -346,7 +346,7 @@ func (c PutGroup) put(tx *Tx) (*Group, error) {
 // checkService checks the service of a group that is being written, and gives it its internal port and its cookie name.
 func (tx *Tx) checkService(g, old *Group) error {
 	nameDurableRoute(g)
-	if err := checkStaysPrivate(g, old); err != nil {
+	if err := cmp.Or(tx.followAlarms(g, old), checkStaysPrivate(g, old)); err != nil {
 		return err
 	}
 	if tx.pending == nil { // an apply checks this before its first write

@@ -56,14 +56,9 @@ func (s *State) hasDurableKeys(group string) bool {
 
 // nameDurableRoute gives a durable route the name of its shard map.
 func nameDurableRoute(g *Group) {
-	if !g.Service.IsDurable() || g.Service.RouteByShard.Keyspace != "" {
-		return
+	if g.Service.IsDurable() && g.Service.RouteByShard.Keyspace == "" {
+		editShardRoute(g, func(r *ShardRoute) { r.Keyspace = g.Name })
 	}
-
-	service, route := *g.Service, *g.Service.RouteByShard // the command's own values stay as they are
-	route.Keyspace = g.Name
-	service.RouteByShard = &route
-	g.Service = &service
 }
 
 // checkDurableRoute refuses durable keys whose keyspaces cannot have their names. No other keyspace is ever adopted: the

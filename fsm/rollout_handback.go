@@ -13,6 +13,11 @@ type HandBack struct {
 	Count int `json:"count"`
 	// IgnoresOneKey is true once the only key with requests has failed under both versions.
 	IgnoresOneKey bool `json:"ignoresOneKey,omitempty"`
+	// IgnoresOneAlarm is true once the only key with alarms has failed them under both versions.
+	IgnoresOneAlarm bool `json:"ignoresOneAlarm,omitempty"`
+	// AwaitsAlarm is true if the old version has handled the alarms of several keys that the new one failed. While Count
+	// is above 0, the new version is then rolled back unless it handles an alarm too.
+	AwaitsAlarm bool `json:"awaitsAlarm,omitempty"`
 	// IsLast is true once both versions have failed until the deadline. If a user resumes the rollout then, no shards
 	// are handed back again.
 	IsLast bool `json:"isLast,omitempty"`

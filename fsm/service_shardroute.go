@@ -19,6 +19,8 @@ type ShardRoute struct {
 	// Durable gives each key storage and an alarm, which only its owner can use. Paceline creates the shard map, with the
 	// group's name, and the keyspace NAME-data. The data stays when this is turned off, or the group is deleted.
 	Durable bool `json:"durable,omitempty"`
+	// Alarms has the settings for the alarms of durable keys.
+	Alarms Alarms `json:"alarms,omitzero"`
 }
 
 var pathKeyPattern = regexp.MustCompile(`^path:[1-9][0-9]?$`)
@@ -38,6 +40,7 @@ func (s *Service) validateShardRoute(f *fieldErrors) {
 	isKey := len(r.Key) <= maxHashName && (pathKeyPattern.MatchString(r.Key) || hashOnPattern.MatchString(r.Key))
 	f.check(r.Key == "" || isKey, field+".key", "must be path:N with N from 1 to 99, header:NAME, query:NAME or cookie:NAME")
 	f.span(field+".wait", r.Wait, 24*time.Hour)
+	s.validateAlarms(f)
 
 	strategy := s.Stickiness.Strategy
 	f.check(strategy != StickyTable && strategy != StickyHash, field, "cannot be combined with sticky or hash sessions, which choose an instance too; use shared sessions")
@@ -101,4 +104,12 @@ func (g *Group) shardRoute() *ShardRoute {
 		return nil
 	}
 	return g.Service.RouteByShard
+}
+
+// editShardRoute changes a copy of a group's route, so that the values of the command stay as they are.
+func editShardRoute(g *Group, change func(*ShardRoute)) {
+	service, route := *g.Service, *g.Service.RouteByShard
+	change(&route)
+	service.RouteByShard = &route
+	g.Service = &service
 }

@@ -27,6 +27,16 @@ func durableField(cmd *cobra.Command, f *spec.Fields) {
 	})
 }
 
+func alarmFields(cmd *cobra.Command, f *spec.Fields) {
+	const alarms = "service.routeByShard.alarms"
+	f.Duration(cmd, "alarm-timeout", alarms+".timeout", "how long an alarm's handler may take before the alarm is delivered again (default: the request timeout, 30s)")
+	f.Integer(cmd, "alarm-concurrency", alarms+".concurrency",
+		"how many alarms each instance gets at a time; keep it below the number of its workers if handlers call other keys (default 4)")
+	f.Text(cmd, "alarm-path", alarms+".path", "path to which alarms are posted (default /)")
+	f.Text(cmd, "alarm-grpc-method", alarms+".grpcMethod", "deliver alarms as calls of this gRPC method, such as shop.Cart/Alarm, with an empty message")
+	command.CompleteNothing(cmd, spec.AlarmFlags...)
+}
+
 // resolveDurablePatch completes a patch that turns durable keys on or off. Their shard map begins and ends with them, so the
 // route cannot keep its keyspace.
 func resolveDurablePatch(ctx context.Context, out *output.Printer, c *client.Client, cmd *cobra.Command, name string, patch spec.Document) error {
@@ -52,7 +62,7 @@ func resolveDurablePatch(ctx context.Context, out *output.Printer, c *client.Cli
 	}
 
 	if isOff && !namesKeyspace {
-		if flag := command.FirstGiven(cmd, "shard-key", "shard-wait"); flag != "" {
+		if flag := command.FirstGiven(cmd, append([]string{"shard-key", "shard-wait"}, spec.AlarmFlags...)...); flag != "" {
 			return exit.Usagef("--%s cannot be used with --durable=false, which removes the shard map of group %s", flag, name).
 				WithHint("omit --" + flag + ", or name another keyspace with --route-by-shard")
 		}
