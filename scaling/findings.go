@@ -58,7 +58,7 @@ func pausesAlike(a, b outage.Outage) bool {
 // isSameResult reports whether two findings differ only in their figures.
 func isSameResult(a, b canary.Finding) bool {
 	hasSameSuspicion := (a.Suspicion == "") == (b.Suspicion == "") && a.RestsOnGap == b.RestsOnGap && a.Node == b.Node
-	hasSameTrial := a.Shards.IsSameResult(b.Shards)
+	hasSameTrial := a.Shards.IsSameResult(b.Shards) && a.Alarms.IsSameResult(b.Alarms)
 	return hasSameTrial && a.Comparison == b.Comparison && a.Harm == b.Harm && a.Doubtful == b.Doubtful && hasSameSuspicion
 }
 
@@ -98,6 +98,7 @@ func assessAll(ctx context.Context, meters Meters, s *fsm.State, now func() time
 		f := canary.Assess(sum, s.LastRollout(name).FromName())
 		f.Doubtful = f.Doubtful || silent > 0 // that node may have all the traffic
 		f.Shards = sum.Shards.Assess(now(), proxies)
+		f.Alarms = sum.Alarms.Assess(now(), proxies)
 		findings[name] = f
 	}
 	return findings, silent > 0

@@ -53,6 +53,10 @@ type routedWorld struct {
 	// clientTimeout is when a client gives up; 0 for never.
 	clientTimeout time.Duration
 
+	// shardMap is the name of the keyspace. alarms is nil unless the keys are durable.
+	shardMap string
+	alarms   *alarmWorld
+
 	shardWait  time.Duration
 	open       []*keyedRequest
 	comparison fsm.Comparison
@@ -78,13 +82,24 @@ type keyedRequest struct {
 }
 
 func newRoutedWorld(t *testing.T, size, shards int, seed uint64, edits ...func(*fsm.Group)) *routedWorld {
+	return newWorldOnShards(t, "rooms", size, shards, seed, edits...)
+}
+
+// newWorldOnShards gives the group durable keys if the keyspace has the group's name.
+func newWorldOnShards(t *testing.T, shardMap string, size, shards int, seed uint64, edits ...func(*fsm.Group)) *routedWorld {
 	base := newWorld(t, size, fsm.Update{}, judged, func(w *world) { w.hasService = true })
-	w := &routedWorld{world: base, rng: rand.New(rand.NewPCG(seed, 123)), start: base.now, perStep: size, keys: 200, owners: make([]string, shards)}
+	w := &routedWorld{world: base, rng: rand.New(rand.NewPCG(seed, 123)), start: base.now, shardMap: shardMap, perStep: size, keys: 200, owners: make([]string, shards)}
 	w.proxies.override = w.assess
 
-	w.must(t, fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "rooms", Owners: "web", Shards: shards}})
+	route := fsm.ShardRoute{Key: "path:1", Durable: true}
+	if shardMap != "web" {
+		w.must(t, fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: shardMap, Owners: "web", Shards: shards}})
+	}
 	w.change(func(g *fsm.Group) {
 		routeByShard(g)
+		if shardMap == "web" {
+			g.Service.RouteByShard = &route
+		}
 		for _, edit := range edits {
 			edit(g)
 		}
@@ -106,6 +121,7 @@ func (w *routedWorld) play(d time.Duration) {
 			w.now = w.now.Add(trialStep)
 			w.followState()
 			w.serveRequests()
+			w.alarms.deliver()
 			w.checkTraffic()
 			w.moveShards()
 		}
@@ -127,7 +143,7 @@ func (w *routedWorld) finish(want fsm.RolloutState) {
 	w.serving(map[int]int{w.group().Version: w.group().Desired})
 }
 
-func (w *routedWorld) keyspace() *fsm.Keyspace { k, _ := w.State().Keyspaces.Get("rooms"); return k }
+func (w *routedWorld) keyspace() *fsm.Keyspace { k, _ := w.State().Keyspaces.Get(w.shardMap); return k }
 
 func (w *routedWorld) instance(id string) *fsm.Instance {
 	i, _ := w.State().Instances.Get(id)
@@ -145,8 +161,8 @@ func (w *routedWorld) isInOutage() bool {
 
 // moveShards releases what was asked for in the last step, and plans. Nobody can save a shard during an outage.
 func (w *routedWorld) moveShards() {
-	release := fsm.ReleaseShards{Keyspace: "rooms"}
-	for n, shard := range w.State().ShardsOf("rooms") {
+	release := fsm.ReleaseShards{Keyspace: w.shardMap}
+	for n, shard := range w.State().ShardsOf(w.shardMap) {
 		if shard.Next != "" && !w.isBroken(shard.Owner) && !w.isInOutage() {
 			release.Shards = append(release.Shards, fsm.ReleasedShard{Shard: n, Epoch: shard.Epoch})
 		}
@@ -155,10 +171,10 @@ func (w *routedWorld) moveShards() {
 		w.must(w.t, release)
 	}
 	if plans, _ := sharding.Plan(w.State(), w.keyspace(), w.now, time.Time{}); len(plans) > 0 {
-		w.must(w.t, fsm.PlanShards{Term: fsmtest.Term, Keyspace: "rooms", Plans: plans})
+		w.must(w.t, fsm.PlanShards{Term: fsmtest.Term, Keyspace: w.shardMap, Plans: plans})
 	}
 
-	for n, shard := range w.State().ShardsOf("rooms") {
+	for n, shard := range w.State().ShardsOf(w.shardMap) {
 		if shard.Owner == w.owners[n] || shard.Owner == "" {
 			continue
 		}
@@ -172,7 +188,7 @@ func (w *routedWorld) moveShards() {
 
 // ownedFor returns how long an instance has had its oldest shard, and whether it has any.
 func (w *routedWorld) ownedFor(id string) (longest time.Duration, isOwner bool) {
-	for _, shard := range w.State().ShardsOf("rooms") {
+	for _, shard := range w.State().ShardsOf(w.shardMap) {
 		if shard.Owner == id {
 			longest, isOwner = max(longest, w.now.Sub(time.UnixMilli(int64(shard.Epoch)))), true
 		}
@@ -240,7 +256,7 @@ func (w *routedWorld) followState() {
 			w.trials[p], w.meters[p] = w.trials[p].Renew(w.clock()), canary.NewMeter(c)
 		}
 		if r.IsHandedBack() {
-			w.trials[p].HandBack(w.clock(), r.HandBack.Since, slices.DeleteFunc(w.State().ShardsOf("rooms"), isOfOther))
+			w.trials[p].HandBack(w.clock(), r.HandBack.Since, slices.DeleteFunc(w.State().ShardsOf(w.shardMap), isOfOther))
 		}
 		if w.clock()%time.Second == trialStep {
 			w.meters[p].Reroute(w.clock(), serving[0], serving[1])
@@ -260,7 +276,7 @@ func (w *routedWorld) serveRequests() {
 		w.open = append(w.open, &keyedRequest{key: key, shard: shard, proxy: w.rng.IntN(numProxies), arrived: w.now})
 	}
 
-	shards := w.State().ShardsOf("rooms")
+	shards := w.State().ShardsOf(w.shardMap)
 	behaviours := map[string]string{}
 	behaviourOf := func(id, key string) string {
 		if _, isKnown := behaviours[id]; !isKnown {
@@ -344,10 +360,12 @@ func (w *routedWorld) assess(f *canary.Finding) {
 
 		reading := w.meters[p].Read(w.clock())
 		reading.Shards = w.trials[p].Read(w.clock(), inFlight)
+		reading.Alarms = w.alarms.read(p)
 		sum.Add(reading)
 	}
 	*f = canary.Assess(sum, "the old version")
 	f.Shards = sum.Shards.Assess(w.now, numProxies)
+	f.Alarms = sum.Alarms.Assess(w.now, numProxies)
 }
 
 // badOwnedUntil plays until the rollout ends, and returns how long after its first handover the version last had a shard.
@@ -356,7 +374,7 @@ func (w *routedWorld) badOwnedUntil() (took time.Duration) {
 	bad := w.rollout().To
 	for began := w.now; !w.rollout().State.Terminal() && w.now.Sub(began) < 15*time.Minute; {
 		w.play(time.Second)
-		if slices.ContainsFunc(w.State().ShardsOf("rooms"), func(s fsm.Shard) bool { return w.instance(s.Owner).Release() == bad }) {
+		if slices.ContainsFunc(w.State().ShardsOf(w.shardMap), func(s fsm.Shard) bool { return w.instance(s.Owner).Release() == bad }) {
 			took = w.now.Sub(w.firstHandover) + time.Second
 		}
 	}

@@ -49,4 +49,6 @@ type Finding struct {
 	New, Old fsm.Measurement
 	// Shards says how the versions serve the keys of a group that routes by shard. The leader fills it in.
 	Shards shardtrial.Finding
+	// Alarms says the same of the alarms of durable keys, which no other part of a finding counts.
+	Alarms shardtrial.Finding
 }

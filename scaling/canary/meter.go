@@ -225,6 +225,8 @@ type Reading struct {
 	Comparison fsm.Comparison
 	// Shards is nil except during a rollout of a group that routes by shard.
 	Shards *shardtrial.Reading
+	// Alarms is nil unless the group has durable keys. Nothing else in a reading counts their alarms.
+	Alarms *shardtrial.Reading
 
 	evidence evidence
 }
@@ -277,6 +279,10 @@ func (r *Reading) Add(other *Reading) {
 		r.Shards = cmp.Or(r.Shards, &shardtrial.Reading{})
 		r.Shards.Add(other.Shards)
 	}
+	if other.Alarms != nil {
+		r.Alarms = cmp.Or(r.Alarms, &shardtrial.Reading{})
+		r.Alarms.Add(other.Alarms)
+	}
 
 	e, o := &r.evidence, &other.evidence
 	for k := range numWindows {
@@ -303,17 +309,18 @@ type readingJSON struct {
 	Comparison *fsm.Comparison     `json:"comparison"`
 	Evidence   *evidence           `json:"evidence"`
 	Shards     *shardtrial.Reading `json:"shards,omitempty"`
+	Alarms     *shardtrial.Reading `json:"alarms,omitempty"`
 }
 
 // MarshalJSON implements [json.Marshaler].
 func (r *Reading) MarshalJSON() ([]byte, error) {
-	return json.Marshal(readingJSON{&r.Comparison, &r.evidence, r.Shards})
+	return json.Marshal(readingJSON{&r.Comparison, &r.evidence, r.Shards, r.Alarms})
 }
 
 // UnmarshalJSON implements [json.Unmarshaler].
 func (r *Reading) UnmarshalJSON(data []byte) error {
 	decoded := readingJSON{Comparison: &r.Comparison, Evidence: &r.evidence}
 	err := json.Unmarshal(data, &decoded)
-	r.Shards = decoded.Shards
+	r.Shards, r.Alarms = decoded.Shards, decoded.Alarms
 	return err
 }

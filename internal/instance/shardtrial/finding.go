@@ -36,15 +36,22 @@ const (
 type Finding struct {
 	// Failing is the newest instance that fails most of its keys, if most new instances with requests do; else "".
 	Failing string
-	// IsLasting is set if the failures are more than a rough start, and HasRecovered if the last request was served.
-	IsLasting, HasRecovered bool
+	// IsLasting is set if the failures are more than a rough start, and IsLongLasting if they are more than a short outage.
+	IsLasting, IsLongLasting bool
+	// HasRecovered is set if the failing instances have served a request since their last failure. An alarm counts only
+	// if its key had failed, because the other keys keep their pace while the failing ones back off.
+	HasRecovered bool
+	// HasServed is set once the new version has served a request.
+	HasServed bool
 	// IsOneKey is set if all failures may be those of a single key.
 	IsOneKey bool
 	// IsUnproven is set while a new instance has had requests, and has served none or fails most of its keys.
 	IsUnproven bool
 	// OldFails is set while the old version fails most of its keys, and ReturnedFail while it fails most that it got back.
 	OldFails, ReturnedFail bool
-	Result                 Result
+	// OldHasFailed is set if the old version failed most of its keys when it last had them.
+	OldHasFailed bool
+	Result       Result
 	// IsSlowToReturn is set if the old version has served the keys only after a gap in which an outage may have ended.
 	IsSlowToReturn bool
 
@@ -78,6 +85,7 @@ func (r *Reading) Assess(ended time.Time, proxies int) (f Finding) {
 	for id, owner := range r.New {
 		s := owner.summarize(newWindow)
 		f.IsUnproven = f.IsUnproven || (owner.IsAsked && (s.lastServed == 0 || s.mostlyFails()))
+		f.HasServed = f.HasServed || s.lastServed != 0
 		if s.active > 0 {
 			numActive++
 		}
@@ -92,26 +100,36 @@ func (r *Reading) Assess(ended time.Time, proxies int) (f Finding) {
 	}
 
 	failedFor := time.Duration(failing.lastFailed - failing.since)
-	f.IsLasting = failedFor >= lasting
-	f.HasRecovered = failing.lastServed > failing.lastFailed
+	f.IsLasting, f.IsLongLasting = failedFor >= lasting, failedFor >= longLasting
+	f.HasRecovered = failing.lastRecovered > failing.lastFailed
 	f.IsOneKey = failing.failing == 1
 	f.OldFails = r.Old.summarize(oldWindow).mostlyFails()
+	f.OldHasFailed = r.Old.summarize(time.Duration(present)).mostlyFails()
 	f.ReturnedFail = r.Returned.summarize(oldWindow).mostlyFails()
 	f.Failures = failing.failures
 
 	first := r.firstOutcomes()
 	f.OldServed, f.OldFailed = first.Served, first.Failed
 	f.IsSlowToReturn = failing.lastFailed != 0 && time.Duration(r.FirstServed-failing.lastFailed) > maxGap
-	f.Result = resultOf(first, failedFor >= longLasting && !f.IsSlowToReturn)
+	f.Result = resultOf(first, r.outcomesNeeded(failing), f.IsLongLasting && !f.IsSlowToReturn)
 	if r.Sealed > 0 && r.Sealed >= proxies {
 		f.UnservedSince, f.UnservedUntil = ended.Add(time.Duration(r.Began-present)), time.UnixMilli(r.Asked)
 	}
 	return f
 }
 
-func resultOf(first outcomes, isAtOnce bool) Result {
+// outcomesNeeded returns how many of the old version's first outcomes make a result. An alarm that it handles may be the
+// key's last, and [Reading.firstOutcomes] may leave one key out.
+func (r *Reading) outcomesNeeded(failing summary) int {
+	if r.OfAlarms {
+		return min(minRequests, max(1, failing.failing-1))
+	}
+	return minRequests
+}
+
+func resultOf(first outcomes, needed int, isAtOnce bool) Result {
 	switch {
-	case first.Served+first.Failed < minRequests:
+	case first.Served+first.Failed < needed:
 		return Untried
 	case 4*first.Failed > first.Served:
 		return FailedToo
@@ -161,6 +179,8 @@ type summary struct {
 	failures               int
 	since                  moment
 	lastServed, lastFailed moment
+	// lastRecovered is the last success that suggests an end of the failures. See [Finding.HasRecovered].
+	lastRecovered moment
 }
 
 func (s summary) mostlyFails() bool { return 2*s.failing > s.active }
@@ -172,12 +192,20 @@ func (s *summary) add(o summary) {
 	s.since = earlier(s.since, o.since)
 	s.lastServed = max(s.lastServed, o.lastServed)
 	s.lastFailed = max(s.lastFailed, o.lastFailed)
+	s.lastRecovered = max(s.lastRecovered, o.lastRecovered)
 }
 
 func (r *record) summarize(window time.Duration) (sum summary) {
 	for _, keys := range r.Keys {
 		s := summary{lastServed: keys.Served, lastFailed: keys.Failed}
-		if time.Duration(present-max(keys.Served, keys.Failed)) < window {
+		isSampled := keys.Key != 0
+		if !isSampled || keys.Failed != 0 {
+			s.lastRecovered = keys.Served
+		}
+
+		// A handled alarm never ages, or only the failing keys, which are retried, would stay in the sample.
+		isHandled := isSampled && keys.Served > keys.Failed
+		if isHandled || time.Duration(present-max(keys.Served, keys.Failed)) < window {
 			s.active = 1
 		}
 		if s.active == 1 && keys.Failed > keys.Served {

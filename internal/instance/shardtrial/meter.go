@@ -48,6 +48,8 @@ type streak struct {
 	// Failures counts the failures since Served, and Since is when the first of those requests began.
 	Failures int    `json:"n,omitempty"`
 	Since    moment `json:"b,omitempty"`
+	// Key is the hash of the only key that counts, in a meter of alarms. See [NewAlarmMeter].
+	Key uint64 `json:"k,omitempty"`
 }
 
 // record has the streaks of an instance, or of several.
@@ -96,6 +98,20 @@ func NewMeter(now time.Duration) *Meter {
 	return &Meter{counts: Reading{New: map[string]*record{}}, began: now}
 }
 
+// NewAlarmMeter returns an empty meter for the alarms of durable keys. A failed alarm is delivered again and again, so the
+// last outcome of a cohort would say little about most of its keys. Each cohort therefore follows one key, the one with
+// the lowest hash. These keys are an even sample, on which all proxies agree.
+//
+// last is the meter of the version's previous try, or nil. The old version may get no more alarms, so its outcomes stay.
+func NewAlarmMeter(now time.Duration, last *Meter) *Meter {
+	m := NewMeter(now)
+	m.counts.OfAlarms = true
+	if last != nil {
+		m.counts.Old = last.counts.Returned
+	}
+	return m
+}
+
 // Renew returns an empty meter for the next try of the same version. It inherits the knowledge that nothing was served.
 func (m *Meter) Renew(now time.Duration) *Meter {
 	if m == nil || !m.isSealed || m.hasServed {
@@ -128,8 +144,9 @@ func (m *Meter) HandBack(now time.Duration, since time.Time, shards []fsm.Shard)
 func (m *Meter) Serve(a Attempt) (mayPass bool) {
 	cohort, ended := a.Key%cohorts, momentOf(a.Ended)
 	for _, r := range m.recordsOf(a) {
-		r.before[cohort] = r.Keys[cohort]
-		r.Keys[cohort] = streak{Served: ended, Failed: r.Keys[cohort].Failed}
+		s := m.streakOf(r, a)
+		r.before[cohort] = *s
+		*s = streak{Served: ended, Failed: s.Failed, Key: s.Key}
 		r.silentSince = 0
 	}
 	if first := m.firstOf(a); first != nil {
@@ -146,7 +163,7 @@ func (m *Meter) Serve(a Attempt) (mayPass bool) {
 // Fail counts a server error, or a request that has got no response.
 func (m *Meter) Fail(a Attempt) {
 	for _, r := range m.recordsOf(a) {
-		s := &r.Keys[a.Key%cohorts]
+		s := m.streakOf(r, a)
 		s.Failed = momentOf(a.Ended)
 		s.Failures++
 		s.Since = earlier(s.Since, momentOf(a.Began))
@@ -188,6 +205,22 @@ func (m *Meter) GiveUp(a Attempt, limit time.Duration) (hasFailed bool) {
 	m.Fail(a)
 	return true
 }
+
+// streakOf returns the streak of a record in which an attempt counts. For a key outside of the sample, nobody reads it.
+func (m *Meter) streakOf(r *record, a Attempt) *streak {
+	s := &r.Keys[a.Key%cohorts]
+	switch {
+	case !m.counts.OfAlarms, s.Key == a.Key:
+	case isSampledBefore(a.Key, s.Key):
+		*s = streak{Key: a.Key}
+	default:
+		return &streak{}
+	}
+	return s
+}
+
+// isSampledBefore reports whether a key displaces another one from the sample. Either may be 0, for none.
+func isSampledBefore(key, other uint64) bool { return key != 0 && (other == 0 || key < other) }
 
 func (m *Meter) isReturned(a Attempt) bool {
 	return !a.IsNew && m.handBack != 0 && a.Epoch >= m.handBack
@@ -231,7 +264,7 @@ func keepNewest(owners map[string]*record) {
 func (m *Meter) Read(now time.Duration, inFlight map[string]int) *Reading {
 	r := &Reading{
 		New: map[string]*record{}, Old: *m.counts.Old.inReading(now), Returned: *m.counts.Returned.inReading(now),
-		First: m.counts.First, FirstServed: m.counts.FirstServed.inReading(now),
+		First: m.counts.First, FirstServed: m.counts.FirstServed.inReading(now), OfAlarms: m.counts.OfAlarms,
 	}
 	for id, owner := range m.counts.New {
 		r.New[id] = owner.inReading(now)
@@ -244,7 +277,7 @@ func (m *Meter) Read(now time.Duration, inFlight map[string]int) *Reading {
 	}
 	keepNewest(r.New)
 
-	if m.isSealed && !m.hasServed {
+	if m.isSealed && !m.hasServed && !r.OfAlarms { // only the clients' requests decide a revocation
 		r.Sealed, r.Began, r.Asked = 1, momentOf(m.began).inReading(now), m.lastAsked
 	}
 	return r
@@ -253,7 +286,7 @@ func (m *Meter) Read(now time.Duration, inFlight map[string]int) *Reading {
 func (r *record) inReading(now time.Duration) *record {
 	out := &record{}
 	for cohort, s := range r.Keys {
-		out.Keys[cohort] = streak{s.Served.inReading(now), s.Failed.inReading(now), s.Failures, s.Since.inReading(now)}
+		out.Keys[cohort] = streak{s.Served.inReading(now), s.Failed.inReading(now), s.Failures, s.Since.inReading(now), s.Key}
 	}
 	return out
 }
@@ -273,6 +306,8 @@ type Reading struct {
 	Began  moment `json:"began,omitempty"`
 	// Asked is the newest [fsm.Shard.Asked] that all of them have seen.
 	Asked int64 `json:"asked,omitempty"`
+	// OfAlarms is set if the attempts are those of alarms, and not of clients.
+	OfAlarms bool `json:"ofAlarms,omitempty"`
 }
 
 // Add adds the reading of another proxy.
@@ -286,6 +321,7 @@ func (r *Reading) Add(o *Reading) {
 		}
 		r.New[id].add(owner)
 	}
+	r.OfAlarms = o.OfAlarms
 	r.Old.add(&o.Old)
 	r.Returned.add(&o.Returned)
 
@@ -309,6 +345,10 @@ func (r *record) add(o *record) {
 	r.IsAsked = r.IsAsked || o.IsAsked
 	for cohort, other := range o.Keys {
 		s := &r.Keys[cohort]
-		*s = streak{max(s.Served, other.Served), max(s.Failed, other.Failed), s.Failures + other.Failures, earlier(s.Since, other.Since)}
+		if s.Key == other.Key {
+			*s = streak{max(s.Served, other.Served), max(s.Failed, other.Failed), s.Failures + other.Failures, earlier(s.Since, other.Since), s.Key}
+		} else if isSampledBefore(other.Key, s.Key) {
+			*s = other
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package rollout
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -37,23 +38,17 @@ func judgeOnShards(g *group.Group, harm verdict) (verdict, group.Progress) {
 		return compareHandedBack(g, harm)
 	}
 
-	if from := handBackFrom(g); from != "" {
-		c := command(g, g.Rollout.RolloutProgress)
-		c.HandBack.Since, c.HandBack.From = g.Now.UTC(), from
-		return verdict{}, group.Progress{Command: c}
-	}
-	if harm.reason != "" {
-		return harm, group.Progress{}
+	for _, e := range evidenceOf(g) {
+		if from := handBackFrom(g, e); from != "" {
+			c := command(g, g.Rollout.RolloutProgress)
+			c.HandBack.Since, c.HandBack.From = g.Now.UTC(), from
+			return verdict{}, group.Progress{Command: c}
+		}
 	}
 
+	owed, owedWake := owedAlarmVerdict(g)
 	reason, wake := trafficCheckVerdict(g)
-	return verdict{reason: reason}, group.Progress{Wake: wake}
-}
-
-// isOneKeyExcused reports whether the new version fails a single key, which the old version fails too.
-func isOneKeyExcused(g *group.Group) bool {
-	f := g.Finding.Shards
-	return f.IsOneKey && (f.OldFails || g.Rollout.HandBack.IgnoresOneKey)
+	return cmp.Or(harm, owed, verdict{reason: reason}), group.Progress{Wake: compare.Sooner(wake, owedWake)}
 }
 
 // isWaived reports whether a user has resumed a rollout that had stalled because both versions failed.
@@ -61,31 +56,30 @@ func isWaived(g *group.Group) bool {
 	return g.Rollout.HandBack.IsLast && !g.RolloutIs(fsm.RolloutStalled)
 }
 
-// failsItsKeys reports whether the new version fails most of its keys, and nothing excuses that.
-func failsItsKeys(g *group.Group) bool {
-	return g.Finding.Shards.Failing != "" && !isOneKeyExcused(g) && !isWaived(g)
-}
-
 // bothFail reports whether both versions fail most of their keys, as in an outage of their database.
 func bothFail(g *group.Group) bool {
-	if g.Rollout.IsHandedBack() {
-		return g.Finding.Shards.ReturnedFail
+	for _, e := range evidenceOf(g) {
+		if g.Rollout.IsHandedBack() && e.ReturnedFail {
+			return true
+		}
+		if !g.Rollout.IsHandedBack() && e.failsItsKeys(g) && e.OldFails {
+			return true
+		}
 	}
-	return failsItsKeys(g) && g.Finding.Shards.OldFails
+	return false
 }
 
 // handBackFrom returns the oldest instance that has to return its shards, or "" if no hand-back is due. The newest failing
 // one always has to, and so do as many as old instances wait beside them.
-func handBackFrom(g *group.Group) string {
-	f := g.Finding.Shards
-	isEvident := f.IsLasting || g.Rollout.HandBack.Count > 0 || g.Finding.Harm == canary.HarmProven
-	if !failsItsKeys(g) || !isEvident || f.HasRecovered || f.OldFails || g.Usable[old].Serving() == 0 {
+func handBackFrom(g *group.Group, e evidence) string {
+	isEvident := e.IsLasting || g.Rollout.HandBack.Count > 0 || (g.Finding.Harm == canary.HarmProven && !e.isOfAlarms)
+	if !e.failsItsKeys(g) || !isEvident || e.HasRecovered || e.OldFails || g.Usable[old].Serving() == 0 {
 		return ""
 	}
 
 	serving := g.Usable[own].Where(instance.Serves)
 	waiting := min(g.Usable[old].Serving()+len(serving)-g.Spec.Desired, len(serving))
-	from := f.Failing
+	from := e.Failing
 	for _, i := range serving.Last(max(waiting, 0)) {
 		from = min(from, i.ID)
 	}
@@ -100,40 +94,33 @@ func compareHandedBack(g *group.Group, harm verdict) (verdict, group.Progress) {
 		return verdict{}, group.Progress{Command: fsm.PlanShards{Term: g.Term, Keyspace: k.Name, Generation: k.Generation, Plans: plans}}
 	}
 
-	f, handBack := g.Finding.Shards, g.Rollout.HandBack
-	isServed := f.Result == shardtrial.ServedAtOnce || f.Result == shardtrial.Served
-	hasFailed := f.Failing != "" && !f.HasRecovered
-	isProven := f.Result == shardtrial.ServedAtOnce || handBack.Count > 0 // an outage hardly ends during two hand-backs in a row
+	e, handBack := decisiveEvidence(g), g.Rollout.HandBack
+	isServed := e.isServedByOld()
+	hasFailed := e.Failing != "" && !e.HasRecovered
+	isProven := e.Result == shardtrial.ServedAtOnce || handBack.Count > 0 // an outage hardly ends during two hand-backs in a row
 	outageEnd := g.IfAhead(g.Outages[g.Spec.Name].Until)
-	patienceEnd := g.IfAhead(handBack.Since.Add(g.ShardTrial.Keyspace.ReleaseTimeout.Std() + patience(g)))
+	patienceEnd := g.IfAhead(handBack.Since.Add(g.ShardTrial.Keyspace.ReleaseTimeout.Std() + e.patience(g)))
 
 	retry := command(g, g.Rollout.RolloutProgress)
-	retry.Excuse, retry.HandBack.Count = true, 0
+	retry.Excuse, retry.HandBack.Count, retry.HandBack.AwaitsAlarm = true, 0, false
 	switch {
-	case isServed && harm.reason != "" && !f.IsSlowToReturn:
+	case isServed && harm.reason != "" && !e.IsSlowToReturn && !e.isOfAlarms:
 		return harm, group.Progress{}
 	case isServed && hasFailed && !outageEnd.IsZero(): // the new owner's node or links may be the cause
 		return verdict{}, group.Progress{Wake: outageEnd}
 	case isServed && hasFailed && isProven:
-		return handBackVerdict(g), group.Progress{}
+		return e.verdict(g), group.Progress{}
 	case isServed && hasFailed:
 		retry.HandBack.Count = handBack.Count + 1
-	case f.Result == shardtrial.FailedToo && f.IsOneKey:
+		retry.HandBack.AwaitsAlarm = e.isOfAlarms && !e.IsOneKey
+	case e.Result == shardtrial.FailedToo && e.IsOneKey && e.isOfAlarms:
+		retry.HandBack.IgnoresOneAlarm = true
+	case e.Result == shardtrial.FailedToo && e.IsOneKey:
 		retry.HandBack.IgnoresOneKey = true
-	case (f.ReturnedFail || f.Result == shardtrial.Untried) && !patienceEnd.IsZero():
+	case (e.ReturnedFail || e.Result == shardtrial.Untried) && !patienceEnd.IsZero():
 		return verdict{}, group.Progress{Wake: patienceEnd}
 	}
 	return verdict{}, group.Progress{Command: retry}
-}
-
-// handBackVerdict gives only a lower bound of the failures: the proxies keep those in a row, and more may follow.
-func handBackVerdict(g *group.Group) verdict {
-	f := g.Finding.Shards
-	failed := fsm.Measurement{Requests: uint64(f.Failures), Errors: uint64(f.Failures)}
-	served := fsm.Measurement{Requests: uint64(f.OldServed + f.OldFailed), Errors: uint64(f.OldFailed)}
-	reason := fmt.Sprintf("the new version failed or refused at least %d requests for its shards, and %s served the same keys when it got them back",
-		f.Failures, g.Rollout.FromName())
-	return verdict{reason, &figures{failed, served}}
 }
 
 // revocations returns the plans that take shards from the new version without a release, which a broken version may

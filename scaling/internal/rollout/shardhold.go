@@ -20,7 +20,8 @@ const (
 	awaitsBake         = "a new instance is baking with its shards"
 	awaitsTrafficCheck = "a new instance has to pass its traffic check"
 	awaitsSuccess      = "a new instance has to serve the requests for its shards"
-	awaitsComparison   = "the new version failed its requests, so the old one got its shards back for a comparison"
+	awaitsAlarm        = "a new instance has to handle an alarm"
+	awaitsComparison   = "the new version failed its requests or alarms, so the old one got its shards back for a comparison"
 )
 
 // isOnTrial reports whether the rollout's version has to prove itself on real keys.
@@ -83,7 +84,6 @@ func onlyOldPasses(g *group.Group) bool {
 
 // awaitedProof says what the new owners have yet to show, or returns "". Without requests, that is only the bake time.
 func awaitedProof(g *group.Group, handovers map[string]time.Time) (wait string, wake time.Time) {
-	f := g.Finding.Shards
 	switch {
 	case bothFail(g):
 		return IllAsWell, wake
@@ -91,35 +91,43 @@ func awaitedProof(g *group.Group, handovers map[string]time.Time) (wait string, 
 		return awaitsComparison, wake
 	}
 
-	owners := newOwners(g, handovers)
-	var since time.Time // from when all new owners could serve
-	for _, i := range owners {
-		since = compare.Later(since, compare.Later(handovers[i.ID], i.TrafficSince))
-	}
-
+	owners, since := newOwners(g, handovers), ownersReadyAt(g, handovers)
 	bakeEnd := g.IfAhead(since.Add(g.BakeTime()))
-	patienceEnd := g.IfAhead(since.Add(g.BakeTime() + patience(g)))
-	isUnproven := !g.HasFinding() || (f.IsUnproven && !isOneKeyExcused(g))
 	couldServe := func(i *fsm.Instance) bool { return serving.HasServed(g.State, i) } // or else waiting protects nothing
 	switch {
 	case owners.Any(failsTrafficCheck) && g.Usable[old].Any(couldServe), onlyOldPasses(g):
 		return awaitsTrafficCheck, wake
 	case !bakeEnd.IsZero():
 		return awaitsBake, bakeEnd
-	case isUnproven && !patienceEnd.IsZero():
-		return awaitsSuccess, patienceEnd
+	case owesAlarm(g) && len(owners) > 0:
+		return awaitsAlarm, wake
+	}
+
+	for _, e := range evidenceOf(g) {
+		isUnproven := (!g.HasFinding() && !e.isOfAlarms) || (e.IsUnproven && !e.isOneKeyExcused())
+		patienceEnd := g.IfAhead(since.Add(g.BakeTime() + e.patience(g)))
+		switch {
+		case !isUnproven || patienceEnd.IsZero():
+		case e.isOfAlarms:
+			return awaitsAlarm, patienceEnd
+		default:
+			return awaitsSuccess, patienceEnd
+		}
 	}
 	return "", wake
+}
+
+// ownersReadyAt returns from when all new owners could serve; zero if there is none.
+func ownersReadyAt(g *group.Group, handovers map[string]time.Time) (since time.Time) {
+	for _, i := range newOwners(g, handovers) {
+		since = compare.Later(since, compare.Later(handovers[i.ID], i.TrafficSince))
+	}
+	return since
 }
 
 // newOwners returns the new instances that own shards.
 func newOwners(g *group.Group, handovers map[string]time.Time) instance.List {
 	return g.Usable[own].Where(func(i *fsm.Instance) bool { return !handovers[i.ID].IsZero() })
-}
-
-// patience returns the time within which an owner that refuses its requests, or hangs, is seen to fail.
-func patience(g *group.Group) time.Duration {
-	return max(shardWait(g), g.Spec.Service.WithDefaults().Timeouts.Request.Std()) + maxHold
 }
 
 // shardWait returns how long a request waits for the owner of its shard.
