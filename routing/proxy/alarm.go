@@ -4,42 +4,56 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
+	"fmt"
 	"net/http"
 	"net/netip"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/keystate"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
 )
 
-// alarmRequest is what an owner gets, beside the fields of its shard.
-const alarmRequest = "POST / HTTP/1.1\r\nHost: localhost\r\nUser-Agent: paceline-alarm\r\nContent-Length: 0\r\n\r\n"
+// An alarm finds its owner, and is sent, as a client's request is. But it has its own loop of attempts, so its outcome
+// reaches nothing that judges the clients' requests. See alarmattempt.go.
 
-// DeliverAlarm sends the request of an alarm to the owner of a durable key, and returns the status of its response. Like a
-// client's request, it waits for the owner and wakes a group of size 0, but no access rule or rate limit applies. alarm
-// is the revision that set it.
+// errOtherOwner ends a delivery that is bound to an instance which no longer owns the key.
+var errOtherOwner = errors.New("the key has another owner")
+
+// DeliverAlarm sends the request of an alarm to the owner of a durable key, and returns the status of its response. alarm
+// is the revision that set it. A timeout and a gRPC error are errors; see [Proxy.SendAlarm] for the rest.
+func (p *Proxy) DeliverAlarm(ctx context.Context, group, key string, alarm uint64) (status int, err error) {
+	status, err = p.SendAlarm(ctx, keystate.Delivery{Group: group, Key: key, Alarm: alarm})
+	if err == nil && !keystate.IsHTTPStatus(status) {
+		return 0, fsm.Errorf(fsm.Unavailable, "group", group, "has failed the alarm: %s", keystate.DescribeFailure(status))
+	}
+	return status, err
+}
+
+// SendAlarm makes one delivery of an alarm, and returns its status. It is for Paceline's own use. Like a client's request,
+// the alarm waits for the owner and wakes a group of size 0, but no access rule or rate limit applies.
 //
 // The proxy's own responses are errors. A 421 is not retried, because it may mean that the alarm was moved or cancelled.
-func (p *Proxy) DeliverAlarm(ctx context.Context, group, key string, alarm uint64) (status int, err error) {
+func (p *Proxy) SendAlarm(ctx context.Context, delivery keystate.Delivery) (status int, err error) {
 	if p.plans.current.Load() == nil || p.life.Err() != nil {
 		return 0, fsm.Errorf(fsm.Unavailable, "node", p.cfg.Node, "is not routing requests")
 	}
-	t := p.plans.caughtUp().targets[group]
+	t := p.plans.caughtUp().targets[delivery.Group]
 	switch {
-	case !t.isDurable() || alarm == 0:
-		return 0, fsm.Errorf(fsm.NotFound, "group", group, "has no durable keys with this alarm")
+	case !t.isDurable() || delivery.Alarm == 0:
+		return 0, fsm.Errorf(fsm.NotFound, "group", delivery.Group, "has no durable keys with this alarm")
 	case t.stamp.maintenance != nil:
-		return 0, fsm.Errorf(fsm.Unavailable, "group", group, "is in maintenance")
+		return 0, fsm.Errorf(fsm.Unavailable, "group", delivery.Group, "is in maintenance")
 	}
 
 	// An attempt that has begun goes on without its caller, as it does when a client leaves.
-	d := &alarmDelivery{ctx: ctx, err: fsm.Errorf(fsm.Unavailable, "group", group, "has not responded to the alarm")}
+	d := &alarmDelivery{Delivery: delivery, ctx: ctx}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		d.run(p, t, shardState{key: key, alarm: alarm})
+		d.status, d.err = d.run(p, t)
 	}()
 
 	select {
@@ -50,82 +64,88 @@ func (p *Proxy) DeliverAlarm(ctx context.Context, group, key string, alarm uint6
 	}
 }
 
-// alarmDelivery is the client's side of an alarm's exchange. It has no body, and keeps only the status of the response.
+// alarmDelivery is the client's side of an alarm's exchange.
 type alarmDelivery struct {
+	keystate.Delivery
 	ctx   context.Context
 	claim budget.Claim
 
 	status int
-	err    error // nil once the owner has responded
+	err    error
 }
 
-func (d *alarmDelivery) run(p *Proxy, t *target, shard shardState) {
+func (d *alarmDelivery) run(p *Proxy, t *target) (status int, err error) {
 	from := &party{p: p, at: &endpoint{kind: kindKeys}, peer: netip.AddrFrom4([4]byte{127, 0, 0, 1}), proto: "http"}
 	w := workPool.Get().(*work)
 	defer w.put()
-	if _, err := http1.ParseRequest([]byte(alarmRequest), &w.req); err != nil {
-		d.err = err
-		return
+
+	head, body := t.alarmRequest(d.Key)
+	if _, err := http1.ParseRequest(head, &w.req); err != nil {
+		return 0, err
 	}
+	w.body = body
 
 	p.budget.Open(&d.claim, d, from.owner(t.group, from.peer))
 	defer d.claim.Close()
 	t.arrivals.count.Add(1)
 	if !d.claim.Take(requestCost(&w.req)) {
-		d.sendProblem(overloaded())
-		return
+		return 0, errorOf(overloaded())
 	}
 
 	now := p.clock.now()
 	w.visit = visit{from: from, began: now, t: t}
 	x := &w.x
-	x.to, x.w, x.began, x.claim, x.shard = d, w, now, &d.claim, shard
+	x.to, x.watched, x.w, x.began, x.claim = d, d, w, now, &d.claim
+	x.shard = shardState{key: d.Key, alarm: d.Alarm, delivery: &d.Delivery}
 	x.begin(from, t, &w.req, from.peer, now)
 
 	t.stats.inflight.Add(1)
-	x.run()
-	t.stats.inflight.Add(-1)
-	if x.isFailedAlarm(x.status) {
-		x.log()
-		return
+	defer t.stats.inflight.Add(-1)
+	defer x.log()
+	return x.runAlarm()
+}
+
+// emptyGRPCMessage is the flag and the length of a message without fields.
+var emptyGRPCMessage = make([]byte, grpcPrefixSize)
+
+// alarmRequest returns the request that the owner of a key gets, without the fields of its shard.
+func (t *target) alarmRequest(key string) (head, body []byte) {
+	settings := t.spec.RouteByShard.Alarms
+	path := cmp.Or(settings.Path, "/")
+	if settings.GRPCMethod != "" {
+		path, body = "/"+strings.TrimPrefix(settings.GRPCMethod, "/"), emptyGRPCMessage
 	}
-	x.report()
-}
 
-// isFailedAlarm reports whether the exchange is an alarm's, and a status, or 0 for none, would count as an error. Such an
-// exchange is not counted: no client has seen it fail, and errors get an instance replaced. Alarms have their own finding.
-func (x *exchange) isFailedAlarm(status int) bool {
-	return x.shard.alarm != 0 && (status == 0 || status >= http.StatusInternalServerError)
-}
-
-// reply implements [downstream]. It reads the body only if that has arrived; any other costs the connection.
-func (d *alarmDelivery) reply(_ *exchange, c *upConn, _ bool) (again bool, err error) {
-	d.status, d.err = c.resp.Status, nil
-	if !hasArrived(c) {
-		c.mustClose = true
-		return false, nil
+	head = fmt.Appendf(nil, "POST %s HTTP/1.1\r\n", path)
+	head = http1.AppendField(head, "Host", t.ownHostFor(key))
+	head = http1.AppendField(head, "User-Agent", "paceline-alarm")
+	if settings.GRPCMethod != "" {
+		head = http1.AppendField(head, "Content-Type", "application/grpc")
 	}
-	_, err = c.reader.CopyBody(io.Discard, c.resp.Body, c.resp.Length, http1.CopyOptions{})
-	return false, err
+	head = appendNumberField(head, "Content-Length", uint64(len(body)))
+	return append(head, "\r\n"...), body
 }
 
-// sendProblem implements [downstream].
-func (d *alarmDelivery) sendProblem(a problem) bool {
-	d.err = fsm.Errorf(fsm.Unavailable, "", "", "%s", cmp.Or(a.message, http.StatusText(a.status)))
-	return false
+// errorOf returns a response of the proxy itself as an error.
+func errorOf(a problem) error {
+	return fsm.Errorf(fsm.Unavailable, "", "", "%s", cmp.Or(a.message, http.StatusText(a.status)))
 }
 
 func (d *alarmDelivery) assign(*target, netip.Addr) *budget.Claim { return &d.claim }
 func (d *alarmDelivery) hasLeft() bool                            { return d.ctx.Err() != nil }
 
-// The rest of [downstream] and [budget.Holder] is for bodies, tunnels and connections, which an alarm does not have.
+// The rest of [downstream] and [budget.Holder] is for a client's connection, which an alarm does not have.
 
 func (*alarmDelivery) readSmall(int64) ([]byte, error)                 { return nil, nil }
 func (*alarmDelivery) receiveBody(*spool, *http1.Request, int64) error { return nil }
 func (*alarmDelivery) interruptBody()                                  {}
 func (*alarmDelivery) interim(*exchange, *upConn) error                { return nil }
-func (*alarmDelivery) upgrade(*exchange, *upConn) error                { return errors.ErrUnsupported }
-func (*alarmDelivery) reset()                                          {}
+func (*alarmDelivery) reply(*exchange, *upConn, bool) (bool, error) {
+	return false, errors.ErrUnsupported
+}
+func (*alarmDelivery) upgrade(*exchange, *upConn) error { return errors.ErrUnsupported }
+func (*alarmDelivery) sendProblem(problem) bool         { return false }
+func (*alarmDelivery) reset()                           {}
 
 // IdleSince implements [budget.Holder].
 func (*alarmDelivery) IdleSince() (time.Duration, bool) { return 0, false }

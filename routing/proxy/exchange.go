@@ -62,7 +62,10 @@ func (x *exchange) run() bool {
 	for x.find() {
 		var c *upConn
 		var o outcome
-		if c, o, err = x.attempt(); err != nil {
+		if c, o, err = x.attempt(); err == nil {
+			o, err = x.screen(c, o)
+		}
+		if err != nil {
 			x.settle(o, 0, x.now()-x.attemptAt)
 			continue
 		}
@@ -92,12 +95,6 @@ func (x *exchange) attempt() (*upConn, outcome, error) {
 	} else {
 		o, err = x.exchangeHeads(c)
 	}
-	if err == nil && x.isRefusal(c) {
-		return nil, x.dropRefusal(c), errOwnerRefused
-	}
-	if err == nil && x.isSuperseded(c) {
-		o, err = superseded, errSuperseded
-	}
 	if o != answered {
 		x.spent += x.now() - x.attemptAt
 	}
@@ -116,6 +113,18 @@ func (x *exchange) attempt() (*upConn, outcome, error) {
 		o = refusedBodyLost
 	}
 	return nil, o, err
+}
+
+// screen drops a response of a shard's owner that the client must not get, and returns the attempt's outcome.
+func (x *exchange) screen(c *upConn, o outcome) (outcome, error) {
+	switch {
+	case x.isRefusal(c):
+		return x.dropRefusal(c), errOwnerRefused
+	case x.isSuperseded(c):
+		x.drop(c, unknownLatency)
+		return superseded, errSuperseded
+	}
+	return o, nil
 }
 
 // connect returns a connection to x.up, or else releases the instance.
@@ -233,6 +242,15 @@ func (x *exchange) release(c *upConn, latency time.Duration) {
 		c.inst.streams.Add(-1)
 	}
 	x.t.release(c.inst, x.now(), latency)
+}
+
+// parkOrClose keeps the connection of a response that was read to its end, if it can take another request.
+func (x *exchange) parkOrClose(c *upConn) {
+	if c.resp.Close || c.mustClose || c.resp.Body == http1.BodyUntilClose || c.reader.Buffered() > 0 {
+		_ = c.Close()
+		return
+	}
+	c.inst.park(c, x.now())
 }
 
 // discard throws an answer away. It reads a small one to its end, so that the

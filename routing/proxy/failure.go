@@ -12,9 +12,7 @@ import (
 // replyError sends an answer of the proxy itself, and reports whether the client may
 // send another request.
 func (x *exchange) replyError(a problem) bool {
-	if !x.isFailedAlarm(a.status) {
-		x.t.events.failed[a.cause].Add(1)
-	}
+	x.t.events.failed[a.cause].Add(1)
 	a.page, a.headers = x.t.spec.ErrorPage, x.t.headers
 	x.status, x.reason = a.status, a.message
 	x.latency = x.now() - x.began
@@ -47,17 +45,25 @@ const notH2C = ", or does not speak h2c, which the service's instanceProtocol as
 
 // replyFailure answers a request that no instance has answered; err is that of the last attempt.
 func (x *exchange) replyFailure(o outcome, err error) bool {
+	switch {
+	case o == clientGone && x.upload != nil && x.upload.gone:
+		return x.replyBodyError(x.upload.err)
+	case o == clientGone:
+		x.err = err
+		x.t.events.clientGone.Add(1)
+		return false
+	}
+	return x.replyError(x.failureProblem(o, err))
+}
+
+// failureProblem returns the response to such a request, and keeps its error for the log.
+func (x *exchange) failureProblem(o outcome, err error) problem {
 	a := problem{status: http.StatusBadGateway, code: "unavailable", cause: causeBroken, message: "the instance closed the connection unexpectedly"}
 	isUnconnected := o == refused || o == unreachable || o == starved
 	if o != noInstance {
 		x.err = err
 	}
 	switch {
-	case o == clientGone && x.upload != nil && x.upload.gone:
-		return x.replyBodyError(x.upload.err)
-	case o == clientGone:
-		x.t.events.clientGone.Add(1)
-		return false
 	case o == unsendable:
 		a = problem{status: http.StatusBadRequest, code: "invalid",
 			message: "the request cannot be sent to the instance by HTTP/2: its headers are too large or too many, or its URL is not valid"}
@@ -96,7 +102,7 @@ func (x *exchange) replyFailure(o outcome, err error) bool {
 	case x.t.speaksH2C():
 		a.message += notH2C
 	}
-	return x.replyError(a)
+	return a
 }
 
 // invalidResponse says what is wrong with a response, in words that may be shown to the client.

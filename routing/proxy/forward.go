@@ -20,11 +20,7 @@ func (x *exchange) forward(c *upConn) bool {
 	now := x.now()
 	x.status, x.latency = c.resp.Status, now-x.began
 	took := now - x.attemptAt // the instance is not to blame for what was before
-	if x.isFailedAlarm(x.status) {
-		c.inst.stats.observe(took) // it is still load, and a sign of life for the probes
-	} else {
-		c.inst.stats.count(x.status, took)
-	}
+	c.inst.stats.count(x.status, took)
 	awaitsStatus := c.hasGRPCResponse()
 	if x.status < http.StatusBadRequest && !awaitsStatus {
 		c.inst.noteCompleted(now)
@@ -97,12 +93,9 @@ func (x *exchange) forward(c *upConn) bool {
 	x.release(c, took)
 	// The connection of an answer that was not passed on as a whole ends, and
 	// the client's with it, so that nobody takes a part for the whole.
-	if err != nil || early || c.resp.Close || c.mustClose || c.resp.Body == http1.BodyUntilClose || c.reader.Buffered() > 0 {
-		_ = c.Close()
-		return again && err == nil
-	}
-	c.inst.park(c, x.now())
-	return again
+	c.mustClose = c.mustClose || err != nil || early
+	x.parkOrClose(c)
+	return again && err == nil
 }
 
 // hasArrived reports whether the whole response is in the connection's buffer.

@@ -52,6 +52,11 @@ func (i *instance) requestsInFlight() int {
 	return int(max(all-i.streams.Load(), 0))
 }
 
+// clientsInFlight is requestsInFlight without the alarms.
+func (i *instance) clientsInFlight() int { return max(i.requestsInFlight()-i.alarmsInFlight(), 0) }
+
+func (i *instance) alarmsInFlight() int { return int(i.alarms.Load()) }
+
 // routesTo reports whether new requests may go to an instance that this or an older target has picked.
 func (t *target) routesTo(u *upstream) bool {
 	own := t.all[u.id]

@@ -25,6 +25,7 @@ type meter struct {
 	counts *canary.Meter
 	lost   []lostConnection  // the oldest first
 	trial  *shardtrial.Meter // nil unless the group routes by shard
+	alarms *shardtrial.Meter // nil unless it has durable keys
 }
 
 // lostConnection is an attempt at the new version that failed as it would in a crash of the instance or its node.
@@ -36,10 +37,12 @@ type lostConnection struct {
 // comparedVersions is a comparison as one target has it. It is immutable; nil counts nothing.
 type comparedVersions struct {
 	*meter
-	members  map[*instance]member // those of either version that serve, ejected ones included
-	owners   map[*instance]bool   // whether each runs the new version; nil outside of a trial on shards
-	hasBoth  bool
-	enrolled uint64 // see enrollmentSeed
+	members   map[*instance]member // those of either version that serve, ejected ones included
+	owners    map[*instance]bool   // whether each runs the new version; nil unless the group routes by shard
+	isOnTrial bool                 // the rollout of such a group is under way
+	startedAt time.Time            // of that rollout
+	hasBoth   bool
+	enrolled  uint64 // see enrollmentSeed
 }
 
 // member is an instance whose attempts are counted.
@@ -61,11 +64,11 @@ func (p *Proxy) Readings() map[string]*canary.Reading {
 
 		c.mu.Lock()
 		r := c.counts.Read(now)
-		r.Shards = c.readTrial(now)
+		r.Shards, r.Alarms = c.readTrial(now)
 		c.mu.Unlock()
 
 		for i, m := range c.members {
-			r.AddInFlight(m.isNew, i.requestsInFlight())
+			r.AddInFlight(m.isNew, i.clientsInFlight())
 		}
 		readings[group] = r
 	}

@@ -25,6 +25,7 @@ func (s *service) outcomesAt(now time.Duration) outcomeMark {
 		m.completed += s.stats.codes[class].Load()
 	}
 	m.completed -= min(m.completed, s.events.rateLimited.Load())
+	m.completed += s.handledAlarms.Load()
 	return m
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/keystate"
 	"github.com/pacelinehq/paceline/routing/balance"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
@@ -103,7 +104,7 @@ func (k *picker) find() bool {
 		if wasSharded != k.attempts.isSharded { // the service has changed, and the request needs the other kind of wait
 			o = noInstance
 		}
-		if o == waitFailed && !k.isNodeDown() && k.shard.err == nil && !k.giveUpOnOwner() {
+		if o == waitFailed && !k.isNodeDown() && k.shard.err == nil && k.shard.alarm == 0 && !k.giveUpOnOwner() {
 			k.t.compared.recordUnserved(k)
 		}
 		k.step = k.attempts.next(o, allowance{})
@@ -125,6 +126,10 @@ func (k *picker) giveUp(u *upstream) {
 
 // answerWait returns how long the next attempt may wait for the head of its response, and its outcome after that.
 func (k *picker) answerWait() (time.Duration, outcome) {
+	if k.shard.alarm != 0 {
+		return keystate.AlarmTimeout(&k.t.spec), timedOut
+	}
+
 	left := k.t.spec.Timeouts.Request.Std() - k.spent
 	if try := k.t.spec.Retry.PerTryTimeout.Std(); try > 0 && try < left && !k.attempts.isSharded {
 		return try, tryTimedOut
@@ -191,16 +196,11 @@ func (k *picker) sequencePoint() uint64 {
 	return k.point
 }
 
-// settle takes the outcome of the attempt at k.up: it gets the next step, and notes what the outcome
+// settle takes the outcome of a client's attempt at k.up: it gets the next step, and notes what the outcome
 // says of the instance. status is that of the answer, or 0, and took the time until its head or the failure.
 func (k *picker) settle(o outcome, status int, took time.Duration) {
 	if k.claim.IsShed() && status == 0 { // which has caused the failure
 		o = clientGone
-	}
-
-	if k.shard.alarm != 0 && status != 0 { // one alarm that keeps failing may be all the traffic of a version, and says little about it
-		k.step = k.attempts.next(o, allowance{})
-		return
 	}
 
 	if status != 0 && k.attempts.last == refusedByOwner {

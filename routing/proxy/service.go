@@ -25,6 +25,7 @@ type service struct {
 	queue, paused queue
 	// held counts the requests in waitForOwner, and atFullOwners those of them whose owner is at its limit.
 	held, atFullOwners atomic.Int64
+	handledAlarms      atomic.Uint64 // which stats does not count
 	tenures            tenureWatch
 	conns              atomic.Int64
 	turns              atomic.Uint64 // draws from [fsm.SequencePoint]

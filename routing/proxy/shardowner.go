@@ -16,9 +16,10 @@ import (
 
 // shardState is what one request knows of its shard.
 type shardState struct {
-	prefix    int    // see visit
-	isCounted bool   // see countShardRequest
-	alarm     uint64 // the revision that set the alarm which the request delivers; 0 for a client's
+	prefix    int                // see visit
+	isCounted bool               // see countShardRequest
+	alarm     uint64             // the revision that set the alarm which the request delivers; 0 for a client's
+	delivery  *keystate.Delivery // of that alarm
 
 	key    string
 	tenure tenure    // of the last choice; zero without a shard map
@@ -52,6 +53,10 @@ func (k *picker) chooseOwner() *upstream {
 		return nil
 	}
 	if s.alarm != 0 && m.withoutStorage[u.id] {
+		return nil
+	}
+	if s.alarm != 0 && !s.delivery.MayReach(u.id) {
+		s.err = errOtherOwner
 		return nil
 	}
 
@@ -138,9 +143,9 @@ func (k *picker) awaitTurn(ctx context.Context, owner *upstream, most time.Durat
 }
 
 // isRefusal reports whether an owner says that it has not begun the request. The owner of durable keys needs no header
-// for that. Its refusal of an alarm is the response.
+// for that.
 func (x *exchange) isRefusal(c *upConn) bool {
-	if !x.attempts.isSharded || x.shard.alarm != 0 {
+	if !x.attempts.isSharded {
 		return false
 	}
 	if c.isGRPCRefusal() {

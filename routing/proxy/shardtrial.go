@@ -12,8 +12,8 @@ import (
 	"github.com/pacelinehq/paceline/internal/instance/shardtrial"
 )
 
-// While a rollout of a group that routes by shard is under way, the proxy counts how each version serves its keys. The
-// rules are in package shardtrial.
+// While a rollout of a group that routes by shard is under way, the proxy counts how each version serves its keys. It
+// counts alarms apart, and through the watch too. The rules are in package shardtrial.
 
 var errSuperseded = errors.New("the shard's owner responded after it had lost the shard")
 
@@ -25,13 +25,13 @@ type refusal struct {
 
 // joinTrial notes the instances of both versions, whatever their health, and a hand-back. c.mu is held.
 func (c *comparedVersions) joinTrial(s *fsm.State, t, before *target, now time.Duration) {
-	r := s.ActiveRollout(t.group)
-	if r == nil || t.shards == nil || s.Level() < fsm.LevelStateful {
+	if t.shards == nil || s.Level() < fsm.LevelStateful {
 		return
 	}
-	if c.trial == nil {
-		c.trial = renewedTrial(t, before, now)
-	}
+
+	r := s.LastRollout(t.group)
+	c.isOnTrial, c.startedAt = s.ActiveRollout(t.group) != nil, r.StartedAt
+	c.openMeters(lastTry(t, before), t.isDurable() && s.Level() >= fsm.LevelTurns, now) // older proxies count alarms as clients
 
 	c.owners = map[*instance]bool{}
 	isNew := map[string]bool{}
@@ -45,6 +45,9 @@ func (c *comparedVersions) joinTrial(s *fsm.State, t, before *target, now time.D
 	if r.IsHandedBack() {
 		ofNew := slices.DeleteFunc(slices.Clone(t.shards.Shards), func(shard fsm.Shard) bool { return !isNew[shard.Owner] })
 		c.trial.HandBack(now, r.HandBack.Since, ofNew)
+		if c.alarms != nil {
+			c.alarms.HandBack(now, r.HandBack.Since, ofNew)
+		}
 	}
 }
 
@@ -69,32 +72,48 @@ func (e *env) hasPredecessors() bool {
 	return earlier.IsUnknown || earlier.Connections > 0
 }
 
-// renewedTrial returns the meter for a target's new comparison.
-func renewedTrial(t, before *target, now time.Duration) *shardtrial.Meter {
+// lastTry returns the meter of the same version's previous try, or an empty one.
+func lastTry(t, before *target) *meter {
 	isNextTry := before != nil && before.stamp.comparison.New == t.stamp.comparison.New && before.stamp.comparison != t.stamp.comparison
 	if !isNextTry {
-		return shardtrial.NewMeter(now)
+		return &meter{}
 	}
-
-	last := before.compared
-	last.mu.Lock()
-	defer last.mu.Unlock()
-	return last.trial.Renew(now)
+	return before.compared.meter
 }
 
-// readTrial returns the counts of the trial, or nil. c.mu is held.
-func (c *comparedVersions) readTrial(now time.Duration) *shardtrial.Reading {
-	if c.owners == nil {
-		return nil
-	}
+// openMeters creates the meters that a comparison lacks. m.mu is held.
+func (m *meter) openMeters(last *meter, judgesAlarms bool, now time.Duration) {
+	last.mu.Lock()
+	defer last.mu.Unlock()
 
-	inFlight := map[string]int{}
+	if m.trial == nil {
+		m.trial = last.trial.Renew(now)
+	}
+	if m.alarms == nil && judgesAlarms {
+		m.alarms = shardtrial.NewAlarmMeter(now, last.alarms)
+	}
+}
+
+// readTrial returns the counts of the clients' requests and of the alarms. Either may be nil. c.mu is held.
+func (c *comparedVersions) readTrial(now time.Duration) (clients, alarms *shardtrial.Reading) {
+	if c.isOnTrial {
+		clients = c.trial.Read(now, c.atNewOwners((*instance).clientsInFlight))
+	}
+	if c.alarms != nil {
+		alarms = c.alarms.Read(now, c.atNewOwners((*instance).alarmsInFlight))
+	}
+	return clients, alarms
+}
+
+// atNewOwners returns a count for each instance of the new version, by ID.
+func (c *comparedVersions) atNewOwners(count func(*instance) int) map[string]int {
+	counts := map[string]int{}
 	for i, isNew := range c.owners {
 		if isNew {
-			inFlight[i.id] = i.requestsInFlight()
+			counts[i.id] = count(i)
 		}
 	}
-	return c.trial.Read(now, inFlight)
+	return counts
 }
 
 // trialAttempt returns the attempt at k.up, and whether it is part of a trial.
@@ -114,12 +133,15 @@ func (k *picker) trialAttempt(began time.Duration) (a shardtrial.Attempt, isCoun
 
 // countInTrial calls count with the trial's meter, if the attempt at k.up is part of one.
 func (k *picker) countInTrial(began time.Duration, count func(*shardtrial.Meter, shardtrial.Attempt)) {
+	c := k.t.compared
+	if c == nil || !c.isOnTrial {
+		return
+	}
 	a, isCounted := k.trialAttempt(began)
 	if !isCounted {
 		return
 	}
 
-	c := k.t.compared
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	count(c.trial, a)

@@ -41,6 +41,7 @@ type instance struct {
 	load            balance.Load
 	stats           counters
 	streams         atomic.Int64 // the tunnels, TCP connections and event streams among stats.inflight
+	alarms          atomic.Int64 // the alarms among stats.inflight
 	completedAt     atomic.Int64 // see noteCompleted; 0 for never
 	ejection        ejection
 	witnesses       witness.Log // empty unless it holds state

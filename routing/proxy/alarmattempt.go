@@ -1,0 +1,161 @@
+package proxy
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/routing/http1"
+)
+
+// Each attempt of an alarm gets one verdict, which goes to the alarms' own meter for trials and watches. Alarms and
+// clients' requests run different code, so an alarm counts in no ejection, error rate or comparison of the latter. It is
+// only load, and a sign that its instance is alive.
+
+// alarmVerdict is what an attempt of an alarm says of the owner's version.
+type alarmVerdict uint8
+
+const (
+	alarmNeutral alarmVerdict = iota
+	alarmHandled
+	alarmFailed
+)
+
+// runAlarm sends an alarm until an owner has got it, and returns the status of the delivery.
+func (x *exchange) runAlarm() (status int, err error) {
+	for x.find() {
+		var o outcome
+		status, o, err = x.attemptAlarm()
+		x.recordAlarm(x.judgeAlarm(o, status))
+		x.step = x.attempts.next(o, allowance{})
+	}
+
+	switch {
+	case errors.Is(x.shard.err, errOtherOwner):
+		x.reason = x.shard.err.Error()
+		return http.StatusMisdirectedRequest, nil
+	case status == 0:
+		a := x.failureProblem(x.attempts.last, err)
+		x.status, x.reason = a.status, a.message
+		return 0, errorOf(a)
+	case status == keystate.StatusTimedOut:
+		x.status = http.StatusGatewayTimeout
+	}
+
+	if !keystate.IsHTTPStatus(status) {
+		x.reason = keystate.DescribeFailure(status)
+	}
+	return status, nil
+}
+
+// attemptAlarm sends the alarm to x.up, and reads the response. The status is 0 if it has got none, and has not timed out.
+func (x *exchange) attemptAlarm() (status int, o outcome, err error) {
+	x.up.alarms.Add(1)
+	defer x.up.alarms.Add(-1)
+
+	c, o, err := x.attempt()
+	if err != nil {
+		return statusWithoutResponse(err, o), o, err
+	}
+
+	x.status, x.latency = c.resp.Status, x.now()-x.began
+	status, err = x.readAlarmResponse(c)
+	took := x.now() - x.attemptAt
+	if err != nil {
+		x.drop(c, took)
+		return statusWithoutResponse(err, cutOff), cutOff, err
+	}
+
+	c.inst.stats.observe(took)
+	c.inst.backlog.answered(took, x.alone)
+	if status/100 == 2 {
+		c.inst.noteCompleted(x.now())
+	}
+
+	x.release(c, took)
+	x.parkOrClose(c)
+	return status, answered, nil
+}
+
+// statusWithoutResponse returns the status of an attempt that has failed. A timeout of the connection is not the handler's.
+func statusWithoutResponse(err error, o outcome) int {
+	if o == timedOut || (o == cutOff && isTimeout(err)) {
+		return keystate.StatusTimedOut
+	}
+	return 0
+}
+
+// readAlarmResponse returns the status of a response whose head has arrived. That of gRPC follows its body. Any other body
+// is read only if it has arrived, and otherwise costs the connection.
+func (x *exchange) readAlarmResponse(c *upConn) (status int, err error) {
+	isGRPC := c.call != nil && c.resp.Status == http.StatusOK && (x.isGRPCCall() || c.hasGRPCResponse() || hasField(c.resp.Fields, grpcStatusField))
+	if !isGRPC && (!hasArrived(c) || c.resp.Status == http.StatusSwitchingProtocols) {
+		c.mustClose = true
+		return c.resp.Status, nil
+	}
+
+	_, err = c.reader.CopyBody(io.Discard, c.resp.Body, c.resp.Length, http1.CopyOptions{})
+	if err != nil || !isGRPC {
+		return c.resp.Status, err
+	}
+
+	resp := c.call.response
+	switch grpcStatus := c.call.grpcStatus(); {
+	case grpcStatus == grpcOK:
+		return http.StatusOK, nil
+	case hasRefusal(resp.Header), hasRefusal(resp.Trailer):
+		return http.StatusMisdirectedRequest, nil
+	default:
+		return keystate.GRPCFailure(grpcStatus), nil
+	}
+}
+
+// judgeAlarm classifies the attempt at x.up.
+func (x *exchange) judgeAlarm(o outcome, status int) alarmVerdict {
+	d := x.shard.delivery
+	switch {
+	case status/100 == 2:
+		return alarmHandled
+	case status == http.StatusMisdirectedRequest && !d.IsLast: // its key or the alarm itself may have moved
+		return alarmNeutral
+	case x.claim.IsShed(), x.isOwnersNodeFailing(), x.t.compared.predates(d.FailingSince):
+		return alarmNeutral
+	case status != 0:
+		return alarmFailed
+	case o == unanswered, o == invalid, o == cutOff, o == streamReset, o == hung:
+		return alarmFailed
+	}
+	return alarmNeutral // the owner may not have got it
+}
+
+// recordAlarm counts the verdict on the attempt at x.up.
+func (x *exchange) recordAlarm(v alarmVerdict) {
+	if v == alarmHandled {
+		x.t.handledAlarms.Add(1)
+	}
+
+	c := x.t.compared
+	if v == alarmNeutral || c == nil || c.alarms == nil {
+		return
+	}
+	a, isCounted := x.trialAttempt(x.attemptAt)
+	if !isCounted {
+		return
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if v == alarmHandled {
+		c.alarms.Serve(a)
+	} else {
+		c.alarms.Fail(a)
+	}
+}
+
+// predates reports whether an alarm was failing before the rollout began, so that it says nothing of the new version.
+// c may be nil.
+func (c *comparedVersions) predates(failingSince time.Time) bool {
+	return c != nil && !failingSince.IsZero() && failingSince.Before(c.startedAt)
+}
