@@ -31,8 +31,10 @@ type DurableAlarm struct {
 	NextTry time.Time `json:"nextTry,omitzero"`
 	// Failures is the number of its deliveries that have failed.
 	Failures int `json:"failures,omitempty"`
-	// LastStatus is the HTTP status of the last failure; omitted if the owner did not respond.
+	// LastStatus is the HTTP status of the last failure; omitted if the owner did not respond, or with a gRPC error.
 	LastStatus int `json:"lastStatus,omitempty"`
+	// LastError describes the last failure, such as "status 500" or "no response within --alarm-timeout".
+	LastError string `json:"lastError,omitempty"`
 }
 
 // DurableState is a durable key with a page of its values.

@@ -53,6 +53,47 @@ func TestFailingAlarms(t *testing.T) {
 	}
 }
 
+func (c *cluster) reportFailing(node string, failing diagnosis.FailingAlarms) {
+	r := c.in.Reports[node]
+	r.FailingAlarms = map[string]diagnosis.FailingAlarms{"lots": failing}
+	c.in.Reports[node] = r
+}
+
+func TestAFailingAlarmCountsOnceWhileItsShardMoves(t *testing.T) {
+	c := newDurableCluster(t)
+	c.reportFailing("n2", diagnosis.FailingAlarms{Count: 10, Moved: 10})
+	contains(t, c.findingsOfLots()["alarms_failing"].Message, "has 10 failing alarms")
+
+	c.reportFailing("n2", diagnosis.FailingAlarms{Count: 7, Moved: 3})
+	c.reportFailing("n3", diagnosis.FailingAlarms{Count: 6})
+	contains(t, c.findingsOfLots()["alarms_failing"].Message, "has 10 failing alarms")
+}
+
+func TestAlarmsThatTimeOutNameTheirSetting(t *testing.T) {
+	c := newDurableCluster(t)
+	c.reportFailing("n2", diagnosis.FailingAlarms{Count: 1, TimedOut: 1})
+	hint := c.findingsOfLots()["alarms_failing"].Hint
+	contains(t, hint, "longer than 30s")
+	contains(t, hint, "--alarm-timeout")
+}
+
+func TestLateAlarms(t *testing.T) {
+	c := newDurableCluster(t)
+	for node, delay := range map[string]time.Duration{"n2": 9 * time.Second, "n3": 57 * time.Second} {
+		r := c.in.Reports[node]
+		r.LateAlarms = map[string]time.Duration{"lots": delay}
+		c.in.Reports[node] = r
+	}
+	p := c.findingsOfLots()["alarms_late"]
+	contains(t, p.Message, "up to 57s late, because each instance gets 4 at a time")
+	contains(t, p.Hint, "paceline group update lots --alarm-concurrency")
+
+	delete(c.in.Reports, "n3")
+	if found := c.findingsOfLots(); len(found) > 0 || !c.diagnose().Unknown("alarms_late", "lots") {
+		t.Errorf("with a short delay and a silent node, the findings are %v", found)
+	}
+}
+
 func TestPausedAlarms(t *testing.T) {
 	c := newDurableCluster(t)
 	c.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "lots-data", AlarmsPaused: true}})

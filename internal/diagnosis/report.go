@@ -40,6 +40,8 @@ type Report struct {
 	RefusingLogins []string `json:"refusingLogins,omitempty"`
 	// FailingAlarms has, by group, the alarms that the node keeps failing to deliver.
 	FailingAlarms map[string]FailingAlarms `json:"failingAlarms,omitempty"`
+	// LateAlarms has, by group, for how long the oldest alarm has waited for the capacity of its owner.
+	LateAlarms map[string]time.Duration `json:"lateAlarms,omitempty"`
 	// Instability is what the node has counted of faults that come and go.
 	Instability Instability `json:"instability,omitzero"`
 	// Losses are the changes that the node has given up, until an admin acknowledges them.

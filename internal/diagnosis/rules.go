@@ -113,6 +113,7 @@ var rules = []Rule{
 	{"shard_route_broken", problem, client.ProblemGroup, shardRouteBroken},
 	{"owners_lack_storage", problem, client.ProblemGroup, ownersLackStorage},
 	{"alarms_failing", problem, client.ProblemGroup, alarmsFailing},
+	{"alarms_late", warning, client.ProblemGroup, alarmsLate},
 	{"alarms_paused", warning, client.ProblemGroup, alarmsPaused},
 	{"no_private_node", problem, client.ProblemGroup, noPrivateNode},
 	{"no_capacity", problem, client.ProblemGroup, noCapacity},

@@ -38,7 +38,7 @@ type Alarm struct {
 	// IsRinging says that its deliveries have begun. The program no longer sees it then.
 	IsRinging bool
 	Failures  int
-	// LastStatus is the HTTP status of the last failure; 0 if there was no response.
+	// LastStatus is the status of the last failure; see [DescribeFailure].
 	LastStatus int
 }
 

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -19,7 +20,7 @@ func (n *Node) newAlarms() error {
 		return nil
 	}
 
-	n.alarms = alarms.New(alarms.Config{Cluster: n.cluster, Store: n.store.DurableKeys(), Sender: sender, Log: n.log})
+	n.alarms = alarms.New(alarms.Config{Node: n.cfg.Name, Cluster: n.cluster, Store: n.store.DurableKeys(), Sender: sender, Log: n.log})
 	return n.reg.Register(alarmCollector{n.alarms})
 }
 
@@ -29,28 +30,37 @@ func (n *Node) startAlarms(ctx context.Context) {
 	}
 }
 
-// failingAlarms returns, by group, the alarms that this node keeps failing to deliver.
-func (n *Node) failingAlarms() map[string]diagnosis.FailingAlarms {
+// alarmReports returns, by group, what this node knows of the alarms that it delivers.
+func (n *Node) alarmReports() map[string]alarms.Report {
 	if n.alarms == nil {
 		return nil
 	}
+	return n.alarms.Reports()
+}
 
-	byGroup := map[string]diagnosis.FailingAlarms{}
-	for group, r := range n.alarms.Reports() {
-		if r.Failing == 0 {
-			continue
+// troubledAlarms returns, by group, the alarms that keep failing at this node, and the delay of those that wait for capacity.
+func (n *Node) troubledAlarms() (failing map[string]diagnosis.FailingAlarms, late map[string]time.Duration) {
+	failing, late = map[string]diagnosis.FailingAlarms{}, map[string]time.Duration{}
+	for group, r := range n.alarmReports() {
+		if r.Failing > 0 {
+			failing[group] = failingAlarmsOf(r)
 		}
-
-		failing := diagnosis.FailingAlarms{Count: r.Failing}
-		for _, example := range r.Examples {
-			failing.Keys = append(failing.Keys, []byte(example.Key))
-			if failing.Since.IsZero() || example.At.Before(failing.Since) {
-				failing.Since = example.At
-			}
+		if r.Late > 0 {
+			late[group] = r.Late
 		}
-		byGroup[group] = failing
 	}
-	return byGroup
+	return failing, late
+}
+
+func failingAlarmsOf(r alarms.Report) diagnosis.FailingAlarms {
+	failing := diagnosis.FailingAlarms{Count: r.Failing, TimedOut: r.TimedOut, Moved: r.Moved}
+	for _, example := range r.Examples {
+		failing.Keys = append(failing.Keys, []byte(example.Key))
+		if failing.Since.IsZero() || example.At.Before(failing.Since) {
+			failing.Since = example.At
+		}
+	}
+	return failing
 }
 
 // alarmCollector exports a node's deliveries of alarms.

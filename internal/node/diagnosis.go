@@ -87,12 +87,13 @@ func (n *Node) recordDiagnosisHistory(ctx context.Context) {
 }
 
 func (n *Node) ownReport() diagnosis.Report {
+	failingAlarms, lateAlarms := n.troubledAlarms()
 	return diagnosis.Report{
 		Samples: n.remote.traffic.Samples(), Conditions: n.conditions(), Users: n.diagnostics.users,
 		Machine: n.machine(), Clock: n.wallClock(), Links: n.brokenLinks(), Shedding: n.shedding(),
 		KeysFailingFor: n.keysFailingFor(), CrowdedPorts: n.crowdedPorts(), FullPools: n.fullPools(), RefusingLogins: n.refusingLogins(),
-		FailingAlarms: n.failingAlarms(),
-		Instability:   n.reportInstability(), Losses: n.reportLosses(), Clients: n.instanceClients(),
+		FailingAlarms: failingAlarms, LateAlarms: lateAlarms,
+		Instability: n.reportInstability(), Losses: n.reportLosses(), Clients: n.instanceClients(),
 	}
 }
 

@@ -30,8 +30,12 @@ type lots struct {
 }
 
 func withLots(t *testing.T, disks []*storetest.Disk, test func(*testing.T, lots)) {
+	withLotsAt(t, fsm.NewestLevel, disks, test)
+}
+
+func withLotsAt(t *testing.T, level int, disks []*storetest.Disk, test func(*testing.T, lots)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := lots{storetest.New(t, nil), t}
+		w := lots{storetest.NewAt(t, level, nil), t}
 		defer w.Close()
 
 		for n, disk := range disks {

@@ -37,7 +37,11 @@ type bells struct {
 }
 
 func withBells(t *testing.T, disks []*storetest.Disk, test func(*testing.T, *bells)) {
-	withLots(t, disks, func(t *testing.T, w lots) {
+	withBellsAt(t, fsm.NewestLevel, disks, test)
+}
+
+func withBellsAt(t *testing.T, level int, disks []*storetest.Disk, test func(*testing.T, *bells)) {
+	withLotsAt(t, level, disks, func(t *testing.T, w lots) {
 		b := &bells{lots: w, deliverers: map[string]*alarms.Deliverer{}, stops: map[string]func(){}, rung: map[string][]time.Time{}}
 		b.respond(http.StatusOK)
 		for node := range w.Nodes() {
@@ -87,7 +91,7 @@ func (c watchedCluster) State() *fsm.State {
 func (b *bells) run(node string) {
 	n := b.Nodes()[node]
 	d := alarms.New(alarms.Config{
-		Cluster: watchedCluster{n, &b.looks}, Store: watchedStore{n.Store.DurableKeys(), b}, Sender: b, Log: slog.New(slog.DiscardHandler),
+		Node: node, Cluster: watchedCluster{n, &b.looks}, Store: watchedStore{n.Store.DurableKeys(), b}, Sender: b, Log: slog.New(slog.DiscardHandler),
 	})
 	ctx, cancel := context.WithCancel(b.t.Context())
 	var wg sync.WaitGroup
@@ -117,10 +121,13 @@ func (b *bells) respond(status int) { b.handle(func(keystate.Caller) int { retur
 // hangs is the status of an owner that never responds.
 const hangs = 0
 
-// DeliverAlarm implements [alarms.Sender].
-func (b *bells) DeliverAlarm(ctx context.Context, _, key string, alarm uint64) (int, error) {
-	c := b.owner(key)
-	c.Alarm = alarm
+// SendAlarm implements [alarms.Sender].
+func (b *bells) SendAlarm(ctx context.Context, d keystate.Delivery) (int, error) {
+	key, c := d.Key, b.owner(d.Key)
+	if !d.MayReach(c.Instance) {
+		return http.StatusMisdirectedRequest, nil
+	}
+	c.Alarm = d.Alarm
 
 	b.mu.Lock()
 	b.rung[key] = append(b.rung[key], b.Now())
@@ -171,6 +178,10 @@ func (b *bells) total() (sum alarms.Report) {
 		sum.Failing += r.Failing
 		sum.Examples = append(sum.Examples, r.Examples...)
 		sum.Delay = max(sum.Delay, r.Delay)
+		sum.Late = max(sum.Late, r.Late)
+		sum.Demand += r.Demand
+		sum.TimedOut += r.TimedOut
+		sum.Moved += r.Moved
 	}
 	return sum
 }
@@ -496,29 +507,6 @@ func TestAlarmOutlastsErrorsOfTheStore(t *testing.T) {
 			t.Errorf("the alarm has rung at %v", got)
 		}
 		b.wantNone()
-	})
-}
-
-func TestAlarmsInFlightAreBounded(t *testing.T) {
-	withBells(t, []*storetest.Disk{{}}, func(t *testing.T, b *bells) {
-		const keys = 3 * alarms.MaxInFlight
-		release := make(chan struct{})
-		b.handle(func(keystate.Caller) int {
-			<-release
-			return http.StatusOK
-		})
-
-		b.setAll(keys, time.Second)
-		pass(11 * time.Second)
-		if r := b.deliverers["n1"].Reports()["lots"]; r.InFlight != alarms.MaxInFlight || r.Delay < 9*time.Second {
-			t.Errorf("the report is %+v", r)
-		}
-
-		close(release)
-		pass(time.Second)
-		if report := b.total(); report.Delivered != keys || report.Delay != 0 {
-			t.Errorf("the report is %+v", report)
-		}
 	})
 }
 

@@ -22,6 +22,8 @@ var rules = []fsmtest.Rule{
 	{Name: "a delivery follows its key", File: "../../internal/keystate/alarms/delivery.go", With: "now.epoch != sent.epoch", Without: "false"},
 	{Name: "a delivery waits for its key's next owner", File: "../../internal/keystate/alarms/delivery.go", With: "sent.isHeld", Without: "false"},
 	{Name: "a delivery ends with its leader", File: "durableserve.go", With: "epoch != s.Row().Epoch", Without: "false"},
+	{Name: "an alarm waits for its owner's capacity", File: "../../internal/keystate/alarms/deliverer.go", With: "g.sending[job.owner] >= limit", Without: "false"},
+	{Name: "an alarm whose key has moved is found again", File: "../../internal/keystate/alarms/deliverer.go", With: "if r.hasMoved", Without: "if false"},
 	{Name: "an error of the store loses no alarm", File: "../../internal/keystate/alarms/deliverer.go", With: "r.storeErr != nil", Without: "false"},
 }
 

@@ -144,7 +144,13 @@ func viewDurableKey(s keystate.Summary) client.DurableKey {
 		return view
 	}
 
-	view.Alarm = &client.DurableAlarm{At: s.Alarm.At.UTC(), Failures: s.Alarm.Failures, LastStatus: s.Alarm.LastStatus}
+	view.Alarm = &client.DurableAlarm{At: s.Alarm.At.UTC(), Failures: s.Alarm.Failures}
+	if s.Alarm.Failures > 0 {
+		view.Alarm.LastError = keystate.DescribeFailure(s.Alarm.LastStatus)
+	}
+	if keystate.IsHTTPStatus(s.Alarm.LastStatus) {
+		view.Alarm.LastStatus = s.Alarm.LastStatus
+	}
 	if s.Alarm.IsRinging {
 		view.Alarm.NextTry = s.Alarm.NextTry.UTC()
 	}

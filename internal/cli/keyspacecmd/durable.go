@@ -1,6 +1,7 @@
 package keyspacecmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -11,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/output"
+	"github.com/pacelinehq/paceline/internal/keystate"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
@@ -69,10 +71,7 @@ func describeAlarm(out *output.Printer, a *client.DurableAlarm) string {
 		return out.Stamp(a.At) + ", being delivered"
 	}
 
-	last := "no response"
-	if a.LastStatus != 0 {
-		last = "status " + strconv.Itoa(a.LastStatus)
-	}
+	last := cmp.Or(a.LastError, keystate.DescribeFailure(a.LastStatus)) // nodes of 0.6.0 send only the status
 	return fmt.Sprintf("%s, failed %s (%s), next try %s", out.Stamp(a.At), format.Count(a.Failures, "time"), last, out.Relative(a.NextTry))
 }
 

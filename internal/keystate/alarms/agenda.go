@@ -10,16 +10,28 @@ import (
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
-// Agenda has a bookmark for each shard that may have alarms. Every alarm before a bookmark is being delivered.
+// Agenda has bookmarks in each shard that may have alarms. Every alarm before a shard's bookmarks is being delivered.
+//
+// A shard's main bookmark moves on with the time. An alarm that it passes, and that cannot be delivered yet, leaves a
+// bookmark of its lane behind. So an owner without capacity keeps its place, and holds up no other.
 type Agenda struct {
 	wake chan struct{}
 
 	mu      sync.Mutex
-	byGroup map[string]map[replica.ID]bookmark
+	byGroup map[string]map[cursor]bookmark
+}
+
+// mainLane is that of a shard's main bookmark.
+const mainLane lane = -1
+
+// cursor names a bookmark.
+type cursor struct {
+	shard replica.ID
+	lane  lane
 }
 
 type bookmark struct {
-	shard    replica.ID
+	cursor
 	position entries.Position
 	// at is the position's time, and notBefore the end of a pause after trouble with the shard.
 	at, notBefore time.Time
@@ -34,12 +46,12 @@ func (b bookmark) due() time.Time {
 
 // NewAgenda returns an empty agenda.
 func NewAgenda() *Agenda {
-	return &Agenda{wake: make(chan struct{}, 1), byGroup: map[string]map[replica.ID]bookmark{}}
+	return &Agenda{wake: make(chan struct{}, 1), byGroup: map[string]map[cursor]bookmark{}}
 }
 
 // Note says that a shard may have alarms from a position on. It may be called under the shard's lock.
 func (a *Agenda) Note(group string, shard replica.ID, p entries.Position) {
-	if a.mark(group, shard, p, time.Time{}) {
+	if a.mark(group, cursor{shard, mainLane}, p, time.Time{}) {
 		a.Wake()
 	}
 }
@@ -52,23 +64,29 @@ func (a *Agenda) Wake() {
 	}
 }
 
-// mark moves a bookmark back to a position, and reports whether it was behind it.
-func (a *Agenda) mark(group string, shard replica.ID, p entries.Position, notBefore time.Time) (isEarlier bool) {
+// mark moves a bookmark back to a position, and reports whether it was behind it. A lane needs no bookmark where
+// the main one has yet to come.
+func (a *Agenda) mark(group string, c cursor, p entries.Position, notBefore time.Time) (isEarlier bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
 	if a.byGroup[group] == nil {
-		a.byGroup[group] = map[replica.ID]bookmark{}
+		a.byGroup[group] = map[cursor]bookmark{}
 	}
 
-	b, exists := a.byGroup[group][shard]
+	main, hasMain := a.byGroup[group][cursor{c.shard, mainLane}]
+	if c.lane != mainLane && hasMain && main.position <= p {
+		c = main.cursor
+	}
+
+	b, exists := a.byGroup[group][c]
 	if isEarlier = !exists || p < b.position; isEarlier {
-		b.shard, b.position, b.at = shard, p, p.Time()
+		b.cursor, b.position, b.at = c, p, p.Time()
 	}
 	if notBefore.After(b.notBefore) {
 		b.notBefore = notBefore
 	}
-	a.byGroup[group][shard] = b
+	a.byGroup[group][c] = b
 	return isEarlier
 }
 
@@ -78,7 +96,7 @@ func (a *Agenda) Forget(isGone func(replica.ID) bool) {
 	defer a.mu.Unlock()
 
 	for group, shards := range a.byGroup {
-		maps.DeleteFunc(shards, func(id replica.ID, _ bookmark) bool { return isGone(id) })
+		maps.DeleteFunc(shards, func(c cursor, _ bookmark) bool { return isGone(c.shard) })
 		if len(shards) == 0 {
 			delete(a.byGroup, group)
 		}
@@ -91,19 +109,33 @@ func (a *Agenda) groups() []string {
 	return slices.Sorted(maps.Keys(a.byGroup))
 }
 
-// first returns the bookmark of a group that is due first, and removes it if that is by a time. Its shard is searched after
-// the removal, so an alarm that the search misses makes a new bookmark.
-func (a *Agenda) first(group string, takeBy time.Time) (first bookmark, exists bool) {
+// take returns the bookmark of a group that is due first, leaving out the lanes that are blocked, and removes it if it is
+// due now. Its shard is searched after the removal, so an alarm that the search misses makes a new bookmark.
+func (a *Agenda) take(group string, now time.Time, isBlocked func(lane) bool) (first bookmark, exists bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
 	for _, b := range a.byGroup[group] {
-		if !exists || b.due().Before(first.due()) {
+		isFirst := !exists || b.due().Before(first.due())
+		if isFirst && (b.lane == mainLane || !isBlocked(b.lane)) {
 			first, exists = b, true
 		}
 	}
-	if exists && !first.due().After(takeBy) {
-		delete(a.byGroup[group], first.shard)
+	if exists && !first.due().After(now) {
+		delete(a.byGroup[group], first.cursor)
 	}
 	return first, exists
+}
+
+// overdue returns the bookmarks of a group that have an alarm's time before now.
+func (a *Agenda) overdue(group string, now time.Time) (list []bookmark) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	for _, b := range a.byGroup[group] {
+		if b.at.UnixMilli() > 0 && b.at.Before(now) {
+			list = append(list, b)
+		}
+	}
+	return list
 }

@@ -13,8 +13,10 @@ import (
 )
 
 const (
-	// MaxInFlight is how many alarms of a group one node delivers at a time. They share the service's queue with its clients.
-	MaxInFlight = 32
+	// searchLimit is how many alarms one search returns.
+	searchLimit = 16
+	// blockedSleep bounds the delay of an alarm whose key moves from an owner without capacity to another one.
+	blockedSleep = 500 * time.Millisecond
 	// maxSleep bounds the delay of an alarm after cluster time has jumped ahead of this node's timers.
 	maxSleep = 10 * time.Second
 	// troublePause is how long a shard rests after its store has failed a request, and clockPause after the clock has gone back.
@@ -58,13 +60,15 @@ type Target struct {
 	Keyspace, Epoch uint64
 }
 
-// Sender sends an alarm to the owner of its key, and returns the status of the owner's response.
+// Sender sends an alarm to the owner of its key, and returns the status of the delivery.
 type Sender interface {
-	DeliverAlarm(ctx context.Context, group, key string, alarm uint64) (status int, err error)
+	SendAlarm(ctx context.Context, d keystate.Delivery) (status int, err error)
 }
 
 // Config is what a deliverer needs.
 type Config struct {
+	// Node is the name of the deliverer's node.
+	Node    string
 	Cluster Cluster
 	Store   Store
 	Sender  Sender
@@ -86,6 +90,9 @@ type group struct {
 	// inFlight has the keys whose alarms are being delivered. A key has one delivery at a time, so the value is where the
 	// search has passed an alarm of the key meanwhile, if it has.
 	inFlight map[string]bookmark
+	// sending counts, by owner, the deliveries that have no response yet.
+	sending map[string]int
+	limits  *limits
 	tally
 }
 
@@ -127,31 +134,38 @@ func (d *Deliverer) dispatch(ctx context.Context) (pause time.Duration, hasAlarm
 }
 
 func (d *Deliverer) dispatchGroup(ctx context.Context, name string) (pause time.Duration, hasAlarms bool) {
-	capacity := d.capacity(name)
-	if capacity == 0 {
-		return 0, false // the end of a delivery wakes the loop
-	}
-	if !isDeliverable(d.cfg.Cluster.State(), name) {
-		return 0, false // so does a change of its keyspaces
+	st := d.cfg.Cluster.State()
+	if !isDeliverable(st, name) {
+		return 0, false // a change of its keyspaces wakes the loop
 	}
 
+	g, l, full := d.capacity(st, name)
 	now := d.cfg.Cluster.Now()
-	b, exists := d.agenda.first(name, now)
-	if !exists || b.due().After(now) {
+	b, exists := d.agenda.take(name, now, func(n lane) bool { return full[l.ownerAt(n)] })
+	isDue := exists && !b.due().After(now)
+	switch {
+	case isDue:
+	case len(full) > 0 && (!exists || b.due().Sub(now) > blockedSleep): // the end of a delivery wakes the loop too
+		return blockedSleep, true
+	default:
 		return b.due().Sub(now), exists
 	}
 
-	found := d.cfg.Store.FindDue(b.shard, b.position, capacity)
+	found := d.cfg.Store.FindDue(b.shard, b.position, searchLimit)
 	switch {
 	case found.Next == b.position: // a search makes no progress if the clock has gone back
-		d.agenda.mark(name, b.shard, b.position, now.Add(clockPause))
+		d.agenda.mark(name, b.cursor, b.position, now.Add(clockPause))
 	case found.Next != "":
-		d.agenda.mark(name, b.shard, found.Next, time.Time{})
+		d.agenda.mark(name, b.cursor, found.Next, time.Time{})
 	}
 
 	for _, alarm := range found.Due {
-		target := Target{Group: name, Key: alarm.Key, Keyspace: b.shard.Keyspace, Epoch: found.Epoch}
-		d.start(ctx, delivery{Target: target, shard: b.shard, position: alarm.Position})
+		job := delivery{
+			Target: Target{Group: name, Key: alarm.Key, Keyspace: b.shard.Keyspace, Epoch: found.Epoch},
+			cursor: cursor{b.shard, l.laneOf(alarm.Key)}, position: alarm.Position, isBound: l.isPerOwner(),
+		}
+		job.owner = l.ownerAt(job.lane)
+		d.start(ctx, g, job, l.shareOf(job.owner))
 	}
 	return 0, true
 }
@@ -162,55 +176,87 @@ func isDeliverable(st *fsm.State, group string) bool {
 	return isDurable && !data.AlarmsPaused
 }
 
-func (d *Deliverer) capacity(name string) int {
+// capacity returns a group with its limits in a state, and the owners that have reached theirs.
+func (d *Deliverer) capacity(st *fsm.State, name string) (_ *group, _ *limits, full map[string]bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	if g := d.groups[name]; g != nil {
-		return MaxInFlight - len(g.inFlight)
-	}
-	return MaxInFlight
-}
-
-// start runs a delivery, or has it wait for the end of its key's present one.
-func (d *Deliverer) start(ctx context.Context, job delivery) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-
-	g := d.groups[job.Group]
+	g := d.groups[name]
 	if g == nil {
 		d.pruneGroups()
-		g = &group{inFlight: map[string]bookmark{}}
-		d.groups[job.Group] = g
+		g = &group{inFlight: map[string]bookmark{}, sending: map[string]int{}}
+		d.groups[name] = g
 	}
+	if g.limits == nil || g.limits.state != st {
+		g.limits = limitsOf(st, name, d.cfg.Node)
+	}
+
+	full = map[string]bool{}
+	for owner, sending := range g.sending {
+		if sending >= g.limits.shareOf(owner) {
+			full[owner] = true
+		}
+	}
+	return g, g.limits, full
+}
+
+// start runs a delivery, or has it wait for the end of its key's present one, or for its owner's capacity.
+func (d *Deliverer) start(ctx context.Context, g *group, job delivery, limit int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
 	if _, isBusy := g.inFlight[job.Key]; isBusy {
-		g.inFlight[job.Key] = bookmark{shard: job.shard, position: job.position}
+		g.inFlight[job.Key] = bookmark{cursor: job.cursor, position: job.position}
+		return
+	}
+	if g.sending[job.owner] >= limit {
+		d.agenda.mark(job.Group, job.cursor, job.position, time.Time{})
 		return
 	}
 
 	g.inFlight[job.Key] = bookmark{}
-	d.wg.Go(func() { d.finish(g, job, d.deliver(ctx, job)) })
+	g.sending[job.owner]++
+	d.wg.Go(func() {
+		r := d.deliver(ctx, job)
+		d.release(g, job.owner)
+		d.finish(g, job, d.settle(ctx, job, r))
+	})
 }
 
-// finish frees the place of a delivery.
+// release frees a place at an owner.
+func (d *Deliverer) release(g *group, owner string) {
+	d.mu.Lock()
+	g.sending[owner]--
+	if g.sending[owner] == 0 {
+		delete(g.sending, owner)
+	}
+	d.mu.Unlock()
+
+	d.agenda.Wake()
+}
+
+// finish counts a delivery, and lets its key have the next one.
 func (d *Deliverer) finish(g *group, job delivery, r result) {
 	now := d.cfg.Cluster.Now()
 
 	d.mu.Lock()
 	passed := g.inFlight[job.Key]
 	delete(g.inFlight, job.Key)
-	isNews := g.record(job.Key, r, now)
+	isNews := g.record(job, r, now)
 	d.mu.Unlock()
 
-	if isNews {
-		d.cfg.Log.Warn("an alarm has failed, and will be retried", "group", job.Group, "key", job.Key, "error", r.failure)
+	if isNews { // keys are users' data, so the log has none
+		d.cfg.Log.Warn("an alarm has failed, and will be retried", "group", job.Group, "error", r.failure)
 	}
 	if r.storeErr != nil {
-		d.cfg.Log.Debug("cannot update an alarm", "group", job.Group, "key", job.Key, "error", r.storeErr)
-		d.agenda.mark(job.Group, job.shard, job.position, now.Add(troublePause))
+		d.cfg.Log.Debug("cannot update an alarm", "group", job.Group, "error", r.storeErr)
+		d.agenda.mark(job.Group, job.cursor, job.position, now.Add(troublePause))
+	}
+	if r.hasMoved {
+		d.agenda.mark(job.Group, job.cursor, job.position, time.Time{})
 	}
 	if passed.position != "" {
-		d.agenda.mark(job.Group, passed.shard, passed.position, time.Time{})
+		d.agenda.mark(job.Group, passed.cursor, passed.position, time.Time{})
 	}
 	d.agenda.Wake()
 }

@@ -2,21 +2,22 @@ package alarms
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"net/http"
 	"sync/atomic"
 	"time"
 
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/keystate"
 	"github.com/pacelinehq/paceline/internal/keystate/entries"
-	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
 const (
-	// storeTimeout bounds one request to the store, and handlerTimeout a handler whose service has no timeout.
-	storeTimeout   = 5 * time.Second
-	handlerTimeout = 15 * time.Minute
+	// storeTimeout bounds one request to the store.
+	storeTimeout = 5 * time.Second
+	// senderSlack is how long after its own timeouts a sender is given up.
+	senderSlack = time.Minute
 
 	// A 421 is no failure of the program: its key or its alarm has moved. It counts as one only after maxRefusals in a row.
 	maxRefusals  = 5
@@ -32,37 +33,51 @@ var retries = async.Backoff{First: time.Second, Max: time.Minute}
 // delivery is one try of the alarm that a search has found.
 type delivery struct {
 	Target
-	shard    replica.ID
+	cursor
 	position entries.Position
+	// owner is the instance against whose limit it counts. If isBound is set, no other may get it.
+	owner   string
+	isBound bool
 }
 
 // result is how a delivery has ended.
 type result struct {
 	// alarm is zero if no owner was asked, or if its response does not count.
 	alarm keystate.Alarm
-	// failure is nil if the owner has handled the alarm.
+	// failure is nil if the owner has handled the alarm. status is 0 if there was no response.
 	failure error
+	status  int
 	retryIn time.Duration
+	// hasMoved says that the alarm has to wait for the capacity of its key's new owner.
+	hasMoved bool
 	// storeErr says that the alarm may still be at its position.
 	storeErr error
 }
 
+// deliver rings an alarm, and sends it until the owner no longer refuses it.
 func (d *Deliverer) deliver(ctx context.Context, job delivery) result {
+	var refused uint64
 	for refusals := 1; ; refusals++ {
 		alarm, err := d.ring(ctx, job)
-		if err != nil || alarm.ID == 0 {
+		isReplaced := refused != 0 && alarm.ID != refused // the new alarm has its own bookmark
+		if err != nil || alarm.ID == 0 || isReplaced {
 			return result{storeErr: err}
 		}
 
-		status, err := d.send(ctx, job, alarm)
-		isRefused := err == nil && status == http.StatusMisdirectedRequest && refusals < maxRefusals
-		if isRefused && async.Sleep(ctx, time.Duration(refusals)*refusalPause) {
+		status, err := d.send(ctx, job, alarm, refusals == maxRefusals)
+		isRefused := err == nil && status == http.StatusMisdirectedRequest
+		switch {
+		case isRefused && job.isBound && d.routeOf(job).owner != job.owner:
+			return result{hasMoved: true}
+		case isRefused && refusals < maxRefusals && async.Sleep(ctx, time.Duration(refusals)*refusalPause):
+			refused = alarm.ID
 			continue
-		}
-		if ctx.Err() != nil { // the node stops, which is no failure of the program
+		case ctx.Err() != nil: // the node stops, which is no failure of the program
 			return result{storeErr: ctx.Err()}
+		case err == nil && status/100 != 2:
+			err = errors.New(keystate.DescribeFailure(status))
 		}
-		return d.settle(ctx, job, alarm, status, err)
+		return result{alarm: alarm, status: status, failure: err}
 	}
 }
 
@@ -73,8 +88,13 @@ func (d *Deliverer) ring(ctx context.Context, job delivery) (keystate.Alarm, err
 }
 
 // send counts it as a refusal if the key moves, and the old owner does not respond.
-func (d *Deliverer) send(ctx context.Context, job delivery, alarm keystate.Alarm) (status int, err error) {
-	ctx, cancel := context.WithTimeout(ctx, handlerTimeout)
+func (d *Deliverer) send(ctx context.Context, job delivery, alarm keystate.Alarm, isLast bool) (status int, err error) {
+	request := keystate.Delivery{Group: job.Group, Key: job.Key, Alarm: alarm.ID, IsBound: job.isBound, Owner: job.owner, IsLast: isLast}
+	if alarm.Failures > 0 {
+		request.FailingSince = alarm.At
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, sendTimeout(d.cfg.Cluster.State(), job.Group))
 	defer cancel()
 
 	var isAbandoned atomic.Bool
@@ -85,16 +105,27 @@ func (d *Deliverer) send(ctx context.Context, job delivery, alarm keystate.Alarm
 	})
 	defer watch.Stop()
 
-	status, err = d.cfg.Sender.DeliverAlarm(ctx, job.Group, job.Key, alarm.ID)
+	status, err = d.cfg.Sender.SendAlarm(ctx, request)
 	if err != nil && isAbandoned.Load() {
 		return http.StatusMisdirectedRequest, nil
 	}
 	return status, err
 }
 
+// sendTimeout returns the time in which an alarm must have found its owner, and got a response.
+func sendTimeout(st *fsm.State, group string) time.Duration {
+	g, exists := st.Groups.Get(group)
+	shardMap, _, isDurable := st.DurableKeyspaces(group)
+	if !exists || !isDurable || !g.Service.IsDurable() {
+		return senderSlack
+	}
+	return st.ShardWait(shardMap) + keystate.AlarmTimeout(g.Service) + senderSlack
+}
+
 // route is where the proxy sends a key's requests at one moment.
 type route struct {
 	epoch uint64
+	owner string // see ownerOf
 	// isHeld says that they wait for the key's next owner.
 	isHeld bool
 }
@@ -102,7 +133,7 @@ type route struct {
 func (d *Deliverer) routeOf(job delivery) route {
 	st := d.cfg.Cluster.State()
 	shard, _ := entries.ShardOf(st, job.Group, job.Key)
-	return route{epoch: shard.Epoch, isHeld: shard.Next != "" || !st.OwnsShards(job.Group, shard.Owner)}
+	return route{epoch: shard.Epoch, owner: ownerOf(st, job.Group, shard), isHeld: shard.Next != "" || !st.OwnsShards(job.Group, shard.Owner)}
 }
 
 // awaitMove returns true once a key has left the owner that got its alarm, and that owner has had time to respond. An owner
@@ -123,15 +154,17 @@ func (d *Deliverer) awaitMove(ctx context.Context, job delivery, sent route) boo
 }
 
 // settle clears the alarm, or moves it to its next try.
-func (d *Deliverer) settle(ctx context.Context, job delivery, alarm keystate.Alarm, status int, sendErr error) result {
-	r := result{alarm: alarm, failure: sendErr}
-	outcome := entries.Outcome{ID: alarm.ID}
-	if sendErr == nil && status/100 != 2 {
-		r.failure = fmt.Errorf("the owner responded with %d", status)
-		outcome.Status = status
+func (d *Deliverer) settle(ctx context.Context, job delivery, r result) result {
+	if r.alarm.ID == 0 {
+		return r
+	}
+
+	outcome := entries.Outcome{ID: r.alarm.ID}
+	if keystate.IsHTTPStatus(r.status) || d.cfg.Cluster.State().Level() >= fsm.LevelTurns { // older nodes would show the others as HTTP's
+		outcome.Status = r.status
 	}
 	if r.failure != nil {
-		r.retryIn = async.Jitter(retries.Nth(alarm.Failures + 1))
+		r.retryIn = async.Jitter(retries.Nth(r.alarm.Failures + 1))
 		outcome.RetryIn = r.retryIn
 	}
 

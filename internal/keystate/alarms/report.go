@@ -5,6 +5,11 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/keystate/entries"
+	"github.com/pacelinehq/paceline/sharding"
 )
 
 const (
@@ -16,6 +21,8 @@ const (
 	// retryGrace is how long after its next try was due a failing alarm is forgotten. It has been cancelled or replaced
 	// then, or another node delivers it.
 	retryGrace = 10 * time.Second
+	// lateAfter is from when an alarm that waits for capacity is a demand for more instances.
+	lateAfter = time.Second
 	// warnEvery is the least time between two warnings about a group.
 	warnEvery = time.Minute
 )
@@ -27,9 +34,16 @@ type Report struct {
 	InFlight          int
 	// Delay is for how long the oldest alarm has been due whose delivery has not begun.
 	Delay time.Duration
+	// Late is the longest Delay of the alarms that wait because their owner, or the group, has reached its limit.
+	Late time.Duration
+	// Demand is the number of late alarms that more instances could take, up to one limit for each owner.
+	Demand int
 	// Failing is the number of alarms that keep failing, up to 1,000. Examples are those with the most failures.
 	Failing  int
 	Examples []Failing
+	// Of the failing alarms, TimedOut counts those whose last delivery has timed out, and Moved those that another node
+	// delivers next. That node may count them too.
+	TimedOut, Moved int
 }
 
 // Failing is an alarm that keeps failing.
@@ -39,6 +53,8 @@ type Failing struct {
 	Failures int
 	Error    string // of the last delivery
 	NextTry  time.Time
+
+	hasTimedOut bool
 }
 
 // tally counts the deliveries of a group.
@@ -49,9 +65,9 @@ type tally struct {
 }
 
 // record counts a delivery, and reports whether its failure is worth a warning.
-func (t *tally) record(key string, r result, now time.Time) (isNews bool) {
-	if r.storeErr == nil || r.alarm.ID != 0 {
-		delete(t.failing, key)
+func (t *tally) record(job delivery, r result, now time.Time) (isNews bool) {
+	if (r.storeErr == nil && !r.hasMoved) || r.alarm.ID != 0 {
+		delete(t.failing, job.Key)
 	}
 	if r.alarm.ID == 0 {
 		return false
@@ -66,7 +82,10 @@ func (t *tally) record(key string, r result, now time.Time) (isNews bool) {
 		if t.failing == nil {
 			t.failing = map[string]Failing{}
 		}
-		t.failing[key] = Failing{Key: key, At: r.alarm.At, Failures: failures, Error: r.failure.Error(), NextTry: now.Add(r.retryIn)}
+		t.failing[job.Key] = Failing{
+			Key: job.Key, At: r.alarm.At, Failures: failures, Error: r.failure.Error(), NextTry: now.Add(r.retryIn),
+			hasTimedOut: r.status == keystate.StatusTimedOut,
+		}
 	}
 
 	if isNews = now.Sub(t.warnedAt) >= warnEvery; isNews {
@@ -75,7 +94,7 @@ func (t *tally) record(key string, r result, now time.Time) (isNews bool) {
 	return isNews
 }
 
-// Reports returns a report for each group whose alarms this node has tried to deliver.
+// Reports returns a report for each group whose alarms this node delivers.
 func (d *Deliverer) Reports() map[string]Report {
 	st, now := d.cfg.Cluster.State(), d.cfg.Cluster.Now()
 
@@ -85,26 +104,73 @@ func (d *Deliverer) Reports() map[string]Report {
 
 	reports := map[string]Report{}
 	for name, g := range d.groups {
-		r := g.report(now)
-		if b, exists := d.agenda.first(name, time.Time{}); exists && b.at.UnixMilli() > 0 && isDeliverable(st, name) {
-			r.Delay = max(0, now.Sub(b.at))
+		r := Report{Delivered: g.delivered, Failed: g.failed, InFlight: len(g.inFlight)}
+		if isDeliverable(st, name) {
+			r.addDelays(d.agenda.overdue(name, now), g.limits, now)
 		}
+
+		g.forgetFailing(now.Add(-r.Delay))
+		r.addFailing(g.failing, func(key string) bool { return leaderOf(st, name, key) == d.cfg.Node })
 		reports[name] = r
 	}
 	return reports
 }
 
-func (g *group) report(now time.Time) Report {
+func (r *Report) addDelays(overdue []bookmark, l *limits, now time.Time) {
+	lateLanes := map[string]int{} // by owner; each has at least one alarm
+	for _, b := range overdue {
+		delay := now.Sub(b.at)
+		r.Delay = max(r.Delay, delay)
+		if b.lane == mainLane || !b.notBefore.IsZero() {
+			continue
+		}
+
+		owner := l.ownerAt(b.lane)
+		if owner != "" || !l.isPerOwner() {
+			r.Late = max(r.Late, delay)
+		}
+		if owner != "" && delay >= lateAfter {
+			lateLanes[owner]++
+		}
+	}
+
+	for owner, lanes := range lateLanes {
+		r.Demand += min(lanes, l.shareOf(owner))
+	}
+}
+
+// forgetFailing drops the failing alarms whose next try has not come. Those that were due by a time have been delivered.
+func (g *group) forgetFailing(deliveredUntil time.Time) {
 	maps.DeleteFunc(g.failing, func(key string, f Failing) bool {
 		_, isInFlight := g.inFlight[key]
-		return !isInFlight && now.Sub(f.NextTry) > retryGrace
+		return !isInFlight && deliveredUntil.Sub(f.NextTry) > retryGrace
 	})
+}
 
-	worst := slices.SortedFunc(maps.Values(g.failing), func(a, b Failing) int {
+func (r *Report) addFailing(failing map[string]Failing, isLed func(key string) bool) {
+	worst := slices.SortedFunc(maps.Values(failing), func(a, b Failing) int {
 		return cmp.Or(cmp.Compare(b.Failures, a.Failures), cmp.Compare(a.Key, b.Key))
 	})
-	return Report{
-		Delivered: g.delivered, Failed: g.failed, InFlight: len(g.inFlight),
-		Failing: len(worst), Examples: worst[:min(len(worst), maxExamples)],
+	r.Failing, r.Examples = len(worst), worst[:min(len(worst), maxExamples)]
+
+	for _, f := range worst {
+		if f.hasTimedOut {
+			r.TimedOut++
+		}
+		if !isLed(f.Key) {
+			r.Moved++
+		}
 	}
+}
+
+// leaderOf returns the node that delivers a key's alarm, or "".
+func leaderOf(st *fsm.State, group, key string) string {
+	data, exists := st.DurableData(group)
+	if !exists {
+		return ""
+	}
+
+	n, _ := sharding.ShardOf(data, entries.HeadName(key)) // every name has a hash
+	replicas, _ := st.ReplicasAt(data.Name, n)
+	return st.NodeWith(replicas.Leader)
 }

@@ -99,7 +99,7 @@ func (k *key) ring() error {
 type Outcome struct {
 	// ID is the revision that set the alarm.
 	ID uint64
-	// RetryIn is 0 if the alarm was delivered. Otherwise Status is the response's, or 0.
+	// RetryIn is 0 if the alarm was delivered. Otherwise Status is the delivery's, or 0.
 	RetryIn time.Duration
 	Status  int
 }

@@ -115,7 +115,7 @@ var narrower = []layer{
 	{dir: "internal/instance/shardrelease", may: []string{"fsm"}},
 	{dir: "internal/instance/shardtrial", may: []string{"fsm"}},
 	{dir: "internal/instance/witness"},
-	{dir: "internal/keystate/alarms", may: []string{"fsm", "sharding/replica"}, testsMay: []string{"sharding"}},
+	{dir: "internal/keystate/alarms", may: []string{"fsm", "sharding", "sharding/replica"}},
 	{dir: "internal/keystate/entries", may: []string{"fsm", "sharding"}},
 	{dir: "internal/node/nodeaddr", may: []string{"fsm"}},
 	{dir: "internal/node/oldproxy", may: []string{"fsm", "internal/instance/loss"}},

@@ -126,7 +126,7 @@ func (d *durableLoad) sendRequests(ctx context.Context) {
 		d.requests.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, keyTimeout)
 			defer cancel()
-			_, _ = keyProxy{d, m, epoch}.send(ctx, lotName(lot), 0) // the history has what the owner did
+			_, _ = keyProxy{d, m, epoch}.send(ctx, keystate.Delivery{Key: lotName(lot)}) // the history has what the owner did
 		})
 	}
 }

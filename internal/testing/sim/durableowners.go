@@ -49,24 +49,27 @@ type keyProxy struct {
 	epoch int
 }
 
-// DeliverAlarm implements [alarms.Sender].
-func (p keyProxy) DeliverAlarm(ctx context.Context, _, key string, alarm uint64) (int, error) {
+// SendAlarm implements [alarms.Sender].
+func (p keyProxy) SendAlarm(ctx context.Context, d keystate.Delivery) (int, error) {
 	c, epoch := p.m.process()
 	if epoch != p.epoch || c == nil {
 		return 0, errCrashed
 	}
 
-	p.d.history.addDelivery(&delivery{key: key, alarm: alarm, node: p.m.name, at: time.Now(), clusterTime: c.Now()})
-	return p.send(ctx, key, alarm)
+	p.d.history.addDelivery(&delivery{key: d.Key, alarm: d.Alarm, node: p.m.name, at: time.Now(), clusterTime: c.Now()})
+	return p.send(ctx, d)
 }
 
 // send returns the status of the owner's response. The owner goes on if ctx ends first.
-func (p keyProxy) send(ctx context.Context, key string, alarm uint64) (int, error) {
-	c, host, err := p.route(ctx, key)
+func (p keyProxy) send(ctx context.Context, d keystate.Delivery) (int, error) {
+	c, host, err := p.route(ctx, d.Key)
 	if err != nil {
 		return 0, err
 	}
-	c.Alarm = alarm
+	if !d.MayReach(c.Instance) {
+		return http.StatusMisdirectedRequest, nil
+	}
+	c.Alarm = d.Alarm
 
 	response := make(chan int, 1)
 	p.d.requests.Go(func() { response <- p.d.owner(c.Instance).handle(host, c) })

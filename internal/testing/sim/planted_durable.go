@@ -119,9 +119,9 @@ func (d *durableLoad) plantInSender(p keyProxy) alarms.Sender {
 // buggySender delivers alarms with a planted bug.
 type buggySender struct{ keyProxy }
 
-// DeliverAlarm implements [alarms.Sender].
-func (b buggySender) DeliverAlarm(ctx context.Context, group, key string, alarm uint64) (int, error) {
-	status, err := b.keyProxy.DeliverAlarm(ctx, group, key, alarm)
+// SendAlarm implements [alarms.Sender].
+func (b buggySender) SendAlarm(ctx context.Context, d keystate.Delivery) (int, error) {
+	status, err := b.keyProxy.SendAlarm(ctx, d)
 	s, _ := b.m.store()
 
 	switch bug := b.d.w.opt.Bug; {
@@ -131,7 +131,7 @@ func (b buggySender) DeliverAlarm(ctx context.Context, group, key string, alarm 
 	case bug == BugLostBookmarks:
 		s.DurableKeys().Agenda().Forget(func(replica.ID) bool { return true })
 	case bug == BugClearsNewerAlarm && status == http.StatusOK:
-		owner, _ := b.d.w.ownerOf(b.m.stateOrEmpty(), key)
+		owner, _ := b.d.w.ownerOf(b.m.stateOrEmpty(), d.Key)
 		if state, err := s.DurableKeys().Read(ctx, owner, keystate.Query{}); err == nil && !state.Alarm.IsZero() {
 			cancel := keystate.Change{Revision: state.Revision, Alarm: &keystate.AlarmChange{Cancel: true}}
 			_, _ = s.DurableKeys().Write(ctx, owner, cancel) // the bug need not strike every time

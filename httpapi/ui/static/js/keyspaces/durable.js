@@ -8,7 +8,7 @@ import { bytes, count, num, stamp } from '../words.js'
 
 /**
  * @typedef {{ name: string, durable?: string, owners?: string, staged?: object, alarmsPaused?: boolean }} Keyspace
- * @typedef {{ at: string, nextTry?: string, failures?: number, lastStatus?: number }} Alarm
+ * @typedef {{ at: string, nextTry?: string, failures?: number, lastError?: string }} Alarm
  * @typedef {{ key: string, keyBase64?: string, revision: number, count: number, bytes: number, alarm?: Alarm }} Key
  * @typedef {Key & { values: { name: string, json: string }[], next?: string }} KeyState
  * @typedef {{ keyspace: string, typed: string, prefix: string, cursor: string, key?: Key, valueCursor: string }} Choice
@@ -175,6 +175,6 @@ function describeAlarm(alarm) {
   if (!alarm.nextTry) return stamp(alarm.at)
   if (!alarm.failures) return `${stamp(alarm.at)}, being delivered`
 
-  const last = alarm.lastStatus ? `status ${alarm.lastStatus}` : 'no response'
+  const last = alarm.lastError ?? 'no response'
   return `${stamp(alarm.at)}, failed ${count(alarm.failures, 'time')} (${last}), next try ${stamp(alarm.nextTry)}`
 }
