@@ -229,20 +229,23 @@ func (t *rows) findGrid(distances []time.Duration) (grid, error) {
 		return grid{}, err
 	}
 
-	// A count is divided by the step. A short step with many gaps is only the precision of the times, and the rates would be far too high.
-	if t.Counts && g.step < time.Minute && hasManyGaps(distances, g.step) {
+	// A count is divided by the step. A step of a second with many gaps is only the precision of the times, and the rates would be far too high.
+	if t.Counts && g.step == time.Second && hasManyGaps(distances, g.step) {
 		cause := fmt.Sprintf("the rows are %s to %s apart, so it is unclear which time each count covers", span(distances[0]), span(distances[len(distances)-1]))
 		return grid{}, t.fail(0, cause, "add up the counts of equal steps, such as with "+t.option("interval", "1m"))
 	}
 	return g, nil
 }
 
+// maxGapSteps is for how many steps one gap counts at most, so that an outage does not make a file irregular.
+const maxGapSteps = 60
+
 // hasManyGaps reports whether more than one in five distances skips a step, or most steps have no row.
 func hasManyGaps(distances []time.Duration, step time.Duration) bool {
 	var gaps, steps int
 	for _, d := range distances {
 		n := int(d.Round(step) / step)
-		steps += n
+		steps += min(n, maxGapSteps)
 		if n > 1 {
 			gaps++
 		}

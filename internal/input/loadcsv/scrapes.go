@@ -18,6 +18,8 @@ const (
 	minPeriods, minPatternRows = 4, 12
 	// periodSlack is how much worse than the best period a shorter one may fit: all multiples of a period fit about alike.
 	periodSlack = 1.25
+	// noiseSlack is by how much the noise of a load may enlarge the pattern of its scrapes.
+	noiseSlack = 1.25
 )
 
 // increase is a counter's rate from one row to the next of its series. The rate is NaN if it is unknown.
@@ -36,7 +38,7 @@ func scrapePeriod(list []increase) int {
 	step := medianSeconds(list)
 	var periods []int
 	for _, scrape := range usualScrapes {
-		if rows := scrape / gcd(scrape, step); rows > 1 && rows*minPeriods <= len(list) {
+		if rows := scrape / gcd(scrape, step); rows > 1 && rows*minPeriods <= len(list) && mayComeFromScrapes(list, scrape, step, rows) {
 			periods = append(periods, rows)
 		}
 	}
@@ -50,6 +52,25 @@ func scrapePeriod(list []increase) int {
 		}
 	}
 	return best
+}
+
+// mayComeFromScrapes reports whether scrapes can explain the size of the bursts, which a job that runs each minute has too.
+// If scrapes are rarer than rows, the counter stands still once in each period. Otherwise neighbors differ by at most one scrape.
+func mayComeFromScrapes(list []increase, scrape, step, rows int) bool {
+	if scrape > step {
+		rises, jumps := countJumps(list)
+		return 2*jumps*rows >= rises // in about half of the periods with any load
+	}
+
+	var sum, known float64
+	for _, i := range list {
+		if !math.IsNaN(i.rate) {
+			sum += i.rate
+			known++
+		}
+	}
+	oneScrape := sum / known * float64(scrape) / float64(step)
+	return meanChange(list, 1) <= noiseSlack*oneScrape
 }
 
 func medianSeconds(list []increase) int {
@@ -105,7 +126,12 @@ func meanRate(list []increase) float64 {
 
 // risesInJumps reports whether a counter stands still after most of its rises, as one does that is scraped at longer intervals.
 func risesInJumps(list []increase) bool {
-	var rises, jumps int
+	rises, jumps := countJumps(list)
+	return jumps >= minRises && 2*jumps > rises
+}
+
+// countJumps returns how often a counter rises, and after how many of those rises it stands still.
+func countJumps(list []increase) (rises, jumps int) {
 	for k := 1; k < len(list); k++ {
 		if list[k-1].rate > 0 {
 			rises++
@@ -114,5 +140,5 @@ func risesInJumps(list []increase) bool {
 			}
 		}
 	}
-	return jumps >= minRises && 2*jumps > rises
+	return rises, jumps
 }

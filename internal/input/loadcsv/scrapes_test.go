@@ -65,12 +65,16 @@ func TestRealBurstsOfACounterStay(t *testing.T) {
 		low, high    float64
 		words        string
 	}{
-		"steady":             {15, 15, func(int) int { return 1000 }, 1000, 1000, ""},
-		"random":             {1, 1, func(int) int { return 1000 * random.IntN(3) }, 0, 2000, ""},
-		"after an idle hour": {15, 15, during(func(s int) bool { return s >= 3600 }, 0), 0, 1000, ""},
-		"a cron job":         {15, 60, during(func(s int) bool { return s%300 < 60 }, 10), 10, 1000, ""},
-		"beside scrapes":     {60, 15, during(func(s int) bool { return s/60 == 30 }, 100), 100, 1000, "averaged over 1m"},
-		"a rare scrape":      {300, 60, func(int) int { return 1000 }, 0, 5000, "name the scrape interval with --interval"},
+		"steady":                 {15, 15, func(int) int { return 1000 }, 1000, 1000, ""},
+		"random":                 {1, 1, func(int) int { return 1000 * random.IntN(3) }, 0, 2000, ""},
+		"after an idle hour":     {15, 15, during(func(s int) bool { return s >= 3600 }, 0), 0, 1000, ""},
+		"a cron job":             {15, 60, during(func(s int) bool { return s%300 < 60 }, 10), 10, 1000, ""},
+		"each minute":            {15, 15, during(func(s int) bool { return s%60 < 15 }, 100), 100, 1000, ""},
+		"every other minute":     {15, 60, during(func(s int) bool { return s%120 < 60 }, 100), 100, 1000, ""},
+		"in a third of the rows": {10, 20, during(func(s int) bool { return s%60 < 20 }, 100), 100, 1000, ""},
+		"each minute of a day":   {15, 15, func(s int) int { return min(s/3600, 1) * during(func(s int) bool { return s%60 < 15 }, 100)(s) }, 0, 1000, ""},
+		"beside scrapes":         {60, 15, during(func(s int) bool { return s/60 == 30 }, 100), 100, 1000, "averaged over 1m"},
+		"a rare scrape":          {300, 60, func(int) int { return 1000 }, 0, 5000, "name the scrape interval with --interval"},
 	} {
 		rates, notes := rangeQuery(t, c.scrape, c.step, c.load)
 		if slices.Min(rates) != c.low || slices.Max(rates) != c.high || !strings.Contains(notes, c.words) || (c.words == "" && notes != "") {
@@ -106,6 +110,29 @@ func TestIrregularCountsNeedAnInterval(t *testing.T) {
 		inFirstMinute, _ := slices.BinarySearch(c.seconds, 60)
 		if got := table.Columns[0][0]; got != float64(inFirstMinute) {
 			t.Errorf("%s: the first minute has the rate %v", name, got)
+		}
+	}
+}
+
+func TestRegularCountsMayHaveGaps(t *testing.T) {
+	for name, c := range map[string]struct {
+		step   int
+		hasRow func(n int) bool
+	}{
+		"an outage":         {1, func(n int) bool { return n < 100 || n >= 900 }},
+		"only office hours": {10, func(n int) bool { return n%300 < 100 }},
+		"no rows for zeros": {30, func(n int) bool { return n%3 != 2 }},
+	} {
+		text := "time,n"
+		for n := range 1000 {
+			if c.hasRow(n) {
+				text += fmt.Sprintf("\n%d,%d", 1798000200+n*c.step, 7*c.step)
+			}
+		}
+
+		table, err := loadcsv.Read(strings.NewReader(text), options{Counts: true})
+		if err != nil || table.Columns[0][0] != 7 {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
