@@ -6,7 +6,7 @@ import "context"
 type Server interface {
 	// Serve responds to a request below [StatePrefix].
 	Serve(ctx context.Context, r Request) Response
-	// GroupOf returns the group of the instance that has a token, for a request below [ServicePrefix].
+	// GroupOf returns the group of the instance that has a token, for a call or before a large body is read.
 	GroupOf(ctx context.Context, token string) (string, error)
 }
 

@@ -66,3 +66,13 @@ func TestOnlyACallMayNameItsKeyInAHeader(t *testing.T) {
 	c.ask(callOf(f.keys, "/credit", named+"%")).wantProblem(t, 400, "invalid percent-encoding")
 	f.ask(getOf("/credit", named)).wantProblem(t, 400, "the shard key is missing")
 }
+
+// A program passes on the headers of its own request and sets Host, which its client drops.
+func TestACallIgnoresTheKeyOfItsCallersRequest(t *testing.T) {
+	f := newKeysFleet(t, fsm.Service{RouteByShard: &fsm.ShardRoute{Key: "header:Host", Durable: true}}, describesOrigin)
+	const state = "Paceline-Shard-State: /7/k-a.test"
+
+	c := dial(t, f.keys)
+	c.ask(callOf(f.keys, "/", state, "Paceline-Shard-Key: a.test")).wantProblem(t, 400, "the shard key is missing")
+	c.ask(callOf(f.keys, "/", state, "Paceline-Shard-Key: b.test")).want(t, 200, "http://b.test b.test b.test")
+}

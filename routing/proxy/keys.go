@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/keystate/keyserver"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
 )
@@ -23,7 +24,7 @@ import (
 // keysIdle is the idle timeout of that port. It is longer than those of common clients, so that they close first.
 const keysIdle = 2 * time.Minute
 
-// bodyCopies is how often the body of a write is in memory: as it came, in the decoder, and decoded.
+// bodyCopies is how often the body of a write is in memory: as it came, decoded, and in the request to the store.
 const bodyCopies = 3
 
 // isForStorage reports whether the connection's request is for the storage of a key. It leaves a target that is not UTF-8
@@ -39,6 +40,12 @@ func (c *conn) serveStorage() bool {
 	defer c.requests.finished.Add(1)
 
 	req := &c.w.req
+	if isBodyCharged(req) { // this port's traffic displaces public traffic, so only an instance may take memory
+		if _, err := c.p.cfg.Keys.GroupOf(c.p.life, bearerToken(req)); err != nil {
+			return c.refuseWrite(err)
+		}
+	}
+
 	body, err := c.readWrite()
 	if err != nil {
 		return c.sendProblem(writeProblem(err))
@@ -55,13 +62,27 @@ var (
 	errOverloaded    = errors.New("the node is at its capacity for traffic")
 )
 
+// isBodyCharged reports whether a request for the storage has a body that needs a buffer of its own.
+func isBodyCharged(req *http1.Request) bool {
+	return req.Body != http1.BodyNone && (!isBodyKept(req) || req.Length > smallHead)
+}
+
+// refuseWrite responds with the error of a token, and reports whether the client may send another request. It discards the
+// body first, because many clients read no response until they have sent all of it.
+func (c *conn) refuseWrite(cause error) bool {
+	if err := c.copyWrite(io.Discard); err != nil {
+		return c.sendProblem(writeProblem(err))
+	}
+	return c.sendStored(keyserver.Failure(cause))
+}
+
 // readWrite reads the whole body of a request for the storage.
 func (c *conn) readWrite() ([]byte, error) {
 	req := &c.w.req
 	switch {
 	case req.Body == http1.BodyNone:
 		return nil, nil
-	case isBodyKept(req) && req.Length <= smallHead:
+	case !isBodyCharged(req):
 		return c.readSmall(req.Length)
 	case req.Length > keystate.MaxBody:
 		return nil, errWriteTooLarge
@@ -71,16 +92,23 @@ func (c *conn) readWrite() ([]byte, error) {
 	if err := body.reserve(int(req.Length)); err != nil {
 		return nil, err
 	}
+	err := c.copyWrite(&body)
+	return body.bytes, err
+}
+
+// copyWrite copies the body of a request for the storage.
+func (c *conn) copyWrite(to io.Writer) error {
+	req := &c.w.req
 	if req.ExpectContinue {
 		c.writeIn(c.now(), answerTimeout)
 		if _, err := io.WriteString(c.Conn, "HTTP/1.1 100 Continue\r\n\r\n"); err != nil {
-			return nil, err
+			return err
 		}
 	}
 
 	c.phase = phaseBody
-	_, err := c.w.reader.CopyBody(&body, req.Body, req.Length, http1.CopyOptions{MaxBytes: keystate.MaxBody})
-	return body.bytes, err
+	_, err := c.w.reader.CopyBody(to, req.Body, req.Length, http1.CopyOptions{MaxBytes: keystate.MaxBody})
+	return err
 }
 
 // writeBuffer collects the body of a write, and charges a claim for it. A chunked body is charged as it arrives.
@@ -243,10 +271,16 @@ func calledKey(req *http1.Request) (string, error) {
 		return "", found.err
 	case err != nil:
 		return "", errKeyEncoding
-	case key == "":
+	case key == "" || isCallersKey(req, key):
 		return "", errKeyMissing
 	}
 	return key, nil
+}
+
+// isCallersKey reports whether a call has a key only because it passes on the headers of the caller's own request.
+func isCallersKey(req *http1.Request, key string) bool {
+	own, err := keystate.ParsePath(string(http1.Lookup(req.Fields, keystate.StateHeader)))
+	return err == nil && own.Key == key
 }
 
 // isDurable reports whether a target, which may be nil, has durable keys.

@@ -96,3 +96,13 @@ func TestAChunkedWriteIsChargedForItsBytes(t *testing.T) {
 
 	large.ask(chunkedWrite(strings.Repeat("x", 3*mib))).wantProblem(t, 503, "at its capacity")
 }
+
+func TestAWriteWithoutATokenIsNotKept(t *testing.T) {
+	const size = 64 << 10 // three copies of it exceed the budget
+	f := newKeysFleet(t, fsm.Service{}, describesRequest, withBudget(1000, 3*size))
+	body := strings.Repeat("x", size)
+
+	c := dial(t, f.keys)
+	c.ask(fmt.Sprintf("POST /state/7/k-a HTTP/1.1\r\nHost: n\r\nContent-Length: %d\r\n\r\n%s", size, body)).wantProblem(t, 401, "no token")
+	c.ask(chunkedWrite(body)).wantProblem(t, 401, "no token")
+}
