@@ -229,6 +229,25 @@ func TestLimitsOfARequest(t *testing.T) {
 	}
 }
 
+// The server shortens a write that no read could return. If the old spellings stayed, the key would be unreadable.
+func TestAShorterSpellingIsStored(t *testing.T) {
+	const count, letters = 2000, 170
+	spelled := func(letter string) []keystate.Value {
+		values := numbered(0, count, 1)
+		for k := range values {
+			values[k].JSON = []byte(`"` + strings.Repeat(letter, letters) + `"`)
+		}
+		return values
+	}
+
+	s := newShard(t)
+	s.must("k", write(0, spelled(`\u00e9`)...))
+	s.must("k", write(1, append(spelled("é"), value("new", 100_000))...))
+	if got := s.must("k", readAll); len(got.Values) != count+1 {
+		t.Errorf("a read has %d values", len(got.Values))
+	}
+}
+
 func TestLimitsOfAKey(t *testing.T) {
 	for name, c := range map[string]struct{ writes, count, size, page int }{
 		"count": {keystate.MaxValues / 1000, 1000, 1, keystate.MaxReadValues},

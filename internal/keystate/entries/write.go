@@ -42,9 +42,9 @@ func (k *key) write(c keystate.Change) error {
 	return nil
 }
 
-// manyValues is the number of values above which a write skips those that it only spells differently. Each entry repeats
-// the key, so a long key's edits of a whole read would not fit into one request of the store.
-const manyValues = 1000
+// maxRepeatedKey is how many bytes the key may take in the entries of a write, each of which repeats it. Beyond that, a write
+// skips the values that it only spells differently: the edits of a whole read might not fit into one request of the store.
+const maxRepeatedKey = 1 << 20
 
 // isRespelled reports whether two values differ only in white space and escapes.
 func isRespelled(old string, json []byte) bool {
@@ -60,13 +60,14 @@ type edit struct {
 // plan counts values into the head, and appends the edits of their entries. It also reports whether any stores a value.
 // Values that are written back unchanged need no edit.
 func (k *key) plan(edits []edit, values []keystate.Value) (_ []edit, stores bool) {
+	keepsSpellings := len(values)*len(k.name) > maxRepeatedKey
 	for _, v := range values {
 		name := k.valueName(v.Name)
 		old, exists := k.shard.Get(name)
 		if old == string(v.JSON) { // no JSON is empty, so this also skips the deletion of a missing value
 			continue
 		}
-		if len(values) > manyValues && exists && isRespelled(old, v.JSON) {
+		if keepsSpellings && exists && isRespelled(old, v.JSON) {
 			continue
 		}
 

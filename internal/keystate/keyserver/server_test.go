@@ -8,6 +8,7 @@ import (
 	"errors"
 	"net/http"
 	"reflect"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -113,6 +114,10 @@ func TestWrites(t *testing.T) {
 		`{"revision": 0, "values": [ ]}`:                        {Values: none},
 		`{"revision": 0, "values": {"\ud83d\ude00": "\ud83d"}}`: {Values: []keystate.Value{{Name: "😀", JSON: []byte(`"\ud83d"`)}}},
 
+		// A script appends fields to the text of a read.
+		`{"revision": 1, "alarm": 5, "revision": 2, "alarm": null}`:  {Revision: 2, Values: none, Alarm: &keystate.AlarmChange{Cancel: true}},
+		`{"revision": 0, "values": {"b": null}, "values": {"a": 1}}`: {Values: []keystate.Value{{Name: "a", JSON: []byte("1")}, {Name: "b"}}},
+
 		`{"revision": 0, "alarm": "0001-01-01T00:00:00Z"}`:      {Values: none},
 		`{"revision": 0, "alarm": "0001-01-01T00:00:00"}`:       {Values: none},
 		`{"revision": 0, "alarm": "0001-01-01T01:00:00+01:00"}`: {Values: none},
@@ -144,6 +149,31 @@ func TestTheDepthOfAValue(t *testing.T) {
 		if got := w.ask(t, "POST", "", body); got.Status != want {
 			t.Errorf("depth %d: got %d %s", depth, got.Status, got.Body)
 		}
+	}
+}
+
+// The proxy charges a write for three copies of its body, one of which is its own.
+func TestDecodingAWriteTakesOneCopy(t *testing.T) {
+	w := newWorld()
+	body := []byte(`{"revision": 0, "values": {"a": "` + strings.Repeat("x", 4<<20) + `"}}`)
+
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	got := keyserver.New(w, w, w.home).Serve(t.Context(), keystate.Request{Token: w.token, Method: "POST", Path: "/7/k-a", Body: body})
+	runtime.ReadMemStats(&after)
+	if taken := after.TotalAlloc - before.TotalAlloc; got.Status != http.StatusOK || taken > 2*uint64(len(body)) {
+		t.Errorf("a body of %d bytes has taken %d: %s", len(body), taken, got.Body)
+	}
+}
+
+func TestAWriteDoesNotPointIntoItsBody(t *testing.T) {
+	w := newWorld()
+	body := []byte(`{"revision": 0, "values": {"a": 1}}`)
+	keyserver.New(w, w, w.home).Serve(t.Context(), keystate.Request{Token: w.token, Method: "POST", Path: "/7/k-a", Body: body})
+
+	clear(body) // the proxy reuses it, while a write that has timed out may still be sent
+	if want := (keystate.Change{Values: []keystate.Value{{Name: "a", JSON: []byte("1")}}}); !reflect.DeepEqual(w.asked, want) {
+		t.Errorf("the write has become %+v", w.asked)
 	}
 }
 
@@ -196,6 +226,7 @@ func TestBadInputReachesNoStorage(t *testing.T) {
 		{"GET", "name=%", "", "not valid"},
 		{"POST", "revision=1", `{"revision": 1}`, "has no query"},
 		{"POST", "", "", "is empty"},
+		{"POST", "", `[{"revision": 1}]`, "not a JSON object"},
 		{"POST", "", `null`, "lacks the revision"},
 		{"POST", "", `{"values": {}}`, "lacks the revision"},
 		{"POST", "", `{"revision": "1"}`, `whole number that was read, not \"1\"`},
@@ -210,7 +241,7 @@ func TestBadInputReachesNoStorage(t *testing.T) {
 		{"POST", "", `{"revision": 1, "value": {"a": 1}}`, "unknown field"},
 		{"POST", "", `{"revision": 1, "values": {"a": NaN}}`, "not a write"},
 		{"POST", "", "{\"revision\": 1, \"values\": {\"\xff\": 1}}", "UTF-8"},
-		{"POST", "", `{"revision": 1} {"revision": 2}`, "text after"},
+		{"POST", "", `{"revision": 1} {"revision": 2}`, "after top-level value"},
 		{"POST", "", `{"revision": 1, "alarm": 1800000000}`, "ten years"},
 		{"POST", "", `{"revision": 1, "alarm": "2027-01-03T10:00:00"}`, "with a zone"},
 		{"POST", "", `{"revision": 1, "alarm": true}`, "neither a delay"},

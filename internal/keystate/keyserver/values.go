@@ -11,11 +11,10 @@ import (
 	"github.com/pacelinehq/paceline/internal/keystate"
 )
 
-// parseValues returns the values of a write in the order of their names. It takes valid JSON, or nil.
-func parseValues(object []byte) ([]keystate.Value, error) {
-	values := []keystate.Value{}
+// appendValues appends the values in the valid JSON of a write's field. They point into it.
+func appendValues(values []keystate.Value, object []byte) ([]keystate.Value, error) {
 	switch {
-	case object == nil || isNull(object) || isEmptyArray(object): // PHP writes an empty object as []
+	case isNull(object) || isEmptyArray(object): // PHP writes an empty object as []
 		return values, nil
 	case object[0] != '{':
 		return nil, invalid("the values must be an object, not %.64s", object).WithHint(writeHint)
@@ -33,35 +32,40 @@ func parseValues(object []byte) ([]keystate.Value, error) {
 		}
 		values = append(values, keystate.Value{Name: unquote(name), JSON: value})
 	}
-
-	slices.SortFunc(values, func(a, b keystate.Value) int { return strings.Compare(a.Name, b.Name) })
-	for k := 1; k < len(values); k++ {
-		if values[k].Name == values[k-1].Name {
-			return nil, invalid("the write has the name %.64q twice", values[k].Name)
-		}
-	}
-
-	shortenIfLarge(values)
 	return values, nil
 }
 
-// shortenIfLarge removes white space and needless escapes from values that no read could return as they are. So a read that
-// a client has encoded again fits into a write, and into the next read. Other values are stored byte for byte.
-func shortenIfLarge(values []keystate.Value) {
+// sortValues puts values in the order of their names, and refuses a name that occurs twice.
+func sortValues(values []keystate.Value) error {
+	slices.SortFunc(values, func(a, b keystate.Value) int { return strings.Compare(a.Name, b.Name) })
+	for k := 1; k < len(values); k++ {
+		if values[k].Name == values[k-1].Name {
+			return invalid("the write has the name %.64q twice", values[k].Name)
+		}
+	}
+	return nil
+}
+
+// copyValues copies values byte for byte, unless no read could return them. Then it removes white space and needless escapes,
+// so that a read which a client has encoded again fits into a write, and into the next read.
+func copyValues(values []keystate.Value) []keystate.Value {
 	total, largest := 0, 0
 	for _, v := range values {
 		total += len(v.Name) + len(v.JSON)
 		largest = max(largest, len(v.JSON))
 	}
-	if total <= keystate.MaxRead && largest <= keystate.MaxValue {
-		return
-	}
+	isReadable := total <= keystate.MaxRead && largest <= keystate.MaxValue
 
+	copies := make([]keystate.Value, len(values))
 	for k, v := range values {
-		if v.JSON != nil {
-			values[k].JSON = keystate.Shorten(v.JSON)
+		if isReadable || v.JSON == nil {
+			v.JSON = bytes.Clone(v.JSON)
+		} else {
+			v.JSON = keystate.Shorten(v.JSON)
 		}
+		copies[k] = v
 	}
+	return copies
 }
 
 func isEmptyArray(value []byte) bool {

@@ -2,11 +2,8 @@ package keyserver
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
 	"math"
 	"strconv"
 	"strings"
@@ -16,65 +13,71 @@ import (
 	"github.com/pacelinehq/paceline/internal/keystate"
 )
 
-// writeBody is the body of a write. It accepts all fields of a read, so that a program can send back what it has read.
+// writeBody has the JSON of a write's fields, as parts of its body. A missing field is nil.
 type writeBody struct {
-	Revision field `json:"revision"`
-	Values   field `json:"values"`
-	Alarm    field `json:"alarm"`
-	More     bool  `json:"more"`
-}
-
-// field is the JSON of a field that a write may have once; nil if it is missing.
-type field []byte
-
-// UnmarshalJSON implements [json.Unmarshaler].
-func (f *field) UnmarshalJSON(value []byte) error {
-	if *f != nil {
-		return errors.New("it has revision, values or alarm twice")
-	}
-	*f = bytes.Clone(value)
-	return nil
+	revision, alarm []byte
+	values          []keystate.Value
 }
 
 const writeHint = `send JSON such as {"revision": 7, "values": {"high": 130}, "alarm": 60}`
 
 // parseChange reads the body of a write. The result does not point into it.
 func parseChange(body []byte) (change keystate.Change, err error) {
-	var w writeBody
-	if err := decode(body, &w); err != nil {
-		return change, invalid("the body is not a write: %.200s", err).WithHint(writeHint)
+	w, err := splitWrite(body)
+	if err != nil {
+		return change, err
 	}
 
-	if change.Revision, err = parseRevision(w.Revision); err != nil {
+	if change.Revision, err = parseRevision(w.revision); err != nil {
 		return change, err
 	}
-	if change.Values, err = parseValues(w.Values); err != nil {
+	if err := sortValues(w.values); err != nil {
 		return change, err
 	}
-	change.Alarm, err = parseAlarm(w.Alarm)
+	change.Values = copyValues(w.values)
+	change.Alarm, err = parseAlarm(w.alarm)
 	return change, err
 }
 
-// decode is strict, because a field with a misspelt name would be a write that is acknowledged and lost.
-func decode(body []byte, w *writeBody) error {
+// splitWrite finds the fields of a write. It accepts all fields of a read, so that a program can send back what it has read,
+// and no others: a misspelt field would be acknowledged and lost. The last revision and alarm count, and all values.
+func splitWrite(body []byte) (w writeBody, err error) {
 	body = bytes.TrimPrefix(body, []byte("\uFEFF")) // the byte order mark of .NET's and PowerShell's writers
-	if !utf8.Valid(body) {
-		return errors.New("it is not valid UTF-8")
+	body = bytes.TrimSpace(body)
+	if err := checkObject(body); err != nil {
+		return w, invalid("the body is not a write: %.200s", err).WithHint(writeHint)
 	}
 
-	d := json.NewDecoder(bytes.NewReader(body))
-	d.DisallowUnknownFields()
-	err := d.Decode(w)
-	if wrong, is := errors.AsType[*json.UnmarshalTypeError](err); is {
-		return fmt.Errorf("%s cannot be a JSON %s", cmp.Or(wrong.Field, "it"), wrong.Value)
+	for quoted, value := range members(body) {
+		switch name := unquote(quoted); {
+		case strings.EqualFold(name, "revision"):
+			w.revision = value
+		case strings.EqualFold(name, "alarm"):
+			w.alarm = value
+		case strings.EqualFold(name, "values"):
+			if w.values, err = appendValues(w.values, value); err != nil {
+				return w, err
+			}
+		case !strings.EqualFold(name, "more"):
+			return w, invalid("the body is not a write: unknown field %.64q", name).WithHint(writeHint)
+		}
 	}
+	return w, nil
+}
+
+// checkObject refuses a text that is neither a JSON object nor null.
+func checkObject(text []byte) error {
 	switch {
-	case errors.Is(err, io.EOF):
+	case len(text) == 0:
 		return errors.New("it is empty")
-	case err == nil && len(bytes.TrimSpace(body[d.InputOffset():])) > 0:
-		return errors.New("it has text after its JSON")
+	case !utf8.Valid(text):
+		return errors.New("it is not valid UTF-8")
+	case !json.Valid(text):
+		return json.Unmarshal(text, new(any)) // only for the reason
+	case text[0] != '{' && !isNull(text):
+		return errors.New("it is not a JSON object")
 	}
-	return err
+	return nil
 }
 
 func isNull(value []byte) bool { return string(value) == "null" }
