@@ -21,6 +21,7 @@ func (c *Coordinator) ReplaceLostLeaders(stores Stores) func(ctx context.Context
 	return func(ctx context.Context, term uint64) error {
 		ctx = fsm.WithActor(ctx, "shards")
 		p := newProber(c.cluster, stores)
+		defer p.asking.Wait()
 
 		var settled *fsm.State // in which nothing had to change
 		for isRunning := true; isRunning; isRunning = p.pause(ctx) {

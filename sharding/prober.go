@@ -79,10 +79,14 @@ type prober struct {
 	wokenAt time.Time
 	// mayBeCutOff is set while most other nodes are silent. The fault is then probably this node's.
 	mayBeCutOff bool
+
+	// aside has the open probes for which no round waits, by node; see askAbsent.
+	aside  map[string]<-chan probeResult
+	asking sync.WaitGroup
 }
 
 func newProber(c Cluster, stores Stores) *prober {
-	p := &prober{stores: stores, records: map[string]probeRecord{}}
+	p := &prober{stores: stores, records: map[string]probeRecord{}, aside: map[string]<-chan probeResult{}}
 	p.connections, _ = c.(optional.Connections)
 	p.listener, _ = c.(optional.Listener)
 	p.crashes, _ = c.(optional.Crashes)
@@ -100,11 +104,15 @@ func (p *prober) isSilent(node string) bool { return p.records[node].silent > 0 
 
 // isUnreachable reports whether a node's process is dead, or has been silent for so long that its durable keys should move.
 func (p *prober) isUnreachable(node string) bool {
-	r := p.records[node]
-	if r.refused >= maxRefused {
+	if p.records[node].refused >= maxRefused {
 		return true
 	}
-	return r.silent >= p.missesToLose(node)+moreMissed && !p.isHeard(node, minSilence) && !p.mayBeCutOff
+	return p.isLongSilent(node) && !p.isHeard(node, minSilence) && !p.mayBeCutOff
+}
+
+// isLongSilent reports whether a store has missed enough probes for its node to be unreachable.
+func (p *prober) isLongSilent(node string) bool {
+	return p.records[node].silent >= p.missesToLose(node)+moreMissed
 }
 
 func (p *prober) isHeard(node string, within time.Duration) bool {
@@ -171,7 +179,8 @@ func (p *prober) allServe() bool {
 	return true
 }
 
-// due returns the nodes to ask now: all that are new or in doubt, and the next few of the others.
+// due returns the nodes to ask now: all that are new or in doubt, and the next few of the others. It leaves out those that
+// are being asked aside.
 func (p *prober) due(s *fsm.State) (nodes []string) {
 	var serving []string
 	hasStore := map[string]bool{}
@@ -182,9 +191,11 @@ func (p *prober) due(s *fsm.State) (nodes []string) {
 
 		hasStore[st.Node] = true
 		r, wasAsked := p.records[st.Node]
-		if !wasAsked || r.missed > 0 || p.isDisconnected(st.Node) {
+		switch {
+		case p.aside[st.Node] != nil:
+		case !wasAsked || r.missed > 0 || p.isDisconnected(st.Node):
 			nodes = append(nodes, st.Node)
-		} else {
+		default:
 			serving = append(serving, st.Node)
 		}
 	}
@@ -207,11 +218,48 @@ func (p *prober) due(s *fsm.State) (nodes []string) {
 
 // probe asks the stores that are due. If a node has begun to refuse connections, it asks again at once.
 func (p *prober) probe(ctx context.Context, s *fsm.State) {
+	p.recordAside()
+	p.askAbsent(ctx, s)
+
 	if hasNewRefusal := p.askAll(ctx, p.due(s)); hasNewRefusal {
 		p.askAll(ctx, p.due(s))
 	}
 
 	p.mayBeCutOff = p.areMostSilent(s)
+}
+
+// askAbsent begins a probe of each store whose further silence would change nothing. No round waits for these probes,
+// because their timeout would delay the failover of every other node.
+func (p *prober) askAbsent(ctx context.Context, s *fsm.State) {
+	for _, st := range s.Stores.All() {
+		n, exists := s.Nodes.Get(st.Node)
+		if !exists || p.aside[st.Node] != nil {
+			continue
+		}
+
+		isDown := n.State == fsm.NodeStateDown
+		if _, wasAsked := p.records[st.Node]; isDown && !wasAsked { // a new leader need not find that out again
+			p.record(st.Node, noResponse)
+		}
+
+		if (isDown && p.isSilent(st.Node)) || p.isLongSilent(st.Node) {
+			result := make(chan probeResult, 1)
+			p.aside[st.Node] = result
+			p.asking.Go(func() { result <- p.ask(ctx, st.Node) })
+		}
+	}
+}
+
+// recordAside records the results that have arrived for askAbsent.
+func (p *prober) recordAside() {
+	for node, ended := range p.aside {
+		select {
+		case result := <-ended:
+			delete(p.aside, node)
+			p.record(node, result)
+		default:
+		}
+	}
 }
 
 // areMostSilent reports whether most of the other nodes neither respond nor refuse. Nodes that are down do not count.
