@@ -33,7 +33,7 @@ func TestColdShardsLeaveAHotOwner(t *testing.T) {
 	began := time.Now()
 	c.during("the moves", func() {
 		c.cli("keyspace", "update", "rooms", "--placement", "load")
-		eventually(t, 3*time.Minute+settleDeadline, "an owner that has only the hot shard's rooms", func() error {
+		eventually(t, 7*time.Minute+settleDeadline, "an owner that has only the hot shard's rooms", func() error {
 			async.Sleep(t.Context(), time.Second)
 			for _, room := range slices.Concat(c.roomsByOwner()...) {
 				if room.Owner == hot.Owner && room.Shard != hot.Shard {

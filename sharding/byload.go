@@ -29,6 +29,8 @@ type demand struct {
 	// isReliable is set if all proxies have counted long enough, and there were enough requests. Other rates are only
 	// good for choosing the place of a shard that moves anyway.
 	isReliable bool
+	// lasting is nil unless the rates are reliable, and those of several minutes are known.
+	lasting *lastingLoad
 }
 
 // holder is a fit owner with the shards that a plan by load has given it so far.
@@ -40,11 +42,14 @@ type holder struct {
 	active, idle []int
 	// heaviestPin is the rate of its busiest pinned shard.
 	heaviestPin float64
+	// checked has its load by each of the plan's checks.
+	checked []float64
 }
 
 // loadPlan is one run of [byLoad].
 type loadPlan struct {
 	demand
+	checks    []map[int]float64 // see [lastingLoad]; nil unless the plan relieves owners
 	to        []string
 	holders   []*holder
 	movesLeft int
@@ -55,9 +60,9 @@ type loadPlan struct {
 //
 //  1. It has no owner that may keep it. If that owner has a replacement, all its shards go there.
 //  2. An owner is new, and gets its part. A replacement does not: it waits for the shards of the instance that it replaces.
-//  3. Its owner is busy. This needs reliable rates, and a keyspace that is settled; see [planner.isSettled].
+//  3. Its owner has been busy for minutes. This needs reliable rates, and a keyspace that is settled; see [planner.isSettled].
 func byLoad(shards []fsm.Shard, heading []string, pinned []bool, owners []owner, surplus int, d demand, isSettled bool) []string {
-	p, orphans := newLoadPlan(heading, pinned, owners, d)
+	p, orphans := newLoadPlan(heading, pinned, owners, d, nil)
 	p.adopt(p.bequeath(orphans, shards))
 
 	newcomers := slices.DeleteFunc(p.vacant(), isOutgoing)
@@ -66,18 +71,22 @@ func byLoad(shards []fsm.Shard, heading []string, pinned []bool, owners []owner,
 		p.fillByCount(newcomers)
 	}
 
-	if d.isReliable && isSettled {
-		p.relieveAll()
+	if d.lasting == nil || !isSettled {
+		return p.to
 	}
+
+	d.rates = d.lasting.medians
+	p, _ = newLoadPlan(p.to, pinned, owners, d, d.lasting.checks)
+	p.relieveAll()
 	return p.to
 }
 
 // newLoadPlan gives the fit owners the shards that they have. It also returns the shards that need an owner, the busiest first.
-func newLoadPlan(heading []string, pinned []bool, owners []owner, d demand) (p *loadPlan, orphans []int) {
-	p = &loadPlan{demand: d, to: slices.Clone(heading), movesLeft: movesPerShard * len(heading)}
+func newLoadPlan(heading []string, pinned []bool, owners []owner, d demand, checks []map[int]float64) (p *loadPlan, orphans []int) {
+	p = &loadPlan{demand: d, checks: checks, to: slices.Clone(heading), movesLeft: movesPerShard * len(heading)}
 	byID := map[string]*holder{}
 	for _, o := range owners {
-		byID[o.id] = &holder{owner: o}
+		byID[o.id] = &holder{owner: o, checked: make([]float64, len(checks))}
 		if o.fit {
 			p.holders = append(p.holders, byID[o.id])
 		}
@@ -87,8 +96,7 @@ func newLoadPlan(heading []string, pinned []bool, owners []owner, d demand) (p *
 		h := byID[id]
 		switch {
 		case h != nil && pinned[n]:
-			h.load += p.rates[n]
-			h.count++
+			p.charge(h, n, 1)
 			h.heaviestPin = max(h.heaviestPin, p.rates[n])
 		case h != nil:
 			p.give(n, h)
@@ -204,8 +212,8 @@ func (p *loadPlan) fillByCount(newcomers []*holder) {
 
 		last := len(from.idle) - 1
 		p.give(from.idle[last], to)
+		p.charge(from, from.idle[last], -1)
 		from.idle = from.idle[:last]
-		from.count--
 	}
 }
 
@@ -217,11 +225,11 @@ func (p *loadPlan) relieveAll() {
 
 // relieve moves shards from a busy owner to the least loaded ones, and reports whether it has moved any.
 func (p *loadPlan) relieve(from *holder) (hasMoved bool) {
-	mean := p.mean()
-	if from.load <= busyFactor*mean {
+	if !p.isBusy(from) {
 		return false
 	}
 
+	mean := p.mean()
 	for from.load > relievedFactor*mean {
 		to := slices.MinFunc(p.holders, lighterFirst)
 		leastGain := 0.0
@@ -234,6 +242,20 @@ func (p *loadPlan) relieve(from *holder) (hasMoved bool) {
 		hasMoved = true
 	}
 	return hasMoved
+}
+
+// isBusy reports whether an owner has over busyFactor times the mean load by each of the plan's checks.
+func (p *loadPlan) isBusy(h *holder) bool {
+	for c, load := range h.checked {
+		total := 0.0
+		for _, other := range p.holders {
+			total += other.checked[c]
+		}
+		if load <= busyFactor*total/float64(len(p.holders)) {
+			return false
+		}
+	}
+	return true
 }
 
 // noise returns how far chance may set the measured loads of two owners apart, if requests come independently.
@@ -269,8 +291,7 @@ func (p *loadPlan) moveActive(from, to *holder, wanted, leastGain float64) bool 
 
 	n := movable[at]
 	from.active = slices.Delete(from.active, at, at+1)
-	from.load -= p.rates[n]
-	from.count--
+	p.charge(from, n, -1)
 	p.give(n, to)
 	p.movesLeft--
 	return true
@@ -280,13 +301,21 @@ func (p *loadPlan) moveActive(from, to *holder, wanted, leastGain float64) bool 
 func (p *loadPlan) give(n int, h *holder) {
 	rate := p.rates[n]
 	p.to[n] = h.id
-	h.load += rate
-	h.count++
+	p.charge(h, n, 1)
 
 	if rate == 0 {
 		h.idle = append(h.idle, n)
 	} else {
 		h.active = slices.Insert(h.active, p.lighterThan(h.active, rate), n)
+	}
+}
+
+// charge adds a shard to an owner's count and loads, or subtracts it if sign is -1.
+func (p *loadPlan) charge(h *holder, n, sign int) {
+	h.count += sign
+	h.load += float64(sign) * p.rates[n]
+	for c, rates := range p.checks {
+		h.checked[c] += float64(sign) * rates[n]
 	}
 }
 

@@ -21,6 +21,9 @@ import (
 	"github.com/pacelinehq/paceline/sharding"
 )
 
+// untilRelief is how long a load must last before its owner is sure to be relieved.
+const untilRelief = 5 * time.Minute
+
 // loadedFleet is a fleet whose keyspace is placed by load, with a coordinator and proxies in virtual time.
 type loadedFleet struct {
 	*fleet
@@ -31,6 +34,8 @@ type loadedFleet struct {
 	mu    sync.Mutex
 	load  shardload.Load // what the proxies report
 	noise *rand.Rand     // nil for exact rates
+	// counted, if set, replaces load.
+	counted func() shardload.Load
 }
 
 func withLoadedFleet(t *testing.T, shards, size int, play func(*loadedFleet)) {
@@ -72,6 +77,9 @@ func (f *loadedFleet) elect() {
 func (f *loadedFleet) ShardLoads(context.Context, *fsm.State, time.Duration, []string) map[string]shardload.Load {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if f.counted != nil {
+		return map[string]shardload.Load{"orders": f.counted()}
+	}
 
 	load := f.load
 	load.Rates = maps.Clone(load.Rates)
@@ -132,7 +140,7 @@ func (f *loadedFleet) heatUp() string {
 	others := len(f.shardsOf(hot)) - 1
 
 	f.setRates(rates)
-	if moved := f.run(2 * time.Minute); moved != others || !slices.Equal(f.shardsOf(hot), []int{0}) {
+	if moved := f.run(untilRelief); moved != others || !slices.Equal(f.shardsOf(hot), []int{0}) {
 		f.t.Fatalf("after %d handovers the hot owner has %v; want %d and only shard 0", moved, f.shardsOf(hot), others)
 	}
 	return hot
@@ -233,13 +241,13 @@ func TestPlacementByLoad(t *testing.T) {
 						size--
 					}
 
-					moved := f.run(90 * time.Second)
+					moved := f.run(untilRelief)
 					most := f.wantRelieved(size)
 					f.t.Logf("%d owners: %d handovers, and the busiest has %.2f times the mean", size, moved, most)
 					if len(f.counts()) != min(size, shards) {
 						f.t.Errorf("%d instances have %v", size, f.counts())
 					}
-					f.wantNoMoves("under a steady load", 2*time.Minute)
+					f.wantNoMoves("under a steady load", untilRelief)
 				}
 			})
 		})
@@ -271,13 +279,13 @@ func TestALoadNearTheLimitMovesShardsOnce(t *testing.T) {
 		}
 
 		grow(1.3)
-		f.wantNoMoves("at 1.21 times the mean", 2*time.Minute)
+		f.wantNoMoves("at 1.21 times the mean", untilRelief)
 		grow(1.4)
-		if moved := f.run(2 * time.Minute); moved == 0 || moved > 12 {
+		if moved := f.run(untilRelief); moved == 0 || moved > 12 {
 			f.t.Errorf("%d shards moved at 1.27 times the mean", moved)
 		}
 		grow(1.5)
-		f.wantNoMoves("when the load grew a little more", 2*time.Minute)
+		f.wantNoMoves("when the load grew a little more", untilRelief)
 	})
 }
 
@@ -288,7 +296,7 @@ func TestOneOfTwoHotShardsLeaves(t *testing.T) {
 		rates[both[0]], rates[both[1]] = 90, 100
 		f.setRates(rates)
 
-		if moved := f.run(2 * time.Minute); moved != 1 || f.ownerOf(both[0]) != "i02" {
+		if moved := f.run(untilRelief); moved != 1 || f.ownerOf(both[0]) != "i02" {
 			f.t.Errorf("%d shards moved, and the cooler of the two is with %s", moved, f.ownerOf(both[0]))
 		}
 	})
@@ -303,7 +311,7 @@ func TestTheHottestShardStaysAlthoughItsMoveWouldSuffice(t *testing.T) {
 		}
 		f.setRates(rates)
 
-		f.run(2 * time.Minute)
+		f.run(untilRelief)
 		f.wantRelieved(2)
 		if f.ownerOf(own[0]) != "i01" {
 			f.t.Error("the hottest shard has moved")
@@ -322,11 +330,11 @@ func TestPinnedAndFrozenShardsStayWithABusyOwner(t *testing.T) {
 		rates := evenRates(16, 1)
 		rates[own[0]] = 100
 		f.setRates(rates)
-		f.wantNoMoves("in a frozen keyspace", 2*time.Minute)
+		f.wantNoMoves("in a frozen keyspace", untilRelief)
 
 		k.Frozen = false
 		f.Must(fsm.PutKeyspace{Keyspace: k})
-		moved := f.run(2 * time.Minute)
+		moved := f.run(untilRelief)
 		if got := f.shardsOf("i01"); moved != len(own)-2 || !slices.Equal(got, own[:2]) {
 			f.t.Errorf("after %d handovers the busy owner has %v, want %v", moved, got, own[:2])
 		}
@@ -341,10 +349,10 @@ func TestIncompleteCountsRelieveNobody(t *testing.T) {
 		withLoadedFleet(t, 32, 4, func(f *loadedFleet) {
 			f.report(spoil)
 			f.heatTwoShards()
-			f.wantNoMoves("with "+name, 2*time.Minute)
+			f.wantNoMoves("with "+name, untilRelief)
 
 			f.report(func(l *shardload.Load) { l.Silent, l.Span = nil, time.Minute })
-			if moved := f.run(time.Minute); moved != 1 {
+			if moved := f.run(untilRelief); moved != 1 {
 				f.t.Errorf("%d shards moved once the counts were complete", moved)
 			}
 		})
@@ -355,7 +363,7 @@ func TestNobodyIsRelievedWhileInstancesAreReplaced(t *testing.T) {
 	withLoadedFleet(t, 32, 2, func(f *loadedFleet) {
 		f.Must(fsm.SetDesired{Group: "workers", To: 2}, fsm.DrainNode{Node: "n1", Drain: true})
 		hot := f.heatTwoShards()
-		f.wantNoMoves("between owners that are about to stop", 2*time.Minute)
+		f.wantNoMoves("between owners that are about to stop", untilRelief)
 
 		f.Node(fsm.Node{Name: "n2", Incarnation: 1})
 		moved := 0
@@ -406,7 +414,7 @@ func TestAHotOwnerGetsNoShardsWhenTheGroupChanges(t *testing.T) {
 
 		had := len(f.shardsOf(added))
 		f.Drain(added, fsm.Healthy)
-		if moved := f.run(2 * time.Minute); moved != had || len(f.shardsOf(hot)) != 1 {
+		if moved := f.run(untilRelief); moved != had || len(f.shardsOf(hot)) != 1 {
 			f.t.Errorf("%d handovers for %d shards, and the hot owner has %v", moved, had, f.shardsOf(hot))
 		}
 	})
@@ -419,7 +427,7 @@ func TestAHotOwnerGetsNoShardsBetweenItsBursts(t *testing.T) {
 			rates := evenRates(64, 1)
 			rates[0] = rate
 			f.setRates(rates)
-			f.wantNoMoves(fmt.Sprintf("at %v requests/s for the hot shard", rate), 2*time.Minute)
+			f.wantNoMoves(fmt.Sprintf("at %v requests/s for the hot shard", rate), untilRelief)
 		}
 	})
 }
@@ -453,9 +461,10 @@ func TestWithoutRequestsLoadIsLikeBalanced(t *testing.T) {
 
 func TestNobodyIsRelievedJustAfterAMove(t *testing.T) {
 	withLoadedFleet(t, 32, 2, func(f *loadedFleet) {
-		f.add()
-		f.run(5 * time.Second)
 		f.heatTwoShards()
+		f.run(225 * time.Second)
+		f.Must(fsm.PinShard{Keyspace: "orders", Shard: f.shardsOf("i02")[0], Instance: "i01"})
+		f.run(5 * time.Second)
 
 		f.wantNoMoves("while the rates may be distorted", 25*time.Second)
 		if moved := f.run(30 * time.Second); moved != 1 {

@@ -60,7 +60,7 @@ func TestAReplacementGetsTheShardsOfItsPredecessor(t *testing.T) {
 			t.Run(name+","+strconv.Itoa(size), func(t *testing.T) {
 				withLoadedFleet(t, 64, size, func(f *loadedFleet) {
 					f.setRates(rates(f))
-					f.run(2 * time.Minute)
+					f.run(untilRelief)
 					f.deploy(size, nil)
 
 					moved := 0

@@ -39,7 +39,16 @@ type measurement struct {
 	layout shardload.Layout
 	// busyAt is when the keyspace last was not quiet; zero if this leader has not seen that.
 	busyAt time.Time
+	// history has the reliable loads in this layout, and lasting is derived from it.
+	history loadHistory
+	lasting *lastingLoad
 }
+
+// isComplete reports whether all proxies have counted for long enough.
+func (m measurement) isComplete() bool { return len(m.Silent) == 0 && m.Span >= leastSpan }
+
+// isReliable reports whether they have also counted enough requests.
+func (m measurement) isReliable() bool { return m.isComplete() && m.Total() >= leastRate }
 
 // watchLoads collects from a source, which may be nil, until stop is called.
 func watchLoads(ctx context.Context, cluster Cluster, source shardload.Source) (w *loadWatch, stop func()) {
@@ -82,6 +91,14 @@ func (w *loadWatch) measure(ctx context.Context, s *fsm.State, now time.Time) {
 		if load.Total() >= leastRate {
 			m.busyAt = now
 		}
+
+		if before[name].layout == m.layout {
+			m.history = before[name].history
+		}
+		if m.isReliable() {
+			m.history = m.history.with(minute{end: now, rates: load.Rates})
+			m.lasting = m.history.lasting()
+		}
 		w.measured[name] = m
 	}
 }
@@ -100,11 +117,10 @@ func (w *loadWatch) demandOf(s *fsm.State, k *fsm.Keyspace, now time.Time) *dema
 		return &demand{}
 	}
 
-	isComplete := len(m.Silent) == 0 && m.Span >= leastSpan
-	if isComplete && now.Sub(m.busyAt) >= quietFor {
+	if m.isComplete() && now.Sub(m.busyAt) >= quietFor {
 		return nil
 	}
-	return &demand{rates: m.Rates, span: m.Span, isReliable: isComplete && m.Total() >= leastRate}
+	return &demand{rates: m.Rates, span: m.Span, isReliable: m.isReliable(), lasting: m.lasting}
 }
 
 // isSettled reports whether no instance of the group is being replaced, and all shards have stayed with their owners for

@@ -9,13 +9,15 @@ import (
 // placementRules are the rules of placement by load and of the ties between keyspaces.
 var placementRules = []fsmtest.Rule{
 	{Name: "an owner above 1.25 times the mean is relieved", File: "byload.go", With: "busyFactor     = 1.25", Without: "busyFactor = 1.35"},
-	{Name: "an owner below that is not", File: "byload.go", With: "from.load <= busyFactor*mean", Without: "from.load <= relievedFactor*mean"},
+	{Name: "an owner below that is not", File: "byload.go", With: "load <= busyFactor*total", Without: "load <= relievedFactor*total"},
 	{Name: "an owner is relieved well below the limit", File: "byload.go", With: "from.load > relievedFactor*mean", Without: "from.load > busyFactor*mean"},
 	{Name: "chance is no reason to move", File: "byload.go", With: "leastGain = p.noise(from, to)", Without: "leastGain = 0"},
 	{Name: "a move must help", File: "byload.go", With: "movable = movable[:p.lighterThan(movable, heaviest)]", Without: "_ = heaviest"},
 	{Name: "the busiest shard stays", File: "byload.go", With: "movable = movable[:last]", Without: ""},
 	{Name: "pinned shards stay", File: "byload.go", With: "case h != nil && pinned[n]:", Without: "case false:"},
-	{Name: "nobody is relieved by unreliable rates", File: "byload.go", With: "d.isReliable && isSettled", Without: "isSettled"},
+	{Name: "nobody is relieved by unreliable rates", File: "loadwatch.go", With: "if m.isReliable() {", Without: "if true {"},
+	{Name: "an owner must be busy in each minute", File: "lastingload.go", With: "l.checks = append(l.checks, m.rates)", Without: ""},
+	{Name: "and because of the same shards", File: "lastingload.go", With: "l.checks = append(l.checks, lowest)", Without: ""},
 	{Name: "nobody is relieved just after a move", File: "loadwatch.go", With: "age.Abs() < settleFor", Without: "age.Abs() < 0"},
 	{Name: "nobody is relieved during a rollout", File: "loadwatch.go", With: "len(p.s.OutgoingInstances(p.k.Owners)) > 0", Without: "false"},
 	{Name: "a replacement waits for its predecessor's shards", File: "byload.go", With: "surplus == 0 && ", Without: ""},
@@ -38,5 +40,5 @@ var placementRules = []fsmtest.Rule{
 
 // TestRules proves that the tests find each rule's absence.
 func TestRules(t *testing.T) {
-	fsmtest.CheckRules(t, placementRules, "ByLoad|Chance|Limit|Hot|Busy|Relieve|LikeBalanced|SmallKeyspaces|Predecessor|Swamp")
+	fsmtest.CheckRules(t, placementRules, "ByLoad|Chance|Limit|Hot|Busy|Relieve|LikeBalanced|SmallKeyspaces|Predecessor|Swamp|ShortLoads")
 }
