@@ -60,7 +60,7 @@ func startAuction(t *testing.T) *auctionFleet {
 	a.whole()
 	a.reachesNewestLevel()
 
-	a.cli("deploy", "auction", "../examples/auction/auction.py", "--shard-key", "path:2", "--durable", "--min", "0", "--max", "20", "--env", "DURATION=8")
+	a.cli("deploy", "auction", "../examples/auction/auction.py", "--shard-key", "path:2", "--durable", "--check-http", "/healthz", "--min", "0", "--max", "20", "--env", "DURATION=8")
 	a.cli("group", "scale", "auction", "0", "--wait")
 	a.settled("auction-data", len(a.nodes))
 	a.ledger = beginBidding(t, a.nodes)

@@ -94,7 +94,7 @@ func deployRooms(t *testing.T, example string) *installation {
 	must(t, exec.Command("cp", "-rL", debianWS, dir+"/node_modules").Run())
 
 	start := s.write("programs/rooms/start", fmt.Sprintf("#!/bin/sh\nexec %s %s/server.js\n", nodeJS, dir))
-	s.deploy("rooms", "command: "+start+", healthCheck: {type: tcp, timeout: 10s, grace: 5m}", 1, "routeByShard: {key: 'path:2', durable: true}")
+	s.deploy("rooms", "command: "+start+", healthCheck: {type: http, path: /healthz, timeout: 10s, grace: 5m}", 1, "routeByShard: {key: 'path:2', durable: true}")
 	return s
 }
 

@@ -2,11 +2,22 @@
 """Auctions that close by themselves. Each lot is a durable key; see docs/app-shards.md."""
 import json
 import os
+import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 from urllib.request import Request, urlopen
+from weakref import WeakValueDictionary
 
 DURATION = float(os.environ.get("DURATION", "60"))  # seconds from a lot's first bid to its close
+
+locks: WeakValueDictionary[str, Any] = WeakValueDictionary()  # of the keys that have requests
+locks_guard = threading.Lock()
+
+
+def lock_of(path: str) -> Any:
+    """Returns a key's lock. Without it, the requests of a busy key would keep getting 412."""
+    with locks_guard:
+        return locks.setdefault(path, threading.Lock())
 
 
 def storage(path: str, state: Any = None) -> Any:
@@ -38,16 +49,25 @@ class Auction(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        for _ in range(100):
-            try:
-                status, result = self.run(self.headers["Paceline-Shard-State"], body)
-            except OSError as error:
-                status, result = getattr(error, "code", 500), str(error)
-            if status != 412:  # 412: another request was first, so read again
-                break
+        path = self.headers["Paceline-Shard-State"]
+        if path is None:  # a health check has no key
+            self.respond(200 if self.path == "/healthz" else 404, {})
+            return
+
+        with lock_of(path):
+            for _ in range(100):
+                try:
+                    status, result = self.run(path, body)
+                except OSError as error:
+                    status, result = getattr(error, "code", 500), str(error)
+                if status != 412:  # 412: another write was first, so read again
+                    break
 
         # 421: the key has moved, so the proxy asks its new owner. Any other error is a 500.
-        self.send_response(status if status in (200, 409, 421) else 500)
+        self.respond(status if status in (200, 409, 421) else 500, result)
+
+    def respond(self, status: int, result: Any) -> None:
+        self.send_response(status)
         self.end_headers()
         self.wfile.write(json.dumps(result).encode() + b"\n")
 

@@ -5,7 +5,7 @@
 // is the acknowledgement. When the socket closes, the client connects again.
 //
 //   npm install
-//   paceline deploy rooms . --command /usr/bin/node --arg server.js --shard-key path:2 --durable
+//   paceline deploy rooms . --command /usr/bin/node --arg server.js --shard-key path:2 --durable --check-http /healthz
 
 import { createServer } from 'node:http'
 import process from 'node:process'
@@ -88,7 +88,10 @@ function enqueue(room, step) {
   })
 }
 
-const server = createServer((_, response) => response.writeHead(426).end('connect with a WebSocket\n'))
+const server = createServer((request, response) => {
+  if (request.url === '/healthz') response.end('ok\n')
+  else response.writeHead(426).end('connect with a WebSocket\n')
+})
 
 new WebSocketServer({ server, maxPayload: 4096 }).on('connection', (socket, request) => {
   const path = String(request.headers['paceline-shard-state'])

@@ -6,8 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"net/http"
+	"sync"
 )
 
 // The limits of a counter's requests to its storage.
@@ -57,8 +59,17 @@ func (a *app) counter(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// count reads a key's count, and may add one. It needs no lock, because the write names the revision that was read.
+// keyLocks let one request of a key write at a time. Keys share them by their hash, so they need no cleanup.
+var keyLocks [1024]sync.Mutex
+
+// count reads a key's count, and may add one. The revision prevents lost updates, and the lock spares a busy key the retries.
 func (s storage) count(ctx context.Context, path string, add bool) (int64, error) {
+	if add {
+		lock := &keyLocks[crc32.ChecksumIEEE([]byte(path))%uint32(len(keyLocks))]
+		lock.Lock()
+		defer lock.Unlock()
+	}
+
 	for range maxCountTries {
 		var state counterState
 		if err := s.call(ctx, http.MethodGet, path, &state); err != nil || !add {
