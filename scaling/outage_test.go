@@ -136,6 +136,18 @@ func TestFailingInstanceIsReplacedWithGrowingPauses(t *testing.T) {
 	w.want("most active", w.most, 4)
 }
 
+func TestTheHungInstanceOfAGroupOfOneIsReplaced(t *testing.T) {
+	w := newWorld(t, 1, quick, atNewestLevel)
+	hung := w.in(fsm.Running)[0]
+	w.problems = []scaling.Problem{{Kind: scaling.ProblemInstance, Instance: hung.ID, IsHung: true, Since: w.now}}
+	w.run(time.Minute)
+
+	if running := w.in(fsm.Running); len(running) != 1 || running[0].ID == hung.ID {
+		t.Errorf("the group has %v", running)
+	}
+	w.hasActivity("replaces instance " + hung.ID + ", which hangs: its requests for several keys have timed out, and it has responded to none")
+}
+
 func TestFailingInstanceThatCannotStartFirstStays(t *testing.T) {
 	w := newWorld(t, 3, fsm.Update{MaxSurge: new(0), MaxUnavailable: 1}, atNewestLevel)
 	w.accuse(w.in(fsm.Running)[0])

@@ -58,10 +58,10 @@ func (r *Reconciler) currentProblems() (problems map[string][]Problem, areAwaite
 	return *gathered, false
 }
 
-// needsProblems reports whether some group's version is being judged, or a service has instances of which one may fail alone.
+// needsProblems reports whether some group's version is being judged, or a service has an instance that may fail alone or hang.
 func needsProblems(s *fsm.State) bool {
 	for name, g := range s.Groups.All() {
-		if !s.Comparison(name).IsZero() || (g.Service != nil && g.Desired > 1) {
+		if !s.Comparison(name).IsZero() || (g.Service != nil && g.Desired > 1) || (g.Service.IsDurable() && g.Desired > 0) {
 			return true
 		}
 	}

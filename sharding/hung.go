@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/instance/shardrelease"
 	"github.com/pacelinehq/paceline/internal/node/optional"
 )
 
@@ -26,8 +27,6 @@ const (
 	askMargin = 2 * time.Second
 	// reactionTime is how long an owner may take to notice that its list of shards has changed.
 	reactionTime = 3 * time.Second
-	// usualReleaseTimeout is the default of a keyspace. A longer one says that its owners are slow.
-	usualReleaseTimeout = 30 * time.Second
 )
 
 // verdict is what the planner knows of an owner that does not respond.
@@ -177,16 +176,7 @@ func mayBeBusy(s *fsm.State, i *fsm.Instance, list shardList, unhealthySince tim
 	respondedAt := unhealthySince.Add(-time.Duration(check.Fall+1) * round)
 	mayBeHandingOver := list.isReleasing || list.changedAt.Add(reactionTime).After(respondedAt)
 
-	return mayBeHandingOver || hasRaisedTimeout(s, i.Group) || s.AttachedVolumes(i.Group) != nil
-}
-
-func hasRaisedTimeout(s *fsm.State, group string) bool {
-	for _, k := range s.Keyspaces.All() {
-		if k.Owners == group && k.ReleaseTimeout.Std() > usualReleaseTimeout {
-			return true
-		}
-	}
-	return false
+	return mayBeHandingOver || shardrelease.IsSlow(s, i.Group) || s.AttachedVolumes(i.Group) != nil
 }
 
 // checkOf returns an instance's health check, and whether another node can make it.

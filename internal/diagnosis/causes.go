@@ -212,6 +212,10 @@ func (d *diagnosis) causeOfErrors(id identity) identity {
 		return d.firstFound(g.Name, "instance_failing")
 	}
 
+	if fault := d.firstFound(g.Name, ownerNotResponding); d.result.HungOwners[g.Name] != "" && d.mayExplain(fault, id) {
+		return fault
+	}
+
 	if g.isUnreached {
 		return cmp.Or(d.failingDependency(id), d.absentHost(id))
 	}

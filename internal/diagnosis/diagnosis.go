@@ -68,6 +68,8 @@ type Result struct {
 	Unreported []string
 	// FailingInstances has, by group, the ID of the instance that instance_failing names.
 	FailingInstances map[string]string
+	// HungOwners has, by group, the ID of the instance that owner_not_responding names, if it should be replaced.
+	HungOwners map[string]string
 
 	unknown map[identity]bool
 }
@@ -97,7 +99,7 @@ func Diagnose(in Input) Result {
 	in.State = in.State.WithoutCopies() // nothing depends on them, and a drill reports its own failures
 
 	d := &diagnosis{Input: in, found: map[identity]finding{}}
-	d.result = Result{Explanations: map[string]string{}, FailingInstances: map[string]string{}, unknown: map[identity]bool{}}
+	d.result = Result{Explanations: map[string]string{}, FailingInstances: map[string]string{}, HungOwners: map[string]string{}, unknown: map[identity]bool{}}
 	d.collectNodes()
 	d.collectReports()
 	d.collectDropouts()

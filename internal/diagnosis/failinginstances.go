@@ -32,11 +32,18 @@ func instanceFailing(d *diagnosis) {
 		}
 
 		i, run := d.loneFailure(g)
-		if i == nil || d.hasNodeFinding(i.Node) {
+		if i == nil || d.hasNodeFinding(i.Node) || d.isInAlarm(g, i) {
 			continue
 		}
 
 		if d.mayBeOneClient(i, run.from) {
+			if shard, isKnown := d.shardOfOnlyFailingKey(g, run.from); isKnown {
+				d.report(g.Name, run.from.UTC(), oneKeyHint(g),
+					"instance %s of group %s on node %s fails requests (%d of %d %s), but only for one key, of shard %d",
+					i.ID, g.Name, i.Node, run.Errors, run.Requests, run.period(d.Now), shard)
+				continue
+			}
+
 			d.report(g.Name, run.from.UTC(), oneClientHint(i),
 				"instance %s of group %s on node %s fails requests (%d of %d %s), but they may all come from one client",
 				i.ID, g.Name, i.Node, run.Errors, run.Requests, run.period(d.Now))
@@ -71,18 +78,43 @@ func (d *diagnosis) loneFailure(g *group) (*fsm.Instance, failingRun) {
 // mayBeOneClient reports whether an instance's errors since a time may be those of a single session or key, while others
 // have state there. That never holds for an instance without state, which has no clients in any report.
 func (d *diagnosis) mayBeOneClient(i *fsm.Instance, from time.Time) bool {
-	var seen witness.Seen
+	seen, isKnown := d.clientsOf(from, i)
+	verdict, _ := seen.Judge()
+	return isKnown && verdict == witness.Unproven
+}
+
+// clientsOf adds up the clients of some instances, with only the failures since a time.
+func (d *diagnosis) clientsOf(from time.Time, instances ...*fsm.Instance) (seen witness.Seen, isKnown bool) {
 	for _, n := range d.nodes {
 		r := d.Reports[n.name]
-		hasErrors := slices.ContainsFunc(r.Samples, func(s Sample) bool { return s.End > from.Unix() && s.Instances[i.ID].Errors > 0 })
-		if hasErrors && r.Clients == nil { // an older proxy's errors may be those of any number of clients
-			return false
+		for _, i := range instances {
+			hasErrors := slices.ContainsFunc(r.Samples, func(s Sample) bool { return s.End > from.Unix() && s.Instances[i.ID].Errors > 0 })
+			if hasErrors && r.Clients == nil { // an older proxy's errors may be those of any number of clients
+				return witness.Seen{}, false
+			}
+			seen.Add(r.Clients[i.ID], r.At.Sub(from))
 		}
-		seen.Add(r.Clients[i.ID], r.At.Sub(from))
+	}
+	return seen, true
+}
+
+// shardOfOnlyFailingKey returns the shard of the key to which a group has responded with all its errors since a time, while
+// it has served other keys. The key is its user's data, so no finding has it.
+func (d *diagnosis) shardOfOnlyFailingKey(g *group, from time.Time) (shard int, isKnown bool) {
+	errors := d.flows(d.nodes, g.flowIn).sumSince(from)
+	if g.Service.RouteByShard == nil || float64(errors.passedOn()) < nodeShare*float64(errors.failed()) {
+		return 0, false
 	}
 
-	verdict, _ := seen.Judge()
-	return verdict == witness.Unproven
+	seen, _ := d.clientsOf(from, g.instances...)
+	if verdict, _ := seen.Judge(); verdict != witness.Unproven || seen.FailedShard == nil {
+		return 0, false
+	}
+	return *seen.FailedShard, true
+}
+
+func oneKeyHint(g *group) string {
+	return "any instance would fail that key, so fix the program or its data; the access log has the shard of each request: paceline logs " + g.Name + " --access"
 }
 
 func oneClientHint(i *fsm.Instance) string {
@@ -154,8 +186,12 @@ func (d *diagnosis) hasNodeFinding(node string) bool {
 	return slices.ContainsFunc(d.result.Problems, func(p client.StatusProblem) bool { return p.Kind == client.ProblemNode && p.Name == node })
 }
 
+func replaceByHand(i *fsm.Instance) string {
+	return fmt.Sprintf("check its log: paceline logs %s; to replace it now: paceline instance stop %[1]s", i.ID)
+}
+
 func (d *diagnosis) repairHint(g *group, i *fsm.Instance) string {
-	byHand := fmt.Sprintf("check its log: paceline logs %s; to replace it now: paceline instance stop %[1]s", i.ID)
+	byHand := replaceByHand(i)
 	if obstacle := repair.Obstacle(d.State, g.Group, i, d.Now); obstacle != "" {
 		return fmt.Sprintf("it is not replaced automatically, because %s; %s", obstacle, byHand)
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/instance/silence"
 	"github.com/pacelinehq/paceline/internal/instance/witness"
 )
 
@@ -13,10 +14,14 @@ import (
 type Report struct {
 	// At is when the report was received.
 	At time.Time `json:"-"`
+	// Took is how long before At it was asked for.
+	Took time.Duration `json:"-"`
 	// Samples are those of the node's proxy, oldest first.
 	Samples []Sample `json:"samples,omitempty"`
 	// Clients has, by ID, the instances that hold state, with their latest clients. It is nil from a node of 0.5.0 or earlier.
 	Clients map[string]witness.Seen `json:"clients,omitzero"`
+	// Owners has, by ID, the owners of durable keys that the node has heard from or tried. It is nil from a node of 0.6.0 or earlier.
+	Owners map[string]silence.Seen `json:"owners,omitzero"`
 	// Conditions also arrive when too many disks are full for the log to record them.
 	Conditions []fsm.NodeCondition `json:"conditions,omitempty"`
 	// Users has the instances, by ID, that run as another user than new ones will.

@@ -138,6 +138,7 @@ var rules = []Rule{
 	{"watch_rolled_back", warning, client.ProblemGroup, watchRolledBack},
 	{"watch_reported", warning, client.ProblemGroup, watchReported},
 	{"group_degraded", warning, client.ProblemGroup, groupDegraded},
+	{ownerNotResponding, warning, client.ProblemGroup, ownersNotResponding},
 	{"service_completed", warning, client.ProblemGroup, serviceCompleted},
 	{"check_waived", warning, client.ProblemGroup, checkWaived},
 	{"instances_concentrated", warning, client.ProblemGroup, instancesConcentrated},

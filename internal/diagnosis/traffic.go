@@ -176,10 +176,15 @@ func requestsFailing(d *diagnosis) {
 			continue
 		}
 
+		hint, cause := d.errorsHint(g, run), mainCause(run.Flow)
+		if shard, isKnown := d.shardOfOnlyFailingKey(g, run.from); isKnown {
+			hint, cause = oneKeyHint(g), fmt.Sprintf("%s for one key, of shard %d", cause, shard)
+		}
+
 		share := 100 * float64(run.failed()) / float64(max(run.Requests, run.failed()))
-		d.report(g.Name, time.Unix(run.FailingSince, 0).Add(-Step).UTC(), d.errorsHint(g, run),
+		d.report(g.Name, time.Unix(run.FailingSince, 0).Add(-Step).UTC(), hint,
 			"%.0f%% of requests to group %s%s are failing (%d of %d %s)%s",
-			share, g.Name, where, run.failed(), run.Requests, run.period(d.Now), because(mainCause(run.Flow)))
+			share, g.Name, where, run.failed(), run.Requests, run.period(d.Now), because(cause))
 	}
 }
 

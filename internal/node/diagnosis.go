@@ -10,6 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/internal/instance/silence"
 	"github.com/pacelinehq/paceline/internal/instance/witness"
 	"github.com/pacelinehq/paceline/internal/node/remote"
 	"github.com/pacelinehq/paceline/internal/sys/connlimit"
@@ -93,7 +94,7 @@ func (n *Node) ownReport() diagnosis.Report {
 		Machine: n.machine(), Clock: n.wallClock(), Links: n.brokenLinks(), Shedding: n.shedding(),
 		KeysFailingFor: n.keysFailingFor(), CrowdedPorts: n.crowdedPorts(), FullPools: n.fullPools(), RefusingLogins: n.refusingLogins(),
 		FailingAlarms: failingAlarms, LateAlarms: lateAlarms,
-		Instability: n.reportInstability(), Losses: n.reportLosses(), Clients: n.instanceClients(),
+		Instability: n.reportInstability(), Losses: n.reportLosses(), Clients: n.instanceClients(), Owners: n.seenOwners(),
 	}
 }
 
@@ -102,6 +103,22 @@ func (n *Node) instanceClients() map[string]witness.Seen {
 		return map[string]witness.Seen{}
 	}
 	return n.proxy.Clients()
+}
+
+// seenOwners returns what this node knows of the owners of durable keys. It is never nil.
+func (n *Node) seenOwners() map[string]silence.Seen {
+	if n.proxy == nil {
+		return map[string]silence.Seen{}
+	}
+
+	s, owners := n.cluster.State(), n.proxy.Owners()
+	if n.keys != nil {
+		n.keys.calls.AddTo(owners, func(id string) bool {
+			i, exists := s.Instances.Get(id)
+			return !exists || i.State.Terminal()
+		})
+	}
+	return owners
 }
 
 func (n *Node) keysFailingFor() fsm.Duration {
@@ -221,6 +238,11 @@ func (n *Node) problemsOfVersions(ctx context.Context) map[string][]scaling.Prob
 				problem.Instance = result.FailingInstances[p.Name]
 			}
 			problems[p.Name] = append(problems[p.Name], problem)
+		}
+
+		if id := result.HungOwners[p.Name]; p.Code == "owner_not_responding" && id != "" {
+			hung := scaling.Problem{Kind: scaling.ProblemInstance, Message: p.Message, Since: p.Since, Instance: id, IsHung: true}
+			problems[p.Name] = append(problems[p.Name], hung)
 		}
 	}
 	return problems

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/instance/silence"
 	"github.com/pacelinehq/paceline/internal/keystate"
 	"github.com/pacelinehq/paceline/internal/keystate/keyserver"
 )
@@ -18,6 +19,8 @@ type keysServer struct {
 	// mu is held for reading during a request to the node's own server, so that passOn waits for those.
 	mu     sync.RWMutex
 	server keystate.Server
+
+	calls *silence.Calls // to the node's own server
 }
 
 // Serve implements [keystate.Server].
@@ -48,7 +51,8 @@ func (n *Node) newKeysServer() *keysServer {
 	if !n.env.Takeover.keepsKeysPort() {
 		home.Incarnation = n.row.Incarnation
 	}
-	return &keysServer{server: keyserver.New(n.cluster, n.store.DurableKeys(), home)}
+	server := keyserver.New(n.cluster, n.store.DurableKeys(), home)
+	return &keysServer{server: server, calls: server.Calls()}
 }
 
 // KeyServer serves the requests of instances for their durable keys; nil without the proxy or the store.

@@ -46,6 +46,9 @@ func (p *Proxy) Clients() map[string]witness.Seen {
 
 		for id, u := range t.all {
 			seen := u.witnesses.Read(now, failuresReported, t.stateLife)
+			if len(seen.Failed) > 0 && t.shards != nil {
+				seen.FailedShard = new(int(u.failedShard.Load()))
+			}
 			if len(seen.Failed)+len(seen.Served)+len(seen.Begun) > 0 {
 				clients[id] = seen
 			}
@@ -73,6 +76,9 @@ func (k *picker) witness() (c witness.Client, isNew bool) {
 func (k *picker) noteClient(status int, now time.Duration) {
 	c, isNew := k.witness()
 	hasFailed := status == 0 || status >= http.StatusInternalServerError
+	if hasFailed {
+		k.up.failedShard.Store(int64(k.shard.tenure.shard))
+	}
 	k.up.witnesses.Note(c, isNew, hasFailed, now)
 
 	if !hasFailed && k.up.ejection.spares(c, isNew) { // so it does hold somebody else's state

@@ -229,3 +229,20 @@ func TestServicesWithoutStateReportNoClients(t *testing.T) {
 		t.Errorf("the proxy reports %v", clients)
 	}
 }
+
+func TestTheShardOfAFailingKeyIsReported(t *testing.T) {
+	f := newShardFleet(t, byRoom(), twoRanges())
+	f.handler("i1", func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/rooms/x" {
+			w.WriteHeader(http.StatusInternalServerError)
+		}
+	})
+	f.planShard(0, "i1")
+	f.planShard(1, "i1")
+
+	f.ask(getOf("/rooms/x")).want(t, 500, "")
+	f.ask(getOf("/rooms/a")).want(t, 200, "")
+	if shard := f.p.Clients()["i1"].FailedShard; shard == nil || *shard != 1 {
+		t.Errorf("the shard is %v", shard)
+	}
+}

@@ -86,15 +86,18 @@ func (x *exchange) attempt() (*upConn, outcome, error) {
 	x.attemptAt, x.alone = x.now(), x.up.stats.inflight.Load() == 1
 	c, err := x.connect()
 	if err != nil {
+		x.noteNoConnection(err)
 		return nil, dialOutcome(err), err
 	}
 	x.claim.Watch(c)
+	x.beginWaitForOwner()
 	var o outcome
 	if c.call != nil {
 		o, err = x.exchangeH2CHeads(c)
 	} else {
 		o, err = x.exchangeHeads(c)
 	}
+	x.endWaitForOwner(c, o, err)
 	if o != answered {
 		x.spent += x.now() - x.attemptAt
 	}

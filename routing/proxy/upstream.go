@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/instance/silence"
 	"github.com/pacelinehq/paceline/internal/instance/witness"
 	"github.com/pacelinehq/paceline/internal/sys/shortage"
 	"github.com/pacelinehq/paceline/internal/sys/socket"
@@ -44,7 +45,9 @@ type instance struct {
 	alarms          atomic.Int64 // the alarms among stats.inflight
 	completedAt     atomic.Int64 // see noteCompleted; 0 for never
 	ejection        ejection
-	witnesses       witness.Log // empty unless it holds state
+	witnesses       witness.Log  // empty unless it holds state
+	failedShard     atomic.Int64 // of the last key that has failed
+	silence         silence.Log  // empty unless it has durable keys
 	backlog         backlog
 	turns           queue       // see awaitTurn
 	lastSample      reading     // Sample's own

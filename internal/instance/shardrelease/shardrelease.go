@@ -8,6 +8,13 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
+// usualTimeout is the default release timeout of a keyspace.
+const usualTimeout = 30 * time.Second
+
+// IsSlow reports whether a group's owners may be silent for long while they save or load. Users declare that by raising
+// a release timeout.
+func IsSlow(s *fsm.State, group string) bool { return Timeout(s, group) > usualTimeout }
+
 // Timeout returns the longest release timeout of the keyspaces that a group owns, or 0 if it owns none.
 func Timeout(s *fsm.State, group string) (longest time.Duration) {
 	for _, k := range s.Keyspaces.All() {

@@ -7,6 +7,7 @@
 package witness
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -42,6 +43,8 @@ type Seen struct {
 	Served []Sighting `json:"s,omitempty"`
 	// Begun are the sessions whose first request it has served.
 	Begun []Sighting `json:"b,omitempty"`
+	// FailedShard is the shard of the key that has failed last. It is nil for sessions, and from a node of 0.6.0 or earlier.
+	FailedShard *int `json:"fs,omitempty"`
 }
 
 // Add adds what another proxy has seen, with only the failures up to an age.
@@ -49,6 +52,7 @@ func (s *Seen) Add(other Seen, failedWithin time.Duration) {
 	for _, f := range other.Failed {
 		if f.Age <= failedWithin {
 			s.Failed = append(s.Failed, f)
+			s.FailedShard = cmp.Or(other.FailedShard, s.FailedShard)
 		}
 	}
 	s.Served = append(s.Served, other.Served...)

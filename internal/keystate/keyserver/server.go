@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/instance/silence"
 	"github.com/pacelinehq/paceline/internal/keystate"
 )
 
@@ -42,12 +43,16 @@ type Server struct {
 	cluster Cluster
 	storage keystate.Storage
 	home    Home
+	calls   silence.Calls
 }
 
 // New returns a server.
 func New(c Cluster, storage keystate.Storage, home Home) *Server {
 	return &Server{cluster: c, storage: storage, home: home}
 }
+
+// Calls returns the record of the instances' requests.
+func (s *Server) Calls() *silence.Calls { return &s.calls }
 
 // Serve implements [keystate.Server].
 func (s *Server) Serve(ctx context.Context, r keystate.Request) keystate.Response {
@@ -66,6 +71,9 @@ func (s *Server) serve(ctx context.Context, r *keystate.Request) ([]byte, error)
 	if err != nil {
 		return nil, err
 	}
+	s.calls.Begin(i.ID)
+	defer s.calls.End(i.ID)
+
 	address, err := keystate.ParsePath(r.Path)
 	if err != nil {
 		return nil, err
@@ -120,6 +128,9 @@ func (s *Server) GroupOf(ctx context.Context, token string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
+	s.calls.Begin(i.ID)
+	s.calls.End(i.ID)
 	return i.Group, nil
 }
 

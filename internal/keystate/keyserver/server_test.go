@@ -16,6 +16,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/instance/silence"
 	"github.com/pacelinehq/paceline/internal/keystate"
 	"github.com/pacelinehq/paceline/internal/keystate/keyserver"
 )
@@ -327,6 +328,38 @@ func TestATokenEndsWithTheDurableKeysOfItsGroup(t *testing.T) {
 
 		if got := w.ask(t, http.MethodGet, "", ""); got.Status != http.StatusMisdirectedRequest || w.asked != nil {
 			t.Errorf("a read gets %d %s", got.Status, got.Body)
+		}
+	})
+}
+
+// stalledStorage responds to no read.
+type stalledStorage struct{ keystate.Storage }
+
+func (stalledStorage) Read(ctx context.Context, _ keystate.Caller, _ keystate.Query) (keystate.State, error) {
+	<-ctx.Done()
+	return keystate.State{}, ctx.Err()
+}
+
+func TestAnOwnerIsAliveWhileItWaitsForTheStorage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld()
+		s := keyserver.New(w, stalledStorage{}, w.home)
+		calledAfter := func(d time.Duration, hasEnded bool) time.Duration {
+			<-time.After(d)
+			owners := map[string]silence.Seen{}
+			s.Calls().AddTo(owners, func(string) bool { return hasEnded })
+			return owners["i1"].Called
+		}
+
+		go s.Serve(t.Context(), keystate.Request{Token: w.token, Method: "GET", Path: "/7/k-a"})
+		if age := calledAfter(keyserver.Timeout/2, false); age != 1 {
+			t.Errorf("an open call has the age %s", age)
+		}
+		if age := calledAfter(keyserver.Timeout, false); age != keyserver.Timeout/2 {
+			t.Errorf("a call that has ended has the age %s", age)
+		}
+		if age := calledAfter(0, true); age != 0 {
+			t.Errorf("the call of an instance that has ended has the age %s", age)
 		}
 	})
 }

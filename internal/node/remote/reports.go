@@ -106,8 +106,10 @@ func (r *Reports) Recent(ctx context.Context) map[string]diagnosis.Report {
 	case <-ctx.Done():
 	}
 
+	asked := time.Now()
 	own := reportRequest{Last: round.last}.trim(r.own())
 	own.At = r.cluster.Now()
+	own.Took = time.Since(asked)
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -189,10 +191,11 @@ func (r *Reports) update(ctx context.Context, node string, before diagnosis.Repo
 		q.After = stepOf(kept[len(kept)-1])
 	}
 
-	sent := r.wall()
+	asked, sent := time.Now(), r.wall()
 	report, err := r.ask(ctx, node, q)
 	report.CompareClock(sent, r.wall())
 	report.At = r.cluster.Now()
+	report.Took = time.Since(asked)
 	report.Samples = append(kept, q.trim(report).Samples...)
 
 	r.mu.Lock()

@@ -31,7 +31,7 @@ const harnessDir = testTools + "/harness"
 var nodeParts = []string{
 	"fsm", "artifact", "cluster", "scaling", "sharding", "routing", "httpapi", "client",
 	"internal/app/sample", "internal/audit", "internal/backup", "internal/cert", "internal/console", "internal/cron",
-	"internal/deploy/permit", "internal/diagnosis", "internal/instance/loss", "internal/instance/relay", "internal/instance/shardload", "internal/instance/witness", "internal/notify", "internal/pool", "internal/volume",
+	"internal/deploy/permit", "internal/diagnosis", "internal/instance/loss", "internal/instance/relay", "internal/instance/shardload", "internal/instance/silence", "internal/instance/witness", "internal/notify", "internal/pool", "internal/volume",
 }
 
 // layers is the import matrix. The longest directory that fits a package
@@ -44,8 +44,8 @@ var topLevel = []layer{
 	{dir: "artifact", may: []string{"fsm"}},
 	{dir: "cluster", may: []string{"fsm", "internal/node/safeguard"}},
 	{dir: "scaling", may: []string{"fsm", "internal/cron/calendar", "internal/deploy/permit", "internal/instance"}, testsMay: []string{"sharding", "internal/pool/poolplan/plantest"}},
-	{dir: "sharding", may: []string{"fsm", "internal/instance/shardload", "internal/instance/shardtrial"}},
-	{dir: "routing", may: []string{"fsm", "sharding", "scaling/canary", "internal/instance/loss", "internal/instance/shardload", "internal/instance/shardtrial", "internal/instance/witness", "internal/node/nodeaddr", "internal/node/oldproxy"}, testsMay: []string{"scaling/agent"}},
+	{dir: "sharding", may: []string{"fsm", "internal/instance/shardload", "internal/instance/shardrelease", "internal/instance/shardtrial"}},
+	{dir: "routing", may: []string{"fsm", "sharding", "scaling/canary", "internal/instance/loss", "internal/instance/shardload", "internal/instance/shardtrial", "internal/instance/silence", "internal/instance/witness", "internal/node/nodeaddr", "internal/node/oldproxy"}, testsMay: []string{"scaling/agent"}},
 	{dir: "client", may: []string{"fsm", "internal/console"}, testsMay: []string{"httpapi"}},
 	{dir: "httpapi", may: []string{
 		"fsm", "client", "sharding", "scaling/history", "scaling/policy", "internal/backup/backupschedule", "internal/backup/protection",
@@ -80,7 +80,7 @@ var families = []layer{
 	{dir: "internal/cron", may: []string{"fsm"}},
 	{dir: "internal/deploy", may: []string{"fsm", "client"}},
 	{dir: "internal/diagnosis", may: []string{"fsm", "client", "internal/backup/backupschedule", "internal/backup/protection", "internal/deploy/permit",
-		"internal/instance/repair", "internal/instance/serving", "internal/instance/witness"}},
+		"internal/instance/repair", "internal/instance/serving", "internal/instance/shardrelease", "internal/instance/silence", "internal/instance/witness"}},
 	{dir: "internal/instance", may: []string{"scaling/driver"}, testsMay: []string{"fsm"}},
 	{dir: "internal/notify", may: []string{"fsm", "client"}},
 	{dir: "internal/pool", may: []string{"fsm", "scaling", "sharding", "internal/instance/redact"}},
@@ -114,9 +114,11 @@ var narrower = []layer{
 	{dir: "internal/instance/shardload", may: []string{"fsm"}},
 	{dir: "internal/instance/shardrelease", may: []string{"fsm"}},
 	{dir: "internal/instance/shardtrial", may: []string{"fsm"}},
+	{dir: "internal/instance/silence", may: []string{"internal/instance/witness"}},
 	{dir: "internal/instance/witness"},
 	{dir: "internal/keystate/alarms", may: []string{"fsm", "sharding", "sharding/replica"}},
 	{dir: "internal/keystate/entries", may: []string{"fsm", "sharding"}},
+	{dir: "internal/keystate/keyserver", may: []string{"fsm", "internal/keystate", "internal/instance/silence"}},
 	{dir: "internal/node/nodeaddr", may: []string{"fsm"}},
 	{dir: "internal/node/oldproxy", may: []string{"fsm", "internal/instance/loss"}},
 	{dir: "internal/node/optional", may: []string{"fsm"}},

@@ -101,4 +101,6 @@ type Problem struct {
 	Since   time.Time
 	// Instance is the ID of the instance that a [ProblemInstance] is about.
 	Instance string
+	// IsHung is set if that instance responds to nothing.
+	IsHung bool
 }

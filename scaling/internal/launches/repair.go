@@ -30,6 +30,9 @@ func Repair(g *group.Group) group.Decision {
 	shun := func(n *capacity.Node) bool { return n.Name == failing.Node }
 	if p := g.Ledger.Place(g.Spec, t, 1, shun); p.Unplaced == 0 {
 		cause := fmt.Sprintf("replaces instance %s, which passes its health check but fails its requests", failing.ID)
+		if isHung(g, failing) {
+			cause = fmt.Sprintf("replaces instance %s, which hangs: its requests for several keys have timed out, and it has responded to none", failing.ID)
+		}
 		d.Launch(group.Own, p, fsm.LaunchInstances{Moves: failing.ID, Repair: count, Replaces: true, Cause: cause})
 	}
 	return d
@@ -44,6 +47,10 @@ func failingInstance(g *group.Group) *fsm.Instance {
 		}
 	}
 	return nil
+}
+
+func isHung(g *group.Group, i *fsm.Instance) bool {
+	return slices.ContainsFunc(g.Problems[g.Spec.Name], func(p group.Problem) bool { return p.IsHung && p.Instance == i.ID })
 }
 
 // wasRepaired reports whether an instance was replaced because it failed its requests.

@@ -194,6 +194,7 @@ const TABLE = [
   ['out_of_memory out_of_memory_loop', here(logs, limits)],
   ['requests_failing', here(failedRequests, logs)],
   ['instance_failing', here(link('Group', '/ui/groups/SUBJECT'), logs)],
+  ['owner_not_responding', here(link('Group', '/ui/groups/SUBJECT'), logs)],
   ['requests_waiting', here(link('Traffic', '/ui/traffic/SUBJECT'), limits)],
   ['requests_hanging trial_undone', here(link('Traffic', '/ui/traffic/SUBJECT'), logs)],
   ['group_in_maintenance', here(link('End maintenance', '/ui/groups/SUBJECT'))],

@@ -1,0 +1,79 @@
+package proxy
+
+import (
+	"net/http"
+
+	"github.com/pacelinehq/paceline/internal/instance/silence"
+	"github.com/pacelinehq/paceline/internal/instance/witness"
+)
+
+// Owners returns, by instance, what this proxy's attempts at the owners of durable keys have shown. It is never nil.
+func (p *Proxy) Owners() map[string]silence.Seen {
+	now, owners := p.clock.now(), map[string]silence.Seen{}
+	for _, t := range p.plans.targets() {
+		if !t.isDurable() {
+			continue
+		}
+
+		for id, u := range t.all {
+			if seen := u.silence.Read(now); seen.Tried != 0 {
+				owners[id] = seen
+			}
+		}
+	}
+	return owners
+}
+
+// noteNoConnection records an attempt that has got no connection. A frozen owner accepts none once its backlog is full.
+func (x *exchange) noteNoConnection(err error) {
+	if !x.t.isDurable() {
+		return
+	}
+
+	x.up.silence.NoteAttempt(x.attemptAt)
+	if isTimeout(err) || dialOutcome(err) == unreachable {
+		x.noteTimeout()
+	}
+}
+
+// beginWaitForOwner records that an attempt has a connection. endWaitForOwner must follow.
+func (x *exchange) beginWaitForOwner() {
+	if !x.t.isDurable() {
+		return
+	}
+
+	x.up.silence.NoteAttempt(x.attemptAt)
+	if x.shard.alarm != 0 {
+		x.up.silence.BeginAlarm()
+	}
+}
+
+// endWaitForOwner records how the wait for the head of the response has ended.
+func (x *exchange) endWaitForOwner(c *upConn, o outcome, err error) {
+	if !x.t.isDurable() {
+		return
+	}
+
+	switch {
+	case err == nil:
+		x.up.silence.NoteResponse(c.resp.Status >= http.StatusInternalServerError, x.now())
+	case o == invalid || o == cutOff || o == streamReset: // only a running program does that
+		x.up.silence.NoteResponse(true, x.now())
+	case (o == timedOut || o == hung) && !x.awaitsBody():
+		x.noteTimeout()
+	}
+
+	if x.shard.alarm != 0 {
+		x.up.silence.EndAlarm(x.attemptAt, o == timedOut)
+	}
+}
+
+// awaitsBody reports whether the owner may be waiting for the rest of the request's body.
+func (x *exchange) awaitsBody() bool { return x.upload != nil && (!x.upload.ended() || x.upload.gone) }
+
+// noteTimeout holds the attempt against its owner, unless this proxy cannot reach the owner's node at all.
+func (x *exchange) noteTimeout() {
+	if !x.up.ejection.nodeDead.Load() {
+		x.up.silence.NoteTimeout(witness.Named(x.shard.key), x.attemptAt, x.now())
+	}
+}
