@@ -301,3 +301,26 @@ func (c *counters) awaitCounts() {
 		c.t.FailNow()
 	}
 }
+
+// TestTheKeysPortServesAServiceOrDurableKeys gives the port to a service, and then to durable keys.
+func TestTheKeysPortServesAServiceOrDurableKeys(t *testing.T) {
+	t.Parallel()
+	inCI(t)
+	c := startCounters(t, 1)
+	c.deploy("web", c.streamTemplate(), 1, "listeners: [{port: 7707}]")
+	eventually(t, settleDeadline, "the service's listener", func() error {
+		conn, err := net.Dial("tcp", net.JoinHostPort(c.nodes[0].ip, "7707"))
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+
+	c.run("group", "delete", "web", "--wait=1m")
+	c.deploy("counter", c.template, 1, durableRoute)
+	c.want("POST", "a", counted{Count: 1})
+	out, code := paceline(t.Context(), "--endpoint", c.nodes[0].api(), "apply", "-f", filepath.Join(c.files, "web.yaml"))
+	if code != 5 || !strings.Contains(out, "uses it for durable keys") {
+		t.Errorf("a service on the port of durable keys: exit code %d: %s", code, out)
+	}
+}

@@ -60,6 +60,9 @@ func NewInternalPorts(name string, c remote.Cluster, loopback netip.Addr, proxy 
 	}
 }
 
+// SetKeysPort sets the node's --keys-port.
+func (p *internalPorts) SetKeysPort(port int) { p.keysPort = port }
+
 // Run keeps the bridges open until ctx ends.
 func (p *internalPorts) Run(ctx context.Context) { p.run(ctx) }
 

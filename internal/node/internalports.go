@@ -48,6 +48,7 @@ type internalPorts struct {
 	node     string
 	state    func() *fsm.State
 	loopback netip.Addr
+	keysPort int
 	proxy    internalProxy
 	engine   bridgeFinder // nil without --docker
 	shared   *remote.Bridges
@@ -69,7 +70,7 @@ func (n *Node) newInternalPorts() error {
 	}
 
 	n.internal = &internalPorts{
-		node: n.cfg.Name, state: n.cluster.State, loopback: loopback.Unmap(), proxy: n.proxy, log: n.log,
+		node: n.cfg.Name, state: n.cluster.State, loopback: loopback.Unmap(), keysPort: n.cfg.KeysPort, proxy: n.proxy, log: n.log,
 		shared: remote.NewBridges(n.cluster, remote.NetworkStackID()), open: map[docker.Bridge]map[string]bool{},
 	}
 	for _, d := range n.drivers {
@@ -130,7 +131,8 @@ func (p *internalPorts) Host(ctx context.Context, t *fsm.Template) (string, erro
 	return b.Gateway.String(), nil
 }
 
-// Check implements [agent.InternalPorts]. The listener of another node of this cluster on this machine counts too.
+// Check implements [agent.InternalPorts]. The listener of another node of this cluster on this machine counts too,
+// but not for durable keys: that node may be behind, and still have the port open for a service.
 func (p *internalPorts) Check(ctx context.Context, host string, port int) error {
 	addr, err := netip.ParseAddr(host)
 	if err != nil {
@@ -142,7 +144,8 @@ func (p *internalPorts) Check(ctx context.Context, host string, port int) error 
 	}
 
 	problem := p.proxy.PortErrors()[port]
-	if problem != "" && slices.Contains(p.shared.Open(ctx, addr, []int{port}), port) {
+	isForKeys := port == p.keysPort && !remote.InternalPorts(p.state())[port]
+	if problem != "" && !isForKeys && slices.Contains(p.shared.Open(ctx, addr, []int{port}), port) {
 		return nil
 	}
 	return errors.New(cmp.Or(problem, "the proxy has not opened it"))

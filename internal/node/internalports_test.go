@@ -190,3 +190,19 @@ func TestAPortOnASharedBridge(t *testing.T) {
 		}
 	}
 }
+
+// Once no service has the port, the neighbor is behind, and its listener still belongs to the former service.
+func TestANeighborsListenerIsNoPortForDurableKeys(t *testing.T) {
+	withoutService := &linkedCluster{Cluster: fsmtest.New()}
+	withoutService.Node(fsm.Node{Name: "n2"})
+
+	for cluster, wantOpen := range map[*linkedCluster]bool{newLinkedCluster(): true, withoutService: false} {
+		remote.NewBridges(cluster, "here").Serve(&bridgeHost{})
+		h := &bridgeHost{taken: internalLoopback}
+		ports := node.NewInternalPorts("n1", cluster, internalLoopback, h, h)
+		ports.SetKeysPort(dbPort)
+		if err := ports.Check(t.Context(), internalLoopback.String(), dbPort); (err == nil) != wantOpen {
+			t.Errorf("want open %v, got %v", wantOpen, err)
+		}
+	}
+}

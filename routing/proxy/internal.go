@@ -56,17 +56,23 @@ func (p *Proxy) CloseBridge(addr netip.Addr, device string) {
 }
 
 // InternalPortOpen reports whether the proxy listens on the port of an internal service, or of durable keys, at an
-// address: [Config].InternalAddr, or that of a bridge.
+// address: [Config].InternalAddr, or that of a bridge. A service that has given up the port of durable keys does not
+// count there, although its listener is open until the next plan: an owner would send it its token.
 func (p *Proxy) InternalPortOpen(addr netip.Addr, port int) bool {
 	s := p.ports
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for e := range s.open {
 		if e.kind.isLocal() && e.addr == addr.Unmap() && e.port == port {
-			return true
+			return e.kind == kindKeys || port != p.cfg.KeysPort || hasInternalPort(p.cfg.Cluster.State(), e.group, port)
 		}
 	}
 	return false
+}
+
+func hasInternalPort(s *fsm.State, group string, port int) bool {
+	g, exists := s.Groups.Get(group)
+	return exists && g.Service.IsInternal() && g.Service.Internal.Port == port
 }
 
 var errTooManyBridges = errors.New("the node has reached its limit of bridges")

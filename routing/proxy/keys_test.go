@@ -1,6 +1,7 @@
 package proxy_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"fmt"
@@ -261,5 +262,29 @@ func TestAServiceKeepsThePortOfDurableKeysUnlessOwnersUseIt(t *testing.T) {
 			eventually(t, "the plan has both", func() bool { return restarted.p.AdjustedIndex() >= f.State().Index() })
 			dial(t, addr).ask(getOf("/state/1/k-a")).want(t, want, "*")
 		})
+	}
+}
+
+// aheadOfPlans is a cluster whose state can change without a new plan.
+type aheadOfPlans struct {
+	*cluster
+	newer atomic.Pointer[fsm.State]
+}
+
+func (c *aheadOfPlans) State() *fsm.State { return cmp.Or(c.newer.Load(), c.cluster.State()) }
+
+func TestAFormerServiceIsNoPortForDurableKeys(t *testing.T) {
+	port, _ := tcpPort(t)
+	c := &aheadOfPlans{cluster: newCluster(t)}
+	before := c.State()
+	c.Group("other", &fsm.Service{Internal: &fsm.InternalListener{Port: port}})
+	f := newFleetOf(t, c.cluster, withConfig(func(cfg *proxy.Config) {
+		cfg.Cluster, cfg.InternalAddr, cfg.Keys, cfg.KeysPort = c, "127.0.0.1", echoKeys{}, port
+	}))
+	eventually(t, "the service has the port", func() bool { return f.p.InternalPortOpen(loopback, port) })
+
+	c.newer.Store(before)
+	if f.p.InternalPortOpen(loopback, port) {
+		t.Error("an owner may send its token to the service's listener")
 	}
 }

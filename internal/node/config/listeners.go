@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/nodeaddr"
 )
 
 // DefaultPortBase is the port of the API, unless --port-base names another.
@@ -173,7 +174,7 @@ func (c *Config) PortUse(port int) string {
 		}
 	}
 	if c.IsKeysPort(port) {
-		return "durable keys"
+		return nodeaddr.KeysPortUse
 	}
 	return "" // also within --instance-ports: an instance gets one that is free
 }

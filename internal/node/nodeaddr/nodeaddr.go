@@ -24,3 +24,6 @@ func IsLoopback(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	return err == nil && (host == "localhost" || net.ParseIP(host).IsLoopback())
 }
+
+// KeysPortUse is the purpose that a node reports for its --keys-port. Nodes of different releases compare it, so it never changes.
+const KeysPortUse = "durable keys"

@@ -19,28 +19,32 @@ func (p *Ports) serveOwnPort(own Listeners) {
 }
 
 // nodeUsing returns the first node that uses a port itself, and the purpose. It returns "" if no node reports one.
-func (p *Ports) nodeUsing(ctx context.Context, port int) (node, use string) {
+func (p *Ports) nodeUsing(ctx context.Context, r reservations, port int) (node, use string, err error) {
 	uses := callOwnPort.Gather(ctx, p.cluster, port)
 	for _, node := range slices.Sorted(maps.Keys(uses)) {
-		if uses[node] != "" {
-			return node, uses[node]
+		isReserved, err := r.reserves(ctx, uses[node])
+		if err != nil {
+			return "", "", err
+		}
+		if isReserved {
+			return node, uses[node], nil
 		}
 	}
-	return "", ""
+	return "", "", nil
 }
 
 // checkFixedPort refuses a group whose template has a fixed port that a node uses itself, unless the
 // group has that port already. written are the templates that the same command writes.
-func (p *Ports) checkFixedPort(ctx context.Context, s *fsm.State, g *fsm.Group, written []fsm.PutTemplate) error {
+func (p *Ports) checkFixedPort(ctx context.Context, r reservations, s *fsm.State, g *fsm.Group, written []fsm.PutTemplate) error {
 	port := fixedPortOf(s, g, written)
 	old, exists := s.Groups.Get(g.Name)
 	if port == 0 || (exists && slices.Contains(s.FixedPorts(old), port)) {
 		return nil
 	}
 
-	node, use := p.nodeUsing(ctx, port)
+	node, use, err := p.nodeUsing(ctx, r, port)
 	if node == "" {
-		return nil
+		return err
 	}
 	return fsm.Errorf(fsm.Conflict, "group", g.Name, "cannot use fixed port %d of template %s: node %s uses it for %s", port, g.Template, node, use).
 		WithHint("choose another port, or omit networking.port and listen on $PORT")
@@ -99,8 +103,10 @@ func (p *Ports) fixedPortProblems(s *fsm.State, g *fsm.Group) []string {
 		return nil
 	}
 
-	node, use := p.nodeUsing(context.Background(), port)
-	if node == "" {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*portsTimeout)
+	defer cancel()
+	node, use, err := p.nodeUsing(ctx, reservations{cluster: p.cluster}, port)
+	if err != nil || node == "" {
 		return nil
 	}
 	return []string{fmt.Sprintf("node %s uses the fixed port %d for %s", node, port, use)}

@@ -47,8 +47,8 @@ func withOwnUse(problem, own string) string {
 	return problem + " (the node uses it for " + own + ")"
 }
 
-// internalPorts returns the ports of the internal services.
-func internalPorts(s *fsm.State) map[int]bool {
+// InternalPorts returns the ports of the internal services.
+func InternalPorts(s *fsm.State) map[int]bool {
 	ports := map[int]bool{}
 	for _, g := range s.Groups.All() {
 		if g.Service.IsInternal() {
@@ -105,7 +105,7 @@ func (p *Ports) Serve(own Listeners, opener PortOpener) {
 
 		closed := opener.PortErrors()
 		s := p.cluster.State()
-		internal := internalPorts(s)
+		internal := InternalPorts(s)
 		for _, port := range ports {
 			isForKeys := own.IsKeysPort(port) && !isPublicPort(s, port)
 			host, opens := own.PortHost(internal[port] || isForKeys)
@@ -149,14 +149,15 @@ func (p *Ports) Admit(ctx context.Context, c fsm.Command) (propose bool, err err
 // checkGroups checks the service ports and the fixed ports of the groups that a command writes.
 func (p *Ports) checkGroups(ctx context.Context, groups []fsm.PutGroup, templates []fsm.PutTemplate) error {
 	s := p.stateFor(ctx, groups)
+	r := reservations{cluster: p.cluster, written: groups}
 	for _, put := range groups {
-		if err := p.checkPorts(ctx, &put.Group); err != nil {
+		if err := p.checkPorts(ctx, r, &put.Group); err != nil {
 			return err
 		}
-		if err := p.checkInternalPort(ctx, s, &put.Group); err != nil {
+		if err := p.checkInternalPort(ctx, r, s, &put.Group); err != nil {
 			return err
 		}
-		if err := p.checkFixedPort(ctx, s, &put.Group, templates); err != nil {
+		if err := p.checkFixedPort(ctx, r, s, &put.Group, templates); err != nil {
 			return err
 		}
 	}
@@ -191,7 +192,7 @@ func (p *Ports) Problems(s *fsm.State, group string) (problems []string) {
 
 // checkPorts refuses a group that asks for a port which a node uses itself. It asks the nodes, because each has its own
 // flags. It skips ports that the group has already, so that a node that joined later cannot block changes to the group.
-func (p *Ports) checkPorts(ctx context.Context, g *fsm.Group) error {
+func (p *Ports) checkPorts(ctx context.Context, r reservations, g *fsm.Group) error {
 	ports := g.Service.OwnPorts()
 	if old, ok := p.cluster.State().Groups.Get(g.Name); ok {
 		ports = slices.DeleteFunc(ports, func(port int) bool { return slices.Contains(old.Service.OwnPorts(), port) })
@@ -199,7 +200,12 @@ func (p *Ports) checkPorts(ctx context.Context, g *fsm.Group) error {
 	uses := p.usesOfPorts(ctx, ports)
 	for _, node := range slices.Sorted(maps.Keys(uses)) {
 		for _, port := range ports {
-			if own := uses[node][port].Own; own != "" {
+			own := uses[node][port].Own
+			isReserved, err := r.reserves(ctx, own)
+			if err != nil {
+				return err
+			}
+			if isReserved {
 				return fsm.Errorf(fsm.Conflict, "group", g.Name, "cannot use port %d: node %s uses it for %s", port, node, own).
 					WithHint("every node listens on a service's ports; choose a port that no node uses")
 			}
@@ -210,7 +216,7 @@ func (p *Ports) checkPorts(ctx context.Context, g *fsm.Group) error {
 
 // checkInternalPort refuses an internal service on a port that a node uses itself, unless the group has that port
 // already. It concerns all nodes, also those with --traffic-addr off.
-func (p *Ports) checkInternalPort(ctx context.Context, s *fsm.State, g *fsm.Group) error {
+func (p *Ports) checkInternalPort(ctx context.Context, r reservations, s *fsm.State, g *fsm.Group) error {
 	if !g.Service.IsInternal() || g.Service.Internal.Port == 0 {
 		return nil
 	}
@@ -221,9 +227,9 @@ func (p *Ports) checkInternalPort(ctx context.Context, s *fsm.State, g *fsm.Grou
 		return nil
 	}
 
-	node, use := p.nodeUsing(ctx, port)
+	node, use, err := p.nodeUsing(ctx, r, port)
 	if node == "" {
-		return nil
+		return err
 	}
 	return fsm.Errorf(fsm.Conflict, "group", g.Name, "cannot use internal port %d: node %s uses it for %s", port, node, use).
 		WithHint("every node listens on an internal service's port; choose another, or omit it to have one allocated")
