@@ -38,7 +38,12 @@ func (d durableServer) try(ctx context.Context, s *shard, b *begun) {
 		return
 	}
 
-	// A read need not wait until the shard takes writes, except for the barrier.
+	if b.durable.Op == entries.Inspect {
+		d.inspect(ctx, s, b)
+		return
+	}
+
+	// An owner's read need not wait until the shard takes writes, except for the barrier.
 	if !s.lockAsLeader(ctx) {
 		b.reply = d.e.behind()
 		return
@@ -51,9 +56,32 @@ func (d durableServer) try(ctx context.Context, s *shard, b *begun) {
 	d.e.lockAndCarryOut(ctx, s, b)
 }
 
+// inspect reads a key's committed entries for an operator. No write depends on that read, so it needs no barrier. It refuses
+// a key whose last write an earlier leader may have acknowledged, while this one cannot commit it.
+func (d durableServer) inspect(ctx context.Context, s *shard, b *begun) {
+	if !d.lockForOperator(ctx, s) {
+		b.reply = d.e.behind()
+		return
+	}
+
+	if head := s.Newest(b.key); !s.Settled() && head != nil && !s.IsCommitted(head.Number) {
+		b.reply = reply{err: fsm.Errorf(fsm.Unavailable, "", "", "the key's last write is not confirmed: shard %d is waiting for its replica on %s", s.number, d.e.stuckOn(s)).
+			WithHint("bring that node back, or add one; or accept fewer replicas: paceline keyspace update %s --min-in-sync %d", s.keyspace.Name, max(1, s.keyspace.MinInSync-1))}
+		s.mu.Unlock()
+		return
+	}
+	d.e.carryOut(s, b, true)
+}
+
+// lockForOperator is [shard.lockAsLeader], but does not wait for entries that cannot be committed without a lost replica.
+// One such write would otherwise hide all keys of its shard.
+func (d durableServer) lockForOperator(ctx context.Context, s *shard) bool {
+	return s.lockAsLeaderWhen(ctx, func() bool { return s.Settled() || d.e.stuckOn(s) != "" })
+}
+
 // apply checks the fence, and runs a request in a transaction. The caller has the shard's lock, so the state that admits a
-// write is at least as new as that of every earlier read.
-func (d durableServer) apply(s *shard, b *begun) {
+// write is at least as new as that of every earlier read. With onlyReads, it sees only committed entries, and needs no barrier.
+func (d durableServer) apply(s *shard, b *begun, onlyReads bool) {
 	// The state must appoint this leader. Then it is newer than any state by which an earlier leader has admitted an owner.
 	st := d.e.cluster.State()
 	data, exists := st.DurableData(s.keyspace.Durable)
@@ -78,14 +106,16 @@ func (d durableServer) apply(s *shard, b *begun) {
 	}
 
 	now := d.e.cluster.Now()
-	b.tx.start(s, now, false)
+	b.tx.start(s, now, onlyReads)
 	result, err := entries.Apply(durableTx{&b.tx, s}, b.key, b.durable, now)
 	b.reply = reply{raw: result.Response, err: err}
 	b.isUpkeep = result.IsUpkeep
 	if result.Scheduled != "" {
 		d.e.agenda.Note(data.Durable, s.id, result.Scheduled)
 	}
-	d.addBarrier(s, b)
+	if !onlyReads {
+		d.addBarrier(s, b)
+	}
 }
 
 // addBarrier makes a request that writes nothing rest on a write of this leader. Until one is committed, a follower may hold
@@ -113,7 +143,8 @@ func (d durableServer) see(s *shard) {
 }
 
 // durableTx implements [entries.Shard]. It reads the newest entries, and the response waits until they are committed. So a
-// read neither misses a write that is under way, nor starves on a key that always has one.
+// read neither misses a write that is under way, nor starves on a key that always has one. An operator's transaction only
+// reads, and sees the committed entries instead.
 type durableTx struct {
 	tx    *Tx
 	shard *shard
@@ -127,7 +158,12 @@ func (t durableTx) Get(name string) (string, bool) {
 }
 
 func (t durableTx) Scan(from, prefix string, yield func(name, value string) bool) {
-	t.shard.ScanNewest(from, func(e *Entry) bool {
+	scan := t.shard.ScanNewest
+	if t.tx.onlyReads {
+		scan = t.shard.Scan
+	}
+
+	scan(from, func(e *Entry) bool {
 		if !strings.HasPrefix(e.Key, prefix) {
 			return false
 		}

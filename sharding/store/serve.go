@@ -235,7 +235,7 @@ func (e *engine) apply(s *shard, b *begun, onlyReads bool) {
 	}
 
 	if b.op == opDurable {
-		durableServer{e}.apply(s, b)
+		durableServer{e}.apply(s, b, onlyReads)
 	} else {
 		b.tx.start(s, e.cluster.Now(), onlyReads)
 		b.reply = b.request.apply(&b.tx, e.commands)
@@ -257,10 +257,15 @@ func (b *begun) limit() {
 
 // lockAsLeader locks a shard when this store leads it and may answer reads. Otherwise it returns false.
 func (s *shard) lockAsLeader(ctx context.Context) bool {
+	return s.lockAsLeaderWhen(ctx, func() bool { return s.Settled() })
+}
+
+// lockAsLeaderWhen locks a shard when this store leads it and a condition holds, which it checks under the lock.
+func (s *shard) lockAsLeaderWhen(ctx context.Context, holds func() bool) bool {
 	for {
 		s.mu.Lock()
 		leads := s.Leads() && !s.isReshardTarget()
-		if leads && s.Settled() {
+		if leads && holds() {
 			return true
 		}
 		s.mu.Unlock()
@@ -282,10 +287,7 @@ func (e *engine) lockForWrite(ctx context.Context, s *shard) (leads bool, err er
 			s.mu.Unlock()
 			return false, nil
 		}
-		have, need, stuck := len(s.Row().InSync), s.keyspace.MinInSync, s.progress.Stuck
-		if s.IsProvisional() && need > 1 { // the write could not be committed, and would end the chance of a better replica
-			stuck = e.witnessNodes(s)
-		}
+		have, need, stuck := len(s.Row().InSync), s.keyspace.MinInSync, e.stuckOn(s)
 		held := s.writesPaused() || s.Pending() > maxPending // for another store that is to join or lead, or that is slow
 		if have >= need && stuck == "" && !held {
 			return true, nil
@@ -307,6 +309,14 @@ func (e *engine) lockForWrite(ctx context.Context, s *shard) (leads bool, err er
 			return false, nil
 		}
 	}
+}
+
+// stuckOn returns the nodes without which a shard's leader can commit nothing, or "". The caller has the shard's lock.
+func (e *engine) stuckOn(s *shard) string {
+	if s.IsProvisional() && s.keyspace.MinInSync > 1 { // a write would also end the chance of a better replica
+		return e.witnessNodes(s)
+	}
+	return s.progress.Stuck
 }
 
 // claim is that this store has led a shard in an epoch. An answer rests on it.
@@ -365,7 +375,7 @@ func (e *engine) list(ctx context.Context, r *request) reply {
 	onDisk := true
 	for _, id := range r.listed {
 		s := e.shard(id)
-		if s == nil || !s.lockToList(ctx) {
+		if s == nil || !e.lockForListRequest(ctx, s) {
 			return e.behind()
 		}
 		if s.multi == nil {
@@ -407,6 +417,18 @@ func (e *engine) list(ctx context.Context, r *request) reply {
 		out.entries = append(out.entries, entry)
 	}
 	return out
+}
+
+// lockForListRequest is [shard.lockToList] for a client's list. Only operators list durable keys.
+func (e *engine) lockForListRequest(ctx context.Context, s *shard) bool {
+	s.mu.Lock()
+	isDurable := s.keyspace != nil && s.keyspace.Durable != ""
+	s.mu.Unlock()
+
+	if isDurable {
+		return durableServer{e}.lockForOperator(ctx, s)
+	}
+	return s.lockToList(ctx)
 }
 
 func first(list []*Entry, most int) []*Entry {
