@@ -201,6 +201,10 @@ type progress struct {
 	Clock int64 `json:"clock,omitempty"`
 	// Outside says that the node takes no part in Raft.
 	Outside bool `json:"outside,omitempty"`
+	// LacksLog says that the node is outside because its log is empty or unusable. Voters are those of its log, and are
+	// sent only without a leader. Releases up to 0.6.0 send neither.
+	LacksLog bool     `json:"lacksLog,omitempty"`
+	Voters   []string `json:"voters,omitempty"`
 	// Unreachable says that the node named in the request cannot be dialled.
 	Unreachable bool `json:"unreachable,omitempty"`
 }
@@ -208,22 +212,29 @@ type progress struct {
 // serveStatus returns this node's progress. If the request names a node, it also
 // reports whether that node can be reached from here.
 func (p *peers) serveStatus(ctx context.Context, req rpc.Text) (progress, error) {
-	leader, _ := p.raft.leader()
-	s := p.raft.status()
-	mine := progress{Last: s.last, Position: p.replica.ownPosition(), Term: s.term, Leader: leader, Outside: !p.self.role().hears()}
-	mine.WasLed = time.Since(p.replica.asOf()) < runningFor
-	if leader == "" { // only an election needs it
-		mine.LastTerm = p.raft.lastEntry().term
-	}
-	if s.isWithdrawn() { // without a log, it is the last choice in a failover, also for earlier releases
-		mine.Last, mine.Outside = 0, true
-	}
-	mine.Clock = p.replica.clock.wall().UnixNano()
+	mine := p.ownProgress()
 	if _, known := p.dir.get(string(req)); known {
 		_, err := p.probe(ctx, p.cfg.Timing.Redial, string(req))
 		mine.Unreachable = err != nil && !errors.Is(err, peer.ErrSlow)
 	}
 	return mine, nil
+}
+
+func (p *peers) ownProgress() progress {
+	leader, _ := p.raft.leader()
+	s := p.raft.status()
+	mine := progress{Last: s.last, Position: p.replica.ownPosition(), Term: s.term, Leader: leader, Outside: !p.self.role().hears()}
+	mine.WasLed = time.Since(p.replica.asOf()) < runningFor
+	mine.LacksLog = p.self.role().lacksLog()
+	if leader == "" { // only an election needs them
+		mine.LastTerm = p.raft.lastEntry().term
+		mine.Voters = p.raft.servers().voters()
+	}
+	if s.isWithdrawn() { // without a log, it is the last choice in a failover, also for earlier releases
+		mine.Last, mine.Outside = 0, true
+	}
+	mine.Clock = p.replica.clock.wall().UnixNano()
+	return mine
 }
 
 // ask implements [caller]. It also records the time of the node's clock.

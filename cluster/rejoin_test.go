@@ -142,7 +142,16 @@ func TestTwoDamagedLogsWait(t *testing.T) {
 				return f.hasAsked(n)
 			})
 		}
+		for _, n := range f.nodes {
+			f.findsLogless(n, f.nodes[0].name, a.name, b.name)
+		}
+
+		f.stop(f.nodes[0])
+		f.findsLogless(a, "", a.name, b.name)
+		f.start(f.nodes[0])
+
 		f.stop(b)
+		f.findsLogless(f.nodes[0], f.nodes[0].name, a.name)
 		a.cfg.Metrics, b.cfg.Metrics = nil, nil // each process has its own
 		must(t, os.WriteFile(file, was, 0o600)) // from a backup
 		f.start(b)
@@ -150,6 +159,18 @@ func TestTwoDamagedLogsWait(t *testing.T) {
 		sees(t, a, "t")
 		f.votes(a)
 		same(t, f)
+		f.findsLogless(a, "")
+	})
+}
+
+// findsLogless waits until a node names the voters without a log, and the one with the newest log.
+func (f *fleet) findsLogless(n *node, wantNewest string, want ...string) {
+	f.t.Helper()
+	f.eventually(n.name+" names the voters without a log", func() error {
+		if names, newest := n.LoglessVoters(f.t.Context()); !slices.Equal(names, want) || newest != wantNewest {
+			return fmt.Errorf("it names %v, and %q as the newest", names, newest)
+		}
+		return nil
 	})
 }
 

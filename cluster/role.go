@@ -72,6 +72,9 @@ func (r role) hears() bool       { return r >= roleAbstaining } // exchanges Raf
 func (r role) votes() bool       { return r >= rolePromised }
 func (r role) isConfirmed() bool { return r >= roleMember }
 
+// lacksLog reports whether the node has no log that it may use.
+func (r role) lacksLog() bool { return r == roleDamaged || r == roleOutside }
+
 // seeksAdmission reports whether the node waits to become a member.
 func (r role) seeksAdmission() bool { return r < roleUnconfirmed && r != roleRestarting }
 

@@ -127,6 +127,8 @@ func (d *diagnosis) causeOf(id identity) identity {
 		return d.faultOf(slices.Sorted(maps.Keys(d.keyspaceNamed(id.name).faulty)), nodeFaults)
 	case "replicas_catching_up":
 		return d.faultOf(d.laggingNodesOf(id.name), []string{diskSlow, nodeFlapping, nodeRestarting})
+	case durableKeysDown:
+		return d.storageFault(id.name)
 	case "group_waits_for_node":
 		return d.causeOfWait(d.groupNamed[id.name])
 	case "too_few_healthy", "group_degraded":
@@ -198,7 +200,7 @@ func (d *diagnosis) causeOfErrors(id identity) identity {
 	if outage := d.firstFound(g.Name, outages...); outage != (identity{}) && g.healthy == 0 {
 		return outage
 	}
-	if fault := d.firstFound(g.Name, groupNotServing); d.mayExplain(fault, id) {
+	if fault := d.firstFound(g.Name, groupNotServing, durableKeysDown); d.mayExplain(fault, id) {
 		return fault
 	}
 

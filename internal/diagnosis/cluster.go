@@ -6,6 +6,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // lastHeard is when this node last had all that a leader had; zero if it never had.
@@ -22,6 +23,10 @@ func noLeader(d *diagnosis) {
 
 	switch {
 	case d.Cluster.Leader != "":
+	case len(d.LoglessVoters) > 0:
+		d.report("", d.lastHeard(), d.loglessHint(),
+			"%s; %s cannot vote with an outdated, damaged or empty Raft log, and too few other voters are running to repair that%s",
+			effect, format.Noun(len(d.LoglessVoters), "node")+" "+listNames(d.LoglessVoters), d.ownLogProblem())
 	case d.State.Index() == 0:
 		d.report("", d.lastHeard(), "start the other nodes, and check this node's --join and --bootstrap-expect",
 			"node %s has no leader and no state: it has not joined a cluster yet%s", d.Node, because(d.Cluster.Problem))
@@ -35,6 +40,23 @@ func noLeader(d *diagnosis) {
 		d.report("", d.lastHeard(), "bring a majority of the voters back; if they are permanently lost: paceline recover --help",
 			"%s; %d of %d voters are reachable from node %s", effect, q.Healthy, q.Voters, d.Node)
 	}
+}
+
+// loglessHint returns the remedy for a quorum that is lost because voters have no usable log.
+func (d *diagnosis) loglessHint() string {
+	const steps = "docs/backup-and-recovery.md#recover-from-a-lost-quorum"
+	if d.NewestLog == "" {
+		return "start the voters whose logs are intact; if there is none, restore a backup into a new cluster"
+	}
+	return "start any voter that is down; if that is not enough, run paceline recover on node " + d.NewestLog + ", which has the newest log; see " + steps
+}
+
+// ownLogProblem returns, as the end of a sentence, what is wrong with this node's log if it is one of the logless voters.
+func (d *diagnosis) ownLogProblem() string {
+	if !slices.Contains(d.LoglessVoters, d.Node) {
+		return ""
+	}
+	return because(d.Cluster.Problem)
 }
 
 func quorumAtRisk(d *diagnosis) {

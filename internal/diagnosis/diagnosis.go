@@ -39,6 +39,10 @@ type Evidence struct {
 	Unreached map[string]bool
 	// TransferredTerms are the recent terms that ended with a requested transfer of leadership.
 	TransferredTerms []uint64
+	// LoglessVoters are the running voters without a usable Raft log, if no leader can be elected without them.
+	// NewestLog is then the running voter with the newest log; "" if none has one.
+	LoglessVoters []string
+	NewestLog     string
 	// KeyspaceBytes has what one copy of each keyspace takes in memory, without the keys that it may evict.
 	KeyspaceBytes map[string]int64
 	// Explain plans a group, which is expensive, and says what it waits for.

@@ -318,6 +318,49 @@ func artifactLost(d *diagnosis) {
 	}
 }
 
+// artifactAtRisk reports groups that one node's failure would leave without their program, although another node could have
+// a copy. That lasts from the growth of a single node until the leader has had the copies made.
+func artifactAtRisk(d *diagnosis) {
+	for _, g := range d.groups {
+		t, err := d.State.TemplateAt(g.Template, g.Version)
+		if err != nil {
+			continue
+		}
+
+		for _, digest := range t.LaunchArtifacts() {
+			if holder := d.onlyHolder(digest); holder != "" {
+				d.report(g.Name, time.Time{}, "keep node "+holder+" running until the leader has copied it; if that takes long, check the leader's log and the nodes' free disk space",
+					"group %s needs artifact %s, which only node %s has", g.Name, fsm.ShortDigest(digest), holder)
+			}
+		}
+	}
+}
+
+// onlyHolder returns the one live node that has an artifact, if a ready node lacks it; otherwise "".
+func (d *diagnosis) onlyHolder(digest string) string {
+	a, exists := d.State.Artifacts.Get(digest)
+	if !exists {
+		return ""
+	}
+
+	var holders []string
+	for _, name := range a.Nodes {
+		if n, exists := d.State.Nodes.Get(name); exists && n.State != fsm.NodeStateDown {
+			holders = append(holders, name)
+		}
+	}
+	if len(holders) != 1 {
+		return ""
+	}
+
+	for name, n := range d.State.Nodes.All() {
+		if name != holders[0] && n.State == fsm.NodeStateReady {
+			return holders[0]
+		}
+	}
+	return ""
+}
+
 // DescribeRollout says in a sentence how a rollout stands.
 func DescribeRollout(r *fsm.Rollout) string {
 	state := strings.ReplaceAll(string(r.State), "_", " ")

@@ -176,3 +176,15 @@ func TestANewGroupMayWaitForItsTurn(t *testing.T) {
 		c.expect("too_few_healthy worker")
 	}
 }
+
+func TestArtifactWithOneCopy(t *testing.T) {
+	c := newCluster(t)
+	digest := fsm.DigestPrefix + strings.Repeat("a", 64)
+	c.Must(fsm.PutArtifact{Sent: true, Artifact: fsm.Artifact{Digest: digest, Nodes: []string{"n1"}}},
+		fsm.PutTemplate{Template: fsm.Template{Name: "api", Driver: "process", Artifact: digest, Command: "/bin/sh"}},
+		fsm.PutGroup{Group: fsm.Group{Name: "api", Template: "api", MaxSize: 1}})
+	contains(t, c.expect("artifact_at_risk api")[0].Message, "only node n1 has")
+
+	c.Must(fsm.ReportArtifacts{Node: "n2", Has: []string{digest}})
+	c.expect()
+}

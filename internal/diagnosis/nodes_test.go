@@ -166,6 +166,22 @@ func TestTransfersAreNoElections(t *testing.T) {
 	contains(t, c.expect("frequent_elections")[0].Message, "4 unplanned")
 }
 
+func TestVotersWithoutLogs(t *testing.T) {
+	c := newCluster(t)
+	c.in.Cluster.Leader = ""
+	c.in.LoglessVoters, c.in.NewestLog = []string{"n2", "n3"}, "n1"
+	intact := c.diagnose().Problems[0]
+
+	c.in.Cluster = client.ClusterStatus{Problem: "it is an old copy"}
+	reverted := diagnosis.Diagnose(diagnosis.Input{Node: "n2", State: fsm.NewState(), Cluster: c.in.Cluster, Evidence: c.in.Evidence}).Problems[0]
+	contains(t, reverted.Message, "it is an old copy")
+
+	for _, p := range []client.StatusProblem{intact, reverted} {
+		contains(t, p.Message, "nodes n2, n3 cannot vote")
+		contains(t, p.Hint, "run paceline recover on node n1")
+	}
+}
+
 func TestEmptyNode(t *testing.T) {
 	r := diagnosis.Diagnose(diagnosis.Input{Node: "n1", State: fsm.NewState()})
 	if got := fmt.Sprint(len(r.Problems), len(r.Warnings)); got != "1 0" || r.Problems[0].Code != "no_leader" {

@@ -167,9 +167,10 @@ const TABLE = [
   ['reshard_stuck reshard_aborted', here(link('Reshard', '/ui/keyspaces/SUBJECT'))],
 
   ['volume_missing detached_volume_missing dump_awaited group_held volume_mounts_differ volume_move_failed volume_copies_retired', elsewhere(DATA, volumes)],
-  ['group_waits_for_node', elsewhere(NODES, nodes)],
+  ['group_waits_for_node durable_keys_down', elsewhere(NODES, nodes)],
   ['member_drained', here(undrainHome, nodes)],
   ['artifact_lost', elsewhere(FILES, onGroup(rollBack))],
+  ['artifact_at_risk', elsewhere(WAIT, nodes)],
   ['ports_unlisted ports_withheld', elsewhere(FILES, instances)],
   ['instance_user_differs', elsewhere(MACHINE, onGroup(restart))],
   ['rollout_stuck', here(link('Rollout', '/ui/groups/SUBJECT'), onGroup(rollBack))],
