@@ -100,8 +100,44 @@ func TestAlarmsAndClientsAreJudgedSeparately(t *testing.T) {
 				if instance != "i1" && (count.Requests != 16 || (count.Errors == 0) != (c.clients == 200)) {
 					t.Errorf("%q has %d requests and %d errors", instance, count.Requests, count.Errors)
 				}
+
+				var timed uint64 // the next rollout compares its clients' latencies with these
+				for _, n := range count.Latency {
+					timed += n
+				}
+				if timed != count.Requests {
+					t.Errorf("%q has %d latencies for %d requests", instance, timed, count.Requests)
+				}
 			})
 		})
+	}
+}
+
+// The kind that succeeds leaves idle connections behind, so each failure looks as if one of those had been closed.
+func TestAVersionFailsTheKindOfRequestForWhichItClosesConnections(t *testing.T) {
+	for _, abortsAlarms := range []bool{true, false} {
+		f := newAlarmFleet(t, fsm.Service{}, "path:2", fsm.Alarms{}, describesRequest)
+		f.deploy(func(_ http.ResponseWriter, r *http.Request) {
+			if isAlarm := r.Header.Get(keystate.AlarmHeader) != ""; isAlarm == abortsAlarms {
+				panic(http.ErrAbortHandler)
+			}
+		})
+
+		for key := range 8 {
+			f.ask(getOf(fmt.Sprint("/lots/", key)))
+			f.quiet()
+			if _, err := f.p.DeliverAlarm(t.Context(), "web", fmt.Sprint(key), 3); (err != nil) != abortsAlarms {
+				t.Fatalf("the alarm's error is %v", err)
+			}
+		}
+
+		failed := f.trialFinding()
+		if abortsAlarms {
+			failed = f.alarmFinding()
+		}
+		if failed.Failing != "n" {
+			t.Errorf("the version aborts alarms: %t; the finding is %+v", abortsAlarms, failed)
+		}
 	}
 }
 
@@ -243,6 +279,7 @@ func TestOnlyGRPCStatus0HandlesAnAlarm(t *testing.T) {
 		"an error in the trailer": {method, endsWith("5", true), keystate.GRPCFailure("5")},
 		"an error in the head":    {method, endsWith("13", false), keystate.GRPCFailure("13")},
 		"no status":               {method, func(http.ResponseWriter, *http.Request) {}, keystate.GRPCFailure("")},
+		"another 2xx status":      {method, respondsByKind(http.StatusNoContent, 0), keystate.GRPCFailure("")},
 		"a refusal":               {method, refuses, http.StatusMisdirectedRequest},
 		"no method is set":        {"", endsWith("12", false), keystate.GRPCFailure("12")},
 		"h2c without gRPC":        {"", func(http.ResponseWriter, *http.Request) {}, http.StatusOK},

@@ -68,7 +68,7 @@ func (x *exchange) attemptAlarm() (status int, o outcome, err error) {
 		return statusWithoutResponse(err, cutOff), cutOff, err
 	}
 
-	c.inst.stats.observe(took)
+	c.inst.stats.countLoad(took)
 	c.inst.backlog.answered(took, x.alone)
 	if status/100 == 2 {
 		c.inst.noteCompleted(x.now())
@@ -90,7 +90,7 @@ func statusWithoutResponse(err error, o outcome) int {
 // readAlarmResponse returns the status of a response whose head has arrived. That of gRPC follows its body. Any other body
 // is read only if it has arrived, and otherwise costs the connection.
 func (x *exchange) readAlarmResponse(c *upConn) (status int, err error) {
-	isGRPC := c.call != nil && c.resp.Status == http.StatusOK && (x.isGRPCCall() || c.hasGRPCResponse() || hasField(c.resp.Fields, grpcStatusField))
+	isGRPC := c.call != nil && c.resp.Status/100 == 2 && (x.isGRPCCall() || c.hasGRPCResponse() || hasField(c.resp.Fields, grpcStatusField))
 	if !isGRPC && (!hasArrived(c) || c.resp.Status == http.StatusSwitchingProtocols) {
 		c.mustClose = true
 		return c.resp.Status, nil
@@ -124,7 +124,7 @@ func (x *exchange) judgeAlarm(o outcome, status int) alarmVerdict {
 		return alarmNeutral
 	case status != 0:
 		return alarmFailed
-	case o == unanswered, o == invalid, o == cutOff, o == streamReset, o == hung:
+	case o == unanswered, o == stale, o == invalid, o == cutOff, o == streamReset, o == hung:
 		return alarmFailed
 	}
 	return alarmNeutral // the owner may not have got it

@@ -176,8 +176,8 @@ func (k *picker) settleTrial(o outcome, status int, took time.Duration) {
 		}
 	case o == clientGone && took >= minAbandoned:
 		k.countInTrial(began, func(m *shardtrial.Meter, a shardtrial.Attempt) { m.GiveUp(a, k.t.spec.Timeouts.Request.Std()) })
-	case o == clientGone, o == unsendable, o == starved, o == unreachable, o == stale, o == superseded:
-	case status == 0, status >= http.StatusInternalServerError:
+	case o == clientGone, o == unsendable, o == starved, o == unreachable, o == superseded:
+	case status == 0, status >= http.StatusInternalServerError: // stale too: a handler that aborts looks the same
 		k.countInTrial(began, (*shardtrial.Meter).Fail)
 	}
 }

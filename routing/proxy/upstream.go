@@ -378,14 +378,14 @@ func (c *counters) begin(limit int64) bool {
 }
 
 func (c *counters) count(status int, latency time.Duration) {
-	c.observe(latency)
+	c.countLoad(latency)
+	c.latency.observe(latency)
 	c.codes[codeClass(status)].Add(1)
 }
 
-// observe counts a response without its status.
-func (c *counters) observe(latency time.Duration) {
+// countLoad counts a response only as load and as a sign of life. Versions are compared by the statuses and the histogram.
+func (c *counters) countLoad(latency time.Duration) {
 	c.requests.Add(1)
-	c.latency.observe(latency)
 	c.latencySum.Add(uint64(latency))
 }
 
