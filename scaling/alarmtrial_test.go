@@ -77,6 +77,23 @@ func TestAVersionThatFailsAlarmsWhichRingOnceIsRolledBack(t *testing.T) {
 	}
 }
 
+func TestAnAlarmOfTheSecondTryCountsAfterItsProxyHasRestarted(t *testing.T) {
+	w := newAlarmWorld(t, 1, 30, 0, 1, func(g *fsm.Group) { g.Update.Bake = new(fsm.Duration(2 * time.Minute)) })
+	w.alwaysFails = func(int) bool { return !w.rollout().IsHandedBack() && w.rollout().HandBack.Count == 0 }
+	w.deploy(good)
+	w.awaitHandover()
+	w.ringAll()
+	w.play(40 * time.Second)
+	if r := w.rollout(); r.IsHandedBack() || r.HandBack.Count != 1 {
+		t.Fatalf("the version is not in its second try: %+v", r.RolloutProgress)
+	}
+
+	w.ringAll()
+	w.play(5 * time.Second)
+	clear(w.alarmMeters[:])
+	w.finish(fsm.RolloutSucceeded)
+}
+
 func TestAVersionThatFailsTheOnlyKeysAlarmIsRolledBack(t *testing.T) {
 	w := newAlarmWorld(t, 1, 1, alarmPeriod, 1)
 	w.deploy(failsAlarms)

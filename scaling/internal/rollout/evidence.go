@@ -86,6 +86,12 @@ func owesAlarm(g *group.Group) bool {
 	return handBack.Count > 0 && handBack.AwaitsAlarm && !g.Finding.Alarms.HasServed
 }
 
+// hasHandledOwedAlarm reports whether the new version has handled the alarm that it owed, and the rollout has yet to record that.
+// The proxy that knows it may restart, or miss a reading.
+func hasHandledOwedAlarm(g *group.Group) bool {
+	return g.Rollout.HandBack.AwaitsAlarm && g.Finding.Alarms.HasServed
+}
+
 // owedAlarmVerdict gives the verdict of the first try if the second has brought no handled alarm.
 func owedAlarmVerdict(g *group.Group) (v verdict, wake time.Time) {
 	since := ownersReadyAt(g, g.ShardTrial.Handovers())

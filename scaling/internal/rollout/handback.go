@@ -46,6 +46,12 @@ func judgeOnShards(g *group.Group, harm verdict) (verdict, group.Progress) {
 		}
 	}
 
+	if hasHandledOwedAlarm(g) {
+		c := command(g, g.Rollout.RolloutProgress)
+		c.HandBack.AwaitsAlarm = false
+		return verdict{}, group.Progress{Command: c}
+	}
+
 	owed, owedWake := owedAlarmVerdict(g)
 	reason, wake := trafficCheckVerdict(g)
 	return cmp.Or(harm, owed, verdict{reason: reason}), group.Progress{Wake: compare.Sooner(wake, owedWake)}
