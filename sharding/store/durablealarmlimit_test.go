@@ -121,6 +121,56 @@ func TestAnOwnerWithoutCapacityDelaysNoOtherOwnersAlarms(t *testing.T) {
 	})
 }
 
+func TestAnOwnersAlarmsAreSearchedOnceForAllItsShards(t *testing.T) {
+	withBells(t, []*storetest.Disk{{}}, func(t *testing.T, b *bells) {
+		const keys = 600
+		b.Reshard("lots", fsm.Layout{Shards: 256})
+		b.Reshard(lotsData, fsm.Layout{Shards: 1})
+		pass(10 * time.Second)
+		b.work(func(c keystate.Caller) time.Duration {
+			if c.Instance == "i1" {
+				return time.Second
+			}
+			return 10 * time.Millisecond
+		})
+		b.setAll(keys, 10*time.Second)
+
+		b.searches.Store(0)
+		pass(3 * time.Minute)
+		if r, searches := b.total(), b.searches.Load(); r.Delivered != keys || searches > keys {
+			t.Errorf("after %d searches, the report is %+v", searches, r)
+		}
+	})
+}
+
+func TestWaitingAlarmsOutlastReshardsAndChangesOfTheLimit(t *testing.T) {
+	withBells(t, threeDisks(), func(t *testing.T, b *bells) {
+		b.work(always(3 * time.Second))
+		b.setAll(200, 5*time.Second)
+		for _, change := range []func(){
+			func() { b.Reshard("lots", fsm.Layout{Shards: 32}) },
+			func() { b.limit(fsm.Alarms{Concurrency: 1}) },
+			func() { b.Reshard(lotsData, fsm.Layout{Shards: 3}) },
+			func() { b.Reshard("lots", fsm.Layout{Shards: 2}) },
+			func() { b.limit(fsm.Alarms{Concurrency: 8}) },
+		} {
+			pass(7 * time.Second)
+			change()
+		}
+		if b.total().Delay == 0 {
+			t.Fatal("no alarm has waited through all changes")
+		}
+
+		pass(3 * time.Minute)
+		b.wantNone()
+		for n := range 200 {
+			if len(b.times(fmt.Sprint(n))) == 0 {
+				t.Errorf("alarm %d has not rung", n)
+			}
+		}
+	})
+}
+
 func TestAlarmsRingOnTimeBesideSlowOnesThatFit(t *testing.T) {
 	withBells(t, threeDisks(), func(t *testing.T, b *bells) {
 		b.limit(fsm.Alarms{Concurrency: 250})

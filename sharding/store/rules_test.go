@@ -18,7 +18,7 @@ var rules = []fsmtest.Rule{
 	{Name: "full memory admits upkeep", File: "admit.go", With: "!b.isUpkeep", Without: "true"},
 	{Name: "a full disk admits upkeep", File: "diskspace.go", With: "b.isUpkeep", Without: "false"},
 	{Name: "a new leader searches for alarms", File: "durableserve.go", With: "s.Leads()", Without: "false"},
-	{Name: "an alarm that was passed is found again", File: "../../internal/keystate/alarms/deliverer.go", With: "passed.position != \"\"", Without: "false"},
+	{Name: "an alarm that was passed is found again", File: "../../internal/keystate/alarms/deliverer.go", With: "range passed {", Without: "range passed[:0] {"},
 	{Name: "a delivery follows its key", File: "../../internal/keystate/alarms/delivery.go", With: "now.epoch != sent.epoch", Without: "false"},
 	{Name: "a delivery waits for its key's next owner", File: "../../internal/keystate/alarms/delivery.go", With: "sent.isHeld", Without: "false"},
 	{Name: "a delivery ends with its leader", File: "durableserve.go", With: "epoch != s.Row().Epoch", Without: "false"},

@@ -69,7 +69,10 @@ func (a *Agenda) Wake() {
 func (a *Agenda) mark(group string, c cursor, p entries.Position, notBefore time.Time) (isEarlier bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	return a.markLocked(group, c, p, notBefore)
+}
 
+func (a *Agenda) markLocked(group string, c cursor, p entries.Position, notBefore time.Time) (isEarlier bool) {
 	if a.byGroup[group] == nil {
 		a.byGroup[group] = map[cursor]bookmark{}
 	}
@@ -88,6 +91,25 @@ func (a *Agenda) mark(group string, c cursor, p entries.Position, notBefore time
 	}
 	a.byGroup[group][c] = b
 	return isEarlier
+}
+
+// advanceLanes moves the lanes' bookmarks that a search has reached to its end, which is "" at the end of the shard. A
+// search returns the alarms of all lanes, so each lane would otherwise repeat it.
+func (a *Agenda) advanceLanes(group string, shard replica.ID, from, end entries.Position) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	for c, b := range a.byGroup[group] {
+		isReached := c.shard == shard && b.position >= from && (end == "" || b.position < end)
+		if !isReached || c.lane == mainLane { // which may be the note of an alarm that the search has missed
+			continue
+		}
+
+		delete(a.byGroup[group], c)
+		if end != "" {
+			a.markLocked(group, c, end, b.notBefore)
+		}
+	}
 }
 
 // Forget drops the bookmarks of shards that no longer exist.

@@ -3,6 +3,7 @@ package alarms
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -87,9 +88,9 @@ type Deliverer struct {
 
 // group is what a deliverer knows of one group's alarms.
 type group struct {
-	// inFlight has the keys whose alarms are being delivered. A key has one delivery at a time, so the value is where the
-	// search has passed an alarm of the key meanwhile, if it has.
-	inFlight map[string]bookmark
+	// inFlight has the keys whose alarms are being delivered. A key has one delivery at a time, so the value is where
+	// searches have passed an alarm of the key meanwhile: the last place in each shard, because a reshard has two.
+	inFlight map[string][]bookmark
 	// sending counts, by owner, the deliveries that have no response yet.
 	sending map[string]int
 	limits  *limits
@@ -152,6 +153,7 @@ func (d *Deliverer) dispatchGroup(ctx context.Context, name string) (pause time.
 	}
 
 	found := d.cfg.Store.FindDue(b.shard, b.position, searchLimit)
+	d.agenda.advanceLanes(name, b.shard, b.position, found.Next)
 	switch {
 	case found.Next == b.position: // a search makes no progress if the clock has gone back
 		d.agenda.mark(name, b.cursor, b.position, now.Add(clockPause))
@@ -184,7 +186,7 @@ func (d *Deliverer) capacity(st *fsm.State, name string) (_ *group, _ *limits, f
 	g := d.groups[name]
 	if g == nil {
 		d.pruneGroups()
-		g = &group{inFlight: map[string]bookmark{}, sending: map[string]int{}}
+		g = &group{inFlight: map[string][]bookmark{}, sending: map[string]int{}}
 		d.groups[name] = g
 	}
 	if g.limits == nil || g.limits.state != st {
@@ -205,8 +207,9 @@ func (d *Deliverer) start(ctx context.Context, g *group, job delivery, limit int
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	if _, isBusy := g.inFlight[job.Key]; isBusy {
-		g.inFlight[job.Key] = bookmark{cursor: job.cursor, position: job.position}
+	if passed, isBusy := g.inFlight[job.Key]; isBusy {
+		passed = slices.DeleteFunc(passed, func(b bookmark) bool { return b.shard == job.shard })
+		g.inFlight[job.Key] = append(passed, bookmark{cursor: job.cursor, position: job.position})
 		return
 	}
 	if g.sending[job.owner] >= limit {
@@ -214,7 +217,7 @@ func (d *Deliverer) start(ctx context.Context, g *group, job delivery, limit int
 		return
 	}
 
-	g.inFlight[job.Key] = bookmark{}
+	g.inFlight[job.Key] = nil
 	g.sending[job.owner]++
 	d.wg.Go(func() {
 		r := d.deliver(ctx, job)
@@ -255,8 +258,8 @@ func (d *Deliverer) finish(g *group, job delivery, r result) {
 	if r.hasMoved {
 		d.agenda.mark(job.Group, job.cursor, job.position, time.Time{})
 	}
-	if passed.position != "" {
-		d.agenda.mark(job.Group, passed.cursor, passed.position, time.Time{})
+	for _, b := range passed {
+		d.agenda.mark(job.Group, b.cursor, b.position, time.Time{})
 	}
 	d.agenda.Wake()
 }

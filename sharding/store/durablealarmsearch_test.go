@@ -1,0 +1,56 @@
+package store_test
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/keystate/alarms"
+	"github.com/pacelinehq/paceline/internal/keystate/entries"
+	"github.com/pacelinehq/paceline/sharding/replica"
+	"github.com/pacelinehq/paceline/sharding/store/storetest"
+)
+
+// reshardingStore has the same alarm in several shards. Each finds it once, and ringing it takes a minute.
+type reshardingStore struct {
+	alarms.Store
+	agenda *alarms.Agenda
+	// searches counts them by the shard's number.
+	searches [3]atomic.Int64
+}
+
+func (s *reshardingStore) Agenda() *alarms.Agenda { return s.agenda }
+
+func (s *reshardingStore) FindDue(id replica.ID, from entries.Position, _ int) alarms.Found {
+	if s.searches[id.Shard].Add(1) > 1 {
+		return alarms.Found{}
+	}
+	return alarms.Found{Due: []entries.Due{{Key: "42", Position: from}}}
+}
+
+func (*reshardingStore) Ring(context.Context, alarms.Target) (keystate.Alarm, error) {
+	<-time.After(time.Minute)
+	return keystate.Alarm{}, nil
+}
+
+// At the end of a reshard, a search of the old shard may follow one of the new shard.
+func TestEachShardWhoseSearchHasPassedABusyAlarmIsSearchedAgain(t *testing.T) {
+	withBells(t, []*storetest.Disk{{}}, func(t *testing.T, b *bells) {
+		s := &reshardingStore{agenda: alarms.NewAgenda()}
+		d := alarms.New(alarms.Config{Node: "n1", Cluster: b.Nodes()["n1"], Store: s, Sender: b, Log: slog.New(slog.DiscardHandler)})
+		go d.Run(t.Context())
+
+		for shard := range len(s.searches) { // the first search begins the delivery, and the others pass it
+			s.agenda.Note("lots", replica.ID{Shard: shard}, entries.FirstPosition)
+			pass(time.Second)
+		}
+
+		pass(time.Minute)
+		if first, second := s.searches[1].Load(), s.searches[2].Load(); first != 2 || second != 2 {
+			t.Errorf("the shards have had %d and %d searches", first, second)
+		}
+	})
+}
