@@ -15,12 +15,15 @@ settings.configure(
     ROOT_URLCONF=__name__, SECRET_KEY="not secret", ALLOWED_HOSTS=["shop.test"],
     SECURE_SSL_REDIRECT=True, SECURE_PROXY_SSL_HEADER=("HTTP_X_FORWARDED_PROTO", "https"),
     MIDDLEWARE=[
-        "django.middleware.security.SecurityMiddleware", "django.middleware.common.CommonMiddleware", "django.middleware.csrf.CsrfViewMiddleware",
+        "django.middleware.security.SecurityMiddleware",
+        "django.middleware.common.CommonMiddleware",
+        "django.middleware.csrf.CsrfViewMiddleware",
     ])
 
 
 def remind(request, key):
-    return HttpResponse(status=count(request.headers["Paceline-Shard-State"], "requests", alarm=0))
+    storage = request.headers["Paceline-Shard-State"]
+    return HttpResponse(status=count(storage, "requests", alarm=0))
 
 
 @csrf_exempt
@@ -31,4 +34,5 @@ def alarm(request):
 
 
 urlpatterns = [path("k/<key>", remind), path("alarm/", alarm)]
-make_server(os.environ["PACELINE_ADDRESS"], int(os.environ["PORT"]), get_wsgi_application()).serve_forever()
+host, port = os.environ["PACELINE_ADDRESS"], int(os.environ["PORT"])
+make_server(host, port, get_wsgi_application()).serve_forever()

@@ -7,7 +7,8 @@ from urllib.request import Request, urlopen
 
 def ask(url, body=None):
     data = None if body is None else json.dumps(body).encode()
-    with urlopen(Request(url, data, {"Authorization": "Bearer " + os.environ["PACELINE_TOKEN"]})) as response:
+    token = {"Authorization": "Bearer " + os.environ["PACELINE_TOKEN"]}
+    with urlopen(Request(url, data, token)) as response:
         return json.load(response)
 
 
@@ -17,7 +18,8 @@ def count(path, name, **more):
     for _ in range(100):
         try:
             state = ask(url)
-            ask(url, {"revision": state["revision"], "values": {name: state["values"].get(name, 0) + 1}} | more)
+            values = {name: state["values"].get(name, 0) + 1}
+            ask(url, {"revision": state["revision"], "values": values} | more)
             return 200
         except HTTPError as error:
             if error.code != 412:

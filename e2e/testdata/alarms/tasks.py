@@ -1,7 +1,8 @@
 #!/usr/bin/python3
-"""POST /k/KEY?alarm=SECONDS counts a request, and sets an alarm. The key's name says what its alarm does.
+"""POST /k/KEY?alarm=SECONDS counts a request, and sets an alarm.
 
-FAILS is "alarms" or "clients" for a broken version. With WORKERS, gunicorn serves with that many workers.
+The key's name says what its alarm does. FAILS is "alarms" or "clients" for a broken version.
+With WORKERS, gunicorn serves with that many workers.
 """
 import os
 import sys
@@ -35,7 +36,8 @@ def serve(request):
         return ring(request["HTTP_PACELINE_SHARD_KEY"], path)
     if os.environ.get("FAILS") == "clients":
         return 500
-    return count(path, "requests", **{name: float(values[0]) for name, values in parse_qs(request["QUERY_STRING"]).items()})
+    query = parse_qs(request["QUERY_STRING"])
+    return count(path, "requests", **{name: float(values[0]) for name, values in query.items()})
 
 
 def app(request, respond):
@@ -57,5 +59,6 @@ class Quiet(WSGIRequestHandler):
 if __name__ == "__main__":
     host, port = os.environ["PACELINE_ADDRESS"], int(os.environ["PORT"])
     if "WORKERS" in os.environ:
-        os.execv(sys.executable, [sys.executable, "-m", "gunicorn", "--chdir", sys.path[0], "--workers", os.environ["WORKERS"], "--bind", f"{host}:{port}", "tasks:app"])
+        flags = f"--chdir {sys.path[0]} --workers {os.environ['WORKERS']} --bind {host}:{port}"
+        os.execv(sys.executable, [sys.executable, "-m", "gunicorn", *flags.split(), "tasks:app"])
     make_server(host, port, app, Server, Quiet).serve_forever()
