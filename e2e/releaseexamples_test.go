@@ -85,9 +85,9 @@ func (a *auctionFleet) closesLots(n *node, prefix string) {
 	}
 }
 
-// TestOlderExampleRooms is TestRoomsExample with the program of 0.6.0.
+// TestOlderExampleRooms is TestRoomsExample with the program of 0.6.0, which passes only a TCP check.
 func TestOlderExampleRooms(t *testing.T) {
 	full(t)
 	_, examples := firstDurableRelease(t)
-	chatThroughScaleOut(t, deployRooms(t, filepath.Join(examples, "rooms")))
+	chatThroughScaleOut(t, deployRooms(t, filepath.Join(examples, "rooms"), patientCheck))
 }

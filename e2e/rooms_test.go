@@ -28,7 +28,7 @@ const (
 // TestRoomsExample chats in examples/rooms, with a member of each room on each node, while a scale-out moves rooms.
 func TestRoomsExample(t *testing.T) {
 	full(t)
-	chatThroughScaleOut(t, deployRooms(t, "../examples/rooms"))
+	chatThroughScaleOut(t, deployRooms(t, "../examples/rooms", "healthCheck: {type: http, path: /healthz, timeout: 10s, grace: 5m}"))
 }
 
 func chatThroughScaleOut(t *testing.T, s *installation) {
@@ -79,8 +79,8 @@ func chatThroughScaleOut(t *testing.T, s *installation) {
 	t.Logf("%d of %d rooms moved; the first has %d acknowledged messages", moved, len(rooms), len(rooms[0].acknowledged))
 }
 
-// deployRooms starts three nodes, and one instance of the example in a directory.
-func deployRooms(t *testing.T, example string) *installation {
+// deployRooms starts three nodes, and one instance of the example in a directory, with a health check.
+func deployRooms(t *testing.T, example, check string) *installation {
 	tier.RequireProgram(t, nodeJS)
 	if _, err := os.Stat(debianWS); err != nil {
 		t.Skip("needs Debian's node-ws")
@@ -94,7 +94,7 @@ func deployRooms(t *testing.T, example string) *installation {
 	must(t, exec.Command("cp", "-rL", debianWS, dir+"/node_modules").Run())
 
 	start := s.write("programs/rooms/start", fmt.Sprintf("#!/bin/sh\nexec %s %s/server.js\n", nodeJS, dir))
-	s.deploy("rooms", "command: "+start+", healthCheck: {type: http, path: /healthz, timeout: 10s, grace: 5m}", 1, "routeByShard: {key: 'path:2', durable: true}")
+	s.deploy("rooms", "command: "+start+", "+check, 1, "routeByShard: {key: 'path:2', durable: true}")
 	return s
 }
 
