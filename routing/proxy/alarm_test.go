@@ -298,3 +298,28 @@ func TestOnlyGRPCStatus0HandlesAnAlarm(t *testing.T) {
 		})
 	}
 }
+
+func TestAHandledAlarmExcusesNoTimeoutOfAClient(t *testing.T) {
+	s := fsm.Service{Timeouts: fsm.Timeouts{Request: fsm.Duration(500 * time.Millisecond)}}
+	arrived := make(chan struct{}, 1)
+	f := newAlarmFleet(t, s, "path:2", fsm.Alarms{}, func(_ http.ResponseWriter, r *http.Request) {
+		if r.Header.Get(keystate.AlarmHeader) == "" {
+			arrived <- struct{}{}
+			<-r.Context().Done()
+		}
+	})
+
+	stuck := f.begin(getOf("/lots/a"))
+	<-arrived
+	f.wantAlarm(keystate.Delivery{Key: "b"}, http.StatusOK)
+	stuck.read("GET").want(t, http.StatusGatewayTimeout, "*")
+	if seen := f.p.Clients()["i1"]; len(seen.Failed) != 1 {
+		t.Errorf("the owner's clients are %+v", seen)
+	}
+
+	isActive := false
+	f.p.Activity("n1", func(id string, idle time.Duration, _ bool) { isActive = isActive || (id == "i1" && idle >= 0) })
+	if !isActive {
+		t.Error("the alarm is no sign of life")
+	}
+}

@@ -71,7 +71,7 @@ func (x *exchange) attemptAlarm() (status int, o outcome, err error) {
 	c.inst.stats.countLoad(took)
 	c.inst.backlog.answered(took, x.alone)
 	if status/100 == 2 {
-		c.inst.noteCompleted(x.now())
+		c.inst.noteHandledAlarm(x.now())
 	}
 
 	x.release(c, took)

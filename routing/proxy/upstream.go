@@ -44,6 +44,7 @@ type instance struct {
 	streams         atomic.Int64 // the tunnels, TCP connections and event streams among stats.inflight
 	alarms          atomic.Int64 // the alarms among stats.inflight
 	completedAt     atomic.Int64 // see noteCompleted; 0 for never
+	handledAlarmAt  atomic.Int64 // see noteHandledAlarm; 0 for never
 	ejection        ejection
 	witnesses       witness.Log  // empty unless it holds state
 	failedShard     atomic.Int64 // of the last key that has failed
