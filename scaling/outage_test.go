@@ -148,6 +148,22 @@ func TestTheHungInstanceOfAGroupOfOneIsReplaced(t *testing.T) {
 	w.hasActivity("replaces instance " + hung.ID + ", which hangs: its requests for several keys have timed out, and it has responded to none")
 }
 
+// The watch ignores such problems if requests have also failed before the rollout.
+func TestOnlyAHungInstanceIsReplacedDuringTheWatch(t *testing.T) {
+	for _, isHung := range []bool{true, false} {
+		w := watched(t, quick, atNewestLevel)
+		w.proxies.override = func(f *canary.Finding) { f.FailedBefore = true }
+		suspect := w.in(fsm.Running)[0]
+		w.problems = []scaling.Problem{{Kind: scaling.ProblemInstance, Instance: suspect.ID, IsHung: isHung, Since: w.now}}
+		w.run(time.Minute)
+
+		row, _ := w.State().Instances.Get(suspect.ID)
+		if row.Serves() == isHung || w.watch().State != fsm.WatchWatching {
+			t.Errorf("hung: %t; the instance is %s, and the watch %s", isHung, row.State, w.watch().State)
+		}
+	}
+}
+
 func TestFailingInstanceThatCannotStartFirstStays(t *testing.T) {
 	w := newWorld(t, 3, fsm.Update{MaxSurge: new(0), MaxUnavailable: 1}, atNewestLevel)
 	w.accuse(w.in(fsm.Running)[0])

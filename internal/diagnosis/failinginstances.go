@@ -51,7 +51,7 @@ func instanceFailing(d *diagnosis) {
 		}
 
 		d.result.FailingInstances[g.Name] = i.ID
-		d.report(g.Name, run.from.UTC(), d.repairHint(g, i),
+		d.report(g.Name, run.from.UTC(), d.repairHint(g, i, false),
 			"instance %s of group %s on node %s passes its health check, but fails its requests (%d of %d %s), while the other instances work",
 			i.ID, g.Name, i.Node, run.Errors, run.Requests, run.period(d.Now))
 	}
@@ -190,9 +190,9 @@ func replaceByHand(i *fsm.Instance) string {
 	return fmt.Sprintf("check its log: paceline logs %s; to replace it now: paceline instance stop %[1]s", i.ID)
 }
 
-func (d *diagnosis) repairHint(g *group, i *fsm.Instance) string {
+func (d *diagnosis) repairHint(g *group, i *fsm.Instance, isHung bool) string {
 	byHand := replaceByHand(i)
-	if obstacle := repair.Obstacle(d.State, g.Group, i, d.Now); obstacle != "" {
+	if obstacle := repair.Obstacle(d.State, g.Group, i, isHung, d.Now); obstacle != "" {
 		return fmt.Sprintf("it is not replaced automatically, because %s; %s", obstacle, byHand)
 	}
 

@@ -37,7 +37,7 @@ func ownersNotResponding(d *diagnosis) {
 		}
 
 		o := slices.MaxFunc(owners, func(a, b silentOwner) int { return int(a.verdict - b.verdict) })
-		hint := d.repairHint(g, o.Instance)
+		hint := d.repairHint(g, o.Instance, true)
 		if doubt := d.doubtAbout(g, o.verdict); doubt != "" {
 			hint = fmt.Sprintf("it is not replaced automatically, because %s; %s", doubt, replaceByHand(o.Instance))
 		} else {

@@ -18,9 +18,8 @@ const (
 	quietAfter = 5 * time.Minute
 )
 
-// Obstacle says why an instance is not replaced, or returns "".
-func Obstacle(s *fsm.State, g *fsm.Group, i *fsm.Instance, now time.Time) string {
-	r := s.LastRollout(g.Name)
+// Obstacle says why an instance is not replaced, or returns "". isHung is set for an owner that responds to nothing.
+func Obstacle(s *fsm.State, g *fsm.Group, i *fsm.Instance, isHung bool, now time.Time) string {
 	switch {
 	case s.NeedsVolumes(g):
 		return "a group with volumes cannot start a replacement first"
@@ -34,10 +33,19 @@ func Obstacle(s *fsm.State, g *fsm.Group, i *fsm.Instance, now time.Time) string
 		return "it is protected"
 	case s.Level() < fsm.LevelApplications:
 		return "the cluster's feature level is below 13"
-	case s.ActiveRollout(g.Name) != nil || (r != nil && r.Watch.State.Active()):
+	case s.ActiveRollout(g.Name) != nil || awaitsWatch(s.LastRollout(g.Name), isHung):
 		return "a rollout or its watch is judging its version"
 	}
 	return ""
+}
+
+// awaitsWatch reports whether a repair waits for the watch of a rollout, which may be nil. A hung owner waits only for a
+// comparison: its keys are unserved, and the watch of a group that routes by shard could only report it.
+func awaitsWatch(r *fsm.Rollout, isHung bool) bool {
+	if r == nil {
+		return false
+	}
+	return r.Watch.State == fsm.WatchComparing || (r.Watch.State.Active() && !isHung)
 }
 
 // Next returns the value of [fsm.Instance.Repair] for a group's next repair, and the earliest time for it.

@@ -62,6 +62,7 @@ func TestObstacles(t *testing.T) {
 	for _, tt := range []struct {
 		cluster  *fsmtest.Cluster
 		instance fsm.Instance
+		isHung   bool
 		want     string
 	}{
 		{cluster: deployed(fsm.NewestLevel, fsm.Group{MaxSize: 3})},
@@ -69,9 +70,10 @@ func TestObstacles(t *testing.T) {
 		{cluster: deployed(fsm.NewestLevel, fsm.Group{EveryNode: true}), want: "every node"},
 		{cluster: deployed(fsm.LevelSafeguards, fsm.Group{MaxSize: 3}), want: "feature level"},
 		{cluster: watched, want: "watch"},
+		{cluster: watched, isHung: true},
 	} {
 		g, _ := tt.cluster.State().Groups.Get("web")
-		got := repair.Obstacle(tt.cluster.State(), g, &tt.instance, tt.cluster.Now())
+		got := repair.Obstacle(tt.cluster.State(), g, &tt.instance, tt.isHung, tt.cluster.Now())
 		if !strings.Contains(got, tt.want) || (got == "") != (tt.want == "") {
 			t.Errorf("got %q, want %q", got, tt.want)
 		}

@@ -15,7 +15,7 @@ import (
 func Repair(g *group.Group) group.Decision {
 	d := group.Unchanged(g)
 	failing := failingInstance(g)
-	if failing == nil || repair.Obstacle(g.State, g.Spec, failing, g.Now) != "" {
+	if failing == nil || repair.Obstacle(g.State, g.Spec, failing, isHung(g, failing), g.Now) != "" {
 		return d
 	}
 
