@@ -390,3 +390,9 @@ func (c *Cluster) RefuseStatusFor(d time.Duration) {
 		return callStatus.Handler(c.peers.serveStatus)(ctx, req)
 	})
 }
+
+// Progress is a node's response in a survey of logs.
+type Progress = progress
+
+// FindLogless evaluates such a survey.
+var FindLogless = findLogless

@@ -77,6 +77,12 @@ func findLogless(survey map[string]progress) (names []string, newest string) {
 		default:
 			withLog++
 		}
+
+		// Releases up to 0.6.0 report the end of their log, but not its voters.
+		own := logEnd{survey[node].LastTerm, survey[node].Last}
+		if newest != "" && slices.Contains(voters, node) && end.isBehind(own) {
+			end, newest = own, node
+		}
 	}
 
 	if len(names) == 0 || withLog > len(voters)/2 {

@@ -61,7 +61,7 @@ func TestRevertedMajorityIsNamedByEveryNode(t *testing.T) {
 
 	for _, n := range f.nodes {
 		eventually(t, settleDeadline, "the status at "+n.name, func() error {
-			return n.prints([]string{"status"}, "nodes n2, n3 cannot vote", "run paceline recover on node n1")
+			return n.prints([]string{"status"}, "nodes n2, n3 cannot vote", "node n1 has the newest log")
 		})
 	}
 

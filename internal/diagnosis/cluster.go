@@ -48,7 +48,8 @@ func (d *diagnosis) loglessHint() string {
 	if d.NewestLog == "" {
 		return "start the voters whose logs are intact; if there is none, restore a backup into a new cluster"
 	}
-	return "start any voter that is down; if that is not enough, run paceline recover on node " + d.NewestLog + ", which has the newest log; see " + steps
+	return "start any voter that is down or cut off; if that is not enough, compare the logs of all nodes, and run paceline recover on the newest; " +
+		"of the voters that respond, node " + d.NewestLog + " has the newest log; see " + steps
 }
 
 // ownLogProblem returns, as the end of a sentence, what is wrong with this node's log if it is one of the logless voters.

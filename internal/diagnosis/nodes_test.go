@@ -178,7 +178,8 @@ func TestVotersWithoutLogs(t *testing.T) {
 
 	for _, p := range []client.StatusProblem{intact, reverted} {
 		contains(t, p.Message, "nodes n2, n3 cannot vote")
-		contains(t, p.Hint, "run paceline recover on node n1")
+		contains(t, p.Hint, "compare the logs of all nodes, and run paceline recover")
+		contains(t, p.Hint, "node n1 has the newest log")
 	}
 }
 
