@@ -308,13 +308,14 @@ func TestTheKeysPortServesAServiceOrDurableKeys(t *testing.T) {
 	inCI(t)
 	c := startCounters(t, 1)
 	c.deploy("web", c.streamTemplate(), 1, "listeners: [{port: 7707}]")
-	eventually(t, settleDeadline, "the service's listener", func() error {
+	isListening := func() error {
 		conn, err := net.Dial("tcp", net.JoinHostPort(c.nodes[0].ip, "7707"))
 		if err != nil {
 			return err
 		}
 		return conn.Close()
-	})
+	}
+	eventually(t, settleDeadline, "the service's listener", isListening)
 
 	c.run("group", "delete", "web", "--wait=1m")
 	c.deploy("counter", c.template, 1, durableRoute)
@@ -323,4 +324,11 @@ func TestTheKeysPortServesAServiceOrDurableKeys(t *testing.T) {
 	if code != 5 || !strings.Contains(out, "uses it for durable keys") {
 		t.Errorf("a service on the port of durable keys: exit code %d: %s", code, out)
 	}
+
+	// The former owner still runs, so its node holds the port, also after a restart.
+	c.run("group", "update", "counter", "--durable=false")
+	c.run("keyspace", "delete", "counter-data", "--yes")
+	c.nodes[0].term()
+	c.nodes[0].start()
+	eventually(t, settleDeadline, "the listener for the former owner", isListening)
 }

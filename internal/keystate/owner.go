@@ -7,3 +7,8 @@ import "github.com/pacelinehq/paceline/fsm"
 func LacksStorage(i *fsm.Instance, shardMap *fsm.Keyspace) bool {
 	return i.LaunchedAt.Before(shardMap.CreatedAt)
 }
+
+// ClientTracker is a [Server] that knows whether an instance of its node may still call it.
+type ClientTracker interface {
+	HasClients(s *fsm.State) bool
+}

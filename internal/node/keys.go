@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/instance/silence"
 	"github.com/pacelinehq/paceline/internal/keystate"
 	"github.com/pacelinehq/paceline/internal/keystate/keyserver"
+	"github.com/pacelinehq/paceline/internal/node/keyclients"
 )
 
 const keysPoll = 20 * time.Millisecond
@@ -21,7 +23,14 @@ type keysServer struct {
 	server keystate.Server
 
 	calls *silence.Calls // to the node's own server
+
+	clients *keyclients.List
 }
+
+var _ keystate.ClientTracker = (*keysServer)(nil)
+
+// HasClients reports whether an instance of this node may still send its token to the keys port. The proxy holds the port meanwhile.
+func (k *keysServer) HasClients(s *fsm.State) bool { return k.clients.Update(s) }
 
 // Serve implements [keystate.Server].
 func (k *keysServer) Serve(ctx context.Context, r keystate.Request) keystate.Response {
@@ -52,7 +61,12 @@ func (n *Node) newKeysServer() *keysServer {
 		home.Incarnation = n.row.Incarnation
 	}
 	server := keyserver.New(n.cluster, n.store.DurableKeys(), home)
-	return &keysServer{server: server, calls: server.Calls()}
+
+	path := ""
+	if n.env.Storage == nil { // or it does not run on this machine
+		path = filepath.Join(n.cfg.DataDir, "key-clients.json")
+	}
+	return &keysServer{server: server, calls: server.Calls(), clients: keyclients.Open(n.cfg.Name, n.cfg.KeysPort, path, n.log)}
 }
 
 // KeyServer serves the requests of instances for their durable keys; nil without the proxy or the store.

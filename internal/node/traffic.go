@@ -120,6 +120,9 @@ func (n *Node) startTraffic(ctx context.Context) {
 	n.wg.Go(func() { n.proxy.Run(ctx) })
 	n.wg.Go(func() { n.internal.run(ctx) })
 	n.wg.Go(func() { n.sampleTraffic(ctx) })
+	if n.keys != nil {
+		n.wg.Go(func() { n.keys.clients.Run(ctx) })
+	}
 }
 
 // routesRequests reports whether requests can arrive at the proxy. If not, its zeros are no measurements.

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/keystate"
 )
 
 // parseInternalAddr checks [Config].InternalAddr. The result is the zero Addr if there is none.
@@ -70,6 +71,12 @@ func (p *Proxy) InternalPortOpen(addr netip.Addr, port int) bool {
 	return false
 }
 
+// hasKeyClients reports whether an instance of this node may call the port of durable keys, even if its group no longer has any.
+func (p *Proxy) hasKeyClients() bool {
+	keys, knows := p.cfg.Keys.(keystate.ClientTracker)
+	return knows && keys.HasClients(p.cfg.Cluster.State())
+}
+
 func hasInternalPort(s *fsm.State, group string, port int) bool {
 	g, exists := s.Groups.Get(group)
 	return exists && g.Service.IsInternal() && g.Service.Internal.Port == port
@@ -100,7 +107,7 @@ func (s *ports) addBridge(addr netip.Addr, device string) error {
 // internalEndpoints lists where the internal services and the durable keys of a plan listen. s.mu is held.
 func (s *ports) internalEndpoints(pl *plan) (list []endpoint) {
 	services := pl.routes.InternalPorts()
-	hasKeys := pl.hasDurableKeys && s.p.cfg.Keys != nil
+	hasKeys := s.hasKeyClients || (pl.hasDurableKeys && s.p.cfg.Keys != nil)
 	if len(services) == 0 && !hasKeys {
 		return nil
 	}

@@ -265,6 +265,35 @@ func TestAServiceKeepsThePortOfDurableKeysUnlessOwnersUseIt(t *testing.T) {
 	}
 }
 
+// keysWithClients is a server of durable keys whose node may have former owners.
+type keysWithClients struct {
+	echoKeys
+	hasClients atomic.Bool
+}
+
+func (k *keysWithClients) HasClients(*fsm.State) bool { return k.hasClients.Load() }
+
+func TestAServiceWaitsForFormerOwnersOfDurableKeys(t *testing.T) {
+	port, addr := tcpPort(t)
+	c, keys := newCluster(t), &keysWithClients{}
+	keys.hasClients.Store(true)
+	c.Group("other", &fsm.Service{Internal: &fsm.InternalListener{Port: port}})
+	f := newFleetOf(t, c, withConfig(func(cfg *proxy.Config) {
+		cfg.InternalAddr, cfg.Keys, cfg.KeysPort = "127.0.0.1", keys, port
+	}))
+	teapot := f.server(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTeapot) }))
+	wantAfterInstance := func(id string, status int) {
+		t.Helper()
+		f.Run("other", id, "n1", teapot, fsm.Healthy)
+		eventually(t, "the plan has the instance", func() bool { return f.p.AdjustedIndex() >= f.State().Index() })
+		dial(t, addr).ask(getOf("/state/1/k-a")).want(t, status, "*")
+	}
+
+	wantAfterInstance("o1", http.StatusOK)
+	keys.hasClients.Store(false)
+	wantAfterInstance("o2", http.StatusTeapot)
+}
+
 // aheadOfPlans is a cluster whose state can change without a new plan.
 type aheadOfPlans struct {
 	*cluster

@@ -27,6 +27,8 @@ type ports struct {
 	bridges  map[netip.Addr]string  // their devices
 	stopping bool                   // no port is opened any more
 
+	hasKeyClients bool // as of the last adjustment; guarded by mu
+
 	reporting atomic.Bool
 	reported  map[int]string // failed, as the cluster knows it; of whoever has set reporting
 }
@@ -48,6 +50,7 @@ func (s *ports) adjust() {
 	}
 
 	// Closing comes first, because a port may move between a public and an internal address.
+	s.hasKeyClients = s.p.hasKeyClients()
 	wanted := s.wanted(pl)
 	for e, l := range s.open {
 		if !wanted[e] {
@@ -82,7 +85,7 @@ func (s *ports) wanted(pl *plan) map[endpoint]bool {
 }
 
 // byPriority orders endpoints for opening, which matters only if a service has the port of durable keys too. The service
-// gets it, unless this node has owners of durable keys: they would send their tokens to it.
+// gets it, unless this node has present or former owners of durable keys: they would send their tokens to it.
 func (s *ports) byPriority(wanted map[endpoint]bool, pl *plan) []endpoint {
 	var keys, services []endpoint
 	isContested := false
@@ -95,7 +98,7 @@ func (s *ports) byPriority(wanted map[endpoint]bool, pl *plan) []endpoint {
 		isContested = isContested || e.port == s.p.cfg.KeysPort
 	}
 
-	if isContested && pl.hasKeyOwnersOn(s.p.cfg.Node) {
+	if isContested && (s.hasKeyClients || pl.hasKeyOwnersOn(s.p.cfg.Node)) {
 		return append(keys, services...)
 	}
 	return append(services, keys...)
