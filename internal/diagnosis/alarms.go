@@ -93,9 +93,9 @@ func alarmsLate(d *diagnosis) {
 func describeAlarmLimit(g *fsm.Group) (limit, hint string) {
 	command := "paceline group update " + g.Name + " --alarm-concurrency N"
 	if n := g.Service.RouteByShard.Alarms.Concurrency; n > 0 {
-		return fmt.Sprintf("each instance gets %d at a time", n), "add instances, or raise the limit if each has workers to spare: " + command
+		return fmt.Sprintf("each instance gets %d at a time", n), "add instances, or raise the limit, but leave workers for clients and health checks: " + command
 	}
-	return "each node delivers a fixed number at a time", "set a limit for each instance, below its number of workers: " + command
+	return "each node delivers a fixed number at a time", "set a limit for each instance that leaves workers for clients and health checks: " + command
 }
 
 // getsAlarms reports whether a group has durable keys whose alarms are not paused.

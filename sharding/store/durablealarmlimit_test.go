@@ -240,6 +240,27 @@ func TestAnAlarmThatTimesOutKeepsTheReason(t *testing.T) {
 	})
 }
 
+// The proxy gives up after 30 s, but each handler keeps its worker for 50 s.
+func TestHandlersThatOverrunTheirTimeoutDoNotPileUp(t *testing.T) {
+	withBells(t, threeDisks(), func(t *testing.T, b *bells) {
+		w := b.work(always(50 * time.Second))
+		work := b.handler
+		b.handle(func(c keystate.Caller) int {
+			go work(c)
+			pass(30 * time.Second)
+			return keystate.StatusTimedOut
+		})
+		b.setAll(60, 5*time.Second)
+
+		pass(40 * time.Second)
+		if r := b.total(); r.TimedOut != 8 {
+			t.Errorf("after the first timeouts, the report is %+v", r)
+		}
+		pass(5 * time.Minute)
+		w.wantMost(t, 4)
+	})
+}
+
 // A client's write replaces the alarm during each delivery, so the handler's own write gets 421.
 func TestAnAlarmThatIsReplacedAgainAndAgainHasNotFailed(t *testing.T) {
 	withBells(t, threeDisks(), func(t *testing.T, b *bells) {

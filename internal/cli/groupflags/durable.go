@@ -31,7 +31,7 @@ func alarmFields(cmd *cobra.Command, f *spec.Fields) {
 	const alarms = "service.routeByShard.alarms"
 	f.Duration(cmd, "alarm-timeout", alarms+".timeout", "how long an alarm's handler may take before the alarm is delivered again (default: the request timeout, 30s)")
 	f.Integer(cmd, "alarm-concurrency", alarms+".concurrency",
-		"how many alarms each instance gets at a time; keep it below the number of its workers if handlers call other keys (default 4)")
+		"how many alarms each instance gets at a time; keep it below the number of its workers, which also serve clients, calls and health checks (default 4)")
 	f.Text(cmd, "alarm-path", alarms+".path", "path to which alarms are posted (default /)")
 	f.Text(cmd, "alarm-grpc-method", alarms+".grpcMethod", "deliver alarms as calls of this gRPC method, such as shop.Cart/Alarm, with an empty message")
 	command.CompleteNothing(cmd, spec.AlarmFlags...)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/keystate"
 	"github.com/pacelinehq/paceline/internal/keystate/entries"
 	"github.com/pacelinehq/paceline/sharding/replica"
@@ -18,6 +19,8 @@ const (
 	searchLimit = 16
 	// blockedSleep bounds the delay of an alarm whose key moves from an owner without capacity to another one.
 	blockedSleep = 500 * time.Millisecond
+	// maxOverrun bounds how long a handler that has timed out keeps its place. That is as long again as it has run.
+	maxOverrun = 5 * time.Minute
 	// maxSleep bounds the delay of an alarm after cluster time has jumped ahead of this node's timers.
 	maxSleep = 10 * time.Second
 	// troublePause is how long a shard rests after its store has failed a request, and clockPause after the clock has gone back.
@@ -91,7 +94,7 @@ type group struct {
 	// inFlight has the keys whose alarms are being delivered. A key has one delivery at a time, so the value is where
 	// searches have passed an alarm of the key meanwhile: the last place in each shard, because a reshard has two.
 	inFlight map[string][]bookmark
-	// sending counts, by owner, the deliveries that have no response yet.
+	// sending counts, by owner, the handlers that may be running.
 	sending map[string]int
 	limits  *limits
 	tally
@@ -219,11 +222,23 @@ func (d *Deliverer) start(ctx context.Context, g *group, job delivery, limit int
 
 	g.inFlight[job.Key] = nil
 	g.sending[job.owner]++
-	d.wg.Go(func() {
-		r := d.deliver(ctx, job)
+	d.wg.Go(func() { d.run(ctx, g, job) })
+}
+
+// run makes a delivery, and frees its place at the owner and its key.
+func (d *Deliverer) run(ctx context.Context, g *group, job delivery) {
+	began := time.Now()
+	r := d.deliver(ctx, job)
+
+	if r.status == keystate.StatusTimedOut && job.isBound { // the handler probably still has its worker
+		d.wg.Go(func() {
+			async.Sleep(ctx, min(time.Since(began), maxOverrun))
+			d.release(g, job.owner)
+		})
+	} else {
 		d.release(g, job.owner)
-		d.finish(g, job, d.settle(ctx, job, r))
-	})
+	}
+	d.finish(g, job, d.settle(ctx, job, r))
 }
 
 // release frees a place at an owner.

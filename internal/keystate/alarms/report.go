@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// KeepsFailing is the number of failures from which an alarm is reported. They take about 15 s.
+	// KeepsFailing is the number of failures from which an alarm is reported. They take about 15 s. A timeout
+	// takes longer, and is reported at once.
 	KeepsFailing = 5
 	// maxTracked bounds the failing alarms that are remembered for a group, and maxExamples those that a report names.
 	maxTracked  = 1000
@@ -78,13 +79,14 @@ func (t *tally) record(job delivery, r result, now time.Time) (isNews bool) {
 	}
 
 	t.failed++
-	if failures := r.alarm.Failures + 1; failures >= KeepsFailing && len(t.failing) < maxTracked {
+	failures, hasTimedOut := r.alarm.Failures+1, r.status == keystate.StatusTimedOut
+	if (failures >= KeepsFailing || hasTimedOut) && len(t.failing) < maxTracked {
 		if t.failing == nil {
 			t.failing = map[string]Failing{}
 		}
 		t.failing[job.Key] = Failing{
 			Key: job.Key, At: r.alarm.At, Failures: failures, Error: r.failure.Error(), NextTry: now.Add(r.retryIn),
-			hasTimedOut: r.status == keystate.StatusTimedOut,
+			hasTimedOut: hasTimedOut,
 		}
 	}
 
