@@ -143,7 +143,7 @@ func errRollout(r *fsm.Rollout) error {
 		p.Detail = fmt.Sprintf("the rollout of %s failed", r.To)
 	default:
 		p.Detail = fmt.Sprintf("the rollout of %s was rolled back", r.To)
-		p.Hint = cmp.Or(daemonRemedy(r), "check the instance logs: paceline logs "+r.Group)
+		p.Hint = cmp.Or(daemonRemedy(r), rolledBackLogsHint(r))
 		if strings.HasPrefix(r.Outcome, fmt.Sprintf("run %d ", r.Run)) {
 			p.Hint = fmt.Sprintf("to see the run's output: paceline runs logs %s %d", r.Group, r.Run)
 		}
@@ -402,4 +402,10 @@ func (w *volumeWait) observe(n *narrator, st *client.GroupStatus) {
 		return
 	}
 	w.downSince = time.Time{}
+}
+
+// rolledBackLogsHint names the command that shows a rolled-back version's output. Without --since, its instances are left
+// out, because they have ended.
+func rolledBackLogsHint(r *fsm.Rollout) string {
+	return "check the instance logs: paceline logs " + r.Group + " --since " + r.StartedAt.UTC().Format(time.RFC3339)
 }

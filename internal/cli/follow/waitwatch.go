@@ -109,7 +109,7 @@ func (f Follower) concludeWatch(ctx context.Context, n *narrator, r *fsm.Rollout
 			return err
 		}
 		p.Detail = fmt.Sprintf("%s was rolled back after its rollout", r.To)
-		p.Hint = "check the instance logs: paceline logs " + r.Group
+		p.Hint = rolledBackLogsHint(r)
 	case fsm.WatchReported:
 		p.Detail = fmt.Sprintf("%s shows signs of harm, and was not rolled back: %s", r.To, r.Watch.Outcome)
 		p.Hint = hintAfterHarm(r)
