@@ -82,8 +82,8 @@ func (x *exchange) log() {
 // logSample writes a request to the node's own log.
 func (x *exchange) logSample(r *AccessRecord) {
 	attrs := append(r.attrs(), slog.Duration("head", x.latency))
-	if x.attempts.retries > 0 {
-		attrs = append(attrs, slog.Int("retries", x.attempts.retries))
+	if x.attempts.Retries() > 0 {
+		attrs = append(attrs, slog.Int("retries", x.attempts.Retries()))
 	}
 	if x.err != nil {
 		attrs = append(attrs, slog.String("err", x.err.Error()))

@@ -87,7 +87,7 @@ func (d *alarmDelivery) run(p *Proxy, t *target) (status int, err error) {
 
 	p.budget.Open(&d.claim, d, from.owner(t.group, from.peer))
 	defer d.claim.Close()
-	t.arrivals.count.Add(1)
+	t.arrivals.Add(1)
 	if !d.claim.Take(requestCost(&w.req)) {
 		return 0, errorOf(overloaded())
 	}

@@ -37,7 +37,7 @@ func (x *exchange) runAlarm() (status int, err error) {
 		x.reason = x.shard.err.Error()
 		return http.StatusMisdirectedRequest, nil
 	case status == 0:
-		a := x.failureProblem(x.attempts.last, err)
+		a := x.failureProblem(x.attempts.Last(), err)
 		x.status, x.reason = a.status, a.message
 		return 0, errorOf(a)
 	case status == keystate.StatusTimedOut:
@@ -101,11 +101,10 @@ func (x *exchange) readAlarmResponse(c *upConn) (status int, err error) {
 		return c.resp.Status, err
 	}
 
-	resp := c.call.response
 	switch grpcStatus := c.call.grpcStatus(); {
 	case grpcStatus == grpcOK:
 		return http.StatusOK, nil
-	case hasRefusal(resp.Header), hasRefusal(resp.Trailer):
+	case c.call.BeginsWithRefusal(), c.call.EndsWithRefusal():
 		return http.StatusMisdirectedRequest, nil
 	default:
 		return keystate.GRPCFailure(grpcStatus), nil

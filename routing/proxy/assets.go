@@ -61,7 +61,7 @@ func (t *target) otherVersions(asked *instance) (others []*upstream) {
 	first := rand.IntN(len(t.assets))
 	for k := range t.assets {
 		s := t.assets[(first+k)%len(t.assets)]
-		if len(others) < maxAssetTries && !s.up.ejection.out.Load() && !slices.ContainsFunc(tried, s.release.SameVersion) {
+		if len(others) < maxAssetTries && !s.up.ejection.IsOut() && !slices.ContainsFunc(tried, s.release.SameVersion) {
 			tried = append(tried, s.release)
 			others = append(others, s.up)
 		}

@@ -114,7 +114,7 @@ func newAttempts(req *http1.Request) attempts {
 
 // isBodyKept reports whether a request has no body, or one that is read as a whole before it is sent.
 func isBodyKept(req *http1.Request) bool {
-	return req.Body == http1.BodyNone || req.Body == http1.BodyLength && req.Length <= replayLimit && !req.ExpectContinue
+	return req.Body == http1.BodyNone || (req.Body == http1.BodyLength && req.Length <= replayLimit && !req.ExpectContinue)
 }
 
 // next returns the step that follows an outcome. The first step is tryFirst.
@@ -169,6 +169,15 @@ func nextByShard(o outcome) step {
 	return answer
 }
 
+// Last returns the outcome that the client's response is about: the latest one, except for the ends of waits.
+func (a *attempts) Last() outcome { return a.last }
+
+// Retries returns how many retries were made.
+func (a *attempts) Retries() int { return a.retries }
+
+// HasResponse reports whether an attempt has received a part of a response.
+func (a *attempts) HasResponse() bool { return a.hasResponse }
+
 // responseBegan notes that an attempt has got a part of a response, which cannot be passed on.
 func (a *attempts) responseBegan() { a.hasResponse = true }
 
@@ -186,7 +195,7 @@ func (a *attempts) mayRepeat() bool { return a.isRepeatable && !a.isSharded }
 
 // mayRetry reports whether another instance may be tried, and if so counts the retry.
 func (a *attempts) mayRetry(left allowance, isFree bool) bool {
-	if a.inRound+1 >= min(left.attempts, maxAttempts) || !left.hasUntried || !a.isTCP && !left.budget.spend(isFree) {
+	if a.inRound+1 >= min(left.attempts, maxAttempts) || !left.hasUntried || (!a.isTCP && !left.budget.spend(isFree)) {
 		return false
 	}
 	a.retries++
@@ -228,3 +237,12 @@ func (b *retryBudget) spend(isFree bool) bool {
 	b.granted.Add(1)
 	return true
 }
+
+// Granted returns how many retries were allowed, including the free ones.
+func (b *retryBudget) Granted() uint64 { return b.granted.Load() }
+
+// Free returns how many retries were allowed without being paid for.
+func (b *retryBudget) Free() uint64 { return b.free.Load() }
+
+// Denied returns how many retries the budget has prevented.
+func (b *retryBudget) Denied() uint64 { return b.denied.Load() }

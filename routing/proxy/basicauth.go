@@ -8,9 +8,9 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/netip"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,8 +23,8 @@ import (
 	"github.com/pacelinehq/paceline/routing/http1"
 )
 
-// Secrets decrypts the secrets that hold the passwords of services.
-type Secrets interface {
+// secretOpener decrypts the secrets that hold the passwords of services.
+type secretOpener interface {
 	// OpenSecret returns a secret's value. It may wait until ctx ends.
 	OpenSecret(ctx context.Context, s *fsm.Secret) ([]byte, error)
 }
@@ -42,18 +42,46 @@ const (
 	bcryptInput = 72
 )
 
+// checker has what the logins of all services on a node share.
+type checker struct {
+	// CompareHash is bcrypt's comparison. Tests replace it before the first login.
+	CompareHash func(hash, password []byte) error
+
+	life    context.Context
+	clock   clock
+	log     *slog.Logger
+	secrets secretOpener
+	hashing chan struct{} // the one slot for comparing a password with a hash
+}
+
+// newChecker returns the checker of a node. All its waits end with life. Without secrets it admits nobody.
+func newChecker(life context.Context, clk clock, log *slog.Logger, secrets secretOpener) *checker {
+	return &checker{CompareHash: bcrypt.CompareHashAndPassword, life: life, clock: clk, log: log, secrets: secrets, hashing: make(chan struct{}, 1)}
+}
+
+// Open returns the logins of a service's secret, which is nil if it is missing. They take over the failed logins of
+// before, which may be nil. Open begins to decrypt the secret, since a proxy may outlive its node's keys.
+func (c *checker) Open(group string, secret *fsm.Secret, before *logins) *logins {
+	l := &logins{checker: c, group: group, secret: secret, guesses: &guesses{}, queue: &hashQueue{}}
+	if before != nil {
+		l.guesses = before.guesses
+		l.queue = before.queue
+	}
+	go l.load()
+	return l
+}
+
 // logins checks passwords against one value of a service's secret. It admits nobody while it cannot read that value.
 type logins struct {
-	*env
-	group  string
-	secret *fsm.Secret // nil if it is missing
-	users  atomic.Pointer[map[string]*login]
+	checker *checker
+	group   string
+	secret  *fsm.Secret // nil if it is missing
+	users   atomic.Pointer[map[string]*login]
 
 	// guesses and queue outlive the secret's value. Only the request that has the queue's turn waits for
-	// [env.hashing], so services take turns there.
-	guesses     *guesses
-	queue       *hashQueue
-	compareHash func(hash, password []byte) error
+	// the checker's one slot, so services take turns there.
+	guesses *guesses
+	queue   *hashQueue
 	// checks lets the identical requests of a client, such as those of one page, share one place in the queue.
 	checks singleflight.Group
 
@@ -70,36 +98,6 @@ type login struct {
 	strikes int
 }
 
-// passwordsStamp identifies the value of a service's password secret; "" if it has none.
-func passwordsStamp(s *fsm.State, service *fsm.Service) string {
-	if service.BasicAuthSecret == "" {
-		return ""
-	}
-	if secret, exists := s.Secrets.Get(service.BasicAuthSecret); exists {
-		return secret.Name + "/" + fsm.SecretHash(secret)
-	}
-	return service.BasicAuthSecret
-}
-
-// loginsOf returns the logins of a new target, or nil. It begins to read them, since a proxy may outlive its node's keys.
-func (p *planner) loginsOf(s *fsm.State, t, before *target) *logins {
-	switch {
-	case t.spec.BasicAuthSecret == "":
-		return nil
-	case before != nil && before.stamp.passwords == t.stamp.passwords:
-		return before.logins
-	}
-
-	l := &logins{env: p.env, group: t.group, guesses: &guesses{}, queue: &hashQueue{}, compareHash: bcrypt.CompareHashAndPassword}
-	if before != nil && before.logins != nil {
-		l.guesses = before.logins.guesses
-		l.queue = before.logins.queue
-	}
-	l.secret, _ = s.Secrets.Get(t.spec.BasicAuthSecret)
-	go l.load()
-	return l
-}
-
 // load returns the users, or nil if the secret cannot be read now.
 func (l *logins) load() map[string]*login {
 	if users := l.users.Load(); users != nil {
@@ -111,16 +109,16 @@ func (l *logins) load() map[string]*login {
 	if users := l.users.Load(); users != nil {
 		return *users
 	}
-	if l.clock.now() < l.openAt {
+	if l.checker.clock.now() < l.openAt {
 		return nil
 	}
 
 	users, err := l.open()
 	if err != nil {
-		if l.openAt == 0 && l.life.Err() == nil {
-			l.log.Warn("cannot read the passwords of a service; its requests get 503", "group", l.group, "err", err)
+		if l.openAt == 0 && l.checker.life.Err() == nil {
+			l.checker.log.Warn("cannot read the passwords of a service; its requests get 503", "group", l.group, "err", err)
 		}
-		l.openAt = l.clock.now() + reopenAfter
+		l.openAt = l.checker.clock.now() + reopenAfter
 		return nil
 	}
 	l.users.Store(&users)
@@ -128,13 +126,13 @@ func (l *logins) load() map[string]*login {
 }
 
 func (l *logins) open() (map[string]*login, error) {
-	if l.secret == nil || l.cfg.Secrets == nil {
+	if l.secret == nil || l.checker.secrets == nil {
 		return nil, errors.New("this node does not have its secret")
 	}
 
-	ctx, cancel := context.WithTimeout(l.life, openTimeout)
+	ctx, cancel := context.WithTimeout(l.checker.life, openTimeout)
 	defer cancel()
-	value, err := l.cfg.Secrets.OpenSecret(ctx, l.secret)
+	value, err := l.checker.secrets.OpenSecret(ctx, l.secret)
 	if err != nil {
 		return nil, err
 	}
@@ -143,9 +141,9 @@ func (l *logins) open() (map[string]*login, error) {
 		return nil, err
 	}
 	if warning, err := htpasswd.Check(value); err != nil {
-		l.log.Warn("some users of a service cannot log in; set its secret again", "group", l.group, "secret", l.secret.Name, "err", err)
+		l.checker.log.Warn("some users of a service cannot log in; set its secret again", "group", l.group, "secret", l.secret.Name, "err", err)
 	} else if warning != "" {
-		l.log.Warn("a password of a service may be a hash", "group", l.group, "secret", l.secret.Name, "reason", warning)
+		l.checker.log.Warn("a password of a service may be a hash", "group", l.group, "secret", l.secret.Name, "reason", warning)
 	}
 
 	users := map[string]*login{}
@@ -183,7 +181,7 @@ func (l *logins) authenticate(client netip.Addr, authorization []byte) (user str
 	}
 
 	isRight := u.accepts(password)
-	if wait := l.guesses.count(client, l.clock.now(), isRight); wait > 0 {
+	if wait := l.guesses.count(client, l.checker.clock.now(), isRight); wait > 0 {
 		return "", tooManyLogins(wait)
 	}
 	if !isRight {
@@ -217,17 +215,17 @@ func (l *logins) checkHashOnce(u *login, name, password []byte, client netip.Add
 
 // checkHash notes a user's password if it fits the hash. It reports false if the password could not be checked.
 func (l *logins) checkHash(u *login, password []byte, client netip.Addr) bool {
-	isInDebt := func() bool { return l.guesses.debt(client, l.clock.now()) > maxHashDebt }
+	isInDebt := func() bool { return l.guesses.debt(client, l.checker.clock.now()) > maxHashDebt }
 	if isInDebt() {
 		return false
 	}
 
-	ctx, cancel := context.WithTimeout(l.life, hashWait)
+	ctx, cancel := context.WithTimeout(l.checker.life, hashWait)
 	defer cancel()
-	if !l.queue.await(ctx, u, client, l.clock.now()) {
+	if !l.queue.await(ctx, u, client, l.checker.clock.now()) {
 		isKnown := u.digest.Load() != nil
 		if !isKnown {
-			l.queue.noteRefusal(l.clock.now())
+			l.queue.noteRefusal(l.checker.clock.now())
 		}
 		return isKnown
 	}
@@ -240,36 +238,22 @@ func (l *logins) checkHash(u *login, password []byte, client netip.Addr) bool {
 	if isInDebt() { // its burst may have failed meanwhile
 		return false
 	}
-	if !acquire(ctx, l.hashing) {
-		l.queue.noteRefusal(l.clock.now())
+	if !acquire(ctx, l.checker.hashing) {
+		l.queue.noteRefusal(l.checker.clock.now())
 		return false
 	}
 
-	began := l.clock.now()
-	isWrong = l.compareHash(u.hash, password) != nil
+	began := l.checker.clock.now()
+	isWrong = l.checker.CompareHash(u.hash, password) != nil
 	if !isWrong {
 		u.digest.Store(new(sha256.Sum256(password)))
 	}
-	time.AfterFunc(l.clock.now()-began, func() { <-l.hashing }) // so hashes take at most half a core
+	time.AfterFunc(l.checker.clock.now()-began, func() { <-l.checker.hashing }) // so hashes take at most half a core
 	return true
 }
 
-// GroupsRefusingLogins returns the sorted groups at which, within the last 30 seconds, a first login got 429
-// because too many passwords waited for bcrypt.
-func (p *Proxy) GroupsRefusingLogins() (groups []string) {
-	pl := p.plans.current.Load()
-	if pl == nil {
-		return nil
-	}
-
-	for group, t := range pl.targets {
-		if t.logins != nil && t.logins.queue.isRefusing(p.clock.now()) {
-			groups = append(groups, group)
-		}
-	}
-	slices.Sort(groups)
-	return groups
-}
+// IsRefusing reports whether a first login got 429 within the last 30 seconds, because too many passwords waited for bcrypt.
+func (l *logins) IsRefusing() bool { return l.queue.isRefusing(l.checker.clock.now()) }
 
 // acquire takes a slot, and reports false if ctx ends first.
 func acquire(ctx context.Context, slots chan<- struct{}) bool {

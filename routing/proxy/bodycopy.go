@@ -59,7 +59,7 @@ func (x *exchange) startBodyCopy() *bodyCopy {
 		from: x.to, kept: x.newSpool(), pieces: make(chan []byte), taken: make(chan struct{}, 1),
 		interrupts: make(chan struct{}, 1), closed: make(chan struct{}), received: make(chan struct{}),
 	}
-	b.kept.mayResend, b.kept.isOptional = true, true
+	b.kept.MakeOptional()
 
 	req, stall, limit := x.req, x.stall(), x.maxBodyBytes()
 	go func() {
@@ -89,11 +89,11 @@ func (b *bodyCopy) Write(p []byte) (int, error) {
 // sendBody implements [bodySource]. It sends what earlier attempts have sent, and then the rest as it arrives.
 func (b *bodyCopy) sendBody(to bodySink, req *http1.Request, stall time.Duration, limit int64) (n int64, gone bool, err error) {
 	if b.kept == nil {
-		return 0, true, &spoolError{errCopyDropped}
+		return 0, true, &spoolError{err: errCopyDropped}
 	}
 	defer b.dropIfUnneeded()
 
-	n, gone, err = b.kept.sendBody(to, req, stall, limit)
+	n, gone, err = spooledBody{body: b.kept, mayResend: true}.sendBody(to, req, stall, limit)
 	for err == nil {
 		select {
 		case p := <-b.pieces:
@@ -125,7 +125,7 @@ func (b *bodyCopy) keep(p []byte) {
 	if b.kept == nil {
 		return
 	}
-	if b.kept.size+int64(len(p)) > copiedBytes {
+	if b.kept.Size()+int64(len(p)) > copiedBytes {
 		b.drop()
 		return
 	}

@@ -10,6 +10,10 @@ import (
 	"github.com/pacelinehq/paceline/routing/http1"
 )
 
+// BufferConfig says where the proxy keeps request bodies for services with bufferRequests or routeByShard: Dir, MaxMiB and
+// FreeBytes. The zero value is valid.
+type BufferConfig = spoolConfig
+
 // defaultBufferedBodyMiB bounds a buffered body if the service has no limits.maxBodyMiB.
 const defaultBufferedBodyMiB = 100
 
@@ -33,12 +37,12 @@ func (x *exchange) bufferBody() error {
 		return err
 	}
 
-	x.req.Body, x.req.Length, x.req.ExpectContinue = http1.BodyLength, x.spool.size, false
+	x.req.Body, x.req.Length, x.req.ExpectContinue = http1.BodyLength, x.spool.Size(), false
 	for k := range x.req.Fields {
 		f := &x.req.Fields[k]
 		f.Hop = f.Hop || http1.EqualName(f.Name, "Expect")
 	}
-	x.w.body = x.spool.memory
+	x.w.body = x.spool.Memory()
 	x.isBuffered = true
 
 	x.attempts = newAttempts(x.req)
@@ -48,10 +52,31 @@ func (x *exchange) bufferBody() error {
 }
 
 func (x *exchange) newSpool() *spool {
-	return &spool{
-		space: x.p.spools, from: uploader{x.t.group, clientKey(x.client)}, claim: x.claim, pace: newPace(x.p.clock, x.t.spec.Timeouts.Stall.Std()),
-	}
+	return x.p.spools.open(x.t.group, clientKey(x.client), x.claim, x.t.spec.Timeouts.Stall.Std())
 }
+
+// spooledBody is the [bodySource] of a body that has arrived.
+type spooledBody struct {
+	body      *spool
+	mayResend bool // the owner of a shard may refuse the request
+}
+
+// sendBody implements [bodySource]. Unless the body may be sent again, its space is free before the response has ended.
+func (s spooledBody) sendBody(to bodySink, _ *http1.Request, stall time.Duration, _ int64) (n int64, gone bool, err error) {
+	if !s.mayResend {
+		defer s.body.close()
+	}
+
+	n, err = s.body.WriteTo(writerFunc(func(p []byte) (int, error) {
+		to.moves(stall)
+		return to.writer().Write(p)
+	}))
+	_, gone = errors.AsType[*spoolError](err)
+	return n, gone, err
+}
+
+// interruptBody implements [bodySource]. A file never keeps its reader waiting.
+func (spooledBody) interruptBody() {}
 
 func errBodyTooLarge() error {
 	return &http1.Error{Status: http.StatusRequestEntityTooLarge, Reason: "the request body is too large to be buffered; see the service's limits.maxBodyMiB"}
@@ -60,8 +85,7 @@ func errBodyTooLarge() error {
 // bodySource returns where a body that is not kept comes from.
 func (x *exchange) bodySource() bodySource {
 	if x.isBuffered {
-		x.spool.mayResend = x.attempts.isSharded
-		return x.spool
+		return spooledBody{body: x.spool, mayResend: x.attempts.isSharded}
 	}
 
 	if x.bodyCopy == nil && x.mayCopyBody() {
@@ -94,7 +118,7 @@ func (x *exchange) replySpoolError(failure *spoolError) bool {
 // receiveBody implements [downstream]. Trailers are dropped: a body with a length has none.
 func (c *conn) receiveBody(to *spool, req *http1.Request, limit int64) error {
 	if req.ExpectContinue {
-		c.writeIn(c.now(), to.stall)
+		c.writeIn(c.now(), to.Stall())
 		_, err := io.WriteString(c.Conn, "HTTP/1.1 100 Continue\r\n\r\n")
 		if err != nil {
 			return err

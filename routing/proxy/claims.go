@@ -147,7 +147,7 @@ func (c *conn) Shed() {
 func (*h2stream) IdleSince() (time.Duration, bool) { return 0, false }
 
 // Shed implements [budget.Holder]. A deadline in the past resets the stream.
-func (s *h2stream) Shed() { _ = s.ctl.SetWriteDeadline(s.conn.c.clk.base) }
+func (s *h2stream) Shed() { _ = s.ctl.SetWriteDeadline(s.conn.c.clk.at(0)) }
 
 // closerFunc makes a function an [io.Closer].
 type closerFunc func()

@@ -94,7 +94,7 @@ func (k *picker) isLongPoll(o outcome, began time.Duration) bool {
 
 // isTurnedAway reports whether an instance is ejected for this request.
 func (k *picker) isTurnedAway(u *upstream) bool {
-	return u.ejection.out.Load() && !u.ejection.spares(k.witness())
+	return u.ejection.IsOut() && !u.ejection.spares(k.witness())
 }
 
 // passOverEjected returns the balancer's next choice if u is ejected for this request, but in the plan for other sessions.

@@ -36,11 +36,43 @@ type encoder interface {
 	Reset(io.Writer)
 }
 
-// compressor is an encoder with its output.
+// compressor encodes one body. It collects its output until [compressor.Take].
 type compressor struct {
-	encoder
-	out bytes.Buffer
+	encoder encoder
+	out     bytes.Buffer
+	coding  *coding
+	turns   *encodingTurns
 }
+
+// open returns a compressor that shares the CPU by turns. The caller must release it.
+func (c *coding) open(turns *encodingTurns) *compressor {
+	z := c.idle.Get().(*compressor)
+	z.coding, z.turns = c, turns
+	z.out.Reset()
+	z.encoder.Reset(&z.out)
+	return z
+}
+
+// Write implements [io.Writer].
+func (z *compressor) Write(data []byte) (n int, err error) {
+	err = z.turns.run(func() (err error) {
+		n, err = z.encoder.Write(data)
+		return err
+	})
+	return n, err
+}
+
+// Flush adds all that was written to the output.
+func (z *compressor) Flush() error { return z.turns.run(z.encoder.Flush) }
+
+// Close adds the end of the body to the output.
+func (z *compressor) Close() error { return z.turns.run(z.encoder.Close) }
+
+// Take returns the output since its last call. The bytes are valid until the next call of any method.
+func (z *compressor) Take() []byte { return z.out.Next(z.out.Len()) }
+
+// Release keeps the compressor for another body.
+func (z *compressor) Release() { z.coding.idle.Put(z) }
 
 // encodingTurns keeps encoders to half of the cores, so that a crowd which fetches large texts cannot delay Raft.
 type encodingTurns struct {
@@ -48,9 +80,13 @@ type encodingTurns struct {
 	waiters atomic.Int64
 }
 
+// newEncodingTurns returns the turns of one node.
 func newEncodingTurns() *encodingTurns {
 	return &encodingTurns{slots: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))}
 }
+
+// IsCrowded reports whether so many encoders wait that further responses should not be compressed.
+func (t *encodingTurns) IsCrowded() bool { return t.waiters.Load() >= maxEncodingWaiters }
 
 // run calls compute, which must not block, when it is its turn.
 func (t *encodingTurns) run(compute func() error) error {
@@ -86,25 +122,35 @@ var textTypes = []string{
 
 // chooseCoding decides whether a response is compressed, and adjusts its head.
 func (x *exchange) chooseCoding(resp *http1.Response) {
+	chosen := negotiate(x.req, resp)
+	if chosen != nil && !x.p.encoding.IsCrowded() && x.claim.TakeSpare(memory(compressorBytes)) {
+		x.coding = chosen
+		chosen.announce(resp)
+	}
+}
+
+// negotiate returns the coding that suits a request and its response, or nil. It adds Vary to a response that another
+// client might get compressed.
+func negotiate(req *http1.Request, resp *http1.Response) *coding {
 	isCandidate := isText(passedField(resp.Fields, "Content-Type")) && !hasField(resp.Fields, "Content-Encoding")
 	if !isCandidate && resp.Status != http.StatusNotModified {
-		return
+		return nil
 	}
 	if !hasElement(resp.Fields, "Vary", "Accept-Encoding") {
 		resp.Fields = append(resp.Fields, http1.Field{Name: []byte("Vary"), Value: []byte("Accept-Encoding")})
 	}
 
-	chosen := acceptedCoding(x.req.Fields)
-	if chosen == nil || x.req.Minor == 0 || !mayTransform(resp) {
-		return
+	chosen := acceptedCoding(req.Fields)
+	if chosen == nil || req.Minor == 0 || !mayTransform(resp) {
+		return nil
 	}
-	if x.p.encoding.waiters.Load() >= maxEncodingWaiters || !x.claim.TakeSpare(memory(compressorBytes)) {
-		return
-	}
+	return chosen
+}
 
-	x.coding = chosen
+// announce changes the head of a response to that of its compressed form.
+func (c *coding) announce(resp *http1.Response) {
 	dropFields(resp.Fields, "Content-Length", "Accept-Ranges", "Content-Digest", "Content-MD5", "Digest", "Repr-Digest")
-	setField(resp, "Content-Encoding", []byte(chosen.name))
+	setField(resp, "Content-Encoding", []byte(c.name))
 	if tag := passedField(resp.Fields, "ETag"); bytes.HasPrefix(tag, []byte(`"`)) { // a strong one promises the same bytes
 		setField(resp, "ETag", append([]byte("W/"), tag...))
 	}
@@ -163,10 +209,8 @@ func acceptedCoding(fields []http1.Field) (best *coding) {
 // copyCompressed compresses the body of a response and passes it to send, at first with the head alone if the body is
 // streamed. A body that breaks off gets no end, so that no client takes it for the whole.
 func (x *exchange) copyCompressed(from *upConn, send func(data []byte, isLast bool) error) error {
-	z := x.coding.idle.Get().(*compressor)
-	defer x.coding.idle.Put(z)
-	z.out.Reset()
-	z.Reset(&z.out)
+	z := x.coding.open(x.p.encoding)
+	defer z.Release()
 
 	isStreamed := from.resp.Body != http1.BodyLength
 	if isStreamed && !hasBodyBytes(from) {
@@ -175,37 +219,28 @@ func (x *exchange) copyCompressed(from *upConn, send func(data []byte, isLast bo
 		}
 	}
 
-	turns := x.p.encoding
-	encode := func(data []byte) (n int, err error) {
-		err = turns.run(func() (err error) {
-			n, err = z.Write(data)
-			return err
-		})
-		return n, err
-	}
 	progress := func(copied int64) (err error) {
 		x.chargeProgress(from, copied)
 		if isStreamed { // the client may need this piece before the instance sends the next
-			err = turns.run(z.Flush)
+			err = z.Flush()
 		}
-		if err == nil && z.out.Len() > 0 {
-			err = send(z.out.Bytes(), false)
+		if out := z.Take(); err == nil && len(out) > 0 {
+			err = send(out, false)
 		}
-		z.out.Reset()
 		from.readIn(x.now(), x.stall())
 		return err
 	}
 
 	from.readIn(x.now(), x.stall())
-	n, err := from.reader.CopyBody(writerFunc(encode), from.resp.Body, from.resp.Length, http1.CopyOptions{Progress: progress})
+	n, err := from.reader.CopyBody(z, from.resp.Body, from.resp.Length, http1.CopyOptions{Progress: progress})
 	x.received = n
 	if err != nil {
 		return err
 	}
-	if err := turns.run(z.Close); err != nil {
+	if err := z.Close(); err != nil {
 		return err
 	}
-	return send(z.out.Bytes(), true)
+	return send(z.Take(), true)
 }
 
 // replyCompressed writes a response in chunks, behind its head.

@@ -165,7 +165,8 @@ func (c *conn) nextRequest() bool {
 		}
 		if c.w.forget(); c.w.reader.Buffered() > 0 { // a part of the next head, perhaps
 			c.idle.Store(false)
-			c.phase, c.readBy = phaseHead, 0
+			c.phase = phaseHead
+			c.forgetReadDeadline()
 		}
 		err := c.w.reader.ReadRequest(&c.w.req)
 		if err == nil {
@@ -197,12 +198,12 @@ func (c *conn) Read(b []byte) (int, error) {
 		if n > 0 {
 			c.idle.Store(false)
 			c.phase = phaseHead
-			c.readBy = 0 // the rest of the head, if any is missing, has its own time
+			c.forgetReadDeadline() // the rest of the head, if any is missing, has its own time
 			c.chargeHead(n)
 		}
 		return n, err
 	case phaseHead:
-		if c.readBy == 0 {
+		if !c.hasReadDeadline() {
 			c.readIn(c.now(), c.p.timing.head)
 		}
 		n, err := c.Conn.Read(b)

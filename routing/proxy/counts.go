@@ -26,6 +26,9 @@ type Count struct {
 	Latency [LatencyBuckets]uint64
 }
 
+// Cause is why a request has failed. Its String method returns its name in the API.
+type Cause = failureCause
+
 // firstCauses is how many causes 0.2.0 knew.
 const firstCauses = 10
 
@@ -79,7 +82,7 @@ func (p *Proxy) Ejections(visit func(group, instance, why string, age time.Durat
 func (p *Proxy) Failures(visit func(instance string, failed, responses uint64, isEjected bool)) {
 	for _, t := range p.plans.targets() {
 		for _, u := range t.all {
-			failed, isEjected := u.stats.failures.Load(), u.ejection.out.Load()
+			failed, isEjected := u.stats.failures.Load(), u.ejection.IsOut()
 			if failed > 0 || isEjected {
 				visit(u.id, failed, u.stats.requests.Load(), isEjected)
 			}
@@ -97,5 +100,23 @@ func (c *counters) total() Count {
 	for k, n := range c.latency.counts() {
 		out.Latency[k/exportEvery] += n
 	}
+	return out
+}
+
+// failuresByCause returns how many requests to a service have failed.
+func failuresByCause(s *service) (out [numCauses]uint64) {
+	// A cause is counted before its status and read after it. The rest can therefore be too
+	// small for a moment, but never too large: its maximum blames no instance wrongly.
+	rest := s.stats.codes[5].Load()
+	for c := causeNoInstance; c < numCauses; c++ {
+		if causeInstance <= c && c <= causeRateLimit {
+			continue
+		}
+		out[c] = s.events.failed[c].Load()
+		rest -= min(rest, out[c])
+	}
+	out[causeInstance] = max(rest, s.events.failed[causeInstance].Load())
+	s.events.failed[causeInstance].Store(out[causeInstance])
+	out[causeUnanswered], out[causeRateLimit] = s.stats.codes[0].Load(), s.events.rateLimited.Load()
 	return out
 }

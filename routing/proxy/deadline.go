@@ -9,8 +9,13 @@ import (
 // goes back and costs half of a time.Now.
 type clock struct{ base time.Time }
 
+// newClock returns a clock that starts now.
+func newClock() clock { return clock{time.Now()} }
+
+// now returns the time since the clock started.
 func (c clock) now() time.Duration { return time.Since(c.base) }
 
+// at converts a reading of the clock to a time. A deadline at 0 has always passed.
 func (c clock) at(d time.Duration) time.Time { return c.base.Add(d) }
 
 // timedConn is one side of a connection, with cheap deadlines. Setting one costs as much as a
@@ -51,5 +56,14 @@ func near(armed, wanted, wait time.Duration) bool {
 }
 
 // interrupt ends reads, now and later, until the next deadline is set. If another goroutine
-// reads, that one has to set readBy to 0.
+// reads, that one must call [timedConn.forgetReadDeadline].
 func (s *timedConn) interrupt() { _ = s.SetReadDeadline(s.clk.base) }
+
+// forgetReadDeadline makes the next readIn set its deadline in any case.
+func (s *timedConn) forgetReadDeadline() { s.readBy = 0 }
+
+// forgetWriteDeadline makes the next writeIn set its deadline in any case.
+func (s *timedConn) forgetWriteDeadline() { s.writeBy = 0 }
+
+// hasReadDeadline reports whether a read deadline was set since the last forgetReadDeadline.
+func (s *timedConn) hasReadDeadline() bool { return s.readBy != 0 }

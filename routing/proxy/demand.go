@@ -23,6 +23,13 @@ type arrivalMark struct {
 // maxArrivalMarks reaches a minute back at the usual pace of samples.
 const maxArrivalMarks = 32
 
+// Add counts n arrivals.
+func (a *arrivals) Add(n uint64) { a.count.Add(n) }
+
+// Total returns the number of all arrivals.
+func (a *arrivals) Total() uint64 { return a.count.Load() }
+
+// mark remembers the present count, from which rates are computed.
 func (a *arrivals) mark(now time.Duration) {
 	if len(a.marks) == maxArrivalMarks {
 		a.marks = slices.Delete(a.marks, 0, 1)

@@ -78,7 +78,7 @@ func (p *Proxy) beginExchange(from *party, to downstream, w *work, quota *connQu
 		}
 	}
 
-	t.arrivals.count.Add(1)
+	t.arrivals.Add(1)
 	if t.stamp.maintenance != nil {
 		return nil, t.declineForMaintenance(to, w)
 	}

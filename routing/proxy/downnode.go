@@ -31,7 +31,7 @@ func (t *target) withoutDownNodes(usable, steady []*upstream) (_, _ []*upstream)
 	}
 
 	isAvoided := func(u *upstream) bool {
-		return t.onDownNodes[u.id] && (hasOther[u.pool] || u.ejection.nodeDead.Load())
+		return t.onDownNodes[u.id] && (hasOther[u.pool] || u.ejection.IsNodeDead())
 	}
 	return slices.DeleteFunc(usable, isAvoided), slices.DeleteFunc(steady, isAvoided)
 }

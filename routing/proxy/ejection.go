@@ -42,13 +42,47 @@ type ejection struct {
 	why     string
 }
 
-// succeeded notes an answer that is no failure.
+// IsOut reports whether the instance is ejected.
+func (e *ejection) IsOut() bool { return e.out.Load() }
+
+// IsUnresponsive reports whether the instance has failed a probe.
+func (e *ejection) IsUnresponsive() bool { return e.unresponsive.Load() }
+
+// SetUnresponsive records whether the instance has failed a probe.
+func (e *ejection) SetUnresponsive(is bool) { e.unresponsive.Store(is) }
+
+// IsNodeDead reports whether nothing on the instance's node has reacted to a probe.
+func (e *ejection) IsNodeDead() bool { return e.nodeDead.Load() }
+
+// MarkNodeDead records such a probe. The end of the ejection clears the mark.
+func (e *ejection) MarkNodeDead() { e.nodeDead.Store(true) }
+
+// IsAgentAway reports whether the instance stays out until its node's agent responds.
+func (e *ejection) IsAgentAway() bool { return e.agentAway.Load() }
+
+// Failed counts a failed attempt, and returns the number of failures in a row.
+func (e *ejection) Failed(now time.Duration) int {
+	n := e.failures.Add(1)
+	if n == 1 {
+		e.failingSince.Store(int64(now))
+	}
+	return int(n)
+}
+
+// Failures returns the number of failures in a row.
+func (e *ejection) Failures() int { return int(e.failures.Load()) }
+
+// FailingSince returns when the first of these failures ended.
+func (e *ejection) FailingSince() time.Duration { return time.Duration(e.failingSince.Load()) }
+
+// succeeded ends a series of failures.
 func (e *ejection) succeeded() {
 	if e.failures.Load() != 0 {
 		e.failures.Store(0)
 	}
 }
 
+// isPartial reports whether the ejection applies only to one client and to new sessions.
 func (e *ejection) isPartial() bool { return e.onlyFor.Load() != nil }
 
 // spares reports whether the instance is ejected, but not for a client.
@@ -175,17 +209,14 @@ type ejector struct {
 // there were too many in a row or it refuses connections. now is needed only if it holds state.
 func (e *ejector) noteFailure(t *target, i *instance, isRefused bool, now time.Duration) {
 	i.stats.failures.Add(1)
-	n := i.ejection.failures.Add(1)
-	if n == 1 {
-		i.ejection.failingSince.Store(int64(now))
-	}
+	n := i.ejection.Failed(now)
 
 	first := t.spec.Health.EjectFor.Std()
 	switch {
-	case i.ejection.out.Load() && !i.ejection.isPartial():
+	case i.ejection.IsOut() && !i.ejection.isPartial():
 	case isRefused:
 		e.eject(t, i, first, false, "no connection")
-	case int(n) < t.spec.Health.ConsecutiveFailures:
+	case n < t.spec.Health.ConsecutiveFailures:
 	case t.holdsState():
 		e.ejectIfProven(t, i, now)
 	default:
@@ -195,7 +226,7 @@ func (e *ejector) noteFailure(t *target, i *instance, isRefused bool, now time.D
 
 // ejectIfProven ejects an instance that holds state, unless its failures in a row may be one client's own.
 func (e *ejector) ejectIfProven(t *target, i *instance, now time.Duration) {
-	first, failingFor := t.spec.Health.EjectFor.Std(), now-time.Duration(i.ejection.failingSince.Load())
+	first, failingFor := t.spec.Health.EjectFor.Std(), now-i.ejection.FailingSince()
 	verdict, suspect := i.witnesses.Read(now, max(failingFor, 0), t.stateLife).Judge()
 	switch {
 	case verdict == witness.Confirmed:
@@ -229,11 +260,11 @@ func (e *ejector) ejectFor(onlyFor *witness.Client, t *target, i *instance, firs
 	defer t.service.ejecting.Unlock()
 	out := 1
 	for _, u := range t.all {
-		if u.ejection.out.Load() {
+		if u.ejection.IsOut() {
 			out++
 		}
 	}
-	if !certain && !i.ejection.out.Load() && out*100 > *t.spec.Health.MaxEjectedPercent*len(t.all) {
+	if !certain && !i.ejection.IsOut() && out*100 > *t.spec.Health.MaxEjectedPercent*len(t.all) {
 		t.events.ejectionCapped.Add(1)
 		return
 	}
@@ -248,6 +279,6 @@ func (e *ejector) ejectFor(onlyFor *witness.Client, t *target, i *instance, firs
 	}
 	t.events.ejections.Add(1)
 	e.log.Warn("temporarily ejecting instance from load balancing", "group", t.group, "instance", i.id,
-		"address", i.addr, "failures", i.ejection.failures.Load(), "why", why)
+		"address", i.addr, "failures", i.ejection.Failures(), "why", why)
 	e.plans.replanSoon(t.service)
 }

@@ -55,7 +55,7 @@ func (c *comparedVersions) affinityOf(k *picker) (canary.Affinity, uint64) {
 			return canary.Pinned, xxh3.Hash(key[:])
 		}
 		return canary.Established, xxh3.Hash(key[:])
-	case s.id != "" || k.t.hash.kind != "":
+	case s.id != "" || k.t.hash.IsSet():
 		return canary.Pinned, k.t.split.HashPoint(k.hash())
 	}
 	return canary.Unpinned, 0

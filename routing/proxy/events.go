@@ -80,7 +80,7 @@ func (c *conn) watch(u *upload, left func()) (stop func()) {
 		for !c.cut.Load() {
 			_, err := c.w.reader.Fill(1)
 			if isTimeout(err) {
-				c.readBy = 0
+				c.forgetReadDeadline()
 				continue
 			}
 			if err != nil {
@@ -95,7 +95,7 @@ func (c *conn) watch(u *upload, left func()) (stop func()) {
 		u.stopReading()
 		c.interruptBody()
 		<-done
-		c.readBy = 0
+		c.forgetReadDeadline()
 	}
 }
 

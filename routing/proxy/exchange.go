@@ -77,7 +77,7 @@ func (x *exchange) run() bool {
 		}
 		x.discard(c)
 	}
-	return x.replyFailure(x.attempts.last, err)
+	return x.replyFailure(x.attempts.Last(), err)
 }
 
 // attempt sends the request to x.up. It returns the connection with the head of the answer, or an error.
@@ -222,7 +222,7 @@ func (x *exchange) readOutcome(c *upConn, err error) outcome {
 	switch {
 	case isInvalid:
 		return invalid
-	case x.attempts.hasResponse:
+	case x.attempts.HasResponse():
 		return cutOff
 	case c.used:
 		return stale

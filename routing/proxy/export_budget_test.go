@@ -44,14 +44,14 @@ func (p *Proxy) IsWritingFrames() (is bool) {
 
 // UseUpCommits makes all new sessions exceed the rate at which they are committed.
 func (p *Proxy) UseUpCommits() {
-	p.commits.fresh.full.Store(int64(24 * time.Hour))
+	p.commits.fresh.take(24*time.Hour, 1)
 	for _, t := range p.plans.targets() {
-		t.newSessions.full.Store(int64(24 * time.Hour))
+		t.newSessions.take(24*time.Hour, 1)
 	}
 }
 
 // RefillCommits allows another burst of new sessions.
-func (p *Proxy) RefillCommits() { p.commits.fresh.full.Store(0) }
+func (p *Proxy) RefillCommits() { p.commits.fresh = bucket{} }
 
 // CommitsAmong returns how many of the new sessions that arrive at some times are committed at once.
 func CommitsAmong(arrivals []time.Duration, needsQuorum, hasQuorum bool) (n int) {

@@ -1,13 +1,18 @@
 package proxy
 
 import (
-	"bytes"
 	"context"
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
+	"fmt"
+	"log/slog"
 	"net/netip"
 	"time"
+
+	"golang.org/x/crypto/bcrypt"
+
+	"github.com/pacelinehq/paceline/fsm"
 )
 
 // WaitsAfterACrowdOfGuessers returns how long the right password must wait after more clients have failed than a service
@@ -30,24 +35,31 @@ func SlowLogins(ctx context.Context, perHash time.Duration, names ...string) fun
 	return logIn
 }
 
-// SlowSite is [SlowLogins], and also returns a proxy that has the service as the group "site".
+// plainSecrets stores secrets unencrypted.
+type plainSecrets []byte
+
+func (s plainSecrets) OpenSecret(context.Context, *fsm.Secret) ([]byte, error) { return s, nil }
+
+// SlowSite returns a proxy with the group "site", and a function that logs in to it and returns the status of a refusal or 0.
+// All users have the password "right", and checking a hash takes a time on the clock.
 func SlowSite(ctx context.Context, perHash time.Duration, names ...string) (*Proxy, func(client netip.Addr, login string) int) {
-	l := &logins{env: &env{life: ctx, clock: clock{time.Now()}, hashing: make(chan struct{}, 1)}, guesses: &guesses{}, queue: &hashQueue{}}
-	l.compareHash = func(hash, password []byte) error {
+	hash, _ := bcrypt.GenerateFromPassword([]byte("right"), bcrypt.MinCost) // both are valid
+	var users plainSecrets
+	for _, name := range names {
+		users = fmt.Appendf(users, "%s:%s\n", name, hash)
+	}
+
+	c := newChecker(ctx, newClock(), slog.New(slog.DiscardHandler), users)
+	c.CompareHash = func(_, sent []byte) error {
 		<-time.After(perHash)
-		if !bytes.Equal(hash, password) {
+		if string(sent) != "right" {
 			return errors.New("wrong")
 		}
 		return nil
 	}
+	l := c.Open("site", &fsm.Secret{}, nil)
 
-	users := map[string]*login{}
-	for _, name := range names {
-		users[name] = &login{hash: []byte("right")}
-	}
-	l.users.Store(&users)
-
-	p := &Proxy{env: l.env, plans: &planner{}}
+	p := &Proxy{plans: &planner{}}
 	p.plans.current.Store(&plan{targets: map[string]*target{"site": {site: site{logins: l}}, "public": {}}})
 
 	return p, func(client netip.Addr, login string) int {

@@ -56,9 +56,7 @@ func (p *Proxy) EachSocket(do func(fd uintptr)) {
 
 // BufferedMiB is the space that buffered bodies are charged with.
 func (p *Proxy) BufferedMiB() int {
-	p.spools.mu.Lock()
-	defer p.spools.mu.Unlock()
-	return p.spools.total
+	return p.spools.UsedMiB()
 }
 
 // HasPlace reports whether a request that finds no instance may wait.
@@ -117,7 +115,7 @@ func (p *Proxy) Probes(result string) uint64 {
 // ReadInterrupted interrupts a body and reads it then, as an upload does that
 // was about to read.
 func ReadInterrupted(nc net.Conn) error {
-	c := &conn{timedConn: timedConn{Conn: nc, clk: clock{time.Now()}}, phase: phaseBody}
+	c := &conn{timedConn: timedConn{Conn: nc, clk: newClock()}, phase: phaseBody}
 	c.p = &Proxy{env: &env{clock: c.clk}}
 	c.interruptBody()
 	_, err := c.Read(make([]byte, 1))
@@ -165,7 +163,7 @@ func (p *Proxy) Event(group, name string) uint64 {
 	t := p.plans.targets()[group]
 	e := &t.events
 	return map[string]uint64{
-		"retry": t.budget.granted.Load(), "moved": t.budget.free.Load(), "over_budget": t.budget.denied.Load(), "ejection": e.ejections.Load(), "capped": e.ejectionCapped.Load(),
+		"retry": t.budget.Granted(), "moved": t.budget.Free(), "over_budget": t.budget.Denied(), "ejection": e.ejections.Load(), "capped": e.ejectionCapped.Load(),
 		"queued": e.queued.Load(), "queue_full": e.queueFull.Load(), "queue_timeout": e.queueTimeouts.Load(), "wake": e.wakes.Load(), "client_gone": e.clientGone.Load(),
 		"too_large": e.tooLarge.Load(), "upgrade": e.upgrades.Load(), "bad_cookie": e.badCookies.Load(), "maintenance": e.maintenance.Load(),
 		"shard_refused": e.shardRefusals.Load(),
@@ -175,7 +173,7 @@ func (p *Proxy) Event(group, name string) uint64 {
 // Ejected reports how many instances of a group get no requests.
 func (p *Proxy) Ejected(group string) (n int) {
 	for _, u := range p.plans.targets()[group].all {
-		if u.ejection.out.Load() {
+		if u.ejection.IsOut() {
 			n++
 		}
 	}
@@ -334,7 +332,7 @@ func (b *Backlog) Waiting(now time.Duration, pending int) float64 {
 
 // Arrivals is how many requests have come for a service.
 func (p *Proxy) Arrivals(group string) uint64 {
-	return p.plans.targets()[group].arrivals.count.Load()
+	return p.plans.targets()[group].arrivals.Total()
 }
 
 // ArrivalRate is the rate after so many arrivals in each second, with a mark every other one.

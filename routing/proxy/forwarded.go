@@ -39,18 +39,18 @@ func (k *forwarding) take(f *http1.Field) bool {
 	return true
 }
 
-// appendForwarded appends the fields that tell the instance about the client. They
+// appendTo appends the fields that tell the instance about the client. They
 // continue those of a trusted proxy, and replace those of anyone else. Forwarded is built from
 // X-Forwarded-*, because frameworks differ in which they prefer.
-func (c *party) appendForwarded(b []byte, k *forwarding, host []byte, proto string) []byte {
-	if !c.trusted {
+func (k *forwarding) appendTo(b []byte, peer netip.Addr, isTrusted bool, host []byte, proto string) []byte {
+	if !isTrusted {
 		*k = forwarding{}
 	}
 	b = append(b, "X-Forwarded-For: "...)
 	if len(k.xFor) > 0 {
 		b = append(append(b, k.xFor...), ", "...)
 	}
-	b = c.peer.AppendTo(b)
+	b = peer.AppendTo(b)
 	b = append(b, "\r\nX-Forwarded-Host: "...)
 	if len(k.xHost) > 0 {
 		host = k.xHost
@@ -78,7 +78,7 @@ func (c *party) appendForwarded(b []byte, k *forwarding, host []byte, proto stri
 		b = append(b, ", "...)
 		isFirst = false
 	}
-	b = appendForwardedNode(append(b, "for="...), c.peer)
+	b = appendForwardedNode(append(b, "for="...), peer)
 	b = k.appendOrigin(b, proto)
 	return append(b, "\r\n"...)
 }

@@ -13,8 +13,10 @@ import (
 // have had an effect, and they change no label of an HTTP status.
 
 const (
+	// grpcStatusField is the header or trailer with the status of a call.
 	grpcStatusField = "Grpc-Status"
-	grpcOK          = "0"
+	// grpcOK is the status of a call that has succeeded.
+	grpcOK = "0"
 	// streamsAfter is how long after its head a response that still has messages is taken for a stream.
 	streamsAfter = 250 * time.Millisecond
 )
@@ -25,8 +27,11 @@ var grpcServerErrors = []string{"2", "4", "12", "13", "14", "15"}
 
 // hasGRPCResponse reports whether the head of the response says nothing about the outcome yet.
 func (c *upConn) hasGRPCResponse() bool {
-	return c.call != nil && c.resp.Status == http.StatusOK && isGRPC(c.call.response.Header.Get("Content-Type"))
+	return c.call != nil && c.resp.Status == http.StatusOK && c.call.IsGRPC()
 }
+
+// IsGRPC reports whether the response, whose head has arrived, is one of gRPC.
+func (c *h2cCall) IsGRPC() bool { return isGRPC(c.response.Header.Get("Content-Type")) }
 
 // grpcStatus returns the status of a response whose body was read to its end; "" if it has none, as with gRPC-Web.
 func (c *h2cCall) grpcStatus() string {
@@ -67,8 +72,8 @@ type streamBody struct {
 // Read implements [io.Reader].
 func (b *streamBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	if now := b.call.env.clock.now(); n > 0 && now-b.since >= streamsAfter {
-		b.call.inst.noteCompleted(now)
+	if now := b.call.to.Clock.now(); n > 0 && now-b.since >= streamsAfter {
+		b.call.to.Works(now)
 	}
 	return n, err
 }
@@ -77,4 +82,20 @@ func (b *streamBody) Read(p []byte) (int, error) {
 func (k *picker) stillServes() bool {
 	t := k.newest()
 	return t != nil && t.all[k.up.id] != nil && !t.all[k.up.id].Draining
+}
+
+// isGRPCRefusal reports whether a response consists only of a gRPC error with the refusal's field. After a message, the
+// owner has begun the call.
+func (c *upConn) isGRPCRefusal() bool {
+	return c.hasGRPCResponse() && c.call.BeginsWithRefusal()
+}
+
+// hasShardMoved reports whether the request's owner has lost its shard, or has been asked to release it.
+func (x *exchange) hasShardMoved() bool {
+	t, s := x.newest(), &x.shard
+	if !x.t.tenures.lasts(s.tenure, s.key, t) {
+		return true
+	}
+	now, err := t.shards.tenureOf(s.key)
+	return err != nil || t.shards.isMoving(now.shard)
 }

@@ -15,15 +15,25 @@ import (
 // refuses a call with a gRPC error, and a stream whose shard has moved ends with the status UNAVAILABLE. See ADR 124.
 
 const (
+	// grpcUnavailable is the status after which clients call again.
 	grpcUnavailable = "14"
 	// grpcPrefixSize is that of a message's flag and length.
 	grpcPrefixSize = 5
 )
 
-// isGRPCRefusal reports whether a response consists only of a gRPC error with the refusal's field. After a message, the
-// owner has begun the call.
-func (c *upConn) isGRPCRefusal() bool {
-	return c.hasGRPCResponse() && hasRefusal(c.call.response.Header)
+// BeginsWithRefusal reports whether the head of the response is an owner's refusal.
+func (c *h2cCall) BeginsWithRefusal() bool { return hasRefusal(c.response.Header) }
+
+// EndsWithRefusal reports whether the trailers of a response that was read to its end are an owner's refusal.
+func (c *h2cCall) EndsWithRefusal() bool { return hasRefusal(c.response.Trailer) }
+
+// EndAsMoved ends an owner's gRPC stream with UNAVAILABLE, after the message that is under way. It reports false if the
+// response is no such stream.
+func (c *h2cCall) EndAsMoved() bool {
+	if c.stream != nil {
+		c.stream.endAsMoved()
+	}
+	return c.stream != nil
 }
 
 func hasRefusal(fields http.Header) bool {
@@ -89,16 +99,6 @@ func (b *startedBody) Read(p []byte) (int, error) {
 		return 0, b.err
 	}
 	return b.ReadCloser.Read(p)
-}
-
-// hasShardMoved reports whether the request's owner has lost its shard, or has been asked to release it.
-func (x *exchange) hasShardMoved() bool {
-	t, s := x.newest(), &x.shard
-	if !x.t.tenures.lasts(s.tenure, s.key, t) {
-		return true
-	}
-	now, err := t.shards.tenureOf(s.key)
-	return err != nil || t.shards.isMoving(now.shard)
 }
 
 // ownerStream is the body of an owner's gRPC response. When the shard has moved, or the owner has gone, it ends between

@@ -26,22 +26,39 @@ import (
 // maxResends bounds how often a call is sent again after an instance has declined its stream.
 const maxResends = 2
 
+// h2cInstance describes where a call goes.
+type h2cInstance struct {
+	Addr string
+	Pool *h2cPool
+	// Dial opens a TCP connection to Addr.
+	Dial func(context.Context) (net.Conn, error)
+	// Works is called with the time at which a long gRPC stream has brought a message.
+	Works func(now time.Duration)
+
+	// Life ends all calls and connections.
+	Life  context.Context
+	Clock clock
+	// WriteTimeout bounds each pause in writing to a connection.
+	WriteTimeout time.Duration
+	// IsOwner is set if the request is routed by shard. LateRefusal is then how long the head of a gRPC response
+	// waits for trailers that make it a refusal.
+	IsOwner     bool
+	LateRefusal time.Duration
+}
+
 // h2cCall is one request to an instance that speaks h2c. As a [net.Conn] it is the exchange's end of the pipe.
 type h2cCall struct {
 	net.Conn
 	far    net.Conn // the call's own end
 	cancel context.CancelFunc
 
-	env     *env
-	inst    *instance
-	timeout time.Duration // for a connection
+	to h2cInstance
 
 	failure atomic.Pointer[h2cFailure] // set before the pipe ends without a response
 	// response is set before its head is written to the pipe. Its trailers are there when the end of its body is.
 	response *http.Response
 
-	isToOwner bool         // the request is routed by shard
-	stream    *ownerStream // set with response, if that is an owner's and of gRPC
+	stream *ownerStream // set with response, if that is an owner's and of gRPC
 }
 
 // h2cFailure is why a call has got no response.
@@ -51,10 +68,43 @@ type h2cFailure struct {
 	unsendable  bool // the request itself is at fault
 }
 
+// startCall reserves a stream, and returns a call that waits for its request. isNew reports whether it has opened a
+// connection. The call is cancelled when the client's context ends. The caller must close it.
+func startCall(client context.Context, to h2cInstance) (call *h2cCall, isNew bool, err error) {
+	call = &h2cCall{to: to}
+	hc, isNew, err := call.to.reserveStream()
+	if err != nil {
+		return nil, false, err
+	}
+
+	call.Conn, call.far = net.Pipe()
+	ctx, cancel := context.WithCancel(to.Life)
+	call.cancel = cancel
+	stopWatching := context.AfterFunc(client, cancel)
+	go func() {
+		defer stopWatching()
+		call.run(ctx, hc)
+	}()
+	return call, isNew, nil
+}
+
+// Failure returns why the pipe has ended without a response, or nil if that is not known.
+func (c *h2cCall) Failure() *h2cFailure { return c.failure.Load() }
+
 // connectH2C returns a connection for one attempt, or else releases the instance, as [picker.connectTo] does.
 func (x *exchange) connectH2C() (*upConn, error) {
 	e, i, timeout := x.p.env, x.up.instance, x.t.spec.Timeouts.Connect.Std()
-	hc, isNew, err := i.reserveStream(e, timeout)
+	client := context.Background()
+	if s, ok := x.to.(*h2stream); ok { // a cancelled call is cancelled at the instance, too
+		client = s.r.Context()
+	}
+
+	call, isNew, err := startCall(client, h2cInstance{
+		Addr: i.addr, Pool: &i.h2c, Works: i.noteCompleted,
+		Dial: func(ctx context.Context) (net.Conn, error) { return i.dial(ctx, e.clock, i.addr, timeout) },
+		Life: e.life, Clock: e.clock, WriteTimeout: e.timing.stuck,
+		IsOwner: x.attempts.isSharded, LateRefusal: e.timing.lateRefusal,
+	})
 	if err != nil {
 		x.t.release(i, x.now(), unknownLatency)
 		return nil, err
@@ -63,22 +113,9 @@ func (x *exchange) connectH2C() (*upConn, error) {
 		x.t.paused.signal(math.MaxInt)
 	}
 
-	call := &h2cCall{env: e, inst: i, timeout: timeout, isToOwner: x.attempts.isSharded}
-	call.Conn, call.far = net.Pipe()
-	ctx, cancel := context.WithCancel(e.life)
-	call.cancel = cancel
 	c := &upConn{timedConn: timedConn{Conn: call, clk: e.clock}, inst: i, call: call, mustClose: true}
 	c.reader = http1.NewReader(call, responseLimits())
 	i.dialled.add(c, math.MaxInt)
-
-	stopWatching := func() bool { return false }
-	if s, ok := x.to.(*h2stream); ok { // a cancelled call is cancelled at the instance, too
-		stopWatching = context.AfterFunc(s.r.Context(), cancel)
-	}
-	go func() {
-		defer stopWatching()
-		call.run(ctx, hc)
-	}()
 	return c, nil
 }
 
@@ -100,7 +137,7 @@ func (c *h2cCall) run(ctx context.Context, hc *h2cConn) {
 		_ = c.far.Close()
 		receiving.Wait()
 		if hc != nil {
-			c.inst.h2c.release(hc, c.env.clock.now())
+			c.to.Pool.release(hc, c.to.Clock.now())
 		}
 	}()
 
@@ -108,7 +145,7 @@ func (c *h2cCall) run(ctx context.Context, hc *h2cConn) {
 	limits.MaxHead, limits.MaxFields = 2*limits.MaxHead, 2*limits.MaxFields // with the proxy's own fields
 	reader := http1.NewReader(c.far, limits)
 	var head http1.Request
-	req, err := readH2CRequest(reader, &head, c.inst.addr)
+	req, err := readH2CRequest(reader, &head, c.to.Addr)
 	if err != nil {
 		hc.Release()
 		isMalformed := ctx.Err() == nil // else the exchange has closed the pipe
@@ -130,9 +167,9 @@ func (c *h2cCall) run(ctx context.Context, hc *h2cConn) {
 	if resp != nil {
 		c.response = resp
 		if isGRPC(resp.Header.Get("Content-Type")) {
-			resp.Body = &streamBody{ReadCloser: resp.Body, call: c, since: c.env.clock.now()}
-			if c.isToOwner {
-				awaitRefusal(resp, c.env.timing.lateRefusal)
+			resp.Body = &streamBody{ReadCloser: resp.Body, call: c, since: c.to.Clock.now()}
+			if c.to.IsOwner {
+				awaitRefusal(resp, c.to.LateRefusal)
 				c.stream = newOwnerStream(resp, c.cancel)
 			}
 		}
@@ -167,8 +204,8 @@ func (c *h2cCall) roundTrip(ctx context.Context, hc *h2cConn, req *http.Request,
 			return nil, hc
 		}
 
-		c.inst.h2c.release(hc, c.env.clock.now())
-		hc, _, err = c.inst.reserveStream(c.env, c.timeout)
+		c.to.Pool.release(hc, c.to.Clock.now())
+		hc, _, err = c.to.reserveStream()
 		if err != nil {
 			c.failure.Store(&h2cFailure{err: err, unprocessed: true})
 			return nil, nil
@@ -206,6 +243,12 @@ const (
 	aboveLastStream = "http2: Transport received Server's graceful shutdown GOAWAY"
 )
 
+// isStreamReset reports whether an error means that the instance has reset the stream.
+func isStreamReset(err error) bool {
+	_, is := errors.AsType[streamError](err)
+	return is
+}
+
 // isDeclined reports whether an instance has guaranteed that it did not process a stream (RFC 9113, 8.7).
 func isDeclined(err error) bool {
 	if reset, ok := errors.AsType[streamError](err); ok {
@@ -230,7 +273,7 @@ func (x *exchange) exchangeH2CHeads(c *upConn) (outcome, error) {
 
 // h2cOutcome returns the outcome of an attempt whose pipe has ended without a response, and its true error.
 func (x *exchange) h2cOutcome(call *h2cCall, o outcome, err error) (outcome, error) {
-	f := call.failure.Load()
+	f := call.Failure()
 	switch {
 	case x.to.hasLeft():
 		return clientGone, errClientGone
@@ -244,7 +287,7 @@ func (x *exchange) h2cOutcome(call *h2cCall, o outcome, err error) (outcome, err
 		return refused, f.err
 	}
 
-	if _, isReset := errors.AsType[streamError](f.err); isReset {
+	if isStreamReset(f.err) {
 		return streamReset, f.err
 	}
 	return unanswered, f.err

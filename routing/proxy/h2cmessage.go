@@ -25,15 +25,15 @@ func readH2CRequest(r *http1.Reader, head *http1.Request, addr string) (*http.Re
 	target.Scheme, target.Host = "http", addr
 
 	// An empty User-Agent keeps net/http from adding its own. gRPC servers refuse a call without TE.
-	header := http.Header{"User-Agent": nil, "Te": {"trailers"}}
+	fields := http.Header{"User-Agent": nil, "Te": {"trailers"}}
 	for k := range head.Fields {
 		f := &head.Fields[k]
 		if !f.Hop && !isHost(f.Name) && !isContentLength(f.Name) && !http1.EqualName(f.Name, "Expect") {
-			header.Add(string(f.Name), string(f.Value))
+			fields.Add(string(f.Name), string(f.Value))
 		}
 	}
 
-	req := &http.Request{Method: string(head.Method), URL: target, Host: string(head.Host), Header: header, ContentLength: head.Length}
+	req := &http.Request{Method: string(head.Method), URL: target, Host: string(head.Host), Header: fields, ContentLength: head.Length}
 	if head.Body == http1.BodyChunked {
 		req.ContentLength = -1
 	}

@@ -20,14 +20,14 @@ type h2conn struct {
 
 	// handlers counts the streams whose handler has begun, and finished.
 	handlers requestCount
-	streams  openStreams
+	streams  *openStreams
 	// bodyFollows is set by a stream that is about to send a small response, and cleared by the next write.
 	bodyFollows atomic.Bool
 
 	mu      sync.Mutex // held during a write
 	held    []byte
-	release *time.Timer   // sends held if flow control keeps the body back
-	writeBy time.Duration // the write deadline, as in [timedConn]
+	release *time.Timer // sends held if flow control keeps the body back
+	out     timedConn   // the same connection, for its write deadline
 }
 
 // Read implements [net.Conn].
@@ -66,6 +66,11 @@ func (h *h2conn) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+func (h *h2conn) runningHandlers() int {
+	finished := h.handlers.finished.Load()
+	return int(h.handlers.begun.Load() - finished)
+}
+
 func (h *h2conn) finishHandler() {
 	h.c.lastUsed.Store(int64(h.c.now()))
 	h.handlers.finished.Add(1)
@@ -93,12 +98,7 @@ func (h *h2conn) sendHeld() {
 // send writes to the client. It closes the connection of one that has stopped reading: the
 // deadlines of its streams would only send resets, which it does not read either. h.mu is held.
 func (h *h2conn) send(b []byte) error {
-	wait := h.c.p.timing.stuck
-	if by := h.c.now() + wait; !near(h.writeBy, by, wait) {
-		h.writeBy = by
-		_ = h.Conn.SetWriteDeadline(h.c.clk.at(by))
-	}
-
+	h.out.writeIn(h.c.now(), h.c.p.timing.stuck)
 	_, err := h.Conn.Write(b)
 	if err != nil {
 		h.abort()

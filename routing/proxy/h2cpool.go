@@ -36,15 +36,15 @@ type h2cDial struct {
 
 // reserveStream returns a connection with a stream reserved for one call, and whether it has made that
 // connection. The caller gives it back with [h2cPool.release].
-func (i *instance) reserveStream(e *env, timeout time.Duration) (c *h2cConn, isNew bool, err error) {
+func (i *h2cInstance) reserveStream() (c *h2cConn, isNew bool, err error) {
 	for {
-		c, dial, isOwn := i.h2c.reserve()
+		c, dial, isOwn := i.Pool.reserve()
 		switch {
 		case c != nil:
 			return c, false, nil
 		case isOwn:
-			c, err := i.dialH2C(e, timeout)
-			return i.h2c.add(c, err), true, err
+			c, err := i.connect()
+			return i.Pool.add(c, err), true, err
 		}
 
 		<-dial.done
@@ -54,21 +54,21 @@ func (i *instance) reserveStream(e *env, timeout time.Duration) (c *h2cConn, isN
 	}
 }
 
-// dialH2C opens a connection that speaks HTTP/2 without TLS.
-func (i *instance) dialH2C(e *env, timeout time.Duration) (c *h2cConn, err error) {
+// connect opens a connection that speaks HTTP/2 without TLS.
+func (i *h2cInstance) connect() (c *h2cConn, err error) {
 	c = &h2cConn{}
 	var protocols http.Protocols
 	protocols.SetUnencryptedHTTP2(true)
 	transport := &http.Transport{
 		Protocols: &protocols, DisableCompression: true, MaxResponseHeaderBytes: maxHead,
-		HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: streamWindow, WriteByteTimeout: e.timing.stuck},
+		HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: streamWindow, WriteByteTimeout: i.WriteTimeout},
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			socket, err := i.dial(ctx, e.clock, i.addr, timeout)
-			c.socket = socket
-			return socket, err
+			nc, err := i.Dial(ctx)
+			c.socket = nc
+			return nc, err
 		},
 	}
-	c.ClientConn, err = transport.NewClientConn(e.life, "http", i.addr)
+	c.ClientConn, err = transport.NewClientConn(i.Life, "http", i.Addr)
 	return c, err
 }
 

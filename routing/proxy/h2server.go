@@ -55,7 +55,8 @@ func (s *h2server) start() {
 // serve gives a connection to net/http and waits for its end; early is what was read of it.
 func (s *h2server) serve(c *conn, early []byte) {
 	h := &h2conn{Conn: c.Conn, c: c, early: bytes.Clone(early), ended: make(chan struct{})}
-	h.streams = openStreams{claim: &c.claim, handlers: &h.handlers, in: frameScanner{skip: prefaceSize}, ids: map[uint32]struct{}{}}
+	h.out = timedConn{Conn: c.Conn, clk: c.clk}
+	h.streams = newOpenStreams(&c.claim, h.runningHandlers)
 	c.lastUsed.Store(int64(c.now()))
 	c.h2.Store(h)
 	if c.trusted {

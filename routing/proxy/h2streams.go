@@ -68,7 +68,7 @@ const (
 // openStreams charges a connection of HTTP/2 with what net/http holds for it outside of handlers.
 type openStreams struct {
 	claim    *budget.Claim
-	handlers *requestCount
+	handlers func() int // how many are running
 	in, out  frameScanner
 	windows  atomic.Int64
 
@@ -82,7 +82,12 @@ type openStreams struct {
 	charged    int64
 }
 
-// received takes bytes of the client.
+// newOpenStreams returns the streams of a new connection. handlers returns how many of its handlers are running.
+func newOpenStreams(claim *budget.Claim, handlers func() int) *openStreams {
+	return &openStreams{claim: claim, handlers: handlers, in: frameScanner{skip: prefaceSize}, ids: map[uint32]struct{}{}}
+}
+
+// received follows the frames in bytes from the client.
 func (o *openStreams) received(b []byte) {
 	o.in.scan(b, func(f *frameHead) {
 		o.mu.Lock()
@@ -120,9 +125,7 @@ func (o *openStreams) started() {
 
 // chargeAndUnlock brings the claim up to date. It charges without the lock, because shedding waits for net/http.
 func (o *openStreams) chargeAndUnlock() {
-	finished := o.handlers.finished.Load()
-	running := int(o.handlers.begun.Load() - finished)
-	if running+len(o.ids) < maxStreams { // nothing is queued, so a request whose stream has ended is gone
+	if o.handlers()+len(o.ids) < maxStreams { // nothing is queued, so a request whose stream has ended is gone
 		o.unstarted = min(o.unstarted, len(o.ids))
 	}
 
@@ -133,14 +136,14 @@ func (o *openStreams) chargeAndUnlock() {
 	o.mu.Unlock()
 
 	if change != 0 {
-		o.claim.Charge(memory(change))
+		o.claim.Charge(budget.Cost{Bytes: change})
 	}
 }
 
 // addWindow accounts for a request's body, or with a negative size for its end. The connection's own window bounds the sum.
 func (o *openStreams) addWindow(size int64) {
 	sum := o.windows.Add(size)
-	o.claim.Charge(memory(min(sum, connWindow) - min(sum-size, connWindow)))
+	o.claim.Charge(budget.Cost{Bytes: min(sum, connWindow) - min(sum-size, connWindow)})
 }
 
 // windowFor returns how much net/http may buffer of a request's body with a Content-Length; -1 is unknown.

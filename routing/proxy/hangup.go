@@ -5,11 +5,11 @@ import "syscall"
 // hasLeft implements [downstream]. It costs a system call, so it is asked only before a retry and after a wait.
 // A client that has only closed its sending side cannot be told from one that has left.
 func (c *conn) hasLeft() bool {
-	socket, ok := c.nc.(syscall.Conn)
+	sc, ok := c.nc.(syscall.Conn)
 	if !ok {
 		return false
 	}
-	raw, err := socket.SyscallConn()
+	raw, err := sc.SyscallConn()
 	if err != nil {
 		return true
 	}

@@ -27,6 +27,9 @@ func newHashSource(s *fsm.Service) hashSource {
 	return hashSource{}
 }
 
+// IsSet reports whether the service balances by a hash.
+func (h *hashSource) IsSet() bool { return h.kind != "" }
+
 // of returns the hash of that part of a request, or of the client's address when the
 // request does not have it.
 func (h *hashSource) of(client netip.Addr, req *http1.Request) uint64 {

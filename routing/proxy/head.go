@@ -43,7 +43,7 @@ func (c *party) appendHead(b []byte, req *http1.Request, by *picker) []byte {
 	if c.at.kind == kindKeys {
 		proto = by.t.ownScheme()
 	}
-	b = c.appendForwarded(b, &known, req.Host, proto)
+	b = known.appendTo(b, c.peer, c.trusted, req.Host, proto)
 	if up := upgradeOf(req); len(up) > 0 {
 		b = append(b, "Connection: Upgrade\r\n"...)
 		b = http1.AppendField(b, "Upgrade", up)
@@ -75,7 +75,8 @@ func forgeable(name []byte) bool {
 	if name[0]|0x20 != 'x' {
 		return false
 	}
-	return len(name) > len("X-Forwarded-") && http1.EqualName(name[:len("X-Forwarded-")], "X-Forwarded-") || http1.EqualName(name, "X-Real-IP")
+	const prefix = "X-Forwarded-"
+	return (len(name) > len(prefix) && http1.EqualName(name[:len(prefix)], prefix)) || http1.EqualName(name, "X-Real-IP")
 }
 
 // isReserved reports whether a client's field is kept from the instance. The proxy writes it anew, or not at all.
@@ -99,7 +100,7 @@ func misreadByCGI(name []byte) bool {
 // isSecure reports whether the client speaks TLS, to this proxy or to a trusted one in
 // front of it.
 func (c *party) isSecure(req *http1.Request) bool {
-	return c.proto == "https" || c.trusted && http1.EqualName(http1.Lookup(req.Fields, "X-Forwarded-Proto"), "https")
+	return c.proto == "https" || (c.trusted && http1.EqualName(http1.Lookup(req.Fields, "X-Forwarded-Proto"), "https"))
 }
 
 // appendTarget appends the request's path and query.

@@ -46,13 +46,3 @@ func parseSeconds(digits []byte) (d time.Duration, ok bool) {
 	}
 	return d, len(digits) > 0
 }
-
-// isTooOld reports whether the server may be about to close an idle connection. unannounced
-// is the limit for a server that has not said when it does.
-func (c *upConn) isTooOld(now, unannounced time.Duration) bool {
-	limit := c.idleLimit
-	if limit == noKeepAliveLimit {
-		limit = unannounced
-	}
-	return now-c.parked >= limit
-}

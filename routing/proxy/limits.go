@@ -8,8 +8,9 @@ import (
 
 // The limits of the data plane that no service can change.
 const (
-	// maxHead bounds the head of a request or an answer, maxFields its fields.
-	maxHead   = 64 << 10
+	// maxHead bounds the size of the head of a request or a response.
+	maxHead = 64 << 10
+	// maxFields bounds the number of its fields.
 	maxFields = 128
 	// maxResponseChunkLine and maxResponseTrailer bound the framing of a response's body.
 	maxResponseChunkLine = 1 << 10
@@ -31,9 +32,9 @@ const (
 	idleUpstream       = 30 * time.Second
 	// janitorEvery is how often idle connections and ejections are checked.
 	janitorEvery = 250 * time.Millisecond
-	// maxEjection is the longest time out of an instance that fails again and
-	// again; after steadyAfter without one, it starts small again.
+	// maxEjection is the longest ejection of an instance that keeps failing.
 	maxEjection = 5 * time.Minute
+	// steadyAfter is how long an instance must stay in until its next ejection is short again.
 	steadyAfter = time.Minute
 	// probeAgain is the pause between two probes of a node, and the first time out
 	// of an unresponsive instance.
@@ -64,11 +65,12 @@ const (
 	// assignTimeout is how long a new session waits for the cluster: longer
 	// than the loss of a leader takes, so that it shows as latency only.
 	assignTimeout = 2 * time.Second
-	// maxStreams bounds the streams of a connection of HTTP/2, streamWindow
-	// what each may have sent before it is read, and connWindow all of them.
-	maxStreams   = 250
+	// maxStreams bounds the streams of an HTTP/2 connection.
+	maxStreams = 250
+	// streamWindow bounds the unread bytes of one stream.
 	streamWindow = 256 << 10
-	connWindow   = 1 << 20
+	// connWindow bounds the unread bytes of all streams of a connection.
+	connWindow = 1 << 20
 	// maxFrame is the smallest limit that HTTP/2 allows. A connection keeps a buffer as large as its largest frame.
 	maxFrame = 16 << 10
 	// minUploadRate is the least that a buffered body must bring in a second, in bytes.

@@ -16,7 +16,7 @@ func (c *conn) linger() {
 
 	c.lingering.Store(true)
 	end := c.now() + c.p.timing.linger
-	c.readBy = 0
+	c.forgetReadDeadline()
 	_, _ = io.CopyN(io.Discard, lingerReader{c, end}, lingerBytes)
 }
 

@@ -163,7 +163,7 @@ func (l *listener) endKeepAlive() {
 		async.Sleep(l.p.life, l.p.timing.drain)
 		l.p.conns.each(func(c *conn) {
 			if c.l == l && c.idle.Load() {
-				_ = c.nc.SetReadDeadline(c.clk.base)
+				_ = c.nc.SetReadDeadline(c.clk.at(0))
 			}
 		})
 	})

@@ -160,7 +160,7 @@ func (c *comparedVersions) record(k *picker, o outcome, status int, took time.Du
 	if o == clientGone {
 		a.Status = http.StatusOK // no error, and at least this slow
 	}
-	if a.Status == 0 && k.up.ejection.nodeDead.Load() {
+	if a.Status == 0 && k.up.ejection.IsNodeDead() {
 		return
 	}
 
@@ -251,7 +251,7 @@ func (c *comparedVersions) confirmLostConnections(before time.Duration) {
 
 		_, serves := c.members[l.at]
 		switch {
-		case !serves || l.at.ejection.nodeDead.Load():
+		case !serves || l.at.ejection.IsNodeDead():
 		case l.attempt.Status == 0:
 			c.counts.Record(l.attempt)
 		default:

@@ -104,7 +104,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 			ch <- durations(descInstanceDuration, &u.stats, t.group, u.id)
 			count(descInstanceFailures, u.stats.failures.Load(), t.group, u.id)
 			gauge(descInstanceInFlight, u.stats.inflight.Load(), t.group, u.id)
-			gauge(descInstanceEjected, boolInt(u.ejection.out.Load()), t.group, u.id)
+			gauge(descInstanceEjected, boolInt(u.ejection.IsOut()), t.group, u.id)
 		}
 	}
 }
@@ -159,7 +159,7 @@ func collectService(t *target, count counterFunc, gauge gaugeFunc, ch chan<- pro
 	count(descSent, t.stats.sent.Load(), t.group)
 	e := &t.events
 	for name, v := range map[string]uint64{
-		"retry": t.budget.granted.Load(), "retry_unresponsive": t.budget.free.Load(), "retry_over_budget": t.budget.denied.Load(),
+		"retry": t.budget.Granted(), "retry_unresponsive": t.budget.Free(), "retry_over_budget": t.budget.Denied(),
 		"ejection": e.ejections.Load(), "ejection_capped": e.ejectionCapped.Load(),
 		"queued": e.queued.Load(), "queue_full": e.queueFull.Load(), "queue_timeout": e.queueTimeouts.Load(), "wake": e.wakes.Load(),
 		"address_denied": e.denied.Load(), "unauthenticated": e.unauthenticated.Load(), "asset_from_other_version": e.assetsFound.Load(),
@@ -229,7 +229,7 @@ func (p *Proxy) Sample(node string, push func(group, instance, metric string, va
 			}
 			sum := u.stats.latencySum.Load()
 			before := u.lastSample
-			u.lastSample = reading{total, sum}
+			u.lastSample = reading{requests: total, latency: sum}
 			u.backlog.judge(now, u.lastSample, pending[u.instance], len(pl.nodes))
 			if isUpgrading {
 				push(t.group, u.id, "requests", float64(total-before.requests)/span)

@@ -17,7 +17,7 @@ type outcomeMark struct {
 
 func (s *service) outcomesAt(now time.Duration) outcomeMark {
 	m := outcomeMark{
-		at: now, arrived: s.arrivals.count.Load(), abandoned: s.events.clientGone.Load(),
+		at: now, arrived: s.arrivals.Total(), abandoned: s.events.clientGone.Load(),
 		timedOut: s.events.failed[causeTimeout].Load() + s.events.failed[causeNoInstance].Load(),
 	}
 

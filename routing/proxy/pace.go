@@ -12,6 +12,9 @@ type pace struct {
 
 func newPace(clk clock, stall time.Duration) pace { return pace{clk, stall, clk.now() + stall} }
 
+// Stall returns the longest pause of the body.
+func (p *pace) Stall() time.Duration { return p.stall }
+
 // timeLeft is how long the next read may wait.
 func (p *pace) timeLeft() time.Duration { return p.due - p.clk.now() }
 

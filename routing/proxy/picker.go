@@ -179,7 +179,7 @@ func (k *picker) splitPoint() uint64 {
 		return k.point
 	case s.known:
 		return t.split.SessionPoint(s.ticket.Session)
-	case t.hash.kind != "" && t.spec.Stickiness.Strategy != fsm.StickyHash:
+	case t.hash.IsSet() && t.spec.Stickiness.Strategy != fsm.StickyHash:
 		return t.split.HashPoint(k.hash())
 	case s.id != "":
 		return t.split.SessionPoint(affinity.KeyOf(s.id))
@@ -203,7 +203,7 @@ func (k *picker) settle(o outcome, status int, took time.Duration) {
 		o = clientGone
 	}
 
-	if status != 0 && k.attempts.last == refusedByOwner {
+	if status != 0 && k.attempts.Last() == refusedByOwner {
 		k.t.loads.signal(k.shard.tenure.shard)
 	}
 	k.settleTrial(o, status, took)
@@ -222,7 +222,7 @@ func (k *picker) settle(o outcome, status int, took time.Duration) {
 		left.mustStay = !left.isTooLate && k.mustStay(o)
 	}
 	k.step = k.attempts.next(o, left)
-	if t.compared != nil && k.step != trySame && !t.onDownNodes[u.id] && !u.ejection.agentAway.Load() {
+	if t.compared != nil && k.step != trySame && !t.onDownNodes[u.id] && !u.ejection.IsAgentAway() {
 		t.compared.record(k, o, status, took)
 	}
 	if k.step == trySame || o == clientGone || o == unsendable || o == starved {

@@ -353,7 +353,7 @@ func (p *planner) findUpstreams(s *fsm.State, t, before *target) (usable, steady
 		}
 		steady = append(steady, u)
 		keepsHashedSessions := t.spec.Stickiness.Strategy == fsm.StickyHash && u.ejection.isPartial() // see passOverEjected
-		if e.Health == fsm.Healthy && (!u.ejection.out.Load() || keepsHashedSessions) {
+		if e.Health == fsm.Healthy && (!u.ejection.IsOut() || keepsHashedSessions) {
 			usable = append(usable, u)
 		}
 	}

@@ -113,12 +113,12 @@ type prober struct {
 func (p *prober) probeEjected(t *target, u *upstream, check nodeCheck) {
 	i := u.instance
 	started := p.spawn(p.slots, func() {
-		unresponsive, within := i.ejection.unresponsive.Load(), t.spec.Timeouts.Connect.Std()
+		unresponsive, within := i.ejection.IsUnresponsive(), t.spec.Timeouts.Connect.Std()
 		if unresponsive {
 			within = p.timing.probeConnect
 		}
 		ok := p.probeAddress(i.addr, within) == probeOpen
-		needsAgent := i.ejection.agentAway.Load()
+		needsAgent := i.ejection.IsAgentAway()
 		if ok && (unresponsive || needsAgent) && !t.onDownNodes[i.id] {
 			node := p.probeProcess(check)
 			ok = node == probeOpen || (node == probeRefused && !needsAgent)
@@ -225,14 +225,14 @@ func (p *prober) ejectUnresponsive(list []candidate, nodeDead bool, why string) 
 	}
 	for _, c := range list {
 		e := &c.u.ejection
-		e.unresponsive.Store(true)
+		e.SetUnresponsive(true)
 		if nodeDead {
-			e.nodeDead.Store(true)
+			e.MarkNodeDead()
 			p.plans.noteEjection(c.t.service) // the next plan must see it, also if the instance was out before
 		}
 		p.ejector.eject(c.t, c.u.instance, min(probeAgain, c.t.spec.Health.EjectFor.Std()), nodeDead, why)
-		if !e.out.Load() { // too many are out already; the next probe judges it anew
-			e.unresponsive.Store(false)
+		if !e.IsOut() { // too many are out already; the next probe judges it anew
+			e.SetUnresponsive(false)
 		}
 	}
 	p.plans.replanNow() // before the requests look for another instance

@@ -18,7 +18,7 @@ type problem struct {
 	message    string
 	retryAfter time.Duration // 0 for none
 	close      bool
-	cause      Cause // of a status of class 5xx
+	cause      failureCause // of a status of class 5xx
 
 	// text, if any, is the whole body, in plain text.
 	text     string

@@ -130,10 +130,10 @@ type env struct {
 	life   context.Context // ends every wait
 	end    context.CancelFunc
 	wg     sync.WaitGroup
-	// hashing is the one slot for checking a password against a hash.
-	hashing  chan struct{}
-	encoding *encodingTurns
-	idle     idleCount
+
+	passwords *checker
+	encoding  *encodingTurns
+	idle      idleCount
 }
 
 // spawn runs a job in one of a bounded number of slots, or reports false when none is free.
@@ -188,8 +188,9 @@ func New(cfg Config) (*Proxy, error) {
 	}
 
 	log := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("part", "proxy")
-	e := &env{cfg: cfg, timing: standardTiming(), log: log, clock: clock{time.Now()}, hashing: make(chan struct{}, 1), encoding: newEncodingTurns()}
+	e := &env{cfg: cfg, timing: standardTiming(), log: log, clock: newClock(), encoding: newEncodingTurns()}
 	e.life, e.end = context.WithCancel(context.Background())
+	e.passwords = newChecker(e.life, e.clock, log, cfg.Secrets)
 	p := &Proxy{env: e, quiet: map[*conn]quietness{}}
 	p.ports = newPorts(p, loopback)
 	err = p.ports.openFixed()
@@ -199,7 +200,7 @@ func New(cfg Config) (*Proxy, error) {
 
 	limit, idle := capacityOf(openfiles.Limit(), cfg.MemoryBytes)
 	p.budget, e.idle.most = budget.New(limit, e.clock.now), idle
-	p.spools = newSpoolSpace(cfg.Buffers)
+	p.spools = newSpoolSpace(cfg.Buffers, e.clock)
 	p.plans = &planner{env: e, ports: p.ports, dialled: &p.dialled, outdated: make(chan struct{}, 1), services: map[string]*service{}}
 	p.ejector = &ejector{env: e, plans: p.plans}
 	p.prober = &prober{env: e, plans: p.plans, ejector: p.ejector, slots: make(chan struct{}, maxProbes)}

@@ -15,6 +15,9 @@ type queue struct {
 	list    []chan struct{}
 }
 
+// Len returns how many requests wait.
+func (q *queue) Len() int64 { return q.waiting.Load() }
+
 // join adds a waiter; nil when there are too many.
 func (q *queue) join(limit int) chan struct{} {
 	q.mu.Lock()

@@ -47,7 +47,7 @@ type service struct {
 // waiting counts the requests and TCP connections that wait for capacity. Those that wait for a shard to move do not count:
 // the group would grow, and more shards would move.
 func (s *service) waiting() int64 {
-	return s.queue.waiting.Load() + s.paused.waiting.Load() + s.atFullOwners.Load()
+	return s.queue.Len() + s.paused.Len() + s.atFullOwners.Load()
 }
 
 // eventCounters count ejections, waits and refusals.
@@ -128,7 +128,7 @@ func (t *target) join(q *queue) chan struct{} {
 	if q == other {
 		other = &t.paused
 	}
-	turn := q.join(t.spec.Limits.MaxQueue - int(other.waiting.Load()))
+	turn := q.join(t.spec.Limits.MaxQueue - int(other.Len()))
 	if turn == nil {
 		t.events.queueFull.Add(1)
 	}

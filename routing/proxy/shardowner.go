@@ -49,7 +49,7 @@ func (k *picker) chooseOwner() *upstream {
 
 	// An ejected owner still gets its requests, unless its machine has vanished, which would lose them.
 	u := k.t.all[m.Shards[s.tenure.shard].Owner]
-	if u == nil || u.Draining || m.isMoving(s.tenure.shard) || u.ejection.nodeDead.Load() || m.isPaused(u) {
+	if u == nil || u.Draining || m.isMoving(s.tenure.shard) || u.ejection.IsNodeDead() || m.isPaused(u) {
 		return nil
 	}
 	if s.alarm != 0 && m.withoutStorage[u.id] {

@@ -49,7 +49,7 @@ func (s *loadSignals) signal(shard int) {
 func (k *picker) awaitChange(ctx context.Context, most time.Duration) {
 	svc, first := k.t.service, k.p.timing.firstPause
 	longest := max(first, lastPause)
-	isRefused := k.attempts.last == refusedByOwner
+	isRefused := k.attempts.Last() == refusedByOwner
 	var loaded <-chan struct{}
 	if isRefused {
 		longest = max(longest, min(time.Duration(svc.held.Load())*pausePerHeld, longestPause))

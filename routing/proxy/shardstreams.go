@@ -91,10 +91,9 @@ func (x *exchange) closeWhenOutdated(c *upConn) (stop func() bool) {
 
 // endAsMoved closes the connection of a stream. A gRPC stream first gets some time to finish a message, and to send its status.
 func (c *upConn) endAsMoved(within time.Duration) {
-	if c.call == nil || c.call.stream == nil {
+	if c.call == nil || !c.call.EndAsMoved() {
 		_ = c.Conn.Close()
 		return
 	}
-	c.call.stream.endAsMoved()
 	time.AfterFunc(within, func() { _ = c.Conn.Close() })
 }

@@ -183,7 +183,7 @@ func (k *picker) settleTrial(o outcome, status int, took time.Duration) {
 }
 
 func (k *picker) isOwnersNodeFailing() bool {
-	return k.t.onDownNodes[k.up.id] || k.up.ejection.nodeDead.Load() || k.up.ejection.agentAway.Load()
+	return k.t.onDownNodes[k.up.id] || k.up.ejection.IsNodeDead() || k.up.ejection.IsAgentAway()
 }
 
 // giveUpOnOwner counts a request that ends while its owner refuses it. It reports whether that is an error of the owner's

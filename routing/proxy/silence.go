@@ -73,7 +73,7 @@ func (x *exchange) awaitsBody() bool { return x.upload != nil && (!x.upload.ende
 
 // noteTimeout holds the attempt against its owner, unless this proxy cannot reach the owner's node at all.
 func (x *exchange) noteTimeout() {
-	if !x.up.ejection.nodeDead.Load() {
+	if !x.up.ejection.IsNodeDead() {
 		x.up.silence.NoteTimeout(witness.Named(x.shard.key), x.attemptAt, x.now())
 	}
 }

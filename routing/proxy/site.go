@@ -153,10 +153,10 @@ func (x *exchange) appendRequestHead(b []byte) []byte {
 
 // shapeResponse applies the service's settings to the head of an instance's response.
 func (x *exchange) shapeResponse(resp *http1.Response) {
-	for _, header := range x.t.headers {
-		dropFields(resp.Fields, string(header.Name))
-		if len(header.Value) > 0 {
-			resp.Fields = append(resp.Fields, header)
+	for _, own := range x.t.headers {
+		dropFields(resp.Fields, string(own.Name))
+		if len(own.Value) > 0 {
+			resp.Fields = append(resp.Fields, own)
 		}
 	}
 

@@ -6,13 +6,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// limitUnsent applies unsentBytes to a connection, if it can.
-func limitUnsent(c *net.TCPConn) {
+// limitUnsent bounds the bytes that the kernel holds until the peer opens its window. It ignores errors.
+func limitUnsent(c *net.TCPConn, bytes int) {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return
 	}
 	_ = raw.Control(func(fd uintptr) {
-		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, unsentBytes)
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, bytes)
 	})
 }

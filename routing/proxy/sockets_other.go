@@ -5,4 +5,4 @@ package proxy
 import "net"
 
 // limitUnsent does nothing on systems without cgroups.
-func limitUnsent(*net.TCPConn) {}
+func limitUnsent(*net.TCPConn, int) {}

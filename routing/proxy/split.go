@@ -49,13 +49,13 @@ func (t *target) panicSet(id fsm.Pool, usable, steady []*upstream) []*upstream {
 		return nil
 	}
 	// Requests to instances of dead nodes would relieve nobody, unless there are no others.
-	all := slices.DeleteFunc(slices.Clone(known), func(u *upstream) bool { return u.ejection.nodeDead.Load() })
+	all := slices.DeleteFunc(slices.Clone(known), func(u *upstream) bool { return u.ejection.IsNodeDead() })
 	if len(all) == 0 {
 		all = known
 	}
 	// The stable pool is large enough to take over from the others. They are too small to relieve it,
 	// but better than dead nodes.
-	if good == 0 && len(usable) > 0 && (id != fsm.PoolStable || all[0].ejection.nodeDead.Load()) {
+	if good == 0 && len(usable) > 0 && (id != fsm.PoolStable || all[0].ejection.IsNodeDead()) {
 		return nil
 	}
 	return all

@@ -4,17 +4,17 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"net/netip"
 	"os"
 	"sync"
 	"time"
 
-	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
 )
 
-// BufferConfig says where the proxy keeps request bodies for services with bufferRequests or routeByShard. The zero value is valid.
-type BufferConfig struct {
+// spoolConfig says where the proxy keeps request bodies for services with bufferRequests or routeByShard. The zero value is valid.
+type spoolConfig struct {
 	// Dir holds the files, which have no names; the system's temporary directory by default.
 	Dir string
 	// MaxMiB bounds the files of all services together, and half of it those of one; 2048 by default.
@@ -44,7 +44,8 @@ func (e *spoolError) Error() string { return "cannot buffer the request body: " 
 // spoolSpace accounts for the files of buffered bodies. A file is charged as it grows, not by the length that its
 // client announces, and in whole MiB.
 type spoolSpace struct {
-	cfg BufferConfig
+	cfg spoolConfig
+	clk clock
 
 	mu       sync.Mutex
 	total    int
@@ -58,14 +59,22 @@ type uploader struct {
 	client netip.Addr
 }
 
-func newSpoolSpace(cfg BufferConfig) *spoolSpace {
+// newSpoolSpace returns the space of one node.
+func newSpoolSpace(cfg spoolConfig, clk clock) *spoolSpace {
 	cfg.Dir = cmp.Or(cfg.Dir, os.TempDir())
 	cfg.MaxMiB = cmp.Or(cfg.MaxMiB, defaultBufferMiB)
-	return &spoolSpace{cfg: cfg, byGroup: map[string]int{}, byClient: map[uploader]int{}}
+	return &spoolSpace{cfg: cfg, clk: clk, byGroup: map[string]int{}, byClient: map[uploader]int{}}
 }
 
 // shareMiB is what one service may hold.
 func (s *spoolSpace) shareMiB() int { return max(s.cfg.MaxMiB/2, 1) }
+
+// UsedMiB returns how much all bodies are charged with.
+func (s *spoolSpace) UsedMiB() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.total
+}
 
 // take charges one more MiB of a body that has some. The second half of a service's share is not
 // for a client whose other bodies have a quarter of it.
@@ -117,9 +126,22 @@ type spool struct {
 	file       *os.File
 	size       int64
 	chargedMiB int
-	mayResend  bool // the owner of a shard may refuse the request
-	isOptional bool // the request can do without it, so no other traffic is shed for its file
+	isOptional bool // see MakeOptional
 }
+
+// open returns an empty body of a service's client. Its file is charged to the claim, and it may pause for stall.
+func (s *spoolSpace) open(group string, client netip.Addr, claim *budget.Claim, stall time.Duration) *spool {
+	return &spool{space: s, from: uploader{group, client}, claim: claim, pace: newPace(s.clk, stall)}
+}
+
+// MakeOptional declares that the request can do without the body, so no other traffic is shed for its file.
+func (s *spool) MakeOptional() { s.isOptional = true }
+
+// Size returns how many bytes were written.
+func (s *spool) Size() int64 { return s.size }
+
+// Memory returns the body if it is in memory, and nil if it is in a file.
+func (s *spool) Memory() []byte { return s.memory }
 
 // Write implements [io.Writer]. Its errors are of type *spoolError.
 func (s *spool) Write(p []byte) (int, error) {
@@ -197,14 +219,13 @@ func (s *spool) close() {
 	s.chargedMiB = 0
 }
 
-// sendBody implements [bodySource]. Unless the body may be sent again, its space is free before the response has ended.
-func (s *spool) sendBody(to bodySink, _ *http1.Request, stall time.Duration, _ int64) (n int64, gone bool, err error) {
-	if !s.mayResend {
-		defer s.close()
-	}
-
+// WriteTo implements [io.WriterTo]. Each call writes the body from its beginning. A failure to read the file is a *spoolError.
+func (s *spool) WriteTo(w io.Writer) (n int64, err error) {
 	if s.file == nil {
-		return s.sendMemory(to, stall)
+		if len(s.memory) > 0 {
+			_, err = w.Write(s.memory)
+		}
+		return s.size, err
 	}
 
 	buf := make([]byte, 32<<10)
@@ -212,26 +233,14 @@ func (s *spool) sendBody(to bodySink, _ *http1.Request, stall time.Duration, _ i
 		piece := buf[:min(int64(len(buf)), s.size-n)]
 		_, err = s.file.ReadAt(piece, n)
 		if err != nil {
-			return n, true, &spoolError{fmt.Errorf("reading it back: %w", err)}
+			return n, &spoolError{fmt.Errorf("reading it back: %w", err)}
 		}
 
-		to.moves(stall)
-		_, err = to.writer().Write(piece)
+		_, err = w.Write(piece)
 		if err != nil {
-			return n, false, err
+			return n, err
 		}
 		n += int64(len(piece))
 	}
-	return n, false, nil
+	return n, nil
 }
-
-func (s *spool) sendMemory(to bodySink, stall time.Duration) (n int64, gone bool, err error) {
-	if len(s.memory) > 0 {
-		to.moves(stall)
-		_, err = to.writer().Write(s.memory)
-	}
-	return s.size, false, err
-}
-
-// interruptBody implements [bodySource]. A file never keeps its reader waiting.
-func (*spool) interruptBody() {}

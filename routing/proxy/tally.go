@@ -71,7 +71,7 @@ func (t *tally) record(u *upstream, change func(*canary.Side)) {
 // recordAttempt counts an attempt when the head of its answer arrives: a stream may outlast the split.
 // Status 0 is for an attempt without an answer, which does not count on a dead node.
 func (t *tally) recordAttempt(u *upstream, point uint64, status int, took time.Duration) {
-	if status == 0 && u.ejection.nodeDead.Load() {
+	if status == 0 && u.ejection.IsNodeDead() {
 		return
 	}
 	t.record(u, func(s *canary.Side) {

@@ -27,7 +27,7 @@ func (c *conn) passThrough() {
 		t.events.denied.Add(1)
 		return
 	}
-	t.arrivals.count.Add(1)
+	t.arrivals.Add(1)
 	if !c.quota.take(t, c.peer, began) {
 		t.events.connLimited.Add(1)
 		return
@@ -101,7 +101,7 @@ func (c *conn) acceptProxyHeader() bool {
 // readProxyHeader takes the client's address from the PROXY protocol header that a proxy
 // in front of this one sends first. It reads exactly the header.
 func (c *conn) readProxyHeader() error {
-	c.readBy = 0
+	c.forgetReadDeadline()
 	c.readIn(c.now(), c.p.timing.head)
 	head := make([]byte, proxyV2Head, proxyV2Head+128)
 	if _, err := io.ReadFull(c.Conn, head); err != nil {

@@ -64,7 +64,7 @@ func (c *conn) relay(uc *upConn, idle time.Duration) int64 {
 	if c.at.kind != kindInternal {
 		c.boundSockets(uc)
 		if instance, ok := socket.TCP(uc.Conn); ok {
-			limitUnsent(instance)
+			limitUnsent(instance, unsentBytes)
 		}
 	}
 
@@ -103,7 +103,8 @@ func (d *direction) copy() {
 		d.from.readIn(now, d.warm)
 		d.to.writeIn(now, d.idle)
 	}
-	d.from.readBy, d.to.writeBy = 0, 0
+	d.from.forgetReadDeadline()
+	d.to.forgetWriteDeadline()
 	arm(d.from.clk.now())
 
 	r := http1.NewReader(d.from.Conn, http1.Limits{})
@@ -134,7 +135,7 @@ func (d *direction) await() {
 			return
 		}
 
-		d.from.readBy = 0
+		d.from.forgetReadDeadline()
 		d.from.readIn(now, left)
 		if d.socket == nil || !isTimeout(d.socket.Read(readable)) { // the read will meet any other error again
 			d.copy()

@@ -64,7 +64,7 @@ func (u *upload) extendWait(wait time.Duration) bool {
 	now := u.to.clk.now()
 	left := time.Duration(u.to.moved.Load()) + wait - now
 	if left > 0 {
-		u.to.readBy = 0
+		u.to.forgetReadDeadline()
 		u.to.readIn(now, left)
 	}
 	return left > 0

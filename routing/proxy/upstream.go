@@ -103,6 +103,16 @@ func (c *upConn) startWait(now time.Duration, repeatable bool) {
 // closed the connection.
 func (c *upConn) endWait() bool { return c.waitsSince.Swap(0) != waitCancelled }
 
+// isTooOld reports whether the server may be about to close an idle connection. unannounced
+// is the limit for a server that has not said when it does.
+func (c *upConn) isTooOld(now, unannounced time.Duration) bool {
+	limit := c.idleLimit
+	if limit == noKeepAliveLimit {
+		limit = unannounced
+	}
+	return now-c.parked >= limit
+}
+
 // moves notes that a part of a body was written, and sets the deadline for the next.
 func (c *upConn) moves(stall time.Duration) {
 	now := c.clk.now()
@@ -341,7 +351,7 @@ func (i *instance) retire() {
 		_ = c.Close()
 	}
 	i.h2c.retire()
-	if i.ejection.unresponsive.Load() { // the cluster confirms that it has ended
+	if i.ejection.IsUnresponsive() { // the cluster confirms that it has ended
 		i.cancelWaits(true)
 	}
 }

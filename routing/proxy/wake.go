@@ -54,7 +54,7 @@ func (w *waker) request(s *service) {
 // for all of them, repeated while the group stays at 0. Only the janitor calls it.
 func (w *waker) wake(s *service) {
 	now := w.clock.now()
-	if s.queue.waiting.Load()+s.held.Load() == 0 || now < s.wakeAfter {
+	if s.queue.Len()+s.held.Load() == 0 || now < s.wakeAfter {
 		return
 	}
 	if s.waking.Load() || !w.canWake(s) { // in this order, so that the state shows a command that has just ended
