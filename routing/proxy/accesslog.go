@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
 )
 
 // AccessRecorder keeps the access logs of services.
@@ -92,20 +93,20 @@ func (x *exchange) logSample(r *AccessRecord) {
 }
 
 // logDeclined records a request to which the proxy has responded without asking an instance.
-func (w *work) logDeclined(a *problem) {
+func (w *work) logDeclined(a *problem.Response) {
 	from := w.visit.from
 	if from == nil {
 		return
 	}
-	isSampled := from.p.samples(a.status >= 500)
+	isSampled := from.p.samples(a.Status >= 500)
 	if !isSampled && !w.visit.isRecorded() {
 		return
 	}
 
-	r := w.record(from.clientOf(&w.req), a.status, a.message)
+	r := w.record(from.clientOf(&w.req), a.Status, a.Message)
 	w.visit.keep(&r)
 	if isSampled {
-		from.p.log.LogAttrs(from.p.life, slog.LevelInfo, "request", append(r.attrs(), slog.String("reason", a.message))...)
+		from.p.log.LogAttrs(from.p.life, slog.LevelInfo, "request", append(r.attrs(), slog.String("reason", a.Message))...)
 	}
 }
 

@@ -20,7 +20,7 @@ func (p *Proxy) Activity(node string, visit func(instance string, idle time.Dura
 
 			idle := time.Duration(-1)
 			if at := max(u.completedAt.Load(), u.handledAlarmAt.Load()); at != 0 {
-				idle = max(p.clock.now()-time.Duration(at), 0)
+				idle = max(p.clock.Now()-time.Duration(at), 0)
 			}
 			visit(id, idle, t.stats.inflight.Load() > 0)
 		}

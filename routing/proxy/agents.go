@@ -4,14 +4,13 @@ import (
 	"maps"
 	"sync"
 	"time"
+
+	"github.com/pacelinehq/paceline/routing/internal/ejection"
 )
 
 // An instance reaches other services through its node's agent. When the agent dies, the instance keeps responding, but
 // with errors, and the cluster takes many seconds to mark the node as down. So after an error at an instance on another
 // node, the janitor probes that node's agent. If the agent is gone, the instance is ejected until it is back.
-
-// whyAgentAway is the reason for such an ejection.
-const whyAgentAway = "it fails requests, and its node's agent is not responding"
 
 // agentWatch ejects the instances that fail requests while their node's agent is away.
 type agentWatch struct {
@@ -99,12 +98,12 @@ func (w *agentWatch) probeAgent(node string, check nodeCheck, failures []erring)
 	case isAway:
 		w.ejectAll(failures)
 	}
-	w.probes.end(node, w.clock.now()+pause)
+	w.probes.end(node, w.clock.Now()+pause)
 }
 
 func (w *agentWatch) ejectAll(failures []erring) {
 	for _, f := range failures {
-		w.ejector.eject(f.t, f.u.instance, min(probeAgain, f.t.spec.Health.EjectFor.Std()), false, whyAgentAway)
-		f.u.ejection.awaitAgent()
+		w.ejector.eject(f.t, f.u.instance, min(probeAgain, f.t.spec.Health.EjectFor.Std()), false, ejection.WhyAgentAway)
+		f.u.ejection.AwaitAgent()
 	}
 }

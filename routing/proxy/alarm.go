@@ -14,6 +14,10 @@ import (
 	"github.com/pacelinehq/paceline/internal/keystate"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
+	"github.com/pacelinehq/paceline/routing/internal/h2c"
+	"github.com/pacelinehq/paceline/routing/internal/header"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
+	"github.com/pacelinehq/paceline/routing/internal/spool"
 )
 
 // An alarm finds its owner, and is sent, as a client's request is. But it has its own loop of attempts, so its outcome
@@ -92,7 +96,7 @@ func (d *alarmDelivery) run(p *Proxy, t *target) (status int, err error) {
 		return 0, errorOf(overloaded())
 	}
 
-	now := p.clock.now()
+	now := p.clock.Now()
 	w.visit = visit{from: from, began: now, t: t}
 	x := &w.x
 	x.to, x.watched, x.w, x.began, x.claim = d, d, w, now, &d.claim
@@ -106,7 +110,7 @@ func (d *alarmDelivery) run(p *Proxy, t *target) (status int, err error) {
 }
 
 // emptyGRPCMessage is the flag and the length of a message without fields.
-var emptyGRPCMessage = make([]byte, grpcPrefixSize)
+var emptyGRPCMessage = make([]byte, h2c.GRPCPrefixSize)
 
 // alarmRequest returns the request that the owner of a key gets, without the fields of its shard.
 func (t *target) alarmRequest(key string) (head, body []byte) {
@@ -122,13 +126,13 @@ func (t *target) alarmRequest(key string) (head, body []byte) {
 	if settings.GRPCMethod != "" {
 		head = http1.AppendField(head, "Content-Type", "application/grpc")
 	}
-	head = appendNumberField(head, "Content-Length", uint64(len(body)))
+	head = header.AppendNumber(head, "Content-Length", uint64(len(body)))
 	return append(head, "\r\n"...), body
 }
 
 // errorOf returns a response of the proxy itself as an error.
-func errorOf(a problem) error {
-	return fsm.Errorf(fsm.Unavailable, "", "", "%s", cmp.Or(a.message, http.StatusText(a.status)))
+func errorOf(a problem.Response) error {
+	return fsm.Errorf(fsm.Unavailable, "", "", "%s", cmp.Or(a.Message, http.StatusText(a.Status)))
 }
 
 func (d *alarmDelivery) assign(*target, netip.Addr) *budget.Claim { return &d.claim }
@@ -136,16 +140,16 @@ func (d *alarmDelivery) hasLeft() bool                            { return d.ctx
 
 // The rest of [downstream] and [budget.Holder] is for a client's connection, which an alarm does not have.
 
-func (*alarmDelivery) readSmall(int64) ([]byte, error)                 { return nil, nil }
-func (*alarmDelivery) receiveBody(*spool, *http1.Request, int64) error { return nil }
-func (*alarmDelivery) interruptBody()                                  {}
-func (*alarmDelivery) interim(*exchange, *upConn) error                { return nil }
+func (*alarmDelivery) readSmall(int64) ([]byte, error)                      { return nil, nil }
+func (*alarmDelivery) receiveBody(*spool.Body, *http1.Request, int64) error { return nil }
+func (*alarmDelivery) interruptBody()                                       {}
+func (*alarmDelivery) interim(*exchange, *upConn) error                     { return nil }
 func (*alarmDelivery) reply(*exchange, *upConn, bool) (bool, error) {
 	return false, errors.ErrUnsupported
 }
-func (*alarmDelivery) upgrade(*exchange, *upConn) error { return errors.ErrUnsupported }
-func (*alarmDelivery) sendProblem(problem) bool         { return false }
-func (*alarmDelivery) reset()                           {}
+func (*alarmDelivery) upgrade(*exchange, *upConn) error  { return errors.ErrUnsupported }
+func (*alarmDelivery) sendProblem(problem.Response) bool { return false }
+func (*alarmDelivery) reset()                            {}
 
 // IdleSince implements [budget.Holder].
 func (*alarmDelivery) IdleSince() (time.Duration, bool) { return 0, false }

@@ -8,6 +8,9 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/keystate"
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/h2c"
+	"github.com/pacelinehq/paceline/routing/internal/header"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
 )
 
 // Each attempt of an alarm gets one verdict, which goes to the alarms' own meter for trials and watches. Alarms and
@@ -26,10 +29,10 @@ const (
 // runAlarm sends an alarm until an owner has got it, and returns the status of the delivery.
 func (x *exchange) runAlarm() (status int, err error) {
 	for x.find() {
-		var o outcome
+		var o retry.Outcome
 		status, o, err = x.attemptAlarm()
 		x.recordAlarm(x.judgeAlarm(o, status))
-		x.step = x.attempts.next(o, allowance{})
+		x.step = x.attempts.Next(o, retry.Allowance{})
 	}
 
 	switch {
@@ -38,7 +41,7 @@ func (x *exchange) runAlarm() (status int, err error) {
 		return http.StatusMisdirectedRequest, nil
 	case status == 0:
 		a := x.failureProblem(x.attempts.Last(), err)
-		x.status, x.reason = a.status, a.message
+		x.status, x.reason = a.Status, a.Message
 		return 0, errorOf(a)
 	case status == keystate.StatusTimedOut:
 		x.status = http.StatusGatewayTimeout
@@ -51,7 +54,7 @@ func (x *exchange) runAlarm() (status int, err error) {
 }
 
 // attemptAlarm sends the alarm to x.up, and reads the response. The status is 0 if it has got none, and has not timed out.
-func (x *exchange) attemptAlarm() (status int, o outcome, err error) {
+func (x *exchange) attemptAlarm() (status int, o retry.Outcome, err error) {
 	x.up.alarms.Add(1)
 	defer x.up.alarms.Add(-1)
 
@@ -65,23 +68,23 @@ func (x *exchange) attemptAlarm() (status int, o outcome, err error) {
 	took := x.now() - x.attemptAt
 	if err != nil {
 		x.drop(c, took)
-		return statusWithoutResponse(err, cutOff), cutOff, err
+		return statusWithoutResponse(err, retry.CutOff), retry.CutOff, err
 	}
 
 	c.inst.stats.countLoad(took)
-	c.inst.backlog.answered(took, x.alone)
+	c.inst.backlog.Answered(took, x.alone)
 	if status/100 == 2 {
 		c.inst.noteHandledAlarm(x.now())
 	}
 
 	x.release(c, took)
 	x.parkOrClose(c)
-	return status, answered, nil
+	return status, retry.Answered, nil
 }
 
 // statusWithoutResponse returns the status of an attempt that has failed. A timeout of the connection is not the handler's.
-func statusWithoutResponse(err error, o outcome) int {
-	if o == timedOut || (o == cutOff && isTimeout(err)) {
+func statusWithoutResponse(err error, o retry.Outcome) int {
+	if o == retry.TimedOut || (o == retry.CutOff && isTimeout(err)) {
 		return keystate.StatusTimedOut
 	}
 	return 0
@@ -90,7 +93,7 @@ func statusWithoutResponse(err error, o outcome) int {
 // readAlarmResponse returns the status of a response whose head has arrived. That of gRPC follows its body. Any other body
 // is read only if it has arrived, and otherwise costs the connection.
 func (x *exchange) readAlarmResponse(c *upConn) (status int, err error) {
-	isGRPC := c.call != nil && c.resp.Status/100 == 2 && (x.isGRPCCall() || c.hasGRPCResponse() || hasField(c.resp.Fields, grpcStatusField))
+	isGRPC := c.call != nil && c.resp.Status/100 == 2 && (x.isGRPCCall() || c.hasGRPCResponse() || header.Has(c.resp.Fields, h2c.GRPCStatusField))
 	if !isGRPC && (!hasArrived(c) || c.resp.Status == http.StatusSwitchingProtocols) {
 		c.mustClose = true
 		return c.resp.Status, nil
@@ -101,8 +104,8 @@ func (x *exchange) readAlarmResponse(c *upConn) (status int, err error) {
 		return c.resp.Status, err
 	}
 
-	switch grpcStatus := c.call.grpcStatus(); {
-	case grpcStatus == grpcOK:
+	switch grpcStatus := c.call.GRPCStatus(); {
+	case grpcStatus == h2c.GRPCOK:
 		return http.StatusOK, nil
 	case c.call.BeginsWithRefusal(), c.call.EndsWithRefusal():
 		return http.StatusMisdirectedRequest, nil
@@ -112,7 +115,7 @@ func (x *exchange) readAlarmResponse(c *upConn) (status int, err error) {
 }
 
 // judgeAlarm classifies the attempt at x.up.
-func (x *exchange) judgeAlarm(o outcome, status int) alarmVerdict {
+func (x *exchange) judgeAlarm(o retry.Outcome, status int) alarmVerdict {
 	d := x.shard.delivery
 	switch {
 	case status/100 == 2:
@@ -123,7 +126,7 @@ func (x *exchange) judgeAlarm(o outcome, status int) alarmVerdict {
 		return alarmNeutral
 	case status != 0:
 		return alarmFailed
-	case o == unanswered, o == stale, o == invalid, o == cutOff, o == streamReset, o == hung:
+	case o == retry.Unanswered, o == retry.Stale, o == retry.Invalid, o == retry.CutOff, o == retry.StreamReset, o == retry.Hung:
 		return alarmFailed
 	}
 	return alarmNeutral // the owner may not have got it

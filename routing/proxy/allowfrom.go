@@ -6,6 +6,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/header"
 )
 
 // whyDenied says why a service's allowFrom refuses a client, or "". fields is nil for a TCP connection.
@@ -51,12 +52,12 @@ func (c *party) guesser(fields []http1.Field) netip.Addr {
 
 // forwardedClients returns the client according to each forwarding header that is there.
 func (c *party) forwardedClients(fields []http1.Field) (clients []netip.Addr) {
-	standard := listElements(fields, "Forwarded")
+	standard := header.Elements(fields, "Forwarded")
 	for k, element := range standard {
-		standard[k] = forwardedParameter(element, "for")
+		standard[k] = header.Parameter(element, "for")
 	}
 
-	for _, nodes := range [][][]byte{listElements(fields, "X-Forwarded-For"), standard} {
+	for _, nodes := range [][][]byte{header.Elements(fields, "X-Forwarded-For"), standard} {
 		if len(nodes) > 0 {
 			clients = append(clients, c.p.lastUntrusted(nodes))
 		}
@@ -68,7 +69,7 @@ func (c *party) forwardedClients(fields []http1.Field) (clients []netip.Addr) {
 // that is unknown.
 func (p *Proxy) lastUntrusted(nodes [][]byte) (client netip.Addr) {
 	for _, node := range slices.Backward(nodes) {
-		addr, err := netip.ParseAddr(string(withoutPort(node)))
+		addr, err := netip.ParseAddr(string(header.WithoutPort(node)))
 		if err != nil {
 			return netip.Addr{}
 		}

@@ -42,7 +42,7 @@ func assetSourcesOf(s *fsm.State, t *target) (sources []assetSource) {
 	return sources
 }
 
-// isAsset reports whether a request reads a file below one of the service's asset paths.
+// header.IsAsset reports whether a request reads a file below one of the service's asset paths.
 func (t *target) isAsset(req *http1.Request) bool {
 	isRead := string(req.Method) == http.MethodGet || string(req.Method) == http.MethodHead
 	return isRead && req.Body == http1.BodyNone && slices.ContainsFunc(t.spec.AssetPaths, func(path string) bool {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/spool"
 )
 
 const (
@@ -43,14 +44,14 @@ type bodyCopy struct {
 	gone     bool
 	err      error
 
-	kept       *spool // nil once it is dropped. It belongs to the upload while one runs
+	kept       *spool.Body // nil once it is dropped. It belongs to the upload while one runs
 	isUnneeded atomic.Bool
 	isInvited  bool // the client has got 100 Continue
 }
 
 // mayCopyBody reports whether a streamed body is to be copied.
 func (x *exchange) mayCopyBody() bool {
-	return x.attempts.isSharded && x.req.Length <= copiedBodyLimit
+	return x.attempts.IsSharded && x.req.Length <= copiedBodyLimit
 }
 
 // startBodyCopy begins to read the body. The reader of the client's connection belongs to the copy until it is closed.
@@ -89,7 +90,7 @@ func (b *bodyCopy) Write(p []byte) (int, error) {
 // sendBody implements [bodySource]. It sends what earlier attempts have sent, and then the rest as it arrives.
 func (b *bodyCopy) sendBody(to bodySink, req *http1.Request, stall time.Duration, limit int64) (n int64, gone bool, err error) {
 	if b.kept == nil {
-		return 0, true, &spoolError{err: errCopyDropped}
+		return 0, true, &spool.Error{Err: errCopyDropped}
 	}
 	defer b.dropIfUnneeded()
 
@@ -138,7 +139,7 @@ func (b *bodyCopy) keep(p []byte) {
 
 func (b *bodyCopy) drop() {
 	if b.kept != nil {
-		b.kept.close()
+		b.kept.Close()
 		b.kept = nil
 	}
 }

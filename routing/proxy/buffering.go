@@ -8,11 +8,15 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
+	"github.com/pacelinehq/paceline/routing/internal/spool"
+	"github.com/pacelinehq/paceline/routing/internal/throttle"
 )
 
 // BufferConfig says where the proxy keeps request bodies for services with bufferRequests or routeByShard: Dir, MaxMiB and
 // FreeBytes. The zero value is valid.
-type BufferConfig = spoolConfig
+type BufferConfig = spool.Config
 
 // defaultBufferedBodyMiB bounds a buffered body if the service has no limits.maxBodyMiB.
 const defaultBufferedBodyMiB = 100
@@ -20,20 +24,20 @@ const defaultBufferedBodyMiB = 100
 // mustBuffer reports whether the body is to be spooled before an instance is chosen. A small one of
 // a known length is kept in any case.
 func (x *exchange) mustBuffer() bool {
-	return x.t.spec.BufferRequests && !isBodyKept(x.req)
+	return x.t.spec.BufferRequests && !retry.IsBodyKept(x.req)
 }
 
 // bufferBody receives the whole body into x.spool, and turns the request into one with a Content-Length.
 func (x *exchange) bufferBody() error {
 	x.spool = x.newSpool()
-	limit := int64(min(cmp.Or(x.t.spec.Limits.MaxBodyMiB, defaultBufferedBodyMiB), x.p.spools.shareMiB())) << 20
+	limit := int64(min(cmp.Or(x.t.spec.Limits.MaxBodyMiB, defaultBufferedBodyMiB), x.p.spools.ShareMiB())) << 20
 	if x.req.Length > limit {
 		return errBodyTooLarge()
 	}
 
 	err := x.to.receiveBody(x.spool, x.req, limit)
 	if err != nil {
-		x.spool.close() // now, because the response may wait for the client
+		x.spool.Close() // now, because the response may wait for the client
 		return err
 	}
 
@@ -45,33 +49,33 @@ func (x *exchange) bufferBody() error {
 	x.w.body = x.spool.Memory()
 	x.isBuffered = true
 
-	x.attempts = newAttempts(x.req)
+	x.attempts = retry.New(x.req)
 	x.ask.Now = x.now()
 	x.use(x.newest()) // instances have come and gone meanwhile
 	return nil
 }
 
-func (x *exchange) newSpool() *spool {
-	return x.p.spools.open(x.t.group, clientKey(x.client), x.claim, x.t.spec.Timeouts.Stall.Std())
+func (x *exchange) newSpool() *spool.Body {
+	return x.p.spools.Open(x.t.group, throttle.ClientKey(x.client), x.claim, x.t.spec.Timeouts.Stall.Std())
 }
 
 // spooledBody is the [bodySource] of a body that has arrived.
 type spooledBody struct {
-	body      *spool
+	body      *spool.Body
 	mayResend bool // the owner of a shard may refuse the request
 }
 
 // sendBody implements [bodySource]. Unless the body may be sent again, its space is free before the response has ended.
 func (s spooledBody) sendBody(to bodySink, _ *http1.Request, stall time.Duration, _ int64) (n int64, gone bool, err error) {
 	if !s.mayResend {
-		defer s.body.close()
+		defer s.body.Close()
 	}
 
 	n, err = s.body.WriteTo(writerFunc(func(p []byte) (int, error) {
 		to.moves(stall)
 		return to.writer().Write(p)
 	}))
-	_, gone = errors.AsType[*spoolError](err)
+	_, gone = errors.AsType[*spool.Error](err)
 	return n, gone, err
 }
 
@@ -85,7 +89,7 @@ func errBodyTooLarge() error {
 // bodySource returns where a body that is not kept comes from.
 func (x *exchange) bodySource() bodySource {
 	if x.isBuffered {
-		return spooledBody{body: x.spool, mayResend: x.attempts.isSharded}
+		return spooledBody{body: x.spool, mayResend: x.attempts.IsSharded}
 	}
 
 	if x.bodyCopy == nil && x.mayCopyBody() {
@@ -101,24 +105,24 @@ func (x *exchange) bodySource() bodySource {
 func (x *exchange) maxBodyBytes() int64 { return int64(x.t.spec.Limits.MaxBodyMiB) << 20 }
 
 // replySpoolError answers a request whose body this node cannot keep.
-func (x *exchange) replySpoolError(failure *spoolError) bool {
+func (x *exchange) replySpoolError(failure *spool.Error) bool {
 	x.err = failure
-	message, cause := failure.Error(), causeDisk
-	if errors.Is(failure.err, errBuffersFull) || errors.Is(failure.err, errNoFile) {
-		cause = causeConnectionLimit
-	} else if !errors.Is(failure.err, errDiskLow) { // it may name a path
-		x.p.log.Warn("cannot buffer a request body", "group", x.t.group, "err", failure.err)
+	message, cause := failure.Error(), problem.CauseDisk
+	if errors.Is(failure.Err, spool.ErrFull) || errors.Is(failure.Err, spool.ErrNoFile) {
+		cause = problem.CauseConnectionLimit
+	} else if !errors.Is(failure.Err, spool.ErrDiskLow) { // it may name a path
+		x.p.log.Warn("cannot buffer a request body", "group", x.t.group, "err", failure.Err)
 		message = "cannot buffer the request body: see the node's log"
 	}
-	return x.replyError(problem{
-		status: http.StatusServiceUnavailable, code: "exhausted", cause: cause, message: message, retryAfter: time.Second, close: true,
+	return x.replyError(problem.Response{
+		Status: http.StatusServiceUnavailable, Code: "exhausted", Cause: cause, Message: message, RetryAfter: time.Second, Close: true,
 	})
 }
 
 // receiveBody implements [downstream]. Trailers are dropped: a body with a length has none.
-func (c *conn) receiveBody(to *spool, req *http1.Request, limit int64) error {
+func (c *conn) receiveBody(to *spool.Body, req *http1.Request, limit int64) error {
 	if req.ExpectContinue {
-		c.writeIn(c.now(), to.Stall())
+		c.WriteIn(c.now(), to.Stall())
 		_, err := io.WriteString(c.Conn, "HTTP/1.1 100 Continue\r\n\r\n")
 		if err != nil {
 			return err
@@ -132,10 +136,10 @@ func (c *conn) receiveBody(to *spool, req *http1.Request, limit int64) error {
 }
 
 // receiveBody implements [downstream].
-func (s *h2stream) receiveBody(to *spool, _ *http1.Request, limit int64) error {
+func (s *h2stream) receiveBody(to *spool.Body, _ *http1.Request, limit int64) error {
 	buf := make([]byte, 16<<10)
 	for {
-		_ = s.ctl.SetReadDeadline(time.Now().Add(to.timeLeft()))
+		_ = s.ctl.SetReadDeadline(time.Now().Add(to.TimeLeft()))
 		n, readErr := s.r.Body.Read(buf)
 		limit -= int64(n)
 		if limit < 0 {

@@ -1,26 +1,5 @@
 package proxy
 
-import "time"
-
-// burstSpan is the time over which [Proxy.LatestDemand] counts arrivals.
-const burstSpan = time.Second
-
-// latestRate returns the arrivals a second since its last call, if that was about a second ago.
-// Otherwise it relies on the marks, which are further apart.
-func (a *arrivals) latestRate(now time.Duration) float64 {
-	last, count := a.polled, a.count.Load()
-	age := now - last.at
-	if age < burstSpan/2 {
-		return a.rate(now, burstSpan)
-	}
-
-	a.polled = arrivalMark{now, count}
-	if age > 2*burstSpan {
-		return a.rate(now, burstSpan)
-	}
-	return float64(count-last.count) / age.Seconds()
-}
-
 // LatestDemand is [Proxy.Demand] for the last second. It skips the services at which nothing has arrived.
 func (p *Proxy) LatestDemand(visit func(group string, arriving, waiting float64)) {
 	pl := p.plans.current.Load()
@@ -31,10 +10,10 @@ func (p *Proxy) LatestDemand(visit func(group string, arriving, waiting float64)
 	p.sampling.Lock()
 	defer p.sampling.Unlock()
 
-	now := p.clock.now()
+	now := p.clock.Now()
 	var pending map[*instance]int
 	for _, t := range pl.targets {
-		arriving := t.arrivals.latestRate(now)
+		arriving := t.arrivals.LatestRate(now)
 		if arriving == 0 {
 			continue
 		}
@@ -44,7 +23,7 @@ func (p *Proxy) LatestDemand(visit func(group string, arriving, waiting float64)
 
 		waiting := float64(t.waiting())
 		for _, u := range t.all {
-			waiting += u.backlog.waiting(pending[u.instance])
+			waiting += u.backlog.Waiting(pending[u.instance])
 		}
 		visit(t.group, arriving, waiting)
 	}

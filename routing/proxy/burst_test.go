@@ -1,19 +1,10 @@
 package proxy_test
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/routing/proxy"
 )
-
-func TestLatestRateIsThatOfTheLastSecond(t *testing.T) {
-	counts := []uint64{10, 10, 10, 500, 0, 7}
-	if got := proxy.LatestRates(counts...); !slices.Equal(got, []float64{10, 10, 10, 500, 0, 7}) {
-		t.Errorf("%v arrivals give the rates %v", counts, got)
-	}
-}
 
 func TestStreamsCountsOpenTunnels(t *testing.T) {
 	f := newFleet(t, fsm.Service{})

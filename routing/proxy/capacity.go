@@ -54,7 +54,7 @@ func (p *Proxy) Overload() (Overload, bool) {
 	if !isShort {
 		return Overload{}, false
 	}
-	return Overload{Age: p.clock.now() - s.Since, IsRefusing: s.IsRefusing, IsMemory: s.IsMemory, Group: s.Top.Service, Client: s.Top.Client}, true
+	return Overload{Age: p.clock.Now() - s.Since, IsRefusing: s.IsRefusing, IsMemory: s.IsMemory, Group: s.Top.Service, Client: s.Top.Client}, true
 }
 
 // logOverload logs when the proxy begins and ceases to refuse traffic. Only the janitor calls it.

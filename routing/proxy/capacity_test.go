@@ -1,11 +1,9 @@
 package proxy_test
 
 import (
-	"bytes"
 	"context"
 	"io"
 	"net/http"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -250,20 +248,5 @@ func TestLargeBodyNeedsNoPipe(t *testing.T) {
 		close(release)
 		c.read("GET").want(t, 200, string(make([]byte, size)))
 		f.awaitFiles(1)
-	}
-}
-
-func TestFramesAreFoundInAnyPieces(t *testing.T) {
-	var wire bytes.Buffer
-	fr := http2.NewFramer(&wire, nil)
-	want := []uint32{1, 3, 5, 7}
-	for k, size := range []int{0, 300, 0, 9} {
-		must(t, fr.WriteData(want[k], false, make([]byte, size)))
-	}
-
-	for size := 1; size <= wire.Len(); size++ {
-		if got := proxy.FramesIn(slices.Collect(slices.Chunk(wire.Bytes(), size))); !slices.Equal(got, want) {
-			t.Fatalf("in pieces of %d bytes: %v", size, got)
-		}
 	}
 }

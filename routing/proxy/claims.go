@@ -10,6 +10,9 @@ import (
 
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
+	"github.com/pacelinehq/paceline/routing/internal/throttle"
 )
 
 // The memory that the parts of traffic are charged with: what they were measured to take, rounded up.
@@ -18,7 +21,6 @@ const (
 	tlsBytes      = 20 << 10
 	fieldBytes    = 96 // of a header field in net/http, beside its text
 	h2Bytes       = 48 << 10
-	streamBytes   = 16 << 10 // of net/http, until the stream is closed
 	workBytes     = 12 << 10
 	requestBytes  = 24 << 10
 	transferBytes = 64 << 10 // the two buffers of a body that is being copied
@@ -39,16 +41,16 @@ var tunnelCost = budget.Cost{Files: 1, Bytes: tunnelBytes}
 // requestCost is what a request takes until the head of its response, with a connection to an instance.
 func requestCost(req *http1.Request) budget.Cost {
 	body := int64(transferBytes)
-	if isBodyKept(req) {
+	if retry.IsBodyKept(req) {
 		body = headCopies * max(req.Length, 0)
 	}
 	return budget.Cost{Files: 1, Bytes: requestBytes + body}
 }
 
 // overloaded is the response to a request that the budget refuses.
-func overloaded() problem {
-	return problem{status: http.StatusServiceUnavailable, code: "exhausted", cause: causeConnectionLimit,
-		message: "the node is at its capacity for traffic", retryAfter: time.Second, close: true}
+func overloaded() problem.Response {
+	return problem.Response{Status: http.StatusServiceUnavailable, Code: "exhausted", Cause: problem.CauseConnectionLimit,
+		Message: "the node is at its capacity for traffic", RetryAfter: time.Second, Close: true}
 }
 
 // owner returns whom the traffic of a client is charged to. A trusted proxy is no client, and
@@ -60,7 +62,7 @@ func (c *party) owner(group string, client netip.Addr) budget.Owner {
 	case c.trusted && client == c.peer:
 		return budget.Owner{Service: group}
 	}
-	return budget.Owner{Service: group, Client: clientKey(client)}
+	return budget.Owner{Service: group, Client: throttle.ClientKey(client)}
 }
 
 // ownCost is what the connection takes without a request.
@@ -147,7 +149,7 @@ func (c *conn) Shed() {
 func (*h2stream) IdleSince() (time.Duration, bool) { return 0, false }
 
 // Shed implements [budget.Holder]. A deadline in the past resets the stream.
-func (s *h2stream) Shed() { _ = s.ctl.SetWriteDeadline(s.conn.c.clk.at(0)) }
+func (s *h2stream) Shed() { _ = s.ctl.SetWriteDeadline(s.conn.c.Clock.At(0)) }
 
 // closerFunc makes a function an [io.Closer].
 type closerFunc func()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/instance/witness"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
 )
 
 // The instances of a service with sticky or hash sessions, or one that routes by shard, hold state: a client that is sent
@@ -38,7 +39,7 @@ func (t *target) holdsState() bool { return t.stateLife > 0 }
 // Clients returns, by instance, the latest sessions or keys that have used it through this proxy. It leaves out the
 // instances that hold no state, and is never nil.
 func (p *Proxy) Clients() map[string]witness.Seen {
-	now, clients := p.clock.now(), map[string]witness.Seen{}
+	now, clients := p.clock.Now(), map[string]witness.Seen{}
 	for _, t := range p.plans.targets() {
 		if !t.holdsState() {
 			continue
@@ -60,9 +61,9 @@ func (p *Proxy) Clients() map[string]witness.Seen {
 // witness returns the request's shard key or session, and whether the request has begun that session.
 func (k *picker) witness() (c witness.Client, isNew bool) {
 	switch s := &k.session; {
-	case k.attempts.isSharded && k.shard.key != "":
+	case k.attempts.IsSharded && k.shard.key != "":
 		return witness.Named(k.shard.key), false
-	case k.attempts.isSharded:
+	case k.attempts.IsSharded:
 		return witness.Nobody, false
 	case s.known:
 		return witness.WithKey(&s.ticket.Session), s.isNew
@@ -81,26 +82,26 @@ func (k *picker) noteClient(status int, now time.Duration) {
 	}
 	k.up.witnesses.Note(c, isNew, hasFailed, now)
 
-	if !hasFailed && k.up.ejection.spares(c, isNew) { // so it does hold somebody else's state
-		k.up.ejection.endSoon()
+	if !hasFailed && k.up.ejection.Spares(c, isNew) { // so it does hold somebody else's state
+		k.up.ejection.EndSoon()
 	}
 }
 
 // isLongPoll reports whether an attempt has timed out while its instance completed other requests. That happens to every
 // client of a long poll, and says nothing about the instance.
-func (k *picker) isLongPoll(o outcome, began time.Duration) bool {
-	return (o == timedOut || o == tryTimedOut) && time.Duration(k.up.completedAt.Load()) > began
+func (k *picker) isLongPoll(o retry.Outcome, began time.Duration) bool {
+	return (o == retry.TimedOut || o == retry.TryTimedOut) && time.Duration(k.up.completedAt.Load()) > began
 }
 
 // isTurnedAway reports whether an instance is ejected for this request.
 func (k *picker) isTurnedAway(u *upstream) bool {
-	return u.ejection.IsOut() && !u.ejection.spares(k.witness())
+	return u.ejection.IsOut() && !u.ejection.Spares(k.witness())
 }
 
 // passOverEjected returns the balancer's next choice if u is ejected for this request, but in the plan for other sessions.
 func (k *picker) passOverEjected(u *upstream) *upstream {
 	for range maxPasses {
-		if u == nil || !u.ejection.isPartial() || !k.isTurnedAway(u) {
+		if u == nil || !u.ejection.IsPartial() || !k.isTurnedAway(u) {
 			break
 		}
 
@@ -108,7 +109,7 @@ func (k *picker) passOverEjected(u *upstream) *upstream {
 		case s.isNew && s.id != "" && k.up == nil: // with this id, its second request would go to u
 			s.id = newSessionID()
 			k.ask.Hash = k.hash()
-		case !k.exclude(u).hasUntried:
+		case !k.exclude(u).HasUntried:
 			return u
 		}
 		k.t.release(u.instance, k.now(), unknownLatency)
@@ -119,9 +120,9 @@ func (k *picker) passOverEjected(u *upstream) *upstream {
 
 // mustStay reports whether an error at k.up goes to the client, although the request could be repeated: only that process
 // has the session's state, and it still runs. Any other instance would respond as to an unknown session.
-func (k *picker) mustStay(o outcome) bool {
+func (k *picker) mustStay(o retry.Outcome) bool {
 	s := &k.session
-	isError := o == badStatus || o == tryTimedOut || o == unanswered
+	isError := o == retry.BadStatus || o == retry.TryTimedOut || o == retry.Unanswered
 	isAtHome := s.cameFrom != process{} && !s.isElsewhere()
 	if !isError || !isAtHome || s.use().data() != nil {
 		return false
@@ -131,7 +132,7 @@ func (k *picker) mustStay(o outcome) bool {
 	switch {
 	case !u.is(k.up):
 		return false
-	case o == unanswered: // a crash looks the same
+	case o == retry.Unanswered: // a crash looks the same
 		return !u.Draining && k.acceptsConnections(u)
 	case u.Draining: // it may be stopping, which only the cluster knows yet
 		a, err := s.askCluster()

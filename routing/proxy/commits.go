@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/routing/internal/header"
+	"github.com/pacelinehq/paceline/routing/internal/throttle"
 )
 
 // A session costs a write to the log and a row on every node. Beyond these rates it lives in a provisional cookie until that returns.
@@ -24,7 +26,7 @@ const (
 
 // sessionCommits bounds the writes that clients cause who never return their cookie, such as crawlers.
 type sessionCommits struct {
-	fresh, upgrades, returns bucket
+	fresh, upgrades, returns throttle.Bucket
 	quorumUntil              atomic.Int64
 }
 
@@ -34,13 +36,13 @@ func (c *sessionCommits) mayDefer(now time.Duration, needsQuorum bool) bool {
 }
 
 // admitsNew counts a new session, and reports whether it is within a rate. own is its service's bucket.
-func (c *sessionCommits) admitsNew(now time.Duration, own *bucket, isUpgrade bool) bool {
-	_, ok := c.fresh.takeWithin(now, newRate, newBurst)
+func (c *sessionCommits) admitsNew(now time.Duration, own *throttle.Bucket, isUpgrade bool) bool {
+	_, ok := c.fresh.TakeWithin(now, newRate, newBurst)
 	if !ok {
-		_, ok = own.take(now, ownRate)
+		_, ok = own.Take(now, ownRate)
 	}
 	if !ok && isUpgrade {
-		_, ok = c.upgrades.take(now, upgradeRate)
+		_, ok = c.upgrades.Take(now, upgradeRate)
 	}
 	return ok
 }
@@ -52,7 +54,7 @@ func (c *sessionCommits) agreed(now time.Duration) { c.quorumUntil.Store(int64(n
 func (s *sessionState) defersNew() bool {
 	k, now := s.k, s.k.now()
 	isWorthAWrite := !isThrowaway(k.req, &k.t.cookie) || s.expired != nil // the write shows whether that session has ended
-	isAdmitted := isWorthAWrite && k.p.commits.admitsNew(now, &k.t.newSessions, len(upgradeOf(k.req)) > 0)
+	isAdmitted := isWorthAWrite && k.p.commits.admitsNew(now, &k.t.newSessions, len(header.UpgradeOf(k.req)) > 0)
 	return !isAdmitted && k.p.commits.mayDefer(now, k.t.spec.Stickiness.RefuseWithoutQuorum)
 }
 
@@ -66,7 +68,7 @@ func (s *sessionState) recall() (affinity.Assignment, bool) {
 	isAhead := a.Epoch > s.ticket.Epoch || (a.Epoch == s.ticket.Epoch && s.ticket.Provisional)
 
 	if !lives || !isAhead {
-		_, isAdmitted := k.p.commits.returns.take(now, returnRate)
+		_, isAdmitted := k.p.commits.returns.Take(now, returnRate)
 		if isAdmitted {
 			return a, false
 		}

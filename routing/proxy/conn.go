@@ -10,9 +10,14 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/routing"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
+	"github.com/pacelinehq/paceline/routing/internal/header"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
+	"github.com/pacelinehq/paceline/routing/internal/spool"
+	"github.com/pacelinehq/paceline/routing/internal/timed"
 )
 
 // conn is one connection of a client.
@@ -23,7 +28,7 @@ import (
 //	     │                                        │                       └─► tunnel ─► closed
 //	     └─ idle timeout, closed by the client    └─ malformed: answered and closed
 type conn struct {
-	timedConn
+	timed.Socket
 	party
 	l   *listener
 	nc  net.Conn        // as it was accepted; any goroutine may close it
@@ -42,7 +47,7 @@ type conn struct {
 	h2        atomic.Pointer[h2conn] // nil unless it speaks HTTP/2
 	headSize  int                    // see chargeHead
 	idleFor   time.Duration          // the idle timeout of its last request's service; 0 before the first
-	spooling  *spool                 // where the body that is being read goes, if it is buffered
+	spooling  *spool.Body            // where the body that is being read goes, if it is buffered
 
 	mustLinger bool // the last response was sent while its request may still be arriving
 }
@@ -73,7 +78,7 @@ type work struct {
 	claim      budget.Claim // of the stream
 }
 
-var workPool = sync.Pool{New: func() any { return &work{reader: http1.NewReader(nil, requestLimits())} }}
+var workPool = sync.Pool{New: func() any { return &work{reader: http1.NewReader(nil, header.RequestLimits())} }}
 
 func (c *conn) getWork() {
 	c.w = workPool.Get().(*work)
@@ -166,7 +171,7 @@ func (c *conn) nextRequest() bool {
 		if c.w.forget(); c.w.reader.Buffered() > 0 { // a part of the next head, perhaps
 			c.idle.Store(false)
 			c.phase = phaseHead
-			c.forgetReadDeadline()
+			c.ForgetReadDeadline()
 		}
 		err := c.w.reader.ReadRequest(&c.w.req)
 		if err == nil {
@@ -193,24 +198,24 @@ func (c *conn) Read(b []byte) (int, error) {
 		if c.raw != nil {
 			wait = min(wait, c.p.timing.warm)
 		}
-		c.readIn(c.now(), wait)
+		c.ReadIn(c.now(), wait)
 		n, err := c.Conn.Read(b)
 		if n > 0 {
 			c.idle.Store(false)
 			c.phase = phaseHead
-			c.forgetReadDeadline() // the rest of the head, if any is missing, has its own time
+			c.ForgetReadDeadline() // the rest of the head, if any is missing, has its own time
 			c.chargeHead(n)
 		}
 		return n, err
 	case phaseHead:
-		if !c.hasReadDeadline() {
-			c.readIn(c.now(), c.p.timing.head)
+		if !c.HasReadDeadline() {
+			c.ReadIn(c.now(), c.p.timing.head)
 		}
 		n, err := c.Conn.Read(b)
 		c.chargeHead(n)
 		return n, err
 	case phaseBody:
-		c.readIn(c.now(), c.stallTimeout())
+		c.ReadIn(c.now(), c.stallTimeout())
 		if c.cut.Load() { // after arming, so that the interruption is not lost
 			return 0, os.ErrDeadlineExceeded
 		}
@@ -228,8 +233,8 @@ func (c *conn) waitReadable(since time.Duration) bool {
 	if left <= 0 {
 		return false
 	}
-	c.readIn(c.now(), left)
-	return c.raw.Read(readable) == nil
+	c.ReadIn(c.now(), left)
+	return c.raw.Read(socket.IsReadable) == nil
 }
 
 // idleWait is how long the connection may wait for a request from now on.
@@ -254,7 +259,7 @@ func (c *conn) idleTimeout() time.Duration {
 // stallTimeout is how long the client may pause within a body.
 func (c *conn) stallTimeout() time.Duration {
 	if c.spooling != nil {
-		return c.spooling.timeLeft()
+		return c.spooling.TimeLeft()
 	}
 	if c.quota.of != nil {
 		if t := c.p.plans.targets()[c.quota.of.group]; t != nil {
@@ -273,9 +278,9 @@ func (c *conn) refuseHead(err error) {
 		c.p.h2.serve(c, c.w.reader.Peek(c.w.reader.Buffered()))
 	case errors.As(err, &bad):
 		c.p.stats.malformed.Add(1)
-		c.sendProblem(problem{status: bad.Status, code: "invalid", message: "the request is not valid HTTP/1.1: " + bad.Reason, close: true})
+		c.sendProblem(problem.Response{Status: bad.Status, Code: "invalid", Message: "the request is not valid HTTP/1.1: " + bad.Reason, Close: true})
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		c.p.stats.slowHeads.Add(1)
-		c.sendProblem(problem{status: 408, code: "timeout", message: "timed out reading the request headers", close: true})
+		c.sendProblem(problem.Response{Status: 408, Code: "timeout", Message: "timed out reading the request headers", Close: true})
 	}
 }

@@ -3,13 +3,16 @@ package proxy
 import (
 	"slices"
 	"time"
+
+	"github.com/pacelinehq/paceline/routing/internal/measure"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
 )
 
 // LatencyBuckets is how many buckets a [Count] has: two an octave.
-const LatencyBuckets = numBuckets / exportEvery
+const LatencyBuckets = measure.NumBuckets / exportEvery
 
 // LatencyBound is the longest time that the answers in a bucket took.
-func LatencyBound(bucket int) time.Duration { return upperBound((bucket+1)*exportEvery - 1) }
+func LatencyBound(bucket int) time.Duration { return measure.UpperBound((bucket+1)*exportEvery - 1) }
 
 // Count is what was asked of a service or an instance since this node knows it.
 type Count struct {
@@ -21,13 +24,13 @@ type Count struct {
 	// Failures counts the errors of a service, and what its rate limit refused, by [Cause]. Its length is fixed, so
 	// only [Count.ByCause] has all causes.
 	Failures      [firstCauses]uint64
-	laterFailures [numCauses - firstCauses]uint64
+	laterFailures [problem.NumCauses - firstCauses]uint64
 	// Latency counts the answers by the time until their head.
 	Latency [LatencyBuckets]uint64
 }
 
 // Cause is why a request has failed. Its String method returns its name in the API.
-type Cause = failureCause
+type Cause = problem.Cause
 
 // firstCauses is how many causes 0.2.0 knew.
 const firstCauses = 10
@@ -70,8 +73,8 @@ func (p *Proxy) Pending(visit func(group string, requests int)) {
 func (p *Proxy) Ejections(visit func(group, instance, why string, age time.Duration)) {
 	for _, t := range p.plans.targets() {
 		for _, u := range t.all {
-			if why, since, isOut := u.ejection.reason(); isOut {
-				visit(t.group, u.id, why, p.clock.now()-since)
+			if why, since, isOut := u.ejection.Reason(); isOut {
+				visit(t.group, u.id, why, p.clock.Now()-since)
 			}
 		}
 	}
@@ -97,26 +100,26 @@ func (c *counters) total() Count {
 	}
 	out.GRPCErrors = c.grpcErrors.Load()
 	out.Errors = c.codes[0].Load() + c.codes[5].Load() + out.GRPCErrors
-	for k, n := range c.latency.counts() {
+	for k, n := range c.latency.Counts() {
 		out.Latency[k/exportEvery] += n
 	}
 	return out
 }
 
 // failuresByCause returns how many requests to a service have failed.
-func failuresByCause(s *service) (out [numCauses]uint64) {
+func failuresByCause(s *service) (out [problem.NumCauses]uint64) {
 	// A cause is counted before its status and read after it. The rest can therefore be too
 	// small for a moment, but never too large: its maximum blames no instance wrongly.
 	rest := s.stats.codes[5].Load()
-	for c := causeNoInstance; c < numCauses; c++ {
-		if causeInstance <= c && c <= causeRateLimit {
+	for c := problem.CauseNoInstance; c < problem.NumCauses; c++ {
+		if problem.CauseInstance <= c && c <= problem.CauseRateLimit {
 			continue
 		}
 		out[c] = s.events.failed[c].Load()
 		rest -= min(rest, out[c])
 	}
-	out[causeInstance] = max(rest, s.events.failed[causeInstance].Load())
-	s.events.failed[causeInstance].Store(out[causeInstance])
-	out[causeUnanswered], out[causeRateLimit] = s.stats.codes[0].Load(), s.events.rateLimited.Load()
+	out[problem.CauseInstance] = max(rest, s.events.failed[problem.CauseInstance].Load())
+	s.events.failed[problem.CauseInstance].Store(out[problem.CauseInstance])
+	out[problem.CauseUnanswered], out[problem.CauseRateLimit] = s.stats.codes[0].Load(), s.events.rateLimited.Load()
 	return out
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/pacelinehq/paceline/routing"
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/header"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
 )
 
 // dispatch finds the service of a request, checks its limits, and lets an exchange answer.
@@ -34,28 +36,28 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) 
 // beginExchange admits a request. If it declines the request instead, it returns nil, and whether the client may send another.
 // It is apart from dispatch because its stack frame is large: below it, each HTTP/2 stream would have to grow its stack.
 func (p *Proxy) beginExchange(from *party, to downstream, w *work, quota *connQuota) (x *exchange, again bool) {
-	req, now := &w.req, p.clock.now()
+	req, now := &w.req, p.clock.Now()
 	w.visit = visit{from: from, began: now}
 	if m := string(req.Method); m == http.MethodConnect || m == http.MethodTrace {
-		return nil, decline(to, w, nil, problem{status: http.StatusMethodNotAllowed, code: "invalid", message: "the proxy does not support this method"})
+		return nil, decline(to, w, nil, problem.Response{Status: http.StatusMethodNotAllowed, Code: "invalid", Message: "the proxy does not support this method"})
 	}
 	if !utf8.Valid(req.Target) { // an instance might decode an overlong form to "." or "/"
 		p.stats.malformed.Add(1)
-		return nil, decline(to, w, nil, problem{status: http.StatusBadRequest, code: "invalid", close: true,
-			message: "the request target is not valid UTF-8; percent-encode its non-ASCII bytes"})
+		return nil, decline(to, w, nil, problem.Response{Status: http.StatusBadRequest, Code: "invalid", Close: true,
+			Message: "the request target is not valid UTF-8; percent-encode its non-ASCII bytes"})
 	}
 	pl := p.plans.current.Load()
 	if string(req.Path) == ReadyPath {
 		w.visit.from = nil // load balancers would fill the log
 		return nil, decline(to, w, nil, p.readiness(p.plans.caughtUp(), from.at.kind))
 	}
-	var own problem
+	var own problem.Response
 	group, ok := from.route(pl, req, &own)
-	if !ok && own.status == 0 {
+	if !ok && own.Status == 0 {
 		pl = p.plans.caughtUp()
 		group, ok = from.route(pl, req, &own)
 	}
-	if own.status != 0 {
+	if own.Status != 0 {
 		w.visit.t = pl.targets[group]
 		return nil, decline(to, w, nil, own)
 	}
@@ -83,14 +85,14 @@ func (p *Proxy) beginExchange(from *party, to downstream, w *work, quota *connQu
 		return nil, t.declineForMaintenance(to, w)
 	}
 	if len(t.spec.PathPrefix) > len("/") && routing.HasDotSegment(req.Path) {
-		return nil, decline(to, w, t, problem{status: http.StatusBadRequest, code: "invalid",
-			message: "the path contains a . or .. segment, which could escape the service's path prefix"})
+		return nil, decline(to, w, t, problem.Response{Status: http.StatusBadRequest, Code: "invalid",
+			Message: "the path contains a . or .. segment, which could escape the service's path prefix"})
 	}
 	isLimited := from.at.kind != kindKeys // a call between keys serves a request that the limits have admitted
 	if isLimited && !quota.take(t, client, now) {
 		t.events.connLimited.Add(1)
-		return nil, decline(to, w, t, problem{status: http.StatusServiceUnavailable, code: "exhausted", cause: causeConnectionLimit,
-			message: "the service has reached its connection limit", retryAfter: time.Second, close: true})
+		return nil, decline(to, w, t, problem.Response{Status: http.StatusServiceUnavailable, Code: "exhausted", Cause: problem.CauseConnectionLimit,
+			Message: "the service has reached its connection limit", RetryAfter: time.Second, Close: true})
 	}
 	if isLimited {
 		if a, isOver := admit(t, client, req, now); isOver {
@@ -100,7 +102,7 @@ func (p *Proxy) beginExchange(from *party, to downstream, w *work, quota *connQu
 	if !claim.Take(requestCost(req)) {
 		return nil, decline(to, w, t, overloaded())
 	}
-	t.budget.earn(t.spec.Retry.BudgetPercent)
+	t.budget.Earn(t.spec.Retry.BudgetPercent)
 	t.stats.inflight.Add(1)
 	x = &w.x // empty, see work.forget
 	x.to, x.w, x.began, x.claim = to, w, now, claim
@@ -115,7 +117,7 @@ func (c *party) completeRequest(req *http1.Request) {
 		req.Host = hostOf(c.local)
 	}
 	if c.trusted {
-		req.Fields = withXForwarded(req.Fields)
+		req.Fields = header.WithXForwarded(req.Fields)
 	}
 }
 
@@ -143,7 +145,7 @@ func (c *party) clientOf(req *http1.Request) netip.Addr {
 		list := f.Value
 		for len(list) > 0 {
 			comma := bytes.LastIndexByte(list, ',')
-			a, err := netip.ParseAddr(string(withoutPort(bytes.TrimSpace(list[comma+1:]))))
+			a, err := netip.ParseAddr(string(header.WithoutPort(bytes.TrimSpace(list[comma+1:]))))
 			if err != nil {
 				return client // nothing before it can be trusted
 			}
@@ -158,24 +160,24 @@ func (c *party) clientOf(req *http1.Request) netip.Addr {
 
 // unrouted is the answer to a request that no service of the plan takes. A node
 // that has just started may not know the service yet.
-func (pl *plan) unrouted() problem {
+func (pl *plan) unrouted() problem.Response {
 	if pl.complete {
-		return problem{status: http.StatusNotFound, code: "not_found", message: "no service matches this host and path"}
+		return problem.Response{Status: http.StatusNotFound, Code: "not_found", Message: "no service matches this host and path"}
 	}
-	return problem{status: http.StatusServiceUnavailable, code: "unavailable", retryAfter: time.Second,
-		message: "no service on this node matches this host and path, but no leader has confirmed the node's state since it started"}
+	return problem.Response{Status: http.StatusServiceUnavailable, Code: "unavailable", RetryAfter: time.Second,
+		Message: "no service on this node matches this host and path, but no leader has confirmed the node's state since it started"}
 }
 
 // decline answers a request without asking an instance. The rest of its body is not read.
-func decline(to downstream, w *work, t *target, a problem) bool {
-	a.close = a.close || w.req.Body != http1.BodyNone
+func decline(to downstream, w *work, t *target, a problem.Response) bool {
+	a.Close = a.Close || w.req.Body != http1.BodyNone
 	if t != nil {
-		a.page = t.spec.ErrorPage
-		t.events.failed[a.cause].Add(1)
-		t.stats.count(a.status, 0)
+		a.Page = t.spec.ErrorPage
+		t.events.failed[a.Cause].Add(1)
+		t.stats.count(a.Status, 0)
 	}
 	if w.visit.t != nil {
-		a.headers = w.visit.t.headers
+		a.Headers = w.visit.t.headers
 	}
 
 	again := to.sendProblem(a)

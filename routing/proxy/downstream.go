@@ -8,6 +8,8 @@ import (
 
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
+	"github.com/pacelinehq/paceline/routing/internal/spool"
 )
 
 // party is the client side of a request, in any protocol.
@@ -26,7 +28,7 @@ type party struct {
 	unbounded atomic.Pointer[net.TCPConn] // its socket, until boundSockets
 }
 
-func (c *party) now() time.Duration { return c.p.clock.now() }
+func (c *party) now() time.Duration { return c.p.clock.Now() }
 
 // downstream is the client's side of an exchange: a connection of HTTP/1, or a
 // stream of HTTP/2.
@@ -42,7 +44,7 @@ type downstream interface {
 	// interruptBody ends a sendBody that waits for the client.
 	interruptBody()
 	// receiveBody writes the whole body to a spool, without framing. It invites a client that expects 100 Continue.
-	receiveBody(to *spool, req *http1.Request, limit int64) error
+	receiveBody(to *spool.Body, req *http1.Request, limit int64) error
 	// hasLeft reports whether the client has closed its connection or cancelled its stream.
 	hasLeft() bool
 	// reset breaks the client's connection or stream off. Any goroutine may call it.
@@ -56,5 +58,5 @@ type downstream interface {
 	upgrade(x *exchange, c *upConn) error
 	// sendProblem sends an answer of the proxy itself, and reports whether the
 	// client may send another request.
-	sendProblem(a problem) (again bool)
+	sendProblem(a problem.Response) (again bool)
 }

@@ -46,7 +46,7 @@ func (t *target) enrollSession(key *[16]byte) *upstream {
 func (c *comparedVersions) affinityOf(k *picker) (canary.Affinity, uint64) {
 	s := &k.session
 	switch {
-	case k.attempts.isSharded && k.shard.key != "":
+	case k.attempts.IsSharded && k.shard.key != "":
 		return canary.Pinned, xxh3.HashString(k.shard.key)
 	case s.known:
 		key := &s.ticket.Session

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/header"
 )
 
 // An event stream may be quiet for timeouts.tunnel, while each write to the client is still bounded by
@@ -23,9 +24,9 @@ func (x *exchange) copyEvents(client context.Context, to io.Writer, from *upConn
 	stop := context.AfterFunc(client, func() { _ = from.Conn.Close() })
 
 	quiet := x.t.spec.Timeouts.Tunnel.Std()
-	from.readIn(x.now(), quiet)
+	from.ReadIn(x.now(), quiet)
 	options.Progress = func(int64) error {
-		from.readIn(x.now(), quiet)
+		from.ReadIn(x.now(), quiet)
 		return nil
 	}
 	n, err := from.reader.CopyBody(to, from.resp.Body, from.resp.Length, options)
@@ -54,11 +55,11 @@ func (c *conn) replyEvents(x *exchange, uc *upConn, head []byte, framing bodyFra
 	defer stop()
 
 	write := func(b []byte) (int, error) {
-		c.writeIn(c.now(), x.t.spec.Timeouts.Stall.Std())
+		c.WriteIn(c.now(), x.t.spec.Timeouts.Stall.Std())
 		return c.Conn.Write(b)
 	}
 	return x.copyEvents(client, writerFunc(write), uc, http1.CopyOptions{
-		Head: head, Rechunk: framing == framingChunked, Trailer: keepResponseTrailer,
+		Head: head, Rechunk: framing == framingChunked, Trailer: header.KeepResponseTrailer,
 	})
 }
 
@@ -80,7 +81,7 @@ func (c *conn) watch(u *upload, left func()) (stop func()) {
 		for !c.cut.Load() {
 			_, err := c.w.reader.Fill(1)
 			if isTimeout(err) {
-				c.forgetReadDeadline()
+				c.ForgetReadDeadline()
 				continue
 			}
 			if err != nil {
@@ -95,7 +96,7 @@ func (c *conn) watch(u *upload, left func()) (stop func()) {
 		u.stopReading()
 		c.interruptBody()
 		<-done
-		c.forgetReadDeadline()
+		c.ForgetReadDeadline()
 	}
 }
 

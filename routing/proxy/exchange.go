@@ -9,6 +9,9 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/compress"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
+	"github.com/pacelinehq/paceline/routing/internal/spool"
 )
 
 // exchange is one request, from its head to the end of its answer. It only moves bytes: its
@@ -22,15 +25,15 @@ type exchange struct {
 	attemptAt  time.Duration // when the present attempt began
 	alone      bool          // it found no other request of this proxy at its instance
 	upload     *upload       // nil for a body that is kept
-	spool      *spool        // nil unless the body is buffered
+	spool      *spool.Body   // nil unless the body is buffered
 	bodyCopy   *bodyCopy     // nil unless the body streams to the owner of a shard
 	isBuffered bool          // the whole body is in the spool
 
 	status   int
-	latency  time.Duration // from the beginning to the head of the answer
-	received int64         // bytes of the answer's body
-	coding   *coding       // with which the proxy compresses it; nil for none
-	reason   string        // the message of a response of the proxy itself
+	latency  time.Duration    // from the beginning to the head of the answer
+	received int64            // bytes of the answer's body
+	coding   *compress.Coding // with which the proxy compresses it; nil for none
+	reason   string           // the message of a response of the proxy itself
 	err      error
 	finished bool // see [requestCount]
 	isStream bool // it counts in the streams of its instance
@@ -48,8 +51,8 @@ func (x *exchange) run() bool {
 	case x.req.Body == http1.BodyNone:
 	case x.mustBuffer():
 		err = x.bufferBody()
-		defer x.spool.close()
-	case isBodyKept(x.req):
+		defer x.spool.Close()
+	case retry.IsBodyKept(x.req):
 		x.w.body, err = x.to.readSmall(x.req.Length)
 	}
 	if err != nil {
@@ -61,7 +64,7 @@ func (x *exchange) run() bool {
 	}
 	for x.find() {
 		var c *upConn
-		var o outcome
+		var o retry.Outcome
 		if c, o, err = x.attempt(); err == nil {
 			o, err = x.screen(c, o)
 		}
@@ -69,7 +72,7 @@ func (x *exchange) run() bool {
 			x.settle(o, 0, x.now()-x.attemptAt)
 			continue
 		}
-		if x.settle(o, c.resp.Status, x.now()-x.attemptAt); x.step == answer {
+		if x.settle(o, c.resp.Status, x.now()-x.attemptAt); x.step == retry.Answer {
 			if x.t.assets != nil && c.resp.Status == http.StatusNotFound {
 				c = x.findAsset(c)
 			}
@@ -81,7 +84,7 @@ func (x *exchange) run() bool {
 }
 
 // attempt sends the request to x.up. It returns the connection with the head of the answer, or an error.
-func (x *exchange) attempt() (*upConn, outcome, error) {
+func (x *exchange) attempt() (*upConn, retry.Outcome, error) {
 	x.w.toInstance = append(x.appendRequestHead(x.w.toInstance[:0]), x.w.body...)
 	x.attemptAt, x.alone = x.now(), x.up.stats.inflight.Load() == 1
 	c, err := x.connect()
@@ -91,14 +94,14 @@ func (x *exchange) attempt() (*upConn, outcome, error) {
 	}
 	x.claim.Watch(c)
 	x.beginWaitForOwner()
-	var o outcome
+	var o retry.Outcome
 	if c.call != nil {
 		o, err = x.exchangeH2CHeads(c)
 	} else {
 		o, err = x.exchangeHeads(c)
 	}
 	x.endWaitForOwner(c, o, err)
-	if o != answered {
+	if o != retry.Answered {
 		x.spent += x.now() - x.attemptAt
 	}
 	switch {
@@ -110,22 +113,22 @@ func (x *exchange) attempt() (*upConn, outcome, error) {
 		x.drop(c, unknownLatency)
 	}
 	if x.upload != nil && x.upload.gone {
-		o = clientGone
+		o = retry.ClientGone
 	}
-	if o == refused && x.attempts.isSharded && !x.rewindBody() { // an h2c owner has declined the stream
-		o = refusedBodyLost
+	if o == retry.Refused && x.attempts.IsSharded && !x.rewindBody() { // an h2c owner has declined the stream
+		o = retry.RefusedBodyLost
 	}
 	return nil, o, err
 }
 
 // screen drops a response of a shard's owner that the client must not get, and returns the attempt's outcome.
-func (x *exchange) screen(c *upConn, o outcome) (outcome, error) {
+func (x *exchange) screen(c *upConn, o retry.Outcome) (retry.Outcome, error) {
 	switch {
 	case x.isRefusal(c):
 		return x.dropRefusal(c), errOwnerRefused
 	case x.isSuperseded(c):
 		x.drop(c, unknownLatency)
-		return superseded, errSuperseded
+		return retry.Superseded, errSuperseded
 	}
 	return o, nil
 }
@@ -149,9 +152,9 @@ func (x *exchange) stall() time.Duration {
 // reuse says which idle connections the next attempt may use.
 func (x *exchange) reuse() reuse {
 	switch {
-	case x.step == trySame:
+	case x.step == retry.TrySame:
 		return reuseNone
-	case x.attempts.mayRepeat():
+	case x.attempts.MayRepeat():
 		return reuseAny
 	}
 	return reuseRecent
@@ -159,10 +162,10 @@ func (x *exchange) reuse() reuse {
 
 // exchangeHeads sends the request, or its head while the body follows, and
 // reads the head of the answer.
-func (x *exchange) exchangeHeads(c *upConn) (outcome, error) {
+func (x *exchange) exchangeHeads(c *upConn) (retry.Outcome, error) {
 	now := x.now()
 	wait, onTimeout := x.answerWait()
-	c.writeIn(now, min(wait, x.stall()))
+	c.WriteIn(now, min(wait, x.stall()))
 	// After any other error the connection has ended, and reading shows whether the instance has responded first.
 	_, err := c.Conn.Write(x.w.toInstance)
 	if isTimeout(err) {
@@ -170,29 +173,29 @@ func (x *exchange) exchangeHeads(c *upConn) (outcome, error) {
 	}
 	c.mustClose = c.mustClose || err != nil
 
-	c.readIn(now, wait)
-	if !isBodyKept(x.req) {
+	c.ReadIn(now, wait)
+	if !retry.IsBodyKept(x.req) {
 		x.chargeUpload(c)
 		c.moves(x.stall())
 		x.upload = startUpload(x.bodySource(), c, x.req, x.stall(), x.maxBodyBytes())
 	}
-	c.startWait(now, x.attempts.mayRepeat())
+	c.startWait(now, x.attempts.MayRepeat())
 	o, err := x.readHead(c, wait, onTimeout)
 	if !c.endWait() {
 		if err == nil { // the head came just as a probe closed the connection
-			x.attempts.responseBegan()
+			x.attempts.ResponseBegan()
 		}
-		return hung, errUnresponsive
+		return retry.Hung, errUnresponsive
 	}
 	return o, err
 }
 
 // readHead reads the head of the final answer and passes interim ones on.
-func (x *exchange) readHead(c *upConn, wait time.Duration, onTimeout outcome) (outcome, error) {
+func (x *exchange) readHead(c *upConn, wait time.Duration, onTimeout retry.Outcome) (retry.Outcome, error) {
 	for n := 0; n < maxInterim; {
 		err := c.reader.ReadResponse(x.req.Method, &c.resp)
 		if err != nil && (n > 0 || c.reader.Buffered() > 0) {
-			x.attempts.responseBegan()
+			x.attempts.ResponseBegan()
 		}
 
 		switch {
@@ -203,31 +206,31 @@ func (x *exchange) readHead(c *upConn, wait time.Duration, onTimeout outcome) (o
 		case err != nil:
 			return x.readOutcome(c, err), err
 		case slices.Contains(x.t.spec.Retry.Statuses, c.resp.Status):
-			return badStatus, nil
+			return retry.BadStatus, nil
 		case c.resp.Status >= 200 || c.resp.Status == http.StatusSwitchingProtocols:
-			return answered, nil
+			return retry.Answered, nil
 		case x.passInterim(c) != nil:
-			return clientGone, errClientGone
+			return retry.ClientGone, errClientGone
 		default:
 			c.mustClose = c.mustClose || c.resp.Close
 			n++
 		}
 	}
-	return invalid, errTooManyInterim
+	return retry.Invalid, errTooManyInterim
 }
 
 // readOutcome returns the outcome of an attempt whose response could not be read.
-func (x *exchange) readOutcome(c *upConn, err error) outcome {
+func (x *exchange) readOutcome(c *upConn, err error) retry.Outcome {
 	_, isInvalid := errors.AsType[*http1.Error](err)
 	switch {
 	case isInvalid:
-		return invalid
+		return retry.Invalid
 	case x.attempts.HasResponse():
-		return cutOff
+		return retry.CutOff
 	case c.used:
-		return stale
+		return retry.Stale
 	}
-	return unanswered
+	return retry.Unanswered
 }
 
 // drop closes a connection whose exchange has failed.

@@ -2,14 +2,14 @@ package proxy
 
 import (
 	"net"
-	"net/http"
 	"net/netip"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/instance/loss"
-	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/measure"
+	"github.com/pacelinehq/paceline/routing/internal/timed"
 )
 
 // Waits shortens the times that no service chooses; 0 leaves one as it is. It
@@ -36,18 +36,15 @@ func (p *Proxy) RefusedPause(d time.Duration) { p.timing.firstPause = d }
 // RecentFor sets how long a connection may be idle and still carry a POST. It is called before Run.
 func (p *Proxy) RecentFor(d time.Duration) { p.timing.recent = d }
 
-// KeepAliveLimit is keepAliveLimit.
-func KeepAliveLimit(resp *http1.Response) time.Duration { return keepAliveLimit(resp) }
-
 // HasClientLeft reports whether any client has closed its connection.
 func (p *Proxy) HasClientLeft() (left bool) {
-	p.conns.each(func(c *conn) { left = left || c.hasLeft() })
+	p.conns.Each(func(c *conn) { left = left || c.hasLeft() })
 	return left
 }
 
 // EachSocket calls do with the socket of each client.
 func (p *Proxy) EachSocket(do func(fd uintptr)) {
-	p.conns.each(func(c *conn) {
+	p.conns.Each(func(c *conn) {
 		if raw, err := c.nc.(*net.TCPConn).SyscallConn(); err == nil {
 			_ = raw.Control(do)
 		}
@@ -64,7 +61,7 @@ func (p *Proxy) HasPlace(group string) bool {
 	t := p.plans.targets()[group]
 	turn := t.join(&t.queue)
 	if turn != nil {
-		t.queue.leave(turn)
+		t.queue.Leave(turn)
 	}
 	return turn != nil
 }
@@ -115,8 +112,8 @@ func (p *Proxy) Probes(result string) uint64 {
 // ReadInterrupted interrupts a body and reads it then, as an upload does that
 // was about to read.
 func ReadInterrupted(nc net.Conn) error {
-	c := &conn{timedConn: timedConn{Conn: nc, clk: newClock()}, phase: phaseBody}
-	c.p = &Proxy{env: &env{clock: c.clk}}
+	c := &conn{Socket: timed.Socket{Conn: nc, Clock: timed.NewClock()}, phase: phaseBody}
+	c.p = &Proxy{env: &env{clock: c.Clock}}
 	c.interruptBody()
 	_, err := c.Read(make([]byte, 1))
 	return err
@@ -137,8 +134,8 @@ type Busy struct {
 
 // UnderWay adds up what the proxy has under way, over all services.
 func (p *Proxy) UnderWay() (c Busy) {
-	c.Conns, c.Tunnels = int64(p.conns.len()), p.tunnels.Load()
-	p.conns.each(func(k *conn) {
+	c.Conns, c.Tunnels = int64(p.conns.Len()), p.tunnels.Load()
+	p.conns.Each(func(k *conn) {
 		if k.cold.Load() {
 			c.Cold++
 		}
@@ -245,91 +242,6 @@ func (p *Proxy) Refuse(group string) {
 	wg.Wait()
 }
 
-// Queue is the queue of requests that wait for an instance.
-type Queue = queue
-
-// Join is queue.join.
-func (q *Queue) Join(limit int) chan struct{} { return q.join(limit) }
-
-// Leave is queue.leave.
-func (q *Queue) Leave(ch chan struct{}) { q.leave(ch) }
-
-// Signal is queue.signal.
-func (q *Queue) Signal(n int) { q.signal(n) }
-
-// Bucket is a rate limit.
-type Bucket = bucket
-
-// Take is bucket.take.
-func (b *Bucket) Take(now time.Duration, perSecond int) (time.Duration, bool) {
-	return b.take(now, perSecond)
-}
-
-// Budget is the share of requests that may be tried again.
-type Budget = retryBudget
-
-// Earn is budget.earn.
-func (b *Budget) Earn(percent int) { b.earn(percent) }
-
-// Spend is budget.spend.
-func (b *Budget) Spend() bool { return b.spend(false) }
-
-// BucketOf and UpperBound are those of the histogram.
-func BucketOf(d time.Duration) int        { return bucketOf(d) }
-func UpperBound(bucket int) time.Duration { return upperBound(bucket) }
-
-// Buckets is how many buckets a histogram has.
-const Buckets = numBuckets
-
-// TimesOut returns for how long each of some failed probes in a row, and a new
-// ejection after them, keep an instance out.
-func TimesOut(first time.Duration, unresponsive bool, probes int) (list []time.Duration) {
-	var e ejection
-	e.unresponsive.Store(unresponsive)
-	now := time.Second
-	e.eject(now, first, whyFailures)
-	for range probes {
-		now = e.until
-		e.probed(now, false)
-		list = append(list, e.until-now)
-	}
-	e.probed(now, true)
-	e.unresponsive.Store(unresponsive)
-	e.eject(now, first, whyFailures)
-	return append(list, e.until-now)
-}
-
-// TimesOutOnADeadNode returns the pauses before two probes of an instance that was out for long when its node vanished.
-func TimesOutOnADeadNode(long, first time.Duration) []time.Duration {
-	var e ejection
-	e.eject(0, long, whyFailures)
-	e.unresponsive.Store(true)
-	e.nodeDead.Store(true)
-	e.eject(0, first, "")
-
-	firstProbe := e.until
-	e.probed(firstProbe, false)
-	return []time.Duration{firstProbe, e.until - firstProbe}
-}
-
-// Backlog is the estimate of an instance's queue.
-type Backlog struct {
-	b     backlog
-	total reading
-}
-
-// Answered notes an answer.
-func (b *Backlog) Answered(took time.Duration, alone bool) {
-	b.total = reading{b.total.requests + 1, b.total.latency + uint64(took)}
-	b.b.answered(took, alone)
-}
-
-// Waiting judges as one of three proxies, and returns the estimate.
-func (b *Backlog) Waiting(now time.Duration, pending int) float64 {
-	b.b.judge(now, b.total, pending, 3)
-	return b.b.waiting(pending)
-}
-
 // Arrivals is how many requests have come for a service.
 func (p *Proxy) Arrivals(group string) uint64 {
 	return p.plans.targets()[group].arrivals.Total()
@@ -337,76 +249,14 @@ func (p *Proxy) Arrivals(group string) uint64 {
 
 // ArrivalRate is the rate after so many arrivals in each second, with a mark every other one.
 func ArrivalRate(window time.Duration, counts ...uint64) float64 {
-	var a arrivals
+	var a measure.Arrivals
 	for k, n := range counts {
 		if k%2 == 0 {
-			a.mark(time.Duration(k) * time.Second)
+			a.Mark(time.Duration(k) * time.Second)
 		}
-		a.count.Add(n)
+		a.Add(n)
 	}
-	return a.rate(time.Duration(len(counts))*time.Second, window)
-}
-
-// LatestRates returns the rate that a look for bursts finds after each second, with so many arrivals in each.
-func LatestRates(counts ...uint64) (rates []float64) {
-	var a arrivals
-	for k, n := range counts {
-		if k%2 == 0 {
-			a.mark(time.Duration(k) * time.Second)
-		}
-		a.count.Add(n)
-		rates = append(rates, a.latestRate(time.Duration(k+1)*time.Second))
-	}
-	return rates
-}
-
-// Attempts is the machine of retries with a budget of its own. It speaks in the names of outcomes and steps.
-type Attempts struct {
-	a attempts
-	b retryBudget
-}
-
-var (
-	// Outcomes names the outcomes.
-	Outcomes = []string{
-		answered: "answered", badStatus: "badStatus", unanswered: "unanswered", stale: "stale", hung: "hung", clientGone: "clientGone",
-		invalid: "invalid", cutOff: "cutOff", streamReset: "streamReset", unsendable: "unsendable", timedOut: "timedOut", tryTimedOut: "tryTimedOut",
-		refused: "refused", unreachable: "unreachable", starved: "starved", refusedByOwner: "refusedByOwner", refusedBodyLost: "refusedBodyLost",
-		noInstance: "noInstance", noQuorum: "noQuorum", pauseOver: "pauseOver", waitFailed: "waitFailed",
-	}
-	steps = []string{
-		tryFirst: "tryFirst", tryOther: "tryOther", trySame: "trySame",
-		waitForInstance: "waitForInstance", waitForCapacity: "waitForCapacity", answer: "answer",
-	}
-)
-
-// NewAttempts is newAttempts, with a budget for so many retries.
-func NewAttempts(req *http1.Request, retries int) *Attempts {
-	a := &Attempts{a: newAttempts(req)}
-	a.b.tokens.Store(int64(retries)*budgetUnit - budgetFirst)
-	return a
-}
-
-// Next is attempts.next, for a service that allows so many attempts and has so many instances.
-func (a *Attempts) Next(name string, attempts, instances int) string {
-	o := slices.Index(Outcomes, name)
-	if o < 0 {
-		panic("no such outcome: " + name)
-	}
-	return steps[a.a.next(outcome(o), allowance{attempts: attempts, hasUntried: a.a.inRound+1 < instances, budget: &a.b})]
-}
-
-// Last names the outcome that the answer is about.
-func (a *Attempts) Last() string { return Outcomes[a.a.last] }
-
-// Costs returns how many retries were paid, free, and denied by the budget.
-func (a *Attempts) Costs() [3]uint64 {
-	return [3]uint64{a.b.granted.Load() - a.b.free.Load(), a.b.free.Load(), a.b.denied.Load()}
-}
-
-// BlamesRequest reports whether a request that could not be written to a connection is itself at fault.
-func BlamesRequest(cc *http.ClientConn) bool {
-	return unsentFailure(&h2cConn{ClientConn: cc}, net.ErrClosed).unsendable
+	return a.Rate(time.Duration(len(counts))*time.Second, window)
 }
 
 // CookiePath is the Path of the cookie of a route.

@@ -7,22 +7,26 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/h2c"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
+	"github.com/pacelinehq/paceline/routing/internal/spool"
 )
 
 // replyError sends an answer of the proxy itself, and reports whether the client may
 // send another request.
-func (x *exchange) replyError(a problem) bool {
-	x.t.events.failed[a.cause].Add(1)
-	a.page, a.headers = x.t.spec.ErrorPage, x.t.headers
-	x.status, x.reason = a.status, a.message
+func (x *exchange) replyError(a problem.Response) bool {
+	x.t.events.failed[a.Cause].Add(1)
+	a.Page, a.Headers = x.t.spec.ErrorPage, x.t.headers
+	x.status, x.reason = a.Status, a.Message
 	x.latency = x.now() - x.began
-	a.close = a.close || (!isBodyKept(x.req) && !x.isBuffered)
+	a.Close = a.Close || (!retry.IsBodyKept(x.req) && !x.isBuffered)
 	return x.to.sendProblem(a)
 }
 
 // replyBodyError answers a request whose body did not arrive.
 func (x *exchange) replyBodyError(err error) bool {
-	if failure, ok := errors.AsType[*spoolError](err); ok {
+	if failure, ok := errors.AsType[*spool.Error](err); ok {
 		return x.replySpoolError(failure)
 	}
 
@@ -33,9 +37,9 @@ func (x *exchange) replyBodyError(err error) bool {
 		if bad.Status == http.StatusRequestEntityTooLarge {
 			x.t.events.tooLarge.Add(1)
 		}
-		return x.replyError(problem{status: bad.Status, code: "invalid", message: bad.Reason, close: true})
+		return x.replyError(problem.Response{Status: bad.Status, Code: "invalid", Message: bad.Reason, Close: true})
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return x.replyError(problem{status: http.StatusRequestTimeout, code: "timeout", message: "timed out reading the request body", close: true})
+		return x.replyError(problem.Response{Status: http.StatusRequestTimeout, Code: "timeout", Message: "timed out reading the request body", Close: true})
 	}
 	x.t.events.clientGone.Add(1)
 	return false
@@ -44,11 +48,11 @@ func (x *exchange) replyBodyError(err error) bool {
 const notH2C = ", or does not speak h2c, which the service's instanceProtocol asks for"
 
 // replyFailure answers a request that no instance has answered; err is that of the last attempt.
-func (x *exchange) replyFailure(o outcome, err error) bool {
+func (x *exchange) replyFailure(o retry.Outcome, err error) bool {
 	switch {
-	case o == clientGone && x.upload != nil && x.upload.gone:
+	case o == retry.ClientGone && x.upload != nil && x.upload.gone:
 		return x.replyBodyError(x.upload.err)
-	case o == clientGone:
+	case o == retry.ClientGone:
 		x.err = err
 		x.t.events.clientGone.Add(1)
 		return false
@@ -57,50 +61,50 @@ func (x *exchange) replyFailure(o outcome, err error) bool {
 }
 
 // failureProblem returns the response to such a request, and keeps its error for the log.
-func (x *exchange) failureProblem(o outcome, err error) problem {
-	a := problem{status: http.StatusBadGateway, code: "unavailable", cause: causeBroken, message: "the instance closed the connection unexpectedly"}
-	isUnconnected := o == refused || o == unreachable || o == starved
-	if o != noInstance {
+func (x *exchange) failureProblem(o retry.Outcome, err error) problem.Response {
+	a := problem.Response{Status: http.StatusBadGateway, Code: "unavailable", Cause: problem.CauseBroken, Message: "the instance closed the connection unexpectedly"}
+	isUnconnected := o == retry.Refused || o == retry.Unreachable || o == retry.Starved
+	if o != retry.NoInstance {
 		x.err = err
 	}
 	switch {
-	case o == unsendable:
-		a = problem{status: http.StatusBadRequest, code: "invalid",
-			message: "the request cannot be sent to the instance by HTTP/2: its headers are too large or too many, or its URL is not valid"}
-	case o == noQuorum:
+	case o == retry.Unsendable:
+		a = problem.Response{Status: http.StatusBadRequest, Code: "invalid",
+			Message: "the request cannot be sent to the instance by HTTP/2: its headers are too large or too many, or its URL is not valid"}
+	case o == retry.NoQuorum:
 		x.err = errNoQuorum
-		a = problem{status: http.StatusServiceUnavailable, code: "no_leader", cause: causeNoQuorum, message: errNoQuorum.Error(), retryAfter: time.Second}
-	case x.attempts.isSharded && x.shard.err != nil:
+		a = problem.Response{Status: http.StatusServiceUnavailable, Code: "no_leader", Cause: problem.CauseNoQuorum, Message: errNoQuorum.Error(), RetryAfter: time.Second}
+	case x.attempts.IsSharded && x.shard.err != nil:
 		a = x.shardProblem(o)
-	case (o == noInstance || isUnconnected) && x.p.waker.isClosed(x.t):
-		a.status, a.cause, a.retryAfter = http.StatusServiceUnavailable, causeNoInstance, time.Second
-		a.message = "the service has no instances: its group has maxSize 0 or a ceiling of 0, or is being deleted"
-	case (o == refused || o == unreachable || (o == noInstance && len(x.t.ups) == 0)) && x.isNodeDown():
-		a.status, a.cause, a.retryAfter = http.StatusServiceUnavailable, causeNoInstance, time.Second
-		a.message = "the node that runs the service is down"
-	case isUnconnected && errors.Is(err, errClosedEarly):
-		a.message += notH2C
-	case x.attempts.isSharded && (nextByShard(o) == waitForOwner || o == refusedBodyLost):
+	case (o == retry.NoInstance || isUnconnected) && x.p.waker.isClosed(x.t):
+		a.Status, a.Cause, a.RetryAfter = http.StatusServiceUnavailable, problem.CauseNoInstance, time.Second
+		a.Message = "the service has no instances: its group has maxSize 0 or a ceiling of 0, or is being deleted"
+	case (o == retry.Refused || o == retry.Unreachable || (o == retry.NoInstance && len(x.t.ups) == 0)) && x.isNodeDown():
+		a.Status, a.Cause, a.RetryAfter = http.StatusServiceUnavailable, problem.CauseNoInstance, time.Second
+		a.Message = "the node that runs the service is down"
+	case isUnconnected && errors.Is(err, h2c.ErrClosedEarly):
+		a.Message += notH2C
+	case x.attempts.IsSharded && (retry.NextByShard(o) == retry.WaitForOwner || o == retry.RefusedBodyLost):
 		a = x.shardProblem(o)
-	case o == noInstance:
-		a.status, a.cause, a.retryAfter = http.StatusServiceUnavailable, causeNoInstance, time.Second
-		a.message = "no instance of the service is available"
+	case o == retry.NoInstance:
+		a.Status, a.Cause, a.RetryAfter = http.StatusServiceUnavailable, problem.CauseNoInstance, time.Second
+		a.Message = "no instance of the service is available"
 	case isUnconnected:
-		a.cause, a.message, a.retryAfter = causeNoConnection, "cannot connect to an instance", time.Second
-	case o == timedOut || o == tryTimedOut:
-		a.cause, a.status, a.message = causeTimeout, http.StatusGatewayTimeout, "the instance did not respond in time"
-	case o == superseded:
-		a.cause, a.status, a.message = causeTimeout, http.StatusGatewayTimeout, "the instance responded after it had lost the shard; it may have processed the request"
-	case o == hung:
-		a.cause, a.message = causeTimeout, "the instance stopped responding; it may have processed the request"
-	case o == invalid:
-		a.message = invalidResponse(err)
-	case o == cutOff:
-		a.message = "the instance closed the connection in the middle of its response"
-	case o == streamReset:
-		a.message = "the instance reset the stream"
+		a.Cause, a.Message, a.RetryAfter = problem.CauseNoConnection, "cannot connect to an instance", time.Second
+	case o == retry.TimedOut || o == retry.TryTimedOut:
+		a.Cause, a.Status, a.Message = problem.CauseTimeout, http.StatusGatewayTimeout, "the instance did not respond in time"
+	case o == retry.Superseded:
+		a.Cause, a.Status, a.Message = problem.CauseTimeout, http.StatusGatewayTimeout, "the instance responded after it had lost the shard; it may have processed the request"
+	case o == retry.Hung:
+		a.Cause, a.Message = problem.CauseTimeout, "the instance stopped responding; it may have processed the request"
+	case o == retry.Invalid:
+		a.Message = invalidResponse(err)
+	case o == retry.CutOff:
+		a.Message = "the instance closed the connection in the middle of its response"
+	case o == retry.StreamReset:
+		a.Message = "the instance reset the stream"
 	case x.t.speaksH2C():
-		a.message += notH2C
+		a.Message += notH2C
 	}
 	return a
 }

@@ -5,6 +5,8 @@ import (
 	"net/http"
 
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/header"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
 )
 
 var (
@@ -25,14 +27,14 @@ func (x *exchange) forward(c *upConn) bool {
 	if x.status < http.StatusBadRequest && !awaitsStatus {
 		c.inst.noteCompleted(now)
 	}
-	c.inst.backlog.answered(took, x.alone)
+	c.inst.backlog.Answered(took, x.alone)
 	if x.bodyCopy != nil {
 		x.bodyCopy.forget(x.upload)
 	}
 	if x.t.shapesResponses {
 		x.shapeResponse(&c.resp)
 	}
-	if x.status == http.StatusSwitchingProtocols || isEventStream(&c.resp) {
+	if x.status == http.StatusSwitchingProtocols || header.IsEventStream(&c.resp) {
 		x.becomeStream()
 		endStream := x.session.beginStream()
 		defer endStream()
@@ -41,9 +43,9 @@ func (x *exchange) forward(c *upConn) bool {
 		x.session.setCookie(&c.resp)
 	}
 	if x.status == http.StatusSwitchingProtocols {
-		if len(upgradeOf(x.req)) == 0 || !x.upload.finish() {
+		if len(header.UpgradeOf(x.req)) == 0 || !x.upload.finish() {
 			x.drop(c, unknownLatency)
-			return x.replyFailure(invalid, errUpgrade)
+			return x.replyFailure(retry.Invalid, errUpgrade)
 		}
 		x.t.events.upgrades.Add(1)
 		unwatch := x.closeWhenOutdated(c)

@@ -1,25 +1,16 @@
 package proxy
 
 import (
-	"io"
 	"net/http"
 	"slices"
-	"time"
+
+	"github.com/pacelinehq/paceline/routing/internal/h2c"
 )
 
 // A gRPC call that fails has the HTTP status 200. Its own status comes in the trailers, or in a head that ends the
 // stream. Server errors count in rollouts and in the diagnosis, and other errors count in rollouts like a 4xx.
 // They cause no retry or ejection, because the call may
 // have had an effect, and they change no label of an HTTP status.
-
-const (
-	// grpcStatusField is the header or trailer with the status of a call.
-	grpcStatusField = "Grpc-Status"
-	// grpcOK is the status of a call that has succeeded.
-	grpcOK = "0"
-	// streamsAfter is how long after its head a response that still has messages is taken for a stream.
-	streamsAfter = 250 * time.Millisecond
-)
 
 // grpcServerErrors are the statuses that google.rpc.Code maps to 5xx: UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED,
 // INTERNAL, UNAVAILABLE and DATA_LOSS.
@@ -30,23 +21,12 @@ func (c *upConn) hasGRPCResponse() bool {
 	return c.call != nil && c.resp.Status == http.StatusOK && c.call.IsGRPC()
 }
 
-// IsGRPC reports whether the response, whose head has arrived, is one of gRPC.
-func (c *h2cCall) IsGRPC() bool { return isGRPC(c.response.Header.Get("Content-Type")) }
-
-// grpcStatus returns the status of a response whose body was read to its end; "" if it has none, as with gRPC-Web.
-func (c *h2cCall) grpcStatus() string {
-	if status := c.response.Header.Get(grpcStatusField); status != "" {
-		return status
-	}
-	return c.response.Trailer.Get(grpcStatusField)
-}
-
 // settleGRPCCall counts the outcome of a call whose response was passed on as a whole.
 func (x *exchange) settleGRPCCall(c *upConn) {
-	switch status := c.call.grpcStatus(); {
-	case status == grpcOK || status == "":
+	switch status := c.call.GRPCStatus(); {
+	case status == h2c.GRPCOK || status == "":
 		c.inst.noteCompleted(x.now())
-	case status == grpcUnavailable && x.attempts.isSharded && x.hasShardMoved(): // no error: the client is to call the next owner
+	case status == h2c.GRPCUnavailable && x.attempts.IsSharded && x.hasShardMoved(): // no error: the client is to call the next owner
 	case slices.Contains(grpcServerErrors, status):
 		if x.t.holdsState() {
 			x.noteClient(http.StatusInternalServerError, x.now())
@@ -59,23 +39,6 @@ func (x *exchange) settleGRPCCall(c *upConn) {
 		x.t.tally.recordRefusal(x.up, x.splitPoint())
 		x.t.compared.recordFailedCall(&x.picker, x.attemptAt, false)
 	}
-}
-
-// streamBody is the body of a gRPC response. A stream may never end well, so a message that comes after
-// streamsAfter is a sign that the instance works. An earlier one may precede an error.
-type streamBody struct {
-	io.ReadCloser
-	call  *h2cCall
-	since time.Duration
-}
-
-// Read implements [io.Reader].
-func (b *streamBody) Read(p []byte) (int, error) {
-	n, err := b.ReadCloser.Read(p)
-	if now := b.call.to.Clock.now(); n > 0 && now-b.since >= streamsAfter {
-		b.call.to.Works(now)
-	}
-	return n, err
 }
 
 // stillServes reports whether the newest plan has k.up, and it does not drain.

@@ -6,6 +6,8 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/header"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
 )
 
 // bodyFraming is how the receiver finds the end of a body.
@@ -42,7 +44,7 @@ func (c *conn) sendBody(to bodySink, req *http1.Request, stall time.Duration, li
 	c.phase = phaseBody
 	_, isDirect := to.(*upConn)
 	n, err := c.w.reader.CopyBody(to.writer(), req.Body, req.Length, http1.CopyOptions{
-		Rechunk: req.Body == http1.BodyChunked, MaxBytes: limit, Trailer: requestTrailerFilter(req), NoSplice: !isDirect || !c.maySplice(req.Length),
+		Rechunk: req.Body == http1.BodyChunked, MaxBytes: limit, Trailer: header.RequestTrailerFilter(req), NoSplice: !isDirect || !c.maySplice(req.Length),
 		Progress: func(int64) error {
 			to.moves(stall)
 			return nil
@@ -55,7 +57,7 @@ func (c *conn) sendBody(to bodySink, req *http1.Request, stall time.Duration, li
 // interruptBody implements [downstream].
 func (c *conn) interruptBody() {
 	c.cut.Store(true)
-	c.interrupt()
+	c.Interrupt()
 }
 
 // reset implements [downstream]. It leaves out the end of TLS, which would be a clean one.
@@ -75,7 +77,7 @@ func (c *conn) interim(x *exchange, uc *upConn) error {
 			b = http1.AppendField(b, f.Name, f.Value)
 		}
 	}
-	c.writeIn(c.now(), x.t.spec.Timeouts.Stall.Std())
+	c.WriteIn(c.now(), x.t.spec.Timeouts.Stall.Std())
 	_, err := c.Conn.Write(append(b, "\r\n"...))
 	return asClientGone(err)
 }
@@ -90,7 +92,7 @@ func (c *conn) reply(x *exchange, uc *upConn, early bool) (again bool, err error
 	if err := c.replyBody(x, uc, framing, closing); err != nil {
 		if read, is := errors.AsType[*http1.ReadError](err); is && !read.Started { // not even the head has been written
 			x.upload.stop()
-			return x.replyError(problem{status: 502, code: "unavailable", cause: causeBroken, message: invalidResponse(err), close: true}), err
+			return x.replyError(problem.Response{Status: 502, Code: "unavailable", Cause: problem.CauseBroken, Message: invalidResponse(err), Close: true}), err
 		}
 		if framing == framingClose { // a plain end would make a part look like the whole
 			c.reset()
@@ -115,7 +117,7 @@ func (c *conn) replyBody(x *exchange, uc *upConn, framing bodyFraming, closing b
 	}
 
 	now := c.now()
-	c.writeIn(now, stall)
+	c.WriteIn(now, stall)
 	small := resp.Body == http1.BodyLength && resp.Length <= int64(uc.reader.Buffered())
 	if small {
 		out = append(out, uc.reader.Take(int(resp.Length))...)
@@ -126,17 +128,17 @@ func (c *conn) replyBody(x *exchange, uc *upConn, framing bodyFraming, closing b
 		_, err := c.Conn.Write(out)
 		return asClientGone(err)
 	}
-	if isEventStream(resp) {
+	if header.IsEventStream(resp) {
 		return c.replyEvents(x, uc, out, framing)
 	}
-	uc.readIn(now, stall)
+	uc.ReadIn(now, stall)
 	n, err := uc.reader.CopyBody(c.Conn, resp.Body, resp.Length, http1.CopyOptions{
-		Head: out, Rechunk: framing == framingChunked, Trailer: keepResponseTrailer, NoSplice: !c.maySplice(resp.Length),
+		Head: out, Rechunk: framing == framingChunked, Trailer: header.KeepResponseTrailer, NoSplice: !c.maySplice(resp.Length),
 		Progress: func(copied int64) error {
 			x.chargeProgress(uc, copied)
 			now := c.now()
-			uc.readIn(now, stall)
-			c.writeIn(now, stall)
+			uc.ReadIn(now, stall)
+			c.WriteIn(now, stall)
 			return nil
 		},
 	})
@@ -152,14 +154,14 @@ func (c *conn) appendAnswerHead(b []byte, resp *http1.Response, framing bodyFram
 	b = http1.AppendStatusLine(b, resp.Status, resp.Reason)
 	for k := range resp.Fields {
 		f := &resp.Fields[k]
-		if f.Hop || framing == framingChunked && isContentLength(f.Name) {
+		if f.Hop || framing == framingChunked && header.IsContentLength(f.Name) {
 			continue
 		}
 		b = http1.AppendField(b, f.Name, f.Value)
 	}
 	if framing == framingChunked {
 		b = append(b, "Transfer-Encoding: chunked\r\n"...)
-		b = appendTrailerNames(b, resp.Fields, keepResponseTrailer)
+		b = header.AppendTrailerNames(b, resp.Fields, header.KeepResponseTrailer)
 	}
 	b = c.w.appendHSTS(b, resp.Fields)
 	switch {
@@ -179,12 +181,12 @@ func (c *conn) upgrade(x *exchange, uc *upConn) error {
 	out := c.appendAnswerHead(c.w.toClient[:0], &uc.resp, framingAsIs, false)
 	out = append(out, uc.reader.Take(uc.reader.Buffered())...)
 	c.w.toClient = out[:0]
-	c.writeIn(c.now(), x.t.spec.Timeouts.Stall.Std())
+	c.WriteIn(c.now(), x.t.spec.Timeouts.Stall.Std())
 	if _, err := c.Conn.Write(out); err != nil {
 		return asClientGone(err)
 	}
 	if early := c.w.reader.Take(c.w.reader.Buffered()); len(early) > 0 {
-		uc.writeIn(c.now(), x.t.spec.Timeouts.Stall.Std())
+		uc.WriteIn(c.now(), x.t.spec.Timeouts.Stall.Std())
 		if _, err := uc.Conn.Write(early); err != nil {
 			return err
 		}
@@ -197,13 +199,13 @@ func (c *conn) upgrade(x *exchange, uc *upConn) error {
 }
 
 // sendProblem implements [downstream].
-func (c *conn) sendProblem(a problem) bool {
-	a.close = a.close || c.w.req.Close || c.l.draining.Load()
-	b := http1.AppendStatusLine(c.w.toClient[:0], a.status, nil)
-	body := a.render(wantsPage(c.w.req.Fields), func(name, value string) { b = http1.AppendField(b, name, value) })
+func (c *conn) sendProblem(a problem.Response) bool {
+	a.Close = a.Close || c.w.req.Close || c.l.draining.Load()
+	b := http1.AppendStatusLine(c.w.toClient[:0], a.Status, nil)
+	body := a.Render(problem.WantsPage(c.w.req.Fields), func(name, value string) { b = http1.AppendField(b, name, value) })
 	b = c.w.appendHSTS(b, nil)
 	switch {
-	case a.close:
+	case a.Close:
 		b = append(b, "Connection: close\r\n"...)
 	case c.w.req.Minor == 0:
 		b = append(b, "Connection: keep-alive\r\n"...)
@@ -212,10 +214,10 @@ func (c *conn) sendProblem(a problem) bool {
 	if string(c.w.req.Method) != "HEAD" {
 		b = append(b, body...)
 	}
-	c.writeIn(c.now(), answerTimeout)
+	c.WriteIn(c.now(), answerTimeout)
 	if _, err := c.Conn.Write(b); err != nil {
 		return false
 	}
-	c.mustLinger = a.close
-	return !a.close
+	c.mustLinger = a.Close
+	return !a.Close
 }

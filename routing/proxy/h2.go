@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/header"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
 )
 
 // h2stream is one request of a client that speaks HTTP/2.
@@ -41,7 +44,7 @@ func (w *work) fillRequest(r *http.Request) *http1.Error {
 	head = append(append(head, r.RequestURI...), " HTTP/1.1\r\nHost: "...)
 	head = append(append(head, r.Host...), "\r\n\r\n"...)
 	w.fromStream = head
-	n, err := http1.ParseRequestWithin(head, q, requestLimits())
+	n, err := http1.ParseRequestWithin(head, q, header.RequestLimits())
 	bad, isBad := errors.AsType[*http1.Error](err)
 	switch {
 	case isBad && (bad.Status == http.StatusRequestURITooLong || bad.Status == http.StatusRequestHeaderFieldsTooLarge):
@@ -64,7 +67,7 @@ func (w *work) fillRequest(r *http.Request) *http1.Error {
 	}
 	for name, values := range r.Header {
 		for _, v := range values {
-			q.Fields = append(q.Fields, http1.Field{Name: w.keep(name), Value: w.keep(v), Hop: hopByHop(name)})
+			q.Fields = append(q.Fields, http1.Field{Name: w.keep(name), Value: w.keep(v), Hop: header.IsHopByHop(name)})
 		}
 	}
 	for name := range r.Trailer { // net/http has taken the Trailer field apart
@@ -78,17 +81,6 @@ func (w *work) keep(s string) []byte {
 	from := len(w.fromStream)
 	w.fromStream = append(w.fromStream, s...)
 	return slices.Clip(w.fromStream[from:])
-}
-
-// hopByHop reports whether a field, in canonical form, is for one connection
-// only.
-func hopByHop(name string) bool {
-	switch name {
-	case "Connection", "Keep-Alive", "Proxy-Connection", "Te", "Trailer", "Transfer-Encoding", "Upgrade", "Proxy-Authorization",
-		"Expect": // which net/http answers
-		return true
-	}
-	return false
 }
 
 // readSmall implements [downstream].
@@ -136,7 +128,7 @@ func (s *h2stream) sendBody(to bodySink, req *http1.Request, stall time.Duration
 		if err := c.Close(); err != nil { // writes the last chunk
 			return n, false, err
 		}
-		_, err := to.writer().Write(appendTrailers(nil, s.r.Trailer, requestTrailerFilter(req)))
+		_, err := to.writer().Write(header.AppendTrailers(nil, s.r.Trailer, header.RequestTrailerFilter(req)))
 		return n, false, err
 	}
 	return n, false, nil
@@ -205,20 +197,20 @@ func (s *h2stream) reply(x *exchange, c *upConn, _ bool) (bool, error) {
 		s.broken = err != nil
 		return err == nil, err
 	}
-	if isBodyKept(x.req) && isSmallResponse(c) {
+	if retry.IsBodyKept(x.req) && isSmallResponse(c) {
 		return true, s.replySmall(x, c)
 	}
 
 	stall := x.stall()
 	move := func() {
-		c.readIn(c.clk.now(), stall)
+		c.ReadIn(c.Clock.Now(), stall)
 		_ = s.ctl.SetWriteDeadline(time.Now().Add(stall))
 	}
 	move()
 	if c.resp.Body == http1.BodyNone {
 		return true, nil
 	}
-	if isEventStream(&c.resp) {
+	if header.IsEventStream(&c.resp) {
 		err := s.replyEvents(x, c)
 		s.broken = err != nil
 		return err == nil, err
@@ -278,7 +270,7 @@ func hasBodyBytes(c *upConn) bool {
 
 // addTrailer sends a field at the end of the response, and reports whether it may be a trailer.
 func (s *h2stream) addTrailer(name, value []byte) bool {
-	if !keepResponseTrailer(name, value) {
+	if !header.KeepResponseTrailer(name, value) {
 		return false
 	}
 	s.rw.Header().Add(http.TrailerPrefix+http.CanonicalHeaderKey(string(name)), string(value))
@@ -291,17 +283,17 @@ func (s *h2stream) upgrade(*exchange, *upConn) error {
 }
 
 // sendProblem implements [downstream].
-func (s *h2stream) sendProblem(a problem) bool {
+func (s *h2stream) sendProblem(a problem.Response) bool {
 	s.answered = true
-	s.refused = a.status >= http.StatusMultipleChoices
-	isBrowser := prefersHTML(s.r.Header["Accept"]) && !isGRPC(s.r.Header.Get("Content-Type"))
-	body := a.render(isBrowser, s.rw.Header().Set)
+	s.refused = a.Status >= http.StatusMultipleChoices
+	isBrowser := problem.PrefersHTML(s.r.Header["Accept"]) && !header.IsGRPC(s.r.Header.Get("Content-Type"))
+	body := a.Render(isBrowser, s.rw.Header().Set)
 	s.w.setHSTS(s.rw.Header())
-	if a.status == http.StatusMisdirectedRequest { // net/http sends GOAWAY, or the client might use this connection for ever
+	if a.Status == http.StatusMisdirectedRequest { // net/http sends GOAWAY, or the client might use this connection for ever
 		s.rw.Header().Set("Connection", "close")
 	}
 	_ = s.ctl.SetWriteDeadline(time.Now().Add(answerTimeout))
-	s.rw.WriteHeader(a.status)
+	s.rw.WriteHeader(a.Status)
 	_, err := s.rw.Write(body)
 	return err == nil
 }

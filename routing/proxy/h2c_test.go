@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -17,7 +16,6 @@ import (
 	"golang.org/x/net/http2/hpack"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
 func h2cService() fsm.Service {
@@ -274,32 +272,6 @@ func TestH2CToAnInstanceOfHTTP1(t *testing.T) {
 	f := newFleet(t, h2cService())
 	f.script("a", answersOnce("HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n"))
 	f.ask(post(strings.Repeat("x", 20_000))).wantProblem(t, 502, "does not speak h2c")
-}
-
-// An instance of HTTP/1.1 may refuse the preface before the first request is written.
-func TestH2CClosedConnectionBlamesNoRequest(t *testing.T) {
-	near, far := net.Pipe()
-	go func() { _, _ = io.Copy(io.Discard, far) }()
-	transport := &http.Transport{
-		Protocols:   new(http.Protocols),
-		DialContext: func(context.Context, string, string) (net.Conn, error) { return near, nil },
-	}
-	transport.Protocols.SetUnencryptedHTTP2(true)
-	cc, err := transport.NewClientConn(t.Context(), "http", "a.test:80")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = cc.Close() }()
-
-	if !proxy.BlamesRequest(cc) {
-		t.Error("an open connection does not blame the request")
-	}
-
-	_ = far.Close()
-	eventually(t, "the connection is closed", func() bool { return cc.Err() != nil })
-	if proxy.BlamesRequest(cc) {
-		t.Error("a connection that closed unused blames the request")
-	}
 }
 
 // One client's request must not get healthy instances ejected.

@@ -5,6 +5,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/pacelinehq/paceline/routing/internal/frames"
+	"github.com/pacelinehq/paceline/routing/internal/timed"
 )
 
 // h2conn is a client's connection between its TLS, if any, and net/http.
@@ -20,14 +23,14 @@ type h2conn struct {
 
 	// handlers counts the streams whose handler has begun, and finished.
 	handlers requestCount
-	streams  *openStreams
+	streams  *frames.OpenStreams
 	// bodyFollows is set by a stream that is about to send a small response, and cleared by the next write.
 	bodyFollows atomic.Bool
 
 	mu      sync.Mutex // held during a write
 	held    []byte
-	release *time.Timer // sends held if flow control keeps the body back
-	out     timedConn   // the same connection, for its write deadline
+	release *time.Timer  // sends held if flow control keeps the body back
+	out     timed.Socket // the same connection, for its write deadline
 }
 
 // Read implements [net.Conn].
@@ -38,7 +41,7 @@ func (h *h2conn) Read(b []byte) (n int, err error) {
 	} else {
 		n, err = h.Conn.Read(b)
 	}
-	h.streams.received(b[:n])
+	h.streams.Received(b[:n])
 	return n, err
 }
 
@@ -54,7 +57,7 @@ func (h *h2conn) Write(b []byte) (int, error) {
 		h.release.Stop()
 		out = append(h.held, b...)
 		h.held = out[:0]
-	case bodyFollows && isHeadWithoutBody(b):
+	case bodyFollows && frames.IsHeadWithoutBody(b):
 		h.hold(b)
 		return len(b), nil
 	}
@@ -98,12 +101,12 @@ func (h *h2conn) sendHeld() {
 // send writes to the client. It closes the connection of one that has stopped reading: the
 // deadlines of its streams would only send resets, which it does not read either. h.mu is held.
 func (h *h2conn) send(b []byte) error {
-	h.out.writeIn(h.c.now(), h.c.p.timing.stuck)
+	h.out.WriteIn(h.c.now(), h.c.p.timing.stuck)
 	_, err := h.Conn.Write(b)
 	if err != nil {
 		h.abort()
 	}
-	h.streams.sent(b)
+	h.streams.Sent(b)
 	return err
 }
 
@@ -142,14 +145,4 @@ func (h *h2conn) wait() {
 		}
 		finished = h.handlers.finished.Load()
 	}
-}
-
-// isHeadWithoutBody reports whether b is exactly one HEADERS frame that does not end its stream. Other
-// frames are never held back: the client may need them before it opens its window.
-func isHeadWithoutBody(b []byte) bool {
-	if len(b) < frameHeadSize {
-		return false
-	}
-	f := (*frameHead)(b)
-	return len(b) == frameHeadSize+f.length() && f.kind() == frameHeaders && !f.endsStream()
 }

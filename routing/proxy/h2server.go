@@ -10,6 +10,10 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/routing/internal/budget"
+	"github.com/pacelinehq/paceline/routing/internal/frames"
+	"github.com/pacelinehq/paceline/routing/internal/header"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
+	"github.com/pacelinehq/paceline/routing/internal/timed"
 )
 
 // h2server lets net/http speak HTTP/2 with clients. It gets connections without their TLS. Each
@@ -34,11 +38,11 @@ func newH2Server(p *Proxy) *h2server {
 	protocols.SetHTTP2(true)
 	protocols.SetUnencryptedHTTP2(true)
 	s.server = http.Server{
-		Handler: s, Protocols: &protocols, ReadHeaderTimeout: p.timing.head, IdleTimeout: defaultIdle, MaxHeaderBytes: maxHead,
+		Handler: s, Protocols: &protocols, ReadHeaderTimeout: p.timing.head, IdleTimeout: defaultIdle, MaxHeaderBytes: header.MaxHead,
 		ErrorLog:                     slog.NewLogLogger(p.log.Handler(), slog.LevelDebug),
 		DisableGeneralOptionsHandler: true,
 		HTTP2: &http.HTTP2Config{
-			MaxConcurrentStreams: maxStreams, MaxReadFrameSize: maxFrame, MaxReceiveBufferPerStream: streamWindow, MaxReceiveBufferPerConnection: connWindow,
+			MaxConcurrentStreams: frames.MaxStreams, MaxReadFrameSize: maxFrame, MaxReceiveBufferPerStream: frames.StreamWindow, MaxReceiveBufferPerConnection: frames.ConnWindow,
 		},
 		ConnContext: func(ctx context.Context, nc net.Conn) context.Context {
 			return context.WithValue(ctx, connKey{}, nc.(*h2conn))
@@ -55,8 +59,8 @@ func (s *h2server) start() {
 // serve gives a connection to net/http and waits for its end; early is what was read of it.
 func (s *h2server) serve(c *conn, early []byte) {
 	h := &h2conn{Conn: c.Conn, c: c, early: bytes.Clone(early), ended: make(chan struct{})}
-	h.out = timedConn{Conn: c.Conn, clk: c.clk}
-	h.streams = newOpenStreams(&c.claim, h.runningHandlers)
+	h.out = timed.Socket{Conn: c.Conn, Clock: c.Clock}
+	h.streams = frames.NewOpenStreams(&c.claim, h.runningHandlers)
 	c.lastUsed.Store(int64(c.now()))
 	c.h2.Store(h)
 	if c.trusted {
@@ -105,10 +109,10 @@ func (*h2server) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	h := r.Context().Value(connKey{}).(*h2conn)
 	h.handlers.begun.Add(1)
 	defer h.finishHandler()
-	h.streams.started()
-	if window := windowFor(r.ContentLength); window > 0 {
-		h.streams.addWindow(window)
-		defer h.streams.addWindow(-window)
+	h.streams.Started()
+	if window := frames.WindowFor(r.ContentLength); window > 0 {
+		h.streams.AddWindow(window)
+		defer h.streams.AddWindow(-window)
 	}
 
 	c, w := h.c, workPool.Get().(*work)
@@ -125,7 +129,7 @@ func (*h2server) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 		defer s.flushLargeHead()
 	}
 	if bad != nil {
-		s.sendProblem(problem{status: bad.Status, code: "invalid", message: bad.Reason})
+		s.sendProblem(problem.Response{Status: bad.Status, Code: "invalid", Message: bad.Reason})
 		s.linger(c.p.timing.lingerStream)
 		return
 	}

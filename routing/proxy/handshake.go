@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/pacelinehq/paceline/routing"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
 )
 
 // The protocols of ALPN.
@@ -164,7 +165,7 @@ func (c *conn) serveTLS(config *tls.Config) {
 func (c *conn) handshake(config *tls.Config) (protocol string, ok bool) {
 	// A deadline bounds the handshake, and a shutdown closes the socket. A context that
 	// can end would add a timer and a lock that all handshakes share.
-	c.limit(c.now(), c.p.timing.head)
+	c.Limit(c.now(), c.p.timing.head)
 	h := new(handshake)
 	gate := &handshakeGate{Conn: c.Conn, c: c}
 	t := tls.Server(gate, config)
@@ -204,7 +205,7 @@ func (c *conn) failHandshake(h *handshake, err error) {
 
 	if why == failurePlainHTTP {
 		c.getWork()
-		c.sendProblem(problem{status: http.StatusBadRequest, close: true, text: "This port expects HTTPS, but the request was plain HTTP. Use https:// in the URL.\n"})
+		c.sendProblem(problem.Response{Status: http.StatusBadRequest, Close: true, Text: "This port expects HTTPS, but the request was plain HTTP. Use https:// in the URL.\n"})
 	}
 }
 

@@ -1,6 +1,10 @@
 package proxy
 
-import "syscall"
+import (
+	"syscall"
+
+	"github.com/pacelinehq/paceline/internal/sys/socket"
+)
 
 // hasLeft implements [downstream]. It costs a system call, so it is asked only before a retry and after a wait.
 // A client that has only closed its sending side cannot be told from one that has left.
@@ -15,7 +19,7 @@ func (c *conn) hasLeft() bool {
 	}
 
 	isClosed := false
-	err = raw.Control(func(fd uintptr) { isClosed = peerHasClosed(fd) })
+	err = raw.Control(func(fd uintptr) { isClosed = socket.PeerHasClosed(fd) })
 	return err != nil || isClosed
 }
 

@@ -10,6 +10,8 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/routing"
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/header"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
 )
 
 const (
@@ -26,31 +28,31 @@ const (
 func challengeToken(req *http1.Request) (token []byte, ok bool) {
 	token, ok = bytes.CutPrefix(req.Path, []byte(challengePath))
 	isRead := string(req.Method) == http.MethodGet || string(req.Method) == http.MethodHead
-	return token, ok && isRead && consistsOf(token, base64URL)
+	return token, ok && isRead && header.ConsistsOf(token, base64URL)
 }
 
 // answerChallenge sets the response to a pending HTTP-01 challenge, and reports whether the host has one with that token.
-func (p *Proxy) answerChallenge(req *http1.Request, token []byte, response *problem) bool {
+func (p *Proxy) answerChallenge(req *http1.Request, token []byte, response *problem.Response) bool {
 	keyAuthorization, ok := p.cfg.Certificates.HTTPChallenge(routing.HostName(req.Host), string(token))
 	if ok {
 		p.stats.challenges.Add(1)
-		*response = problem{status: http.StatusOK, text: keyAuthorization}
+		*response = problem.Response{Status: http.StatusOK, Text: keyAuthorization}
 	}
 	return ok
 }
 
 // redirect returns the response that sends a request to the HTTPS listener. If the client
 // has used the default port, so does the redirect: a balancer or NAT may map the ports.
-func (p *Proxy) redirect(req *http1.Request) problem {
+func (p *Proxy) redirect(req *http1.Request) problem.Response {
 	b := append([]byte("https://"), routing.HostName(req.Host)...)
 	isDefaultPort := bytes.IndexByte(req.Host, ':') < 0 || bytes.HasSuffix(req.Host, []byte(":80"))
 	if port := p.ports.httpsPort(); !isDefaultPort && port != httpsPort {
 		b = strconv.AppendInt(append(b, ':'), int64(port), 10)
 	}
 	if string(req.Target) != "*" {
-		b = appendEscaped(b, string(appendTarget(nil, req)))
+		b = header.AppendEscaped(b, string(header.AppendTarget(nil, req)))
 	}
-	return problem{status: http.StatusPermanentRedirect, location: string(b), text: "This site uses HTTPS.\n"}
+	return problem.Response{Status: http.StatusPermanentRedirect, Location: string(b), Text: "This site uses HTTPS.\n"}
 }
 
 // httpsPort is the port of the HTTPS listener, or the default one if this node has none.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
 )
 
 // InFlight returns how many requests this proxy has in flight to an instance, also after the instance has
@@ -78,11 +79,11 @@ func (k *picker) isOutdated(u *upstream) bool {
 func (k *picker) pickAgain(u *upstream) {
 	k.t.release(u.instance, k.now(), unknownLatency)
 	if !k.use(k.newest()) && k.shard.alarm != 0 {
-		k.step = k.attempts.next(waitFailed, allowance{})
+		k.step = k.attempts.Next(retry.WaitFailed, retry.Allowance{})
 		return
 	}
-	if k.step == trySame || k.step == waitForOwner {
-		k.step = tryFirst
+	if k.step == retry.TrySame || k.step == retry.WaitForOwner {
+		k.step = retry.TryFirst
 	}
 }
 

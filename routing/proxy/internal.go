@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 )
 
 // parseInternalAddr checks [Config].InternalAddr. The result is the zero Addr if there is none.
@@ -143,7 +144,7 @@ func (s *ports) internalEndpoints(pl *plan) (list []endpoint) {
 // deviceIndex returns the index of a network device, or 0 if there is no such device. While the
 // system cannot tell, as when descriptors have run out, it is that of the open listeners. s.mu is held.
 func (s *ports) deviceIndex(device string) int {
-	index, err := lookUpDevice(device)
+	index, err := socket.LookUpDevice(device)
 	if err == nil || errors.Is(err, syscall.ENODEV) {
 		return index
 	}
@@ -159,7 +160,7 @@ func (s *ports) deviceIndex(device string) int {
 func listenOnDevice(ctx context.Context, addr netip.AddrPort, device string) (net.Listener, error) {
 	config := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) error {
 		var bindErr error
-		err := raw.Control(func(fd uintptr) { bindErr = bindToDevice(fd, device) })
+		err := raw.Control(func(fd uintptr) { bindErr = socket.BindToDevice(fd, device) })
 		return errors.Join(err, bindErr)
 	}}
 	config.SetMultipathTCP(false) // older kernels ignore the device for its subflows

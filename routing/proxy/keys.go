@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"slices"
 	"time"
 	"unicode/utf8"
@@ -16,6 +15,10 @@ import (
 	"github.com/pacelinehq/paceline/internal/keystate/keyserver"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
+	"github.com/pacelinehq/paceline/routing/internal/header"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
+	"github.com/pacelinehq/paceline/routing/internal/routekey"
 )
 
 // While any service has durable keys, the node's port for them is open where the internal ports are. An instance reaches
@@ -64,7 +67,7 @@ var (
 
 // isBodyCharged reports whether a request for the storage has a body that needs a buffer of its own.
 func isBodyCharged(req *http1.Request) bool {
-	return req.Body != http1.BodyNone && (!isBodyKept(req) || req.Length > smallHead)
+	return req.Body != http1.BodyNone && (!retry.IsBodyKept(req) || req.Length > smallHead)
 }
 
 // refuseWrite responds with the error of a token, and reports whether the client may send another request. It discards the
@@ -100,7 +103,7 @@ func (c *conn) readWrite() ([]byte, error) {
 func (c *conn) copyWrite(to io.Writer) error {
 	req := &c.w.req
 	if req.ExpectContinue {
-		c.writeIn(c.now(), answerTimeout)
+		c.WriteIn(c.now(), answerTimeout)
 		if _, err := io.WriteString(c.Conn, "HTTP/1.1 100 Continue\r\n\r\n"); err != nil {
 			return err
 		}
@@ -142,16 +145,16 @@ func (b *writeBuffer) Write(p []byte) (int, error) {
 }
 
 // writeProblem returns the response to a write whose body was not read.
-func writeProblem(err error) problem {
+func writeProblem(err error) problem.Response {
 	bad, isBad := errors.AsType[*http1.Error](err)
 	switch {
 	case errors.Is(err, errOverloaded):
 		return overloaded()
 	case isBad && bad.Status == http.StatusRequestEntityTooLarge:
-		return problem{status: bad.Status, code: "too_large", close: true,
-			message: fmt.Sprintf("the body of a write has at most %d MiB; nothing was changed", keystate.MaxBody>>20)}
+		return problem.Response{Status: bad.Status, Code: "too_large", Close: true,
+			Message: fmt.Sprintf("the body of a write has at most %d MiB; nothing was changed", keystate.MaxBody>>20)}
 	}
-	return problem{status: http.StatusBadRequest, code: "invalid", close: true, message: "cannot read the body, so nothing was changed: " + err.Error()}
+	return problem.Response{Status: http.StatusBadRequest, Code: "invalid", Close: true, Message: "cannot read the body, so nothing was changed: " + err.Error()}
 }
 
 // sendStored sends a response of the storage in one write, and reports whether the client may send another request.
@@ -164,7 +167,7 @@ func (c *conn) sendStored(resp keystate.Response) bool {
 
 	b := http1.AppendStatusLine(c.w.toClient[:0], resp.Status, []byte(http.StatusText(resp.Status)))
 	b = http1.AppendField(b, "Content-Type", contentType)
-	b = appendNumberField(b, "Content-Length", uint64(len(resp.Body)))
+	b = header.AppendNumber(b, "Content-Length", uint64(len(resp.Body)))
 	b = http1.AppendField(b, "Cache-Control", "no-store")
 	switch {
 	case closing:
@@ -183,7 +186,7 @@ func (c *conn) sendStored(resp keystate.Response) bool {
 	if cap(b) <= scratchLimit {
 		c.w.toClient = b[:0]
 	}
-	c.writeIn(c.now(), defaultStall)
+	c.WriteIn(c.now(), defaultStall)
 	_, err := c.Conn.Write(b)
 	return err == nil && !closing
 }
@@ -198,10 +201,10 @@ func bearerToken(req *http1.Request) string {
 
 // routeCall is route for the port of durable keys: a key calls another of its own group. The owner gets the request
 // without the prefix and the token.
-func (c *party) routeCall(pl *plan, req *http1.Request, own *problem) (group string, ok bool) {
+func (c *party) routeCall(pl *plan, req *http1.Request, own *problem.Response) (group string, ok bool) {
 	path, isCall := bytes.CutPrefix(req.Path, []byte(keystate.ServicePrefix))
 	if !isCall || (len(path) > 0 && path[0] != '/') {
-		*own = problem{status: http.StatusNotFound, code: "not_found", message: fmt.Sprintf(
+		*own = problem.Response{Status: http.StatusNotFound, Code: "not_found", Message: fmt.Sprintf(
 			"append the header %s to $%s and use HTTP/1.1, or append a path of the service to $%s", keystate.StateHeader, keystate.StateVariable, keystate.ServiceVariable)}
 		return "", false
 	}
@@ -209,10 +212,10 @@ func (c *party) routeCall(pl *plan, req *http1.Request, own *problem) (group str
 	group, err := c.p.cfg.Keys.GroupOf(c.p.life, bearerToken(req))
 	switch kind := fsm.KindOf(err); {
 	case kind == fsm.Unauthorized || kind == keystate.Moved:
-		*own = problem{status: http.StatusUnauthorized, code: "unauthorized", message: "a call needs the header Authorization: Bearer $PACELINE_TOKEN of a living instance"}
+		*own = problem.Response{Status: http.StatusUnauthorized, Code: "unauthorized", Message: "a call needs the header Authorization: Bearer $PACELINE_TOKEN of a living instance"}
 		return "", false
 	case err != nil:
-		*own = problem{status: http.StatusServiceUnavailable, code: "unavailable", message: err.Error(), retryAfter: time.Second}
+		*own = problem.Response{Status: http.StatusServiceUnavailable, Code: "unavailable", Message: err.Error(), RetryAfter: time.Second}
 		return "", false
 	case !pl.targets[group].isDurable():
 		return "", false
@@ -221,15 +224,15 @@ func (c *party) routeCall(pl *plan, req *http1.Request, own *problem) (group str
 	if c.namesNoHost(req) {
 		host, err := hostOfCall(pl.targets[group], req)
 		if err != nil {
-			*own = problem{status: http.StatusBadRequest, code: "invalid", message: fmt.Sprintf(
-				"the shard key %v; this call has no Host header of its own, so send the host in the header %s", err, shardKeyField)}
+			*own = problem.Response{Status: http.StatusBadRequest, Code: "invalid", Message: fmt.Sprintf(
+				"the shard key %v; this call has no Host header of its own, so send the host in the header %s", err, header.ShardKey)}
 			return "", false
 		}
 		req.Host = []byte(host)
 	}
 
 	req.Path = path
-	dropFields(req.Fields, "Authorization")
+	header.Drop(req.Fields, "Authorization")
 	return group, true
 }
 
@@ -244,43 +247,15 @@ var errKeyNoHost = errors.New("is not a host name")
 // hostOfCall returns the host for a call that names none. If keys are hosts, the call must name its key: some clients
 // drop a Host header, and any default would be another key.
 func hostOfCall(t *target, req *http1.Request) (string, error) {
-	if !t.shards.key.isHost() {
+	if !t.shards.key.IsHost() {
 		return t.ownHost(), nil
 	}
 
-	key, err := calledKey(req)
+	key, err := routekey.OfCall(req)
 	if err == nil && !isHostName(key) {
 		return "", errKeyNoHost
 	}
 	return key, err
-}
-
-// calledKey returns the key that a call names in Paceline-Shard-Key. It counts only if the call has none in the usual
-// place, because a program may pass on the headers of its own request.
-func calledKey(req *http1.Request) (string, error) {
-	var found foundKey
-	for k := range req.Fields {
-		if http1.EqualName(req.Fields[k].Name, shardKeyField) {
-			found.add(string(req.Fields[k].Value))
-		}
-	}
-
-	key, err := url.PathUnescape(found.key)
-	switch {
-	case found.err != nil:
-		return "", found.err
-	case err != nil:
-		return "", errKeyEncoding
-	case key == "" || isCallersKey(req, key):
-		return "", errKeyMissing
-	}
-	return key, nil
-}
-
-// isCallersKey reports whether a call has a key only because it passes on the headers of the caller's own request.
-func isCallersKey(req *http1.Request, key string) bool {
-	own, err := keystate.ParsePath(string(http1.Lookup(req.Fields, keystate.StateHeader)))
-	return err == nil && own.Key == key
 }
 
 // isDurable reports whether a target, which may be nil, has durable keys.

@@ -1,22 +1,9 @@
 package proxy
 
-import (
-	"time"
-
-	"github.com/pacelinehq/paceline/routing/http1"
-)
+import "time"
 
 // The limits of the data plane that no service can change.
 const (
-	// maxHead bounds the size of the head of a request or a response.
-	maxHead = 64 << 10
-	// maxFields bounds the number of its fields.
-	maxFields = 128
-	// maxResponseChunkLine and maxResponseTrailer bound the framing of a response's body.
-	maxResponseChunkLine = 1 << 10
-	maxResponseTrailer   = 16 << 10
-	// replayLimit is the largest body that is kept to be sent again.
-	replayLimit = 16 << 10
 	// scratchLimit is the largest scratch buffer that is kept for reuse.
 	scratchLimit = 128 << 10
 	// drainLimit is how much of an answer that is thrown away is read, to
@@ -24,18 +11,12 @@ const (
 	drainLimit = 64 << 10
 	// maxInterim bounds the 1xx answers to one request.
 	maxInterim = 16
-	// maxAttempts bounds the attempts of one request, whatever a service says.
-	maxAttempts = 10
 	// maxIdlePerInstance and idleUpstream bound the idle connections to an
 	// instance.
 	maxIdlePerInstance = 256
 	idleUpstream       = 30 * time.Second
 	// janitorEvery is how often idle connections and ejections are checked.
 	janitorEvery = 250 * time.Millisecond
-	// maxEjection is the longest ejection of an instance that keeps failing.
-	maxEjection = 5 * time.Minute
-	// steadyAfter is how long an instance must stay in until its next ejection is short again.
-	steadyAfter = time.Minute
 	// probeAgain is the pause between two probes of a node, and the first time out
 	// of an unresponsive instance.
 	probeAgain = time.Second
@@ -60,21 +41,11 @@ const (
 	acceptPause = 20 * time.Millisecond
 	// maxBridges bounds the bridges at which internal ports listen.
 	maxBridges = 64
-	// maxClients bounds the clients that a service's limits remember.
-	maxClients = 65536
 	// assignTimeout is how long a new session waits for the cluster: longer
 	// than the loss of a leader takes, so that it shows as latency only.
 	assignTimeout = 2 * time.Second
-	// maxStreams bounds the streams of an HTTP/2 connection.
-	maxStreams = 250
-	// streamWindow bounds the unread bytes of one stream.
-	streamWindow = 256 << 10
-	// connWindow bounds the unread bytes of all streams of a connection.
-	connWindow = 1 << 20
 	// maxFrame is the smallest limit that HTTP/2 allows. A connection keeps a buffer as large as its largest frame.
 	maxFrame = 16 << 10
-	// minUploadRate is the least that a buffered body must bring in a second, in bytes.
-	minUploadRate = 1 << 10
 	// smallStreamBody is what net/http buffers of a response of HTTP/2, so that writing it cannot block.
 	smallStreamBody = 4 << 10
 	// answerTimeout bounds the writing of an answer of the proxy itself.
@@ -91,19 +62,6 @@ const (
 	// its request's body.
 	uploadGrace = 100 * time.Millisecond
 )
-
-// requestLimits is how clients are read: strictly.
-func requestLimits() http1.Limits {
-	return http1.Limits{MaxHead: maxHead, MaxTarget: maxHead, MaxFields: maxFields, RawTarget: true}
-}
-
-// responseLimits is how instances are read: tolerantly.
-func responseLimits() http1.Limits {
-	return http1.Limits{
-		MaxHead: maxHead, MaxFields: maxFields, MaxChunkLine: maxResponseChunkLine, MaxTrailer: maxResponseTrailer,
-		TolerantResponses: true,
-	}
-}
 
 // timing has the times that no service chooses. They are fields, and not constants,
 // so that a test need not last as long as they do.

@@ -16,7 +16,7 @@ func (c *conn) linger() {
 
 	c.lingering.Store(true)
 	end := c.now() + c.p.timing.linger
-	c.forgetReadDeadline()
+	c.ForgetReadDeadline()
 	_, _ = io.CopyN(io.Discard, lingerReader{c, end}, lingerBytes)
 }
 
@@ -33,7 +33,7 @@ func (r lingerReader) Read(b []byte) (int, error) {
 		return 0, io.EOF
 	}
 
-	r.c.readIn(now, min(r.c.p.timing.lingerPause, r.end-now))
+	r.c.ReadIn(now, min(r.c.p.timing.lingerPause, r.end-now))
 	return r.c.Conn.Read(b)
 }
 

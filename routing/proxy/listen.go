@@ -6,6 +6,7 @@ import (
 	"net"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/routing"
 )
 
@@ -60,7 +61,7 @@ func (s *ports) openFixed() error {
 
 		config := new(net.ListenConfig)
 		if want.kind == kindHTTPS {
-			config = tlsListenConfig()
+			config = socket.KeepAliveListenConfig()
 		}
 		at := endpoint{kind: want.kind, port: routing.Shared, protocol: fsm.ProtocolHTTP}
 		nl, err := s.p.listenAt(at, want.addr, func() (net.Listener, error) { return config.Listen(s.p.life, "tcp", want.addr) })

@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/routing"
+	"github.com/pacelinehq/paceline/routing/internal/timed"
 )
 
 // listenerKind says which services a listener routes to.
@@ -81,7 +82,7 @@ func (l *listener) accept() {
 			continue
 		}
 		go func() {
-			defer l.p.conns.remove(c)
+			defer l.p.conns.Remove(c)
 			defer c.claim.Close()
 			l.serve(c)
 		}()
@@ -91,7 +92,7 @@ func (l *listener) accept() {
 // takeIn counts a new connection, or reports false if it is refused.
 func (p *Proxy) takeIn(c *conn) bool {
 	p.budget.Open(&c.claim, c, c.owner("", c.peer))
-	isAdmitted := c.claim.Take(c.ownCost()) && p.conns.add(c, p.cfg.Connections)
+	isAdmitted := c.claim.Take(c.ownCost()) && p.conns.Add(c, p.cfg.Connections)
 	if !isAdmitted {
 		c.claim.Close()
 	}
@@ -102,7 +103,7 @@ func newConn(l *listener, nc net.Conn) *conn {
 	peer := addrOf(nc.RemoteAddr())
 	trusted := !l.kind.isLocal() && l.p.trusts(peer)
 	c := &conn{
-		timedConn: timedConn{Conn: socket.Direct(nc), clk: l.p.clock}, l: l, nc: nc,
+		Socket: timed.Socket{Conn: socket.Direct(nc), Clock: l.p.clock}, l: l, nc: nc,
 		party: party{p: l.p, at: &l.endpoint, peer: peer, local: nc.LocalAddr(), proto: "http", trusted: trusted},
 	}
 	tcp, _ := nc.(*net.TCPConn)
@@ -161,9 +162,9 @@ func (l *listener) endKeepAlive() {
 
 	l.p.wg.Go(func() {
 		async.Sleep(l.p.life, l.p.timing.drain)
-		l.p.conns.each(func(c *conn) {
+		l.p.conns.Each(func(c *conn) {
 			if c.l == l && c.idle.Load() {
-				_ = c.nc.SetReadDeadline(c.clk.at(0))
+				_ = c.nc.SetReadDeadline(c.Clock.At(0))
 			}
 		})
 	})

@@ -91,7 +91,7 @@ func (i *instance) resetConnections() int {
 	i.expire(math.MaxInt64)
 
 	var open []*upConn
-	i.dialled.each(func(c *upConn) {
+	i.dialled.Each(func(c *upConn) {
 		if c.inst == i {
 			open = append(open, c)
 		}
@@ -105,7 +105,7 @@ func (i *instance) resetConnections() int {
 	for _, c := range open {
 		_ = c.Close()
 	}
-	i.h2c.reset()
+	i.h2c.Reset()
 	return len(open)
 }
 

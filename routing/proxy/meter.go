@@ -9,6 +9,8 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/instance/shardtrial"
+	"github.com/pacelinehq/paceline/routing/internal/measure"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
 	"github.com/pacelinehq/paceline/scaling/canary"
 )
 
@@ -54,7 +56,7 @@ type member struct {
 
 // Readings returns what this proxy has measured of each group that has a [fsm.Comparison].
 func (p *Proxy) Readings() map[string]*canary.Reading {
-	now := p.clock.now()
+	now := p.clock.Now()
 	readings := map[string]*canary.Reading{}
 	for group, t := range p.plans.targets() {
 		c := t.compared
@@ -93,7 +95,7 @@ func (p *planner) compareVersions(s *fsm.State, n *plan, t, before *target) *com
 	defer c.mu.Unlock()
 
 	nodes := slices.Sorted(maps.Keys(n.nodes))
-	c.counts.NameNodes(p.clock.now(), nodes)
+	c.counts.NameNodes(p.clock.Now(), nodes)
 	warmUp := max(canary.WarmUp, t.spec.Balancer.SlowStart.Std())
 	serving := map[fsm.Release]int{}
 	for _, i := range s.InstancesOf(t.group) {
@@ -113,21 +115,21 @@ func (p *planner) compareVersions(s *fsm.State, n *plan, t, before *target) *com
 		}
 	}
 
-	c.joinTrial(s, t, before, p.clock.now())
+	c.joinTrial(s, t, before, p.clock.Now())
 	if c.trial != nil && (before == nil || p.hasPredecessors() || p.hasLostNode(n)) {
 		c.trial.Miss()
 	}
 	c.hasBoth = len(serving) == 2
-	c.counts.Reroute(p.clock.now(), serving[comparison.New], serving[comparison.Old])
+	c.counts.Reroute(p.clock.Now(), serving[comparison.New], serving[comparison.Old])
 	return c
 }
 
 // remember gives the meter the past of an old instance. m.mu is held.
 func (m *meter) remember(stats *counters) {
 	latencies := map[time.Duration]uint64{}
-	for bucket, n := range stats.latency.counts() {
+	for bucket, n := range stats.latency.Counts() {
 		if n > 0 {
-			latencies[upperBound(bucket)] = n
+			latencies[measure.UpperBound(bucket)] = n
 		}
 	}
 
@@ -149,15 +151,15 @@ func (c *comparedVersions) describe(k *picker, began, ended time.Duration) (a ca
 
 // record counts the attempt at k.up. The old version's lost connections count at once: a request that hangs until its
 // draining instance stops would have been a timeout at a new one.
-func (c *comparedVersions) record(k *picker, o outcome, status int, took time.Duration) {
+func (c *comparedVersions) record(k *picker, o retry.Outcome, status int, took time.Duration) {
 	now := k.now()
 	a, isCounted := c.describe(k, now-took, now)
-	if !isCounted || o == unsendable || o == starved || (o == clientGone && took < minAbandoned) {
+	if !isCounted || o == retry.Unsendable || o == retry.Starved || (o == retry.ClientGone && took < minAbandoned) {
 		return
 	}
 
 	a.Status = status
-	if o == clientGone {
+	if o == retry.ClientGone {
 		a.Status = http.StatusOK // no error, and at least this slow
 	}
 	if a.Status == 0 && k.up.ejection.IsNodeDead() {
@@ -166,7 +168,7 @@ func (c *comparedVersions) record(k *picker, o outcome, status int, took time.Du
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if a.IsNew && a.Status == 0 && o != timedOut && o != tryTimedOut && o != invalid {
+	if a.IsNew && a.Status == 0 && o != retry.TimedOut && o != retry.TryTimedOut && o != retry.Invalid {
 		c.hold(k.up.instance, a)
 		return
 	}

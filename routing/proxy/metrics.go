@@ -9,6 +9,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/instance/loss"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
+	"github.com/pacelinehq/paceline/routing/internal/measure"
 )
 
 // collector gives the counters to Prometheus. They are kept as plain atomics,
@@ -73,7 +74,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v int64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(v), labels...)
 	}
-	gauge(descConnections, int64(p.conns.len()))
+	gauge(descConnections, int64(p.conns.Len()))
 	gauge(descTunnels, p.tunnels.Load())
 	count(descAccepted, p.stats.accepted.Load())
 	count(descRefused, p.stats.turnedAway.Load())
@@ -178,19 +179,19 @@ func collectService(t *target, count counterFunc, gauge gaugeFunc, ch chan<- pro
 // The buckets that are exported: two an octave, from some 60 µs to a minute.
 // More would be exact beyond what charts show, and cost every scrape.
 const (
-	exportEvery = subBuckets / 2
-	exportFrom  = 2 * subBuckets
-	exportTo    = 22 * subBuckets
+	exportEvery = measure.SubBuckets / 2
+	exportFrom  = 2 * measure.SubBuckets
+	exportTo    = 22 * measure.SubBuckets
 )
 
 // durations makes the histogram of the latencies that were counted.
 func durations(d *prometheus.Desc, c *counters, labels ...string) prometheus.Metric {
 	buckets, total := map[float64]uint64{}, uint64(0)
-	counts := c.latency.counts()
+	counts := c.latency.Counts()
 	for k, n := range counts {
 		total += n
 		if k >= exportFrom && k < exportTo && k%exportEvery == exportEvery-1 {
-			buckets[upperBound(k).Seconds()] = total
+			buckets[measure.UpperBound(k).Seconds()] = total
 		}
 	}
 	return prometheus.MustNewConstHistogram(d, total, time.Duration(c.latencySum.Load()).Seconds(), buckets, labels...)
@@ -203,7 +204,7 @@ func durations(d *prometheus.Desc, c *counters, labels ...string) prometheus.Met
 func (p *Proxy) Sample(node string, push func(group, instance, metric string, value float64)) {
 	p.sampling.Lock()
 	defer p.sampling.Unlock()
-	pl, now := p.plans.current.Load(), p.clock.now()
+	pl, now := p.plans.current.Load(), p.clock.Now()
 	if pl == nil {
 		return
 	}
@@ -215,7 +216,7 @@ func (p *Proxy) Sample(node string, push func(group, instance, metric string, va
 	pending, isUpgrading := p.pending(), p.cfg.Cluster.State().Level() < fsm.LevelAutoscaling
 	earlier := p.predecessors().Instances
 	for _, t := range pl.targets {
-		t.arrivals.mark(now)
+		t.arrivals.Mark(now)
 		t.markOutcomes(now)
 		share := t.waitingShare()
 		for _, u := range t.all {
@@ -229,14 +230,14 @@ func (p *Proxy) Sample(node string, push func(group, instance, metric string, va
 			}
 			sum := u.stats.latencySum.Load()
 			before := u.lastSample
-			u.lastSample = reading{requests: total, latency: sum}
-			u.backlog.judge(now, u.lastSample, pending[u.instance], len(pl.nodes))
+			u.lastSample = measure.Reading{Requests: total, Latency: sum}
+			u.backlog.Judge(now, u.lastSample, pending[u.instance], len(pl.nodes))
 			if isUpgrading {
-				push(t.group, u.id, "requests", float64(total-before.requests)/span)
+				push(t.group, u.id, "requests", float64(total-before.Requests)/span)
 			}
 			push(t.group, u.id, "inflight", inFlight)
-			if n := total - before.requests; n > 0 {
-				mean := time.Duration((sum - before.latency) / n)
+			if n := total - before.Requests; n > 0 {
+				mean := time.Duration((sum - before.Latency) / n)
 				push(t.group, u.id, "responseTime", float64(mean)/float64(time.Millisecond))
 			}
 		}
@@ -250,6 +251,3 @@ func (t *target) waitingShare() float64 {
 	}
 	return float64(t.waiting()) / float64(len(t.ups))
 }
-
-// reading is the value of an instance's counters at the last sample.
-type reading struct{ requests, latency uint64 }

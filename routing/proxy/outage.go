@@ -25,7 +25,7 @@ func (p *Proxy) abandonDeposedOwners(t *target) {
 		i, exists := s.Instances.Get(id)
 		if exists && i.Outage.IsOngoing() && !t.shards.hasOwner(id) {
 			u.cancelWaits(true)
-			u.h2c.reset()
+			u.h2c.Reset()
 		}
 	}
 }

@@ -3,6 +3,9 @@ package proxy
 import (
 	"slices"
 	"time"
+
+	"github.com/pacelinehq/paceline/routing/internal/measure"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
 )
 
 // abandonedShare is the share of the requests that clients must abandon before these count as timeouts.
@@ -18,7 +21,7 @@ type outcomeMark struct {
 func (s *service) outcomesAt(now time.Duration) outcomeMark {
 	m := outcomeMark{
 		at: now, arrived: s.arrivals.Total(), abandoned: s.events.clientGone.Load(),
-		timedOut: s.events.failed[causeTimeout].Load() + s.events.failed[causeNoInstance].Load(),
+		timedOut: s.events.failed[problem.CauseTimeout].Load() + s.events.failed[problem.CauseNoInstance].Load(),
 	}
 
 	for class := 1; class < 5; class++ {
@@ -31,7 +34,7 @@ func (s *service) outcomesAt(now time.Duration) outcomeMark {
 
 // markOutcomes needs [Proxy.sampling].
 func (s *service) markOutcomes(now time.Duration) {
-	if len(s.outcomes) == maxArrivalMarks {
+	if len(s.outcomes) == measure.MaxMarks {
 		s.outcomes = slices.Delete(s.outcomes, 0, 1)
 	}
 	s.outcomes = append(s.outcomes, s.outcomesAt(now))
@@ -71,7 +74,7 @@ func (p *Proxy) Outcomes(window time.Duration, visit func(group string, complete
 
 	p.sampling.Lock()
 	defer p.sampling.Unlock()
-	now := p.clock.now()
+	now := p.clock.Now()
 	for _, t := range pl.targets {
 		completed, timedOut := t.outcomeRates(now, window)
 		visit(t.group, completed, timedOut)

@@ -1,6 +1,10 @@
 package proxy
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/pacelinehq/paceline/routing/internal/header"
+)
 
 // Alarms and calls between keys come from no client. They get the service's host and scheme, because frameworks refuse
 // or redirect a request that has others.
@@ -30,7 +34,7 @@ func (t *target) ownScheme() string {
 // ownHostFor is ownHost for a request to a key. If the service's keys are hosts, that is the key itself, unless a Host
 // field cannot have it.
 func (t *target) ownHostFor(key string) string {
-	if t.shards.key.isHost() && isHostName(key) {
+	if t.shards.key.IsHost() && isHostName(key) {
 		return key
 	}
 	return t.ownHost()
@@ -38,5 +42,5 @@ func (t *target) ownHostFor(key string) string {
 
 // isHostName reports whether a text has only the characters of a host name.
 func isHostName(text string) bool {
-	return consistsOf([]byte(text), "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._")
+	return header.ConsistsOf([]byte(text), "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._")
 }

@@ -55,13 +55,6 @@ func TestPageEchoesNoMarkup(t *testing.T) {
 	if r := f.ask("GET /<b>?<b> HTTP/1.1\r\nHost: a.test\r\nAccept: text/html\r\n\r\n"); strings.Contains(r.body, "<b>") {
 		t.Errorf("the page has the request's path: %s", r.body)
 	}
-
-	if page := proxy.PageOf("<b>", ""); strings.Contains(page, "<b>") || !strings.Contains(page, "&lt;b&gt;") {
-		t.Errorf("the built-in page does not escape its detail: %s", page)
-	}
-	if page := proxy.PageOf("<b>", "{{status}} {{message}} {{detail}}"); strings.Contains(page, "<b>") {
-		t.Errorf("a service's page got the detail: %s", page)
-	}
 }
 
 func TestErrorPageOfAService(t *testing.T) {

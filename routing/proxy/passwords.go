@@ -4,10 +4,11 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/routing/internal/password"
 )
 
 // Secrets decrypts the secrets that hold the passwords of services, with its method OpenSecret.
-type Secrets = secretOpener
+type Secrets = password.Secrets
 
 // passwordsStamp identifies the value of a service's password secret; "" if it has none.
 func passwordsStamp(s *fsm.State, service *fsm.Service) string {
@@ -21,8 +22,8 @@ func passwordsStamp(s *fsm.State, service *fsm.Service) string {
 }
 
 // loginsOf returns the logins of a new target, or nil if it asks for no password. before may be nil.
-func (p *planner) loginsOf(s *fsm.State, t, before *target) *logins {
-	var earlier *logins
+func (p *planner) loginsOf(s *fsm.State, t, before *target) *password.Logins {
+	var earlier *password.Logins
 	switch {
 	case t.spec.BasicAuthSecret == "":
 		return nil

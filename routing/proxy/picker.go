@@ -14,10 +14,12 @@ import (
 	"github.com/pacelinehq/paceline/routing/balance"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
+	"github.com/pacelinehq/paceline/routing/internal/routekey"
 )
 
 // picker finds the instances for a request or a TCP connection. It carries out the steps of its
-// [attempts], but for the attempt itself:
+// [retry.Attempts], but for the attempt itself:
 //
 //	for k.find() {
 //		// make an attempt at k.up
@@ -34,20 +36,20 @@ type picker struct {
 	shard   shardState
 	point   uint64 // see splitPoint; 0 until it is drawn
 
-	attempts attempts
-	step     step
+	attempts retry.Attempts
+	step     retry.Step
 	up       *upstream // of the present or last attempt
 	ask      balance.Request
-	tried    [maxAttempts]int32 // the room for ask.Tried
+	tried    [retry.MaxAttempts]int32 // the room for ask.Tried
 
 	spent     time.Duration // of timeouts.request, by the attempts so far
 	waitUntil time.Duration // the end of all waits; 0 before the first
-	pause     time.Duration // of the last waitForCapacity
+	pause     time.Duration // of the last retry.WaitForCapacity
 }
 
 // begin prepares a new picker. It must not be copied afterwards.
 func (k *picker) begin(from *party, t *target, req *http1.Request, client netip.Addr, now time.Duration) {
-	k.party, k.req, k.client, k.attempts, k.ask.Now, k.session.k = from, req, client, newAttempts(req), now, k
+	k.party, k.req, k.client, k.attempts, k.ask.Now, k.session.k = from, req, client, retry.New(req), now, k
 	k.use(t)
 }
 
@@ -67,25 +69,25 @@ func (k *picker) newest() *target { return k.p.plans.targets()[k.t.group] }
 // find carries out steps until there is an instance to try, or reports false when it is time to
 // answer. The request counts as in flight at k.up from then on.
 func (k *picker) find() bool {
-	for k.step != answer {
+	for k.step != retry.Answer {
 		var u *upstream
-		o, wasSharded := waitFailed, k.attempts.isSharded
+		o, wasSharded := retry.WaitFailed, k.attempts.IsSharded
 		switch k.step {
-		case tryFirst, tryOther:
-			u, o = k.choose(true), noInstance
-		case trySame:
+		case retry.TryFirst, retry.TryOther:
+			u, o = k.choose(true), retry.NoInstance
+		case retry.TrySame:
 			u = k.up.claim()
-		case waitForInstance:
+		case retry.WaitForInstance:
 			u = k.waitForInstance()
-		case waitForOwner:
+		case retry.WaitForOwner:
 			u = k.waitForOwner()
-		case waitForCapacity:
+		case retry.WaitForCapacity:
 			if k.waitForCapacity() && k.use(k.newest()) {
-				o = pauseOver
+				o = retry.PauseOver
 			}
 		}
-		hasWaited := (k.step == waitForInstance || k.step == waitForCapacity) && (u != nil || o == pauseOver)
-		hasWaited = hasWaited || k.step == waitForOwner
+		hasWaited := (k.step == retry.WaitForInstance || k.step == retry.WaitForCapacity) && (u != nil || o == retry.PauseOver)
+		hasWaited = hasWaited || k.step == retry.WaitForOwner
 		if k.claim.IsShed() || (hasWaited && k.hasClientLeft()) {
 			k.giveUp(u)
 			return false
@@ -99,15 +101,15 @@ func (k *picker) find() bool {
 			return true
 		}
 		if k.session.noQuorum {
-			o = noQuorum
+			o = retry.NoQuorum
 		}
-		if wasSharded != k.attempts.isSharded { // the service has changed, and the request needs the other kind of wait
-			o = noInstance
+		if wasSharded != k.attempts.IsSharded { // the service has changed, and the request needs the other kind of wait
+			o = retry.NoInstance
 		}
-		if o == waitFailed && !k.isNodeDown() && k.shard.err == nil && k.shard.alarm == 0 && !k.giveUpOnOwner() {
+		if o == retry.WaitFailed && !k.isNodeDown() && k.shard.err == nil && k.shard.alarm == 0 && !k.giveUpOnOwner() {
 			k.t.compared.recordUnserved(k)
 		}
-		k.step = k.attempts.next(o, allowance{})
+		k.step = k.attempts.Next(o, retry.Allowance{})
 	}
 	return false
 }
@@ -121,31 +123,31 @@ func (k *picker) giveUp(u *upstream) {
 		k.t.release(u.instance, k.now(), unknownLatency) // which passes the turn on
 	}
 	k.giveUpOnOwner()
-	k.step = k.attempts.next(clientGone, allowance{})
+	k.step = k.attempts.Next(retry.ClientGone, retry.Allowance{})
 }
 
 // answerWait returns how long the next attempt may wait for the head of its response, and its outcome after that.
-func (k *picker) answerWait() (time.Duration, outcome) {
+func (k *picker) answerWait() (time.Duration, retry.Outcome) {
 	if k.shard.alarm != 0 {
-		return keystate.AlarmTimeout(&k.t.spec), timedOut
+		return keystate.AlarmTimeout(&k.t.spec), retry.TimedOut
 	}
 
 	left := k.t.spec.Timeouts.Request.Std() - k.spent
-	if try := k.t.spec.Retry.PerTryTimeout.Std(); try > 0 && try < left && !k.attempts.isSharded {
-		return try, tryTimedOut
+	if try := k.t.spec.Retry.PerTryTimeout.Std(); try > 0 && try < left && !k.attempts.IsSharded {
+		return try, retry.TryTimedOut
 	}
-	return left, timedOut
+	return left, retry.TimedOut
 }
 
 // choose returns the shard's owner, the session's instance if bySession is set, or else the balancer's; nil if there is none.
 func (k *picker) choose(bySession bool) *upstream {
-	k.attempts.isSharded = k.req != nil && k.t.shards != nil
-	if k.attempts.isSharded {
+	k.attempts.IsSharded = k.req != nil && k.t.shards != nil
+	if k.attempts.IsSharded {
 		return k.chooseOwner()
 	}
 
 	if bySession && k.req != nil && k.t.spec.Stickiness.Strategy == fsm.StickyTable {
-		if u := k.session.instance(k.step == tryOther); u != nil {
+		if u := k.session.instance(k.step == retry.TryOther); u != nil {
 			return u.claim()
 		}
 		if k.session.noQuorum {
@@ -164,11 +166,11 @@ func (k *picker) choose(bySession bool) *upstream {
 func (k *picker) hash() uint64 {
 	switch {
 	case k.req == nil:
-		return hashAddr(k.client)
+		return routekey.HashAddr(k.client)
 	case k.session.id != "" && k.t.spec.Stickiness.Strategy == fsm.StickyHash:
 		return xxh3.HashString(k.session.id)
 	}
-	return k.t.hash.of(k.client, k.req)
+	return k.t.hash.Of(k.client, k.req)
 }
 
 // splitPoint returns the number that decides the request's pool and cohort; 0 where neither needs one.
@@ -198,41 +200,41 @@ func (k *picker) sequencePoint() uint64 {
 
 // settle takes the outcome of a client's attempt at k.up: it gets the next step, and notes what the outcome
 // says of the instance. status is that of the answer, or 0, and took the time until its head or the failure.
-func (k *picker) settle(o outcome, status int, took time.Duration) {
+func (k *picker) settle(o retry.Outcome, status int, took time.Duration) {
 	if k.claim.IsShed() && status == 0 { // which has caused the failure
-		o = clientGone
+		o = retry.ClientGone
 	}
 
-	if status != 0 && k.attempts.Last() == refusedByOwner {
+	if status != 0 && k.attempts.Last() == retry.RefusedByOwner {
 		k.t.loads.signal(k.shard.tenure.shard)
 	}
 	k.settleTrial(o, status, took)
-	if o == refusedByOwner || o == refusedBodyLost || o == superseded { // a correct response, which is held against no instance
-		k.step = k.attempts.next(o, allowance{})
+	if o == retry.RefusedByOwner || o == retry.RefusedBodyLost || o == retry.Superseded { // a correct response, which is held against no instance
+		k.step = k.attempts.Next(o, retry.Allowance{})
 		return
 	}
 
 	t, u, point := k.t, k.up, k.splitPoint()
-	var left allowance
-	if o != answered && o != stale && !k.attempts.isSharded { // no other instance is asked after these
+	var left retry.Allowance
+	if o != retry.Answered && o != retry.Stale && !k.attempts.IsSharded { // no other instance is asked after these
 		left = k.exclude(u)
 	}
-	if k.attempts.wouldRepeat(o) {
-		left.isTooLate = k.spent >= k.t.spec.Timeouts.Request.Std() || k.hasClientLeft()
-		left.mustStay = !left.isTooLate && k.mustStay(o)
+	if k.attempts.WouldRepeat(o) {
+		left.IsTooLate = k.spent >= k.t.spec.Timeouts.Request.Std() || k.hasClientLeft()
+		left.MustStay = !left.IsTooLate && k.mustStay(o)
 	}
-	k.step = k.attempts.next(o, left)
-	if t.compared != nil && k.step != trySame && !t.onDownNodes[u.id] && !u.ejection.IsAgentAway() {
+	k.step = k.attempts.Next(o, left)
+	if t.compared != nil && k.step != retry.TrySame && !t.onDownNodes[u.id] && !u.ejection.IsAgentAway() {
 		t.compared.record(k, o, status, took)
 	}
-	if k.step == trySame || o == clientGone || o == unsendable || o == starved {
+	if k.step == retry.TrySame || o == retry.ClientGone || o == retry.Unsendable || o == retry.Starved {
 		return // the instance is not at fault
 	}
-	if k.step == answer && status != 0 {
+	if k.step == retry.Answer && status != 0 {
 		k.t = t // an answer is passed on by the plan that asked for it
 	}
 	t.tally.recordAttempt(u, point, status, took)
-	if status == 0 && o != refused && o != hung && o != unreachable { // these may be the network's fault
+	if status == 0 && o != retry.Refused && o != retry.Hung && o != retry.Unreachable { // these may be the network's fault
 		u.stats.unanswered.Add(1)
 	}
 
@@ -247,19 +249,19 @@ func (k *picker) settle(o outcome, status int, took time.Duration) {
 	}
 
 	switch o {
-	case answered:
-		u.ejection.succeeded()
-	case hung, unreachable: // the probe has judged it
-	case invalid, streamReset: // it works, and its peers would respond alike: one bad route must not eject them all
+	case retry.Answered:
+		u.ejection.Succeeded()
+	case retry.Hung, retry.Unreachable: // the probe has judged it
+	case retry.Invalid, retry.StreamReset: // it works, and its peers would respond alike: one bad route must not eject them all
 		u.stats.failures.Add(1)
 	default:
-		k.p.ejector.noteFailure(t, u.instance, o == refused, now)
+		k.p.ejector.noteFailure(t, u.instance, o == retry.Refused, now)
 	}
 }
 
 // exclude marks an instance as tried, and returns what is left for a retry. A request takes the
 // newest plan, which knows instances that were replaced, or ejected with this one.
-func (k *picker) exclude(u *upstream) allowance {
+func (k *picker) exclude(u *upstream) retry.Allowance {
 	if t := k.newest(); t != k.t && k.req != nil {
 		k.use(t)
 	}
@@ -267,10 +269,10 @@ func (k *picker) exclude(u *upstream) allowance {
 	if n >= 0 && !slices.Contains(k.ask.Tried, int32(n)) {
 		k.ask.Tried = append(k.ask.Tried, int32(n))
 	}
-	return allowance{attempts: k.t.spec.Retry.Attempts, hasUntried: k.t.hasUntried(&k.ask), budget: &k.t.budget}
+	return retry.Allowance{Attempts: k.t.spec.Retry.Attempts, HasUntried: k.t.hasUntried(&k.ask), Budget: &k.t.budget}
 }
 
-// waitForInstance waits until choose finds an instance by the newest plan, or returns nil.
+// retry.WaitForInstance waits until choose finds an instance by the newest plan, or returns nil.
 // It has a group at size 0 started.
 func (k *picker) waitForInstance() (u *upstream) {
 	t := k.t
@@ -282,7 +284,7 @@ func (k *picker) waitForInstance() (u *upstream) {
 			return true
 		}
 		u = k.choose(bySession)
-		return u != nil || k.session.noQuorum || k.attempts.isSharded
+		return u != nil || k.session.noQuorum || k.attempts.IsSharded
 	}
 
 	ctx, cancel := k.untilShed()
@@ -293,12 +295,12 @@ func (k *picker) waitForInstance() (u *upstream) {
 			return nil
 		}
 		if isOver(false) { // an instance has become free between the last pick and joining
-			t.queue.leave(turn)
+			t.queue.Leave(turn)
 			return u
 		}
 		left := k.waitLeft(t)
 		k.p.waker.request(t.service)
-		if !t.queue.wait(ctx, turn, left) {
+		if !t.queue.Wait(ctx, turn, left) {
 			if !k.claim.IsShed() {
 				t.events.queueTimeouts.Add(1)
 			}
@@ -310,7 +312,7 @@ func (k *picker) waitForInstance() (u *upstream) {
 	}
 }
 
-// waitForCapacity waits until an instance accepts a connection, the plan changes or a pause is over,
+// retry.WaitForCapacity waits until an instance accepts a connection, the plan changes or a pause is over,
 // and reports whether to ask the instances again. A process that was just launched does not listen
 // yet, and one that has ended is about to be replaced.
 func (k *picker) waitForCapacity() bool {
@@ -324,13 +326,13 @@ func (k *picker) waitForCapacity() bool {
 	}
 	left := k.waitLeft(t)
 	if left <= 0 || k.p.life.Err() != nil {
-		t.paused.leave(turn)
+		t.paused.Leave(turn)
 		t.events.queueTimeouts.Add(1)
 		return false
 	}
 	first := k.p.timing.firstPause
 	k.pause = async.Backoff{First: first, Max: max(first, lastPause)}.Next(k.pause)
-	t.paused.wait(k.p.life, turn, min(k.pause, left))
+	t.paused.Wait(k.p.life, turn, min(k.pause, left))
 	return true
 }
 
@@ -339,7 +341,7 @@ func (k *picker) waitLeft(t *target) time.Duration {
 	now := k.now()
 	if k.waitUntil == 0 {
 		k.waitUntil = now + t.spec.Timeouts.Queue.Std()
-		if k.attempts.isSharded {
+		if k.attempts.IsSharded {
 			k.waitUntil = now + t.shards.wait
 		}
 		t.events.queued.Add(1)

@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/routing"
+	"github.com/pacelinehq/paceline/routing/internal/routekey"
 	"github.com/pacelinehq/paceline/routing/session"
 )
 
@@ -62,7 +64,7 @@ type nodeInfo struct {
 type planner struct {
 	*env
 	ports    *ports
-	dialled  *connSet[*upConn]
+	dialled  *socket.Tracker[*upConn]
 	current  atomic.Pointer[plan] // nil before the first
 	outdated chan struct{}        // asks the janitor for a new plan
 	ejected  atomic.Uint64        // counts the changes of ejections in all services
@@ -205,8 +207,8 @@ func (p *planner) replaceTarget(before, now *target) {
 	p.departed = append(p.departed, before.retireMissing(now)...)
 
 	// Whoever waits for an instance looks again.
-	before.queue.signal(math.MaxInt)
-	before.paused.signal(math.MaxInt)
+	before.queue.Signal(math.MaxInt)
+	before.paused.Signal(math.MaxInt)
 	close(before.replaced)
 	before.tenures.sweep(now)
 }
@@ -276,7 +278,7 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 	svc := p.services[g.Name]
 	if svc == nil {
 		svc = &service{group: g.Name}
-		svc.arrivals.mark(p.clock.now())
+		svc.arrivals.Mark(p.clock.Now())
 		p.services[g.Name] = svc
 	}
 	stamp := targetStamp{nodes: n.nodesSum, ejected: svc.ejected.Load(), comparison: s.Comparison(g.Name), followed: p.followed}
@@ -296,7 +298,7 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 	t.shards, t.replaced = p.shardMapOf(s, t), make(chan struct{})
 	t.split = s.TrafficSplit(g.Name)
 	t.tally = tallyFor(p, t.split, before)
-	t.hash = newHashSource(&t.spec)
+	t.hash = routekey.NewHashSource(&t.spec)
 	t.stateLife = stateLifeOf(&t.spec)
 	t.cookie = newCookieSpec(&t.spec)
 	t.hsts = hstsValue(t.spec.HTTPS)
@@ -320,7 +322,7 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 // findUpstreams fills t.all with the group's instances. It returns those that are healthy
 // and not ejected, and all that do not drain.
 func (p *planner) findUpstreams(s *fsm.State, t, before *target) (usable, steady []*upstream) {
-	now := p.clock.now()
+	now := p.clock.Now()
 	for _, i := range p.instancesOf(s, t.group) {
 		e, ok := i.Endpoint()
 		if !ok {
@@ -352,7 +354,7 @@ func (p *planner) findUpstreams(s *fsm.State, t, before *target) (usable, steady
 			continue
 		}
 		steady = append(steady, u)
-		keepsHashedSessions := t.spec.Stickiness.Strategy == fsm.StickyHash && u.ejection.isPartial() // see passOverEjected
+		keepsHashedSessions := t.spec.Stickiness.Strategy == fsm.StickyHash && u.ejection.IsPartial() // see passOverEjected
 		if e.Health == fsm.Healthy && (!u.ejection.IsOut() || keepsHashedSessions) {
 			usable = append(usable, u)
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/routing/balance"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
 )
 
 // pool is the instances of one [fsm.Pool] that get requests, with their balancer. It is immutable.
@@ -54,7 +55,7 @@ func (p *pool) localize(r *balance.Request) *balance.Request {
 		return r
 	}
 	local := *r
-	local.Tried = make([]int32, 0, maxAttempts)
+	local.Tried = make([]int32, 0, retry.MaxAttempts)
 	for _, k := range r.Tried {
 		if k -= int32(p.first); k >= 0 && int(k) < len(p.ups) {
 			local.Tried = append(local.Tried, k)

@@ -123,14 +123,14 @@ func (p *prober) probeEjected(t *target, u *upstream, check nodeCheck) {
 			node := p.probeProcess(check)
 			ok = node == probeOpen || (node == probeRefused && !needsAgent)
 		}
-		if !i.ejection.probed(p.clock.now(), ok) {
+		if !i.ejection.Probed(p.clock.Now(), ok) {
 			return
 		}
 		p.log.Info("ejected instance is receiving requests again", "group", i.group, "instance", i.id)
 		p.plans.replanSoon(t.service)
 	})
 	if !started {
-		i.ejection.postpone()
+		i.ejection.Postpone()
 	}
 }
 
@@ -162,7 +162,7 @@ func (p *prober) probeSuspects(pl *plan, now time.Duration) {
 
 // probeNode probes a node and its suspects, and ejects what is unresponsive.
 func (p *prober) probeNode(pl *plan, node string, suspects []candidate) {
-	began := p.clock.now()
+	began := p.clock.Now()
 	var all []candidate
 	for _, t := range pl.targets {
 		for _, u := range t.all {
@@ -182,7 +182,7 @@ func (p *prober) probeNode(pl *plan, node string, suspects []candidate) {
 		p.results[host].Add(1)
 		p.judge(suspects, all, results, host, began)
 	}
-	next := p.clock.now()
+	next := p.clock.Now()
 	if host == probeOpen || host == probeRefused { // the instances are slow, and may be so for long
 		next += probeAgain
 	}

@@ -21,8 +21,13 @@ import (
 	"github.com/pacelinehq/paceline/internal/keystate"
 	"github.com/pacelinehq/paceline/internal/node/oldproxy"
 	"github.com/pacelinehq/paceline/internal/sys/openfiles"
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/routing"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
+	"github.com/pacelinehq/paceline/routing/internal/compress"
+	"github.com/pacelinehq/paceline/routing/internal/password"
+	"github.com/pacelinehq/paceline/routing/internal/spool"
+	"github.com/pacelinehq/paceline/routing/internal/timed"
 )
 
 // Config is what a [Proxy] is made of. It needs a Cluster and at least one address.
@@ -93,14 +98,14 @@ type Proxy struct {
 	waker   *waker
 	h2      *h2server
 	tls     tlsConfigs
-	spools  *spoolSpace
+	spools  *spool.Space
 	budget  *budget.Budget
 	commits sessionCommits
 
 	handshakeTurns chan struct{} // see handshakeGate
 
-	conns   connSet[*conn]
-	dialled connSet[*upConn] // to instances, used or idle
+	conns   socket.Tracker[*conn]
+	dialled socket.Tracker[*upConn] // to instances, used or idle
 	tunnels atomic.Int64
 	stats   proxyCounters
 
@@ -126,13 +131,13 @@ type env struct {
 	cfg    Config
 	timing timing
 	log    *slog.Logger
-	clock  clock
+	clock  timed.Clock
 	life   context.Context // ends every wait
 	end    context.CancelFunc
 	wg     sync.WaitGroup
 
-	passwords *checker
-	encoding  *encodingTurns
+	passwords *password.Checker
+	encoding  *compress.Turns
 	idle      idleCount
 }
 
@@ -188,9 +193,9 @@ func New(cfg Config) (*Proxy, error) {
 	}
 
 	log := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("part", "proxy")
-	e := &env{cfg: cfg, timing: standardTiming(), log: log, clock: newClock(), encoding: newEncodingTurns()}
+	e := &env{cfg: cfg, timing: standardTiming(), log: log, clock: timed.NewClock(), encoding: compress.NewTurns()}
 	e.life, e.end = context.WithCancel(context.Background())
-	e.passwords = newChecker(e.life, e.clock, log, cfg.Secrets)
+	e.passwords = password.NewChecker(e.life, e.clock, log, cfg.Secrets)
 	p := &Proxy{env: e, quiet: map[*conn]quietness{}}
 	p.ports = newPorts(p, loopback)
 	err = p.ports.openFixed()
@@ -199,8 +204,8 @@ func New(cfg Config) (*Proxy, error) {
 	}
 
 	limit, idle := capacityOf(openfiles.Limit(), cfg.MemoryBytes)
-	p.budget, e.idle.most = budget.New(limit, e.clock.now), idle
-	p.spools = newSpoolSpace(cfg.Buffers, e.clock)
+	p.budget, e.idle.most = budget.New(limit, e.clock.Now), idle
+	p.spools = spool.NewSpace(cfg.Buffers, e.clock)
 	p.plans = &planner{env: e, ports: p.ports, dialled: &p.dialled, outdated: make(chan struct{}, 1), services: map[string]*service{}}
 	p.ejector = &ejector{env: e, plans: p.plans}
 	p.prober = &prober{env: e, plans: p.plans, ejector: p.ejector, slots: make(chan struct{}, maxProbes)}
@@ -266,7 +271,7 @@ func (p *Proxy) Start() bool {
 // which [Proxy.Finish] may have given them already. It returns an error if it has cut requests off.
 func (p *Proxy) Shutdown(ctx context.Context) error {
 	err := p.stopServing(ctx)
-	if left := p.conns.len(); left > 0 {
+	if left := p.conns.Len(); left > 0 {
 		p.log.Info("closing the connections that are still open", "connections", left, "tunnels", p.tunnels.Load())
 	}
 	p.starting.Lock()
@@ -275,9 +280,9 @@ func (p *Proxy) Shutdown(ctx context.Context) error {
 	p.wg.Wait() // nobody accepts any more
 	p.prober.mysql.Close()
 	p.losses.checker.Close()
-	p.conns.each(func(c *conn) { _ = c.nc.Close() })
-	p.dialled.each(func(c *upConn) { _ = c.Conn.Close() })
-	p.conns.wait(context.Background())
+	p.conns.Each(func(c *conn) { _ = c.nc.Close() })
+	p.dialled.Each(func(c *upConn) { _ = c.Conn.Close() })
+	p.conns.Wait(context.Background())
 	p.plans.mu.Lock()
 	defer p.plans.mu.Unlock()
 	for _, t := range p.plans.targets() {
@@ -314,7 +319,7 @@ func (p *Proxy) janitor() {
 
 // tidy is the janitor's regular pass over all instances.
 func (p *Proxy) tidy() {
-	now := p.clock.now()
+	now := p.clock.Now()
 	pl := p.plans.current.Load()
 	for _, t := range pl.targets {
 		p.waker.wake(t.service)
@@ -323,7 +328,7 @@ func (p *Proxy) tidy() {
 		p.abandonDeposedOwners(t)
 		for _, u := range t.all {
 			u.expire(now - idleUpstream)
-			if u.ejection.due(now) {
+			if u.ejection.Due(now) {
 				p.prober.probeEjected(t, u, pl.nodes[u.Node].check)
 			}
 		}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
 // Requests for which there is no instance are held, and served when there is.
@@ -128,33 +127,6 @@ func TestMaxInFlightIsExact(t *testing.T) {
 	wantAll(t, replies, 200, "")
 }
 
-// A turn is never lost: one given to a waiter that was leaving goes to the next.
-func TestQueueTurns(t *testing.T) {
-	var q proxy.Queue
-	a, b, c := q.Join(3), q.Join(3), q.Join(3)
-	if q.Join(3) != nil {
-		t.Fatal("the queue takes more than its limit")
-	}
-	woken := func(ch chan struct{}) bool {
-		select {
-		case <-ch:
-			return true
-		default:
-			return false
-		}
-	}
-	q.Leave(b)
-	q.Signal(1)
-	if !woken(a) || woken(c) {
-		t.Fatal("a turn is for the first only")
-	}
-	q.Leave(a) // which had given up when it was woken
-	if !woken(c) {
-		t.Fatal("the turn of a waiter that left is lost")
-	}
-	q.Signal(5)
-}
-
 func TestRateLimits(t *testing.T) {
 	for _, l := range []fsm.ServiceLimits{{RequestsPerSecond: 3}, {RequestsPerSecondPerClient: 3}} {
 		f := newFleet(t, fsm.Service{Limits: l})
@@ -170,51 +142,6 @@ func TestRateLimits(t *testing.T) {
 		if refused.Response == nil || refused.StatusCode != 429 || refused.Header.Get("Retry-After") != "1" {
 			t.Errorf("%+v: got %+v", l, refused)
 		}
-	}
-}
-
-// A bucket lets through its rate, and a burst of a second's worth.
-func TestBucket(t *testing.T) {
-	for _, rate := range []int{1, 7, 1000, 1 << 30} {
-		var b proxy.Bucket
-		passed := 0
-		for ms := range 3000 {
-			for range 3 {
-				if wait, ok := b.Take(time.Duration(ms)*time.Millisecond, rate); ok {
-					passed++
-				} else if wait <= 0 {
-					t.Fatal("a refusal without a wait")
-				}
-			}
-		}
-		if want := min(4*rate, 9000); passed < want*9/10-1 || passed > want {
-			t.Errorf("rate %d: %d passed in 3 s, want about %d", rate, passed, want)
-		}
-	}
-}
-
-func TestBudget(t *testing.T) {
-	var b proxy.Budget
-	spend := func() (n int) {
-		for b.Spend() {
-			n++
-		}
-		return n
-	}
-	if n := spend(); n != 10 {
-		t.Errorf("the first budget is %d, want 10", n)
-	}
-	for range 50 {
-		b.Earn(20)
-	}
-	if n := spend(); n != 10 {
-		t.Errorf("50 requests at 20%% earn %d, want 10", n)
-	}
-	for range 100_000 {
-		b.Earn(100)
-	}
-	if n := spend(); n != 100 {
-		t.Errorf("at most %d are saved up, want 100", n)
 	}
 }
 
@@ -279,23 +206,5 @@ func TestConnectionLimitsOfStreams(t *testing.T) {
 				t.Errorf("a request afterwards got %d", status)
 			}
 		})
-	}
-}
-
-// Each duration lies in its bucket, which is at most an eighth wide.
-func TestHistogramBuckets(t *testing.T) {
-	low := time.Duration(0)
-	for k := range proxy.Buckets - 1 {
-		high := proxy.UpperBound(k)
-		if high <= low || k >= 8 && high-low > low/8 {
-			t.Fatalf("bucket %d is from %v to %v", k, low, high)
-		}
-		if proxy.BucketOf(low) != k || proxy.BucketOf(high-1) != k {
-			t.Fatalf("bucket %d has not %v and %v", k, low, high-1)
-		}
-		low = high
-	}
-	if proxy.BucketOf(100*time.Hour) != proxy.Buckets-1 || proxy.BucketOf(-1) != 0 {
-		t.Error("what is too large or small has no bucket")
 	}
 }

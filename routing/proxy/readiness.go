@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/pacelinehq/paceline/routing/internal/problem"
 )
 
 // ReadyPath is the readiness check for load balancers in front of the proxy. Every HTTP listener
@@ -16,19 +18,19 @@ func (p *Proxy) NotReady() { p.notReady.Store(true) }
 
 // readiness is the response at [ReadyPath]. It depends on what the node has loaded and reached, which needs no quorum.
 // Its clients are not authenticated, so it names nothing.
-func (p *Proxy) readiness(pl *plan, kind listenerKind) problem {
-	unready := problem{status: http.StatusServiceUnavailable, code: "unavailable"}
+func (p *Proxy) readiness(pl *plan, kind listenerKind) problem.Response {
+	unready := problem.Response{Status: http.StatusServiceUnavailable, Code: "unavailable"}
 	switch {
 	case p.notReady.Load():
-		unready.message = "the node is shutting down"
+		unready.Message = "the node is shutting down"
 	case len(pl.targets) == 0:
-		unready.message = "the node knows no service: its cluster has none, or it has not joined one yet"
+		unready.Message = "the node knows no service: its cluster has none, or it has not joined one yet"
 	case (kind == kindHTTP || kind == kindHTTPS) && !p.cfg.Certificates.Loaded():
-		unready.message = "the node has not loaded its certificates yet"
+		unready.Message = "the node has not loaded its certificates yet"
 	case !p.hasReachedInstance(pl):
-		unready.message = "the node has not reached any instance since it started"
+		unready.Message = "the node has not reached any instance since it started"
 	default:
-		return problem{status: http.StatusOK, text: "ok\n"}
+		return problem.Response{Status: http.StatusOK, Text: "ok\n"}
 	}
 	return unready
 }
@@ -86,7 +88,7 @@ func (p *Proxy) probeForContact(addresses map[string]string) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	now := p.clock.now()
+	now := p.clock.Now()
 	if c.round != nil && now < c.next {
 		return c.round
 	}

@@ -17,7 +17,7 @@ import (
 
 // Usage returns what the proxy has open, without that of [Config].Predecessors, and without its memory.
 func (p *Proxy) Usage() oldproxy.Usage {
-	usage := oldproxy.Usage{Connections: p.conns.len(), Instances: map[string]oldproxy.InstanceUsage{}}
+	usage := oldproxy.Usage{Connections: p.conns.Len(), Instances: map[string]oldproxy.InstanceUsage{}}
 	add := func(i *instance, isRouted bool) {
 		sum := usage.Instances[i.id]
 		sum.Node = i.node
@@ -57,7 +57,7 @@ func (p *Proxy) Retire(ctx context.Context) {
 
 	p.wg.Go(func() { _ = p.h2.shutdown(p.life) }) // sends GOAWAY; its error says only that streams were left
 	p.retired.Store(true)
-	p.conns.wait(ctx)
+	p.conns.Wait(ctx)
 }
 
 // awaitFirstRequests gives clients that are still in their handshake the time to send a request.
@@ -67,7 +67,7 @@ func (p *Proxy) awaitFirstRequests(ctx context.Context) {
 
 	for {
 		isAwaited := false
-		p.conns.each(func(c *conn) {
+		p.conns.Each(func(c *conn) {
 			isAwaited = isAwaited || (c.l.protocol != fsm.ProtocolTCP && c.requests.begun.Load() == 0)
 		})
 		if !isAwaited || !async.Sleep(ctx, 10*shutdownPoll) {

@@ -5,12 +5,14 @@ import (
 	"net/http"
 
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/header"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
 )
 
 // route returns the group that a request is for, by the routes of its listener. It
 // reports false if there is none; own is then the proxy's response, unless its status is 0, and
 // group is in whose access log that belongs.
-func (c *party) route(pl *plan, req *http1.Request, own *problem) (group string, ok bool) {
+func (c *party) route(pl *plan, req *http1.Request, own *problem.Response) (group string, ok bool) {
 	switch c.at.kind {
 	case kindInternal:
 		return c.routeInternal(pl)
@@ -40,7 +42,7 @@ func (c *party) routeInternal(pl *plan) (group string, ok bool) {
 }
 
 // routeHTTPS is route for the HTTPS listener.
-func (c *party) routeHTTPS(pl *plan, req *http1.Request, own *problem) (group string, ok bool) {
+func (c *party) routeHTTPS(pl *plan, req *http1.Request, own *problem.Response) (group string, ok bool) {
 	if token, is := challengeToken(req); is && c.p.answerChallenge(req, token, own) { // the CA has followed a CDN's redirect
 		return "", false
 	}
@@ -52,8 +54,8 @@ func (c *party) routeHTTPS(pl *plan, req *http1.Request, own *problem) (group st
 	group, ok = host.Group(req.Path)
 	if host.Name() != c.tlsHost && !c.p.shareCertificate(host.Name(), c.tlsHost) {
 		c.p.stats.misdirected.Add(1)
-		*own = problem{status: http.StatusMisdirectedRequest, code: "invalid", close: true,
-			message: "the request's host has another certificate than the connection's TLS server name; open a new connection for it"}
+		*own = problem.Response{Status: http.StatusMisdirectedRequest, Code: "invalid", Close: true,
+			Message: "the request's host has another certificate than the connection's TLS server name; open a new connection for it"}
 		return group, false
 	}
 	return group, ok
@@ -66,7 +68,7 @@ func (p *Proxy) shareCertificate(host, other string) bool {
 }
 
 // routeHTTP is route for the HTTP listener.
-func (c *party) routeHTTP(pl *plan, req *http1.Request, own *problem) (group string, ok bool) {
+func (c *party) routeHTTP(pl *plan, req *http1.Request, own *problem.Response) (group string, ok bool) {
 	token, isChallenge := challengeToken(req)
 	if isChallenge && c.p.answerChallenge(req, token, own) {
 		return "", false
@@ -96,6 +98,6 @@ func (c *party) isForwardedTLS(req *http1.Request) bool {
 	if !c.trusted {
 		return false
 	}
-	req.Fields = withXForwarded(req.Fields)
+	req.Fields = header.WithXForwarded(req.Fields)
 	return c.isSecure(req)
 }

@@ -7,23 +7,28 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/instance/shardload"
+	"github.com/pacelinehq/paceline/routing/internal/measure"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
+	"github.com/pacelinehq/paceline/routing/internal/routekey"
+	"github.com/pacelinehq/paceline/routing/internal/throttle"
 )
 
 // service is the part of a service's state that survives a new plan.
 type service struct {
 	group       string
-	arrivals    arrivals
+	arrivals    measure.Arrivals
 	outcomes    []outcomeMark // oldest first; [Proxy.sampling] guards them
 	stats       counters
 	events      eventCounters
-	budget      retryBudget
-	rate        bucket
-	newSessions bucket // see ownRate
-	clients     clientLimits
-	// queue is for waitForInstance, paused for waitForCapacity. They are apart because a refused attempt
+	budget      retry.Budget
+	rate        throttle.Bucket
+	newSessions throttle.Bucket // see ownRate
+	clients     throttle.Clients
+	// queue is for retry.WaitForInstance, paused for retry.WaitForCapacity. They are apart because a refused attempt
 	// releases its instance, which is a turn in queue; it must not end the pause of the next refused request.
-	queue, paused queue
-	// held counts the requests in waitForOwner, and atFullOwners those of them whose owner is at its limit.
+	queue, paused throttle.Queue
+	// held counts the requests in retry.WaitForOwner, and atFullOwners those of them whose owner is at its limit.
 	held, atFullOwners atomic.Int64
 	handledAlarms      atomic.Uint64 // which stats does not count
 	tenures            tenureWatch
@@ -67,9 +72,9 @@ type eventCounters struct {
 	shardRefusals   atomic.Uint64
 	denied          atomic.Uint64 // by allowFrom
 	unauthenticated atomic.Uint64
-	assetsFound     atomic.Uint64            // on another version
-	maintenance     atomic.Uint64            // requests that got the maintenance response
-	failed          [numCauses]atomic.Uint64 // see failuresByCause
+	assetsFound     atomic.Uint64                    // on another version
+	maintenance     atomic.Uint64                    // requests that got the maintenance response
+	failed          [problem.NumCauses]atomic.Uint64 // see failuresByCause
 }
 
 // target is a service as one plan has it. It is immutable.
@@ -88,7 +93,7 @@ type target struct {
 	ups   []*upstream            // those of all pools
 	all   map[string]*upstream   // by instance id: also those that drain or are ejected
 	tags  map[[16]byte]*upstream // the same by the tag that cookies have
-	hash  hashSource
+	hash  routekey.HashSource
 	panic bool // so few instances are usable that all are used
 	stamp targetStamp
 
@@ -123,12 +128,12 @@ type targetStamp struct {
 }
 
 // join adds a waiter to one of the service's queues; nil when both together are full.
-func (t *target) join(q *queue) chan struct{} {
+func (t *target) join(q *throttle.Queue) chan struct{} {
 	other := &t.queue
 	if q == other {
 		other = &t.paused
 	}
-	turn := q.join(t.spec.Limits.MaxQueue - int(other.Len()))
+	turn := q.Join(t.spec.Limits.MaxQueue - int(other.Len()))
 	if turn == nil {
 		t.events.queueFull.Add(1)
 	}
@@ -140,8 +145,8 @@ func (t *target) join(q *queue) chan struct{} {
 func (t *target) release(i *instance, now, latency time.Duration) {
 	i.load.End(now, latencyOf(latency))
 	i.stats.inflight.Add(-1)
-	t.queue.signal(1)
-	i.turns.signal(1)
+	t.queue.Signal(1)
+	i.turns.Signal(1)
 }
 
 // unknownLatency is for a request that says nothing about the speed of its instance.

@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/header"
 	"github.com/pacelinehq/paceline/routing/session"
 )
 
@@ -28,12 +29,6 @@ type Sessions interface {
 	// Now is the cluster's time, in which cookies expire.
 	Now() time.Time
 }
-
-// sessionField tells the instance the session's id, and movedField that the cookie names another instance.
-const (
-	sessionField = "Paceline-Session"
-	movedField   = sessionField + "-Moved"
-)
 
 // provisionalTTL is how long a client may use a place that the cluster has not confirmed.
 const provisionalTTL = 30 * time.Second
@@ -329,12 +324,12 @@ func (e *env) sessionKeys() *session.Keys {
 func (s *sessionState) appendField(b []byte) []byte {
 	switch {
 	case s.id != "":
-		return http1.AppendField(b, sessionField, s.id)
+		return http1.AppendField(b, header.Session, s.id)
 	case s.known:
-		b = append(b, sessionField+": "...)
+		b = append(b, header.Session+": "...)
 		b = hex.AppendEncode(b, s.ticket.Session[:])
 		if s.isElsewhere() {
-			b = append(b, "\r\n"+movedField+": true"...)
+			b = append(b, "\r\n"+header.SessionMoved+": true"...)
 		}
 		return append(b, "\r\n"...)
 	}

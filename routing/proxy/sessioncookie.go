@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/header"
 )
 
 // cookieGrace is how much longer than the ttl a client keeps its cookie. No cookie can be renewed
@@ -29,7 +30,7 @@ func newCookieSpec(s *fsm.Service) cookieSpec {
 	name := s.Stickiness.CookieName
 	return cookieSpec{
 		name: name, stampName: name + stampSuffix, pendingName: name + pendingSuffix,
-		path: string(appendEscaped(nil, cookiePath(s.PathPrefix))), sameSite: sameSiteOf(&s.Stickiness),
+		path: string(header.AppendEscaped(nil, cookiePath(s.PathPrefix))), sameSite: sameSiteOf(&s.Stickiness),
 	}
 }
 
@@ -53,7 +54,7 @@ func (s *sessionState) setCookie(resp *http1.Response) {
 		return
 	}
 	if resp.Status != http.StatusSwitchingProtocols {
-		makePrivate(resp, noCachedCookie)
+		header.MakePrivate(resp, header.NoCachedCookie)
 	}
 
 	switch offer {
@@ -75,7 +76,7 @@ func (s *sessionState) offer(resp *http1.Response) cookieOffer {
 	switch {
 	case s.isNew && s.seal:
 		return offerFor(req, resp, &s.k.t.cookie)
-	case isAsset(req, resp) && isForSharedCaches(req, resp) && s.canCookieWait():
+	case header.IsAsset(req, resp) && header.IsForSharedCaches(req, resp) && s.canCookieWait():
 		return offerShared
 	}
 	return offerReal

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/header"
 	"github.com/pacelinehq/paceline/routing/session"
 )
 
@@ -38,15 +39,15 @@ const (
 
 // offerFor decides which cookie the response to the first request of a session carries.
 func offerFor(req *http1.Request, resp *http1.Response, c *cookieSpec) cookieOffer {
-	isWanted := isForSharedCaches(req, resp)
-	if isWanted && isAsset(req, resp) {
+	isWanted := header.IsForSharedCaches(req, resp)
+	if isWanted && header.IsAsset(req, resp) {
 		return offerShared
 	}
 
 	if isSubresource(req) {
 		// Any site can name a page as its image, and that must not make the page cacheable.
-		isFile := isWanted || isAsset(req, resp) || resp.Status >= http.StatusBadRequest
-		if isFile && !isPersonal(req, resp) {
+		isFile := isWanted || header.IsAsset(req, resp) || resp.Status >= http.StatusBadRequest
+		if isFile && !header.IsPersonal(req, resp) {
 			return offerShared
 		}
 		return offerPending

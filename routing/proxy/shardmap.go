@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"strconv"
 	"strings"
 	"time"
 
@@ -13,32 +12,17 @@ import (
 	"github.com/pacelinehq/paceline/internal/keystate"
 	"github.com/pacelinehq/paceline/internal/node/oldproxy"
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/header"
+	"github.com/pacelinehq/paceline/routing/internal/routekey"
 	"github.com/pacelinehq/paceline/sharding"
 )
-
-// The fields that tell an owner why it has got a request, and the one with which it refuses.
-const (
-	shardField           = "Paceline-Shard"
-	shardKeyspaceField   = "Paceline-Shard-Keyspace"
-	shardEpochField      = "Paceline-Shard-Epoch"
-	shardGenerationField = "Paceline-Shard-Generation"
-	shardKeyField        = "Paceline-Shard-Key"
-	shardRefusedField    = "Paceline-Shard-Refused"
-)
-
-// isShardField reports whether a name begins with Paceline-Shard, which no client may send to any service. Any
-// character counts as the hyphen, because CGI and PHP read several as one.
-func isShardField(name []byte) bool {
-	const hyphen = len("Paceline")
-	return len(name) >= len(shardField) && http1.EqualName(name[:hyphen], "Paceline") && http1.EqualName(name[hyphen+1:len(shardField)], "Shard")
-}
 
 // shardMap is the keyspace by which a target routes, as one plan has it. It is immutable.
 type shardMap struct {
 	oldproxy.ShardMap // zero while the group owns no keyspace of that name
 
 	name string
-	key  keySource
+	key  routekey.ShardSource
 	wait time.Duration // for an owner
 
 	requests *shardload.Counter // nil without a keyspace
@@ -65,7 +49,7 @@ func (p *planner) shardMapOf(s *fsm.State, t *target) *shardMap {
 		return nil
 	}
 
-	m := &shardMap{name: route.Keyspace, key: newKeySource(route.Key), wait: route.Wait.Or(t.spec.Timeouts.Queue.Std()).Std()}
+	m := &shardMap{name: route.Keyspace, key: routekey.NewShardSource(route.Key), wait: route.Wait.Or(t.spec.Timeouts.Queue.Std()).Std()}
 	if p.followed == nil {
 		m.ShardMap = oldproxy.ShardMapOf(s, t.group, route.Keyspace)
 	} else if followed := p.followed.endpoints.Shards[t.group]; followed.Keyspace != nil && followed.Keyspace.Name == route.Keyspace {
@@ -156,12 +140,12 @@ func (t tenure) String() string { return fmt.Sprintf("shard %d of keyspace %s", 
 
 // appendFields tells the owner what it must check, and the key as the proxy has read it.
 func (t tenure) appendFields(b []byte, key string) []byte {
-	b = http1.AppendField(b, shardKeyspaceField, t.keyspace)
-	b = appendNumberField(b, shardField, uint64(t.shard))
-	b = appendNumberField(b, shardEpochField, t.epoch)
-	b = appendNumberField(b, shardGenerationField, t.generation)
+	b = http1.AppendField(b, header.ShardKeyspace, t.keyspace)
+	b = header.AppendNumber(b, header.Shard, uint64(t.shard))
+	b = header.AppendNumber(b, header.ShardEpoch, t.epoch)
+	b = header.AppendNumber(b, header.ShardGeneration, t.generation)
 	if key != "" {
-		b = http1.AppendField(b, shardKeyField, escapeKey(key))
+		b = http1.AppendField(b, header.ShardKey, escapeKey(key))
 	}
 	return b
 }
@@ -172,15 +156,10 @@ func (s *shardState) appendDurableFields(b []byte, level int) []byte {
 	b = keystate.Address{Key: s.key, Epoch: s.tenure.epoch, Alarm: s.alarm}.AppendPath(b, level)
 	b = append(b, "\r\n"...)
 	if s.alarm != 0 {
-		b = appendNumberField(b, keystate.AlarmHeader, s.alarm)
+		b = header.AppendNumber(b, keystate.AlarmHeader, s.alarm)
 	}
 	return b
 }
 
 // escapeKey percent-encodes a key, so that decoders of paths and of forms agree: the latter read a bare + as a space.
 func escapeKey(key string) string { return strings.ReplaceAll(url.PathEscape(key), "+", "%2B") }
-
-func appendNumberField(b []byte, name string, n uint64) []byte {
-	b = append(append(b, name...), ": "...)
-	return append(strconv.AppendUint(b, n, 10), "\r\n"...)
-}

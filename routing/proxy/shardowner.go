@@ -9,6 +9,10 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/routing/internal/header"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
+	"github.com/pacelinehq/paceline/routing/internal/routekey"
 )
 
 // A service that routes by shard has one instance for a request: the owner of its key in the newest plan. No balancer,
@@ -78,9 +82,9 @@ func (k *picker) shardKey() (string, error) {
 		return k.shard.key, nil
 	}
 
-	key, err := k.t.shards.key.of(k.req, k.shard.prefix, k.trusted)
-	if errors.Is(err, errKeyMissing) && k.isCall() {
-		key, err = calledKey(k.req)
+	key, err := k.t.shards.key.Of(k.req, k.shard.prefix, k.trusted)
+	if errors.Is(err, routekey.ErrMissing) && k.isCall() {
+		key, err = routekey.OfCall(k.req)
 	}
 	if err == nil && k.t.isDurable() {
 		err = keystate.CheckKey(key)
@@ -88,7 +92,7 @@ func (k *picker) shardKey() (string, error) {
 	return key, err
 }
 
-// waitForOwner waits until choose finds an instance by the newest plan, or returns nil. It has a group at size 0 started.
+// retry.WaitForOwner waits until choose finds an instance by the newest plan, or returns nil. It has a group at size 0 started.
 func (k *picker) waitForOwner() *upstream {
 	svc := k.t.service
 	defer svc.held.Add(-1)
@@ -129,7 +133,7 @@ func (k *picker) awaitTurn(ctx context.Context, owner *upstream, most time.Durat
 	k.t.atFullOwners.Add(1)
 	defer k.t.atFullOwners.Add(-1)
 
-	turn := owner.turns.join(math.MaxInt)
+	turn := owner.turns.Join(math.MaxInt)
 	if owner.stats.inflight.Load() >= int64(k.t.spec.Limits.MaxInFlightPerInstance) { // else it has finished one since the choice
 		select {
 		case <-turn:
@@ -139,58 +143,58 @@ func (k *picker) awaitTurn(ctx context.Context, owner *upstream, most time.Durat
 		case <-ctx.Done():
 		}
 	}
-	owner.turns.leave(turn)
+	owner.turns.Leave(turn)
 }
 
 // isRefusal reports whether an owner says that it has not begun the request. The owner of durable keys needs no header
 // for that.
 func (x *exchange) isRefusal(c *upConn) bool {
-	if !x.attempts.isSharded {
+	if !x.attempts.IsSharded {
 		return false
 	}
 	if c.isGRPCRefusal() {
 		return true
 	}
-	return c.resp.Status == http.StatusMisdirectedRequest && (x.t.isDurable() || hasField(c.resp.Fields, shardRefusedField))
+	return c.resp.Status == http.StatusMisdirectedRequest && (x.t.isDurable() || header.Has(c.resp.Fields, header.ShardRefused))
 }
 
 var errOwnerRefused = errors.New("the shard's owner refused the request")
 
 // dropRefusal closes the connection of a refusal, because the owner may not have read the body. The next attempt needs the
 // whole body again.
-func (x *exchange) dropRefusal(c *upConn) outcome {
+func (x *exchange) dropRefusal(c *upConn) retry.Outcome {
 	x.drop(c, unknownLatency)
 	x.t.events.shardRefusals.Add(1)
 
 	if !x.rewindBody() {
-		return refusedBodyLost
+		return retry.RefusedBodyLost
 	}
-	return refusedByOwner
+	return retry.RefusedByOwner
 }
 
 // shardProblem returns the response to a request that has not reached an owner, or that was refused. It is never a refusal
 // itself: an instance that relays it from a link must not get its own request again.
-func (x *exchange) shardProblem(o outcome) problem {
+func (x *exchange) shardProblem(o retry.Outcome) problem.Response {
 	m, s := x.t.shards, &x.shard
-	a := problem{status: http.StatusServiceUnavailable, code: "unavailable", cause: causeNoInstance, retryAfter: time.Second}
+	a := problem.Response{Status: http.StatusServiceUnavailable, Code: "unavailable", Cause: problem.CauseNoInstance, RetryAfter: time.Second}
 	switch {
 	case errors.Is(s.err, errNoKeyspace):
-		a.message = fmt.Sprintf("the service routes by keyspace %s, which does not exist or belongs to another group", m.name)
+		a.Message = fmt.Sprintf("the service routes by keyspace %s, which does not exist or belongs to another group", m.name)
 	case errors.Is(s.err, errNeedsKey):
-		a.message = fmt.Sprintf("the service has no shard key, but keyspace %s has several shards; set --shard-key", m.name)
+		a.Message = fmt.Sprintf("the service has no shard key, but keyspace %s has several shards; set --shard-key", m.name)
 	case s.err != nil:
-		return problem{status: http.StatusBadRequest, code: "invalid", message: fmt.Sprintf("the shard key %s; it belongs in %s", describeKeyError(s.err), m.key)}
-	case o == refusedBodyLost:
-		a.message = fmt.Sprintf("the owner of %s refused the request, whose body is above %d MiB or found no space on this node; "+
+		return problem.Response{Status: http.StatusBadRequest, Code: "invalid", Message: fmt.Sprintf("the shard key %s; it belongs in %s", routekey.DescribeError(s.err), m.key)}
+	case o == retry.RefusedBodyLost:
+		a.Message = fmt.Sprintf("the owner of %s refused the request, whose body is above %d MiB or found no space on this node; "+
 			"send it again, or set --buffer-requests", s.tenure, copiedBodyLimit>>20)
 	case s.full != nil:
-		a.message = fmt.Sprintf("the owner of %s is at its limit of requests", s.tenure)
-	case o == refusedByOwner:
-		a.message = fmt.Sprintf("the owner of %s refused the request", s.tenure)
-	case o == refused && x.hasTriedPresentOwner():
-		a.cause, a.message = causeNoConnection, fmt.Sprintf("the owner of %s does not accept connections", s.tenure)
+		a.Message = fmt.Sprintf("the owner of %s is at its limit of requests", s.tenure)
+	case o == retry.RefusedByOwner:
+		a.Message = fmt.Sprintf("the owner of %s refused the request", s.tenure)
+	case o == retry.Refused && x.hasTriedPresentOwner():
+		a.Cause, a.Message = problem.CauseNoConnection, fmt.Sprintf("the owner of %s does not accept connections", s.tenure)
 	default:
-		a.message = fmt.Sprintf("%s is moving, or its owner is not available", s.tenure)
+		a.Message = fmt.Sprintf("%s is moving, or its owner is not available", s.tenure)
 	}
 	return a
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
 )
 
 // No plan says when an owner has loaded its shard, so a refused request is sent again after a pause. Hundreds of requests
@@ -49,7 +50,7 @@ func (s *loadSignals) signal(shard int) {
 func (k *picker) awaitChange(ctx context.Context, most time.Duration) {
 	svc, first := k.t.service, k.p.timing.firstPause
 	longest := max(first, lastPause)
-	isRefused := k.attempts.Last() == refusedByOwner
+	isRefused := k.attempts.Last() == retry.RefusedByOwner
 	var loaded <-chan struct{}
 	if isRefused {
 		longest = max(longest, min(time.Duration(svc.held.Load())*pausePerHeld, longestPause))

@@ -20,7 +20,7 @@ func (p *Proxy) ShardRequests(over time.Duration, keyspaces []string) map[string
 	reports := map[string]shardload.Report{}
 	for _, name := range keyspaces {
 		if c := counters[name]; c != nil {
-			reports[name] = c.Report(over, p.clock.now())
+			reports[name] = c.Report(over, p.clock.Now())
 		}
 	}
 	return reports
@@ -29,7 +29,7 @@ func (p *Proxy) ShardRequests(over time.Duration, keyspaces []string) map[string
 // shardCounterOf returns a service's counter for a keyspace. It starts anew when the shards get other numbers. p.mu is held.
 func (p *planner) shardCounterOf(svc *service, k *fsm.Keyspace) *shardload.Counter {
 	if !svc.shardRequests.IsFor(k) {
-		svc.shardRequests = shardload.NewCounter(k, p.clock.now())
+		svc.shardRequests = shardload.NewCounter(k, p.clock.Now())
 	}
 	return svc.shardRequests
 }

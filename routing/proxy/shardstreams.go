@@ -69,7 +69,7 @@ func (w *tenureWatch) lasts(t tenure, key string, newest *target) bool {
 // epoch. stop reports false if that has happened.
 func (x *exchange) closeWhenOutdated(c *upConn) (stop func() bool) {
 	stopAccess := x.closeWhenInternal(x.w.visit.t, c)
-	if !x.attempts.isSharded {
+	if !x.attempts.IsSharded {
 		return stopAccess
 	}
 

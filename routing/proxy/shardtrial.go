@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/instance/shardtrial"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
 )
 
 // While a rollout of a group that routes by shard is under way, the proxy counts how each version serves its keys. It
@@ -119,7 +120,7 @@ func (c *comparedVersions) atNewOwners(count func(*instance) int) map[string]int
 // trialAttempt returns the attempt at k.up, and whether it is part of a trial.
 func (k *picker) trialAttempt(began time.Duration) (a shardtrial.Attempt, isCounted bool) {
 	c := k.t.compared
-	if c == nil || c.owners == nil || !k.attempts.isSharded {
+	if c == nil || c.owners == nil || !k.attempts.IsSharded {
 		return a, false
 	}
 
@@ -159,24 +160,24 @@ func (x *exchange) isSuperseded(c *upConn) (isSuperseded bool) {
 }
 
 // settleTrial counts an attempt that was not served. A failure of the owner's node says nothing of its version.
-func (k *picker) settleTrial(o outcome, status int, took time.Duration) {
+func (k *picker) settleTrial(o retry.Outcome, status int, took time.Duration) {
 	if k.t.compared == nil || k.isOwnersNodeFailing() {
 		return
 	}
 
 	began := k.now() - took
 	switch {
-	case o == refusedByOwner, o == refusedBodyLost, o == refused:
+	case o == retry.RefusedByOwner, o == retry.RefusedBodyLost, o == retry.Refused:
 		if k.shard.refusal.tenure != k.shard.tenure {
 			k.shard.refusal = refusal{k.shard.tenure, began}
 		}
 		k.countInTrial(began, (*shardtrial.Meter).Ask)
-		if o == refusedBodyLost {
+		if o == retry.RefusedBodyLost {
 			k.giveUpOnOwner()
 		}
-	case o == clientGone && took >= minAbandoned:
+	case o == retry.ClientGone && took >= minAbandoned:
 		k.countInTrial(began, func(m *shardtrial.Meter, a shardtrial.Attempt) { m.GiveUp(a, k.t.spec.Timeouts.Request.Std()) })
-	case o == clientGone, o == unsendable, o == starved, o == unreachable, o == superseded:
+	case o == retry.ClientGone, o == retry.Unsendable, o == retry.Starved, o == retry.Unreachable, o == retry.Superseded:
 	case status == 0, status >= http.StatusInternalServerError: // stale too: a handler that aborts looks the same
 		k.countInTrial(began, (*shardtrial.Meter).Fail)
 	}
@@ -196,7 +197,7 @@ func (k *picker) giveUpOnOwner() (isError bool) {
 
 	k.countInTrial(first.at, func(m *shardtrial.Meter, a shardtrial.Attempt) { isError = m.GiveUp(a, k.t.shards.wait) })
 	if isError {
-		k.t.compared.record(k, timedOut, 0, k.now()-first.at)
+		k.t.compared.record(k, retry.TimedOut, 0, k.now()-first.at)
 	}
 	return isError
 }

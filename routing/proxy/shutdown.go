@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"bytes"
 	"context"
 	"slices"
 	"sync/atomic"
@@ -9,7 +8,6 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/routing/http1"
 )
 
 // A shutdown waits for requests. It does not wait for what need never end: a connection without
@@ -42,20 +40,6 @@ func (x *exchange) becomeStream() {
 	x.up.streams.Add(1)
 }
 
-// isEventStream reports whether a response consists of server-sent events.
-func isEventStream(resp *http1.Response) bool {
-	if resp.Body == http1.BodyLength || resp.Body == http1.BodyNone {
-		return false
-	}
-	for k := range resp.Fields {
-		if f := &resp.Fields[k]; http1.EqualName(f.Name, "Content-Type") {
-			media, _, _ := bytes.Cut(f.Value, []byte(";"))
-			return http1.EqualName(bytes.TrimSpace(media), "text/event-stream")
-		}
-	}
-	return false
-}
-
 // quietness is what a shutdown knows of a connection: since when it has begun no request and had none under way.
 type quietness struct {
 	begun uint64
@@ -71,17 +55,17 @@ func (p *Proxy) Finish(ctx context.Context) {
 
 	p.stopping.Lock()
 	defer p.stopping.Unlock()
-	began := p.clock.now()
+	began := p.clock.Now()
 	var open []*conn
-	p.conns.each(func(c *conn) {
+	p.conns.Each(func(c *conn) {
 		open = append(open, c)
 		p.quiet[c] = quietness{c.requests.begun.Load(), began}
 	})
 
 	for {
-		graceOver := p.clock.now()-began >= p.timing.drain
+		graceOver := p.clock.Now()-began >= p.timing.drain
 		open = slices.DeleteFunc(open, func(c *conn) bool {
-			return !p.conns.has(c) || (graceOver && c.requests.finished.Load() >= p.quiet[c].begun)
+			return !p.conns.Has(c) || (graceOver && c.requests.finished.Load() >= p.quiet[c].begun)
 		})
 		if len(open) == 0 || !async.Sleep(ctx, shutdownPoll) {
 			return
@@ -95,8 +79,8 @@ func (p *Proxy) awaitQuiet(ctx context.Context) bool {
 	p.stopping.Lock()
 	defer p.stopping.Unlock()
 	for {
-		now, isQuiet := p.clock.now(), true
-		p.conns.each(func(c *conn) {
+		now, isQuiet := p.clock.Now(), true
+		p.conns.Each(func(c *conn) {
 			q, known := p.quiet[c]
 			finished, begun := c.requests.finished.Load(), c.requests.begun.Load()
 			if !known || begun != q.begun || begun != finished {

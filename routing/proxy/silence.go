@@ -5,11 +5,12 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/instance/silence"
 	"github.com/pacelinehq/paceline/internal/instance/witness"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
 )
 
 // Owners returns, by instance, what this proxy's attempts at the owners of durable keys have shown. It is never nil.
 func (p *Proxy) Owners() map[string]silence.Seen {
-	now, owners := p.clock.now(), map[string]silence.Seen{}
+	now, owners := p.clock.Now(), map[string]silence.Seen{}
 	for _, t := range p.plans.targets() {
 		if !t.isDurable() {
 			continue
@@ -31,7 +32,7 @@ func (x *exchange) noteNoConnection(err error) {
 	}
 
 	x.up.silence.NoteAttempt(x.attemptAt)
-	if isTimeout(err) || dialOutcome(err) == unreachable {
+	if isTimeout(err) || dialOutcome(err) == retry.Unreachable {
 		x.noteTimeout()
 	}
 }
@@ -49,7 +50,7 @@ func (x *exchange) beginWaitForOwner() {
 }
 
 // endWaitForOwner records how the wait for the head of the response has ended.
-func (x *exchange) endWaitForOwner(c *upConn, o outcome, err error) {
+func (x *exchange) endWaitForOwner(c *upConn, o retry.Outcome, err error) {
 	if !x.t.isDurable() {
 		return
 	}
@@ -57,14 +58,14 @@ func (x *exchange) endWaitForOwner(c *upConn, o outcome, err error) {
 	switch {
 	case err == nil:
 		x.up.silence.NoteResponse(c.resp.Status >= http.StatusInternalServerError, x.now())
-	case o == invalid || o == cutOff || o == streamReset: // only a running program does that
+	case o == retry.Invalid || o == retry.CutOff || o == retry.StreamReset: // only a running program does that
 		x.up.silence.NoteResponse(true, x.now())
-	case (o == timedOut || o == hung) && !x.awaitsBody():
+	case (o == retry.TimedOut || o == retry.Hung) && !x.awaitsBody():
 		x.noteTimeout()
 	}
 
 	if x.shard.alarm != 0 {
-		x.up.silence.EndAlarm(x.attemptAt, o == timedOut)
+		x.up.silence.EndAlarm(x.attemptAt, o == retry.TimedOut)
 	}
 }
 

@@ -12,6 +12,9 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/routing"
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/header"
+	"github.com/pacelinehq/paceline/routing/internal/password"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
 )
 
 // site has a service's settings that refuse, redirect or rewrite requests and responses, prepared for one target.
@@ -20,7 +23,7 @@ type site struct {
 	hasGate, shapesResponses bool
 
 	allowed []netip.Prefix
-	logins  *logins // nil without basic authentication
+	logins  *password.Logins // nil without basic authentication
 	// headers replace those of the instance; one without a value only removes them.
 	headers []http1.Field
 	// isPrivate keeps shared caches from storing responses, which they would serve past the access rules.
@@ -54,7 +57,7 @@ func (p *planner) prepareSite(s *fsm.State, g *fsm.Group, t, before *target) {
 	for _, name := range slices.Sorted(maps.Keys(spec.ResponseHeaders)) {
 		t.headers = append(t.headers, http1.Field{Name: []byte(name), Value: []byte(spec.ResponseHeaders[name])})
 	}
-	if hasField(t.headers, hstsField) {
+	if header.Has(t.headers, hstsField) {
 		t.hsts = ""
 	}
 
@@ -65,14 +68,14 @@ func (p *planner) prepareSite(s *fsm.State, g *fsm.Group, t, before *target) {
 
 // gate applies a service's access rules and canonical host to a request of a public listener. It returns the proxy's
 // own response if the request goes no further.
-func (c *party) gate(pl *plan, t *target, w *work) (own problem, isOver bool) {
+func (c *party) gate(pl *plan, t *target, w *work) (own problem.Response, isOver bool) {
 	req := &w.req
 	if why := c.whyDenied(t, req.Fields); why != "" {
 		t.events.denied.Add(1)
-		return problem{status: http.StatusForbidden, code: "forbidden", message: why}, true
+		return problem.Response{Status: http.StatusForbidden, Code: "forbidden", Message: why}, true
 	}
 	if pl.guarded != nil && c.evadesPrefix(pl, t, req) {
-		return problem{status: http.StatusBadRequest, code: "invalid", message: "the path may be another spelling of a prefix that has access rules"}, true
+		return problem.Response{Status: http.StatusBadRequest, Code: "invalid", Message: "the path may be another spelling of a prefix that has access rules"}, true
 	}
 	if host := t.spec.CanonicalHost; host != "" && routing.HostName(req.Host) != host {
 		return c.redirectToHost(req, host), true
@@ -80,41 +83,41 @@ func (c *party) gate(pl *plan, t *target, w *work) (own problem, isOver bool) {
 
 	if t.logins != nil {
 		if t.spec.HasHTTPS() && !t.spec.HTTPS.AllowHTTP && !c.isSecure(req) { // a browser would send the password in the clear
-			return problem{status: http.StatusForbidden, code: "forbidden", message: "the service asks for a password only over HTTPS"}, true
+			return problem.Response{Status: http.StatusForbidden, Code: "forbidden", Message: "the service asks for a password only over HTTPS"}, true
 		}
 
-		w.visit.user, own = t.logins.authenticate(c.guesser(req.Fields), http1.Lookup(req.Fields, "Authorization"))
-		if own.status != 0 {
+		w.visit.user, own = t.logins.Authenticate(c.guesser(req.Fields), http1.Lookup(req.Fields, "Authorization"))
+		if own.Status != 0 {
 			t.events.unauthenticated.Add(1)
 			return own, true
 		}
-		dropFields(req.Fields, "Authorization", userField)
+		header.Drop(req.Fields, "Authorization", userField)
 	}
 
 	if t.spec.StripPathPrefix {
 		w.visit.prefix = prefixLength(req.Path, t.spec.PathPrefix)
-		dropFields(req.Fields, prefixField)
+		header.Drop(req.Fields, prefixField)
 	}
-	return problem{}, false
+	return problem.Response{}, false
 }
 
 // redirectToHost returns the response that sends a request to another host, with the same scheme and port.
-func (c *party) redirectToHost(req *http1.Request, host string) problem {
+func (c *party) redirectToHost(req *http1.Request, host string) problem.Response {
 	b := []byte("http://")
 	if c.isSecure(req) {
 		b = []byte("https://")
 	}
 	b = append(b, host...)
 
-	if _, port, _ := bytes.Cut(req.Host, []byte(":")); consistsOf(port, "0123456789") {
+	if _, port, _ := bytes.Cut(req.Host, []byte(":")); header.ConsistsOf(port, "0123456789") {
 		b = append(append(b, ':'), port...)
 	}
 	if string(req.Target) != "*" {
-		b = appendEscaped(b, string(appendTarget(nil, req)))
+		b = header.AppendEscaped(b, string(header.AppendTarget(nil, req)))
 	}
 
 	// Without a limit, browsers would loop for ever once the two hosts swap roles.
-	return problem{status: http.StatusPermanentRedirect, location: string(b), maxAge: time.Hour, text: "This site is at " + host + ".\n"}
+	return problem.Response{Status: http.StatusPermanentRedirect, Location: string(b), MaxAge: time.Hour, Text: "This site is at " + host + ".\n"}
 }
 
 // prefixLength returns how many bytes of a path a prefix has matched. It counts segments, since they may be percent-encoded.
@@ -143,7 +146,7 @@ func (x *exchange) appendRequestHead(b []byte) []byte {
 	b = bytes.TrimSuffix(x.appendHead(b, &req, &x.picker), []byte("\r\n"))
 
 	if v.prefix > 0 {
-		b = http1.AppendField(b, prefixField, appendEscaped(nil, string(x.req.Path[:v.prefix])))
+		b = http1.AppendField(b, prefixField, header.AppendEscaped(nil, string(x.req.Path[:v.prefix])))
 	}
 	if v.user != "" {
 		b = http1.AppendField(b, userField, v.user)
@@ -154,46 +157,16 @@ func (x *exchange) appendRequestHead(b []byte) []byte {
 // shapeResponse applies the service's settings to the head of an instance's response.
 func (x *exchange) shapeResponse(resp *http1.Response) {
 	for _, own := range x.t.headers {
-		dropFields(resp.Fields, string(own.Name))
+		header.Drop(resp.Fields, string(own.Name))
 		if len(own.Value) > 0 {
 			resp.Fields = append(resp.Fields, own)
 		}
 	}
 
 	if x.t.isPrivate && resp.Status != http.StatusSwitchingProtocols {
-		makePrivate(resp)
+		header.MakePrivate(resp)
 	}
 	if x.t.spec.Compress {
 		x.chooseCoding(resp)
 	}
-}
-
-// setField replaces the fields of a name.
-func setField(resp *http1.Response, name string, value []byte) {
-	dropFields(resp.Fields, name)
-	resp.Fields = append(resp.Fields, http1.Field{Name: []byte(name), Value: value})
-}
-
-// dropFields keeps the fields of some names from being passed on.
-func dropFields(fields []http1.Field, names ...string) {
-	for k := range fields {
-		for _, name := range names {
-			fields[k].Hop = fields[k].Hop || http1.EqualName(fields[k].Name, name)
-		}
-	}
-}
-
-// hasField reports whether there is a field of a name, even an empty one.
-func hasField(fields []http1.Field, name string) bool {
-	return slices.ContainsFunc(fields, func(f http1.Field) bool { return http1.EqualName(f.Name, name) })
-}
-
-// passedField is [http1.Lookup] among the fields that are passed on.
-func passedField(fields []http1.Field, name string) []byte {
-	for k := range fields {
-		if !fields[k].Hop && http1.EqualName(fields[k].Name, name) {
-			return fields[k].Value
-		}
-	}
-	return nil
 }

@@ -5,13 +5,11 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/netip"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
 func TestAllowFrom(t *testing.T) {
@@ -137,17 +135,6 @@ func TestGuessersCannotHideOrLockOutUsers(t *testing.T) {
 		forged := fmt.Sprintf("X-Forwarded-For: 10.0.%d.%d", k/256%256, k%256)
 		return c.ask(request("/", basic("anna:x"), "Forwarded: for=192.0.2.1", forged)).StatusCode == http.StatusTooManyRequests
 	})
-
-	for _, c := range []struct {
-		user   string
-		stride uint32 // between the guessers' addresses, from 10.0.0.0 on
-		waits  bool
-	}{{"192.0.2.2", 1, false}, {"10.0.255.2", 1, true}, {"192.0.2.2", 1 << 16, true}} {
-		known, unknown := proxy.WaitsAfterACrowdOfGuessers(netip.MustParseAddr(c.user), c.stride)
-		if known != 0 || (unknown > 0) != c.waits {
-			t.Errorf("%+v: a user who has logged in waits %v, and a first login %v", c, known, unknown)
-		}
-	}
 }
 
 func TestRefusedRequestsWakeNothing(t *testing.T) {

@@ -58,7 +58,7 @@ func (x *exchange) chargeUpload(c *upConn) {
 		return
 	}
 
-	limitUnsent(instance, unsentBytes)
+	socket.LimitUnsent(instance, unsentBytes)
 	if from, ok := x.to.(*conn); ok && !x.isBuffered {
 		limitReceived(from.nc)
 	}
@@ -79,6 +79,6 @@ func (c *party) boundSockets(uc *upConn) {
 		limitReceived(uc.Conn)
 	}
 	if tcp := c.unbounded.Swap(nil); tcp != nil {
-		limitUnsent(tcp, unsentBytes)
+		socket.LimitUnsent(tcp, unsentBytes)
 	}
 }

@@ -26,7 +26,7 @@ func (k *picker) connectTCP(now time.Duration) (*upConn, error) {
 			return c, nil
 		}
 	}
-	t.release(u.instance, e.clock.now(), unknownLatency)
+	t.release(u.instance, e.clock.Now(), unknownLatency)
 	return nil, errOtherPort
 }
 

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/pires/go-proxyproto"
+
+	"github.com/pacelinehq/paceline/routing/internal/retry"
 )
 
 // passThrough serves a connection of a tcp listener: it copies bytes to an instance and
@@ -69,7 +71,7 @@ func (c *conn) connect(t *target, now time.Duration) *upConn {
 		began := c.now()
 		uc, err := k.connectTCP(began)
 		if err == nil {
-			k.settle(answered, http.StatusOK, c.now()-began)
+			k.settle(retry.Answered, http.StatusOK, c.now()-began)
 			return uc
 		}
 		k.settle(dialOutcome(err), 0, c.now()-began)
@@ -101,8 +103,8 @@ func (c *conn) acceptProxyHeader() bool {
 // readProxyHeader takes the client's address from the PROXY protocol header that a proxy
 // in front of this one sends first. It reads exactly the header.
 func (c *conn) readProxyHeader() error {
-	c.forgetReadDeadline()
-	c.readIn(c.now(), c.p.timing.head)
+	c.ForgetReadDeadline()
+	c.ReadIn(c.now(), c.p.timing.head)
 	head := make([]byte, proxyV2Head, proxyV2Head+128)
 	if _, err := io.ReadFull(c.Conn, head); err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
+	"github.com/pacelinehq/paceline/routing/internal/timed"
 )
 
 // shrinkForTunnel gives back the buffers of a request and its response, which a tunnel would hold for hours.
@@ -54,7 +55,7 @@ type tunnel struct {
 // direction is one half of a tunnel.
 type direction struct {
 	*tunnel
-	to, from *timedConn
+	to, from *timed.Socket
 	socket   syscall.RawConn // of from; may be nil
 	copied   int64
 }
@@ -64,13 +65,13 @@ func (c *conn) relay(uc *upConn, idle time.Duration) int64 {
 	if c.at.kind != kindInternal {
 		c.boundSockets(uc)
 		if instance, ok := socket.TCP(uc.Conn); ok {
-			limitUnsent(instance, unsentBytes)
+			socket.LimitUnsent(instance, unsentBytes)
 		}
 	}
 
 	t := &tunnel{claim: &c.claim, idle: idle, warm: min(idle, c.p.timing.warm)}
-	t.toInstance = direction{tunnel: t, to: &uc.timedConn, from: &c.timedConn, socket: c.raw}
-	t.toClient = direction{tunnel: t, to: &c.timedConn, from: &uc.timedConn, socket: uc.raw}
+	t.toInstance = direction{tunnel: t, to: &uc.Socket, from: &c.Socket, socket: c.raw}
+	t.toClient = direction{tunnel: t, to: &c.Socket, from: &uc.Socket, socket: uc.raw}
 	t.moved.Store(int64(c.now()))
 
 	t.ended.Add(2)
@@ -100,17 +101,17 @@ func (d *direction) Write(b []byte) (int, error) {
 // copy passes bytes on until they pause or end. No buffer is held while nothing moves.
 func (d *direction) copy() {
 	arm := func(now time.Duration) {
-		d.from.readIn(now, d.warm)
-		d.to.writeIn(now, d.idle)
+		d.from.ReadIn(now, d.warm)
+		d.to.WriteIn(now, d.idle)
 	}
-	d.from.forgetReadDeadline()
-	d.to.forgetWriteDeadline()
-	arm(d.from.clk.now())
+	d.from.ForgetReadDeadline()
+	d.to.ForgetWriteDeadline()
+	arm(d.from.Clock.Now())
 
 	r := http1.NewReader(d.from.Conn, http1.Limits{})
 	_, err := r.CopyBody(d, http1.BodyUntilClose, 0, http1.CopyOptions{
 		Progress: func(int64) error {
-			now := d.from.clk.now()
+			now := d.from.Clock.Now()
 			d.moved.Store(int64(now))
 			arm(now)
 			return nil
@@ -128,16 +129,16 @@ func (d *direction) copy() {
 // await waits for more bytes. While the other direction is busy, this one is only quiet.
 func (d *direction) await() {
 	for {
-		now := d.from.clk.now()
+		now := d.from.Clock.Now()
 		left := time.Duration(d.moved.Load()) + d.idle - now
 		if left <= 0 {
 			d.end(os.ErrDeadlineExceeded)
 			return
 		}
 
-		d.from.forgetReadDeadline()
-		d.from.readIn(now, left)
-		if d.socket == nil || !isTimeout(d.socket.Read(readable)) { // the read will meet any other error again
+		d.from.ForgetReadDeadline()
+		d.from.ReadIn(now, left)
+		if d.socket == nil || !isTimeout(d.socket.Read(socket.IsReadable)) { // the read will meet any other error again
 			d.copy()
 			return
 		}

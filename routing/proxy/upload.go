@@ -8,7 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/routing/http1"
 )
 
-// bodySource is where an upload gets its body: a [downstream], whose methods these are, a [spool] or a [bodyCopy].
+// bodySource is where an upload gets its body: a [downstream], whose methods these are, a [spool.Body] or a [bodyCopy].
 type bodySource interface {
 	sendBody(to bodySink, req *http1.Request, stall time.Duration, limit int64) (n int64, gone bool, err error)
 	interruptBody()
@@ -61,11 +61,11 @@ func (u *upload) extendWait(wait time.Duration) bool {
 	if u == nil {
 		return false
 	}
-	now := u.to.clk.now()
+	now := u.to.Clock.Now()
 	left := time.Duration(u.to.moved.Load()) + wait - now
 	if left > 0 {
-		u.to.forgetReadDeadline()
-		u.to.readIn(now, left)
+		u.to.ForgetReadDeadline()
+		u.to.ReadIn(now, left)
 	}
 	return left > 0
 }

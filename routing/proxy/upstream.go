@@ -17,6 +17,13 @@ import (
 	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/routing/balance"
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/ejection"
+	"github.com/pacelinehq/paceline/routing/internal/h2c"
+	"github.com/pacelinehq/paceline/routing/internal/header"
+	"github.com/pacelinehq/paceline/routing/internal/measure"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
+	"github.com/pacelinehq/paceline/routing/internal/throttle"
+	"github.com/pacelinehq/paceline/routing/internal/timed"
 )
 
 // upstream is an instance as one plan has it. It is immutable.
@@ -45,19 +52,19 @@ type instance struct {
 	alarms          atomic.Int64 // the alarms among stats.inflight
 	completedAt     atomic.Int64 // see noteCompleted; 0 for never
 	handledAlarmAt  atomic.Int64 // see noteHandledAlarm; 0 for never
-	ejection        ejection
+	ejection        ejection.State
 	witnesses       witness.Log  // empty unless it holds state
 	failedShard     atomic.Int64 // of the last key that has failed
 	silence         silence.Log  // empty unless it has durable keys
-	backlog         backlog
-	turns           queue       // see awaitTurn
-	lastSample      reading     // Sample's own
-	progress        progress    // the janitor's own
-	probedErrors    uint64      // the janitor's own; see agentWatch
-	isBeingChecked  atomic.Bool // see lossWatch
-	dialled         *connSet[*upConn]
+	backlog         measure.Backlog
+	turns           throttle.Queue  // see awaitTurn
+	lastSample      measure.Reading // Sample's own
+	progress        progress        // the janitor's own
+	probedErrors    uint64          // the janitor's own; see agentWatch
+	isBeingChecked  atomic.Bool     // see lossWatch
+	dialled         *socket.Tracker[*upConn]
 	allIdle         *idleCount
-	h2c             h2cPool
+	h2c             h2c.Pool
 
 	mu    sync.Mutex
 	idle  []*upConn // the one used last is the last
@@ -67,14 +74,14 @@ type instance struct {
 
 // upConn is one connection to an instance.
 type upConn struct {
-	timedConn
+	timed.Socket
 	inst      *instance
 	reader    *http1.Reader
-	call      *h2cCall // the same as Conn for an instance that speaks h2c, else nil
+	call      *h2c.Call // the same as Conn for an instance that speaks h2c, else nil
 	resp      http1.Response
 	used      bool // it has answered a request before
 	parked    time.Duration
-	idleLimit time.Duration // see keepAliveLimit
+	idleLimit time.Duration // see header.KeepAliveLimit
 	mustClose bool          // something before the final response rules out another request
 	isBounded bool          // see boundSockets
 	raw       syscall.RawConn
@@ -107,7 +114,7 @@ func (c *upConn) endWait() bool { return c.waitsSince.Swap(0) != waitCancelled }
 // is the limit for a server that has not said when it does.
 func (c *upConn) isTooOld(now, unannounced time.Duration) bool {
 	limit := c.idleLimit
-	if limit == noKeepAliveLimit {
+	if limit == header.NoKeepAliveLimit {
 		limit = unannounced
 	}
 	return now-c.parked >= limit
@@ -115,9 +122,9 @@ func (c *upConn) isTooOld(now, unannounced time.Duration) bool {
 
 // moves notes that a part of a body was written, and sets the deadline for the next.
 func (c *upConn) moves(stall time.Duration) {
-	now := c.clk.now()
+	now := c.Clock.Now()
 	c.moved.Store(int64(now))
-	c.writeIn(now, stall)
+	c.WriteIn(now, stall)
 }
 
 // reuse says which idle connections an attempt may use, besides what their servers have announced.
@@ -141,22 +148,22 @@ func (k *picker) connectTo(u *upstream, now time.Duration, which reuse) (*upConn
 	defer cancel()
 	c, err := u.connect(ctx, e.clock, t.spec.Timeouts.Connect.Std())
 	if err != nil {
-		t.release(u.instance, e.clock.now(), unknownLatency)
+		t.release(u.instance, e.clock.Now(), unknownLatency)
 	} else {
-		t.paused.signal(math.MaxInt)
+		t.paused.Signal(math.MaxInt)
 	}
 	return c, err
 }
 
 // dialOutcome returns the outcome of an attempt that got no connection.
-func dialOutcome(err error) outcome {
+func dialOutcome(err error) retry.Outcome {
 	if errors.Is(err, errUnresponsive) {
-		return unreachable
+		return retry.Unreachable
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, errOtherPort) || shortage.Is(err) {
-		return starved
+		return retry.Starved
 	}
-	return refused
+	return retry.Refused
 }
 
 // idleConn returns an idle connection, or nil. It skips those that the instance has closed or
@@ -185,23 +192,23 @@ func (i *instance) idleConn(e *env, now time.Duration, which reuse) *upConn {
 }
 
 // connect returns a new connection.
-func (i *instance) connect(ctx context.Context, clk clock, timeout time.Duration) (*upConn, error) {
+func (i *instance) connect(ctx context.Context, clk timed.Clock, timeout time.Duration) (*upConn, error) {
 	return i.connectAt(ctx, clk, i.addr, timeout)
 }
 
 // connectAt returns a new connection to one of the instance's ports.
-func (i *instance) connectAt(ctx context.Context, clk clock, address string, timeout time.Duration) (*upConn, error) {
+func (i *instance) connectAt(ctx context.Context, clk timed.Clock, address string, timeout time.Duration) (*upConn, error) {
 	nc, err := i.dial(ctx, clk, address, timeout)
 	if err != nil {
 		return nil, err
 	}
-	c := &upConn{timedConn: timedConn{Conn: socket.Direct(nc), clk: clk}, inst: i}
-	c.reader = http1.NewReader(c.Conn, responseLimits())
+	c := &upConn{Socket: timed.Socket{Conn: socket.Direct(nc), Clock: clk}, inst: i}
+	c.reader = http1.NewReader(c.Conn, header.ResponseLimits())
 	if s, ok := nc.(syscall.Conn); ok {
 		c.raw, _ = s.SyscallConn() // without it, alive cannot tell
-		c.peek = func(fd uintptr) { c.unread = !isQuiet(fd) }
+		c.peek = func(fd uintptr) { c.unread = !socket.IsQuiet(fd) }
 	}
-	i.dialled.add(c, math.MaxInt)
+	i.dialled.Add(c, math.MaxInt)
 	if err := ctx.Err(); err != nil { // the proxy may have closed all before this one was known
 		_ = c.Close()
 		return nil, err
@@ -221,10 +228,10 @@ var instanceKeepAlive = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second
 
 // dial opens a connection. [instance.cancelWaits] ends it early, when the instance turns out
 // to be unreachable.
-func (i *instance) dial(ctx context.Context, clk clock, address string, timeout time.Duration) (net.Conn, error) {
+func (i *instance) dial(ctx context.Context, clk timed.Clock, address string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	d := &dialling{clk.now(), cancel}
+	d := &dialling{clk.Now(), cancel}
 	i.mu.Lock()
 	if i.dials == nil {
 		i.dials = map[*dialling]struct{}{}
@@ -254,7 +261,7 @@ func (i *instance) awaited(before time.Duration) bool {
 	}
 	i.mu.Unlock()
 	old := false
-	i.dialled.each(func(c *upConn) {
+	i.dialled.Each(func(c *upConn) {
 		since := c.waitsSince.Load()
 		old = old || c.inst == i && since != 0 && since != waitCancelled && max(since, -since) <= int64(before)
 	})
@@ -270,7 +277,7 @@ func (i *instance) cancelWaits(all bool) {
 		d.cancel(errUnresponsive)
 	}
 	i.mu.Unlock()
-	i.dialled.each(func(c *upConn) {
+	i.dialled.Each(func(c *upConn) {
 		since := c.waitsSince.Load()
 		if c.inst != i || since == 0 || since == waitCancelled || since < 0 && !all {
 			return
@@ -283,7 +290,7 @@ func (i *instance) cancelWaits(all bool) {
 
 // Close implements [net.Conn].
 func (c *upConn) Close() error {
-	c.inst.dialled.remove(c)
+	c.inst.dialled.Remove(c)
 	return c.Conn.Close()
 }
 
@@ -303,7 +310,7 @@ func (i *instance) takeIdle() *upConn {
 
 // park keeps a connection for the next request, or closes it.
 func (i *instance) park(c *upConn, now time.Duration) {
-	c.used, c.parked, c.idleLimit = true, now, keepAliveLimit(&c.resp)
+	c.used, c.parked, c.idleLimit = true, now, header.KeepAliveLimit(&c.resp)
 	c.reader.Release()
 	i.mu.Lock()
 	keep := !i.gone && len(i.idle) < maxIdlePerInstance && i.allIdle.add()
@@ -319,7 +326,7 @@ func (i *instance) park(c *upConn, now time.Duration) {
 // expire closes the connections that have been idle since before a time, and returns how
 // many are left.
 func (i *instance) expire(before time.Duration) int {
-	i.h2c.expire(before)
+	i.h2c.Expire(before)
 
 	i.mu.Lock()
 	old := 0
@@ -350,7 +357,7 @@ func (i *instance) retire() {
 	for _, c := range idle {
 		_ = c.Close()
 	}
-	i.h2c.retire()
+	i.h2c.Retire()
 	if i.ejection.IsUnresponsive() { // the cluster confirms that it has ended
 		i.cancelWaits(true)
 	}
@@ -362,7 +369,7 @@ type counters struct {
 	failures atomic.Uint64    // no answer could be had
 	codes    [6]atomic.Uint64 // answers by class; 0 is none
 	inflight atomic.Int64
-	latency  histogram // until the head of the answer
+	latency  measure.Histogram // until the head of the answer
 	// latencySum is the sum of what latency counts, in nanoseconds.
 	latencySum atomic.Uint64
 	received   atomic.Uint64
@@ -390,7 +397,7 @@ func (c *counters) begin(limit int64) bool {
 
 func (c *counters) count(status int, latency time.Duration) {
 	c.countLoad(latency)
-	c.latency.observe(latency)
+	c.latency.Observe(latency)
 	c.codes[codeClass(status)].Add(1)
 }
 

@@ -53,7 +53,7 @@ func (w *waker) request(s *service) {
 // wake proposes to start a group at size 0 that requests wait for: one command
 // for all of them, repeated while the group stays at 0. Only the janitor calls it.
 func (w *waker) wake(s *service) {
-	now := w.clock.now()
+	now := w.clock.Now()
 	if s.queue.Len()+s.held.Load() == 0 || now < s.wakeAfter {
 		return
 	}

@@ -1,0 +1,8 @@
+//go:build !unix
+
+package socket
+
+// IsReadable is always true on systems where a socket cannot be polled.
+func IsReadable(uintptr) bool { return true }
+
+func IsQuiet(uintptr) bool { return false }

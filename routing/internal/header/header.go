@@ -1,0 +1,128 @@
+package header
+
+import (
+	"bytes"
+	"slices"
+	"strconv"
+
+	"github.com/pacelinehq/paceline/routing/http1"
+)
+
+const (
+	// MaxHead bounds the size of the head of a request or a response.
+	MaxHead = 64 << 10
+	// maxFields bounds the number of its fields.
+	maxFields = 128
+	// maxResponseChunkLine and maxResponseTrailer bound the framing of a response's body.
+	maxResponseChunkLine = 1 << 10
+	maxResponseTrailer   = 16 << 10
+)
+
+// RequestLimits is how clients are read: strictly.
+func RequestLimits() http1.Limits {
+	return http1.Limits{MaxHead: MaxHead, MaxTarget: MaxHead, MaxFields: maxFields, RawTarget: true}
+}
+
+// ResponseLimits is how instances are read: tolerantly.
+func ResponseLimits() http1.Limits {
+	return http1.Limits{
+		MaxHead: MaxHead, MaxFields: maxFields, MaxChunkLine: maxResponseChunkLine, MaxTrailer: maxResponseTrailer,
+		TolerantResponses: true,
+	}
+}
+
+// Set replaces the fields of a name.
+func Set(resp *http1.Response, name string, value []byte) {
+	Drop(resp.Fields, name)
+	resp.Fields = append(resp.Fields, http1.Field{Name: []byte(name), Value: value})
+}
+
+// Drop keeps the fields of some names from being passed on.
+func Drop(fields []http1.Field, names ...string) {
+	for k := range fields {
+		for _, name := range names {
+			fields[k].Hop = fields[k].Hop || http1.EqualName(fields[k].Name, name)
+		}
+	}
+}
+
+// Has reports whether there is a field of a name, even an empty one.
+func Has(fields []http1.Field, name string) bool {
+	return slices.ContainsFunc(fields, func(f http1.Field) bool { return http1.EqualName(f.Name, name) })
+}
+
+// Passed is [http1.Lookup] among the fields that are passed on.
+func Passed(fields []http1.Field, name string) []byte {
+	for k := range fields {
+		if !fields[k].Hop && http1.EqualName(fields[k].Name, name) {
+			return fields[k].Value
+		}
+	}
+	return nil
+}
+
+// Elements returns the elements of all comma-separated fields of a name.
+func Elements(fields []http1.Field, name string) (elements [][]byte) {
+	for k := range fields {
+		if !http1.EqualName(fields[k].Name, name) {
+			continue
+		}
+		for element := range bytes.SplitSeq(fields[k].Value, []byte(",")) {
+			element = bytes.TrimSpace(element)
+			if len(element) > 0 {
+				elements = append(elements, element)
+			}
+		}
+	}
+	return elements
+}
+
+// HasElement reports whether the list in the fields of a name has an element, in any case.
+func HasElement(fields []http1.Field, name, element string) bool {
+	return slices.ContainsFunc(Elements(fields, name), func(have []byte) bool { return http1.EqualName(have, element) })
+}
+
+func AppendNumber(b []byte, name string, n uint64) []byte {
+	b = append(append(b, name...), ": "...)
+	return append(strconv.AppendUint(b, n, 10), "\r\n"...)
+}
+
+// ConsistsOf reports whether b is not empty and has only characters of an ASCII set.
+func ConsistsOf(b []byte, set string) bool { return len(b) > 0 && len(bytes.TrimLeft(b, set)) == 0 }
+
+func IsHost(name []byte) bool { return len(name) == len("Host") && http1.EqualName(name, "Host") }
+
+func IsContentLength(name []byte) bool {
+	return len(name) == len("Content-Length") && http1.EqualName(name, "Content-Length")
+}
+
+// IsHopByHop reports whether a field, in canonical form, is for one connection
+// only.
+func IsHopByHop(name string) bool {
+	switch name {
+	case "Connection", "Keep-Alive", "Proxy-Connection", "Te", "Trailer", "Transfer-Encoding", "Upgrade", "Proxy-Authorization",
+		"Expect": // which net/http answers
+		return true
+	}
+	return false
+}
+
+// IsGRPC reports whether a Content-Type is that of gRPC, with any encoding.
+func IsGRPC[S string | []byte](contentType S) bool {
+	const grpc = "application/grpc"
+	return len(contentType) >= len(grpc) && string(contentType[:len(grpc)]) == grpc
+}
+
+// IsEventStream reports whether a response consists of server-sent events.
+func IsEventStream(resp *http1.Response) bool {
+	if resp.Body == http1.BodyLength || resp.Body == http1.BodyNone {
+		return false
+	}
+	for k := range resp.Fields {
+		if f := &resp.Fields[k]; http1.EqualName(f.Name, "Content-Type") {
+			media, _, _ := bytes.Cut(f.Value, []byte(";"))
+			return http1.EqualName(bytes.TrimSpace(media), "text/event-stream")
+		}
+	}
+	return false
+}

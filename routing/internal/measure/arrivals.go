@@ -1,0 +1,69 @@
+package measure
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+// Arrivals counts the requests and TCP connections that come for a service, whatever becomes of them.
+type Arrivals struct {
+	count atomic.Uint64
+	// marks are earlier counts, oldest first; never empty. [Proxy.sampling] guards them.
+	marks []arrivalMark
+	// polled is the count at the last look for a burst.
+	polled arrivalMark
+}
+
+type arrivalMark struct {
+	at    time.Duration
+	count uint64
+}
+
+// MaxMarks reaches a minute back at the usual pace of samples.
+const MaxMarks = 32
+
+// Add counts n arrivals.
+func (a *Arrivals) Add(n uint64) { a.count.Add(n) }
+
+// Total returns the number of all arrivals.
+func (a *Arrivals) Total() uint64 { return a.count.Load() }
+
+// Mark remembers the present count, from which rates are computed.
+func (a *Arrivals) Mark(now time.Duration) {
+	if len(a.marks) == MaxMarks {
+		a.marks = slices.Delete(a.marks, 0, 1)
+	}
+	a.marks = append(a.marks, arrivalMark{now, a.count.Load()})
+}
+
+// Rate returns the arrivals a second since the mark that is closest to the beginning of a window.
+func (a *Arrivals) Rate(now, window time.Duration) float64 {
+	from := a.marks[0]
+	for _, m := range a.marks {
+		if (now-window-m.at).Abs() < (now-window-from.at).Abs() && now-m.at >= window/2 {
+			from = m
+		}
+	}
+	// One request in a service's first millisecond is not a thousand a second.
+	return float64(a.count.Load()-from.count) / max(now-from.at, min(window/2, time.Second)).Seconds()
+}
+
+// burstSpan is the time over which [Proxy.LatestDemand] counts arrivals.
+const burstSpan = time.Second
+
+// LatestRate returns the arrivals a second since its last call, if that was about a second ago.
+// Otherwise it relies on the marks, which are further apart.
+func (a *Arrivals) LatestRate(now time.Duration) float64 {
+	last, count := a.polled, a.count.Load()
+	age := now - last.at
+	if age < burstSpan/2 {
+		return a.Rate(now, burstSpan)
+	}
+
+	a.polled = arrivalMark{now, count}
+	if age > 2*burstSpan {
+		return a.Rate(now, burstSpan)
+	}
+	return float64(count-last.count) / age.Seconds()
+}

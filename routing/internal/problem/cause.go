@@ -1,0 +1,31 @@
+package problem
+
+// Cause is why a request has failed.
+type Cause uint8
+
+const (
+	_ Cause = iota
+	// The proxy counts these causes when it answers with a status of class 5xx itself.
+	CauseNoInstance
+	CauseNoConnection
+	CauseTimeout
+	CauseBroken
+	CauseConnectionLimit
+	CauseNoQuorum
+	// These follow from other counters, so that an instance's answer costs nothing more.
+	CauseInstance
+	CauseUnanswered
+	CauseRateLimit
+	// CauseDisk is counted by the proxy, as the first ones are.
+	CauseDisk
+	CausePasswords
+	NumCauses
+)
+
+// String returns the name of the cause in the API.
+func (c Cause) String() string {
+	return [NumCauses]string{
+		"", "no_instance", "no_connection", "timeout", "broken", "connection_limit", "no_quorum", "instance_5xx", "unanswered", "rate_limit", "buffer_disk",
+		"no_passwords",
+	}[c]
+}

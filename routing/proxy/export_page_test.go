@@ -1,9 +1,0 @@
-package proxy
-
-import "net/http"
-
-// PageOf returns what a browser gets for an error with a message, from a service with a page of its own or without.
-func PageOf(message, page string) string {
-	a := problem{status: http.StatusBadGateway, message: message, page: page}
-	return string(a.html())
-}
