@@ -43,8 +43,14 @@ type AccessRecord struct {
 	Reason string
 }
 
-// report counts the request and logs it.
-func (x *exchange) report() {
+// record ends a client's request that was admitted. It counts the request, and logs it.
+func (x *exchange) record() {
+	if x.bodyCopy != nil {
+		x.bodyCopy.close()
+	}
+	x.finish()
+	x.w.visit.t.stats.inflight.Add(-1) // x.t may be a later plan's
+
 	x.t.stats.count(x.status, x.latency)
 	x.t.stats.received.Add(uint64(max(x.received, 0)))
 	if x.upload != nil {

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"net/netip"
 	"slices"
 
@@ -99,4 +100,32 @@ func narrowsAccess(before, after *fsm.Service) bool {
 		return !slices.ContainsFunc(allowed, func(r netip.Prefix) bool { return r.Bits() <= old.Bits() && r.Contains(old.Addr()) })
 	}
 	return len(before.AllowFrom) == 0 || slices.ContainsFunc(before.AllowedRanges(), isDropped)
+}
+
+// clientOf returns the address of the user who sent a request. Behind trusted proxies it
+// is the last address in X-Forwarded-For that is not one of them.
+func (c *party) clientOf(req *http1.Request) netip.Addr {
+	client := c.peer
+	if !c.trusted {
+		return client
+	}
+	for k := len(req.Fields) - 1; k >= 0; k-- {
+		f := &req.Fields[k]
+		if !http1.EqualName(f.Name, "X-Forwarded-For") {
+			continue
+		}
+		list := f.Value
+		for len(list) > 0 {
+			comma := bytes.LastIndexByte(list, ',')
+			a, err := netip.ParseAddr(string(header.WithoutPort(bytes.TrimSpace(list[comma+1:]))))
+			if err != nil {
+				return client // nothing before it can be trusted
+			}
+			if client = a.Unmap(); !c.p.trusts(client) {
+				return client
+			}
+			list = list[:max(comma, 0)]
+		}
+	}
+	return client
 }

@@ -21,6 +21,18 @@ type BufferConfig = spool.Config
 // defaultBufferedBodyMiB bounds a buffered body if the service has no limits.maxBodyMiB.
 const defaultBufferedBodyMiB = 100
 
+// receiveBody reads a body that is kept or buffered. Any other is streamed during an attempt.
+func (x *exchange) receiveBody() (err error) {
+	switch {
+	case x.req.Body == http1.BodyNone:
+	case x.mustBuffer():
+		err = x.bufferBody()
+	case retry.IsBodyKept(x.req):
+		x.w.body, err = x.to.readSmall(x.req.Length)
+	}
+	return err
+}
+
 // mustBuffer reports whether the body is to be spooled before an instance is chosen. A small one of
 // a known length is kept in any case.
 func (x *exchange) mustBuffer() bool {

@@ -120,6 +120,6 @@ func failuresByCause(s *service) (out [problem.NumCauses]uint64) {
 	}
 	out[problem.CauseInstance] = max(rest, s.events.failed[problem.CauseInstance].Load())
 	s.events.failed[problem.CauseInstance].Store(out[problem.CauseInstance])
-	out[problem.CauseUnanswered], out[problem.CauseRateLimit] = s.stats.codes[0].Load(), s.events.rateLimited.Load()
+	out[problem.CauseUnanswered], out[problem.CauseRateLimit] = s.stats.codes[0].Load(), s.events.denied[deniedRate].Load()
 	return out
 }

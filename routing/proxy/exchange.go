@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/compress"
 	"github.com/pacelinehq/paceline/routing/internal/retry"
@@ -18,7 +17,7 @@ import (
 // picker says where to, and how often.
 type exchange struct {
 	picker
-	to    downstream
+	to    downstream // nil for an [ownRequest]
 	w     *work
 	began time.Duration
 
@@ -42,45 +41,27 @@ type exchange struct {
 	uploadCharge    int64 // bytes that chargeUpload has charged for the present attempt
 }
 
-// run sends the request until there is an answer, forwards it, and reports
-// whether the client's connection may go on.
-func (x *exchange) run() bool {
-	var err error
-	x.watched, x.shard.prefix = x.to, x.w.visit.prefix
-	switch {
-	case x.req.Body == http1.BodyNone:
-	case x.mustBuffer():
-		err = x.bufferBody()
-		defer x.spool.Close()
-	case retry.IsBodyKept(x.req):
-		x.w.body, err = x.to.readSmall(x.req.Length)
+// try makes one attempt of a client's request at x.up, and settles it. It returns the connection with the response to
+// forward, or else nil and the attempt's error, if it had one.
+func (x *exchange) try() (*upConn, error) {
+	c, o, err := x.attempt()
+	if err == nil {
+		o, err = x.screen(c, o)
 	}
 	if err != nil {
-		return x.replyBodyError(err)
+		x.settle(o, 0, x.now()-x.attemptAt)
+		return nil, err
 	}
 
-	if x.t.spec.Stickiness.Strategy != fsm.StickyStateless {
-		x.session.open()
-	}
-	for x.find() {
-		var c *upConn
-		var o retry.Outcome
-		if c, o, err = x.attempt(); err == nil {
-			o, err = x.screen(c, o)
-		}
-		if err != nil {
-			x.settle(o, 0, x.now()-x.attemptAt)
-			continue
-		}
-		if x.settle(o, c.resp.Status, x.now()-x.attemptAt); x.step == retry.Answer {
-			if x.t.assets != nil && c.resp.Status == http.StatusNotFound {
-				c = x.findAsset(c)
-			}
-			return x.forward(c)
-		}
+	x.settle(o, c.resp.Status, x.now()-x.attemptAt)
+	switch {
+	case x.step != retry.Answer:
 		x.discard(c)
+		return nil, nil
+	case x.t.assets != nil && c.resp.Status == http.StatusNotFound:
+		return x.findAsset(c), nil
 	}
-	return x.replyFailure(x.attempts.Last(), err)
+	return c, nil
 }
 
 // attempt sends the request to x.up. It returns the connection with the head of the answer, or an error.

@@ -162,7 +162,7 @@ func (p *Proxy) Event(group, name string) uint64 {
 	return map[string]uint64{
 		"retry": t.budget.Granted(), "moved": t.budget.Free(), "over_budget": t.budget.Denied(), "ejection": e.ejections.Load(), "capped": e.ejectionCapped.Load(),
 		"queued": e.queued.Load(), "queue_full": e.queueFull.Load(), "queue_timeout": e.queueTimeouts.Load(), "wake": e.wakes.Load(), "client_gone": e.clientGone.Load(),
-		"too_large": e.tooLarge.Load(), "upgrade": e.upgrades.Load(), "bad_cookie": e.badCookies.Load(), "maintenance": e.maintenance.Load(),
+		"too_large": e.denied[deniedBodySize].Load(), "upgrade": e.upgrades.Load(), "bad_cookie": e.badCookies.Load(), "maintenance": e.denied[deniedMaintenance].Load(),
 		"shard_refused": e.shardRefusals.Load(),
 	}[name]
 }

@@ -13,6 +13,19 @@ import (
 	"github.com/pacelinehq/paceline/routing/internal/spool"
 )
 
+// decline responds to a request without asking an instance, and reports whether the client may send another. The rest
+// of its body is not read.
+func (w *work) decline(to downstream, a *problem.Response) bool {
+	a.Close = a.Close || w.req.Body != http1.BodyNone
+	if w.visit.t != nil {
+		a.Headers = w.visit.t.headers
+	}
+
+	again := to.sendProblem(*a)
+	w.logDeclined(a)
+	return again
+}
+
 // replyError sends an answer of the proxy itself, and reports whether the client may
 // send another request.
 func (x *exchange) replyError(a problem.Response) bool {
@@ -35,7 +48,7 @@ func (x *exchange) replyBodyError(err error) bool {
 	switch {
 	case errors.As(err, &bad):
 		if bad.Status == http.StatusRequestEntityTooLarge {
-			x.t.events.tooLarge.Add(1)
+			x.t.events.denied[deniedBodySize].Add(1)
 		}
 		return x.replyError(problem.Response{Status: bad.Status, Code: "invalid", Message: bad.Reason, Close: true})
 	case errors.Is(err, os.ErrDeadlineExceeded):

@@ -1,6 +1,9 @@
 package proxy
 
 import (
+	"net"
+	"net/netip"
+
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/header"
 )
@@ -59,4 +62,23 @@ func (c *party) appendHead(b []byte, req *http1.Request, by *picker) []byte {
 // front of it.
 func (c *party) isSecure(req *http1.Request) bool {
 	return c.proto == "https" || (c.trusted && http1.EqualName(http1.Lookup(req.Fields, "X-Forwarded-Proto"), "https"))
+}
+
+// completeRequest adds what a routed request leaves implied.
+func (c *party) completeRequest(req *http1.Request) {
+	if req.Host == nil { // HTTP/1.0 needs none, but the instance gets HTTP/1.1 (RFC 9112, 3.3)
+		req.Host = hostOf(c.local)
+	}
+	if c.trusted {
+		req.Fields = header.WithXForwarded(req.Fields)
+	}
+}
+
+// hostOf returns an address as the value of a Host field.
+func hostOf(a net.Addr) []byte {
+	port := 0
+	if tcp, ok := a.(*net.TCPAddr); ok {
+		port = tcp.Port
+	}
+	return netip.AddrPortFrom(addrOf(a).WithZone(""), uint16(port)).AppendTo(nil)
 }

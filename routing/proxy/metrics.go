@@ -163,13 +163,15 @@ func collectService(t *target, count counterFunc, gauge gaugeFunc, ch chan<- pro
 		"retry": t.budget.Granted(), "retry_unresponsive": t.budget.Free(), "retry_over_budget": t.budget.Denied(),
 		"ejection": e.ejections.Load(), "ejection_capped": e.ejectionCapped.Load(),
 		"queued": e.queued.Load(), "queue_full": e.queueFull.Load(), "queue_timeout": e.queueTimeouts.Load(), "wake": e.wakes.Load(),
-		"address_denied": e.denied.Load(), "unauthenticated": e.unauthenticated.Load(), "asset_from_other_version": e.assetsFound.Load(),
-		"rate_limited": e.rateLimited.Load(), "connection_limited": e.connLimited.Load(), "body_too_large": e.tooLarge.Load(),
-		"upgrade": e.upgrades.Load(), "client_gone": e.clientGone.Load(), "cookie_refused": e.badCookies.Load(),
-		"failure": t.stats.failures.Load(), "maintenance": e.maintenance.Load(), "grpc_error": t.stats.grpcErrors.Load(),
+		"asset_from_other_version": e.assetsFound.Load(),
+		"upgrade":                  e.upgrades.Load(), "client_gone": e.clientGone.Load(), "cookie_refused": e.badCookies.Load(),
+		"failure": t.stats.failures.Load(), "grpc_error": t.stats.grpcErrors.Load(),
 		"shard_refused": e.shardRefusals.Load(),
 	} {
 		count(descEvents, v, t.group, name)
+	}
+	for why := deniedOther + 1; why < numDenials; why++ {
+		count(descEvents, e.denied[why].Load(), t.group, denialEvents[why])
 	}
 	if t.stats.requests.Load() > 0 { // the histogram has more series than the rest of a group
 		ch <- durations(descDuration, &t.stats, t.group)

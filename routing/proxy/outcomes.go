@@ -27,7 +27,7 @@ func (s *service) outcomesAt(now time.Duration) outcomeMark {
 	for class := 1; class < 5; class++ {
 		m.completed += s.stats.codes[class].Load()
 	}
-	m.completed -= min(m.completed, s.events.rateLimited.Load())
+	m.completed -= min(m.completed, s.events.denied[deniedRate].Load())
 	m.completed += s.handledAlarms.Load()
 	return m
 }

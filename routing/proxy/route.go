@@ -3,11 +3,48 @@ package proxy
 import (
 	"bytes"
 	"net/http"
+	"time"
+	"unicode/utf8"
 
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/header"
 	"github.com/pacelinehq/paceline/routing/internal/problem"
 )
+
+// match finds the service of a request, and notes its target in w.visit. It returns the plan that has the target, or
+// else the proxy's own response.
+func (c *party) match(w *work) (*plan, *problem.Response) {
+	p, req := c.p, &w.req
+	switch method := string(req.Method); {
+	case method == http.MethodConnect, method == http.MethodTrace:
+		return nil, &problem.Response{Status: http.StatusMethodNotAllowed, Code: "invalid", Message: "the proxy does not support this method"}
+	case !utf8.Valid(req.Target): // an instance might decode an overlong form to "." or "/"
+		p.stats.malformed.Add(1)
+		return nil, &problem.Response{Status: http.StatusBadRequest, Code: "invalid", Close: true,
+			Message: "the request target is not valid UTF-8; percent-encode its non-ASCII bytes"}
+	case string(req.Path) == ReadyPath:
+		w.visit.from = nil // load balancers would fill the log
+		return nil, new(p.readiness(p.plans.caughtUp(), c.at.kind))
+	}
+
+	var own problem.Response
+	pl := p.plans.current.Load()
+	group, ok := c.route(pl, req, &own)
+	if !ok && own.Status == 0 { // the service may be newer than the plan
+		pl = p.plans.caughtUp()
+		group, ok = c.route(pl, req, &own)
+	}
+	if !ok && own.Status == 0 {
+		p.stats.unrouted.Add(1)
+		return nil, new(pl.unrouted())
+	}
+
+	w.visit.t = pl.targets[group]
+	if own.Status != 0 {
+		return nil, new(own)
+	}
+	return pl, nil
+}
 
 // route returns the group that a request is for, by the routes of its listener. It
 // reports false if there is none; own is then the proxy's response, unless its status is 0, and
@@ -100,4 +137,13 @@ func (c *party) isForwardedTLS(req *http1.Request) bool {
 	}
 	req.Fields = header.WithXForwarded(req.Fields)
 	return c.isSecure(req)
+}
+
+// unrouted returns the response to a request that matches no service. A node that has just started may not know the service yet.
+func (pl *plan) unrouted() problem.Response {
+	if pl.complete {
+		return problem.Response{Status: http.StatusNotFound, Code: "not_found", Message: "no service matches this host and path"}
+	}
+	return problem.Response{Status: http.StatusServiceUnavailable, Code: "unavailable", RetryAfter: time.Second,
+		Message: "no service on this node matches this host and path, but no leader has confirmed the node's state since it started"}
 }

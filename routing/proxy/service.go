@@ -57,24 +57,19 @@ func (s *service) waiting() int64 {
 
 // eventCounters count ejections, waits and refusals.
 type eventCounters struct {
-	ejections       atomic.Uint64
-	ejectionCapped  atomic.Uint64
-	queued          atomic.Uint64
-	queueFull       atomic.Uint64
-	queueTimeouts   atomic.Uint64
-	wakes           atomic.Uint64 // commands to start the group from 0
-	rateLimited     atomic.Uint64
-	connLimited     atomic.Uint64
-	tooLarge        atomic.Uint64
-	upgrades        atomic.Uint64
-	clientGone      atomic.Uint64
-	badCookies      atomic.Uint64
-	shardRefusals   atomic.Uint64
-	denied          atomic.Uint64 // by allowFrom
-	unauthenticated atomic.Uint64
-	assetsFound     atomic.Uint64                    // on another version
-	maintenance     atomic.Uint64                    // requests that got the maintenance response
-	failed          [problem.NumCauses]atomic.Uint64 // see failuresByCause
+	ejections      atomic.Uint64
+	ejectionCapped atomic.Uint64
+	queued         atomic.Uint64
+	queueFull      atomic.Uint64
+	queueTimeouts  atomic.Uint64
+	wakes          atomic.Uint64 // commands to start the group from 0
+	upgrades       atomic.Uint64
+	clientGone     atomic.Uint64
+	badCookies     atomic.Uint64
+	shardRefusals  atomic.Uint64
+	assetsFound    atomic.Uint64 // on another version
+	denied         [numDenials]atomic.Uint64
+	failed         [problem.NumCauses]atomic.Uint64 // see failuresByCause
 }
 
 // target is a service as one plan has it. It is immutable.

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/routing"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/header"
 	"github.com/pacelinehq/paceline/routing/internal/password"
@@ -64,41 +63,6 @@ func (p *planner) prepareSite(s *fsm.State, g *fsm.Group, t, before *target) {
 	t.isPrivate = spec.IsRestricted() && len(http1.Lookup(t.headers, "Cache-Control")) == 0
 	t.hasGate = spec.IsRestricted() || spec.CanonicalHost != "" || spec.StripPathPrefix
 	t.shapesResponses = t.isPrivate || len(t.headers) > 0 || spec.Compress
-}
-
-// gate applies a service's access rules and canonical host to a request of a public listener. It returns the proxy's
-// own response if the request goes no further.
-func (c *party) gate(pl *plan, t *target, w *work) (own problem.Response, isOver bool) {
-	req := &w.req
-	if why := c.whyDenied(t, req.Fields); why != "" {
-		t.events.denied.Add(1)
-		return problem.Response{Status: http.StatusForbidden, Code: "forbidden", Message: why}, true
-	}
-	if pl.guarded != nil && c.evadesPrefix(pl, t, req) {
-		return problem.Response{Status: http.StatusBadRequest, Code: "invalid", Message: "the path may be another spelling of a prefix that has access rules"}, true
-	}
-	if host := t.spec.CanonicalHost; host != "" && routing.HostName(req.Host) != host {
-		return c.redirectToHost(req, host), true
-	}
-
-	if t.logins != nil {
-		if t.spec.HasHTTPS() && !t.spec.HTTPS.AllowHTTP && !c.isSecure(req) { // a browser would send the password in the clear
-			return problem.Response{Status: http.StatusForbidden, Code: "forbidden", Message: "the service asks for a password only over HTTPS"}, true
-		}
-
-		w.visit.user, own = t.logins.Authenticate(c.guesser(req.Fields), http1.Lookup(req.Fields, "Authorization"))
-		if own.Status != 0 {
-			t.events.unauthenticated.Add(1)
-			return own, true
-		}
-		header.Drop(req.Fields, "Authorization", userField)
-	}
-
-	if t.spec.StripPathPrefix {
-		w.visit.prefix = prefixLength(req.Path, t.spec.PathPrefix)
-		header.Drop(req.Fields, prefixField)
-	}
-	return problem.Response{}, false
 }
 
 // redirectToHost returns the response that sends a request to another host, with the same scheme and port.

@@ -26,12 +26,12 @@ func (c *conn) passThrough() {
 	}
 	t, began := pl.targets[group], c.now()
 	if c.at.kind != kindInternal && c.whyDenied(t, nil) != "" {
-		t.events.denied.Add(1)
+		t.events.denied[deniedAddress].Add(1)
 		return
 	}
 	t.arrivals.Add(1)
 	if !c.quota.take(t, c.peer, began) {
-		t.events.connLimited.Add(1)
+		t.events.denied[deniedConnections].Add(1)
 		return
 	}
 	if !c.assign(t, c.peer).Take(tunnelCost) {
