@@ -192,6 +192,9 @@ func (x *exchange) rewindBody() bool {
 
 // passInterim passes a 1xx response on. A client whose request is sent again is invited to send its body only once.
 func (x *exchange) passInterim(c *upConn) error {
+	if x.to == nil { // an own request
+		return nil
+	}
 	if b := x.bodyCopy; b != nil && c.resp.Status == http.StatusContinue {
 		if b.isInvited {
 			return nil

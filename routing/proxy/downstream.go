@@ -30,9 +30,16 @@ type party struct {
 
 func (c *party) now() time.Duration { return c.p.clock.Now() }
 
+// requester is whoever waits for a response: a [downstream] or an [ownRequest].
+type requester interface {
+	// hasLeft reports whether it has stopped waiting, as by closing its connection or cancelling its stream.
+	hasLeft() bool
+}
+
 // downstream is the client's side of an exchange: a connection of HTTP/1, or a
 // stream of HTTP/2.
 type downstream interface {
+	requester
 	// assign charges the client's side to a service and a client, and returns the claim of the request.
 	assign(t *target, client netip.Addr) *budget.Claim
 	// readSmall reads a body of a known length that is to be kept. It is
@@ -45,8 +52,6 @@ type downstream interface {
 	interruptBody()
 	// receiveBody writes the whole body to a spool, without framing. It invites a client that expects 100 Continue.
 	receiveBody(to *spool.Body, req *http1.Request, limit int64) error
-	// hasLeft reports whether the client has closed its connection or cancelled its stream.
-	hasLeft() bool
 	// reset breaks the client's connection or stream off. Any goroutine may call it.
 	reset()
 	// interim passes a 1xx answer on.

@@ -68,7 +68,7 @@ func (x *exchange) exchangeH2CHeads(c *upConn) (retry.Outcome, error) {
 func (x *exchange) h2cOutcome(call *h2c.Call, o retry.Outcome, err error) (retry.Outcome, error) {
 	f := call.Failure()
 	switch {
-	case x.to.hasLeft():
+	case x.hasClientLeft():
 		return retry.ClientGone, errClientGone
 	case f == nil || (o != retry.Unanswered && o != retry.CutOff):
 		return o, err

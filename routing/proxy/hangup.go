@@ -6,7 +6,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/sys/socket"
 )
 
-// hasLeft implements [downstream]. It costs a system call, so it is asked only before a retry and after a wait.
+// hasLeft implements [requester]. It costs a system call, so it is asked only before a retry and after a wait.
 // A client that has only closed its sending side cannot be told from one that has left.
 func (c *conn) hasLeft() bool {
 	sc, ok := c.nc.(syscall.Conn)
@@ -23,5 +23,5 @@ func (c *conn) hasLeft() bool {
 	return err != nil || isClosed
 }
 
-// hasLeft implements [downstream].
+// hasLeft implements [requester].
 func (s *h2stream) hasLeft() bool { return s.r.Context().Err() != nil }

@@ -30,7 +30,7 @@ type picker struct {
 	t       *target
 	req     *http1.Request // nil for a TCP connection
 	client  netip.Addr     // the user's address, if a trusted proxy names it
-	watched downstream     // nil for a TCP connection, whose client may well send its end first
+	watched requester      // nil for a TCP connection, whose client may well send its end first
 	claim   *budget.Claim
 	session sessionState
 	shard   shardState
