@@ -159,8 +159,9 @@ func (p *Proxy) UnderWay() (c Busy) {
 func (p *Proxy) Event(group, name string) uint64 {
 	t := p.plans.targets()[group]
 	e := &t.events
+	retries, free, overBudget := t.budget.Counts()
 	return map[string]uint64{
-		"retry": t.budget.Granted(), "moved": t.budget.Free(), "over_budget": t.budget.Denied(), "ejection": e.ejections.Load(), "capped": e.ejectionCapped.Load(),
+		"retry": retries, "moved": free, "over_budget": overBudget, "ejection": e.ejections.Load(), "capped": e.ejectionCapped.Load(),
 		"queued": e.queued.Load(), "queue_full": e.queueFull.Load(), "queue_timeout": e.queueTimeouts.Load(), "wake": e.wakes.Load(), "client_gone": e.clientGone.Load(),
 		"too_large": e.denied[deniedBodySize].Load(), "upgrade": e.upgrades.Load(), "bad_cookie": e.badCookies.Load(), "maintenance": e.denied[deniedMaintenance].Load(),
 		"shard_refused": e.shardRefusals.Load(),

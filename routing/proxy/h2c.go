@@ -13,12 +13,6 @@ import (
 	"github.com/pacelinehq/paceline/routing/internal/timed"
 )
 
-// An exchange speaks HTTP/1.1 to every instance. For an instance that speaks h2c, its connection is a
-// pipe in memory, and a call translates between that pipe and one stream of HTTP/2. So header filters,
-// timeouts, retries, probes and counters are the same for both protocols.
-//
-//	client ◄──► exchange ◄── pipe, HTTP/1.1 ──► h2c.Call ◄── stream, HTTP/2 ──► instance
-
 // connectH2C returns a connection for one attempt, or else releases the instance, as [picker.connectTo] does.
 func (x *exchange) connectH2C() (*upConn, error) {
 	e, i, timeout := x.p.env, x.up.instance, x.t.spec.Timeouts.Connect.Std()

@@ -159,14 +159,14 @@ func collectService(t *target, count counterFunc, gauge gaugeFunc, ch chan<- pro
 	count(descReceived, t.stats.received.Load(), t.group)
 	count(descSent, t.stats.sent.Load(), t.group)
 	e := &t.events
+	retries, free, overBudget := t.budget.Counts()
 	for name, v := range map[string]uint64{
-		"retry": t.budget.Granted(), "retry_unresponsive": t.budget.Free(), "retry_over_budget": t.budget.Denied(),
+		"retry": retries, "retry_unresponsive": free, "retry_over_budget": overBudget,
 		"ejection": e.ejections.Load(), "ejection_capped": e.ejectionCapped.Load(),
 		"queued": e.queued.Load(), "queue_full": e.queueFull.Load(), "queue_timeout": e.queueTimeouts.Load(), "wake": e.wakes.Load(),
-		"asset_from_other_version": e.assetsFound.Load(),
-		"upgrade":                  e.upgrades.Load(), "client_gone": e.clientGone.Load(), "cookie_refused": e.badCookies.Load(),
-		"failure": t.stats.failures.Load(), "grpc_error": t.stats.grpcErrors.Load(),
-		"shard_refused": e.shardRefusals.Load(),
+		"asset_from_other_version": e.assetsFound.Load(), "upgrade": e.upgrades.Load(),
+		"client_gone": e.clientGone.Load(), "cookie_refused": e.badCookies.Load(),
+		"failure": t.stats.failures.Load(), "grpc_error": t.stats.grpcErrors.Load(), "shard_refused": e.shardRefusals.Load(),
 	} {
 		count(descEvents, v, t.group, name)
 	}

@@ -5,14 +5,14 @@ import (
 	"sync"
 )
 
-// Tracker is a set of open connections, so that a shutdown can wait for them and close
-// them.
+// Tracker holds open connections, so that a shutdown can wait for them and close them. The zero value is ready.
 type Tracker[C comparable] struct {
 	mu    sync.Mutex
 	conns map[C]struct{}
 	empty chan struct{} // closed when the last one goes, while somebody waits
 }
 
+// Add adds a connection, and reports false if there are already most.
 func (s *Tracker[C]) Add(c C, most int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -26,6 +26,7 @@ func (s *Tracker[C]) Add(c C, most int) bool {
 	return true
 }
 
+// Remove removes a connection.
 func (s *Tracker[C]) Remove(c C) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -36,6 +37,7 @@ func (s *Tracker[C]) Remove(c C) {
 	}
 }
 
+// Has reports whether a connection was added and not removed.
 func (s *Tracker[C]) Has(c C) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -43,6 +45,7 @@ func (s *Tracker[C]) Has(c C) bool {
 	return ok
 }
 
+// Len returns the number of connections.
 func (s *Tracker[C]) Len() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,3 +1,4 @@
+// Package ejection keeps the time for which one node sends an instance no requests. The proxy decides when to eject.
 package ejection
 
 import (
@@ -19,18 +20,17 @@ const (
 // WhyFailures is the reason to eject an instance that can be reached.
 const WhyFailures = "failures"
 
-// WhyAgentAway is the reason for such an ejection.
+// WhyAgentAway is the reason to eject an instance that fails while its node's agent is away.
 const WhyAgentAway = "it fails requests, and its node's agent is not responding"
 
-// State is whether this node sends requests to an instance, judged by the answers
-// that it got itself.
+// State is whether this node sends requests to an instance. The zero value is in.
 //
 //	in ── a refused connection, a failed probe, or too many failures in a row ──► out
 //	▲                                                                              │ its time is over
 //	└──────────── a connection to it succeeds ◄── probing ◄────────────────────────┤
 //	                                                 └─ it fails ──┘ twice as long
 //
-// The time out of an unresponsive instance does not grow: after a partition, the proxies
+// The ejection of an unresponsive instance does not get longer: after a partition, the proxies
 // have to agree soon on where its sessions are, and only the network was at fault.
 //
 // An ejection for the errors of one client is partial: it applies to that client and to new sessions. This proxy knows
@@ -40,15 +40,13 @@ type State struct {
 	failingSince atomic.Int64 // when the first of them ended, if the instance holds state
 	out          atomic.Bool
 	onlyFor      atomic.Pointer[witness.Client] // the client of a partial ejection, else nil
-	// unresponsive says that a probe failed, nodeDead that nothing on its node
-	// reacted either.
+	// unresponsive is set if a probe failed, and nodeDead if nothing on its node reacted either.
 	unresponsive, nodeDead atomic.Bool
-	// agentAway says that the instance stays out until its node's agent responds.
-	agentAway atomic.Bool
+	agentAway              atomic.Bool // see AwaitAgent
 
 	mu      sync.Mutex
 	until   time.Duration
-	span    time.Duration // of the present or last time out
+	span    time.Duration // of the present or last ejection
 	back    time.Duration // when it came back last
 	probing bool
 	since   time.Duration // when it was ejected
@@ -158,7 +156,7 @@ func (e *State) AwaitAgent() {
 }
 
 // Due reports whether it is time to probe the ejected instance. If so, it is not
-// due again until probed or postpone.
+// due again until Probed or Postpone is called.
 func (e *State) Due(now time.Duration) bool {
 	if !e.out.Load() {
 		return false
@@ -172,7 +170,7 @@ func (e *State) Due(now time.Duration) bool {
 	return true
 }
 
-// Probed takes the result of a probe, and reports whether the instance is in
+// Probed records the result of a probe, and reports whether the instance is in
 // again.
 func (e *State) Probed(now time.Duration, ok bool) bool {
 	e.mu.Lock()

@@ -1,3 +1,7 @@
+// Package frames charges a client's HTTP/2 connection with the memory that net/http holds for it.
+//
+// net/http keeps a stream, with a goroutine, until its last frame is sent. A client that gives no window delays that
+// long beyond the handler's end, and no hook reports it. So the open streams are counted by the frames that pass.
 package frames
 
 import (
@@ -18,9 +22,6 @@ const (
 	ConnWindow  = 1 << 20
 	streamBytes = 16 << 10 // of net/http, until the stream is closed
 )
-
-// net/http keeps a stream, with a goroutine, until its last frame is sent. A client that gives no window delays that
-// long beyond the handler's end, and no hook reports it. So the open streams are counted by the frames that pass.
 
 // The layout of a frame of HTTP/2 (RFC 9113, 3.4, 4.1 and 6).
 const (
@@ -64,7 +65,7 @@ func (s *frameScanner) scan(b []byte, visit func(*frameHead)) {
 	s.skip -= len(b)
 }
 
-// What a connection holds is charged in batches, so that most frames leave the budget alone.
+// A connection's memory is charged in batches, so that most frames leave the budget alone.
 const (
 	streamBatch    = 4
 	unstartedBatch = 16
@@ -76,7 +77,7 @@ const (
 	queuedFrameBytes = 64
 )
 
-// OpenStreams charges a connection of HTTP/2 with what net/http holds for it outside of handlers.
+// OpenStreams charges a connection of HTTP/2 with the memory that net/http holds for it outside of handlers.
 type OpenStreams struct {
 	claim    *budget.Claim
 	handlers func() int // how many are running
@@ -115,7 +116,7 @@ func (o *OpenStreams) Received(b []byte) {
 	})
 }
 
-// Sent takes bytes for the client.
+// Sent follows the frames in bytes for the client.
 func (o *OpenStreams) Sent(b []byte) {
 	o.mu.Lock()
 	o.unanswered = 0

@@ -1,3 +1,9 @@
+// Package h2c sends requests to instances that speak HTTP/2 without TLS, including gRPC.
+//
+// The proxy speaks HTTP/1.1 to every instance. Here its connection is a pipe in memory, and a [Call] translates between
+// that pipe and one stream. So header filters, timeouts, retries, probes and counters are the same for both protocols.
+//
+//	client ◄──► exchange ◄── pipe, HTTP/1.1 ──► Call ◄── stream, HTTP/2 ──► instance
 package h2c
 
 import (
@@ -176,10 +182,10 @@ func (c *Call) roundTrip(ctx context.Context, hc *conn, req *http.Request, body 
 	}
 }
 
-// ErrClosedEarly is what an instance that speaks only HTTP/1.1 causes, if it is quick to refuse the preface.
+// ErrClosedEarly is the error at an instance that speaks only HTTP/1.1, and is quick to refuse the preface.
 var ErrClosedEarly = errors.New("the connection was closed before the request was sent")
 
-// unsentFailure says why the head of a request was not written. The request is at fault if the connection would
+// unsentFailure returns why the head of a request was not written. The request is at fault if the connection would
 // accept another one. Available alone does not show that: it is positive for a connection that closed unused.
 func unsentFailure(hc *conn, err error) *Failure {
 	isAvailable := hc.Available() > 0
@@ -202,7 +208,7 @@ func (streamError) Error() string { return "the stream was reset" }
 const (
 	codeRefusedStream = 7
 	// aboveLastStream is net/http's error for a stream above the last one that a GOAWAY names. The value is not
-	// exported. If a later Go rewords it, such calls fail instead of being sent again, and a test says so.
+	// exported. If a later Go rewords it, such calls fail instead of being sent again, and a test fails.
 	aboveLastStream = "http2: Transport received Server's graceful shutdown GOAWAY"
 )
 

@@ -106,7 +106,7 @@ func (p *Pool) add(c *conn, err error) *conn {
 		return nil
 	}
 
-	_ = c.Reserve() // if the instance has closed it already, the call fails and says so
+	_ = c.Reserve() // if the instance has closed it already, the call fails with that error
 	c.calls = 1
 	p.conns = append(p.conns, c)
 	return c

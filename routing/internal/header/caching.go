@@ -99,7 +99,7 @@ func IsPersonal(req *http1.Request, resp *http1.Response) bool {
 }
 
 // IsForSharedCaches reports whether an instance wants shared caches to reuse a response. Caches may also store responses
-// for which it is false, so it only tells which are worth keeping cacheable, never which are safe.
+// for which it is false, so it only shows which are worth keeping cacheable, not which are safe.
 func IsForSharedCaches(req *http1.Request, resp *http1.Response) bool {
 	if IsPersonal(req, resp) {
 		return false

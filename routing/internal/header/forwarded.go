@@ -7,7 +7,7 @@ import (
 	"github.com/pacelinehq/paceline/routing/http1"
 )
 
-// Forwarding holds what earlier proxies said about the client.
+// Forwarding collects the X-Forwarded-* fields of a request. The zero value is ready.
 type Forwarding struct {
 	xFor, xHost, xProto []byte
 }
@@ -39,9 +39,8 @@ func (k *Forwarding) Take(f *http1.Field) bool {
 	return true
 }
 
-// AppendTo appends the fields that tell the instance about the client. They
-// continue those of a trusted proxy, and replace those of anyone else. Forwarded is built from
-// X-Forwarded-*, because frameworks differ in which they prefer.
+// AppendTo appends the fields that describe the client. They continue the fields of a trusted peer, and replace those of
+// any other. Forwarded is built from X-Forwarded-*, because frameworks differ in which they prefer.
 func (k *Forwarding) AppendTo(b []byte, peer netip.Addr, isTrusted bool, host []byte, proto string) []byte {
 	if !isTrusted {
 		*k = Forwarding{}
@@ -83,7 +82,7 @@ func (k *Forwarding) AppendTo(b []byte, peer netip.Addr, isTrusted bool, host []
 	return append(b, "\r\n"...)
 }
 
-// appendOrigin appends the parameters of Forwarded that say what the client has asked for.
+// appendOrigin appends the parameters of Forwarded with the scheme and host that the client has used.
 func (k *Forwarding) appendOrigin(b []byte, ownProto string) []byte {
 	const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 
@@ -164,7 +163,7 @@ func withDefaultField(fields []http1.Field, name string, value []byte) []http1.F
 	return append(fields, http1.Field{Name: []byte(name), Value: value})
 }
 
-// Parameter returns a parameter of one element of Forwarded, without its quotes.
+// Parameter returns a parameter of one element of a list, such as Forwarded, without its quotes.
 func Parameter(element []byte, name string) []byte {
 	for pair := range bytes.SplitSeq(element, []byte(";")) {
 		key, value, _ := bytes.Cut(bytes.TrimSpace(pair), []byte("="))

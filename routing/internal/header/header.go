@@ -1,9 +1,11 @@
+// Package header reads and rewrites the header fields that pass through the proxy. It keeps no state between messages.
 package header
 
 import (
 	"bytes"
 	"slices"
 	"strconv"
+	"unicode/utf8"
 
 	"github.com/pacelinehq/paceline/routing/http1"
 )
@@ -18,12 +20,12 @@ const (
 	maxResponseTrailer   = 16 << 10
 )
 
-// RequestLimits is how clients are read: strictly.
+// RequestLimits returns the limits for reading clients, which are strict.
 func RequestLimits() http1.Limits {
 	return http1.Limits{MaxHead: MaxHead, MaxTarget: MaxHead, MaxFields: maxFields, RawTarget: true}
 }
 
-// ResponseLimits is how instances are read: tolerantly.
+// ResponseLimits returns the limits for reading instances, which are tolerant.
 func ResponseLimits() http1.Limits {
 	return http1.Limits{
 		MaxHead: MaxHead, MaxFields: maxFields, MaxChunkLine: maxResponseChunkLine, MaxTrailer: maxResponseTrailer,
@@ -82,6 +84,7 @@ func HasElement(fields []http1.Field, name, element string) bool {
 	return slices.ContainsFunc(Elements(fields, name), func(have []byte) bool { return http1.EqualName(have, element) })
 }
 
+// AppendNumber appends a field whose value is a number.
 func AppendNumber(b []byte, name string, n uint64) []byte {
 	b = append(append(b, name...), ": "...)
 	return append(strconv.AppendUint(b, n, 10), "\r\n"...)
@@ -90,8 +93,10 @@ func AppendNumber(b []byte, name string, n uint64) []byte {
 // ConsistsOf reports whether b is not empty and has only characters of an ASCII set.
 func ConsistsOf(b []byte, set string) bool { return len(b) > 0 && len(bytes.TrimLeft(b, set)) == 0 }
 
+// IsHost reports whether a field's name is Host.
 func IsHost(name []byte) bool { return len(name) == len("Host") && http1.EqualName(name, "Host") }
 
+// IsContentLength reports whether a field's name is Content-Length.
 func IsContentLength(name []byte) bool {
 	return len(name) == len("Content-Length") && http1.EqualName(name, "Content-Length")
 }
@@ -125,4 +130,58 @@ func IsEventStream(resp *http1.Response) bool {
 		}
 	}
 	return false
+}
+
+// AppendTarget appends the request's path and query.
+func AppendTarget(b []byte, req *http1.Request) []byte {
+	if len(req.Target) == 1 && req.Target[0] == '*' {
+		return append(b, '*')
+	}
+	if len(req.Path) == 0 {
+		b = append(b, '/')
+	}
+	b = append(b, req.Path...)
+	if req.Query != nil {
+		b = append(b, '?')
+		b = append(b, req.Query...)
+	}
+	return b
+}
+
+// AppendEscaped appends a path with its non-ASCII bytes percent-encoded, as browsers send it.
+func AppendEscaped(b []byte, path string) []byte {
+	const digits = "0123456789ABCDEF"
+	for _, c := range []byte(path) {
+		if c < utf8.RuneSelf {
+			b = append(b, c)
+		} else {
+			b = append(b, '%', digits[c>>4], digits[c&15])
+		}
+	}
+	return b
+}
+
+// AppendFraming appends the fields that announce a request's body and trailers.
+func AppendFraming(b []byte, req *http1.Request) []byte {
+	switch req.Body {
+	case http1.BodyLength:
+		b = append(b, "Content-Length: "...)
+		b = strconv.AppendInt(b, req.Length, 10)
+		b = append(b, "\r\n"...)
+	case http1.BodyChunked:
+		b = append(b, "Transfer-Encoding: chunked\r\n"...)
+		b = AppendTrailerNames(b, req.Fields, RequestTrailerFilter(req))
+	}
+	return b
+}
+
+// UpgradeOf returns the protocols that the client asks to switch to. Cleartext HTTP/2 is
+// not passed on: it would be a tunnel past the routes and limits.
+func UpgradeOf(req *http1.Request) []byte {
+	for list := range bytes.SplitSeq(req.Upgrade, []byte(",")) {
+		if http1.EqualName(bytes.TrimSpace(list), "h2c") {
+			return nil
+		}
+	}
+	return req.Upgrade
 }

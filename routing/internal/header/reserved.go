@@ -27,8 +27,7 @@ func IsReserved(name []byte, isTrusted bool) bool {
 	return isSession(name) || isShardField(name) || (!isTrusted && forgeable(name)) || misreadByCGI(name)
 }
 
-// isSession reports whether a field is one that tells the instance about the session. A
-// client cannot set it.
+// isSession reports whether a field describes the session. A client cannot set it.
 func isSession(name []byte) bool {
 	return (len(name) == len(Session) && http1.EqualName(name, Session)) ||
 		(len(name) == len(SessionMoved) && http1.EqualName(name, SessionMoved))
@@ -41,8 +40,7 @@ func isShardField(name []byte) bool {
 	return len(name) >= len(Shard) && http1.EqualName(name[:hyphen], "Paceline") && http1.EqualName(name[hyphen+1:len(Shard)], "Shard")
 }
 
-// forgeable reports whether instances trust a field to be a proxy's word on the client:
-// X-Forwarded-* and X-Real-IP.
+// forgeable reports whether instances trust a field to be a proxy's statement about the client: X-Forwarded-* and X-Real-IP.
 func forgeable(name []byte) bool {
 	if name[0]|0x20 != 'x' {
 		return false

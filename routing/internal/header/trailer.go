@@ -21,7 +21,8 @@ var headerOnly = []string{
 	"If-Match", "If-None-Match", "If-Modified-Since", "If-Unmodified-Since", "If-Range",
 }
 
-// KeepResponseTrailer is the [TrailerFilter] of responses. A refusal that comes this late is none, and whoever relayed it could make it one.
+// KeepResponseTrailer is the [TrailerFilter] of responses. It drops an owner's refusal, which is too late there:
+// a recipient that merges trailers into the head would turn it into a valid one.
 func KeepResponseTrailer(name, _ []byte) bool {
 	return !isHeaderOnly(name) && !http1.EqualName(name, ShardRefused)
 }
@@ -31,7 +32,7 @@ func isHeaderOnly(name []byte) bool {
 }
 
 // RequestTrailerFilter returns the [TrailerFilter] of a request, or nil if it can have no trailers.
-// It drops all that appendHead would drop or replace, also for a trusted proxy: that may have
+// It drops every field that the proxy would drop or replace in the head, also for a trusted proxy: that may have
 // checked only the head.
 func RequestTrailerFilter(req *http1.Request) TrailerFilter {
 	if req.Body != http1.BodyChunked {

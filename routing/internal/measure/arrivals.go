@@ -9,7 +9,7 @@ import (
 // Arrivals counts the requests and TCP connections that come for a service, whatever becomes of them.
 type Arrivals struct {
 	count atomic.Uint64
-	// marks are earlier counts, oldest first; never empty. [Proxy.sampling] guards them.
+	// marks are earlier counts, oldest first; never empty. The caller serializes all methods but Add and Total.
 	marks []arrivalMark
 	// polled is the count at the last look for a burst.
 	polled arrivalMark
@@ -20,7 +20,7 @@ type arrivalMark struct {
 	count uint64
 }
 
-// MaxMarks reaches a minute back at the usual pace of samples.
+// MaxMarks is how many marks are kept: a minute at the usual pace of samples.
 const MaxMarks = 32
 
 // Add counts n arrivals.
@@ -49,7 +49,7 @@ func (a *Arrivals) Rate(now, window time.Duration) float64 {
 	return float64(a.count.Load()-from.count) / max(now-from.at, min(window/2, time.Second)).Seconds()
 }
 
-// burstSpan is the time over which [Proxy.LatestDemand] counts arrivals.
+// burstSpan is the time over which [Arrivals.LatestRate] counts arrivals.
 const burstSpan = time.Second
 
 // LatestRate returns the arrivals a second since its last call, if that was about a second ago.

@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// judgeAfter is the fewest answers whose fastest one says something about a queue.
+	// judgeAfter is the fewest responses from which a queue is judged.
 	judgeAfter = 8
 	// minQueueDelay is the shortest delay that counts as a queue.
 	minQueueDelay = 5 * time.Millisecond
@@ -16,12 +16,12 @@ const (
 )
 
 // Backlog estimates how many requests wait inside an instance. As in CoDel, a queue shows in the
-// fastest answer: slow requests and long polls raise the mean, but a queue delays every request.
+// fastest response: slow requests and long polls raise the mean, but a queue delays every request.
 type Backlog struct {
-	// Requests write these, and judge resets them. A request is alone if it found no other in flight.
+	// Requests write these, and Judge resets them. A request is alone if it found no other in flight.
 	fastest, aloneSum, aloneCount atomic.Int64
 
-	// [Proxy.sampling] guards the rest. The first three are of the last judgement.
+	// The caller serializes Judge and Waiting, which use the rest. The first three are from the last judgement.
 	at      time.Duration
 	answers Reading
 	pending int
@@ -33,7 +33,7 @@ type Backlog struct {
 	held, working float64
 }
 
-// Answered notes the time until the head of an answer. Under load it only reads.
+// Answered records the time until the head of a response. Under load it only reads.
 func (b *Backlog) Answered(took time.Duration, alone bool) {
 	for was := b.fastest.Load(); was == 0 || int64(took) < was; was = b.fastest.Load() {
 		if b.fastest.CompareAndSwap(was, max(int64(took), 1)) {
@@ -46,8 +46,8 @@ func (b *Backlog) Answered(took time.Duration, alone bool) {
 	}
 }
 
-// Judge decides whether the instance has a queue, if it has given enough answers since the last
-// time. Otherwise the verdict stands. At most so many proxies share the instance.
+// Judge decides whether the instance has a queue, if it has given enough responses since the last
+// time. Otherwise the verdict stands. proxies is the most that share the instance.
 func (b *Backlog) Judge(now time.Duration, answers Reading, pending, proxies int) {
 	n, span := answers.Requests-b.answers.Requests, now-b.at
 	b.hasQueue = b.hasQueue && pending > 0
@@ -58,7 +58,7 @@ func (b *Backlog) Judge(now time.Duration, answers Reading, pending, proxies int
 	b.learn(fastest, mean, span)
 	b.working = float64(n) * b.unloaded.Seconds() / span.Seconds()
 	isDelayed := fastest > 2*b.unloaded+minQueueDelay && fastest > mean/3
-	// If the answers would not keep one worker busy, requests wait for something else, as long polls do.
+	// If the responses would not keep one worker busy, requests wait for something else, as long polls do.
 	isBusy := b.working*float64(proxies) >= 0.5
 	b.hasQueue = isDelayed && isBusy
 	if !isDelayed {
@@ -68,7 +68,7 @@ func (b *Backlog) Judge(now time.Duration, answers Reading, pending, proxies int
 	b.at, b.answers, b.pending = now, answers, pending
 }
 
-// learn updates the unloaded response time. Requests that were alone tell it best, and even an
+// learn updates the unloaded response time. Requests that were alone show it best, and even an
 // instance that is overloaded from its start has had one. In doubt the longer time counts.
 func (b *Backlog) learn(fastest, mean, span time.Duration) {
 	switch n := b.aloneCount.Swap(0); {

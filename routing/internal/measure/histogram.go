@@ -1,3 +1,4 @@
+// Package measure has the proxy's measurements: latencies, arrival rates, and an estimate of the queue inside an instance.
 package measure
 
 import (
@@ -13,6 +14,7 @@ type Histogram struct {
 	buckets [NumBuckets]atomic.Uint64
 }
 
+// The layout of the buckets: SubBuckets for each doubling, and NumBuckets in all.
 const (
 	histogramUnit = 16 * time.Microsecond
 	SubBuckets    = 8
@@ -20,6 +22,7 @@ const (
 	NumBuckets    = numOctaves * SubBuckets
 )
 
+// Observe counts a duration.
 func (h *Histogram) Observe(d time.Duration) { h.buckets[bucketOf(d)].Add(1) }
 
 // bucketOf returns the bucket of a duration: the position of its highest bit
@@ -33,7 +36,7 @@ func bucketOf(d time.Duration) int {
 	return min(octave*SubBuckets+int(u>>(octave-1))-SubBuckets, NumBuckets-1)
 }
 
-// UpperBound is the duration at which the next bucket begins.
+// UpperBound returns the duration at which the next bucket begins.
 func UpperBound(bucket int) time.Duration {
 	next := bucket + 1
 	octave := next / SubBuckets

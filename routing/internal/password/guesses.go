@@ -32,7 +32,7 @@ func prefixOf(client netip.Addr, bits4, bits6 int) netip.Prefix {
 // guesses limits the failed logins of each client of a service. The zero value is ready.
 type guesses struct {
 	mu sync.Mutex
-	// paidAt is when a client's failures will be forgotten. The zero Prefix stands for those who found the map full.
+	// paidAt is when a client's failures will be forgotten. The zero Prefix stands for the clients that found the map full.
 	paidAt  map[netip.Prefix]time.Duration
 	sweptAt time.Duration
 	// admitted has clients that have logged in, so that a crowd of guessers does not lock them out.
@@ -46,8 +46,8 @@ func (g *guesses) debt(client netip.Addr, now time.Duration) time.Duration {
 	return max(g.paidAt[g.keyOf(client, now)]-now, 0)
 }
 
-// count notes an attempt. If the client has failed too often, it returns how long that must wait, also with the right
-// password: otherwise the response would still tell it which guess was right.
+// count records an attempt. If the client has failed too often, it returns how long the client must wait, even with
+// the right password: otherwise the response would reveal which guess was right.
 func (g *guesses) count(client netip.Addr, now time.Duration, isRight bool) (wait time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

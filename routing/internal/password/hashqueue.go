@@ -117,7 +117,7 @@ func (q *hashQueue) strike(wasted *hashRequest) {
 	q.sort()
 }
 
-// done ends the current turn, and passes it on. isWasted says that it was spent on a wrong password.
+// done ends the current turn, and passes it on. isWasted is set if it was spent on a wrong password.
 func (q *hashQueue) done(isWasted bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

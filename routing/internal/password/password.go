@@ -1,3 +1,4 @@
+// Package password checks basic authentication for the proxy. It bounds guesses, and the CPU that bcrypt takes.
 package password
 
 import (
@@ -91,7 +92,7 @@ type Logins struct {
 	openAt  time.Duration // when the next attempt may be made
 }
 
-// login is the password of one user.
+// login holds the password of one user.
 type login struct {
 	hash []byte // by bcrypt; nil for a password in plain text
 	// digest is the SHA-256 of the password. For a hash it is nil until the user has logged in; then no request needs bcrypt.
@@ -160,7 +161,7 @@ func (l *Logins) open() (map[string]*login, error) {
 	return users, nil
 }
 
-// Authenticate returns the user whose password an Authorization field has, or else the response.
+// Authenticate checks an Authorization field. It returns the user's name, or else a response with a status other than 0.
 func (l *Logins) Authenticate(client netip.Addr, authorization []byte) (user string, refusal problem.Response) {
 	users := l.load()
 	if users == nil {
@@ -197,7 +198,7 @@ func tooManyLogins(wait time.Duration) problem.Response {
 	return problem.Response{Status: http.StatusTooManyRequests, Code: "exhausted", RetryAfter: wait, Message: "there have been too many attempts to log in"}
 }
 
-// accepts reports whether a user, who may be nil, is known to have a password.
+// accepts reports whether a password matches the user's digest. The user may be nil.
 func (u *login) accepts(password []byte) bool {
 	sent := sha256.Sum256(password)
 	if u == nil {
@@ -215,7 +216,7 @@ func (l *Logins) checkHashOnce(u *login, name, password []byte, client netip.Add
 	return isChecked.(bool)
 }
 
-// checkHash notes a user's password if it fits the hash. It reports false if the password could not be checked.
+// checkHash stores the digest of a password that matches the user's hash. It reports false if the password could not be checked.
 func (l *Logins) checkHash(u *login, password []byte, client netip.Addr) bool {
 	isInDebt := func() bool { return l.guesses.debt(client, l.checker.clock.Now()) > maxHashDebt }
 	if isInDebt() {

@@ -12,7 +12,7 @@ import (
 // maxMediaRanges is how many entries of an Accept field are read.
 const maxMediaRanges = 32
 
-// acceptance is what an Accept field says of one format (RFC 9110, 12.5.1). The zero value is not acceptable.
+// acceptance is the rank that an Accept field gives one format (RFC 9110, 12.5.1). The zero value is not acceptable.
 type acceptance struct {
 	quality     float64
 	specificity int // of the media range that applies: 1 for */*, 2 for type/*, 3 for type/subtype

@@ -3,16 +3,17 @@ package problem
 // Cause is why a request has failed.
 type Cause uint8
 
+// The causes. Their numbers are indexes in released arrays, so a new one goes last.
 const (
 	_ Cause = iota
-	// The proxy counts these causes when it answers with a status of class 5xx itself.
+	// The proxy counts these causes when it responds with a status of class 5xx itself.
 	CauseNoInstance
 	CauseNoConnection
 	CauseTimeout
 	CauseBroken
 	CauseConnectionLimit
 	CauseNoQuorum
-	// These follow from other counters, so that an instance's answer costs nothing more.
+	// These follow from other counters, so that an instance's response costs nothing more.
 	CauseInstance
 	CauseUnanswered
 	CauseRateLimit

@@ -45,7 +45,7 @@ func (a *Response) html() []byte {
 	return []byte(placeholders.Replace(a.Page))
 }
 
-// forVisitors says what has happened, and what a visitor of the site can do.
+// forVisitors returns a title and advice for a site's visitor.
 func (a *Response) forVisitors() (title, advice string) {
 	if a.Code == CodeMaintenance {
 		return "Down for maintenance", "This site is being worked on. Please try again later."

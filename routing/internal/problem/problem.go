@@ -1,3 +1,4 @@
+// Package problem renders the responses that the proxy makes itself, and names the causes of failed requests.
 package problem
 
 import (
@@ -10,8 +11,8 @@ import (
 	"github.com/pacelinehq/paceline/routing/http1"
 )
 
-// Response is an answer of the proxy itself: a problem document, as those of the API are (RFC 9457),
-// or a page for a browser.
+// Response is a response of the proxy itself. An error is a problem document (RFC 9457) as in the API, or a page for
+// a browser. The zero value stands for no response.
 type Response struct {
 	Status     int
 	Code       string
@@ -86,7 +87,7 @@ func (a *Response) renderOwn(isBrowser bool, set func(name, value string)) []byt
 	return body
 }
 
-// contentType is that of body.
+// contentType returns the media type of the result of body.
 func (a *Response) contentType() string {
 	if a.Text != "" {
 		return "text/plain; charset=utf-8"
@@ -108,7 +109,7 @@ func (a *Response) body() []byte {
 	return append(b, '\n')
 }
 
-// retryAfterSeconds is the whole number of seconds for a Retry-After field.
+// retryAfterSeconds returns the whole number of seconds for a Retry-After field.
 func (a *Response) retryAfterSeconds() string {
 	return strconv.Itoa(int((a.RetryAfter + time.Second - 1) / time.Second))
 }

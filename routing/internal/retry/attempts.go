@@ -1,3 +1,5 @@
+// Package retry has all rules for sending a request again. It has no clock, socket or lock: the proxy carries out the
+// steps of [Attempts], and reports their outcomes.
 package retry
 
 import (
@@ -10,36 +12,35 @@ import (
 const (
 	// KeptBodyLimit is the largest body that is kept to be sent again.
 	KeptBodyLimit = 16 << 10
-	// MaxAttempts bounds the attempts of one request, whatever a service says.
+	// MaxAttempts bounds the attempts of one request, whatever a service allows.
 	MaxAttempts = 10
 )
 
-// Attempts decides what a request or a TCP connection does next, until it has its answer. It has all the
-// rules of retries, and no clock, socket or lock: a [picker] carries its steps out and reports their outcomes.
+// Attempts decides what a request or a TCP connection does next, until its client gets a response.
 //
-//	TryFirst ── NoInstance ──► WaitForInstance ── WaitFailed ──► answer
+//	TryFirst ── NoInstance ──► WaitForInstance ── WaitFailed ──► Answer
 //	  ▲  │                        │ one is found, and tried
 //	  │  ▼                        ▼
 //	  │ an attempt, which ends as
-//	  │  ├─ answered, invalid, CutOff, StreamReset, unsendable,
-//	  │  │  TimedOut, ClientGone, NoQuorum ───────────────────────────────────────► answer
-//	  │  ├─ stale ──────────────────────── WouldRepeat, in time ─────► TrySame, else answer
-//	  │  ├─ BadStatus, unanswered, hung,
-//	  │  │  TryTimedOut ── WouldRepeat, in time, may move, mayRetry ─► TryOther, else answer
-//	  │  ├─ starved ────────────────────── mayRetry ────────────────► TryOther, else answer
-//	  │  └─ refused, unreachable ───────── mayRetry ────────────────► TryOther
+//	  │  ├─ Answered, Invalid, CutOff, StreamReset, Unsendable,
+//	  │  │  TimedOut, ClientGone, NoQuorum ───────────────────────────────────────► Answer
+//	  │  ├─ Stale ──────────────────────── WouldRepeat, in time ─────► TrySame, else Answer
+//	  │  ├─ BadStatus, Unanswered, Hung,
+//	  │  │  TryTimedOut ── WouldRepeat, in time, may move, mayRetry ─► TryOther, else Answer
+//	  │  ├─ Starved ────────────────────── mayRetry ────────────────► TryOther, else Answer
+//	  │  └─ Refused, Unreachable ───────── mayRetry ────────────────► TryOther
 //	  │                                       │ else                     │ NoInstance
 //	  │                                       ▼                          ▼
-//	  └────────── PauseOver ────────────── WaitForCapacity; answer if isDelivered, or on WaitFailed
+//	  └────────── PauseOver ────────────── WaitForCapacity; Answer if isDelivered, or on WaitFailed
 //
 // A request that is routed by shard is never repeated, unless its owner has refused it:
 //
-//	TryFirst ──► an attempt ── refused, unreachable, RefusedByOwner ──► WaitForOwner ── WaitFailed ──► answer
+//	TryFirst ──► an attempt ── Refused, Unreachable, RefusedByOwner ──► WaitForOwner ── WaitFailed ──► Answer
 //	   └─ NoInstance ─┼───────────────────────────────────────────────────▲   └─ it is found, and tried
-//	                  └─ any other outcome ──► answer
+//	                  └─ any other outcome ──► Answer
 type Attempts struct {
 	isRepeatable bool // sending it again can do no harm
-	IsSharded    bool // the last choice was by shard
+	IsSharded    bool // set by the caller: its last choice was by shard
 	isTCP        bool // it neither adds to the budget nor spends from it
 	isDelivered  bool // an instance has had it, and may have acted on it
 	hasResponse  bool // a part of a response has come, so the instance has acted on it
@@ -47,12 +48,13 @@ type Attempts struct {
 
 	retries int     // in all
 	inRound int     // retries since the last TryFirst
-	last    Outcome // of the last step but for waits: what the answer is about
+	last    Outcome // of the last step but for waits: see Last
 }
 
 // Step is what to do next: try, wait or answer.
 type Step uint8
 
+// The steps.
 const (
 	TryFirst        Step = iota // the session's instance, or the balancer's choice among all
 	TryOther                    // an instance that was not tried; for a session its successor or a stand-in
@@ -60,14 +62,15 @@ const (
 	WaitForInstance             // until there is one that is not full, and try it
 	WaitForCapacity             // a moment, because instances take no connections
 	WaitForOwner                // until the owner of its shard can take it, and try that
-	Answer                      // with the instance's answer if there is one, else with the failure
+	Answer                      // with the instance's response if there is one, else with the failure
 )
 
 // Outcome is how a step has ended.
 type Outcome uint8
 
+// The outcomes.
 const (
-	Answered    Outcome = iota // the head of an answer has come
+	Answered    Outcome = iota // the head of a response has arrived
 	BadStatus                  // the same, with a status that the service retries
 	Unanswered                 // the connection ended without a byte of a response
 	Invalid                    // the response cannot be parsed, or breaks the protocol
@@ -76,12 +79,12 @@ const (
 	TimedOut                   // timeouts.request is over
 	TryTimedOut                // retry.perTryTimeout is over
 	Stale                      // a reused connection ended without a byte: the instance closed it while it was idle
-	Hung                       // a probe ended the wait for the answer
+	Hung                       // a probe ended the wait for the response
 	ClientGone                 // the client has left, or its body has failed
 	Unsendable                 // the request cannot be put into HTTP/2, or exceeds what the instance has announced
 
 	// After these three there was no connection, so the instance has not seen the request.
-	Refused     // the instance did not take it, or not in time
+	Refused     // the instance did not accept it, or not in time
 	Unreachable // a probe ended the wait for it
 	Starved     // this machine lacks descriptors, ports or memory, the proxy stops, or a listener's target port is closed
 
@@ -210,9 +213,8 @@ func (a *Attempts) mayRetry(left Allowance, isFree bool) bool {
 	return true
 }
 
-// Budget bounds retries to a share of the requests, so that they cannot
-// double the load on a service that is failing. It starts with a few, for
-// services with little traffic, and never saves up more than it may hold.
+// Budget bounds retries to a share of the requests, so that they cannot double the load on a failing service. It
+// starts with 10 retries, for services with little traffic, and saves up at most 100.
 type Budget struct {
 	tokens                atomic.Int64
 	granted, free, denied atomic.Uint64 // retries; the free ones are among the granted
@@ -224,7 +226,7 @@ const (
 	budgetMax   = 100 * budgetUnit
 )
 
-// Earn is called for each request that is not a retry.
+// Earn adds a share of a retry. Call it for each request that is not a retry.
 func (b *Budget) Earn(percent int) {
 	if b.tokens.Load() < budgetMax-budgetFirst {
 		b.tokens.Add(int64(percent))
@@ -245,11 +247,7 @@ func (b *Budget) spend(isFree bool) bool {
 	return true
 }
 
-// Granted returns how many retries were allowed, including the free ones.
-func (b *Budget) Granted() uint64 { return b.granted.Load() }
-
-// Free returns how many retries were allowed without being paid for.
-func (b *Budget) Free() uint64 { return b.free.Load() }
-
-// Denied returns how many retries the budget has prevented.
-func (b *Budget) Denied() uint64 { return b.denied.Load() }
+// Counts returns how many retries were granted, how many of these were free, and how many were denied.
+func (b *Budget) Counts() (granted, free, denied uint64) {
+	return b.granted.Load(), b.free.Load(), b.denied.Load()
+}

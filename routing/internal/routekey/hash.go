@@ -16,6 +16,7 @@ type HashSource struct {
 	name string
 }
 
+// NewHashSource returns the source of a service's balancer.
 func NewHashSource(s *fsm.Service) HashSource {
 	switch s.Balancer.Policy {
 	case fsm.BalanceIPHash:
@@ -50,6 +51,7 @@ func (h *HashSource) Of(client netip.Addr, req *http1.Request) uint64 {
 	return xxh3.Hash(v)
 }
 
+// HashAddr returns the hash of a client's address.
 func HashAddr(a netip.Addr) uint64 {
 	b := a.As16()
 	return xxh3.Hash(b[:])

@@ -1,3 +1,4 @@
+// Package routekey finds the part of a request by which it is routed: the key of its shard, or the input of a hash balancer.
 package routekey
 
 import (
@@ -9,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/keystate"
 	"github.com/pacelinehq/paceline/routing"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/header"
@@ -21,6 +23,7 @@ type ShardSource struct {
 	segment int // of the path, from 1
 }
 
+// The text of each error continues "the shard key".
 var (
 	ErrMissing     = errors.New("is missing")
 	errKeyRepeated = errors.New("is given twice, with different values")
@@ -28,13 +31,14 @@ var (
 	errKeyPath     = errors.New("is ambiguous, because the path has an empty, . or .. segment, or begins with a backslash")
 )
 
+// NewShardSource parses a validated setting such as path:2 or header:X-Tenant.
 func NewShardSource(text string) ShardSource {
 	kind, name, _ := strings.Cut(text, ":")
 	segment, _ := strconv.Atoi(name)
 	return ShardSource{kind: kind, name: name, segment: segment}
 }
 
-// String says where the key belongs.
+// String describes where the key belongs.
 func (s ShardSource) String() string {
 	switch s.kind {
 	case "path":
@@ -168,10 +172,38 @@ func (f *foundKey) addFromCookies(fields []http1.Field, name string) {
 	}
 }
 
-// DescribeError says what is wrong with a key, as the end of a sentence.
+// DescribeError returns what is wrong with a key, as the end of a sentence.
 func DescribeError(err error) string {
 	if invalid, ok := errors.AsType[*fsm.Error](err); ok {
 		return invalid.Message
 	}
 	return err.Error()
+}
+
+// OfCall returns the key that a call names in Paceline-Shard-Key. It counts only if the call has none in the usual
+// place, because a program may pass on the headers of its own request.
+func OfCall(req *http1.Request) (string, error) {
+	var found foundKey
+	for k := range req.Fields {
+		if http1.EqualName(req.Fields[k].Name, header.ShardKey) {
+			found.add(string(req.Fields[k].Value))
+		}
+	}
+
+	key, err := url.PathUnescape(found.key)
+	switch {
+	case found.err != nil:
+		return "", found.err
+	case err != nil:
+		return "", errKeyEncoding
+	case key == "" || isCallersKey(req, key):
+		return "", ErrMissing
+	}
+	return key, nil
+}
+
+// isCallersKey reports whether a call has a key only because it passes on the headers of the caller's own request.
+func isCallersKey(req *http1.Request, key string) bool {
+	own, err := keystate.ParsePath(string(http1.Lookup(req.Fields, keystate.StateHeader)))
+	return err == nil && own.Key == key
 }

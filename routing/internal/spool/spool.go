@@ -1,3 +1,5 @@
+// Package spool keeps request bodies in memory or in unnamed files. It shares the disk among services and clients, and
+// holds uploads to a minimum rate.
 package spool
 
 import (
@@ -15,7 +17,7 @@ import (
 	"github.com/pacelinehq/paceline/routing/internal/timed"
 )
 
-// Config says where the proxy keeps request bodies for services with bufferRequests or routeByShard. The zero value is valid.
+// Config sets where request bodies are kept, and how many bytes of them. The zero value is valid.
 type Config struct {
 	// Dir holds the files, which have no names; the system's temporary directory by default.
 	Dir string
@@ -31,6 +33,7 @@ const (
 	minFreeBytes = 512 << 20
 )
 
+// An [Error] has one of these, or else an error of the file system.
 var (
 	ErrFull    = errors.New("too many uploads are being buffered")
 	ErrNoFile  = errors.New("the node is at its capacity for traffic")
@@ -68,7 +71,7 @@ func NewSpace(cfg Config, clk timed.Clock) *Space {
 	return &Space{cfg: cfg, clk: clk, byGroup: map[string]int{}, byClient: map[uploader]int{}}
 }
 
-// ShareMiB is what one service may hold.
+// ShareMiB returns how much one service may hold.
 func (s *Space) ShareMiB() int { return max(s.cfg.MaxMiB/2, 1) }
 
 // UsedMiB returns how much all bodies are charged with.
@@ -78,12 +81,12 @@ func (s *Space) UsedMiB() int {
 	return s.total
 }
 
-// take charges one more MiB of a body that has some. The second half of a service's share is not
-// for a client whose other bodies have a quarter of it.
+// take charges one more MiB to a body that is charged with has. A client whose other bodies hold a quarter of the
+// service's share gets nothing from its second half.
 func (s *Space) take(u uploader, has int) error {
 	if s.cfg.FreeBytes != nil {
 		free, err := s.cfg.FreeBytes()
-		if err == nil && free < minFreeBytes { // without an answer, the write itself will tell
+		if err == nil && free < minFreeBytes { // after an error, the write itself shows whether there is space
 			return ErrDiskLow
 		}
 	}
@@ -101,7 +104,7 @@ func (s *Space) take(u uploader, has int) error {
 	return nil
 }
 
-// give returns what a body has taken.
+// give frees the space of a body.
 func (s *Space) give(u uploader, mib int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -117,7 +120,7 @@ func subtract[K comparable](counts map[K]int, key K, n int) {
 	}
 }
 
-// Body holds one request body: in memory up to retry.KeptBodyLimit, and beyond that in a file.
+// Body holds one request body: in memory up to [retry.KeptBodyLimit], and beyond that in a file.
 type Body struct {
 	space *Space
 	from  uploader
@@ -245,4 +248,30 @@ func (s *Body) WriteTo(w io.Writer) (n int64, err error) {
 		n += int64(len(piece))
 	}
 	return n, nil
+}
+
+const (
+	// minUploadRate is the least that a buffered body must bring in a second, in bytes.
+	minUploadRate = 1 << 10
+)
+
+// pace holds a buffered body to minUploadRate. The body has the stall timeout, and each byte gives a part of that time back.
+// So it may be slower for a while, but a fast beginning pays for no more than one timeout.
+type pace struct {
+	clk   timed.Clock
+	stall time.Duration
+	due   time.Duration
+}
+
+func newPace(clk timed.Clock, stall time.Duration) pace { return pace{clk, stall, clk.Now() + stall} }
+
+// Stall returns the longest pause of the body.
+func (p *pace) Stall() time.Duration { return p.stall }
+
+// TimeLeft returns how long the next read may wait.
+func (p *pace) TimeLeft() time.Duration { return p.due - p.clk.Now() }
+
+// earn extends the time for n bytes, which arrived with some time left. Storing them does not count against the client.
+func (p *pace) earn(n int, left time.Duration) {
+	p.due = p.clk.Now() + min(p.stall, left+time.Duration(n)*time.Second/minUploadRate)
 }

@@ -18,7 +18,7 @@ type Queue struct {
 // Len returns how many requests wait.
 func (q *Queue) Len() int64 { return q.waiting.Load() }
 
-// Join adds a waiter; nil when there are too many.
+// Join adds a waiter, and returns a channel that is closed at its turn. It returns nil if the queue is at its limit.
 func (q *Queue) Join(limit int) chan struct{} {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -1,3 +1,4 @@
+// Package timed has the clock of the proxy, and connections whose deadlines are cheap to renew.
 package timed
 
 import (
@@ -5,8 +6,7 @@ import (
 	"time"
 )
 
-// Clock tells the time since a proxy began, which is all it needs: it never
-// goes back and costs half of a time.Now.
+// Clock returns the time since it started. It never goes back, and a reading costs half of a time.Now.
 type Clock struct{ base time.Time }
 
 // NewClock returns a clock that starts now.
@@ -18,8 +18,8 @@ func (c Clock) Now() time.Duration { return time.Since(c.base) }
 // At converts a reading of the clock to a time. A deadline at 0 has always passed.
 func (c Clock) At(d time.Duration) time.Time { return c.base.Add(d) }
 
-// Socket is one side of a connection, with cheap deadlines. Setting one costs as much as a
-// small system call, so a deadline within an eighth of the wanted wait stays as it is.
+// Socket is a connection with cheap deadlines. Setting one costs as much as a small system call, so a deadline within
+// an eighth of the wanted wait stays as it is.
 type Socket struct {
 	net.Conn
 	Clock   Clock

@@ -1,8 +1,0 @@
-//go:build !linux
-
-package socket
-
-import "net"
-
-// LimitUnsent does nothing on systems without cgroups.
-func LimitUnsent(*net.TCPConn, int) {}
