@@ -18,6 +18,10 @@ const (
 	GRPCStatusField = "Grpc-Status"
 	// GRPCOK is the status of a call that has succeeded.
 	GRPCOK = "0"
+	// GRPCUnavailable is the status after which clients call again.
+	GRPCUnavailable = "14"
+	// GRPCPrefixSize is the size of a message's flag and length.
+	GRPCPrefixSize = 5
 	// streamsAfter is how long after its head a response that still has messages is taken for a stream.
 	streamsAfter = 250 * time.Millisecond
 )
@@ -52,13 +56,6 @@ func (b *streamBody) Read(p []byte) (int, error) {
 
 // A gRPC owner cannot choose its HTTP status, and its clients treat a reset stream as INTERNAL, which few retry. So it
 // refuses a call with a gRPC error, and a stream whose shard has moved ends with the status UNAVAILABLE. See ADR 124.
-
-const (
-	// GRPCUnavailable is the status after which clients call again.
-	GRPCUnavailable = "14"
-	// GRPCPrefixSize is that of a message's flag and length.
-	GRPCPrefixSize = 5
-)
 
 // BeginsWithRefusal reports whether the head of the response is an owner's refusal.
 func (c *Call) BeginsWithRefusal() bool { return hasRefusal(c.response.Header) }
