@@ -59,13 +59,14 @@ func (i *Instance) reserveStream() (c *conn, isNew bool, err error) {
 // connect opens a connection that speaks HTTP/2 without TLS.
 func (i *Instance) connect() (c *conn, err error) {
 	c = &conn{}
+	dial := i.Dial // the connection must not keep i, which is part of its first call
 	var protocols http.Protocols
 	protocols.SetUnencryptedHTTP2(true)
 	transport := &http.Transport{
 		Protocols: &protocols, DisableCompression: true, MaxResponseHeaderBytes: header.MaxHead,
 		HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: frames.StreamWindow, WriteByteTimeout: i.WriteTimeout},
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			nc, err := i.Dial(ctx)
+			nc, err := dial(ctx)
 			c.socket = nc
 			return nc, err
 		},
