@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/instance/shardload"
 	"github.com/pacelinehq/paceline/internal/node/optional"
+	"github.com/pacelinehq/paceline/internal/ownership"
 )
 
 const (
@@ -85,7 +86,7 @@ func (c *Coordinator) Run(ctx context.Context, term uint64) error {
 
 // pass plans all keyspaces and proposes the plans. It returns after how long to plan again if
 // nothing happens.
-func (c *Coordinator) pass(ctx context.Context, s *fsm.State, term uint64, since time.Time, verdicts map[string]verdict, loads *loadWatch) (wait time.Duration, err error) {
+func (c *Coordinator) pass(ctx context.Context, s *fsm.State, term uint64, since time.Time, verdicts map[string]ownership.Verdict, loads *loadWatch) (wait time.Duration, err error) {
 	wait = planEvery
 	if len(verdicts) > 0 {
 		wait = askEvery
@@ -136,7 +137,7 @@ func (c *Coordinator) planStored(name string, term uint64, capacity func() *Capa
 }
 
 // planOwners returns the commands for a keyspace with owners, and when to plan it again; zero for never.
-func (c *Coordinator) planOwners(s *fsm.State, k *fsm.Keyspace, term uint64, since time.Time, verdicts map[string]verdict, loads *loadWatch) (commands []fsm.Command, wake time.Time) {
+func (c *Coordinator) planOwners(s *fsm.State, k *fsm.Keyspace, term uint64, since time.Time, verdicts map[string]ownership.Verdict, loads *loadWatch) (commands []fsm.Command, wake time.Time) {
 	now := c.cluster.Now()
 	p := planner{s: s, k: k, now: now, since: since, verdicts: verdicts, demand: loads.demandOf(s, k, now), newest: c.cluster.State()}
 	plans, wake := p.plan()

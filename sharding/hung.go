@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/instance/shardrelease"
 	"github.com/pacelinehq/paceline/internal/node/optional"
+	"github.com/pacelinehq/paceline/internal/ownership"
 )
 
 // An owner that hangs cannot release its shards, so waiting for it only prolongs the outage. But an owner that saves or
@@ -27,17 +28,6 @@ const (
 	askMargin = 2 * time.Second
 	// reactionTime is how long an owner may take to notice that its list of shards has changed.
 	reactionTime = 3 * time.Second
-)
-
-// verdict is what the planner knows of an owner that does not respond.
-type verdict int
-
-const (
-	// notHung is any owner that gets the usual handover.
-	notHung verdict = iota
-	// beingChecked keeps its shards until the second node's check has ended: once asked to release them, it may be saving.
-	beingChecked
-	hung
 )
 
 // hungOwners finds the owners that hang. It lives for one term of the leader, and a new leader assumes that every list
@@ -72,7 +62,7 @@ type suspect struct {
 	timedOut   bool
 	// otherResponded says that another instance of the group passed a check right afterwards.
 	otherResponded bool
-	verdict        verdict
+	verdict        ownership.Verdict
 }
 
 func newHungOwners(w optional.Witness, now func() time.Time, log *slog.Logger) *hungOwners {
@@ -80,7 +70,7 @@ func newHungOwners(w optional.Witness, now func() time.Time, log *slog.Logger) *
 }
 
 // look returns the verdicts on the suspects, and has a second node check them. It must see every state that is planned.
-func (h *hungOwners) look(ctx context.Context, s *fsm.State) map[string]verdict {
+func (h *hungOwners) look(ctx context.Context, s *fsm.State) map[string]ownership.Verdict {
 	if h.witness == nil || s.Level() < fsm.LevelStateful {
 		return nil
 	}
@@ -89,7 +79,7 @@ func (h *hungOwners) look(ctx context.Context, s *fsm.State) map[string]verdict 
 	defer h.mu.Unlock()
 	h.noteLists(s)
 
-	suspects, verdicts := map[string]*suspect{}, map[string]verdict{}
+	suspects, verdicts := map[string]*suspect{}, map[string]ownership.Verdict{}
 	for id, list := range h.lists {
 		i, exists := s.Instances.Get(id)
 		if !exists {
@@ -115,7 +105,7 @@ func (h *hungOwners) noteLists(s *fsm.State) {
 	lists := shardLists(s)
 	for id, list := range lists {
 		old, isKnown := h.lists[id]
-		isRevocation := h.suspects[id] != nil && h.suspects[id].verdict == hung // its other keyspaces must follow
+		isRevocation := h.suspects[id] != nil && h.suspects[id].verdict == ownership.Hung // its other keyspaces must follow
 
 		list.changedAt = h.now()
 		if isKnown && (old.digest == list.digest || isRevocation) {
@@ -239,14 +229,14 @@ func (h *hungOwners) judge(s *fsm.State, i *fsm.Instance, q *suspect) {
 	hasTimedOut := q.timedOut && h.now().Sub(q.answeredAt) < verdictLasts
 	switch {
 	case hasTimedOut && hangsAlone(s, i, q):
-		q.verdict = hung
+		q.verdict = ownership.Hung
 	case q.isAsking && i.State == fsm.Draining:
-		q.verdict = beingChecked
+		q.verdict = ownership.BeingChecked
 	default:
-		q.verdict = notHung
+		q.verdict = ownership.NotHung
 	}
 
-	if q.verdict == hung && before != hung {
+	if q.verdict == ownership.Hung && before != ownership.Hung {
 		h.log.Warn("the health checks of an owner time out from two nodes; its shards move without a release", "group", i.Group, "instance", i.ID)
 	}
 }

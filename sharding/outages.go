@@ -2,16 +2,13 @@ package sharding
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/instance/shardtrial"
-	"github.com/pacelinehq/paceline/internal/keystate"
 )
 
-// An owner of durable keys has no storage without its node's agent. So it loses its shards when the leader cannot reach
-// that agent, and gets none for a while afterwards. See ADR 128.
+// An owner of durable keys has no storage without its node's agent. This file records when the leader cannot reach that
+// agent, and package ownership draws the consequences. See ADR 128.
 
 // recordOutages begins and ends the outages that the probes show, and reports whether there were any.
 func (c *Coordinator) recordOutages(ctx context.Context, s *fsm.State, term uint64, p *prober) (found bool) {
@@ -71,58 +68,4 @@ func isLossOfDurableOwner(s *fsm.State, c fsm.Change) bool {
 	}
 	_, _, isDurable := s.DurableKeyspaces(i.Group)
 	return isDurable
-}
-
-// verdictOn returns what is known of an owner that may not respond. An outage counts only for durable keys, because
-// nothing fences the group's other keyspaces.
-func (p *planner) verdictOn(id string) verdict {
-	if p.k.Durable == "" {
-		return p.verdicts[id]
-	}
-	if i, exists := p.s.Instances.Get(id); exists && !i.State.Terminal() && i.Outage.IsOngoing() {
-		return hung
-	}
-	return p.verdicts[id]
-}
-
-// holdAfterOutages makes the owners unfit whose outage has ended only recently, unless they are needed.
-func (p *planner) holdAfterOutages() {
-	if p.k.Durable == "" {
-		return
-	}
-
-	var steady, held []owner
-	for _, o := range p.owners {
-		switch {
-		case !o.fit:
-		case p.isOnHold(o):
-			held = append(held, o)
-		default:
-			steady = append(steady, o)
-		}
-	}
-
-	// If all are on hold, the shards stay with those that have them.
-	if len(steady) == 0 {
-		steady = slices.DeleteFunc(slices.Clone(held), func(o owner) bool { return len(p.ownedBy(o.id)) == 0 })
-	}
-	for n, o := range p.owners {
-		if slices.Contains(held, o) && !slices.Contains(steady, o) && p.canDoWithout(o, steady) {
-			p.owners[n].fit = false
-		}
-	}
-}
-
-func (p *planner) isOnHold(o owner) bool {
-	outage := p.instance(o).Outage
-	return outage != nil && !p.hasReached(keystate.HoldEnd(outage))
-}
-
-// canDoWithout reports whether some others can stand in for an owner. A rollout that compares versions by their shards
-// needs an owner of each.
-func (p *planner) canDoWithout(o owner, others []owner) bool {
-	needsSameRelease := shardtrial.Of(p.s, p.k.Owners) != nil
-	return slices.ContainsFunc(others, func(other owner) bool {
-		return !needsSameRelease || p.instance(other).Release() == p.instance(o).Release()
-	})
 }

@@ -4,53 +4,31 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/ownership"
 )
 
-// owner is an instance that may have shards.
+// owner is an instance that placement counts: it has shards that it may keep, or may get some.
 type owner struct {
 	id string
-	// fit is false for one that fails its checks: it keeps the shards that are heading to it, and gets no more.
+	// fit is set if its role is [ownership.Accepts]. Any other owner keeps the shards that are heading to it, and gets no more.
 	fit bool
 	// isOutgoing is set for one that is about to stop: it gets only the shards that no other can take.
 	isOutgoing bool
-	// isCold is set for one that cannot serve while another can. It is not fit.
-	isCold bool
 	// hasPassedTrial is set for one that has one shard, and has passed its traffic check only after it got that.
 	hasPassedTrial bool
 	// elsewhere breaks ties; see [withOtherShards].
 	elsewhere otherShards
 }
 
-func isFit(o owner) bool { return o.fit }
-
-// candidates returns the instances that may own shards, oldest first: those that run and are
-// healthy, and those that run and have shards already. An owner that fails its checks for a
-// moment keeps its shards; if the group replaces it, it drains, and they move.
-func candidates(s *fsm.State, k *fsm.Keyspace, shards []fsm.Shard) (list []owner) {
-	owns := map[string]bool{}
-	for _, shard := range shards {
-		owns[shard.Owner] = true
-	}
-	outgoing := s.OutgoingInstances(k.Owners)
-	for id, i := range s.ShardCandidates(k.Owners) {
-		if losesStorage(s, k, i) {
-			continue
-		}
-		if fit := i.Health == fsm.Healthy; i.State == fsm.Running && (fit || owns[id]) {
-			list = append(list, owner{id: id, fit: fit, isOutgoing: outgoing[id]})
+// findOwners lists the owners, oldest first.
+func (p *planner) findOwners() {
+	outgoing := p.s.OutgoingInstances(p.k.Owners)
+	for _, st := range p.standings.Standings {
+		if st.Role.IsPlaced() {
+			o := owner{id: st.ID, fit: st.Role == ownership.Accepts, isOutgoing: outgoing[st.ID], hasPassedTrial: p.hasPassedTrial(st)}
+			p.owners = append(p.owners, o)
 		}
 	}
-	return list
-}
-
-// losesStorage reports whether an instance is about to lose its durable keys' storage, which its node's agent serves. Its
-// shards move to the others. If there is none, they stay, and their requests wait for a replacement.
-func losesStorage(s *fsm.State, k *fsm.Keyspace, i *fsm.Instance) bool {
-	if k.Durable == "" {
-		return false
-	}
-	n, exists := s.Nodes.Get(i.Node)
-	return exists && n.Stopping
 }
 
 // surplus returns how many fit owners are outgoing and beyond the group's size, because their replacements already run.

@@ -23,7 +23,7 @@ var placementRules = []fsmtest.Rule{
 	{Name: "a replacement waits for its predecessor's shards", File: "byload.go", With: "surplus == 0 && ", Without: ""},
 	{Name: "a replacement inherits its predecessor's shards", File: "byload.go", With: "p.bequeath(orphans, shards)", Without: "orphans"},
 	{Name: "an owner that stays gets no more than it can serve", File: "byload.go", With: "!h.isOutgoing && !isFull", Without: "!h.isOutgoing && (isFull || true)"},
-	{Name: "a trial takes the lightest shard", File: "cold.go", With: "p.lightestFirst(p.ownedBy(donor.id))", Without: "p.ownedBy(donor.id)"},
+	{Name: "a trial takes the lightest shard", File: "cold.go", With: "p.lightestFirst(p.standings.Of(donor.id).Shards)", Without: "p.standings.Of(donor.id).Shards"},
 	{Name: "a new owner gets shards with requests", File: "byload.go", With: "p.fillByLoad(newcomers)", Without: ""},
 	{Name: "a new owner gets idle shards", File: "byload.go", With: "p.fillByCount(newcomers)", Without: ""},
 	{Name: "an owner is still new after its trial", File: "byload.go", With: "h.count == 1 && ", Without: "h.count == 0 && "},

@@ -6,12 +6,15 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/ownership"
 )
 
-// Plan returns which shards of a keyspace are to have another owner, and when to plan again
-// if nothing happens until then (zero for never). It moves no more shards than it must. since
-// is when this leader began: owners could not release anything while there was none. It knows no request rates, so it
-// treats the placement "load" as "balanced".
+// Plan returns which shards of a keyspace are to have another owner, and when to plan again if nothing happens until
+// then (zero for never). It moves no more shards than it must. since is when this leader began: owners could not release
+// anything while there was none.
+//
+// Plan has only the state, so it finds no owner hung, and treats the placement "load" as "balanced". A [Coordinator] makes
+// the same plan with its checks of owners and the proxies' request rates.
 func Plan(s *fsm.State, k *fsm.Keyspace, now, since time.Time) (plans []fsm.ShardPlan, wake time.Time) {
 	p := planner{s: s, k: k, now: now, since: since}
 	return p.plan()
@@ -22,14 +25,14 @@ type planner struct {
 	s          *fsm.State
 	k          *fsm.Keyspace
 	now, since time.Time
-	verdicts   map[string]verdict // on owners that do not respond
-	demand     *demand            // nil unless requests decide the placement
+	verdicts   map[string]ownership.Verdict // on owners that do not respond
+	demand     *demand                      // nil unless requests decide the placement
 	// newest, if set, also has the plans that this pass has made for other keyspaces. It only breaks ties.
 	newest *fsm.State
 
-	shards []fsm.Shard
-	owners []owner
-	owned  map[string][]int // see ownedBy
+	standings *ownership.Decision
+	shards    []fsm.Shard
+	owners    []owner
 	// heading is who has each shard, or is about to get it; "" if the shard needs an owner. Pinned shards stay there.
 	heading []string
 	pinned  []bool
@@ -38,19 +41,16 @@ type planner struct {
 	wake      time.Time
 }
 
-// plan decides who may own shards, where each shard is heading, where it should be, and which step brings it there.
+// plan asks who may own shards, and then decides where each shard is heading, where it should be, and which step brings it there.
 func (p *planner) plan() (plans []fsm.ShardPlan, wake time.Time) {
-	p.shards = p.s.ShardsOf(p.k.Name)
-	p.owners = candidates(p.s, p.k, p.shards)
-	p.owners = slices.DeleteFunc(p.owners, func(o owner) bool { return p.verdictOn(o.id) == hung })
-	if !slices.ContainsFunc(p.owners, isFit) {
+	p.standings = ownership.Decide(ownership.Facts{State: p.s, Keyspace: p.k, Now: p.now, Since: p.since, Verdicts: p.verdicts})
+	if !p.standings.AnyAccepts() {
 		return nil, wake
 	}
 
-	p.followRollout()
-	p.markCold()
-	p.holdAfterOutages()
-	p.markPassedTrials()
+	p.wake = p.standings.Wake
+	p.shards = p.s.ShardsOf(p.k.Name)
+	p.findOwners()
 	p.findHeadings()
 	p.rescueFromCold()
 	p.tryCold()
@@ -63,21 +63,18 @@ func (p *planner) plan() (plans []fsm.ShardPlan, wake time.Time) {
 	return plans, p.wake
 }
 
+// findHeadings sets heading and pinned. A move goes on only if the next owner may still get the shard.
 func (p *planner) findHeadings() {
 	p.heading, p.pinned = make([]string, len(p.shards)), make([]bool, len(p.shards))
-	accepts := map[string]bool{}
-	for _, o := range p.owners {
-		accepts[o.id] = o.fit || p.isLoading(o)
-	}
-
 	for n, shard := range p.shards {
+		current, next := p.standings.Of(shard.Owner).Role, p.standings.Of(shard.Next).Role
 		p.pinned[n] = followsPin(shard, p.owners)
 		switch {
 		case p.pinned[n]:
 			p.heading[n] = shard.Pin
-		case accepts[shard.Next]:
+		case next == ownership.Accepts || next == ownership.Loads:
 			p.heading[n] = shard.Next
-		case p.lives(shard.Owner) && p.verdictOn(shard.Owner) != hung:
+		case current != ownership.Gone && current != ownership.Revoked:
 			p.heading[n] = shard.Owner
 		}
 	}
@@ -109,27 +106,23 @@ func (p *planner) divide(owners []owner) []string {
 func (p *planner) step(n int, to string) (step fsm.ShardPlan, isNeeded bool) {
 	shard := p.shards[n]
 	step = fsm.ShardPlan{Shard: n, Epoch: shard.Epoch, To: to, Rescues: p.rescues(n)}
-	switch hasOwner := p.lives(shard.Owner); {
+	current := p.standings.Of(shard.Owner)
+	switch hasOwner := current.Role != ownership.Gone; {
 	case p.k.IsReshardSource(n): // it gets no other owner
 		return step, false
 	case p.k.Frozen && hasOwner:
 		step.To = shard.Owner
 		return step, shard.Next != ""
-	case p.verdictOn(shard.Owner) == beingChecked:
+	case current.Role == ownership.Undecided:
 		return step, false
-	case p.verdictOn(shard.Owner) == hung:
-		i, _ := p.s.Instances.Get(shard.Owner)
-		step.Revoke, step.OwnerRevision = true, i.Revision // it may recover, or get its stop signal, before this applies
+	case current.Role == ownership.Revoked:
+		step.Revoke, step.OwnerRevision = true, current.Revision // it may recover, or get its stop signal, before this applies
 		return step, true
 	case hasOwner && to != shard.Owner && shard.Next == to:
 		asked := latest(time.UnixMilli(shard.Asked), p.since)
 		return step, p.hasReached(asked.Add(p.k.ReleaseTimeout.Std()))
 	}
 	return step, to != shard.Owner || shard.Next != ""
-}
-
-func (p *planner) lives(instance string) bool {
-	return instance != "" && p.s.OwnsShards(p.k.Owners, instance)
 }
 
 // hasReached reports whether a time has come. If not, the keyspace is planned again then.

@@ -14,7 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi/internal/instanceapi"
 	"github.com/pacelinehq/paceline/httpapi/internal/limits"
 	"github.com/pacelinehq/paceline/httpapi/internal/volumeapi"
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/ownership"
 )
 
 // groupStatus gives a group with its instances, its last change of size, and what is wrong.
@@ -26,7 +26,7 @@ func (h *Handlers) groupStatus(c *api.Call) error {
 	st := statusOfGroup(s, g)
 	st.UnprovenMs = unproven(s, g, &st, c.Cluster().Now()).Milliseconds()
 	h.explainStatus(&st)
-	if outages := keystate.ExplainOutages(s, g.Name, c.Cluster().Now()); outages != "" {
+	if outages := ownership.ExplainOutages(s, g.Name, c.Cluster().Now()); outages != "" {
 		st.Explanation += "; " + outages
 	}
 	for _, last := range SizeChanges(s, g, 1, nil) {

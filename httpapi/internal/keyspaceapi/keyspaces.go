@@ -15,7 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/internal/instance/shardload"
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/ownership"
 	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/sharding"
 )
@@ -217,7 +217,7 @@ func (h *Handlers) keyspaceStatus(c *api.Call) error {
 		return err
 	}
 	st := statusOfKeyspace(s, k)
-	if outages := keystate.ExplainOutages(s, k.Durable, c.Cluster().Now()); outages != "" && k.Owners != "" {
+	if outages := ownership.ExplainOutages(s, k.Durable, c.Cluster().Now()); outages != "" && k.Owners != "" {
 		st.Explanation += "; " + outages
 	}
 	for _, n := range slices.Sorted(maps.Values(k.ShardNames)) {

@@ -11,6 +11,9 @@ import (
 // usualTimeout is the default release timeout of a keyspace.
 const usualTimeout = 30 * time.Second
 
+// IsRaised reports whether a keyspace's release timeout is longer than the default.
+func IsRaised(k *fsm.Keyspace) bool { return k.ReleaseTimeout.Std() > usualTimeout }
+
 // IsSlow reports whether a group's owners may be silent for long while they save or load. Users declare that by raising
 // a release timeout.
 func IsSlow(s *fsm.State, group string) bool { return Timeout(s, group) > usualTimeout }

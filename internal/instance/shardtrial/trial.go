@@ -1,5 +1,5 @@
 // Package shardtrial has the rules by which a new version of a group that routes by shard proves itself on real keys
-// (ADR 123). It is pure. The shard planner asks a [Trial] which instances give up their shards, each proxy fills a
+// (ADR 123). It is pure. Package ownership asks a [Trial] which instances give up their shards, each proxy fills a
 // [Meter], and the leader turns the sum of their readings into a [Finding] for the rollout.
 //
 //	old serves ──handover──► new serves ──bake──► the old instance stops

@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/instance/shardrelease"
 	"github.com/pacelinehq/paceline/internal/instance/shardtrial"
+	"github.com/pacelinehq/paceline/internal/ownership"
 	"github.com/pacelinehq/paceline/scaling/canary"
 	"github.com/pacelinehq/paceline/scaling/internal/compare"
 	"github.com/pacelinehq/paceline/scaling/internal/group"
@@ -19,12 +21,8 @@ import (
 const (
 	// maxRevoked bounds a command.
 	maxRevoked = 4096
-	// usualRelease is the default release timeout. Whoever raises it has owners that must not be cut short.
-	usualRelease = 30 * time.Second
-	// firstTry is when the shard planner first gives a shard to an instance that fails its traffic check.
-	firstTry = 2 * time.Minute
-	// rescueLead is how long before the end of the shard wait an owner's traffic check has failed for good. At the end,
-	// the shard planner moves its shards, and the evidence is gone.
+	// rescueLead is how long before the end of an owner's time to load its version is judged. At the end, the shard
+	// planner moves its shards, and the evidence is gone.
 	rescueLead = time.Second
 )
 
@@ -133,7 +131,7 @@ func compareHandedBack(g *group.Group, harm verdict) (verdict, group.Progress) {
 // never send. That loses nothing where no request was acknowledged since the shard's handover.
 func revocations(g *group.Group) (plans []fsm.ShardPlan) {
 	unservedSince, unservedUntil := g.Finding.Shards.UnservedSince, g.Finding.Shards.UnservedUntil
-	if unservedSince.IsZero() || g.ShardTrial.Keyspace.ReleaseTimeout.Std() > usualRelease {
+	if unservedSince.IsZero() || shardrelease.IsRaised(g.ShardTrial.Keyspace) { // its owners must not be cut short
 		return nil
 	}
 	for _, n := range g.State.Nodes.All() {
@@ -166,25 +164,36 @@ func trafficCheckVerdict(g *group.Group) (reason string, wake time.Time) {
 	}
 
 	// An instance that has never passed gets a shard only for short tries, so it does not count as an owner.
-	handovers := g.ShardTrial.Handovers()
-	judged := newOwners(g, handovers).Where(func(i *fsm.Instance) bool { return i.Serves() && !i.TrafficSince.IsZero() })
-	since, limit, lead := g.Rollout.JudgedFrom, shardWait(g), rescueLead
-	for _, i := range judged {
-		since = compare.Later(since, handovers[i.ID])
-	}
-	if len(judged) == 0 {
+	judged := newOwners(g, g.ShardTrial.Handovers()).Where(func(i *fsm.Instance) bool { return i.Serves() && !i.TrafficSince.IsZero() })
+	areOwners, limit := len(judged) > 0, shardWait(g)
+	if !areOwners {
 		judged = g.Usable[own].Where(instance.Serves)
-		limit, lead = max(g.Spec.Update.DeadlineOrDefault(), firstTry+shardWait(g)), 0
+		limit = max(g.Spec.Update.DeadlineOrDefault(), ownership.WarmUp+shardWait(g))
 	}
 	if len(judged) == 0 || judged.Any(passes) {
 		return "", wake
 	}
 
+	since := g.Rollout.JudgedFrom
 	for _, i := range judged {
 		since = compare.Later(since, compare.Later(group.ServingSince(i), i.TrafficFailedAt))
 	}
-	if due := since.Add(limit - lead); g.Now.Before(due) {
+	due := since.Add(limit)
+	if areOwners {
+		due = compare.Later(due, loadEnd(g, judged)).Add(-rescueLead)
+	}
+
+	if g.Now.Before(due) {
 		return "", due
 	}
 	return fmt.Sprintf("the new version has failed its traffic check for %s, while %s passes its own", limit, g.Rollout.FromName()), wake
+}
+
+// loadEnd returns when the last of some owners has had its time to load its shards.
+func loadEnd(g *group.Group, owners instance.List) (end time.Time) {
+	standings := ownership.Decide(ownership.Facts{State: g.State, Keyspace: g.ShardTrial.Keyspace, Now: g.Now})
+	for _, i := range owners {
+		end = compare.Later(end, standings.Of(i.ID).LoadEnd)
+	}
+	return end
 }
