@@ -8,16 +8,15 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
-	"github.com/pacelinehq/paceline/sharding"
 )
 
 // shardedWorld adds the keyspace "rooms" to a world. Its planner lags, and its owners take their time to release.
 type shardedWorld struct {
 	*world
-	rng    *rand.Rand
-	owners []string // by shard
+	coordinator *shardCoordinator
+	rng         *rand.Rand
+	owners      []string // by shard
 	// handovers counts the changes of owner, and most is the largest number of shards that one instance has had.
 	handovers, most int
 }
@@ -26,7 +25,7 @@ func newShardedWorld(w *world, rng *rand.Rand, k fsm.Keyspace) *shardedWorld {
 	k.Name, k.Owners = "rooms", "web"
 	w.must(w.t, fsm.PutKeyspace{Keyspace: k})
 
-	s := &shardedWorld{world: w, rng: rng, owners: make([]string, k.Shards)}
+	s := &shardedWorld{world: w, coordinator: newShardCoordinator(w), rng: rng, owners: make([]string, k.Shards)}
 	s.settle()
 	s.handovers, s.most = 0, 0
 	return s
@@ -34,12 +33,9 @@ func newShardedWorld(w *world, rng *rand.Rand, k fsm.Keyspace) *shardedWorld {
 
 // moveShards plans, and releases about half of what is asked for. It reports whether there was anything to do.
 func (w *shardedWorld) moveShards() bool {
-	k, _ := w.State().Keyspaces.Get("rooms")
-	plans, _ := sharding.Plan(w.State(), k, w.now, time.Time{})
-	w.must(w.t, fsm.PlanShards{Term: fsmtest.Term, Keyspace: "rooms", Plans: plans})
+	isMoving := w.coordinator.pass()
 	w.countHandovers()
 
-	isMoving := len(plans) > 0
 	release := fsm.ReleaseShards{Keyspace: "rooms"}
 	for n, shard := range w.State().ShardsOf("rooms") {
 		isMoving = isMoving || shard.Next != ""

@@ -10,7 +10,6 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/internal/instance/shardtrial"
 	"github.com/pacelinehq/paceline/scaling/canary"
 	"github.com/pacelinehq/paceline/sharding"
@@ -36,12 +35,13 @@ const (
 	numProxies     = 3
 )
 
-// routedWorld is a world whose group routes by shard. It plays the shard planner, the owners, and the requests through
-// three proxies with real meters, in steps of 100 ms.
+// routedWorld is a world whose group routes by shard. It runs the real shard coordinator, and plays the owners and the
+// requests through three proxies with real meters, in steps of 100 ms.
 type routedWorld struct {
 	*world
-	rng   *rand.Rand
-	start time.Time
+	coordinator *shardCoordinator
+	rng         *rand.Rand
+	start       time.Time
 
 	// perStep is the number of requests in a step, and keys the number of keys that they have.
 	perStep, keys int
@@ -89,6 +89,7 @@ func newRoutedWorld(t *testing.T, size, shards int, seed uint64, edits ...func(*
 func newWorldOnShards(t *testing.T, shardMap string, size, shards int, seed uint64, edits ...func(*fsm.Group)) *routedWorld {
 	base := newWorld(t, size, fsm.Update{}, judged, func(w *world) { w.hasService = true })
 	w := &routedWorld{world: base, rng: rand.New(rand.NewPCG(seed, 123)), start: base.now, shardMap: shardMap, perStep: size, keys: 200, owners: make([]string, shards)}
+	w.coordinator = newShardCoordinator(base)
 	w.proxies.override = w.assess
 
 	route := fsm.ShardRoute{Key: "path:1", Durable: true}
@@ -170,9 +171,7 @@ func (w *routedWorld) moveShards() {
 	if len(release.Shards) > 0 {
 		w.must(w.t, release)
 	}
-	if plans, _ := sharding.Plan(w.State(), w.keyspace(), w.now, time.Time{}); len(plans) > 0 {
-		w.must(w.t, fsm.PlanShards{Term: fsmtest.Term, Keyspace: w.shardMap, Plans: plans})
-	}
+	w.coordinator.pass()
 
 	for n, shard := range w.State().ShardsOf(w.shardMap) {
 		if shard.Owner == w.owners[n] || shard.Owner == "" {
