@@ -10,7 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
-	"github.com/pacelinehq/paceline/internal/instance/shardtrial"
+	"github.com/pacelinehq/paceline/internal/ownership/shardtrial"
 )
 
 // deploy begins a rollout with default settings in a group of some size. check is the new version's traffic check, or nil.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/instance/shardload"
+	"github.com/pacelinehq/paceline/internal/ownership/shardload"
 )
 
 const (

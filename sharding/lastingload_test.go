@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/instance/shardload"
+	"github.com/pacelinehq/paceline/internal/ownership/shardload"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 

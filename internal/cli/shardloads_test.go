@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/instance/shardload"
+	"github.com/pacelinehq/paceline/internal/ownership/shardload"
 )
 
 // someShardLoads reports requests for two shards of any keyspace, without those of one node.

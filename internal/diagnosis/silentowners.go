@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/instance/shardrelease"
 	"github.com/pacelinehq/paceline/internal/instance/silence"
+	"github.com/pacelinehq/paceline/internal/ownership/shardrelease"
 )
 
 const ownerNotResponding = "owner_not_responding"

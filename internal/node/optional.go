@@ -3,10 +3,10 @@ package node
 import (
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cluster/wal"
-	"github.com/pacelinehq/paceline/internal/instance/shardload"
 	"github.com/pacelinehq/paceline/internal/node/conditions"
 	"github.com/pacelinehq/paceline/internal/node/optional"
 	"github.com/pacelinehq/paceline/internal/node/remote"
+	"github.com/pacelinehq/paceline/internal/ownership/shardload"
 	"github.com/pacelinehq/paceline/internal/volume"
 	"github.com/pacelinehq/paceline/scaling"
 	"github.com/pacelinehq/paceline/scaling/driver/docker"

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/instance/shardtrial"
+	"github.com/pacelinehq/paceline/internal/ownership/shardtrial"
 )
 
 // Facts are the input of [Decide]. Only the leader's shard planner knows Since and Verdicts; other callers omit them.

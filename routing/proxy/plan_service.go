@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/instance/shardload"
+	"github.com/pacelinehq/paceline/internal/ownership/shardload"
 	"github.com/pacelinehq/paceline/routing/internal/measure"
 	"github.com/pacelinehq/paceline/routing/internal/problem"
 	"github.com/pacelinehq/paceline/routing/internal/retry"

@@ -7,7 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/instance/shardrelease"
+	"github.com/pacelinehq/paceline/internal/ownership/shardrelease"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 

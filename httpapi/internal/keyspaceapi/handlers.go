@@ -9,8 +9,8 @@ import (
 
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
-	"github.com/pacelinehq/paceline/internal/instance/shardload"
 	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/ownership/shardload"
 )
 
 // Deps lists everything that the handlers need besides the request.

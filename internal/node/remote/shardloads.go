@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/instance/shardload"
+	"github.com/pacelinehq/paceline/internal/ownership/shardload"
 )
 
 // ShardCounter is a proxy that reports its requests for each shard, by keyspace.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
-	"github.com/pacelinehq/paceline/internal/instance/shardload"
 	"github.com/pacelinehq/paceline/internal/node/remote"
+	"github.com/pacelinehq/paceline/internal/ownership/shardload"
 )
 
 // fixedReports is a proxy that always reports the same.

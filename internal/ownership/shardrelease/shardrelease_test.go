@@ -5,7 +5,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
-	"github.com/pacelinehq/paceline/internal/instance/shardrelease"
+	"github.com/pacelinehq/paceline/internal/ownership/shardrelease"
 )
 
 func TestTheUsualTimeoutIsTheDefault(t *testing.T) {

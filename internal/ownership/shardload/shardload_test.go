@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/instance/shardload"
+	"github.com/pacelinehq/paceline/internal/ownership/shardload"
 )
 
 func rooms() *fsm.Keyspace { return &fsm.Keyspace{Name: "rooms", Shards: 4, Generation: 7} }
