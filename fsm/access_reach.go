@@ -17,7 +17,7 @@ func (s *State) CheckReach(t *Token, r Ref) error {
 	if r.Kind == KindPolicy || r.Kind == KindCron {
 		name = r.Scope()
 	}
-	if k, exists := s.Keyspaces.Get(name); exists && r.Kind == KindKeyspace && k.Durable != "" {
+	if k, exists := s.Keyspaces.Get(name); exists && r.Kind == KindKeyspace && k.IsDurable() {
 		name = k.Durable
 	}
 

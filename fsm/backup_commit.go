@@ -127,7 +127,7 @@ func (c CommitBackup) checkKeyspaces(s *State) error {
 		}
 
 		live, exists := s.Keyspaces.Get(k.Staged.Name)
-		isOwned := exists && live.Owners != ""
+		isOwned := exists && live.HasOwners()
 		if (exists && !isOwned && live.ID != k.Staged.Replaces) || (isOwned && c.State == nil) {
 			return errChangedSincePlan("keyspace", live.Name)
 		}

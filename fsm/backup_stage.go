@@ -61,7 +61,7 @@ func (c StageKeyspace) Apply(tx *Tx) (any, error) {
 	if err := tx.ValidateKeyspace(&k); err != nil {
 		return nil, err
 	}
-	if k.Owners != "" || c.Attempt == "" || c.MinRevision > MaxRestoredRevision {
+	if k.HasOwners() || c.Attempt == "" || c.MinRevision > MaxRestoredRevision {
 		return nil, Errorf(Invalid, "keyspace", k.Name, "cannot be staged with owners, without an attempt, or above revision %d", uint64(MaxRestoredRevision))
 	}
 

@@ -157,7 +157,7 @@ var keyspaceKind = declare(kindSpec[Keyspace]{
 			tx.keepKeyspaces(live)
 		},
 		discards: func(live *State) bool {
-			_, hasOwned := find(&live.Keyspaces, func(k *Keyspace) bool { return k.Owners != "" })
+			_, hasOwned := find(&live.Keyspaces, (*Keyspace).HasOwners)
 			return hasOwned
 		},
 	},
@@ -176,7 +176,7 @@ func (k *Keyspace) revision() *uint64 { return &k.Revision }
 
 func (k Keyspace) withDefaults() Keyspace {
 	k.Strategy = cmp.Or(k.Strategy, ByHash)
-	if k.Owners != "" && k.Durable != "" { // a move copies no data, so it can follow the load
+	if k.IsDurableMap() { // a move copies no data, so it can follow the load
 		k.Placement = cmp.Or(k.Placement, ByLoad)
 	}
 	k.Placement = cmp.Or(k.Placement, Balanced)
@@ -186,9 +186,9 @@ func (k Keyspace) withDefaults() Keyspace {
 	if k.Eviction == NoEviction {
 		k.Eviction = ""
 	}
-	if k.Owners != "" && k.Durable != "" {
+	if k.IsDurableMap() {
 		k.ReleaseTimeout = cmp.Or(k.ReleaseTimeout, durableRelease)
-	} else if k.Owners != "" {
+	} else if k.HasOwners() {
 		k.ReleaseTimeout = cmp.Or(k.ReleaseTimeout, usualRelease)
 	} else {
 		k.Replicas = cmp.Or(k.Replicas, usualReplicas)
@@ -222,7 +222,7 @@ func (k *Keyspace) validateAt(level int) error {
 	d := k.withDefaults()
 	var f fieldErrors
 	f.name("name", k.Name)
-	if k.Owners != "" {
+	if k.HasOwners() {
 		f.name("owners", k.Owners)
 		d.checkReleaseTimeout(&f)
 		f.check(k.Replicas == 0 && k.MinInSync == 0, "replicas", "and minInSync are for keyspaces without owners")
@@ -256,7 +256,7 @@ func (k *Keyspace) validateAt(level int) error {
 
 func (k *Keyspace) checkReleaseTimeout(f *fieldErrors) {
 	timeout := k.ReleaseTimeout.Std()
-	if k.Durable != "" {
+	if k.IsDurable() {
 		f.check(timeout >= leastDurableRelease && timeout <= maxReleaseTimeout, "releaseTimeout", "must be between %s and %s", leastDurableRelease, maxReleaseTimeout)
 		return
 	}
@@ -269,7 +269,7 @@ func (k *Keyspace) checkPlacement(f *fieldErrors, level int) {
 	case level < LevelStateful:
 		f.check(isByCount, "placement", "must be balanced or ring")
 	case k.Placement == ByLoad:
-		f.check(k.Owners != "", "placement", "can be load only for keyspaces with owners")
+		f.check(k.HasOwners(), "placement", "can be load only for keyspaces with owners")
 	default:
 		f.check(isByCount, "placement", "must be balanced, ring or load")
 	}
@@ -277,7 +277,7 @@ func (k *Keyspace) checkPlacement(f *fieldErrors, level int) {
 
 func (k *Keyspace) checkMemory(f *fieldErrors) {
 	f.check(k.QuotaMiB >= 0 && k.QuotaMiB <= maxQuotaMiB, "quotaMiB", "must be between 0 (no quota) and %d", maxQuotaMiB)
-	f.check(k.QuotaMiB == 0 || k.Owners == "", "quotaMiB", "is for keyspaces without owners")
+	f.check(k.QuotaMiB == 0 || k.IsStored(), "quotaMiB", "is for keyspaces without owners")
 
 	isKnown := slices.Contains([]string{"", EvictVolatileTTL, EvictAllKeysRandom}, k.Eviction)
 	f.check(isKnown, "eviction", "must be noeviction, volatile-ttl or allkeys-random")
@@ -377,7 +377,7 @@ func (c PutKeyspace) Apply(tx *Tx) (any, error) {
 	}
 	if exists {
 		k.keepDivision(old)
-	} else if k.Owners == "" && k.Replicas == 0 {
+	} else if k.IsStored() && k.Replicas == 0 {
 		k.Replicas = min(usualReplicas, max(1, tx.Nodes.Len()))
 		k.Grows = k.Replicas < usualReplicas && tx.Level() >= LevelKinds
 	}
@@ -401,7 +401,7 @@ func (c PutKeyspace) Apply(tx *Tx) (any, error) {
 	if err := tx.checkRevision("keyspace", k.Name, c.IfRevision, have); err != nil {
 		return nil, err
 	}
-	if k.Owners != "" && (!exists || old.Owners != k.Owners) {
+	if k.HasOwners() && (!exists || old.Owners != k.Owners) {
 		if err := tx.mayTouch("group", k.Owners); err != nil {
 			return nil, err
 		}
@@ -423,7 +423,7 @@ func (c PutKeyspace) Apply(tx *Tx) (any, error) {
 	}
 	k.CreatedAt, k.UpdatedAt = tx.Meta.Time, tx.Meta.Time
 	tx.created = true
-	if k.ID = 0; k.Owners == "" {
+	if k.ID = 0; k.IsStored() {
 		k.ID = tx.State.revision + 1
 	}
 	tx.makeShards(&k)
@@ -583,7 +583,7 @@ func shardRowKey(keyspace string, shard int) string {
 // has none of the data. Those that only the snapshot has come back empty.
 func (tx *Tx) keepKeyspaces(before *State) {
 	for _, k := range collect(tx.Keyspaces.All()) {
-		if old, had := before.Keyspaces.Get(k.Name); had && old.Owners == "" || k.Owners != "" {
+		if old, had := before.Keyspaces.Get(k.Name); had && old.IsStored() || k.HasOwners() {
 			continue
 		}
 		again := *k
@@ -596,7 +596,7 @@ func (tx *Tx) keepKeyspaces(before *State) {
 		put(tx, &tx.State.Keyspaces, &again)
 	}
 	for _, k := range before.Keyspaces.All() {
-		if k.Owners == "" {
+		if k.IsStored() {
 			delPrefix(tx, &tx.State.Shards, k.Name+"/")
 			edit(tx, &tx.State.Keyspaces, k, func(*Keyspace) {})
 		}
@@ -606,7 +606,7 @@ func (tx *Tx) keepKeyspaces(before *State) {
 // makeShards makes the rows of a new keyspace.
 func (tx *Tx) makeShards(k *Keyspace) {
 	for first := 0; first < k.Shards; first += shardsInRow {
-		if n := min(shardsInRow, k.Shards-first); k.Owners == "" {
+		if n := min(shardsInRow, k.Shards-first); k.IsStored() {
 			put(tx, &tx.State.Replicas, &ReplicaRow{Keyspace: k.Name, First: first, Shards: make([]Replicas, n)})
 		} else {
 			put(tx, &tx.State.Shards, &ShardRow{Keyspace: k.Name, First: first, Shards: make([]Shard, n)})

@@ -26,7 +26,7 @@ func (s *State) KeyspaceOfDatabase(number int) (*Keyspace, bool) {
 func (k *Keyspace) validateDatabase(f *fieldErrors) {
 	number := k.DatabaseNumber()
 	f.check(number >= 0 && number <= MaxDatabase, "database", "must be between 1 and %d, or 0 for none", MaxDatabase)
-	f.check(number == 0 || k.Owners == "", "database", "is for keyspaces without owners")
+	f.check(number == 0 || k.IsStored(), "database", "is for keyspaces without owners")
 }
 
 // assignDatabase settles the database number of a keyspace that is being written. old is nil for a new one.
@@ -68,5 +68,5 @@ func (tx *Tx) callerRole() string {
 // hasOneShard reports whether a keyspace uses the exception to the least number of shards, which makes all of its
 // transactions atomic.
 func (k *Keyspace) hasOneShard() bool {
-	return k.Shards == 1 && k.Owners == "" && k.Strategy == ByHash
+	return k.Shards == 1 && k.IsStored() && k.Strategy == ByHash
 }

@@ -118,7 +118,7 @@ func (tx *Tx) markDurable(k, old *Keyspace) error {
 	} else {
 		k.Durable = tx.durableGroupOf(k.Name)
 	}
-	if k.Durable == "" {
+	if !k.IsDurable() {
 		return nil
 	}
 
@@ -128,7 +128,7 @@ func (tx *Tx) markDurable(k, old *Keyspace) error {
 	if old == nil && k.Strategy != ByRange {
 		k.Shards = cmp.Or(k.Shards, durableShards)
 	}
-	if k.Name != k.Durable && k.Owners != "" {
+	if k.Name != k.Durable && k.HasOwners() {
 		return Errorf(Invalid, "keyspace", k.Name, "stores the durable keys of group %s, so it cannot have owners", k.Durable)
 	}
 	return tx.mayTouch("group", k.Durable)
@@ -160,17 +160,16 @@ func (k *Keyspace) possibleDurableGroup() string {
 // isLeftDurableData reports whether a keyspace stores the keys of a group that no longer has durable keys. No description can
 // create such a keyspace: on another cluster it would become an ordinary one, and block the name.
 func (s *State) isLeftDurableData(k *Keyspace) bool {
-	return k.Durable != "" && k.Staged == nil && !s.hasDurableKeys(k.Durable)
+	return k.IsDurable() && k.Staged == nil && !s.hasDurableKeys(k.Durable)
 }
 
 // checkDurable refuses the settings with which durable keys could lose data, or be torn apart.
 func (k *Keyspace) checkDurable(f *fieldErrors) {
-	isData := k.Durable != "" && k.Owners == ""
-	f.check(isData || !k.AlarmsPaused, "alarmsPaused", "is for the data of durable keys, which is in the keyspace GROUP%s", durableDataSuffix)
+	f.check(k.IsDurableData() || !k.AlarmsPaused, "alarmsPaused", "is for the data of durable keys, which is in the keyspace GROUP%s", durableDataSuffix)
 
 	switch {
-	case k.Durable == "":
-	case k.Owners != "":
+	case !k.IsDurable():
+	case k.HasOwners():
 		f.check(k.Owners == k.Durable, "owners", "must be %s, whose durable keys it maps", k.Durable)
 	default:
 		f.check(k.Strategy == ByHash, "strategy", "must be hash for the data of durable keys")
@@ -181,7 +180,7 @@ func (k *Keyspace) checkDurable(f *fieldErrors) {
 
 // checkDeletesDurable refuses to delete a keyspace that a group's durable keys need.
 func (tx *Tx) checkDeletesDurable(k *Keyspace) error {
-	if k.Durable == "" || k.Staged != nil {
+	if !k.IsDurable() || k.Staged != nil {
 		return nil
 	}
 	if err := tx.mayTouch("group", k.Durable); err != nil {
@@ -225,7 +224,7 @@ func (s *State) CheckRestoredKeyspace(name string, saved *Keyspace) error {
 func (tx *Tx) pauseRestoredAlarms(staged *Keyspace, isForeign bool) *Keyspace {
 	live, exists := tx.Keyspaces.Get(staged.Staged.Name)
 	isPaused := isForeign || (exists && live.AlarmsPaused)
-	if staged.Durable == "" || !isPaused {
+	if !staged.IsDurable() || !isPaused {
 		return staged
 	}
 

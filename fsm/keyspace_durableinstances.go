@@ -63,7 +63,7 @@ func (tx *Tx) loseKeyOwners(node string) {
 // snapshot, or whose group has been without durable keys since.
 func (tx *Tx) loseRestoredKeyOwners(live *State) {
 	for _, k := range collect(tx.Keyspaces.All()) {
-		if k.Durable == "" || k.Owners == "" {
+		if !k.IsDurableMap() {
 			continue
 		}
 

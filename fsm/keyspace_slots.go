@@ -33,7 +33,7 @@ func (k *Keyspace) checkShardCount(f *fieldErrors, level int) {
 // Warnings returns what a user should know before a keyspace gets its layout. The texts are not stored.
 func (k *Keyspace) Warnings() []string {
 	shards := k.withDefaults().Shards
-	if k.Owners == "" || k.Strategy == ByRange || isPowerOfTwo(shards) {
+	if k.IsStored() || k.Strategy == ByRange || isPowerOfTwo(shards) {
 		return nil
 	}
 

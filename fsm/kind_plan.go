@@ -146,7 +146,7 @@ func (i *PlanItem) explainGroupWrite(old, g *Group) {
 
 func (i *PlanItem) explainKeyspaceDeletion(_ *State, k *Keyspace) {
 	i.facts = append(i.facts, k.CreatedAt, k.ID)
-	if k.Owners == "" {
+	if k.IsStored() {
 		i.say("ALL ITS DATA IS LOST")
 	} else {
 		i.say("the instances of group %s lose their shards", k.Owners)

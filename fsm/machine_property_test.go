@@ -240,7 +240,7 @@ func checkState(t *rapid.T, s *fsm.State) {
 	shards := 0
 	for name, k := range s.Keyspaces.All() {
 		n := len(s.ReplicasOf(name))
-		if k.Owners != "" {
+		if k.HasOwners() {
 			n = len(s.ShardsOf(name))
 		}
 		if n != k.Shards {

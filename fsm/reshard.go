@@ -56,7 +56,7 @@ func reshardTargetName(generation uint64) string {
 
 // ReshardTarget returns the staged keyspace into which a keyspace is being copied.
 func (s *State) ReshardTarget(k *Keyspace) (*Keyspace, bool) {
-	if !k.IsResharding() || k.Owners != "" {
+	if !k.IsResharding() || k.HasOwners() {
 		return nil, false
 	}
 	return s.Keyspaces.Get(reshardTargetName(k.Reshard.Generation))
@@ -146,7 +146,7 @@ func (c BeginReshard) Apply(tx *Tx) (any, error) {
 	}
 
 	r := &Reshard{Generation: tx.State.revision + 1, State: ReshardCopying, To: &c.To, Unchanged: c.Unchanged, StartedAt: tx.Meta.Time}
-	if k.Owners != "" {
+	if k.HasOwners() {
 		return tx.beginReleasing(k, r)
 	}
 	if err := tx.stageLayout(k, r); err != nil {

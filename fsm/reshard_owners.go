@@ -86,7 +86,7 @@ func (tx *Tx) replaceShards(keyspace string, shards []Shard) {
 // reservedShards is how many shards a keyspace counts towards [MaxShards]. One with owners has no staged keyspace that would
 // count those of its next layout.
 func (k *Keyspace) reservedShards() int {
-	if k.Owners != "" && k.IsResharding() {
+	if k.HasOwners() && k.IsResharding() {
 		return max(k.Shards, k.Reshard.To.Shards)
 	}
 	return k.Shards

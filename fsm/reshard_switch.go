@@ -24,7 +24,7 @@ func (c SwitchLayout) Apply(tx *Tx) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if k.Owners != "" {
+	if k.HasOwners() {
 		return tx.switchOwned(k, c.Generation)
 	}
 
@@ -133,7 +133,7 @@ func (c AdoptLayout) Apply(tx *Tx) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if k.Owners != "" || k.Staged != nil || !tx.HasLostSwitch(k, c.Stored) {
+	if k.HasOwners() || k.Staged != nil || !tx.HasLostSwitch(k, c.Stored) {
 		return k, nil
 	}
 

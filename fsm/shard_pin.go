@@ -95,7 +95,7 @@ func (tx *Tx) keyspaceOfPin(name string, generation *uint64) (*Keyspace, error) 
 		return nil, err
 	}
 
-	if k.Owners == "" {
+	if k.IsStored() {
 		return nil, Errorf(Conflict, "keyspace", name, "is stored by the nodes; only the shards of a keyspace with owners can be pinned")
 	}
 	if err := tx.mayTouch("group", k.Owners); err != nil {

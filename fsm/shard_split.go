@@ -66,7 +66,7 @@ func (k *Keyspace) CheckSplit(shards int) error {
 		return e.WithHint("create another keyspace, and move the data: paceline kv export %s | paceline kv import OTHER", k.Name)
 	}
 	switch {
-	case k.Owners != "":
+	case k.HasOwners():
 		return Errorf(Conflict, "keyspace", k.Name, "has its data with the instances of group %s, which cannot divide it", k.Owners).
 			WithHint("create another keyspace with more shards, and have the application move its data")
 	case k.IsResharding() || k.IsReshardTarget():

@@ -53,7 +53,7 @@ func NewCapacity(s *fsm.State, reports map[string]NodeMemory) *Capacity {
 	}
 
 	for name, k := range s.Keyspaces.All() {
-		if k.Owners != "" {
+		if k.HasOwners() {
 			continue
 		}
 		for shard, row := range s.ReplicasOf(name) {

@@ -96,7 +96,7 @@ func (c *Coordinator) pass(ctx context.Context, s *fsm.State, term uint64, since
 	for _, k := range s.Keyspaces.All() {
 		var commands []fsm.Command
 		var wake time.Time
-		if k.Owners == "" {
+		if k.IsStored() {
 			commands, wake = c.planStored(k.Name, term, capacity)
 		} else {
 			commands, wake = c.planOwners(s, k, term, since, verdicts, loads)
@@ -114,7 +114,7 @@ func (c *Coordinator) pass(ctx context.Context, s *fsm.State, term uint64, since
 }
 
 func shortestWait(k *fsm.Keyspace) time.Duration {
-	if k.Durable != "" && k.Owners != "" {
+	if k.IsDurableMap() {
 		return minWait
 	}
 	return debounce
@@ -125,7 +125,7 @@ func shortestWait(k *fsm.Keyspace) time.Duration {
 func (c *Coordinator) planStored(name string, term uint64, capacity func() *Capacity) (commands []fsm.Command, wake time.Time) {
 	s := c.cluster.State()
 	k, exists := s.Keyspaces.Get(name)
-	if !exists || k.Owners != "" {
+	if !exists || k.HasOwners() {
 		return nil, wake
 	}
 
@@ -174,7 +174,7 @@ func (c *Coordinator) wait(ctx context.Context, s *fsm.State, most time.Duration
 
 	matters := mattersToStores
 	for _, k := range s.Keyspaces.All() {
-		if k.Owners != "" {
+		if k.HasOwners() {
 			matters = mattersToOwners
 		}
 	}

@@ -119,7 +119,7 @@ func (h *hungOwners) noteLists(s *fsm.State) {
 func shardLists(s *fsm.State) map[string]shardList {
 	lists := map[string]shardList{}
 	for name, k := range s.Keyspaces.All() {
-		if k.Owners == "" {
+		if k.IsStored() {
 			continue
 		}
 

@@ -29,7 +29,7 @@ func (c *Coordinator) recordOutages(ctx context.Context, s *fsm.State, term uint
 // changedOutages returns the instances whose outage begins, and those whose outage ends.
 func changedOutages(s *fsm.State, now time.Time, p *prober) (begin, end []string) {
 	for _, k := range s.Keyspaces.All() {
-		if k.Durable == "" || k.Owners == "" {
+		if !k.IsDurableMap() {
 			continue
 		}
 

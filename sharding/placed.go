@@ -19,7 +19,7 @@ func (c *Coordinator) HasPlaced(ctx context.Context, s *fsm.State, node string) 
 	}
 
 	for _, k := range s.Keyspaces.All() {
-		if k.Owners != "" {
+		if k.HasOwners() {
 			continue
 		}
 

@@ -119,12 +119,12 @@ func resourceChanges(before, after *fsm.State, was string) []string {
 	)
 
 	for name, k := range before.Keyspaces.All() {
-		if k.Owners != "" && !after.Keyspaces.Has(name) {
+		if k.HasOwners() && !after.Keyspaces.Has(name) {
 			list = append(list, "keyspace "+name+" "+was+" deleted")
 		}
 	}
 	for name, k := range after.Keyspaces.All() {
-		if k.Owners != "" && !before.Keyspaces.Has(name) {
+		if k.HasOwners() && !before.Keyspaces.Has(name) {
 			list = append(list, "keyspace "+name+" "+was+" created")
 		}
 	}

@@ -146,7 +146,7 @@ func (p *plan) checkNotRepeated(b *archive.Contents, live *fsm.State) error {
 func (p *plan) isLive(live *fsm.State, name string) bool {
 	if keyspace, is := strings.CutPrefix(name, archive.Keyspace); is {
 		k, exists := live.Keyspaces.Get(keyspace)
-		return exists && (k.Owners == "" || !p.restores(archive.State))
+		return exists && (k.IsStored() || !p.restores(archive.State))
 	}
 	if group, is := strings.CutPrefix(name, archive.Volume); is {
 		vs, _ := live.VolumeSets.Get(group)
@@ -175,7 +175,7 @@ func (p *plan) check(b *archive.Contents, live *fsm.State) error {
 		return err
 	}
 	for _, name := range p.named(archive.Keyspace) {
-		if k, exists := live.Keyspaces.Get(name); exists && k.Owners != "" && next == live {
+		if k, exists := live.Keyspaces.Get(name); exists && k.HasOwners() && next == live {
 			return fsm.Errorf(fsm.Conflict, "keyspace", name, "belongs to group %s now, and cannot be replaced", k.Owners).WithHint("delete it first: paceline keyspace delete %s", name)
 		}
 		if k, exists := b.Keyspace(name); exists {

@@ -96,7 +96,7 @@ func (n *notes) leftOut() {
 		case archive.Volume:
 			hint = "adopt a copy, or abandon it; see: paceline volume list"
 		case archive.Keyspace:
-			if k, exists := n.now.Keyspaces.Get(name); exists && k.Owners == "" && !n.live.Keyspaces.Has(name) {
+			if k, exists := n.now.Keyspaces.Get(name); exists && k.IsStored() && !n.live.Keyspaces.Has(name) {
 				hint = "it is empty now"
 			}
 		}
@@ -105,7 +105,7 @@ func (n *notes) leftOut() {
 
 	for name, saved := range n.backup.State.Keyspaces.All() {
 		k, exists := n.now.Keyspaces.Get(name)
-		if exists && saved.Owners != "" && k.Owners == "" {
+		if exists && saved.HasOwners() && k.IsStored() {
 			n.add("", "keyspace %s of group %s was not restored, because the nodes store a keyspace of that name", name, saved.Owners)
 		}
 	}
@@ -191,7 +191,7 @@ func (n *notes) keyspaces() {
 // durableKeys names the restored durable keys that do not work yet, and the groups that were restored without theirs.
 func (n *notes) durableKeys() {
 	for name, k := range n.now.Keyspaces.All() {
-		if k.Durable == "" || k.Owners != "" || k.Staged != nil {
+		if !k.IsDurableData() || k.Staged != nil {
 			continue
 		}
 
@@ -212,7 +212,7 @@ func (n *notes) durableKeys() {
 // hasFencingNumbers reports whether the revisions of a saved keyspace can fence a lock. Those of durable keys can repeat.
 func (r *restorer) hasFencingNumbers(keyspace string) bool {
 	k, exists := r.backup.State.Keyspaces.Get(keyspace)
-	return exists && k.Durable == "" && !k.Multi()
+	return exists && !k.IsDurable() && !k.Multi()
 }
 
 func (n *notes) fencing(floor uint64) {

@@ -251,8 +251,8 @@ func (v *saver) saveKeyspaces(ctx context.Context) error {
 		case k.Staged != nil:
 		case slices.Contains(v.exclude, name):
 			v.leaveOut(name, "it was excluded")
-		case k.Owners != "" && k.Durable != "": // the state has the shard map, and another keyspace its data
-		case k.Owners != "":
+		case k.IsDurableMap(): // the state has the shard map, and another keyspace its data
+		case k.HasOwners():
 			v.leaveOut(name, "the instances of group "+k.Owners+" keep its data")
 		default:
 			if err := v.saveKeyspace(ctx, k); err != nil {

@@ -64,7 +64,7 @@ func (d *diagnosis) collectKeyspaces() {
 	d.result.ShardsByNode = map[string]map[string]int{}
 	for name, row := range d.State.ListedKeyspaces() {
 		k := &keyspace{Keyspace: row, faulty: map[string]time.Time{}}
-		if k.Owners == "" {
+		if k.IsStored() {
 			d.countReplicas(k, d.State.ReplicasOf(name))
 			k.newLayout = d.countNewLayout(row)
 		} else {

@@ -16,18 +16,18 @@ const (
 // isUnreachable reports whether an owner of durable keys has an outage. Other keyspaces ignore outages, because nothing
 // fences their writes.
 func (d *decider) isUnreachable(m Member) bool {
-	return d.Keyspace.Durable != "" && m.Outage.IsOngoing()
+	return d.Keyspace.IsDurable() && m.Outage.IsOngoing()
 }
 
 // losesStorage reports whether the agent that serves an instance's durable keys is about to stop.
 func (d *decider) losesStorage(m Member) bool {
 	n, exists := d.State.Nodes.Get(m.Node)
-	return d.Keyspace.Durable != "" && exists && n.Stopping
+	return d.Keyspace.IsDurable() && exists && n.Stopping
 }
 
 // holdEnd returns [Member.HoldEnd].
 func (d *decider) holdEnd(m Member) time.Time {
-	if d.Keyspace.Durable == "" || m.Outage == nil || m.Outage.IsOngoing() {
+	if !d.Keyspace.IsDurable() || m.Outage == nil || m.Outage.IsOngoing() {
 		return time.Time{}
 	}
 

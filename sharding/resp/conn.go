@@ -271,7 +271,7 @@ func waitReplicas(c *client, ctx context.Context, _ [][]byte) {
 func (c *client) row(ctx context.Context) *fsm.Keyspace {
 	for {
 		k, err := c.s.cfg.Store.Keyspace(ctx, c.keyspace)
-		if err == nil && k.Durable != "" { // the audit trail must have every read of them, and this port records none
+		if err == nil && k.IsDurable() { // the audit trail must have every read of them, and this port records none
 			err = fsm.Errorf(fsm.Conflict, "keyspace", k.Name, "has durable keys, which the Redis port does not serve; use `paceline durable list %s`", k.Durable)
 		}
 		if err == nil {

@@ -158,7 +158,7 @@ func (d durableKeys) data(ctx context.Context, group string, missing fsm.Kind) (
 
 // checkDurable refuses other writes to the data of durable keys: they would pass the fence, and could damage the heads.
 func checkDurable(k *fsm.Keyspace, list []*request) error {
-	if k.Durable == "" {
+	if !k.IsDurable() {
 		return nil
 	}
 

@@ -137,7 +137,7 @@ func (d durableServer) addBarrier(s *shard, b *begun) {
 // see has a shard searched for alarms if this store leads it. It is called whenever that may have begun, because a search
 // before then finds nothing. The caller has the shard's lock.
 func (d durableServer) see(s *shard) {
-	if s.Leads() && s.keyspace.Durable != "" && !s.isStaged() {
+	if s.Leads() && s.keyspace.IsDurable() && !s.isStaged() {
 		d.e.agenda.Note(s.keyspace.Durable, s.id, entries.FirstPosition)
 	}
 }

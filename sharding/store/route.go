@@ -343,11 +343,11 @@ func (s *Store) keyspace(ctx context.Context, st *fsm.State, name string) (*fsm.
 			return nil, err
 		}
 	}
-	if k.Owners != "" && k.Durable != "" {
+	if k.IsDurableMap() {
 		return nil, fsm.Errorf(fsm.Conflict, "keyspace", name, "is a shard map, and stores no data").
 			WithHint("the durable keys of group %s are in keyspace %s", k.Durable, fsm.DurableDataName(k.Durable))
 	}
-	if k.Owners != "" {
+	if k.HasOwners() {
 		return nil, fsm.Errorf(fsm.Conflict, "keyspace", name, "stores its data on the instances of group %s", k.Owners).
 			WithHint("send the request to the key's owner: paceline keyspace lookup %s KEY", name)
 	}

@@ -422,7 +422,7 @@ func (e *engine) list(ctx context.Context, r *request) reply {
 // lockForListRequest is [shard.lockToList] for a client's list. Only operators list durable keys.
 func (e *engine) lockForListRequest(ctx context.Context, s *shard) bool {
 	s.mu.Lock()
-	isDurable := s.keyspace != nil && s.keyspace.Durable != ""
+	isDurable := s.keyspace != nil && s.keyspace.IsDurable()
 	s.mu.Unlock()
 
 	if isDurable {

@@ -187,7 +187,7 @@ func (s *Store) LocalUsage() (NodeUsage, map[string]Usage) {
 func usageByName(st *fsm.State, reports map[string]report) map[string]Usage {
 	byName := map[string]Usage{}
 	for name, k := range st.Keyspaces.All() {
-		if k.Owners == "" && !k.IsReshardTarget() {
+		if k.IsStored() && !k.IsReshardTarget() {
 			byName[name] = usageOf(k, reports)
 		}
 	}

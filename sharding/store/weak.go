@@ -41,7 +41,7 @@ type weakReader struct {
 func (s *Store) GetWeak(ctx context.Context, keyspace, key string, maxStale time.Duration) (v Value, age time.Duration, err error) {
 	if e := s.engine.Load(); e != nil {
 		st := s.cfg.Cluster.State()
-		if k, has := st.Keyspaces.Get(keyspace); has && k.Owners == "" && !k.Multi() {
+		if k, has := st.Keyspaces.Get(keyspace); has && k.IsStored() && !k.Multi() {
 			r := &request{op: opGet, key: key}
 			if _, err := s.address(st, k, r); err != nil {
 				return v, 0, err

@@ -36,5 +36,5 @@ func readsDurableData(c *Call) bool {
 	}
 
 	k, exists := c.s.cfg.Cluster.State().Keyspaces.Get(c.Param("keyspace"))
-	return exists && k.Durable != ""
+	return exists && k.IsDurable()
 }

@@ -229,7 +229,7 @@ func (h *Handlers) draft(c *api.Call, b *batch) (err error) {
 			if err != nil || !k.Prunable || described[r] {
 				return true
 			}
-			if keyspace, exists := b.State.Keyspaces.Get(r.Name); exists && r.Kind == fsm.KindKeyspace && keyspace.Durable != "" {
+			if keyspace, exists := b.State.Keyspaces.Get(r.Name); exists && r.Kind == fsm.KindKeyspace && keyspace.IsDurable() {
 				return true // its group has created it, so files need not describe it
 			}
 			isOptional := k.Role == fsm.RoleAdmin || k.Level > max(c.Level, fsm.LevelCanaries)

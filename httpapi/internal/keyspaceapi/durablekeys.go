@@ -50,7 +50,7 @@ func (h *Handlers) withDurableGroup(handle func(ctx context.Context, c *api.Call
 		if err != nil {
 			return err
 		}
-		if k.Durable == "" || k.Staged != nil {
+		if !k.IsDurable() || k.Staged != nil {
 			return fsm.Errorf(fsm.Invalid, "keyspace", k.Name, "does not store durable keys").WithHint("list its keys with: paceline kv list %s", k.Name)
 		}
 		return handle(ctx, c, k.Durable, p)

@@ -39,7 +39,7 @@ func (h *Handlers) exportKeys(ctx context.Context, c *api.Call, keys Keys) error
 	if err != nil {
 		return err
 	}
-	if k.Durable != "" { // the file would look like a backup
+	if k.IsDurable() { // the file would look like a backup
 		return fsm.Errorf(fsm.Conflict, "keyspace", k.Name, "stores the durable keys of group %s, which cannot be exported or imported", k.Durable).
 			WithHint("save them with `paceline backup save`; before you restore an older backup, read docs/troubleshooting.md#restore-lost-durable-keys")
 	}

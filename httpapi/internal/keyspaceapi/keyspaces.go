@@ -217,7 +217,7 @@ func (h *Handlers) keyspaceStatus(c *api.Call) error {
 		return err
 	}
 	st := statusOfKeyspace(s, k)
-	if outages := ownership.ExplainOutages(s, k.Durable, c.Cluster().Now()); outages != "" && k.Owners != "" {
+	if outages := ownership.ExplainOutages(s, k.Durable, c.Cluster().Now()); outages != "" && k.HasOwners() {
 		st.Explanation += "; " + outages
 	}
 	for _, n := range slices.Sorted(maps.Values(k.ShardNames)) {
@@ -240,7 +240,7 @@ func (h *Handlers) keyspaceStatus(c *api.Call) error {
 }
 
 func statusOfKeyspace(s *fsm.State, k *fsm.Keyspace) *client.KeyspaceStatus {
-	if k.Owners == "" {
+	if k.IsStored() {
 		return statusOfReplicas(s, k)
 	}
 	st := &client.KeyspaceStatus{Keyspace: k.Name, Strategy: k.Strategy, Shards: k.Shards, Owners: []client.ShardOwner{}}

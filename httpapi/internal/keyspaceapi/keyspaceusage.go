@@ -19,7 +19,7 @@ var _ usageReporter = (*store.Store)(nil)
 
 // addUsage adds the memory of a keyspace and its nodes to a status, which is complete enough without it.
 func (h *Handlers) addUsage(c *api.Call, st *client.KeyspaceStatus, k *fsm.Keyspace) {
-	if h.usage == nil || k.Owners != "" {
+	if h.usage == nil || k.HasOwners() {
 		return
 	}
 

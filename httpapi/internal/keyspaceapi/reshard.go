@@ -78,7 +78,7 @@ func checkReshard(s *fsm.State, k *fsm.Keyspace, requested fsm.Layout) (layoutCh
 	case to.Strategy == fsm.ByRange && to.Shards == 1 && requested.Shards != 1:
 		return change, api.InvalidField("keyspace", k.Name, "splits", "must have at least one key for the strategy range").
 			WithHint("list the boundaries; to put all keys into a single shard, set shards to 1")
-	case k.Owners != "":
+	case k.HasOwners():
 		change.method = client.ReshardByOwners
 	}
 	return change, nil

@@ -125,9 +125,9 @@ func explainReshardStatus(st *client.ReshardStatus, k *fsm.Keyspace) string {
 		return abortText(st.Reason)
 	case st.InPlace:
 		return fmt.Sprintf("split into %d shards in place, without a copy", st.Shards)
-	case k.Owners != "" && st.HasEnded():
+	case k.HasOwners() && st.HasEnded():
 		return "switched; the instances of group " + k.Owners + " move their data"
-	case k.Owners != "":
+	case k.HasOwners():
 		return fmt.Sprintf("waiting for the instances of group %s to release the shards that change, for at most %s", k.Owners, k.ReleaseTimeout)
 	case st.HasEnded() && st.Paused == 0:
 		return fmt.Sprintf("copied %s and switched", countKeys(st.Copied))

@@ -40,7 +40,7 @@ func (h *Handlers) keyspaceLoad(c *api.Call) error {
 	}
 
 	s, k, err := api.StateWith(c, findKeyspace)
-	if err != nil || k.Owners == "" { // the store looks again, in case this node is behind
+	if err != nil || k.IsStored() { // the store looks again, in case this node is behind
 		return h.withKeys(func(ctx context.Context, c *api.Call, keys Keys) error {
 			stored, silent, err := keys.Load(ctx, c.Param("keyspace"))
 			if err != nil {

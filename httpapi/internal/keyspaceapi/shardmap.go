@@ -32,7 +32,7 @@ func (h *Handlers) getShardMap(c *api.Call) error {
 			return api.InvalidField("query", "", "shard", "must be a number from 0 to "+strconv.Itoa(k.Shards-1))
 		}
 	}
-	if k.Owners != "" {
+	if k.HasOwners() {
 		return c.JSON(http.StatusOK, h.ownedShardMap(c, s, k, chosen))
 	}
 	if h.deps.Keys == nil {

@@ -22,7 +22,7 @@ func (c shardCollector) Collect(out chan<- prometheus.Metric) {
 	for name, k := range s.ListedKeyspaces() {
 		st := statusOfKeyspace(s, k)
 		states := map[string]int{fsm.ShardOwned: st.Owned, fsm.ShardReleasing: st.Releasing, fsm.ShardUnowned: st.Unowned}
-		if k.Owners == "" {
+		if k.IsStored() {
 			states = map[string]int{fsm.ShardSettled: st.Settled, fsm.ShardMoving: st.Moving, fsm.ShardShort: st.Short, fsm.ShardLeaderless: st.Leaderless}
 		}
 		for state, n := range states {

@@ -161,7 +161,7 @@ func (v *verifier) readBytes(part *client.BackupPart) error {
 
 func (v *verifier) readKeyspace(part *client.BackupPart) error {
 	k, exists := v.Keyspace(strings.TrimPrefix(part.Name, Keyspace))
-	if !exists || k.Owners != "" || k.Validate() != nil {
+	if !exists || k.HasOwners() || k.Validate() != nil {
 		return errDamaged("its state does not describe %.100q", part.Name)
 	}
 

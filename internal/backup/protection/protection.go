@@ -184,7 +184,7 @@ func Copies(s *fsm.State, b *fsm.BackupSchedule) map[string]int {
 	}
 
 	for name, k := range s.Keyspaces.All() {
-		if k.Owners == "" {
+		if k.IsStored() {
 			want(keyspacePrefix+name, !slices.Contains(b.Exclude, keyspacePrefix+name))
 		}
 	}

@@ -27,7 +27,7 @@ var keyspaceView = output.NewView([]output.Column[fsm.Keyspace]{
 	{Title: "STRATEGY", Cell: func(k *fsm.Keyspace) string { return k.Strategy }},
 	{Title: "SHARDS", Cell: func(k *fsm.Keyspace) string { return strconv.Itoa(k.Shards) }},
 	{Title: "REPLICAS", Cell: func(k *fsm.Keyspace) string {
-		if k.Owners != "" {
+		if k.HasOwners() {
 			return "-"
 		}
 		if k.InMemory {
@@ -152,7 +152,7 @@ func keyspaceDelete(env *command.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if k.Owners == "" && !yes {
+			if k.IsStored() && !yes {
 				return &exit.UsageError{Text: "this deletes all data in keyspace " + k.Name, Hint: "add --yes to confirm"}
 			}
 			if err := c.DeleteKeyspace(ctx, args[0], w.Options()...); err != nil {

@@ -155,7 +155,7 @@ func runReshard(ctx context.Context, env *command.Env, c *client.Client, req *la
 
 	var ended *client.ReshardStatus
 	if k.IsResharding() {
-		w := &reshardWatch{out: env.Out, c: c, keyspace: k.Name, generation: k.Reshard.Generation, copies: k.Owners == "", index: meta.Index}
+		w := &reshardWatch{out: env.Out, c: c, keyspace: k.Name, generation: k.Reshard.Generation, copies: k.IsStored(), index: meta.Index}
 		if err := w.run(ctx, cmp.Or(*o.wait, await.NoTimeLimit)); err != nil {
 			return err
 		}

@@ -256,7 +256,7 @@ func topShards(ctx context.Context, out *output.Printer, c *client.Client, keysp
 	if err != nil {
 		return err
 	}
-	if k.Owners != "" {
+	if k.HasOwners() {
 		return topOwnedShards(out, load)
 	}
 

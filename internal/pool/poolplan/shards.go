@@ -31,7 +31,7 @@ type layout struct {
 func planLayout(s *fsm.State, in Input) layout {
 	l := layout{targets: map[string][][]*fsm.Node{}}
 	for _, k := range s.Keyspaces.All() {
-		if k.Owners == "" {
+		if k.IsStored() {
 			l.keyspaces = append(l.keyspaces, k)
 		}
 	}

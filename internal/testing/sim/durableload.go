@@ -223,7 +223,7 @@ func (d *durableLoad) reshardData(ctx context.Context, rng *rand.Rand, m *machin
 // notConvergedLayouts reports reshards of durable keys that are under way.
 func notConvergedLayouts(s *fsm.State, say func(string, ...any)) {
 	for _, k := range s.Keyspaces.All() {
-		if k.Durable != "" && k.IsResharding() {
+		if k.IsDurable() && k.IsResharding() {
 			say("keyspace %s is being resharded", k.Name)
 		}
 	}
