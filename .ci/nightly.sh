@@ -32,7 +32,7 @@ nightly_parts() {
   $row sim-seeds 12 - 'cluster, fsm, scaling and sharding under random faults' part simulate_slice 168 "$SIM_SEEDS"
   $row sim-deploys 8 - 'rollouts, sets and volumes through leader losses' part simulate_slice 252 "$SIM_DEPLOYS"
   $row sim-reshards 8 - 'reshards in sharding/store' part simulate_slice 252 "$SIM_RESHARDS"
-  $row sim-durable 2 - 'durable keys and their alarms: internal/keystate and sharding/store' part simulate_slice 252 "$SIM_DURABLE"
+  $row sim-durable 2 - 'durable keys and their alarms: internal/durablekeys and sharding/store' part simulate_slice 252 "$SIM_DURABLE"
   $row sim-crons 1 - 'internal/cron through leader losses' part simulate "$SIM_CRONS"
   $row sim-elections 2 - 'elections in cluster' part simulate_slice 10000 "$SIM_ELECTIONS"
   $row sim-repairs 1 - 'repairs in scaling, and power cuts in sharding/store' part simulate "$SIM_REPAIRS"

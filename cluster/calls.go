@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/node/rpc"
+	"github.com/pacelinehq/paceline/internal/shared/rpc"
 )
 
 // The calls of this package that use JSON. The others have binary formats.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node/safeguard"
+	"github.com/pacelinehq/paceline/internal/shared/safeguard"
 )
 
 // copyDisk restarts a node, and copies its directory meanwhile. The result puts that copy back.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/node/safeguard"
+	"github.com/pacelinehq/paceline/internal/shared/safeguard"
 )
 
 // consensus runs hashicorp/raft, and is the only part that gives it orders.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/node/rpc"
+	"github.com/pacelinehq/paceline/internal/shared/rpc"
 )
 
 // raftElector is Raft as failover needs it.

@@ -15,7 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/node/safeguard"
+	"github.com/pacelinehq/paceline/internal/shared/safeguard"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node/safeguard"
+	"github.com/pacelinehq/paceline/internal/shared/safeguard"
 )
 
 // losses collects what the nodes of a fleet save.

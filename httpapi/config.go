@@ -14,7 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/ownership/shardload"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
@@ -70,7 +70,7 @@ type Config struct {
 	// ShardLoads collects the proxies' requests for each shard; nil refuses them as unavailable.
 	ShardLoads shardload.Source
 	// DurableKeys reads durable keys for operators; nil refuses that as unavailable.
-	DurableKeys keystate.Inspector
+	DurableKeys durablekeys.Inspector
 	// Secrets seals and opens secrets; nil refuses them as unavailable.
 	Secrets Secrets
 	// Served asks the nodes which certificates they serve; nil reports none.

@@ -21,7 +21,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
-	"github.com/pacelinehq/paceline/internal/keystate/keystatetest"
+	"github.com/pacelinehq/paceline/internal/durablekeys/durablekeystest"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
@@ -54,7 +54,7 @@ func newAPI(t testing.TB, change ...func(*httpapi.Config)) *api {
 	cfg := httpapi.Config{
 		Node: "n1", Version: "test", Cluster: a.cluster, Status: a.cluster.Status, Metrics: a.sink,
 		Logs: httpapitest.Logs{Text: "one\ntwo\nthree\n"}, Traffic: httpapitest.Traffic{}, Keys: httpapitest.Keys{}, Jobs: httpapitest.Jobs{}, Audit: &httpapitest.Audit{}, WriteTimeout: patience,
-		AccessLogs: &httpapitest.AccessLogs{}, DurableKeys: keystatetest.Inspector{},
+		AccessLogs: &httpapitest.AccessLogs{}, DurableKeys: durablekeystest.Inspector{},
 		Logger: slog.New(slog.NewTextHandler(a.log, nil)),
 		Output: func(context.Context, *fsm.Instance) (client.InstanceOutput, error) {
 			return client.InstanceOutput{}, nil

@@ -8,7 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/node/optional"
+	"github.com/pacelinehq/paceline/internal/shared/optional"
 )
 
 // NodeWatcherConfig configures a [NodeWatcher]. Zero fields mean the defaults.

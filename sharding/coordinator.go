@@ -9,9 +9,9 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/node/optional"
 	"github.com/pacelinehq/paceline/internal/ownership"
 	"github.com/pacelinehq/paceline/internal/ownership/shardload"
+	"github.com/pacelinehq/paceline/internal/shared/optional"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node/optional"
 	"github.com/pacelinehq/paceline/internal/ownership"
 	"github.com/pacelinehq/paceline/internal/ownership/shardrelease"
+	"github.com/pacelinehq/paceline/internal/shared/optional"
 )
 
 // An owner that hangs cannot release its shards, so waiting for it only prolongs the outage. But an owner that saves or

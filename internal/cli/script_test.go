@@ -23,8 +23,8 @@ import (
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/durablekeys/durablekeystest"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
-	"github.com/pacelinehq/paceline/internal/keystate/keystatetest"
 	"github.com/pacelinehq/paceline/internal/notify"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling/policy"
@@ -107,7 +107,7 @@ func setup(e *testscript.Env, change func(*httpapi.Config)) error {
 		}
 		config.AccessLogs = someRequests()
 		config.ShardLoads = someShardLoads{}
-		config.DurableKeys = keystatetest.Inspector{}
+		config.DurableKeys = durablekeystest.Inspector{}
 		change(&config)
 		s, err := httpapi.New(config)
 		if err != nil {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
@@ -47,7 +47,7 @@ func failingAlarmsHint(g *fsm.Group, total FailingAlarms) string {
 	if total.TimedOut == 0 {
 		return hint
 	}
-	return fmt.Sprintf("handlers take longer than %s; if they need more, raise the group's --alarm-timeout; %s", format.Duration(keystate.AlarmTimeout(g.Service)), hint)
+	return fmt.Sprintf("handlers take longer than %s; if they need more, raise the group's --alarm-timeout; %s", format.Duration(durablekeys.AlarmTimeout(g.Service)), hint)
 }
 
 // sumFailingAlarms adds up the nodes' reports. Two nodes may report an alarm whose shard has moved between them, so the count

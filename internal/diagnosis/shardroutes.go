@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
 // shardRouteBroken reports a group whose route does not fit its keyspace. The keyspace may have been created, deleted or
@@ -59,7 +59,7 @@ func ownersLackStorage(d *diagnosis) {
 		}
 
 		for _, i := range d.State.InstancesOf(name) {
-			if i.State.Active() && i.Release() == g.Release() && keystate.LacksStorage(i, owners) {
+			if i.State.Active() && i.Release() == g.Release() && durablekeys.LacksStorage(i, owners) {
 				d.report(name, time.Time{}, "replace them: paceline group restart "+name,
 					"group %s has instances that started before its keys became durable, so they cannot reach the storage", name)
 				break

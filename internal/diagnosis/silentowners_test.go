@@ -9,7 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
-	"github.com/pacelinehq/paceline/internal/instance/silence"
+	"github.com/pacelinehq/paceline/internal/durablekeys/silence"
 	"github.com/pacelinehq/paceline/internal/instance/witness"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pacelinehq/paceline/internal/diagnosis"
-	"github.com/pacelinehq/paceline/internal/keystate/alarms"
+	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
 )
 
 // newAlarms makes what delivers the alarms of the durable keys whose stored shards this node leads.

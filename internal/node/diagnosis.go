@@ -10,7 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
-	"github.com/pacelinehq/paceline/internal/instance/silence"
+	"github.com/pacelinehq/paceline/internal/durablekeys/silence"
 	"github.com/pacelinehq/paceline/internal/instance/witness"
 	"github.com/pacelinehq/paceline/internal/node/remote"
 	"github.com/pacelinehq/paceline/internal/sys/connlimit"

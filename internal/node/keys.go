@@ -8,9 +8,9 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/instance/silence"
-	"github.com/pacelinehq/paceline/internal/keystate"
-	"github.com/pacelinehq/paceline/internal/keystate/keyserver"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/keyserver"
+	"github.com/pacelinehq/paceline/internal/durablekeys/silence"
 	"github.com/pacelinehq/paceline/internal/node/keyclients"
 )
 
@@ -20,26 +20,26 @@ const keysPoll = 20 * time.Millisecond
 type keysServer struct {
 	// mu is held for reading during a request to the node's own server, so that passOn waits for those.
 	mu     sync.RWMutex
-	server keystate.Server
+	server durablekeys.Server
 
 	calls *silence.Calls // to the node's own server
 
 	clients *keyclients.List
 }
 
-var _ keystate.ClientTracker = (*keysServer)(nil)
+var _ durablekeys.ClientTracker = (*keysServer)(nil)
 
 // HasClients reports whether an instance of this node may still send its token to the keys port. The proxy holds the port meanwhile.
 func (k *keysServer) HasClients(s *fsm.State) bool { return k.clients.Update(s) }
 
-// Serve implements [keystate.Server].
-func (k *keysServer) Serve(ctx context.Context, r keystate.Request) keystate.Response {
+// Serve implements [durablekeys.Server].
+func (k *keysServer) Serve(ctx context.Context, r durablekeys.Request) durablekeys.Response {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
 	return k.server.Serve(ctx, r)
 }
 
-// GroupOf implements [keystate.Server].
+// GroupOf implements [durablekeys.Server].
 func (k *keysServer) GroupOf(ctx context.Context, token string) (string, error) {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
@@ -47,7 +47,7 @@ func (k *keysServer) GroupOf(ctx context.Context, token string) (string, error) 
 }
 
 // passOn sends all further requests to the node's successor, and returns when the earlier ones have ended.
-func (k *keysServer) passOn(successor keystate.Server) {
+func (k *keysServer) passOn(successor durablekeys.Server) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.server = successor
@@ -70,7 +70,7 @@ func (n *Node) newKeysServer() *keysServer {
 }
 
 // KeyServer serves the requests of instances for their durable keys; nil without the proxy or the store.
-func (n *Node) KeyServer() keystate.Server {
+func (n *Node) KeyServer() durablekeys.Server {
 	if n.keys == nil {
 		return nil
 	}

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/cluster"
-	"github.com/pacelinehq/paceline/internal/node/optional"
+	"github.com/pacelinehq/paceline/internal/shared/optional"
 	"github.com/pacelinehq/paceline/scaling"
 )
 

@@ -1,7 +1,7 @@
 package node
 
 import (
-	"github.com/pacelinehq/paceline/internal/node/optional"
+	"github.com/pacelinehq/paceline/internal/shared/optional"
 	"github.com/pacelinehq/paceline/internal/volume"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 )

@@ -9,8 +9,8 @@ import (
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cluster/wal"
 	"github.com/pacelinehq/paceline/httpapi"
-	"github.com/pacelinehq/paceline/internal/keystate"
-	"github.com/pacelinehq/paceline/internal/node/safeguard"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/shared/safeguard"
 	"github.com/pacelinehq/paceline/sharding/job"
 	"github.com/pacelinehq/paceline/sharding/resp"
 	"github.com/pacelinehq/paceline/sharding/store"
@@ -105,7 +105,7 @@ func (n *Node) Keys() httpapi.Keys {
 }
 
 // KeyStorage reads and writes durable keys for their owners; nil for a node without a store.
-func (n *Node) KeyStorage() keystate.Storage {
+func (n *Node) KeyStorage() durablekeys.Storage {
 	if n.store == nil {
 		return nil
 	}
@@ -113,7 +113,7 @@ func (n *Node) KeyStorage() keystate.Storage {
 }
 
 // DurableKeys reads durable keys for operators; nil for a node without a store.
-func (n *Node) DurableKeys() keystate.Inspector {
+func (n *Node) DurableKeys() durablekeys.Inspector {
 	if n.store == nil {
 		return nil
 	}

@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/sys/socket"
 )
 
@@ -74,7 +74,7 @@ func (p *Proxy) InternalPortOpen(addr netip.Addr, port int) bool {
 
 // hasKeyClients reports whether an instance of this node may call the port of durable keys, even if its group no longer has any.
 func (p *Proxy) hasKeyClients() bool {
-	keys, knows := p.cfg.Keys.(keystate.ClientTracker)
+	keys, knows := p.cfg.Keys.(durablekeys.ClientTracker)
 	return knows && keys.HasClients(p.cfg.Cluster.State())
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/routing/balance"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
@@ -129,7 +129,7 @@ func (k *picker) giveUp(u *upstream) {
 // answerWait returns how long the next attempt may wait for the head of its response, and its outcome after that.
 func (k *picker) answerWait() (time.Duration, retry.Outcome) {
 	if k.shard.alarm != 0 {
-		return keystate.AlarmTimeout(&k.t.spec), retry.TimedOut
+		return durablekeys.AlarmTimeout(&k.t.spec), retry.TimedOut
 	}
 
 	left := k.t.spec.Timeouts.Request.Std() - k.spent

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/instance/silence"
+	"github.com/pacelinehq/paceline/internal/durablekeys/silence"
 	"github.com/pacelinehq/paceline/internal/instance/witness"
 	"github.com/pacelinehq/paceline/internal/sys/shortage"
 	"github.com/pacelinehq/paceline/internal/sys/socket"

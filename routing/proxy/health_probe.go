@@ -15,7 +15,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/instance/loss"
-	"github.com/pacelinehq/paceline/internal/node/nodeaddr"
+	"github.com/pacelinehq/paceline/internal/shared/nodeaddr"
 	"github.com/pacelinehq/paceline/internal/sys/mysqlprobe"
 )
 

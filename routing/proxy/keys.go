@@ -11,8 +11,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate"
-	"github.com/pacelinehq/paceline/internal/keystate/keyserver"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/keyserver"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
 	"github.com/pacelinehq/paceline/routing/internal/header"
@@ -34,7 +34,7 @@ const bodyCopies = 3
 // to be refused like any other.
 func (c *conn) isForStorage() bool {
 	req := &c.w.req
-	return c.at.kind == kindKeys && bytes.HasPrefix(req.Path, []byte(keystate.StatePrefix)) && utf8.Valid(req.Target)
+	return c.at.kind == kindKeys && bytes.HasPrefix(req.Path, []byte(durablekeys.StatePrefix)) && utf8.Valid(req.Target)
 }
 
 // serveStorage responds to such a request, and reports whether the client may send another.
@@ -54,8 +54,8 @@ func (c *conn) serveStorage() bool {
 		return c.sendProblem(writeProblem(err))
 	}
 
-	resp := c.p.cfg.Keys.Serve(c.p.life, keystate.Request{
-		Token: bearerToken(req), Method: string(req.Method), Path: string(req.Path[len(keystate.StatePrefix):]), Query: string(req.Query), Body: body,
+	resp := c.p.cfg.Keys.Serve(c.p.life, durablekeys.Request{
+		Token: bearerToken(req), Method: string(req.Method), Path: string(req.Path[len(durablekeys.StatePrefix):]), Query: string(req.Query), Body: body,
 	})
 	return c.sendStored(resp)
 }
@@ -87,7 +87,7 @@ func (c *conn) readWrite() ([]byte, error) {
 		return nil, nil
 	case !isBodyCharged(req):
 		return c.readSmall(req.Length)
-	case req.Length > keystate.MaxBody:
+	case req.Length > durablekeys.MaxBody:
 		return nil, errWriteTooLarge
 	}
 
@@ -110,7 +110,7 @@ func (c *conn) copyWrite(to io.Writer) error {
 	}
 
 	c.phase = phaseBody
-	_, err := c.w.reader.CopyBody(to, req.Body, req.Length, http1.CopyOptions{MaxBytes: keystate.MaxBody})
+	_, err := c.w.reader.CopyBody(to, req.Body, req.Length, http1.CopyOptions{MaxBytes: durablekeys.MaxBody})
 	return err
 }
 
@@ -152,13 +152,13 @@ func writeProblem(err error) problem.Response {
 		return overloaded()
 	case isBad && bad.Status == http.StatusRequestEntityTooLarge:
 		return problem.Response{Status: bad.Status, Code: "too_large", Close: true,
-			Message: fmt.Sprintf("the body of a write has at most %d MiB; nothing was changed", keystate.MaxBody>>20)}
+			Message: fmt.Sprintf("the body of a write has at most %d MiB; nothing was changed", durablekeys.MaxBody>>20)}
 	}
 	return problem.Response{Status: http.StatusBadRequest, Code: "invalid", Close: true, Message: "cannot read the body, so nothing was changed: " + err.Error()}
 }
 
 // sendStored sends a response of the storage in one write, and reports whether the client may send another request.
-func (c *conn) sendStored(resp keystate.Response) bool {
+func (c *conn) sendStored(resp durablekeys.Response) bool {
 	contentType := "application/json"
 	if resp.Status != http.StatusOK {
 		contentType = "application/problem+json"
@@ -202,16 +202,16 @@ func bearerToken(req *http1.Request) string {
 // routeCall is route for the port of durable keys: a key calls another of its own group. The owner gets the request
 // without the prefix and the token.
 func (c *party) routeCall(pl *plan, req *http1.Request, own *problem.Response) (group string, ok bool) {
-	path, isCall := bytes.CutPrefix(req.Path, []byte(keystate.ServicePrefix))
+	path, isCall := bytes.CutPrefix(req.Path, []byte(durablekeys.ServicePrefix))
 	if !isCall || (len(path) > 0 && path[0] != '/') {
 		*own = problem.Response{Status: http.StatusNotFound, Code: "not_found", Message: fmt.Sprintf(
-			"append the header %s to $%s and use HTTP/1.1, or append a path of the service to $%s", keystate.StateHeader, keystate.StateVariable, keystate.ServiceVariable)}
+			"append the header %s to $%s and use HTTP/1.1, or append a path of the service to $%s", durablekeys.StateHeader, durablekeys.StateVariable, durablekeys.ServiceVariable)}
 		return "", false
 	}
 
 	group, err := c.p.cfg.Keys.GroupOf(c.p.life, bearerToken(req))
 	switch kind := fsm.KindOf(err); {
-	case kind == fsm.Unauthorized || kind == keystate.Moved:
+	case kind == fsm.Unauthorized || kind == durablekeys.Moved:
 		*own = problem.Response{Status: http.StatusUnauthorized, Code: "unauthorized", Message: "a call needs the header Authorization: Bearer $PACELINE_TOKEN of a living instance"}
 		return "", false
 	case err != nil:

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/h2c"
 	"github.com/pacelinehq/paceline/routing/internal/header"
@@ -23,9 +23,9 @@ var errOtherOwner = errors.New("the key has another owner")
 // DeliverAlarm sends the request of an alarm to the owner of a durable key, and returns the status of its response. alarm
 // is the revision that set it. A timeout and a gRPC error are errors; see [Proxy.SendAlarm] for the rest.
 func (p *Proxy) DeliverAlarm(ctx context.Context, group, key string, alarm uint64) (status int, err error) {
-	status, err = p.SendAlarm(ctx, keystate.Delivery{Group: group, Key: key, Alarm: alarm})
-	if err == nil && !keystate.IsHTTPStatus(status) {
-		return 0, fsm.Errorf(fsm.Unavailable, "group", group, "has failed the alarm: %s", keystate.DescribeFailure(status))
+	status, err = p.SendAlarm(ctx, durablekeys.Delivery{Group: group, Key: key, Alarm: alarm})
+	if err == nil && !durablekeys.IsHTTPStatus(status) {
+		return 0, fsm.Errorf(fsm.Unavailable, "group", group, "has failed the alarm: %s", durablekeys.DescribeFailure(status))
 	}
 	return status, err
 }
@@ -34,7 +34,7 @@ func (p *Proxy) DeliverAlarm(ctx context.Context, group, key string, alarm uint6
 // the alarm waits for the owner and wakes a group of size 0, but no access rule or rate limit applies.
 //
 // The proxy's own responses are errors. A 421 is not retried, because it may mean that the alarm was moved or cancelled.
-func (p *Proxy) SendAlarm(ctx context.Context, delivery keystate.Delivery) (status int, err error) {
+func (p *Proxy) SendAlarm(ctx context.Context, delivery durablekeys.Delivery) (status int, err error) {
 	t, err := p.ownTarget(delivery.Group)
 	if err != nil {
 		return 0, err

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
-	"github.com/pacelinehq/paceline/internal/keystate"
 	"github.com/pacelinehq/paceline/internal/ownership/shardtrial"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/scaling/canary"
@@ -45,7 +45,7 @@ func (f *keysFleet) deploy(owner http.HandlerFunc) {
 	f.giveTo("n")
 }
 
-func (f *keysFleet) wantAlarm(d keystate.Delivery, want int) {
+func (f *keysFleet) wantAlarm(d durablekeys.Delivery, want int) {
 	f.t.Helper()
 	d.Group, d.Alarm = "web", 3
 	if status, err := f.p.SendAlarm(f.t.Context(), d); status != want || err != nil {
@@ -53,7 +53,7 @@ func (f *keysFleet) wantAlarm(d keystate.Delivery, want int) {
 	}
 }
 
-func (f *keysFleet) ringKeys(d keystate.Delivery, want int) {
+func (f *keysFleet) ringKeys(d durablekeys.Delivery, want int) {
 	f.t.Helper()
 	for key := range 8 {
 		d.Key = fmt.Sprint(key)
@@ -72,7 +72,7 @@ func (f *keysFleet) alarmFinding() shardtrial.Finding {
 
 func respondsByKind(toAlarms, toClients int) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if r.Header.Get(keystate.AlarmHeader) != "" {
+		if r.Header.Get(durablekeys.AlarmHeader) != "" {
 			w.WriteHeader(toAlarms)
 		} else {
 			w.WriteHeader(toClients)
@@ -87,7 +87,7 @@ func TestAlarmsAndClientsAreJudgedSeparately(t *testing.T) {
 			f.deploy(respondsByKind(c.alarms, c.clients))
 			for range 2 {
 				f.askRooms(8, c.clients)
-				f.ringKeys(keystate.Delivery{}, c.alarms)
+				f.ringKeys(durablekeys.Delivery{}, c.alarms)
 			}
 
 			if got := f.trialFinding(); (got.Failing == "n") != (c.clients != 200) || got.HasServed != (c.clients == 200) {
@@ -118,7 +118,7 @@ func TestAVersionFailsTheKindOfRequestForWhichItClosesConnections(t *testing.T) 
 	for _, abortsAlarms := range []bool{true, false} {
 		f := newAlarmFleet(t, fsm.Service{}, "path:2", fsm.Alarms{}, describesRequest)
 		f.deploy(func(_ http.ResponseWriter, r *http.Request) {
-			if isAlarm := r.Header.Get(keystate.AlarmHeader) != ""; isAlarm == abortsAlarms {
+			if isAlarm := r.Header.Get(durablekeys.AlarmHeader) != ""; isAlarm == abortsAlarms {
 				panic(http.ErrAbortHandler)
 			}
 		})
@@ -148,7 +148,7 @@ func TestAnAlarmProvesNoVersionThatRefusesItsClients(t *testing.T) {
 		client := f.begin(getOf("/lots/1"))
 		eventually(t, "the version is unproven", func() bool { return f.p.Held("web") == 1 && f.trialFinding().IsUnproven })
 
-		f.wantAlarm(keystate.Delivery{Key: "other"}, status)
+		f.wantAlarm(durablekeys.Delivery{Key: "other"}, status)
 		if !f.trialFinding().IsUnproven {
 			t.Errorf("an alarm with status %d has proven the version", status)
 		}
@@ -159,10 +159,10 @@ func TestAnAlarmProvesNoVersionThatRefusesItsClients(t *testing.T) {
 func TestSomeFailedAlarmsSayNothingOfAVersion(t *testing.T) {
 	for name, c := range map[string]struct {
 		status           int
-		neutral, counted keystate.Delivery
+		neutral, counted durablekeys.Delivery
 	}{
-		"an early refusal":              {http.StatusMisdirectedRequest, keystate.Delivery{}, keystate.Delivery{IsLast: true}},
-		"one that predates the rollout": {500, keystate.Delivery{FailingSince: time.Unix(1, 0)}, keystate.Delivery{FailingSince: time.Now().Add(time.Hour)}},
+		"an early refusal":              {http.StatusMisdirectedRequest, durablekeys.Delivery{}, durablekeys.Delivery{IsLast: true}},
+		"one that predates the rollout": {500, durablekeys.Delivery{FailingSince: time.Unix(1, 0)}, durablekeys.Delivery{FailingSince: time.Now().Add(time.Hour)}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newAlarmFleet(t, fsm.Service{}, "path:2", fsm.Alarms{}, describesRequest)
@@ -184,7 +184,7 @@ func TestSomeFailedAlarmsSayNothingOfAVersion(t *testing.T) {
 func TestAlarmsAreNotJudgedBelowLevel15(t *testing.T) {
 	f := newKeysFleet(t, fsm.Service{}, describesRequest)
 	f.deploy(respondsByKind(500, 200))
-	f.ringKeys(keystate.Delivery{}, 500)
+	f.ringKeys(durablekeys.Delivery{}, 500)
 	if r := f.p.Readings()["web"]; r.Alarms != nil || f.trialFinding().Failing != "" {
 		t.Errorf("the reading is %+v", r)
 	}
@@ -194,7 +194,7 @@ func TestAlarmsThatTimeOutNameTheirSettingAndEjectNobody(t *testing.T) {
 	f := newAlarmFleet(t, fsm.Service{}, "path:2", fsm.Alarms{Timeout: fsm.Duration(10 * time.Millisecond)}, func(_ http.ResponseWriter, r *http.Request) {
 		<-r.Context().Done()
 	})
-	f.ringKeys(keystate.Delivery{}, keystate.StatusTimedOut)
+	f.ringKeys(durablekeys.Delivery{}, durablekeys.StatusTimedOut)
 
 	if _, err := f.p.DeliverAlarm(t.Context(), "web", "a", 3); err == nil || !strings.Contains(err.Error(), "--alarm-timeout") {
 		t.Errorf("the error is %v", err)
@@ -208,7 +208,7 @@ func TestAnAlarmOutlastsTheTimeoutOfClients(t *testing.T) {
 	hasBegun, mayEnd := make(chan struct{}), make(chan struct{})
 	s := fsm.Service{Timeouts: fsm.Timeouts{Request: fsm.Duration(50 * time.Millisecond)}}
 	f := newAlarmFleet(t, s, "path:2", fsm.Alarms{Timeout: fsm.Duration(time.Hour)}, func(_ http.ResponseWriter, r *http.Request) {
-		if r.Header.Get(keystate.AlarmHeader) != "" {
+		if r.Header.Get(durablekeys.AlarmHeader) != "" {
 			close(hasBegun)
 		}
 		<-mayEnd
@@ -232,9 +232,9 @@ func TestAnAlarmOutlastsTheTimeoutOfClients(t *testing.T) {
 
 func TestABoundAlarmReachesNoOtherOwner(t *testing.T) {
 	f := newAlarmFleet(t, fsm.Service{}, "path:2", fsm.Alarms{}, describesRequest)
-	f.wantAlarm(keystate.Delivery{Key: "a", IsBound: true, Owner: "i1"}, http.StatusOK)
+	f.wantAlarm(durablekeys.Delivery{Key: "a", IsBound: true, Owner: "i1"}, http.StatusOK)
 	for _, owner := range []string{"", "i2"} {
-		f.wantAlarm(keystate.Delivery{Key: "a", IsBound: true, Owner: owner}, http.StatusMisdirectedRequest)
+		f.wantAlarm(durablekeys.Delivery{Key: "a", IsBound: true, Owner: owner}, http.StatusMisdirectedRequest)
 	}
 }
 
@@ -256,7 +256,7 @@ func TestAnAlarmLooksLikeARequestOfItsService(t *testing.T) {
 			f := newAlarmFleet(t, c.service, c.source, c.alarmSettings, func(_ http.ResponseWriter, r *http.Request) {
 				got <- fmt.Sprintf("%s %s://%s%s", r.Method, r.Header.Get("X-Forwarded-Proto"), r.Host, r.RequestURI)
 			})
-			f.wantAlarm(keystate.Delivery{Key: c.key}, http.StatusOK)
+			f.wantAlarm(durablekeys.Delivery{Key: c.key}, http.StatusOK)
 			if request := <-got; request != want {
 				t.Errorf("the owner has got %s", request)
 			}
@@ -276,12 +276,12 @@ func TestOnlyGRPCStatus0HandlesAnAlarm(t *testing.T) {
 		want    int
 	}{
 		"OK":                      {method, endsWith("0", true), http.StatusOK},
-		"an error in the trailer": {method, endsWith("5", true), keystate.GRPCFailure("5")},
-		"an error in the head":    {method, endsWith("13", false), keystate.GRPCFailure("13")},
-		"no status":               {method, func(http.ResponseWriter, *http.Request) {}, keystate.GRPCFailure("")},
-		"another 2xx status":      {method, respondsByKind(http.StatusNoContent, 0), keystate.GRPCFailure("")},
+		"an error in the trailer": {method, endsWith("5", true), durablekeys.GRPCFailure("5")},
+		"an error in the head":    {method, endsWith("13", false), durablekeys.GRPCFailure("13")},
+		"no status":               {method, func(http.ResponseWriter, *http.Request) {}, durablekeys.GRPCFailure("")},
+		"another 2xx status":      {method, respondsByKind(http.StatusNoContent, 0), durablekeys.GRPCFailure("")},
 		"a refusal":               {method, refuses, http.StatusMisdirectedRequest},
-		"no method is set":        {"", endsWith("12", false), keystate.GRPCFailure("12")},
+		"no method is set":        {"", endsWith("12", false), durablekeys.GRPCFailure("12")},
 		"h2c without gRPC":        {"", func(http.ResponseWriter, *http.Request) {}, http.StatusOK},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -294,7 +294,7 @@ func TestOnlyGRPCStatus0HandlesAnAlarm(t *testing.T) {
 				}
 				c.respond(w, r)
 			})
-			f.wantAlarm(keystate.Delivery{Key: "a"}, c.want)
+			f.wantAlarm(durablekeys.Delivery{Key: "a"}, c.want)
 		})
 	}
 }
@@ -303,7 +303,7 @@ func TestAHandledAlarmExcusesNoTimeoutOfAClient(t *testing.T) {
 	s := fsm.Service{Timeouts: fsm.Timeouts{Request: fsm.Duration(500 * time.Millisecond)}}
 	arrived := make(chan struct{}, 1)
 	f := newAlarmFleet(t, s, "path:2", fsm.Alarms{}, func(_ http.ResponseWriter, r *http.Request) {
-		if r.Header.Get(keystate.AlarmHeader) == "" {
+		if r.Header.Get(durablekeys.AlarmHeader) == "" {
 			arrived <- struct{}{}
 			<-r.Context().Done()
 		}
@@ -311,7 +311,7 @@ func TestAHandledAlarmExcusesNoTimeoutOfAClient(t *testing.T) {
 
 	stuck := f.begin(getOf("/lots/a"))
 	<-arrived
-	f.wantAlarm(keystate.Delivery{Key: "b"}, http.StatusOK)
+	f.wantAlarm(durablekeys.Delivery{Key: "b"}, http.StatusOK)
 	stuck.read("GET").want(t, http.StatusGatewayTimeout, "*")
 	if seen := f.p.Clients()["i1"]; len(seen.Failed) != 1 {
 		t.Errorf("the owner's clients are %+v", seen)

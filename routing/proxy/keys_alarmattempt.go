@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/h2c"
 	"github.com/pacelinehq/paceline/routing/internal/header"
@@ -43,12 +43,12 @@ func (x *exchange) runAlarm() (status int, err error) {
 		a := x.failureProblem(x.attempts.Last(), err)
 		x.status, x.reason = a.Status, a.Message
 		return 0, errorOf(a)
-	case status == keystate.StatusTimedOut:
+	case status == durablekeys.StatusTimedOut:
 		x.status = http.StatusGatewayTimeout
 	}
 
-	if !keystate.IsHTTPStatus(status) {
-		x.reason = keystate.DescribeFailure(status)
+	if !durablekeys.IsHTTPStatus(status) {
+		x.reason = durablekeys.DescribeFailure(status)
 	}
 	return status, nil
 }
@@ -85,7 +85,7 @@ func (x *exchange) attemptAlarm() (status int, o retry.Outcome, err error) {
 // statusWithoutResponse returns the status of an attempt that has failed. A timeout of the connection is not the handler's.
 func statusWithoutResponse(err error, o retry.Outcome) int {
 	if o == retry.TimedOut || (o == retry.CutOff && isTimeout(err)) {
-		return keystate.StatusTimedOut
+		return durablekeys.StatusTimedOut
 	}
 	return 0
 }
@@ -110,7 +110,7 @@ func (x *exchange) readAlarmResponse(c *upConn) (status int, err error) {
 	case c.call.BeginsWithRefusal(), c.call.EndsWithRefusal():
 		return http.StatusMisdirectedRequest, nil
 	default:
-		return keystate.GRPCFailure(grpcStatus), nil
+		return durablekeys.GRPCFailure(grpcStatus), nil
 	}
 }
 

@@ -3,7 +3,7 @@ package proxy
 import (
 	"net/http"
 
-	"github.com/pacelinehq/paceline/internal/instance/silence"
+	"github.com/pacelinehq/paceline/internal/durablekeys/silence"
 	"github.com/pacelinehq/paceline/internal/instance/witness"
 	"github.com/pacelinehq/paceline/routing/internal/retry"
 )

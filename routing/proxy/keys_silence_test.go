@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
 func TestAnOwnersSilenceIsRecorded(t *testing.T) {
@@ -33,7 +33,7 @@ func TestAnOwnersSilenceIsRecorded(t *testing.T) {
 func TestAnyResponseToAnAlarmIsASignOfLife(t *testing.T) {
 	mayRespond := make(chan struct{})
 	f := newKeysFleet(t, fsm.Service{}, func(w http.ResponseWriter, r *http.Request) {
-		if r.Header.Get(keystate.AlarmHeader) != "" {
+		if r.Header.Get(durablekeys.AlarmHeader) != "" {
 			<-mayRespond
 			w.WriteHeader(http.StatusInternalServerError)
 		}

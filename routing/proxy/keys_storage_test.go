@@ -12,15 +12,15 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
 // storageFunc is a storage that responds with the result of a function.
-type storageFunc func(keystate.Request) string
+type storageFunc func(durablekeys.Request) string
 
-func (f storageFunc) Serve(_ context.Context, r keystate.Request) keystate.Response {
-	return keystate.Response{Status: 200, Body: []byte(f(r))}
+func (f storageFunc) Serve(_ context.Context, r durablekeys.Request) durablekeys.Response {
+	return durablekeys.Response{Status: 200, Body: []byte(f(r))}
 }
 
 func (storageFunc) GroupOf(context.Context, string) (string, error) { return "web", nil }
@@ -31,13 +31,13 @@ func withStorage(f storageFunc) option { return withConfig(func(c *proxy.Config)
 func TestAClientThatEncodesURLsAgainReachesItsKey(t *testing.T) {
 	var f *keysFleet
 	owner := func(w http.ResponseWriter, r *http.Request) {
-		again := url.URL{Path: keystate.StatePrefix + r.Header.Get(keystate.StateHeader)}
+		again := url.URL{Path: durablekeys.StatePrefix + r.Header.Get(durablekeys.StateHeader)}
 		c := dial(t, f.keys)
 		defer c.Close()
 		_, _ = io.WriteString(w, c.ask(getOf(again.EscapedPath())).body)
 	}
-	f = newKeysFleet(t, fsm.Service{}, owner, withStorage(func(r keystate.Request) string {
-		a, err := keystate.ParsePath(r.Path)
+	f = newKeysFleet(t, fsm.Service{}, owner, withStorage(func(r durablekeys.Request) string {
+		a, err := durablekeys.ParsePath(r.Path)
 		return fmt.Sprint(a.Key, " ", err)
 	}))
 
@@ -46,7 +46,7 @@ func TestAClientThatEncodesURLsAgainReachesItsKey(t *testing.T) {
 
 	f.Must(fsm.RaiseLevel{To: fsm.LevelTurns})
 	eventually(t, "the plan has the level", func() bool { return f.p.AdjustedIndex() >= f.State().Index() })
-	for _, key := range []string{"42", "two words", "café", "a/b", "a%2Fb", "\xff", "a.", strings.Repeat("é", keystate.MaxKey/2)} {
+	for _, key := range []string{"42", "two words", "café", "a/b", "a%2Fb", "\xff", "a.", strings.Repeat("é", durablekeys.MaxKey/2)} {
 		f.ask(getOf("/lots/"+url.PathEscape(key))).want(t, 200, key+" <nil>")
 	}
 }
@@ -65,7 +65,7 @@ func TestAChunkedWriteIsChargedForItsBytes(t *testing.T) {
 	released := make(chan struct{})
 	release := sync.OnceFunc(func() { close(released) })
 	defer release()
-	f := newKeysFleet(t, fsm.Service{}, describesRequest, withBudget(1000, 8*mib), withStorage(func(r keystate.Request) string {
+	f := newKeysFleet(t, fsm.Service{}, describesRequest, withBudget(1000, 8*mib), withStorage(func(r durablekeys.Request) string {
 		arrived.Add(1)
 		<-released // as during a failover
 		return fmt.Sprint(len(r.Body))

@@ -15,16 +15,16 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
-	"github.com/pacelinehq/paceline/internal/keystate"
-	"github.com/pacelinehq/paceline/internal/node/oldproxy"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/shared/oldproxy"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
 // echoKeys describes each request for the storage. A token is the name of its group.
 type echoKeys struct{}
 
-func (echoKeys) Serve(_ context.Context, r keystate.Request) keystate.Response {
-	return keystate.Response{Status: 200, Body: fmt.Appendf(nil, "%s %s %s %s %d", r.Token, r.Method, r.Path, r.Query, len(r.Body))}
+func (echoKeys) Serve(_ context.Context, r durablekeys.Request) durablekeys.Response {
+	return durablekeys.Response{Status: 200, Body: fmt.Appendf(nil, "%s %s %s %s %d", r.Token, r.Method, r.Path, r.Query, len(r.Body))}
 }
 
 func (echoKeys) GroupOf(_ context.Context, token string) (string, error) {
@@ -77,17 +77,17 @@ func durableWeb(s fsm.Service) fsm.Command {
 
 func describesRequest(w http.ResponseWriter, r *http.Request) {
 	h := r.Header.Get
-	_, _ = fmt.Fprintf(w, "%s %s|%s|%s|%s", r.Method, r.RequestURI, h(keystate.StateHeader), h(keystate.AlarmHeader), h("Authorization"))
+	_, _ = fmt.Fprintf(w, "%s %s|%s|%s|%s", r.Method, r.RequestURI, h(durablekeys.StateHeader), h(durablekeys.AlarmHeader), h("Authorization"))
 }
 
 func (f *keysFleet) epoch() uint64 { return f.State().ShardsOf("web")[0].Epoch }
 
 func TestOnlyTheProxyNamesAKeysStorageAndAlarm(t *testing.T) {
 	f := newKeysFleet(t, fsm.Service{}, describesRequest)
-	forged := getOf("/lots/a%2Fb", keystate.StateHeader+": /1/k-c", keystate.AlarmHeader+": 1")
+	forged := getOf("/lots/a%2Fb", durablekeys.StateHeader+": /1/k-c", durablekeys.AlarmHeader+": 1")
 	f.ask(forged).want(t, 200, fmt.Sprintf("GET /lots/a%%2Fb|/%d/k-a%%2Fb||", f.epoch()))
 
-	f.ask(getOf("/lots/"+strings.Repeat("k", keystate.MaxKey+1))).wantProblem(t, 400, "a durable key has 1 to 1024")
+	f.ask(getOf("/lots/"+strings.Repeat("k", durablekeys.MaxKey+1))).wantProblem(t, 400, "a durable key has 1 to 1024")
 	f.ask(getOf("/state/1/k-a", "Authorization: Bearer web")).want(t, 200, fmt.Sprintf("GET /state/1/k-a|/%d/k-1||Bearer web", f.epoch()))
 }
 
@@ -98,15 +98,15 @@ func TestStorageRequestsShareAConnection(t *testing.T) {
 
 	c := dial(t, f.keys)
 	c.ask(getOf("/state/7/k-%2F?name=x", "Authorization: Bearer t")).want(t, 200, "t GET /7/k-%2F name=x 0")
-	for _, size := range []int{2, 10_000, keystate.MaxBody} {
+	for _, size := range []int{2, 10_000, durablekeys.MaxBody} {
 		c.ask(write(size)+strings.Repeat("x", size)).want(t, 200, fmt.Sprint("t POST /7/k-a  ", size))
 	}
 	c.ask(head+"Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n").want(t, 200, "t POST /7/k-a  2")
 	c.ask(head+"Expect: 100-continue\r\nContent-Length: 2\r\n\r\n").want(t, 100, "")
 	c.ask("{}").want(t, 200, "t POST /7/k-a  2")
-	c.ask(write(keystate.MaxBody+1)).wantProblem(t, 413, "nothing was changed")
+	c.ask(write(durablekeys.MaxBody+1)).wantProblem(t, 413, "nothing was changed")
 
-	tooLarge := fmt.Sprintf("%sTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", head, keystate.MaxBody+1, strings.Repeat("x", keystate.MaxBody+1))
+	tooLarge := fmt.Sprintf("%sTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", head, durablekeys.MaxBody+1, strings.Repeat("x", durablekeys.MaxBody+1))
 	dial(t, f.keys).ask(tooLarge).wantProblem(t, 413, "nothing was changed")
 }
 
@@ -120,7 +120,7 @@ func TestAKeyCallsOnlyItsOwnServiceAndPassesItsLimits(t *testing.T) {
 		}
 		c := dial(t, f.keys)
 		defer c.Close()
-		_, _ = io.WriteString(w, c.ask(getOf("/service/lots/b?x=1", "Authorization: Bearer web", keystate.AlarmHeader+": 1")).body)
+		_, _ = io.WriteString(w, c.ask(getOf("/service/lots/b?x=1", "Authorization: Bearer web", durablekeys.AlarmHeader+": 1")).body)
 	})
 	f.ask(getOf("/lots/caller")).want(t, 200, fmt.Sprintf("GET /lots/b?x=1|/%d/k-b||", f.epoch()))
 
@@ -147,7 +147,7 @@ func TestAPlain421IsARefusalButNotOfAnAlarm(t *testing.T) {
 
 func TestAFailedAlarmIsNoFailedRequest(t *testing.T) {
 	f := newKeysFleet(t, fsm.Service{}, func(w http.ResponseWriter, r *http.Request) {
-		if r.Header.Get(keystate.AlarmHeader) == "4" {
+		if r.Header.Get(durablekeys.AlarmHeader) == "4" {
 			panic(http.ErrAbortHandler)
 		}
 		w.WriteHeader(http.StatusInternalServerError)
@@ -181,7 +181,7 @@ func TestAFailedAlarmIsNoFailedRequest(t *testing.T) {
 func TestAnAlarmReachesOnlyTheOwnerOfADurableKey(t *testing.T) {
 	got := make(chan string, 1)
 	f := newKeysFleet(t, fsm.Service{AllowFrom: []string{"192.0.2.0/24"}}, func(_ http.ResponseWriter, r *http.Request) {
-		got <- r.Method + " " + r.RequestURI + " " + r.Header.Get(keystate.StateHeader) + " " + r.Header.Get(keystate.AlarmHeader)
+		got <- r.Method + " " + r.RequestURI + " " + r.Header.Get(durablekeys.StateHeader) + " " + r.Header.Get(durablekeys.AlarmHeader)
 	})
 	if status, err := f.p.DeliverAlarm(t.Context(), "web", "a\r\n", 3); status != 200 || err != nil {
 		t.Fatalf("got status %d: %v", status, err)

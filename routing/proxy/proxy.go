@@ -17,9 +17,9 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/instance/loss"
-	"github.com/pacelinehq/paceline/internal/keystate"
-	"github.com/pacelinehq/paceline/internal/node/oldproxy"
+	"github.com/pacelinehq/paceline/internal/shared/oldproxy"
 	"github.com/pacelinehq/paceline/internal/sys/openfiles"
 	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/routing"
@@ -50,7 +50,7 @@ type Config struct {
 	// services listen; empty for none. See also [Proxy.OpenBridge].
 	InternalAddr string
 	// Keys serves the instances that have durable keys, at KeysPort of the addresses of internal services; nil for none.
-	Keys     keystate.Server
+	Keys     durablekeys.Server
 	KeysPort int
 	// Trusted are the proxies in front of us whose word on the client is
 	// believed: their X-Forwarded-* and Forwarded fields are continued.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate"
-	"github.com/pacelinehq/paceline/internal/node/oldproxy"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/ownership/shardload"
+	"github.com/pacelinehq/paceline/internal/shared/oldproxy"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/header"
 	"github.com/pacelinehq/paceline/routing/internal/routekey"
@@ -75,7 +75,7 @@ func launchedBefore(s *fsm.State, k *fsm.Keyspace) map[string]bool {
 
 	older := map[string]bool{}
 	for _, i := range s.InstancesOf(k.Owners) {
-		if keystate.LacksStorage(i, k) {
+		if durablekeys.LacksStorage(i, k) {
 			older[i.ID] = true
 		}
 	}
@@ -152,11 +152,11 @@ func (t tenure) appendFields(b []byte, key string) []byte {
 
 // appendDurableFields tells the owner of a durable key where its storage is, and whether the request is an alarm.
 func (s *shardState) appendDurableFields(b []byte, level int) []byte {
-	b = append(b, keystate.StateHeader+": "...)
-	b = keystate.Address{Key: s.key, Epoch: s.tenure.epoch, Alarm: s.alarm}.AppendPath(b, level)
+	b = append(b, durablekeys.StateHeader+": "...)
+	b = durablekeys.Address{Key: s.key, Epoch: s.tenure.epoch, Alarm: s.alarm}.AppendPath(b, level)
 	b = append(b, "\r\n"...)
 	if s.alarm != 0 {
-		b = header.AppendNumber(b, keystate.AlarmHeader, s.alarm)
+		b = header.AppendNumber(b, durablekeys.AlarmHeader, s.alarm)
 	}
 	return b
 }

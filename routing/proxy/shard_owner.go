@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/routing/internal/header"
 	"github.com/pacelinehq/paceline/routing/internal/problem"
 	"github.com/pacelinehq/paceline/routing/internal/retry"
@@ -20,10 +20,10 @@ import (
 
 // shardState is what one request knows of its shard.
 type shardState struct {
-	prefix    int                // see visit
-	isCounted bool               // see countShardRequest
-	alarm     uint64             // the revision that set the alarm which the request delivers; 0 for a client's
-	delivery  *keystate.Delivery // of that alarm
+	prefix    int                   // see visit
+	isCounted bool                  // see countShardRequest
+	alarm     uint64                // the revision that set the alarm which the request delivers; 0 for a client's
+	delivery  *durablekeys.Delivery // of that alarm
 
 	key    string
 	tenure tenure    // of the last choice; zero without a shard map
@@ -87,7 +87,7 @@ func (k *picker) shardKey() (string, error) {
 		key, err = routekey.OfCall(k.req)
 	}
 	if err == nil && k.t.isDurable() {
-		err = keystate.CheckKey(key)
+		err = durablekeys.CheckKey(key)
 	}
 	return key, err
 }

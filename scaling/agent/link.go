@@ -11,7 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -107,7 +107,7 @@ func (w *worker) linksAt(ctx context.Context, t *fsm.Template, host string) (map
 	}
 
 	base := "http://" + net.JoinHostPort(host, strconv.Itoa(cfg.KeysPort))
-	all := map[string]string{keystate.StateVariable: base + keystate.StatePrefix, keystate.ServiceVariable: base + keystate.ServicePrefix}
+	all := map[string]string{durablekeys.StateVariable: base + durablekeys.StatePrefix, durablekeys.ServiceVariable: base + durablekeys.ServicePrefix}
 	maps.Copy(all, variables)
 	return all, nil
 }

@@ -6,14 +6,14 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
 // withoutProxyForKeys exempts the address of durable keys from the HTTP proxy of an instance whose environment is complete.
 // That proxy would get the instance's token, and cannot reach the address. Users cannot exempt it: it differs by node.
 func (w *worker) withoutProxyForKeys(s driver.Spec) driver.Spec {
-	storage, err := url.Parse(w.linkVariables[keystate.StateVariable])
+	storage, err := url.Parse(w.linkVariables[durablekeys.StateVariable])
 	if err != nil || storage.Host == "" || !setsHTTPProxy(s.Environment) {
 		return s
 	}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node/optional"
+	"github.com/pacelinehq/paceline/internal/shared/optional"
 )
 
 // pauses are those of the groups whose volumes an instance mounts. The zero value is for one that is never paused.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/node/optional"
+	"github.com/pacelinehq/paceline/internal/shared/optional"
 	"github.com/pacelinehq/paceline/internal/text/phrase"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )

@@ -6,7 +6,7 @@ import (
 	"github.com/tidwall/redcon"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node/optional"
+	"github.com/pacelinehq/paceline/internal/shared/optional"
 )
 
 // leastDatabases is how many databases Redis has by default. Tools expect at least these.

@@ -2,7 +2,7 @@ package store
 
 import (
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node/rpc"
+	"github.com/pacelinehq/paceline/internal/shared/rpc"
 )
 
 // The calls between stores that use JSON. Those that carry the data of shards have binary formats, and are declared with

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate"
-	"github.com/pacelinehq/paceline/internal/keystate/alarms"
-	"github.com/pacelinehq/paceline/internal/keystate/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
+	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -14,8 +14,8 @@ import (
 
 // DurableKeys returns the storage of durable keys (ADR 127). It is for Paceline's own use.
 func (s *Store) DurableKeys() interface {
-	keystate.Storage
-	keystate.Inspector
+	durablekeys.Storage
+	durablekeys.Inspector
 	alarms.Store
 } {
 	return durableKeys{s}
@@ -23,15 +23,15 @@ func (s *Store) DurableKeys() interface {
 
 type durableKeys struct{ store *Store }
 
-// Read implements [keystate.Storage].
-func (d durableKeys) Read(ctx context.Context, c keystate.Caller, q keystate.Query) (keystate.State, error) {
+// Read implements [durablekeys.Storage].
+func (d durableKeys) Read(ctx context.Context, c durablekeys.Caller, q durablekeys.Query) (durablekeys.State, error) {
 	r := &entries.Request{Op: entries.Read, Instance: c.Instance, Epoch: c.Epoch, Alarm: c.Alarm, Query: q}
 	details, err := d.do(ctx, c.Group, 0, c.Key, r)
 	return details.State(), err
 }
 
-// Write implements [keystate.Storage].
-func (d durableKeys) Write(ctx context.Context, c keystate.Caller, change keystate.Change) (keystate.State, error) {
+// Write implements [durablekeys.Storage].
+func (d durableKeys) Write(ctx context.Context, c durablekeys.Caller, change durablekeys.Change) (durablekeys.State, error) {
 	r := &entries.Request{Op: entries.Write, Instance: c.Instance, Epoch: c.Epoch, Alarm: c.Alarm, Change: change}
 	details, err := d.do(ctx, c.Group, 0, c.Key, r)
 	if fsm.KindOf(err) == fsm.UnknownOutcome { // the usual hint, to read and retry, could make the request count twice
@@ -41,15 +41,15 @@ func (d durableKeys) Write(ctx context.Context, c keystate.Caller, change keysta
 	return details.State(), err
 }
 
-// Inspect implements [keystate.Inspector].
-func (d durableKeys) Inspect(ctx context.Context, group, key string, q keystate.Query) (keystate.Details, error) {
+// Inspect implements [durablekeys.Inspector].
+func (d durableKeys) Inspect(ctx context.Context, group, key string, q durablekeys.Query) (durablekeys.Details, error) {
 	return d.do(ctx, group, 0, key, &entries.Request{Op: entries.Inspect, Query: q})
 }
 
-// List implements [keystate.Inspector].
-func (d durableKeys) List(ctx context.Context, group, prefix, after string, limit int) (keys []keystate.Summary, hasMore bool, err error) {
-	if limit < 1 || limit > keystate.MaxReadValues {
-		return nil, false, fsm.Errorf(fsm.Invalid, "", "", "the limit must be between 1 and %d", keystate.MaxReadValues)
+// List implements [durablekeys.Inspector].
+func (d durableKeys) List(ctx context.Context, group, prefix, after string, limit int) (keys []durablekeys.Summary, hasMore bool, err error) {
+	if limit < 1 || limit > durablekeys.MaxReadValues {
+		return nil, false, fsm.Errorf(fsm.Invalid, "", "", "the limit must be between 1 and %d", durablekeys.MaxReadValues)
 	}
 	data, err := d.data(ctx, group, fsm.NotFound)
 	if err != nil {
@@ -64,7 +64,7 @@ func (d durableKeys) List(ctx context.Context, group, prefix, after string, limi
 		return nil, false, err
 	}
 
-	keys = make([]keystate.Summary, len(heads))
+	keys = make([]durablekeys.Summary, len(heads))
 	for n, head := range heads {
 		if keys[n], err = entries.Summarize(head.Key, head.Value); err != nil {
 			return nil, false, err
@@ -103,7 +103,7 @@ func (d durableKeys) FindDue(id replica.ID, from entries.Position, limit int) (f
 }
 
 // Ring implements [alarms.Store].
-func (d durableKeys) Ring(ctx context.Context, t alarms.Target) (keystate.Alarm, error) {
+func (d durableKeys) Ring(ctx context.Context, t alarms.Target) (durablekeys.Alarm, error) {
 	details, err := d.do(ctx, t.Group, t.Keyspace, t.Key, &entries.Request{Op: entries.Ring, StoreEpoch: t.Epoch})
 	return details.Alarm, err
 }
@@ -115,26 +115,26 @@ func (d durableKeys) Settle(ctx context.Context, t alarms.Target, o entries.Outc
 }
 
 // do has the leader of a key's shard carry out a request. Unless keyspace is 0, the group's data must have that ID.
-func (d durableKeys) do(ctx context.Context, group string, keyspace uint64, key string, step *entries.Request) (keystate.Details, error) {
-	if err := keystate.CheckKey(key); err != nil {
-		return keystate.Details{}, err
+func (d durableKeys) do(ctx context.Context, group string, keyspace uint64, key string, step *entries.Request) (durablekeys.Details, error) {
+	if err := durablekeys.CheckKey(key); err != nil {
+		return durablekeys.Details{}, err
 	}
 	if err := step.Check(); err != nil {
-		return keystate.Details{}, err
+		return durablekeys.Details{}, err
 	}
 
 	missing := fsm.NotFound
 	if step.IsFenced() {
-		missing = keystate.Moved
+		missing = durablekeys.Moved
 	}
 	data, err := d.data(ctx, group, missing)
 	if err != nil {
-		return keystate.Details{}, err
+		return durablekeys.Details{}, err
 	}
 
 	out := d.store.sendOne(ctx, data.Name, &request{op: opDurable, keyspace: keyspace, key: entries.HeadName(key), durable: step})
 	if out.err != nil {
-		return keystate.Details{}, out.err
+		return durablekeys.Details{}, out.err
 	}
 	return entries.DecodeResponse(key, out.raw)
 }

@@ -14,8 +14,8 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
-	"github.com/pacelinehq/paceline/internal/keystate"
-	"github.com/pacelinehq/paceline/internal/keystate/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/sharding"
 	"github.com/pacelinehq/paceline/sharding/store"
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
@@ -74,18 +74,18 @@ func (w lots) keyspace(name string) *fsm.Keyspace {
 }
 
 // owner waits until a key has one.
-func (w lots) owner(key string) (c keystate.Caller) {
+func (w lots) owner(key string) (c durablekeys.Caller) {
 	w.Until("the key has an owner", func() bool {
 		n, _ := sharding.ShardOf(w.keyspace("lots"), key)
 		shard, _ := w.State().ShardAt("lots", n)
-		c = keystate.Caller{Group: "lots", Instance: shard.Owner, Address: keystate.Address{Key: key, Epoch: shard.Epoch}}
+		c = durablekeys.Caller{Group: "lots", Instance: shard.Owner, Address: durablekeys.Address{Key: key, Epoch: shard.Epoch}}
 		return shard.Owner != ""
 	})
 	return c
 }
 
 // move gives a key a new epoch, and returns its owner then. That may be the same instance.
-func (w lots) move(key string) keystate.Caller {
+func (w lots) move(key string) durablekeys.Caller {
 	k := w.keyspace("lots")
 	n, _ := sharding.ShardOf(k, key)
 	w.Must(fsm.ReleaseShards{Keyspace: "lots", Shards: []fsm.ReleasedShard{{Shard: n, Epoch: w.owner(key).Epoch, Generation: k.Generation}}})
@@ -113,16 +113,16 @@ func (w lots) context() context.Context {
 	return ctx
 }
 
-func (w lots) read(node string, c keystate.Caller) (keystate.State, error) {
-	return w.Nodes()[node].Store.DurableKeys().Read(w.context(), c, keystate.Query{})
+func (w lots) read(node string, c durablekeys.Caller) (durablekeys.State, error) {
+	return w.Nodes()[node].Store.DurableKeys().Read(w.context(), c, durablekeys.Query{})
 }
 
-func (w lots) write(node string, c keystate.Caller, change keystate.Change) (keystate.State, error) {
+func (w lots) write(node string, c durablekeys.Caller, change durablekeys.Change) (durablekeys.State, error) {
 	return w.Nodes()[node].Store.DurableKeys().Write(w.context(), c, change)
 }
 
 // update writes to a key at its present revision.
-func (w lots) update(node, key string, change keystate.Change) (keystate.State, error) {
+func (w lots) update(node, key string, change durablekeys.Change) (durablekeys.State, error) {
 	c := w.owner(key)
 	state, err := w.read(node, c)
 	if err != nil {
@@ -133,7 +133,7 @@ func (w lots) update(node, key string, change keystate.Change) (keystate.State, 
 	return w.write(node, c, change)
 }
 
-func (w lots) must(state keystate.State, err error) keystate.State {
+func (w lots) must(state durablekeys.State, err error) durablekeys.State {
 	w.t.Helper()
 	if err != nil {
 		w.t.Fatal(err)
@@ -141,11 +141,11 @@ func (w lots) must(state keystate.State, err error) keystate.State {
 	return state
 }
 
-func set(revision uint64, name, json string) keystate.Change {
-	return keystate.Change{Revision: revision, Values: []keystate.Value{{Name: name, JSON: []byte(json)}}}
+func set(revision uint64, name, json string) durablekeys.Change {
+	return durablekeys.Change{Revision: revision, Values: []durablekeys.Value{{Name: name, JSON: []byte(json)}}}
 }
 
-func valuesOf(s keystate.State) string {
+func valuesOf(s durablekeys.State) string {
 	var parts []string
 	for _, v := range s.Values {
 		parts = append(parts, v.Name+"="+string(v.JSON))
@@ -154,20 +154,20 @@ func valuesOf(s keystate.State) string {
 }
 
 // wantFenced checks through every node that a caller can neither read nor write at a revision.
-func (w lots) wantFenced(c keystate.Caller, revision uint64) {
+func (w lots) wantFenced(c durablekeys.Caller, revision uint64) {
 	w.t.Helper()
 	for node := range w.Nodes() {
-		if _, err := w.read(node, c); fsm.KindOf(err) != keystate.Moved {
+		if _, err := w.read(node, c); fsm.KindOf(err) != durablekeys.Moved {
 			w.t.Errorf("a read of %+v through %s: %v", c, node, err)
 		}
-		if _, err := w.write(node, c, set(revision, "bid", "666")); fsm.KindOf(err) != keystate.Moved {
+		if _, err := w.write(node, c, set(revision, "bid", "666")); fsm.KindOf(err) != durablekeys.Moved {
 			w.t.Errorf("a write of %+v through %s: %v", c, node, err)
 		}
 	}
 }
 
 func TestDurableFenceHoldsThroughChanges(t *testing.T) {
-	keys := []string{"42", "}a{", "{x}y", "\xff%", strings.Repeat("%", keystate.MaxKey)}
+	keys := []string{"42", "}a{", "{x}y", "\xff%", strings.Repeat("%", durablekeys.MaxKey)}
 	events := map[string]func(lots){
 		"nothing":       func(lots) {},
 		"leader change": func(w lots) { w.Kill(w.replicas("42")[0]) },
@@ -188,7 +188,7 @@ func TestDurableFenceHoldsThroughChanges(t *testing.T) {
 	for name, event := range events {
 		t.Run(name, func(t *testing.T) {
 			withLots(t, threeDisks(), func(t *testing.T, w lots) {
-				var old []keystate.Caller
+				var old []durablekeys.Caller
 				for n, key := range keys {
 					old = append(old, w.owner(key))
 					w.must(w.write("n1", old[n], set(0, "bid", strconv.Itoa(n))))
@@ -217,14 +217,14 @@ func TestDurableFenceRefusesAllButTheOwner(t *testing.T) {
 		other.Instance = map[string]string{"i1": "i2", "i2": "i1"}[owner.Instance]
 		future.Epoch++
 		foreign.Group = "other"
-		for _, c := range []keystate.Caller{other, future, foreign} {
+		for _, c := range []durablekeys.Caller{other, future, foreign} {
 			w.wantFenced(c, 0)
 		}
 
 		w.must(w.write("n1", owner, set(0, "bid", "1")))
 		w.Must(lotsGroup(false))
 		w.wantFenced(owner, 1)
-		if got, err := w.Nodes()["n2"].Store.DurableKeys().Inspect(w.context(), "lots", "42", keystate.Query{}); err != nil || got.Count != 1 {
+		if got, err := w.Nodes()["n2"].Store.DurableKeys().Inspect(w.context(), "lots", "42", durablekeys.Query{}); err != nil || got.Count != 1 {
 			t.Errorf("an operator has read %+v, %v", got, err)
 		}
 	})
@@ -307,7 +307,7 @@ func TestDurableReadSeesTheOldOwnersPendingWrite(t *testing.T) {
 		synctest.Wait()
 		owner := w.move("42")
 
-		var got keystate.State
+		var got durablekeys.State
 		isRead := make(chan struct{})
 		wg.Go(func() {
 			defer close(isRead)
@@ -345,7 +345,7 @@ func TestDurableReadWaitsUntilFollowersObeyTheLeader(t *testing.T) {
 
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
-		if _, err := w.Nodes()[nodes[1]].Store.DurableKeys().Read(ctx, owner, keystate.Query{}); err == nil {
+		if _, err := w.Nodes()[nodes[1]].Store.DurableKeys().Read(ctx, owner, durablekeys.Query{}); err == nil {
 			t.Error("a leader that no follower has heard of has responded")
 		}
 
@@ -435,7 +435,7 @@ func TestDurableKeysAreListed(t *testing.T) {
 		for _, key := range append(want, "b", "aEmptied") {
 			w.must(w.update("n1", key, set(0, "bid", "1")))
 		}
-		w.must(w.update("n1", "aEmptied", keystate.Change{Values: []keystate.Value{{Name: "bid"}}}))
+		w.must(w.update("n1", "aEmptied", durablekeys.Change{Values: []durablekeys.Value{{Name: "bid"}}}))
 
 		var got []string
 		for after, hasMore := "", true; hasMore; {

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate"
-	"github.com/pacelinehq/paceline/internal/keystate/alarms"
-	"github.com/pacelinehq/paceline/internal/keystate/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
+	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/sharding"
 	"github.com/pacelinehq/paceline/sharding/replica"
 	"github.com/pacelinehq/paceline/sharding/store"
@@ -32,7 +32,7 @@ type bells struct {
 	failRings, failSettles atomic.Int64
 
 	mu      sync.Mutex
-	handler func(c keystate.Caller) (status int)
+	handler func(c durablekeys.Caller) (status int)
 	rung    map[string][]time.Time
 }
 
@@ -58,9 +58,9 @@ type watchedStore struct {
 	*bells
 }
 
-func (s watchedStore) Ring(ctx context.Context, t alarms.Target) (keystate.Alarm, error) {
+func (s watchedStore) Ring(ctx context.Context, t alarms.Target) (durablekeys.Alarm, error) {
 	if s.failRings.Add(-1) >= 0 {
-		return keystate.Alarm{}, context.DeadlineExceeded
+		return durablekeys.Alarm{}, context.DeadlineExceeded
 	}
 	return s.Store.Ring(ctx, t)
 }
@@ -110,19 +110,19 @@ func (b *bells) stopAll() {
 	}
 }
 
-func (b *bells) handle(handler func(keystate.Caller) int) {
+func (b *bells) handle(handler func(durablekeys.Caller) int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.handler = handler
 }
 
-func (b *bells) respond(status int) { b.handle(func(keystate.Caller) int { return status }) }
+func (b *bells) respond(status int) { b.handle(func(durablekeys.Caller) int { return status }) }
 
 // hangs is the status of an owner that never responds.
 const hangs = 0
 
 // SendAlarm implements [alarms.Sender].
-func (b *bells) SendAlarm(ctx context.Context, d keystate.Delivery) (int, error) {
+func (b *bells) SendAlarm(ctx context.Context, d durablekeys.Delivery) (int, error) {
 	key, c := d.Key, b.owner(d.Key)
 	if !d.MayReach(c.Instance) {
 		return http.StatusMisdirectedRequest, nil
@@ -147,8 +147,8 @@ func (b *bells) times(key string) []time.Time {
 	return slices.Clone(b.rung[key])
 }
 
-func in(delay time.Duration) keystate.Change {
-	return keystate.Change{Alarm: &keystate.AlarmChange{Delay: delay}}
+func in(delay time.Duration) durablekeys.Change {
+	return durablekeys.Change{Alarm: &durablekeys.AlarmChange{Delay: delay}}
 }
 
 // setAll gives the keys "0", "1" and so on an alarm, and returns its times.
@@ -163,8 +163,8 @@ func (b *bells) setAll(keys int, delay time.Duration) (due []time.Time) {
 func (b *bells) wantNone() {
 	b.t.Helper()
 	for _, n := range b.Nodes() {
-		keys, _, err := n.Store.DurableKeys().List(b.context(), "lots", "", "", keystate.MaxReadValues)
-		if at := slices.IndexFunc(keys, func(k keystate.Summary) bool { return k.Alarm.ID != 0 }); err != nil || at >= 0 {
+		keys, _, err := n.Store.DurableKeys().List(b.context(), "lots", "", "", durablekeys.MaxReadValues)
+		if at := slices.IndexFunc(keys, func(k durablekeys.Summary) bool { return k.Alarm.ID != 0 }); err != nil || at >= 0 {
 			b.t.Fatalf("of %d keys, number %d has an alarm: %v", len(keys), at, err)
 		}
 	}
@@ -189,7 +189,7 @@ func (b *bells) total() (sum alarms.Report) {
 func TestAlarmRingsOnceAtItsTimeAndCostsNothingBefore(t *testing.T) {
 	withBells(t, threeDisks(), func(t *testing.T, b *bells) {
 		due := b.setAll(20, time.Minute)
-		b.must(b.update("n2", "0", keystate.Change{Alarm: &keystate.AlarmChange{Cancel: true}}))
+		b.must(b.update("n2", "0", durablekeys.Change{Alarm: &durablekeys.AlarmChange{Cancel: true}}))
 		due[1] = b.must(b.update("n2", "1", in(2*time.Minute))).Alarm
 		due[2] = b.must(b.update("n2", "2", in(50*time.Second))).Alarm
 
@@ -304,12 +304,12 @@ func TestFailingAlarmBacksOffAndIsReported(t *testing.T) {
 		if tries < 7 || tries > 12 || report.Failed != uint64(tries) || report.Failing != 1 || report.Examples[0].Key != "42" {
 			t.Errorf("after %d tries, the report is %+v", tries, report)
 		}
-		got, err := b.Nodes()["n2"].Store.DurableKeys().Inspect(b.context(), "lots", "42", keystate.Query{})
+		got, err := b.Nodes()["n2"].Store.DurableKeys().Inspect(b.context(), "lots", "42", durablekeys.Query{})
 		if err != nil || got.Alarm.Failures != tries || got.Alarm.LastStatus != http.StatusInternalServerError {
 			t.Errorf("an operator sees %+v, %v", got, err)
 		}
 
-		b.must(b.update("n1", "42", keystate.Change{Alarm: &keystate.AlarmChange{Cancel: true}}))
+		b.must(b.update("n1", "42", durablekeys.Change{Alarm: &durablekeys.AlarmChange{Cancel: true}}))
 		pass(2 * time.Minute)
 		if report := b.total(); report.Failing != 0 || len(b.times("42")) != tries {
 			t.Errorf("after its cancellation, the report is %+v", report)
@@ -320,7 +320,7 @@ func TestFailingAlarmBacksOffAndIsReported(t *testing.T) {
 func TestHandlerSetsTheNextAlarm(t *testing.T) {
 	withBells(t, threeDisks(), func(t *testing.T, b *bells) {
 		var running atomic.Int32
-		b.handle(func(c keystate.Caller) int {
+		b.handle(func(c durablekeys.Caller) int {
 			if running.Add(1) > 1 {
 				t.Error("a key has two deliveries at once")
 			}
@@ -328,7 +328,7 @@ func TestHandlerSetsTheNextAlarm(t *testing.T) {
 
 			state := b.must(b.read("n2", c))
 			if len(b.times("42")) < 5 {
-				b.must(b.write("n2", c, keystate.Change{Revision: state.Revision, Alarm: in(0).Alarm}))
+				b.must(b.write("n2", c, durablekeys.Change{Revision: state.Revision, Alarm: in(0).Alarm}))
 			}
 			pass(time.Second)
 			return http.StatusOK
@@ -345,7 +345,7 @@ func TestHandlerSetsTheNextAlarm(t *testing.T) {
 
 func TestRefusedAlarmIsSentAgainWithoutAFailure(t *testing.T) {
 	withBells(t, threeDisks(), func(t *testing.T, b *bells) {
-		b.handle(func(c keystate.Caller) int {
+		b.handle(func(c durablekeys.Caller) int {
 			if c.Key == "always" || len(b.times(c.Key)) == 1 {
 				return http.StatusMisdirectedRequest
 			}
@@ -445,7 +445,7 @@ func TestRecoveredAlarmOutlastsALateSuccess(t *testing.T) {
 		if err := keys.Settle(w.context(), target, entries.Outcome{ID: alarm.ID}); fsm.KindOf(err) != fsm.Conflict {
 			t.Errorf("the late success has returned %v", err)
 		}
-		if got, err := keys.Inspect(w.context(), "lots", "42", keystate.Query{}); err != nil || got.Count != 0 || got.Alarm.ID != alarm.ID {
+		if got, err := keys.Inspect(w.context(), "lots", "42", durablekeys.Query{}); err != nil || got.Count != 0 || got.Alarm.ID != alarm.ID {
 			t.Errorf("the key has %+v, %v", got, err)
 		}
 	})
@@ -470,7 +470,7 @@ func (b *bells) backUp() (restore func()) {
 func TestRestoredAlarmRingsAgain(t *testing.T) {
 	withBells(t, threeDisks(), func(t *testing.T, b *bells) {
 		restored := make(chan struct{})
-		b.handle(func(keystate.Caller) int {
+		b.handle(func(durablekeys.Caller) int {
 			<-restored
 			return http.StatusOK
 		})
@@ -543,13 +543,13 @@ func TestFullStoreKeepsDeletionsAndAlarmsGoing(t *testing.T) {
 			withBells(t, []*storetest.Disk{way.disk}, func(t *testing.T, b *bells) {
 				b.respond(http.StatusInternalServerError)
 				b.setAll(4, 30*time.Second)
-				b.must(b.update("n1", "big", keystate.Change{Values: []keystate.Value{
+				b.must(b.update("n1", "big", durablekeys.Change{Values: []durablekeys.Value{
 					{Name: "a", JSON: make([]byte, 700<<10)}, {Name: "b", JSON: make([]byte, 700<<10)}, {Name: "c", JSON: []byte("1")},
 				}}))
 				way.fill(b)
 				pass(20 * time.Second)
 
-				for _, change := range []keystate.Change{set(0, "more", "1"), in(time.Hour)} {
+				for _, change := range []durablekeys.Change{set(0, "more", "1"), in(time.Hour)} {
 					if _, err := b.update("n1", "big", change); fsm.KindOf(err) != fsm.OutOfMemory {
 						t.Fatalf("a full store has responded with %v", err)
 					}
@@ -557,7 +557,7 @@ func TestFullStoreKeepsDeletionsAndAlarmsGoing(t *testing.T) {
 				for n := range 40 { // in all shards, also those that have had no write
 					b.must(b.read("n1", b.owner(fmt.Sprint("absent", n))))
 				}
-				b.must(b.update("n1", "big", keystate.Change{Values: []keystate.Value{{Name: "c"}}}))
+				b.must(b.update("n1", "big", durablekeys.Change{Values: []durablekeys.Value{{Name: "c"}}}))
 
 				pass(15 * time.Second)
 				b.respond(http.StatusOK)

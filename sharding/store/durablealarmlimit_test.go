@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate"
-	"github.com/pacelinehq/paceline/internal/keystate/alarms"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
 
@@ -26,7 +26,7 @@ type workers struct {
 }
 
 // work has each handler take as long as a function says.
-func (b *bells) work(takes func(keystate.Caller) time.Duration) *workers {
+func (b *bells) work(takes func(durablekeys.Caller) time.Duration) *workers {
 	w := &workers{running: map[string]int{}, most: map[string]int{}}
 	add := func(instance string, n int) {
 		w.mu.Lock()
@@ -35,7 +35,7 @@ func (b *bells) work(takes func(keystate.Caller) time.Duration) *workers {
 		w.most[instance] = max(w.most[instance], w.running[instance])
 	}
 
-	b.handle(func(c keystate.Caller) int {
+	b.handle(func(c durablekeys.Caller) int {
 		add(c.Instance, 1)
 		defer add(c.Instance, -1)
 		select {
@@ -56,8 +56,8 @@ func (w *workers) wantMost(t *testing.T, limit int) {
 	}
 }
 
-func always(d time.Duration) func(keystate.Caller) time.Duration {
-	return func(keystate.Caller) time.Duration { return d }
+func always(d time.Duration) func(durablekeys.Caller) time.Duration {
+	return func(durablekeys.Caller) time.Duration { return d }
 }
 
 // dataLayouts are numbers of stored shards. With one, both owners' alarms are in one shard; with many, all nodes deliver to each owner.
@@ -97,7 +97,7 @@ func TestEachOwnerGetsFourAlarmsAtATime(t *testing.T) {
 
 func TestAnOwnerWithoutCapacityDelaysNoOtherOwnersAlarms(t *testing.T) {
 	inEachDataLayout(t, func(t *testing.T, b *bells) {
-		b.work(func(c keystate.Caller) time.Duration {
+		b.work(func(c durablekeys.Caller) time.Duration {
 			if c.Instance == "i1" {
 				return 5 * time.Second
 			}
@@ -127,7 +127,7 @@ func TestAnOwnersAlarmsAreSearchedOnceForAllItsShards(t *testing.T) {
 		b.Reshard("lots", fsm.Layout{Shards: 256})
 		b.Reshard(lotsData, fsm.Layout{Shards: 1})
 		pass(10 * time.Second)
-		b.work(func(c keystate.Caller) time.Duration {
+		b.work(func(c durablekeys.Caller) time.Duration {
 			if c.Instance == "i1" {
 				return time.Second
 			}
@@ -174,7 +174,7 @@ func TestWaitingAlarmsOutlastReshardsAndChangesOfTheLimit(t *testing.T) {
 func TestAlarmsRingOnTimeBesideSlowOnesThatFit(t *testing.T) {
 	withBells(t, threeDisks(), func(t *testing.T, b *bells) {
 		b.limit(fsm.Alarms{Concurrency: 250})
-		b.work(func(c keystate.Caller) time.Duration {
+		b.work(func(c durablekeys.Caller) time.Duration {
 			if c.Key == "quick" {
 				return 0
 			}
@@ -195,7 +195,7 @@ func TestTheAlarmsOfAnOwnerThatHasEndedWaitForTheNextOnesCapacity(t *testing.T) 
 		b.Reshard(lotsData, fsm.Layout{Shards: 1}) // so that one node has all places, before and after
 		w := b.work(always(2 * time.Second))
 		handler := b.handler
-		b.handle(func(c keystate.Caller) int {
+		b.handle(func(c durablekeys.Caller) int {
 			if handler(c); c.Instance == "i1" {
 				return http.StatusMisdirectedRequest
 			}
@@ -229,12 +229,12 @@ func TestAnAlarmMayTakeAsLongAsItsTimeout(t *testing.T) {
 
 func TestAnAlarmThatTimesOutKeepsTheReason(t *testing.T) {
 	withBells(t, threeDisks(), func(t *testing.T, b *bells) {
-		b.respond(keystate.StatusTimedOut)
+		b.respond(durablekeys.StatusTimedOut)
 		b.must(b.update("n1", "42", in(0)))
 		pass(time.Minute)
 
-		got, err := b.Nodes()["n2"].Store.DurableKeys().Inspect(b.context(), "lots", "42", keystate.Query{})
-		if r := b.total(); err != nil || got.Alarm.LastStatus != keystate.StatusTimedOut || r.TimedOut != 1 {
+		got, err := b.Nodes()["n2"].Store.DurableKeys().Inspect(b.context(), "lots", "42", durablekeys.Query{})
+		if r := b.total(); err != nil || got.Alarm.LastStatus != durablekeys.StatusTimedOut || r.TimedOut != 1 {
 			t.Errorf("an operator sees %+v, %v, and the report is %+v", got, err, r)
 		}
 	})
@@ -245,10 +245,10 @@ func TestHandlersThatOverrunTheirTimeoutDoNotPileUp(t *testing.T) {
 	withBells(t, threeDisks(), func(t *testing.T, b *bells) {
 		w := b.work(always(50 * time.Second))
 		work := b.handler
-		b.handle(func(c keystate.Caller) int {
+		b.handle(func(c durablekeys.Caller) int {
 			go work(c)
 			pass(30 * time.Second)
-			return keystate.StatusTimedOut
+			return durablekeys.StatusTimedOut
 		})
 		b.setAll(60, 5*time.Second)
 
@@ -264,7 +264,7 @@ func TestHandlersThatOverrunTheirTimeoutDoNotPileUp(t *testing.T) {
 // A client's write replaces the alarm during each delivery, so the handler's own write gets 421.
 func TestAnAlarmThatIsReplacedAgainAndAgainHasNotFailed(t *testing.T) {
 	withBells(t, threeDisks(), func(t *testing.T, b *bells) {
-		b.handle(func(c keystate.Caller) int {
+		b.handle(func(c durablekeys.Caller) int {
 			if len(b.times(c.Key)) > 20 {
 				return http.StatusOK
 			}

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/keystate"
-	"github.com/pacelinehq/paceline/internal/keystate/alarms"
-	"github.com/pacelinehq/paceline/internal/keystate/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
+	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/sharding/replica"
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
@@ -31,9 +31,9 @@ func (s *reshardingStore) FindDue(id replica.ID, from entries.Position, _ int) a
 	return alarms.Found{Due: []entries.Due{{Key: "42", Position: from}}}
 }
 
-func (*reshardingStore) Ring(context.Context, alarms.Target) (keystate.Alarm, error) {
+func (*reshardingStore) Ring(context.Context, alarms.Target) (durablekeys.Alarm, error) {
 	<-time.After(time.Minute)
-	return keystate.Alarm{}, nil
+	return durablekeys.Alarm{}, nil
 }
 
 // At the end of a reshard, a search of the old shard may follow one of the new shard.

@@ -11,21 +11,21 @@ import (
 	"unicode/utf16"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate"
-	"github.com/pacelinehq/paceline/internal/keystate/keyserver"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/keyserver"
 )
 
 // asOwner is the storage of a node for the owner of a key, whichever instance asks.
 type asOwner struct {
-	keystate.Storage
-	owner keystate.Caller
+	durablekeys.Storage
+	owner durablekeys.Caller
 }
 
-func (s asOwner) Read(ctx context.Context, _ keystate.Caller, q keystate.Query) (keystate.State, error) {
+func (s asOwner) Read(ctx context.Context, _ durablekeys.Caller, q durablekeys.Query) (durablekeys.State, error) {
 	return s.Storage.Read(ctx, s.owner, q)
 }
 
-func (s asOwner) Write(ctx context.Context, _ keystate.Caller, c keystate.Change) (keystate.State, error) {
+func (s asOwner) Write(ctx context.Context, _ durablekeys.Caller, c durablekeys.Change) (durablekeys.State, error) {
 	return s.Storage.Write(ctx, s.owner, c)
 }
 
@@ -46,8 +46,8 @@ func (w lots) protocol(key string) func(method string, body []byte) []byte {
 
 	return func(method string, body []byte) []byte {
 		w.t.Helper()
-		got := server.Serve(w.context(), keystate.Request{Token: token, Method: method, Path: "/1/k-a", Body: body})
-		if got.Status != http.StatusOK || len(body) > keystate.MaxBody {
+		got := server.Serve(w.context(), durablekeys.Request{Token: token, Method: method, Path: "/1/k-a", Body: body})
+		if got.Status != http.StatusOK || len(body) > durablekeys.MaxBody {
 			w.t.Fatalf("%s of %d bytes: %d %s", method, len(body), got.Status, got.Body)
 		}
 		return got.Body
@@ -84,18 +84,18 @@ func TestAWriteAcceptsTheLargestReads(t *testing.T) {
 		key, text string
 		count     int
 	}{
-		"largest values": {"42", strings.Repeat("<", keystate.MaxValue-nameAndQuotes), 2},
-		"most values":    {"42", strings.Repeat("é", (keystate.MaxRead/keystate.MaxReadValues-nameAndQuotes)/2), keystate.MaxReadValues},
-		"longest key":    {strings.Repeat("k", keystate.MaxKey), "😀", keystate.MaxReadValues},
+		"largest values": {"42", strings.Repeat("<", durablekeys.MaxValue-nameAndQuotes), 2},
+		"most values":    {"42", strings.Repeat("é", (durablekeys.MaxRead/durablekeys.MaxReadValues-nameAndQuotes)/2), durablekeys.MaxReadValues},
+		"longest key":    {strings.Repeat("k", durablekeys.MaxKey), "😀", durablekeys.MaxReadValues},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withLots(t, threeDisks(), func(t *testing.T, w lots) {
 				want := map[string]string{}
-				var change keystate.Change
+				var change durablekeys.Change
 				for n := range c.count {
 					name := fmt.Sprintf("%04d", n)
 					want[name] = c.text
-					change.Values = append(change.Values, keystate.Value{Name: name, JSON: []byte(`"` + c.text + `"`)})
+					change.Values = append(change.Values, durablekeys.Value{Name: name, JSON: []byte(`"` + c.text + `"`)})
 					if len(change.Values) == min(c.count, 1000) {
 						w.must(w.update("n1", c.key, change))
 						change.Values = nil
@@ -122,13 +122,13 @@ func TestAWriteAcceptsTheLargestReads(t *testing.T) {
 
 func TestTheLargestWriteReachesAllReplicas(t *testing.T) {
 	withLots(t, threeDisks(), func(t *testing.T, w lots) {
-		var change keystate.Change
-		for n := range keystate.MaxChanges {
-			change.Values = append(change.Values, keystate.Value{Name: fmt.Sprintf("%05d", n), JSON: []byte(strings.Repeat("1", keystate.MaxWrite/keystate.MaxChanges-5))})
+		var change durablekeys.Change
+		for n := range durablekeys.MaxChanges {
+			change.Values = append(change.Values, durablekeys.Value{Name: fmt.Sprintf("%05d", n), JSON: []byte(strings.Repeat("1", durablekeys.MaxWrite/durablekeys.MaxChanges-5))})
 		}
 
 		// Each entry repeats the key, so that this write is too large for the store.
-		long := strings.Repeat("k", keystate.MaxKey)
+		long := strings.Repeat("k", durablekeys.MaxKey)
 		if _, err := w.update("n1", long, change); fsm.KindOf(err) != fsm.TooLarge {
 			t.Errorf("with the longest key: %v", err)
 		}
@@ -142,7 +142,7 @@ func TestTheLargestWriteReachesAllReplicas(t *testing.T) {
 		w.Until("another node leads", func() bool { return w.replicas("42")[0] != nodes[0] })
 
 		last := change.Values[len(change.Values)-1]
-		got := w.must(w.Nodes()[nodes[1]].Store.DurableKeys().Read(w.context(), w.owner("42"), keystate.Query{Names: []string{last.Name}}))
+		got := w.must(w.Nodes()[nodes[1]].Store.DurableKeys().Read(w.context(), w.owner("42"), durablekeys.Query{Names: []string{last.Name}}))
 		if valuesOf(got) != last.Name+"="+string(last.JSON) {
 			t.Errorf("the next leader has %s", valuesOf(got))
 		}

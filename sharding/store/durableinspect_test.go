@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate"
-	"github.com/pacelinehq/paceline/internal/keystate/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/sharding"
 )
 
-func (w lots) inspect(node, key string) (keystate.Details, error) {
-	return w.Nodes()[node].Store.DurableKeys().Inspect(w.context(), "lots", key, keystate.Query{})
+func (w lots) inspect(node, key string) (durablekeys.Details, error) {
+	return w.Nodes()[node].Store.DurableKeys().Inspect(w.context(), "lots", key, durablekeys.Query{})
 }
 
 // wantInspected expects an operator to read the key 42, with the one value of its first write.
@@ -135,7 +135,7 @@ func TestAnOperatorNeitherAwaitsNorSeesAPendingWrite(t *testing.T) {
 		w.Nodes()[leader].Transfer.Store(new(func(int) { <-replicate }))
 		var wg sync.WaitGroup
 		wg.Go(func() {
-			change := keystate.Change{Revision: 1, Values: []keystate.Value{{Name: "bid"}, {Name: "late", JSON: []byte("2")}}}
+			change := durablekeys.Change{Revision: 1, Values: []durablekeys.Value{{Name: "bid"}, {Name: "late", JSON: []byte("2")}}}
 			w.must(w.write(leader, owner, change))
 		})
 		synctest.Wait()

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 )
 
 // durableServer carries out the requests for durable keys in the shards that its store leads.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/keystate/alarms"
+	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 

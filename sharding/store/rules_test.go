@@ -9,8 +9,8 @@ import (
 // rules are those of durable keys that need a cluster.
 var rules = []fsmtest.Rule{
 	{Name: "only the owner is served", File: "durableserve.go", With: "b.durable.IsFenced()", Without: "false"},
-	{Name: "an old epoch is refused", File: "../../internal/keystate/entries/fence.go", With: "r.Epoch < shard.Epoch", Without: "false"},
-	{Name: "another instance is refused", File: "../../internal/keystate/entries/fence.go", With: "r.Instance != shard.Owner", Without: "false"},
+	{Name: "an old epoch is refused", File: "../../internal/durablekeys/entries/fence.go", With: "r.Epoch < shard.Epoch", Without: "false"},
+	{Name: "another instance is refused", File: "../../internal/durablekeys/entries/fence.go", With: "r.Instance != shard.Owner", Without: "false"},
 	{Name: "a leader that is behind catches up", File: "durableserve.go", With: "!b.hasNewestState", Without: "false"},
 	{Name: "a read rests on a write of its leader", File: "durableserve.go", With: "len(b.tx.writes) > 0", Without: "true"},
 	{Name: "other writes are refused", File: "durable.go", With: "r.op != opDurable", Without: "false"},
@@ -18,13 +18,13 @@ var rules = []fsmtest.Rule{
 	{Name: "full memory admits upkeep", File: "admit.go", With: "!b.isUpkeep", Without: "true"},
 	{Name: "a full disk admits upkeep", File: "diskspace.go", With: "b.isUpkeep", Without: "false"},
 	{Name: "a new leader searches for alarms", File: "durableserve.go", With: "s.Leads()", Without: "false"},
-	{Name: "an alarm that was passed is found again", File: "../../internal/keystate/alarms/deliverer.go", With: "range passed {", Without: "range passed[:0] {"},
-	{Name: "a delivery follows its key", File: "../../internal/keystate/alarms/delivery.go", With: "now.epoch != sent.epoch", Without: "false"},
-	{Name: "a delivery waits for its key's next owner", File: "../../internal/keystate/alarms/delivery.go", With: "sent.isHeld", Without: "false"},
+	{Name: "an alarm that was passed is found again", File: "../../internal/durablekeys/alarms/deliverer.go", With: "range passed {", Without: "range passed[:0] {"},
+	{Name: "a delivery follows its key", File: "../../internal/durablekeys/alarms/delivery.go", With: "now.epoch != sent.epoch", Without: "false"},
+	{Name: "a delivery waits for its key's next owner", File: "../../internal/durablekeys/alarms/delivery.go", With: "sent.isHeld", Without: "false"},
 	{Name: "a delivery ends with its leader", File: "durableserve.go", With: "epoch != s.Row().Epoch", Without: "false"},
-	{Name: "an alarm waits for its owner's capacity", File: "../../internal/keystate/alarms/deliverer.go", With: "g.sending[job.owner] >= limit", Without: "false"},
-	{Name: "an alarm whose key has moved is found again", File: "../../internal/keystate/alarms/deliverer.go", With: "if r.hasMoved", Without: "if false"},
-	{Name: "an error of the store loses no alarm", File: "../../internal/keystate/alarms/deliverer.go", With: "r.storeErr != nil", Without: "false"},
+	{Name: "an alarm waits for its owner's capacity", File: "../../internal/durablekeys/alarms/deliverer.go", With: "g.sending[job.owner] >= limit", Without: "false"},
+	{Name: "an alarm whose key has moved is found again", File: "../../internal/durablekeys/alarms/deliverer.go", With: "if r.hasMoved", Without: "if false"},
+	{Name: "an error of the store loses no alarm", File: "../../internal/durablekeys/alarms/deliverer.go", With: "r.storeErr != nil", Without: "false"},
 }
 
 func TestRules(t *testing.T) { fsmtest.CheckRules(t, rules, "Durable|Alarm") }

@@ -11,7 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
 // DurableKeyRoutes returns the routes by which operators read durable keys. They name the keyspace of the data, which has
@@ -80,8 +80,8 @@ func (h *Handlers) listDurableKeys(ctx context.Context, c *api.Call, group strin
 	return c.JSON(http.StatusOK, out)
 }
 
-// listFailing is [keystate.Inspector.List] for the keys that the nodes report. A scan would have to read all keys.
-func (h *Handlers) listFailing(ctx context.Context, group, prefix, after string, limit int) (found []keystate.Summary, hasMore bool, err error) {
+// listFailing is [durablekeys.Inspector.List] for the keys that the nodes report. A scan would have to read all keys.
+func (h *Handlers) listFailing(ctx context.Context, group, prefix, after string, limit int) (found []durablekeys.Summary, hasMore bool, err error) {
 	var keys []string
 	for _, report := range h.deps.Evidence(ctx).Reports {
 		for _, key := range report.FailingAlarms[group].Keys {
@@ -98,7 +98,7 @@ func (h *Handlers) listFailing(ctx context.Context, group, prefix, after string,
 			return found, true, nil
 		}
 
-		details, err := h.deps.DurableKeys.Inspect(ctx, group, key, keystate.Query{Limit: 1})
+		details, err := h.deps.DurableKeys.Inspect(ctx, group, key, durablekeys.Query{Limit: 1})
 		if err != nil {
 			return nil, false, err
 		}
@@ -111,11 +111,11 @@ func (h *Handlers) listFailing(ctx context.Context, group, prefix, after string,
 
 func (h *Handlers) getDurableKey(ctx context.Context, c *api.Call, group string, p api.Page) error {
 	key := c.Query.Get("key")
-	if key == "" || len(key) > keystate.MaxKey {
-		return fsm.Errorf(fsm.Invalid, "key", "", "has %d bytes; 1 to %d are allowed", len(key), keystate.MaxKey)
+	if key == "" || len(key) > durablekeys.MaxKey {
+		return fsm.Errorf(fsm.Invalid, "key", "", "has %d bytes; 1 to %d are allowed", len(key), durablekeys.MaxKey)
 	}
 
-	details, err := h.deps.DurableKeys.Inspect(ctx, group, key, keystate.Query{Prefix: c.Query.Get("prefix"), After: p.After, Limit: p.Limit})
+	details, err := h.deps.DurableKeys.Inspect(ctx, group, key, durablekeys.Query{Prefix: c.Query.Get("prefix"), After: p.After, Limit: p.Limit})
 	if err != nil {
 		return err
 	}
@@ -135,7 +135,7 @@ func (h *Handlers) getDurableKey(ctx context.Context, c *api.Call, group string,
 	return c.JSON(http.StatusOK, out)
 }
 
-func viewDurableKey(s keystate.Summary) client.DurableKey {
+func viewDurableKey(s durablekeys.Summary) client.DurableKey {
 	view := client.DurableKey{Key: s.Key, Revision: s.Revision, Count: s.Count, Bytes: s.Bytes}
 	if !utf8.ValidString(s.Key) {
 		view.KeyBase64 = base64.StdEncoding.EncodeToString([]byte(s.Key))
@@ -146,9 +146,9 @@ func viewDurableKey(s keystate.Summary) client.DurableKey {
 
 	view.Alarm = &client.DurableAlarm{At: s.Alarm.At.UTC(), Failures: s.Alarm.Failures}
 	if s.Alarm.Failures > 0 {
-		view.Alarm.LastError = keystate.DescribeFailure(s.Alarm.LastStatus)
+		view.Alarm.LastError = durablekeys.DescribeFailure(s.Alarm.LastStatus)
 	}
-	if keystate.IsHTTPStatus(s.Alarm.LastStatus) {
+	if durablekeys.IsHTTPStatus(s.Alarm.LastStatus) {
 		view.Alarm.LastStatus = s.Alarm.LastStatus
 	}
 	if s.Alarm.IsRinging {

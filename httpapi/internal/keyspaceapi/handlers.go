@@ -9,16 +9,16 @@ import (
 
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/ownership/shardload"
 )
 
 // Deps lists everything that the handlers need besides the request.
 type Deps struct {
-	Keys         Keys               // nil on a node without a store
-	Jobs         Jobs               // may be nil
-	ShardLoads   shardload.Source   // may be nil
-	DurableKeys  keystate.Inspector // nil on a node without a store
+	Keys         Keys                  // nil on a node without a store
+	Jobs         Jobs                  // may be nil
+	ShardLoads   shardload.Source      // may be nil
+	DurableKeys  durablekeys.Inspector // nil on a node without a store
 	Evidence     func(context.Context) diagnosis.Evidence
 	WriteTimeout time.Duration
 }

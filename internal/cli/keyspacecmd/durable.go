@@ -12,7 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/output"
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
@@ -71,7 +71,7 @@ func describeAlarm(out *output.Printer, a *client.DurableAlarm) string {
 		return out.Stamp(a.At) + ", being delivered"
 	}
 
-	last := cmp.Or(a.LastError, keystate.DescribeFailure(a.LastStatus)) // nodes of 0.6.0 send only the status
+	last := cmp.Or(a.LastError, durablekeys.DescribeFailure(a.LastStatus)) // nodes of 0.6.0 send only the status
 	return fmt.Sprintf("%s, failed %s (%s), next try %s", out.Stamp(a.At), format.Count(a.Failures, "time"), last, out.Relative(a.NextTry))
 }
 

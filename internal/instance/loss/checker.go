@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/node/nodeaddr"
+	"github.com/pacelinehq/paceline/internal/shared/nodeaddr"
 	"github.com/pacelinehq/paceline/internal/sys/mysqlprobe"
 )
 

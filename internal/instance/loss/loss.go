@@ -14,7 +14,7 @@ package loss
 
 import (
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node/nodeaddr"
+	"github.com/pacelinehq/paceline/internal/shared/nodeaddr"
 )
 
 // Cluster is a node's view of the replicated state.

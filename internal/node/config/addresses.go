@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/cluster"
-	"github.com/pacelinehq/paceline/internal/node/nodeaddr"
+	"github.com/pacelinehq/paceline/internal/shared/nodeaddr"
 )
 
 // AdvertisedAPI is the address of the API as clients see it, "" if only this machine of

@@ -9,7 +9,7 @@ import (
 	"strconv"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node/nodeaddr"
+	"github.com/pacelinehq/paceline/internal/shared/nodeaddr"
 )
 
 // DefaultPortBase is the port of the API, unless --port-base names another.

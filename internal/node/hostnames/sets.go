@@ -7,7 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/instance/loss"
-	"github.com/pacelinehq/paceline/internal/node/nodeaddr"
+	"github.com/pacelinehq/paceline/internal/shared/nodeaddr"
 )
 
 // A set has a relay of its own, which is named PROJECT.SET. So a change of the serving member resets only the

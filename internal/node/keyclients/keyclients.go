@@ -16,7 +16,7 @@ import (
 	"sync"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/sys/durable"
 )
 
@@ -86,7 +86,7 @@ func (l *List) clientsIn(s *fsm.State) (ids []string) {
 
 		shardMap, _, exists := s.DurableKeyspaces(name)
 		for _, i := range s.InstancesOf(name) {
-			if exists && i.Node == l.node && !i.State.Terminal() && !keystate.LacksStorage(i, shardMap) {
+			if exists && i.Node == l.node && !i.State.Terminal() && !durablekeys.LacksStorage(i, shardMap) {
 				all = append(all, i)
 			}
 		}

@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node/rpc"
+	"github.com/pacelinehq/paceline/internal/shared/rpc"
 )
 
 // Handler serves one call.

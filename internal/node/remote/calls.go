@@ -7,7 +7,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/node/conditions"
-	"github.com/pacelinehq/paceline/internal/node/rpc"
+	"github.com/pacelinehq/paceline/internal/shared/rpc"
 	"github.com/pacelinehq/paceline/routing/history"
 	"github.com/pacelinehq/paceline/scaling/canary"
 	"github.com/pacelinehq/paceline/scaling/driver/docker"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node/conditions"
-	"github.com/pacelinehq/paceline/internal/node/nodeaddr"
+	"github.com/pacelinehq/paceline/internal/shared/nodeaddr"
 )
 
 // Conditions asks all nodes for their conditions.

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node/optional"
+	"github.com/pacelinehq/paceline/internal/shared/optional"
 )
 
 // serveOwnPort responds with the purpose for which this node itself uses a port, or "". Unlike the ports of

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node/nodeaddr"
-	"github.com/pacelinehq/paceline/internal/node/optional"
+	"github.com/pacelinehq/paceline/internal/shared/nodeaddr"
+	"github.com/pacelinehq/paceline/internal/shared/optional"
 )
 
 // reservations decides, for one command, which ports of the nodes its groups may not have.

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node/rpc"
+	"github.com/pacelinehq/paceline/internal/shared/rpc"
 )
 
 // Losses acknowledges the changes that a node has given up. That is recorded on the node's disk, because the log is what has failed.

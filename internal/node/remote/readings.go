@@ -3,7 +3,7 @@ package remote
 import (
 	"context"
 
-	"github.com/pacelinehq/paceline/internal/node/rpc"
+	"github.com/pacelinehq/paceline/internal/shared/rpc"
 	"github.com/pacelinehq/paceline/scaling"
 	"github.com/pacelinehq/paceline/scaling/canary"
 )

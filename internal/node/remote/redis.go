@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/pacelinehq/paceline/internal/node/rpc"
+	"github.com/pacelinehq/paceline/internal/shared/rpc"
 )
 
 // RedisAddresses finds the Redis Cluster port of each node, and remembers it until that node restarts.

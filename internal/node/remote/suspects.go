@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node/rpc"
+	"github.com/pacelinehq/paceline/internal/shared/rpc"
 )
 
 // LeaderCluster is a [Cluster] that knows its leader.

@@ -8,23 +8,23 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/keystate"
-	"github.com/pacelinehq/paceline/internal/keystate/keyserver"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/keyserver"
 )
 
-// keysRelay is the [keystate.Server] of a node that has yielded. It passes requests to the node that has the data
+// keysRelay is the [durablekeys.Server] of a node that has yielded. It passes requests to the node that has the data
 // directory, and waits while there is none.
 type keysRelay struct{ p *Process }
 
-// Serve implements [keystate.Server].
-func (r keysRelay) Serve(ctx context.Context, request keystate.Request) (response keystate.Response) {
+// Serve implements [durablekeys.Server].
+func (r keysRelay) Serve(ctx context.Context, request durablekeys.Request) (response durablekeys.Response) {
 	if err := r.call(ctx, pathKeys, request, &response); err != nil {
 		return keyserver.Failure(err)
 	}
 	return response
 }
 
-// GroupOf implements [keystate.Server].
+// GroupOf implements [durablekeys.Server].
 func (r keysRelay) GroupOf(ctx context.Context, token string) (string, error) {
 	var found tokenGroup
 	if err := r.call(ctx, pathGroupOf, token, &found); err != nil {
@@ -64,7 +64,7 @@ func isUnserved(err error) bool {
 }
 
 // ownKeys returns the server of this process's node. If there is none, it responds with a status that asks for another try.
-func (p *Process) ownKeys(w http.ResponseWriter) keystate.Server {
+func (p *Process) ownKeys(w http.ResponseWriter) durablekeys.Server {
 	server := p.Node().KeyServer()
 	if server == nil || p.hasYielded.Load() {
 		w.WriteHeader(http.StatusServiceUnavailable)
@@ -74,7 +74,7 @@ func (p *Process) ownKeys(w http.ResponseWriter) keystate.Server {
 }
 
 func (p *Process) serveKeys(w http.ResponseWriter, r *http.Request) {
-	var request keystate.Request
+	var request durablekeys.Request
 	if !decode(w, r, &request) {
 		return
 	}

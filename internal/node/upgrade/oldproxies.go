@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/pacelinehq/paceline/internal/node/oldproxy"
+	"github.com/pacelinehq/paceline/internal/shared/oldproxy"
 )
 
 // reportLasts is how long a report counts. A proxy that is silent for longer has been killed.

@@ -7,7 +7,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/internal/instance/loss"
-	"github.com/pacelinehq/paceline/internal/node/oldproxy"
+	"github.com/pacelinehq/paceline/internal/shared/oldproxy"
 )
 
 // Different versions exchange everything in this file. Add to it, and never rename or remove.
@@ -24,7 +24,7 @@ const (
 	pathReady   = "/ready"   // readiness
 	pathReport  = "/report"  // report; reply
 	pathPropose = "/propose" // proposal; proposed
-	pathKeys    = "/keys"    // keystate.Request; keystate.Response
+	pathKeys    = "/keys"    // durablekeys.Request; durablekeys.Response
 	pathGroupOf = "/groupof" // an instance's token; tokenGroup
 )
 

@@ -16,7 +16,7 @@ type layer struct {
 }
 
 // everywhere is what each layer but fsm may import: helpers that know at most fsm.
-var everywhere = []string{"internal/async", "internal/cert/pemcert", "internal/input", "internal/keystate", "internal/node/optional", "internal/node/rpc", "internal/signin", "internal/sys", "internal/text"}
+var everywhere = []string{"internal/async", "internal/cert/pemcert", "internal/input", "internal/durablekeys", "internal/shared/optional", "internal/shared/rpc", "internal/signin", "internal/sys", "internal/text"}
 
 // testTools and fsmTest are what the tests of every layer may import.
 const (
@@ -31,7 +31,7 @@ const harnessDir = testTools + "/harness"
 var nodeParts = []string{
 	"fsm", "artifact", "cluster", "scaling", "sharding", "routing", "httpapi", "client",
 	"internal/app/sample", "internal/audit", "internal/backup", "internal/cert", "internal/console", "internal/cron",
-	"internal/deploy/permit", "internal/diagnosis", "internal/instance/loss", "internal/instance/relay", "internal/ownership/shardload", "internal/instance/silence", "internal/instance/witness", "internal/notify", "internal/pool", "internal/volume",
+	"internal/deploy/permit", "internal/diagnosis", "internal/instance/loss", "internal/instance/relay", "internal/ownership/shardload", "internal/instance/witness", "internal/notify", "internal/pool", "internal/shared", "internal/volume",
 }
 
 // layers is the import matrix. The longest directory that fits a package
@@ -42,14 +42,14 @@ var layers = slices.Concat(topLevel, families, narrower)
 var topLevel = []layer{
 	{dir: "fsm"},
 	{dir: "artifact", may: []string{"fsm"}},
-	{dir: "cluster", may: []string{"fsm", "internal/node/safeguard"}},
+	{dir: "cluster", may: []string{"fsm", "internal/shared/safeguard"}},
 	{dir: "scaling", may: []string{"fsm", "internal/cron/calendar", "internal/deploy/permit", "internal/instance", "internal/ownership"}, testsMay: []string{"sharding", "internal/pool/poolplan/plantest"}},
 	{dir: "sharding", may: []string{"fsm", "internal/ownership"}},
-	{dir: "routing", may: []string{"fsm", "sharding", "scaling/canary", "internal/instance/loss", "internal/ownership/shardload", "internal/ownership/shardtrial", "internal/instance/silence", "internal/instance/witness", "internal/node/nodeaddr", "internal/node/oldproxy"}, testsMay: []string{"scaling/agent"}},
+	{dir: "routing", may: []string{"fsm", "sharding", "scaling/canary", "internal/instance/loss", "internal/ownership/shardload", "internal/ownership/shardtrial", "internal/instance/witness", "internal/shared/nodeaddr", "internal/shared/oldproxy"}, testsMay: []string{"scaling/agent"}},
 	{dir: "client", may: []string{"fsm", "internal/console"}, testsMay: []string{"httpapi"}},
 	{dir: "httpapi", may: []string{
 		"fsm", "client", "sharding", "scaling/history", "scaling/policy", "internal/backup/backupschedule", "internal/backup/protection",
-		"internal/console", "internal/cron", "internal/deploy", "internal/diagnosis", "internal/node/nodeaddr", "internal/node/placement", "internal/ownership", "internal/whatif",
+		"internal/console", "internal/cron", "internal/deploy", "internal/diagnosis", "internal/shared/nodeaddr", "internal/shared/placement", "internal/ownership", "internal/whatif",
 	}, testsMay: []string{"internal/audit", "internal/backup"}},
 	{dir: "cmd", may: []string{"internal/app"}},
 	{dir: "e2e", may: []string{"fsm", "client", testTools}, testsMay: []string{"cluster/peer", "internal/audit", "internal/pool/provider", "routing/session", "scaling/history"}},
@@ -80,7 +80,7 @@ var families = []layer{
 	{dir: "internal/cron", may: []string{"fsm"}},
 	{dir: "internal/deploy", may: []string{"fsm", "client"}},
 	{dir: "internal/diagnosis", may: []string{"fsm", "client", "internal/backup/backupschedule", "internal/backup/protection", "internal/deploy/permit",
-		"internal/instance/repair", "internal/instance/serving", "internal/ownership/shardrelease", "internal/instance/silence", "internal/instance/witness"}},
+		"internal/instance/repair", "internal/instance/serving", "internal/ownership/shardrelease", "internal/instance/witness"}},
 	{dir: "internal/instance", may: []string{"scaling/driver"}, testsMay: []string{"fsm"}},
 	{dir: "internal/notify", may: []string{"fsm", "client"}},
 	{dir: "internal/ownership", may: []string{"fsm"}},
@@ -90,7 +90,8 @@ var families = []layer{
 
 	{dir: "internal/async"},
 	{dir: "internal/input", may: []string{"fsm"}},
-	{dir: "internal/keystate", may: []string{"fsm"}},
+	{dir: "internal/durablekeys", may: []string{"fsm"}},
+	{dir: "internal/shared"},
 	{dir: "internal/signin"},
 	{dir: "internal/sys"},
 	{dir: "internal/text", may: []string{"fsm"}},
@@ -108,21 +109,21 @@ var narrower = []layer{
 	{dir: "internal/cert/pemcert"},
 	{dir: "internal/cron/calendar"},
 	{dir: "internal/deploy/permit", may: []string{"fsm"}},
-	{dir: "internal/instance/loss", may: []string{"fsm", "internal/node/nodeaddr"}},
+	{dir: "internal/instance/loss", may: []string{"fsm", "internal/shared/nodeaddr"}},
 	{dir: "internal/instance/redact", testsMay: []string{"fsm"}},
 	{dir: "internal/instance/repair", may: []string{"fsm"}},
 	{dir: "internal/instance/serving", may: []string{"fsm"}},
-	{dir: "internal/instance/silence", may: []string{"internal/instance/witness"}},
+	{dir: "internal/durablekeys/silence", may: []string{"internal/instance/witness"}},
 	{dir: "internal/instance/witness"},
-	{dir: "internal/keystate/alarms", may: []string{"fsm", "sharding", "sharding/replica"}},
-	{dir: "internal/keystate/entries", may: []string{"fsm", "sharding"}},
-	{dir: "internal/keystate/keyserver", may: []string{"fsm", "internal/keystate", "internal/instance/silence"}},
-	{dir: "internal/node/nodeaddr", may: []string{"fsm"}},
-	{dir: "internal/node/oldproxy", may: []string{"fsm", "internal/instance/loss"}},
-	{dir: "internal/node/optional", may: []string{"fsm"}},
-	{dir: "internal/node/placement", may: []string{"fsm", "client", "scaling"}},
-	{dir: "internal/node/rpc", may: []string{"fsm"}},
-	{dir: "internal/node/safeguard"},
+	{dir: "internal/durablekeys/alarms", may: []string{"fsm", "sharding", "sharding/replica"}},
+	{dir: "internal/durablekeys/entries", may: []string{"fsm", "sharding"}},
+	{dir: "internal/durablekeys/keyserver", may: []string{"fsm", "internal/durablekeys"}},
+	{dir: "internal/shared/nodeaddr", may: []string{"fsm"}},
+	{dir: "internal/shared/oldproxy", may: []string{"fsm", "internal/instance/loss"}},
+	{dir: "internal/shared/optional", may: []string{"fsm"}},
+	{dir: "internal/shared/placement", may: []string{"fsm", "client", "scaling"}},
+	{dir: "internal/shared/rpc", may: []string{"fsm"}},
+	{dir: "internal/shared/safeguard"},
 	{dir: "internal/ownership/shardload", may: []string{"fsm"}},
 	{dir: "internal/ownership/shardrelease", may: []string{"fsm"}},
 	{dir: "internal/ownership/shardtrial", may: []string{"fsm"}},

@@ -31,7 +31,7 @@ func checkTestedType(c *checker, f *File, typ ast.Expr) {
 
 	named := ownTypeOf(f, typ)
 	if c.declaresInterface(named) && !c.hasCheckOf(named) {
-		c.report(f, typ.Pos(), "check the implementation with `var _ %s = …`; see internal/node/optional", named.name)
+		c.report(f, typ.Pos(), "check the implementation with `var _ %s = …`; see internal/shared/optional", named.name)
 	}
 }
 

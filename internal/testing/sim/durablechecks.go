@@ -8,7 +8,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
 // The checks of durable keys, beside linearizability.
@@ -230,7 +230,7 @@ func (c *keyCheck) countWrite(w *durableOp) {
 		if c.hasEffect(w) {
 			s.UnknownApplied++
 		}
-	case w.kind == keystate.Moved && w.caller.Alarm == 0:
+	case w.kind == durablekeys.Moved && w.caller.Alarm == 0:
 		s.Fenced++
 		isOvertaken := slices.ContainsFunc(c.ops, func(o *durableOp) bool { return o.isAckedBy(w.ret) && o.revision > w.from })
 		if newer := c.newerOwnerBefore(w); newer != nil && newer.isAckedBy(w.call) && !isOvertaken {

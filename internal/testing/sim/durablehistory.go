@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
 // valueNames are the values of a durable key. A write gives both its own number, or deletes both.
@@ -18,7 +18,7 @@ var valueNames = [...]string{"a", "b"}
 // keyChange is what a program writes.
 type keyChange struct {
 	deletes bool
-	alarm   *keystate.AlarmChange
+	alarm   *durablekeys.AlarmChange
 }
 
 func (c keyChange) setsAlarm() bool { return c.alarm != nil && !c.alarm.Cancel }
@@ -27,7 +27,7 @@ func (c keyChange) setsAlarm() bool { return c.alarm != nil && !c.alarm.Cancel }
 type durableOp struct {
 	number int
 	node   string
-	caller keystate.Caller
+	caller durablekeys.Caller
 
 	isWrite bool
 	from    uint64 // the revision that a write names
@@ -68,7 +68,7 @@ func (o *durableOp) status() int {
 	switch {
 	case o.outcome == outcomeOK:
 		return http.StatusOK
-	case o.kind == keystate.Moved:
+	case o.kind == durablekeys.Moved:
 		return http.StatusMisdirectedRequest
 	}
 	return http.StatusInternalServerError
@@ -145,10 +145,10 @@ func (h *durableHistory) complete() {
 	h.isComplete = true
 }
 
-func (d *durableLoad) read(ctx context.Context, host *machine, c keystate.Caller) *durableOp {
+func (d *durableLoad) read(ctx context.Context, host *machine, c durablekeys.Caller) *durableOp {
 	o := &durableOp{caller: c, value: absent}
-	state := d.do(ctx, host, o, func(ctx context.Context, s keystate.Storage) (keystate.State, error) {
-		return s.Read(ctx, c, keystate.Query{})
+	state := d.do(ctx, host, o, func(ctx context.Context, s durablekeys.Storage) (durablekeys.State, error) {
+		return s.Read(ctx, c, durablekeys.Query{})
 	})
 	if len(state.Values) == 0 {
 		return o
@@ -162,12 +162,12 @@ func (d *durableLoad) read(ctx context.Context, host *machine, c keystate.Caller
 	return o
 }
 
-func (d *durableLoad) write(ctx context.Context, host *machine, c keystate.Caller, revision uint64, change keyChange) *durableOp {
+func (d *durableLoad) write(ctx context.Context, host *machine, c durablekeys.Caller, revision uint64, change keyChange) *durableOp {
 	o := &durableOp{caller: c, isWrite: true, from: revision, keyChange: change}
-	d.do(ctx, host, o, func(ctx context.Context, s keystate.Storage) (keystate.State, error) {
-		request := keystate.Change{Revision: revision, Alarm: change.alarm}
+	d.do(ctx, host, o, func(ctx context.Context, s durablekeys.Storage) (durablekeys.State, error) {
+		request := durablekeys.Change{Revision: revision, Alarm: change.alarm}
 		for _, name := range valueNames {
-			v := keystate.Value{Name: name}
+			v := durablekeys.Value{Name: name}
 			if !change.deletes {
 				v.JSON = []byte(itoa(o.number))
 			}
@@ -179,12 +179,12 @@ func (d *durableLoad) write(ctx context.Context, host *machine, c keystate.Calle
 }
 
 // do sends an operation to the node of its instance, and records its outcome. The state is zero unless that is ok.
-func (d *durableLoad) do(ctx context.Context, host *machine, o *durableOp, send func(context.Context, keystate.Storage) (keystate.State, error)) keystate.State {
+func (d *durableLoad) do(ctx context.Context, host *machine, o *durableOp, send func(context.Context, durablekeys.Storage) (durablekeys.State, error)) durablekeys.State {
 	o.node = host.name
 	s, epoch := host.store()
 	if s == nil {
 		o.outcome = outcomeNotApplied
-		return keystate.State{}
+		return durablekeys.State{}
 	}
 
 	timeout := opTimeout
@@ -211,5 +211,5 @@ func (d *durableLoad) do(ctx context.Context, host *machine, o *durableOp, send 
 	default: // the storage promises that no other error follows a write that takes effect
 		o.outcome = outcomeNotApplied
 	}
-	return keystate.State{}
+	return durablekeys.State{}
 }

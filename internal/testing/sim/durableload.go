@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate"
-	"github.com/pacelinehq/paceline/internal/keystate/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/sharding"
@@ -126,7 +126,7 @@ func (d *durableLoad) sendRequests(ctx context.Context) {
 		d.requests.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, keyTimeout)
 			defer cancel()
-			_, _ = keyProxy{d, m, epoch}.send(ctx, keystate.Delivery{Key: lotName(lot)}) // the history has what the owner did
+			_, _ = keyProxy{d, m, epoch}.send(ctx, durablekeys.Delivery{Key: lotName(lot)}) // the history has what the owner did
 		})
 	}
 }
@@ -270,15 +270,15 @@ func (d *durableLoad) finish(ctx context.Context) {
 	d.history.complete()
 }
 
-func (d *durableLoad) keysWithAlarms(ctx context.Context) (keys []keystate.Summary) {
+func (d *durableLoad) keysWithAlarms(ctx context.Context) (keys []durablekeys.Summary) {
 	err := d.w.retry(ctx, func(ctx context.Context, s *store.Store) (err error) {
-		keys, _, err = s.DurableKeys().List(ctx, durableGroup, "", "", keystate.MaxReadValues)
+		keys, _, err = s.DurableKeys().List(ctx, durableGroup, "", "", durablekeys.MaxReadValues)
 		return err
 	})
 	if err != nil {
 		d.w.violate("keys are served", "they cannot be listed: %v", err)
 	}
-	return slices.DeleteFunc(keys, func(k keystate.Summary) bool { return k.Alarm.ID == 0 })
+	return slices.DeleteFunc(keys, func(k durablekeys.Summary) bool { return k.Alarm.ID == 0 })
 }
 
 func (d *durableLoad) readAsOwner(ctx context.Context, key string) error {
@@ -294,9 +294,9 @@ func (d *durableLoad) readAsOwner(ctx context.Context, key string) error {
 }
 
 // ownerOf returns the owner of a key in a state, and its machine; nil if there is none.
-func (w *World) ownerOf(s *fsm.State, key string) (c keystate.Caller, host *machine) {
+func (w *World) ownerOf(s *fsm.State, key string) (c durablekeys.Caller, host *machine) {
 	shard, _ := entries.ShardOf(s, durableGroup, key)
-	c = keystate.Caller{Group: durableGroup, Instance: shard.Owner, Address: keystate.Address{Key: key, Epoch: shard.Epoch}}
+	c = durablekeys.Caller{Group: durableGroup, Instance: shard.Owner, Address: durablekeys.Address{Key: key, Epoch: shard.Epoch}}
 
 	i, exists := s.Instances.Get(shard.Owner)
 	if !exists {

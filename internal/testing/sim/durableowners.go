@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -50,7 +50,7 @@ type keyProxy struct {
 }
 
 // SendAlarm implements [alarms.Sender].
-func (p keyProxy) SendAlarm(ctx context.Context, d keystate.Delivery) (int, error) {
+func (p keyProxy) SendAlarm(ctx context.Context, d durablekeys.Delivery) (int, error) {
 	c, epoch := p.m.process()
 	if epoch != p.epoch || c == nil {
 		return 0, errCrashed
@@ -61,7 +61,7 @@ func (p keyProxy) SendAlarm(ctx context.Context, d keystate.Delivery) (int, erro
 }
 
 // send returns the status of the owner's response. The owner goes on if ctx ends first.
-func (p keyProxy) send(ctx context.Context, d keystate.Delivery) (int, error) {
+func (p keyProxy) send(ctx context.Context, d durablekeys.Delivery) (int, error) {
 	c, host, err := p.route(ctx, d.Key)
 	if err != nil {
 		return 0, err
@@ -85,7 +85,7 @@ func (p keyProxy) send(ctx context.Context, d keystate.Delivery) (int, error) {
 }
 
 // route waits until the key has an owner that runs, and can be reached.
-func (p keyProxy) route(ctx context.Context, key string) (keystate.Caller, *machine, error) {
+func (p keyProxy) route(ctx context.Context, key string) (durablekeys.Caller, *machine, error) {
 	ctx, cancel := context.WithTimeout(ctx, ownerWait)
 	defer cancel()
 
@@ -114,7 +114,7 @@ type keyOwner struct {
 	hasCache bool
 
 	mu      sync.Mutex
-	cache   map[keystate.Address]uint64
+	cache   map[durablekeys.Address]uint64
 	wakesAt time.Time
 }
 
@@ -124,7 +124,7 @@ func (d *durableLoad) owner(instance string) *keyOwner {
 	defer d.mu.Unlock()
 
 	if d.owners[instance] == nil {
-		d.owners[instance] = &keyOwner{d: d, hasCache: len(d.owners)%2 == 0, cache: map[keystate.Address]uint64{}}
+		d.owners[instance] = &keyOwner{d: d, hasCache: len(d.owners)%2 == 0, cache: map[durablekeys.Address]uint64{}}
 	}
 	return d.owners[instance]
 }
@@ -146,7 +146,7 @@ func (o *keyOwner) work() {
 }
 
 // handle serves a client's request, or an alarm.
-func (o *keyOwner) handle(host *machine, c keystate.Caller) (status int) {
+func (o *keyOwner) handle(host *machine, c durablekeys.Caller) (status int) {
 	o.work()
 	if c.Alarm == 0 {
 		return o.update(host, c)
@@ -165,7 +165,7 @@ func (o *keyOwner) handle(host *machine, c keystate.Caller) (status int) {
 }
 
 // update reads the key, and mostly writes it.
-func (o *keyOwner) update(host *machine, c keystate.Caller) (status int) {
+func (o *keyOwner) update(host *machine, c durablekeys.Caller) (status int) {
 	ctx := context.Background()
 	onlyReads := oneIn(3)
 
@@ -195,18 +195,18 @@ func (o *keyOwner) drawChange() (c keyChange) {
 	switch n := rand.IntN(20); {
 	case o.d.isOver.Load():
 	case n < 3:
-		c.alarm = &keystate.AlarmChange{Delay: delay}
+		c.alarm = &durablekeys.AlarmChange{Delay: delay}
 	case n < 5:
-		c.alarm = &keystate.AlarmChange{At: time.Now().Add(delay - time.Second).Truncate(time.Millisecond)}
+		c.alarm = &durablekeys.AlarmChange{At: time.Now().Add(delay - time.Second).Truncate(time.Millisecond)}
 	case n < 6:
-		c.alarm = &keystate.AlarmChange{}
+		c.alarm = &durablekeys.AlarmChange{}
 	case n < 7:
-		c.alarm = &keystate.AlarmChange{Cancel: true}
+		c.alarm = &durablekeys.AlarmChange{Cancel: true}
 	}
 	return c
 }
 
-func (o *keyOwner) cached(a keystate.Address) (revision uint64, isCached bool) {
+func (o *keyOwner) cached(a durablekeys.Address) (revision uint64, isCached bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	revision, isCached = o.cache[a]

@@ -6,8 +6,8 @@ import (
 	"sync"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate"
-	"github.com/pacelinehq/paceline/internal/keystate/alarms"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -44,7 +44,7 @@ func DurableBugs() []Bug {
 }
 
 // plantInStorage returns the storage as a program sees it, with the planted bug if there is one.
-func (d *durableLoad) plantInStorage(s keystate.Storage) keystate.Storage {
+func (d *durableLoad) plantInStorage(s durablekeys.Storage) durablekeys.Storage {
 	if d.w.opt.Bug == BugNone {
 		return s
 	}
@@ -53,13 +53,13 @@ func (d *durableLoad) plantInStorage(s keystate.Storage) keystate.Storage {
 
 // buggyStorage is the storage of durable keys with a planted bug.
 type buggyStorage struct {
-	keystate.Storage
+	durablekeys.Storage
 	w     *World
 	cache *sync.Map
 }
 
 // admit returns the caller as the fence sees it.
-func (b buggyStorage) admit(c keystate.Caller) keystate.Caller {
+func (b buggyStorage) admit(c durablekeys.Caller) durablekeys.Caller {
 	bug := b.w.opt.Bug
 	if bug != BugNoFence && bug != BugUnfencedEpoch {
 		return c
@@ -72,10 +72,10 @@ func (b buggyStorage) admit(c keystate.Caller) keystate.Caller {
 	return c
 }
 
-// Read implements [keystate.Storage].
-func (b buggyStorage) Read(ctx context.Context, c keystate.Caller, q keystate.Query) (keystate.State, error) {
+// Read implements [durablekeys.Storage].
+func (b buggyStorage) Read(ctx context.Context, c durablekeys.Caller, q durablekeys.Query) (durablekeys.State, error) {
 	if old, isCached := b.cache.Load(c.Address); isCached && b.w.opt.Bug == BugCachedState && oneIn(10) {
-		return old.(keystate.State), nil
+		return old.(durablekeys.State), nil
 	}
 
 	state, err := b.Storage.Read(ctx, b.admit(c), q)
@@ -85,8 +85,8 @@ func (b buggyStorage) Read(ctx context.Context, c keystate.Caller, q keystate.Qu
 	return state, err
 }
 
-// Write implements [keystate.Storage].
-func (b buggyStorage) Write(ctx context.Context, c keystate.Caller, change keystate.Change) (keystate.State, error) {
+// Write implements [durablekeys.Storage].
+func (b buggyStorage) Write(ctx context.Context, c durablekeys.Caller, change durablekeys.Change) (durablekeys.State, error) {
 	bug := b.w.opt.Bug
 	switch {
 	case bug == BugTornWrite && oneIn(50):
@@ -96,7 +96,7 @@ func (b buggyStorage) Write(ctx context.Context, c keystate.Caller, change keyst
 		early.Delay /= 2
 		change.Alarm = &early
 	case bug == BugIgnoredRevision:
-		if state, err := b.Storage.Read(ctx, c, keystate.Query{}); err == nil {
+		if state, err := b.Storage.Read(ctx, c, durablekeys.Query{}); err == nil {
 			change.Revision = state.Revision
 		}
 	}
@@ -120,7 +120,7 @@ func (d *durableLoad) plantInSender(p keyProxy) alarms.Sender {
 type buggySender struct{ keyProxy }
 
 // SendAlarm implements [alarms.Sender].
-func (b buggySender) SendAlarm(ctx context.Context, d keystate.Delivery) (int, error) {
+func (b buggySender) SendAlarm(ctx context.Context, d durablekeys.Delivery) (int, error) {
 	status, err := b.keyProxy.SendAlarm(ctx, d)
 	s, _ := b.m.store()
 
@@ -132,8 +132,8 @@ func (b buggySender) SendAlarm(ctx context.Context, d keystate.Delivery) (int, e
 		s.DurableKeys().Agenda().Forget(func(replica.ID) bool { return true })
 	case bug == BugClearsNewerAlarm && status == http.StatusOK:
 		owner, _ := b.d.w.ownerOf(b.m.stateOrEmpty(), d.Key)
-		if state, err := s.DurableKeys().Read(ctx, owner, keystate.Query{}); err == nil && !state.Alarm.IsZero() {
-			cancel := keystate.Change{Revision: state.Revision, Alarm: &keystate.AlarmChange{Cancel: true}}
+		if state, err := s.DurableKeys().Read(ctx, owner, durablekeys.Query{}); err == nil && !state.Alarm.IsZero() {
+			cancel := durablekeys.Change{Revision: state.Revision, Alarm: &durablekeys.AlarmChange{Cancel: true}}
 			_, _ = s.DurableKeys().Write(ctx, owner, cancel) // the bug need not strike every time
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/routing"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/header"
@@ -204,6 +204,6 @@ func OfCall(req *http1.Request) (string, error) {
 
 // isCallersKey reports whether a call has a key only because it passes on the headers of the caller's own request.
 func isCallersKey(req *http1.Request, key string) bool {
-	own, err := keystate.ParsePath(string(http1.Lookup(req.Fields, keystate.StateHeader)))
+	own, err := durablekeys.ParsePath(string(http1.Lookup(req.Fields, durablekeys.StateHeader)))
 	return err == nil && own.Key == key
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/keystate"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/ownership/shardtrial"
 	"github.com/pacelinehq/paceline/scaling/internal/group"
 )
@@ -60,7 +60,7 @@ func (e evidence) isServedByOld() bool {
 func (e evidence) patience(g *group.Group) time.Duration {
 	timeout := g.Spec.Service.WithDefaults().Timeouts.Request.Std()
 	if e.isOfAlarms {
-		timeout = min(keystate.AlarmTimeout(g.Spec.Service), g.Spec.Update.DeadlineOrDefault()/2)
+		timeout = min(durablekeys.AlarmTimeout(g.Spec.Service), g.Spec.Update.DeadlineOrDefault()/2)
 	}
 	return max(shardWait(g), timeout) + maxHold
 }

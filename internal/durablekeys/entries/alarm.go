@@ -1,0 +1,160 @@
+package entries
+
+import (
+	"strconv"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+)
+
+// The life of an alarm. Only the steps with a star raise the key's revision.
+//
+//	none ─Write*─► set ─Ring*─► ringing ─Settle: delivered─► none
+//	                             │    ▲
+//	                             └────┘ Settle: failed, with a later time for the next try
+//
+// A write can replace or cancel it at any time.
+
+// Position is the name of an alarm's entry. Positions order a shard's alarms by their next delivery.
+type Position string
+
+// FirstPosition comes before all alarms.
+const FirstPosition Position = alarmKind + "000000000000"
+
+// timeDigits is how many hexadecimal digits a position has for its time, in milliseconds.
+const timeDigits = len(FirstPosition) - len(alarmKind)
+
+// Time returns when the alarm at a position is due.
+func (p Position) Time() time.Time {
+	if len(p) < len(FirstPosition) {
+		return time.UnixMilli(0)
+	}
+
+	ms, _ := strconv.ParseInt(string(p[len(alarmKind):len(FirstPosition)]), 16, 64) // a damaged one is due, and rings nothing
+	return time.UnixMilli(ms)
+}
+
+// position returns "" for no alarm.
+func (k *key) position(a alarm) Position {
+	if a.id == 0 {
+		return ""
+	}
+
+	digits := strconv.FormatInt(a.nextTry, 16)
+	return FirstPosition[:len(alarmKind)+timeDigits-len(digits)] + Position(digits) + Position(tagOf(k.name))
+}
+
+// roundUp returns the first millisecond that is not before a time, so that no alarm is early.
+func roundUp(t time.Time) int64 { return t.Add(time.Millisecond - 1).UnixMilli() }
+
+func (k *key) changeAlarm(c *durablekeys.AlarmChange) error {
+	if c == nil {
+		return nil
+	}
+	if c.Cancel {
+		k.head.alarm = alarm{}
+		return nil
+	}
+
+	at := c.At
+	if at.IsZero() {
+		at = k.now.Add(c.Delay)
+	}
+	if at.Sub(k.now) > durablekeys.MaxDelay {
+		return fsm.Errorf(fsm.Invalid, "", "", "the alarm is more than %d days ahead", durablekeys.MaxDelay/(24*time.Hour)).
+			WithHint("a number is a delay in seconds; write a time as in 2030-01-31T12:00:00Z")
+	}
+
+	old, ms := k.head.alarm, max(0, roundUp(at))
+	if isUnchanged := old.id != 0 && !old.isRinging && old.at == ms; !isUnchanged {
+		// An alarm in the past does not overtake those that are waiting.
+		k.head.alarm = alarm{id: k.head.revision, at: ms, nextTry: max(ms, k.now.UnixMilli())}
+	}
+	return nil
+}
+
+func (k *key) rings(id uint64) bool { return k.head.alarm.id == id && k.head.alarm.isRinging }
+
+// ring begins a delivery, and responds without an alarm if none is due. The first one raises the revision, so a request
+// that has seen the alarm as pending cannot write any more, and rely on a handler that has already run.
+func (k *key) ring() error {
+	a := &k.head.alarm
+	if a.id == 0 || (a.isRinging && a.nextTry <= k.now.UnixMilli()) {
+		return nil
+	}
+	if a.nextTry > k.now.UnixMilli() {
+		k.result.Scheduled = k.position(*a) // whoever has found it due had another clock, and has passed it
+		*a = alarm{}
+		return nil
+	}
+
+	a.isRinging = true
+	k.head.revision++
+	k.result.IsUpkeep = true
+	return k.save()
+}
+
+// Outcome is the end of one delivery.
+type Outcome struct {
+	// ID is the revision that set the alarm.
+	ID uint64
+	// RetryIn is 0 if the alarm was delivered. Otherwise Status is the delivery's, or 0.
+	RetryIn time.Duration
+	Status  int
+}
+
+// settle leaves any other alarm alone.
+func (k *key) settle(o Outcome) error {
+	a := &k.head.alarm
+	if !k.rings(o.ID) {
+		return nil
+	}
+
+	if o.RetryIn == 0 {
+		*a = alarm{}
+	} else {
+		a.failures++
+		a.lastStatus = uint16(o.Status)
+		a.nextTry = max(a.nextTry+1, roundUp(k.now.Add(o.RetryIn)))
+	}
+
+	k.result.IsUpkeep = true
+	return k.save()
+}
+
+// Due is an alarm whose time has come.
+type Due struct {
+	Key      string
+	Position Position
+}
+
+// maxExamined bounds how long one search holds a shard's lock. Delivered and moved alarms leave deletions behind.
+const maxExamined = 1024
+
+// FindDue returns up to limit due alarms from a position on, and the position at which to go on; "" if no alarm is left.
+// scan yields the shard's entries from a name on, with those that are deleted.
+func FindDue(scan func(from string, yield func(name string, isDeleted bool) bool), from Position, now time.Time, limit int) (due []Due, next Position) {
+	examined := 0
+	scan(string(from), func(name string, isDeleted bool) bool {
+		if name[:len(alarmKind)] != alarmKind {
+			return false
+		}
+
+		p := Position(name)
+		examined++
+		if len(due) == limit || examined > maxExamined || (!isDeleted && p.Time().After(now)) {
+			next = p
+			return false
+		}
+
+		if isDeleted {
+			return true
+		}
+		if key, isValid := keyIn(name); isValid {
+			due = append(due, Due{Key: key, Position: p})
+		}
+		return true
+	})
+	return due, next
+}

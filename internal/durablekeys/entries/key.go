@@ -1,0 +1,138 @@
+package entries
+
+import (
+	"strconv"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+)
+
+// Shard is a transaction on the newest entries of a shard. It need not show its own writes.
+type Shard interface {
+	Get(name string) (value string, exists bool)
+	// Scan yields the entries that have a prefix, from a name on, in order.
+	Scan(from, prefix string, yield func(name, value string) bool)
+	Put(name, value string)
+	Delete(name string)
+}
+
+// Result is the outcome of a request that was not refused.
+type Result struct {
+	// Response is for [DecodeResponse].
+	Response []byte
+	// Scheduled is the position that the request has given the key's alarm; "" if it has given none.
+	Scheduled Position
+	// IsUpkeep says that the request only deletes, or moves an alarm on. A full store accepts it, or it could never get
+	// emptier, and its alarms would stop.
+	IsUpkeep bool
+}
+
+// key is a durable key during one request.
+type key struct {
+	shard Shard
+	name  string // of its head
+	now   time.Time
+	// head begins as was. A key that is not stored has the revision of its slot's floor.
+	head, was head
+	isStored  bool
+	result    Result
+}
+
+// Apply carries out a request that has passed [Request.Check], for the key whose head has a name. After an error, it has
+// written nothing. The caller checks the fence.
+func Apply(shard Shard, name string, r *Request, now time.Time) (Result, error) {
+	k := key{shard: shard, name: name, now: now}
+	if err := k.load(); err != nil {
+		return Result{}, err
+	}
+	if r.IsFenced() && r.Alarm != 0 && !k.rings(r.Alarm) {
+		return Result{}, fsm.Errorf(durablekeys.Moved, "", "", "this request's alarm has been moved, cancelled or handled").
+			WithHint("respond with 421")
+	}
+
+	var err error
+	switch r.Op {
+	case Read, Inspect:
+		err = k.read(r.Query)
+		return k.result, err
+	case Write:
+		err = k.write(r.Change)
+	case Ring:
+		err = k.ring()
+	case Settle:
+		err = k.settle(r.Outcome)
+	}
+
+	k.result.Response = newResponse(k.head, 0)
+	return k.result, err
+}
+
+func (k *key) load() (err error) {
+	var stored string
+	if stored, k.isStored = k.shard.Get(k.name); k.isStored {
+		var b [headSize + alarmSize + 1]byte
+		k.was, err = parseHead(b[:copy(b[:], stored)])
+	} else {
+		k.was.revision, err = k.floor()
+	}
+
+	k.head = k.was
+	return err
+}
+
+func (k *key) floor() (uint64, error) {
+	stored, exists := k.shard.Get(floorName(tagOf(k.name)))
+	if !exists {
+		return 0, nil
+	}
+
+	floor, err := strconv.ParseUint(stored, 10, 64)
+	if err != nil {
+		return 0, errDamaged()
+	}
+	return floor, nil
+}
+
+// save writes the head, and moves the alarm's entry. It fails only before its first write.
+func (k *key) save() error {
+	if k.head.isEmpty() {
+		if err := k.remove(); err != nil {
+			return err
+		}
+	} else {
+		var b [headSize + alarmSize]byte
+		k.shard.Put(k.name, string(k.head.append(b[:0])))
+	}
+
+	old, next := k.position(k.was.alarm), k.position(k.head.alarm)
+	if old != "" && old != next {
+		k.shard.Delete(string(old))
+	}
+	if next != "" && old != next {
+		k.shard.Put(string(next), "")
+	}
+	if k.head.alarm.id != k.was.alarm.id || old != next { // a new alarm may have the position of one that was delivered
+		k.result.Scheduled = next
+	}
+	return nil
+}
+
+// remove deletes the head of an empty key. Its revision lives on in the floor, so that it never falls.
+func (k *key) remove() error {
+	floor, err := k.floor()
+	if err != nil {
+		return err
+	}
+
+	if k.head.revision > floor {
+		k.shard.Put(floorName(tagOf(k.name)), strconv.FormatUint(k.head.revision, 10))
+	}
+	if k.isStored {
+		k.shard.Delete(k.name)
+	}
+	k.head.revision = max(k.head.revision, floor)
+	return nil
+}
+
+func (k *key) valueName(name string) string { return valueKind + tagOf(k.name) + name }

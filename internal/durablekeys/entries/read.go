@@ -1,0 +1,76 @@
+package entries
+
+import (
+	"slices"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+)
+
+// page gathers the values of a read, within its limits.
+type page struct {
+	response     []byte
+	count, bytes int
+	limit        int
+	isCut        bool
+}
+
+// add reports whether the value fits.
+func (p *page) add(name, value string) bool {
+	p.count++
+	p.bytes += len(name) + len(value)
+	if p.isCut = p.count > p.limit || p.bytes > durablekeys.MaxRead; !p.isCut {
+		p.response = appendValue(p.response, name, value)
+	}
+	return !p.isCut
+}
+
+// usualRead bounds the memory that is reserved for a response before its size is known.
+const usualRead = 4 << 10
+
+func (k *key) read(q durablekeys.Query) error {
+	p := page{limit: durablekeys.MaxReadValues}
+	p.response = newResponse(k.head, min(k.head.bytes+valueOverhead*k.head.count, usualRead))
+	isPaged := q.Limit > 0 && len(q.Names) == 0
+	if isPaged {
+		p.limit = min(p.limit, q.Limit)
+	}
+
+	if len(q.Names) > 0 {
+		k.readNamed(&p, q.Names)
+	} else if k.head.count > 0 {
+		k.readRange(&p, q.Prefix, q.After)
+	}
+
+	if p.isCut && !isPaged {
+		return fsm.Errorf(fsm.TooLarge, "", "", "the read selects more than %d values or %d bytes", durablekeys.MaxReadValues, durablekeys.MaxRead).
+			WithHint("select fewer with name or prefix, or read page by page with limit and after")
+	}
+	if p.isCut {
+		markMore(p.response)
+	}
+	k.result.Response = p.response
+	return nil
+}
+
+func (k *key) readNamed(p *page, names []string) {
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		if value, exists := k.shard.Get(k.valueName(name)); exists && !p.add(name, value) {
+			return
+		}
+	}
+}
+
+func (k *key) readRange(p *page, prefix, after string) {
+	selected := k.valueName(prefix)
+	from := selected
+	if after > prefix {
+		from = k.valueName(after)
+	}
+
+	nameAt := len(selected) - len(prefix)
+	k.shard.Scan(from, selected, func(entry, value string) bool {
+		name := entry[nameAt:]
+		return name == after || p.add(name, value)
+	})
+}

@@ -1,0 +1,86 @@
+package entries
+
+import (
+	"bytes"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+)
+
+// write raises the revision even if nothing else changes: an earlier write with an unknown outcome must not apply after it.
+func (k *key) write(c durablekeys.Change) error {
+	if c.Revision != k.head.revision {
+		return fsm.Errorf(fsm.StaleRevision, "", "", "the key has revision %d, not %d: another write was first", k.head.revision, c.Revision).
+			WithHint("read the key again, and retry")
+	}
+
+	k.head.revision++
+	if err := k.changeAlarm(c.Alarm); err != nil {
+		return err
+	}
+
+	var few [4]edit
+	edits, stores := k.plan(few[:0], c.Values)
+	if k.head.count > durablekeys.MaxValues || k.head.bytes > durablekeys.MaxSize {
+		return fsm.Errorf(fsm.TooLarge, "", "", "the key would have %d values of %d bytes; at most %d values and %d bytes are allowed",
+			k.head.count, k.head.bytes, durablekeys.MaxValues, durablekeys.MaxSize).WithHint("delete values, or spread them over more keys")
+	}
+	if err := k.save(); err != nil {
+		return err
+	}
+
+	for _, e := range edits {
+		if e.json == nil {
+			k.shard.Delete(e.name)
+		} else {
+			k.shard.Put(e.name, string(e.json))
+		}
+	}
+
+	removes := k.head.count < k.was.count || (k.head.alarm.id == 0 && k.was.alarm.id != 0)
+	k.result.IsUpkeep = removes && !stores && k.result.Scheduled == ""
+	return nil
+}
+
+// maxRepeatedKey is how many bytes the key may take in the entries of a write, each of which repeats it. Beyond that, a write
+// skips the values that it only spells differently: the edits of a whole read might not fit into one request of the store.
+const maxRepeatedKey = 1 << 20
+
+// isRespelled reports whether two values differ only in white space and escapes.
+func isRespelled(old string, json []byte) bool {
+	return bytes.Equal(durablekeys.Shorten([]byte(old)), durablekeys.Shorten(json))
+}
+
+// edit is a change of a value's entry.
+type edit struct {
+	name string
+	json []byte // nil for a deletion
+}
+
+// plan counts values into the head, and appends the edits of their entries. It also reports whether any stores a value.
+// Values that are written back unchanged need no edit.
+func (k *key) plan(edits []edit, values []durablekeys.Value) (_ []edit, stores bool) {
+	keepsSpellings := len(values)*len(k.name) > maxRepeatedKey
+	for _, v := range values {
+		name := k.valueName(v.Name)
+		old, exists := k.shard.Get(name)
+		if old == string(v.JSON) { // no JSON is empty, so this also skips the deletion of a missing value
+			continue
+		}
+		if keepsSpellings && exists && isRespelled(old, v.JSON) {
+			continue
+		}
+
+		if exists {
+			k.head.count--
+			k.head.bytes -= len(v.Name) + len(old)
+		}
+		if v.JSON != nil {
+			k.head.count++
+			k.head.bytes += len(v.Name) + len(v.JSON)
+			stores = true
+		}
+		edits = append(edits, edit{name, v.JSON})
+	}
+	return edits, stores
+}

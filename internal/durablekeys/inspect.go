@@ -1,0 +1,53 @@
+package durablekeys
+
+import (
+	"context"
+	"time"
+)
+
+// Inspector reads durable keys for operators: without a fence, and also after their group was deleted.
+type Inspector interface {
+	// List returns the first keys that begin with a prefix and follow another key, and whether there are more. Keys without
+	// values or alarm do not exist. The order is stable, and not quite that of the keys' bytes.
+	List(ctx context.Context, group, prefix, after string, limit int) (keys []Summary, hasMore bool, err error)
+	Inspect(ctx context.Context, group, key string, q Query) (Details, error)
+}
+
+// Summary describes a key without its values.
+type Summary struct {
+	Key      string
+	Revision uint64
+	// Count is the number of values, and Bytes the size of their names and JSON.
+	Count, Bytes int
+	Alarm        Alarm
+}
+
+// Details is a key with the values that a [Query] has selected.
+type Details struct {
+	Summary
+	Values  []Value
+	HasMore bool
+}
+
+// Alarm is the alarm of a key, with its deliveries. It is zero for none.
+type Alarm struct {
+	// ID is the revision that set the alarm.
+	ID uint64
+	// At is the time for which it was set, and NextTry when it is, or was, due for its next delivery.
+	At, NextTry time.Time
+	// IsRinging says that its deliveries have begun. The program no longer sees it then.
+	IsRinging bool
+	Failures  int
+	// LastStatus is the status of the last failure; see [DescribeFailure].
+	LastStatus int
+}
+
+// State returns what the key's program sees. A ringing alarm is left out: a program that saw it would rely on it for work
+// that its handler has already looked for.
+func (d Details) State() State {
+	s := State{Revision: d.Revision, Values: d.Values, HasMore: d.HasMore}
+	if !d.Alarm.IsRinging {
+		s.Alarm = d.Alarm.At
+	}
+	return s
+}
