@@ -13,6 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/routing/internal/budget"
 	"github.com/pacelinehq/paceline/routing/internal/header"
 	"github.com/pacelinehq/paceline/routing/internal/problem"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
 )
 
 // ownRequest is a request that Paceline makes itself, such as an alarm. It has no connection, so it skips the stages
@@ -67,6 +68,9 @@ func (p *Proxy) runOwn(t *target, r *ownRequest) (status int, err error) {
 
 	if _, err := http1.ParseRequest(r.head, &w.req); err != nil {
 		return 0, err
+	}
+	if !retry.IsBodyKept(&w.req) {
+		return 0, fsm.Errorf(fsm.Invalid, "group", t.group, "cannot be sent a body of more than %d bytes", retry.KeptBodyLimit)
 	}
 	w.body = r.body
 
