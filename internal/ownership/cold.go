@@ -19,22 +19,34 @@ const (
 	maxTrialPause = time.Hour
 )
 
-func (d *decider) isCold(m Member) bool { return d.shardWait > 0 && !m.CanServe() }
+func (d *decider) isCold(m Member) bool { return d.enforces[Cold] && d.shardWait > 0 && !m.CanServe() }
 
-// judgeCold returns the standing of a cold instance.
-func (d *decider) judgeCold(m Member) Standing {
-	if len(m.Shards) == 0 {
-		return Standing{Role: AwaitsTrialShard, Reason: Cold}
-	}
+func (d *decider) hasHadTimeToLoad(m Member) bool {
+	return len(m.Shards) > 0 && !d.Now.Before(d.rescueAt(m))
+}
 
-	end := d.rescueAt(m)
+// coldRole returns the role of a cold instance that still has time to load.
+func coldRole(m Member) Role {
 	switch {
-	case !d.Now.Before(end):
-		return Standing{Role: KeepsPinned, Reason: Cold}
-	case m.HasTrialShard || !m.Serves():
-		return Standing{Role: Keeps, Reason: Cold, Until: end}
+	case len(m.Shards) == 0:
+		return AwaitsTrialShard
+	case m.HasTrialShard:
+		return Keeps
 	}
-	return Standing{Role: Loads, Reason: Cold, Until: end} // it may fail only because the first of its shards has arrived
+	return Loads // it may fail only because the first of its shards has arrived
+}
+
+// endOf returns when a standing ends. Whatever the reason for which a cold owner keeps its shards, it loses them in the end.
+func (d *decider) endOf(st Standing) time.Time {
+	if st.Role < Keeps || len(st.Shards) == 0 || !d.isCold(st.Member) {
+		return st.Until
+	}
+
+	rescue := d.rescueAt(st.Member)
+	if st.Until.IsZero() || rescue.Before(st.Until) {
+		return rescue
+	}
+	return st.Until
 }
 
 // rescueAt returns when a cold owner loses its shards. Each earlier rescue of a shard doubles the time to load it, or

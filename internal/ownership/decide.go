@@ -77,12 +77,16 @@ func (d *decider) judge(m Member) Standing {
 		return Standing{Role: Yields, Reason: Rollout}
 
 	// The requests of a cold owner only wait, so it keeps its shards for a limited time.
-	case d.enforces[Cold] && d.isCold(m):
-		return d.judgeCold(m)
+	case d.isCold(m) && d.hasHadTimeToLoad(m):
+		return Standing{Role: KeepsPinned, Reason: Cold}
 
-	// These instances keep their shards, because the cause may pass.
+	// These instances keep their shards, because the cause may pass, and get no others at all.
 	case m.Health != fsm.Healthy:
 		return Standing{Role: Keeps, Reason: Unhealthy}
+
+	// A cold instance may need a shard to pass, so it gets one in spite of the reasons below.
+	case d.isCold(m):
+		return Standing{Role: coldRole(m), Reason: Cold}
 	case d.enforces[Rollout] && d.rolloutRoles[m.ID] == shardtrial.Keeps:
 		return Standing{Role: Keeps, Reason: Rollout}
 	case d.enforces[RecentOutage] && !m.HoldEnd.IsZero() && d.hasStandIn(m):
@@ -149,6 +153,7 @@ func (d *decider) judgeAll() []Standing {
 	for n, m := range d.members {
 		standings[n] = d.judge(m)
 		standings[n].Member = m
+		standings[n].Until = d.endOf(standings[n])
 	}
 	return standings
 }

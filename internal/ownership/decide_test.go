@@ -141,7 +141,8 @@ func TestDecide(t *testing.T) {
 		{"stop n1, unhealthy a", "a", ownership.Yields, ownership.NodeStopping, 0, 0},
 		{"start c, cold c, unhealthy c", "c", ownership.Yields, ownership.Unhealthy, 0, 0},
 		{"deploy c, cold b", "b", ownership.Yields, ownership.Rollout, 0, 0},
-		{"cold a, unhealthy a", "a", ownership.Keeps, ownership.Cold, shardWait, shardWait},
+		{"cold a, wait 40s, unhealthy a", "a", ownership.KeepsPinned, ownership.Cold, 0, 0},
+		{"cold a, unhealthy a", "a", ownership.Keeps, ownership.Unhealthy, shardWait, shardWait},
 		{"unhealthy a, outage a", "a", ownership.Keeps, ownership.Unhealthy, 0, 0},
 		{"deploy c, hand-back d, outage c", "c", ownership.Keeps, ownership.Rollout, 0, 0},
 		{"outage a", "a", ownership.Keeps, ownership.RecentOutage, hold, hold},
@@ -183,5 +184,21 @@ func TestDecide(t *testing.T) {
 				t.Errorf("wakes after %s, want %s", fromNow(d.Wake), tt.wake)
 			}
 		})
+	}
+}
+
+func TestExplain(t *testing.T) {
+	for story, want := range map[string]string{
+		"pass a":                    "",
+		"unhealthy a":               "",
+		"start c, cut c":            "1 instance without durable keys while the leader cannot reach node n1",
+		"start c, pass c, outage c": "1 instance without durable keys for another 30s, because the leader could not reach node n1",
+		"start c, stop n1":          "no new shards for 2 instances on node n1: its node, which serves its storage, is stopping",
+	} {
+		s := newScene()
+		s.play(story)
+		if got := ownership.ExplainGroup(s.State(), "lots", s.now); got != want {
+			t.Errorf("%s: got %q, want %q", story, got, want)
+		}
 	}
 }

@@ -26,8 +26,8 @@ func (h *Handlers) groupStatus(c *api.Call) error {
 	st := statusOfGroup(s, g)
 	st.UnprovenMs = unproven(s, g, &st, c.Cluster().Now()).Milliseconds()
 	h.explainStatus(&st)
-	if outages := ownership.ExplainOutages(s, g.Name, c.Cluster().Now()); outages != "" {
-		st.Explanation += "; " + outages
+	if reasons := ownership.ExplainGroup(s, g.Name, c.Cluster().Now()); reasons != "" {
+		st.Explanation += "; " + reasons
 	}
 	for _, last := range SizeChanges(s, g, 1, nil) {
 		st.LastChange = &last

@@ -217,8 +217,8 @@ func (h *Handlers) keyspaceStatus(c *api.Call) error {
 		return err
 	}
 	st := statusOfKeyspace(s, k)
-	if outages := ownership.ExplainOutages(s, k.Durable, c.Cluster().Now()); outages != "" && k.HasOwners() {
-		st.Explanation += "; " + outages
+	if reasons := ownership.Explain(s, k, c.Cluster().Now()); reasons != "" {
+		st.Explanation += "; " + reasons
 	}
 	for _, n := range slices.Sorted(maps.Values(k.ShardNames)) {
 		st.Named = append(st.Named, *s.ViewShardAt(k, n))
@@ -286,7 +286,7 @@ func statusOfKeyspace(s *fsm.State, k *fsm.Keyspace) *client.KeyspaceStatus {
 	switch {
 	case k.IsResharding():
 		st.Explanation = fmt.Sprintf("resharding: %s waiting to be released, for at most %s", format.Count(st.Releasing, "shard"), k.ReleaseTimeout)
-	case st.Unowned > 0 && len(s.SessionTakers(k.Owners)) == 0:
+	case st.Unowned > 0 && !ownership.Decide(ownership.Facts{State: s, Keyspace: k, Now: s.Time()}).AnyAccepts():
 		st.Explanation = fmt.Sprintf("%s waiting for a healthy instance of group %s", format.Count(st.Unowned, "shard"), k.Owners)
 	case st.Unowned > 0:
 		st.Explanation = format.Count(st.Unowned, "shard") + " about to be assigned an owner"
