@@ -74,12 +74,22 @@ func definition(p *types.Package, name string) *types.TypeName {
 
 var changedType = regexp.MustCompile(`: changed from (.*) to (.*)$`)
 
+// movedPackages has the former and the present path of each internal package whose types a release's public names use.
+// No program can spell such a path, so the types are still the same.
+var movedPackages = strings.NewReplacer(
+	module+"internal/keystate", module+"internal/durablekeys",
+	module+"internal/instance/shardload.", module+"internal/ownership/shardload.",
+	module+"internal/instance/shardtrial.", module+"internal/ownership/shardtrial.",
+	module+"internal/node/oldproxy.", module+"internal/shared/oldproxy.",
+	module+"internal/node/safeguard.", module+"internal/shared/safeguard.",
+)
+
 // incompatible returns apidiff's messages, without those whose two types are the same today.
 func (t tree) incompatible(old, current *types.Package) []string {
 	var messages []string
 	for _, c := range apidiff.Changes(old, current).Changes {
 		m := changedType.FindStringSubmatch(c.Message)
-		same := m != nil && t.resolve(m[1], old.Path()) == t.resolve(m[2], current.Path())
+		same := m != nil && t.resolve(movedPackages.Replace(m[1]), old.Path()) == t.resolve(m[2], current.Path())
 		if !c.Compatible && !same {
 			messages = append(messages, c.Message)
 		}

@@ -16,6 +16,11 @@ func (t tree) Import(path string) (*types.Package, error) { return t[path], nil 
 // treeOf makes a package fsm. If inner is not empty, it is a package that fsm imports and users cannot.
 func treeOf(t *testing.T, inner, fsm string) tree {
 	t.Helper()
+	return treeWith(t, module+"fsm/internal/inner", inner, fsm)
+}
+
+func treeWith(t *testing.T, innerPath, inner, fsm string) tree {
+	t.Helper()
 	all := tree{}
 	check := func(path, text string) {
 		fset := token.NewFileSet()
@@ -29,7 +34,6 @@ func treeOf(t *testing.T, inner, fsm string) tree {
 		}
 	}
 
-	const innerPath = module + "fsm/internal/inner"
 	if inner != "" {
 		check(innerPath, "package inner\n"+inner)
 		fsm = `import "` + innerPath + `"` + "\n" + fsm
@@ -71,6 +75,23 @@ func TestCompare(t *testing.T) {
 
 	if got := compare(treeOf(t, "", ""), tree{}); !slices.Equal(got, []string{"fsm: package removed"}) {
 		t.Errorf("a removed package gives %q", got)
+	}
+}
+
+func TestOnlyTheSameTypeOfAMovedPackageIsNoChange(t *testing.T) {
+	const inner = "type A int; type B int"
+	before := treeWith(t, module+"internal/keystate", inner, "var V inner.A")
+	for _, tc := range []struct {
+		path, current string
+		changes       int
+	}{
+		{"internal/durablekeys", "var V inner.A", 0},
+		{"internal/durablekeys", "var V inner.B", 1},
+		{"internal/other", "var V inner.A", 1},
+	} {
+		if got := compare(before, treeWith(t, module+tc.path, inner, tc.current)); len(got) != tc.changes {
+			t.Errorf("%s in %s: got %q", tc.current, tc.path, got)
+		}
 	}
 }
 
