@@ -6,17 +6,14 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/tidwall/btree"
-
+	"github.com/pacelinehq/paceline/sharding/internal/keytree"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
 // content is what a disk holds of a shard: all writes up to some marks, and no others. It changes by changes only, which the
 // log has, so that a restart gives the same content.
 type content struct {
-	keys *btree.BTreeG[*Entry]
-	// mortals has the entries that can be forgotten one day: deletions, and after them the values that expire, soonest first.
-	mortals *btree.BTreeG[*Entry]
+	keys *keytree.Tree
 	// have says up to where the writes of each origin are here.
 	have marks
 	// me is this copy as an origin; zero before its first write.
@@ -45,11 +42,7 @@ type content struct {
 	cutoff int64
 }
 
-func newContent() content {
-	less := func(a, b *Entry) bool { return a.Key < b.Key }
-	options := btree.Options{NoLocks: true}
-	return content{keys: btree.NewBTreeGOptions(less, options), mortals: btree.NewBTreeGOptions(byDeadline, options)}
-}
+func newContent() content { return content{keys: keytree.New()} }
 
 // kind says what a change does.
 type kind byte
@@ -168,7 +161,8 @@ func (c *content) forgetOmitted() {
 func (c *content) omitted(list []*Entry, have marks) (omitted []*Entry) {
 	byKey := func(e *Entry, key string) int { return cmp.Compare(e.Key, key) }
 
-	c.keys.Scan(func(e *Entry) bool {
+	c.keys.Ascend("", func(r keytree.Ref) bool {
+		e := unpack(r)
 		_, isListed := slices.BinarySearchFunc(list, e.Key, byKey)
 		if !isListed && e.Number <= have.of(e.Origin) {
 			omitted = append(omitted, e)
@@ -185,8 +179,19 @@ func (c *content) hasForgottenMore(have marks) bool {
 
 // merge adds a write, unless there is a later one of the key.
 func (c *content) merge(e *Entry) {
-	if old := c.newest(e.Key); e.later(old) {
-		c.set(e)
+	packed := e.packed()
+	isSet := c.keys.Set(&packed, func(r keytree.Ref) bool {
+		old := header(r)
+		if !e.later(&old) {
+			return false
+		}
+
+		c.count(&old, EntryOverhead+r.Length(), -1)
+		return true
+	})
+
+	if isSet {
+		c.count(e, size(e), 1)
 		c.recent, c.recentBytes = append(c.recent, e), c.recentBytes+size(e)
 	}
 }
@@ -196,31 +201,32 @@ func (c *content) forgetOrder() { c.recent, c.recentBytes, c.since = nil, 0, c.h
 
 // newest returns the entry of a key; nil if there is none.
 func (c *content) newest(key string) *Entry {
-	e, _ := c.keys.Get(&Entry{Entry: replica.Entry{Key: key}})
-	return e
+	r, found := c.keys.Get(key)
+	if !found {
+		return nil
+	}
+	return unpack(r)
 }
 
-func (c *content) set(e *Entry) {
-	old, had := c.keys.Set(e)
-	if had {
-		c.count(old, -1) // first, because both may have the same place in the index
-	}
-	c.count(e, 1)
+// isNewest reports whether a write is still the entry of its key.
+func (c *content) isNewest(e *Entry) bool {
+	r, found := c.keys.Get(e.Key)
+	return found && replica.Number(r.Number()) == e.Number && header(r).Origin == e.Origin
 }
 
 func (c *content) forget(e *Entry) {
-	c.keys.Delete(e)
-	c.count(e, -1)
+	c.keys.Delete(e.Key)
+	c.count(e, size(e), -1)
 }
 
 // size is what an entry takes in memory.
 func size(e *Entry) int { return EntryOverhead + len(e.Key) + len(e.Value) }
 
-func (c *content) count(e *Entry, n int) {
-	c.bytes += n * size(e)
-	c.index(e, n)
+// count notes that an entry of some size was added, or removed (-1).
+func (c *content) count(e *Entry, size, n int) {
+	c.bytes += n * size
 	if e.Deleted {
-		c.tombstoneBytes += n * size(e)
+		c.tombstoneBytes += n * size
 		return
 	}
 	c.values += n
@@ -233,21 +239,25 @@ func (c *content) count(e *Entry, n int) {
 }
 
 // walkOver returns the next entries that somebody lacks, behind a key, and whether there are more.
-func walkOver(keys *btree.BTreeG[*Entry], behind string, lacks func(*Entry) bool, most replica.Limits) (list []*Entry, more bool) {
+func walkOver(keys *keytree.Tree, behind string, lacks func(Origin, replica.Number) bool, most replica.Limits) (list []*Entry, more bool) {
 	bytes := 0
-	keys.Ascend(&Entry{Entry: replica.Entry{Key: behind}}, func(e *Entry) bool {
-		if e.Key == behind || !lacks(e) {
+	keys.Ascend(behind+"\x00", func(r keytree.Ref) bool { // the first key that can follow
+		if h := header(r); !lacks(h.Origin, h.Number) {
 			return true
 		}
 		if len(list) == most.Entries || bytes > most.Bytes {
 			more = true
 			return false
 		}
+
+		e := unpack(r)
 		list, bytes = append(list, e), bytes+size(e)
 		return true
 	})
 	return list, more
 }
+
+func lacksAll(Origin, replica.Number) bool { return true }
 
 // AppendNote encodes a change of a shard for the log.
 func AppendNote(b []byte, shard replica.ID, ch Change) []byte {

@@ -4,9 +4,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding/internal/keytree"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -71,7 +70,7 @@ type walk struct {
 
 // frozen is what a copy had at one moment.
 type frozen struct {
-	keys   *btree.BTreeG[*Entry]
+	keys   *keytree.Tree
 	have   marks
 	forgot replica.Number // as in the answers; 0 unless the walk is full
 }
@@ -146,7 +145,7 @@ func (c *Copy) Wipe() {
 	c.check = check{}
 	clear(c.asked)
 	clear(c.compared)
-	if c.keys.Len() > 0 || len(c.have) > 0 || len(c.next) > 0 {
+	if !c.keys.IsEmpty() || len(c.have) > 0 || len(c.next) > 0 {
 		c.change(Change{kind: drop})
 	}
 }
@@ -199,7 +198,7 @@ func (c *Copy) sweep(now int64, durably bool) {
 	c.trimDelivered()
 
 	// While the shard is written anew, the pieces may have a value that only its deletion keeps from coming back in a replay.
-	if c.mortals.Len() == 0 || !c.Serves() || c.clean != nil {
+	if !c.keys.HasDeadlines() || !c.Serves() || c.clean != nil {
 		return
 	}
 
@@ -256,7 +255,7 @@ func (c *Copy) Clean() (done bool) {
 	} else {
 		behind = *c.clean
 	}
-	list, more := walkOver(c.keys, behind, func(*Entry) bool { return true }, c.limits)
+	list, more := walkOver(c.keys, behind, lacksAll, c.limits)
 	c.place = c.journal.Note(c.id, Change{kind: kind, entries: list})
 	if more {
 		c.clean = &list[len(list)-1].Key
@@ -296,7 +295,7 @@ func (c *Copy) Bytes() int { return c.bytes }
 func (c *Copy) Values() int { return c.values }
 
 // Expiring reports whether any value may have expired.
-func (c *Copy) Expiring() bool { return c.mortals.Len() > 0 }
+func (c *Copy) Expiring() bool { return c.keys.HasDeadlines() }
 
 // Newest returns the newest entry of a key; nil if there is none.
 func (c *Copy) Newest(key string) *replica.Entry {
@@ -308,5 +307,11 @@ func (c *Copy) Newest(key string) *replica.Entry {
 
 // Scan yields the values from a key on, in order.
 func (c *Copy) Scan(from string, yield func(*replica.Entry) bool) {
-	c.keys.Ascend(&Entry{Entry: replica.Entry{Key: from}}, func(e *Entry) bool { return e.Deleted || yield(&e.Entry) })
+	c.keys.Ascend(from, func(r keytree.Ref) bool { return r.Deleted() || yield(&unpack(r).Entry) })
+}
+
+// ByRevision is [replica.Frozen.ByRevision] for what the copy has now. The function may be called while the copy changes.
+func (c *Copy) ByRevision(prefix string, now int64) (count int, value func(index int) *replica.Entry) {
+	list := c.keys.Copy().List(prefix, now, keytree.Ref.Number)
+	return list.Len(), func(index int) *replica.Entry { return &unpack(list.At(index)).Entry }
 }

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/pacelinehq/paceline/sharding/replica"
+	"github.com/pacelinehq/paceline/sharding/internal/keytree"
 )
 
 // cutoffStep is by how many milliseconds the cutoff of a digest moves. It is more than the nodes' cluster times differ.
@@ -48,8 +48,9 @@ func (c *Copy) SetTime(now int64) {
 		return
 	}
 
-	c.mortals.Ascend(&Entry{Entry: replica.Entry{At: c.cutoff + 1}}, func(e *Entry) bool {
-		if e.At <= cutoff {
+	c.keys.AscendDeadlines(keytree.Expiring, func(r keytree.Ref) bool {
+		e := new(header(r))
+		if e.At > c.cutoff && e.At <= cutoff {
 			c.sum -= scramble(e)
 		}
 		return e.At <= cutoff

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
 // Ask returns the question to another store, what this copy lacks. It tells the other one what is here, too.
@@ -43,13 +44,13 @@ func (c *Copy) Answer(m *Message) *Message {
 		a.refused, a.behind, a.upTo = true, "", nil
 		return a
 	}
-	lacks := func(e *Entry) bool { return e.Number > m.have.of(e.Origin) }
+	lacks := func(o Origin, n replica.Number) bool { return n > m.have.of(o) }
 	if m.behind == "" {
 		a.upTo = c.have
 		isBehind := c.hasForgottenMore(m.have)
 		if !isBehind && m.have.cover(c.since) {
 			for _, e := range c.recent {
-				if lacks(e) && c.newest(e.Key) == e {
+				if lacks(e.Origin, e.Number) && c.isNewest(e) {
 					a.entries = append(a.entries, e)
 				}
 			}
@@ -64,7 +65,7 @@ func (c *Copy) Answer(m *Message) *Message {
 	}
 
 	if a.forgot = given.forgot; a.forgot != 0 { // the asker finds forgotten deletions by the keys that are missing
-		lacks = func(*Entry) bool { return true }
+		lacks = lacksAll
 	}
 	if a.entries, a.more = walkOver(given.keys, m.behind, lacks, c.limits); !a.more {
 		delete(c.given, m.from)

@@ -3,6 +3,7 @@ package multi
 import (
 	"slices"
 
+	"github.com/pacelinehq/paceline/sharding/internal/keytree"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -25,42 +26,22 @@ func sizeOf(list []*Entry) (bytes int) {
 	return bytes
 }
 
-// byDeadline sorts tombstones before values, and each by their time. So all that is dead comes first.
-func byDeadline(a, b *Entry) bool {
-	switch {
-	case a.Deleted != b.Deleted:
-		return a.Deleted
-	case a.At != b.At:
-		return a.At < b.At
-	}
-	return a.Key < b.Key
-}
-
-// index adds an entry to the mortals if it is one, or removes it (-1).
-func (c *content) index(e *Entry, n int) {
-	switch {
-	case !e.Deleted && e.At == 0:
-	case n > 0:
-		c.mortals.Set(e)
-	default:
-		c.mortals.Delete(e)
-	}
-}
-
 // forgetDead drops the tombstones and expired values up to a horizon. It returns how many, and the highest number of those above.
 func (c *content) forgetDead(horizon replica.Number, now int64) (forgotten int, waits replica.Number) {
 	var gone []*Entry
-	c.mortals.Scan(func(e *Entry) bool {
-		switch {
-		case e.Live(now):
+	visit := func(r keytree.Ref) bool {
+		switch number := replica.Number(r.Number()); {
+		case r.IsLive(now):
 			return false
-		case e.Number <= horizon:
-			gone = append(gone, e)
+		case number <= horizon:
+			gone = append(gone, unpack(r))
 		default:
-			waits = max(waits, e.Number)
+			waits = max(waits, number)
 		}
 		return true
-	})
+	}
+	c.keys.AscendDeadlines(keytree.Tombstones, visit)
+	c.keys.AscendDeadlines(keytree.Expiring, visit)
 
 	for _, e := range gone {
 		c.forget(e)

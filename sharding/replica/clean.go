@@ -20,6 +20,8 @@ func (r *Replica) Clean(before int64, force bool) (done bool) {
 		}
 		r.cleaner = &cleaner{all: r.table.clone(r.table.known), before: before}
 		r.change(Change{kind: begin, origin: nothing})
+		// The pieces would rebuild this table. Sharing its leaves spares the memory for a second one.
+		r.next = r.cleaner.all.clone(r.table.known)
 	}
 	c := r.cleaner
 	list, more := c.all.walk(c.behind, 0, r.limits)
@@ -32,6 +34,7 @@ func (r *Replica) Clean(before int64, force bool) (done bool) {
 			return false
 		}
 		piece.forgot = max(piece.forgot, e.Number)
+		r.next.remove(e)
 		return true
 	})
 	if !more {

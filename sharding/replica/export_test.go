@@ -1,5 +1,7 @@
 package replica
 
+import "slices"
+
 // Forgot is the newest deletion that the replica has dropped.
 func (r *Replica) Forgot() Number { return r.table.forgot }
 
@@ -8,6 +10,11 @@ func (r *Replica) Known() Number { return r.table.known }
 
 // IsHello reports whether a message begins a copy.
 func (m *Message) IsHello() bool { return m.kind == hello }
+
+// HasKey reports whether a message has an entry of a key.
+func (m *Message) HasKey(key string) bool {
+	return slices.ContainsFunc(m.entries, func(e *Entry) bool { return e.Key == key })
+}
 
 // StripDigest makes a message one that a leader of 0.4.0 sends.
 func (m *Message) StripDigest() { m.setDigest(0) }
@@ -20,16 +27,3 @@ func (m *Message) setDigest(digest Number) {
 		m.forgot = digest
 	}
 }
-
-// KeyTree is the index of a table.
-type KeyTree struct{ tree *keyTree }
-
-func NewKeyTree() KeyTree { return KeyTree{new(newKeyTree())} }
-
-func (t KeyTree) Get(key string) *Entry                       { return t.tree.get(key) }
-func (t KeyTree) Set(e *Entry) *Entry                         { return t.tree.set(e) }
-func (t KeyTree) Delete(key string) bool                      { return t.tree.delete(key) }
-func (t KeyTree) Copy() KeyTree                               { return KeyTree{new(t.tree.copy())} }
-func (t KeyTree) Ascend(from string, yield func(*Entry) bool) { t.tree.ascend(from, yield) }
-func (t KeyTree) Sample(pick func(int) int) *Entry            { return t.tree.sample(pick) }
-func (t KeyTree) Leaves() int                                 { return t.tree.leaves.Len() }

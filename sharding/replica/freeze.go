@@ -1,5 +1,11 @@
 package replica
 
+import (
+	"cmp"
+
+	"github.com/pacelinehq/paceline/sharding/internal/keytree"
+)
+
 // Frozen is what was committed of a shard at one moment. It never changes, so it is read without the shard's lock.
 type Frozen struct{ table *table }
 
@@ -11,5 +17,12 @@ func (r *Replica) FreezeAll() Frozen { return Frozen{r.table.clone(r.table.high(
 
 // Scan yields the values from a key on, in order.
 func (f Frozen) Scan(from string, yield func(*Entry) bool) {
-	f.table.keys.ascend(from, func(e *Entry) bool { return e.Deleted || yield(e) })
+	f.table.ascend(from, func(e *Entry) bool { return e.Deleted || yield(e) })
+}
+
+// ByRevision lists the values that have a prefix and are live at a time, in the order of their revisions. It returns their
+// number, and a function that copies one of them out of the table.
+func (f Frozen) ByRevision(prefix string, now int64) (count int, value func(index int) *Entry) {
+	list := f.table.keys.List(prefix, now, func(r keytree.Ref) uint64 { return cmp.Or(r.Extra()[0], r.Number()) })
+	return list.Len(), func(index int) *Entry { return unpack(list.At(index)) }
 }

@@ -3,6 +3,8 @@ package replica
 import (
 	"math"
 	"slices"
+
+	"github.com/pacelinehq/paceline/sharding/internal/keytree"
 )
 
 // Size is what a replica takes in memory.
@@ -30,50 +32,28 @@ func (r *Replica) Size() Size {
 	return size
 }
 
-// byDeadline sorts values before tombstones, and each by their time.
-func byDeadline(a, b *Entry) bool {
-	switch {
-	case a.Deleted != b.Deleted:
-		return b.Deleted
-	case a.At != b.At:
-		return a.At < b.At
-	}
-	return a.Key < b.Key
-}
-
-// index adds an entry to the deadlines if it has one, or removes it (-1).
-func (t *table) index(e *Entry, n int) {
-	switch {
-	case !e.Deleted && e.At == 0:
-	case n > 0:
-		t.deadlines.Set(e)
-	default:
-		t.deadlines.Delete(e)
-	}
-}
-
 // ScanExpiring yields the newest values that have a time to live, the soonest to expire first. They may not be committed.
 func (r *Replica) ScanExpiring(yield func(*Entry) bool) {
-	r.table.deadlines.Scan(func(e *Entry) bool { return !e.Deleted && yield(e) })
+	r.table.keys.AscendDeadlines(keytree.Expiring, func(value keytree.Ref) bool { return yield(unpack(value)) })
 }
 
 // ScanAround yields each of the newest values once. It begins at a place that pick chooses, by numbers from 0 to n-1, and wraps around.
 func (r *Replica) ScanAround(pick func(n int) int, yield func(*Entry) bool) {
-	keys := &r.table.keys
-	first := keys.sample(pick)
-	if first == nil {
+	t := r.table
+	if t.keys.IsEmpty() {
 		return
 	}
 
+	first := t.keys.Sample(pick).Key()
 	more := true
 	visit := func(e *Entry) bool {
 		more = e.Deleted || yield(e)
 		return more
 	}
 
-	keys.ascend(first.Key, visit)
+	t.ascend(first, visit)
 	if more {
-		keys.ascend("", func(e *Entry) bool { return e != first && visit(e) })
+		t.ascend("", func(e *Entry) bool { return e.Key != first && visit(e) })
 	}
 }
 
@@ -108,16 +88,15 @@ func (t *table) forget(before int64, upTo Number, most int) int {
 	}
 
 	var old []*Entry
-	t.deadlines.Ascend(&Entry{Deleted: true}, func(e *Entry) bool {
-		if e.At < before && e.Number <= min(upTo, t.known) {
-			old = append(old, e)
+	t.keys.AscendDeadlines(keytree.Tombstones, func(r keytree.Ref) bool {
+		if r.At() < before && Number(r.Number()) <= min(upTo, t.known) {
+			old = append(old, unpack(r))
 		}
-		return e.At < before && len(old) < most
+		return r.At() < before && len(old) < most
 	})
 
 	for _, e := range old {
-		t.keys.delete(e.Key)
-		t.count(e, -1)
+		t.remove(e)
 		t.forgot = max(t.forgot, e.Number)
 	}
 	return len(old)

@@ -72,7 +72,7 @@ func (r *Replica) Pull(p Pull, isWanted func(key string) bool) (page Page, exami
 		return page, examined
 	}
 
-	t.keys.ascend(p.Behind, func(e *Entry) bool {
+	t.ascend(p.Behind, func(e *Entry) bool {
 		if e.Key == p.Behind || take(t.committed(e)) {
 			return true
 		}

@@ -38,7 +38,7 @@ func (r *Replica) Rebase(epoch uint64) {
 // renumbered returns the newest entry of each key, in order, and the highest number. The entries of an epoch and of later
 // ones are counted anew in that epoch, which gives their values new revisions.
 func (t *table) renumbered(epoch uint64) (entries []*Entry, high Number) {
-	t.keys.ascend("", func(e *Entry) bool {
+	t.ascend("", func(e *Entry) bool {
 		entries = append(entries, &Entry{Number: e.Number, At: e.At, Key: e.Key, Value: e.Value, Deleted: e.Deleted, revision: e.revision})
 		return true
 	})

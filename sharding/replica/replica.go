@@ -340,7 +340,7 @@ func (r *Replica) Committed(key string) *Entry { return r.table.committed(r.tabl
 
 // Scan yields the committed values from a key on, in order.
 func (r *Replica) Scan(from string, yield func(*Entry) bool) {
-	r.table.keys.ascend(from, func(e *Entry) bool {
+	r.table.ascend(from, func(e *Entry) bool {
 		if e = r.table.committed(e); e == nil || e.Deleted {
 			return true
 		}
@@ -349,7 +349,7 @@ func (r *Replica) Scan(from string, yield func(*Entry) bool) {
 }
 
 // ScanNewest yields the newest entries from a key on, in order: also deletions, and those that may never be committed.
-func (r *Replica) ScanNewest(from string, yield func(*Entry) bool) { r.table.keys.ascend(from, yield) }
+func (r *Replica) ScanNewest(from string, yield func(*Entry) bool) { r.table.ascend(from, yield) }
 
 // FirstWrite returns the number of a leader's first entry in its epoch, and whether it has written that. Once it is
 // committed, no replica in sync has an entry of an earlier leader that this one lacks.

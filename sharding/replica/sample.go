@@ -21,7 +21,7 @@ func (t *table) lacks(e *Entry) bool {
 
 // hasWritesMissingIn reports whether a leader's copy provably lacks a committed entry of the table.
 func (t *table) hasWritesMissingIn(other *table) (isMissing bool) {
-	t.keys.ascend("", func(e *Entry) bool {
+	t.ascend("", func(e *Entry) bool {
 		e = t.committed(e)
 		isMissing = e != nil && other.lacks(e)
 		return !isMissing
@@ -37,7 +37,7 @@ func (r *Replica) Sample() []byte {
 		slices.SortFunc(newest, func(a, b *Entry) int { return cmp.Compare(b.Number, a.Number) })
 		newest = newest[:min(len(newest), sampleSize)]
 	}
-	r.table.keys.ascend("", func(e *Entry) bool {
+	r.table.ascend("", func(e *Entry) bool {
 		if e = r.table.committed(e); e != nil {
 			newest = append(newest, e)
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/sharding"
+	"github.com/pacelinehq/paceline/sharding/internal/keytree"
 )
 
 // In returns the first shard of a keyspace's present division that has keys of this one, and how many there are. That
@@ -59,7 +60,7 @@ func (r *Replica) Retire() {
 	*r = Replica{id: r.id, store: r.store, journal: r.journal, limits: r.limits, content: content{table: newTable()}, gone: true}
 }
 
-// split returns the parts of a table.
+// split returns the parts of a table, which must not be used afterwards.
 func (t *table) split(count int, part func(key string) int) []*table {
 	parts := make([]*table, count)
 	for n := range parts {
@@ -67,14 +68,13 @@ func (t *table) split(count int, part func(key string) int) []*table {
 		p.known, p.forgot, p.epoch, p.from = t.known, t.forgot, t.epoch, t.from
 		parts[n] = p
 	}
-	t.keys.ascend("", func(e *Entry) bool {
+	t.keys.Drain(func(r keytree.Ref) {
+		e := unpack(r)
 		p := parts[part(e.Key)]
-		p.keys.set(e)
-		p.count(e, 1)
+		p.set(e)
 		if e.Number <= t.known {
 			p.lastCommitted = max(p.lastCommitted, e.Number)
 		}
-		return true
 	})
 	for i, e := range t.recent {
 		p := parts[part(e.Key)]

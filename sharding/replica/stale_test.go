@@ -92,12 +92,14 @@ func (c *comeback) returnStale() {
 }
 
 // talk delivers the leader's messages, up to a number.
-func (c *comeback) talk(most int) {
+// talk reports whether the leader has sent a key that had not changed.
+func (c *comeback) talk(most int) (isFull bool) {
 	for n := 0; n < most && c.leader.Owes(2); n++ {
 		m := c.leader.Message(2)
 		if c.alter != nil {
 			c.alter(m)
 		}
+		isFull = isFull || m.HasKey("k20")
 		c.leader.Hear(c.returned.Receive(m, c.row.Version))
 
 		if values, isDue := c.returned.ToSetAside(); isDue {
@@ -108,14 +110,13 @@ func (c *comeback) talk(most int) {
 			c.returned.WasSetAside(values)
 		}
 	}
+	return isFull
 }
 
 // catchUp completes the copy, and reports whether it has sent the keys that had not changed.
 func (c *comeback) catchUp() (isFull bool) {
 	c.t.Helper()
-	const unchanged = "k20"
-	before := c.returned.Newest(unchanged)
-	c.talk(100)
+	isFull = c.talk(100)
 
 	if !c.leader.Streams(2) || c.returned.IsStale() {
 		c.t.Fatal("the copy does not end")
@@ -123,7 +124,7 @@ func (c *comeback) catchUp() (isFull bool) {
 	if got, want := valuesOf(c.returned), valuesOf(c.leader); !maps.Equal(got, want) {
 		c.t.Errorf("the returned replica has %v, and its leader %v", got, want)
 	}
-	return c.returned.Newest(unchanged) != before
+	return isFull
 }
 
 func (c *comeback) change() {
@@ -194,9 +195,7 @@ func TestStaleTableOfABusyShardGetsOnlyTheChanges(t *testing.T) {
 		c.leader.Write(&replica.Entry{Key: fmt.Sprint("k", n)})
 	}
 
-	before := c.returned.Newest("k20")
-	c.talk(100)
-	if !c.leader.Streams(2) || c.returned.Newest("k20") != before {
+	if c.talk(100) || !c.leader.Streams(2) {
 		t.Error("uncommitted entries have caused a full copy")
 	}
 }

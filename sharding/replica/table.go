@@ -3,14 +3,12 @@ package replica
 import (
 	"slices"
 
-	"github.com/tidwall/btree"
+	"github.com/pacelinehq/paceline/sharding/internal/keytree"
 )
 
 // table has the keys of a shard, as one replica knows them.
 type table struct {
-	keys keyTree
-	// deadlines has the values that expire, and after them the tombstones, each in the order of their times.
-	deadlines *btree.BTreeG[*Entry]
+	keys *keytree.Tree
 	// known is the number up to which everything is committed, and is here.
 	known Number
 	// logged is the highest known that a replay of the journal arrives at.
@@ -38,9 +36,7 @@ type table struct {
 	lastCommitted Number
 }
 
-func newTable() *table {
-	return &table{keys: newKeyTree(), deadlines: btree.NewBTreeGOptions(byDeadline, btree.Options{NoLocks: true})}
-}
+func newTable() *table { return &table{keys: keytree.New()} }
 
 // high is the highest number that the table has seen.
 func (t *table) high() Number {
@@ -52,7 +48,18 @@ func (t *table) high() Number {
 }
 
 // newest returns the newest entry of a key, committed or not; nil if there is none.
-func (t *table) newest(key string) *Entry { return t.keys.get(key) }
+func (t *table) newest(key string) *Entry {
+	r, found := t.keys.Get(key)
+	if !found {
+		return nil
+	}
+	return unpack(r)
+}
+
+// ascend yields the newest entries from a key on, in order. The table must not change meanwhile.
+func (t *table) ascend(from string, yield func(*Entry) bool) {
+	t.keys.Ascend(from, func(r keytree.Ref) bool { return yield(unpack(r)) })
+}
 
 // committed returns the newest entry of an entry's key that is known to be committed; nil for none.
 func (t *table) committed(e *Entry) *Entry {
@@ -73,37 +80,59 @@ func (t *table) put(e *Entry) {
 	t.pending += e.size()
 }
 
+// set makes an entry the newest of its key, and returns the one before; nil if there is none.
 func (t *table) set(e *Entry) (old *Entry) {
-	old = t.keys.set(e)
-	if old != nil {
-		t.count(old, -1) // first, because both may have the same place in the index
-	}
-	t.count(e, 1)
+	t.setIf(e, func(r keytree.Ref) bool {
+		old = unpack(r)
+		return true
+	})
 	return old
 }
 
+// setIf makes an entry the newest of its key, unless there is one that it must not replace.
+func (t *table) setIf(e *Entry, replaces func(old keytree.Ref) bool) {
+	packed := e.packed()
+	isSet := t.keys.Set(&packed, func(old keytree.Ref) bool {
+		if !replaces(old) {
+			return false
+		}
+
+		t.count(summaryOf(old), -1)
+		return true
+	})
+	if isSet {
+		t.count(e.summary(), 1)
+	}
+}
+
+// remove takes the newest entry of a key out of the table.
+func (t *table) remove(e *Entry) {
+	if t.keys.Delete(e.Key) {
+		t.count(e.summary(), -1)
+	}
+}
+
 // count notes that an entry has become the newest of its key, or is it no longer (-1).
-func (t *table) count(e *Entry, n int) {
-	t.bytes += n * e.size()
-	t.index(e, n)
-	if e.Deleted {
-		t.tombstoneBytes += n * e.size()
+func (t *table) count(e summary, n int) {
+	size := n * (EntryOverhead + e.length)
+	t.bytes += size
+	if e.isDeleted {
+		t.tombstoneBytes += size
 		return
 	}
+
 	t.values += n
-	t.sum += uint64(n) * scramble(e.Number)
-	if e.At != 0 {
+	t.sum += uint64(n) * scramble(e.number)
+	if e.hasTime {
 		t.expiring += n
-		t.expiringBytes += n * e.size()
+		t.expiringBytes += size
 	}
 }
 
 // place adds a committed entry, in any order.
 func (t *table) place(e *Entry) {
 	t.lastCommitted = max(t.lastCommitted, e.Number)
-	if old := t.newest(e.Key); old == nil || old.Number < e.Number {
-		t.set(e)
-	}
+	t.setIf(e, func(old keytree.Ref) bool { return Number(old.Number()) < e.Number })
 }
 
 // undo takes back the entries above a number, which must not be known to be committed.
@@ -120,8 +149,8 @@ func (t *table) undo(to Number) {
 		t.pending -= e.size()
 		if prev != nil {
 			t.set(prev)
-		} else if t.keys.delete(e.Key) {
-			t.count(e, -1)
+		} else {
+			t.remove(e)
 		}
 	}
 	t.recent, t.replaced = slices.Clip(t.recent), slices.Clip(t.replaced) // their ends may belong to another table
@@ -170,8 +199,7 @@ func (t *table) trim(to Number, most int) {
 // before one of the two changes.
 func (t *table) clone(to Number) *table {
 	c := *t
-	c.keys, c.recent = t.keys.copy(), slices.Clip(t.recent)
-	c.deadlines = t.deadlines.Copy()
+	c.keys, c.recent = t.keys.Copy(), slices.Clip(t.recent)
 	c.undo(to)
 	c.recent, c.replaced = nil, nil
 	c.recentBytes, c.pending, c.from = 0, 0, to
@@ -186,14 +214,16 @@ func (t *table) walk(behind string, above Number, most Limits) (list []*Entry, m
 	}
 
 	bytes := 0
-	t.keys.ascend(behind, func(e *Entry) bool {
-		if e.Key == behind || e.Number <= above {
+	t.keys.Ascend(behind+"\x00", func(r keytree.Ref) bool { // the first key that can follow
+		if Number(r.Number()) <= above {
 			return true
 		}
 		if len(list) == most.Entries || bytes > most.Bytes {
 			more = true
 			return false
 		}
+
+		e := unpack(r)
 		list = append(list, e)
 		bytes += e.size()
 		return true

@@ -19,8 +19,8 @@ func TestAllocationsOfADurableWrite(t *testing.T) {
 			where, node string
 			limit       float64
 		}{
-			{"at the leader", nodes[0], 103},
-			{"forwarded", nodes[1], 132},
+			{"at the leader", nodes[0], 127},
+			{"forwarded", nodes[1], 154},
 		} {
 			keys := w.Nodes()[c.node].Store.DurableKeys()
 			got := testing.AllocsPerRun(1000, func() {

@@ -27,6 +27,9 @@ const (
 	// With all at once they would end together, and their joins and hand-overs come in one burst.
 	windowShards = 16
 	windowBytes  = 2 << 20
+	// frozenPercent is the share of the memory limit from which a window takes no further shard. A write to a shard
+	// that is being copied duplicates a whole leaf, so a busy shard soon takes its memory twice.
+	frozenPercent = 10
 
 	// handOversPerTend is how many shards may begin a planned hand-over in each tendEvery.
 	handOversPerTend = 16
@@ -55,7 +58,7 @@ func (e *engine) copyBulk(ctx context.Context, l *link) error {
 	if slices.ContainsFunc(list, func(s *shard) bool { return s.lacksReplica(st) }) { // also if it waits for the window
 		rest, maxRest = copyRest, maxCopyRest
 	}
-	list = l.fillWindow(list)
+	list = l.fillWindow(list, e.memory.limit*frozenPercent/100)
 
 	began := time.Now()
 	if err := e.send(ctx, l, list, copyBatchBytes); err != nil {
@@ -74,8 +77,9 @@ func (s *Store) IsCopying() bool {
 }
 
 // fillWindow returns the shards to copy now, and queues the others again. A shard stays in the window
-// until it is not queued any more: its copy has ended, or was refused.
-func (l *link) fillWindow(queued []*shard) (now []*shard) {
+// until it is not queued any more: its copy has ended, or was refused. No shard joins a window that has
+// maxBytes, unless that is 0.
+func (l *link) fillWindow(queued []*shard, maxBytes int64) (now []*shard) {
 	var waiting []*shard
 	bytes := 0
 	for _, s := range queued {
@@ -87,7 +91,7 @@ func (l *link) fillWindow(queued []*shard) (now []*shard) {
 		}
 	}
 
-	for len(waiting) > 0 && (len(now) < windowShards || bytes < windowBytes) {
+	for len(waiting) > 0 && (len(now) < windowShards || bytes < windowBytes) && !reaches(int64(bytes), maxBytes, 100) {
 		now = append(now, waiting[0])
 		bytes += waiting[0].copyBytes()
 		waiting = waiting[1:]

@@ -7,8 +7,6 @@ import (
 	"errors"
 	"math"
 	"math/rand/v2"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -180,25 +178,24 @@ func (s *Store) serveSnapshot(ctx context.Context, raw []byte) ([]byte, error) {
 }
 
 func (s *Store) page(ctx context.Context, q pageRequest) reply {
-	var all []*Entry
+	var all listing
 	if q.cursor == 0 {
-		frozen := s.entriesOf(ctx, q)
-		if frozen.err != nil || frozen.behind != 0 {
-			return frozen
+		var failure reply
+		all, failure = s.entriesOf(ctx, q)
+		if failure.err != nil || failure.behind != 0 {
+			return failure
 		}
-		all = frozen.entries
-		slices.SortFunc(all, func(a, b *Entry) int { return cmp.Compare(a.Revision(), b.Revision()) })
 	} else {
 		all = s.cursors.get(q.cursor)
 	}
-	if q.offset > len(all) || (q.cursor != 0 && all == nil) {
+	if q.offset > all.count || all.value == nil {
 		s.cursors.close(q.cursor)
 		return reply{err: fsm.Errorf(fsm.Conflict, "node", s.cfg.Node, "no longer has the copy of shard %d that was being read", q.shard).
 			WithHint("it has restarted, or nothing was read for %s; try again", cursorIdle)}
 	}
 
-	page := firstPage(all[q.offset:])
-	if q.offset+len(page) == len(all) {
+	page := all.pageAt(q.offset)
+	if q.offset+len(page) == all.count {
 		s.cursors.close(q.cursor)
 		return reply{entries: page}
 	}
@@ -212,34 +209,35 @@ func (s *Store) page(ctx context.Context, q pageRequest) reply {
 	return reply{entries: page, more: true, raw: binary.AppendUvarint(nil, q.cursor)}
 }
 
-func firstPage(list []*Entry) []*Entry {
-	bytes := 0
-	for n, e := range list {
-		if bytes >= pageBytes && e.Number != list[n-1].Number {
-			return list[:n]
-		}
-		bytes += pageOverhead + len(e.Key) + len(e.Value)
-	}
-	return list
+// listing is the values that a shard had at one moment, in the order of their revisions. It copies them page by page.
+type listing struct {
+	count int
+	value func(index int) *Entry
 }
 
-// entriesOf lists the values of a shard. Entries never change, so the list costs one pointer for each.
-func (s *Store) entriesOf(ctx context.Context, q pageRequest) (out reply) {
-	collect := func(e *Entry) bool {
-		if !strings.HasPrefix(e.Key, q.prefix) {
-			return false
+func (l listing) pageAt(offset int) (page []*Entry) {
+	bytes := 0
+	for index := offset; index < l.count; index++ {
+		e := l.value(index)
+		if bytes >= pageBytes && e.Number != page[len(page)-1].Number {
+			break
 		}
-		out.entries = append(out.entries, e)
-		return true
-	}
 
+		page = append(page, e)
+		bytes += pageOverhead + len(e.Key) + len(e.Value)
+	}
+	return page
+}
+
+// entriesOf lists the values of a shard.
+func (s *Store) entriesOf(ctx context.Context, q pageRequest) (all listing, failure reply) {
 	e := s.engine.Load()
 	if e == nil {
-		return reply{behind: 1}
+		return all, reply{behind: 1}
 	}
 	own := e.shard(q.id)
 	if own == nil {
-		return e.behind()
+		return all, e.behind()
 	}
 
 	own.mu.Lock()
@@ -249,19 +247,19 @@ func (s *Store) entriesOf(ctx context.Context, q pageRequest) (out reply) {
 	if !isMulti {
 		frozen, behind, err := s.FreezeGeneration(ctx, q.keyspace, q.generation, q.divided, q.shard)
 		if err != nil || frozen[0] == nil {
-			return reply{err: err, behind: max(1, behind)}
+			return all, reply{err: err, behind: max(1, behind)}
 		}
-		frozen[0].Scan(q.prefix, collect)
-		return out
+		all.count, all.value = frozen[0].content.ByRevision(q.prefix, frozen[0].now)
+		return all, reply{}
 	}
 
 	// A copy that is cut off, or was until now, may lack writes of any age.
 	if e.follows(ctx) != nil || !e.catchUp(ctx, own) || !own.lockToList(ctx) {
-		return e.behind()
+		return all, e.behind()
 	}
 	defer own.mu.Unlock()
-	own.begin(e.cluster.Now(), true).Scan(q.prefix, collect)
-	return out
+	all.count, all.value = own.multi.ByRevision(q.prefix, e.cluster.Now().UnixMilli())
+	return all, reply{}
 }
 
 // cursors are the shards that readers have begun.
@@ -271,12 +269,12 @@ type cursors struct {
 }
 
 type cursor struct {
-	entries []*Entry
+	entries listing
 	expiry  *time.Timer
 }
 
 // open returns the ID of a new cursor, or 0 if there are too many.
-func (c *cursors) open(entries []*Entry) uint64 {
+func (c *cursors) open(entries listing) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.byID) >= maxCursors {
@@ -291,12 +289,12 @@ func (c *cursors) open(entries []*Entry) uint64 {
 	return id
 }
 
-func (c *cursors) get(id uint64) []*Entry {
+func (c *cursors) get(id uint64) listing {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	open := c.byID[id]
 	if open == nil {
-		return nil
+		return listing{}
 	}
 
 	open.expiry.Reset(cursorIdle)

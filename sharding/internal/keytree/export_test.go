@@ -1,0 +1,4 @@
+package keytree
+
+// Leaves is the number of leaves.
+func (t *Tree) Leaves() int { return t.leaves.Len() }
