@@ -7,7 +7,8 @@ import (
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
-// EntryOverhead is what an entry costs in memory beside its key and value.
+// EntryOverhead is what an entry costs in memory beside its key and value. A packed one costs less, but a copy that joins
+// holds whole shards unpacked until their last pieces have come.
 const EntryOverhead = 96
 
 // Size returns what the copy takes in memory.

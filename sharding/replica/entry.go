@@ -44,7 +44,7 @@ func (e *Entry) Renumbered(n Number) *Entry {
 	return moved
 }
 
-// EntryOverhead is what an entry costs in memory beside its key and value.
+// EntryOverhead is the most that an entry costs in memory beside its key and value. A small one costs less once it is packed.
 const EntryOverhead = 80
 
 func (e *Entry) size() int { return EntryOverhead + len(e.Key) + len(e.Value) }

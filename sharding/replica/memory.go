@@ -19,15 +19,34 @@ type Size struct {
 	HistoryBytes int
 }
 
-// Size returns what the replica takes in memory.
-func (r *Replica) Size() Size {
+// tally is the bytes of some entries, and the parts of them that deletions take, and values that expire.
+type tally struct{ bytes, tombstones, expiring int }
+
+func (t *tally) add(e summary, bytes int) {
+	t.bytes += bytes
+	switch {
+	case e.isDeleted:
+		t.tombstones += bytes
+	case e.hasTime:
+		t.expiring += bytes
+	}
+}
+
+// Size counts each entry with [EntryOverhead], which is what it takes in the memory of release 0.6.0.
+func (r *Replica) Size() Size { return r.size(func(t *table) tally { return t.nominal }) }
+
+// PackedSize returns what the replica takes in memory. Small entries take less than [Replica.Size] counts.
+func (r *Replica) PackedSize() Size { return r.size(func(t *table) tally { return t.packed }) }
+
+func (r *Replica) size(tallyOf func(*table) tally) Size {
 	t := r.table
+	counted := tallyOf(t)
 	size := Size{
 		Values: t.values, Expiring: t.expiring,
-		Bytes: t.bytes, TombstoneBytes: t.tombstoneBytes, ExpiringBytes: t.expiringBytes, HistoryBytes: t.recentBytes - t.pending,
+		Bytes: counted.bytes, TombstoneBytes: counted.tombstones, ExpiringBytes: counted.expiring, HistoryBytes: t.recentBytes - t.pending,
 	}
 	if r.next != nil && r.cleaner == nil {
-		size.IncomingBytes = max(0, r.next.bytes-t.bytes)
+		size.IncomingBytes = max(0, tallyOf(r.next).bytes-counted.bytes)
 	}
 	return size
 }
@@ -83,7 +102,7 @@ func (r *Replica) ForgetReplayed() { r.table.forget(math.MaxInt64, math.MaxUint6
 
 // forget drops some committed tombstones, and returns how many.
 func (t *table) forget(before int64, upTo Number, most int) int {
-	if t.tombstoneBytes == 0 {
+	if t.nominal.tombstones == 0 {
 		return 0
 	}
 

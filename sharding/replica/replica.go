@@ -301,8 +301,8 @@ func (r *Replica) Row() fsm.Replicas { return r.row }
 // Targets are the stores that should have the shard, the leader first.
 func (r *Replica) Targets() []uint64 { return r.targets }
 
-// Bytes is what the values take in memory.
-func (r *Replica) Bytes() int { return r.table.bytes }
+// Bytes is [Size.Bytes] of [Replica.Size].
+func (r *Replica) Bytes() int { return r.table.nominal.bytes }
 
 // Values is how many there are, with those that have expired since.
 func (r *Replica) Values() int { return r.table.values }

@@ -24,11 +24,10 @@ type table struct {
 	from        Number
 	recentBytes int
 	pending     int // bytes of those that are not known to be committed
-	bytes       int // of the newest entries
-	values      int // how many of these are no deletions,
+	values      int // how many of the newest entries are no deletions,
 	expiring    int // and how many of those expire
-	// tombstoneBytes and expiringBytes are the parts of bytes that deletions take, and values that expire.
-	tombstoneBytes, expiringBytes int
+	// nominal counts the newest entries with [EntryOverhead], and packed with what they take in the tree.
+	nominal, packed tally
 	// sum adds up the scrambled numbers of the newest values. Deletions are left out: each replica forgets them by itself.
 	sum uint64
 	// lastCommitted is the number of a committed entry: the newest, but for forgotten deletions. Every replica in sync is that far.
@@ -114,10 +113,9 @@ func (t *table) remove(e *Entry) {
 
 // count notes that an entry has become the newest of its key, or is it no longer (-1).
 func (t *table) count(e summary, n int) {
-	size := n * (EntryOverhead + e.length)
-	t.bytes += size
+	t.nominal.add(e, n*(e.length+EntryOverhead))
+	t.packed.add(e, n*(e.length+keytree.Overhead(e.length)))
 	if e.isDeleted {
-		t.tombstoneBytes += size
 		return
 	}
 
@@ -125,7 +123,6 @@ func (t *table) count(e summary, n int) {
 	t.sum += uint64(n) * scramble(e.number)
 	if e.hasTime {
 		t.expiring += n
-		t.expiringBytes += size
 	}
 }
 

@@ -21,6 +21,8 @@ type memory struct {
 	// have grown them since the peers were last asked.
 	written, unpolled atomic.Int64
 
+	// countsPacked is set from feature level 15. Before that, some replicas may be on nodes that do not pack their entries.
+	countsPacked atomic.Bool
 	// evicts is set once a shard here belongs to a keyspace that evicts.
 	evicts atomic.Bool
 
@@ -72,6 +74,14 @@ func (e *engine) setLimit(cfg Config) {
 	}
 }
 
+// followLevel counts all shards again if the cluster's feature level has changed what an entry counts as.
+func (e *engine) followLevel() {
+	countsPacked := e.cluster.State().Level() >= fsm.LevelTurns
+	if e.memory.countsPacked.Swap(countsPacked) != countsPacked {
+		e.each((*shard).recount)
+	}
+}
+
 // account is one shard's part of the counters.
 type account struct {
 	memory   *memory
@@ -115,8 +125,11 @@ func (m *memory) pruneCounters(st *fsm.State) {
 }
 
 func (s *shard) memorySize() replica.Size {
-	if s.multi != nil {
+	switch {
+	case s.multi != nil:
 		return s.multi.Size()
+	case s.account.memory.countsPacked.Load():
+		return s.PackedSize()
 	}
 	return s.Size()
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding/internal/keytree"
 	"github.com/pacelinehq/paceline/sharding/multi"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
@@ -67,12 +68,17 @@ func (s *shard) growth(tx *Tx) (g growth) {
 }
 
 func (s *shard) entrySize(e *Entry) int64 {
-	return entryOverhead(s.keyspace) + int64(len(e.Key)+len(e.Value))
+	length := int64(len(e.Key) + len(e.Value))
+	return length + entryOverhead(s.keyspace, length, s.account.memory.countsPacked.Load())
 }
 
-func entryOverhead(k *fsm.Keyspace) int64 {
-	if k.Multi() {
+// entryOverhead returns what an entry counts as beside its key and value, given their length.
+func entryOverhead(k *fsm.Keyspace, length int64, countsPacked bool) int64 {
+	switch {
+	case k.Multi():
 		return multi.EntryOverhead
+	case countsPacked:
+		return int64(keytree.Overhead(int(length)))
 	}
 	return replica.EntryOverhead
 }

@@ -104,11 +104,11 @@ func (c *cohort) write(ctx context.Context, entries []*Entry) {
 
 func (c *cohort) writeLocked(t *target, entries []*Entry) {
 	s := t.shard
-	before := s.Bytes()
+	before := s.memorySize().Bytes
 	s.WriteMoved(entries)
 	_, t.high = s.Has()
 
-	s.noteWritten(int64(s.Bytes() - before))
+	s.noteWritten(int64(s.memorySize().Bytes - before))
 	c.e.spread(s)
 }
 

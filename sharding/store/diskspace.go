@@ -67,7 +67,7 @@ func (d *diskSpace) free() (free int64, known bool) {
 	return free, err == nil
 }
 
-// diskBytes estimates what values take in the log from what they take in memory.
+// diskBytes estimates what values take in the log from their [shard.size].
 func diskBytes(keys, bytes int) int64 {
 	const savedPerKey = 48
 	return int64(bytes) - savedPerKey*int64(keys)

@@ -283,6 +283,7 @@ func (e *engine) run(ctx context.Context, open func()) error {
 	defer e.each(func(s *shard) { s.Resign() }) // when nobody takes over any more
 	defer e.wg.Wait()
 	defer stop()
+	e.followLevel()
 	if err := e.see(e.cluster.State()); err != nil {
 		return err
 	}

@@ -310,6 +310,40 @@ func TestNothingIsRefusedDuringAnUpgrade(t *testing.T) {
 	})
 }
 
+// TestSmallKeysCountAsLessFromLevel15 fills a node at level 14, and again at level 15.
+func TestSmallKeysCountAsLessFromLevel15(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := limited{storetest.NewAt(t, fsm.LevelStateful, nil), t}
+		defer w.Close()
+
+		const limit, length = 12_000, 40
+		w.Start("n1", &storetest.Disk{MemoryLimit: limit})
+		w.Must(fsm.PutKeyspace{Keyspace: kinds["disk"]})
+
+		keys := 0
+		wantFullAt := func(when string, overhead int) {
+			t.Helper()
+			for keys < 1000 && w.put("orders", fmt.Sprintf("%0*d", length, keys), "", 0) == nil {
+				keys++
+			}
+			if want := (limit-1)/(length+overhead) + 1; keys != want || w.usage("orders").Bytes != int64(keys*(length+overhead)) {
+				t.Errorf("%s, %d keys were accepted, want %d; the usage is %+v", when, keys, want, w.usage("orders"))
+			}
+		}
+		wantFullAt("at level 14", 80)
+
+		w.Must(fsm.RaiseLevel{To: fsm.LevelTurns})
+		pass(2 * time.Second)
+		wantFullAt("at level 15", 28+length/8)
+
+		w.Start("n1", w.Kill("n1"))
+		pass(100 * time.Millisecond)
+		if held := w.held("n1").Bytes; held == 0 || held > limit+100 {
+			t.Errorf("after a restart, the node holds %d bytes", held)
+		}
+	})
+}
+
 // TestInheritedDataRaisesTheLimit opens a log that a release without limits has written, and then one that this release has filled.
 func TestInheritedDataRaisesTheLimit(t *testing.T) {
 	withLimits(t, kinds["disk"], []int64{0}, func(t *testing.T, w limited) {
@@ -372,7 +406,7 @@ func TestCheckFits(t *testing.T) {
 			replicas    int
 			keys, bytes int64
 			fits        bool
-		}{{3, 10, mib / 2, true}, {3, 10, mib, false}, {3, 20_000, 0, false}, {1, 10, 2 * mib, true}} {
+		}{{3, 10, mib / 2, true}, {3, 10, mib, false}, {3, 20_000, 0, true}, {3, 40_000, 0, false}, {1, 10, 2 * mib, true}} {
 			need := store.Need{Keyspace: &fsm.Keyspace{Name: "new", Replicas: c.replicas}, Keys: c.keys, Bytes: c.bytes}
 			if err := w.store("n1").CheckFits(t.Context(), need); store.IsOutOfMemory(err) == c.fits {
 				t.Errorf("%+v: %v", c, err)

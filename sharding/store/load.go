@@ -77,8 +77,8 @@ func (s *Store) serveLoad(_ context.Context, keyspace uint64) ([]Load, error) {
 	now := time.Now()
 	e.each(func(s *shard) {
 		if s.id.Keyspace == keyspace && s.speaks() && !s.isReshardTarget() {
-			keys, bytes := s.size()
-			l := Load{Shard: s.number, Node: e.node, Keys: keys, Bytes: bytes, Used: s.meter.last}
+			size := s.memorySize()
+			l := Load{Shard: s.number, Node: e.node, Keys: size.Values, Bytes: size.Bytes, Used: s.meter.last}
 			l.Requests = math.Round(s.meter.decayed(now)/loadOver.Seconds()*10) / 10
 			list = append(list, l)
 		}

@@ -352,7 +352,7 @@ func (s *shard) speaks() bool {
 	return s.Leads()
 }
 
-// size is how many values a shard has, and what they take in memory.
+// size is how many values a shard has, and their bytes with a fixed overhead for each, from which disk space is estimated.
 func (s *shard) size() (keys, bytes int) {
 	if s.multi != nil {
 		return s.multi.Values(), s.multi.Bytes()

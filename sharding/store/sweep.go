@@ -40,6 +40,7 @@ func (e *engine) sweep(ctx context.Context) {
 		select {
 		case <-tick.C:
 			round++
+			e.followLevel()
 			e.sweepMulti(round)
 			e.memory.pruneCounters(e.seen.Load())
 		case <-e.memory.wakeSweep:

@@ -19,7 +19,7 @@ const usageTimeout = time.Second
 type Usage struct {
 	// Keys counts those that have expired within the last second, too. Expiring is how many have a time to live.
 	Keys, Expiring int64
-	// Bytes is what one copy of all values takes, with their keys and a fixed overhead for each.
+	// Bytes is what one copy of all values takes, with their keys and an overhead for each.
 	Bytes int64
 	// Evictable is the part of Bytes that the keyspace's eviction may delete.
 	Evictable int64
@@ -251,7 +251,8 @@ func (s *Store) CheckFits(ctx context.Context, needs ...Need) error {
 	perNode := int64(0)
 	for _, need := range needs {
 		k := need.Keyspace
-		bytes := need.Bytes + need.Keys*entryOverhead(k)
+		meanLength := need.Bytes / max(1, need.Keys) // entries of mixed lengths count as less
+		bytes := need.Bytes + need.Keys*entryOverhead(k, meanLength, st.Level() >= fsm.LevelTurns)
 		if k.QuotaMiB > 0 && bytes > k.Quota()+maxWriteBytes { // the last write may have passed the quota
 			return fsm.Errorf(fsm.OutOfMemory, "keyspace", k.Name, "needs %d MiB, but its quota is %d MiB", mebibytes(bytes), k.QuotaMiB)
 		}
