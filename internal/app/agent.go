@@ -112,9 +112,12 @@ func runAgent(ctx context.Context, cfg config.Config, warnings []string) (err er
 	ctx, cancel := signal.NotifyContext(ctx, syscall.SIGTERM, os.Interrupt)
 	defer cancel()
 	memlimit.Detect().LimitRuntime()
-	go tuneGC(ctx, func() bool {
+	go tuneGC(ctx, func() storeLoad {
 		n := p.Node()
-		return n != nil && n.IsCopyingShards()
+		if n == nil {
+			return storeLoad{}
+		}
+		return storeLoad{bytes: uint64(n.StoredBytes()), isCopying: n.IsCopyingShards()}
 	})
 	_ = node.Prioritise() // most nodes may not, and run as any program does
 	if err := credentials.AcceptInvitation(ctx, &cfg); err != nil {

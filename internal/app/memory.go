@@ -13,18 +13,19 @@ import (
 // cluster is new, and large and quiet when the state is: a fixed GOGC collects
 // the first far too often and doubles the second for nothing. The heap may
 // grow by what is allocated in four seconds, within bounds, or by a share of what
-// lives, if that is more. The upper bound is 32 MiB until 96 MiB are live. A larger heap
-// takes so long to collect that each further live byte adds a byte to the bound.
+// lives, if that is more. The upper bound is 32 MiB until 96 MiB are [marked]. A larger heap
+// takes so long to collect that each further such byte adds a byte to the bound.
 const (
 	gcHeadroomMin = 2 << 20  // bytes
 	gcHeadroomMax = 32 << 20 // bytes
 	gcShare       = 25       // percent of the live heap
-	gcSeconds     = 4        // a collection of a million keys takes half a second of a core
-	gcMemory      = 10       // seconds for which a burst counts: memory that is given back between bursts has to be faulted in again
+	gcSeconds     = 4
+	gcMemory      = 10 // seconds for which a burst counts: memory that is given back between bursts has to be faulted in again
 	gcPercentMax  = 1000
 	gcBaseHeap    = 4 << 20  // the runtime scales this by GOGC, and never collects a smaller heap
 	gcCheapHeap   = 96 << 20 // bytes
 	gcLargeHeap   = 64 << 20 // bytes
+	gcLargeDrop   = 16 << 20 // bytes
 	gcQuietRate   = 2 << 20  // bytes allocated in a second
 	gcEvery       = time.Second
 	liveHeap      = "/gc/heap/live:bytes"
@@ -32,13 +33,20 @@ const (
 	collections   = "/gc/cycles/total:gc-cycles"
 )
 
+// storeLoad is what the collector's pace needs to know of a node's store.
+type storeLoad struct {
+	// bytes is what its entries take.
+	bytes     uint64
+	isCopying bool
+}
+
 // tuneGC keeps the collector's pace fitting until ctx ends. A GOGC in the
 // environment is left alone.
 //
-// While isCopying reports that shards are being copied to other nodes, a large heap may double, so that
+// While shards are being copied to other nodes, a large heap may double, so that
 // the copies cause no extra collections. That lasts until the next one: all nodes end a move together,
 // and would otherwise collect at the same moment.
-func tuneGC(ctx context.Context, isCopying func() bool) {
+func tuneGC(ctx context.Context, observe func() storeLoad) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
@@ -50,6 +58,7 @@ func tuneGC(ctx context.Context, isCopying func() bool) {
 
 	var most uint64         // the largest headroom for a load since memory was given back
 	var largest uint64      // the largest live heap since then
+	var mostStored uint64   // the most that the store has held since then
 	var relaxedUntil uint64 // a number of collections
 	rates := make([]uint64, gcMemory)
 	last := 0
@@ -57,13 +66,16 @@ func tuneGC(ctx context.Context, isCopying func() bool) {
 		metrics.Read(samples)
 		live, total := max(samples[0].Value.Uint64(), gcBaseHeap), samples[1].Value.Uint64()
 		rates = append(rates[1:], total-before)
-		room := loadHeadroom(live, slices.Max(rates))
+		store := observe()
+		mostStored = max(mostStored, store.bytes)
+		work := marked(live, mostStored) // the live heap has dropped entries until the next collection
+		room := loadHeadroom(work, slices.Max(rates))
 
 		cycles := samples[2].Value.Uint64()
-		if isCopying() {
+		if store.isCopying {
 			relaxedUntil = cycles + 1
 		}
-		if cycles < relaxedUntil && wouldDelayRequests(live, total-before) {
+		if cycles < relaxedUntil && wouldDelayRequests(work, total-before) {
 			room = live
 		}
 
@@ -74,11 +86,12 @@ func tuneGC(ctx context.Context, isCopying func() bool) {
 		}
 		// The runtime would take minutes to give back the memory of a load that has ended, or of deleted data.
 		most, largest = max(most, room), max(largest, live)
-		hasLoadEnded := room < most/2 && most > live*gcShare/100
+		hasLoadEnded := room < most/2 && most > work*gcShare/100
 		hasShrunk := largest > gcLargeHeap && live < largest/2
-		if (hasLoadEnded || hasShrunk) && !wouldDelayRequests(live, total-before) {
+		hasDropped := mostStored-store.bytes > max(gcLargeDrop, live/8)
+		if (hasLoadEnded || hasShrunk || hasDropped) && !wouldDelayRequests(work, total-before) {
 			debug.FreeOSMemory()
-			most, largest = 0, 0 // both were computed from a live heap that may have included the load
+			most, largest, mostStored = 0, 0, 0 // the first two were computed from a live heap that may have included the load
 		}
 		before = total
 		select {
@@ -88,6 +101,10 @@ func tuneGC(ctx context.Context, isCopying func() bool) {
 		}
 	}
 }
+
+// marked returns the size of an ordinary heap that takes as long to collect as a live heap with a store's entries. Those
+// have few pointers, so the collector hardly looks at them.
+func marked(live, stored uint64) uint64 { return max(live-min(live, stored), live/8) }
 
 // wouldDelayRequests reports whether the heap is large and the node still busy. A forced collection
 // then stalls requests for hundreds of milliseconds, on all replicas at once when a copy ends.

@@ -32,6 +32,10 @@ func ranInOwnProcess(t *testing.T) bool {
 	return true
 }
 
+func neverCopies() bool { return false }
+
+func storesNothing() uint64 { return 0 }
+
 // TestMemoryIsGivenBackAfterALoad wants one forced collection, and none while the node rests.
 func TestMemoryIsGivenBackAfterALoad(t *testing.T) {
 	if ranInOwnProcess(t) {
@@ -51,7 +55,7 @@ func TestMemoryIsGivenBackAfterALoad(t *testing.T) {
 			runtime.ReadMemStats(&before)
 			close(loaded)
 		})
-		app.TuneGC(ctx, func() bool { return false })
+		app.TuneGC(ctx, neverCopies, storesNothing)
 		<-loaded
 		runtime.ReadMemStats(&after)
 	})
@@ -73,7 +77,7 @@ func TestALargeHeapIsGivenBackOnlyAtRest(t *testing.T) {
 		runtime.GC()
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go app.TuneGC(ctx, func() bool { return false })
+		go app.TuneGC(ctx, neverCopies, storesNothing)
 		<-time.After(time.Second / 2) // in virtual time
 
 		forcedAfter := func(mibPerSecond ...int) uint32 {
@@ -111,7 +115,7 @@ func TestMemoryOfDeletedDataIsGivenBack(t *testing.T) {
 		runtime.GC()
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go app.TuneGC(ctx, func() bool { return false })
+		go app.TuneGC(ctx, neverCopies, storesNothing)
 		<-time.After(time.Second / 2) // in virtual time
 		runtime.KeepAlive(data)
 		runtime.GC()
@@ -122,6 +126,42 @@ func TestMemoryOfDeletedDataIsGivenBack(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		if forced := after.NumForcedGC - before.NumForcedGC; forced != 1 {
 			t.Errorf("%d forced collections after the heap has shrunk, want 1", forced)
+		}
+	})
+}
+
+// A restore drops the old keyspace without allocating anything, so no collection would follow.
+func TestMemoryOfADroppedKeyspaceIsGivenBack(t *testing.T) {
+	if ranInOwnProcess(t) {
+		return
+	}
+
+	debug.SetGCPercent(-1)
+	const size = 80 << 20
+
+	synctest.Test(t, func(t *testing.T) {
+		old, restored := make([]byte, size), make([]byte, size)
+		defer runtime.KeepAlive(restored)
+		var stored atomic.Uint64
+		stored.Store(2 * size)
+		runtime.GC()
+
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go app.TuneGC(ctx, neverCopies, stored.Load)
+		<-time.After(time.Second / 2) // in virtual time
+		runtime.KeepAlive(old)
+		stored.Store(size)
+
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		for range 3 { // a busy node
+			runtime.KeepAlive(make([]byte, 3<<20))
+			<-time.After(time.Second)
+		}
+		runtime.ReadMemStats(&after)
+		if forced := after.NumForcedGC - before.NumForcedGC; forced != 1 || after.HeapAlloc > size*5/4 {
+			t.Errorf("%d forced collections, and the heap has %d MiB", forced, after.HeapAlloc>>20)
 		}
 	})
 }
@@ -149,7 +189,7 @@ func TestALargeHeapMayDoubleDuringCopies(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		var isCopying atomic.Bool
-		go app.TuneGC(ctx, isCopying.Load)
+		go app.TuneGC(ctx, isCopying.Load, storesNothing)
 		<-time.After(time.Second / 2) // in virtual time
 
 		expect := func(when string, wantDoubles bool) {

@@ -45,6 +45,8 @@ type Evidence struct {
 	NewestLog     string
 	// KeyspaceBytes has what one copy of each keyspace takes in memory, without the keys that it may evict.
 	KeyspaceBytes map[string]int64
+	// KeyMemory has what the keyspaces take on each node, by its name.
+	KeyMemory map[string]KeyMemory
 	// Explain plans a group, which is expensive, and says what it waits for.
 	Explain func(group string) Explanation
 }

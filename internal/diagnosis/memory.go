@@ -10,6 +10,33 @@ const quotaLowPercent = 80
 
 const memoryRemedy = "delete keys, add nodes, or restart node NODE with more memory or a higher --store-memory; `paceline keyspace status NAME` shows what a keyspace takes"
 
+// KeyMemory is a node's memory for keys and values.
+type KeyMemory struct {
+	// Limit is 0 for none.
+	Limit int64
+	// ByKeyspace has what the replicas of each keyspace take, without the keys that may be evicted.
+	ByKeyspace map[string]int64
+}
+
+// restoreWouldNotFit reports the first node that could not hold its keys twice. A restore keeps the live keyspaces until
+// it has loaded their replacements, which do not count here.
+func restoreWouldNotFit(d *diagnosis) {
+	for _, n := range d.nodes {
+		memory, live := d.KeyMemory[n.name], int64(0)
+		for _, k := range d.keyspaces {
+			if k.Staged == nil {
+				live += memory.ByKeyspace[k.Name]
+			}
+		}
+
+		if memory.Limit > 0 && 2*live > memory.Limit && !n.isDown() {
+			d.report(n.name, time.Time{}, "raise --store-memory or add nodes; otherwise, plan to restore into a new cluster, or one keyspace at a time with --only",
+				"a restore into this cluster would not fit: keys take over half of the %d MiB that node %s has for them, and a restore loads a backup beside them", memory.Limit>>20, n.name)
+			return
+		}
+	}
+}
+
 func (k *keyspace) quotaHint() string {
 	return fmt.Sprintf("delete keys, or raise the quota: paceline keyspace update %s --quota %d", k.Name, 2*k.QuotaMiB)
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
 )
 
 func TestQuota(t *testing.T) {
@@ -19,6 +20,23 @@ func TestQuota(t *testing.T) {
 
 	c.in.KeyspaceBytes["carts"] = 100 << 20
 	contains(t, c.expect("quota_reached carts")[0].Hint, "--quota")
+}
+
+func TestRestoreWouldNotFit(t *testing.T) {
+	c := newCluster(t)
+	c.addKeyspace(fsm.Keyspace{Replicas: 3}, "n1", "n2", "n3")
+	hold := func(limit, bytes int64) {
+		c.in.KeyMemory = map[string]diagnosis.KeyMemory{"n2": {Limit: limit, ByKeyspace: map[string]int64{"carts": bytes}}}
+	}
+
+	hold(100<<20, 50<<20)
+	c.expect()
+
+	hold(0, 51<<20)
+	c.expect()
+
+	hold(100<<20, 51<<20)
+	contains(t, c.expect("restore_would_not_fit n2")[0].Message, "100 MiB that node n2")
 }
 
 func TestReplicasThatFitNowhere(t *testing.T) {

@@ -59,6 +59,7 @@ var rules = []Rule{
 	{string(fsm.ConditionStoreClosed), problem, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionMemoryFull), problem, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionMemoryLow), warning, client.ProblemNode, nodeCondition},
+	{"restore_would_not_fit", warning, client.ProblemNode, restoreWouldNotFit},
 	{string(fsm.ConditionStoreFull), problem, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionStoreSetAside), warning, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionReplicaWaiting), problem, client.ProblemNode, nodeCondition},

@@ -192,6 +192,7 @@ func (n *Node) brokenLinks() (list []diagnosis.BrokenLink) {
 // evidence gathers what the diagnosis needs besides the state. It waits briefly for the other nodes.
 func (n *Node) evidence(ctx context.Context) diagnosis.Evidence {
 	logless, newestLog := n.cluster.LoglessVoters(ctx)
+	keyspaceBytes, keyMemory := n.keyMemory()
 	return diagnosis.Evidence{
 		Conditions: n.conditions(),
 		Reports:    n.diagnostics.reports.Recent(ctx),
@@ -200,7 +201,8 @@ func (n *Node) evidence(ctx context.Context) diagnosis.Evidence {
 		Unreached:  n.unreached(),
 
 		TransferredTerms: n.cluster.TransferredTerms(),
-		KeyspaceBytes:    n.keyspaceBytes(),
+		KeyspaceBytes:    keyspaceBytes,
+		KeyMemory:        keyMemory,
 		LoglessVoters:    logless,
 		NewestLog:        newestLog,
 	}

@@ -122,3 +122,13 @@ func (n *Node) DurableKeys() durablekeys.Inspector {
 
 // IsCopyingShards reports whether the node is sending copies of shards to others.
 func (n *Node) IsCopyingShards() bool { return n.store != nil && n.store.IsCopying() }
+
+// StoredBytes returns what the entries of the node's store take in memory.
+func (n *Node) StoredBytes() int64 {
+	if n.store == nil {
+		return 0
+	}
+
+	own, _ := n.store.LocalUsage()
+	return own.Bytes
+}

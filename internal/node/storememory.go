@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/node/memlimit"
 	"github.com/pacelinehq/paceline/sharding/store"
 )
@@ -46,17 +47,25 @@ func (n *Node) checkMemory(context.Context) []fsm.NodeCondition {
 	return nil
 }
 
-// keyspaceBytes returns what each keyspace takes, without the keys that it may evict.
-func (n *Node) keyspaceBytes() map[string]int64 {
+// keyMemory returns what each keyspace takes, in one copy and on each node. It leaves out the keys that may be evicted.
+func (n *Node) keyMemory() (byKeyspace map[string]int64, byNode map[string]diagnosis.KeyMemory) {
 	if n.store == nil {
-		return nil
+		return nil, nil
 	}
 
-	bytes := map[string]int64{}
+	byKeyspace, byNode = map[string]int64{}, map[string]diagnosis.KeyMemory{}
 	for name, u := range n.store.RecentUsage() {
-		bytes[name] = u.Bytes - u.Evictable
+		byKeyspace[name] = u.Bytes - u.Evictable
+		keptShare := float64(byKeyspace[name]) / float64(max(1, u.Bytes))
+
+		for _, node := range u.Nodes {
+			if _, has := byNode[node.Node]; !has {
+				byNode[node.Node] = diagnosis.KeyMemory{Limit: node.Limit, ByKeyspace: map[string]int64{}}
+			}
+			byNode[node.Node].ByKeyspace[name] = int64(float64(u.Held[node.Node]) * keptShare)
+		}
 	}
-	return bytes
+	return byKeyspace, byNode
 }
 
 // storeCollector exports the memory of a node's store.

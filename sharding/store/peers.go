@@ -36,6 +36,8 @@ type report struct {
 	Tombstones int64                     `json:"tombstones,omitempty"`
 	Evictable  int64                     `json:"evictable,omitempty"`
 	Keyspaces  map[uint64]keyspaceReport `json:"keyspaces,omitempty"`
+	// Held has what the replicas of each keyspace take, with tombstones. Releases before 0.7.0 leave it out.
+	Held map[uint64]int64 `json:"held,omitempty"`
 	// Shards has the bytes of the values in each replica, by keyspace and [replica.ID.Place], if they were asked for.
 	Shards map[uint64]map[uint64]int64 `json:"shards,omitempty"`
 }
@@ -62,7 +64,9 @@ func (m *memory) report() report {
 
 	r := m.totals()
 	r.Keyspaces = make(map[uint64]keyspaceReport, len(m.keyspaces))
+	r.Held = make(map[uint64]int64, len(m.keyspaces))
 	for id, k := range m.keyspaces {
+		r.Held[id] = k.held.Load()
 		r.Keyspaces[id] = keyspaceReport{
 			Keys: k.keys.Load(), Expiring: k.expiring.Load(), Bytes: k.bytes.Load(),
 			Evictable: k.evictable.Load(), Shards: k.shards.Load(), Refused: k.refused.Load(), Evicted: k.evicted.Load(),

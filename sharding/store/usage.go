@@ -34,6 +34,8 @@ type Usage struct {
 	// Nodes are those that have responded, in the order of their names. The shards that Silent ones lead are not counted.
 	Nodes  []NodeUsage
 	Silent []string
+	// Held has what its replicas take on each of those nodes, with tombstones. It is 0 for nodes of releases before 0.7.0.
+	Held map[string]int64
 }
 
 // NodeUsage is what the replicas of all keyspaces take on a node.
@@ -111,7 +113,7 @@ func (s *Store) collectReports(ctx context.Context, st *fsm.State, d detail) (re
 }
 
 func usageOf(k *fsm.Keyspace, reports map[string]report) Usage {
-	u := Usage{Quota: k.Quota(), Limit: k.Quota(), Eviction: fsm.NoEviction}
+	u := Usage{Quota: k.Quota(), Limit: k.Quota(), Eviction: fsm.NoEviction, Held: map[string]int64{}}
 	if k.Eviction != "" {
 		u.Eviction = k.Eviction
 	}
@@ -124,6 +126,7 @@ func usageOf(k *fsm.Keyspace, reports map[string]report) Usage {
 		u.Evictable += part.Evictable
 		u.Refused += part.Refused
 		u.Evicted += part.Evicted
+		u.Held[node] = reports[node].Held[k.ID]
 		u.Nodes = append(u.Nodes, reports[node].nodeUsage(node))
 	}
 
