@@ -56,7 +56,7 @@ type KeyspaceUsage struct {
 	Keys int64 `json:"keys"`
 	// Expiring is the number of keys that have a time to live.
 	Expiring int64 `json:"expiring"`
-	// Bytes is the memory that one copy of all keys and values takes, with a fixed overhead for each key.
+	// Bytes is the memory that one copy of all keys and values takes, with an overhead for each key.
 	Bytes int64 `json:"bytes"`
 	// QuotaBytes is the keyspace's quota, if it has one.
 	QuotaBytes int64 `json:"quotaBytes,omitempty"`

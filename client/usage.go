@@ -65,6 +65,19 @@ type ProcessUsage struct {
 	MemoryBytes int64 `json:"memoryBytes"`
 }
 
+// KeyspaceMemory is what a keyspace takes in memory, by the nodes' reports of the last few seconds.
+type KeyspaceMemory struct {
+	// Keyspace is the keyspace's name.
+	Keyspace string `json:"keyspace"`
+	// Bytes is the memory that one copy of all keys and values takes, with an overhead for each key. It is 0 for a keyspace with owners.
+	Bytes int64 `json:"bytes"`
+}
+
+// ListKeyspaceUsage lists a page of the keyspaces, with their memory.
+func (c *Client) ListKeyspaceUsage(ctx context.Context, opts ...Option) (*List[KeyspaceMemory], error) {
+	return get[List[KeyspaceMemory]](ctx, c, path("usage", "keyspaces"), opts)
+}
+
 // ListNodeUsage lists a page of the nodes, with their reserved and measured CPU and memory.
 func (c *Client) ListNodeUsage(ctx context.Context, opts ...Option) (*List[NodeUsage], error) {
 	return get[List[NodeUsage]](ctx, c, path("usage", "nodes"), opts)

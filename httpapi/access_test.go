@@ -58,7 +58,7 @@ var access = map[string]httpapi.Access{
 	"get-instance-output": httpapi.Operator,
 	"list-access-log":     httpapi.Operator,
 	"preview-drain":       httpapi.Operator, "list-instance-checks": httpapi.Viewer,
-	"list-node-usage": httpapi.Viewer, "list-instance-usage": httpapi.Viewer,
+	"list-node-usage": httpapi.Viewer, "list-instance-usage": httpapi.Viewer, "list-keyspace-usage": httpapi.Viewer,
 	"list-nodes": httpapi.Viewer, "get-node": httpapi.Viewer, "drain-node": httpapi.Operator, "undrain-node": httpapi.Operator,
 	"get-node-metrics": httpapi.Viewer, "acknowledge-loss": httpapi.Admin,
 	"get-drain-status": httpapi.Operator, "leave-node": httpapi.Admin, "remove-node": httpapi.Admin,

@@ -8,7 +8,7 @@ import (
 // quotaLowPercent is the share of a quota from which status warns.
 const quotaLowPercent = 80
 
-const memoryRemedy = "delete keys, add nodes, or restart node NODE with more memory or a higher --store-memory; `paceline keyspace status NAME` shows what a keyspace takes"
+const memoryRemedy = "delete keys, add nodes, or restart node NODE with more memory or a higher --store-memory; `paceline keyspace list` shows what each keyspace takes"
 
 // KeyMemory is a node's memory for keys and values.
 type KeyMemory struct {
@@ -16,6 +16,17 @@ type KeyMemory struct {
 	Limit int64
 	// ByKeyspace has what the replicas of each keyspace take, without the keys that may be evicted.
 	ByKeyspace map[string]int64
+}
+
+// largestKeyspace returns a clause that names the keyspace with the most memory on a node; "" if the node has not reported it.
+func (d *diagnosis) largestKeyspace(node string) (clause string) {
+	most := int64(0)
+	for _, k := range d.keyspaces {
+		if bytes := d.KeyMemory[node].ByKeyspace[k.Name]; bytes > most {
+			clause, most = "; keyspace "+k.Name+" takes the most", bytes
+		}
+	}
+	return clause
 }
 
 // restoreWouldNotFit reports the first node that could not hold its keys twice. A restore keeps the live keyspaces until

@@ -39,6 +39,14 @@ func TestRestoreWouldNotFit(t *testing.T) {
 	contains(t, c.expect("restore_would_not_fit n2")[0].Message, "100 MiB that node n2")
 }
 
+func TestFullNodeNamesTheLargestKeyspace(t *testing.T) {
+	c := newCluster(t)
+	c.addKeyspace(fsm.Keyspace{Replicas: 3}, "n1", "n2", "n3")
+	c.setConditions("n2", fsm.ConditionMemoryFull)
+	c.in.KeyMemory = map[string]diagnosis.KeyMemory{"n2": {ByKeyspace: map[string]int64{"carts": 1}}}
+	contains(t, c.expect("memory_full n2")[0].Message, "keyspace carts takes the most")
+}
+
 func TestReplicasThatFitNowhere(t *testing.T) {
 	c := newCluster(t)
 	c.addKeyspace(fsm.Keyspace{Replicas: 3}, "n1", "n2")

@@ -229,7 +229,7 @@ var conditionTexts = map[fsm.ConditionType]struct{ message, hint string }{
 	fsm.ConditionDriverDown:    {"driver SUBJECT is down", "start the service behind the driver, such as Docker or the provisioner, and check the log of node NODE"},
 	fsm.ConditionPortNotOpen:   {"a service is unreachable", "stop the program that uses the port on node NODE, or give the service another port"},
 	fsm.ConditionMemoryLow:     {"memory for keys is running low", memoryRemedy},
-	fsm.ConditionMemoryFull:    {"memory for keys is full, so writes that add data are refused", memoryRemedy},
+	fsm.ConditionMemoryFull:    {"memory for keys is full, so writes that add data are refused, except in small keyspaces", memoryRemedy},
 
 	fsm.ConditionReplicaRepaired:  {"its disk had lost acknowledged writes, which were copied back from other replicas", "check the disk of node NODE and its write cache; " + lostWritesPage},
 	fsm.ConditionReplicaWaiting:   {"shards wait for a second replica after a restart", "start the other nodes that have these shards; node NODE serves alone after 20 s, or 5 min while a store is opening"},
@@ -284,7 +284,11 @@ func nodeCondition(d *diagnosis) {
 			if kind == fsm.ConditionStoreDamaged {
 				hint = cmp.Or(d.damageAdvice(n), hint)
 			}
-			d.report(n.name, since, hint, "node %s: %s", n.name, strings.Join(messages, "; "))
+			message := strings.Join(messages, "; ")
+			if kind == fsm.ConditionMemoryLow || kind == fsm.ConditionMemoryFull {
+				message += d.largestKeyspace(n.name)
+			}
+			d.report(n.name, since, hint, "node %s: %s", n.name, message)
 		}
 	}
 }

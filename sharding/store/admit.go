@@ -1,6 +1,7 @@
 package store
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -15,6 +16,9 @@ const WarnPercent = 80
 // blindDeletePercent is the share of a node's limit from which even a deletion is refused if it takes memory. That is
 // one of an absent key in a multi keyspace.
 const blindDeletePercent = 110
+
+// reservePercent is the share of a node's limit that lies on top of it, for small keyspaces.
+const reservePercent = 10
 
 // IsOutOfMemory reports whether a write was refused because of a node's memory limit or a keyspace's quota. It has changed
 // nothing in its shard.
@@ -103,8 +107,25 @@ func (e *engine) refusal(s *shard, g growth) error {
 		return nil
 	}
 
-	return fsm.Errorf(fsm.OutOfMemory, "node", e.seen.Load().NodeWith(store), "has reached its memory limit of %d MiB for keys and values", e.estimate(store).Limit>>20).
-		WithHint("delete keys, add nodes, or raise the node's --store-memory; see `paceline keyspace status %s`", s.keyspace.Name)
+	return e.errFull(s, store)
+}
+
+// errFull is the refusal of a write to a shard because of a full store. It names the keyspace that takes most of that store.
+func (e *engine) errFull(s *shard, store uint64) error {
+	st := e.seen.Load()
+	largest, most := s.keyspace.Name, int64(0)
+	for name, k := range st.Keyspaces.All() {
+		if held := e.heldOn(store, k.ID); held > most {
+			largest, most = name, held
+		}
+	}
+
+	share := ""
+	if most > 0 { // a node of an earlier release does not report it
+		share = fmt.Sprintf("; keyspace %s takes %d MiB", largest, mebibytes(most))
+	}
+	return fsm.Errorf(fsm.OutOfMemory, "node", st.NodeWith(store), "has reached its memory limit of %d MiB for keys and values%s", e.estimate(store).Limit>>20, share).
+		WithHint("delete keys, add nodes, or raise the node's --store-memory; see `paceline keyspace status %s`", largest)
 }
 
 func (s *shard) isAtQuota() bool {
@@ -117,7 +138,7 @@ func (s *shard) isAtQuota() bool {
 }
 
 // fullReplica returns a store that gets the writes to a shard, and has reached a percentage of its limit, at least 100.
-// Nothing is full before all nodes know the error.
+// It is not full for a shard that may use its reserve. Nothing is full before all nodes know the error.
 func (e *engine) fullReplica(s *shard, percent int64) (store uint64, found bool) {
 	m := e.memory
 	if !reaches(m.bytes.Load(), m.limit, 100) && m.written.Load() < m.peers.Load().fullAt {
@@ -129,11 +150,22 @@ func (e *engine) fullReplica(s *shard, percent int64) (store uint64, found bool)
 
 	for _, store := range s.receivers() {
 		r := e.estimate(store)
-		if reaches(r.Bytes, r.Limit, percent) {
+		if reaches(r.Bytes, r.Limit, percent) && !e.mayUseReserve(s, store, r) {
 			return store, true
 		}
 	}
 	return 0, false
+}
+
+// mayUseReserve reports whether a shard's keyspace takes less of a full store than is left of its reserve. So a keyspace
+// that keeps growing gets half of the rest at most, and the smaller ones go on. A restore must fit without the reserve.
+func (e *engine) mayUseReserve(s *shard, store uint64, r report) bool {
+	if s.isStaged() || e.cluster.State().Level() < fsm.LevelTurns {
+		return false
+	}
+
+	left := r.Limit + r.Limit*reservePercent/100 - r.Bytes
+	return e.heldOn(store, s.id.Keyspace) < left
 }
 
 // receivers returns the stores that get the writes to a shard: those in sync, and those that are to join. Some come twice.

@@ -232,6 +232,53 @@ func TestFullestReplicaAdmitsWrites(t *testing.T) {
 	})
 }
 
+// TestSmallKeyspacesGrowOnAFullNode fills a follower and a leader with one keyspace, and then their reserve with others.
+func TestSmallKeyspacesGrowOnAFullNode(t *testing.T) {
+	const limit = 10 * mib
+	for _, limits := range [][]int64{{limit}, {0, 0, limit}} {
+		forAllKinds(t, limits, func(t *testing.T, w limited) {
+			full := fmt.Sprint("n", len(limits))
+			for _, name := range []string{"logs", "mail", "bank"} {
+				w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: name, Shards: shards}})
+			}
+			pass(5 * time.Second)
+			w.fill("orders", "keyspace orders takes")
+
+			// Each gets about half of what the one before has left of 1 MiB.
+			for _, c := range []struct {
+				keyspace    string
+				least, most int
+			}{{"logs", 26, 36}, {"mail", 12, 20}} {
+				pass(2 * time.Second)
+				if accepted := w.fill(c.keyspace, "keyspace orders takes"); accepted < c.least || accepted > c.most {
+					t.Errorf("%s has got %d values of 16 KiB", c.keyspace, accepted)
+				}
+			}
+
+			pass(2 * time.Second)
+			w.write("bank", "k", 3, 0)
+			if err := w.put("orders", "more", "v", 0); !store.IsOutOfMemory(err) || w.held(full).Bytes > limit*11/10 {
+				t.Errorf("the node holds %d bytes, and a write to the large keyspace returns %v", w.held(full).Bytes, err)
+			}
+		})
+	}
+}
+
+// A node of 0.6.0 does not report what each keyspace takes, so every keyspace would seem small.
+func TestNoReserveDuringAnUpgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := limited{storetest.NewAt(t, fsm.LevelStateful, nil), t}
+		defer w.Close()
+
+		w.Start("n1", &storetest.Disk{MemoryLimit: mib})
+		w.Must(fsm.PutKeyspace{Keyspace: kinds["disk"]}, fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "bank", Shards: shards}})
+		w.fill("orders", "n1")
+		if accepted := w.fill("bank", "keyspace orders takes"); accepted != 0 {
+			t.Errorf("%d writes were accepted above the limit", accepted)
+		}
+	})
+}
+
 func TestQuota(t *testing.T) {
 	forAllKinds(t, []int64{0, 0, 0, 0}, func(t *testing.T, w limited) {
 		k, _ := w.State().Keyspaces.Get("orders")

@@ -175,6 +175,20 @@ func (e *engine) estimate(store uint64) report {
 	return p.report
 }
 
+// heldOn returns what the replicas of a keyspace take in a store: exactly for this one, and for a peer as it has reported.
+func (e *engine) heldOn(store, keyspace uint64) int64 {
+	if store != e.number {
+		return e.memory.peers.Load().byStore[store].Held[keyspace]
+	}
+
+	e.memory.mu.Lock()
+	defer e.memory.mu.Unlock()
+	if k := e.memory.keyspaces[keyspace]; k != nil {
+		return k.held.Load()
+	}
+	return 0
+}
+
 // keyspaceTotal returns what one copy of the values of a shard's keyspace takes, and how much of that may be evicted.
 func (s *shard) keyspaceTotal() (bytes, evictable int64) {
 	reported := int64(0)

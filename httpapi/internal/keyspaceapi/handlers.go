@@ -28,13 +28,14 @@ type Handlers struct {
 	deps Deps
 
 	// The optional features of Keys. Each is nil if Keys lacks it.
-	awaiter   keyAwaiter
-	batches   batchKeys
-	buffers   bufferReserver
-	bulk      bulkKeys
-	recovery  emptyCounter
-	resharder resharder
-	usage     usageReporter
+	awaiter     keyAwaiter
+	batches     batchKeys
+	buffers     bufferReserver
+	bulk        bulkKeys
+	recovery    emptyCounter
+	resharder   resharder
+	usage       usageReporter
+	recentUsage recentUsageReporter
 }
 
 // New returns the handlers. It resolves missing and optional dependencies.
@@ -47,6 +48,7 @@ func New(deps Deps) *Handlers {
 	h.recovery, _ = deps.Keys.(emptyCounter)
 	h.resharder, _ = deps.Keys.(resharder)
 	h.usage, _ = deps.Keys.(usageReporter)
+	h.recentUsage, _ = deps.Keys.(recentUsageReporter)
 	return h
 }
 

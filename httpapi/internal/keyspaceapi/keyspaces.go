@@ -46,6 +46,8 @@ func (h *Handlers) keyspaceRoutes() []*api.Route {
 			Access: api.Deployer, Data: api.DataWrite, Write: true, Conditional: true, Status: http.StatusNoContent, Handle: deleteKeyspace},
 		{ID: "get-keyspace-status", Method: http.MethodGet, Path: one + "/status", Tag: tag, Summary: "Get a keyspace's shard placement and pending changes",
 			Access: api.Viewer, Own: "keyspace", Read: true, Answer: client.KeyspaceStatus{}, Handle: h.keyspaceStatus},
+		{ID: "list-keyspace-usage", Method: http.MethodGet, Path: "/v1/usage/keyspaces", Tag: tag, Summary: "List the memory that each keyspace takes",
+			Access: api.Viewer, Read: true, Paged: true, Answer: client.List[client.KeyspaceMemory]{}, Handle: h.listKeyspaceUsage},
 		{ID: "list-shards", Method: http.MethodGet, Path: one + "/shards", Tag: tag, Summary: "List the shards of a keyspace with their owners",
 			Access: api.Viewer, Own: "keyspace", Read: true, Paged: true, Answer: client.List[fsm.ShardView]{}, ETag: api.ETagOfRow, Handle: listShards,
 			Query: []api.Param{{Name: "owner", Kind: "string", Doc: "Only shards owned by this instance or node."}, {Name: "pinned", Kind: "boolean", Doc: "Only pinned shards."}}},

@@ -15,7 +15,41 @@ type usageReporter interface {
 	Usage(ctx context.Context, keyspace string) (store.Usage, error)
 }
 
-var _ usageReporter = (*store.Store)(nil)
+// recentUsageReporter is implemented by [Keys] that know that of all keyspaces, without asking other nodes.
+type recentUsageReporter interface {
+	RecentUsage() map[string]store.Usage
+}
+
+var (
+	_ usageReporter       = (*store.Store)(nil)
+	_ recentUsageReporter = (*store.Store)(nil)
+)
+
+func (h *Handlers) listKeyspaceUsage(c *api.Call) error {
+	p, s, err := c.StatePage()
+	if err != nil {
+		return err
+	}
+
+	var usage map[string]store.Usage
+	if h.recentUsage != nil {
+		usage = h.recentUsage.RecentUsage()
+		if usage == nil {
+			return fsm.Errorf(fsm.Unavailable, "store", "", "of this node is closed").WithHint("ask another node")
+		}
+	}
+
+	listed := func(yield func(string, *fsm.Keyspace) bool) {
+		for name, k := range s.Keyspaces.From(p.FirstKey()) {
+			if !k.IsReshardTarget() && !yield(name, k) {
+				return
+			}
+		}
+	}
+	return api.ListPage(c, p, api.MapRows(listed, func(k *fsm.Keyspace) *client.KeyspaceMemory {
+		return &client.KeyspaceMemory{Keyspace: k.Name, Bytes: usage[k.Name].Bytes}
+	}), nil, nil)
+}
 
 // addUsage adds the memory of a keyspace and its nodes to a status, which is complete enough without it.
 func (h *Handlers) addUsage(c *api.Call, st *client.KeyspaceStatus, k *fsm.Keyspace) {

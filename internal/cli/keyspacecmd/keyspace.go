@@ -139,8 +139,31 @@ func keyspaceViewOf(k *fsm.Keyspace) output.View[fsm.Keyspace] {
 }
 
 func keyspaceList(env *command.Env) *cobra.Command {
-	return command.WithWatch(command.ListAll(env, "list", "List keyspaces", "paceline keyspace list",
-		keyspaceView, (*client.Client).ListKeyspaces))
+	var memory map[string]int64
+	v := keyspaceView
+	v.Columns = append(slices.Clone(v.Columns), output.Column[fsm.Keyspace]{
+		Title: "MEMORY", When: func() bool { return len(memory) > 0 }, Cell: func(k *fsm.Keyspace) string { return limitText(memory[k.Name]) },
+	})
+
+	list := func(c *client.Client, ctx context.Context, opts ...client.Option) (*client.List[fsm.Keyspace], error) {
+		keyspaces, err := c.ListKeyspaces(ctx, opts...)
+		if err == nil && env.Out.ForPeople() {
+			memory = memoryOfKeyspaces(ctx, c)
+		}
+		return keyspaces, err
+	}
+	return command.WithWatch(command.ListAll(env, "list", "List keyspaces, with the memory that one copy of each takes", "paceline keyspace list", v, list))
+}
+
+// memoryOfKeyspaces returns the bytes of the keyspaces that have keys. It ignores errors, because an older node lacks the list.
+func memoryOfKeyspaces(ctx context.Context, c *client.Client) map[string]int64 {
+	memory := map[string]int64{}
+	for row, err := range client.Pages(ctx, c.ListKeyspaceUsage, client.WithLimit(command.MaxPage), client.Once()) {
+		if err == nil && row.Bytes > 0 {
+			memory[row.Keyspace] = row.Bytes
+		}
+	}
+	return memory
 }
 
 func keyspaceDelete(env *command.Env) *cobra.Command {
