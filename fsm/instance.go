@@ -125,6 +125,8 @@ type Instance struct {
 	// Outage is the latest time in which the leader could not reach the node of an instance with durable keys. Its
 	// keys move to other instances, and it gets none for a while afterwards. It is recorded at feature level 14 and later.
 	Outage *Outage `json:"outage,omitempty"`
+	// Turns is true if the instance's template version has turns.
+	Turns bool `json:"turns,omitempty"`
 	// Protection protects the instance from scale-in and rollouts while it is active.
 	Protection *Protection `json:"protection,omitempty"`
 	// StableAt is when the instance completes 30s of continuous health. It may be in the future, and is cleared if the

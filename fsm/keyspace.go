@@ -122,7 +122,7 @@ type Keyspace struct {
 	Frozen bool `json:"frozen,omitempty"`
 	// Durable is the group whose durable keys the keyspace maps or stores. It is ignored in requests.
 	Durable string `json:"durable,omitempty"`
-	// AlarmsPaused holds back the alarms of the durable keys that the keyspace stores. Those that become due are delivered
+	// AlarmsPaused holds back the alarms and messages of the durable keys that the keyspace stores. Those that become due are delivered
 	// when it is turned off. The restore of another cluster's backup turns it on.
 	AlarmsPaused bool `json:"alarmsPaused,omitempty"`
 	// Staged is set while a restore or a reshard fills the keyspace under a temporary name. It is ignored in requests.

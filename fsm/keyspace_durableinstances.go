@@ -7,6 +7,10 @@ var tokenVariables = []string{"PACELINE_TOKEN", "PACELINE_TOKEN_FILE"}
 
 // checkDurableTemplate refuses a version whose instances could not reach the group's durable keys.
 func checkDurableTemplate(g *Group, t *Template) error {
+	if !g.Service.IsDurable() && t.Turns { // clients would reach the program directly, and could forge turns
+		return Errorf(Invalid, "group", g.Name, "needs durable keys for %s v%d, which has turns", t.Name, t.Version).
+			WithHint("set service.routeByShard.durable (--durable), or first deploy a version without turns (--turns=false)")
+	}
 	if !g.Service.IsDurable() {
 		return nil
 	}
@@ -23,6 +27,12 @@ func checkDurableTemplate(g *Group, t *Template) error {
 		}
 	}
 	return nil
+}
+
+// hasTurns reports whether the instances of a release have turns.
+func (s *State) hasTurns(r Release) bool {
+	t, err := s.TemplateAt(r.Template, r.Version)
+	return err == nil && t.Turns
 }
 
 // restartForDurableKeys replaces the instances of a group that has just got durable keys, because they lack the address of

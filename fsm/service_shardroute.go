@@ -19,9 +19,14 @@ type ShardRoute struct {
 	// Durable gives each key storage and an alarm, which only its owner can use. Paceline creates the shard map, with the
 	// group's name, and the keyspace NAME-data. The data stays when this is turned off, or the group is deleted.
 	Durable bool `json:"durable,omitempty"`
-	// Alarms has the settings for the alarms of durable keys.
+	// Alarms has the settings for the alarms of durable keys. With turns, its timeout and concurrency cover messages too.
 	Alarms Alarms `json:"alarms,omitzero"`
+	// IdempotencyTTL is for how long a turn's response is kept for a request that repeats its Idempotency-Key; 10m by
+	// default, and at most 30 days. The responses take memory, as the keys do.
+	IdempotencyTTL Duration `json:"idempotencyTTL,omitzero"`
 }
+
+const maxIdempotencyTTL = 30 * 24 * time.Hour
 
 var pathKeyPattern = regexp.MustCompile(`^path:[1-9][0-9]?$`)
 
@@ -40,6 +45,7 @@ func (s *Service) validateShardRoute(f *fieldErrors) {
 	isKey := len(r.Key) <= maxHashName && (pathKeyPattern.MatchString(r.Key) || hashOnPattern.MatchString(r.Key))
 	f.check(r.Key == "" || isKey, field+".key", "must be path:N with N from 1 to 99, header:NAME, query:NAME or cookie:NAME")
 	f.span(field+".wait", r.Wait, 24*time.Hour)
+	f.span(field+".idempotencyTTL", r.IdempotencyTTL, maxIdempotencyTTL)
 	s.validateAlarms(f)
 
 	strategy := s.Stickiness.Strategy

@@ -64,6 +64,9 @@ type Template struct {
 	Container *Container `json:"container,omitempty"`
 	// Links give instances and runs the addresses of internal services, as environment variables.
 	Links []Link `json:"links,omitempty"`
+	// Turns makes the program a function of its durable keys: it gets each request, message and alarm as a POST with the key's
+	// state, and Paceline commits its reply exactly once. The group needs service.routeByShard.durable.
+	Turns bool `json:"turns,omitempty"`
 	// Volumes are directories on one node that outlive the instance. A group with volumes has at most one instance.
 	Volumes []VolumeMount `json:"volumes,omitempty"`
 	// Files are uploaded files and directories that a container mounts read-only, such as its configuration.
