@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"strings"
 	"sync"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/shared/rpc"
 )
 
 // ErrNotLeader is the answer of a node that does not lead (any more) what the
@@ -87,14 +89,20 @@ func (p *Port) serveCalls(s *Stream) {
 		if from != nil && s.Peer.Via == "" {
 			from.heard.Store(int64(p.uptime()))
 		}
-		select {
-		case places <- struct{}{}:
-		case <-f.done:
-			return errConnLost
+		takesPlace := !strings.HasPrefix(method, rpc.QueuedPrefix)
+		if takesPlace {
+			select {
+			case places <- struct{}{}:
+			case <-f.done:
+				return errConnLost
+			}
 		}
+
 		f.calls.Add(1)
 		handlers.run(func() {
-			defer func() { <-places }()
+			if takesPlace {
+				defer func() { <-places }()
+			}
 			defer f.calls.Add(-1)
 			resp, err := p.run(ctx, method, req)
 			status := replyOK

@@ -34,6 +34,10 @@ type Cluster interface {
 	Call(ctx context.Context, node, method string, request []byte) ([]byte, error)
 }
 
+// QueuedPrefix begins the name of a call whose handler may wait for long, and bounds its own queue. Such calls take none
+// of their stream's places, so they cannot hold up the others.
+const QueuedPrefix = "queued-"
+
 // MaxPulls bounds the nodes that are asked at the same time.
 const MaxPulls = 16
 
