@@ -12,6 +12,8 @@ type Delivery struct {
 	Group, Key string
 	// Alarm is the revision that set the alarm.
 	Alarm uint64
+	// At is the time for which it was set.
+	At time.Time
 	// IsBound says that only Owner may get the request, because it counts against that instance's limit. If the key has
 	// another owner, the delivery ends with 421 without being sent. Owner is "" while the key has none.
 	IsBound bool

@@ -19,6 +19,9 @@ func (n *Node) newAlarms() error {
 	if n.store == nil || sender == nil {
 		return nil
 	}
+	if n.turns != nil {
+		sender = n.turns.runner.AlarmSender(sender)
+	}
 
 	n.alarms = alarms.New(alarms.Config{Node: n.cfg.Name, Cluster: n.cluster, Store: n.store.DurableKeys(), Sender: sender, Log: n.log})
 	return n.reg.Register(alarmCollector{n.alarms})

@@ -12,7 +12,6 @@ import (
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
@@ -280,7 +279,7 @@ func (n *Node) isVoter() bool {
 
 // Yield ends everything that uses the data directory, and returns when that has happened. The proxy and DNS go on with the
 // last state. The caller holds [Environment].Sockets, so clients of the API and of Redis wait. Requests for durable keys go to keys.
-func (n *Node) Yield(relay Relay, keys durablekeys.Server) error {
+func (n *Node) Yield(relay Relay, keys KeysRelay) error {
 	ctx := context.Background()
 	n.noteShutdown()
 	n.announceUpgrade(ctx)
@@ -292,6 +291,7 @@ func (n *Node) Yield(relay Relay, keys durablekeys.Server) error {
 	n.stopAPI(ctx)
 	n.stopRedis()
 	if n.keys != nil {
+		n.turnClient.Redirect(keys)
 		n.keys.passOn(keys)
 	}
 	n.stop()

@@ -11,10 +11,17 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/keyserver"
 	"github.com/pacelinehq/paceline/internal/durablekeys/silence"
+	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/internal/node/keyclients"
 )
 
 const keysPoll = 20 * time.Millisecond
+
+// KeysRelay passes the storage's requests and the calls of turns to the successor of a node that has yielded.
+type KeysRelay interface {
+	durablekeys.Server
+	turns.Caller
+}
 
 // keysServer is the server of durable keys for the proxy, which outlasts the node's store in an upgrade in place.
 type keysServer struct {

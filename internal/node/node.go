@@ -22,7 +22,9 @@ import (
 	"github.com/pacelinehq/paceline/internal/audit"
 	"github.com/pacelinehq/paceline/internal/backup"
 	"github.com/pacelinehq/paceline/internal/cert/certstore"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
+	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/internal/node/accesslog"
 	"github.com/pacelinehq/paceline/internal/node/conditions"
 	"github.com/pacelinehq/paceline/internal/node/config"
@@ -74,6 +76,9 @@ type Environment struct {
 	Activity func(ctx context.Context, node string) map[string]agent.Activity
 	// AlarmSender takes their place for the alarms of durable keys.
 	AlarmSender alarms.Sender
+	// TurnSender takes it for their turns, and WrapTurnStore lets a test change what those see of the store.
+	TurnSender    durablekeys.TurnSender
+	WrapTurnStore func(turns.Store) turns.Store
 	// InternalPorts takes their place for the agent, which launches an owner of durable keys only once its port is open.
 	InternalPorts agent.InternalPorts
 	// NoAPI leaves the HTTP API out.
@@ -139,6 +144,8 @@ type Node struct {
 	monitor     *conditions.Monitor
 	trail       *audit.Trail      // nil without a directory
 	alarms      *alarms.Deliverer // nil without a store or a proxy
+	turns       *nodeTurns        // the same
+	turnClient  *turns.Client     // nil without a store
 	accessLog   *accesslog.Store  // nil without a directory or a proxy
 	lostLogs    *lostlog.Dir
 	remote      remotes
@@ -221,7 +228,7 @@ func New(cfg config.Config, env Environment) (n *Node, err error) {
 	}
 	for _, build := range []func() error{
 		n.openLostLogs, n.newCluster, n.newRemotes, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newInternalPorts, n.newDNS, n.newRedis,
-		n.listenAdded, n.newVolumes, n.newMover, n.newVolumeFiles, n.newLoops, n.newMonitor, n.serveRemotes, n.newBackups, n.newAlarms, n.newDiagnostics, n.newNotifications, n.newACME, n.newCron, n.newBackupSchedules, n.newNodePools, n.newAPI,
+		n.listenAdded, n.newVolumes, n.newMover, n.newVolumeFiles, n.newLoops, n.newMonitor, n.serveRemotes, n.newBackups, n.newTurns, n.newAlarms, n.newDiagnostics, n.newNotifications, n.newACME, n.newCron, n.newBackupSchedules, n.newNodePools, n.newAPI,
 	} {
 		if err := build(); err != nil {
 			return nil, err
@@ -460,6 +467,7 @@ func (n *Node) serve(run context.Context) {
 	n.startTraffic(run)
 	n.startHostNames(run)
 	n.startAlarms(run)
+	n.startTurns(run)
 	n.startDiagnostics(run)
 	n.startDNS()
 	n.startRedis(run)

@@ -76,9 +76,9 @@ func (n *Node) samplesSince(since time.Time) []scaling.MetricSample {
 	add := func(group, metric string, v float64) {
 		list = append(list, scaling.MetricSample{Node: n.cfg.Name, Group: group, Instance: scaling.FromProxy, Metric: metric, Value: v, At: now})
 	}
-	alarms := n.alarmReports()
+	alarms, turnDemand := n.alarmReports(), n.turnDemand()
 	visit := func(group string, arriving, waiting float64) {
-		waiting += float64(alarms[group].Demand)
+		waiting += float64(alarms[group].Demand + turnDemand[group])
 		if arriving > 0 {
 			add(group, "requests", arriving)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster/wal"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/internal/shared/safeguard"
 	"github.com/pacelinehq/paceline/sharding/job"
 	"github.com/pacelinehq/paceline/sharding/resp"
@@ -45,6 +46,7 @@ func (n *Node) newStore() error {
 		MemoryLimit: limit, MaxInheritedLimit: maxInherited,
 		Directory: directory, SetAside: setAside, LostLogs: n.lostIndexes,
 	})
+	n.turnClient = turns.NewClient(n.cluster, n.store.DurableKeys())
 	n.jobs = job.New(job.Config{Node: n.cfg.Name, Cluster: storeCluster{n.cluster}, Store: n.store})
 	return n.reg.Register(storeCollector{n.store})
 }

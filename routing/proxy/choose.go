@@ -54,9 +54,9 @@ func (k *picker) begin(from *party, t *target, req *http1.Request, client netip.
 }
 
 // use goes on with a target, and forgets which instances were tried. It reports false
-// for nil: the service was removed. For an alarm, so was one that has no durable keys any more.
+// for nil: the service was removed. For an alarm or a turn, so was one that has no durable keys any more.
 func (k *picker) use(t *target) bool {
-	if t == nil || (k.shard.alarm != 0 && !t.isDurable()) {
+	if t == nil || (k.shard.isOwn() && !t.isDurable()) {
 		return false
 	}
 	k.t, k.ask.Tried = t, k.tried[:0]
@@ -106,7 +106,7 @@ func (k *picker) find() bool {
 		if wasSharded != k.attempts.IsSharded { // the service has changed, and the request needs the other kind of wait
 			o = retry.NoInstance
 		}
-		if o == retry.WaitFailed && !k.isNodeDown() && k.shard.err == nil && k.shard.alarm == 0 && !k.giveUpOnOwner() {
+		if o == retry.WaitFailed && !k.isNodeDown() && k.shard.err == nil && !k.shard.isBackground() && !k.giveUpOnOwner() {
 			k.t.compared.recordUnserved(k)
 		}
 		k.step = k.attempts.Next(o, retry.Allowance{})
@@ -128,7 +128,7 @@ func (k *picker) giveUp(u *upstream) {
 
 // answerWait returns how long the next attempt may wait for the head of its response, and its outcome after that.
 func (k *picker) answerWait() (time.Duration, retry.Outcome) {
-	if k.shard.alarm != 0 {
+	if k.shard.isBackground() {
 		return durablekeys.AlarmTimeout(&k.t.spec), retry.TimedOut
 	}
 

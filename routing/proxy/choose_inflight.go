@@ -78,7 +78,7 @@ func (k *picker) isOutdated(u *upstream) bool {
 // pickAgain gives up an outdated choice, and goes on by the newest plan.
 func (k *picker) pickAgain(u *upstream) {
 	k.t.release(u.instance, k.now(), unknownLatency)
-	if !k.use(k.newest()) && k.shard.alarm != 0 {
+	if !k.use(k.newest()) && k.shard.isOwn() {
 		k.step = k.attempts.Next(retry.WaitFailed, retry.Allowance{})
 		return
 	}

@@ -23,11 +23,9 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) 
 // run chooses instances until one has responded, and forwards that response or else the failure. It reports whether
 // the client may send another request.
 func (x *exchange) run() bool {
+	defer x.closeSpool()
 	if err := x.receiveBody(); err != nil {
 		return x.replyBodyError(err)
-	}
-	if x.spool != nil {
-		defer x.spool.Close()
 	}
 	if x.t.spec.Stickiness.Strategy != fsm.StickyStateless {
 		x.session.open()
@@ -35,6 +33,13 @@ func (x *exchange) run() bool {
 
 	var err error
 	for x.find() {
+		if x.needsTurn() {
+			if again, isDone := x.takeTurn(); isDone {
+				return again
+			}
+			continue
+		}
+
 		var c *upConn
 		if c, err = x.try(); c != nil {
 			return x.forward(c)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"io"
+	"math"
 	"net/http"
 	"time"
 
@@ -26,7 +27,7 @@ func (x *exchange) receiveBody() (err error) {
 	switch {
 	case x.req.Body == http1.BodyNone:
 	case x.mustBuffer():
-		err = x.bufferBody()
+		err = x.bufferBody(math.MaxInt64)
 	case retry.IsBodyKept(x.req):
 		x.w.body, err = x.to.readSmall(x.req.Length)
 	}
@@ -39,10 +40,11 @@ func (x *exchange) mustBuffer() bool {
 	return x.t.spec.BufferRequests && !retry.IsBodyKept(x.req)
 }
 
-// bufferBody receives the whole body into x.spool, and turns the request into one with a Content-Length.
-func (x *exchange) bufferBody() error {
+// bufferBody receives the whole body into x.spool, and turns the request into one with a Content-Length. The
+// service's limit applies if it is below most.
+func (x *exchange) bufferBody(most int64) error {
 	x.spool = x.newSpool()
-	limit := int64(min(cmp.Or(x.t.spec.Limits.MaxBodyMiB, defaultBufferedBodyMiB), x.p.spools.ShareMiB())) << 20
+	limit := min(most, int64(min(cmp.Or(x.t.spec.Limits.MaxBodyMiB, defaultBufferedBodyMiB), x.p.spools.ShareMiB()))<<20)
 	if x.req.Length > limit {
 		return errBodyTooLarge()
 	}
@@ -65,6 +67,12 @@ func (x *exchange) bufferBody() error {
 	x.ask.Now = x.now()
 	x.use(x.newest()) // instances have come and gone meanwhile
 	return nil
+}
+
+func (x *exchange) closeSpool() {
+	if x.isBuffered {
+		x.spool.Close()
+	}
 }
 
 func (x *exchange) newSpool() *spool.Body {

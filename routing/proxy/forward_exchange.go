@@ -122,6 +122,9 @@ func (x *exchange) connect() (*upConn, error) {
 	return x.connectTo(x.up, x.attemptAt, x.reuse())
 }
 
+// isBodyKept reports whether the whole body goes out with the head. That of an own request always does.
+func (x *exchange) isBodyKept() bool { return x.to == nil || retry.IsBodyKept(x.req) }
+
 // stall is how long a body may make no progress.
 func (x *exchange) stall() time.Duration {
 	if x.isGRPCCall() {
@@ -155,7 +158,7 @@ func (x *exchange) exchangeHeads(c *upConn) (retry.Outcome, error) {
 	c.mustClose = c.mustClose || err != nil
 
 	c.ReadIn(now, wait)
-	if !retry.IsBodyKept(x.req) {
+	if !x.isBodyKept() {
 		x.chargeUpload(c)
 		c.moves(x.stall())
 		x.upload = startUpload(x.bodySource(), c, x.req, x.stall(), x.maxBodyBytes())

@@ -68,7 +68,7 @@ func (x *exchange) h2cOutcome(call *h2c.Call, o retry.Outcome, err error) (retry
 		return o, err
 	case f.Unsendable:
 		return retry.Unsendable, f.Err
-	case f.Unprocessed && retry.IsBodyKept(x.req):
+	case f.Unprocessed && x.isBodyKept():
 		return dialOutcome(f.Err), f.Err
 	case f.Unprocessed && x.attempts.IsSharded && dialOutcome(f.Err) == retry.Refused:
 		return retry.Refused, f.Err

@@ -49,7 +49,7 @@ func (c *party) appendHead(b []byte, req *http1.Request, by *picker) []byte {
 		b = http1.AppendField(b, "Upgrade", up)
 	}
 	b = by.session.appendField(b)
-	if by.attempts.IsSharded {
+	if by.attempts.IsSharded && by.shard.turn == nil { // a turn names its key itself
 		b = by.shard.tenure.appendFields(b, by.shard.key)
 		if by.t.isDurable() {
 			b = by.shard.appendDurableFields(b, by.t.stamp.level)

@@ -45,6 +45,7 @@ func (u *upstream) claim() *upstream {
 type instance struct {
 	id, group, addr string
 	node            string
+	hasTurns        bool
 	since           time.Duration // when it became usable; the planner's own
 	load            balance.Load
 	stats           counters
@@ -358,7 +359,7 @@ func (i *instance) retire() {
 		_ = c.Close()
 	}
 	i.h2c.Retire()
-	if i.ejection.IsUnresponsive() { // the cluster confirms that it has ended
+	if i.ejection.IsUnresponsive() || i.hasTurns { // the cluster confirms that it has ended, and a turn can run again
 		i.cancelWaits(true)
 	}
 }

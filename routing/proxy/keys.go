@@ -277,4 +277,4 @@ func (n *plan) hasKeyOwnersOn(node string) bool {
 }
 
 // isCall reports whether the request is that of another key. Its caller may occupy the owner's last place for requests.
-func (k *picker) isCall() bool { return k.at.kind == kindKeys && k.shard.alarm == 0 }
+func (k *picker) isCall() bool { return k.at.kind == kindKeys && !k.shard.isOwn() }

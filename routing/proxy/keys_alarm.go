@@ -43,7 +43,7 @@ func (p *Proxy) SendAlarm(ctx context.Context, delivery durablekeys.Delivery) (s
 		return 0, fsm.Errorf(fsm.NotFound, "group", delivery.Group, "has no durable keys with this alarm")
 	}
 
-	r := &ownRequest{ctx: ctx, shard: shardState{key: delivery.Key, alarm: delivery.Alarm, delivery: &delivery}, run: (*exchange).runAlarm}
+	r := &ownRequest{ctx: ctx, shard: shardState{key: delivery.Key, delivery: &delivery}, run: (*exchange).runAlarm}
 	r.head, r.body = t.alarmRequest(delivery.Key)
 	return p.sendOwn(t, r)
 }

@@ -36,7 +36,7 @@ func (x *exchange) runAlarm() (status int, err error) {
 	}
 
 	switch {
-	case errors.Is(x.shard.err, errOtherOwner):
+	case errors.Is(x.shard.err, errOtherOwner), errors.Is(x.shard.err, errOtherProtocol):
 		x.reason = x.shard.err.Error()
 		return http.StatusMisdirectedRequest, nil
 	case status == 0:

@@ -11,6 +11,7 @@ import (
 // their writes may have taken effect. See ADR 128.
 //
 // This node's own instances are spared: if it runs, they get a 421 from the storage, and their requests start again.
+// A turn can always run again, so it also leaves an owner that fails its health check, on any node.
 func (p *Proxy) abandonDeposedOwners(t *target) {
 	if !t.isDurable() || t.shards == nil {
 		return
@@ -18,12 +19,13 @@ func (p *Proxy) abandonDeposedOwners(t *target) {
 
 	s := p.cfg.Cluster.State()
 	for id, u := range t.all {
-		if u.stats.inflight.Load() == 0 || u.Node == p.cfg.Node {
+		if u.stats.inflight.Load() == 0 || (u.Node == p.cfg.Node && !u.hasTurns) {
 			continue
 		}
 
 		i, exists := s.Instances.Get(id)
-		if exists && i.Outage.IsOngoing() && !t.shards.hasOwner(id) {
+		isGone := exists && (i.Outage.IsOngoing() || (u.hasTurns && i.Health == fsm.Unhealthy))
+		if isGone && !t.shards.hasOwner(id) {
 			u.cancelWaits(true)
 			u.h2c.Reset()
 		}

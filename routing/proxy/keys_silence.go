@@ -44,7 +44,7 @@ func (x *exchange) beginWaitForOwner() {
 	}
 
 	x.up.silence.NoteAttempt(x.attemptAt)
-	if x.shard.alarm != 0 {
+	if x.shard.isBackground() {
 		x.up.silence.BeginAlarm()
 	}
 }
@@ -64,7 +64,7 @@ func (x *exchange) endWaitForOwner(c *upConn, o retry.Outcome, err error) {
 		x.noteTimeout()
 	}
 
-	if x.shard.alarm != 0 {
+	if x.shard.isBackground() {
 		x.up.silence.EndAlarm(x.attemptAt, o == retry.TimedOut)
 	}
 }

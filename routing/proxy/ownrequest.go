@@ -13,7 +13,6 @@ import (
 	"github.com/pacelinehq/paceline/routing/internal/budget"
 	"github.com/pacelinehq/paceline/routing/internal/header"
 	"github.com/pacelinehq/paceline/routing/internal/problem"
-	"github.com/pacelinehq/paceline/routing/internal/retry"
 )
 
 // ownRequest is a request that Paceline makes itself, such as an alarm. It has no connection, so it skips the stages
@@ -21,10 +20,12 @@ import (
 type ownRequest struct {
 	ctx   context.Context // ends the waits for an instance
 	head  []byte          // of HTTP/1.1, with a Content-Length
-	body  []byte          // at most [retry.KeptBodyLimit] bytes, because nothing streams it
-	shard shardState      // for a service that routes by shard
+	body  []byte
+	shard shardState // for a service that routes by shard
 	// run is the loop of attempts of this kind of request. It reads the response, and decides what its outcome counts towards.
 	run func(*exchange) (status int, err error)
+	// isRelayed says that it stands for a client's request, which the proxy that was asked has counted, and will log.
+	isRelayed bool
 
 	claim budget.Claim
 }
@@ -40,7 +41,7 @@ func (p *Proxy) ownTarget(group string) (*target, error) {
 // sendOwn is the one way in for such a request. It returns the result of r.run, or the error of r.ctx if that ends first.
 // An attempt that has begun then goes on without its caller, as it does when a client leaves.
 func (p *Proxy) sendOwn(t *target, r *ownRequest) (int, error) {
-	if t.stamp.maintenance != nil {
+	if t.stamp.maintenance != nil && !r.isRelayed {
 		return 0, fsm.Errorf(fsm.Unavailable, "group", t.group, "is in maintenance")
 	}
 
@@ -69,15 +70,14 @@ func (p *Proxy) runOwn(t *target, r *ownRequest) (status int, err error) {
 	if _, err := http1.ParseRequest(r.head, &w.req); err != nil {
 		return 0, err
 	}
-	if !retry.IsBodyKept(&w.req) {
-		return 0, fsm.Errorf(fsm.Invalid, "group", t.group, "cannot be sent a body of more than %d bytes", retry.KeptBodyLimit)
-	}
 	w.body = r.body
 
 	p.budget.Open(&r.claim, r, from.owner(t.group, from.peer))
 	defer r.claim.Close()
-	t.arrivals.Add(1)
-	if !r.claim.Take(requestCost(&w.req)) {
+	if !r.isRelayed {
+		t.arrivals.Add(1)
+	}
+	if !r.claim.Take(requestCost(&w.req)) || (len(r.body) > smallHead && !r.claim.Take(memory(2*int64(len(r.body))))) {
 		return 0, errorOf(overloaded())
 	}
 
@@ -86,6 +86,9 @@ func (p *Proxy) runOwn(t *target, r *ownRequest) (status int, err error) {
 	x := &w.x
 	x.watched, x.w, x.began, x.claim, x.shard = r, w, now, &r.claim, r.shard
 	x.begin(from, t, &w.req, from.peer, now)
+	if r.isRelayed {
+		return r.run(x)
+	}
 
 	t.stats.inflight.Add(1)
 	defer t.stats.inflight.Add(-1)

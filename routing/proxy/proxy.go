@@ -52,6 +52,8 @@ type Config struct {
 	// Keys serves the instances that have durable keys, at KeysPort of the addresses of internal services; nil for none.
 	Keys     durablekeys.Server
 	KeysPort int
+	// Turns takes the requests for instances that have turns; nil for none.
+	Turns durablekeys.TurnTaker
 	// Trusted are the proxies in front of us whose word on the client is
 	// believed: their X-Forwarded-* and Forwarded fields are continued.
 	Trusted []netip.Prefix

@@ -152,11 +152,15 @@ func (t tenure) appendFields(b []byte, key string) []byte {
 
 // appendDurableFields tells the owner of a durable key where its storage is, and whether the request is an alarm.
 func (s *shardState) appendDurableFields(b []byte, level int) []byte {
-	b = append(b, durablekeys.StateHeader+": "...)
-	b = durablekeys.Address{Key: s.key, Epoch: s.tenure.epoch, Alarm: s.alarm}.AppendPath(b, level)
+	address := durablekeys.Address{Key: s.key, Epoch: s.tenure.epoch}
+	if s.isBackground() {
+		address.Alarm = s.delivery.Alarm
+	}
+
+	b = address.AppendPath(append(b, durablekeys.StateHeader+": "...), level)
 	b = append(b, "\r\n"...)
-	if s.alarm != 0 {
-		b = header.AppendNumber(b, durablekeys.AlarmHeader, s.alarm)
+	if s.isBackground() {
+		b = header.AppendNumber(b, durablekeys.AlarmHeader, address.Alarm)
 	}
 	return b
 }

@@ -22,8 +22,8 @@ import (
 type shardState struct {
 	prefix    int                   // see visit
 	isCounted bool                  // see countShardRequest
-	alarm     uint64                // the revision that set the alarm which the request delivers; 0 for a client's
-	delivery  *durablekeys.Delivery // of that alarm
+	delivery  *durablekeys.Delivery // of the alarm or message that the request brings; nil for a client's
+	turn      *durablekeys.Run      // nil unless the request is a run of a turn
 
 	key    string
 	tenure tenure    // of the last choice; zero without a shard map
@@ -32,6 +32,15 @@ type shardState struct {
 
 	refusal refusal
 }
+
+// isBackground reports whether the request brings an alarm or a message.
+func (s *shardState) isBackground() bool { return s.delivery != nil }
+
+// isOwn reports whether Paceline has made the request for a durable key, and has named that key.
+func (s *shardState) isOwn() bool { return s.delivery != nil || s.turn != nil }
+
+// errOtherProtocol ends a turn for an owner without turns, and an alarm's plain request for one with them.
+var errOtherProtocol = errors.New("the key's owner has another protocol")
 
 // isHopeless reports whether waiting cannot give the request a shard. A missing keyspace may be on its way to this node.
 func (s *shardState) isHopeless() bool { return s.err != nil && !errors.Is(s.err, errNoKeyspace) }
@@ -56,10 +65,14 @@ func (k *picker) chooseOwner() *upstream {
 	if u == nil || u.Draining || m.isMoving(s.tenure.shard) || u.ejection.IsNodeDead() || m.isPaused(u) {
 		return nil
 	}
-	if s.alarm != 0 && m.withoutStorage[u.id] {
+	if s.isOwn() && u.hasTurns != (s.turn != nil) {
+		s.err = errOtherProtocol
 		return nil
 	}
-	if s.alarm != 0 && !s.delivery.MayReach(u.id) {
+	if s.isBackground() && m.withoutStorage[u.id] {
+		return nil
+	}
+	if s.isBackground() && !s.delivery.MayReach(u.id) {
 		s.err = errOtherOwner
 		return nil
 	}
@@ -78,7 +91,7 @@ func (k *picker) chooseOwner() *upstream {
 
 // shardKey returns the key of the request.
 func (k *picker) shardKey() (string, error) {
-	if k.shard.alarm != 0 {
+	if k.shard.isOwn() {
 		return k.shard.key, nil
 	}
 

@@ -7,6 +7,8 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
+	"github.com/pacelinehq/paceline/internal/shared/rpc"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -17,6 +19,9 @@ func (s *Store) DurableKeys() interface {
 	durablekeys.Storage
 	durablekeys.Inspector
 	alarms.Store
+	turns.Store
+	turns.Caller
+	HandleTurns(h rpc.Handler)
 } {
 	return durableKeys{s}
 }
@@ -74,7 +79,7 @@ func (d durableKeys) List(ctx context.Context, group, prefix, after string, limi
 }
 
 // Agenda implements [alarms.Store].
-func (d durableKeys) Agenda() *alarms.Agenda { return d.store.agenda }
+func (d durableKeys) Agenda() *alarms.Agenda { return d.store.agendas.alarms }
 
 // FindDue implements [alarms.Store].
 func (d durableKeys) FindDue(id replica.ID, from entries.Position, limit int) (found alarms.Found) {

@@ -38,7 +38,7 @@ func (d durableServer) try(ctx context.Context, s *shard, b *begun) {
 		return
 	}
 
-	if b.durable.Op == entries.Inspect {
+	if b.op == opDurable && b.durable.Op == entries.Inspect {
 		d.inspect(ctx, s, b)
 		return
 	}
@@ -90,32 +90,49 @@ func (d durableServer) apply(s *shard, b *begun, onlyReads bool) {
 		return
 	}
 
-	if epoch := b.durable.StoreEpoch; epoch != 0 && epoch != s.Row().Epoch {
-		b.reply = reply{err: fsm.Errorf(fsm.Conflict, "keyspace", data.Name, "has changed the leader of shard %d during the alarm's delivery", s.number)}
+	var result entries.Result
+	if b.op == opStep {
+		result = d.applyStep(s, b)
+	} else {
+		result = d.applyRequest(st, s, b, onlyReads)
+	}
+	if !b.tx.isStarted() {
 		return
 	}
+
+	b.isUpkeep = result.IsUpkeep
+	d.e.agendas.note(data.Durable, s.id, result)
+	if !onlyReads {
+		d.addBarrier(s, b)
+	}
+}
+
+// applyRequest runs a request of the storage protocol, of an operator or of the deliverer of alarms, unless a fence refuses it.
+func (d durableServer) applyRequest(st *fsm.State, s *shard, b *begun, onlyReads bool) entries.Result {
+	group := s.keyspace.Durable
+	if epoch := b.durable.StoreEpoch; epoch != 0 && epoch != s.Row().Epoch {
+		b.reply = reply{err: fsm.Errorf(fsm.Conflict, "keyspace", s.keyspace.Name, "has changed the leader of shard %d during the alarm's delivery", s.number)}
+		return entries.Result{}
+	}
 	if b.durable.IsFenced() {
-		verdict, err := entries.Fence(st, data.Durable, b.key, b.durable)
+		verdict, err := entries.Fence(st, group, b.key, b.durable)
 		if verdict == entries.Unknown && !b.hasNewestState {
 			err = errOldState
 		}
 		if err != nil {
 			b.reply = reply{err: err}
-			return
+			return entries.Result{}
 		}
+	}
+	if b.durable.Op == entries.Settle {
+		entries.KeepAlarmForTurn(st, group, b.key, &b.durable.Outcome)
 	}
 
 	now := d.e.cluster.Now()
 	b.tx.start(s, now, onlyReads)
 	result, err := entries.Apply(durableTx{&b.tx, s}, b.key, b.durable, now)
 	b.reply = reply{raw: result.Response, err: err}
-	b.isUpkeep = result.IsUpkeep
-	if result.Scheduled != "" {
-		d.e.agenda.Note(data.Durable, s.id, result.Scheduled)
-	}
-	if !onlyReads {
-		d.addBarrier(s, b)
-	}
+	return result
 }
 
 // addBarrier makes a request that writes nothing rest on a write of this leader. Until one is committed, a follower may hold
@@ -134,11 +151,11 @@ func (d durableServer) addBarrier(s *shard, b *begun) {
 	b.isUpkeep = true
 }
 
-// see has a shard searched for alarms if this store leads it. It is called whenever that may have begun, because a search
+// see has a shard searched for alarms and messages if this store leads it. It is called whenever that may have begun, because a search
 // before then finds nothing. The caller has the shard's lock.
 func (d durableServer) see(s *shard) {
 	if s.Leads() && s.keyspace.IsDurable() && !s.isStaged() {
-		d.e.agenda.Note(s.keyspace.Durable, s.id, entries.FirstPosition)
+		d.e.agendas.note(s.keyspace.Durable, s.id, entries.Result{Scheduled: entries.FirstPosition, Posted: entries.FirstPair})
 	}
 }
 
@@ -174,5 +191,7 @@ func (t durableTx) Scan(from, prefix string, yield func(name, value string) bool
 }
 
 func (t durableTx) Put(name, value string) { t.tx.Put(name, value, 0) }
+
+func (t durableTx) PutUntil(name, value string, expires int64) { t.tx.Put(name, value, expires) }
 
 func (t durableTx) Delete(name string) { t.tx.Delete(name) }

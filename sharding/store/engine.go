@@ -16,7 +16,6 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -113,7 +112,7 @@ type engine struct {
 	layouts   layouts
 	lineage   *lineage
 	faults    *faultLedger
-	agenda    *alarms.Agenda
+	agendas   agendas
 	setAside  func(keyspace string, shard int, values iter.Seq[*Entry]) error
 	wakeCheck chan struct{} // a replica may await its check, or be retained
 	// leaving is set when others are to lead all shards, because the node stops.
@@ -432,11 +431,11 @@ func (e *engine) see(st *fsm.State) error {
 	}
 	isGone := goneFrom(st, live)
 	e.forget(isGone)
-	e.agenda.Forget(isGone)
+	e.agendas.forget(isGone)
 	e.seen.Store(st)
 	wake(e.resharder.wake)
 	wake(e.wakeCheck)
-	e.agenda.Wake() // a group may take its alarms again
+	e.agendas.wake() // a group may take its alarms and messages again
 	e.each(func(s *shard) {
 		if s.Leads() {
 			e.spread(s)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -25,6 +26,8 @@ const (
 	opChange
 	// opDurable is a step on a durable key, and needs feature level 14. Its key is the name of the head.
 	opDurable
+	// opStep is a step of a turn. It has the same key, and never leaves its node.
+	opStep
 )
 
 // request goes to the leader of a shard; a list goes to the leader of several.
@@ -52,6 +55,8 @@ type request struct {
 	// durable is the step of opDurable. hasNewestState says that its leader has caught up with the cluster for it.
 	durable        *entries.Request
 	hasNewestState bool
+	// step is that of opStep.
+	step *turns.Step
 }
 
 // isAbandoned reports whether a forwarded request has timed out, or its stream has ended. Its sender has given up on it, and later writes
@@ -62,6 +67,9 @@ func (r *request) isAbandoned(ctx context.Context) bool {
 
 // reads reports whether a request changes nothing, so that it can be sent again.
 func (r *request) reads() bool {
+	if r.op == opStep {
+		return r.step.OnlyReads
+	}
 	return r.op == opGet || r.op == opList || r.op == opRead || (r.op == opDurable && r.durable.Reads())
 }
 

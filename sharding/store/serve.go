@@ -234,7 +234,7 @@ func (e *engine) apply(s *shard, b *begun, onlyReads bool) {
 		s.meter.add(time.Now())
 	}
 
-	if b.op == opDurable {
+	if b.op == opDurable || b.op == opStep {
 		durableServer{e}.apply(s, b, onlyReads)
 	} else {
 		b.tx.start(s, e.cluster.Now(), onlyReads)

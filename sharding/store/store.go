@@ -13,7 +13,6 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -122,7 +121,7 @@ type Store struct {
 	failures failures
 	faults   faultLedger
 	waiters  waiters
-	agenda   *alarms.Agenda
+	agendas  agendas
 	buffers  chan struct{} // see [Store.ReserveBuffer]
 	// failure is why the store is closed; see [Store.Failure].
 	failure atomic.Pointer[error]
@@ -132,7 +131,7 @@ type Store struct {
 
 // New returns a store. It answers other nodes from now on.
 func New(cfg Config) *Store {
-	s := &Store{cfg: cfg, saved: map[replica.ID]bool{}, buffers: newBuffers(cfg.MemoryLimit), agenda: alarms.NewAgenda()}
+	s := &Store{cfg: cfg, saved: map[replica.ID]bool{}, buffers: newBuffers(cfg.MemoryLimit), agendas: newAgendas()}
 	cfg.Cluster.Handle(callReplicate, func(ctx context.Context, raw []byte) ([]byte, error) {
 		e := s.engine.Load()
 		if e == nil {
@@ -301,11 +300,11 @@ func (s *Store) serve(ctx context.Context) (err error) {
 	}
 	e.space.load = s.Load
 	e.faults = &s.faults
-	e.agenda = s.agenda
+	e.agendas = s.agendas
 	if err := s.checkHistory(e); err != nil {
 		return err
 	}
-	defer s.agenda.Forget(func(replica.ID) bool { return true }) // the next opening notes the shards that it leads
+	defer s.agendas.forget(func(replica.ID) bool { return true }) // the next opening notes the shards that it leads
 	defer s.engine.Store(nil)
 	return e.run(ctx, func() {
 		s.engine.Store(e)

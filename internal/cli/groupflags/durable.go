@@ -27,6 +27,15 @@ func durableField(cmd *cobra.Command, f *spec.Fields) {
 	})
 }
 
+// ImplyDurable sets --durable in a deploy that has --turns, unless the user has set it.
+func ImplyDurable(cmd *cobra.Command) error {
+	hasTurns, _ := cmd.Flags().GetBool("turns")
+	if !hasTurns || cmd.Flags().Changed("durable") {
+		return nil
+	}
+	return cmd.Flags().Set("durable", "true")
+}
+
 func alarmFields(cmd *cobra.Command, f *spec.Fields) {
 	const alarms = "service.routeByShard.alarms"
 	f.Duration(cmd, "alarm-timeout", alarms+".timeout", "how long an alarm's handler may take before the alarm is delivered again (default: the request timeout, 30s)")
@@ -34,6 +43,8 @@ func alarmFields(cmd *cobra.Command, f *spec.Fields) {
 		"how many alarms each instance gets at a time; keep it below the number of its workers, which also serve clients, calls and health checks (default 4)")
 	f.Text(cmd, "alarm-path", alarms+".path", "path to which alarms are posted (default /)")
 	f.Text(cmd, "alarm-grpc-method", alarms+".grpcMethod", "deliver alarms as calls of this gRPC method, such as shop.Cart/Alarm, with an empty message")
+	f.Duration(cmd, "idempotency-ttl", "service.routeByShard.idempotencyTTL",
+		"with --turns, for how long a request that repeats its Idempotency-Key gets the first response (default 10m)")
 	command.CompleteNothing(cmd, spec.AlarmFlags...)
 }
 

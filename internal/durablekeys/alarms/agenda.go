@@ -125,7 +125,8 @@ func (a *Agenda) Forget(isGone func(replica.ID) bool) {
 	}
 }
 
-func (a *Agenda) groups() []string {
+// Groups returns the groups that have bookmarks.
+func (a *Agenda) Groups() []string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return slices.Sorted(maps.Keys(a.byGroup))
@@ -147,6 +148,21 @@ func (a *Agenda) take(group string, now time.Time, isBlocked func(lane) bool) (f
 		delete(a.byGroup[group], first.cursor)
 	}
 	return first, exists
+}
+
+// Woken gets a token after [Agenda.Wake].
+func (a *Agenda) Woken() <-chan struct{} { return a.wake }
+
+// Take is for an agenda without lanes. It returns a group's first bookmark with its time, and removes it if that has come.
+func (a *Agenda) Take(group string, now time.Time) (shard replica.ID, p entries.Position, due time.Time, exists bool) {
+	b, exists := a.take(group, now, func(lane) bool { return false })
+	return b.shard, b.position, b.due(), exists
+}
+
+// Postpone is [Agenda.Note] for a shard that is not to be searched before a time.
+func (a *Agenda) Postpone(group string, shard replica.ID, p entries.Position, notBefore time.Time) {
+	a.mark(group, cursor{shard, mainLane}, p, notBefore)
+	a.Wake()
 }
 
 // overdue returns the bookmarks of a group that have an alarm's time before now.

@@ -129,7 +129,7 @@ func (d *Deliverer) Run(ctx context.Context) {
 // dispatch searches one shard of each group, and returns when to go on.
 func (d *Deliverer) dispatch(ctx context.Context) (pause time.Duration, hasAlarms bool) {
 	pause = maxSleep
-	for _, name := range d.agenda.groups() {
+	for _, name := range d.agenda.Groups() {
 		if next, exists := d.dispatchGroup(ctx, name); exists {
 			pause, hasAlarms = min(pause, next), true
 		}
@@ -139,7 +139,7 @@ func (d *Deliverer) dispatch(ctx context.Context) (pause time.Duration, hasAlarm
 
 func (d *Deliverer) dispatchGroup(ctx context.Context, name string) (pause time.Duration, hasAlarms bool) {
 	st := d.cfg.Cluster.State()
-	if !isDeliverable(st, name) {
+	if !IsDeliverable(st, name) {
 		return 0, false // a change of its keyspaces wakes the loop
 	}
 
@@ -175,8 +175,8 @@ func (d *Deliverer) dispatchGroup(ctx context.Context, name string) (pause time.
 	return 0, true
 }
 
-// isDeliverable reports whether a group takes its alarms now. Otherwise they wait, and count no failures.
-func isDeliverable(st *fsm.State, group string) bool {
+// IsDeliverable reports whether a group takes its alarms and messages now. Otherwise they wait, and count no failures.
+func IsDeliverable(st *fsm.State, group string) bool {
 	_, data, isDurable := st.DurableKeyspaces(group)
 	return isDurable && !data.AlarmsPaused
 }

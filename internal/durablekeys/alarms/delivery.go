@@ -27,8 +27,10 @@ const (
 	ownerCheck = time.Second
 )
 
-// retries is about the time from a failure to the next try.
-var retries = async.Backoff{First: time.Second, Max: time.Minute}
+// RetryIn returns the time from the nth failure in a row to the next try.
+func RetryIn(failures int) time.Duration {
+	return async.Jitter(async.Backoff{First: time.Second, Max: time.Minute}.Nth(failures))
+}
 
 // delivery is one try of the alarm that a search has found.
 type delivery struct {
@@ -89,7 +91,7 @@ func (d *Deliverer) ring(ctx context.Context, job delivery) (durablekeys.Alarm, 
 
 // send counts it as a refusal if the key moves, and the old owner does not respond.
 func (d *Deliverer) send(ctx context.Context, job delivery, alarm durablekeys.Alarm, isLast bool) (status int, err error) {
-	request := durablekeys.Delivery{Group: job.Group, Key: job.Key, Alarm: alarm.ID, IsBound: job.isBound, Owner: job.owner, IsLast: isLast}
+	request := durablekeys.Delivery{Group: job.Group, Key: job.Key, Alarm: alarm.ID, At: alarm.At, IsBound: job.isBound, Owner: job.owner, IsLast: isLast}
 	if alarm.Failures > 0 {
 		request.FailingSince = alarm.At
 	}
@@ -164,7 +166,7 @@ func (d *Deliverer) settle(ctx context.Context, job delivery, r result) result {
 		outcome.Status = r.status
 	}
 	if r.failure != nil {
-		r.retryIn = async.Jitter(retries.Nth(r.alarm.Failures + 1))
+		r.retryIn = RetryIn(r.alarm.Failures + 1)
 		outcome.RetryIn = r.retryIn
 	}
 

@@ -6,10 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
-	"github.com/pacelinehq/paceline/sharding"
 )
 
 const (
@@ -107,12 +105,12 @@ func (d *Deliverer) Reports() map[string]Report {
 	reports := map[string]Report{}
 	for name, g := range d.groups {
 		r := Report{Delivered: g.delivered, Failed: g.failed, InFlight: len(g.inFlight)}
-		if isDeliverable(st, name) {
+		if IsDeliverable(st, name) {
 			r.addDelays(d.agenda.overdue(name, now), g.limits, now)
 		}
 
 		g.forgetFailing(now.Add(-r.Delay))
-		r.addFailing(g.failing, func(key string) bool { return leaderOf(st, name, key) == d.cfg.Node })
+		r.addFailing(g.failing, func(key string) bool { return entries.LeaderOf(st, name, key) == d.cfg.Node })
 		reports[name] = r
 	}
 	return reports
@@ -163,16 +161,4 @@ func (r *Report) addFailing(failing map[string]Failing, isLed func(key string) b
 			r.Moved++
 		}
 	}
-}
-
-// leaderOf returns the node that delivers a key's alarm, or "".
-func leaderOf(st *fsm.State, group, key string) string {
-	data, exists := st.DurableData(group)
-	if !exists {
-		return ""
-	}
-
-	n, _ := sharding.ShardOf(data, entries.HeadName(key)) // every name has a hash
-	replicas, _ := st.ReplicasAt(data.Name, n)
-	return st.NodeWith(replicas.Leader)
 }

@@ -16,7 +16,7 @@ import (
 //
 // A write can replace or cancel it at any time.
 
-// Position is the name of an alarm's entry. Positions order a shard's alarms by their next delivery.
+// Position is the name of an entry that orders a shard's alarms, or its pairs of keys with messages, by their next delivery.
 type Position string
 
 // FirstPosition comes before all alarms.
@@ -40,9 +40,15 @@ func (k *key) position(a alarm) Position {
 	if a.id == 0 {
 		return ""
 	}
+	return Position(alarmKind + timeText(a.nextTry) + tagOf(k.name))
+}
 
-	digits := strconv.FormatInt(a.nextTry, 16)
-	return FirstPosition[:len(alarmKind)+timeDigits-len(digits)] + Position(digits) + Position(tagOf(k.name))
+// timeText returns a time in milliseconds as text that sorts like it.
+func timeText(ms int64) string { return padded(uint64(ms), timeDigits) }
+
+func padded(n uint64, width int) string {
+	digits := strconv.FormatUint(n, 16)
+	return "0000000000000000"[:width-len(digits)] + digits
 }
 
 // roundUp returns the first millisecond that is not before a time, so that no alarm is early.
@@ -123,21 +129,23 @@ func (k *key) settle(o Outcome) error {
 	return k.save()
 }
 
-// Due is an alarm whose time has come.
+// Due is an alarm, or a pair of keys with messages, whose time has come.
 type Due struct {
-	Key      string
+	Key string
+	// Receiver stands for the other key of a pair.
+	Receiver ReceiverID
 	Position Position
 }
 
 // maxExamined bounds how long one search holds a shard's lock. Delivered and moved alarms leave deletions behind.
 const maxExamined = 1024
 
-// FindDue returns up to limit due alarms from a position on, and the position at which to go on; "" if no alarm is left.
+// FindDue returns up to limit due alarms or pairs from a position on, and the position at which to go on; "" if none is left.
 // scan yields the shard's entries from a name on, with those that are deleted.
 func FindDue(scan func(from string, yield func(name string, isDeleted bool) bool), from Position, now time.Time, limit int) (due []Due, next Position) {
 	examined := 0
 	scan(string(from), func(name string, isDeleted bool) bool {
-		if name[:len(alarmKind)] != alarmKind {
+		if name[0] != from[0] {
 			return false
 		}
 
@@ -151,8 +159,8 @@ func FindDue(scan func(from string, yield func(name string, isDeleted bool) bool
 		if isDeleted {
 			return true
 		}
-		if key, isValid := keyIn(name); isValid {
-			due = append(due, Due{Key: key, Position: p})
+		if key, receiver, isValid := splitName(name); isValid {
+			due = append(due, Due{Key: key, Receiver: ReceiverID(receiver), Position: p})
 		}
 		return true
 	})

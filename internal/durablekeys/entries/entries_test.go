@@ -16,15 +16,16 @@ import (
 
 // shard is a stored shard in which deleted entries stay, as nil.
 type shard struct {
-	t       *testing.T
-	entries map[string]*string
-	now     time.Time
-	written []string // by the last request
-	result  entries.Result
+	t        *testing.T
+	entries  map[string]*string
+	expiries map[string]int64
+	now      time.Time
+	written  []string // by the last request
+	result   entries.Result
 }
 
 func newShard(t *testing.T) *shard {
-	return &shard{t: t, entries: map[string]*string{}, now: time.UnixMilli(1_800_000_000_000).UTC()}
+	return &shard{t: t, entries: map[string]*string{}, expiries: map[string]int64{}, now: time.UnixMilli(1_800_000_000_000).UTC()}
 }
 
 func (s *shard) Get(name string) (string, bool) {
@@ -51,6 +52,11 @@ func (s *shard) Scan(from, prefix string, yield func(name, value string) bool) {
 func (s *shard) Put(name, value string) {
 	s.entries[name] = &value
 	s.written = append(s.written, name)
+}
+
+func (s *shard) PutUntil(name, value string, expires int64) {
+	s.Put(name, value)
+	s.expiries[name] = expires
 }
 
 func (s *shard) Delete(name string) {

@@ -1,6 +1,8 @@
 package entries
 
 import (
+	"time"
+
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/sharding"
@@ -43,6 +45,34 @@ func ShardOf(st *fsm.State, group, key string) (fsm.Shard, bool) {
 		return fsm.Shard{}, false
 	}
 	return st.ShardAt(owners.Name, n)
+}
+
+// KeepAlarmForTurn turns the success of an alarm into a retry if the key's owner has turns. Such an alarm either was cleared by
+// its own turn, or was handled by the last owner, while a turn may have seen it as pending, and relies on it.
+func KeepAlarmForTurn(st *fsm.State, group, name string, o *Outcome) {
+	key, _ := keyIn(name)
+	if owner := OwnerOf(st, group, key); o.RetryIn == 0 && owner != nil && owner.Turns {
+		o.RetryIn = time.Millisecond
+	}
+}
+
+// OwnerOf returns the instance that owns a key in a state; nil for none.
+func OwnerOf(st *fsm.State, group, key string) *fsm.Instance {
+	shard, _ := ShardOf(st, group, key)
+	owner, _ := st.Instances.Get(shard.Owner)
+	return owner
+}
+
+// LeaderOf returns the node that leads the stored shard of a key, or "".
+func LeaderOf(st *fsm.State, group, key string) string {
+	data, exists := st.DurableData(group)
+	if !exists {
+		return ""
+	}
+
+	n, _ := sharding.ShardOf(data, HeadName(key)) // every name has a hash
+	replicas, _ := st.ReplicasAt(data.Name, n)
+	return st.NodeWith(replicas.Leader)
 }
 
 func errMoved() error {

@@ -14,6 +14,8 @@ type Shard interface {
 	// Scan yields the entries that have a prefix, from a name on, in order.
 	Scan(from, prefix string, yield func(name, value string) bool)
 	Put(name, value string)
+	// PutUntil writes an entry that expires at a time, in milliseconds.
+	PutUntil(name, value string, expires int64)
 	Delete(name string)
 }
 
@@ -23,6 +25,8 @@ type Result struct {
 	Response []byte
 	// Scheduled is the position that the request has given the key's alarm; "" if it has given none.
 	Scheduled Position
+	// Posted is the first position that the request has given a pair of keys with messages; "" if it has given none.
+	Posted Position
 	// IsUpkeep says that the request only deletes, or moves an alarm on. A full store accepts it, or it could never get
 	// emptier, and its alarms would stop.
 	IsUpkeep bool

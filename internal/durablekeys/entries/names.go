@@ -19,6 +19,14 @@ const (
 	alarmKind   = "a"
 	floorKind   = "f"
 	barrierKind = "b"
+
+	// Those of turns, from feature level 15.
+	receiptKind  = "r"
+	receivedKind = "i"
+	outboxKind   = "o"
+	pairKind     = "p"
+	messageKind  = "m"
+	duePairKind  = "d"
 )
 
 // HeadName returns the name of a key's head. Its shard has all entries of the key.
@@ -54,10 +62,16 @@ func escape(key string) string {
 
 // keyIn returns the key in the name of a head or an alarm.
 func keyIn(name string) (key string, ok bool) {
+	key, rest, ok := splitName(name)
+	return key, ok && rest == ""
+}
+
+// splitName returns the key in the name of an entry, and what follows its hash tag.
+func splitName(name string) (key, rest string, ok bool) {
 	_, tag, _ := strings.Cut(name, "{")
-	escaped, isClosed := strings.CutSuffix(tag, "}")
+	escaped, rest, isClosed := strings.Cut(tag, "}")
 	key, err := url.PathUnescape(escaped)
-	return key, isClosed && err == nil && key != ""
+	return key, rest, isClosed && err == nil && key != ""
 }
 
 // floorName returns the name of the floor of a tag's slot.

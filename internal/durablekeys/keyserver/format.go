@@ -1,20 +1,15 @@
 package keyserver
 
 import (
-	"encoding/json"
 	"maps"
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
-	"unicode/utf8"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/valuejson"
 )
-
-// alarmLayout has the milliseconds of cluster time, so that a program that sends an alarm back does not move it.
-const alarmLayout = "2006-01-02T15:04:05.000Z"
 
 func invalid(format string, args ...any) *fsm.Error {
 	return fsm.Errorf(fsm.Invalid, "", "", format, args...)
@@ -54,7 +49,7 @@ func parseQuery(text string) (durablekeys.Query, error) {
 
 // encodeRead returns the response to a read. It copies the values as they were written.
 func encodeRead(s *durablekeys.State) []byte {
-	size := len(`{"revision":18446744073709551615,"values":{},"more":true,"alarm":""}`) + len(alarmLayout) + 1
+	size := len(`{"revision":18446744073709551615,"values":{},"more":true,"alarm":""}`) + len(valuejson.TimeLayout) + 1
 	for _, v := range s.Values {
 		size += len(v.Name) + len(v.JSON) + len(`"":,`)
 	}
@@ -64,7 +59,7 @@ func encodeRead(s *durablekeys.State) []byte {
 		if n > 0 {
 			b = append(b, ',')
 		}
-		b = append(appendName(b, v.Name), ':')
+		b = append(valuejson.AppendString(b, v.Name), ':')
 		b = append(b, v.JSON...)
 	}
 	b = append(b, '}')
@@ -88,18 +83,7 @@ func appendRevision(b []byte, s *durablekeys.State) []byte {
 func appendEnd(b []byte, s *durablekeys.State) []byte {
 	if !s.Alarm.IsZero() {
 		b = append(b, `,"alarm":"`...)
-		b = append(s.Alarm.UTC().AppendFormat(b, alarmLayout), '"')
+		b = append(s.Alarm.UTC().AppendFormat(b, valuejson.TimeLayout), '"')
 	}
 	return append(b, "}\n"...)
-}
-
-// appendName appends a JSON string. Most names need no escapes, and so no allocation.
-func appendName(b []byte, name string) []byte {
-	needsEscape := func(r rune) bool { return r < ' ' || r == '"' || r == '\\' || r == utf8.RuneError }
-	if !strings.ContainsFunc(name, needsEscape) {
-		return append(append(append(b, '"'), name...), '"')
-	}
-
-	quoted, _ := json.Marshal(name) // a string always encodes
-	return append(b, quoted...)
 }

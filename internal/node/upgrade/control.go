@@ -67,6 +67,7 @@ func (p *Process) newControlServer() *http.Server {
 	mux.HandleFunc("POST "+pathPropose, p.servePropose)
 	mux.HandleFunc("POST "+pathKeys, p.serveKeys)
 	mux.HandleFunc("POST "+pathGroupOf, p.serveGroupOf)
+	mux.HandleFunc("POST "+pathTurn, p.serveTurn)
 
 	return &http.Server{
 		Handler: p.authorized(mux), ReadHeaderTimeout: headerTimeout, IdleTimeout: headerTimeout,

@@ -12,7 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys/keyserver"
 )
 
-// keysRelay is the [durablekeys.Server] of a node that has yielded. It passes requests to the node that has the data
+// keysRelay is the [node.KeysRelay] of a node that has yielded. It passes requests to the node that has the data
 // directory, and waits while there is none.
 type keysRelay struct{ p *Process }
 
@@ -41,7 +41,10 @@ func (r keysRelay) GroupOf(ctx context.Context, token string) (string, error) {
 func (r keysRelay) call(ctx context.Context, path string, request, response any) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout+keyserver.Timeout)
 	defer cancel()
+	return r.callOnce(ctx, path, request, response)
+}
 
+func (r keysRelay) callOnce(ctx context.Context, path string, request, response any) error {
 	name := r.p.settings.Name
 	for {
 		err := call(ctx, r.p.settings.DataDir, path, request, response)

@@ -26,6 +26,7 @@ const (
 	pathPropose = "/propose" // proposal; proposed
 	pathKeys    = "/keys"    // durablekeys.Request; durablekeys.Response
 	pathGroupOf = "/groupof" // an instance's token; tokenGroup
+	pathTurn    = "/turn"    // turnCall; turnAnswer
 )
 
 // Request asks a node to upgrade. It names no program, argument or variable.

@@ -133,6 +133,11 @@ func IsEventStream(resp *http1.Response) bool {
 	return false
 }
 
+// AcceptsEvents reports whether a request asks for an event stream, as a browser's EventSource does.
+func AcceptsEvents(fields []http1.Field) bool {
+	return bytes.Contains(http1.Lookup(fields, "Accept"), []byte("text/event-stream"))
+}
+
 // AppendTarget appends the request's path and query.
 func AppendTarget(b []byte, req *http1.Request) []byte {
 	if len(req.Target) == 1 && req.Target[0] == '*' {

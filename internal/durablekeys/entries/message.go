@@ -1,0 +1,254 @@
+package entries
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+)
+
+// The life of a message:
+//
+//	sent ─Collect─► its receiver's turn, with a receipt ─SettleBatch─► deleted, and noted as delivered
+//	                                                                      │ Collect
+//	                    the note is dropped ◄─SettleBatch─ Release: the receipt expires
+
+const (
+	// DeliveryWindow is how long after Collect the turns of a batch may begin.
+	DeliveryWindow = 30 * time.Second
+	// A batch has at most maxBatch messages. It takes no further one once they have maxBatchBytes.
+	maxBatch      = 64
+	maxBatchBytes = 512 << 10
+	// releaseDelay is how long delivered messages wait for a later one, with which their release can travel.
+	releaseDelay = time.Second
+	// maxErrorLength bounds the stored description of a failure.
+	maxErrorLength = 300
+)
+
+// share is how full a turn may make an outbox, as a multiple of the limits for a client's turn. The turns of messages get more,
+// or two full keys would block each other.
+type share int
+
+const (
+	ofClients share = 1
+	ofOthers  share = 2
+	// ofForwards is for a message's turn that sends only one, which takes the place of its own.
+	ofForwards share = 4
+)
+
+func (s share) check(o outbox) error {
+	count, bytes := int(s)*durablekeys.MaxOutbox, int(s)*durablekeys.MaxOutboxSize
+	if o.count <= count && o.bytes <= bytes {
+		return nil
+	}
+	return fsm.Errorf(fsm.Exhausted, "", "", "the key would have %d waiting messages of %d bytes; at most %d messages and %d bytes are allowed", o.count, o.bytes, count, bytes)
+}
+
+// send puts messages into the key's outbox.
+func (k *key) send(messages []durablekeys.Message, allowed share) error {
+	o := k.loadOutbox()
+	o.count += len(messages)
+	for _, m := range messages {
+		o.bytes += len(m.JSON)
+	}
+	if err := allowed.check(o); err != nil {
+		return err
+	}
+	k.saveOutbox(o)
+
+	byReceiver := slices.Clone(messages)
+	slices.SortStableFunc(byReceiver, func(a, b durablekeys.Message) int { return strings.Compare(a.To, b.To) })
+	for len(byReceiver) > 0 {
+		n := 1
+		for n < len(byReceiver) && byReceiver[n].To == byReceiver[0].To {
+			n++
+		}
+		if err := k.sendTo(byReceiver[0].To, byReceiver[:n]); err != nil {
+			return err
+		}
+		byReceiver = byReceiver[n:]
+	}
+	return nil
+}
+
+func (k *key) sendTo(to string, messages []durablekeys.Message) error {
+	p, err := k.loadPair(receiverID(to))
+	if err != nil {
+		return err
+	}
+
+	p.to = to
+	p.clock = max(p.clock, k.now.UnixMilli())
+	for _, m := range messages {
+		if err := p.add(m); err != nil {
+			return err
+		}
+	}
+
+	nextTry := p.first.due()
+	if p.isStored() && (p.failures > 0 || p.nextTry <= nextTry) {
+		p.save(p.nextTry)
+		return nil
+	}
+	if p.isStored() { // the first message may be overdue, and the pair must not overtake others with it
+		nextTry = max(nextTry, min(p.nextTry, k.now.UnixMilli()))
+	}
+	p.save(nextTry)
+	p.announce()
+	return nil
+}
+
+func (p *pair) add(m durablekeys.Message) error {
+	due := p.clock
+	switch {
+	case m.At.Sub(p.k.now) > durablekeys.MaxDelay:
+		return fsm.Errorf(fsm.Invalid, "", "", "a message is more than %d days ahead", durablekeys.MaxDelay/(24*time.Hour))
+	case m.At.After(p.k.now):
+		due = max(due, roundUp(m.At))
+	case m.Delay > 0: // the clock has dropped a part of a millisecond
+		due += 1 + (m.Delay + time.Millisecond - 1).Milliseconds()
+	}
+
+	p.sent++
+	at := placeOf(due, p.sent)
+	if p.first == "" || at < p.first {
+		p.first = at
+	}
+
+	var id [idLength / 2]byte
+	_, _ = rand.Read(id[:]) // never fails
+	p.k.shard.Put(p.messageName(at), hex.EncodeToString(id[:])+string(m.JSON))
+	return nil
+}
+
+// Letter is a stored message.
+type Letter struct {
+	ID    MessageID
+	JSON  string
+	Due   time.Time
+	place place
+}
+
+// Batch is one delivery of a pair.
+type Batch struct {
+	From, To string
+	Letters  []Letter
+	// HasMore says that the batch is full, so that further messages may be due.
+	HasMore bool
+	// Release has the messages whose receipts may expire.
+	Release []MessageID
+	// StartBy is when the turns must have begun. It counts from the moment at which the messages were still in the outbox.
+	StartBy time.Time
+	// Failures counts the failed deliveries in a row.
+	Failures int
+}
+
+// Collect returns the next delivery of a pair, and writes nothing. It is nil if none is due.
+func Collect(shard Shard, from string, id ReceiverID, now time.Time) (*Batch, Result, error) {
+	k := &key{shard: shard, name: HeadName(from), now: now}
+	p, err := k.loadPair(id)
+	if err != nil || !p.isStored() {
+		return nil, Result{}, err
+	}
+	if p.nextTry > now.UnixMilli() { // whoever has found it due had another clock, or an earlier position
+		p.announce()
+		return nil, k.result, nil
+	}
+
+	b := &Batch{From: from, To: p.to, Release: p.delivered, StartBy: now.Add(DeliveryWindow), Failures: p.failures}
+	bytes := 0
+	p.scan(func(l Letter) bool {
+		if l.Due.After(now) {
+			return false
+		}
+		b.Letters = append(b.Letters, l)
+		bytes += len(l.JSON)
+		b.HasMore = len(b.Letters) == maxBatch || bytes >= maxBatchBytes
+		return !b.HasMore
+	})
+	return b, Result{}, nil
+}
+
+// BatchOutcome is the end of a delivery.
+type BatchOutcome struct {
+	// IsReleased says that the receiver has committed the release. Delivered counts the first letters that have taken effect.
+	IsReleased bool
+	Delivered  int
+	// Failure, if there was one, describes it. The pair then waits for RetryIn.
+	Failure string
+	RetryIn time.Duration
+}
+
+// SettleBatch deletes the messages that have taken effect, and moves their pair to its next delivery.
+func SettleBatch(shard Shard, b *Batch, o BatchOutcome, now time.Time) (Result, error) {
+	k := &key{shard: shard, name: HeadName(b.From), now: now, result: Result{IsUpkeep: true}}
+	p, err := k.loadPair(receiverID(b.To))
+	if err != nil || !p.isStored() {
+		return Result{}, err
+	}
+
+	if o.IsReleased {
+		p.delivered = slices.DeleteFunc(p.delivered, func(id MessageID) bool { return slices.Contains(b.Release, id) })
+	}
+	if o.Delivered > 0 {
+		p.delete(b.Letters[:o.Delivered])
+	}
+	if o.Delivered > 0 || o.Failure == "" {
+		p.failures, p.lastError = 0, ""
+	}
+	if o.Failure != "" {
+		p.failures++
+		p.lastError = o.Failure[:min(len(o.Failure), maxErrorLength)]
+	}
+
+	if p.first == "" && len(p.delivered) == 0 {
+		p.remove()
+		return k.result, nil
+	}
+	p.save(p.nextDelivery(o.RetryIn))
+	p.announce()
+	return k.result, nil
+}
+
+// delete removes messages, and finds the first that is left.
+func (p *pair) delete(letters []Letter) {
+	var gone []Letter
+	next, last := place(""), letters[len(letters)-1].place
+	p.scan(func(l Letter) bool {
+		if slices.ContainsFunc(letters, func(delivered Letter) bool { return delivered.ID == l.ID }) {
+			gone = append(gone, l)
+		} else if next == "" {
+			next = l.place
+		}
+		return next == "" || l.place < last
+	})
+	p.first = next
+
+	o := p.k.loadOutbox()
+	for _, l := range gone {
+		p.k.shard.Delete(p.messageName(l.place))
+		p.delivered = append(p.delivered, l.ID)
+		o.count--
+		o.bytes -= len(l.JSON)
+	}
+	p.k.saveOutbox(o)
+}
+
+// nextDelivery is never in the past, so that a pair with a backlog does not overtake the others.
+func (p *pair) nextDelivery(retryIn time.Duration) int64 {
+	now := p.k.now.UnixMilli()
+	release := now + releaseDelay.Milliseconds()
+	switch {
+	case p.failures > 0:
+		return roundUp(p.k.now.Add(retryIn))
+	case p.first == "":
+		return release
+	case len(p.delivered) > 0:
+		return max(now, min(p.first.due(), release))
+	}
+	return max(now, p.first.due())
+}

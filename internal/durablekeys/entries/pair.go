@@ -1,0 +1,153 @@
+package entries
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"time"
+
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
+// The messages from one key to another are entries of the sender:
+//
+//	o{FROM}                  the number and size of all its messages
+//	p{FROM}RECEIVER          the pair's record
+//	m{FROM}RECEIVER PLACE    a message: its ID and its JSON. PLACE is its due time and its number in the pair
+//	d TIME {FROM}RECEIVER    nothing; it orders a shard's pairs by their next delivery
+
+// FirstPair comes before the positions of all pairs.
+const FirstPair Position = duePairKind + "000000000000"
+
+// ReceiverID stands for a receiver in the names of entries, which would be too long with two keys.
+type ReceiverID string
+
+func receiverID(key string) ReceiverID {
+	sum := sha256.Sum256([]byte(key))
+	return ReceiverID(hex.EncodeToString(sum[:16]))
+}
+
+// MessageID is random, and has idLength hexadecimal digits.
+type MessageID string
+
+const idLength = 32
+
+// place orders the messages of a pair.
+type place string
+
+func placeOf(due int64, number uint64) place { return place(timeText(due) + padded(number, 16)) }
+
+func (p place) due() int64 { return Position(duePairKind + p).Time().UnixMilli() }
+
+// pair is the record of the messages from a key to another. Its times are in milliseconds.
+type pair struct {
+	k  *key
+	id ReceiverID
+
+	to string
+	// first is the place of the first message; "" for none.
+	first place
+	// sent counts the messages. clock is the time of the last, so that a leader whose clock is behind keeps their order.
+	sent  uint64
+	clock int64
+	// nextTry is the time in the pair's position; 0 while the pair is not stored.
+	nextTry int64
+	// failures counts those of the first message in a row, and lastError describes the last.
+	failures  int
+	lastError string
+	// delivered are the deleted messages whose receipts have yet to be released.
+	delivered []MessageID
+}
+
+func (p *pair) name() string { return pairKind + tagOf(p.k.name) + string(p.id) }
+
+func (p *pair) messageName(at place) string {
+	return messageKind + tagOf(p.k.name) + string(p.id) + string(at)
+}
+
+func (p *pair) position() Position {
+	return Position(duePairKind + timeText(p.nextTry) + tagOf(p.k.name) + string(p.id))
+}
+
+func (p *pair) isStored() bool { return p.nextTry != 0 }
+
+func (k *key) loadPair(id ReceiverID) (*pair, error) {
+	p := &pair{k: k, id: id}
+	stored, exists := k.shard.Get(p.name())
+	if !exists {
+		return p, nil
+	}
+
+	in := replica.Reader{B: []byte(stored)}
+	p.sent, p.clock, p.nextTry, p.failures = in.Uint(), int64(in.Uint()), int64(in.Uint()), int(in.Uint())
+	p.to, p.first, p.lastError = string(in.Bytes()), place(in.Bytes()), string(in.Bytes())
+	for n := in.Uint(); n > 0 && !in.Bad; n-- {
+		p.delivered = append(p.delivered, MessageID(in.Bytes()))
+	}
+	if in.Bad {
+		return nil, errDamaged()
+	}
+	return p, nil
+}
+
+// save writes the record, and moves the pair to the position of a time.
+func (p *pair) save(nextTry int64) {
+	if nextTry != p.nextTry {
+		if p.isStored() {
+			p.k.shard.Delete(string(p.position()))
+		}
+		p.nextTry = nextTry
+		p.k.shard.Put(string(p.position()), "")
+	}
+
+	b := appendNumbers(nil, p.sent, uint64(p.clock), uint64(p.nextTry), uint64(p.failures))
+	b = replica.AppendText(replica.AppendText(replica.AppendText(b, p.to), string(p.first)), p.lastError)
+	b = appendNumbers(b, uint64(len(p.delivered)))
+	for _, id := range p.delivered {
+		b = replica.AppendText(b, string(id))
+	}
+	p.k.shard.Put(p.name(), string(b))
+}
+
+func (p *pair) remove() {
+	p.k.shard.Delete(string(p.position()))
+	p.k.shard.Delete(p.name())
+}
+
+// announce has the shard searched from the pair's position on.
+func (p *pair) announce() {
+	if posted := &p.k.result.Posted; *posted == "" || p.position() < *posted {
+		*posted = p.position()
+	}
+}
+
+// scan yields the pair's messages in order.
+func (p *pair) scan(yield func(Letter) bool) {
+	if p.first == "" {
+		return
+	}
+
+	prefix := p.messageName("")
+	p.k.shard.Scan(p.messageName(p.first), prefix, func(name, value string) bool {
+		at, split := place(name[len(prefix):]), min(idLength, len(value))
+		return yield(Letter{ID: MessageID(value[:split]), JSON: value[split:], Due: time.UnixMilli(at.due()), place: at})
+	})
+}
+
+// outbox counts the messages of a key.
+type outbox struct{ count, bytes int }
+
+func (k *key) outboxName() string { return outboxKind + tagOf(k.name) }
+
+func (k *key) loadOutbox() outbox {
+	stored, _ := k.shard.Get(k.outboxName())
+	in := replica.Reader{B: []byte(stored)}
+	return outbox{count: int(in.Uint()), bytes: int(in.Uint())}
+}
+
+func (k *key) saveOutbox(o outbox) {
+	if o.count <= 0 {
+		k.shard.Delete(k.outboxName())
+		return
+	}
+	k.shard.Put(k.outboxName(), string(appendNumbers(nil, uint64(o.count), uint64(max(0, o.bytes)))))
+}

@@ -1,0 +1,101 @@
+package entries
+
+import (
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
+// ClockMargin is by how much a receipt outlives the time by which a copy of its request or message must begin. The next
+// leader's clock may be behind.
+const ClockMargin = time.Minute
+
+// Receipt names the entry that remembers a request's response.
+type Receipt struct {
+	// Name is unique in the key, and valid UTF-8.
+	Name string
+	// Number rises with each request that reuses the name. It is 0 for an Idempotency-Key.
+	Number uint64
+	// Fingerprint is a hash of the request, which a repeat must share.
+	Fingerprint string
+	// Keep is for how long after the commit a repeat may begin.
+	Keep time.Duration
+}
+
+// storedReceipt is the value of that entry.
+type storedReceipt struct {
+	number      uint64
+	expires     int64
+	fingerprint string
+	response    string
+}
+
+func (k *key) receiptName(r *Receipt) string { return receiptKind + tagOf(k.name) + r.Name }
+
+func (k *key) receivedName(id MessageID) string { return receivedKind + tagOf(k.name) + string(id) }
+
+func (k *key) receipt(r *Receipt) (stored storedReceipt, exists bool, err error) {
+	value, exists := k.shard.Get(k.receiptName(r))
+	if !exists {
+		return stored, false, nil
+	}
+
+	const longestStart = 128 // of the fields before the response, which is not copied
+	start := []byte(value[:min(len(value), longestStart)])
+	in := replica.Reader{B: start}
+	stored = storedReceipt{number: in.Uint(), expires: int64(in.Uint()), fingerprint: string(in.Bytes())}
+	if in.Bad {
+		return stored, false, errDamaged()
+	}
+
+	stored.response = value[len(start)-len(in.B):]
+	return stored, true, nil
+}
+
+// findReceipt reports whether the turn has taken effect, and returns its response.
+func (t *Turn) findReceipt(k *key) (response string, isDone bool, err error) {
+	if t.Message.ID != "" {
+		_, isDone = k.shard.Get(k.receivedName(t.Message.ID))
+		return "", isDone, nil
+	}
+	if t.Receipt.Name == "" {
+		return "", false, nil
+	}
+
+	stored, exists, err := k.receipt(&t.Receipt)
+	switch {
+	case !exists || stored.number < t.Receipt.Number:
+		return "", false, err
+	case stored.number > t.Receipt.Number: // nobody waits for this copy
+		return "", false, fsm.Errorf(fsm.UnknownOutcome, "", "", "a later request has replaced this one's receipt")
+	case stored.fingerprint != t.Receipt.Fingerprint:
+		return "", false, fsm.Errorf(fsm.KeyReused, "", "", "a request with this Idempotency-Key has already been executed, with another method, target, body or credentials")
+	}
+	return stored.response, true, nil
+}
+
+func (t *Turn) putReceipt(k *key, response []byte) {
+	if t.Message.ID != "" {
+		k.shard.Put(k.receivedName(t.Message.ID), "")
+	}
+	if t.Receipt.Name == "" {
+		return
+	}
+
+	earlier, _, _ := k.receipt(&t.Receipt) // Begin has reported a damaged one
+	expires := max(earlier.expires, k.now.Add(t.Receipt.Keep+ClockMargin).UnixMilli())
+
+	var spare [64]byte
+	start := replica.AppendText(appendNumbers(spare[:0], t.Receipt.Number, uint64(expires)), t.Receipt.Fingerprint)
+	k.shard.PutUntil(k.receiptName(&t.Receipt), string(start)+string(response), expires)
+}
+
+// Release lets the receipts of messages expire, because their sender has deleted them. Until then they have no expiry.
+func Release(shard Shard, receiver string, ids []MessageID, now time.Time) Result {
+	k := key{shard: shard, name: HeadName(receiver)}
+	for _, id := range ids {
+		shard.PutUntil(k.receivedName(id), "", now.Add(DeliveryWindow+ClockMargin).UnixMilli())
+	}
+	return Result{IsUpkeep: true}
+}

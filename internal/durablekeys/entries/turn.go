@@ -1,0 +1,227 @@
+package entries
+
+import (
+	"strings"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+)
+
+// A turn has two steps, each under the shard's lock: Begin reads what the program gets, and Commit applies its reply. The
+// caller keeps the key's other turns out between them, and makes sure that both happen under one leader. See ADR 129.
+
+// Turn names the cause of a turn: a request's Receipt, a Message or an Alarm. One without a cause only reads.
+type Turn struct {
+	Key     string
+	Receipt Receipt
+	Message Letter
+	// Alarm is the revision that set the alarm.
+	Alarm uint64
+	// StartBy, unless it is zero, is when the turn must have begun. Its receipt may have expired after that.
+	StartBy time.Time
+}
+
+// Text is a value as it is stored.
+type Text struct{ Name, JSON string }
+
+// View is what a turn finds.
+type View struct {
+	// IsDone says that the turn has taken effect before. Only Response is set then, if the cause has one.
+	IsDone   bool
+	Response string
+
+	Version Version
+	// Values are those without a slash in their names, and Folders the beginnings of the others, up to their first slash.
+	// Both are sorted. IsTooLarge says that they exceed the limits of a read, and were left out.
+	Values     []Text
+	Folders    []string
+	IsTooLarge bool
+	// Pages has the result of each query.
+	Pages []durablekeys.Details
+	// Alarm is zero for none. A ringing one counts, except in its own turn.
+	Alarm time.Time
+}
+
+// Version identifies the state that a turn has read.
+type Version struct {
+	revision uint64
+	// pendingAlarm is the ID of an alarm that had yet to ring.
+	pendingAlarm uint64
+}
+
+// Effects are what a turn changes.
+type Effects struct {
+	Values []durablekeys.Value
+	Alarm  *durablekeys.AlarmChange
+	Send   []durablekeys.Message
+}
+
+// Check refuses effects that are past the limits whatever the key has.
+func (e *Effects) Check() error { return checkValues(e.Values) }
+
+// CheckQuery refuses a query that is past the limits whatever the key has.
+func CheckQuery(q durablekeys.Query) error { return checkQuery(q) }
+
+// Begin reads the key, and writes nothing. Its error has the kind Moved if the turn's alarm no longer rings.
+func (t *Turn) Begin(shard Shard, queries []durablekeys.Query, now time.Time) (v View, err error) {
+	k, err := t.open(shard, now)
+	if err != nil {
+		return v, err
+	}
+
+	if v.Response, v.IsDone, err = t.findReceipt(k); v.IsDone || err != nil {
+		return v, err
+	}
+	if !t.StartBy.IsZero() && now.After(t.StartBy) {
+		return v, fsm.Errorf(fsm.Unavailable, "", "", "the key's turn has not come in time")
+	}
+
+	a := k.head.alarm
+	v.Version.revision = k.head.revision
+	if !a.isRinging {
+		v.Version.pendingAlarm = a.id
+	}
+	if a.id != 0 && t.Alarm == 0 {
+		v.Alarm = time.UnixMilli(a.at)
+	}
+
+	if k.head.count > 0 {
+		k.readTopLevel(&v)
+	}
+	v.Pages, err = k.readPages(t.Key, queries)
+	return v, err
+}
+
+func (t *Turn) open(shard Shard, now time.Time) (*key, error) {
+	k := &key{shard: shard, name: HeadName(t.Key), now: now}
+	if err := k.load(); err != nil {
+		return nil, err
+	}
+	if t.Alarm != 0 && !k.rings(t.Alarm) {
+		return nil, fsm.Errorf(durablekeys.Moved, "", "", "the alarm has been moved, cancelled or handled")
+	}
+	return k, nil
+}
+
+// readTopLevel skips each folder with one search, so its cost does not depend on the values in folders.
+func (k *key) readTopLevel(v *View) {
+	prefix, bytes := k.valueName(""), 0
+	for from := prefix; from != "" && !v.IsTooLarge; {
+		start := from
+		from = ""
+		k.shard.Scan(start, prefix, func(entry, value string) bool {
+			name := entry[len(prefix):]
+			if folder := FolderOf(name); folder != "" {
+				v.Folders = append(v.Folders, folder)
+				bytes += len(folder)
+				from = prefix + strings.TrimSuffix(folder, "/") + "0" // the character after the slash
+			} else {
+				v.Values = append(v.Values, Text{name, value})
+				bytes += len(name) + len(value)
+			}
+
+			v.IsTooLarge = !FitsTurn(len(v.Values)+len(v.Folders), bytes)
+			return from == "" && !v.IsTooLarge
+		})
+	}
+
+	if v.IsTooLarge {
+		v.Values, v.Folders = nil, nil
+	}
+}
+
+// FolderOf returns the beginning of a value's name with its first slash, or "" if it has none.
+func FolderOf(name string) string { return name[:strings.IndexByte(name, '/')+1] }
+
+// FitsTurn reports whether a turn can carry so many values and folders, whose names and JSON take so many bytes.
+func FitsTurn(count, bytes int) bool {
+	return count <= durablekeys.MaxReadValues && bytes <= durablekeys.MaxRead
+}
+
+func (k *key) readPages(name string, queries []durablekeys.Query) (pages []durablekeys.Details, err error) {
+	bytes := 0
+	for _, q := range queries {
+		if err := k.read(q); err != nil {
+			return nil, err
+		}
+
+		bytes += len(k.result.Response)
+		if bytes > 2*durablekeys.MaxRead {
+			return nil, fsm.Errorf(fsm.TooLarge, "", "", "the turn's reads select more than %d bytes together", 2*durablekeys.MaxRead)
+		}
+
+		page, err := DecodeResponse(name, k.result.Response)
+		if err != nil {
+			return nil, err
+		}
+		pages = append(pages, page)
+	}
+	return pages, nil
+}
+
+// smallResponse is the size of a response that a full store keeps for a turn which only deletes.
+const smallResponse = 1 << 10
+
+// Commit applies the effects of a turn, and writes its receipt. After an error, the caller must discard the writes. The kind
+// StaleRevision says that the key has changed since Begin.
+func (t *Turn) Commit(shard Shard, seen Version, e *Effects, response []byte, now time.Time) (Result, error) {
+	k, err := t.open(shard, now)
+	if err != nil {
+		return Result{}, err
+	}
+	if !k.isAt(seen) {
+		return Result{}, fsm.Errorf(fsm.StaleRevision, "", "", "the key has changed during the turn")
+	}
+
+	change := durablekeys.Change{Revision: k.head.revision, Values: e.Values, Alarm: t.alarmChange(k, e.Alarm)}
+	if len(change.Values) > 0 || change.Alarm != nil {
+		if err := k.write(change); err != nil {
+			return Result{}, err
+		}
+	}
+	if len(e.Send) > 0 {
+		if err := k.send(e.Send, t.outboxShare(e)); err != nil {
+			return Result{}, err
+		}
+	}
+
+	t.putReceipt(k, response)
+	frees := k.result.IsUpkeep || t.drains(k)
+	k.result.IsUpkeep = frees && len(e.Send) == 0 && len(response) <= smallResponse
+	return k.result, nil
+}
+
+// drains reports whether a turn stores about as much as its message took. A store that is full of messages must deliver those.
+func (t *Turn) drains(k *key) bool {
+	return t.Message.ID != "" && k.head.count <= k.was.count+1 && k.head.bytes <= k.was.bytes+len(t.Message.JSON)+idLength
+}
+
+// isAt reports whether the key is as a turn has seen it. An alarm that has begun to ring changes nothing for a turn.
+func (k *key) isAt(seen Version) bool {
+	hasOnlyRung := k.head.revision == seen.revision+1 && seen.pendingAlarm != 0 && k.rings(seen.pendingAlarm)
+	return k.head.revision == seen.revision || hasOnlyRung
+}
+
+// alarmChange returns the change of the alarm that a reply causes. An alarm's own turn clears it. Any other leaves it alone
+// if it names its present time, also while it rings.
+func (t *Turn) alarmChange(k *key, asked *durablekeys.AlarmChange) *durablekeys.AlarmChange {
+	switch {
+	case t.Alarm != 0 && asked == nil:
+		return &durablekeys.AlarmChange{Cancel: true}
+	case t.Alarm == 0 && asked != nil && k.head.alarm.id != 0 && !asked.At.IsZero() && roundUp(asked.At) == k.head.alarm.at:
+		return nil
+	}
+	return asked
+}
+
+// outboxShare returns how full a turn may make its key's outbox.
+func (t *Turn) outboxShare(e *Effects) share {
+	switch {
+	case t.Receipt.Name != "":
+		return ofClients
+	case t.Message.ID != "" && len(e.Send) == 1:
+		return ofForwards
+	}
+	return ofOthers
+}

@@ -1,0 +1,82 @@
+package durablekeys
+
+import (
+	"context"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// The limits of turns (ADR 129). Sizes are in bytes.
+const (
+	// MaxRequest is the size of a request's body.
+	MaxRequest = 1 << 20
+	// MaxResponse is the size of the response to a GET. Any other is stored, and may have MaxStoredResponse.
+	MaxResponse       = 4 << 20
+	MaxStoredResponse = 256 << 10
+	// MaxResponseHeaders is the size of a response's header fields, and MaxResponseFields their number.
+	MaxResponseHeaders = 16 << 10
+	MaxResponseFields  = 80
+	// MaxIdempotencyKey is the length of that header's value.
+	MaxIdempotencyKey = 255
+	// MaxReads is how often one turn may ask for more values. Together they take at most MaxRead twice.
+	MaxReads = 8
+
+	// One turn sends at most MaxSend messages, each with at most MaxMessage of JSON.
+	MaxSend    = 1000
+	MaxMessage = 256 << 10
+	// A client's turn may leave MaxOutbox messages waiting in its key, whose JSON takes MaxOutboxSize. Other turns may leave more.
+	MaxOutbox     = 100_000
+	MaxOutboxSize = 32 << 20
+
+	// DefaultIdempotencyTTL is that of a service which sets none.
+	DefaultIdempotencyTTL = 10 * time.Minute
+)
+
+// The kinds of error of a turn, beside those of [fsm]. None follows a turn that takes effect.
+const (
+	// NotLeader is for a node that does not lead the key's stored shard, or no longer as it did when the turn began.
+	NotLeader fsm.Kind = "not_leader"
+	// NoTurns is for an owner whose version has the storage protocol.
+	NoTurns fsm.Kind = "no_turns"
+	// OwnerLost is for an owner that has ended or was given up before it replied.
+	OwnerLost fsm.Kind = "owner_lost"
+	// BadReply is for a program that has failed, or whose reply cannot be used. TimedOut is for one that was too slow.
+	BadReply fsm.Kind = "bad_reply"
+	TimedOut fsm.Kind = "timeout"
+)
+
+// TurnTaker is what the proxy that a client asks needs of turns.
+type TurnTaker interface {
+	// TakeTurn has a request take effect at most once, and returns its response in HTTP/1.1. head is the request's, as an
+	// instance would get it. Only an error of the kind UnknownOutcome may follow a turn that takes effect.
+	TakeTurn(ctx context.Context, group, key string, head, body []byte) (response []byte, err error)
+}
+
+// TurnSender is what the leader of a stored shard needs of its proxy.
+type TurnSender interface {
+	// SendTurn posts a turn to the owner of its key. It returns nil once run.Accept has accepted the reply.
+	SendTurn(ctx context.Context, run *Run) error
+}
+
+// Run is one run of a turn in the program.
+type Run struct {
+	Group, Key string
+	// JSON is the turn as the program gets it.
+	JSON []byte
+	// Cause is "message" or "alarm", or "" for a client's request.
+	Cause string
+	// FailingSince is when a message or an alarm was first due, if an earlier delivery has failed.
+	FailingSince time.Time
+	// Accept checks the program's reply, which it may keep, and returns the status by which the owner's version is judged.
+	// It may be called after SendTurn has returned an error.
+	Accept func(reply []byte) (status int, err error)
+}
+
+// Message is one that a turn sends. It is due at At or, if that is zero, after Delay.
+type Message struct {
+	To    string
+	JSON  []byte
+	At    time.Time
+	Delay time.Duration
+}

@@ -1,0 +1,79 @@
+package turnjson
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+)
+
+// Fit refuses a reply that does not fit the state which its turn has got. onlyReads is set for a GET or a HEAD.
+func (r *Reply) Fit(v *entries.View, onlyReads bool) error {
+	switch {
+	case r.Read != nil && len(v.Pages) == durablekeys.MaxReads:
+		return fmt.Errorf("it asks for more values after %d reads; the results are in the turn's field reads", durablekeys.MaxReads)
+	case r.Read != nil:
+		return nil
+	case v.IsTooLarge && len(v.Pages) == 0:
+		return errors.New("the key has more values than a turn can carry, so values was null, and the first reply must be a read")
+	case onlyReads && r.changes(v):
+		return errors.New("it has values, an alarm or messages, but a GET or HEAD cannot change anything; use POST")
+	case !v.IsTooLarge && !entries.FitsTurn(r.sizeAfter(v)):
+		return fmt.Errorf("the key would have more than %d values and folders, or %d bytes, outside its folders; give values names with a slash, such as items/17",
+			durablekeys.MaxReadValues, durablekeys.MaxRead)
+	}
+	return nil
+}
+
+// find returns the JSON of a value that the turn has carried, or "".
+func find(v *entries.View, name string) string {
+	n, exists := slices.BinarySearchFunc(v.Values, name, func(t entries.Text, name string) int { return strings.Compare(t.Name, name) })
+	if !exists {
+		return ""
+	}
+	return v.Values[n].JSON
+}
+
+// changes reports whether a reply does more than send back what it has got.
+func (r *Reply) changes(v *entries.View) bool {
+	isChanged := func(value durablekeys.Value) bool {
+		isUnknown := v.IsTooLarge || entries.FolderOf(value.Name) != ""
+		return isUnknown || !bytes.Equal(durablekeys.Shorten([]byte(find(v, value.Name))), durablekeys.Shorten(value.JSON))
+	}
+
+	movesAlarm := r.Alarm != nil && (r.Alarm.At.IsZero() || !r.Alarm.At.Equal(v.Alarm))
+	return movesAlarm || len(r.Send) > 0 || slices.ContainsFunc(r.Values, isChanged)
+}
+
+// sizeAfter returns what the key's next turn would carry. It assumes that no folder gets empty.
+func (r *Reply) sizeAfter(v *entries.View) (count, size int) {
+	count = len(v.Values) + len(v.Folders)
+	for _, value := range v.Values {
+		size += len(value.Name) + len(value.JSON)
+	}
+	for _, folder := range v.Folders {
+		size += len(folder)
+	}
+
+	lastAdded := "" // the values are sorted, so those of a folder are together
+	for _, value := range r.Values {
+		if folder := entries.FolderOf(value.Name); folder != "" {
+			if _, exists := slices.BinarySearch(v.Folders, folder); !exists && value.JSON != nil && folder != lastAdded {
+				count, size, lastAdded = count+1, size+len(folder), folder
+			}
+			continue
+		}
+
+		if old := find(v, value.Name); old != "" {
+			count, size = count-1, size-len(value.Name)-len(old)
+		}
+		if value.JSON != nil {
+			count, size = count+1, size+len(value.Name)+len(value.JSON)
+		}
+	}
+	return count, size
+}

@@ -1,0 +1,169 @@
+// Package turnjson has the format of turns: the JSON that a program gets, and that of its reply. It is pure.
+// docs/reference/turns.md describes the format, and programs rely on it: add fields, and never rename or remove one.
+package turnjson
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/valuejson"
+)
+
+// Request is a client's request, which a turn is to carry.
+type Request struct {
+	method, target string
+	fields         []field // sorted by name
+	body           []byte
+	isJSON         bool
+	// IdempotencyKey is "" for none.
+	IdempotencyKey string
+}
+
+// field is a header field, with its name in lower case.
+type field struct{ name, value string }
+
+// ParseRequest reads a request whose head the proxy has written, so that it is well-formed. The result points into body.
+func ParseRequest(head, body []byte) (*Request, error) {
+	line, rest, _ := strings.Cut(string(head), "\r\n")
+	r := &Request{body: body}
+	r.method, line, _ = strings.Cut(line, " ")
+	r.target, _, _ = strings.Cut(line, " ")
+
+	for line := range strings.SplitSeq(rest, "\r\n") {
+		name, value, isField := strings.Cut(line, ":")
+		name = strings.ToLower(name)
+		if isField && !strings.HasPrefix(name, "paceline-shard") {
+			r.fields = append(r.fields, field{name, strings.TrimLeft(value, " ")})
+		}
+	}
+	slices.SortStableFunc(r.fields, func(a, b field) int { return strings.Compare(a.name, b.name) })
+
+	if err := r.readIdempotencyKey(); err != nil {
+		return nil, err
+	}
+	return r, r.readBody()
+}
+
+func (r *Request) values(name string) (values []string) {
+	for _, f := range r.fields {
+		if f.name == name {
+			values = append(values, f.value)
+		}
+	}
+	return values
+}
+
+func (r *Request) readIdempotencyKey() error {
+	keys := r.values("idempotency-key")
+	if len(keys) == 0 || r.OnlyReads() {
+		return nil
+	}
+	if len(keys) > 1 || keys[0] == "" || len(keys[0]) > durablekeys.MaxIdempotencyKey {
+		return fsm.Errorf(fsm.Invalid, "", "", "a request may have one Idempotency-Key, of 1 to %d bytes", durablekeys.MaxIdempotencyKey)
+	}
+
+	r.IdempotencyKey = keys[0]
+	return nil
+}
+
+func (r *Request) readBody() error {
+	if len(r.body) > durablekeys.MaxRequest {
+		return fsm.Errorf(fsm.TooLarge, "", "", "the body has %d bytes; a turn takes at most %d", len(r.body), durablekeys.MaxRequest)
+	}
+
+	r.isJSON = len(r.body) > 0 && slices.ContainsFunc(r.values("content-type"), isJSONType)
+	if r.isJSON && (!utf8.Valid(r.body) || !json.Valid(withoutMark(r.body))) {
+		return fsm.Errorf(fsm.Invalid, "", "", "the body is not valid JSON, which its Content-Type says it is")
+	}
+	return nil
+}
+
+func isJSONType(contentType string) bool {
+	media, _, _ := strings.Cut(strings.ToLower(contentType), ";")
+	media = strings.TrimSpace(media)
+	return media == "application/json" || (strings.HasPrefix(media, "application/") && strings.HasSuffix(media, "+json"))
+}
+
+// withoutMark removes the byte order mark of .NET's and PowerShell's writers.
+func withoutMark(text []byte) []byte { return bytes.TrimPrefix(text, []byte("\uFEFF")) }
+
+// OnlyReads reports whether the request may change nothing.
+func (r *Request) OnlyReads() bool { return r.method == "GET" || r.method == "HEAD" }
+
+// credentialFields say who a client is. The last is the user that the proxy's own password has admitted.
+var credentialFields = []string{"authorization", "cookie", "x-api-key", "x-forwarded-user"}
+
+// Fingerprint returns a hash of what a repeat must share with the request. That excludes the host, because a repeat may
+// enter through another node.
+func (r *Request) Fingerprint() string {
+	h := sha256.New()
+	h.Write([]byte(r.method + " " + r.target + "\n"))
+	for _, f := range r.fields {
+		if slices.Contains(credentialFields, f.name) {
+			h.Write([]byte(f.name + ":" + f.value + "\n"))
+		}
+	}
+
+	h.Write([]byte("\n"))
+	h.Write(r.body)
+	return string(h.Sum(nil)[:16])
+}
+
+// Fields returns the members of the turn that describe the request.
+func (r *Request) Fields() []byte {
+	path, query, _ := strings.Cut(r.target, "?")
+	b := make([]byte, 0, 512+2*len(r.body))
+	b = valuejson.AppendString(append(b, `"kind":"request","method":`...), r.method)
+	b = valuejson.AppendString(append(b, `,"path":`...), path)
+	b = valuejson.AppendString(append(b, `,"query":`...), query)
+	b = r.appendHeaders(append(b, `,"headers":`...))
+
+	b = append(b, `,"body":`...)
+	if r.isJSON {
+		b = append(b, withoutMark(r.body)...)
+	} else {
+		b = append(b, "null"...)
+	}
+
+	if utf8.Valid(r.body) {
+		return valuejson.AppendString(append(b, `,"text":`...), string(r.body))
+	}
+	b = base64.StdEncoding.AppendEncode(append(b, `,"text":null,"base64":"`...), r.body)
+	return append(b, '"')
+}
+
+func (r *Request) appendHeaders(b []byte) []byte {
+	b = append(b, '{')
+	for n, f := range r.fields {
+		switch {
+		case n > 0 && f.name == r.fields[n-1].name:
+			b = append(b[:len(b)-1], ',')
+		case n > 0:
+			b = append(valuejson.AppendString(append(b, ','), f.name), ":["...)
+		default:
+			b = append(valuejson.AppendString(b, f.name), ":["...)
+		}
+		b = append(valuejson.AppendString(b, asText(f.value)), ']')
+	}
+	return append(b, '}')
+}
+
+// asText reads a field's value as UTF-8, or else as Latin-1, which loses no byte.
+func asText(value string) string {
+	if utf8.ValidString(value) {
+		return value
+	}
+
+	runes := make([]rune, len(value))
+	for n := range len(value) {
+		runes[n] = rune(value[n])
+	}
+	return string(runes)
+}

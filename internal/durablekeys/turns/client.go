@@ -1,0 +1,193 @@
+package turns
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys/turnjson"
+)
+
+const (
+	// maxLostRuns is after how many runs without a reply a request is given up. It may be what ends its owners.
+	maxLostRuns = 3
+	// answerSlack is how long after its deadline a request waits for the leader's refusal, which is a known outcome.
+	answerSlack = 2 * time.Second
+)
+
+// repeats has the pauses between the calls for one request or batch.
+var repeats = async.Backoff{First: 2 * time.Millisecond, Max: 100 * time.Millisecond}
+
+// Client takes turns for the requests that enter through its node, and repeats them until their outcome is known.
+type Client struct {
+	cluster Cluster
+	caller  atomic.Pointer[Caller]
+
+	// process begins the names of this client's receipts, and requests counts its requests.
+	process  string
+	requests atomic.Uint64
+
+	mu sync.Mutex
+	// slots has, for each key, which of those names belong to a request that is under way.
+	slots map[keyID][]bool
+}
+
+// keyID is a key of a group.
+type keyID struct{ group, key string }
+
+// NewClient returns a client.
+func NewClient(cluster Cluster, caller Caller) *Client {
+	c := &Client{cluster: cluster, process: "p" + randomID()[:16], slots: map[keyID][]bool{}}
+	c.Redirect(caller)
+	return c
+}
+
+// Redirect makes all further calls through another caller, as when the node's process is replaced.
+func (c *Client) Redirect(caller Caller) { c.caller.Store(&caller) }
+
+// TakeTurn implements [durablekeys.TurnTaker].
+func (c *Client) TakeTurn(ctx context.Context, group, key string, head, body []byte) ([]byte, error) {
+	parsed, err := turnjson.ParseRequest(head, body)
+	if err != nil {
+		return nil, err
+	}
+	st := c.cluster.State()
+	service, err := serviceOf(st, group)
+	if err != nil {
+		return nil, err
+	}
+
+	wait := ownerWait(st, group)
+	patience := wait + service.WithDefaults().Timeouts.Request.Std()
+	r := &request{group: group, key: key, fields: parsed.Fields()}
+	switch {
+	case parsed.OnlyReads():
+		r.id = randomID()
+	case parsed.IdempotencyKey != "":
+		r.id = derivedID(group, key, "request", parsed.IdempotencyKey)
+		ttl := service.RouteByShard.IdempotencyTTL.Or(durablekeys.DefaultIdempotencyTTL).Std()
+		r.receipt = entries.Receipt{Name: "c" + r.id, Fingerprint: parsed.Fingerprint(), Keep: ttl + patience}
+	default:
+		slot := c.takeSlot(keyID{group, key})
+		defer c.freeSlot(keyID{group, key}, slot)
+		r.id = randomID()
+		r.receipt = entries.Receipt{Name: c.process + strconv.Itoa(slot), Number: c.requests.Add(1), Keep: patience}
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, patience+answerSlack)
+	defer cancel()
+	return c.repeat(ctx, r, wait, c.cluster.Now().Add(patience))
+}
+
+// ownerWait returns how long a request may wait for its key.
+func ownerWait(st *fsm.State, group string) time.Duration {
+	shardMap, _, isDurable := st.DurableKeyspaces(group)
+	if !isDurable {
+		return 0
+	}
+	return st.ShardWait(shardMap)
+}
+
+// repeat calls the key's leader until the outcome is known. Each call may wait in the key's queue for a time, and none may
+// begin after the deadline.
+func (c *Client) repeat(ctx context.Context, r *request, wait time.Duration, deadline time.Time) ([]byte, error) {
+	var h history
+	for pause := repeats.First; ; pause = repeats.Next(pause) {
+		r.startBy = earlier(c.cluster.Now().Add(wait), deadline)
+		a := answerOf((*c.caller.Load()).CallLeader(ctx, r.group, r.key, r.encode()))
+		if !h.allowsRepeat(a.err) || c.cluster.Now().After(deadline) || !async.Sleep(ctx, pause) {
+			return h.outcome(a, r.receipt.Name != "")
+		}
+	}
+}
+
+func earlier(a, b time.Time) time.Time {
+	if a.Before(b) {
+		return a
+	}
+	return b
+}
+
+// history is what the calls for one request have shown.
+type history struct {
+	// isUnknown says that one of them may have taken effect, or may still do so.
+	isUnknown bool
+	lostRuns  int
+}
+
+// allowsRepeat notes the error of a call, and reports whether another call may end differently.
+func (h *history) allowsRepeat(err error) bool {
+	switch fsm.KindOf(err) {
+	case fsm.UnknownOutcome:
+		h.isUnknown = true
+		return true
+	case durablekeys.OwnerLost:
+		h.lostRuns++
+		return h.lostRuns < maxLostRuns
+	}
+	return isTransient(err)
+}
+
+// isTransient reports whether an error says only that the store has no leader, or takes no writes, at the moment.
+func isTransient(err error) bool {
+	return fsm.KindOf(err) == durablekeys.NotLeader
+}
+
+// outcome returns what the client gets after the last call. Only a receipt settles an earlier call's unknown outcome, and a
+// failure leaves none.
+func (h *history) outcome(last answer, writes bool) ([]byte, error) {
+	hasFailed := last.err != nil || turnjson.IsFailure(last.response)
+	switch kind := fsm.KindOf(last.err); {
+	case hasFailed && h.isUnknown && writes && kind != fsm.KeyReused:
+		return nil, fsm.Errorf(fsm.UnknownOutcome, "", "", "the request may or may not have taken effect; it is safe to repeat with the same Idempotency-Key")
+	case kind == fsm.UnknownOutcome || kind == durablekeys.NotLeader:
+		return nil, fsm.Errorf(fsm.Unavailable, "", "", "the storage of the key is not available: %s", messageOf(last.err))
+	}
+	return last.response, last.err
+}
+
+// takeSlot returns the lowest number that no other request for the key has. So a key keeps few receipts of this client.
+func (c *Client) takeSlot(k keyID) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	slot := slices.Index(c.slots[k], false)
+	if slot < 0 {
+		c.slots[k] = append(c.slots[k], true)
+		return len(c.slots[k]) - 1
+	}
+	c.slots[k][slot] = true
+	return slot
+}
+
+func (c *Client) freeSlot(k keyID, slot int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.slots[k][slot] = false
+	if !slices.Contains(c.slots[k], true) {
+		delete(c.slots, k)
+	}
+}
+
+func randomID() string {
+	var id [16]byte
+	_, _ = rand.Read(id[:]) // never fails
+	return hex.EncodeToString(id[:])
+}
+
+// derivedID returns the ID of a turn that several calls may ask for.
+func derivedID(parts ...string) string {
+	sum := sha256.Sum256(appendTexts(nil, parts...))
+	return hex.EncodeToString(sum[:16])
+}

@@ -1,0 +1,194 @@
+package turns
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys/turnjson"
+)
+
+const (
+	// maxConflicts is how often a turn runs again because the storage protocol has changed its key meanwhile.
+	maxConflicts = 10
+	// storeTimeout bounds the wait for a commit.
+	storeTimeout = 30 * time.Second
+)
+
+// turn is one request, message or alarm at the leader of its key's stored shard. Unless it only reads, it has the key's lock.
+type turn struct {
+	entries.Turn
+	cfg   *Config
+	group string
+	id    string
+	// cause is that of a [durablekeys.Run], and fields describe it to the program.
+	cause        string
+	fields       []byte
+	failingSince time.Time
+
+	// keyspace and lead are those of a [Step]. The first step sets lead, and all later ones must have it.
+	keyspace uint64
+	lead     Lead
+	// pending is the last step that nobody has waited for; nil for none. Any outcome rests on it.
+	pending Pending
+
+	// status and response are the result. A turn that has taken effect before has the status 0.
+	status   int
+	response []byte
+}
+
+func (t *turn) onlyReads() bool { return t.cause == "" && t.Receipt.Name == "" }
+
+// commits reports whether a reply with a status takes effect.
+func (t *turn) commits(status int) bool {
+	switch {
+	case t.onlyReads():
+		return false
+	case t.cause != "":
+		return status/100 == 2
+	}
+	return status < http.StatusInternalServerError
+}
+
+// run reads the key, has the program reply, and applies the reply. It does not wait for the commit.
+func (t *turn) run(ctx context.Context) error {
+	var queries []durablekeys.Query
+	for conflicts := 0; conflicts < maxConflicts; {
+		view, now, err := t.begin(ctx, queries)
+		if err != nil || view.IsDone {
+			t.response = []byte(view.Response)
+			return err
+		}
+
+		reply, err := t.ask(ctx, view, now)
+		if err != nil {
+			return err
+		}
+		if reply.Read != nil {
+			queries = append(queries, *reply.Read)
+			continue
+		}
+
+		t.status, t.response = reply.Status, reply.Response
+		if !t.commits(reply.Status) {
+			return nil
+		}
+		if err := t.commit(ctx, view, reply); fsm.KindOf(err) != fsm.StaleRevision {
+			return err
+		}
+		conflicts, queries = conflicts+1, nil
+	}
+	return fsm.Errorf(fsm.Unavailable, "", "", "the key was changed through its storage during each of %d runs", maxConflicts)
+}
+
+// apply runs a step on the key.
+func (t *turn) apply(ctx context.Context, run func(entries.Shard, time.Time) (entries.Result, error)) error {
+	pending, err := t.cfg.Store.Apply(ctx, &Step{
+		Group: t.group, Key: t.Key, Keyspace: t.keyspace, Lead: t.lead,
+		OnlyReads: t.onlyReads(), MovesMessages: t.cause == causeMessage, Run: run,
+	})
+	if pending != nil {
+		t.pending, t.lead = pending, pending.Lead()
+	}
+	return err
+}
+
+// wait returns once the turn's outcome can no longer be lost.
+func (t *turn) wait(ctx context.Context) error {
+	pending := t.pending
+	if pending == nil {
+		return nil
+	}
+	t.pending = nil
+
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	return pending.Wait(ctx)
+}
+
+// begin reads what the program gets. A turn that only reads waits until that is committed.
+func (t *turn) begin(ctx context.Context, queries []durablekeys.Query) (view *entries.View, at time.Time, err error) {
+	view = &entries.View{}
+	err = t.apply(ctx, func(shard entries.Shard, now time.Time) (_ entries.Result, err error) {
+		at = now
+		*view, err = t.Begin(shard, queries, now)
+		return entries.Result{}, err
+	})
+
+	if err == nil && t.onlyReads() {
+		err = t.wait(ctx)
+		t.lead = Lead{} // the next run reads everything anew
+	}
+	t.StartBy = time.Time{} // with the lock and the lead, no other copy can take effect from here on
+	return view, at, blameReply(err)
+}
+
+// ask runs the program once.
+func (t *turn) ask(ctx context.Context, view *entries.View, now time.Time) (*turnjson.Reply, error) {
+	onlyReads, maxResponse := t.onlyReads(), durablekeys.MaxStoredResponse
+	if onlyReads {
+		maxResponse = durablekeys.MaxResponse
+	}
+
+	var reply *turnjson.Reply
+	accept := func(text []byte) (status int, err error) {
+		if reply, err = turnjson.ParseReply(text, maxResponse); err == nil {
+			err = reply.Fit(view, onlyReads)
+		}
+		if err != nil {
+			return http.StatusBadGateway, errBadReply(err)
+		}
+		return reply.Status, nil
+	}
+
+	err := t.cfg.Sender.SendTurn(ctx, &durablekeys.Run{
+		Group: t.group, Key: t.Key, JSON: turnjson.Encode(t.id, t.Key, now, t.fields, view),
+		Cause: t.cause, FailingSince: t.failingSince, Accept: accept,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return reply, nil
+}
+
+// commit applies a reply. It refuses one if the key has gone to an owner with the storage protocol, which may cache what it reads.
+func (t *turn) commit(ctx context.Context, view *entries.View, reply *turnjson.Reply) error {
+	return blameReply(t.apply(ctx, func(shard entries.Shard, now time.Time) (entries.Result, error) {
+		if owner := entries.OwnerOf(t.cfg.Cluster.State(), t.group, t.Key); owner != nil && !owner.Turns {
+			return entries.Result{}, fsm.Errorf(durablekeys.NoTurns, "", "", "the key has moved to a version without turns")
+		}
+		return t.Commit(shard, view.Version, &reply.Effects, reply.Response, now)
+	}))
+}
+
+// blameReply makes an error about a limit one of the program, and not of its client.
+func blameReply(err error) error {
+	if kind := fsm.KindOf(err); kind == fsm.Invalid || kind == fsm.TooLarge {
+		return errBadReply(err)
+	}
+	return err
+}
+
+func errBadReply(cause error) error {
+	return fsm.Errorf(durablekeys.BadReply, "", "", "the program's reply is not valid: %s", messageOf(cause))
+}
+
+// messageOf returns the text of an error without the resource that it names.
+func messageOf(err error) string {
+	if e, is := errors.AsType[*fsm.Error](err); is && e.Noun == "" {
+		return e.Message
+	}
+	return err.Error()
+}
+
+// interrupted returns the error for a turn whose context has ended, as when its node stops. Another leader can run it.
+func interrupted(ctx context.Context, err error) error {
+	if ctx.Err() == nil || fsm.KindOf(err) == fsm.UnknownOutcome {
+		return err
+	}
+	return fsm.Errorf(durablekeys.NotLeader, "", "", "the turn was interrupted")
+}

@@ -1,0 +1,143 @@
+package turns
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
+// This file has the formats of the calls between nodes. Nodes of different releases exchange them, so only append to them.
+
+// The first byte of a call.
+const (
+	callsRequest = 'r'
+	callsBatch   = 'b'
+)
+
+// request is a client's request on its way to the leader.
+type request struct {
+	group, key string
+	id         string
+	// receipt has no name if the request only reads.
+	receipt entries.Receipt
+	startBy time.Time
+	fields  []byte // see turnjson.Request.Fields
+}
+
+func appendTexts(b []byte, texts ...string) []byte {
+	for _, text := range texts {
+		b = replica.AppendText(b, text)
+	}
+	return b
+}
+
+func appendNumbers(b []byte, numbers ...uint64) []byte {
+	for _, n := range numbers {
+		b = binary.AppendUvarint(b, n)
+	}
+	return b
+}
+
+func readText(in *replica.Reader) string { return string(in.Bytes()) }
+
+func readTime(in *replica.Reader) time.Time { return time.UnixMilli(int64(in.Uint())) }
+
+func (r *request) encode() []byte {
+	b := append(make([]byte, 0, 192+len(r.key)+len(r.fields)), callsRequest)
+	b = appendTexts(b, r.group, r.key, r.id, r.receipt.Name, r.receipt.Fingerprint)
+	b = appendNumbers(b, r.receipt.Number, uint64(r.receipt.Keep), uint64(r.startBy.UnixMilli()))
+	return replica.AppendText(b, r.fields)
+}
+
+func readRequest(in *replica.Reader) *request {
+	r := &request{group: readText(in), key: readText(in), id: readText(in)}
+	r.receipt = entries.Receipt{Name: readText(in), Fingerprint: readText(in), Number: in.Uint(), Keep: time.Duration(in.Uint())}
+	r.startBy, r.fields = readTime(in), in.Bytes()
+	return r
+}
+
+// parcel is a batch of messages on its way to the leader of their receiver.
+type parcel struct {
+	group string
+	// keyspace is the ID of the data that has the messages.
+	keyspace uint64
+	*entries.Batch
+}
+
+func (p *parcel) encode() []byte {
+	b := appendTexts([]byte{callsBatch}, p.group, p.From, p.To)
+	b = appendNumbers(b, p.keyspace, uint64(p.StartBy.UnixMilli()), uint64(p.Failures), uint64(len(p.Letters)))
+	for _, l := range p.Letters {
+		b = appendNumbers(appendTexts(b, string(l.ID), l.JSON), uint64(l.Due.UnixMilli()))
+	}
+
+	b = appendNumbers(b, uint64(len(p.Release)))
+	for _, id := range p.Release {
+		b = appendTexts(b, string(id))
+	}
+	return b
+}
+
+func readParcel(in *replica.Reader) *parcel {
+	p := &parcel{group: readText(in), Batch: &entries.Batch{From: readText(in), To: readText(in)}}
+	p.keyspace, p.StartBy, p.Failures = in.Uint(), readTime(in), int(in.Uint())
+	for n := in.Uint(); n > 0 && !in.Bad; n-- {
+		p.Letters = append(p.Letters, entries.Letter{ID: entries.MessageID(in.Bytes()), JSON: readText(in), Due: readTime(in)})
+	}
+	for n := in.Uint(); n > 0 && !in.Bad; n-- {
+		p.Release = append(p.Release, entries.MessageID(in.Bytes()))
+	}
+	return p
+}
+
+// answer is what a leader returns for a call.
+type answer struct {
+	// response is that to a request.
+	response []byte
+	// isReleased and delivered are those of an [entries.BatchOutcome]. They count beside an error too.
+	isReleased bool
+	delivered  int
+	err        error
+}
+
+func (a *answer) encode() []byte {
+	var failure []byte
+	if a.err != nil {
+		e := &fsm.Error{Kind: fsm.Internal, Message: a.err.Error()}
+		_ = errors.As(a.err, &e)
+		failure, _ = json.Marshal(e) // it has only texts
+	}
+
+	released := uint64(0)
+	if a.isReleased {
+		released = 1
+	}
+	b := appendNumbers(make([]byte, 0, 16+len(failure)+len(a.response)), released, uint64(a.delivered))
+	return replica.AppendText(replica.AppendText(b, failure), a.response)
+}
+
+// answerOf decodes the result of a call.
+func answerOf(raw []byte, err error) answer {
+	if err != nil {
+		return answer{err: err}
+	}
+
+	in := replica.Reader{B: raw}
+	a := answer{isReleased: in.Uint() != 0, delivered: int(in.Uint())}
+	if failure := in.Bytes(); len(failure) > 0 {
+		e := &fsm.Error{}
+		in.Bad = in.Bad || json.Unmarshal(failure, e) != nil
+		a.err = e
+	}
+	a.response = in.Bytes()
+
+	if in.Bad {
+		return answer{err: fsm.Errorf(fsm.UnknownOutcome, "", "", "cannot decode the response of the key's leader")}
+	}
+	return a
+}

@@ -1,0 +1,168 @@
+package proxy
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/header"
+	"github.com/pacelinehq/paceline/routing/internal/problem"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
+	"github.com/pacelinehq/paceline/routing/internal/timed"
+)
+
+// A client's request for an owner with turns is not sent to that owner. This proxy admits, counts and logs it, and passes it to
+// the leader of its key's stored shard. That node's proxy sends the turn; see turn_send.go and ADR 129.
+
+// turnCopies is how often the body of a request is in memory: as it came, twice in the turn's JSON, and in the call.
+const turnCopies = 5
+
+// needsTurn reports whether the request must reach x.up as a turn. Only a stream does not. It has no body, so it cannot pass for one.
+func (x *exchange) needsTurn() bool {
+	if !x.up.hasTurns {
+		return false
+	}
+
+	isStream := len(header.UpgradeOf(x.req)) > 0 || header.AcceptsEvents(x.req.Fields)
+	isBodyless := x.req.Body == http1.BodyNone || (x.req.Body == http1.BodyLength && x.req.Length == 0)
+	return !isStream || !isBodyless || string(x.req.Method) != http.MethodGet
+}
+
+// takeTurn responds to a request with its turn's response, and reports whether the client may send another. It is not done if
+// the key has got an owner without turns meanwhile.
+func (x *exchange) takeTurn() (again, isDone bool) {
+	x.t.release(x.up.instance, x.now(), unknownLatency) // the leader's proxy counts the turn there
+	if !x.t.isDurable() || x.p.cfg.Turns == nil {
+		return x.replyError(problem.Response{Status: http.StatusServiceUnavailable, Code: "unavailable", Cause: problem.CauseNoInstance,
+			Message: "the instance has turns, but this node cannot reach durable keys for it", RetryAfter: time.Second}), true
+	}
+
+	body, refusal, err := x.turnBody()
+	switch {
+	case err != nil:
+		return x.replyBodyError(err), true
+	case refusal != nil:
+		return x.replyError(*refusal), true
+	}
+
+	x.w.toInstance = x.appendRequestHead(x.w.toInstance[:0])
+	response, err := x.p.cfg.Turns.TakeTurn(x.p.life, x.t.group, x.shard.key, x.w.toInstance, body)
+	switch {
+	case err == nil:
+		return x.replyTurn(response), true
+	case fsm.KindOf(err) == durablekeys.NoTurns:
+		x.attempts.IsSharded = x.t.shards != nil // buffering has reset the attempts
+		x.step = x.attempts.Next(retry.RefusedByOwner, retry.Allowance{})
+		return false, false
+	}
+
+	x.err = err
+	return x.replyError(turnProblem(err)), true
+}
+
+// turnBody returns the request's whole body, or else a refusal or the error of reading it.
+func (x *exchange) turnBody() (body []byte, refusal *problem.Response, err error) {
+	tooLarge := &problem.Response{Status: http.StatusRequestEntityTooLarge, Code: "too_large",
+		Message: fmt.Sprintf("the body of a request may have at most %d MiB; nothing was changed", durablekeys.MaxRequest>>20)}
+	switch {
+	case x.req.Body == http1.BodyLength && x.req.Length > durablekeys.MaxRequest:
+		return nil, tooLarge, nil
+	case x.isBuffered || retry.IsBodyKept(x.req):
+	case x.upload != nil: // the last owner has refused it, and had no turns
+		return nil, &problem.Response{Status: http.StatusServiceUnavailable, Code: "unavailable", Cause: problem.CauseNoInstance,
+			Message: "the service has changed its version during the upload; nothing was changed, so send it again", RetryAfter: time.Second}, nil
+	default:
+		err = x.bufferBody(durablekeys.MaxRequest)
+		if bad, isBad := errors.AsType[*http1.Error](err); isBad && bad.Status == http.StatusRequestEntityTooLarge {
+			return nil, tooLarge, nil
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+	}
+
+	if x.req.Length > smallHead && !x.claim.Take(memory(turnCopies*x.req.Length)) {
+		return nil, new(overloaded()), nil
+	}
+	if retry.IsBodyKept(x.req) {
+		return x.w.body, nil, nil
+	}
+
+	whole := bytes.NewBuffer(make([]byte, 0, x.req.Length))
+	_, err = x.spool.WriteTo(whole)
+	return whole.Bytes(), nil, err
+}
+
+// replyTurn sends a turn's response as that of an instance is sent, and reports whether the client may send another request.
+func (x *exchange) replyTurn(response []byte) bool {
+	if len(response) > smallHead {
+		x.claim.Charge(memory(int64(len(response))))
+	}
+
+	source := memoryConn{Reader: bytes.NewReader(response)}
+	c := &upConn{Socket: timed.Socket{Conn: source, Clock: x.p.clock}, inst: x.up.instance, reader: http1.NewReader(source, header.ResponseLimits())}
+	defer c.reader.Release()
+	if err := c.reader.ReadResponse(x.req.Method, &c.resp); err != nil {
+		x.err = err
+		return x.replyError(turnProblem(fsm.Errorf(fsm.UnknownOutcome, "", "", "%s", invalidResponse(err))))
+	}
+
+	x.status, x.latency = c.resp.Status, x.now()-x.began
+	if x.t.shapesResponses {
+		x.shapeResponse(&c.resp)
+	}
+	if x.session.seal || x.session.hasPending {
+		x.session.setCookie(&c.resp)
+	}
+
+	again, err := x.to.reply(x, c, false)
+	x.err = err
+	return again && err == nil
+}
+
+// memoryConn is a connection from which a response in memory is read. It has no other use.
+type memoryConn struct {
+	net.Conn
+	Reader *bytes.Reader
+}
+
+// Read implements [net.Conn].
+func (c memoryConn) Read(b []byte) (int, error) { return c.Reader.Read(b) }
+
+// SetReadDeadline implements [net.Conn].
+func (memoryConn) SetReadDeadline(time.Time) error { return nil }
+
+// turnProblem returns the response for the error of a turn.
+func turnProblem(err error) problem.Response {
+	kind, message := fsm.KindOf(err), err.Error()
+	a := problem.Response{Code: string(kind), Message: message + "; nothing was changed"}
+	switch kind {
+	case fsm.Invalid:
+		a.Status = http.StatusBadRequest
+	case fsm.TooLarge:
+		a.Status = http.StatusRequestEntityTooLarge
+	case fsm.KeyReused:
+		a.Status, a.Message = http.StatusUnprocessableEntity, message
+	case fsm.Exhausted:
+		a.Status, a.RetryAfter = http.StatusTooManyRequests, time.Second
+	case fsm.OutOfMemory: // its text names nodes and keyspaces
+		a.Status, a.Cause, a.Message = http.StatusInsufficientStorage, problem.CauseInstance, "the service's storage is full; nothing was changed"
+	case durablekeys.BadReply:
+		a.Status, a.Cause = http.StatusBadGateway, problem.CauseInstance
+	case durablekeys.OwnerLost:
+		a.Status, a.Cause = http.StatusBadGateway, problem.CauseBroken
+	case durablekeys.TimedOut:
+		a.Status, a.Cause = http.StatusGatewayTimeout, problem.CauseTimeout
+	case fsm.Unavailable:
+		a.Status, a.Cause, a.RetryAfter = http.StatusServiceUnavailable, problem.CauseNoInstance, time.Second
+	default:
+		a.Status, a.Cause, a.Code, a.Message = http.StatusGatewayTimeout, problem.CauseTimeout, string(fsm.UnknownOutcome), message
+	}
+	return a
+}

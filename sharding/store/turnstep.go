@@ -1,0 +1,116 @@
+package store
+
+import (
+	"context"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
+	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
+	"github.com/pacelinehq/paceline/sharding"
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
+// The steps of turns (ADR 129) are requests for durable keys that never leave their node, and whose caller waits for the
+// commit later. So a key's next turn can begin before the last one is committed.
+
+// PairAgenda implements [turns.Store].
+func (d durableKeys) PairAgenda() *alarms.Agenda { return d.store.agendas.pairs }
+
+// Apply implements [turns.Store].
+func (d durableKeys) Apply(ctx context.Context, step *turns.Step) (turns.Pending, error) {
+	e := d.store.engine.Load()
+	if e == nil {
+		return nil, errNotLeader(errClosed())
+	}
+	data, exists := e.cluster.State().DurableData(step.Group)
+	if !exists || (step.Keyspace != 0 && step.Keyspace != data.ID) {
+		return nil, errNotLeader(nil)
+	}
+
+	name := entries.HeadName(step.Key)
+	number, err := sharding.ShardOf(data, name)
+	if err != nil {
+		return nil, err
+	}
+	s := e.shard(replica.IDOf(data, number))
+	if s == nil {
+		return nil, errNotLeader(nil)
+	}
+
+	p := &pendingStep{e: e, request: request{op: opStep, keyspace: data.ID, id: s.id, key: name, step: step}}
+	p.begun.request = &p.request
+	durableServer{e}.try(ctx, s, &p.begun)
+	if !p.begun.tx.isStarted() {
+		return nil, errNotLeader(p.begun.err)
+	}
+	return p, p.begun.err
+}
+
+// errNotLeader returns the error for a step that has changed nothing, and may succeed later or elsewhere. cause may be nil.
+func errNotLeader(cause error) error {
+	if cause == nil {
+		return fsm.Errorf(durablekeys.NotLeader, "", "", "its shard has no reachable leader")
+	}
+	return fsm.Errorf(durablekeys.NotLeader, "", "", "%v", cause)
+}
+
+// applyStep runs a step in a transaction, unless its lead has ended. The caller has the shard's lock, and leads the shard.
+func (d durableServer) applyStep(s *shard, b *begun) entries.Result {
+	hasLead := b.step.Lead != turns.Lead{}
+	if hasLead && b.step.Lead != d.e.leadOf(s.claim()) {
+		return entries.Result{}
+	}
+
+	now := d.e.cluster.Now()
+	b.tx.start(s, now, false)
+	if hasLead { // it also waits for the earlier steps, whose entries it need not read
+		_, b.tx.read = s.Has()
+	}
+
+	result, err := b.step.Run(durableTx{&b.tx, s}, now)
+	if err != nil {
+		b.err = err
+		b.tx.Cancel()
+		return entries.Result{}
+	}
+	return result
+}
+
+func (e *engine) leadOf(c claim) turns.Lead {
+	return turns.Lead{Opening: e.self.Opened, Shard: c.shard, Epoch: c.epoch}
+}
+
+// pendingStep implements [turns.Pending].
+type pendingStep struct {
+	e       *engine
+	request request
+	begun   begun
+}
+
+// Lead implements [turns.Pending].
+func (p *pendingStep) Lead() turns.Lead { return p.e.leadOf(p.begun.claim) }
+
+// Wait implements [turns.Pending].
+func (p *pendingStep) Wait(ctx context.Context) error {
+	b := &p.begun
+	defer p.e.announce(b.id.Keyspace, b.tx.writes)
+
+	isSure := b.done == nil || wait(ctx, b.done)
+	var confirmed reply
+	if isSure && b.needsConfirmation() {
+		c := b.claim
+		c.answer = &confirmed
+		p.e.confirm(ctx, []claim{c})
+		isSure = confirmed.err == nil && confirmed.behind == 0
+	}
+
+	switch {
+	case isSure:
+		return nil
+	case b.tx.changed:
+		return errUnknown()
+	}
+	return errNotLeader(confirmed.err)
+}
