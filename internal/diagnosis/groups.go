@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis/shortfall"
 	"github.com/pacelinehq/paceline/internal/text/errtext"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
@@ -27,13 +28,14 @@ type group struct {
 	unreached int
 	// stranded is an instance that waits for its node, which is down. Such instances never count as healthy.
 	stranded    *fsm.Instance
-	explanation *Explanation // nil until it is needed
-	lacksRoom   bool         // reported as no_capacity or no_private_node
-	isBlocked   bool         // reported as waiting for a volume or a node
-	isShort     bool         // reported as too_few_healthy
-	failingAt   []*node      // have nearly all errors of its requests_failing
-	isUnreached bool         // nearly all of those errors are no responses of its instances
-	serverFault string       // the error of Prometheus in its metric_missing
+	explanation *Explanation         // nil until it is needed
+	shortfall   *shortfall.Shortfall // likewise
+	lacksRoom   bool                 // reported as no_capacity or no_private_node
+	isBlocked   bool                 // reported as waiting for a volume or a node
+	isShort     bool                 // reported as too_few_healthy
+	failingAt   []*node              // have nearly all errors of its requests_failing
+	isUnreached bool                 // nearly all of those errors are no responses of its instances
+	serverFault string               // the error of Prometheus in its metric_missing
 }
 
 func (d *diagnosis) collectGroups() {

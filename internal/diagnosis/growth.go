@@ -1,10 +1,9 @@
 package diagnosis
 
 import (
-	"slices"
 	"time"
 
-	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis/shortfall"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
@@ -18,7 +17,7 @@ func growthUseless(d *diagnosis) {
 				continue
 			}
 
-			d.report(g.Name, time.Unix(growth.Base.At, 0).UTC(), uselessGrowthRemedy(p),
+			d.report(g.Name, time.Unix(growth.Base.At, 0).UTC(), shortfall.UselessGrowthRemedy(p),
 				"growth does not help group %s: more than %s did not lower %s, so policy %s has stopped adding instances",
 				g.Name, format.Count(growth.Base.Serving, "instance"), p.Metric, p.Name)
 			break
@@ -26,73 +25,43 @@ func growthUseless(d *diagnosis) {
 	}
 }
 
-func uselessGrowthRemedy(p *fsm.Policy) string {
-	if p.Metric == "responseTime" {
-		return "look for a slow dependency, such as a database, or raise the policy's threshold; see: paceline group why " + p.Group
-	}
-	return "raise the policy's target or threshold above what an idle instance has, or scale on another metric; see: paceline group why " + p.Group
-}
-
-// groupAtMax reports a group that its maximum size keeps from following its load.
+// groupAtMax reports a group that a limit keeps below its need. Its code is named after the most common limit.
 func groupAtMax(d *diagnosis) {
 	for _, g := range d.groups {
-		policy := d.policyAboveMax(g)
-		if policy == "" {
+		held, isHeld := d.shortfallOf(g)
+		if !isHeld || held.IsOfShards {
 			continue
 		}
 
-		if since, hasLasted := d.lasted(aboveMax, g.Name, usualPeak); hasLasted {
-			evidence, remedy := d.adviceAtMax(g, policy)
-			d.report(g.Name, since, remedy, "group %s is at its maximum of %s: the metric of policy %s stays above its target%s",
-				g.Name, format.Count(g.MaxSize, "instance"), policy, evidence)
+		if since, hasLasted := d.lasted(belowNeed, g.Name, usualPeak); hasLasted {
+			d.report(g.Name, since, held.Remedy, "group %s is held at %s, but %s: %s", g.Name, format.Count(g.Desired, "instance"), held.Need, held.Limits)
 		}
 	}
 }
 
-// adviceAtMax advises a higher maximum, unless the group's growth has been seen not to help. evidence then continues the message.
-func (d *diagnosis) adviceAtMax(g *group, policy string) (evidence, remedy string) {
-	if _, found := d.uselessTrials(g); found {
-		return ", and more instances did not raise its throughput", d.overloadHint(g)
-	}
+// shardLimit reports a group whose load more instances could not take, because only a shard's owner gets its requests.
+func shardLimit(d *diagnosis) {
+	for _, g := range d.groups {
+		held, _ := d.shortfallOf(g)
+		if !held.IsOfShards {
+			continue
+		}
 
-	m, _ := d.State.Memories.Get(g.Name)
-	p, _ := d.State.Policies.Get(g.Name + "/" + policy)
-	if growth := m.Last.Finding(policy).Growth; hasGrownInVain(p, &growth) {
-		return ", and is no lower than with " + format.Count(growth.First.Serving, "instance"), uselessGrowthRemedy(p)
+		detail := held.Limits
+		if held.Need != "" {
+			detail += "; " + held.Need
+		}
+		if since, hasLasted := d.lasted(atShardLimit, g.Name, usualPeak); hasLasted {
+			d.report(g.Name, since, held.Remedy, "more instances cannot help group %s: %s", g.Name, detail)
+		}
 	}
-	return "", "raise its --max; to see how many instances it needs: paceline group why " + g.Name
 }
 
-// hasGrownInVain reports whether a mean has outlasted all of a group's growth, and nothing shows that the load has grown too.
-// A policy goes on adding instances in two such cases: a pushed metric that may be at its ceiling, and memory that fills slowly.
-func hasGrownInVain(p *fsm.Policy, g *fsm.Growth) bool {
-	const levelShare, moreRequests = 0.95, 1.5
-
-	first, latest := g.First, g.Latest
-	isLevel := first.Serving > 0 && latest.Serving > first.Serving && latest.Mean >= levelShare*first.Mean
-	hasSameRequests := first.Requests+latest.Requests > 0 && latest.Requests <= moreRequests*first.Requests+1
-	hasDoubled := latest.Serving >= 2*first.Serving
-	return isLevel && (g.AtCeiling || (p.Metric == "memory" && hasSameRequests && hasDoubled))
-}
-
-// policyAboveMax names the target or predictive policy whose present load, without any headroom, is more than the group's
-// maximum size carries. It is "" if there is none.
-func (d *diagnosis) policyAboveMax(g *group) string {
-	m, isEvaluated := d.State.Memories.Get(g.Name)
-	if !isEvaluated || g.Deleting || g.Closed() || d.Now.Sub(m.Last.At) > overloadMaxAge {
-		return ""
+// shortfallOf returns what holds a group below its need, if anything does.
+func (d *diagnosis) shortfallOf(g *group) (held shortfall.Shortfall, isHeld bool) {
+	if g.shortfall == nil {
+		held, _ = shortfall.Of(d.State, g.Group, d.Now)
+		g.shortfall = &held
 	}
-
-	e := &m.Last
-	isLimited := e.To == g.MaxSize && e.ShardLimit == "" && slices.ContainsFunc(e.Clamps, func(c fsm.Clamp) bool { return c.Limit == "maxSize" })
-	p, exists := d.State.Policies.Get(g.Name + "/" + e.Winner)
-	if !isLimited || !exists || !p.TracksLoad() {
-		return ""
-	}
-
-	r, ok := e.Reading(p.Metric)
-	if !ok || r.Total <= p.Target*max(e.Weight, 1)*float64(g.MaxSize) {
-		return ""
-	}
-	return p.Name
+	return *g.shortfall, g.shortfall.Limits != ""
 }

@@ -40,7 +40,7 @@ const (
 	leaderless                  // a set has a healthy member, but none that serves
 	unserving                   // the healthy instances of a routed group all fail their traffic check
 	awaitingTurn                // a member of a set waits for another member
-	aboveMax                    // a group's load needs more instances than its maximum size
+	belowNeed                   // a limit keeps a group below the size that it needs
 	atShardLimit                // a group's load needs more than its shards' owners can take
 
 	tooFew       // a group has too few healthy instances
@@ -81,11 +81,10 @@ func (h History) Observe(in Input) History {
 		if d.failsTrafficCheck(g) {
 			note(unserving, g.Name)
 		}
-		if d.policyAboveMax(g) != "" {
-			note(aboveMax, g.Name)
-		}
-		if _, isLimited := d.shardLimited(g); isLimited {
+		if held, isHeld := d.shortfallOf(g); held.IsOfShards {
 			note(atShardLimit, g.Name)
+		} else if isHeld {
+			note(belowNeed, g.Name)
 		}
 		if f := g.recentFailures(in.Now, false); f.waves >= crashesInLoop {
 			noteSince(crashing, g.Name, f.since)

@@ -13,7 +13,7 @@ const (
 	usualRemoval   = 5 * time.Second  // a node that leaves is in the state for so long after Raft has dropped it
 	blindFor       = 2 * time.Minute  // a policy may lack its metric for so long
 	stoppedFor     = 30 * time.Second // or for so long, if its source has broken its rhythm
-	usualPeak      = 45 * time.Second // a group's load may exceed its maximum size for so long
+	usualPeak      = 45 * time.Second // a limit may keep a group below its need for so long
 	quarantineTold = 24 * time.Hour   // a command that panicked is reported for so long
 	watchTold      = time.Hour        // a watch that rolled back or reported is named for so long
 	unfitTold      = time.Hour        // and a node on which a group's program could not start

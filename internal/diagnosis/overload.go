@@ -1,9 +1,11 @@
 package diagnosis
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis/shortfall"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
@@ -22,13 +24,13 @@ func (d *diagnosis) uselessTrials(g *group) (o fsm.Overload, found bool) {
 }
 
 func (d *diagnosis) overloadHint(g *group) string {
-	if e, isLimited := d.shardLimited(g); isLimited {
-		return d.shardRemedy(e)
+	if held, _ := d.shortfallOf(g); held.IsOfShards {
+		return held.Remedy
 	}
 	if _, found := d.uselessTrials(g); found {
-		return "look for a slow dependency, such as a database; details: paceline group why " + g.Name
+		return shortfall.SlowDependencyRemedy(g.Name)
 	}
-	return "add instances, or see what limits the size: paceline group why " + g.Name
+	return cmp.Or(shortfall.GrowthRemedy(d.State, g.Group, d.Now), "add instances, or see what limits the size: paceline group why "+g.Name)
 }
 
 func trialUndone(d *diagnosis) {

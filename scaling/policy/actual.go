@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/text/format"
+	"github.com/pacelinehq/paceline/internal/text/phrase"
 )
 
 // Actual is how far a group's instances follow its desired size. The reconciler knows it.
@@ -92,7 +93,7 @@ func ExplainActual(why *fsm.Why, a Actual, now time.Time) {
 	}
 
 	why.Next = remedies
-	if k := slices.Index(why.Held, fmt.Sprintf("%s allows %d", limitMax, why.Desired)); k >= 0 {
+	if k := slices.Index(why.Held, fmt.Sprintf("%s allows %d", phrase.LimitMax, why.Desired)); k >= 0 {
 		why.Held[k] += ", but raising it would not help"
 	}
 }

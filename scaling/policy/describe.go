@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/text/format"
+	"github.com/pacelinehq/paceline/internal/text/phrase"
 	"github.com/pacelinehq/paceline/internal/text/spell"
 )
 
@@ -74,7 +75,7 @@ func (d *decider) reason() string {
 	}
 	text += p.Name + ": " + d.findingText(p)
 	for _, c := range d.Clamps {
-		if p.Schedule == nil || c.Limit != limitFloor && c.Limit != limitCeiling || d.Finding(p.Name).Verdict != fsm.VerdictActive {
+		if p.Schedule == nil || c.Limit != phrase.LimitFloor && c.Limit != phrase.LimitCeiling || d.Finding(p.Name).Verdict != fsm.VerdictActive {
 			text += ", " + d.clampText(c)
 		}
 	}
@@ -262,30 +263,30 @@ func (d *decider) clampText(c fsm.Clamp) string {
 		waits = "further " + waits
 	}
 	switch c.Limit {
-	case limitData:
+	case phrase.LimitData:
 		return "no scale-in while a metric is missing or incomplete"
-	case limitZero:
+	case phrase.LimitZero:
 		return "scale-in goes in steps: the metric is 0 while requests arrive, so its source may be broken"
-	case limitConnected:
+	case phrase.LimitConnected:
 		return "open connections keep 1 instance"
-	case limitHistory:
+	case phrase.LimitHistory:
 		return "no scale-in while the leader is fetching history"
-	case limitBreach:
+	case phrase.LimitBreach:
 		return fmt.Sprintf("no scale-in while %s is breaching its threshold", d.breachedPolicy())
-	case limitWindow:
+	case phrase.LimitWindow:
 		mark, _ := d.windowMark()
 		window, what := d.restraint().window, "the required size was"
 		if mark.Assumed {
 			what = "the group started at or was set to"
 		}
 		return fmt.Sprintf("%s for %s: %s %d within the last %s (window)", waits, d.until(time.Unix(mark.At, 0).Add(window)), what, mark.Size, span(window))
-	case limitCooldown:
+	case phrase.LimitCooldown:
 		return fmt.Sprintf("%s for %s: the size changed within the last %s (cooldown)", waits, d.until(d.cooldownEnd()), span(d.restraint().cooldown))
-	case limitFloor, limitCeiling:
+	case phrase.LimitFloor, phrase.LimitCeiling:
 		return fmt.Sprintf("a schedule's %s is %d", c.Limit, c.To)
-	case limitSuspended:
+	case phrase.LimitSuspended:
 		return d.suspensionText("")
-	case limitMin:
+	case phrase.LimitMin:
 		return fmt.Sprintf("%s requires %d", c.Limit, c.To)
 	}
 	return fmt.Sprintf("%s allows %d", c.Limit, c.To)

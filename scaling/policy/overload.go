@@ -5,14 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-)
-
-// What an overload does to a size, as [fsm.Clamp] names it.
-const (
-	limitCapacity = "learnedCapacity"
-	limitOverload = "overload"
-	limitTrial    = "trial"
-	limitUndo     = "trialUndone"
+	"github.com/pacelinehq/paceline/internal/text/phrase"
 )
 
 // overloadEndsAfter is how long a group must be free of overload before its floor and back-off end.
@@ -181,19 +174,19 @@ func (d *decider) isOverloaded() bool {
 func (d *decider) allowForOverload() {
 	o := &d.Overload
 	if size, ok := d.sizeForCapacity(); ok {
-		d.raiseNeed(limitCapacity, d.limitOfCapacity().allows(size, d.From))
+		d.raiseNeed(phrase.LimitCapacity, d.limitOfCapacity().allows(size, d.From))
 	}
 
 	switch {
 	case o.State == "":
 	case o.State == fsm.OverloadTrial && !d.traffic.overloaded && !d.hasClearlyEnded():
-		d.raiseNeed(limitOverload, d.From)
+		d.raiseNeed(phrase.LimitOverload, d.From)
 	case o.State == fsm.OverloadUndone || !d.traffic.overloaded:
-		d.raiseNeed(limitOverload, min(d.floor(), d.From))
+		d.raiseNeed(phrase.LimitOverload, min(d.floor(), d.From))
 	case o.State == fsm.OverloadTrial && o.TrialSize >= d.From:
-		d.raiseNeed(limitTrial, d.limitOfTrials().allows(o.TrialSize, d.From))
+		d.raiseNeed(phrase.LimitTrial, d.limitOfTrials().allows(o.TrialSize, d.From))
 	default:
-		d.raiseNeed(limitOverload, d.From)
+		d.raiseNeed(phrase.LimitOverload, d.From)
 	}
 }
 
@@ -221,7 +214,7 @@ func (d *decider) undoTrial() {
 	}
 
 	if size < d.From {
-		d.Clamps = append(d.Clamps[:0], fsm.Clamp{Limit: limitUndo, From: d.From, To: size})
+		d.Clamps = append(d.Clamps[:0], fsm.Clamp{Limit: phrase.LimitUndo, From: d.From, To: size})
 		d.Need, d.To = size, size
 	}
 }

@@ -6,18 +6,19 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/text/format"
+	"github.com/pacelinehq/paceline/internal/text/phrase"
 )
 
 // overloadClampText explains a clamp of an overload; "" for any other.
 func (d *decider) overloadClampText(c fsm.Clamp) string {
 	switch c.Limit {
-	case limitCapacity:
+	case phrase.LimitCapacity:
 		return fmt.Sprintf("the requests need %s at the measured capacity of %s each", format.Count(c.To, "instance"), amount("requests", rounded(d.learnedCapacity())))
-	case limitOverload:
+	case phrase.LimitOverload:
 		return fmt.Sprintf("no scale-in below %d during an overload", c.To)
-	case limitTrial:
+	case phrase.LimitTrial:
 		return fmt.Sprintf("requests keep waiting or timing out, so a trial with %d instances tests whether throughput rises", c.To)
-	case limitUndo:
+	case phrase.LimitUndo:
 		return d.undoneText()
 	}
 	return ""

@@ -5,25 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-)
-
-// What can hold a size, as [fsm.Clamp] names it, in the order in which they apply.
-const (
-	limitData      = "missingData"
-	limitHistory   = "history"
-	limitBreach    = "breach"
-	limitWindow    = "window"
-	limitCooldown  = "cooldown"
-	limitRate      = "rate"
-	limitZero      = "zeroMetric"
-	limitConnected = "connections"
-	limitCeiling   = "ceiling"
-	limitFloor     = "floor"
-	limitCost      = "maxHourlyCost"
-	limitMax       = "maxSize"
-	limitMin       = "minSize"
-	limitWoken     = "wokenAt"
-	limitSuspended = "suspension"
+	"github.com/pacelinehq/paceline/internal/text/phrase"
 )
 
 // restraint is a [fsm.Restraint] with its defaults. The tolerance is a share, not a percentage.
@@ -84,21 +66,21 @@ func (d *decider) restrain() {
 		return // a limit holds it, whenever the restraints end
 	case d.To > d.From:
 	case d.Blind:
-		d.hold(limitData, d.From)
+		d.hold(phrase.LimitData, d.From)
 	case d.CatchingUp:
-		d.hold(limitHistory, d.From)
+		d.hold(phrase.LimitHistory, d.From)
 	case d.breachedPolicy() != "":
-		d.hold(limitBreach, d.From)
+		d.hold(phrase.LimitBreach, d.From)
 		d.Need = d.From // so that the window holds it when the breach pauses
 	}
 	if mark, ok := d.windowMark(); ok {
-		d.hold(limitWindow, mark.Size)
+		d.hold(phrase.LimitWindow, mark.Size)
 	}
 	if d.At.Before(d.cooldownEnd()) {
-		d.hold(limitCooldown, d.From)
+		d.hold(phrase.LimitCooldown, d.From)
 	}
 	if r := d.restraint(); r.rate > 0 || r.ratePercent > 0 {
-		d.hold(limitRate, d.sizeWithinRate(r))
+		d.hold(phrase.LimitRate, d.sizeWithinRate(r))
 	}
 	d.doubtZero()
 }
@@ -184,20 +166,20 @@ func (d *decider) limit() {
 		return
 	}
 	floor, ceiling := d.schedulesInForce()
-	if ceiling != nil && d.clamp(limitCeiling, min(d.To, *ceiling.Schedule.Ceiling)) && d.To < d.From {
+	if ceiling != nil && d.clamp(phrase.LimitCeiling, min(d.To, *ceiling.Schedule.Ceiling)) && d.To < d.From {
 		d.Winner = ceiling.Name
 	}
-	if floor != nil && d.clamp(limitFloor, max(d.To, floor.Schedule.Floor)) && d.To > d.From {
+	if floor != nil && d.clamp(phrase.LimitFloor, max(d.To, floor.Schedule.Floor)) && d.To > d.From {
 		d.Winner = floor.Name
 	}
 	// A rollback may bring a price that the limit does not pay even once.
-	if affords := max(1, b.Scaling.Affords(b.Price)); affords < b.MaxSize && d.clamp(limitCost, min(d.To, affords)) && d.To < d.From {
+	if affords := max(1, b.Scaling.Affords(b.Price)); affords < b.MaxSize && d.clamp(phrase.LimitCost, min(d.To, affords)) && d.To < d.From {
 		d.Winner = ""
 	}
-	d.clamp(limitMax, min(d.To, b.MaxSize))
-	d.clamp(limitMin, max(d.To, b.MinSize))
+	d.clamp(phrase.LimitMax, min(d.To, b.MaxSize))
+	d.clamp(phrase.LimitMin, max(d.To, b.MinSize))
 	d.keepWoken()
 	if b.Suspension("", d.At) != nil {
-		d.clamp(limitSuspended, d.From)
+		d.clamp(phrase.LimitSuspended, d.From)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/phrase"
 )
 
 // The safety rules hold for every type of policy:
@@ -55,7 +56,7 @@ func (d *decider) mayUndo() bool { return !d.Blind || d.Rules < rulesOfGrowth }
 // keepConnections applies rule 2. It runs before the limits, which overrule it.
 func (d *decider) keepConnections() {
 	if d.To == 0 && d.From > 0 && d.Connected {
-		d.clamp(limitConnected, 1)
+		d.clamp(phrase.LimitConnected, 1)
 		d.Need = max(d.Need, 1) // so that the window begins when the last connection closes
 	}
 }
@@ -67,7 +68,7 @@ func (d *decider) keepWoken() {
 	}
 
 	if _, most := d.bounds(); most > 0 || d.Rules < rulesOfGrowth {
-		d.clamp(limitWoken, 1)
+		d.clamp(phrase.LimitWoken, 1)
 	}
 }
 
@@ -81,7 +82,7 @@ func (d *decider) doubtZero() {
 	if d.At.Sub(d.basis.Memory.ShrankAt) < zeroPause {
 		step = 0
 	}
-	d.hold(limitZero, d.From-step)
+	d.hold(phrase.LimitZero, d.From-step)
 }
 
 // restsOnZero reports whether the winning policy tracks a custom metric that is 0, although requests arrive.

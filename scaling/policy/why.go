@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/text/format"
+	"github.com/pacelinehq/paceline/internal/text/phrase"
 )
 
 // Explain says why a group has its size, and what would change it. It evaluates the policies
@@ -32,7 +33,7 @@ func Explain(group string, b fsm.Basis, shadows []fsm.Forecast, now time.Time) f
 		return why
 	}
 	for _, c := range e.Clamps {
-		if c.Limit != limitUndo { // why.Overload says it
+		if c.Limit != phrase.LimitUndo { // why.Overload says it
 			why.Held = append(why.Held, d.clampText(c))
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/diagnosis/shortfall"
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
@@ -28,6 +29,9 @@ func (h *Handlers) groupStatus(c *api.Call) error {
 	h.explainStatus(&st)
 	if reasons := ownership.ExplainGroup(s, g.Name, c.Cluster().Now()); reasons != "" {
 		st.Explanation += "; " + reasons
+	}
+	if held, isHeld := shortfall.Of(s, g, c.Cluster().Now()); isHeld {
+		st.Explanation += "; " + held.String()
 	}
 	for _, last := range SizeChanges(s, g, 1, nil) {
 		st.LastChange = &last

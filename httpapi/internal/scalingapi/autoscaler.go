@@ -8,6 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
+	"github.com/pacelinehq/paceline/internal/diagnosis/shortfall"
 	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
@@ -54,6 +55,9 @@ func (h *Handlers) getWhy(c *api.Call) error {
 	}
 
 	why := policy.Explain(g.Name, b, shadows, now)
+	if held, isHeld := shortfall.Of(s, g, now); isHeld && !held.IsOfShards { // the text of a shard limit has its remedy
+		why.Held = append(why.Held, held.String())
+	}
 	if g.EveryNode {
 		why.Summary = fmt.Sprintf("%s wants %s: one on each eligible node", g.Name, format.Count(g.Desired, "instance"))
 	}
