@@ -6,7 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
 
 // planShop returns the plan of a deploy as text, and checks that it has written nothing.
@@ -106,4 +109,40 @@ func TestThePlanOfADeployChecksTheQuotaOfUploads(t *testing.T) {
 		}
 	}
 	t.Error("no quota was reached")
+}
+
+func TestADeployCountsTheSessionsThatItEnds(t *testing.T) {
+	a := newAPI(t)
+	a.deploy(`{"template":{"command":"@sample"},"group":{"maxSize":2,"service":{"hosts":["shop.test"],"stickiness":{"strategy":"sticky"}}}}`, http.StatusCreated)
+	a.cluster.Node(fsm.Node{Name: "shops"})
+	a.cluster.Run("shop", "shop-1", "shops", fsmtest.Address, fsm.Healthy)
+	a.advanceShop(fsm.RolloutSucceeded)
+
+	const change = `{"template":{"environment":{"A":"2"}}}`
+	if plan := a.planShop("", change); strings.Contains(plan, "session") {
+		t.Errorf("without sessions:\n%s", plan)
+	}
+
+	anna, ben := affinity.KeyOf("anna"), affinity.KeyOf("ben")
+	a.cluster.Must(fsm.OnSessions(affinity.AssignSessions{Group: "shop", Keys: append(anna[:], ben[:]...)}))
+	for body, want := range map[string]string{
+		change:                                  "ends 2 active sessions when their instances stop; to give them time, deploy with --stop-grace",
+		`{"template":{"stop":{"grace":"25s"}}}`: "ends 2 active sessions after a grace of 25s",
+		`{"group":{"service":{"stickiness":{"strategy":"stateless"}}}}`: "ends 2 active sessions at once",
+		`{"group":{"service":{"stickiness":{"cookieName":"other"}}}}`:   "keep --session-cookie paceline",
+		`{"group":{"maxSize":3}}`:                                       "",
+	} {
+		if plan := a.planShop("", body); !strings.Contains(plan, want) || strings.Contains(plan, "active session") != (want != "") {
+			t.Errorf("the plan of %s should have %q:\n%s", body, want, plan)
+		}
+	}
+
+	if notes := a.deploy(change, http.StatusOK).Notes; len(notes) != 1 || !strings.HasPrefix(notes[0], "ends 2 active sessions") {
+		t.Errorf("the deploy notes %q", notes)
+	}
+
+	a.deploy(`{"template":{"environment":{"A":"3"}}}`, http.StatusOK)
+	if warning := a.do("PATCH", "/v1/groups/shop", `{"version":2}`, "Content-Type", "application/merge-patch+json").Header().Get(client.HeaderWarning); !strings.Contains(warning, "ends 2 active") {
+		t.Errorf("an update to another version warns %q", warning)
+	}
 }

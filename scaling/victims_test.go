@@ -163,3 +163,30 @@ func TestGrowingDoesNotWaitForADrain(t *testing.T) {
 	s.want("draining", len(s.in(fsm.Draining)), 4)
 	s.want("planned", len(s.in(fsm.Planned)), 4)
 }
+
+func TestAScaleInRecordsTheSessionsThatItEnds(t *testing.T) {
+	sticky := group("web", 3, 1, 5)
+	sticky.Group.Service = &fsm.Service{Stickiness: fsm.Stickiness{Strategy: fsm.StickyTable}}
+	s := newScene(t, sticky)
+	s.step(0)
+	s.settle()
+	for k, i := range s.in(fsm.Running) {
+		s.must(t, fsm.ReportInstances{Node: i.Node, NodeIncarnation: 1, Reports: []fsm.InstanceReport{
+			{ID: i.ID, Address: fmt.Sprintf("127.0.0.1:%d", 20000+k), Incarnation: 1},
+		}})
+	}
+
+	anna, ben := affinity.KeyOf("anna"), affinity.KeyOf("ben")
+	s.must(t, fsm.OnSessions(affinity.AssignSessions{Group: "web", Keys: append(anna[:], ben[:]...)}), fsm.SetDesired{Group: "web", To: 1})
+	s.step(0)
+
+	var causes []string
+	for _, a := range s.State().Activities.Prefix("web/") {
+		if a.Type == fsm.ActivityDrained {
+			causes = append(causes, a.Cause)
+		}
+	}
+	if got := strings.Join(causes, " | "); got != "scale-in: desired is 1 | scale-in: desired is 1; ends 1 active session" {
+		t.Errorf("the causes are %q", got)
+	}
+}

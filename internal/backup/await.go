@@ -10,6 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/instance/stopgrace"
 	"github.com/pacelinehq/paceline/internal/ownership/shardrelease"
 )
 
@@ -58,7 +59,7 @@ func stopSpan(st *fsm.State, i *fsm.Instance) time.Duration {
 	}
 
 	stop := t.StopOrDefault()
-	return stop.Grace.Std() + stop.Drain.Std() + shardrelease.Timeout(st, i.Group) + stop.Timeout.Std()
+	return stopgrace.Of(st, i, t) + stop.Drain.Std() + shardrelease.Timeout(st, i.Group) + stop.Timeout.Std()
 }
 
 // earlierStopSpan returns how long the instances on the replaced volumes may take to stop. The restore may have

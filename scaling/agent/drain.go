@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/instance/stopgrace"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -81,13 +82,13 @@ func (w *worker) announceStop(ctx context.Context, reason string) {
 	}
 }
 
-// awaitGrace waits for the template's grace, in which clients go elsewhere. A group
+// awaitGrace waits for the instance's grace, in which clients go elsewhere. A group
 // with a service has at least the time in which all proxies hear of it. One with
 // sticky sessions ends early when the instance has none: whoever it serves then
-// has one, also for the time of a WebSocket. An instance with volumes has only the
-// template's grace: its clients have nowhere else to go.
+// has one, also for the time of a WebSocket. An instance with volumes has only its
+// grace: its clients have nowhere else to go.
 func (w *worker) awaitGrace(ctx context.Context, exit <-chan driver.Status) (driver.Status, bool) {
-	grace, early := w.template().StopOrDefault().Grace.Std(), time.Duration(-1)
+	grace, early := stopgrace.Of(w.agent.cfg.Cluster.State(), w.rowOrEmpty(), w.template()), time.Duration(-1)
 	if g := w.group(); g != nil && g.Service != nil && !w.usesVolumes() {
 		grace = max(grace, drainAtLeast)
 		if g.Service.Stickiness.Strategy == fsm.StickyTable {

@@ -185,3 +185,28 @@ func TestAGroupWithoutAServiceAsksNoProxy(t *testing.T) {
 		w.want(t, "i1", fsm.Stopped, fsm.Unknown)
 	})
 }
+
+func TestADeployWaitsForTheLongerGrace(t *testing.T) {
+	const long = 25 * time.Second
+	for name, k := range map[string]struct {
+		old, next time.Duration
+	}{"a longer one": {0, long}, "a shorter one": {long, 0}} {
+		withProxies(t, &fsm.Stop{Grace: fsm.Duration(k.old)}, &fsm.Service{}, func(w *world, p *proxies) {
+			p.n2()
+			w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
+			running, _ := w.State().Templates.Get("app")
+			next := *running
+			next.Stop = &fsm.Stop{Grace: fsm.Duration(k.next)}
+			w.Must(fsm.PutTemplate{Template: next}, fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "app", Version: 2, MaxSize: 500, Service: &fsm.Service{}}})
+
+			w.drain("i1")
+			w.pass(long - time.Second)
+			if i, _ := w.State().Instances.Get("i1"); i.State != fsm.Draining {
+				t.Errorf("%s: the instance is %s within the grace", name, i.State)
+			}
+
+			w.pass(3 * time.Second)
+			w.wantRuns("i1", false)
+		})
+	}
+}

@@ -64,9 +64,9 @@ func (h *Handlers) planDeploy(c *api.Call) error {
 
 	template, group := &plan.Items[0], &plan.Items[1]
 	template.Consequences = append(template.Consequences, d.notes...)
+	group.Consequences = append(group.Consequences, SessionsNotes(s, group)...)
 
 	// It launches instances although no setting changes, which programs must be able to see.
-	isResumption := func(text string) bool { return strings.HasPrefix(text, "resumes rollout") }
 	if slices.ContainsFunc(group.Consequences, isResumption) {
 		group.Result = fsm.PlanChanged
 	}
@@ -75,3 +75,5 @@ func (h *Handlers) planDeploy(c *api.Call) error {
 	NoteUnlaunchable(c, plan)
 	return c.JSON(http.StatusOK, plan)
 }
+
+func isResumption(consequence string) bool { return strings.HasPrefix(consequence, "resumes rollout") }

@@ -61,7 +61,7 @@ func (h *Handlers) planDescriptions(c *api.Call) error {
 
 	h.deps.InspectPlannedImages(c, plan)
 	deployapi.NoteUnlaunchable(c, plan)
-	return c.JSON(http.StatusOK, b.withNotes(plan))
+	return c.JSON(http.StatusOK, b.withNotes(c.Cluster().State(), plan))
 }
 
 func (h *Handlers) applyDescriptions(c *api.Call) error {
@@ -87,12 +87,13 @@ func (h *Handlers) applyDescriptions(c *api.Call) error {
 
 // apply proposes the command, and responds.
 func (b *batch) apply(c *api.Call) error {
+	before := c.Cluster().State()
 	res, err := c.Write(b.Command)
 	if err != nil {
 		return b.locate(err)
 	}
 	plan, _ := res.Value.(*fsm.Plan) // a repeated request has none
-	return c.JSON(http.StatusOK, b.withNotes(cmp.Or(plan, &fsm.Plan{Hash: b.Request.Plan})))
+	return c.JSON(http.StatusOK, b.withNotes(before, cmp.Or(plan, &fsm.Plan{Hash: b.Request.Plan})))
 }
 
 // applyUnreviewed applies a request without the hash of a plan. It makes the plan itself, refuses what needs a
@@ -144,11 +145,11 @@ func (b *batch) checkNeedsNoReview(plan *fsm.Plan) error {
 }
 
 // withNotes returns a copy of a plan with the consequences that the command does not know.
-func (b *batch) withNotes(plan *fsm.Plan) *fsm.Plan {
+func (b *batch) withNotes(before *fsm.State, plan *fsm.Plan) *fsm.Plan {
 	noted := *b.withReshardNotes(plan)
 	noted.Items = slices.Clone(noted.Items)
 	for k, item := range noted.Items {
-		notes := slices.Concat(item.Consequences, b.blanks[item.Ref].Warnings())
+		notes := slices.Concat(item.Consequences, b.blanks[item.Ref].Warnings(), deployapi.SessionsNotes(before, &item))
 		if warning, has := b.PasswordsWarnings[item.Ref]; has {
 			notes = append(notes, warning)
 		}

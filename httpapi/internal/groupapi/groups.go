@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
+	"github.com/pacelinehq/paceline/internal/deploy"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
@@ -111,10 +112,13 @@ func (h *Handlers) newGroupResource() api.Resource[fsm.Group] {
 		},
 		Guard: api.Guard{Concerns: FollowsTemplate, Check: keepRunningVersion},
 		Warn: func(c *api.Call, g *fsm.Group, patch map[string]any) string {
-			if patch["desired"] == nil {
-				return ""
+			switch s := c.Cluster().State(); {
+			case patch["desired"] != nil:
+				return scaleWarning(s, g, c.Cluster().Now())
+			case patch["template"] != nil || patch["version"] != nil:
+				return deploy.RolloutSessionsNote(s, g.Name)
 			}
-			return scaleWarning(c.Cluster().State(), g, c.Cluster().Now())
+			return ""
 		},
 	}
 }

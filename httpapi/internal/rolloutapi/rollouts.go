@@ -7,6 +7,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
+	"github.com/pacelinehq/paceline/internal/deploy"
 )
 
 // RolloutRoutes returns the routes that list and steer rollouts.
@@ -14,7 +15,7 @@ func RolloutRoutes() []*api.Route {
 	const tag, group = "rollouts", "/v1/groups/{group}"
 	act := func(verb, summary string, command func(c *api.Call, group string, rollout int) fsm.Command, query ...api.Param) *api.Route {
 		return &api.Route{ID: verb + "-group", Method: http.MethodPost, Path: group + "/" + verb, Tag: tag, Summary: summary, Query: query,
-			Access: api.Operator, Write: true, Target: api.GroupTarget, Answer: fsm.Rollout{},
+			Access: api.Operator, Write: true, Target: api.GroupTarget, Answer: fsm.Rollout{}, Headers: []string{client.HeaderWarning},
 			Handle: func(c *api.Call) error {
 				id, err := expectedRollout(c)
 				if err != nil {
@@ -105,10 +106,17 @@ func steerRollout(c *api.Call, cmd fsm.Command) error {
 	if err != nil {
 		return err
 	}
+
+	s := c.Cluster().State()
+	if _, isRestart := cmd.(fsm.RestartGroup); isRestart {
+		if note := deploy.RolloutSessionsNote(s, c.Param("group")); note != "" {
+			c.Warn([]string{note})
+		}
+	}
+
 	if r, is := res.Value.(*fsm.Rollout); is {
 		return c.JSON(http.StatusOK, r)
 	}
-	s := c.Cluster().State()
 	if first, ok := s.Requests.Get(fsm.RequestIDFrom(c.Ctx)); ok {
 		for _, r := range s.Rollouts.Backward(c.Param("group") + "/") {
 			if !r.StartedAt.After(first.At) {

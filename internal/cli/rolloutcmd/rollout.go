@@ -140,6 +140,10 @@ func rolloutVerb(env *command.Env, verb, short, example string, steer steering) 
 		var meta client.Meta
 		reason, _ := cmd.Flags().GetString("reason") // not every verb has one
 		r, err := steer(c, ctx, args[0], client.WithReason(reason), client.Capture(&meta))
+		if meta.Warning != "" {
+			env.Out.Warn([]string{meta.Warning})
+		}
+
 		switch {
 		case err != nil:
 			return err

@@ -71,7 +71,7 @@ var families = []layer{
 	{dir: "internal/node", may: nodeParts},
 
 	{dir: "internal/audit", may: []string{"fsm", "client"}},
-	{dir: "internal/backup", may: []string{"fsm", "client", "sharding", "cluster/peer", "internal/console", "internal/cron/calendar", "internal/instance/redact",
+	{dir: "internal/backup", may: []string{"internal/instance/stopgrace", "fsm", "client", "sharding", "cluster/peer", "internal/console", "internal/cron/calendar", "internal/instance/redact",
 		"internal/ownership/shardrelease"},
 		testsMay: []string{"scaling", "internal/volume/volumecopy"}},
 	{dir: "internal/cert", may: []string{"fsm"}},
@@ -114,6 +114,7 @@ var narrower = []layer{
 	{dir: "internal/instance/redact", testsMay: []string{"fsm"}},
 	{dir: "internal/instance/repair", may: []string{"fsm"}},
 	{dir: "internal/instance/serving", may: []string{"fsm"}},
+	{dir: "internal/instance/stopgrace", may: []string{"fsm"}},
 	{dir: "internal/durablekeys/silence", may: []string{"internal/instance/witness"}},
 	{dir: "internal/instance/witness"},
 	{dir: "internal/durablekeys/alarms", may: []string{"fsm", "sharding", "sharding/replica"}},

@@ -93,10 +93,12 @@ func (d *Decision) StopWith(list instance.List, c fsm.StopInstances) {
 	}
 
 	g := &d.After
-	c.Term, c.Cause = g.Term, reason.Shorten(c.Cause)
-	for chunk := range slices.Chunk(list, instance.PerCommand) {
-		c.Instances = chunk.IDs()
-		d.Propose(c)
+	c.Term = g.Term
+	for _, s := range g.stopsOf(list, c.Cause) {
+		for chunk := range slices.Chunk(s.instances, instance.PerCommand) {
+			c.Instances, c.Cause = chunk.IDs(), s.cause
+			d.Propose(c)
+		}
 	}
 	d.Drains += len(list)
 

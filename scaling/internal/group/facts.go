@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/instance/stopgrace"
 	"github.com/pacelinehq/paceline/internal/ownership/shardrelease"
 	"github.com/pacelinehq/paceline/internal/ownership/shardtrial"
 	"github.com/pacelinehq/paceline/scaling/canary"
@@ -161,8 +162,9 @@ func (f *Facts) IsOverdue(i *fsm.Instance) bool {
 	if i.State.Active() { // this pass has only just stopped it, so its row still reads active
 		return false
 	}
-	rule := cmp.Or(f.Ledger.Template(i.Release()), &fsm.Template{}).StopOrDefault()
-	allowed := rule.Grace.Std() + rule.Drain.Std() + rule.Timeout.Std() + stopMargin
+	t := cmp.Or(f.Ledger.Template(i.Release()), &fsm.Template{})
+	rule := t.StopOrDefault()
+	allowed := stopgrace.Of(f.State, i, t) + rule.Drain.Std() + rule.Timeout.Std() + stopMargin
 	late := f.Now.Sub(i.Since) - allowed
 	return late > 0 && late > shardrelease.Timeout(f.State, i.Group) // an owner of shards also gets time to release them
 }

@@ -1,0 +1,51 @@
+// Package stopgrace says how long a draining instance keeps running before its stop. The node that stops the instance and
+// everyone who waits for that must agree, so the answer follows from the state alone.
+package stopgrace
+
+import (
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Of returns the grace of an instance that has begun to drain: that of its own template, or that of the version which
+// replaces it, whichever is longer. A user who sets a grace means the sessions that exist, and those are on the old instances.
+//
+// A rollback lengthens no grace, and neither does the replacement of an unhealthy instance: both should end soon.
+func Of(s *fsm.State, i *fsm.Instance, own *fsm.Template) time.Duration {
+	grace := own.StopOrDefault().Grace.Std()
+
+	r := rolloutAt(s, i.Group, i.Since)
+	if r == nil || !replaces(r, i) || i.UnhealthyReason != "" {
+		return grace
+	}
+
+	next, err := s.TemplateAt(r.To.Template, r.To.Version)
+	if err != nil {
+		return grace
+	}
+	return max(grace, next.StopOrDefault().Grace.Std())
+}
+
+// rolloutAt returns the rollout that was a group's newest at a time, or nil. A later one changes no grace that is running.
+func rolloutAt(s *fsm.State, group string, at time.Time) *fsm.Rollout {
+	for _, r := range s.Rollouts.Backward(group + "/") {
+		if !r.StartedAt.After(at) {
+			return r
+		}
+	}
+	return nil
+}
+
+// replaces reports whether a rollout was moving forward, away from an instance's release, when that began to drain.
+func replaces(r *fsm.Rollout, i *fsm.Instance) bool {
+	switch {
+	case r.Rollback || i.Release() == r.To:
+		return false
+	case r.State == fsm.RolloutRollingBack:
+		return i.Release() == r.From
+	case r.State == fsm.RolloutRolledBack:
+		return i.Release() == r.From && i.Since.Before(r.EndedAt)
+	}
+	return true
+}
