@@ -25,6 +25,8 @@ type collection struct {
 	proxies       map[string]bool
 	lacksPublic   bool
 	lacksInternal bool
+	// lacksNode is set if a node has not returned its samples.
+	lacksNode bool
 	// hasShared is set if one of the proxies has the shared listener, and hasHTTPS if one has a listener for HTTPS.
 	hasShared, hasHTTPS bool
 	// inFlight is the requests that the proxies say an instance has.
@@ -39,6 +41,7 @@ type collection struct {
 func newCollection(s *fsm.State, samples []MetricSample, allAnswered bool, seen cursor) *collection {
 	c := &collection{
 		byGroup: make(map[string][]*MetricSample, s.Groups.Len()), proxies: map[string]bool{}, inFlight: map[string]float64{}, seen: cursor{},
+		lacksNode: !allAnswered,
 	}
 	kept := make([]*MetricSample, 0, len(samples))
 	for k := range samples {

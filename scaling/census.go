@@ -140,8 +140,10 @@ func (c *census) measure(metric string) (fsm.Reading, bool) {
 		return r, true
 	}
 	r, found := c.ofInstances(metric)
-	if !found && c.shared.hasStopped(groupMetric{c.group.Name, metric}, c.now) {
-		return fsm.Reading{Shared: true, Problem: "its source has stopped pushing"}, true
+	if !found {
+		if absence, isExplained := c.missing(metric); isExplained {
+			return absence, true
+		}
 	}
 
 	r.Repeated = c.repeated[groupMetric{c.group.Name, metric}]

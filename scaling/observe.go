@@ -27,14 +27,18 @@ type inputs struct {
 	// repeatedShared are the metrics of whole groups whose last value is used again, and shared has their rhythms.
 	repeatedShared map[groupMetric]bool
 	shared         sharedSamples
+	pushed         pushedSamples
 	shardLoads     shardLoads
+	// state is that of the collection, and arrivals is nil until a metric is missing.
+	state    *fsm.State
+	arrivals *arrivals
 }
 
 // gather collects the samples and runs the queries, both at once and for a bounded time.
 func (r *run) gather(ctx context.Context) observer {
 	in := &inputs{
 		interval: r.cfg.Interval, formulas: map[string]*policy.Formula{}, nodeWeights: map[string]float64{},
-		repeatedShared: map[groupMetric]bool{}, shared: r.shared,
+		repeatedShared: map[groupMetric]bool{}, shared: r.shared, pushed: r.pushed,
 	}
 	before := r.cluster.State()
 	for _, p := range before.Policies.All() {
@@ -52,6 +56,7 @@ func (r *run) gather(ctx context.Context) observer {
 
 	s := r.cluster.State()
 	in.collection, in.now = newCollection(s, samples, allAnswered, r.seen), r.cluster.Now().Truncate(time.Millisecond)
+	in.state = s
 	r.surplus = r.surplus.carry(s, in.collection)
 	if s.Level() >= fsm.LevelOperations { // earlier levels cannot record that a reading is repeated
 		in.repeated = r.pushed.complete(s, in.collection, in.now)

@@ -8,6 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/text/phrase"
 )
 
 func TestGrowthUseless(t *testing.T) {
@@ -121,5 +122,23 @@ func TestGroupAtMaxAdvisesMoreOnlyIfGrowthMayHelp(t *testing.T) {
 		if found := c.expect("group_at_max web")[0]; strings.Contains(found.Hint, "--max") != k.advisesRaise {
 			t.Errorf("%s: %s; %s", name, found.Message, found.Hint)
 		}
+	}
+}
+
+func TestTheHintFitsTheMissingMetric(t *testing.T) {
+	for _, k := range []struct{ metric, problem, want string }{
+		{"jobs", "", "make its source push it"},
+		{"jobs", "job arrives instead, " + phrase.UnusedMetric, "correct the metric's name"},
+		{"request", "", "push it, or use the built-in metric: paceline policy update web load --metric requests"},
+	} {
+		c := newCluster(t)
+		c.Must(fsm.PutPolicy{Policy: fsm.Policy{Group: "web", Name: "load", Type: fsm.PolicyTarget, Metric: k.metric, Target: 10}})
+		e := fsm.Evaluation{Need: 3, Findings: []fsm.Finding{{Policy: "load", Verdict: fsm.VerdictNoData, Since: c.in.Now.Unix()}}}
+		if k.problem != "" {
+			e.Readings = []fsm.Reading{{Metric: k.metric, Problem: k.problem}}
+		}
+
+		c.evaluateFor(3*time.Minute, e)
+		c.expectHint("metric_missing", k.want)
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/phrase"
+	"github.com/pacelinehq/paceline/internal/text/spell"
 )
 
 // metricMissing reports a group that cannot follow its load. A suspension is intended, and no fault.
@@ -23,11 +25,8 @@ func metricMissing(d *diagnosis) {
 				continue
 			}
 
-			hint := "see: paceline group why " + g.Name
 			g.serverFault = m.serverFault()
-			if g.serverFault != "" {
-				hint = "check the Prometheus server at the leader's --prometheus-url; " + hint
-			}
+			hint := m.remedy(p) + "; see: paceline group why " + g.Name
 			d.report(g.Name, m.since, hint, "group %s cannot autoscale: policy %s has no data for %s%s%s",
 				g.Name, p.Name, p.Metric, m.source(), because(m.reading.Problem))
 			break
@@ -82,6 +81,32 @@ func (m missingMetric) source() string {
 		return ", which the nodes measure"
 	}
 	return ", which must be pushed"
+}
+
+// remedy says how the metric of a policy gets a value.
+func (m missingMetric) remedy(p *fsm.Policy) string {
+	update := "paceline policy update " + p.Group + " " + p.Name
+	switch {
+	case m.serverFault() != "":
+		return "check the Prometheus server at the leader's --prometheus-url"
+	case m.definition.Query != "":
+		return "check the --query of policy " + m.definition.Name
+	case strings.Contains(m.reading.Problem, phrase.UnusedMetric):
+		return "correct the metric's name and group in its source, or in the group's policies"
+	case m.definition.Formula != "":
+		return "check the inputs of the --formula of policy " + m.definition.Name
+	case fsm.IsBuiltin(p.Metric):
+		return "check that the group has healthy instances, and a route if the metric is about requests"
+	}
+
+	var builtin []string
+	for _, known := range fsm.BuiltinMetrics() {
+		builtin = append(builtin, known.Name)
+	}
+	if similar := spell.Nearest(p.Metric, builtin); similar != "" && m.reading.Problem == "" {
+		return "push it, or use the built-in metric: " + update + " --metric " + similar
+	}
+	return "make its source push it, as with: paceline metrics push " + p.Group + " " + p.Metric + "=VALUE"
 }
 
 // serverFault returns the error of a query if it is about the Prometheus server and not about the query; otherwise "".

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/httpapi/internal/jsonbody"
 	"github.com/pacelinehq/paceline/httpapi/internal/limits"
+	"github.com/pacelinehq/paceline/internal/text/spell"
 )
 
 // MetricsSink accepts the samples that users push.
@@ -24,7 +26,7 @@ func (h *Handlers) SampleRoutes() []*api.Route {
 	return []*api.Route{{
 		ID: "push-metrics", Method: http.MethodPost, Path: "/v1/groups/{group}/metrics", Tag: "metrics",
 		Summary: "Push samples for the group's policies", Access: api.Operator, Own: "group", Body: client.MetricsRequest{},
-		Answer: client.Accepted{}, Status: http.StatusAccepted, Handle: h.pushMetrics,
+		Answer: client.Accepted{}, Status: http.StatusAccepted, Headers: []string{client.HeaderWarning}, Handle: h.pushMetrics,
 	}}
 }
 
@@ -46,7 +48,32 @@ func (h *Handlers) pushMetrics(c *api.Call) error {
 	if err := h.deps.Metrics.PushMetrics(c.Ctx, group, req.Samples); err != nil {
 		return err
 	}
+	c.Warn(misspeltMetrics(c.Cluster().State(), group, req.Samples))
 	return c.JSON(http.StatusAccepted, client.Accepted{Accepted: len(req.Samples)})
+}
+
+// misspeltMetrics warns of the first pushed metric that no policy uses, if a policy lacks one with a similar name.
+func misspeltMetrics(s *fsm.State, group string, samples []client.MetricSample) []string {
+	m, isEvaluated := s.Memories.Get(group)
+	if !isEvaluated {
+		return nil
+	}
+
+	var used, lacking []string
+	for _, p := range s.Policies.Prefix(group + "/") {
+		used = append(used, p.Metric)
+		isPushed := slices.ContainsFunc(samples, func(x client.MetricSample) bool { return x.Metric == p.Metric })
+		if m.Last.Finding(p.Name).Verdict == fsm.VerdictNoData && !isPushed && !p.DefinesMetric() && !fsm.IsBuiltin(p.Metric) {
+			lacking = append(lacking, p.Metric)
+		}
+	}
+
+	for _, x := range samples {
+		if similar := spell.Nearest(x.Metric, lacking); similar != "" && !slices.Contains(used, x.Metric) {
+			return []string{"no policy of group " + group + " uses " + x.Metric + spell.DidYouMean(similar)}
+		}
+	}
+	return nil
 }
 
 // checkSamples refuses what must never reach a policy.

@@ -245,9 +245,13 @@ func MetricsCommand(env *command.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			done, err := c.PushMetrics(ctx, args[0], *req)
+			var meta client.Meta
+			done, err := c.PushMetrics(ctx, args[0], *req, client.Capture(&meta))
 			if err != nil {
 				return err
+			}
+			if meta.Warning != "" {
+				env.Out.Warn([]string{meta.Warning})
 			}
 			return env.Out.Say("group %s: %s accepted", args[0], format.Count(done.Accepted, "sample"))
 		})

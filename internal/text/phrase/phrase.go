@@ -11,5 +11,8 @@ const PortTaken = "another program listens on its port"
 // LeftProcesses is part of the reason of an instance whose first process exited with status 0 before its children.
 const LeftProcesses = "left processes in the background"
 
+// UnusedMetric is part of the problem of a missing metric, if another one arrives in its place.
+const UnusedMetric = "which no policy uses"
+
 // Protected is part of what a rollout waits for while a protected instance holds it up.
 func Protected(instance string) string { return "instance " + instance + " is protected" }
