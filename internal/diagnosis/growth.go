@@ -57,6 +57,23 @@ func shardLimit(d *diagnosis) {
 	}
 }
 
+// groupFlapping reports a group that keeps growing and shrinking under a steady load.
+func groupFlapping(d *diagnosis) {
+	for _, g := range d.groups {
+		f, isFlapping := d.History.sizes[g.Name].Flapping(d.State, g.Name)
+		if !isFlapping {
+			continue
+		}
+
+		cause := "policy " + f.Shrinker.Name + " removes the instances that policy " + f.Grower.Name + " adds"
+		if f.Grower == f.Shrinker {
+			cause = "policy " + f.Grower.Name + " undoes its own changes"
+		}
+		d.report(g.Name, f.Since, f.Remedy(), "group %s keeps growing and shrinking between %d and %d instances under a steady load: %s",
+			g.Name, f.Least, f.Most, cause)
+	}
+}
+
 // shortfallOf returns what holds a group below its need, if anything does.
 func (d *diagnosis) shortfallOf(g *group) (held shortfall.Shortfall, isHeld bool) {
 	if g.shortfall == nil {

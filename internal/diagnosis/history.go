@@ -3,6 +3,8 @@ package diagnosis
 import (
 	"slices"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/diagnosis/flapping"
 )
 
 // History records since when a node has seen things that have no time in the replicated state.
@@ -13,6 +15,8 @@ type History struct {
 	elections []election // oldest first
 	// claims are the times at which members of a set began to pass their traffic check, by its first member.
 	claims map[string]Recurrence
+	// sizes are those that policies have lately given each group.
+	sizes map[string]flapping.Series
 }
 
 // election is a change of the leader's term.
@@ -51,7 +55,7 @@ const (
 
 // Observe returns the history with one more observation. A node calls it once per [Step].
 func (h History) Observe(in Input) History {
-	next := History{since: map[observation]time.Time{}, term: h.term, claims: map[string]Recurrence{}}
+	next := History{since: map[observation]time.Time{}, term: h.term, claims: map[string]Recurrence{}, sizes: map[string]flapping.Series{}}
 	noteSince := func(f fact, name string, since time.Time) {
 		key := observation{f, name}
 		next.since[key] = earliest(h.since[key], since)
@@ -85,6 +89,9 @@ func (h History) Observe(in Input) History {
 			note(atShardLimit, g.Name)
 		} else if isHeld {
 			note(belowNeed, g.Name)
+		}
+		if in.State.Memories.Has(g.Name) {
+			next.sizes[g.Name] = h.sizes[g.Name].Observe(in.State, g.Group)
 		}
 		if f := g.recentFailures(in.Now, false); f.waves >= crashesInLoop {
 			noteSince(crashing, g.Name, f.since)

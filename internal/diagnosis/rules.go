@@ -133,6 +133,7 @@ var rules = []Rule{
 	{"trial_undone", warning, client.ProblemGroup, trialUndone},
 	{"growth_useless", warning, client.ProblemGroup, growthUseless},
 	{"group_at_max", warning, client.ProblemGroup, groupAtMax},
+	{"group_flapping", warning, client.ProblemGroup, groupFlapping},
 	{"shard_limit", warning, client.ProblemGroup, shardLimit},
 	{"requests_hanging", warning, client.ProblemGroup, requestsHanging},
 	{"out_of_memory_loop", problem, client.ProblemGroup, outOfMemoryLoop},

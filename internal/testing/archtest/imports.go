@@ -109,6 +109,7 @@ var narrower = []layer{
 	{dir: "internal/cert/pemcert"},
 	{dir: "internal/cron/calendar"},
 	{dir: "internal/deploy/permit", may: []string{"fsm"}},
+	{dir: "internal/diagnosis/flapping", may: []string{"fsm"}, testsMay: []string{"scaling/policy"}},
 	{dir: "internal/diagnosis/shortfall", may: []string{"fsm", "scaling/policy"}},
 	{dir: "internal/instance/loss", may: []string{"fsm", "internal/shared/nodeaddr"}},
 	{dir: "internal/instance/redact", testsMay: []string{"fsm"}},
