@@ -118,6 +118,8 @@ func (d *diagnosis) crashHint(g *group, i *fsm.Instance) string {
 	switch reason := fsm.WithoutOutput(i.Reason); {
 	case strings.Contains(reason, phrase.LeftProcesses):
 		return d.failureHint(g, "keep the program in the foreground: when its first process exits, the others are killed")
+	case strings.Contains(reason, phrase.ListensElsewhere):
+		return d.failureHint(g, "make the program listen on $PACELINE_ADDRESS and $PORT; if it is only slow to do so, raise --check-grace")
 	case strings.HasPrefix(reason, "exit status 0 "):
 		return d.failureHint(g, "keep a server in the foreground, or use --may-complete for a program that is meant to exit; "+logs)
 	case lacksProgram(i):

@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/diagnosis/shortfall"
 	"github.com/pacelinehq/paceline/internal/text/errtext"
 	"github.com/pacelinehq/paceline/internal/text/format"
+	"github.com/pacelinehq/paceline/internal/text/phrase"
 )
 
 // group is a group with its instances.
@@ -182,7 +183,7 @@ func tooFewHealthy(d *diagnosis) {
 		}
 
 		failure = cmp.Or(failure, g.unhealthyReason())
-		hint := "see what it is waiting for: paceline group status " + g.Name
+		hint := cmp.Or(g.portsHint(failure), "see what it is waiting for: paceline group status "+g.Name)
 		if failure != "" && !g.isNodeFault(failure) {
 			hint = d.crashHint(g, g.newestWithReason(failure))
 		}
@@ -217,7 +218,7 @@ func groupDegraded(d *diagnosis) {
 			continue
 		}
 
-		hint := cmp.Or(d.absentHolderHint(g), d.freeNodeHint(g), "instances are replaced automatically")
+		hint := cmp.Or(g.portsHint(cause), d.absentHolderHint(g), d.freeNodeHint(g), "instances are replaced automatically")
 		if d.Cluster.Leader == "" {
 			hint = "instances are replaced once there is a leader"
 		}
@@ -271,6 +272,15 @@ func (g *group) isNodeFault(failure string) bool {
 	return slices.ContainsFunc(g.instances, func(i *fsm.Instance) bool {
 		return i.Reason == failure && (i.State == fsm.Lost || i.NodeFault)
 	})
+}
+
+// portsHint is the remedy for a failure that a node's lack of instance ports has caused; "" for any other.
+func (g *group) portsHint(failure string) string {
+	i := g.newestWithReason(failure)
+	if i == nil || !strings.Contains(failure, phrase.NoFreePort) {
+		return ""
+	}
+	return "restart node " + i.Node + " with a larger range in --instance-ports, or add a node"
 }
 
 // newestWithReason returns the instance that was launched last of those with a reason, or nil.

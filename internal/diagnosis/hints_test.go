@@ -128,7 +128,8 @@ func TestTheHintFitsTheExit(t *testing.T) {
 		"exit status 127 after 2ms":                               "install the command or library that it lacks on node n3",
 		lacksInterpreter:                                          "make the command work on node n3",
 		"killed by signal KILL after 2s":                          "find out what killed it: see the kernel log of node n3",
-		"exit status 1 after 2s":                                  "check its logs",
+		"connection refused on port 1; " + phrase.ListensElsewhere + " 127.0.0.1:1": "make the program listen on $PACELINE_ADDRESS",
+		"exit status 1 after 2s": "check its logs",
 	} {
 		c := newCluster(t)
 		c.Must(fsm.SetDesired{Group: "web", To: 4})

@@ -51,7 +51,7 @@ func (w *worker) updateReason(u *reasonUpdates) {
 	var reason string
 	switch {
 	case u.health == fsm.Unknown:
-		reason = "not healthy since it started: " + err.Error()
+		reason = w.withListeners("not healthy since it started: "+err.Error(), u.checker.spec)
 	case u.health == fsm.Healthy, w.flaps:
 		return
 	case w.agent.cfg.Cluster.State().Level() < fsm.LevelOperations: // an older leader would take the write for a new failure

@@ -336,7 +336,7 @@ func (w *worker) watchOver(ctx context.Context, c *checker, exit <-chan driver.S
 		case <-reason.paused:
 			reason.paused = nil
 		case <-c.expired:
-			return sick, neverHealthy(c)
+			return sick, w.withListeners(neverHealthy(c), c.spec)
 		case <-c.lostPort:
 			return portTaken, ""
 		}

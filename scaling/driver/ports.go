@@ -37,7 +37,7 @@ func NewPorts(host string, low, high, begin int) *Ports {
 	return &Ports{host: host, min: low, max: high, next: begin % (high - low + 1), held: map[int]net.Listener{}}
 }
 
-// Take reserves a free port, or the fixed one.
+// Take reserves a free port, or the fixed one. The remedy for an error is in its message, because an instance's reason has no hint.
 func (p *Ports) Take(fixed int) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -51,8 +51,8 @@ func (p *Ports) Take(fixed int) (int, error) {
 				"requires CAP_NET_BIND_SERVICE, which this node lacks; grant it, or omit networking.port and listen on $PORT")
 		}
 		if err != nil || !p.hold(fixed) {
-			return 0, fsm.Errorf(fsm.Unavailable, "port", strconv.Itoa(fixed), "is in use on %s", p.host).
-				WithHint("omit networking.port and listen on $PORT, or run at most one instance of the template per node")
+			return 0, fsm.Errorf(fsm.Unavailable, "port", strconv.Itoa(fixed),
+				"is in use on %s; omit networking.port and listen on $PORT, or run at most one instance of the template per node", p.host)
 		}
 		return fixed, nil
 	}
@@ -69,12 +69,10 @@ func (p *Ports) Take(fixed int) (int, error) {
 			return port, nil
 		}
 	}
-	return 0, fsm.Errorf(fsm.Exhausted, "port", "", "no free port in the range %d to %d on %s", p.min, p.max, p.host).
-		WithHint("give the node a larger range of instance ports")
+	return 0, fsm.Errorf(fsm.Exhausted, "port", "", "%s %d to %d on %s; give the node a larger --instance-ports", phrase.NoFreePort, p.min, p.max, p.host)
 }
 
-// nodeFault explains an error of listening that no other port would avoid; nil for other errors. The remedy is in the
-// message, because an instance's reason has no hint.
+// nodeFault explains an error of listening that no other port would avoid; nil for other errors.
 func (p *Ports) nodeFault(err error) error {
 	if errors.Is(err, syscall.EADDRNOTAVAIL) {
 		return fsm.Errorf(fsm.Unavailable, "", "", "the node's machine %s %s, as behind NAT; set --instance-address to one of its own", phrase.AddressMissing, p.host)

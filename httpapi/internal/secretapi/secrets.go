@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -27,6 +29,9 @@ func (h *Handlers) Kind() api.Kind {
 	}
 }
 
+// maxNamedRollbacks bounds the groups that one warning names.
+const maxNamedRollbacks = 3
+
 var secretTarget = &api.Target{Table: fsm.TableSecrets, Key: api.InPath("secret")}
 
 func (h *Handlers) secretRoutes() []*api.Route {
@@ -37,7 +42,7 @@ func (h *Handlers) secretRoutes() []*api.Route {
 		{ID: "list-secrets", Method: http.MethodGet, Path: "/v1/secrets", Tag: tag, Summary: "List the secrets, without their values",
 			Access: api.Viewer, Read: true, Paged: true, Answer: client.List[fsm.Secret]{}, Handle: listSecrets},
 		{ID: "delete-secret", Method: http.MethodDelete, Path: one, Tag: tag, Summary: "Delete a secret that no template, service or notifier uses",
-			Access: api.Admin, Write: true, Status: http.StatusNoContent, Target: secretTarget, Handle: deleteSecret},
+			Access: api.Admin, Write: true, Status: http.StatusNoContent, Headers: []string{client.HeaderWarning}, Target: secretTarget, Handle: deleteSecret},
 		{ID: "create-recovery-key", Method: http.MethodPost, Path: "/v1/cluster/recovery-key", Tag: tag, Summary: "Create the key that decrypts a snapshot's secrets in another cluster",
 			Access: api.Admin, Write: true, Answer: client.RecoveryKey{}, Status: http.StatusCreated, Handle: h.withSecrets(h.createRecoveryKey),
 			Query: []api.Param{{Name: "replace", Kind: "boolean", Doc: "Replace an existing key; the old key then decrypts only earlier snapshots."}}},
@@ -124,7 +129,43 @@ func deleteSecret(c *api.Call) error {
 	if _, err := c.Cluster().Propose(c.Ctx, fsm.DeleteSecret{Secret: c.Param("secret")}); err != nil {
 		return err
 	}
+
+	c.Warn(rollbackWarnings(c.Cluster().State(), c.Param("secret")))
 	return c.Empty(http.StatusNoContent)
+}
+
+// rollbackWarnings names the groups whose previous version cannot be launched without a secret.
+func rollbackWarnings(s *fsm.State, secret string) []string {
+	var versions []string
+	for name, g := range s.Groups.All() {
+		r, exists := s.Rollouts.Get(fsm.RolloutKey(name, g.Release().Rollout))
+		if !exists || g.Deleting {
+			continue
+		}
+
+		t, err := s.TemplateAt(r.Previous.Template, r.Previous.Version)
+		if err == nil && needsSecret(t, secret) {
+			versions = append(versions, fmt.Sprintf("group %s to %s", name, r.Previous))
+		}
+	}
+	if len(versions) == 0 {
+		return nil
+	}
+
+	if more := len(versions) - maxNamedRollbacks; more > 0 {
+		versions = append(versions[:maxNamedRollbacks], fmt.Sprintf("%d more", more))
+	}
+	return []string{fmt.Sprintf("a rollback of %s needs this secret, also an automatic one; to allow it, set the secret again: paceline secret set %s",
+		strings.Join(versions, " and of "), secret)}
+}
+
+func needsSecret(t *fsm.Template, secret string) bool {
+	for _, use := range t.Secrets {
+		if use.Secret == secret {
+			return true
+		}
+	}
+	return t.RegistrySecret == secret
 }
 
 func secretEvent(c fsm.Change, s *fsm.Secret) (client.Event, bool) {

@@ -143,7 +143,7 @@ func errRollout(r *fsm.Rollout) error {
 		p.Detail = fmt.Sprintf("the rollout of %s failed", r.To)
 	default:
 		p.Detail = fmt.Sprintf("the rollout of %s was rolled back", r.To)
-		p.Hint = cmp.Or(daemonRemedy(r), rolledBackLogsHint(r))
+		p.Hint = cmp.Or(programRemedy(r), rolledBackLogsHint(r))
 		if strings.HasPrefix(r.Outcome, fmt.Sprintf("run %d ", r.Run)) {
 			p.Hint = fmt.Sprintf("to see the run's output: paceline runs logs %s %d", r.Group, r.Run)
 		}

@@ -49,7 +49,7 @@ func NextStepHint(r *fsm.Rollout) string {
 	case fsm.RolloutPaused:
 		return fmt.Sprintf("to continue: paceline group resume %s", r.Group) + alternatives
 	case fsm.RolloutFailed:
-		remedy := cmp.Or(daemonRemedy(r), "deploy a working version")
+		remedy := cmp.Or(programRemedy(r), "deploy a working version")
 		return fmt.Sprintf("%s, or retry: paceline group resume %s", remedy, r.Group) + alternatives
 	case fsm.RolloutStalled:
 		return fmt.Sprintf("the rollout will continue automatically when it can; to watch it: paceline rollout status %s --watch", r.Group) + alternatives
@@ -57,12 +57,15 @@ func NextStepHint(r *fsm.Rollout) string {
 	return ""
 }
 
-// daemonRemedy returns the remedy for a version that has failed because its program daemonizes; "" for other rollouts.
-func daemonRemedy(r *fsm.Rollout) string {
-	if !strings.Contains(r.Outcome, phrase.LeftProcesses) {
-		return ""
+// programRemedy returns the remedy for a version whose program daemonizes, or listens elsewhere; "" for other rollouts.
+func programRemedy(r *fsm.Rollout) string {
+	switch {
+	case strings.Contains(r.Outcome, phrase.LeftProcesses):
+		return "keep the program in the foreground and deploy again"
+	case strings.Contains(r.Outcome, phrase.ListensElsewhere):
+		return "make the program listen on $PACELINE_ADDRESS and $PORT, and deploy again"
 	}
-	return "keep the program in the foreground and deploy again"
+	return ""
 }
 
 // DetachFlag adds --detach to a command that follows a rollout.

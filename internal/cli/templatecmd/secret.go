@@ -152,8 +152,12 @@ func secretList(env *command.Env) *cobra.Command {
 func secretDelete(env *command.Env) *cobra.Command {
 	return env.Verb("delete SECRET", "Delete a secret that no template, service or notifier uses", "paceline secret delete shop-db", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			if err := c.DeleteSecret(ctx, args[0]); err != nil {
+			var meta client.Meta
+			if err := c.DeleteSecret(ctx, args[0], client.Capture(&meta)); err != nil {
 				return err
+			}
+			if meta.Warning != "" {
+				env.Out.Warn([]string{meta.Warning})
 			}
 			return env.Out.Say("secret %s deleted", args[0])
 		})

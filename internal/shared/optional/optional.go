@@ -7,6 +7,7 @@ package optional
 
 import (
 	"context"
+	"net/netip"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -80,6 +81,8 @@ type PortLister interface {
 type PortOwner interface {
 	// IsPortTaken reports whether a process outside an instance certainly listens at the instance's address.
 	IsPortTaken(id string) bool
+	// Listeners returns the addresses on which an instance's processes are seen to listen, sorted.
+	Listeners(id string) []netip.AddrPort
 }
 
 // PausingVolumes are volumes that pause the instances of a group while its files are backed up.

@@ -8,6 +8,12 @@ const AddressMissing = "does not have the address"
 // PortTaken is part of the reason of an instance that was stopped because a process outside it listened on its port.
 const PortTaken = "another program listens on its port"
 
+// NoFreePort is part of the reason of an instance whose node has given away all its instance ports.
+const NoFreePort = "no free port in the range"
+
+// ListensElsewhere is part of the reason of an instance whose check was refused, before the addresses on which it listens.
+const ListensElsewhere = "the program listens on"
+
 // LeftProcesses is part of the reason of an instance whose first process exited with status 0 before its children.
 const LeftProcesses = "left processes in the background"
 

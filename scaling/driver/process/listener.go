@@ -33,6 +33,43 @@ func (d *Driver) IsPortTaken(id string) bool {
 	return len(first) > 0 && slices.Equal(first, i.foreignListeners())
 }
 
+// Listeners returns the addresses on which an instance's processes listen, sorted. It leaves out those of processes whose
+// descriptors the kernel hides.
+func (d *Driver) Listeners(id string) (addresses []netip.AddrPort) {
+	i, err := d.get(id)
+	if err != nil || i.over() {
+		return nil
+	}
+
+	r := i.record()
+	held := map[string]bool{}
+	for _, p := range append(leftovers(i.dir, &r), procStat{pid: r.PID}) {
+		addLinks(held, p.pid)
+	}
+
+	sockets, _ := listeners.Sockets(os.Getpid()) // none is known
+	for _, s := range sockets {
+		if held[s.Link] {
+			addresses = append(addresses, s.AddrPort)
+		}
+	}
+	slices.SortFunc(addresses, netip.AddrPort.Compare)
+	return slices.Compact(addresses)
+}
+
+// addLinks adds the targets of the descriptors of a process that can be read.
+func addLinks(links map[string]bool, pid int) {
+	dir := fmt.Sprintf("/proc/%d/fd", pid)
+	_ = asOwner(dir, func() error {
+		entries, err := os.ReadDir(dir)
+		for _, entry := range entries {
+			link, _ := os.Readlink(filepath.Join(dir, entry.Name())) // it may have been closed
+			links[link] = true
+		}
+		return err
+	})
+}
+
 // hasSameListener reports whether the descriptor that the last search has found is still open, which saves another search.
 func (i *instance) hasSameListener() bool {
 	known := i.listener.Load()

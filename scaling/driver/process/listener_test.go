@@ -4,6 +4,7 @@ package process_test
 
 import (
 	"bytes"
+	"fmt"
 	"net"
 	"os"
 	"os/exec"
@@ -18,8 +19,11 @@ import (
 func TestWhoseListenerIsOnThePort(t *testing.T) {
 	n := open(t)
 	for _, mode := range []string{"listen", "child-listens"} {
-		n.run(t, sample(mode, mode))
+		st := n.run(t, sample(mode, mode))
 		n.output(t, mode, "hello")
+		if own := n.Listeners(mode); len(own) != 1 || !strings.HasSuffix(st.Address, fmt.Sprint(":", own[0].Port())) {
+			t.Errorf("%s: the instance at %s listens on %v", mode, st.Address, own)
+		}
 		for range 2 { // the second look uses the result of the first
 			if n.IsPortTaken(mode) {
 				t.Errorf("%s: its own listener counts as another program's", mode)
