@@ -113,7 +113,7 @@ while os.path.exists(env("HOLD_FILE", "")):
     time.sleep(0.2)
 if env("DAEMON") and os.fork():
     os._exit(0)
-Server((env("PACELINE_ADDRESS"), int(env("PORT"))), Handler).serve_forever()
+Server((env("BIND") or env("PACELINE_ADDRESS"), int(env("PORT"))), Handler).serve_forever()
 `
 
 func (s *story) deploy(name string, flags ...string) {

@@ -21,7 +21,7 @@ import (
 // eventsAtOnce is how many clusters two cores carry without false alarms.
 const eventsAtOnce = 5
 
-// TestEvents takes a small cluster through each of 27 events of ordinary operation. In all of them, status must name
+// TestEvents takes a small cluster through each of 42 events of ordinary operation. In all of them, status must name
 // the right cause within a minute, name no wrong one, and be quiet two minutes after the repair. No acknowledged write
 // may be lost. Each event's comment says what else must hold.
 func TestEvents(t *testing.T) {
@@ -38,6 +38,12 @@ func TestEvents(t *testing.T) {
 		{"04 metric stops", metricStops},
 		{"19 instance hangs", instanceHangs},
 		{"25 Prometheus fails", prometheusFails},
+		{"28 policies fight", policiesFight},
+		{"29 suspension forgotten", suspensionIsForgotten},
+		{"30 at the maximum", groupStaysAtItsMaximum},
+		{"31 steps at the maximum", stepPolicyStaysAtTheMaximum},
+		{"32 cost limit", costLimitIsReached},
+		{"33 metric misspelt", metricIsMisspelt},
 		{"22 port taken", portIsTaken},
 		{"26 all crash", allInstancesCrash},
 		{"02 slow disk", leadersDiskIsSlow},
@@ -55,6 +61,15 @@ func TestEvents(t *testing.T) {
 		{"15 forks", instanceForks},
 		{"24 no interpreter", nodeLacksInterpreter},
 		{"27 zone mistyped", zoneIsMistyped},
+		{"34 deploy ends sessions", deployEndsSessions},
+		{"35 wrong address", programListensOnLoopback},
+		{"36 ports run out", instancePortsRunOut},
+		{"37 drain forgotten", drainedNodeIsForgotten},
+		{"38 manual size undone", policyUndoesAManualSize},
+		{"39 sticky group shrinks", stickyGroupShrinks},
+		{"40 secret deleted", secretIsDeleted},
+		{"41 rollback with sessions", badVersionHasSessions},
+		{"42 bad version sets a grace", badVersionSetsAGrace},
 		{"23 daemon", programDaemonizes},
 		{"21 log flood", logIsFlooded},
 	}

@@ -309,10 +309,13 @@ func (s *story) bystander() *node {
 }
 
 // push keeps pushing a value of the metric "jobs" of web.
-func (s *story) push(value float64) (stop func()) {
+func (s *story) push(value float64) (stop func()) { return s.pushAs("jobs", value) }
+
+// pushAs keeps pushing a value of a metric of web.
+func (s *story) pushAs(metric string, value float64) (stop func()) {
 	c := s.any()
 	return keepDoing(s.t, 2*time.Second, func(ctx context.Context, _ int) {
-		_, _ = c.PushMetrics(ctx, "web", client.MetricsRequest{Samples: []client.MetricSample{{Metric: "jobs", Value: value}}}) // the size is the judge
+		_, _ = c.PushMetrics(ctx, "web", client.MetricsRequest{Samples: []client.MetricSample{{Metric: metric, Value: value}}}) // the size is the judge
 	})
 }
 
