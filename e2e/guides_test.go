@@ -20,8 +20,10 @@ func TestCoordinationGuides(t *testing.T) {
 
 	for page, wants := range map[string][]string{
 		"autoscaling": {`requests/s.* needs \d+ instances at 10 each`, `office`, `slow`, `load test`},
-		"app-shards":  {`\{"bids": \[120, 130\], "closed": false\}`, `(?m)^42 `, `"shard":125,.*"state":"owned"`, `SHARD +OWNER +NODE +REQUESTS/S +SHARE`},
+		"app-shards":  {`\{"balance": 95\}`, `(?m)^anna `, `"shard":238,.*"state":"owned"`, `SHARD +OWNER +NODE +REQUESTS/S +SHARE`},
 		"sessions":    {`"session":"anna".*"strategy":"sticky"`, `"bytes":13`, `\{"items":\[7\]\}`},
+
+		"reference/storage-protocol": {`\{"bids": \[120, 130\], "closed": false\}`},
 	} {
 		t.Run(page, func(t *testing.T) {
 			t.Parallel()

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Auctions that close by themselves. Each lot is a durable key; see docs/app-shards.md."""
+"""Auctions that close by themselves, with durable keys; see docs/reference/storage-protocol.md."""
 import json
 import os
 import threading

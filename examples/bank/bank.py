@@ -1,20 +1,21 @@
 #!/usr/bin/env python3
 """A bank. Each account is a durable key, and each payment takes effect exactly once."""
 import json
-import os
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from os import environ
+from typing import Any
 
 
-def handle(turn: dict) -> dict:
-    balance, order = turn["values"].get("balance", 100), turn["body"]
+def handle(turn: dict[str, Any]) -> dict[str, Any]:
+    balance, order = turn["values"].get("balance", 100), turn["body"] or {}
     if turn["kind"] == "message":  # from another account; no client can send one
         return {"values": {"balance": balance + order["amount"]}}
     if turn["method"] != "POST":
         return {"body": {"balance": balance}}
-    if type(order["amount"]) is not int or not 0 < order["amount"] <= balance:
+    if type(order.get("amount")) is not int or not 0 < order["amount"] <= balance:
         return {"status": 409, "body": "cannot pay that"}
     return {"values": {"balance": balance - order["amount"]},
-            "send": [{"to": order["to"], "body": order}]}
+            "send": [{"to": order.get("to"), "body": order}]}
 
 
 class Turns(BaseHTTPRequestHandler):
@@ -26,5 +27,4 @@ class Turns(BaseHTTPRequestHandler):
 
 
 ThreadingHTTPServer.request_queue_size = 128  # the default of 5 drops connections
-address = os.environ["PACELINE_ADDRESS"], int(os.environ["PORT"])
-ThreadingHTTPServer(address, Turns).serve_forever()
+ThreadingHTTPServer((environ["PACELINE_ADDRESS"], int(environ["PORT"])), Turns).serve_forever()

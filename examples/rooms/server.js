@@ -1,4 +1,4 @@
-// A chat over WebSockets. Each room is a durable key; see docs/app-shards.md.
+// A chat over WebSockets. Each room is a durable key; see docs/reference/storage-protocol.md.
 //
 // A client connects to /rooms/NAME and sends text. It gets the room's last messages, and then each
 // new one, as {"number": 7, "text": "hi"}. A message is stored before anybody gets it, so its echo

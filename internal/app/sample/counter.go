@@ -24,7 +24,7 @@ var (
 	errMoved = errors.New("the key has moved")
 )
 
-// storage reaches the durable keys that this instance owns; see docs/app-shards.md.
+// storage reaches the durable keys that this instance owns; see docs/reference/storage-protocol.md.
 type storage struct{ address, token string }
 
 // counterState is a key's state, as it is read and written back.

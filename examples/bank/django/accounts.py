@@ -1,0 +1,35 @@
+"""The bank as a Django project in one file. All turns arrive at one view."""
+import json
+from typing import Any
+
+from django.conf import settings
+from django.core.wsgi import get_wsgi_application
+from django.http import HttpRequest, JsonResponse
+from django.urls import path
+from django.views.decorators.csrf import csrf_exempt
+
+
+def handle(turn: dict[str, Any]) -> dict[str, Any]:
+    balance, order = turn["values"].get("balance", 100), turn["body"] or {}
+    if turn["kind"] == "message":  # from another account; no client can send one
+        return {"values": {"balance": balance + order["amount"]}}
+    if turn["method"] != "POST":
+        return {"body": {"balance": balance}}
+    if type(order.get("amount")) is not int or not 0 < order["amount"] <= balance:
+        return {"status": 409, "body": "cannot pay that"}
+    return {"values": {"balance": balance - order["amount"]},
+            "send": [{"to": order.get("to"), "body": order}]}
+
+
+def turns(request: HttpRequest) -> JsonResponse:
+    return JsonResponse(handle(json.loads(request.body)))
+
+
+urlpatterns = [path("", csrf_exempt(turns))]  # Paceline sends the turns, and has no CSRF token
+
+settings.configure(
+    ROOT_URLCONF=__name__,
+    MIDDLEWARE=["django.middleware.csrf.CsrfViewMiddleware"],
+    DATA_UPLOAD_MAX_MEMORY_SIZE=None,  # a turn with its key's state can exceed Django's 2.5 MB
+)
+application = get_wsgi_application()

@@ -1,0 +1,68 @@
+// Command go is the bank with typed JSON; see docs/app-shards.md. Its structs need no omitempty, because a zero value in a
+// reply changes nothing.
+package main
+
+import (
+	"encoding/json"
+	"log"
+	"net"
+	"net/http"
+	"os"
+)
+
+type turn struct {
+	Kind   string          `json:"kind"`
+	Method string          `json:"method"`
+	Body   json.RawMessage `json:"body"` // a client's JSON may have any shape
+	Values account         `json:"values"`
+}
+
+type reply struct {
+	Values *account  `json:"values"`
+	Send   []message `json:"send"`
+	Status int       `json:"status"`
+	Body   any       `json:"body"`
+}
+
+type message struct {
+	To    string  `json:"to"`
+	Body  order   `json:"body"`
+	Delay float64 `json:"delay"`
+}
+
+type account struct {
+	Balance int `json:"balance"`
+}
+
+type order struct {
+	To     string `json:"to"`
+	Amount int    `json:"amount"`
+}
+
+func handle(t turn) reply {
+	var o order
+	err := json.Unmarshal(t.Body, &o)
+
+	switch balance := t.Values.Balance; {
+	case t.Kind == "message": // from another account; no client can send one
+		return reply{Values: &account{balance + o.Amount}}
+	case t.Method != http.MethodPost:
+		return reply{Body: t.Values}
+	case err != nil || o.Amount <= 0 || o.Amount > balance:
+		return reply{Status: http.StatusConflict, Body: "cannot pay that"}
+	default:
+		return reply{Values: &account{balance - o.Amount}, Send: []message{{To: o.To, Body: o}}}
+	}
+}
+
+func main() {
+	http.HandleFunc("POST /", func(w http.ResponseWriter, r *http.Request) {
+		t := turn{Values: account{Balance: 100}} // a new key has no values, and keeps this default
+		if err := json.NewDecoder(r.Body).Decode(&t); err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		_ = json.NewEncoder(w).Encode(handle(t))
+	})
+	log.Fatal(http.ListenAndServe(net.JoinHostPort(os.Getenv("PACELINE_ADDRESS"), os.Getenv("PORT")), nil))
+}
