@@ -263,43 +263,6 @@ func (v *saver) saveKeyspaces(ctx context.Context) error {
 	return nil
 }
 
-// saveKeyspace begins again whenever the layout changes, so that the file has all of one.
-func (v *saver) saveKeyspace(ctx context.Context, k *fsm.Keyspace) error {
-	for {
-		omitted := len(v.Summary.LeftOut)
-		err := v.saveOrNote(ctx, archive.Keyspace+k.Name, func(ctx context.Context, w *partWriter) error { return v.copyKeyspace(ctx, w, k) })
-		if err != nil || len(v.Summary.LeftOut) == omitted {
-			return err
-		}
-
-		now, exists := v.cfg.Cluster.State().Keyspaces.Get(k.Name)
-		if !exists || !now.IsLaterLayoutOf(k) {
-			return nil
-		}
-
-		k = now
-		v.Summary.LeftOut = v.Summary.LeftOut[:omitted]
-		if err := v.file.WriteLayout(k); err != nil {
-			return err
-		}
-	}
-}
-
-func (v *saver) copyKeyspace(ctx context.Context, w *partWriter, k *fsm.Keyspace) error {
-	if err := k.Validate(); err != nil { // as a restore does
-		return err
-	}
-
-	order := &archive.PageOrder{Keyspace: k}
-	for shard := range k.Shards {
-		err := v.readShard(ctx, k, shard, func(page []*store.Entry) error { return w.writePage(order, shard, page) })
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 func (v *saver) finish(ctx context.Context) error {
 	end, err := v.currentState(ctx)
 	if err != nil {

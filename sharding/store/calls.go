@@ -31,6 +31,12 @@ var (
 	callHold = rpc.Call[uint64, []byte]{Name: "shard-hold"}
 	// callReshard has a store take one step of a reshard.
 	callReshard = rpc.Call[stepRequest, stepResult]{Name: "shard-reshard"}
+
+	// The steps of a [durableCut], which need feature level 15.
+	callCutFreeze  = rpc.Call[cutRequest, rpc.None]{Name: "shard-cut-freeze", Timeout: cutCallTimeout}
+	callCutConfirm = rpc.Call[cutRequest, rpc.None]{Name: "shard-cut-confirm", Timeout: cutCallTimeout}
+	callCutRenew   = rpc.Call[cutRequest, rpc.None]{Name: "shard-cut-renew", Timeout: cutCallTimeout}
+	callCutFree    = rpc.Call[cutRequest, rpc.None]{Name: "shard-cut-free", Timeout: cutCallTimeout}
 )
 
 func errInvalidKeyspaceID(cause error) error {

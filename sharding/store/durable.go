@@ -22,6 +22,7 @@ func (s *Store) DurableKeys() interface {
 	turns.Store
 	turns.Caller
 	HandleTurns(h rpc.Handler)
+	Cut(ctx context.Context, data *fsm.Keyspace) (turns.Cut, error)
 } {
 	return durableKeys{s}
 }

@@ -113,6 +113,7 @@ type engine struct {
 	lineage   *lineage
 	faults    *faultLedger
 	agendas   agendas
+	cuts      cutParts
 	setAside  func(keyspace string, shard int, values iter.Seq[*Entry]) error
 	wakeCheck chan struct{} // a replica may await its check, or be retained
 	// leaving is set when others are to lead all shards, because the node stops.

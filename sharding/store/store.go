@@ -154,6 +154,7 @@ func New(cfg Config) *Store {
 	callCopies.Serve(cfg.Cluster, s.serveCopies)
 	cfg.Cluster.Handle(callFull, s.serveFull)
 	cfg.Cluster.Handle(callSnapshot, s.serveSnapshot)
+	cutServer{s}.register(cfg.Cluster)
 	cfg.Cluster.Handle(callRestore, s.serveRestore)
 	cfg.Cluster.Handle(callPull, s.servePull)
 	callReshard.Serve(cfg.Cluster, s.serveReshard)

@@ -56,10 +56,14 @@ func errNotLeader(cause error) error {
 	return fsm.Errorf(durablekeys.NotLeader, "", "", "%v", cause)
 }
 
-// applyStep runs a step in a transaction, unless its lead has ended. The caller has the shard's lock, and leads the shard.
+// applyStep runs a step in a transaction, unless its lead has ended or a backup holds it. The caller has the shard's lock, and leads the shard.
 func (d durableServer) applyStep(s *shard, b *begun) entries.Result {
 	hasLead := b.step.Lead != turns.Lead{}
 	if hasLead && b.step.Lead != d.e.leadOf(s.claim()) {
+		return entries.Result{}
+	}
+	if b.step.MovesMessages && d.e.cuts.holdsMessages(b.step.Group) {
+		b.err = errHeld
 		return entries.Result{}
 	}
 

@@ -14,7 +14,7 @@ import (
 // maxLayout bounds the section of a layout.
 const maxLayout = 4 << 20
 
-// WriteLayout follows the aborted section of a keyspace, and announces another one in the keyspace's present layout.
+// WriteLayout follows the aborted section of a keyspace, and announces another one in the keyspace's present layout, which may be the same.
 func (w *Writer) WriteLayout(k *fsm.Keyspace) error {
 	return w.Section(layout+k.Name, func() error { return json.NewEncoder(w).Encode(k.StoredLayout()) })
 }
