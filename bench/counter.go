@@ -46,9 +46,9 @@ type cachedCounter struct {
 	counterState
 }
 
-// serveCounters is "paceline-bench counter STORE [ADDRESS]". It listens where an instance of Paceline is told to.
+// serveCounters is "paceline-bench counter turns", or "counter STORE [ADDRESS]". It listens where an instance of Paceline is told to.
 func serveCounters(ctx context.Context, args []string) error {
-	store, err := openCounterStore(args)
+	service, err := openCounterService(args)
 	if err != nil {
 		return err
 	}
@@ -57,12 +57,21 @@ func serveCounters(ctx context.Context, args []string) error {
 		return err
 	}
 
-	server := &http.Server{Handler: newCounterService(store), ReadHeaderTimeout: time.Minute}
+	server := &http.Server{Handler: service, ReadHeaderTimeout: time.Minute}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
 	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}
 	return nil
+}
+
+func openCounterService(args []string) (http.Handler, error) {
+	if len(args) == 1 && args[0] == stackTurns {
+		return newTurnService(), nil
+	}
+
+	store, err := openCounterStore(args)
+	return newCounterService(store), err
 }
 
 func newCounterService(store counterStore) http.Handler {

@@ -36,7 +36,7 @@ func openCounterStore(args []string) (counterStore, error) {
 		// A repeated write would conflict with itself, and then count twice.
 		return redisCounters{redis.NewClient(&redis.Options{Addr: args[1], PoolSize: saturationConns, MaxRetries: -1})}, nil
 	}
-	return nil, errors.New("name the store: counter durable|keyspace|etcd ADDRESS|redis ADDRESS")
+	return nil, errors.New("name the store: counter turns|durable|keyspace|etcd ADDRESS|redis ADDRESS")
 }
 
 // storageClient is net/http's client, with an idle connection for each of the service's clients.

@@ -16,6 +16,9 @@ import (
 	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
+// stackTurns is the counter with turns. The stack with the name ours has the storage protocol.
+const stackTurns = "turns"
+
 // durableOptions are what the command line of "durable" chooses.
 type durableOptions struct {
 	paceline             paceline
@@ -37,13 +40,32 @@ type durableSection struct {
 func durableSections() []durableSection {
 	return []durableSection{
 		{"writes", compareStacks},
-		{"owner", ownerKilled.measure},
-		{"machine", machineKilled.measure},
-		{"frozen", machineFrozen.measure},
-		{"move", measureMoves},
+		{"owner", onBothProtocols(ownerKilled.measure)},
+		{"machine", onBothProtocols(machineKilled.measure)},
+		{"frozen", onBothProtocols(machineFrozen.measure)},
+		{"move", onBothProtocols(measureMoves)},
+		{"messages", measureMessages},
 		{"million", measureMillion},
 	}
 }
+
+// onBothProtocols measures a section for each of Paceline's stacks that is chosen.
+func onBothProtocols(measure func(ctx context.Context, o *durableOptions, name string, r *report) error) func(context.Context, *durableOptions, *report) error {
+	return func(ctx context.Context, o *durableOptions, r *report) error {
+		for _, name := range o.systems {
+			if !isOnKeys(name) {
+				continue
+			}
+			if err := measure(ctx, o, name, r); err != nil {
+				return fmt.Errorf("%s: %w", name, err)
+			}
+		}
+		return nil
+	}
+}
+
+// isOnKeys reports whether a stack is one of Paceline's.
+func isOnKeys(name string) bool { return name == stackTurns || name == ours }
 
 // runDurable is "paceline-bench durable".
 func runDurable(ctx context.Context, args []string) error {
@@ -85,7 +107,7 @@ func parseDurable(args []string) (*durableOptions, error) {
 	for _, s := range durableSections() {
 		names = append(names, s.name)
 	}
-	stacks := []string{ours, peer, peerRedis}
+	stacks := []string{stackTurns, ours, peer, peerRedis}
 
 	o := &durableOptions{log: func(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }}
 	f := flag.NewFlagSet("durable", flag.ContinueOnError)
@@ -93,7 +115,7 @@ func parseDurable(args []string) (*durableOptions, error) {
 	f.StringVar(&o.etcd, "etcd", "bin/etcd", "the etcd binary")
 	f.StringVar(&o.haproxy, "haproxy", "haproxy", "the haproxy binary")
 	f.StringVar(&o.redis, "redis", "redis-server", "the redis-server binary")
-	systems := f.String("systems", strings.Join(stacks, ","), "the stacks of the section writes")
+	systems := f.String("systems", strings.Join(stacks, ","), "the stacks; paceline has the storage protocol, and only the section writes runs etcd and redis")
 	parts := f.String("run", strings.Join(names, ","), "which sections to run")
 	f.IntVar(&o.reps, "reps", 5, "how often each load of writes is measured")
 	f.IntVar(&o.trials, "trials", 2, "how often each fault hits a follower of Raft, and its leader")
@@ -154,24 +176,34 @@ func (o *durableOptions) prepare() (e Environment, err error) {
 	return e, errors.Join(err, harness.AdoptOrphans())
 }
 
+// startCounters starts the stack with the storage protocol.
 func (o *durableOptions) startCounters(ctx context.Context) (*counterCluster, error) {
-	return startCounterCluster(ctx, &o.paceline, o.self, o.dir)
+	return o.startStackOnKeys(ctx, ours)
 }
 
-// printStacks writes the table, with the ratio of Paceline's result to each peer's.
+func (o *durableOptions) startStackOnKeys(ctx context.Context, name string) (*counterCluster, error) {
+	system := o.paceline
+	system.hasTurns = name == stackTurns
+	return startCounterCluster(ctx, &system, o.self, o.dir)
+}
+
+// printStacks writes the table, with the ratios of Paceline's results to each peer's.
 func printStacks(w io.Writer, r *report) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	_, _ = fmt.Fprintln(t, "section\twhat\tunit\tpaceline\tetcd\tratio\tredis\tratio\t")
+	_, _ = fmt.Fprintln(t, "section\twhat\tunit\tetcd\tredis\tturns\tto etcd\tto redis\tstorage protocol\tto etcd\tto redis\t")
 	for _, row := range r.rows() {
-		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t", row.Section, row.Name, row.Unit, figure(row.Result, ours))
-		for _, name := range []string{peer, peerRedis} {
-			ratio := "-"
-			if row.Result[ours] > 0 && row.Result[name] > 0 {
-				ratio = fmt.Sprintf("%.2f", row.Result[ours]/row.Result[name])
-			}
-			_, _ = fmt.Fprintf(t, "%s\t%s\t", figure(row.Result, name), ratio)
+		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t", row.Section, row.Name, row.Unit, figure(row.Result, peer), figure(row.Result, peerRedis))
+		for _, name := range []string{stackTurns, ours} {
+			_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t", figure(row.Result, name), ratioIn(row, name, peer), ratioIn(row, name, peerRedis))
 		}
 		_, _ = fmt.Fprintln(t)
 	}
 	return t.Flush()
+}
+
+func ratioIn(row Row, name, to string) string {
+	if row.Result[name] <= 0 || row.Result[to] <= 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%.2f", row.Result[name]/row.Result[to])
 }

@@ -24,17 +24,17 @@ var (
 )
 
 // measure gives each trial a new cluster, because a repaired one has its instances on other nodes.
-func (f counterFault) measure(ctx context.Context, o *durableOptions, r *report) error {
+func (f counterFault) measure(ctx context.Context, o *durableOptions, name string, r *report) error {
 	for trial := range 2 * o.trials {
-		if err := f.try(ctx, o, trial%2 == 1, r); err != nil {
+		if err := f.try(ctx, o, name, trial%2 == 1, r); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (f counterFault) try(ctx context.Context, o *durableOptions, hitsLeader bool, r *report) error {
-	c, err := o.startCounters(ctx)
+func (f counterFault) try(ctx context.Context, o *durableOptions, name string, hitsLeader bool, r *report) error {
+	c, err := o.startStackOnKeys(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -59,10 +59,10 @@ func (f counterFault) try(ctx context.Context, o *durableOptions, hitsLeader boo
 		role = "Raft's leader"
 	}
 	failed, example := p.failures()
-	r.add(ours, key{f.section, "until the next write, " + role, "ms", median}, ms(took))
-	r.add(ours, key{f.section, "the same, worst, " + role, "ms", worst}, ms(took))
-	r.add(ours, key{f.section, "failed requests, " + role, "", median}, float64(failed))
-	o.log("  %s, %s: %.0f ms until the next write; %d requests failed, such as: %v", f.section, role, ms(took), failed, example)
+	r.add(name, key{f.section, "until the next write, " + role, "ms", median}, ms(took))
+	r.add(name, key{f.section, "the same, worst, " + role, "ms", worst}, ms(took))
+	r.add(name, key{f.section, "failed requests, worst, " + role, "", worst}, float64(failed))
+	o.log("  %s, %s, %s: %.0f ms until the next write; %d requests failed, such as: %v", name, f.section, role, ms(took), failed, example)
 	return c.verify()
 }
 
@@ -119,8 +119,8 @@ func signalAll(pids []int, signal syscall.Signal) error {
 }
 
 // measureMoves doubles and halves the group under load. Each key that gets another owner counts with its longest wait.
-func measureMoves(ctx context.Context, o *durableOptions, r *report) error {
-	c, err := o.startCounters(ctx)
+func measureMoves(ctx context.Context, o *durableOptions, name string, r *report) error {
+	c, err := o.startStackOnKeys(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -147,9 +147,9 @@ func measureMoves(ctx context.Context, o *durableOptions, r *report) error {
 	}
 	slices.Sort(waits)
 	failed, example := p.failures()
-	r.add(ours, key{"move", "a moved key's longest wait, p50", "ms", median}, ms(quantile(waits, 0.5)))
-	r.add(ours, key{"move", "a moved key's longest wait, worst", "ms", worst}, ms(quantile(waits, 1)))
-	r.add(ours, key{"move", "failed requests", "", sum}, float64(failed))
+	r.add(name, key{"move", "a moved key's longest wait, p50", "ms", median}, ms(quantile(waits, 0.5)))
+	r.add(name, key{"move", "a moved key's longest wait, worst", "ms", worst}, ms(quantile(waits, 1)))
+	r.add(name, key{"move", "failed requests", "", sum}, float64(failed))
 	o.log("  %d requests failed, such as: %v", failed, example)
 	return c.verify()
 }

@@ -38,7 +38,8 @@ type ownedShard struct {
 	InSync, Target     []string
 }
 
-// startCounterCluster runs the service on durable keys, or on a stored keyspace if the binary has none.
+// startCounterCluster runs the service with turns if system has them, or else with the storage protocol of durable keys. A
+// binary without that runs it on a stored keyspace.
 func startCounterCluster(ctx context.Context, system *paceline, self, dir string) (*counterCluster, error) {
 	help, err := outputOf(system.path, "agent", "--help")
 	if err != nil {
@@ -55,6 +56,14 @@ func startCounterCluster(ctx context.Context, system *paceline, self, dir string
 	}
 
 	c := &counterCluster{cluster: running, stack: stack{name: ours, procs: running.nodes}}
+	store := storeKeyspace
+	switch {
+	case system.hasTurns:
+		c.name, store = stackTurns, stackTurns
+	case proxied.hasKeysPort:
+		store = storeDurable
+	}
+
 	c.stop = func() {
 		for _, p := range running.nodes {
 			_ = p.Kill() // a graceful shutdown would wait for moves
@@ -64,7 +73,7 @@ func startCounterCluster(ctx context.Context, system *paceline, self, dir string
 	c.connect(running.nodes[0].traffic, running.nodes[1].traffic, running.nodes[2].traffic)
 
 	if err == nil {
-		err = c.deploy(ctx, self, proxied.hasKeysPort)
+		err = c.deploy(ctx, self, store)
 	}
 	if err != nil {
 		defer c.close()
@@ -73,10 +82,19 @@ func startCounterCluster(ctx context.Context, system *paceline, self, dir string
 	return c, nil
 }
 
-func (c *counterCluster) deploy(ctx context.Context, self string, isDurable bool) error {
-	store, route := storeDurable, map[string]any{"key": "path:2", "durable": true}
+func (c *counterCluster) deploy(ctx context.Context, self, store string) error {
+	isDurable := store != storeKeyspace
+	route := map[string]any{"key": "path:2", "durable": true}
 	if !isDurable {
-		store, route = storeKeyspace, map[string]any{"key": "path:2", "keyspace": counterGroup}
+		route = map[string]any{"key": "path:2", "keyspace": counterGroup}
+	}
+
+	template := map[string]any{
+		"driver": "process", "command": self, "args": []string{"counter", store},
+		"healthCheck": map[string]any{"type": "http", "path": "/healthz", "interval": "1s", "fall": 10},
+	}
+	if store == stackTurns { // older releases refuse the field
+		template["turns"] = true
 	}
 
 	type resource struct {
@@ -84,10 +102,7 @@ func (c *counterCluster) deploy(ctx context.Context, self string, isDurable bool
 		body map[string]any
 	}
 	resources := []resource{
-		{"/v1/templates/" + counterGroup, map[string]any{
-			"driver": "process", "command": self, "args": []string{"counter", store},
-			"healthCheck": map[string]any{"type": "http", "path": "/healthz", "interval": "1s", "fall": 10},
-		}},
+		{"/v1/templates/" + counterGroup, template},
 		{"/v1/groups/" + counterGroup, map[string]any{
 			"template": counterGroup, "minSize": 0, "maxSize": 2 * nodes, "desired": nodes, "service": map[string]any{"routeByShard": route},
 		}},

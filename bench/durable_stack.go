@@ -42,14 +42,14 @@ func (s *stack) close() {
 }
 
 // add counts a key through a client's proxy, and notes the outcome.
-func (s *stack) add(client int, key string) error {
-	count, err := s.count(http.MethodPost, client, key)
+func (s *stack) add(client int, key string, headers ...headerField) error {
+	count, err := s.count(http.MethodPost, client, key, headers...)
 	s.ledger.note(key, count, err)
 	return err
 }
 
-func (s *stack) count(method string, client int, key string) (int64, error) {
-	text, err := s.fronts[client%len(s.fronts)].send(method, "/counters/"+key, "", writeDeadline)
+func (s *stack) count(method string, client int, key string, headers ...headerField) (int64, error) {
+	text, err := s.fronts[client%len(s.fronts)].send(method, "/counters/"+key, "", writeDeadline, headers...)
 	if err != nil {
 		return 0, err
 	}

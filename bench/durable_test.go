@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -81,6 +82,30 @@ func TestCounterReadsOnlyWhenItsCacheIsOld(t *testing.T) {
 	add("/2/k-k", "3", 2)
 	store.state = counterState{revision: 9, count: 10}
 	add("/2/k-k", "11", 3)
+}
+
+func TestCounterWithTurns(t *testing.T) {
+	for turn, want := range map[string]string{
+		`{"method":"POST","values":{}}`:                         `{"values":{"count":1},"body":1}`,
+		`{"method":"GET","values":{"count":4}}`:                 `{"body":4}`,
+		`{"method":"POST","query":"to=b","values":{"count":4}}`: `{"values":{"count":5},"body":5,"send":[{"to":"b"}]}`,
+		`{"kind":"message","method":"","values":{"count":4}}`:   `{"values":{"count":5},"body":5}`,
+	} {
+		res := httptest.NewRecorder()
+		newTurnService().ServeHTTP(res, httptest.NewRequest(http.MethodPost, "/", strings.NewReader(turn)))
+		if got := strings.TrimSpace(res.Body.String()); got != want {
+			t.Errorf("%s: got %s, want %s", turn, got, want)
+		}
+	}
+}
+
+func TestDelaysPairPaymentsWithCreditsByTheirCount(t *testing.T) {
+	at := time.UnixMilli
+	p := &payments{due: map[int64]time.Time{1: at(5), 2: at(0), 3: at(10)}, credited: []time.Time{at(8), at(30), at(30)}}
+	want := []time.Duration{3 * time.Millisecond, 20 * time.Millisecond, 30 * time.Millisecond}
+	if got := p.delays(); !slices.Equal(got, want) {
+		t.Fatalf("got %v, want %v", got, want)
+	}
 }
 
 func TestRecoveryWaitsForTheLastKey(t *testing.T) {

@@ -7,15 +7,42 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 )
 
 // counterLoad is a closed loop of clients that each add to a random one of some keys.
-type counterLoad struct{ clients, keys int }
+type counterLoad struct {
+	clients, keys int
+	// isIdempotent gives each request a new Idempotency-Key, which only turns honour.
+	isIdempotent bool
+}
 
-var counterLoads = []counterLoad{{1, readKeys}, {saturationConns, readKeys}, {1, 1}, {saturationConns, 1}}
+// counterLoads end with the Idempotency-Key, because its receipts stay in memory for the rest of the run.
+var counterLoads = []counterLoad{
+	{clients: 1, keys: readKeys},
+	{clients: saturationConns, keys: readKeys},
+	{clients: 1, keys: 1},
+	{clients: saturationConns, keys: 1},
+	{clients: saturationConns, keys: readKeys, isIdempotent: true},
+}
 
-func (l counterLoad) String() string { return fmt.Sprintf("c=%d keys=%d", l.clients, l.keys) }
+func (l counterLoad) String() string {
+	name := fmt.Sprintf("c=%d keys=%d", l.clients, l.keys)
+	if l.isIdempotent {
+		return name + " Idempotency-Key"
+	}
+	return name
+}
+
+// write sends one request of the load.
+func (l counterLoad) write(s *stack, client int) error {
+	key := counterKey(rand.N(l.keys))
+	if l.isIdempotent {
+		return s.add(client, key, headerField{"Idempotency-Key", strconv.FormatUint(rand.Uint64(), 16)})
+	}
+	return s.add(client, key)
+}
 
 func counterKey(n int) string { return "c" + strconv.Itoa(n) }
 
@@ -55,11 +82,11 @@ func compareStacks(ctx context.Context, o *durableOptions, r *report) error {
 }
 
 func (o *durableOptions) startStack(ctx context.Context, name string) (*stack, error) {
-	if name != ours {
+	if !isOnKeys(name) {
 		return startPeerStack(ctx, o, name)
 	}
 
-	c, err := o.startCounters(ctx)
+	c, err := o.startStackOnKeys(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -73,11 +100,11 @@ func (s *stack) fill() error {
 
 // measure runs one turn. A client changes its proxy with each request, so a single one is no nearer to a hot key than many.
 func (s *stack) measure(o *durableOptions, load counterLoad, rep int, r *report) error {
-	write := func(client, i int) error { return s.add(client+i, counterKey(rand.N(load.keys))) }
+	write := func(client, i int) error { return load.write(s, client+i) }
 	closedLoop(load.clients, 0, o.warm, write)
 
 	var res *loadResult
-	profile := fmt.Sprintf("writes-%d-%d-rep%d", load.clients, load.keys, rep+1)
+	profile := fmt.Sprintf("%s-%s-rep%d", s.name, strings.ReplaceAll(load.String(), " ", "-"), rep+1)
 	used, err := s.cpuDuring(o.profiles, profile, func() error {
 		res = closedLoop(load.clients, 0, o.window, write)
 		if res.errs > 0 { // without a fault, they would distort the ratio

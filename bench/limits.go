@@ -85,6 +85,10 @@ const (
 	counterPatience = 100 * time.Millisecond // from a request without a response to the next
 	afterThaw       = 2 * time.Second        // of load, before the ledger is checked
 
+	paymentRate  = 200 // a second
+	paymentCount = 10 * paymentRate
+	creditPoll   = 2 * time.Millisecond // from a read of the payee to the next
+
 	leastManyKeys = 10_000
 	fillClients   = 512
 	alarmRate     = 500 // a second

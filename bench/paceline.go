@@ -29,6 +29,8 @@ type paceline struct {
 	profiled bool
 	// isProxy turns each node's proxy on, and hasKeysPort gives it a port for durable keys.
 	isProxy, hasKeysPort bool
+	// hasTurns runs the counter service with turns, and not with the storage protocol.
+	hasTurns bool
 }
 
 func (p *paceline) name() string   { return ours }

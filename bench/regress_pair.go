@@ -22,8 +22,16 @@ type pair struct {
 // side is what a section measures of one binary.
 type side struct {
 	nodes []*proc
+	// instances are further processes whose CPU time counts.
+	instances []int
 	// work does the operations of one turn. Turns are numbered from 0.
 	work func(turn int) error
+}
+
+func (s side) cpu() (time.Duration, error) {
+	ofNodes, nodesErr := cpuOf(s.nodes)
+	ofInstances, instancesErr := cpuTime(s.instances)
+	return ofNodes + ofInstances, errors.Join(nodesErr, instancesErr)
 }
 
 func newPair(o *regressOptions, number int, r *report) *pair {
@@ -149,8 +157,8 @@ func (p *pair) cpuDuring(section string, sides [2]side, do func() error) (used [
 }
 
 func cpuOfSides(sides [2]side) ([2]time.Duration, error) {
-	first, firstErr := cpuOf(sides[0].nodes)
-	second, secondErr := cpuOf(sides[1].nodes)
+	first, firstErr := sides[0].cpu()
+	second, secondErr := sides[1].cpu()
 	return [2]time.Duration{first, second}, errors.Join(firstErr, secondErr)
 }
 

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -25,6 +26,7 @@ func regressSections() []regressSection {
 		{"session", compareSessions},
 		{"write", compareWrites},
 		{"durable", compareDurableWrites},
+		{"turns", compareTurns},
 		{"proxy", compareProxies},
 	}
 }
@@ -178,12 +180,28 @@ func (p *pair) compareAPI(ctx context.Context, section string, perTurn int, requ
 // compareDurableWrites counts through the counter service. A release without durable keys runs it as its users had to: routed
 // by shard, with conditional writes to a stored keyspace.
 func compareDurableWrites(ctx context.Context, p *pair) error {
+	return p.compareCounters(ctx, key{"durable", "CPU of three nodes", "µs", median}, false)
+}
+
+// compareTurns counts with turns. A release without them runs the storage protocol, which leaves more of the work to the
+// program, so the instances' CPU time counts too.
+func compareTurns(ctx context.Context, p *pair) error {
+	return p.compareCounters(ctx, key{"turns", "CPU of three nodes and instances", "µs", median}, true)
+}
+
+func (p *pair) compareCounters(ctx context.Context, row key, wantsTurns bool) error {
 	p.stopClusters()
 
 	var sides [2]side
 	var stacks [2]*counterCluster
 	for k, name := range p.names {
-		c, err := startCounterCluster(ctx, &paceline{path: p.binaries[name], profiled: p.profiles != ""}, p.self, p.dir)
+		help, err := outputOf(p.binaries[name], "deploy", "--help")
+		if err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+
+		system := &paceline{path: p.binaries[name], profiled: p.profiles != "", hasTurns: wantsTurns && strings.Contains(help, "--turns")}
+		c, err := startCounterCluster(ctx, system, p.self, p.dir)
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
@@ -193,9 +211,12 @@ func compareDurableWrites(ctx context.Context, p *pair) error {
 		sides[k] = side{nodes: c.procs, work: func(int) error {
 			return spread(saturationConns, writesPerTurn, func(client, i int) error { return c.add(client, counterKey(i)) })
 		}}
+		if wantsTurns {
+			sides[k].instances = c.instances
+		}
 	}
 
-	if err := p.inTurns(ctx, key{"durable", "CPU of three nodes", "µs", median}, sides, writesPerTurn); err != nil {
+	if err := p.inTurns(ctx, row, sides, writesPerTurn); err != nil {
 		return err
 	}
 	return p.atOnce(func(k int) error { return stacks[k].verify() })

@@ -91,12 +91,18 @@ func (c *cluster) makeSticky(ctx context.Context) error {
 	return nil
 }
 
+// headerField is one that a request has beside the usual ones.
+type headerField struct{ name, value string }
+
 // send is one request with a small answer.
-func (c *paceConn) send(method, path, body string, timeout time.Duration) ([]byte, error) {
+func (c *paceConn) send(method, path, body string, timeout time.Duration, headers ...headerField) ([]byte, error) {
 	req := fasthttp.AcquireRequest()
 	defer fasthttp.ReleaseRequest(req)
 	req.Header.SetMethod(method)
 	req.Header.SetContentType("application/json")
+	for _, h := range headers {
+		req.Header.Set(h.name, h.value)
+	}
 	req.SetRequestURI(c.base + path)
 	req.AppendBodyString(body)
 	res := fasthttp.AcquireResponse()
