@@ -117,7 +117,6 @@ func (x *exchange) attemptTurn() turnAttempt {
 
 // readReply reads the body of a response whose head has arrived. The outcome Answered comes with an error if it is no reply.
 func (x *exchange) readReply(c *upConn) ([]byte, retry.Outcome, error) {
-	tooLarge := fsm.Errorf(durablekeys.BadReply, "", "", "the program's reply has more than %d MiB", durablekeys.MaxBody>>20)
 	if c.resp.Status != http.StatusOK {
 		c.mustClose = true
 		return nil, retry.Answered, fsm.Errorf(durablekeys.BadReply, "", "", "the program has responded to the turn with status %d, and not with 200 and a reply", c.resp.Status)
@@ -135,9 +134,9 @@ func (x *exchange) readReply(c *upConn) ([]byte, retry.Outcome, error) {
 		return nil, retry.Hung, errUnresponsive
 	case err == nil:
 		return body.bytes, retry.Answered, nil
-	case isBad && bad.Status == http.StatusRequestEntityTooLarge:
+	case isBad:
 		c.mustClose = true
-		return nil, retry.Answered, tooLarge
+		return nil, retry.Answered, fsm.Errorf(durablekeys.BadReply, "", "", "cannot read the program's reply, which may have up to %d MiB: %s", durablekeys.MaxBody>>20, bad.Reason)
 	case errors.Is(err, errOverloaded):
 		return nil, retry.Starved, err
 	case isTimeout(err):

@@ -50,6 +50,13 @@ func (x *exchange) takeTurn() (again, isDone bool) {
 	case refusal != nil:
 		return x.replyError(*refusal), true
 	}
+	if len(body) > smallHead {
+		cost := memory(turnCopies * int64(len(body)))
+		if !x.claim.Take(cost) {
+			return x.replyError(overloaded()), true
+		}
+		defer x.claim.Give(cost) // it may come here again after a wait
+	}
 
 	x.w.toInstance = x.appendRequestHead(x.w.toInstance[:0])
 	response, err := x.p.cfg.Turns.TakeTurn(x.p.life, x.t.group, x.shard.key, x.w.toInstance, body)
@@ -74,7 +81,7 @@ func (x *exchange) turnBody() (body []byte, refusal *problem.Response, err error
 	case x.req.Body == http1.BodyLength && x.req.Length > durablekeys.MaxRequest:
 		return nil, tooLarge, nil
 	case x.isBuffered || retry.IsBodyKept(x.req):
-	case x.upload != nil: // the last owner has refused it, and had no turns
+	case x.bodyCopy != nil: // it was streamed to the last owner, which has refused it
 		return nil, &problem.Response{Status: http.StatusServiceUnavailable, Code: "unavailable", Cause: problem.CauseNoInstance,
 			Message: "the service has changed its version during the upload; nothing was changed, so send it again", RetryAfter: time.Second}, nil
 	default:
@@ -87,9 +94,6 @@ func (x *exchange) turnBody() (body []byte, refusal *problem.Response, err error
 		}
 	}
 
-	if x.req.Length > smallHead && !x.claim.Take(memory(turnCopies*x.req.Length)) {
-		return nil, new(overloaded()), nil
-	}
 	if retry.IsBodyKept(x.req) {
 		return x.w.body, nil, nil
 	}
@@ -137,6 +141,9 @@ func (c memoryConn) Read(b []byte) (int, error) { return c.Reader.Read(b) }
 
 // SetReadDeadline implements [net.Conn].
 func (memoryConn) SetReadDeadline(time.Time) error { return nil }
+
+// Close implements [net.Conn]. A response that calls itself an event stream is closed when its client leaves.
+func (memoryConn) Close() error { return nil }
 
 // turnProblem returns the response for the error of a turn.
 func turnProblem(err error) problem.Response {
