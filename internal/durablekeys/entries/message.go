@@ -197,7 +197,7 @@ func SettleBatch(shard Shard, b *Batch, o BatchOutcome, now time.Time) (Result, 
 	if o.Delivered > 0 {
 		p.delete(b.Letters[:o.Delivered])
 	}
-	if o.Delivered > 0 || o.Failure == "" {
+	if o.Delivered > 0 || (len(b.Letters) == 0 && o.Failure == "") {
 		p.failures, p.lastError = 0, ""
 	}
 	if o.Failure != "" {

@@ -48,6 +48,8 @@ type Version struct {
 	revision uint64
 	// pendingAlarm is the ID of an alarm that had yet to ring.
 	pendingAlarm uint64
+	// isEmpty says that the key had neither values nor an alarm.
+	isEmpty bool
 }
 
 // Effects are what a turn changes.
@@ -78,7 +80,7 @@ func (t *Turn) Begin(shard Shard, queries []durablekeys.Query, now time.Time) (v
 	}
 
 	a := k.head.alarm
-	v.Version.revision = k.head.revision
+	v.Version = Version{revision: k.head.revision, isEmpty: !k.isStored}
 	if !a.isRinging {
 		v.Version.pendingAlarm = a.id
 	}
@@ -198,9 +200,11 @@ func (t *Turn) drains(k *key) bool {
 }
 
 // isAt reports whether the key is as a turn has seen it. An alarm that has begun to ring changes nothing for a turn.
+// Nor does the revision of an empty key, which rises with the floor that it shares with other keys.
 func (k *key) isAt(seen Version) bool {
+	isStillEmpty := seen.isEmpty && !k.isStored
 	hasOnlyRung := k.head.revision == seen.revision+1 && seen.pendingAlarm != 0 && k.rings(seen.pendingAlarm)
-	return k.head.revision == seen.revision || hasOnlyRung
+	return k.head.revision == seen.revision || hasOnlyRung || isStillEmpty
 }
 
 // alarmChange returns the change of the alarm that a reply causes. An alarm's own turn clears it. Any other leaves it alone
