@@ -48,7 +48,7 @@ FUZZ    ?= routing/http1:FuzzRequest routing/http1:FuzzResponse routing/http1:Fu
            internal/input/yamlfile:FuzzParse internal/input/units:FuzzParse internal/node/config:FuzzResolve internal/cert/pemcert:FuzzParse \
            internal/input/textfile:FuzzRead internal/text/termtext:FuzzWriter internal/input/kvfile:FuzzReader internal/volume/volumecopy:FuzzStream \
            $(if $(filter nightly,$(TIER)), fsm:FuzzEntry fsm/affinity:FuzzDecode httpapi:FuzzPutTemplate sharding/resp/internal/luascript:FuzzParsers \
-             internal/durablekeys/keyserver:FuzzValues)
+             internal/durablekeys/keyserver:FuzzValues internal/durablekeys/turnjson:FuzzTurn)
 # A number of inputs, not a time: when the time is up, Go 1.26 may report a
 # "context deadline exceeded" that is no finding (golang/go#75804). The nightly parts set it in .ci/nightly.sh.
 FUZZTIME ?= $(if $(filter nightly,$(TIER)),10000000x,100000x)

@@ -121,7 +121,7 @@ func ParseReply(text []byte, maxResponse int) (*Reply, error) {
 	}
 
 	r := &Reply{}
-	if err := cmp.Or(r.readValues(o), r.readAlarm(o), r.readMessages(o), r.readQuery(o)); err != nil {
+	if err := cmp.Or(r.readValues(o), r.readAlarm(o), r.readMessages(o), r.readQuery(o, text)); err != nil {
 		return nil, err
 	}
 	hasResponse, err := r.readResponse(o, maxResponse)
@@ -153,8 +153,10 @@ func (r *Reply) readValues(o object) error {
 }
 
 func (r *Reply) readAlarm(o object) (err error) {
-	if r.Alarm, err = valuejson.ParseAlarm(o["alarm"]); err != nil {
-		return err
+	if string(o["alarm"]) != `""` {
+		if r.Alarm, err = valuejson.ParseAlarm(o["alarm"]); err != nil {
+			return err
+		}
 	}
 
 	switch cancels := string(o["cancelAlarm"]); {
@@ -252,7 +254,11 @@ func readDue(m *durablekeys.Message, o object) error {
 	return nil
 }
 
-func (r *Reply) readQuery(reply object) error {
+// noName is a prefix that selects nothing, because names are UTF-8.
+const noName = "\xff"
+
+// readQuery reads the member read of a reply, whose whole JSON is text.
+func (r *Reply) readQuery(reply object, text []byte) error {
 	if reply["read"] == nil {
 		return nil
 	}
@@ -278,8 +284,29 @@ func (r *Reply) readQuery(reply object) error {
 		return errors.New("read cannot combine names with prefix, after or limit")
 	}
 
-	if len(q.Names) > 0 || isRange { // an empty one is a typed language's zero value
-		r.Read = &q
+	// A read without any setting is a typed language's zero value, unless the program has written nothing but an empty list
+	// or prefix. It has computed that, and expects another run.
+	if len(q.Names) == 0 && !isRange {
+		switch only := onlyMember(onlyMember(text)); {
+		case string(only) == `""`:
+		case only != nil && valuejson.IsEmptyArray(only):
+			q.Prefix = noName
+		default:
+			return nil
+		}
 	}
+
+	r.Read = &q
 	return entries.CheckQuery(q)
+}
+
+// onlyMember returns the value of a JSON object's member; nil unless it has exactly one.
+func onlyMember(text []byte) (only []byte) {
+	for _, value := range valuejson.Members(text) {
+		if only != nil {
+			return nil
+		}
+		only = value
+	}
+	return only
 }
