@@ -148,7 +148,7 @@ func isTransient(err error) bool {
 func (h *history) outcome(last answer, writes bool) ([]byte, error) {
 	hasFailed := last.err != nil || turnjson.IsFailure(last.response)
 	switch kind := fsm.KindOf(last.err); {
-	case hasFailed && h.isUnknown && writes && kind != fsm.KeyReused:
+	case hasFailed && h.isUnknown && writes:
 		return nil, fsm.Errorf(fsm.UnknownOutcome, "", "", "the request may or may not have taken effect; it is safe to repeat with the same Idempotency-Key")
 	case kind == fsm.UnknownOutcome || kind == durablekeys.NotLeader:
 		return nil, fsm.Errorf(fsm.Unavailable, "", "", "the storage of the key is not available: %s", messageOf(last.err))

@@ -122,7 +122,7 @@ var narrower = []layer{
 	{dir: "internal/durablekeys/entries", may: []string{"fsm", "sharding"}},
 	{dir: "internal/durablekeys/keyserver", may: []string{"fsm", "internal/durablekeys"}},
 	{dir: "internal/durablekeys/turnjson", may: []string{"fsm", "internal/durablekeys"}},
-	{dir: "internal/durablekeys/turns", may: []string{"fsm", "sharding/replica"}},
+	{dir: "internal/durablekeys/turns", may: []string{"fsm", "sharding/replica"}, testsMay: []string{"sharding/store/storetest"}},
 	{dir: "internal/shared/nodeaddr", may: []string{"fsm"}},
 	{dir: "internal/shared/oldproxy", may: []string{"fsm", "internal/instance/loss"}},
 	{dir: "internal/shared/optional", may: []string{"fsm"}},
