@@ -28,6 +28,10 @@ bench-durable: build ## Compare a service on durable keys with HAProxy and etcd 
 	$(BUILD_ETCD)
 	bin/paceline-bench durable -paceline bin/paceline $(ARGS)
 
+bench-memory: build ## Compare the memory and CPU time of a million keys with the last release and with Redis (Linux); ARGS="-run keys" selects parts
+	$(BUILD_BENCH)
+	bin/paceline-bench memory -paceline bin/paceline $(ARGS)
+
 bench-sharding: build ## Compare with Redis Cluster on a million keys while nodes join, fail and return; ARGS="-run join,redis" selects parts
 	$(BUILD_BENCH)
 	bin/paceline-bench sharding -paceline bin/paceline $(ARGS)

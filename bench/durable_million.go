@@ -60,6 +60,15 @@ func measureMillion(ctx context.Context, o *durableOptions, r *report) error {
 }
 
 func storeManyKeys(ctx context.Context, c *counterCluster, count int) (*manyKeys, error) {
+	m, err := newManyKeys(ctx, c, count)
+	if err != nil {
+		return nil, err
+	}
+	return m, spread(fillClients, count, func(_, n int) error { return errors.Join(ctx.Err(), m.create(n)) })
+}
+
+// newManyKeys finds the owners' storage, and writes nothing yet.
+func newManyKeys(ctx context.Context, c *counterCluster, count int) (*manyKeys, error) {
 	m := &manyKeys{counterCluster: c, storage: map[string]ownerStorage{}, counts: make([]int, count)}
 	instances, err := c.healthy(ctx)
 	if err != nil {
@@ -70,14 +79,15 @@ func storeManyKeys(ctx context.Context, c *counterCluster, count int) (*manyKeys
 			return nil, err
 		}
 	}
-	if m.shards, err = c.shards(ctx, counterGroup); err != nil {
-		return nil, err
-	}
 
-	return m, spread(fillClients, count, func(_, n int) error {
-		const day = 86_400
-		return errors.Join(ctx.Err(), m.write(n, fmt.Sprintf(`,"alarm":%d`, day+rand.N(day))))
-	})
+	m.shards, err = c.shards(ctx, counterGroup)
+	return m, err
+}
+
+// create gives a key its first value, and an alarm in one to two days.
+func (m *manyKeys) create(n int) error {
+	const day = 86_400
+	return m.write(n, fmt.Sprintf(`,"alarm":%d`, day+rand.N(day)))
 }
 
 // storageOf reads an instance's variables.

@@ -30,7 +30,7 @@ func main() {
 }
 
 func run(ctx context.Context, args []string) error {
-	const usage = "say what to measure: paceline-bench core|durable|fleet|redis|regress|routing|sharding|swarm [flags]"
+	const usage = "say what to measure: paceline-bench core|durable|fleet|memory|redis|regress|routing|sharding|swarm [flags]"
 	if len(args) == 0 {
 		return errors.New(usage)
 	}
@@ -41,6 +41,8 @@ func run(ctx context.Context, args []string) error {
 		return runDurable(ctx, args[1:])
 	case "fleet":
 		return runFleet(ctx, args[1:])
+	case "memory":
+		return runMemory(ctx, args[1:])
 	case "redis":
 		return runRedis(ctx, args[1:])
 	case "regress":
