@@ -130,8 +130,10 @@ func TestFullNodeSurvives(t *testing.T) {
 
 			f.add("n2", "b").start()
 			f.add("n3", "c").start()
-			f.whole()
 			n.underLoad("copies to two nodes", n.node, func() {
+				for _, joined := range f.nodes[1:] {
+					eventually(t, fillDeadline, "the first moves", joined.ready)
+				}
 				for _, keyspace := range []string{"bank", "default"} {
 					f.cli("keyspace", "update", keyspace, "--replicas", "3")
 					n.awaitReplicas(keyspace)
