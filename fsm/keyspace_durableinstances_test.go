@@ -107,3 +107,21 @@ func TestARestoreMakesNoTokenOfAnOwnerValidAgain(t *testing.T) {
 		}
 	}
 }
+
+func TestAnInstanceKeepsTheProtocolOfItsVersion(t *testing.T) {
+	h := newDurableCluster(t)
+	h.must(fsm.RaiseLevel{To: fsm.LevelTurns})
+	lots := durableGroup("lots", true)
+	lots.Group.MaxSize, lots.Group.Desired = 2, 2
+	h.must(lots, fsm.LaunchInstances{Group: "lots", Term: 1, Launches: []fsm.Launch{{ID: "old", Node: "n1"}}})
+
+	lots.Group.Version = 2
+	h.must(fsm.PutTemplate{Template: fsm.Template{Name: "app", Driver: "process", Command: "@sample", Turns: true}}, lots)
+	h.must(fsm.LaunchInstances{Group: "lots", Term: 1, Launches: []fsm.Launch{{ID: "new", Node: "n1"}}})
+
+	for id, want := range map[string]bool{"old": false, "new": true} {
+		if i, _ := h.m.State().Instances.Get(id); i.Turns != want {
+			t.Errorf("the %s instance has turns: %t", id, i.Turns)
+		}
+	}
+}
