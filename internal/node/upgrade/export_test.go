@@ -7,19 +7,21 @@ import (
 
 // Protocol has a value of each type that versions exchange.
 type Protocol struct {
-	Request   Request
-	Events    []event
-	Readiness readiness
-	Report    report
-	Reply     reply
-	Proposal  proposal
-	Proposed  proposed
-	Messages  []message
+	Request    Request
+	Events     []event
+	Readiness  readiness
+	Report     report
+	Reply      reply
+	Proposal   proposal
+	Proposed   proposed
+	Messages   []message
+	TurnCall   turnCall
+	TurnAnswer turnAnswer
 }
 
 // Words are the constants that versions share.
 var Words = []string{
-	takeOverFlag, socketFile, pathUpgrade, pathReady, pathReport, pathPropose, pathKeys, pathGroupOf,
+	takeOverFlag, socketFile, pathUpgrade, pathReady, pathReport, pathPropose, pathKeys, pathGroupOf, pathTurn,
 	kindHello, kindSocket, kindStart, kindReady, kindCommit, kindDone, kindOutput,
 }
 
@@ -39,6 +41,11 @@ func AwaitHello(ctx context.Context, path string) error {
 func FailToUpgrade(ctx context.Context, path string, log *slog.Logger) {
 	p := &Process{path: path, log: log}
 	_, _ = p.Upgrade(ctx, &Call{Request: Request{Unsupervised: true}, ctx: ctx})
+}
+
+// RelayTurn passes a call to the node that has a data directory, as a process does that has yielded.
+func RelayTurn(ctx context.Context, dataDir, key string, call []byte) ([]byte, error) {
+	return keysRelay{&Process{settings: settings{Name: "n1", DataDir: dataDir}}}.CallLeader(ctx, "bank", key, call)
 }
 
 // WrittenFile is writtenFile.

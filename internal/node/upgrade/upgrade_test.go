@@ -38,7 +38,7 @@ func TestProtocolKeepsItsFields(t *testing.T) {
 	decoder.DisallowUnknownFields()
 	must(t, decoder.Decode(new(upgrade.Protocol)))
 
-	const want = "--take-over upgrade.sock /upgrade /ready /report /propose /keys /groupof hello socket start ready commit done output"
+	const want = "--take-over upgrade.sock /upgrade /ready /report /propose /keys /groupof /turn hello socket start ready commit done output"
 	if got := strings.Join(upgrade.Words, " "); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
