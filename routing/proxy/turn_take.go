@@ -142,9 +142,6 @@ func (c memoryConn) Read(b []byte) (int, error) { return c.Reader.Read(b) }
 // SetReadDeadline implements [net.Conn].
 func (memoryConn) SetReadDeadline(time.Time) error { return nil }
 
-// Close implements [net.Conn]. A response that calls itself an event stream is closed when its client leaves.
-func (memoryConn) Close() error { return nil }
-
 // turnProblem returns the response for the error of a turn.
 func turnProblem(err error) problem.Response {
 	kind, message := fsm.KindOf(err), err.Error()

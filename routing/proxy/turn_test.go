@@ -203,20 +203,6 @@ func decodedBody(t *testing.T, resp *http.Response) (body string, isCompressed b
 	return string(raw), true
 }
 
-// The proxy closes the source of an event stream when its client leaves, and a turn's response has no connection.
-func TestAClientLeavesATurnsEventStream(t *testing.T) {
-	f := newTurnFleet(t, fsm.Service{}, echoesTurn)
-	f.takeWith(func(_, _ []byte) ([]byte, error) {
-		return turnResponse("200", "text/event-stream", strings.Repeat("x", 8*durablekeys.MaxResponse)), nil // more than the sockets hold
-	})
-
-	c := f.begin(getOf("/lots/a"))
-	_, err := c.r.ReadString('\n')
-	must(t, err)
-	must(t, c.Conn.(interface{ CloseWrite() error }).CloseWrite())
-	_, _ = io.Copy(io.Discard, c.r)
-}
-
 func TestATurnSeesTheRequestAsAnInstanceWould(t *testing.T) {
 	s := fsm.Service{Hosts: []string{"a.test"}, PathPrefix: "/shop", StripPathPrefix: true}
 	f := newTurnFleet(t, s, echoesTurn)

@@ -69,7 +69,7 @@ func (c *Courier) send(ctx context.Context, p *parcel) entries.BatchOutcome {
 	call := p.encode()
 	for pause := repeats.First; ; pause = repeats.Next(pause) {
 		a = answerOf(c.cfg.Caller.CallLeader(ctx, p.group, p.To, call))
-		if a.delivered > 0 || !h.allowsRepeat(a.err) || c.isOutdated(p) || !async.Sleep(ctx, pause) {
+		if a.delivered > 0 || !h.allowsRepeat(a.err) || c.cfg.Cluster.Now().After(p.StartBy) || !async.Sleep(ctx, pause) {
 			break
 		}
 	}
@@ -80,13 +80,6 @@ func (c *Courier) send(ctx context.Context, p *parcel) entries.BatchOutcome {
 		o.Failure, o.RetryIn = messageOf(a.err), alarms.RetryIn(failuresAfter(p.Batch, o))
 	}
 	return o
-}
-
-// isOutdated reports whether a receiver will never accept a parcel, because it is too old, or a reshard or a restore has
-// replaced its keyspace.
-func (c *Courier) isOutdated(p *parcel) bool {
-	data, exists := c.cfg.Cluster.State().DurableData(p.group)
-	return !exists || data.ID != p.keyspace || c.cfg.Cluster.Now().After(p.StartBy)
 }
 
 // failuresAfter returns the failures in a row of a pair whose delivery has failed.

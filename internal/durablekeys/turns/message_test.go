@@ -172,7 +172,9 @@ func TestMessagesInFlightSurviveChanges(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withWorld(t, func(t *testing.T, w *world) {
 				const keys = 8
-				release := w.holdRuns(func(t turn) bool { return isMessage(t) && string(t.Body) == `"2"` })
+				release := w.holdRuns(func(t turn) bool { // some batches are in their middle, and some at their start
+					return isMessage(t) && (string(t.Body) == `"2"` || t.Key >= "3")
+				})
 				w.changeData(func(k *fsm.Keyspace) { k.AlarmsPaused = true })
 				for n := range keys {
 					w.want(w.post(fmt.Sprint(n), send(fmt.Sprint((n+1)%keys), numbers(5)...)), "200 1")
