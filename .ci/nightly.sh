@@ -2,7 +2,7 @@
 
 # The tests that have a part of their own, by the start of their names.
 readonly SIM_SEEDS=Seeds SIM_DEPLOYS='Rollouts|Sets|Volumes' SIM_CRONS=ScheduledRuns SIM_ELECTIONS=MajorityElects SIM_REPAIRS='Repairs|PowerCuts|MultiDisks' SIM_REVERTS=Reverts
-readonly SIM_RESHARDS=ReshardSeeds SIM_POOLS='Pool|PlantedPool' SIM_DURABLE=DurableKeys
+readonly SIM_RESHARDS=ReshardSeeds SIM_POOLS='Pool|PlantedPool' SIM_DURABLE=DurableKeys SIM_TURNS=Turns
 readonly UPGRADES='RollingUpgrade|StopAllUpgrade|HeldUpgrade|UpgradeInPlace|OlderExample' MEASURE=Measure BAD_DEPLOYS='PlainDeployFigures|PartialHarm'
 readonly SOAK=HealthyHour EVENTS=Events SYSTEMS='Systemd|Install|Ansible' RESTORES=RestoresUnderFaults
 readonly COMPOSE_TESTS=Compose TOUR=ComposeTour CROWDS=Crowds TRANSFERS=Transfers HEALTH='AbsentAgent|Overload'
@@ -33,6 +33,7 @@ nightly_parts() {
   $row sim-deploys 8 - 'rollouts, sets and volumes through leader losses' part simulate_slice 252 "$SIM_DEPLOYS"
   $row sim-reshards 8 - 'reshards in sharding/store' part simulate_slice 252 "$SIM_RESHARDS"
   $row sim-durable 2 - 'durable keys and their alarms: internal/durablekeys and sharding/store' part simulate_slice 252 "$SIM_DURABLE"
+  $row sim-turns 2 - 'turns, their receipts and messages: internal/durablekeys and sharding/store' part simulate_slice 252 "$SIM_TURNS"
   $row sim-crons 1 - 'internal/cron through leader losses' part simulate "$SIM_CRONS"
   $row sim-elections 2 - 'elections in cluster' part simulate_slice 10000 "$SIM_ELECTIONS"
   $row sim-repairs 1 - 'repairs in scaling, and power cuts in sharding/store' part simulate "$SIM_REPAIRS"
@@ -85,7 +86,7 @@ simulate_slice() {
 }
 
 other_simulations() {
-  part make sim ARGS="-skip '^Test($SIM_SEEDS|$SIM_DEPLOYS|$SIM_CRONS|$SIM_ELECTIONS|$SIM_REPAIRS|$SIM_REVERTS|$SIM_RESHARDS|$SIM_POOLS|$SIM_DURABLE)'"
+  part make sim ARGS="-skip '^Test($SIM_SEEDS|$SIM_DEPLOYS|$SIM_CRONS|$SIM_ELECTIONS|$SIM_REPAIRS|$SIM_REVERTS|$SIM_RESHARDS|$SIM_POOLS|$SIM_DURABLE|$SIM_TURNS)'"
 }
 
 long_packages() {

@@ -65,8 +65,16 @@ type keyCheck struct {
 	wasRead map[int]bool
 
 	stats *DurableStats
-	// violations has the first of each check.
-	violations map[string]string
+	firstViolations
+}
+
+// firstViolations has the first violation of each check.
+type firstViolations map[string]string
+
+func (v firstViolations) violate(check, format string, args ...any) {
+	if v[check] == "" {
+		v[check] = check + ": " + fmt.Sprintf(format, args...)
+	}
 }
 
 // checkDurableKeys checks the histories of all durable keys.
@@ -74,20 +82,14 @@ func (r *Report) checkDurableKeys() {
 	for _, key := range slices.Sorted(maps.Keys(r.durable.byKey)) {
 		c := &keyCheck{
 			keyHistory: r.durable.byKey[key], key: key, isComplete: r.durable.isComplete,
-			wasRead: map[int]bool{}, stats: &r.Stats.Durable, violations: map[string]string{},
+			wasRead: map[int]bool{}, stats: &r.Stats.Durable, firstViolations: firstViolations{},
 		}
 		c.check()
-		r.Violations = append(r.Violations, slices.Sorted(maps.Values(c.violations))...)
+		r.Violations = append(r.Violations, slices.Sorted(maps.Values(c.firstViolations))...)
 
 		if v := c.linearize(); v.result != porcupine.Ok {
 			r.bad = append(r.bad, v)
 		}
-	}
-}
-
-func (c *keyCheck) violate(check, format string, args ...any) {
-	if c.violations[check] == "" {
-		c.violations[check] = check + ": " + fmt.Sprintf(format, args...)
 	}
 }
 

@@ -153,7 +153,12 @@ func (c *keyCheck) linearize() verdict {
 		ops = append(ops, porcupine.Operation{ClientId: len(ops), Input: o, Call: o.call.UnixNano(), Return: ret})
 	}
 
-	v := verdict{key: c.key, ops: len(ops), model: durableKeyModel()}
+	return judge(c.key, durableKeyModel(), ops)
+}
+
+// judge returns porcupine's verdict on the operations of a key, with the details of a bad one.
+func judge(key string, model porcupine.Model, ops []porcupine.Operation) verdict {
+	v := verdict{key: key, ops: len(ops), model: model}
 	if v.result = porcupine.CheckOperationsTimeout(v.model, ops, checkTimeout); v.result != porcupine.Ok {
 		_, v.info = porcupine.CheckOperationsVerbose(v.model, ops, checkTimeout)
 	}

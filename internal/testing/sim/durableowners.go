@@ -26,13 +26,13 @@ const (
 
 func oneIn(n int) bool { return rand.IntN(n) == 0 }
 
-// stall takes a moment, and sometimes so long that the key moves meanwhile.
-func stall() {
+// drawStall returns a short time, and sometimes one so long that the key moves meanwhile.
+func drawStall() time.Duration {
 	most := 20 * time.Millisecond
 	if oneIn(15) {
 		most = longestStall
 	}
-	time.Sleep(rand.N(most))
+	return rand.N(most)
 }
 
 // openPorts implements [agent.InternalPorts] without a listener. The programs call their node's storage directly.
@@ -42,11 +42,43 @@ func (p openPorts) Host(context.Context, *fsm.Template) (string, error) { return
 
 func (openPorts) Check(context.Context, string, int) error { return nil }
 
-// keyProxy stands for the proxy of one process. It routes by its node's state, however old that is.
-type keyProxy struct {
-	d     *durableLoad
+// keyRouter finds the owners of keys for the proxy of one process. It routes by its node's state, however old that is.
+type keyRouter struct {
 	m     *machine
 	epoch int
+}
+
+// route waits until the key has an owner that runs, and can be reached.
+func (p keyRouter) route(ctx context.Context, key string) (durablekeys.Caller, *machine, error) {
+	ctx, cancel := context.WithTimeout(ctx, ownerWait)
+	defer cancel()
+
+	for {
+		c, host := p.m.w.ownerOf(p.m.stateOrEmpty(), key)
+		if host != nil && p.reaches(host) && host.runs(c.Instance) {
+			return c, host, nil
+		}
+		if err := pause(ctx, 100*time.Millisecond); err != nil {
+			return c, nil, err
+		}
+	}
+}
+
+func (p keyRouter) reaches(host *machine) bool {
+	from, to, net := p.m.addr(), host.addr(), p.m.w.net
+	isCut := host != p.m && (net.Path(from, to).CutStreams || net.Path(to, from).CutStreams)
+	return !isCut && p.m.sameProcess(p.epoch)
+}
+
+// runs reports whether an instance is running on the machine.
+func (m *machine) runs(instance string) bool {
+	return slices.ContainsFunc(m.runningInstances(), func(st driver.Status) bool { return st.ID == instance })
+}
+
+// keyProxy stands for the proxy of one process.
+type keyProxy struct {
+	d *durableLoad
+	keyRouter
 }
 
 // SendAlarm implements [alarms.Sender].
@@ -84,38 +116,15 @@ func (p keyProxy) send(ctx context.Context, d durablekeys.Delivery) (int, error)
 	}
 }
 
-// route waits until the key has an owner that runs, and can be reached.
-func (p keyProxy) route(ctx context.Context, key string) (durablekeys.Caller, *machine, error) {
-	ctx, cancel := context.WithTimeout(ctx, ownerWait)
-	defer cancel()
-
-	for {
-		c, host := p.d.w.ownerOf(p.m.stateOrEmpty(), key)
-		isOwner := func(st driver.Status) bool { return st.ID == c.Instance }
-		if host != nil && p.reaches(host) && slices.ContainsFunc(host.runningInstances(), isOwner) {
-			return c, host, nil
-		}
-		if err := pause(ctx, 100*time.Millisecond); err != nil {
-			return c, nil, err
-		}
-	}
-}
-
-func (p keyProxy) reaches(host *machine) bool {
-	from, to, net := p.m.addr(), host.addr(), p.d.w.net
-	isCut := host != p.m && (net.Path(from, to).CutStreams || net.Path(to, from).CutStreams)
-	return !isCut && p.m.sameProcess(p.epoch)
-}
-
 // keyOwner is the program of one instance. It never learns of a move, except by a refusal.
 type keyOwner struct {
-	d *durableLoad
+	d        *durableLoad
+	instance string
 	// hasCache makes it write at the revision that it saw last, without a read.
 	hasCache bool
 
-	mu      sync.Mutex
-	cache   map[durablekeys.Address]uint64
-	wakesAt time.Time
+	mu    sync.Mutex
+	cache map[durablekeys.Address]uint64
 }
 
 // owner returns the program of an instance. Every second one has a cache.
@@ -124,25 +133,15 @@ func (d *durableLoad) owner(instance string) *keyOwner {
 	defer d.mu.Unlock()
 
 	if d.owners[instance] == nil {
-		d.owners[instance] = &keyOwner{d: d, hasCache: len(d.owners)%2 == 0, cache: map[durablekeys.Address]uint64{}}
+		d.owners[instance] = &keyOwner{d: d, instance: instance, hasCache: len(d.owners)%2 == 0, cache: map[durablekeys.Address]uint64{}}
 	}
 	return d.owners[instance]
 }
 
-func (o *keyOwner) freeze(d time.Duration) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.wakesAt = time.Now().Add(d)
-}
-
 // work is what the program does between two steps.
 func (o *keyOwner) work() {
-	stall()
-
-	o.mu.Lock()
-	wakesAt := o.wakesAt
-	o.mu.Unlock()
-	time.Sleep(time.Until(wakesAt))
+	time.Sleep(drawStall())
+	time.Sleep(o.d.frozenFor(o.instance))
 }
 
 // handle serves a client's request, or an alarm.

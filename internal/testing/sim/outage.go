@@ -56,7 +56,7 @@ func (w *World) groups() []fsm.Group {
 	if w.opt.Sets {
 		list = append(list, memberGroups()...)
 	}
-	if w.opt.Durable {
+	if w.service != nil {
 		list = append(list, groupWithDurableKeys())
 	}
 	return list

@@ -44,6 +44,8 @@ type Stats struct {
 	Sets SetStats
 	// Durable counts the operations and alarms of durable keys.
 	Durable DurableStats
+	// Turns counts the requests, messages and alarms of turns.
+	Turns TurnStats
 	// Reverts counts what a reverted disk has undone.
 	Reverts RevertStats
 	// Pools counts what has happened to the machines of a node pool.
@@ -73,6 +75,7 @@ func (s *Stats) Add(o Stats) {
 	s.Volumes.add(o.Volumes)
 	s.Sets.add(o.Sets)
 	s.Durable.add(o.Durable)
+	s.Turns.add(o.Turns)
 	s.Pools.add(o.Pools)
 	s.Transactions.add(o.Transactions)
 	s.Cleared += o.Cleared
@@ -105,6 +108,7 @@ type Report struct {
 	ops      []*op
 	pairOps  []*pairOp
 	durable  *durableHistory
+	turns    *turnHistory
 	applied  map[string][]uint64
 	log      *runLog
 	bad      []verdict
@@ -119,9 +123,12 @@ func (w *World) report(schedule []Fault) *Report {
 		Options: w.opt, Violations: slices.Clone(w.violations), Stats: w.stats, schedule: schedule,
 		ops: w.history.all(), pairOps: w.pairs.all(), applied: w.checker.invariants.applied, log: w.log,
 	}
-	r.durable = &durableHistory{}
+	r.durable, r.turns = &durableHistory{}, &turnHistory{}
 	if w.opt.Durable {
 		r.durable = &w.durable.history
+	}
+	if w.opt.Turns {
+		r.turns = &w.turns.history
 	}
 	if w.suppressed > 0 {
 		r.Violations = append(r.Violations, fmt.Sprintf("and %d more", w.suppressed))
@@ -163,6 +170,7 @@ func (r *Report) Check() {
 	r.bad, r.Stats.Registers = linearize(r.ops, r.applied)
 	r.bad = append(r.bad, linearizePairs(r.pairOps)...)
 	r.checkDurableKeys()
+	r.checkTurns()
 	for _, v := range r.bad {
 		r.Violations = append(r.Violations, fmt.Sprintf("linearizability: register %s with %d operations is %s", v.key, v.ops, v.result))
 	}
@@ -200,6 +208,7 @@ func (r *Report) Dump(dir string) (string, error) {
 		ops = append(ops, o.String())
 	}
 	ops = append(ops, r.durable.lines()...)
+	ops = append(ops, r.turns.lines()...)
 	r.writeSection(out, "schedule", faults)
 	r.writeSection(out, "log", r.log.all())
 	if r.stacks != "" {

@@ -67,6 +67,8 @@ type Options struct {
 	Sets bool
 	// Durable adds a group with durable keys and alarms, whose owners are moved and frozen while both its keyspaces are resharded.
 	Durable bool
+	// Turns adds that group with a program that has turns, in the place of Durable. Its keys also send each other messages.
+	Turns bool
 	// Failover, with Durable, replaces its load by one fault of an owner's machine. Only Kind and OnLeader count.
 	Failover Fault
 	// Faults are the kinds of fault to draw from; all by default. An empty list
@@ -122,7 +124,9 @@ type World struct {
 	crons          *cronLedger
 	volumes        *volumeLedger
 	database       *database
-	durable        *durableLoad // nil without [Options.Durable]
+	service        *durableService // nil without [Options.Durable] and [Options.Turns]
+	durable        *durableLoad    // nil without the first
+	turns          *turnLoad       // nil without the second
 	history        *history
 	netFaults      *netFaults
 	stats          Stats
@@ -192,6 +196,9 @@ func Run(o Options) *Report {
 		if hasConverged && o.Durable {
 			w.durable.finish(ctx)
 		}
+		if hasConverged && o.Turns {
+			w.turns.finish(ctx)
+		}
 		if hasConverged && o.Outage != "" {
 			w.checkStatusClears(ctx, healedAt)
 		}
@@ -213,8 +220,13 @@ func newWorld(o Options) *World {
 	w.history = &history{began: w.began}
 	w.checker = newChecker(w)
 	w.netFaults = newNetFaults(w)
-	if o.Durable {
+	switch {
+	case o.Durable:
+		w.service = &durableService{w: w}
 		w.durable = newDurableLoad(w)
+	case o.Turns:
+		w.service = &durableService{w: w}
+		w.turns = newTurnLoad(w)
 	}
 	var err error
 	if w.dir, err = os.MkdirTemp("", "paceline-sim-"); err != nil {
@@ -228,8 +240,8 @@ func (w *World) finish(schedule []Fault) *Report {
 	w.stopAll()
 	w.supervisors.Wait()
 	w.stopVolumeUsers()
-	if w.opt.Durable {
-		w.durable.requests.Wait()
+	if w.service != nil {
+		w.service.requests.Wait()
 	}
 	w.checker.checkRemaining()
 	w.checkLeaks()
@@ -268,8 +280,8 @@ func (w *World) startCluster(ctx context.Context) bool {
 			return false
 		}
 	}
-	if w.opt.Durable {
-		if err := w.durable.create(ctx); err != nil {
+	if w.service != nil {
+		if err := w.service.create(ctx); err != nil {
 			w.violate("liveness", "the group with durable keys could not be created: %v", err)
 			return false
 		}
@@ -318,6 +330,9 @@ func (w *World) runLoad(ctx context.Context, schedule []Fault) {
 	}
 	if w.opt.Durable && w.opt.Failover.Kind == "" {
 		wg.Go(func() { w.durable.run(load) })
+	}
+	if w.opt.Turns {
+		wg.Go(func() { w.turns.run(load) })
 	}
 	wg.Go(func() { w.pushMetrics(load) })
 	wg.Go(func() { w.injectFaults(load, schedule) })

@@ -1,0 +1,106 @@
+package sim_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/internal/testing/sim"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
+)
+
+// TestTurns checks the guarantee of turns under every kind of fault, with one seed for every three of TestSeeds.
+func TestTurns(t *testing.T) {
+	onlyInSim(t)
+
+	var mu sync.Mutex
+	var sum sim.Stats
+	seeds := max(1, simSeeds()/3)
+	t.Run("all", func(t *testing.T) {
+		for seed := *firstSeed; seed < *firstSeed+seeds; seed++ {
+			t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
+				t.Parallel()
+				r := simulate(t, sim.Options{Seed: uint64(seed), Clients: sim.NoClients, Load: *loadTime, Turns: true})
+				requireNoViolations(t, r)
+
+				mu.Lock()
+				defer mu.Unlock()
+				sum.Add(r.Stats)
+			})
+		}
+	})
+
+	s := sum.Turns
+	t.Logf("%d seeds, %d faults, %d and %d layouts: %+v", seeds, sum.Faults, sum.Durable.MapLayouts, sum.Durable.DataLayouts, s)
+
+	common := min(s.Requests, s.Timers, s.Alarms, s.Reads, s.Refusals, s.Failures, s.Replays, s.Reused, s.Errors, s.UnknownApplied, s.Discarded, s.Overtaking)
+	rare := min(s.OnLostState, sum.Durable.MapLayouts, sum.Durable.DataLayouts)
+	isCaseMissed := (seeds >= 2 && common == 0) || (seeds >= 20 && rare == 0)
+	if !t.Failed() && isCaseMissed {
+		t.Error("one of these cases was never checked")
+	}
+}
+
+// byPorcupine is its verdict on a history that is not linearizable, and not that on one which it cannot decide.
+const byPorcupine = "operations is Illegal"
+
+// plantedInTurns has the checks that must all see each bug.
+var plantedInTurns = map[sim.Bug][]string{
+	sim.BugEarlyResponse:    {byPorcupine, "no response is lost"},
+	sim.BugDirtyRead:        {byPorcupine},
+	sim.BugEarlyMessage:     {"only committed messages are sent"},
+	sim.BugLostLeadersState: {byPorcupine, "a turn rests on the last one"},
+	sim.BugLostReceipt:      {byPorcupine, "a request takes effect once"},
+	sim.BugLostProxyReceipt: {byPorcupine, "a request takes effect once"},
+	sim.BugMessageSentTwice: {"a message takes effect once"},
+	sim.BugDroppedMessage:   {"every message takes effect"},
+	sim.BugSwappedMessages:  {"messages keep their order"},
+	sim.BugKeptReceipts:     {"nothing is left of messages"},
+	sim.BugEarlyTimers:      {"no timer is early", "no alarm is early"},
+	sim.BugUnlistedAlarm:    {"alarms are delivered"},
+	sim.BugTornTurn:         {"a turn is atomic"},
+	sim.BugUnknownAsFailed:  {byPorcupine, "a failed turn has no effect"},
+	sim.BugChangingID:       {"a turn has one ID"},
+}
+
+// needLostLeader are the bugs that show only when a leader loses writes.
+var needLostLeader = []sim.Bug{sim.BugEarlyResponse, sim.BugDirtyRead, sim.BugEarlyMessage, sim.BugLostLeadersState}
+
+// plantedTurnOptions returns a run in which a bug has many occasions to show.
+func plantedTurnOptions(bug sim.Bug, seed int) sim.Options {
+	o := sim.Options{Seed: uint64(seed), Nodes: 3, Clients: sim.NoClients, Load: 20 * time.Second, Faults: []sim.FaultKind{}, Turns: true, Bug: bug}
+	if slices.Contains(needLostLeader, bug) {
+		o.Load, o.Faults = 40*time.Second, []sim.FaultKind{sim.Isolate}
+	}
+	return o
+}
+
+func TestPlantedTurnBugs(t *testing.T) {
+	tier.Require(t, tier.Nightly)
+	skipWithRaceDetector(t)
+
+	for _, bug := range sim.TurnBugs() {
+		t.Run(strings.ReplaceAll(string(bug), " ", "-"), func(t *testing.T) {
+			t.Parallel()
+			checks := slices.Clone(plantedInTurns[bug])
+			if len(checks) == 0 {
+				t.Fatal("no check is named for it")
+			}
+
+			for try := 0; try < tries && len(checks) > 0; try++ {
+				r := simulate(t, plantedTurnOptions(bug, 500+*firstSeed+try))
+				checks = slices.DeleteFunc(checks, func(check string) bool {
+					by := seen(r.Violations, []string{check})
+					t.Logf("try %d, %q: %s", try+1, check, by)
+					return by != ""
+				})
+			}
+			if len(checks) > 0 {
+				t.Errorf("not seen by %q with %d seeds", checks, tries)
+			}
+		})
+	}
+}
