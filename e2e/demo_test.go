@@ -15,10 +15,10 @@ import (
 // wantFailovers checks that a demo has shown all state around each of some faults. The demo itself compares that state.
 func wantFailovers(t *testing.T, out string, faults ...string) {
 	t.Helper()
-	const state = `:\n.*scaling group +web.*\n.*shard map +orders: n\d leads \d.*\n.*sticky sessions +[1-9].*\n.*durable counters +likes=[1-9]\d*→n\d.*\n`
+	const state = `:\n.*scaling group +web.*\n.*shard map +orders: n\d leads \d.*\n.*sticky sessions +[1-9].*\n.*bank +sum 600: anna=\d+→n\d.*\n`
 
 	for _, fault := range faults {
-		story := "before the " + fault + state + `(?s:.*)after the ` + fault + state + `.*\n.*\n.*[1-6] of 6 counters went on at a new owner.*none was lost or doubled.*\n.*all 1000 keys have the correct value`
+		story := "before the " + fault + state + `(?s:.*)after the ` + fault + state + `.*\n.*\n.*sum is still 600 after [1-9]\d* payments, and [1-6] of 6 accounts have a new owner; 0 requests failed.*\n.*all 1000 keys have the correct value`
 		if !regexp.MustCompile(story).MatchString(out) {
 			t.Errorf("the demo does not show the state around the %s:\n%s", fault, out)
 		}

@@ -25,8 +25,8 @@ func demoCommand() *cobra.Command {
 		Long: `Start three node processes on free loopback ports, deploy the sample application,
 send it real traffic, kill the leader with SIGKILL, and watch a new leader take
 over. The demo shows the scaling group, the shard map, the sticky sessions and
-durable counters, before and after the kill, and verifies every key and every
-increment. Every figure is measured. It takes about 90 seconds, leaves nothing
+a bank's accounts, before and after the kill, and verifies every key and every
+balance. Every figure is measured. It takes about 90 seconds, leaves nothing
 running, and fails if any step does not go as described.
 
 With --ui the demo runs in the browser, next to a live view of the cluster. It
@@ -99,7 +99,7 @@ func composeDemoCommand(o *demo.Options) *cobra.Command {
 		Long: `Run the failover demo on the containers of docker-compose.yml. The leader is killed,
 the next one is frozen, and the third is disconnected from the network. Each time, the
 demo compares the scaling group, the shard map and the sticky sessions, and verifies
-every key and counter. "make demo-compose" builds the image and runs this command.
+every key and balance. "make demo-compose" builds the image and runs this command.
 
 The demo needs a Docker engine on this machine. It creates a compose project of its own
 on free ports, ignores your .env file, and removes the project at the end. A cluster

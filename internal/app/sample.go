@@ -17,7 +17,9 @@ func sampleCommand() *cobra.Command {
 "@sample"; you can also run it directly to try it out.
 
 In a group with "--shard-key path:2 --durable", POST /counters/NAME adds one to
-a durable counter, and GET reads it.
+a durable counter, and GET reads it. With "--turns" instead of "--durable", it is
+a bank: POST /accounts/NAME with {"to": "ben", "amount": 5} pays, and GET reads
+the balance.
 
 "paceline sample load HOST PROXY..." is a client instead. For five minutes, it
 sends 100 requests per second for HOST to those proxies that are on this machine.`,

@@ -66,7 +66,7 @@ func RunCompose(ctx context.Context, o Options, file, image string) error {
 		}
 
 		frozen, cutOff := &outage{story: s, fault: freeze}, &outage{story: s, fault: partition}
-		return inOrder(ctx, s.playFailover, frozen.begin, frozen.end, cutOff.begin, cutOff.end, s.shrink, s.closeCounters)
+		return inOrder(ctx, s.playFailover, frozen.begin, frozen.end, cutOff.begin, cutOff.end, s.shrink, s.closeBank)
 	})
 }
 

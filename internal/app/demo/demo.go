@@ -52,7 +52,7 @@ type story struct {
 	facts []string
 	loads []*load // of the group "web"
 
-	counting *counting // of the group "counter"; nil before it exists
+	paying *paying // of the group "bank"; nil before it exists
 
 	chapters int // begun so far
 
@@ -112,14 +112,14 @@ func run(ctx context.Context, o Options, limit time.Duration, play func(*story, 
 }
 
 func (s *story) play(ctx context.Context) error {
-	return inOrder(ctx, s.playFailover, s.deploy, s.shrink, s.closeCounters, s.backtest)
+	return inOrder(ctx, s.playFailover, s.deploy, s.shrink, s.closeBank, s.backtest)
 }
 
 // playFailover is the part of the story that processes and containers share.
 func (s *story) playFailover(ctx context.Context) error {
 	killed := &outage{story: s, fault: crash}
-	return inOrder(ctx, s.form, s.openUI, s.declare, s.openCounters, s.grow,
-		s.waitForButton("Kill the leader", "The demo records the group, the shard map, the sessions and the counters, and starts 100 writes per second. Then the leader is killed with SIGKILL, with no chance to hand over."), killed.begin,
+	return inOrder(ctx, s.form, s.openUI, s.declare, s.openBank, s.grow,
+		s.waitForButton("Kill the leader", "The demo records the group, the shard map, the sessions and the bank, and starts 100 writes per second. Then the leader is killed with SIGKILL, with no chance to hand over."), killed.begin,
 		s.waitForButton("Continue", "Next: more load, the dead node comes back, and three deploys, two of them bad."),
 		s.carryOn, killed.end)
 }
@@ -321,8 +321,8 @@ func (s *story) cleanUp() error {
 	for _, l := range s.loads {
 		l.end()
 	}
-	if s.counting != nil {
-		s.counting.end()
+	if s.paying != nil {
+		s.paying.end()
 	}
 	if p := s.fleet.project; p != nil {
 		s.fleet.stopAll()
@@ -370,7 +370,7 @@ func endLeftovers(pids []int) {
 	for _, pid := range pids {
 		env, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
 		isOf := func(group string) bool { return strings.Contains(string(env), "PACELINE_GROUP="+group) }
-		if err != nil || !slices.ContainsFunc([]string{groupName, canaryGroup, counterGroup}, isOf) {
+		if err != nil || !slices.ContainsFunc([]string{groupName, canaryGroup, bankGroup}, isOf) {
 			continue
 		}
 		if p, err := os.FindProcess(pid); err == nil {

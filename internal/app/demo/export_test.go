@@ -23,19 +23,17 @@ func Compare(before, after State) error {
 	return (&story{out: io.Discard}).compare(of(before), of(after))
 }
 
-// Reply is the outcome of a counter's request.
-type Reply struct {
-	IsIncrement bool
-	Count       int64
-	Err         error
+// CheckBalances fails unless the balances are those after some payments from each account to the next.
+func CheckBalances(paid, balances []int64) error {
+	var accounts []account
+	for _, balance := range balances {
+		accounts = append(accounts, account{Balance: balance})
+	}
+	return books{paid: paid}.check(accounts)
 }
 
-// CheckCounter fails if the replies to a counter's only client show a lost or doubled increment.
-func CheckCounter(replies ...Reply) error {
-	c := &counting{ledgers: make([]ledger, 1)}
-	before := c.read()
-	for _, r := range replies {
-		c.note(0, count{Count: r.Count}, r.IsIncrement, r.Err)
-	}
-	return (&outage{story: &story{out: io.Discard}}).compareCounters(before, c.read())
+// CompareFailures fails if an outage of the proxy "victim" has failed requests at other proxies.
+func CompareFailures(before, after map[string]int) error {
+	o := &outage{story: &story{out: io.Discard}, victim: &agent{traffic: "victim"}}
+	return o.compareBank(audit{books: books{failed: before}}, audit{books: books{failed: after}})
 }

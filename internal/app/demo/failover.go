@@ -41,7 +41,7 @@ func (o *outage) begin(ctx context.Context) error {
 		return err
 	}
 
-	if err := o.leadWithCounter(ctx, before.counters); err != nil {
+	if err := o.leadWithAccount(ctx, before.bank.accounts); err != nil {
 		return err
 	}
 	if err := inOrder(ctx, o.failOver, o.awaitReplacements); err != nil {
@@ -56,7 +56,7 @@ func (o *outage) begin(ctx context.Context) error {
 	if err := o.compare(before, after); err != nil {
 		return err
 	}
-	if err := o.compareCounters(before.counters, after.counters); err != nil {
+	if err := o.compareBank(before.bank, after.bank); err != nil {
 		return err
 	}
 	return o.checkKeys(ctx, failoverKeys)
@@ -158,6 +158,6 @@ func (s *story) useNodesExcept(avoided *agent) error {
 	for _, l := range s.loads {
 		l.proxies.Store(new(s.fleet.proxies()))
 	}
-	s.counting.proxies.Store(new(s.fleet.proxies()))
+	s.paying.proxies.Store(new(s.fleet.proxies()))
 	return nil
 }

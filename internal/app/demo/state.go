@@ -22,14 +22,14 @@ const (
 // shardsListed fits all shards of a keyspace of the demo on one page.
 const shardsListed = 1000
 
-// state is what a failover must keep: a scaling group, a shard map, sticky sessions and durable counters.
+// state is what a failover must keep: a scaling group, a shard map, sticky sessions and a bank.
 type state struct {
 	group    *client.GroupStatus
 	shards   []fsm.ShardView
 	sessions *client.SessionStats
 	// users has the instance that served each user last.
-	users    []string
-	counters []ledger
+	users []string
+	bank  audit
 }
 
 // showState prints the state, once it has settled without a lost node, or on all nodes for "".
@@ -49,7 +49,7 @@ func (s *story) showState(ctx context.Context, when, lost string) (st state, err
 	s.say("  scaling group    %s: %d to %d instances, desired %d, healthy %d on %s", g.Group, g.MinSize, g.MaxSize, g.Desired, g.Healthy, places(g))
 	s.say("  shard map        %s: %s", keyspaceName, st.shardLeaders())
 	s.say("  sticky sessions  %d on %s", st.sessions.Sessions, st.sessionPlaces())
-	s.say("  durable counters %s", counterPlaces(st.counters))
+	s.say("  bank             sum %d: %s", st.bank.sum(), st.bank.places())
 	return st, nil
 }
 
@@ -67,7 +67,7 @@ func (s *story) readState(ctx context.Context, since time.Time, lost string) (st
 		return st, err
 	}
 
-	st.counters, err = s.readCounters(ctx, since, lost)
+	st.bank, err = s.auditBank(ctx, lost)
 	if err != nil {
 		return st, err
 	}

@@ -2,7 +2,6 @@ package demo_test
 
 import (
 	"fmt"
-	"io"
 	"strings"
 	"testing"
 
@@ -38,25 +37,30 @@ func TestPlantedLossesFailTheDemo(t *testing.T) {
 	}
 }
 
-func TestWrongCountsFailTheDemo(t *testing.T) {
-	add := func(count int64) demo.Reply { return demo.Reply{IsIncrement: true, Count: count} }
-	read := func(count int64) demo.Reply { return demo.Reply{Count: count} }
-	failedAdd, failedRead := demo.Reply{IsIncrement: true, Err: io.EOF}, demo.Reply{Err: io.EOF}
+func TestWrongBalancesFailTheDemo(t *testing.T) {
+	paid := []int64{3, 2, 2}
+	if err := demo.CheckBalances(paid, []int64{99, 101, 100}); err != nil {
+		t.Error(err)
+	}
 
-	for _, c := range []struct {
-		want    string
-		replies []demo.Reply
-	}{
-		{"<nil>", []demo.Reply{add(1), failedAdd, read(1), add(2)}},
-		{"<nil>", []demo.Reply{add(1), failedAdd, read(2), add(3)}},
-		{"<nil>", []demo.Reply{add(1), failedAdd, read(1), add(2), add(4)}},
-		{"lost", []demo.Reply{add(1), add(1), add(3)}},
-		{"lost", []demo.Reply{add(1), failedAdd, read(0)}},
-		{"doubled", []demo.Reply{add(1), add(3)}},
-		{"doubled", []demo.Reply{add(1), failedAdd, failedRead, read(3)}},
+	for fault, balances := range map[string][]int64{
+		"a lost credit":     {99, 100, 100},
+		"a doubled credit":  {99, 102, 100},
+		"a lost payment":    {100, 100, 100},
+		"a doubled payment": {98, 102, 100},
 	} {
-		if got := fmt.Sprint(demo.CheckCounter(c.replies...)); !strings.Contains(got, c.want) {
-			t.Errorf("%v: got %q, want %q", c.replies, got, c.want)
+		if demo.CheckBalances(paid, balances) == nil {
+			t.Errorf("%s is not noticed", fault)
 		}
+	}
+}
+
+func TestAFailureAtASurvivingNodeFailsTheDemo(t *testing.T) {
+	before := map[string]int{"survivor": 1}
+	if err := demo.CompareFailures(before, map[string]int{"survivor": 1, "victim": 5}); err != nil {
+		t.Error(err)
+	}
+	if demo.CompareFailures(before, map[string]int{"survivor": 2}) == nil {
+		t.Error("the failure is not noticed")
 	}
 }

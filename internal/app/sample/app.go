@@ -53,6 +53,7 @@ func (a *app) routes() http.Handler {
 	mux.Handle("GET /whoami", a.counted(a.whoami))
 	mux.Handle("GET /counters/{name}", a.counted(a.counter))
 	mux.Handle("POST /counters/{name}", a.counted(a.counter))
+	mux.Handle("POST /{$}", a.counted(a.bank))
 	mux.Handle("/work", a.counted(a.busy(burn)))
 	mux.Handle("/sleep", a.counted(a.busy(func(ctx context.Context, d time.Duration) { async.Sleep(ctx, d) })))
 	return mux

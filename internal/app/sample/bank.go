@@ -1,0 +1,75 @@
+package sample
+
+import (
+	"encoding/json"
+	"net/http"
+)
+
+// openingBalance is that of an account without values.
+const openingBalance = 100
+
+// turn is what Paceline posts to a program with turns; see docs/reference/turns.md.
+type turn struct {
+	Kind, Method string
+	Body         json.RawMessage
+	Values       account
+}
+
+type reply struct {
+	Values *account  `json:"values,omitempty"`
+	Send   []message `json:"send,omitempty"`
+	Status int       `json:"status,omitempty"`
+	Body   any       `json:"body,omitempty"`
+}
+
+type message struct {
+	To   string `json:"to"`
+	Body order  `json:"body"`
+}
+
+type account struct {
+	Balance int64 `json:"balance"`
+}
+
+type order struct {
+	To     string `json:"to"`
+	Amount int64  `json:"amount"`
+}
+
+// statement is the response to a client of the bank.
+type statement struct {
+	account
+	Instance string `json:"instance"`
+	Node     string `json:"node"`
+}
+
+// bank replies to a turn of an account.
+func (a *app) bank(w http.ResponseWriter, r *http.Request) {
+	t := turn{Values: account{openingBalance}}
+	if err := json.NewDecoder(r.Body).Decode(&t); err != nil || t.Kind == "" {
+		http.Error(w, "the bank needs turns; deploy with --shard-key path:2 --turns", http.StatusBadRequest)
+		return
+	}
+
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(a.handleTurn(t))
+}
+
+// handleTurn credits a message, responds to a GET with the balance, and debits a POST.
+func (a *app) handleTurn(t turn) reply {
+	var o order
+	isValid := json.Unmarshal(t.Body, &o) == nil && o.To != "" && o.Amount > 0
+	balance := t.Values.Balance
+
+	switch {
+	case t.Kind == "message":
+		return reply{Values: &account{balance + o.Amount}}
+	case t.Method != http.MethodPost:
+		return reply{Body: statement{t.Values, a.who.Instance, a.who.Node}}
+	case !isValid || o.Amount > balance:
+		return reply{Status: http.StatusConflict, Body: "cannot pay that"}
+	}
+
+	debited := account{balance - o.Amount}
+	return reply{Values: &debited, Send: []message{{o.To, o}}, Body: statement{debited, a.who.Instance, a.who.Node}}
+}
