@@ -140,8 +140,6 @@ func (l *bidLedger) awaitResponses(isChosen func(bidder int) bool) {
 	})
 }
 
-func everyBidder(int) bool { return true }
-
 func (l *bidLedger) takeFailures() (failures []error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -172,6 +172,8 @@ const (
 type counters struct {
 	*installation
 	template string
+	// omitsCalls is for a group that may have turns, which cannot call another key.
+	omitsCalls bool
 
 	rounds int
 	counts [8]atomic.Int64 // the acknowledged requests of each client in this round
@@ -263,6 +265,9 @@ func (c *counters) beginCounting(nodes []*node) (end func()) {
 	for k := range c.counts {
 		key := fmt.Sprintf("%d-%d", c.rounds, k)
 		target := []string{key, key, key + "?sleep=1.5", "caller-" + key + "?call=" + key}[k%4]
+		if c.omitsCalls && strings.Contains(target, "?call=") {
+			target = key
+		}
 		c.counts[k].Store(0)
 
 		clients.Go(func() {

@@ -38,11 +38,11 @@ func TestOlderExampleAuction(t *testing.T) {
 	s.reachesLevel(from.Level)
 
 	program := s.copyFile("programs/auction.py", filepath.Join(examples, "auction/auction.py"))
-	a := &auctionFleet{fleet: s.fleet}
+	a := &auctionFleet{keysFleet: keysFleet{fleet: s.fleet, group: "auction"}}
 	deploy := func() {
 		s.deploy("auction", "command: "+program+", environment: {DURATION: '4'}, "+patientCheck, 2, durableRoute)
 		s.settled("auction-data", len(s.nodes))
-		a.ledger = beginBidding(t, s.nodes)
+		a.beginBidding(t)
 	}
 
 	deploy()

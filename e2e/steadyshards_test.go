@@ -95,7 +95,7 @@ func (a *auctionFleet) wantSteadyShards(endDisturbance func()) {
 	}
 
 	endDisturbance()
-	a.ledger.awaitResponses(everyBidder)
+	a.ledger.awaitResponses(everyClient)
 	a.ledger.stop()
 	a.verify()
 	if failures := a.ledger.takeFailures(); len(failures) > a.ledger.amount/100 {

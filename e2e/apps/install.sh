@@ -25,6 +25,7 @@ need nginx /usr/sbin/nginx
 need nodejs /usr/bin/node
 need node-ws /usr/share/nodejs/ws
 need openssl /usr/bin/openssl
+need php8.2-cli /usr/bin/php
 need php8.2-fpm /usr/sbin/php-fpm8.2
 need postgresql-15 /usr/lib/postgresql/15/bin/postgres
 need prometheus /usr/bin/prometheus
