@@ -6,11 +6,15 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/internal/text/phrase"
 )
+
+// shortCooldown is the cooldown that a remedy advises. One that is no longer holds no group back.
+const shortCooldown = 10 * time.Second
 
 // obstacle is a limit that is below a need.
 type obstacle struct {
@@ -53,7 +57,12 @@ func (h *held) disabledPolicy() []obstacle {
 	if h.policy == nil || h.policy.On() {
 		return nil
 	}
-	return []obstacle{{text: "the policy is off", remedy: "turn it on: " + updatePolicy(h.policy, "--mode on")}}
+
+	text := "the policy is off"
+	if h.policy.ModeInForce() == fsm.ModeShadow {
+		text = "the policy is in shadow mode"
+	}
+	return []obstacle{{text: text, remedy: "turn it on: " + updatePolicy(h.policy, "--mode on")}}
 }
 
 func (h *held) suspensions() (found []obstacle) {
@@ -137,13 +146,13 @@ func growRestraint(limit string) func(*held) []obstacle {
 
 func (h *held) stepCooldown() []obstacle {
 	p := h.policy
-	if p == nil || !p.IsStep() || h.last.Finding(p.Name).Verdict != fsm.VerdictCooldown {
+	if p == nil || !p.IsStep() || p.Cooldown.Std() <= shortCooldown || h.last.Finding(p.Name).Verdict != fsm.VerdictCooldown {
 		return nil
 	}
 
 	// Another policy may be growing the group meanwhile.
 	isAhead := h.last.To > h.last.From
-	return []obstacle{{text: "the policy is in its cooldown", remedy: "wait, or shorten the cooldown: " + updatePolicy(p, "--cooldown 10s"), isAhead: isAhead}}
+	return []obstacle{{text: "the policy is in its cooldown", remedy: "wait, or shorten the cooldown: " + updatePolicy(p, "--cooldown "+shortCooldown.String()), isAhead: isAhead}}
 }
 
 func (h *held) shards() []obstacle {

@@ -118,7 +118,7 @@ func decideFreely(b fsm.Basis) *fsm.Evaluation {
 	for k, p := range b.Policies {
 		free := *p
 		free.Cooldown, free.EvaluationPeriods = 0, 1
-		if p.ModeInForce() == fsm.ModeOff && growsOnMetric(p) && !isReplaced {
+		if !p.On() && growsOnMetric(p) && !isReplaced {
 			free.Mode, free.Enabled = fsm.ModeOn, nil
 		}
 		b.Policies[k] = &free

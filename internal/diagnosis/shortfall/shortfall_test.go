@@ -120,6 +120,10 @@ var scenes = []struct {
 		p.Mode = fsm.ModeOff
 		w.put(p)
 	}, "paceline policy update web p --mode on"},
+	{"disabled", onLoad, func(w *world, p fsm.Policy) {
+		p.Mode = fsm.ModeShadow
+		w.put(p)
+	}, "is in shadow mode; turn it on: paceline policy update web p --mode on"},
 	{"maxSize", everyType, setting(func(g *fsm.Group) { g.MaxSize = 3 }), "paceline group update web --max "},
 	{"maxHourlyCost", everyType, setting(func(g *fsm.Group) { g.Scaling.MaxHourlyCost = 0.3 }), "paceline group update web --max-hourly-cost "},
 	{"ceiling", append(onLoad, fallback), func(w *world, _ fsm.Policy) {
@@ -240,12 +244,24 @@ func TestOneRemedyLiftsAllLimits(t *testing.T) {
 	}
 }
 
-func TestAPolicyThatWasReplacedOrIsOnTrialHasNoNeed(t *testing.T) {
+// The remedy for a cooldown would lengthen this one.
+func TestAShortCooldownHoldsNothing(t *testing.T) {
+	quick := step
+	quick.Cooldown, quick.EvaluationPeriods = fsm.Duration(8*time.Second), 1
+
+	w := newWorld(quick)
+	got := w.run()
+	if m, _ := w.State().Memories.Get("web"); got != "" || m.Last.Finding("p").Verdict != fsm.VerdictCooldown {
+		t.Errorf("got %q at the verdict %s", got, m.Last.Finding("p").Verdict)
+	}
+}
+
+func TestAPolicyThatIsOffOrInShadowBesideAnotherHasNoNeed(t *testing.T) {
 	off, shadow, other := target, target, target
 	off.Mode, shadow.Mode = fsm.ModeOff, fsm.ModeShadow
 	other.Name, other.Target = "other", 150
 
-	for _, policies := range [][]fsm.Policy{{off, other}, {shadow}} {
+	for _, policies := range [][]fsm.Policy{{off, other}, {shadow, other}} {
 		if got := newWorld(policies...).run(); got != "" {
 			t.Errorf("in mode %s: %s", policies[0].Mode, got)
 		}
