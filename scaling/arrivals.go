@@ -80,6 +80,12 @@ func (c *census) explainMissing(metric string, isOverdue bool) string {
 		return ""
 	}
 
+	// A metric with another name or group may always have arrived, so it is not said to arrive instead.
+	var ended string
+	if isOverdue {
+		ended = "it is no longer pushed, but "
+	}
+
 	unused := a.unused[group]
 	others := slices.DeleteFunc(slices.Clone(a.used[group]), func(m string) bool { return m == metric })
 	similar := spell.Nearest(metric, unused)
@@ -89,9 +95,9 @@ func (c *census) explainMissing(metric string, isOverdue bool) string {
 	case isOverdue && c.lacksNode:
 		return "its samples are overdue, and a node that may have them does not respond"
 	case a.strays[metric] != "":
-		return "group " + a.strays[metric] + " gets a metric of that name, " + phrase.UnusedMetric
+		return ended + "group " + a.strays[metric] + " gets a metric of that name, " + phrase.UnusedMetric
 	case len(unused) > 0:
-		return "the group gets " + reason.List(unused) + " instead, " + phrase.UnusedMetric
+		return ended + "the group gets " + reason.List(unused) + ", " + phrase.UnusedMetric
 	case isOverdue && len(others) > 0:
 		return "it is no longer pushed, although the group still gets " + reason.List(others)
 	case isOverdue:

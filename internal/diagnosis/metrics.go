@@ -92,7 +92,7 @@ func (m missingMetric) remedy(p *fsm.Policy) string {
 	case m.definition.Query != "":
 		return "check the --query of policy " + m.definition.Name
 	case strings.Contains(m.reading.Problem, phrase.UnusedMetric):
-		return "correct the metric's name and group in its source, or in the group's policies"
+		return "correct the metric's name and group in its source or in the group's policies, or restart the source if it has stopped"
 	case m.definition.Formula != "":
 		return "check the inputs of the --formula of policy " + m.definition.Name
 	case fsm.IsBuiltin(p.Metric):
