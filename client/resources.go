@@ -162,7 +162,7 @@ func (c *Client) DeleteGroup(ctx context.Context, name string, opts ...Option) (
 	return send[fsm.Group](ctx, c, http.MethodDelete, path("groups", name), nil, opts)
 }
 
-// ScaleGroup sets a group's desired size. If a policy will override that size, [Meta].Warning names it; see [Capture].
+// ScaleGroup sets a group's desired size. [Meta].Warning names a policy that will override that size, and counts the sessions that end; see [Capture].
 func (c *Client) ScaleGroup(ctx context.Context, name string, req ScaleRequest, opts ...Option) (*fsm.Group, error) {
 	return send[fsm.Group](ctx, c, http.MethodPost, path("groups", name, "scale"), req, opts)
 }

@@ -146,3 +146,39 @@ func TestADeployCountsTheSessionsThatItEnds(t *testing.T) {
 		t.Errorf("an update to another version warns %q", warning)
 	}
 }
+
+func TestEveryCommandCountsTheSessionsThatItEnds(t *testing.T) {
+	const patch = "application/merge-patch+json"
+	for _, k := range []struct{ method, path, media, body, want string }{
+		{"POST", "/v1/groups/shop/restart", "", "", "the rollout ends 3 active sessions when their instances stop"},
+		{"POST", "/v1/groups/shop/rollback", "", "", "the rollback ends 3 active sessions; to keep their state"},
+		{"POST", "/v1/groups/shop/scale", "application/json", `{"desired":1}`, "the scale-in ends at least 1 active session;"},
+		{"POST", "/v1/groups/shop/scale", "application/json", `{"desired":0}`, "to hold the size: paceline group update shop --max 0; the scale-in ends at least 3 "},
+		{"POST", "/v1/groups/shop/scale", "application/json", `{"desired":3}`, ""},
+		{"PATCH", "/v1/groups/shop", patch, `{"maxSize":1}`, "the scale-in ends at least 1 active session;"},
+		{"PATCH", "/v1/groups/shop", patch, `{"service":{"stickiness":{"strategy":"stateless"}}}`, "the change ends 3 active sessions at once"},
+		{"PATCH", "/v1/groups/shop", patch, `{"service":null}`, "the change ends 3 active sessions at once"},
+		{"PATCH", "/v1/groups/shop", patch, `{"maxSize":4}`, ""},
+		{"POST", "/v1/nodes/shops/drain", "", "", "the drain ends up to 3 active sessions of group shop;"},
+		{"POST", "/v1/nodes/shops/undrain", "", "", ""},
+	} {
+		a := newAPI(t)
+		a.cluster.Node(fsm.Node{Name: "shops"})
+		a.deploy(`{"template":{"command":"@sample"},"group":{"minSize":0,"maxSize":3,"desired":2,"service":{"hosts":["shop.test"],"stickiness":{"strategy":"sticky"}}}}`, http.StatusCreated)
+		a.advanceShop(fsm.RolloutSucceeded)
+		a.deploy(`{"template":{"environment":{"A":"2"}}}`, http.StatusOK)
+		a.cluster.Run("shop", "shop-1", "shops", fsmtest.Address, fsm.Healthy)
+		a.cluster.Run("shop", "shop-2", "shops", fsmtest.Address, fsm.Healthy)
+		a.advanceShop(fsm.RolloutSucceeded)
+		for _, name := range []string{"anna", "ben", "cleo"} {
+			key := affinity.KeyOf(name)
+			a.cluster.Must(fsm.OnSessions(affinity.AssignSessions{Group: "shop", Keys: key[:]}))
+		}
+
+		res := a.do(k.method, k.path, k.body, "Content-Type", k.media)
+		warning := res.Header().Get(client.HeaderWarning)
+		if res.Code != http.StatusOK || !strings.Contains(warning, k.want) || (warning == "") != (k.want == "") {
+			t.Errorf("%s %s %s warns %q, want %q; status %d: %s", k.method, k.path, k.body, warning, k.want, res.Code, res.Body)
+		}
+	}
+}

@@ -165,6 +165,16 @@ func TestGrowingDoesNotWaitForADrain(t *testing.T) {
 }
 
 func TestAScaleInRecordsTheSessionsThatItEnds(t *testing.T) {
+	if got := causesOfScaleIn(t, true); got != "scale-in: desired is 1 | scale-in: desired is 1; ends 1 active session" {
+		t.Errorf("the causes are %q", got)
+	}
+	if got := causesOfScaleIn(t, false); got != "scale-in: desired is 1 | scale-in: desired is 1" {
+		t.Errorf("in a group that is no longer sticky, the causes are %q", got)
+	}
+}
+
+// causesOfScaleIn stops two of three instances, of which two have a session.
+func causesOfScaleIn(t *testing.T, staysSticky bool) string {
 	sticky := group("web", 3, 1, 5)
 	sticky.Group.Service = &fsm.Service{Stickiness: fsm.Stickiness{Strategy: fsm.StickyTable}}
 	s := newScene(t, sticky)
@@ -177,7 +187,12 @@ func TestAScaleInRecordsTheSessionsThatItEnds(t *testing.T) {
 	}
 
 	anna, ben := affinity.KeyOf("anna"), affinity.KeyOf("ben")
-	s.must(t, fsm.OnSessions(affinity.AssignSessions{Group: "web", Keys: append(anna[:], ben[:]...)}), fsm.SetDesired{Group: "web", To: 1})
+	s.must(t, fsm.OnSessions(affinity.AssignSessions{Group: "web", Keys: append(anna[:], ben[:]...)}))
+	if !staysSticky {
+		sticky.Group.Service = &fsm.Service{}
+		s.must(t, sticky)
+	}
+	s.must(t, fsm.SetDesired{Group: "web", To: 1})
 	s.step(0)
 
 	var causes []string
@@ -186,7 +201,5 @@ func TestAScaleInRecordsTheSessionsThatItEnds(t *testing.T) {
 			causes = append(causes, a.Cause)
 		}
 	}
-	if got := strings.Join(causes, " | "); got != "scale-in: desired is 1 | scale-in: desired is 1; ends 1 active session" {
-		t.Errorf("the causes are %q", got)
-	}
+	return strings.Join(causes, " | ")
 }

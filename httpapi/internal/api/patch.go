@@ -37,8 +37,8 @@ type Resource[T any] struct {
 	Guard             Guard
 	// OnInvalid may still respond to a PUT whose command was refused as invalid; nil returns the refusal.
 	OnInvalid func(c *Call, put fsm.Command, refusal error) error
-	// Warn returns the warning about a patch that has left a row, or ""; nil for none.
-	Warn func(c *Call, row *T, patch map[string]any) string
+	// Warn returns the warning about a patch that has left a row, or ""; nil for none. before is the state that was patched.
+	Warn func(c *Call, before *fsm.State, row *T, patch map[string]any) string
 }
 
 // Guard keeps a PUT or a PATCH from making a change that it does not name. The zero value does nothing.
@@ -81,7 +81,9 @@ func (r Resource[T]) Patch(c *Call) error {
 	}
 	for range limits.PatchAttempts {
 		var w Written[T]
+		var before *fsm.State
 		err := c.ConfirmRefusal(func(s *fsm.State) (err error) {
+			before = s
 			w, err = r.patchOnce(c, s, patch, want)
 			return err
 		})
@@ -91,7 +93,7 @@ func (r Resource[T]) Patch(c *Call) error {
 		switch {
 		case err == nil:
 			if r.Warn != nil && IsCurrent(w) {
-				c.Warning = r.Warn(c, w.Row, patch)
+				c.Warning = r.Warn(c, before, w.Row, patch)
 			}
 			return Reply(c, w, func(row *T) any { return row })
 		case want != nil || fsm.KindOf(err) != fsm.StaleRevision:

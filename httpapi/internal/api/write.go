@@ -114,13 +114,18 @@ func Reply[T any](c *Call, w Written[T], body func(*T) any) error {
 	if row, canWarn := any(w.Row).(warner); canWarn && w.Created {
 		c.Warn(row.Warnings())
 	}
-	if c.Warning != "" {
-		c.Warn([]string{c.Warning})
-	}
-	if c.PasswordsWarning != "" {
-		c.Warn([]string{c.PasswordsWarning})
+	if warning := JoinWarnings(c.Warning, c.PasswordsWarning); warning != "" {
+		c.Warn([]string{warning})
 	}
 	return c.JSON(status, body(w.Row))
+}
+
+// JoinWarnings makes one text of two warnings, which may be empty, because clients show only the first header.
+func JoinWarnings(first, second string) string {
+	if first == "" || second == "" {
+		return first + second
+	}
+	return first + "; " + second
 }
 
 // Warn adds a header for each warning about a write that has succeeded.

@@ -8,6 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/httpapi/internal/limits"
+	"github.com/pacelinehq/paceline/internal/deploy"
 )
 
 var nodeTarget = &api.Target{Table: fsm.TableNodes, Key: api.InPath("node")}
@@ -23,7 +24,7 @@ func (h *Handlers) NodeRoutes() []*api.Route {
 		{ID: "get-node-metrics", Method: http.MethodGet, Path: one + "/metrics", Tag: tag, Summary: "Get a node's Prometheus metrics through any node",
 			Access: api.Viewer, Read: true, Produces: "text/plain", Handle: h.getNodeMetrics},
 		{ID: "drain-node", Method: http.MethodPost, Path: one + "/drain", Tag: tag, Summary: "Move a node's instances elsewhere and stop placing new ones on it",
-			Access: api.Operator, Write: true, Body: client.DrainRequest{}, BodyOptional: true, Answer: fsm.Node{}, Target: nodeTarget, ETag: api.ETagOfRow, Handle: drainNode(true)},
+			Access: api.Operator, Write: true, Body: client.DrainRequest{}, BodyOptional: true, Answer: fsm.Node{}, Target: nodeTarget, ETag: api.ETagOfRow, Headers: []string{client.HeaderWarning}, Handle: drainNode(true)},
 		{ID: "preview-drain", Method: http.MethodGet, Path: one + "/drain", Tag: tag, Summary: "Preview a drain: what would move where, and what could not be placed",
 			Access: api.Operator, Read: true, Answer: client.List[client.DrainMove]{}, Handle: h.previewDrain},
 		{ID: "get-drain-status", Method: http.MethodGet, Path: one + "/drain/status", Tag: tag, Summary: "Get what a drain still waits for: instances, their replacements, runs and shards",
@@ -63,7 +64,11 @@ func drainNode(drain bool) func(*api.Call) error {
 		if err := c.Body(&req, nil); err != nil {
 			return err
 		}
+
 		name := c.Param("node")
+		if drain {
+			c.Warning = deploy.DrainSessionsWarning(c.Cluster().State(), name)
+		}
 		return api.Save(c, fsm.DrainNode{Node: name, Drain: drain, Reason: req.Reason}, nodes, name)
 	}
 }

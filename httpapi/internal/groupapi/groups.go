@@ -111,16 +111,19 @@ func (h *Handlers) newGroupResource() api.Resource[fsm.Group] {
 			}
 		},
 		Guard: api.Guard{Concerns: FollowsTemplate, Check: keepRunningVersion},
-		Warn: func(c *api.Call, g *fsm.Group, patch map[string]any) string {
-			switch s := c.Cluster().State(); {
-			case patch["desired"] != nil:
-				return scaleWarning(s, g, c.Cluster().Now())
-			case patch["template"] != nil || patch["version"] != nil:
-				return deploy.RolloutSessionsNote(s, g.Name)
+		Warn: func(c *api.Call, before *fsm.State, g *fsm.Group, patch map[string]any) string {
+			if patch["desired"] != nil {
+				return resizeWarning(c, before, g)
 			}
-			return ""
+			return deploy.SessionsWarning(before, c.Cluster().State(), g.Name)
 		},
 	}
+}
+
+// resizeWarning is about a size that was set by hand.
+func resizeWarning(c *api.Call, before *fsm.State, g *fsm.Group) string {
+	after := c.Cluster().State()
+	return api.JoinWarnings(scaleWarning(after, g, c.Cluster().Now()), deploy.SessionsWarning(before, after, g.Name))
 }
 
 func deleteGroup(c *api.Call) error {
@@ -139,13 +142,14 @@ func scaleGroup(c *api.Call) error {
 	}
 
 	name, cluster := c.Param("group"), c.Cluster()
+	before := cluster.State()
 	w, err := api.Propose(c.Ctx, cluster, fsm.SetDesired{Group: name, From: req.From, To: req.Desired, Reason: req.Reason}, Table, name)
 	if err != nil {
 		return err
 	}
 
 	if api.IsCurrent(w) {
-		c.Warning = scaleWarning(cluster.State(), w.Row, cluster.Now())
+		c.Warning = resizeWarning(c, before, w.Row)
 	}
 	return api.Reply(c, w, func(g *fsm.Group) any { return g })
 }

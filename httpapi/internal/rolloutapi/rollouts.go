@@ -102,16 +102,15 @@ func promoteRollout(c *api.Call) error {
 // steerRollout has a command applied and responds with the rollout that it was about. A request
 // that is sent again gets that rollout too, and not one that has begun since.
 func steerRollout(c *api.Call, cmd fsm.Command) error {
+	before := c.Cluster().State()
 	res, err := c.Write(cmd)
 	if err != nil {
 		return err
 	}
 
 	s := c.Cluster().State()
-	if _, isRestart := cmd.(fsm.RestartGroup); isRestart {
-		if note := deploy.RolloutSessionsNote(s, c.Param("group")); note != "" {
-			c.Warn([]string{note})
-		}
+	if warning := deploy.SessionsWarning(before, s, c.Param("group")); warning != "" {
+		c.Warn([]string{warning})
 	}
 
 	if r, is := res.Value.(*fsm.Rollout); is {

@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
+	"github.com/pacelinehq/paceline/internal/deploy"
 )
 
 // Secrets seals and opens the values of secrets.
@@ -100,6 +101,8 @@ func (h *Handlers) putSecret(c *api.Call) error {
 	if err != nil {
 		return err
 	}
+
+	c.Warning = deploy.SecretSessionsWarning(s, name)
 	return replySecret(c, w)
 }
 

@@ -33,6 +33,9 @@ func nodeDrain(env *command.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if meta.Warning != "" {
+				env.Out.Warn([]string{meta.Warning})
+			}
 			noteStaying(ctx, env.Out, c, args[0])
 			if err := awaitDrain(ctx, env.Out, c, args[0], *wait, meta.Index); err != nil {
 				return err

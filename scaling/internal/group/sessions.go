@@ -1,6 +1,7 @@
 package group
 
 import (
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/scaling/internal/instance"
 	"github.com/pacelinehq/paceline/scaling/internal/reason"
@@ -15,9 +16,12 @@ type stop struct {
 // stopsOf divides the instances that stop for a cause. Each one with sticky sessions gets a cause of its own, which counts
 // them, so that its reason and its activity record whose sessions the stop has ended.
 func (f *Facts) stopsOf(list instance.List, cause string) []stop {
+	// A group keeps its sessions until they expire, even if it is no longer sticky.
+	isSticky := f.Spec.Service != nil && f.Spec.Service.Stickiness.Strategy == fsm.StickyTable
+
 	sessions := map[string]int{}
 	for _, slot := range f.State.SessionStats(f.Spec.Name).Slots {
-		if slot.Lives {
+		if slot.Lives && isSticky {
 			sessions[slot.Instance] += slot.Sessions
 		}
 	}
@@ -29,7 +33,7 @@ func (f *Facts) stopsOf(list instance.List, cause string) []stop {
 			stops[0].instances = append(stops[0].instances, i)
 			continue
 		}
-		stops = append(stops, stop{instance.List{i}, reason.Shorten(cause + "; ends " + format.Count(n, "active session"))})
+		stops = append(stops, stop{instance.List{i}, reason.Join(cause, "ends "+format.Count(n, "active session"))})
 	}
 	return stops
 }
