@@ -21,7 +21,7 @@ import (
 // eventsAtOnce is how many clusters two cores carry without false alarms.
 const eventsAtOnce = 5
 
-// TestEvents takes a small cluster through each of 42 events of ordinary operation. In all of them, status must name
+// TestEvents takes a small cluster through each of 44 events of ordinary operation. In all of them, status must name
 // the right cause within a minute, name no wrong one, and be quiet two minutes after the repair. No acknowledged write
 // may be lost. Each event's comment says what else must hold.
 func TestEvents(t *testing.T) {
@@ -43,6 +43,8 @@ func TestEvents(t *testing.T) {
 		{"30 at the maximum", groupStaysAtItsMaximum},
 		{"31 steps at the maximum", stepPolicyStaysAtTheMaximum},
 		{"32 cost limit", costLimitIsReached},
+		{"43 shadow mode forgotten", shadowModeIsForgotten},
+		{"44 commands end sessions", commandsEndSessions},
 		{"33 metric misspelt", metricIsMisspelt},
 		{"22 port taken", portIsTaken},
 		{"26 all crash", allInstancesCrash},

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
@@ -96,6 +97,10 @@ func costLimitIsReached(t *testing.T) {
 
 func suspensionIsForgotten(t *testing.T) {
 	isHeldBy(t, "its autoscaling is suspended", "group update web --scale-on jobs=50", "autoscaler suspend web --reason test")
+}
+
+func shadowModeIsForgotten(t *testing.T) {
+	isHeldBy(t, "the policy is in shadow mode", "policy create web load --type target --metric jobs --target 50 --mode shadow")
 }
 
 // Status, "group why" and the push name the metric that arrives, and none blames the source.
@@ -281,6 +286,45 @@ func deployEndsSessions(t *testing.T) {
 		must(t, err)
 	}
 	s.prints("group restart web --detach", "the rollout ends 30 active sessions after a grace of 25s")
+	s.end()
+}
+
+// Each command that ends sessions without a deploy counts them.
+func commandsEndSessions(t *testing.T) {
+	s, clients := shoppers(t)
+	settle := func() {
+		s.converged("web")
+		for _, b := range clients {
+			_, err := b.ask(s.nodes[0])
+			must(t, err)
+		}
+	}
+
+	_, err := s.reader.PutSecret(t.Context(), "db-password", []byte("first"))
+	must(t, err)
+	s.run("deploy web --secret PASSWORD=db-password")
+	settle()
+
+	var meta client.Meta
+	_, err = s.reader.PutSecret(t.Context(), "db-password", []byte("second"), client.Capture(&meta))
+	if err != nil || !strings.Contains(meta.Warning, "ends 30 active sessions of group web") {
+		t.Errorf("a new value of the secret warns %q: %v", meta.Warning, err)
+	}
+	settle()
+
+	s.prints("group rollback web --to 1", "the rollback ends 30 active sessions")
+	settle()
+	s.run("group update web --min 1")
+	s.prints("group scale web 1 --wait", "the scale-in ends at least")
+	settle()
+
+	home := s.active("web")[0].Node
+	s.hasCauses(about("orders", "too_few_nodes"))
+	s.prints("node drain "+home, "the drain ends up to 30 active sessions of group web")
+	s.run("node undrain " + home)
+	settle()
+
+	s.prints("group update web --sessions stateless", "active sessions at once", "keep --sessions sticky")
 	s.end()
 }
 
