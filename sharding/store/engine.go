@@ -57,6 +57,7 @@ type shard struct {
 	history  history       // of a source
 	needs    replica.Needs
 	progress progress
+	linger   linger
 	meter    meter
 	account  account     // what it adds to the memory in use
 	held     time.Time   // since when it takes no writes, if it does not; see [Store.Split]
@@ -322,6 +323,10 @@ func (e *engine) synced(s *shard, place uint64) {
 
 // spread sends what a shard that is led here has for others. The caller has the shard's lock.
 func (e *engine) spread(s *shard) {
+	if s.linger.isOn {
+		return
+	}
+
 	for _, store := range e.seen.Load().Stores.All() {
 		if store.Node != "" && s.Lacks(store.Number) {
 			e.link(store.Node, s.urgent(store.Number)).add(s)

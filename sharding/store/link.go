@@ -201,7 +201,7 @@ func (e *engine) send(ctx context.Context, l *link, list []*shard, bytes int) er
 		s.Hear(a)
 		if !a.Refused() { // a refused message is repeated at the tender's next tick, or the two would spin
 			e.tender.wakeIfDrained(s)
-			if s.Lacks(store) {
+			if s.Lacks(store) && !s.linger.isOn {
 				e.link(l.node, s.urgent(store)).add(s)
 			}
 		}

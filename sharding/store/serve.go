@@ -218,6 +218,7 @@ func (e *engine) carryOut(s *shard, b *begun, onlyReads bool) {
 		return
 	}
 
+	e.setLinger(s, b.op == opStep && b.step.IsFollowed)
 	s.Write(tx.writes...)
 	if last := tx.writes[len(tx.writes)-1].Number; !s.IsCommitted(last) {
 		b.done = make(chan bool, 1)

@@ -87,7 +87,9 @@ func (w *writer) noted(s *shard, bytes int) (place uint64) {
 	w.bytes += bytes
 	w.place++
 	w.touched[s] = struct{}{}
-	w.stir()
+	if !s.linger.isOn {
+		w.stir()
+	}
 	return w.place
 }
 

@@ -124,6 +124,15 @@ func (s *semaphores[Name]) leave(name Name, sem *semaphore) {
 	}
 }
 
+// isAwaited reports whether somebody waits for one of a name's places.
+func (s *semaphores[Name]) isAwaited(name Name) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	sem := s.byName[name]
+	return sem != nil && sem.users > cap(sem.places)
+}
+
 // waiting calls visit for each name with the number of those that wait for a place.
 func (s *semaphores[Name]) waiting(visit func(name Name, waiting int)) {
 	s.mu.Lock()

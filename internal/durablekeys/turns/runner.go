@@ -94,7 +94,9 @@ func (r *Runner) runInOrder(ctx context.Context, t *turn) error {
 		return t.run(ctx)
 	}
 
-	unlock, err := r.locks.acquire(ctx, keyID{t.group, t.Key}, 1, r.timeUntil(t.StartBy))
+	k := keyID{t.group, t.Key}
+	t.isFollowed = func() bool { return r.locks.isAwaited(k) }
+	unlock, err := r.locks.acquire(ctx, k, 1, r.timeUntil(t.StartBy))
 	if err != nil {
 		return err
 	}

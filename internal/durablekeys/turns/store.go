@@ -32,6 +32,8 @@ type Step struct {
 	OnlyReads bool
 	// MovesMessages makes the step fail with the kind NotLeader while a backup freezes the shards.
 	MovesMessages bool
+	// IsFollowed says that another turn of the key is waiting. The store may then delay the commit briefly, to share it.
+	IsFollowed bool
 	// Run must not wait. If it fails, its writes are discarded.
 	Run func(shard entries.Shard, now time.Time) (entries.Result, error)
 }

@@ -35,6 +35,8 @@ type turn struct {
 	lead     Lead
 	// pending is the last step that nobody has waited for; nil for none. Any outcome rests on it.
 	pending Pending
+	// isFollowed, unless it is nil, reports whether another turn of the key is waiting for this one.
+	isFollowed func() bool
 
 	// status and response are the result. A turn that has taken effect before has the status 0.
 	status   int
@@ -90,6 +92,7 @@ func (t *turn) apply(ctx context.Context, run func(entries.Shard, time.Time) (en
 	pending, err := t.cfg.Store.Apply(ctx, &Step{
 		Group: t.group, Key: t.Key, Keyspace: t.keyspace, Lead: t.lead,
 		OnlyReads: t.onlyReads(), MovesMessages: t.cause == causeMessage, Run: run,
+		IsFollowed: t.isFollowed != nil && t.isFollowed(),
 	})
 	if pending != nil {
 		t.pending, t.lead = pending, pending.Lead()
