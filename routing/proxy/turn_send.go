@@ -119,7 +119,7 @@ func (x *exchange) attemptTurn() turnAttempt {
 func (x *exchange) readReply(c *upConn) ([]byte, retry.Outcome, error) {
 	if c.resp.Status != http.StatusOK {
 		c.mustClose = true
-		return nil, retry.Answered, fsm.Errorf(durablekeys.BadReply, "", "", "the program has responded to the turn with status %d, and not with 200 and a reply", c.resp.Status)
+		return nil, retry.Answered, fsm.Errorf(durablekeys.BadReply, "", "", "the program has responded to the turn with status %d instead of 200; its log may say why", c.resp.Status)
 	}
 	if c.resp.Body == http1.BodyLength && hasArrived(c) {
 		return append([]byte(nil), c.reader.Take(int(c.resp.Length))...), retry.Answered, nil

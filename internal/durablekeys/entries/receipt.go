@@ -70,7 +70,7 @@ func (t *Turn) findReceipt(k *key) (response string, isDone bool, err error) {
 	case stored.number > t.Receipt.Number: // nobody waits for this copy
 		return "", false, fsm.Errorf(fsm.UnknownOutcome, "", "", "a later request has replaced this one's receipt")
 	case stored.fingerprint != t.Receipt.Fingerprint:
-		return "", false, fsm.Errorf(fsm.KeyReused, "", "", "a request with this Idempotency-Key has already been executed, with another method, target, body or credentials")
+		return "", false, fsm.Errorf(fsm.KeyReused, "", "", "a request with this Idempotency-Key has already been executed, with another method, target, body, cookies or credentials")
 	}
 	return stored.response, true, nil
 }

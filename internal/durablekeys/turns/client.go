@@ -151,7 +151,7 @@ func (h *history) outcome(last answer, writes bool) ([]byte, error) {
 	case hasFailed && h.isUnknown && writes:
 		return nil, fsm.Errorf(fsm.UnknownOutcome, "", "", "the request may or may not have taken effect; it is safe to repeat with the same Idempotency-Key")
 	case kind == fsm.UnknownOutcome || kind == durablekeys.NotLeader:
-		return nil, fsm.Errorf(fsm.Unavailable, "", "", "the storage of the key is not available: %s", messageOf(last.err))
+		return nil, fsm.Errorf(fsm.Unavailable, "", "", "the storage of the key is not available") // the cause may name nodes
 	}
 	return last.response, last.err
 }
