@@ -98,6 +98,7 @@ func TestBackupHasEachMessageOnce(t *testing.T) {
 		},
 		"frozen shards get a leader that holds nothing yet": func(b *bank) hook {
 			return once(freezeCall, "n3", func() {
+				b.Nodes()["n1"].Store.HandOver(b.t.Context())
 				b.Nodes()["n2"].Store.HandOver(b.t.Context())
 				b.pass(time.Second)
 			})
