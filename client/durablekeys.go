@@ -21,6 +21,30 @@ type DurableKey struct {
 	Bytes int `json:"bytes"`
 	// Alarm is omitted if the key has none.
 	Alarm *DurableAlarm `json:"alarm,omitempty"`
+	// Outbox is set only in a list of failing keys, for a key whose sent messages keep failing.
+	Outbox *DurableOutbox `json:"outbox,omitempty"`
+}
+
+// DurableOutbox describes the messages that a durable key has sent, and that have not taken effect yet.
+type DurableOutbox struct {
+	// Failing are messages that keep failing, sorted by receiver.
+	Failing []FailingMessage `json:"failing"`
+}
+
+// FailingMessage is a message between durable keys that keeps failing. Later messages from its sender to its receiver wait.
+type FailingMessage struct {
+	// To is the receiver's key.
+	To string `json:"to"`
+	// ToBase64 is the base64-encoded key, if it is not text. To then has U+FFFD for each invalid byte.
+	ToBase64 string `json:"toBase64,omitempty"`
+	// Due is when the message was first due.
+	Due time.Time `json:"due"`
+	// NextTry is when it is delivered again.
+	NextTry time.Time `json:"nextTry"`
+	// Failures is the number of its deliveries that have failed.
+	Failures int `json:"failures"`
+	// LastError describes the last failure.
+	LastError string `json:"lastError"`
 }
 
 // DurableAlarm is the alarm of a durable key.
@@ -55,7 +79,7 @@ type DurableValue struct {
 }
 
 // ListDurableKeys lists a group's durable keys that begin with a prefix, also after the group was deleted. It needs the
-// right to read the keyspace GROUP-data. WithFilter("failing", "true") lists the keys whose alarms have failed most often.
+// right to read the keyspace GROUP-data. WithFilter("failing", "true") lists the keys whose alarms or sent messages have failed most often.
 func (c *Client) ListDurableKeys(ctx context.Context, group, prefix string, opts ...Option) (*List[DurableKey], error) {
 	at := path("keyspaces", fsm.DurableDataName(group), "durable-keys")
 	return get[List[DurableKey]](ctx, c, at, append([]Option{query("prefix", prefix)}, opts...))

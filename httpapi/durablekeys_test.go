@@ -65,6 +65,30 @@ func TestDurableKeysWithFailingAlarms(t *testing.T) {
 	}
 }
 
+func TestDurableKeysWithFailingMessages(t *testing.T) {
+	reportOf := func(failures int, from ...string) diagnosis.Report {
+		var m diagnosis.Messages
+		for _, key := range from {
+			m.Examples = append(m.Examples, diagnosis.FailingMessage{From: []byte(key), To: []byte("\xff"), Failures: failures, NextTry: time.Unix(int64(failures), 0)})
+		}
+		return diagnosis.Report{Messages: map[string]diagnosis.Messages{"lots": m}}
+	}
+	a := newAPI(t, func(c *httpapi.Config) {
+		c.Evidence = func(context.Context) diagnosis.Evidence {
+			return diagnosis.Evidence{Reports: map[string]diagnosis.Report{"n1": reportOf(5, "alice", "empty"), "n2": reportOf(6, "alice")}}
+		}
+	})
+
+	first := want[client.List[client.DurableKey]](t, a.do(http.MethodGet, durablePath+"/durable-keys?failing=true&limit=1", ""), 200)
+	rest := want[client.List[client.DurableKey]](t, a.do(http.MethodGet, durablePath+"/durable-keys?failing=true&cursor="+first.Next, ""), 200)
+	if len(first.Items) != 1 || len(rest.Items) != 1 || rest.Items[0].Key != "empty" {
+		t.Fatalf("the pages are %+v and %+v", first, rest)
+	}
+	if got := first.Items[0].Outbox.Failing; len(got) != 1 || got[0].Failures != 6 || got[0].ToBase64 != "/w==" {
+		t.Errorf("the failing messages of alice are %+v", got)
+	}
+}
+
 func TestReadsOfDurableKeysAreAudited(t *testing.T) {
 	trail := &httpapitest.Audit{}
 	a := newAPI(t, func(c *httpapi.Config) { c.Audit = trail })

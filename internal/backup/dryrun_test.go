@@ -125,3 +125,22 @@ func TestARestoreInPlaceOfADownNodeSaysToTurnItOff(t *testing.T) {
 		})
 	}
 }
+
+func TestAGroupWithTurnsCanBeCopied(t *testing.T) {
+	inWorld(t, fsm.NewestLevel, postgres, func(w *world) {
+		template, group := dbTemplate, dbGroup
+		template.Template.Turns = true
+		group.Group.Service = &fsm.Service{Hosts: []string{"db.test"}, RouteByShard: &fsm.ShardRoute{Key: "path:1", Durable: true}}
+		w.change(template, group)
+		w.settle()
+
+		var saved bytes.Buffer
+		if _, err := w.service.Save(w.t.Context(), &saved, client.BackupOptions{Exclude: []string{"keyspace/db-data"}}, nil); err != nil {
+			w.t.Fatal(err)
+		}
+		o := client.RestoreOptions{RecoveryKey: w.key.RecoveryText(), Only: []string{"volume/db"}, As: "copy", AllowUnisolated: true, DryRun: true}
+		if _, err := w.service.Restore(w.t.Context(), &saved, o, nil); err != nil {
+			w.t.Error(err)
+		}
+	})
+}

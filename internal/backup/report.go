@@ -198,7 +198,7 @@ func (n *notes) durableKeys() {
 		isRestored := n.plan.restores(archive.Keyspace + name)
 		_, _, isUsed := n.now.DurableKeyspaces(k.Durable)
 		if isRestored && k.AlarmsPaused {
-			n.add("paceline keyspace update "+name+" --alarms-paused=false", "the alarms of group %s are paused", k.Durable)
+			n.add("paceline keyspace update "+name+" --alarms-paused=false", "the alarms of group %s are paused, and so are any messages between its keys", k.Durable)
 		}
 		if isRestored && !isUsed {
 			n.add("deploy the group with --durable", "keyspace %s has the durable keys of group %s, which does not use them now", name, k.Durable)

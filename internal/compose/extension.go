@@ -44,6 +44,8 @@ type serviceExtension struct {
 	// ShardKey and Durable are short for the fields of routeByShard under Group.
 	ShardKey string `json:"shardKey"`
 	Durable  bool   `json:"durable"`
+	// Turns is short for that field under Template, and implies Durable.
+	Turns bool `json:"turns"`
 	// Set and the two checks are short for the same fields under Group and Template.
 	Set          string           `json:"set"`
 	TrafficCheck *fsm.HealthCheck `json:"trafficCheck"`

@@ -2,6 +2,7 @@ package diagnosis
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -9,7 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
-// alarmsLateAfter is the delay from which alarms that wait for capacity are reported.
+// alarmsLateAfter is the delay from which messages, and alarms that wait for capacity, are reported.
 const alarmsLateAfter = 10 * time.Second
 
 // FailingAlarms are the alarms of one group that keep failing at one node.
@@ -24,7 +25,7 @@ type FailingAlarms struct {
 	Keys [][]byte `json:"keys,omitempty"`
 }
 
-// alarmsFailing reports the groups whose alarms fail again and again. Each node delivers those of the shards that it leads.
+// alarmsFailing reports the groups whose alarms or messages fail again and again. Each node delivers those of the shards that it leads.
 func alarmsFailing(d *diagnosis) {
 	for name, g := range d.State.Groups.All() {
 		if !d.getsAlarms(g) {
@@ -32,14 +33,37 @@ func alarmsFailing(d *diagnosis) {
 		}
 
 		reports, isComplete := d.reportsOfLiveNodes()
-		total := sumFailingAlarms(reports, name)
-		if total.Count > 0 {
-			d.report(name, total.Since, failingAlarmsHint(g, total),
-				"group %s has %s; they are retried until the owner responds with 2xx", name, format.Count(total.Count, "failing alarm"))
+		alarms, messages := sumFailingAlarms(reports, name), sumMessages(reports, name)
+		if alarms.Count+messages.Failing > 0 {
+			cause, hint := d.explainFailures(g, alarms, messages)
+			d.report(name, messages.earliestDue(alarms.Since), hint, "group %s has %s; %s", name, countFailing(alarms, messages), cause)
 		} else if !isComplete {
 			d.markUnknown(name)
 		}
 	}
+}
+
+func countFailing(alarms FailingAlarms, messages Messages) string {
+	var parts []string
+	if alarms.Count > 0 {
+		parts = append(parts, format.Count(alarms.Count, "failing alarm"))
+	}
+	if messages.Failing > 0 {
+		parts = append(parts, format.Count(messages.Failing, "failing message"))
+	}
+	return strings.Join(parts, " and ")
+}
+
+// explainFailures returns what failing alarms and messages wait for, and the remedy.
+func (d *diagnosis) explainFailures(g *fsm.Group, alarms FailingAlarms, messages Messages) (cause, hint string) {
+	hint = failingAlarmsHint(g, alarms)
+	switch {
+	case messages.Failing == 0:
+		return "they are retried until the owner responds with 2xx", hint
+	case !d.hasTurns(g):
+		return "its version has no turns, so messages wait", "deploy a program with turns: paceline deploy " + g.Name + " PATH --turns; " + hint
+	}
+	return "each is retried until its reply has a 2xx status, and later messages between the same two keys wait", hint
 }
 
 func failingAlarmsHint(g *fsm.Group, total FailingAlarms) string {
@@ -67,7 +91,7 @@ func sumFailingAlarms(reports []Report, group string) (total FailingAlarms) {
 	return total
 }
 
-// alarmsLate reports the groups whose alarms wait because as many are being handled as their concurrency allows.
+// alarmsLate reports the groups whose alarms or messages wait for the group's concurrency, or whose messages wait for their receivers.
 func alarmsLate(d *diagnosis) {
 	for name, g := range d.State.Groups.All() {
 		if !d.getsAlarms(g) {
@@ -80,10 +104,24 @@ func alarmsLate(d *diagnosis) {
 			delay = max(delay, r.LateAlarms[name])
 		}
 
-		if delay >= alarmsLateAfter {
-			limit, hint := describeAlarmLimit(g)
-			d.report(name, time.Time{}, hint, "the alarms of group %s are up to %s late, because %s", name, format.Duration(delay.Round(time.Second)), limit)
-		} else if !isComplete {
+		messages := sumMessages(reports, name)
+		areAlarmsLate, areMessagesLate := delay >= alarmsLateAfter, messages.Delay >= alarmsLateAfter
+		cause, hint := describeAlarmLimit(g)
+		if !areAlarmsLate && !messages.IsAtLimit {
+			cause, hint = "their receivers are busy or have no owner", slowReceiversHint(g)
+		}
+
+		report := func(what string, delay time.Duration) {
+			d.report(name, time.Time{}, hint, "the %s of group %s are up to %s late, because %s", what, name, format.Duration(delay.Round(time.Second)), cause)
+		}
+		switch {
+		case areAlarmsLate && areMessagesLate:
+			report("alarms and messages", max(delay, messages.Delay))
+		case areAlarmsLate:
+			report("alarms", delay)
+		case areMessagesLate:
+			report("messages", messages.Delay)
+		case !isComplete:
 			d.markUnknown(name)
 		}
 	}
@@ -117,12 +155,12 @@ func (d *diagnosis) reportsOfLiveNodes() (reports []Report, isComplete bool) {
 	return reports, isComplete
 }
 
-// alarmsPaused reports the groups whose alarms wait for an operator.
+// alarmsPaused reports the groups whose alarms and messages wait for an operator.
 func alarmsPaused(d *diagnosis) {
 	for name := range d.State.Groups.All() {
 		if _, data, isDurable := d.State.DurableKeyspaces(name); isDurable && data.AlarmsPaused {
 			d.report(name, time.Time{}, "unless another cluster still delivers them, resume them: paceline keyspace update "+data.Name+" --alarms-paused=false",
-				"the alarms of group %s are paused; overdue ones are delivered when they are resumed", name)
+				"the alarms of group %s are paused, and so are any messages between its keys; overdue ones are delivered when they are resumed", name)
 		}
 	}
 }

@@ -47,6 +47,8 @@ type Report struct {
 	FailingAlarms map[string]FailingAlarms `json:"failingAlarms,omitempty"`
 	// LateAlarms has, by group, for how long the oldest alarm has waited for the capacity of its owner.
 	LateAlarms map[string]time.Duration `json:"lateAlarms,omitempty"`
+	// Messages has, by group, the messages of turns that are late or keep failing at the node.
+	Messages map[string]Messages `json:"messages,omitempty"`
 	// Instability is what the node has counted of faults that come and go.
 	Instability Instability `json:"instability,omitzero"`
 	// Losses are the changes that the node has given up, until an admin acknowledges them.

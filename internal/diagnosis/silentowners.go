@@ -136,7 +136,7 @@ func (d *diagnosis) isInAlarm(g *group, i *fsm.Instance) bool {
 func (d *diagnosis) doubtAbout(g *group, v silence.Verdict) string {
 	switch v {
 	case silence.InAlarm:
-		return "it may be handling an alarm, whose timeout has not passed"
+		return "it may be handling an alarm or a message, whose timeout has not passed"
 	case silence.OneKey:
 		return "only the requests for one key have timed out"
 	case silence.PeersSilent:

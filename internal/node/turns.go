@@ -31,7 +31,7 @@ func (n *Node) newTurns() error {
 
 	n.turns = &nodeTurns{runner: turns.NewRunner(cfg), courier: turns.NewCourier(cfg)}
 	keys.HandleTurns(n.turns.runner.Serve)
-	return nil
+	return n.reg.Register(turnCollector{n.turns})
 }
 
 func (n *Node) startTurns(ctx context.Context) {

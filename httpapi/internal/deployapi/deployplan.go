@@ -64,7 +64,7 @@ func (h *Handlers) planDeploy(c *api.Call) error {
 
 	template, group := &plan.Items[0], &plan.Items[1]
 	template.Consequences = append(template.Consequences, d.notes...)
-	group.Consequences = append(group.Consequences, SessionsNotes(s, group)...)
+	group.Consequences = append(group.Consequences, GroupNotes(s, group)...)
 
 	// It launches instances although no setting changes, which programs must be able to see.
 	if slices.ContainsFunc(group.Consequences, isResumption) {

@@ -149,7 +149,7 @@ func (b *batch) withNotes(before *fsm.State, plan *fsm.Plan) *fsm.Plan {
 	noted := *b.withReshardNotes(plan)
 	noted.Items = slices.Clone(noted.Items)
 	for k, item := range noted.Items {
-		notes := slices.Concat(item.Consequences, b.blanks[item.Ref].Warnings(), deployapi.SessionsNotes(before, &item))
+		notes := slices.Concat(item.Consequences, b.blanks[item.Ref].Warnings(), deployapi.GroupNotes(before, &item))
 		if warning, has := b.PasswordsWarnings[item.Ref]; has {
 			notes = append(notes, warning)
 		}

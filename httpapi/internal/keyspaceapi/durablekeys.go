@@ -1,8 +1,11 @@
 package keyspaceapi
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/base64"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -11,6 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
@@ -23,7 +27,7 @@ func (h *Handlers) DurableKeyRoutes() []*api.Route {
 			Access: api.Viewer, Data: api.DataRead, Noted: true, Paged: true, Answer: client.List[client.DurableKey]{}, Handle: h.withDurableGroup(h.listDurableKeys),
 			Query: []api.Param{
 				{Name: "prefix", Kind: "string", Doc: "Only keys with this prefix."},
-				{Name: "failing", Kind: "boolean", Doc: "Only keys whose alarms keep failing: of each node, the few that have failed most often."},
+				{Name: "failing", Kind: "boolean", Doc: "Only keys whose alarms or sent messages keep failing: of each node, the few that have failed most often."},
 			}},
 		{ID: "get-durable-key", Method: http.MethodGet, Path: keyspace + "/durable-state", Tag: tag, Summary: "Read the values and the alarm of a durable key",
 			Access: api.Viewer, Data: api.DataRead, Noted: true, Paged: true, Answer: client.DurableState{}, Handle: h.withDurableGroup(h.getDurableKey),
@@ -58,55 +62,104 @@ func (h *Handlers) withDurableGroup(handle func(ctx context.Context, c *api.Call
 }
 
 func (h *Handlers) listDurableKeys(ctx context.Context, c *api.Call, group string, p api.Page) error {
-	list := h.deps.DurableKeys.List
+	list := h.listAll
 	if c.Query.Flag("failing") {
 		list = h.listFailing
 	}
 
-	found, hasMore, err := list(ctx, group, c.Query.Get("prefix"), p.After, p.Limit)
+	out := client.List[client.DurableKey]{Items: []client.DurableKey{}}
+	last := ""
+	hasMore, err := list(ctx, group, c.Query.Get("prefix"), p, func(key string, view client.DurableKey) {
+		out.Items = append(out.Items, view)
+		last = key
+	})
 	if err != nil {
 		return err
 	}
-
-	out := client.List[client.DurableKey]{Items: []client.DurableKey{}}
-	for _, key := range found {
-		out.Items = append(out.Items, viewDurableKey(key))
-	}
-	if hasMore && len(found) > 0 {
-		out.Next = api.CursorOf(found[len(found)-1].Key)
+	if hasMore && last != "" {
+		out.Next = api.CursorOf(last)
 	}
 
 	c.Complete, c.Stale = true, 0
 	return c.JSON(http.StatusOK, out)
 }
 
-// listFailing is [durablekeys.Inspector.List] for the keys that the nodes report. A scan would have to read all keys.
-func (h *Handlers) listFailing(ctx context.Context, group, prefix, after string, limit int) (found []durablekeys.Summary, hasMore bool, err error) {
-	var keys []string
-	for _, report := range h.deps.Evidence(ctx).Reports {
-		for _, key := range report.FailingAlarms[group].Keys {
-			keys = append(keys, string(key))
-		}
+// listAll passes a page of a group's keys to add.
+func (h *Handlers) listAll(ctx context.Context, group, prefix string, p api.Page, add func(string, client.DurableKey)) (hasMore bool, err error) {
+	found, hasMore, err := h.deps.DurableKeys.List(ctx, group, prefix, p.After, p.Limit)
+	for _, s := range found {
+		add(s.Key, viewDurableKey(s))
 	}
-	slices.Sort(keys)
+	return hasMore, err
+}
 
-	for _, key := range slices.Compact(keys) {
-		if key <= after || !strings.HasPrefix(key, prefix) {
+// listFailing is [Handlers.listAll] for the keys that the nodes report. A scan would have to read all keys.
+func (h *Handlers) listFailing(ctx context.Context, group, prefix string, p api.Page, add func(string, client.DurableKey)) (hasMore bool, err error) {
+	reported := h.reportedKeys(ctx, group)
+	added := 0
+	for _, key := range slices.Sorted(maps.Keys(reported)) {
+		if key <= p.After || !strings.HasPrefix(key, prefix) {
 			continue
 		}
-		if len(found) == limit {
-			return found, true, nil
+		if added == p.Limit {
+			return true, nil
 		}
 
 		details, err := h.deps.DurableKeys.Inspect(ctx, group, key, durablekeys.Query{Limit: 1})
 		if err != nil {
-			return nil, false, err
+			return false, err
 		}
-		if details.Alarm.Failures > 0 { // else it has succeeded since the report
-			found = append(found, details.Summary)
+
+		view := viewDurableKey(details.Summary)
+		if len(reported[key]) > 0 {
+			view.Outbox = &client.DurableOutbox{Failing: viewFailingMessages(reported[key])}
+		}
+		if details.Alarm.Failures > 0 || view.Outbox != nil { // else its alarm has succeeded since the report
+			add(key, view)
+			added++
 		}
 	}
-	return found, false, nil
+	return false, nil
+}
+
+// reportedKeys returns the keys with failing alarms, and the senders of failing messages with those messages.
+func (h *Handlers) reportedKeys(ctx context.Context, group string) map[string][]diagnosis.FailingMessage {
+	reported := map[string][]diagnosis.FailingMessage{}
+	reports := h.deps.Evidence(ctx).Reports
+	for _, report := range reports {
+		for _, key := range report.FailingAlarms[group].Keys {
+			reported[string(key)] = nil
+		}
+	}
+
+	for _, report := range reports {
+		for _, m := range report.Messages[group].Examples {
+			reported[string(m.From)] = append(reported[string(m.From)], m)
+		}
+	}
+	return reported
+}
+
+// viewFailingMessages sorts a sender's messages by receiver. If two nodes report one after its shard has moved, the newer counts.
+func viewFailingMessages(list []diagnosis.FailingMessage) (views []client.FailingMessage) {
+	slices.SortFunc(list, func(a, b diagnosis.FailingMessage) int {
+		return cmp.Or(bytes.Compare(a.To, b.To), b.NextTry.Compare(a.NextTry))
+	})
+
+	for _, m := range slices.CompactFunc(list, func(a, b diagnosis.FailingMessage) bool { return bytes.Equal(a.To, b.To) }) {
+		views = append(views, client.FailingMessage{
+			To: string(m.To), ToBase64: base64UnlessText(string(m.To)),
+			Due: m.Due.UTC(), NextTry: m.NextTry.UTC(), Failures: m.Failures, LastError: m.Error,
+		})
+	}
+	return views
+}
+
+func base64UnlessText(key string) string {
+	if utf8.ValidString(key) {
+		return ""
+	}
+	return base64.StdEncoding.EncodeToString([]byte(key))
 }
 
 func (h *Handlers) getDurableKey(ctx context.Context, c *api.Call, group string, p api.Page) error {
@@ -136,10 +189,7 @@ func (h *Handlers) getDurableKey(ctx context.Context, c *api.Call, group string,
 }
 
 func viewDurableKey(s durablekeys.Summary) client.DurableKey {
-	view := client.DurableKey{Key: s.Key, Revision: s.Revision, Count: s.Count, Bytes: s.Bytes}
-	if !utf8.ValidString(s.Key) {
-		view.KeyBase64 = base64.StdEncoding.EncodeToString([]byte(s.Key))
-	}
+	view := client.DurableKey{Key: s.Key, KeyBase64: base64UnlessText(s.Key), Revision: s.Revision, Count: s.Count, Bytes: s.Bytes}
 	if s.Alarm.ID == 0 {
 		return view
 	}

@@ -238,9 +238,21 @@ type detailedStatus struct {
 	*client.GroupStatus
 	service *fsm.Service
 	nodes   string
-	failure *logs.FailedOutput
+	// hasTurns is that of the group's version.
+	hasTurns bool
+	failure  *logs.FailedOutput
 	// watched is the rollout whose watch explains what the group runs; see follow.WatchedRollout.
 	watched *fsm.Rollout
+}
+
+// hasTurns reports whether a group's version is known to have turns.
+func hasTurns(ctx context.Context, c *client.Client, g *fsm.Group) bool {
+	if !g.Service.IsDurable() {
+		return false
+	}
+
+	t, err := c.GetTemplateVersion(ctx, g.Template, g.Version)
+	return err == nil && t.Turns
 }
 
 // describeVersions returns the number of instances of each version, such as "2 on web v3, 1 on web v4".
@@ -267,7 +279,7 @@ func showGroupStatus(ctx context.Context, out *output.Printer, c *client.Client,
 		if err != nil {
 			return nil, err
 		}
-		return &detailedStatus{st, g.Service, describeNodes(g), logs.ReadFailedOutput(ctx, out, c, logs.CurrentFailure(st)), watched}, nil
+		return &detailedStatus{st, g.Service, describeNodes(g), hasTurns(ctx, c, g), logs.ReadFailedOutput(ctx, out, c, logs.CurrentFailure(st)), watched}, nil
 	}
 	return command.Watch(ctx, out, watch, read, func(w io.Writer, st *detailedStatus) error {
 		switch out.Format {
@@ -294,6 +306,9 @@ func showGroupStatus(ctx context.Context, out *output.Printer, c *client.Client,
 		}
 		if st.service != nil {
 			_, _ = output.Printf(w, "routes     %s (%s)\n", Routes(st.service), describeBalancing(st.service))
+		}
+		if st.hasTurns {
+			_, _ = output.Printf(w, "protocol   turns\n")
 		}
 		volumecmd.PrintVolumes(w, st.Volumes)
 		printMaintenance(out, w, st.GroupStatus)

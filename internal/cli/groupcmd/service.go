@@ -10,6 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/cli/trafficcmd"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // Routes describes the requests that a service accepts, such as "shop.test /api on shared,:8080".
@@ -83,6 +84,9 @@ func describeBalancing(s *fsm.Service) string {
 
 // shardRouteSummary describes a route in a few words.
 func shardRouteSummary(r *fsm.ShardRoute) string {
+	if r.Durable && r.IdempotencyTTL != 0 {
+		return "durable keys on " + r.Key + ", idempotency TTL " + format.Duration(r.IdempotencyTTL.Std())
+	}
 	if r.Durable {
 		return "durable keys on " + r.Key
 	}

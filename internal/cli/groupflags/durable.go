@@ -27,25 +27,25 @@ func durableField(cmd *cobra.Command, f *spec.Fields) {
 	})
 }
 
-// ImplyDurable sets --durable in a deploy that has --turns, unless the user has set it.
+// ImplyDurable sets --durable in a deploy that has --turns, unless the user has set it or removes the service.
 func ImplyDurable(cmd *cobra.Command) error {
 	hasTurns, _ := cmd.Flags().GetBool("turns")
-	if !hasTurns || cmd.Flags().Changed("durable") {
+	if !hasTurns || command.FirstGiven(cmd, "durable", "no-service") != "" {
 		return nil
 	}
 	return cmd.Flags().Set("durable", "true")
 }
 
-func alarmFields(cmd *cobra.Command, f *spec.Fields) {
+func durableKeyFields(cmd *cobra.Command, f *spec.Fields) {
 	const alarms = "service.routeByShard.alarms"
-	f.Duration(cmd, "alarm-timeout", alarms+".timeout", "how long an alarm's handler may take before the alarm is delivered again (default: the request timeout, 30s)")
+	f.Duration(cmd, "alarm-timeout", alarms+".timeout", "how long the handling of an alarm or a message may take before it is delivered again (default: the request timeout, 30s)")
 	f.Integer(cmd, "alarm-concurrency", alarms+".concurrency",
-		"how many alarms each instance gets at a time; keep it below the number of its workers, which also serve clients, calls and health checks (default 4)")
-	f.Text(cmd, "alarm-path", alarms+".path", "path to which alarms are posted (default /)")
-	f.Text(cmd, "alarm-grpc-method", alarms+".grpcMethod", "deliver alarms as calls of this gRPC method, such as shop.Cart/Alarm, with an empty message")
+		"how many alarms and messages each instance gets at a time; keep it below the number of its workers, which also serve clients, calls and health checks (default 4)")
+	f.Text(cmd, "alarm-path", alarms+".path", "without --turns, the path to which alarms are posted (default /)")
+	f.Text(cmd, "alarm-grpc-method", alarms+".grpcMethod", "without --turns, deliver alarms as calls of this gRPC method, such as shop.Cart/Alarm, with an empty message")
 	f.Duration(cmd, "idempotency-ttl", "service.routeByShard.idempotencyTTL",
 		"with --turns, for how long a request that repeats its Idempotency-Key gets the first response (default 10m)")
-	command.CompleteNothing(cmd, spec.AlarmFlags...)
+	command.CompleteNothing(cmd, spec.DurableKeyFlags...)
 }
 
 // resolveDurablePatch completes a patch that turns durable keys on or off. Their shard map begins and ends with them, so the
@@ -73,13 +73,13 @@ func resolveDurablePatch(ctx context.Context, out *output.Printer, c *client.Cli
 	}
 
 	if isOff && !namesKeyspace {
-		if flag := command.FirstGiven(cmd, append([]string{"shard-key", "shard-wait"}, spec.AlarmFlags...)...); flag != "" {
+		if flag := command.FirstGiven(cmd, append([]string{"shard-key", "shard-wait"}, spec.DurableKeyFlags...)...); flag != "" {
 			return exit.Usagef("--%s cannot be used with --durable=false, which removes the shard map of group %s", flag, name).
 				WithHint("omit --" + flag + ", or name another keyspace with --route-by-shard")
 		}
 		patch.Set("service.routeByShard", nil)
 	}
-	out.Notef("note: the durable keys of group %s are kept, and their alarms wait; to delete them: paceline keyspace delete %s", name, fsm.DurableDataName(name))
+	out.Notef("note: the durable keys of group %s are kept, and their alarms and messages wait; to delete them: paceline keyspace delete %s", name, fsm.DurableDataName(name))
 	return nil
 }
 

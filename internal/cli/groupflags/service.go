@@ -63,7 +63,7 @@ func serviceFields(cmd *cobra.Command, f *spec.Fields) {
 
 // checkNoService refuses --no-service together with any flag that configures a service.
 func checkNoService(c *cobra.Command) error {
-	for _, flag := range slices.Concat([]string{"route", "internal", "listen", "host", "path-prefix", "balancer", "hash-on", "route-by-shard", "shard-key", "shard-wait", "durable", "sessions", "session-ttl", "session-cookie", "session-same-site", "error-page", "buffer-requests", "instance-protocol"}, spec.SiteFlags, spec.AlarmFlags) {
+	for _, flag := range slices.Concat([]string{"route", "internal", "listen", "host", "path-prefix", "balancer", "hash-on", "route-by-shard", "shard-key", "shard-wait", "durable", "sessions", "session-ttl", "session-cookie", "session-same-site", "error-page", "buffer-requests", "instance-protocol"}, spec.SiteFlags, spec.DurableKeyFlags) {
 		if c.Flags().Changed(flag) {
 			return fmt.Errorf("--no-service cannot be used with --%s", flag)
 		}
@@ -150,7 +150,7 @@ func shardRouteFields(cmd *cobra.Command, f *spec.Fields) {
 	f.Duration(cmd, "shard-wait", "service.routeByShard.wait",
 		"how long a request waits for its shard's owner (default: the keyspace's release timeout plus the queue timeout, 40s)")
 	durableField(cmd, f)
-	alarmFields(cmd, f)
+	durableKeyFields(cmd, f)
 	f.AlsoSet("route-by-shard", "service.routeByShard", readShardRoute)
 	_ = cmd.Flags().SetAnnotation("route-by-shard", exit.FieldsAnnotation, []string{"service.routeByShard.keyspace", "service.routeByShard"})
 
@@ -166,7 +166,7 @@ func readShardRoute(cmd *cobra.Command) (any, error) {
 	if cmd.Flags().Changed("shard-key") || cmd.Flags().Changed("shard-wait") {
 		return nil, errors.New("--shard-key and --shard-wait cannot be used with an empty --route-by-shard")
 	}
-	if flag := command.FirstGiven(cmd, spec.AlarmFlags...); flag != "" {
+	if flag := command.FirstGiven(cmd, spec.DurableKeyFlags...); flag != "" {
 		return nil, fmt.Errorf("--%s cannot be used with an empty --route-by-shard", flag)
 	}
 	if isDurable, _ := cmd.Flags().GetBool("durable"); isDurable {

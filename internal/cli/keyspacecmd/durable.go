@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -21,7 +22,7 @@ func DurableCommand(env *command.Env) *cobra.Command {
 	cmd := command.Noun("durable", "Inspect the durable keys of a group", durableList(env), durableGet(env))
 	cmd.Long = cmd.Short + `.
 
-A group gets durable keys with --durable. They are stored in the keyspace GROUP-data, which stays until
+A group gets durable keys with --turns or --durable. They are stored in the keyspace GROUP-data, which stays until
 "paceline keyspace delete" deletes it. Reading them needs a token with --data GROUP-data:r, or an admin's,
 and is recorded in the audit trail.`
 	return cmd
@@ -53,6 +54,7 @@ func durableKeyView(out *output.Printer) output.View[client.DurableKey] {
 			{Title: "VALUES", Cell: func(k *client.DurableKey) string { return strconv.Itoa(k.Count) }},
 			{Title: "BYTES", Cell: func(k *client.DurableKey) string { return strconv.Itoa(k.Bytes) }},
 			{Title: "ALARM", Cell: func(k *client.DurableKey) string { return describeAlarm(out, k.Alarm) }},
+			{Title: "FAILING MESSAGES", IsOptional: true, Cell: func(k *client.DurableKey) string { return describeMessages(out, k.Outbox) }},
 		},
 	}
 }
@@ -75,6 +77,19 @@ func describeAlarm(out *output.Printer, a *client.DurableAlarm) string {
 	return fmt.Sprintf("%s, failed %s (%s), next try %s", out.Stamp(a.At), format.Count(a.Failures, "time"), last, out.Relative(a.NextTry))
 }
 
+func describeMessages(out *output.Printer, outbox *client.DurableOutbox) string {
+	if outbox == nil {
+		return ""
+	}
+
+	parts := make([]string, len(outbox.Failing))
+	for n, m := range outbox.Failing {
+		to := abbreviate(exactDurableKey(&client.DurableKey{Key: m.To, KeyBase64: m.ToBase64}))
+		parts[n] = fmt.Sprintf("to %s, failed %s (%s), next try %s", to, format.Count(m.Failures, "time"), m.LastError, out.Relative(m.NextTry))
+	}
+	return strings.Join(parts, "; ")
+}
+
 func durableList(env *command.Env) *cobra.Command {
 	var prefix string
 	var isFailing bool
@@ -87,7 +102,7 @@ func durableList(env *command.Env) *cobra.Command {
 			return c.ListDurableKeys(ctx, args[0], prefix, opts...)
 		})
 	cmd.Flags().StringVar(&prefix, "prefix", "", "only show keys with this prefix")
-	cmd.Flags().BoolVar(&isFailing, "failing", false, "only show keys whose alarms keep failing: of each node, the few that have failed most often")
+	cmd.Flags().BoolVar(&isFailing, "failing", false, "only show keys whose alarms or sent messages keep failing: of each node, the few that have failed most often")
 	return env.Complete(cmd, durableGroupNames)
 }
 

@@ -33,6 +33,7 @@ func templateView(out *output.Printer) output.View[fsm.Template] {
 			}},
 			{Title: "CPU", Cell: func(t *fsm.Template) string { return output.Limit(t.Resources.CPU, "") }},
 			{Title: "MEMORY", Cell: func(t *fsm.Template) string { return output.Limit(float64(t.Resources.MemoryMiB), "MiB") }},
+			{Title: "PROTOCOL", IsOptional: true, Cell: protocolOf},
 			{Title: "CHECK", Wide: true, Cell: checkSummary},
 			{Title: "VOLUMES", Wide: true, Cell: mountsOf},
 			{Title: "AGE", Cell: func(t *fsm.Template) string { return out.Age(t.CreatedAt) }},
@@ -41,6 +42,13 @@ func templateView(out *output.Printer) output.View[fsm.Template] {
 			{Title: "LINKS", Wide: true, Cell: linksOf},
 		},
 	}
+}
+
+func protocolOf(t *fsm.Template) string {
+	if t.Turns {
+		return "turns"
+	}
+	return ""
 }
 
 // stopSummary lists the stop settings that a template sets.

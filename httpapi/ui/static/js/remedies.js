@@ -182,7 +182,7 @@ const TABLE = [
   ['node_cannot_run', elsewhere(MACHINE, instances)],
   ['link_missing shard_route_broken', here(editGroup)],
   ['owners_lack_storage', here(onGroup(restart))],
-  ['alarms_failing', here(link('Failing alarms', '/ui/groups/SUBJECT/keys?failing=true'))],
+  ['alarms_failing', here(link('Failing keys', '/ui/groups/SUBJECT/keys?failing=true'))],
   ['alarms_late', here(link('Keys', '/ui/groups/SUBJECT/keys'))],
   ['alarms_paused', here(link('Keys', '/ui/groups/SUBJECT/keys'))],
   ['no_capacity', here(nodes, limits)],

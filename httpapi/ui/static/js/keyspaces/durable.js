@@ -9,7 +9,8 @@ import { bytes, count, num, stamp } from '../words.js'
 /**
  * @typedef {{ name: string, durable?: string, owners?: string, staged?: object, alarmsPaused?: boolean }} Keyspace
  * @typedef {{ at: string, nextTry?: string, failures?: number, lastError?: string }} Alarm
- * @typedef {{ key: string, keyBase64?: string, revision: number, count: number, bytes: number, alarm?: Alarm }} Key
+ * @typedef {{ to: string, nextTry: string, failures: number, lastError: string }} Message
+ * @typedef {{ key: string, keyBase64?: string, revision: number, count: number, bytes: number, alarm?: Alarm, outbox?: { failing: Message[] } }} Key
  * @typedef {Key & { values: { name: string, json: string }[], next?: string }} KeyState
  * @typedef {{ keyspace: string, typed: string, prefix: string, cursor: string, key?: Key, valueCursor: string }} Choice
  */
@@ -59,14 +60,14 @@ export function durableKeys(k, draw) {
   const denied = whyNot('list-durable-keys', k.name)
   const shown = () => choice.key ? oneKey(k, choice.key, choose) : allKeys(k, choose)
   return h('section', { id: 'durable-keys' }, h('h2', null, 'Durable keys'),
-    k.alarmsPaused && h('div', { class: 'acts' }, h('p', { class: 'short' }, 'Alarms are paused.'), resumeAlarms(k)),
+    k.alarmsPaused && h('div', { class: 'acts' }, h('p', { class: 'short' }, 'Alarms and messages are paused.'), resumeAlarms(k)),
     denied ? h('p', { class: 'none' }, denied) : shown())
 }
 
 /** @param {Keyspace} k */
 const resumeAlarms = k => act({
   route: 'patch-keyspace', group: k.durable, label: 'Resume alarms', title: `Resume the alarms of ${k.durable}`,
-  says: () => h('p', null, 'All overdue alarms are delivered at once. If another cluster still runs this service, both will act on them.'),
+  says: () => h('p', null, 'All overdue alarms and messages are delivered at once. If another cluster still runs this service, both will act on them.'),
   request: () => ({
     method: 'PATCH', path: `/v1/keyspaces/${k.name}`, body: { alarmsPaused: false }, cli: ['keyspace', 'update', k.name, '--alarms-paused=false'],
   }),
@@ -114,15 +115,16 @@ function allKeys(k, choose) {
   const row = key => h('tr', { key: key.keyBase64 ?? key.key },
     h('th', { scope: 'row', class: 'prose' }, h('button', { type: 'button', class: 'act', onclick: () => choose({ key, valueCursor: '' }) }, key.key)),
     [num(key.revision), num(key.count), bytes(key.bytes)].map(text => h('td', { class: 'n' }, text)),
-    h('td', { class: key.alarm?.failures ? 'short' : null }, describeAlarm(key.alarm)))
+    h('td', { class: key.alarm?.failures ? 'short' : null }, describeAlarm(key.alarm)),
+    failing ? h('td', { class: 'prose' }, key.outbox?.failing.map(describeMessage).join('; ') ?? '–') : null)
 
   return [
     h('form', { class: 'acts', autocomplete: 'off', onsubmit },
       h('input', { type: 'search', 'aria-label': 'Prefix of keys', placeholder: 'Prefix', autocapitalize: 'off', value: choice.typed, oninput }),
-      h('button', { class: 'act' }, 'List keys'), button(failing ? 'Show all keys' : 'Show failing alarms', toggleFailing)),
+      h('button', { class: 'act' }, 'List keys'), button(failing ? 'Show all keys' : 'Show failing keys', toggleFailing)),
     known(reading, (/** @type {{ items: Key[], next?: string } | null} */ page) => [
-      page?.items.length ? table('Durable keys', ['Key', '#Revision', '#Values', '#Size', 'Alarm'], page.items.map(row))
-        : h('p', { class: 'none' }, failing ? 'No alarm keeps failing.' : 'No keys found.'),
+      page?.items.length ? table('Durable keys', ['Key', '#Revision', '#Values', '#Size', 'Alarm', ...failing ? ['Failing messages'] : []], page.items.map(row))
+        : h('p', { class: 'none' }, failing ? 'No alarm or message keeps failing.' : 'No keys found.'),
       h('div', { class: 'acts' },
         Boolean(choice.cursor) && button('First page', () => choose({ cursor: '' })),
         page?.next && button('Next page', () => choose({ cursor: page.next }))),
@@ -177,4 +179,9 @@ function describeAlarm(alarm) {
 
   const last = alarm.lastError ?? 'no response'
   return `${stamp(alarm.at)}, failed ${count(alarm.failures, 'time')} (${last}), next try ${stamp(alarm.nextTry)}`
+}
+
+/** @param {Message} m */
+function describeMessage(m) {
+  return `to ${m.to}, failed ${count(m.failures, 'time')} (${m.lastError}), next try ${stamp(m.nextTry)}`
 }
