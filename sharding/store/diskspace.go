@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -241,7 +242,7 @@ func (d *diskSpace) copiesFit(ctx context.Context, free int64) bool {
 		}
 		sizes := map[int]int64{}
 		for _, l := range loads {
-			sizes[l.Shard] = diskBytes(l.Keys, l.Bytes)
+			sizes[l.Shard] = diskBytes(l.Keys, cmp.Or(l.NominalBytes, l.Bytes))
 		}
 
 		for n, row := range rows {

@@ -36,3 +36,8 @@ func (s *Store) JudgedShards(ctx context.Context) (judged []int) {
 	}
 	return judged
 }
+
+// CopiesFit reports whether the store, if its disk were full, would take copies with so many free bytes.
+func (s *Store) CopiesFit(ctx context.Context, free int64) bool {
+	return s.engine.Load().space.copiesFit(ctx, free)
+}

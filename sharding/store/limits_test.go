@@ -391,6 +391,25 @@ func TestSmallKeysCountAsLessFromLevel15(t *testing.T) {
 	})
 }
 
+// Small keys count as less in memory from level 15, but take the same space in the log.
+func TestCopiesOfSmallKeysNeedDiskSpace(t *testing.T) {
+	withLimits(t, kinds["disk"], []int64{0}, func(t *testing.T, w limited) {
+		const keys, length = 100, 16
+		for n := range keys {
+			if err := w.put("orders", fmt.Sprintf("%0*d", length, n), "", 0); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		const needed = keys * (length + 32)
+		for free, want := range map[int64]bool{0: false, needed - 1: false, needed: true} {
+			if fits := w.store("n1").CopiesFit(t.Context(), free); fits != want {
+				t.Errorf("with %d free bytes, the copies fit: %t, want %t", free, fits, want)
+			}
+		}
+	})
+}
+
 // TestInheritedDataRaisesTheLimit opens a log that a release without limits has written, and then one that this release has filled.
 func TestInheritedDataRaisesTheLimit(t *testing.T) {
 	withLimits(t, kinds["disk"], []int64{0}, func(t *testing.T, w limited) {

@@ -18,6 +18,8 @@ type Load struct {
 	Node  string `json:"node"`
 	Keys  int    `json:"keys"`
 	Bytes int    `json:"bytes"`
+	// NominalBytes counts each entry with a fixed overhead, as Bytes does below feature level 15. Releases before 0.7.0 leave it out.
+	NominalBytes int `json:"nominalBytes,omitempty"`
 	// Requests is how many came each second, as an average of the last ten seconds.
 	Requests float64 `json:"requests"`
 	// Used is when the last one came; zero if there was none since the leader took over.
@@ -79,6 +81,7 @@ func (s *Store) serveLoad(_ context.Context, keyspace uint64) ([]Load, error) {
 		if s.id.Keyspace == keyspace && s.speaks() && !s.isReshardTarget() {
 			size := s.memorySize()
 			l := Load{Shard: s.number, Node: e.node, Keys: size.Values, Bytes: size.Bytes, Used: s.meter.last}
+			_, l.NominalBytes = s.size()
 			l.Requests = math.Round(s.meter.decayed(now)/loadOver.Seconds()*10) / 10
 			list = append(list, l)
 		}
