@@ -56,9 +56,6 @@ func newLeaf(o *owner, runs ...run) *leaf {
 	return l
 }
 
-// allocate returns an empty slice for records of some size, with spare capacity.
-func allocate(size int) []byte { return slices.Grow([]byte(nil), size+size/spareShare) }
-
 // adopt appends the records of a run, and leaves their heads to the caller.
 func (l *leaf) adopt(r run) {
 	for at := r.from; at < r.to; at++ {
@@ -76,6 +73,7 @@ func (l *leaf) adopt(r run) {
 
 // repack moves the records to a new slice that has no garbage, and capacity for some more bytes.
 func (l *leaf) repack(more int) {
+	defer recycle(l.data)
 	data := allocate(l.used() + more)
 	if l.garbage == 0 {
 		l.data = append(data, l.data...)

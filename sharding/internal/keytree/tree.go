@@ -129,6 +129,9 @@ func (t *Tree) split(fence string, l *leaf, at int) {
 
 	t.putLeaf(fence, newLeaf(t.owner, run{l, 0, middle}))
 	t.putLeaf(strings.Clone(l.ref(middle).Key()), newLeaf(t.owner, run{l, middle, maxLeaf}))
+	if l.owner == t.owner {
+		recycle(l.data)
+	}
 }
 
 // Delete removes the entry of a key, and reports whether there was one.

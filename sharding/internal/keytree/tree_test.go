@@ -261,6 +261,7 @@ func TestCopyIsReadWhileTheOriginalChanges(t *testing.T) {
 func liveHeap() int {
 	var stats runtime.MemStats
 	runtime.GC()
+	runtime.GC() // recycled slices outlast one collection
 	runtime.ReadMemStats(&stats)
 	return int(stats.HeapAlloc)
 }
