@@ -54,7 +54,7 @@ nightly_parts() {
   $row upgrades 1 e2e 'upgrades from every release and in place, the examples of 0.6.0, and planted changes of public names' all_upgrades
   $row measure 2 e2e 'failovers, backups and starved nodes; in the second slice, bad deploys' measure_slice
   $row soak 1 e2e 'an hour without a false alarm; it needs a quiet machine' part e2e "$SOAK"
-  $row events 1 strace 'the diagnosis of 27 ordinary events, from a flapping link to a full disk' part e2e "$EVENTS"
+  $row events 1 strace 'the diagnosis of 44 ordinary events, from a flapping link to a full disk' part e2e "$EVENTS"
   $row systems 1 systems 'systemd, the packages and Ansible' part e2e "$SYSTEMS"
   $row browser 1 browser 'every page of the web UI, on a wide screen and by the Tab key' stage_browser
 
