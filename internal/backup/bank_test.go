@@ -72,7 +72,7 @@ func (b *bank) runTurns(name string) {
 	n := b.Nodes()[name]
 	n.Transfer.Store(new(func(int) { b.pass(5 * time.Millisecond) }))
 
-	keys := n.Store.DurableKeys()
+	keys := n.Store.Turns()
 	cfg := turns.Config{Cluster: n, Store: keys, Caller: keys, Sender: b, Log: slog.New(slog.DiscardHandler)}
 	keys.HandleTurns(turns.NewRunner(cfg).Serve)
 	b.stopNode[name] = b.spawn(1, turns.NewCourier(cfg).Run)
@@ -117,7 +117,7 @@ func (b *bank) SendTurn(_ context.Context, run *durablekeys.Run) error {
 // keepPaying has clients pay through n1.
 func (b *bank) keepPaying() (stop func()) {
 	n := b.Nodes()["n1"]
-	client := turns.NewClient(n, n.Store.DurableKeys())
+	client := turns.NewClient(n, n.Store.Turns())
 
 	return b.spawn(3, func(ctx context.Context) {
 		for async.Sleep(ctx, 20*time.Millisecond) {

@@ -58,7 +58,7 @@ func (v *saver) copyKeyspace(ctx context.Context, w *partWriter, k *fsm.Keyspace
 	}
 
 	stopWaiting := v.reportIfLate("the shards of keyspace/" + k.Name)
-	cut, err := v.cfg.Store.DurableKeys().Cut(ctx, k)
+	cut, err := v.cfg.Store.Turns().Cut(ctx, k)
 	stopWaiting()
 	if err != nil {
 		return err

@@ -46,7 +46,7 @@ func (n *Node) newStore() error {
 		MemoryLimit: limit, MaxInheritedLimit: maxInherited,
 		Directory: directory, SetAside: setAside, LostLogs: n.lostIndexes,
 	})
-	n.turnClient = turns.NewClient(n.cluster, n.store.DurableKeys())
+	n.turnClient = turns.NewClient(n.cluster, n.store.Turns())
 	n.jobs = job.New(job.Config{Node: n.cfg.Name, Cluster: storeCluster{n.cluster}, Store: n.store})
 	return n.reg.Register(storeCollector{n.store})
 }

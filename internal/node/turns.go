@@ -23,7 +23,7 @@ func (n *Node) newTurns() error {
 		return nil
 	}
 
-	keys := n.store.DurableKeys()
+	keys := n.store.Turns()
 	cfg := turns.Config{Cluster: n.cluster, Store: keys, Caller: keys, Sender: sender, Log: n.log}
 	if n.env.WrapTurnStore != nil {
 		cfg.Store = n.env.WrapTurnStore(keys)
@@ -61,5 +61,5 @@ func (n *Node) TurnCaller() turns.Caller {
 	if n.store == nil {
 		return nil
 	}
-	return n.store.DurableKeys()
+	return n.store.Turns()
 }

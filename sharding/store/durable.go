@@ -7,8 +7,6 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
-	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
-	"github.com/pacelinehq/paceline/internal/shared/rpc"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -19,10 +17,6 @@ func (s *Store) DurableKeys() interface {
 	durablekeys.Storage
 	durablekeys.Inspector
 	alarms.Store
-	turns.Store
-	turns.Caller
-	HandleTurns(h rpc.Handler)
-	Cut(ctx context.Context, data *fsm.Keyspace) (turns.Cut, error)
 } {
 	return durableKeys{s}
 }

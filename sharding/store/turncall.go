@@ -17,7 +17,7 @@ const callTurn = rpc.QueuedPrefix + "turn"
 // watchLeaderEvery is how often a slow call checks whether its node still leads.
 const watchLeaderEvery = 50 * time.Millisecond
 
-// HandleTurns has a handler respond to the calls of CallLeader.
+// HandleTurns implements [turns.Backend].
 func (d durableKeys) HandleTurns(h rpc.Handler) { d.store.cfg.Cluster.Handle(callTurn, h) }
 
 // CallLeader implements [turns.Caller]. A frozen or vanished leader breaks no connection, so a slow call watches the state.

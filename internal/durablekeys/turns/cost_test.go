@@ -24,7 +24,7 @@ func (r fixedReply) SendTurn(_ context.Context, run *durablekeys.Run) error {
 func TestAllocationsOfATurn(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		leader := w.Nodes()[w.leader("a")]
-		keys, program := leader.Store.DurableKeys(), fixedReply(`{"values":{"count":1},"body":1}`)
+		keys, program := leader.Store.Turns(), fixedReply(`{"values":{"count":1},"body":1}`)
 		keys.HandleTurns(turns.NewRunner(turns.Config{Cluster: leader, Store: keys, Caller: keys, Sender: program, Log: slog.Default()}).Serve)
 		head := []byte("POST /a HTTP/1.1\r\nHost: lots.test\r\nContent-Length: 0\r\nX-Forwarded-For: 127.0.0.1\r\nX-Forwarded-Proto: http\r\n\r\n")
 

@@ -200,7 +200,7 @@ func TestAStepNeedsTheLeadAndTheKeyspaceThatItNames(t *testing.T) {
 		apply := func(node string, step turns.Step) (turns.Pending, error) {
 			step.Group, step.Key = group, "a"
 			step.Run = func(entries.Shard, time.Time) (entries.Result, error) { return entries.Result{}, nil }
-			return w.Nodes()[node].Store.DurableKeys().Apply(t.Context(), &step)
+			return w.Nodes()[node].Store.Turns().Apply(t.Context(), &step)
 		}
 		pending, err := apply(w.leader("a"), turns.Step{})
 		if err != nil {

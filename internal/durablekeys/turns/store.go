@@ -7,8 +7,19 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/shared/rpc"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
+
+// Backend is all that a node's store offers for turns.
+type Backend interface {
+	Store
+	Caller
+	// HandleTurns has a handler respond to the calls of CallLeader.
+	HandleTurns(h rpc.Handler)
+	// Cut freezes all shards of a group's data for a backup.
+	Cut(ctx context.Context, data *fsm.Keyspace) (Cut, error)
+}
 
 // Store is what turns need of their node's store.
 type Store interface {

@@ -82,11 +82,11 @@ func pass(d time.Duration) { time.Sleep(d) } //archtest:ok virtual time
 
 func (w *world) start(name string, disk *storetest.Disk) {
 	n := w.Start(name, disk)
-	keys, log := n.Store.DurableKeys(), slog.New(slog.DiscardHandler)
+	keys, log := n.Store.Turns(), slog.New(slog.DiscardHandler)
 	cfg := turns.Config{Cluster: n, Store: keys, Caller: lossyCaller{keys, w}, Sender: w, Log: log}
 	runner, courier := turns.NewRunner(cfg), turns.NewCourier(cfg)
 	keys.HandleTurns(runner.Serve)
-	deliverer := alarms.New(alarms.Config{Node: name, Cluster: n, Store: keys, Sender: runner.AlarmSender(nil), Log: log})
+	deliverer := alarms.New(alarms.Config{Node: name, Cluster: n, Store: n.Store.DurableKeys(), Sender: runner.AlarmSender(nil), Log: log})
 
 	ctx, cancel := context.WithCancel(w.t.Context())
 	var wg sync.WaitGroup
