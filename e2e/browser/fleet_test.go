@@ -26,7 +26,7 @@ const fleetTools = `
   const press = async text => (await button(text)).click()
   const confirm = async () => { (await until(() => $('#sheet .apply'))).click(); await until(() => !$('#sheet').open) }
   const type = (s, value) => Object.assign($(s), { value }).dispatchEvent(new Event('input', { bubbles: true }))
-  const api = (path, method, body) => fetch(path, { method, body: JSON.stringify(body), headers: { 'Content-Type': 'application/json', 'Paceline-Feature-Level': '13' } })
+  const api = (path, method, body) => fetch(path, { method, body: JSON.stringify(body), headers: { 'Content-Type': 'application/json', 'Paceline-Feature-Level': '15' } })
     .then(async r => check(r.ok, await r.text()))
   const running = () => until(() => state.instances.find(i => i.group === 'talker' && i.health === 'healthy'))
 `
