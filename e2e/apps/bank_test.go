@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/internal/testing/harness"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // bankPrelude defines pay KEY AMOUNT, which prints the status of a payment from anna to ben, and balance NAME.
@@ -22,6 +23,7 @@ balance() { ask "$1" | tr -dc 0-9; echo -n ' '; }
 // TestBankInEachLanguage deploys the programs of examples/bank one over the other, as its README says, and pays with each.
 func TestBankInEachLanguage(t *testing.T) {
 	skipUnlessSelected(t, "bank")
+	tier.Require(t, tier.Nightly) // four rollouts take minutes
 	c := startCluster(interruptible(t), t)
 	must(t, harness.Build(filepath.Join(c.dir, "bin/bank"), "examples/bank/go"))
 
