@@ -37,11 +37,13 @@ const (
 	LevelApplications = 13
 	// LevelStateful adds durable keys, trials of versions on their shards, and placement by load.
 	LevelStateful = 14
-	// LevelTurns adds what is new since release 0.6.0; levels.txt lists it.
+	// LevelTurns adds turns with their receipts and messages, the settings of alarms, and repairs of durable keys.
 	LevelTurns = 15
+	// LevelProducts adds what is new since release 0.7.0; levels.txt lists it.
+	LevelProducts = 16
 
 	// NewestLevel is the highest level that this version knows.
-	NewestLevel = LevelTurns
+	NewestLevel = LevelProducts
 )
 
 // Level is the feature level that every member of the cluster knows, 0 before
