@@ -51,7 +51,7 @@ nightly_parts() {
   $row steady-shards 1 nftables 'no false failover of shards, for ten minutes beside busy loops and ten with packet loss' part e2e "$STEADY_SHARDS"
   $row alarms 1 e2e 'the limits of alarms, and deploys that break only alarms or only clients' part e2e "$ALARMS"
   $row transfers 1 e2e '201 transfers of leadership' part e2e "$TRANSFERS"
-  $row upgrades 1 e2e 'upgrades from every release and in place, the examples of 0.6.0, and planted changes of public names' all_upgrades
+  $row upgrades 1 e2e 'upgrades from every release and in place, the examples of 0.6.0 and 0.7.0, and planted changes of public names' all_upgrades
   $row measure 2 e2e 'failovers, backups and starved nodes; in the second slice, bad deploys' measure_slice
   $row soak 1 e2e 'an hour without a false alarm; it needs a quiet machine' part e2e "$SOAK"
   $row events 1 strace 'the diagnosis of 44 ordinary events, from a flapping link to a full disk' part e2e "$EVENTS"

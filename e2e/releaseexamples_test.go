@@ -15,9 +15,9 @@ import (
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
-// firstDurableRelease returns release 0.6.0 with the directory of its examples, which users have copied.
-func firstDurableRelease(t *testing.T) (r release.Release, examples string) {
-	r, err := release.Find("0.6.0")
+// examplesOf returns a release with the directory of its examples, which users have copied.
+func examplesOf(t *testing.T, version string) (r release.Release, examples string) {
+	r, err := release.Find(version)
 	must(t, err)
 
 	source, err := r.Source(t.Context())
@@ -33,7 +33,7 @@ func firstDurableRelease(t *testing.T) (r release.Release, examples string) {
 func TestOlderExampleAuction(t *testing.T) {
 	full(t)
 	tier.RequireProgram(t, python)
-	from, examples := firstDurableRelease(t)
+	from, examples := examplesOf(t, "0.6.0")
 	s := installBinary(t, 3, releaseBinary(t, from))
 	s.reachesLevel(from.Level)
 
@@ -88,6 +88,60 @@ func (a *auctionFleet) closesLots(n *node, prefix string) {
 // TestOlderExampleRooms is TestRoomsExample with the program of 0.6.0, which passes only a TCP check.
 func TestOlderExampleRooms(t *testing.T) {
 	full(t)
-	_, examples := firstDurableRelease(t)
+	_, examples := examplesOf(t, "0.6.0")
 	chatThroughScaleOut(t, deployRooms(t, filepath.Join(examples, "rooms"), patientCheck))
+}
+
+// TestOlderExampleStarters is TestStartersDeploy with the folders that `paceline new` of 0.7.0 writes.
+func TestOlderExampleStarters(t *testing.T) {
+	full(t)
+	from, _ := examplesOf(t, "0.7.0")
+	deployStarters(t, releaseBinary(t, from))
+}
+
+// TestOlderExampleBank runs the bank of 0.7.0 through an upgrade in place from that release, and with instances of the
+// newest feature level. At each stage it repeats all earlier payments, and makes a new one.
+func TestOlderExampleBank(t *testing.T) {
+	full(t)
+	tier.RequireProgram(t, python)
+	from, examples := examplesOf(t, "0.7.0")
+	s := installBinary(t, 3, releaseBinary(t, from))
+	s.reachesLevel(from.Level)
+
+	program := s.copyFile("programs/bank.py", filepath.Join(examples, "bank/bank.py"))
+	s.deploy("bank", "turns: true, command: "+program+", "+patientCheck, 2, durableRoute)
+	s.settled("bank-data", len(s.nodes))
+
+	paid := 0
+	pay := func(n *node) {
+		paid++
+		for k := range paid {
+			response, err := n.takeTurn(turnRequest{key: "anna", idempotencyKey: fmt.Sprint(k), body: `{"to": "ben", "amount": 1}`})
+			if err != nil || response.Status != http.StatusOK {
+				t.Fatalf("payment %d at %s has got %d %s: %v", k, n.name, response.Status, response.Body, err)
+			}
+		}
+		awaitBalance(t, n, "anna", 100-paid)
+		awaitBalance(t, n, "ben", 100+paid)
+	}
+
+	pay(s.nodes[0])
+	for _, n := range s.nodes {
+		s.upgrade(n)
+		pay(n)
+	}
+	s.reachesNewestLevel()
+	s.run("group", "restart", "bank", "--wait")
+	pay(s.nodes[0])
+}
+
+func awaitBalance(t *testing.T, n *node, account string, want int) {
+	t.Helper()
+	eventually(t, settleDeadline, fmt.Sprintf("a balance of %d for %s", want, account), func() error {
+		response, err := n.takeTurn(turnRequest{method: http.MethodGet, key: account})
+		if err == nil && string(response.Body) != fmt.Sprintf(`{"balance": %d}`, want) {
+			err = fmt.Errorf("got %d %s", response.Status, response.Body)
+		}
+		return err
+	})
 }

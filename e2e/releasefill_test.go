@@ -93,6 +93,9 @@ func (f *releaseFleet) fill(compact bool) *inventory {
 	if f.hasDurableKeys() {
 		f.fillDurableKeys()
 	}
+	if f.hasTurns() {
+		inv.Turns = f.fillTurns()
+	}
 	f.fillSessions(inv)
 
 	if compact {

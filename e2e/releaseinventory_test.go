@@ -45,6 +45,7 @@ type inventory struct {
 	Invitation string
 	// Cursor leads to the second template; ETag is that of the template late.
 	Cursor, ETag string
+	Turns        *turnInventory `json:",omitempty"`
 }
 
 // response is what a release returned for a GET.
@@ -89,6 +90,9 @@ func (f *releaseFleet) inventoryPaths() []response {
 	}
 	if f.hasDurableKeys() { // without the instances, which a restart of their agent replaces
 		list = append(list, f.durablePaths()...)
+	}
+	if f.hasTurns() {
+		list = append(list, f.turnPaths()...)
 	}
 	var users []string
 	for k := range sessionCount {
@@ -331,6 +335,9 @@ func (f *releaseFleet) stillHonours(inv *inventory) {
 	}
 	if f.hasDurableKeys() {
 		f.stillRingsAlarms()
+	}
+	if f.hasTurns() {
+		f.stillTakesTurns(inv)
 	}
 }
 

@@ -184,6 +184,9 @@ func TestReleaseFullBackup(t *testing.T) {
 		if f.hasDurableKeys() {
 			f.stillRingsAlarms()
 		}
+		if f.hasTurns() {
+			f.stillTakesTurns(inv)
+		}
 		f.launchesWithSecret()
 
 		for _, name := range keptKeyspaces {

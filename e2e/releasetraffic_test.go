@@ -118,6 +118,9 @@ func (f *releaseFleet) startTraffic(inv *inventory) *upgradeTraffic {
 	if f.hasDurableKeys() {
 		u.client(ctx, countInTurn)
 	}
+	if f.hasTurns() {
+		u.client(ctx, repeatTurns)
+	}
 	return u
 }
 

@@ -21,6 +21,11 @@ var starterTools = map[string]string{"python": "python3", "node": "node", "php":
 func TestStartersDeploy(t *testing.T) {
 	t.Parallel()
 	full(t)
+	deployStarters(t, os.Getenv(binEnv))
+}
+
+// deployStarters deploys the starters that a binary writes to a cluster of the binary under test.
+func deployStarters(t *testing.T, writer string) {
 	f := backupFleet(t)
 	f.reachesNewestLevel()
 
@@ -32,7 +37,7 @@ func TestStartersDeploy(t *testing.T) {
 			env := append(outside.Environment(), "PATH="+pathWithBinary(t), "PACELINE_ENDPOINTS="+f.nodes[0].api())
 
 			// YAML would read this name as a number.
-			printed := runIn(t, dir, env, os.Getenv(binEnv), "new", "1e3", "--lang", lang)
+			printed := runIn(t, dir, env, writer, "new", "1e3", "--lang", lang)
 			_, steps, _ := strings.Cut(printed, "Test it:\n")
 			t.Log(runIn(t, dir, env, "sh", "-ec", strings.Replace(steps, "Deploy it to a cluster:", "", 1)))
 

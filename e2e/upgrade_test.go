@@ -64,6 +64,10 @@ func (f *releaseFleet) replace(n *node, bin string, traffic *upgradeTraffic) {
 		f.settled("timers-data", len(f.nodes))
 		f.converged("timers")
 	}
+	if f.hasTurns() {
+		f.settled("turns-data", len(f.nodes))
+		f.converged("turns")
+	}
 	traffic.without(nil)
 }
 

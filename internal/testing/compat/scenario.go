@@ -83,12 +83,13 @@ func (o observer) writeInputs() error {
 	}
 
 	for name, text := range map[string]string{
-		"shell.json":   `{"driver":"process","command":"/bin/sh","args":["-c","env; echo end of variables; exec sleep 600"],"userData":"x"}`,
-		"fleet.yaml":   "kind: template\nname: planned\ndriver: process\ncommand: '@sample'\n",
-		"compose.yaml": "name: shop\nservices:\n  web:\n    image: shop:1\n",
-		"keys.jsonl":   `{"key":"bob","value":"2"}` + "\n",
-		"load.csv":     load,
-		"program":      "#!/bin/sh\n",
+		"shell.json":    `{"driver":"process","command":"/bin/sh","args":["-c","env; echo end of variables; exec sleep 600"],"userData":"x"}`,
+		"fleet.yaml":    "kind: template\nname: planned\ndriver: process\ncommand: '@sample'\n",
+		"compose.yaml":  "name: shop\nservices:\n  web:\n    image: shop:1\n",
+		"durable.jsonl": `{"key":"ben","values":{"count":2}}` + "\n",
+		"keys.jsonl":    `{"key":"bob","value":"2"}` + "\n",
+		"load.csv":      load,
+		"program":       "#!/bin/sh\n",
 	} {
 		if err := os.WriteFile(filepath.Join(o.dir, name), []byte(text), 0o700); err != nil {
 			return err
