@@ -123,6 +123,8 @@ type Member struct {
 	LastContactMs int64 `json:"lastContactMs"`
 	// HeldFeatureLevel is the member's --hold-feature-level; absent unless its version supports a higher level.
 	HeldFeatureLevel int `json:"heldFeatureLevel,omitempty"`
+	// Problem is why a voter is not healthy, such as "has a full disk"; absent for healthy voters and for non-voters.
+	Problem string `json:"problem,omitempty"`
 }
 
 // Heartbeat is the health report of an instance with a ttl check.
@@ -147,7 +149,8 @@ type HeartbeatTaken struct {
 
 // Quorum describes the cluster's failure tolerance.
 type Quorum struct {
-	// Voters is the number of voting nodes, and Healthy the number of them that respond and can append to the log.
+	// Voters is the number of voting nodes, and Healthy the number of them that respond, have a working disk, and lack no
+	// entry that the leader stored seconds ago.
 	Voters  int `json:"voters"`
 	Healthy int `json:"healthy"`
 	// CanLose is how many more voters may fail.

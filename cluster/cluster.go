@@ -70,6 +70,7 @@ func Open(cfg Config) (*Cluster, error) {
 		c.consensus.adjustTimers, c.consensus.watchLostVote, founding.run, c.admission.seek, c.admission.watchProgress, c.admission.endRecovery,
 		c.presence.watchIdentity, c.presence.recordLevel, c.presence.watchTwin, c.presence.gossip.keepJoining, c.foreign.watch,
 		c.consensus.stream.prepareFailover, c.consensus.withdrawal.restartAfterRepair, mirror.run, c.consensus.awaitVoters,
+		c.members.health.run,
 	}
 	for range maxBatchesFlying {
 		c.loops = append(c.loops, c.writes.run)
@@ -89,6 +90,7 @@ func Open(cfg Config) (*Cluster, error) {
 	callStatus.Serve(c, c.peers.serveStatus)
 	callCompare.Serve(c, c.consensus.forks.serveCompare)
 	callAdmit.Serve(c, c.members.serveAdmit)
+	callLagging.Serve(c, c.members.health.serveLagging)
 	callBye.Serve(c, c.presence.serveBye)
 	callPrepare.Serve(c, founding.servePrepare)
 	callBootstrap.Serve(c, founding.serveBootstrap)

@@ -88,6 +88,9 @@ type Config struct {
 	// another follower kept responding. A restart is such a silence too; the follower's incarnation tells them apart.
 	// It must not block, and may be nil.
 	OnDropout func(follower string, incarnation uint64)
+	// Conditions returns this node's current conditions, which the replicated state has only seconds later.
+	// It must not block, and may be nil.
+	Conditions func() []fsm.NodeCondition
 	// DiskRestartDelay is how long a node whose disk has failed waits before it tests whether it can restart. Raise it
 	// after each such restart: a disk may pass the test and fail again.
 	DiskRestartDelay time.Duration

@@ -350,7 +350,14 @@ func (f *Fake) voteFor(_ context.Context, leader string, term uint64) error {
 }
 
 func (f *Fake) append(context.Context, []byte) (batchReply, error) {
-	return batchReply{Term: f.now().Term}, nil
+	w := f.now()
+	f.Change(func(w *World) { w.Last++ })
+	for name, o := range w.Others {
+		if o.Err == nil && !o.Outside {
+			f.p.dir.acknowledged(name, w.Term, w.Last+1, 0)
+		}
+	}
+	return batchReply{Term: w.Term}, nil
 }
 
 func (*Fake) lastEntry() logEnd { return logEnd{} }
@@ -401,6 +408,10 @@ func (f *Fake) call(ctx context.Context, _ time.Duration, node, method string, r
 		return binary.BigEndian.AppendUint64(nil, f.p.replica.State().Digest()), nil
 	}
 	return nil, nil
+}
+
+func (f *Fake) CallFiles(ctx context.Context, node, method string, req []byte) ([]byte, error) {
+	return f.call(ctx, 0, node, method, req)
 }
 
 func (f *Fake) ask(_ context.Context, _ time.Duration, node string) (progress, error) {

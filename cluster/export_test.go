@@ -63,7 +63,7 @@ type MemberView struct {
 	Status                              MemberStatus
 	Since                               time.Time
 	Known, Server, Voter, Never, Caught bool
-	Self, Kept                          bool
+	Self, Kept, Sick                    bool
 }
 
 // Plan names the step that plan chooses.
@@ -72,7 +72,7 @@ func Plan(list []MemberView, now time.Time, maxVoters int, grace time.Duration) 
 	for i, m := range list {
 		members[i] = memberView{
 			name: m.Name, zone: m.Zone, peer: m.Peer, status: m.Status, since: m.Since, known: m.Known,
-			server: m.Server, voter: m.Voter, address: m.Address, never: m.Never, caught: m.Caught, self: m.Self, kept: m.Kept,
+			server: m.Server, voter: m.Voter, address: m.Address, never: m.Never, caught: m.Caught, self: m.Self, kept: m.Kept, sick: m.Sick,
 		}
 	}
 	s := plan(members, now, maxVoters, grace)
@@ -343,7 +343,7 @@ var CheckShards = checkShards
 
 // RemoveUnchecked is the leader's removal of a node whose volume arrived after the checks.
 func (c *Cluster) RemoveUnchecked(ctx context.Context, name string) error {
-	return c.members.removeHere(ctx, fsm.RemoveNode{Node: name})
+	return c.members.removeHere(ctx, fsm.RemoveNode{Node: name}, mustBeHealthy)
 }
 
 // BoundCommit corrects an append before Raft gets it.

@@ -17,9 +17,15 @@ import (
 
 // raftConfigurer is Raft as the members need it.
 type raftConfigurer interface {
-	raftView
+	raftAppender
 	reconfigure(ctx context.Context, change raft.ConfigurationChangeCommand, name, addr string) (index uint64, err error)
 	transfer(ctx context.Context, to string) error
+}
+
+// memberCaller reaches the other nodes, also with large requests.
+type memberCaller interface {
+	caller
+	CallFiles(ctx context.Context, node, method string, req []byte) ([]byte, error)
 }
 
 // keyRenewer replaces the key of a closed cluster, which locks removed nodes out.
@@ -32,15 +38,17 @@ type keyRenewer interface {
 type members struct {
 	*process
 	raft     raftConfigurer
-	peers    caller
+	peers    memberCaller
+	health   *voterHealth
 	writes   writer
 	keys     keyRenewer
 	voteLock chan struct{} // held during takeVote
 	demoted  sync.Map      // by name, the incarnations of voters that were admitted with an empty log
 }
 
-func newMembers(p *process, r raftConfigurer, peers caller, w writer, keys keyRenewer) *members {
-	return &members{process: p, raft: r, peers: peers, writes: w, keys: keys, voteLock: make(chan struct{}, 1)}
+func newMembers(p *process, r raftConfigurer, peers memberCaller, w writer, keys keyRenewer) *members {
+	health := &voterHealth{process: p, raft: r, peers: peers}
+	return &members{process: p, raft: r, peers: peers, health: health, writes: w, keys: keys, voteLock: make(chan struct{}, 1)}
 }
 
 // tend keeps Raft's configuration in line with the nodes that exist. It runs on the leader.
@@ -48,15 +56,22 @@ func (ms *members) tend(ctx context.Context, term uint64) error {
 	for ctx.Err() == nil {
 		changed := ms.dir.changed.Wait()
 		s := ms.nextStep(ctx)
-		if s.action == stepNone {
+		var err error
+		if s.action != stepNone {
+			if err = ms.takeStep(ctx, s); err == nil {
+				async.Sleep(ctx, retryWaitMin)
+				continue
+			}
+		}
+		if err != nil && ctx.Err() == nil {
+			ms.log.Warn("membership change failed; will retry", "member", s.member.name, "error", err)
+		}
+
+		isRefused := fsm.KindOf(err) == fsm.Conflict // that can last, so the other work does not wait
+		if s.action == stepNone || isRefused {
 			ms.raiseLevel(ctx)
 			ms.recordLeader(ctx, term)
 			ms.dropAbandonedRestore(ctx)
-		} else if err := ms.takeStep(ctx, s); err == nil {
-			async.Sleep(ctx, retryWaitMin)
-			continue
-		} else if ctx.Err() == nil {
-			ms.log.Warn("membership change failed; will retry", "member", s.member.name, "error", err)
 		}
 		waitChange(ctx, changed, ms.cfg.Timing.Reconcile)
 		async.Sleep(ctx, retryWaitMax/5) // several entries of the address book change together
@@ -78,14 +93,18 @@ func (ms *members) nextStep(ctx context.Context) step {
 	}
 }
 
-// hasCaughtUp reports whether a non-voter's log is recent enough for it to vote. A node that restarts with an empty
-// log does not vote, however short the leader's is.
+// hasCaughtUp reports whether a non-voter is healthy, and its log recent enough for it to vote: every commit may
+// need the new voter. A node that restarts with an empty log does not vote, however short the leader's is.
 func (ms *members) hasCaughtUp(ctx context.Context, name string) bool {
-	p, err := ms.peers.ask(ctx, ms.cfg.Timing.PeerTimeout, name)
+	ctx, cancel := context.WithTimeout(ctx, ms.cfg.Timing.PeerTimeout)
+	defer cancel()
+
+	p, err := ms.peers.ask(ctx, 0, name)
 	if err != nil || p.Outside {
 		return false
 	}
-	return (p.Last > 0 && p.Position+maxLagToVote >= ms.replica.position()) || ms.wasVoter(name)
+	isRecent := p.Last > 0 && p.Position+maxLagToVote >= ms.replica.position()
+	return ms.wasVoter(name) || (isRecent && ms.checkHealth(ctx, name) == "")
 }
 
 // view returns what this node knows about every member. It asks nobody, and supposes that all have caught up.
@@ -124,6 +143,7 @@ func (ms *members) view() []memberView {
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		m := byName[name]
 		m.kept, m.caught = m.kept || kept[name], true
+		m.sick = m.voter && ms.health.problemOf(name) != ""
 		m.never = m.never || ms.replica.State().BarsVote(name)
 		m.known = m.known && (m.server || !ms.replica.State().IsCondemned(name))
 		list = append(list, *m)
@@ -156,13 +176,13 @@ func (ms *members) takeStep(ctx context.Context, s step) error {
 		change = raft.AddVoter
 	case stepDemote:
 		ms.log.Info("demoting node to non-voter", "member", m.name, "why", s.why)
-		return ms.takeVote(ctx, m.name, func() error {
+		return ms.takeVote(ctx, m.name, mustBeHealthy, func() error {
 			_, err := ms.raft.reconfigure(ctx, raft.DemoteVoter, m.name, "")
 			return err
 		})
 	case stepRemove:
 		ms.log.Warn("removing node", "member", m.name, "why", s.why)
-		return ms.removeHere(ctx, ms.removalOfDead(m))
+		return ms.removeHere(ctx, ms.removalOfDead(m), mustBeHealthy)
 	}
 	_, err := ms.raft.reconfigure(ctx, change, m.name, m.peer)
 	return err
@@ -227,7 +247,11 @@ func (ms *members) serveAdmit(ctx context.Context, who peerInfo) ([]byte, error)
 		ms.log.Info("admitting a node with an empty log as a non-voter", "member", who.Name)
 	}
 
-	index, err := ms.raft.reconfigure(ctx, raft.DemoteVoter, who.Name, "")
+	var index uint64
+	err := ms.takeVote(ctx, who.Name, mustStore, func() (err error) {
+		index, err = ms.raft.reconfigure(ctx, raft.DemoteVoter, who.Name, "")
+		return err
+	})
 	if err != nil {
 		return nil, fsm.Errorf(fsm.Unavailable, "node", who.Name, "could not be admitted: %v", err).WithHint("the node retries automatically")
 	}
@@ -311,16 +335,15 @@ func (ms *members) removeChecked(ctx context.Context, method, name string) error
 		return err
 	}
 	if name == ms.cfg.Name && method != methodRemove {
-		// A leader does not remove itself: the next one does.
-		if err := ms.transferOnRequest(ctx, ms.raft, ms.peers, ""); err != nil {
-			return err
-		}
-		return peer.ErrNotLeader
+		return ms.stepDownToLeave(ctx)
 	}
-	found, lives := false, false
+	found, lives, d := false, false, mustBeHealthy
 	for _, m := range ms.view() {
 		if m.name == name {
-			found, lives = m.server, m.healthy()
+			found, lives = m.server, m.alive()
+			if m.dead() {
+				d = mustStore
+			}
 		}
 	}
 	_, registered := ms.replica.State().Nodes.Get(name)
@@ -336,7 +359,7 @@ func (ms *members) removeChecked(ctx context.Context, method, name string) error
 		return fsm.Errorf(fsm.NotFound, "node", name, "does not exist").WithHint("see `paceline node list`")
 	}
 	ms.log.Info("removing node", "member", name, "why", "by request")
-	if err := ms.removeHere(ctx, fsm.RemoveNode{Node: name}); err != nil || !ms.keys.Closed() {
+	if err := ms.removeHere(ctx, fsm.RemoveNode{Node: name}, d); err != nil || !ms.keys.Closed() {
 		return err
 	}
 	return ms.keys.renewKey(ctx, name, false)
@@ -363,9 +386,12 @@ func (ms *members) removalOfDead(m memberView) fsm.RemoveNode {
 
 // removeHere removes a node from Raft's configuration and from the state. It runs
 // on the leader.
-func (ms *members) removeHere(ctx context.Context, cmd fsm.RemoveNode) error {
+func (ms *members) removeHere(ctx context.Context, cmd fsm.RemoveNode, d demand) error {
 	name := cmd.Node
-	err := ms.takeVote(ctx, name, func() error {
+	err := ms.takeVote(ctx, name, d, func() error {
+		if err := ms.demoteIfBlocking(ctx, name); err != nil {
+			return err
+		}
 		if err := ms.beginRemoval(ctx, name); err != nil {
 			return err
 		}
@@ -374,7 +400,7 @@ func (ms *members) removeHere(ctx context.Context, cmd fsm.RemoveNode) error {
 			ms.dir.ban(name, row.Inc)
 		}
 		if _, err := ms.raft.reconfigure(ctx, raft.RemoveServer, name, ""); err != nil {
-			return fsm.Errorf(fsm.Unavailable, "node", name, "could not be removed: %v", err).WithHint("retry")
+			return errNotRemoved(name, err)
 		}
 		return nil
 	})
@@ -396,45 +422,29 @@ func (ms *members) removeHere(ctx context.Context, cmd fsm.RemoveNode) error {
 	return err
 }
 
+// demoteIfBlocking demotes a voter that is to be removed if too few voters are healthy with it, as with one of two.
+// The removal begins with a write, which only the remaining voters can commit then.
+func (ms *members) demoteIfBlocking(ctx context.Context, name string) error {
+	if !ms.raft.servers().isVoter(name) || keepsQuorum(ms.view(), "") {
+		return nil
+	}
+
+	if _, err := ms.raft.reconfigure(ctx, raft.DemoteVoter, name, ""); err != nil {
+		return errNotRemoved(name, err)
+	}
+	return nil
+}
+
+func errNotRemoved(name string, cause error) error {
+	return fsm.Errorf(fsm.Unavailable, "node", name, "could not be removed: %v", cause).WithHint("retry")
+}
+
 // beginRemoval has the log decide between a removal and a volume that is just being placed on the node or moved there.
 func (ms *members) beginRemoval(ctx context.Context, name string) error {
 	if ms.replica.State().Level() < fsm.LevelOperations {
 		return nil
 	}
 	return record(ctx, ms.writes, fsm.BeginRemoval{Node: name})
-}
-
-// takeVote runs change, which takes a node's vote away, only if a quorum of the other voters
-// answers now: gossip calls a voter alive for seconds after its death. Such changes take turns,
-// because two that each leave a quorum may leave none together. It runs on the leader.
-func (ms *members) takeVote(ctx context.Context, name string, change func() error) error {
-	select {
-	case ms.voteLock <- struct{}{}:
-		defer func() { <-ms.voteLock }()
-	case <-ctx.Done():
-		return fsm.Errorf(fsm.Unavailable, "node", name, "could not be removed: another membership change is in progress").WithHint("retry")
-	}
-	voters := ms.raft.servers().voters()
-	if !slices.Contains(voters, name) {
-		return change()
-	}
-	others, healthy := without(voters, name), 0
-	for answers := range askAll(ms.ctx, &ms.wg, others, func(node string) bool {
-		if node == ms.cfg.Name {
-			return true
-		}
-		p, err := ms.peers.ask(ctx, ms.cfg.Timing.PeerTimeout, node)
-		return err == nil && !p.Outside
-	}) {
-		if answers {
-			healthy++
-		}
-		if healthy > len(others)/2 {
-			return change()
-		}
-	}
-	return fsm.Errorf(fsm.Conflict, "node", name, "cannot be removed: only %d of the other %d voters are healthy", healthy, len(others)).
-		WithHint("bring the other voters back first, or use `paceline recover` if they are permanently lost")
 }
 
 // leave asks the leader to remove this node.

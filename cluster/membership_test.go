@@ -332,6 +332,7 @@ func TestPlanOfMembers(t *testing.T) {
 		return func(m *cluster.MemberView) { m.Status, m.Since = cluster.StatusDead, now.Add(-age) }
 	}
 	nonVoter := func(m *cluster.MemberView) { m.Voter = false }
+	sick := func(m *cluster.MemberView) { m.Sick = true }
 	leads := func(m *cluster.MemberView) { m.Self = true }
 	zone := func(z string) func(*cluster.MemberView) { return func(m *cluster.MemberView) { m.Zone = z } }
 	long := dead(time.Hour)
@@ -370,6 +371,10 @@ func TestPlanOfMembers(t *testing.T) {
 		{"six are one too many", []cluster.MemberView{member("a", alive), member("b", alive), member("c", alive), member("d", alive), member("e", alive), member("f", leads)}, "demote e"},
 		{"from the zone with the most voters", []cluster.MemberView{member("a", leads),
 			member("b", zone("x")), member("c", zone("x")), member("d", alive), member("e", zone("x")), member("f", zone("y"))}, "demote e"},
+		{"a sick voter goes first", []cluster.MemberView{member("a", leads), member("b", sick), member("c", alive), member("d", alive)}, "demote b"},
+		{"none goes if too few healthy ones remain", []cluster.MemberView{member("a", leads), member("b", sick), member("c", sick), member("d", sick)}, ""},
+		{"nor does a dead one", []cluster.MemberView{member("a", leads), member("b", sick), member("c", sick), member("d", long)}, ""},
+		{"a sick voter is not replaced", []cluster.MemberView{member("a", leads), member("b", sick), member("c", alive), member("d", nonVoter)}, ""},
 		{"none goes while one is away", []cluster.MemberView{member("a", leads), member("b", alive), member("c", alive), member("d", alive), member("e", dead(time.Second))}, ""},
 		{"nor when it has only just come back", []cluster.MemberView{member("a", leads), member("b", alive),
 			member("c", func(m *cluster.MemberView) { m.Since = now }), member("d", alive)}, ""},

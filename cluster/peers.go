@@ -45,6 +45,7 @@ const (
 	methodReset     = "raft.reset"
 	methodTransfer  = "raft.transfer"
 	methodRemoved   = "raft.removed"
+	methodLagging   = "raft.lagging"
 	methodBye       = "gossip.bye"
 	methodPrepare   = "boot.prepare"
 	methodBootstrap = "boot.found"
@@ -205,6 +206,8 @@ type progress struct {
 	// sent only without a leader. Releases up to 0.6.0 send neither.
 	LacksLog bool     `json:"lacksLog,omitempty"`
 	Voters   []string `json:"voters,omitempty"`
+	// Problem is why the node's own conditions make it an unhealthy voter. Releases up to 0.7.0 do not send it.
+	Problem string `json:"problem,omitempty"`
 	// Unreachable says that the node named in the request cannot be dialled.
 	Unreachable bool `json:"unreachable,omitempty"`
 }
@@ -213,6 +216,9 @@ type progress struct {
 // reports whether that node can be reached from here.
 func (p *peers) serveStatus(ctx context.Context, req rpc.Text) (progress, error) {
 	mine := p.ownProgress()
+	if p.cfg.Conditions != nil {
+		mine.Problem = voterFacts{isAlive: true, conditions: p.cfg.Conditions()}.problem()
+	}
 	if _, known := p.dir.get(string(req)); known {
 		_, err := p.probe(ctx, p.cfg.Timing.Redial, string(req))
 		mine.Unreachable = err != nil && !errors.Is(err, peer.ErrSlow)

@@ -29,11 +29,14 @@ type memberView struct {
 	never   bool   // is configured as a non-voter
 	self    bool   // is the leader, whose view this is
 	caught  bool   // is up to date
+	sick    bool   // is a voter that is not healthy; see [voterFacts.problem]
 	old     bool   // does not know the cluster's feature level
 	kept    bool   // has what no other node can replace, such as a volume, or holds the feature level
 }
 
-func (m memberView) healthy() bool { return m.status == StatusAlive }
+func (m memberView) alive() bool { return m.status == StatusAlive }
+
+func (m memberView) dead() bool { return m.status == StatusDead || m.status == StatusLeft }
 
 // step is one change of Raft's configuration. The leader makes one at a time.
 type step struct {
@@ -65,32 +68,33 @@ const (
 func plan(members []memberView, now time.Time, maxVoters int, grace time.Duration) step {
 	for _, m := range members {
 		switch {
-		case m.known && !m.server && m.healthy() && !m.old:
+		case m.known && !m.server && m.alive() && !m.old:
 			return addressFree(members, step{stepAdd, m, "it has joined"})
-		case m.server && m.known && m.healthy() && m.address != m.peer && now.Sub(m.since) > steadyTime:
+		case m.server && m.known && m.alive() && m.address != m.peer && now.Sub(m.since) > steadyTime:
 			return addressFree(members, step{stepReaddress, m, "its address changed"})
 		}
 	}
-	voters, healthy, able := 0, 0, 0
+	voters, alive, able := 0, 0, 0
 	zones := map[string]int{}
 	for _, m := range members {
 		if m.voter {
 			voters++
-			if m.healthy() {
-				healthy++
+			if m.alive() {
+				alive++
 				zones[m.zone]++
 			}
 		}
-		if m.server && m.healthy() && (m.voter || !m.never) {
+		if m.server && m.alive() && (m.voter || !m.never) {
 			able++
 		}
 	}
+	// A sick voter is not replaced: its fault may come and go, and so would the stand-in.
 	// An even number of voters tolerates no more failures than one voter less.
 	want := min(maxVoters, able)
 	if want%2 == 0 {
 		want--
 	}
-	if healthy < want {
+	if alive < want {
 		if m, ok := bestCandidate(members, zones); ok {
 			return step{stepPromote, m, "the cluster needs another voter"}
 		}
@@ -98,20 +102,37 @@ func plan(members []memberView, now time.Time, maxVoters int, grace time.Duratio
 	// When a failed voter comes back, there is one voter too many. While a voter is
 	// away no other is demoted. Three voters always stay, because fewer would
 	// keep fewer copies of acknowledged writes.
-	if healthy == voters && voters > max(want, minVoters) {
-		if m, ok := leastNeeded(members, zones, now); ok {
+	if alive == voters && voters > max(want, minVoters) {
+		if m, ok := leastNeeded(members, zones, now); ok && keepsQuorum(members, m.name) {
 			return step{stepDemote, m, "the cluster has too many voters"}
 		}
 	}
 	// A dead voter of three stays until another node has been promoted: two voters
 	// tolerate no failure either, and it could not vote when it came back.
 	for _, m := range members {
-		gone := m.server && (m.status == StatusDead || m.status == StatusLeft) && now.Sub(m.since) > grace
-		if gone && (!m.voter || (voters > minVoters && healthy > voters/2)) && (m.voter || !m.kept) {
+		gone := m.server && m.dead() && now.Sub(m.since) > grace
+		isSpare := voters > minVoters && alive > voters/2
+		if gone && (!m.voter || (isSpare && keepsQuorum(members, m.name))) && (m.voter || !m.kept) {
 			return stepForDead(m)
 		}
 	}
 	return step{}
+}
+
+// keepsQuorum reports whether a majority of the voters is healthy, without the leaving one if that is not "".
+func keepsQuorum(members []memberView, leaving string) bool {
+	others, healthy := 0, 0
+	for _, m := range members {
+		if !m.voter || m.name == leaving {
+			continue
+		}
+
+		others++
+		if m.alive() && !m.sick {
+			healthy++
+		}
+	}
+	return healthy > others/2
 }
 
 // stepForDead returns the step for a member that has been dead for longer than the grace period.
@@ -131,7 +152,7 @@ func stepForDead(m memberView) step {
 // operator has to correct one of them.
 func addressFree(members []memberView, s step) step {
 	for _, other := range members {
-		claims := other.known && other.healthy() && other.peer == other.address
+		claims := other.known && other.alive() && other.peer == other.address
 		if other.server && other.name != s.member.name && other.address == s.member.peer && !claims {
 			other.peer = string(raftAddress(other.name))
 			return step{stepReaddress, other, "its address now belongs to another node"}
@@ -140,8 +161,8 @@ func addressFree(members []memberView, s step) step {
 	return s
 }
 
-// leastNeeded returns the voter to demote, from the zone with the most voters. It
-// is never the leader, and there is none while a voter has only just come back.
+// leastNeeded returns the voter to demote: a sick one, or else one from the zone with the most voters.
+// It is never the leader, and there is none while a voter has only just come back.
 func leastNeeded(members []memberView, zones map[string]int, now time.Time) (least memberView, ok bool) {
 	for _, m := range members {
 		switch {
@@ -152,7 +173,9 @@ func leastNeeded(members []memberView, zones map[string]int, now time.Time) (lea
 		case m.self:
 			continue
 		}
-		if !ok || zones[m.zone] >= zones[least.zone] {
+		isSicker := m.sick && !least.sick
+		isMoreCrowded := m.sick == least.sick && zones[m.zone] >= zones[least.zone]
+		if !ok || isSicker || isMoreCrowded {
 			least, ok = m, true
 		}
 	}
@@ -163,7 +186,7 @@ func leastNeeded(members []memberView, zones map[string]int, now time.Time) (lea
 // voters.
 func bestCandidate(members []memberView, zones map[string]int) (best memberView, ok bool) {
 	for _, m := range members {
-		if !m.server || m.voter || m.never || !m.healthy() || !m.caught {
+		if !m.server || m.voter || m.never || !m.alive() || !m.caught {
 			continue
 		}
 		if !ok || zones[m.zone] < zones[best.zone] {

@@ -33,7 +33,7 @@ func (c *Cluster) NeededVoters() []string {
 	for _, m := range c.Status().Members {
 		machine, isInPool := s.PoolMachines.Get(m.Name)
 		switch {
-		case m.Role != RoleVoter || m.Status != StatusAlive:
+		case m.Role != RoleVoter || m.Problem != "":
 		case !isInPool:
 			missing--
 		case machine.State == fsm.PoolMachineJoined:
@@ -63,19 +63,26 @@ func (c *Cluster) RemovePoolNode(ctx context.Context, name string) error {
 	voters := c.consensus.servers().voters()
 	isOneOfTooFew := !m.Discarded && slices.Contains(voters, name) && len(voters) <= min(minVoters, c.cfg.MaxVoters)
 	if isOneOfTooFew || slices.Contains(c.NeededVoters(), name) {
-		obstacle = "the quorum needs its vote"
+		obstacle = "the quorum needs its vote" + c.listProblems()
 	}
 	if obstacle != "" {
 		return fsm.Errorf(fsm.Conflict, "node", name, "cannot be removed: %s", obstacle)
 	}
 
 	if name == c.cfg.Name {
-		if err := c.TransferLeadership(ctx, ""); err != nil {
-			return err
-		}
-		return peer.ErrNotLeader
+		return c.members.stepDownToLeave(ctx)
 	}
-	return c.members.removeHere(ctx, fsm.RemoveNode{Node: name, ByPool: true})
+	return c.members.removeHere(ctx, fsm.RemoveNode{Node: name, ByPool: true}, mustBeHealthy)
+}
+
+// listProblems returns the problems of the voters as the end of a sentence, or "".
+func (c *Cluster) listProblems() (text string) {
+	for _, m := range c.Status().Members {
+		if m.Problem != "" {
+			text += "; " + m.Name + " " + m.Problem
+		}
+	}
+	return text
 }
 
 // RenewOwedKey replaces the cluster key, unless that would void an invitation which is still needed. It runs on the leader.

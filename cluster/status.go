@@ -53,14 +53,16 @@ type Member struct {
 	LastContactMs int64 `json:"lastContactMs"`
 	// HeldFeatureLevel is the member's [Config.HoldFeatureLevel], if it supports a higher level.
 	HeldFeatureLevel int `json:"heldFeatureLevel,omitempty"`
+	// Problem is why a voter is not healthy, such as "has a full disk". It is "" for healthy voters and for non-voters.
+	Problem string `json:"problem,omitempty"`
 }
 
 // Quorum says how many more voters the cluster can lose.
 type Quorum struct {
 	Voters  int `json:"voters"`
 	Healthy int `json:"healthy"`
-	// CanLose is how many more voters may fail before writes stop. Below 0 they
-	// have stopped.
+	// CanLose is how many more voters may fail before writes stop. It is below 0 only if too few
+	// voters are alive: one with a full disk still stores entries until its log needs a new segment.
 	CanLose int `json:"canLose"`
 }
 
@@ -77,17 +79,32 @@ func (c *Cluster) Status() Status {
 	s.DigestAlarm, _ = c.alarm.Load().(string)
 	s.LogStoreMs = float64(c.consensus.files.took.Load()) / 1000
 	for _, server := range c.consensus.servers() {
-		m := c.member(server)
-		s.Members = append(s.Members, m)
-		if m.Role == RoleVoter {
-			s.Quorum.Voters++
-			if m.Status == StatusAlive {
-				s.Quorum.Healthy++
-			}
+		s.Members = append(s.Members, c.member(server))
+	}
+	s.Quorum = quorumOf(s.Members)
+	return s
+}
+
+// quorumOf counts the voters among some members.
+func quorumOf(members []Member) (q Quorum) {
+	alive := 0
+	for _, m := range members {
+		if m.Role != RoleVoter {
+			continue
+		}
+
+		q.Voters++
+		if m.Status == StatusAlive {
+			alive++
+		}
+		if m.Problem == "" {
+			q.Healthy++
 		}
 	}
-	s.Quorum.CanLose = s.Quorum.Healthy - (s.Quorum.Voters/2 + 1)
-	return s
+
+	majority := q.Voters/2 + 1
+	q.CanLose = max(q.Healthy-majority, min(alive-majority, 0))
+	return q
 }
 
 // trouble returns the reason why this node does not serve, or "".
@@ -121,6 +138,7 @@ func (c *Cluster) member(s raft.Server) Member {
 	m := Member{Name: string(s.ID), Role: RoleNonVoter, Peer: string(s.Address), Status: StatusSuspect, LastContactMs: -1}
 	if s.Suffrage == raft.Voter {
 		m.Role = RoleVoter
+		m.Problem = c.members.health.problemOf(m.Name)
 	}
 	row, ok := c.dir.get(m.Name)
 	if !ok {

@@ -264,7 +264,7 @@ func (d *diagnosis) nodesThatCost(g *group, withUnreachable bool) (names []strin
 
 func (d *diagnosis) failedVoters() (names []string) {
 	for _, n := range d.nodes {
-		if n.isVoter && (n.isDown() || n.isUnreachable() || n.row().CannotAppend()) {
+		if n.isVoter && (n.isDown() || n.isUnreachable() || n.isSick) {
 			names = append(names, n.name)
 		}
 	}

@@ -60,6 +60,7 @@ func TestCauses(t *testing.T) {
 		"a full disk explains the quorum": {
 			func(c *cluster) {
 				c.setConditions("n3", fsm.ConditionDiskFull)
+				c.in.Cluster.Members[2].Problem = "has a full disk"
 				c.in.Cluster.Quorum = client.Quorum{Voters: 3, Healthy: 2}
 			},
 			[]string{"quorum_at_risk < disk_full n3", "disk_full n3"},

@@ -73,6 +73,10 @@ func quorumAtRisk(d *diagnosis) {
 		}
 	}
 
+	if q.Healthy <= q.Voters/2 {
+		d.report("", since, d.quorumHint(), "changes are blocked, or soon will be: they need %d healthy voters, and there are %d of %d", q.Voters/2+1, q.Healthy, q.Voters)
+		return
+	}
 	d.report("", since, d.quorumHint(), "losing one more voter would block all changes: %d of %d are healthy", q.Healthy, q.Voters)
 }
 

@@ -51,9 +51,22 @@ func TestDownNodeWhoseAddressIsTaken(t *testing.T) {
 	}
 }
 
+func TestTooFewHealthyVotersBlockChanges(t *testing.T) {
+	c := newCluster(t)
+	c.in.Cluster.Members[2].Problem = "lacks recent entries of the Raft log"
+	c.in.Cluster.Quorum = client.Quorum{Voters: 2, Healthy: 1}
+
+	const want = "changes are blocked, or soon will be: they need 2 healthy voters, and there are 1 of 2"
+	if got := c.expect("quorum_at_risk")[0].Message; !strings.HasPrefix(got, want) {
+		t.Errorf("the message is %q", got)
+	}
+	c.expectHint("quorum_at_risk", "repair the voters that cannot append to the log (n3)")
+}
+
 func TestHintsForAFullDisk(t *testing.T) {
 	c := newCluster(t)
 	c.setConditions("n3", fsm.ConditionDiskFull)
+	c.in.Cluster.Members[2].Problem = "has a full disk"
 	c.in.Cluster.Quorum = client.Quorum{Voters: 3, Healthy: 2}
 	c.expectHint("quorum_at_risk", "repair the voters that cannot append to the log (n3)")
 

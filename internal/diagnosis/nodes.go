@@ -22,7 +22,8 @@ type node struct {
 	since      time.Time
 	reason     string
 	isVoter    bool
-	instances  int // that have not terminated
+	isSick     bool // it is a voter that is alive, but not healthy
+	instances  int  // that have not terminated
 	conditions []fsm.NodeCondition
 	dropouts   Dropouts
 }
@@ -79,6 +80,7 @@ func (d *diagnosis) collectNodes() {
 	for _, m := range d.Cluster.Members {
 		n := cmp.Or(d.nodeNamed[m.Name], &node{name: m.Name, state: client.NodeJoining})
 		n.isVoter = m.Role == "voter"
+		n.isSick = m.Problem != "" && m.Status == "alive"
 		d.nodeNamed[m.Name] = n
 
 		since, isUnreachable := Unreachable(m, d.Now)
@@ -148,7 +150,7 @@ func (d *diagnosis) quorumHint() string {
 
 	var unable []string
 	for _, n := range d.nodes {
-		if n.isVoter && !n.isDown() && !n.isUnreachable() && n.row().CannotAppend() {
+		if n.isSick && !n.isDown() {
 			unable = append(unable, n.name)
 		}
 	}

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node/conditions"
 	"github.com/pacelinehq/paceline/internal/node/remote"
@@ -60,22 +58,3 @@ func (n *Node) shortage() error {
 
 // conditions returns this node's current conditions, which its own state may not have.
 func (n *Node) conditions() []fsm.NodeCondition { return n.monitor.Current() }
-
-// quorumOf returns the quorum without the voters that cannot append. own are the conditions of the responding node.
-// A negative CanLose says that writes have stopped, which conditions alone do not prove: a full disk
-// still accepts appends until the log needs its next segment.
-func quorumOf(st cluster.Status, s *fsm.State, own []fsm.NodeCondition) client.Quorum {
-	unable := 0
-	for _, m := range st.Members {
-		row, known := s.Nodes.Get(m.Name)
-		if m.Name == st.Node {
-			row, known = &fsm.Node{Conditions: own}, true
-		}
-		if known && m.Role == cluster.RoleVoter && m.Status == cluster.StatusAlive && row.CannotAppend() {
-			unable++
-		}
-	}
-
-	q := st.Quorum
-	return client.Quorum{Voters: q.Voters, Healthy: q.Healthy - unable, CanLose: max(q.CanLose-unable, min(q.CanLose, 0))}
-}

@@ -21,6 +21,9 @@ func (n *Node) DoorsWith(c config.Config, d driver.Driver) []string {
 // RowAt is what the node registers in a state.
 func (n *Node) RowAt(s *fsm.State) fsm.Node { return n.rowAt(s) }
 
+// QuorumNeeds is quorumNeeds.
+var QuorumNeeds = quorumNeeds
+
 // RedisConnections is the limit of a Redis port for a limit of open files.
 var RedisConnections = redisConnections
 
@@ -34,9 +37,6 @@ func (n *Node) Registration(ctx context.Context, s *fsm.State) (fsm.RegisterNode
 
 // KeyOwners is keyOwners.
 var KeyOwners = keyOwners
-
-// QuorumOf is the quorum that a node reports.
-var QuorumOf = quorumOf
 
 // Witness is the node's client for health checks by other nodes.
 func (n *Node) Witness() *remote.Witness { return n.remote.witness }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
@@ -233,7 +234,7 @@ func (n *Node) Obstacle(force, discardMemory bool) Obstacle {
 	if force {
 		return Obstacle{}
 	}
-	if status.Quorum.Voters > 2 && status.Quorum.CanLose < 1 && n.isVoter() {
+	if quorumNeeds(status, n.cfg.Name) {
 		return Obstacle{Awaited: "the other nodes to have a quorum without this one"}
 	}
 	for _, id := range slices.Sorted(slices.Values(n.agent.OwnRuns())) {
@@ -271,10 +272,19 @@ func onlyInMemoryOn(s *fsm.State, node string) (keyspace string, isOnlyTarget bo
 	return "", false
 }
 
-func (n *Node) isVoter() bool {
-	return slices.ContainsFunc(n.cluster.Status().Members, func(m cluster.Member) bool {
-		return m.Name == n.cfg.Name && m.Role == cluster.RoleVoter
-	})
+// quorumNeeds reports whether a node is a voter without which too few are healthy. With fewer than three voters,
+// waiting would not change that.
+func quorumNeeds(status client.ClusterStatus, node string) bool {
+	k := slices.IndexFunc(status.Members, func(m client.Member) bool { return m.Name == node })
+	if k < 0 || status.Members[k].Role != cluster.RoleVoter || status.Quorum.Voters <= 2 {
+		return false
+	}
+
+	healthyOthers := status.Quorum.Healthy
+	if status.Members[k].Problem == "" {
+		healthyOthers--
+	}
+	return healthyOthers <= status.Quorum.Voters/2
 }
 
 // Yield ends everything that uses the data directory, and returns when that has happened. The proxy and DNS go on with the

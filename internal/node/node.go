@@ -284,7 +284,7 @@ func (n *Node) newCluster() (err error) {
 		NonVoter: n.cfg.NonVoter, MaxVoters: n.cfg.MaxVoters, DeadVoterGrace: n.cfg.DeadNodeGrace, HoldFeatureLevel: n.heldLevel(), Keys: keys,
 		Timing: timing, LogStore: n.cfg.LogStore, OnOldLog: n.holdVolumes, DiskRestartDelay: n.env.diskRestartDelay,
 		Logger: n.base, Metrics: n.reg, Network: n.env.Network, Storage: n.env.Storage, Clock: n.env.Clock,
-		OnDropout: n.diagnostics.instability.noteDropout, OnLoss: n.saveLoss, Omit: n.env.Omit,
+		OnDropout: n.diagnostics.instability.noteDropout, OnLoss: n.saveLoss, Conditions: n.conditions, Omit: n.env.Omit,
 	}
 	if n.trail != nil {
 		cfg.Trail = n.trail

@@ -39,7 +39,7 @@ func (n *Node) newNodePools() error {
 func (n *Node) handOverFromPoolNode(ctx context.Context, _ uint64) error {
 	for n.cluster.State().PoolMachines.Has(n.cfg.Name) && async.Sleep(ctx, handOverEvery) {
 		for _, m := range n.cluster.Status().Members {
-			if m.Role == cluster.RoleVoter && m.Status == cluster.StatusAlive && !n.cluster.State().PoolMachines.Has(m.Name) {
+			if m.Role == cluster.RoleVoter && m.Problem == "" && !n.cluster.State().PoolMachines.Has(m.Name) {
 				return n.cluster.TransferLeadership(ctx, m.Name)
 			}
 		}

@@ -17,7 +17,7 @@ func (n *Node) status() client.ClusterStatus {
 	out := client.ClusterStatus{
 		ID: st.ClusterID, Leader: st.Leader, Term: st.Term, Index: st.Index, Problem: st.Problem,
 		Members:  make([]client.Member, len(st.Members)),
-		Quorum:   quorumOf(st, n.cluster.State(), n.conditions()),
+		Quorum:   client.Quorum(st.Quorum),
 		Insecure: n.insecure(),
 
 		FeatureLevel: n.cluster.State().Level(),
@@ -29,7 +29,7 @@ func (n *Node) status() client.ClusterStatus {
 	for k, m := range st.Members {
 		out.Members[k] = client.Member{
 			Name: m.Name, Role: m.Role, Status: string(m.Status), Zone: m.Zone, API: m.API, LastContactMs: m.LastContactMs,
-			HeldFeatureLevel: m.HeldFeatureLevel,
+			HeldFeatureLevel: m.HeldFeatureLevel, Problem: m.Problem,
 		}
 	}
 	for _, f := range st.Foreign {

@@ -18,6 +18,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
 	"github.com/pacelinehq/paceline/internal/sys/userfile"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // StatusWaitLimit bounds a blocking read of the cluster's status. Without a leader, no write would ever end it.
@@ -51,6 +52,15 @@ func memberView(leader string) output.View[client.Member] {
 	})
 }
 
+// DescribeQuorum returns how many voters are healthy, and how many more may fail.
+func DescribeQuorum(st client.ClusterStatus) string {
+	q := st.Quorum
+	if st.Leader == "" && q.CanLose >= 0 { // only a leader knows who stores entries, and dead voters seem alive for seconds
+		return format.Count(q.Voters, "voter") + ", health not yet known"
+	}
+	return fmt.Sprintf("%d of %d voters healthy, can lose %d", q.Healthy, q.Voters, max(0, q.CanLose))
+}
+
 func clusterStatus(env *command.Env) *cobra.Command {
 	var watch *bool
 	cmd := env.Verb("status", "Show the leader, members and failure tolerance", "paceline cluster status\npaceline cluster status --watch", command.Exactly(0),
@@ -67,10 +77,15 @@ func clusterStatus(env *command.Env) *cobra.Command {
 					return err
 				}
 				leader := cmp.Or(st.Leader, "none (a quorum of nodes is not reachable)")
-				_, err := output.Printf(w, "cluster    %s\nleader     %s (term %d, index %d)\nquorum     %d of %d voters healthy, can lose %d\n",
-					output.Dash(st.ID), leader, st.Term, st.Index, st.Quorum.Healthy, st.Quorum.Voters, max(0, st.Quorum.CanLose))
+				_, err := output.Printf(w, "cluster    %s\nleader     %s (term %d, index %d)\nquorum     %s\n",
+					output.Dash(st.ID), leader, st.Term, st.Index, DescribeQuorum(*st))
 				if err != nil {
 					return err
+				}
+				for _, m := range st.Members {
+					if m.Problem != "" {
+						_, _ = output.Printf(w, "unhealthy  %s %s\n", m.Name, m.Problem)
+					}
 				}
 				if st.FeatureLevel != 0 {
 					_, _ = output.Printf(w, "features   level %d\n", st.FeatureLevel)

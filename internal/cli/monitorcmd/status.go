@@ -113,16 +113,11 @@ func showStatus(out *output.Printer, w io.Writer, st *client.Status, obstacle st
 	for _, weakness := range st.Cluster.Insecure {
 		_, _ = output.Printf(&b, "INSECURE: %s\n", weakness)
 	}
-	q := st.Cluster.Quorum
 	leader := "no leader"
 	if st.Cluster.Leader != "" {
 		leader = "leader " + st.Cluster.Leader
 	}
-	voters := fmt.Sprintf("%d of %d voters healthy, can lose %d", q.Healthy, q.Voters, max(0, q.CanLose))
-	if st.Cluster.Leader == "" && q.CanLose >= 0 { // dead voters may count as healthy for some seconds
-		voters = fmt.Sprintf("%s, health not yet known", format.Count(q.Voters, "voter"))
-	}
-	_, _ = output.Printf(&b, "\ncluster    %s, %s\n", leader, voters)
+	_, _ = output.Printf(&b, "\ncluster    %s, %s\n", leader, clustercmd.DescribeQuorum(st.Cluster))
 	s := st.Sessions
 	_, _ = output.Printf(&b, "sessions   %d sticky (%d orphaned), %d with data\n\n", s.Sticky, s.Orphaned, s.Shared)
 	if _, err := io.WriteString(w, b.String()); err != nil {
