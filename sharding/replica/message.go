@@ -117,5 +117,8 @@ func (m *Message) Refused() bool { return m.kind == refused }
 // IsFullCopy reports whether the message is a piece of a copy that builds on nothing.
 func (m *Message) IsFullCopy() bool { return m.kind == piece && m.since == 0 }
 
+// IsStreamed reports whether a message is for a follower that has had its copy, and gets new entries as they come.
+func (m *Message) IsStreamed() bool { return m.kind == extend }
+
 // FromLeader reports whether a leader has sent the message, and a follower should answer it.
 func (m *Message) FromLeader() bool { return m.kind <= extend }

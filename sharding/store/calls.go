@@ -1,13 +1,15 @@
 package store
 
 import (
+	"time"
+
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/shared/rpc"
 )
 
 // The calls between stores that use JSON. Those that carry the data of shards have binary formats, and are declared with
-// their topics. A request of type uint64 is the ID of a keyspace.
+// their topics. A request of type uint64 is the ID of a keyspace, unless its comment says otherwise.
 var (
 	// callWatch asks a shard's leader to report the next change of a key, and callChanged reports it.
 	callWatch   = rpc.Call[watchRequest, watchResponse]{Name: "shard-watch"}
@@ -27,6 +29,10 @@ var (
 	callBehind = rpc.Call[uint64, map[string]int]{Name: "shard-behind", Malformed: errInvalidKeyspaceID}
 	// callUsage gets a [detail], and returns a store's use of memory.
 	callUsage = rpc.Call[rpc.Text, report]{Name: "shard-usage"}
+	// callSlow gets the number of a store that is slow, and returns how long the callee's disk takes. It needs feature level 16.
+	callSlow = rpc.Call[uint64, *time.Duration]{Name: "shard-slow", Timeout: slowFor}
+	// callReadmit gets the number of a store that must be in sync for a moment, even if it is slow. It needs feature level 16 too.
+	callReadmit = rpc.Call[uint64, rpc.None]{Name: "shard-readmit", Timeout: slowFor}
 
 	// callPrepareSplit announces a split, and returns a node for which it would have to wait, or "".
 	callPrepareSplit = rpc.Call[uint64, rpc.Text]{Name: "shard-prepare-split"}

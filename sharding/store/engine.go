@@ -106,6 +106,7 @@ type engine struct {
 	cleaner   *cleaner
 	eraser    *eraser
 	space     *diskSpace
+	slow      *slowStores
 	resharder *resharder
 	readiness *readiness
 	stale     *staleKeeper
@@ -148,6 +149,7 @@ func openEngine(cfg Config, disk Log) (*engine, error) {
 	e.cleaner = &cleaner{e: e, spareLog: cmp.Or(cfg.SpareLog, spareLog)}
 	e.eraser = &eraser{e: e, requests: erasureRequests{numbers: map[string]uint64{}}}
 	e.space = &diskSpace{e: e}
+	e.slow = &slowStores{e: e, announced: map[uint64]time.Time{}, readmitted: map[uint64]time.Time{}}
 	e.resharder = &resharder{e: e, wake: make(chan struct{}, 1)}
 	e.readiness = &readiness{e: e}
 	e.history = newHistoryGuard(e, cfg.LostLogs)
@@ -301,12 +303,13 @@ func (e *engine) run(ctx context.Context, open func()) error {
 	open()
 	e.each(durableServer{e}.see)
 	failed := make(chan error, 2)
-	e.wg.Go(func() { failed <- e.writer.run(ctx, e.synced) })
+	e.wg.Go(func() { failed <- e.writer.run(ctx, e.synced, e.appended) })
 	e.wg.Go(func() { failed <- e.watch(ctx) })
 	e.wg.Go(func() { e.check(ctx) })
 	e.wg.Go(func() { e.review(ctx) })
 	e.wg.Go(func() { e.tender.run(ctx) })
 	e.wg.Go(func() { e.space.run(ctx) })
+	e.wg.Go(func() { e.slow.run(ctx) })
 	e.wg.Go(func() { e.tendMulti(ctx) })
 	e.wg.Go(func() { e.cleaner.run(ctx) })
 	e.wg.Go(func() { e.sweep(ctx) })
@@ -329,6 +332,9 @@ func (e *engine) synced(s *shard, place uint64) {
 		e.tender.wakeIfDrained(s)
 	}
 }
+
+// appended records how long an append to the log has taken.
+func (e *engine) appended(took time.Duration) { e.slow.note(e.number, took) }
 
 // spread sends what a shard that is led here has for others. The caller has the shard's lock.
 func (e *engine) spread(s *shard) {

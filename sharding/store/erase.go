@@ -186,7 +186,8 @@ func (er *eraser) catchUp(ctx context.Context, p *erasePass) error {
 }
 
 // findLagging returns the nodes that lead replicas of durable keys which may lack a deletion, or an error if no leader can
-// help. fresh has the revision by which each node has brought this store up to date.
+// help. fresh has the revision by which each node has brought this store up to date. Leaders that may have left this store
+// out for being slow are asked to readmit it.
 func (er *eraser) findLagging(p *erasePass, fresh map[string]uint64) (leaders []string, err error) {
 	er.e.seeing.Lock() // or a split could hide shards
 	defer er.e.seeing.Unlock()
@@ -202,6 +203,7 @@ func (er *eraser) findLagging(p *erasePass, fresh map[string]uint64) (leaders []
 
 	p.copies, p.lost = er.copies.Load(), nil
 	hasDurable := false
+	var excluding []string // the leaders of the shards in which this store is not in sync
 	er.e.each(func(s *shard) {
 		k := keyspaces[s.id.Keyspace]
 		if k == nil {
@@ -218,6 +220,7 @@ func (er *eraser) findLagging(p *erasePass, fresh map[string]uint64) (leaders []
 		case !er.mayHaveValues(s):
 		case isToSetAside || !slices.Contains(s.Row().InSync, er.e.number):
 			err = fmt.Errorf("it has a replica of keyspace %s that is not in sync", k.Name)
+			excluding = withNode(excluding, leader)
 		case leader == "":
 			err = fmt.Errorf("a shard of keyspace %s has no leader", k.Name)
 		case fresh[leader] < s.Row().Version:
@@ -228,6 +231,7 @@ func (er *eraser) findLagging(p *erasePass, fresh map[string]uint64) (leaders []
 	})
 
 	er.hasDurable.Store(hasDurable)
+	er.e.slow.askReadmission(excluding)
 	return leaders, err
 }
 

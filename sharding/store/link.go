@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -155,6 +156,7 @@ func (e *engine) send(ctx context.Context, l *link, list []*shard, bytes int) er
 		buffers.Put(buffer)
 	}()
 	l.isOutrun = false
+	needsSync := false
 	for n, s := range list {
 		if len(b) > bytes {
 			l.add(list[n:]...)
@@ -162,6 +164,7 @@ func (e *engine) send(ctx context.Context, l *link, list []*shard, bytes int) er
 		}
 		s.mu.Lock()
 		if store != 0 && s.Owes(store) {
+			needsSync = needsSync || s.awaitsSync(store)
 			b = replica.AppendMessage(b, s.Message(store))
 			l.isOutrun = l.isOutrun || s.Outruns(store)
 		}
@@ -173,6 +176,7 @@ func (e *engine) send(ctx context.Context, l *link, list []*shard, bytes int) er
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	l.begin()
+	began := time.Now()
 	raw, err := e.cluster.CallData(ctx, l.node, callReplicate, b)
 	answer := (*fsm.Error)(nil)
 	if err == nil {
@@ -186,6 +190,22 @@ func (e *engine) send(ctx context.Context, l *link, list []*shard, bytes int) er
 	if err != nil {
 		return err
 	}
+	if needsSync && !slices.ContainsFunc(answers, (*replica.Message).Refused) {
+		e.slow.note(store, time.Since(began))
+	}
+
+	e.hear(l, store, answers)
+	return nil
+}
+
+// awaitsSync reports whether the next message for a store has new entries that it must put on its disk. Only those say
+// how long commits wait for it. The caller has the shard's lock.
+func (s *shard) awaitsSync(store uint64) bool {
+	return !s.keyspace.InMemory && s.Streams(store) && s.Lacks(store)
+}
+
+// hear hands the answers of a store to their shards.
+func (e *engine) hear(l *link, store uint64, answers []*replica.Message) {
 	for _, a := range answers {
 		s := e.shard(a.Shard())
 		if s == nil {
@@ -207,5 +227,4 @@ func (e *engine) send(ctx context.Context, l *link, list []*shard, bytes int) er
 		}
 		s.mu.Unlock()
 	}
-	return nil
 }

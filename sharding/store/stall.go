@@ -43,7 +43,7 @@ func (rd *readiness) countSilence(ctx context.Context) {
 		}
 
 		if rd.silentSeconds.Add(1) == stallSeconds {
-			rd.e.log.Warn("nothing arrives for this node's missing shards, so they do not delay its readiness; look for a broken link in paceline status",
+			rd.e.log.Warn("no copy arrives for this node's missing shards, so they do not delay its readiness; look for a broken link or a slow replica in paceline status",
 				"waited", stallSeconds*time.Second)
 		}
 	}

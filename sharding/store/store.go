@@ -157,6 +157,8 @@ func New(cfg Config) *Store {
 	callLoad.Serve(cfg.Cluster, s.serveLoad)
 	callCountDurable.Serve(cfg.Cluster, s.serveCountDurable)
 	callUsage.Serve(cfg.Cluster, s.serveUsage)
+	callSlow.Serve(cfg.Cluster, s.serveSlow)
+	callReadmit.Serve(cfg.Cluster, s.serveReadmit)
 	callCopies.Serve(cfg.Cluster, s.serveCopies)
 	cfg.Cluster.Handle(callFull, s.serveFull)
 	cfg.Cluster.Handle(callSnapshot, s.serveSnapshot)
@@ -350,7 +352,9 @@ func (e *engine) receive(ctx context.Context, raw []byte) ([]byte, error) {
 		if e.space.refusesCopy(s) {
 			answers[i] = m.Refuse(seen)
 		} else {
-			e.readiness.noteCopying(s.Row())
+			if !m.IsStreamed() { // a store that is left out for being slow gets new entries for ever
+				e.readiness.noteCopying(s.Row())
+			}
 			e.eraser.noteMessage(s, m)
 			answers[i] = s.Receive(m, seen)
 			onDisk = onDisk || s.keyspace == nil || !s.keyspace.InMemory

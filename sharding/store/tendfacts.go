@@ -85,6 +85,7 @@ func (o *observer) observeStore(st *fsm.State, s *shard, number uint64, now time
 		IsBanned: o.bans.has(number, now),
 		IsFull:   !s.keyspace.InMemory && o.e.space.isFull(number),
 	}
+	store.IsSlow, store.IsReadmitted = o.e.slow.verdict(number, now)
 	if number == o.e.number {
 		store.Silence = o.e.writer.silent(now)
 		return store

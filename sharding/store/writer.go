@@ -153,7 +153,7 @@ func (w *writer) silent(now time.Time) time.Duration {
 }
 
 // run writes until ctx ends or the log fails.
-func (w *writer) run(ctx context.Context, synced func(*shard, uint64)) error {
+func (w *writer) run(ctx context.Context, synced func(*shard, uint64), appended func(took time.Duration)) error {
 	defer close(w.ended)
 	unmeasured := 0
 	for gather := time.Duration(0); ; {
@@ -182,6 +182,7 @@ func (w *writer) run(ctx context.Context, synced func(*shard, uint64)) error {
 			gather = min(gatherFactor*time.Since(began), maxGather)
 		}
 		w.since.Store(0)
+		appended(time.Since(began))
 		for s := range touched {
 			synced(s, place)
 		}

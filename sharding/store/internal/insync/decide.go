@@ -17,6 +17,10 @@ const (
 	// pause is how long writes wait for a store to catch up, and pauseEvery is the least time between two pauses.
 	pause      = 150 * time.Millisecond
 	pauseEvery = time.Second
+	// slowAllowance is how much longer writes wait for a slow store. It may need two syncs, each of up to MinPatience.
+	slowAllowance = 2 * MinPatience
+	// minCopies is how many sound stores must stay in sync when a slow one is left out, whatever minInSync allows.
+	minCopies = 2
 	// leadsAtLeast is how long a store leads before a planned hand-over. The intended leader may just have been unreachable.
 	leadsAtLeast = 2 * time.Second
 )
@@ -71,6 +75,9 @@ func Decide(s *Shard) Decision {
 	case d.dropAbsentForSplit():
 	case d.awaitSplit():
 
+	// A slow follower would keep the writes from draining in the pauses of a move.
+	case d.dropSlow():
+
 	// A move adds the new replica, then changes the leader, and drops the old replica last.
 	case d.joinTarget():
 	case d.renewEpoch():
@@ -79,7 +86,7 @@ func Decide(s *Shard) Decision {
 	case d.dropSurplus():
 
 	default:
-		d.Rests = !s.HasUnsent
+		d.Rests = !s.HasUnsent && len(s.InSync) >= len(s.Targets) // a slow store may become fast, or needed
 	}
 	return d.Decision
 }
@@ -148,7 +155,7 @@ func (d *decider) leaveUnresponsive() bool {
 		awaited := s.store(number)
 		isSelf := number == s.Self
 		isDetached := awaited.Node == "" && !isSelf
-		if awaited.Silence <= s.Patience && !isDetached && !standsStill {
+		if awaited.Silence <= s.patienceWith(awaited) && !isDetached && !standsStill {
 			continue
 		}
 
@@ -160,6 +167,7 @@ func (d *decider) leaveUnresponsive() bool {
 		case s.hasSpare():
 			d.Bans = true
 			return d.propose(Drop, number)
+		case s.hasStandby() && !standsStill: // it is about to join, so new writes need not fail
 		default:
 			d.Memory.Stuck = cmp.Or(awaited.Node, "a removed node")
 		}
@@ -218,7 +226,14 @@ func (d *decider) awaitSplit() bool {
 	return true
 }
 
-// joinTarget adds the first target that has caught up. A banned or full store joins only if the shard needs it.
+// dropSlow drops a slow follower that the shard can do without. It stays a target, and so goes on getting the writes.
+func (d *decider) dropSlow() bool {
+	s := d.shard
+	slow := s.firstInSync(func(o Store) bool { return o.Number != s.Self && s.leavesOut(o) })
+	return slow != 0 && d.propose(Drop, slow)
+}
+
+// joinTarget adds the first target that has caught up. A banned, full or slow store joins only if the shard needs it.
 func (d *decider) joinTarget() bool {
 	s := d.shard
 	for _, number := range s.Targets {
@@ -226,13 +241,15 @@ func (d *decider) joinTarget() bool {
 			continue
 		}
 		target := s.store(number)
-		if (target.IsBanned && s.hasSpare()) || s.avoidsFull(target) {
+		isBanned := target.IsBanned && s.hasSpare() && !target.IsSlow // leavesOut knows better when a slow store is needed
+		if isBanned || s.avoidsFull(target) || s.leavesOut(target) {
 			continue
 		}
 
 		if target.MayJoin {
 			d.Memory.JoinProposed = s.Now
 			d.Memory.CatchUpBegan = time.Time{}
+			d.Memory.ExtraPause = 0
 			return d.propose(Join, number)
 		}
 		d.helpCatchUp(target)
@@ -240,9 +257,9 @@ func (d *decider) joinTarget() bool {
 	return false
 }
 
-// helpCatchUp pauses writes for a store that responds, but stays behind them.
+// helpCatchUp pauses writes for a store that responds, but stays behind them. No pause is long enough for a slow store's copy.
 func (d *decider) helpCatchUp(target Store) {
-	if target.isSilentFor(MinPatience) {
+	if target.isSilentFor(MinPatience) || (target.IsSlow && !target.Streams) {
 		return
 	}
 
@@ -251,7 +268,7 @@ func (d *decider) helpCatchUp(target Store) {
 		m.CatchUpBegan = now
 	}
 	if !m.CatchUpBegan.IsZero() && now.Sub(m.CatchUpBegan) > pauseEvery {
-		d.pauseWrites()
+		d.pauseWritesFor(target)
 	}
 }
 
@@ -278,11 +295,11 @@ func (d *decider) awaitTargets() bool {
 // handOverToTarget passes the shard to the intended leader, once that store has responded in this epoch.
 func (d *decider) handOverToTarget() bool {
 	s := d.shard
-	if len(s.Targets) == 0 || s.Targets[0] == s.Self {
+	next := s.store(s.intendedLeader())
+	if next.Number == 0 || next.Number == s.Self {
 		return false
 	}
 
-	next := s.store(s.Targets[0])
 	isFit := next.Streams && !next.isSilentFor(MinPatience) && !s.avoidsFull(next)
 	mayWait := len(s.InSync) == len(s.Targets) // no replica waits to be dropped
 	if !isFit || (next.IsUnsteady && mayWait) || s.Now.Sub(d.Memory.LeadsSince) < leadsAtLeast {
@@ -327,11 +344,22 @@ func (d *decider) handOverIfDrained(next uint64) bool {
 	return isPaused && !s.Waits && d.propose(Lead, next)
 }
 
-// pauseWrites makes new writes wait for a moment, unless they did so recently.
-func (d *decider) pauseWrites() {
-	if d.mayPause() {
-		d.Memory.Paused = d.shard.Now
+// pauseWrites makes new writes wait until the leader can have committed the earlier ones.
+func (d *decider) pauseWrites() { d.pauseWritesFor(d.shard.store(d.shard.Self)) }
+
+// pauseWritesFor makes new writes wait for a store for a moment, unless they did so recently.
+func (d *decider) pauseWritesFor(awaited Store) {
+	if !d.mayPause() {
+		return
+	}
+
+	d.Memory.Paused = d.shard.Now
+	d.Memory.ExtraPause = 0
+	if awaited.IsSlow {
+		d.Memory.ExtraPause = slowAllowance
 	}
 }
 
-func (d *decider) mayPause() bool { return d.shard.Now.Sub(d.Memory.Paused) > pauseEvery }
+func (d *decider) mayPause() bool {
+	return d.shard.Now.Sub(d.Memory.Paused) > pauseEvery+d.Memory.ExtraPause
+}

@@ -58,6 +58,20 @@ func streams(n int) fact   { return func(s *insync.Shard) { s.Stores[n-1].Stream
 func needsCopy(n int) fact { return func(s *insync.Shard) { s.Stores[n-1].Streams = false } }
 func caughtUp(n int) fact  { return func(s *insync.Shard) { s.Stores[n-1].MayJoin = true } }
 
+func slow(n int) fact       { return func(s *insync.Shard) { s.Stores[n-1].IsSlow = true } }
+func readmitted(n int) fact { return func(s *insync.Shard) { s.Stores[n-1].IsReadmitted = true } }
+
+// leftOut has store 3 out of sync for being slow, although it has caught up.
+func leftOut(s *insync.Shard) {
+	s.InSync = []uint64{1, 2}
+	s.Stores[2].IsSlow = true
+	s.Stores[2].MayJoin = true
+}
+
+func behind(n int) fact { return func(s *insync.Shard) { s.Stores[n-1].MayJoin = false } }
+
+func inSync(list ...uint64) fact { return func(s *insync.Shard) { s.InSync = list } }
+
 func ledFor(d time.Duration) fact   { return func(s *insync.Shard) { s.Memory.LeadsSince = ago(d) } }
 func proposed(d time.Duration) fact { return func(s *insync.Shard) { s.Memory.JoinProposed = ago(d) } }
 func catchingUp(d time.Duration) fact {
@@ -87,6 +101,11 @@ func usesDrop(d *insync.Decision)        { d.UsesDrop = true }
 func pauses(d *insync.Decision)          { d.Memory.Paused = now }
 func beginsCatchUp(d *insync.Decision)   { d.Memory.CatchUpBegan = now }
 func endsWait(d *insync.Decision)        { d.Memory.WaitsSince = time.Time{} }
+
+func pausesLong(d *insync.Decision) {
+	d.Memory.Paused = now
+	d.Memory.ExtraPause = time.Second
+}
 
 func restartsWait(d *insync.Decision) {
 	d.Memory.WaitsSince = now
@@ -144,6 +163,7 @@ var decisions = []struct {
 	{"idle time is no standstill", given{waited(time.Minute)}, then{endsWait, rests}},
 	{"a silent follower stays while no write waits", given{silent(3)}, then{rests}},
 	{"a busy cluster is more patient", given{awaits(3), silent(3), waited(3 * time.Second), busyCluster}, then{rests}},
+	{"a slow follower that is needed gets more time", given{awaits(3), silent(3), slow(3), noSpare}, then{rests}},
 	{"a silent follower that is needed is stuck", given{awaits(3), silent(3), noSpare}, then{stuckOn("n3"), rests}},
 	{"a stuck store may have no node", given{awaits(3), detached(3), noSpare}, then{stuckOn("a removed node"), rests}},
 	{"a node that responds is no longer stuck", given{wasStuck}, then{stuckOn(""), rests}},
@@ -170,6 +190,35 @@ var decisions = []struct {
 	{"a hold is awaited", given{held}, nil},
 	{"an overdue hold is ended", given{held, holdOverdue}, then{renews}},
 	{"a hold before a join", given{held, targets(1, 2, 4), caughtUp(4)}, nil},
+	{"a hold before a slow follower", given{held, slow(3)}, nil},
+
+	{"a slow follower is dropped", given{slow(3)}, then{drops(3)}},
+	{"not if minInSync needs it", given{slow(3), noSpare}, then{rests}},
+	{"not if one copy would remain", given{slow(2), oneSuffices, inSync(1, 2), targets(1, 2)}, then{rests}},
+	{"not if another is slow too", given{slow(2), slow(3), oneSuffices}, then{rests}},
+	{"not if another is down", given{slow(3), down(2)}, then{rests}},
+	{"not if another is silent", given{slow(3), silent(2)}, then{rests}},
+	{"not if another is about to be dropped", given{slow(3), targets(1, 3), oneSuffices}, then{drops(2), usesDrop}},
+	{"not while it is readmitted", given{slow(3), readmitted(3)}, then{rests}},
+	{"a slow follower before a hand-over", given{slow(3), targets(2, 1, 3)}, then{drops(3)}},
+	{"a slow follower before a join", given{slow(3), targets(1, 2, 3, 4), caughtUp(4)}, then{drops(3)}},
+	{"a slow leader hands over, in a longer pause", given{slow(1)}, then{pausesLong, usesHandOver, leads(2)}},
+	{"it stays if it is needed", given{slow(1), noSpare}, then{rests}},
+	{"a slow store stays out, and is watched", given{leftOut}, nil},
+	{"no write pauses for it", given{leftOut, behind(3), catchingUp(2 * time.Second)}, nil},
+	{"nor for its copy", given{leftOut, behind(3), needsCopy(3), catchingUp(2 * time.Second)}, nil},
+	{"it joins if another is down", given{leftOut, oneSuffices, down(2)}, then{joins(3)}},
+	{"also if it is banned", given{leftOut, oneSuffices, down(2), banned(3)}, then{joins(3)}},
+	{"it joins if another is full", given{leftOut, full(2)}, then{joins(3)}},
+	{"or silent, and no write fails meanwhile", given{leftOut, awaits(2), silent(2)}, then{joins(3)}},
+	{"or accepts nothing", given{leftOut, awaits(2), waited(3 * time.Second), func(s *insync.Shard) { s.Memory.Stuck = "n2" }}, then{joins(3)}},
+	{"writes fail if it does not join in time", given{leftOut, behind(3), needsCopy(3), awaits(2), silent(2), waited(3 * time.Second)}, then{stuckOn("n2")}},
+	{"it joins if it is readmitted", given{leftOut, readmitted(3)}, then{joins(3)}},
+	{"writes pause longer if it is needed", given{leftOut, behind(3), down(2), catchingUp(2 * time.Second)}, then{pausesLong}},
+	{"a slow first target does not take over", given{slow(2), readmitted(2), targets(2, 1, 3)}, then{rests}},
+	{"the next target does", given{leftOut, targets(3, 2, 1)}, then{pauses, usesHandOver, leads(2)}},
+	{"a move ends without a slow target", given{leftOut, inSync(1, 2, 4), targets(1, 3, 4)}, then{drops(2), usesDrop}},
+	{"but not before that has a copy", given{leftOut, behind(3), needsCopy(3), inSync(1, 2, 4), targets(1, 3, 4)}, nil},
 
 	{"a target that has caught up joins", given{targets(1, 2, 4), caughtUp(4), catchingUp(time.Second)}, then{joins(4)}},
 	{"a banned target waits", given{targets(1, 2, 4), caughtUp(4), banned(4)}, nil},

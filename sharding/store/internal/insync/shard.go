@@ -53,13 +53,16 @@ type Store struct {
 	Silence time.Duration
 
 	IsDown   bool // its node is declared down, or is not a member
-	IsBanned bool // it was dropped recently for being slow
+	IsBanned bool // it was dropped recently for being unresponsive
+	IsSlow   bool // it keeps taking much longer than its peers to acknowledge writes
 	IsFull   bool // its disk is full, and the shard is stored on disk
 	Streams  bool // it is a follower that gets new entries as they come, and needs no copy first
 	MayJoin  bool // it is not in sync, and has caught up
 
 	// IsUnsteady is set if it has lately lost the lead by repeated failures.
 	IsUnsteady bool
+	// IsReadmitted is set while it has asked to be in sync even if it is slow, as an erasure needs.
+	IsReadmitted bool
 }
 
 // Memory is what one decision leaves for the next. A new epoch begins with only LeadsSince set.
@@ -70,6 +73,8 @@ type Memory struct {
 	CatchUpBegan time.Time
 	// Paused is when writes last began to wait, so that another store can catch up with them.
 	Paused time.Time
+	// ExtraPause lengthens that pause, if a slow store has to catch up.
+	ExtraPause time.Duration
 
 	// WaitsSince is when entries began to wait behind the entry with the number Committed. It is zero while none waits.
 	WaitsSince time.Time
@@ -79,7 +84,7 @@ type Memory struct {
 }
 
 // PausesWrites reports whether new writes have to wait for a store to catch up.
-func (m *Memory) PausesWrites(now time.Time) bool { return now.Sub(m.Paused) < pause }
+func (m *Memory) PausesWrites(now time.Time) bool { return now.Sub(m.Paused) < pause+m.ExtraPause }
 
 // Successor returns the store that should lead if this one shuts down, or 0 if none can.
 func (s *Shard) Successor() uint64 {
@@ -108,9 +113,9 @@ func (s *Shard) store(number uint64) Store {
 // hasSpare reports whether a store can be dropped without stopping writes.
 func (s *Shard) hasSpare() bool { return len(s.InSync) > s.MinInSync }
 
-// lacksTarget reports whether a planned replica is not in sync yet.
+// lacksTarget reports whether a planned replica is not in sync yet, and is not left out for being slow.
 func (s *Shard) lacksTarget() bool {
-	isMissing := func(number uint64) bool { return !slices.Contains(s.InSync, number) }
+	isMissing := func(number uint64) bool { return !slices.Contains(s.InSync, number) && !s.avoidsSlow(s.store(number)) }
 	return s.HasTargetWithoutStore || slices.ContainsFunc(s.Targets, isMissing)
 }
 
@@ -134,6 +139,57 @@ func (s *Shard) avoidsFull(o Store) bool {
 
 	_, othersSuffice := s.fullInSync()
 	return othersSuffice
+}
+
+// avoidsSlow reports whether a store is slow, and the shard can do without it. A store that lacks a copy is not avoided,
+// because it could not stand in for another.
+func (s *Shard) avoidsSlow(o Store) bool {
+	hasCopy := o.Streams || slices.Contains(s.InSync, o.Number)
+	if !o.IsSlow || !hasCopy {
+		return false
+	}
+
+	sound := 0
+	for _, number := range s.InSync {
+		if s.isSound(s.store(number)) {
+			sound++
+		}
+	}
+	return sound >= max(s.MinInSync, minCopies)
+}
+
+// leavesOut reports whether a store should be out of sync for being slow.
+func (s *Shard) leavesOut(o Store) bool { return s.avoidsSlow(o) && !o.IsReadmitted }
+
+// isSound reports whether a store acknowledges writes quickly, and is meant to keep the shard.
+func (s *Shard) isSound(o Store) bool {
+	isFaulty := o.IsSlow || o.IsFull || o.IsDown || o.isSilentFor(s.Patience) || o.Node == s.Memory.Stuck
+	return !isFaulty && slices.Contains(s.Targets, o.Number)
+}
+
+// patienceWith returns how long an entry may wait for a store. A slow follower is in sync only because it is needed.
+func (s *Shard) patienceWith(o Store) time.Duration {
+	if o.IsSlow && o.Number != s.Self {
+		return s.Patience + slowAllowance
+	}
+	return s.Patience
+}
+
+// hasStandby reports whether a slow store is out of sync, and could join. It has got the writes, so that usually takes a moment.
+func (s *Shard) hasStandby() bool {
+	return slices.ContainsFunc(s.Stores, func(o Store) bool {
+		return o.IsSlow && !o.IsDown && !o.IsFull && !slices.Contains(s.InSync, o.Number)
+	})
+}
+
+// intendedLeader returns the first target that is not left out for being slow, or 0.
+func (s *Shard) intendedLeader() uint64 {
+	for _, number := range s.Targets {
+		if !s.avoidsSlow(s.store(number)) {
+			return number
+		}
+	}
+	return 0
 }
 
 // isSilentFor reports whether a store has been silent for longer than a limit. A store without a node always has.
