@@ -126,7 +126,7 @@ func (d *diagnosis) causeOf(id identity) identity {
 	case "last_copy_damaged", "writes_refused", "replicas_missing":
 		return d.faultOf(slices.Sorted(maps.Keys(d.keyspaceNamed(id.name).faulty)), nodeFaults)
 	case "replicas_catching_up":
-		return d.faultOf(d.laggingNodesOf(id.name), []string{diskSlow, nodeFlapping, nodeRestarting})
+		return d.faultOf(d.laggingNodesOf(id.name), []string{diskSlow, replicaSlow, nodeFlapping, nodeRestarting})
 	case durableKeysDown:
 		return d.storageFault(id.name)
 	case "group_waits_for_node":

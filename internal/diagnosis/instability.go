@@ -2,6 +2,7 @@ package diagnosis
 
 import (
 	"maps"
+	"slices"
 	"time"
 )
 
@@ -19,6 +20,8 @@ type Instability struct {
 	Crashes Recurrence `json:"crashes,omitzero"`
 	// SlowWrites are the slow probes of its disk.
 	SlowWrites Recurrence `json:"slowWrites,omitzero"`
+	// WriteTimes are the durations of its last probes of the disk.
+	WriteTimes []time.Duration `json:"writeTimes,omitempty"`
 	// WithoutUDP are the steps in a row in which it heard other nodes by TCP only.
 	WithoutUDP Recurrence `json:"withoutUDP,omitzero"`
 	// Dropouts are the silences of its followers while it was the leader, by follower.
@@ -47,6 +50,7 @@ func (s *Instability) NoteCrash(now time.Time) { s.Crashes = s.Crashes.with(now,
 
 // NoteWrite records how long a probe of the disk took.
 func (s *Instability) NoteWrite(took time.Duration, now time.Time) {
+	s.WriteTimes = append(s.WriteTimes[max(0, len(s.WriteTimes)+1-comparedWrites):], took)
 	if took >= slowWrite {
 		s.SlowWrites = s.SlowWrites.with(now, frequentSlowWrites)
 	}
@@ -81,6 +85,7 @@ func (s *Instability) In(convert func(time.Time) time.Time, now time.Time) Insta
 	converted := Instability{
 		Crashes:    s.Crashes.in(convert, now, frequentCrashes),
 		SlowWrites: s.SlowWrites.in(convert, now, frequentSlowWrites),
+		WriteTimes: slices.Clone(s.WriteTimes),
 		WithoutUDP: s.WithoutUDP.in(convert, now, lastingWithoutUDP),
 	}
 

@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -318,7 +319,7 @@ func replicasCatchingUp(d *diagnosis) {
 func tooFewNodes(d *diagnosis) {
 	for _, k := range d.keyspaces {
 		if k.short > 0 && k.hosts < k.Replicas {
-			d.report(k.Name, time.Time{}, k.fewerReplicasHint(),
+			d.report(k.Name, time.Time{}, cmp.Or(d.slowDrainedHint(), k.fewerReplicasHint()),
 				"keyspace %s should have %s of each shard, but only %s can hold one", k.Name, format.Count(k.Replicas, "replica"), format.Count(k.hosts, "node"))
 		}
 	}

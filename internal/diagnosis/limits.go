@@ -57,6 +57,7 @@ var (
 
 const (
 	slowWrite      = time.Second // a probe of the disk that takes so long is slow
+	comparedWrites = 5           // probes in a row by which a disk is compared with those of other nodes
 	maxOccurrences = 20          // times that a Recurrence keeps
 )
 

@@ -36,6 +36,8 @@ type Report struct {
 	Links []BrokenLink `json:"links,omitempty"`
 	// KeysFailingFor is how long key requests at the node have kept going unanswered.
 	KeysFailingFor fsm.Duration `json:"keysFailingFor,omitzero"`
+	// SlowReplicas has, by node, the replicas for which the node's commits keep waiting, with the usual wait.
+	SlowReplicas map[string]time.Duration `json:"slowReplicas,omitempty"`
 	// Shedding is nil while the node's traffic is within its budget.
 	Shedding *Shedding `json:"shedding,omitempty"`
 	// CrowdedPorts are the API and Redis ports that have lately reached their limit of connections.

@@ -53,6 +53,7 @@ var rules = []Rule{
 	{string(fsm.ConditionDiskFull), problem, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionDiskStalled), problem, client.ProblemNode, nodeCondition},
 	{diskSlow, warning, client.ProblemNode, diskIsSlow},
+	{replicaSlow, warning, client.ProblemNode, replicasAreSlow},
 	{string(fsm.ConditionDiskLow), warning, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionLogNotApplied), problem, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionStoreDamaged), problem, client.ProblemNode, nodeCondition},

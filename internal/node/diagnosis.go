@@ -95,6 +95,7 @@ func (n *Node) ownReport() diagnosis.Report {
 		KeysFailingFor: n.keysFailingFor(), CrowdedPorts: n.crowdedPorts(), FullPools: n.fullPools(), RefusingLogins: n.refusingLogins(),
 		FailingAlarms: failingAlarms, LateAlarms: lateAlarms, Messages: n.turns.troubledMessages(), Erasure: n.erasureBacklog(),
 		Instability: n.reportInstability(), Losses: n.reportLosses(), LostKeys: n.setAside.Losses(), Clients: n.instanceClients(), Owners: n.seenOwners(),
+		SlowReplicas: n.slowReplicas(),
 	}
 }
 
@@ -126,6 +127,13 @@ func (n *Node) keysFailingFor() fsm.Duration {
 		return 0
 	}
 	return fsm.Duration(n.store.FailingFor())
+}
+
+func (n *Node) slowReplicas() map[string]time.Duration {
+	if n.store == nil {
+		return nil
+	}
+	return n.store.SlowReplicas()
 }
 
 func (n *Node) shedding() *diagnosis.Shedding {

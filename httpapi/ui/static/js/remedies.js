@@ -154,7 +154,7 @@ const TABLE = [
   ['replica_repaired replica_waiting replica_unchecked replica_set_aside replica_differs', elsewhere(MACHINE)],
   ['disk_low disk_full disk_slow disk_stalled docker_disk_low log_not_applied driver_down resources_exhausted descriptor_pressure', elsewhere(MACHINE, drainNode)],
   ['store_damaged store_closed', elsewhere(MACHINE, nodeEvents)],
-  ['store_full erasure_overdue memory_low memory_full restore_would_not_fit', elsewhere(MACHINE, link('Keyspaces', '/ui/keyspaces'))],
+  ['store_full replica_slow erasure_overdue memory_low memory_full restore_would_not_fit', elsewhere(MACHINE, link('Keyspaces', '/ui/keyspaces'))],
   ['feature_level_held feature_level_not_held no_private_node no_https_listener group_unlaunchable instance_address_missing', elsewhere(FLAGS)],
   ['traffic_refused traffic_budget_low', elsewhere(FLAGS, link('Traffic', '/ui/traffic'))],
   ['logins_refused', elsewhere(NETWORK, link('Traffic', '/ui/traffic'))],
