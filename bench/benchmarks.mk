@@ -92,4 +92,4 @@ bench-ui: ## Measure each web UI page's update time on a large cluster, and its 
 	cd e2e/browser && $(GO) test -run '^$$' -bench . -benchtime 1x
 
 bench-faults: ## Measure failovers, a cluster short of CPU, backups and idle memory with real processes (Linux)
-	$(BENCH) -timeout 2h -run 'TestMeasureFailover|TestMeasureDurable|TestMeasureStore|TestMeasureStarved|TestMeasureBackup|TestIdleMemory' -v ./e2e $(ARGS)
+	$(BENCH) -timeout 2h -run 'TestMeasureFailover|TestMeasureDurable|TestMeasureStore|TestMeasureSlowReplica|TestMeasureStarved|TestMeasureBackup|TestIdleMemory' -v ./e2e $(ARGS)

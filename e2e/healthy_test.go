@@ -31,8 +31,8 @@ type healthyRun struct {
 	alarms map[string]int
 }
 
-// TestHealthyHour rolls out, scales and writes keys under load. No node may report a problem or a warning, and
-// nobody may be notified. The nodes use the wan profile, so that other tests can run beside it.
+// TestHealthyHour rolls out, scales and writes keys under load. No node may report a problem or a warning, nobody
+// may be notified, and no replica may be dropped. The nodes use the wan profile, so that other tests can run beside it.
 func TestHealthyHour(t *testing.T) {
 	t.Parallel()
 	full(t)
@@ -107,6 +107,7 @@ func (h *healthyRun) work(length time.Duration) {
 		})
 	}
 	wg.Go(func() { repeat(ctx, time.Second/2, h.writeKey) })
+	wg.Go(func() { repeat(ctx, time.Second/2, h.checkReplicas) })
 	wg.Go(func() { repeat(ctx, 25*time.Second, h.operate) })
 	wg.Wait()
 }
@@ -132,6 +133,22 @@ func (h *healthyRun) writeKey(turn int) {
 	_, err := h.nodeFor(turn).cli().PutKey(h.f.t.Context(), "orders", fmt.Sprint(turn%500), fmt.Append(nil, turn), 0)
 	if err != nil {
 		h.failf("a write of a key failed: %v", err)
+	}
+}
+
+// checkReplicas fails the test if a shard lacks a replica. One that is left out for being slow stays out for several seconds.
+func (h *healthyRun) checkReplicas(turn int) {
+	shards, err := h.nodeFor(turn).cli().ListShards(h.f.t.Context(), "orders")
+	if err != nil {
+		h.failf("the shards cannot be listed: %v", err)
+		return
+	}
+
+	for _, s := range shards.Items {
+		if len(s.InSync) < len(h.f.nodes) {
+			h.failf("shard %d has dropped a replica: only %v are in sync", s.Shard, s.InSync)
+			return
+		}
 	}
 }
 
