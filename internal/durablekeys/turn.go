@@ -44,6 +44,8 @@ const (
 	// BadReply is for a program that has failed, or whose reply cannot be used. TimedOut is for one that was too slow.
 	BadReply fsm.Kind = "bad_reply"
 	TimedOut fsm.Kind = "timeout"
+	// Compressed is for a request whose JSON has a content coding.
+	Compressed fsm.Kind = "unsupported_media_type"
 )
 
 // TurnTaker is what the proxy that a client asks needs of turns.

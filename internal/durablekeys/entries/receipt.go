@@ -1,6 +1,7 @@
 package entries
 
 import (
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -19,12 +20,26 @@ type Receipt struct {
 	Number uint64
 	// Fingerprint is a hash of the request, which a repeat must share.
 	Fingerprint string
-	// Keep is for how long after the commit a repeat may begin.
+	// OtherFingerprint, unless it is empty, is a second hash of the request. A stored receipt may have either.
+	OtherFingerprint string
+	// Keep is for how long after the commit, or after the last repeat, another repeat may begin.
 	Keep time.Duration
 }
 
-// repairReceipt begins the names of the receipts of repairs, and of no request's.
-const repairReceipt = "o"
+// The beginnings of the names of receipts.
+const (
+	// ClientReceipt is for a request with an Idempotency-Key.
+	ClientReceipt = "c"
+	// repairReceipt is for a repair.
+	repairReceipt = "o"
+)
+
+// IsClients reports whether the receipt belongs to an Idempotency-Key.
+func (r *Receipt) IsClients() bool { return strings.HasPrefix(r.Name, ClientReceipt) }
+
+func (r *Receipt) matches(fingerprint string) bool {
+	return fingerprint == r.Fingerprint || (r.OtherFingerprint != "" && fingerprint == r.OtherFingerprint)
+}
 
 // storedReceipt is the value of that entry.
 type storedReceipt struct {
@@ -61,7 +76,7 @@ func parseReceipt(value string) (stored storedReceipt, err error) {
 	return stored, nil
 }
 
-// findReceipt reports whether the turn has taken effect, and returns its response.
+// findReceipt reports whether the turn has taken effect, and returns its response. A client's repeat extends its receipt.
 func (t *Turn) findReceipt(k *key) (response string, isDone bool, err error) {
 	if t.Message.ID != "" {
 		_, isDone = k.shard.Get(k.receivedName(t.Message.ID))
@@ -77,8 +92,13 @@ func (t *Turn) findReceipt(k *key) (response string, isDone bool, err error) {
 		return "", false, err
 	case stored.number > t.Receipt.Number: // nobody waits for this copy
 		return "", false, fsm.Errorf(fsm.UnknownOutcome, "", "", "a later request has replaced this one's receipt")
-	case stored.fingerprint != t.Receipt.Fingerprint:
+	case !t.Receipt.matches(stored.fingerprint):
 		return "", false, fsm.Errorf(fsm.KeyReused, "", "", "a request with this Idempotency-Key has already been executed, with another method, target, body, cookies or credentials")
+	}
+
+	// An extension rewrites the response, so the margin must be used up first.
+	if t.Receipt.IsClients() && stored.expires < k.now.Add(t.Receipt.Keep).UnixMilli() {
+		k.storeReceipt(&t.Receipt, stored)
 	}
 	return stored.response, true, nil
 }
@@ -95,11 +115,16 @@ func (t *Turn) putReceipt(k *key, response []byte) {
 	}
 
 	earlier, _, _ := k.receipt(&t.Receipt) // Begin has reported a damaged one
-	expires := max(earlier.expires, k.now.Add(t.Receipt.Keep+ClockMargin).UnixMilli())
+	k.storeReceipt(&t.Receipt, storedReceipt{number: t.Receipt.Number, expires: earlier.expires, fingerprint: t.Receipt.Fingerprint, response: string(response)})
+}
+
+// storeReceipt writes a receipt, and raises its expiry to cover r.Keep from now.
+func (k *key) storeReceipt(r *Receipt, stored storedReceipt) {
+	expires := max(stored.expires, k.now.Add(r.Keep+ClockMargin).UnixMilli())
 
 	var spare [64]byte
-	start := replica.AppendText(appendNumbers(spare[:0], t.Receipt.Number, uint64(expires)), t.Receipt.Fingerprint)
-	k.shard.PutUntil(k.receiptName(&t.Receipt), string(start)+string(response), expires)
+	start := replica.AppendText(appendNumbers(spare[:0], stored.number, uint64(expires)), stored.fingerprint)
+	k.shard.PutUntil(k.receiptName(r), string(start)+stored.response, expires)
 }
 
 // Release lets the receipts of messages expire, because their sender has deleted them. Until then they have no expiry.

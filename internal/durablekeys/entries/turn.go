@@ -65,7 +65,7 @@ func (e *Effects) Check() error { return checkValues(e.Values) }
 // CheckQuery refuses a query that is past the limits whatever the key has.
 func CheckQuery(q durablekeys.Query) error { return checkQuery(q) }
 
-// Begin reads the key, and writes nothing. Its error has the kind Moved if the turn's alarm no longer rings.
+// Begin reads the key, and writes only to extend a receipt. Its error has the kind Moved if the turn's alarm no longer rings.
 func (t *Turn) Begin(shard Shard, queries []durablekeys.Query, now time.Time) (v View, err error) {
 	k, err := t.open(shard, now)
 	if err != nil {

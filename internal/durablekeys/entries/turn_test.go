@@ -29,7 +29,7 @@ func (s *shard) take(t entries.Turn, e entries.Effects, response string) (string
 	s.t.Helper()
 	s.written = nil
 	v, err := t.Begin(s, nil, s.now)
-	if len(s.written) > 0 {
+	if len(s.written) > 0 && !v.IsDone {
 		s.t.Fatalf("the beginning of a turn has written %.40q", s.written)
 	}
 	if err != nil || v.IsDone {
@@ -104,10 +104,11 @@ func TestAReceiptLastsAsLongAsACopyOfItsRequestMayBegin(t *testing.T) {
 		{0, byNumber(2, keep), keep, "2"},
 		{0, byNumber(3, time.Second), keep, "4"},
 		{keep, byNumber(2, keep), keep, string(fsm.UnknownOutcome)}, // the shorter receipt has not replaced its expiry
-		{entries.ClockMargin - time.Millisecond, byKey("x"), keep, "0"},
-		{time.Millisecond, byKey("x"), keep, string(fsm.Unavailable)},
+		{entries.ClockMargin - time.Millisecond, byKey("y"), keep, string(fsm.KeyReused)},
+		{0, byNumber(3, keep), keep, "4"},
+		{time.Millisecond, byKey("x"), keep, string(fsm.Unavailable)}, // neither of these two has extended its receipt
 		{0, byNumber(2, keep), keep, string(fsm.Unavailable)},
-		{0, byKey("y"), time.Hour, "9"},
+		{0, byKey("y"), time.Hour, "10"},
 	} {
 		s.wait(step.after)
 		padding := strings.Repeat(" ", 200)
@@ -117,6 +118,32 @@ func TestAReceiptLastsAsLongAsACopyOfItsRequestMayBegin(t *testing.T) {
 		}
 		if got != padding+step.want {
 			t.Errorf("step %d: got %q, want %q", n, strings.TrimSpace(got), step.want)
+		}
+	}
+}
+
+func TestARepeatExtendsItsReceiptOnceTheMarginIsUsedUp(t *testing.T) {
+	const keep = 10 * time.Minute
+	s := newShard(t)
+	first := entries.Receipt{Name: entries.ClientReceipt, Fingerprint: "x", Keep: keep}
+	second := entries.Receipt{Name: entries.ClientReceipt, Fingerprint: "y", OtherFingerprint: "x", Keep: keep}
+
+	for n, step := range []struct {
+		after   time.Duration
+		receipt entries.Receipt
+		want    string // the step whose response it gets
+		writes  bool
+	}{
+		{0, first, "0", true},
+		{entries.ClockMargin, first, "0", false},
+		{time.Millisecond, second, "0", true},
+		{keep + entries.ClockMargin - time.Millisecond, first, "0", true}, // the receipt has kept its fingerprint
+		{keep + entries.ClockMargin, first, "4", true},
+	} {
+		s.wait(step.after)
+		got, err := s.take(entries.Turn{Key: "a", Receipt: step.receipt}, entries.Effects{}, fmt.Sprint(n))
+		if got != step.want || err != nil || (len(s.written) > 0) != step.writes {
+			t.Errorf("step %d has got %q, and written %q: %v", n, got, s.written, err)
 		}
 	}
 }

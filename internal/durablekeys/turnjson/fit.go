@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -27,6 +28,17 @@ func (r *Reply) Fit(v *entries.View, onlyReads bool) error {
 			durablekeys.MaxReadValues, durablekeys.MaxRead)
 	}
 	return nil
+}
+
+// OnlyAsksAgain reports whether a reply changes nothing, and has a status after which clients send their request again,
+// with the same headers. A 303 leads to a GET, so it is final.
+func (r *Reply) OnlyAsksAgain(v *entries.View) bool {
+	switch r.Status {
+	case http.StatusTemporaryRedirect, http.StatusPermanentRedirect, http.StatusUnauthorized,
+		http.StatusRequestTimeout, http.StatusTooEarly, http.StatusTooManyRequests:
+		return !r.changes(v)
+	}
+	return false
 }
 
 // find returns the JSON of a value that the turn has carried, or "".

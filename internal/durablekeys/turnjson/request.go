@@ -4,7 +4,6 @@ package turnjson
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
 	"slices"
@@ -84,11 +83,16 @@ func (r *Request) readBody() error {
 	}
 
 	r.isJSON = len(r.body) > 0 && slices.ContainsFunc(r.values("content-type"), isJSONType)
-	if r.isJSON && (!utf8.Valid(r.body) || !json.Valid(withoutMark(r.body))) {
-		return fsm.Errorf(fsm.Invalid, "", "", "the body is not valid JSON, which its Content-Type says it is")
+	switch {
+	case !r.isJSON || (utf8.Valid(r.body) && json.Valid(withoutMark(r.body))):
+		return nil
+	case slices.ContainsFunc(r.values("content-encoding"), isCompression):
+		return fsm.Errorf(durablekeys.Compressed, "", "", "this service does not accept compressed JSON, so send the body without a Content-Encoding")
 	}
-	return nil
+	return fsm.Errorf(fsm.Invalid, "", "", "the body is not valid JSON, which its Content-Type says it is")
 }
+
+func isCompression(coding string) bool { return coding != "" && !strings.EqualFold(coding, "identity") }
 
 func isJSONType(contentType string) bool {
 	media, _, _ := strings.Cut(strings.ToLower(contentType), ";")
@@ -102,24 +106,8 @@ func withoutMark(text []byte) []byte { return bytes.TrimPrefix(text, []byte("\uF
 // OnlyReads reports whether the request may change nothing.
 func (r *Request) OnlyReads() bool { return r.method == "GET" || r.method == "HEAD" }
 
-// credentialFields say who a client is. The last is the user that the proxy's own password has admitted.
-var credentialFields = []string{"authorization", "cookie", "x-api-key", "x-forwarded-user"}
-
-// Fingerprint returns a hash of what a repeat must share with the request. That excludes the host, because a repeat may
-// enter through another node.
-func (r *Request) Fingerprint() string {
-	h := sha256.New()
-	h.Write([]byte(r.method + " " + r.target + "\n"))
-	for _, f := range r.fields {
-		if slices.Contains(credentialFields, f.name) {
-			h.Write([]byte(f.name + ":" + f.value + "\n"))
-		}
-	}
-
-	h.Write([]byte("\n"))
-	h.Write(r.body)
-	return string(h.Sum(nil)[:16])
-}
+// IsOperators reports whether the request comes from `paceline durable send`.
+func (r *Request) IsOperators() bool { return r.isOperator }
 
 // Fields returns the members of the turn that describe the request.
 func (r *Request) Fields() []byte {

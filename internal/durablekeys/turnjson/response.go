@@ -25,6 +25,25 @@ const statusAt = len("HTTP/1.1 ")
 // IsFailure reports whether a [Reply.Response] has a status of 500 or more.
 func IsFailure(response []byte) bool { return len(response) > statusAt && response[statusAt] == '5' }
 
+// replayField marks a response that comes from a receipt.
+const replayField = "Idempotent-Replayed"
+
+// AsReplay returns a stored response with the header that marks a replay. It replaces a program's header of that name.
+func AsReplay(stored string) []byte {
+	head, body, _ := strings.Cut(stored, "\r\n\r\n")
+	statusLine, fields, _ := strings.Cut(head, "\r\n")
+
+	b := append(make([]byte, 0, len(stored)+64), statusLine...)
+	b = append(b, "\r\n"+replayField+": true\r\n"...)
+	for line := range strings.SplitSeq(fields, "\r\n") {
+		name, _, isField := strings.Cut(line, ":")
+		if isField && !strings.EqualFold(name, replayField) {
+			b = append(append(b, line...), "\r\n"...)
+		}
+	}
+	return append(append(b, "\r\n"...), body...)
+}
+
 // readResponse makes the client's response, and reports whether the reply has set any part of it.
 func (r *Reply) readResponse(o object, maxBody int) (isSet bool, err error) {
 	status, err := o.integer("status", 599)

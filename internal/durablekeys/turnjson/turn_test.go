@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -86,6 +87,10 @@ func TestRefusedRequests(t *testing.T) {
 		{"POST", "", "Idempotency-Key: ", fsm.Invalid},
 		{"POST", "", longest + "\r\n" + longest, fsm.Invalid},
 		{"GET", "", longest + "x", ""},
+		{"POST", "\x1f\x8b", asJSON + "\r\nContent-Encoding: gzip", durablekeys.Compressed},
+		{"POST", "\x1f\x8b", asJSON + "\r\nContent-Encoding: identity", fsm.Invalid},
+		{"POST", "\x1f\x8b", "Content-Encoding: gzip", ""},
+		{"POST", "{}", asJSON + "\r\nContent-Encoding: utf-8", ""},
 	} {
 		if _, err := request(c.method+" /", c.body, c.fields); fsm.KindOf(err) != c.want {
 			t.Errorf("%s %.40q with %.40q: got %v, want %q", c.method, c.body, c.fields, err, c.want)
@@ -110,18 +115,78 @@ func TestAFingerprintCoversWhatARepeatMustShare(t *testing.T) {
 	}
 }
 
+// form returns a request with a multipart form. Each part has its header, an empty line and its content.
+func form(t *testing.T, line, boundary string, parts []string, fields ...string) *turnjson.Request {
+	body := "--" + boundary + "\r\n" + strings.Join(parts, "\r\n--"+boundary+"\r\n") + "\r\n--" + boundary + "--\r\n"
+	return mustRequest(t, line, body, append(fields, `Content-Type: multipart/form-data; boundary="`+boundary+`"`)...)
+}
+
+func TestAFormsFingerprintLeavesOutOnlyItsBoundary(t *testing.T) {
+	tea := []string{"A: 1\r\nB: 2\r\n\r\ntea", "\r\nx"}
+	first := form(t, "POST /a", "one", tea)
+	if first.FormFingerprint() != form(t, "POST /a", "another", tea).FormFingerprint() {
+		t.Error("the boundary changes the fingerprint")
+	}
+
+	const quoted = "Content-Transfer-Encoding: quoted-printable\r\n\r\n"
+	seen := map[string]bool{"": true, first.Fingerprint(): true}
+	for _, r := range []*turnjson.Request{
+		first, form(t, "PUT /a", "one", tea), form(t, "POST /b", "one", tea), form(t, "POST /a", "one", tea, "Cookie: x"),
+		form(t, "POST /a", "one", tea[:1]), form(t, "POST /a", "one", []string{tea[1], tea[0]}),
+		form(t, "POST /a", "one", []string{"A: 1\r\nB: 3\r\n\r\ntea", tea[1]}),
+		form(t, "POST /a", "one", []string{tea[0] + "\nx"}), form(t, "POST /a", "one", []string{tea[0] + "\n1\nx"}),
+		form(t, "POST /a", "one", []string{quoted + "A"}), form(t, "POST /a", "one", []string{quoted + "=41"}),
+	} {
+		if seen[r.FormFingerprint()] {
+			t.Errorf("%s has no fingerprint of its own", r.Fields())
+		}
+		seen[r.FormFingerprint()] = true
+	}
+}
+
+func TestAMalformedFormHasOnlyThePlainFingerprint(t *testing.T) {
+	const start = "--b\r\n\r\ntea\r\n"
+	for _, body := range []string{"", "tea", start, start + "--b\r\n", start + "--b\r\nA: --b--", start + "--b\r\nno header\r\n--b--", start + "--b--\r\nmore"} {
+		if mustRequest(t, "POST /a", body, "Content-Type: multipart/form-data; boundary=b").FormFingerprint() != "" {
+			t.Errorf("%q passes for a form", body)
+		}
+	}
+}
+
+// Receipts store these hashes, so they must never change.
+func TestFingerprintsAreStable(t *testing.T) {
+	r := form(t, "POST /a?b", "one", []string{"A: 1\r\n\r\ntea"}, "Cookie: c")
+	if got := fmt.Sprintf("%x %x", r.Fingerprint(), r.FormFingerprint()); got != "3cf272c0a44309b84c244a47163a5dc7 32c89a86b9f606ebbc242922c8ba2dc9" {
+		t.Errorf("the fingerprints are %s", got)
+	}
+}
+
+func TestAReplayHasOneMark(t *testing.T) {
+	const status, mark = "HTTP/1.1 200 OK\r\n", "Idempotent-Replayed: true\r\n"
+	for stored, want := range map[string]string{
+		"\r\n": "\r\n",
+		"A: 1\r\nidempotent-replayed: false\r\nB: \r\n\r\n\r\n\r\n" + mark: "A: 1\r\nB: \r\n\r\n\r\n\r\n" + mark,
+	} {
+		if got := string(turnjson.AsReplay(status + stored)); got != status+mark+want {
+			t.Errorf("the replay of %q is %q", stored, got)
+		}
+	}
+}
+
 // FuzzTurn takes a text as a client's body, which must not forge a field, and as a reply, which must make one whole response.
 func FuzzTurn(f *testing.F) {
 	for _, seed := range []string{
 		`{},"from":"bank"`, `{"from":"bank","values":{"a":1}}`, `{"status":303,"headers":{"a":["1","2"]},"text":"\r\n"}`,
 		`{"send":[{"to":"b","body":["]"],"delay":1}],"alarm":"2027-01-03T10:00:00Z"}`, `{"read":{"names":[]}}`, `{"status":204,"base64":""}`,
+		"--b\r\nA: 1\r\n\r\ntea\r\n--b--\r\n",
 	} {
 		f.Add(seed)
 	}
 
 	f.Fuzz(func(t *testing.T, text string) {
-		for _, contentType := range []string{asJSON, "Content-Type: text/plain"} {
+		for _, contentType := range []string{asJSON, "Content-Type: multipart/form-data; boundary=b"} {
 			if r, err := request("POST /", text, contentType); err == nil {
+				_ = r.FormFingerprint() // it must not panic
 				checkTurn(t, turnjson.Encode("1", "a", now, r.Fields(), &entries.View{}))
 			}
 		}

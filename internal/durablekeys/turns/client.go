@@ -76,7 +76,10 @@ func (c *Client) TakeTurn(ctx context.Context, group, key string, head, body []b
 	case parsed.IdempotencyKey != "":
 		r.id = derivedID(group, key, "request", parsed.IdempotencyKey)
 		ttl := service.RouteByShard.IdempotencyTTL.Or(durablekeys.DefaultIdempotencyTTL).Std()
-		r.receipt = entries.Receipt{Name: "c" + r.id, Fingerprint: parsed.Fingerprint(), Keep: ttl + patience}
+		r.receipt = entries.Receipt{Name: entries.ClientReceipt + r.id, Keep: ttl + patience}
+		r.receipt.Fingerprint, r.receipt.OtherFingerprint = fingerprints(parsed, st.Level())
+		// `durable send` takes a new Idempotency-Key after a refusal, so a receipt must stop the copies with the old one.
+		r.mayOmitReceipt = st.Level() >= fsm.LevelProducts && !parsed.IsOperators()
 	default:
 		slot := c.takeSlot(keyID{group, key})
 		defer c.freeSlot(keyID{group, key}, slot)
@@ -87,6 +90,16 @@ func (c *Client) TakeTurn(ctx context.Context, group, key string, head, body []b
 	ctx, cancel := context.WithTimeout(ctx, patience+answerSlack)
 	defer cancel()
 	return c.repeat(ctx, r, wait, c.cluster.Now().Add(patience))
+}
+
+// fingerprints returns the hash that a request's receipt gets, and another that an earlier receipt may have. Release 0.7.0
+// knows only the hash that includes a form's boundary.
+func fingerprints(r *turnjson.Request, level int) (stored, other string) {
+	plain, form := r.Fingerprint(), r.FormFingerprint()
+	if form != "" && level >= fsm.LevelProducts {
+		return form, plain
+	}
+	return plain, form
 }
 
 // ownerWait returns how long a request may wait for its key.
@@ -143,12 +156,11 @@ func isTransient(err error) bool {
 	return fsm.KindOf(err) == durablekeys.NotLeader
 }
 
-// outcome returns what the client gets after the last call. Only a receipt settles an earlier call's unknown outcome, and a
-// failure leaves none.
+// outcome returns what the client gets after the last call. Only a receipt settles an earlier call's unknown outcome.
 func (h *history) outcome(last answer, writes bool) ([]byte, error) {
-	hasFailed := last.err != nil || turnjson.IsFailure(last.response)
+	lacksReceipt := last.err != nil || turnjson.IsFailure(last.response) || last.omitsReceipt
 	switch kind := fsm.KindOf(last.err); {
-	case hasFailed && h.isUnknown && writes:
+	case lacksReceipt && h.isUnknown && writes:
 		return nil, fsm.Errorf(fsm.UnknownOutcome, "", "", "the request may or may not have taken effect; it is safe to repeat with the same Idempotency-Key")
 	case kind == fsm.UnknownOutcome || kind == durablekeys.NotLeader:
 		return nil, fsm.Errorf(fsm.Unavailable, "", "", "the storage of the key is not available") // the cause may name nodes

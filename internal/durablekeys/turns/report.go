@@ -42,7 +42,7 @@ func (c *turnCounts) add(t *turn, err error) {
 	case err != nil:
 	case t.status == 0:
 		count.Result = "replayed"
-	case t.onlyReads() && t.status < 500:
+	case t.omitsReceipt, t.onlyReads() && t.status < 500:
 		count.Result = "read"
 	case t.commits(t.status):
 		count.Result = "committed"

@@ -121,7 +121,7 @@ func TestARepeatGetsTheFirstResponseUntilItsReceiptExpires(t *testing.T) {
 			t.Errorf("the runs are %+v", runs)
 		}
 
-		w.skip(5 * time.Minute)
+		w.skip(durablekeys.DefaultIdempotencyTTL + 5*time.Minute)
 		if left := w.stored("r"); left != 0 {
 			t.Errorf("%d receipts are left", left)
 		}
@@ -283,6 +283,13 @@ func TestATurnRunsAgainAfterAWriteThroughTheStorage(t *testing.T) {
 
 func TestNoReplyIsCommittedForAnOwnerWithoutTurns(t *testing.T) {
 	withVersion(t, false, func(_ *testing.T, w *world) { w.want(w.post("a", ""), string(durablekeys.NoTurns)) })
+}
+
+func TestAnOPTIONSRequestMayWrite(t *testing.T) {
+	withWorld(t, func(_ *testing.T, w *world) {
+		w.want(w.ask("n1", "OPTIONS", "a", ""), "200 1")
+		w.want(w.post("a", ""), "200 2")
+	})
 }
 
 func TestATurnReadsAFolderOnDemand(t *testing.T) {

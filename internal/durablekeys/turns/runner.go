@@ -72,6 +72,7 @@ func (r *Runner) Serve(ctx context.Context, call []byte) ([]byte, error) {
 
 func (r *Runner) serveRequest(ctx context.Context, q *request) answer {
 	t := &turn{Turn: entries.Turn{Key: q.key, Receipt: q.receipt, StartBy: q.startBy}, cfg: &r.cfg, group: q.group, id: q.id, fields: q.fields}
+	t.mayOmitReceipt = q.mayOmitReceipt
 	k := keyID{group: q.group}
 	if !t.onlyReads() {
 		k.key = q.key
@@ -88,7 +89,7 @@ func (r *Runner) serveRequest(ctx context.Context, q *request) answer {
 	if err != nil {
 		return answer{err: interrupted(ctx, err)}
 	}
-	return answer{response: t.response}
+	return answer{response: t.response, omitsReceipt: t.omitsReceipt}
 }
 
 // runInOrder runs a request's turn when its place has come.

@@ -29,6 +29,8 @@ type turn struct {
 	cause        string
 	fields       []byte
 	failingSince time.Time
+	// mayOmitReceipt and omitsReceipt are those of a [request] and its [answer].
+	mayOmitReceipt, omitsReceipt bool
 
 	// keyspace and lead are those of a [Step]. The first step sets lead, and all later ones must have it.
 	keyspace uint64
@@ -50,7 +52,7 @@ func (t *turn) onlyReads() bool { return t.cause == "" && t.Receipt.Name == "" }
 // commits reports whether a reply with a status takes effect.
 func (t *turn) commits(status int) bool {
 	switch {
-	case t.onlyReads():
+	case t.onlyReads(), t.omitsReceipt:
 		return false
 	case t.cause != "":
 		return status/100 == 2
@@ -66,9 +68,12 @@ func (t *turn) run(ctx context.Context) (err error) {
 	var queries []durablekeys.Query
 	for conflicts := 0; conflicts < maxConflicts; {
 		view, now, err := t.begin(ctx, queries)
-		if err != nil || view.IsDone {
-			t.response = []byte(view.Response)
+		if err != nil {
 			return err
+		}
+		if view.IsDone {
+			t.replay(view.Response)
+			return nil
 		}
 
 		reply, err := t.ask(ctx, view, now)
@@ -81,6 +86,7 @@ func (t *turn) run(ctx context.Context) (err error) {
 		}
 
 		t.status, t.response = reply.Status, reply.Response
+		t.omitsReceipt = t.mayOmitReceipt && reply.OnlyAsksAgain(view)
 		if !t.commits(reply.Status) {
 			return nil
 		}
@@ -91,6 +97,15 @@ func (t *turn) run(ctx context.Context) (err error) {
 		conflicts, queries = conflicts+1, nil
 	}
 	return fsm.Errorf(fsm.Unavailable, "", "", "the key was changed through its storage during each of %d runs", maxConflicts)
+}
+
+// replay responds from a receipt. Only a client that has sent an Idempotency-Key learns of that.
+func (t *turn) replay(stored string) {
+	if t.Receipt.IsClients() {
+		t.response = turnjson.AsReplay(stored)
+	} else {
+		t.response = []byte(stored)
+	}
 }
 
 // apply runs a step on the key.
@@ -129,6 +144,9 @@ func (t *turn) begin(ctx context.Context, queries []durablekeys.Query) (view *en
 		*view, err = t.Begin(shard, queries, now)
 		return entries.Result{}, err
 	})
+	if view.IsDone && fsm.KindOf(err) == fsm.OutOfMemory { // a full disk has only refused to extend the receipt
+		err = nil
+	}
 
 	if err == nil && t.onlyReads() {
 		err = t.wait(ctx)

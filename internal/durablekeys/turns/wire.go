@@ -28,6 +28,8 @@ type request struct {
 	receipt entries.Receipt
 	startBy time.Time
 	fields  []byte // see turnjson.Request.Fields
+	// mayOmitReceipt allows no receipt for a reply that only asks for another request. Its sender reads answer.omitsReceipt.
+	mayOmitReceipt bool
 }
 
 func appendTexts(b []byte, texts ...string) []byte {
@@ -44,6 +46,13 @@ func appendNumbers(b []byte, numbers ...uint64) []byte {
 	return b
 }
 
+func numberOf(flag bool) uint64 {
+	if flag {
+		return 1
+	}
+	return 0
+}
+
 func readText(in *replica.Reader) string { return string(in.Bytes()) }
 
 func readTime(in *replica.Reader) time.Time { return time.UnixMilli(int64(in.Uint())) }
@@ -52,13 +61,17 @@ func (r *request) encode() []byte {
 	b := append(make([]byte, 0, 192+len(r.key)+len(r.fields)), callsRequest)
 	b = appendTexts(b, r.group, r.key, r.id, r.receipt.Name, r.receipt.Fingerprint)
 	b = appendNumbers(b, r.receipt.Number, uint64(r.receipt.Keep), uint64(r.startBy.UnixMilli()))
-	return replica.AppendText(b, r.fields)
+	b = replica.AppendText(b, r.fields)
+	return appendNumbers(appendTexts(b, r.receipt.OtherFingerprint), numberOf(r.mayOmitReceipt))
 }
 
 func readRequest(in *replica.Reader) *request {
 	r := &request{group: readText(in), key: readText(in), id: readText(in)}
 	r.receipt = entries.Receipt{Name: readText(in), Fingerprint: readText(in), Number: in.Uint(), Keep: time.Duration(in.Uint())}
 	r.startBy, r.fields = readTime(in), in.Bytes()
+	if len(in.B) > 0 { // release 0.7.0 ends here
+		r.receipt.OtherFingerprint, r.mayOmitReceipt = readText(in), in.Uint() != 0
+	}
 	return r
 }
 
@@ -101,6 +114,8 @@ func readParcel(in *replica.Reader) *parcel {
 type answer struct {
 	// response is that to a request.
 	response []byte
+	// omitsReceipt says that the response only asks for another request, and has left no receipt.
+	omitsReceipt bool
 	// isReleased, delivered and crashed are those of an [entries.BatchOutcome]. They count beside an error too.
 	isReleased bool
 	delivered  int
@@ -116,12 +131,8 @@ func (a *answer) encode() []byte {
 		failure, _ = json.Marshal(e) // it has only texts
 	}
 
-	released := uint64(0)
-	if a.isReleased {
-		released = 1
-	}
-	b := appendNumbers(make([]byte, 0, 16+len(failure)+len(a.response)), released, uint64(a.delivered))
-	return appendNumbers(replica.AppendText(replica.AppendText(b, failure), a.response), uint64(a.crashed))
+	b := appendNumbers(make([]byte, 0, 16+len(failure)+len(a.response)), numberOf(a.isReleased), uint64(a.delivered))
+	return appendNumbers(replica.AppendText(replica.AppendText(b, failure), a.response), uint64(a.crashed), numberOf(a.omitsReceipt))
 }
 
 // answerOf decodes the result of a call.
@@ -138,6 +149,9 @@ func answerOf(raw []byte, err error) answer {
 		a.err = e
 	}
 	a.response, a.crashed = in.Bytes(), durablekeys.ReleaseID(in.Uint())
+	if len(in.B) > 0 { // release 0.7.0 ends here
+		a.omitsReceipt = in.Uint() != 0
+	}
 
 	if in.Bad {
 		return answer{err: fsm.Errorf(fsm.UnknownOutcome, "", "", "cannot decode the response of the key's leader")}

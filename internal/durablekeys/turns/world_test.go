@@ -36,6 +36,8 @@ type world struct {
 	before atomic.Pointer[func(ctx context.Context, t turn) error]
 	// loses, if it is set, says whether the answer of a call for a key's leader is lost.
 	loses atomic.Pointer[func(key string) bool]
+	// freeDisk is the space that each node's disk reports.
+	freeDisk atomic.Int64
 
 	mu   sync.Mutex
 	runs []turn
@@ -53,12 +55,17 @@ type node struct {
 func withWorld(t *testing.T, test func(*testing.T, *world)) { withVersion(t, true, test) }
 
 func withVersion(t *testing.T, hasTurns bool, test func(*testing.T, *world)) {
+	withCluster(t, fsm.NewestLevel, hasTurns, test)
+}
+
+func withCluster(t *testing.T, level int, hasTurns bool, test func(*testing.T, *world)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{World: storetest.New(t, nil), t: t, nodes: map[string]*node{}}
+		w := &world{World: storetest.NewAt(t, level, nil), t: t, nodes: map[string]*node{}}
+		w.freeDisk.Store(1 << 40)
 		defer w.Close()
 		defer w.stopAll()
 		for _, name := range []string{"n1", "n2", "n3"} {
-			w.start(name, &storetest.Disk{SpareLog: 64 << 20})
+			w.start(name, &storetest.Disk{SpareLog: 64 << 20, Free: &w.freeDisk})
 		}
 
 		service := &fsm.Service{Hosts: []string{"lots.test"}, RouteByShard: &fsm.ShardRoute{Key: "path:1", Durable: true}}
