@@ -1,10 +1,13 @@
 package proxy
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"time"
 
@@ -121,7 +124,7 @@ func (x *exchange) attemptTurn() turnAttempt {
 func (x *exchange) readReply(c *upConn) ([]byte, retry.Outcome, error) {
 	if c.resp.Status != http.StatusOK {
 		c.mustClose = true
-		return nil, retry.Answered, fsm.Errorf(durablekeys.BadReply, "", "", "the program has responded to the turn with status %d instead of 200; its log may say why", c.resp.Status)
+		return nil, retry.Answered, errNoReply(c.resp.Status, len(x.shard.turn.JSON))
 	}
 	if c.resp.Body == http1.BodyLength && hasArrived(c) {
 		return append([]byte(nil), c.reader.Take(int(c.resp.Length))...), retry.Answered, nil
@@ -134,6 +137,8 @@ func (x *exchange) readReply(c *upConn) ([]byte, retry.Outcome, error) {
 	switch isCancelled := !c.endWait(); {
 	case isCancelled:
 		return nil, retry.Hung, errUnresponsive
+	case err == nil && c.call == nil && c.resp.Body == http1.BodyUntilClose && endsEarly(body.bytes):
+		return nil, retry.CutOff, io.ErrUnexpectedEOF // without a length, only the JSON shows that the owner has died
 	case err == nil:
 		return body.bytes, retry.Answered, nil
 	case isBad:
@@ -145,6 +150,26 @@ func (x *exchange) readReply(c *upConn) ([]byte, retry.Outcome, error) {
 		return nil, retry.TimedOut, err
 	}
 	return nil, retry.CutOff, err
+}
+
+// errNoReply returns the error for a response to a turn whose status is not 200.
+func errNoReply(status, turnSize int) error {
+	if status == http.StatusRequestEntityTooLarge {
+		return fsm.Errorf(durablekeys.BadReply, "", "", "the program's web server has refused a turn of %d bytes with status 413; "+
+			"a turn carries its key's values, so raise that server's limit for request bodies to 16 MiB", turnSize)
+	}
+	return fsm.Errorf(durablekeys.BadReply, "", "", "the program has responded to the turn with status %d instead of 200; its log may say why", status)
+}
+
+// endsEarly reports whether a reply is empty, or only the beginning of JSON.
+func endsEarly(reply []byte) bool {
+	reply = bytes.TrimPrefix(reply, []byte("\uFEFF"))
+	if json.Valid(reply) { // which copies nothing
+		return false
+	}
+
+	err := json.NewDecoder(bytes.NewReader(reply)).Decode(new(json.RawMessage))
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
 // countTurn counts a reply at its instance.

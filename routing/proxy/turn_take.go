@@ -29,7 +29,7 @@ func (x *exchange) needsTurn() bool {
 		return false
 	}
 
-	isStream := len(header.UpgradeOf(x.req)) > 0 || header.AcceptsEvents(x.req.Fields)
+	isStream := len(x.upgradeOf(x.req)) > 0 || header.PrefersEvents(x.req.Fields)
 	isBodyless := x.req.Body == http1.BodyNone || (x.req.Body == http1.BodyLength && x.req.Length == 0)
 	return !isStream || !isBodyless || string(x.req.Method) != http.MethodGet
 }
@@ -118,6 +118,9 @@ func (x *exchange) replyTurn(response []byte) bool {
 	}
 
 	x.status, x.latency = c.resp.Status, x.now()-x.began
+	if !header.Has(c.resp.Fields, "Date") {
+		header.Set(&c.resp, "Date", time.Now().UTC().AppendFormat(nil, http.TimeFormat))
+	}
 	if x.t.shapesResponses {
 		x.shapeResponse(&c.resp)
 	}
@@ -151,6 +154,8 @@ func turnProblem(err error) problem.Response {
 		a.Status = http.StatusBadRequest
 	case fsm.TooLarge:
 		a.Status = http.StatusRequestEntityTooLarge
+	case durablekeys.Compressed:
+		a.Status = http.StatusUnsupportedMediaType
 	case fsm.KeyReused:
 		a.Status, a.Message = http.StatusUnprocessableEntity, message
 	case fsm.Exhausted:

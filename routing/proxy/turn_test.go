@@ -125,12 +125,37 @@ func TestOnlyAStreamReachesAnOwnerWithTurns(t *testing.T) {
 		withBody("GET", socket):  "POST /|GET /lots/a {}",
 		getOf("/lots/a", events, "Transfer-Encoding: chunked") + "2\r\n{}\r\n0\r\n\r\n": "POST /|GET /lots/a {}",
 		getOf("/lots/a", "Connection: Upgrade", "Upgrade: h2c"):                         "POST /|GET /lots/a ",
+
+		getOf("/lots/a", "Accept: Text/Event-Stream;q=0.5, text/html"):     "200 GET /lots/a|",
+		getOf("/lots/a", "Accept: application/json, text/event-stream"):    "POST /|GET /lots/a ",
+		getOf("/lots/a", "Accept: text/event-stream; q=0.0, */*"):          "POST /|GET /lots/a ",
+		getOf("/lots/a", "Connection: Upgrade", "Upgrade: TLS/1.2"):        "POST /|GET /lots/a ",
+		getOf("/lots/a", "Connection: Upgrade", "Upgrade: websocket, tls"): "POST /|GET /lots/a ",
 	} {
 		f.ask(request).want(t, 200, want)
 	}
 
 	call := dial(t, f.keys).ask("POST /service/lots/b HTTP/1.1\r\nHost: a.test\r\nAuthorization: Bearer web\r\nContent-Length: 2\r\n\r\n{}")
 	call.want(t, 200, "POST /|POST /lots/b {}")
+}
+
+func TestAStreamOpensNoTunnelThatCouldCarryATurn(t *testing.T) {
+	f := newTurnFleet(t, fsm.Service{}, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.RawQuery == "switches" {
+			w.Header().Set("Connection", "Upgrade")
+			w.Header().Set("Upgrade", "TLS/1.2")
+			w.WriteHeader(http.StatusSwitchingProtocols)
+			return
+		}
+		_, _ = fmt.Fprintf(w, "%s[%s]", r.Method, r.Header.Get("Upgrade"))
+	})
+
+	const events, upgrade = "Accept: text/event-stream", "Connection: Upgrade\r\nUpgrade: "
+	for _, protocols := range []string{"TLS/1.2", "websocket, tls/1.0", "HTTP/2.0", "h2", "H2C/1"} {
+		f.ask(getOf("/lots/a", events, upgrade+protocols)).want(t, 200, "GET[]")
+	}
+	f.ask(getOf("/lots/a", events, upgrade+"websocket")).want(t, 200, "GET[websocket]")
+	f.ask(getOf("/lots/a?switches", events, upgrade+"TLS/1.2")).want(t, 502, "*")
 }
 
 func TestATurnCarriesAnyBodyUpToItsLimit(t *testing.T) {
@@ -188,6 +213,18 @@ func TestATurnsResponseIsSentLikeAnInstances(t *testing.T) {
 	c.ask(getOf("/lots/a")).want(t, 201, "*")
 }
 
+func TestATurnsResponseHasOneDate(t *testing.T) {
+	f := newTurnFleet(t, fsm.Service{}, echoesTurn)
+	if _, err := http.ParseTime(f.ask(getOf("/lots/a")).Header.Get("Date")); err != nil {
+		t.Error(err)
+	}
+
+	f.takeWith(func(_, _ []byte) ([]byte, error) { return []byte("HTTP/1.1 204 X\r\ndate: mine\r\n\r\n"), nil })
+	if got := f.ask(getOf("/lots/a")).Header["Date"]; len(got) != 1 || got[0] != "mine" {
+		t.Errorf("the program's date has become %q", got)
+	}
+}
+
 func decodedBody(t *testing.T, resp *http.Response) (body string, isCompressed bool) {
 	defer resp.Body.Close()
 	raw, err := io.ReadAll(resp.Body)
@@ -217,7 +254,7 @@ func TestATurnSeesTheRequestAsAnInstanceWould(t *testing.T) {
 func TestOnlyA504MayFollowATurnThatTookEffect(t *testing.T) {
 	f := newTurnFleet(t, fsm.Service{}, echoesTurn)
 	for kind, want := range map[fsm.Kind]int{
-		fsm.Invalid: 400, fsm.TooLarge: 413, fsm.KeyReused: 422, fsm.Exhausted: 429, durablekeys.BadReply: 502, durablekeys.OwnerLost: 502,
+		fsm.Invalid: 400, fsm.TooLarge: 413, durablekeys.Compressed: 415, fsm.KeyReused: 422, fsm.Exhausted: 429, durablekeys.BadReply: 502, durablekeys.OwnerLost: 502,
 		fsm.Unavailable: 503, durablekeys.TimedOut: 504, fsm.OutOfMemory: 507, fsm.UnknownOutcome: 504, fsm.Internal: 504,
 	} {
 		f.takeWith(func(_, _ []byte) ([]byte, error) { return nil, fsm.Errorf(kind, "", "", "why") })
@@ -255,6 +292,44 @@ func TestARunWithoutAReplyNamesItsCause(t *testing.T) {
 			}
 		}
 	}
+}
+
+// respondsWithTurn writes its turn as the whole response, and closes the connection.
+func respondsWithTurn(w http.ResponseWriter, r *http.Request) {
+	response, _ := io.ReadAll(r.Body)
+	if c, _, err := http.NewResponseController(w).Hijack(); err == nil {
+		_, _ = c.Write(response)
+		_ = c.Close()
+	}
+}
+
+func TestAReplyThatItsConnectionCutsShortIsALostRun(t *testing.T) {
+	const unsized, sized = "HTTP/1.0 200 OK\r\n\r\n", "HTTP/1.0 200 OK\r\nContent-Length: "
+	f := newTurnFleet(t, fsm.Service{}, respondsWithTurn)
+	for response, want := range map[string]fsm.Kind{
+		unsized: durablekeys.OwnerLost, unsized + `{"body": [1`: durablekeys.OwnerLost, unsized + "\uFEFF{\"text\": \"\xc3": durablekeys.OwnerLost,
+		unsized + `{"body": ]`: durablekeys.BadReply, unsized + "{}{": durablekeys.BadReply, unsized + "200 whole": "",
+		sized + "0\r\n\r\n": durablekeys.BadReply, sized + "1\r\n\r\n{": durablekeys.BadReply,
+	} {
+		for _, cause := range []string{"", "message"} {
+			if _, err := f.run(t.Context(), cause, "a", response); fsm.KindOf(err) != want {
+				t.Errorf("%q, for %q: %v", response, cause, err)
+			}
+		}
+	}
+
+	// A handler that always fails after its head, for one key, costs the other keys nothing.
+	for range 20 {
+		_, _ = f.run(t.Context(), "", "a", unsized)
+	}
+	if _, err := f.run(t.Context(), "", "b", unsized+"200 whole"); err != nil {
+		t.Errorf("another key's turn: %v", err)
+	}
+}
+
+func TestAServersLimitOnBodiesNamesItsRemedy(t *testing.T) {
+	f := newTurnFleet(t, fsm.Service{}, replies(http.StatusRequestEntityTooLarge, ""))
+	f.ask(postTo("/lots/a", "{}")).wantProblem(t, 502, "raise that server's limit")
 }
 
 func TestARolloutIsJudgedByRepliesWhichCountOnce(t *testing.T) {

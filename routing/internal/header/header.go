@@ -133,9 +133,12 @@ func IsEventStream(resp *http1.Response) bool {
 	return false
 }
 
-// AcceptsEvents reports whether a request asks for an event stream, as a browser's EventSource does.
-func AcceptsEvents(fields []http1.Field) bool {
-	return bytes.Contains(http1.Lookup(fields, "Accept"), []byte("text/event-stream"))
+// PrefersEvents reports whether a request names an event stream first in Accept, as a browser's EventSource does.
+func PrefersEvents(fields []http1.Field) bool {
+	first, _, _ := bytes.Cut(http1.Lookup(fields, "Accept"), []byte(","))
+	media, _, _ := bytes.Cut(first, []byte(";"))
+	isRefused := ConsistsOf(Parameter(first, "q"), "0.")
+	return http1.EqualName(bytes.TrimSpace(media), "text/event-stream") && !isRefused
 }
 
 // AppendTarget appends the request's path and query.
@@ -190,6 +193,18 @@ func UpgradeOf(req *http1.Request) []byte {
 		}
 	}
 	return req.Upgrade
+}
+
+// UpgradesToHTTP reports whether any protocol that the client asks to switch to carries HTTP again, as TLS does.
+func UpgradesToHTTP(req *http1.Request) bool {
+	for protocol := range bytes.SplitSeq(req.Upgrade, []byte(",")) {
+		name, _, _ := bytes.Cut(protocol, []byte("/"))
+		name = bytes.TrimSpace(name)
+		if http1.EqualName(name, "TLS") || http1.EqualName(name, "HTTP") || http1.EqualName(name, "h2") || http1.EqualName(name, "h2c") {
+			return true
+		}
+	}
+	return false
 }
 
 // A server closes a connection that has been idle for some time. A request that is sent just then is
