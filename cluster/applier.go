@@ -213,11 +213,30 @@ func (a *applier) diverged(majority []string) {
 	a.halt(stopReason{err: errDiverged, heals: true, majority: majority})
 }
 
-// suspend stops applying for a reason that no other node's state removes.
-func (a *applier) suspend(why error) {
+// suspend stops applying because of a fork, which no other node's state repairs.
+func (a *applier) suspend() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.halt(stopReason{err: why})
+
+	spans := a.spans.get() // they still describe the state
+	a.halt(stopReason{err: errForked})
+	a.spans.set(spans)
+}
+
+// resume undoes suspend. It reports false if entries have arrived meanwhile, which only a restart applies.
+func (a *applier) resume() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	if why := a.stop.Load(); why == nil || !errors.Is(why.err, errForked) {
+		return true
+	}
+	if a.heldPos > a.position() {
+		return false
+	}
+	a.stop.Store(nil)
+	a.moved.Fire()
+	return true
 }
 
 // hold keeps entries until the node has healed. Beyond its limit it drops them,

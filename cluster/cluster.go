@@ -59,7 +59,7 @@ func Open(cfg Config) (*Cluster, error) {
 	c.presence = newPresence(door)
 	founding := newFounding(p, c.consensus, c.peers, door, c.writes)
 	c.admission = newAdmission(p, c.consensus, c.peers, c.reads)
-	c.consensus.forks.rejoiner, c.consensus.forks.halt = c.admission, c.applier.suspend
+	c.consensus.forks.rejoiner, c.consensus.forks.applier = c.admission, c.applier
 	p.saveUnproven = c.consensus.forks.saveUnproven
 	c.members = newMembers(p, c.consensus, c.peers, c.writes, c.keyring)
 	c.foreign = newForeignPeers(c.keyring)
@@ -70,7 +70,7 @@ func Open(cfg Config) (*Cluster, error) {
 		c.consensus.adjustTimers, c.consensus.watchLostVote, founding.run, c.admission.seek, c.admission.watchProgress, c.admission.endRecovery,
 		c.presence.watchIdentity, c.presence.recordLevel, c.presence.watchTwin, c.presence.gossip.keepJoining, c.foreign.watch,
 		c.consensus.stream.prepareFailover, c.consensus.withdrawal.restartAfterRepair, mirror.run, c.consensus.awaitVoters,
-		c.members.health.run,
+		c.members.health.run, c.admission.forgetDiscarded,
 	}
 	for range maxBatchesFlying {
 		c.loops = append(c.loops, c.writes.run)

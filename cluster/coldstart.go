@@ -5,8 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
@@ -35,7 +33,7 @@ func (e logEnd) isBehind(other logEnd) bool {
 //
 // Raft lets any majority elect a leader, because one of its members has every committed entry. That is false if a disk
 // was reverted: its node and one that was away would erase what only the third voter has. After a cold start no node
-// remembers what the others had, so each one asks them before it takes part in an election. See ADR 116.
+// remembers what the others had, so each one asks them before it takes part in an election. See ADR 11.
 //
 // The zero value allows every election.
 type coldStart struct {
@@ -117,17 +115,6 @@ func (c *coldStart) allows(candidate logEnd) bool {
 	isWaiting := c.isHeld || (len(c.silent) > 0 && now.Before(c.silentUntil))
 	isOutdone := candidate.isBehind(c.newest) && now.Before(c.silentUntil.Add(c.newestFor))
 	return c.isOver || (!isWaiting && !isOutdone)
-}
-
-// allowsMessage is allows for a Raft message. Only requests for a vote are ever refused.
-func (c *coldStart) allowsMessage(command any) bool {
-	switch req := command.(type) {
-	case *raft.RequestVoteRequest:
-		return c.allows(logEnd{req.LastLogTerm, req.LastLogIndex})
-	case *raft.RequestPreVoteRequest:
-		return c.allows(logEnd{req.LastLogTerm, req.LastLogIndex})
-	}
-	return true
 }
 
 // run asks the other voters for their logs, until this node knows a leader or the wait is over.

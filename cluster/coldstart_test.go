@@ -32,10 +32,17 @@ func (f *fleet) copyDisk(n *node) (revert func()) {
 // reverted is a copy from before.
 func revertedFleet(t *testing.T, change func(f *fleet, good *node), opts ...option) (f *fleet, good, reverted, away *node) {
 	t.Helper()
+	return revertedFleetAfter(t, 0, change, opts...)
+}
+
+// revertedFleetAfter is revertedFleet with a number of earlier writes that all voters have.
+func revertedFleetAfter(t *testing.T, writes int, change func(f *fleet, good *node), opts ...option) (f *fleet, good, reverted, away *node) {
+	t.Helper()
 	f = running(t, 3, append(opts, closed)...)
 	good, reverted, away = f.leader(), f.followers()[0], f.followers()[1]
 	f.until("the cluster knows tokens", func() bool { return good.State().Level() == fsm.NewestLevel })
 	mustPropose(t, good.Cluster, fsm.CreateToken{Token: fsm.Token{Name: "ci", Role: "viewer", Hash: make([]byte, 32)}})
+	putMany(t, good.Cluster, "common", writes)
 	mustPut(t, good.Cluster, "shared")
 	f.allSee("shared")
 
@@ -61,6 +68,11 @@ func TestNewestLogWinsAColdStart(t *testing.T) {
 			must(t, err)
 			if has, want := s.Templates.Has("later"), omit == 0; has != want {
 				t.Errorf("the cluster has the last write: %t, want %t", has, want)
+			}
+			if omit == 0 {
+				f.converge("later", "")
+			} else {
+				f.converge("shared", "later")
 			}
 		})
 	}
@@ -94,6 +106,7 @@ func TestColdStartWaitsForAVoterThatIsStarting(t *testing.T) {
 		good.cfg.Storage = slowStorage{cluster.NewDirStorage(good.cfg.DataDir, "", good.cfg.Logger)}
 		f.start(f.nodes...)
 		sees(t, away, "later")
+		mustPut(t, away.Cluster, "after")
 	})
 }
 

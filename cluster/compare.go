@@ -139,19 +139,6 @@ func (h history) commands(from, to uint64, since int64, limit int) (list []entry
 	return list
 }
 
-// lastingEntry returns the entry from an index on whose effects are the last to leave this node: that of the snapshot, or else
-// the first command after it. It is zero if there is none.
-func (h history) lastingEntry(from, to uint64) entryID {
-	snapshot, err := h.snapshot()
-	if err == nil && snapshot.Index() >= max(1, from) {
-		return lastApplied(snapshot)
-	}
-	if first := h.commands(from, to, 0, 1); len(first) > 0 {
-		return first[0]
-	}
-	return entryID{}
-}
-
 // newest returns the ID of a state's last entry, and those of the commands that follow it in the log.
 func (h history) newest(s *fsm.State, last uint64) []entryID {
 	applied := lastApplied(s)

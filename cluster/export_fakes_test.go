@@ -213,6 +213,7 @@ func (f *Fake) RunAdmission() { f.run(newAdmission(f.p, f, f, f).seek) }
 func (f *Fake) RunHealer() (halted func() error) {
 	part := newHealer(f.p, f, f, nobody{})
 	part.applier.apply([]*raft.Log{{Index: 1, Term: 1, Data: (&fsm.Entry{Time: time.Now()}).Encode()}})
+	f.p.self.now.Store(int32(roleMember))
 	f.run(part.watchDigests)
 	return f.p.replica.Halted
 }

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"testing"
 
@@ -42,4 +43,40 @@ func NewGivesUp() func(leader string) bool {
 	return func(leader string) bool {
 		return g.givesUp(clearance{leaderID: leaderID{name: leader}}, context.DeadlineExceeded)
 	}
+}
+
+// KeepFork records the node's last applied entry as lost, like releases up to 0.7.0.
+func (c *Cluster) KeepFork() error {
+	applied := c.consensus.forks.history().newest(c.State(), 0)[0]
+	return c.self.save(func(id *identity) { id.Fork = applied })
+}
+
+// HasDiscardedLog reports whether the node still votes by a log that it has discarded.
+func (c *Cluster) HasDiscardedLog() bool { return c.self.identity().Discarded.isSet() }
+
+// AppendUncommitted adds entries of the last term to the log of a stopped node.
+func AppendUncommitted(cfg Config, count int) error {
+	stores, err := NewDirStorage(cfg.DataDir, cfg.LogStore, cfg.Logger).Open()
+	if err != nil {
+		return err
+	}
+
+	var last raft.Log
+	index, err := stores.Log.LastIndex()
+	err = errors.Join(err, stores.Log.GetLog(index, &last))
+
+	var tail []*raft.Log
+	for k := range uint64(count) {
+		tail = append(tail, &raft.Log{Index: index + 1 + k, Term: last.Term, Data: (&fsm.Entry{}).Encode()})
+	}
+	return errors.Join(err, stores.Log.StoreLogs(tail), stores.Close())
+}
+
+// SaveOnce saves the node's state as lost, unless the node counts it as saved.
+func (c *Cluster) SaveOnce() error {
+	g := c.consensus.forks
+	if g.isSaved() {
+		return nil
+	}
+	return g.save(Loss{To: c.State().Index(), State: c.State(), IsCommitted: true})
 }

@@ -26,8 +26,12 @@ const (
 	compareFor = 5 * time.Second
 )
 
-// errForked is why a node has stopped applying the log while it waits for its admission.
-var errForked = errors.New("its state has changes that the leader lacks; it rejoins once the other voters have a quorum without it")
+var (
+	// errForked is why a node has stopped applying the log while it waits for its admission.
+	errForked = errors.New("its state has changes that the leader lacks; it is about to rejoin with an empty log")
+	// errOutdated refuses a message whose sender has stopped leading during the comparison.
+	errOutdated = errors.New("the leader has changed during the comparison of the logs")
+)
 
 // leaderID names the sender of a Raft message.
 type leaderID struct {
@@ -55,26 +59,32 @@ func senderOf(command any) (leaderID, bool) {
 // rejoiner lets this node begin again with an empty log.
 type rejoiner interface {
 	askToBeAdmitted(ctx context.Context, leader string) (notice, error)
-	startAnew() error
+	startAnew(kept discardedLog) error
+}
+
+// suspender stops the applier, so that the node serves no reads, and lets it continue.
+type suspender interface {
+	suspend()
+	resume() bool
 }
 
 // forkGuard saves what this node has and its leader lacks, before Raft replaces it. Such a fork of the history needs a
-// voter whose disk was reverted. See ADR 116.
+// voter whose disk was reverted. See ADR 11.
 //
 //	a leader's message ──this node is current, and the message only appends──► Raft
 //	        ▼
 //	compare with the leader ──it has everything, or nobody can tell──────────► Raft
 //	        ├─it lacks only the tail─► save, if it may have been committed───► Raft
 //	        └─it lacks more──────────► save, serve no reads ──admitted──► restart with an empty log
-//	                                     └─not admitted soon────────────────► Raft, and ask again
+//	                                     ├─not admitted soon────────────► the same, but stay a voter
+//	                                     └─that leader is gone──────────► serve again, and compare with the next
 type forkGuard struct {
 	*process
 	raft     raftView
 	files    *raftFiles
 	peers    stateSource
 	rejoiner rejoiner
-	// halt stops the applier, so that the node serves no reads.
-	halt func(why error)
+	applier  suspender
 
 	// turn holds a token during a comparison. cleared is the leader of the last one.
 	turn    chan struct{}
@@ -84,8 +94,14 @@ type forkGuard struct {
 	failingSince time.Time
 	// isUnproven says that the last comparison gave no result.
 	isUnproven atomic.Bool
-	// isSaved says that this process has saved committed entries, and isRejoining that it keeps asking for admission.
-	isSaved, isRejoining atomic.Bool
+	// yieldsUntil ends the time in which a comparison keeps this node from asking for votes. It is nil between comparisons.
+	yieldsUntil atomic.Pointer[time.Time]
+	// awaited is the leader of the last comparison, and awaitedUntil the yieldsUntil of the first one with it. Both belong to
+	// the holder of the turn.
+	awaited      clearance
+	awaitedUntil time.Time
+	// saved is the last entry of the state that this process has saved with committed entries.
+	saved atomic.Pointer[logEnd]
 }
 
 func newForkGuard(p *process, r raftView, files *raftFiles, peers stateSource) *forkGuard {
@@ -127,14 +143,20 @@ func (g *forkGuard) passes(command any) bool {
 	switch {
 	case !isOfLeader:
 		return true
-	case !isAppend:
+	case !isAppend, g.startsOver(req):
 		return g.cfg.Omit.Has(safeguard.SaveLostLog)
 	case g.isCleared(l):
 		return true
 	case isHeartbeat(req):
 		return l.term > g.raft.status().term || g.trusts(l)
 	}
-	return g.trusts(l) && req.PrevLogEntry >= g.replica.ownPosition()
+	return g.trusts(l) && !g.isSuspended() && req.PrevLogEntry >= g.replica.ownPosition()
+}
+
+// startsOver reports whether an append begins at the first entry although this node has applied some. Raft sends that after
+// it has found no common entry, and refuses it for ever if this node's log begins later.
+func (g *forkGuard) startsOver(req *raft.AppendEntriesRequest) bool {
+	return req.PrevLogEntry == 0 && len(req.Entries) > 0 && g.replica.ownPosition() > 0
 }
 
 // clear returns nil once Raft may have a leader's message. A snapshot is always compared first.
@@ -142,6 +164,8 @@ func (g *forkGuard) clear(ctx context.Context, command any) error {
 	select {
 	case g.turn <- struct{}{}:
 		defer func() { <-g.turn }()
+	case <-time.After(g.cfg.Timing.PeerTimeout): // the sender has given up, and may no longer lead
+		return context.DeadlineExceeded
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -155,6 +179,15 @@ func (g *forkGuard) clear(ctx context.Context, command any) error {
 
 // clearSoon begins a comparison with a leader, unless one is running.
 func (g *forkGuard) clearSoon(l leaderID) {
+	g.tryTurn(func() {
+		if !g.isCleared(l) {
+			_ = g.check(g.ctx, l) // the next message tries again
+		}
+	})
+}
+
+// tryTurn runs a function in the background while it holds the turn. It does nothing if the turn is taken.
+func (g *forkGuard) tryTurn(do func()) {
 	select {
 	case g.turn <- struct{}{}:
 	default:
@@ -163,16 +196,14 @@ func (g *forkGuard) clearSoon(l leaderID) {
 
 	g.wg.Go(func() {
 		defer func() { <-g.turn }()
-		if !g.isCleared(l) {
-			_ = g.check(g.ctx, l) // the next message tries again
-		}
+		do()
 	})
 }
 
 // verdict is what a comparison has shown.
 type verdict struct {
-	// lost is the index of the first compared entry that the leader lacks, or 0.
-	lost uint64
+	// lost is the first compared entry that the leader lacks, or zero.
+	lost entryID
 	// isCommitted says that this entry was committed.
 	isCommitted bool
 	// mustRejoin says that the node has applied lost entries, or that Raft would not replace them.
@@ -187,21 +218,23 @@ func judgeFindings(entries []entryID, found []finding, committed, lastTerm, lead
 		return verdict{mustRejoin: lastTerm > leaderTerm}
 	}
 
-	v := verdict{lost: entries[first].Index}
-	v.isCommitted = first == 0 || v.lost <= committed
+	v := verdict{lost: entries[first]}
+	v.isCommitted = first == 0 || v.lost.Index <= committed
 	v.mustRejoin = v.isCommitted || lastTerm >= leaderTerm || slices.Contains(found, entryDiffers)
 	return v
 }
 
 // check compares this node with a leader, and saves what that lacks. After an error, Raft must not hear the leader.
 func (g *forkGuard) check(ctx context.Context, l leaderID) error {
-	if !g.raft.status().started {
+	if !g.raft.status().started || g.Err() != nil {
 		return errNotInRaft
 	}
 
 	cleared := g.clearanceOf(l)
-	state, end, committed := g.replica.State(), g.raft.lastEntry(), g.files.logs.committed.Load()
-	entries := g.history().newest(state, end.index)
+	defer g.yieldTo(cleared)()
+
+	state, f, committed := g.replica.State(), g.forkWith(l), g.files.logs.committed.Load()
+	entries := g.history().newest(state, f.end.index)
 	if state.Index() == 0 && len(entries) == 1 { // nothing to lose
 		g.cleared.Store(&cleared)
 		return nil
@@ -212,9 +245,9 @@ func (g *forkGuard) check(ctx context.Context, l leaderID) error {
 	case err == nil:
 		g.failing = clearance{}
 		g.isUnproven.Store(found[0] == entryUnknown)
-		v := judgeFindings(entries, found[:len(entries)], committed, end.term, l.term)
+		v := judgeFindings(entries, found[:len(entries)], committed, f.end.term, l.term)
 		v.mustRejoin = v.mustRejoin || slices.ContainsFunc(found[len(entries):], finding.isLost)
-		err = g.act(ctx, l, v, state, end.index)
+		err = g.act(ctx, f, v, state)
 	case errors.Is(err, peer.ErrNotLeader) && l.term < g.raft.status().term:
 		return nil // Raft tells it that it was deposed
 	case g.givesUp(cleared, err):
@@ -229,7 +262,7 @@ func (g *forkGuard) check(ctx context.Context, l leaderID) error {
 	return err
 }
 
-// keptFork returns the lost entry that [forkGuard.rememberFork] has recorded, if it is still a part of this node's history.
+// keptFork returns the lost entry that a release up to 0.7.0 has recorded, if it is still a part of this node's history.
 func (g *forkGuard) keptFork() []entryID {
 	fork := []entryID{g.self.identity().Fork}
 	if fork[0].Index == 0 {
@@ -243,21 +276,24 @@ func (g *forkGuard) keptFork() []entryID {
 	return fork
 }
 
-// yields reports whether this node leaves elections to others, because its state has lost changes. That is bounded: only
-// nodes of its own history may be left.
-func (g *forkGuard) yields() bool {
-	return time.Since(g.created) < g.cfg.Timing.Stuck && len(g.keptFork()) > 0
+// yieldTo keeps this node from asking for votes during a comparison, in which its Raft hears no leader. Two losers would
+// otherwise depose the leader for which they are saving. That is bounded, because their saves may keep failing.
+func (g *forkGuard) yieldTo(leader clearance) (end func()) {
+	if g.awaited != leader {
+		g.awaited, g.awaitedUntil = leader, time.Now().Add(g.cfg.Timing.Stuck)
+	}
+	if leader.term >= g.raft.status().term {
+		g.yieldsUntil.Store(new(g.awaitedUntil))
+	}
+	return func() { g.yieldsUntil.Store(nil) }
 }
 
-// rememberFork records an entry of a loss for later processes. Raft may append a leader's entries before this node is
-// admitted. After a restart, its last entries would then pass a comparison although its state has the lost changes.
-func (g *forkGuard) rememberFork(loss Loss) error {
-	if len(g.keptFork()) > 0 {
-		return nil
-	}
-
-	fork := g.history().lastingEntry(loss.From, loss.To)
-	return g.self.save(func(id *identity) { id.Fork = fork })
+// yields reports whether this node leaves elections to others, because its state has lost changes or is being compared.
+// For a kept fork that is bounded too: only nodes of its own history may be left.
+func (g *forkGuard) yields() bool {
+	until := g.yieldsUntil.Load()
+	isComparing := until != nil && time.Now().Before(*until)
+	return isComparing || g.isSuspended() || (time.Since(g.created) < g.cfg.Timing.Stuck && len(g.keptFork()) > 0)
 }
 
 // givesUp reports whether another attempt to compare is pointless after an error. Releases up to 0.5.0 lack the call.
@@ -275,38 +311,37 @@ func (g *forkGuard) givesUp(leader clearance, err error) bool {
 	return time.Since(g.failingSince) >= compareFor
 }
 
-// act saves and rejoins as a verdict demands. The log of the judged state ends at index last.
-func (g *forkGuard) act(ctx context.Context, l leaderID, v verdict, state *fsm.State, last uint64) error {
-	if err := g.saveLost(ctx, l, v, state, last); err != nil {
+// act saves and rejoins as a verdict about a state demands.
+func (g *forkGuard) act(ctx context.Context, f fork, v verdict, state *fsm.State) error {
+	if (v.lost.Index > 0 || v.mustRejoin) && g.isOutdated(f) {
+		return errOutdated
+	}
+	if err := g.saveLost(ctx, f, v, state); err != nil {
 		async.Sleep(ctx, g.cfg.Timing.Reconcile) // each attempt replays the log
 		return err
 	}
-	if !v.mustRejoin || g.isRejoining.Load() {
+	if !v.mustRejoin {
 		return nil
 	}
 
-	g.halt(errForked)
-	if g.rejoinSoon(ctx, l.name) {
-		return ErrRestart
-	}
-	g.rejoinLater()
-	return ctx.Err()
+	f.verdict = v
+	return g.rejoin(ctx, f)
 }
 
 // saveLost saves the entries that a leader lacks, unless they are the usual tail of a leader that has failed.
-func (g *forkGuard) saveLost(ctx context.Context, l leaderID, v verdict, state *fsm.State, last uint64) error {
-	if v.lost == 0 || g.isSaved.Load() || (!v.mustRejoin && !g.mayHaveCommittedTail(state)) {
+func (g *forkGuard) saveLost(ctx context.Context, f fork, v verdict, state *fsm.State) error {
+	if v.lost.Index == 0 || g.isSaved() || (!v.mustRejoin && !g.mayHaveCommittedTail(state)) {
 		return nil
 	}
 
-	from := v.lost
+	from := v.lost.Index
 	if from <= state.Index() {
-		from = g.findFork(ctx, l, v.lost)
+		from = g.findFork(ctx, f.leader, from)
 	}
-	loss := g.history().lossFrom(from, last, state)
+	loss := g.history().lossFrom(from, f.end.index, state)
 	loss.IsCommitted = v.isCommitted
 	loss.IsRoutine = !loss.IsCommitted && !loss.concernsUsers()
-	return g.save(g.withCurrent(ctx, l.name, loss))
+	return g.save(g.withCurrent(ctx, f.leader.name, loss))
 }
 
 // withCurrent adds the leader's state to a partial loss. That only helps to name what is lost, so it may fail.
@@ -365,58 +400,21 @@ func (g *forkGuard) save(loss Loss) error {
 		g.log.Warn("the leader lacks entries of this node that may have been committed", "from", loss.From, "to", loss.To)
 		return nil
 	}
-	if err := g.rememberFork(loss); err != nil {
-		return fmt.Errorf("cannot write the identity file: %w", err)
-	}
-	g.isSaved.Store(true)
-	g.met.replaced.Inc()
-	g.log.Error("COMMITTED ENTRIES ARE BEING DELETED: the leader lacks entries that this node has applied; acknowledged writes may be lost",
-		"from", loss.From, "to", loss.To)
+	g.log.Warn("saved committed entries that the leader lacks", "from", loss.From, "to", loss.To)
+	g.saved.Store(&logEnd{loss.State.Term(), loss.State.Index()})
 	return nil
 }
 
-// rejoinSoon reports whether a leader has admitted this node within a few seconds; the node then restarts.
-func (g *forkGuard) rejoinSoon(ctx context.Context, leader string) bool {
-	ctx, cancel := context.WithTimeout(ctx, max(defaultProposeWait, 2*g.cfg.Timing.PeerTimeout))
-	defer cancel()
-
-	for !g.rejoin(ctx, leader) {
-		if !async.Sleep(ctx, g.cfg.Timing.Heartbeat) {
-			return false
-		}
-	}
-	return true
+// isSaved reports whether this process has saved its state. That ends when the node applies entries of another leader.
+func (g *forkGuard) isSaved() bool {
+	saved, state := g.saved.Load(), g.replica.State()
+	return saved != nil && state.Index() <= saved.index && state.Term() <= saved.term
 }
 
-// rejoinLater asks each leader for admission until one agrees. Meanwhile the node stays in Raft, because the leader needs
-// it for a quorum.
-func (g *forkGuard) rejoinLater() {
-	if g.isRejoining.Swap(true) {
-		return
-	}
-
-	g.wg.Go(func() {
-		for led := time.Now(); async.Sleep(g.ctx, async.Jitter(g.cfg.Timing.Reconcile)); {
-			leader, _ := g.raft.leader()
-			switch {
-			case leader != "" && leader != g.cfg.Name:
-				led = time.Now()
-				if g.rejoin(g.ctx, leader) {
-					return
-				}
-			case time.Since(led) > g.cfg.Timing.Stuck: // only the nodes of its own history may be left
-				g.fail(fmt.Errorf("%w: the leader that lacked its entries is gone", ErrRestart))
-				return
-			}
-		}
-	})
-}
-
-// rejoin gives up the log only after the admission, unlike a node with a damaged log. Two nodes that waited outside of
-// Raft would leave no quorum to admit either.
-func (g *forkGuard) rejoin(ctx context.Context, leader string) bool {
-	_, err := g.rejoiner.askToBeAdmitted(ctx, leader)
-	return err == nil && g.rejoiner.startAnew() == nil
+// reportDeletion logs and counts that this node gives up committed entries.
+func (g *forkGuard) reportDeletion(last uint64) {
+	g.met.replaced.Inc()
+	g.log.Error("COMMITTED ENTRIES ARE BEING DELETED: the leader lacks entries that this node has applied; acknowledged writes may be lost", "to", last)
 }
 
 // beforeReplacing is called before Raft deletes the entries from an index on. If the node has applied some, it saves
@@ -427,22 +425,31 @@ func (g *forkGuard) beforeReplacing(from, to uint64, isInSnapshot bool) error {
 		return nil
 	}
 
+	leader, _ := g.raft.leader()
 	wereApplied := g.history().has(state.Index(), state.Term()) // a state from another node passes over the log
-	if wereApplied && !g.isSaved.Load() {
+	if wereApplied && !g.isSaved() {
 		loss := g.history().lossFrom(from, to, state)
 		loss.IsCommitted = true
-		leader, _ := g.raft.leader()
 		if err := g.save(g.withCurrent(g.ctx, leader, loss)); err != nil {
 			return err
 		}
 	}
 
-	switch {
-	case !isInSnapshot:
+	if wereApplied && isInSnapshot { // a restart would read their effects from the snapshot
+		l := leaderID{leader, g.raft.status().term}
+		g.tryTurn(func() {
+			f := g.forkWith(l)
+			f.verdict = verdict{lost: lastApplied(state), isCommitted: true}
+			_ = g.rejoin(g.ctx, f) // the next message tries again
+		})
+		return errForked
+	}
+
+	if wereApplied {
+		g.reportDeletion(to)
+	}
+	if !isInSnapshot {
 		g.fail(fmt.Errorf("%w: committed entries were replaced", ErrRestart))
-	case wereApplied: // a restart would read their effects from the snapshot
-		g.halt(errForked)
-		g.rejoinLater()
 	}
 	return nil
 }
@@ -450,7 +457,7 @@ func (g *forkGuard) beforeReplacing(from, to uint64, isInSnapshot bool) error {
 // saveUnproven is called before a state is given up in a way that a fork would explain. It saves the state, unless a
 // comparison has settled that. current is the cluster's state, or nil.
 func (g *forkGuard) saveUnproven(current *fsm.State) error {
-	if !g.isUnproven.Load() || g.isSaved.Load() {
+	if !g.isUnproven.Load() || g.isSaved() {
 		return nil
 	}
 

@@ -77,7 +77,7 @@ func changedNames(loss cluster.Loss) (names []string) {
 	return names
 }
 
-// converge restarts the nodes that ask for it, until all have one template and lack another.
+// converge restarts the nodes that ask for it, until all have one template and lack another. Then each must accept a write.
 func (f *fleet) converge(has, lacks string) {
 	f.t.Helper()
 	f.eventually("all nodes have one history", func() (err error) {
@@ -91,6 +91,11 @@ func (f *fleet) converge(has, lacks string) {
 		}
 		return err
 	})
+
+	for _, n := range f.nodes {
+		mustPut(f.t, n.Cluster, "through-"+n.name)
+		f.allSee("through-" + n.name)
+	}
 }
 
 // goOnWithout starts two voters, and has them write once they no longer wait for the third.
@@ -209,31 +214,6 @@ func TestNothingIsGivenUpUntilItIsSaved(t *testing.T) {
 	})
 }
 
-// The late voter returns while the others have no leader, and wins with its higher term. Neither can be admitted without the other.
-func TestTwoVotersCanLoseToALateOne(t *testing.T) {
-	for name, opts := range map[string][]option{"in their logs": nil, "in their snapshots": {shortLog}} {
-		runVirtual(t, name, func(t *testing.T) {
-			var saved losses
-			f, good, reverted, away := revertedFleet(t, func(f *fleet, good *node) {
-				f.changeLeaders(4)
-				putTwo(f, good)
-			}, append(opts, saved.option)...)
-			f.goOnWithout(reverted, away, 30)
-			<-time.After(time.Second)
-			f.killAll()
-
-			f.start(f.nodes...)
-			f.converge("lost1", "new0")
-			saved.none(t, good)
-			for _, n := range []*node{reverted, away} {
-				if loss := saved.first(t, n); !loss.IsCommitted || !loss.State.Templates.Has("new29") {
-					t.Errorf("%s has not saved its last write as committed", n.name)
-				}
-			}
-		})
-	}
-}
-
 func TestLeaderThatCannotCompare(t *testing.T) {
 	for name, c := range map[string]struct {
 		elections, lost, kept int
@@ -340,42 +320,33 @@ func TestCurrentNodeComparesItselfWithARestartedLeader(t *testing.T) {
 	})
 }
 
-// While the leader needs a loser for its quorum, Raft appends to that node's log. Its last entry then proves nothing.
-func TestRestartDoesNotHideALoss(t *testing.T) {
-	for name, c := range map[string]struct {
-		elections, kept int
-		opts            []option
-	}{
-		"both histories use one term":   {1, 3, nil},
-		"the fork is inside a snapshot": {4, 25, []option{shortLog, func(c *cluster.Config) { c.Timing.TrailingLogs = 1000 }}},
-	} {
-		runVirtual(t, name, func(t *testing.T) {
-			var saved losses
-			f, good, reverted, away := revertedFleet(t, func(f *fleet, good *node) {
-				f.changeLeaders(c.elections)
-				putMany(t, good.Cluster, "lost", 60)
-			}, append(c.opts, saved.option)...)
-			f.goOnWithout(reverted, away, c.kept)
-			<-time.After(time.Second)
-			f.killAll()
-
-			f.start(good, away)
-			f.until("the late voter leads", func() bool { return good.Confirmed() && away.Halted() != nil })
-			putMany(t, good.Cluster, "after", 3)
-			f.killAll()
-
-			slow := &good.cfg.Timing // the logs are equal, and the loser would be the first to ask for votes
-			slow.Heartbeat, slow.Election = slow.Patience, slow.Patience
-			f.start(good, away)
-			f.until("the loser has stopped serving again", func() bool { return away.Halted() != nil })
-			if count := len(saved.of(away)); count != 1 {
-				t.Errorf("the loser has saved %d losses, want 1", count)
-			}
-
-			f.start(reverted)
-			f.converge("after0", "new0")
+// Releases up to 0.7.0 appended a leader's entries to a state with lost changes. Its last entry then proves nothing.
+func TestKeptForkIsCompared(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		f, good, reverted, away := revertedFleet(t, func(f *fleet, good *node) {
+			f.changeLeaders(1)
+			putMany(t, good.Cluster, "lost", 60)
 		})
-	}
+		f.goOnWithout(reverted, away, 3)
+		<-time.After(time.Second)
+		if away.State().Term() != good.State().Term() {
+			t.Skip("a split vote has given the histories different terms")
+		}
+		must(t, away.KeepFork())
+		f.killAll()
+
+		good.opened = (*cluster.Cluster).RefuseComparisons
+		f.start(good, away)
+		mustPut(t, good.Cluster, "after")
+		sees(t, away, "new0", "after")
+		f.killAll()
+
+		good.opened = nil
+		f.start(good, away)
+		f.restarts(away)
+		f.start(reverted)
+		f.converge("after", "new0")
+	})
 }
 
 // A batch that is sent again gets a new time, which the state does not take.

@@ -54,11 +54,15 @@ func newHealer(p *process, r raftMender, peers stateSource, s settler) *healer {
 // differs has read damaged memory or disk, and must not answer.
 func (h *healer) watchDigests(ctx context.Context) {
 	for async.Sleep(ctx, h.digestPause()) {
-		if h.replica.Halted() == nil {
+		if h.isComparable() {
 			h.compareDigests(ctx)
 		}
 	}
 }
+
+// isComparable reports whether this node takes part in comparisons of digests. Until a leader has confirmed its state, that
+// may be of another history. Two losers of a fork would outvote the winner, whose state would be replaced without being saved.
+func (h *healer) isComparable() bool { return h.replica.Halted() == nil && h.self.role().isConfirmed() }
 
 // digestPause returns the time until the next comparison.
 func (h *healer) digestPause() time.Duration {
@@ -156,7 +160,7 @@ func (h *healer) serveDigest(_ context.Context, req []byte) ([]byte, error) {
 		return nil, errMalformed
 	}
 	digest, known := h.replica.machine.DigestAt(index)
-	if !known || h.replica.Halted() != nil || index > h.raft.status().last { // a healed state may be ahead of the log
+	if !known || !h.isComparable() || index > h.raft.status().last { // a healed state may be ahead of the log
 		return nil, nil
 	}
 	return binary.BigEndian.AppendUint64(nil, digest), nil

@@ -81,6 +81,32 @@ func (s *logStore) covered() (uint64, error) {
 	return list[0].Index, nil // newest first
 }
 
+// followSnapshot removes the previous entry from an append that follows the newest snapshot, if the log reaches that far
+// but lacks the entry. hashicorp/raft looks only in the log, so it would refuse the append and get the snapshot again, for
+// ever (its issue 697). It still replaces the entries that conflict with the appended ones.
+func (s *logStore) followSnapshot(command any, applied uint64) any {
+	req, isAppend := command.(*raft.AppendEntriesRequest)
+	if !isAppend || req.PrevLogEntry == 0 || req.PrevLogEntry > applied { // a snapshot is stored before it is applied
+		return command
+	}
+
+	var previous raft.Log
+	if s.GetLog(req.PrevLogEntry, &previous) == nil && previous.Term == req.PrevLogTerm {
+		return command
+	}
+	if last, err := s.LastIndex(); err != nil || last < req.PrevLogEntry {
+		return command
+	}
+	list, err := s.snaps.List()
+	if err != nil || len(list) == 0 || list[0].Index != req.PrevLogEntry || list[0].Term != req.PrevLogTerm {
+		return command
+	}
+
+	proven := *req
+	proven.PrevLogEntry, proven.PrevLogTerm = 0, 0
+	return &proven
+}
+
 // StoreLog implements [raft.LogStore].
 func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 

@@ -36,11 +36,7 @@ func errUnusable(dir string, err error) error {
 // outside of Raft.
 func (f *raftFiles) open() (err error) {
 	if f.self.identity().SetAside {
-		if err := f.cfg.Storage.SetAside(); err != nil {
-			return fsm.Errorf(fsm.Unavailable, "data directory", f.cfg.DataDir, "contains an old Raft log that cannot be moved: %v", err).
-				WithHint("check that the directory is writable")
-		}
-		if err := f.self.save(func(id *identity) { id.SetAside, id.Abstains, id.Spans, id.Fork = false, false, nil, entryID{} }); err != nil {
+		if err := f.setAside(); err != nil {
 			return err
 		}
 	}
@@ -50,7 +46,29 @@ func (f *raftFiles) open() (err error) {
 		f.drop(damage)
 		return nil
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	if err := f.restoreTerm(); err != nil {
+		return errUnopened(f.cfg.DataDir, err)
+	}
+	return nil
+}
+
+// setAside moves log, vote and snapshots away, as an earlier process has decided.
+func (f *raftFiles) setAside() error {
+	if err := f.rememberTerm(); err != nil {
+		return err
+	}
+	if err := f.cfg.Storage.SetAside(); err != nil {
+		return fsm.Errorf(fsm.Unavailable, "data directory", f.cfg.DataDir, "contains an old Raft log that cannot be moved: %v", err).
+			WithHint("check that the directory is writable")
+	}
+	return f.self.save(func(id *identity) {
+		id.SetAside, id.Spans, id.Fork = false, nil, entryID{}
+		id.Abstains = id.Discarded.isSet()
+		id.Since = max(id.Since, id.Discarded.Last)
+	})
 }
 
 // chooseRole decides this node's role by its log, before Raft starts. An old copy of the log,
@@ -66,7 +84,7 @@ func (f *raftFiles) chooseRole(remembered func() uint64) error {
 		last = max(last, snaps[0].Index)
 	}
 	id, held := f.self.identity(), uint64(0)
-	if last > 0 {
+	if last > 0 || id.Discarded.isSet() {
 		held = max(id.Held, remembered())
 	}
 
@@ -79,6 +97,8 @@ func (f *raftFiles) chooseRole(remembered func() uint64) error {
 	}
 
 	switch {
+	case id.Discarded.isSet() && !isBehind:
+		f.self.on(logComplete)
 	case last == 0:
 		f.self.on(logEmpty)
 	case isBehind:

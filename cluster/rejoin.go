@@ -72,7 +72,7 @@ func (a *admission) seek(ctx context.Context) {
 		}
 		yes, err := a.askToBeAdmitted(ctx, leader)
 		if err == nil && now == roleDamaged {
-			err = a.startAnew()
+			err = a.startAnew(discardedLog{})
 		} else if err == nil {
 			err = a.takePart(ctx, leader, yes)
 		}
@@ -149,9 +149,9 @@ func (a *admission) takePart(ctx context.Context, leader string, yes notice) err
 	return a.self.admit(max(yes.index, a.rememberedByOthers(ctx)))
 }
 
-// startAnew restarts this node with an empty log, after a leader has admitted it.
-func (a *admission) startAnew() error {
-	if err := a.self.save(func(id *identity) { id.SetAside = true }); err != nil {
+// startAnew restarts this node with an empty log, and keeps something of the old one unless a leader has admitted it.
+func (a *admission) startAnew(kept discardedLog) error {
+	if err := a.self.save(func(id *identity) { id.SetAside, id.Discarded = true, kept }); err != nil {
 		return fmt.Errorf("cannot write the identity file: %w", err)
 	}
 	a.fail(fmt.Errorf("%w with an empty log", ErrRestart))

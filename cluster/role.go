@@ -45,7 +45,7 @@ const (
 	logDamaged            // the log cannot be used
 	logEmpty              // there is no log
 	logPartial            // the node stopped while it abstained
-	logComplete           // the log has all that the node has acknowledged
+	logComplete           // the log has all that the node has acknowledged, or a discardedLog stands in for it
 	promises              // the node promises itself to another founder
 	asksItself            // it asks the other founders for their promises
 	oldLeader             // the leader is of a release that cannot admit nodes
@@ -115,6 +115,16 @@ func (s *standing) on(e roleEvent) bool {
 // save changes the identity, in the file first and then in memory.
 func (s *standing) save(change func(*identity)) error {
 	return s.locked(func() error { return s.write(change) })
+}
+
+// saveIf changes the identity if it meets a condition.
+func (s *standing) saveIf(holds func(identity) bool, change func(*identity)) error {
+	return s.locked(func() error {
+		if !holds(s.identity()) {
+			return nil
+		}
+		return s.write(change)
+	})
 }
 
 // saveOn changes the identity and then the role, unless the event means nothing in this role.

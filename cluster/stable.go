@@ -28,8 +28,8 @@ type stableStore struct {
 
 // newStableStore writes the stored term again. Raft does that when it starts, and then could not return an error.
 func newStableStore(store raft.StableStore, w *withdrawal) (*stableStore, error) {
-	term, err := store.GetUint64(keyCurrentTerm)
-	if err != nil && err.Error() != "not found" { // as Raft recognizes a missing key
+	term, err := readNumber(store, keyCurrentTerm)
+	if err != nil {
 		return nil, fmt.Errorf("reading the term: %w", err)
 	}
 	if err := store.SetUint64(keyCurrentTerm, term); err != nil {

@@ -313,11 +313,15 @@ type identity struct {
 	// when no other node answers.
 	Held uint64 `json:"held,omitempty"`
 	// SetAside says that the next start begins with an empty log, because a
-	// leader has taken the node's vote away.
+	// leader has taken the node's vote away, or because Discarded is set.
 	SetAside bool `json:"setAside,omitempty"`
+	// Discarded is set until a voter that has lost a fork has caught up. So is
+	// Abstains, for releases up to 0.7.0, which ignore this field.
+	Discarded discardedLog `json:"discarded,omitzero"`
 	// Spans describe the entries up to the newest snapshot.
 	Spans []termSpan `json:"spans,omitempty"`
-	// Fork is a committed entry of this node that a leader lacked.
+	// Fork is a committed entry of this node that a leader lacked. Only releases up to 0.7.0 write it:
+	// they appended the leader's entries to a state with lost changes.
 	Fork entryID `json:"fork,omitzero"`
 	// Closed says that the node has had a cluster key. One that has lost its keys does
 	// not open its ports.

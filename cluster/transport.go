@@ -193,7 +193,7 @@ func newRaftTransport(p *process, r raftView, stream *raftStream, pacer *pacer, 
 		for {
 			select {
 			case rpc := <-t.NetworkTransport.Consumer():
-				mayVote := t.node.self.role().votes() && t.coldStart.allowsMessage(rpc.Command)
+				mayVote := t.node.self.role().votes() && t.allowsVote(rpc.Command)
 				if t.refuses(rpc) || (!mayVote && abstain(rpc)) {
 					continue
 				}
@@ -241,6 +241,7 @@ func (t *raftTransport) receive(rpc raft.RPC) {
 	rpc = t.observe(rpc)
 	rpc.Command = hearNewcomer(rpc.Command, t.node.cfg.Name, t.isNewcomer)
 	rpc.Command = boundCommit(rpc.Command) // after observe, which learns from the true index how far behind this node is
+	rpc.Command = t.forks.files.logs.followSnapshot(rpc.Command, t.node.replica.ownPosition())
 	t.deliver(rpc)
 }
 

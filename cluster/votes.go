@@ -11,7 +11,7 @@ func (t *raftTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, req
 	if !t.node.self.role().votes() {
 		return errAbstains
 	}
-	if !t.coldStart.allowsMessage(req) || t.forks.yields() {
+	if !t.allowsVote(req) || t.forks.yields() {
 		return nil // not granted
 	}
 	err := t.askVoter(func() error { return t.NetworkTransport.RequestVote(id, to, req, resp) })
@@ -26,7 +26,7 @@ func (t *raftTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, 
 	if !t.node.self.role().votes() {
 		return errAbstains
 	}
-	if !t.coldStart.allowsMessage(req) || t.forks.yields() {
+	if !t.allowsVote(req) || t.forks.yields() {
 		return nil // not granted
 	}
 	err := t.askVoter(func() error { return t.NetworkTransport.RequestPreVote(id, to, req, resp) })
@@ -34,6 +34,20 @@ func (t *raftTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, 
 		return errTerm
 	}
 	return err
+}
+
+// allowsVote reports whether this node may send or grant a request for a vote now. It is true for any other message.
+func (t *raftTransport) allowsVote(command any) bool {
+	var candidate logEnd
+	switch req := command.(type) {
+	case *raft.RequestVoteRequest:
+		candidate = logEnd{req.LastLogTerm, req.LastLogIndex}
+	case *raft.RequestPreVoteRequest:
+		candidate = logEnd{req.LastLogTerm, req.LastLogIndex}
+	default:
+		return true
+	}
+	return t.coldStart.allows(candidate) && t.node.self.identity().Discarded.allows(candidate)
 }
 
 // askVoter sends a request of an election, and repeats it after an early failure.

@@ -4,6 +4,7 @@ package e2e_test
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"net/http/httptest"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -97,6 +99,85 @@ func TestLateVoterReportsLostChanges(t *testing.T) {
 		isReported := slices.ContainsFunc(st.Problems, func(p client.StatusProblem) bool { return p.Code == "changes_lost" })
 		if trail := f.cli("audit", "list", "-o", "json"); isReported || !strings.Contains(trail, "acknowledge-loss") {
 			return fmt.Errorf("the status has %+v, and the audit trail %s", st.Problems, trail)
+		}
+		return nil
+	})
+	mustPut(t, f.client(good), "last", "1")
+}
+
+// TestLateVoterWinsAColdStart starts three voters together, after two have written far more than the third has entries. The
+// third has the higher term, so the two lose their changes, and neither can be admitted without the other.
+func TestLateVoterWinsAColdStart(t *testing.T) {
+	full(t)
+	t.Parallel()
+	f := running(t, 3)
+	f.reachesNewestLevel()
+	late, reverted, away := f.nodes[0], f.nodes[1], f.nodes[2]
+	mustPut(t, f.any(), "shared", "1")
+	f.equalStates()
+
+	reverted.kill()
+	image := filepath.Join(t.TempDir(), "image")
+	must(t, exec.Command("cp", "-a", reverted.dir, image).Run())
+	reverted.start()
+	f.whole()
+
+	away.kill()
+	for range 8 { // each election raises the term
+		leader := f.leaderAmong(late, reverted)
+		leader.kill()
+		leader.start()
+	}
+	f.leaderAmong(late, reverted)
+	mustPut(t, f.client(late), "late", "1")
+	late.kill()
+	reverted.kill()
+
+	must(t, os.RemoveAll(reverted.dir))
+	must(t, exec.Command("cp", "-a", image, reverted.dir).Run())
+	reverted.start()
+	away.start()
+	writeUntilCompacted(t, f.client(f.leaderAmong(reverted, away)), reverted, away)
+	reverted.kill()
+	away.kill()
+
+	began := time.Now()
+	f.startAll()
+	eventually(t, 30*time.Second, "a write after the cold start", func() error {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		_, err := put(ctx, f.any(), "after", "1")
+		return err
+	})
+	t.Logf("the first write was accepted %s after the start", time.Since(began).Round(100*time.Millisecond))
+
+	f.whole()
+	f.equalStates()
+	for _, n := range []*node{reverted, away} {
+		must(t, n.prints([]string{"template", "get", "late"}, "late"))
+		f.awaitFinding("changes_lost", n.name, "node acknowledge")
+		mustPut(t, f.client(n), "last", n.name)
+	}
+}
+
+// writeUntilCompacted makes enough changes for a snapshot, and waits until the nodes have shortened their logs. The wal
+// store brings deleted entries back at a start until their segment is gone.
+func writeUntilCompacted(t *testing.T, c *client.Client, nodes ...*node) {
+	t.Helper()
+	padding := strings.Repeat("x", 1000)
+	for k := range 8400 {
+		args := append(slices.Repeat([]string{padding}, 5), fmt.Sprint(k))
+		_, err := c.PutTemplate(t.Context(), fsm.Template{Name: "other", Driver: "process", Command: fsm.SampleCommand, Args: args})
+		must(t, err)
+	}
+
+	eventually(t, 2*time.Minute, "shorter logs", func() error {
+		for _, n := range nodes {
+			snapshots, _ := filepath.Glob(filepath.Join(n.dir, "raft", "snapshots", "*[0-9]")) // the patterns are valid
+			first, _ := filepath.Glob(filepath.Join(n.dir, "raft", "wal", "*00001.seg"))
+			if len(snapshots) == 0 || len(first) > 0 {
+				return fmt.Errorf("%s has the snapshots %v and the first segment %v", n.name, snapshots, first)
+			}
 		}
 		return nil
 	})

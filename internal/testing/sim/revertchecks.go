@@ -39,6 +39,18 @@ func (r *revertRun) check(ctx context.Context) {
 			r.w.violate(checkNoFalseAlarm, "%s: %s", f.Code, f.Message)
 		}
 	}
+	r.checkWrite(ctx)
+}
+
+// checkWrite fails the run unless the cluster still accepts a change.
+func (r *revertRun) checkWrite(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+
+	last := fsm.Template{Name: "last", Driver: driverName, Command: fsm.SampleCommand}
+	if err := r.w.proposeUntilApplied(ctx, "last-write", fsm.PutTemplate{Template: last}); err != nil {
+		r.w.violate("liveness", "the cluster accepts no write after the power cut: %v", err)
+	}
 }
 
 // mayLose reports whether the cluster may undo changes, if it saves them.
