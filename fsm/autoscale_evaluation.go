@@ -74,6 +74,10 @@ type Observation struct {
 	Burst Burst `json:"burst,omitzero"`
 	// Shards is present if the group routes by shard.
 	Shards RoutedShards `json:"shards,omitzero"`
+	// Idle is the number of healthy instances that get almost none of the load, in a group with sticky sessions.
+	Idle int `json:"idle,omitempty"`
+	// DeliveryTimeouts is true if an alarm or a message has timed out within the last minute.
+	DeliveryTimeouts bool `json:"deliveryTimeouts,omitempty"`
 }
 
 // Horizon is how far a forecast must look: until an instance serves that the next evaluation launches.
@@ -146,9 +150,12 @@ type Evaluation struct {
 	Overload Overload `json:"overload,omitzero"`
 	// Capacity is what an earlier overload has shown one instance to handle.
 	Capacity LearnedCapacity `json:"capacity,omitzero"`
-	// ShardLimit is why more instances could not take the group's load: "shards" if each shard has an instance already, or
-	// "hotShard" if the load is that of the busiest shard.
+	// ShardLimit is why more instances could not take the group's load: "shards" if each shard has an instance already,
+	// "hotShard" if the load is that of the busiest shard, "frozenShards" if the shard map is frozen, or "stickySessions" if
+	// sessions keep the load away from idle instances.
 	ShardLimit string `json:"shardLimit,omitempty"`
+	// EndedPeriod is present until the group has returned to its size from before a schedule that was changed or deleted.
+	EndedPeriod EndedPeriod `json:"endedPeriod,omitzero"`
 }
 
 // Finding returns that of a policy; its verdict is empty if there is none.
@@ -215,6 +222,8 @@ func (s *State) BasisOf(g *Group) Basis {
 		b.MaxRules = 1
 	case s.Level() < LevelStateful:
 		b.MaxRules = 2
+	case s.Level() < LevelProducts:
+		b.MaxRules = 3
 	}
 	if b.ScaledAt.IsZero() {
 		b.ScaledAt = g.CreatedAt

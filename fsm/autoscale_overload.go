@@ -49,6 +49,9 @@ type Overload struct {
 	PerInstance float64 `json:"perInstance,omitempty"`
 	// Proportional is true if a trial raised throughput in proportion to the instances that it added.
 	Proportional bool `json:"proportional,omitempty"`
+	// Distorted is true if the throughput says nothing about the capacity per instance: alarms or messages have timed out,
+	// or the load could not move to all instances.
+	Distorted bool `json:"distorted,omitempty"`
 }
 
 // Throughput is a measurement of an overloaded group at one size.
@@ -88,5 +91,5 @@ func (p *packer) overload(e *Evaluation) {
 	o, c := &e.Overload, &e.Capacity
 	p.record(&c.Requests, &c.At, &c.DoublesAfter, (*string)(&o.State), &o.Since, &o.LastAt, &o.BaseSize, &o.Floor,
 		&o.Before.Serving, &o.Before.Rate, &o.Before.Seconds, &o.BaseThroughput, &o.TrialSize, &o.TrialAt,
-		&o.After.Serving, &o.After.Rate, &o.After.Seconds, &o.PerInstance, &o.Proportional, &o.Failures, &o.RetryAt)
+		&o.After.Serving, &o.After.Rate, &o.After.Seconds, &o.PerInstance, &o.Proportional, &o.Failures, &o.RetryAt, &o.Distorted)
 }

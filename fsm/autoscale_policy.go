@@ -299,6 +299,7 @@ func (c PutPolicy) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(Exhausted, "group", p.Group, "has %d policies, the most that are allowed", maxPolicies)
 	}
 	if p.Revision = have; !reflect.DeepEqual(&p, old) {
+		tx.endPeriod(old)
 		tx.forgetFinding(&p)
 	}
 	tx.created = !exists
@@ -338,6 +339,7 @@ func (c DeletePolicy) Apply(tx *Tx) (any, error) {
 	}
 	del(tx, &tx.State.Policies, key)
 	del(tx, &tx.State.Suspensions, key)
+	tx.endPeriod(p)
 	tx.forgetFinding(p)
 	return p, nil
 }

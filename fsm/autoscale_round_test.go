@@ -56,12 +56,13 @@ func newestEvaluation() *fsm.Evaluation {
 		Heap:   28, HeapAt: 29,
 	}
 	e.Starting, e.Readings[0].Newest, e.Readings[0].Others = 3, 0.5, 0.125
-	e.Shards, e.ShardLimit = fsm.RoutedShards{Keyspace: "rooms", Count: 64, Busiest: 7, Share: 0.75}, fsm.LimitHotShard
+	e.Shards, e.ShardLimit = fsm.RoutedShards{Keyspace: "rooms", Count: 64, Busiest: 7, Share: 0.75, FrozenOwners: 2}, fsm.LimitHotShard
+	e.Idle, e.DeliveryTimeouts, e.EndedPeriod = 4, true, fsm.EndedPeriod{Policy: "night", Size: 5}
 	e.Capacity = fsm.LearnedCapacity{Requests: 30, At: 1, DoublesAfter: fsm.Duration(time.Hour)}
 	e.Overload = fsm.Overload{
 		State: fsm.OverloadTrial, Since: 2, LastAt: 3, BaseSize: 4, BaseThroughput: 5, Floor: 6, TrialSize: 7, TrialAt: 8,
 		Before: fsm.Throughput{Serving: 9, Rate: 10, Seconds: 11}, After: fsm.Throughput{Serving: 12, Rate: 13, Seconds: 14},
-		Failures: 15, RetryAt: 16, PerInstance: 17, Proportional: true,
+		Failures: 15, RetryAt: 16, PerInstance: 17, Proportional: true, Distorted: true,
 	}
 	return e
 }

@@ -9,9 +9,11 @@ type RoutedShards struct {
 	// too few requests were counted.
 	Busiest int     `json:"busiest,omitempty"`
 	Share   float64 `json:"share,omitempty"`
+	// FrozenOwners is present if the shard map is frozen. It is the number of instances that own shards, and at least 1.
+	FrozenOwners int `json:"frozenOwners,omitempty"`
 }
 
-// The values of [Evaluation.ShardLimit], which also name a [Clamp].
+// Values of [Evaluation.ShardLimit], which also name a [Clamp].
 const (
 	// LimitShards is for a group that has an instance for each shard.
 	LimitShards = "shards"

@@ -538,6 +538,7 @@ func (c SetDesired) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 	cause := cmp.Or(c.Reason, "scaled by hand")
+	tx.keepSize(g.Name)
 	tx.addOutsideChange(g, c.To, cause)
 	return tx.setDesired(g, c.From, c.To, cause, "")
 }

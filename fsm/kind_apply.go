@@ -66,6 +66,11 @@ func (c ApplyDescriptions) Apply(tx *Tx) (any, error) {
 		}
 		delete(tx.pending, s.Ref)
 	}
+	for _, p := range c.Groups {
+		if !a.keepsDesired(p) {
+			tx.keepSize(p.Group.Name)
+		}
+	}
 	for _, before := range ports {
 		if err := tx.checkNewPorts(before); err != nil {
 			return nil, locate(err, Ref{KindGroup, before.group})
@@ -253,9 +258,14 @@ func (i *PlanItem) noteWrite(old, row any, before, after map[string]any) {
 	describedKind(i.Kind).explainWrite(i, old, row)
 }
 
+// keepsDesired reports whether a group's description names no size, or one that its policies overrule.
+func (a applier) keepsDesired(put PutGroup) bool {
+	return put.KeepDesired || a.scaled[put.Group.Name] || a.tx.isAutoscaled(put.Group.Name, a.tx.pending)
+}
+
 func (a applier) writeGroup(put PutGroup, i *PlanItem) error {
 	old, exists := a.tx.Groups.Get(i.Name)
-	if exists && !put.KeepDesired && (a.scaled[i.Name] || a.tx.isAutoscaled(i.Name, a.tx.pending)) {
+	if exists && !put.KeepDesired && a.keepsDesired(put) {
 		if put.KeepDesired = true; put.Group.Desired != old.Desired {
 			i.say("desired %d is ignored: its policies choose the size", put.Group.Desired)
 		}

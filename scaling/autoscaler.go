@@ -158,7 +158,7 @@ func (r *run) tick(ctx context.Context) error {
 	if err := superseded(r.cluster.State(), r.term); err != nil {
 		return err
 	}
-	if r.cluster.State().Policies.Len() == 0 {
+	if !hasGroupsToEvaluate(r.cluster.State()) {
 		return nil // nothing is collected or written for nobody
 	}
 	observe := r.gather(ctx)

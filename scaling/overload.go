@@ -7,8 +7,9 @@ import (
 
 // What the proxies report of a group besides its metrics; see [fsm.Observation].
 const (
-	sampleCompleted = "proxy.completed"
-	sampleTimedOut  = "proxy.timedOut"
+	sampleCompleted        = "proxy.completed"
+	sampleTimedOut         = "proxy.timedOut"
+	sampleDeliveryTimeouts = "@deliveryTimeouts"
 )
 
 // observeOverload adds what a trial is judged by, whichever metrics the policies use.
@@ -25,6 +26,8 @@ func (c *census) observeOverload(s *fsm.State, o *fsm.Observation) {
 			completed += m.Value
 		case m.Metric == sampleTimedOut:
 			timedOut += m.Value
+		case m.Metric == sampleDeliveryTimeouts:
+			o.DeliveryTimeouts = true
 		}
 	}
 

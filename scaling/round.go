@@ -42,7 +42,7 @@ func (r *run) evaluateAll(ctx context.Context, observe observer) {
 }
 
 // evaluate decides for a group. It returns nil if there is nothing to record: no
-// policy, or no metric and the same verdicts as a short time ago.
+// policy and no ended period, or no metric and the same verdicts as a short time ago.
 func (r *run) evaluate(s *fsm.State, group string, observe observer) *evaluated {
 	g, ok := s.Groups.Get(group)
 	if !ok || g.Deleting {
@@ -50,7 +50,7 @@ func (r *run) evaluate(s *fsm.State, group string, observe observer) *evaluated 
 	}
 	out := &evaluated{group: group, Record: fsm.Record{Basis: s.BasisOf(g)}}
 	b, e := &out.Basis, &out.Evaluation
-	if len(b.Policies) == 0 {
+	if len(b.Policies) == 0 && !isReturning(g, &b.Memory) {
 		return nil
 	}
 	o := observe(s, g, b)
@@ -64,6 +64,25 @@ func (r *run) evaluate(s *fsm.State, group string, observe observer) *evaluated 
 		return nil
 	}
 	return out
+}
+
+// isReturning reports whether a group has yet to return to its size from before a schedule that was changed or deleted.
+func isReturning(g *fsm.Group, m *fsm.Memory) bool {
+	return m.Last.EndedPeriod != fsm.EndedPeriod{} && !g.EveryNode
+}
+
+// hasGroupsToEvaluate reports whether any group has a policy, or has yet to return from one.
+func hasGroupsToEvaluate(s *fsm.State) bool {
+	if s.Policies.Len() > 0 {
+		return true
+	}
+
+	for name, m := range s.Memories.All() {
+		if g, exists := s.Groups.Get(name); exists && isReturning(g, m) {
+			return true
+		}
+	}
+	return false
 }
 
 // record writes evaluations as one command, or as several if one would be too large.

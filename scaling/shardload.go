@@ -51,7 +51,7 @@ func (loads shardLoads) routedShards(s *fsm.State, group string, arriving float6
 		return fsm.RoutedShards{}
 	}
 
-	out := fsm.RoutedShards{Keyspace: k.Name, Count: k.Shards}
+	out := fsm.RoutedShards{Keyspace: k.Name, Count: k.Shards, FrozenOwners: frozenOwners(s, k)}
 	load := loads[k.Name]
 	isComplete := load.Generation == k.Generation && len(load.Silent) == 0
 	counted := load.Total()
@@ -69,6 +69,21 @@ func (loads shardLoads) routedShards(s *fsm.State, group string, arriving float6
 
 	out.Busiest, out.Share = shard, policy.Round(share)
 	return out
+}
+
+// frozenOwners returns [fsm.RoutedShards.FrozenOwners].
+func frozenOwners(s *fsm.State, k *fsm.Keyspace) int {
+	if !k.Frozen || s.Level() < fsm.LevelProducts {
+		return 0
+	}
+
+	owners := map[string]bool{}
+	for _, shard := range s.ShardsOf(k.Name) {
+		if shard.Owner != "" {
+			owners[shard.Owner] = true
+		}
+	}
+	return max(len(owners), 1)
 }
 
 // observeShards adds the keyspace by which the group routes. The busiest shard counts only while it has an owner

@@ -29,7 +29,7 @@ func growthUseless(d *diagnosis) {
 func groupAtMax(d *diagnosis) {
 	for _, g := range d.groups {
 		held, isHeld := d.shortfallOf(g)
-		if !isHeld || held.IsOfShards {
+		if !isHeld || held.IsPinned {
 			continue
 		}
 
@@ -40,10 +40,15 @@ func groupAtMax(d *diagnosis) {
 }
 
 // shardLimit reports a group whose load more instances could not take, because only a shard's owner gets its requests.
-func shardLimit(d *diagnosis) {
+func shardLimit(d *diagnosis) { d.reportPinnedLoad(false) }
+
+// stickyLoad reports a group whose sticky sessions keep its load away from idle instances.
+func stickyLoad(d *diagnosis) { d.reportPinnedLoad(true) }
+
+func (d *diagnosis) reportPinnedLoad(ofSessions bool) {
 	for _, g := range d.groups {
 		held, _ := d.shortfallOf(g)
-		if !held.IsOfShards {
+		if !held.IsPinned || held.IsOfSessions != ofSessions {
 			continue
 		}
 
@@ -51,7 +56,7 @@ func shardLimit(d *diagnosis) {
 		if held.Need != "" {
 			detail += "; " + held.Need
 		}
-		if since, hasLasted := d.lasted(atShardLimit, g.Name, usualPeak); hasLasted {
+		if since, hasLasted := d.lasted(loadPinned, g.Name, usualPeak); hasLasted {
 			d.report(g.Name, since, held.Remedy, "more instances cannot help group %s: %s", g.Name, detail)
 		}
 	}

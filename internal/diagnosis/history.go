@@ -45,7 +45,7 @@ const (
 	unserving                   // the healthy instances of a routed group all fail their traffic check
 	awaitingTurn                // a member of a set waits for another member
 	belowNeed                   // a limit keeps a group below the size that it needs
-	atShardLimit                // a group's load needs more than its shards' owners can take
+	loadPinned                  // a group's load is too much for the instances to which shards or sessions pin it
 
 	tooFew       // a group has too few healthy instances
 	crashing     // a group's instances keep failing
@@ -85,8 +85,8 @@ func (h History) Observe(in Input) History {
 		if d.failsTrafficCheck(g) {
 			note(unserving, g.Name)
 		}
-		if held, isHeld := d.shortfallOf(g); held.IsOfShards {
-			note(atShardLimit, g.Name)
+		if held, isHeld := d.shortfallOf(g); held.IsPinned {
+			note(loadPinned, g.Name)
 		} else if isHeld {
 			note(belowNeed, g.Name)
 		}

@@ -24,7 +24,7 @@ func (d *diagnosis) uselessTrials(g *group) (o fsm.Overload, found bool) {
 }
 
 func (d *diagnosis) overloadHint(g *group) string {
-	if held, _ := d.shortfallOf(g); held.IsOfShards {
+	if held, _ := d.shortfallOf(g); held.IsPinned {
 		return held.Remedy
 	}
 	if _, found := d.uselessTrials(g); found {

@@ -138,6 +138,7 @@ var rules = []Rule{
 	{"group_at_max", warning, client.ProblemGroup, groupAtMax},
 	{"group_flapping", warning, client.ProblemGroup, groupFlapping},
 	{"shard_limit", warning, client.ProblemGroup, shardLimit},
+	{"sticky_load", warning, client.ProblemGroup, stickyLoad},
 	{"requests_hanging", warning, client.ProblemGroup, requestsHanging},
 	{"out_of_memory_loop", problem, client.ProblemGroup, outOfMemoryLoop},
 	{"crash_loop", problem, client.ProblemGroup, crashLoop},

@@ -35,3 +35,19 @@ func TestShardLimit(t *testing.T) {
 	c.evaluateFor(diagnosis.Step, e)
 	c.expect()
 }
+
+func TestLoadThatCannotMove(t *testing.T) {
+	c := scalesOnJobs(t)
+	e := fsm.Evaluation{Need: 3, ShardLimit: "stickySessions"}
+	e.Serving, e.Idle = 3, 2
+	c.evaluateFor(time.Minute, e)
+	found := c.expect("sticky_load web")[0]
+	contains(t, found.Message, "sticky sessions keep its load on 1 of 3 instances")
+	contains(t, found.Hint, "--sessions shared")
+
+	e.ShardLimit, e.Idle, e.Shards = "frozenShards", 0, fsm.RoutedShards{Keyspace: "rooms", Count: 8, FrozenOwners: 1}
+	c.evaluateFor(time.Minute, e)
+	found = c.expect("shard_limit web")[0]
+	contains(t, found.Message, "keyspace rooms is frozen, so its shards stay on 1 instance")
+	contains(t, found.Hint, "paceline keyspace update rooms --frozen=false")
+}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/scaling"
 )
 
@@ -98,5 +99,33 @@ func (n *Node) samplesSince(since time.Time) []scaling.MetricSample {
 			}
 		})
 	}
+
+	for group := range n.groupsWithDeliveryTimeouts() {
+		add(group, "@deliveryTimeouts", 1)
+	}
+	n.proxy.SessionLoads(func(group, instance string, requests, concurrency float64) {
+		list = append(list,
+			scaling.MetricSample{Node: n.cfg.Name, Group: group, Instance: instance, Metric: "@sessionRequests", Value: requests, At: now},
+			scaling.MetricSample{Node: n.cfg.Name, Group: group, Instance: instance, Metric: "@sessionConcurrency", Value: concurrency, At: now})
+	})
 	return list
+}
+
+// groupsWithDeliveryTimeouts returns the groups to which this node has sent an alarm or a message that timed out within
+// the last minute.
+func (n *Node) groupsWithDeliveryTimeouts() map[string]bool {
+	s, groups := n.cluster.State(), map[string]bool{}
+	for id, seen := range n.proxy.Owners() {
+		i, exists := s.Instances.Get(id)
+		if !exists || seen.LostAlarm == 0 {
+			continue
+		}
+
+		// LostAlarm counts from the start of the delivery.
+		g, exists := s.Groups.Get(i.Group)
+		if exists && g.Service.IsDurable() && seen.LostAlarm <= durablekeys.AlarmTimeout(g.Service)+time.Minute {
+			groups[i.Group] = true
+		}
+	}
+	return groups
 }

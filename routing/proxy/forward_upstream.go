@@ -60,6 +60,7 @@ type instance struct {
 	backlog         measure.Backlog
 	turns           throttle.Queue  // see awaitTurn
 	lastSample      measure.Reading // Sample's own
+	usage           measure.Usage   // [Proxy.sampling] guards it
 	progress        progress        // the janitor's own
 	probedErrors    uint64          // the janitor's own; see agentWatch
 	isBeingChecked  atomic.Bool     // see lossWatch

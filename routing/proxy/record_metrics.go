@@ -233,6 +233,7 @@ func (p *Proxy) Sample(node string, push func(group, instance, metric string, va
 			sum := u.stats.latencySum.Load()
 			before := u.lastSample
 			u.lastSample = measure.Reading{Requests: total, Latency: sum}
+			u.usage.Add(before, u.lastSample, time.Duration(span*float64(time.Second)))
 			u.backlog.Judge(now, u.lastSample, pending[u.instance], len(pl.nodes))
 			if isUpgrading {
 				push(t.group, u.id, "requests", float64(total-before.Requests)/span)

@@ -46,7 +46,8 @@ func ObserveBurst(b *fsm.Basis, at time.Time, serving int, demand fsm.Burst) fsm
 	last := &b.Memory.Last
 	return fsm.Observation{
 		At: at, Interval: last.Interval, Readings: last.Readings, Serving: serving, Weight: last.Weight, Startup: last.Startup,
-		SlowScaleIn: last.SlowScaleIn, Shards: last.Shards, Burst: fsm.Burst{Requests: Round(demand.Requests), Waiting: Round(demand.Waiting)},
+		SlowScaleIn: last.SlowScaleIn, Shards: last.Shards, Idle: last.Idle,
+		Burst: fsm.Burst{Requests: Round(demand.Requests), Waiting: Round(demand.Waiting)},
 	}
 }
 
@@ -112,7 +113,7 @@ func (d *decider) decideBurst() {
 			d.schedule(p, &f)
 			d.Findings = append(d.Findings, f)
 		case isBurstFor(p, d.basis, &d.Observation, d.Burst):
-			need := d.burstNeed(p)
+			need := min(d.burstNeed(p), d.largestBurst())
 			d.Findings = append(d.Findings, fsm.Finding{
 				Policy: p.Name, Verdict: fsm.VerdictProposed, Size: max(d.From, d.sizeFor(need)), Load: Round(need * d.capacity(p)),
 			})

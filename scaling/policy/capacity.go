@@ -93,6 +93,26 @@ func (d *decider) learnTentatively() {
 	d.Capacity = fsm.LearnedCapacity{Requests: Round(measured), At: d.At.Unix(), DoublesAfter: doubling}
 }
 
+func (d *decider) hasDeliveryTimeouts() bool {
+	return d.Rules >= rulesOfPinnedLoad && d.DeliveryTimeouts
+}
+
+// noteDistortion marks an overload whose throughput says nothing about the capacity per instance, and drops what it has
+// taught so far. Deliveries that hang occupy workers before their first timeout, and idle instances lower the mean.
+func (d *decider) noteDistortion() {
+	o := &d.Overload
+	// A new instance may be idle for one evaluation, before its first sessions arrive.
+	staysPinned := d.traffic.lasts && leavesInstancesIdle(d.basis.Memory.Last.ShardLimit) && d.loadedInstances() < d.Serving
+	if o.State == "" || !(staysPinned || d.hasDeliveryTimeouts()) {
+		return
+	}
+
+	o.Distorted = true
+	if d.Capacity.At >= o.Since {
+		d.Capacity = fsm.LearnedCapacity{}
+	}
+}
+
 func confirmedDoubling(c fsm.LearnedCapacity) time.Duration {
 	return min(max(2*c.DoublesAfter.Std(), provenDoubling), maxDoubling)
 }
@@ -121,7 +141,7 @@ func (d *decider) reviseCapacity() {
 		d.Capacity = tentative
 	case d.RollingOut && d.Capacity.DoublesAfter != tentative.DoublesAfter: // the new version may be faster
 		d.Capacity = tentative
-	case !d.RollingOut && d.confirmsCapacity(handled):
+	case !d.RollingOut && !d.hasDeliveryTimeouts() && d.confirmsCapacity(handled):
 		d.Capacity = fsm.LearnedCapacity{Requests: Round(handled), At: d.At.Unix(), DoublesAfter: fsm.Duration(confirmedDoubling(d.Capacity))}
 	}
 }

@@ -27,6 +27,7 @@ func Decide(b *fsm.Basis, o *fsm.Observation) fsm.Evaluation {
 	d.Blind = slices.ContainsFunc(b.Policies, d.lacksData)
 	d.choose()
 	d.limitToShards()
+	d.returnFromPeriod()
 	d.allowForOverload()
 	d.restrain()
 	d.undoTrial()
@@ -42,7 +43,9 @@ const (
 	rulesOfGrowth = 2
 	// rulesOfState has added shards.go, heap.go, latency.go, and the starting instances of a step.
 	rulesOfState = 3
-	newestRules  = rulesOfState
+	// rulesOfPinnedLoad has added sessions.go, frozen shard maps, distorted overloads, and periods that end early.
+	rulesOfPinnedLoad = 4
+	newestRules       = rulesOfPinnedLoad
 )
 
 // decider is an evaluation in the making.
@@ -74,6 +77,9 @@ func (d *decider) ask(p *fsm.Policy, growth fsm.Growth) {
 		f.Verdict = fsm.VerdictDisabled
 	case d.basis.Suspension(p.Name, d.At) != nil:
 		f.Verdict = fsm.VerdictSuspended
+		if p.Schedule != nil && d.Rules >= rulesOfPinnedLoad && d.wasResized() { // the new size stays after the suspension
+			f.Carry[0] = 0
+		}
 	case p.Schedule != nil:
 		d.schedule(p, &f)
 	default:

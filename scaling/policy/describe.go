@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -68,6 +69,13 @@ func (d *decider) reason() string {
 	}
 	if d.UndoesTrial() {
 		return text + d.undoneText()
+	}
+	if len(d.Clamps) > 0 && d.Clamps[0].Limit == phrase.LimitPeriod {
+		var parts []string
+		for _, c := range d.Clamps {
+			parts = append(parts, d.clampText(c))
+		}
+		return text + strings.Join(parts, ", ")
 	}
 	p := d.tellingPolicy()
 	if p == nil {
@@ -263,6 +271,8 @@ func (d *decider) clampText(c fsm.Clamp) string {
 		waits = "further " + waits
 	}
 	switch c.Limit {
+	case phrase.LimitPeriod:
+		return fmt.Sprintf("%s was changed or deleted, and the size before its period was %d", cmp.Or(d.EndedPeriod.Policy, "a schedule"), c.To)
 	case phrase.LimitData:
 		return "no scale-in while a metric is missing or incomplete"
 	case phrase.LimitZero:

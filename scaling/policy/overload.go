@@ -81,6 +81,7 @@ func (d *decider) trackOverload() {
 	case d.traffic.known && d.Overload.State != "":
 		d.pauseOverload()
 	}
+	d.noteDistortion()
 }
 
 // keepSteps adds to the floor what a step policy has just added, so that undoing a trial leaves it.
@@ -150,9 +151,11 @@ func (d *decider) pauseOverload() {
 		o.State = fsm.OverloadObserved
 	}
 
-	if o.State == fsm.OverloadHelped && hasJustEnded {
+	switch {
+	case o.Distorted || d.hasDeliveryTimeouts():
+	case o.State == fsm.OverloadHelped && hasJustEnded:
 		d.learnCapacity()
-	} else if d.hasOutgrownOverload() {
+	case d.hasOutgrownOverload():
 		d.learnTentatively()
 	}
 }

@@ -60,7 +60,9 @@ func (d *decider) undoneText() string {
 	}
 
 	cause := "elsewhere, such as a database"
-	if d.ShardLimit == fsm.LimitHotShard {
+	if leavesInstancesIdle(d.ShardLimit) {
+		cause = "load that cannot move"
+	} else if d.ShardLimit == fsm.LimitHotShard {
 		cause = fmt.Sprintf("shard %d of keyspace %s", d.Shards.Busiest, d.Shards.Keyspace)
 	}
 	return fmt.Sprintf("trial undone: throughput was %s and %s, so the bottleneck is %s; %s", throughputText(o.Before), throughputText(o.After), cause, next)

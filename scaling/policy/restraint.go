@@ -162,7 +162,7 @@ func (d *decider) bounds() (least, most int) {
 // limit keeps the size within its bounds. A later one overrules an earlier one.
 func (d *decider) limit() {
 	b := d.basis
-	if !slices.ContainsFunc(b.Policies, d.applies) {
+	if !slices.ContainsFunc(b.Policies, d.applies) && !d.isReturning() {
 		return
 	}
 	floor, ceiling := d.schedulesInForce()

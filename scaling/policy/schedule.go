@@ -7,6 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cron/calendar"
+	"github.com/pacelinehq/paceline/internal/text/phrase"
 )
 
 // schedule evaluates a schedule policy. A period with a floor is active one start-up
@@ -32,30 +33,79 @@ func (d *decider) schedule(p *fsm.Policy, f *fsm.Finding) {
 	}
 }
 
-// sizeBeforeSchedules is the size that the group had before the present periods, or that a user has
-// set since. Their findings carry it, plus one.
+// sizeBeforeSchedules is the size that the group had before the present periods, or that a user has set since.
 func (d *decider) sizeBeforeSchedules() int {
 	b := d.basis
-	for _, p := range b.Policies {
-		if p.Schedule == nil || d.From != b.Memory.Last.To || !d.applies(p) {
-			continue
-		}
-		if carried := int(b.Memory.Last.Finding(p.Name).Carry[0]); carried > 0 {
-			return min(max(carried-1, b.MinSize), b.MaxSize)
+	carried, isCarried := d.carriedSize()
+	size := min(max(carried, b.MinSize), b.MaxSize)
+
+	// A request may wake the group between the end of a ceiling of zero and this evaluation.
+	wasWoken := d.Rules >= rulesOfPinnedLoad && b.Memory.Last.To == 0 && !b.WokenAt.IsZero() && b.WokenAt.Equal(b.ScaledAt)
+	switch {
+	case !isCarried:
+		return d.From
+	case wasWoken:
+		return max(size, d.From)
+	case d.wasResized():
+		return d.From
+	}
+	return size
+}
+
+// carriedSize returns the size from before the periods that the last evaluation has. Findings carry it plus one.
+func (d *decider) carriedSize() (size int, isCarried bool) {
+	last := &d.basis.Memory.Last
+	if last.EndedPeriod.Policy != "" {
+		return last.EndedPeriod.Size, true
+	}
+
+	for _, p := range d.basis.Policies {
+		if carried := int(last.Finding(p.Name).Carry[0]); p.Schedule != nil && d.applies(p) && carried > 0 {
+			return carried - 1, true
 		}
 	}
-	return d.From
+	return 0, false
 }
+
+// wasResized reports whether a user or a request has changed the size since the last evaluation.
+func (d *decider) wasResized() bool { return d.From != d.basis.Memory.Last.To }
 
 // mustRestore reports whether a schedule has moved the group from a size to which no other policy can bring it back.
 func (d *decider) mustRestore(s *fsm.Schedule, size int) bool {
-	way, moved := fsm.Down, s.Floor > size
-	if size > d.From {
-		way, moved = fsm.Up, s.Ceiling != nil && *s.Ceiling < size
-	}
-	return moved && size != d.From && (d.From == 0 ||
-		!slices.ContainsFunc(d.basis.Policies, func(p *fsm.Policy) bool { return p.On() && (p.TracksLoad() || p.Direction == way) }))
+	return s.HasMoved(size, d.From) && d.isStrandedFrom(size)
 }
+
+// isStrandedFrom reports whether the group has another size, and no policy can change it in that direction.
+func (d *decider) isStrandedFrom(size int) bool {
+	way := fsm.Down
+	if size > d.From {
+		way = fsm.Up
+	}
+
+	movesThatWay := func(p *fsm.Policy) bool { return p.On() && (p.TracksLoad() || p.Direction == way) }
+	return size != d.From && (d.From == 0 || !slices.ContainsFunc(d.basis.Policies, movesThatWay))
+}
+
+// returnFromPeriod proposes the size from before a schedule that was changed or deleted, until the group has reached it.
+// A larger proposal wins, and restraints, limits and suspensions apply, as at the regular end of a period.
+func (d *decider) returnFromPeriod() {
+	ended := d.basis.Memory.Last.EndedPeriod
+	if ended.Policy == "" {
+		return
+	}
+	size := d.sizeBeforeSchedules()
+	if !d.isStrandedFrom(size) {
+		return
+	}
+
+	d.EndedPeriod = ended
+	if d.Winner == "" || size > d.To {
+		d.clamp(phrase.LimitPeriod, size)
+		d.Need = size
+	}
+}
+
+func (d *decider) isReturning() bool { return d.EndedPeriod.Policy != "" }
 
 // schedulesInForce returns the active policies with the highest floor and the lowest ceiling; nil for none.
 func (d *decider) schedulesInForce() (floor, ceiling *fsm.Policy) {

@@ -6,14 +6,16 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/text/format"
+	"github.com/pacelinehq/paceline/internal/text/phrase"
 )
 
 // In a group that routes by shard, only a shard's owner can serve its requests. So the load that requests cause can use
 //
-//   - at most one instance for each shard, and
-//   - one instance for a hot shard, plus those that the other shards need.
+//   - at most one instance for each shard,
+//   - one instance for a hot shard, plus those that the other shards need, and
+//   - only the present owners, while the shard map is frozen.
 //
-// Both limits only hold growth back. They never shrink a group.
+// These limits only hold growth back. They never shrink a group.
 
 const (
 	// A shard dominates if it has this many times the requests that the other shards bring to an instance.
@@ -27,7 +29,7 @@ const (
 // noLimit is the size that a load can use if the shards do not limit it.
 const noLimit = math.MaxInt
 
-// shardLimit is the most instances that a load can use, and the reason: [fsm.LimitShards] or [fsm.LimitHotShard].
+// shardLimit is the most instances that a load can use, and the reason: a value of [fsm.Evaluation.ShardLimit].
 type shardLimit struct {
 	size   int
 	reason string
@@ -35,11 +37,34 @@ type shardLimit struct {
 
 func (d *decider) routesByShard() bool { return d.Rules >= rulesOfState && d.Shards.Count > 0 }
 
-// limitWith returns the tighter one of the number of shards and the size that a hot shard allows.
+// hasPinnedLoad reports whether shards or sessions decide which instances get the load.
+func (d *decider) hasPinnedLoad() bool { return d.routesByShard() || d.hasIdleInstance() }
+
+// isFrozen reports whether a frozen shard map keeps shards from instances that could otherwise get one.
+func (d *decider) isFrozen() bool {
+	return d.Rules >= rulesOfPinnedLoad && d.Shards.FrozenOwners > 0 && d.Shards.FrozenOwners < d.Shards.Count
+}
+
+// loadedInstances returns how many instances sticky sessions or a frozen shard map let have load.
+func (d *decider) loadedInstances() int {
+	switch {
+	case d.hasIdleInstance():
+		return max(d.Serving-d.Idle, 1)
+	case d.isFrozen():
+		return d.Shards.FrozenOwners
+	}
+	return d.Serving
+}
+
+// limitWith returns the group's tightest limit, given the size that a hot shard allows.
 func (d *decider) limitWith(hotShardSize int) shardLimit {
 	switch {
+	case d.hasIdleInstance():
+		return d.limitOfSessions()
 	case !d.routesByShard():
 		return shardLimit{size: noLimit}
+	case d.isFrozen(): // no remedy for a hot shard works before this one
+		return shardLimit{min(hotShardSize, d.Shards.FrozenOwners), phrase.LimitFrozen}
 	case hotShardSize < d.Shards.Count:
 		return shardLimit{hotShardSize, fsm.LimitHotShard}
 	}
@@ -49,12 +74,12 @@ func (d *decider) limitWith(hotShardSize int) shardLimit {
 // limitOf returns the limit of a policy's proposals. Schedules, fallbacks, custom metrics and values of the whole group have
 // none: they may stand for work that does not follow the shards.
 func (d *decider) limitOf(p *fsm.Policy) shardLimit {
-	if !d.routesByShard() || p.Schedule != nil || !fsm.IsBuiltin(p.Metric) {
+	if !d.hasPinnedLoad() || p.Schedule != nil || !fsm.IsBuiltin(p.Metric) {
 		return shardLimit{size: noLimit}
 	}
 
 	r, ok := readingFor(p, &d.Observation)
-	if r.Shared || (!ok && !d.IsBurst()) {
+	if r.Shared || (!ok && !d.IsBurst()) || d.expectsNewSessions(p, r) {
 		return shardLimit{size: noLimit}
 	}
 	return d.limitWith(d.sizeBesideHotShard(p, r))
@@ -158,7 +183,7 @@ func (d *decider) usefulSize(p *fsm.Policy) int {
 
 // limitToShards holds the winning proposal to its limit. A policy without one may then win instead.
 func (d *decider) limitToShards() {
-	if !d.routesByShard() || d.Winner == "" {
+	if !d.hasPinnedLoad() || d.Winner == "" {
 		return
 	}
 
@@ -200,7 +225,7 @@ func (d *decider) replaceWinner(policy string) {
 
 // noteShardLimit records a limit that the group has reached, while its load is more than the owners should have.
 func (d *decider) noteShardLimit() {
-	if !d.routesByShard() {
+	if !d.hasPinnedLoad() {
 		return
 	}
 
@@ -222,16 +247,27 @@ func (d *decider) exceedsGoal(p *fsm.Policy, l shardLimit) bool {
 	switch {
 	case !growsWhenHigh(p):
 		return false
+	case leavesInstancesIdle(l.reason) && p.Metric != "memory" && p.Metric != "responseTime": // idle instances lower the mean
+		return r.Total > goalOf(p)*max(d.Weight, 1)*float64(d.loadedInstances())
 	case p.Metric == "requests":
 		return l.reason == fsm.LimitHotShard || r.Total > goalOf(p)*max(d.Weight, 1)*float64(l.size)
 	}
 	return r.Value > goalOf(p)
 }
 
-// shardLimitText explains a limit of the shards, and names the remedy; "" for any other limit.
+// leavesInstancesIdle reports whether a limit keeps load from moving that more instances could otherwise share.
+func leavesInstancesIdle(limit string) bool {
+	return limit == phrase.LimitSessions || limit == phrase.LimitFrozen
+}
+
+// shardLimitText explains a limit of shards or sessions, and names the remedy; "" for any other limit.
 func (d *decider) shardLimitText(limit string) string {
 	s := &d.Shards
 	switch limit {
+	case phrase.LimitSessions:
+		return d.sessionLimitText()
+	case phrase.LimitFrozen:
+		return fmt.Sprintf("keyspace %s is frozen, so further instances would get no shards; %s", s.Keyspace, phrase.UnfreezeRemedy(s.Keyspace))
 	case fsm.LimitShards:
 		return fmt.Sprintf("keyspace %s has %s, so further instances would get no requests; add shards with: paceline keyspace reshard %s",
 			s.Keyspace, format.Count(s.Count, "shard"), s.Keyspace)

@@ -64,6 +64,10 @@ func (d *decider) isTooQuietForTrial() bool {
 // are usual for the service and instances do not help, that size follows the requests down.
 func (d *decider) floor() int {
 	o, t := &d.Overload, &d.traffic
+	if t.overloaded && d.hasIdleInstance() { // one idle instance stays, for new sessions
+		return max(o.Floor, d.limitOfSessions().size)
+	}
+
 	isOld := o.Failures > 0 && d.At.Sub(time.Unix(o.Since, 0)) >= usualAfter
 	isMild := t.known && !isQueue(t.waiting, t.arriving, d.Serving) && t.timedOut < usualTimeoutShare*t.arriving
 	if !isOld || !isMild || o.BaseThroughput == 0 {

@@ -53,6 +53,8 @@ const maxAge = 90 * time.Second
 func summary(group string, b *fsm.Basis, now time.Time) string {
 	e, size := &b.Memory.Last, format.Count(b.Desired, "instance")
 	switch {
+	case len(b.Policies) == 0 && e.EndedPeriod.Policy != "" && e.EndedPeriod.Size != b.Desired && b.Desired == e.To:
+		return fmt.Sprintf("%s has %s, and returns to %d: schedule %s was deleted", group, size, e.EndedPeriod.Size, e.EndedPeriod.Policy)
 	case len(b.Policies) == 0:
 		return fmt.Sprintf("%s stays at %s: it has no policy", group, size)
 	case e.At.IsZero():

@@ -55,7 +55,7 @@ func (h *Handlers) getWhy(c *api.Call) error {
 	}
 
 	why := policy.Explain(g.Name, b, shadows, now)
-	if held, isHeld := shortfall.Of(s, g, now); isHeld && !held.IsOfShards { // the text of a shard limit has its remedy
+	if held, isHeld := shortfall.Of(s, g, now); isHeld && !held.IsPinned { // Explain has named that limit with its remedy
 		why.Held = append(why.Held, held.String())
 	}
 	if g.EveryNode {

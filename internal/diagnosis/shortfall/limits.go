@@ -39,6 +39,8 @@ var limits = []struct {
 	{string(fsm.VerdictCooldown), (*held).stepCooldown},
 	{fsm.LimitShards, (*held).shards},
 	{fsm.LimitHotShard, (*held).hotShard},
+	{phrase.LimitFrozen, (*held).frozenShards},
+	{phrase.LimitSessions, (*held).stickySessions},
 }
 
 // obstacles lists all limits below the need, so that one remedy is enough. It is empty if the group has reached none of them.
@@ -178,6 +180,25 @@ func (h *held) hotShard() []obstacle {
 		remedy = fmt.Sprintf("move its owner's other shards away: paceline keyspace update %s --placement load; %s", s.Keyspace, remedy)
 	}
 	return []obstacle{{text: fmt.Sprintf("shard %d of keyspace %s gets %.0f%% of its requests", s.Busiest, s.Keyspace, 100*s.Share), remedy: remedy}}
+}
+
+func (h *held) frozenShards() []obstacle {
+	if h.last.ShardLimit != phrase.LimitFrozen {
+		return nil
+	}
+
+	s := &h.last.Shards
+	text := fmt.Sprintf("keyspace %s is frozen, so its shards stay on %s", s.Keyspace, format.Count(s.FrozenOwners, "instance"))
+	return []obstacle{{text: text, remedy: phrase.UnfreezeRemedy(s.Keyspace)}}
+}
+
+func (h *held) stickySessions() []obstacle {
+	if h.last.ShardLimit != phrase.LimitSessions {
+		return nil
+	}
+
+	text := fmt.Sprintf("sticky sessions keep its load on %d of %s", h.last.Serving-h.last.Idle, format.Count(h.last.Serving, "instance"))
+	return []obstacle{{text: text, remedy: phrase.StickyLoadRemedy}}
 }
 
 func (h *held) updateGroup(flags string) string {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/text/format"
+	"github.com/pacelinehq/paceline/internal/text/phrase"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
@@ -27,12 +28,13 @@ const (
 
 // Shortfall says how far a group is below its need, and why.
 type Shortfall struct {
-	// Need is a clause such as "policy load needs 6"; "" if the shards limit a group whose need is unknown.
+	// Need is a clause such as "policy load needs 6"; "" if shards or sessions limit a group whose need is unknown.
 	Need string
 	// Limits says what holds the group, and Remedy what to do about it.
 	Limits, Remedy string
-	// IsOfShards is true if more instances would get none of the load.
-	IsOfShards bool
+	// IsPinned is true if more instances would get none of the load. IsOfSessions is true if sticky sessions are the
+	// cause, and false for shards.
+	IsPinned, IsOfSessions bool
 }
 
 // String returns the need, the limits and the remedy as one sentence.
@@ -74,7 +76,7 @@ func Of(s *fsm.State, g *fsm.Group, now time.Time) (Shortfall, bool) {
 
 	needs := h.needs()
 	if h.last.ShardLimit != "" {
-		return h.ofShards(needs), true
+		return h.ofPinnedLoad(needs), true
 	}
 
 	for _, h.need = range needs {
@@ -183,10 +185,11 @@ func moreThan(size int, p *fsm.Policy) need {
 	return need{policy: p, size: size + 1, isMinimum: true, advised: max(2*size, 1)}
 }
 
-// usable returns a size without the instances that the shards would leave idle.
+// usable returns a size without the instances that shards or sessions would leave idle.
 func (h *held) usable(size int) int {
 	for _, c := range h.free.Clamps {
-		if (c.Limit == fsm.LimitShards || c.Limit == fsm.LimitHotShard) && h.last.ShardLimit == "" {
+		isPinned := slices.Contains([]string{fsm.LimitShards, fsm.LimitHotShard, phrase.LimitFrozen, phrase.LimitSessions}, c.Limit)
+		if isPinned && h.last.ShardLimit == "" {
 			return min(size, c.To)
 		}
 	}
@@ -224,9 +227,10 @@ func (h *held) describe(found []obstacle) Shortfall {
 	return out
 }
 
-func (h *held) ofShards(needs []need) Shortfall {
-	out := join(append(h.shards(), h.hotShard()...))
-	out.IsOfShards = true
+// ofPinnedLoad names only the limit of shards or sessions, because lifting any other would add idle instances.
+func (h *held) ofPinnedLoad(needs []need) Shortfall {
+	out := join(slices.Concat(h.shards(), h.hotShard(), h.frozenShards(), h.stickySessions()))
+	out.IsPinned, out.IsOfSessions = true, h.last.ShardLimit == phrase.LimitSessions
 	if len(needs) > 0 {
 		out.Need = needs[0].text()
 	}

@@ -25,6 +25,8 @@ type world struct {
 	load    float64
 	shards  fsm.RoutedShards
 	waiting float64
+	// loaded is the number of instances that have sticky sessions; 0 for all.
+	loaded int
 }
 
 func newWorld(policies ...fsm.Policy) *world {
@@ -61,6 +63,9 @@ func (w *world) run() string {
 		w.now = w.now.Add(interval)
 		b := w.State().BasisOf(w.group())
 		o := fsm.Observation{At: w.now, Interval: fsm.Duration(interval), Startup: fsm.Duration(interval), Serving: b.Desired, Shards: w.shards}
+		if w.loaded > 0 {
+			o.Idle = b.Desired - w.loaded
+		}
 		if w.load > 0 {
 			o.Readings = []fsm.Reading{
 				{Metric: "requests", Value: w.load / float64(b.Desired), Total: w.load},
@@ -145,11 +150,15 @@ var scenes = []struct {
 	{"hotShard", onLoad, func(w *world, _ fsm.Policy) {
 		w.shards = fsm.RoutedShards{Keyspace: "rooms", Count: 16, Share: 0.99}
 	}, "paceline keyspace update rooms --placement load"},
+	{"frozenShards", onLoad, func(w *world, _ fsm.Policy) {
+		w.shards = fsm.RoutedShards{Keyspace: "rooms", Count: 16, FrozenOwners: 1}
+	}, "paceline keyspace update rooms --frozen=false"},
+	{"stickySessions", onLoad, func(w *world, _ fsm.Policy) { w.loaded = 1 }, "--sessions shared"},
 }
 
 // neverBelowNeed lists the limits that only raise a size, or hold back a scale-in.
 var neverBelowNeed = []string{
-	"learnedCapacity", "overload", "trial", "floor", "minSize", "wokenAt", "connections", "missingData", "history", "breach", "zeroMetric",
+	"learnedCapacity", "overload", "trial", "floor", "minSize", "wokenAt", "connections", "missingData", "history", "breach", "zeroMetric", "endedPeriod",
 	"trialUndone", // it returns to what the policies need, and trial_undone reports it
 }
 
@@ -213,6 +222,17 @@ func TestALimitAboveTheNeedHoldsNothing(t *testing.T) {
 			if got := w.run(); got != "" {
 				t.Errorf("%s under %q: %s", scene.limit, policy.Rule(&p), got)
 			}
+		}
+	}
+}
+
+func TestPinnedLoadNeedsNoHigherMaximum(t *testing.T) {
+	for _, p := range onLoad {
+		w := newWorld(p)
+		w.update(func(g *fsm.Group) { g.MaxSize = 2 })
+		w.loaded, w.waiting = 1, 15
+		if got := w.run(); !strings.Contains(got, "sticky sessions keep its load on 1 of 2 instances") || strings.Contains(got, "--max") {
+			t.Errorf("%s: %s", policy.Rule(&p), got)
 		}
 	}
 }

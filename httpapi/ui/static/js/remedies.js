@@ -179,7 +179,7 @@ const TABLE = [
   ['watch_rolled_back', here(rollouts)],
   ['watch_reported', here(rollouts, onGroup(rollBack))],
   ['secret_rolled_back', here(link('Secrets', '/ui/secrets'), onGroup(restart))],
-  ['metric_missing growth_useless group_at_max group_flapping shard_limit', here(link('Policies', '/ui/groups/SUBJECT/policies'))],
+  ['metric_missing growth_useless group_at_max group_flapping shard_limit sticky_load', here(link('Policies', '/ui/groups/SUBJECT/policies'))],
   ['node_cannot_run', elsewhere(MACHINE, instances)],
   ['link_missing shard_route_broken', here(editGroup)],
   ['owners_lack_storage', here(onGroup(restart))],

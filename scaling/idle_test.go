@@ -1,0 +1,64 @@
+package scaling_test
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// sessionLoad returns a proxy's samples of an instance.
+func sessionLoad(node, instance, requests, concurrency string) string {
+	prefix := " " + node + "/" + instance
+	return prefix + "/@sessionRequests=" + requests + prefix + "/@sessionConcurrency=" + concurrency
+}
+
+func TestIdleInstances(t *testing.T) {
+	hot, unused := sessionLoad("n1", "i1", "66", "30"), sessionLoad("n1", "i2", "0", "0")+sessionLoad("n1", "i3", "0", "0")
+	for name, k := range map[string]struct {
+		strategy, samples string
+		want              int
+	}{
+		"no sessions":        {fsm.StickyTable, "n1 n2" + hot + unused, 2},
+		"a trickle":          {fsm.StickyTable, "n1 n2" + hot + sessionLoad("n1", "i2", "5", "1") + sessionLoad("n1", "i3", "30", "1"), 1},
+		"few, slow requests": {fsm.StickyTable, "n1 n2" + hot + sessionLoad("n1", "i2", "5", "5") + sessionLoad("n1", "i3", "0", "0"), 1},
+		"through another proxy": {fsm.StickyTable, "n1 n2" + hot + unused +
+			sessionLoad("n2", "i1", "0", "0") + sessionLoad("n2", "i2", "60", "9") + sessionLoad("n2", "i3", "0", "0"), 1},
+		"ejected":          {fsm.StickyTable, "n1 n2" + hot + sessionLoad("n1", "i2", "60", "9"), 0},
+		"too few requests": {fsm.StickyTable, "n1 n2" + sessionLoad("n1", "i1", "4", "1") + unused, 0},
+		"a silent proxy":   {fsm.StickyTable, "n1" + hot + unused, 0},
+		"no longer sticky": {fsm.StickyStateless, "n1 n2" + hot + unused, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, web := warmAndCold(t), routed(group("web", 3, 0, 9))
+			web.Group.Service.Stickiness.Strategy = k.strategy
+			c.must(t, web)
+			if got := c.observe(t, literal{}, fsm.Observation{}, k.samples).Idle; got != k.want {
+				t.Errorf("%s: %d instances are idle, want %d", name, got, k.want)
+			}
+		})
+	}
+}
+
+// Nodes of release 0.7.0 could not decode a round with the newer fields.
+func TestPinnedLoadWaitsForItsLevel(t *testing.T) {
+	samples := "n1 n2 n1/@proxy/@deliveryTimeouts=1" + sessionLoad("n1", "i1", "66", "30") + sessionLoad("n1", "i2", "0", "0")
+	for level, isNew := range map[int]bool{fsm.LevelTurns: false, fsm.LevelProducts: true} {
+		synctest.Test(t, func(t *testing.T) {
+			c, web := threeInstances(t, level), routed(group("web", 3, 0, 9))
+			web.Group.Service.Stickiness.Strategy = fsm.StickyTable
+			c.must(t, web)
+			o := c.observe(t, literal{}, fsm.Observation{}, samples)
+			if (o.Idle == 1) != isNew || o.DeliveryTimeouts != isNew || (c.State().BasisOf(&web.Group).MaxRules == 3) == isNew {
+				t.Errorf("level %d: %+v", level, o)
+			}
+
+			c = ownersOfRooms(t, level)
+			c.must(t, fsm.PlanShards{Term: 1, Keyspace: "rooms", Plans: []fsm.ShardPlan{{Shard: 1, To: "i1"}, {Shard: 2, To: "i2"}}})
+			c.must(t, fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "rooms", Shards: roomShards, Owners: "web", Frozen: true}})
+			if got := c.observe(t, literal{}, fsm.Observation{}, "n1").Shards.FrozenOwners; (isNew && got != 2) || (!isNew && got != 0) {
+				t.Errorf("level %d: the frozen map has %d owners", level, got)
+			}
+		})
+	}
+}
