@@ -3,7 +3,9 @@
 import json
 import os
 import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
+from socket import AF_INET, AF_INET6
+from socketserver import ThreadingTCPServer
 from typing import Any
 from urllib.request import Request, urlopen
 from weakref import WeakValueDictionary
@@ -74,6 +76,11 @@ class Auction(BaseHTTPRequestHandler):
     do_GET = do_POST
 
 
-ThreadingHTTPServer.request_queue_size = 128
-address = os.environ["PACELINE_ADDRESS"], int(os.environ["PORT"])
-ThreadingHTTPServer(address, Auction).serve_forever()
+class Server(ThreadingTCPServer):  # unlike HTTPServer, it listens without a DNS lookup
+    address_family = AF_INET6 if ":" in os.environ["PACELINE_ADDRESS"] else AF_INET
+    allow_reuse_address = True
+    daemon_threads = True
+    request_queue_size = 128  # the default of 5 drops connections
+
+
+Server((os.environ["PACELINE_ADDRESS"], int(os.environ["PORT"])), Auction).serve_forever()

@@ -1,8 +1,11 @@
 #!/usr/bin/env python3
 """Carts with turns. An operator can migrate them, and an idle one deletes itself."""
 import json
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+import traceback
+from http.server import BaseHTTPRequestHandler
 from os import environ
+from socket import AF_INET, AF_INET6
+from socketserver import ThreadingTCPServer
 from typing import Any
 
 IDLE_SECONDS = float(environ.get("IDLE_SECONDS", 24 * 60 * 60))
@@ -37,12 +40,31 @@ def timer(turn: dict[str, Any], version: str) -> dict[str, Any]:
 
 
 class Turns(BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        self.respond(200 if self.path == "/healthz" else 404)
+
     def do_POST(self) -> None:
-        reply = handle(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
-        self.send_response(200)
+        try:
+            turn = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+            reply = json.dumps(handle(turn), allow_nan=False).encode()
+        except Exception:
+            traceback.print_exc()
+            self.respond(500)
+        else:
+            self.respond(200, reply)
+
+    def respond(self, status: int, body: bytes = b"") -> None:
+        self.send_response_only(status)
+        self.send_header("Content-Length", str(len(body)))
         self.end_headers()
-        self.wfile.write(json.dumps(reply).encode())
+        self.wfile.write(body)
 
 
-ThreadingHTTPServer.request_queue_size = 128  # the default of 5 drops connections
-ThreadingHTTPServer((environ["PACELINE_ADDRESS"], int(environ["PORT"])), Turns).serve_forever()
+class Server(ThreadingTCPServer):  # unlike HTTPServer, it listens without a DNS lookup
+    address_family = AF_INET6 if ":" in environ["PACELINE_ADDRESS"] else AF_INET
+    allow_reuse_address = True
+    daemon_threads = True
+    request_queue_size = 128  # the default of 5 drops connections
+
+
+Server((environ["PACELINE_ADDRESS"], int(environ["PORT"])), Turns).serve_forever()

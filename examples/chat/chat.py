@@ -11,7 +11,9 @@ import sqlite3
 import threading
 import time
 from http.client import HTTPException
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
+from socket import AF_INET, AF_INET6
+from socketserver import ThreadingTCPServer
 from typing import Any, NamedTuple
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
@@ -145,6 +147,12 @@ class Chat(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
 
-ThreadingHTTPServer.request_queue_size = 128
+class Server(ThreadingTCPServer):  # unlike HTTPServer, it listens without a DNS lookup
+    address_family = AF_INET6 if ":" in os.environ["PACELINE_ADDRESS"] else AF_INET
+    allow_reuse_address = True
+    daemon_threads = True
+    request_queue_size = 128  # the default of 5 drops connections
+
+
 threading.Thread(target=follow, daemon=True).start()
-ThreadingHTTPServer((os.environ["PACELINE_ADDRESS"], int(os.environ["PORT"])), Chat).serve_forever()
+Server((os.environ["PACELINE_ADDRESS"], int(os.environ["PORT"])), Chat).serve_forever()

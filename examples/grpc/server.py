@@ -67,7 +67,9 @@ def main() -> None:
     server = grpc.server(ThreadPoolExecutor(max_workers=32))
     shop_pb2_grpc.add_ShopServicer_to_server(Shop(), server)
     health_pb2_grpc.add_HealthServicer_to_server(Health(), server)
-    server.add_insecure_port(f"{os.environ['PACELINE_ADDRESS']}:{os.environ['PORT']}")
+
+    host, port = os.environ["PACELINE_ADDRESS"], os.environ["PORT"]
+    server.add_insecure_port(f"[{host}]:{port}" if ":" in host else f"{host}:{port}")
 
     signal.signal(signal.SIGTERM, lambda *_: server.stop(STOP_SECONDS))
     server.start()

@@ -3,7 +3,9 @@
 
 import os
 import sqlite3
-from http.server import BaseHTTPRequestHandler, HTTPServer
+from http.server import BaseHTTPRequestHandler
+from socket import AF_INET, AF_INET6
+from socketserver import TCPServer
 
 db = sqlite3.connect(os.environ["PACELINE_VOLUMES"] + "/data/notes.db", isolation_level=None)
 db.execute("PRAGMA journal_mode = WAL")
@@ -30,4 +32,9 @@ class Notes(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
 
-HTTPServer((os.environ["PACELINE_ADDRESS"], int(os.environ["PORT"])), Notes).serve_forever()
+class Server(TCPServer):  # unlike HTTPServer, it listens without a DNS lookup
+    address_family = AF_INET6 if ":" in os.environ["PACELINE_ADDRESS"] else AF_INET
+    allow_reuse_address = True
+
+
+Server((os.environ["PACELINE_ADDRESS"], int(os.environ["PORT"])), Notes).serve_forever()

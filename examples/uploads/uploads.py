@@ -4,7 +4,9 @@
 import os
 import re
 import tempfile
-from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from http.server import SimpleHTTPRequestHandler
+from socket import AF_INET, AF_INET6
+from socketserver import ThreadingTCPServer
 
 volume = os.environ["PACELINE_VOLUMES"] + "/data"
 os.makedirs(volume + "/files", exist_ok=True)
@@ -45,6 +47,11 @@ class Uploads(SimpleHTTPRequestHandler):
         self.end_headers()
 
 
+class Server(ThreadingTCPServer):  # unlike HTTPServer, it listens without a DNS lookup
+    address_family = AF_INET6 if ":" in os.environ["PACELINE_ADDRESS"] else AF_INET
+    allow_reuse_address = True
+    daemon_threads = True
+
+
 sync_directory(volume)
-address = (os.environ["PACELINE_ADDRESS"], int(os.environ["PORT"]))
-ThreadingHTTPServer(address, Uploads).serve_forever()
+Server((os.environ["PACELINE_ADDRESS"], int(os.environ["PORT"])), Uploads).serve_forever()

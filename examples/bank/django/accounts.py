@@ -4,9 +4,10 @@ from typing import Any
 
 from django.conf import settings
 from django.core.wsgi import get_wsgi_application
-from django.http import HttpRequest, JsonResponse
+from django.http import HttpRequest, HttpResponse
 from django.urls import path
 from django.views.decorators.csrf import csrf_exempt
+from django.views.decorators.http import require_POST
 
 
 def handle(turn: dict[str, Any]) -> dict[str, Any]:
@@ -21,11 +22,15 @@ def handle(turn: dict[str, Any]) -> dict[str, Any]:
             "send": [{"to": order.get("to"), "body": order}]}
 
 
-def turns(request: HttpRequest) -> JsonResponse:
-    return JsonResponse(handle(json.loads(request.body)))
+def turns(request: HttpRequest) -> HttpResponse:
+    reply = json.dumps(handle(json.loads(request.body)), allow_nan=False).encode()
+    return HttpResponse(reply, "application/json", headers={"Content-Length": len(reply)})
 
 
-urlpatterns = [path("", csrf_exempt(turns))]  # Paceline sends the turns, and has no CSRF token
+urlpatterns = [
+    path("", csrf_exempt(require_POST(turns))),  # Paceline sends the turns, and has no CSRF token
+    path("healthz", lambda request: HttpResponse()),
+]
 
 settings.configure(
     ROOT_URLCONF=__name__,

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"strconv"
 )
 
 type turn struct {
@@ -55,14 +56,25 @@ func handle(t turn) reply {
 	}
 }
 
+func serveTurn(w http.ResponseWriter, r *http.Request) {
+	t := turn{Values: account{Balance: 100}} // a new key has no values, and keeps this default
+	if err := json.NewDecoder(r.Body).Decode(&t); err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+
+	body, err := json.Marshal(handle(t))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
+	}
+
+	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+	_, _ = w.Write(body)
+}
+
 func main() {
-	http.HandleFunc("POST /", func(w http.ResponseWriter, r *http.Request) {
-		t := turn{Values: account{Balance: 100}} // a new key has no values, and keeps this default
-		if err := json.NewDecoder(r.Body).Decode(&t); err != nil {
-			http.Error(w, err.Error(), http.StatusBadRequest)
-			return
-		}
-		_ = json.NewEncoder(w).Encode(handle(t))
-	})
+	http.HandleFunc("POST /", serveTurn)
+	http.HandleFunc("GET /healthz", func(http.ResponseWriter, *http.Request) {})
 	log.Fatal(http.ListenAndServe(net.JoinHostPort(os.Getenv("PACELINE_ADDRESS"), os.Getenv("PORT")), nil))
 }

@@ -22,4 +22,18 @@ function handle(array $turn): array
     ];
 }
 
-echo json_encode(handle(json_decode(file_get_contents('php://input'), true)));
+/** Reads the turn. Half an emoji, which JSON allows and json_decode refuses, becomes U+FFFD. */
+function read_turn(): array
+{
+    $half = '/\\\\(\\\\|ud[89ab]..\\\\ud[c-f]..)(*SKIP)(*FAIL)|\\\\ud[89a-f]../i';
+    $json = preg_replace($half, "\u{FFFD}", file_get_contents('php://input'));
+    return json_decode($json, true, flags: JSON_THROW_ON_ERROR);
+}
+
+if ($_SERVER['REQUEST_METHOD'] === 'POST') {
+    $reply = json_encode(handle(read_turn()), JSON_THROW_ON_ERROR);
+    header('Content-Length: ' . strlen($reply));
+    echo $reply;
+} elseif ($_SERVER['REQUEST_URI'] !== '/healthz') {
+    http_response_code(404);
+}

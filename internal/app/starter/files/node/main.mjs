@@ -6,15 +6,27 @@ import { json } from 'node:stream/consumers'
 
 import { handle } from './handler.mjs'
 
+/**
+ * Throws on NaN, Infinity and invalid dates. JSON would write them as null, which deletes a value.
+ * @type {(this: any, name: string, value: unknown) => unknown}
+ */
+function refuseNaN(name, value) {
+  const isNumeric = typeof value === 'number' || this[name] instanceof Date
+  if (isNumeric && !Number.isFinite(Number(this[name]))) {
+    throw new RangeError(`"${name}" in the reply is ${this[name]}`)
+  }
+  return value
+}
+
 const server = createServer(async (request, response) => {
-  if (request.method !== 'POST') { // the health check
-    response.end()
+  if (request.method !== 'POST') {
+    response.writeHead(request.url === '/healthz' ? 200 : 404).end()
     return
   }
 
   try {
     const reply = await handle(await json(request))
-    response.end(JSON.stringify(reply))
+    response.end(JSON.stringify(reply, refuseNaN))
   } catch (error) {
     console.error(error)
     response.writeHead(500).end()

@@ -8,19 +8,29 @@ set_error_handler(function (int $level, string $message, string $file, int $line
     throw new ErrorException($message, 0, $level, $file, $line);
 });
 
+/** Reads the turn. Half an emoji, which JSON allows and json_decode refuses, becomes U+FFFD. */
+function read_turn(): array
+{
+    $half = '/\\\\(\\\\|ud[89ab]..\\\\ud[c-f]..)(*SKIP)(*FAIL)|\\\\ud[89a-f]../i';
+    $json = preg_replace($half, "\u{FFFD}", file_get_contents('php://input'));
+    return json_decode($json, true, flags: JSON_THROW_ON_ERROR);
+}
+
 // The output of echo and var_dump goes to the log, because it would corrupt the reply.
 ob_start();
 $reply = '';
 try {
     require __DIR__ . '/handler.php';
 
-    if ($_SERVER['REQUEST_METHOD'] === 'POST') { // any other request is the health check
-        $turn = json_decode(file_get_contents('php://input'), true, flags: JSON_THROW_ON_ERROR);
-        $reply = json_encode((object) handle($turn), JSON_THROW_ON_ERROR);
+    if ($_SERVER['REQUEST_METHOD'] === 'POST') {
+        $reply = json_encode((object) handle(read_turn()), JSON_THROW_ON_ERROR);
+    } elseif ($_SERVER['REQUEST_URI'] !== '/healthz') {
+        http_response_code(404);
     }
 } catch (Throwable $error) {
     echo $error, "\n";
     http_response_code(500);
 }
 file_put_contents('php://stderr', ob_get_clean());
+header('Content-Length: ' . strlen($reply));
 echo $reply;

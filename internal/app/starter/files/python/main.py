@@ -3,31 +3,42 @@
 import json
 import os
 import traceback
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
+from socket import AF_INET, AF_INET6
+from socketserver import ThreadingTCPServer
 
 from handler import handle
 
+HOST = os.environ.get("PACELINE_ADDRESS", "127.0.0.1")
+PORT = int(os.environ.get("PORT", "8080"))
+
 
 class Turns(BaseHTTPRequestHandler):
-    def do_GET(self) -> None:  # the health check
-        self.respond(200, "")
+    def do_GET(self) -> None:
+        self.respond(200 if self.path == "/healthz" else 404)
 
     def do_POST(self) -> None:
-        turn = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         try:
-            reply = json.dumps(handle(turn))
+            turn = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+            reply = json.dumps(handle(turn), allow_nan=False).encode()
         except Exception:
             traceback.print_exc()
-            self.respond(500, "")
+            self.respond(500)
         else:
             self.respond(200, reply)
 
-    def respond(self, status: int, body: str) -> None:
+    def respond(self, status: int, body: bytes = b"") -> None:
         self.send_response_only(status)
+        self.send_header("Content-Length", str(len(body)))
         self.end_headers()
-        self.wfile.write(body.encode())
+        self.wfile.write(body)
 
 
-address = os.environ.get("PACELINE_ADDRESS", "127.0.0.1"), int(os.environ.get("PORT", "8080"))
-ThreadingHTTPServer.request_queue_size = 128  # the default of 5 drops connections
-ThreadingHTTPServer(address, Turns).serve_forever()
+class Server(ThreadingTCPServer):  # unlike HTTPServer, it listens without a DNS lookup
+    address_family = AF_INET6 if ":" in HOST else AF_INET
+    allow_reuse_address = True
+    daemon_threads = True
+    request_queue_size = 128  # the default of 5 drops connections
+
+
+Server((HOST, PORT), Turns).serve_forever()
