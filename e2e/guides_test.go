@@ -61,3 +61,29 @@ func commandsOfGuide(page string) string {
 	}
 	return script.String()
 }
+
+// TestTheGuidesBankOutlivesAFrozenOwner deploys the bank as the guide does, and freezes the owner of its only busy key.
+// The key must move while the owner's backlog has capacity, because a full one fails even the tcp check.
+func TestTheGuidesBankOutlivesAFrozenOwner(t *testing.T) {
+	t.Parallel()
+	full(t)
+	needs(t, "python3", "ss")
+	examples, err := filepath.Abs("../examples")
+	must(t, err)
+	deploy := regexp.MustCompile(`(?m)^paceline deploy bank .*`).FindString(repositoryFile(t, "docs/app-shards.md"))
+
+	t.Log(alone(t, within+devCluster+fmt.Sprintf("ln -s %q examples\n", examples)+deploy+`
+pay() { curl -fsS --max-time 5 localhost:7780/accounts/anna/payments -H "Idempotency-Key: $1" --json '{"to": "ben", "amount": 5}'; }
+until_ok pay first
+kill -STOP $(paceline instance list -o json | sed -n 's/.*"pid": *\([0-9]*\).*/\1/p')
+if pay second; then echo 'the frozen owner has responded'; exit 1; fi
+
+SECONDS=5
+for _ in $(seq 50); do
+  pay second && break
+  ss -ltnH | awk '$2 > 100 { print "the frozen owner still has the key:", $0; exit 1 }'
+  sleep 1
+done
+echo "the key has a new owner after $SECONDS s"
+curl -fsS localhost:7781/accounts/anna | grep '"balance": 90'`))
+}

@@ -66,7 +66,7 @@ func Command(env *command.Env) *cobra.Command {
 			"paceline deploy web --env COLOR=blue             # same program, new setting\n"+
 			"paceline deploy api ./build/api --internal       # reachable only from the cluster's machines\n"+
 			"paceline deploy web --link api                   # sets API_URL, API_HOST and API_PORT\n"+
-			"paceline deploy bank ./bank.py --shard-key path:2 --turns\n"+
+			"paceline deploy bank ./bank.py --shard-key path:2 --turns --check-http /healthz\n"+
 			"paceline deploy db --image postgres:17 --volume data:/var/lib/postgresql/data --internal=5432/tcp\n"+
 			"paceline deploy front --image nginx:1.27 --mount ./nginx.conf:/etc/nginx/nginx.conf --volume web/uploads:/srv:ro\n"+
 			"paceline deploy web --env-file .env --check-host example.org --buffer-requests",
