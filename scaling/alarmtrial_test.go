@@ -98,6 +98,15 @@ func TestAVersionThatFailsTheOnlyKeysAlarmIsRolledBack(t *testing.T) {
 	w := newAlarmWorld(t, 1, 1, alarmPeriod, 1)
 	w.deploy(failsAlarms)
 	w.finish(fsm.RolloutRolledBack)
+	w.says("the new version failed the alarms of one key")
+}
+
+func TestAFailedMessageIsCalledAMessage(t *testing.T) {
+	w := newAlarmWorld(t, 1, 1, alarmPeriod, 1)
+	w.areMessages = true
+	w.deploy(failsAlarms)
+	w.finish(fsm.RolloutRolledBack)
+	w.says("the new version failed the messages of one key")
 }
 
 func TestAnOutageOfAlarmsRollsNothingBack(t *testing.T) {

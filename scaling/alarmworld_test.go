@@ -28,6 +28,7 @@ type alarmWorld struct {
 	period time.Duration
 	// alwaysFails says whose alarms fail under every version.
 	alwaysFails func(key int) bool
+	areMessages bool
 
 	measured    fsm.Comparison
 	alarmMeters [numProxies]*shardtrial.Meter
@@ -130,6 +131,7 @@ func (w *alarmWorld) advanceAlarm(key *alarmedKey, shard fsm.Shard, r *fsm.Rollo
 	}
 
 	a := shardtrial.Attempt{Instance: owner.ID, IsNew: owner.Release() == w.comparison.New, Epoch: shard.Epoch, Key: key.hash, Began: w.clock(), Ended: w.clock()}
+	a.IsMessage = w.areMessages
 	switch is := w.behaves[owner.Version]; {
 	case is == hangsOnAlarms:
 		key.hung = a

@@ -72,7 +72,7 @@ func (d *diagnosis) explainFailures(g *fsm.Group, alarms FailingAlarms, messages
 }
 
 func failingAlarmsHint(g *fsm.Group, total FailingAlarms) string {
-	hint := "find their keys with `paceline durable list " + g.Name + " --failing`, and the cause with `paceline logs " + g.Name + "`; " +
+	hint := "find their keys and errors with `paceline durable list " + g.Name + " --failing`, and the program's own with `paceline logs " + g.Name + "`; " +
 		"to retry, cancel or discard them, see docs/durable-operations.md#failing-alarms-and-messages"
 	if total.TimedOut == 0 {
 		return hint

@@ -114,6 +114,20 @@ func TestFailingRequestsSayWhenTheyEnded(t *testing.T) {
 	contains(t, c.expect("requests_failing web")[0].Message, "(750 of 750 in 25s, until 20s ago)")
 }
 
+func TestOwnErrorsOfTurnsLeadNobodyToTheProgramsLogs(t *testing.T) {
+	for cause, want := range map[string]string{"storage_full": "storage of its durable keys is full", "no_turn": "turns wait too long"} {
+		c := newCluster(t)
+		c.send(func(string, int) diagnosis.Sample { return failing(50, 50, cause) })
+		c.pass(25 * time.Second)
+		finding := c.expect("requests_failing web")[0]
+
+		contains(t, finding.Message, want)
+		if strings.Contains(finding.Hint, "logs") {
+			t.Errorf("%s has the hint %q", cause, finding.Hint)
+		}
+	}
+}
+
 func TestAFailingGroupIsPointedToANewerVersion(t *testing.T) {
 	const newer = "it runs version 1 of template web, but version 2 exists; to use that: paceline group update web --template web; otherwise "
 

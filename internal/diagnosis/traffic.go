@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
@@ -22,10 +23,16 @@ var causeTexts = map[string]string{
 	"buffer_disk":      "a node's disk is too full to buffer uploads, or fails",
 	"no_passwords":     "the proxy cannot read the secret with its passwords",
 	"no_quorum":        "sessions cannot be assigned without a quorum",
+	causeNoTurn:        "their turns wait too long for a key's queue, storage or owner",
+	causeStorageFull:   "the storage of its durable keys is full",
 	causeUnanswered:    "they end without a response",
 }
 
-const causeUnanswered = "unanswered"
+const (
+	causeNoTurn      = "no_turn"
+	causeStorageFull = "storage_full"
+	causeUnanswered  = "unanswered"
+)
 
 // failed returns the errors that count. Some clients always disconnect early, so requests without a
 // response count only when they are common.
@@ -208,6 +215,9 @@ func (d *diagnosis) hasDependencyRecovered(g *group, run failingRun) bool {
 // errorsHint is the remedy for failing requests. It also covers causes that have no finding yet, or none any more.
 func (d *diagnosis) errorsHint(g *group, run failingRun) string {
 	logs := "check the logs: paceline logs " + g.Name
+	if 2*run.Causes[causeStorageFull] > run.failed() {
+		return "delete keys, or raise the quota or the nodes' --store-memory; the usage is in: paceline keyspace list"
+	}
 
 	for _, n := range g.failingAt {
 		if d.Now.Sub(d.Reports[n.name].At) > overdueReport {
@@ -220,6 +230,9 @@ func (d *diagnosis) errorsHint(g *group, run failingRun) string {
 
 	if other := d.recoveredDependency(g, run); other != nil {
 		return "group " + other.Name + ", on which it depends, has only just become healthy; if requests go on failing, " + logs
+	}
+	if 2*run.Causes[causeNoTurn] > run.failed() {
+		return "look for a busy key or a shard without a leader: paceline shard list " + g.Name + " --top requests; paceline keyspace status " + fsm.DurableDataName(g.Name)
 	}
 	return "`paceline top` shows each instance's share; " + logs
 }

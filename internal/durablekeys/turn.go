@@ -75,6 +75,9 @@ type Run struct {
 	Accept func(reply []byte) (status int, err error)
 }
 
+// CauseMessage is the Cause of a message's [Run].
+const CauseMessage = "message"
+
 // Message is one that a turn sends. It is due at At or, if that is zero, after Delay.
 type Message struct {
 	To    string

@@ -33,7 +33,7 @@ func (x *exchange) run() bool {
 
 	var err error
 	for x.find() {
-		if x.needsTurn() {
+		if x.needsTurn(x.up) {
 			if again, isDone := x.takeTurn(); isDone {
 				return again
 			}

@@ -178,6 +178,11 @@ func (p *Proxy) Ejected(group string) (n int) {
 	return n
 }
 
+// MarkNodeDead does to an instance what a probe does that nothing on its node reacts to.
+func (p *Proxy) MarkNodeDead(group, id string) {
+	p.plans.targets()[group].all[id].ejection.MarkNodeDead()
+}
+
 // Panics reports whether all instances of a group are used because few are
 // usable, and how many are used.
 func (p *Proxy) Panics(group string) (bool, int) {

@@ -43,7 +43,7 @@ func (x *exchange) forward(c *upConn) bool {
 		x.session.setCookie(&c.resp)
 	}
 	if x.status == http.StatusSwitchingProtocols {
-		if len(x.upgradeOf(x.req)) == 0 || !x.upload.finish() {
+		if len(upgradeTo(x.up, x.req)) == 0 || !x.upload.finish() {
 			x.drop(c, unknownLatency)
 			return x.replyFailure(retry.Invalid, errUpgrade)
 		}

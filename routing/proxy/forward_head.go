@@ -44,7 +44,7 @@ func (c *party) appendHead(b []byte, req *http1.Request, by *picker) []byte {
 		proto = by.t.ownScheme()
 	}
 	b = known.AppendTo(b, c.peer, c.trusted, req.Host, proto)
-	if up := by.upgradeOf(req); len(up) > 0 {
+	if up := upgradeTo(by.up, req); len(up) > 0 {
 		b = append(b, "Connection: Upgrade\r\n"...)
 		b = http1.AppendField(b, "Upgrade", up)
 	}
@@ -58,10 +58,10 @@ func (c *party) appendHead(b []byte, req *http1.Request, by *picker) []byte {
 	return append(b, via+"\r\n"...)
 }
 
-// upgradeOf returns the protocols that k.up is asked to switch to. An owner with turns is asked for none that carries HTTP,
+// upgradeTo returns the protocols that an instance is asked to switch to. An owner with turns is asked for none that carries HTTP,
 // because a client could post a turn of its own through that tunnel.
-func (k *picker) upgradeOf(req *http1.Request) []byte {
-	if len(req.Upgrade) > 0 && k.up != nil && k.up.hasTurns && header.UpgradesToHTTP(req) {
+func upgradeTo(u *upstream, req *http1.Request) []byte {
+	if len(req.Upgrade) > 0 && u != nil && u.hasTurns && header.UpgradesToHTTP(req) {
 		return nil
 	}
 	return header.UpgradeOf(req)

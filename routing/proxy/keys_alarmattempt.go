@@ -156,6 +156,7 @@ func (x *exchange) recordAlarm(v alarmVerdict) {
 	if !isCounted {
 		return
 	}
+	a.IsMessage = x.shard.turn != nil && x.shard.turn.Cause == durablekeys.CauseMessage
 
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -19,11 +19,11 @@ type outcomeMark struct {
 }
 
 func (s *service) outcomesAt(now time.Duration) outcomeMark {
-	m := outcomeMark{
-		at: now, arrived: s.arrivals.Total(), abandoned: s.events.clientGone.Load(),
-		timedOut: s.events.failed[problem.CauseTimeout].Load() + s.events.failed[problem.CauseNoInstance].Load(),
-	}
+	m := outcomeMark{at: now, arrived: s.arrivals.Total(), abandoned: s.events.clientGone.Load()}
 
+	for _, cause := range []problem.Cause{problem.CauseTimeout, problem.CauseNoInstance, problem.CauseNoTurn} {
+		m.timedOut += s.events.failed[cause].Load()
+	}
 	for class := 1; class < 5; class++ {
 		m.completed += s.stats.codes[class].Load()
 	}

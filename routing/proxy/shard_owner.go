@@ -62,9 +62,15 @@ func (k *picker) chooseOwner() *upstream {
 		k.pause = 0 // a new owner is about to be ready
 	}
 
-	// An ejected owner still gets its requests, unless its machine has vanished, which would lose them.
 	u := k.t.all[m.Shards[s.tenure.shard].Owner]
-	if u == nil || u.Draining || m.isMoving(s.tenure.shard) || u.ejection.IsNodeDead() || m.isPaused(u) {
+	if u == nil || u.Draining || m.isMoving(s.tenure.shard) || m.isPaused(u) {
+		return nil
+	}
+
+	// An ejected owner still gets its requests, unless its machine has vanished, which would lose them. This proxy's
+	// connections say nothing about a request that it only passes on.
+	isPassedOn := k.onlyPassesOn(u)
+	if u.ejection.IsNodeDead() && !isPassedOn {
 		return nil
 	}
 	if s.isOwn() && !s.isOperator && u.hasTurns != (s.turn != nil) {
@@ -80,7 +86,7 @@ func (k *picker) chooseOwner() *upstream {
 	}
 
 	limit := k.t.spec.Limits.MaxInFlightPerInstance
-	if k.isCall() {
+	if k.isCall() || isPassedOn {
 		limit = 0
 	}
 	if !u.stats.begin(int64(limit)) {
@@ -89,6 +95,14 @@ func (k *picker) chooseOwner() *upstream {
 	}
 	u.load.Begin()
 	return u
+}
+
+// onlyPassesOn reports whether the request goes to the leader of its key's stored shard, and not to its owner.
+func (k *picker) onlyPassesOn(owner *upstream) bool {
+	if k.shard.isOwn() {
+		return k.shard.isOperator && owner.hasTurns
+	}
+	return k.needsTurn(owner)
 }
 
 // shardKey returns the key of the request.

@@ -23,15 +23,15 @@ import (
 // turnCopies is how often the body of a request is in memory: as it came, twice in the turn's JSON, and in the call.
 const turnCopies = 5
 
-// needsTurn reports whether the request must reach x.up as a turn. Only a stream does not. It has no body, so it cannot pass for one.
-func (x *exchange) needsTurn() bool {
-	if !x.up.hasTurns {
+// needsTurn reports whether the request must reach an owner as a turn. Only a stream does not. It has no body, so it cannot pass for one.
+func (k *picker) needsTurn(owner *upstream) bool {
+	if !owner.hasTurns {
 		return false
 	}
 
-	isStream := len(x.upgradeOf(x.req)) > 0 || header.PrefersEvents(x.req.Fields)
-	isBodyless := x.req.Body == http1.BodyNone || (x.req.Body == http1.BodyLength && x.req.Length == 0)
-	return !isStream || !isBodyless || string(x.req.Method) != http.MethodGet
+	isStream := len(upgradeTo(owner, k.req)) > 0 || header.PrefersEvents(k.req.Fields)
+	isBodyless := k.req.Body == http1.BodyNone || (k.req.Body == http1.BodyLength && k.req.Length == 0)
+	return !isStream || !isBodyless || string(k.req.Method) != http.MethodGet
 }
 
 // takeTurn responds to a request with its turn's response, and reports whether the client may send another. It is not done if
@@ -39,7 +39,7 @@ func (x *exchange) needsTurn() bool {
 func (x *exchange) takeTurn() (again, isDone bool) {
 	x.t.release(x.up.instance, x.now(), unknownLatency) // the leader's proxy counts the turn there
 	if !x.t.isDurable() || x.p.cfg.Turns == nil {
-		return x.replyError(problem.Response{Status: http.StatusServiceUnavailable, Code: "unavailable", Cause: problem.CauseNoInstance,
+		return x.replyError(problem.Response{Status: http.StatusServiceUnavailable, Code: "unavailable", Cause: problem.CauseNoTurn,
 			Message: "the instance has turns, but this node cannot reach durable keys for it", RetryAfter: time.Second}), true
 	}
 
@@ -161,7 +161,7 @@ func turnProblem(err error) problem.Response {
 	case fsm.Exhausted:
 		a.Status, a.RetryAfter = http.StatusTooManyRequests, time.Second
 	case fsm.OutOfMemory: // its text names nodes and keyspaces
-		a.Status, a.Cause, a.Message = http.StatusInsufficientStorage, problem.CauseInstance, "the service's storage is full; nothing was changed"
+		a.Status, a.Cause, a.Message = http.StatusInsufficientStorage, problem.CauseStorageFull, "the service's storage is full; nothing was changed"
 	case durablekeys.BadReply:
 		a.Status, a.Cause = http.StatusBadGateway, problem.CauseInstance
 	case durablekeys.OwnerLost:
@@ -169,9 +169,9 @@ func turnProblem(err error) problem.Response {
 	case durablekeys.TimedOut:
 		a.Status, a.Cause = http.StatusGatewayTimeout, problem.CauseTimeout
 	case fsm.Unavailable:
-		a.Status, a.Cause, a.RetryAfter = http.StatusServiceUnavailable, problem.CauseNoInstance, time.Second
+		a.Status, a.Cause, a.RetryAfter = http.StatusServiceUnavailable, problem.CauseNoTurn, time.Second
 	default:
-		a.Status, a.Cause, a.Code, a.Message = http.StatusGatewayTimeout, problem.CauseTimeout, string(fsm.UnknownOutcome), message
+		a.Status, a.Cause, a.Code, a.Message = http.StatusGatewayTimeout, problem.CauseNoTurn, string(fsm.UnknownOutcome), message
 	}
 	return a
 }

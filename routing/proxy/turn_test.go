@@ -356,6 +356,9 @@ func TestARolloutIsJudgedByRepliesWhichCountOnce(t *testing.T) {
 			if got := f.alarmFinding(); (got.Failing == "n") == c.acceptsMessage || got.HasServed != c.acceptsMessage {
 				t.Errorf("of the messages: %+v", got)
 			}
+			if got := f.alarmFinding().Failed; got.Alarms || got.Messages == c.acceptsMessage {
+				t.Errorf("these have failed: %+v", got)
+			}
 			f.p.Counts(func(_, instance string, count proxy.Count) {
 				if instance != "i1" && (count.Requests != 8 || (count.Errors == 8) != hasFailed) {
 					t.Errorf("%q has %d requests and %d errors", instance, count.Requests, count.Errors)

@@ -15,7 +15,7 @@ import (
 
 // The causes of a [durablekeys.Run], other than a client's request.
 const (
-	causeMessage = "message"
+	causeMessage = durablekeys.CauseMessage
 	causeAlarm   = "alarm"
 )
 

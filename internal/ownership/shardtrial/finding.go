@@ -45,6 +45,8 @@ type Finding struct {
 	HasServed bool
 	// IsOneKey is set if all failures may be those of a single key.
 	IsOneKey bool
+	// Failed is set in a finding about alarms and messages.
+	Failed FailedWork
 	// IsUnproven is set while a new instance has had requests, and has served none or fails most of its keys.
 	IsUnproven bool
 	// OldFails is set while the old version fails most of its keys, and ReturnedFail while it fails most that it got back.
@@ -103,6 +105,7 @@ func (r *Reading) Assess(ended time.Time, proxies int) (f Finding) {
 	f.IsLasting, f.IsLongLasting = failedFor >= lasting, failedFor >= longLasting
 	f.HasRecovered = failing.lastRecovered > failing.lastFailed
 	f.IsOneKey = failing.failing == 1
+	f.Failed = r.Failed
 	f.OldFails = r.Old.summarize(oldWindow).mostlyFails()
 	f.OldHasFailed = r.Old.summarize(time.Duration(present)).mostlyFails()
 	f.ReturnedFail = r.Returned.summarize(oldWindow).mostlyFails()

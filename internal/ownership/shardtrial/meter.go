@@ -79,6 +79,8 @@ type Attempt struct {
 	Epoch, Key uint64
 	// Began and Ended are times of the proxy's monotonic clock.
 	Began, Ended time.Duration
+	// IsMessage tells a message from an alarm, which share a meter.
+	IsMessage bool
 }
 
 // Meter collects the attempts of one proxy during one comparison of versions. It is not safe for concurrent use.
@@ -108,6 +110,7 @@ func NewAlarmMeter(now time.Duration, last *Meter) *Meter {
 	m.counts.OfAlarms = true
 	if last != nil {
 		m.counts.Old = last.counts.Returned
+		m.counts.Failed = last.counts.Failed // the verdict may be that of the first try
 	}
 	return m
 }
@@ -170,6 +173,10 @@ func (m *Meter) Fail(a Attempt) {
 	}
 	if first := m.firstOf(a); first != nil {
 		first.Failed++
+	}
+
+	if a.IsNew && m.counts.OfAlarms {
+		m.counts.Failed.add(FailedWork{Alarms: !a.IsMessage, Messages: a.IsMessage, Key: a.Key})
 	}
 }
 
@@ -264,7 +271,7 @@ func keepNewest(owners map[string]*record) {
 func (m *Meter) Read(now time.Duration, inFlight map[string]int) *Reading {
 	r := &Reading{
 		New: map[string]*record{}, Old: *m.counts.Old.inReading(now), Returned: *m.counts.Returned.inReading(now),
-		First: m.counts.First, FirstServed: m.counts.FirstServed.inReading(now), OfAlarms: m.counts.OfAlarms,
+		First: m.counts.First, FirstServed: m.counts.FirstServed.inReading(now), OfAlarms: m.counts.OfAlarms, Failed: m.counts.Failed,
 	}
 	for id, owner := range m.counts.New {
 		r.New[id] = owner.inReading(now)
@@ -308,6 +315,44 @@ type Reading struct {
 	Asked int64 `json:"asked,omitempty"`
 	// OfAlarms is set if the attempts are those of alarms, and not of clients.
 	OfAlarms bool `json:"ofAlarms,omitempty"`
+	// Failed says which of those the new version has failed. Releases up to 0.7.0 leave it out.
+	Failed FailedWork `json:"failed,omitzero"`
+}
+
+// FailedWork is what has failed in a meter of alarms, for the words of a finding.
+type FailedWork struct {
+	Alarms   bool `json:"alarms,omitempty"`
+	Messages bool `json:"messages,omitempty"`
+	// Key is the hash of the only key that has failed, and 0 for none or several.
+	Key uint64 `json:"key,omitempty"`
+}
+
+func (w *FailedWork) add(o FailedWork) {
+	switch {
+	case o == FailedWork{}:
+	case *w == FailedWork{}:
+		*w = o
+	case w.Key != o.Key:
+		w.Key = 0
+	}
+
+	w.Alarms = w.Alarms || o.Alarms
+	w.Messages = w.Messages || o.Messages
+}
+
+// String names the work, as in "the messages of one key". Work of several keys is called that of most, as findings need.
+func (w FailedWork) String() string {
+	kinds, keys := "alarms or messages", "most keys"
+	switch {
+	case w.Alarms && !w.Messages:
+		kinds = "alarms"
+	case w.Messages && !w.Alarms:
+		kinds = "messages"
+	}
+	if w.Key != 0 {
+		keys = "one key"
+	}
+	return "the " + kinds + " of " + keys
 }
 
 // Add adds the reading of another proxy.
@@ -322,6 +367,7 @@ func (r *Reading) Add(o *Reading) {
 		r.New[id].add(owner)
 	}
 	r.OfAlarms = o.OfAlarms
+	r.Failed.add(o.Failed)
 	r.Old.add(&o.Old)
 	r.Returned.add(&o.Returned)
 

@@ -20,6 +20,9 @@ const (
 	// CauseDisk is counted by the proxy, as the first ones are.
 	CauseDisk
 	CausePasswords
+	// CauseNoTurn is for a turn that has waited in vain for its key's queue, storage or owner.
+	CauseNoTurn
+	CauseStorageFull
 	NumCauses
 )
 
@@ -27,6 +30,6 @@ const (
 func (c Cause) String() string {
 	return [NumCauses]string{
 		"", "no_instance", "no_connection", "timeout", "broken", "connection_limit", "no_quorum", "instance_5xx", "unanswered", "rate_limit", "buffer_disk",
-		"no_passwords",
+		"no_passwords", "no_turn", "storage_full",
 	}[c]
 }

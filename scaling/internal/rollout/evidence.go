@@ -69,7 +69,7 @@ func (e evidence) patience(g *group.Group) time.Duration {
 // proxies keep those in a row, and more may follow.
 func (e evidence) verdict(g *group.Group) verdict {
 	if e.isOfAlarms { // without figures, because the version may serve its clients well until it is replaced
-		return verdict{reason: fmt.Sprintf("the new version failed the alarms of most keys, and %s handled them when it got the keys back", g.Rollout.FromName())}
+		return verdict{reason: fmt.Sprintf("the new version failed %s, and %s handled them when it got the keys back", e.Failed, g.Rollout.FromName())}
 	}
 
 	failed := fsm.Measurement{Requests: uint64(e.Failures), Errors: uint64(e.Failures)}
@@ -106,7 +106,7 @@ func owedAlarmVerdict(g *group.Group) (v verdict, wake time.Time) {
 	return alarms.verdict(g), wake
 }
 
-// AlarmHarm says that the new version has been failing the alarms of most keys, or returns "". It is for the watch,
+// AlarmHarm says that the new version has been failing the alarms or messages of most keys that have any, or returns "". It is for the watch,
 // which has no old instance to compare with.
 func AlarmHarm(g *group.Group) string {
 	f := g.Finding.Alarms
@@ -114,5 +114,5 @@ func AlarmHarm(g *group.Group) string {
 	if f.Failing == "" || !f.IsLongLasting || f.HasRecovered || isExcused {
 		return ""
 	}
-	return "the new version fails the alarms of most keys"
+	return "the new version fails " + f.Failed.String()
 }
