@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/shared/clockoffset"
 )
 
 const (
@@ -12,11 +14,8 @@ const (
 	clockEvery = 5 * time.Second
 	// clockMaxAge is how long a reading of a member's clock is used.
 	clockMaxAge = time.Minute
-	// clockSlowdown is by how much the cluster's time slows down while it is
-	// ahead of the members' clocks: by one part in this number.
-	clockSlowdown = 10
 	// clockSlack is how far the time of a new entry may normally differ from a node's.
-	clockSlack = clockEvery / clockSlowdown
+	clockSlack = clockEvery / clockoffset.Slowdown
 )
 
 // clock gives the cluster's time, which log entries carry and with which all
@@ -115,7 +114,7 @@ func (k *clock) applied(t time.Time) {
 // continues reports whether a leader's time can have run from an earlier reading to this one.
 func (r clockReading) continues(earlier clockReading) bool {
 	lost := earlier.ahead - r.ahead
-	return lost >= -clockSlack && lost <= clockSlack+r.at.Sub(earlier.at)/clockSlowdown
+	return lost >= -clockSlack && lost <= clockSlack+r.at.Sub(earlier.at)/clockoffset.Slowdown
 }
 
 // heard records the time of a member's clock.
@@ -171,7 +170,7 @@ func (k *clock) adjust(quorum int) {
 	case !known:
 		k.shift.Store(int64(median))
 	case len(k.members)+1 >= quorum:
-		k.shift.Store(int64(max(median, shift-now.Sub(k.set)/clockSlowdown)))
+		k.shift.Store(int64(max(median, shift-now.Sub(k.set)/clockoffset.Slowdown)))
 		k.median = &median
 	}
 	k.known.Store(true)

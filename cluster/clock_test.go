@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/shared/clockoffset"
 	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
@@ -260,5 +261,46 @@ func testTimeFollowsTheLeaderAmongNodesWithoutClocks(t *testing.T) {
 	f.until("the time has stepped forward", func() bool {
 		f.transferTo("n1", f.leader)
 		return time.Until(upgraded.Now()) > year
+	})
+}
+
+// The founder's clock is two hours ahead. Every node must know calendar time, also under another leader, and the offset must end
+// with the repair of clocks that were wrong.
+func TestOffsetIsRecorded(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		var shift atomic.Int64
+		shift.Store(int64(2 * time.Hour))
+		clock := func() time.Time { return time.Now().Add(time.Duration(shift.Load())) }
+
+		f := newFleet(t, 3)
+		for _, n := range f.nodes {
+			n.cfg.Clock = clock
+		}
+		f.start(f.nodes...)
+		f.settled()
+
+		agree := func() error {
+			for _, n := range f.nodes {
+				if behind := clock().Sub(clockoffset.In(n.State()).Calendar(n.Now())); behind < 0 || behind > 4*time.Second {
+					return fmt.Errorf("the calendar of %s is behind by %v", n.name, behind)
+				}
+			}
+			return nil
+		}
+		shift.Store(0)
+		f.eventually("calendar time", agree)
+
+		recorded := clockoffset.In(f.leader().State())
+		f.transferTo(f.followers()[0].name, f.leader)
+		for range 40 {
+			<-time.After(1700 * time.Millisecond)
+			must(t, agree())
+		}
+		if is := clockoffset.In(f.leader().State()); is != recorded {
+			t.Errorf("the offset %+v was recorded again as %+v", recorded, is)
+		}
+
+		shift.Store(int64(2 * time.Hour))
+		f.until("the end of the offset", func() bool { return clockoffset.In(f.leader().State()) == clockoffset.Offset{} })
 	})
 }

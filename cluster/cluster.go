@@ -77,6 +77,7 @@ func Open(cfg Config) (*Cluster, error) {
 	}
 	c.WhileLeader("assign cluster ID", founding.nameCluster)
 	c.WhileLeader("manage membership", c.members.tend)
+	c.WhileLeader("record clock offset", offsetRecorder{p, c.writes}.run)
 	hurrying := c.consensus.pacer.hurrying
 	for method, h := range map[string]peer.Handler{
 		methodPropose: hurrying(forwarder.servePropose), methodCommitted: follower.serveCommitted,

@@ -193,6 +193,8 @@ func (c *Cluster) register(r prometheus.Registerer) error {
 		gauge("applied_index", "Last log index applied by this node.", func() float64 { return float64(c.position()) }),
 		gauge("leader", "1 while this node is the leader.", func() float64 { return asFloat(c.consensus.status().leads()) }),
 		gauge("stale_seconds", "Age of this node's state.", func() float64 { return c.Stale().Seconds() }),
+		gauge("clock_offset_seconds", "How far the cluster's time is ahead of the median of the members' clocks, on the leader.", c.offsetSeconds),
+		gauge("clock_offset_end_timestamp_seconds", "When that offset will end, on the leader; 0 unless it exceeds 2 s.", c.offsetEndSeconds),
 		gauge("serving", "0 while this node has stopped applying the log.", func() float64 { return asFloat(c.Halted() == nil) }),
 	) {
 		if err := r.Register(metric); err != nil {

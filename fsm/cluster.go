@@ -24,6 +24,8 @@ type ClusterInfo struct {
 	Restored RestoredBackup `json:"restored,omitzero"`
 	// KeyRenewalOwed is when a pool first removed a node that has the current cluster key.
 	KeyRenewalOwed time.Time `json:"keyRenewalOwed,omitzero"`
+	// ClockOffset is the last offset of the cluster's time from the members' clocks. It may have ended.
+	ClockOffset ClockOffset `json:"clockOffset,omitzero"`
 }
 
 var clusterTable = tableSpec[ClusterInfo]{

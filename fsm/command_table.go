@@ -13,6 +13,7 @@ var commands = append(commandsOfKinds(), []commandEntry{
 	entry[InitCluster](),
 	entry[RaiseLevel](),
 	entry[RecordLeader](),
+	entry[RecordClockOffset](),
 
 	entry[RegisterNode](),
 	entry[DrainNode]().audited(always),

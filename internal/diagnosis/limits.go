@@ -76,8 +76,6 @@ const (
 	ampleDisk       = 10 << 30         // bytes; so much free space is never low
 	reliefAfter     = 30 * time.Second // a reported pressure ends when it has been absent for so long
 
-	usualSkew = 2 * time.Second // clocks may differ by so much
-
 	tokenNotice = 7 * 24 * time.Hour // a token is reported for so long before it expires, or for the last quarter of its life
 	expiryTold  = 24 * time.Hour     // and for so long afterwards
 	briefToken  = 24 * time.Hour     // a token that is valid for no longer is meant to expire

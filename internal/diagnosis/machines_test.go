@@ -85,7 +85,7 @@ func TestClockSkew(t *testing.T) {
 		"a slow call":        {ahead: [3]time.Duration{0, 20 * s, 0}, call: 30 * s},
 		"one is ahead":       {ahead: [3]time.Duration{0, 40 * s, 0}, finding: "n2", message: "n2 is 40s ahead of that of node n3"},
 		"one is behind":      {ahead: [3]time.Duration{0, 0, -time.Hour}, finding: "n3", message: "n3 is 60m behind that of node n1"},
-		"the asker is wrong": {ahead: [3]time.Duration{0, -9 * s, -9 * s}, finding: "n1", message: "n1 is 9s ahead of"},
+		"the asker is wrong": {ahead: [3]time.Duration{0, 9 * s, 9 * s}, finding: "n1", message: "n1 is 9s behind"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cl := newCluster(t)
@@ -110,6 +110,20 @@ func TestSkewOfTwoClocks(t *testing.T) {
 		c.in.Reports[node] = diagnosis.Report{At: c.in.Now, Clock: c.in.Now.Add(ahead), ClockAhead: ahead}
 	}
 	c.expect("clock_skew n3")
+}
+
+func TestClusterTimeAhead(t *testing.T) {
+	c := newCluster(t)
+	c.in.Reports = map[string]diagnosis.Report{}
+	report := diagnosis.Report{At: c.in.Now, Clock: c.in.Now.Add(-2 * time.Hour)}
+
+	c.in.Reports["n1"] = report
+	c.expect() // one clock of three is no median
+
+	c.in.Reports["n2"] = report
+	message := c.expect("cluster_time_ahead")[0].Message
+	contains(t, message, "is 2h ahead of the nodes' clocks")
+	contains(t, message, "until "+c.in.Now.Add(18*time.Hour).UTC().Format("2006-01-02 15:04"))
 }
 
 func TestTokenExpiring(t *testing.T) {

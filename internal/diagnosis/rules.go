@@ -30,6 +30,7 @@ var rules = []Rule{
 	{"node_state", problem, client.ProblemState, nodeState},
 	{"command_quarantined", problem, client.ProblemQuarantined, commandQuarantined},
 	{"stale_state", problem, client.ProblemOldAnswer, staleState},
+	{"cluster_time_ahead", warning, client.ProblemState, clusterTimeAhead},
 
 	{changesLost, problem, client.ProblemNode, changesGivenUp},
 	{changesInDoubt, warning, client.ProblemNode, changesGivenUp},

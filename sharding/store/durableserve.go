@@ -7,6 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/shared/clockoffset"
 )
 
 // durableServer carries out the requests for durable keys in the shards that its store leads.
@@ -130,7 +131,7 @@ func (d durableServer) applyRequest(st *fsm.State, s *shard, b *begun, onlyReads
 
 	now := d.e.cluster.Now()
 	b.tx.start(s, now, onlyReads)
-	result, err := entries.Apply(durableTx{&b.tx, s}, b.key, b.durable, now)
+	result, err := entries.Apply(durableTx{&b.tx, s, d.e.cluster}, b.key, b.durable, now)
 	if err != nil {
 		b.tx.Cancel()
 	}
@@ -166,9 +167,12 @@ func (d durableServer) see(s *shard) {
 // read neither misses a write that is under way, nor starves on a key that always has one. An operator's transaction only
 // reads, and sees the committed entries instead.
 type durableTx struct {
-	tx    *Tx
-	shard *shard
+	tx      *Tx
+	shard   *shard
+	cluster Cluster
 }
+
+func (t durableTx) ClockOffset() clockoffset.Offset { return clockoffset.In(t.cluster.State()) }
 
 func (t durableTx) Get(name string) (string, bool) {
 	if e := t.tx.Get(name); e != nil {

@@ -72,12 +72,36 @@ func (k *key) changeAlarm(c *durablekeys.AlarmChange) error {
 			WithHint("a number is a delay in seconds; write a time as in 2030-01-31T12:00:00Z")
 	}
 
-	old, ms := k.head.alarm, max(0, roundUp(at))
-	if isUnchanged := old.id != 0 && !old.isRinging && old.at == ms; !isUnchanged {
-		// An alarm in the past does not overtake those that are waiting.
-		k.head.alarm = alarm{id: k.head.revision, at: ms, nextTry: max(ms, k.now.UnixMilli())}
+	old, next := k.head.alarm, k.newAlarm(time.UnixMilli(max(0, roundUp(at))), c.At.IsZero())
+	if isUnchanged := old.id != 0 && !old.isRinging && old.at == next.at; !isUnchanged {
+		k.head.alarm = next
 	}
 	return nil
+}
+
+// newAlarm returns an alarm for a calendar time, or for the cluster's time at which a delay ends. Programs read both
+// back as calendar times. An alarm in the past does not overtake those that are waiting.
+func (k *key) newAlarm(at time.Time, isDelay bool) alarm {
+	a := alarm{id: k.head.revision, at: at.UnixMilli(), nextTry: max(at.UnixMilli(), k.now.UnixMilli())}
+
+	switch offset := k.shard.ClockOffset(); {
+	case isDelay:
+		a.at = offset.Calendar(at).UnixMilli()
+	case offset.IsActive(k.now) && k.isBefore(at):
+		a.followsCalendar = true
+		a.nextTry = k.nextCheck(at)
+	}
+	return a
+}
+
+// isBefore reports whether a calendar time has yet to come.
+func (k *key) isBefore(calendar time.Time) bool {
+	return k.shard.ClockOffset().Calendar(k.now).Before(calendar)
+}
+
+// nextCheck returns the cluster's time at which to look again at a timer whose calendar time has yet to come.
+func (k *key) nextCheck(calendar time.Time) int64 {
+	return k.shard.ClockOffset().NextCheck(calendar, k.now).UnixMilli()
 }
 
 func (k *key) rings(id uint64) bool { return k.head.alarm.id == id && k.head.alarm.isRinging }
@@ -95,9 +119,16 @@ func (k *key) ring() error {
 		return nil
 	}
 
+	k.result.IsUpkeep = true
+	if at := time.UnixMilli(a.at); a.followsCalendar && !a.isRinging && k.isBefore(at) {
+		a.nextTry = k.nextCheck(at)
+		err := k.save()
+		*a = alarm{}
+		return err
+	}
+
 	a.isRinging = true
 	k.head.revision++
-	k.result.IsUpkeep = true
 	return k.save()
 }
 

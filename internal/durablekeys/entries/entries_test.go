@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/shared/clockoffset"
 	"github.com/pacelinehq/paceline/sharding"
 )
 
@@ -20,6 +21,7 @@ type shard struct {
 	entries  map[string]*string
 	expiries map[string]int64
 	now      time.Time
+	offset   clockoffset.Offset
 	written  []string // by the last request
 	result   entries.Result
 }
@@ -73,6 +75,8 @@ func (s *shard) Delete(name string) {
 	s.entries[name] = nil
 	s.written = append(s.written, name)
 }
+
+func (s *shard) ClockOffset() clockoffset.Offset { return s.offset }
 
 func (s *shard) names() (live []string) {
 	s.Scan("", "", func(name, _ string) bool {

@@ -24,7 +24,10 @@ type alarm struct {
 	failures    uint32
 	lastStatus  uint16
 	isRinging   bool
-	crashes     durablekeys.Crashes
+	// followsCalendar says that at is a calendar time that was set during a clock offset, from feature level 16.
+	// Until the alarm rings, nextTry is then only its next check.
+	followsCalendar bool
+	crashes         durablekeys.Crashes
 }
 
 const (
@@ -36,6 +39,12 @@ const (
 	longFormat  = 2
 	extraSize   = 8 + 4 + 1
 	maxHeadSize = headSize + alarmSize + extraSize
+)
+
+// The bits of an alarm's last byte.
+const (
+	ringingBit = 1 << iota
+	calendarBit
 )
 
 var order = binary.BigEndian
@@ -66,7 +75,17 @@ func (h head) appendFields(b []byte) []byte {
 	b = order.AppendUint64(b, uint64(h.alarm.nextTry))
 	b = order.AppendUint32(b, h.alarm.failures)
 	b = order.AppendUint16(b, h.alarm.lastStatus)
-	return appendFlag(b, h.alarm.isRinging)
+	return append(b, h.alarm.bits())
+}
+
+func (a alarm) bits() (bits byte) {
+	if a.isRinging {
+		bits |= ringingBit
+	}
+	if a.followsCalendar {
+		bits |= calendarBit
+	}
+	return bits
 }
 
 func appendFlag(b []byte, isSet bool) []byte {
@@ -89,7 +108,8 @@ func parseHead(b []byte) (head, error) {
 	if b = b[headSize:]; len(b) > 0 {
 		h.alarm = alarm{
 			id: order.Uint64(b), at: int64(order.Uint64(b[8:])), nextTry: int64(order.Uint64(b[16:])),
-			failures: order.Uint32(b[24:]), lastStatus: order.Uint16(b[28:]), isRinging: b[30] != 0,
+			failures: order.Uint32(b[24:]), lastStatus: order.Uint16(b[28:]),
+			isRinging: b[30]&ringingBit != 0, followsCalendar: b[30]&calendarBit != 0,
 		}
 	}
 	if extra != nil {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/shared/clockoffset"
 )
 
 // Shard is a transaction on the newest entries of a shard. It need not show its own writes.
@@ -17,6 +18,8 @@ type Shard interface {
 	// PutUntil writes an entry that expires at a time, in milliseconds.
 	PutUntil(name, value string, expires int64)
 	Delete(name string)
+	// ClockOffset is how far the time of the transaction, which is the cluster's, is ahead of the calendar.
+	ClockOffset() clockoffset.Offset
 }
 
 // Result is the outcome of a request that was not refused.

@@ -105,26 +105,68 @@ func (k *key) sendTo(to string, messages []durablekeys.Message) error {
 }
 
 func (p *pair) add(m durablekeys.Message) error {
+	if m.At.Sub(p.k.now) > durablekeys.MaxDelay {
+		return fsm.Errorf(fsm.Invalid, "", "", "a message is more than %d days ahead", durablekeys.MaxDelay/(24*time.Hour))
+	}
+
+	var id [idLength / 2]byte
+	_, _ = rand.Read(id[:]) // never fails
+	p.sent++
+	p.put(p.placeFor(m), hex.EncodeToString(id[:])+string(m.JSON))
+	return nil
+}
+
+// placeFor returns the place of the pair's newest message.
+func (p *pair) placeFor(m durablekeys.Message) place {
 	due := p.clock
 	switch {
-	case m.At.Sub(p.k.now) > durablekeys.MaxDelay:
-		return fsm.Errorf(fsm.Invalid, "", "", "a message is more than %d days ahead", durablekeys.MaxDelay/(24*time.Hour))
+	case !m.At.IsZero() && p.k.shard.ClockOffset().IsActive(p.k.now) && p.k.isBefore(m.At):
+		return p.atNextCheck(placeOf(roundUp(m.At), p.sent))
 	case m.At.After(p.k.now):
 		due = max(due, roundUp(m.At))
 	case m.Delay > 0: // the clock has dropped a part of a millisecond
 		due += 1 + (m.Delay + time.Millisecond - 1).Milliseconds()
 	}
+	return placeOf(due, p.sent)
+}
 
-	p.sent++
-	at := placeOf(due, p.sent)
+func (p *pair) atNextCheck(byCalendar place) place {
+	return byCalendar.checkedAt(max(p.clock, p.k.nextCheck(time.UnixMilli(byCalendar.due()))))
+}
+
+func (p *pair) put(at place, value string) {
 	if p.first == "" || at < p.first {
 		p.first = at
 	}
+	p.k.shard.Put(p.messageName(at), value)
+}
 
-	var id [idLength / 2]byte
-	_, _ = rand.Read(id[:]) // never fails
-	p.k.shard.Put(p.messageName(at), hex.EncodeToString(id[:])+string(m.JSON))
-	return nil
+// isEarly reports whether a message follows the calendar, and its time has yet to come.
+func (p *pair) isEarly(l Letter) bool {
+	byCalendar, hasMark := l.place.byCalendar()
+	return hasMark && p.k.isBefore(time.UnixMilli(byCalendar.due()))
+}
+
+// postponeEarly moves a batch of the first messages to their next check, as far as they are due but early.
+func (p *pair) postponeEarly() {
+	var early []Letter
+	next, bytes := place(""), 0
+	p.scan(func(l Letter) bool {
+		if l.Due.After(p.k.now) || !p.isEarly(l) || len(early) == maxBatch || bytes >= maxBatchBytes {
+			next = l.place
+			return false
+		}
+		early = append(early, l)
+		bytes += len(l.JSON)
+		return true
+	})
+
+	p.first = next
+	for _, l := range early {
+		byCalendar, _ := l.place.byCalendar()
+		p.k.shard.Delete(p.messageName(l.place))
+		p.put(p.atNextCheck(byCalendar), string(l.ID)+l.JSON)
+	}
 }
 
 // Letter is a stored message.
@@ -165,7 +207,7 @@ func Collect(shard Shard, from string, id ReceiverID, now time.Time) (*Batch, Re
 	b := &Batch{From: from, To: p.to, Release: p.delivered[:min(len(p.delivered), maxRelease)], StartBy: now.Add(DeliveryWindow), Failures: p.failures, Crashes: p.crashes}
 	bytes := 0
 	p.scan(func(l Letter) bool {
-		if l.Due.After(now) {
+		if l.Due.After(now) || p.isEarly(l) {
 			return false
 		}
 		b.Letters = append(b.Letters, l)
@@ -203,6 +245,9 @@ func SettleBatch(shard Shard, b *Batch, o BatchOutcome, now time.Time) (Result, 
 	}
 	if o.Delivered > 0 {
 		p.delete(b.Letters[:o.Delivered])
+	}
+	if len(b.Letters) == 0 {
+		p.postponeEarly()
 	}
 	if o.Delivered > 0 || (len(b.Letters) == 0 && o.Failure == "") {
 		p.forgetFailures()

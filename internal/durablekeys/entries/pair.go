@@ -3,6 +3,7 @@ package entries
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/durablekeys"
@@ -36,6 +37,19 @@ const idLength = 32
 type place string
 
 func placeOf(due int64, number uint64) place { return place(timeText(due) + padded(number, 16)) }
+
+// calendarMark is in the place of a message whose calendar time was set during a clock offset, from feature level 16. Its
+// due time is then only its next check. It sorts before the places of messages that are sent at that time.
+const calendarMark = "+"
+
+// checkedAt returns the place of such a message at its next check. p is its place by the calendar.
+func (p place) checkedAt(check int64) place { return place(timeText(check)+calendarMark) + p }
+
+// byCalendar is the inverse of checkedAt, for the places that have the mark.
+func (p place) byCalendar() (_ place, hasMark bool) {
+	_, rest, hasMark := strings.Cut(string(p), calendarMark)
+	return place(rest), hasMark
+}
 
 func (p place) due() int64 { return Position(duePairKind + p).Time().UnixMilli() }
 

@@ -32,6 +32,8 @@ type View struct {
 	Response string
 
 	Version Version
+	// Time is the calendar's.
+	Time time.Time
 	// Values are those without a slash in their names, and Folders the beginnings of the others, up to their first slash.
 	// Both are sorted. IsTooLarge says that they exceed the limits of a read, and were left out.
 	Values     []Text
@@ -81,6 +83,7 @@ func (t *Turn) Begin(shard Shard, queries []durablekeys.Query, now time.Time) (v
 
 	a := k.head.alarm
 	v.Version = Version{revision: k.head.revision, isEmpty: !k.isStored}
+	v.Time = shard.ClockOffset().Calendar(now)
 	if !a.isRinging {
 		v.Version.pendingAlarm = a.id
 	}

@@ -67,7 +67,7 @@ func (t *turn) run(ctx context.Context) (err error) {
 
 	var queries []durablekeys.Query
 	for conflicts := 0; conflicts < maxConflicts; {
-		view, now, err := t.begin(ctx, queries)
+		view, err := t.begin(ctx, queries)
 		if err != nil {
 			return err
 		}
@@ -76,7 +76,7 @@ func (t *turn) run(ctx context.Context) (err error) {
 			return nil
 		}
 
-		reply, err := t.ask(ctx, view, now)
+		reply, err := t.ask(ctx, view)
 		if err != nil {
 			return err
 		}
@@ -137,10 +137,9 @@ func (t *turn) wait(ctx context.Context) (err error) {
 }
 
 // begin reads what the program gets. A turn that only reads waits until that is committed.
-func (t *turn) begin(ctx context.Context, queries []durablekeys.Query) (view *entries.View, at time.Time, err error) {
+func (t *turn) begin(ctx context.Context, queries []durablekeys.Query) (view *entries.View, err error) {
 	view = &entries.View{}
 	err = t.apply(ctx, func(shard entries.Shard, now time.Time) (_ entries.Result, err error) {
-		at = now
 		*view, err = t.Begin(shard, queries, now)
 		return entries.Result{}, err
 	})
@@ -153,11 +152,11 @@ func (t *turn) begin(ctx context.Context, queries []durablekeys.Query) (view *en
 		t.lead = Lead{} // the next run reads everything anew
 	}
 	t.StartBy = time.Time{} // with the lock and the lead, no other copy can take effect from here on
-	return view, at, blameReply(err)
+	return view, blameReply(err)
 }
 
 // ask runs the program once.
-func (t *turn) ask(ctx context.Context, view *entries.View, now time.Time) (*turnjson.Reply, error) {
+func (t *turn) ask(ctx context.Context, view *entries.View) (*turnjson.Reply, error) {
 	onlyReads, maxResponse := t.onlyReads(), durablekeys.MaxStoredResponse
 	if onlyReads {
 		maxResponse = durablekeys.MaxResponse
@@ -175,7 +174,7 @@ func (t *turn) ask(ctx context.Context, view *entries.View, now time.Time) (*tur
 	}
 
 	err := t.cfg.Sender.SendTurn(ctx, &durablekeys.Run{
-		Group: t.group, Key: t.Key, JSON: turnjson.Encode(t.id, t.Key, now, t.fields, view),
+		Group: t.group, Key: t.Key, JSON: turnjson.Encode(t.id, t.Key, view.Time, t.fields, view),
 		Cause: t.cause, FailingSince: t.failingSince, Accept: accept,
 	})
 	if err != nil {

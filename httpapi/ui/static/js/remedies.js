@@ -148,7 +148,7 @@ const TABLE = [
   ['node_down node_unreachable node_not_member node_removed upgrade_blocked', elsewhere(MACHINE, nodeEvents)],
   ['node_restarting', elsewhere(MACHINE, nodeEvents, drainNode)],
   ['node_flapping', elsewhere(NETWORK, drainNode)],
-  ['node_state address_taken foreign_node clock_skew port_not_open port_full port_crowded waits_full store_set_aside key_requests_failing', elsewhere(MACHINE)],
+  ['node_state address_taken foreign_node clock_skew cluster_time_ahead port_not_open port_full port_crowded waits_full store_set_aside key_requests_failing', elsewhere(MACHINE)],
   ['changes_lost changes_in_doubt', elsewhere(MACHINE)],
   ['keys_lost', elsewhere(DATA)],
   ['replica_repaired replica_waiting replica_unchecked replica_set_aside replica_differs', elsewhere(MACHINE)],

@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/node/setaside/keydiff"
+	"github.com/pacelinehq/paceline/internal/shared/clockoffset"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -35,6 +36,8 @@ func (s *shard) Put(name, text string) {
 	s.last++
 	s.entries[name] = value(name, text, s.last)
 }
+
+func (s *shard) ClockOffset() clockoffset.Offset { return clockoffset.Offset{} }
 
 func (s *shard) PutUntil(name, text string, _ int64) { s.Put(name, text) }
 
