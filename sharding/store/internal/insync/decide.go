@@ -86,7 +86,7 @@ func Decide(s *Shard) Decision {
 	case d.dropSurplus():
 
 	default:
-		d.Rests = !s.HasUnsent && len(s.InSync) >= len(s.Targets) // a slow store may become fast, or needed
+		d.Rests = !s.HasUnsent && s.isAsPlanned() // a slow store may become fast, or needed
 	}
 	return d.Decision
 }

@@ -215,7 +215,7 @@ var decisions = []struct {
 	{"writes fail if it does not join in time", given{leftOut, behind(3), needsCopy(3), awaits(2), silent(2), waited(3 * time.Second)}, then{stuckOn("n2")}},
 	{"it joins if it is readmitted", given{leftOut, readmitted(3)}, then{joins(3)}},
 	{"writes pause longer if it is needed", given{leftOut, behind(3), down(2), catchingUp(2 * time.Second)}, then{pausesLong}},
-	{"a slow first target does not take over", given{slow(2), readmitted(2), targets(2, 1, 3)}, then{rests}},
+	{"a slow first target does not take over, and is watched", given{slow(2), readmitted(2), targets(2, 1, 3)}, nil},
 	{"the next target does", given{leftOut, targets(3, 2, 1)}, then{pauses, usesHandOver, leads(2)}},
 	{"a move ends without a slow target", given{leftOut, inSync(1, 2, 4), targets(1, 3, 4)}, then{drops(2), usesDrop}},
 	{"but not before that has a copy", given{leftOut, behind(3), needsCopy(3), inSync(1, 2, 4), targets(1, 3, 4)}, nil},

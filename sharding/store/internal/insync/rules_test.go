@@ -21,7 +21,7 @@ var rules = []fsmtest.Rule{
 	{Name: "a move waits for all targets", File: "decide.go", With: "case d.awaitTargets():", Without: ""},
 	{Name: "the first target takes over", File: "decide.go", With: "case d.handOverToTarget():", Without: ""},
 	{Name: "a surplus replica is dropped", File: "decide.go", With: "case d.dropSurplus():", Without: ""},
-	{Name: "a settled shard rests", File: "decide.go", With: "d.Rests = !s.HasUnsent && len(s.InSync) >= len(s.Targets)", Without: ""},
+	{Name: "a settled shard rests", File: "decide.go", With: "d.Rests = !s.HasUnsent && s.isAsPlanned()", Without: ""},
 }
 
 func TestRules(t *testing.T) { fsmtest.CheckRules(t, rules, "^TestDecide$") }

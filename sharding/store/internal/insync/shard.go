@@ -119,6 +119,11 @@ func (s *Shard) lacksTarget() bool {
 	return s.HasTargetWithoutStore || slices.ContainsFunc(s.Targets, isMissing)
 }
 
+// isAsPlanned reports whether the first target leads, and as many stores are in sync as are planned.
+func (s *Shard) isAsPlanned() bool {
+	return slices.Index(s.Targets, s.Self) == 0 && len(s.InSync) >= len(s.Targets)
+}
+
 // fullInSync returns the last in-sync store whose disk is full, or 0, and whether the other stores are enough for writes.
 func (s *Shard) fullInSync() (full uint64, othersSuffice bool) {
 	others := len(s.InSync)
