@@ -164,10 +164,10 @@ func (d *decider) leaveUnresponsive() bool {
 			if next := s.firstInSync(func(o Store) bool { return o.Number != s.Self && !o.IsBanned }); next != 0 {
 				return d.propose(Lead, next)
 			}
+		case s.needsStandby() && !standsStill: // it is about to join, so new writes neither fail nor get a single copy
 		case s.hasSpare():
 			d.Bans = true
 			return d.propose(Drop, number)
-		case s.hasStandby() && !standsStill: // it is about to join, so new writes need not fail
 		default:
 			d.Memory.Stuck = cmp.Or(awaited.Node, "a removed node")
 		}

@@ -160,8 +160,11 @@ func (s *Shard) avoidsSlow(o Store) bool {
 			sound++
 		}
 	}
-	return sound >= max(s.MinInSync, minCopies)
+	return sound >= s.copiesBesideSlow()
 }
+
+// copiesBesideSlow returns how many stores must be in sync while a slow one is left out.
+func (s *Shard) copiesBesideSlow() int { return max(s.MinInSync, minCopies) }
 
 // leavesOut reports whether a store should be out of sync for being slow.
 func (s *Shard) leavesOut(o Store) bool { return s.avoidsSlow(o) && !o.IsReadmitted }
@@ -180,9 +183,10 @@ func (s *Shard) patienceWith(o Store) time.Duration {
 	return s.Patience
 }
 
-// hasStandby reports whether a slow store is out of sync, and could join. It has got the writes, so that usually takes a moment.
-func (s *Shard) hasStandby() bool {
-	return slices.ContainsFunc(s.Stores, func(o Store) bool {
+// needsStandby reports whether a drop would leave too few copies, and a slow store could join first. That store has got
+// the writes, so it usually joins in a moment.
+func (s *Shard) needsStandby() bool {
+	return len(s.InSync) <= s.copiesBesideSlow() && slices.ContainsFunc(s.Stores, func(o Store) bool {
 		return o.IsSlow && !o.IsDown && !o.IsFull && !slices.Contains(s.InSync, o.Number)
 	})
 }
