@@ -345,6 +345,22 @@ func TestDrainEndsBesideASlowReplica(t *testing.T) {
 	})
 }
 
+// No other node can take the drained one's replicas, so it may stop only once the slow one is in sync.
+func TestDrainWithoutASpareNodeReadmitsASlowReplica(t *testing.T) {
+	withDelayedDisks(t, fsm.NewestLevel, orders, func(_ *testing.T, w *slowWorld) {
+		defer w.leaveOutN3()()
+
+		w.Must(fsm.DrainNode{Node: "n2", Drain: true})
+		w.Until("no shard needs n2", func() bool {
+			_, isNeeded := w.State().NeedsStoreOf("n2")
+			return !isNeeded
+		})
+
+		w.Must(fsm.DrainNode{Node: "n2"})
+		w.Until("n3 is left out again", func() bool { return w.inSync("n3") == 0 })
+	})
+}
+
 func TestReshardEndsBesideASlowReplica(t *testing.T) {
 	withDelayedDisks(t, fsm.NewestLevel, orders, func(t *testing.T, w *slowWorld) {
 		defer w.leaveOutN3()()

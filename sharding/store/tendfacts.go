@@ -21,9 +21,10 @@ type observer struct {
 
 // host is the node that has a store.
 type host struct {
-	node   string // empty for none
-	isDown bool
-	link   *link // for new entries; nil for this store, and without a node
+	node      string // empty for none
+	isDown    bool
+	isDrained bool
+	link      *link // for new entries; nil for this store, and without a node
 }
 
 // observe returns the facts of a shard that is led here, except for those that only the [tender] knows. They are valid
@@ -79,11 +80,12 @@ func (o *observer) observe(st *fsm.State, s *shard, now time.Time) *insync.Shard
 func (o *observer) observeStore(st *fsm.State, s *shard, number uint64, now time.Time) insync.Store {
 	h := o.hostOf(st, number)
 	store := insync.Store{
-		Number:   number,
-		Node:     h.node,
-		IsDown:   h.isDown,
-		IsBanned: o.bans.has(number, now),
-		IsFull:   !s.keyspace.InMemory && o.e.space.isFull(number),
+		Number:    number,
+		Node:      h.node,
+		IsDown:    h.isDown,
+		IsDrained: h.isDrained,
+		IsBanned:  o.bans.has(number, now),
+		IsFull:    !s.keyspace.InMemory && o.e.space.isFull(number),
 	}
 	store.IsSlow, store.IsReadmitted = o.e.slow.verdict(number, now)
 	if number == o.e.number {
@@ -112,6 +114,7 @@ func (o *observer) hostOf(st *fsm.State, store uint64) host {
 	h := host{node: st.NodeWith(store)}
 	node, isMember := st.Nodes.Get(h.node)
 	h.isDown = !isMember || node.State == fsm.NodeStateDown
+	h.isDrained = isMember && node.Drained()
 	if h.node != "" && store != o.e.number {
 		h.link = o.e.link(h.node, true)
 	}

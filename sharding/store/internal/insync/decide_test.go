@@ -59,6 +59,7 @@ func needsCopy(n int) fact { return func(s *insync.Shard) { s.Stores[n-1].Stream
 func caughtUp(n int) fact  { return func(s *insync.Shard) { s.Stores[n-1].MayJoin = true } }
 
 func slow(n int) fact       { return func(s *insync.Shard) { s.Stores[n-1].IsSlow = true } }
+func drained(n int) fact    { return func(s *insync.Shard) { s.Stores[n-1].IsDrained = true } }
 func readmitted(n int) fact { return func(s *insync.Shard) { s.Stores[n-1].IsReadmitted = true } }
 
 // leftOut has store 3 out of sync for being slow, although it has caught up.
@@ -215,6 +216,8 @@ var decisions = []struct {
 	{"unless that takes too long", given{leftOut, behind(3), oneSuffices, awaits(2), silent(2), waited(3 * time.Second)}, then{drops(2), bans}},
 	{"it joins if another accepts nothing", given{leftOut, awaits(2), waited(3 * time.Second), func(s *insync.Shard) { s.Memory.Stuck = "n2" }}, then{joins(3)}},
 	{"writes fail if it does not join in time", given{leftOut, behind(3), needsCopy(3), awaits(2), silent(2), waited(3 * time.Second)}, then{stuckOn("n2")}},
+	{"it joins if another target is drained", given{leftOut, drained(2)}, then{joins(3)}},
+	{"but not for its own drain", given{leftOut, drained(3)}, nil},
 	{"it joins if it is readmitted", given{leftOut, readmitted(3)}, then{joins(3)}},
 	{"writes pause longer if it is needed", given{leftOut, behind(3), down(2), catchingUp(2 * time.Second)}, then{pausesLong}},
 	{"a slow first target does not take over, and is watched", given{slow(2), readmitted(2), targets(2, 1, 3)}, nil},

@@ -52,12 +52,13 @@ type Store struct {
 	// Silence is how long the store has left a call unanswered. For the leader's own store, it is how long its disk has.
 	Silence time.Duration
 
-	IsDown   bool // its node is declared down, or is not a member
-	IsBanned bool // it was dropped recently for being unresponsive
-	IsSlow   bool // it keeps taking much longer than its peers to acknowledge writes
-	IsFull   bool // its disk is full, and the shard is stored on disk
-	Streams  bool // it is a follower that gets new entries as they come, and needs no copy first
-	MayJoin  bool // it is not in sync, and has caught up
+	IsDown    bool // its node is declared down, or is not a member
+	IsDrained bool // its node is drained, and may be about to stop
+	IsBanned  bool // it was dropped recently for being unresponsive
+	IsSlow    bool // it keeps taking much longer than its peers to acknowledge writes
+	IsFull    bool // its disk is full, and the shard is stored on disk
+	Streams   bool // it is a follower that gets new entries as they come, and needs no copy first
+	MayJoin   bool // it is not in sync, and has caught up
 
 	// IsUnsteady is set if it has lately lost the lead by repeated failures.
 	IsUnsteady bool
@@ -147,10 +148,10 @@ func (s *Shard) avoidsFull(o Store) bool {
 }
 
 // avoidsSlow reports whether a store is slow, and the shard can do without it. A store that lacks a copy is not avoided,
-// because it could not stand in for another.
+// because it could not stand in for another. Nor is one for which a drain waits.
 func (s *Shard) avoidsSlow(o Store) bool {
 	hasCopy := o.Streams || slices.Contains(s.InSync, o.Number)
-	if !o.IsSlow || !hasCopy {
+	if !o.IsSlow || !hasCopy || s.hasDrainedTargetBeside(o) {
 		return false
 	}
 
@@ -161,6 +162,12 @@ func (s *Shard) avoidsSlow(o Store) bool {
 		}
 	}
 	return sound >= s.copiesBesideSlow()
+}
+
+// hasDrainedTargetBeside reports whether another store keeps the shard on a drained node, because no node can take it.
+// That drain ends only when all other targets are in sync.
+func (s *Shard) hasDrainedTargetBeside(o Store) bool {
+	return slices.ContainsFunc(s.Targets, func(number uint64) bool { return number != o.Number && s.store(number).IsDrained })
 }
 
 // copiesBesideSlow returns how many stores must be in sync while a slow one is left out.
