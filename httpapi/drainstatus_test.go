@@ -1,13 +1,17 @@
 package httpapi_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/sharding"
 )
@@ -117,6 +121,40 @@ func keepOnThreeNodes(c *fsmtest.Cluster, k fsm.Keyspace) {
 	k.Name, k.Shards, k.Replicas = "kept", 16, 3
 	c.Must(fsm.PutKeyspace{Keyspace: k})
 	planKept(c)
+}
+
+func TestDrainStatusDoesNotWaitForASlowReplica(t *testing.T) {
+	var report diagnosis.Report
+	a := newAPI(t, func(c *httpapi.Config) {
+		c.Evidence = func(context.Context) diagnosis.Evidence {
+			return diagnosis.Evidence{Reports: map[string]diagnosis.Report{"s1": report}}
+		}
+	})
+	c := a.cluster
+	keepOnThreeNodes(c.Cluster, fsm.Keyspace{MinInSync: 1})
+	addStore(c.Cluster, "s4")
+	c.Must(fsm.DrainNode{Node: "s4", Drain: true})
+
+	status := func() client.DrainStatus {
+		return want[client.DrainStatus](t, a.do("GET", "/v1/nodes/s4/drain/status", ""), 200)
+	}
+	drop := func(node string) {
+		leader, _ := c.State().StoreOn("s1")
+		dropped, _ := c.State().StoreOn(node)
+		for n, r := range c.State().ReplicasOf("kept") {
+			change := fsm.ReplicaChange{Shard: n, Version: r.Version, Lead: leader.Number, Drop: dropped.Number}
+			c.Must(fsm.ChangeReplicas{Keyspace: "kept", Term: fsmtest.Term, Changes: []fsm.ReplicaChange{change}})
+		}
+	}
+
+	drop("s3")
+	wantDrain(t, status(), "kept", "is copying 16 shards", false)
+	report.SlowReplicas = map[string]time.Duration{"s2": time.Second, "s3": time.Second}
+	wantDrain(t, status(), "kept", "is copying 16 shards", false) // the report is old
+	report.At = c.Now()
+	wantDrain(t, status(), "kept", "", false)
+	drop("s2")
+	wantDrain(t, status(), "kept", "is copying 16 shards", false)
 }
 
 func TestDrainStatusNamesTheNodeThatShardsWaitFor(t *testing.T) {

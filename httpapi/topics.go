@@ -73,7 +73,7 @@ func newTopics(cfg Config, core *api.Server, startIndex uint64) *topics {
 		Audit: cfg.Audit, Inviter: cfg.Inviter, Authority: cfg.Authority, SignIns: core.SignIns(), Routes: core.Routes,
 	})
 	t.cluster = clusterapi.New(clusterapi.Deps{
-		Membership: cfg.Cluster, Status: cfg.Status, LostSecrets: t.secrets.LostSecrets, Explain: explainOf(cfg),
+		Membership: cfg.Cluster, Status: cfg.Status, LostSecrets: t.secrets.LostSecrets, Explain: explainOf(cfg), Evidence: evidenceOf(cfg),
 		AskToLeave: cfg.AskToLeave, AcknowledgeLoss: cfg.AcknowledgeLoss, Fleet: cfg.Fleet, NodeMetrics: cfg.NodeMetrics,
 	})
 	t.deploys = deployapi.New(deployapi.Deps{

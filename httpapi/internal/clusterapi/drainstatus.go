@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sync"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
+	"github.com/pacelinehq/paceline/internal/shared/slowness"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
@@ -17,7 +19,22 @@ func (h *Handlers) getDrainStatus(c *api.Call) error {
 		return err
 	}
 	d := drainProgress{state: s, node: n, explain: h.deps.Explain}
+	d.slowNodes = sync.OnceValue(func() map[string]bool { return h.slowNodes(c) })
 	return c.JSON(http.StatusOK, d.status())
+}
+
+// slowNodes returns the nodes whose replicas some store has lately found slow.
+func (h *Handlers) slowNodes(c *api.Call) map[string]bool {
+	slow := map[string]bool{}
+	for _, report := range h.deps.Evidence(c.Ctx).Reports {
+		if !report.IsRecent(c.Cluster().Now()) {
+			continue
+		}
+		for node := range report.SlowReplicas {
+			slow[node] = true
+		}
+	}
+	return slow
 }
 
 // drainProgress finds what the drain of a node still waits for.
@@ -25,6 +42,8 @@ type drainProgress struct {
 	state   *fsm.State
 	node    *fsm.Node
 	explain func(group string) string
+	// slowNodes may ask other nodes, so it is called only when a replica is missing.
+	slowNodes func() map[string]bool
 }
 
 func (d drainProgress) status() client.DrainStatus {
@@ -174,7 +193,9 @@ func (d drainProgress) ofKeyspace(k *fsm.Keyspace) []client.DrainPending {
 		for _, store := range r.InSync {
 			inSync = append(inSync, d.state.NodeWith(store))
 		}
-		isMissing := func(node string) bool { return node != name && !slices.Contains(inSync, node) }
+		isMissing := func(node string) bool {
+			return node != name && !slices.Contains(inSync, node) && !d.isLeftOut(k, r, node)
+		}
 
 		switch {
 		case d.state.IsSpareReplica(k, r, name):
@@ -218,6 +239,12 @@ func (d drainProgress) ofKeyspace(k *fsm.Keyspace) []client.DrainPending {
 
 	p.Message += d.replicaObstacles(k, involved)
 	return []client.DrainPending{p}
+}
+
+// isLeftOut reports whether a target is out of sync for being slow. No copy is under way then, and waiting would not end.
+func (d drainProgress) isLeftOut(k *fsm.Keyspace, r fsm.Replicas, node string) bool {
+	mayLeaveOut := d.state.Level() >= fsm.LevelProducts && !k.Multi() && len(r.InSync) >= slowness.CopiesBeside(k.MinInSync)
+	return mayLeaveOut && d.slowNodes()[node]
 }
 
 // otherNodes counts the nodes that are not drained and meet a condition. Those that are down count: they may be restarting.

@@ -8,6 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
 )
 
 // Deps lists everything that the handlers need besides the request.
@@ -18,6 +19,8 @@ type Deps struct {
 	LostSecrets func(*api.Call) []string
 	// Explain describes why a group is as it is, or returns "".
 	Explain func(group string) string
+	// Evidence supplies the nodes' reports about slow replicas.
+	Evidence func(context.Context) diagnosis.Evidence
 
 	// The rest may be nil.
 	AskToLeave      func(ctx context.Context, node string) error

@@ -33,6 +33,9 @@ var (
 	staysSlow   = threshold{rounds: 4, factor: 2}
 )
 
+// CopiesBeside returns how many replicas must be in sync while a slow one is left out: two, even if minInSync allows one.
+func CopiesBeside(minInSync int) int { return max(minInSync, 2) }
+
 // Exceeds reports whether a wait counts, and is far longer than those of at least half of the peers, and of both of two.
 func Exceeds(wait time.Duration, peers []time.Duration) bool {
 	return becomesSlow.isExceeded(wait, peers)

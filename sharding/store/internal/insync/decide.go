@@ -19,8 +19,6 @@ const (
 	pauseEvery = time.Second
 	// slowAllowance is how much longer writes wait for a slow store. It may need two syncs, each of up to MinPatience.
 	slowAllowance = 2 * MinPatience
-	// minCopies is how many sound stores must stay in sync when a slow one is left out, whatever minInSync allows.
-	minCopies = 2
 	// leadsAtLeast is how long a store leads before a planned hand-over. The intended leader may just have been unreachable.
 	leadsAtLeast = 2 * time.Second
 )

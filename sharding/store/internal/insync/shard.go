@@ -3,6 +3,8 @@ package insync
 import (
 	"slices"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/shared/slowness"
 )
 
 // Shard is what the leader of a shard knows at one moment. Stores are named by their numbers.
@@ -161,7 +163,7 @@ func (s *Shard) avoidsSlow(o Store) bool {
 			sound++
 		}
 	}
-	return sound >= s.copiesBesideSlow()
+	return sound >= slowness.CopiesBeside(s.MinInSync)
 }
 
 // hasDrainedTargetBeside reports whether another store keeps the shard on a drained node, because no node can take it.
@@ -169,9 +171,6 @@ func (s *Shard) avoidsSlow(o Store) bool {
 func (s *Shard) hasDrainedTargetBeside(o Store) bool {
 	return slices.ContainsFunc(s.Targets, func(number uint64) bool { return number != o.Number && s.store(number).IsDrained })
 }
-
-// copiesBesideSlow returns how many stores must be in sync while a slow one is left out.
-func (s *Shard) copiesBesideSlow() int { return max(s.MinInSync, minCopies) }
 
 // leavesOut reports whether a store should be out of sync for being slow.
 func (s *Shard) leavesOut(o Store) bool { return s.avoidsSlow(o) && !o.IsReadmitted }
@@ -193,7 +192,7 @@ func (s *Shard) patienceWith(o Store) time.Duration {
 // needsStandby reports whether a drop would leave too few copies, and a slow store could join first. That store has got
 // the writes, so it usually joins in a moment.
 func (s *Shard) needsStandby() bool {
-	return len(s.InSync) <= s.copiesBesideSlow() && slices.ContainsFunc(s.Stores, func(o Store) bool {
+	return len(s.InSync) <= slowness.CopiesBeside(s.MinInSync) && slices.ContainsFunc(s.Stores, func(o Store) bool {
 		return o.IsSlow && !o.IsDown && !o.IsFull && !slices.Contains(s.InSync, o.Number)
 	})
 }
