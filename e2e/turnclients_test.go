@@ -225,24 +225,43 @@ func TestKillsOfAStarterWithoutLengthsFailNoRequest(t *testing.T) {
 		})
 	}
 
-	kills, killed := tier.Seeds(100, 100, 100), ""
+	kills := tier.Seeds(100, 100, 100)
 	for range kills {
-		var serving []fsm.Instance
-		eventually(t, 4*settleDeadline, "a replacement", func() error {
-			serving = slices.DeleteFunc(s.instances("app"), func(i fsm.Instance) bool { return i.ID == killed })
-			if len(serving) < size {
-				return fmt.Errorf("%d instances serve", len(serving))
-			}
-			return nil
-		})
 		awaitLoad()
-
-		oldest := slices.MinFunc(serving, func(a, b fsm.Instance) int { return strings.Compare(a.ID, b.ID) }) // which has most keys
-		must(t, syscall.Kill(oldest.PID, syscall.SIGKILL))
-		killed = oldest.ID
+		killOldest(s, size)
 	}
 	awaitLoad()
 	t.Logf("%d kills beside %d requests", kills, responses.Load())
+}
+
+// killOldest kills the instance of the group "app" that has most keys, and waits for its replacement. It ends the back-off,
+// which would grow with each kill.
+func killOldest(s *installation, size int) {
+	api := s.nodes[0].cli()
+	active := func() []fsm.Instance {
+		status, err := api.GroupStatus(s.t.Context(), "app")
+		must(s.t, err)
+		return slices.DeleteFunc(status.Instances, func(i fsm.Instance) bool { return !i.State.Active() })
+	}
+
+	oldest := slices.MinFunc(active(), func(a, b fsm.Instance) int { return strings.Compare(a.ID, b.ID) })
+	must(s.t, syscall.Kill(oldest.PID, syscall.SIGKILL))
+	eventually(s.t, settleDeadline, "the end of "+oldest.ID, func() error {
+		if slices.ContainsFunc(active(), func(i fsm.Instance) bool { return i.ID == oldest.ID }) {
+			return errors.New("it is active")
+		}
+		return nil
+	})
+
+	_, err := api.RetryGroup(s.t.Context(), "app")
+	must(s.t, err)
+	eventually(s.t, 4*settleDeadline, "a replacement", func() error {
+		serving := slices.DeleteFunc(active(), func(i fsm.Instance) bool { return !i.Serves() })
+		if len(serving) < size {
+			return fmt.Errorf("%d instances serve", len(serving))
+		}
+		return nil
+	})
 }
 
 // fillCarts adds items to one cart after another until ctx ends. Each request must succeed, and add one item.
