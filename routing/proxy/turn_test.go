@@ -305,11 +305,15 @@ func respondsWithTurn(w http.ResponseWriter, r *http.Request) {
 
 func TestAReplyThatItsConnectionCutsShortIsALostRun(t *testing.T) {
 	const unsized, sized = "HTTP/1.0 200 OK\r\n\r\n", "HTTP/1.0 200 OK\r\nContent-Length: "
+	const chunked = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 	f := newTurnFleet(t, fsm.Service{}, respondsWithTurn)
 	for response, want := range map[string]fsm.Kind{
 		unsized: durablekeys.OwnerLost, unsized + `{"body": [1`: durablekeys.OwnerLost, unsized + "\uFEFF{\"text\": \"\xc3": durablekeys.OwnerLost,
 		unsized + `{"body": ]`: durablekeys.BadReply, unsized + "{}{": durablekeys.BadReply, unsized + "200 whole": "",
 		sized + "0\r\n\r\n": durablekeys.BadReply, sized + "1\r\n\r\n{": durablekeys.BadReply,
+
+		"HTTP/1.0 2": durablekeys.OwnerLost, "HTTP/1.0 200 OK\r\nA: b\r\n": durablekeys.OwnerLost, sized + "2\r\n\r\n{": durablekeys.OwnerLost,
+		chunked: durablekeys.OwnerLost, chunked + "2": durablekeys.OwnerLost, chunked + "2\r\n{": durablekeys.OwnerLost, chunked + "2\r\n{}\r\n": durablekeys.OwnerLost,
 	} {
 		for _, cause := range []string{"", "message"} {
 			if _, err := f.run(t.Context(), cause, "a", response); fsm.KindOf(err) != want {

@@ -119,6 +119,14 @@ func TestAReplyWithoutAReceiptIsUnknownAfterALostAnswer(t *testing.T) {
 	})
 }
 
+// A request's runs have one ID across releases, and its receipt is named after that ID.
+func TestARequestsIDIsStable(t *testing.T) {
+	withWorld(t, func(_ *testing.T, w *world) {
+		w.post("a", "", withID)
+		w.want(w.runsOf("a", "request")[0].ID, "c3a514da06f1cdbaf2033478988b8d25")
+	})
+}
+
 // oldState is a node whose state no longer changes.
 type oldState struct {
 	turns.Cluster
