@@ -235,7 +235,7 @@ func (f *founding) bootstrapLog(set founders) error {
 		first = append(first, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(m.Name), Address: raft.ServerAddress(m.Peer)})
 	}
 	// This comes first: a founder that dies in between starts again without a log.
-	if err := f.self.admit(0); err != nil {
+	if err := f.self.admit(entryID{}, 0); err != nil {
 		return err
 	}
 	err := f.raft.bootstrap(first)

@@ -51,7 +51,7 @@ func newConsensus(p *process, state *raftState, peers *peers) *consensus {
 // start starts Raft, and applies the entries that an earlier process of this node knew to be
 // committed. Raft applies them only after a leader has said how far the log is committed.
 func (c *consensus) start(a *applier) error {
-	stable, err := newStableStore(c.files.Stable, c.withdrawal)
+	stable, err := newStableStore(c.files.Stable, c.withdrawal, c.checkVote)
 	if err != nil {
 		return errUnopened(c.cfg.DataDir, err)
 	}
@@ -300,8 +300,10 @@ func (c *consensus) refusals() (count int64, excused bool) {
 
 // patience returns how long this node currently waits for a leader. A node that cannot write its
 // log waits longer: it would win election after election, and lose each term with its first entry.
+// So does the only voter of an old configuration: each of its campaigns raises the term, which the real candidates must reach.
 func (c *consensus) patience() time.Duration {
-	if c.files.logs.failing.Load() {
+	campaignsInVain := len(c.servers().voters()) == 1 && c.servers().isVoter(c.cfg.Name) && !c.mayElectItself()
+	if c.files.logs.failing.Load() || campaignsInVain {
 		return 2 * c.cfg.Timing.Patience
 	}
 	return c.cfg.Timing.patience(c.trans.silence.longest(time.Now()))

@@ -80,3 +80,9 @@ func (c *Cluster) SaveOnce() error {
 	}
 	return g.save(Loss{To: c.State().Index(), State: c.State(), IsCommitted: true})
 }
+
+// DiscardLog restarts the node with an empty log and without an admission, like the loser of a fork.
+func (c *Cluster) DiscardLog() error {
+	end := c.consensus.lastEntry()
+	return c.admission.startAnew(discardedLog{Last: end.index, FloorTerm: end.term, FloorIndex: end.index})
+}

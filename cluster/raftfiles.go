@@ -65,7 +65,8 @@ func (f *raftFiles) setAside() error {
 			WithHint("check that the directory is writable")
 	}
 	return f.self.save(func(id *identity) {
-		id.SetAside, id.Spans, id.Fork = false, nil, entryID{}
+		id.SetAside, id.Spans = false, nil
+		id.Fork, id.Admission = entryID{}, entryID{}
 		id.Abstains = id.Discarded.isSet()
 		id.Since = max(id.Since, id.Discarded.Last)
 	})

@@ -81,7 +81,7 @@ func Recover(dataDir string, o RecoverOptions) (report RecoverReport, err error)
 		return report, err
 	}
 	id.Abstains, id.SetAside, id.Held, id.Since = false, false, 0, sinceRecovery
-	id.Discarded = discardedLog{}
+	id.Discarded, id.Admission = discardedLog{}, entryID{}
 	return report, id.save(o.Storage)
 }
 

@@ -102,7 +102,7 @@ func (a *admission) admitIfCaughtUp(ctx context.Context) {
 	if _, err := a.reads.StrongState(ctx); err != nil {
 		return // no leader yet, or still far behind
 	}
-	if err := a.self.admit(a.rememberedByOthers(ctx)); err != nil {
+	if err := a.self.admit(entryID{}, a.rememberedByOthers(ctx)); err != nil {
 		a.log.Error("this node cannot vote yet: cannot write the identity file", "error", err)
 		return
 	}
@@ -146,7 +146,7 @@ func (a *admission) takePart(ctx context.Context, leader string, yes notice) err
 	if err := a.raft.voteFor(ctx, leader, yes.term); err != nil {
 		return err
 	}
-	return a.self.admit(max(yes.index, a.rememberedByOthers(ctx)))
+	return a.self.admit(entryID{Index: yes.index, Term: yes.term}, a.rememberedByOthers(ctx))
 }
 
 // startAnew restarts this node with an empty log, and keeps something of the old one unless a leader has admitted it.

@@ -141,10 +141,13 @@ func (s *standing) saveOn(e roleEvent, change func(*identity)) error {
 	})
 }
 
-// admit gives the node its full part in Raft, and records the entry that admitted it, 0 for a
-// founder.
-func (s *standing) admit(since uint64) error {
-	return s.saveOn(admitted, func(id *identity) { id.Abstains, id.Since = false, since })
+// admit gives the node its full part in Raft. It records the entry that admitted it, if there is one, and up to which
+// index others remember its former log.
+func (s *standing) admit(entry entryID, remembered uint64) error {
+	return s.saveOn(admitted, func(id *identity) {
+		id.Abstains = false
+		id.Admission, id.Since = entry, max(entry.Index, remembered)
+	})
 }
 
 func (s *standing) locked(do func() error) error {

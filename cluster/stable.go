@@ -22,12 +22,14 @@ var (
 type stableStore struct {
 	raft.StableStore
 	withdrawal *withdrawal
+	// checkVote can refuse a vote before anything is written. Raft then does not count it.
+	checkVote func(candidate raft.ServerAddress) error
 	// savedTerm is on the disk. voteTerm is that of the vote which Raft is storing.
 	savedTerm, voteTerm uint64
 }
 
 // newStableStore writes the stored term again. Raft does that when it starts, and then could not return an error.
-func newStableStore(store raft.StableStore, w *withdrawal) (*stableStore, error) {
+func newStableStore(store raft.StableStore, w *withdrawal, checkVote func(raft.ServerAddress) error) (*stableStore, error) {
 	term, err := readNumber(store, keyCurrentTerm)
 	if err != nil {
 		return nil, fmt.Errorf("reading the term: %w", err)
@@ -35,7 +37,7 @@ func newStableStore(store raft.StableStore, w *withdrawal) (*stableStore, error)
 	if err := store.SetUint64(keyCurrentTerm, term); err != nil {
 		return nil, fmt.Errorf("writing the term: %w", err)
 	}
-	return &stableStore{StableStore: store, withdrawal: w, savedTerm: term}, nil
+	return &stableStore{StableStore: store, withdrawal: w, checkVote: checkVote, savedTerm: term}, nil
 }
 
 // SetUint64 implements [raft.StableStore]. The term of a vote is written after its candidate, which Raft stores next. In
@@ -60,6 +62,9 @@ func (s *stableStore) SetUint64(key []byte, value uint64) error {
 func (s *stableStore) Set(key, value []byte) error {
 	if !bytes.Equal(key, keyVoteCandidate) {
 		return fmt.Errorf("unknown key %q in the stable store", key)
+	}
+	if err := s.checkVote(raft.ServerAddress(value)); err != nil {
+		return err
 	}
 
 	s.write("vote", func() error { return s.StableStore.Set(key, value) })

@@ -305,9 +305,11 @@ type identity struct {
 	Level int `json:"level,omitempty"`
 	// Abstains says that the node must not vote before it has caught up.
 	Abstains bool `json:"abstains,omitempty"`
-	// Since is the index of the entry with which a leader admitted this node.
+	// Since is at least the index of the entry with which a leader admitted this node.
 	// Acknowledgements up to it belong to a log that the node no longer has.
 	Since uint64 `json:"since,omitempty"`
+	// Admission is the entry with which a leader admitted this node. Unlike Since, it is always a part of that leader's log.
+	Admission entryID `json:"admission,omitzero"`
 	// Held is the last entry that this node is known to have acknowledged, when
 	// its log ends before it. It is stored so that the next start knows it even
 	// when no other node answers.

@@ -47,7 +47,28 @@ func (t *raftTransport) allowsVote(command any) bool {
 	default:
 		return true
 	}
-	return t.coldStart.allows(candidate) && t.node.self.identity().Discarded.allows(candidate)
+	return t.coldStart.allows(candidate) && t.node.self.identity().mayElect(candidate)
+}
+
+// mayElect reports whether a log is new enough for the vote of a node that has begun again with an empty one. Raft's own
+// check is too weak while that node catches up: it replays old configurations, in which such nodes may be a majority.
+func (id identity) mayElect(candidate logEnd) bool {
+	hasAdmission := !candidate.isBehind(logEnd{id.Admission.Term, id.Admission.Index})
+	return hasAdmission && id.Discarded.allows(candidate)
+}
+
+// mayElectItself reports whether this node may vote for its own log.
+func (c *consensus) mayElectItself() bool {
+	return c.self.role().votes() && c.self.identity().mayElect(c.lastEntry())
+}
+
+// checkVote returns an error for a vote that Raft must not store. A node that is the only voter of its configuration sends no
+// request that the transport could hold back.
+func (c *consensus) checkVote(candidate raft.ServerAddress) error {
+	if candidate == raftAddress(c.cfg.Name) && !c.mayElectItself() {
+		return errAbstains
+	}
+	return nil
 }
 
 // askVoter sends a request of an election, and repeats it after an early failure.
