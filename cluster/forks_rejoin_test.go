@@ -217,6 +217,9 @@ func TestDiscardedLogStillCountsInElections(t *testing.T) {
 			if now := away.Status().Term; now != term || away.State().Index() != 0 {
 				t.Fatalf("the node is in term %d at index %d, want term %d and an empty log", now, away.State().Index(), term)
 			}
+			if away.GrantsVote(within(t), reverted.name, term, term) {
+				t.Fatalf("the node has voted again in term %d", term)
+			}
 			f.kill(away)
 		}
 
