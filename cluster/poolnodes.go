@@ -25,15 +25,20 @@ func (c *Cluster) PrepareInvitation(ctx context.Context, id string, ttl fsm.Dura
 }
 
 // NeededVoters returns the nodes of pools without which fewer than three healthy voters would remain.
+// If there are fewer already, it adds the sick voters that are alive: nothing replaces them, so their removal would be refused.
 func (c *Cluster) NeededVoters() []string {
 	s := c.State()
 	missing := min(minVoters, c.cfg.MaxVoters)
 
-	var staying, leaving []string
+	var staying, leaving, sick []string
 	for _, m := range c.Status().Members {
 		machine, isInPool := s.PoolMachines.Get(m.Name)
 		switch {
-		case m.Role != RoleVoter || m.Problem != "":
+		case m.Role != RoleVoter || m.Status != StatusAlive:
+		case m.Problem != "":
+			if isInPool && machine.State != fsm.PoolMachineDeleting {
+				sick = append(sick, m.Name)
+			}
 		case !isInPool:
 			missing--
 		case machine.State == fsm.PoolMachineJoined:
@@ -45,7 +50,8 @@ func (c *Cluster) NeededVoters() []string {
 
 	slices.Sort(staying)
 	slices.Sort(leaving)
-	voters := slices.Concat(staying, leaving)
+	slices.Sort(sick)
+	voters := slices.Concat(staying, leaving, sick)
 	return voters[:min(len(voters), max(missing, 0))]
 }
 

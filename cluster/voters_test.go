@@ -398,3 +398,23 @@ func TestHealthyVotersStayHealthy(t *testing.T) {
 		watch("under load")
 	})
 }
+
+// The pool would drain it, and then wait for ever: one of three voters is not removed.
+func TestPoolKeepsASickVoterOfThree(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		w := newWard(t, 3)
+		leader, sick := w.leader(), w.followers()[0]
+		pools := []*fsm.NodePool{{Name: "workers", Voters: true}}
+		machines := []*fsm.PoolMachine{{ID: sick.name, Pool: "workers", State: fsm.PoolMachineJoined}}
+		for _, n := range w.nodes {
+			n.Diverge(func(s *fsm.State) *fsm.State { return fsmtest.WithPoolRows(s, pools, machines) })
+		}
+
+		w.loseLargePackets(sick)
+		w.putLarge(leader)
+		w.awaitQuorum(leader, cluster.Quorum{Voters: 3, Healthy: 2})
+		if needed := leader.NeededVoters(); !slices.Equal(needed, []string{sick.name}) {
+			t.Errorf("the pool keeps %v, want %s", needed, sick.name)
+		}
+	})
+}
