@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -54,15 +55,17 @@ func (ms *members) takeVote(ctx context.Context, name string, d demand, change f
 
 // stepDownToLeave passes the leadership to a healthy voter, because a leader does not remove itself. It proves the quorum
 // first: a refused removal should cost no election, and a successor of an earlier release would not refuse.
-// It returns [peer.ErrNotLeader] on success.
+// A leader that may be the sick one leaves the proof to its successor. It returns [peer.ErrNotLeader] on success.
 func (ms *members) stepDownToLeave(ctx context.Context) error {
 	successor := ""
 	if len(ms.raft.servers().voters()) > 1 { // or else the transfer explains its refusal
-		healthy, err := ms.proveQuorum(ctx, ms.cfg.Name, mustBeHealthy)
-		if err != nil {
+		found, err := ms.proveQuorum(ctx, ms.cfg.Name, mustBeHealthy)
+		switch {
+		case err == nil:
+			successor = found.proven[0]
+		case !found.suspectsLeader():
 			return err
 		}
-		successor = healthy[0]
 	}
 
 	err := ms.transferOnRequest(ctx, ms.raft, ms.peers, successor)
@@ -72,13 +75,29 @@ func (ms *members) stepDownToLeave(ctx context.Context) error {
 	return peer.ErrNotLeader
 }
 
-// proveQuorum returns a majority of the voters without one node that meets a demand now, or an error that names
+// proof is the result of [members.proveQuorum].
+type proof struct {
+	proven   []string          // the voters that meet the demand
+	problems map[string]string // of those that do not, by name
+}
+
+// suspectsLeader reports whether no voter has got the leader's large request, as when the leader has the wrong MTU.
+func (p proof) suspectsLeader() bool {
+	for _, problem := range p.problems {
+		if problem != problemLargeLost {
+			return false
+		}
+	}
+	return len(p.proven) == 0 && len(p.problems) > 0
+}
+
+// proveQuorum finds a majority of the voters without one node that meets a demand now, or returns an error that names
 // the voters that do not. It runs on the leader.
-func (ms *members) proveQuorum(ctx context.Context, leaving string, d demand) (proven []string, err error) {
+func (ms *members) proveQuorum(ctx context.Context, leaving string, d demand) (proof, error) {
 	ms.awaitFirstEntry(ctx, ms.raft)
 	term, voters := ms.raft.leaderTerm(), ms.raft.servers().voters()
 	if term == 0 {
-		return nil, peer.ErrNotLeader
+		return proof{}, peer.ErrNotLeader
 	}
 
 	limited, cancel := context.WithTimeout(ctx, proofWait)
@@ -93,15 +112,15 @@ func (ms *members) proveQuorum(ctx context.Context, leaving string, d demand) (p
 	type verdict struct{ node, problem string }
 	others := without(voters, leaving)
 	needed := len(others)/2 + 1
-	var problems []string
+	found := proof{problems: map[string]string{}}
 	for v := range askAll(ms.ctx, &ms.wg, others, func(node string) verdict { return verdict{node, ms.examine(limited, node, entry, d)} }) {
 		if v.problem != "" {
-			problems = append(problems, v.node+" "+v.problem)
+			found.problems[v.node] = v.problem
 			continue
 		}
 
-		proven = append(proven, v.node)
-		if len(proven) == needed {
+		found.proven = append(found.proven, v.node)
+		if len(found.proven) == needed {
 			break
 		}
 	}
@@ -109,16 +128,22 @@ func (ms *members) proveQuorum(ctx context.Context, leaving string, d demand) (p
 	isOutdated := ms.raft.leaderTerm() != term || !slices.Equal(voters, ms.raft.servers().voters())
 	switch {
 	case isOutdated || ms.ctx.Err() != nil:
-		return nil, peer.ErrNotLeader // the caller tries again
-	case len(proven) < needed:
-		return nil, errQuorumNeedsVote(leaving, len(proven), len(others), problems)
+		return proof{}, peer.ErrNotLeader // the caller tries again
+	case len(found.proven) < needed:
+		return found, errQuorumNeedsVote(leaving, len(others), found.problems)
 	}
-	return proven, nil
+	return found, nil
 }
 
-func errQuorumNeedsVote(name string, healthy, others int, problems []string) error {
-	slices.Sort(problems)
-	return fsm.Errorf(fsm.Conflict, "node", name, "cannot give up its vote: only %d of the other %d voters are healthy (%s)", healthy, others, strings.Join(problems, "; ")).
+// errQuorumNeedsVote is the refusal to take a node's vote away, given the problems of the other voters by name.
+func errQuorumNeedsVote(name string, others int, problems map[string]string) error {
+	var sick []string
+	for _, voter := range slices.Sorted(maps.Keys(problems)) {
+		sick = append(sick, voter+" "+problems[voter])
+	}
+
+	healthy := others - len(sick)
+	return fsm.Errorf(fsm.Conflict, "node", name, "cannot give up its vote: only %d of the other %d voters are healthy (%s)", healthy, others, strings.Join(sick, "; ")).
 		WithHint("repair or remove the unhealthy voters first; see `paceline status`. If a majority is permanently lost, use `paceline recover`")
 }
 

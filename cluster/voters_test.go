@@ -418,3 +418,19 @@ func TestPoolKeepsASickVoterOfThree(t *testing.T) {
 		}
 	})
 }
+
+// To the leader, all others seem to lose its large packets.
+func TestLeaderWithoutLargePacketsCanLeave(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		w := newWard(t, 3)
+		sick, others := w.leader(), w.followers()
+		w.loseLargePackets(sick)
+		for _, n := range others {
+			w.network.SetPath(hostOf(sick.name), hostOf(n.name), simnet.Path{MaxWrite: 1400})
+		}
+
+		must(t, sick.Leave(within(t)))
+		w.putLarge(others[0])
+		w.awaitQuorum(others[0], cluster.Quorum{Voters: 2, Healthy: 2})
+	})
+}
