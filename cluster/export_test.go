@@ -76,7 +76,7 @@ func Plan(list []MemberView, now time.Time, maxVoters int, grace time.Duration) 
 		}
 	}
 	s := plan(members, now, maxVoters, grace)
-	names := map[stepAction]string{stepAdd: "add ", stepReaddress: "readdress ", stepPromote: "promote ", stepDemote: "demote ", stepRemove: "remove "}
+	names := map[stepAction]string{stepAdd: "add ", stepReaddress: "readdress ", stepPromote: "promote ", stepDemote: "demote ", stepRemove: "remove ", stepWait: "keep "}
 	if s.action == stepNone {
 		return ""
 	}

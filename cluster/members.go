@@ -53,6 +53,7 @@ func newMembers(p *process, r raftConfigurer, peers memberCaller, w writer, keys
 
 // tend keeps Raft's configuration in line with the nodes that exist. It runs on the leader.
 func (ms *members) tend(ctx context.Context, term uint64) error {
+	var logged string // the last failure, while it lasts
 	for ctx.Err() == nil {
 		changed := ms.dir.changed.Wait()
 		s := ms.nextStep(ctx)
@@ -63,8 +64,11 @@ func (ms *members) tend(ctx context.Context, term uint64) error {
 				continue
 			}
 		}
-		if err != nil && ctx.Err() == nil {
+		if err == nil {
+			logged = ""
+		} else if err.Error() != logged && ctx.Err() == nil {
 			ms.log.Warn("membership change failed; will retry", "member", s.member.name, "error", err)
+			logged = err.Error()
 		}
 
 		isRefused := fsm.KindOf(err) == fsm.Conflict // that can last, so the other work does not wait
@@ -183,6 +187,9 @@ func (ms *members) takeStep(ctx context.Context, s step) error {
 	case stepRemove:
 		ms.log.Warn("removing node", "member", m.name, "why", s.why)
 		return ms.removeHere(ctx, ms.removalOfDead(m), mustBeHealthy)
+	case stepWait:
+		others := without(ms.raft.servers().voters(), m.name)
+		return errQuorumNeedsVote(m.name, len(others), ms.health.problemsOf(others))
 	}
 	_, err := ms.raft.reconfigure(ctx, change, m.name, m.peer)
 	return err

@@ -55,6 +55,7 @@ const (
 	stepPromote
 	stepDemote
 	stepRemove
+	stepWait // a demotion or removal is due, but too few of the other voters are healthy
 )
 
 // plan returns the next change of the members, if one is due. It is a pure
@@ -99,12 +100,17 @@ func plan(members []memberView, now time.Time, maxVoters int, grace time.Duratio
 			return step{stepPromote, m, "the cluster needs another voter"}
 		}
 	}
+
+	var waiting step // it holds up no other step
 	// When a failed voter comes back, there is one voter too many. While a voter is
 	// away no other is demoted. Three voters always stay, because fewer would
 	// keep fewer copies of acknowledged writes.
 	if alive == voters && voters > max(want, minVoters) {
-		if m, ok := leastNeeded(members, zones, now); ok && keepsQuorum(members, m.name) {
-			return step{stepDemote, m, "the cluster has too many voters"}
+		if m, ok := leastNeeded(members, zones, now); ok {
+			if keepsQuorum(members, m.name) {
+				return step{stepDemote, m, "the cluster has too many voters"}
+			}
+			waiting = step{action: stepWait, member: m}
 		}
 	}
 	// A dead voter of three stays until another node has been promoted: two voters
@@ -112,11 +118,15 @@ func plan(members []memberView, now time.Time, maxVoters int, grace time.Duratio
 	for _, m := range members {
 		gone := m.server && m.dead() && now.Sub(m.since) > grace
 		isSpare := voters > minVoters && alive > voters/2
-		if gone && (!m.voter || (isSpare && keepsQuorum(members, m.name))) && (m.voter || !m.kept) {
+		switch {
+		case !gone, m.voter && !isSpare, !m.voter && m.kept:
+		case m.voter && !keepsQuorum(members, m.name):
+			waiting = step{action: stepWait, member: m}
+		default:
 			return stepForDead(m)
 		}
 	}
-	return step{}
+	return waiting
 }
 
 // keepsQuorum reports whether a majority of the voters is healthy, without the leaving one if that is not "".

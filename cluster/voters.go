@@ -107,6 +107,17 @@ func (h *voterHealth) problemOf(name string) string {
 	return facts.problem()
 }
 
+// problemsOf returns the problems of those voters that have one, by name.
+func (h *voterHealth) problemsOf(voters []string) map[string]string {
+	problems := map[string]string{}
+	for _, name := range voters {
+		if problem := h.problemOf(name); problem != "" {
+			problems[name] = problem
+		}
+	}
+	return problems
+}
+
 // lags reports whether a node is known to lack an entry that the leader stored seconds ago.
 func (h *voterHealth) lags(name string) bool {
 	now := h.raft.status()

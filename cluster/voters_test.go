@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -432,5 +433,53 @@ func TestLeaderWithoutLargePacketsCanLeave(t *testing.T) {
 		must(t, sick.Leave(within(t)))
 		w.putLarge(others[0])
 		w.awaitQuorum(others[0], cluster.Quorum{Voters: 2, Healthy: 2})
+	})
+}
+
+// logLines is a log that a test can search.
+type logLines struct {
+	mu    sync.Mutex
+	lines []string
+}
+
+func (l *logLines) Write(line []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lines = append(l.lines, string(line))
+	return len(line), nil
+}
+
+func (l *logLines) count(text string) (n int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, line := range l.lines {
+		if strings.Contains(line, text) {
+			n++
+		}
+	}
+	return n
+}
+
+func TestLeaderLogsOnceWhyADeadVoterStays(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		var log logLines
+		w := newWard(t, 5, func(c *cluster.Config) {
+			c.DeadVoterGrace, c.Logger = 10*time.Second, slog.New(slog.NewTextHandler(&log, nil))
+		})
+		leader, followers := w.leader(), w.followers()
+		w.loseLargePackets(followers[0])
+		w.putLarge(leader)
+		w.kill(followers[1])
+		diskOf(leader).isFull.Store(true)
+		<-time.After(time.Minute)
+
+		for _, want := range []string{followers[0].name + " lacks recent entries", leader.name + " has a full disk"} {
+			if n := log.count(want); n != 1 {
+				t.Errorf("%d lines of the log have %q, want 1", n, want)
+			}
+		}
+
+		diskOf(leader).isFull.Store(false)
+		w.until("the dead voter is removed", func() bool { return leader.Configured()[followers[1].name] == "" })
 	})
 }
