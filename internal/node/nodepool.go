@@ -55,6 +55,16 @@ func (c poolMembers) IsServer(node string) bool {
 	return slices.ContainsFunc(c.Status().Members, func(m cluster.Member) bool { return m.Name == node })
 }
 
+// VoterProblems implements [nodepool.Members].
+func (c poolMembers) VoterProblems() (problems []string) {
+	for _, m := range c.Status().Members {
+		if m.Problem != "" {
+			problems = append(problems, m.Name+" "+m.Problem)
+		}
+	}
+	return problems
+}
+
 // Invite implements [nodepool.Members]. A machine can join through any voter, because the leader may be gone when it has booted.
 func (c poolMembers) Invite(ctx context.Context, id string, ttl time.Duration) (nodepool.Invitation, error) {
 	secret, cmd, err := c.PrepareInvitation(ctx, id, fsm.Duration(ttl))

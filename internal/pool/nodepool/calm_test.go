@@ -129,6 +129,8 @@ func (c *calm) Alive(node string) bool {
 
 func (c *calm) NeededVoters() []string { return c.voters }
 
+func (c *calm) VoterProblems() []string { return []string{"n2 has a full disk"} }
+
 func TestANodeThatIsDownIsReplacedAndThenDeleted(t *testing.T) {
 	withCalm(t, func(c *calm, pass func(time.Duration)) {
 		c.down(c.a)
@@ -382,4 +384,23 @@ func TestADeletedPoolAwaitsAListAfterARestore(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAPoolNamesTheSickVoterForWhichItKeepsANode(t *testing.T) {
+	const want = "the quorum needs its vote; n2 has a full disk"
+	withCalm(t, func(c *calm, pass func(time.Duration)) {
+		c.voters = []string{c.a, c.b}
+		c.edit(func(p *fsm.NodePool) { p.Min = 0 })
+		c.drain()
+
+		pass(time.Minute)
+		if waiting := c.pool().Status.Waiting; !slices.Contains(waiting, c.b+" stays: "+want) {
+			t.Errorf("the pool waits because: %q", waiting)
+		}
+
+		pass(time.Hour + time.Minute)
+		if reasons := c.pool().Status.Decisions[0].Reasons; !strings.HasSuffix(reasons[0], want) {
+			t.Errorf("the drain was undone because: %q", reasons)
+		}
+	})
 }

@@ -54,6 +54,8 @@ type Members interface {
 	IsServer(node string) bool
 	// NeededVoters returns the nodes of pools that the quorum needs.
 	NeededVoters() []string
+	// VoterProblems returns a phrase for each voter that is not healthy, such as "n2 has a full disk".
+	VoterProblems() []string
 	// Invite returns an invitation that is not open yet.
 	Invite(ctx context.Context, id string, ttl time.Duration) (Invitation, error)
 	// RemovePoolNode removes the node of a machine that is being deleted.

@@ -130,6 +130,7 @@ func (c *cloud) List(ctx context.Context, _ string) (listed []provider.Machine, 
 func (c *cloud) Alive(node string) bool             { return c.bug == "" && c.State().Nodes.Has(node) }
 func (c *cloud) IsServer(string) bool               { return false }
 func (c *cloud) NeededVoters() []string             { return nil }
+func (c *cloud) VoterProblems() []string            { return nil }
 func (c *cloud) RenewOwedKey(context.Context) error { return nil }
 
 func (c *cloud) Invite(_ context.Context, id string, ttl time.Duration) (nodepool.Invitation, error) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -178,7 +179,7 @@ func (r *leader) create(ctx context.Context, s *fsm.State, m *fsm.PoolMachine, p
 func (r *leader) awaitDrain(ctx context.Context, s *fsm.State, m *fsm.PoolMachine, pool *fsm.NodePool) {
 	obstacle := s.DeletionObstacle(m, false)
 	if obstacle == "" && slices.Contains(r.Members.NeededVoters(), m.ID) {
-		obstacle = "the quorum needs its vote"
+		obstacle = r.voteObstacle()
 	}
 	if obstacle == "" && r.holdsSavedData(ctx, s, m.ID) {
 		obstacle = "it has set aside changes or keys that the cluster may lack; see paceline status"
@@ -195,6 +196,11 @@ func (r *leader) awaitDrain(ctx context.Context, s *fsm.State, m *fsm.PoolMachin
 			Reasons: []string{fmt.Sprintf("%s could not be drained within %s: %s", m.ID, drainDeadline, obstacle)},
 		})
 	}
+}
+
+// voteObstacle returns why a needed voter stays. It names the unhealthy voters, whose repair may release it.
+func (r *leader) voteObstacle() string {
+	return strings.Join(append([]string{"the quorum needs its vote"}, r.Members.VoterProblems()...), "; ")
 }
 
 // holdsSavedData reports whether a node's disk has the only copy of changes or keys that it had to give up.

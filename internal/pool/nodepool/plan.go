@@ -45,7 +45,7 @@ func (r *leader) plan(ctx context.Context) {
 
 	keep := map[string]string{}
 	for _, name := range r.Members.NeededVoters() {
-		keep[name] = "the quorum needs its vote"
+		keep[name] = r.voteObstacle()
 	}
 	input := poolplan.Input{State: s, Now: now, Alive: r.Members.Alive, Keep: keep, Memory: r.nodeMemory(ctx, s)}
 
