@@ -66,8 +66,8 @@ type SetAsideKey struct {
 	Ambiguous bool `json:"ambiguous,omitempty"`
 	// Committed is true if the copy's version is known to have been committed. Otherwise its write may never have been acknowledged.
 	Committed bool `json:"committed"`
-	// LostMessages is true if the undone writes of a durable key have sent or received messages. Writing the key back restores
-	// neither those nor their receipts, so a transfer may then be lost, or count twice.
+	// LostMessages is true for every durable key, because its lost writes may have sent or received messages. Writing the key back
+	// restores neither those nor their receipts, so a transfer may then be lost, or count twice.
 	LostMessages bool `json:"lostMessages,omitempty"`
 	// Saved is the key in the copy; omitted if it was deleted there.
 	Saved *SetAsideVersion `json:"saved,omitempty"`

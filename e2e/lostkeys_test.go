@@ -35,7 +35,7 @@ func startLostKeys(t *testing.T, nodes int) *lostKeys {
 	full(t)
 	f := &lostKeys{fleet: newFleet(t, nodes), images: map[*node]string{}}
 	for _, n := range f.nodes {
-		n.flags = []string{"--internal-addr", n.ip} // another cluster on this machine may have the keys port on loopback
+		n.flags = []string{"--allow-artifacts", "--internal-addr", n.ip} // another cluster on this machine may have the keys port on loopback
 	}
 
 	f.startAll()
@@ -234,16 +234,21 @@ func (f *lostKeys) recover(keyspace string, keys []int, acknowledged int) {
 		}
 	}
 
-	f.t.Log(f.cli("set-aside", "diff", keyspace, "--prefix", fmt.Sprint(later)), f.cli("set-aside", "restore", keyspace))
+	f.t.Log(f.cli("set-aside", "diff", keyspace, "--prefix", fmt.Sprint(later)))
+	if keyspace == "plain" {
+		f.cli("set-aside", "restore", keyspace)
+	} else {
+		f.refusedRestore("on one side only", keyspace, "--ignore-lost-messages")
+	}
 	for _, key := range others {
 		f.want(keyspace, key, acknowledged)
 	}
 	f.want(keyspace, later, acknowledged+1)
 
-	f.cli("set-aside", "restore", keyspace, "--key", fmt.Sprint(later), "--overwrite")
+	f.cli("set-aside", "restore", keyspace, "--key", fmt.Sprint(later), "--overwrite", "--ignore-lost-messages")
 	f.want(keyspace, later, acknowledged)
 
-	f.awaitFinding("keys_lost", keyspace, "paceline set-aside acknowledge "+keyspace)
+	f.awaitFinding("keys_lost", keyspace, "paceline set-aside restore "+keyspace)
 	f.cli("set-aside", "acknowledge", keyspace)
 	eventually(f.t, settleDeadline, "the end of the problem", func() error { return f.lacksLoss(keyspace) })
 	f.cli("set-aside", "delete", keyspace, "--yes")
@@ -255,6 +260,17 @@ func (f *lostKeys) recover(keyspace string, keys []int, acknowledged int) {
 			}
 			return nil
 		})
+	}
+}
+
+// refusedRestore runs "set-aside restore", which must fail with a conflict and print a text.
+func (f *lostKeys) refusedRestore(text string, args ...string) {
+	f.t.Helper()
+	const conflict = 5
+	out, code := paceline(f.t.Context(), slices.Concat([]string{"set-aside", "restore", "--endpoint", alive(f.nodes)[0].api()}, args)...)
+	f.t.Log(out)
+	if code != conflict || !strings.Contains(out, text) {
+		f.t.Errorf("the restore has exited with %d, or does not say %q", code, text)
 	}
 }
 
@@ -333,7 +349,7 @@ func TestLostKeysOfWhichOneIsLargeAndOneDeleted(t *testing.T) {
 	f.awaitVerdicts()
 	f.want("app-data", deleted, 1)
 
-	if said := f.cli("set-aside", "restore", "app-data"); !strings.Contains(said, "restored 2 keys") {
+	if said := f.cli("set-aside", "restore", "app-data", "--ignore-lost-messages"); !strings.Contains(said, "restored 2 keys") {
 		t.Errorf("the restore says: %s", said)
 	}
 	f.want("app-data", deleted, 0)

@@ -15,6 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/durablekeys/durablekeystest"
 	"github.com/pacelinehq/paceline/sharding/store"
 )
 
@@ -89,7 +90,6 @@ func differingKeys() []client.SetAsideKey {
 		{Key: "?", KeyBase64: binary, State: client.KeyUndone, Saved: &client.SetAsideVersion{Base64: binary, ExpiresAt: time.Now().Add(time.Hour)}},
 		{Key: "missing", State: client.KeyMissing, Saved: saved},
 		{Key: "changed\x1b[2J", State: client.KeyChanged, Saved: saved, Live: live},
-		{Key: "paid", State: client.KeyUndone, LostMessages: true, Saved: saved, Live: live},
 		{Key: "twice", State: client.KeyUndone, Ambiguous: true, Saved: saved, Live: live},
 		{Key: "twice", State: client.KeyUndone, Ambiguous: true, Live: live},
 	}
@@ -107,8 +107,7 @@ func TestSetAsideCommands(t *testing.T) {
 		{command: "restore orders --missing --prefix m", writes: "missing=2@0"},
 		{command: "restore orders --missing --prefix c", output: "write back with --overwrite"},
 		{command: "restore orders --overwrite --prefix c", writes: "changed\x1b[2J=2@7"},
-		{command: "restore orders --overwrite --key twice --key paid", output: "skipped 1 key: the copies disagree"},
-		{command: "restore orders --key paid --ignore-lost-messages", writes: "paid=2@7"},
+		{command: "restore orders --overwrite --key twice", output: "skipped 1 key: the copies disagree"},
 		{command: "restore orders --key other", output: "no copy has a lost version of key other"},
 		{command: "restore orders", copy: oneCopy{silent: []string{"n2"}}, code: exit.NoLeader, output: "node n2 did not respond"},
 		{command: "restore orders --ignore-silent-nodes", copy: oneCopy{silent: []string{"n2"}}, writes: undone},
@@ -126,6 +125,52 @@ func TestSetAsideCommands(t *testing.T) {
 			code, output := run("set-aside "+c.command, nil)
 			slices.Sort(keys.writes)
 			if writes := strings.Join(keys.writes, " "); code != c.code || writes != c.writes || !strings.Contains(output, c.output) {
+				t.Errorf("exit code %d, the writes %q, and the output:\n%s", code, writes, output)
+			}
+		})
+	}
+}
+
+// withBank returns a cluster with the group "bank", which has durable keys.
+func withBank() *httpapitest.Cluster {
+	cluster := httpapitest.New("n1")
+	httpapitest.Web(cluster)
+	service := &fsm.Service{Hosts: []string{"bank.test"}, RouteByShard: &fsm.ShardRoute{Key: "path:2", Durable: true}}
+	cluster.Must(fsm.PutGroup{Group: fsm.Group{Name: "bank", Template: "web", MaxSize: 1, Service: service}})
+	return cluster
+}
+
+// The bank's present version has no turns, and the node marks no key, as one of 0.7.0 does some seconds after a transfer.
+func TestSetAsideWritesNoSideOfATransfer(t *testing.T) {
+	key := func(name, state string, revision uint64) client.SetAsideKey {
+		saved := &client.SetAsideVersion{Values: []client.DurableValue{{Name: "balance", JSON: "60"}}}
+		return client.SetAsideKey{Key: name, State: state, Saved: saved, Live: &client.SetAsideVersion{Revision: revision}}
+	}
+	keys := []client.SetAsideKey{key("anna", client.KeyUndone, 7), key("arno", client.KeyUndone, 7), key("changed", client.KeyChanged, 7), key("raced", client.KeyUndone, 6)}
+
+	for _, c := range []struct {
+		flags, writes, output string
+		code                  int
+	}{
+		{flags: "", code: exit.Conflict, output: "nothing was written, and the copies stay"},
+		{flags: "--key anna", code: exit.Conflict, output: "can be lost or count twice"},
+		{flags: "--key changed --overwrite", code: exit.Conflict, output: "stay lost"},
+		{flags: "--missing --copy n1", code: exit.Conflict, output: "nothing was written"},
+		{flags: "--key other", output: "restored 0 keys"},
+		{flags: "--ignore-lost-messages --prefix a", writes: "anna arno", output: "restored 2 keys"},
+		{flags: "--ignore-lost-messages --key anna --key changed", writes: "anna", code: exit.Conflict, output: "on one side only"},
+		{flags: "--ignore-lost-messages --overwrite", writes: "anna arno changed", code: exit.Conflict, output: "still differs in 1 key"},
+	} {
+		t.Run(c.flags, func(t *testing.T) {
+			cluster, repairs := withBank(), &durablekeystest.Repairer{}
+			run := commandsAgainst(t, httpapi.Config{Keys: httpapitest.Keys{}, Repairs: repairs, SetAside: oneCopy{keys: keys}, Cluster: cluster, Status: cluster.Status})
+
+			code, output := run("set-aside restore bank-data "+c.flags, nil)
+			var written []string
+			for _, r := range repairs.Repairs() {
+				written = append(written, r.Key)
+			}
+			if writes := strings.Join(written, " "); code != c.code || writes != c.writes || !strings.Contains(output, c.output) {
 				t.Errorf("exit code %d, the writes %q, and the output:\n%s", code, writes, output)
 			}
 		})

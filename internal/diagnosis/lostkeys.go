@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -34,8 +35,7 @@ func keysLost(d *diagnosis) {
 	}
 
 	for _, keyspace := range slices.Sorted(maps.Keys(sums)) {
-		hint := fmt.Sprintf("list the keys with paceline set-aside diff %[1]s, write them back with paceline set-aside restore %[1]s, "+
-			"then run paceline set-aside acknowledge %[1]s; %s", keyspace, lostWritesPage)
+		hint := lostKeysHint(d.State, keyspace)
 		d.report(keyspace, sums[keyspace].Since, hint, "keyspace %s: %s", keyspace, sums[keyspace].message(nodes[keyspace], d.State.Keyspaces.Has(keyspace)))
 	}
 
@@ -44,6 +44,21 @@ func keysLost(d *diagnosis) {
 			d.markUnknown(keyspace)
 		}
 	}
+}
+
+// lostKeysHint advises no acknowledging for durable keys, because an admin must first choose whether to write them back.
+func lostKeysHint(s *fsm.State, keyspace string) string {
+	mayBeDurable := strings.HasSuffix(keyspace, fsm.DurableDataName(""))
+	if k, exists := s.Keyspaces.Get(keyspace); exists {
+		mayBeDurable = k.IsDurable()
+	}
+
+	if mayBeDurable {
+		return fmt.Sprintf("list the keys with paceline set-aside diff %[1]s, and keep the copies until you have chosen whether to write them back; "+
+			"paceline set-aside restore %[1]s writes nothing without a flag, and explains what each choice can cost; %s", keyspace, lostWritesPage)
+	}
+	return fmt.Sprintf("list the keys with paceline set-aside diff %[1]s, write them back with paceline set-aside restore %[1]s, "+
+		"then run paceline set-aside acknowledge %[1]s; %s", keyspace, lostWritesPage)
 }
 
 // hasSilentCopies reports whether a node that does not respond had copies when it last did.

@@ -1,6 +1,7 @@
 package diagnosis_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -34,4 +35,20 @@ func TestLostKeys(t *testing.T) {
 	if !c.diagnose().Unknown("keys_lost", "orders") {
 		t.Error("the loss counts as resolved although its node is silent")
 	}
+}
+
+func TestLostDurableKeysAreNotToBeAcknowledgedFirst(t *testing.T) {
+	c := newCluster(t)
+	r := c.in.Reports["n2"]
+	r.LostKeys = map[string]diagnosis.LostKeys{"bank-data": {Since: c.in.Now, IsProven: true}}
+	c.in.Reports["n2"] = r
+
+	hint := c.expect("keys_lost bank-data")[0].Hint
+	contains(t, hint, "keep the copies")
+	if strings.Contains(hint, "acknowledge") {
+		t.Errorf("the hint is %q", hint)
+	}
+
+	c.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "bank-data", Shards: 1}}) // an ordinary one
+	contains(t, c.expect("keys_lost bank-data")[0].Hint, "paceline set-aside acknowledge bank-data")
 }

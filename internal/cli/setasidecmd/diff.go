@@ -153,9 +153,6 @@ func describeDoubts(k *client.SetAsideKey) string {
 	if k.Ambiguous {
 		doubts = append(doubts, "copies disagree")
 	}
-	if k.LostMessages {
-		doubts = append(doubts, "messages are lost")
-	}
 	if k.State == client.KeyUndone && !k.Committed {
 		doubts = append(doubts, "maybe never acknowledged")
 	}

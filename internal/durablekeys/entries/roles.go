@@ -7,12 +7,12 @@ type Role int
 
 // The roles of entries.
 const (
-	// OtherRole is that of values, indexes and the receipts of requests.
+	// OtherRole is that of indexes, messages and receipts.
 	OtherRole Role = iota
 	// HeadRole is that of the entry which every write of a key's values or alarm replaces.
 	HeadRole
-	// MessageRole is that of the entries which record the messages that a key has sent or received.
-	MessageRole
+	// ValueRole is that of a key's values, of any generation. Such an entry's name includes the value's name.
+	ValueRole
 	// FloorRole is that of the entry that [FloorName] names. It belongs to no key.
 	FloorRole
 )
@@ -23,8 +23,8 @@ func RoleOf(name string) (key string, role Role) {
 	switch kind, _, _ := strings.Cut(name, "{"); kind {
 	case headKind:
 		return key, HeadRole
-	case receivedKind, outboxKind, pairKind, messageKind:
-		return key, MessageRole
+	case valueKind, laterValueKind:
+		return key, ValueRole
 	case floorKind:
 		return "", FloorRole
 	}

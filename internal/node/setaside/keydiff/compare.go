@@ -101,7 +101,9 @@ func (c Comparison) compare(ctx context.Context, p portion, sources []*source, t
 		return err
 	}
 	for _, f := range found {
-		if err := take(f.view()); err != nil {
+		key := f.view()
+		key.LostMessages = c.Keyspace.IsDurable() // a delivered message soon leaves no trace, so no key is known to have had none
+		if err := take(key); err != nil {
 			return err
 		}
 	}

@@ -32,9 +32,7 @@ func decodeDurable(list []*replica.Entry) side {
 func (v *version) assemble(list []*replica.Entry) {
 	var g entries.Gatherer
 	for _, e := range list {
-		if _, role := entries.RoleOf(e.Key); role == entries.MessageRole {
-			v.lastMessage = max(v.lastMessage, e.Revision())
-		} else if !e.Deleted {
+		if !e.Deleted {
 			g.Add(e.Key, e.Value)
 		}
 	}

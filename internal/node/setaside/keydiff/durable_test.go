@@ -97,8 +97,8 @@ func TestDurableKeysAreComparedWhole(t *testing.T) {
 
 	k := &fsm.Keyspace{ID: 1, Name: "cart-data", Durable: "cart", Shards: 1}
 	found := compare(t, keydiff.Comparison{Live: &live{entries: after.list()}, Keyspace: k}, copyOf("a", nil, saved.list()...))
-	const want = "alarm undone in a; both changed in a; erased missing in a; new{\xff undone in a; old undone in a; " +
-		"paid undone in a messages; refunded missing in a messages"
+	const want = "alarm undone in a messages; both changed in a messages; erased missing in a messages; new{\xff undone in a messages; " +
+		"old undone in a messages; paid undone in a messages; refunded missing in a messages"
 	if got := describe(found); got != want {
 		t.Fatalf("got  %q\nwant %q", got, want)
 	}

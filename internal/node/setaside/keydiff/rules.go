@@ -155,11 +155,6 @@ func (f *finding) view() client.SetAsideKey {
 		key.Live = f.live.content
 	}
 
-	survived := replica.Number(0) // the live key has the messages up to this revision
-	if f.isLiveOlder() {
-		survived = f.live.revision
-	}
-	key.LostMessages = f.state != client.KeyChanged && f.saved.lastMessage > survived
 	key.Committed = uint64(f.saved.revision) <= f.from.origin.Committed
 	return key
 }

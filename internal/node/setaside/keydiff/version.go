@@ -26,8 +26,6 @@ type version struct {
 	content *client.SetAsideVersion
 	// isTorn marks a durable key that lacks some of its entries. Its content has only the revision.
 	isTorn bool
-	// lastMessage is the revision of a durable key's newest entry about a message.
-	lastMessage replica.Number
 }
 
 func versionOf(e *replica.Entry) *version {
