@@ -97,6 +97,11 @@ func (r *Replica) Forget(before int64, upTo Number) (more bool) {
 	return more
 }
 
+// ScanTombstones yields the key and the time of each tombstone, the oldest first.
+func (r *Replica) ScanTombstones(yield func(key string, at int64) bool) {
+	r.table.keys.AscendDeadlines(keytree.Tombstones, func(ref keytree.Ref) bool { return yield(ref.Key(), ref.At()) })
+}
+
 // ForgetReplayed drops all committed tombstones during a replay. A journal may hold more of them than fit into memory.
 func (r *Replica) ForgetReplayed() { r.table.forget(math.MaxInt64, math.MaxUint64, math.MaxInt) }
 

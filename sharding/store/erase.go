@@ -35,7 +35,7 @@ const (
 // eraser removes deleted and overwritten values of durable keys from the log, in passes. It deletes nothing itself: it has
 // the cleaner write every shard again, and drop the old records. See ADR 132.
 //
-//	due or forced ─► catch up ─► mark the log ─► rewrite the shards ─► trim ─► confirmed
+//	due or forced ─► catch up ─► if forced, await tombstones ─► mark the log ─► rewrite the shards ─► trim ─► confirmed
 type eraser struct {
 	e        *engine
 	requests erasureRequests
@@ -46,6 +46,7 @@ type eraser struct {
 
 	// Only the cleaner's goroutine uses these.
 	pass       *erasePass // nil unless the log is marked
+	names      namesWait
 	restsUntil time.Time
 	lag        error     // why the last attempt to catch up has failed
 	fallbackAt time.Time // by the cluster's clock; zero without lag
@@ -55,11 +56,14 @@ type eraser struct {
 type erasePass struct {
 	// isFallback says that it has not caught up, and so proves nothing.
 	isFallback bool
+	// keepsNames says that it has not waited for the names of deleted values, and so confirms no request.
+	keepsNames bool
 
 	began   time.Time // by the cluster's clock
 	request uint64    // the newest one that it serves
 	copies  uint64    // [eraser.copies] when it had caught up
 	lost    []string  // see [durablekeys.NodeErasure.Lost]
+	names   timeSpan  // of the tombstones of values when it had caught up
 	mark    uint64    // the last record that may have a deleted value
 	shards  int       // how many needed a record up to the mark
 	worked  time.Duration
@@ -103,10 +107,10 @@ func (er *eraser) isDue() bool {
 	if time.Now().Before(er.restsUntil) {
 		return false
 	}
-	if er.requests.isWaiting() {
-		return true
-	}
+	return er.requests.isWaiting() || er.isDailyPassDue()
+}
 
+func (er *eraser) isDailyPassDue() bool {
 	since := er.unerased()
 	age := er.e.cluster.Now().Sub(since)
 	wasClockAhead := age < -eraseStagger
@@ -121,6 +125,14 @@ func (er *eraser) begin(ctx context.Context) error {
 	}
 	if !er.catchUpOrFallBack(ctx, p) {
 		return nil
+	}
+
+	p.keepsNames = true
+	if served := er.requests.servedNumber(); !p.isFallback && p.request > served {
+		p.request, p.keepsNames = er.names.check(p, served)
+	}
+	if p.keepsNames && !p.isFallback && !er.isDailyPassDue() {
+		return errNamesAreKept
 	}
 
 	if err := er.e.writer.flush(ctx); err != nil {
@@ -201,7 +213,8 @@ func (er *eraser) findLagging(p *erasePass, fresh map[string]uint64) (leaders []
 		keyspaces[k.ID] = k
 	}
 
-	p.copies, p.lost = er.copies.Load(), nil
+	p.copies, p.lost, p.names = er.copies.Load(), nil, timeSpan{}
+	now := er.e.cluster.Now()
 	hasDurable := false
 	var excluding []string // the leaders of the shards in which this store is not in sync
 	er.e.each(func(s *shard) {
@@ -214,6 +227,7 @@ func (er *eraser) findLagging(p *erasePass, fresh map[string]uint64) (leaders []
 		}
 
 		hasDurable = true
+		s.addDeletedNames(&p.names, now)
 		leader := st.NodeWith(s.Row().Leader)
 		_, isToSetAside := s.ToSetAside()
 		switch {
@@ -394,7 +408,9 @@ func (er *eraser) complete(p *erasePass) {
 	}
 	er.noteUnerased(since)
 
-	er.requests.serve(p)
+	if !p.keepsNames {
+		er.requests.serve(p)
+	}
 	er.e.log.Info("erased the deleted values of durable keys from the store's files", "shards", p.shards, "took", p.worked.Round(time.Millisecond))
 }
 

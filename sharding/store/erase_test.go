@@ -246,6 +246,7 @@ func TestErasureAfterChanges(t *testing.T) {
 			w.Must(fsm.DrainNode{Node: "n3", Drain: true})
 			w.Start("n3", disk)
 			w.wantWaiting("id", "n3", "not in sync")
+			w.age(10 * time.Minute) // the shards lack a replica, so they keep their tombstones
 		},
 		"a sweep is late": func(w erasing) {
 			w.repairAlice(durablekeys.Repair{Action: durablekeys.Delete})
@@ -352,6 +353,75 @@ func TestErasureIsConfirmedAgainAfterACopyReplacesAReplica(t *testing.T) {
 	})
 }
 
+const secretName = "contacts/someone@example.org"
+
+// eraseName deletes a value with a secret name, and checks that no disk has the name once all nodes have confirmed.
+func (w erasing) eraseName(meanwhile func(round int)) {
+	w.t.Helper()
+	w.must(w.update("n1", "alice", set(0, secretName, "1")))
+	w.deleteAlice()
+
+	for round := 0; len(w.force("id")) > 0; round++ {
+		if round == 60 {
+			w.t.Fatalf("these nodes have not confirmed: %q", w.force("id"))
+		}
+		meanwhile(round)
+		pass(time.Second)
+	}
+	for n, disk := range w.disks {
+		if bytes.Contains(recordsOf(disk), []byte(secretName)) {
+			w.t.Errorf("n%d has confirmed, and still has the value's name", n+1)
+		}
+	}
+}
+
+func TestErasureRemovesTheNamesOfValues(t *testing.T) {
+	t.Run("one node", func(t *testing.T) {
+		withSecrets(t, threeDisks()[:1], func(_ *testing.T, w erasing) { w.eraseName(func(int) {}) })
+	})
+
+	t.Run("beside further deletions and erasures", func(t *testing.T) {
+		withSecrets(t, threeDisks(), func(_ *testing.T, w erasing) {
+			w.eraseName(func(round int) {
+				name := fmt.Sprint("item", round)
+				w.must(w.update("n1", "busy", set(0, name, "1")))
+				w.must(w.update("n1", "busy", durablekeys.Change{Values: []durablekeys.Value{{Name: name}}}))
+				w.force(name)
+			})
+		})
+	})
+
+	t.Run("behind many other tombstones", func(t *testing.T) {
+		withSecrets(t, threeDisks(), func(_ *testing.T, w erasing) {
+			for _, change := range []func(entries.Shard, string){func(s entries.Shard, name string) { s.Put(name, "1") }, entries.Shard.Delete} {
+				w.step("alice", func(shard entries.Shard, _ time.Time) (entries.Result, error) {
+					for n := range 5000 {
+						change(shard, fmt.Sprint("i{alice}", n))
+					}
+					return entries.Result{}, nil
+				})
+			}
+			pass(5 * time.Second)
+			w.eraseName(func(int) {})
+		})
+	})
+}
+
+// The tombstones stay for ten minutes, because n3 is away.
+func TestErasureOfNamesDoesNotDelayTheDailyPass(t *testing.T) {
+	withSecrets(t, threeDisks(), func(t *testing.T, w erasing) {
+		w.Kill("n3")
+		pass(3 * time.Second)
+		w.deleteAlice()
+		w.wantWaiting("id", "n2", "names of deleted values")
+		w.wantSecrets(secrets, w.disks[1])
+
+		w.age(-time.Hour) // the log's age is in the future now, so a pass is due
+		w.wantSecrets(nil, w.disks[1])
+		w.wantWaiting("id", "n2", "names of deleted values")
+	})
+}
+
 func TestErasureWaitsForDiskSpace(t *testing.T) {
 	disks := threeDisks()
 	disks[1].Free = new(atomic.Int64)
@@ -445,6 +515,7 @@ func TestErasureIsNotConfirmedWhileOldRecordsStay(t *testing.T) {
 
 	withSecrets(t, disks, func(t *testing.T, w erasing) {
 		w.deleteAlice()
+		pass(15 * time.Second) // for the tombstones
 		log.keepsRecords.Store(true)
 		w.wantWaiting("id", "n2", "old records")
 

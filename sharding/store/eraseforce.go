@@ -53,7 +53,8 @@ func (c clusterEraser) askAll(ctx context.Context, id string) ([]durablekeys.Nod
 		return nil, err
 	}
 	if st.Level() < fsm.LevelTurns {
-		return nil, fsm.Errorf(fsm.NotOffered, "cluster", "", "cannot force an erasure until every node is upgraded")
+		return nil, fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but forcing an erasure needs level %d", st.Level(), fsm.LevelTurns).
+			WithHint("finish the upgrade: every node must run the new version, without --hold-feature-level")
 	}
 
 	var nodes []durablekeys.NodeErasure
@@ -152,6 +153,12 @@ func (r *erasureRequests) newestNumber() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.newest
+}
+
+func (r *erasureRequests) servedNumber() uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.served.request
 }
 
 func (r *erasureRequests) serve(p *erasePass) {

@@ -82,7 +82,7 @@ func (e *engine) sweepShards() (more bool) {
 			s.keepHistory(now)
 			hasExpired := e.expire(s, now)
 			hasVictims := eviction.evict(s)
-			hasTombstones := s.forgetTombstones(now, own)
+			hasTombstones := s.forgetTombstones(now, own, e.seen.Load())
 			more = more || hasExpired || hasVictims || hasTombstones
 		} else {
 			e.settleBacklog(s)
@@ -168,7 +168,7 @@ func (e *engine) expire(s *shard, now time.Time) (more bool) {
 }
 
 // forgetTombstones drops a batch of those whose retention has passed, and reports whether there may be more.
-func (s *shard) forgetTombstones(now time.Time, own report) (more bool) {
+func (s *shard) forgetTombstones(now time.Time, own report, st *fsm.State) (more bool) {
 	if s.Size().TombstoneBytes == 0 {
 		return false
 	}
@@ -184,7 +184,7 @@ func (s *shard) forgetTombstones(now time.Time, own report) (more bool) {
 	case s.isReshardSource():
 	case reaches(own.Bytes, own.Limit, WarnPercent):
 		before = now.Add(-keepWhenLow).UnixMilli()
-	case s.hasAllReplicas():
+	case s.hasAllReplicas(), s.isDurableOnEveryStore(st):
 		before = now.Add(-keepInSync).UnixMilli()
 	}
 	return s.Forget(before, s.CopyPoint())
@@ -197,6 +197,11 @@ func (s *shard) oldTombstones(now time.Time) int64 {
 		return min(before, s.keyspace.Reshard.StartedAt.UnixMilli())
 	}
 	return before
+}
+
+// isDurableOnEveryStore reports whether no store of a small cluster can have missed a deletion of durable keys. An erasure waits for those tombstones.
+func (s *shard) isDurableOnEveryStore(st *fsm.State) bool {
+	return st != nil && s.keyspace != nil && s.keyspace.IsDurable() && len(s.Row().InSync) == st.Stores.Len()
 }
 
 func (s *shard) hasAllReplicas() bool {

@@ -70,8 +70,9 @@ func (h *DurableHandlers) checkRepairs(c *api.Call) error {
 	if h.deps.Repairs == nil {
 		return api.Unavailable(c.Node() + " has no store")
 	}
-	if c.Cluster().State().Level() < fsm.LevelTurns {
-		return fsm.Errorf(fsm.NotOffered, "cluster", "", "cannot change durable keys or list their messages until every node is upgraded")
+	if level := c.Cluster().State().Level(); level < fsm.LevelTurns {
+		return fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but changing durable keys or listing their messages needs level %d", level, fsm.LevelTurns).
+			WithHint("finish the upgrade: every node must run the new version, without --hold-feature-level")
 	}
 	return nil
 }
