@@ -29,8 +29,31 @@ func regularize(env *command.Env, cmd *cobra.Command) {
 	if cmd.Use == "list [GROUP]" {
 		acceptGroupFlag(cmd)
 	}
+	nameCluster(env, cmd)
 	acceptBothNameForms(cmd)
 	completeFlags(env, cmd)
+}
+
+// quietVerbs delete and overwrite nothing in a cluster.
+var quietVerbs = strings.Fields(`
+	activities authority backtest config cost decisions diff events export get health heartbeat invitations list logs
+	lookup messages plan ps push replay save show stats status suspensions top ui verify versions watch why`)
+
+// programRunners leave standard error to the program that they run.
+var programRunners = []string{"paceline run", "paceline exec", "paceline compose run", "paceline compose exec"}
+
+// nameCluster makes a command name a cluster that is not local before it asks or sends anything. That is the default, so
+// that no new command can forget it.
+func nameCluster(env *command.Env, cmd *cobra.Command) {
+	if slices.Contains(quietVerbs, cmd.Name()) || slices.Contains(programRunners, cmd.CommandPath()) {
+		return
+	}
+
+	run := cmd.RunE
+	cmd.RunE = func(c *cobra.Command, args []string) error {
+		env.Cluster.NameCluster()
+		return run(c, args)
+	}
 }
 
 // addSynonym lets a noun's verb be called by another name, unless that is a verb of its own.

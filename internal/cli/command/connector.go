@@ -2,7 +2,9 @@ package command
 
 import (
 	"fmt"
+	"net"
 	"net/http"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -29,8 +31,9 @@ type Connector struct {
 	getenv    func(string) string
 	userAgent string
 
-	warned  atomic.Bool // the warning about a stale response was printed
-	reached atomic.Bool // a node has accepted a request
+	warned   atomic.Bool // the warning about a stale response was printed
+	reached  atomic.Bool // a node has accepted a request
+	mustName atomic.Bool // the next client's cluster is to be named
 }
 
 // AddFlags adds --endpoint, --token and --timeout.
@@ -70,7 +73,35 @@ func (conn *Connector) newClient(named []string, timeout time.Duration) (*client
 	if err != nil {
 		return nil, err
 	}
-	return client.New(client.Config{Endpoints: endpoints, Token: token, Timeout: timeout, UserAgent: conn.userAgent, Observe: conn.observe})
+	c, err := client.New(client.Config{Endpoints: endpoints, Token: token, Timeout: timeout, UserAgent: conn.userAgent, Observe: conn.observe})
+	if err != nil {
+		return nil, err
+	}
+
+	isOfLogin := len(endpoints) > 0 && len(named) == 0 && !conn.HasNamedEndpoints()
+	if name := describeCluster(c.Endpoints(), isOfLogin); conn.mustName.Swap(false) && name != "" {
+		conn.out.Notef("using the cluster at %s", name)
+	}
+	return c, nil
+}
+
+// NameCluster makes the next connection name its cluster on standard error, unless that is local.
+func (conn *Connector) NameCluster() { conn.mustName.Store(true) }
+
+// describeCluster returns the address of a cluster, or "" for a local one. That of a saved login is never local: it may be
+// behind a tunnel, and nothing in the terminal shows it.
+func describeCluster(urls []string, isOfLogin bool) string {
+	if isOfLogin {
+		return urls[0] + ", from your saved login"
+	}
+
+	for _, text := range urls {
+		u, err := url.Parse(text)
+		if err != nil || (u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback()) {
+			return text
+		}
+	}
+	return ""
 }
 
 // HasNamedEndpoints reports whether the user has named nodes, with --endpoint or PACELINE_ENDPOINTS.

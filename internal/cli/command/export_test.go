@@ -5,3 +5,6 @@ var (
 	CurrentEndpoints = currentEndpoints
 	IsPinned         = isPinned
 )
+
+// DescribeCluster is what a command says of its cluster.
+var DescribeCluster = describeCluster

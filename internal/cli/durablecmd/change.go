@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/cli/output"
@@ -43,8 +42,8 @@ func apply(ctx context.Context, c *client.Client, group string, change client.Du
 
 // isMissing reports whether a key is known to have no values and no alarm, as a misspelled one has.
 func isMissing(ctx context.Context, c *client.Client, group, key string) bool {
-	_, err := c.GetDurableKey(ctx, group, key, "", client.WithLimit(1))
-	return client.CodeOf(err) == fsm.NotFound
+	summary, err := summaryOf(ctx, c, group, key)
+	return err == nil && summary.Revision == 0
 }
 
 // conditionFlag adds --if-revision, and returns a function that gives its value; nil if it is not set.
@@ -103,43 +102,6 @@ func viewValues(values []durablekeys.Value) []client.DurableValue {
 		views[n] = client.DurableValue{Name: v.Name, JSON: string(v.JSON)}
 	}
 	return views
-}
-
-func durableDelete(env *command.Env) *cobra.Command {
-	var condition func() *uint64
-	var discards bool
-	cmd := env.Verb("delete GROUP KEY", "Delete all values and the alarm of a durable key",
-		"paceline durable delete bank anna\npaceline durable delete bank anna --discard-messages", command.Exactly(2),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			if discards && condition() != nil {
-				return exit.Usagef("--discard-messages cannot be used with --if-revision, because messages have no revision")
-			}
-			if err := deleteKey(ctx, c, args[0], args[1], condition(), discards); err != nil {
-				return err
-			}
-			return env.Out.Say("key %s has no values and no alarm", output.Abbreviate(args[1]))
-		})
-	cmd.Long = cmd.Short + ".\n\nA repeated request then gets only the status of its first response. A later request or message can create the key again."
-	condition = conditionFlag(cmd)
-	cmd.Flags().BoolVar(&discards, "discard-messages", false, "first discard the waiting messages that the key has sent; by default they make the command fail")
-	return env.Complete(cmd, durableGroupNames, durableKeyNames)
-}
-
-// deleteKey deletes a key whole, and succeeds if it does not exist. With discards, its waiting messages go first.
-func deleteKey(ctx context.Context, c *client.Client, group, key string, ifRevision *uint64, discards bool) error {
-	if discards {
-		if _, err := applyToMessages(ctx, c, group, changeOf(key, durablekeys.DiscardMessages)); err != nil {
-			return err
-		}
-	}
-
-	change := changeOf(key, durablekeys.Delete)
-	change.IfRevision = ifRevision
-	result, err := apply(ctx, c, group, change)
-	if client.CodeOf(err) == fsm.Conflict {
-		result.Problem.Hint = "see them with `paceline durable messages`; wait until they are delivered, or add --discard-messages"
-	}
-	return err
 }
 
 func durableRing(env *command.Env) *cobra.Command {

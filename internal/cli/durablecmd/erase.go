@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	// eraseWait is how long the command waits for the nodes without --wait.
-	eraseWait = 10 * time.Minute
+	// eraseWait is how long the command waits for the nodes without --wait. They keep tombstones for up to 10 minutes.
+	eraseWait = 15 * time.Minute
 	// erasePause is the time between two requests, each of which waits at the server.
 	erasePause = 200 * time.Millisecond
 )
@@ -53,11 +53,14 @@ The keys are deleted as by "paceline durable delete". Every node then writes its
 deleted and overwritten values of durable keys; each node also does that by itself once a day. Without keys, only that
 happens, also after the group's keyspace was deleted.
 
-The command waits for 10 minutes by default, and fails unless every node has confirmed. You can safely run it again.
+A node first waits until it can drop the names of the deleted values too: for about 10 seconds, or for 10 minutes while
+a replica is missing.
+
+The command waits for 15 minutes by default, and fails unless every node has confirmed. You can safely run it again.
 It lists the places that it cannot reach, such as backups.`
 	cmd.Flags().BoolVar(&discards, "discard-messages", false, "first discard the waiting messages that the keys have sent; by default they make the command fail")
 	wait = await.Flag(cmd, "every node has confirmed")
-	cmd.Flags().Lookup("wait").NoOptDefVal = "10m"
+	cmd.Flags().Lookup("wait").NoOptDefVal = "15m"
 	return env.Complete(cmd, durableGroupNames, durableKeyNames)
 }
 
@@ -73,13 +76,13 @@ func deleteKeys(ctx context.Context, out *output.Printer, c *client.Client, grou
 	}
 
 	for n, key := range keys {
-		wasMissing := isMissing(ctx, c, group, key)
-		if err := deleteKey(ctx, c, group, key, nil, discards); err != nil {
+		removed, err := deleteKey(ctx, c, group, key, nil, discards)
+		if err != nil {
 			out.Notef("cannot delete key %s, after %d of %s; nothing is erased yet", output.Abbreviate(key), n, format.Count(len(keys), "key"))
 			return err
 		}
 
-		if wasMissing {
+		if removed.Keys == 0 {
 			out.Notef("warning: key %s had no values and no alarm; check its spelling, unless it was deleted before", output.Abbreviate(key))
 		} else {
 			out.Notef("deleted key %s", output.Abbreviate(key))

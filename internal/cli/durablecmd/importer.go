@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"slices"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -29,12 +28,12 @@ type Importer struct {
 }
 
 // Add gives a key the values and the alarm of w, now or at the next Flush. Unless ifRevision is nil, the live key must have
-// that revision, or not exist for 0.
+// that revision, or not exist for 0. Each key may be added only once.
 func (m *Importer) Add(ctx context.Context, w *durablekeys.Whole, ifRevision *uint64) error {
 	parts := partsOf(w, ifRevision)
 	size := len(w.Key) + sizeOf(w.Values)
 	isFull := len(m.pending) == durablekeys.MaxRepairs || m.bytes+size > durablekeys.MaxPart
-	if isFull || len(parts) > 1 || slices.Contains(m.keys, w.Key) {
+	if isFull || len(parts) > 1 {
 		if err := m.Flush(ctx); err != nil {
 			return err
 		}

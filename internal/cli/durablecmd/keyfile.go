@@ -67,6 +67,7 @@ func lineOf(state *client.DurableState) []byte {
 func readKeyFile(in io.Reader, name string, take func(*durablekeys.Whole) error) error {
 	lines := textfile.NewReader(in, name, 0, maxLine)
 	var f keyFile
+	lineOfKey := map[string]int{}
 	for {
 		line, err := lines.ReadLine()
 		if errors.Is(err, io.EOF) {
@@ -83,6 +84,13 @@ func readKeyFile(in io.Reader, name string, take func(*durablekeys.Whole) error)
 		if w == nil {
 			continue
 		}
+
+		if first, isRepeated := lineOfKey[w.Key]; isRepeated {
+			cause := fmt.Sprintf("the key %.100q is also in line %d", w.Key, first)
+			return &textfile.Error{Name: name, Line: lines.Line(), Cause: cause, Remedy: "put all values of a key into one line"}
+		}
+		lineOfKey[w.Key] = lines.Line()
+
 		if err := take(w); err != nil {
 			return err
 		}

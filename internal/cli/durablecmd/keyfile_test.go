@@ -60,6 +60,8 @@ func TestMistakesInAKeyFile(t *testing.T) {
 		durablecmd.BeginMark + anna + "\n" + durablecmd.BeginMark:               "has no end",
 		durablecmd.BeginMark + anna + "\n" + fmt.Sprintf(durablecmd.EndMark, 2): "has 1 key, but the export had 2",
 
+		anna + "\n\n" + `{"keyBase64":"YW5uYQ==","values":{"c":1}}`: `keys.jsonl:3: the key "anna" is also in line 1`,
+
 		"[" + anna + "]":                 "not a JSON object",
 		anna + anna:                      "after top-level value",
 		`{"key":"a","values":{"a":NaN}}`: "invalid character 'N'",

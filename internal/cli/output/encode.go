@@ -106,7 +106,7 @@ func (p *Printer) EncodeTo(w io.Writer, v any) error {
 func (p *Printer) Report(w io.Writer, value any, name, text string) error {
 	switch {
 	case p.Format == "name":
-		text = EscapeField(name) + "\n"
+		return p.writeNames(w, name)
 	case !p.ForPeople():
 		return p.EncodeTo(w, value)
 	}

@@ -112,18 +112,35 @@ func WriteRows[T any](out *Printer, w io.Writer, v View[T], items []T) error {
 		}
 		return nil
 	case "name":
+		names := make([]string, len(items))
 		for i := range items {
-			name := v.Name(&items[i])
-			if IsTerminal(out.Stdout) {
-				name = EscapeField(name)
-			}
-			if _, err := fmt.Fprintln(w, name); err != nil {
-				return err
-			}
+			names[i] = v.Name(&items[i])
 		}
-		return nil
+		return out.writeNames(w, names...)
 	}
 	return WriteTable(out, w, v, items)
+}
+
+// lineBreaks end a line for some reader.
+const lineBreaks = "\n\r\v\f\x1c\x1d\x1e\u0085\u2028\u2029"
+
+// writeNames writes each name as a line. For a program, it writes none if one has a line break: each part of that name, and
+// its escaped form, may be the name of something else.
+func (p *Printer) writeNames(w io.Writer, names ...string) error {
+	isTerminal := IsTerminal(p.Stdout)
+	var text strings.Builder
+	for _, name := range names {
+		switch {
+		case isTerminal:
+			name = EscapeField(name)
+		case strings.ContainsAny(name, lineBreaks):
+			return fmt.Errorf("-o name cannot print %.100q as one line; use -o json or -o jsonl", name)
+		}
+		text.WriteString(name + "\n")
+	}
+
+	_, err := io.WriteString(w, text.String())
+	return err
 }
 
 // WriteTable writes items as a table, whatever the format.

@@ -12,6 +12,7 @@ import (
 )
 
 // Repairer records the valid repairs, and changes nothing. Each key has revision 7, and two messages, of which one fails.
+// Deleting a key that [Inspector] lacks succeeds with any condition.
 type Repairer struct {
 	mu      sync.Mutex
 	repairs []durablekeys.Repair
@@ -31,10 +32,13 @@ func (r *Repairer) Repair(_ context.Context, _ *fsm.Keyspace, repairs []durablek
 
 	results := make([]durablekeys.Repaired, len(repairs))
 	for n, repair := range repairs {
+		isShown := slices.ContainsFunc(Inspector{}.all(), func(d durablekeys.Details) bool { return d.Key == repair.Key })
+		deletesNothing := repair.Action == durablekeys.Delete && !isShown
+
 		switch err := entries.CheckRepair(&repair); {
 		case err != nil:
 			results[n].Err = err
-		case repair.IfRevision != nil && *repair.IfRevision != 7:
+		case repair.IfRevision != nil && *repair.IfRevision != 7 && !deletesNothing:
 			results[n].Err = fsm.Errorf(fsm.StaleRevision, "", "", "the key has revision 7")
 		default:
 			r.repairs = append(r.repairs, repair)
