@@ -38,6 +38,8 @@ type TurnStats struct {
 	Discarded, OnLostState int
 	// Ordered counts the pairs of messages whose order was checked, and Overtaking those in which the later had to come first.
 	Ordered, Overtaking int
+	// Repairs counts the operator's repairs that have changed a key: set, delete, ring, cancel, retry and discard.
+	Repairs [len(repairActions)]int
 }
 
 func (s *TurnStats) add(o TurnStats) {
@@ -57,6 +59,9 @@ func (s *TurnStats) add(o TurnStats) {
 	s.OnLostState += o.OnLostState
 	s.Ordered += o.Ordered
 	s.Overtaking += o.Overtaking
+	for n, count := range o.Repairs {
+		s.Repairs[n] += count
+	}
 }
 
 // turnCheck checks the history of all keys with turns.

@@ -35,13 +35,15 @@ const (
 // proxies and the program are simulated.
 type turnLoad struct {
 	*durableService
-	history turnHistory
+	history  turnHistory
+	operator operator
 	// replies is for a planted bug.
 	replies sync.Map
 }
 
 func newTurnLoad(w *World) *turnLoad {
 	t := &turnLoad{durableService: w.service}
+	t.operator.t = t
 	w.customize = func(m *machine, _ *config.Config, env *node.Environment) {
 		_, epoch := m.process()
 		proxy := turnProxy{t, keyRouter{m, epoch}}
@@ -53,7 +55,12 @@ func newTurnLoad(w *World) *turnLoad {
 }
 
 // run returns when the load is over. Requests may still be under way then.
-func (t *turnLoad) run(ctx context.Context) { t.operate(ctx, t.sendRequests) }
+func (t *turnLoad) run(ctx context.Context) {
+	if t.hasOperator() {
+		t.requests.Go(func() { t.operator.run(ctx) })
+	}
+	t.operate(ctx, t.sendRequests)
+}
 
 // sendRequests waits for no response. The turns of a burst share their commits.
 func (t *turnLoad) sendRequests(ctx context.Context) {

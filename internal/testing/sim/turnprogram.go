@@ -40,7 +40,11 @@ func (p turnProxy) SendTurn(ctx context.Context, turn *durablekeys.Run) error {
 		return p.interruptedOr(ctx, fsm.Unavailable)
 	}
 
-	r, reply, err := p.t.handle(p.m.name, p.t.plantInTurn(turn.JSON))
+	handle := p.t.handle
+	if isTicket(turn.Key) {
+		handle = p.t.operator.handle
+	}
+	r, reply, err := handle(p.m.name, p.t.plantInTurn(turn.JSON))
 	if err != nil {
 		p.t.w.violate(turnsAreWellFormed, "%v: %s", err, turn.JSON)
 		return p.interruptedOr(ctx, durablekeys.BadReply)

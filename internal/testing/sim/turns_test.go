@@ -36,7 +36,7 @@ func TestTurns(t *testing.T) {
 	s := sum.Turns
 	t.Logf("%d seeds, %d faults, %d and %d layouts: %+v", seeds, sum.Faults, sum.Durable.MapLayouts, sum.Durable.DataLayouts, s)
 
-	common := min(s.Requests, s.Timers, s.Alarms, s.Reads, s.Refusals, s.Failures, s.Replays, s.Reused, s.Errors, s.UnknownApplied, s.Discarded, s.Overtaking)
+	common := min(slices.Min(s.Repairs[:]), s.Requests, s.Timers, s.Alarms, s.Reads, s.Refusals, s.Failures, s.Replays, s.Reused, s.Errors, s.UnknownApplied, s.Discarded, s.Overtaking)
 	rare := min(s.OnLostState, sum.Durable.MapLayouts, sum.Durable.DataLayouts)
 	isCaseMissed := (seeds >= 2 && common == 0) || (seeds >= 20 && rare == 0)
 	if !t.Failed() && isCaseMissed {
@@ -64,6 +64,8 @@ var plantedInTurns = map[sim.Bug][]string{
 	sim.BugTornTurn:         {"a turn is atomic"},
 	sim.BugUnknownAsFailed:  {byPorcupine, "a failed turn has no effect"},
 	sim.BugChangingID:       {"a turn has one ID"},
+	sim.BugRepeatedRepair:   {"a repair has exactly its effect"},
+	sim.BugRetryDiscards:    {"a repair has exactly its effect"},
 }
 
 // needLostLeader are the bugs that show only when a leader loses writes.

@@ -203,6 +203,9 @@ func Run(o Options) *Report {
 			w.checkStatusClears(ctx, healedAt)
 		}
 	}
+	if o.Turns {
+		w.turns.requests.Wait() // the operator's may outlast a cluster that does not converge
+	}
 	cancel()
 	wg.Wait()
 	return w.finish(schedule)
