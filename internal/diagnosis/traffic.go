@@ -232,7 +232,8 @@ func (d *diagnosis) errorsHint(g *group, run failingRun) string {
 		return "group " + other.Name + ", on which it depends, has only just become healthy; if requests go on failing, " + logs
 	}
 	if 2*run.Causes[causeNoTurn] > run.failed() {
-		return "look for a busy key or a shard without a leader: paceline shard list " + g.Name + " --top requests; paceline keyspace status " + fsm.DurableDataName(g.Name)
+		return fmt.Sprintf("look for a busy key, a shard without a leader, or an owner that is not healthy: "+
+			"paceline shard list %[1]s --top requests; paceline keyspace status %[2]s; paceline group status %[1]s", g.Name, fsm.DurableDataName(g.Name))
 	}
 	return "`paceline top` shows each instance's share; " + logs
 }

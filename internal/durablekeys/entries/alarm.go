@@ -99,7 +99,7 @@ func (k *key) isBefore(calendar time.Time) bool {
 	return k.shard.ClockOffset().Calendar(k.now).Before(calendar)
 }
 
-// nextCheck returns the cluster's time at which to look again at a timer whose calendar time has yet to come.
+// nextCheck returns the cluster's time at which to look again at a timer with a calendar time.
 func (k *key) nextCheck(calendar time.Time) int64 {
 	return k.shard.ClockOffset().NextCheck(calendar, k.now).UnixMilli()
 }

@@ -177,3 +177,20 @@ func TestMessagesKeepTheirOrderDuringAClockOffset(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+// No delivery has moved the timer from its first check, as while messages are paused.
+func TestAnOverdueTimerOvertakesNoEarlierMessage(t *testing.T) {
+	s := newShard(t)
+	send := func(m durablekeys.Message) {
+		s.mustTake(entries.Turn{Key: "a"}, entries.Effects{Send: []durablekeys.Message{m}})
+	}
+
+	send(durablekeys.Message{To: "b", JSON: []byte("timer"), At: s.setClocksBack(2 * time.Hour).Add(10 * time.Minute)})
+	s.now = s.now.Add(5 * time.Minute)
+	send(durablekeys.Message{To: "b", JSON: []byte("earlier")})
+	s.now = s.now.Add(10 * time.Minute)
+
+	if got := s.runTimers(s.now); !slices.Equal(got, []string{"earlier", "timer"}) {
+		t.Errorf("got %q", got)
+	}
+}

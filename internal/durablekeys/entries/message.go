@@ -121,17 +121,14 @@ func (p *pair) placeFor(m durablekeys.Message) place {
 	due := p.clock
 	switch {
 	case !m.At.IsZero() && p.k.shard.ClockOffset().IsActive(p.k.now) && p.k.isBefore(m.At):
-		return p.atNextCheck(placeOf(roundUp(m.At), p.sent))
+		byCalendar := placeOf(roundUp(m.At), p.sent)
+		return byCalendar.checkedAt(max(due, p.k.nextCheck(byCalendar.time())))
 	case m.At.After(p.k.now):
 		due = max(due, roundUp(m.At))
 	case m.Delay > 0: // the clock has dropped a part of a millisecond
 		due += 1 + (m.Delay + time.Millisecond - 1).Milliseconds()
 	}
 	return placeOf(due, p.sent)
-}
-
-func (p *pair) atNextCheck(byCalendar place) place {
-	return byCalendar.checkedAt(max(p.clock, p.k.nextCheck(time.UnixMilli(byCalendar.due()))))
 }
 
 func (p *pair) put(at place, value string) {
@@ -141,10 +138,11 @@ func (p *pair) put(at place, value string) {
 	p.k.shard.Put(p.messageName(at), value)
 }
 
-// isEarly reports whether a message follows the calendar, and its time has yet to come.
+// isEarly reports whether a message follows the calendar, and its place is before its time. That time may have
+// passed, but other messages can be due in between.
 func (p *pair) isEarly(l Letter) bool {
 	byCalendar, hasMark := l.place.byCalendar()
-	return hasMark && p.k.isBefore(time.UnixMilli(byCalendar.due()))
+	return hasMark && l.Due.Before(p.k.shard.ClockOffset().ClusterTime(byCalendar.time()))
 }
 
 // postponeEarly moves a batch of the first messages to their next check, as far as they are due but early.
@@ -165,7 +163,7 @@ func (p *pair) postponeEarly() {
 	for _, l := range early {
 		byCalendar, _ := l.place.byCalendar()
 		p.k.shard.Delete(p.messageName(l.place))
-		p.put(p.atNextCheck(byCalendar), string(l.ID)+l.JSON)
+		p.put(byCalendar.checkedAt(p.k.nextCheck(byCalendar.time())), string(l.ID)+l.JSON)
 	}
 }
 

@@ -162,7 +162,7 @@ func splitMessageName(rest string) (ReceiverID, place) {
 func (p *pair) waiting(l Letter) durablekeys.Waiting {
 	w := durablekeys.Waiting{ID: string(l.ID), To: p.to, JSON: l.JSON, Due: l.Due.UTC()}
 	if byCalendar, hasMark := l.place.byCalendar(); hasMark {
-		w.Due = time.UnixMilli(byCalendar.due()).UTC()
+		w.Due = byCalendar.time().UTC()
 	}
 	if l.place == p.first && p.failures > 0 {
 		w.Failures, w.LastError, w.NextTry = p.failures, p.lastError, time.UnixMilli(p.nextTry).UTC()

@@ -51,7 +51,9 @@ func (p place) byCalendar() (_ place, hasMark bool) {
 	return place(rest), hasMark
 }
 
-func (p place) due() int64 { return Position(duePairKind + p).Time().UnixMilli() }
+func (p place) time() time.Time { return Position(duePairKind + p).Time() }
+
+func (p place) due() int64 { return p.time().UnixMilli() }
 
 // pair is the record of the messages from a key to another. Its times are in milliseconds.
 type pair struct {

@@ -51,8 +51,8 @@ func (o Offset) Calendar(t time.Time) time.Time {
 	return time.UnixMilli(max(0, ms-(o.Until.UnixMilli()-ms)/(Slowdown-1))) // stored times are not negative
 }
 
-// clusterTime is the inverse of Calendar. It rounds up.
-func (o Offset) clusterTime(calendar time.Time) time.Time {
+// ClusterTime is the inverse of Calendar. It rounds up.
+func (o Offset) ClusterTime(calendar time.Time) time.Time {
 	if !o.IsActive(calendar) {
 		return calendar
 	}
@@ -61,13 +61,13 @@ func (o Offset) clusterTime(calendar time.Time) time.Time {
 	return time.UnixMilli(ms + (o.Until.UnixMilli()-ms+Slowdown-1)/Slowdown)
 }
 
-// NextCheck returns the cluster's time at which to look at a timer again, whose calendar time has not come by now.
+// NextCheck returns the cluster's time at which to look at a timer with a calendar time again.
 //
-// That is when it will come, or earlier: the members' clocks may be the wrong ones, and their repair ends the offset at
+// That is when that time comes, or earlier: the members' clocks may be the wrong ones, and their repair ends the offset at
 // once. The checks follow the measurement at doubling distances, so a timer is then late by at most the time that the fault
 // has lasted. They are the same for all timers, which keeps their order.
 func (o Offset) NextCheck(calendar, now time.Time) time.Time {
-	due := o.clusterTime(calendar)
+	due := o.ClusterTime(calendar)
 	if !o.IsActive(now) {
 		return due
 	}
