@@ -45,10 +45,26 @@ func (tx *Tx) endPeriod(old *Policy) {
 	})
 }
 
-// keepSize cancels the return from an ended period, because a user has named a size. The autoscaler would not notice one
-// that equals the present size.
+// keepSize cancels the return from present and ended periods, because a user has named a size. The autoscaler would not
+// notice one that equals the present size.
 func (tx *Tx) keepSize(group string) {
-	if m, ok := tx.Memories.Get(group); ok && m.Last.EndedPeriod != (EndedPeriod{}) {
-		edit(tx, &tx.State.Memories, m, func(m *Memory) { m.Last.EndedPeriod = EndedPeriod{} })
+	m, isEvaluated := tx.Memories.Get(group)
+	if tx.Level() < LevelProducts || !isEvaluated {
+		return
 	}
+
+	findings := slices.Clone(m.Last.Findings)
+	for k := range findings {
+		if p, exists := tx.Policies.Get(group + "/" + findings[k].Policy); exists && p.Schedule != nil {
+			findings[k].Carry[0] = 0
+		}
+	}
+	if m.Last.EndedPeriod == (EndedPeriod{}) && slices.Equal(findings, m.Last.Findings) {
+		return
+	}
+
+	edit(tx, &tx.State.Memories, m, func(m *Memory) {
+		m.Last.Findings = findings
+		m.Last.EndedPeriod = EndedPeriod{}
+	})
 }

@@ -91,6 +91,8 @@ func TestChangingAScheduleEndsItsPeriod(t *testing.T) {
 		"a file's own size":       {[]step{{night}, {file(4, false)}}, "[0 4 4]"},
 		"a file's present size":   {[]step{{night}, {file(0, false)}}, "[0 0 0]"},
 		"a size set before":       {[]step{{day}, {scale(8)}, {remove}}, "[6 8 8 8]"},
+		"the floor's size set":    {[]step{{day}, {scale(6)}, {remove}}, "[6 6 6 6]"},
+		"the ceiling's size set":  {[]step{{night}, {scale(0)}}, "[0 0 0]"},
 		"a size set just before":  {[]step{{night}, {scale(1), remove}}, "[0 1 1]"},
 		"a size set just after":   {[]step{{night}, {remove, scale(0)}}, "[0 0 0]"},
 		"a request just after":    {[]step{{night}, {remove, fsm.WakeGroup{Group: "web"}}}, "[0 2 2]"},
@@ -111,5 +113,8 @@ func TestChangingAScheduleEndsItsPeriod(t *testing.T) {
 	}
 	if got, _ := sizesThrough(t, fsm.LevelTurns, deletion); got != "[0 0 0]" {
 		t.Errorf("beside release 0.7.0 the sizes are %s", got)
+	}
+	if got, _ := sizesThrough(t, fsm.LevelTurns, []step{{night}, {scale(0)}}); got != "[0 0 2]" {
+		t.Errorf("beside release 0.7.0, naming the present size makes the sizes %s", got)
 	}
 }
