@@ -94,7 +94,7 @@ func (d *decider) returnFromPeriod() {
 		return
 	}
 	size := d.sizeBeforeSchedules()
-	if !d.isStrandedFrom(size) {
+	if !d.isStrandedFrom(size) || d.isScheduledAwayFrom(size) {
 		return
 	}
 
@@ -103,6 +103,16 @@ func (d *decider) returnFromPeriod() {
 		d.clamp(phrase.LimitPeriod, size)
 		d.Need = size
 	}
+}
+
+// isScheduledAwayFrom reports whether an active schedule lets the group come no closer to a size. That schedule's finding
+// carries the size, and restores it when its own period ends.
+func (d *decider) isScheduledAwayFrom(size int) bool {
+	floor, ceiling := d.schedulesInForce()
+	if size < d.From {
+		return floor != nil && d.From <= floor.Schedule.Floor
+	}
+	return ceiling != nil && d.From >= *ceiling.Schedule.Ceiling
 }
 
 func (d *decider) isReturning() bool { return d.EndedPeriod.Policy != "" }
