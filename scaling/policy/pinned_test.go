@@ -104,16 +104,22 @@ func TestBurstsAtMostDoubleAStickyGroup(t *testing.T) {
 	}
 }
 
-func TestIdleInstanceDoesNotHoldAForecast(t *testing.T) {
-	policies := defaults("requests", 4)
-	w := (&pinned{clients: 1, reached: 1}).in(policies...).run(time.Minute)
-	observe := w.before
-	w.before = func(b *fsm.Basis, o *fsm.Observation) {
-		observe(b, o)
-		o.Forecasts = []fsm.Forecast{{Policy: policies[1].Name, Load: 18}}
-	}
-	if w.last.Evaluation.Idle == 0 || w.run(time.Minute).Desired < 5 {
-		t.Errorf("the sizes are %v: %s", w.changes(), w.why())
+// The one client makes 5 requests/s, which is too much for its instance at a target of 4.
+func TestForecastGrowsAStickyGroupUnlessItsLoadIsPinned(t *testing.T) {
+	for target, grows := range map[float64]bool{4: false, 5: true} {
+		policies := defaults("requests", target)
+		w := (&pinned{clients: 1, reached: 1}).in(policies...)
+		w.MinSize, w.Desired = 2, 2
+		observe := w.run(time.Minute).before
+		w.before = func(b *fsm.Basis, o *fsm.Observation) {
+			observe(b, o)
+			o.Forecasts = []fsm.Forecast{{Policy: policies[1].Name, Load: 18}}
+		}
+
+		e := w.run(time.Minute).last.Evaluation
+		if e.Idle == 0 || (w.Desired > 2) != grows || (e.ShardLimit == "") != grows {
+			t.Errorf("target %v: the sizes are %v: %s", target, w.changes(), w.why())
+		}
 	}
 }
 

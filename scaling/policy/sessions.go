@@ -20,10 +20,14 @@ func (d *decider) limitOfSessions() shardLimit {
 }
 
 // expectsNewSessions reports whether a policy's forecast is well above its present load, in a group with an idle instance.
-// The instances for those sessions must start before they arrive.
+// The instances for those sessions must start before they arrive. It is false while the present load is too much for the
+// instances that have it, because the forecast may then be more of that load.
 func (d *decider) expectsNewSessions(p *fsm.Policy, r fsm.Reading) bool {
 	expected, _ := d.Forecast(p.Name)
-	return d.hasIdleInstance() && !d.traffic.overloaded && expected > similarWithin*r.Total
+	if !d.hasIdleInstance() || expected <= similarWithin*r.Total {
+		return false
+	}
+	return !d.traffic.overloaded && !d.exceedsGoal(p, d.limitOfSessions())
 }
 
 // largestBurst returns the most instances that a burst may ask for. With sessions that is twice those which the last regular
