@@ -74,6 +74,8 @@ type Observation struct {
 	Burst Burst `json:"burst,omitzero"`
 	// Shards is present if the group routes by shard.
 	Shards RoutedShards `json:"shards,omitzero"`
+	// Sticky is true if the group has sticky sessions, which stay on their instances when it grows.
+	Sticky bool `json:"sticky,omitempty"`
 	// Idle is the number of healthy instances that get almost none of the load, in a group with sticky sessions.
 	Idle int `json:"idle,omitempty"`
 	// DeliveryTimeouts is true if an alarm or a message has timed out within the last minute.

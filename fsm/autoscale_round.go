@@ -137,7 +137,7 @@ func (p *packer) evaluation(group *string, e *Evaluation, cause *string) {
 		&e.RegretWindow, &e.SlowScaleIn, &e.Burst.Requests, &e.Burst.Waiting,
 		&e.Connected,
 		&e.Starting, &e.Shards.Keyspace, &e.Shards.Count, &e.Shards.Busiest, &e.Shards.Share, &e.ShardLimit,
-		&e.Idle, &e.DeliveryTimeouts, &e.Shards.FrozenOwners, &e.EndedPeriod.Policy, &e.EndedPeriod.Size,
+		&e.Idle, &e.DeliveryTimeouts, &e.Shards.FrozenOwners, &e.EndedPeriod.Policy, &e.EndedPeriod.Size, &e.Sticky,
 	}
 	if e.Rules == 0 {
 		fields = fields[:legacyFields]

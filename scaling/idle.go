@@ -15,13 +15,16 @@ const (
 	minBusyRequests = 10
 )
 
+func (c *census) isSticky() bool {
+	return c.group.Service != nil && c.group.Service.Stickiness.Strategy == fsm.StickyTable
+}
+
 // countIdle counts the healthy instances that sticky sessions leave without load. An instance must have both few requests
 // and few in flight, because requests differ in cost. If in doubt, none is idle: a group that is too small does more harm
 // than one that is too large.
 func (c *census) countIdle() (idle int) {
-	isSticky := c.group.Service != nil && c.group.Service.Stickiness.Strategy == fsm.StickyTable
 	isSplit := !c.split.IsZero() || c.hasControl // new sessions may not get to an idle instance
-	if !isSticky || isSplit || c.lacksProxy() {
+	if !c.isSticky() || isSplit || c.lacksProxy() {
 		return 0
 	}
 

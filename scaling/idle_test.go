@@ -27,14 +27,16 @@ func TestIdleInstances(t *testing.T) {
 		"ejected":          {fsm.StickyTable, "n1 n2" + hot + sessionLoad("n1", "i2", "60", "9"), 0},
 		"too few requests": {fsm.StickyTable, "n1 n2" + sessionLoad("n1", "i1", "4", "1") + unused, 0},
 		"a silent proxy":   {fsm.StickyTable, "n1" + hot + unused, 0},
+		"hashed sessions":  {fsm.StickyHash, "n1 n2" + hot + unused, 0},
 		"no longer sticky": {fsm.StickyStateless, "n1 n2" + hot + unused, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c, web := warmAndCold(t), routed(group("web", 3, 0, 9))
 			web.Group.Service.Stickiness.Strategy = k.strategy
 			c.must(t, web)
-			if got := c.observe(t, literal{}, fsm.Observation{}, k.samples).Idle; got != k.want {
-				t.Errorf("%s: %d instances are idle, want %d", name, got, k.want)
+			o := c.observe(t, literal{}, fsm.Observation{}, k.samples)
+			if o.Idle != k.want || o.Sticky != (k.strategy == fsm.StickyTable) {
+				t.Errorf("%s: %d instances are idle, want %d; sticky is %t", name, o.Idle, k.want, o.Sticky)
 			}
 		})
 	}
@@ -49,7 +51,7 @@ func TestPinnedLoadWaitsForItsLevel(t *testing.T) {
 			web.Group.Service.Stickiness.Strategy = fsm.StickyTable
 			c.must(t, web)
 			o := c.observe(t, literal{}, fsm.Observation{}, samples)
-			if (o.Idle == 1) != isNew || o.DeliveryTimeouts != isNew || (c.State().BasisOf(&web.Group).MaxRules == 3) == isNew {
+			if (o.Idle == 1) != isNew || o.Sticky != isNew || o.DeliveryTimeouts != isNew || (c.State().BasisOf(&web.Group).MaxRules == 3) == isNew {
 				t.Errorf("level %d: %+v", level, o)
 			}
 

@@ -118,6 +118,7 @@ func (r *reader) observe(s *fsm.State, g *fsm.Group, b *fsm.Basis) fsm.Observati
 	slices.SortFunc(o.Readings, func(a, b fsm.Reading) int { return strings.Compare(a.Metric, b.Metric) })
 	o.SlowScaleIn = r.slowScaleIn(s)
 	o.Connected = r.isConnected()
+	o.Sticky = r.isSticky()
 	o.Idle = r.countIdle()
 	r.markSaturation(s, &o)
 	if r.weights > float64(r.serving) {
@@ -130,7 +131,7 @@ func (r *reader) observe(s *fsm.State, g *fsm.Group, b *fsm.Basis) fsm.Observati
 // dropNewerFields removes from an observation what the nodes of a feature level could not decode.
 func dropNewerFields(o *fsm.Observation, level int) {
 	if level < fsm.LevelProducts {
-		o.Idle, o.DeliveryTimeouts = 0, false
+		o.Sticky, o.Idle, o.DeliveryTimeouts = false, 0, false
 	}
 
 	if level < fsm.LevelStateful {

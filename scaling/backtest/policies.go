@@ -53,6 +53,7 @@ func Policies(b fsm.Basis, metric string) (Scaler, error) {
 	return Scaler{every, func(g *group) func() int {
 		l := newLeader(g, fresh, metrics)
 		l.slowScaleIn = b.Memory.Last.SlowScaleIn
+		l.isSticky = b.Memory.Last.Sticky
 		return l.evaluate
 	}}, nil
 }
@@ -65,6 +66,7 @@ type leader struct {
 	forecasters []*forecaster
 	random      *rand.Rand
 	slowScaleIn string
+	isSticky    bool
 	// observations are reused in turn: the memory refers to the last one.
 	observations [2]fsm.Observation
 }
@@ -117,7 +119,7 @@ func (l *leader) observe() *fsm.Observation {
 	g := l.g
 	o := &l.observations[g.now/interval%2]
 	*o = fsm.Observation{
-		At: g.load.timeOf(g.now), Interval: fsm.Duration(interval * time.Second), SlowScaleIn: l.slowScaleIn,
+		At: g.load.timeOf(g.now), Interval: fsm.Duration(interval * time.Second), SlowScaleIn: l.slowScaleIn, Sticky: l.isSticky,
 		Startup: fsm.Duration(max(g.Startup, time.Millisecond)), // 0 would mean unknown
 		Serving: g.serving, Starting: max(0, g.size-g.serving), Readings: o.Readings[:0], Forecasts: o.Forecasts[:0],
 	}

@@ -23,7 +23,7 @@ func (p *pinned) in(policies ...*fsm.Policy) *world {
 		if p.isFrozen {
 			o.Shards = fsm.RoutedShards{Keyspace: "rooms", Count: 64, FrozenOwners: loaded}
 		} else {
-			o.Idle, o.SlowScaleIn = o.Serving-loaded, fsm.SlowForSessions
+			o.Sticky, o.Idle, o.SlowScaleIn = true, o.Serving-loaded, fsm.SlowForSessions
 		}
 
 		clients, busy := float64(p.clients), float64(min(loaded, p.clients))
@@ -91,15 +91,22 @@ func TestIdleInstanceHoldsBursts(t *testing.T) {
 }
 
 func TestBurstsAtMostDoubleAStickyGroup(t *testing.T) {
-	for rules, want := range map[int]int{3: 6, 4: 2} {
+	for name, k := range map[string]struct {
+		rules, want int
+		isSticky    bool
+	}{
+		"sticky sessions":   {rules: 4, isSticky: true, want: 2},
+		"hashed sessions":   {rules: 4, want: 6},
+		"the earlier rules": {rules: 3, isSticky: true, want: 6},
+	} {
 		w := (&pinned{reached: 1}).in(defaults("requests", 4)...).run(time.Minute)
-		w.MaxRules = rules
+		w.MaxRules, w.Memory.Last.Sticky = k.rules, k.isSticky
 		for second := range time.Duration(3) {
 			o := policy.ObserveBurst(&w.Basis, w.last.Evaluation.At.Add((1+second)*time.Second), w.Desired, fsm.Burst{Requests: 16, Waiting: 15})
 			w.Advance(new(policy.Decide(&w.Basis, &o)))
 		}
-		if w.Desired != want {
-			t.Errorf("rules %d: the group has %d instances, want %d", rules, w.Desired, want)
+		if w.Desired != k.want {
+			t.Errorf("%s: the group has %d instances, want %d", name, w.Desired, k.want)
 		}
 	}
 }

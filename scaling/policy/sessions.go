@@ -30,10 +30,10 @@ func (d *decider) expectsNewSessions(p *fsm.Policy, r fsm.Reading) bool {
 	return !d.traffic.overloaded && !d.exceedsGoal(p, d.limitOfSessions())
 }
 
-// largestBurst returns the most instances that a burst may ask for. With sessions that is twice those which the last regular
-// evaluation has seen, because only the next one can tell whether added instances get any load.
+// largestBurst returns the most instances that a burst may ask for. With sticky sessions that is twice those of the last
+// regular evaluation, because only the next one can tell whether added instances get any load.
 func (d *decider) largestBurst() float64 {
-	if d.Rules < rulesOfPinnedLoad || d.SlowScaleIn != fsm.SlowForSessions {
+	if d.Rules < rulesOfPinnedLoad || !d.Sticky {
 		return math.Inf(1)
 	}
 	return float64(2 * max(d.basis.Memory.Last.Serving, 1))
