@@ -8,6 +8,10 @@ const (
 	sampleSessionConcurrency = "@sessionConcurrency"
 )
 
+func isSessionLoad(metric string) bool {
+	return metric == sampleSessionRequests || metric == sampleSessionConcurrency
+}
+
 const (
 	// idleShare is the share of the busiest instance's load up to which an instance is idle.
 	idleShare = 0.1

@@ -3,8 +3,10 @@ package scaling_test
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling"
 )
 
 // sessionLoad returns a proxy's samples of an instance.
@@ -37,6 +39,27 @@ func TestIdleInstances(t *testing.T) {
 			o := c.observe(t, literal{}, fsm.Observation{}, k.samples)
 			if o.Idle != k.want || o.Sticky != (k.strategy == fsm.StickyTable) {
 				t.Errorf("%s: %d instances are idle, want %d; sticky is %t", name, o.Idle, k.want, o.Sticky)
+			}
+		})
+	}
+}
+
+func TestSessionLoadsAreNoCustomMetrics(t *testing.T) {
+	for metric, want := range map[string]string{
+		"@sessionRequests": "", "@sessionConcurrency": "", "backlog": "the group gets backlog, which no policy uses",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := threeInstances(t, fsm.LevelProducts)
+			c.must(t, policyOn("jobs", "", ""))
+			collect := fixed(func() ([]scaling.MetricSample, error) {
+				return []scaling.MetricSample{{Node: "n1", Group: "web", Instance: "i1", Metric: metric, Value: 3, At: time.Now()}}, nil
+			})
+			loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, collect, 1))
+			elapse(30 * time.Second)
+
+			last := c.memory().Last
+			if r, _ := last.Reading("jobs"); r.Problem != want {
+				t.Errorf("beside %s, the missing metric has the problem %q, want %q", metric, r.Problem, want)
 			}
 		})
 	}

@@ -35,7 +35,7 @@ func (p pushedSamples) complete(s *fsm.State, c *collection, now time.Time) map[
 	serving := servingCounts{}
 	for _, samples := range c.byGroup {
 		for _, m := range samples {
-			if m.Instance != "" && !isShare(m.Metric) && !isProxied(m.Metric) {
+			if m.Instance != "" && !isShare(m.Metric) && !isProxied(m.Metric) && !isSessionLoad(m.Metric) {
 				p.note(m, serving.of(s, m.Group), now)
 			}
 		}

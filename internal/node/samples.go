@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/scaling"
 )
@@ -98,6 +99,10 @@ func (n *Node) samplesSince(since time.Time) []scaling.MetricSample {
 				add(group, "proxy.timedOut", timedOut)
 			}
 		})
+	}
+
+	if n.cluster.State().Level() < fsm.LevelProducts { // an older leader would take the following for custom metrics
+		return list
 	}
 
 	for group := range n.groupsWithDeliveryTimeouts() {
