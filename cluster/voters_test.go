@@ -424,6 +424,7 @@ func TestPoolKeepsASickVoterOfThree(t *testing.T) {
 func TestLeaderWithoutLargePacketsCanLeave(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		w := newWard(t, 3)
+		w.reachLevel(fsm.NewestLevel)
 		sick, others := w.leader(), w.followers()
 		w.loseLargePackets(sick)
 		for _, n := range others {
@@ -481,5 +482,20 @@ func TestLeaderLogsOnceWhyADeadVoterStays(t *testing.T) {
 
 		diskOf(leader).isFull.Store(false)
 		w.until("the dead voter is removed", func() bool { return leader.Configured()[followers[1].name] == "" })
+	})
+}
+
+// The successor may be of a release that would remove the only healthy voter without a proof.
+func TestLeaderBelowLevel16LeavesNoProofToItsSuccessor(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		w := newWard(t, 3, func(c *cluster.Config) { c.HoldFeatureLevel = fsm.LevelTurns })
+		leader := w.leader()
+		for _, n := range w.followers() {
+			w.network.SetPath(hostOf(leader.name), hostOf(n.name), simnet.Path{MaxWrite: 1400})
+		}
+
+		if err := leader.Leave(within(t)); fsm.KindOf(err) != fsm.Conflict {
+			t.Errorf("got %v, want a refusal", err)
+		}
 	})
 }
