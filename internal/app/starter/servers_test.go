@@ -93,13 +93,16 @@ func TestTheNodeStarterDeletesNoValueByAccident(t *testing.T) {
 		}
 
 		program := writeStarter(t, l)
-		const handler = `export const handle = (turn) => ({ values: { total: [40 + turn.body.n, new Date(turn.body.n), new Date(0), null][turn.body.extra] } })`
+		const handler = `const money = (cents) => ({ toJSON: () => cents })
+			const totals = (n) => [40 + n, new Date(n), money(40 + n), new Date(0), null, money(40)]
+			export const handle = (turn) => ({ values: { total: totals(turn.body.n)[turn.body.extra] } })`
 		must(t, os.WriteFile(filepath.Join(filepath.Dir(program), l.Handler), []byte(handler), 0o600))
 		url := start(t, program, "127.0.0.1")
 
 		failsTheTurn(t, url, "0")
 		failsTheTurn(t, url, "1")
-		for index, want := range map[string]string{"2": `"total":"1970-01-01T00:00:00.000Z"`, "3": `"total":null`} {
+		failsTheTurn(t, url, "2")
+		for index, want := range map[string]string{"3": `"total":"1970-01-01T00:00:00.000Z"`, "4": `"total":null`, "5": `"total":40`} {
 			if _, reply := postTurn(t, url, `"tea"`, index); !strings.Contains(reply, want) {
 				t.Errorf("the reply %q lacks %s", reply, want)
 			}

@@ -11,9 +11,9 @@ import { handle } from './handler.mjs'
  * @type {(this: any, name: string, value: unknown) => unknown}
  */
 function refuseNaN(name, value) {
-  const isNumeric = typeof value === 'number' || this[name] instanceof Date
-  if (isNumeric && !Number.isFinite(Number(this[name]))) {
-    throw new RangeError(`"${name}" in the reply is ${this[name]}`)
+  const number = this[name] instanceof Date ? this[name].getTime() : value
+  if (typeof number === 'number' && !Number.isFinite(number)) {
+    throw new RangeError(`"${name}" in the reply is ${number}`)
   }
   return value
 }
