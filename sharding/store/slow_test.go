@@ -399,11 +399,10 @@ func TestSlowReplicaIsReadmittedForAnErasure(t *testing.T) {
 			isInSync := func(r fsm.Replicas) bool { return slices.Contains(r.InSync, own.Number) }
 			return !slices.ContainsFunc(w.State().ReplicasOf(fsm.DurableDataName("lots")), isInSync)
 		}
-		w.deleteAlice()
 		slow.delay.Store(int64(150 * time.Millisecond))
 		w.Until("n3 is left out", isLeftOut)
 
-		w.erase("first")
+		w.eraseName(func(int) {}) // a shard that lacks a replica would keep the name for ten minutes
 		w.wantSecrets(nil, slow.Disk)
 		w.Until("n3 is left out again", isLeftOut)
 	})
