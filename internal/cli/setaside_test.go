@@ -114,6 +114,7 @@ func TestSetAsideCommands(t *testing.T) {
 		{command: "acknowledge orders", copy: oneCopy{isPending: true}, code: exit.NoLeader, output: "not compared yet"},
 		{command: "delete orders", code: exit.Usage, output: "--yes"},
 		{command: "delete orders --yes", copy: oneCopy{stays: true}, code: exit.Conflict, output: "keeps 1 file"},
+		{command: "delete orders --yes", copy: oneCopy{stays: true}, code: exit.Conflict, output: "choose whether to write them back with paceline set-aside restore orders"},
 		{command: "delete orders --yes", copy: oneCopy{silent: []string{"n2"}}, code: exit.NoLeader, output: "node n2 did not respond"},
 	} {
 		t.Run(c.command, func(t *testing.T) {

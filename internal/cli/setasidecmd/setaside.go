@@ -171,7 +171,8 @@ func checkDeleted(keyspace string, left *client.SetAsideList) error {
 	switch {
 	case len(left.Items) > 0:
 		return fsm.Errorf(fsm.Conflict, "keyspace", keyspace, "keeps %s that may have lost keys; the others were deleted", format.Count(len(left.Items), "file")).
-			WithHint("review them with paceline set-aside diff %[1]s, and then run: paceline set-aside acknowledge %[1]s", keyspace)
+			WithHint("list the keys with paceline set-aside diff %[1]s, and choose whether to write them back with paceline set-aside restore %[1]s; "+
+				"only then run: paceline set-aside acknowledge %[1]s", keyspace)
 	case len(left.SilentNodes) > 0:
 		return fsm.Errorf(fsm.Unavailable, "", "", "%s; those of the other nodes were deleted", describeSilence(left)).
 			WithHint("run the command again when all nodes respond")
