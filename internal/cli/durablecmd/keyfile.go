@@ -63,6 +63,11 @@ func lineOf(state *client.DurableState) []byte {
 	return append(line, "}\n"...)
 }
 
+// repeatedKeyError marks the error for a key's second line. Its first line has already been passed on.
+type repeatedKeyError struct{ error }
+
+func (e repeatedKeyError) Unwrap() error { return e.error }
+
 // readKeyFile passes the keys of a file to take. name is what errors call the file.
 func readKeyFile(in io.Reader, name string, take func(*durablekeys.Whole) error) error {
 	lines := textfile.NewReader(in, name, 0, maxLine)
@@ -87,7 +92,7 @@ func readKeyFile(in io.Reader, name string, take func(*durablekeys.Whole) error)
 
 		if first, isRepeated := lineOfKey[w.Key]; isRepeated {
 			cause := fmt.Sprintf("the key %.100q is also in line %d", w.Key, first)
-			return &textfile.Error{Name: name, Line: lines.Line(), Cause: cause, Remedy: "put all values of a key into one line"}
+			return repeatedKeyError{&textfile.Error{Name: name, Line: lines.Line(), Cause: cause, Remedy: "put all values of a key into one line"}}
 		}
 		lineOfKey[w.Key] = lines.Line()
 

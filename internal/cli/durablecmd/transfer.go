@@ -135,10 +135,18 @@ func (t transfer) run(ctx context.Context, out *output.Printer, c *client.Client
 	out.Progress("")
 
 	if err != nil {
-		out.Notef("%s before the error; no key was written in part", t.outcome(m))
+		out.Notef("%s before the error; %s", t.outcome(m), describeAftermath(err))
 		return err
 	}
 	return out.Say("%s", t.outcome(m))
+}
+
+// describeAftermath says whether a failed transfer has left its keys whole. Without --overwrite, the next import would skip a partial one.
+func describeAftermath(err error) string {
+	if _, isRepeated := errors.AsType[repeatedKeyError](err); isRepeated {
+		return "the repeated key may now have only its first line, so import its merged line with --overwrite"
+	}
+	return "no key was written in part"
 }
 
 func (t transfer) outcome(m *Importer) string {
