@@ -465,7 +465,7 @@ func (ms *members) leave(ctx context.Context) error {
 	}
 	s := ms.replica.State()
 	if err := cmp.Or(checkVolumes(s, ms.cfg.Name), checkShards(s, ms.cfg.Name, true)); err != nil {
-		return err
+		return cmp.Or(ms.foreseeRefusal(), err) // nobody should move data, or keep fewer copies, in vain
 	}
 	if ms.self.on(leaves); ms.self.role() != roleLeaving {
 		return errUnconfirmed()

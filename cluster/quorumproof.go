@@ -136,6 +136,17 @@ func (ms *members) proveQuorum(ctx context.Context, leaving string, d demand) (p
 	return found, nil
 }
 
+// foreseeRefusal returns the error with which the leader would keep this node's vote, as far as this node knows the others.
+func (ms *members) foreseeRefusal() error {
+	all := ms.raft.servers()
+	others := without(all.voters(), ms.cfg.Name)
+	problems := ms.health.problemsOf(others)
+	if !all.isVoter(ms.cfg.Name) || len(others)-len(problems) > len(others)/2 {
+		return nil
+	}
+	return errQuorumNeedsVote(ms.cfg.Name, len(others), problems)
+}
+
 // errQuorumNeedsVote is the refusal to take a node's vote away, given the problems of the other voters by name.
 func errQuorumNeedsVote(name string, others int, problems map[string]string) error {
 	var sick []string

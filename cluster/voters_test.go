@@ -499,3 +499,23 @@ func TestLeaderBelowLevel16LeavesNoProofToItsSuccessor(t *testing.T) {
 		}
 	})
 }
+
+// Moving the volume would be in vain.
+func TestLeaveNamesASickVoterBeforeTheNodesData(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		w := newWard(t, 3)
+		w.reachLevel(fsm.NewestLevel)
+		leader, holder, dead := w.leader(), w.followers()[0], w.followers()[1]
+		for _, cmd := range volumeOn(holder.name, 0)[:3] {
+			mustPropose(t, leader.Cluster, cmd)
+		}
+		w.eventually("the volume is placed", func() error {
+			_, err := leader.Propose(within(t), volumeOn(holder.name, leader.State().Term())[3])
+			return err
+		})
+
+		w.kill(dead)
+		w.awaitQuorum(holder, cluster.Quorum{Voters: 3, Healthy: 2})
+		wantRefusal(t, holder.Leave(within(t)), []*node{dead})
+	})
+}
