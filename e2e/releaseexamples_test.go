@@ -131,7 +131,7 @@ func TestOlderExampleBank(t *testing.T) {
 		pay(n)
 	}
 	s.reachesNewestLevel()
-	s.run("group", "restart", "bank", "--wait")
+	s.run("group", "restart", "bank")
 	pay(s.nodes[0])
 }
 
