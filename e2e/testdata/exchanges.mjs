@@ -1,4 +1,5 @@
 // Makes the exchanges of TestStandardClientsWithAnIdempotencyKey with fetch, and prints each last response.
+import process from 'node:process'
 import { gzipSync } from 'node:zlib'
 
 async function post(page, body, headers = {}) {

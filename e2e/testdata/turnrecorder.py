@@ -7,13 +7,15 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 def shape(turn):
     """Return the turn with a zero for each digit of the fields that differ between runs."""
-    masked = {name: re.sub("[0-9a-f]", "0", turn[name]) for name in ("id", "time", "alarm") if turn[name]}
-    return turn | masked
+    varying = [name for name in ("id", "time", "alarm") if turn[name]]
+    return turn | {name: re.sub("[0-9a-f]", "0", turn[name]) for name in varying}
 
 
 def handle(turn):
+    if turn["method"] == "GET" and not turn["reads"]:
+        return {"read": {"prefix": "turns/", "limit": 6}}
     if turn["method"] == "GET":
-        return {"body": shape(turn)} if turn["reads"] else {"read": {"prefix": "turns/", "limit": 6}}
+        return {"body": shape(turn)}
 
     reply = dict(turn["body"] or {})
     if reply.pop("needsOpenKey", False) and not turn["values"].get("isOpen"):
