@@ -105,7 +105,7 @@ func (f *releaseFleet) turnPaths() []response {
 		{Path: "/v1/templates/turns", Survives: inBackup},
 		{Path: "/v1/groups/turns", Survives: inBackup},
 		{Path: "/v1/keyspaces/turns-data/durable-state?key=payer", Survives: onDisk},
-		{Path: "/v1/keyspaces/turns-data/durable-messages?key=payer", Survives: onDisk},
+		{Path: "/v1/keyspaces/turns-data/durable-messages?key=payer", Survives: whileRunning}, // until stillTakesTurns delivers them
 	}
 }
 
