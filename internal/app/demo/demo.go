@@ -245,7 +245,16 @@ func (s *story) grow(ctx context.Context) error {
 	s.chapter("Send 30 requests/s to instances that handle 10 each: the group scales out")
 	s.addLoad(ctx, 30)
 	at := time.Now()
-	st, err := s.size(ctx, func(st *client.GroupStatus) bool { return st.Healthy >= 4 }, "4 healthy instances under load")
+	st, err := s.size(ctx, func(st *client.GroupStatus) bool { return st.Healthy >= 3 }, "3 healthy instances under load")
+	if err != nil {
+		return err
+	}
+	if st.Desired < 4 { // the sessions stay where they are, and a group with an idle instance does not grow
+		s.say("new users add 5 requests/s, and their sessions go to the new instance")
+		s.addLoad(ctx, 5)
+	}
+
+	st, err = s.size(ctx, func(st *client.GroupStatus) bool { return st.Healthy >= 4 }, "4 healthy instances under load")
 	if err != nil {
 		return err
 	}
