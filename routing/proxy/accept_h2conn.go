@@ -1,7 +1,9 @@
 package proxy
 
 import (
+	"bytes"
 	"net"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,25 +14,35 @@ import (
 
 // h2conn is a client's connection between its TLS, if any, and net/http.
 //
-// net/http flushes the HEADERS frame of a response before it looks at the body. When the whole body is known
-// to follow, h2conn holds that frame back, so that a small response is one TLS record and one system call.
+// net/http flushes whenever it has no frame queued, even between the head and the body of a response. h2conn gathers
+// those writes, and [h2conn.run] sends them, so that streams which finish together share a TLS record and a system call.
 type h2conn struct {
 	net.Conn
 	c     *conn
 	early []byte // read before net/http got the connection
-	ended chan struct{}
-	once  sync.Once
 
 	// handlers counts the streams whose handler has begun, and finished.
 	handlers requestCount
 	streams  *frames.OpenStreams
-	// bodyFollows is set by a stream that is about to send a small response, and cleared by the next write.
-	bodyFollows atomic.Bool
 
-	mu      sync.Mutex // held during a write
-	held    []byte
-	release *time.Timer  // sends held if flow control keeps the body back
-	out     timed.Socket // the same connection, for its write deadline
+	isClosed atomic.Bool
+	// wake tells run that bytes were gathered, or that the connection was closed.
+	wake chan struct{}
+
+	// mu is held while bytes are sent, so a client that does not read blocks net/http's next write.
+	mu       sync.Mutex
+	gathered *bytes.Buffer // nil if nothing waits to be sent
+	out      timed.Socket  // the same connection, for its write deadline
+}
+
+var gatherPool = sync.Pool{New: func() any { return bytes.NewBuffer(make([]byte, 0, maxGathered)) }}
+
+// newH2Conn wraps a connection; early is what was read of it.
+func newH2Conn(c *conn, early []byte) *h2conn {
+	h := &h2conn{Conn: c.Conn, c: c, early: bytes.Clone(early), wake: make(chan struct{}, 1)}
+	h.out = timed.Socket{Conn: c.Conn, Clock: c.Clock}
+	h.streams = frames.NewOpenStreams(&c.claim, h.runningHandlers)
+	return h
 }
 
 // Read implements [net.Conn].
@@ -45,28 +57,82 @@ func (h *h2conn) Read(b []byte) (n int, err error) {
 	return n, err
 }
 
-// Write implements [net.Conn].
+// Write implements [net.Conn]. If sending gathered bytes fails later, the connection closes, and the next write fails.
 func (h *h2conn) Write(b []byte) (int, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	bodyFollows := h.bodyFollows.Swap(false)
-
-	out := b
-	switch {
-	case len(h.held) > 0:
-		h.release.Stop()
-		out = append(h.held, b...)
-		h.held = out[:0]
-	case bodyFollows && frames.IsHeadWithoutBody(b):
-		h.hold(b)
-		return len(b), nil
+	if h.gathered != nil && len(b) > h.gathered.Available() {
+		h.flushLocked()
 	}
 
-	err := h.send(out)
+	if h.isClosed.Load() {
+		return 0, net.ErrClosed
+	}
+	if len(b) > maxGathered {
+		return h.send(b)
+	}
+
+	if h.gathered == nil {
+		h.c.claim.Charge(memory(maxGathered))
+		h.gathered = gatherPool.Get().(*bytes.Buffer)
+		h.wakeUp()
+	}
+	return h.gathered.Write(b)
+}
+
+func (h *h2conn) wakeUp() {
+	select {
+	case h.wake <- struct{}{}:
+	default:
+	}
+}
+
+// flush sends the gathered bytes, and gives their buffer back.
+func (h *h2conn) flush() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.flushLocked()
+}
+
+func (h *h2conn) flushLocked() {
+	if h.gathered == nil {
+		return
+	}
+	_, _ = h.send(h.gathered.Bytes()) // which closes the connection after an error
+
+	h.gathered.Reset()
+	gatherPool.Put(h.gathered)
+	h.gathered = nil
+	h.c.claim.Give(memory(maxGathered))
+}
+
+// send writes to the client. It closes the connection of one that has stopped reading: the
+// deadlines of its streams would only send resets, which it does not read either. h.mu is held.
+func (h *h2conn) send(b []byte) (int, error) {
+	h.out.WriteIn(h.c.now(), h.c.p.timing.stuck)
+	n, err := h.Conn.Write(b)
 	if err != nil {
-		return 0, err
+		h.abort()
 	}
-	return len(b), nil
+	h.streams.Sent(b)
+	return n, err
+}
+
+// SetWriteDeadline implements [net.Conn]. Each write has its own deadline, so net/http's are ignored.
+func (h *h2conn) SetWriteDeadline(time.Time) error { return nil }
+
+// Close implements [net.Conn]. It refuses further writes, and leaves it to run to send the gathered bytes and close
+// the socket. It must not wait for the client, because net/http closes all connections of a server one after the other.
+func (h *h2conn) Close() error {
+	h.isClosed.Store(true)
+	h.wakeUp()
+	return nil
+}
+
+// abort closes the connection without sending the gathered bytes or the end of TLS.
+func (h *h2conn) abort() {
+	_ = h.c.nc.Close()
+	_ = h.Close()
 }
 
 func (h *h2conn) runningHandlers() int {
@@ -79,70 +145,26 @@ func (h *h2conn) finishHandler() {
 	h.handlers.finished.Add(1)
 }
 
-// hold keeps a frame for the next write. h.mu is held.
-func (h *h2conn) hold(frame []byte) {
-	h.held = append(h.held, frame...)
-	if h.release == nil {
-		h.release = time.AfterFunc(h.c.p.timing.holdHead, h.sendHeld)
-		return
-	}
-	h.release.Reset(h.c.p.timing.holdHead)
-}
-
-func (h *h2conn) sendHeld() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if len(h.held) > 0 {
-		_ = h.send(h.held) // which closes the connection after an error
-		h.held = h.held[:0]
-	}
-}
-
-// send writes to the client. It closes the connection of one that has stopped reading: the
-// deadlines of its streams would only send resets, which it does not read either. h.mu is held.
-func (h *h2conn) send(b []byte) error {
-	h.out.WriteIn(h.c.now(), h.c.p.timing.stuck)
-	_, err := h.Conn.Write(b)
-	if err != nil {
-		h.abort()
-	}
-	h.streams.Sent(b)
-	return err
-}
-
-// SetWriteDeadline implements [net.Conn]. Each write has its own deadline, so net/http's are ignored.
-func (h *h2conn) SetWriteDeadline(time.Time) error { return nil }
-
-// Close implements [net.Conn].
-func (h *h2conn) Close() error {
-	defer h.once.Do(func() { close(h.ended) })
-	return h.Conn.Close()
-}
-
-// abort closes the connection without waiting to send the end of TLS.
-func (h *h2conn) abort() {
-	_ = h.c.nc.Close()
-	_ = h.Close()
-}
-
-// wait returns when the connection has ended. It ends one that has run no handler for timing.abandoned: net/http
+// run sends gathered bytes until the connection has ended. It ends one that has run no handler for timing.abandoned: net/http
 // would have closed it as idle, unless the client gives no window for a small response, which has no deadline of its own.
-func (h *h2conn) wait() {
+func (h *h2conn) run() {
 	tick := time.NewTicker(h.c.p.timing.abandoned)
 	defer tick.Stop()
 
 	var finished uint64 // at the last tick
-	for {
+	for !h.isClosed.Load() {
 		select {
-		case <-h.ended:
-			return
+		case <-h.wake:
+			runtime.Gosched() // streams that are ready to run add their frames first
+			h.flush()
 		case <-tick.C:
+			if h.handlers.begun.Load() == finished {
+				h.abort()
+			}
+			finished = h.handlers.finished.Load()
 		}
-
-		if h.handlers.begun.Load() == finished {
-			h.abort()
-			return
-		}
-		finished = h.handlers.finished.Load()
 	}
+
+	h.flush() // a last response, or GOAWAY
+	_ = h.Conn.Close()
 }

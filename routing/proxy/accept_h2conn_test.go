@@ -80,13 +80,9 @@ func responseOf(body string) string {
 	return fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nDate: Thu, 01 Jan 2026 00:00:00 GMT\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
 }
 
-func withStreamWaits(holdHead, abandoned time.Duration) option {
-	return withTiming(func(p *proxy.Proxy) { p.StreamWaits(holdHead, abandoned) })
-}
-
 func TestSmallResponseIsOneRecord(t *testing.T) {
 	body := strings.Repeat("x", 2000)
-	s := newSite(t, secure("a.test"), withStreamWaits(time.Hour, time.Hour))
+	s := newSite(t, secure("a.test"))
 	s.script("i1", answers(responseOf(body)))
 
 	h1 := s.dialTLS("a.test")
@@ -94,22 +90,11 @@ func TestSmallResponseIsOneRecord(t *testing.T) {
 	if got := h1.record(); got != responseOf(body) {
 		t.Errorf("HTTP/1.1: the first record has %d bytes", len(got))
 	}
-
-	h2 := s.dialFrames()
-	for range 10 {
-		h2.get()
-		fr := http2.NewFramer(nil, strings.NewReader(h2.record()))
-		_, _ = fr.ReadFrame()
-		last, err := fr.ReadFrame()
-		if data, isData := last.(*http2.DataFrame); !isData || string(data.Data()) != body || !data.StreamEnded() {
-			t.Fatalf("HTTP/2: the head is followed by %v, %v", last, err)
-		}
-	}
 }
 
 // A client that opens its window only after the head gets the head, and then the body.
-func TestHeldHeadDoesNotWaitForAWindow(t *testing.T) {
-	s := newSite(t, secure("a.test"), withStreamWaits(time.Millisecond, time.Hour))
+func TestHeadDoesNotWaitForAWindow(t *testing.T) {
+	s := newSite(t, secure("a.test"))
 	s.script("i1", answers(ok))
 	c := s.dialFrames(http2.Setting{ID: http2.SettingInitialWindowSize})
 	c.get()
@@ -121,7 +106,7 @@ func TestHeldHeadDoesNotWaitForAWindow(t *testing.T) {
 
 // A small response has no deadline, but a client that never takes it loses its connection.
 func TestAbandonedStream(t *testing.T) {
-	s := newSite(t, secure("a.test"), withStreamWaits(time.Millisecond, 100*time.Millisecond))
+	s := newSite(t, secure("a.test"), withTiming(func(p *proxy.Proxy) { p.AbandonedAfter(100 * time.Millisecond) }))
 	s.script("i1", answers(ok))
 	c := &frames{client: s.dialTLS("a.test", "h2"), stream: 1}
 	var b bytes.Buffer

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"bytes"
 	"context"
 	"log/slog"
 	"net"
@@ -13,7 +12,6 @@ import (
 	"github.com/pacelinehq/paceline/routing/internal/frames"
 	"github.com/pacelinehq/paceline/routing/internal/header"
 	"github.com/pacelinehq/paceline/routing/internal/problem"
-	"github.com/pacelinehq/paceline/routing/internal/timed"
 )
 
 // h2server lets net/http speak HTTP/2 with clients. It gets connections without their TLS. Each
@@ -58,9 +56,7 @@ func (s *h2server) start() {
 
 // serve gives a connection to net/http and waits for its end; early is what was read of it.
 func (s *h2server) serve(c *conn, early []byte) {
-	h := &h2conn{Conn: c.Conn, c: c, early: bytes.Clone(early), ended: make(chan struct{})}
-	h.out = timed.Socket{Conn: c.Conn, Clock: c.Clock}
-	h.streams = frames.NewOpenStreams(&c.claim, h.runningHandlers)
+	h := newH2Conn(c, early)
 	c.lastUsed.Store(int64(c.now()))
 	c.h2.Store(h)
 	if c.trusted {
@@ -71,10 +67,10 @@ func (s *h2server) serve(c *conn, early []byte) {
 	_ = c.SetDeadline(time.Time{}) // net/http sets its own
 	select {
 	case s.conns <- h:
-		h.wait()
 	case <-s.done:
 		_ = h.Close()
 	}
+	h.run()
 }
 
 // Accept implements [net.Listener].

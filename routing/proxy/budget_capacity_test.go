@@ -218,7 +218,7 @@ func TestHeldMemoryIsCharged(t *testing.T) {
 		}, 2000*64 + 64_000},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newSite(t, secure("a.test"), withTiming(func(p *proxy.Proxy) { p.StreamWaits(time.Microsecond, time.Hour) }))
+			s := newSite(t, secure("a.test"))
 			s.script("i1", answers(ok))
 
 			release := tt.hold(s)

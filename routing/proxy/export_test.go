@@ -74,11 +74,8 @@ func (p *Proxy) LingerFor(total, pause time.Duration) {
 // StuckAfter shortens the time that a client of HTTP/2 may take nothing.
 func (p *Proxy) StuckAfter(d time.Duration) { p.timing.stuck = d }
 
-// StreamWaits sets how long the head of a small response of HTTP/2 waits for its body, and how
-// long a connection may be without a request. It is called before Run.
-func (p *Proxy) StreamWaits(holdHead, abandoned time.Duration) {
-	p.timing.holdHead, p.timing.abandoned = holdHead, abandoned
-}
+// AbandonedAfter sets how long a connection of HTTP/2 may be without a request. It is called before Run.
+func (p *Proxy) AbandonedAfter(d time.Duration) { p.timing.abandoned = d }
 
 // RememberBridge is OpenBridge for a bridge that has lost its address since.
 func (p *Proxy) RememberBridge(addr netip.Addr, device string) {

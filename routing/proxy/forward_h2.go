@@ -247,13 +247,12 @@ func isSmallResponse(c *upConn) bool {
 }
 
 // replySmall leaves a small body in net/http's buffer, which sends it and ends the stream when the
-// handler returns. Nothing blocks here, so the stream needs no deadline; see [h2conn.wait].
+// handler returns. Nothing blocks here, so the stream needs no deadline; see [h2conn.run].
 func (s *h2stream) replySmall(x *exchange, c *upConn) error {
 	if c.resp.Body == http1.BodyNone || c.resp.Length == 0 {
 		return nil
 	}
 
-	s.conn.bodyFollows.Store(true)
 	x.received = c.resp.Length
 	_, err := s.rw.Write(c.reader.Take(int(c.resp.Length)))
 	return asClientGone(err)

@@ -48,6 +48,8 @@ const (
 	maxFrame = 16 << 10
 	// smallStreamBody is what net/http buffers of a response of HTTP/2, so that writing it cannot block.
 	smallStreamBody = 4 << 10
+	// maxGathered bounds the bytes that a connection of HTTP/2 gathers for one write.
+	maxGathered = 8 << 10
 	// answerTimeout bounds the writing of an answer of the proxy itself.
 	answerTimeout = 5 * time.Second
 	// lingerBytes bounds what is discarded of a refused request; see timing.linger.
@@ -88,9 +90,6 @@ type timing struct {
 	stuck time.Duration
 	// abandoned is how long a connection of HTTP/2 may be without a request; more than its idle timeout.
 	abandoned time.Duration
-	// holdHead bounds how long the head of a small response of HTTP/2 waits for its body. It
-	// is rarely reached, and a shorter timer would have to wake the runtime's poller.
-	holdHead time.Duration
 	// linger bounds how long the rest of a refused request is discarded, so that the client gets the
 	// response and not a reset. lingerPause bounds each pause in it. lingerStream is linger for HTTP/2,
 	// whose clients read while they write.
@@ -119,6 +118,6 @@ func standardTiming() timing {
 		recent: time.Second, suspect: 500 * time.Millisecond, probeConnect: 600 * time.Millisecond, probeAnswer: 600 * time.Millisecond,
 		linger: 30 * time.Second, lingerPause: 5 * time.Second, lingerStream: 500 * time.Millisecond,
 		agentPause: probeAgain, unreachedPause: 30 * time.Second, lateRefusal: 100 * time.Millisecond,
-		crashNotice: 3 * time.Second, lostGrace: 2 * time.Second, abandoned: defaultIdle + defaultStall, holdHead: janitorEvery,
+		crashNotice: 3 * time.Second, lostGrace: 2 * time.Second, abandoned: defaultIdle + defaultStall,
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -80,7 +79,7 @@ func TestTurningInternalClosesCalls(t *testing.T) {
 
 // An event does not wait for the next one, and the stream ends with its client.
 func TestEventStreamOverHTTPS(t *testing.T) {
-	s := newSite(t, secure("a.test"), withStreamWaits(time.Hour, time.Hour))
+	s := newSite(t, secure("a.test"))
 	s.handler("i1", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/event-stream")
 		_, _ = io.WriteString(w, "data: a\n\n")

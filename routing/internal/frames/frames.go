@@ -165,13 +165,3 @@ func WindowFor(length int64) int64 {
 	}
 	return min(length, StreamWindow)
 }
-
-// IsHeadWithoutBody reports whether b is exactly one HEADERS frame that does not end its stream. Other
-// frames are never held back: the client may need them before it opens its window.
-func IsHeadWithoutBody(b []byte) bool {
-	if len(b) < frameHeadSize {
-		return false
-	}
-	f := (*frameHead)(b)
-	return len(b) == frameHeadSize+f.length() && f.kind() == frameHeaders && !f.endsStream()
-}
