@@ -21,6 +21,8 @@ type certificates struct {
 	bundles [][]byte
 	// file has the first bundle, for the peers.
 	file string
+	// caFile has the CA's certificate.
+	caFile string
 }
 
 // newCertificates issues n certificates, and writes the first to dir.
@@ -31,8 +33,11 @@ func newCertificates(dir string, n int) (*certificates, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &certificates{roots: x509.NewCertPool(), file: filepath.Join(dir, "bundle.pem")}
+	c := &certificates{roots: x509.NewCertPool(), file: filepath.Join(dir, "bundle.pem"), caFile: filepath.Join(dir, "ca.pem")}
 	c.roots.AddCert(ca)
+	if err := os.WriteFile(c.caFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.Raw}), 0o600); err != nil {
+		return nil, err
+	}
 
 	for i := range n {
 		host := fmt.Sprintf("h%04d.bench.test", i)

@@ -19,15 +19,20 @@ var (
 	errMoved = errors.New("the key has moved")
 )
 
+// repeatError is the refusal of a store with receipts: the request has counted before, and this was its result.
+type repeatError struct{ count int64 }
+
+func (e *repeatError) Error() string { return "the request has counted before" }
+
 // counterState is a counter at one revision of its store.
 type counterState struct{ revision, count int64 }
 
 // counterStore is the only part of the counter service that differs between the stacks. A key without a counter has a
-// count of 0. path is the header Paceline-Shard-State, which only durable keys have.
+// count of 0. path is the header Paceline-Shard-State, which only durable keys have. id is the header Idempotency-Key.
 type counterStore interface {
 	read(ctx context.Context, key, path string) (counterState, error)
 	// write stores next.count if the key still has next.revision, and returns the new revision.
-	write(ctx context.Context, key, path string, next counterState) (revision int64, err error)
+	write(ctx context.Context, key, path, id string, next counterState) (revision int64, err error)
 }
 
 // counterService has a counter for each key. It caches the state, and lets the requests of a key take turns.
@@ -46,7 +51,7 @@ type cachedCounter struct {
 	counterState
 }
 
-// serveCounters is "paceline-bench counter turns", or "counter STORE [ADDRESS]". It listens where an instance of Paceline is told to.
+// serveCounters is "paceline-bench counter turns", or "counter STORE [ARGUMENTS]". It listens where an instance of Paceline is told to.
 func serveCounters(ctx context.Context, args []string) error {
 	service, err := openCounterService(args)
 	if err != nil {
@@ -82,7 +87,7 @@ func newCounterService(store counterStore) http.Handler {
 	mux.HandleFunc("GET /alarms", s.listAlarms)
 	mux.HandleFunc("POST /{$}", s.ring)
 	mux.HandleFunc("POST /counters/{key}", func(w http.ResponseWriter, r *http.Request) {
-		count, err := s.add(r.PathValue("key"), r.Header.Get("Paceline-Shard-State"))
+		count, err := s.add(r.PathValue("key"), r.Header.Get("Paceline-Shard-State"), r.Header.Get("Idempotency-Key"))
 		sendCount(w, count, err)
 	})
 	mux.HandleFunc("GET /counters/{key}", func(w http.ResponseWriter, r *http.Request) { // never from the cache
@@ -104,7 +109,7 @@ func sendCount(w http.ResponseWriter, count int64, err error) {
 }
 
 // add adds one to a counter, and returns the new count.
-func (s *counterService) add(key, path string) (int64, error) {
+func (s *counterService) add(key, path, id string) (int64, error) {
 	c := s.cached(key)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -122,8 +127,11 @@ func (s *counterService) add(key, path string) (int64, error) {
 
 		var err error
 		c.count++
-		c.revision, err = s.store.write(ctx, key, path, c.counterState)
+		c.revision, err = s.store.write(ctx, key, path, id, c.counterState)
 		c.isValid = err == nil
+		if repeat, isRepeat := errors.AsType[*repeatError](err); isRepeat {
+			return repeat.count, nil
+		}
 		if !errors.Is(err, errStale) {
 			return c.count, err
 		}
@@ -153,7 +161,7 @@ func (s *counterService) ring(w http.ResponseWriter, r *http.Request) {
 	}
 	s.mu.Unlock()
 
-	count, err := s.add(key, r.Header.Get("Paceline-Shard-State"))
+	count, err := s.add(key, r.Header.Get("Paceline-Shard-State"), "")
 	sendCount(w, count, err)
 }
 

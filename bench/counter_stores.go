@@ -21,6 +21,8 @@ const (
 	storeDurable  = "durable"
 	storeKeyspace = "keyspace"
 	peerRedis     = "redis"
+	// peerStrictRedis is Redis with the guarantees of turns, as far as it can give them.
+	peerStrictRedis = "redis-strict"
 )
 
 func openCounterStore(args []string) (counterStore, error) {
@@ -35,8 +37,11 @@ func openCounterStore(args []string) (counterStore, error) {
 	case len(args) == 2 && args[0] == peerRedis:
 		// A repeated write would conflict with itself, and then count twice.
 		return redisCounters{redis.NewClient(&redis.Options{Addr: args[1], PoolSize: saturationConns, MaxRetries: -1})}, nil
+	case len(args) == 4 && args[0] == peerStrictRedis:
+		config, err := trustOnly(args[2], args[3])
+		return strictRedisCounters{redisCounters{redis.NewClient(&redis.Options{Addr: args[1], PoolSize: saturationConns, TLSConfig: config})}}, err
 	}
-	return nil, errors.New("name the store: counter turns|durable|keyspace|etcd ADDRESS|redis ADDRESS")
+	return nil, errors.New("name the store: counter turns|durable|keyspace|etcd ADDRESS|redis ADDRESS|redis-strict ADDRESS CA-FILE HOST")
 }
 
 // storageClient is net/http's client, with an idle connection for each of the service's clients.
@@ -84,7 +89,7 @@ func (d durableCounters) read(ctx context.Context, _, path string) (counterState
 	return d.call(ctx, http.MethodGet, path, nil)
 }
 
-func (d durableCounters) write(ctx context.Context, _, path string, next counterState) (int64, error) {
+func (d durableCounters) write(ctx context.Context, _, path, _ string, next counterState) (int64, error) {
 	body := fmt.Appendf(nil, `{"revision":%d,"values":{"count":%d}}`, next.revision, next.count)
 	state, err := d.call(ctx, http.MethodPost, path, body)
 	return state.revision, err
@@ -121,7 +126,7 @@ func (k keyspaceCounters) read(ctx context.Context, key, _ string) (counterState
 	return parseCounter(strings.Trim(header.Get("ETag"), `"`), string(text))
 }
 
-func (k keyspaceCounters) write(ctx context.Context, key, _ string, next counterState) (int64, error) {
+func (k keyspaceCounters) write(ctx context.Context, key, _, _ string, next counterState) (int64, error) {
 	name, condition := "If-Match", `"`+strconv.FormatInt(next.revision, 10)+`"`
 	if next.revision == 0 {
 		name, condition = "If-None-Match", "*"
@@ -154,7 +159,7 @@ func (e etcdCounters) read(ctx context.Context, key, _ string) (counterState, er
 	return counterState{res.Kvs[0].ModRevision, count}, err
 }
 
-func (e etcdCounters) write(ctx context.Context, key, _ string, next counterState) (int64, error) {
+func (e etcdCounters) write(ctx context.Context, key, _, _ string, next counterState) (int64, error) {
 	isUnchanged := clientv3.Compare(clientv3.ModRevision(key), "=", next.revision)
 	res, err := e.client.Txn(ctx).If(isUnchanged).Then(clientv3.OpPut(key, strconv.FormatInt(next.count, 10))).Commit()
 	if err != nil {
@@ -182,7 +187,7 @@ func (r redisCounters) read(ctx context.Context, key, _ string) (counterState, e
 }
 
 // write waits for one replica: with the primary that is a majority, as in etcd.
-func (r redisCounters) write(ctx context.Context, key, _ string, next counterState) (int64, error) {
+func (r redisCounters) write(ctx context.Context, key, _, _ string, next counterState) (int64, error) {
 	pipe := r.client.Pipeline()
 	swapped := pipe.EvalSha(ctx, redisSwapHash, []string{key}, next.revision, next.count)
 	replicas := pipe.Do(ctx, "WAIT", 1, targetDeadline.Milliseconds())

@@ -67,6 +67,9 @@ func onBothProtocols(measure func(ctx context.Context, o *durableOptions, name s
 // isOnKeys reports whether a stack is one of Paceline's.
 func isOnKeys(name string) bool { return name == stackTurns || name == ours }
 
+// hasReceipts reports whether a stack counts a repeated request once.
+func hasReceipts(name string) bool { return name == stackTurns || name == peerStrictRedis }
+
 // runDurable is "paceline-bench durable".
 func runDurable(ctx context.Context, args []string) error {
 	o, err := parseDurable(args)
@@ -107,7 +110,7 @@ func parseDurable(args []string) (*durableOptions, error) {
 	for _, s := range durableSections() {
 		names = append(names, s.name)
 	}
-	stacks := []string{stackTurns, ours, peer, peerRedis}
+	stacks := []string{stackTurns, ours, peer, peerRedis, peerStrictRedis}
 
 	o := &durableOptions{log: func(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }}
 	f := flag.NewFlagSet("durable", flag.ContinueOnError)
@@ -115,7 +118,7 @@ func parseDurable(args []string) (*durableOptions, error) {
 	f.StringVar(&o.etcd, "etcd", "bin/etcd", "the etcd binary")
 	f.StringVar(&o.haproxy, "haproxy", "haproxy", "the haproxy binary")
 	f.StringVar(&o.redis, "redis", "redis-server", "the redis-server binary")
-	systems := f.String("systems", strings.Join(stacks, ","), "the stacks; paceline has the storage protocol, and only the section writes runs etcd and redis")
+	systems := f.String("systems", strings.Join(stacks, ","), "the stacks; paceline has the storage protocol, redis-strict has receipts, three disks and TLS, and only the section writes runs etcd and Redis")
 	parts := f.String("run", strings.Join(names, ","), "which sections to run")
 	f.IntVar(&o.reps, "reps", 5, "how often each load of writes is measured")
 	f.IntVar(&o.trials, "trials", 2, "how often each fault hits a follower of Raft, and its leader")
@@ -154,7 +157,7 @@ func (o *durableOptions) prepare() (e Environment, err error) {
 	}
 
 	programs := map[string][]string{ours: {o.paceline.path, "version"}}
-	for name, command := range map[string][]string{peer: {o.etcd, "--version"}, peerRedis: {o.redis, "--version"}} {
+	for name, command := range map[string][]string{peer: {o.etcd, "--version"}, peerRedis: {o.redis, "--version"}, peerStrictRedis: {o.redis, "--version"}} {
 		if slices.Contains(o.sections, "writes") && slices.Contains(o.systems, name) {
 			programs[name] = command
 			programs[peerHAProxy] = []string{o.haproxy, "-v"}
@@ -189,14 +192,23 @@ func (o *durableOptions) startStackOnKeys(ctx context.Context, name string) (*co
 
 // printStacks writes the table, with the ratios of Paceline's results to each peer's.
 func printStacks(w io.Writer, r *report) error {
+	peers := []string{peer, peerRedis, peerStrictRedis}
+	ratios := "to " + strings.Join(peers, "\tto ")
+
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	_, _ = fmt.Fprintln(t, "section\twhat\tunit\tetcd\tredis\tturns\tto etcd\tto redis\tstorage protocol\tto etcd\tto redis\t")
+	_, _ = fmt.Fprintf(t, "section\twhat\tunit\t%s\tturns\t%s\tstorage protocol\t%s\t\n", strings.Join(peers, "\t"), ratios, ratios)
 	for _, row := range r.rows() {
-		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t", row.Section, row.Name, row.Unit, figure(row.Result, peer), figure(row.Result, peerRedis))
-		for _, name := range []string{stackTurns, ours} {
-			_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t", figure(row.Result, name), ratioIn(row, name, peer), ratioIn(row, name, peerRedis))
+		cells := []string{row.Section, row.Name, row.Unit}
+		for _, name := range peers {
+			cells = append(cells, figure(row.Result, name))
 		}
-		_, _ = fmt.Fprintln(t)
+		for _, name := range []string{stackTurns, ours} {
+			cells = append(cells, figure(row.Result, name))
+			for _, to := range peers {
+				cells = append(cells, ratioIn(row, name, to))
+			}
+		}
+		_, _ = fmt.Fprintln(t, strings.Join(cells, "\t")+"\t")
 	}
 	return t.Flush()
 }

@@ -2,11 +2,13 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -68,6 +70,23 @@ func (s *stack) checkSetup() error {
 	return nil
 }
 
+// checkRepeat fails unless a request that is repeated with its Idempotency-Key, after another request, counts once.
+func (s *stack) checkRepeat() error {
+	for client, step := range []struct {
+		id   string
+		want int64
+	}{{"a", 1}, {"b", 2}, {"a", 1}, {"c", 3}} {
+		count, err := s.count(http.MethodPost, client, "repeated", headerField{"Idempotency-Key", step.id})
+		if err != nil {
+			return err
+		}
+		if count != step.want {
+			return fmt.Errorf("a repeat does not count once: request %d returned %d, not %d", client+1, count, step.want)
+		}
+	}
+	return nil
+}
+
 // awaitWrites waits until each proxy has a write acknowledged.
 func (s *stack) awaitWrites(ctx context.Context) error {
 	for client := range s.fronts {
@@ -125,9 +144,9 @@ func startPeerStack(ctx context.Context, o *durableOptions, name string) (*stack
 	if name == peer {
 		startStore = s.startEtcd
 	}
-	address, err := startStore(ctx, o)
+	store, err := startStore(ctx, o)
 	if err == nil {
-		err = s.startServices(ctx, o, address)
+		err = s.startServices(ctx, o, store)
 	}
 	if err != nil {
 		s.close()
@@ -142,14 +161,14 @@ func (s *peerStack) start(binary string, env []string, args ...string) error {
 	return p.start()
 }
 
-// startEtcd returns the address of the leader, so that no write is forwarded.
-func (s *peerStack) startEtcd(ctx context.Context, o *durableOptions) (string, error) {
+// startEtcd returns the services' arguments: the address of the leader, so that no write is forwarded.
+func (s *peerStack) startEtcd(ctx context.Context, o *durableOptions) ([]string, error) {
 	c, err := launch(ctx, &etcd{path: o.etcd}, s.dir)
 	if c != nil {
 		s.procs = append(s.procs, c.nodes...)
 	}
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 
 	leader, err := c.leader(ctx, c.endpoints)
@@ -157,32 +176,49 @@ func (s *peerStack) startEtcd(ctx context.Context, o *durableOptions) (string, e
 		now, err := c.leader(ctx, c.endpoints)
 		return err == nil && now == leader
 	}
-	return c.endpoints[leader], err
+	return []string{c.endpoints[leader]}, err
 }
 
-// startRedis returns the address of the primary, once both replicas follow it.
-func (s *peerStack) startRedis(ctx context.Context, o *durableOptions) (string, error) {
+// startRedis returns the services' arguments, which begin with the address of the primary, once both replicas follow it.
+func (s *peerStack) startRedis(ctx context.Context, o *durableOptions) ([]string, error) {
 	ports, err := freePorts(nodes)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
+
+	options := &redis.Options{Addr: local(ports[0])}
+	store, script := []string{options.Addr}, redisSwap
+	listen := []string{"--port"} // the number follows
+	if s.name == peerStrictRedis {
+		certs, err := newCertificates(s.dir, 1)
+		if err != nil {
+			return nil, err
+		}
+		options.TLSConfig = &tls.Config{RootCAs: certs.roots, ServerName: certs.hosts[0]}
+		store, script = append(store, certs.caFile, certs.hosts[0]), redisSwapOnce
+		listen = []string{
+			"--tls-cert-file", certs.file, "--tls-key-file", certs.file, "--tls-ca-cert-file", certs.caFile, "--tls-auth-clients", "no",
+			"--tls-ciphersuites", "TLS_AES_128_GCM_SHA256", "--tls-replication", "yes", "--port", "0", "--tls-port",
+		}
+	}
+
 	for n, port := range ports {
 		name := strconv.Itoa(port)
-		args := []string{
-			"--bind", "127.0.0.1", "--port", name, "--dir", s.dir, "--dbfilename", name + ".rdb", "--save", "",
+		args := slices.Concat(listen, []string{
+			name, "--bind", "127.0.0.1", "--dir", s.dir, "--dbfilename", name + ".rdb", "--save", "",
 			"--appendonly", "yes", "--appendfsync", "always", "--appendfilename", name + ".aof", "--repl-diskless-sync-delay", "0",
-		}
+		})
 		if n > 0 {
 			args = append(args, "--replicaof", "127.0.0.1", strconv.Itoa(ports[0]))
 		}
 		if err := s.start(o.redis, nil, args...); err != nil {
-			return "", err
+			return nil, err
 		}
 	}
 
-	primary := redis.NewClient(&redis.Options{Addr: local(ports[0])})
+	primary := redis.NewClient(options)
 	defer func() { _ = primary.Close() }()
-	return local(ports[0]), await(ctx, "the replicas", func() error {
+	return store, await(ctx, "the replicas", func() error {
 		info, err := primary.Info(ctx, "replication").Result()
 		if err != nil {
 			return err
@@ -190,7 +226,7 @@ func (s *peerStack) startRedis(ctx context.Context, o *durableOptions) (string, 
 		if online := strings.Count(info, "state=online"); online < nodes-1 {
 			return fmt.Errorf("%d are online", online)
 		}
-		return primary.ScriptLoad(ctx, redisSwap).Err()
+		return primary.ScriptLoad(ctx, script).Err()
 	})
 }
 
@@ -211,7 +247,13 @@ listen counters
   option forwardfor
 `
 
-func (s *peerStack) startServices(ctx context.Context, o *durableOptions, store string) error {
+// repeatingHAProxy repeats a request whose service was lost, as the proxy does with a turn. Each request needs an ID for that.
+const repeatingHAProxy = `  http-request set-header Idempotency-Key %[uuid] unless { req.hdr(Idempotency-Key) -m found }
+  retry-on conn-failure empty-response
+  option redispatch 1
+`
+
+func (s *peerStack) startServices(ctx context.Context, o *durableOptions, store []string) error {
 	ports, err := freePorts(nodes + 1)
 	if err != nil {
 		return err
@@ -219,9 +261,14 @@ func (s *peerStack) startServices(ctx context.Context, o *durableOptions, store 
 
 	front := local(ports[nodes])
 	config := fmt.Sprintf(counterHAProxy, front)
+	if s.name == peerStrictRedis {
+		config += repeatingHAProxy
+	}
+
+	args := append([]string{"counter", s.name}, store...)
 	for _, port := range ports[:nodes] {
 		config += fmt.Sprintf("  server s%d %s check inter 1s fall 10\n", port, local(port))
-		if err := s.start(o.self, []string{"PACELINE_ADDRESS=127.0.0.1", fmt.Sprint("PORT=", port)}, "counter", s.name, store); err != nil {
+		if err := s.start(o.self, []string{"PACELINE_ADDRESS=127.0.0.1", fmt.Sprint("PORT=", port)}, args...); err != nil {
 			return err
 		}
 		if err := await(ctx, "a service", func() error { return checkHealth(local(port)) }); err != nil {

@@ -56,7 +56,7 @@ func (m *memoryCounter) read(context.Context, string, string) (counterState, err
 	return m.state, nil
 }
 
-func (m *memoryCounter) write(_ context.Context, _, _ string, next counterState) (int64, error) {
+func (m *memoryCounter) write(_ context.Context, _, _, _ string, next counterState) (int64, error) {
 	if next.revision != m.state.revision {
 		return 0, errStale
 	}

@@ -14,7 +14,7 @@ import (
 // counterLoad is a closed loop of clients that each add to a random one of some keys.
 type counterLoad struct {
 	clients, keys int
-	// isIdempotent gives each request a new Idempotency-Key, which only turns honour.
+	// isIdempotent gives each request a new Idempotency-Key, which only the stacks with receipts honour.
 	isIdempotent bool
 }
 
@@ -58,6 +58,11 @@ func compareStacks(ctx context.Context, o *durableOptions, r *report) error {
 
 		if err := s.fill(); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
+		}
+		if hasReceipts(name) {
+			if err := s.checkRepeat(); err != nil {
+				return fmt.Errorf("%s: %w", name, err)
+			}
 		}
 		stacks = append(stacks, s)
 	}
