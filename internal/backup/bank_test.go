@@ -18,6 +18,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
@@ -73,9 +74,10 @@ func (b *bank) runTurns(name string) {
 	n.Transfer.Store(new(func(int) { b.pass(5 * time.Millisecond) }))
 
 	keys := n.Store.Turns()
-	cfg := turns.Config{Cluster: n, Store: keys, Caller: keys, Sender: b, Log: slog.New(slog.DiscardHandler)}
-	keys.HandleTurns(turns.NewRunner(cfg).Serve)
-	b.stopNode[name] = b.spawn(1, turns.NewCourier(cfg).Run)
+	queue := scheduler.NewQueue(n, name)
+	runner := turns.NewRunner(turns.Config{Cluster: n, Queue: queue, Store: keys, Caller: keys, Sender: b})
+	keys.HandleTurns(runner.Serve)
+	b.stopNode[name] = b.spawn(1, scheduler.New(scheduler.Config{Store: n.Store.DurableKeys(), Queue: queue, Kinds: runner.Kinds(), Log: slog.New(slog.DiscardHandler)}).Run)
 }
 
 func (b *bank) spawn(count int, run func(context.Context)) (stop func()) {

@@ -1,29 +1,38 @@
 package durablekeys
 
 import (
+	"context"
 	"strconv"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// Delivery is one request that brings an alarm to the owner of its key.
+// The names of the kinds of scheduled work that reach an owner.
+const (
+	KindAlarm   = "alarm"
+	KindMessage = "message"
+)
+
+// AlarmSender is what the leader of a stored shard needs of its proxy for owners with the storage protocol.
+type AlarmSender interface {
+	// SendAlarm returns the status of the owner's response, or an error like those of [TurnSender].
+	SendAlarm(ctx context.Context, d Delivery) (status int, err error)
+}
+
+// Delivery is one request that brings scheduled work to the owner of its key.
 type Delivery struct {
 	Group, Key string
-	// Alarm is the revision that set the alarm.
+	// Alarm is the revision that set the alarm; 0 for a turn.
 	Alarm uint64
-	// At is the time for which it was set.
-	At time.Time
 	// IsBound says that only Owner may get the request, because it counts against that instance's limit. If the key has
-	// another owner, the delivery ends with 421 without being sent. Owner is "" while the key has none.
+	// another owner, the delivery ends with the kind NotLeader without being sent. Owner is "" while the key has none.
 	IsBound bool
 	Owner   string
-	// FailingSince is when the alarm was first due, if an earlier delivery has failed.
+	// FailingSince is when the work was first due, if an earlier delivery has failed.
 	FailingSince time.Time
 	// IsLast says that the owner has refused the alarm so often that one more 421 is a failure.
 	IsLast bool
-	// IsSuspect says that an owner has crashed during an earlier delivery.
-	IsSuspect bool
 }
 
 // MayReach reports whether an instance may get the request.
@@ -75,6 +84,21 @@ func DescribeFailure(status int) string {
 		return "parked until the next version or a retry, because it has crashed " + strconv.Itoa(MaxCrashes) + " owners"
 	}
 	return "no response"
+}
+
+// Failure is a delivery that has not taken effect.
+type Failure struct {
+	// Error describes it. Status is that of the delivery, or 0.
+	Error  string
+	Status int
+	// Crashed is the release of the owner that has crashed during it, or 0. HasResponse says that the owner has responded instead.
+	Crashed     ReleaseID
+	HasResponse bool
+	// Count is the number of failures in a row, and RetryIn the time until the next try.
+	Count   int
+	RetryIn time.Duration
+	// Due is when the work was first due.
+	Due time.Time
 }
 
 // AlarmTimeout returns how long the handler of an alarm may take in a service with durable keys.

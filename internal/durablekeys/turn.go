@@ -2,6 +2,7 @@ package durablekeys
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -48,6 +49,14 @@ const (
 	Compressed fsm.Kind = "unsupported_media_type"
 )
 
+// MessageOf returns the text of an error without the resource that it names.
+func MessageOf(err error) string {
+	if e, is := errors.AsType[*fsm.Error](err); is && e.Noun == "" {
+		return e.Message
+	}
+	return err.Error()
+}
+
 // TurnTaker is what the proxy that a client asks needs of turns.
 type TurnTaker interface {
 	// TakeTurn has a request take effect at most once, and returns its response in HTTP/1.1. head is the request's, as an
@@ -57,7 +66,8 @@ type TurnTaker interface {
 
 // TurnSender is what the leader of a stored shard needs of its proxy.
 type TurnSender interface {
-	// SendTurn posts a turn to the owner of its key. It returns nil once run.Accept has accepted the reply.
+	// SendTurn posts a turn to the owner of its key. It returns nil once run.Accept has accepted the reply. The kind of
+	// any error classifies the attempt, and it is a [LostError] if the owner may have crashed.
 	SendTurn(ctx context.Context, run *Run) error
 }
 
@@ -66,17 +76,13 @@ type Run struct {
 	Group, Key string
 	// JSON is the turn as the program gets it.
 	JSON []byte
-	// Cause is "message" or "alarm", or "" for a client's request.
-	Cause string
-	// FailingSince is when a message or an alarm was first due, if an earlier delivery has failed.
-	FailingSince time.Time
+	// Kind names the scheduled work that the turn is for, and Delivery describes it. They are "" and nil for a client's request.
+	Kind     string
+	Delivery *Delivery
 	// Accept checks the program's reply, which it may keep, and returns the status by which the owner's version is judged.
 	// It may be called after SendTurn has returned an error.
 	Accept func(reply []byte) (status int, err error)
 }
-
-// CauseMessage is the Cause of a message's [Run].
-const CauseMessage = "message"
 
 // Message is one that a turn sends. It is due at At or, if that is zero, after Delay.
 type Message struct {

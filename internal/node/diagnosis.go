@@ -88,12 +88,12 @@ func (n *Node) recordDiagnosisHistory(ctx context.Context) {
 }
 
 func (n *Node) ownReport() diagnosis.Report {
-	failingAlarms, lateAlarms := n.troubledAlarms()
+	failingAlarms, lateAlarms, messages := n.troubledWork()
 	return diagnosis.Report{
 		Samples: n.remote.traffic.Samples(), Conditions: n.conditions(), Users: n.diagnostics.users,
 		Machine: n.machine(), Clock: n.wallClock(), Links: n.brokenLinks(), Shedding: n.shedding(),
 		KeysFailingFor: n.keysFailingFor(), CrowdedPorts: n.crowdedPorts(), FullPools: n.fullPools(), RefusingLogins: n.refusingLogins(),
-		FailingAlarms: failingAlarms, LateAlarms: lateAlarms, Messages: n.turns.troubledMessages(), Erasure: n.erasureBacklog(),
+		FailingAlarms: failingAlarms, LateAlarms: lateAlarms, Messages: messages, Erasure: n.erasureBacklog(),
 		Instability: n.reportInstability(), Losses: n.reportLosses(), LostKeys: n.setAside.Losses(), Clients: n.instanceClients(), Owners: n.seenOwners(),
 		SlowReplicas: n.slowReplicas(),
 	}

@@ -23,7 +23,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/backup"
 	"github.com/pacelinehq/paceline/internal/cert/certstore"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
+	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/internal/node/accesslog"
 	"github.com/pacelinehq/paceline/internal/node/conditions"
@@ -76,7 +76,7 @@ type Environment struct {
 	// Activity takes the place of the proxies, which a node without the API lacks.
 	Activity func(ctx context.Context, node string) map[string]agent.Activity
 	// AlarmSender takes their place for the alarms of durable keys.
-	AlarmSender alarms.Sender
+	AlarmSender durablekeys.AlarmSender
 	// TurnSender takes it for their turns, and WrapTurnStore lets a test change what those see of the store.
 	TurnSender    durablekeys.TurnSender
 	WrapTurnStore func(turns.Store) turns.Store
@@ -145,11 +145,10 @@ type Node struct {
 	volumeFiles *volumebackup.Service
 	samples     *scaling.Store
 	monitor     *conditions.Monitor
-	trail       *audit.Trail      // nil without a directory
-	alarms      *alarms.Deliverer // nil without a store or a proxy
-	turns       *nodeTurns        // the same
-	turnClient  *turns.Client     // nil without a store
-	accessLog   *accesslog.Store  // nil without a directory or a proxy
+	trail       *audit.Trail         // nil without a directory
+	scheduler   *scheduler.Scheduler // nil without a store
+	turnClient  *turns.Client        // nil without a store
+	accessLog   *accesslog.Store     // nil without a directory or a proxy
 	lostLogs    *lostlog.Dir
 	setAside    *setaside.Dir
 	remote      remotes
@@ -232,7 +231,7 @@ func New(cfg config.Config, env Environment) (n *Node, err error) {
 	}
 	for _, build := range []func() error{
 		n.openLostLogs, n.openSetAside, n.newCluster, n.newRemotes, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newInternalPorts, n.newDNS, n.newRedis,
-		n.listenAdded, n.newVolumes, n.newMover, n.newVolumeFiles, n.newLoops, n.newMonitor, n.serveRemotes, n.newBackups, n.newTurns, n.newAlarms, n.newDiagnostics, n.newNotifications, n.newACME, n.newCron, n.newBackupSchedules, n.newNodePools, n.newAPI,
+		n.listenAdded, n.newVolumes, n.newMover, n.newVolumeFiles, n.newLoops, n.newMonitor, n.serveRemotes, n.newBackups, n.newScheduler, n.newDiagnostics, n.newNotifications, n.newACME, n.newCron, n.newBackupSchedules, n.newNodePools, n.newAPI,
 	} {
 		if err := build(); err != nil {
 			return nil, err
@@ -482,9 +481,7 @@ func (n *Node) Start(ctx context.Context) error {
 func (n *Node) serve(run context.Context) {
 	n.startTraffic(run)
 	n.startHostNames(run)
-	n.startAlarms(run)
-	n.startTurns(run)
-	n.startJanitor(run)
+	n.startScheduler(run)
 	n.startDiagnostics(run)
 	n.startDNS()
 	n.startRedis(run)

@@ -1,8 +1,6 @@
 package node
 
 import (
-	"context"
-
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/repair"
 )
@@ -13,12 +11,4 @@ func (n *Node) Repairs() durablekeys.Repairer {
 		return nil
 	}
 	return repair.Repairer{Cluster: n.cluster, Store: n.store.Repairs()}
-}
-
-// startJanitor finishes the repairs that were interrupted, for the keys whose stored shards this node leads.
-func (n *Node) startJanitor(ctx context.Context) {
-	if n.store != nil {
-		janitor := repair.Janitor{Repairer: repair.Repairer{Cluster: n.cluster, Store: n.store.Repairs()}, Log: n.log}
-		n.wg.Go(func() { janitor.Run(ctx) })
-	}
 }

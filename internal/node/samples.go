@@ -67,7 +67,7 @@ func (n *Node) routesWithoutShared(group string) bool {
 	return g.Service.IsInternal() || (g.Service.HTTPS != nil && n.cfg.ServesHTTPS())
 }
 
-// samplesSince returns the node's samples, and what arrives and waits at its proxy at this moment. Late alarms wait too.
+// samplesSince returns the node's samples, and what arrives and waits at its proxy at this moment. Late alarms and messages wait too.
 func (n *Node) samplesSince(since time.Time) []scaling.MetricSample {
 	list := n.samples.Since(since)
 	if !n.routesRequests() {
@@ -78,9 +78,9 @@ func (n *Node) samplesSince(since time.Time) []scaling.MetricSample {
 	add := func(group, metric string, v float64) {
 		list = append(list, scaling.MetricSample{Node: n.cfg.Name, Group: group, Instance: scaling.FromProxy, Metric: metric, Value: v, At: now})
 	}
-	alarms, turnDemand := n.alarmReports(), n.turnDemand()
+	demand := n.scheduledDemand()
 	visit := func(group string, arriving, waiting float64) {
-		waiting += float64(alarms[group].Demand + turnDemand[group])
+		waiting += float64(demand[group])
 		if arriving > 0 {
 			add(group, "requests", arriving)
 		}

@@ -4,48 +4,43 @@ import (
 	"context"
 
 	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/repair"
+	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 )
 
-// nodeTurns are the parts of a node that run turns and deliver messages.
-type nodeTurns struct {
-	runner  *turns.Runner
-	courier *turns.Courier
-}
-
-// newTurns makes those parts for the durable keys whose stored shards this node leads.
-func (n *Node) newTurns() error {
-	sender := n.env.TurnSender
-	if sender == nil && n.proxy != nil {
-		sender = n.proxy
-	}
-	if n.store == nil || sender == nil {
+// newScheduler makes what runs the work of the durable keys whose stored shards this node leads.
+func (n *Node) newScheduler() error {
+	if n.store == nil {
 		return nil
 	}
 
-	keys := n.store.Turns()
-	cfg := turns.Config{Cluster: n.cluster, Store: keys, Caller: keys, Sender: sender, Log: n.log, Observe: n.env.ObserveTurn}
+	keys, queue := n.store.Turns(), scheduler.NewQueue(n.cluster, n.cfg.Name)
+	cfg := turns.Config{
+		Cluster: n.cluster, Queue: queue, Store: keys, Caller: keys, Alarms: n.store.DurableKeys(),
+		Sender: n.env.TurnSender, AlarmSender: n.env.AlarmSender, Observe: n.env.ObserveTurn,
+	}
+	if cfg.AlarmSender == nil && n.proxy != nil {
+		cfg.Sender, cfg.AlarmSender = n.proxy, n.proxy
+	}
 	if n.env.WrapTurnStore != nil {
 		cfg.Store = n.env.WrapTurnStore(keys)
 	}
 
-	n.turns = &nodeTurns{runner: turns.NewRunner(cfg), courier: turns.NewCourier(cfg)}
-	keys.HandleTurns(n.turns.runner.Serve)
-	return n.reg.Register(turnCollector{n.turns})
+	runner := turns.NewRunner(cfg)
+	kinds := []scheduler.Kind{repair.Repairer{Cluster: n.cluster, Store: n.store.Repairs()}.Kind()}
+	if cfg.AlarmSender != nil {
+		kinds = append(kinds, runner.Kinds()...)
+		keys.HandleTurns(runner.Serve)
+	}
+	n.scheduler = scheduler.New(scheduler.Config{Store: cfg.Alarms, Queue: queue, Kinds: kinds, Log: n.log})
+	return n.reg.Register(turnCollector{n.scheduler, runner})
 }
 
-func (n *Node) startTurns(ctx context.Context) {
-	if n.turns != nil {
-		n.wg.Go(func() { n.turns.courier.Run(ctx) })
+func (n *Node) startScheduler(ctx context.Context) {
+	if n.scheduler != nil {
+		n.wg.Go(func() { n.scheduler.Run(ctx) })
 	}
-}
-
-// turnDemand returns, by group, the keys whose messages and alarms wait for a place at their owners.
-func (n *Node) turnDemand() map[string]int {
-	if n.turns == nil {
-		return nil
-	}
-	return n.turns.runner.Demand()
 }
 
 // TurnTaker takes the turns of the requests that enter through this node; nil for a node without a store.

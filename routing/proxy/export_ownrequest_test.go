@@ -14,7 +14,7 @@ func (p *Proxy) SendOwnBody(ctx context.Context, group string, size int) (int, e
 		return 0, err
 	}
 
-	r := &ownRequest{ctx: ctx, shard: shardState{key: "a", delivery: &durablekeys.Delivery{Alarm: 1}}, run: (*exchange).runAlarm}
+	r := &ownRequest{ctx: ctx, shard: shardState{key: "a", delivery: &durablekeys.Delivery{Alarm: 1}}, run: (*exchange).deliver}
 	r.head = fmt.Appendf(nil, "POST / HTTP/1.1\r\nHost: web\r\nContent-Length: %d\r\n\r\n", size)
 	r.body = make([]byte, size)
 	return p.sendOwn(t, r)

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -12,10 +14,11 @@ import (
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/h2c"
 	"github.com/pacelinehq/paceline/routing/internal/header"
+	"github.com/pacelinehq/paceline/routing/internal/retry"
 )
 
-// An alarm finds its owner, and is sent, as a client's request is. But it has its own loop of attempts, so its outcome
-// reaches nothing that judges the clients' requests. See [exchange.runAlarm].
+// An alarm finds its owner, and is sent, as a client's request is. But its outcome reaches nothing that judges the
+// clients' requests. See [exchange.deliver].
 
 // errOtherOwner ends a delivery that is bound to an instance which no longer owns the key.
 var errOtherOwner = errors.New("the key has another owner")
@@ -24,13 +27,16 @@ var errOtherOwner = errors.New("the key has another owner")
 // is the revision that set it. A timeout and a gRPC error are errors; see [Proxy.SendAlarm] for the rest.
 func (p *Proxy) DeliverAlarm(ctx context.Context, group, key string, alarm uint64) (status int, err error) {
 	status, err = p.SendAlarm(ctx, durablekeys.Delivery{Group: group, Key: key, Alarm: alarm})
-	if err == nil && !durablekeys.IsHTTPStatus(status) {
+	switch {
+	case fsm.KindOf(err) == durablekeys.NoTurns:
+		return http.StatusMisdirectedRequest, nil
+	case err == nil && !durablekeys.IsHTTPStatus(status):
 		return 0, fsm.Errorf(fsm.Unavailable, "group", group, "has failed the alarm: %s", durablekeys.DescribeFailure(status))
 	}
 	return status, err
 }
 
-// SendAlarm makes one delivery of an alarm, and returns its status. It is for Paceline's own use. Like a client's request,
+// SendAlarm implements [durablekeys.AlarmSender]. It is for Paceline's own use. Like a client's request,
 // the alarm waits for the owner and wakes a group of size 0, but no access rule or rate limit applies.
 //
 // The proxy's own responses are errors. A 421 is not retried, because it may mean that the alarm was moved or cancelled.
@@ -43,7 +49,7 @@ func (p *Proxy) SendAlarm(ctx context.Context, delivery durablekeys.Delivery) (s
 		return 0, fsm.Errorf(fsm.NotFound, "group", delivery.Group, "has no durable keys with this alarm")
 	}
 
-	r := &ownRequest{ctx: ctx, shard: shardState{key: delivery.Key, delivery: &delivery}, run: (*exchange).runAlarm}
+	r := &ownRequest{ctx: ctx, shard: shardState{key: delivery.Key, delivery: &delivery}, run: (*exchange).deliver}
 	r.head, r.body = t.alarmRequest(delivery.Key)
 	return p.sendOwn(t, r)
 }
@@ -67,4 +73,29 @@ func (t *target) alarmRequest(key string) (head, body []byte) {
 	}
 	head = header.AppendNumber(head, "Content-Length", uint64(len(body)))
 	return append(head, "\r\n"...), body
+}
+
+// readAlarmResponse reads a response whose head has arrived. The status of gRPC follows its body. Any other body is read only
+// if it has arrived, and otherwise costs the connection.
+func (x *exchange) readAlarmResponse(c *upConn) keyAttempt {
+	a := keyAttempt{outcome: retry.Answered, status: c.resp.Status}
+	isGRPC := c.call != nil && c.resp.Status/100 == 2 && (x.isGRPCCall() || c.hasGRPCResponse() || header.Has(c.resp.Fields, h2c.GRPCStatusField))
+	if !isGRPC && (!hasArrived(c) || c.resp.Status == http.StatusSwitchingProtocols) {
+		c.mustClose = true
+		return a
+	}
+
+	_, err := c.reader.CopyBody(io.Discard, c.resp.Body, c.resp.Length, http1.CopyOptions{})
+	switch {
+	case err != nil:
+		return keyAttempt{outcome: asTimeout(retry.CutOff, err), err: err}
+	case !isGRPC:
+	case c.call.GRPCStatus() == h2c.GRPCOK:
+		a.status = http.StatusOK
+	case c.call.BeginsWithRefusal(), c.call.EndsWithRefusal():
+		a.status = http.StatusMisdirectedRequest
+	default:
+		a.status = durablekeys.GRPCFailure(c.call.GRPCStatus())
+	}
+	return a
 }

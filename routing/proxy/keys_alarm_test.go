@@ -48,7 +48,14 @@ func (f *keysFleet) deploy(owner http.HandlerFunc) {
 func (f *keysFleet) wantAlarm(d durablekeys.Delivery, want int) {
 	f.t.Helper()
 	d.Group, d.Alarm = "web", 3
-	if status, err := f.p.SendAlarm(f.t.Context(), d); status != want || err != nil {
+	status, err := f.p.SendAlarm(f.t.Context(), d)
+	switch fsm.KindOf(err) {
+	case durablekeys.TimedOut:
+		status, err = durablekeys.StatusTimedOut, nil
+	case durablekeys.NotLeader, durablekeys.NoTurns:
+		status, err = http.StatusMisdirectedRequest, nil
+	}
+	if status != want || err != nil {
 		f.t.Fatalf("the alarm of %q has got status %d, want %d: %v", d.Key, status, want, err)
 	}
 }

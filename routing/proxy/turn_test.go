@@ -55,7 +55,11 @@ func (f *turnFleet) run(ctx context.Context, cause, key, turn string) (string, e
 		return status, nil
 	}
 
-	if err := f.p.SendTurn(ctx, &durablekeys.Run{Group: "web", Key: key, JSON: []byte(turn), Cause: cause, Accept: accept}); err != nil {
+	run := &durablekeys.Run{Group: "web", Key: key, JSON: []byte(turn), Kind: cause, Accept: accept}
+	if cause != "" {
+		run.Delivery = &durablekeys.Delivery{Group: "web", Key: key, IsLast: true}
+	}
+	if err := f.p.SendTurn(ctx, run); err != nil {
 		return "", err
 	}
 	return reply, nil

@@ -5,9 +5,9 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/durablekeys/repair"
+	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -17,7 +17,7 @@ import (
 func (s *Store) DurableKeys() interface {
 	durablekeys.Storage
 	durablekeys.Inspector
-	alarms.Store
+	scheduler.Store
 } {
 	return durableKeys{s}
 }
@@ -83,11 +83,11 @@ func (d durableKeys) List(ctx context.Context, group, prefix, after string, limi
 	return keys, hasMore, nil
 }
 
-// Agenda implements [alarms.Store].
-func (d durableKeys) Agenda() *alarms.Agenda { return d.store.agendas.alarms }
+// Agenda implements [scheduler.Store].
+func (d durableKeys) Agenda() *scheduler.Agenda { return d.store.agenda }
 
-// FindDue implements [alarms.Store].
-func (d durableKeys) FindDue(id replica.ID, from entries.Position, limit int) (found alarms.Found) {
+// FindDue implements [scheduler.Store].
+func (d durableKeys) FindDue(id replica.ID, from entries.Position, limit int) (found scheduler.Found) {
 	e := d.store.engine.Load()
 	if e == nil {
 		return found
@@ -104,28 +104,36 @@ func (d durableKeys) FindDue(id replica.ID, from entries.Position, limit int) (f
 		return found
 	}
 
-	scan := func(from string, yield func(string, bool) bool) {
-		s.ScanNewest(from, func(entry *Entry) bool { return yield(entry.Key, entry.Deleted) })
-	}
-	found.Due, found.Next = entries.FindDue(scan, from, now, limit)
+	found.Due, found.Next = entries.FindDue(newestEntries{s}, from, now, limit)
 	found.Epoch = s.Row().Epoch
 	return found
 }
 
-// Ring implements [alarms.Store].
-func (d durableKeys) Ring(ctx context.Context, t alarms.Target) (durablekeys.Alarm, error) {
+// newestEntries implements [entries.Searchable]. Its user has the shard's lock.
+type newestEntries struct{ shard *shard }
+
+func (n newestEntries) Get(name string) (string, bool) {
+	if e := n.shard.Newest(name); e != nil && !e.Deleted {
+		return e.Value, true
+	}
+	return "", false
+}
+
+func (n newestEntries) ScanNames(from string, yield func(name string, isDeleted bool) bool) {
+	n.shard.ScanNewest(from, func(e *Entry) bool { return yield(e.Key, e.Deleted) })
+}
+
+// Ring implements [scheduler.Store].
+func (d durableKeys) Ring(ctx context.Context, t scheduler.Target) (durablekeys.Alarm, error) {
 	details, err := d.do(ctx, t.Group, t.Keyspace, t.Key, &entries.Request{Op: entries.Ring, StoreEpoch: t.Epoch})
 	return details.Alarm, err
 }
 
-// Settle implements [alarms.Store].
-func (d durableKeys) Settle(ctx context.Context, t alarms.Target, o entries.Outcome) error {
+// Settle implements [scheduler.Store].
+func (d durableKeys) Settle(ctx context.Context, t scheduler.Target, o entries.Outcome) error {
 	_, err := d.do(ctx, t.Group, t.Keyspace, t.Key, &entries.Request{Op: entries.Settle, StoreEpoch: t.Epoch, Outcome: o})
 	return err
 }
-
-// ChoreAgenda implements [repair.Store].
-func (d durableKeys) ChoreAgenda() *alarms.Agenda { return d.store.agendas.chores }
 
 // do is [durableKeys.Do] for a request that responds with its key.
 func (d durableKeys) do(ctx context.Context, group string, keyspace uint64, key string, step *entries.Request) (durablekeys.Details, error) {

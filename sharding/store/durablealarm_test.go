@@ -13,20 +13,21 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
+	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/sharding"
 	"github.com/pacelinehq/paceline/sharding/replica"
 	"github.com/pacelinehq/paceline/sharding/store"
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
 
-// bells runs a deliverer on each node, and stands for the proxies and the owners.
+// bells runs a scheduler on each node, and stands for the proxies and the owners.
 type bells struct {
 	lots
-	deliverers map[string]*alarms.Deliverer
+	schedulers map[string]*scheduler.Scheduler
 	stops      map[string]func()
-	// searches counts those in shards, and looks the deliverers' reads of the state.
+	// searches counts those in shards, and looks the schedulers' reads of the state.
 	searches, looks atomic.Int64
 	// failRings and failSettles are how many of those requests the store is still to fail.
 	failRings, failSettles atomic.Int64
@@ -42,7 +43,7 @@ func withBells(t *testing.T, disks []*storetest.Disk, test func(*testing.T, *bel
 
 func withBellsAt(t *testing.T, level int, disks []*storetest.Disk, test func(*testing.T, *bells)) {
 	withLotsAt(t, level, disks, func(t *testing.T, w lots) {
-		b := &bells{lots: w, deliverers: map[string]*alarms.Deliverer{}, stops: map[string]func(){}, rung: map[string][]time.Time{}}
+		b := &bells{lots: w, schedulers: map[string]*scheduler.Scheduler{}, stops: map[string]func(){}, rung: map[string][]time.Time{}}
 		b.respond(http.StatusOK)
 		for node := range w.Nodes() {
 			b.run(node)
@@ -54,25 +55,25 @@ func withBellsAt(t *testing.T, level int, disks []*storetest.Disk, test func(*te
 
 // watchedStore counts the searches for alarms, and fails requests on demand.
 type watchedStore struct {
-	alarms.Store
+	scheduler.Store
 	*bells
 }
 
-func (s watchedStore) Ring(ctx context.Context, t alarms.Target) (durablekeys.Alarm, error) {
+func (s watchedStore) Ring(ctx context.Context, t scheduler.Target) (durablekeys.Alarm, error) {
 	if s.failRings.Add(-1) >= 0 {
 		return durablekeys.Alarm{}, context.DeadlineExceeded
 	}
 	return s.Store.Ring(ctx, t)
 }
 
-func (s watchedStore) Settle(ctx context.Context, t alarms.Target, o entries.Outcome) error {
+func (s watchedStore) Settle(ctx context.Context, t scheduler.Target, o entries.Outcome) error {
 	if s.failSettles.Add(-1) >= 0 {
 		return context.DeadlineExceeded
 	}
 	return s.Store.Settle(ctx, t, o)
 }
 
-func (s watchedStore) FindDue(id replica.ID, from entries.Position, limit int) alarms.Found {
+func (s watchedStore) FindDue(id replica.ID, from entries.Position, limit int) scheduler.Found {
 	s.searches.Add(1)
 	return s.Store.FindDue(id, from, limit)
 }
@@ -88,16 +89,22 @@ func (c watchedCluster) State() *fsm.State {
 	return c.Node.State()
 }
 
+func newScheduler(c scheduler.Cluster, node string, s scheduler.Store, sender durablekeys.AlarmSender) *scheduler.Scheduler {
+	queue := scheduler.NewQueue(c, node)
+	runner := turns.NewRunner(turns.Config{Cluster: c, Queue: queue, Alarms: s, AlarmSender: sender})
+	return scheduler.New(scheduler.Config{Store: s, Queue: queue, Kinds: runner.Kinds(), Log: slog.New(slog.DiscardHandler)})
+}
+
+var lotsAlarms = scheduler.Topic{Group: "lots", Kind: durablekeys.KindAlarm}
+
 func (b *bells) run(node string) {
 	n := b.Nodes()[node]
-	d := alarms.New(alarms.Config{
-		Node: node, Cluster: watchedCluster{n, &b.looks}, Store: watchedStore{n.Store.DurableKeys(), b}, Sender: b, Log: slog.New(slog.DiscardHandler),
-	})
+	d := newScheduler(watchedCluster{n, &b.looks}, node, watchedStore{n.Store.DurableKeys(), b}, b)
 	ctx, cancel := context.WithCancel(b.t.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() { d.Run(ctx) })
 
-	b.deliverers[node] = d
+	b.schedulers[node] = d
 	b.stops[node] = func() {
 		cancel()
 		wg.Wait()
@@ -121,7 +128,7 @@ func (b *bells) respond(status int) { b.handle(func(durablekeys.Caller) int { re
 // hangs is the status of an owner that never responds.
 const hangs = 0
 
-// SendAlarm implements [alarms.Sender].
+// SendAlarm implements [durablekeys.AlarmSender].
 func (b *bells) SendAlarm(ctx context.Context, d durablekeys.Delivery) (int, error) {
 	key, c := d.Key, b.owner(d.Key)
 	if !d.MayReach(c.Instance) {
@@ -135,8 +142,11 @@ func (b *bells) SendAlarm(ctx context.Context, d durablekeys.Delivery) (int, err
 	b.mu.Unlock()
 
 	status := handler(c)
-	if status == hangs {
+	switch status {
+	case hangs:
 		<-ctx.Done()
+	case durablekeys.StatusTimedOut:
+		return 0, fsm.Errorf(durablekeys.TimedOut, "", "", "no response")
 	}
 	return status, ctx.Err()
 }
@@ -170,9 +180,9 @@ func (b *bells) wantNone() {
 	}
 }
 
-func (b *bells) total() (sum alarms.Report) {
-	for _, d := range b.deliverers {
-		r := d.Reports()["lots"]
+func (b *bells) total() (sum scheduler.Report) {
+	for _, d := range b.schedulers {
+		r := d.Reports()[lotsAlarms]
 		sum.Delivered += r.Delivered
 		sum.Failed += r.Failed
 		sum.Failing += r.Failing
@@ -222,7 +232,7 @@ func TestOverdueAlarmsThatMustWaitAreNotPolled(t *testing.T) {
 		before := b.looks.Load()
 		pass(time.Minute)
 		if looks := b.looks.Load() - before; looks > 0 {
-			t.Errorf("the deliverers have woken %d times", looks)
+			t.Errorf("the schedulers have woken %d times", looks)
 		}
 
 		b.Must(lotsGroup(true))
@@ -408,11 +418,11 @@ func TestAlarmThatWaitedForAnOwnerLeavesItWithItsKey(t *testing.T) {
 }
 
 // target returns a key under its present leader.
-func (w lots) target(key string) alarms.Target {
+func (w lots) target(key string) scheduler.Target {
 	data := w.keyspace(lotsData)
 	n, _ := sharding.ShardOf(data, entries.HeadName(key))
 	row, _ := w.State().ReplicasAt(lotsData, n)
-	return alarms.Target{Group: "lots", Key: key, Keyspace: data.ID, Epoch: row.Epoch}
+	return scheduler.Target{Group: "lots", Key: key, Keyspace: data.ID, Epoch: row.Epoch}
 }
 
 // The recovery loses the handler's write, so its late success must not clear the alarm.
@@ -510,7 +520,7 @@ func TestAlarmOutlastsErrorsOfTheStore(t *testing.T) {
 	})
 }
 
-func TestAlarmIsNotEarlyForADelivererWhoseClockIsAhead(t *testing.T) {
+func TestAlarmIsNotEarlyForASchedulerWhoseClockIsAhead(t *testing.T) {
 	withLots(t, threeDisks(), func(t *testing.T, w lots) {
 		w.must(w.update("n1", "42", in(time.Minute)))
 		follower := w.Nodes()[w.replicas("42")[1]]

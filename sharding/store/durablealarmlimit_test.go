@@ -9,7 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
+	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
 
@@ -293,7 +293,7 @@ func TestAFailingAlarmWhoseShardHasMovedIsReportedAsMoved(t *testing.T) {
 		leader := b.replicas("42")[0]
 		b.Kill(leader)
 		b.Until("another node leads", func() bool { return b.replicas("42")[0] != leader && b.replicas("42")[0] != "" })
-		if r := b.deliverers[leader].Reports()["lots"]; r.Failing != r.Moved {
+		if r := b.schedulers[leader].Reports()[lotsAlarms]; r.Failing != r.Moved {
 			t.Errorf("the former leader reports %+v", r)
 		}
 	})
@@ -302,12 +302,12 @@ func TestAFailingAlarmWhoseShardHasMovedIsReportedAsMoved(t *testing.T) {
 func TestAGroupWithoutAConcurrencyKeepsTheLimitOfEachNode(t *testing.T) {
 	withBellsAt(t, fsm.LevelStateful, []*storetest.Disk{{}}, func(t *testing.T, b *bells) {
 		b.Must(fsm.RaiseLevel{To: fsm.NewestLevel}, lotsGroup(true))
-		const keys = 3 * alarms.MaxInFlight
+		const keys = 3 * scheduler.MaxInFlight
 		b.work(always(20 * time.Second))
 		b.setAll(keys, time.Second)
 
 		pass(11 * time.Second)
-		if r := b.deliverers["n1"].Reports()["lots"]; r.InFlight != alarms.MaxInFlight || r.Late < 9*time.Second || r.Demand != 0 {
+		if r := b.schedulers["n1"].Reports()[lotsAlarms]; r.Running != scheduler.MaxInFlight || r.Late < 9*time.Second || r.Demand != 0 {
 			t.Errorf("the report is %+v", r)
 		}
 

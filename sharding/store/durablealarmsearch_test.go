@@ -2,36 +2,35 @@ package store_test
 
 import (
 	"context"
-	"log/slog"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/sharding/replica"
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
 
 // reshardingStore has the same alarm in several shards. Each finds it once, and ringing it takes a minute.
 type reshardingStore struct {
-	alarms.Store
-	agenda *alarms.Agenda
+	scheduler.Store
+	agenda *scheduler.Agenda
 	// searches counts them by the shard's number.
 	searches [3]atomic.Int64
 }
 
-func (s *reshardingStore) Agenda() *alarms.Agenda { return s.agenda }
+func (s *reshardingStore) Agenda() *scheduler.Agenda { return s.agenda }
 
-func (s *reshardingStore) FindDue(id replica.ID, from entries.Position, _ int) alarms.Found {
+func (s *reshardingStore) FindDue(id replica.ID, from entries.Position, _ int) scheduler.Found {
 	if s.searches[id.Shard].Add(1) > 1 {
-		return alarms.Found{}
+		return scheduler.Found{}
 	}
-	return alarms.Found{Due: []entries.Due{{Key: "42", Position: from}}}
+	return scheduler.Found{Due: []entries.Due{{Key: "42", To: "42", Position: from}}}
 }
 
-func (*reshardingStore) Ring(context.Context, alarms.Target) (durablekeys.Alarm, error) {
+func (*reshardingStore) Ring(context.Context, scheduler.Target) (durablekeys.Alarm, error) {
 	<-time.After(time.Minute)
 	return durablekeys.Alarm{}, nil
 }
@@ -39,12 +38,12 @@ func (*reshardingStore) Ring(context.Context, alarms.Target) (durablekeys.Alarm,
 // At the end of a reshard, a search of the old shard may follow one of the new shard.
 func TestEachShardWhoseSearchHasPassedABusyAlarmIsSearchedAgain(t *testing.T) {
 	withBells(t, []*storetest.Disk{{}}, func(t *testing.T, b *bells) {
-		s := &reshardingStore{agenda: alarms.NewAgenda()}
-		d := alarms.New(alarms.Config{Node: "n1", Cluster: b.Nodes()["n1"], Store: s, Sender: b, Log: slog.New(slog.DiscardHandler)})
+		s := &reshardingStore{agenda: scheduler.NewAgenda()}
+		d := newScheduler(b.Nodes()["n1"], "n1", s, b)
 		go d.Run(t.Context())
 
 		for shard := range len(s.searches) { // the first search begins the delivery, and the others pass it
-			s.agenda.Note("lots", replica.ID{Shard: shard}, entries.FirstPosition)
+			s.agenda.Note("lots", replica.ID{Shard: shard}, entries.FirstAlarm)
 			pass(time.Second)
 		}
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/shared/clockoffset"
 )
 
@@ -102,13 +103,15 @@ func (d durableServer) apply(s *shard, b *begun, onlyReads bool) {
 	}
 
 	b.isUpkeep = result.IsUpkeep
-	d.e.agendas.note(data.Durable, s.id, result)
+	for _, p := range result.Scheduled {
+		d.e.agenda.Note(data.Durable, s.id, p)
+	}
 	if !onlyReads {
 		d.addBarrier(s, b)
 	}
 }
 
-// applyRequest runs a request of the storage protocol, of an operator or of the deliverer of alarms, unless a fence refuses it.
+// applyRequest runs a request of the storage protocol, of an operator or of an alarm's delivery, unless a fence refuses it.
 func (d durableServer) applyRequest(st *fsm.State, s *shard, b *begun, onlyReads bool) entries.Result {
 	group := s.keyspace.Durable
 	if epoch := b.durable.StoreEpoch; epoch != 0 && epoch != s.Row().Epoch {
@@ -155,11 +158,11 @@ func (d durableServer) addBarrier(s *shard, b *begun) {
 	b.isUpkeep = true
 }
 
-// see has a shard searched for alarms, messages and chores if this store leads it. It is called whenever that may have begun, because a search
+// see has a shard searched for scheduled work if this store leads it. It is called whenever that may have begun, because a search
 // before then finds nothing. The caller has the shard's lock.
 func (d durableServer) see(s *shard) {
 	if s.Leads() && s.keyspace.IsDurable() && !s.isStaged() {
-		d.e.agendas.note(s.keyspace.Durable, s.id, entries.Result{Scheduled: entries.FirstPosition, Posted: entries.FirstPair, Chore: entries.FirstChore})
+		d.e.agenda.Note(s.keyspace.Durable, s.id, scheduler.Everything)
 	}
 }
 

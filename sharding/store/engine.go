@@ -16,6 +16,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/shared/aside"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
@@ -121,7 +122,7 @@ type engine struct {
 	layouts   layouts
 	lineage   *lineage
 	faults    *faultLedger
-	agendas   agendas
+	agenda    *scheduler.Agenda
 	cuts      cutParts
 	setAside  func(aside.Origin, iter.Seq[*Entry]) error
 	wakeCheck chan struct{} // a replica may await its check, or be retained
@@ -452,11 +453,11 @@ func (e *engine) see(st *fsm.State) error {
 	}
 	isGone := goneFrom(st, live)
 	e.forget(isGone)
-	e.agendas.forget(isGone)
+	e.agenda.Forget(isGone)
 	e.seen.Store(st)
 	wake(e.resharder.wake)
 	wake(e.wakeCheck)
-	e.agendas.wake() // a group may take its alarms and messages again
+	e.agenda.Wake() // a group may take its alarms and messages again
 	e.each(func(s *shard) {
 		if s.Leads() {
 			e.spread(s)

@@ -239,7 +239,7 @@ func (er *eraser) findLagging(p *erasePass, fresh map[string]uint64) (leaders []
 			err = fmt.Errorf("a shard of keyspace %s has no leader", k.Name)
 		case fresh[leader] < s.Row().Version:
 			leaders = withNode(leaders, leader)
-		case s.hasChores():
+		case s.hasCleanup():
 			err = fmt.Errorf("a change of a key in keyspace %s is not finished", k.Name)
 		}
 	})
@@ -269,10 +269,10 @@ func (er *eraser) mayHaveValues(s *shard) bool {
 	return high != 0 || s.Received() > 0 || isPlanned
 }
 
-// hasChores reports whether a repair has left old values that its sweep has yet to delete. The caller has the shard's lock.
-func (s *shard) hasChores() (has bool) {
-	s.Scan(string(entries.FirstChore), func(first *Entry) bool {
-		has = entries.IsChore(first.Key)
+// hasCleanup reports whether a repair has left old values that its sweep has yet to delete. The caller has the shard's lock.
+func (s *shard) hasCleanup() (has bool) {
+	s.Scan(string(entries.FirstCleanup), func(first *Entry) bool {
+		has = entries.IsCleanup(first.Key)
 		return false
 	})
 	return has

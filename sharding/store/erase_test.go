@@ -45,7 +45,7 @@ func withSecrets(t *testing.T, disks []*storetest.Disk, test func(*testing.T, er
 
 		w.must(w.update("n1", "alice", set(0, "name", `"secret-past"`)))
 		w.step("alice", func(shard entries.Shard, now time.Time) (entries.Result, error) {
-			turn := entries.Turn{Key: "alice", Receipt: entries.Receipt{Name: "request", Keep: time.Minute}}
+			turn := entries.Turn{Key: "alice", Cause: &entries.Receipt{Name: "request", Keep: time.Minute}}
 			view, err := turn.Begin(shard, nil, now)
 			if err != nil {
 				return entries.Result{}, err

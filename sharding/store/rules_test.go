@@ -18,13 +18,13 @@ var rules = []fsmtest.Rule{
 	{Name: "full memory admits upkeep", File: "admit.go", With: "!b.isUpkeep", Without: "true"},
 	{Name: "a full disk admits upkeep", File: "diskspace.go", With: "b.isUpkeep", Without: "false"},
 	{Name: "a new leader searches for alarms", File: "durableserve.go", With: "s.Leads()", Without: "false"},
-	{Name: "an alarm that was passed is found again", File: "../../internal/durablekeys/alarms/deliverer.go", With: "range passed {", Without: "range passed[:0] {"},
-	{Name: "a delivery follows its key", File: "../../internal/durablekeys/alarms/delivery.go", With: "now.epoch != sent.epoch", Without: "false"},
-	{Name: "a delivery waits for its key's next owner", File: "../../internal/durablekeys/alarms/delivery.go", With: "sent.isHeld", Without: "false"},
+	{Name: "an alarm that was passed is found again", File: "../../internal/durablekeys/scheduler/scheduler.go", With: "running.passed[job.Shard] = at", Without: ""},
+	{Name: "a delivery follows its key", File: "../../internal/durablekeys/turns/alarm.go", With: "now.epoch != sent.epoch", Without: "false"},
+	{Name: "a delivery waits for its key's next owner", File: "../../internal/durablekeys/turns/alarm.go", With: "sent.isHeld", Without: "false"},
 	{Name: "a delivery ends with its leader", File: "durableserve.go", With: "epoch != s.Row().Epoch", Without: "false"},
-	{Name: "an alarm waits for its owner's capacity", File: "../../internal/durablekeys/alarms/deliverer.go", With: "g.sending[job.owner] >= limit", Without: "false"},
-	{Name: "an alarm whose key has moved is found again", File: "../../internal/durablekeys/alarms/deliverer.go", With: "if r.hasMoved", Without: "if false"},
-	{Name: "an error of the store loses no alarm", File: "../../internal/durablekeys/alarms/deliverer.go", With: "r.storeErr != nil", Without: "false"},
+	{Name: "an alarm waits for its owner's capacity", File: "../../internal/durablekeys/scheduler/decide.go", With: "free <= 0", Without: "false"},
+	{Name: "an alarm whose key has moved is found again", File: "../../internal/durablekeys/turns/alarm.go", With: "Result{IsUnfinished: true}", Without: "Result{}"},
+	{Name: "an error of the store loses no alarm", File: "../../internal/durablekeys/scheduler/scheduler.go", With: "r.Err != nil", Without: "false"},
 }
 
 // erasureRules are those of ADR 132.
@@ -33,7 +33,7 @@ var erasureRules = []fsmtest.Rule{
 	{Name: "a pass waits for the commit", File: "erase.go", With: "fresh[leader] < s.Row().Version", Without: "false"},
 	{Name: "a pass waits for stale replicas", File: "erase.go", With: "isToSetAside || !slices.Contains(s.Row().InSync, er.e.number)", Without: "isToSetAside"},
 	{Name: "a pass waits for a reshard", File: "erase.go", With: "case k.IsResharding():", Without: "case false:"},
-	{Name: "a pass waits for a sweep", File: "erase.go", With: "case s.hasChores():", Without: "case false:"},
+	{Name: "a pass waits for a sweep", File: "erase.go", With: "case s.hasCleanup():", Without: "case false:"},
 	{Name: "a pass checks the log's beginning", File: "erase.go", With: "first <= p.mark", Without: "first == 0"},
 	{Name: "a fallback proves nothing", File: "erase.go", With: "if !p.isFallback", Without: "if true"},
 	{Name: "a new copy withdraws a confirmation", File: "eraseforce.go", With: "copies == r.served.copies", Without: "true"},

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/shared/aside"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
@@ -126,7 +127,7 @@ type Store struct {
 	failures failures
 	faults   faultLedger
 	waiters  waiters
-	agendas  agendas
+	agenda   *scheduler.Agenda
 	buffers  chan struct{} // see [Store.ReserveBuffer]
 	// failure is why the store is closed; see [Store.Failure].
 	failure atomic.Pointer[error]
@@ -136,7 +137,7 @@ type Store struct {
 
 // New returns a store. It answers other nodes from now on.
 func New(cfg Config) *Store {
-	s := &Store{cfg: cfg, saved: map[replica.ID]bool{}, buffers: newBuffers(cfg.MemoryLimit), agendas: newAgendas()}
+	s := &Store{cfg: cfg, saved: map[replica.ID]bool{}, buffers: newBuffers(cfg.MemoryLimit), agenda: scheduler.NewAgenda()}
 	cfg.Cluster.Handle(callReplicate, func(ctx context.Context, raw []byte) ([]byte, error) {
 		e := s.engine.Load()
 		if e == nil {
@@ -310,11 +311,11 @@ func (s *Store) serve(ctx context.Context) (err error) {
 	}
 	e.space.load = s.Load
 	e.faults = &s.faults
-	e.agendas = s.agendas
+	e.agenda = s.agenda
 	if err := s.checkHistory(e); err != nil {
 		return err
 	}
-	defer s.agendas.forget(func(replica.ID) bool { return true }) // the next opening notes the shards that it leads
+	defer s.agenda.Forget(func(replica.ID) bool { return true }) // the next opening notes the shards that it leads
 	defer s.engine.Store(nil)
 	return e.run(ctx, func() {
 		s.engine.Store(e)

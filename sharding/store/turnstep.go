@@ -5,7 +5,6 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/sharding"
@@ -17,9 +16,6 @@ import (
 
 // Turns returns what turns need of the store. It is for Paceline's own use.
 func (s *Store) Turns() turns.Backend { return durableKeys{s} }
-
-// PairAgenda implements [turns.Store].
-func (d durableKeys) PairAgenda() *alarms.Agenda { return d.store.agendas.pairs }
 
 // Apply implements [turns.Store].
 func (d durableKeys) Apply(ctx context.Context, step *turns.Step) (turns.Pending, error) {

@@ -77,6 +77,8 @@ var changedType = regexp.MustCompile(`: changed from (.*) to (.*)$`)
 // movedPackages has the former and the present path of each internal package whose types a release's public names use.
 // No program can spell such a path, so the types are still the same.
 var movedPackages = strings.NewReplacer(
+	module+"internal/keystate/alarms.", module+"internal/durablekeys/scheduler.",
+	module+"internal/durablekeys/alarms.", module+"internal/durablekeys/scheduler.",
 	module+"internal/keystate", module+"internal/durablekeys",
 	module+"internal/instance/shardload.", module+"internal/ownership/shardload.",
 	module+"internal/instance/shardtrial.", module+"internal/ownership/shardtrial.",

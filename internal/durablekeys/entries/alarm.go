@@ -1,7 +1,6 @@
 package entries
 
 import (
-	"strconv"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -16,23 +15,23 @@ import (
 //
 // A write can replace or cancel it at any time.
 
-// Position is the name of an entry that orders a shard's alarms, its pairs of keys with messages, or its chores by their next time.
-type Position string
+// FirstAlarm comes before the positions of all alarms.
+const FirstAlarm Position = alarmKind + "000000000000"
 
-// FirstPosition comes before all alarms.
-const FirstPosition Position = alarmKind + "000000000000"
+// RingingAlarm is the revision that set an alarm, as the cause of its turn. The turn's commit clears the alarm.
+type RingingAlarm uint64
 
-// timeDigits is how many hexadecimal digits a position has for its time, in milliseconds.
-const timeDigits = len(FirstPosition) - len(alarmKind)
+// find implements [Cause]. Its error has the kind Moved.
+func (a RingingAlarm) find(k *key) (response string, isDone bool, err error) {
+	return "", false, a.consume(k, nil)
+}
 
-// Time returns when the alarm at a position is due.
-func (p Position) Time() time.Time {
-	if len(p) < len(FirstPosition) {
-		return time.UnixMilli(0)
+// consume implements [Cause].
+func (a RingingAlarm) consume(k *key, _ []byte) error {
+	if !k.rings(uint64(a)) {
+		return fsm.Errorf(durablekeys.Moved, "", "", "the alarm has been moved, cancelled or handled")
 	}
-
-	ms, _ := strconv.ParseInt(string(p[len(alarmKind):len(FirstPosition)]), 16, 64) // a damaged one is due, and rings nothing
-	return time.UnixMilli(ms)
+	return nil
 }
 
 // position returns "" for no alarm.
@@ -41,14 +40,6 @@ func (k *key) position(a alarm) Position {
 		return ""
 	}
 	return Position(alarmKind + timeText(a.nextTry) + tagOf(k.name))
-}
-
-// timeText returns a time in milliseconds as text that sorts like it.
-func timeText(ms int64) string { return padded(uint64(ms), timeDigits) }
-
-func padded(n uint64, width int) string {
-	digits := strconv.FormatUint(n, 16)
-	return "0000000000000000"[:width-len(digits)] + digits
 }
 
 // roundUp returns the first millisecond that is not before a time, so that no alarm is early.
@@ -114,7 +105,7 @@ func (k *key) ring() error {
 		return nil
 	}
 	if a.nextTry > k.now.UnixMilli() {
-		k.result.Scheduled = k.position(*a) // whoever has found it due had another clock, and has passed it
+		k.result.schedule(k.position(*a)) // whoever has found it due had another clock, and has passed it
 		*a = alarm{}
 		return nil
 	}
@@ -165,42 +156,4 @@ func (k *key) settle(o Outcome) error {
 
 	k.result.IsUpkeep = true
 	return k.save()
-}
-
-// Due is an alarm, or a pair of keys with messages, whose time has come.
-type Due struct {
-	Key string
-	// Receiver stands for the other key of a pair.
-	Receiver ReceiverID
-	Position Position
-}
-
-// maxExamined bounds how long one search holds a shard's lock. Delivered and moved alarms leave deletions behind.
-const maxExamined = 1024
-
-// FindDue returns up to limit due alarms or pairs from a position on, and the position at which to go on; "" if none is left.
-// scan yields the shard's entries from a name on, with those that are deleted.
-func FindDue(scan func(from string, yield func(name string, isDeleted bool) bool), from Position, now time.Time, limit int) (due []Due, next Position) {
-	examined := 0
-	scan(string(from), func(name string, isDeleted bool) bool {
-		if name[0] != from[0] {
-			return false
-		}
-
-		p := Position(name)
-		examined++
-		if len(due) == limit || examined > maxExamined || (!isDeleted && p.Time().After(now)) {
-			next = p
-			return false
-		}
-
-		if isDeleted {
-			return true
-		}
-		if key, receiver, isValid := splitName(name); isValid {
-			due = append(due, Due{Key: key, Receiver: ReceiverID(receiver), Position: p})
-		}
-		return true
-	})
-	return due, next
 }

@@ -31,8 +31,8 @@ func (s *shard) setClocksBack(by time.Duration) time.Time {
 func (s *shard) runTimers(limit time.Time) (delivered []string) {
 	s.t.Helper()
 	for range 200 {
-		alarms, _ := entries.FindDue(s.scanAll, entries.FirstPosition, limit, 1)
-		pairs, _ := entries.FindDue(s.scanAll, entries.FirstPair, limit, 1)
+		alarms, _ := entries.FindDue(s, entries.FirstAlarm, limit, 1)
+		pairs, _ := entries.FindDue(s, entries.FirstPair, limit, 1)
 		due := append(alarms, pairs...)
 		if len(due) == 0 {
 			s.now = limit
@@ -58,15 +58,15 @@ func (s *shard) runTimers(limit time.Time) (delivered []string) {
 
 func (s *shard) deliverPair(due entries.Due) (bodies []string) {
 	s.t.Helper()
-	batch, _, err := entries.Collect(s, due.Key, due.Receiver, s.now)
+	batch, _, err := entries.Collect(s, due.Key, entries.ReceiverID(due.Suffix), s.now)
 	if err == nil {
-		_, err = entries.SettleBatch(s, batch, entries.BatchOutcome{IsReleased: true, Delivered: len(batch.Letters)}, s.now)
+		_, err = entries.SettleBatch(s, batch, entries.BatchOutcome{IsReleased: true, Delivered: len(batch.Messages)}, s.now)
 	}
 	if err != nil {
 		s.t.Fatal(err)
 	}
 
-	for _, l := range batch.Letters {
+	for _, l := range batch.Messages {
 		bodies = append(bodies, l.JSON)
 	}
 	return bodies

@@ -23,18 +23,18 @@ func Count(shard Countable, now time.Time) durablekeys.Counts {
 	return durablekeys.Counts{
 		Keys:       countKind(headKind) - countEmptiedHeads(shard),
 		Messages:   countKind(messageKind),
-		LateAlarms: shard.Count(string(FirstPosition), firstOnTime),
+		LateAlarms: shard.Count(string(FirstAlarm), firstOnTime),
 	}
 }
 
-// countEmptiedHeads counts the heads that stay only until their old values are swept. Each has chores.
+// countEmptiedHeads counts the heads that stay only until their old values are swept. Each has a cleanup.
 func countEmptiedHeads(shard Countable) (count int) {
-	if shard.Count(choresKind+"{", choresKind+"|") == 0 { // a scan would pass the deleted chores of every key of an import
+	if shard.Count(cleanupKind+"{", cleanupKind+"|") == 0 { // a scan would pass the deleted cleanups of every key of an import
 		return 0
 	}
 
-	shard.Scan(choresKind+"{", choresKind+"{", func(name, _ string) bool {
-		stored, _ := shard.Get(headKind + name[len(choresKind):])
+	shard.Scan(cleanupKind+"{", cleanupKind+"{", func(name, _ string) bool {
+		stored, _ := shard.Get(headKind + name[len(cleanupKind):])
 		if h, err := parseHead([]byte(stored)); err == nil && h.isEmpty() {
 			count++
 		}

@@ -26,7 +26,7 @@ func TestCountTellsKeysFromEntries(t *testing.T) {
 		{To: "a", JSON: []byte("1")}, {To: "a", JSON: []byte("2")}, {To: "b", JSON: []byte("3"), Delay: time.Hour},
 	}})
 
-	// Both have chores, and the deleted one keeps its head until they are done.
+	// Both have cleanup, and the deleted one keeps its head until they are done.
 	for _, key := range []string{"deleted", "repaired"} {
 		s.mustTake(entries.Turn{Key: key}, sets("1", valueNames("old", 300)...))
 	}

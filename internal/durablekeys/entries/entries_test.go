@@ -37,7 +37,7 @@ func (s *shard) Get(name string) (string, bool) {
 	return "", false
 }
 
-func (s *shard) scanAll(from string, yield func(name string, isDeleted bool) bool) {
+func (s *shard) ScanNames(from string, yield func(name string, isDeleted bool) bool) {
 	for _, name := range slices.Sorted(maps.Keys(s.entries)) {
 		if name >= from && !yield(name, s.entries[name] == nil) {
 			return
@@ -251,11 +251,11 @@ func TestLimitsOfARequest(t *testing.T) {
 
 // The server shortens a write that no read could return. If the old spellings stayed, the key would be unreadable.
 func TestAShorterSpellingIsStored(t *testing.T) {
-	const count, letters = 2000, 170
+	const count, messages = 2000, 170
 	spelled := func(letter string) []durablekeys.Value {
 		values := numbered(0, count, 1)
 		for k := range values {
-			values[k].JSON = []byte(`"` + strings.Repeat(letter, letters) + `"`)
+			values[k].JSON = []byte(`"` + strings.Repeat(letter, messages) + `"`)
 		}
 		return values
 	}
@@ -315,7 +315,7 @@ func TestRingingAlarmIsNotReliedOn(t *testing.T) {
 	}
 
 	s.must("k", setAlarm(state.Revision, durablekeys.AlarmChange{At: rung.At}))
-	if s.result.Scheduled == "" {
+	if len(s.result.Scheduled) == 0 {
 		t.Error("the new alarm, at the position of the old one, is not announced")
 	}
 	s.must("k", delivered(rung))
@@ -354,9 +354,9 @@ func TestSearchIsBoundedByDeletions(t *testing.T) {
 
 	searches := 0
 	var found []entries.Due
-	for from := entries.FirstPosition; from != "" && searches < 10; searches++ {
+	for from := entries.FirstAlarm; from != "" && searches < 10; searches++ {
 		var due []entries.Due
-		due, from = entries.FindDue(s.scanAll, from, s.now.Add(time.Hour), 10)
+		due, from = entries.FindDue(s, from, s.now.Add(time.Hour), 10)
 		found = append(found, due...)
 	}
 	if searches != 3 || len(found) != 1 {

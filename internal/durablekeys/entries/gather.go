@@ -100,7 +100,7 @@ func (g *gathered) assemble(name string) (_ *durablekeys.Whole, err error) {
 		if err != nil {
 			return nil, err
 		}
-		w.Messages = append(w.Messages, p.waiting(letterAt(at, g.messages[rest])))
+		w.Messages = append(w.Messages, p.waiting(messageAt(at, g.messages[rest])))
 	}
 	return w, nil
 }

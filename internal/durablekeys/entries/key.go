@@ -26,12 +26,8 @@ type Shard interface {
 type Result struct {
 	// Response is for [DecodeResponse].
 	Response []byte
-	// Scheduled is the position that the request has given the key's alarm; "" if it has given none.
-	Scheduled Position
-	// Posted is the first position that the request has given a pair of keys with messages; "" if it has given none.
-	Posted Position
-	// Chore is the position that the request has given the key's chores; "" if it has given none.
-	Chore Position
+	// Scheduled has, for each index, the first position that the request has given work.
+	Scheduled []Position
 	// IsUpkeep says that the request only deletes, or moves an alarm on. A full store accepts it, or it could never get
 	// emptier, and its alarms would stop.
 	IsUpkeep bool
@@ -130,8 +126,8 @@ func (k *key) save() error {
 	if next != "" && old != next {
 		k.shard.Put(string(next), "")
 	}
-	if k.head.alarm.id != k.was.alarm.id || old != next { // a new alarm may have the position of one that was delivered
-		k.result.Scheduled = next
+	if next != "" && (k.head.alarm.id != k.was.alarm.id || old != next) { // a new alarm may have the position of one that was delivered
+		k.result.schedule(next)
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ type share int
 const (
 	ofClients share = 1
 	ofOthers  share = 2
-	// ofForwards is for a message's turn that sends only one, which takes the place of its own.
+	// ofForwards is for a message's turn that sends only one, which replaces its own.
 	ofForwards share = 4
 )
 
@@ -100,7 +100,7 @@ func (k *key) sendTo(to string, messages []durablekeys.Message) error {
 		nextTry = max(nextTry, min(p.nextTry, k.now.UnixMilli()))
 	}
 	p.save(nextTry)
-	p.announce()
+	p.k.result.schedule(p.position())
 	return nil
 }
 
@@ -112,73 +112,73 @@ func (p *pair) add(m durablekeys.Message) error {
 	var id [idLength / 2]byte
 	_, _ = rand.Read(id[:]) // never fails
 	p.sent++
-	p.put(p.placeFor(m), hex.EncodeToString(id[:])+string(m.JSON))
+	p.put(p.rankFor(m), hex.EncodeToString(id[:])+string(m.JSON))
 	return nil
 }
 
-// placeFor returns the place of the pair's newest message.
-func (p *pair) placeFor(m durablekeys.Message) place {
+// rankFor returns the rank of the pair's newest message.
+func (p *pair) rankFor(m durablekeys.Message) rank {
 	due := p.clock
 	switch {
 	case !m.At.IsZero() && p.k.shard.ClockOffset().IsActive(p.k.now) && p.k.isBefore(m.At):
-		byCalendar := placeOf(roundUp(m.At), p.sent)
+		byCalendar := rankOf(roundUp(m.At), p.sent)
 		return byCalendar.checkedAt(max(due, p.k.nextCheck(byCalendar.time())))
 	case m.At.After(p.k.now):
 		due = max(due, roundUp(m.At))
 	case m.Delay > 0: // the clock has dropped a part of a millisecond
 		due += 1 + (m.Delay + time.Millisecond - 1).Milliseconds()
 	}
-	return placeOf(due, p.sent)
+	return rankOf(due, p.sent)
 }
 
-func (p *pair) put(at place, value string) {
+func (p *pair) put(at rank, value string) {
 	if p.first == "" || at < p.first {
 		p.first = at
 	}
 	p.k.shard.Put(p.messageName(at), value)
 }
 
-// isEarly reports whether a message follows the calendar, and its place is before its time. That time may have
+// isEarly reports whether a message follows the calendar, and its rank is before its time. That time may have
 // passed, but other messages can be due in between.
-func (p *pair) isEarly(l Letter) bool {
-	byCalendar, hasMark := l.place.byCalendar()
-	return hasMark && l.Due.Before(p.k.shard.ClockOffset().ClusterTime(byCalendar.time()))
+func (p *pair) isEarly(m Message) bool {
+	byCalendar, hasMark := m.rank.byCalendar()
+	return hasMark && m.Due.Before(p.k.shard.ClockOffset().ClusterTime(byCalendar.time()))
 }
 
 // postponeEarly moves a batch of the first messages to their next check, as far as they are due but early.
 func (p *pair) postponeEarly() {
-	var early []Letter
-	next, bytes := place(""), 0
-	p.scan(func(l Letter) bool {
-		if l.Due.After(p.k.now) || !p.isEarly(l) || len(early) == maxBatch || bytes >= maxBatchBytes {
-			next = l.place
+	var early []Message
+	next, bytes := rank(""), 0
+	p.scan(func(m Message) bool {
+		if m.Due.After(p.k.now) || !p.isEarly(m) || len(early) == maxBatch || bytes >= maxBatchBytes {
+			next = m.rank
 			return false
 		}
-		early = append(early, l)
-		bytes += len(l.JSON)
+		early = append(early, m)
+		bytes += len(m.JSON)
 		return true
 	})
 
 	p.first = next
-	for _, l := range early {
-		byCalendar, _ := l.place.byCalendar()
-		p.k.shard.Delete(p.messageName(l.place))
-		p.put(byCalendar.checkedAt(p.k.nextCheck(byCalendar.time())), string(l.ID)+l.JSON)
+	for _, m := range early {
+		byCalendar, _ := m.rank.byCalendar()
+		p.k.shard.Delete(p.messageName(m.rank))
+		p.put(byCalendar.checkedAt(p.k.nextCheck(byCalendar.time())), string(m.ID)+m.JSON)
 	}
 }
 
-// Letter is a stored message.
-type Letter struct {
-	ID    MessageID
-	JSON  string
-	Due   time.Time
-	place place
+// Message is a stored message.
+type Message struct {
+	ID   MessageID
+	JSON string
+	Due  time.Time
+	rank rank
 }
 
 // Batch is one delivery of a pair.
 type Batch struct {
 	From, To string
-	Letters  []Letter
+	Messages []Message
 	// HasMore says that the batch is full, so that further messages may be due.
 	HasMore bool
 	// Release has the messages whose receipts may expire.
@@ -198,19 +198,19 @@ func Collect(shard Shard, from string, id ReceiverID, now time.Time) (*Batch, Re
 		return nil, Result{}, err
 	}
 	if p.nextTry > now.UnixMilli() { // whoever has found it due had another clock, or an earlier position
-		p.announce()
+		p.k.result.schedule(p.position())
 		return nil, k.result, nil
 	}
 
 	b := &Batch{From: from, To: p.to, Release: p.delivered[:min(len(p.delivered), maxRelease)], StartBy: now.Add(DeliveryWindow), Failures: p.failures, Crashes: p.crashes}
 	bytes := 0
-	p.scan(func(l Letter) bool {
-		if l.Due.After(now) || p.isEarly(l) {
+	p.scan(func(m Message) bool {
+		if m.Due.After(now) || p.isEarly(m) {
 			return false
 		}
-		b.Letters = append(b.Letters, l)
-		bytes += len(l.JSON)
-		b.HasMore = len(b.Letters) == maxBatch || bytes >= maxBatchBytes
+		b.Messages = append(b.Messages, m)
+		bytes += len(m.JSON)
+		b.HasMore = len(b.Messages) == maxBatch || bytes >= maxBatchBytes
 		return !b.HasMore
 	})
 	return b, Result{}, nil
@@ -218,16 +218,11 @@ func Collect(shard Shard, from string, id ReceiverID, now time.Time) (*Batch, Re
 
 // BatchOutcome is the end of a delivery.
 type BatchOutcome struct {
-	// IsReleased says that the receiver has committed the release. Delivered counts the first letters that have taken effect.
+	// IsReleased says that the receiver has committed the release. Delivered counts the first messages that have taken effect.
 	IsReleased bool
 	Delivered  int
-	// Failure, if there was one, describes it. The pair then waits for RetryIn.
-	Failure string
-	RetryIn time.Duration
-	// Crashed is the release of the owner that has crashed during the failure, or 0. HasResponse says that the owner has
-	// responded instead, and IsParked that nothing was sent.
-	Crashed               durablekeys.ReleaseID
-	HasResponse, IsParked bool
+	// Failure is nil unless the delivery has failed.
+	Failure *durablekeys.Failure
 }
 
 // SettleBatch deletes the messages that have taken effect, and moves their pair to its next delivery.
@@ -242,37 +237,39 @@ func SettleBatch(shard Shard, b *Batch, o BatchOutcome, now time.Time) (Result, 
 		p.delivered = slices.DeleteFunc(p.delivered, func(id MessageID) bool { return slices.Contains(b.Release, id) })
 	}
 	if o.Delivered > 0 {
-		p.delete(b.Letters[:o.Delivered])
+		p.delete(b.Messages[:o.Delivered])
 	}
-	if len(b.Letters) == 0 {
+	if len(b.Messages) == 0 {
 		p.postponeEarly()
 	}
-	if o.Delivered > 0 || (len(b.Letters) == 0 && o.Failure == "") {
+	if o.Delivered > 0 || (len(b.Messages) == 0 && o.Failure == nil) {
 		p.forgetFailures()
 	}
-	if o.Failure != "" && !p.wasDiscarded(b.Letters[o.Delivered:]) {
-		p.noteFailure(o)
-	}
 
-	p.reschedule(o.RetryIn)
+	var retryIn time.Duration
+	if o.Failure != nil && !p.wasDiscarded(b.Messages[o.Delivered:]) {
+		p.noteFailure(o.Failure)
+		retryIn = o.Failure.RetryIn
+	}
+	p.reschedule(retryIn)
 	return k.result, nil
 }
 
 // wasDiscarded reports whether an operator has discarded the first of some messages. Its failure is not the next one's.
-func (p *pair) wasDiscarded(letters []Letter) bool {
-	if len(letters) == 0 {
+func (p *pair) wasDiscarded(messages []Message) bool {
+	if len(messages) == 0 {
 		return false
 	}
-	stored, _ := p.k.shard.Get(p.messageName(letters[0].place))
-	return !strings.HasPrefix(stored, string(letters[0].ID))
+	stored, _ := p.k.shard.Get(p.messageName(messages[0].rank))
+	return !strings.HasPrefix(stored, string(messages[0].ID))
 }
 
-func (p *pair) noteFailure(o BatchOutcome) {
-	if !o.IsParked {
+func (p *pair) noteFailure(f *durablekeys.Failure) {
+	if f.Status != durablekeys.StatusParked {
 		p.failures++
 	}
-	p.lastError = o.Failure[:min(len(o.Failure), maxErrorLength)]
-	p.crashes = p.crashes.After(o.Crashed, o.HasResponse)
+	p.lastError = f.Error[:min(len(f.Error), maxErrorLength)]
+	p.crashes = p.crashes.After(f.Crashed, f.HasResponse)
 }
 
 // reschedule moves the pair to its next delivery, or removes it if it needs none.
@@ -283,27 +280,27 @@ func (p *pair) reschedule(retryIn time.Duration) {
 	}
 
 	p.save(p.nextDelivery(retryIn))
-	p.announce()
+	p.k.result.schedule(p.position())
 }
 
 // delete removes messages, and finds the first that is left.
-func (p *pair) delete(letters []Letter) {
-	var gone []Letter
-	next, last := place(""), letters[len(letters)-1].place
-	p.scan(func(l Letter) bool {
-		if slices.ContainsFunc(letters, func(delivered Letter) bool { return delivered.ID == l.ID }) {
-			gone = append(gone, l)
+func (p *pair) delete(messages []Message) {
+	var gone []Message
+	next, last := rank(""), messages[len(messages)-1].rank
+	p.scan(func(m Message) bool {
+		if slices.ContainsFunc(messages, func(delivered Message) bool { return delivered.ID == m.ID }) {
+			gone = append(gone, m)
 		} else if next == "" {
-			next = l.place
+			next = m.rank
 		}
-		return next == "" || l.place < last
+		return next == "" || m.rank < last
 	})
 	p.first = next
 
 	o := p.k.loadOutbox()
-	for _, l := range gone {
-		p.deleteLetter(l, &o)
-		p.delivered = append(p.delivered, l.ID)
+	for _, m := range gone {
+		p.deleteMessage(m, &o)
+		p.delivered = append(p.delivered, m.ID)
 	}
 	p.k.saveOutbox(o)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 )
 
-// post has the messages that should be on their way, and delivers them as a courier does whose calls are lost and delayed.
+// post has the messages that should be on their way, and delivers them as a node does whose calls are lost and delayed.
 type post struct {
 	*shard
 	random *rand.Rand
@@ -39,8 +39,10 @@ func (p *post) note(r entries.Result, err error) {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	if r.Posted != "" && (p.bookmark == "" || r.Posted < p.bookmark) {
-		p.bookmark = r.Posted
+	for _, at := range r.Scheduled {
+		if at.Index() == entries.FirstPair.Index() && (p.bookmark == "" || at < p.bookmark) {
+			p.bookmark = at
+		}
 	}
 }
 
@@ -73,15 +75,15 @@ func (p *post) deliver(hasFaults bool) {
 	}
 
 	var due []entries.Due
-	due, p.bookmark = entries.FindDue(p.scanAll, p.bookmark, p.now, 100)
+	due, p.bookmark = entries.FindDue(p, p.bookmark, p.now, 100)
 	for _, d := range due {
-		batch, result, err := entries.Collect(p, d.Key, d.Receiver, p.now)
+		batch, result, err := entries.Collect(p, d.Key, entries.ReceiverID(d.Suffix), p.now)
 		p.note(result, err)
 
 		outcome := p.receive(batch, hasFaults)
 		p.copies = append(p.copies, copyOfBatch{batch, outcome})
 		if hasFaults && p.random.IntN(3) == 0 {
-			outcome = entries.BatchOutcome{Failure: "no answer", RetryIn: time.Second}
+			outcome = entries.BatchOutcome{Failure: &durablekeys.Failure{Error: "no answer", RetryIn: time.Second}}
 		}
 		p.note(entries.SettleBatch(p, batch, outcome, p.now))
 	}
@@ -92,11 +94,11 @@ func (p *post) receive(b *entries.Batch, hasFaults bool) (o entries.BatchOutcome
 	o.IsReleased = true
 
 	pair := [2]string{b.From, b.To}
-	for _, l := range b.Letters {
-		turn := entries.Turn{Key: b.To, Message: l, StartBy: b.StartBy}
+	for _, l := range b.Messages {
+		turn := entries.Turn{Key: b.To, Cause: l, StartBy: b.StartBy}
 		v, err := turn.Begin(p, nil, p.now)
 		if err != nil || (hasFaults && p.random.IntN(20) == 0) {
-			o.Failure, o.RetryIn = "refused", time.Second
+			o.Failure = &durablekeys.Failure{Error: "refused", RetryIn: time.Second}
 			return o
 		}
 
@@ -166,12 +168,12 @@ func TestMessagesAgainstAModel(t *testing.T) {
 // firstBatch returns the delivery of the pair that is due first.
 func (s *shard) firstBatch() *entries.Batch {
 	s.t.Helper()
-	due, _ := entries.FindDue(s.scanAll, entries.FirstPair, s.now, 1)
+	due, _ := entries.FindDue(s, entries.FirstPair, s.now, 1)
 	if len(due) == 0 {
 		s.t.Fatal("no pair is due")
 	}
 
-	b, _, err := entries.Collect(s, due[0].Key, due[0].Receiver, s.now)
+	b, _, err := entries.Collect(s, due[0].Key, entries.ReceiverID(due[0].Suffix), s.now)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -186,7 +188,7 @@ func TestMessagesKeepTheirOrderUnderALeaderWhoseClockIsBehind(t *testing.T) {
 	}
 
 	s.wait(time.Minute)
-	if b := s.firstBatch(); len(b.Letters) != 2 || b.Letters[0].JSON != "1" {
+	if b := s.firstBatch(); len(b.Messages) != 2 || b.Messages[0].JSON != "1" {
 		t.Errorf("the batch is %+v", b)
 	}
 }
@@ -199,10 +201,10 @@ func TestOnlyProgressEndsAPairsFailures(t *testing.T) {
 		outcome entries.BatchOutcome
 		want    int
 	}{
-		{entries.BatchOutcome{Failure: "x"}, 1},
-		{entries.BatchOutcome{Failure: "x"}, 2},
+		{entries.BatchOutcome{Failure: &durablekeys.Failure{Error: "x"}}, 1},
+		{entries.BatchOutcome{Failure: &durablekeys.Failure{Error: "x"}}, 2},
 		{entries.BatchOutcome{IsReleased: true}, 2}, // the receiver was busy
-		{entries.BatchOutcome{Delivered: 1, Failure: "x"}, 1},
+		{entries.BatchOutcome{Delivered: 1, Failure: &durablekeys.Failure{Error: "x"}}, 1},
 		{entries.BatchOutcome{Delivered: 1}, 0},
 	} {
 		if _, err := entries.SettleBatch(s, s.firstBatch(), step.outcome, s.now); err != nil {

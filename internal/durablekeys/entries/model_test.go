@@ -187,9 +187,9 @@ func checkEntries(s *shard, models []*model) {
 		}
 	}
 
-	for from := entries.FirstPosition; from != "" && !from.Time().After(s.now); {
+	for from := entries.FirstAlarm; from != "" && !from.Time().After(s.now); {
 		var due []entries.Due
-		due, from = entries.FindDue(s.scanAll, from, s.now, 2)
+		due, from = entries.FindDue(s, from, s.now, 2)
 		for _, d := range due {
 			got = append(got, d.Key)
 		}

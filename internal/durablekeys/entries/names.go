@@ -30,8 +30,8 @@ const (
 
 	// Those of repairs, from feature level 15.
 	laterValueKind = "w"
-	choresKind     = "u"
-	dueChoreKind   = "t"
+	cleanupKind    = "u"
+	dueCleanupKind = "t"
 )
 
 // HeadName returns the name of a key's head. Its shard has all entries of the key.

@@ -41,7 +41,7 @@ func (r *repair) retryMessages() error {
 
 		p.crashes = durablekeys.Crashes{}
 		p.save(min(p.nextTry, now))
-		p.announce()
+		p.k.result.schedule(p.position())
 		p.spend(b)
 		r.progress.Messages++
 	})
@@ -74,21 +74,21 @@ func (r *repair) discardMessages() error {
 // discard deletes the message with an ID, or all for "", and returns their number. A delivery may have the first ones, so
 // their receipts are released.
 func (p *pair) discard(id MessageID, o *outbox, b *budget) (count int) {
-	first, index := place(""), 0
-	p.scan(func(l Letter) bool {
+	first, index := rank(""), 0
+	p.scan(func(m Message) bool {
 		index++
-		if (id != "" && l.ID != id) || b.isSpent() {
+		if (id != "" && m.ID != id) || b.isSpent() {
 			if first == "" {
-				first = l.place
+				first = m.rank
 			}
 			return id != "" && count == 0
 		}
 
-		p.deleteLetter(l, o)
-		if index <= maxBatch && !l.Due.After(p.k.now.Add(ClockMargin)) {
-			p.release(l.ID, b)
+		p.deleteMessage(m, o)
+		if index <= maxBatch && !m.Due.After(p.k.now.Add(ClockMargin)) {
+			p.release(m.ID, b)
 		}
-		b.spend(p.messageName(l.place))
+		b.spend(p.messageName(m.rank))
 		count++
 		return true
 	})
@@ -141,7 +141,7 @@ func (k *key) listMessages(after string, limit int) (err error) {
 			}
 		}
 
-		w := p.waiting(letterAt(at, value))
+		w := p.waiting(messageAt(at, value))
 		list = append(list, w)
 		bytes += len(w.To) + len(w.JSON) + len(w.LastError) + 2*idLength
 		last = cursor
@@ -153,18 +153,18 @@ func (k *key) listMessages(after string, limit int) (err error) {
 }
 
 // splitMessageName returns the parts of a message's name after its hash tag.
-func splitMessageName(rest string) (ReceiverID, place) {
+func splitMessageName(rest string) (ReceiverID, rank) {
 	split := min(len(rest), len(receiverID("")))
-	return ReceiverID(rest[:split]), place(rest[split:])
+	return ReceiverID(rest[:split]), rank(rest[split:])
 }
 
 // waiting describes one of the pair's messages.
-func (p *pair) waiting(l Letter) durablekeys.Waiting {
-	w := durablekeys.Waiting{ID: string(l.ID), To: p.to, JSON: l.JSON, Due: l.Due.UTC()}
-	if byCalendar, hasMark := l.place.byCalendar(); hasMark {
+func (p *pair) waiting(m Message) durablekeys.Waiting {
+	w := durablekeys.Waiting{ID: string(m.ID), To: p.to, JSON: m.JSON, Due: m.Due.UTC()}
+	if byCalendar, hasMark := m.rank.byCalendar(); hasMark {
 		w.Due = byCalendar.time().UTC()
 	}
-	if l.place == p.first && p.failures > 0 {
+	if m.rank == p.first && p.failures > 0 {
 		w.Failures, w.LastError, w.NextTry = p.failures, p.lastError, time.UnixMilli(p.nextTry).UTC()
 	}
 	return w

@@ -14,7 +14,7 @@ import (
 //
 //	o{FROM}                  the number and size of all its messages
 //	p{FROM}RECEIVER          the pair's record
-//	m{FROM}RECEIVER PLACE    a message: its ID and its JSON. PLACE is its due time and its number in the pair
+//	m{FROM}RECEIVER RANK    a message: its ID and its JSON. RANK is its due time and its number in the pair
 //	d TIME {FROM}RECEIVER    nothing; it orders a shard's pairs by their next delivery
 
 // FirstPair comes before the positions of all pairs.
@@ -33,27 +33,27 @@ type MessageID string
 
 const idLength = 32
 
-// place orders the messages of a pair.
-type place string
+// rank orders the messages of a pair.
+type rank string
 
-func placeOf(due int64, number uint64) place { return place(timeText(due) + padded(number, 16)) }
+func rankOf(due int64, number uint64) rank { return rank(timeText(due) + padded(number, 16)) }
 
-// calendarMark is in the place of a message whose calendar time was set during a clock offset, from feature level 16. Its
-// due time is then only its next check. It sorts before the places of messages that are sent at that time.
+// calendarMark is in the rank of a message whose calendar time was set during a clock offset, from feature level 16. Its
+// due time is then only its next check. It sorts before the ranks of messages that are sent at that time.
 const calendarMark = "+"
 
-// checkedAt returns the place of such a message at its next check. p is its place by the calendar.
-func (p place) checkedAt(check int64) place { return place(timeText(check)+calendarMark) + p }
+// checkedAt returns the rank of such a message at its next check. p is its rank by the calendar.
+func (p rank) checkedAt(check int64) rank { return rank(timeText(check)+calendarMark) + p }
 
-// byCalendar is the inverse of checkedAt, for the places that have the mark.
-func (p place) byCalendar() (_ place, hasMark bool) {
+// byCalendar is the inverse of checkedAt, for the ranks that have the mark.
+func (p rank) byCalendar() (_ rank, hasMark bool) {
 	_, rest, hasMark := strings.Cut(string(p), calendarMark)
-	return place(rest), hasMark
+	return rank(rest), hasMark
 }
 
-func (p place) time() time.Time { return Position(duePairKind + p).Time() }
+func (p rank) time() time.Time { return Position(duePairKind + p).Time() }
 
-func (p place) due() int64 { return p.time().UnixMilli() }
+func (p rank) due() int64 { return p.time().UnixMilli() }
 
 // pair is the record of the messages from a key to another. Its times are in milliseconds.
 type pair struct {
@@ -61,8 +61,8 @@ type pair struct {
 	id ReceiverID
 
 	to string
-	// first is the place of the first message; "" for none.
-	first place
+	// first is the rank of the first message; "" for none.
+	first rank
 	// sent counts the messages. clock is the time of the last, so that a leader whose clock is behind keeps their order.
 	sent  uint64
 	clock int64
@@ -78,7 +78,7 @@ type pair struct {
 
 func (p *pair) name() string { return pairKind + tagOf(p.k.name) + string(p.id) }
 
-func (p *pair) messageName(at place) string {
+func (p *pair) messageName(at rank) string {
 	return messageKind + tagOf(p.k.name) + string(p.id) + string(at)
 }
 
@@ -101,7 +101,7 @@ func (k *key) parsePair(id ReceiverID, stored string) (*pair, error) {
 	p := &pair{k: k, id: id}
 	in := replica.Reader{B: []byte(stored)}
 	p.sent, p.clock, p.nextTry, p.failures = in.Uint(), int64(in.Uint()), int64(in.Uint()), int(in.Uint())
-	p.to, p.first, p.lastError = string(in.Bytes()), place(in.Bytes()), string(in.Bytes())
+	p.to, p.first, p.lastError = string(in.Bytes()), rank(in.Bytes()), string(in.Bytes())
 	for n := in.Uint(); n > 0 && !in.Bad; n-- {
 		p.delivered = append(p.delivered, MessageID(in.Bytes()))
 	}
@@ -145,36 +145,29 @@ func (p *pair) remove() {
 	p.k.shard.Delete(p.name())
 }
 
-// announce has the shard searched from the pair's position on.
-func (p *pair) announce() {
-	if posted := &p.k.result.Posted; *posted == "" || p.position() < *posted {
-		*posted = p.position()
-	}
-}
-
 // scan yields the pair's messages in order.
-func (p *pair) scan(yield func(Letter) bool) {
+func (p *pair) scan(yield func(Message) bool) {
 	if p.first == "" {
 		return
 	}
 
 	prefix := p.messageName("")
 	p.k.shard.Scan(p.messageName(p.first), prefix, func(name, value string) bool {
-		return yield(letterAt(place(name[len(prefix):]), value))
+		return yield(messageAt(rank(name[len(prefix):]), value))
 	})
 }
 
-// letterAt decodes the entry of a message.
-func letterAt(at place, value string) Letter {
+// messageAt decodes the entry of a message.
+func messageAt(at rank, value string) Message {
 	split := min(idLength, len(value))
-	return Letter{ID: MessageID(value[:split]), JSON: value[split:], Due: time.UnixMilli(at.due()), place: at}
+	return Message{ID: MessageID(value[:split]), JSON: value[split:], Due: time.UnixMilli(at.due()), rank: at}
 }
 
-// deleteLetter deletes a message, and takes it from the count of an outbox.
-func (p *pair) deleteLetter(l Letter, o *outbox) {
-	p.k.shard.Delete(p.messageName(l.place))
+// deleteMessage deletes a message, and takes it from the count of an outbox.
+func (p *pair) deleteMessage(m Message, o *outbox) {
+	p.k.shard.Delete(p.messageName(m.rank))
 	o.count--
-	o.bytes -= len(l.JSON)
+	o.bytes -= len(m.JSON)
 }
 
 // outbox counts the messages of a key.

@@ -51,8 +51,6 @@ type storedReceipt struct {
 
 func (k *key) receiptName(r *Receipt) string { return receiptKind + tagOf(k.name) + r.Name }
 
-func (k *key) receivedName(id MessageID) string { return receivedKind + tagOf(k.name) + string(id) }
-
 func (k *key) receipt(r *Receipt) (stored storedReceipt, exists bool, err error) {
 	value, exists := k.shard.Get(k.receiptName(r))
 	if !exists {
@@ -76,46 +74,32 @@ func parseReceipt(value string) (stored storedReceipt, err error) {
 	return stored, nil
 }
 
-// findReceipt reports whether the turn has taken effect, and returns its response. A client's repeat extends its receipt.
-func (t *Turn) findReceipt(k *key) (response string, isDone bool, err error) {
-	if t.Message.ID != "" {
-		_, isDone = k.shard.Get(k.receivedName(t.Message.ID))
-		return "", isDone, nil
-	}
-	if t.Receipt.Name == "" {
-		return "", false, nil
-	}
-
-	stored, exists, err := k.receipt(&t.Receipt)
+// find implements [Cause]. A client's repeat extends its receipt.
+func (r *Receipt) find(k *key) (response string, isDone bool, err error) {
+	stored, exists, err := k.receipt(r)
 	switch {
-	case !exists || stored.number < t.Receipt.Number:
+	case !exists || stored.number < r.Number:
 		return "", false, err
-	case stored.number > t.Receipt.Number: // nobody waits for this copy
+	case stored.number > r.Number: // nobody waits for this copy
 		return "", false, fsm.Errorf(fsm.UnknownOutcome, "", "", "a later request has replaced this one's receipt")
-	case !t.Receipt.matches(stored.fingerprint):
+	case !r.matches(stored.fingerprint):
 		return "", false, fsm.Errorf(fsm.KeyReused, "", "", "a request with this Idempotency-Key has already been executed, with another method, target, body, cookies or credentials")
 	}
 
 	// An extension rewrites the response, so the margin must be used up first.
-	if t.Receipt.IsClients() && stored.expires < k.now.Add(t.Receipt.Keep).UnixMilli() {
-		k.storeReceipt(&t.Receipt, stored)
+	if r.IsClients() && stored.expires < k.now.Add(r.Keep).UnixMilli() {
+		k.storeReceipt(r, stored)
 	}
 	return stored.response, true, nil
 }
 
-func (t *Turn) putReceipt(k *key, response []byte) {
-	if t.Message.ID != "" {
-		name := k.receivedName(t.Message.ID)
-		if _, isReleased := k.shard.Get(name); !isReleased { // a message that is discarded during its turn is released early
-			k.shard.Put(name, "")
-		}
+// consume implements [Cause].
+func (r *Receipt) consume(k *key, response []byte) error {
+	earlier, _, err := k.receipt(r)
+	if err == nil {
+		k.storeReceipt(r, storedReceipt{number: r.Number, expires: earlier.expires, fingerprint: r.Fingerprint, response: string(response)})
 	}
-	if t.Receipt.Name == "" {
-		return
-	}
-
-	earlier, _, _ := k.receipt(&t.Receipt) // Begin has reported a damaged one
-	k.storeReceipt(&t.Receipt, storedReceipt{number: t.Receipt.Number, expires: earlier.expires, fingerprint: t.Receipt.Fingerprint, response: string(response)})
+	return err
 }
 
 // storeReceipt writes a receipt, and raises its expiry to cover r.Keep from now.
@@ -125,13 +109,4 @@ func (k *key) storeReceipt(r *Receipt, stored storedReceipt) {
 	var spare [64]byte
 	start := replica.AppendText(appendNumbers(spare[:0], stored.number, uint64(expires)), stored.fingerprint)
 	k.shard.PutUntil(k.receiptName(r), string(start)+stored.response, expires)
-}
-
-// Release lets the receipts of messages expire, because their sender has deleted them. Until then they have no expiry.
-func Release(shard Shard, receiver string, ids []MessageID, now time.Time) Result {
-	k := key{shard: shard, name: HeadName(receiver)}
-	for _, id := range ids {
-		shard.PutUntil(k.receivedName(id), "", now.Add(DeliveryWindow+ClockMargin).UnixMilli())
-	}
-	return Result{IsUpkeep: true}
 }

@@ -90,7 +90,7 @@ func CheckValue(v durablekeys.Value) error {
 type repair struct {
 	*durablekeys.Repair
 	k        *key
-	chores   *chores
+	cleanup  *cleanup
 	progress Progress
 }
 
@@ -107,8 +107,8 @@ var repairs = map[durablekeys.Action]func(*repair) error{
 
 // repair carries out a repair, unless its receipt shows that it has taken effect.
 func (k *key) repair(asked *durablekeys.Repair, startBy time.Time) error {
-	t := Turn{Receipt: Receipt{Name: repairReceipt + asked.ID, Fingerprint: fingerprintOf(asked), Keep: durablekeys.RepairTTL}}
-	response, isDone, err := t.findReceipt(k)
+	receipt := Receipt{Name: repairReceipt + asked.ID, Fingerprint: fingerprintOf(asked), Keep: durablekeys.RepairTTL}
+	response, isDone, err := receipt.find(k)
 	switch isOther := fsm.KindOf(err) == fsm.KeyReused; {
 	case isOther && asked.Action == durablekeys.Stage: // a late copy finds the receipt of the last part
 		k.result.Response = Progress{Revision: k.head.revision}.append(nil)
@@ -126,7 +126,7 @@ func (k *key) repair(asked *durablekeys.Repair, startBy time.Time) error {
 	}
 
 	r := &repair{Repair: asked, k: k}
-	if r.chores, err = k.loadChores(); err != nil {
+	if r.cleanup, err = k.loadCleanup(); err != nil {
 		return err
 	}
 	if err := repairs[r.Action](r); err != nil {
@@ -134,15 +134,15 @@ func (k *key) repair(asked *durablekeys.Repair, startBy time.Time) error {
 	}
 
 	if k.head.revision != k.was.revision {
-		r.chores.unrenewed = k.head.revision
+		r.cleanup.unrenewed = k.head.revision
 		r.progress.Unrenewed = k.head.revision
 	}
-	r.chores.save()
+	r.cleanup.save()
 
 	r.progress.Revision = k.head.revision
 	k.result.Response = r.progress.append(nil)
 	if r.Action != durablekeys.Stage {
-		t.putReceipt(k, k.result.Response)
+		return receipt.consume(k, k.result.Response)
 	}
 	return nil
 }
@@ -170,7 +170,7 @@ func (r *repair) set() error { return r.write(r.Values, nil) }
 
 // stage adds the values to the key's upload. A first part abandons any other upload.
 func (r *repair) stage() error {
-	u := &r.chores.upload
+	u := &r.cleanup.upload
 	switch {
 	case u.id == r.ID && r.Part < u.parts && r.Action == durablekeys.Stage: // it is a repeat
 		return nil
@@ -206,8 +206,8 @@ func (r *repair) replace() error {
 	if err := r.stage(); err != nil {
 		return err
 	}
-	u := r.chores.upload
-	r.chores.upload = upload{}
+	u := r.cleanup.upload
+	r.cleanup.upload = upload{}
 
 	r.k.head.generation = u.generation
 	r.k.head.count, r.k.head.bytes = u.count, u.bytes
@@ -236,12 +236,12 @@ func (r *repair) delete() error {
 			WithHint("nothing was changed; wait until they are delivered, or discard them first")
 	}
 
-	r.chores.upload = upload{}
+	r.cleanup.upload = upload{}
 	if err := r.replace(); err != nil {
 		return err
 	}
 
-	r.chores.receiptsFrom = r.k.emptyReceipts(r.k.receiptName(&Receipt{}), new(budget))
+	r.cleanup.receiptsFrom = r.k.emptyReceipts(r.k.receiptName(&Receipt{}), new(budget))
 	r.k.result.IsUpkeep = true
 	return nil
 }

@@ -77,11 +77,11 @@ func (s *shard) sweep(key string, renewed uint64) entries.Progress {
 	return p
 }
 
-// finishChores does what the leader does with chores that nobody finishes, and lets the receipts expire.
-func (s *shard) finishChores() {
+// finishCleanup does what the leader does with cleanup that nobody finishes, and lets the receipts expire.
+func (s *shard) finishCleanup() {
 	for range 10 {
 		s.wait(time.Minute)
-		due, _ := entries.FindDue(s.scanAll, entries.FirstChore, s.now, 100)
+		due, _ := entries.FindDue(s, entries.FirstCleanup, s.now, 100)
 		for _, d := range due {
 			s.sweep(d.Key, s.sweep(d.Key, 0).Unrenewed)
 		}
@@ -210,7 +210,7 @@ func TestRepairsAgainstAModel(t *testing.T) {
 			maps.DeleteFunc(s.entries, func(_ string, value *string) bool { return value == nil })
 		}
 
-		s.finishChores()
+		s.finishCleanup()
 		s.wantValues(key, want)
 		if left := slices.DeleteFunc(s.names(), func(name string) bool { return name[0] == 'f' }); len(left) != len(want)+min(1, len(want)) {
 			t.Errorf("seed %d: %d entries are left for %d values", seed, len(left), len(want))
@@ -284,7 +284,7 @@ func TestALateRepairIsRefused(t *testing.T) {
 func TestARepairThatDeletesEmptiesAllReceipts(t *testing.T) {
 	s, key := newShard(t), strings.Repeat("\xff", durablekeys.MaxKey)
 	request := func(n int) entries.Turn {
-		return entries.Turn{Key: key, Receipt: entries.Receipt{Name: fmt.Sprint("c", n), Keep: time.Hour}}
+		return entries.Turn{Key: key, Cause: &entries.Receipt{Name: fmt.Sprint("c", n), Keep: time.Hour}}
 	}
 	for n := range 200 {
 		if _, err := s.take(request(n), sets(`"secret"`, "x"), "HTTP/1.1 201 Created\r\nName: secret\r\n\r\nsecret"); err != nil {
@@ -318,16 +318,16 @@ func TestARepairDiscardsMessages(t *testing.T) {
 	}
 	s.mustTake(entries.Turn{Key: "a"}, entries.Effects{Send: []durablekeys.Message{{To: "c", JSON: []byte("2"), Delay: time.Hour}}})
 	underWay := s.firstBatch()
-	received := entries.Turn{Key: "b", Message: underWay.Letters[0]}
+	received := entries.Turn{Key: "b", Cause: underWay.Messages[0]}
 	view, _ := received.Begin(s, nil, s.now)
 
 	// The failure of a discarded message is not the next one's.
-	s.mustRepair(durablekeys.Repair{Key: "a", Action: durablekeys.DiscardMessages, Message: string(received.Message.ID)})
-	if _, err := entries.SettleBatch(s, underWay, entries.BatchOutcome{Failure: "bad", Crashed: 1}, s.now); err != nil {
+	s.mustRepair(durablekeys.Repair{Key: "a", Action: durablekeys.DiscardMessages, Message: string(underWay.Messages[0].ID)})
+	if _, err := entries.SettleBatch(s, underWay, entries.BatchOutcome{Failure: &durablekeys.Failure{Error: "bad", Crashed: 1}}, s.now); err != nil {
 		t.Fatal(err)
 	}
 	next := s.firstBatch()
-	if next.Failures != 0 || next.Crashes.Count != 0 || next.Letters[0].ID != underWay.Letters[1].ID {
+	if next.Failures != 0 || next.Crashes.Count != 0 || next.Messages[0].ID != underWay.Messages[1].ID {
 		t.Errorf("the next batch has %d failures, and begins with another message", next.Failures)
 	}
 
@@ -355,10 +355,10 @@ func TestADiscardedTimerDoesNotReviveItsKey(t *testing.T) {
 
 	s.mustRepair(durablekeys.Repair{Key: "a", Action: durablekeys.DiscardMessages})
 	s.mustRepair(durablekeys.Repair{Key: "a", Action: durablekeys.Delete})
-	s.mustTake(entries.Turn{Key: "a", Message: underWay.Letters[0], StartBy: underWay.StartBy}, sets("1", "revived"))
+	s.mustTake(entries.Turn{Key: "a", Cause: underWay.Messages[0], StartBy: underWay.StartBy}, sets("1", "revived"))
 	s.wantValues("a", nil)
 
-	s.finishChores()
+	s.finishCleanup()
 	if left := s.names(); len(left) != 1 || left[0][0] != 'f' {
 		t.Errorf("the entries %q are left", left)
 	}

@@ -11,7 +11,7 @@ import (
 // Op is what a request asks for.
 type Op byte
 
-// Read and Write come from a key's owner, Inspect from an operator, and Ring and Settle from the deliverer of alarms.
+// Read and Write come from a key's owner, Inspect from an operator, and Ring and Settle from the delivery of an alarm.
 const (
 	Read Op = iota + 1
 	Write

@@ -16,14 +16,14 @@ var rules = []fsmtest.Rule{
 
 	{Name: "a late copy of a request is refused", File: "turn.go", With: "now.After(t.StartBy)", Without: "false"},
 	{Name: "a turn commits only on what it has seen", File: "turn.go", With: "!k.isAt(seen)", Without: "false"},
-	{Name: "a message has a receipt", File: "receipt.go", With: `return "", isDone, nil`, Without: `return "", false, nil`},
-	{Name: "a released receipt outlives the deliveries", File: "receipt.go", With: "DeliveryWindow+ClockMargin", Without: "0"},
-	{Name: "no message is early", File: "message.go", With: "l.Due.After(now)", Without: "false"},
+	{Name: "a message has a receipt", File: "received.go", With: `return "", isDone, nil`, Without: `return "", false, nil`},
+	{Name: "a released receipt outlives the deliveries", File: "received.go", With: "DeliveryWindow+ClockMargin", Without: "0"},
+	{Name: "no message is early", File: "message.go", With: "m.Due.After(now)", Without: "false"},
 
 	{Name: "a repair takes effect once", File: "repair.go", With: "isDone || err != nil", Without: "isDone && err != nil"},
 	{Name: "an emptied head outlasts its old values", File: "key.go", With: " && !k.keepsEmptyHead()", Without: ""},
-	{Name: "a sweep spares the upload", File: "chores.go", With: " || generation == upload", Without: ""},
-	{Name: "only a later renewal counts", File: "chores.go", With: " && c.unrenewed <= renewed", Without: ""},
+	{Name: "a sweep spares the upload", File: "cleanup.go", With: " || generation == upload", Without: ""},
+	{Name: "only a later renewal counts", File: "cleanup.go", With: " && c.unrenewed <= renewed", Without: ""},
 	{Name: "a job sees one generation", File: "generation.go", With: "generation != c.generation", Without: "generation > 0 && c.generation == 0"},
 }
 

@@ -1,6 +1,8 @@
 package entries
 
 import (
+	"bytes"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,15 +13,21 @@ import (
 // A turn has two steps, each under the shard's lock: Begin reads what the program gets, and Commit applies its reply. The
 // caller keeps the key's other turns out between them, and makes sure that both happen under one leader. See ADR 129.
 
-// Turn names the cause of a turn: a request's Receipt, a Message or an Alarm. One without a cause only reads.
+// Turn is one change or read of a key by its program.
 type Turn struct {
-	Key     string
-	Receipt Receipt
-	Message Letter
-	// Alarm is the revision that set the alarm.
-	Alarm uint64
+	Key string
+	// Cause is nil for a turn that only reads.
+	Cause Cause
 	// StartBy, unless it is zero, is when the turn must have begun. Its receipt may have expired after that.
 	StartBy time.Time
+}
+
+// Cause is why a turn runs, such as a request's [*Receipt], a [Message] or a [RingingAlarm]. It takes effect once.
+type Cause interface {
+	// find reports whether the cause has taken effect, and returns its response if it has one. An error refuses the turn.
+	find(k *key) (response string, isDone bool, err error)
+	// consume records that the cause takes effect, before the turn's other writes. An error refuses the commit.
+	consume(k *key, response []byte) error
 }
 
 // Text is a value as it is stored.
@@ -45,6 +53,15 @@ type View struct {
 	Alarm time.Time
 }
 
+// Find returns the JSON of a value that the view has, or "".
+func (v *View) Find(name string) string {
+	n, exists := slices.BinarySearchFunc(v.Values, name, func(t Text, name string) int { return strings.Compare(t.Name, name) })
+	if !exists {
+		return ""
+	}
+	return v.Values[n].JSON
+}
+
 // Version identifies the state that a turn has read.
 type Version struct {
 	revision uint64
@@ -61,6 +78,22 @@ type Effects struct {
 	Send   []durablekeys.Message
 }
 
+// IsEmpty reports whether there are none.
+func (e *Effects) IsEmpty() bool { return len(e.Values) == 0 && e.Alarm == nil && len(e.Send) == 0 }
+
+// Changes reports whether the effects do more than send back what a turn has got.
+func (e *Effects) Changes(v *View) bool {
+	isChanged := func(value durablekeys.Value) bool {
+		isUnknown := v.IsTooLarge || FolderOf(value.Name) != ""
+		return isUnknown || !bytes.Equal(durablekeys.Shorten([]byte(v.Find(value.Name))), durablekeys.Shorten(value.JSON))
+	}
+	movesAlarm := e.Alarm != nil && (e.Alarm.At.IsZero() || !e.Alarm.At.Equal(v.Alarm))
+
+	others := *e
+	others.Values, others.Alarm = nil, nil
+	return movesAlarm || !others.IsEmpty() || slices.ContainsFunc(e.Values, isChanged)
+}
+
 // Check refuses effects that are past the limits whatever the key has.
 func (e *Effects) Check() error { return checkValues(e.Values) }
 
@@ -74,8 +107,10 @@ func (t *Turn) Begin(shard Shard, queries []durablekeys.Query, now time.Time) (v
 		return v, err
 	}
 
-	if v.Response, v.IsDone, err = t.findReceipt(k); v.IsDone || err != nil {
-		return v, err
+	if t.Cause != nil {
+		if v.Response, v.IsDone, err = t.Cause.find(k); v.IsDone || err != nil {
+			return v, err
+		}
 	}
 	if !t.StartBy.IsZero() && now.After(t.StartBy) {
 		return v, fsm.Errorf(fsm.Unavailable, "", "", "the key's turn has not come in time")
@@ -87,7 +122,7 @@ func (t *Turn) Begin(shard Shard, queries []durablekeys.Query, now time.Time) (v
 	if !a.isRinging {
 		v.Version.pendingAlarm = a.id
 	}
-	if a.id != 0 && t.Alarm == 0 {
+	if a.id != 0 && !t.isAlarm() {
 		v.Alarm = time.UnixMilli(a.at)
 	}
 
@@ -100,13 +135,12 @@ func (t *Turn) Begin(shard Shard, queries []durablekeys.Query, now time.Time) (v
 
 func (t *Turn) open(shard Shard, now time.Time) (*key, error) {
 	k := &key{shard: shard, name: HeadName(t.Key), now: now}
-	if err := k.load(); err != nil {
-		return nil, err
-	}
-	if t.Alarm != 0 && !k.rings(t.Alarm) {
-		return nil, fsm.Errorf(durablekeys.Moved, "", "", "the alarm has been moved, cancelled or handled")
-	}
-	return k, nil
+	return k, k.load()
+}
+
+func (t *Turn) isAlarm() bool {
+	_, is := t.Cause.(RingingAlarm)
+	return is
 }
 
 // readTopLevel skips each folder with one search, so its cost does not depend on the values in folders.
@@ -178,6 +212,11 @@ func (t *Turn) Commit(shard Shard, seen Version, e *Effects, response []byte, no
 	if !k.isAt(seen) {
 		return Result{}, fsm.Errorf(fsm.StaleRevision, "", "", "the key has changed during the turn")
 	}
+	if t.Cause != nil {
+		if err := t.Cause.consume(k, response); err != nil {
+			return Result{}, err
+		}
+	}
 
 	change := durablekeys.Change{Revision: k.head.revision, Values: e.Values, Alarm: t.alarmChange(k, e.Alarm)}
 	if len(change.Values) > 0 || change.Alarm != nil {
@@ -191,7 +230,6 @@ func (t *Turn) Commit(shard Shard, seen Version, e *Effects, response []byte, no
 		}
 	}
 
-	t.putReceipt(k, response)
 	frees := k.result.IsUpkeep || t.drains(k)
 	k.result.IsUpkeep = frees && len(e.Send) == 0 && len(response) <= smallResponse
 	return k.result, nil
@@ -199,7 +237,8 @@ func (t *Turn) Commit(shard Shard, seen Version, e *Effects, response []byte, no
 
 // drains reports whether a turn stores about as much as its message took. A store that is full of messages must deliver those.
 func (t *Turn) drains(k *key) bool {
-	return t.Message.ID != "" && k.head.count <= k.was.count+1 && k.head.bytes <= k.was.bytes+len(t.Message.JSON)+idLength
+	m, isMessage := t.Cause.(Message)
+	return isMessage && k.head.count <= k.was.count+1 && k.head.bytes <= k.was.bytes+len(m.JSON)+idLength
 }
 
 // isAt reports whether the key is as a turn has seen it. An alarm that has begun to ring changes nothing for a turn.
@@ -214,9 +253,9 @@ func (k *key) isAt(seen Version) bool {
 // if it names its present time, also while it rings.
 func (t *Turn) alarmChange(k *key, asked *durablekeys.AlarmChange) *durablekeys.AlarmChange {
 	switch {
-	case t.Alarm != 0 && asked == nil:
+	case t.isAlarm() && asked == nil:
 		return &durablekeys.AlarmChange{Cancel: true}
-	case t.Alarm == 0 && asked != nil && k.head.alarm.id != 0 && !asked.At.IsZero() && roundUp(asked.At) == k.head.alarm.at:
+	case !t.isAlarm() && asked != nil && k.head.alarm.id != 0 && !asked.At.IsZero() && roundUp(asked.At) == k.head.alarm.at:
 		return nil
 	}
 	return asked
@@ -224,11 +263,13 @@ func (t *Turn) alarmChange(k *key, asked *durablekeys.AlarmChange) *durablekeys.
 
 // outboxShare returns how full a turn may make its key's outbox.
 func (t *Turn) outboxShare(e *Effects) share {
-	switch {
-	case t.Receipt.Name != "":
+	switch t.Cause.(type) {
+	case *Receipt:
 		return ofClients
-	case t.Message.ID != "" && len(e.Send) == 1:
-		return ofForwards
+	case Message:
+		if len(e.Send) == 1 {
+			return ofForwards
+		}
 	}
 	return ofOthers
 }

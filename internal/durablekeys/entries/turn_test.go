@@ -112,7 +112,7 @@ func TestAReceiptLastsAsLongAsACopyOfItsRequestMayBegin(t *testing.T) {
 	} {
 		s.wait(step.after)
 		padding := strings.Repeat(" ", 200)
-		got, err := s.take(entries.Turn{Key: "a", Receipt: step.receipt, StartBy: began.Add(step.startBy)}, entries.Effects{}, fmt.Sprint(padding, n))
+		got, err := s.take(entries.Turn{Key: "a", Cause: &step.receipt, StartBy: began.Add(step.startBy)}, entries.Effects{}, fmt.Sprint(padding, n))
 		if err != nil {
 			got = padding + string(fsm.KindOf(err))
 		}
@@ -141,7 +141,7 @@ func TestARepeatExtendsItsReceiptOnceTheMarginIsUsedUp(t *testing.T) {
 		{keep + entries.ClockMargin, first, "4", true},
 	} {
 		s.wait(step.after)
-		got, err := s.take(entries.Turn{Key: "a", Receipt: step.receipt}, entries.Effects{}, fmt.Sprint(n))
+		got, err := s.take(entries.Turn{Key: "a", Cause: &step.receipt}, entries.Effects{}, fmt.Sprint(n))
 		if got != step.want || err != nil || (len(s.written) > 0) != step.writes {
 			t.Errorf("step %d has got %q, and written %q: %v", n, got, s.written, err)
 		}
@@ -184,7 +184,7 @@ func TestWhatMayHappenBetweenATurnsSteps(t *testing.T) {
 func TestOnlyItsOwnTurnClearsARingingAlarm(t *testing.T) {
 	s := newShard(t)
 	s.mustTake(entries.Turn{Key: "a"}, entries.Effects{Alarm: &durablekeys.AlarmChange{}})
-	own := entries.Turn{Key: "a", Alarm: s.must("a", entries.Request{Op: entries.Ring}).Alarm.ID}
+	own := entries.Turn{Key: "a", Cause: entries.RingingAlarm(s.must("a", entries.Request{Op: entries.Ring}).Alarm.ID)}
 
 	at := s.view("a").Alarm
 	s.mustTake(entries.Turn{Key: "a"}, entries.Effects{Alarm: &durablekeys.AlarmChange{At: at}})
@@ -238,10 +238,10 @@ func (c *touches) Scan(from, prefix string, yield func(name, value string) bool)
 func TestATurnCostsTheSameHoweverLargeItsFolders(t *testing.T) {
 	cost := func(values int) (read, written int) {
 		s := &touches{shard: newShard(t)}
-		turn := entries.Turn{Key: "a", Receipt: entries.Receipt{Name: "c"}}
+		turn := entries.Turn{Key: "a", Cause: &entries.Receipt{Name: "c"}}
 		_, _ = turn.Commit(s, s.view("a").Version, new(sets("1", append(valueNames("items/", values), "a", "z")...)), nil, s.now)
 
-		s.read, s.written, turn.Receipt.Name = 0, nil, "d"
+		s.read, s.written, turn.Cause = 0, nil, &entries.Receipt{Name: "d"}
 		v, err := turn.Begin(s, []durablekeys.Query{{Prefix: "items/", After: "items/00020", Limit: 10}}, s.now)
 		if err == nil {
 			_, err = turn.Commit(s, v.Version, new(sets("1", "items/new")), nil, s.now)
@@ -270,9 +270,9 @@ func TestAFullOutboxRefusesClientsFirst(t *testing.T) {
 	}{{false, 1, perShare}, {true, 2, 2 * perShare}, {true, 1, 4 * perShare}} {
 		var err error
 		for ; err == nil && waiting < 5*perShare; waiting += c.perTurn {
-			turn := entries.Turn{Key: "a", Receipt: entries.Receipt{Name: fmt.Sprint(waiting)}}
+			turn := entries.Turn{Key: "a", Cause: &entries.Receipt{Name: fmt.Sprint(waiting)}}
 			if c.isMessage {
-				turn = entries.Turn{Key: "a", Message: entries.Letter{ID: entries.MessageID(fmt.Sprint(waiting))}}
+				turn = entries.Turn{Key: "a", Cause: entries.Message{ID: entries.MessageID(fmt.Sprint(waiting, c.perTurn))}}
 			}
 			_, err = s.take(turn, entries.Effects{Send: slices.Repeat([]durablekeys.Message{large}, c.perTurn)}, "")
 		}
@@ -284,14 +284,14 @@ func TestAFullOutboxRefusesClientsFirst(t *testing.T) {
 	}
 
 	many := entries.Effects{Send: slices.Repeat([]durablekeys.Message{{To: "a"}}, durablekeys.MaxOutbox+1)}
-	if _, err := s.take(entries.Turn{Key: "b", Receipt: entries.Receipt{Name: "c"}}, many, ""); fsm.KindOf(err) != fsm.Exhausted {
+	if _, err := s.take(entries.Turn{Key: "b", Cause: &entries.Receipt{Name: "c"}}, many, ""); fsm.KindOf(err) != fsm.Exhausted {
 		t.Errorf("too many small messages: %v", err)
 	}
 }
 
 func TestAFullStoreAcceptsTurnsThatFreeMemory(t *testing.T) {
-	request := entries.Turn{Key: "a", Receipt: entries.Receipt{Name: "c"}}
-	message := entries.Turn{Key: "a", Message: entries.Letter{ID: "1", JSON: "1"}}
+	request := entries.Turn{Key: "a", Cause: &entries.Receipt{Name: "c"}}
+	message := entries.Turn{Key: "a", Cause: entries.Message{ID: "1", JSON: "1"}}
 	for n, c := range []struct {
 		turn     entries.Turn
 		effects  entries.Effects

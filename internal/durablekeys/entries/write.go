@@ -36,8 +36,9 @@ func (k *key) write(c durablekeys.Change) error {
 		}
 	}
 
+	setsAlarm := k.head.alarm.id != 0 && k.head.alarm.id != k.was.alarm.id
 	removes := k.head.count < k.was.count || (k.head.alarm.id == 0 && k.was.alarm.id != 0)
-	k.result.IsUpkeep = removes && !stores && k.result.Scheduled == ""
+	k.result.IsUpkeep = removes && !stores && !setsAlarm
 	return nil
 }
 

@@ -8,9 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
-	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
 const (
@@ -38,10 +36,6 @@ type Store interface {
 	// Do has the leader of a key's shard carry out a request, and returns its response once that is committed. Unless
 	// keyspace is 0, the group's data must have that ID.
 	Do(ctx context.Context, group string, keyspace uint64, key string, r *entries.Request) ([]byte, error)
-
-	// ChoreAgenda and FindDue are those of [alarms.Store], for the keys that have chores.
-	ChoreAgenda() *alarms.Agenda
-	FindDue(shard replica.ID, from entries.Position, limit int) alarms.Found
 }
 
 // Repairer implements [durablekeys.Repairer].
@@ -54,14 +48,14 @@ type Repairer struct {
 func (r Repairer) Repair(ctx context.Context, data *fsm.Keyspace, repairs []durablekeys.Repair) []durablekeys.Repaired {
 	b := batch{Repairer: r, group: data.Durable, keyspace: data.ID}
 	results := make([]durablekeys.Repaired, len(repairs))
-	chores := make([]chore, len(repairs))
+	cleanups := make([]cleanup, len(repairs))
 	inParallel(len(repairs), func(n int) {
 		p, err := b.commit(ctx, &repairs[n])
 		results[n] = durablekeys.Repaired{Revision: p.Revision, Messages: p.Messages, HasMore: p.HasMore, Err: err}
-		chores[n] = chore{key: repairs[n].Key, unrenewed: p.Unrenewed}
+		cleanups[n] = cleanup{key: repairs[n].Key, unrenewed: p.Unrenewed}
 	})
 
-	for n, err := range b.finish(ctx, chores) {
+	for n, err := range b.finish(ctx, cleanups) {
 		if err != nil {
 			results[n].Err = fsm.Errorf(fsm.UnknownOutcome, "", "", "the key was changed, but its owner's cache or its old values may still be there: %v", err).
 				WithHint("the cluster finishes that by itself")

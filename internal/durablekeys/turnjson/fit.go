@@ -1,12 +1,10 @@
 package turnjson
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
@@ -21,7 +19,7 @@ func (r *Reply) Fit(v *entries.View, onlyReads bool) error {
 		return nil
 	case v.IsTooLarge && len(v.Pages) == 0:
 		return errors.New("the key has more values than a turn can carry, so values was null, and the first reply must be a read")
-	case onlyReads && r.changes(v):
+	case onlyReads && r.Changes(v):
 		return errors.New("it has values, an alarm or messages, but a GET or HEAD cannot change anything; use POST")
 	case !v.IsTooLarge && !entries.FitsTurn(r.sizeAfter(v)):
 		return fmt.Errorf("the key would have more than %d values and folders, or %d bytes, outside its folders; give values names with a slash, such as items/17",
@@ -36,29 +34,9 @@ func (r *Reply) OnlyAsksAgain(v *entries.View) bool {
 	switch r.Status {
 	case http.StatusTemporaryRedirect, http.StatusPermanentRedirect, http.StatusUnauthorized,
 		http.StatusRequestTimeout, http.StatusTooEarly, http.StatusTooManyRequests:
-		return !r.changes(v)
+		return !r.Changes(v)
 	}
 	return false
-}
-
-// find returns the JSON of a value that the turn has carried, or "".
-func find(v *entries.View, name string) string {
-	n, exists := slices.BinarySearchFunc(v.Values, name, func(t entries.Text, name string) int { return strings.Compare(t.Name, name) })
-	if !exists {
-		return ""
-	}
-	return v.Values[n].JSON
-}
-
-// changes reports whether a reply does more than send back what it has got.
-func (r *Reply) changes(v *entries.View) bool {
-	isChanged := func(value durablekeys.Value) bool {
-		isUnknown := v.IsTooLarge || entries.FolderOf(value.Name) != ""
-		return isUnknown || !bytes.Equal(durablekeys.Shorten([]byte(find(v, value.Name))), durablekeys.Shorten(value.JSON))
-	}
-
-	movesAlarm := r.Alarm != nil && (r.Alarm.At.IsZero() || !r.Alarm.At.Equal(v.Alarm))
-	return movesAlarm || len(r.Send) > 0 || slices.ContainsFunc(r.Values, isChanged)
 }
 
 // sizeAfter returns what the key's next turn would carry. It assumes that no folder gets empty.
@@ -80,7 +58,7 @@ func (r *Reply) sizeAfter(v *entries.View) (count, size int) {
 			continue
 		}
 
-		if old := find(v, value.Name); old != "" {
+		if old := v.Find(value.Name); old != "" {
 			count, size = count-1, size-len(value.Name)-len(old)
 		}
 		if value.JSON != nil {

@@ -129,7 +129,7 @@ func ParseReply(text []byte, maxResponse int) (*Reply, error) {
 		return nil, err
 	}
 
-	if r.Read != nil && (hasResponse || len(r.Values) > 0 || r.Alarm != nil || len(r.Send) > 0) {
+	if r.Read != nil && (hasResponse || !r.IsEmpty()) {
 		return nil, errors.New("it has read together with other fields, which would be lost: the turn runs again after a read")
 	}
 	return r, nil

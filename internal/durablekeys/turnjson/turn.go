@@ -14,8 +14,10 @@ import (
 // noRequest has the members of a request for the other kinds of turn, so that a program can read them in any turn.
 const noRequest = `"method":"","path":"","query":"","headers":{},"text":""`
 
-// AlarmFields returns the members of an alarm's turn that describe its cause.
-func AlarmFields() []byte { return []byte(`"kind":"alarm",` + noRequest + `,"body":null`) }
+// ScheduledFields returns the members that describe the cause of a turn which a key has scheduled for itself. body is JSON.
+func ScheduledFields(kind, body string) []byte {
+	return []byte(`"kind":"` + kind + `",` + noRequest + `,"body":` + body)
+}
 
 // MessageFields returns the members of a message's turn that describe its cause.
 func MessageFields(from, body string) []byte {

@@ -60,9 +60,9 @@ func TestTurns(t *testing.T) {
 			`"kind":"request","method":"PUT","path":"/","query":"","headers":{},"body":null,"text":null,"base64":"/w=="` + noState},
 		{turnjson.MessageFields("b\xff", "[1]"), entries.View{},
 			`"kind":"message",` + noRequest + `"from":"b\ufffd","fromBase64":"Yv8=","body":[1]` + noState},
-		{turnjson.AlarmFields(), entries.View{IsTooLarge: true},
+		{turnjson.ScheduledFields("alarm", "null"), entries.View{IsTooLarge: true},
 			`"kind":"alarm",` + noRequest + `"body":null,"alarm":null,"values":null,"folders":[],"reads":[]}`},
-		{turnjson.AlarmFields(), full,
+		{turnjson.ScheduledFields("alarm", "null"), full,
 			`"kind":"alarm",` + noRequest + `"body":null,"alarm":"2027-01-03T10:00:00.001Z","values":{"\"":1.0,"b":[ ]},"folders":["f/","g/"],` +
 				`"reads":[{"values":{},"more":false},{"values":{"f/1":2},"more":true}]}`},
 	} {

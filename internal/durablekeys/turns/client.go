@@ -15,6 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turnjson"
 )
 
@@ -30,7 +31,7 @@ var repeats = async.Backoff{First: 2 * time.Millisecond, Max: 100 * time.Millise
 
 // Client takes turns for the requests that enter through its node, and repeats them until their outcome is known.
 type Client struct {
-	cluster Cluster
+	cluster scheduler.Cluster
 	caller  atomic.Pointer[Caller]
 
 	// process begins the names of this client's receipts, and requests counts its requests.
@@ -46,7 +47,7 @@ type Client struct {
 type keyID struct{ group, key string }
 
 // NewClient returns a client.
-func NewClient(cluster Cluster, caller Caller) *Client {
+func NewClient(cluster scheduler.Cluster, caller Caller) *Client {
 	c := &Client{cluster: cluster, process: "p" + randomID()[:16], slots: map[keyID][]bool{}}
 	c.Redirect(caller)
 	return c

@@ -4,10 +4,10 @@ package turns_test
 
 import (
 	"context"
-	"log/slog"
 	"testing"
 
 	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 )
 
@@ -25,7 +25,7 @@ func TestAllocationsOfATurn(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		leader := w.Nodes()[w.leader("a")]
 		keys, program := leader.Store.Turns(), fixedReply(`{"values":{"count":1},"body":1}`)
-		keys.HandleTurns(turns.NewRunner(turns.Config{Cluster: leader, Store: keys, Caller: keys, Sender: program, Log: slog.Default()}).Serve)
+		keys.HandleTurns(turns.NewRunner(turns.Config{Cluster: leader, Store: keys, Caller: keys, Sender: program, Queue: scheduler.NewQueue(leader, w.leader("a"))}).Serve)
 		head := []byte("POST /a HTTP/1.1\r\nHost: lots.test\r\nContent-Length: 0\r\nX-Forwarded-For: 127.0.0.1\r\nX-Forwarded-Proto: http\r\n\r\n")
 
 		for _, c := range []struct {

@@ -4,7 +4,7 @@
 //	Client ── CallLeader ─────────────► Runner ── TurnSender ──► the program
 //	                                      ▲  └─── Store.Apply
 //	at the leader of the sender's shard   │
-//	Courier ── CallLeader ────────────────┘
+//	Runner ── CallLeader ─────────────────┘
 //
-// The stored format is in package entries, and the JSON in package turnjson.
+// Package scheduler decides when work runs. The stored format is in package entries, and the JSON in package turnjson.
 package turns

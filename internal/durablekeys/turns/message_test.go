@@ -10,7 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
+	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 )
 
 // ofMessages are the first letters of the entries that messages need: receipts, outboxes, pairs, messages and positions.
@@ -18,13 +18,19 @@ const ofMessages = "iopmd"
 
 func isMessage(t turn) bool { return t.Kind == "message" }
 
-func (w *world) report() (sum turns.Report) {
+func (w *world) report() scheduler.Report { return w.reportOf(durablekeys.KindMessage) }
+
+func (w *world) reportOf(kind string) (sum scheduler.Report) {
 	for _, n := range w.nodes {
-		r := n.courier.Reports()[group]
+		r := n.scheduler.Reports()[scheduler.Topic{Group: group, Kind: kind}]
 		sum.Delivered += r.Delivered
 		sum.Failed += r.Failed
 		sum.Failing += r.Failing
 		sum.Examples = append(sum.Examples, r.Examples...)
+		sum.Jobs += r.Jobs
+		sum.Running += r.Running
+		sum.Demand += r.Demand
+		sum.Delay, sum.Late = max(sum.Delay, r.Delay), max(sum.Late, r.Late)
 	}
 	return sum
 }
@@ -82,7 +88,7 @@ func TestAFailingMessageHoldsOnlyItsPair(t *testing.T) {
 		w.wantMessages("b", "1", "4")
 		w.wantMessages("c", "3")
 		r := w.report()
-		if r.Failed < 7 || r.Failed > 12 || r.Failing != 1 || r.Examples[0].From != "a" || r.Examples[0].To != "b" || r.Examples[0].Error != "why" {
+		if r.Failed < 7 || r.Failed > 12 || r.Failing != 1 || r.Examples[0].Key != "a" || r.Examples[0].To != "b" || r.Examples[0].Error != "why" {
 			t.Errorf("the report is %+v", r)
 		}
 
@@ -95,7 +101,7 @@ func TestAFailingMessageHoldsOnlyItsPair(t *testing.T) {
 	})
 }
 
-func TestASlowReceiverTakesOnePlaceOfItsOwner(t *testing.T) {
+func TestASlowReceiverTakesOneSlotOfItsOwner(t *testing.T) {
 	withWorld(t, func(_ *testing.T, w *world) {
 		release := w.holdRuns(func(t turn) bool { return isMessage(t) && t.Key == "slow" })
 		for _, key := range numbers(40) {

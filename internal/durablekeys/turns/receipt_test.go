@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 )
 
@@ -129,7 +130,7 @@ func TestARequestsIDIsStable(t *testing.T) {
 
 // oldState is a node whose state no longer changes.
 type oldState struct {
-	turns.Cluster
+	scheduler.Cluster
 	state *fsm.State
 }
 

@@ -7,62 +7,71 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turnjson"
 )
 
-// batchTime is after how long a batch leaves the key's lock to others. Its sender brings the rest again.
+// batchTime is after how long a batch leaves its key and its slot to other work. Its sender brings the rest again.
 const batchTime = 50 * time.Millisecond
 
 // receive releases receipts, and runs the turns of a pair's messages in order until one fails. All steps have one lead, so
 // a message is committed only if those before it are.
-func (r *Runner) receive(ctx context.Context, p *parcel) answer {
-	t := &turn{Turn: entries.Turn{Key: p.To}, cfg: &r.cfg, group: p.group, keyspace: p.keyspace, cause: causeMessage}
-	if len(p.Release) > 0 {
+func (r *Runner) receive(ctx context.Context, d *delivery) answer {
+	t := &turn{Turn: entries.Turn{Key: d.To}, cfg: &r.cfg, group: d.group, keyspace: d.keyspace}
+	if len(d.Release) > 0 {
 		release := func(shard entries.Shard, now time.Time) (entries.Result, error) {
-			return entries.Release(shard, p.To, p.Release, now), nil
+			return entries.Release(shard, d.To, d.Release, now), nil
 		}
-		if err := t.apply(ctx, release); err != nil {
+		if err := t.applyStep(ctx, &Step{MovesMessages: true, Run: release}); err != nil {
 			return answer{err: interrupted(ctx, err)}
 		}
 	}
 
-	delivered, err := r.runLetters(ctx, t, p)
+	delivered, err := r.runMessages(ctx, t, d)
 	if err := t.wait(ctx); err != nil {
 		return answer{err: interrupted(ctx, err)}
 	}
 	if err != nil {
 		err = interrupted(ctx, err)
 	}
-	return answer{isReleased: true, delivered: delivered, err: err, crashed: alarms.CrashOf(ctx, r.cfg.Cluster, err)}
+	return answer{isReleased: true, delivered: delivered, err: err, crashed: scheduler.CrashOf(ctx, r.cfg.Cluster, err)}
 }
 
-// runLetters returns how many messages have taken effect, provided that the turn's last step is committed.
-func (r *Runner) runLetters(ctx context.Context, t *turn, p *parcel) (delivered int, err error) {
-	if len(p.Letters) == 0 {
+// work returns the delivery as it waits in the queue of its receiver. A retry does not pass the work that came before it.
+func (d *delivery) work() scheduler.Work {
+	w := scheduler.Work{
+		Group: d.group, Key: d.To, Kind: durablekeys.KindMessage, Sender: d.From, Due: d.Messages[0].Due, Since: d.since,
+		HasTimedOut: d.hasTimedOut, IsSuspect: d.Crashes.Count > 0, MayExceed: true,
+	}
+	if d.Failures > 0 {
+		w.Due = d.since
+	}
+	return w
+}
+
+// runMessages returns how many messages have taken effect, provided that the turn's last step is committed.
+func (r *Runner) runMessages(ctx context.Context, t *turn, d *delivery) (delivered int, err error) {
+	if len(d.Messages) == 0 {
 		return 0, nil
 	}
-	unlockSuspect, err := r.lockSuspect(ctx, p.group, p.Crashes.Count > 0, r.timeUntil(p.StartBy))
-	if err != nil {
-		return 0, nil // its next delivery waits again
-	}
-	defer unlockSuspect()
-
-	unlock, err := r.lockInBackground(ctx, keyID{p.group, p.To}, p.StartBy)
-	if err != nil {
+	if t.ticket, err = r.cfg.Queue.Enter(ctx, d.work(), d.StartBy.Sub(r.cfg.Cluster.Now())); err != nil {
 		return 0, nil // the receiver is busy, which is no failure
 	}
-	defer unlock()
+	defer func() { t.ticket.Leave(fsm.KindOf(err) == durablekeys.TimedOut) }()
 
-	if p.Failures > 0 {
-		t.failingSince = p.Letters[0].Due
+	if d.Failures > 0 {
+		t.failingSince = d.Messages[0].Due
 	}
 	began := time.Now()
-	for _, l := range p.Letters {
-		t.Message, t.StartBy, t.status = l, p.StartBy, 0
-		t.id, t.fields = string(l.ID), turnjson.MessageFields(p.From, l.JSON)
+	for _, m := range d.Messages {
+		hasHadItsTime := time.Since(began) > batchTime && !t.ticket.WouldBePassed(m.Due)
+		if hasHadItsTime || !r.cfg.Cluster.Now().Before(d.StartBy) {
+			break
+		}
 
+		t.Cause, t.StartBy, t.status = m, d.StartBy, 0
+		t.id, t.fields = string(m.ID), turnjson.MessageFields(d.From, m.JSON)
 		err := t.run(ctx)
 		r.counts.add(t, err)
 		if err := cmp.Or(err, refusalOf(t)); err != nil {
@@ -71,9 +80,6 @@ func (r *Runner) runLetters(ctx context.Context, t *turn, p *parcel) (delivered 
 
 		delivered++
 		t.failingSince = time.Time{}
-		if time.Since(began) > batchTime {
-			break
-		}
 	}
 	return delivered, nil
 }

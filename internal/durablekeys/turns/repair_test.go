@@ -58,7 +58,7 @@ func TestATurnRunsAgainAfterARepair(t *testing.T) {
 		release()
 		w.want(<-held, "200 101")
 		if w.epoch("a") != epoch || w.stored("ut") != 0 {
-			t.Error("an owner with turns has lost its streams, or chores are left")
+			t.Error("an owner with turns has lost its streams, or cleanup are left")
 		}
 	})
 }
@@ -102,7 +102,7 @@ func TestARepairEndsTheOwnersCache(t *testing.T) {
 		w.Until("the epoch is renewed", func() bool { return w.epoch("a") > epoch+1 })
 		pass(time.Second)
 		if left := w.stored("ut"); left != 0 {
-			t.Errorf("%d entries of chores are left", left)
+			t.Errorf("%d entries of cleanup are left", left)
 		}
 	})
 }

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/shared/rpc"
 	"github.com/pacelinehq/paceline/sharding/replica"
@@ -26,10 +25,6 @@ type Store interface {
 	// Apply runs a step under the lock of its key's shard, and does not wait for the commit. It never forwards the step: the
 	// error has the kind NotLeader if this node cannot serve the shard now. After an error nothing has changed, and Pending may be nil.
 	Apply(ctx context.Context, step *Step) (Pending, error)
-
-	// PairAgenda and FindDue are those of [alarms.Store], for the pairs of keys that have messages.
-	PairAgenda() *alarms.Agenda
-	FindDue(shard replica.ID, from entries.Position, limit int) alarms.Found
 }
 
 // Step is one transaction on the newest entries of a key's shard.
@@ -70,13 +65,6 @@ type Caller interface {
 	// CallLeader passes a call to [Runner.Serve] at the node that should lead a key's shard, once. Its error has the kind
 	// NotLeader if nothing was sent, and UnknownOutcome otherwise. It gives up if another node takes the lead.
 	CallLeader(ctx context.Context, group, key string, call []byte) ([]byte, error)
-}
-
-// Cluster is what turns need of the cluster.
-type Cluster interface {
-	State() *fsm.State
-	// Now is the cluster's time.
-	Now() time.Time
 }
 
 // serviceOf returns the service of a group with durable keys.

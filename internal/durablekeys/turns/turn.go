@@ -2,13 +2,13 @@ package turns
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turnjson"
 )
 
@@ -19,14 +19,15 @@ const (
 	storeTimeout = 30 * time.Second
 )
 
-// turn is one request, message or alarm at the leader of its key's stored shard. Unless it only reads, it has the key's lock.
+// turn is a request or scheduled work at the leader of its key's stored shard.
 type turn struct {
 	entries.Turn
 	cfg   *Config
 	group string
 	id    string
-	// cause is that of a [durablekeys.Run], and fields describe it to the program.
-	cause        string
+	// ticket has the key; nil for a turn that only reads.
+	ticket *scheduler.Ticket
+	// fields describe the cause to the program. failingSince is that of a [durablekeys.Delivery].
 	fields       []byte
 	failingSince time.Time
 	// mayOmitReceipt and omitsReceipt are those of a [request] and its [answer].
@@ -37,8 +38,6 @@ type turn struct {
 	lead     Lead
 	// pending is the last step that nobody has waited for; nil for none. Any outcome rests on it.
 	pending Pending
-	// isFollowed, unless it is nil, reports whether another turn of the key is waiting for this one.
-	isFollowed func() bool
 
 	// status and response are the result. A turn that has taken effect before has the status 0.
 	status   int
@@ -47,14 +46,22 @@ type turn struct {
 	unreported []Outcome
 }
 
-func (t *turn) onlyReads() bool { return t.cause == "" && t.Receipt.Name == "" }
+func (t *turn) onlyReads() bool { return t.Cause == nil }
+
+// kind returns the name of the turn's [scheduler.Kind]; "" for a request.
+func (t *turn) kind() string {
+	if t.ticket == nil {
+		return ""
+	}
+	return t.ticket.Kind
+}
 
 // commits reports whether a reply with a status takes effect.
 func (t *turn) commits(status int) bool {
 	switch {
 	case t.onlyReads(), t.omitsReceipt:
 		return false
-	case t.cause != "":
+	case t.kind() != "":
 		return status/100 == 2
 	}
 	return status < http.StatusInternalServerError
@@ -101,20 +108,23 @@ func (t *turn) run(ctx context.Context) (err error) {
 
 // replay responds from a receipt. Only a client that has sent an Idempotency-Key learns of that.
 func (t *turn) replay(stored string) {
-	if t.Receipt.IsClients() {
+	if receipt, is := t.Cause.(*entries.Receipt); is && receipt.IsClients() {
 		t.response = turnjson.AsReplay(stored)
 	} else {
 		t.response = []byte(stored)
 	}
 }
 
-// apply runs a step on the key.
+// apply runs a step of the turn.
 func (t *turn) apply(ctx context.Context, run func(entries.Shard, time.Time) (entries.Result, error)) error {
-	pending, err := t.cfg.Store.Apply(ctx, &Step{
-		Group: t.group, Key: t.Key, Keyspace: t.keyspace, Lead: t.lead,
-		OnlyReads: t.onlyReads(), MovesMessages: t.cause == causeMessage, Run: run,
-		IsFollowed: t.isFollowed != nil && t.isFollowed(),
-	})
+	isFollowed := t.ticket != nil && t.kind() == "" && t.ticket.IsFollowed()
+	return t.applyStep(ctx, &Step{OnlyReads: t.onlyReads(), MovesMessages: t.kind() == durablekeys.KindMessage, IsFollowed: isFollowed, Run: run})
+}
+
+// applyStep runs a step on the turn's key, under the turn's lead.
+func (t *turn) applyStep(ctx context.Context, step *Step) error {
+	step.Group, step.Key, step.Keyspace, step.Lead = t.group, t.Key, t.keyspace, t.lead
+	pending, err := t.cfg.Store.Apply(ctx, step)
 	if pending != nil {
 		t.pending, t.lead = pending, pending.Lead()
 	}
@@ -173,11 +183,11 @@ func (t *turn) ask(ctx context.Context, view *entries.View) (*turnjson.Reply, er
 		return reply.Status, nil
 	}
 
-	err := t.cfg.Sender.SendTurn(ctx, &durablekeys.Run{
-		Group: t.group, Key: t.Key, JSON: turnjson.Encode(t.id, t.Key, view.Time, t.fields, view),
-		Cause: t.cause, FailingSince: t.failingSince, Accept: accept,
-	})
-	if err != nil {
+	run := &durablekeys.Run{Group: t.group, Key: t.Key, JSON: turnjson.Encode(t.id, t.Key, view.Time, t.fields, view), Kind: t.kind(), Accept: accept}
+	if run.Kind != "" {
+		run.Delivery = &durablekeys.Delivery{Group: t.group, Key: t.Key, IsBound: t.ticket.IsBound, Owner: t.ticket.Owner, FailingSince: t.failingSince, IsLast: true}
+	}
+	if err := t.cfg.Sender.SendTurn(ctx, run); err != nil {
 		return nil, err
 	}
 	return reply, nil
@@ -202,15 +212,7 @@ func blameReply(err error) error {
 }
 
 func errBadReply(cause error) error {
-	return fsm.Errorf(durablekeys.BadReply, "", "", "the program's reply is not valid: %s", messageOf(cause))
-}
-
-// messageOf returns the text of an error without the resource that it names.
-func messageOf(err error) string {
-	if e, is := errors.AsType[*fsm.Error](err); is && e.Noun == "" {
-		return e.Message
-	}
-	return err.Error()
+	return fsm.Errorf(durablekeys.BadReply, "", "", "the program's reply is not valid: %s", durablekeys.MessageOf(cause))
 }
 
 // interrupted returns the error for a turn whose context has ended, as when its node stops. Another leader can run it.

@@ -75,39 +75,47 @@ func readRequest(in *replica.Reader) *request {
 	return r
 }
 
-// parcel is a batch of messages on its way to the leader of their receiver.
-type parcel struct {
+// delivery is a batch of messages on its way to the leader of their receiver.
+type delivery struct {
 	group string
 	// keyspace is the ID of the data that has the messages.
 	keyspace uint64
+	// since and hasTimedOut are those of its [scheduler.Work].
+	since       time.Time
+	hasTimedOut bool
 	*entries.Batch
 }
 
-func (p *parcel) encode() []byte {
-	b := appendTexts([]byte{callsBatch}, p.group, p.From, p.To)
-	b = appendNumbers(b, p.keyspace, uint64(p.StartBy.UnixMilli()), uint64(p.Failures), uint64(len(p.Letters)))
-	for _, l := range p.Letters {
-		b = appendNumbers(appendTexts(b, string(l.ID), l.JSON), uint64(l.Due.UnixMilli()))
+func (d *delivery) encode() []byte {
+	b := appendTexts([]byte{callsBatch}, d.group, d.From, d.To)
+	b = appendNumbers(b, d.keyspace, uint64(d.StartBy.UnixMilli()), uint64(d.Failures), uint64(len(d.Messages)))
+	for _, m := range d.Messages {
+		b = appendNumbers(appendTexts(b, string(m.ID), m.JSON), uint64(m.Due.UnixMilli()))
 	}
 
-	b = appendNumbers(b, uint64(len(p.Release)))
-	for _, id := range p.Release {
+	b = appendNumbers(b, uint64(len(d.Release)))
+	for _, id := range d.Release {
 		b = appendTexts(b, string(id))
 	}
-	return appendNumbers(b, uint64(p.Crashes.Count))
+	return appendNumbers(b, uint64(d.Crashes.Count), uint64(d.since.UnixMilli()), numberOf(d.hasTimedOut))
 }
 
-func readParcel(in *replica.Reader) *parcel {
-	p := &parcel{group: readText(in), Batch: &entries.Batch{From: readText(in), To: readText(in)}}
-	p.keyspace, p.StartBy, p.Failures = in.Uint(), readTime(in), int(in.Uint())
+func readDelivery(in *replica.Reader) *delivery {
+	d := &delivery{group: readText(in), Batch: &entries.Batch{From: readText(in), To: readText(in)}}
+	d.keyspace, d.StartBy, d.Failures = in.Uint(), readTime(in), int(in.Uint())
 	for n := in.Uint(); n > 0 && !in.Bad; n-- {
-		p.Letters = append(p.Letters, entries.Letter{ID: entries.MessageID(in.Bytes()), JSON: readText(in), Due: readTime(in)})
+		d.Messages = append(d.Messages, entries.Message{ID: entries.MessageID(in.Bytes()), JSON: readText(in), Due: readTime(in)})
 	}
 	for n := in.Uint(); n > 0 && !in.Bad; n-- {
-		p.Release = append(p.Release, entries.MessageID(in.Bytes()))
+		d.Release = append(d.Release, entries.MessageID(in.Bytes()))
 	}
-	p.Crashes.Count = int(in.Uint())
-	return p
+	d.Crashes.Count = int(in.Uint())
+
+	d.since = d.StartBy.Add(-entries.DeliveryWindow)
+	if len(in.B) > 0 { // release 0.7.0 ends here
+		d.since, d.hasTimedOut = readTime(in), in.Uint() != 0
+	}
+	return d
 }
 
 // answer is what a leader returns for a call.

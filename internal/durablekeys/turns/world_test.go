@@ -17,9 +17,8 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
-	"github.com/pacelinehq/paceline/internal/durablekeys/repair"
+	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
@@ -46,10 +45,10 @@ type world struct {
 }
 
 type node struct {
-	client  *turns.Client
-	runner  *turns.Runner
-	courier *turns.Courier
-	stop    func()
+	client    *turns.Client
+	runner    *turns.Runner
+	scheduler *scheduler.Scheduler
+	stop      func()
 }
 
 func withWorld(t *testing.T, test func(*testing.T, *world)) { withVersion(t, true, test) }
@@ -92,22 +91,32 @@ func pass(d time.Duration) { time.Sleep(d) } //archtest:ok virtual time
 
 func (w *world) start(name string, disk *storetest.Disk) {
 	n := w.Start(name, disk)
-	keys, log := n.Store.Turns(), slog.New(slog.DiscardHandler)
-	cfg := turns.Config{Cluster: n, Store: keys, Caller: lossyCaller{keys, w}, Sender: w, Log: log, Observe: w.observe}
-	runner, courier := turns.NewRunner(cfg), turns.NewCourier(cfg)
+	keys, queue := n.Store.Turns(), scheduler.NewQueue(n, name)
+	cfg := turns.Config{Cluster: n, Queue: queue, Store: keys, Caller: lossyCaller{keys, w}, Sender: w, Alarms: n.Store.DurableKeys(), Observe: w.observe}
+	runner := turns.NewRunner(cfg)
 	keys.HandleTurns(runner.Serve)
-	deliverer := alarms.New(alarms.Config{Node: name, Cluster: n, Store: n.Store.DurableKeys(), Sender: runner.AlarmSender(nil), Log: log})
+	s := scheduler.New(scheduler.Config{Store: cfg.Alarms, Queue: queue, Kinds: append(runner.Kinds(), repairerOf(n).Kind()), Log: slog.New(slog.DiscardHandler)})
 
 	ctx, cancel := context.WithCancel(w.t.Context())
 	var wg sync.WaitGroup
-	wg.Go(func() { courier.Run(ctx) })
-	wg.Go(func() { deliverer.Run(ctx) })
-	wg.Go(func() { repair.Janitor{Repairer: repairerOf(n), Log: log}.Run(ctx) })
+	wg.Go(func() { s.Run(ctx) })
 	stop := func() {
 		cancel()
 		wg.Wait()
 	}
-	w.nodes[name] = &node{turns.NewClient(n, cfg.Caller), runner, courier, stop}
+	w.nodes[name] = &node{turns.NewClient(n, cfg.Caller), runner, s, stop}
+}
+
+// addOwner starts the instance i2, and waits until it owns keys.
+func (w *world) addOwner() {
+	g, _ := w.State().Groups.Get(group)
+	w.Must(fsm.PutGroup{Group: fsm.Group{Name: group, Template: "web", MaxSize: 2, Desired: 2, Service: g.Service}})
+	w.Run(group, "i2", "worker", "127.0.0.1:2", fsm.Healthy)
+	pass(2 * time.Minute)
+
+	if !slices.ContainsFunc(numbers(20), func(key string) bool { return entries.OwnerOf(w.State(), group, key).ID == "i2" }) {
+		w.t.Fatal("the new instance owns no key")
+	}
 }
 
 func (w *world) stopAll() {

@@ -119,7 +119,7 @@ var narrower = []layer{
 	{dir: "internal/instance/stopgrace", may: []string{"fsm"}},
 	{dir: "internal/durablekeys/silence", may: []string{"internal/instance/witness"}},
 	{dir: "internal/instance/witness"},
-	{dir: "internal/durablekeys/alarms", may: []string{"fsm", "sharding", "sharding/replica"}},
+	{dir: "internal/durablekeys/scheduler", may: []string{"fsm", "sharding", "sharding/replica"}},
 	{dir: "internal/durablekeys/entries", may: []string{"fsm", "sharding"}},
 	{dir: "internal/durablekeys/keyserver", may: []string{"fsm", "internal/durablekeys"}},
 	{dir: "internal/durablekeys/repair", may: []string{"fsm", "sharding", "sharding/replica"}},

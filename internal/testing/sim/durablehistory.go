@@ -74,7 +74,7 @@ func (o *durableOp) status() int {
 	return http.StatusInternalServerError
 }
 
-// delivery is an alarm that a deliverer has sent.
+// delivery is an alarm that a node has sent.
 type delivery struct {
 	key   string
 	alarm uint64

@@ -13,7 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/sharding/store"
 )
 
-// durableLoad is the load of the storage protocol. The stores, the shard map's planner and the deliverers of alarms are the
+// durableLoad is the load of the storage protocol. The stores, the shard map's planner and the schedulers are the
 // nodes' own. The proxies and the programs are simulated.
 type durableLoad struct {
 	*durableService

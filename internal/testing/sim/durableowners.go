@@ -81,7 +81,7 @@ type keyProxy struct {
 	keyRouter
 }
 
-// SendAlarm implements [alarms.Sender].
+// SendAlarm implements [durablekeys.AlarmSender].
 func (p keyProxy) SendAlarm(ctx context.Context, d durablekeys.Delivery) (int, error) {
 	c, epoch := p.m.process()
 	if epoch != p.epoch || c == nil {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/durablekeys/alarms"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -108,8 +107,8 @@ func (b buggyStorage) Write(ctx context.Context, c durablekeys.Caller, change du
 	return state, err
 }
 
-// plantInSender returns the proxy as a deliverer sees it, with the planted bug if there is one.
-func (d *durableLoad) plantInSender(p keyProxy) alarms.Sender {
+// plantInSender returns the proxy as a runner sees it, with the planted bug if there is one.
+func (d *durableLoad) plantInSender(p keyProxy) durablekeys.AlarmSender {
 	if d.w.opt.Bug == BugNone {
 		return p
 	}
@@ -119,7 +118,7 @@ func (d *durableLoad) plantInSender(p keyProxy) alarms.Sender {
 // buggySender delivers alarms with a planted bug.
 type buggySender struct{ keyProxy }
 
-// SendAlarm implements [alarms.Sender].
+// SendAlarm implements [durablekeys.AlarmSender].
 func (b buggySender) SendAlarm(ctx context.Context, d durablekeys.Delivery) (int, error) {
 	status, err := b.keyProxy.SendAlarm(ctx, d)
 	s, _ := b.m.store()

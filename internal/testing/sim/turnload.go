@@ -31,7 +31,7 @@ const (
 	nothingIsLeft = "nothing is left of messages"
 )
 
-// turnLoad is the load of turns. The nodes' own clients, runners, couriers, deliverers of alarms and stores serve it. The
+// turnLoad is the load of turns. The nodes' own clients, runners, schedulers and stores serve it. The
 // proxies and the program are simulated.
 type turnLoad struct {
 	*durableService

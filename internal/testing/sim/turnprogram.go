@@ -28,7 +28,7 @@ type turnProxy struct {
 	keyRouter
 }
 
-// SendAlarm implements [alarms.Sender]. All owners have turns, so the node should never ask for a plain alarm.
+// SendAlarm implements [durablekeys.AlarmSender]. All owners have turns, so the node should never ask for a plain alarm.
 func (turnProxy) SendAlarm(context.Context, durablekeys.Delivery) (int, error) {
 	return http.StatusMisdirectedRequest, nil
 }

@@ -1,8 +1,9 @@
-package alarms
+package scheduler
 
 import (
 	"context"
 	"errors"
+	"net/http"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -16,6 +17,28 @@ const (
 	crashWait  = 2 * time.Second
 	crashCheck = 20 * time.Millisecond
 )
+
+// retries has the times from the failures in a row to their next tries.
+var retries = async.Backoff{First: time.Second, Max: time.Minute}
+
+// NewFailure classifies the countth failure in a row, which has either a status or an error of the proxy. crashed is from [CrashOf].
+func NewFailure(status int, err error, crashed durablekeys.ReleaseID, count int, due time.Time) *durablekeys.Failure {
+	kind := fsm.KindOf(err)
+	switch {
+	case crashed != 0:
+		status = durablekeys.StatusCrashed
+	case kind == durablekeys.TimedOut:
+		status = durablekeys.StatusTimedOut
+	}
+
+	f := &durablekeys.Failure{Error: durablekeys.DescribeFailure(status), Status: status, Crashed: crashed, Count: count, RetryIn: async.Jitter(retries.Nth(count)), Due: due}
+	if status == 0 && err != nil {
+		f.Error = durablekeys.MessageOf(err)
+	}
+	isHandled := durablekeys.IsResponse(status) && status != http.StatusMisdirectedRequest // which may not have come from a handler
+	f.HasResponse = isHandled || kind == durablekeys.BadReply
+	return f
+}
 
 // CrashOf returns the release of the owner that has exited by itself during a failed delivery, or 0. A lost connection
 // alone is no crash: some servers close it when a handler throws.

@@ -13,19 +13,19 @@ import (
 // maxParallel is how many keys of a batch are worked on at a time.
 const maxParallel = 32
 
-// chore is a key with a committed repair of the revision unrenewed. There is nothing to do if that is 0.
-type chore struct {
+// cleanup is a key with a committed repair of the revision unrenewed. There is nothing to do if that is 0.
+type cleanup struct {
 	key       string
 	unrenewed uint64
 }
 
 // finish ends the caches of the keys' owners, and deletes the keys' old values. It returns an error, or nil, for each.
-func (b batch) finish(ctx context.Context, chores []chore) []error {
-	errs := make([]error, len(chores))
-	renewalErr := b.renew(ctx, chores)
+func (b batch) finish(ctx context.Context, cleanups []cleanup) []error {
+	errs := make([]error, len(cleanups))
+	renewalErr := b.renew(ctx, cleanups)
 
-	inParallel(len(chores), func(n int) {
-		switch c := chores[n]; {
+	inParallel(len(cleanups), func(n int) {
+		switch c := cleanups[n]; {
 		case c.unrenewed == 0:
 		case renewalErr != nil:
 			errs[n] = renewalErr
@@ -38,9 +38,9 @@ func (b batch) finish(ctx context.Context, chores []chore) []error {
 
 // renew gives the keys' shards new epochs. It spares an owner with turns, which has no cache, and would lose its streams.
 // Any later owner gets a new epoch anyway.
-func (b batch) renew(ctx context.Context, chores []chore) error {
-	chores = slices.DeleteFunc(slices.Clone(chores), func(c chore) bool { return c.unrenewed == 0 })
-	if len(chores) == 0 {
+func (b batch) renew(ctx context.Context, cleanups []cleanup) error {
+	cleanups = slices.DeleteFunc(slices.Clone(cleanups), func(c cleanup) bool { return c.unrenewed == 0 })
+	if len(cleanups) == 0 {
 		return nil
 	}
 
@@ -56,7 +56,7 @@ func (b batch) renew(ctx context.Context, chores []chore) error {
 	}
 
 	var shards []int
-	for _, c := range chores {
+	for _, c := range cleanups {
 		if owner := entries.OwnerOf(st, b.group, c.key); owner != nil && !owner.Turns {
 			shard, _ := sharding.ShardOf(owners, c.key) // it has an owner
 			shards = append(shards, shard)

@@ -9,20 +9,20 @@ import (
 
 // What is left to do after a repair is in entries of its key:
 //
-//	u{KEY}          the chores
-//	t TIME {KEY}    nothing; it orders a shard's chores by the time at which its leader takes them over
+//	u{KEY}          the cleanup
+//	t TIME {KEY}    nothing; it orders a shard's cleanups by the time at which its leader takes them over
 
-// FirstChore comes before the positions of all chores.
-const FirstChore Position = dueChoreKind + "000000000000"
+// FirstCleanup comes before the positions of all cleanups.
+const FirstCleanup Position = dueCleanupKind + "000000000000"
 
-// IsChore reports whether a name is the position of a key's chores. Such a key may still have old values.
-func IsChore(name string) bool { return strings.HasPrefix(name, dueChoreKind) }
+// IsCleanup reports whether a name is the position of a key's cleanup. Such a key may still have old values.
+func IsCleanup(name string) bool { return strings.HasPrefix(name, dueCleanupKind) }
 
-// choreDelay is how long the node that was asked for a repair has to finish it.
-const choreDelay = 5 * time.Second
+// cleanupDelay is how long the node that was asked for a repair has to finish it.
+const cleanupDelay = 5 * time.Second
 
-// chores is the record of a key's unfinished repairs. Its times are in milliseconds.
-type chores struct {
+// cleanup is the record of a key's unfinished repairs. Its times are in milliseconds.
+type cleanup struct {
 	k *key
 	// due is the time in their position; 0 while they are not stored.
 	due int64
@@ -31,8 +31,8 @@ type chores struct {
 	// receiptsFrom is the name from which receipts have yet to be emptied; "" for none.
 	receiptsFrom string
 	upload       upload
-	// hasLitter says that a sweep has left old values behind.
-	hasLitter bool
+	// hasGarbage says that a sweep has left old values behind.
+	hasGarbage bool
 }
 
 // upload has the staged parts of a replacement. It is zero for none.
@@ -43,15 +43,15 @@ type upload struct {
 	lapses              int64
 }
 
-func (k *key) choresName() string { return choresKind + tagOf(k.name) }
+func (k *key) cleanupName() string { return cleanupKind + tagOf(k.name) }
 
-func (c *chores) position() Position {
-	return Position(dueChoreKind + timeText(c.due) + tagOf(c.k.name))
+func (c *cleanup) position() Position {
+	return Position(dueCleanupKind + timeText(c.due) + tagOf(c.k.name))
 }
 
-func (k *key) loadChores() (*chores, error) {
-	c := &chores{k: k}
-	stored, exists := k.shard.Get(k.choresName())
+func (k *key) loadCleanup() (*cleanup, error) {
+	c := &cleanup{k: k}
+	stored, exists := k.shard.Get(k.cleanupName())
 	if !exists {
 		return c, nil
 	}
@@ -60,7 +60,7 @@ func (k *key) loadChores() (*chores, error) {
 	c.due, c.unrenewed = int64(in.Uint()), in.Uint()
 	c.upload = upload{generation: in.Uint(), parts: int(in.Uint()), count: int(in.Uint()), bytes: int(in.Uint()), lapses: int64(in.Uint())}
 	c.upload.id, c.receiptsFrom = string(in.Bytes()), string(in.Bytes())
-	c.hasLitter = true // only a sweep can tell otherwise
+	c.hasGarbage = true // only a sweep can tell otherwise
 	if in.Bad {
 		return nil, errDamaged()
 	}
@@ -68,21 +68,21 @@ func (k *key) loadChores() (*chores, error) {
 }
 
 // save writes the record, or deletes it if nothing is left to do.
-func (c *chores) save() {
+func (c *cleanup) save() {
 	if c.due != 0 {
 		c.k.shard.Delete(string(c.position()))
 	}
 
-	soon := c.k.now.Add(choreDelay).UnixMilli()
+	soon := c.k.now.Add(cleanupDelay).UnixMilli()
 	switch {
-	case c.unrenewed != 0 || c.receiptsFrom != "" || c.hasLitter:
+	case c.unrenewed != 0 || c.receiptsFrom != "" || c.hasGarbage:
 		if c.due <= c.k.now.UnixMilli() || c.due > soon {
 			c.due = soon
 		}
 	case c.upload.id != "":
 		c.due = c.upload.lapses
 	case c.due != 0:
-		c.k.shard.Delete(c.k.choresName())
+		c.k.shard.Delete(c.k.cleanupName())
 		return
 	default:
 		return
@@ -90,9 +90,9 @@ func (c *chores) save() {
 
 	u := c.upload
 	b := appendNumbers(nil, uint64(c.due), c.unrenewed, u.generation, uint64(u.parts), uint64(u.count), uint64(u.bytes), uint64(u.lapses))
-	c.k.shard.Put(c.k.choresName(), string(replica.AppendText(replica.AppendText(b, u.id), c.receiptsFrom)))
+	c.k.shard.Put(c.k.cleanupName(), string(replica.AppendText(replica.AppendText(b, u.id), c.receiptsFrom)))
 	c.k.shard.Put(string(c.position()), "")
-	c.k.result.Chore = c.position()
+	c.k.result.schedule(c.position())
 }
 
 // budget bounds what one step writes, and so how long it holds its shard's lock.
@@ -107,9 +107,9 @@ func (b *budget) spend(name string) bool {
 
 func (b *budget) isSpent() bool { return b.entries >= 4096 || b.bytes >= 512<<10 }
 
-// sweep does a part of the key's chores. The key's shard has had a new epoch since the revision renewed.
+// sweep does a part of the key's cleanup. The key's shard has had a new epoch since the revision renewed.
 func (k *key) sweep(renewed uint64) error {
-	c, err := k.loadChores()
+	c, err := k.loadCleanup()
 	if err != nil {
 		return err
 	}
@@ -123,11 +123,11 @@ func (k *key) sweep(renewed uint64) error {
 		c.receiptsFrom = k.emptyReceipts(c.receiptsFrom, &b)
 	}
 
-	c.hasLitter = b.isSpent()
-	if !c.hasLitter && c.unrenewed <= renewed {
+	c.hasGarbage = b.isSpent()
+	if !c.hasGarbage && c.unrenewed <= renewed {
 		c.unrenewed = 0
 	}
-	if !c.hasLitter && k.isStored && k.head.isEmpty() {
+	if !c.hasGarbage && k.isStored && k.head.isEmpty() {
 		if err := k.remove(); err != nil {
 			return err
 		}
@@ -135,7 +135,7 @@ func (k *key) sweep(renewed uint64) error {
 	c.save()
 
 	k.result.IsUpkeep = true
-	k.result.Response = Progress{Revision: k.head.revision, HasMore: c.hasLitter, Unrenewed: c.unrenewed}.append(nil)
+	k.result.Response = Progress{Revision: k.head.revision, HasMore: c.hasGarbage, Unrenewed: c.unrenewed}.append(nil)
 	return nil
 }
 
@@ -196,6 +196,6 @@ func (k *key) keepsEmptyHead() bool {
 	if k.head.generation == 0 {
 		return false
 	}
-	_, hasChores := k.shard.Get(k.choresName())
-	return hasChores || k.head.generation != k.was.generation
+	_, hasCleanup := k.shard.Get(k.cleanupName())
+	return hasCleanup || k.head.generation != k.was.generation
 }

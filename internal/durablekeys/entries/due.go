@@ -1,0 +1,121 @@
+package entries
+
+import (
+	"strconv"
+	"time"
+
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+)
+
+// Position is the name of an entry that orders one kind of a shard's work by its time: a letter for that kind's index,
+// the time, the hash tag of a key, and perhaps more.
+type Position string
+
+// timeDigits is how many hexadecimal digits a position has for its time, in milliseconds.
+const timeDigits = 12
+
+// Index returns the letter that the positions of one kind of work begin with.
+func (p Position) Index() byte { return p[0] }
+
+// Time returns when the work at a position is due.
+func (p Position) Time() time.Time {
+	if len(p) <= timeDigits {
+		return time.UnixMilli(0)
+	}
+
+	ms, _ := strconv.ParseInt(string(p[1:1+timeDigits]), 16, 64) // a damaged one is due, and its delivery finds nothing
+	return time.UnixMilli(ms)
+}
+
+// timeText returns a time in milliseconds as text that sorts like it.
+func timeText(ms int64) string { return padded(uint64(ms), timeDigits) }
+
+func padded(n uint64, width int) string {
+	digits := strconv.FormatUint(n, 16)
+	return "0000000000000000"[:width-len(digits)] + digits
+}
+
+// schedule has the shard searched from a position on.
+func (r *Result) schedule(p Position) {
+	for n, known := range r.Scheduled {
+		if known.Index() == p.Index() {
+			r.Scheduled[n] = min(known, p)
+			return
+		}
+	}
+	r.Scheduled = append(r.Scheduled, p)
+}
+
+// Due is work whose time has come. It is a hint, which its delivery checks again.
+type Due struct {
+	Position Position
+	// Key stores the work, and Suffix is what follows that key in the position. To is the key that gets the work.
+	Key, Suffix, To string
+	// At is from when the work could have run. It is before the position's time if a pair has a backlog.
+	At time.Time
+	// HasTimedOut says that the last delivery has timed out, and IsSuspect that an owner has crashed during an earlier one.
+	HasTimedOut, IsSuspect bool
+}
+
+// Searchable is a shard in which due work is searched.
+type Searchable interface {
+	Get(name string) (value string, exists bool)
+	// ScanNames yields the names of the entries from one on, with those that are deleted.
+	ScanNames(from string, yield func(name string, isDeleted bool) bool)
+}
+
+// maxExamined bounds how long one search holds a shard's lock. Delivered and moved work leaves deletions behind.
+const maxExamined = 1024
+
+// FindDue returns up to limit pieces of due work from a position on, and the position at which to go on; "" if none is left.
+func FindDue(shard Searchable, from Position, now time.Time, limit int) (due []Due, next Position) {
+	examined := 0
+	shard.ScanNames(string(from), func(name string, isDeleted bool) bool {
+		p := Position(name)
+		if p.Index() != from.Index() {
+			return false
+		}
+
+		examined++
+		if len(due) == limit || examined > maxExamined || (!isDeleted && p.Time().After(now)) {
+			next = p
+			return false
+		}
+
+		if isDeleted {
+			return true
+		}
+		if key, suffix, isValid := splitName(name); isValid {
+			due = append(due, describe(shard, Due{Position: p, Key: key, Suffix: suffix, To: key, At: p.Time()}))
+		}
+		return true
+	})
+	return due, next
+}
+
+// describe adds what the record of an alarm or a pair says. A damaged record adds nothing, and its delivery reports it.
+func describe(shard Searchable, d Due) Due {
+	k := &key{name: HeadName(d.Key)}
+	switch d.Position.Index() {
+	case FirstAlarm.Index():
+		stored, _ := shard.Get(k.name)
+		h, _ := parseHead([]byte(stored))
+		d.HasTimedOut = h.alarm.lastStatus == durablekeys.StatusTimedOut
+		d.IsSuspect = h.alarm.crashes.Count > 0
+
+	case FirstPair.Index():
+		stored, _ := shard.Get(pairKind + tagOf(k.name) + d.Suffix)
+		p, err := k.parsePair(ReceiverID(d.Suffix), stored)
+		if err != nil {
+			return d
+		}
+
+		d.To = p.to
+		d.HasTimedOut = p.lastError == durablekeys.DescribeFailure(durablekeys.StatusTimedOut)
+		d.IsSuspect = p.crashes.Count > 0
+		if p.failures == 0 && p.first != "" && p.first.time().Before(d.At) {
+			d.At = p.first.time()
+		}
+	}
+	return d
+}

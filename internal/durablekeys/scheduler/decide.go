@@ -1,0 +1,101 @@
+package scheduler
+
+import (
+	"slices"
+	"time"
+)
+
+// Work is a request, or the delivery of scheduled work, in the queue of its key.
+type Work struct {
+	Group, Key string
+	// Kind is the name of a [Kind], or "" for a client's request. Only the former needs a slot, and has the fields after Due.
+	Kind string
+	// Due is its position in the key's queue: when a request arrived, or from when other work could have run. So work that
+	// leaves the queue and returns keeps its position.
+	Due time.Time
+	// Since is its position among the work that waits for a slot. A pair's backlog does not count in it.
+	Since time.Time
+	// Sender is the key that stores the work. HasTimedOut and IsSuspect are those of [entries.Due].
+	Sender                 string
+	HasTimedOut, IsSuspect bool
+	// MayExceed lets it have a second slot at a node whose share of the concurrency is one, so that no single key blocks it.
+	MayExceed bool
+}
+
+// keyQueue is the work of one key.
+type keyQueue struct {
+	running *Ticket
+	// requests are in the order of their arrival, and scheduled in that of Due.
+	requests, scheduled []*Ticket
+	// credit is how much more of the key's time requests have had than scheduled work, while both were waiting.
+	credit time.Duration
+}
+
+// slots are those that an owner has for the scheduled work of this node.
+type slots struct {
+	// limit is this node's share of the owner's concurrency.
+	limit, concurrency, used int
+	// bySender counts the used ones by sender. timedOut counts those of work that has timed out, and suspects those of suspects.
+	bySender           map[string]int
+	timedOut, suspects int
+	// waiting is in the order of Since. passed is the first of those that a later request has passed; nil for none.
+	waiting []*Ticket
+	passed  *Ticket
+}
+
+// decide returns the work that takes a key next; nil for none. It changes nothing.
+func decide(k *keyQueue) *Ticket {
+	var request, scheduled *Ticket
+	if len(k.requests) > 0 {
+		request = k.requests[0]
+	}
+	if n := slices.IndexFunc(k.scheduled, func(t *Ticket) bool { return t.slots.admits(t) }); n >= 0 {
+		scheduled = k.scheduled[n]
+	}
+
+	switch {
+	case k.running != nil:
+		return nil
+	case scheduled == nil: // requests pass work that only lacks a slot
+		return request
+	case request == nil:
+		return scheduled
+	case k.credit < 0: // a backlog of messages is older than any request, and would lock clients out
+		return request
+	case request.Due.Before(scheduled.Due):
+		return request
+	}
+	return scheduled
+}
+
+// admits reports whether work gets a slot now.
+func (s *slots) admits(t *Ticket) bool {
+	limit := s.limit
+	if t.MayExceed {
+		limit = max(limit, min(2, s.concurrency))
+	}
+	free := limit - s.used
+	if s.keepsOneFrom(t) {
+		free--
+	}
+
+	switch {
+	case free <= 0:
+		return false
+	case t.IsSuspect && s.suspects > 0: // those that were only beside the cause of a crash then succeed, and are not parked with it
+		return false
+	case free == 1 && limit > 1:
+		return s.mayTakeLast(t)
+	}
+	return true
+}
+
+// mayTakeLast reports whether work may have the last slot. So neither one sender nor work that hangs again takes them all.
+func (s *slots) mayTakeLast(t *Ticket) bool { return !t.HasTimedOut && s.bySender[t.Sender] == 0 }
+
+// keepsOneFrom reports whether a slot is kept for older work that a request has passed. A busy key is never free at the same
+// moment as a slot of a busy owner, so its work would starve. Beside work that may hang, the last slot is worth more.
+func (s *slots) keepsOneFrom(t *Ticket) bool {
+	mayHang := s.timedOut > 0 || len(s.bySender) < s.used
+	return s.passed != nil && s.passed != t && !s.passed.Since.After(t.Since) && s.mayTakeLast(s.passed) && !mayHang
+}

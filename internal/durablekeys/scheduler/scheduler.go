@@ -1,0 +1,276 @@
+package scheduler
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
+const (
+	// searchLimit is how much work one search returns.
+	searchLimit = 16
+	// maxSleep bounds the delay of work after cluster time has jumped ahead of this node's timers.
+	maxSleep = 10 * time.Second
+	// ownerCheck bounds the delay of work whose key moves from an owner without capacity to another one.
+	ownerCheck = 500 * time.Millisecond
+	// retryPause is the least time between two jobs for unfinished work, and how long a search rests if the clock has gone back.
+	retryPause = 100 * time.Millisecond
+)
+
+// Config is what a scheduler needs.
+type Config struct {
+	Store Store
+	// Queue is the one that the kinds' work enters.
+	Queue *Queue
+	Kinds []Kind
+	Log   *slog.Logger
+}
+
+// Scheduler runs the due work of the shards that its store leads.
+type Scheduler struct {
+	cfg     Config
+	cluster Cluster
+	agenda  *Agenda
+	wg      sync.WaitGroup
+
+	mu     sync.Mutex
+	groups map[string]*group
+}
+
+// group is what a scheduler knows of one group's work.
+type group struct {
+	// shares are those by which the lanes were chosen.
+	shares *shares
+	lanes  lanes
+	jobs   map[jobID]*runningJob
+	// repeats are the searches for the work of jobs that have ended.
+	repeats []search
+	tallies map[*Kind]*tally
+}
+
+func (g *group) isIdle() bool { return len(g.lanes.byID)+len(g.repeats) == 0 }
+
+// jobID names a piece of work, which has one job at a time.
+type jobID struct {
+	kind        *Kind
+	key, suffix string
+}
+
+func (j Job) id() jobID { return jobID{j.Kind, j.Key, j.Suffix} }
+
+type runningJob struct {
+	Job
+	began time.Time // by the cluster's clock
+	lanes []laneLimit
+	// passed has where searches have found its work meanwhile: the last position in each shard, because a reshard has two.
+	passed map[replica.ID]bookmark
+}
+
+// search is a bookmark that has been taken from the agenda, from a lane, or from a job that has ended.
+type search struct {
+	bookmark
+	lane     *laneID
+	isRepeat bool
+}
+
+// New returns a scheduler.
+func New(cfg Config) *Scheduler {
+	return &Scheduler{cfg: cfg, cluster: cfg.Queue.cluster, agenda: cfg.Store.Agenda(), groups: map[string]*group{}}
+}
+
+// Run works until ctx ends.
+func (s *Scheduler) Run(ctx context.Context) {
+	defer s.wg.Wait()
+
+	timer := time.NewTimer(maxSleep)
+	defer timer.Stop()
+
+	for ctx.Err() == nil {
+		timer.Stop()
+		if pause, hasWork := s.round(ctx); hasWork {
+			timer.Reset(pause)
+		}
+
+		select {
+		case <-timer.C:
+		case <-s.agenda.wake:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// round makes the next searches of each group, and returns when to go on. A change of a group's keyspaces wakes the loop.
+func (s *Scheduler) round(ctx context.Context) (pause time.Duration, hasWork bool) {
+	pause = maxSleep
+	s.mu.Lock()
+	names := s.groupNames()
+	s.mu.Unlock()
+
+	for _, name := range names {
+		isDeliverable := IsDeliverable(s.cluster.State(), name)
+		mayRun := func(b bookmark) bool { return isDeliverable || b.position == Everything || s.kindAt(b).IsInternal }
+
+		searches, hasFullLanes := s.resume(name)
+		if hasFullLanes && isDeliverable {
+			pause, hasWork = min(pause, ownerCheck), true
+		}
+
+		now := s.cluster.Now()
+		if b, exists := s.agenda.take(name, now, mayRun); exists && b.at.After(now) {
+			pause, hasWork = min(pause, b.at.Sub(now)), true
+		} else if exists {
+			searches = append(searches, search{bookmark: b})
+		}
+
+		for _, next := range searches {
+			pause, hasWork = 0, true
+			if mayRun(next.bookmark) {
+				s.search(ctx, name, next)
+			} else {
+				s.agenda.add(name, next.bookmark)
+			}
+		}
+	}
+	return pause, hasWork
+}
+
+// groupNames returns the groups that may have work. The caller has the lock.
+func (s *Scheduler) groupNames() []string {
+	names := s.agenda.groups()
+	for name, g := range s.groups {
+		if !g.isIdle() && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// group returns the record of a group, which it makes if necessary. The caller has the lock.
+func (s *Scheduler) group(name string) *group {
+	if s.groups[name] == nil {
+		s.groups[name] = &group{
+			shares: s.cfg.Queue.sharesOf(name), lanes: lanes{map[laneID]*lane{}, map[laneID]*lane{}},
+			jobs: map[jobID]*runningJob{}, tallies: map[*Kind]*tally{},
+		}
+	}
+	return s.groups[name]
+}
+
+func (s *Scheduler) kindAt(b bookmark) *Kind {
+	n := slices.IndexFunc(s.cfg.Kinds, func(k Kind) bool { return k.First.Index() == b.position.Index() })
+	if n < 0 {
+		return &Kind{} // a node without a proxy has none of the kinds for owners
+	}
+	return &s.cfg.Kinds[n]
+}
+
+// resume returns the searches for work that was found before. If keys have moved, all that work looks for new lanes.
+func (s *Scheduler) resume(name string) (searches []search, hasFullLanes bool) {
+	shares := s.cfg.Queue.sharesOf(name)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	g := s.group(name)
+	if !g.shares.hasSameOwners(shares) {
+		for _, b := range g.lanes.clear() {
+			s.agenda.add(name, b)
+		}
+	}
+
+	searches = append(g.repeats, g.lanes.resume()...)
+	g.shares, g.repeats = shares, nil
+	return searches, len(g.lanes.withBookmarks) > 0
+}
+
+// search begins jobs for the work after a bookmark, and notes where to go on.
+func (s *Scheduler) search(ctx context.Context, name string, from search) {
+	kind := s.kindAt(from.bookmark)
+	if from.position == Everything {
+		for _, k := range s.cfg.Kinds {
+			s.agenda.add(name, bookmarkAt(from.shard, k.First))
+		}
+	}
+	if kind.Deliver == nil {
+		return
+	}
+
+	limit := searchLimit
+	if from.isRepeat {
+		limit = 1
+	}
+	found := s.cfg.Store.FindDue(from.shard, from.position, limit)
+	now := s.cluster.Now()
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	g := s.group(name)
+	for _, due := range found.Due {
+		s.begin(ctx, g, Job{Due: due, Kind: kind, Group: name, Shard: from.shard, Epoch: found.Epoch}, now)
+	}
+
+	switch next := bookmarkAt(from.shard, found.Next); {
+	case found.Next == from.position: // a search makes no progress if the clock has gone back
+		next.at = now.Add(retryPause)
+		s.agenda.add(name, next)
+	case found.Next == "", from.isRepeat:
+	case from.lane != nil && !next.at.After(now):
+		g.lanes.pass(*from.lane, next)
+	default:
+		s.agenda.add(name, next)
+	}
+}
+
+// begin runs a job, unless its work has one, or one of its lanes is full. The caller has the lock.
+func (s *Scheduler) begin(ctx context.Context, g *group, job Job, now time.Time) {
+	at := bookmarkAt(job.Shard, job.Position)
+	if running := g.jobs[job.id()]; running != nil {
+		running.passed[job.Shard] = at
+		return
+	}
+
+	lanes := lanesOf(job, g.shares)
+	if g.lanes.enter(lanes, at) {
+		running := &runningJob{Job: job, began: now, lanes: lanes, passed: map[replica.ID]bookmark{}}
+		g.jobs[job.id()] = running
+		s.wg.Go(func() { s.run(ctx, g, running) })
+	}
+}
+
+// run delivers a job's work, counts the result, and frees the job's lanes.
+func (s *Scheduler) run(ctx context.Context, g *group, job *runningJob) {
+	began := time.Now()
+	r := job.Kind.Deliver(ctx, job.Job)
+	if r.Err != nil {
+		s.cfg.Log.Debug("cannot deliver the work of a durable key", "group", job.Group, "kind", job.Kind.Name, "error", r.Err)
+		r.IsUnfinished = true
+	}
+	if r.IsUnfinished {
+		async.Sleep(ctx, retryPause-time.Since(began))
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if isNews := g.tallyOf(job.Kind).record(job, r, s.cluster.Now()); isNews { // keys are users' data, so the log has none
+		s.cfg.Log.Warn("a delivery has failed, and will be retried", "group", job.Group, "kind", job.Kind.Name, "error", r.Failure.Error)
+	}
+	if r.IsUnfinished {
+		g.repeats = append(g.repeats, search{bookmark: bookmarkAt(job.Shard, job.Position), isRepeat: true})
+	}
+	for _, b := range job.passed {
+		g.repeats = append(g.repeats, search{bookmark: b, isRepeat: true})
+	}
+
+	delete(g.jobs, job.id())
+	g.lanes.leave(job.lanes)
+	if len(g.repeats)+len(g.lanes.withBookmarks) > 0 {
+		s.agenda.Wake()
+	}
+}

@@ -1,0 +1,15 @@
+package turns
+
+import (
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
+)
+
+// Kinds returns the kinds of scheduled work that reach a key's owner. DESIGN.md says how to add one.
+func (r *Runner) Kinds() []scheduler.Kind {
+	return []scheduler.Kind{
+		{Name: durablekeys.KindAlarm, First: entries.FirstAlarm, Deliver: r.deliverAlarm},
+		{Name: durablekeys.KindMessage, First: entries.FirstPair, Deliver: r.deliverMessages},
+	}
+}
