@@ -27,3 +27,13 @@ func (m *Message) setDigest(digest Number) {
 		m.forgot = digest
 	}
 }
+
+// PutNext gives an entry the next number, and adds it to the table. isCommitted commits the whole table.
+func (r *Replica) PutNext(e *Entry, isCommitted bool) Number {
+	e.Number = r.table.high() + 1
+	r.table.put(e)
+	if isCommitted {
+		r.table.commit(e.Number)
+	}
+	return e.Number
+}

@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -133,9 +132,7 @@ func (c countable) Get(name string) (string, bool) {
 
 // Scan implements [entries.Countable].
 func (c countable) Scan(from, prefix string, yield func(name, value string) bool) {
-	c.shard.ScanNewest(from, func(e *Entry) bool {
-		return strings.HasPrefix(e.Key, prefix) && (e.Deleted || yield(e.Key, e.Value))
-	})
+	c.shard.ScanNewestValues(from, prefix, func(e *Entry) bool { return yield(e.Key, e.Value) })
 }
 
 // Count implements [entries.Countable].

@@ -185,19 +185,13 @@ func (t durableTx) Get(name string) (string, bool) {
 }
 
 func (t durableTx) Scan(from, prefix string, yield func(name, value string) bool) {
-	scan := t.shard.ScanNewest
 	if t.tx.onlyReads {
-		scan = t.shard.Scan
+		t.shard.Scan(from, func(e *Entry) bool { return strings.HasPrefix(e.Key, prefix) && yield(e.Key, e.Value) })
+		return
 	}
 
-	scan(from, func(e *Entry) bool {
-		if !strings.HasPrefix(e.Key, prefix) {
-			return false
-		}
-
-		t.tx.read = max(t.tx.read, e.Number)
-		return e.Deleted || yield(e.Key, e.Value)
-	})
+	restsOn := t.shard.ScanNewestValues(from, prefix, func(e *Entry) bool { return yield(e.Key, e.Value) })
+	t.tx.read = max(t.tx.read, restsOn)
 }
 
 func (t durableTx) Put(name, value string) { t.tx.Put(name, value, 0) }

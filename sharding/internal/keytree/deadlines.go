@@ -61,8 +61,8 @@ func (a dueLeaf) isBefore(b dueLeaf) bool {
 	return a.fence < b.fence
 }
 
-// reindex notes that the soonest deadlines of the leaf at a fence have changed.
-func (t *Tree) reindex(fence string, was, now [kinds]int64) {
+// reindexDeadlines notes that the soonest deadlines of the leaf at a fence have changed.
+func (t *Tree) reindexDeadlines(fence string, was, now [kinds]int64) {
 	for kind := range kinds {
 		if was[kind] == now[kind] {
 			continue

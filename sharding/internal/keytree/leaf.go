@@ -19,8 +19,9 @@ type leaf struct {
 	large []text
 	// soonest has the earliest deadline of each [Kind].
 	soonest [kinds]int64
-	// count is the number of entries, and garbage how many bytes of data belong to none.
-	count, garbage int32
+	// count is the number of entries, including the tombstones. garbage is how many bytes of data belong to none.
+	count, tombstones int16
+	garbage           int32
 
 	// heads and offsets are in the order of the keys. A head is the four bytes of a key after the prefix. Heads never
 	// fall, but neighbors may be equal.
@@ -40,7 +41,7 @@ func (l *leaf) all() run { return run{l, 0, l.len()} }
 
 func (r run) countValues() int {
 	count := r.to - r.from
-	if r.leaf.soonest[Tombstones] == never {
+	if r.leaf.tombstones == 0 {
 		return count
 	}
 
@@ -78,6 +79,9 @@ func (l *leaf) adopt(r run) {
 		l.offsets[l.count] = uint16(offset)
 		l.count++
 
+		if rec.has(isDeleted) {
+			l.tombstones++
+		}
 		if rec.has(isLarge) {
 			record(l.data[offset:]).setLargeIndex(len(l.large))
 			l.large = append(l.large, r.leaf.large[rec.largeIndex()])
@@ -95,7 +99,7 @@ func (l *leaf) repack(more int) {
 	}
 
 	old := *l
-	l.data, l.large, l.count, l.garbage = data, nil, 0, 0
+	l.data, l.large, l.count, l.tombstones, l.garbage = data, nil, 0, 0, 0
 	l.adopt(old.all())
 }
 
@@ -199,9 +203,12 @@ func (l *leaf) replace(at int, e *Entry) {
 	}
 }
 
-// complete notes the large text and the deadline of an entry whose record is in its place.
+// complete notes the large text, the deadline and the deletion of an entry whose record is in its place.
 func (l *leaf) complete(at int, e *Entry) {
 	l.noteDeadline(l.ref(at))
+	if e.Deleted {
+		l.tombstones++
+	}
 	if !e.isLarge() {
 		return
 	}
@@ -230,6 +237,9 @@ func (l *leaf) remove(at int) {
 func (l *leaf) release(at int) (wasSoonest bool) {
 	rec := l.ref(at).record()
 	l.garbage += int32(rec.size())
+	if rec.has(isDeleted) {
+		l.tombstones--
+	}
 	if rec.has(isLarge) {
 		l.large[rec.largeIndex()] = text{}
 	}

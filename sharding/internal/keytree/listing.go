@@ -22,7 +22,7 @@ type listed struct {
 func (t *Tree) List(prefix string, now int64, rank func(Ref) uint64) Listing {
 	each := func(yield func(Ref)) {
 		t.Ascend(prefix, func(r Ref) bool {
-			if !r.hasPrefix(prefix) {
+			if !r.HasPrefix(prefix) {
 				return false
 			}
 

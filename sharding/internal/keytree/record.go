@@ -201,7 +201,8 @@ func (r Ref) compare(other string) int {
 	return compareText(rec[key:value], other)
 }
 
-func (r Ref) hasPrefix(prefix string) bool {
+// HasPrefix reports whether the entry's key has a prefix.
+func (r Ref) HasPrefix(prefix string) bool {
 	rec := r.record()
 	if rec.has(isLarge) {
 		return strings.HasPrefix(r.leaf.large[rec.largeIndex()].key, prefix)

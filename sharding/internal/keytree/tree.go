@@ -20,6 +20,8 @@ type Tree struct {
 	// empty.
 	leaves btree.Map[string, *leaf]
 	due    *btree.BTreeG[dueLeaf]
+	// withValues has the fences of the leaves that have more than tombstones.
+	withValues btree.Set[string]
 	// owner marks the leaves that no copy has.
 	owner *owner
 }
@@ -35,7 +37,7 @@ func New() *Tree {
 // Copy returns a tree with the same entries. One of the two may be read while the other changes.
 func (t *Tree) Copy() *Tree {
 	t.owner = new(owner)
-	return &Tree{leaves: *t.leaves.Copy(), due: t.due.Copy(), owner: new(owner)}
+	return &Tree{leaves: *t.leaves.Copy(), due: t.due.Copy(), withValues: *t.withValues.Copy(), owner: new(owner)}
 }
 
 // IsEmpty reports whether the tree has no entry.
@@ -64,16 +66,16 @@ func (t *Tree) own(fence string, l *leaf) *leaf {
 
 // putLeaf adds a leaf at a fence, or replaces the one that is there.
 func (t *Tree) putLeaf(fence string, l *leaf) {
-	was := noDeadlines
+	was := notIndexed
 	if old, isReplaced := t.leaves.Set(fence, l); isReplaced {
-		was = old.soonest
+		was = old.indexed()
 	}
-	t.reindex(fence, was, l.soonest)
+	t.reindex(fence, was, l.indexed())
 }
 
 func (t *Tree) dropLeaf(fence string) {
 	old, _ := t.leaves.Delete(fence)
-	t.reindex(fence, old.soonest, noDeadlines)
+	t.reindex(fence, old.indexed(), notIndexed)
 }
 
 // Get returns the entry of a key.
@@ -108,14 +110,14 @@ func (t *Tree) Set(e *Entry, replaces func(old Ref) bool) (isSet bool) {
 	}
 
 	l = t.own(fence, l)
-	was := l.soonest
+	was := l.indexed()
 	if found {
 		l.replace(at, e)
 		l.shrink()
 	} else {
 		l.insert(at, e)
 	}
-	t.reindex(fence, was, l.soonest)
+	t.reindex(fence, was, l.indexed())
 	return true
 }
 
@@ -147,10 +149,10 @@ func (t *Tree) Delete(key string) bool {
 	}
 
 	l = t.own(fence, l)
-	was := l.soonest
+	was := l.indexed()
 	l.remove(at)
 	l.shrink()
-	t.reindex(fence, was, l.soonest)
+	t.reindex(fence, was, l.indexed())
 
 	if l.len() < minLeaf {
 		t.merge(fence, l)

@@ -1,0 +1,70 @@
+package keytree
+
+// indexed is what a tree's indexes have of a leaf.
+type indexed struct {
+	soonest   [kinds]int64
+	hasValues bool
+}
+
+// notIndexed stands for a leaf that is not in the tree.
+var notIndexed = indexed{soonest: noDeadlines}
+
+func (l *leaf) indexed() indexed { return indexed{l.soonest, l.hasValues()} }
+
+func (l *leaf) hasValues() bool { return l.tombstones < l.count }
+
+// reindex notes that the leaf at a fence has changed.
+func (t *Tree) reindex(fence string, was, now indexed) {
+	t.reindexDeadlines(fence, was.soonest, now.soonest)
+
+	switch {
+	case now.hasValues && !was.hasValues:
+		t.withValues.Insert(fence)
+	case was.hasValues && !now.hasValues:
+		t.withValues.Delete(fence)
+	}
+}
+
+// AscendValues is [Tree.Ascend] without the tombstones, and reports whether it has passed any. It passes a run of leaves that
+// have only tombstones with one search, so its cost does not depend on their number.
+func (t *Tree) AscendValues(from string, yield func(Ref) bool) (hasPassed bool) {
+	for isInRun := true; isInRun; {
+		isInRun = false
+		var runFence string
+		fence, first := t.find(from)
+		t.leaves.Ascend(fence, func(f string, l *leaf) bool {
+			if !l.hasValues() {
+				isInRun, runFence = true, f
+				return false
+			}
+
+			at := 0
+			if l == first {
+				at, _ = l.search(from)
+			}
+			for ; at < l.len(); at++ {
+				if r := l.ref(at); r.Deleted() {
+					hasPassed = true
+				} else if !yield(r) {
+					return false
+				}
+			}
+			return true
+		})
+
+		if isInRun {
+			hasPassed = true
+			from, isInRun = t.nextWithValues(runFence)
+		}
+	}
+	return hasPassed
+}
+
+// nextWithValues returns the fence of the first leaf from a fence on that has a value.
+func (t *Tree) nextWithValues(from string) (fence string, exists bool) {
+	t.withValues.Ascend(from, func(f string) bool {
+		fence, exists = f, true
+		return false
+	})
+	return fence, exists
+}

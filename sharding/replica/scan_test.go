@@ -1,0 +1,94 @@
+package replica_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/shared/clockoffset"
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
+func TestAScanRestsOnTheDeletionsThatItPasses(t *testing.T) {
+	r := replica.New(replica.ID{}, nil, replica.Limits{})
+	scan := func() replica.Number {
+		return r.ScanNewestValues("a/", "a/", func(*replica.Entry) bool { return true })
+	}
+	for n := range 1000 {
+		r.PutNext(&replica.Entry{Key: fmt.Sprintf("a/%04d", n), Deleted: true}, true)
+	}
+	value := r.PutNext(&replica.Entry{Key: "a/last"}, true)
+
+	r.PutNext(&replica.Entry{Key: "a", Deleted: true}, false)
+	r.PutNext(&replica.Entry{Key: "b/1", Deleted: true}, false)
+	if got := scan(); got != value {
+		t.Errorf("beside the deletions of other keys, the scan rests on %d, want %d", got, value)
+	}
+
+	for _, key := range []string{"a/0500", "a/last"} {
+		if deletion := r.PutNext(&replica.Entry{Key: key, Deleted: true}, false); scan() != deletion {
+			t.Errorf("the scan does not rest on the deletion of %s", key)
+		}
+	}
+}
+
+// turnShard implements [entries.Shard], and commits each write at once.
+type turnShard struct{ *replica.Replica }
+
+func (s turnShard) Get(name string) (string, bool) {
+	if e := s.Newest(name); e != nil && !e.Deleted {
+		return e.Value, true
+	}
+	return "", false
+}
+
+func (s turnShard) Scan(from, prefix string, yield func(name, value string) bool) {
+	s.ScanNewestValues(from, prefix, func(e *replica.Entry) bool { return yield(e.Key, e.Value) })
+}
+
+func (s turnShard) Put(name, value string) { s.PutUntil(name, value, 0) }
+
+func (s turnShard) PutUntil(name, value string, expires int64) {
+	s.PutNext(&replica.Entry{Key: name, Value: value, At: expires}, true)
+}
+
+func (s turnShard) Delete(name string) { s.PutNext(&replica.Entry{Key: name, Deleted: true}, true) }
+
+func (turnShard) ClockOffset() (none clockoffset.Offset) { return none }
+
+// BenchmarkTurnBesideDeletedValues times the step in which a turn reads its key, under the lock of the shard.
+func BenchmarkTurnBesideDeletedValues(b *testing.B) {
+	for _, c := range []struct {
+		name, prefix string
+		queries      []durablekeys.Query
+	}{
+		{"folder", "log/", nil},
+		{"page", "log/", []durablekeys.Query{{Prefix: "log/", Limit: 10}}},
+		{"top level", "log-", nil},
+	} {
+		for _, deleted := range []int{0, 1000, 99_000} {
+			b.Run(fmt.Sprint(c.name, "/", deleted), func(b *testing.B) {
+				s, turn, now := turnShard{replica.New(replica.ID{}, nil, replica.Limits{})}, entries.Turn{Key: "room"}, time.Now()
+				write := func(name string, json []byte) {
+					view, _ := turn.Begin(s, nil, now)
+					if _, err := turn.Commit(s, view.Version, &entries.Effects{Values: []durablekeys.Value{{Name: name, JSON: json}}}, nil, now); err != nil {
+						b.Fatal(err)
+					}
+				}
+				write("log/last", []byte("1"))
+				for n := range deleted {
+					write(fmt.Sprintf("%s%07d", c.prefix, n), []byte("1"))
+					write(fmt.Sprintf("%s%07d", c.prefix, n), nil)
+				}
+
+				for b.Loop() {
+					if _, err := turn.Begin(s, c.queries, now); err != nil {
+						b.Fatal(err)
+					}
+				}
+			})
+		}
+	}
+}
