@@ -394,8 +394,9 @@ func TestAlarmLeavesAFrozenOwnerWithItsKey(t *testing.T) {
 	})
 }
 
+// The group has no concurrency, so the delivery that has waited reaches the new owner itself.
 func TestAlarmThatWaitedForAnOwnerLeavesItWithItsKey(t *testing.T) {
-	withBells(t, threeDisks(), func(t *testing.T, b *bells) {
+	withBellsAt(t, fsm.LevelStateful, threeDisks(), func(t *testing.T, b *bells) {
 		b.respond(hangs)
 		b.must(b.update("n1", "42", in(10*time.Second)))
 		b.Must(fsm.StopInstances{Instances: []string{"i1", "i2"}})
