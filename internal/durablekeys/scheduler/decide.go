@@ -33,6 +33,7 @@ type keyQueue struct {
 
 // slots are those that an owner has for the scheduled work of this node.
 type slots struct {
+	owner ownerID
 	// limit is this node's share of the owner's concurrency.
 	limit, concurrency, used int
 	// bySender counts the used ones by sender. timedOut counts those of work that has timed out, and suspects those of suspects.
@@ -91,11 +92,16 @@ func (s *slots) admits(t *Ticket) bool {
 }
 
 // mayTakeLast reports whether work may have the last slot. So neither one sender nor work that hangs again takes them all.
-func (s *slots) mayTakeLast(t *Ticket) bool { return !t.HasTimedOut && s.bySender[t.Sender] == 0 }
+// Work that has timed out is not refused always, because each slot that a busy owner frees is the last.
+func (s *slots) mayTakeLast(t *Ticket) bool {
+	return s.bySender[t.Sender] == 0 && !(t.HasTimedOut && s.mayHang())
+}
+
+// mayHang reports whether work that has timed out holds a slot, or one sender holds several.
+func (s *slots) mayHang() bool { return s.timedOut > 0 || len(s.bySender) < s.used }
 
 // keepsOneFrom reports whether a slot is kept for older work that a request has passed. A busy key is never free at the same
 // moment as a slot of a busy owner, so its work would starve. Beside work that may hang, the last slot is worth more.
 func (s *slots) keepsOneFrom(t *Ticket) bool {
-	mayHang := s.timedOut > 0 || len(s.bySender) < s.used
-	return s.passed != nil && s.passed != t && !s.passed.Since.After(t.Since) && s.mayTakeLast(s.passed) && !mayHang
+	return s.passed != nil && s.passed != t && !s.passed.Since.After(t.Since) && s.mayTakeLast(s.passed) && !s.mayHang()
 }

@@ -87,7 +87,7 @@ func (q *Queue) add(t *Ticket) (isGranted bool) {
 		q.joinOwner(t, s)
 	}
 
-	if q.advance(t.key); t.key.running != t {
+	if q.advanceKey(t.key); t.key.running != t {
 		t.granted = make(chan struct{})
 	}
 	return t.granted == nil
@@ -141,11 +141,11 @@ func (q *Queue) followOwner(t *Ticket) {
 	if t.key.running == t || (t.Owner == s.ownerOf(t.Key) && t.slots.limit == s.of(t.Owner)) {
 		return
 	}
-	old, oldID := t.slots, ownerID{t.Group, t.Owner}
+	old := t.slots
 	old.stopWaiting(t)
 	q.joinOwner(t, s)
-	q.advanceOwner(oldID, old)
-	q.advanceOwner(ownerID{t.Group, t.Owner}, t.slots)
+	q.advanceOwner(old)
+	q.advanceOwner(t.slots)
 }
 
 // joinOwner has work wait for a slot of its key's owner.
@@ -153,7 +153,7 @@ func (q *Queue) joinOwner(t *Ticket, s *shares) {
 	t.Owner, t.IsBound = s.ownerOf(t.Key), s.isPerOwner()
 	id := ownerID{t.Group, t.Owner}
 	if t.slots = q.owners[id]; t.slots == nil {
-		t.slots = &slots{bySender: map[string]int{}}
+		t.slots = &slots{owner: id, bySender: map[string]int{}}
 		q.owners[id] = t.slots
 	}
 
@@ -161,8 +161,18 @@ func (q *Queue) joinOwner(t *Ticket, s *shares) {
 	t.slots.waiting = insert(t.slots.waiting, t, func(t *Ticket) time.Time { return t.Since })
 }
 
-// advance gives a free key to its next work.
-func (q *Queue) advance(k *keyQueue) {
+// advanceKey gives a free key to its next work. That may end the reason to keep a slot, which other keys' work then gets.
+func (q *Queue) advanceKey(k *keyQueue) {
+	k.advance()
+	if k.running != nil && k.running.slots != nil {
+		q.advanceOwner(k.running.slots)
+	} else if len(k.scheduled) > 0 {
+		q.advanceOwner(k.scheduled[0].slots)
+	}
+}
+
+// advance grants the key, and a slot, as [decide] says.
+func (k *keyQueue) advance() {
 	t := decide(k)
 	if t == nil {
 		return
@@ -181,11 +191,11 @@ func (q *Queue) advance(k *keyQueue) {
 }
 
 // advanceOwner gives free slots to the work that has waited longest, and forgets an idle owner.
-func (q *Queue) advanceOwner(id ownerID, s *slots) {
+func (q *Queue) advanceOwner(s *slots) {
 	for n := 0; n < len(s.waiting) && s.used < max(s.limit, 2); {
 		before := len(s.waiting)
 		if t := s.waiting[n]; t.key.running == nil && s.admits(t) {
-			q.advance(t.key)
+			t.key.advance()
 		}
 
 		n++
@@ -195,7 +205,7 @@ func (q *Queue) advanceOwner(id ownerID, s *slots) {
 	}
 
 	if s.used == 0 && len(s.waiting) == 0 {
-		delete(q.owners, id)
+		delete(q.owners, s.owner)
 	}
 }
 
@@ -216,7 +226,7 @@ func (s *slots) stopWaiting(t *Ticket) {
 }
 
 func (s *slots) notePassed(t *Ticket) {
-	if !t.HasTimedOut && !t.IsSuspect && (s.passed == nil || t.Since.Before(s.passed.Since)) {
+	if !t.IsSuspect && (s.passed == nil || t.Since.Before(s.passed.Since)) {
 		s.passed = t
 	}
 }
@@ -255,9 +265,9 @@ func (t *Ticket) Leave(hasTimedOut bool) {
 
 	t.key = nil
 	if t.slots != nil {
-		q.advanceOwner(ownerID{t.Group, t.Owner}, t.slots)
+		q.advanceOwner(t.slots)
 	}
-	if q.advance(k); k.running == nil && len(k.scheduled) == 0 {
+	if q.advanceKey(k); k.running == nil && len(k.scheduled) == 0 {
 		delete(q.keys, keyID{t.Group, t.Key})
 	}
 }
@@ -289,7 +299,7 @@ func (t *Ticket) freeSlot(hasTimedOut bool) {
 		t.queue.mu.Lock()
 		defer t.queue.mu.Unlock()
 		t.slots.count(t, -1)
-		t.queue.advanceOwner(ownerID{t.Group, t.Owner}, t.slots)
+		t.queue.advanceOwner(t.slots)
 	})
 }
 

@@ -14,7 +14,7 @@ import (
 
 // TestRandomQueues adds and removes work at random, and checks after each step that no work waits without a reason.
 func TestRandomQueues(t *testing.T) {
-	for seed := range uint64(200) {
+	for seed := range uint64(1000) {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			q := scheduler.NewQueue(emptyCluster{fsm.NewState()}, "n1")

@@ -281,6 +281,36 @@ func TestWorkThatHasTimedOutLeavesASlotToOtherWork(t *testing.T) {
 	}
 }
 
+// Each slot that becomes free is the last one.
+func TestWorkThatHasTimedOutGetsASlotOfABusyOwner(t *testing.T) {
+	for _, clients := range []int{0, 2} {
+		t.Run(fmt.Sprint(clients, " clients"), func(t *testing.T) {
+			forEachKind(t, func(_ *testing.T, w *trial) {
+				w.beforeRuns(func(_ context.Context, run turn) error {
+					if hangs(run) {
+						return fsm.Errorf(durablekeys.TimedOut, "", "", "no reply")
+					}
+					return nil
+				})
+				w.schedule(0, "mail")
+				pass(100 * time.Millisecond)
+
+				w.takes(func(run turn) time.Duration {
+					if !isPost(run) {
+						return 7 * time.Second
+					}
+					return only(1100*time.Millisecond, func(run turn) bool { return run.Key == "mail" })(run)
+				})
+				due := w.schedule(0, prefixed("early", 4)...)
+				w.schedule(3*time.Second, numbers(100)...)
+				w.keepBusy("mail", clients, time.Minute)
+				pass(time.Minute)
+				w.wantWithin(16*time.Second, due, "mail")
+			})
+		})
+	}
+}
+
 // The other tests are about what only messages have: a sender that is not their key, and a backlog.
 
 func TestOneSendersHangingMessagesLeaveASlotToOthers(t *testing.T) {
