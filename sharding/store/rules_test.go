@@ -18,7 +18,7 @@ var rules = []fsmtest.Rule{
 	{Name: "full memory admits upkeep", File: "admit.go", With: "!b.isUpkeep", Without: "true"},
 	{Name: "a full disk admits upkeep", File: "diskspace.go", With: "b.isUpkeep", Without: "false"},
 	{Name: "a new leader searches for alarms", File: "durableserve.go", With: "s.Leads()", Without: "false"},
-	{Name: "an alarm that was passed is found again", File: "../../internal/durablekeys/scheduler/scheduler.go", With: "running.passed[job.Shard] = at", Without: ""},
+	{Name: "an alarm that was passed is found again", File: "../../internal/durablekeys/scheduler/scheduler.go", With: "running.foundAgain[job.Shard] = at", Without: ""},
 	{Name: "a delivery follows its key", File: "../../internal/durablekeys/turns/alarm.go", With: "now.epoch != sent.epoch", Without: "false"},
 	{Name: "a delivery waits for its key's next owner", File: "../../internal/durablekeys/turns/alarm.go", With: "sent.isHeld", Without: "false"},
 	{Name: "a delivery ends with its leader", File: "durableserve.go", With: "epoch != s.Row().Epoch", Without: "false"},

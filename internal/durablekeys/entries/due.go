@@ -27,6 +27,9 @@ func (p Position) Time() time.Time {
 	return time.UnixMilli(ms)
 }
 
+// IsBefore orders positions by their times, whatever their kinds.
+func (p Position) IsBefore(other Position) bool { return p[1:] < other[1:] }
+
 // timeText returns a time in milliseconds as text that sorts like it.
 func timeText(ms int64) string { return padded(uint64(ms), timeDigits) }
 

@@ -179,8 +179,6 @@ type Message struct {
 type Batch struct {
 	From, To string
 	Messages []Message
-	// HasMore says that the batch is full, so that further messages may be due.
-	HasMore bool
 	// Release has the messages whose receipts may expire.
 	Release []MessageID
 	// StartBy is when the turns must have begun. It counts from the moment at which the messages were still in the outbox.
@@ -210,8 +208,7 @@ func Collect(shard Shard, from string, id ReceiverID, now time.Time) (*Batch, Re
 		}
 		b.Messages = append(b.Messages, m)
 		bytes += len(m.JSON)
-		b.HasMore = len(b.Messages) == maxBatch || bytes >= maxBatchBytes
-		return !b.HasMore
+		return len(b.Messages) < maxBatch && bytes < maxBatchBytes
 	})
 	return b, Result{}, nil
 }

@@ -32,11 +32,7 @@ type index struct {
 type bookmark struct {
 	shard    replica.ID
 	position entries.Position
-	// at is the position's time, unless the search must wait longer.
-	at time.Time
 }
-
-func bookmarkAt(shard replica.ID, p entries.Position) bookmark { return bookmark{shard, p, p.Time()} }
 
 func (b bookmark) index() index { return index{b.shard, b.position.Index()} }
 
@@ -55,7 +51,7 @@ func (all bookmarks) add(b bookmark) (isEarlier bool) {
 // first returns the bookmark that is due first, of those that a function accepts.
 func (all bookmarks) first(accepts func(bookmark) bool) (first bookmark, exists bool) {
 	for _, b := range all {
-		if (!exists || b.at.Before(first.at)) && accepts(b) {
+		if (!exists || b.position.IsBefore(first.position)) && accepts(b) {
 			first, exists = b, true
 		}
 	}
@@ -69,7 +65,7 @@ func NewAgenda() *Agenda {
 
 // Note says that a shard may have work from a position on.
 func (a *Agenda) Note(group string, shard replica.ID, p entries.Position) {
-	if a.add(group, bookmarkAt(shard, p)) {
+	if a.add(group, bookmark{shard, p}) {
 		a.Wake()
 	}
 }
@@ -118,7 +114,7 @@ func (a *Agenda) take(group string, now time.Time, accepts func(bookmark) bool) 
 	defer a.mu.Unlock()
 
 	first, exists = a.byGroup[group].first(accepts)
-	if exists && !first.at.After(now) {
+	if exists && !first.position.Time().After(now) {
 		delete(a.byGroup[group], first.index())
 	}
 	return first, exists

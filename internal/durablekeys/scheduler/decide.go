@@ -27,7 +27,7 @@ type keyQueue struct {
 	running *Ticket
 	// requests are in the order of their arrival, and scheduled in that of Due.
 	requests, scheduled []*Ticket
-	// credit is how much more of the key's time requests have had than scheduled work, while both were waiting.
+	// credit is how much more of the key's time requests have had than the scheduled work that they have waited for.
 	credit time.Duration
 }
 

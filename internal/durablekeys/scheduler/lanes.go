@@ -6,124 +6,73 @@ const spareJobs = 64
 // maxJobsForKey is how many senders' jobs may wait for one key.
 const maxJobsForKey = 8
 
-// laneID names the jobs that would wait for the same cause. Only one of its last three fields is set, or none.
-type laneID struct {
-	owner       string
-	to, sender  string
+// lane bounds the jobs that would wait for the same cause, each of which takes a goroutine and a copy of its messages. The cause
+// is an internal kind, a receiver, or an owner. The last two fields select a part of that owner's jobs.
+type lane struct {
+	kind      *Kind
+	to, owner string
+
+	sender      string
 	hasTimedOut bool
 }
 
-// lane bounds those jobs, each of which takes a goroutine and a copy of its messages. Work that finds a lane full stays in the
-// store, and leaves a bookmark there. So it keeps its position, and the search goes on to the work of other lanes.
-type lane struct {
-	jobs, limit int
-	passed      bookmarks
-}
-
-// lanes has those of a group that have jobs or bookmarks.
-type lanes struct {
-	byID map[laneID]*lane
-	// withBookmarks is the part of byID that has any.
-	withBookmarks map[laneID]*lane
-}
-
-// laneLimit is a lane that a job takes, with its limit.
-type laneLimit struct {
-	id    laneID
-	limit int
-}
-
-// lanesOf returns the lanes of a job. Neither one sender nor work that has timed out can fill that of its owner.
-func lanesOf(job Job, s *shares) []laneLimit {
+// lanesOf returns the lanes of a job.
+func lanesOf(job Job, s *shares) []lane {
 	if job.Kind.IsInternal {
-		return []laneLimit{{laneID{owner: "/" + job.Kind.Name}, maxJobsForKey}} // no instance has such a name
+		return []lane{{kind: job.Kind}}
 	}
 
-	owner, part := s.ownerOf(job.To), s.concurrency+spareJobs
-	list := []laneLimit{{laneID{to: job.To}, maxJobsForKey}, {laneID{owner: owner, sender: job.Key}, part}}
+	owner := s.ownerOf(job.To)
+	lanes := []lane{{to: job.To}, {owner: owner, sender: job.Key}}
 	if job.HasTimedOut {
-		list = append(list, laneLimit{laneID{owner: owner, hasTimedOut: true}, part})
+		lanes = append(lanes, lane{owner: owner, hasTimedOut: true})
 	}
-	return append(list, laneLimit{laneID{owner: owner}, 4 * part})
+	return append(lanes, lane{owner: owner})
 }
 
-// enter counts a job in its lanes, or else leaves its bookmark in the first that is full.
-func (ls *lanes) enter(list []laneLimit, b bookmark) (hasEntered bool) {
-	for _, want := range list {
-		if l := ls.byID[want.id]; l != nil && l.jobs >= want.limit {
-			l.limit = want.limit
-			ls.pass(want.id, b)
-			return false
+// isFull reports whether a lane has all its jobs. Neither one sender nor work that has timed out can fill the lane of its owner.
+func (g *group) isFull(l lane) bool {
+	jobs, part := g.jobsByLane[l], g.shares.concurrency+spareJobs
+	switch {
+	case l.kind != nil, l.to != "":
+		return jobs >= maxJobsForKey
+	case l.sender != "", l.hasTimedOut:
+		return jobs >= part
+	}
+	return jobs >= 4*part
+}
+
+// countJob adds a job to its lanes, or with -1 removes it.
+func (g *group) countJob(lanes []lane, n int) {
+	for _, l := range lanes {
+		g.jobsByLane[l] += n
+		if g.jobsByLane[l] == 0 {
+			delete(g.jobsByLane, l)
 		}
 	}
-
-	for _, want := range list {
-		l := ls.get(want.id)
-		l.jobs++
-		l.limit = want.limit
-	}
-	return true
 }
 
-func (ls *lanes) leave(list []laneLimit) {
-	for _, had := range list {
-		ls.byID[had.id].jobs--
-		ls.prune(had.id)
+// postpone leaves a bookmark in a lane. Its work stays in the store and keeps its position, while the search goes on.
+func (g *group) postpone(l lane, b bookmark) {
+	if g.postponed[l] == nil {
+		g.postponed[l] = bookmarks{}
 	}
+	g.postponed[l].add(b)
 }
 
-func (ls *lanes) get(id laneID) *lane {
-	if ls.byID[id] == nil {
-		ls.byID[id] = &lane{limit: 1}
-	}
-	return ls.byID[id]
-}
-
-func (ls *lanes) prune(id laneID) {
-	l := ls.byID[id]
-	if len(l.passed) > 0 {
-		return
-	}
-
-	delete(ls.withBookmarks, id)
-	if l.jobs == 0 {
-		delete(ls.byID, id)
-	}
-}
-
-// pass leaves a bookmark in a lane.
-func (ls *lanes) pass(id laneID, b bookmark) {
-	l := ls.get(id)
-	if l.passed == nil {
-		l.passed = bookmarks{}
-	}
-	l.passed.add(b)
-	ls.withBookmarks[id] = l
-}
-
-// resume removes and returns the first bookmark of each lane that is no longer full.
-func (ls *lanes) resume() (searches []search) {
-	for id, l := range ls.withBookmarks {
-		if l.jobs >= l.limit {
+// resumeLanes removes and returns the first bookmark of each lane that is no longer full.
+func (g *group) resumeLanes() (searches []search) {
+	for l, all := range g.postponed {
+		if g.isFull(l) {
 			continue
 		}
 
-		b, _ := l.passed.first(func(bookmark) bool { return true })
-		delete(l.passed, b.index())
-		ls.prune(id)
-		searches = append(searches, search{bookmark: b, lane: &id})
+		b, _ := all.first(func(bookmark) bool { return true })
+		delete(all, b.index())
+		if len(all) == 0 {
+			delete(g.postponed, l)
+		}
+		searches = append(searches, search{bookmark: b, lane: &l})
 	}
 	return searches
-}
-
-// clear removes and returns all bookmarks.
-func (ls *lanes) clear() (all []bookmark) {
-	for id, l := range ls.withBookmarks {
-		for _, b := range l.passed {
-			all = append(all, b)
-		}
-		l.passed = nil
-		ls.prune(id)
-	}
-	return all
 }

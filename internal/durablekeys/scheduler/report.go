@@ -71,7 +71,7 @@ func (g *group) tallyOf(k *Kind) *tally {
 }
 
 // record counts a job, and reports whether its failure is worth a warning.
-func (t *tally) record(job *runningJob, r Result, now time.Time) (isNews bool) {
+func (t *tally) record(job Job, r Result, took time.Duration, now time.Time) (isNews bool) {
 	if r.IsUnfinished { // the next job repeats this one, and is counted
 		return false
 	}
@@ -84,7 +84,7 @@ func (t *tally) record(job *runningJob, r Result, now time.Time) (isNews bool) {
 	}
 
 	t.failed++
-	isSerious := f.Count >= keepsFailing || f.Status == durablekeys.StatusTimedOut || now.Sub(job.began) >= slowFailure
+	isSerious := f.Count >= keepsFailing || f.Status == durablekeys.StatusTimedOut || took >= slowFailure
 	if isSerious && len(t.failing) < maxTracked {
 		t.failing[job.id()] = Failing{Key: job.Key, To: job.To, Failure: *f, NextTry: now.Add(f.RetryIn)}
 	}
@@ -136,9 +136,9 @@ func (r *Report) addJobs(g *group, kind *Kind, now time.Time) {
 		}
 	}
 
-	for _, l := range g.lanes.withBookmarks {
-		if b, exists := l.passed.first(func(b bookmark) bool { return b.position.Index() == kind.First.Index() }); exists {
-			r.Delay = max(r.Delay, now.Sub(b.at))
+	for _, all := range g.postponed {
+		if b, exists := all.first(func(b bookmark) bool { return b.position.Index() == kind.First.Index() }); exists {
+			r.Delay = max(r.Delay, now.Sub(b.position.Time()))
 		}
 	}
 }

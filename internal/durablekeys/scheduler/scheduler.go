@@ -18,7 +18,7 @@ const (
 	maxSleep = 10 * time.Second
 	// ownerCheck bounds the delay of work whose key moves from an owner without capacity to another one.
 	ownerCheck = 500 * time.Millisecond
-	// retryPause is the least time between two jobs for unfinished work, and how long a search rests if the clock has gone back.
+	// retryPause is the least time between two jobs for unfinished work.
 	retryPause = 100 * time.Millisecond
 )
 
@@ -46,14 +46,16 @@ type Scheduler struct {
 type group struct {
 	// shares are those by which the lanes were chosen.
 	shares *shares
-	lanes  lanes
 	jobs   map[jobID]*runningJob
+	// jobsByLane counts them. postponed has the bookmarks of the work that has found a lane full.
+	jobsByLane map[lane]int
+	postponed  map[lane]bookmarks
 	// repeats are the searches for the work of jobs that have ended.
 	repeats []search
 	tallies map[*Kind]*tally
 }
 
-func (g *group) isIdle() bool { return len(g.lanes.byID)+len(g.repeats) == 0 }
+func (g *group) isIdle() bool { return len(g.jobs)+len(g.postponed)+len(g.repeats) == 0 }
 
 // jobID names a piece of work, which has one job at a time.
 type jobID struct {
@@ -65,16 +67,15 @@ func (j Job) id() jobID { return jobID{j.Kind, j.Key, j.Suffix} }
 
 type runningJob struct {
 	Job
-	began time.Time // by the cluster's clock
-	lanes []laneLimit
-	// passed has where searches have found its work meanwhile: the last position in each shard, because a reshard has two.
-	passed map[replica.ID]bookmark
+	lanes []lane
+	// foundAgain has where searches have found its work meanwhile: the last position in each shard, because a reshard has two.
+	foundAgain map[replica.ID]bookmark
 }
 
 // search is a bookmark that has been taken from the agenda, from a lane, or from a job that has ended.
 type search struct {
 	bookmark
-	lane     *laneID
+	lane     *lane
 	isRepeat bool
 }
 
@@ -121,8 +122,8 @@ func (s *Scheduler) round(ctx context.Context) (pause time.Duration, hasWork boo
 		}
 
 		now := s.cluster.Now()
-		if b, exists := s.agenda.take(name, now, mayRun); exists && b.at.After(now) {
-			pause, hasWork = min(pause, b.at.Sub(now)), true
+		if b, exists := s.agenda.take(name, now, mayRun); exists && b.position.Time().After(now) {
+			pause, hasWork = min(pause, b.position.Time().Sub(now)), true
 		} else if exists {
 			searches = append(searches, search{bookmark: b})
 		}
@@ -154,8 +155,8 @@ func (s *Scheduler) groupNames() []string {
 func (s *Scheduler) group(name string) *group {
 	if s.groups[name] == nil {
 		s.groups[name] = &group{
-			shares: s.cfg.Queue.sharesOf(name), lanes: lanes{map[laneID]*lane{}, map[laneID]*lane{}},
-			jobs: map[jobID]*runningJob{}, tallies: map[*Kind]*tally{},
+			shares: s.cfg.Queue.sharesOf(name), jobs: map[jobID]*runningJob{}, tallies: map[*Kind]*tally{},
+			jobsByLane: map[lane]int{}, postponed: map[lane]bookmarks{},
 		}
 	}
 	return s.groups[name]
@@ -178,14 +179,17 @@ func (s *Scheduler) resume(name string) (searches []search, hasFullLanes bool) {
 
 	g := s.group(name)
 	if !g.shares.hasSameOwners(shares) {
-		for _, b := range g.lanes.clear() {
-			s.agenda.add(name, b)
+		for _, all := range g.postponed {
+			for _, b := range all {
+				s.agenda.add(name, b)
+			}
 		}
+		clear(g.postponed)
 	}
 
-	searches = append(g.repeats, g.lanes.resume()...)
+	searches = append(g.repeats, g.resumeLanes()...)
 	g.shares, g.repeats = shares, nil
-	return searches, len(g.lanes.withBookmarks) > 0
+	return searches, len(g.postponed) > 0
 }
 
 // search begins jobs for the work after a bookmark, and notes where to go on.
@@ -193,7 +197,7 @@ func (s *Scheduler) search(ctx context.Context, name string, from search) {
 	kind := s.kindAt(from.bookmark)
 	if from.position == Everything {
 		for _, k := range s.cfg.Kinds {
-			s.agenda.add(name, bookmarkAt(from.shard, k.First))
+			s.agenda.add(name, bookmark{from.shard, k.First})
 		}
 	}
 	if kind.Deliver == nil {
@@ -212,35 +216,38 @@ func (s *Scheduler) search(ctx context.Context, name string, from search) {
 
 	g := s.group(name)
 	for _, due := range found.Due {
-		s.begin(ctx, g, Job{Due: due, Kind: kind, Group: name, Shard: from.shard, Epoch: found.Epoch}, now)
+		s.begin(ctx, g, Job{Due: due, Kind: kind, Group: name, Shard: from.shard, Epoch: found.Epoch})
 	}
 
-	switch next := bookmarkAt(from.shard, found.Next); {
-	case found.Next == from.position: // a search makes no progress if the clock has gone back
-		next.at = now.Add(retryPause)
-		s.agenda.add(name, next)
-	case found.Next == "", from.isRepeat:
-	case from.lane != nil && !next.at.After(now):
-		g.lanes.pass(*from.lane, next)
+	next := bookmark{from.shard, found.Next}
+	switch {
+	case found.Next == "":
+	case from.isRepeat && next != from.bookmark: // a search makes no progress if the clock has gone back
+	case from.lane != nil && !found.Next.Time().After(now):
+		g.postpone(*from.lane, next)
 	default:
 		s.agenda.add(name, next)
 	}
 }
 
 // begin runs a job, unless its work has one, or one of its lanes is full. The caller has the lock.
-func (s *Scheduler) begin(ctx context.Context, g *group, job Job, now time.Time) {
-	at := bookmarkAt(job.Shard, job.Position)
+func (s *Scheduler) begin(ctx context.Context, g *group, job Job) {
+	at := bookmark{job.Shard, job.Position}
 	if running := g.jobs[job.id()]; running != nil {
-		running.passed[job.Shard] = at
+		running.foundAgain[job.Shard] = at
 		return
 	}
 
 	lanes := lanesOf(job, g.shares)
-	if g.lanes.enter(lanes, at) {
-		running := &runningJob{Job: job, began: now, lanes: lanes, passed: map[replica.ID]bookmark{}}
-		g.jobs[job.id()] = running
-		s.wg.Go(func() { s.run(ctx, g, running) })
+	if n := slices.IndexFunc(lanes, g.isFull); n >= 0 {
+		g.postpone(lanes[n], at)
+		return
 	}
+
+	running := &runningJob{Job: job, lanes: lanes, foundAgain: map[replica.ID]bookmark{}}
+	g.jobs[job.id()] = running
+	g.countJob(lanes, 1)
+	s.wg.Go(func() { s.run(ctx, g, running) })
 }
 
 // run delivers a job's work, counts the result, and frees the job's lanes.
@@ -258,19 +265,19 @@ func (s *Scheduler) run(ctx context.Context, g *group, job *runningJob) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if isNews := g.tallyOf(job.Kind).record(job, r, s.cluster.Now()); isNews { // keys are users' data, so the log has none
+	if isNews := g.tallyOf(job.Kind).record(job.Job, r, time.Since(began), s.cluster.Now()); isNews { // keys are users' data, so the log has none
 		s.cfg.Log.Warn("a delivery has failed, and will be retried", "group", job.Group, "kind", job.Kind.Name, "error", r.Failure.Error)
 	}
 	if r.IsUnfinished {
-		g.repeats = append(g.repeats, search{bookmark: bookmarkAt(job.Shard, job.Position), isRepeat: true})
+		g.repeats = append(g.repeats, search{bookmark: bookmark{job.Shard, job.Position}, isRepeat: true})
 	}
-	for _, b := range job.passed {
+	for _, b := range job.foundAgain {
 		g.repeats = append(g.repeats, search{bookmark: b, isRepeat: true})
 	}
 
 	delete(g.jobs, job.id())
-	g.lanes.leave(job.lanes)
-	if len(g.repeats)+len(g.lanes.withBookmarks) > 0 {
+	g.countJob(job.lanes, -1)
+	if len(g.repeats)+len(g.postponed) > 0 {
 		s.agenda.Wake()
 	}
 }
