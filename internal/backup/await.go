@@ -59,7 +59,7 @@ func stopSpan(st *fsm.State, i *fsm.Instance) time.Duration {
 	}
 
 	stop := t.StopOrDefault()
-	return stopgrace.Of(st, i, t) + stop.Drain.Std() + shardrelease.Timeout(st, i.Group) + stop.Timeout.Std()
+	return stopgrace.Of(st, i, t) + stopgrace.Drain(st, i, t) + shardrelease.Timeout(st, i.Group) + stop.Timeout.Std()
 }
 
 // earlierStopSpan returns how long the instances on the replaced volumes may take to stop. The restore may have

@@ -124,7 +124,7 @@ func (b *bank) keepPaying() (stop func()) {
 	return b.spawn(3, func(ctx context.Context) {
 		for async.Sleep(ctx, 20*time.Millisecond) {
 			from, to, began := strconv.Itoa(rand.N(accounts)), strconv.Itoa(rand.N(accounts)), time.Now()
-			_, _ = client.TakeTurn(ctx, "bank", from, []byte("POST / HTTP/1.1\r\n"), []byte(to)) // the books tell what has happened
+			_, _ = client.TakeTurn(ctx, "bank", from, []byte("POST / HTTP/1.1\r\n"), []byte(to), nil) // the books tell what has happened
 			b.slowest.Store(max(b.slowest.Load(), int64(time.Since(began))))
 		}
 	})

@@ -45,6 +45,8 @@ const (
 	// BadReply is for a program that has failed, or whose reply cannot be used. TimedOut is for one that was too slow.
 	BadReply fsm.Kind = "bad_reply"
 	TimedOut fsm.Kind = "timeout"
+	// Withdrawn is for a request whose client has left while it waited.
+	Withdrawn fsm.Kind = "withdrawn"
 	// Compressed is for a request whose JSON has a content coding.
 	Compressed fsm.Kind = "unsupported_media_type"
 )
@@ -60,8 +62,14 @@ func MessageOf(err error) string {
 // TurnTaker is what the proxy that a client asks needs of turns.
 type TurnTaker interface {
 	// TakeTurn has a request take effect at most once, and returns its response in HTTP/1.1. head is the request's, as an
-	// instance would get it. Only an error of the kind UnknownOutcome may follow a turn that takes effect.
-	TakeTurn(ctx context.Context, group, key string, head, body []byte) (response []byte, err error)
+	// instance would get it. Only an error of the kind UnknownOutcome may follow a turn that takes effect. client may be nil.
+	TakeTurn(ctx context.Context, group, key string, head, body []byte, client Client) (response []byte, err error)
+}
+
+// Client is who waits for the response to a request.
+type Client interface {
+	// HasLeft reports whether it has closed its connection. It is called from another goroutine.
+	HasLeft() bool
 }
 
 // TurnSender is what the leader of a stored shard needs of its proxy.

@@ -98,7 +98,7 @@ func (o *operatorCall) takeTurn(x *exchange) (status int, err error) {
 		return 0, fsm.Errorf(fsm.Unavailable, "node", x.p.cfg.Node, "has no store")
 	}
 
-	response, err := x.p.cfg.Turns.TakeTurn(o.ctx, x.t.group, x.shard.key, x.appendRequestHead(nil), x.w.body)
+	response, err := x.p.cfg.Turns.TakeTurn(o.ctx, x.t.group, x.shard.key, x.appendRequestHead(nil), x.w.body, nil)
 	if fsm.KindOf(err) == durablekeys.NoTurns {
 		x.step = x.attempts.Next(retry.RefusedByOwner, retry.Allowance{})
 	}

@@ -59,10 +59,12 @@ func (x *exchange) takeTurn() (again, isDone bool) {
 	}
 
 	x.w.toInstance = x.appendRequestHead(x.w.toInstance[:0])
-	response, err := x.p.cfg.Turns.TakeTurn(x.p.life, x.t.group, x.shard.key, x.w.toInstance, body)
+	response, err := x.p.cfg.Turns.TakeTurn(x.p.life, x.t.group, x.shard.key, x.w.toInstance, body, turnClient{x.watched})
 	switch {
 	case err == nil:
 		return x.replyTurn(response), true
+	case fsm.KindOf(err) == durablekeys.Withdrawn:
+		return x.replyFailure(retry.ClientGone, errClientGone), true
 	case fsm.KindOf(err) == durablekeys.NoTurns:
 		x.attempts.IsSharded = x.t.shards != nil // buffering has reset the attempts
 		x.step = x.attempts.Next(retry.RefusedByOwner, retry.Allowance{})
@@ -72,6 +74,11 @@ func (x *exchange) takeTurn() (again, isDone bool) {
 	x.err = err
 	return x.replyError(turnProblem(err)), true
 }
+
+// turnClient implements [durablekeys.Client].
+type turnClient struct{ requester }
+
+func (c turnClient) HasLeft() bool { return c.requester != nil && c.hasLeft() }
 
 // turnBody returns the request's whole body, or else a refusal or the error of reading it.
 func (x *exchange) turnBody() (body []byte, refusal *problem.Response, err error) {

@@ -26,7 +26,7 @@ type turnFleet struct {
 }
 
 // TakeTurn implements [durablekeys.TurnTaker].
-func (f *turnFleet) TakeTurn(ctx context.Context, _, key string, head, body []byte) ([]byte, error) {
+func (f *turnFleet) TakeTurn(ctx context.Context, _, key string, head, body []byte, _ durablekeys.Client) ([]byte, error) {
 	if taker := f.taker.Load(); taker != nil {
 		return (*taker)(head, body)
 	}

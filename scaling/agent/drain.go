@@ -52,8 +52,8 @@ func (w *worker) awaitRequests(ctx context.Context, exit <-chan driver.Status) d
 	idle, forget := w.agent.requests.watch(w.id, w.usesVolumes())
 	defer forget()
 
-	bound := w.template().StopOrDefault().Drain
-	expired := after(bound.Std())
+	bound := stopgrace.Drain(w.agent.cfg.Cluster.State(), w.rowOrEmpty(), w.template())
+	expired := after(bound)
 	for !w.over() {
 		select {
 		case <-w.wake:
@@ -65,8 +65,8 @@ func (w *worker) awaitRequests(ctx context.Context, exit <-chan driver.Status) d
 			return drainEnd{exit: &st}
 		case <-expired:
 			w.agent.log.Warn("stopping an instance that may still have requests in flight; raise stop.drain to wait longer",
-				"group", g.Name, "instance", w.id, "waited", bound.Std())
-			return drainEnd{note: fmt.Sprintf("gave up waiting for requests in flight after %s; ", bound)}
+				"group", g.Name, "instance", w.id, "waited", bound)
+			return drainEnd{note: fmt.Sprintf("gave up waiting for requests in flight after %s; ", fsm.Duration(bound))}
 		}
 	}
 	return drainEnd{}

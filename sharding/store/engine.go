@@ -62,11 +62,13 @@ type shard struct {
 	needs    replica.Needs
 	progress progress
 	linger   linger
-	meter    meter
-	account  account     // what it adds to the memory in use
-	held     time.Time   // since when it takes no writes, if it does not; see [Store.Split]
-	leads    atomic.Bool // as Leads says, for those without the lock
-	active   bool        // it is in the list of those that may have something to do
+	// runningTurns counts those of messages and alarms that rest on this leader.
+	runningTurns atomic.Int32
+	meter        meter
+	account      account     // what it adds to the memory in use
+	held         time.Time   // since when it takes no writes, if it does not; see [Store.Split]
+	leads        atomic.Bool // as Leads says, for those without the lock
+	active       bool        // it is in the list of those that may have something to do
 
 	splitAnnounced time.Time // when this leader last heard that the shard is to be split
 }

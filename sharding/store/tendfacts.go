@@ -66,6 +66,7 @@ func (o *observer) observe(st *fsm.State, s *shard, now time.Time) *insync.Shard
 		IsJoining:     s.Joining(),
 		IsHandingOver: s.handingOver(),
 		IsExhausted:   s.Exhausted(),
+		RunsTurns:     s.runningTurns.Load() > 0,
 
 		ExpectsSplit:  s.expectsSplit(now),
 		IsHeld:        s.Held(),

@@ -38,7 +38,7 @@ func (d durableKeys) Apply(ctx context.Context, step *turns.Step) (turns.Pending
 		return nil, errNotLeader(nil)
 	}
 
-	p := &pendingStep{e: e, request: request{op: opStep, keyspace: data.ID, id: s.id, key: name, step: step}}
+	p := &pendingStep{e: e, shard: s, request: request{op: opStep, keyspace: data.ID, id: s.id, key: name, step: step}}
 	p.begun.request = &p.request
 	durableServer{e}.try(ctx, s, &p.begun)
 	if !p.begun.tx.isStarted() {
@@ -88,12 +88,19 @@ func (e *engine) leadOf(c claim) turns.Lead {
 // pendingStep implements [turns.Pending].
 type pendingStep struct {
 	e       *engine
+	shard   *shard
 	request request
 	begun   begun
 }
 
 // Lead implements [turns.Pending].
 func (p *pendingStep) Lead() turns.Lead { return p.e.leadOf(p.begun.claim) }
+
+// KeepLead implements [turns.Pending].
+func (p *pendingStep) KeepLead() (release func()) {
+	p.shard.runningTurns.Add(1)
+	return func() { p.shard.runningTurns.Add(-1) }
+}
 
 // Wait implements [turns.Pending].
 func (p *pendingStep) Wait(ctx context.Context) error {

@@ -8,6 +8,8 @@ import (
 // Work is a request, or the delivery of scheduled work, in the queue of its key.
 type Work struct {
 	Group, Key string
+	// ID names a request for [Queue.Withdraw].
+	ID uint64
 	// Kind is the name of a [Kind], or "" for a client's request. Only the former needs a slot, and has the fields after Due.
 	Kind string
 	// Due is its position in the key's queue: when a request arrived, or from when other work could have run. So work that

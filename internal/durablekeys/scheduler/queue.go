@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
 const (
@@ -46,6 +47,8 @@ type Ticket struct {
 	// began is when the work got its key, and granted is closed then. It is nil for work that has not waited.
 	began   time.Time
 	granted chan struct{}
+	// isWithdrawn says that granted was closed without the key.
+	isWithdrawn bool
 }
 
 // NewQueue returns the queue of a node.
@@ -58,11 +61,31 @@ func NewQueue(cluster Cluster, node string) *Queue {
 func (q *Queue) Enter(ctx context.Context, w Work, most time.Duration) (*Ticket, error) {
 	t := &Ticket{Work: w, queue: q}
 	isGranted := q.add(t) || t.wait(ctx, most)
+	if isGranted && t.isWithdrawn {
+		return nil, fsm.Errorf(durablekeys.Withdrawn, "", "", "the client has left")
+	}
 	if !isGranted || (w.Kind != "" && !IsDeliverable(q.cluster.State(), w.Group)) {
 		t.Leave(false)
 		return nil, fsm.Errorf(fsm.Unavailable, "", "", "the key's turn has not come in time")
 	}
 	return t, nil
+}
+
+// Withdraw refuses a request that is still waiting.
+func (q *Queue) Withdraw(group, key string, id uint64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	k := q.keys[keyID{group, key}]
+	if k == nil {
+		return
+	}
+	if n := slices.IndexFunc(k.requests, func(t *Ticket) bool { return t.ID == id }); n >= 0 {
+		t := k.requests[n]
+		t.stopWaiting()
+		t.key, t.isWithdrawn = nil, true
+		close(t.granted)
+	}
 }
 
 // add queues work, and reports whether it runs at once.

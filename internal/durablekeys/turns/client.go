@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
+	mathrand "math/rand/v2"
 	"slices"
 	"strconv"
 	"sync"
@@ -57,7 +58,7 @@ func NewClient(cluster scheduler.Cluster, caller Caller) *Client {
 func (c *Client) Redirect(caller Caller) { c.caller.Store(&caller) }
 
 // TakeTurn implements [durablekeys.TurnTaker].
-func (c *Client) TakeTurn(ctx context.Context, group, key string, head, body []byte) ([]byte, error) {
+func (c *Client) TakeTurn(ctx context.Context, group, key string, head, body []byte, client durablekeys.Client) ([]byte, error) {
 	parsed, err := turnjson.ParseRequest(head, body)
 	if err != nil {
 		return nil, err
@@ -70,7 +71,7 @@ func (c *Client) TakeTurn(ctx context.Context, group, key string, head, body []b
 
 	wait := ownerWait(st, group)
 	patience := wait + service.WithDefaults().Timeouts.Request.Std()
-	r := &request{group: group, key: key, fields: parsed.Fields()}
+	r := &request{group: group, key: key, fields: parsed.Fields(), ticket: mathrand.Uint64() | 1<<63}
 	switch {
 	case parsed.OnlyReads():
 		r.id = randomID()
@@ -90,6 +91,8 @@ func (c *Client) TakeTurn(ctx context.Context, group, key string, head, body []b
 
 	ctx, cancel := context.WithTimeout(ctx, patience+answerSlack)
 	defer cancel()
+	r.watch = c.watch(ctx, r, client)
+	defer r.watch.stop()
 	return c.repeat(ctx, r, wait, c.cluster.Now().Add(patience))
 }
 
@@ -119,6 +122,9 @@ func (c *Client) repeat(ctx context.Context, r *request, wait time.Duration, dea
 	for pause := repeats.First; ; pause = repeats.Next(pause) {
 		r.startBy = earlier(c.cluster.Now().Add(wait), deadline)
 		a := answerOf((*c.caller.Load()).CallLeader(ctx, r.group, r.key, r.encode()))
+		if isTransient(a.err) && r.watch.hasSeenItLeave() {
+			a.err = errWithdrawn()
+		}
 		if !h.allowsRepeat(a.err) || c.cluster.Now().After(deadline) || !async.Sleep(ctx, pause) {
 			return h.outcome(a, r.receipt.Name != "")
 		}

@@ -36,7 +36,7 @@ func TestAllocationsOfATurn(t *testing.T) {
 			{"forwarded", w.follower("a"), 238},
 		} {
 			got := testing.AllocsPerRun(1000, func() {
-				if _, err := w.nodes[c.node].client.TakeTurn(t.Context(), group, "a", head, nil); err != nil {
+				if _, err := w.nodes[c.node].client.TakeTurn(t.Context(), group, "a", head, nil, nil); err != nil {
 					t.Fatal(err)
 				}
 			})

@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"maps"
 	"sync"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
 // Count names a counter of turns.
@@ -22,7 +25,7 @@ type turnCounts struct {
 func (c *turnCounts) add(t *turn, err error) {
 	count := Count{Group: t.group, Kind: cmp.Or(t.kind(), "request"), Result: "failed"}
 	switch {
-	case isTransient(err): // it runs again
+	case isTransient(err), fsm.KindOf(err) == durablekeys.Withdrawn: // it runs again, or has not begun
 		return
 	case err != nil:
 	case t.status == 0:

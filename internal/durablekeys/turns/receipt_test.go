@@ -19,7 +19,7 @@ func onlyStatus(status int) string { return fmt.Sprintf(`{"status": %d, "values"
 // take is [world.ask] through any client, for a POST with its own Content-Type. A replay's result ends in "again".
 func (w *world) take(c *turns.Client, key, body string, fields ...string) string {
 	head := fmt.Sprintf("POST /%s HTTP/1.1\r\n%s\r\n\r\n", key, strings.Join(fields, "\r\n"))
-	response, err := c.TakeTurn(w.t.Context(), group, key, []byte(head), []byte(body))
+	response, err := c.TakeTurn(w.t.Context(), group, key, []byte(head), []byte(body), nil)
 	if err != nil {
 		return string(fsm.KindOf(err))
 	}
@@ -164,7 +164,7 @@ func TestRepeatsSpanTheRaiseOfTheLevel(t *testing.T) {
 type shortCaller struct{ turns.Caller }
 
 func (c shortCaller) CallLeader(ctx context.Context, group, key string, call []byte) ([]byte, error) {
-	answer, err := c.Caller.CallLeader(ctx, group, key, call[:len(call)-2])
+	answer, err := c.Caller.CallLeader(ctx, group, key, call[:len(call)-12])
 	if err != nil {
 		return nil, err
 	}

@@ -44,6 +44,12 @@ func (r *Runner) Serve(ctx context.Context, call []byte) ([]byte, error) {
 	case callsRequest:
 		request := readRequest(&in)
 		serve = func() answer { return r.serveRequest(ctx, request) }
+	case callsWithdrawal:
+		group, key, ticket := readText(&in), readText(&in), in.Uint()
+		serve = func() answer {
+			r.cfg.Queue.Withdraw(group, key, ticket)
+			return answer{}
+		}
 	case callsBatch:
 		d := readDelivery(&in)
 		serve = func() answer { return r.receive(ctx, d) }
@@ -72,7 +78,7 @@ func (r *Runner) serveRequest(ctx context.Context, q *request) answer {
 	var err error
 	if !t.onlyReads() {
 		now := r.cfg.Cluster.Now()
-		t.ticket, err = r.cfg.Queue.Enter(ctx, scheduler.Work{Group: q.group, Key: q.key, Due: now}, q.startBy.Sub(now))
+		t.ticket, err = r.cfg.Queue.Enter(ctx, scheduler.Work{Group: q.group, Key: q.key, ID: q.ticket, Due: now}, q.startBy.Sub(now))
 	}
 	if err == nil {
 		err = t.run(ctx)

@@ -55,6 +55,8 @@ type Lead struct {
 // Pending is a step that has run.
 type Pending interface {
 	Lead() Lead
+	// KeepLead defers changes of the leader that only follow an owner, until release is called.
+	KeepLead() (release func())
 	// Wait returns nil once the step and all before it in its lead are committed, and the node is known to have led the shard.
 	// Its error has the kind UnknownOutcome if the step's own writes may still take effect. Call it at most once.
 	Wait(ctx context.Context) error

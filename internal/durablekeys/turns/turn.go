@@ -83,6 +83,9 @@ func (t *turn) run(ctx context.Context) (err error) {
 			return nil
 		}
 
+		if t.kind() != "" { // the next leader would run it again, while this run goes on
+			defer t.pending.KeepLead()()
+		}
 		reply, err := t.ask(ctx, view)
 		if err != nil {
 			return err

@@ -18,6 +18,8 @@ import (
 const (
 	callsRequest = 'r'
 	callsBatch   = 'b'
+	// callsWithdrawal needs feature level 16.
+	callsWithdrawal = 'w'
 )
 
 // request is a client's request on its way to the leader.
@@ -30,6 +32,10 @@ type request struct {
 	fields  []byte // see turnjson.Request.Fields
 	// mayOmitReceipt allows no receipt for a reply that only asks for another request. Its sender reads answer.omitsReceipt.
 	mayOmitReceipt bool
+	// ticket is random but never 0, and names this copy in its key's queue. A client's repeat has the same id.
+	ticket uint64
+
+	watch *clientWatch // at the entry
 }
 
 func appendTexts(b []byte, texts ...string) []byte {
@@ -62,7 +68,11 @@ func (r *request) encode() []byte {
 	b = appendTexts(b, r.group, r.key, r.id, r.receipt.Name, r.receipt.Fingerprint)
 	b = appendNumbers(b, r.receipt.Number, uint64(r.receipt.Keep), uint64(r.startBy.UnixMilli()))
 	b = replica.AppendText(b, r.fields)
-	return appendNumbers(appendTexts(b, r.receipt.OtherFingerprint), numberOf(r.mayOmitReceipt))
+	return appendNumbers(appendTexts(b, r.receipt.OtherFingerprint), numberOf(r.mayOmitReceipt), r.ticket)
+}
+
+func (r *request) encodeWithdrawal() []byte {
+	return appendNumbers(appendTexts([]byte{callsWithdrawal}, r.group, r.key), r.ticket)
 }
 
 func readRequest(in *replica.Reader) *request {
@@ -70,7 +80,7 @@ func readRequest(in *replica.Reader) *request {
 	r.receipt = entries.Receipt{Name: readText(in), Fingerprint: readText(in), Number: in.Uint(), Keep: time.Duration(in.Uint())}
 	r.startBy, r.fields = readTime(in), in.Bytes()
 	if len(in.B) > 0 { // release 0.7.0 ends here
-		r.receipt.OtherFingerprint, r.mayOmitReceipt = readText(in), in.Uint() != 0
+		r.receipt.OtherFingerprint, r.mayOmitReceipt, r.ticket = readText(in), in.Uint() != 0, in.Uint()
 	}
 	return r
 }

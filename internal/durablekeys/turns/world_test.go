@@ -228,7 +228,7 @@ func (w *world) runsOf(key, kind string) []turn {
 // ask returns the status and the body of a response, or else the kind of the error.
 func (w *world) ask(entry, method, key, body string, fields ...string) string {
 	head := fmt.Sprintf("%s /%s HTTP/1.1\r\nContent-Type: application/json\r\n%s\r\n\r\n", method, key, strings.Join(fields, "\r\n"))
-	response, err := w.nodes[entry].client.TakeTurn(w.t.Context(), group, key, []byte(head), []byte(body))
+	response, err := w.nodes[entry].client.TakeTurn(w.t.Context(), group, key, []byte(head), []byte(body), nil)
 	if err != nil {
 		return string(fsm.KindOf(err))
 	}

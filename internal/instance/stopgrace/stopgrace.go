@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
 // Of returns the grace of an instance that has begun to drain: that of its own template, or that of the version which
@@ -25,6 +26,15 @@ func Of(s *fsm.State, i *fsm.Instance, own *fsm.Template) time.Duration {
 		return grace
 	}
 	return max(grace, next.StopOrDefault().Grace.Std())
+}
+
+// Drain returns how long an instance may then take to finish its requests. A turn of a message or an alarm gets its own timeout.
+func Drain(s *fsm.State, i *fsm.Instance, own *fsm.Template) time.Duration {
+	drain := own.StopOrDefault().Drain.Std()
+	if g, exists := s.Groups.Get(i.Group); exists && i.Turns && g.Service.IsDurable() {
+		return max(drain, durablekeys.AlarmTimeout(g.Service))
+	}
+	return drain
 }
 
 // rolloutAt returns the rollout that was a group's newest at a time, or nil. A later one changes no grace that is running.

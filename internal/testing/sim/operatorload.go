@@ -286,7 +286,7 @@ func (m *machine) askTicket(ctx context.Context, key, head string, state *ticket
 	if taker == nil {
 		return errCrashed
 	}
-	text, err := taker.TakeTurn(ctx, durableGroup, key, []byte(head), nil)
+	text, err := taker.TakeTurn(ctx, durableGroup, key, []byte(head), nil, nil)
 	if err != nil {
 		return err
 	}

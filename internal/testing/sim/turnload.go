@@ -142,7 +142,7 @@ func (t *turnLoad) call(c *turnCall, entry *machine) *turnRun {
 	c.node, c.call = entry.name, time.Now()
 	t.history.addCall(c)
 	head, body := c.encode()
-	response, err := taker.TakeTurn(ctx, durableGroup, c.key, head, body)
+	response, err := taker.TakeTurn(ctx, durableGroup, c.key, head, body, nil)
 	c.ret, c.kind = time.Now(), fsm.KindOf(err)
 
 	switch {

@@ -164,7 +164,7 @@ func (f *Facts) IsOverdue(i *fsm.Instance) bool {
 	}
 	t := cmp.Or(f.Ledger.Template(i.Release()), &fsm.Template{})
 	rule := t.StopOrDefault()
-	allowed := stopgrace.Of(f.State, i, t) + rule.Drain.Std() + rule.Timeout.Std() + stopMargin
+	allowed := stopgrace.Of(f.State, i, t) + stopgrace.Drain(f.State, i, t) + rule.Timeout.Std() + stopMargin
 	late := f.Now.Sub(i.Since) - allowed
 	return late > 0 && late > shardrelease.Timeout(f.State, i.Group) // an owner of shards also gets time to release them
 }

@@ -304,6 +304,11 @@ func (d *decider) handOverToTarget() bool {
 		return true
 	}
 
+	self := s.store(s.Self)
+	if couldStay := slices.Contains(s.Targets, s.Self) && !self.IsDrained && !s.avoidsSlow(self); couldStay && s.RunsTurns {
+		return true
+	}
+
 	if d.mayPause() && s.MayHandOver {
 		d.UsesHandOver = true
 		d.pauseWrites()

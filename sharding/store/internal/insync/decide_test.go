@@ -27,6 +27,7 @@ func settled() *insync.Shard {
 // A fact changes the settled shard.
 type fact func(*insync.Shard)
 
+func runsTurns(s *insync.Shard)       { s.RunsTurns = true }
 func provisional(s *insync.Shard)     { s.IsProvisional = true }
 func joining(s *insync.Shard)         { s.IsJoining = true }
 func handingOver(s *insync.Shard)     { s.IsHandingOver = true }
@@ -236,6 +237,10 @@ var decisions = []struct {
 	{"but not if it is silent", given{targets(1, 2, 4), streams(4), catchingUp(2 * time.Second), silent(4)}, nil},
 	{"a join before a new epoch", given{targets(1, 2, 4), caughtUp(4), exhausted}, then{joins(4)}},
 
+	{"a running turn keeps a leader that could stay", given{runsTurns, targets(2, 1, 3)}, then{}},
+	{"not one that must go", given{runsTurns, targets(2, 3)}, then{pauses, usesHandOver, leads(2)}},
+	{"nor a drained one", given{runsTurns, drained(1), targets(2, 1, 3)}, then{pauses, usesHandOver, leads(2)}},
+	{"nor a slow one", given{runsTurns, slow(1)}, then{pausesLong, usesHandOver, leads(2)}},
 	{"an exhausted epoch is renewed", given{exhausted}, then{leads(1)}},
 	{"a new epoch before a missing target", given{exhausted, targets(1, 2, 4)}, then{leads(1)}},
 

@@ -42,6 +42,9 @@ type Shard struct {
 	IsShuttingDown  bool
 	SharesFullDisks bool // the cluster's feature level lets stores announce that their disks are full
 
+	// RunsTurns says that a program is working on a message or an alarm, whose reply only this leader can commit.
+	RunsTurns bool
+
 	// MayHandOver and MayDrop are the pacing of planned moves, which all shards of the store share.
 	MayHandOver bool
 	MayDrop     bool
