@@ -21,6 +21,8 @@ type DurableKey struct {
 	Bytes int `json:"bytes"`
 	// Alarm is omitted if the key has none.
 	Alarm *DurableAlarm `json:"alarm,omitempty"`
+	// Paused is true if the messages to the key and its alarm wait for an operator. The list of all keys omits it.
+	Paused bool `json:"paused,omitempty"`
 	// Outbox is set only in a list of failing keys, for a key whose sent messages keep failing.
 	Outbox *DurableOutbox `json:"outbox,omitempty"`
 }
@@ -92,6 +94,8 @@ type DurableCounts struct {
 	FailingAlarms int `json:"failingAlarms"`
 	// FailingMessages is the same for messages.
 	FailingMessages int `json:"failingMessages"`
+	// PausedKeys is the number of keys that an operator has paused.
+	PausedKeys int `json:"pausedKeys,omitempty"`
 	// Partial is true if some shards could not be counted, so that the figures are lower bounds.
 	Partial bool `json:"partial,omitempty"`
 }
@@ -102,7 +106,8 @@ func (c *Client) CountDurableKeys(ctx context.Context, opts ...Option) (*List[Du
 }
 
 // ListDurableKeys lists a group's durable keys that begin with a prefix, also after the group was deleted. It needs the
-// right to read the keyspace GROUP-data. WithFilter("failing", "true") lists the keys whose alarms or sent messages have failed most often.
+// right to read the keyspace GROUP-data. WithFilter("failing", "true") lists the keys whose alarms or sent messages have failed most often,
+// and WithFilter("paused", "true") the paused keys.
 func (c *Client) ListDurableKeys(ctx context.Context, group, prefix string, opts ...Option) (*List[DurableKey], error) {
 	at := path("keyspaces", fsm.DurableDataName(group), "durable-keys")
 	return get[List[DurableKey]](ctx, c, at, append([]Option{query("prefix", prefix)}, opts...))

@@ -28,7 +28,7 @@ type DurableChange struct {
 	KeyBase64 string `json:"keyBase64,omitempty"`
 	// Action is set (writes values), replace (gives the key exactly these values and this alarm), stage (stores a part
 	// of the values of a large replacement), delete (removes the values and the alarm, and empties the stored responses),
-	// ring-alarm, cancel-alarm, retry-messages or discard-messages.
+	// ring-alarm, cancel-alarm, retry-messages, discard-messages, pause (holds the messages to the key, and its alarm) or resume.
 	Action string `json:"action"`
 	// ID makes the change safe to repeat for 5 minutes. It has up to 64 bytes, and the parts of a replacement share one.
 	// By default it derives from the Idempotency-Key, or is random.

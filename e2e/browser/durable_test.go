@@ -39,6 +39,7 @@ func (a application) durableKeys() {
 	a.cancelAnAlarm()
 	a.changeValues()
 	a.changeMessages()
+	a.pauseAKey()
 	a.changeOddKeys()
 	a.readOnlyWhenAsked()
 }
@@ -132,6 +133,21 @@ func (a application) changeValues() {
 	  type('[name=json]', '[1.10]')
 	  await submit()
 	  same(await values(), 'items/"1"=[1.10] total=9007199254740995')`)
+}
+
+func (a application) pauseAKey() {
+	a.do(durableTools + `
+	  await click('#durable-keys', 'Pause')
+	  await submit()
+	  await see('#key-paused', /is paused/)
+
+	  await click('#durable-keys', 'All keys')
+	  await click('#durable-keys', 'Show paused keys')
+	  await click('#durable-keys', 'anna')
+	  await click('#durable-keys', 'Resume')
+	  await submit()
+	  await until('the end of the pause', () => !$('#key-paused'))
+	  same((await stored('anna')).paused, undefined)`)
 }
 
 // changeMessages also loses the response to a change, which is then sent again.

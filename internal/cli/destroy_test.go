@@ -111,6 +111,8 @@ func TestCommandsThatChangeDataNameTheirCluster(t *testing.T) {
 // deletableKeys are durable keys with one value of 10 bytes for each revision. The key "junk-busy" is written before each
 // deletion, "junk-sender" has waiting messages, and deleting "old-b" revives "old-a".
 type deletableKeys struct {
+	durablekeys.Inspector // for the methods that no test calls
+
 	durablekeystest.Repairer
 	mu        sync.Mutex
 	revisions map[string]int

@@ -52,6 +52,8 @@ type Report struct {
 	LateAlarms map[string]time.Duration `json:"lateAlarms,omitempty"`
 	// Messages has, by group, the messages of turns that are late or keep failing at the node.
 	Messages map[string]Messages `json:"messages,omitempty"`
+	// PausedKeys counts, by group, the paused durable keys in the shards that the node leads.
+	PausedKeys map[string]int `json:"pausedKeys,omitempty"`
 	// Erasure describes the deleted values of durable keys that the node's files may still have.
 	Erasure durablekeys.ErasureBacklog `json:"erasure,omitzero"`
 	// Instability is what the node has counted of faults that come and go.

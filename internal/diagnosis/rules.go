@@ -122,6 +122,7 @@ var rules = []Rule{
 	{"alarms_failing", problem, client.ProblemGroup, alarmsFailing},
 	{"alarms_late", warning, client.ProblemGroup, alarmsLate},
 	{"alarms_paused", warning, client.ProblemGroup, alarmsPaused},
+	{"keys_paused", warning, client.ProblemGroup, keysPaused},
 	{"no_private_node", problem, client.ProblemGroup, noPrivateNode},
 	{"no_capacity", problem, client.ProblemGroup, noCapacity},
 	{"no_eligible_node", warning, client.ProblemGroup, noEligibleNode},

@@ -47,6 +47,8 @@ const (
 	// because that has happened [MaxCrashes] times.
 	StatusCrashed = 2
 	StatusParked  = 3
+	// StatusPaused is for work whose key is paused. It is no failure, and is never stored.
+	StatusPaused = 4
 	// statusGRPC plus a gRPC status is for a call that has failed.
 	statusGRPC = 50
 

@@ -10,6 +10,8 @@ type Inspector interface {
 	// List returns the first keys that begin with a prefix and follow another key, and whether there are more. Keys without
 	// values or alarm do not exist. The order is stable, and not quite that of the keys' bytes.
 	List(ctx context.Context, group, prefix, after string, limit int) (keys []Summary, hasMore bool, err error)
+	// ListPaused is List for the names of the paused keys, which need not exist.
+	ListPaused(ctx context.Context, group, prefix, after string, limit int) (keys []string, hasMore bool, err error)
 	Inspect(ctx context.Context, group, key string, q Query) (Details, error)
 }
 
@@ -20,6 +22,8 @@ type Summary struct {
 	// Count is the number of values, and Bytes the size of their names and JSON.
 	Count, Bytes int
 	Alarm        Alarm
+	// IsPaused is not set by [Inspector.List].
+	IsPaused bool
 }
 
 // Details is a key with the values that a [Query] has selected.
@@ -63,6 +67,8 @@ type Counts struct {
 	Messages int `json:"messages"`
 	// LateAlarms have been due for [LateAfter]. One that has failed is due at its next try.
 	LateAlarms int `json:"lateAlarms"`
+	// PausedKeys need not have values or an alarm.
+	PausedKeys int `json:"pausedKeys,omitempty"`
 }
 
 // Add adds the counts of further shards.
@@ -70,6 +76,7 @@ func (c *Counts) Add(more Counts) {
 	c.Keys += more.Keys
 	c.Messages += more.Messages
 	c.LateAlarms += more.LateAlarms
+	c.PausedKeys += more.PausedKeys
 }
 
 // Census has the counts of a group. Unless it is complete, they are lower bounds.

@@ -37,8 +37,12 @@ const (
 	CancelAlarm Action = "cancel-alarm"
 	// RetryMessages makes the key's failing messages due now, also those that are parked.
 	RetryMessages Action = "retry-messages"
-	// DiscardMessages deletes waiting messages.
+	// DiscardMessages deletes waiting messages. From feature level 16, none of them takes effect after its success.
 	DiscardMessages Action = "discard-messages"
+	// Pause holds the scheduled work that a key would get, until Resume. Both need feature level 16.
+	Pause Action = "pause"
+	// Resume ends a pause.
+	Resume Action = "resume"
 )
 
 // Repair is an operator's change of a key.

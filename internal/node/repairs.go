@@ -3,6 +3,7 @@ package node
 import (
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/repair"
+	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 )
 
 // Repairs changes durable keys for operators; nil for a node without a store.
@@ -10,5 +11,12 @@ func (n *Node) Repairs() durablekeys.Repairer {
 	if n.store == nil {
 		return nil
 	}
-	return repair.Repairer{Cluster: n.cluster, Store: n.store.Repairs()}
+	return repair.Repairer{Cluster: n.cluster, Store: n.store.Repairs(), Releaser: turns.Releaser{Caller: n.store.Turns()}}
+}
+
+func (n *Node) pausedKeys() map[string]int {
+	if n.store == nil {
+		return nil
+	}
+	return n.store.PausedKeys()
 }

@@ -37,6 +37,7 @@ func (h *DurableHandlers) KeyRoutes() []*api.Route {
 			Query: []api.Param{
 				{Name: "prefix", Kind: "string", Doc: "Only keys with this prefix."},
 				{Name: "failing", Kind: "boolean", Doc: "Only keys whose alarms or sent messages keep failing: of each node, the few that have failed most often."},
+				{Name: "paused", Kind: "boolean", Doc: "Only paused keys, also those without values and alarm. It cannot be combined with failing."},
 			}},
 		{ID: "get-durable-key", Method: http.MethodGet, Path: keyspace + "/durable-state", Tag: tag, Summary: "Read the values and the alarm of a durable key",
 			Access: api.Viewer, Data: api.DataRead, Noted: true, Paged: true, Answer: client.DurableState{}, Handle: h.withDurableData(h.getDurableKey),
@@ -59,7 +60,7 @@ func (h *DurableHandlers) countDurableKeys(c *api.Call) error {
 	out := client.List[client.DurableCounts]{Items: []client.DurableCounts{}}
 	for _, census := range h.deps.Counter.CountDurableKeys(c.Ctx) {
 		counts := client.DurableCounts{
-			Group: census.Group, Keys: census.Keys, Messages: census.Messages, LateAlarms: census.LateAlarms, Partial: !census.IsComplete,
+			Group: census.Group, Keys: census.Keys, Messages: census.Messages, LateAlarms: census.LateAlarms, PausedKeys: census.PausedKeys, Partial: !census.IsComplete,
 		}
 		counts.FailingAlarms, counts.FailingMessages = diagnosis.FailingOf(census.Group, reports, now)
 		out.Items = append(out.Items, counts)
@@ -101,6 +102,12 @@ func (h *DurableHandlers) listDurableKeys(ctx context.Context, c *api.Call, data
 	list := h.listAll
 	if c.Query.Flag("failing") {
 		list = h.listFailing
+	}
+	if c.Query.Flag("paused") {
+		list = h.listPaused
+	}
+	if c.Query.Flag("paused") && c.Query.Flag("failing") {
+		return fsm.Errorf(fsm.Invalid, "", "", "paused cannot be combined with failing")
 	}
 
 	out := client.List[client.DurableKey]{Items: []client.DurableKey{}}
@@ -211,7 +218,7 @@ func (h *DurableHandlers) getDurableKey(ctx context.Context, c *api.Call, data *
 
 	c.Complete, c.Stale = true, 0
 	out := client.DurableState{DurableKey: viewDurableKey(details.Summary), Values: []client.DurableValue{}}
-	if out.Count == 0 && out.Alarm == nil {
+	if out.Count == 0 && out.Alarm == nil && !out.Paused {
 		return fsm.Errorf(fsm.NotFound, "key", key, "has no values and no alarm")
 	}
 
@@ -225,7 +232,10 @@ func (h *DurableHandlers) getDurableKey(ctx context.Context, c *api.Call, data *
 }
 
 func viewDurableKey(s durablekeys.Summary) client.DurableKey {
-	view := client.DurableKey{Key: s.Key, KeyBase64: base64UnlessText(s.Key), Revision: s.Revision, Count: s.Count, Bytes: s.Bytes}
+	view := client.DurableKey{Key: s.Key, KeyBase64: base64UnlessText(s.Key), Revision: s.Revision, Count: s.Count, Bytes: s.Bytes, Paused: s.IsPaused}
+	if s.IsPaused && s.Count == 0 && s.Alarm.ID == 0 {
+		view.Revision = 0 // as for any key that does not exist
+	}
 	if s.Alarm.ID == 0 {
 		return view
 	}

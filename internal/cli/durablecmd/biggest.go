@@ -14,7 +14,7 @@ import (
 
 // biggestKeys reads all keys with a prefix, and returns the n biggest, in descending order.
 func biggestKeys(ctx context.Context, cmd *cobra.Command, c *client.Client, group, prefix string, n int) (*client.List[client.DurableKey], error) {
-	if other := command.FirstGiven(cmd, "limit", "cursor", "all", "failing"); other != "" {
+	if other := command.FirstGiven(cmd, "limit", "cursor", "all", "failing", "paused"); other != "" {
 		return nil, exit.Usagef("--biggest cannot be combined with --%s", other)
 	}
 	if n < 1 {

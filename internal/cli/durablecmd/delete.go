@@ -80,6 +80,8 @@ type removal struct {
 	Messages int `json:"discardedMessages"`
 	// IsUncounted says that a key was deleted whose values, bytes and alarm are not in the counts.
 	IsUncounted bool `json:"uncounted,omitempty"`
+	// IsPaused says that the key stays paused.
+	IsPaused bool `json:"paused,omitempty"`
 }
 
 func (r *removal) add(k *client.DurableKey) {
@@ -115,6 +117,9 @@ func (r removal) describeKey(key string) string {
 	if r.Messages > 0 {
 		parts = append(parts, "discarded "+format.Count(r.Messages, "message"))
 	}
+	if r.IsPaused {
+		parts = append(parts, "it stays paused, and its name stays stored, until `paceline durable resume`")
+	}
 	return strings.Join(parts, "; ")
 }
 
@@ -146,6 +151,7 @@ func deleteKey(ctx context.Context, c *client.Client, group, key string, ifRevis
 			break // the deletion itself reports a failure, and a damaged key must stay deletable
 		}
 
+		r.IsPaused = before.Paused
 		err = deleteIf(ctx, c, group, key, &before.Revision)
 		if client.CodeOf(err) != fsm.StaleRevision {
 			r.add(before)

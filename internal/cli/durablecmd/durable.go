@@ -23,7 +23,7 @@ import (
 func Command(env *command.Env) *cobra.Command {
 	cmd := command.Noun("durable", "Inspect and repair the durable keys of a group", durableList(env), durableGet(env),
 		durableSet(env), durableDelete(env), durableErase(env), durableRing(env), durableCancel(env), durableMessages(env), durableRetry(env), durableDiscard(env),
-		durableRestore(env), durableExport(env), durableImport(env), durableSend(env))
+		durablePause(env), durableResume(env), durableRestore(env), durableExport(env), durableImport(env), durableSend(env))
 	cmd.Long = cmd.Short + `.
 
 A group gets durable keys with --turns or --durable. They are stored in the keyspace GROUP-data, which stays until
@@ -58,6 +58,7 @@ func durableKeyView(out *output.Printer) output.View[client.DurableKey] {
 			{Title: "VALUES", Cell: func(k *client.DurableKey) string { return strconv.Itoa(k.Count) }},
 			{Title: "BYTES", Cell: func(k *client.DurableKey) string { return strconv.Itoa(k.Bytes) }},
 			{Title: "ALARM", Cell: func(k *client.DurableKey) string { return describeAlarm(out, k.Alarm) }},
+			{Title: "PAUSED", IsOptional: true, Cell: describePause},
 			{Title: "FAILING MESSAGES", IsOptional: true, Cell: func(k *client.DurableKey) string { return describeMessages(out, k.Outbox) }},
 		},
 	}
@@ -100,7 +101,7 @@ func describeMessages(out *output.Printer, outbox *client.DurableOutbox) string 
 
 func durableList(env *command.Env) *cobra.Command {
 	var prefix string
-	var isFailing bool
+	var isFailing, isPaused bool
 	var biggest int
 	var cmd *cobra.Command
 	cmd = command.ListVerb(env, "list GROUP", "List durable keys with their alarms",
@@ -112,10 +113,14 @@ func durableList(env *command.Env) *cobra.Command {
 			if isFailing {
 				opts = append(opts, client.WithFilter("failing", "true"))
 			}
+			if isPaused {
+				opts = append(opts, client.WithFilter("paused", "true"))
+			}
 			return c.ListDurableKeys(ctx, args[0], prefix, opts...)
 		})
 	cmd.Flags().StringVar(&prefix, "prefix", "", "only show keys with this prefix")
 	cmd.Flags().BoolVar(&isFailing, "failing", false, "only show keys whose alarms or sent messages keep failing: of each node, the few that have failed most often")
+	cmd.Flags().BoolVar(&isPaused, "paused", false, "only show paused keys")
 	cmd.Flags().IntVar(&biggest, "biggest", 0, "read all keys, and only show the `N` with the most bytes")
 	return env.Complete(cmd, durableGroupNames)
 }

@@ -87,6 +87,9 @@ func deleteKeys(ctx context.Context, out *output.Printer, c *client.Client, grou
 		} else {
 			out.Notef("deleted key %s", output.Abbreviate(key))
 		}
+		if removed.IsPaused {
+			out.Notef("warning: key %s stays paused, and its name stays stored, until `paceline durable resume`", output.Abbreviate(key))
+		}
 	}
 	return nil
 }

@@ -78,7 +78,12 @@ func durableDiscard(env *command.Env) *cobra.Command {
 			}
 			return env.Out.Say("discarded %s", format.Count(count, "message"))
 		})
-	cmd.Long = cmd.Short + ".\n\nWhat the sender has changed stays, so a discarded transfer is debited and never credited.\nA message that is being delivered at that moment may still take effect."
+	cmd.Long = cmd.Short + `.
+
+What the sender has changed stays, so a discarded transfer is debited and never credited. A message may have taken effect
+just before it is discarded, but none does after the command has succeeded. That needs feature level 16.
+
+` + loopHelp
 	cmd.Flags().StringVar(&id, "id", "", "discard the message with this ID")
 	cmd.Flags().StringVar(&to, "to", "", "discard the messages to this key")
 	cmd.Flags().BoolVar(&isAll, "all", false, "discard all waiting messages of the key, including its timers")

@@ -14,6 +14,9 @@ import (
 // key and value are not printable.
 type Inspector struct{}
 
+// pausedKey is paused, and has nothing else.
+const pausedKey = "pia"
+
 func (Inspector) all() []durablekeys.Details {
 	at := time.Unix(2e9, 0).UTC()
 	failing := durablekeys.Alarm{ID: 3, At: at, NextTry: at.Add(time.Minute), IsRinging: true, Failures: 6, LastStatus: 500}
@@ -40,6 +43,14 @@ func (d Inspector) List(_ context.Context, _, prefix, after string, limit int) (
 	return keys[:min(limit, len(keys))], len(keys) > limit, nil
 }
 
+// ListPaused implements [durablekeys.Inspector].
+func (Inspector) ListPaused(_ context.Context, _, prefix, after string, _ int) (keys []string, hasMore bool, _ error) {
+	if pausedKey > after && strings.HasPrefix(pausedKey, prefix) {
+		keys = append(keys, pausedKey)
+	}
+	return keys, false, nil
+}
+
 // Inspect implements [durablekeys.Inspector].
 func (d Inspector) Inspect(_ context.Context, _, key string, q durablekeys.Query) (durablekeys.Details, error) {
 	for _, found := range d.all() {
@@ -51,7 +62,7 @@ func (d Inspector) Inspect(_ context.Context, _, key string, q durablekeys.Query
 		found.Values, found.HasMore = values[:min(q.Limit, len(values))], len(values) > q.Limit
 		return found, nil
 	}
-	return durablekeys.Details{Summary: durablekeys.Summary{Key: key}}, nil
+	return durablekeys.Details{Summary: durablekeys.Summary{Key: key, IsPaused: key == pausedKey}}, nil
 }
 
 // CountDurableKeys implements [durablekeys.Counter], for the group "lots", of which a shard is missing.

@@ -101,7 +101,7 @@ func (k *key) rings(id uint64) bool { return k.head.alarm.id == id && k.head.ala
 // that has seen the alarm as pending cannot write any more, and rely on a handler that has already run.
 func (k *key) ring() error {
 	a := &k.head.alarm
-	if a.id == 0 || (a.isRinging && a.nextTry <= k.now.UnixMilli()) {
+	if a.id == 0 {
 		return nil
 	}
 	if a.nextTry > k.now.UnixMilli() {
@@ -109,9 +109,15 @@ func (k *key) ring() error {
 		*a = alarm{}
 		return nil
 	}
+	if k.isPaused() {
+		return k.postponeAlarm()
+	}
+	if a.isRinging {
+		return nil
+	}
 
 	k.result.IsUpkeep = true
-	if at := time.UnixMilli(a.at); a.followsCalendar && !a.isRinging && k.isBefore(at) {
+	if at := time.UnixMilli(a.at); a.followsCalendar && k.isBefore(at) {
 		a.nextTry = k.nextCheck(at)
 		err := k.save()
 		*a = alarm{}
@@ -143,9 +149,12 @@ func (k *key) settle(o Outcome) error {
 		return nil
 	}
 
-	if o.RetryIn == 0 {
+	switch {
+	case o.RetryIn == 0:
 		*a = alarm{}
-	} else {
+	case o.Status == durablekeys.StatusPaused:
+		return k.postponeAlarm()
+	default:
 		if o.Status != durablekeys.StatusParked {
 			a.failures++
 		}

@@ -15,7 +15,7 @@ type Countable interface {
 	Count(from, to string) int
 }
 
-// Count counts a shard's keys, waiting messages and late alarms by the names of their entries.
+// Count counts a shard's keys, waiting messages, late alarms and pauses by the names of their entries.
 func Count(shard Countable, now time.Time) durablekeys.Counts {
 	countKind := func(kind string) int { return shard.Count(kind+"{", kind+"|") } // "|" follows "{"
 	firstOnTime := alarmKind + timeText(now.Add(-durablekeys.LateAfter).UnixMilli())
@@ -24,6 +24,7 @@ func Count(shard Countable, now time.Time) durablekeys.Counts {
 		Keys:       countKind(headKind) - countEmptiedHeads(shard),
 		Messages:   countKind(messageKind),
 		LateAlarms: shard.Count(string(FirstAlarm), firstOnTime),
+		PausedKeys: CountPauses(shard),
 	}
 }
 

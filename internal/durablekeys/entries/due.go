@@ -116,7 +116,7 @@ func describe(shard Searchable, d Due) Due {
 		d.To = p.to
 		d.HasTimedOut = p.lastError == durablekeys.DescribeFailure(durablekeys.StatusTimedOut)
 		d.IsSuspect = p.crashes.Count > 0
-		if p.failures == 0 && p.first != "" && p.first.time().Before(d.At) {
+		if !p.awaitsRetry() && p.first != "" && p.first.time().Before(d.At) {
 			d.At = p.first.time()
 		}
 	}

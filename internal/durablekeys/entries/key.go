@@ -45,21 +45,27 @@ type key struct {
 }
 
 // Apply carries out a request that has passed [Request.Check], for the key whose head has a name. After an error, it has
-// written nothing, except for a Repair or a Sweep, whose writes the caller must discard. The caller checks the fence.
+// written nothing, except for the steps of operators, whose writes the caller must discard. The caller checks the fence.
 func Apply(shard Shard, name string, r *Request, now time.Time) (Result, error) {
 	k := key{shard: shard, name: name, now: now}
 	if err := k.load(); err != nil {
 		return Result{}, err
 	}
-	if r.IsFenced() && r.Alarm != 0 && !k.rings(r.Alarm) {
+	isOfHandler := r.IsFenced() && r.Alarm != 0
+	if isOfHandler && !k.rings(r.Alarm) {
 		return Result{}, fsm.Errorf(durablekeys.Moved, "", "", "this request's alarm has been moved, cancelled or handled").
 			WithHint("respond with 421")
+	}
+	if isOfHandler && k.isPaused() {
+		return Result{}, fsm.Errorf(durablekeys.Moved, "", "", "this request's alarm waits, because its key is paused").WithHint("respond with 421")
 	}
 
 	var err error
 	switch r.Op {
 	case Read, Inspect:
-		err = k.read(r.Query)
+		if err = k.read(r.Query); err == nil && r.Op == Inspect && k.isPaused() {
+			markPaused(k.result.Response)
+		}
 		return k.result, err
 	case Repair:
 		err = k.repair(r.Repair, r.StartBy)
@@ -69,6 +75,9 @@ func Apply(shard Shard, name string, r *Request, now time.Time) (Result, error) 
 		return k.result, err
 	case ListMessages:
 		err = k.listMessages(r.Query.After, r.Query.Limit)
+		return k.result, err
+	case SettleReleases:
+		err = k.settleReleases(r.Released)
 		return k.result, err
 	case Write:
 		err = k.write(r.Change)

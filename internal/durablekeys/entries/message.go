@@ -92,7 +92,7 @@ func (k *key) sendTo(to string, messages []durablekeys.Message) error {
 	}
 
 	nextTry := p.first.due()
-	if p.isStored() && (p.failures > 0 || p.nextTry <= nextTry) {
+	if p.isStored() && (p.awaitsRetry() || p.nextTry <= nextTry) {
 		p.save(p.nextTry)
 		return nil
 	}
@@ -186,6 +186,8 @@ type Batch struct {
 	// Failures counts the failed deliveries in a row.
 	Failures int
 	Crashes  durablekeys.Crashes
+	// WasPaused says that the last delivery has found the receiver paused.
+	WasPaused bool
 }
 
 // Collect returns the next delivery of a pair, and writes nothing. It is nil if none is due.
@@ -201,6 +203,7 @@ func Collect(shard Shard, from string, id ReceiverID, now time.Time) (*Batch, Re
 	}
 
 	b := &Batch{From: from, To: p.to, Release: p.delivered[:min(len(p.delivered), maxRelease)], StartBy: now.Add(DeliveryWindow), Failures: p.failures, Crashes: p.crashes}
+	b.WasPaused = p.wasPaused()
 	bytes := 0
 	p.scan(func(m Message) bool {
 		if m.Due.After(now) || p.isEarly(m) {
@@ -245,8 +248,7 @@ func SettleBatch(shard Shard, b *Batch, o BatchOutcome, now time.Time) (Result, 
 
 	var retryIn time.Duration
 	if o.Failure != nil && !p.wasDiscarded(b.Messages[o.Delivered:]) {
-		p.noteFailure(o.Failure)
-		retryIn = o.Failure.RetryIn
+		retryIn = p.noteFailure(o.Failure)
 	}
 	p.reschedule(retryIn)
 	return k.result, nil
@@ -261,12 +263,18 @@ func (p *pair) wasDiscarded(messages []Message) bool {
 	return !strings.HasPrefix(stored, string(messages[0].ID))
 }
 
-func (p *pair) noteFailure(f *durablekeys.Failure) {
+// noteFailure records a delivery that has failed or found a pause, and returns when to try again.
+func (p *pair) noteFailure(f *durablekeys.Failure) (retryIn time.Duration) {
+	if f.Status == durablekeys.StatusPaused {
+		return p.notePause()
+	}
+
 	if f.Status != durablekeys.StatusParked {
 		p.failures++
 	}
 	p.lastError = f.Error[:min(len(f.Error), maxErrorLength)]
 	p.crashes = p.crashes.After(f.Crashed, f.HasResponse)
+	return f.RetryIn
 }
 
 // reschedule moves the pair to its next delivery, or removes it if it needs none.
@@ -307,7 +315,7 @@ func (p *pair) nextDelivery(retryIn time.Duration) int64 {
 	now := p.k.now.UnixMilli()
 	release := now + releaseDelay.Milliseconds()
 	switch {
-	case p.failures > 0:
+	case p.awaitsRetry():
 		return roundUp(p.k.now.Add(retryIn))
 	case p.first == "":
 		return release

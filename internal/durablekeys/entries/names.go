@@ -32,6 +32,9 @@ const (
 	laterValueKind = "w"
 	cleanupKind    = "u"
 	dueCleanupKind = "t"
+
+	// That of a pause, from feature level 16.
+	pauseKind = "h"
 )
 
 // HeadName returns the name of a key's head. Its shard has all entries of the key.

@@ -11,11 +11,7 @@ import (
 
 // eachPair passes the pairs that the repair selects to use, until the budget is spent.
 func (r *repair) eachPair(use func(*pair, *budget)) (err error) {
-	all := pairKind + tagOf(r.k.name)
-	prefix := all
-	if r.To != "" {
-		prefix += string(receiverID(r.To))
-	}
+	all, prefix := r.k.pairPrefix(""), r.k.pairPrefix(r.To)
 
 	var b budget
 	r.k.shard.Scan(prefix, prefix, func(name, stored string) bool {
@@ -71,12 +67,12 @@ func (r *repair) discardMessages() error {
 	return nil
 }
 
-// discard deletes the message with an ID, or all for "", and returns their number. A delivery may have the first ones, so
-// their receipts are released.
+// discard deletes the message with an ID, or all for "", and returns their number. It notes those for a release that a
+// delivery may have.
 func (p *pair) discard(id MessageID, o *outbox, b *budget) (count int) {
-	first, index := rank(""), 0
+	var first rank
+	var candidates batchCandidates
 	p.scan(func(m Message) bool {
-		index++
 		if (id != "" && m.ID != id) || b.isSpent() {
 			if first == "" {
 				first = m.rank
@@ -85,7 +81,7 @@ func (p *pair) discard(id MessageID, o *outbox, b *budget) (count int) {
 		}
 
 		p.deleteMessage(m, o)
-		if index <= maxBatch && !m.Due.After(p.k.now.Add(ClockMargin)) {
+		if !m.Due.After(p.k.now.Add(ClockMargin)) && candidates.add(m) {
 			p.release(m.ID, b)
 		}
 		b.spend(p.messageName(m.rank))
@@ -105,11 +101,11 @@ func (p *pair) discard(id MessageID, o *outbox, b *budget) (count int) {
 	return count
 }
 
-// release lets the receipt of a discarded message expire. A key's message to itself gets that receipt at once, so that a
+// release notes a discarded message for its release. A key's message to itself also gets its receipt at once, so that a
 // timer which is under way does not run on the deleted key, and revive it.
 func (p *pair) release(id MessageID, b *budget) {
+	p.delivered = append(p.delivered, id)
 	if HeadName(p.to) != p.k.name {
-		p.delivered = append(p.delivered, id)
 		return
 	}
 

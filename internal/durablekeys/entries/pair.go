@@ -53,6 +53,9 @@ func (p rank) byCalendar() (_ rank, hasMark bool) {
 
 func (p rank) time() time.Time { return Position(duePairKind + p).Time() }
 
+// number returns the digits that count the pair's messages up to this one.
+func (p rank) number() string { return string(p[min(len(p), timeDigits):]) }
+
 func (p rank) due() int64 { return p.time().UnixMilli() }
 
 // pair is the record of the messages from a key to another. Its times are in milliseconds.
@@ -74,6 +77,14 @@ type pair struct {
 	crashes   durablekeys.Crashes
 	// delivered are the deleted messages whose receipts have yet to be released.
 	delivered []MessageID
+}
+
+// pairPrefix returns what the names of the key's pairs begin with, or the name of the one with a receiver.
+func (k *key) pairPrefix(to string) string {
+	if to == "" {
+		return pairKind + tagOf(k.name)
+	}
+	return pairKind + tagOf(k.name) + string(receiverID(to))
 }
 
 func (p *pair) name() string { return pairKind + tagOf(p.k.name) + string(p.id) }

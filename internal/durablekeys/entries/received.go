@@ -1,6 +1,10 @@
 package entries
 
-import "time"
+import (
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
 
 // The receiver of a message keeps a receipt, so that no later delivery runs it again:
 //
@@ -17,9 +21,11 @@ func (m Message) find(k *key) (response string, isDone bool, err error) {
 // consume implements [Cause].
 func (m Message) consume(k *key, _ []byte) error {
 	name := k.receivedName(m.ID)
-	if _, isReleased := k.shard.Get(name); !isReleased { // a message that is discarded during its turn is released early
-		k.shard.Put(name, "")
+	if _, isReleased := k.shard.Get(name); isReleased { // the next Begin finds the receipt
+		return fsm.Errorf(fsm.StaleRevision, "", "", "the message was discarded during its turn")
 	}
+
+	k.shard.Put(name, "")
 	return nil
 }
 

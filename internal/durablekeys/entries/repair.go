@@ -103,6 +103,8 @@ var repairs = map[durablekeys.Action]func(*repair) error{
 	durablekeys.CancelAlarm:     (*repair).cancelAlarm,
 	durablekeys.RetryMessages:   (*repair).retryMessages,
 	durablekeys.DiscardMessages: (*repair).discardMessages,
+	durablekeys.Pause:           (*repair).pause,
+	durablekeys.Resume:          (*repair).resume,
 }
 
 // repair carries out a repair, unless its receipt shows that it has taken effect.
@@ -252,6 +254,8 @@ func (r *repair) ringAlarm() (err error) {
 	switch {
 	case a.id == 0:
 		return errNoAlarm()
+	case r.k.isPaused():
+		return fsm.Errorf(fsm.Conflict, "", "", "the key is paused").WithHint("nothing was changed; resume it with `paceline durable resume`")
 	case a.isRinging:
 		a.nextTry = r.k.now.UnixMilli()
 		a.crashes = durablekeys.Crashes{}

@@ -331,11 +331,11 @@ func TestARepairDiscardsMessages(t *testing.T) {
 		t.Errorf("the next batch has %d failures, and begins with another message", next.Failures)
 	}
 
-	// Its turn may commit after its release.
+	// Its turn cannot commit after its release.
 	entries.Release(s, "b", next.Release, s.now)
 	s.written = nil
-	if _, err := received.Commit(s, view.Version, &entries.Effects{}, nil, s.now); err != nil || len(next.Release) != 1 || len(s.written) > 0 {
-		t.Errorf("the receipt of a discarded message does not expire: %v, %q", err, s.written)
+	if _, err := received.Commit(s, view.Version, &entries.Effects{}, nil, s.now); fsm.KindOf(err) != fsm.StaleRevision || len(next.Release) != 1 || len(s.written) > 0 {
+		t.Errorf("a released message has committed: %v, %q", err, s.written)
 	}
 
 	toB := durablekeys.Repair{Key: "a", Action: durablekeys.DiscardMessages, To: "b"}
@@ -358,6 +358,7 @@ func TestADiscardedTimerDoesNotReviveItsKey(t *testing.T) {
 	s.mustTake(entries.Turn{Key: "a", Cause: underWay.Messages[0], StartBy: underWay.StartBy}, sets("1", "revived"))
 	s.wantValues("a", nil)
 
+	s.releaseAll("a")
 	s.finishCleanup()
 	if left := s.names(); len(left) != 1 || left[0][0] != 'f' {
 		t.Errorf("the entries %q are left", left)

@@ -23,6 +23,9 @@ const (
 	Repair
 	Sweep
 	ListMessages
+
+	// SettleReleases follows an operator's repair, and needs feature level 16.
+	SettleReleases
 )
 
 // Request is one step on a key, which is named beside it.
@@ -43,6 +46,8 @@ type Request struct {
 	StartBy time.Time
 	// Renewed, of Sweep, is a revision since which the key's shard has had a new epoch.
 	Renewed uint64
+	// Released, of SettleReleases, is the response to the last one. The first has at most To.
+	Released ReleasePage
 }
 
 // IsFenced reports whether only the key's owner may make the request.

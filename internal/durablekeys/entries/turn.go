@@ -101,6 +101,7 @@ func (e *Effects) Check() error { return checkValues(e.Values) }
 func CheckQuery(q durablekeys.Query) error { return checkQuery(q) }
 
 // Begin reads the key, and writes only to extend a receipt. Its error has the kind Moved if the turn's alarm no longer rings.
+// Here and in Commit, the kind Paused refuses scheduled work.
 func (t *Turn) Begin(shard Shard, queries []durablekeys.Query, now time.Time) (v View, err error) {
 	k, err := t.open(shard, now)
 	if err != nil {
@@ -111,6 +112,9 @@ func (t *Turn) Begin(shard Shard, queries []durablekeys.Query, now time.Time) (v
 		if v.Response, v.IsDone, err = t.Cause.find(k); v.IsDone || err != nil {
 			return v, err
 		}
+	}
+	if err := t.checkPause(k); err != nil {
+		return v, err
 	}
 	if !t.StartBy.IsZero() && now.After(t.StartBy) {
 		return v, fsm.Errorf(fsm.Unavailable, "", "", "the key's turn has not come in time")
@@ -207,6 +211,9 @@ const smallResponse = 1 << 10
 func (t *Turn) Commit(shard Shard, seen Version, e *Effects, response []byte, now time.Time) (Result, error) {
 	k, err := t.open(shard, now)
 	if err != nil {
+		return Result{}, err
+	}
+	if err := t.checkPause(k); err != nil {
 		return Result{}, err
 	}
 	if !k.isAt(seen) {

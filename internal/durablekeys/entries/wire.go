@@ -46,6 +46,8 @@ func (r *Request) Append(b []byte) []byte {
 		b = appendRepair(appendTime(b, r.StartBy), r.Repair)
 	case Sweep:
 		b = appendNumbers(b, r.Renewed)
+	case SettleReleases:
+		b = r.Released.append(b)
 	case Ring:
 	}
 	return b
@@ -103,6 +105,8 @@ func DecodeRequest(b []byte) (*Request, error) {
 		r.Repair = readRepair(&in)
 	case Sweep:
 		r.Renewed = in.Uint()
+	case SettleReleases:
+		r.Released = readReleasePage(&in)
 	case Ring:
 	default:
 		in.Bad = true
@@ -137,7 +141,7 @@ func readValue(in *replica.Reader) durablekeys.Value {
 	return v
 }
 
-// newResponse begins a response: a byte that says whether there are more values, and the head. The values follow, and are
+// newResponse begins a response: a byte of flags, and the head. The values follow, and are
 // expected to take some bytes.
 func newResponse(h head, expected int) []byte {
 	var spare [maxHeadSize]byte
@@ -145,14 +149,24 @@ func newResponse(h head, expected int) []byte {
 	return replica.AppendText(b, h.append(spare[:0]))
 }
 
-func markMore(response []byte) { response[0] = 1 }
+// The flags of a response. Release 0.7.0 takes any for moreFlag, but never meets a pause.
+const (
+	moreFlag = 1 << iota
+	pausedFlag
+)
+
+func markMore(response []byte) { response[0] |= moreFlag }
+
+func markPaused(response []byte) { response[0] |= pausedFlag }
 
 // DecodeResponse decodes [Result.Response]. The values are parts of b.
 func DecodeResponse(key string, b []byte) (durablekeys.Details, error) {
 	in := replica.Reader{B: b}
-	d := durablekeys.Details{HasMore: in.Uint() != 0}
+	flags := in.Uint()
+	d := durablekeys.Details{HasMore: flags&moreFlag != 0}
 	h, err := parseHead(in.Bytes())
 	d.Summary = h.summary(key)
+	d.IsPaused = flags&pausedFlag != 0
 
 	for len(in.B) > 0 {
 		d.Values = append(d.Values, readValue(&in))

@@ -42,6 +42,8 @@ type Store interface {
 type Repairer struct {
 	Cluster Cluster
 	Store   Store
+	// Releaser is not needed for [Repairer.Kind].
+	Releaser Releaser
 }
 
 // Repair implements [durablekeys.Repairer].
@@ -51,12 +53,13 @@ func (r Repairer) Repair(ctx context.Context, data *fsm.Keyspace, repairs []dura
 	cleanups := make([]cleanup, len(repairs))
 	inParallel(len(repairs), func(n int) {
 		p, err := b.commit(ctx, &repairs[n])
+		err = b.stopDiscarded(ctx, &repairs[n], err)
 		results[n] = durablekeys.Repaired{Revision: p.Revision, Messages: p.Messages, HasMore: p.HasMore, Err: err}
 		cleanups[n] = cleanup{key: repairs[n].Key, unrenewed: p.Unrenewed}
 	})
 
 	for n, err := range b.finish(ctx, cleanups) {
-		if err != nil {
+		if err != nil && results[n].Err == nil {
 			results[n].Err = fsm.Errorf(fsm.UnknownOutcome, "", "", "the key was changed, but its owner's cache or its old values may still be there: %v", err).
 				WithHint("the cluster finishes that by itself")
 		}
@@ -85,24 +88,46 @@ func (b batch) commit(ctx context.Context, r *durablekeys.Repair) (entries.Progr
 	if err := entries.CheckRepair(r); err != nil {
 		return entries.Progress{}, err
 	}
+	if err := checkLevel(b.Cluster.State(), r.Action); err != nil {
+		return entries.Progress{}, err
+	}
 	return b.send(ctx, r.Key, &entries.Request{Op: entries.Repair, Repair: r, StartBy: b.Cluster.Now().Add(startWithin)})
 }
 
-// send repeats a request while its outcome is unknown. Only a success settles that: a late copy may follow a refusal.
+// checkLevel refuses an action that some node may not know.
+func checkLevel(st *fsm.State, action durablekeys.Action) error {
+	isNew := action == durablekeys.Pause || action == durablekeys.Resume
+	if !isNew || st.Level() >= fsm.LevelProducts {
+		return nil
+	}
+	return fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but pausing one key needs level %d", st.Level(), fsm.LevelProducts).
+		WithHint("finish the upgrade, or pause all keys of the group: paceline keyspace update GROUP-data --alarms-paused")
+}
+
+// send is [batch.repeat] for a request that responds with its progress.
 func (b batch) send(ctx context.Context, key string, r *entries.Request) (entries.Progress, error) {
+	response, err := b.repeat(ctx, key, r)
+	if err != nil {
+		return entries.Progress{}, err
+	}
+	return entries.DecodeProgress(response)
+}
+
+// repeat sends a request while its outcome is unknown. Only a success settles that: a late copy may follow a refusal.
+func (b batch) repeat(ctx context.Context, key string, r *entries.Request) ([]byte, error) {
 	var unknown error
 	for attempt := 1; ; attempt++ {
 		response, err := b.sendOnce(ctx, key, r)
 		if err == nil {
-			return entries.DecodeProgress(response)
+			return response, nil
 		}
 		if fsm.KindOf(err) != fsm.UnknownOutcome {
-			return entries.Progress{}, cmp.Or(unknown, err)
+			return nil, cmp.Or(unknown, err)
 		}
 
 		unknown = fsm.Errorf(fsm.UnknownOutcome, "", "", "the change may or may not have taken effect").WithHint("repeat it with the same ID")
 		if attempt == maxAttempts || !async.Sleep(ctx, repeatPause) {
-			return entries.Progress{}, unknown
+			return nil, unknown
 		}
 	}
 }

@@ -22,9 +22,12 @@ const (
 var retries = async.Backoff{First: time.Second, Max: time.Minute}
 
 // NewFailure classifies the countth failure in a row, which has either a status or an error of the proxy. crashed is from [CrashOf].
+// A pause only moves the work to its next try, and no report counts it.
 func NewFailure(status int, err error, crashed durablekeys.ReleaseID, count int, due time.Time) *durablekeys.Failure {
 	kind := fsm.KindOf(err)
 	switch {
+	case kind == durablekeys.Paused:
+		return &durablekeys.Failure{Status: durablekeys.StatusPaused, RetryIn: durablekeys.PauseCheck, Due: due}
 	case crashed != 0:
 		status = durablekeys.StatusCrashed
 	case kind == durablekeys.TimedOut:

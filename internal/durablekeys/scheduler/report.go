@@ -79,7 +79,7 @@ func (t *tally) record(job Job, r Result, took time.Duration, now time.Time) (is
 	delete(t.failing, job.id())
 	t.delivered += uint64(r.Delivered)
 	f := r.Failure
-	if f == nil {
+	if f == nil || f.Status == durablekeys.StatusPaused {
 		return false
 	}
 

@@ -25,7 +25,7 @@ type turnCounts struct {
 func (c *turnCounts) add(t *turn, err error) {
 	count := Count{Group: t.group, Kind: cmp.Or(t.kind(), "request"), Result: "failed"}
 	switch {
-	case isTransient(err), fsm.KindOf(err) == durablekeys.Withdrawn: // it runs again, or has not begun
+	case runsAgain(err), fsm.KindOf(err) == durablekeys.Withdrawn: // it runs again, or has not begun
 		return
 	case err != nil:
 	case t.status == 0:

@@ -3,6 +3,8 @@ package turns
 import (
 	"cmp"
 
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 )
 
@@ -18,9 +20,12 @@ type Outcome struct {
 	Err     error
 }
 
-// noteOutcome keeps the result of a run until its commit is known. A run that is repeated elsewhere has none.
+// runsAgain reports whether an error only puts a turn off: to the next leader, or until its key is resumed.
+func runsAgain(err error) bool { return isTransient(err) || fsm.KindOf(err) == durablekeys.Paused }
+
+// noteOutcome keeps the result of a run until its commit is known. A run that is repeated has none.
 func (t *turn) noteOutcome(effects entries.Effects, err error) {
-	if t.cfg.Observe == nil || isTransient(err) {
+	if t.cfg.Observe == nil || runsAgain(err) {
 		return
 	}
 

@@ -21,6 +21,7 @@ func (r *Runner) receive(ctx context.Context, d *delivery) answer {
 	t := &turn{Turn: entries.Turn{Key: d.To}, cfg: &r.cfg, group: d.group, keyspace: d.keyspace}
 	if len(d.Release) > 0 {
 		release := func(shard entries.Shard, now time.Time) (entries.Result, error) {
+			r.running.release(keyID{d.group, d.To}, d.Release)
 			return entries.Release(shard, d.To, d.Release, now), nil
 		}
 		if err := t.applyStep(ctx, &Step{MovesMessages: true, Run: release}); err != nil {
@@ -44,7 +45,7 @@ func (d *delivery) work() scheduler.Work {
 		Group: d.group, Key: d.To, Kind: durablekeys.KindMessage, Sender: d.From, Due: d.Messages[0].Due, Since: d.since,
 		HasTimedOut: d.hasTimedOut, IsSuspect: d.Crashes.Count > 0, MayExceed: true,
 	}
-	if d.Failures > 0 {
+	if d.Failures > 0 || d.WasPaused {
 		w.Due = d.since
 	}
 	return w
@@ -72,7 +73,7 @@ func (r *Runner) runMessages(ctx context.Context, t *turn, d *delivery) (deliver
 
 		t.Cause, t.StartBy, t.status = m, d.StartBy, 0
 		t.id, t.fields = string(m.ID), turnjson.MessageFields(d.From, m.JSON)
-		err := t.run(ctx)
+		err := r.running.run(ctx, t, m.ID)
 		r.counts.add(t, err)
 		if err := cmp.Or(err, refusalOf(t)); err != nil {
 			return delivered, err

@@ -12,13 +12,14 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/durablekeys/repair"
+	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
 
 // These are the tests of package repair, which needs the same world.
 
 func repairerOf(n *storetest.Node) repair.Repairer {
-	return repair.Repairer{Cluster: n, Store: n.Store.Repairs()}
+	return repair.Repairer{Cluster: n, Store: n.Store.Repairs(), Releaser: turns.Releaser{Caller: n.Store.Turns()}}
 }
 
 func (w *world) tryRepair(by repair.Repairer, r durablekeys.Repair) durablekeys.Repaired {

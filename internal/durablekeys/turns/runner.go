@@ -28,9 +28,10 @@ type Config struct {
 
 // Runner runs the turns of the keys whose stored shards its node leads.
 type Runner struct {
-	cfg    Config
-	memory requestMemory
-	counts turnCounts
+	cfg     Config
+	memory  requestMemory
+	counts  turnCounts
+	running runningMessages
 }
 
 // NewRunner returns a runner.

@@ -3,6 +3,7 @@ package turns
 import (
 	"context"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -32,6 +33,8 @@ type turn struct {
 	failingSince time.Time
 	// mayOmitReceipt and omitsReceipt are those of a [request] and its [answer].
 	mayOmitReceipt, omitsReceipt bool
+	// isDiscarded says that the turn's message was released while it ran. It then ends as if it had taken effect before.
+	isDiscarded atomic.Bool
 
 	// keyspace and lead are those of a [Step]. The first step sets lead, and all later ones must have it.
 	keyspace uint64
@@ -78,7 +81,7 @@ func (t *turn) run(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		if view.IsDone {
+		if view.IsDone || t.isDiscarded.Load() {
 			t.replay(view.Response)
 			return nil
 		}
@@ -111,6 +114,7 @@ func (t *turn) run(ctx context.Context) (err error) {
 
 // replay responds from a receipt. Only a client that has sent an Idempotency-Key learns of that.
 func (t *turn) replay(stored string) {
+	t.status = 0
 	if receipt, is := t.Cause.(*entries.Receipt); is && receipt.IsClients() {
 		t.response = turnjson.AsReplay(stored)
 	} else {
@@ -201,6 +205,9 @@ func (t *turn) commit(ctx context.Context, view *entries.View, reply *turnjson.R
 	return blameReply(t.apply(ctx, func(shard entries.Shard, now time.Time) (entries.Result, error) {
 		if owner := entries.OwnerOf(t.cfg.Cluster.State(), t.group, t.Key); owner != nil && !owner.Turns {
 			return entries.Result{}, fsm.Errorf(durablekeys.NoTurns, "", "", "the key has moved to a version without turns")
+		}
+		if t.isDiscarded.Load() {
+			return entries.Result{}, fsm.Errorf(fsm.StaleRevision, "", "", "the message was discarded during its turn")
 		}
 		return t.Commit(shard, view.Version, &reply.Effects, reply.Response, now)
 	}))

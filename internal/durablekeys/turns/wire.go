@@ -107,7 +107,7 @@ func (d *delivery) encode() []byte {
 	for _, id := range d.Release {
 		b = appendTexts(b, string(id))
 	}
-	return appendNumbers(b, uint64(d.Crashes.Count), uint64(d.since.UnixMilli()), numberOf(d.hasTimedOut))
+	return appendNumbers(b, uint64(d.Crashes.Count), uint64(d.since.UnixMilli()), numberOf(d.hasTimedOut), numberOf(d.WasPaused))
 }
 
 func readDelivery(in *replica.Reader) *delivery {
@@ -124,6 +124,7 @@ func readDelivery(in *replica.Reader) *delivery {
 	d.since = d.StartBy.Add(-entries.DeliveryWindow)
 	if len(in.B) > 0 { // release 0.7.0 ends here
 		d.since, d.hasTimedOut = readTime(in), in.Uint() != 0
+		d.WasPaused = in.Uint() != 0
 	}
 	return d
 }

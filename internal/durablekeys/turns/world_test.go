@@ -185,6 +185,7 @@ func (w *world) SendTurn(ctx context.Context, run *durablekeys.Run) error {
 }
 
 // replyTo counts the turn, and responds with the number of requests. The members of a request's body replace those of the reply.
+// It returns the message "ping" to its sender.
 func replyTo(t turn) map[string]any {
 	s := t.Values
 	switch {
@@ -203,6 +204,9 @@ func replyTo(t turn) map[string]any {
 		var asked map[string]any
 		_ = json.Unmarshal(t.Body, &asked)
 		maps.Copy(reply, asked)
+	}
+	if string(t.Body) == `"ping"` {
+		reply["send"] = []map[string]any{{"to": t.From, "body": "ping"}}
 	}
 	if _, keepsAlarm := reply["unlessSet"]; keepsAlarm && t.Alarm != nil {
 		reply["alarm"] = t.Alarm

@@ -16,6 +16,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/repair"
+	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 )
 
 const (
@@ -277,7 +278,7 @@ func (o *operator) repairerOn(m *machine) (repair.Repairer, *fsm.Keyspace, error
 	if c == nil || s == nil || !exists {
 		return repair.Repairer{}, nil, errCrashed
 	}
-	return repair.Repairer{Cluster: c, Store: repairStore{s.Repairs(), o.t}}, data, nil
+	return repair.Repairer{Cluster: c, Store: repairStore{s.Repairs(), o.t}, Releaser: turns.Releaser{Caller: s.Turns()}}, data, nil
 }
 
 // askTicket sends a request through the node, and decodes the response's body unless state is nil.

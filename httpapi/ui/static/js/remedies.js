@@ -185,6 +185,7 @@ const TABLE = [
   ['owners_lack_storage', here(onGroup(restart))],
   ['alarms_failing', here(link('Failing keys', '/ui/groups/SUBJECT/keys?failing=true'))],
   ['alarms_late', here(link('Keys', '/ui/groups/SUBJECT/keys'))],
+  ['keys_paused', here(link('Paused keys', '/ui/groups/SUBJECT/keys?paused=true'))],
   ['alarms_paused', here(link('Keys', '/ui/groups/SUBJECT/keys'))],
   ['no_capacity', here(nodes, limits)],
   ['no_eligible_node instances_misplaced', here(nodes, editGroup)],

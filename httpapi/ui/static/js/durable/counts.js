@@ -5,7 +5,7 @@ import { count, num } from '../words.js'
 
 /**
  * @typedef {{ name: string, durable?: string, owners?: string, staged?: object, alarmsPaused?: boolean }} Keyspace
- * @typedef {{ group: string, keys: number, messages: number, lateAlarms: number, failingAlarms: number, failingMessages: number, partial?: boolean }} Counts
+ * @typedef {{ group: string, keys: number, messages: number, lateAlarms: number, failingAlarms: number, failingMessages: number, pausedKeys?: number, partial?: boolean }} Counts
  */
 
 const MOST_FAILING = 1000 // a node counts no further
@@ -40,7 +40,7 @@ export function totalKeys() {
 /**
  * Describes a group's counts: always its keys, and the others if they are not zero.
  * @param {string} group
- * @returns {{ text: string, tone?: string, isFailing?: boolean }[]}
+ * @returns {{ text: string, tone?: string, filter?: string }[]}
  */
 function describe(group) {
   const c = allCounts()?.find(c => c.group === group)
@@ -52,8 +52,9 @@ function describe(group) {
     { text: c.partial && c.keys === 0 ? '– keys' : stored(c.keys, 'key') },
     ...c.messages > 0 ? [{ text: stored(c.messages, 'waiting message') }] : [],
     ...c.lateAlarms > 0 ? [{ text: stored(c.lateAlarms, 'late alarm'), tone: 'short' }] : [],
-    ...c.failingAlarms > 0 ? [{ text: failing(c.failingAlarms, 'alarm'), tone: 'short', isFailing: true }] : [],
-    ...c.failingMessages > 0 ? [{ text: failing(c.failingMessages, 'message'), tone: 'short', isFailing: true }] : [],
+    ...c.failingAlarms > 0 ? [{ text: failing(c.failingAlarms, 'alarm'), tone: 'short', filter: 'failing' }] : [],
+    ...c.failingMessages > 0 ? [{ text: failing(c.failingMessages, 'message'), tone: 'short', filter: 'failing' }] : [],
+    ...c.pausedKeys ? [{ text: stored(c.pausedKeys, 'paused key'), tone: 'short', filter: 'paused' }] : [],
   ]
 }
 
@@ -69,4 +70,4 @@ export const countsLine = group => h('p', { class: 'durable-counts' },
  * @param {{ name: string }} g
  */
 export const countsOfRow = g => Boolean(durableDataOf(g)) && h('small', { class: 'durable-counts' },
-  describe(g.name).map(({ text, tone, isFailing }) => h('a', { class: tone, href: `/ui/groups/${g.name}/keys${isFailing ? '?failing=true' : ''}` }, text)))
+  describe(g.name).map(({ text, tone, filter }) => h('a', { class: tone, href: `/ui/groups/${g.name}/keys${filter ? `?${filter}=true` : ''}` }, text)))

@@ -5,7 +5,7 @@ import { refresh, state } from '../store.js'
 import { bytes, clock, count, day, now, num, short, stamp } from '../words.js'
 import { drawName, escaped } from './names.js'
 import { button, drawReading, pageQuery, pager, readOnce } from './reading.js'
-import { addValue, cancelAlarm, deleteKey, deleteValue, discardAllMessages, discardMessage, editValue, retryMessages, ringAlarm } from './repairs.js'
+import { addValue, cancelAlarm, deleteKey, deleteValue, discardAllMessages, discardMessage, editValue, pauseKey, resumeKey, retryMessages, ringAlarm } from './repairs.js'
 
 /**
  * @typedef {import('./counts.js').Keyspace} Keyspace
@@ -15,7 +15,7 @@ import { addValue, cancelAlarm, deleteKey, deleteValue, discardAllMessages, disc
  * @typedef {{ nextTry?: string, failures?: number, lastError?: string }} Tries
  * @typedef {Tries & { at: string }} Alarm
  * @typedef {Tries & { id: string, to: string, toBase64?: string, json: string, due: string }} Message
- * @typedef {{ revision: number, count: number, bytes: number, alarm?: Alarm, values: Value[], next?: string }} KeyState
+ * @typedef {{ revision: number, count: number, bytes: number, alarm?: Alarm, paused?: boolean, values: Value[], next?: string }} KeyState
  * @typedef {{ items: Message[], next?: string }} Messages
  * @typedef {{ name: Name, valueCursor: string, messageCursor: string }} Opened a key, and the pages of it that are shown
  * @typedef {(opened: Opened | undefined) => void} Open shows a key, or the list of keys
@@ -52,9 +52,11 @@ export function keyPage(k, opened, open) {
   return [
     h('div', { class: 'durable-head' }, h('h2', null, 'Key ', drawName(name)),
       h('div', { class: 'acts' }, button('All keys', () => open(undefined)), button('Read again', refresh),
-        s && s !== EMPTY && deleteKey(target, Boolean(waiting?.items.length)))),
+        s && (s.paused ? resumeKey(target) : pauseKey(target)),
+        s && s.revision > 0 && deleteKey(target, Boolean(waiting?.items.length)))),
     drawReading(reading, (/** @type {KeyState} */ body) => [
-      h('dl', { class: 'facts' }, fact('Owner', owner(k, name)), fact('Revision', body === EMPTY ? '–' : num(body.revision)),
+      body.paused && h('p', { id: 'key-paused', class: 'short' }, 'This key is paused. The messages to it and its alarm wait.'),
+      h('dl', { class: 'facts' }, fact('Owner', owner(k, name)), fact('Revision', body.revision === 0 ? '–' : num(body.revision)),
         fact('Size', bytes(body.bytes)), fact('Read at', stamp(stored.at))),
       alarmPart(target, body.alarm),
       valuesPart(target, body, opened, open),

@@ -92,7 +92,8 @@ const resumeAlarms = k => act({
  */
 function allKeys(k, choose) {
   const failing = param('failing') && 'true'
-  const reading = readOnce(`/v1/keyspaces/${k.name}/durable-keys?${pageQuery({ prefix: choice.prefix, cursor: choice.cursor, failing })}`)
+  const paused = !failing && param('paused') ? 'true' : ''
+  const reading = readOnce(`/v1/keyspaces/${k.name}/durable-keys?${pageQuery({ prefix: choice.prefix, cursor: choice.cursor, failing, paused })}`)
 
   /** @param {Event} e */
   const onsubmit = e => {
@@ -116,10 +117,11 @@ function allKeys(k, choose) {
     h('form', { class: 'acts', autocomplete: 'off', onsubmit },
       h('input', { id: 'key-prefix', type: 'search', 'aria-label': 'Key or prefix', placeholder: 'Key or prefix', autocapitalize: 'off', value: choice.typed, oninput }),
       h('button', { class: 'act' }, 'List keys'), button('Open key', openTyped),
-      button(failing ? 'Show all keys' : 'Show failing keys', () => setParams({ failing: failing ? '' : 'true' }))),
+      button(failing ? 'Show all keys' : 'Show failing keys', () => setParams({ failing: failing ? '' : 'true', paused: '' })),
+      button(paused ? 'Show all keys' : 'Show paused keys', () => setParams({ paused: paused ? '' : 'true', failing: '' }))),
     drawReading(reading, (/** @type {{ items: Key[], next?: string }} */ page) => [
       page.items.length > 0 ? table('Durable keys', ['Key', '#Revision', '#Values', '#Size', 'Alarm', ...failing ? ['Failing messages'] : []], page.items.map(row))
-        : h('p', { class: 'none' }, failing ? 'No alarm or message keeps failing.' : 'No keys found.'),
+        : h('p', { class: 'none' }, failing ? 'No alarm or message keeps failing.' : paused ? 'No key is paused.' : 'No keys found.'),
       pager('page', choice.cursor, page.next, cursor => choose({ cursor })),
       h('small', null, `Read at ${stamp(reading.at)}.`),
     ]),

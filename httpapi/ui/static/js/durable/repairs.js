@@ -143,6 +143,20 @@ export const cancelAlarm = t => repair(t, {
   request: () => requestFor(t, { action: 'cancel-alarm', ifRevision: t.revision }, ['cancel', ...ifRevision(t)]),
 })
 
+/** @param {Target} t */
+export const pauseKey = t => repair(t, {
+  label: 'Pause', title: 'Pause the key',
+  says: () => h('p', null, 'The messages to key ', drawName(t.name), ' and its alarm wait until you resume it. It still serves requests, and its messages to other keys are still delivered.'),
+  request: () => requestFor(t, { action: 'pause' }, ['pause']),
+})
+
+/** @param {Target} t */
+export const resumeKey = t => repair(t, {
+  label: 'Resume', title: 'Resume the key',
+  says: () => h('p', null, 'The waiting messages to key ', drawName(t.name), ' and its alarm are delivered again within 10 seconds.'),
+  request: () => requestFor(t, { action: 'resume' }, ['resume']),
+})
+
 /**
  * Returns what a sheet shows after a change of many messages.
  * @param {string} verb
@@ -158,7 +172,7 @@ export const retryMessages = t => repair(t, {
   shows: reportMessages('Retrying'),
 })
 
-const discardWarning = () => h('p', null, h('b', null, 'A discarded transfer stays debited, and is never credited.'), ' A message that is being delivered may still take effect.')
+const discardWarning = () => h('p', null, h('b', null, 'A discarded transfer stays debited, and is never credited.'), ' A message may have taken effect just before it is discarded.')
 
 /**
  * @param {Target} t
