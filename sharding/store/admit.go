@@ -33,7 +33,7 @@ func (e *engine) admit(s *shard, b *begun) {
 
 	growth := s.growth(&b.tx)
 	err := e.refusal(s, growth)
-	if err != nil && !b.isUpkeep {
+	if err != nil && !b.isUpkeep && !e.admitsExchange(s, b.exchange) {
 		b.reply = reply{err: err}
 		b.tx.Cancel()
 		s.account.keyspace.refused.Add(1)

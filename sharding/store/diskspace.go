@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/shared/optional"
+	"github.com/pacelinehq/paceline/internal/shared/rpc"
 )
 
 // The log frees its oldest segment only after all live data was written again, so a log that has filled its disk
@@ -30,9 +31,11 @@ const (
 	measureEvery = time.Second
 	measureAfter = 2 << 20
 
-	// callFull tells another store that the sender's disk is full. That holds for fullFor.
-	callFull = "shard-full"
-	fullFor  = 3 * time.Second
+	// callFull tells another store that the sender's disk is full, and callCritical that it has no space for exchanges
+	// either. Each holds for fullFor.
+	callFull     = "shard-full"
+	callCritical = "shard-critical"
+	fullFor      = 3 * time.Second
 )
 
 // diskSpace measures the store's disk, tracks which other stores are full, and refuses what would not fit.
@@ -40,17 +43,16 @@ type diskSpace struct {
 	e    *engine
 	load func(ctx context.Context, keyspace string) ([]Load, []string, error) // [Store.Load]
 
-	full atomic.Bool
+	// critical is set while the disk is full, and has no space for exchanges either.
+	full, critical atomic.Bool
 	// compacting is set while the log holds live data twice.
 	compacting atomic.Bool
 	// rewritten is how much of the live data an erasure has written again, and the log holds twice until that ends.
 	rewritten atomic.Int64
 	// refusesCopies is set while the store is full, and what it would have to copy does not fit.
 	refusesCopies atomic.Bool
-	// othersFull maps the numbers of other stores to the time until which they count as full.
-	othersFull sync.Map
-	// anyFullUntil is the latest of those times, in Unix nanoseconds.
-	anyFullUntil atomic.Int64
+
+	othersFull, othersCritical announcements
 }
 
 // DiskIsFull reports whether the store lacks the disk space to grow, in a cluster that has shards.
@@ -111,6 +113,7 @@ func (d *diskSpace) measure(ctx context.Context) (free int64, isFull bool) {
 	wasFull := d.full.Load()
 	wasCompacting := d.compacting.Load()
 	rewritten := d.rewritten.Load()
+	isCritical := false
 	free, known := d.free()
 	if known {
 		live := d.liveBytes()
@@ -119,14 +122,19 @@ func (d *diskSpace) measure(ctx context.Context) (free int64, isFull bool) {
 			spare = min(spare, free-d.neededToCompact(live, rewritten))
 		}
 		isFull = spare < 0 || (wasFull && spare < resumeMargin)
+		isCritical = isFull && isCriticalWith(free, d.neededToCompact(live, rewritten))
 	}
 
+	d.critical.Store(isCritical)
 	if isFull != wasFull {
 		d.full.Store(isFull)
 		d.refusesCopies.Store(isFull)
 	}
+	if isCritical {
+		d.announce(ctx, callCritical, fsm.LevelProducts)
+	}
 	if isFull {
-		d.announceFull(ctx)
+		d.announce(ctx, callFull, fsm.LevelOperations)
 	}
 	return free, isFull
 }
@@ -141,9 +149,10 @@ func (d *diskSpace) neededToCompact(live, rewritten int64) int64 {
 	return live - rewritten + minFreeDisk
 }
 
-func (d *diskSpace) announceFull(ctx context.Context) {
+// announce makes a call at all other stores, if the cluster has the feature level for it.
+func (d *diskSpace) announce(ctx context.Context, call string, level int) {
 	st := d.e.cluster.State()
-	if st.Level() < fsm.LevelOperations {
+	if st.Level() < level {
 		return
 	}
 
@@ -155,26 +164,44 @@ func (d *diskSpace) announceFull(ctx context.Context) {
 		d.e.wg.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, fullFor)
 			defer cancel()
-			_, _ = d.e.cluster.Call(ctx, store.Node, callFull, strconv.AppendUint(nil, d.e.number, 10)) // it is repeated each second
+			_, _ = d.e.cluster.Call(ctx, store.Node, call, strconv.AppendUint(nil, d.e.number, 10)) // it is repeated each second
 		})
 	}
 }
 
-// serveFull notes that the disk of another store is full.
-func (s *Store) serveFull(_ context.Context, raw []byte) ([]byte, error) {
-	e := s.engine.Load()
-	if e == nil {
-		return nil, errClosed()
-	}
-	number, err := strconv.ParseUint(string(raw), 10, 64)
-	if err != nil {
-		return nil, fsm.Errorf(fsm.Invalid, "", "", "the store has an invalid number: %v", err)
+// announcements are the other stores that have lately made one of those calls.
+type announcements struct {
+	// until maps the numbers of the stores to the time until which their call holds.
+	until  sync.Map
+	hasAny atomic.Bool
+}
+
+func (a *announcements) has(store uint64) bool {
+	if !a.hasAny.Load() {
+		return false
 	}
 
-	until := time.Now().Add(fullFor)
-	e.space.othersFull.Store(number, until)
-	e.space.anyFullUntil.Store(until.UnixNano())
-	return nil, nil
+	until, has := a.until.Load(store)
+	return has && time.Now().Before(until.(time.Time))
+}
+
+// serveAnnouncement returns the handler that adds the calling store to a list.
+func (s *Store) serveAnnouncement(listOf func(*diskSpace) *announcements) rpc.Handler {
+	return func(_ context.Context, raw []byte) ([]byte, error) {
+		e := s.engine.Load()
+		if e == nil {
+			return nil, errClosed()
+		}
+		number, err := strconv.ParseUint(string(raw), 10, 64)
+		if err != nil {
+			return nil, fsm.Errorf(fsm.Invalid, "", "", "the store has an invalid number: %v", err)
+		}
+
+		list := listOf(e.space)
+		list.until.Store(number, time.Now().Add(fullFor))
+		list.hasAny.Store(true)
+		return nil, nil
+	}
 }
 
 // isFull reports whether a store is known to lack the disk space to grow.
@@ -182,12 +209,7 @@ func (d *diskSpace) isFull(store uint64) bool {
 	if store == d.e.number {
 		return d.full.Load()
 	}
-	if d.anyFullUntil.Load() == 0 {
-		return false
-	}
-
-	until, has := d.othersFull.Load(store)
-	return has && time.Now().Before(until.(time.Time))
+	return d.othersFull.has(store)
 }
 
 // fullReplica returns an in-sync store that is full, or 0, and whether the shard can go on without those. A multi
@@ -219,6 +241,9 @@ func (d *diskSpace) admit(s *shard, b *begun) {
 
 	full, enoughLeft := d.fullReplica(s)
 	if full == 0 || enoughLeft || !slices.ContainsFunc(b.tx.writes, func(w *Entry) bool { return !w.Deleted }) {
+		return
+	}
+	if d.admitsExchange(s, b.exchange) {
 		return
 	}
 

@@ -102,7 +102,7 @@ func (d durableServer) apply(s *shard, b *begun, onlyReads bool) {
 		return
 	}
 
-	b.isUpkeep = result.IsUpkeep
+	b.isUpkeep, b.exchange = result.IsUpkeep, result.Exchange
 	for _, p := range result.Scheduled {
 		d.e.agenda.Note(data.Durable, s.id, p)
 	}

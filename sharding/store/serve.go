@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -39,6 +40,8 @@ type begun struct {
 	onDisk bool // all that it rests on is there already
 	// isUpkeep admits its writes to a store that is full. They are deletions with their bookkeeping.
 	isUpkeep bool
+	// exchange admits them within further limits.
+	exchange entries.Exchange
 }
 
 // do carries out requests for shards that this store leads, in their order, and returns when out has all their replies.

@@ -31,6 +31,8 @@ type Result struct {
 	// IsUpkeep says that the request only deletes, or moves an alarm on. A full store accepts it, or it could never get
 	// emptier, and its alarms would stop.
 	IsUpkeep bool
+	// Exchange lets a full store accept a turn that is no upkeep.
+	Exchange Exchange
 }
 
 // key is a durable key during one request.

@@ -237,15 +237,8 @@ func (t *Turn) Commit(shard Shard, seen Version, e *Effects, response []byte, no
 		}
 	}
 
-	frees := k.result.IsUpkeep || t.drains(k)
-	k.result.IsUpkeep = frees && len(e.Send) == 0 && len(response) <= smallResponse
+	k.result.IsUpkeep, k.result.Exchange = t.admission(k, e, response)
 	return k.result, nil
-}
-
-// drains reports whether a turn stores about as much as its message took. A store that is full of messages must deliver those.
-func (t *Turn) drains(k *key) bool {
-	m, isMessage := t.Cause.(Message)
-	return isMessage && k.head.count <= k.was.count+1 && k.head.bytes <= k.was.bytes+len(m.JSON)+idLength
 }
 
 // isAt reports whether the key is as a turn has seen it. An alarm that has begun to ring changes nothing for a turn.

@@ -288,27 +288,3 @@ func TestAFullOutboxRefusesClientsFirst(t *testing.T) {
 		t.Errorf("too many small messages: %v", err)
 	}
 }
-
-func TestAFullStoreAcceptsTurnsThatFreeMemory(t *testing.T) {
-	request := entries.Turn{Key: "a", Cause: &entries.Receipt{Name: "c"}}
-	message := entries.Turn{Key: "a", Cause: entries.Message{ID: "1", JSON: "1"}}
-	for n, c := range []struct {
-		turn     entries.Turn
-		effects  entries.Effects
-		response int
-		want     bool
-	}{
-		{request, sets("", "x"), 100, true},
-		{request, sets("", "x"), 2000, false},
-		{request, entries.Effects{}, 100, false},
-		{message, sets("22", "y"), 100, true},
-		{message, sets(strings.Repeat("2", 100), "y"), 100, false},
-		{message, entries.Effects{Send: []durablekeys.Message{{To: "b"}}}, 100, false},
-	} {
-		s := newShard(t)
-		s.mustTake(entries.Turn{Key: "a"}, sets("1", "x"))
-		if _, err := s.take(c.turn, c.effects, strings.Repeat("x", c.response)); err != nil || s.result.IsUpkeep != c.want {
-			t.Errorf("case %d: %+v, %v", n, s.result, err)
-		}
-	}
-}

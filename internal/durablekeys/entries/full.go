@@ -1,0 +1,68 @@
+package entries
+
+// What a full store accepts of a turn (ADR 129). The store cannot decide that from the turn's writes, because the sender
+// deletes the message later, often in another shard. Receipts, heads and indexes are bookkeeping, and do not count.
+
+// Exchange says whether the turn of a message or an alarm replaces what it consumes with messages or an alarm, and stores no
+// more than it frees. Such turns can follow each other for ever, so a store accepts them only while it has some capacity left.
+type Exchange uint8
+
+const (
+	// NoExchange is for all other requests.
+	NoExchange Exchange = iota
+	// EvenExchange sends no more messages than it consumes. Full memory always accepts it.
+	EvenExchange
+	// MultiplyingExchange sends more. The last turn of each message may store a little more than the message took, so a loop
+	// of these could grow.
+	MultiplyingExchange
+)
+
+// balance is how much more a turn stores than it and its message free. An item is a value, a message or an alarm.
+type balance struct{ values, messages, alarms, bytes int }
+
+func (b balance) isEven() bool { return b.values+b.messages+b.alarms <= 0 && b.bytes <= 0 }
+
+// isAboutEven allows one more value, with a short name, and an alarm. So the message 5 can credit a new "balance".
+func (b balance) isAboutEven() bool { return b.values <= 1 && b.bytes <= idLength }
+
+func (t *Turn) balanceOf(k *key, e *Effects) balance {
+	b := balance{values: k.head.count - k.was.count, messages: len(e.Send), bytes: k.head.bytes - k.was.bytes}
+	b.alarms = k.head.alarms() - k.was.alarms()
+	for _, m := range e.Send {
+		b.bytes += len(m.JSON)
+	}
+
+	if m, isMessage := t.Cause.(Message); isMessage {
+		b.messages--
+		b.bytes -= len(m.JSON)
+	}
+	return b
+}
+
+func (h head) alarms() int {
+	if h.alarm.id == 0 {
+		return 0
+	}
+	return 1
+}
+
+// admission returns [Result.IsUpkeep] and [Result.Exchange] for a turn whose effects the key has.
+func (t *Turn) admission(k *key, e *Effects, response []byte) (isUpkeep bool, exchange Exchange) {
+	sends := len(e.Send) > 0
+	if _, isRequest := t.Cause.(*Receipt); isRequest {
+		return k.result.IsUpkeep && !sends && len(response) <= smallResponse, NoExchange
+	}
+
+	_, isMessage := t.Cause.(Message)
+	switch b := t.balanceOf(k, e); {
+	case isMessage && !sends && b.isAboutEven():
+		return true, NoExchange
+	case !b.isEven():
+		return false, NoExchange
+	case b.messages > 0:
+		return false, MultiplyingExchange
+	case sends || k.head.alarm.id != 0:
+		return false, EvenExchange
+	}
+	return true, NoExchange
+}

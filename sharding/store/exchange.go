@@ -1,0 +1,48 @@
+package store
+
+import (
+	"slices"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+)
+
+// A full store accepts an [entries.Exchange], or messages that are answered and timers that renew themselves would keep it
+// full. Exchanges can form a loop, so each resource has a second limit at which they stop.
+const (
+	// multiplyingPercent is the share of a memory limit or a quota from which an exchange may not multiply messages.
+	multiplyingPercent = 110
+	// exchangeHeadroom is the disk space that exchanges leave beside that for a compaction. It is less than
+	// diskHeadroom - minGarbage, so a loop makes enough garbage for a compaction before it stops.
+	exchangeHeadroom = 8 << 20
+)
+
+// admitsExchange reports whether a shard whose memory is full accepts an exchange. The caller has the shard's lock.
+func (e *engine) admitsExchange(s *shard, exchange entries.Exchange) bool {
+	if exchange != entries.MultiplyingExchange {
+		return exchange == entries.EvenExchange
+	}
+
+	bytes, _ := s.keyspaceTotal()
+	isPastQuota := s.keyspace.QuotaMiB > 0 && reaches(bytes, s.keyspace.Quota(), multiplyingPercent)
+	_, isPastLimit := e.fullReplica(s, multiplyingPercent)
+	return !isPastQuota && !isPastLimit
+}
+
+// isCriticalWith reports whether a full disk has too little free space for exchanges, given what a compaction needs.
+func isCriticalWith(free, neededToCompact int64) bool {
+	return free < neededToCompact+exchangeHeadroom || free < minFreeDisk/2
+}
+
+// admitsExchange reports whether a shard that depends on a full disk accepts an exchange. Below feature level 16, no store
+// reports that its disk is critical. The caller has the shard's lock.
+func (d *diskSpace) admitsExchange(s *shard, exchange entries.Exchange) bool {
+	return exchange != entries.NoExchange && d.e.cluster.State().Level() >= fsm.LevelProducts && !slices.ContainsFunc(s.inSync(), d.isCritical)
+}
+
+func (d *diskSpace) isCritical(store uint64) bool {
+	if store == d.e.number {
+		return d.critical.Load()
+	}
+	return d.othersCritical.has(store)
+}
