@@ -77,7 +77,7 @@ var access = map[string]httpapi.Access{
 	"put-keyspace": httpapi.Deployer, "patch-keyspace": httpapi.Deployer, "delete-keyspace": httpapi.Deployer,
 	"erase-durable-values": httpapi.Deployer,
 
-	"list-durable-keys": httpapi.Viewer, "get-durable-key": httpapi.Viewer, "count-durable-keys": httpapi.Viewer,
+	"list-durable-keys": httpapi.Viewer, "get-durable-key": httpapi.Viewer, "count-durable-keys": httpapi.Viewer, "rank-durable-keys": httpapi.Viewer,
 	"list-durable-messages": httpapi.Viewer, "export-durable-keys": httpapi.Viewer, "change-durable-keys": httpapi.Deployer,
 	"get-shard-map": httpapi.Viewer, "get-key-copies": httpapi.Viewer, "get-traffic-details": httpapi.Viewer,
 	"get-keyspace-load": httpapi.Viewer, "get-key": httpapi.Viewer, "put-key": httpapi.Viewer, "delete-key": httpapi.Viewer, "list-keys": httpapi.Viewer, "recover-keyspace": httpapi.Admin, "reshard-keyspace": httpapi.Operator, "plan-reshard": httpapi.Operator, "abort-reshard": httpapi.Operator, "get-reshard": httpapi.Viewer, "run-job": httpapi.Viewer,
@@ -104,7 +104,7 @@ var access = map[string]httpapi.Access{
 var dataRoutes = map[string]string{
 	"erase-durable-values": "write",
 
-	"list-durable-keys": "read", "get-durable-key": "read",
+	"list-durable-keys": "read", "get-durable-key": "read", "rank-durable-keys": "read",
 	"list-durable-messages": "read", "export-durable-keys": "read", "change-durable-keys": "write",
 	"get-key": "read", "get-key-copies": "read", "list-keys": "read", "export-keys": "read", "run-job": "read", "put-key": "write", "import-keys": "write", "delete-key": "write", "delete-keyspace": "write",
 	"send-to-durable-keys": "write",

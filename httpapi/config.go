@@ -76,6 +76,8 @@ type Config struct {
 	DurableSender durablekeys.OperatorSender
 	// DurableCounter counts durable keys; nil refuses that as unavailable.
 	DurableCounter durablekeys.Counter
+	// DurableRanker finds the busiest durable keys; nil refuses that as unavailable.
+	DurableRanker durablekeys.Ranker
 	// Repairs changes durable keys for operators; nil refuses that as unavailable.
 	Repairs durablekeys.Repairer
 	// Eraser removes deleted values of durable keys from the nodes' files; nil refuses that as unavailable.

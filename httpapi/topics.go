@@ -113,7 +113,7 @@ func (t *topics) addKinds(cfg Config) {
 	t.certificates = certificateapi.New(certificateapi.Deps{Secrets: cfg.Secrets, Served: cfg.Served})
 	t.keyspaces = keyspaceapi.New(keyspaceapi.Deps{
 		Keys: cfg.Keys, Jobs: cfg.Jobs, ShardLoads: cfg.ShardLoads, DurableKeys: cfg.DurableKeys, Evidence: evidenceOf(cfg), WriteTimeout: cfg.WriteTimeout,
-		DurableSender: cfg.DurableSender, Repairs: cfg.Repairs, Eraser: cfg.Eraser, Counter: cfg.DurableCounter, SetAside: cfg.SetAside,
+		DurableSender: cfg.DurableSender, Repairs: cfg.Repairs, Eraser: cfg.Eraser, Counter: cfg.DurableCounter, Ranker: cfg.DurableRanker, SetAside: cfg.SetAside,
 	})
 	t.notifiers = notifierapi.New(notifierapi.Deps{Notifiers: cfg.Notifiers})
 	t.scaling = scalingapi.New(scalingapi.Deps{Metrics: cfg.Metrics, History: cfg.History, Forecast: cfg.Forecast, Actual: cfg.Actual})

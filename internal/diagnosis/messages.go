@@ -58,5 +58,6 @@ func (d *diagnosis) hasTurns(g *fsm.Group) bool {
 
 // slowReceiversHint is for messages that are late although their receivers' owners have capacity.
 func slowReceiversHint(g *fsm.Group) string {
-	return "check that the keys have owners with `paceline group status " + g.Name + "`; a key takes one turn at a time, so speed up its turns, or send to more keys"
+	return "check that the keys have owners with `paceline group status " + g.Name + "`, and find busy ones with `" + busiestCommand(g.Name) +
+		"`; a key takes one turn at a time, so speed up its turns, or send to more keys"
 }

@@ -54,6 +54,8 @@ type Report struct {
 	Messages map[string]Messages `json:"messages,omitempty"`
 	// PausedKeys counts, by group, the paused durable keys in the shards that the node leads.
 	PausedKeys map[string]int `json:"pausedKeys,omitempty"`
+	// LongQueues has, by group, the durable keys whose requests keep waiting at the node.
+	LongQueues map[string]durablekeys.LongQueues `json:"longQueues,omitempty"`
 	// Erasure describes the deleted values of durable keys that the node's files may still have.
 	Erasure durablekeys.ErasureBacklog `json:"erasure,omitzero"`
 	// Instability is what the node has counted of faults that come and go.

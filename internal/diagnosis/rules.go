@@ -121,6 +121,7 @@ var rules = []Rule{
 	{"owners_lack_storage", problem, client.ProblemGroup, ownersLackStorage},
 	{"alarms_failing", problem, client.ProblemGroup, alarmsFailing},
 	{"alarms_late", warning, client.ProblemGroup, alarmsLate},
+	{"key_queue_long", warning, client.ProblemGroup, keyQueueLong},
 	{"alarms_paused", warning, client.ProblemGroup, alarmsPaused},
 	{"keys_paused", warning, client.ProblemGroup, keysPaused},
 	{"no_private_node", problem, client.ProblemGroup, noPrivateNode},

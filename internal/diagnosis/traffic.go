@@ -233,7 +233,7 @@ func (d *diagnosis) errorsHint(g *group, run failingRun) string {
 	}
 	if 2*run.Causes[causeNoTurn] > run.failed() {
 		return fmt.Sprintf("look for a busy key, a shard without a leader, or an owner that is not healthy: "+
-			"paceline shard list %[1]s --top requests; paceline keyspace status %[2]s; paceline group status %[1]s", g.Name, fsm.DurableDataName(g.Name))
+			"%s; paceline keyspace status %s; paceline group status %s", busiestCommand(g.Name), fsm.DurableDataName(g.Name), g.Name)
 	}
 	return "`paceline top` shows each instance's share; " + logs
 }

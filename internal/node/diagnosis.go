@@ -95,7 +95,7 @@ func (n *Node) ownReport() diagnosis.Report {
 		KeysFailingFor: n.keysFailingFor(), CrowdedPorts: n.crowdedPorts(), FullPools: n.fullPools(), RefusingLogins: n.refusingLogins(),
 		FailingAlarms: failingAlarms, LateAlarms: lateAlarms, Messages: messages, Erasure: n.erasureBacklog(),
 		Instability: n.reportInstability(), Losses: n.reportLosses(), LostKeys: n.setAside.Losses(), Clients: n.instanceClients(), Owners: n.seenOwners(),
-		SlowReplicas: n.slowReplicas(), PausedKeys: n.pausedKeys(),
+		SlowReplicas: n.slowReplicas(), LongQueues: n.longQueues(), PausedKeys: n.pausedKeys(),
 	}
 }
 

@@ -403,6 +403,7 @@ func (n *Node) newAPI() (err error) {
 		AccessLogs:      n.remote.accessLogs,
 		ShardLoads:      n.remote.shardLoads,
 		DurableKeys:     n.DurableKeys(),
+		DurableRanker:   n.remote.busyKeys,
 		DurableCounter:  n.DurableCounter(),
 		Repairs:         n.Repairs(),
 		Eraser:          n.eraser(),

@@ -17,6 +17,7 @@ type remotes struct {
 	activity     *remote.Activity
 	audit        remote.Audit
 	certificates *remote.Certificates
+	busyKeys     *remote.BusyKeys
 	checks       *remote.Checks
 	consoles     *remote.Consoles
 	heartbeats   *remote.Heartbeats
@@ -45,6 +46,7 @@ func (n *Node) newRemotes() error {
 	r := &n.remote
 	r.accessLogs = remote.NewAccessLogs(n.cluster)
 	r.activity = remote.NewActivity(n.cluster)
+	r.busyKeys = remote.NewBusyKeys(n.cluster)
 	r.certificates = remote.NewCertificates(n.cluster)
 	r.checks = remote.NewChecks(n.cluster)
 	r.images = remote.NewImages(n.cluster)

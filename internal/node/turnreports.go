@@ -18,6 +18,13 @@ func (n *Node) schedulerReports() map[scheduler.Topic]scheduler.Report {
 	return n.scheduler.Reports()
 }
 
+func (n *Node) longQueues() map[string]durablekeys.LongQueues {
+	if n.scheduler == nil {
+		return nil
+	}
+	return n.scheduler.LongQueues()
+}
+
 // scheduledDemand returns, by group, the keys whose work waits for a slot at their owners.
 func (n *Node) scheduledDemand() map[string]int {
 	byGroup := map[string]int{}

@@ -11,11 +11,13 @@ import (
 
 // newScheduler makes what runs the work of the durable keys whose stored shards this node leads.
 func (n *Node) newScheduler() error {
+	queue := scheduler.NewQueue(n.cluster, n.cfg.Name)
+	n.remote.busyKeys.Serve(queue.Busiest) // a node without a store has none
 	if n.store == nil {
 		return nil
 	}
 
-	keys, queue := n.store.Turns(), scheduler.NewQueue(n.cluster, n.cfg.Name)
+	keys := n.store.Turns()
 	cfg := turns.Config{
 		Cluster: n.cluster, Queue: queue, Store: keys, Caller: keys, Alarms: n.store.DurableKeys(),
 		Sender: n.env.TurnSender, AlarmSender: n.env.AlarmSender, Observe: n.env.ObserveTurn,

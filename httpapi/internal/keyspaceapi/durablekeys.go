@@ -47,6 +47,7 @@ func (h *DurableHandlers) KeyRoutes() []*api.Route {
 			}},
 		{ID: "count-durable-keys", Method: http.MethodGet, Path: "/v1/durable-counts", Tag: tag, Summary: "Count the durable keys, waiting messages and late alarms of each group",
 			Access: api.Viewer, Answer: client.List[client.DurableCounts]{}, Handle: h.countDurableKeys},
+		h.busiestRoute(),
 	}
 }
 

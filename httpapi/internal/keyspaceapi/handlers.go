@@ -20,6 +20,7 @@ type Deps struct {
 	ShardLoads   shardload.Source      // may be nil
 	DurableKeys  durablekeys.Inspector // nil on a node without a store
 	Counter      durablekeys.Counter   // nil on a node without a store
+	Ranker       durablekeys.Ranker    // may be nil
 	Repairs      durablekeys.Repairer  // nil on a node without a store
 	Eraser       durablekeys.Eraser    // nil on a node without a store
 	SetAside     SetAside              // nil on a node without a store

@@ -104,6 +104,7 @@ var Examples = map[string]Example{
 	"lookup-key":            {Params: map[string]string{"key": "alice"}},
 	"get-key-copies":        {Params: map[string]string{"key": "alice"}},
 	"list-durable-keys":     {Params: map[string]string{"keyspace": "auction-data"}},
+	"rank-durable-keys":     {Params: map[string]string{"keyspace": "auction-data"}},
 	"get-durable-key":       {Params: map[string]string{"keyspace": "auction-data", "key": "alice"}},
 	"put-key":               {Body: `{"total": 42}`},
 	"list-durable-messages": {Params: map[string]string{"keyspace": "auction-data", "key": "alice"}},

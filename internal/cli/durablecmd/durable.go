@@ -122,6 +122,7 @@ func durableList(env *command.Env) *cobra.Command {
 	cmd.Flags().BoolVar(&isFailing, "failing", false, "only show keys whose alarms or sent messages keep failing: of each node, the few that have failed most often")
 	cmd.Flags().BoolVar(&isPaused, "paused", false, "only show paused keys")
 	cmd.Flags().IntVar(&biggest, "biggest", 0, "read all keys, and only show the `N` with the most bytes")
+	addBusiest(env, cmd)
 	return env.Complete(cmd, durableGroupNames)
 }
 

@@ -69,3 +69,8 @@ func (d Inspector) Inspect(_ context.Context, _, key string, q durablekeys.Query
 func (d Inspector) CountDurableKeys(context.Context) []durablekeys.Census {
 	return []durablekeys.Census{{Group: "lots", Counts: durablekeys.Counts{Keys: len(d.all()), Messages: 2, LateAlarms: 1}}}
 }
+
+// Busiest implements [durablekeys.Ranker], while the node n3 does not respond.
+func (Inspector) Busiest(_ context.Context, q durablekeys.LoadQuery) (keys []durablekeys.KeyLoad, missing []string) {
+	return q.Rank([]durablekeys.KeyLoad{{Key: []byte("alice"), Turns: 900}, {Key: []byte("\xff"), Turns: 5, Waited: 2 * time.Second, Queued: 3}}), []string{"n3"}
+}

@@ -31,6 +31,8 @@ type keyQueue struct {
 	requests, scheduled []*Ticket
 	// credit is how much more of the key's time requests have had than the scheduled work that they have waited for.
 	credit time.Duration
+	// queueingSince is from when requests have been waiting without a break.
+	queueingSince time.Time
 }
 
 // slots are those that an owner has for the scheduled work of this node.

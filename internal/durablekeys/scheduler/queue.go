@@ -27,6 +27,7 @@ type Queue struct {
 	mu     sync.Mutex
 	keys   map[keyID]*keyQueue
 	owners map[ownerID]*slots
+	load   loadTable
 }
 
 type keyID struct{ group, key string }
@@ -40,6 +41,8 @@ type Ticket struct {
 	// Owner is the instance whose slot the work has. If IsBound is set, no other may get the work.
 	Owner   string
 	IsBound bool
+	// Turns is set by work that runs several, before it leaves.
+	Turns int
 
 	queue *Queue
 	key   *keyQueue
@@ -47,6 +50,8 @@ type Ticket struct {
 	// began is when the work got its key, and granted is closed then. It is nil for work that has not waited.
 	began   time.Time
 	granted chan struct{}
+	// queuedAt is when it began to wait.
+	queuedAt time.Time
 	// isWithdrawn says that granted was closed without the key.
 	isWithdrawn bool
 }
@@ -104,6 +109,9 @@ func (q *Queue) add(t *Ticket) (isGranted bool) {
 		q.keys[id] = t.key
 	}
 	if t.Kind == "" {
+		if len(t.key.requests) == 0 {
+			t.key.queueingSince = t.Due
+		}
 		t.key.requests = append(t.key.requests, t)
 	} else {
 		t.key.scheduled = insert(t.key.scheduled, t, func(t *Ticket) time.Time { return t.Due })
@@ -111,7 +119,7 @@ func (q *Queue) add(t *Ticket) (isGranted bool) {
 	}
 
 	if q.advanceKey(t.key); t.key.running != t {
-		t.granted = make(chan struct{})
+		t.granted, t.queuedAt = make(chan struct{}), time.Now()
 	}
 	return t.granted == nil
 }
@@ -276,12 +284,14 @@ func (t *Ticket) Leave(hasTimedOut bool) {
 	defer q.mu.Unlock()
 
 	k := t.key
-	switch {
-	case k == nil:
+	if k == nil {
 		return
-	case k.running != t:
+	}
+
+	q.load.note(t, time.Now())
+	if k.running != t {
 		t.stopWaiting()
-	default:
+	} else {
 		k.running, k.credit = nil, t.creditAfter()
 		t.freeSlot(hasTimedOut)
 	}

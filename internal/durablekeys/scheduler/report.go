@@ -165,6 +165,7 @@ func (q *Queue) reports(now time.Time) map[Topic]Report {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
+	q.load.forgetIdle(time.Now())
 	reports, demand := map[Topic]Report{}, map[*slots]int{}
 	for id, k := range q.keys {
 		if k.running != nil {

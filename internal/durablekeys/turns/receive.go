@@ -75,6 +75,7 @@ func (r *Runner) runMessages(ctx context.Context, t *turn, d *delivery) (deliver
 		t.id, t.fields = string(m.ID), turnjson.MessageFields(d.From, m.JSON)
 		err := r.running.run(ctx, t, m.ID)
 		r.counts.add(t, err)
+		t.ticket.Turns++
 		if err := cmp.Or(err, refusalOf(t)); err != nil {
 			return delivered, err
 		}

@@ -49,6 +49,7 @@ type node struct {
 	runner    *turns.Runner
 	scheduler *scheduler.Scheduler
 	stop      func()
+	queue     *scheduler.Queue
 }
 
 func withWorld(t *testing.T, test func(*testing.T, *world)) { withVersion(t, true, test) }
@@ -104,7 +105,7 @@ func (w *world) start(name string, disk *storetest.Disk) {
 		cancel()
 		wg.Wait()
 	}
-	w.nodes[name] = &node{turns.NewClient(n, cfg.Caller), runner, s, stop}
+	w.nodes[name] = &node{turns.NewClient(n, cfg.Caller), runner, s, stop, queue}
 }
 
 // addOwner starts the instance i2, and waits until it owns keys.

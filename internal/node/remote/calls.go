@@ -6,6 +6,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/node/conditions"
 	"github.com/pacelinehq/paceline/internal/shared/rpc"
 	"github.com/pacelinehq/paceline/routing/history"
@@ -52,6 +53,8 @@ var (
 	callReadings = rpc.Call[rpc.None, map[string]*canary.Reading]{Name: "readings"}
 	// callShardRequests returns a proxy's recent requests for each shard of some keyspaces.
 	callShardRequests = rpc.Call[shardRequestsRequest, shardRequestsResponse]{Name: "shard-requests", Timeout: time.Second}
+	// callBusyKeys returns the busiest durable keys that a node leads. Releases up to 0.7.0 refuse it.
+	callBusyKeys = rpc.Call[durablekeys.LoadQuery, []durablekeys.KeyLoad]{Name: "busy-keys", Timeout: 2 * time.Second}
 	// callTraffic returns the steps of a node's traffic history that follow the given step.
 	callTraffic = rpc.Call[int64, []history.Step]{Name: "traffic"}
 	// callTrafficDetails returns a node's latencies, failures and ejections.

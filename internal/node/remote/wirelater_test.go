@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/node/remote"
 	"github.com/pacelinehq/paceline/internal/ownership/shardload"
 	"github.com/pacelinehq/paceline/scaling/driver"
@@ -43,6 +44,9 @@ func newLaterWire() *wire {
 	remote.NewMetrics(w).Serve(registry)
 	remote.NewReports("n2", w, func() diagnosis.Report { return diagnosis.Report{Clock: noon} }, time.Now).Serve()
 	remote.NewShardLoads(w).Serve(local{})
+	remote.NewBusyKeys(w).Serve(func(durablekeys.LoadQuery) []durablekeys.KeyLoad {
+		return []durablekeys.KeyLoad{{Key: []byte("a"), Turns: 1, Waited: 2, Queued: 3}}
+	})
 	remote.NewUsage(w).Serve(local{})
 	remote.NewVolumes(w).ServeSync(func(string, string, uint64) error { return nil })
 	return w
@@ -62,6 +66,7 @@ func TestWireFormatOfLaterCalls(t *testing.T) {
 	_, _ = w.Call(ctx, "n2", "connect", []byte("web-1"))
 	_, _ = w.Call(ctx, "n2", "diagnosis-report", []byte(`{"after":1,"last":2}`))
 	_, _ = w.Call(ctx, "n2", "shard-requests", []byte(`{"over":5,"keyspaces":["rooms"]}`))
+	_, _ = w.Call(ctx, "n2", "busy-keys", []byte(`{"group":"lots","prefix":"YQ==","byWaiting":true,"limit":1}`))
 
 	want := []string{
 		"demand {} -> \x00",
@@ -73,6 +78,7 @@ func TestWireFormatOfLaterCalls(t *testing.T) {
 		`connect web-1 -> false`,
 		`diagnosis-report {"after":1,"last":2} -> {"clock":"2030-01-01T12:00:00Z"}`,
 		`shard-requests {"over":5,"keyspaces":["rooms"]} -> {"reports":{"rooms":{"layout":{"created":1,"generation":2,"shards":4},"span":5,"requests":{"3":9}}}}`,
+		`busy-keys {"group":"lots","prefix":"YQ==","byWaiting":true,"limit":1} -> [{"key":"YQ==","turns":1,"waited":2,"queued":3}]`,
 	}
 	if !slices.Equal(w.calls, want) {
 		t.Errorf("got the calls\n%q, want\n%q", w.calls, want)
