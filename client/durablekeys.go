@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"net/http"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -19,6 +20,15 @@ type DurableKey struct {
 	Count int `json:"count"`
 	// Bytes is the size of their names and JSON.
 	Bytes int `json:"bytes"`
+	// Receipts is the number of its receipts, which keep requests and messages from running twice. Like the next three fields,
+	// it is omitted if it is zero, below feature level 16, in a list of failing or paused keys, and on later pages of a key's values.
+	Receipts int `json:"receipts,omitempty"`
+	// ReceiptBytes is about the memory that they take, with their stored responses.
+	ReceiptBytes int `json:"receiptBytes,omitempty"`
+	// Messages is the number of the waiting messages that it has sent.
+	Messages int `json:"messages,omitempty"`
+	// MessageBytes is the size of their JSON.
+	MessageBytes int `json:"messageBytes,omitempty"`
 	// Alarm is omitted if the key has none.
 	Alarm *DurableAlarm `json:"alarm,omitempty"`
 	// Paused is true if the messages to the key and its alarm wait for an operator. The list of all keys omits it.
@@ -88,6 +98,12 @@ type DurableCounts struct {
 	Keys int `json:"keys"`
 	// Messages is the number of waiting messages, including those that are not due yet.
 	Messages int `json:"messages"`
+	// MessageBytes is about the memory that one copy of them takes. Like the next two fields, it is omitted below feature level 16.
+	MessageBytes int `json:"messageBytes,omitempty"`
+	// Receipts is the number of receipts, which keep requests and messages from running twice.
+	Receipts int `json:"receipts,omitempty"`
+	// ReceiptBytes is about the memory that one copy of them takes, with their stored responses.
+	ReceiptBytes int `json:"receiptBytes,omitempty"`
 	// LateAlarms is the number of alarms that have been due for 10 s. One that has failed is due at its next try.
 	LateAlarms int `json:"lateAlarms"`
 	// FailingAlarms is the number of alarms that keep failing, up to 1,000 for each node. A cancelled one counts for about another minute.
@@ -108,6 +124,7 @@ func (c *Client) CountDurableKeys(ctx context.Context, opts ...Option) (*List[Du
 // ListDurableKeys lists a group's durable keys that begin with a prefix, also after the group was deleted. It needs the
 // right to read the keyspace GROUP-data. WithFilter("failing", "true") lists the keys whose alarms or sent messages have failed most often,
 // and WithFilter("paused", "true") the paused keys.
+// WithFilter("empty", "true") lists the keys that have nothing but receipts or waiting messages.
 func (c *Client) ListDurableKeys(ctx context.Context, group, prefix string, opts ...Option) (*List[DurableKey], error) {
 	at := path("keyspaces", fsm.DurableDataName(group), "durable-keys")
 	return get[List[DurableKey]](ctx, c, at, append([]Option{query("prefix", prefix)}, opts...))
@@ -117,4 +134,19 @@ func (c *Client) ListDurableKeys(ctx context.Context, group, prefix string, opts
 func (c *Client) GetDurableKey(ctx context.Context, group, key, prefix string, opts ...Option) (*DurableState, error) {
 	at := path("keyspaces", fsm.DurableDataName(group), "durable-state")
 	return get[DurableState](ctx, c, at, append([]Option{query("key", key), query("prefix", prefix)}, opts...))
+}
+
+// DroppedResponses counts the stored responses that were dropped.
+type DroppedResponses struct {
+	// Responses is their number.
+	Responses int `json:"responses"`
+	// Bytes is the size of their headers and bodies.
+	Bytes int `json:"bytes"`
+}
+
+// DropDurableResponses drops the headers and bodies of the responses that a group has stored for Idempotency-Keys. A repeated
+// request then gets only its status, and does not run again. It needs feature level 16, and is safe to repeat.
+func (c *Client) DropDurableResponses(ctx context.Context, group string, opts ...Option) (*DroppedResponses, error) {
+	at := path("keyspaces", fsm.DurableDataName(group), "durable-responses")
+	return send[DroppedResponses](ctx, c, http.MethodDelete, at, nil, append([]Option{unkeyed}, opts...))
 }

@@ -83,6 +83,7 @@ func TestDurableCountsAddTheRecentReports(t *testing.T) {
 
 	got := want[client.List[client.DurableCounts]](t, a.do(http.MethodGet, "/v1/durable-counts", ""), 200)
 	counts := client.DurableCounts{Group: "lots", Keys: 3, Messages: 2, LateAlarms: 1, FailingAlarms: 3, FailingMessages: 4, Partial: true}
+	counts.Receipts, counts.ReceiptBytes, counts.MessageBytes = 11, 2<<20, 300
 	if !slices.Equal(got.Items, []client.DurableCounts{counts}) {
 		t.Errorf("the counts are %+v", got.Items)
 	}

@@ -108,6 +108,7 @@ func setup(e *testscript.Env, change func(*httpapi.Config)) error {
 		config.AccessLogs = someRequests()
 		config.ShardLoads = someShardLoads{}
 		config.DurableKeys = durablekeystest.Inspector{}
+		config.DurableCounter = durablekeystest.Inspector{}
 		config.DurableSender = &durablekeystest.Sender{}
 		config.Repairs = &durablekeystest.Repairer{}
 		config.Eraser = drainedAreDown{cluster}

@@ -3,6 +3,8 @@ package diagnosis
 import (
 	"fmt"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
 // quotaLowPercent is the share of a quota from which status warns.
@@ -18,15 +20,15 @@ type KeyMemory struct {
 	ByKeyspace map[string]int64
 }
 
-// largestKeyspace returns a clause that names the keyspace with the most memory on a node; "" if the node has not reported it.
-func (d *diagnosis) largestKeyspace(node string) (clause string) {
+// largestKeyspace returns the keyspace with the most memory on a node; nil if the node has not reported it.
+func (d *diagnosis) largestKeyspace(node string) (largest *keyspace) {
 	most := int64(0)
 	for _, k := range d.keyspaces {
 		if bytes := d.KeyMemory[node].ByKeyspace[k.Name]; bytes > most {
-			clause, most = "; keyspace "+k.Name+" takes the most", bytes
+			largest, most = k, bytes
 		}
 	}
-	return clause
+	return largest
 }
 
 // restoreWouldNotFit reports the first node that could not hold its keys twice. A restore keeps the live keyspaces until
@@ -49,7 +51,7 @@ func restoreWouldNotFit(d *diagnosis) {
 }
 
 func (k *keyspace) quotaHint() string {
-	return fmt.Sprintf("delete keys, or raise the quota: paceline keyspace update %s --quota %d", k.Name, 2*k.QuotaMiB)
+	return fmt.Sprintf("delete keys, or raise the quota: paceline keyspace update %s --quota %d", k.Name, 2*k.QuotaMiB) + durablekeys.MemoryHint(k.Keyspace)
 }
 
 // quotaPercent returns how much of its quota a keyspace uses; 0 if it has none.

@@ -47,6 +47,18 @@ func TestFullNodeNamesTheLargestKeyspace(t *testing.T) {
 	contains(t, c.expect("memory_full n2")[0].Message, "keyspace carts takes the most")
 }
 
+func TestFullNodeLeadsToTheBiggestDurableKeys(t *testing.T) {
+	c := newDurableCluster(t)
+	c.setConditions("n2", fsm.ConditionMemoryFull)
+	c.in.KeyMemory = map[string]diagnosis.KeyMemory{"n2": {ByKeyspace: map[string]int64{"lots-data": 1}}}
+
+	hints := map[string]string{}
+	for _, p := range c.diagnose().Problems {
+		hints[p.Code] = p.Hint
+	}
+	contains(t, hints["memory_full"], "paceline durable list lots --biggest")
+}
+
 func TestReplicasThatFitNowhere(t *testing.T) {
 	c := newCluster(t)
 	c.addKeyspace(fsm.Keyspace{Replicas: 3}, "n1", "n2")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
@@ -287,8 +288,10 @@ func nodeCondition(d *diagnosis) {
 				hint = cmp.Or(d.damageAdvice(n), hint)
 			}
 			message := strings.Join(messages, "; ")
-			if kind == fsm.ConditionMemoryLow || kind == fsm.ConditionMemoryFull {
-				message += d.largestKeyspace(n.name)
+			isOfMemory := kind == fsm.ConditionMemoryLow || kind == fsm.ConditionMemoryFull
+			if k := d.largestKeyspace(n.name); isOfMemory && k != nil {
+				message += "; keyspace " + k.Name + " takes the most"
+				hint += durablekeys.MemoryHint(k.Keyspace)
 			}
 			d.report(n.name, since, hint, "node %s: %s", n.name, message)
 		}

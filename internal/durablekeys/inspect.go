@@ -69,6 +69,9 @@ type Counts struct {
 	LateAlarms int `json:"lateAlarms"`
 	// PausedKeys need not have values or an alarm.
 	PausedKeys int `json:"pausedKeys,omitempty"`
+	// Receipts and MessageBytes are about the memory of those entries. Release 0.7.0 leaves them out.
+	Receipts     Size `json:"receipts,omitzero"`
+	MessageBytes int  `json:"messageBytes,omitempty"`
 }
 
 // Add adds the counts of further shards.
@@ -77,6 +80,8 @@ func (c *Counts) Add(more Counts) {
 	c.Messages += more.Messages
 	c.LateAlarms += more.LateAlarms
 	c.PausedKeys += more.PausedKeys
+	c.Receipts.Add(more.Receipts)
+	c.MessageBytes += more.MessageBytes
 }
 
 // Census has the counts of a group. Unless it is complete, they are lower bounds.

@@ -75,6 +75,7 @@ type Repaired struct {
 
 // Repairer changes durable keys for operators. It needs feature level 15.
 type Repairer interface {
+	Sizer
 	// Repair makes repairs of different keys in a group's data. Each succeeds or fails on its own.
 	Repair(ctx context.Context, data *fsm.Keyspace, repairs []Repair) []Repaired
 	// Messages returns the waiting messages of a key from a cursor on, by receiver, and the next cursor; "" at the end.

@@ -355,6 +355,9 @@ func (r *Replica) ScanNewest(from string, yield func(*Entry) bool) { r.table.asc
 // may have expired.
 func (r *Replica) CountNewest(from, to string) int { return r.table.keys.Count(from, to) }
 
+// MeasureNewest returns about how much memory the values take that [Replica.CountNewest] counts.
+func (r *Replica) MeasureNewest(from, to string) int { return r.table.keys.Measure(from, to) }
+
 // FirstWrite returns the number of a leader's first entry in its epoch, and whether it has written that. Once it is
 // committed, no replica in sync has an entry of an earlier leader that this one lacks.
 func (r *Replica) FirstWrite() (first Number, isWritten bool) {

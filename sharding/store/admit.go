@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/sharding/internal/keytree"
 	"github.com/pacelinehq/paceline/sharding/multi"
 	"github.com/pacelinehq/paceline/sharding/replica"
@@ -95,7 +96,7 @@ func (e *engine) refusal(s *shard, g growth) error {
 
 	if g.values > 0 && s.isAtQuota() {
 		return fsm.Errorf(fsm.OutOfMemory, "keyspace", s.keyspace.Name, "has reached its quota of %d MiB", s.keyspace.QuotaMiB).
-			WithHint("delete keys, or raise the quota, as with `paceline keyspace update %s --quota %d`", s.keyspace.Name, 2*s.keyspace.QuotaMiB)
+			WithHint("delete keys, or raise the quota, as with `paceline keyspace update %s --quota %d`%s", s.keyspace.Name, 2*s.keyspace.QuotaMiB, durablekeys.MemoryHint(s.keyspace))
 	}
 
 	percent := int64(100)
@@ -113,19 +114,19 @@ func (e *engine) refusal(s *shard, g growth) error {
 // errFull is the refusal of a write to a shard because of a full store. It names the keyspace that takes most of that store.
 func (e *engine) errFull(s *shard, store uint64) error {
 	st := e.seen.Load()
-	largest, most := s.keyspace.Name, int64(0)
-	for name, k := range st.Keyspaces.All() {
+	largest, most := s.keyspace, int64(0)
+	for _, k := range st.Keyspaces.All() {
 		if held := e.heldOn(store, k.ID); held > most {
-			largest, most = name, held
+			largest, most = k, held
 		}
 	}
 
 	share := ""
 	if most > 0 { // a node of an earlier release does not report it
-		share = fmt.Sprintf("; keyspace %s takes %d MiB", largest, mebibytes(most))
+		share = fmt.Sprintf("; keyspace %s takes %d MiB", largest.Name, mebibytes(most))
 	}
 	return fsm.Errorf(fsm.OutOfMemory, "node", st.NodeWith(store), "has reached its memory limit of %d MiB for keys and values%s", e.estimate(store).Limit>>20, share).
-		WithHint("delete keys, add nodes, or raise the node's --store-memory; see `paceline keyspace status %s`", largest)
+		WithHint("delete keys, add nodes, or raise the node's --store-memory; see `paceline keyspace status %s`%s", largest.Name, durablekeys.MemoryHint(largest))
 }
 
 func (s *shard) isAtQuota() bool {

@@ -137,3 +137,6 @@ func (c countable) Scan(from, prefix string, yield func(name, value string) bool
 
 // Count implements [entries.Countable].
 func (c countable) Count(from, to string) int { return c.shard.CountNewest(from, to) }
+
+// Bytes implements [entries.Countable].
+func (c countable) Bytes(from, to string) int { return c.shard.MeasureNewest(from, to) }

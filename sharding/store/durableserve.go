@@ -134,7 +134,7 @@ func (d durableServer) applyRequest(st *fsm.State, s *shard, b *begun, onlyReads
 
 	now := d.e.cluster.Now()
 	b.tx.start(s, now, onlyReads)
-	result, err := entries.Apply(durableTx{&b.tx, s, d.e.cluster}, b.key, b.durable, now)
+	result, err := entries.Apply(durableTx{&b.tx, s, d.e}, b.key, b.durable, now)
 	if err != nil {
 		b.tx.Cancel()
 	}
@@ -170,12 +170,12 @@ func (d durableServer) see(s *shard) {
 // read neither misses a write that is under way, nor starves on a key that always has one. An operator's transaction only
 // reads, and sees the committed entries instead.
 type durableTx struct {
-	tx      *Tx
-	shard   *shard
-	cluster Cluster
+	tx     *Tx
+	shard  *shard
+	engine *engine
 }
 
-func (t durableTx) ClockOffset() clockoffset.Offset { return clockoffset.In(t.cluster.State()) }
+func (t durableTx) ClockOffset() clockoffset.Offset { return clockoffset.In(t.engine.cluster.State()) }
 
 func (t durableTx) Get(name string) (string, bool) {
 	if e := t.tx.Get(name); e != nil {

@@ -72,7 +72,7 @@ func (d durableServer) applyStep(s *shard, b *begun) entries.Result {
 		_, b.tx.read = s.Has()
 	}
 
-	result, err := b.step.Run(durableTx{&b.tx, s, d.e.cluster}, now)
+	result, err := b.step.Run(durableTx{&b.tx, s, d.e}, now)
 	if err != nil {
 		b.err = err
 		b.tx.Cancel()

@@ -38,12 +38,14 @@ func (h *DurableHandlers) KeyRoutes() []*api.Route {
 				{Name: "prefix", Kind: "string", Doc: "Only keys with this prefix."},
 				{Name: "failing", Kind: "boolean", Doc: "Only keys whose alarms or sent messages keep failing: of each node, the few that have failed most often."},
 				{Name: "paused", Kind: "boolean", Doc: "Only paused keys, also those without values and alarm. It cannot be combined with failing."},
+				{Name: "empty", Kind: "boolean", Doc: "Instead, the keys that have no values and no alarm, but receipts or waiting messages."},
 			}},
 		{ID: "get-durable-key", Method: http.MethodGet, Path: keyspace + "/durable-state", Tag: tag, Summary: "Read the values and the alarm of a durable key",
 			Access: api.Viewer, Data: api.DataRead, Noted: true, Paged: true, Answer: client.DurableState{}, Handle: h.withDurableData(h.getDurableKey),
 			Query: []api.Param{
 				{Name: "key", Kind: "string", Required: true, Doc: "The key."},
 				{Name: "prefix", Kind: "string", Doc: "Only values whose names have this prefix."},
+				{Name: "empty", Kind: "boolean", Doc: "Also respond with a key that has no values and no alarm, instead of 404."},
 			}},
 		{ID: "count-durable-keys", Method: http.MethodGet, Path: "/v1/durable-counts", Tag: tag, Summary: "Count the durable keys, waiting messages and late alarms of each group",
 			Access: api.Viewer, Answer: client.List[client.DurableCounts]{}, Handle: h.countDurableKeys},
@@ -62,6 +64,9 @@ func (h *DurableHandlers) countDurableKeys(c *api.Call) error {
 	for _, census := range h.deps.Counter.CountDurableKeys(c.Ctx) {
 		counts := client.DurableCounts{
 			Group: census.Group, Keys: census.Keys, Messages: census.Messages, LateAlarms: census.LateAlarms, PausedKeys: census.PausedKeys, Partial: !census.IsComplete,
+		}
+		if c.Cluster().State().Level() >= fsm.LevelProducts { // a node of an earlier release would be missing from them
+			counts.Receipts, counts.ReceiptBytes, counts.MessageBytes = census.Receipts.Count, census.Receipts.Bytes, census.MessageBytes
 		}
 		counts.FailingAlarms, counts.FailingMessages = diagnosis.FailingOf(census.Group, reports, now)
 		out.Items = append(out.Items, counts)
@@ -100,6 +105,10 @@ func checkDurableData(k *fsm.Keyspace) error {
 }
 
 func (h *DurableHandlers) listDurableKeys(ctx context.Context, c *api.Call, data *fsm.Keyspace, p api.Page) error {
+	if c.Query.Flag("empty") {
+		return h.listEmpty(ctx, c, data, p)
+	}
+
 	list := h.listAll
 	if c.Query.Flag("failing") {
 		list = h.listFailing
@@ -112,16 +121,19 @@ func (h *DurableHandlers) listDurableKeys(ctx context.Context, c *api.Call, data
 	}
 
 	out := client.List[client.DurableKey]{Items: []client.DurableKey{}}
-	last := ""
+	var keys []string
 	hasMore, err := list(ctx, data.Durable, c.Query.Get("prefix"), p, func(key string, view client.DurableKey) {
 		out.Items = append(out.Items, view)
-		last = key
+		keys = append(keys, key)
 	})
+	if err == nil && !c.Query.Flag("failing") && !c.Query.Flag("paused") {
+		err = h.addSizes(ctx, c, data, keys, out.Items)
+	}
 	if err != nil {
 		return err
 	}
-	if hasMore && last != "" {
-		out.Next = api.CursorOf(last)
+	if hasMore && len(keys) > 0 {
+		out.Next = api.CursorOf(keys[len(keys)-1])
 	}
 
 	c.Complete, c.Stale = true, 0
@@ -219,8 +231,13 @@ func (h *DurableHandlers) getDurableKey(ctx context.Context, c *api.Call, data *
 
 	c.Complete, c.Stale = true, 0
 	out := client.DurableState{DurableKey: viewDurableKey(details.Summary), Values: []client.DurableValue{}}
-	if out.Count == 0 && out.Alarm == nil && !out.Paused {
-		return fsm.Errorf(fsm.NotFound, "key", key, "has no values and no alarm")
+	if p.After == "" {
+		if err := h.addSizesOfKey(ctx, c, data, key, &out.DurableKey); err != nil {
+			return err
+		}
+	}
+	if out.Count == 0 && out.Alarm == nil && !out.Paused && !c.Query.Flag("empty") {
+		return errEmptyKey(key, &out.DurableKey)
 	}
 
 	for _, v := range details.Values {

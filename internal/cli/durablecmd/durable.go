@@ -23,7 +23,7 @@ import (
 func Command(env *command.Env) *cobra.Command {
 	cmd := command.Noun("durable", "Inspect and repair the durable keys of a group", durableList(env), durableGet(env),
 		durableSet(env), durableDelete(env), durableErase(env), durableRing(env), durableCancel(env), durableMessages(env), durableRetry(env), durableDiscard(env),
-		durablePause(env), durableResume(env), durableRestore(env), durableExport(env), durableImport(env), durableSend(env))
+		durablePause(env), durableResume(env), durableRestore(env), durableExport(env), durableImport(env), durableSend(env), durableDropResponses(env))
 	cmd.Long = cmd.Short + `.
 
 A group gets durable keys with --turns or --durable. They are stored in the keyspace GROUP-data, which stays until
@@ -59,6 +59,8 @@ func durableKeyView(out *output.Printer) output.View[client.DurableKey] {
 			{Title: "BYTES", Cell: func(k *client.DurableKey) string { return strconv.Itoa(k.Bytes) }},
 			{Title: "ALARM", Cell: func(k *client.DurableKey) string { return describeAlarm(out, k.Alarm) }},
 			{Title: "PAUSED", IsOptional: true, Cell: describePause},
+			{Title: "RECEIPTS", IsOptional: true, Cell: func(k *client.DurableKey) string { return format.CountAndBytes(k.Receipts, k.ReceiptBytes) }},
+			{Title: "MESSAGES", IsOptional: true, Cell: func(k *client.DurableKey) string { return format.CountAndBytes(k.Messages, k.MessageBytes) }},
 			{Title: "FAILING MESSAGES", IsOptional: true, Cell: func(k *client.DurableKey) string { return describeMessages(out, k.Outbox) }},
 		},
 	}
@@ -101,14 +103,17 @@ func describeMessages(out *output.Printer, outbox *client.DurableOutbox) string 
 
 func durableList(env *command.Env) *cobra.Command {
 	var prefix string
-	var isFailing, isPaused bool
+	var isFailing, isPaused, isEmpty bool
 	var biggest int
 	var cmd *cobra.Command
 	cmd = command.ListVerb(env, "list GROUP", "List durable keys with their alarms",
-		"paceline durable list auction\npaceline durable list auction --prefix 4\npaceline durable list auction --failing\npaceline durable list auction --biggest 10", command.Exactly(1), durableKeyView(env.Out),
+		"paceline durable list auction\npaceline durable list auction --prefix 4\npaceline durable list auction --failing\npaceline durable list auction --biggest 10\npaceline durable list auction --empty", command.Exactly(1), durableKeyView(env.Out),
 		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[client.DurableKey], error) {
 			if cmd.Flags().Changed("biggest") {
 				return biggestKeys(ctx, cmd, c, args[0], prefix, biggest)
+			}
+			if isEmpty {
+				opts = append(opts, client.WithFilter("empty", "true"))
 			}
 			if isFailing {
 				opts = append(opts, client.WithFilter("failing", "true"))
@@ -121,7 +126,8 @@ func durableList(env *command.Env) *cobra.Command {
 	cmd.Flags().StringVar(&prefix, "prefix", "", "only show keys with this prefix")
 	cmd.Flags().BoolVar(&isFailing, "failing", false, "only show keys whose alarms or sent messages keep failing: of each node, the few that have failed most often")
 	cmd.Flags().BoolVar(&isPaused, "paused", false, "only show paused keys")
-	cmd.Flags().IntVar(&biggest, "biggest", 0, "read all keys, and only show the `N` with the most bytes")
+	cmd.Flags().IntVar(&biggest, "biggest", 0, "read all keys, and only show the `N` with the most bytes of values, receipts and waiting messages")
+	cmd.Flags().BoolVar(&isEmpty, "empty", false, "instead show the keys that have no values and no alarm, but receipts or waiting messages")
 	addBusiest(env, cmd)
 	return env.Complete(cmd, durableGroupNames)
 }

@@ -62,7 +62,7 @@ func showClusterStatus(ctx context.Context, env *command.Env, c *client.Client, 
 		case "name":
 			return output.WriteRows(env.Out, w, nodeSummaryView(env.Out, st), st.Nodes)
 		}
-		return showStatus(env.Out, w, st, launchObstacle(ctx, c, st))
+		return showStatus(env.Out, w, st, launchObstacle(ctx, c, st), durableCounts(ctx, c, st))
 	})
 	if err == nil && check && problems > 0 {
 		return fmt.Errorf("the cluster has %s", format.Count(problems, "problem"))
@@ -106,8 +106,8 @@ func launchObstacle(ctx context.Context, c *client.Client, st *client.Status) st
 	return ""
 }
 
-// showStatus prints the verdict and the findings, and then the tables of nodes, pools, groups, volumes and keyspaces.
-func showStatus(out *output.Printer, w io.Writer, st *client.Status, obstacle string) error {
+// showStatus prints the verdict and the findings, and then the tables of nodes, pools, groups, volumes, keyspaces and durable keys.
+func showStatus(out *output.Printer, w io.Writer, st *client.Status, obstacle string, durable []client.DurableCounts) error {
 	var b strings.Builder
 	writeFindings(&b, st, obstacle)
 	for _, weakness := range st.Cluster.Insecure {
@@ -134,7 +134,7 @@ func showStatus(out *output.Printer, w io.Writer, st *client.Status, obstacle st
 	for _, k := range st.Keyspaces {
 		keyspacecmd.ShowReshard(out, w, k.Reshard)
 	}
-	if err := cmp.Or(err, output.AppendTable(out, w, changeView(out), st.Changes)); err != nil {
+	if err := cmp.Or(err, output.AppendTable(out, w, durableCountsView, durable), output.AppendTable(out, w, changeView(out), st.Changes)); err != nil {
 		return err
 	}
 	if st.Truncated {

@@ -67,7 +67,9 @@ func (d Inspector) Inspect(_ context.Context, _, key string, q durablekeys.Query
 
 // CountDurableKeys implements [durablekeys.Counter], for the group "lots", of which a shard is missing.
 func (d Inspector) CountDurableKeys(context.Context) []durablekeys.Census {
-	return []durablekeys.Census{{Group: "lots", Counts: durablekeys.Counts{Keys: len(d.all()), Messages: 2, LateAlarms: 1}}}
+	counts := durablekeys.Counts{Keys: len(d.all()), Messages: 2, LateAlarms: 1}
+	counts.Receipts, counts.MessageBytes = durablekeys.Size{Count: 11, Bytes: 2 << 20}, 300
+	return []durablekeys.Census{{Group: "lots", Counts: counts}}
 }
 
 // Busiest implements [durablekeys.Ranker], while the node n3 does not respond.

@@ -3,6 +3,7 @@ package durablekeystest
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -64,4 +65,23 @@ func (*Repairer) Messages(_ context.Context, _ *fsm.Keyspace, _, cursor string, 
 		return list[:limit], list[limit-1].ID, nil
 	}
 	return list, "", nil
+}
+
+// Measure implements [durablekeys.Sizer]. "bob" has receipts and messages, and "ghost" has nothing but receipts.
+func (*Repairer) Measure(_ context.Context, _ *fsm.Keyspace, keys durablekeys.KeyRange, limit int) (list []durablekeys.KeySizes, hasMore bool, _ error) {
+	list = []durablekeys.KeySizes{
+		{Key: "bob", Sizes: durablekeys.Sizes{Receipts: durablekeys.Size{Count: 3, Bytes: 3 << 10}, Messages: durablekeys.Size{Count: 2, Bytes: 28}}},
+		{Key: "ghost", Sizes: durablekeys.Sizes{Receipts: durablekeys.Size{Count: 8, Bytes: 2 << 20}}},
+	}
+
+	list = slices.DeleteFunc(list, func(k durablekeys.KeySizes) bool {
+		isInRange := k.Key > keys.After && k.Key >= keys.First && (keys.Last == "" || k.Key <= keys.Last)
+		return !isInRange || !strings.HasPrefix(k.Key, keys.Prefix) || !keys.Only.Selects(k.Key == "bob")
+	})
+	return list[:min(limit, len(list))], len(list) > limit, nil
+}
+
+// DropResponses implements [durablekeys.Sizer].
+func (*Repairer) DropResponses(context.Context, *fsm.Keyspace) (durablekeys.Size, error) {
+	return durablekeys.Size{Count: 11, Bytes: 2 << 20}, nil
 }

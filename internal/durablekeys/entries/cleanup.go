@@ -165,32 +165,6 @@ func (k *key) deleteOldValues(upload uint64, b *budget) {
 	}
 }
 
-// emptyReceipts removes the headers and bodies from the stored responses, from a name on. It returns the name at which
-// to go on; "" at the end.
-func (k *key) emptyReceipts(from string, b *budget) (next string) {
-	prefix := k.receiptName(&Receipt{})
-	k.shard.Scan(from, prefix, func(name, value string) bool {
-		if !b.spend(name) {
-			next = name
-			return false
-		}
-
-		stored, err := parseReceipt(value)
-		if err == nil && !strings.HasPrefix(name[len(prefix):], repairReceipt) {
-			start := value[:len(value)-len(stored.response)]
-			k.shard.PutUntil(name, start+withoutContent(stored.response), stored.expires)
-		}
-		return true
-	})
-	return next
-}
-
-// withoutContent returns a response in HTTP/1.1 that has only the status of another.
-func withoutContent(response string) string {
-	statusLine, _, _ := strings.Cut(response, "\r\n")
-	return statusLine + "\r\nContent-Length: 0\r\n\r\n"
-}
-
 // keepsEmptyHead reports whether the values of generation 0 would return without the head, because they await a sweep.
 func (k *key) keepsEmptyHead() bool {
 	if k.head.generation == 0 {

@@ -13,11 +13,14 @@ type Countable interface {
 	Scan(from, prefix string, yield func(name, value string) bool)
 	// Count returns the number of entries from a name up to another, which is left out.
 	Count(from, to string) int
+	// Bytes returns about how much memory those entries take.
+	Bytes(from, to string) int
 }
 
-// Count counts a shard's keys, waiting messages, late alarms and pauses by the names of their entries.
+// Count counts a shard's keys, receipts, waiting messages, late alarms and pauses by the names of their entries.
 func Count(shard Countable, now time.Time) durablekeys.Counts {
 	countKind := func(kind string) int { return shard.Count(kind+"{", kind+"|") } // "|" follows "{"
+	measureKind := func(kind string) int { return shard.Bytes(kind+"{", kind+"|") }
 	firstOnTime := alarmKind + timeText(now.Add(-durablekeys.LateAfter).UnixMilli())
 
 	return durablekeys.Counts{
@@ -25,6 +28,9 @@ func Count(shard Countable, now time.Time) durablekeys.Counts {
 		Messages:   countKind(messageKind),
 		LateAlarms: shard.Count(string(FirstAlarm), firstOnTime),
 		PausedKeys: CountPauses(shard),
+
+		Receipts:     durablekeys.Size{Count: countKind(receiptKind) + countKind(receivedKind), Bytes: measureKind(receiptKind) + measureKind(receivedKind)},
+		MessageBytes: measureKind(messageKind),
 	}
 }
 

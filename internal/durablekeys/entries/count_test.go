@@ -17,6 +17,9 @@ func (s *shard) Count(from, to string) (count int) {
 	return count
 }
 
+// Bytes takes each entry for one byte.
+func (s *shard) Bytes(from, to string) int { return s.Count(from, to) }
+
 func TestCountTellsKeysFromEntries(t *testing.T) {
 	s := newShard(t)
 	s.mustTake(entries.Turn{Key: "values\xff"}, sets("1", "a", "b", "c"))
@@ -34,7 +37,8 @@ func TestCountTellsKeysFromEntries(t *testing.T) {
 	s.mustRepair(durablekeys.Repair{Key: "repaired", Action: durablekeys.Set, Values: sets("2", "new").Values})
 
 	for wait, late := range map[time.Duration]int{durablekeys.LateAfter: 0, durablekeys.LateAfter + 2*time.Second: 1} {
-		if got, want := entries.Count(s, s.now.Add(wait)), (durablekeys.Counts{Keys: 4, Messages: 3, LateAlarms: late}); got != want {
+		want := durablekeys.Counts{Keys: 4, Messages: 3, LateAlarms: late, Receipts: durablekeys.Size{Count: 2, Bytes: 2}, MessageBytes: 3}
+		if got := entries.Count(s, s.now.Add(wait)); got != want {
 			t.Errorf("after %s, the counts are %+v, want %+v", wait, got, want)
 		}
 	}

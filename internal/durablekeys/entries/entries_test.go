@@ -78,6 +78,8 @@ func (s *shard) Delete(name string) {
 
 func (s *shard) ClockOffset() clockoffset.Offset { return s.offset }
 
+func (s *shard) ReceiptLimit() int { return 0 }
+
 func (s *shard) names() (live []string) {
 	s.Scan("", "", func(name, _ string) bool {
 		live = append(live, name)

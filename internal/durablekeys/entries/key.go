@@ -20,6 +20,8 @@ type Shard interface {
 	Delete(name string)
 	// ClockOffset is how far the time of the transaction, which is the cluster's, is ahead of the calendar.
 	ClockOffset() clockoffset.Offset
+	// ReceiptLimit is how many bytes the receipts of one key's Idempotency-Keys may take now. It is 0 while no key of the shard can have that many.
+	ReceiptLimit() int
 }
 
 // Result is the outcome of a request that was not refused.
@@ -81,6 +83,12 @@ func Apply(shard Shard, name string, r *Request, now time.Time) (Result, error) 
 	case SettleReleases:
 		err = k.settleReleases(r.Released)
 		return k.result, err
+	case Measure:
+		k.measure(r.Walk)
+		return k.result, nil
+	case DropResponses:
+		k.dropResponses(r.Walk.From)
+		return k.result, nil
 	case Write:
 		err = k.write(r.Change)
 	case Ring:

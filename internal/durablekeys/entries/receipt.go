@@ -49,6 +49,8 @@ type storedReceipt struct {
 	response    string
 }
 
+func (s storedReceipt) hasExpired(now time.Time) bool { return s.expires <= now.UnixMilli() }
+
 func (k *key) receiptName(r *Receipt) string { return receiptKind + tagOf(k.name) + r.Name }
 
 func (k *key) receipt(r *Receipt) (stored storedReceipt, exists bool, err error) {

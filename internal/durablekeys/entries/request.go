@@ -26,6 +26,10 @@ const (
 
 	// SettleReleases follows an operator's repair, and needs feature level 16.
 	SettleReleases
+
+	// These walk the whole shard of their key, and need feature level 16.
+	Measure
+	DropResponses
 )
 
 // Request is one step on a key, which is named beside it.
@@ -48,6 +52,7 @@ type Request struct {
 	Renewed uint64
 	// Released, of SettleReleases, is the response to the last one. The first has at most To.
 	Released ReleasePage
+	Walk     *Walk // of Measure and DropResponses
 }
 
 // IsFenced reports whether only the key's owner may make the request.
@@ -57,7 +62,7 @@ func (r *Request) IsFenced() bool { return r.Op == Read || r.Op == Write }
 func (r *Request) Reads() bool { return r.Op == Read || r.Inspects() }
 
 // Inspects reports whether the request is an operator's read, on which no write depends.
-func (r *Request) Inspects() bool { return r.Op == Inspect || r.Op == ListMessages }
+func (r *Request) Inspects() bool { return r.Op == Inspect || r.Op == ListMessages || r.Op == Measure }
 
 // Check refuses a request that is past the limits whatever its key has.
 func (r *Request) Check() error {

@@ -51,6 +51,8 @@ type View struct {
 	Pages []durablekeys.Details
 	// Alarm is zero for none. A ringing one counts, except in its own turn.
 	Alarm time.Time
+	// ReceiptLimit is that of the [Shard], for a request with an Idempotency-Key.
+	ReceiptLimit int
 }
 
 // Find returns the JSON of a value that the view has, or "".
@@ -118,6 +120,10 @@ func (t *Turn) Begin(shard Shard, queries []durablekeys.Query, now time.Time) (v
 	}
 	if !t.StartBy.IsZero() && now.After(t.StartBy) {
 		return v, fsm.Errorf(fsm.Unavailable, "", "", "the key's turn has not come in time")
+	}
+
+	if r, is := t.Cause.(*Receipt); is && r.IsClients() {
+		v.ReceiptLimit = shard.ReceiptLimit()
 	}
 
 	a := k.head.alarm

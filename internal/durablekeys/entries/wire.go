@@ -48,6 +48,8 @@ func (r *Request) Append(b []byte) []byte {
 		b = appendNumbers(b, r.Renewed)
 	case SettleReleases:
 		b = r.Released.append(b)
+	case Measure, DropResponses:
+		b = r.Walk.append(b)
 	case Ring:
 	}
 	return b
@@ -107,6 +109,8 @@ func DecodeRequest(b []byte) (*Request, error) {
 		r.Renewed = in.Uint()
 	case SettleReleases:
 		r.Released = readReleasePage(&in)
+	case Measure, DropResponses:
+		r.Walk = readWalk(&in)
 	case Ring:
 	default:
 		in.Bad = true

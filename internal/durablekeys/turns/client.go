@@ -42,6 +42,8 @@ type Client struct {
 	mu sync.Mutex
 	// slots has, for each key, which of those names belong to a request that is under way.
 	slots map[keyID][]bool
+
+	notices notices
 }
 
 // keyID is a key of a group.
@@ -93,7 +95,10 @@ func (c *Client) TakeTurn(ctx context.Context, group, key string, head, body []b
 	defer cancel()
 	r.watch = c.watch(ctx, r, client)
 	defer r.watch.stop()
-	return c.repeat(ctx, r, wait, c.cluster.Now().Add(patience))
+
+	response, err := c.repeat(ctx, r, wait, c.cluster.Now().Add(patience))
+	c.noteEnd(r, response, err)
+	return response, err
 }
 
 // fingerprints returns the hash that a request's receipt gets, and another that an earlier receipt may have. Release 0.7.0

@@ -28,10 +28,11 @@ type Config struct {
 
 // Runner runs the turns of the keys whose stored shards its node leads.
 type Runner struct {
-	cfg     Config
-	memory  requestMemory
-	counts  turnCounts
-	running runningMessages
+	cfg       Config
+	memory    requestMemory
+	counts    turnCounts
+	running   runningMessages
+	estimates estimates
 }
 
 // NewRunner returns a runner.
@@ -54,6 +55,9 @@ func (r *Runner) Serve(ctx context.Context, call []byte) ([]byte, error) {
 	case callsBatch:
 		d := readDelivery(&in)
 		serve = func() answer { return r.receive(ctx, d) }
+	case callsNotices:
+		list := readNotices(&in)
+		serve = func() answer { return r.dropDelivered(ctx, list) }
 	}
 
 	if in.Bad || serve == nil {
@@ -66,6 +70,7 @@ func (r *Runner) Serve(ctx context.Context, call []byte) ([]byte, error) {
 func (r *Runner) serveRequest(ctx context.Context, q *request) answer {
 	t := &turn{Turn: entries.Turn{Key: q.key, StartBy: q.startBy}, cfg: &r.cfg, group: q.group, id: q.id, fields: q.fields}
 	t.mayOmitReceipt = q.mayOmitReceipt
+	t.estimates = &r.estimates
 	k := keyID{group: q.group}
 	if q.receipt.Name != "" {
 		t.Cause, k.key = &q.receipt, q.key

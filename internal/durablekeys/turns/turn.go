@@ -35,6 +35,8 @@ type turn struct {
 	mayOmitReceipt, omitsReceipt bool
 	// isDiscarded says that the turn's message was released while it ran. It then ends as if it had taken effect before.
 	isDiscarded atomic.Bool
+	// estimates is set for a request.
+	estimates *estimates
 
 	// keyspace and lead are those of a [Step]. The first step sets lead, and all later ones must have it.
 	keyspace uint64
@@ -84,6 +86,11 @@ func (t *turn) run(ctx context.Context) (err error) {
 		if view.IsDone || t.isDiscarded.Load() {
 			t.replay(view.Response)
 			return nil
+		}
+		if isFirstRun := conflicts == 0 && queries == nil; isFirstRun { // a later refusal could follow a charged card
+			if err := t.checkShare(ctx, view.ReceiptLimit); err != nil {
+				return err
+			}
 		}
 
 		if t.kind() != "" { // the next leader would run it again, while this run goes on
@@ -209,6 +216,7 @@ func (t *turn) commit(ctx context.Context, view *entries.View, reply *turnjson.R
 		if t.isDiscarded.Load() {
 			return entries.Result{}, fsm.Errorf(fsm.StaleRevision, "", "", "the message was discarded during its turn")
 		}
+		t.noteReceipt() // a refused commit only raises the estimate
 		return t.Commit(shard, view.Version, &reply.Effects, reply.Response, now)
 	}))
 }

@@ -18,8 +18,9 @@ import (
 const (
 	callsRequest = 'r'
 	callsBatch   = 'b'
-	// callsWithdrawal needs feature level 16.
+	// callsWithdrawal and callsNotices need feature level 16.
 	callsWithdrawal = 'w'
+	callsNotices    = 'n'
 )
 
 // request is a client's request on its way to the leader.

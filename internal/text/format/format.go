@@ -85,6 +85,14 @@ func Bytes(n int64) string {
 	return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
 }
 
+// CountAndBytes writes the number of some things with their size, for a table: "3 (1.5 KiB)"; "" for none.
+func CountAndBytes(count, bytes int) string {
+	if count == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d (%s)", count, Bytes(int64(bytes)))
+}
+
 // ExactBytes writes a limit in the largest unit that divides it: "64 KiB", "1000 bytes".
 func ExactBytes(n int64) string {
 	units := []string{"bytes", "KiB", "MiB", "GiB"}

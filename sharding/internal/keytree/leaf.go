@@ -53,6 +53,25 @@ func (r run) countValues() int {
 	return count
 }
 
+func (r run) measureValues() (bytes int) {
+	if isPlain := r == r.leaf.all() && r.leaf.soonest[Tombstones] == never && len(r.leaf.large) == 0; isPlain {
+		return r.leaf.used()
+	}
+
+	for at := r.from; at < r.to; at++ {
+		ref := r.leaf.ref(at)
+		if ref.Deleted() {
+			continue
+		}
+
+		bytes += ref.record().size()
+		if ref.record().has(isLarge) {
+			bytes += ref.Length()
+		}
+	}
+	return bytes
+}
+
 // newLeaf returns a leaf with the entries of runs, which are in order and not all empty.
 func newLeaf(o *owner, runs ...run) *leaf {
 	size := 0

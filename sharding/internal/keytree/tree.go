@@ -213,7 +213,13 @@ func (t *Tree) Ascend(from string, yield func(Ref) bool) {
 
 // Count returns the number of values from a key up to a later one, which is left out. Those that have expired count too. It
 // reads the entries of a leaf only if the leaf has tombstones.
-func (t *Tree) Count(from, to string) (count int) {
+func (t *Tree) Count(from, to string) int { return t.sum(from, to, run.countValues) }
+
+// Measure returns the bytes of the values that [Tree.Count] counts, with their keys and records.
+func (t *Tree) Measure(from, to string) int { return t.sum(from, to, run.measureValues) }
+
+// sum adds up a figure of the runs from a key up to a later one.
+func (t *Tree) sum(from, to string, of func(run) int) (total int) {
 	fence, first := t.find(from)
 	_, last := t.find(to)
 	t.leaves.Ascend(fence, func(_ string, l *leaf) bool {
@@ -225,10 +231,10 @@ func (t *Tree) Count(from, to string) (count int) {
 			part.to, _ = l.search(to)
 		}
 
-		count += part.countValues()
+		total += of(part)
 		return l != last
 	})
-	return count
+	return total
 }
 
 // Drain yields all entries in order, and removes them. So they can move to other trees without taking memory twice.

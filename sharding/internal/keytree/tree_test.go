@@ -135,12 +135,25 @@ func (p treePair) compare(t *testing.T, from string, most int) {
 		if got := p.tree.Count(prefix, to); got != want {
 			t.Fatalf("Count(%q, %q) = %d, want %d", prefix, to, got, want)
 		}
+		if got, least := p.tree.Measure(prefix, to), lengthOfValues(byKey, prefix, to); got < least || got > least+64*want {
+			t.Fatalf("Measure(%q, %q) = %d, for %d values of %d bytes", prefix, to, got, want, least)
+		}
 	}
 
 	hasDeadlines := slices.ContainsFunc(byKey, func(e keytree.Entry) bool { return e.Deleted || e.At != 0 })
 	if p.tree.IsEmpty() != (len(byKey) == 0) || p.tree.HasDeadlines() != hasDeadlines {
 		t.Fatalf("with %d entries, the tree is empty: %v, and has deadlines: %v", len(byKey), p.tree.IsEmpty(), p.tree.HasDeadlines())
 	}
+}
+
+// lengthOfValues adds up the keys and values in a range, without tombstones.
+func lengthOfValues(entries []keytree.Entry, from, to string) (bytes int) {
+	for _, e := range entries {
+		if from <= e.Key && e.Key < to && !e.Deleted {
+			bytes += len(e.Key) + len(e.Value)
+		}
+	}
+	return bytes
 }
 
 // drained returns a new tree that got the entries of a copy, as the part of a split shard does.

@@ -39,6 +39,8 @@ func (s *shard) Put(name, text string) {
 
 func (s *shard) ClockOffset() clockoffset.Offset { return clockoffset.Offset{} }
 
+func (s *shard) ReceiptLimit() int { return 0 }
+
 func (s *shard) PutUntil(name, text string, _ int64) { s.Put(name, text) }
 
 func (s *shard) Delete(name string) {

@@ -15,7 +15,8 @@ import { addValue, cancelAlarm, deleteKey, deleteValue, discardAllMessages, disc
  * @typedef {{ nextTry?: string, failures?: number, lastError?: string }} Tries
  * @typedef {Tries & { at: string }} Alarm
  * @typedef {Tries & { id: string, to: string, toBase64?: string, json: string, due: string }} Message
- * @typedef {{ revision: number, count: number, bytes: number, alarm?: Alarm, paused?: boolean, values: Value[], next?: string }} KeyState
+ * @typedef {{ receipts?: number, receiptBytes?: number, messages?: number, messageBytes?: number }} Sizes
+ * @typedef {Sizes & { revision: number, count: number, bytes: number, alarm?: Alarm, paused?: boolean, values: Value[], next?: string }} KeyState
  * @typedef {{ items: Message[], next?: string }} Messages
  * @typedef {{ name: Name, valueCursor: string, messageCursor: string }} Opened a key, and the pages of it that are shown
  * @typedef {(opened: Opened | undefined) => void} Open shows a key, or the list of keys
@@ -40,11 +41,13 @@ export const firstPages = ({ key, keyBase64 }) => ({ name: { key, keyBase64 }, v
  */
 export function keyPage(k, opened, open) {
   const { name, valueCursor, messageCursor } = opened
-  const pageOf = (/** @type {string} */ route, /** @type {string} */ cursor) => readOnce(`/v1/keyspaces/${k.name}/${route}?key=${escaped(name)}&${pageQuery({ cursor })}`)
+  const pageOf = (/** @type {string} */ route, /** @type {string} */ cursor, query = '') => readOnce(`/v1/keyspaces/${k.name}/${route}?${query}key=${escaped(name)}&${pageQuery({ cursor })}`)
 
   const stored = pageOf('durable-state', valueCursor)
   const outbox = pageOf('durable-messages', messageCursor)
-  const reading = stored.value?.error?.status === 404 ? { value: { body: EMPTY } } : stored
+  const isEmpty = stored.value?.error?.status === 404
+  const reading = isEmpty ? { value: { body: EMPTY } } : stored
+  const sizes = /** @type {Sizes | undefined} */ ((isEmpty ? pageOf('durable-state', '', 'empty=true&') : stored).value?.body)
   const s = /** @type {KeyState | undefined} */ (reading.value?.body)
   const waiting = /** @type {Messages | undefined} */ (outbox.value?.body)
 
@@ -57,7 +60,8 @@ export function keyPage(k, opened, open) {
     drawReading(reading, (/** @type {KeyState} */ body) => [
       body.paused && h('p', { id: 'key-paused', class: 'short' }, 'This key is paused. The messages to it and its alarm wait.'),
       h('dl', { class: 'facts' }, fact('Owner', owner(k, name)), fact('Revision', body.revision === 0 ? '–' : num(body.revision)),
-        fact('Size', bytes(body.bytes)), fact('Read at', stamp(stored.at))),
+        fact('Size', bytes(body.bytes)), sizeFact('Receipts', sizes?.receipts, sizes?.receiptBytes),
+        sizeFact('Waiting messages', sizes?.messages, sizes?.messageBytes), fact('Read at', stamp(stored.at))),
       alarmPart(target, body.alarm),
       valuesPart(target, body, opened, open),
     ]),
@@ -70,6 +74,12 @@ export function keyPage(k, opened, open) {
  * @param {unknown} value
  */
 const fact = (name, value) => h('div', { key: name }, h('dt', null, name), h('dd', null, value))
+
+/**
+ * Draws how many things a key has beside its values, and their size. It draws nothing for none.
+ * @param {string} name
+ */
+const sizeFact = (name, number = 0, size = 0) => number > 0 && fact(name, `${num(number)} (${bytes(size)})`)
 
 /**
  * @param {string} title

@@ -1,0 +1,35 @@
+package store
+
+import "math"
+
+// leastReceiptShare is the fraction of a capacity that one key's receipts may always take. So a full store still refuses
+// ordinary keys for being full, and accepts their deletions.
+const leastReceiptShare = 64
+
+// ReceiptLimit implements [entries.Shard]. A key's receipts may take as much as is still free, of the quota and of each
+// replica's memory. So one key gets at most half of what the others leave.
+func (t durableTx) ReceiptLimit() int {
+	s, e := t.shard, t.engine
+	limit := int64(math.MaxInt64)
+	tighten := func(capacity, used int64) {
+		if capacity > 0 {
+			limit = min(limit, max(capacity-used, capacity/leastReceiptShare))
+		}
+	}
+
+	if s.keyspace.QuotaMiB > 0 {
+		used, _ := s.keyspaceTotal()
+		tighten(s.keyspace.Quota(), used)
+	}
+	for _, stores := range [...][]uint64{s.Row().InSync, s.Targets()} { // its receivers, without an allocation
+		for _, store := range stores {
+			r := e.estimate(store)
+			tighten(r.Limit, r.Bytes-r.Evictable)
+		}
+	}
+
+	if int64(s.memorySize().Bytes) < limit {
+		return 0
+	}
+	return int(limit)
+}
