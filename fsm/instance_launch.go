@@ -143,7 +143,7 @@ func (tx *Tx) launch(g *Group, l Launch, c LaunchInstances, extraVariables int) 
 		Rollout: c.Release.Rollout, SecretsAt: c.Release.SecretsAt, Moves: c.Moves, BaselineOf: c.BaselineOf, ControlOf: c.ControlOf,
 		Repair: c.Repair, Node: n.Name, Zone: n.Zone, State: Planned, Health: Unknown, ExtraVariables: extraVariables,
 		Trial: c.Trial, Loading: tx.IsLoading(g.Name), Term: c.Term, LaunchedAt: tx.Meta.Time, Since: tx.Meta.Time,
-		Traffic: traffic, CatchUp: catchUp, Turns: tx.hasTurns(c.Release),
+		Traffic: traffic, CatchUp: catchUp, Turns: tx.hasTurns(c.Release), Handles: tx.handlesOf(c.Release),
 	}), nil
 }
 

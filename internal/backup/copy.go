@@ -86,7 +86,7 @@ func (c *copier) create(ctx context.Context) error {
 		Drill: c.drill, Unisolated: c.options.AllowUnisolated,
 	}
 	cmd.Group.ImageUser = c.backup.State.KeepsImageUser(c.group.Name) // it belongs to the data
-	cmd.Template.Turns = false                                        // a copy has no service, and so no durable keys
+	cmd.Template.Turns, cmd.Template.Handles = false, nil             // a copy has no service, and so no durable keys
 	if err := c.live.CheckLevel(cmd); err != nil {
 		return err
 	}

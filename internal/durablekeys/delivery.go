@@ -29,6 +29,8 @@ type Delivery struct {
 	// another owner, the delivery ends with the kind NotLeader without being sent. Owner is "" while the key has none.
 	IsBound bool
 	Owner   string
+	// Needs, unless it is empty, must be in the owner's [fsm.Instance.Handles].
+	Needs string
 	// FailingSince is when the work was first due, if an earlier delivery has failed.
 	FailingSince time.Time
 	// IsLast says that the owner has refused the alarm so often that one more 421 is a failure.

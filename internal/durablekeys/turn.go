@@ -40,6 +40,8 @@ const (
 	NotLeader fsm.Kind = "not_leader"
 	// NoTurns is for an owner whose version has the storage protocol.
 	NoTurns fsm.Kind = "no_turns"
+	// Unhandled is for an owner whose version lacks what a [Delivery] needs.
+	Unhandled fsm.Kind = "unhandled"
 	// OwnerLost is for an owner that has ended or was given up before it replied.
 	OwnerLost fsm.Kind = "owner_lost"
 	// BadReply is for a program that has failed, or whose reply cannot be used. TimedOut is for one that was too slow.

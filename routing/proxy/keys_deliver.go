@@ -127,6 +127,9 @@ func (x *exchange) classify(owner string, err error) error {
 	case errors.Is(x.shard.err, errOtherProtocol):
 		x.reason = x.shard.err.Error()
 		return fsm.Errorf(durablekeys.NoTurns, "", "", "the key's owner has a version without turns")
+	case errors.Is(x.shard.err, errUnhandled):
+		x.reason = x.shard.err.Error()
+		return fsm.Errorf(durablekeys.Unhandled, "", "", "the key's owner has a version without --handles %s", x.shard.delivery.Needs)
 	case errors.Is(x.shard.err, errOtherOwner):
 		x.reason = x.shard.err.Error()
 		return fsm.Errorf(durablekeys.NotLeader, "", "", "%v", errOtherOwner)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/durablekeys"
@@ -44,6 +45,9 @@ func (s *shardState) isOwn() bool { return s.delivery != nil || s.turn != nil ||
 // errOtherProtocol ends a turn for an owner without turns, and an alarm's plain request for one with them.
 var errOtherProtocol = errors.New("the key's owner has another protocol")
 
+// errUnhandled ends a turn of a kind that its owner's version does not know.
+var errUnhandled = errors.New("the key's owner has a version without this kind of turn")
+
 // isHopeless reports whether waiting cannot give the request a shard. A missing keyspace may be on its way to this node.
 func (s *shardState) isHopeless() bool { return s.err != nil && !errors.Is(s.err, errNoKeyspace) }
 
@@ -75,6 +79,10 @@ func (k *picker) chooseOwner() *upstream {
 	}
 	if s.isOwn() && !s.isOperator && u.hasTurns != (s.turn != nil) {
 		s.err = errOtherProtocol
+		return nil
+	}
+	if s.isBackground() && s.delivery.Needs != "" && !slices.Contains(u.handles, s.delivery.Needs) {
+		s.err = errUnhandled
 		return nil
 	}
 	if s.isBackground() && m.withoutStorage[u.id] {

@@ -444,3 +444,11 @@ func TestARequestFollowsItsKeyBackToTheStorageProtocol(t *testing.T) {
 func TestAPlainAlarmDoesNotReachAnOwnerWithTurns(t *testing.T) {
 	newTurnFleet(t, fsm.Service{}, echoesTurn).wantAlarm(durablekeys.Delivery{Key: "a"}, http.StatusMisdirectedRequest)
 }
+
+func TestWorkWaitsForAVersionThatHandlesIt(t *testing.T) {
+	f := newTurnFleet(t, fsm.Service{}, func(http.ResponseWriter, *http.Request) { t.Error("the program has got a kind that it does not know") })
+	run := &durablekeys.Run{Group: "web", Key: "a", Kind: durablekeys.KindMessage, Delivery: &durablekeys.Delivery{Needs: fsm.HandlesGroups}}
+	if err := f.p.SendTurn(t.Context(), run); fsm.KindOf(err) != durablekeys.Unhandled {
+		t.Errorf("got %v", err)
+	}
+}

@@ -31,7 +31,7 @@ func (p *project) check(isAttached bool) error {
 
 // resources returns what the cluster gets: one instance of a template without a program, and the project's keyspaces.
 func (p *project) resources() ([]client.Description, error) {
-	template := fsm.Template{Name: p.template.Name, Driver: driverName, Turns: p.template.Turns, HealthCheck: &fsm.HealthCheck{Type: fsm.CheckTCP}}
+	template := fsm.Template{Name: p.template.Name, Driver: driverName, Turns: p.template.Turns, Handles: p.template.Handles, HealthCheck: &fsm.HealthCheck{Type: fsm.CheckTCP}}
 	group := fsm.Group{
 		Name: p.group.Name, Template: template.Name, MinSize: 1, MaxSize: 1, Desired: 1, Labels: p.group.Labels, Service: localService(p.group.Service),
 		Update: fsm.Update{MaxSurge: new(0), MaxUnavailable: 1, Bake: new(fsm.Duration(0)), Watch: new(fsm.Duration(0)), AutoRollback: new(false)},

@@ -28,7 +28,7 @@ var DeployFlagGroups = []command.FlagGroup{
 	{Title: "Project", Flags: []string{"project", "all-ports", "alias", "start-after", "may-complete"}},
 	{Title: "Set", Flags: []string{"set", "catch-up-check", "catch-up-check-http", "catch-up-check-command", "catch-up-check-port"}},
 	{Title: "Routing", Flags: []string{"route", "internal", "listen", "host", "path-prefix", "balancer", "hash-on", "route-by-shard", "shard-key", "shard-wait", "durable", "sessions", "session-ttl", "session-cookie", "session-same-site", "error-page", "buffer-requests", "instance-protocol", "no-service"}},
-	{Title: "Durable Key", Flags: append([]string{"turns"}, DurableKeyFlags...)},
+	{Title: "Durable Key", Flags: append([]string{"turns", "handles"}, DurableKeyFlags...)},
 	{Title: "Site", Flags: SiteFlags},
 	{Title: "HTTPS", Flags: []string{"https", "https-secret", "allow-http", "hsts", "https-wait"}},
 	{Title: "Rollout", Flags: []string{"max-surge", "max-unavailable", "bake", "deadline", "auto-rollback", "watch", "canary", "canary-time", "blue-green", "keep"}},

@@ -45,6 +45,9 @@ func templateView(out *output.Printer) output.View[fsm.Template] {
 }
 
 func protocolOf(t *fsm.Template) string {
+	if len(t.Handles) > 0 {
+		return "turns; handles " + strings.Join(t.Handles, ", ")
+	}
 	if t.Turns {
 		return "turns"
 	}

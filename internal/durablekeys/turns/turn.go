@@ -31,6 +31,7 @@ type turn struct {
 	// fields describe the cause to the program. failingSince is that of a [durablekeys.Delivery].
 	fields       []byte
 	failingSince time.Time
+	needs        string // see [durablekeys.Delivery]
 	// mayOmitReceipt and omitsReceipt are those of a [request] and its [answer].
 	mayOmitReceipt, omitsReceipt bool
 	// isDiscarded says that the turn's message was released while it ran. It then ends as if it had taken effect before.
@@ -199,7 +200,7 @@ func (t *turn) ask(ctx context.Context, view *entries.View) (*turnjson.Reply, er
 
 	run := &durablekeys.Run{Group: t.group, Key: t.Key, JSON: turnjson.Encode(t.id, t.Key, view.Time, t.fields, view), Kind: t.kind(), Accept: accept}
 	if run.Kind != "" {
-		run.Delivery = &durablekeys.Delivery{Group: t.group, Key: t.Key, IsBound: t.ticket.IsBound, Owner: t.ticket.Owner, FailingSince: t.failingSince, IsLast: true}
+		run.Delivery = &durablekeys.Delivery{Group: t.group, Key: t.Key, IsBound: t.ticket.IsBound, Owner: t.ticket.Owner, Needs: t.needs, FailingSince: t.failingSince, IsLast: true}
 	}
 	if err := t.cfg.Sender.SendTurn(ctx, run); err != nil {
 		return nil, err
