@@ -53,6 +53,23 @@ func TestManyQuietKeysHideNoBusyOne(t *testing.T) {
 	})
 }
 
+func TestAWithdrawnRequestCountsAsWaiting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := scheduler.NewQueue(emptyCluster{fsm.NewState()}, "n1")
+		impatient := requestFor("slow")
+		impatient.ID = 7
+		q.Add(requestFor("slow"))
+		q.Add(impatient)
+		time.Sleep(2 * time.Second) //archtest:ok virtual time
+		q.Withdraw("g", "slow", 7)
+
+		got := q.Busiest(durablekeys.LoadQuery{Group: "g", ByWaiting: true, Limit: 1})
+		if len(got) != 1 || got[0].Waited != 2*time.Second || got[0].Turns != 0 {
+			t.Errorf("the keys with waiting time are %+v", got)
+		}
+	})
+}
+
 func BenchmarkEnterAndLeave(b *testing.B) {
 	q := scheduler.NewQueue(emptyCluster{fsm.NewState()}, "n1")
 	var work []scheduler.Work

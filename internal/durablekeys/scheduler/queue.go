@@ -87,6 +87,7 @@ func (q *Queue) Withdraw(group, key string, id uint64) {
 	}
 	if n := slices.IndexFunc(k.requests, func(t *Ticket) bool { return t.ID == id }); n >= 0 {
 		t := k.requests[n]
+		q.load.note(t, time.Now())
 		t.stopWaiting()
 		t.key, t.isWithdrawn = nil, true
 		close(t.granted)
