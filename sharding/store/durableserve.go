@@ -66,7 +66,8 @@ func (d durableServer) inspect(ctx context.Context, s *shard, b *begun) {
 		return
 	}
 
-	if head := s.Newest(b.key); !s.Settled() && head != nil && !s.IsCommitted(head.Number) {
+	readsKey := b.durable.Op != entries.Measure
+	if head := s.Newest(b.key); readsKey && !s.Settled() && head != nil && !s.IsCommitted(head.Number) {
 		b.reply = reply{err: fsm.Errorf(fsm.Unavailable, "", "", "the key's last write is not confirmed: shard %d is waiting for its replica on %s", s.number, d.e.stuckOn(s)).
 			WithHint("bring that node back, or add one; or accept fewer replicas: paceline keyspace update %s --min-in-sync %d", s.keyspace.Name, max(1, s.keyspace.MinInSync-1))}
 		s.mu.Unlock()

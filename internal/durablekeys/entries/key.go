@@ -52,6 +52,15 @@ type key struct {
 // written nothing, except for the steps of operators, whose writes the caller must discard. The caller checks the fence.
 func Apply(shard Shard, name string, r *Request, now time.Time) (Result, error) {
 	k := key{shard: shard, name: name, now: now}
+	switch r.Op { // the key of a walk only selects its shard
+	case Measure:
+		k.measure(r.Walk)
+		return k.result, nil
+	case DropResponses:
+		k.dropResponses(r.Walk.From)
+		return k.result, nil
+	}
+
 	if err := k.load(); err != nil {
 		return Result{}, err
 	}
@@ -83,12 +92,6 @@ func Apply(shard Shard, name string, r *Request, now time.Time) (Result, error) 
 	case SettleReleases:
 		err = k.settleReleases(r.Released)
 		return k.result, err
-	case Measure:
-		k.measure(r.Walk)
-		return k.result, nil
-	case DropResponses:
-		k.dropResponses(r.Walk.From)
-		return k.result, nil
 	case Write:
 		err = k.write(r.Change)
 	case Ring:

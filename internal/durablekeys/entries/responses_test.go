@@ -94,3 +94,12 @@ func TestWalksThroughReceiptsTakeBoundedSteps(t *testing.T) {
 		}
 	}
 }
+
+func TestAWalkDoesNotNeedTheKeyThatItIsAddressedTo(t *testing.T) {
+	s := newShard(t)
+	s.Put(entries.HeadName("1"), "\xff")
+
+	for _, op := range []entries.Op{entries.Measure, entries.DropResponses} {
+		s.walk(op, func([]byte) string { return "" })
+	}
+}

@@ -417,3 +417,35 @@ func TestKeysAreMeasuredInPages(t *testing.T) {
 		}
 	})
 }
+
+func TestAnUnconfirmedWriteHidesNoOtherKeysSizes(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.Reshard(data, fsm.Layout{Shards: 1})
+		pass(time.Minute)
+		w.changeData(func(k *fsm.Keyspace) { k.MinInSync = 3 })
+		w.post("a", `{}`)
+		k, _ := w.State().DurableData(group)
+
+		leader := w.leader("a")
+		w.kill(w.follower("a"))
+		address := entries.KeyInShard(k, 0)
+		_, _ = w.Nodes()[leader].Store.Turns().Apply(t.Context(), &turns.Step{Group: group, Key: address, Run: func(s entries.Shard, now time.Time) (entries.Result, error) {
+			turn := entries.Turn{Key: address}
+			view, _ := turn.Begin(s, nil, now)
+			return turn.Commit(s, view.Version, &entries.Effects{Values: []durablekeys.Value{{Name: "n", JSON: []byte("1")}}}, nil, now)
+		}})
+		pass(time.Second)
+
+		// The next leader cannot know whether that write was acknowledged.
+		w.nodes[leader].stop()
+		w.start(leader, w.Kill(leader))
+		pass(time.Minute)
+
+		n := w.Nodes()[leader]
+		_, err := n.Store.DurableKeys().Inspect(t.Context(), group, address, durablekeys.Query{})
+		w.want(string(fsm.KindOf(err)), string(fsm.Unavailable))
+
+		list, _, err := repairerOf(n).Measure(t.Context(), k, durablekeys.KeyRange{First: "a", Last: "a"}, 1)
+		w.want(fmt.Sprint(len(list), err), "1 <nil>")
+	})
+}
