@@ -18,5 +18,5 @@ func (n *Node) pausedKeys() map[string]int {
 	if n.store == nil {
 		return nil
 	}
-	return n.store.PausedKeys()
+	return n.store.DurableKeys().CountPaused()
 }

@@ -17,6 +17,7 @@ import (
 func (s *Store) DurableKeys() interface {
 	durablekeys.Storage
 	durablekeys.Inspector
+	durablekeys.PauseCounter
 	scheduler.Store
 } {
 	return durableKeys{s}

@@ -32,9 +32,9 @@ func (d durableKeys) ListPaused(ctx context.Context, group, prefix, after string
 	return keys, hasMore, nil
 }
 
-// PausedKeys counts the paused durable keys in the shards that this store leads, by group. It is for Paceline's own use.
-func (s *Store) PausedKeys() map[string]int {
-	e := s.engine.Load()
+// CountPaused implements [durablekeys.PauseCounter].
+func (d durableKeys) CountPaused() map[string]int {
+	e := d.store.engine.Load()
 	if e == nil {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
@@ -139,7 +140,7 @@ func TestALoopOnAFullDiskLeavesSpaceForACompaction(t *testing.T) {
 					w.want(w.post(key, fmt.Sprintf(`{"values": {"x": %q}}`, strings.Repeat("x", 200_000))), "200 ")
 				}
 				w.want(w.post("a", strings.Replace(next, `"to"`, `"delay": 5, "to"`, 1)), "200 ")
-				disk.Free.Store(c.space)
+				defer shrinkTo(disk, c.space)()
 				pass(3 * time.Second)
 				w.want(w.post("b", `{"values": {"n": 1}}`), string(fsm.OutOfMemory))
 
@@ -153,14 +154,25 @@ func TestALoopOnAFullDiskLeavesSpaceForACompaction(t *testing.T) {
 	}
 }
 
-// restartWithSpace restarts a node on a disk whose free space only that node has, and that its log uses up.
+// restartWithSpace restarts a node on a disk whose free space only that node has.
 func (w *world) restartWithSpace(name string) *storetest.Disk {
 	w.nodes[name].stop()
 	disk := w.Kill(name)
-	disk.Free, disk.LogTakesFree = new(atomic.Int64), true
+	disk.Free = new(atomic.Int64)
 	disk.Free.Store(1 << 40)
 
 	w.start(name, disk)
 	pass(time.Minute)
 	return disk
+}
+
+// shrinkTo gives a disk some space, which its log uses up, until stop is called.
+func shrinkTo(disk *storetest.Disk, space int64) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		for ok := true; ok; ok = async.Sleep(ctx, 10*time.Millisecond) {
+			disk.Free.Store(space - disk.Size())
+		}
+	}()
+	return cancel
 }

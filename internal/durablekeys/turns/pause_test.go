@@ -144,7 +144,7 @@ func TestAPauseOutlastsADeletionAndAReshard(t *testing.T) {
 		details, _ := keys.Inspect(t.Context(), group, "b", durablekeys.Query{})
 		counted := 0
 		for _, n := range w.Nodes() {
-			counted += n.Store.PausedKeys()[group]
+			counted += n.Store.DurableKeys().CountPaused()[group]
 		}
 		w.want(fmt.Sprint(paused, err, details.IsPaused, details.HasMore, counted), "[b] <nil> true false 1")
 	})

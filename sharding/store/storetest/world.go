@@ -329,8 +329,6 @@ type Disk struct {
 	MemoryLimit, MaxInheritedLimit, SpareLog int64
 	// Free, if set, is the free space that the disk reports.
 	Free *atomic.Int64
-	// LogTakesFree subtracts the size of the log from Free.
-	LogTakesFree bool
 	// OpenTime is how long it takes to open the log.
 	OpenTime time.Duration
 	// SetAsideTime is how long it takes to save the keys of a replica.
@@ -365,12 +363,7 @@ func (d *Disk) Open() (store.Log, error) {
 // measuredDisk is a disk that knows its free space.
 type measuredDisk struct{ *Disk }
 
-func (d measuredDisk) Free() (int64, error) {
-	if d.LogTakesFree {
-		return d.Disk.Free.Load() - d.Size(), nil
-	}
-	return d.Disk.Free.Load(), nil
-}
+func (d measuredDisk) Free() (int64, error) { return d.Disk.Free.Load(), nil }
 
 // Append implements [store.Log].
 func (d *Disk) Append(records [][]byte) error {
