@@ -16,8 +16,26 @@ const bankProgram = "testdata/ledgerbank.py"
 // requests that enter through a lost machine may fail.
 func TestBankThroughEverything(t *testing.T) {
 	full(t)
-	b := openBank(t, startWiredKeys(t, "bank"))
+	openBank(t, startWiredKeys(t, "bank")).goThroughEverything(t)
+}
 
+// TestOlderNodeInABankThroughEverything has one node of 0.7.0, which holds the cluster at that feature level.
+func TestOlderNodeInABankThroughEverything(t *testing.T) {
+	full(t)
+	tier.RequireProgram(t, python)
+	old, _ := examplesOf(t, "0.7.0")
+	f := keysFleet{group: "bank"}
+	f.fleet, f.network = wiredFleet(t, 3)
+	f.flags = append(f.flags, "--allow-artifacts")
+	f.nodes[1].binary = releaseBinary(t, old)
+
+	f.startAll()
+	f.whole()
+	f.reachesLevel(old.Level)
+	deployBank(t, f).goThroughEverything(t)
+}
+
+func (b *bankFleet) goThroughEverything(t *testing.T) {
 	b.changeEverything()
 	saved := b.saveBackup()
 	b.hitEveryMachine(b.faultAlone)
@@ -86,6 +104,10 @@ type bankFleet struct {
 // openBank deploys the bank without instances, and begins to pay.
 func openBank(t *testing.T, f keysFleet) *bankFleet {
 	f.reachesNewestLevel()
+	return deployBank(t, f)
+}
+
+func deployBank(t *testing.T, f keysFleet) *bankFleet {
 	f.cli("deploy", "bank", bankProgram, "--shard-key", "path:2", "--turns", "--idempotency-ttl", "3h", "--min", "0", "--max", "20", "--bake", "1s")
 	f.cli("group", "scale", "bank", "0", "--wait")
 	f.settled("bank-data", len(f.nodes))
