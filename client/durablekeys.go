@@ -29,6 +29,8 @@ type DurableKey struct {
 	Messages int `json:"messages,omitempty"`
 	// MessageBytes is the size of their JSON.
 	MessageBytes int `json:"messageBytes,omitempty"`
+	// Deferred is the number of its requests that a turn has deferred, and none has responded to. It is omitted as Receipts is.
+	Deferred int `json:"deferred,omitempty"`
 	// Alarm is omitted if the key has none.
 	Alarm *DurableAlarm `json:"alarm,omitempty"`
 	// Paused is true if the messages to the key and its alarm wait for an operator. The list of all keys omits it.

@@ -23,6 +23,8 @@ func (s *Size) Add(more Size) {
 type Sizes struct {
 	// Receipts are those of requests, repairs and received messages. Their bytes are about the memory that they take.
 	Receipts Size
+	// Deferred counts the requests whose receipts wait for a late response.
+	Deferred int
 	// Messages are the waiting ones that the key has sent. Their bytes are those of their JSON.
 	Messages Size
 }

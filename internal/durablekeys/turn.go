@@ -64,7 +64,8 @@ func MessageOf(err error) string {
 // TurnTaker is what the proxy that a client asks needs of turns.
 type TurnTaker interface {
 	// TakeTurn has a request take effect at most once, and returns its response in HTTP/1.1. head is the request's, as an
-	// instance would get it. Only an error of the kind UnknownOutcome may follow a turn that takes effect. client may be nil.
+	// instance would get it. Only an error of the kind UnknownOutcome or [Accepted] may follow a turn that takes effect.
+	// client may be nil.
 	TakeTurn(ctx context.Context, group, key string, head, body []byte, client Client) (response []byte, err error)
 }
 

@@ -82,7 +82,8 @@ var (
 	turnsTotal = prometheus.NewDesc("paceline_turns_total",
 		"Turns that this node has run, by kind (request, message or alarm) and result: committed, read, replayed from a receipt, or failed.",
 		[]string{"group", "kind", "result"}, nil)
-	turnsWaiting = prometheus.NewDesc("paceline_turns_waiting", "Turns that wait at this node for another turn of their key.", []string{"group"}, nil)
+	turnsWaiting  = prometheus.NewDesc("paceline_turns_waiting", "Turns that wait at this node for another turn of their key.", []string{"group"}, nil)
+	turnsDeferred = prometheus.NewDesc("paceline_turns_deferred", "Deferred requests whose clients wait at this node for a later turn's response.", []string{"group"}, nil)
 
 	alarmDeliveries = prometheus.NewDesc("paceline_alarm_deliveries_total",
 		"Alarms of durable keys that this node has sent to their owners, by result: delivered or failed.", []string{"group", "result"}, nil)
@@ -103,7 +104,7 @@ var (
 // Describe implements [prometheus.Collector].
 func (turnCollector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		turnsTotal, turnsWaiting, alarmDeliveries, alarmsInFlight, alarmsFailing, alarmDelay,
+		turnsTotal, turnsWaiting, turnsDeferred, alarmDeliveries, alarmsInFlight, alarmsFailing, alarmDelay,
 		messagesDelivered, messagesFailed, messagesFailing, messagesDuePairs, messagesDelay,
 	} {
 		out <- d
@@ -143,5 +144,8 @@ func (c turnCollector) Collect(out chan<- prometheus.Metric) {
 	}
 	for group, n := range waiting {
 		gauge(turnsWaiting, float64(n), group)
+	}
+	for group, n := range c.runner.Waiters() {
+		gauge(turnsDeferred, float64(n), group)
 	}
 }

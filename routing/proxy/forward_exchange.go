@@ -37,6 +37,8 @@ type exchange struct {
 	finished bool // see [requestCount]
 	isStream bool // it counts in the streams of its instance
 
+	isAccepted bool // its turn has deferred the response, which has not come in time
+
 	hasSocketCharge bool  // see chargeProgress
 	uploadCharge    int64 // bytes that chargeUpload has charged for the present attempt
 }

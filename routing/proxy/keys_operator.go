@@ -102,6 +102,9 @@ func (o *operatorCall) takeTurn(x *exchange) (status int, err error) {
 	if fsm.KindOf(err) == durablekeys.NoTurns {
 		x.step = x.attempts.Next(retry.RefusedByOwner, retry.Allowance{})
 	}
+	if fsm.KindOf(err) == durablekeys.Accepted { // its sender must repeat it with the same Idempotency-Key
+		err = fsm.Errorf(fsm.UnknownOutcome, "", "", "the request has been accepted, but has no response yet")
+	}
 	if err != nil {
 		return 0, err
 	}

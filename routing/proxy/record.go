@@ -4,6 +4,7 @@ import (
 	"errors"
 	"log/slog"
 	"math/rand/v2"
+	"net/http"
 	"net/netip"
 	"os"
 	"time"
@@ -51,7 +52,11 @@ func (x *exchange) record() {
 	x.finish()
 	x.w.visit.t.stats.inflight.Add(-1) // x.t may be a later plan's
 
-	x.t.stats.count(x.status, x.latency)
+	status := x.status
+	if x.isAccepted { // its 504 is no failure of the service
+		status = http.StatusAccepted
+	}
+	x.t.stats.count(status, x.latency)
 	x.t.stats.received.Add(uint64(max(x.received, 0)))
 	if x.upload != nil {
 		x.t.stats.sent.Add(uint64(max(x.upload.n, 0)))

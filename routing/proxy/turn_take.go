@@ -65,6 +65,9 @@ func (x *exchange) takeTurn() (again, isDone bool) {
 		return x.replyTurn(response), true
 	case fsm.KindOf(err) == durablekeys.Withdrawn:
 		return x.replyFailure(retry.ClientGone, errClientGone), true
+	case fsm.KindOf(err) == durablekeys.Accepted:
+		x.isAccepted = true
+		return x.replyError(turnProblem(err)), true
 	case fsm.KindOf(err) == durablekeys.NoTurns:
 		x.attempts.IsSharded = x.t.shards != nil // buffering has reset the attempts
 		x.step = x.attempts.Next(retry.RefusedByOwner, retry.Allowance{})
@@ -175,6 +178,8 @@ func turnProblem(err error) problem.Response {
 		a.Status, a.Cause = http.StatusBadGateway, problem.CauseBroken
 	case durablekeys.TimedOut:
 		a.Status, a.Cause = http.StatusGatewayTimeout, problem.CauseTimeout
+	case durablekeys.Accepted:
+		a.Status, a.Message = http.StatusGatewayTimeout, message
 	case fsm.Unavailable:
 		a.Status, a.Cause, a.RetryAfter = http.StatusServiceUnavailable, problem.CauseNoTurn, time.Second
 	default:

@@ -452,3 +452,31 @@ func TestWorkWaitsForAVersionThatHandlesIt(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestAnAcceptedRequestIsNoFailure(t *testing.T) {
+	f := newTurnFleet(t, fsm.Service{}, echoesTurn)
+	f.takeWith(func(_, _ []byte) ([]byte, error) { return nil, fsm.Errorf(durablekeys.Accepted, "", "", "why") })
+
+	r := f.ask(postTo("/lots/a", "1"))
+	r.wantProblem(t, 504, "accepted")
+	if strings.Contains(r.body, "nothing was changed") {
+		t.Errorf("got %q", r.body)
+	}
+
+	var count proxy.Count
+	eventually(t, "the request is counted", func() bool {
+		f.p.Counts(func(_, instance string, c proxy.Count) {
+			if instance == "" {
+				count = c
+			}
+		})
+		return count.Requests == 1
+	})
+	if count.Errors != 0 {
+		t.Errorf("the service has %d errors", count.Errors)
+	}
+
+	if _, err := f.sendAsOperator("a"); fsm.KindOf(err) != fsm.UnknownOutcome {
+		t.Errorf("an operator has got %v", err)
+	}
+}

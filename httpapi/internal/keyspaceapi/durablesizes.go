@@ -61,6 +61,7 @@ func (h *DurableHandlers) addSizesOfKey(ctx context.Context, c *api.Call, data *
 
 func setSizes(view *client.DurableKey, s durablekeys.Sizes) {
 	view.Receipts, view.ReceiptBytes = s.Receipts.Count, s.Receipts.Bytes
+	view.Deferred = s.Deferred
 	view.Messages, view.MessageBytes = s.Messages.Count, s.Messages.Bytes
 }
 

@@ -88,6 +88,8 @@ func TestATurnsLine(t *testing.T) {
 		`turn anna: POST /carts/anna → 201; set items = ["tea"]; deleted note; alarm in 1m0s; sent to stock, mail in 1s`: {Key: "anna", Fields: post, Status: 201, Effects: changes},
 
 		`turn anna: POST /carts/anna → replayed; no change`:              {Key: "anna", Fields: post},
+		`turn anna: POST /carts/anna → deferred`:                         {Key: "anna", Fields: post, Status: 200, Effects: entries.Effects{Defers: true}},
+		`turn anna: POST /carts/anna → 200; late responses: 2`:           {Key: "anna", Fields: post, Status: 200, Effects: entries.Effects{Respond: make([]durablekeys.LateResponse, 2)}},
 		`turn anna: alarm → failed: full`:                                {Key: "anna", Fields: turnjson.ScheduledFields("alarm", "null"), Status: 200, Err: errors.New("full")},
 		`turn a\nb: message from \u001b[2J → 500; no change`:             {Key: "a\nb", Fields: turnjson.MessageFields("\x1b[2J", "1"), Status: 500},
 		"turn " + strings.Repeat("ä", 120) + "…: alarm → 200; no change": {Key: strings.Repeat("ä", 200), Fields: turnjson.ScheduledFields("alarm", "null"), Status: 200},

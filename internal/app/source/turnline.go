@@ -26,6 +26,8 @@ func turnLine(o turns.Outcome) string {
 		result = "failed: " + o.Err.Error()
 	case o.Status == 0:
 		result = "replayed; no change"
+	case o.Effects.Defers:
+		result = strings.TrimSuffix("deferred; "+describeEffects(o.Effects), "; ")
 	default:
 		result += "; " + cmp.Or(describeEffects(o.Effects), "no change")
 	}
@@ -82,6 +84,9 @@ func describeEffects(e entries.Effects) string {
 	}
 	if len(receivers) > 0 {
 		parts = append(parts, "sent to "+abridge(receivers))
+	}
+	if len(e.Respond) > 0 {
+		parts = append(parts, fmt.Sprintf("late responses: %d", len(e.Respond)))
 	}
 	return strings.Join(parts, "; ")
 }

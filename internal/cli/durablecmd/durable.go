@@ -60,6 +60,7 @@ func durableKeyView(out *output.Printer) output.View[client.DurableKey] {
 			{Title: "ALARM", Cell: func(k *client.DurableKey) string { return describeAlarm(out, k.Alarm) }},
 			{Title: "PAUSED", IsOptional: true, Cell: describePause},
 			{Title: "RECEIPTS", IsOptional: true, Cell: func(k *client.DurableKey) string { return format.CountAndBytes(k.Receipts, k.ReceiptBytes) }},
+			{Title: "DEFERRED", IsOptional: true, Cell: describeDeferred},
 			{Title: "MESSAGES", IsOptional: true, Cell: func(k *client.DurableKey) string { return format.CountAndBytes(k.Messages, k.MessageBytes) }},
 			{Title: "FAILING MESSAGES", IsOptional: true, Cell: func(k *client.DurableKey) string { return describeMessages(out, k.Outbox) }},
 		},
@@ -99,6 +100,13 @@ func describeMessages(out *output.Printer, outbox *client.DurableOutbox) string 
 		parts[n] = fmt.Sprintf("to %s, failed %s (%s), next try %s", to, format.Count(m.Failures, "time"), m.LastError, out.Relative(m.NextTry))
 	}
 	return strings.Join(parts, "; ")
+}
+
+func describeDeferred(k *client.DurableKey) string {
+	if k.Deferred == 0 {
+		return ""
+	}
+	return strconv.Itoa(k.Deferred)
 }
 
 func durableList(env *command.Env) *cobra.Command {

@@ -24,6 +24,8 @@ type Receipt struct {
 	OtherFingerprint string
 	// Keep is for how long after the commit, or after the last repeat, another repeat may begin.
 	Keep time.Duration
+	// Request is the ID of the request, by which a late response finds it.
+	Request string
 }
 
 // The beginnings of the names of receipts.
@@ -98,10 +100,17 @@ func (r *Receipt) find(k *key) (response string, isDone bool, err error) {
 // consume implements [Cause].
 func (r *Receipt) consume(k *key, response []byte) error {
 	earlier, _, err := k.receipt(r)
-	if err == nil {
-		k.storeReceipt(r, storedReceipt{number: r.Number, expires: earlier.expires, fingerprint: r.Fingerprint, response: string(response)})
+	if err != nil {
+		return err
 	}
-	return err
+
+	stored := storedReceipt{number: r.Number, expires: earlier.expires, fingerprint: r.Fingerprint, response: string(response)}
+	if isDeferred := r.Request != "" && IsDeferral(response); isDeferred { // a repair's response may begin with any byte
+		k.storeDeferral(r, stored)
+	} else {
+		k.storeReceipt(r, stored)
+	}
+	return nil
 }
 
 // storeReceipt writes a receipt, and raises its expiry to cover r.Keep from now.

@@ -89,7 +89,7 @@ func (k *key) emptyReceipt(name, value string) (freed int) {
 	stored, err := parseReceipt(value)
 	empty := withoutContent(stored.response)
 	switch {
-	case err != nil || stored.response == empty:
+	case err != nil || stored.response == empty || IsDeferral(stored.response):
 		return 0
 	case stored.hasExpired(k.now):
 		k.shard.Delete(name)

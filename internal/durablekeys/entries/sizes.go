@@ -33,7 +33,7 @@ func sizeOfReceipt(name, value string, now time.Time) durablekeys.Size {
 }
 
 // measureReceipts measures the receipts whose names have a prefix, from a name on. It returns the name at which to go on; "" at the end.
-func (k *key) measureReceipts(prefix, from string, b *budget) (size durablekeys.Size, next string) {
+func (k *key) measureReceipts(prefix, from string, b *budget) (size durablekeys.Size, deferred int, next string) {
 	k.shard.Scan(max(from, prefix), prefix, func(name, value string) bool {
 		if !b.spend(name) {
 			next = name
@@ -41,16 +41,20 @@ func (k *key) measureReceipts(prefix, from string, b *budget) (size durablekeys.
 		}
 
 		size.Add(sizeOfReceipt(name, value, k.now))
+		if k.awaitsResponse(name, value) {
+			deferred++
+		}
 		return true
 	})
-	return size, next
+	return size, deferred, next
 }
 
 // MeasureClientReceipts is one bounded step of measuring the receipts of a key's Idempotency-Keys. It begins at from, which is ""
 // or an earlier step's next. next is "" at the end.
 func MeasureClientReceipts(shard Shard, owner, from string, now time.Time) (size durablekeys.Size, next string) {
 	k := key{shard: shard, name: HeadName(owner), now: now}
-	return k.measureReceipts(k.receiptName(&Receipt{Name: ClientReceipt}), from, new(budget))
+	size, _, next = k.measureReceipts(k.receiptName(&Receipt{Name: ClientReceipt}), from, new(budget))
+	return size, next
 }
 
 // Walk is one bounded step through the keys of a shard.
@@ -99,6 +103,7 @@ func (k *key) measure(w *Walk) {
 		sizes, next = other.measureFrom(w.From, &b)
 		name, _ := keyIn(other.name)
 		rows = appendSize(appendSize(replica.AppendText(rows, name), sizes.Receipts), sizes.Messages)
+		rows = appendNumbers(rows, uint64(sizes.Deferred))
 		if next != "" {
 			break
 		}
@@ -165,7 +170,7 @@ func (k *key) measureFrom(from string, b *budget) (sizes durablekeys.Sizes, next
 		from = ""
 	}
 
-	if sizes.Receipts, next = k.measureReceipts(receivedKind+tag, from, b); next != "" {
+	if sizes.Receipts, _, next = k.measureReceipts(receivedKind+tag, from, b); next != "" {
 		return sizes, next
 	}
 	if from < k.outboxName() {
@@ -173,8 +178,9 @@ func (k *key) measureFrom(from string, b *budget) (sizes durablekeys.Sizes, next
 		sizes.Messages = durablekeys.Size{Count: o.count, Bytes: o.bytes}
 	}
 
-	ofRequests, next := k.measureReceipts(receiptKind+tag, from, b)
+	ofRequests, deferred, next := k.measureReceipts(receiptKind+tag, from, b)
 	sizes.Receipts.Add(ofRequests)
+	sizes.Deferred = deferred
 	return sizes, next
 }
 
@@ -184,6 +190,7 @@ func DecodeSizes(b []byte) (list []durablekeys.KeySizes, next string, err error)
 	next = string(in.Bytes())
 	for len(in.B) > 0 && !in.Bad {
 		list = append(list, durablekeys.KeySizes{Key: string(in.Bytes()), Sizes: durablekeys.Sizes{Receipts: readSize(&in), Messages: readSize(&in)}})
+		list[len(list)-1].Deferred = int(in.Uint())
 	}
 
 	if in.Bad {

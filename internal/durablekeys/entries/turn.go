@@ -78,10 +78,16 @@ type Effects struct {
 	Values []durablekeys.Value
 	Alarm  *durablekeys.AlarmChange
 	Send   []durablekeys.Message
+
+	// Defers says that the turn's response is a [Deferral]. Respond names no request twice.
+	Defers  bool
+	Respond []durablekeys.LateResponse
 }
 
 // IsEmpty reports whether there are none.
-func (e *Effects) IsEmpty() bool { return len(e.Values) == 0 && e.Alarm == nil && len(e.Send) == 0 }
+func (e *Effects) IsEmpty() bool {
+	return len(e.Values) == 0 && e.Alarm == nil && len(e.Send) == 0 && !e.Defers && len(e.Respond) == 0
+}
 
 // Changes reports whether the effects do more than send back what a turn has got.
 func (e *Effects) Changes(v *View) bool {
@@ -244,6 +250,7 @@ func (t *Turn) Commit(shard Shard, seen Version, e *Effects, response []byte, no
 	}
 
 	k.result.IsUpkeep, k.result.Exchange = t.admission(k, e, response)
+	k.respond(e)
 	return k.result, nil
 }
 

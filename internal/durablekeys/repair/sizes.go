@@ -62,6 +62,7 @@ func (b batch) measureShard(ctx context.Context, layout *fsm.Keyspace, shard int
 		for _, row := range rows {
 			if len(list) > 0 && list[len(list)-1].Key == row.Key { // it spans several steps
 				list[len(list)-1].Receipts.Add(row.Receipts)
+				list[len(list)-1].Deferred += row.Deferred
 				list[len(list)-1].Messages.Add(row.Messages)
 			} else if row.Sizes != (durablekeys.Sizes{}) && isIn(layout, shard, row.Key) {
 				list = append(list, row)

@@ -23,13 +23,13 @@ type Reply struct {
 	// Read, unless it is nil, asks for more values. Nothing else is set then.
 	Read   *durablekeys.Query
 	Status int
-	// Response is the whole response in HTTP/1.1.
+	// Response is the whole response in HTTP/1.1, or an [entries.Deferral].
 	Response []byte
 }
 
 // The members of a reply, and of the objects in it. A misspelt one would be acknowledged and lost, so no others are accepted.
 var (
-	replyMembers   = []string{"values", "alarm", "cancelAlarm", "send", "read", "status", "headers", "body", "text", "base64"}
+	replyMembers   = []string{"values", "alarm", "cancelAlarm", "send", "read", "defer", "respond", "status", "headers", "body", "text", "base64"}
 	messageMembers = []string{"to", "toBase64", "body", "delay", "at"}
 	readMembers    = []string{"names", "prefix", "after", "limit"}
 )
@@ -126,6 +126,9 @@ func ParseReply(text []byte, maxResponse int) (*Reply, error) {
 	}
 	hasResponse, err := r.readResponse(o, maxResponse)
 	if err != nil {
+		return nil, err
+	}
+	if err := r.readLate(o, hasResponse); err != nil {
 		return nil, err
 	}
 

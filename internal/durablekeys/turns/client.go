@@ -71,9 +71,9 @@ func (c *Client) TakeTurn(ctx context.Context, group, key string, head, body []b
 		return nil, err
 	}
 
-	wait := ownerWait(st, group)
-	patience := wait + service.WithDefaults().Timeouts.Request.Std()
-	r := &request{group: group, key: key, fields: parsed.Fields(), ticket: mathrand.Uint64() | 1<<63}
+	wait, timeout := ownerWait(st, group), service.WithDefaults().Timeouts.Request.Std()
+	patience := wait + timeout
+	r := &request{group: group, key: key, fields: parsed.Fields(), ticket: mathrand.Uint64() | 1<<63, deadline: c.cluster.Now().Add(timeout)}
 	switch {
 	case parsed.OnlyReads():
 		r.id = randomID()
@@ -96,8 +96,9 @@ func (c *Client) TakeTurn(ctx context.Context, group, key string, head, body []b
 	r.watch = c.watch(ctx, r, client)
 	defer r.watch.stop()
 
-	response, err := c.repeat(ctx, r, wait, c.cluster.Now().Add(patience))
-	c.noteEnd(r, response, err)
+	var h history
+	response, err := h.outcome(c.repeat(ctx, r, &h, wait), r.receipt.Name != "")
+	c.noteEnd(r, h.isAccepted, response, err)
 	return response, err
 }
 
@@ -120,18 +121,29 @@ func ownerWait(st *fsm.State, group string) time.Duration {
 	return st.ShardWait(shardMap)
 }
 
-// repeat calls the key's leader until the outcome is known. Each call may wait in the key's queue for a time, and none may
-// begin after the deadline.
-func (c *Client) repeat(ctx context.Context, r *request, wait time.Duration, deadline time.Time) ([]byte, error) {
-	var h history
+// repeat calls the key's leader until the outcome is known, and returns the last answer. Each call may wait in the key's queue
+// for a time, which is also how long after the request's deadline one may begin.
+func (c *Client) repeat(ctx context.Context, r *request, h *history, wait time.Duration) answer {
+	lastStart := r.deadline.Add(wait)
 	for pause := repeats.First; ; pause = repeats.Next(pause) {
-		r.startBy = earlier(c.cluster.Now().Add(wait), deadline)
+		began := c.cluster.Now()
+		r.startBy = earlier(began.Add(wait), lastStart)
 		a := answerOf((*c.caller.Load()).CallLeader(ctx, r.group, r.key, r.encode()))
 		if isTransient(a.err) && r.watch.hasSeenItLeave() {
 			a.err = errWithdrawn()
 		}
-		if !h.allowsRepeat(a.err) || c.cluster.Now().After(deadline) || !async.Sleep(ctx, pause) {
-			return h.outcome(a, r.receipt.Name != "")
+
+		now := c.cluster.Now()
+		goesOn, rest := h.allowsRepeat(a.err) && !now.After(lastStart), pause
+		h.isAccepted = h.isAccepted || a.isAccepted
+		if h.isAccepted && a.err != nil { // no error can refuse it any more
+			goesOn = now.UnixMilli() < r.deadline.UnixMilli() && !r.watch.hasSeenItLeave()
+			if !isTransient(a.err) {
+				rest = max(pause, rereadEvery-now.Sub(began))
+			}
+		}
+		if !goesOn || !async.Sleep(ctx, rest) {
+			return a
 		}
 	}
 }
@@ -147,7 +159,9 @@ func earlier(a, b time.Time) time.Time {
 type history struct {
 	// isUnknown says that one of them may have taken effect, or may still do so.
 	isUnknown bool
-	lostRuns  int
+	// isAccepted says that one of them has found the request deferred.
+	isAccepted bool
+	lostRuns   int
 }
 
 // allowsRepeat notes the error of a call, and reports whether another call may end differently.
@@ -170,8 +184,10 @@ func isTransient(err error) bool {
 
 // outcome returns what the client gets after the last call. Only a receipt settles an earlier call's unknown outcome.
 func (h *history) outcome(last answer, writes bool) ([]byte, error) {
-	lacksReceipt := last.err != nil || turnjson.IsFailure(last.response) || last.omitsReceipt
+	lacksReceipt := last.err != nil || (turnjson.IsFailure(last.response) && !last.isAccepted) || last.omitsReceipt
 	switch kind := fsm.KindOf(last.err); {
+	case last.err != nil && h.isAccepted:
+		return nil, errAccepted()
 	case lacksReceipt && h.isUnknown && writes:
 		return nil, fsm.Errorf(fsm.UnknownOutcome, "", "", "the request may or may not have taken effect; it is safe to repeat with the same Idempotency-Key")
 	case kind == fsm.UnknownOutcome || kind == durablekeys.NotLeader:

@@ -40,10 +40,16 @@ type notices struct {
 }
 
 // noteEnd plans a notice for a request that has ended, if its receipt is the client's own and may have a large response.
-func (c *Client) noteEnd(r *request, response []byte, err error) {
+func (c *Client) noteEnd(r *request, isDeferred bool, response []byte, err error) {
 	mayBeLarge := entries.IsWorthDropping(response) || fsm.KindOf(err) == fsm.UnknownOutcome
 	if r.receipt.Number == 0 || !mayBeLarge || c.cluster.State().Level() < fsm.LevelProducts {
 		return
+	}
+
+	receipt := r.receipt
+	if isDeferred {
+		receipt.Request = r.id
+		receipt = *receipt.Late()
 	}
 
 	n := &c.notices
@@ -51,7 +57,7 @@ func (c *Client) noteEnd(r *request, response []byte, err error) {
 	defer n.mu.Unlock()
 
 	if len(n.list) < maxNotices {
-		n.list = append(n.list, notice{keyID{r.group, r.key}, r.receipt.Name, r.receipt.Number})
+		n.list = append(n.list, notice{keyID{r.group, r.key}, receipt.Name, receipt.Number})
 	}
 	if n.timer == nil {
 		n.timer = time.AfterFunc(noticeDelay, c.sendNotices)

@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net/http"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
+	"github.com/pacelinehq/paceline/internal/durablekeys/turnjson"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -24,19 +26,25 @@ type Config struct {
 	AlarmSender durablekeys.AlarmSender
 	// Observe, unless it is nil, gets the outcome of each turn once that is final. The turn's response waits for it.
 	Observe func(Outcome)
+
+	// [NewRunner] sets these, which the turns of all kinds share.
+	estimates *estimates
+	waiters   *waiters
 }
 
 // Runner runs the turns of the keys whose stored shards its node leads.
 type Runner struct {
-	cfg       Config
-	memory    requestMemory
-	counts    turnCounts
-	running   runningMessages
-	estimates estimates
+	cfg     Config
+	memory  requestMemory
+	counts  turnCounts
+	running runningMessages
 }
 
 // NewRunner returns a runner.
-func NewRunner(cfg Config) *Runner { return &Runner{cfg: cfg} }
+func NewRunner(cfg Config) *Runner {
+	cfg.estimates, cfg.waiters = &estimates{}, newWaiters()
+	return &Runner{cfg: cfg}
+}
 
 // Serve responds to the call of a [Client], or of another runner that delivers messages.
 func (r *Runner) Serve(ctx context.Context, call []byte) ([]byte, error) {
@@ -50,6 +58,7 @@ func (r *Runner) Serve(ctx context.Context, call []byte) ([]byte, error) {
 		group, key, ticket := readText(&in), readText(&in), in.Uint()
 		serve = func() answer {
 			r.cfg.Queue.Withdraw(group, key, ticket)
+			r.cfg.waiters.withdraw(keyID{group, key}, ticket)
 			return answer{}
 		}
 	case callsBatch:
@@ -69,15 +78,30 @@ func (r *Runner) Serve(ctx context.Context, call []byte) ([]byte, error) {
 
 func (r *Runner) serveRequest(ctx context.Context, q *request) answer {
 	t := &turn{Turn: entries.Turn{Key: q.key, StartBy: q.startBy}, cfg: &r.cfg, group: q.group, id: q.id, fields: q.fields}
-	t.mayOmitReceipt = q.mayOmitReceipt
-	t.estimates = &r.estimates
+	t.mayOmitReceipt, t.call = q.mayOmitReceipt, q.ticket
+	defer t.stopWaiting()
+
+	if err := r.runRequest(ctx, t, q); err != nil {
+		return answer{err: err}
+	}
+	if entries.IsDeferral(t.response) {
+		q.fields = nil
+		return t.awaitResponse(ctx, &q.receipt, q.deadline)
+	}
+
+	isStoredFailure := turnjson.IsFailure(t.response) && t.status < http.StatusInternalServerError // only a late response is
+	return answer{response: t.response, omitsReceipt: t.omitsReceipt, isAccepted: isStoredFailure}
+}
+
+// runRequest runs a request's turn in its key's queue, and waits for the commit.
+func (r *Runner) runRequest(ctx context.Context, t *turn, q *request) error {
 	k := keyID{group: q.group}
 	if q.receipt.Name != "" {
 		t.Cause, k.key = &q.receipt, q.key
 	}
 
 	if err := r.memory.enter(k, len(q.fields)); err != nil {
-		return answer{err: err}
+		return err
 	}
 	defer r.memory.leave(k, len(q.fields))
 
@@ -91,9 +115,9 @@ func (r *Runner) serveRequest(ctx context.Context, q *request) answer {
 	}
 
 	if err := r.finish(ctx, t, err); err != nil {
-		return answer{err: interrupted(ctx, err)}
+		return interrupted(ctx, err)
 	}
-	return answer{response: t.response, omitsReceipt: t.omitsReceipt}
+	return nil
 }
 
 // finish frees the key of a turn that has ended with an error or nil, waits for its commit, and counts it.

@@ -85,14 +85,14 @@ func (t *turn) checkShare(ctx context.Context, limit int) error {
 	}
 
 	k, now := keyID{t.group, t.Key}, t.cfg.Cluster.Now()
-	e := t.estimates.get(k)
+	e := t.cfg.estimates.get(k)
 	if !e.settles(t.lead, limit, now) {
 		size, err := t.measureReceipts(ctx)
 		if err != nil {
 			return err
 		}
 		e = estimate{Size: size, lead: t.lead, measured: now}
-		t.estimates.set(k, e)
+		t.cfg.estimates.set(k, e)
 	}
 
 	if e.Bytes >= limit {
@@ -119,6 +119,6 @@ func (t *turn) measureReceipts(ctx context.Context) (total durablekeys.Size, _ e
 // noteReceipt adds the receipt that a commit has written to its key's estimate.
 func (t *turn) noteReceipt() {
 	if receipt, is := t.Cause.(*entries.Receipt); is && receipt.IsClients() {
-		t.estimates.add(keyID{t.group, t.Key}, receipt.SizeOf(t.Key, t.response))
+		t.cfg.estimates.add(keyID{t.group, t.Key}, receipt.SizeOf(t.Key, t.response))
 	}
 }

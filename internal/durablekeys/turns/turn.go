@@ -1,6 +1,7 @@
 package turns
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"sync/atomic"
@@ -36,8 +37,9 @@ type turn struct {
 	mayOmitReceipt, omitsReceipt bool
 	// isDiscarded says that the turn's message was released while it ran. It then ends as if it had taken effect before.
 	isDiscarded atomic.Bool
-	// estimates is set for a request.
-	estimates *estimates
+	// call is the ticket of a [request]. waiter is set once that waits for a late response.
+	call   uint64
+	waiter *waiter
 
 	// keyspace and lead are those of a [Step]. The first step sets lead, and all later ones must have it.
 	keyspace uint64
@@ -123,7 +125,7 @@ func (t *turn) run(ctx context.Context) (err error) {
 // replay responds from a receipt. Only a client that has sent an Idempotency-Key learns of that.
 func (t *turn) replay(stored string) {
 	t.status = 0
-	if receipt, is := t.Cause.(*entries.Receipt); is && receipt.IsClients() {
+	if receipt, is := t.Cause.(*entries.Receipt); is && receipt.IsClients() && !entries.IsDeferral(stored) {
 		t.response = turnjson.AsReplay(stored)
 	} else {
 		t.response = []byte(stored)
@@ -190,7 +192,7 @@ func (t *turn) ask(ctx context.Context, view *entries.View) (*turnjson.Reply, er
 	var reply *turnjson.Reply
 	accept := func(text []byte) (status int, err error) {
 		if reply, err = turnjson.ParseReply(text, maxResponse); err == nil {
-			err = reply.Fit(view, onlyReads)
+			err = cmp.Or(t.fitLate(reply), reply.Fit(view, onlyReads))
 		}
 		if err != nil {
 			return http.StatusBadGateway, errBadReply(err)
@@ -210,6 +212,13 @@ func (t *turn) ask(ctx context.Context, view *entries.View) (*turnjson.Reply, er
 
 // commit applies a reply. It refuses one if the key has gone to an owner with the storage protocol, which may cache what it reads.
 func (t *turn) commit(ctx context.Context, view *entries.View, reply *turnjson.Reply) error {
+	if reply.Defers {
+		if err := t.startWaiting(); err != nil {
+			return err
+		}
+	}
+	defer t.noteResponses(reply.Respond) // after a refused commit, the calls only read in vain
+
 	return blameReply(t.apply(ctx, func(shard entries.Shard, now time.Time) (entries.Result, error) {
 		if owner := entries.OwnerOf(t.cfg.Cluster.State(), t.group, t.Key); owner != nil && !owner.Turns {
 			return entries.Result{}, fsm.Errorf(durablekeys.NoTurns, "", "", "the key has moved to a version without turns")

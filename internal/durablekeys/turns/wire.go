@@ -35,6 +35,8 @@ type request struct {
 	mayOmitReceipt bool
 	// ticket is random but never 0, and names this copy in its key's queue. A client's repeat has the same id.
 	ticket uint64
+	// deadline ends the wait for a late response.
+	deadline time.Time
 
 	watch *clientWatch // at the entry
 }
@@ -69,7 +71,7 @@ func (r *request) encode() []byte {
 	b = appendTexts(b, r.group, r.key, r.id, r.receipt.Name, r.receipt.Fingerprint)
 	b = appendNumbers(b, r.receipt.Number, uint64(r.receipt.Keep), uint64(r.startBy.UnixMilli()))
 	b = replica.AppendText(b, r.fields)
-	return appendNumbers(appendTexts(b, r.receipt.OtherFingerprint), numberOf(r.mayOmitReceipt), r.ticket)
+	return appendNumbers(appendTexts(b, r.receipt.OtherFingerprint), numberOf(r.mayOmitReceipt), r.ticket, uint64(r.deadline.UnixMilli()))
 }
 
 func (r *request) encodeWithdrawal() []byte {
@@ -80,8 +82,10 @@ func readRequest(in *replica.Reader) *request {
 	r := &request{group: readText(in), key: readText(in), id: readText(in)}
 	r.receipt = entries.Receipt{Name: readText(in), Fingerprint: readText(in), Number: in.Uint(), Keep: time.Duration(in.Uint())}
 	r.startBy, r.fields = readTime(in), in.Bytes()
+	r.receipt.Request, r.deadline = r.id, r.startBy
 	if len(in.B) > 0 { // release 0.7.0 ends here
 		r.receipt.OtherFingerprint, r.mayOmitReceipt, r.ticket = readText(in), in.Uint() != 0, in.Uint()
+		r.deadline = readTime(in)
 	}
 	return r
 }
@@ -136,6 +140,8 @@ type answer struct {
 	response []byte
 	// omitsReceipt says that the response only asks for another request, and has left no receipt.
 	omitsReceipt bool
+	// isAccepted says that the request's deferral is committed. A response beside it is final, whatever its status.
+	isAccepted bool
 	// isReleased, delivered and crashed are those of an [entries.BatchOutcome]. They count beside an error too.
 	isReleased bool
 	delivered  int
@@ -152,7 +158,7 @@ func (a *answer) encode() []byte {
 	}
 
 	b := appendNumbers(make([]byte, 0, 16+len(failure)+len(a.response)), numberOf(a.isReleased), uint64(a.delivered))
-	return appendNumbers(replica.AppendText(replica.AppendText(b, failure), a.response), uint64(a.crashed), numberOf(a.omitsReceipt))
+	return appendNumbers(replica.AppendText(replica.AppendText(b, failure), a.response), uint64(a.crashed), numberOf(a.omitsReceipt), numberOf(a.isAccepted))
 }
 
 // answerOf decodes the result of a call.
@@ -171,6 +177,7 @@ func answerOf(raw []byte, err error) answer {
 	a.response, a.crashed = in.Bytes(), durablekeys.ReleaseID(in.Uint())
 	if len(in.B) > 0 { // release 0.7.0 ends here
 		a.omitsReceipt = in.Uint() != 0
+		a.isAccepted = in.Uint() != 0
 	}
 
 	if in.Bad {

@@ -33,6 +33,8 @@ type world struct {
 
 	// before, if it is set, is called in each run. Its error takes the place of the reply.
 	before atomic.Pointer[func(ctx context.Context, t turn) error]
+	// program, if it is set, takes the place of the usual one.
+	program atomic.Pointer[durablekeys.TurnSender]
 	// loses, if it is set, says whether the answer of a call for a key's leader is lost.
 	loses atomic.Pointer[func(key string) bool]
 	// freeDisk is the space that each node's disk reports.
@@ -167,6 +169,13 @@ type state struct {
 
 // SendTurn implements [durablekeys.TurnSender].
 func (w *world) SendTurn(ctx context.Context, run *durablekeys.Run) error {
+	if other := w.program.Load(); other != nil {
+		return (*other).SendTurn(ctx, run)
+	}
+	return w.runUsual(ctx, run)
+}
+
+func (w *world) runUsual(ctx context.Context, run *durablekeys.Run) error {
 	var t turn
 	if err := json.Unmarshal(run.JSON, &t); err != nil {
 		w.t.Errorf("the turn %s: %v", run.JSON, err)

@@ -38,6 +38,8 @@ type TurnStats struct {
 	Discarded, OnLostState int
 	// Ordered counts the pairs of messages whose order was checked, and Overtaking those in which the later had to come first.
 	Ordered, Overtaking int
+	// Late counts the late responses that clients have got, by the kind of turn that gave them: request, message and alarm.
+	Late [len(responders)]int
 	// Repairs counts the operator's repairs that have changed a key: set, delete, ring, cancel, retry and discard.
 	Repairs [len(repairActions)]int
 }
@@ -59,6 +61,9 @@ func (s *TurnStats) add(o TurnStats) {
 	s.OnLostState += o.OnLostState
 	s.Ordered += o.Ordered
 	s.Overtaking += o.Overtaking
+	for n, count := range o.Late {
+		s.Late[n] += count
+	}
 	for n, count := range o.Repairs {
 		s.Repairs[n] += count
 	}
@@ -87,6 +92,7 @@ func (r *Report) checkTurns() {
 	c.checkRuns()
 	c.checkEffects()
 	c.checkMessages()
+	c.checkOrders()
 	r.Violations = append(r.Violations, slices.Sorted(maps.Values(c.firstViolations))...)
 
 	for _, key := range slices.Sorted(maps.Keys(c.lastReads)) {

@@ -181,6 +181,8 @@ type turnHistory struct {
 	runs  []*turnRun
 	// lastReads has the run of each key's last read. It is nil unless all keys were read.
 	lastReads map[string]*turnRun
+	// orders are the deferred requests, which have keys of their own.
+	orders []*order
 }
 
 func (h *turnHistory) addCall(c *turnCall) {

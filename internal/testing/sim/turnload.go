@@ -37,6 +37,7 @@ type turnLoad struct {
 	*durableService
 	history  turnHistory
 	operator operator
+	desks    desks
 	// replies is for a planted bug.
 	replies sync.Map
 }
@@ -44,12 +45,13 @@ type turnLoad struct {
 func newTurnLoad(w *World) *turnLoad {
 	t := &turnLoad{durableService: w.service}
 	t.operator.t = t
+	t.desks.t = t
 	w.customize = func(m *machine, _ *config.Config, env *node.Environment) {
 		_, epoch := m.process()
 		proxy := turnProxy{t, keyRouter{m, epoch}}
 		env.TurnSender, env.AlarmSender = proxy, proxy
 		env.InternalPorts = openPorts{m}
-		env.WrapTurnStore = func(s turns.Store) turns.Store { return t.plantInStore(flakyStore{s, t}) }
+		env.WrapTurnStore = func(s turns.Store) turns.Store { return t.plantInStore(flakyStore{t.desks.plant(s), t}) }
 	}
 	return t
 }
@@ -59,6 +61,7 @@ func (t *turnLoad) run(ctx context.Context) {
 	if t.hasOperator() {
 		t.requests.Go(func() { t.operator.run(ctx) })
 	}
+	t.requests.Go(func() { t.desks.run(ctx) })
 	t.operate(ctx, t.sendRequests)
 }
 
@@ -198,6 +201,8 @@ func (t *turnLoad) finish(ctx context.Context) {
 	if len(left) > 0 {
 		t.w.violate(nothingIsLeft, "%s after the cluster has converged, %d entries never expire, among them %q", alarmsEndWithin, len(left), left[:min(len(left), 5)])
 	}
+
+	t.desks.readLast()
 
 	lastReads := map[string]*turnRun{}
 	for _, key := range t.history.keys() {

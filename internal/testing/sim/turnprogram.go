@@ -44,6 +44,9 @@ func (p turnProxy) SendTurn(ctx context.Context, turn *durablekeys.Run) error {
 	if isTicket(turn.Key) {
 		handle = p.t.operator.handle
 	}
+	if isDesk(turn.Key) {
+		handle = p.t.desks.handle
+	}
 	r, reply, err := handle(p.m.name, p.t.plantInTurn(turn.JSON))
 	if err != nil {
 		p.t.w.violate(turnsAreWellFormed, "%v: %s", err, turn.JSON)

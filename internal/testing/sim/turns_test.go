@@ -37,6 +37,7 @@ func TestTurns(t *testing.T) {
 	t.Logf("%d seeds, %d faults, %d and %d layouts: %+v", seeds, sum.Faults, sum.Durable.MapLayouts, sum.Durable.DataLayouts, s)
 
 	common := min(slices.Min(s.Repairs[:]), s.Requests, s.Timers, s.Alarms, s.Reads, s.Refusals, s.Failures, s.Replays, s.Reused, s.Errors, s.UnknownApplied, s.Discarded, s.Overtaking)
+	common = min(common, slices.Min(s.Late[:]))
 	rare := min(s.OnLostState, sum.Durable.MapLayouts, sum.Durable.DataLayouts)
 	isCaseMissed := (seeds >= 2 && common == 0) || (seeds >= 20 && rare == 0)
 	if !t.Failed() && isCaseMissed {
@@ -66,10 +67,13 @@ var plantedInTurns = map[sim.Bug][]string{
 	sim.BugChangingID:       {"a turn has one ID"},
 	sim.BugRepeatedRepair:   {"a repair has exactly its effect"},
 	sim.BugRetryDiscards:    {"a repair has exactly its effect"},
+
+	sim.BugEarlyLateResponse: {"a late response comes from a committed turn"},
+	sim.BugSecondResponse:    {"a deferred request has one response"},
 }
 
 // needLostLeader are the bugs that show only when a leader loses writes.
-var needLostLeader = []sim.Bug{sim.BugEarlyResponse, sim.BugDirtyRead, sim.BugEarlyMessage, sim.BugLostLeadersState}
+var needLostLeader = []sim.Bug{sim.BugEarlyResponse, sim.BugDirtyRead, sim.BugEarlyMessage, sim.BugLostLeadersState, sim.BugEarlyLateResponse}
 
 // plantedTurnOptions returns a run in which a bug has many occasions to show.
 func plantedTurnOptions(bug sim.Bug, seed int) sim.Options {

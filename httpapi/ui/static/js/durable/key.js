@@ -15,7 +15,7 @@ import { addValue, cancelAlarm, deleteKey, deleteValue, discardAllMessages, disc
  * @typedef {{ nextTry?: string, failures?: number, lastError?: string }} Tries
  * @typedef {Tries & { at: string }} Alarm
  * @typedef {Tries & { id: string, to: string, toBase64?: string, json: string, due: string }} Message
- * @typedef {{ receipts?: number, receiptBytes?: number, messages?: number, messageBytes?: number }} Sizes
+ * @typedef {{ receipts?: number, receiptBytes?: number, deferred?: number, messages?: number, messageBytes?: number }} Sizes
  * @typedef {Sizes & { revision: number, count: number, bytes: number, alarm?: Alarm, paused?: boolean, values: Value[], next?: string }} KeyState
  * @typedef {{ items: Message[], next?: string }} Messages
  * @typedef {{ name: Name, valueCursor: string, messageCursor: string }} Opened a key, and the pages of it that are shown
@@ -61,6 +61,7 @@ export function keyPage(k, opened, open) {
       body.paused && h('p', { id: 'key-paused', class: 'short' }, 'This key is paused. The messages to it and its alarm wait.'),
       h('dl', { class: 'facts' }, fact('Owner', owner(k, name)), fact('Revision', body.revision === 0 ? '–' : num(body.revision)),
         fact('Size', bytes(body.bytes)), sizeFact('Receipts', sizes?.receipts, sizes?.receiptBytes),
+        sizes?.deferred ? fact('Deferred requests', num(sizes.deferred)) : false,
         sizeFact('Waiting messages', sizes?.messages, sizes?.messageBytes), fact('Read at', stamp(stored.at))),
       alarmPart(target, body.alarm),
       valuesPart(target, body, opened, open),
