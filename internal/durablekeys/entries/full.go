@@ -46,15 +46,18 @@ func (h head) alarms() int {
 	return 1
 }
 
-// admission returns [Result.IsUpkeep] and [Result.Exchange] for a turn whose effects the key has.
-func (t *Turn) admission(k *key, e *Effects, response []byte) (isUpkeep bool, exchange Exchange) {
+// admission returns [Result.IsUpkeep] and [Result.Exchange] for a turn whose effects the key has. lateBytes is what counts
+// of its late responses.
+func (t *Turn) admission(k *key, e *Effects, response []byte, lateBytes int) (isUpkeep bool, exchange Exchange) {
 	sends := len(e.Send) > 0
 	if _, isRequest := t.Cause.(*Receipt); isRequest {
-		return k.result.IsUpkeep && !sends && len(response) <= smallResponse, NoExchange
+		return k.result.IsUpkeep && !sends && !e.Defers && lateBytes == 0 && len(response) <= smallResponse, NoExchange
 	}
 
-	_, isMessage := t.Cause.(Message)
-	switch b := t.balanceOf(k, e); {
+	b := t.balanceOf(k, e)
+	b.bytes += lateBytes
+
+	switch _, isMessage := t.Cause.(Message); {
 	case isMessage && !sends && b.isAboutEven():
 		return true, NoExchange
 	case !b.isEven():

@@ -45,18 +45,15 @@ func (k *key) storeDeferral(r *Receipt, stored storedReceipt) {
 	k.storeReceipt(r, stored)
 }
 
-// respond writes a turn's late responses, and keeps a full store from accepting a deferral or more than a small response.
-func (k *key) respond(e *Effects) {
-	written := 0
-	for _, late := range e.Respond {
+// respond writes a turn's late responses, and returns by how many bytes they exceed a small response each. A full store does
+// not count the rest, because it accepts no deferral: each waiting receipt grows only once.
+func (k *key) respond(list []durablekeys.LateResponse) (excess int) {
+	for _, late := range list {
 		if k.storeResponse(ClientReceipt+late.To, late.Response) || k.storeResponse(lateReceipt+late.To, late.Response) {
-			written += len(late.Response)
+			excess += max(0, len(late.Response)-smallResponse)
 		}
 	}
-
-	if e.Defers || written > smallResponse {
-		k.result.IsUpkeep, k.result.Exchange = false, NoExchange
-	}
+	return excess
 }
 
 // storeResponse writes a response into a receipt, and reports whether that was waiting for one. It skips a damaged receipt,

@@ -249,8 +249,8 @@ func (t *Turn) Commit(shard Shard, seen Version, e *Effects, response []byte, no
 		}
 	}
 
-	k.result.IsUpkeep, k.result.Exchange = t.admission(k, e, response)
-	k.respond(e)
+	lateBytes := k.respond(e.Respond)
+	k.result.IsUpkeep, k.result.Exchange = t.admission(k, e, response, lateBytes)
 	return k.result, nil
 }
 

@@ -412,16 +412,21 @@ func TestLateResponsesCountInTheirKeysShare(t *testing.T) {
 	})
 }
 
+// overfill stores twice as much as the quota that it then sets.
+func (w *world) overfill() {
+	for _, key := range numbers(20) {
+		w.post(key, fmt.Sprintf(`{"values": {"x": %q}}`, strings.Repeat("x", 100_000)))
+	}
+	w.changeData(func(k *fsm.Keyspace) { k.QuotaMiB = 1 })
+	pass(10 * time.Second)
+}
+
 func TestAFullStoreAcceptsOnlySmallLateResponses(t *testing.T) {
 	withWorld(t, func(_ *testing.T, w *world) {
 		w.want(w.post("a", `{"values": {"x": 1, "y": 1}}`), "200 1")
 		id, result := w.await("a", withID)
 		w.want(<-result, accepted)
-		for _, key := range numbers(20) {
-			w.post(key, fmt.Sprintf(`{"values": {"x": %q}}`, strings.Repeat("x", 100_000)))
-		}
-		w.changeData(func(k *fsm.Keyspace) { k.QuotaMiB = 1 })
-		pass(10 * time.Second)
+		w.overfill()
 
 		small := strings.Repeat("x", 500)
 		const deletes = `{"values": {"x": null}, `
@@ -430,6 +435,36 @@ func TestAFullStoreAcceptsOnlySmallLateResponses(t *testing.T) {
 		w.want(w.post("a", deletes+responds(id, 200, small)[1:]), "200 2")
 		w.want(w.post("a", defers, withID), "200 "+small)
 	})
+}
+
+func TestAFullStoreDrainsMessagesThatRespond(t *testing.T) {
+	for _, c := range []struct {
+		name           string
+		clients, bytes int
+		// padding is the size of the message, and waitingAfter the number of messages at the end.
+		padding, waitingAfter int
+	}{
+		{name: "many small responses", clients: 4, bytes: 500},
+		{name: "a response that its message pays for", clients: 1, bytes: 20_000, padding: 20_000},
+		{name: "a response that nothing pays for", clients: 1, bytes: 20_000, waitingAfter: 1},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			withWorld(t, func(_ *testing.T, w *world) {
+				var list []string
+				for n := range c.clients {
+					id, result := w.await("a", idOf(n))
+					w.want(<-result, accepted)
+					list = append(list, fmt.Sprintf(`{"to": %q, "text": %q}`, id, strings.Repeat("x", c.bytes)))
+				}
+				w.want(w.post("b", fmt.Sprintf(`{"send": [{"to": "a", "delay": 20, "body": %q}]}`, strings.Repeat("x", c.padding))), "200 1")
+				w.overfill()
+
+				w.useProgram(senderFunc(func(*durablekeys.Run) string { return `{"respond": [` + strings.Join(list, ",") + `]}` }))
+				pass(20 * time.Second)
+				w.want(fmt.Sprint(w.stored("m")), fmt.Sprint(c.waitingAfter))
+			})
+		})
+	}
 }
 
 func TestRepliesThatCannotDeferOrRespond(t *testing.T) {
