@@ -136,7 +136,7 @@ func (c *Client) repeat(ctx context.Context, r *request, h *history, wait time.D
 		now := c.cluster.Now()
 		goesOn, rest := h.allowsRepeat(a.err) && !now.After(lastStart), pause
 		h.isAccepted = h.isAccepted || a.isAccepted
-		if h.isAccepted && a.err != nil { // no error can refuse it any more
+		if h.outlasts(a.err) {
 			goesOn = now.UnixMilli() < r.deadline.UnixMilli() && !r.watch.hasSeenItLeave()
 			if !isTransient(a.err) {
 				rest = max(pause, rereadEvery-now.Sub(began))
@@ -175,6 +175,12 @@ func (h *history) allowsRepeat(err error) bool {
 		return h.lostRuns < maxLostRuns
 	}
 	return isTransient(err)
+}
+
+// outlasts reports whether a request goes on until its deadline after an error. None refuses a deferred request. A lost leader
+// cannot say that it has deferred one, and the repeats of all that have waited there may fill the next leader's queue.
+func (h *history) outlasts(err error) bool {
+	return err != nil && (h.isAccepted || (h.isUnknown && fsm.KindOf(err) == fsm.Exhausted))
 }
 
 // isTransient reports whether an error says only that the store has no leader, or takes no writes, at the moment.

@@ -270,6 +270,30 @@ func TestNoErrorRefusesAnAcceptedRequest(t *testing.T) {
 	}
 }
 
+// The entry has not heard of the deferral if the leader is lost, and all repeats reach the next one together.
+func TestWaitingRequestsOutlastAFullQueueAtTheNextLeader(t *testing.T) {
+	withWorld(t, func(_ *testing.T, w *world) {
+		large := fmt.Sprintf(`{"defer": true, "body": null, "unlessSet": %q}`, strings.Repeat("x", 900<<10))
+		var list []string
+		var results []<-chan string
+		for range 22 {
+			results = append(results, w.beginAt(w.entry("a"), "a", large))
+			list = append(list, fmt.Sprintf(`{"to": %q, "text": "late"}`, w.lastID("a")))
+		}
+
+		for name := range w.Nodes() {
+			w.delayCalls(name, 200*time.Millisecond)
+		}
+		w.kill(w.leader("a"))
+		pass(20 * time.Second)
+
+		w.want(w.post("a", `{"respond": [`+strings.Join(list, ",")+`]}`), "200 23")
+		for _, result := range results {
+			w.want(<-result, "200 late")
+		}
+	})
+}
+
 func TestAnEntryOfTheFirstFormatWaitsToo(t *testing.T) {
 	withWorld(t, func(_ *testing.T, w *world) {
 		n := w.Nodes()["n1"]
