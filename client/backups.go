@@ -110,6 +110,8 @@ type RestoreOptions struct {
 	SkipDumpCheck []string
 	// Again permits the backup that the cluster has restored last.
 	Again bool
+	// Force permits the data of durable keys without that of the groups with which they exchange messages.
+	Force bool
 	// FenceAbove is a fencing number that all new ones must exceed.
 	FenceAbove uint64
 	// DryRun changes nothing, and reports what the restore would change.
@@ -205,7 +207,7 @@ func (c *Client) RestoreBackup(ctx context.Context, file io.Reader, o RestoreOpt
 		"keepLive": {strconv.FormatBool(o.KeepLive)}, "again": {strconv.FormatBool(o.Again)}, "fenceAbove": {strconv.FormatUint(o.FenceAbove, 10)},
 	}
 	setGiven(query, map[string][]string{"replace": o.Replace, "only": o.Only, "loadBeforeStart": o.LoadBeforeStart, "skipDumpCheck": o.SkipDumpCheck})
-	setTrue(query, map[string]bool{"dryRun": o.DryRun, "allowUnisolated": o.AllowUnisolated})
+	setTrue(query, map[string]bool{"dryRun": o.DryRun, "allowUnisolated": o.AllowUnisolated, "force": o.Force})
 	if o.As != "" {
 		query.Set("as", o.As)
 	}

@@ -51,6 +51,8 @@ type FailingMessage struct {
 	To string `json:"to"`
 	// ToBase64 is the base64-encoded key, if it is not text. To then has U+FFFD for each invalid byte.
 	ToBase64 string `json:"toBase64,omitempty"`
+	// ToGroup is the receiver's group, if it is another one.
+	ToGroup string `json:"toGroup,omitempty"`
 	// Due is when the message was first due.
 	Due time.Time `json:"due"`
 	// NextTry is when it is delivered again.

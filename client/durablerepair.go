@@ -45,6 +45,8 @@ type DurableChange struct {
 	To string `json:"to,omitempty"`
 	// ToBase64 is the base64-encoded receiver, if it is not text. It takes the place of to.
 	ToBase64 string `json:"toBase64,omitempty"`
+	// ToGroup is that receiver's group, if it is another one.
+	ToGroup string `json:"toGroup,omitempty"`
 	// Message is the ID of the one message to discard; omitted for all.
 	Message string `json:"message,omitempty"`
 }
@@ -69,6 +71,8 @@ type DurableMessage struct {
 	To string `json:"to"`
 	// ToBase64 is the base64-encoded key, if it is not text. To then has U+FFFD for each invalid byte.
 	ToBase64 string `json:"toBase64,omitempty"`
+	// ToGroup is the receiver's group, if it is another one.
+	ToGroup string `json:"toGroup,omitempty"`
 	// JSON is its body as text, so that no decoder rounds its numbers.
 	JSON string `json:"json"`
 	// Due is when it is, or was, first due.

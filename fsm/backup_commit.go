@@ -24,6 +24,8 @@ type CommitBackup struct {
 	Again bool `json:"again,omitempty"`
 	// Loads are the groups whose dumps will be loaded.
 	Loads []PlannedLoad `json:"loads,omitempty"`
+	// Force permits keyspaces without those that are linked to them. It is used from [LevelProducts] on.
+	Force bool `json:"force,omitempty"`
 }
 
 // PlannedLoad is a group that gets new volumes for its dump.
@@ -67,6 +69,9 @@ func (c CommitBackup) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 	if err := c.checkState(tx.State); err != nil {
+		return nil, err
+	}
+	if err := c.checkLinks(tx.State); err != nil {
 		return nil, err
 	}
 

@@ -111,6 +111,8 @@ func (tx *Tx) switchKeyspace(staged *Keyspace) {
 	k := *staged
 	k.Name = staged.Staged.Name
 	k.Staged = nil
+	live, _ := tx.Keyspaces.Get(k.Name)
+	k.keepLinks(live)
 
 	rows := collect(tx.Replicas.Prefix(staged.Name + "/"))
 	tx.dropKeyspace(staged.Name)

@@ -255,8 +255,8 @@ func (c PutGroup) Apply(tx *Tx) (any, error) {
 	if err == nil {
 		err = tx.followDurableRoute(g.Name)
 	}
-	if err == nil && tx.pending == nil { // an apply checks ports and links after its last write
-		err = cmp.Or(tx.checkNewPorts(ports), tx.checkReleases(g))
+	if err == nil && tx.pending == nil { // an apply does all this after its last write
+		err = cmp.Or(tx.checkNewPorts(ports), tx.checkReleases(g), tx.linkSenders(g.Name))
 	}
 	if err == nil && len(c.Policies) > 0 {
 		err = tx.putPolicySet(g, c.Policies)

@@ -125,6 +125,9 @@ type Keyspace struct {
 	// AlarmsPaused holds back the alarms and messages of the durable keys that the keyspace stores. Those that become due are delivered
 	// when it is turned off. The restore of another cluster's backup turns it on.
 	AlarmsPaused bool `json:"alarmsPaused,omitempty"`
+	// Linked are the groups that may send messages to these durable keys, or once could. Their data is backed up, restored
+	// and deleted together with this keyspace. It is ignored in requests.
+	Linked []string `json:"linked,omitempty"`
 	// Staged is set while a restore or a reshard fills the keyspace under a temporary name. It is ignored in requests.
 	Staged *Staging `json:"staged,omitempty"`
 	// Generation identifies the layout; 0 if no reshard has replaced the first one. It is ignored in requests.
@@ -146,7 +149,7 @@ var keyspaceTable = tableSpec[Keyspace]{
 
 var keyspaceKind = declare(kindSpec[Keyspace]{
 	name: KindKeyspace, path: "/v1/keyspaces/{keyspace}", role: RoleDeployer, level: LevelCanaries,
-	status:   []string{"id", "durable", "grows", "firstShards", "generation", "kept", "reshard", "createdAt", "updatedAt", "revision"},
+	status:   []string{"id", "durable", "linked", "grows", "firstShards", "generation", "kept", "reshard", "createdAt", "updatedAt", "revision"},
 	table:    &keyspaceTable,
 	rows:     func(s *State) *Table[Keyspace] { return &s.Keyspaces },
 	commands: []commandEntry{entry[PutKeyspace](), entry[DeleteKeyspace]()},
@@ -539,6 +542,8 @@ func (tx *Tx) growKeyspaces() {
 type DeleteKeyspace struct {
 	Keyspace   string  `json:"keyspace"`
 	IfRevision *uint64 `json:"ifRevision,omitempty"`
+	// Force permits a keyspace that is linked to others. It is used from [LevelProducts] on.
+	Force bool `json:"force,omitempty"`
 }
 
 // Name implements [Command].
@@ -559,7 +564,11 @@ func (c DeleteKeyspace) Apply(tx *Tx) (any, error) {
 	if err := tx.checkDeletesDurable(k); err != nil {
 		return nil, err
 	}
+	if err := tx.checkDeletesLinked(k); err != nil && !c.Force {
+		return nil, err
+	}
 	tx.dropKeyspace(k.Name)
+	tx.unlinkDeleted(k)
 	return k, nil
 }
 
@@ -598,7 +607,8 @@ func (tx *Tx) keepKeyspaces(before *State) {
 	for _, k := range before.Keyspaces.All() {
 		if k.IsStored() {
 			delPrefix(tx, &tx.State.Shards, k.Name+"/")
-			edit(tx, &tx.State.Keyspaces, k, func(*Keyspace) {})
+			saved, _ := tx.Keyspaces.Get(k.Name)
+			edit(tx, &tx.State.Keyspaces, k, func(k *Keyspace) { k.keepLinks(saved) })
 		}
 	}
 }

@@ -54,8 +54,11 @@ func (s *State) hasDurableKeys(group string) bool {
 	return exists && !g.Deleting && g.Service.IsDurable()
 }
 
-// nameDurableRoute gives a durable route the name of its shard map.
+// nameDurableRoute gives a durable route the name of its shard map, and omits an empty list of senders.
 func nameDurableRoute(g *Group) {
+	if r := g.shardRoute(); r != nil && r.Senders != nil && len(*r.Senders) == 0 {
+		editShardRoute(g, func(r *ShardRoute) { r.Senders = nil })
+	}
 	if g.Service.IsDurable() && g.Service.RouteByShard.Keyspace == "" {
 		editShardRoute(g, func(r *ShardRoute) { r.Keyspace = g.Name })
 	}
@@ -114,9 +117,9 @@ func (tx *Tx) dropDurableMap(group string) {
 // nil for a new keyspace.
 func (tx *Tx) markDurable(k, old *Keyspace) error {
 	if old != nil {
-		k.Durable = old.Durable
+		k.Durable, k.Linked = old.Durable, old.Linked
 	} else {
-		k.Durable = tx.durableGroupOf(k.Name)
+		k.Durable, k.Linked = tx.durableGroupOf(k.Name), nil
 	}
 	if !k.IsDurable() {
 		return nil
@@ -247,4 +250,5 @@ func (i *PlanItem) explainDurable(s *State, old *Group, hadData bool) {
 	case wasDurable && !isDurable && hadData:
 		i.say("its durable keys stay, and their alarms wait; to delete them: paceline keyspace delete %s", data)
 	}
+	i.explainSenders(s, old)
 }

@@ -70,6 +70,9 @@ func (c ApplyDescriptions) Apply(tx *Tx) (any, error) {
 		if !a.keepsDesired(p) {
 			tx.keepSize(p.Group.Name)
 		}
+		if err := tx.linkSenders(p.Group.Name); err != nil {
+			return nil, locate(err, Ref{KindGroup, p.Group.Name})
+		}
 	}
 	for _, before := range ports {
 		if err := tx.checkNewPorts(before); err != nil {

@@ -24,6 +24,9 @@ type ShardRoute struct {
 	// IdempotencyTTL is for how long a turn's response is kept for a request that repeats its Idempotency-Key; 10m by
 	// default, and at most 30 days. The responses take memory, as the keys do.
 	IdempotencyTTL Duration `json:"idempotencyTTL,omitzero"`
+	// Senders names up to 64 other groups whose turns may send messages to these keys; none by default. The program gets
+	// them if its version handles "groups". It requires feature level 16.
+	Senders *[]string `json:"senders,omitempty"` // a pointer keeps the type comparable
 }
 
 const maxIdempotencyTTL = 30 * 24 * time.Hour
@@ -47,6 +50,7 @@ func (s *Service) validateShardRoute(f *fieldErrors) {
 	f.span(field+".wait", r.Wait, 24*time.Hour)
 	f.span(field+".idempotencyTTL", r.IdempotencyTTL, maxIdempotencyTTL)
 	s.validateAlarms(f)
+	r.validateSenders(f)
 
 	strategy := s.Stickiness.Strategy
 	f.check(strategy != StickyTable && strategy != StickyHash, field, "cannot be combined with sticky or hash sessions, which choose an instance too; use shared sessions")

@@ -35,6 +35,8 @@ type bank struct {
 	key peer.Secret
 
 	stopNode map[string]func()
+	// hasBranch puts the accounts with odd numbers into a second group.
+	hasBranch atomic.Bool
 	// credits counts the runs for messages, and slowest is the longest time that a payment has taken.
 	credits, slowest atomic.Int64
 }
@@ -107,7 +109,7 @@ func (b *bank) SendTurn(_ context.Context, run *durablekeys.Run) error {
 		return err
 	}
 
-	reply := fmt.Sprintf(`{"values": {"to%s": %d}, "send": [{"to": %[1]q, "body": 1}]}`, turn.Text, turn.Values["to"+turn.Text]+1)
+	reply := fmt.Sprintf(`{"values": {"to%s": %d}, "send": [{"to": %[1]q, "group": %[3]q, "body": 1}]}`, turn.Text, turn.Values["to"+turn.Text]+1, b.groupOf(turn.Text))
 	if turn.From != "" {
 		b.credits.Add(1)
 		reply = fmt.Sprintf(`{"values": {"from%s": %d}}`, turn.From, turn.Values["from"+turn.From]+1)
@@ -124,7 +126,7 @@ func (b *bank) keepPaying() (stop func()) {
 	return b.spawn(3, func(ctx context.Context) {
 		for async.Sleep(ctx, 20*time.Millisecond) {
 			from, to, began := strconv.Itoa(rand.N(accounts)), strconv.Itoa(rand.N(accounts)), time.Now()
-			_, _ = client.TakeTurn(ctx, "bank", from, []byte("POST / HTTP/1.1\r\n"), []byte(to), nil) // the books tell what has happened
+			_, _ = client.TakeTurn(ctx, b.groupOf(from), from, []byte("POST / HTTP/1.1\r\n"), []byte(to), nil) // the books tell what has happened
 			b.slowest.Store(max(b.slowest.Load(), int64(time.Since(began))))
 		}
 	})
@@ -134,7 +136,7 @@ func (b *bank) keepPaying() (stop func()) {
 func (b *bank) checkBooks() {
 	books := map[string]int{}
 	for account := range accounts {
-		details, err := b.Nodes()["n1"].Store.DurableKeys().Inspect(b.t.Context(), "bank", strconv.Itoa(account), durablekeys.Query{})
+		details, err := b.Nodes()["n1"].Store.DurableKeys().Inspect(b.t.Context(), b.groupOf(strconv.Itoa(account)), strconv.Itoa(account), durablekeys.Query{})
 		if err != nil {
 			b.t.Fatal(err)
 		}

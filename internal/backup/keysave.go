@@ -2,8 +2,11 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/backup/archive"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
@@ -16,34 +19,57 @@ const maxLostCuts = 4
 // shardReader passes the pages of a shard to take.
 type shardReader func(ctx context.Context, shard int, take func([]*store.Entry) error) error
 
-// saveKeyspace saves a keyspace. It begins again when the layout changes or a cut is lost, so that the file has all of one.
+// saveKeyspace saves a keyspace alone. It begins again when the layout changes or a cut is lost, so that the file has all of one.
 func (v *saver) saveKeyspace(ctx context.Context, k *fsm.Keyspace) error {
 	for lostCuts := 0; ; {
-		omitted := len(v.Summary.LeftOut)
-		var failure error
-		err := v.saveOrNote(ctx, archive.Keyspace+k.Name, func(ctx context.Context, w *partWriter) error {
-			failure = v.copyKeyspace(ctx, w, k)
-			return failure
-		})
+		failure, err := v.writeKeyspace(ctx, k, func(ctx context.Context, w *partWriter) error { return v.copyKeyspace(ctx, w, k) })
 		if err != nil || failure == nil {
 			return err
 		}
 
-		now, exists := v.cfg.Cluster.State().Keyspaces.Get(k.Name)
-		switch {
-		case exists && now.IsLaterLayoutOf(k):
+		switch now := v.newestLayout(k); {
+		case now != k:
 			k = now
 		case fsm.KindOf(failure) == turns.CutLost && lostCuts < maxLostCuts:
 			lostCuts++
 		default:
 			return nil
 		}
+	}
+}
 
-		v.Summary.LeftOut = v.Summary.LeftOut[:omitted]
+// newestLayout returns a keyspace's present row if it has a later layout, and otherwise the keyspace itself.
+func (v *saver) newestLayout(k *fsm.Keyspace) *fsm.Keyspace {
+	if now, exists := v.cfg.Cluster.State().Keyspaces.Get(k.Name); exists && now.IsLaterLayoutOf(k) {
+		return now
+	}
+	return k
+}
+
+// writeKeyspace writes a section for a keyspace, in the place of any earlier one. failure is that of fill, and is noted in
+// the summary. err ends the backup.
+func (v *saver) writeKeyspace(ctx context.Context, k *fsm.Keyspace, fill func(context.Context, *partWriter) error) (failure, err error) {
+	name := archive.Keyspace + k.Name
+	_, isWritten := v.cutOf[k.Name]
+	v.cutOf[k.Name] = noCut
+
+	if first, _ := v.state.Keyspaces.Get(k.Name); !isWritten && first != k { // a layout must follow a section
+		_ = v.file.Section(name, func() error { return errors.New("resharded") }) // the next write reports the file's error
+		isWritten = true
+	}
+	if isWritten {
+		v.Summary.Parts = slices.DeleteFunc(v.Summary.Parts, func(p client.BackupPart) bool { return p.Name == name })
+		v.Summary.LeftOut = slices.DeleteFunc(v.Summary.LeftOut, func(o client.BackupOmission) bool { return o.Name == name })
 		if err := v.file.WriteLayout(k); err != nil {
-			return err
+			return nil, err
 		}
 	}
+
+	err = v.saveOrNote(ctx, name, func(ctx context.Context, w *partWriter) error {
+		failure = fill(ctx, w)
+		return failure
+	})
+	return failure, err
 }
 
 // copyKeyspace reads each shard when it reaches it. Those of durable keys come from one cut, because of their messages.
@@ -58,14 +84,14 @@ func (v *saver) copyKeyspace(ctx context.Context, w *partWriter, k *fsm.Keyspace
 	}
 
 	stopWaiting := v.reportIfLate("the shards of keyspace/" + k.Name)
-	cut, err := v.cfg.Store.Turns().Cut(ctx, k)
+	cuts, err := v.cfg.Store.Turns().Cut(ctx, k)
 	stopWaiting()
 	if err != nil {
 		return err
 	}
 
-	defer cut.Close()
-	return v.copyShards(ctx, w, k, cut.ReadShard)
+	defer cuts[0].Close()
+	return v.copyShards(ctx, w, k, cuts[0].ReadShard)
 }
 
 func (v *saver) copyShards(ctx context.Context, w *partWriter, k *fsm.Keyspace, read shardReader) error {

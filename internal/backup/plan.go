@@ -99,7 +99,7 @@ func newPlan(b *archive.Contents, live *fsm.State, o client.RestoreOptions, now 
 	if err := p.checkNotRepeated(b, live); err != nil {
 		return nil, err
 	}
-	return p, p.check(b, live)
+	return p, cmp.Or(p.check(b, live), p.checkLinks(b, live, o.Force))
 }
 
 // checkOptions refuses options that contradict each other, or name what the backup does not offer.

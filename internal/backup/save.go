@@ -36,7 +36,7 @@ func (s *Service) Save(ctx context.Context, w io.Writer, o client.BackupOptions,
 		return nil, err
 	}
 
-	v := &saver{Service: s, state: st.WithoutCopies().WithServingVersions(), file: file, exclude: o.Exclude, progress: progress}
+	v := &saver{Service: s, state: st.WithoutCopies().WithServingVersions(), file: file, exclude: o.Exclude, progress: progress, cutOf: map[string]int{}}
 	v.describe()
 	for _, step := range []func(context.Context) error{v.saveState, v.saveArtifacts, v.saveKeyspaces, v.saveVolumes, v.finish} {
 		if err := step(ctx); err != nil {
@@ -90,6 +90,8 @@ type saver struct {
 	file     *archive.Writer
 	exclude  []string
 	progress reporter
+	// cutOf has the keyspaces that were written, each with the number of the cut that it shares with others, or noCut.
+	cutOf map[string]int
 	// isLastPart is true while no other part waits.
 	isLastPart bool
 }
@@ -254,13 +256,14 @@ func (v *saver) saveKeyspaces(ctx context.Context) error {
 		case k.IsDurableMap(): // the state has the shard map, and another keyspace its data
 		case k.HasOwners():
 			v.leaveOut(name, "the instances of group "+k.Owners+" keep its data")
+		case len(v.linkedIn(v.state, k)) > 1: // saveLinked follows
 		default:
 			if err := v.saveKeyspace(ctx, k); err != nil {
 				return err
 			}
 		}
 	}
-	return nil
+	return v.saveLinked(ctx)
 }
 
 func (v *saver) finish(ctx context.Context) error {

@@ -62,7 +62,9 @@ func countFailing(alarms FailingAlarms, messages Messages) string {
 // explainFailures returns what failing alarms and messages wait for, and the remedy.
 func (d *diagnosis) explainFailures(g *fsm.Group, alarms FailingAlarms, messages Messages) (cause, hint string) {
 	hint = failingAlarmsHint(g, alarms)
-	switch {
+	switch refusal, remedy := d.explainRefusal(g.Name, messages); {
+	case refusal != "":
+		return refusal, remedy + "; " + hint
 	case messages.Failing == 0:
 		return "they are retried until the owner responds with 2xx, unless they keep crashing it", hint
 	case !d.hasTurns(g):

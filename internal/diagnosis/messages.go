@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -22,6 +23,7 @@ type Messages struct {
 type FailingMessage struct {
 	From     []byte    `json:"from"`
 	To       []byte    `json:"to"`
+	ToGroup  string    `json:"toGroup,omitempty"`
 	Due      time.Time `json:"due"`
 	Failures int       `json:"failures"`
 	Error    string    `json:"error"`
@@ -48,6 +50,28 @@ func (m Messages) earliestDue(since time.Time) time.Time {
 		}
 	}
 	return since
+}
+
+// explainRefusal returns why another group does not get a group's failing messages, and the remedy; "" if none refuses them.
+func (d *diagnosis) explainRefusal(sender string, messages Messages) (cause, hint string) {
+	for _, m := range messages.Examples {
+		g, exists := d.State.Groups.Get(m.ToGroup)
+		switch {
+		case m.ToGroup == "":
+		case !exists:
+			return "messages to a group that does not exist wait", "create the group, or discard them"
+		case !d.State.MaySend(sender, g.Name):
+			return "group " + g.Name + " does not accept its messages, so they wait", "add " + sender + " to the --senders of group " + g.Name
+		case !d.handlesGroups(g):
+			return "the version of group " + g.Name + " does not handle other groups' messages, so they wait", "deploy group " + g.Name + " with --handles groups"
+		}
+	}
+	return "", ""
+}
+
+func (d *diagnosis) handlesGroups(g *fsm.Group) bool {
+	t, err := d.State.TemplateAt(g.Template, g.Version)
+	return err == nil && slices.Contains(t.Handles, fsm.HandlesGroups)
 }
 
 // hasTurns reports whether a group's version has turns.

@@ -60,6 +60,8 @@ type Repair struct {
 	Alarm time.Time
 	// To and Message, unless they are "", select messages by their receiver and their ID.
 	To, Message string
+	// ToGroup is that receiver's group; "" for the key's own.
+	ToGroup string
 }
 
 // Repaired is the outcome of a repair.
@@ -85,6 +87,7 @@ type Repairer interface {
 // Waiting is a message in its sender's outbox.
 type Waiting struct {
 	ID, To, JSON string
+	ToGroup      string // "" for the sender's own
 	Due          time.Time
 	// Failures, LastError and NextTry are set for a receiver's first message, if it has failed.
 	Failures  int

@@ -42,6 +42,8 @@ const (
 	NoTurns fsm.Kind = "no_turns"
 	// Unhandled is for an owner whose version lacks what a [Delivery] needs.
 	Unhandled fsm.Kind = "unhandled"
+	// NotAllowed is for a message to a group that does not list the sender's.
+	NotAllowed fsm.Kind = "not_allowed"
 	// OwnerLost is for an owner that has ended or was given up before it replied.
 	OwnerLost fsm.Kind = "owner_lost"
 	// BadReply is for a program that has failed, or whose reply cannot be used. TimedOut is for one that was too slow.
@@ -97,6 +99,8 @@ type Run struct {
 
 // Message is one that a turn sends. It is due at At or, if that is zero, after Delay.
 type Message struct {
+	// Group is the receiver's; "" for the sender's own.
+	Group string
 	To    string
 	JSON  []byte
 	At    time.Time

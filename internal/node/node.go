@@ -80,6 +80,8 @@ type Environment struct {
 	// TurnSender takes it for their turns, and WrapTurnStore lets a test change what those see of the store.
 	TurnSender    durablekeys.TurnSender
 	WrapTurnStore func(turns.Store) turns.Store
+	// WrapTurnCluster does the same for what they see of the cluster.
+	WrapTurnCluster func(turns.Cluster) turns.Cluster
 	// ObserveTurn is [turns.Config].Observe.
 	ObserveTurn func(turns.Outcome)
 	// InternalPorts takes their place for the agent, which launches an owner of durable keys only once its port is open.

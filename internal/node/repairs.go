@@ -11,7 +11,7 @@ func (n *Node) Repairs() durablekeys.Repairer {
 	if n.store == nil {
 		return nil
 	}
-	return repair.Repairer{Cluster: n.cluster, Store: n.store.Repairs(), Releaser: turns.Releaser{Caller: n.store.Turns()}}
+	return repair.Repairer{Cluster: n.cluster, Store: n.store.Repairs(), Releaser: turns.Releaser{Cluster: n.cluster, Caller: n.store.Turns()}}
 }
 
 func (n *Node) pausedKeys() map[string]int {

@@ -66,7 +66,7 @@ func messagesOf(r scheduler.Report) diagnosis.Messages {
 	m := diagnosis.Messages{Failing: r.Failing, Delay: r.Delay, IsAtLimit: r.Late > 0}
 	for _, f := range r.Examples {
 		m.Examples = append(m.Examples, diagnosis.FailingMessage{
-			From: []byte(f.Key), To: []byte(f.To), Due: f.Due, Failures: f.Count, Error: f.Error, NextTry: f.NextTry,
+			From: []byte(f.Key), ToGroup: f.ToGroup, To: []byte(f.To), Due: f.Due, Failures: f.Count, Error: f.Error, NextTry: f.NextTry,
 		})
 	}
 	return m

@@ -28,6 +28,9 @@ func (n *Node) newScheduler() error {
 	if n.env.WrapTurnStore != nil {
 		cfg.Store = n.env.WrapTurnStore(keys)
 	}
+	if n.env.WrapTurnCluster != nil {
+		cfg.Cluster = n.env.WrapTurnCluster(n.cluster)
+	}
 
 	runner := turns.NewRunner(cfg)
 	kinds := []scheduler.Kind{repair.Repairer{Cluster: n.cluster, Store: n.store.Repairs()}.Kind()}

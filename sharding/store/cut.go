@@ -43,6 +43,8 @@ type cutRequest struct {
 	Generation uint64 `json:"generation"`
 	Divided    int    `json:"divided"`
 	Shards     []int  `json:"shards"`
+	// Whole is the ID of the first part, in the further parts of keyspaces that are cut together. It needs feature level 16.
+	Whole uint64 `json:"whole,omitempty"`
 }
 
 // hasLayoutOf reports whether the request's shard numbers are those of a keyspace.
@@ -54,7 +56,8 @@ func (r *cutRequest) hasLayoutOf(k *fsm.Keyspace) bool {
 type durableCut struct {
 	store    *Store
 	keyspace *fsm.Keyspace
-	id       uint64
+	// id and whole are those of a [cutRequest].
+	id, whole uint64
 	// holders has the node of each shard, and shards the shards of each node.
 	holders []string
 	shards  map[string][]int
@@ -63,23 +66,25 @@ type durableCut struct {
 	renewing     sync.WaitGroup
 }
 
-// Cut freezes all shards of the data of durable keys, and pauses their messages meanwhile. It waits a minute for a shard
-// without a leader, and fails if the layout changes. The caller closes the cut. It needs feature level 15.
-func (d durableKeys) Cut(ctx context.Context, k *fsm.Keyspace) (turns.Cut, error) {
+// Cut freezes all shards of some keyspaces with durable keys, and pauses their messages meanwhile. It waits a minute for a
+// shard without a leader, and fails if a layout changes. The caller closes the parts. It needs feature level 15.
+func (d durableKeys) Cut(ctx context.Context, keyspaces ...*fsm.Keyspace) ([]turns.Cut, error) {
 	patient, cancel := context.WithTimeout(ctx, bulkPatience)
 	defer cancel()
 
 	for pause := cutPauses.First; ; pause = cutPauses.Next(pause) {
 		st := d.store.cfg.Cluster.State()
-		if err := checkUnchanged(st, k); err != nil {
-			return nil, err
+		var whole wholeCut
+		for _, k := range keyspaces {
+			if err := checkUnchanged(st, k); err != nil {
+				return nil, err
+			}
+			whole = append(whole, newCut(d.store, st, k))
 		}
 
-		c := newCut(d.store, st, k)
-		err := c.take(ctx)
+		err := whole.take(ctx)
 		if err == nil {
-			c.keepRenewing(ctx)
-			return c, nil
+			return whole.keepRenewing(ctx), nil
 		}
 		if !async.Sleep(patient, pause) {
 			return nil, cmp.Or(ctx.Err(), err)
@@ -98,20 +103,46 @@ func newCut(s *Store, st *fsm.State, k *fsm.Keyspace) *durableCut {
 	return c
 }
 
-// take makes one attempt. After a failure it ends the holds at once.
-func (c *durableCut) take(ctx context.Context) error {
-	if leaderless := c.shards[""]; leaderless != nil {
-		return errLeaderless(c.keyspace, leaderless[0])
+// wholeCut has the parts of a cut, one for each keyspace.
+type wholeCut []*durableCut
+
+// take makes one attempt. It confirms no part before all are frozen. After a failure it ends the holds at once.
+func (w wholeCut) take(ctx context.Context) error {
+	for n, c := range w {
+		if leaderless := c.shards[""]; leaderless != nil {
+			return errLeaderless(c.keyspace, leaderless[0])
+		}
+		if n > 0 {
+			c.whole = w[0].id
+		}
 	}
 
-	err := c.askHolders(ctx, callCutFreeze)
+	err := w.askHolders(ctx, callCutFreeze)
 	if err == nil {
-		err = c.askHolders(ctx, callCutConfirm)
+		err = w.askHolders(ctx, callCutConfirm)
 	}
 	if err != nil {
-		c.free()
+		_ = w.askHolders(context.Background(), callCutFree) // or the cut expires
 	}
 	return err
+}
+
+func (w wholeCut) askHolders(ctx context.Context, call rpc.Call[cutRequest, rpc.None]) error {
+	errs := make([]error, len(w))
+	var wg sync.WaitGroup
+	for n, c := range w {
+		wg.Go(func() { errs[n] = c.askHolders(ctx, call) })
+	}
+	wg.Wait()
+	return cmp.Or(errs...)
+}
+
+func (w wholeCut) keepRenewing(ctx context.Context) (parts []turns.Cut) {
+	for _, c := range w {
+		c.keepRenewing(ctx)
+		parts = append(parts, c)
+	}
+	return parts
 }
 
 // askHolders calls all holders at the same time, waits for all of them, and returns one of their errors.
@@ -119,7 +150,7 @@ func (c *durableCut) askHolders(ctx context.Context, call rpc.Call[cutRequest, r
 	k := c.keyspace
 	results := make(chan error, len(c.shards))
 	for node, shards := range c.shards {
-		r := cutRequest{ID: c.id, Group: k.Durable, Keyspace: k.ID, Generation: k.Generation, Divided: k.Shards, Shards: shards}
+		r := cutRequest{ID: c.id, Whole: c.whole, Group: k.Durable, Keyspace: k.ID, Generation: k.Generation, Divided: k.Shards, Shards: shards}
 		go func() {
 			_, err := call.Ask(ctx, c.store.cfg.Cluster.Call, node, r)
 			if err != nil && fsm.KindOf(err) != fsm.Unavailable {
@@ -182,9 +213,5 @@ func errCutLost(node string) error {
 func (c *durableCut) Close() {
 	c.stopRenewing()
 	c.renewing.Wait()
-	c.free()
-}
-
-func (c *durableCut) free() {
 	_ = c.askHolders(context.Background(), callCutFree) // or the cut expires
 }

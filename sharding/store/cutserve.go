@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -12,7 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
-// maxCuts bounds the cuts that one store has a part of.
+// maxCuts bounds the cuts that one store has parts of.
 const maxCuts = 16
 
 // errHeld is why a step that moves messages fails during a hold.
@@ -51,7 +52,7 @@ type frozenShard struct {
 
 // freeze holds the group's messages, and freezes each shard once the steps before the hold are committed.
 func (c cutServer) freeze(ctx context.Context, e *engine, r *cutRequest) error {
-	if !e.cuts.hold(r.ID, r.Group) {
+	if !e.cuts.hold(r.ID, cmp.Or(r.Whole, r.ID), r.Group) {
 		return fsm.Errorf(fsm.Unavailable, "node", e.node, "serves %d backups already", maxCuts)
 	}
 	ctx, cancel := context.WithTimeout(ctx, freezeWait)
@@ -192,24 +193,31 @@ type cutParts struct {
 // cutPart holds a group's messages until it is confirmed, and keeps the frozen shards. It is deleted when it expires, so
 // one that still holds has done so without a break.
 type cutPart struct {
+	// whole is the same in the parts of keyspaces that are cut together.
+	whole   uint64
 	group   string
 	isHeld  bool
 	shards  map[int]*frozenShard
 	expires *time.Timer
 }
 
-// hold begins a part, unless there are too many.
-func (c *cutParts) hold(id uint64, group string) bool {
+// hold begins a part, unless there are too many cuts.
+func (c *cutParts) hold(id, whole uint64, group string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.byID) >= maxCuts {
+
+	cuts := map[uint64]bool{whole: true}
+	for _, part := range c.byID {
+		cuts[part.whole] = true
+	}
+	if len(cuts) > maxCuts {
 		return false
 	}
 	if c.byID == nil {
 		c.byID = map[uint64]*cutPart{}
 	}
 
-	c.byID[id] = &cutPart{group: group, isHeld: true, expires: time.AfterFunc(holdLapse, func() { c.free(id) })}
+	c.byID[id] = &cutPart{whole: whole, group: group, isHeld: true, expires: time.AfterFunc(holdLapse, func() { c.free(id) })}
 	return true
 }
 

@@ -89,7 +89,7 @@ func (c watchedCluster) State() *fsm.State {
 	return c.Node.State()
 }
 
-func newScheduler(c scheduler.Cluster, node string, s scheduler.Store, sender durablekeys.AlarmSender) *scheduler.Scheduler {
+func newScheduler(c turns.Cluster, node string, s scheduler.Store, sender durablekeys.AlarmSender) *scheduler.Scheduler {
 	queue := scheduler.NewQueue(c, node)
 	runner := turns.NewRunner(turns.Config{Cluster: c, Queue: queue, Alarms: s, AlarmSender: sender})
 	return scheduler.New(scheduler.Config{Store: s, Queue: queue, Kinds: runner.Kinds(), Log: slog.New(slog.DiscardHandler)})

@@ -199,12 +199,12 @@ func (h *DurableHandlers) reportedKeys(ctx context.Context, group string) map[st
 // viewFailingMessages sorts a sender's messages by receiver. If two nodes report one after its shard has moved, the newer counts.
 func viewFailingMessages(list []diagnosis.FailingMessage) (views []client.FailingMessage) {
 	slices.SortFunc(list, func(a, b diagnosis.FailingMessage) int {
-		return cmp.Or(bytes.Compare(a.To, b.To), b.NextTry.Compare(a.NextTry))
+		return cmp.Or(cmp.Compare(a.ToGroup, b.ToGroup), bytes.Compare(a.To, b.To), b.NextTry.Compare(a.NextTry))
 	})
 
-	for _, m := range slices.CompactFunc(list, func(a, b diagnosis.FailingMessage) bool { return bytes.Equal(a.To, b.To) }) {
+	for _, m := range slices.CompactFunc(list, func(a, b diagnosis.FailingMessage) bool { return a.ToGroup == b.ToGroup && bytes.Equal(a.To, b.To) }) {
 		views = append(views, client.FailingMessage{
-			To: string(m.To), ToBase64: base64UnlessText(string(m.To)),
+			ToGroup: m.ToGroup, To: string(m.To), ToBase64: base64UnlessText(string(m.To)),
 			Due: m.Due.UTC(), NextTry: m.NextTry.UTC(), Failures: m.Failures, LastError: m.Error,
 		})
 	}

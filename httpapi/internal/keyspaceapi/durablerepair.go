@@ -136,7 +136,7 @@ func repairsOf(items []client.DurableChange, request string) ([]durablekeys.Repa
 
 		repairs[n] = durablekeys.Repair{
 			Key: key, Action: durablekeys.Action(item.Action), ID: cmp.Or(item.ID, hex.EncodeToString(sum[:16])), IfRevision: item.IfRevision,
-			Values: valuesOf(item.Values), Part: item.Part, Alarm: item.Alarm, To: to, Message: item.Message,
+			Values: valuesOf(item.Values), Part: item.Part, Alarm: item.Alarm, ToGroup: item.ToGroup, To: to, Message: item.Message,
 		}
 	}
 	return repairs, nil
@@ -174,7 +174,7 @@ func (h *DurableHandlers) listDurableMessages(ctx context.Context, c *api.Call, 
 	out := client.List[client.DurableMessage]{Items: []client.DurableMessage{}}
 	for _, m := range list {
 		out.Items = append(out.Items, client.DurableMessage{
-			ID: m.ID, To: m.To, ToBase64: base64UnlessText(m.To), JSON: m.JSON,
+			ID: m.ID, ToGroup: m.ToGroup, To: m.To, ToBase64: base64UnlessText(m.To), JSON: m.JSON,
 			Due: m.Due, Failures: m.Failures, LastError: m.LastError, NextTry: m.NextTry,
 		})
 	}

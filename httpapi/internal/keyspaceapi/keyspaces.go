@@ -43,7 +43,8 @@ func (h *Handlers) keyspaceRoutes() []*api.Route {
 		{ID: "patch-keyspace", Method: http.MethodPatch, Path: one, Tag: tag, Summary: "Update fields of a keyspace (JSON merge patch)",
 			Access: api.Deployer, Write: true, Conditional: true, Body: fsm.Keyspace{}, Media: api.MergePatch, Answer: fsm.Keyspace{}, ETag: api.ETagOfRow, Handle: keyspaceResource.Patch},
 		{ID: "delete-keyspace", Method: http.MethodDelete, Path: one, Tag: tag, Summary: "Delete a keyspace; data stored by its owner instances is not deleted",
-			Access: api.Deployer, Data: api.DataWrite, Write: true, Conditional: true, Status: http.StatusNoContent, Handle: deleteKeyspace},
+			Access: api.Deployer, Data: api.DataWrite, Write: true, Conditional: true, Status: http.StatusNoContent, Handle: deleteKeyspace,
+			Query: []api.Param{{Name: "force", Kind: "boolean", Doc: "Delete the data of durable keys although they exchange messages with another group."}}},
 		{ID: "get-keyspace-status", Method: http.MethodGet, Path: one + "/status", Tag: tag, Summary: "Get a keyspace's shard placement and pending changes",
 			Access: api.Viewer, Own: "keyspace", Read: true, Answer: client.KeyspaceStatus{}, Handle: h.keyspaceStatus},
 		{ID: "list-keyspace-usage", Method: http.MethodGet, Path: "/v1/usage/keyspaces", Tag: tag, Summary: "List the memory that each keyspace takes",
@@ -125,7 +126,8 @@ func deleteKeyspace(c *api.Call) error {
 	if err != nil {
 		return err
 	}
-	return c.Remove(fsm.DeleteKeyspace{Keyspace: c.Param("keyspace"), IfRevision: revision})
+	isForced := c.Query.Flag("force") && c.Cluster().State().Level() >= fsm.LevelProducts // no keyspace is linked before
+	return c.Remove(fsm.DeleteKeyspace{Keyspace: c.Param("keyspace"), IfRevision: revision, Force: isForced})
 }
 
 // shardNumber returns the number of the shard that the path has by its number or its name.

@@ -66,7 +66,11 @@ func describeEffects(e entries.Effects) string {
 		}
 	}
 	for _, m := range e.Send {
-		receivers = append(receivers, shorten(m.To)+describeDue(m.At, m.Delay))
+		to := shorten(m.To)
+		if m.Group != "" {
+			to += " in group " + m.Group
+		}
+		receivers = append(receivers, to+describeDue(m.At, m.Delay))
 	}
 
 	if len(set) > 0 {

@@ -52,6 +52,8 @@ type Trailer struct {
 	Summary client.BackupSummary `json:"summary"`
 	// Tokens are those of the cluster, without their hashes. They cannot be restored, only named.
 	Tokens []fsm.Token `json:"tokens,omitempty"`
+	// Apart names the keyspaces that could not be cut together with those that are linked to them.
+	Apart []string `json:"apart,omitempty"`
 }
 
 // Page is a record of a keyspace: entries of one shard, in the order of their revisions.

@@ -26,6 +26,8 @@ type Reader struct {
 	buffer []byte
 	rest   []byte // of the last data record
 	end    error  // why the present section has ended; nil within one
+	// sections counts those that have begun, by name.
+	sections map[string]int
 }
 
 // source keeps the errors of the medium apart from those of the content.
@@ -51,7 +53,7 @@ func NewReader(file io.Reader, recoveryKey string) (*Reader, error) {
 	}
 
 	limited := &io.LimitedReader{R: file, N: maxHeader}
-	r := &Reader{source: &source{Reader: limited}, end: io.EOF}
+	r := &Reader{source: &source{Reader: limited}, end: io.EOF, sections: map[string]int{}}
 	plain, err := age.Decrypt(r.source, identity{key})
 	if known, is := errors.AsType[*fsm.Error](err); is {
 		return nil, known
@@ -129,6 +131,7 @@ func (r *Reader) Next() (string, error) {
 	}
 
 	r.end = nil
+	r.sections[string(name)]++
 	return string(name), nil
 }
 

@@ -99,10 +99,10 @@ func (v *verifier) readParts() error {
 			return err
 		}
 		if keyspace, isLayout := strings.CutPrefix(name, layout); isLayout {
-			if err := v.readLayout(keyspace, aborted); err != nil {
+			if err := v.readLayout(keyspace, aborted, seen[Keyspace+keyspace]); err != nil {
 				return err
 			}
-			delete(seen, aborted)
+			delete(seen, Keyspace+keyspace)
 			aborted = ""
 			continue
 		}

@@ -176,6 +176,7 @@ func backupRestore(env *command.Env) *cobra.Command {
 	f.StringVar(&o.As, "as", "", "load the volume of --only into a new, isolated group of this name")
 	f.BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation of --only")
 	loadFlags(cmd, &o.LoadBeforeStart, &o.SkipDumpCheck, &o.AllowUnisolated)
+	f.BoolVar(&o.Force, "force", false, "restore durable keys without the groups with which they exchange messages, which can then be lost or repeated")
 	f.BoolVar(&o.Again, "again", false, "restore the backup even if it is the one that was restored last")
 	f.Uint64Var(&o.FenceAbove, "fence-above", 0, "a fencing number that all new revisions of keys must exceed")
 	return cmd

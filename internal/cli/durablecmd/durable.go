@@ -96,7 +96,7 @@ func describeMessages(out *output.Printer, outbox *client.DurableOutbox) string 
 
 	parts := make([]string, len(outbox.Failing))
 	for n, m := range outbox.Failing {
-		to := output.Abbreviate(exactDurableKey(&client.DurableKey{Key: m.To, KeyBase64: m.ToBase64}))
+		to := receiverText(m.ToGroup, exactDurableKey(&client.DurableKey{Key: m.To, KeyBase64: m.ToBase64}))
 		parts[n] = fmt.Sprintf("to %s, failed %s (%s), next try %s", to, format.Count(m.Failures, "time"), m.LastError, out.Relative(m.NextTry))
 	}
 	return strings.Join(parts, "; ")

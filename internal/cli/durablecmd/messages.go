@@ -20,7 +20,7 @@ func messageView(out *output.Printer) output.View[client.DurableMessage] {
 		Columns: []output.Column[client.DurableMessage]{
 			{Title: "ID", Cell: func(m *client.DurableMessage) string { return m.ID }},
 			{Title: "TO", Cell: func(m *client.DurableMessage) string {
-				return output.Abbreviate(exactDurableKey(&client.DurableKey{Key: m.To, KeyBase64: m.ToBase64}))
+				return receiverText(m.ToGroup, exactDurableKey(&client.DurableKey{Key: m.To, KeyBase64: m.ToBase64}))
 			}},
 			{Title: "DUE", Cell: func(m *client.DurableMessage) string { return out.Stamp(m.Due) }},
 			{Title: "BODY", Cell: func(m *client.DurableMessage) string { return abbreviateJSON(m.JSON, out.Format == "wide") }},
@@ -32,6 +32,14 @@ func messageView(out *output.Printer) output.View[client.DurableMessage] {
 			}},
 		},
 	}
+}
+
+// receiverText names the receiver of a message. group is "" for the sender's own.
+func receiverText(group, key string) string {
+	if group == "" {
+		return output.Abbreviate(key)
+	}
+	return output.Abbreviate(key) + " in group " + group
 }
 
 func durableMessages(env *command.Env) *cobra.Command {
@@ -57,7 +65,7 @@ func durableRetry(env *command.Env) *cobra.Command {
 }
 
 func durableDiscard(env *command.Env) *cobra.Command {
-	var id, to string
+	var id, to, toGroup string
 	var isAll bool
 	var cmd *cobra.Command
 	cmd = env.Verb("discard GROUP KEY", "Discard waiting messages that a durable key has sent",
@@ -69,8 +77,12 @@ func durableDiscard(env *command.Env) *cobra.Command {
 				return &exit.UsageError{Text: "choose the messages with --id or --to, or with --all", Hint: "`paceline durable messages` lists them"}
 			}
 
+			if cmd.Flags().Changed("to-group") && (toGroup == "" || to == "") {
+				return exit.Usagef("--to-group needs the name of a group, and --to")
+			}
+
 			change := changeOf(args[1], durablekeys.DiscardMessages)
-			change.Message = id
+			change.Message, change.ToGroup = id, toGroup
 			change.To, change.ToBase64 = textOrBase64(to)
 			count, err := applyToMessages(ctx, c, args[0], change)
 			if err != nil {
@@ -86,6 +98,7 @@ just before it is discarded, but none does after the command has succeeded. That
 ` + loopHelp
 	cmd.Flags().StringVar(&id, "id", "", "discard the message with this ID")
 	cmd.Flags().StringVar(&to, "to", "", "discard the messages to this key")
+	cmd.Flags().StringVar(&toGroup, "to-group", "", "the group of the key in --to, if it is another one")
 	cmd.Flags().BoolVar(&isAll, "all", false, "discard all waiting messages of the key, including its timers")
 	return env.Complete(cmd, durableGroupNames, durableKeyNames)
 }

@@ -136,7 +136,7 @@ func (r *restore) listMessages(w *durablekeys.Whole) {
 	for _, m := range w.Messages {
 		r.messages++
 		if r.messages <= shownMessages || isWide {
-			out.Notef("message in the backup: from %s to %s, due %s: %s", output.Abbreviate(w.Key), output.Abbreviate(m.To), alarmText(m.Due), abbreviateJSON(m.JSON, isWide))
+			out.Notef("message in the backup: from %s to %s, due %s: %s", output.Abbreviate(w.Key), receiverText(m.ToGroup, m.To), alarmText(m.Due), abbreviateJSON(m.JSON, isWide))
 		}
 	}
 }

@@ -84,11 +84,15 @@ func describeBalancing(s *fsm.Service) string {
 
 // shardRouteSummary describes a route in a few words.
 func shardRouteSummary(r *fsm.ShardRoute) string {
-	if r.Durable && r.IdempotencyTTL != 0 {
-		return "durable keys on " + r.Key + ", idempotency TTL " + format.Duration(r.IdempotencyTTL.Std())
-	}
 	if r.Durable {
-		return "durable keys on " + r.Key
+		text := "durable keys on " + r.Key
+		if r.IdempotencyTTL != 0 {
+			text += ", idempotency TTL " + format.Duration(r.IdempotencyTTL.Std())
+		}
+		if r.Senders != nil {
+			text += ", messages from " + strings.Join(*r.Senders, " and ")
+		}
+		return text
 	}
 	if r.Key == "" {
 		return "by shard of " + r.Keyspace

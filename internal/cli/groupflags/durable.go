@@ -45,6 +45,8 @@ func durableKeyFields(cmd *cobra.Command, f *spec.Fields) {
 	f.Text(cmd, "alarm-grpc-method", alarms+".grpcMethod", "without --turns, deliver alarms as calls of this gRPC method, such as shop.Cart/Alarm, with an empty message")
 	f.Duration(cmd, "idempotency-ttl", "service.routeByShard.idempotencyTTL",
 		"with --turns, for how long a request that repeats its Idempotency-Key gets the first response (default 10m)")
+	cmd.Flags().StringArray("senders", nil, "another group that may send messages to these keys (repeatable; replaces the current list), or none; the version needs --handles groups")
+	f.Tie(cmd, "senders", "service.routeByShard.senders", func(c *cobra.Command) (any, error) { return listOrNull(c, "senders", "none") })
 	command.CompleteNothing(cmd, spec.DurableKeyFlags...)
 }
 

@@ -168,7 +168,7 @@ func memoryOfKeyspaces(ctx context.Context, c *client.Client) map[string]int64 {
 
 func keyspaceDelete(env *command.Env) *cobra.Command {
 	var w command.WriteFlags
-	var yes bool
+	var yes, force bool
 	cmd := env.Verb("delete NAME", "Delete a keyspace and the data stored on nodes; data held by owner instances is not affected", "paceline keyspace delete orders --yes", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			k, err := c.GetKeyspace(ctx, args[0])
@@ -178,13 +178,19 @@ func keyspaceDelete(env *command.Env) *cobra.Command {
 			if k.IsStored() && !yes {
 				return &exit.UsageError{Text: "this deletes all data in keyspace " + k.Name, Hint: "add --yes to confirm"}
 			}
-			if err := c.DeleteKeyspace(ctx, args[0], w.Options()...); err != nil {
+
+			options := w.Options()
+			if force {
+				options = append(options, client.WithForce())
+			}
+			if err := c.DeleteKeyspace(ctx, args[0], options...); err != nil {
 				return err
 			}
 			return env.Out.Say("keyspace %s deleted", args[0])
 		})
 	w.Add(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm deleting the keyspace's data")
+	cmd.Flags().BoolVar(&force, "force", false, "delete the data of durable keys although they exchange messages with another group")
 	return env.Complete(cmd, keyspaceNames)
 }
 

@@ -54,6 +54,8 @@ type Due struct {
 	Position Position
 	// Key stores the work, and Suffix is what follows that key in the position. To is the key that gets the work.
 	Key, Suffix, To string
+	// ToGroup is the group of To, unless that is the key's own.
+	ToGroup string
 	// At is from when the work could have run. It is before the position's time if a pair has a backlog.
 	At time.Time
 	// HasTimedOut says that the last delivery has timed out, and IsSuspect that an owner has crashed during an earlier one.
@@ -113,7 +115,7 @@ func describe(shard Searchable, d Due) Due {
 			return d
 		}
 
-		d.To = p.to
+		d.ToGroup, d.To = p.group, p.to
 		d.HasTimedOut = p.lastError == durablekeys.DescribeFailure(durablekeys.StatusTimedOut)
 		d.IsSuspect = p.crashes.Count > 0
 		if !p.awaitsRetry() && p.first != "" && p.first.time().Before(d.At) {

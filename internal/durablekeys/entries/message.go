@@ -1,6 +1,7 @@
 package entries
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"slices"
@@ -63,13 +64,13 @@ func (k *key) send(messages []durablekeys.Message, allowed share) error {
 	k.saveOutbox(o)
 
 	byReceiver := slices.Clone(messages)
-	slices.SortStableFunc(byReceiver, func(a, b durablekeys.Message) int { return strings.Compare(a.To, b.To) })
+	slices.SortStableFunc(byReceiver, compareReceivers)
 	for len(byReceiver) > 0 {
 		n := 1
-		for n < len(byReceiver) && byReceiver[n].To == byReceiver[0].To {
+		for n < len(byReceiver) && compareReceivers(byReceiver[n], byReceiver[0]) == 0 {
 			n++
 		}
-		if err := k.sendTo(byReceiver[0].To, byReceiver[:n]); err != nil {
+		if err := k.sendTo(byReceiver[0].Group, byReceiver[0].To, byReceiver[:n]); err != nil {
 			return err
 		}
 		byReceiver = byReceiver[n:]
@@ -77,13 +78,17 @@ func (k *key) send(messages []durablekeys.Message, allowed share) error {
 	return nil
 }
 
-func (k *key) sendTo(to string, messages []durablekeys.Message) error {
-	p, err := k.loadPair(receiverID(to))
+func compareReceivers(a, b durablekeys.Message) int {
+	return cmp.Or(strings.Compare(a.Group, b.Group), strings.Compare(a.To, b.To))
+}
+
+func (k *key) sendTo(group, to string, messages []durablekeys.Message) error {
+	p, err := k.loadPair(receiverID(group, to))
 	if err != nil {
 		return err
 	}
 
-	p.to = to
+	p.group, p.to = group, to
 	p.clock = max(p.clock, k.now.UnixMilli())
 	for _, m := range messages {
 		if err := p.add(m); err != nil {
@@ -178,6 +183,8 @@ type Message struct {
 // Batch is one delivery of a pair.
 type Batch struct {
 	From, To string
+	// ToGroup is the receiver's group; "" for the sender's own.
+	ToGroup  string
 	Messages []Message
 	// Release has the messages whose receipts may expire.
 	Release []MessageID
@@ -203,7 +210,7 @@ func Collect(shard Shard, from string, id ReceiverID, now time.Time) (*Batch, Re
 	}
 
 	b := &Batch{From: from, To: p.to, Release: p.delivered[:min(len(p.delivered), maxRelease)], StartBy: now.Add(DeliveryWindow), Failures: p.failures, Crashes: p.crashes}
-	b.WasPaused = p.wasPaused()
+	b.ToGroup, b.WasPaused = p.group, p.wasPaused()
 	bytes := 0
 	p.scan(func(m Message) bool {
 		if m.Due.After(now) || p.isEarly(m) {
@@ -228,7 +235,7 @@ type BatchOutcome struct {
 // SettleBatch deletes the messages that have taken effect, and moves their pair to its next delivery.
 func SettleBatch(shard Shard, b *Batch, o BatchOutcome, now time.Time) (Result, error) {
 	k := &key{shard: shard, name: HeadName(b.From), now: now, result: Result{IsUpkeep: true}}
-	p, err := k.loadPair(receiverID(b.To))
+	p, err := k.loadPair(receiverID(b.ToGroup, b.To))
 	if err != nil || !p.isStored() {
 		return Result{}, err
 	}

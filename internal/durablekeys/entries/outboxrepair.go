@@ -11,7 +11,7 @@ import (
 
 // eachPair passes the pairs that the repair selects to use, until the budget is spent.
 func (r *repair) eachPair(use func(*pair, *budget)) (err error) {
-	all, prefix := r.k.pairPrefix(""), r.k.pairPrefix(r.To)
+	all, prefix := r.k.pairPrefix("", ""), r.k.pairPrefix(r.ToGroup, r.To)
 
 	var b budget
 	r.k.shard.Scan(prefix, prefix, func(name, stored string) bool {
@@ -45,7 +45,7 @@ func (r *repair) retryMessages() error {
 
 // spend counts the entries that saving a pair writes.
 func (p *pair) spend(b *budget) {
-	b.spend(p.name() + p.to)
+	b.spend(p.name() + p.group + p.to)
 	b.spend(string(p.position()))
 	b.bytes += len(p.position()) + len(p.lastError) + idLength*len(p.delivered)
 }
@@ -105,7 +105,7 @@ func (p *pair) discard(id MessageID, o *outbox, b *budget) (count int) {
 // timer which is under way does not run on the deleted key, and revive it.
 func (p *pair) release(id MessageID, b *budget) {
 	p.delivered = append(p.delivered, id)
-	if HeadName(p.to) != p.k.name {
+	if p.group != "" || HeadName(p.to) != p.k.name {
 		return
 	}
 
@@ -139,7 +139,7 @@ func (k *key) listMessages(after string, limit int) (err error) {
 
 		w := p.waiting(messageAt(at, value))
 		list = append(list, w)
-		bytes += len(w.To) + len(w.JSON) + len(w.LastError) + 2*idLength
+		bytes += len(w.ToGroup) + len(w.To) + len(w.JSON) + len(w.LastError) + 2*idLength
 		last = cursor
 		return true
 	})
@@ -150,13 +150,13 @@ func (k *key) listMessages(after string, limit int) (err error) {
 
 // splitMessageName returns the parts of a message's name after its hash tag.
 func splitMessageName(rest string) (ReceiverID, rank) {
-	split := min(len(rest), len(receiverID("")))
+	split := min(len(rest), len(receiverID("", "")))
 	return ReceiverID(rest[:split]), rank(rest[split:])
 }
 
 // waiting describes one of the pair's messages.
 func (p *pair) waiting(m Message) durablekeys.Waiting {
-	w := durablekeys.Waiting{ID: string(m.ID), To: p.to, JSON: m.JSON, Due: m.Due.UTC()}
+	w := durablekeys.Waiting{ID: string(m.ID), ToGroup: p.group, To: p.to, JSON: m.JSON, Due: m.Due.UTC()}
 	if byCalendar, hasMark := m.rank.byCalendar(); hasMark {
 		w.Due = byCalendar.time().UTC()
 	}

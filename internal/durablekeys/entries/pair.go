@@ -23,7 +23,13 @@ const FirstPair Position = duePairKind + "000000000000"
 // ReceiverID stands for a receiver in the names of entries, which would be too long with two keys.
 type ReceiverID string
 
-func receiverID(key string) ReceiverID {
+// receiverID returns that of a key. group is "" for the sender's own. Any other begins with a letter that is no hexadecimal
+// digit, so no key of the sender's group can have its ID.
+func receiverID(group, key string) ReceiverID {
+	if group != "" {
+		return "x" + receiverID("", group+"/"+key)[1:]
+	}
+
 	sum := sha256.Sum256([]byte(key))
 	return ReceiverID(hex.EncodeToString(sum[:16]))
 }
@@ -63,7 +69,8 @@ type pair struct {
 	k  *key
 	id ReceiverID
 
-	to string
+	// group and to name the receiver. group is "" for the sender's own.
+	group, to string
 	// first is the rank of the first message; "" for none.
 	first rank
 	// sent counts the messages. clock is the time of the last, so that a leader whose clock is behind keeps their order.
@@ -80,11 +87,11 @@ type pair struct {
 }
 
 // pairPrefix returns what the names of the key's pairs begin with, or the name of the one with a receiver.
-func (k *key) pairPrefix(to string) string {
+func (k *key) pairPrefix(group, to string) string {
 	if to == "" {
 		return pairKind + tagOf(k.name)
 	}
-	return pairKind + tagOf(k.name) + string(receiverID(to))
+	return pairKind + tagOf(k.name) + string(receiverID(group, to))
 }
 
 func (p *pair) name() string { return pairKind + tagOf(p.k.name) + string(p.id) }
@@ -119,6 +126,9 @@ func (k *key) parsePair(id ReceiverID, stored string) (*pair, error) {
 	if len(in.B) > 0 {
 		p.crashes = durablekeys.Crashes{Count: int(in.Uint()), Release: durablekeys.ReleaseID(in.Uint())}
 	}
+	if len(in.B) > 0 { // from feature level 16
+		p.group = string(in.Bytes())
+	}
 	if in.Bad {
 		return nil, errDamaged()
 	}
@@ -141,8 +151,11 @@ func (p *pair) save(nextTry int64) {
 	for _, id := range p.delivered {
 		b = replica.AppendText(b, string(id))
 	}
-	if p.crashes.Count > 0 {
+	if p.crashes.Count > 0 || p.group != "" {
 		b = appendNumbers(b, uint64(p.crashes.Count), uint64(p.crashes.Release))
+	}
+	if p.group != "" {
+		b = replica.AppendText(b, p.group)
 	}
 	p.k.shard.Put(p.name(), string(b))
 }

@@ -46,6 +46,8 @@ func CheckRepair(r *durablekeys.Repair) error {
 		return fsm.Errorf(fsm.Invalid, "", "", "the action %s cannot have part %d", r.Action, r.Part)
 	case r.Action != durablekeys.Replace && !r.Alarm.IsZero():
 		return fsm.Errorf(fsm.Invalid, "", "", "the action %s takes no alarm", r.Action)
+	case r.ToGroup != "" && (r.To == "" || !fsm.ValidName(r.ToGroup)):
+		return fsm.Errorf(fsm.Invalid, "", "", "the receiver's group must be the name of a group, and needs the receiver's key")
 	case (r.To != "" && !isOfMessages) || (r.Message != "" && r.Action != durablekeys.DiscardMessages):
 		return fsm.Errorf(fsm.Invalid, "", "", "the action %s cannot select messages in this way", r.Action)
 	}

@@ -23,6 +23,9 @@ func appendRepair(b []byte, r *durablekeys.Repair) []byte {
 	for _, v := range r.Values {
 		b = appendValue(b, v.Name, []byte(v.JSON))
 	}
+	if r.ToGroup != "" { // from feature level 16
+		b = replica.AppendText(b, r.ToGroup)
+	}
 	return b
 }
 
@@ -35,6 +38,9 @@ func readRepair(in *replica.Reader) *durablekeys.Repair {
 	r.Alarm, r.Part = readTime(in), int(in.Uint())
 	for n := in.Uint(); n > 0 && !in.Bad; n-- {
 		r.Values = append(r.Values, readValue(in))
+	}
+	if len(in.B) > 0 {
+		r.ToGroup = string(in.Bytes())
 	}
 	in.Bad = in.Bad || repairs[r.Action] == nil
 	return r
@@ -62,10 +68,11 @@ func DecodeProgress(b []byte) (Progress, error) {
 	return p, nil
 }
 
+// appendMessages encodes a list. A receiver's group follows the ID, whose length is fixed.
 func appendMessages(list []durablekeys.Waiting, next string) []byte {
 	b := replica.AppendText(nil, next)
 	for _, w := range list {
-		for _, text := range []string{w.ID, w.To, w.JSON, w.LastError} {
+		for _, text := range []string{w.ID + w.ToGroup, w.To, w.JSON, w.LastError} {
 			b = replica.AppendText(b, text)
 		}
 		b = appendNumbers(appendTime(appendTime(b, w.Due), w.NextTry), uint64(w.Failures))
@@ -78,8 +85,10 @@ func DecodeMessages(b []byte) (list []durablekeys.Waiting, next string, err erro
 	in := replica.Reader{B: b}
 	next = string(in.Bytes())
 	for len(in.B) > 0 && !in.Bad {
+		id := string(in.Bytes())
+		split := min(idLength, len(id))
 		list = append(list, durablekeys.Waiting{
-			ID: string(in.Bytes()), To: string(in.Bytes()), JSON: string(in.Bytes()), LastError: string(in.Bytes()),
+			ID: id[:split], ToGroup: id[split:], To: string(in.Bytes()), JSON: string(in.Bytes()), LastError: string(in.Bytes()),
 			Due: readTime(&in), NextTry: readTime(&in), Failures: int(in.Uint()),
 		})
 	}

@@ -2,6 +2,7 @@ package entries
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -20,6 +21,8 @@ type Turn struct {
 	Cause Cause
 	// StartBy, unless it is zero, is when the turn must have begun. Its receipt may have expired after that.
 	StartBy time.Time
+	// Refusal, unless it is nil, is the error of both steps. It does not concern a cause that has taken effect before.
+	Refusal error
 }
 
 // Cause is why a turn runs, such as a request's [*Receipt], a [Message] or a [RingingAlarm]. It takes effect once.
@@ -121,7 +124,7 @@ func (t *Turn) Begin(shard Shard, queries []durablekeys.Query, now time.Time) (v
 			return v, err
 		}
 	}
-	if err := t.checkPause(k); err != nil {
+	if err := cmp.Or(t.Refusal, t.checkPause(k)); err != nil {
 		return v, err
 	}
 	if !t.StartBy.IsZero() && now.After(t.StartBy) {
@@ -225,7 +228,7 @@ func (t *Turn) Commit(shard Shard, seen Version, e *Effects, response []byte, no
 	if err != nil {
 		return Result{}, err
 	}
-	if err := t.checkPause(k); err != nil {
+	if err := cmp.Or(t.Refusal, t.checkPause(k)); err != nil {
 		return Result{}, err
 	}
 	if !k.isAt(seen) {

@@ -14,14 +14,14 @@ const maxUnreleasedPairs = 64
 
 // PairRelease has deleted messages of one pair.
 type PairRelease struct {
-	To  string
-	IDs []MessageID
+	ToGroup, To string
+	IDs         []MessageID
 }
 
 // Batches divides the release into deliveries without messages.
 func (r PairRelease) Batches(from string) (batches []*Batch) {
 	for ids := range slices.Chunk(r.IDs, maxRelease) {
-		batches = append(batches, &Batch{From: from, To: r.To, Release: ids})
+		batches = append(batches, &Batch{From: from, ToGroup: r.ToGroup, To: r.To, Release: ids})
 	}
 	return batches
 }
@@ -30,8 +30,8 @@ func (r PairRelease) Batches(from string) (batches []*Batch) {
 // request returns it, once their receivers have committed them.
 type ReleasePage struct {
 	Pairs []PairRelease
-	// To, unless it is "", selects one receiver.
-	To string
+	// To, unless it is "", selects one receiver, whose group is ToGroup.
+	ToGroup, To string
 	// After is the last pair that was read, and IsLast says that no other follows.
 	After  ReceiverID
 	IsLast bool
@@ -52,7 +52,7 @@ func (k *key) settleReleases(made ReleasePage) error {
 }
 
 func (k *key) forgetRelease(r PairRelease) error {
-	p, err := k.loadPair(receiverID(r.To))
+	p, err := k.loadPair(receiverID(r.ToGroup, r.To))
 	if err != nil || !p.isStored() {
 		return err
 	}
@@ -73,20 +73,20 @@ func (k *key) forgetRelease(r PairRelease) error {
 
 // releasesAfter returns the page that follows another. It reads each pair once, so it ends although the key keeps sending.
 func (k *key) releasesAfter(last ReleasePage) (page ReleasePage, err error) {
-	page = ReleasePage{To: last.To, After: last.After, IsLast: true}
+	page = ReleasePage{ToGroup: last.ToGroup, To: last.To, After: last.After, IsLast: true}
 	if last.IsLast {
 		return page, nil
 	}
 
 	var b budget
-	all, selected := k.pairPrefix(""), k.pairPrefix(last.To)
+	all, selected := k.pairPrefix("", ""), k.pairPrefix(last.ToGroup, last.To)
 	k.shard.Scan(max(selected, all+string(last.After)+"\x00"), selected, func(name, stored string) bool {
 		var p *pair
 		if p, err = k.parsePair(ReceiverID(name[len(all):]), stored); err != nil {
 			return false
 		}
 		if len(p.delivered) > 0 {
-			page.Pairs = append(page.Pairs, PairRelease{To: p.to, IDs: p.delivered})
+			page.Pairs = append(page.Pairs, PairRelease{ToGroup: p.group, To: p.to, IDs: p.delivered})
 		}
 
 		p.spend(&b)
@@ -98,10 +98,11 @@ func (k *key) releasesAfter(last ReleasePage) (page ReleasePage, err error) {
 }
 
 func (p ReleasePage) append(b []byte) []byte {
+	b = replica.AppendText(b, p.ToGroup)
 	b = appendFlag(replica.AppendText(replica.AppendText(b, p.To), string(p.After)), p.IsLast)
 	b = appendNumbers(b, uint64(len(p.Pairs)))
 	for _, r := range p.Pairs {
-		b = appendNumbers(replica.AppendText(b, r.To), uint64(len(r.IDs)))
+		b = appendNumbers(replica.AppendText(replica.AppendText(b, r.ToGroup), r.To), uint64(len(r.IDs)))
 		for _, id := range r.IDs {
 			b = replica.AppendText(b, string(id))
 		}
@@ -110,9 +111,9 @@ func (p ReleasePage) append(b []byte) []byte {
 }
 
 func readReleasePage(in *replica.Reader) ReleasePage {
-	p := ReleasePage{To: string(in.Bytes()), After: ReceiverID(in.Bytes()), IsLast: in.Uint() != 0}
+	p := ReleasePage{ToGroup: string(in.Bytes()), To: string(in.Bytes()), After: ReceiverID(in.Bytes()), IsLast: in.Uint() != 0}
 	for pairs := in.Uint(); pairs > 0 && !in.Bad; pairs-- {
-		r := PairRelease{To: string(in.Bytes())}
+		r := PairRelease{ToGroup: string(in.Bytes()), To: string(in.Bytes())}
 		for ids := in.Uint(); ids > 0 && !in.Bad; ids-- {
 			r.IDs = append(r.IDs, MessageID(in.Bytes()))
 		}

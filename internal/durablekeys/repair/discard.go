@@ -25,7 +25,7 @@ func (b batch) stopDiscarded(ctx context.Context, r *durablekeys.Repair, repairE
 		return repairErr
 	}
 
-	err := b.releaseAll(ctx, r.Key, r.To)
+	err := b.releaseAll(ctx, r.Key, r.ToGroup, r.To)
 	if err == nil || (repairErr != nil && fsm.KindOf(err) == fsm.NotFound) { // the data is gone
 		return repairErr
 	}
@@ -34,8 +34,8 @@ func (b batch) stopDiscarded(ctx context.Context, r *durablekeys.Repair, repairE
 }
 
 // releaseAll releases the deleted messages of a key, or only those to one receiver.
-func (b batch) releaseAll(ctx context.Context, key, to string) error {
-	for page := (entries.ReleasePage{To: to}); !page.IsLast || len(page.Pairs) > 0; {
+func (b batch) releaseAll(ctx context.Context, key, toGroup, to string) error {
+	for page := (entries.ReleasePage{ToGroup: toGroup, To: to}); !page.IsLast || len(page.Pairs) > 0; {
 		response, err := b.repeat(ctx, key, &entries.Request{Op: entries.SettleReleases, Released: page})
 		if err != nil {
 			return err

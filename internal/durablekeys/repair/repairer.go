@@ -91,6 +91,12 @@ func (b batch) commit(ctx context.Context, r *durablekeys.Repair) (entries.Progr
 	if err := checkLevel(b.Cluster.State(), r.Action); err != nil {
 		return entries.Progress{}, err
 	}
+	if r.ToGroup == b.group {
+		r.ToGroup = ""
+	}
+	if r.ToGroup != "" && b.Cluster.State().Level() < fsm.LevelProducts { // a leader of 0.7.0 would select a key of this group
+		return entries.Progress{}, fsm.Errorf(fsm.NotOffered, "cluster", "", "needs feature level %d for messages to other groups", fsm.LevelProducts)
+	}
 	return b.send(ctx, r.Key, &entries.Request{Op: entries.Repair, Repair: r, StartBy: b.Cluster.Now().Add(startWithin)})
 }
 

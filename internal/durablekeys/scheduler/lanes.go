@@ -22,8 +22,8 @@ func lanesOf(job Job, s *shares) []lane {
 		return []lane{{kind: job.Kind}}
 	}
 
-	owner := s.ownerOf(job.To)
-	lanes := []lane{{to: job.To}, {owner: owner, sender: job.Key}}
+	to, owner := s.receiverOf(job)
+	lanes := []lane{{to: to}, {owner: owner, sender: job.Key}}
 	if job.HasTimedOut {
 		lanes = append(lanes, lane{owner: owner, hasTimedOut: true})
 	}

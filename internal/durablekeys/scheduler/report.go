@@ -51,7 +51,7 @@ type Report struct {
 
 // Failing is work that keeps failing. Its keys are those of [entries.Due], and need not be UTF-8.
 type Failing struct {
-	Key, To string
+	Key, ToGroup, To string
 	durablekeys.Failure
 	NextTry time.Time
 }
@@ -86,7 +86,7 @@ func (t *tally) record(job Job, r Result, took time.Duration, now time.Time) (is
 	t.failed++
 	isSerious := f.Count >= keepsFailing || f.Status == durablekeys.StatusTimedOut || took >= slowFailure
 	if isSerious && len(t.failing) < maxTracked {
-		t.failing[job.id()] = Failing{Key: job.Key, To: job.To, Failure: *f, NextTry: now.Add(f.RetryIn)}
+		t.failing[job.id()] = Failing{Key: job.Key, ToGroup: job.ToGroup, To: job.To, Failure: *f, NextTry: now.Add(f.RetryIn)}
 	}
 
 	if isNews = now.Sub(t.warnedAt) >= warnEvery; isNews {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/sharding"
 )
 
@@ -120,6 +121,20 @@ func (s *shares) ownerOf(key string) string {
 		return s.owners[n]
 	}
 	return "" // the proxy reports a key that has no shard
+}
+
+// receiverOf returns names for the key that gets a job, and for its owner. Those of another group differ from this one's.
+func (s *shares) receiverOf(job Job) (key, owner string) {
+	if job.ToGroup == "" {
+		return job.To, s.ownerOf(job.To)
+	}
+
+	key = job.ToGroup + "/" + job.To
+	shard, isMapped := entries.ShardOf(s.state, job.ToGroup, job.To)
+	if !isMapped { // a program can name any number of groups that do not exist
+		return key, "/"
+	}
+	return key, job.ToGroup + "/" + NextOwner(s.state, job.ToGroup, shard)
 }
 
 // of returns the node's slots at an owner. That is at least 1, because a key with braces is stored outside of its shard's hash slots.

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/durablekeys/valuejson"
@@ -30,7 +31,7 @@ type Reply struct {
 // The members of a reply, and of the objects in it. A misspelt one would be acknowledged and lost, so no others are accepted.
 var (
 	replyMembers   = []string{"values", "alarm", "cancelAlarm", "send", "read", "defer", "respond", "status", "headers", "body", "text", "base64"}
-	messageMembers = []string{"to", "toBase64", "body", "delay", "at"}
+	messageMembers = []string{"group", "to", "toBase64", "body", "delay", "at"}
 	readMembers    = []string{"names", "prefix", "after", "limit"}
 )
 
@@ -206,6 +207,13 @@ func parseMessage(text []byte) (m durablekeys.Message, err error) {
 
 	if m.To, err = receiverOf(o); err != nil {
 		return m, err
+	}
+
+	if m.Group, err = o.text("group"); err != nil {
+		return m, err
+	}
+	if m.Group != "" && !fsm.ValidName(m.Group) {
+		return m, errors.New("group must be the name of a group")
 	}
 
 	m.JSON = o["body"]

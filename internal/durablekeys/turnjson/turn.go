@@ -25,6 +25,11 @@ func MessageFields(from, body string) []byte {
 	return append(append(b, `,"body":`...), body...)
 }
 
+// AppendFromGroup adds the sender's group to the members of a message's turn.
+func AppendFromGroup(fields []byte, group string) []byte {
+	return valuejson.AppendString(append(fields, `,"fromGroup":`...), group)
+}
+
 // appendKey appends a member with a key. One that is not UTF-8 gets a second member, which has its bytes.
 func appendKey(b []byte, name, key string) []byte {
 	b = valuejson.AppendString(append(valuejson.AppendString(b, name), ':'), key)

@@ -12,14 +12,21 @@ import (
 // This file stops the messages that an operator has discarded while they were under way (ADR 130).
 
 // Releaser sends releases for a repairer. They wait for no delivery, key or owner.
-type Releaser struct{ Caller Caller }
+type Releaser struct {
+	Cluster Cluster
+	Caller  Caller
+}
 
 // Release returns nil once the receiver has committed the releases of a batch. It waits out a change of leader, and a backup.
 func (r Releaser) Release(ctx context.Context, group string, keyspace uint64, batch *entries.Batch) error {
 	var h history
 	d := delivery{group: group, keyspace: keyspace, Batch: batch}
+	if isLinked, err := d.address(ctx, r.Cluster); !isLinked {
+		return err
+	}
+
 	for pause := repeats.First; ; pause = repeats.Next(pause) {
-		a := answerOf(r.Caller.CallLeader(ctx, group, batch.To, d.encode()))
+		a := answerOf(r.Caller.CallLeader(ctx, d.group, batch.To, d.encode()))
 		if !h.allowsRepeat(a.err) || !async.Sleep(ctx, pause) {
 			return a.err
 		}

@@ -9,7 +9,6 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
-	"github.com/pacelinehq/paceline/internal/durablekeys/turnjson"
 )
 
 // batchTime is after how long a batch leaves its key and its slot to other work. Its sender brings the rest again.
@@ -19,6 +18,9 @@ const batchTime = 50 * time.Millisecond
 // a message is committed only if those before it are.
 func (r *Runner) receive(ctx context.Context, d *delivery) answer {
 	t := &turn{Turn: entries.Turn{Key: d.To}, cfg: &r.cfg, group: d.group, keyspace: d.keyspace}
+	if d.origin != nil {
+		t.foreign, t.needs = d, fsm.HandlesGroups
+	}
 	if len(d.Release) > 0 {
 		release := func(shard entries.Shard, now time.Time) (entries.Result, error) {
 			r.running.release(keyID{d.group, d.To}, d.Release)
@@ -45,6 +47,9 @@ func (d *delivery) work() scheduler.Work {
 		Group: d.group, Key: d.To, Kind: durablekeys.KindMessage, Sender: d.From, Due: d.Messages[0].Due, Since: d.since,
 		HasTimedOut: d.hasTimedOut, IsSuspect: d.Crashes.Count > 0, MayExceed: true,
 	}
+	if d.origin != nil {
+		w.Sender = d.origin.group + "/" + d.From
+	}
 	if d.Failures > 0 || d.WasPaused {
 		w.Due = d.since
 	}
@@ -57,7 +62,7 @@ func (r *Runner) runMessages(ctx context.Context, t *turn, d *delivery) (deliver
 		return 0, nil
 	}
 	if t.ticket, err = r.cfg.Queue.Enter(ctx, d.work(), d.StartBy.Sub(r.cfg.Cluster.Now())); err != nil {
-		return 0, nil // the receiver is busy, which is no failure
+		return 0, d.refusal(r.cfg.Cluster.State()) // or the receiver is busy, which is no failure
 	}
 	defer func() { t.ticket.Leave(fsm.KindOf(err) == durablekeys.TimedOut) }()
 
@@ -72,11 +77,11 @@ func (r *Runner) runMessages(ctx context.Context, t *turn, d *delivery) (deliver
 		}
 
 		t.Cause, t.StartBy, t.status = m, d.StartBy, 0
-		t.id, t.fields = string(m.ID), turnjson.MessageFields(d.From, m.JSON)
+		t.id, t.fields = string(m.ID), d.fieldsOf(m)
 		err := r.running.run(ctx, t, m.ID)
 		r.counts.add(t, err)
 		t.ticket.Turns++
-		if err := cmp.Or(err, refusalOf(t)); err != nil {
+		if err := cmp.Or(d.redact(err), refusalOf(t)); err != nil {
 			return delivered, err
 		}
 

@@ -19,7 +19,7 @@ import (
 // These are the tests of package repair, which needs the same world.
 
 func repairerOf(n *storetest.Node) repair.Repairer {
-	return repair.Repairer{Cluster: n, Store: n.Store.Repairs(), Releaser: turns.Releaser{Caller: n.Store.Turns()}}
+	return repair.Repairer{Cluster: n, Store: n.Store.Repairs(), Releaser: turns.Releaser{Cluster: n, Caller: n.Store.Turns()}}
 }
 
 func (w *world) tryRepair(by repair.Repairer, r durablekeys.Repair) durablekeys.Repaired {

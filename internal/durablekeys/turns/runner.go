@@ -16,7 +16,7 @@ import (
 
 // Config is what the turns of a node need.
 type Config struct {
-	Cluster scheduler.Cluster
+	Cluster Cluster
 	Queue   *scheduler.Queue
 	Store   Store
 	Caller  Caller
@@ -63,6 +63,9 @@ func (r *Runner) Serve(ctx context.Context, call []byte) ([]byte, error) {
 		}
 	case callsBatch:
 		d := readDelivery(&in)
+		serve = func() answer { return r.receive(ctx, d) }
+	case callsGroupBatch:
+		d := readGroupDelivery(&in)
 		serve = func() answer { return r.receive(ctx, d) }
 	case callsNotices:
 		list := readNotices(&in)

@@ -19,7 +19,7 @@ func (r *Runner) deliverMessages(ctx context.Context, job scheduler.Job) schedul
 		return scheduler.Result{Err: err}
 	}
 
-	o := r.sendUnlessParked(ctx, delivery{Batch: batch, group: job.Group, keyspace: job.Shard.Keyspace, since: job.Position.Time(), hasTimedOut: job.HasTimedOut})
+	o := r.sendToGroup(ctx, delivery{Batch: batch, group: job.Group, keyspace: job.Shard.Keyspace, since: job.Position.Time(), hasTimedOut: job.HasTimedOut})
 	switch {
 	case ctx.Err() != nil: // the node stops, which is no failure of the program
 		return scheduler.Result{Err: ctx.Err()}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/shared/rpc"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
@@ -16,8 +17,15 @@ type Backend interface {
 	Caller
 	// HandleTurns has a handler respond to the calls of CallLeader.
 	HandleTurns(h rpc.Handler)
-	// Cut freezes all shards of a group's data for a backup.
-	Cut(ctx context.Context, data *fsm.Keyspace) (Cut, error)
+	// Cut freezes all shards of some groups' data together, for a backup. It returns a part for each keyspace.
+	Cut(ctx context.Context, data ...*fsm.Keyspace) ([]Cut, error)
+}
+
+// Cluster is what a runner needs of the cluster.
+type Cluster interface {
+	scheduler.Cluster
+	// StrongState returns a state that was the newest at some time after the call.
+	StrongState(ctx context.Context) (*fsm.State, error)
 }
 
 // Store is what turns need of their node's store.

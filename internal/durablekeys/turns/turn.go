@@ -33,6 +33,8 @@ type turn struct {
 	fields       []byte
 	failingSince time.Time
 	needs        string // see [durablekeys.Delivery]
+	// foreign is nil unless the turn is for a delivery from another group.
+	foreign *delivery
 	// mayOmitReceipt and omitsReceipt are those of a [request] and its [answer].
 	mayOmitReceipt, omitsReceipt bool
 	// isDiscarded says that the turn's message was released while it ran. It then ends as if it had taken effect before.
@@ -141,6 +143,9 @@ func (t *turn) apply(ctx context.Context, run func(entries.Shard, time.Time) (en
 // applyStep runs a step on the turn's key, under the turn's lead.
 func (t *turn) applyStep(ctx context.Context, step *Step) error {
 	step.Group, step.Key, step.Keyspace, step.Lead = t.group, t.Key, t.keyspace, t.lead
+	if t.foreign != nil {
+		t.guard(step)
+	}
 	pending, err := t.cfg.Store.Apply(ctx, step)
 	if pending != nil {
 		t.pending, t.lead = pending, pending.Lead()
@@ -192,7 +197,7 @@ func (t *turn) ask(ctx context.Context, view *entries.View) (*turnjson.Reply, er
 	var reply *turnjson.Reply
 	accept := func(text []byte) (status int, err error) {
 		if reply, err = turnjson.ParseReply(text, maxResponse); err == nil {
-			err = cmp.Or(t.fitLate(reply), reply.Fit(view, onlyReads))
+			err = cmp.Or(t.fitLate(reply), reply.Fit(view, onlyReads), t.resolveGroups(reply.Send))
 		}
 		if err != nil {
 			return http.StatusBadGateway, errBadReply(err)

@@ -20,6 +20,8 @@ const (
 	callsBatch   = 'b'
 	// callsWithdrawal and callsNotices need feature level 16.
 	callsWithdrawal = 'w'
+	// callsGroupBatch needs feature level 16. It has a delivery's origin, and then a whole call of callsBatch.
+	callsGroupBatch = 'g'
 	callsNotices    = 'n'
 )
 
@@ -92,9 +94,10 @@ func readRequest(in *replica.Reader) *request {
 
 // delivery is a batch of messages on its way to the leader of their receiver.
 type delivery struct {
-	group string
-	// keyspace is the ID of the data that has the messages.
+	// group is the receiver's, and keyspace the ID of its data. origin is nil if they are the sender's too.
+	group    string
 	keyspace uint64
+	origin   *origin
 	// since and hasTimedOut are those of its [scheduler.Work].
 	since       time.Time
 	hasTimedOut bool
@@ -102,7 +105,7 @@ type delivery struct {
 }
 
 func (d *delivery) encode() []byte {
-	b := appendTexts([]byte{callsBatch}, d.group, d.From, d.To)
+	b := appendTexts(append(d.origin.encode(), callsBatch), d.group, d.From, d.To)
 	b = appendNumbers(b, d.keyspace, uint64(d.StartBy.UnixMilli()), uint64(d.Failures), uint64(len(d.Messages)))
 	for _, m := range d.Messages {
 		b = appendNumbers(appendTexts(b, string(m.ID), m.JSON), uint64(m.Due.UnixMilli()))

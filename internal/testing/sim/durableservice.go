@@ -53,6 +53,9 @@ func (d *durableService) template(release int) fsm.Template {
 	t := autoTemplates()[1] // without its exec check, a service would be checked at a real port
 	t.Name, t.Labels = durableGroup, map[string]string{"release": itoa(release)}
 	t.Turns = d.w.opt.Turns
+	if t.Turns {
+		t.Handles = append(t.Handles, fsm.HandlesGroups)
+	}
 	return t
 }
 
@@ -227,8 +230,8 @@ func (w *World) countLayout(c fsm.Change) {
 
 // ownerOf returns the owner of a key in a state, and its machine; nil if there is none.
 func (w *World) ownerOf(s *fsm.State, key string) (c durablekeys.Caller, host *machine) {
-	shard, _ := entries.ShardOf(s, durableGroup, key)
-	c = durablekeys.Caller{Group: durableGroup, Instance: shard.Owner, Address: durablekeys.Address{Key: key, Epoch: shard.Epoch}}
+	shard, _ := entries.ShardOf(s, groupOfKey(key), key)
+	c = durablekeys.Caller{Group: groupOfKey(key), Instance: shard.Owner, Address: durablekeys.Address{Key: key, Epoch: shard.Epoch}}
 
 	i, exists := s.Instances.Get(shard.Owner)
 	if !exists {

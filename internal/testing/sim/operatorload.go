@@ -278,7 +278,7 @@ func (o *operator) repairerOn(m *machine) (repair.Repairer, *fsm.Keyspace, error
 	if c == nil || s == nil || !exists {
 		return repair.Repairer{}, nil, errCrashed
 	}
-	return repair.Repairer{Cluster: c, Store: repairStore{s.Repairs(), o.t}, Releaser: turns.Releaser{Caller: s.Turns()}}, data, nil
+	return repair.Repairer{Cluster: c, Store: repairStore{s.Repairs(), o.t}, Releaser: turns.Releaser{Cluster: c, Caller: s.Turns()}}, data, nil
 }
 
 // askTicket sends a request through the node, and decodes the response's body unless state is nil.

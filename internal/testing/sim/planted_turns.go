@@ -53,6 +53,7 @@ func TurnBugs() []Bug {
 	return []Bug{
 		BugEarlyResponse, BugDirtyRead, BugEarlyMessage, BugLostLeadersState, BugLostReceipt, BugLostProxyReceipt, BugMessageSentTwice,
 		BugDroppedMessage, BugSwappedMessages, BugKeptReceipts, BugEarlyTimers, BugUnlistedAlarm, BugTornTurn, BugUnknownAsFailed, BugChangingID,
+		BugForbiddenSender,
 		BugRepeatedRepair, BugRetryDiscards,
 		BugEarlyLateResponse, BugSecondResponse,
 	}

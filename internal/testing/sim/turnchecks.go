@@ -40,6 +40,8 @@ type TurnStats struct {
 	Ordered, Overtaking int
 	// Late counts the late responses that clients have got, by the kind of turn that gave them: request, message and alarm.
 	Late [len(responders)]int
+	// ToOtherGroups counts the messages that another group has got. Each has caused one that is forbidden.
+	ToOtherGroups int
 	// Repairs counts the operator's repairs that have changed a key: set, delete, ring, cancel, retry and discard.
 	Repairs [len(repairActions)]int
 }
@@ -64,6 +66,7 @@ func (s *TurnStats) add(o TurnStats) {
 	for n, count := range o.Late {
 		s.Late[n] += count
 	}
+	s.ToOtherGroups += o.ToOtherGroups
 	for n, count := range o.Repairs {
 		s.Repairs[n] += count
 	}

@@ -38,6 +38,7 @@ type turnLoad struct {
 	history  turnHistory
 	operator operator
 	desks    desks
+	ledger   ledgerLoad
 	// replies is for a planted bug.
 	replies sync.Map
 }
@@ -46,10 +47,12 @@ func newTurnLoad(w *World) *turnLoad {
 	t := &turnLoad{durableService: w.service}
 	t.operator.t = t
 	t.desks.t = t
+	t.ledger.t = t
 	w.customize = func(m *machine, _ *config.Config, env *node.Environment) {
 		_, epoch := m.process()
 		proxy := turnProxy{t, keyRouter{m, epoch}}
 		env.TurnSender, env.AlarmSender = proxy, proxy
+		env.WrapTurnCluster = t.ledger.plantInCluster
 		env.InternalPorts = openPorts{m}
 		env.WrapTurnStore = func(s turns.Store) turns.Store { return t.plantInStore(flakyStore{t.desks.plant(s), t}) }
 	}
@@ -62,6 +65,7 @@ func (t *turnLoad) run(ctx context.Context) {
 		t.requests.Go(func() { t.operator.run(ctx) })
 	}
 	t.requests.Go(func() { t.desks.run(ctx) })
+	t.requests.Go(func() { t.ledger.run(ctx) })
 	t.operate(ctx, t.sendRequests)
 }
 
@@ -203,6 +207,7 @@ func (t *turnLoad) finish(ctx context.Context) {
 	}
 
 	t.desks.readLast()
+	t.ledger.check(ctx)
 
 	lastReads := map[string]*turnRun{}
 	for _, key := range t.history.keys() {

@@ -47,6 +47,9 @@ func (p turnProxy) SendTurn(ctx context.Context, turn *durablekeys.Run) error {
 	if isDesk(turn.Key) {
 		handle = p.t.desks.handle
 	}
+	if isOfLedger(turn.Key) {
+		handle = p.t.ledger.handle
+	}
 	r, reply, err := handle(p.m.name, p.t.plantInTurn(turn.JSON))
 	if err != nil {
 		p.t.w.violate(turnsAreWellFormed, "%v: %s", err, turn.JSON)

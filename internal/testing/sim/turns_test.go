@@ -38,6 +38,7 @@ func TestTurns(t *testing.T) {
 
 	common := min(slices.Min(s.Repairs[:]), s.Requests, s.Timers, s.Alarms, s.Reads, s.Refusals, s.Failures, s.Replays, s.Reused, s.Errors, s.UnknownApplied, s.Discarded, s.Overtaking)
 	common = min(common, slices.Min(s.Late[:]))
+	common = min(common, s.ToOtherGroups)
 	rare := min(s.OnLostState, sum.Durable.MapLayouts, sum.Durable.DataLayouts)
 	isCaseMissed := (seeds >= 2 && common == 0) || (seeds >= 20 && rare == 0)
 	if !t.Failed() && isCaseMissed {
@@ -58,6 +59,7 @@ var plantedInTurns = map[sim.Bug][]string{
 	sim.BugLostProxyReceipt: {byPorcupine, "a request takes effect once"},
 	sim.BugMessageSentTwice: {"a message takes effect once"},
 	sim.BugDroppedMessage:   {"every message takes effect"},
+	sim.BugForbiddenSender:  {"only listed groups send"},
 	sim.BugSwappedMessages:  {"messages keep their order"},
 	sim.BugKeptReceipts:     {"nothing is left of messages"},
 	sim.BugEarlyTimers:      {"no timer is early", "no alarm is early"},

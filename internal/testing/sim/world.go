@@ -289,6 +289,12 @@ func (w *World) startCluster(ctx context.Context) bool {
 			return false
 		}
 	}
+	if w.opt.Turns {
+		if err := w.turns.ledger.create(ctx); err != nil {
+			w.violate("liveness", "the ledger could not be created: %v", err)
+			return false
+		}
+	}
 	w.netFaults.apply()
 	return true
 }

@@ -14,7 +14,7 @@ import { addValue, cancelAlarm, deleteKey, deleteValue, discardAllMessages, disc
  * @typedef {import('./repairs.js').Value} Value
  * @typedef {{ nextTry?: string, failures?: number, lastError?: string }} Tries
  * @typedef {Tries & { at: string }} Alarm
- * @typedef {Tries & { id: string, to: string, toBase64?: string, json: string, due: string }} Message
+ * @typedef {Tries & { id: string, to: string, toBase64?: string, toGroup?: string, json: string, due: string }} Message
  * @typedef {{ receipts?: number, receiptBytes?: number, deferred?: number, messages?: number, messageBytes?: number }} Sizes
  * @typedef {Sizes & { revision: number, count: number, bytes: number, alarm?: Alarm, paused?: boolean, values: Value[], next?: string }} KeyState
  * @typedef {{ items: Message[], next?: string }} Messages
@@ -162,8 +162,10 @@ function messagesPart(t, { items, next }, opened, open) {
   /** @param {Message} m */
   const row = m => {
     const receiver = { key: m.to, keyBase64: m.toBase64 }
+    const to = m.toGroup ? h('span', null, drawName(receiver), ` in group ${m.toGroup}`)
+      : h('button', { type: 'button', class: 'key-link', onclick: () => open(firstPages(receiver)) }, drawName(receiver))
     return h('tr', { key: m.id },
-      h('th', { scope: 'row' }, h('button', { type: 'button', class: 'key-link', onclick: () => open(firstPages(receiver)) }, drawName(receiver))),
+      h('th', { scope: 'row' }, to),
       h('td', { class: 'json' }, drawJSON(m.json)),
       h('td', { class: m.failures ? 'short wraps' : null, title: m.due }, timeOf(m.due), Boolean(m.failures) && ', ' + describeFailures(m)),
       h('td', { class: 'row-acts' }, h('div', { class: 'acts' }, discardMessage(t, m.id, receiver))))

@@ -13,7 +13,7 @@ import { button, drawReading, pageQuery, pager, readOnce } from './reading.js'
  * @typedef {import('./counts.js').Keyspace} Keyspace
  * @typedef {import('./key.js').Alarm} Alarm
  * @typedef {import('./key.js').Opened} Opened
- * @typedef {import('./key.js').Tries & { to: string, toBase64?: string }} Failing
+ * @typedef {import('./key.js').Tries & { to: string, toBase64?: string, toGroup?: string }} Failing
  * @typedef {import('./names.js').Name & { revision: number, count: number, bytes: number, alarm?: Alarm, outbox?: { failing: Failing[] } }} Key
  * @typedef {{ group: string, typed: string, prefix: string, cursor: string, opened?: Opened }} Choice
  */
@@ -104,7 +104,7 @@ function allKeys(k, choose) {
   const openTyped = () => choice.typed ? choose({ opened: firstPages({ key: choice.typed }) }) : document.getElementById('key-prefix')?.focus()
 
   /** @param {Failing} m */
-  const failure = m => h('p', null, 'to ', drawName({ key: m.to, keyBase64: m.toBase64 }), ', ', describeFailures(m))
+  const failure = m => h('p', null, 'to ', drawName({ key: m.to, keyBase64: m.toBase64 }), m.toGroup ? ` in group ${m.toGroup}, ` : ', ', describeFailures(m))
 
   /** @param {Key} key */
   const row = key => h('tr', { key: `${key.keyBase64 ?? ''}/${key.key}` },
