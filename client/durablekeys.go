@@ -31,6 +31,8 @@ type DurableKey struct {
 	MessageBytes int `json:"messageBytes,omitempty"`
 	// Deferred is the number of its requests that a turn has deferred, and none has responded to. It is omitted as Receipts is.
 	Deferred int `json:"deferred,omitempty"`
+	// Tasks is the number of its tasks whose results have not taken effect yet. The list of all keys omits it.
+	Tasks int `json:"tasks,omitempty"`
 	// Alarm is omitted if the key has none.
 	Alarm *DurableAlarm `json:"alarm,omitempty"`
 	// Paused is true if the messages to the key and its alarm wait for an operator. The list of all keys omits it.
@@ -108,6 +110,8 @@ type DurableCounts struct {
 	Receipts int `json:"receipts,omitempty"`
 	// ReceiptBytes is about the memory that one copy of them takes, with their stored responses.
 	ReceiptBytes int `json:"receiptBytes,omitempty"`
+	// Tasks is the number of tasks whose results have not taken effect yet.
+	Tasks int `json:"tasks,omitempty"`
 	// LateAlarms is the number of alarms that have been due for 10 s. One that has failed is due at its next try.
 	LateAlarms int `json:"lateAlarms"`
 	// FailingAlarms is the number of alarms that keep failing, up to 1,000 for each node. A cancelled one counts for about another minute.

@@ -28,7 +28,8 @@ type DurableChange struct {
 	KeyBase64 string `json:"keyBase64,omitempty"`
 	// Action is set (writes values), replace (gives the key exactly these values and this alarm), stage (stores a part
 	// of the values of a large replacement), delete (removes the values and the alarm, and empties the stored responses),
-	// ring-alarm, cancel-alarm, retry-messages, discard-messages, pause (holds the messages to the key, and its alarm) or resume.
+	// ring-alarm, cancel-alarm, retry-messages, discard-messages, retry-tasks, cancel-tasks, discard-tasks (deletes tasks and
+	// their results), pause (holds the messages to the key, and its alarm) or resume.
 	Action string `json:"action"`
 	// ID makes the change safe to repeat for 5 minutes. It has up to 64 bytes, and the parts of a replacement share one.
 	// By default it derives from the Idempotency-Key, or is random.
@@ -47,7 +48,7 @@ type DurableChange struct {
 	ToBase64 string `json:"toBase64,omitempty"`
 	// ToGroup is that receiver's group, if it is another one.
 	ToGroup string `json:"toGroup,omitempty"`
-	// Message is the ID of the one message to discard; omitted for all.
+	// Message is the ID of the one message or task to discard or cancel; omitted for all.
 	Message string `json:"message,omitempty"`
 }
 
@@ -55,7 +56,7 @@ type DurableChange struct {
 type DurableChangeResult struct {
 	// Revision is the key's revision after the change.
 	Revision uint64 `json:"revision"`
-	// Messages counts the messages that were retried or discarded.
+	// Messages counts the messages or tasks that were retried, cancelled or discarded.
 	Messages int `json:"messages,omitempty"`
 	// HasMore is true if there were too many messages for one change.
 	HasMore bool `json:"hasMore,omitempty"`

@@ -31,6 +31,10 @@ def handle(turn):
         runs.write("%s %s\n" % (turn["kind"], turn["key"]))
     while (body == "wait" or turn["kind"] == "alarm") and not os.path.exists(HERE + "/open"):
         time.sleep(0.1)
+    if turn["kind"] == "task":
+        return {"result": "paid"}
+    if turn["kind"] == "result":
+        return {"values": {"turns": turn["values"].get("turns", 0) + 1, "result": turn["result"]}}
     if isinstance(body, dict) and "reply" in body:
         return body["reply"]
     return {"values": {"turns": turn["values"].get("turns", 0) + 1, "delay": time.time() - body if isinstance(body, float) else 0}}

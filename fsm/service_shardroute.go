@@ -27,6 +27,9 @@ type ShardRoute struct {
 	// Senders names up to 64 other groups whose turns may send messages to these keys; none by default. The program gets
 	// them if its version handles "groups". It requires feature level 16.
 	Senders *[]string `json:"senders,omitempty"` // a pointer keeps the type comparable
+	// TaskConcurrency is how many tasks each instance gets at a time, beside its alarms and messages; 2 by default. Each
+	// takes one of the instance's workers while it runs.
+	TaskConcurrency int `json:"taskConcurrency,omitempty"`
 }
 
 const maxIdempotencyTTL = 30 * 24 * time.Hour
@@ -49,6 +52,7 @@ func (s *Service) validateShardRoute(f *fieldErrors) {
 	f.check(r.Key == "" || isKey, field+".key", "must be path:N with N from 1 to 99, header:NAME, query:NAME or cookie:NAME")
 	f.span(field+".wait", r.Wait, 24*time.Hour)
 	f.span(field+".idempotencyTTL", r.IdempotencyTTL, maxIdempotencyTTL)
+	f.check(r.TaskConcurrency >= 0 && r.TaskConcurrency <= maxAlarmConcurrency, field+".taskConcurrency", "must be from 1 to %d", maxAlarmConcurrency)
 	s.validateAlarms(f)
 	r.validateSenders(f)
 

@@ -187,7 +187,7 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 				if strings.Contains(r.ID, "-durable-") {
 					path = strings.Replace(r.Path, "{keyspace}", "lots-data", 1)
 				}
-				if r.ID == "lookup-key" || r.ID == "get-key-copies" || r.ID == "get-durable-key" || r.ID == "list-durable-messages" {
+				if r.ID == "lookup-key" || r.ID == "get-key-copies" || r.ID == "get-durable-key" || r.ID == "list-durable-messages" || r.ID == "list-durable-tasks" {
 					path += "?key=alice"
 				}
 				w := a.do(r.Method, path, "")

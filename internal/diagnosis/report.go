@@ -52,6 +52,8 @@ type Report struct {
 	LateAlarms map[string]time.Duration `json:"lateAlarms,omitempty"`
 	// Messages has, by group, the messages of turns that are late or keep failing at the node.
 	Messages map[string]Messages `json:"messages,omitempty"`
+	// Tasks has, by group, the tasks and results that are late or keep failing at the node.
+	Tasks map[string]Tasks `json:"tasks,omitempty"`
 	// PausedKeys counts, by group, the paused durable keys in the shards that the node leads.
 	PausedKeys map[string]int `json:"pausedKeys,omitempty"`
 	// LongQueues has, by group, the durable keys whose requests keep waiting at the node.

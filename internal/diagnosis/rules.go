@@ -121,6 +121,8 @@ var rules = []Rule{
 	{"owners_lack_storage", problem, client.ProblemGroup, ownersLackStorage},
 	{"alarms_failing", problem, client.ProblemGroup, alarmsFailing},
 	{"alarms_late", warning, client.ProblemGroup, alarmsLate},
+	{"tasks_failing", problem, client.ProblemGroup, tasksFailing},
+	{"tasks_late", warning, client.ProblemGroup, tasksLate},
 	{"key_queue_long", warning, client.ProblemGroup, keyQueueLong},
 	{"alarms_paused", warning, client.ProblemGroup, alarmsPaused},
 	{"keys_paused", warning, client.ProblemGroup, keysPaused},

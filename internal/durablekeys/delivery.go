@@ -31,6 +31,8 @@ type Delivery struct {
 	Owner   string
 	// Needs, unless it is empty, must be in the owner's [fsm.Instance.Handles].
 	Needs string
+	// TaskTimeout is that of a task, and 0 for all other work.
+	TaskTimeout time.Duration
 	// FailingSince is when the work was first due, if an earlier delivery has failed.
 	FailingSince time.Time
 	// IsLast says that the owner has refused the alarm so often that one more 421 is a failure.

@@ -22,8 +22,9 @@ type Summary struct {
 	// Count is the number of values, and Bytes the size of their names and JSON.
 	Count, Bytes int
 	Alarm        Alarm
-	// IsPaused is not set by [Inspector.List].
+	// IsPaused and Tasks, which counts tasks and results, are not set by [Inspector.List].
 	IsPaused bool
+	Tasks    int
 }
 
 // Details is a key with the values that a [Query] has selected.
@@ -69,6 +70,8 @@ type Counts struct {
 	LateAlarms int `json:"lateAlarms"`
 	// PausedKeys need not have values or an alarm.
 	PausedKeys int `json:"pausedKeys,omitempty"`
+	// Tasks includes those whose results have not taken effect yet.
+	Tasks int `json:"tasks,omitempty"`
 	// Receipts and MessageBytes are about the memory of those entries. Release 0.7.0 leaves them out.
 	Receipts     Size `json:"receipts,omitzero"`
 	MessageBytes int  `json:"messageBytes,omitempty"`
@@ -80,6 +83,7 @@ func (c *Counts) Add(more Counts) {
 	c.Messages += more.Messages
 	c.LateAlarms += more.LateAlarms
 	c.PausedKeys += more.PausedKeys
+	c.Tasks += more.Tasks
 	c.Receipts.Add(more.Receipts)
 	c.MessageBytes += more.MessageBytes
 }

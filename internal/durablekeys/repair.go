@@ -43,6 +43,11 @@ const (
 	Pause Action = "pause"
 	// Resume ends a pause.
 	Resume Action = "resume"
+	// RetryTasks makes the tasks and results due that wait after a failure. It needs feature level 16, as the next two do.
+	RetryTasks Action = "retry-tasks"
+	// CancelTasks ends tasks with the error "cancelled". DiscardTasks deletes tasks and results, so that the key gets none.
+	CancelTasks  Action = "cancel-tasks"
+	DiscardTasks Action = "discard-tasks"
 )
 
 // Repair is an operator's change of a key.
@@ -58,7 +63,7 @@ type Repair struct {
 	// Part counts the earlier parts of a replacement, and Alarm is its alarm; zero for none.
 	Part  int
 	Alarm time.Time
-	// To and Message, unless they are "", select messages by their receiver and their ID.
+	// To and Message, unless they are "", select messages by their receiver and their ID. Message also selects a task.
 	To, Message string
 	// ToGroup is that receiver's group; "" for the key's own.
 	ToGroup string
@@ -82,6 +87,8 @@ type Repairer interface {
 	Repair(ctx context.Context, data *fsm.Keyspace, repairs []Repair) []Repaired
 	// Messages returns the waiting messages of a key from a cursor on, by receiver, and the next cursor; "" at the end.
 	Messages(ctx context.Context, data *fsm.Keyspace, key, cursor string, limit int) (list []Waiting, next string, err error)
+	// Tasks is Messages for the tasks and results of a key, by ID.
+	Tasks(ctx context.Context, data *fsm.Keyspace, key, cursor string, limit int) (list []WaitingTask, next string, err error)
 }
 
 // Waiting is a message in its sender's outbox.
@@ -102,6 +109,7 @@ type Whole struct {
 	Values   []Value   // in the order of their names
 	Alarm    time.Time // zero for none
 	Messages []Waiting
+	Tasks    int // with their results
 }
 
 // Exists reports whether the key has values or an alarm.

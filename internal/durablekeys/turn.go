@@ -92,6 +92,8 @@ type Run struct {
 	// Kind names the scheduled work that the turn is for, and Delivery describes it. They are "" and nil for a client's request.
 	Kind     string
 	Delivery *Delivery
+	// Handles is that of the instance which has replied. The sender sets it before it calls Accept.
+	Handles []string
 	// Accept checks the program's reply, which it may keep, and returns the status by which the owner's version is judged.
 	// It may be called after SendTurn has returned an error.
 	Accept func(reply []byte) (status int, err error)

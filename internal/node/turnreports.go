@@ -80,7 +80,7 @@ type turnCollector struct {
 
 var (
 	turnsTotal = prometheus.NewDesc("paceline_turns_total",
-		"Turns that this node has run, by kind (request, message or alarm) and result: committed, read, replayed from a receipt, or failed.",
+		"Turns that this node has run, by kind (request, message, alarm, task or result) and result: committed, read, replayed from a receipt, or failed.",
 		[]string{"group", "kind", "result"}, nil)
 	turnsWaiting  = prometheus.NewDesc("paceline_turns_waiting", "Turns that wait at this node for another turn of their key.", []string{"group"}, nil)
 	turnsDeferred = prometheus.NewDesc("paceline_turns_deferred", "Deferred requests whose clients wait at this node for a later turn's response.", []string{"group"}, nil)
@@ -106,6 +106,7 @@ func (turnCollector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		turnsTotal, turnsWaiting, turnsDeferred, alarmDeliveries, alarmsInFlight, alarmsFailing, alarmDelay,
 		messagesDelivered, messagesFailed, messagesFailing, messagesDuePairs, messagesDelay,
+		tasksRunning, tasksFailing, tasksDelay,
 	} {
 		out <- d
 	}
@@ -116,8 +117,8 @@ func (c turnCollector) Collect(out chan<- prometheus.Metric) {
 	counter := func(d *prometheus.Desc, n uint64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), labels...)
 	}
-	gauge := func(d *prometheus.Desc, v float64, group string) {
-		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, group)
+	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
+		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
 
 	for count, n := range c.runner.Counts() {
@@ -140,6 +141,12 @@ func (c turnCollector) Collect(out chan<- prometheus.Metric) {
 			gauge(messagesFailing, float64(r.Failing), topic.Group)
 			gauge(messagesDuePairs, float64(r.Jobs), topic.Group)
 			gauge(messagesDelay, r.Delay.Seconds(), topic.Group)
+		case durablekeys.KindTask:
+			gauge(tasksRunning, float64(r.Running), topic.Group)
+			fallthrough
+		case durablekeys.KindResult:
+			gauge(tasksFailing, float64(r.Failing), topic.Group, topic.Kind)
+			gauge(tasksDelay, r.Delay.Seconds(), topic.Group, topic.Kind)
 		}
 	}
 	for group, n := range waiting {

@@ -19,7 +19,7 @@ func (n *Node) newScheduler() error {
 
 	keys := n.store.Turns()
 	cfg := turns.Config{
-		Cluster: n.cluster, Queue: queue, Store: keys, Caller: keys, Alarms: n.store.DurableKeys(),
+		Cluster: n.cluster, Queue: queue, Store: keys, Caller: keys, Nodes: keys, Alarms: n.store.DurableKeys(),
 		Sender: n.env.TurnSender, AlarmSender: n.env.AlarmSender, Observe: n.env.ObserveTurn,
 	}
 	if cfg.AlarmSender == nil && n.proxy != nil {

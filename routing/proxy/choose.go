@@ -128,6 +128,9 @@ func (k *picker) giveUp(u *upstream) {
 
 // answerWait returns how long the next attempt may wait for the head of its response, and its outcome after that.
 func (k *picker) answerWait() (time.Duration, retry.Outcome) {
+	if k.shard.isTask() {
+		return k.shard.delivery.TaskTimeout, retry.TimedOut
+	}
 	if k.shard.isBackground() {
 		return durablekeys.AlarmTimeout(&k.t.spec), retry.TimedOut
 	}

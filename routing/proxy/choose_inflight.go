@@ -53,8 +53,10 @@ func (i *instance) requestsInFlight() int {
 	return int(max(all-i.streams.Load(), 0))
 }
 
-// clientsInFlight is requestsInFlight without the alarms.
-func (i *instance) clientsInFlight() int { return max(i.requestsInFlight()-i.alarmsInFlight(), 0) }
+// clientsInFlight is requestsInFlight without the alarms and tasks.
+func (i *instance) clientsInFlight() int {
+	return max(i.requestsInFlight()-i.alarmsInFlight()-int(i.tasks.Load()), 0)
+}
 
 func (i *instance) alarmsInFlight() int { return int(i.alarms.Load()) }
 

@@ -52,6 +52,7 @@ type instance struct {
 	stats           counters
 	streams         atomic.Int64 // the tunnels, TCP connections and event streams among stats.inflight
 	alarms          atomic.Int64 // the alarms among stats.inflight
+	tasks           atomic.Int64 // and the tasks
 	completedAt     atomic.Int64 // see noteCompleted; 0 for never
 	handledAlarmAt  atomic.Int64 // see noteHandledAlarm; 0 for never
 	ejection        ejection.State

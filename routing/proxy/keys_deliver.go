@@ -56,7 +56,10 @@ func (x *exchange) deliver() (status int, err error) {
 
 // attemptAtOwner sends the request to x.up, and reads the response.
 func (x *exchange) attemptAtOwner() keyAttempt {
-	if x.shard.isBackground() {
+	if x.shard.isTask() {
+		x.up.tasks.Add(1)
+		defer x.up.tasks.Add(-1)
+	} else if x.shard.isBackground() {
 		x.up.alarms.Add(1)
 		defer x.up.alarms.Add(-1)
 	}
@@ -93,7 +96,9 @@ func asTimeout(o retry.Outcome, err error) retry.Outcome {
 
 // countResponse counts a response at its instance.
 func (x *exchange) countResponse(i *instance, status int, took time.Duration) {
-	i.backlog.Answered(took, x.alone)
+	if !x.shard.isTask() {
+		i.backlog.Answered(took, x.alone)
+	}
 	if x.shard.isBackground() {
 		i.stats.countLoad(took)
 	} else {
@@ -158,6 +163,9 @@ func errOwnerLost() error {
 }
 
 func (x *exchange) timeoutName() string {
+	if x.shard.isTask() {
+		return fmt.Sprintf("%s (the task's timeout)", x.shard.delivery.TaskTimeout)
+	}
 	if x.shard.isBackground() {
 		return fmt.Sprintf("%s (--alarm-timeout)", durablekeys.AlarmTimeout(&x.t.spec))
 	}

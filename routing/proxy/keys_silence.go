@@ -39,7 +39,7 @@ func (x *exchange) noteNoConnection(err error) {
 
 // beginWaitForOwner records that an attempt has a connection. endWaitForOwner must follow.
 func (x *exchange) beginWaitForOwner() {
-	if !x.t.isDurable() {
+	if !x.t.isDurable() || x.shard.isTask() {
 		return
 	}
 
@@ -51,7 +51,7 @@ func (x *exchange) beginWaitForOwner() {
 
 // endWaitForOwner records how the wait for the head of the response has ended.
 func (x *exchange) endWaitForOwner(c *upConn, o retry.Outcome, err error) {
-	if !x.t.isDurable() {
+	if !x.t.isDurable() || x.shard.isTask() {
 		return
 	}
 

@@ -39,6 +39,9 @@ type shardState struct {
 // isBackground reports whether the request brings an alarm or a message.
 func (s *shardState) isBackground() bool { return s.delivery != nil }
 
+// isTask reports whether the request brings a task, whose duration says nothing of its owner.
+func (s *shardState) isTask() bool { return s.delivery != nil && s.delivery.TaskTimeout > 0 }
+
 // isOwn reports whether Paceline has made the request for a durable key, and has named that key.
 func (s *shardState) isOwn() bool { return s.delivery != nil || s.turn != nil || s.isOperator }
 

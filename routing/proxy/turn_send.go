@@ -55,6 +55,7 @@ func (x *exchange) readTurnResponse(c *upConn) keyAttempt {
 		return keyAttempt{outcome: o, status: http.StatusBadGateway, err: err}
 	}
 
+	x.shard.turn.Handles = c.inst.handles
 	status, err := x.shard.turn.Accept(reply)
 	return keyAttempt{outcome: o, status: status, err: err}
 }

@@ -33,3 +33,9 @@ func (t durableTx) ReceiptLimit() int {
 	}
 	return int(limit)
 }
+
+// IsFull implements [entries.Shard].
+func (t durableTx) IsFull() bool {
+	fullDisk, isEnoughLeft := t.engine.space.fullReplica(t.shard)
+	return (fullDisk != 0 && !isEnoughLeft) || t.engine.refusal(t.shard, growth{values: 1, total: 1}) != nil
+}

@@ -46,3 +46,8 @@ func (d durableKeys) CallLeader(ctx context.Context, group, key string, call []b
 	}
 	return nil, fsm.Errorf(fsm.UnknownOutcome, "", "", "the leader of its shard has not responded")
 }
+
+// CallNode implements [turns.NodeCaller].
+func (d durableKeys) CallNode(ctx context.Context, node string, call []byte) ([]byte, error) {
+	return d.store.cfg.Cluster.Call(ctx, node, callTurn, call)
+}

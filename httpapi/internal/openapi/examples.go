@@ -106,6 +106,7 @@ var Examples = map[string]Example{
 	"list-durable-keys":      {Params: map[string]string{"keyspace": "auction-data"}},
 	"get-durable-key":        {Params: map[string]string{"keyspace": "auction-data", "key": "alice"}},
 	"put-key":                {Body: `{"total": 42}`},
+	"list-durable-tasks":     {Params: map[string]string{"keyspace": "auction-data", "key": "alice"}},
 	"list-durable-messages":  {Params: map[string]string{"keyspace": "auction-data", "key": "alice"}},
 	"export-durable-keys":    {Params: map[string]string{"keyspace": "auction-data"}},
 	"change-durable-keys":    {Params: map[string]string{"keyspace": "auction-data"}, Body: `{"items": [{"key": "alice", "action": "set", "values": [{"name": "high", "json": "120"}]}]}`},

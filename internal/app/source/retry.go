@@ -15,10 +15,10 @@ import (
 // maxRetried bounds the keys that a new version retries at once. Those of others wait for their next try.
 const maxRetried = 1000
 
-// retry is a key whose alarm, or one of whose sent messages, has failed.
+// retry is a key whose alarm, task, result or sent message has failed.
 type retry struct {
-	key     string
-	isAlarm bool
+	key             string
+	isAlarm, isTask bool
 }
 
 // retries remembers failed alarms and messages. They back off for up to a minute, but a save may have fixed their handler.
@@ -38,6 +38,8 @@ func (r *retries) note(o turns.Outcome) {
 		r.add(retry{key: o.Key, isAlarm: true})
 	case "message":
 		r.add(retry{key: c.From})
+	case durablekeys.KindTask, durablekeys.KindResult:
+		r.add(retry{key: o.Key, isTask: true})
 	}
 }
 
@@ -69,6 +71,9 @@ func (r *retries) makeDue(ctx context.Context, c *client.Client, group string) {
 // makeDue ignores errors: the next try comes anyway.
 func (r retry) makeDue(ctx context.Context, c *client.Client, group string) {
 	change := client.DurableChange{KeyBase64: base64.StdEncoding.EncodeToString([]byte(r.key)), Action: string(durablekeys.RetryMessages)}
+	if r.isTask {
+		change.Action = string(durablekeys.RetryTasks)
+	}
 	if r.isAlarm {
 		state, err := c.GetDurableKey(ctx, group, r.key, "")
 		if err != nil || state.Alarm == nil || state.Alarm.Failures == 0 { // a newer alarm must not ring early

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/internal/text/termtext"
@@ -24,6 +25,10 @@ func turnLine(o turns.Outcome) string {
 	switch {
 	case o.Err != nil:
 		result = "failed: " + o.Err.Error()
+	case o.GaveUp:
+		result = "gave up: " + shorten(o.Ending)
+	case o.Ending != "":
+		result = "result " + shorten(compact([]byte(o.Ending)))
 	case o.Status == 0:
 		result = "replayed; no change"
 	case o.Effects.Defers:
@@ -38,6 +43,9 @@ func turnLine(o turns.Outcome) string {
 type cause struct {
 	Kind, Method, Path, From string
 	FromBase64               []byte
+	// These are those of a task or a result.
+	Name, Error string
+	Attempt     int
 }
 
 func causeOf(fields []byte) (c cause) {
@@ -52,9 +60,17 @@ func (c cause) describe() string {
 		return c.Method + " " + shorten(c.Path)
 	case c.From != "":
 		return "message from " + shorten(c.From)
+	case c.Kind == durablekeys.KindTask:
+		return fmt.Sprintf("%s, attempt %d", describeTask(c.Name), c.Attempt)
+	case c.Kind == durablekeys.KindResult && c.Error != "":
+		return fmt.Sprintf("result of %s (error: %s)", describeTask(c.Name), shorten(c.Error))
+	case c.Kind == durablekeys.KindResult:
+		return "result of " + describeTask(c.Name)
 	}
 	return c.Kind
 }
+
+func describeTask(name string) string { return strings.TrimSpace("task " + shorten(name)) }
 
 func describeEffects(e entries.Effects) string {
 	var set, deleted, receivers, parts []string
@@ -92,7 +108,25 @@ func describeEffects(e entries.Effects) string {
 	if len(e.Respond) > 0 {
 		parts = append(parts, fmt.Sprintf("late responses: %d", len(e.Respond)))
 	}
-	return strings.Join(parts, "; ")
+	return strings.Join(append(parts, describeTasks(e)...), "; ")
+}
+
+func describeTasks(e entries.Effects) (parts []string) {
+	var cancelled, started []string
+	for _, name := range e.Cancel {
+		cancelled = append(cancelled, describeTask(name))
+	}
+	for _, t := range e.Tasks {
+		started = append(started, describeTask(t.Name))
+	}
+
+	if len(cancelled) > 0 {
+		parts = append(parts, "cancelled "+abridge(cancelled))
+	}
+	if len(started) > 0 {
+		parts = append(parts, "started "+abridge(started))
+	}
+	return parts
 }
 
 // describeDue returns when an alarm or a message is due, after a space; "" for at once.

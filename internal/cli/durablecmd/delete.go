@@ -176,7 +176,11 @@ func deleteIf(ctx context.Context, c *client.Client, group, key string, ifRevisi
 	change := changeOf(key, durablekeys.Delete)
 	change.IfRevision = ifRevision
 	result, err := apply(ctx, c, group, change)
-	if client.CodeOf(err) == fsm.Conflict {
+	switch {
+	case client.CodeOf(err) != fsm.Conflict:
+	case strings.Contains(result.Problem.Detail, "unfinished tasks"):
+		result.Problem.Hint = "see them with `paceline durable tasks`; wait until they have ended, or run `paceline durable cancel-tasks --all --discard`"
+	default:
 		result.Problem.Hint = "see them with `paceline durable messages`; wait until they are delivered, or add --discard-messages"
 	}
 	return err

@@ -23,6 +23,7 @@ import (
 func Command(env *command.Env) *cobra.Command {
 	cmd := command.Noun("durable", "Inspect and repair the durable keys of a group", durableList(env), durableGet(env),
 		durableSet(env), durableDelete(env), durableErase(env), durableRing(env), durableCancel(env), durableMessages(env), durableRetry(env), durableDiscard(env),
+		durableTasks(env), durableRetryTasks(env), durableCancelTasks(env),
 		durablePause(env), durableResume(env), durableRestore(env), durableExport(env), durableImport(env), durableSend(env), durableDropResponses(env))
 	cmd.Long = cmd.Short + `.
 
@@ -62,6 +63,7 @@ func durableKeyView(out *output.Printer) output.View[client.DurableKey] {
 			{Title: "RECEIPTS", IsOptional: true, Cell: func(k *client.DurableKey) string { return format.CountAndBytes(k.Receipts, k.ReceiptBytes) }},
 			{Title: "DEFERRED", IsOptional: true, Cell: describeDeferred},
 			{Title: "MESSAGES", IsOptional: true, Cell: func(k *client.DurableKey) string { return format.CountAndBytes(k.Messages, k.MessageBytes) }},
+			{Title: "TASKS", IsOptional: true, Cell: func(k *client.DurableKey) string { return countUnlessZero(k.Tasks) }},
 			{Title: "FAILING MESSAGES", IsOptional: true, Cell: func(k *client.DurableKey) string { return describeMessages(out, k.Outbox) }},
 		},
 	}

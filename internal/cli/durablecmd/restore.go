@@ -32,7 +32,7 @@ type restore struct {
 	isDryRun, yes bool
 
 	// What the backup has of the selected keys.
-	keys, overdueAlarms, messages int
+	keys, overdueAlarms, messages, tasks int
 }
 
 func durableRestore(env *command.Env) *cobra.Command {
@@ -106,6 +106,7 @@ func (r *restore) survey(ctx context.Context, b *savedKeys) error {
 	missing := maps.Clone(r.named)
 	err := b.read(ctx, r.selects, func(w *durablekeys.Whole) error {
 		r.listMessages(w)
+		r.tasks += w.Tasks
 		if !w.Exists() {
 			return nil
 		}
@@ -152,6 +153,9 @@ func (r *restore) effects(group string, savedAt time.Time) []string {
 	}
 	if r.messages > 0 {
 		lines = append(lines, fmt.Sprintf("note: the messages and timers that these keys had waiting in the backup are not sent: %d; -o wide lists all", r.messages))
+	}
+	if r.tasks > 0 {
+		lines = append(lines, fmt.Sprintf("warning: the tasks that these keys had in the backup are not started, so the keys get no results for them: %d", r.tasks))
 	}
 	return lines
 }

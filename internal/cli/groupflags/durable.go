@@ -41,6 +41,8 @@ func durableKeyFields(cmd *cobra.Command, f *spec.Fields) {
 	f.Duration(cmd, "alarm-timeout", alarms+".timeout", "how long the handling of an alarm or a message may take before it is delivered again (default: the request timeout, 30s)")
 	f.Integer(cmd, "alarm-concurrency", alarms+".concurrency",
 		"how many alarms and messages each instance gets at a time; keep it below the number of its workers, which also serve clients, calls and health checks (default 4)")
+	f.Integer(cmd, "task-concurrency", "service.routeByShard.taskConcurrency",
+		"with --handles tasks, how many tasks each instance gets at a time; each takes one of its workers (default 2)")
 	f.Text(cmd, "alarm-path", alarms+".path", "without --turns, the path to which alarms are posted (default /)")
 	f.Text(cmd, "alarm-grpc-method", alarms+".grpcMethod", "without --turns, deliver alarms as calls of this gRPC method, such as shop.Cart/Alarm, with an empty message")
 	f.Duration(cmd, "idempotency-ttl", "service.routeByShard.idempotencyTTL",

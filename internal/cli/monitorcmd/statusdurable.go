@@ -30,7 +30,7 @@ func durableCounts(ctx context.Context, c *client.Client, st *client.Status) []c
 	if err != nil {
 		return nil
 	}
-	return slices.DeleteFunc(counts.Items, func(g client.DurableCounts) bool { return g.ReceiptBytes+g.MessageBytes == 0 })
+	return slices.DeleteFunc(counts.Items, func(g client.DurableCounts) bool { return g.ReceiptBytes+g.MessageBytes+g.Tasks == 0 })
 }
 
 var durableCountsView = output.View[client.DurableCounts]{
@@ -43,6 +43,12 @@ var durableCountsView = output.View[client.DurableCounts]{
 		}},
 		{Title: "WAITING MESSAGES", Cell: func(g *client.DurableCounts) string {
 			return counted(g, format.CountAndBytes(g.Messages, g.MessageBytes))
+		}},
+		{Title: "TASKS", IsOptional: true, Cell: func(g *client.DurableCounts) string {
+			if g.Tasks == 0 {
+				return ""
+			}
+			return counted(g, strconv.Itoa(g.Tasks))
 		}},
 	},
 }

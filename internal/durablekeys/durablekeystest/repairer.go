@@ -67,6 +67,18 @@ func (*Repairer) Messages(_ context.Context, _ *fsm.Keyspace, _, cursor string, 
 	return list, "", nil
 }
 
+// Tasks implements [durablekeys.Repairer]. Each key has a task that fails, and a result.
+func (*Repairer) Tasks(context.Context, *fsm.Keyspace, string, string, int) ([]durablekeys.WaitingTask, string, error) {
+	at := time.Unix(2e9, 0).UTC()
+	return []durablekeys.WaitingTask{
+		{
+			ID: "1a2b3c4d5e6f708192a3b4c5d6e7f809", Name: "x\x1b[2J", JSON: `{"total":5}`, Since: at, Timeout: time.Minute,
+			Attempts: 5, Used: 2, Failures: 2, LastError: "status 500", NextTry: at.Add(time.Minute),
+		},
+		{ID: "2b3c4d5e6f708192a3b4c5d6e7f8091a", JSON: "null", IsEnded: true, Result: `"paid"`, Since: at, Timeout: time.Minute, Attempts: 5},
+	}, "", nil
+}
+
 // Measure implements [durablekeys.Sizer]. "bob" has receipts and messages, and "ghost" has nothing but receipts.
 func (*Repairer) Measure(_ context.Context, _ *fsm.Keyspace, keys durablekeys.KeyRange, limit int) (list []durablekeys.KeySizes, hasMore bool, _ error) {
 	list = []durablekeys.KeySizes{

@@ -28,6 +28,7 @@ func Count(shard Countable, now time.Time) durablekeys.Counts {
 		Messages:   countKind(messageKind),
 		LateAlarms: shard.Count(string(FirstAlarm), firstOnTime),
 		PausedKeys: CountPauses(shard),
+		Tasks:      countKind(taskKind),
 
 		Receipts:     durablekeys.Size{Count: countKind(receiptKind) + countKind(receivedKind), Bytes: measureKind(receiptKind) + measureKind(receivedKind)},
 		MessageBytes: measureKind(messageKind),

@@ -60,6 +60,8 @@ type Due struct {
 	At time.Time
 	// HasTimedOut says that the last delivery has timed out, and IsSuspect that an owner has crashed during an earlier one.
 	HasTimedOut, IsSuspect bool
+	// Run is that of a task or a result.
+	Run Run
 }
 
 // Searchable is a shard in which due work is searched.
@@ -107,6 +109,9 @@ func describe(shard Searchable, d Due) Due {
 		h, _ := parseHead([]byte(stored))
 		d.HasTimedOut = h.alarm.lastStatus == durablekeys.StatusTimedOut
 		d.IsSuspect = h.alarm.crashes.Count > 0
+
+	case FirstTask.Index(), FirstResult.Index():
+		return describeTask(shard, k, d)
 
 	case FirstPair.Index():
 		stored, _ := shard.Get(pairKind + tagOf(k.name) + d.Suffix)

@@ -80,6 +80,8 @@ func (s *shard) ClockOffset() clockoffset.Offset { return s.offset }
 
 func (s *shard) ReceiptLimit() int { return 0 }
 
+func (s *shard) IsFull() bool { return false }
+
 func (s *shard) names() (live []string) {
 	s.Scan("", "", func(name, _ string) bool {
 		live = append(live, name)

@@ -36,6 +36,7 @@ func (t *Turn) balanceOf(k *key, e *Effects) balance {
 		b.messages--
 		b.bytes -= len(m.JSON)
 	}
+	b.addTasks(t.Cause, e)
 	return b
 }
 
@@ -49,7 +50,7 @@ func (h head) alarms() int {
 // admission returns [Result.IsUpkeep] and [Result.Exchange] for a turn whose effects the key has. lateBytes is what counts
 // of its late responses.
 func (t *Turn) admission(k *key, e *Effects, response []byte, lateBytes int) (isUpkeep bool, exchange Exchange) {
-	sends := len(e.Send) > 0
+	sends := len(e.Send)+len(e.Tasks) > 0
 	if _, isRequest := t.Cause.(*Receipt); isRequest {
 		return k.result.IsUpkeep && !sends && !e.Defers && lateBytes == 0 && len(response) <= smallResponse, NoExchange
 	}
@@ -57,8 +58,10 @@ func (t *Turn) admission(k *key, e *Effects, response []byte, lateBytes int) (is
 	b := t.balanceOf(k, e)
 	b.bytes += lateBytes
 
-	switch _, isMessage := t.Cause.(Message); {
-	case isMessage && !sends && b.isAboutEven():
+	_, isMessage := t.Cause.(Message)
+	_, isResult := t.Cause.(*Task)
+	switch {
+	case (isMessage || isResult) && !sends && b.isAboutEven():
 		return true, NoExchange
 	case !b.isEven():
 		return false, NoExchange

@@ -24,13 +24,14 @@ type gathered struct {
 	values   map[uint64][]durablekeys.Value // by generation
 	pairs    map[ReceiverID]string
 	messages map[string]string // by what follows their hash tag
+	tasks    int
 }
 
 // Add notes an entry that is not deleted.
 func (g *Gatherer) Add(name, value string) {
 	key, rest, isValid := splitName(name)
 	kind, _, _ := strings.Cut(name, "{")
-	isContent := slices.Contains([]string{headKind, valueKind, laterValueKind, pairKind, messageKind}, kind)
+	isContent := slices.Contains([]string{headKind, valueKind, laterValueKind, pairKind, messageKind, taskKind}, kind)
 	if !isValid || !isContent || (g.Selects != nil && !g.Selects(key)) {
 		return
 	}
@@ -48,6 +49,8 @@ func (g *Gatherer) Add(name, value string) {
 		k.pairs[ReceiverID(rest)] = value
 	case messageKind:
 		k.messages[rest] = value
+	case taskKind:
+		k.tasks++
 	}
 }
 
@@ -61,14 +64,14 @@ func (g *Gatherer) keyAt(key string) *gathered {
 	return g.keys[key]
 }
 
-// Flush passes the keys that have values, an alarm or messages to take, in order, and forgets them.
+// Flush passes the keys that have values, an alarm, messages or tasks to take, in order, and forgets them.
 func (g *Gatherer) Flush(take func(*durablekeys.Whole) error) error {
 	keys := g.keys
 	g.keys = nil
 
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		whole, err := keys[key].assemble(key)
-		if err == nil && (whole.Exists() || len(whole.Messages) > 0) {
+		if err == nil && (whole.Exists() || len(whole.Messages)+whole.Tasks > 0) {
 			err = take(whole)
 		}
 		if err != nil {
@@ -87,7 +90,7 @@ func (g *gathered) assemble(name string) (_ *durablekeys.Whole, err error) {
 		}
 	}
 
-	w := &durablekeys.Whole{Key: name, Revision: h.revision, Values: g.values[h.generation], Alarm: h.summary(name).Alarm.At}
+	w := &durablekeys.Whole{Key: name, Revision: h.revision, Values: g.values[h.generation], Alarm: h.summary(name).Alarm.At, Tasks: g.tasks}
 	if len(w.Values) != h.count {
 		// The kind is not Internal, because the API logs such errors, and no log may have a key.
 		return nil, fsm.Errorf(fsm.Conflict, "key", name, "is damaged: it has %d values, but its head counts %d", len(w.Values), h.count)

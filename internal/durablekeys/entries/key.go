@@ -22,6 +22,8 @@ type Shard interface {
 	ClockOffset() clockoffset.Offset
 	// ReceiptLimit is how many bytes the receipts of one key's Idempotency-Keys may take now. It is 0 while no key of the shard can have that many.
 	ReceiptLimit() int
+	// IsFull reports whether the store refuses writes that are no upkeep.
+	IsFull() bool
 }
 
 // Result is the outcome of a request that was not refused.
@@ -79,6 +81,9 @@ func Apply(shard Shard, name string, r *Request, now time.Time) (Result, error) 
 		if err = k.read(r.Query); err == nil && r.Op == Inspect && k.isPaused() {
 			markPaused(k.result.Response)
 		}
+		if err == nil && r.Op == Inspect {
+			k.result.Response = appendTaskCount(k.result.Response, k.loadTaskCount().count)
+		}
 		return k.result, err
 	case Repair:
 		err = k.repair(r.Repair, r.StartBy)
@@ -88,6 +93,9 @@ func Apply(shard Shard, name string, r *Request, now time.Time) (Result, error) 
 		return k.result, err
 	case ListMessages:
 		err = k.listMessages(r.Query.After, r.Query.Limit)
+		return k.result, err
+	case ListTasks:
+		err = k.listTasks(r.Query.After, r.Query.Limit)
 		return k.result, err
 	case SettleReleases:
 		err = k.settleReleases(r.Released)

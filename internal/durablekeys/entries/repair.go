@@ -33,6 +33,7 @@ func CheckRepair(r *durablekeys.Repair) error {
 
 	isReplacement := r.Action == durablekeys.Stage || r.Action == durablekeys.Replace
 	isOfMessages := r.Action == durablekeys.RetryMessages || r.Action == durablekeys.DiscardMessages
+	takesID := r.Action == durablekeys.DiscardMessages || r.Action == durablekeys.CancelTasks || r.Action == durablekeys.DiscardTasks
 	switch {
 	case repairs[r.Action] == nil:
 		return fsm.Errorf(fsm.Invalid, "", "", "%.40q is not an action", r.Action)
@@ -48,7 +49,7 @@ func CheckRepair(r *durablekeys.Repair) error {
 		return fsm.Errorf(fsm.Invalid, "", "", "the action %s takes no alarm", r.Action)
 	case r.ToGroup != "" && (r.To == "" || !fsm.ValidName(r.ToGroup)):
 		return fsm.Errorf(fsm.Invalid, "", "", "the receiver's group must be the name of a group, and needs the receiver's key")
-	case (r.To != "" && !isOfMessages) || (r.Message != "" && r.Action != durablekeys.DiscardMessages):
+	case (r.To != "" && !isOfMessages) || (r.Message != "" && !takesID):
 		return fsm.Errorf(fsm.Invalid, "", "", "the action %s cannot select messages in this way", r.Action)
 	}
 	return checkPart(r.Values, !isReplacement)
@@ -107,6 +108,9 @@ var repairs = map[durablekeys.Action]func(*repair) error{
 	durablekeys.DiscardMessages: (*repair).discardMessages,
 	durablekeys.Pause:           (*repair).pause,
 	durablekeys.Resume:          (*repair).resume,
+	durablekeys.RetryTasks:      (*repair).retryTasks,
+	durablekeys.CancelTasks:     (*repair).cancelTasks,
+	durablekeys.DiscardTasks:    (*repair).discardTasks,
 }
 
 // repair carries out a repair, unless its receipt shows that it has taken effect.
@@ -238,6 +242,9 @@ func (r *repair) delete() error {
 	if waiting := r.k.loadOutbox().count; waiting > 0 {
 		return fsm.Errorf(fsm.Conflict, "", "", "the key has waiting messages: %d", waiting).
 			WithHint("nothing was changed; wait until they are delivered, or discard them first")
+	}
+	if err := r.k.checkNoTasks(); err != nil {
+		return err
 	}
 
 	r.cleanup.upload = upload{}

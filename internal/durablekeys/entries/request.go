@@ -30,6 +30,9 @@ const (
 	// These walk the whole shard of their key, and need feature level 16.
 	Measure
 	DropResponses
+
+	// ListTasks comes from operators, and needs feature level 16.
+	ListTasks
 )
 
 // Request is one step on a key, which is named beside it.
@@ -41,7 +44,7 @@ type Request struct {
 	// StoreEpoch, unless 0, is the epoch that the leader of the stored shard must have.
 	StoreEpoch uint64
 
-	Query   durablekeys.Query  // of Read, Inspect and ListMessages
+	Query   durablekeys.Query  // of Read, Inspect and the lists
 	Change  durablekeys.Change // of Write
 	Outcome Outcome            // of Settle
 
@@ -62,7 +65,9 @@ func (r *Request) IsFenced() bool { return r.Op == Read || r.Op == Write }
 func (r *Request) Reads() bool { return r.Op == Read || r.Inspects() }
 
 // Inspects reports whether the request is an operator's read, on which no write depends.
-func (r *Request) Inspects() bool { return r.Op == Inspect || r.Op == ListMessages || r.Op == Measure }
+func (r *Request) Inspects() bool {
+	return r.Op == Inspect || r.Op == ListMessages || r.Op == ListTasks || r.Op == Measure
+}
 
 // Check refuses a request that is past the limits whatever its key has.
 func (r *Request) Check() error {

@@ -23,6 +23,8 @@ type Turn struct {
 	StartBy time.Time
 	// Refusal, unless it is nil, is the error of both steps. It does not concern a cause that has taken effect before.
 	Refusal error
+	// Process may begin the tasks that the turn starts.
+	Process *Process
 }
 
 // Cause is why a turn runs, such as a request's [*Receipt], a [Message] or a [RingingAlarm]. It takes effect once.
@@ -81,6 +83,9 @@ type Effects struct {
 	Values []durablekeys.Value
 	Alarm  *durablekeys.AlarmChange
 	Send   []durablekeys.Message
+	// Cancel has names of earlier tasks.
+	Tasks  []durablekeys.Task
+	Cancel []string
 
 	// Defers says that the turn's response is a [Deferral]. Respond names no request twice.
 	Defers  bool
@@ -89,7 +94,7 @@ type Effects struct {
 
 // IsEmpty reports whether there are none.
 func (e *Effects) IsEmpty() bool {
-	return len(e.Values) == 0 && e.Alarm == nil && len(e.Send) == 0 && !e.Defers && len(e.Respond) == 0
+	return len(e.Values) == 0 && e.Alarm == nil && len(e.Send) == 0 && !e.Defers && len(e.Respond) == 0 && !e.HasTasks()
 }
 
 // Changes reports whether the effects do more than send back what a turn has got.
@@ -250,6 +255,9 @@ func (t *Turn) Commit(shard Shard, seen Version, e *Effects, response []byte, no
 		if err := k.send(e.Send, t.outboxShare(e)); err != nil {
 			return Result{}, err
 		}
+	}
+	if err := t.commitTasks(k, e); err != nil {
+		return Result{}, err
 	}
 
 	lateBytes := k.respond(e.Respond)

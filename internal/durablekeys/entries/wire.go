@@ -24,7 +24,7 @@ func (r *Request) Append(b []byte) []byte {
 	b = replica.AppendText(appendNumbers(b, uint64(r.Op), r.Epoch, r.Alarm, r.StoreEpoch), r.Instance)
 
 	switch r.Op {
-	case Read, Inspect, ListMessages:
+	case Read, Inspect, ListMessages, ListTasks:
 		b = replica.AppendText(replica.AppendText(b, r.Query.Prefix), r.Query.After)
 		b = appendNumbers(b, uint64(r.Query.Limit), uint64(len(r.Query.Names)))
 		for _, name := range r.Query.Names {
@@ -87,7 +87,7 @@ func DecodeRequest(b []byte) (*Request, error) {
 	r := &Request{Op: Op(in.Uint()), Epoch: in.Uint(), Alarm: in.Uint(), StoreEpoch: in.Uint(), Instance: string(in.Bytes())}
 
 	switch r.Op {
-	case Read, Inspect, ListMessages:
+	case Read, Inspect, ListMessages, ListTasks:
 		r.Query = durablekeys.Query{Prefix: string(in.Bytes()), After: string(in.Bytes()), Limit: int(in.Uint())}
 		for n := in.Uint(); n > 0 && !in.Bad; n-- {
 			r.Query.Names = append(r.Query.Names, string(in.Bytes()))
@@ -157,11 +157,21 @@ func newResponse(h head, expected int) []byte {
 const (
 	moreFlag = 1 << iota
 	pausedFlag
+	// tasksFlag says that the response ends with the number of the key's tasks, in four bytes.
+	tasksFlag
 )
 
 func markMore(response []byte) { response[0] |= moreFlag }
 
 func markPaused(response []byte) { response[0] |= pausedFlag }
+
+func appendTaskCount(response []byte, count int) []byte {
+	if count == 0 {
+		return response
+	}
+	response[0] |= tasksFlag
+	return order.AppendUint32(response, uint32(count))
+}
 
 // DecodeResponse decodes [Result.Response]. The values are parts of b.
 func DecodeResponse(key string, b []byte) (durablekeys.Details, error) {
@@ -171,6 +181,9 @@ func DecodeResponse(key string, b []byte) (durablekeys.Details, error) {
 	h, err := parseHead(in.Bytes())
 	d.Summary = h.summary(key)
 	d.IsPaused = flags&pausedFlag != 0
+	if end := len(in.B) - 4; flags&tasksFlag != 0 && end >= 0 {
+		in.B, d.Tasks = in.B[:end], int(order.Uint32(in.B[end:]))
+	}
 
 	for len(in.B) > 0 {
 		d.Values = append(d.Values, readValue(&in))

@@ -77,6 +77,24 @@ func (r Repairer) Messages(ctx context.Context, data *fsm.Keyspace, key, cursor 
 	return entries.DecodeMessages(response)
 }
 
+// Tasks implements [durablekeys.Repairer].
+func (r Repairer) Tasks(ctx context.Context, data *fsm.Keyspace, key, cursor string, limit int) ([]durablekeys.WaitingTask, string, error) {
+	st, err := r.Cluster.State(), error(nil)
+	if st.Level() < fsm.LevelProducts { // this node may be behind
+		st, err = r.Cluster.StrongState(ctx)
+	}
+	if err != nil || st.Level() < fsm.LevelProducts {
+		return nil, "", err
+	}
+
+	request := &entries.Request{Op: entries.ListTasks, Query: durablekeys.Query{After: cursor, Limit: limit}}
+	response, err := r.Store.Do(ctx, data.Durable, data.ID, key, request)
+	if err != nil {
+		return nil, "", err
+	}
+	return entries.DecodeTasks(response)
+}
+
 // batch works on keys of one keyspace. A restore replaces that, and its revisions then repeat.
 type batch struct {
 	Repairer
@@ -102,6 +120,11 @@ func (b batch) commit(ctx context.Context, r *durablekeys.Repair) (entries.Progr
 
 // checkLevel refuses an action that some node may not know.
 func checkLevel(st *fsm.State, action durablekeys.Action) error {
+	isOfTasks := action == durablekeys.RetryTasks || action == durablekeys.CancelTasks || action == durablekeys.DiscardTasks
+	if isOfTasks && st.Level() < fsm.LevelProducts {
+		return fsm.Errorf(fsm.NotOffered, "cluster", "", "is at feature level %d, but tasks need level %d", st.Level(), fsm.LevelProducts)
+	}
+
 	isNew := action == durablekeys.Pause || action == durablekeys.Resume
 	if !isNew || st.Level() >= fsm.LevelProducts {
 		return nil

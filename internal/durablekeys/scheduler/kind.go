@@ -18,6 +18,8 @@ type Kind struct {
 	First entries.Position
 	// IsInternal says that the work reaches no owner. It goes on during a pause, and after its group was deleted.
 	IsInternal bool
+	// IsTask says that the work runs without its key, and has slots and lanes of its own.
+	IsTask bool
 	// Deliver tries the work once, and then deletes it or moves it to its next try. Work for an owner enters the [Queue] first.
 	Deliver func(ctx context.Context, job Job) Result
 }
@@ -34,6 +36,9 @@ type Job struct {
 
 // Work returns the job as it waits in the queue of its key.
 func (j Job) Work() Work {
+	if j.Kind.IsTask { // the rules for a sender's slots would keep a key's tasks from running side by side
+		return Work{Group: j.Group, Key: j.Key, Task: j.Suffix, Kind: j.Kind.Name, Sender: j.Suffix, Due: j.At, Since: j.At, HasTimedOut: j.HasTimedOut}
+	}
 	return Work{
 		Group: j.Group, Key: j.To, Kind: j.Kind.Name, Sender: j.Key, Due: j.At, Since: j.Position.Time(),
 		HasTimedOut: j.HasTimedOut, IsSuspect: j.IsSuspect,

@@ -11,6 +11,7 @@ const maxJobsForKey = 8
 type lane struct {
 	kind      *Kind
 	to, owner string
+	isTask    bool // tasks have lanes of their own at an owner, and none at a receiver
 
 	sender      string
 	hasTimedOut bool
@@ -22,17 +23,23 @@ func lanesOf(job Job, s *shares) []lane {
 		return []lane{{kind: job.Kind}}
 	}
 
-	to, owner := s.receiverOf(job)
-	lanes := []lane{{to: to}, {owner: owner, sender: job.Key}}
-	if job.HasTimedOut {
-		lanes = append(lanes, lane{owner: owner, hasTimedOut: true})
+	isTask := job.Kind.IsTask
+	to, owner := s.choose(isTask).receiverOf(job)
+	lanes := make([]lane, 0, 4)
+	if !isTask {
+		lanes = append(lanes, lane{to: to})
 	}
-	return append(lanes, lane{owner: owner})
+
+	lanes = append(lanes, lane{owner: owner, isTask: isTask, sender: job.Key})
+	if job.HasTimedOut {
+		lanes = append(lanes, lane{owner: owner, isTask: isTask, hasTimedOut: true})
+	}
+	return append(lanes, lane{owner: owner, isTask: isTask})
 }
 
 // isFull reports whether a lane has all its jobs. Neither one sender nor work that has timed out can fill the lane of its owner.
 func (g *group) isFull(l lane) bool {
-	jobs, part := g.jobsByLane[l], g.shares.concurrency+spareJobs
+	jobs, part := g.jobsByLane[l], g.shares.choose(l.isTask).concurrency+spareJobs
 	switch {
 	case l.kind != nil, l.to != "":
 		return jobs >= maxJobsForKey

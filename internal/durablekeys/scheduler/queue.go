@@ -30,10 +30,13 @@ type Queue struct {
 	load   loadTable
 }
 
-type keyID struct{ group, key string }
+type keyID struct{ group, key, task string }
 
 // ownerID is an instance of a group. Its name is "" for the keys without an owner, and in a group without a concurrency.
-type ownerID struct{ group, instance string }
+type ownerID struct {
+	group, instance string
+	isForTasks      bool
+}
 
 // Ticket is work that has entered the queue.
 type Ticket struct {
@@ -61,6 +64,9 @@ func NewQueue(cluster Cluster, node string) *Queue {
 	return &Queue{cluster: cluster, node: node, keys: map[keyID]*keyQueue{}, owners: map[ownerID]*slots{}}
 }
 
+// Node returns the name of the queue's node.
+func (q *Queue) Node() string { return q.node }
+
 // Enter waits until work may run, for at most a time. [Ticket.Leave] must follow a success. Scheduled work is refused if its
 // group is paused meanwhile.
 func (q *Queue) Enter(ctx context.Context, w Work, most time.Duration) (*Ticket, error) {
@@ -81,7 +87,7 @@ func (q *Queue) Withdraw(group, key string, id uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	k := q.keys[keyID{group, key}]
+	k := q.keys[keyID{group: group, key: key}]
 	if k == nil {
 		return
 	}
@@ -98,13 +104,13 @@ func (q *Queue) Withdraw(group, key string, id uint64) {
 func (q *Queue) add(t *Ticket) (isGranted bool) {
 	var s *shares
 	if t.Kind != "" {
-		s = q.sharesOf(t.Group)
+		s = q.sharesOf(t.Group).choose(t.Task != "")
 	}
 
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	id := keyID{t.Group, t.Key}
+	id := keyID{t.Group, t.Key, t.Task}
 	if t.key = q.keys[id]; t.key == nil {
 		t.key = &keyQueue{}
 		q.keys[id] = t.key
@@ -166,7 +172,7 @@ func (t *Ticket) wait(ctx context.Context, most time.Duration) bool {
 }
 
 func (q *Queue) followOwner(t *Ticket) {
-	s := q.sharesOf(t.Group)
+	s := q.sharesOf(t.Group).choose(t.Task != "")
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
@@ -183,7 +189,7 @@ func (q *Queue) followOwner(t *Ticket) {
 // joinOwner has work wait for a slot of its key's owner.
 func (q *Queue) joinOwner(t *Ticket, s *shares) {
 	t.Owner, t.IsBound = s.ownerOf(t.Key), s.isPerOwner()
-	id := ownerID{t.Group, t.Owner}
+	id := ownerID{t.Group, t.Owner, t.Task != ""}
 	if t.slots = q.owners[id]; t.slots == nil {
 		t.slots = &slots{owner: id, bySender: map[string]int{}}
 		q.owners[id] = t.slots
@@ -289,7 +295,9 @@ func (t *Ticket) Leave(hasTimedOut bool) {
 		return
 	}
 
-	q.load.note(t, time.Now())
+	if t.Task == "" {
+		q.load.note(t, time.Now())
+	}
 	if k.running != t {
 		t.stopWaiting()
 	} else {
@@ -302,7 +310,7 @@ func (t *Ticket) Leave(hasTimedOut bool) {
 		q.advanceOwner(t.slots)
 	}
 	if q.advanceKey(k); k.running == nil && len(k.scheduled) == 0 {
-		delete(q.keys, keyID{t.Group, t.Key})
+		delete(q.keys, keyID{t.Group, t.Key, t.Task})
 	}
 }
 

@@ -47,6 +47,8 @@ type Report struct {
 	// Of that work, TimedOut counts that whose last delivery has timed out, and Moved that which another node delivers next.
 	// That node may count it too.
 	TimedOut, Moved int
+	// NoTasks counts that which waits for a version that handles tasks.
+	NoTasks int
 }
 
 // Failing is work that keeps failing. Its keys are those of [entries.Due], and need not be UTF-8.
@@ -83,8 +85,14 @@ func (t *tally) record(job Job, r Result, took time.Duration, now time.Time) (is
 		return false
 	}
 
-	t.failed++
-	isSerious := f.Count >= keepsFailing || f.Status == durablekeys.StatusTimedOut || took >= slowFailure
+	if f.Status != durablekeys.StatusNoTasks {
+		t.failed++
+	}
+	if f.RetryIn == 0 { // it was a task's last attempt
+		return false
+	}
+
+	isSerious := f.Count >= keepsFailing || f.Status == durablekeys.StatusTimedOut || f.Status == durablekeys.StatusNoTasks || took >= slowFailure
 	if isSerious && len(t.failing) < maxTracked {
 		t.failing[job.id()] = Failing{Key: job.Key, ToGroup: job.ToGroup, To: job.To, Failure: *f, NextTry: now.Add(f.RetryIn)}
 	}
@@ -153,6 +161,9 @@ func (r *Report) addTally(t *tally, isLed func(key string) bool) {
 	for _, f := range worst {
 		if f.Status == durablekeys.StatusTimedOut {
 			r.TimedOut++
+		}
+		if f.Status == durablekeys.StatusNoTasks {
+			r.NoTasks++
 		}
 		if !isLed(f.Key) {
 			r.Moved++

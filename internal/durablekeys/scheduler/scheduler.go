@@ -61,9 +61,17 @@ func (g *group) isIdle() bool { return len(g.jobs)+len(g.postponed)+len(g.repeat
 type jobID struct {
 	kind        *Kind
 	key, suffix string
+	// keyspace is set for a task, so that a restored one does not wait for a run of the old data.
+	keyspace uint64
 }
 
-func (j Job) id() jobID { return jobID{j.Kind, j.Key, j.Suffix} }
+func (j Job) id() jobID {
+	id := jobID{kind: j.Kind, key: j.Key, suffix: j.Suffix}
+	if j.Kind.IsTask {
+		id.keyspace = j.Shard.Keyspace
+	}
+	return id
+}
 
 type runningJob struct {
 	Job

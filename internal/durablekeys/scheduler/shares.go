@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/sharding"
 )
@@ -22,6 +23,8 @@ type shares struct {
 	// owners has, by shard, the instance that gets the next request, or "".
 	owners  []string
 	byOwner map[string]int
+	// ofTasks has the slots for tasks.
+	ofTasks *shares
 }
 
 // sharesOf returns those of a group in the newest state.
@@ -31,23 +34,28 @@ func (q *Queue) sharesOf(group string) *shares {
 		return known.(*shares)
 	}
 
-	s := divideSlots(st, group, q.node)
+	var route fsm.ShardRoute
+	if g, exists := st.Groups.Get(group); exists && g.Service.IsDurable() {
+		route = *g.Service.RouteByShard
+	}
+
+	s := divideSlots(st, group, q.node, route.Alarms.Concurrency)
+	s.ofTasks = divideSlots(st, group, q.node, cmp.Or(route.TaskConcurrency, durablekeys.DefaultTaskConcurrency))
 	q.shares.Store(group, s)
 	return s
 }
 
 // divideSlots divides the concurrency of each instance among the nodes that send it work, which are the leaders of the
 // stored shards with its keys. Usually that is only the instance's own node.
-func divideSlots(st *fsm.State, group, node string) *shares {
+func divideSlots(st *fsm.State, group, node string, concurrency int) *shares {
 	s := &shares{state: st, concurrency: MaxInFlight, byOwner: map[string]int{}}
-	g, exists := st.Groups.Get(group)
 	shardMap, data, isDurable := st.DurableKeyspaces(group)
-	if !exists || !isDurable || !g.Service.IsDurable() || g.Service.RouteByShard.Alarms.Concurrency == 0 {
+	if !isDurable || concurrency == 0 {
 		s.byOwner[""] = MaxInFlight
 		return s
 	}
 
-	s.shardMap, s.concurrency = shardMap, g.Service.RouteByShard.Alarms.Concurrency
+	s.shardMap, s.concurrency = shardMap, concurrency
 	stored := st.ReplicasOf(data.Name)
 	led := map[string]map[string]int{} // by owner and node
 	for n, shard := range st.ShardsOf(shardMap.Name) {
@@ -109,6 +117,14 @@ func divide(total int, weights map[string]int) map[string]int {
 	return shares
 }
 
+// choose returns the shares for tasks, or those for the other kinds.
+func (s *shares) choose(isTask bool) *shares {
+	if isTask {
+		return s.ofTasks
+	}
+	return s
+}
+
 // isPerOwner reports whether the group has a concurrency, so that more instances get more work.
 func (s *shares) isPerOwner() bool { return s.shardMap != nil }
 
@@ -141,5 +157,5 @@ func (s *shares) receiverOf(job Job) (key, owner string) {
 func (s *shares) of(owner string) int { return max(1, s.byOwner[owner]) }
 
 func (s *shares) hasSameOwners(other *shares) bool {
-	return s == other || (s.concurrency == other.concurrency && slices.Equal(s.owners, other.owners))
+	return s == other || (s.concurrency == other.concurrency && slices.Equal(s.ofTasks.owners, other.ofTasks.owners))
 }

@@ -12,7 +12,7 @@ import (
 // Count names a counter of turns.
 type Count struct {
 	Group string
-	// Kind is request, message or alarm. Result is committed, read, replayed or failed.
+	// Kind is request, or that of the scheduled work. Result is committed, read, replayed or failed.
 	Kind, Result string
 }
 
@@ -35,7 +35,10 @@ func (c *turnCounts) add(t *turn, err error) {
 	case t.commits(t.status):
 		count.Result = "committed"
 	}
+	c.raise(count)
+}
 
+func (c *turnCounts) raise(count Count) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.counts == nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 )
 
@@ -22,6 +23,7 @@ var setters = map[string]func(key, at string) string{
 	durablekeys.KindMessage: func(key, at string) string {
 		return fmt.Sprintf(`{"send": [{"to": %q, "body": "timer", "at": %q}]}`, key, at)
 	},
+	durablekeys.KindResult: func(_, at string) string { return start(1, fmt.Sprintf(`{"body": {"until": %q}}`, at)) },
 }
 
 // trial is a world in which one kind of work is tried. One node leads all keys, as an owner's own node usually does.
@@ -36,6 +38,7 @@ type trial struct {
 
 func withKind(t *testing.T, kind string, test func(*testing.T, *trial)) {
 	withWorld(t, func(t *testing.T, w *world) {
+		w.setTaskConcurrency(2000) // a result is due when its task ends
 		w.Reshard(data, fsm.Layout{Shards: 1})
 		pass(10 * time.Second)
 		test(t, &trial{world: w, kind: kind, began: map[string][]time.Time{}})
@@ -43,8 +46,10 @@ func withKind(t *testing.T, kind string, test func(*testing.T, *trial)) {
 }
 
 func forEachKind(t *testing.T, test func(*testing.T, *trial)) {
-	for _, kind := range turns.NewRunner(turns.Config{}).Kinds() {
-		t.Run(kind.Name, func(t *testing.T) { withKind(t, kind.Name, test) })
+	for _, kind := range turns.NewRunner(turns.Config{Queue: &scheduler.Queue{}}).Kinds() {
+		if !kind.IsTask { // which waits for no key, and has task_test.go
+			t.Run(kind.Name, func(t *testing.T) { withKind(t, kind.Name, test) })
+		}
 	}
 }
 

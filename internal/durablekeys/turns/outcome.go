@@ -18,6 +18,9 @@ type Outcome struct {
 	// Effects are empty unless they are committed.
 	Effects entries.Effects
 	Err     error
+	// Ending is the JSON of the result that a task has replied, or its error if it GaveUp.
+	Ending string
+	GaveUp bool
 }
 
 // runsAgain reports whether an error only puts a turn off: to the next leader, or until its key is resumed.

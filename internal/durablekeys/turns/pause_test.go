@@ -22,7 +22,7 @@ func (w *world) resume(key string) {
 // committed counts the turns of a key, other than requests, that have taken effect.
 func (w *world) committed(key string) (count int) {
 	s := w.state(key)
-	return s.Alarms + len(s.Messages)
+	return s.Alarms + len(s.Messages) + len(s.Results)
 }
 
 func (w *world) wantCommitted(key string, want int) {

@@ -3,6 +3,7 @@ package turns
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"net/http"
 
@@ -20,6 +21,7 @@ type Config struct {
 	Queue   *scheduler.Queue
 	Store   Store
 	Caller  Caller
+	Nodes   NodeCaller
 	Sender  durablekeys.TurnSender
 	// Alarms has the steps of an alarm, and AlarmSender reaches an owner with the storage protocol.
 	Alarms      scheduler.Store
@@ -30,6 +32,7 @@ type Config struct {
 	// [NewRunner] sets these, which the turns of all kinds share.
 	estimates *estimates
 	waiters   *waiters
+	process   entries.Process
 }
 
 // Runner runs the turns of the keys whose stored shards its node leads.
@@ -38,11 +41,13 @@ type Runner struct {
 	memory  requestMemory
 	counts  turnCounts
 	running runningMessages
+	runs    taskRuns
 }
 
 // NewRunner returns a runner.
 func NewRunner(cfg Config) *Runner {
 	cfg.estimates, cfg.waiters = &estimates{}, newWaiters()
+	cfg.process = entries.Process{Node: cfg.Queue.Node(), ID: rand.Text()[:16]}
 	return &Runner{cfg: cfg}
 }
 
@@ -61,6 +66,11 @@ func (r *Runner) Serve(ctx context.Context, call []byte) ([]byte, error) {
 			r.cfg.waiters.withdraw(keyID{group, key}, ticket)
 			return answer{}
 		}
+	case callsQuestion:
+		serve = r.readQuestion(&in)
+	case callsReport:
+		report := readTaskReport(&in)
+		serve = func() answer { return r.settleTask(ctx, report) }
 	case callsBatch:
 		d := readDelivery(&in)
 		serve = func() answer { return r.receive(ctx, d) }

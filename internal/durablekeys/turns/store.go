@@ -15,6 +15,7 @@ import (
 type Backend interface {
 	Store
 	Caller
+	NodeCaller
 	// HandleTurns has a handler respond to the calls of CallLeader.
 	HandleTurns(h rpc.Handler)
 	// Cut freezes all shards of some groups' data together, for a backup. It returns a part for each keyspace.
@@ -75,6 +76,12 @@ type Caller interface {
 	// CallLeader passes a call to [Runner.Serve] at the node that should lead a key's shard, once. Its error has the kind
 	// NotLeader if nothing was sent, and UnknownOutcome otherwise. It gives up if another node takes the lead.
 	CallLeader(ctx context.Context, group, key string, call []byte) ([]byte, error)
+}
+
+// NodeCaller reaches the runner of a node.
+type NodeCaller interface {
+	// CallNode passes a call to [Runner.Serve] at a node, once.
+	CallNode(ctx context.Context, node string, call []byte) ([]byte, error)
 }
 
 // serviceOf returns the service of a group with durable keys.

@@ -195,9 +195,10 @@ func (t *turn) ask(ctx context.Context, view *entries.View) (*turnjson.Reply, er
 	}
 
 	var reply *turnjson.Reply
-	accept := func(text []byte) (status int, err error) {
+	run := &durablekeys.Run{Group: t.group, Key: t.Key, JSON: turnjson.Encode(t.id, t.Key, view.Time, t.fields, view), Kind: t.kind()}
+	run.Accept = func(text []byte) (status int, err error) {
 		if reply, err = turnjson.ParseReply(text, maxResponse); err == nil {
-			err = cmp.Or(t.fitLate(reply), reply.Fit(view, onlyReads), t.resolveGroups(reply.Send))
+			err = cmp.Or(t.fitLate(reply), reply.FitTasks(run.Handles, onlyReads), reply.Fit(view, onlyReads), t.resolveGroups(reply.Send))
 		}
 		if err != nil {
 			return http.StatusBadGateway, errBadReply(err)
@@ -205,7 +206,6 @@ func (t *turn) ask(ctx context.Context, view *entries.View) (*turnjson.Reply, er
 		return reply.Status, nil
 	}
 
-	run := &durablekeys.Run{Group: t.group, Key: t.Key, JSON: turnjson.Encode(t.id, t.Key, view.Time, t.fields, view), Kind: t.kind(), Accept: accept}
 	if run.Kind != "" {
 		run.Delivery = &durablekeys.Delivery{Group: t.group, Key: t.Key, IsBound: t.ticket.IsBound, Owner: t.ticket.Owner, Needs: t.needs, FailingSince: t.failingSince, IsLast: true}
 	}
@@ -232,6 +232,7 @@ func (t *turn) commit(ctx context.Context, view *entries.View, reply *turnjson.R
 			return entries.Result{}, fsm.Errorf(fsm.StaleRevision, "", "", "the message was discarded during its turn")
 		}
 		t.noteReceipt() // a refused commit only raises the estimate
+		t.Process = &t.cfg.process
 		return t.Commit(shard, view.Version, &reply.Effects, reply.Response, now)
 	}))
 }

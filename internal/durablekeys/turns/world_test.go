@@ -1,6 +1,7 @@
 package turns_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
@@ -39,6 +41,8 @@ type world struct {
 	loses atomic.Pointer[func(key string) bool]
 	// freeDisk is the space that each node's disk reports.
 	freeDisk atomic.Int64
+	// lacksTasks makes the program one of a version that does not handle tasks.
+	lacksTasks atomic.Bool
 
 	mu   sync.Mutex
 	runs []turn
@@ -73,7 +77,11 @@ func withCluster(t *testing.T, level int, hasTurns bool, test func(*testing.T, *
 		service := &fsm.Service{Hosts: []string{"lots.test"}, RouteByShard: &fsm.ShardRoute{Key: "path:1", Durable: true}}
 		w.Node(fsm.Node{Name: "worker"})
 		w.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))
-		w.Must(fsm.PutTemplate{Template: fsm.Template{Name: "web", Driver: "process", Command: fsm.SampleCommand, Turns: hasTurns}})
+		template := fsm.Template{Name: "web", Driver: "process", Command: fsm.SampleCommand, Turns: hasTurns}
+		if hasTurns && level >= fsm.LevelProducts {
+			template.Handles = []string{fsm.HandlesTasks}
+		}
+		w.Must(fsm.PutTemplate{Template: template})
 		w.Must(fsm.ApplyDescriptions{
 			Groups:    []fsm.PutGroup{{Group: fsm.Group{Name: group, Template: "web", MaxSize: 1, Desired: 1, Service: service}}},
 			Keyspaces: []fsm.PutKeyspace{{Keyspace: fsm.Keyspace{Name: group, Shards: 4}}, {Keyspace: fsm.Keyspace{Name: data, Shards: 4}}},
@@ -95,7 +103,7 @@ func pass(d time.Duration) { time.Sleep(d) } //archtest:ok virtual time
 func (w *world) start(name string, disk *storetest.Disk) {
 	n := w.Start(name, disk)
 	keys, queue := n.Store.Turns(), scheduler.NewQueue(n, name)
-	cfg := turns.Config{Cluster: n, Queue: queue, Store: keys, Caller: lossyCaller{keys, w}, Sender: w, Alarms: n.Store.DurableKeys(), Observe: w.observe}
+	cfg := turns.Config{Cluster: n, Queue: queue, Store: keys, Caller: lossyCaller{keys, w}, Nodes: keys, Sender: w, Alarms: n.Store.DurableKeys(), Observe: w.observe}
 	runner := turns.NewRunner(cfg)
 	keys.HandleTurns(runner.Serve)
 	s := scheduler.New(scheduler.Config{Store: cfg.Alarms, Queue: queue, Kinds: append(runner.Kinds(), repairerOf(n).Kind()), Log: slog.New(slog.DiscardHandler)})
@@ -158,6 +166,10 @@ type turn struct {
 	Alarm                       *time.Time
 	Values                      state
 	Reads                       []json.RawMessage
+
+	Name, Task, Error string
+	Attempt           int
+	Result            json.RawMessage
 }
 
 // state counts a key's requests and alarms, and has the bodies of its messages.
@@ -165,6 +177,8 @@ type state struct {
 	Requests int      `json:"requests"`
 	Alarms   int      `json:"alarms"`
 	Messages []string `json:"messages"`
+	// Results has the error of each result, or else its JSON.
+	Results []string `json:"results,omitempty"`
 }
 
 // SendTurn implements [durablekeys.TurnSender].
@@ -180,16 +194,26 @@ func (w *world) runUsual(ctx context.Context, run *durablekeys.Run) error {
 	if err := json.Unmarshal(run.JSON, &t); err != nil {
 		w.t.Errorf("the turn %s: %v", run.JSON, err)
 	}
+	run.Handles = w.handlesOf(run.Key)
+	if d := run.Delivery; d != nil && d.Needs == fsm.HandlesTasks && w.lacksTasks.Load() {
+		return fsm.Errorf(durablekeys.Unhandled, "", "", "the version does not handle tasks")
+	}
+
 	w.mu.Lock()
 	w.runs = append(w.runs, t)
 	w.mu.Unlock()
 
-	if before := w.before.Load(); before != nil {
+	if isTask(t) && !bodyOf(t).Until.IsZero() {
+		async.Sleep(ctx, bodyOf(t).Until.Sub(w.Now()))
+	} else if before := w.before.Load(); before != nil {
 		if err := (*before)(ctx, t); err != nil {
 			return err
 		}
 	}
 	reply, _ := json.Marshal(replyTo(t))
+	if isTask(t) {
+		reply = replyToTask(t)
+	}
 	_, err := run.Accept(reply)
 	return err
 }
@@ -201,6 +225,8 @@ func replyTo(t turn) map[string]any {
 	switch {
 	case t.Kind == "alarm":
 		s.Alarms++
+	case t.Kind == "result":
+		s.Results = append(s.Results, cmp.Or(t.Error, string(t.Result)))
 	case t.Kind == "message":
 		s.Messages = append(s.Messages, strings.Trim(string(t.Body), `"`))
 	case t.Method == "GET":
@@ -214,6 +240,9 @@ func replyTo(t turn) map[string]any {
 		var asked map[string]any
 		_ = json.Unmarshal(t.Body, &asked)
 		maps.Copy(reply, asked)
+	}
+	if t.Kind == "result" {
+		maps.Copy(reply, bodyOf(t).Then)
 	}
 	if string(t.Body) == `"ping"` {
 		reply["send"] = []map[string]any{{"to": t.From, "body": "ping"}}

@@ -3,6 +3,7 @@
 package stopgrace
 
 import (
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -28,9 +29,13 @@ func Of(s *fsm.State, i *fsm.Instance, own *fsm.Template) time.Duration {
 	return max(grace, next.StopOrDefault().Grace.Std())
 }
 
-// Drain returns how long an instance may then take to finish its requests. A turn of a message or an alarm gets its own timeout.
+// Drain returns how long an instance may then take to finish its requests. A turn of a message or an alarm gets its own timeout,
+// and a version with tasks has a longer default.
 func Drain(s *fsm.State, i *fsm.Instance, own *fsm.Template) time.Duration {
 	drain := own.StopOrDefault().Drain.Std()
+	if isSet := own.Stop != nil && own.Stop.Drain != 0; !isSet && slices.Contains(i.Handles, fsm.HandlesTasks) {
+		drain = durablekeys.TaskDrain
+	}
 	if g, exists := s.Groups.Get(i.Group); exists && i.Turns && g.Service.IsDurable() {
 		return max(drain, durablekeys.AlarmTimeout(g.Service))
 	}

@@ -56,6 +56,7 @@ func TurnBugs() []Bug {
 		BugForbiddenSender,
 		BugRepeatedRepair, BugRetryDiscards,
 		BugEarlyLateResponse, BugSecondResponse,
+		BugEarlyTask, BugSecondResult,
 	}
 }
 

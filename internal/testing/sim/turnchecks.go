@@ -44,6 +44,8 @@ type TurnStats struct {
 	ToOtherGroups int
 	// Repairs counts the operator's repairs that have changed a key: set, delete, ring, cancel, retry and discard.
 	Repairs [len(repairActions)]int
+	// Results counts the tasks whose results were checked.
+	Results int
 }
 
 func (s *TurnStats) add(o TurnStats) {
@@ -67,6 +69,7 @@ func (s *TurnStats) add(o TurnStats) {
 		s.Late[n] += count
 	}
 	s.ToOtherGroups += o.ToOtherGroups
+	s.Results += o.Results
 	for n, count := range o.Repairs {
 		s.Repairs[n] += count
 	}

@@ -39,6 +39,7 @@ type turnLoad struct {
 	operator operator
 	desks    desks
 	ledger   ledgerLoad
+	tasks    taskLoad
 	// replies is for a planted bug.
 	replies sync.Map
 }
@@ -48,13 +49,16 @@ func newTurnLoad(w *World) *turnLoad {
 	t.operator.t = t
 	t.desks.t = t
 	t.ledger.t = t
+	t.tasks.t, t.tasks.runs = t, map[string][]taskRun{}
 	w.customize = func(m *machine, _ *config.Config, env *node.Environment) {
 		_, epoch := m.process()
 		proxy := turnProxy{t, keyRouter{m, epoch}}
 		env.TurnSender, env.AlarmSender = proxy, proxy
 		env.WrapTurnCluster = t.ledger.plantInCluster
 		env.InternalPorts = openPorts{m}
-		env.WrapTurnStore = func(s turns.Store) turns.Store { return t.plantInStore(flakyStore{t.desks.plant(s), t}) }
+		env.WrapTurnStore = func(s turns.Store) turns.Store {
+			return t.plantInStore(t.plantInTasks(flakyStore{t.desks.plant(s), t}))
+		}
 	}
 	return t
 }
@@ -66,6 +70,9 @@ func (t *turnLoad) run(ctx context.Context) {
 	}
 	t.requests.Go(func() { t.desks.run(ctx) })
 	t.requests.Go(func() { t.ledger.run(ctx) })
+	if t.hasTasks() {
+		t.requests.Go(func() { t.tasks.run(ctx) })
+	}
 	t.operate(ctx, t.sendRequests)
 }
 
@@ -208,6 +215,7 @@ func (t *turnLoad) finish(ctx context.Context) {
 
 	t.desks.readLast()
 	t.ledger.check(ctx)
+	t.tasks.check()
 
 	lastReads := map[string]*turnRun{}
 	for _, key := range t.history.keys() {

@@ -50,6 +50,9 @@ func (p turnProxy) SendTurn(ctx context.Context, turn *durablekeys.Run) error {
 	if isOfLedger(turn.Key) {
 		handle = p.t.ledger.handle
 	}
+	if isOrder(turn.Key) {
+		handle, turn.Handles = p.t.tasks.handle, []string{fsm.HandlesTasks}
+	}
 	r, reply, err := handle(p.m.name, p.t.plantInTurn(turn.JSON))
 	if err != nil {
 		p.t.w.violate(turnsAreWellFormed, "%v: %s", err, turn.JSON)

@@ -36,7 +36,7 @@ func TestTurns(t *testing.T) {
 	s := sum.Turns
 	t.Logf("%d seeds, %d faults, %d and %d layouts: %+v", seeds, sum.Faults, sum.Durable.MapLayouts, sum.Durable.DataLayouts, s)
 
-	common := min(slices.Min(s.Repairs[:]), s.Requests, s.Timers, s.Alarms, s.Reads, s.Refusals, s.Failures, s.Replays, s.Reused, s.Errors, s.UnknownApplied, s.Discarded, s.Overtaking)
+	common := min(slices.Min(s.Repairs[:]), s.Requests, s.Timers, s.Alarms, s.Results, s.Reads, s.Refusals, s.Failures, s.Replays, s.Reused, s.Errors, s.UnknownApplied, s.Discarded, s.Overtaking)
 	common = min(common, slices.Min(s.Late[:]))
 	common = min(common, s.ToOtherGroups)
 	rare := min(s.OnLostState, sum.Durable.MapLayouts, sum.Durable.DataLayouts)
@@ -69,13 +69,15 @@ var plantedInTurns = map[sim.Bug][]string{
 	sim.BugChangingID:       {"a turn has one ID"},
 	sim.BugRepeatedRepair:   {"a repair has exactly its effect"},
 	sim.BugRetryDiscards:    {"a repair has exactly its effect"},
+	sim.BugEarlyTask:        {"only committed tasks begin"},
+	sim.BugSecondResult:     {"a task has exactly one result"},
 
 	sim.BugEarlyLateResponse: {"a late response comes from a committed turn"},
 	sim.BugSecondResponse:    {"a deferred request has one response"},
 }
 
 // needLostLeader are the bugs that show only when a leader loses writes.
-var needLostLeader = []sim.Bug{sim.BugEarlyResponse, sim.BugDirtyRead, sim.BugEarlyMessage, sim.BugLostLeadersState, sim.BugEarlyLateResponse}
+var needLostLeader = []sim.Bug{sim.BugEarlyResponse, sim.BugDirtyRead, sim.BugEarlyMessage, sim.BugLostLeadersState, sim.BugEarlyLateResponse, sim.BugEarlyTask}
 
 // plantedTurnOptions returns a run in which a bug has many occasions to show.
 func plantedTurnOptions(bug sim.Bug, seed int) sim.Options {

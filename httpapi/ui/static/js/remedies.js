@@ -184,6 +184,8 @@ const TABLE = [
   ['link_missing shard_route_broken', here(editGroup)],
   ['owners_lack_storage', here(onGroup(restart))],
   ['alarms_failing', here(link('Failing keys', '/ui/groups/SUBJECT/keys?failing=true'))],
+  ['tasks_failing', here(link('Failing keys', '/ui/groups/SUBJECT/keys?failing=true'))],
+  ['tasks_late', here(link('Keys', '/ui/groups/SUBJECT/keys'))],
   ['key_queue_long', here(link('Keys', '/ui/groups/SUBJECT/keys'))],
   ['alarms_late', here(link('Keys', '/ui/groups/SUBJECT/keys'))],
   ['keys_paused', here(link('Paused keys', '/ui/groups/SUBJECT/keys?paused=true'))],

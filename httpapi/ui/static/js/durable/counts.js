@@ -5,7 +5,7 @@ import { count, num } from '../words.js'
 
 /**
  * @typedef {{ name: string, durable?: string, owners?: string, staged?: object, alarmsPaused?: boolean }} Keyspace
- * @typedef {{ group: string, keys: number, messages: number, lateAlarms: number, failingAlarms: number, failingMessages: number, pausedKeys?: number, partial?: boolean }} Counts
+ * @typedef {{ group: string, keys: number, messages: number, tasks?: number, lateAlarms: number, failingAlarms: number, failingMessages: number, pausedKeys?: number, partial?: boolean }} Counts
  */
 
 const MOST_FAILING = 1000 // a node counts no further
@@ -51,6 +51,7 @@ function describe(group) {
   return [
     { text: c.partial && c.keys === 0 ? '– keys' : stored(c.keys, 'key') },
     ...c.messages > 0 ? [{ text: stored(c.messages, 'waiting message') }] : [],
+    ...c.tasks ? [{ text: stored(c.tasks, 'task') }] : [],
     ...c.lateAlarms > 0 ? [{ text: stored(c.lateAlarms, 'late alarm'), tone: 'short' }] : [],
     ...c.failingAlarms > 0 ? [{ text: failing(c.failingAlarms, 'alarm'), tone: 'short', filter: 'failing' }] : [],
     ...c.failingMessages > 0 ? [{ text: failing(c.failingMessages, 'message'), tone: 'short', filter: 'failing' }] : [],

@@ -1,11 +1,11 @@
-// The page of one durable key: its owner, alarm, values and waiting messages.
+// The page of one durable key: its owner, alarm, values, waiting messages and tasks.
 import { h } from '../dom.js'
 import { table } from '../parts.js'
 import { refresh, state } from '../store.js'
 import { bytes, clock, count, day, now, num, short, stamp } from '../words.js'
 import { drawName, escaped } from './names.js'
 import { button, drawReading, pageQuery, pager, readOnce } from './reading.js'
-import { addValue, cancelAlarm, deleteKey, deleteValue, discardAllMessages, discardMessage, editValue, pauseKey, resumeKey, retryMessages, ringAlarm } from './repairs.js'
+import { addValue, cancelAlarm, cancelTask, deleteKey, deleteValue, discardAllMessages, discardMessage, editValue, pauseKey, resumeKey, retryMessages, retryTasks, ringAlarm } from './repairs.js'
 
 /**
  * @typedef {import('./counts.js').Keyspace} Keyspace
@@ -16,7 +16,8 @@ import { addValue, cancelAlarm, deleteKey, deleteValue, discardAllMessages, disc
  * @typedef {Tries & { at: string }} Alarm
  * @typedef {Tries & { id: string, to: string, toBase64?: string, toGroup?: string, json: string, due: string }} Message
  * @typedef {{ receipts?: number, receiptBytes?: number, deferred?: number, messages?: number, messageBytes?: number }} Sizes
- * @typedef {Sizes & { revision: number, count: number, bytes: number, alarm?: Alarm, paused?: boolean, values: Value[], next?: string }} KeyState
+ * @typedef {Sizes & { revision: number, count: number, bytes: number, alarm?: Alarm, paused?: boolean, tasks?: number, values: Value[], next?: string }} KeyState
+ * @typedef {Tries & { id: string, name?: string, json: string, ended?: boolean, result?: string, error?: string, attempts: number, failedAttempts?: number }} Task
  * @typedef {{ items: Message[], next?: string }} Messages
  * @typedef {{ name: Name, valueCursor: string, messageCursor: string }} Opened a key, and the pages of it that are shown
  * @typedef {(opened: Opened | undefined) => void} Open shows a key, or the list of keys
@@ -67,6 +68,7 @@ export function keyPage(k, opened, open) {
       valuesPart(target, body, opened, open),
     ]),
     h('section', { id: 'key-messages' }, drawReading(outbox, (/** @type {Messages} */ page) => messagesPart(target, page, opened, open))),
+    Boolean(s?.tasks) && h('section', { id: 'key-tasks' }, drawReading(pageOf('durable-tasks', ''), (/** @type {{ items: Task[], next?: string }} */ page) => tasksPart(target, page))),
   ]
 }
 
@@ -177,5 +179,27 @@ function messagesPart(t, { items, next }, opened, open) {
     items.length > 0 ? table('Waiting messages', ['To', 'Body', 'Due', '#Actions'], items.map(row))
       : h('p', { class: 'none' }, opened.messageCursor ? 'No further messages.' : 'No message from this key is waiting.'),
     pager('messages', opened.messageCursor, next, messageCursor => open({ ...opened, messageCursor })),
+  ]
+}
+
+/**
+ * @param {Target} t
+ * @param {{ items: Task[], next?: string }} page
+ */
+function tasksPart(t, { items, next }) {
+  /** @param {Task} task */
+  const row = task => {
+    const progress = task.ended ? `ended with ${task.error ?? 'a result'}` : `attempt ${(task.failedAttempts ?? 0) + 1} of ${task.attempts}`
+    return h('tr', { key: task.id },
+      h('th', { scope: 'row', title: task.id }, drawName({ key: task.name ?? task.id })),
+      h('td', { class: 'json' }, drawJSON(task.json)),
+      h('td', { class: task.failures ? 'short wraps' : 'wraps' }, progress, Boolean(task.failures) && ', ' + describeFailures(task)),
+      h('td', { class: 'row-acts' }, h('div', { class: 'acts' }, !task.ended && cancelTask(t, task.id))))
+  }
+
+  return [
+    heading('Tasks', (items.some(task => task.failures) || Boolean(next)) && retryTasks(t)),
+    table('Tasks', ['Name', 'Body', 'State', '#Actions'], items.map(row)),
+    Boolean(next) && h('p', { class: 'none' }, 'The command paceline durable tasks lists the others.'),
   ]
 }

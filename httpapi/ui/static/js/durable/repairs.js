@@ -192,3 +192,20 @@ export const discardAllMessages = t => repair(t, {
   request: () => requestFor(t, { action: 'discard-messages' }, ['discard', '--all']),
   shows: reportMessages('Discarded'),
 })
+
+/** @param {Target} t */
+export const retryTasks = t => repair(t, {
+  label: 'Retry now', title: 'Retry the failing tasks',
+  says: () => h('p', null, 'The failing tasks and results of key ', drawName(t.name), ' are tried now, also those that are parked.'),
+  request: () => requestFor(t, { action: 'retry-tasks' }, ['retry-tasks']),
+})
+
+/**
+ * @param {Target} t
+ * @param {string} id
+ */
+export const cancelTask = (t, id) => repair(t, {
+  label: 'Cancel task', title: 'Cancel the task', confirm: t.group,
+  says: () => h('p', null, 'Key ', drawName(t.name), ' gets a result with the error "cancelled". A run that has begun is not stopped, and may still have an effect.'),
+  request: () => requestFor(t, { action: 'cancel-tasks', message: id }, ['cancel-tasks', '--id', id]),
+})

@@ -1,0 +1,44 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// DurableTask is a task that a durable key has started, and whose result has not taken effect yet.
+type DurableTask struct {
+	// ID is the task's, and that of each of its runs.
+	ID string `json:"id"`
+	// Name is the one that the program has given it.
+	Name string `json:"name,omitempty"`
+	// JSON is its body as text, so that no decoder rounds its numbers.
+	JSON string `json:"json"`
+	// Ended is true if it has a result or an error, which its key has yet to get.
+	Ended bool `json:"ended,omitempty"`
+	// Result is the JSON that it has replied, as text.
+	Result string `json:"result,omitempty"`
+	// Error is why it has ended without a result.
+	Error string `json:"error,omitempty"`
+	// Since is when it was started, or when it ended.
+	Since time.Time `json:"since"`
+	// Timeout is how long each run may take.
+	Timeout fsm.Duration `json:"timeout"`
+	// Attempts is how many attempts it may use.
+	Attempts int `json:"attempts"`
+	// FailedAttempts is how many of them have failed.
+	FailedAttempts int `json:"failedAttempts,omitempty"`
+	// Failures is the number of failed deliveries of the task, or of its result once it has ended.
+	Failures int `json:"failures,omitempty"`
+	// LastError describes the last failure.
+	LastError string `json:"lastError,omitempty"`
+	// NextTry is when it is, or was, due after that failure.
+	NextTry time.Time `json:"nextTry,omitzero"`
+}
+
+// ListDurableTasks lists the unfinished tasks of a durable key, by ID.
+func (c *Client) ListDurableTasks(ctx context.Context, group, key string, opts ...Option) (*List[DurableTask], error) {
+	at := path("keyspaces", fsm.DurableDataName(group), "durable-tasks")
+	return get[List[DurableTask]](ctx, c, at, append([]Option{query("key", key)}, opts...))
+}

@@ -1,0 +1,122 @@
+package entries
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"slices"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
+// This file has what the commit of a turn does with its key's tasks.
+
+const (
+	// maxCancelBytes bounds what cancelling [durablekeys.MaxTasks] writes, so that twice as much fits into one transaction.
+	// Each task takes at most cancelOverhead, and its key three times.
+	maxCancelBytes = 1 << 20
+	cancelOverhead = 512
+)
+
+// taskCount counts a key's tasks and results, and the bytes of their bodies.
+type taskCount struct{ count, bytes int }
+
+func (k *key) taskCountName() string { return taskCountKind + tagOf(k.name) }
+
+func (k *key) loadTaskCount() taskCount {
+	stored, _ := k.shard.Get(k.taskCountName())
+	in := replica.Reader{B: []byte(stored)}
+	return taskCount{count: int(in.Uint()), bytes: int(in.Uint())}
+}
+
+func (k *key) saveTaskCount(c taskCount) {
+	if c.count <= 0 {
+		k.shard.Delete(k.taskCountName())
+		return
+	}
+	k.shard.Put(k.taskCountName(), string(appendNumbers(nil, uint64(c.count), uint64(max(0, c.bytes)))))
+}
+
+// commitTasks counts the result that a turn has consumed, cancels the earlier tasks that it names, and starts the new ones.
+func (t *Turn) commitTasks(k *key, e *Effects) error {
+	result, isResult := t.Cause.(*Task)
+	if !isResult && !e.HasTasks() {
+		return nil
+	}
+
+	was := k.loadTaskCount()
+	if len(e.Cancel) > 0 && was.count > 0 {
+		if err := k.cancelTasks(e.Cancel); err != nil {
+			return err
+		}
+	}
+
+	c := was
+	if isResult {
+		c.count--
+		c.bytes -= result.bodySize
+	}
+	for _, task := range e.Tasks {
+		k.startTask(task, *t.Process)
+		c.count++
+		c.bytes += len(task.JSON)
+	}
+
+	if c != was {
+		k.saveTaskCount(c)
+	}
+	return t.checkTaskCount(k, was, c)
+}
+
+// checkTaskCount refuses a turn that takes its key past a limit. A full key still accepts one that replaces its result with a task.
+func (t *Turn) checkTaskCount(k *key, was, c taskCount) error {
+	allowed := ofOthers
+	if _, isRequest := t.Cause.(*Receipt); isRequest {
+		allowed = ofClients
+	}
+
+	count := int(allowed) * min(durablekeys.MaxTasks, maxCancelBytes/(cancelOverhead+3*len(k.name)))
+	bytes := int(allowed) * durablekeys.MaxOutboxSize
+	if c.count <= max(count, was.count) && c.bytes <= max(bytes, was.bytes) {
+		return nil
+	}
+	return fsm.Errorf(fsm.Exhausted, "", "", "the key would have %d unfinished tasks of %d bytes; at most %d tasks and %d bytes are allowed", c.count, c.bytes, count, bytes)
+}
+
+func (k *key) cancelTasks(names []string) error {
+	return k.eachTask("", func(t *Task) bool {
+		if !t.IsEnded && slices.Contains(names, t.Name) {
+			t.end("", cancelled)
+		}
+		return true
+	})
+}
+
+func (k *key) startTask(task durablekeys.Task, by Process) {
+	var id [idLength / 2]byte
+	_, _ = rand.Read(id[:]) // never fails
+
+	t := &Task{k: k, Run: Run{Number: 1, Process: by}, bodySize: len(task.JSON)}
+	t.WaitingTask = durablekeys.WaitingTask{
+		ID: hex.EncodeToString(id[:]), Name: task.Name, Timeout: task.Timeout, Attempts: task.Attempts, Since: k.now, NextTry: k.now,
+	}
+	k.shard.Put(t.bodyName(), string(task.JSON))
+	t.save()
+}
+
+// HasTasks reports whether the effects start or cancel a task.
+func (e *Effects) HasTasks() bool { return len(e.Tasks)+len(e.Cancel) > 0 }
+
+// addTasks counts the tasks that a turn starts, and the result that it consumes, as it does messages.
+func (b *balance) addTasks(cause Cause, e *Effects) {
+	b.messages += len(e.Tasks)
+	for _, task := range e.Tasks {
+		b.bytes += len(task.Name) + len(task.JSON)
+	}
+
+	if t, isResult := cause.(*Task); isResult {
+		b.messages--
+		b.bytes -= len(t.Name) + len(t.JSON) + len(t.Result) + len(t.Error)
+	}
+}
