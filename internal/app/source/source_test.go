@@ -83,9 +83,15 @@ func TestATurnsLine(t *testing.T) {
 		Alarm:  &durablekeys.AlarmChange{Delay: time.Minute},
 		Send:   []durablekeys.Message{{To: "stock"}, {To: "mail", Delay: time.Second}},
 	}
+	tasks := entries.Effects{Cancel: []string{"old"}, Tasks: []durablekeys.Task{{Name: "charge"}}}
+	charge := &durablekeys.WaitingTask{Name: "charge", JSON: "1", Used: 1, Error: "cancelled"}
 
 	for want, o := range map[string]turns.Outcome{
 		`turn anna: POST /carts/anna → 201; set items = ["tea"]; deleted note; alarm in 1m0s; sent to stock, mail in 1s`: {Key: "anna", Fields: post, Status: 201, Effects: changes},
+
+		`turn anna: POST /carts/anna → 200; cancelled task old; started task charge`: {Key: "anna", Fields: post, Status: 200, Effects: tasks},
+		`turn anna: task charge, attempt 2 → result "paid"`:                          {Key: "anna", Fields: turnjson.TaskFields(charge), Status: 200, Ending: `"paid"`},
+		`turn anna: result of task charge (error: cancelled) → 200; no change`:       {Key: "anna", Fields: turnjson.ResultFields(charge), Status: 200},
 
 		`turn anna: POST /carts/anna → replayed; no change`:              {Key: "anna", Fields: post},
 		`turn anna: POST /carts/anna → deferred`:                         {Key: "anna", Fields: post, Status: 200, Effects: entries.Effects{Defers: true}},

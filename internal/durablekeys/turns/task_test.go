@@ -13,6 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
 
 // taskEntries are the letters of all entries of tasks.
@@ -377,6 +378,104 @@ func TestAnOperatorRetriesCancelsAndDiscardsTasks(t *testing.T) {
 		pass(time.Minute)
 		w.wantResults("a", "cancelled")
 		w.wantNoTasks()
+	})
+}
+
+func TestALostConnectionIsAnAttemptUnlessItsOwnerWasStopped(t *testing.T) {
+	for instance, want := range map[string]string{"i1": "its last attempt has failed: lost", "stopped": `"paid"`} {
+		withWorld(t, func(_ *testing.T, w *world) {
+			w.beforeRuns(func(_ context.Context, run turn) error {
+				if isTask(run) && len(w.runsOf("a", run.Kind)) == 1 {
+					return &durablekeys.LostError{Instance: instance, Err: fsm.Errorf(durablekeys.OwnerLost, "", "", "lost")}
+				}
+				return nil
+			})
+			w.post("a", start(1, `{"attempts": 1}`))
+			pass(time.Minute)
+			w.wantResults("a", want)
+		})
+	}
+}
+
+func TestAVersionOnTrialCannotUseUpTheLastAttempt(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		endRollout := func() {
+			w.Must(fsm.AdvanceRollout{Group: group, Revision: fsm.AnyRevision, Term: fsmtest.Term, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+		}
+		endRollout()
+
+		g, _ := w.State().Groups.Get(group)
+		w.Must(fsm.PutTemplate{Template: fsm.Template{Name: "bad", Driver: "process", Command: "/bad", Turns: true, Handles: []string{fsm.HandlesTasks}}})
+		w.Must(fsm.PutGroup{Group: fsm.Group{Name: group, Template: "bad", MaxSize: 2, Desired: 1, Service: g.Service}})
+		w.Run(group, "i2", "worker", "127.0.0.1:2", fsm.Healthy)
+		w.Must(fsm.StopInstances{Instances: []string{"i1"}, Cause: "a test"})
+		w.Report("i1", fsm.Stopped, "")
+		pass(2 * time.Minute)
+
+		w.want(w.post("a", start(1, `{"attempts": 2, "body": {"reply": {"status": 500}}}`)), "200 1")
+		pass(time.Minute)
+		if tasks := w.tasksOf("a"); len(tasks) != 1 || tasks[0].Used != 1 || tasks[0].Failures < 4 {
+			t.Fatalf("the tasks are %+v", tasks)
+		}
+
+		endRollout()
+		pass(2 * time.Minute)
+		w.wantResults("a", "its last attempt has failed: status 500")
+	})
+}
+
+// The first run's node is cut off but not down. It then reports the failure of the last attempt, while the second run goes on.
+func TestASilentNodesRunIsTakenOverAndItsLateFailureIgnored(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.beforeRuns(func(ctx context.Context, run turn) error {
+			if !isTask(run) {
+				return nil
+			}
+			isFirst := len(w.runsOf("a", run.Kind)) == 1
+			if async.Sleep(ctx, 3*time.Minute); isFirst {
+				return fsm.Errorf(durablekeys.TimedOut, "", "", "no reply")
+			}
+			return nil
+		})
+		w.post("a", start(1, `{"attempts": 1, "timeout": 86400}`))
+		pass(time.Second)
+
+		old := w.Nodes()[w.leader("a")]
+		old.Cut.Store(w.State())
+		pass(25 * time.Second)
+		w.wantTaskRuns("a", 1)
+		pass(time.Minute)
+		w.wantTaskRuns("a", 2)
+
+		old.Cut.Store(nil)
+		pass(5 * time.Minute)
+		w.wantTaskRuns("a", 2)
+		w.wantResults("a", `"paid"`)
+	})
+}
+
+// It has the request's commit, the confirmation of the lead, and the commits of the task's outcome and of its result.
+func TestACheckoutTakesAtMostFourTimesAPlainTurn(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.post("a", "")
+		w.delayCalls(w.leader("a"), 10*time.Millisecond)
+		pass(time.Second)
+
+		began := time.Now()
+		w.ask(w.leader("a"), "POST", "a", "")
+		plain := time.Since(began)
+
+		pass(time.Second)
+		began = time.Now()
+		w.ask(w.leader("a"), "POST", "a", start(1, `{}`))
+		for w.reportOf(durablekeys.KindResult).Delivered == 0 && time.Since(began) < time.Second {
+			pass(100 * time.Microsecond)
+		}
+
+		checkout := time.Since(began)
+		if t.Logf("a plain turn takes %s, and a checkout %s", plain, checkout); checkout > 4*plain {
+			t.Fail()
+		}
 	})
 }
 
