@@ -45,8 +45,9 @@ const (
 	Resume Action = "resume"
 	// RetryTasks makes the tasks and results due that wait after a failure. It needs feature level 16, as the next two do.
 	RetryTasks Action = "retry-tasks"
-	// CancelTasks ends tasks with the error "cancelled". DiscardTasks deletes tasks and results, so that the key gets none.
-	CancelTasks  Action = "cancel-tasks"
+	// CancelTasks ends tasks with the error "cancelled".
+	CancelTasks Action = "cancel-tasks"
+	// DiscardTasks deletes tasks and results, so that the key gets none.
 	DiscardTasks Action = "discard-tasks"
 )
 

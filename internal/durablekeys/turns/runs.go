@@ -93,7 +93,8 @@ func (r *Runner) isRunningElsewhere(ctx context.Context, task taskName, p entrie
 			return len(a.response) > 0
 		}
 
-		if s.last = time.Now(); s.first.IsZero() {
+		s.last = time.Now()
+		if s.first.IsZero() {
 			s.first = s.last
 		}
 		r.runs.noteSilence(p.Node, s)

@@ -454,7 +454,7 @@ func TestASilentNodesRunIsTakenOverAndItsLateFailureIgnored(t *testing.T) {
 	})
 }
 
-// It has the request's commit, the confirmation of the lead, and the commits of the task's outcome and of its result.
+// The task's outcome and its result share one commit.
 func TestACheckoutTakesAtMostFourTimesAPlainTurn(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.post("a", "")
