@@ -127,8 +127,8 @@ type Instance struct {
 	Outage *Outage `json:"outage,omitempty"`
 	// Turns is true if the instance's template version has turns.
 	Turns bool `json:"turns,omitempty"`
-	// Handles is that of the instance's template version.
-	Handles []string `json:"handles,omitempty"`
+	// Handles has those of the instance's template version, separated by spaces.
+	Handles string `json:"handles,omitempty"` // a text keeps the type comparable
 	// Protection protects the instance from scale-in and rollouts while it is active.
 	Protection *Protection `json:"protection,omitempty"`
 	// StableAt is when the instance completes 30s of continuous health. It may be in the future, and is cleared if the

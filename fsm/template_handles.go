@@ -1,6 +1,9 @@
 package fsm
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // The values of [Template.Handles].
 const (
@@ -21,10 +24,10 @@ func (t *Template) validateHandles(f *fieldErrors) {
 	f.check(isValid, "handles", "may have %s and %s, each once and as a value of its own", HandlesTasks, HandlesGroups)
 }
 
-// handlesOf returns what the instances of a release handle.
-func (s *State) handlesOf(r Release) []string {
+// handlesOf returns the [Instance.Handles] of a release.
+func (s *State) handlesOf(r Release) string {
 	if t, err := s.TemplateAt(r.Template, r.Version); err == nil {
-		return t.Handles
+		return strings.Join(t.Handles, " ")
 	}
-	return nil
+	return ""
 }

@@ -12,8 +12,3 @@ const Paused fsm.Kind = "paused"
 // PauseCheck is how long the work of a paused key waits before it is tried again.
 const PauseCheck = 2 * time.Second
 
-// PauseCounter is what a node's report needs of its store.
-type PauseCounter interface {
-	// CountPaused counts the paused keys in the shards that the store leads, by group.
-	CountPaused() map[string]int
-}

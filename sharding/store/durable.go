@@ -17,7 +17,6 @@ import (
 func (s *Store) DurableKeys() interface {
 	durablekeys.Storage
 	durablekeys.Inspector
-	durablekeys.PauseCounter
 	scheduler.Store
 } {
 	return durableKeys{s}

@@ -32,7 +32,7 @@ func (d durableKeys) ListPaused(ctx context.Context, group, prefix, after string
 	return keys, hasMore, nil
 }
 
-// CountPaused implements [durablekeys.PauseCounter].
+// CountPaused implements [scheduler.Store].
 func (d durableKeys) CountPaused() map[string]int {
 	e := d.store.engine.Load()
 	if e == nil {

@@ -1,6 +1,7 @@
 package turns
 
 import (
+	"strings"
 	"context"
 	"fmt"
 	"slices"
@@ -144,7 +145,7 @@ func (d *delivery) refusal(st *fsm.State) error {
 // handlesAt returns what the version handles that would get a key's next turn. The group must exist.
 func handlesAt(st *fsm.State, group, key string) []string {
 	if owner := entries.OwnerOf(st, group, key); owner != nil && !owner.State.Terminal() {
-		return owner.Handles
+		return strings.Fields(owner.Handles)
 	}
 
 	g, _ := st.Groups.Get(group)

@@ -1,6 +1,7 @@
 package turns
 
 import (
+	"strings"
 	"cmp"
 	"context"
 	"errors"
@@ -93,7 +94,7 @@ func (j *taskJob) expectsTasks() bool {
 	st, group := j.cfg.Cluster.State(), j.job.Group
 	shard, _ := entries.ShardOf(st, group, j.job.Key)
 	if owner, exists := st.Instances.Get(scheduler.NextOwner(st, group, shard)); exists {
-		return slices.Contains(owner.Handles, fsm.HandlesTasks)
+		return slices.Contains(strings.Fields(owner.Handles), fsm.HandlesTasks)
 	}
 
 	g, exists := st.Groups.Get(group)

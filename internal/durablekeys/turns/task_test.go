@@ -482,7 +482,7 @@ func TestACheckoutTakesAtMostFourTimesAPlainTurn(t *testing.T) {
 // handlesOf returns what the program of a key handles.
 func (w *world) handlesOf(key string) []string {
 	if owner := entries.OwnerOf(w.State(), group, key); owner != nil && !w.lacksTasks.Load() {
-		return owner.Handles
+		return strings.Fields(owner.Handles)
 	}
 	return nil
 }

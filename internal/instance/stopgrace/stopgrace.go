@@ -3,6 +3,7 @@
 package stopgrace
 
 import (
+	"strings"
 	"slices"
 	"time"
 
@@ -33,7 +34,7 @@ func Of(s *fsm.State, i *fsm.Instance, own *fsm.Template) time.Duration {
 // and a version with tasks has a longer default.
 func Drain(s *fsm.State, i *fsm.Instance, own *fsm.Template) time.Duration {
 	drain := own.StopOrDefault().Drain.Std()
-	if isSet := own.Stop != nil && own.Stop.Drain != 0; !isSet && slices.Contains(i.Handles, fsm.HandlesTasks) {
+	if isSet := own.Stop != nil && own.Stop.Drain != 0; !isSet && slices.Contains(strings.Fields(i.Handles), fsm.HandlesTasks) {
 		drain = durablekeys.TaskDrain
 	}
 	if g, exists := s.Groups.Get(i.Group); exists && i.Turns && g.Service.IsDurable() {

@@ -99,7 +99,7 @@ func TestOf(t *testing.T) {
 }
 
 func TestAVersionWithTasksDrainsLongerByDefault(t *testing.T) {
-	st, i := newStory(0).State(), &fsm.Instance{Handles: []string{fsm.HandlesTasks}}
+	st, i := newStory(0).State(), &fsm.Instance{Handles: fsm.HandlesTasks}
 	for set, want := range map[time.Duration]time.Duration{0: 10 * time.Minute, 30 * time.Second: 30 * time.Second} {
 		if got := stopgrace.Drain(st, i, &fsm.Template{Stop: &fsm.Stop{Drain: fsm.Duration(set)}}); got != want {
 			t.Errorf("with stop.drain %s: got %s, want %s", set, got, want)
