@@ -11,4 +11,3 @@ const Paused fsm.Kind = "paused"
 
 // PauseCheck is how long the work of a paused key waits before it is tried again.
 const PauseCheck = 2 * time.Second
-

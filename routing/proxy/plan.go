@@ -1,13 +1,13 @@
 package proxy
 
 import (
-	"strings"
 	"hash/fnv"
 	"io"
 	"maps"
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"

@@ -166,3 +166,11 @@ func (k *key) settle(o Outcome) error {
 	k.result.IsUpkeep = true
 	return k.save()
 }
+
+func describeAlarm(shard Searchable, k *key, d Due) Due {
+	stored, _ := shard.Get(k.name)
+	h, _ := parseHead([]byte(stored))
+	d.HasTimedOut = h.alarm.lastStatus == durablekeys.StatusTimedOut
+	d.IsSuspect = h.alarm.crashes.Count > 0
+	return d
+}

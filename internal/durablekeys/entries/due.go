@@ -3,8 +3,6 @@ package entries
 import (
 	"strconv"
 	"time"
-
-	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
 // Position is the name of an entry that orders one kind of a shard's work by its time: a letter for that kind's index,
@@ -100,31 +98,10 @@ func FindDue(shard Searchable, from Position, now time.Time, limit int) (due []D
 	return due, next
 }
 
-// describe adds what the record of an alarm or a pair says. A damaged record adds nothing, and its delivery reports it.
 func describe(shard Searchable, d Due) Due {
-	k := &key{name: HeadName(d.Key)}
-	switch d.Position.Index() {
-	case FirstAlarm.Index():
-		stored, _ := shard.Get(k.name)
-		h, _ := parseHead([]byte(stored))
-		d.HasTimedOut = h.alarm.lastStatus == durablekeys.StatusTimedOut
-		d.IsSuspect = h.alarm.crashes.Count > 0
-
-	case FirstTask.Index(), FirstResult.Index():
-		return describeTask(shard, k, d)
-
-	case FirstPair.Index():
-		stored, _ := shard.Get(pairKind + tagOf(k.name) + d.Suffix)
-		p, err := k.parsePair(ReceiverID(d.Suffix), stored)
-		if err != nil {
-			return d
-		}
-
-		d.ToGroup, d.To = p.group, p.to
-		d.HasTimedOut = p.lastError == durablekeys.DescribeFailure(durablekeys.StatusTimedOut)
-		d.IsSuspect = p.crashes.Count > 0
-		if !p.awaitsRetry() && p.first != "" && p.first.time().Before(d.At) {
-			d.At = p.first.time()
+	for _, kind := range storedKinds {
+		if kind.first.Index() == d.Position.Index() {
+			return kind.describe(shard, &key{name: HeadName(d.Key)}, d)
 		}
 	}
 	return d

@@ -25,18 +25,22 @@ func (b balance) isEven() bool { return b.values+b.messages+b.alarms <= 0 && b.b
 // isAboutEven allows one more value, with a short name, and an alarm. So the message 5 can credit a new "balance".
 func (b balance) isAboutEven() bool { return b.values <= 1 && b.bytes <= idLength }
 
-func (t *Turn) balanceOf(k *key, e *Effects) balance {
-	b := balance{values: k.head.count - k.was.count, messages: len(e.Send), bytes: k.head.bytes - k.was.bytes}
-	b.alarms = k.head.alarms() - k.was.alarms()
-	for _, m := range e.Send {
-		b.bytes += len(m.JSON)
-	}
+// storedCause is a cause that its turn frees, such as a message.
+type storedCause interface {
+	size() int
+}
 
-	if m, isMessage := t.Cause.(Message); isMessage {
+func (m Message) size() int { return len(m.JSON) }
+
+func (t *Turn) balanceOf(k *key, e *Effects) balance {
+	count, bytes := e.scheduled()
+	b := balance{values: k.head.count - k.was.count, messages: count, bytes: k.head.bytes - k.was.bytes + bytes}
+	b.alarms = k.head.alarms() - k.was.alarms()
+
+	if cause, isStored := t.Cause.(storedCause); isStored {
 		b.messages--
-		b.bytes -= len(m.JSON)
+		b.bytes -= cause.size()
 	}
-	b.addTasks(t.Cause, e)
 	return b
 }
 
@@ -50,7 +54,8 @@ func (h head) alarms() int {
 // admission returns [Result.IsUpkeep] and [Result.Exchange] for a turn whose effects the key has. lateBytes is what counts
 // of its late responses.
 func (t *Turn) admission(k *key, e *Effects, response []byte, lateBytes int) (isUpkeep bool, exchange Exchange) {
-	sends := len(e.Send)+len(e.Tasks) > 0
+	scheduled, _ := e.scheduled()
+	sends := scheduled > 0
 	if _, isRequest := t.Cause.(*Receipt); isRequest {
 		return k.result.IsUpkeep && !sends && !e.Defers && lateBytes == 0 && len(response) <= smallResponse, NoExchange
 	}
@@ -58,10 +63,8 @@ func (t *Turn) admission(k *key, e *Effects, response []byte, lateBytes int) (is
 	b := t.balanceOf(k, e)
 	b.bytes += lateBytes
 
-	_, isMessage := t.Cause.(Message)
-	_, isResult := t.Cause.(*Task)
-	switch {
-	case (isMessage || isResult) && !sends && b.isAboutEven():
+	switch _, isStored := t.Cause.(storedCause); {
+	case isStored && !sends && b.isAboutEven():
 		return true, NoExchange
 	case !b.isEven():
 		return false, NoExchange

@@ -9,6 +9,14 @@ import (
 
 // This file has what operators do with a key's waiting messages.
 
+func (k *key) checkNoMessages() error {
+	if waiting := k.loadOutbox().count; waiting > 0 {
+		return fsm.Errorf(fsm.Conflict, "", "", "the key has waiting messages: %d", waiting).
+			WithHint("nothing was changed; wait until they are delivered, or discard them first")
+	}
+	return nil
+}
+
 // eachPair passes the pairs that the repair selects to use, until the budget is spent.
 func (r *repair) eachPair(use func(*pair, *budget)) (err error) {
 	all, prefix := r.k.pairPrefix("", ""), r.k.pairPrefix(r.ToGroup, r.To)

@@ -135,6 +135,22 @@ func (k *key) parsePair(id ReceiverID, stored string) (*pair, error) {
 	return p, nil
 }
 
+func describePair(shard Searchable, k *key, d Due) Due {
+	stored, _ := shard.Get(pairKind + tagOf(k.name) + d.Suffix)
+	p, err := k.parsePair(ReceiverID(d.Suffix), stored)
+	if err != nil {
+		return d
+	}
+
+	d.ToGroup, d.To = p.group, p.to
+	d.HasTimedOut = p.lastError == durablekeys.DescribeFailure(durablekeys.StatusTimedOut)
+	d.IsSuspect = p.crashes.Count > 0
+	if !p.awaitsRetry() && p.first != "" && p.first.time().Before(d.At) {
+		d.At = p.first.time()
+	}
+	return d
+}
+
 // save writes the record, and moves the pair to the position of a time.
 func (p *pair) save(nextTry int64) {
 	if nextTry != p.nextTry {

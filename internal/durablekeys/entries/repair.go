@@ -239,12 +239,13 @@ func (r *repair) deletions() (list []durablekeys.Value) {
 
 // delete also abandons an upload, whose values must not outlast an erasure.
 func (r *repair) delete() error {
-	if waiting := r.k.loadOutbox().count; waiting > 0 {
-		return fsm.Errorf(fsm.Conflict, "", "", "the key has waiting messages: %d", waiting).
-			WithHint("nothing was changed; wait until they are delivered, or discard them first")
-	}
-	if err := r.k.checkNoTasks(); err != nil {
-		return err
+	for _, kind := range storedKinds {
+		if kind.beforeDelete == nil {
+			continue
+		}
+		if err := kind.beforeDelete(r.k); err != nil {
+			return err
+		}
 	}
 
 	r.cleanup.upload = upload{}

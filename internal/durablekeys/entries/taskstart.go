@@ -108,15 +108,5 @@ func (k *key) startTask(task durablekeys.Task, by Process) {
 // HasTasks reports whether the effects start or cancel a task.
 func (e *Effects) HasTasks() bool { return len(e.Tasks)+len(e.Cancel) > 0 }
 
-// addTasks counts the tasks that a turn starts, and the result that it consumes, as it does messages.
-func (b *balance) addTasks(cause Cause, e *Effects) {
-	b.messages += len(e.Tasks)
-	for _, task := range e.Tasks {
-		b.bytes += len(task.Name) + len(task.JSON)
-	}
-
-	if t, isResult := cause.(*Task); isResult {
-		b.messages--
-		b.bytes -= len(t.Name) + len(t.JSON) + len(t.Result) + len(t.Error)
-	}
-}
+// size implements [storedCause].
+func (t *Task) size() int { return len(t.Name) + len(t.JSON) + len(t.Result) + len(t.Error) }

@@ -78,25 +78,6 @@ type Version struct {
 	isEmpty bool
 }
 
-// Effects are what a turn changes.
-type Effects struct {
-	Values []durablekeys.Value
-	Alarm  *durablekeys.AlarmChange
-	Send   []durablekeys.Message
-	// Cancel has names of earlier tasks.
-	Tasks  []durablekeys.Task
-	Cancel []string
-
-	// Defers says that the turn's response is a [Deferral]. Respond names no request twice.
-	Defers  bool
-	Respond []durablekeys.LateResponse
-}
-
-// IsEmpty reports whether there are none.
-func (e *Effects) IsEmpty() bool {
-	return len(e.Values) == 0 && e.Alarm == nil && len(e.Send) == 0 && !e.Defers && len(e.Respond) == 0 && !e.HasTasks()
-}
-
 // Changes reports whether the effects do more than send back what a turn has got.
 func (e *Effects) Changes(v *View) bool {
 	isChanged := func(value durablekeys.Value) bool {
@@ -251,12 +232,7 @@ func (t *Turn) Commit(shard Shard, seen Version, e *Effects, response []byte, no
 			return Result{}, err
 		}
 	}
-	if len(e.Send) > 0 {
-		if err := k.send(e.Send, t.outboxShare(e)); err != nil {
-			return Result{}, err
-		}
-	}
-	if err := t.commitTasks(k, e); err != nil {
+	if err := t.schedule(k, e); err != nil {
 		return Result{}, err
 	}
 

@@ -1,10 +1,10 @@
 package turns
 
 import (
-	"strings"
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"

@@ -1,13 +1,13 @@
 package turns
 
 import (
-	"strings"
 	"cmp"
 	"context"
 	"errors"
 	"math"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"

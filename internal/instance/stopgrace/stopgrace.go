@@ -3,8 +3,8 @@
 package stopgrace
 
 import (
-	"strings"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
