@@ -1,0 +1,15 @@
+#!/usr/bin/env node
+// Billing. Each customer is a durable key, and gets one invoice for each paid order.
+import { serve } from './turns.mjs'
+
+/** @param {any} turn */
+function handle({ from, fromGroup, body, values: { count = 0, total = 0 } }) {
+  if (fromGroup !== 'checkout') { // clients can only read
+    return { body: { invoices: count, total } }
+  }
+
+  const name = `invoices/${String(count + 1).padStart(8, '0')}`
+  return { values: { count: count + 1, total: total + body.total, [name]: { order: from, total: body.total } } }
+}
+
+serve(handle)

@@ -1,0 +1,21 @@
+#!/usr/bin/env python3
+"""Billing. Each customer is a durable key, and gets one invoice for each paid order."""
+from typing import Any
+
+import turns
+
+
+def handle(turn: dict[str, Any]) -> dict[str, Any]:
+    count, total = turn["values"].get("count", 0), turn["values"].get("total", 0)
+    if turn.get("fromGroup") != "checkout":  # clients can only read
+        return {"body": {"invoices": count, "total": total}}
+
+    invoice = {"order": turn["from"], "total": turn["body"]["total"]}
+    return {"values": {"count": count + 1, "total": total + invoice["total"],
+                       f"invoices/{count + 1:08}": invoice}}
+
+
+app = turns.wsgi(handle)
+
+if __name__ == "__main__":
+    turns.serve(app)
