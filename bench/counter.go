@@ -74,6 +74,9 @@ func openCounterService(args []string) (http.Handler, error) {
 	if len(args) == 1 && args[0] == stackTurns {
 		return newTurnService(), nil
 	}
+	if len(args) == 1 && args[0] == storeTasks {
+		return serveTurns(replyWithTasks), nil
+	}
 
 	store, err := openCounterStore(args)
 	return newCounterService(store), err

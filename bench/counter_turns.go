@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"net/http"
 	"strings"
@@ -43,17 +44,22 @@ func countTurn(turn counterTurn) counterReply {
 
 // newTurnService serves countTurn.
 func newTurnService() http.Handler {
+	return serveTurns(func(_ context.Context, turn counterTurn) counterReply { return countTurn(turn) })
+}
+
+// serveTurns passes each turn to handle, and responds to health checks.
+func serveTurns[Turn, Reply any](handle func(context.Context, Turn) Reply) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("POST /{$}", func(w http.ResponseWriter, r *http.Request) {
-		var turn counterTurn
+		var turn Turn
 		if err := json.NewDecoder(r.Body).Decode(&turn); err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
 
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(countTurn(turn))
+		_ = json.NewEncoder(w).Encode(handle(r.Context(), turn))
 	})
 	return mux
 }

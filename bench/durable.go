@@ -45,6 +45,7 @@ func durableSections() []durableSection {
 		{"frozen", onBothProtocols(machineFrozen.measure)},
 		{"move", onBothProtocols(measureMoves)},
 		{"messages", measureMessages},
+		{"checkout", measureCheckout},
 		{"million", measureMillion},
 	}
 }

@@ -58,6 +58,8 @@ func startCounterCluster(ctx context.Context, system *paceline, self, dir string
 	c := &counterCluster{cluster: running, stack: stack{name: ours, procs: running.nodes}}
 	store := storeKeyspace
 	switch {
+	case system.hasTasks:
+		c.name, store = stackTurns, storeTasks
 	case system.hasTurns:
 		c.name, store = stackTurns, stackTurns
 	case proxied.hasKeysPort:
@@ -95,6 +97,10 @@ func (c *counterCluster) deploy(ctx context.Context, self, store string) error {
 	}
 	if store == stackTurns { // older releases refuse the field
 		template["turns"] = true
+	}
+	if store == storeTasks {
+		template["turns"], template["handles"] = true, []string{"tasks"}
+		route["taskConcurrency"] = slowTasks
 	}
 
 	type resource struct {

@@ -99,6 +99,23 @@ func TestCounterWithTurns(t *testing.T) {
 	}
 }
 
+func TestCounterWithTasks(t *testing.T) {
+	for turn, want := range map[string]string{
+		`{"kind":"request","key":"c1","method":"POST","body":null,"values":{"count":4}}`: `{"values":{"count":5},"body":5}`,
+		`{"kind":"request","key":"order-1","method":"GET","values":{"count":4}}`:         `{"body":4}`,
+		`{"kind":"request","key":"order-1","method":"POST","id":"a"}`:                    `{"defer":true,"tasks":[{"body":"charge"}],"values":{"client":"a"}}`,
+		`{"kind":"task","key":"order-1","body":"charge"}`:                                `{"result":"paid"}`,
+		`{"kind":"result","key":"order-1","values":{"count":4,"client":"a"}}`:            `{"respond":[{"body":5,"to":"a"}],"values":{"client":null,"count":5}}`,
+		`{"kind":"message","key":"timer-1","body":"2999-01-01T00:00:00Z"}`:               `{"values":{"count":1}}`,
+	} {
+		res := httptest.NewRecorder()
+		serveTurns(replyWithTasks).ServeHTTP(res, httptest.NewRequest(http.MethodPost, "/", strings.NewReader(turn)))
+		if got := strings.TrimSpace(res.Body.String()); got != want {
+			t.Errorf("%s: got %s, want %s", turn, got, want)
+		}
+	}
+}
+
 func TestDelaysPairPaymentsWithCreditsByTheirCount(t *testing.T) {
 	at := time.UnixMilli
 	p := &payments{due: map[int64]time.Time{1: at(5), 2: at(0), 3: at(10)}, credited: []time.Time{at(8), at(30), at(30)}}

@@ -31,6 +31,8 @@ type paceline struct {
 	isProxy, hasKeysPort bool
 	// hasTurns runs the counter service with turns, and not with the storage protocol.
 	hasTurns bool
+	// hasTasks runs the service with turns that also has checkouts, slow tasks and timers.
+	hasTasks bool
 }
 
 func (p *paceline) name() string   { return ours }
