@@ -19,9 +19,9 @@ func TestCoordinationGuides(t *testing.T) {
 	must(t, err)
 
 	for page, wants := range map[string][]string{
-		"autoscaling": {`requests/s.* needs \d+ instances at 10 each`, `office`, `slow`, `load test`},
-		"app-shards":  {`\{"balance": 95\}`, `(?m)^anna `, `"shard":238,.*"state":"owned"`, `SHARD +OWNER +NODE +REQUESTS/S +SHARE`},
-		"sessions":    {`"session":"anna".*"strategy":"sticky"`, `"bytes":13`, `\{"items":\[7\]\}`},
+		"autoscaling":  {`requests/s.* needs \d+ instances at 10 each`, `office`, `slow`, `load test`},
+		"durable-keys": {`\{"balance": 95\}`, `(?m)^"paid"$`, `charged 1999 cents`, `(?m)^anna `, `"shard":238,.*"state":"owned"`, `SHARD +OWNER +NODE +REQUESTS/S +SHARE`},
+		"sessions":     {`"session":"anna".*"strategy":"sticky"`, `"bytes":13`, `\{"items":\[7\]\}`},
 
 		"reference/storage-protocol": {`\{"bids": \[120, 130\], "closed": false\}`},
 	} {
@@ -29,7 +29,11 @@ func TestCoordinationGuides(t *testing.T) {
 			t.Parallel()
 			script := within + devCluster + fmt.Sprintf("ln -s %q examples\n", examples)
 			script += "curl() { command curl --silent --show-error --fail-with-body \"$@\" && echo; }\n"
-			out := alone(t, script+commandsOfGuide(repositoryFile(t, "docs/"+page+".md")))
+			script += commandsOfGuide(repositoryFile(t, "docs/"+page+".md"))
+			if page == "durable-keys" { // the reference has two more commands for its bank
+				script += strings.Join(captures(`(?m)^\$ (.*\bbank\b.*\n)`, repositoryFile(t, "docs/reference/app-shards.md")), "")
+			}
+			out := alone(t, script)
 
 			for _, want := range wants {
 				if !regexp.MustCompile(want).MatchString(out) {
@@ -70,7 +74,7 @@ func TestTheGuidesBankOutlivesAFrozenOwner(t *testing.T) {
 	needs(t, "python3", "ss")
 	examples, err := filepath.Abs("../examples")
 	must(t, err)
-	deploy := regexp.MustCompile(`(?m)^paceline deploy bank .*`).FindString(repositoryFile(t, "docs/app-shards.md"))
+	deploy := regexp.MustCompile(`(?m)^paceline deploy bank .*`).FindString(repositoryFile(t, "docs/durable-keys.md"))
 
 	t.Log(alone(t, within+devCluster+fmt.Sprintf("ln -s %q examples\n", examples)+deploy+`
 pay() { curl -fsS --max-time 5 localhost:7780/accounts/anna/payments -H "Idempotency-Key: $1" --json '{"to": "ben", "amount": 5}'; }

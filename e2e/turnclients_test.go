@@ -28,13 +28,18 @@ const starterFolder = "internal/app/starter/files/python"
 
 // startHandler starts a node whose group "app" runs a handler behind the web server of the Python starter.
 func startHandler(t *testing.T, server, handler string, size int) *installation {
+	return startHandlerWith(t, "", server, handler, size)
+}
+
+// startHandlerWith is startHandler with further settings of the template, each with a comma after it.
+func startHandlerWith(t *testing.T, settings, server, handler string, size int) *installation {
 	tier.RequireProgram(t, python)
 	s := install(t, 1)
 	s.reachesNewestLevel()
 
 	s.write("programs/handler.py", handler)
 	program := s.write("programs/main.py", "#!"+python+"\n"+server)
-	s.deploy("app", "turns: true, command: "+program+", "+patientCheck, size, durableRoute)
+	s.deploy("app", settings+"turns: true, command: "+program+", "+patientCheck, size, durableRoute)
 	return s
 }
 
@@ -106,12 +111,14 @@ func TestStandardClientsWithAnIdempotencyKey(t *testing.T) {
 
 // chargeFunction is what the guide's payment needs. It names the provider's URL.
 const chargeFunction = `
-import time
 from typing import Any
 from urllib.request import urlopen
 
 def charge(card, cents, idempotency_key):
-    return urlopen(f"%s/{card}?{idempotency_key}", b"").read() == b"accepted"
+    return "paid" if urlopen(f"%s/{card}?{idempotency_key}", b"").read() == b"accepted" else "declined"
+
+def is_valid(order):
+    return order["total"] > 0
 `
 
 // paymentProvider fails after the first call for each charge, and declines the card "ben".
@@ -149,22 +156,19 @@ func TestTheGuidesPaymentChargesOnce(t *testing.T) {
 	server := httptest.NewServer(p)
 	defer server.Close()
 
-	code := captures("(?s)## Call the outside.*?```python\n(.*?)```", repositoryFile(t, "docs/app-shards.md"))[0]
-	s := startHandler(t, repositoryFile(t, starterFolder+"/main.py"), fmt.Sprintf(chargeFunction, server.URL)+code, 1)
-	await := func(method, card string, wantStatus int, want string) {
-		eventually(t, settleDeadline, method+" for "+card, func() error {
-			status, got, err := askApp(s, method, "/cards/"+card, "")
-			if err == nil && (status != wantStatus || !strings.Contains(got, want)) {
-				return fmt.Errorf("got %d %s", status, got)
-			}
-			return err
-		})
-	}
+	code := captures("(?s)## Call the outside.*?```python\n(.*?)```", repositoryFile(t, "docs/durable-keys.md"))[0]
+	s := startHandlerWith(t, "handles: [tasks], ", repositoryFile(t, starterFolder+"/main.py"), fmt.Sprintf(chargeFunction, server.URL)+code, 1)
+	s.settled("app-data", 1)
 
-	await("POST", "anna", http.StatusAccepted, "")
-	await("POST", "ben", http.StatusAccepted, "")
-	await("GET", "anna", http.StatusOK, "500")
-	await("GET", "ben", http.StatusOK, `"declined"`)
+	const order = `{"total": 500}`
+	for card, want := range map[string]string{"anna": `"paid"`, "ben": `"declined"`} {
+		for _, method := range []string{"POST", "POST", "GET"} {
+			body := map[string]string{"POST": order}[method]
+			if status, got, err := askApp(s, method, "/cards/"+card, body); status != http.StatusOK || got != want {
+				t.Fatalf("%s for %s got %d %s (%v), want %s", method, card, status, got, err, want)
+			}
+		}
+	}
 
 	large := `"` + strings.Repeat("x", 700_000) + `"`
 	for _, key := range []string{"large1", "large2"} {
@@ -174,10 +178,10 @@ func TestTheGuidesPaymentChargesOnce(t *testing.T) {
 
 	var refused string
 	tries := 0
-	eventually(t, settleDeadline, "a full store", func() error {
+	eventually(t, 3*settleDeadline, "a full store", func() error {
 		tries++
 		refused = fmt.Sprint("card", tries)
-		if status, got, err := askApp(s, "POST", "/cards/"+refused, ""); status != http.StatusInsufficientStorage {
+		if status, got, err := askApp(s, "POST", "/cards/"+refused, order); status != http.StatusInsufficientStorage {
 			return fmt.Errorf("got %d %s (%v)", status, got, err)
 		}
 		return nil

@@ -10,7 +10,7 @@ func TestSearchFindsTheGuide(t *testing.T) {
 	    type('#dialog input', 'xyzzy')
 	    same($('#found [href^="/ui/manual"]'), null)
 	    type('#dialog input', words)
-	    await until(words, () => $('#found [href^="/ui/manual"]')?.pathname === '/ui/manual/app-shards')
+	    await until(words, () => $('#found [href^="/ui/manual"]')?.pathname === '/ui/manual/durable-keys')
 	  }`)
 }
 

@@ -1,4 +1,4 @@
-// Command go is the bank with typed JSON; see docs/app-shards.md. Its structs need no omitempty, because a zero value in a
+// Command go is the bank with typed JSON; see docs/durable-keys.md. Its structs need no omitempty, because a zero value in a
 // reply changes nothing.
 package main
 

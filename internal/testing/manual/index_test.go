@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"github.com/pacelinehq/paceline/internal/text/handbook"
 )
 
 const (
@@ -45,7 +47,8 @@ func TestPlantedUnindexedPages(t *testing.T) {
 func unindexedPages(t *testing.T, repo fs.FS) []string {
 	var problems []string
 	for _, page := range filesOf(t, repo, ".md") {
-		if !strings.HasPrefix(page, "docs/") || page == pageIndex {
+		name, isInManual := strings.CutPrefix(strings.TrimSuffix(page, ".md"), "docs/")
+		if !isInManual || page == pageIndex || handbook.Renamed[name] != "" {
 			continue
 		}
 

@@ -35,7 +35,7 @@ const first = () => h('section', { class: 'first' },
   h('pre', { tabindex: 0, 'aria-label': 'Commands' },
     'paceline deploy web --command @sample --route --min 2'),
   h('p', null, 'To deploy your own program, give its path instead of ', h('code', null, '--command @sample'), '. ',
-    h('code', null, 'paceline new cart'), ' writes a service with ', h('a', { href: '/ui/manual/app-shards' }, 'durable keys'), '.'))
+    h('code', null, 'paceline new cart'), ' writes a service with ', h('a', { href: '/ui/manual/durable-keys' }, 'durable keys'), '.'))
 
 function verdict({ level, title, detail, href, said, found }) {
   return h('section', { class: 'verdict ' + level + (delay() > 0 ? ' late' : '') },
