@@ -38,8 +38,8 @@ type desks struct {
 	runs atomic.Int64
 }
 
-// order is a request to a desk.
-type order struct {
+// deskOrder is a request to a desk.
+type deskOrder struct {
 	number       int
 	key          string
 	isRepeatable bool
@@ -76,14 +76,14 @@ func (d *desks) run(ctx context.Context) {
 
 	rng := d.t.w.newRand(7006)
 	for n := 1; pause(ctx, between(rng, time.Millisecond, 200*time.Millisecond)) == nil; n++ {
-		o := &order{number: n, key: deskPrefix + itoa(d.t.drawLot(rng)), isRepeatable: rng.IntN(2) == 0}
+		o := &deskOrder{number: n, key: deskPrefix + itoa(d.t.drawLot(rng)), isRepeatable: rng.IntN(2) == 0}
 		d.t.history.orders = append(d.t.history.orders, o) // nobody reads them before the requests have ended
 		d.t.requests.Go(func() { d.send(o) })
 	}
 }
 
 // send repeats an order with an Idempotency-Key after an error, and sometimes after its response.
-func (d *desks) send(o *order) {
+func (d *desks) send(o *deskOrder) {
 	head := fmt.Sprintf("POST /%s HTTP/1.1\r\nContent-Type: application/json\r\n", o.key)
 	if o.isRepeatable {
 		head += fmt.Sprintf("Idempotency-Key: %d\r\n", o.number)
@@ -221,7 +221,7 @@ func (c *turnCheck) checkOrders() {
 	}
 }
 
-func (c *turnCheck) checkLateResponses(o *order) {
+func (c *turnCheck) checkLateResponses(o *deskOrder) {
 	given := slices.DeleteFunc(slices.Clone(o.desk.Given), func(r lateResponse) bool { return r.Order != o.number })
 	for _, got := range o.responses {
 		switch slices.Index(given, got) {
@@ -235,7 +235,7 @@ func (c *turnCheck) checkLateResponses(o *order) {
 	}
 }
 
-func (c *turnCheck) checkLateErrors(o *order) {
+func (c *turnCheck) checkLateErrors(o *deskOrder) {
 	deferrals := len(slices.DeleteFunc(slices.Clone(o.desk.Deferred), func(n int) bool { return n != o.number }))
 	isAccepted := slices.Contains(o.errors, durablekeys.Accepted)
 	mayHaveEffect := isAccepted || len(o.responses) > 0 || slices.Contains(o.errors, fsm.UnknownOutcome)
