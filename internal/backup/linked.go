@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -23,11 +24,17 @@ const (
 // linkedIn returns the keyspaces of the backup that a state links to one, with that one.
 func (v *saver) linkedIn(st *fsm.State, k *fsm.Keyspace) (set []*fsm.Keyspace) {
 	for _, name := range st.LinkedKeyspaces(k.Name) {
-		if other, exists := v.state.Keyspaces.Get(name); exists && other.IsDurableData() && !slices.Contains(v.exclude, archive.Keyspace+name) {
+		if other, exists := v.state.Keyspaces.Get(name); exists && other.IsDurableData() && !v.lacks(other) {
 			set = append(set, other)
 		}
 	}
 	return set
+}
+
+// lacks reports whether a keyspace is excluded, or could not be saved.
+func (v *saver) lacks(k *fsm.Keyspace) bool {
+	name := archive.Keyspace + k.Name
+	return slices.Contains(v.exclude, name) || slices.ContainsFunc(v.Summary.LeftOut, func(o client.BackupOmission) bool { return o.Name == name })
 }
 
 // tornSets returns the sets of linked keyspaces that the file does not have from one cut.
@@ -84,7 +91,8 @@ func keyspaceNames(set []*fsm.Keyspace) (names []string) {
 	return names
 }
 
-// saveSet saves keyspaces from one cut, which gets a number. If it returns a failure, it has saved each alone. err ends the backup.
+// saveSet saves keyspaces from one cut, which gets a number, and leaves out those that cannot be saved even alone. If it
+// returns a failure, it has saved each alone. err ends the backup.
 func (v *saver) saveSet(ctx context.Context, set []*fsm.Keyspace, number int) (failure, err error) {
 	v.updateLayouts(set)
 	for lostCuts := 0; ; lostCuts++ {
@@ -108,6 +116,11 @@ func (v *saver) saveSet(ctx context.Context, set []*fsm.Keyspace, number int) (f
 		if err := v.saveKeyspace(ctx, k); err != nil {
 			return nil, err
 		}
+	}
+
+	// One keyspace that cannot be saved must not separate the others.
+	if rest := slices.DeleteFunc(slices.Clone(set), v.lacks); len(rest) > 1 && len(rest) < len(set) {
+		return v.saveSet(ctx, rest, number)
 	}
 	return failure, nil
 }
@@ -160,8 +173,5 @@ func (p *plan) checkLinks(b *archive.Contents, live *fsm.State, isForced bool) e
 		restored = append(restored, k)
 	}
 
-	if err := live.CheckRestoredLinks(restored); err != nil || !p.restores(archive.State) {
-		return err
-	}
-	return b.State.CheckRestoredLinks(restored)
+	return cmp.Or(live.CheckRestoredLinks(restored), b.State.CheckRestoredLinks(restored)) // the live state forgets a deleted sender
 }

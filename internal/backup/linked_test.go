@@ -33,6 +33,16 @@ func (b *bank) putGroups(senders ...string) {
 	}
 }
 
+// putReceiver writes a further group, which lists some senders.
+func (b *bank) putReceiver(name string, data fsm.Keyspace, senders ...string) {
+	data.Name = fsm.DurableDataName(name)
+	route := &fsm.ShardRoute{Key: "path:1", Durable: true, Senders: &senders}
+	b.Must(fsm.ApplyDescriptions{
+		Groups:    []fsm.PutGroup{{Group: fsm.Group{Name: name, Template: "web", MaxSize: 1, Service: &fsm.Service{Hosts: []string{name + ".test"}, RouteByShard: route}}}},
+		Keyspaces: []fsm.PutKeyspace{{Keyspace: fsm.Keyspace{Name: name, Shards: 1}}, {Keyspace: data}},
+	})
+}
+
 func withBranch(t *testing.T, senders []string, test func(*bank)) {
 	inBank(t, fsm.Keyspace{Shards: 8}, func(b *bank) {
 		b.putGroups(senders...)
@@ -127,6 +137,51 @@ func TestRestoringOneOfTwoLinkedGroupsNeedsForce(t *testing.T) {
 	})
 }
 
+func TestRestoringADeletedSenderAloneNeedsForce(t *testing.T) {
+	inBank(t, fsm.Keyspace{Shards: 1}, func(b *bank) {
+		b.putReceiver("mail", fsm.Keyspace{Shards: 1}, "bank")
+		b.pass(5 * time.Second)
+		file, err := b.save()
+		if err != nil {
+			b.t.Fatal(err)
+		}
+
+		b.putReceiver("mail", fsm.Keyspace{Shards: 1})
+		b.Must(fsm.DeleteGroup{Group: "bank"})
+		b.Must(fsm.DeleteKeyspace{Keyspace: bankData, Force: true}) // now only the file has the link
+		if err := b.restore(file, false, bankData); err == nil || !strings.Contains(err.Error(), "which would not be restored") {
+			b.t.Errorf("the restore: %v", err)
+		}
+	})
+}
+
+func TestAGroupThatCannotBeSavedDoesNotSeparateItsSenders(t *testing.T) {
+	withBranch(t, []string{"bank", "branch"}, func(b *bank) {
+		b.putReceiver("audit", fsm.Keyspace{Shards: 3, Replicas: 1}, "bank")
+		b.pass(5 * time.Second)
+		disk := b.kill("n2")
+		b.pass(30 * time.Second)
+
+		var stop func()
+		file, err := b.save(nth(1, pageCall, func() { stop = b.keepPaying() }))
+		if stop != nil {
+			stop()
+		}
+		if err == nil || !strings.Contains(err.Error(), "it lacks keyspace/audit-data") {
+			b.t.Fatalf("the backup: %v", err)
+		}
+
+		b.Start("n2", disk)
+		b.runTurns("n2")
+		b.pass(10 * time.Second)
+		if err := b.restore(file, true, bankData, branchData); err != nil {
+			b.t.Fatal(err)
+		}
+		b.pass(70 * time.Second)
+		b.checkBooks()
+	})
+}
+
 func TestLinkedGroupsAreSavedAloneIfTheyCannotBeCutTogether(t *testing.T) {
 	withBranch(t, []string{"bank"}, func(b *bank) {
 		var freezes atomic.Int64
@@ -152,11 +207,8 @@ func TestLinkedGroupsAreSavedAloneIfTheyCannotBeCutTogether(t *testing.T) {
 func TestMoreGroupsAreCutTogetherThanBackupsMayRun(t *testing.T) {
 	inBank(t, fsm.Keyspace{Shards: 1}, func(b *bank) {
 		for n, sender := 0, "bank"; n < 17; n++ {
-			name, route := "g"+strconv.Itoa(n), &fsm.ShardRoute{Key: "path:1", Durable: true, Senders: &[]string{sender}}
-			b.Must(fsm.ApplyDescriptions{
-				Groups:    []fsm.PutGroup{{Group: fsm.Group{Name: name, Template: "web", MaxSize: 1, Service: &fsm.Service{Hosts: []string{name + ".test"}, RouteByShard: route}}}},
-				Keyspaces: []fsm.PutKeyspace{{Keyspace: fsm.Keyspace{Name: name, Shards: 1}}, {Keyspace: fsm.Keyspace{Name: name + "-data", Shards: 3}}},
-			})
+			name := "g" + strconv.Itoa(n)
+			b.putReceiver(name, fsm.Keyspace{Shards: 3}, sender)
 			sender = name
 		}
 		b.pass(5 * time.Second)
