@@ -59,7 +59,7 @@ func tasksLate(d *diagnosis) {
 	d.eachGroupsTasks(func(name string, total Tasks) bool {
 		isLate := total.Late >= durablekeys.LateAfter
 		if isLate {
-			d.report(name, time.Time{}, "add instances, or raise the limit, but leave workers for clients and health checks: paceline group update "+name+" --task-concurrency N",
+			d.report(name, time.Time{}, "add instances, or raise the group's --task-concurrency, but leave workers for clients and health checks",
 				"the tasks of group %s have waited up to %s for a slot", name, format.Duration(total.Late.Round(time.Second)))
 		}
 		return isLate
