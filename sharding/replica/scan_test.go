@@ -92,3 +92,7 @@ func BenchmarkTurnBesideDeletedValues(b *testing.B) {
 		}
 	}
 }
+
+func (turnShard) IsFull() bool { return false }
+
+func (turnShard) ReceiptLimit() int { return 0 }

@@ -182,7 +182,7 @@ type turnHistory struct {
 	// lastReads has the run of each key's last read. It is nil unless all keys were read.
 	lastReads map[string]*turnRun
 	// orders are the deferred requests, which have keys of their own.
-	orders []*order
+	orders []*deskOrder
 }
 
 func (h *turnHistory) addCall(c *turnCall) {
