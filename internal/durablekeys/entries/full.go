@@ -30,6 +30,8 @@ type storedCause interface {
 	size() int
 }
 
+var _ storedCause = Message{}
+
 func (m Message) size() int { return len(m.JSON) }
 
 func (t *Turn) balanceOf(k *key, e *Effects) balance {

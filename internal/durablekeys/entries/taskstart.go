@@ -108,5 +108,7 @@ func (k *key) startTask(task durablekeys.Task, by Process) {
 // HasTasks reports whether the effects start or cancel a task.
 func (e *Effects) HasTasks() bool { return len(e.Tasks)+len(e.Cancel) > 0 }
 
+var _ storedCause = (*Task)(nil)
+
 // size implements [storedCause].
 func (t *Task) size() int { return len(t.Name) + len(t.JSON) + len(t.Result) + len(t.Error) }
