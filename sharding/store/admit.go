@@ -33,7 +33,7 @@ func (e *engine) admit(s *shard, b *begun) {
 	}
 
 	growth := s.growth(&b.tx)
-	err := e.refusal(s, growth)
+	err := e.refusal(s, growth.plus(b.unearned))
 	if err != nil && !b.isUpkeep && !e.admitsExchange(s, b.exchange) {
 		b.reply = reply{err: err}
 		b.tx.Cancel()
@@ -54,6 +54,8 @@ type growth struct {
 	// values leaves tombstones out, and total does not.
 	values, total int64
 }
+
+func (g growth) plus(bytes int64) growth { return growth{g.values + bytes, g.total + bytes} }
 
 func (s *shard) growth(tx *Tx) (g growth) {
 	count := func(e *Entry, sign int64) {

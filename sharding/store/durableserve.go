@@ -103,7 +103,7 @@ func (d durableServer) apply(s *shard, b *begun, onlyReads bool) {
 		return
 	}
 
-	b.isUpkeep, b.exchange = result.IsUpkeep, result.Exchange
+	b.isUpkeep, b.exchange, b.unearned = result.IsUpkeep, result.Exchange, int64(result.Unearned)
 	for _, p := range result.Scheduled {
 		d.e.agenda.Note(data.Durable, s.id, p)
 	}

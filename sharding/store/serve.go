@@ -42,6 +42,8 @@ type begun struct {
 	isUpkeep bool
 	// exchange admits them within further limits.
 	exchange entries.Exchange
+	// unearned is that of an [entries.Result].
+	unearned int64
 }
 
 // do carries out requests for shards that this store leads, in their order, and returns when out has all their replies.

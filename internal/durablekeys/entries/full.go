@@ -13,7 +13,7 @@ const (
 	// EvenExchange sends no more messages than it consumes. Full memory always accepts it.
 	EvenExchange
 	// MultiplyingExchange sends more. The last turn of each message may store a little more than the message took, so a loop
-	// of these could grow.
+	// of these could grow. So could turns that keep the outcome of a task, which have this kind too.
 	MultiplyingExchange
 )
 
@@ -68,6 +68,8 @@ func (t *Turn) admission(k *key, e *Effects, response []byte, lateBytes int) (is
 	switch _, isStored := t.Cause.(storedCause); {
 	case isStored && !sends && b.isAboutEven():
 		return true, NoExchange
+	case !b.isEven() && t.keepsOnlyOutcome(b, sends):
+		return false, MultiplyingExchange
 	case !b.isEven():
 		return false, NoExchange
 	case b.messages > 0:
@@ -76,4 +78,15 @@ func (t *Turn) admission(k *key, e *Effects, response []byte, lateBytes int) (is
 		return false, EvenExchange
 	}
 	return true, NoExchange
+}
+
+// keepsOnlyOutcome reports whether the turn of a result would be even if the task's outcome counted as freed.
+func (t *Turn) keepsOnlyOutcome(b balance, sends bool) bool {
+	task, isResult := t.Cause.(*Task)
+	if !isResult {
+		return false
+	}
+
+	b.bytes -= task.outcomeSize()
+	return b.isEven() || (!sends && b.isAboutEven())
 }

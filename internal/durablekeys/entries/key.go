@@ -37,6 +37,8 @@ type Result struct {
 	IsUpkeep bool
 	// Exchange lets a full store accept a turn that is no upkeep.
 	Exchange Exchange
+	// Unearned is how many of the bytes that the request frees make no room for it: a full store has accepted them unchecked.
+	Unearned int
 }
 
 // key is a durable key during one request.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
 // This file has the second half of a task's life, in which its record is a result.
@@ -81,8 +82,11 @@ func (t *Task) consume(k *key, _ []byte) error {
 	}
 
 	stored.remove()
+	k.result.Unearned = len(t.resultName()) + replica.EntryOverhead + t.outcomeSize()
 	return nil
 }
+
+func (t *Task) outcomeSize() int { return len(t.Result) + len(t.Error) }
 
 // FailResult moves a result whose turn has not taken effect to its next try.
 func (r TaskRef) FailResult(shard Shard, f *durablekeys.Failure, now time.Time) (Result, error) {

@@ -110,5 +110,5 @@ func (e *Effects) HasTasks() bool { return len(e.Tasks)+len(e.Cancel) > 0 }
 
 var _ storedCause = (*Task)(nil)
 
-// size implements [storedCause].
-func (t *Task) size() int { return len(t.Name) + len(t.JSON) + len(t.Result) + len(t.Error) }
+// size implements [storedCause]. It leaves the outcome out, which a full store has accepted unchecked.
+func (t *Task) size() int { return len(t.Name) + len(t.JSON) }

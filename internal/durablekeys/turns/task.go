@@ -204,14 +204,21 @@ func isAttempt(st *fsm.State, err error) bool {
 	return err == nil || kind == durablekeys.BadReply || kind == durablekeys.TimedOut || kind == durablekeys.OwnerLost
 }
 
-// isOnTrial reports whether an instance has a version that a rollout may yet roll back.
+// isOnTrial reports whether an instance has a version that a rollout may yet roll back, or is rolling back.
 func isOnTrial(st *fsm.State, instance string) bool {
 	i, exists := st.Instances.Get(instance)
 	if !exists {
 		return false
 	}
-	r := st.ActiveRollout(i.Group)
-	return r != nil && !r.Rollback && r.From != (fsm.Release{}) && i.Release() == r.To
+
+	switch r := st.ActiveRollout(i.Group); {
+	case r == nil:
+		return false
+	case r.Rollback:
+		return !i.Release().SameVersion(r.To)
+	default:
+		return !r.From.IsZero() && i.Release() == r.To
+	}
 }
 
 // observeTask counts a run, and passes it to the observer.

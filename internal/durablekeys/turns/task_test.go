@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -344,6 +345,74 @@ func TestAFullStoreBeginsNoTaskWhileAResultWaits(t *testing.T) {
 	})
 }
 
+// No store has admitted a result, so turns that keep theirs must not pass a quota for ever.
+func TestAFullStoreKeepsResultsOnlyUpToItsSecondLimit(t *testing.T) {
+	for name, then := range map[string]string{"the last turn": `[]`, "an exchange": `[{}]`} {
+		t.Run(name, func(t *testing.T) {
+			withWorld(t, func(t *testing.T, w *world) {
+				w.Reshard(data, fsm.Layout{Shards: 1})
+				pass(10 * time.Second)
+				w.changeData(func(k *fsm.Keyspace) { k.QuotaMiB, k.AlarmsPaused = 1, true })
+				for _, key := range numbers(100) {
+					w.post("order"+key, start(1, `{}`))
+				}
+				w.fillWith(func(string) string { return fmt.Sprintf(`{"values": {"filler": %q}}`, strings.Repeat("x", 20_000)) })
+
+				const size = 5000
+				var results atomic.Int64
+				w.useProgram(senderFunc(func(run *durablekeys.Run) string {
+					run.Handles = []string{fsm.HandlesTasks}
+					if run.Kind == durablekeys.KindResult {
+						return fmt.Sprintf(`{"values": {"requests": %q}, "tasks": %s}`, strings.Repeat("x", size-10), then)
+					}
+
+					pass(time.Second)
+					results.Add(1)
+					return fmt.Sprintf(`{"result": %q}`, strings.Repeat("x", size))
+				}))
+				w.changeData(func(k *fsm.Keyspace) { k.AlarmsPaused = false })
+				pass(time.Minute)
+
+				if got := results.Load() * size; got < mib/20 || got > mib/5 {
+					t.Errorf("the full store has taken %d bytes of results, want about a tenth of its quota", got)
+				}
+			})
+		})
+	}
+}
+
+func TestAStoreFarPastItsQuotaDrainsItsTasks(t *testing.T) {
+	withWorld(t, func(_ *testing.T, w *world) {
+		w.changeData(func(k *fsm.Keyspace) { k.AlarmsPaused = true })
+		for _, key := range numbers(40) {
+			w.want(w.post(key, start(1, fmt.Sprintf(`{"body": %q}`, strings.Repeat("x", 50_000)))), "200 1")
+		}
+		w.changeData(func(k *fsm.Keyspace) { k.QuotaMiB = 1 })
+		pass(10 * time.Second)
+		w.want(w.post("a", ""), string(fsm.OutOfMemory))
+
+		w.changeData(func(k *fsm.Keyspace) { k.AlarmsPaused = false })
+		pass(time.Minute)
+		w.wantNoTasks()
+	})
+}
+
+func TestARunFreesItsSlotOnceItsDataIsGone(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		release := w.holdRuns(isTask)
+		w.post("a", start(1, `{}`))
+		pass(time.Second)
+
+		w.Must(fsm.DeleteGroup{Group: group})
+		w.Must(fsm.DeleteKeyspace{Keyspace: data, Force: true})
+		release()
+		pass(5 * time.Second)
+		if r := w.reportOf(durablekeys.KindTask); r.Running > 0 {
+			t.Errorf("the report is %+v", r)
+		}
+	})
+}
+
 func TestAnOperatorRetriesCancelsAndDiscardsTasks(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.post("a", start(3, `{"attempts": 100, "body": {"reply": {"status": 500}}}`))
@@ -421,6 +490,12 @@ func TestAVersionOnTrialCannotUseUpTheLastAttempt(t *testing.T) {
 		endRollout()
 		pass(2 * time.Minute)
 		w.wantResults("a", "its last attempt has failed: status 500")
+
+		// Nor can it while a later rollback replaces it.
+		w.Must(fsm.RollBackGroup{Group: group})
+		w.want(w.post("b", start(1, `{"attempts": 1, "body": {"reply": {"status": 500}}}`)), "200 1")
+		pass(time.Minute)
+		w.wantResults("b")
 	})
 }
 
