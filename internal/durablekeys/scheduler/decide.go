@@ -8,7 +8,7 @@ import (
 // Work is a request, or the delivery of scheduled work, in the queue of its key.
 type Work struct {
 	Group, Key string
-	// Task is the ID of a task. It has a queue of its own in the place of its key's, so it waits only for a slot.
+	// Task names a task and its keyspace. It has a queue of its own in the place of its key's, so it waits only for a slot.
 	Task string
 	// ID names a request for [Queue.Withdraw].
 	ID uint64

@@ -82,3 +82,8 @@ func (q *Queue) Check() (size int, err error) {
 	}
 	return len(q.keys) + len(q.owners), nil
 }
+
+// Running counts the work of a kind that has its key.
+func (q *Queue) Running(group, kind string) int {
+	return q.reports(q.cluster.Now())[Topic{group, kind}].Running
+}

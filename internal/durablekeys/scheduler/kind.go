@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"context"
+	"strconv"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -37,7 +38,8 @@ type Job struct {
 // Work returns the job as it waits in the queue of its key.
 func (j Job) Work() Work {
 	if j.Kind.IsTask { // the rules for a sender's slots would keep a key's tasks from running side by side
-		return Work{Group: j.Group, Key: j.Key, Task: j.Suffix, Kind: j.Kind.Name, Sender: j.Suffix, Due: j.At, Since: j.At, HasTimedOut: j.HasTimedOut}
+		task := j.Suffix + "/" + strconv.FormatUint(j.Shard.Keyspace, 10)
+		return Work{Group: j.Group, Key: j.Key, Task: task, Kind: j.Kind.Name, Sender: task, Due: j.At, Since: j.At, HasTimedOut: j.HasTimedOut}
 	}
 	return Work{
 		Group: j.Group, Key: j.To, Kind: j.Kind.Name, Sender: j.Key, Due: j.At, Since: j.Position.Time(),

@@ -46,6 +46,22 @@ func TestRandomQueues(t *testing.T) {
 	}
 }
 
+func TestARestoredTaskDoesNotWaitForItsOldRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := scheduler.NewQueue(emptyCluster{fsm.NewState()}, "n1")
+		job := scheduler.Job{Kind: &scheduler.Kind{Name: "task", IsTask: true}, Group: "g"}
+		job.Key, job.Suffix = "a", "id"
+
+		for keyspace := range uint64(2) {
+			job.Shard.Keyspace = keyspace + 1
+			defer q.Add(job.Work()).Leave(false)
+		}
+		if running := q.Running("g", "task"); running != 2 {
+			t.Errorf("%d of 2 tasks are running", running)
+		}
+	})
+}
+
 type emptyCluster struct{ state *fsm.State }
 
 func (c emptyCluster) State() *fsm.State { return c.state }

@@ -24,7 +24,7 @@ const (
 	askEvery, askTimeout = 5 * time.Second, 2 * time.Second
 	// maxSilence is after how long without a response the runs of a node count as lost.
 	maxSilence = 30 * time.Second
-	// reportPatience is for how long a report is repeated. One for a keyspace that a restore has replaced never succeeds.
+	// reportPatience is for how long a report is repeated.
 	reportPatience = 5 * time.Minute
 )
 
@@ -135,7 +135,7 @@ func readTaskReport(in *replica.Reader) *taskReport {
 	return t
 }
 
-// report repeats a report until it is committed.
+// report repeats a report until it is committed, or its data has been replaced or deleted.
 func (r *Runner) report(ctx context.Context, t *taskReport) error {
 	ctx, cancel := context.WithTimeout(ctx, reportPatience)
 	defer cancel()
@@ -143,7 +143,8 @@ func (r *Runner) report(ctx context.Context, t *taskReport) error {
 	call := t.encode()
 	for pause := reportRepeats.First; ; pause = reportRepeats.Next(pause) {
 		a := answerOf(r.cfg.Caller.CallLeader(ctx, t.group, t.Key, call))
-		if a.err == nil || !async.Sleep(ctx, pause) {
+		data, exists := r.cfg.Cluster.State().DurableData(t.group) // this node has had the data, so its state is not too old
+		if a.err == nil || !exists || data.ID != t.keyspace || !async.Sleep(ctx, pause) {
 			return a.err
 		}
 	}
