@@ -16,6 +16,7 @@ type BusyKeys struct {
 
 // BusyKey is the recent work of a durable key. Each node counts only its busiest keys, so the figures are lower bounds.
 type BusyKey struct {
+	// Key is the durable key.
 	Key string `json:"key"`
 	// KeyBase64 is the base64-encoded key, if it is not text. Key then has U+FFFD for each invalid byte.
 	KeyBase64 string `json:"keyBase64,omitempty"`

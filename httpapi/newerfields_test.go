@@ -61,7 +61,7 @@ var resourceSamples = withOtherKinds([]resourceSample{
 	{fsm.Group{}, "groups/chat", "group chat", `{"template":"web","minSize":0,"maxSize":1,
 		"service":{"hosts":["chat.example.com"],"routeByShard":{"keyspace":"rooms","key":"path:2","wait":"5s"},"stickiness":{"strategy":"shared","sameSite":"strict"}}}`},
 	{fsm.Template{}, "templates/lots", "template lots", `{"driver":"process","command":"@sample","turns":true,"handles":["tasks"]}`},
-	{fsm.Group{}, "groups/lots", "group lots", `{"template":"lots","minSize":0,"maxSize":1,"service":{"hosts":["lots.example.com"],"routeByShard":{"key":"path:2","durable":true,"idempotencyTTL":"1h",
+	{fsm.Group{}, "groups/lots", "group lots", `{"template":"lots","minSize":0,"maxSize":1,"service":{"hosts":["lots.example.com"],"routeByShard":{"key":"path:2","durable":true,"idempotencyTTL":"1h","taskConcurrency":3,
 		"alarms":{"timeout":"2m","concurrency":9,"path":"/ring"}}}}`},
 	{fsm.Group{}, "groups/carts", "group carts", `{"template":"web","minSize":0,"maxSize":1,"service":{"hosts":["carts.example.com"],"instanceProtocol":"h2c",
 		"routeByShard":{"key":"header:cart","durable":true,"senders":["lots"],"alarms":{"grpcMethod":"shop.Cart/Alarm"}}}}`},

@@ -7,6 +7,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
+	"github.com/pacelinehq/paceline/httpapi/internal/limits"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
@@ -20,7 +21,7 @@ func (h *DurableHandlers) busiestRoute() *api.Route {
 		Query: []api.Param{
 			{Name: "by", Kind: "string", Enum: []string{"turns", "waiting"}, ByDefault: "turns", Doc: "What ranks the keys."},
 			{Name: "prefix", Kind: "string", Doc: "Only keys with this prefix."},
-			{Name: "limit", Kind: "integer", Doc: "The maximum number of keys, from 1 to 1000; 10 by default."},
+			{Name: "limit", Kind: "integer", Least: 1, Most: limits.MaxPage, ByDefault: defaultBusiest, Doc: "The maximum number of keys, from 1 to 1000; 10 by default."},
 		},
 	}
 }

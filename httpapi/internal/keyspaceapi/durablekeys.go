@@ -36,7 +36,7 @@ func (h *DurableHandlers) KeyRoutes() []*api.Route {
 			Access: api.Viewer, Data: api.DataRead, Noted: true, Paged: true, Answer: client.List[client.DurableKey]{}, Handle: h.withDurableData(h.listDurableKeys),
 			Query: []api.Param{
 				{Name: "prefix", Kind: "string", Doc: "Only keys with this prefix."},
-				{Name: "failing", Kind: "boolean", Doc: "Only keys whose alarms or sent messages keep failing: of each node, the few that have failed most often."},
+				{Name: "failing", Kind: "boolean", Doc: "Only keys whose alarms, tasks or sent messages keep failing: of each node, the few that have failed most often."},
 				{Name: "paused", Kind: "boolean", Doc: "Only paused keys, also those without values and alarm. It cannot be combined with failing."},
 				{Name: "empty", Kind: "boolean", Doc: "Instead, the keys that have no values and no alarm, but receipts or waiting messages."},
 			}},

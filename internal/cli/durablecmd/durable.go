@@ -134,7 +134,7 @@ func durableList(env *command.Env) *cobra.Command {
 			return c.ListDurableKeys(ctx, args[0], prefix, opts...)
 		})
 	cmd.Flags().StringVar(&prefix, "prefix", "", "only show keys with this prefix")
-	cmd.Flags().BoolVar(&isFailing, "failing", false, "only show keys whose alarms or sent messages keep failing: of each node, the few that have failed most often")
+	cmd.Flags().BoolVar(&isFailing, "failing", false, "only show keys whose alarms, tasks or sent messages keep failing: of each node, the few that have failed most often")
 	cmd.Flags().BoolVar(&isPaused, "paused", false, "only show paused keys")
 	cmd.Flags().IntVar(&biggest, "biggest", 0, "read all keys, and only show the `N` with the most bytes of values, receipts and waiting messages")
 	cmd.Flags().BoolVar(&isEmpty, "empty", false, "instead show the keys that have no values and no alarm, but receipts or waiting messages")

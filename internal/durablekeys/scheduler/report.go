@@ -15,6 +15,8 @@ const (
 	// has taken slowFailure, is reported at once.
 	keepsFailing = 5
 	slowFailure  = 30 * time.Second
+	// taskKeepsFailing is lower, because a task ends with its fifth failure by default.
+	taskKeepsFailing = 3
 	// maxTracked bounds the failing work that is remembered for a group and kind, and maxExamples that which a report names.
 	maxTracked  = 1000
 	maxExamples = 3
@@ -92,7 +94,8 @@ func (t *tally) record(job Job, r Result, took time.Duration, now time.Time) (is
 		return false
 	}
 
-	isSerious := f.Count >= keepsFailing || f.Status == durablekeys.StatusTimedOut || f.Status == durablekeys.StatusNoTasks || took >= slowFailure
+	failsOften := f.Count >= keepsFailing || (job.Kind.IsTask && f.Count >= taskKeepsFailing)
+	isSerious := failsOften || f.Status == durablekeys.StatusTimedOut || f.Status == durablekeys.StatusNoTasks || took >= slowFailure
 	if isSerious && len(t.failing) < maxTracked {
 		t.failing[job.id()] = Failing{Key: job.Key, ToGroup: job.ToGroup, To: job.To, Failure: *f, NextTry: now.Add(f.RetryIn)}
 	}

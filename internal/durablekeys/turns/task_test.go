@@ -561,3 +561,13 @@ func (w *world) handlesOf(key string) []string {
 	}
 	return nil
 }
+
+func TestATaskIsReportedBeforeItsDefaultAttemptsAreUsedUp(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.post("a", start(1, `{"body": {"Reply": {}}}`))
+		w.Until("the third failure", func() bool { return w.reportOf(durablekeys.KindTask).Failed >= 3 })
+		if r := w.reportOf(durablekeys.KindTask); r.Failing != 1 {
+			t.Errorf("the report is %+v", r)
+		}
+	})
+}
