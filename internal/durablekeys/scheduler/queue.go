@@ -149,26 +149,24 @@ func without(list []*Ticket, t *Ticket) []*Ticket {
 
 // wait reports whether the work has got its key. Meanwhile scheduled work follows its key to another owner.
 func (t *Ticket) wait(ctx context.Context, most time.Duration) bool {
-	limit := time.NewTimer(most)
-	defer limit.Stop()
+	step := most
+	if t.Kind != "" {
+		step = ownerCheck
+	}
 
-	for {
-		var check <-chan time.Time
-		if t.Kind != "" {
-			check = time.After(ownerCheck)
-		}
-
+	for began := time.Now(); time.Since(began) < most; {
 		select {
 		case <-t.granted:
 			return true
-		case <-check:
-			t.queue.followOwner(t)
-		case <-limit.C:
-			return false
 		case <-ctx.Done():
 			return false
+		case <-time.After(min(step, most-time.Since(began))):
+		}
+		if t.Kind != "" {
+			t.queue.followOwner(t)
 		}
 	}
+	return false
 }
 
 func (q *Queue) followOwner(t *Ticket) {
@@ -331,13 +329,14 @@ func (t *Ticket) freeSlot(hasTimedOut bool) {
 		return
 	}
 	t.slots.count(t, -1)
-	if !hasTimedOut || !t.IsBound {
+	overrun := min(time.Since(t.began), maxOverrun)
+	if !hasTimedOut || !t.IsBound || overrun == 0 {
 		return
 	}
 
 	t.HasTimedOut, t.IsSuspect = true, false
 	t.slots.count(t, 1)
-	time.AfterFunc(min(time.Since(t.began), maxOverrun), func() {
+	time.AfterFunc(overrun, func() {
 		t.queue.mu.Lock()
 		defer t.queue.mu.Unlock()
 		t.slots.count(t, -1)

@@ -101,7 +101,10 @@ func (s *Scheduler) Run(ctx context.Context) {
 
 	for ctx.Err() == nil {
 		timer.Stop()
-		if pause, hasWork := s.round(ctx); hasWork {
+		switch pause, hasWork := s.round(ctx); {
+		case hasWork && pause <= 0:
+			continue
+		case hasWork:
 			timer.Reset(pause)
 		}
 

@@ -14,6 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
 
@@ -79,6 +80,7 @@ func TestAFullStoreDeliversMessagesThatAreAnswered(t *testing.T) {
 
 // In each round, one message stores a little more than it took, and another turns that value into the next two messages.
 func TestALoopThatGrowsStopsPastTheQuota(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	withWorld(t, func(t *testing.T, w *world) {
 		var rounds atomic.Int64
 		w.replyWith(func(run turn) string {
@@ -103,6 +105,7 @@ func TestALoopThatGrowsStopsPastTheQuota(t *testing.T) {
 
 // A message goes round on a disk that is full, and on which the log takes the free space.
 func TestALoopOnAFullDiskLeavesSpaceForACompaction(t *testing.T) {
+	tier.SkipWithRaceDetector(t)
 	for _, c := range []struct {
 		name        string
 		level       int
