@@ -245,16 +245,7 @@ func (s *story) grow(ctx context.Context) error {
 	s.chapter("Send 30 requests/s to instances that handle 10 each: the group scales out")
 	s.addLoad(ctx, 30)
 	at := time.Now()
-	st, err := s.size(ctx, func(st *client.GroupStatus) bool { return st.Healthy >= 3 }, "3 healthy instances under load")
-	if err != nil {
-		return err
-	}
-	if st.Desired < 4 { // the sessions stay where they are, and a group with an idle instance does not grow
-		s.say("new users add 5 requests/s, and their sessions go to the new instance")
-		s.addLoad(ctx, 5)
-	}
-
-	st, err = s.size(ctx, func(st *client.GroupStatus) bool { return st.Healthy >= 4 }, "4 healthy instances under load")
+	st, err := s.growTo(ctx, 4, "4 healthy instances under load")
 	if err != nil {
 		return err
 	}
@@ -263,11 +254,26 @@ func (s *story) grow(ctx context.Context) error {
 	return s.why(ctx)
 }
 
+// growTo waits until the group has a number of healthy instances. Sessions stay where they are, and a group with an idle
+// instance does not grow, so new users come after each step that falls short.
+func (s *story) growTo(ctx context.Context, want int, what string) (*client.GroupStatus, error) {
+	st, err := s.size(ctx, func(*client.GroupStatus) bool { return true }, what)
+	for err == nil && st.Healthy < want {
+		before := st.Healthy
+		st, err = s.size(ctx, func(st *client.GroupStatus) bool { return st.Healthy >= max(before+1, min(st.Desired, want)) }, what)
+		if err == nil && st.Healthy < want {
+			s.say("new users add 5 requests/s, and their sessions go to the new instance")
+			s.addLoad(ctx, 5)
+		}
+	}
+	return st, err
+}
+
 // carryOn adds load, so that the new leader has to scale as well.
 func (s *story) carryOn(ctx context.Context) error {
 	s.chapter("Add more load: the new leader keeps scaling with one node down")
 	s.addLoad(ctx, 30)
-	st, err := s.size(ctx, func(st *client.GroupStatus) bool { return st.Healthy >= 7 }, "7 healthy instances under more load")
+	st, err := s.growTo(ctx, 7, "7 healthy instances under more load")
 	if err != nil {
 		return err
 	}
