@@ -9,11 +9,12 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // fleetTools are what the scripts of this file use. A wait that runs out throws, with the text of the page.
-const fleetTools = `
+var fleetTools = `
   const { go } = await import('/ui/js/navigation.js'), { state } = await import('/ui/js/store.js')
   const $ = s => document.querySelector(s), all = s => [...document.querySelectorAll(s)]
   const until = async f => {
@@ -26,7 +27,7 @@ const fleetTools = `
   const press = async text => (await button(text)).click()
   const confirm = async () => { (await until(() => $('#sheet .apply'))).click(); await until(() => !$('#sheet').open) }
   const type = (s, value) => Object.assign($(s), { value }).dispatchEvent(new Event('input', { bubbles: true }))
-  const api = (path, method, body) => fetch(path, { method, body: JSON.stringify(body), headers: { 'Content-Type': 'application/json', 'Paceline-Feature-Level': '15' } })
+  const api = (path, method, body) => fetch(path, { method, body: JSON.stringify(body), headers: { 'Content-Type': 'application/json', 'Paceline-Feature-Level': '` + strconv.Itoa(fsm.NewestLevel) + `' } })
     .then(async r => check(r.ok, await r.text()))
   const running = () => until(() => state.instances.find(i => i.group === 'talker' && i.health === 'healthy'))
 `
