@@ -59,6 +59,9 @@ func nameDurableRoute(g *Group) {
 	if r := g.shardRoute(); r != nil && r.Senders != nil && len(*r.Senders) == 0 {
 		editShardRoute(g, func(r *ShardRoute) { r.Senders = nil })
 	}
+	if r := g.shardRoute(); r != nil && r.Origins != nil && len(*r.Origins) == 0 {
+		editShardRoute(g, func(r *ShardRoute) { r.Origins = nil })
+	}
 	if g.Service.IsDurable() && g.Service.RouteByShard.Keyspace == "" {
 		editShardRoute(g, func(r *ShardRoute) { r.Keyspace = g.Name })
 	}

@@ -30,6 +30,9 @@ type ShardRoute struct {
 	// TaskConcurrency is how many tasks each instance gets at a time, beside its alarms and messages; 2 by default. Each
 	// takes one of the instance's workers while it runs.
 	TaskConcurrency int `json:"taskConcurrency,omitempty"`
+	// Origins lists up to 64 other origins whose pages may open listeners with their visitors' cookies, such as
+	// "https://app.example.com", or "*" for all; none by default. It requires feature level 16.
+	Origins *[]string `json:"origins,omitempty"`
 }
 
 const maxIdempotencyTTL = 30 * 24 * time.Hour
@@ -55,6 +58,7 @@ func (s *Service) validateShardRoute(f *fieldErrors) {
 	f.check(r.TaskConcurrency >= 0 && r.TaskConcurrency <= maxAlarmConcurrency, field+".taskConcurrency", "must be from 1 to %d", maxAlarmConcurrency)
 	s.validateAlarms(f)
 	r.validateSenders(f)
+	r.validateOrigins(f)
 
 	strategy := s.Stickiness.Strategy
 	f.check(strategy != StickyTable && strategy != StickyHash, field, "cannot be combined with sticky or hash sessions, which choose an instance too; use shared sessions")

@@ -7,8 +7,9 @@ import (
 
 // The values of [Template.Handles].
 const (
-	HandlesTasks  = "tasks"
-	HandlesGroups = "groups"
+	HandlesTasks     = "tasks"
+	HandlesGroups    = "groups"
+	HandlesListeners = "listeners"
 )
 
 func (t *Template) validateHandles(f *fieldErrors) {
@@ -19,9 +20,9 @@ func (t *Template) validateHandles(f *fieldErrors) {
 
 	isValid := len(t.Handles) == len(slices.Compact(slices.Sorted(slices.Values(t.Handles))))
 	for _, work := range t.Handles {
-		isValid = isValid && (work == HandlesTasks || work == HandlesGroups)
+		isValid = isValid && (work == HandlesTasks || work == HandlesGroups || work == HandlesListeners)
 	}
-	f.check(isValid, "handles", "may have %s and %s, each once and as a value of its own", HandlesTasks, HandlesGroups)
+	f.check(isValid, "handles", "may have %s, %s and %s, each once and as a value of its own", HandlesTasks, HandlesGroups, HandlesListeners)
 }
 
 // handlesOf returns the [Instance.Handles] of a release.

@@ -29,8 +29,6 @@ type Delivery struct {
 	// another owner, the delivery ends with the kind NotLeader without being sent. Owner is "" while the key has none.
 	IsBound bool
 	Owner   string
-	// Needs, unless it is empty, must be in the owner's [fsm.Instance.Handles].
-	Needs string
 	// TaskTimeout is that of a task, and 0 for all other work.
 	TaskTimeout time.Duration
 	// FailingSince is when the work was first due, if an earlier delivery has failed.

@@ -40,7 +40,7 @@ const (
 	NotLeader fsm.Kind = "not_leader"
 	// NoTurns is for an owner whose version has the storage protocol.
 	NoTurns fsm.Kind = "no_turns"
-	// Unhandled is for an owner whose version lacks what a [Delivery] needs.
+	// Unhandled is for an owner whose version lacks what a [Run] needs.
 	Unhandled fsm.Kind = "unhandled"
 	// NotAllowed is for a message to a group that does not list the sender's.
 	NotAllowed fsm.Kind = "not_allowed"
@@ -92,6 +92,10 @@ type Run struct {
 	// Kind names the scheduled work that the turn is for, and Delivery describes it. They are "" and nil for a client's request.
 	Kind     string
 	Delivery *Delivery
+	// Needs, unless it is empty, must be in the owner's [fsm.Instance.Handles].
+	Needs string
+	// Progress, unless it is nil, gets the lines at the beginning of the response, until it reports that one is no progress.
+	Progress func(line []byte) bool
 	// Handles is that of the instance which has replied. The sender sets it before it calls Accept.
 	Handles []string
 	// Accept checks the program's reply, which it may keep, and returns the status by which the owner's version is judged.

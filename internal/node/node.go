@@ -23,6 +23,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/backup"
 	"github.com/pacelinehq/paceline/internal/cert/certstore"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/listeners"
 	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/internal/node/accesslog"
@@ -144,16 +145,18 @@ type Node struct {
 	volumes *volume.Manager
 	mover   *volumemove.Mover
 	// volumeFiles carries the files of volumes to and from backups.
-	volumeFiles *volumebackup.Service
-	samples     *scaling.Store
-	monitor     *conditions.Monitor
-	trail       *audit.Trail         // nil without a directory
-	scheduler   *scheduler.Scheduler // nil without a store
-	turnClient  *turns.Client        // nil without a store
-	accessLog   *accesslog.Store     // nil without a directory or a proxy
-	lostLogs    *lostlog.Dir
-	setAside    *setaside.Dir
-	remote      remotes
+	volumeFiles  *volumebackup.Service
+	samples      *scaling.Store
+	monitor      *conditions.Monitor
+	trail        *audit.Trail         // nil without a directory
+	scheduler    *scheduler.Scheduler // nil without a store
+	turnClient   *turns.Client        // nil without a store
+	keyListeners *listeners.Client
+	hub          *listeners.Hub
+	accessLog    *accesslog.Store // nil without a directory or a proxy
+	lostLogs     *lostlog.Dir
+	setAside     *setaside.Dir
+	remote       remotes
 	// reconciler is asked which instances it spares.
 	reconciler *scaling.Reconciler
 	api        *httpapi.Server

@@ -10,6 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster/wal"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/listeners"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/internal/shared/aside"
 	"github.com/pacelinehq/paceline/internal/shared/safeguard"
@@ -48,6 +49,7 @@ func (n *Node) newStore() error {
 		Directory: directory, SaveCopy: saveCopy, SetAsidePaths: n.setAsidePaths, LostLogs: n.lostIndexes,
 	})
 	n.turnClient = turns.NewClient(n.cluster, n.store.Turns())
+	n.keyListeners = listeners.NewClient(n.cluster, n.turnClient)
 	n.jobs = job.New(job.Config{Node: n.cfg.Name, Cluster: storeCluster{n.cluster}, Store: n.store})
 	return n.reg.Register(storeCollector{n.store})
 }

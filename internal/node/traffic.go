@@ -43,6 +43,7 @@ func (n *Node) newProxy() error {
 	if n.store != nil {
 		n.keys = n.newKeysServer()
 		cfg.Keys, cfg.KeysPort, cfg.Turns = n.keys, n.cfg.KeysPort, n.turnClient
+		cfg.Listeners = n.keyListeners
 	}
 	cfg.Secrets = n.cluster
 	n.accessLog = n.newAccessLog()

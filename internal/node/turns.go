@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/listeners"
 	"github.com/pacelinehq/paceline/internal/durablekeys/repair"
 	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
@@ -32,6 +33,8 @@ func (n *Node) newScheduler() error {
 		cfg.Cluster = n.env.WrapTurnCluster(n.cluster)
 	}
 
+	n.hub = listeners.NewHub(listeners.Config{Node: n.cfg.Name, Cluster: cfg.Cluster, Store: cfg.Store, Caller: keys})
+	cfg.Audience = n.hub
 	runner := turns.NewRunner(cfg)
 	kinds := []scheduler.Kind{repair.Repairer{Cluster: n.cluster, Store: n.store.Repairs()}.Kind()}
 	if cfg.AlarmSender != nil {
@@ -45,6 +48,7 @@ func (n *Node) newScheduler() error {
 func (n *Node) startScheduler(ctx context.Context) {
 	if n.scheduler != nil {
 		n.wg.Go(func() { n.scheduler.Run(ctx) })
+		n.wg.Go(func() { n.hub.Run(ctx) })
 	}
 }
 
@@ -54,6 +58,14 @@ func (n *Node) TurnTaker() durablekeys.TurnTaker {
 		return nil
 	}
 	return n.turnClient
+}
+
+// ListenerOpener opens the listeners whose connections this node holds; nil for a node without a store.
+func (n *Node) ListenerOpener() durablekeys.ListenerOpener {
+	if n.keyListeners == nil {
+		return nil
+	}
+	return n.keyListeners
 }
 
 // TurnCaller reaches the leaders of durable keys for this node's predecessor; nil for a node without a store.

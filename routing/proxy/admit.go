@@ -143,25 +143,29 @@ func (t *target) checkLimits(quota *connQuota, client netip.Addr, req *http1.Req
 			Message: "the service has reached its connection limit", RetryAfter: time.Second, Close: true})
 	}
 
-	// The client's own rate comes first, so that its excess does not use up the rate of all clients.
-	limits := &t.spec.Limits
-	wait, ok := time.Duration(0), true
+	if wait, ok := t.takeRate(client, now); !ok {
+		return t.deny(deniedRate, problem.Response{Status: http.StatusTooManyRequests, Code: "exhausted",
+			Message: "the service's rate limit is exceeded", RetryAfter: wait})
+	}
+
+	if limits := &t.spec.Limits; limits.MaxBodyMiB > 0 && req.Body == http1.BodyLength && req.Length > int64(limits.MaxBodyMiB)<<20 {
+		return t.deny(deniedBodySize, problem.Response{Status: http.StatusRequestEntityTooLarge, Code: "too_large",
+			Message: "the request body exceeds the service's size limit"})
+	}
+	return nil
+}
+
+// takeRate counts a request against the service's rates, or returns how long to wait for the next. The client's own rate comes
+// first, so that its excess does not use up the rate of all clients.
+func (t *target) takeRate(client netip.Addr, now time.Duration) (wait time.Duration, ok bool) {
+	limits, ok := &t.spec.Limits, true
 	if limits.RequestsPerSecondPerClient != 0 {
 		wait, ok = t.clients.Take(client, now, limits.RequestsPerSecondPerClient)
 	}
 	if ok && limits.RequestsPerSecond != 0 {
 		wait, ok = t.rate.Take(now, limits.RequestsPerSecond)
 	}
-	if !ok {
-		return t.deny(deniedRate, problem.Response{Status: http.StatusTooManyRequests, Code: "exhausted",
-			Message: "the service's rate limit is exceeded", RetryAfter: wait})
-	}
-
-	if limits.MaxBodyMiB > 0 && req.Body == http1.BodyLength && req.Length > int64(limits.MaxBodyMiB)<<20 {
-		return t.deny(deniedBodySize, problem.Response{Status: http.StatusRequestEntityTooLarge, Code: "too_large",
-			Message: "the request body exceeds the service's size limit"})
-	}
-	return nil
+	return wait, ok
 }
 
 // connQuota is the service whose connection limits a client's connection counts towards. A

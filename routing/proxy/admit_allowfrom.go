@@ -91,6 +91,8 @@ func narrowsAccess(before, after *fsm.Service) bool {
 		return true
 	case after.BasicAuthSecret != "" && after.BasicAuthSecret != before.BasicAuthSecret:
 		return true
+	case dropsOrigin(originsOf(before), originsOf(after)):
+		return true
 	case slices.Equal(before.AllowFrom, after.AllowFrom) || len(after.AllowFrom) == 0:
 		return false
 	}

@@ -120,6 +120,14 @@ func (x *exchange) appendRequestHead(b []byte) []byte {
 
 // shapeResponse applies the service's settings to the head of an instance's response.
 func (x *exchange) shapeResponse(resp *http1.Response) {
+	x.applyOwnHeaders(resp)
+	if x.t.spec.Compress {
+		x.chooseCoding(resp)
+	}
+}
+
+// applyOwnHeaders sets the fields that the service adds to each response.
+func (x *exchange) applyOwnHeaders(resp *http1.Response) {
 	for _, own := range x.t.headers {
 		header.Drop(resp.Fields, string(own.Name))
 		if len(own.Value) > 0 {
@@ -129,8 +137,5 @@ func (x *exchange) shapeResponse(resp *http1.Response) {
 
 	if x.t.isPrivate && resp.Status != http.StatusSwitchingProtocols {
 		header.MakePrivate(resp)
-	}
-	if x.t.spec.Compress {
-		x.chooseCoding(resp)
 	}
 }

@@ -78,6 +78,11 @@ func (c *party) boundSockets(uc *upConn) {
 		uc.isBounded = true
 		limitReceived(uc.Conn)
 	}
+	c.boundOwnSocket()
+}
+
+// boundOwnSocket is the part of that for the client's side.
+func (c *party) boundOwnSocket() {
 	if tcp := c.unbounded.Swap(nil); tcp != nil {
 		socket.LimitUnsent(tcp, unsentBytes)
 	}

@@ -102,16 +102,7 @@ func (c *conn) watch(u *upload, left func()) (stop func()) {
 
 // replyEvents passes an event stream on, behind the head that is written but not flushed.
 func (s *h2stream) replyEvents(x *exchange, c *upConn) error {
-	write := func(b []byte) (int, error) {
-		_ = s.ctl.SetWriteDeadline(time.Now().Add(x.t.spec.Timeouts.Stall.Std()))
-		n, err := s.rw.Write(b)
-		if err == nil {
-			err = s.ctl.Flush()
-		}
-		_ = s.ctl.SetWriteDeadline(time.Time{}) // it would reset the stream even if nothing is being written
-		return n, err
-	}
-
+	write := func(b []byte) (int, error) { return s.writeEvents(b, x.t.spec.Timeouts.Stall.Std()) }
 	_, err := write(nil)
 	if err != nil {
 		return asClientGone(err)
@@ -120,4 +111,15 @@ func (s *h2stream) replyEvents(x *exchange, c *upConn) error {
 	err = x.copyEvents(s.r.Context(), writerFunc(write), c, http1.CopyOptions{Trailer: s.addTrailer})
 	_ = s.ctl.SetWriteDeadline(time.Now().Add(x.t.spec.Timeouts.Stall.Std())) // for the end of the stream
 	return err
+}
+
+// writeEvents sends a part of an event stream at once.
+func (s *h2stream) writeEvents(b []byte, stall time.Duration) (int, error) {
+	_ = s.ctl.SetWriteDeadline(time.Now().Add(stall))
+	n, err := s.rw.Write(b)
+	if err == nil {
+		err = s.ctl.Flush()
+	}
+	_ = s.ctl.SetWriteDeadline(time.Time{}) // it would reset the stream even if nothing is being written
+	return n, err
 }

@@ -134,7 +134,7 @@ func (x *exchange) classify(owner string, err error) error {
 		return fsm.Errorf(durablekeys.NoTurns, "", "", "the key's owner has a version without turns")
 	case errors.Is(x.shard.err, errUnhandled):
 		x.reason = x.shard.err.Error()
-		return fsm.Errorf(durablekeys.Unhandled, "", "", "the key's owner has a version without --handles %s", x.shard.delivery.Needs)
+		return fsm.Errorf(durablekeys.Unhandled, "", "", "the key's owner has a version without --handles %s", x.shard.turn.Needs)
 	case errors.Is(x.shard.err, errOtherOwner):
 		x.reason = x.shard.err.Error()
 		return fsm.Errorf(durablekeys.NotLeader, "", "", "%v", errOtherOwner)

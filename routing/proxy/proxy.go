@@ -54,6 +54,8 @@ type Config struct {
 	KeysPort int
 	// Turns takes the requests for instances that have turns; nil for none.
 	Turns durablekeys.TurnTaker
+	// Listeners takes the streams for instances that handle listeners; nil for none.
+	Listeners durablekeys.ListenerOpener
 	// Trusted are the proxies in front of us whose word on the client is
 	// believed: their X-Forwarded-* and Forwarded fields are continued.
 	Trusted []netip.Prefix
@@ -112,6 +114,10 @@ type Proxy struct {
 	stats   proxyCounters
 
 	wasRefusing bool // see logOverload
+
+	// listening ends when the listeners of durable keys must close, while their closing turns can still be asked for.
+	listening     context.Context
+	stopListening context.CancelFunc
 
 	notReady atomic.Bool
 	retired  atomic.Bool // no further request is accepted
@@ -199,6 +205,7 @@ func New(cfg Config) (*Proxy, error) {
 	e.life, e.end = context.WithCancel(context.Background())
 	e.passwords = password.NewChecker(e.life, e.clock, log, cfg.Secrets)
 	p := &Proxy{env: e, quiet: map[*conn]quietness{}}
+	p.listening, p.stopListening = context.WithCancel(e.life)
 	p.ports = newPorts(p, loopback)
 	err = p.ports.openFixed()
 	if err != nil {

@@ -84,7 +84,7 @@ func (k *picker) chooseOwner() *upstream {
 		s.err = errOtherProtocol
 		return nil
 	}
-	if s.isBackground() && s.delivery.Needs != "" && !slices.Contains(u.handles, s.delivery.Needs) {
+	if s.turn != nil && s.turn.Needs != "" && !slices.Contains(u.handles, s.turn.Needs) {
 		s.err = errUnhandled
 		return nil
 	}

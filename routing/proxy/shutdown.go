@@ -52,6 +52,7 @@ type quietness struct {
 func (p *Proxy) Finish(ctx context.Context) {
 	p.NotReady()
 	p.ports.endKeepAlive()
+	p.stopListening()
 
 	p.stopping.Lock()
 	defer p.stopping.Unlock()
@@ -102,6 +103,7 @@ func (p *Proxy) awaitQuiet(ctx context.Context) bool {
 func (p *Proxy) stopServing(ctx context.Context) error {
 	p.NotReady()
 	p.ports.drain()
+	p.stopListening()
 
 	goAway, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -66,13 +66,13 @@ func (x *exchange) readReply(c *upConn) ([]byte, retry.Outcome, error) {
 		c.mustClose = true
 		return nil, retry.Answered, errNoReply(c.resp.Status, len(x.shard.turn.JSON))
 	}
-	if c.resp.Body == http1.BodyLength && hasArrived(c) {
+	if c.resp.Body == http1.BodyLength && hasArrived(c) && x.shard.turn.Progress == nil {
 		return append([]byte(nil), c.reader.Take(int(c.resp.Length))...), retry.Answered, nil
 	}
 
-	body := writeBuffer{claim: x.claim}
+	body := replyBuffer{writeBuffer{claim: x.claim}, x.shard.turn.Progress}
 	c.startWait(x.attemptAt, false) // an owner may freeze between the head and the body
-	_, err := c.reader.CopyBody(&body, c.resp.Body, c.resp.Length, http1.CopyOptions{MaxBytes: durablekeys.MaxBody})
+	_, err := c.reader.CopyBody(&body, c.resp.Body, c.resp.Length, http1.CopyOptions{})
 	bad, isBad := errors.AsType[*http1.Error](err)
 	switch isCancelled := !c.endWait(); {
 	case isCancelled:

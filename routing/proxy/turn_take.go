@@ -23,24 +23,33 @@ import (
 // turnCopies is how often the body of a request is in memory: as it came, twice in the turn's JSON, and in the call.
 const turnCopies = 5
 
-// needsTurn reports whether the request must reach an owner as a turn. Only a stream does not. It has no body, so it cannot pass for one.
+// needsTurn reports whether the request must reach an owner as a turn. Only a stream does not, unless the owner handles
+// listeners. It has no body, so it cannot pass for a turn.
 func (k *picker) needsTurn(owner *upstream) bool {
 	if !owner.hasTurns {
 		return false
 	}
 
 	isStream := len(upgradeTo(owner, k.req)) > 0 || header.PrefersEvents(k.req.Fields)
-	isBodyless := k.req.Body == http1.BodyNone || (k.req.Body == http1.BodyLength && k.req.Length == 0)
-	return !isStream || !isBodyless || string(k.req.Method) != http.MethodGet
+	return !isStream || !isBodylessGet(k.req) || owner.hasListeners()
+}
+
+func isBodylessGet(req *http1.Request) bool {
+	isBodyless := req.Body == http1.BodyNone || (req.Body == http1.BodyLength && req.Length == 0)
+	return isBodyless && string(req.Method) == http.MethodGet
 }
 
 // takeTurn responds to a request with its turn's response, and reports whether the client may send another. It is not done if
-// the key has got an owner without turns meanwhile.
+// the key has got an owner without such turns meanwhile.
 func (x *exchange) takeTurn() (again, isDone bool) {
 	x.t.release(x.up.instance, x.now(), unknownLatency) // the leader's proxy counts the turn there
-	if !x.t.isDurable() || x.p.cfg.Turns == nil {
+	isOpening := x.opensListener()
+	if !x.t.isDurable() || x.p.cfg.Turns == nil || (isOpening && x.p.cfg.Listeners == nil) {
 		return x.replyError(problem.Response{Status: http.StatusServiceUnavailable, Code: "unavailable", Cause: problem.CauseNoTurn,
 			Message: "the instance has turns, but this node cannot reach durable keys for it", RetryAfter: time.Second}), true
+	}
+	if isOpening {
+		return x.listen()
 	}
 
 	body, refusal, err := x.turnBody()
@@ -59,7 +68,11 @@ func (x *exchange) takeTurn() (again, isDone bool) {
 	}
 
 	x.w.toInstance = x.appendRequestHead(x.w.toInstance[:0])
-	response, err := x.p.cfg.Turns.TakeTurn(x.p.life, x.t.group, x.shard.key, x.w.toInstance, body, turnClient{x.watched})
+	return x.settleTurn(x.p.cfg.Turns.TakeTurn(x.p.life, x.t.group, x.shard.key, x.w.toInstance, body, turnClient{x.watched}))
+}
+
+// settleTurn is the end of [exchange.takeTurn], for a turn's response or error.
+func (x *exchange) settleTurn(response []byte, err error) (again, isDone bool) {
 	switch {
 	case err == nil:
 		return x.replyTurn(response), true
@@ -68,7 +81,7 @@ func (x *exchange) takeTurn() (again, isDone bool) {
 	case fsm.KindOf(err) == durablekeys.Accepted:
 		x.isAccepted = true
 		return x.replyError(turnProblem(err)), true
-	case fsm.KindOf(err) == durablekeys.NoTurns:
+	case fsm.KindOf(err) == durablekeys.NoTurns, fsm.KindOf(err) == durablekeys.Unhandled:
 		x.attempts.IsSharded = x.t.shards != nil // buffering has reset the attempts
 		x.step = x.attempts.Next(retry.RefusedByOwner, retry.Allowance{})
 		return false, false

@@ -76,11 +76,11 @@ func newPlainFleet(t *testing.T, s fsm.Service, owner http.HandlerFunc) *turnFle
 }
 
 // addTurns begins a rollout whose instance n has turns.
-func (f *turnFleet) addTurns(program http.HandlerFunc) {
+func (f *turnFleet) addTurns(program http.HandlerFunc, handles ...string) {
 	old, _ := f.State().Groups.Get("web")
 	g := *old
 	g.Version++
-	f.Must(fsm.PutTemplate{Template: fsm.Template{Name: g.Template, Driver: "process", Command: fsm.SampleCommand, Turns: true}}, fsm.PutGroup{Group: g})
+	f.Must(fsm.PutTemplate{Template: fsm.Template{Name: g.Template, Driver: "process", Command: fsm.SampleCommand, Turns: true, Handles: handles}}, fsm.PutGroup{Group: g})
 
 	serve := f.server
 	if g.Service.InstanceProtocol == fsm.InstanceH2C {
@@ -447,7 +447,7 @@ func TestAPlainAlarmDoesNotReachAnOwnerWithTurns(t *testing.T) {
 
 func TestWorkWaitsForAVersionThatHandlesIt(t *testing.T) {
 	f := newTurnFleet(t, fsm.Service{}, func(http.ResponseWriter, *http.Request) { t.Error("the program has got a kind that it does not know") })
-	run := &durablekeys.Run{Group: "web", Key: "a", Kind: durablekeys.KindMessage, Delivery: &durablekeys.Delivery{Needs: fsm.HandlesGroups}}
+	run := &durablekeys.Run{Group: "web", Key: "a", Kind: durablekeys.KindMessage, Delivery: &durablekeys.Delivery{}, Needs: fsm.HandlesGroups}
 	if err := f.p.SendTurn(t.Context(), run); fsm.KindOf(err) != durablekeys.Unhandled {
 		t.Errorf("got %v", err)
 	}

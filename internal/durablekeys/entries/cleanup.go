@@ -123,6 +123,10 @@ func (k *key) sweep(renewed uint64) error {
 		c.receiptsFrom = k.emptyReceipts(c.receiptsFrom, &b)
 	}
 
+	if f, err := k.loadFeed(); err == nil && f.isDeleted && !b.isSpent() {
+		k.deleteFeed(&b)
+	}
+
 	c.hasGarbage = b.isSpent()
 	if !c.hasGarbage && c.unrenewed <= renewed {
 		c.unrenewed = 0

@@ -53,17 +53,17 @@ func (h head) alarms() int {
 	return 1
 }
 
-// admission returns [Result.IsUpkeep] and [Result.Exchange] for a turn whose effects the key has. lateBytes is what counts
-// of its late responses.
-func (t *Turn) admission(k *key, e *Effects, response []byte, lateBytes int) (isUpkeep bool, exchange Exchange) {
+// admission returns [Result.IsUpkeep] and [Result.Exchange] for a turn whose effects the key has. excess is what counts
+// of its late responses and its publication.
+func (t *Turn) admission(k *key, e *Effects, response []byte, excess int) (isUpkeep bool, exchange Exchange) {
 	scheduled, _ := e.scheduled()
 	sends := scheduled > 0
-	if _, isRequest := t.Cause.(*Receipt); isRequest {
-		return k.result.IsUpkeep && !sends && !e.Defers && lateBytes == 0 && len(response) <= smallResponse, NoExchange
+	if t.isClients() {
+		return k.result.IsUpkeep && !sends && !e.Defers && !e.Accepts && e.Attachment == nil && excess == 0 && len(response) <= smallResponse, NoExchange
 	}
 
 	b := t.balanceOf(k, e)
-	b.bytes += lateBytes
+	b.bytes += excess
 
 	switch _, isStored := t.Cause.(storedCause); {
 	case isStored && !sends && b.isAboutEven():

@@ -18,6 +18,7 @@ var storedKinds = []storedKind{
 	{first: FirstPair, describe: describePair, beforeDelete: (*key).checkNoMessages},
 	{first: FirstTask, describe: describeTask, beforeDelete: (*key).checkNoTasks},
 	{first: FirstResult, describe: describeTask},
+	{first: FirstClosing, describe: describeClosing}, // a deletion removes it with the feed
 }
 
 // Effects are what a turn changes.
@@ -32,11 +33,17 @@ type Effects struct {
 	// Defers says that the turn's response is a [Deferral]. Respond names no request twice.
 	Defers  bool
 	Respond []durablekeys.LateResponse
+
+	// Close names no listener twice. Accepts says that an opening stores its listener. Attachment is JSON; nil keeps the listener's.
+	Publish    []durablekeys.AddressedFrame
+	Close      []string
+	Accepts    bool
+	Attachment []byte
 }
 
 // IsEmpty reports whether there are none.
 func (e *Effects) IsEmpty() bool {
-	return len(e.Values) == 0 && e.Alarm == nil && len(e.Send) == 0 && !e.Defers && len(e.Respond) == 0 && !e.HasTasks()
+	return len(e.Values) == 0 && e.Alarm == nil && len(e.Send) == 0 && !e.Defers && len(e.Respond) == 0 && !e.HasTasks() && !e.HasListeners()
 }
 
 // schedule stores the work that a turn asks for, apart from its alarm.

@@ -59,10 +59,9 @@ func (r *repair) resume() error {
 	return nil
 }
 
-// checkPause refuses the turn of a paused key, unless a request causes it. So a pause holds every kind of scheduled work.
+// checkPause refuses the turn of a paused key, unless a client causes it. So a pause holds every kind of scheduled work.
 func (t *Turn) checkPause(k *key) error {
-	_, isRequest := t.Cause.(*Receipt)
-	if t.Cause == nil || isRequest || !k.isPaused() {
+	if t.Cause == nil || t.isClients() || !k.isPaused() {
 		return nil
 	}
 	return fsm.Errorf(durablekeys.Paused, "", "", "the key is paused")

@@ -100,7 +100,7 @@ type repair struct {
 var repairs = map[durablekeys.Action]func(*repair) error{
 	durablekeys.Set:             (*repair).set,
 	durablekeys.Stage:           (*repair).stage,
-	durablekeys.Replace:         (*repair).replace,
+	durablekeys.Replace:         (*repair).restore,
 	durablekeys.Delete:          (*repair).delete,
 	durablekeys.RingAlarm:       (*repair).ringAlarm,
 	durablekeys.CancelAlarm:     (*repair).cancelAlarm,
@@ -205,6 +205,15 @@ func (r *repair) stage() error {
 	return CheckSize(u.count, u.bytes)
 }
 
+// restore also closes the key's listeners, which know its former values.
+func (r *repair) restore() error {
+	if f, err := r.k.loadFeed(); err == nil && f.listeners > 0 {
+		f.skip()
+		f.save()
+	}
+	return r.replace()
+}
+
 func (r *repair) replace() error {
 	alarm := &durablekeys.AlarmChange{Cancel: r.Alarm.IsZero(), At: r.Alarm}
 	if r.Part == 0 && r.k.head.count <= durablekeys.MaxPartValues {
@@ -254,6 +263,9 @@ func (r *repair) delete() error {
 	}
 
 	r.cleanup.receiptsFrom = r.k.emptyReceipts(r.k.receiptName(&Receipt{}), new(budget))
+	if _, hasFeed := r.k.shard.Get(r.k.feedName()); hasFeed && !r.k.deleteFeed(new(budget)) {
+		r.cleanup.hasGarbage = true
+	}
 	r.k.result.IsUpkeep = true
 	return nil
 }

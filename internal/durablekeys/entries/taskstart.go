@@ -72,7 +72,7 @@ func (t *Turn) commitTasks(k *key, e *Effects) error {
 // checkTaskCount refuses a turn that takes its key past a limit. A full key still accepts one that replaces its result with a task.
 func (t *Turn) checkTaskCount(k *key, was, c taskCount) error {
 	allowed := ofOthers
-	if _, isRequest := t.Cause.(*Receipt); isRequest {
+	if t.isClients() {
 		allowed = ofClients
 	}
 

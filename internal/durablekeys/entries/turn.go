@@ -25,6 +25,18 @@ type Turn struct {
 	Refusal error
 	// Process may begin the tasks that the turn starts.
 	Process *Process
+	// Opens is the ID of the listener that a request asks for; "" for none. The steps set Opened once that has a cursor.
+	Opens  string
+	Opened durablekeys.Cursor
+}
+
+// isClients reports whether a client waits for the turn.
+func (t *Turn) isClients() bool {
+	switch t.Cause.(type) {
+	case *Receipt, FrameRef:
+		return true
+	}
+	return false
 }
 
 // Cause is why a turn runs, such as a request's [*Receipt], a [Message] or a [RingingAlarm]. It takes effect once.
@@ -56,6 +68,8 @@ type View struct {
 	Pages []durablekeys.Details
 	// Alarm is zero for none. A ringing one counts, except in its own turn.
 	Alarm time.Time
+	// Attachment is the JSON of the turn's listener; "" for a turn without one.
+	Attachment string
 	// ReceiptLimit is that of the [Shard], for a request with an Idempotency-Key.
 	ReceiptLimit int
 }
@@ -106,9 +120,12 @@ func (t *Turn) Begin(shard Shard, queries []durablekeys.Query, now time.Time) (v
 	}
 
 	if t.Cause != nil {
-		if v.Response, v.IsDone, err = t.Cause.find(k); v.IsDone || err != nil {
+		if v.Response, v.IsDone, err = t.Cause.find(k); err != nil {
 			return v, err
 		}
+	}
+	if err := t.readListener(k, &v); v.IsDone || err != nil {
+		return v, err
 	}
 	if err := cmp.Or(t.Refusal, t.checkPause(k)); err != nil {
 		return v, err
@@ -236,8 +253,12 @@ func (t *Turn) Commit(shard Shard, seen Version, e *Effects, response []byte, no
 		return Result{}, err
 	}
 
-	lateBytes := k.respond(e.Respond)
-	k.result.IsUpkeep, k.result.Exchange = t.admission(k, e, response, lateBytes)
+	published, err := t.commitListeners(k, e)
+	if err != nil {
+		return Result{}, err
+	}
+
+	k.result.IsUpkeep, k.result.Exchange = t.admission(k, e, response, published+k.respond(e.Respond))
 	return k.result, nil
 }
 
@@ -264,7 +285,7 @@ func (t *Turn) alarmChange(k *key, asked *durablekeys.AlarmChange) *durablekeys.
 // outboxShare returns how full a turn may make its key's outbox.
 func (t *Turn) outboxShare(e *Effects) share {
 	switch t.Cause.(type) {
-	case *Receipt:
+	case *Receipt, FrameRef:
 		return ofClients
 	case Message:
 		if len(e.Send) == 1 {

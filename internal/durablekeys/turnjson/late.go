@@ -16,6 +16,10 @@ var lateMembers = []string{"to", "status", "headers", "body", "text", "base64"}
 // idLength is the number of hexadecimal digits in the ID of a turn.
 const idLength = 32
 
+func isID(text string) bool {
+	return len(text) == idLength && strings.Trim(text, "0123456789abcdef") == ""
+}
+
 // readLate reads the members defer and respond. hasResponse says that the reply has set a part of its own response.
 func (r *Reply) readLate(o object, hasResponse bool) error {
 	switch defers := string(o["defer"]); {
@@ -66,7 +70,7 @@ func parseLate(text []byte) (late durablekeys.LateResponse, err error) {
 	}
 
 	late.To, err = o.text("to")
-	if err != nil || len(late.To) != idLength || strings.Trim(late.To, "0123456789abcdef") != "" {
+	if err != nil || !isID(late.To) {
 		return late, fmt.Errorf("to must be the id of a deferred request's turn, which has %d hexadecimal digits", idLength)
 	}
 

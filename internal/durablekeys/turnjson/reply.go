@@ -29,13 +29,17 @@ type Reply struct {
 	// Result is JSON. It and Error end a task.
 	Result []byte
 	Error  string
+	// body is that of the response.
+	body durablekeys.Frame
 }
 
 // The members of a reply, and of the objects in it. A misspelt one would be acknowledged and lost, so no others are accepted.
 var (
-	replyMembers   = []string{"values", "alarm", "cancelAlarm", "send", "tasks", "cancel", "result", "error", "read", "defer", "respond", "status", "headers", "body", "text", "base64"}
+	replyMembers   = []string{"values", "alarm", "cancelAlarm", "send", "tasks", "cancel", "result", "error", "read", "defer", "respond", "publish", "close", "attachment", "status", "headers", "body", "text", "base64"}
 	messageMembers = []string{"group", "to", "toBase64", "body", "delay", "at"}
 	readMembers    = []string{"names", "prefix", "after", "limit"}
+	// anyJSON are the members whose values are the program's own.
+	anyJSON = []string{"body", "result", "attachment"}
 )
 
 // object has the JSON of an object's members by name. It lacks those that are not set.
@@ -59,7 +63,7 @@ func parseObject(what string, text []byte, allowed []string) (object, error) {
 			return nil, fmt.Errorf("%s has the unknown field %.40q; it may have %s", what, name, strings.Join(allowed, ", "))
 		case o[allowed[n]] != nil:
 			return nil, fmt.Errorf("%s has the field %s twice", what, allowed[n])
-		case !isUnset(value), (allowed[n] == "body" || allowed[n] == "result") && !valuejson.IsNull(value): // an empty list is a body like any other
+		case !isUnset(value), slices.Contains(anyJSON, allowed[n]) && !valuejson.IsNull(value): // an empty list is a body like any other
 			o[allowed[n]] = value
 		}
 	}
@@ -125,7 +129,7 @@ func ParseReply(text []byte, maxResponse int) (*Reply, error) {
 	}
 
 	r := &Reply{}
-	if err := cmp.Or(r.readValues(o), r.readAlarm(o), r.readMessages(o), r.readTasks(o), r.readQuery(o, text)); err != nil {
+	if err := cmp.Or(r.readValues(o), r.readAlarm(o), r.readMessages(o), r.readTasks(o), r.readListeners(o), r.readQuery(o, text)); err != nil {
 		return nil, err
 	}
 	hasResponse, err := r.readResponse(o, maxResponse)

@@ -110,10 +110,13 @@ func (r *Request) OnlyReads() bool { return r.method == "GET" || r.method == "HE
 func (r *Request) IsOperators() bool { return r.isOperator }
 
 // Fields returns the members of the turn that describe the request.
-func (r *Request) Fields() []byte {
+func (r *Request) Fields() []byte { return r.fieldsAs("request") }
+
+func (r *Request) fieldsAs(kind string) []byte {
 	path, query, _ := strings.Cut(r.target, "?")
 	b := make([]byte, 0, 512+2*len(r.body))
-	b = valuejson.AppendString(append(b, `"kind":"request","method":`...), r.method)
+	b = valuejson.AppendString(append(b, `"kind":`...), kind)
+	b = valuejson.AppendString(append(b, `,"method":`...), r.method)
 	b = valuejson.AppendString(append(b, `,"path":`...), path)
 	b = valuejson.AppendString(append(b, `,"query":`...), query)
 	b = r.appendHeaders(append(b, `,"headers":`...))

@@ -25,6 +25,12 @@ const statusAt = len("HTTP/1.1 ")
 // IsFailure reports whether a [Reply.Response] has a status of 500 or more.
 func IsFailure(response []byte) bool { return len(response) > statusAt && response[statusAt] == '5' }
 
+// IsSuccess reports whether a [Reply.Response] has a 2xx status.
+func IsSuccess(response []byte) bool { return len(response) > statusAt && response[statusAt] == '2' }
+
+// binaryType is the default Content-Type of a body in base64.
+const binaryType = "application/octet-stream"
+
 // replayField marks a response that comes from a receipt.
 const replayField = "Idempotent-Replayed"
 
@@ -65,6 +71,7 @@ func (r *Reply) readResponse(o object, maxBody int) (isSet bool, err error) {
 		return false, fmt.Errorf("a response with status %d cannot have a body", r.Status)
 	}
 
+	r.body = asFrame(body, contentType)
 	fields, err := fieldsOf(o["headers"])
 	if err != nil {
 		return false, err
@@ -96,7 +103,7 @@ func bodyOf(o object) (body []byte, contentType string, err error) {
 	case text != "":
 		return []byte(text), "text/plain; charset=utf-8", nil
 	case len(raw) > 0:
-		return raw, "application/octet-stream", nil
+		return raw, binaryType, nil
 	case o["body"] != nil:
 		return o["body"], "application/json", nil
 	}

@@ -142,9 +142,14 @@ func (r *Reply) FitTasks(handles []string, onlyReads bool) error {
 // ParseTaskReply reads the reply to a task. One with a 2xx status has either a result or an error.
 func ParseTaskReply(text []byte) (*Reply, error) {
 	r, err := ParseReply(text, durablekeys.MaxStoredResponse)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
+	}
+	if isZero(r.Attachment) {
+		r.Attachment = nil
+	}
+
+	switch {
 	case r.Read != nil || !r.IsEmpty():
 		return nil, errors.New("a task cannot read or change its key; reply with result, and do that in the turn of the kind result")
 	case r.Status/100 != 2:

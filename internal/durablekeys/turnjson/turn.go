@@ -52,6 +52,9 @@ func Encode(id, key string, now time.Time, fields []byte, v *entries.View) []byt
 	b = appendKey(append(b, ','), "key", key)
 	b = appendTime(append(b, `,"time":`...), now)
 	b = append(append(b, ','), fields...)
+	if v.Attachment != "" {
+		b = append(append(b, `,"attachment":`...), v.Attachment...)
+	}
 	b = appendTime(append(b, `,"alarm":`...), v.Alarm)
 	b = appendValues(append(b, `,"values":`...), v)
 

@@ -59,12 +59,43 @@ func NewClient(cluster scheduler.Cluster, caller Caller) *Client {
 // Redirect makes all further calls through another caller, as when the node's process is replaced.
 func (c *Client) Redirect(caller Caller) { c.caller.Store(&caller) }
 
+// CallLeader implements [Caller] with the client's present one.
+func (c *Client) CallLeader(ctx context.Context, group, key string, call []byte) ([]byte, error) {
+	return (*c.caller.Load()).CallLeader(ctx, group, key, call)
+}
+
 // TakeTurn implements [durablekeys.TurnTaker].
 func (c *Client) TakeTurn(ctx context.Context, group, key string, head, body []byte, client durablekeys.Client) ([]byte, error) {
 	parsed, err := turnjson.ParseRequest(head, body)
 	if err != nil {
 		return nil, err
 	}
+	r, err := c.newRequest(group, key)
+	if err != nil {
+		return nil, err
+	}
+
+	r.fields = parsed.Fields()
+	switch level := c.cluster.State().Level(); {
+	case parsed.OnlyReads():
+		r.id = randomID()
+	case parsed.IdempotencyKey != "":
+		r.id = derivedID(group, key, "request", parsed.IdempotencyKey)
+		ttl := r.service.RouteByShard.IdempotencyTTL.Or(durablekeys.DefaultIdempotencyTTL).Std()
+		r.receipt = entries.Receipt{Name: entries.ClientReceipt + r.id, Keep: ttl + r.patience}
+		r.receipt.Fingerprint, r.receipt.OtherFingerprint = fingerprints(parsed, level)
+		// `durable send` takes a new Idempotency-Key after a refusal, so a receipt must stop the copies with the old one.
+		r.mayOmitReceipt = level >= fsm.LevelProducts && !parsed.IsOperators()
+	default:
+		defer c.giveOwnReceipt(r)()
+	}
+
+	a := c.send(ctx, r, client)
+	return a.response, a.err
+}
+
+// newRequest returns a request with its times, and without an ID, a receipt or fields.
+func (c *Client) newRequest(group, key string) (*request, error) {
 	st := c.cluster.State()
 	service, err := serviceOf(st, group)
 	if err != nil {
@@ -72,34 +103,33 @@ func (c *Client) TakeTurn(ctx context.Context, group, key string, head, body []b
 	}
 
 	wait, timeout := ownerWait(st, group), service.WithDefaults().Timeouts.Request.Std()
-	patience := wait + timeout
-	r := &request{group: group, key: key, fields: parsed.Fields(), ticket: mathrand.Uint64() | 1<<63, deadline: c.cluster.Now().Add(timeout)}
-	switch {
-	case parsed.OnlyReads():
-		r.id = randomID()
-	case parsed.IdempotencyKey != "":
-		r.id = derivedID(group, key, "request", parsed.IdempotencyKey)
-		ttl := service.RouteByShard.IdempotencyTTL.Or(durablekeys.DefaultIdempotencyTTL).Std()
-		r.receipt = entries.Receipt{Name: entries.ClientReceipt + r.id, Keep: ttl + patience}
-		r.receipt.Fingerprint, r.receipt.OtherFingerprint = fingerprints(parsed, st.Level())
-		// `durable send` takes a new Idempotency-Key after a refusal, so a receipt must stop the copies with the old one.
-		r.mayOmitReceipt = st.Level() >= fsm.LevelProducts && !parsed.IsOperators()
-	default:
-		slot := c.takeSlot(keyID{group, key})
-		defer c.freeSlot(keyID{group, key}, slot)
-		r.id = randomID()
-		r.receipt = entries.Receipt{Name: c.process + strconv.Itoa(slot), Number: c.requests.Add(1), Keep: patience}
-	}
+	return &request{
+		group: group, key: key, ticket: mathrand.Uint64() | 1<<63, deadline: c.cluster.Now().Add(timeout),
+		service: service, wait: wait, patience: wait + timeout,
+	}, nil
+}
 
-	ctx, cancel := context.WithTimeout(ctx, patience+answerSlack)
+// giveOwnReceipt gives a request a random ID, and one of the client's receipts until free is called.
+func (c *Client) giveOwnReceipt(r *request) (free func()) {
+	k := keyID{r.group, r.key}
+	slot := c.takeSlot(k)
+	r.id = randomID()
+	r.receipt = entries.Receipt{Name: c.process + strconv.Itoa(slot), Number: c.requests.Add(1), Keep: r.patience}
+	return func() { c.freeSlot(k, slot) }
+}
+
+// send repeats a request, and returns the last answer with the response or the error that its client gets.
+func (c *Client) send(ctx context.Context, r *request, client durablekeys.Client) answer {
+	ctx, cancel := context.WithTimeout(ctx, r.patience+answerSlack)
 	defer cancel()
 	r.watch = c.watch(ctx, r, client)
 	defer r.watch.stop()
 
 	var h history
-	response, err := h.outcome(c.repeat(ctx, r, &h, wait), r.receipt.Name != "")
-	c.noteEnd(r, h.isAccepted, response, err)
-	return response, err
+	a := c.repeat(ctx, r, &h)
+	a.response, a.err = h.outcome(a, r.receipt.Name != "" || r.frame != 0)
+	c.noteEnd(r, h.isAccepted, a.response, a.err)
+	return a
 }
 
 // fingerprints returns the hash that a request's receipt gets, and another that an earlier receipt may have. Release 0.7.0
@@ -121,14 +151,13 @@ func ownerWait(st *fsm.State, group string) time.Duration {
 	return st.ShardWait(shardMap)
 }
 
-// repeat calls the key's leader until the outcome is known, and returns the last answer. Each call may wait in the key's queue
-// for a time, which is also how long after the request's deadline one may begin.
-func (c *Client) repeat(ctx context.Context, r *request, h *history, wait time.Duration) answer {
-	lastStart := r.deadline.Add(wait)
+// repeat calls the key's leader until the outcome is known, and returns the last answer.
+func (c *Client) repeat(ctx context.Context, r *request, h *history) answer {
+	lastStart := r.deadline.Add(r.wait)
 	for pause := repeats.First; ; pause = repeats.Next(pause) {
 		began := c.cluster.Now()
-		r.startBy = earlier(began.Add(wait), lastStart)
-		a := answerOf((*c.caller.Load()).CallLeader(ctx, r.group, r.key, r.encode()))
+		r.startBy = earlier(began.Add(r.wait), lastStart)
+		a := answerOf(c.CallLeader(ctx, r.group, r.key, r.encode()))
 		if isTransient(a.err) && r.watch.hasSeenItLeave() {
 			a.err = errWithdrawn()
 		}

@@ -1,7 +1,6 @@
 package turns
 
 import (
-	"cmp"
 	"maps"
 	"sync"
 
@@ -12,7 +11,7 @@ import (
 // Count names a counter of turns.
 type Count struct {
 	Group string
-	// Kind is request, or that of the scheduled work. Result is committed, read, replayed or failed.
+	// Kind is that of the turn. Result is committed, read, replayed or failed.
 	Kind, Result string
 }
 
@@ -23,7 +22,7 @@ type turnCounts struct {
 }
 
 func (c *turnCounts) add(t *turn, err error) {
-	count := Count{Group: t.group, Kind: cmp.Or(t.kind(), "request"), Result: "failed"}
+	count := Count{Group: t.group, Kind: t.name(), Result: "failed"}
 	switch {
 	case runsAgain(err), fsm.KindOf(err) == durablekeys.Withdrawn: // it runs again, or has not begun
 		return

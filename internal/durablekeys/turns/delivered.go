@@ -91,7 +91,7 @@ func (c *Client) sendNotices() {
 
 	var wg sync.WaitGroup
 	for _, list := range byLeader {
-		wg.Go(func() { _, _ = (*c.caller.Load()).CallLeader(ctx, list[0].group, list[0].key, encodeNotices(list)) })
+		wg.Go(func() { _, _ = c.CallLeader(ctx, list[0].group, list[0].key, encodeNotices(list)) })
 	}
 	wg.Wait()
 }

@@ -13,5 +13,6 @@ func (r *Runner) Kinds() []scheduler.Kind {
 		{Name: durablekeys.KindMessage, First: entries.FirstPair, Deliver: r.deliverMessages},
 		{Name: durablekeys.KindTask, First: entries.FirstTask, IsTask: true, Deliver: r.deliverTask},
 		{Name: durablekeys.KindResult, First: entries.FirstResult, Deliver: r.deliverResult},
+		{Name: durablekeys.KindClose, First: entries.FirstClosing, Deliver: r.deliverClosing},
 	}
 }

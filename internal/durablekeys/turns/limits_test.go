@@ -57,6 +57,11 @@ func forEachKind(t *testing.T, test func(*testing.T, *trial)) {
 func (w *trial) schedule(delay time.Duration, keys ...string) (due time.Time) {
 	due, at := time.Now().Add(delay), w.Now().Add(delay).Format(time.RFC3339Nano)
 	for _, key := range keys {
+		if w.kind == durablekeys.KindClose { // it is due when its client leaves
+			s := w.openAt(w.leader(key), key, `{}`)
+			time.AfterFunc(time.Until(due), func() { s.Close(durablekeys.ByClient) })
+			continue
+		}
 		if got := w.post(key, setters[w.kind](key, at)); !strings.HasPrefix(got, "200 ") {
 			w.t.Fatal(got)
 		}

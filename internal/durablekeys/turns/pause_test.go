@@ -22,7 +22,7 @@ func (w *world) resume(key string) {
 // committed counts the turns of a key, other than requests, that have taken effect.
 func (w *world) committed(key string) (count int) {
 	s := w.state(key)
-	return s.Alarms + len(s.Messages) + len(s.Results)
+	return s.Alarms + len(s.Messages) + len(s.Results) + s.Closings
 }
 
 func (w *world) wantCommitted(key string, want int) {
@@ -74,6 +74,9 @@ func TestAPauseHoldsEveryKind(t *testing.T) {
 
 		w.resume("a")
 		pass(11 * time.Second)
+		if w.kind == durablekeys.KindClose { // thousands of them can wait, so old ones ask rarely
+			pass(5 * time.Minute)
+		}
 		w.wantCommitted("a", 1)
 	})
 }

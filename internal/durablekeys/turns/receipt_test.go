@@ -164,11 +164,11 @@ func TestRepeatsSpanTheRaiseOfTheLevel(t *testing.T) {
 type shortCaller struct{ turns.Caller }
 
 func (c shortCaller) CallLeader(ctx context.Context, group, key string, call []byte) ([]byte, error) {
-	answer, err := c.Caller.CallLeader(ctx, group, key, call[:len(call)-18])
+	answer, err := c.Caller.CallLeader(ctx, group, key, call[:len(call)-21])
 	if err != nil {
 		return nil, err
 	}
-	return answer[:len(answer)-2], nil
+	return answer[:len(answer)-5], nil
 }
 
 func TestCallsAndAnswersOfTheFirstFormatAreRead(t *testing.T) {

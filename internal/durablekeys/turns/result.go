@@ -25,7 +25,7 @@ func (r *Runner) deliverResult(ctx context.Context, job scheduler.Job) scheduler
 	}
 	defer ticket.Leave(false)
 
-	t := &turn{Turn: entries.Turn{Key: job.Key}, cfg: &r.cfg, group: job.Group, keyspace: job.Shard.Keyspace, ticket: ticket, needs: fsm.HandlesTasks}
+	t := r.scheduledTurn(job, ticket, fsm.HandlesTasks)
 	var task *entries.Task
 	err = t.apply(ctx, func(shard entries.Shard, now time.Time) (result entries.Result, err error) {
 		task, result, err = j.ref.ReadResult(shard, now)
@@ -34,35 +34,16 @@ func (r *Runner) deliverResult(ctx context.Context, job scheduler.Job) scheduler
 	if task == nil || err != nil {
 		return scheduler.Result{Err: err}
 	}
-	if task.Crashes.Parks(entries.ReleaseOf(r.cfg.Cluster.State(), job.Group, job.Key)) {
-		return j.failResult(ctx, task, durablekeys.StatusParked, nil)
-	}
 
 	t.Cause, t.id, t.fields = task, derivedID(durablekeys.KindResult, task.ID), turnjson.ResultFields(&task.WaitingTask)
-	if task.Failures > 0 {
-		t.failingSince = task.Since
-	}
-
-	switch err := r.finish(ctx, t, t.run(ctx)); {
-	case ctx.Err() != nil: // the node stops, which is no failure of the program
-		return scheduler.Result{Err: ctx.Err()}
-	case isUnhandled(err):
+	result := r.runStored(ctx, t, tries{since: task.Since, failures: task.Failures, crashes: task.Crashes})
+	switch {
+	case isUnhandled(result.Err):
 		return j.awaitVersion(ctx)
-	case isRefusal(err):
-		return scheduler.Result{IsUnfinished: true}
-	case err != nil:
-		return j.failResult(ctx, task, 0, err)
-	case !t.commits(t.status):
-		return j.failResult(ctx, task, t.status, nil)
+	case result.Failure != nil:
+		result.Err = r.write(ctx, job, func(shard entries.Shard, now time.Time) (entries.Result, error) {
+			return j.ref.FailResult(shard, result.Failure, now)
+		})
 	}
-	return scheduler.Result{Delivered: 1}
-}
-
-// failResult moves a result to its next try, after a delivery with a status or an error.
-func (j *taskJob) failResult(ctx context.Context, task *entries.Task, status int, err error) scheduler.Result {
-	f := scheduler.NewFailure(status, err, scheduler.CrashOf(ctx, j.cfg.Cluster, err), task.Failures+1, task.Since)
-	fail := func(shard entries.Shard, now time.Time) (entries.Result, error) {
-		return j.ref.FailResult(shard, f, now)
-	}
-	return scheduler.Result{Failure: f, Err: j.write(ctx, fail)}
+	return result
 }

@@ -23,6 +23,8 @@ type Config struct {
 	Caller  Caller
 	Nodes   NodeCaller
 	Sender  durablekeys.TurnSender
+	// Audience may be nil.
+	Audience Audience
 	// Alarms has the steps of an alarm, and AlarmSender reaches an owner with the storage protocol.
 	Alarms      scheduler.Store
 	AlarmSender durablekeys.AlarmSender
@@ -77,6 +79,10 @@ func (r *Runner) Serve(ctx context.Context, call []byte) ([]byte, error) {
 	case callsGroupBatch:
 		d := readGroupDelivery(&in)
 		serve = func() answer { return r.receive(ctx, d) }
+	case CallsAudience:
+		if r.cfg.Audience != nil {
+			return r.cfg.Audience.Serve(ctx, call)
+		}
 	case callsNotices:
 		list := readNotices(&in)
 		serve = func() answer { return r.dropDelivered(ctx, list) }
@@ -93,6 +99,12 @@ func (r *Runner) serveRequest(ctx context.Context, q *request) answer {
 	t := &turn{Turn: entries.Turn{Key: q.key, StartBy: q.startBy}, cfg: &r.cfg, group: q.group, id: q.id, fields: q.fields}
 	t.mayOmitReceipt, t.call = q.mayOmitReceipt, q.ticket
 	defer t.stopWaiting()
+	if q.receipt.Name != "" {
+		t.Cause = &q.receipt
+	}
+	if q.listener != "" {
+		t.serveListener(q)
+	}
 
 	if err := r.runRequest(ctx, t, q); err != nil {
 		return answer{err: err}
@@ -103,14 +115,18 @@ func (r *Runner) serveRequest(ctx context.Context, q *request) answer {
 	}
 
 	isStoredFailure := turnjson.IsFailure(t.response) && t.status < http.StatusInternalServerError // only a late response is
-	return answer{response: t.response, omitsReceipt: t.omitsReceipt, isAccepted: isStoredFailure}
+	a := answer{response: t.response, omitsReceipt: t.omitsReceipt, isAccepted: isStoredFailure}
+	if t.Opens != "" {
+		a.opened, a.keyspace = t.Opened, t.lead.Shard.Keyspace
+	}
+	return a
 }
 
 // runRequest runs a request's turn in its key's queue, and waits for the commit.
 func (r *Runner) runRequest(ctx context.Context, t *turn, q *request) error {
 	k := keyID{group: q.group}
-	if q.receipt.Name != "" {
-		t.Cause, k.key = &q.receipt, q.key
+	if !t.onlyReads() {
+		k.key = q.key
 	}
 
 	if err := r.memory.enter(k, len(q.fields)); err != nil {

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"math"
 	"net/http"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -16,9 +14,6 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turnjson"
 )
-
-// noTasksCheck is how long a task or a result waits for a version that handles tasks, before it is tried again.
-const noTasksCheck = 5 * time.Second
 
 // taskJob is one job of a task or of a result.
 type taskJob struct {
@@ -58,19 +53,6 @@ func (r *Runner) deliverTask(ctx context.Context, job scheduler.Job) scheduler.R
 	return j.run(ctx, task, ticket)
 }
 
-// step returns a step on the job's key.
-func (j *taskJob) step(run func(entries.Shard, time.Time) (entries.Result, error)) *Step {
-	return &Step{Group: j.job.Group, Key: j.job.Key, Keyspace: j.job.Shard.Keyspace, Run: run}
-}
-
-// write applies a step, and does not wait for its commit: the next leader finds the work itself.
-func (j *taskJob) write(ctx context.Context, run func(entries.Shard, time.Time) (entries.Result, error)) error {
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
-	defer cancel()
-	_, err := j.cfg.Store.Apply(ctx, j.step(run))
-	return err
-}
-
 // commitStep applies a step, and waits until it and all that it has read are committed.
 func (r *Runner) commitStep(ctx context.Context, step *Step) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
@@ -84,41 +66,24 @@ func (r *Runner) commitStep(ctx context.Context, step *Step) error {
 }
 
 func (j *taskJob) postpone(ctx context.Context, delay time.Duration) error {
-	return j.write(ctx, func(shard entries.Shard, now time.Time) (entries.Result, error) {
+	return j.write(ctx, j.job, func(shard entries.Shard, now time.Time) (entries.Result, error) {
 		return j.ref.Postpone(shard, delay, now)
 	})
 }
 
-// expectsTasks reports whether the instance that gets the key's next request handles tasks, as far as the state shows.
 func (j *taskJob) expectsTasks() bool {
-	st, group := j.cfg.Cluster.State(), j.job.Group
-	shard, _ := entries.ShardOf(st, group, j.job.Key)
-	if owner, exists := st.Instances.Get(scheduler.NextOwner(st, group, shard)); exists {
-		return slices.Contains(strings.Fields(owner.Handles), fsm.HandlesTasks)
-	}
-
-	g, exists := st.Groups.Get(group)
-	if !exists {
-		return false
-	}
-	t, err := st.TemplateAt(g.Release().Template, g.Release().Version)
-	return err == nil && slices.Contains(t.Handles, fsm.HandlesTasks)
-}
-
-// isUnhandled reports whether a delivery was not sent, because its owner's version does not handle tasks.
-func isUnhandled(err error) bool {
-	return fsm.KindOf(err) == durablekeys.Unhandled || fsm.KindOf(err) == durablekeys.NoTurns
+	return Handles(j.cfg.Cluster.State(), j.job.Group, j.job.Key, fsm.HandlesTasks)
 }
 
 // awaitVersion puts off work that the owner's version does not know. It uses up nothing, and wakes no instance.
 func (j *taskJob) awaitVersion(ctx context.Context) scheduler.Result {
-	f := &durablekeys.Failure{Status: durablekeys.StatusNoTasks, Error: "the version does not handle tasks", RetryIn: noTasksCheck, Due: j.job.At}
+	f := &durablekeys.Failure{Status: durablekeys.StatusNoTasks, Error: "the version does not handle tasks", RetryIn: versionCheck, Due: j.job.At}
 	return scheduler.Result{Failure: f, Err: j.postpone(ctx, f.RetryIn)}
 }
 
 // begin returns the task once its record is committed, names this process, and this node is known to lead its shard.
 func (j *taskJob) begin(ctx context.Context) (task *entries.Task, err error) {
-	err = j.commitStep(ctx, j.step(func(shard entries.Shard, now time.Time) (result entries.Result, err error) {
+	err = j.commitStep(ctx, stepOf(j.job, func(shard entries.Shard, now time.Time) (result entries.Result, err error) {
 		task, result, err = j.ref.Begin(shard, j.cfg.process, now)
 		return result, err
 	}))
@@ -167,7 +132,7 @@ func (j *taskJob) run(ctx context.Context, task *entries.Task, ticket *scheduler
 // send has the program run a task. After an error, the reply is empty.
 func (j *taskJob) send(ctx context.Context, task *entries.Task, ticket *scheduler.Ticket) (*turnjson.Reply, error) {
 	group, key := j.job.Group, j.job.Key
-	d := &durablekeys.Delivery{Group: group, Key: key, IsBound: ticket.IsBound, Owner: ticket.Owner, Needs: fsm.HandlesTasks, TaskTimeout: task.Timeout, IsLast: true}
+	d := &durablekeys.Delivery{Group: group, Key: key, IsBound: ticket.IsBound, Owner: ticket.Owner, TaskTimeout: task.Timeout, IsLast: true}
 	if task.Failures > 0 {
 		d.FailingSince = task.Since
 	}
@@ -181,7 +146,11 @@ func (j *taskJob) send(ctx context.Context, task *entries.Task, ticket *schedule
 	}
 
 	text := turnjson.Encode(task.ID, key, task.Time, turnjson.TaskFields(&task.WaitingTask), &entries.View{})
-	if err := j.cfg.Sender.SendTurn(ctx, &durablekeys.Run{Group: group, Key: key, JSON: text, Kind: durablekeys.KindTask, Delivery: d, Accept: accept}); err != nil {
+	progress, finish := j.relayProgress(ctx, task)
+	defer finish()
+
+	run := &durablekeys.Run{Group: group, Key: key, JSON: text, Kind: durablekeys.KindTask, Delivery: d, Needs: fsm.HandlesTasks, Progress: progress, Accept: accept}
+	if err := j.cfg.Sender.SendTurn(ctx, run); err != nil {
 		return &turnjson.Reply{}, err
 	}
 	return reply, nil

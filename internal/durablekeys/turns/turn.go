@@ -32,7 +32,9 @@ type turn struct {
 	// fields describe the cause to the program. failingSince is that of a [durablekeys.Delivery].
 	fields       []byte
 	failingSince time.Time
-	needs        string // see [durablekeys.Delivery]
+	needs        string // see [durablekeys.Run]
+	// listener is the ID of the one that the turn opens, closes or has a frame of; "" for none.
+	listener string
 	// foreign is nil unless the turn is for a delivery from another group.
 	foreign *delivery
 	// mayOmitReceipt and omitsReceipt are those of a [request] and its [answer].
@@ -195,10 +197,11 @@ func (t *turn) ask(ctx context.Context, view *entries.View) (*turnjson.Reply, er
 	}
 
 	var reply *turnjson.Reply
-	run := &durablekeys.Run{Group: t.group, Key: t.Key, JSON: turnjson.Encode(t.id, t.Key, view.Time, t.fields, view), Kind: t.kind()}
+	run := &durablekeys.Run{Group: t.group, Key: t.Key, JSON: turnjson.Encode(t.id, t.Key, view.Time, t.fields, view), Kind: t.kind(), Needs: t.needs}
 	run.Accept = func(text []byte) (status int, err error) {
 		if reply, err = turnjson.ParseReply(text, maxResponse); err == nil {
-			err = cmp.Or(t.fitLate(reply), reply.FitTasks(run.Handles, onlyReads), reply.Fit(view, onlyReads), t.resolveGroups(reply.Send))
+			err = cmp.Or(t.fitLate(reply), reply.FitTasks(run.Handles, onlyReads), reply.FitListeners(run.Handles, t.name(), t.listener),
+				reply.Fit(view, onlyReads), t.resolveGroups(reply.Send))
 		}
 		if err != nil {
 			return http.StatusBadGateway, errBadReply(err)
@@ -207,7 +210,7 @@ func (t *turn) ask(ctx context.Context, view *entries.View) (*turnjson.Reply, er
 	}
 
 	if run.Kind != "" {
-		run.Delivery = &durablekeys.Delivery{Group: t.group, Key: t.Key, IsBound: t.ticket.IsBound, Owner: t.ticket.Owner, Needs: t.needs, FailingSince: t.failingSince, IsLast: true}
+		run.Delivery = &durablekeys.Delivery{Group: t.group, Key: t.Key, IsBound: t.ticket.IsBound, Owner: t.ticket.Owner, FailingSince: t.failingSince, IsLast: true}
 	}
 	if err := t.cfg.Sender.SendTurn(ctx, run); err != nil {
 		return nil, err
@@ -223,6 +226,7 @@ func (t *turn) commit(ctx context.Context, view *entries.View, reply *turnjson.R
 		}
 	}
 	defer t.noteResponses(reply.Respond) // after a refused commit, the calls only read in vain
+	defer t.notePublication(&reply.Effects)
 
 	return blameReply(t.apply(ctx, func(shard entries.Shard, now time.Time) (entries.Result, error) {
 		if owner := entries.OwnerOf(t.cfg.Cluster.State(), t.group, t.Key); owner != nil && !owner.Turns {

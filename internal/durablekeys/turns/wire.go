@@ -40,7 +40,14 @@ type request struct {
 	// deadline ends the wait for a late response.
 	deadline time.Time
 
-	watch *clientWatch // at the entry
+	// listener is the ID of one that it opens, or whose frame of a number it brings. A frame names the ID of its data.
+	listener        string
+	frame, keyspace uint64
+
+	// Only the entry has these. Each call may wait in the key's queue for wait, which is also how long after the deadline one may begin.
+	watch          *clientWatch
+	service        *fsm.Service
+	wait, patience time.Duration
 }
 
 func appendTexts(b []byte, texts ...string) []byte {
@@ -73,7 +80,8 @@ func (r *request) encode() []byte {
 	b = appendTexts(b, r.group, r.key, r.id, r.receipt.Name, r.receipt.Fingerprint)
 	b = appendNumbers(b, r.receipt.Number, uint64(r.receipt.Keep), uint64(r.startBy.UnixMilli()))
 	b = replica.AppendText(b, r.fields)
-	return appendNumbers(appendTexts(b, r.receipt.OtherFingerprint), numberOf(r.mayOmitReceipt), r.ticket, uint64(r.deadline.UnixMilli()))
+	b = appendNumbers(appendTexts(b, r.receipt.OtherFingerprint), numberOf(r.mayOmitReceipt), r.ticket, uint64(r.deadline.UnixMilli()))
+	return appendNumbers(appendTexts(b, r.listener), r.frame, r.keyspace)
 }
 
 func (r *request) encodeWithdrawal() []byte {
@@ -88,6 +96,7 @@ func readRequest(in *replica.Reader) *request {
 	if len(in.B) > 0 { // release 0.7.0 ends here
 		r.receipt.OtherFingerprint, r.mayOmitReceipt, r.ticket = readText(in), in.Uint() != 0, in.Uint()
 		r.deadline = readTime(in)
+		r.listener, r.frame, r.keyspace = readText(in), in.Uint(), in.Uint()
 	}
 	return r
 }
@@ -145,6 +154,9 @@ type answer struct {
 	omitsReceipt bool
 	// isAccepted says that the request's deferral is committed. A response beside it is final, whatever its status.
 	isAccepted bool
+	// opened and keyspace are those of an [Opening].
+	opened   durablekeys.Cursor
+	keyspace uint64
 	// isReleased, delivered and crashed are those of an [entries.BatchOutcome]. They count beside an error too.
 	isReleased bool
 	delivered  int
@@ -161,7 +173,8 @@ func (a *answer) encode() []byte {
 	}
 
 	b := appendNumbers(make([]byte, 0, 16+len(failure)+len(a.response)), numberOf(a.isReleased), uint64(a.delivered))
-	return appendNumbers(replica.AppendText(replica.AppendText(b, failure), a.response), uint64(a.crashed), numberOf(a.omitsReceipt), numberOf(a.isAccepted))
+	b = appendNumbers(replica.AppendText(replica.AppendText(b, failure), a.response), uint64(a.crashed), numberOf(a.omitsReceipt), numberOf(a.isAccepted))
+	return appendNumbers(b, a.opened.Number, a.opened.ID, a.keyspace)
 }
 
 // answerOf decodes the result of a call.
@@ -181,6 +194,7 @@ func answerOf(raw []byte, err error) answer {
 	if len(in.B) > 0 { // release 0.7.0 ends here
 		a.omitsReceipt = in.Uint() != 0
 		a.isAccepted = in.Uint() != 0
+		a.opened, a.keyspace = durablekeys.Cursor{Number: in.Uint(), ID: in.Uint()}, in.Uint()
 	}
 
 	if in.Bad {

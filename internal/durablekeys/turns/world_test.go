@@ -20,6 +20,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys/listeners"
 	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
@@ -48,6 +49,7 @@ type world struct {
 	runs []turn
 	// outcomes are what the runners have reported.
 	outcomes []turns.Outcome
+	sockets  []*socket
 }
 
 type node struct {
@@ -56,6 +58,7 @@ type node struct {
 	scheduler *scheduler.Scheduler
 	stop      func()
 	queue     *scheduler.Queue
+	listeners *listeners.Client
 }
 
 func withWorld(t *testing.T, test func(*testing.T, *world)) { withVersion(t, true, test) }
@@ -79,7 +82,7 @@ func withCluster(t *testing.T, level int, hasTurns bool, test func(*testing.T, *
 		w.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))
 		template := fsm.Template{Name: "web", Driver: "process", Command: fsm.SampleCommand, Turns: hasTurns}
 		if hasTurns && level >= fsm.LevelProducts {
-			template.Handles = []string{fsm.HandlesTasks}
+			template.Handles = []string{fsm.HandlesTasks, fsm.HandlesListeners}
 		}
 		w.Must(fsm.PutTemplate{Template: template})
 		w.Must(fsm.ApplyDescriptions{
@@ -104,6 +107,8 @@ func (w *world) start(name string, disk *storetest.Disk) {
 	n := w.Start(name, disk)
 	keys, queue := n.Store.Turns(), scheduler.NewQueue(n, name)
 	cfg := turns.Config{Cluster: n, Queue: queue, Store: keys, Caller: lossyCaller{keys, w}, Nodes: keys, Sender: w, Alarms: n.Store.DurableKeys(), Observe: w.observe}
+	hub := listeners.NewHub(listeners.Config{Node: name, Cluster: n, Store: keys, Caller: cfg.Caller})
+	cfg.Audience = hub
 	runner := turns.NewRunner(cfg)
 	keys.HandleTurns(runner.Serve)
 	s := scheduler.New(scheduler.Config{Store: cfg.Alarms, Queue: queue, Kinds: append(runner.Kinds(), repairerOf(n).Kind()), Log: slog.New(slog.DiscardHandler)})
@@ -111,11 +116,13 @@ func (w *world) start(name string, disk *storetest.Disk) {
 	ctx, cancel := context.WithCancel(w.t.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() { s.Run(ctx) })
+	wg.Go(func() { hub.Run(ctx) })
 	stop := func() {
 		cancel()
 		wg.Wait()
 	}
-	w.nodes[name] = &node{turns.NewClient(n, cfg.Caller), runner, s, stop, queue}
+	client := turns.NewClient(n, cfg.Caller)
+	w.nodes[name] = &node{client, runner, s, stop, queue, listeners.NewClient(n, client)}
 }
 
 // addOwner starts the instance i2, and waits until it owns keys.
@@ -131,6 +138,13 @@ func (w *world) addOwner() {
 }
 
 func (w *world) stopAll() {
+	for _, s := range w.sockets {
+		s.Close(durablekeys.NodeStopping)
+	}
+	if len(w.sockets) > 0 {
+		pass(time.Minute)
+	}
+
 	for _, n := range w.nodes {
 		n.stop()
 	}
@@ -177,6 +191,7 @@ type state struct {
 	Requests int      `json:"requests"`
 	Alarms   int      `json:"alarms"`
 	Messages []string `json:"messages"`
+	Closings int      `json:"closings,omitempty"`
 	// Results has the error of each result, or else its JSON.
 	Results []string `json:"results,omitempty"`
 }
@@ -195,7 +210,7 @@ func (w *world) runUsual(ctx context.Context, run *durablekeys.Run) error {
 		w.t.Errorf("the turn %s: %v", run.JSON, err)
 	}
 	run.Handles = w.handlesOf(run.Key)
-	if d := run.Delivery; d != nil && d.Needs == fsm.HandlesTasks && w.lacksTasks.Load() {
+	if run.Needs == fsm.HandlesTasks && w.lacksTasks.Load() {
 		return fsm.Errorf(durablekeys.Unhandled, "", "", "the version does not handle tasks")
 	}
 
@@ -205,7 +220,7 @@ func (w *world) runUsual(ctx context.Context, run *durablekeys.Run) error {
 
 	if isTask(t) && !bodyOf(t).Until.IsZero() {
 		async.Sleep(ctx, bodyOf(t).Until.Sub(w.Now()))
-	} else if before := w.before.Load(); before != nil {
+	} else if before := w.before.Load(); before != nil && t.Kind != "open" { // which only prepares a closing turn
 		if err := (*before)(ctx, t); err != nil {
 			return err
 		}
@@ -225,11 +240,13 @@ func replyTo(t turn) map[string]any {
 	switch {
 	case t.Kind == "alarm":
 		s.Alarms++
+	case t.Kind == "close":
+		s.Closings++
 	case t.Kind == "result":
 		s.Results = append(s.Results, cmp.Or(t.Error, string(t.Result)))
 	case t.Kind == "message":
 		s.Messages = append(s.Messages, strings.Trim(string(t.Body), `"`))
-	case t.Method == "GET":
+	case t.Method == "GET" && t.Kind == "request":
 		return map[string]any{"body": s}
 	default:
 		s.Requests++
