@@ -127,7 +127,7 @@ func (c *Client) send(ctx context.Context, r *request, client durablekeys.Client
 
 	var h history
 	a := c.repeat(ctx, r, &h)
-	a.response, a.err = h.outcome(a, r.receipt.Name != "" || r.frame != 0)
+	a.response, a.err = h.outcome(a, r.receipt.Name != "")
 	c.noteEnd(r, h.isAccepted, a.response, a.err)
 	return a
 }

@@ -56,7 +56,8 @@ func (c *Client) Open(ctx context.Context, group, key string, head []byte, clien
 	return a.response, &Opening{Group: group, Key: key, ID: r.id, Keyspace: a.keyspace, Cursor: a.opened}, nil
 }
 
-// TakeFrame runs the turn of a listener's numberth frame. Its error has the kind Moved if the listener has ended.
+// TakeFrame runs the turn of a listener's numberth frame. Its error has the kind Moved if the listener has ended. After any error
+// the frame may have taken effect, and its number makes a repeat safe.
 func (c *Client) TakeFrame(ctx context.Context, o *Opening, number uint64, f durablekeys.Frame, client durablekeys.Client) error {
 	r, err := c.newRequest(o.Group, o.Key)
 	if err != nil {
