@@ -81,9 +81,9 @@ func (h *Hub) servePoll(ctx context.Context, p *poll) (news, error) {
 	timer := time.NewTimer(pollWait)
 	defer timer.Stop()
 	for {
-		keys, isNudged := h.subs.takeWoken(s)
+		keys, mustReturn := h.subs.takeWoken(s, p)
 		updates, err := h.look(ctx, p, s, keys)
-		if err != nil || len(updates) > 0 || p.IsFull || isNudged {
+		if err != nil || len(updates) > 0 || mustReturn {
 			return news{Updates: updates}, err
 		}
 

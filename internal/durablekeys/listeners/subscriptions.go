@@ -144,14 +144,19 @@ func (all *subscriptions) show(k keyID, p progress) {
 	}
 }
 
-// takeWoken returns the keys that may have news, in a random order, and whether the poller has been nudged.
-func (all *subscriptions) takeWoken(s *subscription) (keys []string, isNudged bool) {
+// takeWoken returns the keys that may have news for a poll, in a random order, and whether that poll must not wait.
+func (all *subscriptions) takeWoken(s *subscription, p *poll) (keys []string, mustReturn bool) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 
-	keys, isNudged = slices.Collect(maps.Keys(s.woken)), s.isNudged
+	if p.Number != s.number { // its entry has given up on it, so the news and the signal belong to a later poll
+		s.notify()
+		return nil, true
+	}
+
+	keys, mustReturn = slices.Collect(maps.Keys(s.woken)), p.IsFull || s.isNudged
 	s.woken, s.isNudged = map[string]bool{}, false
-	return keys, isNudged
+	return keys, mustReturn
 }
 
 // takeKey returns a key's cursors, and takes its progress.

@@ -2,10 +2,12 @@ package turns_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 )
 
 // The loss of a machine can take both a key's leader and its owner.
@@ -23,6 +25,43 @@ func TestAFrameOutlastsALostAnswerAndThenAMissingOwner(t *testing.T) {
 
 		s.mustSay(publishes("1"))
 		pass(time.Second)
+		s.want("", "1")
+	})
+}
+
+type keyCaller func(ctx context.Context, group, key string, call []byte) ([]byte, error)
+
+func (f keyCaller) CallLeader(ctx context.Context, group, key string, call []byte) ([]byte, error) {
+	return f(ctx, group, key, call)
+}
+
+// interceptPolls passes those calls of an entry that are no turns through a function.
+func (w *world) interceptPolls(entry string, intercept func(send func() ([]byte, error)) ([]byte, error)) {
+	direct := w.Nodes()[entry].Store.Turns()
+	w.nodes[entry].client.Redirect(keyCaller(func(ctx context.Context, group, key string, call []byte) ([]byte, error) {
+		if call[0] != turns.CallsAudience {
+			return direct.CallLeader(ctx, group, key, call)
+		}
+		return intercept(func() ([]byte, error) { return direct.CallLeader(w.t.Context(), group, key, call) })
+	}))
+}
+
+func TestAnAbandonedPollDelaysNoPublication(t *testing.T) {
+	withChat(t, func(_ *testing.T, w *world, _ *chat) {
+		var polls atomic.Int64
+		w.interceptPolls(w.follower("a"), func(send func() ([]byte, error)) ([]byte, error) {
+			if polls.Add(1) != 2 { // the first is a full one, which does not wait
+				return send()
+			}
+			go func() { _, _ = send() }()
+			pass(time.Millisecond)
+			return nil, fsm.Errorf(fsm.UnknownOutcome, "", "", "abandoned")
+		})
+
+		s := w.open("a")
+		pass(100 * time.Millisecond)
+		w.publish("a", "1")
+		pass(100 * time.Millisecond)
 		s.want("", "1")
 	})
 }
