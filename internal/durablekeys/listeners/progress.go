@@ -33,6 +33,8 @@ type relay struct {
 	waiting   [][]byte
 	bytes     int
 	isSending bool
+	// isFinished drops the frames of a run that goes on without its caller, as when the node stops.
+	isFinished bool
 }
 
 // Relay implements [turns.Audience].
@@ -43,9 +45,18 @@ func (h *Hub) Relay(ctx context.Context, group string, keyspace uint64, run entr
 	finish = func() {
 		defer cancel()
 		defer time.AfterFunc(lastProgressWait, cancel).Stop()
-		r.sender.Wait()
+		r.finish()
 	}
 	return func(frame []byte) { r.show(ctx, frame) }, finish
+}
+
+// finish waits until the frames so far have been sent.
+func (r *relay) finish() {
+	r.mu.Lock()
+	r.isFinished = true
+	r.mu.Unlock()
+
+	r.sender.Wait()
 }
 
 // show drops a frame while too many are waiting.
@@ -53,10 +64,12 @@ func (r *relay) show(ctx context.Context, frame []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if r.bytes < maxProgress {
-		r.waiting = append(r.waiting, frame)
-		r.bytes += len(frame)
+	if r.isFinished || r.bytes >= maxProgress {
+		return
 	}
+
+	r.waiting = append(r.waiting, frame)
+	r.bytes += len(frame)
 	if !r.isSending {
 		r.isSending = true
 		r.sender.Go(func() { r.send(ctx) })
