@@ -25,8 +25,6 @@ const (
 	// maxFeedBytes bounds a key's publications, each of which counts with its name and publicationOverhead.
 	maxFeedBytes        = 4 << 20
 	publicationOverhead = 128
-	// maxTrimmed is how many publications one transaction deletes to keep that bound.
-	maxTrimmed = 64
 )
 
 // feed is the record of a key's listeners and publications.
@@ -101,21 +99,21 @@ func (f *feed) next() durablekeys.Cursor {
 	return durablekeys.Cursor{Number: f.last.Number + 1, ID: rand.Uint64() | 1}
 }
 
-// trim deletes the oldest publications while the feed has too many bytes.
+// trim deletes the oldest publications while the feed has too many bytes, within a budget.
 func (f *feed) trim() {
 	if f.bytes <= maxFeedBytes {
 		return
 	}
 
-	prefix, trimmed := f.k.publicationPrefix(), 0
+	var b budget
+	prefix := f.k.publicationPrefix()
 	f.k.shard.Scan(prefix, prefix, func(name, stored string) bool {
 		if len(stored) >= publicationStart && f.bytes-order.Uint64([]byte(stored[16:publicationStart])) <= maxFeedBytes {
 			return false
 		}
 
 		f.k.shard.Delete(name)
-		trimmed++
-		return trimmed < maxTrimmed
+		return b.spend(name)
 	})
 }
 
