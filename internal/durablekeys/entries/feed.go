@@ -25,6 +25,8 @@ const (
 	// maxFeedBytes bounds a key's publications, each of which counts with its name and publicationOverhead.
 	maxFeedBytes        = 4 << 20
 	publicationOverhead = 128
+	// frameOverhead is what a frame takes in the response to a poll, beside its bytes.
+	frameOverhead = 32
 )
 
 // feed is the record of a key's listeners and publications.
@@ -158,7 +160,7 @@ func (k *key) publicationAfter(c durablekeys.Cursor) (p durablekeys.Publication,
 	if in.Bad {
 		return durablekeys.Publication{}, 0
 	}
-	return p, len(b) + publicationOverhead
+	return p, len(b) + publicationOverhead + len(p.Frames)*frameOverhead
 }
 
 // ReadFeed returns the publications of a key after a cursor, until they have taken some bytes, and their size. hasGap says that

@@ -2,6 +2,8 @@ package turns_test
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -63,5 +65,36 @@ func TestAnAbandonedPollDelaysNoPublication(t *testing.T) {
 		w.publish("a", "1")
 		pass(100 * time.Millisecond)
 		s.want("", "1")
+	})
+}
+
+// A call between nodes may have 8 MiB. The entry would repeat a poll with a larger response until it closes all its listeners.
+func TestAPollForTinyFramesHasASmallResponse(t *testing.T) {
+	withChat(t, func(_ *testing.T, w *world, _ *chat) {
+		w.interceptPolls("n1", func(send func() ([]byte, error)) ([]byte, error) {
+			pass(time.Millisecond) // in which all listeners start
+			response, err := send()
+			if len(response) > 2<<20 {
+				w.t.Errorf("a response has %d bytes", len(response))
+			}
+			return response, err
+		})
+
+		var sockets []*socket
+		for range 5 {
+			s, _ := w.tryOpen("n1", "a", `{}`)
+			sockets = append(sockets, s)
+		}
+		for range 20 {
+			w.want(w.post("a", `{"publish": [`+strings.Repeat(`{"base64": "eA=="},`, 999)+`{"text": "x"}]}`), "200 ")
+		}
+
+		for _, s := range sockets {
+			s.listener.Start(s)
+		}
+		pass(time.Second)
+		for _, s := range sockets {
+			s.want("", slices.Repeat([]string{"x"}, 20_000)...)
+		}
 	})
 }
