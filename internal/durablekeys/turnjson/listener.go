@@ -168,13 +168,29 @@ func (r *Reply) FitListeners(handles []string, kind, listener string) error {
 	return nil
 }
 
-// ProgressOf returns the JSON in a line of a task's response, or nil if that is no object with only the member progress.
+// ProgressOf returns the JSON in a line of a task's response, or nil if that is too long, or no object with only the member progress.
 func ProgressOf(line []byte) []byte {
-	var only struct{ Progress json.RawMessage }
-	if len(line) > durablekeys.MaxFrame || !utf8.Valid(line) || json.Unmarshal(line, &only) != nil || only.Progress == nil {
+	if len(line) > durablekeys.MaxFrame {
 		return nil
 	}
-	return onlyMember(bytes.TrimSpace(line))
+	return progressIn(line)
+}
+
+func progressIn(line []byte) []byte {
+	var only struct{ Progress json.RawMessage }
+	line = bytes.TrimSpace(withoutMark(line))
+	if !utf8.Valid(line) || json.Unmarshal(line, &only) != nil || only.Progress == nil {
+		return nil
+	}
+	return onlyMember(line)
+}
+
+// blameProgress replaces the error of a task's reply that begins with progress which was not passed on.
+func blameProgress(reply []byte, err error) error {
+	if line, _, _ := bytes.Cut(reply, []byte("\n")); progressIn(line) == nil {
+		return err
+	}
+	return fmt.Errorf("a line of progress may have at most %d bytes, and a line break and the reply must follow it", durablekeys.MaxFrame)
 }
 
 // ProgressFrame returns what listeners get for a run's numberth line of progress.

@@ -71,11 +71,24 @@ func TestOnlyAVersionWithListenersMayPublish(t *testing.T) {
 
 func TestWhichLinesAreProgress(t *testing.T) {
 	for line, want := range map[string]string{
-		`{"progress": "a"}` + "\r\n": `"a"`, ` {"progress":{"n":[1]}}`: `{"n":[1]}`, `{"progress": null}`: "null",
+		`{"progress": "a"}` + "\r\n": `"a"`, ` {"progress":{"n":[1]}}`: `{"n":[1]}`, `{"progress": null}`: "null", "\uFEFF" + `{"progress": 1}`: "1",
 		`{"progress": 1, "result": 2}`: "", `{"result": 2}`: "", `{"progress": `: "", `[1]`: "", `null`: "", "{\"progress\": \"\xff\"}": "",
 	} {
 		if got := string(turnjson.ProgressOf([]byte(line))); got != want {
 			t.Errorf("%q has the progress %q, want %q", line, got, want)
+		}
+	}
+}
+
+func TestProgressPastItsLimitHasAClearError(t *testing.T) {
+	long := `{"progress": "` + strings.Repeat("x", durablekeys.MaxFrame) + `"}` + "\n"
+	if turnjson.ProgressOf([]byte(long)) != nil {
+		t.Error("the line is passed on")
+	}
+
+	for _, reply := range []string{long + `{"result": 1}`, `{"progress": 1}`} {
+		if _, err := turnjson.ParseTaskReply([]byte(reply)); err == nil || !strings.Contains(err.Error(), "a line of progress may have at most 262144 bytes") {
+			t.Errorf("%.20s: got %v", reply, err)
 		}
 	}
 }

@@ -143,7 +143,7 @@ func (r *Reply) FitTasks(handles []string, onlyReads bool) error {
 func ParseTaskReply(text []byte) (*Reply, error) {
 	r, err := ParseReply(text, durablekeys.MaxStoredResponse)
 	if err != nil {
-		return nil, err
+		return nil, blameProgress(text, err)
 	}
 	if isZero(r.Attachment) {
 		r.Attachment = nil
