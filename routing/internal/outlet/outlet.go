@@ -16,6 +16,8 @@ import (
 const (
 	// MaxQueue is how many bytes may wait for one client. One poll can bring a turn's largest publication, and a little more.
 	MaxQueue = 4 << 20
+	// itemBytes is what a queued frame takes beside its bytes. A pong has only two of those.
+	itemBytes = 32
 	// freeQueue is the part of a queue that is not charged.
 	freeQueue = 4 << 10
 	// maxWrite is up to how many bytes small frames are joined.
@@ -128,7 +130,7 @@ func (o *Outlet) abort() {
 // push queues bytes. The caller has the lock.
 func (o *Outlet) push(b []byte) {
 	o.queue = append(o.queue, b)
-	o.resize(len(b))
+	o.resize(len(b) + itemBytes)
 	if !o.isWriting {
 		o.isWriting = true
 		go o.write(o.to)
@@ -185,12 +187,13 @@ func (o *Outlet) take(written int) []byte {
 
 	clear(o.queue[:count])
 	o.queue = o.queue[count:]
+	o.resize(-count * itemBytes)
 	return next
 }
 
 func sizeOf(queue [][]byte) (size int) {
 	for _, b := range queue {
-		size += len(b)
+		size += len(b) + itemBytes
 	}
 	return size
 }
