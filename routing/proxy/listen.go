@@ -117,6 +117,7 @@ func (l *keyListener) serve(response []byte) durablekeys.Reason {
 	x.w.visit.t.stats.inflight.Add(-1)
 	defer x.w.visit.t.stats.inflight.Add(1)
 
+	x.boundOwnSocket()
 	var o *outlet.Outlet
 	var run func()
 	switch stream, _ := x.to.(*h2stream); {

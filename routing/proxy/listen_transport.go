@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/routing/internal/budget"
 	"github.com/pacelinehq/paceline/routing/internal/outlet"
 )
 
@@ -32,7 +33,6 @@ func (l *listenerConn) begin(head *http1.Response) []byte {
 	w.reader.Release()
 
 	c.claim.Set(c.ownCost().Plus(memory(listenerBytes + int64(c.headSize))))
-	c.boundOwnSocket()
 	return out
 }
 
@@ -80,6 +80,8 @@ type listenerStream struct {
 
 // beginListenerStream sends the head of an event stream. An error shows in the next write.
 func beginListenerStream(s *h2stream, head *http1.Response, stall time.Duration) listenerStream {
+	s.w.claim.Give(budget.Cost{Files: 1}) // it has no connection to an instance
+
 	s.copyFields(head)
 	s.w.setHSTS(s.rw.Header())
 	s.answered = true
