@@ -104,6 +104,9 @@ func dropsOrigin(before, after []string) bool {
 // serve sends the response that has accepted the listener, and returns why the connection has ended.
 func (l *keyListener) serve(response []byte) durablekeys.Reason {
 	x := l.x
+	endStream := x.session.beginStream()
+	defer endStream()
+
 	head, first, err := l.splitResponse(response)
 	if err != nil {
 		x.err = err
@@ -166,6 +169,9 @@ func (l *keyListener) splitResponse(response []byte) (head *http1.Response, firs
 	}
 	head.Reason = []byte(http.StatusText(head.Status))
 	l.x.applyOwnHeaders(head)
+	if s := &l.x.session; s.seal || s.hasPending {
+		s.setCookie(head)
+	}
 	return head, first, nil
 }
 

@@ -2,6 +2,7 @@ package proxy_test
 
 import (
 	"net/http"
+	"slices"
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -44,4 +45,15 @@ func TestIdleListenersAreNoDemandAndTakeOnlyTheirConnections(t *testing.T) {
 		h2.CloseIdleConnections()
 		return f.p.Used() == budget.Cost{}
 	})
+}
+
+func TestAListenerRenewsItsSessionAsAnyStreamDoes(t *testing.T) {
+	f := newListenFleet(t, fsm.Service{Stickiness: fsm.Stickiness{Strategy: fsm.StickyShared}})
+	page := f.ask(getOf("/lots/a"))
+	response, _ := f.stream(t, &http.Transport{}, page.Cookies()...)
+
+	isRenewed := func(c *http.Cookie) bool { return c.Name == "paceline" && c.MaxAge > 0 }
+	if !slices.ContainsFunc(response.Cookies(), isRenewed) {
+		t.Errorf("the page has set %v, and the stream %v", page.Cookies(), response.Cookies())
+	}
 }
