@@ -62,6 +62,9 @@ func (x *exchange) listen() (again, isDone bool) {
 	l.listener = listener
 	why := l.serve(response)
 	x.reason = "the listener was closed: " + string(why)
+	if l.conn != nil {
+		l.conn.closeWrite() // the client reconnects only after that, and End takes long in an outage
+	}
 	listener.End(x.p.life, why)
 	return false, true
 }

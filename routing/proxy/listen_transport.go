@@ -45,6 +45,13 @@ func (l *listenerConn) Write(b []byte) (int, error) {
 // Abort implements [outlet.Transport].
 func (l *listenerConn) Abort() { _ = l.conn.nc.Close() }
 
+// closeWrite ends the server's direction.
+func (l *listenerConn) closeWrite() {
+	if half, canClose := l.conn.Conn.(closeWriter); canClose {
+		_ = half.CloseWrite()
+	}
+}
+
 // ReadWithin implements [outlet.Socket].
 func (l *listenerConn) ReadWithin(b []byte, wait time.Duration) (int, error) {
 	if len(l.early) > 0 {

@@ -1,11 +1,13 @@
 package proxy_test
 
 import (
+	"io"
 	"net/http"
 	"slices"
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/routing/internal/budget"
 )
 
@@ -56,4 +58,17 @@ func TestAListenerRenewsItsSessionAsAnyStreamDoes(t *testing.T) {
 	if !slices.ContainsFunc(response.Cookies(), isRenewed) {
 		t.Errorf("the page has set %v, and the stream %v", page.Cookies(), response.Cookies())
 	}
+}
+
+func TestAConnectionEndsBeforeItsKeyLearnsOfThat(t *testing.T) {
+	f := newListenFleet(t, fsm.Service{})
+	c := f.begin(getOf("/lots/a", "Accept: text/event-stream"))
+	l := <-f.opened
+	l.ended <- "" // End now waits, as in an outage
+
+	l.to.Close(durablekeys.Lost)
+	if _, err := io.ReadAll(c.r); err != nil {
+		t.Error(err)
+	}
+	<-l.ended
 }
