@@ -1,9 +1,11 @@
 package entries_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 )
@@ -34,4 +36,31 @@ func TestLargePublicationsDisplaceManySmallOnes(t *testing.T) {
 	if stored > 4<<20 || stored < 2<<20 {
 		t.Errorf("the feed has %d bytes", stored)
 	}
+}
+
+func TestAListenerCountsTowardsItsKeysLimitUntilItsClosingTurn(t *testing.T) {
+	s := newShard(t)
+	for n := range durablekeys.MaxListeners {
+		s.mustTake(openingOf(fmt.Sprint(n)), entries.Effects{Accepts: true})
+	}
+	wantRefusal := func() {
+		t.Helper()
+		turn := openingOf("last")
+		if _, err := turn.Begin(s, nil, s.now); fsm.KindOf(err) != fsm.Exhausted { // so its program does not run
+			t.Fatalf("a further opening has got %v", err)
+		}
+	}
+	wantRefusal()
+	s.mustTake(entries.Turn{Key: "b", Opens: "other"}, entries.Effects{Accepts: true})
+
+	s.mustTake(entries.Turn{Key: "a"}, entries.Effects{Close: []string{"7"}})
+	wantRefusal()
+
+	ended, _, err := entries.ReadClosing(s, "a", "7", s.now)
+	if ended == nil {
+		t.Fatalf("it has no closing turn: %v", err)
+	}
+	s.mustTake(entries.Turn{Key: "a", Cause: ended}, entries.Effects{})
+	s.mustTake(openingOf("next"), entries.Effects{Accepts: true})
+	wantRefusal()
 }

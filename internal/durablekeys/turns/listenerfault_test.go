@@ -2,6 +2,7 @@ package turns_test
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -9,7 +10,12 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/listeners"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/sharding/store"
+	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
 
 // The loss of a machine can take both a key's leader and its owner.
@@ -95,6 +101,147 @@ func TestAPollForTinyFramesHasASmallResponse(t *testing.T) {
 		pass(time.Second)
 		for _, s := range sockets {
 			s.want("", slices.Repeat([]string{"x"}, 20_000)...)
+		}
+	})
+}
+
+func TestTheLargestPublicationArrives(t *testing.T) {
+	withChat(t, func(_ *testing.T, w *world, c *chat) {
+		s, text := w.open("a"), strings.Repeat("x", durablekeys.MaxFrame)
+		w.useProgram(repliesWith{c, fmt.Sprintf(`{"publish": [{"text": %[1]q}, {"text": %[1]q}, {"text": %[1]q}, {"text": %[1]q}], "text": %[1]q}`, text)})
+		s.mustSay(`{}`)
+		pass(time.Second)
+		s.want("", text, text, text, text, text)
+	})
+}
+
+// repliesWith has one reply to all frames.
+type repliesWith struct {
+	*chat
+	reply string
+}
+
+func (r repliesWith) SendTurn(ctx context.Context, run *durablekeys.Run) error {
+	if run.Kind != "" {
+		return r.chat.SendTurn(ctx, run)
+	}
+	run.Handles = r.w.handlesOf(run.Key)
+	_, err := run.Accept([]byte(r.reply))
+	return err
+}
+
+// backUp copies the data into a staged keyspace, with which restore replaces it.
+func (w *world) backUp() (restore func()) {
+	live, _ := w.State().DurableData(group)
+	staged := w.Must(fsm.StageKeyspace{Keyspace: *live, Attempt: "a", Replaces: live.ID, MinRevision: 1000}).Value.(*fsm.Keyspace)
+	pass(5 * time.Second)
+
+	s, ctx := w.Nodes()["n1"].Store, w.t.Context()
+	for n := range live.Shards {
+		if err := s.ReadShard(ctx, live, n, "", func(page []*store.Entry) error { return s.RestorePage(ctx, staged, n, 0, page) }); err != nil {
+			w.t.Fatal(err)
+		}
+	}
+	return func() {
+		w.Must(fsm.CommitBackup{Backup: "b", Attempt: "a", Keyspaces: 1, ClusterID: w.State().ClusterID()})
+	}
+}
+
+func TestARestoreClosesListenersAndRunsTheBackupsClosingTurns(t *testing.T) {
+	withChat(t, func(_ *testing.T, w *world, _ *chat) {
+		stays, leaves := w.openAt("n1", "a", `{"attachment": "stays"}`), w.openAt("n1", "a", `{"attachment": "leaves"}`)
+		idle := w.openAt("n2", "b", `{"attachment": "idle"}`) // the backup has its cursor
+		restore := w.backUp()
+
+		leaves.Close(durablekeys.ByClient)
+		later := w.openAt("n2", "a", `{"attachment": "later"}`)
+		pass(time.Second)
+		w.wantRoom("a", 2, `"leaves" client`)
+
+		restore()
+		go func() { _ = stays.say(`{}`) }()
+		pass(3 * time.Second)
+		for _, s := range []*socket{stays, later, idle} {
+			s.want(durablekeys.Gap)
+		}
+
+		pass(time.Minute)
+		w.wantRoom("a", 0, `"stays" gap`, `"leaves" lost`)
+		w.wantRoom("b", 0, `"idle" gap`)
+		w.want(strings.Join(w.room("a").Frames, " "), "")
+	})
+}
+
+// stopOwner stops an instance, and lets its keys move.
+func (w *world) stopOwner(id string) {
+	w.Must(fsm.StopInstances{Instances: []string{id}, Cause: "a test"})
+	w.Report(id, fsm.Stopped, "")
+	pass(2 * time.Minute)
+}
+
+// deploy replaces the only instance with one of a new version.
+func (w *world) deploy(old, next string, handles ...string) {
+	w.Must(fsm.AdvanceRollout{Group: group, Revision: fsm.AnyRevision, Term: fsmtest.Term, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+	g, _ := w.State().Groups.Get(group)
+	w.Must(fsm.PutTemplate{Template: fsm.Template{Name: next, Driver: "process", Command: fsm.SampleCommand, Turns: true, Handles: handles}})
+	w.Must(fsm.PutGroup{Group: fsm.Group{Name: group, Template: next, MaxSize: 2, Desired: 1, Service: g.Service}})
+	w.Run(group, next, "worker", "127.0.0.1:2"+next[1:], fsm.Healthy)
+	w.stopOwner(old)
+}
+
+func TestOnlyAVersionWithoutListenersClosesThem(t *testing.T) {
+	withChat(t, func(_ *testing.T, w *world, _ *chat) {
+		s := w.open("a")
+		w.deploy("i1", "i2", fsm.HandlesListeners)
+		s.mustSay(publishes("1"))
+		pass(time.Second)
+		s.want("", "1")
+
+		w.deploy("i2", "i3")
+		s.want(durablekeys.NoListeners, "1")
+		_, refusal := w.tryOpen("n1", "a", `{}`)
+		w.want(refusal, string(durablekeys.Unhandled))
+		pass(time.Hour)
+		w.wantRoom("a", 1)
+
+		w.deploy("i3", "i4", fsm.HandlesListeners)
+		pass(5 * time.Minute)
+		w.wantRoom("a", 0, "null version")
+
+		s = w.open("a")
+		w.stopOwner("i4") // as at size 0
+		s.want("")
+	})
+}
+
+// frozen is the cluster of a process that has been upgraded in place.
+type frozen struct {
+	*storetest.Node
+	state *fsm.State
+}
+
+func (f frozen) State() *fsm.State { return f.state }
+
+func TestARetiredProcessFollowsAReshardAndALostLeader(t *testing.T) {
+	withChat(t, func(_ *testing.T, w *world, _ *chat) {
+		successor := w.Nodes()["n1"]
+		retired := frozen{successor, w.State()}
+		w.nodes["n1"].listeners = listeners.NewClient(retired, turns.NewClient(retired, successor.Store.Turns()))
+
+		var sockets []*socket
+		for _, key := range numbers(8) {
+			sockets = append(sockets, w.openAt("n1", key, `{}`))
+		}
+		for n, change := range []func(){func() { w.Reshard(data, fsm.Layout{Shards: 7}) }, func() { w.kill("n2") }} {
+			change()
+			for _, s := range sockets {
+				s.mustSay(publishes(fmt.Sprint(n)))
+			}
+			pass(2 * time.Minute)
+		}
+
+		for _, s := range sockets {
+			s.want("", "0", "1")
 		}
 	})
 }
