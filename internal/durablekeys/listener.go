@@ -105,4 +105,6 @@ type Connection interface {
 type SharedFrame struct {
 	Frame
 	AsWebSocket, AsEvent []byte
+	// Receivers is how many connections share its memory; 0 for one.
+	Receivers int
 }

@@ -46,16 +46,19 @@ func (c *cohort) showProgress(list []progress) {
 }
 
 func (c *cohort) send(f durablekeys.AddressedFrame) {
-	shared := &durablekeys.SharedFrame{Frame: f.Frame}
-	if len(f.To) == 0 {
-		for _, l := range c.members {
-			l.to.Send(shared)
-		}
+	receivers := c.members
+	if len(f.To) > 0 {
+		receivers = map[string]*listener{}
 	}
 	for _, id := range f.To {
 		if l := c.members[id]; l != nil {
-			l.to.Send(shared)
+			receivers[id] = l
 		}
+	}
+
+	shared := &durablekeys.SharedFrame{Frame: f.Frame, Receivers: len(receivers)}
+	for _, l := range receivers {
+		l.to.Send(shared)
 	}
 }
 

@@ -103,12 +103,15 @@ type socket struct {
 	mu     sync.Mutex
 	frames []string
 	reason durablekeys.Reason
+	// receivers has those of each frame.
+	receivers []int
 }
 
 func (s *socket) Send(f *durablekeys.SharedFrame) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.frames = append(s.frames, string(f.Data))
+	s.receivers = append(s.receivers, f.Receivers)
 }
 
 func (s *socket) Close(why durablekeys.Reason) {

@@ -245,3 +245,19 @@ func TestARetiredProcessFollowsAReshardAndALostLeader(t *testing.T) {
 		}
 	})
 }
+
+func TestAFrameCountsItsReceiversAtOneNode(t *testing.T) {
+	withChat(t, func(_ *testing.T, w *world, _ *chat) {
+		s := w.openAt("n1", "a", `{}`)
+		for _, entry := range []string{"n1", "n2", "n1"} {
+			w.openAt(entry, "a", `{}`)
+		}
+		pass(time.Second)
+
+		ids := w.room("a").Present
+		s.mustSay(fmt.Sprintf(`{"publish": [{"text": "all"}, {"text": "some", "to": [%q, %q, %q]}], "text": "own"}`, ids[0], ids[1], ids[2]))
+		pass(time.Second)
+		s.want("", "all", "some", "own")
+		w.want(fmt.Sprint(s.receivers), "[3 2 1]")
+	})
+}

@@ -5,7 +5,6 @@
 package outlet
 
 import (
-	"bytes"
 	"sync"
 	"time"
 
@@ -42,6 +41,12 @@ type protocol interface {
 	closing(why durablekeys.Reason) []byte
 }
 
+// item is a frame in a queue. share is the part of its bytes that the outlet is charged with, because others have them too.
+type item struct {
+	b     []byte
+	share int
+}
+
 // Outlet implements [durablekeys.Connection] and [durablekeys.Client].
 type Outlet struct {
 	protocol protocol
@@ -50,11 +55,13 @@ type Outlet struct {
 	// flushed is closed after the last write.
 	flushed chan struct{}
 
-	mu    sync.Mutex
-	queue [][]byte
-	// bytes counts the queue and the write under way.
-	bytes     int
+	mu sync.Mutex
+	// queue begins with the items of the write under way, which taken counts.
+	queue     []item
+	taken     int
 	isWriting bool
+	// bytes is the size of the queue, and cost that of its shares.
+	bytes, cost int
 	// reason is "" until it is closed. deadline then aborts the transport.
 	reason   durablekeys.Reason
 	deadline *time.Timer
@@ -65,21 +72,27 @@ func newOutlet(p protocol, to Transport, claim *budget.Claim) *Outlet {
 }
 
 // Send implements [durablekeys.Connection].
-func (o *Outlet) Send(f *durablekeys.SharedFrame) { o.SendRaw(o.protocol.frame(f)) }
+func (o *Outlet) Send(f *durablekeys.SharedFrame) {
+	b := o.protocol.frame(f)
+	o.send(item{b, len(b) / max(1, f.Receivers)})
+}
 
-// SendRaw queues bytes, which must not change afterwards. It closes an outlet whose queue is full.
-func (o *Outlet) SendRaw(b []byte) {
+// SendRaw queues bytes, which must not change afterwards.
+func (o *Outlet) SendRaw(b []byte) { o.send(item{b, len(b)}) }
+
+// send closes an outlet whose queue is full.
+func (o *Outlet) send(i item) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
 	switch {
 	case o.reason != "":
-	case o.bytes+len(b) > MaxQueue:
-		o.resize(-sizeOf(o.queue))
-		o.queue = nil
+	case o.bytes+len(i.b) > MaxQueue:
+		o.release(o.queue[o.taken:])
+		o.queue = o.queue[:o.taken]
 		o.closeWith(durablekeys.TooSlow, o.protocol.closing(durablekeys.TooSlow))
 	default:
-		o.push(b)
+		o.push(i)
 	}
 }
 
@@ -115,7 +128,7 @@ func (o *Outlet) Finish() {
 func (o *Outlet) closeWith(why durablekeys.Reason, last []byte) {
 	if o.reason == "" {
 		o.reason, o.deadline = why, time.AfterFunc(closeWait, o.abort)
-		o.push(last)
+		o.push(item{last, len(last)})
 	}
 }
 
@@ -127,20 +140,33 @@ func (o *Outlet) abort() {
 	}
 }
 
-// push queues bytes. The caller has the lock.
-func (o *Outlet) push(b []byte) {
-	o.queue = append(o.queue, b)
-	o.resize(len(b) + itemBytes)
+// push queues an item. The caller has the lock.
+func (o *Outlet) push(i item) {
+	o.queue = append(o.queue, i)
+	o.bytes += len(i.b) + itemBytes
+	o.setCost(o.cost + i.share + itemBytes)
+
 	if !o.isWriting {
 		o.isWriting = true
 		go o.write(o.to)
 	}
 }
 
-// resize changes the count of bytes, and their charge. The caller has the lock.
-func (o *Outlet) resize(by int) {
-	more := int64(max(0, o.bytes+by-freeQueue) - max(0, o.bytes-freeQueue))
-	o.bytes += by
+// release stops counting items that leave the queue. The caller has the lock.
+func (o *Outlet) release(items []item) {
+	cost := o.cost
+	for _, i := range items {
+		o.bytes -= len(i.b) + itemBytes
+		cost -= i.share + itemBytes
+	}
+	o.setCost(cost)
+	clear(items)
+}
+
+// setCost changes the queue's cost, and its charge. The caller has the lock.
+func (o *Outlet) setCost(cost int) {
+	more := int64(max(0, cost-freeQueue) - max(0, o.cost-freeQueue))
+	o.cost = cost
 	if more > 0 {
 		o.claim.Charge(budget.Cost{Bytes: more})
 	} else if more < 0 {
@@ -151,7 +177,7 @@ func (o *Outlet) resize(by int) {
 // write empties the queue. After an error it discards the rest.
 func (o *Outlet) write(to Transport) {
 	var err error
-	for b := o.take(0); b != nil; b = o.take(len(b)) {
+	for b := o.take(); b != nil; b = o.take() {
 		if err != nil {
 			continue
 		}
@@ -162,12 +188,13 @@ func (o *Outlet) write(to Transport) {
 	}
 }
 
-// take counts some bytes as written, and returns the next ones. With nil, it ends the writer.
-func (o *Outlet) take(written int) []byte {
+// take drops the items of the last write, and returns the bytes of the next. With nil, it ends the writer.
+func (o *Outlet) take() []byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	o.resize(-written)
+	o.release(o.queue[:o.taken])
+	o.queue, o.taken = o.queue[o.taken:], 0
 	if len(o.queue) == 0 {
 		o.queue, o.isWriting = nil, false
 		if o.reason != "" {
@@ -176,26 +203,24 @@ func (o *Outlet) take(written int) []byte {
 		return nil
 	}
 
-	count := 1
-	for size := len(o.queue[0]); count < len(o.queue) && size+len(o.queue[count]) <= maxWrite; count++ {
-		size += len(o.queue[count])
+	size := len(o.queue[0].b)
+	for o.taken = 1; o.taken < len(o.queue) && size+len(o.queue[o.taken].b) <= maxWrite; o.taken++ {
+		size += len(o.queue[o.taken].b)
 	}
-	next := o.queue[0]
-	if count > 1 {
-		next = bytes.Join(o.queue[:count], nil)
-	}
-
-	clear(o.queue[:count])
-	o.queue = o.queue[count:]
-	o.resize(-count * itemBytes)
-	return next
+	return join(o.queue[:o.taken], size)
 }
 
-func sizeOf(queue [][]byte) (size int) {
-	for _, b := range queue {
-		size += len(b) + itemBytes
+// join returns the bytes of some items, which have a size together.
+func join(items []item, size int) []byte {
+	if len(items) == 1 {
+		return items[0].b
 	}
-	return size
+
+	b := make([]byte, 0, size)
+	for _, i := range items {
+		b = append(b, i.b...)
+	}
+	return b
 }
 
 // reasonOf returns the reason for an error of a write.

@@ -136,3 +136,18 @@ func TestAClientThatIgnoresItsCloseFrameIsCutOff(t *testing.T) {
 		}
 	})
 }
+
+func TestAFrameIsChargedOnceForAllItsReceivers(t *testing.T) {
+	withWebSocket(t, func(s *served) {
+		frame := &durablekeys.SharedFrame{Frame: durablekeys.Frame{Data: make([]byte, 200_000)}, Receivers: 20}
+		for range 20 {
+			s.Send(frame)
+		}
+		if used := s.budget.Used().Bytes; used < 190_000 || used > 210_000 || s.HasLeft() {
+			s.t.Errorf("the budget is charged with %d bytes, and the reason is %q", used, s.Reason())
+		}
+
+		s.Send(frame) // the queue's own limit counts whole frames
+		s.wantEnd(durablekeys.TooSlow)
+	})
+}
