@@ -201,7 +201,7 @@ func TestOnlyAVersionWithoutListenersClosesThem(t *testing.T) {
 		s.want(durablekeys.NoListeners, "1")
 		_, refusal := w.tryOpen("n1", "a", `{}`)
 		w.want(refusal, string(durablekeys.Unhandled))
-		pass(time.Hour)
+		pass(5 * time.Minute)
 		w.wantRoom("a", 1)
 
 		w.deploy("i3", "i4", fsm.HandlesListeners)
@@ -229,7 +229,7 @@ func TestARetiredProcessFollowsAReshardAndALostLeader(t *testing.T) {
 		w.nodes["n1"].listeners = listeners.NewClient(retired, turns.NewClient(retired, successor.Store.Turns()))
 
 		var sockets []*socket
-		for _, key := range numbers(8) {
+		for _, key := range numbers(30) {
 			sockets = append(sockets, w.openAt("n1", key, `{}`))
 		}
 		for n, change := range []func(){func() { w.Reshard(data, fsm.Layout{Shards: 7}) }, func() { w.kill("n2") }} {
@@ -259,5 +259,24 @@ func TestAFrameCountsItsReceiversAtOneNode(t *testing.T) {
 		pass(time.Second)
 		s.want("", "all", "some", "own")
 		w.want(fmt.Sprint(s.receivers), "[3 2 1]")
+	})
+}
+
+// Its own polls still find its store, and would see no news for ever.
+func TestALeaderThatIsCutOffClosesItsOwnListeners(t *testing.T) {
+	withChat(t, func(_ *testing.T, w *world, _ *chat) {
+		leader := w.Nodes()[w.leader("a")]
+		cut, stays := w.openAt(w.leader("a"), "a", `{}`), w.open("a")
+		pass(time.Second)
+
+		leader.Cut.Store(w.State())
+		pass(45 * time.Second)
+		cut.want(durablekeys.Lost)
+		stays.mustSay(publishes("1"))
+
+		leader.Cut.Store(nil)
+		pass(time.Minute)
+		stays.want("", "1")
+		w.wantRoom("a", 1, "null lost")
 	})
 }
