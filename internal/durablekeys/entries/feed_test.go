@@ -29,7 +29,8 @@ func TestLargePublicationsDisplaceManySmallOnes(t *testing.T) {
 
 	stored := 0
 	for _, name := range s.names() {
-		if value, _ := s.Get(name); strings.HasPrefix(name, "x") {
+		if strings.HasPrefix(name, "x") {
+			value, _ := s.Get(name)
 			stored += len(value)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys/listeners"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
-	"github.com/pacelinehq/paceline/sharding/store"
+	"github.com/pacelinehq/paceline/sharding/replica"
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
 
@@ -138,7 +138,7 @@ func (w *world) backUp() (restore func()) {
 
 	s, ctx := w.Nodes()["n1"].Store, w.t.Context()
 	for n := range live.Shards {
-		if err := s.ReadShard(ctx, live, n, "", func(page []*store.Entry) error { return s.RestorePage(ctx, staged, n, 0, page) }); err != nil {
+		if err := s.ReadShard(ctx, live, n, "", func(page []*replica.Entry) error { return s.RestorePage(ctx, staged, n, 0, page) }); err != nil {
 			w.t.Fatal(err)
 		}
 	}
