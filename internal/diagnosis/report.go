@@ -54,6 +54,8 @@ type Report struct {
 	Messages map[string]Messages `json:"messages,omitempty"`
 	// Tasks has, by group, the tasks and results that are late or keep failing at the node.
 	Tasks map[string]Tasks `json:"tasks,omitempty"`
+	// Closings has, by group, the closing turns of listeners that keep failing at the node.
+	Closings map[string]Closings `json:"closings,omitempty"`
 	// PausedKeys counts, by group, the paused durable keys in the shards that the node leads.
 	PausedKeys map[string]int `json:"pausedKeys,omitempty"`
 	// LongQueues has, by group, the durable keys whose requests keep waiting at the node.

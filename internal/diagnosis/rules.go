@@ -123,6 +123,7 @@ var rules = []Rule{
 	{"alarms_late", warning, client.ProblemGroup, alarmsLate},
 	{"tasks_failing", problem, client.ProblemGroup, tasksFailing},
 	{"tasks_late", warning, client.ProblemGroup, tasksLate},
+	{"closing_turns_failing", problem, client.ProblemGroup, closingTurnsFailing},
 	{"key_queue_long", warning, client.ProblemGroup, keyQueueLong},
 	{"alarms_paused", warning, client.ProblemGroup, alarmsPaused},
 	{"keys_paused", warning, client.ProblemGroup, keysPaused},

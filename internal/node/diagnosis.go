@@ -96,7 +96,7 @@ func (n *Node) ownReport() diagnosis.Report {
 		FailingAlarms: failingAlarms, LateAlarms: lateAlarms, Messages: messages, Erasure: n.erasureBacklog(),
 		Instability: n.reportInstability(), Losses: n.reportLosses(), LostKeys: n.setAside.Losses(), Clients: n.instanceClients(), Owners: n.seenOwners(),
 		SlowReplicas: n.slowReplicas(), LongQueues: n.longQueues(), PausedKeys: n.pausedKeys(),
-		Tasks: n.troubledTasks(),
+		Tasks: n.troubledTasks(), Closings: n.troubledClosings(),
 	}
 }
 

@@ -51,7 +51,7 @@ func (n *Node) newStore() error {
 	n.turnClient = turns.NewClient(n.cluster, n.store.Turns())
 	n.keyListeners = listeners.NewClient(n.cluster, n.turnClient)
 	n.jobs = job.New(job.Config{Node: n.cfg.Name, Cluster: storeCluster{n.cluster}, Store: n.store})
-	return n.reg.Register(storeCollector{n.store})
+	return errors.Join(n.reg.Register(storeCollector{n.store}), n.reg.Register(listenerCollector{n.keyListeners}))
 }
 
 // lostIndexes implements [store.Config.LostLogs].

@@ -25,8 +25,8 @@ func (n *Node) troubledTasks() map[string]diagnosis.Tasks {
 		}
 
 		t := byGroup[topic.Group]
-		t.Failing += r.Failing - r.NoTasks
-		t.Unhandled += r.NoTasks
+		t.Failing += r.Failing - r.Unhandled
+		t.Unhandled += r.Unhandled
 		for _, example := range r.Examples {
 			t.Keys = append(t.Keys, []byte(example.Key))
 		}

@@ -80,7 +80,7 @@ type turnCollector struct {
 
 var (
 	turnsTotal = prometheus.NewDesc("paceline_turns_total",
-		"Turns that this node has run, by kind (request, message, alarm, task or result) and result: committed, read, replayed from a receipt, or failed.",
+		"Turns that this node has run, by kind (request, message, alarm, task, result, open, frame or close) and result: committed, read, replayed from a receipt, or failed.",
 		[]string{"group", "kind", "result"}, nil)
 	turnsWaiting  = prometheus.NewDesc("paceline_turns_waiting", "Turns that wait at this node for another turn of their key.", []string{"group"}, nil)
 	turnsDeferred = prometheus.NewDesc("paceline_turns_deferred", "Deferred requests whose clients wait at this node for a later turn's response.", []string{"group"}, nil)
@@ -106,7 +106,7 @@ func (turnCollector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		turnsTotal, turnsWaiting, turnsDeferred, alarmDeliveries, alarmsInFlight, alarmsFailing, alarmDelay,
 		messagesDelivered, messagesFailed, messagesFailing, messagesDuePairs, messagesDelay,
-		tasksRunning, tasksFailing, tasksDelay,
+		tasksRunning, tasksFailing, tasksDelay, closingsFailing,
 	} {
 		out <- d
 	}
@@ -147,6 +147,8 @@ func (c turnCollector) Collect(out chan<- prometheus.Metric) {
 		case durablekeys.KindResult:
 			gauge(tasksFailing, float64(r.Failing), topic.Group, topic.Kind)
 			gauge(tasksDelay, r.Delay.Seconds(), topic.Group, topic.Kind)
+		case durablekeys.KindClose:
+			gauge(closingsFailing, float64(r.Failing), topic.Group)
 		}
 	}
 	for group, n := range waiting {

@@ -49,8 +49,8 @@ type Report struct {
 	// Of that work, TimedOut counts that whose last delivery has timed out, and Moved that which another node delivers next.
 	// That node may count it too.
 	TimedOut, Moved int
-	// NoTasks counts that which waits for a version that handles tasks.
-	NoTasks int
+	// Unhandled counts the work that waits for a version that handles its kind.
+	Unhandled int
 }
 
 // Failing is work that keeps failing. Its keys are those of [entries.Due], and need not be UTF-8.
@@ -87,7 +87,7 @@ func (t *tally) record(job Job, r Result, took time.Duration, now time.Time) (is
 		return false
 	}
 
-	if f.Status != durablekeys.StatusNoTasks {
+	if !awaitsVersion(f.Status) {
 		t.failed++
 	}
 	if f.RetryIn == 0 { // it was a task's last attempt
@@ -95,7 +95,7 @@ func (t *tally) record(job Job, r Result, took time.Duration, now time.Time) (is
 	}
 
 	failsOften := f.Count >= keepsFailing || (job.Kind.IsTask && f.Count >= taskKeepsFailing)
-	isSerious := failsOften || f.Status == durablekeys.StatusTimedOut || f.Status == durablekeys.StatusNoTasks || took >= slowFailure
+	isSerious := failsOften || f.Status == durablekeys.StatusTimedOut || awaitsVersion(f.Status) || took >= slowFailure
 	if isSerious && len(t.failing) < maxTracked {
 		t.failing[job.id()] = Failing{Key: job.Key, ToGroup: job.ToGroup, To: job.To, Failure: *f, NextTry: now.Add(f.RetryIn)}
 	}
@@ -104,6 +104,11 @@ func (t *tally) record(job Job, r Result, took time.Duration, now time.Time) (is
 		t.warnedAt = now
 	}
 	return isNews
+}
+
+// awaitsVersion reports whether a status is that of work which was not sent, because its owner's version does not handle it.
+func awaitsVersion(status int) bool {
+	return status == durablekeys.StatusNoTasks || status == durablekeys.StatusNoListeners
 }
 
 // Reports returns one for each topic that this node has seen.
@@ -165,8 +170,8 @@ func (r *Report) addTally(t *tally, isLed func(key string) bool) {
 		if f.Status == durablekeys.StatusTimedOut {
 			r.TimedOut++
 		}
-		if f.Status == durablekeys.StatusNoTasks {
-			r.NoTasks++
+		if awaitsVersion(f.Status) {
+			r.Unhandled++
 		}
 		if !isLed(f.Key) {
 			r.Moved++

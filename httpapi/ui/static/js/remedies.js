@@ -184,7 +184,7 @@ const TABLE = [
   ['link_missing shard_route_broken', here(editGroup)],
   ['owners_lack_storage', here(onGroup(restart))],
   ['alarms_failing', here(link('Failing keys', '/ui/groups/SUBJECT/keys?failing=true'))],
-  ['tasks_failing', here(link('Failing keys', '/ui/groups/SUBJECT/keys?failing=true'))],
+  ['tasks_failing closing_turns_failing', here(link('Failing keys', '/ui/groups/SUBJECT/keys?failing=true'))],
   ['tasks_late', here(link('Keys', '/ui/groups/SUBJECT/keys'))],
   ['key_queue_long', here(link('Keys', '/ui/groups/SUBJECT/keys'))],
   ['alarms_late', here(link('Keys', '/ui/groups/SUBJECT/keys'))],
