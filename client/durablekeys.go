@@ -33,6 +33,8 @@ type DurableKey struct {
 	Deferred int `json:"deferred,omitempty"`
 	// Tasks is the number of its tasks whose results have not taken effect yet. The list of all keys omits it.
 	Tasks int `json:"tasks,omitempty"`
+	// Listeners is the number of its listeners, including those whose closing turns have not taken effect yet. The list of all keys omits it.
+	Listeners int `json:"listeners,omitempty"`
 	// Alarm is omitted if the key has none.
 	Alarm *DurableAlarm `json:"alarm,omitempty"`
 	// Paused is true if the messages to the key and its alarm wait for an operator. The list of all keys omits it.

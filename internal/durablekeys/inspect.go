@@ -22,9 +22,9 @@ type Summary struct {
 	// Count is the number of values, and Bytes the size of their names and JSON.
 	Count, Bytes int
 	Alarm        Alarm
-	// IsPaused and Tasks, which counts tasks and results, are not set by [Inspector.List].
-	IsPaused bool
-	Tasks    int
+	// The last three fields are not set by [Inspector.List]. Tasks includes results, and Listeners includes closing turns.
+	IsPaused         bool
+	Tasks, Listeners int
 }
 
 // Details is a key with the values that a [Query] has selected.

@@ -171,7 +171,7 @@ func (h *DurableHandlers) listFailing(ctx context.Context, group, prefix string,
 		if len(reported[key]) > 0 {
 			view.Outbox = &client.DurableOutbox{Failing: viewFailingMessages(reported[key])}
 		}
-		if details.Alarm.Failures > 0 || view.Outbox != nil || view.Tasks > 0 { // else its alarm has succeeded since the report
+		if details.Alarm.Failures > 0 || view.Outbox != nil || view.Tasks > 0 || view.Listeners > 0 { // else its alarm has succeeded since the report
 			add(key, view)
 			added++
 		}
@@ -179,12 +179,12 @@ func (h *DurableHandlers) listFailing(ctx context.Context, group, prefix string,
 	return false, nil
 }
 
-// reportedKeys returns the keys with failing alarms or tasks, and the senders of failing messages with those messages.
+// reportedKeys returns the keys with failing alarms, tasks or closing turns, and the senders of failing messages with those messages.
 func (h *DurableHandlers) reportedKeys(ctx context.Context, group string) map[string][]diagnosis.FailingMessage {
 	reported := map[string][]diagnosis.FailingMessage{}
 	reports := h.deps.Evidence(ctx).Reports
 	for _, report := range reports {
-		for _, key := range slices.Concat(report.FailingAlarms[group].Keys, report.Tasks[group].Keys) {
+		for _, key := range slices.Concat(report.FailingAlarms[group].Keys, report.Tasks[group].Keys, report.Closings[group].Keys) {
 			reported[string(key)] = nil
 		}
 	}
@@ -237,7 +237,7 @@ func (h *DurableHandlers) getDurableKey(ctx context.Context, c *api.Call, data *
 			return err
 		}
 	}
-	if out.Count == 0 && out.Alarm == nil && !out.Paused && out.Tasks == 0 && !c.Query.Flag("empty") {
+	if out.Count == 0 && out.Alarm == nil && !out.Paused && out.Tasks == 0 && out.Listeners == 0 && !c.Query.Flag("empty") {
 		return errEmptyKey(key, &out.DurableKey)
 	}
 
@@ -251,8 +251,11 @@ func (h *DurableHandlers) getDurableKey(ctx context.Context, c *api.Call, data *
 }
 
 func viewDurableKey(s durablekeys.Summary) client.DurableKey {
-	view := client.DurableKey{Key: s.Key, KeyBase64: base64UnlessText(s.Key), Revision: s.Revision, Count: s.Count, Bytes: s.Bytes, Paused: s.IsPaused, Tasks: s.Tasks}
-	if (s.IsPaused || s.Tasks > 0) && s.Count == 0 && s.Alarm.ID == 0 {
+	view := client.DurableKey{
+		Key: s.Key, KeyBase64: base64UnlessText(s.Key), Revision: s.Revision, Count: s.Count, Bytes: s.Bytes,
+		Paused: s.IsPaused, Tasks: s.Tasks, Listeners: s.Listeners,
+	}
+	if (s.IsPaused || s.Tasks > 0 || s.Listeners > 0) && s.Count == 0 && s.Alarm.ID == 0 {
 		view.Revision = 0 // as for any key that does not exist
 	}
 	if s.Alarm.ID == 0 {

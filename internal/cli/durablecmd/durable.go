@@ -64,6 +64,7 @@ func durableKeyView(out *output.Printer) output.View[client.DurableKey] {
 			{Title: "DEFERRED", IsOptional: true, Cell: describeDeferred},
 			{Title: "MESSAGES", IsOptional: true, Cell: func(k *client.DurableKey) string { return format.CountAndBytes(k.Messages, k.MessageBytes) }},
 			{Title: "TASKS", IsOptional: true, Cell: func(k *client.DurableKey) string { return countUnlessZero(k.Tasks) }},
+			{Title: "LISTENERS", IsOptional: true, Cell: func(k *client.DurableKey) string { return countUnlessZero(k.Listeners) }},
 			{Title: "FAILING MESSAGES", IsOptional: true, Cell: func(k *client.DurableKey) string { return describeMessages(out, k.Outbox) }},
 		},
 	}
@@ -134,7 +135,7 @@ func durableList(env *command.Env) *cobra.Command {
 			return c.ListDurableKeys(ctx, args[0], prefix, opts...)
 		})
 	cmd.Flags().StringVar(&prefix, "prefix", "", "only show keys with this prefix")
-	cmd.Flags().BoolVar(&isFailing, "failing", false, "only show keys whose alarms, tasks or sent messages keep failing: of each node, the few that have failed most often")
+	cmd.Flags().BoolVar(&isFailing, "failing", false, "only show keys whose alarms, tasks, closing turns or sent messages keep failing: of each node, the few that have failed most often")
 	cmd.Flags().BoolVar(&isPaused, "paused", false, "only show paused keys")
 	cmd.Flags().IntVar(&biggest, "biggest", 0, "read all keys, and only show the `N` with the most bytes of values, receipts and waiting messages")
 	cmd.Flags().BoolVar(&isEmpty, "empty", false, "instead show the keys that have no values and no alarm, but receipts or waiting messages")

@@ -92,6 +92,9 @@ func shardRouteSummary(r *fsm.ShardRoute) string {
 		if r.Senders != nil {
 			text += ", messages from " + strings.Join(*r.Senders, " and ")
 		}
+		if r.Origins != nil {
+			text += ", listeners also from " + strings.Join(*r.Origins, " and ")
+		}
 		return text
 	}
 	if r.Key == "" {

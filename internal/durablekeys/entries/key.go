@@ -80,11 +80,8 @@ func Apply(shard Shard, name string, r *Request, now time.Time) (Result, error) 
 	var err error
 	switch r.Op {
 	case Read, Inspect:
-		if err = k.read(r.Query); err == nil && r.Op == Inspect && k.isPaused() {
-			markPaused(k.result.Response)
-		}
-		if err == nil && r.Op == Inspect {
-			k.result.Response = appendTaskCount(k.result.Response, k.loadTaskCount().count)
+		if err = k.read(r.Query); err == nil && r.Op == Inspect {
+			k.addDetails()
 		}
 		return k.result, err
 	case Repair:
@@ -112,6 +109,18 @@ func Apply(shard Shard, name string, r *Request, now time.Time) (Result, error) 
 
 	k.result.Response = newResponse(k.head, 0)
 	return k.result, err
+}
+
+// addDetails adds what only operators see to the response of a read.
+func (k *key) addDetails() {
+	if k.isPaused() {
+		markPaused(k.result.Response)
+	}
+
+	k.result.Response = appendCount(k.result.Response, tasksFlag, k.loadTaskCount().count)
+	if f, err := k.loadFeed(); err == nil { // a damaged feed must not hide the key's values
+		k.result.Response = appendCount(k.result.Response, listenersFlag, f.listeners)
+	}
 }
 
 func (k *key) load() (err error) {

@@ -157,19 +157,20 @@ func newResponse(h head, expected int) []byte {
 const (
 	moreFlag = 1 << iota
 	pausedFlag
-	// tasksFlag says that the response ends with the number of the key's tasks, in four bytes.
+	// tasksFlag and listenersFlag say that the response ends with the key's numbers of those, in this order and in four bytes each.
 	tasksFlag
+	listenersFlag
 )
 
 func markMore(response []byte) { response[0] |= moreFlag }
 
 func markPaused(response []byte) { response[0] |= pausedFlag }
 
-func appendTaskCount(response []byte, count int) []byte {
+func appendCount(response []byte, flag byte, count int) []byte {
 	if count == 0 {
 		return response
 	}
-	response[0] |= tasksFlag
+	response[0] |= flag
 	return order.AppendUint32(response, uint32(count))
 }
 
@@ -181,6 +182,9 @@ func DecodeResponse(key string, b []byte) (durablekeys.Details, error) {
 	h, err := parseHead(in.Bytes())
 	d.Summary = h.summary(key)
 	d.IsPaused = flags&pausedFlag != 0
+	if end := len(in.B) - 4; flags&listenersFlag != 0 && end >= 0 {
+		in.B, d.Listeners = in.B[:end], int(order.Uint32(in.B[end:]))
+	}
 	if end := len(in.B) - 4; flags&tasksFlag != 0 && end >= 0 {
 		in.B, d.Tasks = in.B[:end], int(order.Uint32(in.B[end:]))
 	}

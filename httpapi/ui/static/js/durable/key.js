@@ -16,7 +16,7 @@ import { addValue, cancelAlarm, cancelTask, deleteKey, deleteValue, discardAllMe
  * @typedef {Tries & { at: string }} Alarm
  * @typedef {Tries & { id: string, to: string, toBase64?: string, toGroup?: string, json: string, due: string }} Message
  * @typedef {{ receipts?: number, receiptBytes?: number, deferred?: number, messages?: number, messageBytes?: number }} Sizes
- * @typedef {Sizes & { revision: number, count: number, bytes: number, alarm?: Alarm, paused?: boolean, tasks?: number, values: Value[], next?: string }} KeyState
+ * @typedef {Sizes & { revision: number, count: number, bytes: number, alarm?: Alarm, paused?: boolean, tasks?: number, listeners?: number, values: Value[], next?: string }} KeyState
  * @typedef {Tries & { id: string, name?: string, json: string, ended?: boolean, result?: string, error?: string, attempts: number, failedAttempts?: number }} Task
  * @typedef {{ items: Message[], next?: string }} Messages
  * @typedef {{ name: Name, valueCursor: string, messageCursor: string }} Opened a key, and the pages of it that are shown
@@ -63,6 +63,7 @@ export function keyPage(k, opened, open) {
       h('dl', { class: 'facts' }, fact('Owner', owner(k, name)), fact('Revision', body.revision === 0 ? '–' : num(body.revision)),
         fact('Size', bytes(body.bytes)), sizeFact('Receipts', sizes?.receipts, sizes?.receiptBytes),
         sizes?.deferred ? fact('Deferred requests', num(sizes.deferred)) : false,
+        body.listeners ? fact('Listeners', num(body.listeners)) : false,
         sizeFact('Waiting messages', sizes?.messages, sizes?.messageBytes), fact('Read at', stamp(stored.at))),
       alarmPart(target, body.alarm),
       valuesPart(target, body, opened, open),
