@@ -101,12 +101,14 @@ func TestAVersionThatFailsTheOnlyKeysAlarmIsRolledBack(t *testing.T) {
 	w.says("the new version failed the alarms of one key")
 }
 
-func TestAFailedMessageIsCalledAMessage(t *testing.T) {
-	w := newAlarmWorld(t, 1, 1, alarmPeriod, 1)
-	w.areMessages = true
-	w.deploy(failsAlarms)
-	w.finish(fsm.RolloutRolledBack)
-	w.says("the new version failed the messages of one key")
+func TestFailedWorkIsCalledByItsKind(t *testing.T) {
+	for kind, name := range map[string]string{"message": "messages", "task": "tasks", "result": "tasks", "close": "closing turns"} {
+		w := newAlarmWorld(t, 1, 1, alarmPeriod, 1)
+		w.kind = kind
+		w.deploy(failsAlarms)
+		w.finish(fsm.RolloutRolledBack)
+		w.says("the new version failed the " + name + " of one key")
+	}
 }
 
 func TestAnOutageOfAlarmsRollsNothingBack(t *testing.T) {

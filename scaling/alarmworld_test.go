@@ -28,7 +28,8 @@ type alarmWorld struct {
 	period time.Duration
 	// alwaysFails says whose alarms fail under every version.
 	alwaysFails func(key int) bool
-	areMessages bool
+	// kind is that of the scheduled work; "" for alarms.
+	kind string
 
 	measured    fsm.Comparison
 	alarmMeters [numProxies]*shardtrial.Meter
@@ -131,7 +132,7 @@ func (w *alarmWorld) advanceAlarm(key *alarmedKey, shard fsm.Shard, r *fsm.Rollo
 	}
 
 	a := shardtrial.Attempt{Instance: owner.ID, IsNew: owner.Release() == w.comparison.New, Epoch: shard.Epoch, Key: key.hash, Began: w.clock(), Ended: w.clock()}
-	a.IsMessage = w.areMessages
+	a.Kind = w.kind
 	switch is := w.behaves[owner.Version]; {
 	case is == hangsOnAlarms:
 		key.hung = a

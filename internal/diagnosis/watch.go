@@ -38,7 +38,7 @@ func DescribeWatch(r *fsm.Rollout) string {
 	case fsm.WatchRolledBack:
 		text = "was rolled back to " + r.FromName() + " after its rollout"
 	case fsm.WatchReported:
-		text = "showed signs of harm after its rollout, and was not rolled back"
+		text = "showed signs of harm after its rollout" // its outcome says why it was not rolled back
 	default:
 		text = "is no longer watched"
 	}

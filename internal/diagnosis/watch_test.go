@@ -25,10 +25,10 @@ func TestWatchReported(t *testing.T) {
 	c := newCluster(t)
 	c.Group("api", nil)
 	c.BeginWatch("api")
-	c.AdvanceWatch("api", fsm.WatchReported, "autoRollback is false")
+	c.AdvanceWatch("api", fsm.WatchReported, "it fails; not rolled back: autoRollback is false")
 
 	c.pass(time.Hour)
-	contains(t, c.expect("watch_reported api")[0].Message, "was not rolled back: autoRollback is false")
+	contains(t, c.expect("watch_reported api")[0].Message, "after its rollout: it fails; not rolled back: autoRollback is false")
 
 	c.pass(time.Minute)
 	c.expect()

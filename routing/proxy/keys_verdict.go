@@ -4,7 +4,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/routing/internal/retry"
 )
 
@@ -51,7 +50,9 @@ func (x *exchange) recordAlarm(v alarmVerdict) {
 	if !isCounted {
 		return
 	}
-	a.IsMessage = x.shard.turn != nil && x.shard.turn.Kind == durablekeys.KindMessage
+	if x.shard.turn != nil {
+		a.Kind = x.shard.turn.Kind
+	}
 
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -111,7 +111,7 @@ func (f Follower) concludeWatch(ctx context.Context, n *narrator, r *fsm.Rollout
 		p.Detail = fmt.Sprintf("%s was rolled back after its rollout", r.To)
 		p.Hint = rolledBackLogsHint(r)
 	case fsm.WatchReported:
-		p.Detail = fmt.Sprintf("%s shows signs of harm, and was not rolled back: %s", r.To, r.Watch.Outcome)
+		p.Detail = fmt.Sprintf("%s shows signs of harm: %s", r.To, r.Watch.Outcome)
 		p.Hint = hintAfterHarm(r)
 	case fsm.WatchEnded:
 		p.Code = fsm.Conflict

@@ -1,11 +1,14 @@
 package shardtrial
 
 import (
+	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
 const (
@@ -79,8 +82,8 @@ type Attempt struct {
 	Epoch, Key uint64
 	// Began and Ended are times of the proxy's monotonic clock.
 	Began, Ended time.Duration
-	// IsMessage tells a message from an alarm, which share a meter.
-	IsMessage bool
+	// Kind tells the kinds of scheduled work apart, which share the meter of alarms. It may be "" for an alarm.
+	Kind string
 }
 
 // Meter collects the attempts of one proxy during one comparison of versions. It is not safe for concurrent use.
@@ -176,7 +179,7 @@ func (m *Meter) Fail(a Attempt) {
 	}
 
 	if a.IsNew && m.counts.OfAlarms {
-		m.counts.Failed.add(FailedWork{Alarms: !a.IsMessage, Messages: a.IsMessage, Key: a.Key})
+		m.counts.Failed.add(failedWorkOf(a))
 	}
 }
 
@@ -323,8 +326,23 @@ type Reading struct {
 type FailedWork struct {
 	Alarms   bool `json:"alarms,omitempty"`
 	Messages bool `json:"messages,omitempty"`
+	// Tasks includes their results. Closings are the closing turns of listeners.
+	Tasks    bool `json:"tasks,omitempty"`
+	Closings bool `json:"closings,omitempty"`
 	// Key is the hash of the only key that has failed, and 0 for none or several.
 	Key uint64 `json:"key,omitempty"`
+}
+
+func failedWorkOf(a Attempt) FailedWork {
+	switch a.Kind {
+	case durablekeys.KindMessage:
+		return FailedWork{Messages: true, Key: a.Key}
+	case durablekeys.KindTask, durablekeys.KindResult:
+		return FailedWork{Tasks: true, Key: a.Key}
+	case durablekeys.KindClose:
+		return FailedWork{Closings: true, Key: a.Key}
+	}
+	return FailedWork{Alarms: true, Key: a.Key}
 }
 
 func (w *FailedWork) add(o FailedWork) {
@@ -338,21 +356,25 @@ func (w *FailedWork) add(o FailedWork) {
 
 	w.Alarms = w.Alarms || o.Alarms
 	w.Messages = w.Messages || o.Messages
+	w.Tasks = w.Tasks || o.Tasks
+	w.Closings = w.Closings || o.Closings
 }
 
 // String names the work, as in "the messages of one key". Work of several keys is called that of most, as findings need.
 func (w FailedWork) String() string {
-	kinds, keys := "alarms or messages", "most keys"
-	switch {
-	case w.Alarms && !w.Messages:
-		kinds = "alarms"
-	case w.Messages && !w.Alarms:
-		kinds = "messages"
+	var kinds []string
+	for name, hasFailed := range map[string]bool{"alarms": w.Alarms, "messages": w.Messages, "tasks": w.Tasks, "closing turns": w.Closings} {
+		if hasFailed {
+			kinds = append(kinds, name)
+		}
 	}
+	slices.Sort(kinds)
+
+	keys := "most keys"
 	if w.Key != 0 {
 		keys = "one key"
 	}
-	return "the " + kinds + " of " + keys
+	return "the " + cmp.Or(strings.Join(kinds, " or "), "alarms or messages") + " of " + keys
 }
 
 // Add adds the reading of another proxy.
