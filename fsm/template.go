@@ -113,7 +113,7 @@ type Stop struct {
 	Grace Duration `json:"grace,omitzero"`
 	// Timeout is the time between the stop signal and KILL; 10s by default.
 	Timeout Duration `json:"timeout,omitzero"`
-	// Drain is the longest wait for requests in flight before the stop signal; 30s by default.
+	// Drain is the longest wait for requests in flight before the stop signal; 30s by default, or 10m for a version that handles tasks.
 	Drain Duration `json:"drain,omitzero"`
 	// SignalAll sends the stop signal to all processes of the instance at once. By default the first process gets it,
 	// and the others when that one has exited or after half the timeout.

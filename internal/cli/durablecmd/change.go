@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/cli/output"
@@ -109,7 +110,9 @@ func durableRing(env *command.Env) *cobra.Command {
 }
 
 func durableCancel(env *command.Env) *cobra.Command {
-	return alarmVerb(env, "cancel", "Cancel the alarm of a durable key", durablekeys.CancelAlarm, "is cancelled")
+	cmd := alarmVerb(env, "cancel", "Cancel the alarm of a durable key", durablekeys.CancelAlarm, "is cancelled")
+	cmd.Long = cmd.Short + ".\n\nTo cancel its tasks, use paceline durable cancel-tasks."
+	return cmd
 }
 
 func alarmVerb(env *command.Env, name, short string, action durablekeys.Action, outcome string) *cobra.Command {
@@ -118,7 +121,11 @@ func alarmVerb(env *command.Env, name, short string, action durablekeys.Action, 
 		func(ctx context.Context, c *client.Client, args []string) error {
 			change := changeOf(args[1], action)
 			change.IfRevision = condition()
-			if _, err := apply(ctx, c, args[0], change); err != nil {
+			result, err := apply(ctx, c, args[0], change)
+			if action == durablekeys.CancelAlarm && client.CodeOf(err) == fsm.NotFound && result.Problem.Hint == "" {
+				result.Problem.Hint = "to cancel a key's tasks, use `paceline durable cancel-tasks`"
+			}
+			if err != nil {
 				return err
 			}
 			return env.Out.Say("the alarm of key %s %s", output.Abbreviate(args[1]), outcome)

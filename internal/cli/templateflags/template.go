@@ -63,7 +63,7 @@ func Fields(cmd *cobra.Command) *spec.Fields {
 // stopFields are the flags of a template's graceful shutdown.
 func stopFields(cmd *cobra.Command, f *spec.Fields) {
 	f.Duration(cmd, "stop-grace", "stop.grace", "delay between draining an instance and sending the stop signal")
-	f.Duration(cmd, "stop-drain", "stop.drain", "longest wait for requests in flight before the stop signal (default 30s)")
+	f.Duration(cmd, "stop-drain", "stop.drain", "longest wait for requests in flight before the stop signal (default 30s, or 10m with --handles tasks)")
 	f.Duration(cmd, "stop-timeout", "stop.timeout", "time between the stop signal and KILL; for an owner of shards it begins after their release (default 10s)")
 	f.Bool(cmd, "stop-signal-all", "stop.signalAll", "send the stop signal to all processes at once, not to the main process first")
 
