@@ -41,6 +41,8 @@ type exchange struct {
 	turn []byte
 	// runs counts how often the program has got it.
 	runs int
+	// hasShownProgress says that the response to a task has begun. A repeat would show its progress twice in one attempt.
+	hasShownProgress bool
 }
 
 // ServeHTTP passes a request to the newest version of the program. It repeats one that a save has spoilt, if that is safe.
@@ -108,11 +110,11 @@ func (x *exchange) readTurn(t *target) (err error) {
 func (x *exchange) isRepeatable() bool {
 	onlyReads := x.request.Method == http.MethodGet || x.request.Method == http.MethodHead
 	isSafe := x.turn != nil || (onlyReads && x.request.ContentLength == 0)
-	return isSafe && x.runs < maxRuns
+	return isSafe && !x.hasShownProgress && x.runs < maxRuns
 }
 
-// forward sends the request to the program, and its response to the client. After an error, the client has got nothing.
-// It calls leave early for a stream, which a restart does not wait for.
+// forward sends the request to the program, and its response to the client. After an error, the client has got nothing
+// but the progress of a task. It calls leave early for a stream, which a restart does not wait for.
 func (x *exchange) forward(t *target, leave func()) (err error) {
 	ctx, cancel := context.WithCancel(x.request.Context())
 	defer cancel()
@@ -133,7 +135,7 @@ func (x *exchange) forward(t *target, leave func()) (err error) {
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, cause error) { err = cause },
 		ModifyResponse: func(response *http.Response) error {
 			if x.turn != nil {
-				return bufferReply(response)
+				return x.bufferReply(response)
 			}
 			if isStream(response) {
 				leave()
@@ -184,9 +186,14 @@ func isStream(response *http.Response) bool {
 }
 
 // bufferReply reads the whole reply to a turn. It fails for a response that is none, such as PHP's page for a syntax error.
-func bufferReply(response *http.Response) error {
-	body, err := io.ReadAll(io.LimitReader(response.Body, durablekeys.MaxBody+1))
-	_ = response.Body.Close() // it was only read
+func (x *exchange) bufferReply(response *http.Response) error {
+	defer response.Body.Close() //nolint:errcheck // it is only read
+
+	reply, err := x.passProgress(response)
+	if err != nil {
+		return err
+	}
+	body, err := io.ReadAll(io.LimitReader(reply, durablekeys.MaxBody+1))
 	if err != nil {
 		return err
 	}

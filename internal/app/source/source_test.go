@@ -86,12 +86,22 @@ func TestATurnsLine(t *testing.T) {
 	tasks := entries.Effects{Cancel: []string{"old"}, Tasks: []durablekeys.Task{{Name: "charge"}}}
 	charge := &durablekeys.WaitingTask{Name: "charge", JSON: "1", Used: 1, Error: "cancelled"}
 
+	anna, bob := strings.Repeat("a", 32), strings.Repeat("b", 32)
+	opening := []byte(`"kind":"open","method":"GET","path":"/lobby","listener":"` + anna + `"`)
+	text, binary := durablekeys.Frame{Data: []byte("hi")}, durablekeys.Frame{Data: []byte{0xff, 0}, IsBinary: true}
+	frames := entries.Effects{Publish: []durablekeys.AddressedFrame{{Frame: text}, {Frame: binary, To: []string{bob}}}}
+
 	for want, o := range map[string]turns.Outcome{
 		`turn anna: POST /carts/anna → 201; set items = ["tea"]; deleted note; alarm in 1m0s; sent to stock, mail in 1s`: {Key: "anna", Fields: post, Status: 201, Effects: changes},
 
 		`turn anna: POST /carts/anna → 200; cancelled task old; started task charge`: {Key: "anna", Fields: post, Status: 200, Effects: tasks},
 		`turn anna: task charge, attempt 2 → result "paid"`:                          {Key: "anna", Fields: turnjson.TaskFields(charge), Status: 200, Ending: `"paid"`},
 		`turn anna: result of task charge (error: cancelled) → 200; no change`:       {Key: "anna", Fields: turnjson.ResultFields(charge), Status: 200},
+
+		`turn lobby: open /lobby as listener aaaaaaaa → 200; attached "anna"`:                            {Key: "lobby", Fields: opening, Status: 200, Effects: entries.Effects{Attachment: []byte(`"anna"`)}},
+		`turn lobby: frame from listener aaaaaaaa: hi → 200; published hi, 2 bytes to listener bbbbbbbb`: {Key: "lobby", Fields: turnjson.FrameFields(anna, text), Status: 200, Effects: frames},
+		`turn lobby: frame from listener aaaaaaaa: 2 bytes → 200; closed 2 listeners`:                    {Key: "lobby", Fields: turnjson.FrameFields(anna, binary), Status: 200, Effects: entries.Effects{Close: []string{anna, bob}}},
+		`turn lobby: close of listener aaaaaaaa (slow) → 200; no change`:                                 {Key: "lobby", Fields: turnjson.CloseFields(anna, durablekeys.TooSlow), Status: 200},
 
 		`turn anna: POST /carts/anna → replayed; no change`:              {Key: "anna", Fields: post},
 		`turn anna: POST /carts/anna → deferred`:                         {Key: "anna", Fields: post, Status: 200, Effects: entries.Effects{Defers: true}},

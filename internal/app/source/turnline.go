@@ -13,11 +13,15 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
+	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/internal/text/termtext"
 )
 
 // maxShown is how many characters a turn's line shows of a key, a path or a value.
 const maxShown = 120
+
+// shownID is how many characters it shows of a listener's ID.
+const shownID = 8
 
 // turnLine describes a turn in one line, such as: turn anna: POST /carts/anna/items → 200; set items = ["tea"].
 func turnLine(o turns.Outcome) string {
@@ -46,6 +50,9 @@ type cause struct {
 	// These are those of a task or a result.
 	Name, Error string
 	Attempt     int
+	// These are those of a listener's turns. A binary frame has Base64.
+	Listener, Reason, Text string
+	Base64                 []byte
 }
 
 func causeOf(fields []byte) (c cause) {
@@ -56,6 +63,14 @@ func causeOf(fields []byte) (c cause) {
 
 func (c cause) describe() string {
 	switch {
+	case c.Kind == durablekeys.KindOpen:
+		return fmt.Sprintf("open %s as %s", shorten(c.Path), describeListeners(c.Listener))
+	case c.Kind == durablekeys.KindFrame && c.Base64 != nil:
+		return fmt.Sprintf("frame from %s: %s", describeListeners(c.Listener), describeFrame(durablekeys.Frame{Data: c.Base64, IsBinary: true}))
+	case c.Kind == durablekeys.KindFrame:
+		return fmt.Sprintf("frame from %s: %s", describeListeners(c.Listener), shorten(c.Text))
+	case c.Kind == durablekeys.KindClose:
+		return fmt.Sprintf("close of %s (%s)", describeListeners(c.Listener), c.Reason)
 	case c.Method != "":
 		return c.Method + " " + shorten(c.Path)
 	case c.From != "":
@@ -108,7 +123,7 @@ func describeEffects(e entries.Effects) string {
 	if len(e.Respond) > 0 {
 		parts = append(parts, fmt.Sprintf("late responses: %d", len(e.Respond)))
 	}
-	return strings.Join(append(parts, describeTasks(e)...), "; ")
+	return strings.Join(slices.Concat(parts, describeTasks(e), describePublication(e)), "; ")
 }
 
 func describeTasks(e entries.Effects) (parts []string) {
@@ -127,6 +142,44 @@ func describeTasks(e entries.Effects) (parts []string) {
 		parts = append(parts, "started "+abridge(started))
 	}
 	return parts
+}
+
+// describePublication returns what a turn does to its key's listeners.
+func describePublication(e entries.Effects) (parts []string) {
+	var frames []string
+	for _, f := range e.Publish {
+		text := describeFrame(f.Frame)
+		if len(f.To) > 0 {
+			text += " to " + describeListeners(f.To...)
+		}
+		frames = append(frames, text)
+	}
+
+	if e.Attachment != nil {
+		parts = append(parts, "attached "+shorten(compact(e.Attachment)))
+	}
+	if len(frames) > 0 {
+		parts = append(parts, "published "+abridge(frames))
+	}
+	if len(e.Close) > 0 {
+		parts = append(parts, "closed "+describeListeners(e.Close...))
+	}
+	return parts
+}
+
+func describeFrame(f durablekeys.Frame) string {
+	if f.IsBinary {
+		return format.Count(len(f.Data), "byte")
+	}
+	return shorten(string(f.Data))
+}
+
+// describeListeners names one listener, and counts several.
+func describeListeners(ids ...string) string {
+	if len(ids) > 1 {
+		return format.Count(len(ids), "listener")
+	}
+	return fmt.Sprintf("listener %.*s", shownID, ids[0])
 }
 
 // describeDue returns when an alarm or a message is due, after a space; "" for at once.
