@@ -77,6 +77,12 @@ func openCounterService(args []string) (http.Handler, error) {
 	if len(args) == 1 && args[0] == storeTasks {
 		return serveTurns(replyWithTasks), nil
 	}
+	if len(args) == 1 && args[0] == storeListeners {
+		return serveTurns(replyInChat), nil
+	}
+	if len(args) == 2 && args[0] == storeRedisChat {
+		return newRedisChat(args[1]), nil
+	}
 
 	store, err := openCounterStore(args)
 	return newCounterService(store), err

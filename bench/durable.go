@@ -25,13 +25,15 @@ type durableOptions struct {
 	etcd, haproxy, redis string
 	self                 string
 	systems, sections    []string
+	listenerParts        []string
 	reps, trials, keys   int
+	posts                int
 	warm, window         time.Duration
 	out, dir, profiles   string
 	log                  func(format string, args ...any)
 }
 
-// durableSection is one part of the comparison. Only "writes" has peers.
+// durableSection is one part of the comparison. Only "writes" and "listeners" have peers.
 type durableSection struct {
 	name    string
 	measure func(ctx context.Context, o *durableOptions, r *report) error
@@ -46,6 +48,7 @@ func durableSections() []durableSection {
 		{"move", onBothProtocols(measureMoves)},
 		{"messages", measureMessages},
 		{"checkout", measureCheckout},
+		{"listeners", measureListeners},
 		{"million", measureMillion},
 	}
 }
@@ -107,10 +110,7 @@ func runDurable(ctx context.Context, args []string) error {
 }
 
 func parseDurable(args []string) (*durableOptions, error) {
-	var names []string
-	for _, s := range durableSections() {
-		names = append(names, s.name)
-	}
+	names, partNames := namesOfSections(durableSections()), namesOfSections(listenerParts())
 	stacks := []string{stackTurns, ours, peer, peerRedis, peerStrictRedis}
 
 	o := &durableOptions{log: func(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }}
@@ -119,26 +119,39 @@ func parseDurable(args []string) (*durableOptions, error) {
 	f.StringVar(&o.etcd, "etcd", "bin/etcd", "the etcd binary")
 	f.StringVar(&o.haproxy, "haproxy", "haproxy", "the haproxy binary")
 	f.StringVar(&o.redis, "redis", "redis-server", "the redis-server binary")
-	systems := f.String("systems", strings.Join(stacks, ","), "the stacks; paceline has the storage protocol, redis-strict has receipts, three disks and TLS, and only the section writes runs etcd and Redis")
+	systems := f.String("systems", strings.Join(stacks, ","), "the stacks; paceline has the storage protocol, redis-strict has receipts, three disks and TLS, only the section writes runs all, and listeners runs turns and redis")
 	parts := f.String("run", strings.Join(names, ","), "which sections to run")
-	f.IntVar(&o.reps, "reps", 5, "how often each load of writes is measured")
+	ofListeners := f.String("listeners", strings.Join(partNames, ","), "which parts of the section listeners to run")
+	f.IntVar(&o.reps, "reps", 5, "how often each load of writes or posts is measured")
+	f.IntVar(&o.posts, "posts", 60, "the posts of one such pass, at 10 a second")
 	f.IntVar(&o.trials, "trials", 2, "how often each fault hits a follower of Raft, and its leader")
 	f.IntVar(&o.keys, "keys", 1_000_000, "the keys of the section million, which compares them with a tenth")
 	f.DurationVar(&o.window, "dur", 1500*time.Millisecond, "how long each load of writes is measured")
 	f.DurationVar(&o.warm, "warm", 200*time.Millisecond, "how long it runs before that")
 	f.StringVar(&o.dir, "dir", os.TempDir(), "where the stores keep their data; a real disk, or fsync costs nothing")
 	f.StringVar(&o.out, "out", "bench/results/durable.json", "the file for the results")
-	f.StringVar(&o.profiles, "profile", "", "a directory for the nodes' CPU profiles; profiling adds to their figures")
+	f.StringVar(&o.profiles, "profile", "", "a directory for the nodes' CPU profiles, and a heap profile with idle listeners; profiling adds to their figures")
 	if err := f.Parse(args); err != nil {
 		return nil, err
 	}
 	o.systems, o.sections = strings.Split(*systems, ","), strings.Split(*parts, ",")
+	o.listenerParts = strings.Split(*ofListeners, ",")
 	o.paceline.profiled = o.profiles != ""
 
-	if o.reps < 1 || o.trials < 1 || o.window <= 0 || o.warm < 0 || o.keys < leastManyKeys {
+	if o.reps < 1 || o.trials < 1 || o.posts < 1 || o.window <= 0 || o.warm < 0 || o.keys < leastManyKeys {
 		return nil, fmt.Errorf("counts and times must be above zero, and -keys at least %d", leastManyKeys)
 	}
-	return o, errors.Join(checkChoices("-run", o.sections, names), checkChoices("-systems", o.systems, stacks))
+	return o, errors.Join(
+		checkChoices("-run", o.sections, names),
+		checkChoices("-listeners", o.listenerParts, partNames),
+		checkChoices("-systems", o.systems, stacks))
+}
+
+func namesOfSections(sections []durableSection) (names []string) {
+	for _, s := range sections {
+		names = append(names, s.name)
+	}
+	return names
 }
 
 func checkChoices(flagName string, chosen, known []string) error {
@@ -159,7 +172,8 @@ func (o *durableOptions) prepare() (e Environment, err error) {
 
 	programs := map[string][]string{ours: {o.paceline.path, "version"}}
 	for name, command := range map[string][]string{peer: {o.etcd, "--version"}, peerRedis: {o.redis, "--version"}, peerStrictRedis: {o.redis, "--version"}} {
-		if slices.Contains(o.sections, "writes") && slices.Contains(o.systems, name) {
+		isNeeded := slices.Contains(o.sections, "writes") || (name == peerRedis && slices.Contains(o.sections, "listeners"))
+		if isNeeded && slices.Contains(o.systems, name) {
 			programs[name] = command
 			programs[peerHAProxy] = []string{o.haproxy, "-v"}
 		}

@@ -54,16 +54,20 @@ func (f counterFault) try(ctx context.Context, o *durableOptions, name string, h
 		return err
 	}
 
-	role := "a follower of Raft"
-	if hitsLeader {
-		role = "Raft's leader"
-	}
+	role := raftRole(hitsLeader)
 	failed, example := p.failures()
 	r.add(name, key{f.section, "until the next write, " + role, "ms", median}, ms(took))
 	r.add(name, key{f.section, "the same, worst, " + role, "ms", worst}, ms(took))
 	r.add(name, key{f.section, "failed requests, worst, " + role, "", worst}, float64(failed))
 	o.log("  %s, %s, %s: %.0f ms until the next write; %d requests failed, such as: %v", name, f.section, role, ms(took), failed, example)
 	return c.verify()
+}
+
+func raftRole(isLeader bool) string {
+	if isLeader {
+		return "Raft's leader"
+	}
+	return "a follower of Raft"
 }
 
 // aim returns the processes that get the signal, and turns the clients to the other nodes.

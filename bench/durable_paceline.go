@@ -58,6 +58,8 @@ func startCounterCluster(ctx context.Context, system *paceline, self, dir string
 	c := &counterCluster{cluster: running, stack: stack{name: ours, procs: running.nodes}}
 	store := storeKeyspace
 	switch {
+	case system.hasListeners:
+		c.name, store = stackTurns, storeListeners
 	case system.hasTasks:
 		c.name, store = stackTurns, storeTasks
 	case system.hasTurns:
@@ -73,6 +75,7 @@ func startCounterCluster(ctx context.Context, system *paceline, self, dir string
 		running.stop()
 	}
 	c.connect(running.nodes[0].traffic, running.nodes[1].traffic, running.nodes[2].traffic)
+	c.useTLS(system.certs)
 
 	if err == nil {
 		err = c.deploy(ctx, self, store)
@@ -97,6 +100,9 @@ func (c *counterCluster) deploy(ctx context.Context, self, store string) error {
 	}
 	if store == stackTurns { // older releases refuse the field
 		template["turns"] = true
+	}
+	if store == storeListeners {
+		template["turns"], template["handles"] = true, []string{"listeners"}
 	}
 	if store == storeTasks {
 		template["turns"], template["handles"] = true, []string{"tasks"}

@@ -26,15 +26,10 @@ type probeRequest struct {
 func startProbes(ctx context.Context, s *stack) *probes {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
-	p := &probes{requests: make([][]probeRequest, probedKeys), stop: func() {
+	p := &probes{keys: keysToProbe(), requests: make([][]probeRequest, probedKeys), stop: func() {
 		cancel()
 		running.Wait()
 	}}
-
-	byShard := keysOfShards(counterShards)
-	for n := range probedKeys {
-		p.keys = append(p.keys, byShard[n*probeStride%counterShards])
-	}
 
 	for n := range p.keys {
 		running.Go(func() {
@@ -53,6 +48,15 @@ func startProbes(ctx context.Context, s *stack) *probes {
 		})
 	}
 	return p
+}
+
+// keysToProbe returns keys all over the shards.
+func keysToProbe() (keys []string) {
+	byShard := keysOfShards(counterShards)
+	for n := range probedKeys {
+		keys = append(keys, byShard[n*probeStride%counterShards])
+	}
+	return keys
 }
 
 func (p *probes) send(s *stack, client, n int) {

@@ -36,6 +36,17 @@ func (s *stack) connect(addresses ...string) {
 	}
 }
 
+// useTLS makes the clients speak TLS to the proxies, unless certs is nil.
+func (s *stack) useTLS(certs *certificates) {
+	if certs == nil {
+		return
+	}
+	for _, c := range s.fronts {
+		c.base = "https://" + c.http.Addr
+		c.http.IsTLS, c.http.TLSConfig = true, certs.clientConfig(certs.hosts[0])
+	}
+}
+
 func (s *stack) close() {
 	for _, c := range s.fronts {
 		c.close()
@@ -126,8 +137,8 @@ type peerStack struct {
 	dir string
 }
 
-// startPeerStack starts the stack with etcd or with Redis.
-func startPeerStack(ctx context.Context, o *durableOptions, name string) (*stack, error) {
+// newPeerStack returns a stack that has no process yet.
+func newPeerStack(o *durableOptions, name string) (*peerStack, error) {
 	dir, err := os.MkdirTemp(o.dir, name+"-")
 	if err != nil {
 		return nil, err
@@ -138,6 +149,15 @@ func startPeerStack(ctx context.Context, o *durableOptions, name string) (*stack
 			_ = p.Kill()
 		}
 		_ = os.RemoveAll(dir)
+	}
+	return s, nil
+}
+
+// startPeerStack starts the stack with etcd or with Redis.
+func startPeerStack(ctx context.Context, o *durableOptions, name string) (*stack, error) {
+	s, err := newPeerStack(o, name)
+	if err != nil {
+		return nil, err
 	}
 
 	startStore := s.startRedis
@@ -254,19 +274,32 @@ const repeatingHAProxy = `  http-request set-header Idempotency-Key %[uuid] unle
 `
 
 func (s *peerStack) startServices(ctx context.Context, o *durableOptions, store []string) error {
-	ports, err := freePorts(nodes + 1)
+	front, err := loopback()
 	if err != nil {
 		return err
 	}
 
-	front := local(ports[nodes])
 	config := fmt.Sprintf(counterHAProxy, front)
 	if s.name == peerStrictRedis {
 		config += repeatingHAProxy
 	}
 
 	args := append([]string{"counter", s.name}, store...)
-	for _, port := range ports[:nodes] {
+	if err := s.startBehindHAProxy(ctx, o, config, args...); err != nil {
+		return err
+	}
+	s.connect(front)
+	return s.awaitWrites(ctx)
+}
+
+// startBehindHAProxy starts three services with some arguments, and HAProxy with a configuration that lacks only their addresses.
+func (s *peerStack) startBehindHAProxy(ctx context.Context, o *durableOptions, config string, args ...string) error {
+	ports, err := freePorts(nodes)
+	if err != nil {
+		return err
+	}
+
+	for _, port := range ports {
 		config += fmt.Sprintf("  server s%d %s check inter 1s fall 10\n", port, local(port))
 		if err := s.start(o.self, []string{"PACELINE_ADDRESS=127.0.0.1", fmt.Sprint("PORT=", port)}, args...); err != nil {
 			return err
@@ -280,11 +313,7 @@ func (s *peerStack) startServices(ctx context.Context, o *durableOptions, store 
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		return err
 	}
-	if err := s.start(o.haproxy, nil, "-db", "-f", file); err != nil {
-		return err
-	}
-	s.connect(front)
-	return s.awaitWrites(ctx)
+	return s.start(o.haproxy, nil, "-db", "-f", file)
 }
 
 func checkHealth(address string) error {

@@ -3,6 +3,7 @@ module github.com/pacelinehq/paceline/bench
 go 1.26.0
 
 require (
+	github.com/coder/websocket v1.8.16
 	github.com/pacelinehq/paceline v0.0.0
 	github.com/redis/go-redis/v9 v9.23.0
 	github.com/valyala/fasthttp v1.77.0

@@ -96,6 +96,24 @@ const (
 	alarmLead     = 3 * time.Second // from setting the first of them to its time
 )
 
+// Bounds of the comparison of listeners.
+const (
+	openingClients = 16 // connect at the same time
+
+	fanoutListeners = 1000
+	postRate        = 10 // a second
+	warmPosts       = 10
+
+	idleListeners = 8000
+	idleRooms     = 2000
+	idleListening = 15 * time.Second // after settleMemory, so that each listener of Paceline has had a ping
+	wakePause     = time.Millisecond // between the posts that follow
+
+	chatPause    = 20 * time.Millisecond // between the posts of a room under a fault
+	noticedPause = 500 * time.Millisecond
+	calmChat     = 2 * time.Second // without such a pause, until a chat counts as recovered
+)
+
 // Bounds of the comparison with Swarm.
 const (
 	smallService = 3 // containers

@@ -33,6 +33,10 @@ type paceline struct {
 	hasTurns bool
 	// hasTasks runs the service with turns that also has checkouts, slow tasks and timers.
 	hasTasks bool
+	// hasListeners runs the chat with turns instead of a counter.
+	hasListeners bool
+	// certs makes each node's proxy end TLS; nil for plain HTTP.
+	certs *certificates
 }
 
 func (p *paceline) name() string   { return ours }
@@ -64,6 +68,9 @@ func (p *paceline) procs(dir string) ([]*proc, []string, error) {
 		if p.isProxy { // the later flag counts
 			procs[i].traffic = addr(i, 4)
 			procs[i].args = append(procs[i].args, "--traffic-addr", addr(i, 4))
+		}
+		if p.certs != nil {
+			procs[i].args = append(procs[i].args, "--traffic-cert", p.certs.file, "--traffic-key", p.certs.file)
 		}
 		if p.hasKeysPort {
 			procs[i].args = append(procs[i].args, "--keys-port", fmt.Sprint(ports[portsOfNode*i+5]))

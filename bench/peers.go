@@ -49,7 +49,7 @@ func haproxyConfig(addr, socket string, list []instance, s setup) string {
 	scheme := "http"
 	if s.certs != nil {
 		scheme = "https"
-		addr += " ssl crt " + s.certs.file + " alpn h2,http/1.1 ssl-min-ver TLSv1.3 curves X25519 ciphersuites " + tlsCipher
+		addr += haproxyTLS(s.certs)
 	}
 
 	var b strings.Builder
@@ -93,6 +93,11 @@ backend origins
 		b.WriteString("\n")
 	}
 	return b.String()
+}
+
+// haproxyTLS returns the options that make a bind line end TLS.
+func haproxyTLS(certs *certificates) string {
+	return " ssl crt " + certs.file + " alpn h2,http/1.1 ssl-min-ver TLSv1.3 curves X25519 ciphersuites " + tlsCipher
 }
 
 // haproxyServers keeps a backend's servers the same as the group's instances,

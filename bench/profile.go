@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -29,12 +30,36 @@ func startProfile(addr, file string) (save func() error, err error) {
 		if err != nil {
 			return fmt.Errorf("the profile of %s: %w", addr, err)
 		}
-
-		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-			return err
-		}
-		return os.WriteFile(file, profile, 0o644)
+		return writeProfile(file, profile)
 	}, nil
+}
+
+// saveHeapProfile saves the live heap of the node with a --debug-addr, after a collection.
+func saveHeapProfile(ctx context.Context, addr, file string) error {
+	ctx, cancel := context.WithTimeout(ctx, writeDeadline)
+	defer cancel()
+
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/debug/pprof/heap?gc=1", nil)
+	if err != nil {
+		return err
+	}
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return err
+	}
+
+	profile, err := readProfile(res)
+	if err != nil {
+		return fmt.Errorf("the heap profile of %s: %w", addr, err)
+	}
+	return writeProfile(file, profile)
+}
+
+func writeProfile(file string, profile []byte) error {
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+		return err
+	}
+	return os.WriteFile(file, profile, 0o644)
 }
 
 func endProfile(c *net.TCPConn) ([]byte, error) {
@@ -49,6 +74,10 @@ func endProfile(c *net.TCPConn) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	return readProfile(res)
+}
+
+func readProfile(res *http.Response) ([]byte, error) {
 	defer func() { _ = res.Body.Close() }()
 
 	profile, err := io.ReadAll(io.LimitReader(res.Body, maxAnswer))

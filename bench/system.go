@@ -122,12 +122,13 @@ func (c *cluster) mean(figure func(*proc) (float64, error)) (float64, error) {
 func (c *cluster) cpu() (time.Duration, error) { return cpuOf(c.nodes) }
 
 // cpuOf is the CPU time of some processes together.
-func cpuOf(procs []*proc) (time.Duration, error) {
-	var pids []int
+func cpuOf(procs []*proc) (time.Duration, error) { return cpuTime(processIDs(procs)) }
+
+func processIDs(procs []*proc) (pids []int) {
 	for _, p := range procs {
 		pids = append(pids, p.Pid())
 	}
-	return cpuTime(pids)
+	return pids
 }
 
 // stop ends all nodes and their instances, and removes their data.
