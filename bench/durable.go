@@ -124,7 +124,7 @@ func parseDurable(args []string) (*durableOptions, error) {
 	ofListeners := f.String("listeners", strings.Join(partNames, ","), "which parts of the section listeners to run")
 	f.IntVar(&o.reps, "reps", 5, "how often each load of writes or posts is measured")
 	f.IntVar(&o.posts, "posts", 60, "the posts of one such pass, at 10 a second")
-	f.IntVar(&o.trials, "trials", 2, "how often each fault hits a follower of Raft, and its leader")
+	f.IntVar(&o.trials, "trials", 2, "how often each fault hits a follower of Raft, and its leader; the section listeners makes half as many trials")
 	f.IntVar(&o.keys, "keys", 1_000_000, "the keys of the section million, which compares them with a tenth")
 	f.DurationVar(&o.window, "dur", 1500*time.Millisecond, "how long each load of writes is measured")
 	f.DurationVar(&o.warm, "warm", 200*time.Millisecond, "how long it runs before that")

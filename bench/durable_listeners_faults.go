@@ -14,7 +14,8 @@ func (f counterFault) measurePauses(ctx context.Context, o *durableOptions, r *r
 		return nil
 	}
 
-	for trial := range 2 * o.trials {
+	pairs := (o.trials + 1) / 2
+	for trial := range 2 * pairs {
 		if err := f.tryInChat(ctx, o, trial%2 == 1, r); err != nil {
 			return err
 		}
