@@ -98,7 +98,8 @@ func (l *listener) read() {
 		}
 
 		l.mu.Lock()
-		if l.err = err; err == nil {
+		l.err = err
+		if err == nil {
 			l.arrivals = append(l.arrivals, got)
 		}
 		l.mu.Unlock()
