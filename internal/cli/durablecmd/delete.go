@@ -43,7 +43,8 @@ It prints how much it has removed. A repeated request then gets only the status 
 or message can create the key again.
 
 With --prefix, it lists the keys and asks for confirmation. It leaves a key alone that is written after that listing, or
-has waiting messages, and fails if any key with the prefix remains.`
+has waiting messages, and fails if any key with the prefix remains. It does not find keys without values or an alarm,
+so delete those by name to erase their receipts and close their listeners.`
 	condition = conditionFlag(cmd)
 	cmd.Flags().BoolVar(&discards, "discard-messages", false, "first discard the waiting messages that the key has sent; by default they make the command fail")
 	cmd.Flags().StringVar(&many.prefix, "prefix", "", "delete all keys with this prefix")
