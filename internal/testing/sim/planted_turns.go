@@ -57,6 +57,7 @@ func TurnBugs() []Bug {
 		BugRepeatedRepair, BugRetryDiscards,
 		BugEarlyLateResponse, BugSecondResponse,
 		BugEarlyTask, BugSecondResult,
+		BugEarlyPublish, BugGapAfterLeader, BugLostClosing, BugUncountedFrame,
 	}
 }
 

@@ -45,7 +45,8 @@ type TurnStats struct {
 	// Repairs counts the operator's repairs that have changed a key: set, delete, ring, cancel, retry and discard.
 	Repairs [len(repairActions)]int
 	// Results counts the tasks whose results were checked.
-	Results int
+	Results   int
+	Listeners ListenerStats
 }
 
 func (s *TurnStats) add(o TurnStats) {
@@ -70,6 +71,7 @@ func (s *TurnStats) add(o TurnStats) {
 	}
 	s.ToOtherGroups += o.ToOtherGroups
 	s.Results += o.Results
+	s.Listeners.add(o.Listeners)
 	for n, count := range o.Repairs {
 		s.Repairs[n] += count
 	}

@@ -144,10 +144,10 @@ func (l *ledgerLoad) check(ctx context.Context) {
 		return
 	}
 
-	w, book := l.t.w, l.read(ctx, bookPrefix+"1")
+	w, book := l.t.w, l.t.readCounts(ctx, bookPrefix+"1")
 	for n := range tills {
 		till := tillPrefix + itoa(n)
-		if sales := l.read(ctx, till)["sales"]; sales != book[till] || book["disordered"] > 0 {
+		if sales := l.t.readCounts(ctx, till)["sales"]; sales != book[till] || book["disordered"] > 0 {
 			w.violate(groupsGetEachMessage, "%s has made %d sales, and the book has %v", till, sales, book)
 		}
 
@@ -157,16 +157,17 @@ func (l *ledgerLoad) check(ctx context.Context) {
 	}
 }
 
-func (l *ledgerLoad) read(ctx context.Context, key string) (counts map[string]int) {
+// readCounts returns the values of a key, or reports that it cannot be read and returns nil.
+func (t *turnLoad) readCounts(ctx context.Context, key string) (counts map[string]int) {
 	var err error
 	for range maxCalls {
-		if counts, err = askCounts(ctx, l.t.anyMachine(), "GET", key); err == nil {
+		if counts, err = askCounts(ctx, t.anyMachine(), "GET", key); err == nil {
 			return counts
 		}
 		time.Sleep(time.Second)
 	}
 
-	l.t.w.violate("keys are served", "%s cannot be read: %v", key, err)
+	t.w.violate("keys are served", "%s cannot be read: %v", key, err)
 	return nil
 }
 

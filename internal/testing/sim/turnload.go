@@ -35,11 +35,12 @@ const (
 // proxies and the program are simulated.
 type turnLoad struct {
 	*durableService
-	history  turnHistory
-	operator operator
-	desks    desks
-	ledger   ledgerLoad
-	tasks    taskLoad
+	history   turnHistory
+	operator  operator
+	desks     desks
+	ledger    ledgerLoad
+	tasks     taskLoad
+	listeners listenerLoad
 	// replies is for a planted bug.
 	replies sync.Map
 }
@@ -50,6 +51,7 @@ func newTurnLoad(w *World) *turnLoad {
 	t.desks.t = t
 	t.ledger.t = t
 	t.tasks.t, t.tasks.runs = t, map[string][]taskRun{}
+	t.listeners.t, t.listeners.program.t = t, t
 	w.customize = func(m *machine, _ *config.Config, env *node.Environment) {
 		_, epoch := m.process()
 		proxy := turnProxy{t, keyRouter{m, epoch}}
@@ -57,7 +59,7 @@ func newTurnLoad(w *World) *turnLoad {
 		env.WrapTurnCluster = t.ledger.plantInCluster
 		env.InternalPorts = openPorts{m}
 		env.WrapTurnStore = func(s turns.Store) turns.Store {
-			return t.plantInStore(t.plantInTasks(flakyStore{t.desks.plant(s), t}))
+			return t.plantInStore(t.plantInTasks(flakyStore{t.plantInListeners(t.desks.plant(s)), t}))
 		}
 	}
 	return t
@@ -72,6 +74,9 @@ func (t *turnLoad) run(ctx context.Context) {
 	t.requests.Go(func() { t.ledger.run(ctx) })
 	if t.hasTasks() {
 		t.requests.Go(func() { t.tasks.run(ctx) })
+	}
+	if t.hasListeners() {
+		t.requests.Go(func() { t.listeners.run(ctx) })
 	}
 	t.operate(ctx, t.sendRequests)
 }
@@ -146,11 +151,7 @@ func (t *turnLoad) call(c *turnCall, entry *machine) *turnRun {
 		return nil
 	}
 
-	timeout := callTimeout
-	if t.failsOneIn(20) { // it may end while the turn is on its way, as when its node stops
-		timeout = rand.N(10 * time.Millisecond)
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), t.drawTimeout())
 	defer cancel()
 
 	c.node, c.call = entry.name, time.Now()
@@ -166,6 +167,14 @@ func (t *turnLoad) call(c *turnCall, entry *machine) *turnRun {
 		c.response = t.readResponse(c, response)
 	}
 	return c.response
+}
+
+// drawTimeout returns how long a call may take. Some end while their turn is on its way, as when their node stops.
+func (t *turnLoad) drawTimeout() time.Duration {
+	if t.failsOneIn(20) {
+		return rand.N(10 * time.Millisecond)
+	}
+	return callTimeout
 }
 
 // encode returns the request in HTTP/1.1. A repeat may differ in a header, so the number of the call is one.
@@ -216,6 +225,9 @@ func (t *turnLoad) finish(ctx context.Context) {
 	t.desks.readLast()
 	t.ledger.check(ctx)
 	t.tasks.check()
+	if t.hasListeners() {
+		t.listeners.check(ctx)
+	}
 
 	lastReads := map[string]*turnRun{}
 	for _, key := range t.history.keys() {
@@ -240,7 +252,7 @@ func (t *turnLoad) readLast(key string) *turnRun {
 }
 
 // leftOvers returns the stored entries that do not expire, other than the heads, values and floors of keys. They are
-// outboxes, pairs, messages, receipts or alarms.
+// outboxes, pairs, messages, receipts, alarms, tasks or listeners.
 func (t *turnLoad) leftOvers(ctx context.Context) (names []string) {
 	note := func(page []*store.Entry) error {
 		for _, e := range page {

@@ -53,6 +53,9 @@ func (p turnProxy) SendTurn(ctx context.Context, turn *durablekeys.Run) error {
 	if isOrder(turn.Key) {
 		handle, turn.Handles = p.t.tasks.handle, []string{fsm.HandlesTasks}
 	}
+	if isRoom(turn.Key) {
+		handle, turn.Handles = p.t.listeners.program.handle, []string{fsm.HandlesListeners}
+	}
 	r, reply, err := handle(p.m.name, p.t.plantInTurn(turn.JSON))
 	if err != nil {
 		p.t.w.violate(turnsAreWellFormed, "%v: %s", err, turn.JSON)

@@ -39,7 +39,9 @@ func TestTurns(t *testing.T) {
 	common := min(slices.Min(s.Repairs[:]), s.Requests, s.Timers, s.Alarms, s.Results, s.Reads, s.Refusals, s.Failures, s.Replays, s.Reused, s.Errors, s.UnknownApplied, s.Discarded, s.Overtaking)
 	common = min(common, slices.Min(s.Late[:]))
 	common = min(common, s.ToOtherGroups)
-	rare := min(s.OnLostState, sum.Durable.MapLayouts, sum.Durable.DataLayouts)
+	l := s.Listeners
+	common = min(common, l.Opened, l.Frames, l.Delivered, l.CaughtUp, l.AcrossLeaders, l.ByProgram)
+	rare := min(l.Lost, l.OfDeadNodes, s.OnLostState, sum.Durable.MapLayouts, sum.Durable.DataLayouts)
 	isCaseMissed := (seeds >= 2 && common == 0) || (seeds >= 20 && rare == 0)
 	if !t.Failed() && isCaseMissed {
 		t.Error("one of these cases was never checked")
@@ -74,16 +76,27 @@ var plantedInTurns = map[sim.Bug][]string{
 
 	sim.BugEarlyLateResponse: {"a late response comes from a committed turn"},
 	sim.BugSecondResponse:    {"a deferred request has one response"},
+
+	sim.BugEarlyPublish:   {"only committed frames are published", "only an outage closes a connection"},
+	sim.BugGapAfterLeader: {"a listener gets everything once and in order"},
+	sim.BugLostClosing:    {"a listener has exactly one closing turn"},
+	sim.BugUncountedFrame: {"frames take effect once and in order"},
 }
 
-// needLostLeader are the bugs that show only when a leader loses writes.
-var needLostLeader = []sim.Bug{sim.BugEarlyResponse, sim.BugDirtyRead, sim.BugEarlyMessage, sim.BugLostLeadersState, sim.BugEarlyLateResponse, sim.BugEarlyTask}
+// needLostLeader are the bugs that show only when a leader is lost.
+var needLostLeader = []sim.Bug{
+	sim.BugEarlyResponse, sim.BugDirtyRead, sim.BugEarlyMessage, sim.BugLostLeadersState, sim.BugEarlyLateResponse, sim.BugEarlyTask,
+	sim.BugEarlyPublish, sim.BugGapAfterLeader,
+}
 
 // plantedTurnOptions returns a run in which a bug has many occasions to show.
 func plantedTurnOptions(bug sim.Bug, seed int) sim.Options {
 	o := sim.Options{Seed: uint64(seed), Nodes: 3, Clients: sim.NoClients, Load: 20 * time.Second, Faults: []sim.FaultKind{}, Turns: true, Bug: bug}
 	if slices.Contains(needLostLeader, bug) {
 		o.Load, o.Faults = 40*time.Second, []sim.FaultKind{sim.Isolate}
+	}
+	if bug == sim.BugLostClosing {
+		o.Faults = []sim.FaultKind{sim.PowerNode}
 	}
 	return o
 }
