@@ -124,7 +124,7 @@ func (c *listenerCheck) follow(r *roomRun) {
 	case r.kind == durablekeys.KindFrame:
 		life := c.lifeOf(r.listener)
 		if len(life.openings) == 0 || life.isEnded || r.frame != life.frames+1 {
-			c.violate(framesKeepOrder, "%s took effect after %+v", r, *life)
+			c.violate(framesKeepOrder, "%s took effect after frame %d; the listener had ended: %t", r, life.frames, life.isEnded)
 		}
 		life.frames = r.frame
 	}
@@ -149,6 +149,7 @@ func (c *listenerCheck) checkLife(id string, life *listenerLife) {
 }
 
 func (c *listenerCheck) checkConnection(conn *connection) {
+	c.checkReason(conn)
 	if !c.hasEffect[conn.opening] {
 		c.violate(postsAreCommitted, "the opening has had no effect of %s", conn)
 		return
@@ -166,7 +167,6 @@ func (c *listenerCheck) checkConnection(conn *connection) {
 
 	c.checkPosts(conn)
 	c.checkTaken(conn)
-	c.checkReason(conn)
 
 	c.stats.Delivered += len(conn.got)
 	if conn.hasCaughtUp {

@@ -34,8 +34,13 @@ type listenerLoad struct {
 
 // run returns when the load is over. Connections may still be open then.
 func (l *listenerLoad) run(ctx context.Context) {
+	longestPause := 500 * time.Millisecond
+	if l.t.w.opt.Bug != BugNone { // some bugs need a turn in the moment in which its leader is lost
+		longestPause /= 5
+	}
+
 	c := &loadClient{w: l.t.w, rng: l.t.w.newRand(7400)}
-	for pause(ctx, between(c.rng, time.Millisecond, 500*time.Millisecond)) == nil {
+	for pause(ctx, between(c.rng, time.Millisecond, longestPause)) == nil {
 		key, entry := roomPrefix+itoa(c.rng.IntN(roomCount)), c.node()
 		switch {
 		case entry == nil:
@@ -119,7 +124,7 @@ func (l *listenerLoad) open(c *connection) durablekeys.Listener {
 // talk sends numbered frames until the stay or the connection ends. A proxy sends none after one that has failed, but
 // this sometimes does, because the store must refuse those as well.
 func (l *listenerLoad) talk(stay context.Context, c *connection, listener durablekeys.Listener) {
-	for number := 1; pause(stay, rand.N(time.Second)) == nil && c.isOpen(); number++ {
+	for number := 1; pause(stay, rand.N(400*time.Millisecond)) == nil && c.isOpen(); number++ {
 		ctx, cancel := context.WithTimeout(context.Background(), l.t.drawTimeout())
 		err := listener.Take(ctx, durablekeys.Frame{Data: []byte(itoa(number))}, c)
 		cancel()
