@@ -74,8 +74,13 @@ func (d *desks) run(ctx context.Context) {
 		return
 	}
 
+	longestPause := 200 * time.Millisecond
+	if d.t.w.opt.Bug == BugEarlyLateResponse { // it needs a response in the moment in which its leader is lost
+		longestPause /= 4
+	}
+
 	rng := d.t.w.newRand(7006)
-	for n := 1; pause(ctx, between(rng, time.Millisecond, 200*time.Millisecond)) == nil; n++ {
+	for n := 1; pause(ctx, between(rng, time.Millisecond, longestPause)) == nil; n++ {
 		o := &deskOrder{number: n, key: deskPrefix + itoa(d.t.drawLot(rng)), isRepeatable: rng.IntN(2) == 0}
 		d.t.history.orders = append(d.t.history.orders, o) // nobody reads them before the requests have ended
 		d.t.requests.Go(func() { d.send(o) })
