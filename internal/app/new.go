@@ -19,24 +19,28 @@ import (
 )
 
 func newCommand() *cobra.Command {
-	var lang string
+	var lang, example string
 	cmd := &cobra.Command{
 		Use:   "new NAME",
 		Short: "Write a small durable service to start from",
 		Long: `Create the folder NAME with a shopping cart whose state survives the loss of a machine.
+With --example chat, it is a chat with its page, whose WebSockets stay open through a deploy.
 
 It has a handler, a few lines of web server, a unit test that needs no cluster, and the settings
 in paceline.yaml. It uses only the language's standard library. NAME is also the name of the
 service. If the folder exists, nothing is written.`,
 		Example: `  paceline new cart --lang python
   paceline dev ./cart
-  curl localhost:7780/carts/anna/items --json '{"name": "tea"}'`,
+  curl localhost:7780/carts/anna/items --json '{"name": "tea"}'
+  paceline new chat --example chat --lang php`,
 		Args:    command.Exactly(1),
 		PreRunE: cli.CheckFormat,
-		RunE:    func(cmd *cobra.Command, args []string) error { return writeStarter(cmd, args[0], lang) },
+		RunE:    func(cmd *cobra.Command, args []string) error { return writeStarter(cmd, args[0], lang, example) },
 	}
 	cmd.Flags().StringVar(&lang, "lang", "python", "language: "+strings.Join(languageNames(), ", "))
 	command.CompleteWords(cmd, "lang", languageNames()...)
+	cmd.Flags().StringVar(&example, "example", starter.Cart.Name, "service to write: "+strings.Join(exampleNames(), ", ")+"; go has only the cart")
+	command.CompleteWords(cmd, "example", exampleNames()...)
 	return cmd
 }
 
@@ -47,18 +51,43 @@ func languageNames() (names []string) {
 	return names
 }
 
-func writeStarter(cmd *cobra.Command, name, lang string) error {
+func exampleNames() (names []string) {
+	for _, e := range starter.Examples {
+		names = append(names, e.Name)
+	}
+	return names
+}
+
+func chooseStarter(lang, example string) (s starter.Starter, err error) {
 	at := slices.Index(languageNames(), lang)
 	if at < 0 {
-		return exit.Usagef("--lang must be one of %s, not %q", strings.Join(languageNames(), ", "), lang)
+		return s, exit.Usagef("--lang must be one of %s, not %q", strings.Join(languageNames(), ", "), lang)
 	}
-	language := starter.Languages[at]
+	s.Language = starter.Languages[at]
+
+	at = slices.Index(exampleNames(), example)
+	if at < 0 {
+		return s, exit.Usagef("--example must be one of %s, not %q", strings.Join(exampleNames(), ", "), example)
+	}
+	s.Example = starter.Examples[at]
+
+	if !s.Example.ExistsIn(s.Language) {
+		return s, exit.Usagef("there is no %s in %s", example, lang).WithHint("choose another --lang, such as python")
+	}
+	return s, nil
+}
+
+func writeStarter(cmd *cobra.Command, name, lang, example string) error {
+	s, err := chooseStarter(lang, example)
+	if err != nil {
+		return err
+	}
 
 	if err := checkServiceName(name); err != nil {
 		return err
 	}
 
-	files, err := language.Write(name)
+	files, err := s.Write(name)
 	if errors.Is(err, fs.ErrExist) {
 		return fsm.Errorf(fsm.Conflict, "file or folder", name, "already exists").WithHint("choose another name; nothing was changed")
 	}
@@ -66,13 +95,13 @@ func writeStarter(cmd *cobra.Command, name, lang string) error {
 		return err
 	}
 
-	if _, err := exec.LookPath(language.Tool); err != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s is not on your PATH; install it to run the service\n", language.Tool)
+	if _, err := exec.LookPath(s.Tool); err != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s is not on your PATH; install it to run the service\n", s.Tool)
 	}
 
-	isWritten, err := cli.Encode(cmd, map[string]any{"name": name, "language": language.Name, "files": files})
+	isWritten, err := cli.Encode(cmd, map[string]any{"name": name, "language": s.Name, "files": files})
 	if !isWritten {
-		fmt.Fprint(cmd.OutOrStdout(), nextSteps(name, language))
+		fmt.Fprint(cmd.OutOrStdout(), nextSteps(name, s))
 	}
 	return err
 }
@@ -90,22 +119,22 @@ func checkServiceName(name string) error {
 	return nil
 }
 
-func nextSteps(name string, l starter.Language) string {
+func nextSteps(name string, s starter.Starter) string {
 	deploy := "paceline apply -f " + filepath.Join(name, starter.SettingsFile) + " --wait"
-	if l.Build != "" {
-		deploy = "(cd " + name + " && " + l.Build + ")\n  " + deploy
+	if s.Build != "" {
+		deploy = "(cd " + name + " && " + s.Build + ")\n  " + deploy
 	}
 
 	return fmt.Sprintf(`created %[1]s; its logic is in %[2]s
 
-Run it, and add an item from another terminal:
+Run it, and %[5]s:
   paceline dev ./%[1]s
-  curl localhost:7780/carts/anna/items --json '{"name": "tea"}'
+  %[6]s
 
 Test it:
   (cd %[1]s && %[3]s)
 
 Deploy it to a cluster:
   %[4]s
-`, name, filepath.Join(name, l.Handler), l.Test, deploy)
+`, name, filepath.Join(name, s.Handler), s.Test, deploy, s.Example.Action, s.Example.Try)
 }

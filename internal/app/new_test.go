@@ -68,6 +68,8 @@ func TestNewRefusesAndChangesNothing(t *testing.T) {
 		{"folder/cart", exit.Usage, "current directory"},
 		{strings.Repeat("a", 59), exit.Usage, "too long"},
 		{"cart --lang ruby", exit.Usage, "python, node, php, go"},
+		{"cart --example shop", exit.Usage, "cart, chat"},
+		{"chat --example chat --lang go", exit.Usage, "no chat in go"},
 		{"cart -o xml", exit.Usage, "--output"},
 		{"", exit.Usage, "missing argument: NAME"},
 	} {

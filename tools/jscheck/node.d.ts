@@ -5,6 +5,10 @@ declare module 'node:child_process' {
   export function execFile(file: string, args: string[], done: (error: Error | null) => void): void
 }
 
+declare module 'node:fs' {
+  export function readFileSync(path: URL, encoding: 'utf8'): string
+}
+
 declare module 'node:http' {
   export interface IncomingMessage {
     method?: string

@@ -6,6 +6,8 @@ cd "$(dirname "$0")/../.."
 
 readonly CONFIG=tools/pycheck/setup.cfg
 readonly TESTS='^e2e/|(^|/)testdata/|(^|/)test_[^/]*\.py$|_test\.py$'
+# mypy refuses two modules with one name, and these files replace those of another starter.
+readonly REPLACEMENTS='^internal/app/starter/files/chat/'
 readonly FLAKE8=/usr/bin/flake8
 readonly MYPY=/usr/bin/mypy
 
@@ -18,6 +20,8 @@ list_files() {
     if [[ -f $file ]]; then echo "$file"; fi
   done
 }
+
+check_types() { xargs -r -d '\n' "$MYPY" --config-file "$CONFIG"; }
 
 if [[ ${1:-} == --installed ]]; then
   installed
@@ -36,9 +40,8 @@ failed=0
 if ((${#linted[@]} > 0)); then
   "$FLAKE8" --config "$CONFIG" "${linted[@]}" || failed=1
 fi
-if ((${#typed[@]} > 0)); then
-  "$MYPY" --config-file "$CONFIG" "${typed[@]}" || failed=1
-fi
+check_types < <(printf '%s\n' "${typed[@]}" | grep . | grep -vE "$REPLACEMENTS") || failed=1
+check_types < <(printf '%s\n' "${typed[@]}" | grep -E "$REPLACEMENTS") || failed=1
 
 echo "Python files: ${#linted[@]} linted, ${#typed[@]} type-checked"
 exit "$failed"

@@ -248,7 +248,7 @@ func buildBank(t *testing.T) string {
 func writeStarter(t *testing.T, l starter.Language) string {
 	tier.RequireProgram(t, l.Tool)
 	dir := filepath.Join(t.TempDir(), "cart")
-	_, err := l.Write(dir)
+	_, err := starter.Starter{Language: l, Example: starter.Cart}.Write(dir)
 	must(t, err)
 
 	build := exec.Command("sh", "-c", l.Build)
