@@ -8,6 +8,7 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/pem"
+	"io"
 	"os"
 	"os/exec"
 	"testing"
@@ -35,10 +36,13 @@ func selfSigned(t testing.TB, host string, from, until time.Time) *bytes.Buffer 
 // setExpiringCertificate stores a self-signed certificate that has a tenth of its lifetime left.
 func setExpiringCertificate(t *testing.T, n *node, secret, host string) {
 	t.Helper()
-	bundle := selfSigned(t, host, time.Now().Add(-9*time.Hour), time.Now().Add(time.Hour))
+	setSecret(t, n, secret, selfSigned(t, host, time.Now().Add(-9*time.Hour), time.Now().Add(time.Hour)))
+}
 
+func setSecret(t *testing.T, n *node, secret string, value io.Reader) {
+	t.Helper()
 	set := exec.CommandContext(t.Context(), os.Getenv(binEnv), "secret", "set", secret, "--endpoint", n.api())
-	set.Env, set.Stdin = environment(), bundle
+	set.Env, set.Stdin = environment(), value
 	out, err := set.CombinedOutput()
 	if err != nil {
 		t.Fatalf("secret set: %v: %s", err, out)

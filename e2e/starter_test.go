@@ -33,13 +33,7 @@ func deployStarters(t *testing.T, writer string) {
 	for _, lang := range []string{"python", "node", "php", "go"} {
 		t.Run(lang, func(t *testing.T) {
 			tier.RequireProgram(t, starterTools[lang])
-			dir := t.TempDir()
-			env := append(outside.Environment(), "PATH="+pathWithBinary(t), "PACELINE_ENDPOINTS="+f.nodes[0].api())
-
-			// YAML would read this name as a number.
-			printed := runIn(t, dir, env, writer, "new", "1e3", "--lang", lang)
-			_, steps, _ := strings.Cut(printed, "Test it:\n")
-			t.Log(runIn(t, dir, env, "sh", "-ec", strings.Replace(steps, "Deploy it to a cluster:", "", 1)))
+			followStarter(t, f, writer, "1e3", "--lang", lang) // YAML would read this name as a number
 
 			for _, n := range f.nodes {
 				items = append(items, `"`+lang+`"`)
@@ -50,6 +44,16 @@ func deployStarters(t *testing.T, writer string) {
 			}
 		})
 	}
+}
+
+// followStarter runs a binary's `new`, and then the commands that it prints to test and deploy the starter.
+func followStarter(t *testing.T, f *fleet, writer string, args ...string) {
+	dir := t.TempDir()
+	env := append(outside.Environment(), "PATH="+pathWithBinary(t), "PACELINE_ENDPOINTS="+f.nodes[0].api())
+
+	printed := runIn(t, dir, env, append([]string{writer, "new"}, args...)...)
+	_, steps, _ := strings.Cut(printed, "Test it:\n")
+	t.Log(runIn(t, dir, env, "sh", "-ec", strings.Replace(steps, "Deploy it to a cluster:", "", 1)))
 }
 
 // pathWithBinary returns a PATH on which paceline is the binary under test.
