@@ -85,7 +85,8 @@ func startAudience(t *testing.T, nodes []*node, size, rooms int) *audience {
 	for k, m := range a.members {
 		clients.Go(func() {
 			for try := 1; async.Sleep(ctx, rand.N(time.Second)); try++ {
-				if err := a.attend(ctx, m, fmt.Sprint(k, ".", try)); ctx.Err() == nil {
+				err := a.attend(ctx, m, fmt.Sprint(k, ".", try))
+				if ctx.Err() == nil {
 					a.noteFailure(m, err)
 				}
 			}
