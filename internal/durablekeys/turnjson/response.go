@@ -64,7 +64,7 @@ func (r *Reply) readResponse(o object, maxBody int) (isSet bool, err error) {
 	case err != nil:
 		return false, err
 	case len(body) > maxBody:
-		return false, fmt.Errorf("the response has %d bytes; at most %d are allowed for a GET, and %d otherwise", len(body), durablekeys.MaxResponse, durablekeys.MaxStoredResponse)
+		return false, fmt.Errorf("the response has %d bytes; at most %d are allowed for a GET that opens no listener, and %d otherwise", len(body), durablekeys.MaxResponse, durablekeys.MaxStoredResponse)
 	case hasNoBody && string(body) == "[]":
 		body, contentType = nil, ""
 	case hasNoBody && len(body) > 0:

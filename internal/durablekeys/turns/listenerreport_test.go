@@ -1,9 +1,11 @@
 package turns_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
@@ -43,5 +45,17 @@ func TestAClosingTurnThatWaitsForAVersionIsReportedAndIsNoFailure(t *testing.T) 
 		if r := w.reportOf(durablekeys.KindClose); r.Failing != 0 {
 			t.Errorf("after the closing turn, the report is %+v", r)
 		}
+	})
+}
+
+func TestAFirstFrameHasTheLimitOfAStoredResponse(t *testing.T) {
+	withChat(t, func(t *testing.T, w *world, _ *chat) {
+		body := strings.Repeat("<", durablekeys.MaxStoredResponse/len(`\u003c`)+1) // the program escapes each
+		head := "GET /a HTTP/1.1\r\nX-Reply: {\"body\": \"" + body + "\"}\r\n\r\n"
+		_, l, err := w.nodes[w.follower("a")].listeners.Open(t.Context(), group, "a", []byte(head), nil)
+		if l != nil || fsm.KindOf(err) != durablekeys.BadReply || !strings.Contains(err.Error(), "opens no listener") {
+			t.Errorf("got the listener %v and the error %v", l, err)
+		}
+		w.wantRoom("a", 0)
 	})
 }
