@@ -62,6 +62,9 @@ func (x *exchange) listen() (again, isDone bool) {
 	l.listener = listener
 	why := l.serve(response)
 	x.reason = "the listener was closed: " + string(why)
+	if why == durablekeys.FrameFailed && x.err != nil {
+		x.reason += ": " + x.err.Error()
+	}
 	if l.conn != nil {
 		l.conn.closeWrite() // the client reconnects only after that, and End takes long in an outage
 	}

@@ -20,6 +20,7 @@ import (
 type listenFleet struct {
 	*turnFleet
 	opened chan *fakeListener
+	log    accessLog
 }
 
 // fakeListener sends each frame back, and fails for the frame "fail".
@@ -57,8 +58,8 @@ func (l *fakeListener) send(data string, isBinary bool) {
 }
 
 func newListenFleet(t *testing.T, s fsm.Service) *listenFleet {
-	f := &listenFleet{turnFleet: &turnFleet{}, opened: make(chan *fakeListener, 10)}
-	f.keysFleet = newKeysFleet(t, unhurried(s), describesRequest, withoutProbes(), withConfig(func(c *proxy.Config) { c.Turns, c.Listeners = f, f }))
+	f := &listenFleet{turnFleet: &turnFleet{}, opened: make(chan *fakeListener, 10), log: make(accessLog, 1)}
+	f.keysFleet = newKeysFleet(t, unhurried(s), describesRequest, withoutProbes(), withConfig(func(c *proxy.Config) { c.Turns, c.Listeners, c.Recorder = f, f, f.log }))
 	f.Must(fsm.RaiseLevel{To: fsm.NewestLevel})
 	f.addTurns(echoesTurn, fsm.HandlesListeners)
 	f.giveTo("n")
@@ -166,6 +167,27 @@ func TestWhyAWebSocketIsClosed(t *testing.T) {
 				t.Errorf("the client has got %v, and the program %q", err, why)
 			}
 		})
+	}
+}
+
+// accessLog gets the first record.
+type accessLog chan proxy.AccessRecord
+
+func (l accessLog) RecordAccess(a proxy.AccessRecord) {
+	select {
+	case l <- a:
+	default:
+	}
+}
+
+func TestTheAccessLogSaysWhyAFrameHasFailed(t *testing.T) {
+	f := newListenFleet(t, fsm.Service{})
+	conn, _ := f.connect(t)
+	_ = conn.Write(t.Context(), websocket.MessageText, []byte("fail"))
+	_, _, _ = conn.Read(t.Context())
+
+	if got := (<-f.log).Reason; got != "the listener was closed: failed: why" {
+		t.Errorf("the reason is %q", got)
 	}
 }
 
