@@ -90,8 +90,12 @@ func TestATurnsLine(t *testing.T) {
 	opening := []byte(`"kind":"open","method":"GET","path":"/lobby","listener":"` + anna + `"`)
 	text, binary := durablekeys.Frame{Data: []byte("hi")}, durablekeys.Frame{Data: []byte{0xff, 0}, IsBinary: true}
 	frames := entries.Effects{Publish: []durablekeys.AddressedFrame{{Frame: text}, {Frame: binary, To: []string{bob}}}}
+	refusal := []byte("HTTP/1.1 502 Bad Gateway\r\n\r\nits reply is not valid\n\n{")
 
 	for want, o := range map[string]turns.Outcome{
+		`turn lobby: frame from listener aaaaaaaa: hi → 502; no change: its reply is not valid`: {Key: "lobby", Fields: turnjson.FrameFields(anna, text), Status: 502, Response: refusal},
+		`turn anna: POST /carts/anna → 502; no change`:                                          {Key: "anna", Fields: post, Status: 502, Response: refusal},
+
 		`turn anna: POST /carts/anna → 201; set items = ["tea"]; deleted note; alarm in 1m0s; sent to stock, mail in 1s`: {Key: "anna", Fields: post, Status: 201, Effects: changes},
 
 		`turn anna: POST /carts/anna → 200; cancelled task old; started task charge`: {Key: "anna", Fields: post, Status: 200, Effects: tasks},

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/internal/durablekeys/turnjson"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/internal/text/termtext"
@@ -25,7 +26,7 @@ const shownID = 8
 
 // turnLine describes a turn in one line, such as: turn anna: POST /carts/anna/items → 200; set items = ["tea"].
 func turnLine(o turns.Outcome) string {
-	result := strconv.Itoa(o.Status)
+	c, result := causeOf(o.Fields), strconv.Itoa(o.Status)
 	switch {
 	case o.Err != nil:
 		result = "failed: " + o.Err.Error()
@@ -37,10 +38,19 @@ func turnLine(o turns.Outcome) string {
 		result = "replayed; no change"
 	case o.Effects.Defers:
 		result = strings.TrimSuffix("deferred; "+describeEffects(o.Effects), "; ")
+	case turnjson.IsFailure(o.Response) && (c.Method == "" || c.Kind == durablekeys.KindOpen): // no client shows this response
+		result = strings.TrimSuffix(result+"; no change: "+firstLineOfBody(o.Response), ": ")
 	default:
 		result += "; " + cmp.Or(describeEffects(o.Effects), "no change")
 	}
-	return termtext.Field(fmt.Sprintf("turn %s: %s → %s", shorten(o.Key), causeOf(o.Fields).describe(), result))
+	return termtext.Field(fmt.Sprintf("turn %s: %s → %s", shorten(o.Key), c.describe(), result))
+}
+
+// firstLineOfBody returns that of a response. In an error of dev, the program's output follows it, which is on the screen already.
+func firstLineOfBody(response []byte) string {
+	_, body, _ := bytes.Cut(response, []byte("\r\n\r\n"))
+	line, _, _ := bytes.Cut(body, []byte("\n"))
+	return fmt.Sprintf("%.500s", line)
 }
 
 // cause is what has caused a turn.

@@ -15,6 +15,8 @@ type Outcome struct {
 	Fields []byte
 	// Status is that of the reply. Without an error, 0 means that the turn has taken effect before, and has not run.
 	Status int
+	// Response is the reply as a response of HTTP/1.1.
+	Response []byte
 	// Effects are empty unless they are committed.
 	Effects entries.Effects
 	Err     error
@@ -32,7 +34,7 @@ func (t *turn) noteOutcome(effects entries.Effects, err error) {
 		return
 	}
 
-	o := Outcome{Group: t.group, Key: t.Key, Fields: t.fields, Status: t.status, Err: err}
+	o := Outcome{Group: t.group, Key: t.Key, Fields: t.fields, Status: t.status, Response: t.response, Err: err}
 	if t.commits(t.status) {
 		o.Effects = effects
 	}

@@ -202,7 +202,7 @@ func (j *taskJob) observeTask(task *entries.Task, reply *turnjson.Reply, err err
 		ending := cmp.Or(reply.Error, string(reply.Result))
 		j.cfg.Observe(Outcome{
 			Group: j.job.Group, Key: j.job.Key, Fields: turnjson.TaskFields(&task.WaitingTask), Status: reply.Status, Err: err,
-			Ending: ending, GaveUp: reply.Error != "",
+			Response: reply.Response, Ending: ending, GaveUp: reply.Error != "",
 		})
 	}
 }
