@@ -67,8 +67,8 @@ type Template struct {
 	// Turns makes the program a function of its durable keys: it gets each request, message and alarm as a POST with the key's
 	// state, and Paceline commits its reply exactly once. The group needs service.routeByShard.durable.
 	Turns bool `json:"turns,omitempty"`
-	// Handles lists the further turns that the program knows: "tasks" for tasks and their results, and "groups" for messages
-	// from other groups. Such work waits for a version that lists it.
+	// Handles lists the further turns that the program knows: "tasks" for tasks and their results, "groups" for messages
+	// from other groups, and "listeners" for WebSockets and event streams. Stored work waits for a version that lists it.
 	Handles []string `json:"handles,omitempty"`
 	// Volumes are directories on one node that outlive the instance. A group with volumes has at most one instance.
 	Volumes []VolumeMount `json:"volumes,omitempty"`

@@ -18,11 +18,16 @@ func (t *Template) validateHandles(f *fieldErrors) {
 	}
 	f.check(t.Turns, "handles", "needs turns")
 
-	isValid := len(t.Handles) == len(slices.Compact(slices.Sorted(slices.Values(t.Handles))))
-	for _, work := range t.Handles {
-		isValid = isValid && (work == HandlesTasks || work == HandlesGroups || work == HandlesListeners)
+	for n, work := range t.Handles {
+		if work != HandlesTasks && work != HandlesGroups && work != HandlesListeners {
+			f.check(false, "handles", "has %.40q, but may only have %s, %s and %s", work, HandlesTasks, HandlesGroups, HandlesListeners)
+			return
+		}
+		if slices.Contains(t.Handles[:n], work) {
+			f.check(false, "handles", "has %s twice", work)
+			return
+		}
 	}
-	f.check(isValid, "handles", "may have %s, %s and %s, each once and as a value of its own", HandlesTasks, HandlesGroups, HandlesListeners)
 }
 
 // handlesOf returns the [Instance.Handles] of a release.

@@ -198,6 +198,7 @@ func (d *deployment) mergeWithRunningTemplate(ctx context.Context, cmd *cobra.Co
 	}
 
 	base := cmp.Or(change.Base, &fsm.Template{})
+	templateflags.WarnOfDroppedHandles(d.out, cmd, base)
 	if err := templateflags.MergeLinks(d.out, cmd, base, d.template); err != nil {
 		return err
 	}

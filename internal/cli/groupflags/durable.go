@@ -48,9 +48,9 @@ func durableKeyFields(cmd *cobra.Command, f *spec.Fields) {
 	f.Duration(cmd, "idempotency-ttl", "service.routeByShard.idempotencyTTL",
 		"with --turns, for how long a request that repeats its Idempotency-Key gets the first response (default 10m)")
 	cmd.Flags().StringArray("senders", nil, "another group that may send messages to these keys (repeatable; replaces the current list), or none; the version needs --handles groups")
-	f.Tie(cmd, "senders", "service.routeByShard.senders", func(c *cobra.Command) (any, error) { return listOrNull(c, "senders", "none") })
+	f.Tie(cmd, "senders", "service.routeByShard.senders", func(c *cobra.Command) (any, error) { return spec.ListOrNull(c, "senders", "none") })
 	cmd.Flags().StringArray("origins", nil, "with --handles listeners, another origin whose pages may listen, such as https://app.example.com (repeatable; replaces the current list), * or none")
-	f.Tie(cmd, "origins", "service.routeByShard.origins", func(c *cobra.Command) (any, error) { return listOrNull(c, "origins", "none") })
+	f.Tie(cmd, "origins", "service.routeByShard.origins", func(c *cobra.Command) (any, error) { return spec.ListOrNull(c, "origins", "none") })
 	command.CompleteNothing(cmd, spec.DurableKeyFlags...)
 }
 

@@ -2,10 +2,7 @@ package groupflags
 
 import (
 	"errors"
-	"fmt"
 	"net/http"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -34,7 +31,7 @@ func siteFields(cmd *cobra.Command, f *spec.Fields) {
 	}
 
 	flags.StringArray("allow-from", nil, "admit only clients in this address or CIDR range (repeatable; replaces the current list), or any")
-	f.Tie(cmd, "allow-from", "service.allowFrom", func(c *cobra.Command) (any, error) { return listOrNull(c, "allow-from", "any") })
+	f.Tie(cmd, "allow-from", "service.allowFrom", func(c *cobra.Command) (any, error) { return spec.ListOrNull(c, "allow-from", "any") })
 
 	secret := flags.String("basic-auth", "", "ask for a password: the `SECRET` with lines of USER:PASSWORD, or none")
 	f.Tie(cmd, "basic-auth", "service.basicAuthSecret", func(*cobra.Command) (any, error) {
@@ -49,7 +46,7 @@ func siteFields(cmd *cobra.Command, f *spec.Fields) {
 
 	f.Bool(cmd, "compress", "service.compress", "compress text responses with zstd or gzip")
 	flags.StringArray("asset-path", nil, "path prefix, such as /assets, whose 404s are tried on the other version during a rollout (repeatable), or none")
-	f.Tie(cmd, "asset-path", "service.assetPaths", func(c *cobra.Command) (any, error) { return listOrNull(c, "asset-path", "none") })
+	f.Tie(cmd, "asset-path", "service.assetPaths", func(c *cobra.Command) (any, error) { return spec.ListOrNull(c, "asset-path", "none") })
 	f.Bool(cmd, "access-log", "service.accessLog", "keep recent requests for paceline logs --access; on unless --access-log=false")
 
 	command.CompleteNothing(cmd, "canonical-host", "response-header", "hide-header", "allow-from", "basic-auth", "asset-path")
@@ -71,24 +68,4 @@ func responseHeaders(lines, hidden []string) (map[string]any, error) {
 		headers[http.CanonicalHeaderKey(name)] = "" // an empty value hides the header
 	}
 	return headers, nil
-}
-
-// listOrNull reads a repeatable flag whose values may also be separated by commas. The keyword, such as "none", removes the list. An
-// empty value is refused, because it is probably an unset variable.
-func listOrNull(c *cobra.Command, flag, keyword string) ([]string, error) {
-	given, err := c.Flags().GetStringArray(flag)
-	if err != nil {
-		return nil, err
-	}
-
-	values := strings.Fields(strings.ReplaceAll(strings.Join(given, ","), ",", " "))
-	switch {
-	case len(values) == 0:
-		return nil, fmt.Errorf("--%s is empty; to remove the setting, use --%[1]s %s", flag, keyword)
-	case !slices.Contains(values, keyword):
-		return values, nil
-	case len(values) > 1:
-		return nil, fmt.Errorf("--%s %s cannot be combined with other values", flag, keyword)
-	}
-	return nil, nil
 }

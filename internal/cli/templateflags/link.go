@@ -94,9 +94,9 @@ func linksTo(group string) func(fsm.Link) bool {
 	return func(l fsm.Link) bool { return l.Group == group }
 }
 
-// NeedsBase reports whether the flags change links, volumes or variables in a way that depends on the template as it is.
+// NeedsBase reports whether the flags change links, volumes, variables or handles in a way that depends on the template as it is.
 func NeedsBase(cmd *cobra.Command, patch spec.Document) bool {
-	return ChangesLinks(cmd) || changesMounts(cmd) || dependsOnVariables(cmd, patch)
+	return ChangesLinks(cmd) || changesMounts(cmd) || dependsOnVariables(cmd, patch) || cmd.Flags().Changed("handles")
 }
 
 // MergeWithStored merges the flags that change variables, volumes and links with the stored template.
@@ -109,6 +109,7 @@ func MergeWithStored(ctx context.Context, out *output.Printer, c *client.Client,
 	if err != nil {
 		return err
 	}
+	WarnOfDroppedHandles(out, cmd, t)
 	if err := MergeVariables(out, cmd, t, patch); err != nil {
 		return err
 	}
