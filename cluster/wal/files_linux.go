@@ -32,6 +32,18 @@ func (f *file) Refresh() error {
 	return err
 }
 
+var _ cachedReader = (*file)(nil)
+
+// readCached fills b if the system has all of it in memory. Some file systems always refuse.
+func (f *file) readCached(b []byte, at int64) bool {
+	n := 0
+	err := f.call("preadv2", func(fd int) (err error) {
+		n, err = unix.Preadv2(fd, [][]byte{b}, at, unix.RWF_NOWAIT)
+		return err
+	})
+	return err == nil && n == len(b)
+}
+
 // call does a system call on the file until no signal interrupts it.
 func (f *file) call(name string, do func(fd int) error) error {
 	raw, err := f.SyscallConn()

@@ -26,14 +26,17 @@ func parseName(name string) (number uint64, ok bool) {
 // as it was written. segmentSize is [SegmentSize] but in tests.
 func Open(files Files, segmentSize int64) (*Log, error) {
 	l := &Log{files: files, segmentSize: segmentSize}
-	err := l.open()
-	if err != nil {
+	if err := l.open(nil); err != nil {
 		return nil, errors.Join(err, closeAll(l.segments))
 	}
 	return l, nil
 }
 
-func (l *Log) open() error {
+// visitor gets each record while a log opens, with its checked payload. That is valid only during the call.
+type visitor func(index uint64, payload []byte) error
+
+// open reads each segment once. visit may be nil.
+func (l *Log) open(visit visitor) error {
 	names, err := l.files.List()
 	if err != nil {
 		return fmt.Errorf("listing the log: %w", err)
@@ -52,12 +55,16 @@ func (l *Log) open() error {
 		}
 		before = append(before, b)
 	}
+	var b []byte
 	for i := start; i < len(l.segments); i++ {
 		s, limit := l.segments[i], int64(-1)
 		if i+1 < len(l.segments) {
 			limit = int64(before[i+1])
 		}
-		if err := l.take(s, limit); err != nil {
+		if b, err = s.readRecords(b, limit); err != nil {
+			return err
+		}
+		if err := l.take(s, b, limit, visit); err != nil {
 			return err
 		}
 	}
@@ -93,10 +100,10 @@ func (l *Log) load(name string, newest bool) (before uint64, err error) {
 	if bad == nil && uint64(s.size) < size {
 		return 0, &DamagedError{name, s.size, fmt.Sprintf("truncated; expected %d bytes", size)}
 	}
-	if s.written, err = s.findEnd(); err != nil {
-		return 0, err
-	}
 	if newest {
+		if s.written, err = s.findEnd(); err != nil {
+			return 0, err
+		}
 		begun, err := s.begunInVain(bad == nil)
 		if err != nil {
 			return 0, err
@@ -146,22 +153,34 @@ func (s *segment) findEnd() (int64, error) {
 }
 
 // read returns the first n bytes of a segment.
-func (s *segment) read(n int64) ([]byte, error) {
-	b := make([]byte, n)
-	if _, err := s.ReadAt(b, 0); err != nil && !errors.Is(err, io.EOF) {
+func (s *segment) read(n int64) ([]byte, error) { return s.readInto(nil, n) }
+
+// readInto is read with a buffer, which it may replace.
+func (s *segment) readInto(b []byte, n int64) ([]byte, error) {
+	b = slices.Grow(b[:0], int(n))[:n]
+	got, err := s.ReadAt(b, 0)
+	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("reading a log segment: %w", err)
 	}
+	clear(b[got:])
 	return b, nil
+}
+
+// readRecords reads what [Log.take] needs of a segment into a buffer.
+func (s *segment) readRecords(b []byte, limit int64) (_ []byte, err error) {
+	s.written = min(s.size, limit)
+	if limit < 0 {
+		if s.written, err = s.findEnd(); err != nil {
+			return nil, err
+		}
+	}
+	return s.readInto(b, s.written)
 }
 
 // take adds the records of a segment up to a limit, all of which are whole;
 // without a limit (-1), in the newest segment, up to what a crash has left of
 // an append. A payload that is damaged is found by who reads the entry.
-func (l *Log) take(s *segment, limit int64) error {
-	b, err := s.read(s.written)
-	if err != nil {
-		return err
-	}
+func (l *Log) take(s *segment, b []byte, limit int64, visit visitor) error {
 	end := s.size
 	if limit >= 0 {
 		end = limit
@@ -179,10 +198,30 @@ func (l *Log) take(s *segment, limit int64) error {
 		if why := l.check(r, ok, end-s.end); why != "" {
 			return &DamagedError{s.name, s.end, why}
 		}
+		if err := s.pass(rest, r, visit); err != nil {
+			return err
+		}
 		l.replay(s, r)
 		s.end += r.length()
 	}
 	return nil
+}
+
+// pass gives the record at the start of rest to a visitor, unless that is nil. It unmasks the payload in place.
+func (s *segment) pass(rest []byte, r record, visit visitor) error {
+	if visit == nil {
+		return nil
+	}
+	if zeros := r.length() - int64(len(rest)); zeros > 0 {
+		rest = slices.Concat(rest, make([]byte, zeros))
+	}
+
+	payload := rest[recordHeader : recordHeader+int64(r.size)]
+	flip(payload)
+	if checksum(payload) != r.sum {
+		return &DamagedError{s.name, s.end, fmt.Sprintf("checksum mismatch in entry %d", r.index)}
+	}
+	return visit(r.index, payload)
 }
 
 // torn reports whether what is left of the newest segment is the rest of an
@@ -210,7 +249,7 @@ func (l *Log) check(r record, ok bool, room int64) string {
 	switch {
 	case !ok:
 		return "record header checksum mismatch"
-	case len(l.places) > 0 && (r.index > l.next() || r.index < l.next() && r.kind != typeCut):
+	case !l.index.isEmpty() && (r.index > l.next() || r.index < l.next() && r.kind != typeCut):
 		return fmt.Sprintf("found entry %d, expected %d", r.index, l.next())
 	case r.length() > room:
 		return fmt.Sprintf("entry %d extends past the acknowledged end of the log", r.index)
@@ -220,17 +259,11 @@ func (l *Log) check(r record, ok bool, room int64) string {
 
 // replay does to the log in memory what a record did to it.
 func (l *Log) replay(s *segment, r record) {
-	switch {
-	case r.kind == typeCut && (len(l.places) == 0 || r.index <= l.first):
-		l.places = nil
-	case r.kind == typeCut:
-		l.places = l.places[:r.index-l.first]
-	default:
-		if len(l.places) == 0 {
-			l.first = r.index
-		}
-		l.places = append(l.places, place{s, s.end, r.length()})
+	if r.kind == typeCut {
+		l.index.cut(r.index)
+		return
 	}
+	l.index.add(r.index, place{s, s.end, r.length()})
 }
 
 // laterBatch reports whether a batch begins somewhere in b, which lies at an

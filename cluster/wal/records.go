@@ -2,7 +2,7 @@ package wal
 
 import (
 	"errors"
-	"sort"
+	"syscall"
 
 	"github.com/hashicorp/raft"
 	"github.com/shirou/gopsutil/v4/disk"
@@ -12,6 +12,13 @@ import (
 // all entries that are no commands.
 const typeRecord = raft.LogConfiguration
 
+const (
+	// maxOpenSegments bounds the open files of a log of plain records. They have 16 GiB.
+	maxOpenSegments = 1024
+	// recordStride keeps its index below 0.4 % of its size.
+	recordStride = 4 << 10
+)
+
 // Records is a log of plain records, which are numbered from 1.
 type Records struct {
 	log *Log
@@ -20,15 +27,37 @@ type Records struct {
 
 // OpenRecords opens the log in a directory, which is made when it is not there.
 func OpenRecords(dir string) (*Records, error) {
+	r, err := PrepareRecords(dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.Replay(nil); err != nil {
+		return nil, errors.Join(err, r.Close())
+	}
+	return r.Records, nil
+}
+
+// UnreadRecords is a log that must be replayed before any other use but Close.
+type UnreadRecords struct{ *Records }
+
+// PrepareRecords is [OpenRecords] for a caller that needs all records. It reads the files once instead of twice.
+func PrepareRecords(dir string) (UnreadRecords, error) {
 	files, err := NewDir(dir)
 	if err != nil {
-		return nil, err
+		return UnreadRecords{}, err
 	}
-	log, err := Open(files, SegmentSize)
-	if err != nil {
-		return nil, err
+
+	log := &Log{files: newBoundedFiles(files, maxOpenSegments), segmentSize: SegmentSize, index: index{stride: recordStride}}
+	return UnreadRecords{&Records{log, dir}}, nil
+}
+
+// Replay opens the log, and passes each record to take, which must not keep it. A bad sector is a [*DamagedError].
+func (r UnreadRecords) Replay(take func(at uint64, record []byte) error) error {
+	err := r.log.open(take)
+	if errors.Is(err, syscall.EIO) {
+		return &DamagedError{File: r.dir, Reason: err.Error()}
 	}
-	return &Records{log, dir}, nil
+	return err
 }
 
 // Append puts records at the end. They are on the disk when it returns; after an error none is.
@@ -45,10 +74,10 @@ func (r *Records) Append(records [][]byte) error {
 func (r *Records) Bounds() (first, last uint64) {
 	r.log.mu.RLock()
 	defer r.log.mu.RUnlock()
-	if len(r.log.places) == 0 {
+	if r.log.index.isEmpty() {
 		return 0, 0
 	}
-	return r.log.first, r.log.next() - 1
+	return r.log.index.first, r.log.next() - 1
 }
 
 // Read returns a record.
@@ -93,8 +122,7 @@ func (r *Records) reclaim() error {
 func (r *Records) secondSegment() uint64 {
 	r.log.mu.RLock()
 	defer r.log.mu.RUnlock()
-	n := sort.Search(len(r.log.places), func(i int) bool { return r.log.places[i].s != r.log.places[0].s })
-	return r.log.first + uint64(n)
+	return r.log.index.secondSegment()
 }
 
 // Size is what the log takes on the disk.

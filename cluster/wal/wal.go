@@ -37,8 +37,7 @@ type Log struct {
 
 	mu       sync.RWMutex
 	segments []*segment // oldest first
-	places   []place    // of the entries from first on
-	first    uint64
+	index    index
 	closed   bool
 }
 
@@ -69,24 +68,24 @@ var errClosed = errors.New("the log is closed")
 func (l *Log) FirstIndex() (uint64, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if len(l.places) == 0 {
+	if l.index.isEmpty() {
 		return 0, nil
 	}
-	return l.first, nil
+	return l.index.first, nil
 }
 
 // LastIndex implements [raft.LogStore]; it is 0 for an empty log.
 func (l *Log) LastIndex() (uint64, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if len(l.places) == 0 {
+	if l.index.isEmpty() {
 		return 0, nil
 	}
 	return l.next() - 1, nil
 }
 
 // next is the index that follows the last entry. The caller has mu or change.
-func (l *Log) next() uint64 { return l.first + uint64(len(l.places)) }
+func (l *Log) next() uint64 { return l.index.next }
 
 // GetLog implements [raft.LogStore]. A command whose payload is damaged is
 // returned as it is, because the layer above knows damaged commands, and can
@@ -94,23 +93,18 @@ func (l *Log) next() uint64 { return l.first + uint64(len(l.places)) }
 func (l *Log) GetLog(index uint64, out *raft.Log) error {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	switch {
-	case l.closed:
-		return errClosed
-	case index < l.first || index >= l.next():
-		return raft.ErrLogNotFound
+	p, err := l.findLocked(index)
+	if err != nil {
+		return err
 	}
-	p := l.places[index-l.first]
-	b := make([]byte, p.n)
+	b := make([]byte, p.end-p.at)
 	if _, err := p.s.ReadAt(b, p.at); err != nil {
 		return fmt.Errorf("reading entry %d: %w", index, err)
 	}
-	r, ok := parseRecord(b, position{p.s.number, p.at})
-	if !ok || r.index != index || r.length() != p.n {
-		return &DamagedError{p.s.name, p.at, fmt.Sprintf("entry %d no longer has a valid header", index)}
+	r, payload, err := p.take(b, index)
+	if err != nil {
+		return err
 	}
-	payload := b[recordHeader : recordHeader+int64(r.size)]
-	flip(payload)
 	if r.kind != raft.LogCommand && checksum(payload) != r.sum {
 		return &DamagedError{p.s.name, p.at, fmt.Sprintf("checksum mismatch in entry %d", index)}
 	}
@@ -140,7 +134,7 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 			return fmt.Errorf("cannot store entry %d (%d bytes) at position %d of a batch starting at %d", e.Index, n, i+1, from)
 		}
 	}
-	anew := len(l.places) == 0 || from > l.next()
+	anew := l.index.isEmpty() || from > l.next()
 	if !anew && from < l.next() {
 		return fmt.Errorf("entry %d cannot follow entry %d", from, l.next()-1)
 	}
@@ -150,9 +144,11 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 	}
 	l.mu.Lock()
 	if anew {
-		l.first, l.places = from, nil
+		l.index.cut(0)
 	}
-	l.places = append(l.places, places...)
+	for n, p := range places {
+		l.index.add(from+uint64(n), p)
+	}
 	l.mu.Unlock()
 	if anew {
 		_ = l.reclaim() // it is tried again with the next deletion
@@ -266,21 +262,20 @@ func (l *Log) DeleteRange(from, to uint64) error {
 		return err
 	}
 	switch next := l.next(); {
-	case from > to || to < l.first || from >= next:
+	case from > to || to < l.index.first || from >= next:
 		return nil
 	case to >= next-1:
-		from = max(from, l.first)
+		from = max(from, l.index.first)
 		if _, err := l.write([]*raft.Log{{Index: from, Type: typeCut}}, false); err != nil {
 			return err
 		}
 		l.mu.Lock()
-		l.places = l.places[:from-l.first]
+		l.index.cut(from)
 		l.mu.Unlock()
 		return nil
-	case from <= l.first:
+	case from <= l.index.first:
 		l.mu.Lock()
-		l.places = slices.Clone(l.places[to+1-l.first:])
-		l.first = to + 1
+		l.index.dropBefore(to + 1)
 		l.mu.Unlock()
 		return l.reclaim()
 	default:
@@ -293,7 +288,7 @@ func (l *Log) DeleteRange(from, to uint64) error {
 // leaves a hole. An empty log keeps its newest segment: it says that the others
 // do not count.
 func (l *Log) reclaim() error {
-	for len(l.segments) > 1 && (len(l.places) == 0 || l.segments[0] != l.places[0].s) {
+	for len(l.segments) > 1 && (l.index.isEmpty() || l.segments[0] != l.index.runs[0].s) {
 		s := l.segments[0]
 		if err := errors.Join(l.files.Remove(s.name), l.files.Sync()); err != nil {
 			return fmt.Errorf("deleting a log segment: %w", err)

@@ -31,6 +31,8 @@ var (
 	_ optional.BoundedLog  = (*wal.Records)(nil)
 
 	_ optional.SegmentedLog = (*wal.Records)(nil)
+	_ optional.PartLog      = (*wal.Records)(nil)
+	_ optional.ReplayedLog  = wal.UnreadRecords{}
 
 	_ optional.PausingVolumes = movableVolumes{}
 	_ scaling.DemandCollector = (*remote.Samples)(nil)

@@ -72,6 +72,23 @@ type SegmentedLog interface {
 	EndSegment()
 }
 
+// ReplayedLog is a store's log that is read while it opens. Replay is its first call, and take must not keep a record.
+type ReplayedLog interface {
+	Replay(take func(at uint64, record []byte) error) error
+}
+
+// PartLog is a store's log that reads parts of records, without checking them.
+type PartLog interface {
+	ReadPart(at uint64, offset int, b []byte) error
+	// ReadCachedPart never waits for the disk.
+	ReadCachedPart(at uint64, offset int, b []byte) (isRead bool)
+}
+
+// EagerLog is a test's log that can have its store leave every value in it, also small ones and those of ordinary keyspaces.
+type EagerLog interface {
+	KeepsEveryValue() bool
+}
+
 // ExitConfirmer is a driver that can find out whether an instance has exited by itself.
 type ExitConfirmer interface {
 	// ConfirmExit returns an error unless it is sure of that. The kind Unavailable blames the node.
