@@ -29,7 +29,7 @@ func (n *Node) newStore() error {
 			return nil // there is no directory
 		}
 		directory = n.storeDir()
-		open = func() (store.Log, error) { return wal.OpenRecords(directory.Path()) }
+		open = func() (store.Log, error) { return wal.PrepareRecords(directory.Path()) }
 	}
 
 	if n.savesCopies() {

@@ -1,12 +1,14 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/shared/rpc"
+	"github.com/pacelinehq/paceline/sharding/store"
 )
 
 // The calls between nodes.
@@ -87,14 +89,24 @@ func (j *Jobs) compute(ctx context.Context, p *part, out *answer) error {
 				out.Elsewhere = append(out.Elsewhere, list[i])
 			} else if done > 0 && time.Now().After(enough) {
 				out.Left = append(out.Left, list[i])
-			} else if err := shard(ctx, s); err != nil {
+			} else if err := cmp.Or(shard(ctx, s), s.Err()); err != nil {
+				closeAll(frozen)
 				return err
 			} else {
 				done++
 			}
 		}
+		closeAll(frozen)
 	}
 	return nil
+}
+
+func closeAll(list []*store.Frozen) {
+	for _, s := range list {
+		if s != nil {
+			s.Close()
+		}
+	}
 }
 
 // stoppable has a call ended when the node that made it says so, and returns what ends that.

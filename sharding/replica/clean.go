@@ -1,6 +1,10 @@
 package replica
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/pacelinehq/paceline/sharding/internal/logged"
+)
 
 // cleaner writes a shard to the journal anew.
 type cleaner struct {
@@ -14,17 +18,35 @@ type cleaner struct {
 // cannot begin because the shard is being copied. With force only a copy to this store keeps it from that; others may
 // have to begin again.
 func (r *Replica) Clean(before int64, force bool) (done bool) {
+	return items{r}.Clean(before, force, nil)
+}
+
+func (v items) AbandonClean() {
+	if v.r.cleaner != nil {
+		v.r.cleaner, v.r.next = nil, nil
+	}
+}
+
+func (v items) Clean(before int64, force bool, reads *logged.Reads) (done bool) {
+	r := v.r
 	if r.cleaner == nil {
 		if r.gone || r.next != nil || r.lead != nil && r.lead.copying() && !force {
 			return true
 		}
 		r.cleaner = &cleaner{all: r.table.clone(r.table.known), before: before}
 		r.change(Change{kind: begin, origin: nothing})
-		// The pieces would rebuild this table. Sharing its leaves spares the memory for a second one.
-		r.next = r.cleaner.all.clone(r.table.known)
+		// The pieces would rebuild this table. Sharing its leaves spares the memory for a second one. A table with spots
+		// is rebuilt all the same, so that no old spot can outlive its record.
+		if r.table.oldestSpot == 0 {
+			r.next = r.cleaner.all.clone(r.table.known)
+		}
 	}
 	c := r.cleaner
-	list, more := c.all.walk(c.behind, 0, r.limits)
+	walked, more := c.all.walk(c.behind, 0, r.limits)
+	list, isComplete := entriesOf(walked, reads)
+	if !isComplete {
+		return false
+	}
 	if n := len(list); n > 0 {
 		c.behind = list[n-1].Key
 	}
@@ -34,7 +56,7 @@ func (r *Replica) Clean(before int64, force bool) (done bool) {
 			return false
 		}
 		piece.forgot = max(piece.forgot, e.Number)
-		r.next.remove(e)
+		r.next.remove(e.Key)
 		return true
 	})
 	if !more {

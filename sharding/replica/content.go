@@ -58,6 +58,8 @@ type Change struct {
 	origin origin
 	// division is that of the parts, with split, and parts is how many there are.
 	division, parts int
+	// following is how many bytes follow its note, if [ReadNotes] has read it.
+	following int
 }
 
 // Needs are the oldest records of the log that a shard needs: for its table, and for a copy that is
@@ -187,6 +189,7 @@ func ReadNotes(b []byte, take func(ID, Change) error) error {
 		if r.Bad {
 			return errors.New("cannot decode shard change")
 		}
+		c.following = len(r.B)
 		if err := take(id, c); err != nil {
 			return err
 		}

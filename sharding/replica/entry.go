@@ -67,6 +67,11 @@ const (
 )
 
 func appendEntry(b []byte, e *Entry) []byte {
+	return AppendText(AppendText(appendNumbers(b, e), e.Key), e.Value)
+}
+
+// appendNumbers appends what precedes an entry's key.
+func appendNumbers(b []byte, e *Entry) []byte {
 	number := uint64(e.Number)
 	if e.joined {
 		number |= joinedBit
@@ -82,7 +87,15 @@ func appendEntry(b []byte, e *Entry) []byte {
 	if e.revision != 0 {
 		b = binary.AppendUvarint(b, uint64(e.revision))
 	}
-	return AppendText(AppendText(b, e.Key), e.Value)
+	return b
+}
+
+// encodedLen returns how many bytes appendEntry appends. The value is the last of them.
+func (e *Entry) encodedLen() int {
+	var spare [5 * binary.MaxVarintLen64]byte
+	b := appendNumbers(spare[:0], e)
+	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(len(e.Key))), uint64(len(e.Value)))
+	return len(b) + len(e.Key) + len(e.Value)
 }
 
 func (r *Reader) entry() *Entry {

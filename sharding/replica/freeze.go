@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/pacelinehq/paceline/sharding/internal/keytree"
+	"github.com/pacelinehq/paceline/sharding/internal/logged"
 )
 
 // Frozen is what was committed of a shard at one moment. It never changes, so it is read without the shard's lock.
@@ -20,12 +21,27 @@ func (r *Replica) FreezeAll() Frozen { return Frozen{table: r.table.clone(r.tabl
 
 // Scan yields the values from a key on, in order.
 func (f Frozen) Scan(from string, yield func(*Entry) bool) {
-	f.table.ascend(from, func(e *Entry) bool { return e.Deleted || yield(e) })
+	f.table.ascend(from, asEntries(func(e *Entry) bool { return e.Deleted || yield(e) }))
 }
 
 // ByRevision lists the values that have a prefix and are live at a time, in the order of their revisions. It returns their
 // number, and a function that copies one of them out of the table.
 func (f Frozen) ByRevision(prefix string, now int64) (count int, value func(index int) *Entry) {
-	list := f.table.keys.List(prefix, now, func(r keytree.Ref) uint64 { return cmp.Or(r.Extra()[0], r.Number()) })
-	return list.Len(), func(index int) *Entry { return unpack(list.At(index)) }
+	count, at := f.Items().ByRevision(prefix, now)
+	return count, func(index int) *Entry { return EntryOf(at(index), nil) }
 }
+
+// Items returns the entries without reading their values. It is for Paceline's own use.
+func (f Frozen) Items() logged.Frozen { return frozenItems{f.table} }
+
+// frozenItems implements [logged.Frozen].
+type frozenItems struct{ table *table }
+
+func (f frozenItems) Ascend(from string, yield func(item) bool) { f.table.ascend(from, yield) }
+
+func (f frozenItems) ByRevision(prefix string, now int64) (count int, at func(index int) item) {
+	list := f.table.keys.List(prefix, now, func(r keytree.Ref) uint64 { return cmp.Or(r.Extra()[0], r.Number()) })
+	return list.Len(), func(index int) item { return unpack(list.At(index)) }
+}
+
+func (f frozenItems) Oldest() uint64 { return f.table.oldestSpot }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding/internal/logged"
 )
 
 // leadership is what the leader of a shard keeps, and loses with the epoch.
@@ -164,8 +165,8 @@ func (l *leadership) wait(n Number, done chan<- bool) {
 	l.waiters = slices.Insert(l.waiters, i, waiter{n, done})
 }
 
-// message returns what a store should get next.
-func (l *leadership) message(to uint64) *Message {
+// message returns what a store should get next; nil while reads lacks a value of it.
+func (l *leadership) message(to uint64, reads *logged.Reads) *Message {
 	p, t := l.follower(to), l.r.table
 	if p.stage >= trailing && p.upTo < t.from {
 		p.outrun = p.outrun || p.stage == trailing
@@ -183,8 +184,14 @@ func (l *leadership) message(to uint64) *Message {
 	case greeted:
 		l.introduce(m)
 	case copying:
+		list, more := p.frozen.walk(p.behind, p.since, l.r.limits)
+		entries, isComplete := entriesOf(list, reads)
+		if !isComplete {
+			return nil
+		}
+
 		m.kind, m.forgot = piece, p.frozen.forgot
-		m.entries, p.more = p.frozen.walk(p.behind, p.since, l.r.limits)
+		m.entries, p.more = entries, more
 		m.last, p.next = !p.more, p.behind
 		if n := len(m.entries); n > 0 {
 			p.next = m.entries[n-1].Key

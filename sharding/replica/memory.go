@@ -35,8 +35,11 @@ func (t *tally) add(e summary, bytes int) {
 // Size counts each entry with [EntryOverhead], which is what it takes in the memory of release 0.6.0.
 func (r *Replica) Size() Size { return r.size(func(t *table) tally { return t.nominal }) }
 
-// PackedSize returns what the replica takes in memory. Small entries take less than [Replica.Size] counts.
+// PackedSize returns what the replica takes with all its values in memory. Small entries take less than [Replica.Size] counts.
 func (r *Replica) PackedSize() Size { return r.size(func(t *table) tally { return t.packed }) }
+
+// ResidentSize is [Replica.PackedSize] without the values that only the journal has.
+func (r *Replica) ResidentSize() Size { return r.size(func(t *table) tally { return t.resident }) }
 
 func (r *Replica) size(tallyOf func(*table) tally) Size {
 	t := r.table
@@ -53,26 +56,30 @@ func (r *Replica) size(tallyOf func(*table) tally) Size {
 
 // ScanExpiring yields the newest values that have a time to live, the soonest to expire first. They may not be committed.
 func (r *Replica) ScanExpiring(yield func(*Entry) bool) {
-	r.table.keys.AscendDeadlines(keytree.Expiring, func(value keytree.Ref) bool { return yield(unpack(value)) })
+	items{r}.ScanExpiring(asEntries(yield))
 }
 
 // ScanAround yields each of the newest values once. It begins at a place that pick chooses, by numbers from 0 to n-1, and wraps around.
 func (r *Replica) ScanAround(pick func(n int) int, yield func(*Entry) bool) {
-	t := r.table
+	items{r}.ScanAround(pick, asEntries(yield))
+}
+
+func (v items) ScanAround(pick func(n int) int, yield func(item) bool) {
+	t := v.r.table
 	if t.keys.IsEmpty() {
 		return
 	}
 
 	first := t.keys.Sample(pick).Key()
 	more := true
-	visit := func(e *Entry) bool {
+	visit := func(e item) bool {
 		more = e.Deleted || yield(e)
 		return more
 	}
 
 	t.ascend(first, visit)
 	if more {
-		t.ascend("", func(e *Entry) bool { return e.Key != first && visit(e) })
+		t.ascend("", func(e item) bool { return e.Key != first && visit(e) })
 	}
 }
 
@@ -111,7 +118,7 @@ func (t *table) forget(before int64, upTo Number, most int) int {
 		return 0
 	}
 
-	var old []*Entry
+	var old []item
 	t.keys.AscendDeadlines(keytree.Tombstones, func(r keytree.Ref) bool {
 		if r.At() < before && Number(r.Number()) <= min(upTo, t.known) {
 			old = append(old, unpack(r))
@@ -120,8 +127,8 @@ func (t *table) forget(before int64, upTo Number, most int) int {
 	})
 
 	for _, e := range old {
-		t.remove(e)
-		t.forgot = max(t.forgot, e.Number)
+		t.remove(e.Key)
+		t.forgot = max(t.forgot, Number(e.Number))
 	}
 	return len(old)
 }

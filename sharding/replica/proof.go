@@ -48,4 +48,4 @@ func (f Frozen) Origin() aside.Origin {
 }
 
 // All yields the values and the deletions, in the order of their keys.
-func (f Frozen) All(yield func(*Entry) bool) { f.table.ascend("", yield) }
+func (f Frozen) All(yield func(*Entry) bool) { f.table.ascend("", asEntries(yield)) }

@@ -3,6 +3,8 @@ package replica
 import (
 	"encoding/binary"
 	"slices"
+
+	"github.com/pacelinehq/paceline/sharding/internal/logged"
 )
 
 // This file is the copy of a reshard, between a source's leader and whoever fills its targets; see ADR 58. The source
@@ -50,6 +52,11 @@ func (r *Reader) Page() (p Page) {
 // Pull returns the next committed changes of the keys that are wanted, and how many entries it has looked at. The
 // replica must be a settled leader.
 func (r *Replica) Pull(p Pull, isWanted func(key string) bool) (page Page, examined int) {
+	return r.PullWith(p, isWanted, nil)
+}
+
+// PullWith is [Replica.Pull] for a table with spots. Its page is void while reads lacks a value. It is for Paceline's own use.
+func (r *Replica) PullWith(p Pull, isWanted func(key string) bool, reads *logged.Reads) (page Page, examined int) {
 	t := r.table
 	page = Page{Committed: t.known, Forgot: t.forgot, Loss: r.Loss()}
 	if p.Behind == "" && p.Since >= t.known {
@@ -57,12 +64,12 @@ func (r *Replica) Pull(p Pull, isWanted func(key string) bool) (page Page, exami
 	}
 
 	bytes := 0
-	take := func(e *Entry) (hasCapacity bool) {
+	take := func(e item, exists bool) (hasCapacity bool) {
 		examined++
-		isNeeded := e != nil && e.Number > p.Since && (p.Since != 0 || !e.Deleted)
+		isNeeded := exists && Number(e.Number) > p.Since && (p.Since != 0 || !e.Deleted)
 		if isNeeded && isWanted(e.Key) {
-			page.Entries = append(page.Entries, e)
-			bytes += e.size()
+			page.Entries = append(page.Entries, EntryOf(e, reads))
+			bytes += sizeOf(&e)
 		}
 		return examined < r.limits.Entries && bytes < r.limits.Bytes
 	}
@@ -72,8 +79,8 @@ func (r *Replica) Pull(p Pull, isWanted func(key string) bool) (page Page, exami
 		return page, examined
 	}
 
-	t.ascend(p.Behind, func(e *Entry) bool {
-		if e.Key == p.Behind || take(t.committed(e)) {
+	t.ascend(p.Behind, func(e item) bool {
+		if e.Key == p.Behind || take(t.committed(e, true)) {
 			return true
 		}
 		page.Behind = e.Key
@@ -83,17 +90,15 @@ func (r *Replica) Pull(p Pull, isWanted func(key string) bool) (page Page, exami
 }
 
 // pullRecent offers the committed entries above a number that nothing committed has replaced, and returns how far it came.
-func (r *Replica) pullRecent(since Number, take func(*Entry) bool) (upTo Number) {
+func (r *Replica) pullRecent(since Number, take func(e item, exists bool) bool) (upTo Number) {
 	for _, e := range r.table.after(since) {
 		if e.Number > r.table.known {
 			break
 		}
 
-		newest := r.Committed(e.Key)
-		if newest != nil && newest.Number != e.Number {
-			newest = nil // it has its turn later
-		}
-		if !take(newest) {
+		newest, exists := items{r}.Committed(e.Key)
+		isCurrent := exists && Number(newest.Number) == e.Number // a later one has its own turn
+		if !take(newest, isCurrent) {
 			return e.Number
 		}
 	}
@@ -107,8 +112,8 @@ func (r *Replica) WriteMoved(list []*Entry) {
 		if !e.Deleted {
 			return false
 		}
-		old := r.Newest(e.Key)
-		return old == nil || old.Deleted
+		old, exists := r.table.newest(e.Key)
+		return !exists || old.Deleted
 	})
 
 	for _, e := range list {

@@ -19,37 +19,60 @@ func (r *Replica) Reaches(epoch uint64) bool { return r.table.reaches(epoch) }
 //
 // No copy builds on such a table. If it comes to lead, the other replicas are set aside before they are replaced.
 func (r *Replica) Rebase(epoch uint64) {
+	_ = items{r}.Rebase(epoch, func([]item) error { return nil }) // only that function can fail
+}
+
+func (v items) Rebase(epoch uint64, load func([]item) error) error {
+	r := v.r
 	r.check.isRebased, r.check.isSuperseded = true, true
 	if !r.table.reaches(epoch) {
-		return
+		return nil
 	}
 
-	entries, high := r.table.renumbered(epoch)
+	rest, high := r.table.renumbered(epoch)
 	r.change(Change{kind: begin, origin: nothing})
-	for len(entries) > 0 {
-		part := r.limits.cut(entries)
-		r.change(Change{kind: add, entries: part})
-		entries = entries[len(part):]
+	for len(rest) > 0 {
+		part := slices.Clone(r.limits.cutItems(rest)) // or the list would keep all values
+		if err := load(part); err != nil {
+			return err
+		}
+
+		entries, _ := entriesOf(part, nil)
+		r.change(Change{kind: add, entries: entries})
+		rest = rest[len(part):]
 	}
 	r.change(Change{kind: add, known: high, forgot: min(r.table.forgot, high)})
 	r.change(Change{kind: count, epoch: epoch})
+	return nil
+}
+
+// cutItems returns as many items as a message may have.
+func (l Limits) cutItems(list []item) []item {
+	bytes := 0
+	for n := range list {
+		if bytes += sizeOf(&list[n]); n > 0 && (n >= l.Entries || bytes > l.Bytes) {
+			return list[:n]
+		}
+	}
+	return list
 }
 
 // renumbered returns the newest entry of each key, in order, and the highest number. The entries of an epoch and of later
 // ones are counted anew in that epoch, which gives their values new revisions.
-func (t *table) renumbered(epoch uint64) (entries []*Entry, high Number) {
-	t.ascend("", func(e *Entry) bool {
-		entries = append(entries, &Entry{Number: e.Number, At: e.At, Key: e.Key, Value: e.Value, Deleted: e.Deleted, revision: e.revision})
+func (t *table) renumbered(epoch uint64) (list []item, high Number) {
+	t.ascend("", func(i item) bool {
+		i.Joined = false
+		list = append(list, i)
 		return true
 	})
-	slices.SortFunc(entries, func(a, b *Entry) int { return cmp.Compare(a.Number, b.Number) })
+	slices.SortFunc(list, func(a, b item) int { return cmp.Compare(a.Number, b.Number) })
 
 	high = firstOf(epoch)
-	for _, e := range entries {
-		if e.Number.epoch() >= epoch {
+	for n := range list {
+		if Number(list[n].Number).epoch() >= epoch {
 			high++
-			e.Number = high
+			list[n].Number = uint64(high)
 		}
 	}
-	return entries, high
+	return list, high
 }

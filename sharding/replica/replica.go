@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding/internal/keytree"
+	"github.com/pacelinehq/paceline/sharding/internal/logged"
 )
 
 // Journal notes changes, so that they survive a crash. It returns the place of the note;
@@ -61,12 +63,20 @@ func New(id ID, j Journal, l Limits) *Replica {
 
 // Replay makes a change that the journal has had, before the replica sees any row. It returns false
 // for one that does not count any more.
-func (r *Replica) Replay(c Change) (made bool) { return r.replay(c) }
+func (r *Replica) Replay(c Change) (made bool) {
+	if made = r.replay(c); made {
+		r.shelve(c)
+	}
+	return made
+}
 
 // change makes a change and notes it.
 func (r *Replica) change(c Change) {
 	r.apply(c)
 	place := r.journal.Note(r.id, c)
+	if place != 0 {
+		r.shelve(c)
+	}
 	switch c.kind {
 	case begin, add, follow: // they are no part of the table yet
 		return
@@ -333,30 +343,40 @@ func (r *Replica) Wait(n Number, done chan<- bool) { r.lead.wait(n, done) }
 func (r *Replica) Pending() (bytes int) { return r.table.pending }
 
 // Newest returns the newest entry of a key, which may never be committed; nil for none.
-func (r *Replica) Newest(key string) *Entry { return r.table.newest(key) }
+func (r *Replica) Newest(key string) *Entry { return entryIf(items{r}.Newest(key)) }
 
 // Committed returns the newest entry of a key that is known to be committed; nil for none.
-func (r *Replica) Committed(key string) *Entry { return r.table.committed(r.table.newest(key)) }
+func (r *Replica) Committed(key string) *Entry { return entryIf(items{r}.Committed(key)) }
 
 // Scan yields the committed values from a key on, in order.
-func (r *Replica) Scan(from string, yield func(*Entry) bool) {
-	r.table.ascend(from, func(e *Entry) bool {
-		if e = r.table.committed(e); e == nil || e.Deleted {
-			return true
-		}
-		return yield(e)
-	})
-}
+func (r *Replica) Scan(from string, yield func(*Entry) bool) { items{r}.Scan(from, asEntries(yield)) }
 
 // ScanNewest yields the newest entries from a key on, in order: also deletions, and those that may never be committed.
-func (r *Replica) ScanNewest(from string, yield func(*Entry) bool) { r.table.ascend(from, yield) }
+func (r *Replica) ScanNewest(from string, yield func(*Entry) bool) {
+	r.table.ascend(from, asEntries(yield))
+}
 
 // CountNewest returns the number of values from a key up to a later one, which is left out. They need not be committed, and
 // may have expired.
 func (r *Replica) CountNewest(from, to string) int { return r.table.keys.Count(from, to) }
 
-// MeasureNewest returns about how much memory the values take that [Replica.CountNewest] counts.
-func (r *Replica) MeasureNewest(from, to string) int { return r.table.keys.Measure(from, to) }
+// MeasureNewest returns about how much memory the values would take that [Replica.CountNewest] counts.
+func (r *Replica) MeasureNewest(from, to string) int {
+	bytes := r.table.keys.Measure(from, to)
+	if r.table.oldestSpot == 0 {
+		return bytes
+	}
+
+	left := r.CountNewest(from, to)
+	r.table.keys.AscendValues(from, func(ref keytree.Ref) bool {
+		if left--; left >= 0 {
+			s := summaryOf(ref)
+			bytes += s.length - s.resident
+		}
+		return left > 0
+	})
+	return bytes
+}
 
 // FirstWrite returns the number of a leader's first entry in its epoch, and whether it has written that. Once it is
 // committed, no replica in sync has an entry of an earlier leader that this one lacks.
@@ -369,7 +389,12 @@ func (r *Replica) FirstWrite() (first Number, isWritten bool) {
 func (r *Replica) Has() (epoch uint64, high Number) { return r.table.epoch, r.table.high() }
 
 // Message returns what a leader has for a store next, also when that is nothing new.
-func (r *Replica) Message(to uint64) *Message { return r.lead.message(to) }
+func (r *Replica) Message(to uint64) *Message { return r.lead.message(to, nil) }
+
+// MessageWith is [Replica.Message] for a table with spots. It returns nil while reads lacks a value. It is for Paceline's own use.
+func (r *Replica) MessageWith(to uint64, reads *logged.Reads) *Message {
+	return r.lead.message(to, reads)
+}
 
 // Lacks reports whether a store that the shard concerns lacks entries of the leader.
 func (r *Replica) Lacks(store uint64) bool {

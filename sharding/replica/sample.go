@@ -12,18 +12,18 @@ const sampleSize = 16
 
 // lacks reports whether a leader's table provably lacks a committed entry. It cannot tell a lost key from one whose
 // deletion it has forgotten.
-func (t *table) lacks(e *Entry) bool {
-	if own := t.newest(e.Key); own != nil {
+func (t *table) lacks(e item) bool {
+	if own, exists := t.newest(e.Key); exists {
 		return own.Number < e.Number
 	}
-	return !e.Deleted && e.Number > t.forgot
+	return !e.Deleted && Number(e.Number) > t.forgot
 }
 
 // hasWritesMissingIn reports whether a leader's copy provably lacks a committed entry of the table.
 func (t *table) hasWritesMissingIn(other *table) (isMissing bool) {
-	t.ascend("", func(e *Entry) bool {
-		e = t.committed(e)
-		isMissing = e != nil && other.lacks(e)
+	t.ascend("", func(newest item) bool {
+		e, exists := t.committed(newest, true)
+		isMissing = exists && other.lacks(e)
 		return !isMissing
 	})
 	return isMissing
@@ -37,9 +37,9 @@ func (r *Replica) Sample() []byte {
 		slices.SortFunc(newest, func(a, b *Entry) int { return cmp.Compare(b.Number, a.Number) })
 		newest = newest[:min(len(newest), sampleSize)]
 	}
-	r.table.ascend("", func(e *Entry) bool {
-		if e = r.table.committed(e); e != nil {
-			newest = append(newest, e)
+	r.table.ascend("", func(i item) bool {
+		if e, exists := r.table.committed(i, true); exists {
+			newest = append(newest, &Entry{Number: Number(e.Number), Key: e.Key, Deleted: e.Deleted})
 		}
 		if len(newest) == 2*sampleSize {
 			keepNewest()
@@ -47,10 +47,6 @@ func (r *Replica) Sample() []byte {
 		return true
 	})
 	keepNewest()
-
-	for n, e := range newest {
-		newest[n] = &Entry{Number: e.Number, Key: e.Key, Deleted: e.Deleted}
-	}
 	return AppendEntries(nil, newest)
 }
 
@@ -58,5 +54,5 @@ func (r *Replica) Sample() []byte {
 func (r *Replica) LacksAnyOf(sample []byte) bool {
 	reader := Reader{B: sample}
 	entries := reader.Entries()
-	return !reader.Bad && slices.ContainsFunc(entries, r.table.lacks)
+	return !reader.Bad && slices.ContainsFunc(entries, func(e *Entry) bool { return r.table.lacks(ItemOf(e)) })
 }

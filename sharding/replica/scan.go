@@ -12,17 +12,21 @@ import (
 //
 // What it has yielded is final once the entry restsOn is committed: that covers the values, and the deletions that it has passed.
 func (r *Replica) ScanNewestValues(from, prefix string, yield func(*Entry) bool) (restsOn Number) {
-	hasPassed := r.table.keys.AscendValues(from, func(ref keytree.Ref) bool {
+	return Number(items{r}.ScanNewestValues(from, prefix, asEntries(yield)))
+}
+
+func (v items) ScanNewestValues(from, prefix string, yield func(item) bool) (restsOn uint64) {
+	hasPassed := v.r.table.keys.AscendValues(from, func(ref keytree.Ref) bool {
 		if !ref.HasPrefix(prefix) {
 			return false
 		}
 
-		restsOn = max(restsOn, Number(ref.Number()))
+		restsOn = max(restsOn, ref.Number())
 		return yield(unpack(ref))
 	})
 
 	if hasPassed {
-		restsOn = max(restsOn, r.table.pendingDeletion(prefix))
+		restsOn = max(restsOn, uint64(v.r.table.pendingDeletion(prefix)))
 	}
 	return restsOn
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/shared/clockoffset"
+	"github.com/pacelinehq/paceline/internal/testing/plainshard"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -96,3 +97,11 @@ func BenchmarkTurnBesideDeletedValues(b *testing.B) {
 func (turnShard) IsFull() bool { return false }
 
 func (turnShard) ReceiptLimit() int { return 0 }
+
+func (s turnShard) Compare(name string, value []byte) (int, bool, bool) {
+	return plainshard.Compare(s, name, value)
+}
+
+func (s turnShard) ScanLazily(from, prefix string, yield func(string, entries.LazyValue) bool) {
+	plainshard.ScanLazily(s, nil, from, prefix, yield)
+}

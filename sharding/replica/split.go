@@ -66,14 +66,15 @@ func (t *table) split(count int, part func(key string) int) []*table {
 	for n := range parts {
 		p := newTable()
 		p.known, p.forgot, p.epoch, p.from = t.known, t.forgot, t.epoch, t.from
+		p.oldestSpot = t.oldestSpot
 		parts[n] = p
 	}
 	t.keys.Drain(func(r keytree.Ref) {
 		e := unpack(r)
 		p := parts[part(e.Key)]
 		p.set(e)
-		if e.Number <= t.known {
-			p.lastCommitted = max(p.lastCommitted, e.Number)
+		if n := Number(e.Number); n <= t.known {
+			p.lastCommitted = max(p.lastCommitted, n)
 		}
 	})
 	for i, e := range t.recent {

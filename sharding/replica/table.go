@@ -20,14 +20,17 @@ type table struct {
 	// recent has all entries above from, in order. For each that is not known to be committed, replaced has the
 	// one before it at the same index.
 	recent      []*Entry
-	replaced    []*Entry
+	replaced    []*item
 	from        Number
 	recentBytes int
 	pending     int // bytes of those that are not known to be committed
 	values      int // how many of the newest entries are no deletions,
 	expiring    int // and how many of those expire
-	// nominal counts the newest entries with [EntryOverhead], and packed with what they take in the tree.
-	nominal, packed tally
+	// nominal counts the newest entries with [EntryOverhead], packed with what they would take in the tree, and resident
+	// with what they do take there.
+	nominal, packed, resident tally
+	// oldestSpot is the oldest record that a spot of the table has ever named; 0 for none.
+	oldestSpot uint64
 	// sum adds up the scrambled numbers of the newest values. Deletions are left out: each replica forgets them by itself.
 	sum uint64
 	// lastCommitted is the number of a committed entry: the newest, but for forgotten deletions. Every replica in sync is that far.
@@ -46,26 +49,30 @@ func (t *table) high() Number {
 	return h
 }
 
-// newest returns the newest entry of a key, committed or not; nil if there is none.
-func (t *table) newest(key string) *Entry {
-	r, found := t.keys.Get(key)
-	if !found {
-		return nil
+// newest returns the newest entry of a key, committed or not.
+func (t *table) newest(key string) (i item, exists bool) {
+	r, exists := t.keys.Get(key)
+	if !exists {
+		return i, false
 	}
-	return unpack(r)
+	return unpack(r), true
 }
 
 // ascend yields the newest entries from a key on, in order. The table must not change meanwhile.
-func (t *table) ascend(from string, yield func(*Entry) bool) {
+func (t *table) ascend(from string, yield func(item) bool) {
 	t.keys.Ascend(from, func(r keytree.Ref) bool { return yield(unpack(r)) })
 }
 
-// committed returns the newest entry of an entry's key that is known to be committed; nil for none.
-func (t *table) committed(e *Entry) *Entry {
-	for e != nil && e.Number > t.known {
-		e = t.replaced[len(t.recent)-len(t.after(e.Number-1))]
+// committed returns the newest entry of a key that is known to be committed, given the result of [table.newest].
+func (t *table) committed(i item, exists bool) (item, bool) {
+	for exists && Number(i.Number) > t.known {
+		before := t.replaced[len(t.recent)-len(t.after(Number(i.Number)-1))]
+		if before == nil {
+			return item{}, false
+		}
+		i = *before
 	}
-	return e
+	return i, exists
 }
 
 // put adds the next entry. One that is here already changes nothing.
@@ -73,24 +80,24 @@ func (t *table) put(e *Entry) {
 	if e.Number <= t.high() {
 		return
 	}
-	t.replaced = append(t.replaced, t.set(e))
+	t.replaced = append(t.replaced, t.set(ItemOf(e)))
 	t.recent = append(t.recent, e)
 	t.recentBytes += e.size()
 	t.pending += e.size()
 }
 
 // set makes an entry the newest of its key, and returns the one before; nil if there is none.
-func (t *table) set(e *Entry) (old *Entry) {
-	t.setIf(e, func(r keytree.Ref) bool {
-		old = unpack(r)
+func (t *table) set(i item) (old *item) {
+	t.setIf(&i, func(r keytree.Ref) bool {
+		old = new(unpack(r))
 		return true
 	})
 	return old
 }
 
 // setIf makes an entry the newest of its key, unless there is one that it must not replace.
-func (t *table) setIf(e *Entry, replaces func(old keytree.Ref) bool) {
-	packed := e.packed()
+func (t *table) setIf(i *item, replaces func(old keytree.Ref) bool) {
+	packed := pack(i)
 	isSet := t.keys.Set(&packed, func(old keytree.Ref) bool {
 		if !replaces(old) {
 			return false
@@ -100,14 +107,15 @@ func (t *table) setIf(e *Entry, replaces func(old keytree.Ref) bool) {
 		return true
 	})
 	if isSet {
-		t.count(e.summary(), 1)
+		t.count(summaryOfItem(i), 1)
 	}
 }
 
 // remove takes the newest entry of a key out of the table.
-func (t *table) remove(e *Entry) {
-	if t.keys.Delete(e.Key) {
-		t.count(e.summary(), -1)
+func (t *table) remove(key string) {
+	if r, exists := t.keys.Get(key); exists {
+		t.count(summaryOf(r), -1)
+		t.keys.Delete(key)
 	}
 }
 
@@ -115,6 +123,7 @@ func (t *table) remove(e *Entry) {
 func (t *table) count(e summary, n int) {
 	t.nominal.add(e, n*(e.length+EntryOverhead))
 	t.packed.add(e, n*(e.length+keytree.Overhead(e.length)))
+	t.resident.add(e, n*(e.resident+keytree.Overhead(e.resident)))
 	if e.isDeleted {
 		return
 	}
@@ -129,7 +138,7 @@ func (t *table) count(e summary, n int) {
 // place adds a committed entry, in any order.
 func (t *table) place(e *Entry) {
 	t.lastCommitted = max(t.lastCommitted, e.Number)
-	t.setIf(e, func(old keytree.Ref) bool { return Number(old.Number()) < e.Number })
+	t.setIf(new(ItemOf(e)), func(old keytree.Ref) bool { return Number(old.Number()) < e.Number })
 }
 
 // undo takes back the entries above a number, which must not be known to be committed.
@@ -145,9 +154,9 @@ func (t *table) undo(to Number) {
 		t.recentBytes -= e.size()
 		t.pending -= e.size()
 		if prev != nil {
-			t.set(prev)
+			t.set(*prev)
 		} else {
-			t.remove(e)
+			t.remove(e.Key)
 		}
 	}
 	t.recent, t.replaced = slices.Clip(t.recent), slices.Clip(t.replaced) // their ends may belong to another table
@@ -205,7 +214,7 @@ func (t *table) clone(to Number) *table {
 
 // walk returns the next entries above a number in the order of their keys, beginning behind
 // a key, and whether there are more.
-func (t *table) walk(behind string, above Number, most Limits) (list []*Entry, more bool) {
+func (t *table) walk(behind string, above Number, most Limits) (list []item, more bool) {
 	if above >= t.high() { // as for most followers of a new leader
 		return nil, false
 	}
@@ -220,9 +229,9 @@ func (t *table) walk(behind string, above Number, most Limits) (list []*Entry, m
 			return false
 		}
 
-		e := unpack(r)
-		list = append(list, e)
-		bytes += e.size()
+		i := unpack(r)
+		list = append(list, i)
+		bytes += sizeOf(&i)
 		return true
 	})
 	return list, more

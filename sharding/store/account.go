@@ -23,6 +23,8 @@ type memory struct {
 
 	// countsPacked is set from feature level 15. Before that, some replicas may be on nodes that do not pack their entries.
 	countsPacked atomic.Bool
+	// countsResident is set from feature level 16. Before that, a node may go back to a release that has all values in memory.
+	countsResident atomic.Bool
 	// evicts is set once a shard here belongs to a keyspace that evicts.
 	evicts atomic.Bool
 
@@ -76,8 +78,11 @@ func (e *engine) setLimit(cfg Config) {
 
 // followLevel counts all shards again if the cluster's feature level has changed what an entry counts as.
 func (e *engine) followLevel() {
-	countsPacked := e.cluster.State().Level() >= fsm.LevelTurns
-	if e.memory.countsPacked.Swap(countsPacked) != countsPacked {
+	level := e.cluster.State().Level()
+	countsPacked, countsResident := level >= fsm.LevelTurns, level >= fsm.LevelProducts
+	wasPacked := e.memory.countsPacked.Swap(countsPacked)
+	wasResident := e.memory.countsResident.Swap(countsResident)
+	if wasPacked != countsPacked || wasResident != countsResident {
 		e.each((*shard).recount)
 	}
 }
@@ -124,6 +129,7 @@ func (m *memory) pruneCounters(st *fsm.State) {
 	}
 }
 
+// memorySize returns what the shard takes with all its values in memory. Quotas count that.
 func (s *shard) memorySize() replica.Size {
 	switch {
 	case s.multi != nil:
@@ -134,10 +140,20 @@ func (s *shard) memorySize() replica.Size {
 	return s.Size()
 }
 
+// countsResident reports whether the values that are in the log alone do not count as the shard's memory.
+func (s *shard) countsResident() bool {
+	return s.multi == nil && s.account.memory.countsResident.Load() && s.mayKeepValues()
+}
+
 func (s *shard) footprint() footprint {
 	size := s.memorySize()
+	resident := size
+	if s.countsResident() {
+		resident = s.ResidentSize()
+	}
+
 	values := int64(size.Bytes - size.TombstoneBytes)
-	f := footprint{bytes: int64(size.Bytes + size.IncomingBytes), tombstones: int64(size.TombstoneBytes), history: int64(size.HistoryBytes)}
+	f := footprint{bytes: int64(resident.Bytes + resident.IncomingBytes), tombstones: int64(size.TombstoneBytes), history: int64(size.HistoryBytes)}
 
 	if s.multi != nil && size.Bytes > 0 {
 		f.backlog = s.multi.backlog

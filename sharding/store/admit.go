@@ -7,6 +7,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/sharding/internal/keytree"
+	"github.com/pacelinehq/paceline/sharding/internal/logged"
 	"github.com/pacelinehq/paceline/sharding/multi"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
@@ -43,7 +44,7 @@ func (e *engine) admit(s *shard, b *begun) {
 	}
 
 	b.tx.detach(len(b.value))
-	s.noteWritten(growth.values)
+	s.noteWritten(growth)
 	if s.multi != nil {
 		s.multi.backlog += max(0, growth.total)
 	}
@@ -51,32 +52,57 @@ func (e *engine) admit(s *shard, b *begun) {
 
 // growth is by how many bytes a transaction changes a shard.
 type growth struct {
-	// values leaves tombstones out, and total does not.
-	values, total int64
+	// values leaves tombstones out, and total does not. resident is the part of values that counts as memory.
+	values, total, resident int64
 }
 
-func (g growth) plus(bytes int64) growth { return growth{g.values + bytes, g.total + bytes} }
+func (g growth) plus(bytes int64) growth {
+	return growth{g.values + bytes, g.total + bytes, g.resident + bytes}
+}
+
+func (g *growth) add(other growth, sign int64) {
+	g.values += sign * other.values
+	g.total += sign * other.total
+	g.resident += sign * other.resident
+}
+
+// addsData also covers small values that replace a larger one in the log.
+func (g growth) addsData() bool { return g.values > 0 || g.resident > 0 }
 
 func (s *shard) growth(tx *Tx) (g growth) {
-	count := func(e *Entry, sign int64) {
-		g.total += sign * s.entrySize(e)
-		if !e.Deleted {
-			g.values += sign * s.entrySize(e)
-		}
-	}
-
 	for _, e := range tx.writes {
-		count(e, 1)
-		if old := tx.shard.Newest(e.Key); old != nil {
-			count(old, -1)
+		g.add(s.sizeOfNew(e), 1)
+		if old, exists := tx.shard.Newest(e.Key); exists {
+			g.add(s.sizeOf(&old), -1)
 		}
 	}
 	return g
 }
 
-func (s *shard) entrySize(e *Entry) int64 {
-	length := int64(len(e.Key) + len(e.Value))
-	return length + entryOverhead(s.keyspace, length, s.account.memory.countsPacked.Load())
+// sizeOf returns what an entry of the shard counts as.
+func (s *shard) sizeOf(i *item) growth { return s.sizeOfLengths(i.Len(), i.ResidentLen(), i.Deleted) }
+
+// sizeOfNew returns what an entry will count as once it is written.
+func (s *shard) sizeOfNew(e *Entry) growth {
+	length := len(e.Key) + len(e.Value)
+	if s.Keeps(e.Key, len(e.Value)) {
+		return s.sizeOfLengths(length, len(e.Key)+logged.SpotBytes, e.Deleted)
+	}
+	return s.sizeOfLengths(length, length, e.Deleted)
+}
+
+func (s *shard) sizeOfLengths(whole, resident int, isDeleted bool) growth {
+	size := func(length int) int64 {
+		return int64(length) + entryOverhead(s.keyspace, int64(length), s.account.memory.countsPacked.Load())
+	}
+
+	switch {
+	case isDeleted:
+		return growth{total: size(whole)}
+	case !s.countsResident():
+		resident = whole
+	}
+	return growth{values: size(whole), total: size(whole), resident: size(resident)}
 }
 
 // entryOverhead returns what an entry counts as beside its key and value, given their length.
@@ -92,7 +118,7 @@ func entryOverhead(k *fsm.Keyspace, length int64, countsPacked bool) int64 {
 
 // refusal returns why a shard must not grow so; nil if it may.
 func (e *engine) refusal(s *shard, g growth) error {
-	if g.values <= 0 && g.total <= 0 {
+	if !g.addsData() && g.total <= 0 {
 		return nil
 	}
 
@@ -102,7 +128,7 @@ func (e *engine) refusal(s *shard, g growth) error {
 	}
 
 	percent := int64(100)
-	if g.values <= 0 {
+	if !g.addsData() {
 		percent = blindDeletePercent
 	}
 	store, isFull := e.fullReplica(s, percent)

@@ -107,14 +107,14 @@ func (s *Store) serveWatch(ctx context.Context, r watchRequest) (watchResponse, 
 		return watchResponse{}, errClosed()
 	}
 	tx := shard.begin(e.cluster.Now(), true)
-	value := tx.Get(r.Key)
+	value, exists := tx.find(r.Key)
 	shard.mu.Unlock()
 
 	response := watchResponse{HasChanged: r.Revision != 0, RenewIn: renewEvery}
-	if value != nil {
-		response.HasChanged = uint64(value.Revision()) != r.Revision
+	if exists {
+		response.HasChanged = value.Revision() != r.Revision
 	}
-	if value != nil && value.At != 0 {
+	if exists && value.At != 0 {
 		response.RenewIn = time.Duration(min(value.At-tx.now, renewEvery.Milliseconds())) * time.Millisecond
 	}
 	return response, nil

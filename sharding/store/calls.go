@@ -21,6 +21,10 @@ var (
 	callLacks = rpc.Call[[]sample, []verdict]{Name: "shard-lacks", Timeout: holdsTimeout}
 	// callCopies returns a store's copies of a key, by shard.
 	callCopies = rpc.Call[copiesQuestion, map[int]Copy]{Name: "shard-copies"}
+	// callValue returns a value that the caller's disk has not. Releases up to 0.7.0 refuse it, and callReplayed.
+	callValue = rpc.Call[valueRequest, []byte]{Name: "shard-value", Timeout: holdsTimeout}
+	// callReplayed returns how many records a store has read while opening.
+	callReplayed = rpc.Call[rpc.None, uint64]{Name: "shard-replayed", Timeout: holdsTimeout}
 	// callLoad returns the load of the shards that a store leads.
 	callLoad = rpc.Call[uint64, []Load]{Name: "shard-load", Malformed: errInvalidKeyspaceID}
 	// callCountDurable counts the durable keys in the shards that a store leads, by keyspace. Releases before 0.7.0 refuse it.

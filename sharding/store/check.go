@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/shared/rpc"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -21,6 +22,7 @@ const (
 	// maxFormerWait takes its place if no other store is in sync. It covers nodes that start together.
 	maxFormerWait = 5 * time.Second
 	// maxOpeningWait takes the place of both while the other store is reading its log, or responds and cannot lead yet.
+	// It counts from that store's last progress.
 	maxOpeningWait = 5 * time.Minute
 	// holdsTimeout lets a candidate ask several times within maxCheckWait.
 	holdsTimeout = 5 * time.Second
@@ -60,6 +62,8 @@ type checker struct {
 	waiting map[*shard]time.Time
 	asking  sync.Map // the questions that are under way
 	heard   sync.Map // when each store last responded, if only that it is still reading its log
+	// progress has the last [replayProgress] of each store that was still reading its log.
+	progress sync.Map
 	// ruledOut has a [former] for each store out of sync that has no better replica than a candidate.
 	ruledOut sync.Map
 	// outranked has the time at which each candidate last found a witness ahead.
@@ -226,7 +230,27 @@ func (c *checker) withdraw(ctx context.Context, st *fsm.State, candidates []cand
 // hasWaitedEnough reports whether a wait for some stores is over its limit, which is higher while one of them is expected.
 func (c *checker) hasWaitedEnough(st *fsm.State, stores []uint64, waited, limit time.Duration) bool {
 	isExpected := slices.ContainsFunc(stores, func(store uint64) bool { return c.isExpected(st, store) })
-	return waited > maxOpeningWait || (waited > limit && !isExpected)
+	isStuck := waited > maxOpeningWait && !slices.ContainsFunc(stores, c.hasProgressed)
+	return isStuck || (waited > limit && !isExpected)
+}
+
+// replayProgress is how many records a store has read, and since when that is known.
+type replayProgress struct {
+	records uint64
+	since   time.Time
+}
+
+// noteProgress asks a closed store how far it has read its log.
+func (c *checker) noteProgress(ctx context.Context, store uint64, node string) {
+	records, err := callReplayed.Ask(ctx, c.cluster.Call, node, rpc.None{})
+	if last, isKnown := c.progress.Load(store); err == nil && records > 0 && (!isKnown || records > last.(replayProgress).records) {
+		c.progress.Store(store, replayProgress{records, time.Now()})
+	}
+}
+
+func (c *checker) hasProgressed(store uint64) bool {
+	last, isKnown := c.progress.Load(store)
+	return isKnown && time.Since(last.(replayProgress).since) < maxOpeningWait
 }
 
 // witnesses returns the stores of a list that other nodes have.
@@ -268,6 +292,9 @@ func (c *checker) consult(ctx context.Context, before *fsm.State, q question, ca
 	list, err := askHolds(ctx, c.cluster, node, q.keyspace)
 	if err == nil || isClosed(err) {
 		c.heard.Store(q.store, time.Now())
+	}
+	if isClosed(err) {
+		c.noteProgress(ctx, q.store, node)
 	}
 	if err != nil {
 		return

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/sharding/internal/logged"
 )
 
 const (
@@ -13,6 +14,8 @@ const (
 	spareLog = 64 << 20
 	// maxCleaned is how many shards are written anew before the log is shortened.
 	maxCleaned = 64
+	// pieceAttempts is how often a rewrite tries to read a piece from a slow disk, before it is abandoned.
+	pieceAttempts = 5
 )
 
 // cleaner keeps the log at twice the size of the live data. It rewrites the shards that need the oldest records, and
@@ -21,11 +24,18 @@ type cleaner struct {
 	e *engine
 	// spareLog is how large the log may be beyond twice the live data.
 	spareLog int64
+	// heldAt is the record at which a frozen table has stopped the last trim; 0 for none.
+	heldAt uint64
 }
 
 // run cleans until ctx ends.
 func (c *cleaner) run(ctx context.Context) {
 	for async.Sleep(ctx, cleanEvery) {
+		if c.awaitsRelease(ctx) {
+			c.e.eraser.requests.setBacklog(c.e.eraser.unerased(), errOldRecords)
+			continue
+		}
+		c.loadOrdinaryValues(ctx)
 		c.e.eraser.step(ctx)
 		if c.compactForSpace(ctx) {
 			continue
@@ -41,7 +51,16 @@ func (c *cleaner) run(ctx context.Context) {
 		})
 		for range maxCleaned {
 			s := c.oldest()
-			if s == nil || !s.needsRecordUpTo(last) || c.e.disk.Size() <= 2*live+c.spareLog || !c.rewrite(ctx, s, c.e.disk.Size() > 4*(live+c.spareLog), c.e.writer.waitRoom) {
+			size := c.e.disk.Size()
+			if s == nil || !s.needsRecordUpTo(last) || size <= 2*live+c.spareLog {
+				break
+			}
+
+			pace := c.e.writer.waitRoom
+			if s.hasSpots() && size <= 3*live+c.spareLog { // such shards are large, and clients' writes must not queue behind them
+				pace = c.e.writer.flush
+			}
+			if isRewritten, _ := c.rewrite(ctx, s, size > 4*(live+c.spareLog), pace); !isRewritten {
 				break
 			}
 		}
@@ -51,27 +70,87 @@ func (c *cleaner) run(ctx context.Context) {
 	}
 }
 
+// awaitsRelease reports whether a frozen table still holds the log, so that rewriting would only make it grow.
+func (c *cleaner) awaitsRelease(ctx context.Context) bool {
+	if c.heldAt == 0 {
+		return false
+	}
+	if held := c.oldestHeld(); held != 0 && held <= c.heldAt {
+		return true
+	}
+	return c.trim(ctx) != nil || c.heldAt != 0
+}
+
+// oldestHeld returns the oldest record that a frozen table may read; 0 for none. Backups and jobs give way to a disk that is
+// about to be full, and fail.
+func (c *cleaner) oldestHeld() (oldest uint64) {
+	c.e.each(func(s *shard) { oldest = logged.Older(oldest, s.Items().OldestFrozen()) })
+	if held := c.e.values.Holds.Oldest(); held != 0 && !c.e.space.isPressed() {
+		oldest = logged.Older(oldest, held)
+	}
+	return oldest
+}
+
+// loadOrdinaryValues rewrites the shards of ordinary keyspaces in which a replay has taken keys for durable ones. That puts their
+// values into memory.
+func (c *cleaner) loadOrdinaryValues(ctx context.Context) {
+	var list []*shard
+	c.e.each(func(s *shard) {
+		if s.Items().HasSpots() && !s.mayKeepValues() && !s.w.keepsEveryValue {
+			list = append(list, s)
+		}
+	})
+
+	for _, s := range list {
+		_, _ = c.rewrite(ctx, s, false, c.e.writer.waitRoom) // the next round tries again
+	}
+}
+
 // rewrite writes a shard anew, piece by piece, and reports whether it needs older records no longer. With force it
 // does so while others copy the shard. It calls pace before each piece.
-func (c *cleaner) rewrite(ctx context.Context, s *shard, force bool, pace func(context.Context) error) bool {
+func (c *cleaner) rewrite(ctx context.Context, s *shard, force bool, pace func(context.Context) error) (isRewritten bool, err error) {
+	if err := c.e.checkLostValues(ctx, s); err != nil { // each attempt would write all pieces before that value again
+		return false, c.e.explain(err)
+	}
+
 	s.mu.Lock()
 	before := s.needs.Oldest()
 	s.mu.Unlock()
-	for done := false; !done; {
-		if pace(ctx) != nil {
-			return false
+	for isDone := false; !isDone && err == nil; {
+		if err = pace(ctx); err == nil {
+			isDone, err = c.writePiece(ctx, s, force)
 		}
-		s.mu.Lock()
-		if s.multi != nil {
-			done = s.multi.Clean()
-		} else {
-			done = s.Clean(s.oldTombstones(c.e.cluster.Now()), force)
-		}
-		s.mu.Unlock()
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.needs.Oldest() != before
+	if err != nil {
+		s.Items().AbandonClean()
+		return false, c.e.explain(err)
+	}
+	return s.needs.Oldest() != before, nil
+}
+
+func (c *cleaner) writePiece(ctx context.Context, s *shard, force bool) (isDone bool, err error) {
+	for range pieceAttempts {
+		err = c.e.read(ctx, s, func(reads *logged.Reads) {
+			if s.multi != nil {
+				isDone = s.multi.Clean()
+			} else {
+				isDone = s.Items().Clean(s.oldTombstones(c.e.cluster.Now()), force, reads)
+			}
+		})
+		if err == nil || logged.IsLost(err) {
+			break
+		}
+	}
+	return isDone, err
+}
+
+func (s *shard) hasSpots() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.Items().HasSpots()
 }
 
 // oldest returns the shard that needs the oldest record.
@@ -95,6 +174,11 @@ func (c *cleaner) trim(ctx context.Context) error {
 			keep = min(keep, n)
 		}
 	})
+	c.heldAt = 0
+	if held := c.oldestHeld(); held != 0 && held < keep { // after the needs, so that no table is frozen and replaced in between
+		keep, c.heldAt = held, held
+	}
+
 	c.e.self.Keeps = max(c.e.self.Keeps, keep)
 	c.e.writer.identify(c.e.self.record()) // a log that loses this record may have lost those before it, too
 	if err := c.e.writer.flush(ctx); err != nil {
@@ -126,13 +210,16 @@ func (c *cleaner) compactForSpace(ctx context.Context) (isShort bool) {
 	if free < live || garbage < max(minGarbage, min(live+c.spareLog, free-live-2*diskHeadroom)) {
 		return true
 	}
+	if c.oldestHeld() != 0 && !c.e.space.isPressed() { // the log would have all data twice until the release
+		return true
+	}
 
 	c.e.space.compacting.Store(true)
 	defer c.e.space.compacting.Store(false)
 
 	_, last := c.e.disk.Bounds()
 	for s := c.oldest(); s != nil && s.needsRecordUpTo(last); s = c.oldest() {
-		if !c.rewrite(ctx, s, true, c.e.writer.waitRoom) {
+		if isRewritten, _ := c.rewrite(ctx, s, true, c.e.writer.waitRoom); !isRewritten {
 			break
 		}
 	}

@@ -104,11 +104,11 @@ func (c *cohort) write(ctx context.Context, entries []*Entry) {
 
 func (c *cohort) writeLocked(t *target, entries []*Entry) {
 	s := t.shard
-	before := s.memorySize().Bytes
+	before := s.footprint().bytes
 	s.WriteMoved(entries)
 	_, t.high = s.Has()
 
-	s.noteWritten(int64(s.memorySize().Bytes - before))
+	s.noteWritten(growth{resident: s.footprint().bytes - before})
 	c.e.spread(s)
 }
 
@@ -132,7 +132,7 @@ func (c *cohort) wipePage(ctx context.Context, n int, from string, isDoomed func
 	var d deletions
 	examined := 0
 	now := c.e.cluster.Now()
-	t.shard.Scan(from, func(e *Entry) bool {
+	t.shard.Items().Scan(from, func(e item) bool {
 		if d.isFull() || examined == pullExamined {
 			next, hasMore = e.Key, true
 			return false
@@ -153,7 +153,7 @@ func (c *cohort) wipePage(ctx context.Context, n int, from string, isDoomed func
 func (c *cohort) lacksCapacity(s *shard, entries []*Entry) (reason string) {
 	bytes := int64(0)
 	for _, entry := range entries {
-		bytes += s.entrySize(entry)
+		bytes += s.sizeOfNew(entry).resident
 	}
 
 	st := c.e.seen.Load()

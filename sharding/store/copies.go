@@ -58,7 +58,7 @@ func (s *Store) Copies(ctx context.Context, k *fsm.Keyspace, shards map[string][
 }
 
 // serveCopies leaves out the shards that this store does not know, as when it has not seen a split yet.
-func (s *Store) serveCopies(_ context.Context, q copiesQuestion) (map[int]Copy, error) {
+func (s *Store) serveCopies(ctx context.Context, q copiesQuestion) (map[int]Copy, error) {
 	e := s.engine.Load()
 	if e == nil {
 		return nil, errClosed()
@@ -79,10 +79,17 @@ func (s *Store) serveCopies(_ context.Context, q copiesQuestion) (map[int]Copy, 
 		if own.multi == nil {
 			c.Keys = own.Received()
 		}
-		if v := tx.shard.Newest(string(q.Key)); v != nil && v.Live(tx.now) && !own.isStaged() {
-			c.Revision, c.Size, c.Preview = uint64(v.Revision()), len(v.Value), []byte(v.Value[:min(len(v.Value), previewBytes)])
-		}
+		v, exists := tx.shard.Newest(string(q.Key))
+		exists = exists && v.IsLive(tx.now) && !own.isStaged()
 		own.mu.Unlock()
+
+		if exists {
+			value, err := e.values.LoadOwn(ctx, own.loggedID(), v)
+			if err != nil {
+				return nil, err
+			}
+			c.Revision, c.Size, c.Preview = v.Revision(), len(value), []byte(value[:min(len(value), previewBytes)])
+		}
 		out[n] = c
 	}
 	return out, nil

@@ -66,7 +66,7 @@ func (c cutServer) freeze(ctx context.Context, e *engine, r *cutRequest) error {
 		}
 	}
 	for _, n := range r.Shards {
-		if !shards[n].freeze(ctx, e) {
+		if !shards[n].freeze(ctx, e, r.ID) {
 			return errNotFrozen(e, n)
 		}
 	}
@@ -101,7 +101,7 @@ func (cutServer) mark(ctx context.Context, e *engine, r *cutRequest, number int)
 
 // freeze waits until the marked entry is committed. A shard that is stuck on a lost replica is frozen without it: no other
 // shard can act on an entry before its commit, and [frozenShard.isComplete] checks that none has followed.
-func (f *frozenShard) freeze(ctx context.Context, e *engine) bool {
+func (f *frozenShard) freeze(ctx context.Context, e *engine, cut uint64) bool {
 	s := f.shard
 	if !s.lockAsLeaderWhen(ctx, func() bool { return s.IsCommitted(f.high) || e.stuckOn(s) != "" }) {
 		return false
@@ -109,11 +109,9 @@ func (f *frozenShard) freeze(ctx context.Context, e *engine) bool {
 	defer s.mu.Unlock()
 
 	_, f.committed = s.Told(e.number)
-	content, now := s.Freeze(), e.cluster.Now().UnixMilli()
-	f.list = sync.OnceValue(func() (all listing) {
-		all.count, all.value = content.ByRevision("", now)
-		return all
-	})
+	table, now := e.freeze(s, s.Freeze()), e.cluster.Now().UnixMilli()
+	e.cuts.releaseWith(cut, table.release)
+	f.list = sync.OnceValue(func() listing { return table.list("", now) })
 	return s.claim() == f.claim
 }
 
@@ -165,7 +163,7 @@ func (cutServer) free(_ context.Context, e *engine, r *cutRequest) error {
 	return nil
 }
 
-func (c cutServer) servePage(_ context.Context, raw []byte) ([]byte, error) {
+func (c cutServer) servePage(ctx context.Context, raw []byte) ([]byte, error) {
 	q, err := readPageRequest(raw)
 	if err != nil {
 		return nil, err
@@ -180,7 +178,10 @@ func (c cutServer) servePage(_ context.Context, raw []byte) ([]byte, error) {
 	}
 
 	all := f.list()
-	page := all.pageAt(q.offset)
+	page, err := all.pageAt(ctx, q.offset)
+	if err != nil {
+		return appendReply(nil, &reply{err: err}), nil
+	}
 	return appendReply(nil, &reply{entries: page, more: q.offset+len(page) < all.count}), nil
 }
 
@@ -199,6 +200,8 @@ type cutPart struct {
 	isHeld  bool
 	shards  map[int]*frozenShard
 	expires *time.Timer
+	// releases end the holds of the frozen shards on the log.
+	releases []func()
 }
 
 // hold begins a part, unless there are too many cuts.
@@ -243,6 +246,18 @@ func (c *cutParts) with(id uint64, f func(*cutPart)) {
 	}
 }
 
+// releaseWith calls release when a part is freed, or at once if it is gone.
+func (c *cutParts) releaseWith(id uint64, release func()) {
+	exists := false
+	c.with(id, func(part *cutPart) {
+		exists = true
+		part.releases = append(part.releases, release)
+	})
+	if !exists {
+		release()
+	}
+}
+
 func (c *cutParts) fill(id uint64, shards map[int]*frozenShard) {
 	c.with(id, func(part *cutPart) { part.shards = shards })
 }
@@ -273,6 +288,9 @@ func (c *cutParts) advance(id uint64, shard int) (f *frozenShard) {
 func (c *cutParts) free(id uint64) {
 	c.with(id, func(part *cutPart) {
 		part.expires.Stop()
+		for _, release := range part.releases {
+			release()
+		}
 		delete(c.byID, id)
 	})
 }

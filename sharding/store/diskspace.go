@@ -3,6 +3,7 @@ package store
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
 	"sync"
@@ -72,6 +73,15 @@ func (d *diskSpace) free() (free int64, known bool) {
 	return free, err == nil
 }
 
+// checkSpaceToSave returns an error if files with so many bytes of keys could fill the disk, which the Raft log needs too.
+func (d *diskSpace) checkSpaceToSave(bytes int64) error {
+	needed := bytes + bytes/2 // Base64 adds a third
+	if free, isKnown := d.free(); isKnown && free < needed {
+		return fmt.Errorf("saving its keys needs %d MiB of free disk space; free some, or enlarge the disk", needed>>20+1)
+	}
+	return nil
+}
+
 // diskBytes estimates what values take in the log from their [shard.size].
 func diskBytes(keys, bytes int) int64 {
 	const savedPerKey = 48
@@ -86,6 +96,13 @@ func (d *diskSpace) liveBytes() (live int64) {
 		}
 	})
 	return live
+}
+
+// isPressed reports whether a compaction will soon no longer fit.
+func (d *diskSpace) isPressed() bool {
+	free, isKnown := d.free()
+	live := d.liveBytes()
+	return isKnown && free < live+live/4+2*diskHeadroom
 }
 
 // run measures the disk until ctx ends.

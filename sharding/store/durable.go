@@ -104,23 +104,9 @@ func (d durableKeys) FindDue(id replica.ID, from entries.Position, limit int) (f
 		return found
 	}
 
-	found.Due, found.Next = entries.FindDue(newestEntries{s}, from, now, limit)
+	found.Due, found.Next = entries.FindDue(bookkeeping{s}, from, now, limit)
 	found.Epoch = s.Row().Epoch
 	return found
-}
-
-// newestEntries implements [entries.Searchable]. Its user has the shard's lock.
-type newestEntries struct{ shard *shard }
-
-func (n newestEntries) Get(name string) (string, bool) {
-	if e := n.shard.Newest(name); e != nil && !e.Deleted {
-		return e.Value, true
-	}
-	return "", false
-}
-
-func (n newestEntries) ScanNames(from string, yield func(name string, isDeleted bool) bool) {
-	n.shard.ScanNewest(from, func(e *Entry) bool { return yield(e.Key, e.Deleted) })
 }
 
 // Ring implements [scheduler.Store].

@@ -110,33 +110,10 @@ func (s *Store) serveCountDurable(context.Context, rpc.None) (map[uint64]ledCoun
 		}
 
 		part := byKeyspace[s.id.Keyspace]
-		part.Add(entries.Count(countable{s}, now))
+		part.Add(entries.Count(bookkeeping{s}, now))
 		part.Shards = append(part.Shards, s.number)
 		part.Of = s.keyspace.Shards
 		byKeyspace[s.id.Keyspace] = part
 	})
 	return byKeyspace, nil
 }
-
-// countable implements [entries.Countable] for a shard whose lock the caller has.
-type countable struct{ shard *shard }
-
-// Get implements [entries.Countable].
-func (c countable) Get(name string) (string, bool) {
-	e := c.shard.Newest(name)
-	if e == nil || e.Deleted {
-		return "", false
-	}
-	return e.Value, true
-}
-
-// Scan implements [entries.Countable].
-func (c countable) Scan(from, prefix string, yield func(name, value string) bool) {
-	c.shard.ScanNewestValues(from, prefix, func(e *Entry) bool { return yield(e.Key, e.Value) })
-}
-
-// Count implements [entries.Countable].
-func (c countable) Count(from, to string) int { return c.shard.CountNewest(from, to) }
-
-// Bytes implements [entries.Countable].
-func (c countable) Bytes(from, to string) int { return c.shard.MeasureNewest(from, to) }

@@ -44,7 +44,7 @@ func (d durableKeys) CountPaused() map[string]int {
 		if s.keyspace == nil || !s.keyspace.IsDurableData() || s.isStaged() || s.isReshardTarget() || !s.speaks() {
 			return
 		}
-		if count := entries.CountPauses(countable{s}); count > 0 {
+		if count := entries.CountPauses(bookkeeping{s}); count > 0 {
 			byGroup[s.keyspace.Durable] += count
 		}
 	})

@@ -3,12 +3,11 @@ package store
 import (
 	"context"
 	"errors"
-	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
-	"github.com/pacelinehq/paceline/internal/shared/clockoffset"
+	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
 // durableServer carries out the requests for durable keys in the shards that its store leads.
@@ -67,7 +66,7 @@ func (d durableServer) inspect(ctx context.Context, s *shard, b *begun) {
 	}
 
 	readsKey := b.durable.Op != entries.Measure
-	if head := s.Newest(b.key); readsKey && !s.Settled() && head != nil && !s.IsCommitted(head.Number) {
+	if head, exists := s.Items().Newest(b.key); readsKey && !s.Settled() && exists && !s.IsCommitted(replica.Number(head.Number)) {
 		b.reply = reply{err: fsm.Errorf(fsm.Unavailable, "", "", "the key's last write is not confirmed: shard %d is waiting for its replica on %s", s.number, d.e.stuckOn(s)).
 			WithHint("bring that node back, or add one; or accept fewer replicas: paceline keyspace update %s --min-in-sync %d", s.keyspace.Name, max(1, s.keyspace.MinInSync-1))}
 		s.mu.Unlock()
@@ -166,37 +165,3 @@ func (d durableServer) see(s *shard) {
 		d.e.agenda.Note(s.keyspace.Durable, s.id, scheduler.Everything)
 	}
 }
-
-// durableTx implements [entries.Shard]. It reads the newest entries, and the response waits until they are committed. So a
-// read neither misses a write that is under way, nor starves on a key that always has one. An operator's transaction only
-// reads, and sees the committed entries instead.
-type durableTx struct {
-	tx     *Tx
-	shard  *shard
-	engine *engine
-}
-
-func (t durableTx) ClockOffset() clockoffset.Offset { return clockoffset.In(t.engine.cluster.State()) }
-
-func (t durableTx) Get(name string) (string, bool) {
-	if e := t.tx.Get(name); e != nil {
-		return e.Value, true
-	}
-	return "", false
-}
-
-func (t durableTx) Scan(from, prefix string, yield func(name, value string) bool) {
-	if t.tx.onlyReads {
-		t.shard.Scan(from, func(e *Entry) bool { return strings.HasPrefix(e.Key, prefix) && yield(e.Key, e.Value) })
-		return
-	}
-
-	restsOn := t.shard.ScanNewestValues(from, prefix, func(e *Entry) bool { return yield(e.Key, e.Value) })
-	t.tx.read = max(t.tx.read, restsOn)
-}
-
-func (t durableTx) Put(name, value string) { t.tx.Put(name, value, 0) }
-
-func (t durableTx) PutUntil(name, value string, expires int64) { t.tx.Put(name, value, expires) }
-
-func (t durableTx) Delete(name string) { t.tx.Delete(name) }

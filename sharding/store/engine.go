@@ -18,6 +18,8 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/shared/aside"
+	"github.com/pacelinehq/paceline/internal/shared/optional"
+	"github.com/pacelinehq/paceline/sharding/internal/logged"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -54,12 +56,14 @@ type shard struct {
 	w  *writer
 	mu sync.Mutex
 	*replica.Replica
+	infallibleReads
 	multi    *merged       // nil unless every replica takes writes; then the replica above is empty
 	keyspace *fsm.Keyspace // as the state has it; nil until the shard was seen there
 	number   int           // in that keyspace's layout
 	cohort   *cohort       // that fills it, if it is the target of a reshard
 	history  history       // of a source
 	needs    replica.Needs
+	lastNote notePosition
 	progress progress
 	linger   linger
 	// runningTurns counts those of messages and alarms that rest on this leader.
@@ -100,6 +104,7 @@ type engine struct {
 	self     identity
 	number   uint64 // of the store
 	writer   *writer
+	values   *logged.Reader
 	memory   *memory
 	seen     atomic.Pointer[fsm.State] // up to which all rows were seen
 	seeing   sync.Mutex                // while seen moves on
@@ -118,7 +123,7 @@ type engine struct {
 
 	mu        sync.RWMutex
 	shards    map[replica.ID]*shard
-	links     map[string][3]*link // for new entries, for copies, and for shards to which every replica takes writes
+	links     map[string][linkKinds]*link
 	lateness  lateness
 	watches   watches
 	layouts   layouts
@@ -139,14 +144,15 @@ type engine struct {
 	wg        async.Group
 }
 
-// openEngine reads the log.
-func openEngine(cfg Config, disk Log) (*engine, error) {
+// openEngine reads the log, and counts its records in progress.
+func openEngine(cfg Config, disk Log, progress *atomic.Uint64) (*engine, error) {
 	e := &engine{
 		node: cfg.Node, cluster: cfg.Cluster, commands: cfg.Commands, log: cfg.Logger, disk: disk, writer: newWriter(disk),
-		shards: map[replica.ID]*shard{}, links: map[string][3]*link{},
+		shards: map[replica.ID]*shard{}, links: map[string][linkKinds]*link{},
 		layouts:   layouts{byKeyspace: map[uint64]fsm.StoredLayout{}},
 		wakeCheck: make(chan struct{}, 1),
 	}
+	e.values = logged.NewReader(valueLog{e.writer}, e.fetchValue)
 	e.memory = newMemory()
 	e.tender = newTender(e)
 	e.cleaner = &cleaner{e: e, spareLog: cmp.Or(cfg.SpareLog, spareLog)}
@@ -162,22 +168,43 @@ func openEngine(cfg Config, disk Log) (*engine, error) {
 	e.setAside = cfg.copySaver()
 	e.lineage = newLineage()
 	e.seen.Store(fsm.NewState())
-	first, last := disk.Bounds()
-	for at := first; at <= last && last > 0; at++ {
-		record, err := disk.Read(at)
-		if err == nil {
-			err = e.replay(record, at)
+	err := replayLog(disk, func(at uint64, record []byte) error {
+		progress.Add(1)
+		if err := e.replay(record, at); err != nil {
+			return fmt.Errorf("reading record %d of the store: %w", at, err)
 		}
-		if err != nil {
-			return nil, fmt.Errorf("reading record %d of the store: %w", at, err)
-		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
+
+	first, _ := disk.Bounds()
 	if e.self.hasLostRecords(first) {
 		return nil, ErrLostRecords
 	}
 	e.self.Keeps = max(e.self.Keeps, first, 1)
 	e.setLimit(cfg)
 	return e, nil
+}
+
+// replayLog passes each record of a log to take.
+func replayLog(disk Log, take func(at uint64, record []byte) error) error {
+	if log, is := disk.(optional.ReplayedLog); is {
+		return log.Replay(take)
+	}
+
+	first, last := disk.Bounds()
+	for at := first; at <= last && last > 0; at++ {
+		record, err := disk.Read(at)
+		if err != nil {
+			return fmt.Errorf("reading record %d of the store: %w", at, err)
+		}
+		if err := take(at, record); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (e *engine) replay(record []byte, at uint64) error {
@@ -189,6 +216,7 @@ func (e *engine) replay(record []byte, at uint64) error {
 	case len(record) > 0 && record[0] == recordChanges:
 		return replica.ReadNotes(record[1:], func(id replica.ID, c replica.Change) error {
 			s := e.make(id)
+			s.lastNote = notePosition{at, len(record)}
 			if parts := c.Parts(id); parts != nil {
 				e.divide(s, parts, func(to []*replica.Replica) { s.ReplaySplit(c, to) })
 			} else if s.Replay(c) {
@@ -330,6 +358,7 @@ func (e *engine) synced(s *shard, place uint64) {
 		return
 	}
 	s.Synced(place)
+	s.recount() // large values have left the table since their note
 	if s.Leads() {
 		e.spread(s)
 		e.tender.wakeIfDrained(s)
@@ -353,26 +382,44 @@ func (e *engine) spread(s *shard) {
 	e.tender.activate(s)
 }
 
+// linkKind is one of the ways to a node. Each has calls of its own, so that none delays another.
+type linkKind int
+
+const (
+	// urgentLink is for new entries, and for the copies that writes wait for.
+	urgentLink linkKind = iota
+	copyLink
+	// multiLink is for shards to which every replica takes writes.
+	multiLink
+	// diskLink takes over the urgent pieces whose values must be read from the disk.
+	diskLink
+	linkKinds
+)
+
 // link returns the way to a node for new entries, or for copies.
 func (e *engine) link(node string, streams bool) *link {
 	if streams {
-		return e.linkFor(node, 0)
+		return e.linkFor(node, urgentLink)
 	}
-	return e.linkFor(node, 1)
+	return e.linkFor(node, copyLink)
 }
 
-func (e *engine) linkFor(node string, which int) *link {
+func (e *engine) linkFor(node string, kind linkKind) *link {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	pair, has := e.links[node]
+	all, has := e.links[node]
 	if !has {
-		pair = [3]*link{newLink(node, e.exchange), newLink(node, e.copyBulk), newLink(node, e.exchangeMulti)}
-		e.links[node] = pair
-		for _, l := range pair {
+		all = [linkKinds]*link{
+			urgentLink: newLink(node, e.exchange), copyLink: newLink(node, e.copyBulk),
+			multiLink: newLink(node, e.exchangeMulti), diskLink: newLink(node, e.exchange),
+		}
+		all[urgentLink].overflow = all[diskLink]
+		e.links[node] = all
+		for _, l := range all {
 			e.wg.Go(func() { l.run(e.ctx) })
 		}
 	}
-	return pair[which]
+	return all[kind]
 }
 
 func (e *engine) storeOn(node string) uint64 {

@@ -32,6 +32,8 @@ const (
 	catchUpRounds = 3
 )
 
+var errOldRecords = errors.New("its log still has old records, which a backup, a job or the copy of a shard may be reading")
+
 // eraser removes deleted and overwritten values of durable keys from the log, in passes. It deletes nothing itself: it has
 // the cleaner write every shard again, and drop the old records. See ADR 132.
 //
@@ -79,6 +81,9 @@ func (er *eraser) step(ctx context.Context) {
 	var err error
 	if er.pass == nil && er.isDue() {
 		err = er.begin(ctx)
+	}
+	if er.pass == nil && er.isRepairDue() {
+		err = cmp.Or(er.beginRepair(ctx), err)
 	}
 	if er.pass != nil {
 		err = er.finish(ctx)
@@ -135,6 +140,26 @@ func (er *eraser) begin(ctx context.Context) error {
 		return errNamesAreKept
 	}
 
+	return er.mark(ctx, p)
+}
+
+// isRepairDue reports whether the log still has a record with a bad value, at which its next opening would fail.
+func (er *eraser) isRepairDue() bool {
+	first, _ := er.e.disk.Bounds()
+	bad := er.e.values.Damage.Newest()
+	return bad != 0 && bad >= first && !time.Now().Before(er.restsUntil)
+}
+
+// beginRepair begins a pass that only replaces the files.
+func (er *eraser) beginRepair(ctx context.Context) error {
+	if err := er.checkSpace(er.e.space.liveBytes() + diskHeadroom); err != nil {
+		return err
+	}
+	return er.mark(ctx, &erasePass{isFallback: true})
+}
+
+// mark makes a pass the current one. It replaces all records so far.
+func (er *eraser) mark(ctx context.Context, p *erasePass) error {
 	if err := er.e.writer.flush(ctx); err != nil {
 		return err
 	}
@@ -271,7 +296,7 @@ func (er *eraser) mayHaveValues(s *shard) bool {
 
 // hasCleanup reports whether a repair has left old values that its sweep has yet to delete. The caller has the shard's lock.
 func (s *shard) hasCleanup() (has bool) {
-	s.Scan(string(entries.FirstCleanup), func(first *Entry) bool {
+	s.Items().Scan(string(entries.FirstCleanup), func(first item) bool {
 		has = entries.IsCleanup(first.Key)
 		return false
 	})
@@ -330,7 +355,7 @@ func (er *eraser) finish(ctx context.Context) error {
 		return err
 	}
 	if first, _ := er.e.disk.Bounds(); first <= p.mark {
-		return errors.New("its log still has old records")
+		return errOldRecords
 	}
 
 	er.pass = nil
@@ -382,11 +407,11 @@ func (er *eraser) rewrite(ctx context.Context, s *shard) (isRewritten bool, err 
 		return er.e.writer.flush(ctx)
 	}
 
-	isRewritten = er.e.cleaner.rewrite(ctx, s, true, pace)
+	isRewritten, err = er.e.cleaner.rewrite(ctx, s, true, pace)
 	if isRewritten {
 		rewritten.Store(before + bytes)
 	}
-	return isRewritten, nil
+	return isRewritten, err
 }
 
 // needing returns the shards that need a record up to a mark, those with the oldest records first.

@@ -90,14 +90,14 @@ func (v *eviction) evict(s *shard) (more bool) {
 	}
 
 	var d deletions
-	take := func(value *Entry) bool {
+	take := func(value item) bool {
 		d.add(s, value, v.now)
 		return float64(d.freed) < v.owed && !d.isFull()
 	}
 	if s.eviction() == fsm.EvictVolatileTTL {
-		s.ScanExpiring(take)
+		s.Items().ScanExpiring(take)
 	} else {
-		s.ScanAround(rand.IntN, take)
+		s.Items().ScanAround(rand.IntN, take)
 	}
 
 	v.engine.writeDeletions(s, &d)

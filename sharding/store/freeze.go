@@ -1,7 +1,9 @@
 package store
 
 import (
+	"cmp"
 	"context"
+	"runtime"
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -9,48 +11,72 @@ import (
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
-// Frozen is what a shard had at one moment. Reading it stops nobody, however long that takes.
+// Frozen is what a shard had at one moment. Reading it stops nobody, however long that takes. One goroutine may use it at a time.
 type Frozen struct {
-	Shard   int
-	content replica.Frozen
-	now     int64
+	Shard int
+	table frozenTable
+	now   int64
 	// isDurable says that it has the entries of durable keys.
 	isDurable bool
+	err       error
 }
 
-// Scan yields the values from a key on, in the order of the keys.
+// Err returns why a scan has ended early: a value of a durable key could not be read from the disk. Later scans yield nothing.
+func (f *Frozen) Err() error { return f.err }
+
+// Close lets the store delete the old files that have the values. Without it, that waits for the garbage collector.
+func (f *Frozen) Close() { f.table.release() }
+
+// Scan yields the values from a key on, in the order of the keys. Check [Frozen.Err] afterwards.
 func (f *Frozen) Scan(from string, yield func(*Entry) bool) {
-	f.content.Scan(from, func(e *Entry) bool { return !e.Live(f.now) || yield(e) })
+	f.scanItems(from, "", func(i item) bool { return f.pass(i, yield) })
+}
+
+func (f *Frozen) scanItems(from, prefix string, yield func(item) bool) {
+	defer runtime.KeepAlive(f)
+	f.table.Ascend(from, func(i item) bool {
+		return f.err == nil && strings.HasPrefix(i.Key, prefix) && (!i.IsLive(f.now) || yield(i))
+	})
+}
+
+// pass yields an item with its value.
+func (f *Frozen) pass(i item, yield func(*Entry) bool) bool {
+	loaded, err := f.table.load(context.Background(), i) // each read has a timeout
+	if err != nil {
+		f.err = err
+		return false
+	}
+	return yield(loaded[0])
 }
 
 // ScanPrefix yields the values whose keys have a prefix, in no certain order. Of a durable key it yields only the present
-// values, under the names that they would have if the key had never been replaced.
+// values, under the names that they would have if the key had never been replaced. Check [Frozen.Err] afterwards.
 func (f *Frozen) ScanPrefix(prefix string, yield func(*Entry) bool) {
 	if !f.isDurable {
-		f.Scan(prefix, func(e *Entry) bool { return strings.HasPrefix(e.Key, prefix) && yield(e) })
+		f.scanItems(prefix, prefix, func(i item) bool { return f.pass(i, yield) })
 		return
 	}
 
 	current, goesOn := entries.Current{Get: f.get}, true
 	for _, stored := range current.Prefixes(prefix) {
-		f.Scan(stored, func(e *Entry) bool {
-			if !goesOn || !strings.HasPrefix(e.Key, stored) {
-				return false
+		f.scanItems(stored, stored, func(i item) bool {
+			name := current.NameOf(i.Key)
+			if goesOn && name != "" && strings.HasPrefix(name, prefix) {
+				goesOn = f.pass(i, func(e *Entry) bool {
+					e.Key = name
+					return yield(e)
+				})
 			}
-
-			shown := *e
-			shown.Key = current.NameOf(e.Key)
-			goesOn = shown.Key == "" || !strings.HasPrefix(shown.Key, prefix) || yield(&shown)
 			return goesOn
 		})
 	}
 }
 
-// get returns the value of a key, or "".
+// get returns the value of a head, or "".
 func (f *Frozen) get(key string) (value string) {
-	f.Scan(key, func(e *Entry) bool {
-		if e.Key == key {
-			value = e.Value
+	f.scanItems(key, key, func(i item) bool {
+		if i.Key == key {
+			value = residentValue(i)
 		}
 		return false
 	})
@@ -66,6 +92,17 @@ func (s *Store) Freeze(ctx context.Context, keyspace uint64, divided int, shards
 
 // FreezeGeneration is [Store.Freeze] for the shards of a generation of the keyspace's layout.
 func (s *Store) FreezeGeneration(ctx context.Context, keyspace, generation uint64, divided int, shards ...int) (list []*Frozen, behind uint64, err error) {
+	list, behind, err = s.freeze(ctx, keyspace, generation, divided, shards...)
+	for _, f := range list {
+		if f != nil && f.table.Oldest() != 0 {
+			runtime.AddCleanup(f, func(release func()) { release() }, f.table.release)
+		}
+	}
+	return list, behind, err
+}
+
+// freeze is [Store.FreezeGeneration] for a caller that closes all shards.
+func (s *Store) freeze(ctx context.Context, keyspace, generation uint64, divided int, shards ...int) (list []*Frozen, behind uint64, err error) {
 	list = make([]*Frozen, len(shards))
 	e := s.engine.Load()
 	if e == nil {
@@ -88,7 +125,7 @@ func (s *Store) FreezeGeneration(ctx context.Context, keyspace, generation uint6
 		if one.keyspace.Generation != generation || one.keyspace.Shards != divided || one.number != n || one.isStaged() {
 			answers[i] = e.behind()
 		} else {
-			list[i] = &Frozen{Shard: n, content: one.Freeze(), now: now, isDurable: k.IsDurable()}
+			list[i] = &Frozen{Shard: n, table: e.freeze(one, one.Freeze()), now: now, isDurable: k.IsDurable()}
 			c := one.claim()
 			c.answer = &answers[i]
 			claims = append(claims, c)
@@ -96,13 +133,18 @@ func (s *Store) FreezeGeneration(ctx context.Context, keyspace, generation uint6
 		one.mu.Unlock()
 	}
 	e.confirm(ctx, claims)
+	for _, a := range answers {
+		err = cmp.Or(err, a.err)
+	}
 	for i, a := range answers {
-		if a.err != nil {
-			return nil, 0, a.err
+		if list[i] != nil && (a.behind != 0 || err != nil) {
+			list[i].Close()
+			list[i] = nil
 		}
-		if a.behind != 0 {
-			list[i], behind = nil, max(behind, a.behind)
-		}
+		behind = max(behind, a.behind)
+	}
+	if err != nil {
+		return nil, 0, err
 	}
 	return list, behind, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/sharding/internal/logged"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -31,6 +32,8 @@ type link struct {
 	node     string
 	exchange func(context.Context, *link) error // sends what has gathered
 	wake     chan struct{}
+	// overflow, unless it is nil, takes the shards for which this link would have to wait for the disk.
+	overflow *link
 	// isOutrun is set if the last call had a copy that was falling behind the writes. Only the link's goroutine uses it.
 	isOutrun bool
 	// window has the shards whose bulk copies are under way. Only the link's goroutine uses it.
@@ -162,13 +165,11 @@ func (e *engine) send(ctx context.Context, l *link, list []*shard, bytes int) er
 			l.add(list[n:]...)
 			break
 		}
-		s.mu.Lock()
-		if store != 0 && s.Owes(store) {
+		e.takeMessage(ctx, l, s, store, func(m *replica.Message) {
 			needsSync = needsSync || s.awaitsSync(store)
-			b = replica.AppendMessage(b, s.Message(store))
+			b = replica.AppendMessage(b, m)
 			l.isOutrun = l.isOutrun || s.Outruns(store)
-		}
-		s.mu.Unlock()
+		})
 	}
 	if len(b) == 0 {
 		return nil
@@ -196,6 +197,49 @@ func (e *engine) send(ctx context.Context, l *link, list []*shard, bytes int) er
 
 	e.hear(l, store, answers)
 	return nil
+}
+
+// takeMessage calls use with a shard's next message for a store, and with the shard's lock. It does not if none is owed, or if its
+// values cannot be read: [tender.sendMissing] then tries again.
+func (e *engine) takeMessage(ctx context.Context, l *link, s *shard, store uint64, use func(*replica.Message)) {
+	var reads *logged.Reads
+	for {
+		s.mu.Lock()
+		if store != 0 && s.Owes(store) {
+			if reads == nil && !s.Streams(store) {
+				reads = e.values.Begin(s.loggedID())
+			}
+			if m := s.MessageWith(store, reads); m != nil {
+				use(m)
+			}
+		}
+		s.mu.Unlock()
+
+		if reads.IsComplete() {
+			return
+		}
+		if l.overflow != nil {
+			l.overflow.add(s)
+			return
+		}
+		if err := reads.Load(ctx); err != nil {
+			s.restartCopyWithout(store, err)
+			return
+		}
+	}
+}
+
+// restartCopyWithout begins a copy again that is stuck at a lost value, once that is deleted or replaced.
+func (s *shard) restartCopyWithout(store uint64, failure error) {
+	if bad, isLost := errors.AsType[*logged.BadValue](failure); !isLost || s.isCurrent(bad) {
+		return
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.Streams(store) {
+		s.Restarted(store)
+	}
 }
 
 // awaitsSync reports whether the next message for a store has new entries that it must put on its disk. Only those say

@@ -1,9 +1,11 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/shared/aside"
@@ -28,7 +30,7 @@ func newHistoryGuard(e *engine, lostLogs func() map[string]uint64) *historyGuard
 
 // checkHistory has an engine leave a part of the cluster's history that it has acted on, and that the cluster has lost. It runs
 // before the engine sees a row or responds to anybody. See ADR 117.
-func (s *Store) checkHistory(e *engine) error {
+func (s *Store) checkHistory(ctx context.Context, e *engine) error {
 	st := e.cluster.State()
 	own, has := st.Stores.Get(e.self.Store)
 	if !has || own.Opened != e.self.Opened {
@@ -37,7 +39,7 @@ func (s *Store) checkHistory(e *engine) error {
 
 	losses := e.history.lostLogs()
 	if e.lineage.isAffectedBy(losses) || e.history.isAheadOf(own.Since) {
-		if err := e.history.leave(st, own.Since, e.lineage.sharedRevision(losses), s.saved); err != nil {
+		if err := e.history.leave(ctx, st, own.Since, e.lineage.sharedRevision(losses), s.saved); err != nil {
 			return err
 		}
 	}
@@ -59,7 +61,7 @@ func (g *historyGuard) noticeLosses() error {
 
 // leave saves the replicas, and then keeps only those that are in sync. attached is the revision at which the store
 // was attached, shared is one that both histories have, and saved has the replicas that an earlier attempt has saved.
-func (g *historyGuard) leave(st *fsm.State, attached, shared uint64, saved map[replica.ID]bool) error {
+func (g *historyGuard) leave(ctx context.Context, st *fsm.State, attached, shared uint64, saved map[replica.ID]bool) error {
 	fates := map[replica.ID]fate{}
 	unsaved := int64(0)
 	g.e.each(func(s *shard) {
@@ -69,13 +71,13 @@ func (g *historyGuard) leave(st *fsm.State, attached, shared uint64, saved map[r
 			unsaved += int64(bytes)
 		}
 	})
-	if err := g.checkSpaceToSave(unsaved); err != nil {
-		return err
+	if err := g.e.space.checkSpaceToSave(unsaved); err != nil {
+		return fmt.Errorf("%w, and %w", errHistoryLost, err)
 	}
 
 	for id, f := range fates {
 		if f.isSaved && !saved[id] {
-			if err := g.saveLost(f.keyspace, g.e.shard(id), firstUnsharedEpoch(st, id, shared)); err != nil {
+			if err := g.saveLost(ctx, f.keyspace, g.e.shard(id), firstUnsharedEpoch(st, id, shared)); err != nil {
 				return fmt.Errorf("%w, and shard %d of keyspace %s cannot be saved: %w", errHistoryLost, id.Shard, f.keyspace, err)
 			}
 			saved[id] = true
@@ -87,21 +89,27 @@ func (g *historyGuard) leave(st *fsm.State, attached, shared uint64, saved map[r
 	clear(saved)
 
 	g.e.forget(func(id replica.ID) bool { return fates[id].isDropped })
-	g.e.each(func(s *shard) {
-		if s.multi == nil && fates[s.id].isSaved {
-			s.Rebase(attached)
+	for id, f := range fates {
+		if s := g.e.shard(id); s != nil && s.multi == nil && f.isSaved {
+			if err := g.rebase(ctx, s, attached); err != nil {
+				return err
+			}
 		}
-	})
+	}
 	return nil
 }
 
-// checkSpaceToSave returns an error if files with so many bytes of keys could fill the disk, which the Raft log needs too.
-func (g *historyGuard) checkSpaceToSave(bytes int64) error {
-	needed := bytes + bytes/2 // Base64 adds a third
-	if free, isKnown := g.e.space.free(); isKnown && free < needed {
-		return fmt.Errorf("%w, and saving its keys needs %d MiB of free disk space; free some, or enlarge the disk", errHistoryLost, needed>>20+1)
-	}
-	return nil
+// rebase writes each piece to the disk before it loads the next, because the shards may be larger than the memory. Nothing
+// else uses the replica or the writer yet.
+func (g *historyGuard) rebase(ctx context.Context, s *shard, attached uint64) error {
+	return s.Items().Rebase(attached, func(piece []item) error {
+		if g.e.writer.unwritten() >= recordBytes {
+			if _, err := g.e.writer.write(g.e.synced, func(time.Duration) {}); err != nil {
+				return err
+			}
+		}
+		return g.e.values.Load(ctx, s.loggedID(), piece)
+	})
 }
 
 // isAheadOf reports whether the disk has a keyspace or an epoch from a revision that the cluster has only just reached. That
@@ -183,22 +191,27 @@ func firstUnsharedEpoch(st *fsm.State, id replica.ID, shared uint64) uint64 {
 }
 
 // saveLost writes the newest entries of a replica to a file. Nothing else uses the replica yet.
-func (g *historyGuard) saveLost(keyspace string, s *shard, unsharedEpoch uint64) error {
+func (g *historyGuard) saveLost(ctx context.Context, keyspace string, s *shard, unsharedEpoch uint64) error {
 	if g.e.setAside == nil {
 		return nil
 	}
 
 	frozen := s.FreezeAll()
-	origin, entries := frozen.Origin(), frozen.All
+	origin := frozen.Origin()
 	origin.SharedBelow = uint64(replica.FirstNumber(unsharedEpoch))
 	if s.multi != nil { // its numbers are times, which mean the same in all histories
 		origin = aside.Origin{SharedBelow: aside.AllShared}
-		entries = func(yield func(*Entry) bool) { s.multi.Scan("", yield) }
 	}
 
 	known, _ := g.e.lineage.originOf(s.id.Keyspace)
 	origin.Keyspace, origin.KeyspaceID, origin.Created = keyspace, s.id.Keyspace, known.Created
 	origin.Shard, origin.Place = s.id.Shard, s.id.Place()
 	origin.History = aside.LostHistory
-	return g.e.setAside(origin, entries)
+	if s.multi != nil {
+		return g.e.setAside(origin, func(yield func(*Entry) bool) { s.multi.Scan("", yield) })
+	}
+
+	table := g.e.freeze(s, frozen)
+	defer table.release()
+	return table.save(ctx, origin)
 }

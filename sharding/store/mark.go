@@ -1,7 +1,5 @@
 package store
 
-import "github.com/pacelinehq/paceline/sharding/replica"
-
 // Mark is what it takes to tell later, at any leader of its shard, whether a key has changed.
 type Mark struct {
 	// Revision is that of the key's value; 0 if it had none.
@@ -15,13 +13,13 @@ type Mark struct {
 // Mark returns the mark of a key. It is valid once the request has been answered. A shard to which all replicas
 // write has no marks, and neither has a nested transaction.
 func (tx *Tx) Mark(key string) (m Mark, ok bool) {
-	shard, ok := tx.shard.(*replica.Replica)
+	shard, ok := tx.shard.(ledValues)
 	if !ok {
 		return m, false
 	}
 
-	if e := tx.Get(key); e != nil {
-		m.Revision = uint64(e.Revision())
+	if i, exists := tx.find(key); exists {
+		m.Revision = i.Revision()
 	}
 	committed, _ := shard.Position()
 	m.Position = uint64(max(committed, tx.read))
@@ -40,14 +38,9 @@ func (tx *Tx) HasChanged(key string, since Mark) bool {
 	}
 
 	// The key may have had a value in between. That leaves an expired value or a tombstone, until it is forgotten.
-	shard := tx.shard.(*replica.Replica)
-	last := shard.Newest(key)
-	if tx.onlyReads {
-		last = shard.Committed(key)
+	if last, exists := tx.newest(key); exists {
+		return last.Number > since.Position
 	}
-	if last != nil {
-		return uint64(last.Number) > since.Position
-	}
-	_, forgotten := shard.Position()
+	_, forgotten := tx.shard.(ledValues).Position()
 	return uint64(forgotten) > since.Position
 }

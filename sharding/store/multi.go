@@ -35,12 +35,6 @@ type merged struct {
 	isSaving bool
 }
 
-// Committed implements [values].
-func (m *merged) Committed(key string) *Entry { return m.Newest(key) }
-
-// Pending implements [values].
-func (m *merged) Pending() (bytes int) { return 0 }
-
 // Note implements [multi.Journal].
 func (j multiJournal) Note(_ replica.ID, ch multi.Change) uint64 {
 	j.recount()
@@ -108,7 +102,7 @@ func (e *engine) syncedMulti(s *shard, place uint64) {
 	st := e.seen.Load()
 	for _, store := range s.multi.Others() {
 		if node := st.NodeWith(store); node != "" {
-			e.linkFor(node, 2).add(s)
+			e.linkFor(node, multiLink).add(s)
 		}
 	}
 }
@@ -233,7 +227,7 @@ func (s *Store) serveMulti(ctx context.Context, raw []byte) ([]byte, error) {
 		s.mu.Unlock()
 		answers, bytes = append(answers, a), bytes+a.Size()
 		if node := e.seen.Load().NodeWith(m.From()); lacks && node != "" {
-			e.linkFor(node, 2).add(s)
+			e.linkFor(node, multiLink).add(s)
 		}
 	}
 	return e.encodeMulti(ctx, answers)
@@ -287,7 +281,7 @@ func (e *engine) compare(st *fsm.State, s *shard) (c fsm.ReplicaChange, due bool
 	}
 	for _, store := range s.multi.Others() {
 		if node := st.NodeWith(store); node != "" && s.multi.ShouldAsk(store) {
-			e.linkFor(node, 2).add(s)
+			e.linkFor(node, multiLink).add(s)
 		}
 	}
 	if c.Drop != 0 {

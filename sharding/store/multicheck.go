@@ -39,7 +39,7 @@ func (e *engine) asksForOrigin(s *shard) bool {
 		return false
 	}
 	for _, node := range nodes {
-		e.linkFor(node, 2).add(s)
+		e.linkFor(node, multiLink).add(s)
 	}
 	return true
 }

@@ -27,7 +27,7 @@ func (e *engine) catchUp(ctx context.Context, own *shard) bool {
 	e.each(func(s *shard) {
 		if s.id.Keyspace == own.id.Keyspace && s.multi != nil {
 			for _, node := range e.livePeers(st, s) {
-				e.linkFor(node, 2).add(s)
+				e.linkFor(node, multiLink).add(s)
 			}
 		}
 	})

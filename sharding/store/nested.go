@@ -1,10 +1,14 @@
 package store
 
+import (
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
 // Nested runs one step of a request in a transaction of its own, which sees the earlier steps' writes. [Tx.Cancel]
 // there rolls back only that step. It returns the size of what the step has written, and by how much the
 // request's writes have grown.
 func (tx *Tx) Nested(step func(*Tx)) (written, grown int) {
-	inner := &Tx{shard: overlay{tx.shard, tx}, merges: tx.merges, now: tx.now, onlyReads: tx.onlyReads}
+	inner := &Tx{shard: overlay{tx.shard, tx}, merges: tx.merges, now: tx.now, onlyReads: tx.onlyReads, loads: tx.loads}
 	step(inner)
 
 	tx.read = max(tx.read, inner.read) // also after a rollback: the step's response rests on it
@@ -27,17 +31,17 @@ type overlay struct {
 }
 
 // Newest implements values.
-func (o overlay) Newest(key string) *Entry {
+func (o overlay) Newest(key string) (item, bool) {
 	if at := o.outer.written(key); at >= 0 {
-		return o.outer.writes[at]
+		return replica.ItemOf(o.outer.writes[at]), true
 	}
 	return o.values.Newest(key)
 }
 
 // Committed implements values.
-func (o overlay) Committed(key string) *Entry {
+func (o overlay) Committed(key string) (item, bool) {
 	if at := o.outer.written(key); at >= 0 {
-		return o.outer.writes[at]
+		return replica.ItemOf(o.outer.writes[at]), true
 	}
 	return o.values.Committed(key)
 }

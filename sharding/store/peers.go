@@ -209,10 +209,10 @@ func (s *shard) keyspaceTotal() (bytes, evictable int64) {
 }
 
 // noteWritten counts a write of this store, and has the peers asked again once enough has been written.
-func (s *shard) noteWritten(growth int64) {
+func (s *shard) noteWritten(g growth) {
 	m := s.account.memory
-	add(&m.written, growth)
-	if growth <= 0 {
+	add(&m.written, g.resident)
+	if !g.addsData() {
 		return
 	}
 
@@ -220,7 +220,7 @@ func (s *shard) noteWritten(growth int64) {
 	if s.keyspace.QuotaMiB > 0 {
 		step = min(step, s.keyspace.Quota()/pollSteps)
 	}
-	if m.unpolled.Add(growth) >= step {
+	if m.unpolled.Add(max(g.values, g.resident)) >= step {
 		wake(m.wakePolls)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/sharding"
+	"github.com/pacelinehq/paceline/sharding/internal/logged"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -100,8 +101,8 @@ func reshardIn(st *fsm.State, keyspace, generation uint64) (k, target *fsm.Keysp
 }
 
 // servePull responds with pairs of a source's number and a page. It leaves out the sources that this store does not lead,
-// and those for which the response has no capacity.
-func (s *Store) servePull(_ context.Context, raw []byte) ([]byte, error) {
+// those with a value that it cannot read, and those for which the response has no capacity.
+func (s *Store) servePull(ctx context.Context, raw []byte) ([]byte, error) {
 	q, err := readPullRequest(raw)
 	if err != nil {
 		return nil, err
@@ -129,8 +130,10 @@ func (s *Store) servePull(_ context.Context, raw []byte) ([]byte, error) {
 			continue
 		}
 
-		page, count, isServed := source.pull(q.pulls[i], isWanted, now)
-		if isServed {
+		var page replica.Page
+		count, isServed := 0, false
+		err := e.read(ctx, source, func(reads *logged.Reads) { page, count, isServed = source.pull(q.pulls[i], isWanted, now, reads) })
+		if isServed && err == nil {
 			b = replica.AppendPage(binary.AppendUvarint(b, uint64(n)), page)
 		}
 
@@ -142,15 +145,14 @@ func (s *Store) servePull(_ context.Context, raw []byte) ([]byte, error) {
 	return b, nil
 }
 
-func (s *shard) pull(p replica.Pull, isWanted func(string) bool, now time.Time) (page replica.Page, examined int, isServed bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+// pull reads a page. The caller has the shard's lock.
+func (s *shard) pull(p replica.Pull, isWanted func(string) bool, now time.Time, reads *logged.Reads) (page replica.Page, examined int, isServed bool) {
 	if !s.Leads() || !s.Settled() {
 		return page, 0, false
 	}
 
 	s.keepHistory(now)
-	page, examined = s.Pull(p, isWanted)
+	page, examined = s.PullWith(p, isWanted, reads)
 	if page.Behind != "" || (page.UpTo != 0 && page.UpTo < page.Committed) {
 		s.history.at = now // whoever is behind will need the history since it began
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
+	"github.com/pacelinehq/paceline/sharding/internal/logged"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -57,6 +58,8 @@ type request struct {
 	hasNewestState bool
 	// step is that of opStep.
 	step *turns.Step
+	// loads has what its leader has read from the log for it; see [engine.withValues].
+	loads *logged.Reads
 }
 
 // isAbandoned reports whether a forwarded request has timed out, or its stream has ended. Its sender has given up on it, and later writes

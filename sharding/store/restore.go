@@ -79,12 +79,12 @@ func (e *engine) writePage(s *shard, after replica.Number, page []*Entry, restor
 		return errOutOfStep(s.id)
 	}
 
-	bytes := int64(0)
+	var added growth
 	for _, entry := range page {
-		bytes += s.entrySize(entry)
+		added.add(s.sizeOfNew(entry), 1)
 	}
 	if _, isFull := e.fullReplica(s, 100); isFull {
-		if err := e.refusal(s, growth{values: bytes, total: bytes}); err != nil {
+		if err := e.refusal(s, added); err != nil {
 			return err
 		}
 	}
@@ -96,7 +96,7 @@ func (e *engine) writePage(s *shard, after replica.Number, page []*Entry, restor
 	if !restore(after, page) {
 		return errOutOfStep(s.id)
 	}
-	s.noteWritten(bytes)
+	s.noteWritten(added)
 	return nil
 }
 

@@ -36,6 +36,10 @@ const (
 	FaultSetAside FaultKind = "set_aside"
 	// FaultDiffers: the replica has other values than its leader, or than another replica of a multi keyspace.
 	FaultDiffers FaultKind = "differs"
+	// FaultBadValue: the disk has not returned a value that stays in the log. The store writes its files again.
+	FaultBadValue FaultKind = "bad_value"
+	// FaultLostValue: neither has another replica, so requests for the value's key fail.
+	FaultLostValue FaultKind = "lost_value"
 )
 
 var faultMessages = map[FaultKind]string{
@@ -44,6 +48,8 @@ var faultMessages = map[FaultKind]string{
 	FaultUnchecked:  "no other replica has responded; serving shards without checking that this disk has all their writes",
 	FaultSetAside:   "replicas may have writes that their leader lacks; their keys were saved to files",
 	FaultDiffers:    "replicas have other values than those on another node",
+	FaultBadValue:   "the disk has not returned stored values; fetching them from other replicas, and writing the store's files again",
+	FaultLostValue:  "no replica can read stored values; their keys fail until a replica returns, or they are deleted or replaced",
 }
 
 // Fault names the replicas on this node that have one kind of fault in a keyspace.
@@ -55,6 +61,8 @@ type Fault struct {
 	Leaders []string
 	// Peers takes the place of Leaders in a multi keyspace: the nodes whose replicas have other values.
 	Peers []string
+	// Keys are the durable keys with a [FaultLostValue], sorted.
+	Keys []string
 }
 
 // faultyShard is one replica with one fault.
@@ -64,6 +72,7 @@ type faultyShard struct {
 	shard    int
 	leader   string // the other side of a difference
 	peer     string // the same in a multi keyspace
+	key      string // that has a lost value
 }
 
 // faultLedger remembers the faults of replicas, also when the store is opened again.
@@ -137,6 +146,7 @@ func groupFaults(list []faultyShard) (groups []Fault) {
 		last.Shards = slices.Compact(append(last.Shards, f.shard))
 		last.Leaders = withNode(last.Leaders, f.leader)
 		last.Peers = withNode(last.Peers, f.peer)
+		last.Keys = withNode(last.Keys, f.key)
 	}
 	return groups
 }
@@ -154,6 +164,7 @@ type passedOver struct {
 	faultyShard
 	replica *shard
 	values  replica.Frozen
+	table   frozenTable
 	origin  aside.Origin
 }
 
@@ -161,7 +172,7 @@ type passedOver struct {
 func (e *engine) review(ctx context.Context) {
 	var waited map[*shard]bool // a wait is a fault from its second review on
 	for async.Sleep(ctx, reviewEvery) {
-		var lasting, occurred []faultyShard
+		lasting, occurred := e.valueFaults()
 		var toSave []passedOver
 		waiting := map[*shard]bool{}
 		e.each(func(s *shard) {
@@ -188,7 +199,7 @@ func (e *engine) review(ctx context.Context) {
 			if values, isDue := s.ToSetAside(); isDue && s.keyspace.InMemory { // its values never reach a disk
 				s.WasSetAside(values)
 			} else if isDue {
-				toSave = append(toSave, passedOver{named(FaultSetAside), s, values, s.locate(values.Origin())})
+				toSave = append(toSave, passedOver{named(FaultSetAside), s, values, e.freeze(s, values), s.locate(values.Origin())})
 			}
 
 			switch {
@@ -207,7 +218,7 @@ func (e *engine) review(ctx context.Context) {
 		})
 		waited = waiting
 
-		occurred = append(occurred, e.save(toSave)...)
+		occurred = append(occurred, e.save(ctx, toSave)...)
 		for _, f := range groupFaults(e.faults.update(lasting, occurred, time.Now())) {
 			e.log.Warn(faultMessages[f.Kind], "keyspace", f.Keyspace, "count", len(f.Shards), "shards", f.Shards[:min(len(f.Shards), maxLoggedShards)])
 		}
@@ -215,10 +226,14 @@ func (e *engine) review(ctx context.Context) {
 }
 
 // save sets replicas aside, and returns those for which that has worked. The others keep their data.
-func (e *engine) save(list []passedOver) (saved []faultyShard) {
+func (e *engine) save(ctx context.Context, list []passedOver) (saved []faultyShard) {
+	for _, p := range list {
+		defer p.table.release()
+	}
+
 	for _, p := range list {
 		if e.setAside != nil {
-			if err := e.setAside(p.origin, p.values.All); err != nil {
+			if err := e.saveIfItFits(ctx, p); err != nil {
 				e.log.Error("cannot save a replica that may have more than its leader; it accepts no writes until it is saved",
 					"keyspace", p.keyspace, "shard", p.shard, "error", err)
 				return saved
@@ -231,4 +246,11 @@ func (e *engine) save(list []passedOver) (saved []faultyShard) {
 		saved = append(saved, p.faultyShard)
 	}
 	return saved
+}
+
+func (e *engine) saveIfItFits(ctx context.Context, p passedOver) error {
+	if err := e.space.checkSpaceToSave(int64(p.replica.copyBytes())); err != nil {
+		return err
+	}
+	return p.table.save(ctx, p.origin)
 }

@@ -64,7 +64,7 @@ func (e *engine) do(ctx context.Context, list []*request, out []reply) {
 			continue
 		}
 
-		e.begin(ctx, b, written[shard])
+		e.withValues(ctx, b, func() { e.begin(ctx, b, written[shard]) })
 		if b.behind != 0 {
 			lost[shard] = true
 		} else if reads && len(b.tx.writes) > 0 {
@@ -210,6 +210,11 @@ func (e *engine) carryOut(s *shard, b *begun, onlyReads bool) {
 
 	tx := &b.tx
 	e.apply(s, b, onlyReads)
+	if !b.loads.IsComplete() { // [engine.withValues] runs it again
+		*b = begun{request: b.request}
+		return
+	}
+
 	b.claim = s.claim()
 	if onlyReads || !tx.isStarted() { // a fence has refused one that is not started
 		return
@@ -236,9 +241,13 @@ func (e *engine) carryOut(s *shard, b *begun, onlyReads bool) {
 
 // apply runs a request in a transaction, whose writes are not in the shard yet. The caller has the shard's lock.
 func (e *engine) apply(s *shard, b *begun, onlyReads bool) {
-	if b.key != "" { // not for what goes to all shards
+	if b.key != "" && !b.loads.IsRepeat() { // not for what goes to all shards
 		s.meter.add(time.Now())
 	}
+	if b.loads == nil && s.Items().HasSpots() {
+		b.loads = e.values.Begin(s.loggedID())
+	}
+	b.tx.loads = b.loads
 
 	if b.op == opDurable || b.op == opStep {
 		durableServer{e}.apply(s, b, onlyReads)
@@ -375,7 +384,7 @@ func (e *engine) confirm(ctx context.Context, list []claim) {
 func (e *engine) list(ctx context.Context, r *request) reply {
 	now := e.cluster.Now()
 	var claims []claim
-	var found []*Entry
+	var found []listedItem
 	var out reply
 	last := "" // nothing behind it can be among the first
 	onDisk := true
@@ -392,12 +401,12 @@ func (e *engine) list(ctx context.Context, r *request) reply {
 			onDisk = onDisk && s.multi.OnDisk()
 		}
 		taken := 0
-		s.begin(now, true).Scan(max(r.key, r.after), func(entry *Entry) bool {
+		s.begin(now, true).scanItems(max(r.key, r.after), func(entry item) bool {
 			if !strings.HasPrefix(entry.Key, r.key) || last != "" && entry.Key > last || taken == r.limit {
 				return false
 			}
 			if entry.Key > r.after {
-				found = append(found, entry)
+				found = append(found, listedItem{entry, s})
 				taken++
 			}
 			return true
@@ -416,11 +425,16 @@ func (e *engine) list(ctx context.Context, r *request) reply {
 	}
 	bytes := 0
 	for _, entry := range first(found, r.limit) {
-		if bytes += len(entry.Value); bytes > maxAnswerBytes && len(out.entries) > 0 {
+		if bytes += entry.Value.Len(); bytes > maxAnswerBytes && len(out.entries) > 0 {
 			out.more = true
 			break
 		}
-		out.entries = append(out.entries, entry)
+
+		loaded, err := e.load(ctx, entry.shard.loggedID(), []item{entry.item})
+		if err != nil {
+			return reply{err: err}
+		}
+		out.entries = append(out.entries, loaded...)
 	}
 	return out
 }
@@ -437,7 +451,13 @@ func (e *engine) lockForListRequest(ctx context.Context, s *shard) bool {
 	return s.lockToList(ctx)
 }
 
-func first(list []*Entry, most int) []*Entry {
-	slices.SortFunc(list, func(a, b *Entry) int { return strings.Compare(a.Key, b.Key) })
+// listedItem is a value that a list has found in a shard.
+type listedItem struct {
+	item
+	shard *shard
+}
+
+func first(list []listedItem, most int) []listedItem {
+	slices.SortFunc(list, func(a, b listedItem) int { return strings.Compare(a.Key, b.Key) })
 	return list[:min(most, len(list))]
 }

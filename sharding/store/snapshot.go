@@ -188,22 +188,28 @@ func (s *Store) page(ctx context.Context, q pageRequest) reply {
 	} else {
 		all = s.cursors.get(q.cursor)
 	}
-	if q.offset > all.count || all.value == nil {
+	if q.offset > all.count || all.at == nil {
 		s.cursors.close(q.cursor)
+		all.close()
 		return reply{err: fsm.Errorf(fsm.Conflict, "node", s.cfg.Node, "no longer has the copy of shard %d that was being read", q.shard).
 			WithHint("it has restarted, or nothing was read for %s; try again", cursorIdle)}
 	}
 
-	page := all.pageAt(q.offset)
-	if q.offset+len(page) == all.count {
+	page, err := all.pageAt(ctx, q.offset)
+	if err != nil && q.cursor != 0 && isTransient(err) {
+		return reply{err: err}
+	}
+	if err != nil || q.offset+len(page) == all.count {
 		s.cursors.close(q.cursor)
-		return reply{entries: page}
+		all.close()
+		return reply{entries: page, err: err}
 	}
 
 	if q.cursor == 0 {
 		q.cursor = s.cursors.open(all)
 	}
 	if q.cursor == 0 {
+		all.close()
 		return reply{err: fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "serves %d exports and backups already", maxCursors)}
 	}
 	return reply{entries: page, more: true, raw: binary.AppendUvarint(nil, q.cursor)}
@@ -212,21 +218,29 @@ func (s *Store) page(ctx context.Context, q pageRequest) reply {
 // listing is the values that a shard had at one moment, in the order of their revisions. It copies them page by page.
 type listing struct {
 	count int
-	value func(index int) *Entry
+	at    func(index int) item
+	table frozenTable
 }
 
-func (l listing) pageAt(offset int) (page []*Entry) {
+func (l listing) pageAt(ctx context.Context, offset int) ([]*Entry, error) {
+	var page []item
 	bytes := 0
 	for index := offset; index < l.count; index++ {
-		e := l.value(index)
-		if bytes >= pageBytes && e.Number != page[len(page)-1].Number {
+		i := l.at(index)
+		if bytes >= pageBytes && i.Number != page[len(page)-1].Number {
 			break
 		}
 
-		page = append(page, e)
-		bytes += pageOverhead + len(e.Key) + len(e.Value)
+		page = append(page, i)
+		bytes += pageOverhead + i.Len()
 	}
-	return page
+	return l.table.load(ctx, page...)
+}
+
+func (l listing) close() {
+	if l.table.release != nil {
+		l.table.release()
+	}
 }
 
 // entriesOf lists the values of a shard.
@@ -245,12 +259,11 @@ func (s *Store) entriesOf(ctx context.Context, q pageRequest) (all listing, fail
 	own.mu.Unlock()
 
 	if !isMulti {
-		frozen, behind, err := s.FreezeGeneration(ctx, q.keyspace, q.generation, q.divided, q.shard)
+		frozen, behind, err := s.freeze(ctx, q.keyspace, q.generation, q.divided, q.shard)
 		if err != nil || frozen[0] == nil {
 			return all, reply{err: err, behind: max(1, behind)}
 		}
-		all.count, all.value = frozen[0].content.ByRevision(q.prefix, frozen[0].now)
-		return all, reply{}
+		return frozen[0].table.list(q.prefix, frozen[0].now), reply{}
 	}
 
 	// A copy that is cut off, or was until now, may lack writes of any age.
@@ -258,8 +271,9 @@ func (s *Store) entriesOf(ctx context.Context, q pageRequest) (all listing, fail
 		return all, e.behind()
 	}
 	defer own.mu.Unlock()
-	all.count, all.value = own.multi.ByRevision(q.prefix, e.cluster.Now().UnixMilli())
-	return all, reply{}
+	count, entryAt := own.multi.ByRevision(q.prefix, e.cluster.Now().UnixMilli())
+	at := func(index int) item { return replica.ItemOf(entryAt(index)) }
+	return listing{count: count, at: at, table: frozenTable{e: e}}, reply{}
 }
 
 // cursors are the shards that readers have begun.
@@ -306,6 +320,7 @@ func (c *cursors) close(id uint64) {
 	defer c.mu.Unlock()
 	if open := c.byID[id]; open != nil {
 		open.expiry.Stop()
+		open.entries.close()
 		delete(c.byID, id)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/shared/aside"
+	"github.com/pacelinehq/paceline/internal/shared/rpc"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -131,6 +132,8 @@ type Store struct {
 	buffers  chan struct{} // see [Store.ReserveBuffer]
 	// failure is why the store is closed; see [Store.Failure].
 	failure atomic.Pointer[error]
+	// replayed counts the records of the log that the last opening has read. Each begins at 0, so failing ones make no progress.
+	replayed atomic.Uint64
 	// saved has the replicas of a lost history that are in files already, while others could not be saved yet.
 	saved map[replica.ID]bool
 }
@@ -160,6 +163,8 @@ func New(cfg Config) *Store {
 	callUsage.Serve(cfg.Cluster, s.serveUsage)
 	callSlow.Serve(cfg.Cluster, s.serveSlow)
 	callReadmit.Serve(cfg.Cluster, s.serveReadmit)
+	callValue.Serve(cfg.Cluster, s.serveValue)
+	callReplayed.Serve(cfg.Cluster, func(context.Context, rpc.None) (uint64, error) { return s.replayed.Load(), nil })
 	callCopies.Serve(cfg.Cluster, s.serveCopies)
 	cfg.Cluster.Handle(callFull, s.serveAnnouncement(func(d *diskSpace) *announcements { return &d.othersFull }))
 	cfg.Cluster.Handle(callCritical, s.serveAnnouncement(func(d *diskSpace) *announcements { return &d.othersCritical }))
@@ -298,22 +303,24 @@ func (s *Store) Run(ctx context.Context) {
 }
 
 func (s *Store) serve(ctx context.Context) (err error) {
+	s.replayed.Store(0)
 	disk, err := s.cfg.Open()
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, disk.Close()) }()
-	e, err := openEngine(s.cfg, disk)
+	e, err := openEngine(s.cfg, disk, &s.replayed)
 	if err != nil {
 		return err
 	}
+	defer e.values.Close()
 	if err := e.attach(ctx, s.cfg.Incarnation); err != nil {
 		return err
 	}
 	e.space.load = s.Load
 	e.faults = &s.faults
 	e.agenda = s.agenda
-	if err := s.checkHistory(e); err != nil {
+	if err := s.checkHistory(ctx, e); err != nil {
 		return err
 	}
 	defer s.agenda.Forget(func(replica.ID) bool { return true }) // the next opening notes the shards that it leads

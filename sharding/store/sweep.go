@@ -127,10 +127,10 @@ type deletions struct {
 	freed    int64
 }
 
-func (d *deletions) add(s *shard, value *Entry, now time.Time) {
+func (d *deletions) add(s *shard, value item, now time.Time) {
 	d.list = append(d.list, tombstone(value.Key, now.UnixMilli()))
 	d.keyBytes += len(value.Key)
-	d.freed += s.entrySize(value)
+	d.freed += s.sizeOf(&value).resident
 }
 
 func (d *deletions) isFull() bool { return len(d.list) >= maxSwept || d.keyBytes >= maxSweptBytes }
@@ -143,7 +143,7 @@ func (s *shard) takesDeletions() bool {
 func (e *engine) writeDeletions(s *shard, d *deletions) {
 	if len(d.list) > 0 {
 		s.Write(d.list...)
-		s.noteWritten(-d.freed)
+		s.noteWritten(growth{resident: -d.freed})
 		e.spread(s)
 	}
 }
@@ -155,8 +155,8 @@ func (e *engine) expire(s *shard, now time.Time) (more bool) {
 	}
 
 	var d deletions
-	s.ScanExpiring(func(value *Entry) bool {
-		if value.Live(now.UnixMilli()) {
+	s.Items().ScanExpiring(func(value item) bool {
+		if value.IsLive(now.UnixMilli()) {
 			return false
 		}
 		d.add(s, value, now)

@@ -40,7 +40,10 @@ func (d durableKeys) Apply(ctx context.Context, step *turns.Step) (turns.Pending
 
 	p := &pendingStep{e: e, shard: s, request: request{op: opStep, keyspace: data.ID, id: s.id, key: name, step: step}}
 	p.begun.request = &p.request
-	durableServer{e}.try(ctx, s, &p.begun)
+	e.withValues(ctx, &p.begun, func() { durableServer{e}.try(ctx, s, &p.begun) })
+	if fsm.KindOf(p.begun.err) == fsm.Internal && !p.begun.tx.isStarted() { // a value is lost, and a repeat would not find it either
+		return nil, p.begun.err
+	}
 	if !p.begun.tx.isStarted() {
 		return nil, errNotLeader(p.begun.err)
 	}

@@ -5,23 +5,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pacelinehq/paceline/sharding/internal/logged"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
 // Entry is a value, or the deletion of one. It is never changed.
 type Entry = replica.Entry
-
-// values are what a store has of a shard: a replica that leads, or a copy to which all write.
-type values interface {
-	// Newest and Committed return the newest entry of a key, and the newest that is sure to stay; nil for none.
-	Newest(key string) *Entry
-	Committed(key string) *Entry
-	Scan(from string, yield func(*Entry) bool)
-	// Values counts those that may have expired, too, if Expiring is true. Pending is not 0 if some are not committed.
-	Values() int
-	Expiring() bool
-	Pending() (bytes int)
-}
 
 // Tx is a shard at one moment, for one request. What the request writes is kept as a whole, or not at all.
 type Tx struct {
@@ -35,10 +24,13 @@ type Tx struct {
 	writes    []*Entry       // each of another key
 	places    map[string]int // of the writes, once they are many
 	changed   bool           // some of them are the request's own; the others delete what has expired
+	// loads has the values that are in the log; nil if there are none. A transaction that has lacked one is void.
+	loads *logged.Reads
 
 	firstWrite [1]*Entry // memory for writes
 }
 
+// begin returns a transaction that cannot read values from the log.
 func (s *shard) begin(now time.Time, onlyReads bool) *Tx {
 	tx := new(Tx)
 	tx.start(s, now, onlyReads)
@@ -47,9 +39,9 @@ func (s *shard) begin(now time.Time, onlyReads bool) *Tx {
 
 // start makes a zero transaction one on a shard.
 func (tx *Tx) start(s *shard, now time.Time, onlyReads bool) {
-	tx.shard = s.Replica
+	tx.shard = ledValues{s.Replica}
 	if s.multi != nil {
-		tx.shard = s.multi
+		tx.shard = mergedValues{s.multi}
 		tx.merges = true
 	}
 
@@ -71,25 +63,41 @@ func (tx *Tx) Get(key string) *Entry {
 	if at := tx.written(key); at >= 0 {
 		return live(tx.writes[at])
 	}
-	var e *Entry
-	if tx.onlyReads {
-		e = tx.shard.Committed(key)
-	} else {
-		e = tx.shard.Newest(key)
+	if i, exists := tx.findStored(key); exists {
+		return replica.EntryOf(i, tx.loads)
 	}
-	if e == nil {
-		return nil
-	}
-	tx.read = max(tx.read, e.Number)
-	if tx.merges && !e.Live(tx.now) {
-		return nil
-	}
-	if !e.Deleted && !e.Live(tx.now) { // the next leader's clock may be behind
-		tx.write(tombstone(key, tx.now))
-		return nil
-	}
-	return live(e)
+	return nil
 }
+
+// find is [Tx.Get] without reading the value.
+func (tx *Tx) find(key string) (i item, exists bool) {
+	if at := tx.written(key); at >= 0 {
+		return replica.ItemOf(tx.writes[at]), !tx.writes[at].Deleted
+	}
+	return tx.findStored(key)
+}
+
+func (tx *Tx) findStored(key string) (i item, exists bool) {
+	if i, exists = tx.newest(key); !exists {
+		return i, false
+	}
+
+	tx.noteRead(i.Number)
+	if hasExpired := !i.Deleted && !i.IsLive(tx.now); hasExpired && !tx.merges { // the next leader's clock may be behind
+		tx.write(tombstone(key, tx.now))
+	}
+	return i, i.IsLive(tx.now)
+}
+
+// newest returns the newest entry of a key that the transaction may see in the shard.
+func (tx *Tx) newest(key string) (item, bool) {
+	if tx.onlyReads {
+		return tx.shard.Committed(key)
+	}
+	return tx.shard.Newest(key)
+}
+
+func (tx *Tx) noteRead(number uint64) { tx.read = max(tx.read, replica.Number(number)) }
 
 func live(e *Entry) *Entry {
 	if e.Deleted {
@@ -184,7 +192,7 @@ func (tx *Tx) Count() int {
 		return tx.shard.Values()
 	}
 	n := 0
-	tx.Scan("", func(*Entry) bool {
+	tx.scanItems("", func(item) bool {
 		n++
 		return true
 	})
@@ -193,5 +201,9 @@ func (tx *Tx) Count() int {
 
 // Scan yields the values from a key on, in the order of the keys. It does not see what the request itself has written.
 func (tx *Tx) Scan(from string, yield func(*Entry) bool) {
-	tx.shard.Scan(from, func(e *Entry) bool { return !e.Live(tx.now) || yield(e) })
+	tx.scanItems(from, func(i item) bool { return yield(replica.EntryOf(i, tx.loads)) && !tx.loads.IsSaturated() })
+}
+
+func (tx *Tx) scanItems(from string, yield func(item) bool) {
+	tx.shard.Scan(from, func(i item) bool { return !i.IsLive(tx.now) || yield(i) })
 }

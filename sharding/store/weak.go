@@ -75,17 +75,22 @@ func (w *weakReader) read(ctx context.Context, r *request, maxStale time.Duratio
 		row := s.Row()
 		leader := w.e.seen.Load().NodeWith(row.Leader)
 		f := w.freshnessOf(leader)
-		entry = s.Committed(r.key)
+		value, exists := s.Items().Committed(r.key)
 		isStaged := s.isStaged() // this store has not seen the switch yet
 		s.mu.Unlock()
 		if isStaged {
 			return nil, 0, false
 		}
 		if age = time.Since(f.at); slices.Contains(row.InSync, w.e.number) && row.Version <= f.revision && age <= maxStale {
-			if entry != nil && !entry.Live(w.e.cluster.Now().UnixMilli()) {
-				entry = nil
+			if !exists || !value.IsLive(w.e.cluster.Now().UnixMilli()) {
+				return nil, age, true
 			}
-			return entry, age, true
+
+			loaded, err := w.e.load(ctx, s.loggedID(), []item{value})
+			if err != nil {
+				return nil, 0, false
+			}
+			return loaded[0], age, true
 		}
 		if leader == "" || !slices.Contains(row.InSync, w.e.number) || !w.refresh(ctx, leader) {
 			return nil, 0, false

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/shared/optional"
 	"github.com/pacelinehq/paceline/sharding/multi"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
@@ -37,10 +38,13 @@ type writer struct {
 	// grown gets a value each time that the log has grown by measureAfter bytes.
 	grown        chan struct{}
 	maxUnwritten int
+	// keepsEveryValue is that of an [optional.EagerLog].
+	keepsEveryValue bool
 
 	mu      sync.Mutex
 	records [][]byte
-	next    uint64 // where the first of them will be in the log
+	next    uint64   // where the first of them will be in the log
+	writing [][]byte // the records before next, until the log has them
 	bytes   int
 	place   uint64 // of the newest change
 	written uint64 // the place up to which all is on the disk, and the shards know it
@@ -48,7 +52,28 @@ type writer struct {
 }
 
 func newWriter(log Log) *writer {
-	return &writer{log: log, maxUnwritten: maxUnwritten, wake: make(chan struct{}, 1), ended: make(chan struct{}), grown: make(chan struct{}, 1), touched: map[*shard]struct{}{}}
+	w := &writer{log: log, maxUnwritten: maxUnwritten, wake: make(chan struct{}, 1), ended: make(chan struct{}), grown: make(chan struct{}, 1), touched: map[*shard]struct{}{}}
+	if eager, is := log.(optional.EagerLog); is {
+		w.keepsEveryValue = eager.KeepsEveryValue()
+	}
+	return w
+}
+
+// readUnwritten reads a part of a record that the log does not have yet, and reports whether it is one.
+func (w *writer) readUnwritten(record uint64, offset int, b []byte) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	first := w.next - uint64(len(w.writing))
+	switch {
+	case record < first:
+		return false
+	case record < w.next:
+		copy(b, w.writing[record-first][offset:])
+	default:
+		copy(b, w.records[record-w.next][offset:])
+	}
+	return true
 }
 
 // note takes a change of a shard, whose lock the caller has.
@@ -59,6 +84,7 @@ func (w *writer) note(s *shard, c replica.Change) (place uint64) {
 	before := len(w.records[last])
 	w.records[last] = replica.AppendNote(w.records[last], s.id, c)
 	s.needs = s.needs.After(c, w.next+uint64(last))
+	s.lastNote = notePosition{w.next + uint64(last), len(w.records[last])}
 	return w.noted(s, len(w.records[last])-before)
 }
 
@@ -109,6 +135,13 @@ func (w *writer) identify(record []byte) (at uint64) {
 	w.place++
 	w.stir()
 	return w.next + uint64(len(w.records)) - 1
+}
+
+// unwritten returns how many bytes wait for the next append.
+func (w *writer) unwritten() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.bytes
 }
 
 // waitRoom returns when the disk has caught up enough for another write.
@@ -165,38 +198,58 @@ func (w *writer) run(ctx context.Context, synced func(*shard, uint64), appended 
 		if gather > 0 {
 			async.Sleep(ctx, gather)
 		}
-		w.mu.Lock()
-		unmeasured += w.bytes
-		records, place, touched := w.records, w.place, w.touched
-		w.records, w.next, w.bytes, w.touched = nil, w.next+uint64(len(records)), 0, map[*shard]struct{}{}
-		w.mu.Unlock()
-		if len(records) == 0 {
-			continue
-		}
-		began := time.Now()
-		w.since.Store(began.UnixNano())
-		if err := w.log.Append(records); err != nil {
+
+		done, err := w.write(synced, appended)
+		if err != nil {
 			return err
 		}
-		if gather = 0; len(touched) >= gatherFrom {
-			gather = min(gatherFactor*time.Since(began), maxGather)
+		if done == (batch{}) {
+			continue
 		}
-		w.since.Store(0)
-		appended(time.Since(began))
-		for s := range touched {
-			synced(s, place)
+		if gather = 0; done.shards >= gatherFrom {
+			gather = min(gatherFactor*done.took, maxGather)
 		}
-		w.mu.Lock()
-		w.written = place
-		w.mu.Unlock()
-		w.done.Fire()
 
-		if unmeasured >= measureAfter {
+		if unmeasured += done.bytes; unmeasured >= measureAfter {
 			unmeasured = 0
-			select {
-			case w.grown <- struct{}{}:
-			default:
-			}
+			wake(w.grown)
 		}
 	}
+}
+
+// batch describes one append.
+type batch struct {
+	bytes, shards int
+	took          time.Duration
+}
+
+// write appends all that was noted. Only run calls it, or the opening of the store before that.
+func (w *writer) write(synced func(*shard, uint64), appended func(took time.Duration)) (batch, error) {
+	w.mu.Lock()
+	records, place, touched := w.records, w.place, w.touched
+	done := batch{bytes: w.bytes, shards: len(touched)}
+	w.records, w.next, w.bytes, w.touched = nil, w.next+uint64(len(records)), 0, map[*shard]struct{}{}
+	w.writing = records
+	w.mu.Unlock()
+	if len(records) == 0 {
+		return batch{}, nil
+	}
+
+	began := time.Now()
+	w.since.Store(began.UnixNano())
+	if err := w.log.Append(records); err != nil {
+		return batch{}, err
+	}
+	done.took = time.Since(began)
+	w.since.Store(0)
+	appended(done.took)
+
+	for s := range touched {
+		synced(s, place)
+	}
+	w.mu.Lock()
+	w.written, w.writing = place, nil
+	w.mu.Unlock()
+	w.done.Fire()
+	return done, nil
 }

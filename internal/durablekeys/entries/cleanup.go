@@ -95,8 +95,8 @@ func (c *cleanup) save() {
 	c.k.result.schedule(c.position())
 }
 
-// budget bounds what one step writes, and so how long it holds its shard's lock.
-type budget struct{ entries, bytes int }
+// budget bounds what one step writes and reads, and so how long it holds its shard's lock.
+type budget struct{ entries, bytes, read int }
 
 // spend counts an entry, and reports whether the step may go on.
 func (b *budget) spend(name string) bool {
@@ -105,7 +105,7 @@ func (b *budget) spend(name string) bool {
 	return !b.isSpent()
 }
 
-func (b *budget) isSpent() bool { return b.entries >= 4096 || b.bytes >= 512<<10 }
+func (b *budget) isSpent() bool { return b.entries >= 4096 || b.bytes >= 512<<10 || b.read >= 8<<20 }
 
 // sweep does a part of the key's cleanup. The key's shard has had a new epoch since the revision renewed.
 func (k *key) sweep(renewed uint64) error {
@@ -147,7 +147,7 @@ func (k *key) sweep(renewed uint64) error {
 func (k *key) deleteOldValues(upload uint64, b *budget) {
 	if k.head.generation != 0 {
 		first := k.valuePrefix(0)
-		k.shard.Scan(first, first, func(name, _ string) bool {
+		k.shard.ScanLazily(first, first, func(name string, _ LazyValue) bool {
 			k.shard.Delete(name)
 			return b.spend(name)
 		})
@@ -157,7 +157,7 @@ func (k *key) deleteOldValues(upload uint64, b *budget) {
 	for from := all; from != "" && !b.isSpent(); {
 		start := from
 		from = ""
-		k.shard.Scan(start, all, func(name, _ string) bool {
+		k.shard.ScanLazily(start, all, func(name string, _ LazyValue) bool {
 			if generation, _ := splitGeneration(name[len(all):]); generation == k.head.generation || generation == upload {
 				from = k.valuePrefix(generation) + "\xff" // no name has that byte
 				return false

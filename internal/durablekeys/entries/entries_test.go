@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/shared/clockoffset"
+	"github.com/pacelinehq/paceline/internal/testing/plainshard"
 	"github.com/pacelinehq/paceline/sharding"
 )
 
@@ -380,4 +381,12 @@ func TestCutRequestsAreRefused(t *testing.T) {
 			}
 		}
 	}
+}
+
+func (s *shard) Compare(name string, value []byte) (int, bool, bool) {
+	return plainshard.Compare(s, name, value)
+}
+
+func (s *shard) ScanLazily(from, prefix string, yield func(string, entries.LazyValue) bool) {
+	plainshard.ScanLazily(s, s.expiries, from, prefix, yield)
 }

@@ -10,10 +10,17 @@ import (
 )
 
 // Shard is a transaction on the newest entries of a shard. It need not show its own writes.
+//
+// An entry that [MayStayOnDisk] may not be at hand. Its value then reads as "", but the shard voids the whole step, loads the
+// value, and runs the step again. So a step may run several times, and should read only the values that it needs.
 type Shard interface {
 	Get(name string) (value string, exists bool)
 	// Scan yields the entries that have a prefix, from a name on, in order.
 	Scan(from, prefix string, yield func(name, value string) bool)
+	// ScanLazily is Scan that reads only the values which are asked for. A value is valid during its call.
+	ScanLazily(from, prefix string, yield func(name string, value LazyValue) bool)
+	// Compare returns the size of an entry's value, and whether that equals another. It reads none that it can tell apart.
+	Compare(name string, value []byte) (size int, exists, isEqual bool)
 	Put(name, value string)
 	// PutUntil writes an entry that expires at a time, in milliseconds.
 	PutUntil(name, value string, expires int64)

@@ -154,13 +154,13 @@ func (p *pair) isEarly(m Message) bool {
 func (p *pair) postponeEarly() {
 	var early []Message
 	next, bytes := rank(""), 0
-	p.scan(func(m Message) bool {
-		if m.Due.After(p.k.now) || !p.isEarly(m) || len(early) == maxBatch || bytes >= maxBatchBytes {
+	p.scan(func(m lazyMessage) bool {
+		if m.Due.After(p.k.now) || !p.isEarly(m.Message) || len(early) == maxBatch || bytes >= maxBatchBytes {
 			next = m.rank
 			return false
 		}
-		early = append(early, m)
-		bytes += len(m.JSON)
+		early = append(early, m.read())
+		bytes += m.size()
 		return true
 	})
 
@@ -212,12 +212,12 @@ func Collect(shard Shard, from string, id ReceiverID, now time.Time) (*Batch, Re
 	b := &Batch{From: from, To: p.to, Release: p.delivered[:min(len(p.delivered), maxRelease)], StartBy: now.Add(DeliveryWindow), Failures: p.failures, Crashes: p.crashes}
 	b.ToGroup, b.WasPaused = p.group, p.wasPaused()
 	bytes := 0
-	p.scan(func(m Message) bool {
-		if m.Due.After(now) || p.isEarly(m) {
+	p.scan(func(m lazyMessage) bool {
+		if m.Due.After(now) || p.isEarly(m.Message) {
 			return false
 		}
-		b.Messages = append(b.Messages, m)
-		bytes += len(m.JSON)
+		b.Messages = append(b.Messages, m.read())
+		bytes += m.size()
 		return len(b.Messages) < maxBatch && bytes < maxBatchBytes
 	})
 	return b, Result{}, nil
@@ -295,13 +295,18 @@ func (p *pair) reschedule(retryIn time.Duration) {
 	p.k.result.schedule(p.position())
 }
 
+// indexIn returns the place of the message in a list; -1 for none. A discarded message may have left its rank to another one.
+func (m lazyMessage) indexIn(list []Message) int {
+	return slices.IndexFunc(list, func(other Message) bool { return other.rank == m.rank && other.ID == m.read().ID })
+}
+
 // delete removes messages, and finds the first that is left.
 func (p *pair) delete(messages []Message) {
 	var gone []Message
 	next, last := rank(""), messages[len(messages)-1].rank
-	p.scan(func(m Message) bool {
-		if slices.ContainsFunc(messages, func(delivered Message) bool { return delivered.ID == m.ID }) {
-			gone = append(gone, m)
+	p.scan(func(m lazyMessage) bool {
+		if n := m.indexIn(messages); n >= 0 {
+			gone = append(gone, messages[n])
 		} else if next == "" {
 			next = m.rank
 		}
@@ -311,7 +316,7 @@ func (p *pair) delete(messages []Message) {
 
 	o := p.k.loadOutbox()
 	for _, m := range gone {
-		p.deleteMessage(m, &o)
+		p.deleteMessage(m.rank, len(m.JSON), &o)
 		p.delivered = append(p.delivered, m.ID)
 	}
 	p.k.saveOutbox(o)

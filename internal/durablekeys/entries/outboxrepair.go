@@ -80,7 +80,11 @@ func (r *repair) discardMessages() error {
 func (p *pair) discard(id MessageID, o *outbox, b *budget) (count int) {
 	var first rank
 	var candidates batchCandidates
-	p.scan(func(m Message) bool {
+	p.scan(func(stored lazyMessage) bool {
+		m := stored.Message // a lost one has no ID, so only discarding all messages deletes it
+		if !stored.value.IsLost() && !b.isSpent() {
+			m = stored.read()
+		}
 		if (id != "" && m.ID != id) || b.isSpent() {
 			if first == "" {
 				first = m.rank
@@ -88,8 +92,9 @@ func (p *pair) discard(id MessageID, o *outbox, b *budget) (count int) {
 			return id != "" && count == 0
 		}
 
-		p.deleteMessage(m, o)
-		if !m.Due.After(p.k.now.Add(ClockMargin)) && candidates.add(m) {
+		p.deleteMessage(m.rank, stored.size(), o)
+		b.read += stored.size()
+		if m.ID != "" && !m.Due.After(p.k.now.Add(ClockMargin)) && candidates.add(m) {
 			p.release(m.ID, b)
 		}
 		b.spend(p.messageName(m.rank))

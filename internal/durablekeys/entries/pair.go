@@ -186,16 +186,26 @@ func (p *pair) remove() {
 }
 
 // scan yields the pair's messages in order.
-func (p *pair) scan(yield func(Message) bool) {
+func (p *pair) scan(yield func(lazyMessage) bool) {
 	if p.first == "" {
 		return
 	}
 
 	prefix := p.messageName("")
-	p.k.shard.Scan(p.messageName(p.first), prefix, func(name, value string) bool {
-		return yield(messageAt(rank(name[len(prefix):]), value))
+	p.k.shard.ScanLazily(p.messageName(p.first), prefix, func(name string, value LazyValue) bool {
+		return yield(lazyMessage{messageAt(rank(name[len(prefix):]), ""), value})
 	})
 }
+
+// lazyMessage is a stored message without its ID and its JSON.
+type lazyMessage struct {
+	Message
+	value LazyValue
+}
+
+func (m lazyMessage) read() Message { return messageAt(m.rank, m.value.Read()) }
+
+func (m lazyMessage) size() int { return max(0, m.value.Size()-idLength) }
 
 // messageAt decodes the entry of a message.
 func messageAt(at rank, value string) Message {
@@ -204,10 +214,10 @@ func messageAt(at rank, value string) Message {
 }
 
 // deleteMessage deletes a message, and takes it from the count of an outbox.
-func (p *pair) deleteMessage(m Message, o *outbox) {
-	p.k.shard.Delete(p.messageName(m.rank))
+func (p *pair) deleteMessage(at rank, size int, o *outbox) {
+	p.k.shard.Delete(p.messageName(at))
 	o.count--
-	o.bytes -= len(m.JSON)
+	o.bytes -= size
 }
 
 // outbox counts the messages of a key.

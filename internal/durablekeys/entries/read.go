@@ -15,15 +15,15 @@ type page struct {
 	isCut        bool
 }
 
-// add reports whether the value fits.
-func (p *page) add(name, value string) bool {
+// fits counts a value, and reports whether the page may have it.
+func (p *page) fits(name string, size int) bool {
 	p.count++
-	p.bytes += len(name) + len(value)
-	if p.isCut = p.count > p.limit || p.bytes > durablekeys.MaxRead; !p.isCut {
-		p.response = appendValue(p.response, name, value)
-	}
+	p.bytes += len(name) + size
+	p.isCut = p.count > p.limit || p.bytes > durablekeys.MaxRead
 	return !p.isCut
 }
+
+func (p *page) add(name, value string) { p.response = appendValue(p.response, name, value) }
 
 // usualRead bounds the memory that is reserved for a response before its size is known.
 const usualRead = 4 << 10
@@ -55,7 +55,11 @@ func (k *key) read(q durablekeys.Query) error {
 
 func (k *key) readNamed(p *page, names []string) {
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
-		if value, exists := k.shard.Get(k.valueName(name)); exists && !p.add(name, value) {
+		value, exists := k.shard.Get(k.valueName(name))
+		if exists && p.fits(name, len(value)) {
+			p.add(name, value)
+		}
+		if p.isCut {
 			return
 		}
 	}
@@ -69,8 +73,11 @@ func (k *key) readRange(p *page, prefix, after string) {
 	}
 
 	nameAt := len(selected) - len(prefix)
-	k.shard.Scan(from, selected, func(entry, value string) bool {
+	k.shard.ScanLazily(from, selected, func(entry string, value LazyValue) bool {
 		name := entry[nameAt:]
-		return name == after || p.add(name, value)
+		if name != after && p.fits(name, value.Size()) {
+			p.add(name, value.Read())
+		}
+		return !p.isCut
 	})
 }

@@ -191,7 +191,7 @@ func (r *repair) stage() error {
 
 	for _, v := range r.Values {
 		name := r.k.valuePrefix(u.generation) + v.Name
-		if _, exists := r.k.shard.Get(name); exists {
+		if _, exists, _ := r.k.shard.Compare(name, nil); exists {
 			return fsm.Errorf(fsm.Invalid, "", "", "the value %q is in two parts", v.Name)
 		}
 
@@ -236,7 +236,7 @@ func (r *repair) replace() error {
 // deletions returns those of the key's values that the repair lacks.
 func (r *repair) deletions() (list []durablekeys.Value) {
 	prefix := r.k.valueName("")
-	r.k.shard.Scan(prefix, prefix, func(entry, _ string) bool {
+	r.k.shard.ScanLazily(prefix, prefix, func(entry string, _ LazyValue) bool {
 		name := entry[len(prefix):]
 		if !slices.ContainsFunc(r.Values, func(v durablekeys.Value) bool { return v.Name == name }) {
 			list = append(list, durablekeys.Value{Name: name})

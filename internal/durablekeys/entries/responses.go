@@ -36,7 +36,7 @@ func (k *key) dropResponses(from string) {
 	var b budget
 	var dropped durablekeys.Size
 	next := ""
-	k.shard.Scan(max(from, prefix), prefix, func(name, value string) bool {
+	k.shard.ScanLazily(max(from, prefix), prefix, func(name string, value LazyValue) bool {
 		if !b.spend(name) {
 			next = name
 			return false
@@ -45,7 +45,7 @@ func (k *key) dropResponses(from string) {
 		if _, rest, _ := strings.Cut(name, "}"); !strings.HasPrefix(rest, ClientReceipt) {
 			return true
 		}
-		if freed := k.emptyReceipt(name, value); freed > 0 {
+		if freed := k.emptyLazyReceipt(name, value, &b); freed > 0 {
 			dropped.Add(durablekeys.Size{Count: 1, Bytes: freed})
 		}
 		return true
@@ -69,18 +69,31 @@ func DecodeDropped(b []byte) (dropped durablekeys.Size, next string, err error) 
 // "" at the end.
 func (k *key) emptyReceipts(from string, b *budget) (next string) {
 	prefix := k.receiptName(&Receipt{})
-	k.shard.Scan(from, prefix, func(name, value string) bool {
+	k.shard.ScanLazily(from, prefix, func(name string, value LazyValue) bool {
 		if !b.spend(name) {
 			next = name
 			return false
 		}
 
 		if !strings.HasPrefix(name[len(prefix):], repairReceipt) {
-			k.emptyReceipt(name, value)
+			k.emptyLazyReceipt(name, value, b)
 		}
 		return true
 	})
 	return next
+}
+
+// emptyLazyReceipt is [key.emptyReceipt] within a budget. A lost receipt becomes one that no request matches, so its repeat
+// is refused, and never runs.
+func (k *key) emptyLazyReceipt(name string, value LazyValue, b *budget) (freed int) {
+	b.read += value.Size()
+	if !value.IsLost() {
+		return k.emptyReceipt(name, value.Read())
+	}
+
+	unmatched := replica.AppendText(appendNumbers(nil, 0, uint64(value.Expires())), "lost")
+	k.shard.PutUntil(name, string(unmatched), value.Expires())
+	return max(0, value.Size()-len(unmatched))
 }
 
 // emptyReceipt leaves only the status of a receipt's response, and returns how many bytes that frees. It deletes an expired

@@ -25,23 +25,26 @@ func (r *Receipt) SizeOf(key string, response []byte) int {
 }
 
 // sizeOfReceipt measures the entry of a request's or a message's receipt. An expired one is about to be deleted, and has no size.
-func sizeOfReceipt(name, value string, now time.Time) durablekeys.Size {
-	if stored, err := parseReceipt(value); err == nil && stored.hasExpired(now) {
+func sizeOfReceipt(name string, value LazyValue, now time.Time) durablekeys.Size {
+	if expires := value.Expires(); expires != 0 && expires <= now.UnixMilli() {
 		return durablekeys.Size{}
 	}
-	return durablekeys.Size{Count: 1, Bytes: receiptOverhead + len(name) + len(value)}
+	return durablekeys.Size{Count: 1, Bytes: receiptOverhead + len(name) + value.Size()}
 }
+
+// maxDeferralReceipt is more than the size of any receipt that awaits a late response.
+const maxDeferralReceipt = 200
 
 // measureReceipts measures the receipts whose names have a prefix, from a name on. It returns the name at which to go on; "" at the end.
 func (k *key) measureReceipts(prefix, from string, b *budget) (size durablekeys.Size, deferred int, next string) {
-	k.shard.Scan(max(from, prefix), prefix, func(name, value string) bool {
+	k.shard.ScanLazily(max(from, prefix), prefix, func(name string, value LazyValue) bool {
 		if !b.spend(name) {
 			next = name
 			return false
 		}
 
 		size.Add(sizeOfReceipt(name, value, k.now))
-		if k.awaitsResponse(name, value) {
+		if value.Size() <= maxDeferralReceipt && k.awaitsResponse(name, value.Read()) {
 			deferred++
 		}
 		return true
@@ -152,7 +155,7 @@ func (s *tagSearch) first(from string) string {
 		}
 
 		s.ahead[n] = afterTag
-		s.shard.Scan(kind+from, kind+s.prefix, func(name, _ string) bool {
+		s.shard.ScanLazily(kind+from, kind+s.prefix, func(name string, _ LazyValue) bool {
 			s.ahead[n] = cmp.Or(tagIn(name), afterTag)
 			return false
 		})

@@ -171,15 +171,15 @@ func (k *key) readTopLevel(v *View) {
 	for from := prefix; from != "" && !v.IsTooLarge; {
 		start := from
 		from = ""
-		k.shard.Scan(start, prefix, func(entry, value string) bool {
+		k.shard.ScanLazily(start, prefix, func(entry string, value LazyValue) bool {
 			name := entry[len(prefix):]
 			if folder := FolderOf(name); folder != "" {
 				v.Folders = append(v.Folders, folder)
 				bytes += len(folder)
 				from = prefix + strings.TrimSuffix(folder, "/") + "0" // the character after the slash
 			} else {
-				v.Values = append(v.Values, Text{name, value})
-				bytes += len(name) + len(value)
+				v.Values = append(v.Values, Text{name, value.Read()})
+				bytes += len(name) + value.Size()
 			}
 
 			v.IsTooLarge = !FitsTurn(len(v.Values)+len(v.Folders), bytes)

@@ -55,8 +55,9 @@ func CheckSize(count, bytes int) error {
 // skips the values that it only spells differently: the edits of a whole read might not fit into one request of the store.
 const maxRepeatedKey = 1 << 20
 
-// isRespelled reports whether two values differ only in white space and escapes.
-func isRespelled(old string, json []byte) bool {
+// isRespelled reports whether a value differs from that of an entry only in white space and escapes.
+func (k *key) isRespelled(name string, json []byte) bool {
+	old, _ := k.shard.Get(name)
 	return bytes.Equal(durablekeys.Shorten([]byte(old)), durablekeys.Shorten(json))
 }
 
@@ -72,17 +73,17 @@ func (k *key) plan(edits []edit, values []durablekeys.Value) (_ []edit, stores b
 	keepsSpellings := len(values)*len(k.name) > maxRepeatedKey
 	for _, v := range values {
 		name := k.valueName(v.Name)
-		old, exists := k.shard.Get(name)
-		if old == string(v.JSON) { // no JSON is empty, so this also skips the deletion of a missing value
+		size, exists, isEqual := k.shard.Compare(name, v.JSON)
+		if isEqual || (!exists && len(v.JSON) == 0) {
 			continue
 		}
-		if keepsSpellings && exists && isRespelled(old, v.JSON) {
+		if keepsSpellings && exists && v.JSON != nil && k.isRespelled(name, v.JSON) {
 			continue
 		}
 
 		if exists {
 			k.head.count--
-			k.head.bytes -= len(v.Name) + len(old)
+			k.head.bytes -= len(v.Name) + size
 		}
 		if v.JSON != nil {
 			k.head.count++

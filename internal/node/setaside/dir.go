@@ -147,6 +147,10 @@ func (d *Dir) Save(origin aside.Origin, entries iter.Seq[*replica.Entry]) error 
 		}
 	}
 
+	if err := checkCount(c.Report.Values+c.Report.Deletions, origin.Entries); err != nil {
+		return err
+	}
+
 	size, err := d.writeFiles(c, entries)
 	if err != nil {
 		return errors.Join(err, d.removeFiles(c)) // each attempt has another name
@@ -160,14 +164,14 @@ func (d *Dir) Save(origin aside.Origin, entries iter.Seq[*replica.Entry]) error 
 // writeFiles returns the size of the values' file.
 func (d *Dir) writeFiles(c Copy, entries iter.Seq[*replica.Entry]) (size int64, err error) {
 	if c.Report.Deletions > 0 {
-		if _, err := d.write(c.Name+deletionsSuffix, lines(entries, true)); err != nil {
+		if _, err := d.write(c.Name+deletionsSuffix, lines(entries, c.Report.Origin.Entries, true)); err != nil {
 			return 0, err
 		}
 	}
 	if err := d.writeReport(c); err != nil {
 		return 0, err
 	}
-	return d.write(c.Name, lines(entries, false))
+	return d.write(c.Name, lines(entries, c.Report.Origin.Entries, false))
 }
 
 // newName returns the name of a file that does not exist yet. Shards of two layouts can have the same number.
@@ -187,10 +191,19 @@ func (d *Dir) newName(origin aside.Origin) string {
 	}
 }
 
-// lines returns a function that writes either the deletions or the values.
-func lines(entries iter.Seq[*replica.Entry], areDeleted bool) func(*json.Encoder) error {
+func checkCount(found, expected int) error {
+	if found < expected {
+		return fmt.Errorf("only %d of the replica's %d entries could be read", found, expected)
+	}
+	return nil
+}
+
+// lines returns a function that writes either the deletions or the values. It fails if it finds fewer entries than expected.
+func lines(entries iter.Seq[*replica.Entry], expected int, areDeleted bool) func(*json.Encoder) error {
 	return func(out *json.Encoder) error {
+		found := 0
 		for e := range entries {
+			found++
 			if e.Deleted != areDeleted {
 				continue
 			}
@@ -198,7 +211,7 @@ func lines(entries iter.Seq[*replica.Entry], areDeleted bool) func(*json.Encoder
 				return err
 			}
 		}
-		return nil
+		return checkCount(found, expected)
 	}
 }
 

@@ -46,4 +46,7 @@ type Origin struct {
 	IsProven bool `json:"proven,omitempty"`
 	// Received is the number up to which that leader had all entries; 0 if it is not known.
 	Received uint64 `json:"received,omitempty"`
+
+	// Entries is how many the copy has, if reading them can fail. An iteration that yields fewer has failed.
+	Entries int `json:"-"`
 }

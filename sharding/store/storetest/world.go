@@ -12,6 +12,7 @@ import (
 	"iter"
 	"log/slog"
 	"maps"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -22,6 +23,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/internal/shared/aside"
+	"github.com/pacelinehq/paceline/internal/shared/optional"
 	"github.com/pacelinehq/paceline/sharding"
 	"github.com/pacelinehq/paceline/sharding/store"
 )
@@ -337,6 +339,8 @@ type Disk struct {
 	SaveCopy func(aside.Origin, iter.Seq[*store.Entry]) error
 	// LostLogs is what the next process reports as [store.Config.LostLogs].
 	LostLogs map[string]uint64
+	// IsEager has the next process leave every value in the log. So does the variable PACELINE_EVERY_VALUE, for all tests.
+	IsEager bool
 	// OpenLog, if set, opens another log in the place of this one.
 	OpenLog func() (store.Log, error)
 
@@ -359,6 +363,11 @@ func (d *Disk) Open() (store.Log, error) {
 	}
 	return d, nil
 }
+
+var _ optional.EagerLog = (*Disk)(nil)
+
+// KeepsEveryValue implements [optional.EagerLog].
+func (d *Disk) KeepsEveryValue() bool { return d.IsEager || os.Getenv("PACELINE_EVERY_VALUE") != "" }
 
 // measuredDisk is a disk that knows its free space.
 type measuredDisk struct{ *Disk }
@@ -391,7 +400,8 @@ func (d *Disk) LoseAfter(at uint64) {
 }
 
 func (d *Disk) setAside(_ string, _ int, values iter.Seq[*store.Entry]) error {
-	time.Sleep(d.SetAsideTime) //archtest:ok virtual time
+	time.Sleep(d.SetAsideTime)     //archtest:ok virtual time
+	list := slices.Collect(values) // that may read this disk
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -399,7 +409,7 @@ func (d *Disk) setAside(_ string, _ int, values iter.Seq[*store.Entry]) error {
 		return d.saveErr
 	}
 
-	for e := range values {
+	for _, e := range list {
 		d.saved = append(d.saved, e.Key)
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/node/setaside/keydiff"
 	"github.com/pacelinehq/paceline/internal/shared/clockoffset"
+	"github.com/pacelinehq/paceline/internal/testing/plainshard"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -113,4 +114,12 @@ func TestDurableKeysAreComparedWhole(t *testing.T) {
 	if old := found[4]; len(old.Saved.Values) != 1 || old.Saved.Values[0].JSON != "2" || old.Live.Revision != 1 {
 		t.Errorf("the copy has %+v, and the live key %+v", old.Saved, old.Live)
 	}
+}
+
+func (s *shard) Compare(name string, value []byte) (int, bool, bool) {
+	return plainshard.Compare(s, name, value)
+}
+
+func (s *shard) ScanLazily(from, prefix string, yield func(string, entries.LazyValue) bool) {
+	plainshard.ScanLazily(s, nil, from, prefix, yield)
 }

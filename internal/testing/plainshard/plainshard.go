@@ -1,0 +1,29 @@
+// Package plainshard has the methods of [entries.Shard] that a test's shard derives from its others, because it has all values
+// in memory.
+package plainshard
+
+import "github.com/pacelinehq/paceline/internal/durablekeys/entries"
+
+// Compare implements that method.
+func Compare(s entries.Shard, name string, value []byte) (size int, exists, isEqual bool) {
+	stored, exists := s.Get(name)
+	return len(stored), exists, exists && stored == string(value)
+}
+
+// ScanLazily implements that method. expiries may be nil.
+func ScanLazily(s entries.Shard, expiries map[string]int64, from, prefix string, yield func(string, entries.LazyValue) bool) {
+	s.Scan(from, prefix, func(name, value string) bool { return yield(name, plainValue{value, expiries[name]}) })
+}
+
+type plainValue struct {
+	text    string
+	expires int64
+}
+
+func (v plainValue) Size() int { return len(v.text) }
+
+func (v plainValue) Expires() int64 { return v.expires }
+
+func (plainValue) IsLost() bool { return false }
+
+func (v plainValue) Read() string { return v.text }

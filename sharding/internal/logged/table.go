@@ -1,0 +1,51 @@
+package logged
+
+// Journal is a replica's journal that can read values back.
+type Journal interface {
+	// Keeps reports whether a value stays in the log alone.
+	Keeps(key string, length int) bool
+	// LastRecord returns the record that has the change which was just noted or read, and its length so far.
+	LastRecord() (record uint64, length int)
+}
+
+// Table is what a replica offers to a store whose journal is a [Journal]. The methods with the names of the replica's own
+// mean the same. Its user has the shard's lock.
+type Table interface {
+	Newest(key string) (Item, bool)
+	Committed(key string) (Item, bool)
+	Scan(from string, yield func(Item) bool)
+	ScanNewest(from string, yield func(Item) bool)
+	ScanNewestValues(from, prefix string, yield func(Item) bool) (restsOn uint64)
+	ScanExpiring(yield func(Item) bool)
+	ScanAround(pick func(n int) int, yield func(Item) bool)
+
+	// HasSpots reports whether the table may have values that are not in memory.
+	HasSpots() bool
+	// OldestFrozen returns the oldest record that a copy to a follower, or a table that is to be set aside, may read; 0 for none.
+	OldestFrozen() uint64
+
+	// Clean writes no piece while reads lacks one of its values.
+	Clean(before int64, force bool, reads *Reads) (isDone bool)
+	// AbandonClean gives up a rewrite that is not done.
+	AbandonClean()
+	// Rebase has load put the values of each piece into memory. After an error, the replica must not be used.
+	Rebase(epoch uint64, load func([]Item) error) error
+}
+
+// Frozen is what a table had at one moment. It is read without a lock.
+type Frozen interface {
+	// Ascend yields the values and the deletions from a key on, in order.
+	Ascend(from string, yield func(Item) bool)
+	// ByRevision lists the values that have a prefix and are live at a time, in the order of their revisions.
+	ByRevision(prefix string, now int64) (count int, at func(index int) Item)
+	// Oldest returns the oldest record that may have one of its values; 0 for none.
+	Oldest() uint64
+}
+
+// Older returns the older of two records, of which 0 stands for none.
+func Older(a, b uint64) uint64 {
+	if a == 0 || (b != 0 && b < a) {
+		return b
+	}
+	return a
+}
