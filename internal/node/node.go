@@ -63,6 +63,8 @@ type Environment struct {
 	// OpenStore opens the log with this node's part of the keyspaces' data. With a Storage of its own
 	// a node has none unless this is set.
 	OpenStore func() (store.Log, error)
+	// StoreDirectory holds that log. Without it, a damaged one is not replaced.
+	StoreDirectory store.Directory
 	// SetAsideDir is where replicas are saved before they are replaced, instead of in the data directory. With OpenStore
 	// they are not saved unless this is set.
 	SetAsideDir string

@@ -21,7 +21,7 @@ import (
 
 // newStore makes what keeps this node's part of the keyspaces' data.
 func (n *Node) newStore() error {
-	var directory store.Directory
+	directory := n.env.StoreDirectory
 	var saveCopy func(aside.Origin, iter.Seq[*store.Entry]) error
 	open := n.env.OpenStore
 	if open == nil {

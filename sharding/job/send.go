@@ -83,6 +83,9 @@ func (s *sender) shard(ctx context.Context, from *store.Frozen) (err error) {
 		s.out.Keys++
 		return err == nil
 	})
+	if err := from.Err(); err != nil { // a repeat would send this task with another body
+		return err
+	}
 	send(body.Len())
 	s.out.Tasks += tasks
 	return err

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"maps"
 	"math"
 
 	"github.com/pacelinehq/paceline/sharding/internal/keytree"
@@ -78,20 +79,35 @@ func (v items) ScanExpiring(yield func(item) bool) {
 
 func (v items) HasSpots() bool { return v.r.table.oldestSpot != 0 }
 
-func (v items) OldestFrozen() (oldest uint64) {
+func (v items) OldestAside() uint64 {
 	if aside := v.r.check.aside; aside != nil {
-		oldest = aside.oldestSpot
+		return aside.oldestSpot
 	}
+	return 0
+}
+
+func (v items) OldestCopied() (oldest uint64) {
 	if v.r.lead == nil {
-		return oldest
+		return 0
 	}
 
 	for _, p := range v.r.lead.followers {
-		if p.frozen != nil {
-			oldest = logged.Older(oldest, p.frozen.oldestSpot)
-		}
+		oldest = logged.Older(oldest, p.oldestSpot())
 	}
 	return oldest
+}
+
+func (v items) RestartCopiesBefore(record uint64) {
+	if v.r.lead != nil {
+		maps.DeleteFunc(v.r.lead.followers, func(_ uint64, p *progress) bool { return p.oldestSpot() != 0 && p.oldestSpot() < record })
+	}
+}
+
+func (p *progress) oldestSpot() uint64 {
+	if p.frozen == nil {
+		return 0
+	}
+	return p.frozen.oldestSpot
 }
 
 // shelve replaces the large values of a change by their spots, once the change is applied and the journal has it.

@@ -237,7 +237,7 @@ func (r *Replica) trim(to Number) {
 		to = min(to, r.keeps)
 	}
 	if r.cleaner != nil {
-		to = min(to, r.cleaner.all.known)
+		to = min(to, r.cleaner.upTo)
 	}
 	if r.cleaner != nil || r.keepsHistory {
 		r.table.trim(to, r.table.recentBytes)

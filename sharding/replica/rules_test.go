@@ -24,7 +24,7 @@ var rules = []fsmtest.Rule{
 	{Name: "a sweep notes which deletions it has forgotten", File: "memory.go", With: "t.forgot = max(t.forgot, Number(e.Number))", Without: "_ = e"},
 	{Name: "a sweep forgets only committed deletions", File: "memory.go", With: "min(upTo, t.known)", Without: "upTo"},
 	{Name: "a copy inherits which deletions are forgotten", File: "replica.go", With: "entries: m.entries, forgot: m.forgot", Without: "entries: m.entries"},
-	{Name: "the cleaner keeps what is not known to be committed", File: "clean.go", With: "r.table.after(c.all.known); len", Without: "r.table.after(r.table.high()); len"},
+	{Name: "the cleaner keeps what is not known to be committed", File: "clean.go", With: "r.table.after(c.upTo); len", Without: "r.table.after(r.table.high()); len"},
 	{Name: "a copy needs what it is built on", File: "content.go", With: "n.Copy = n.Table //", Without: "n.Copy = record //"},
 	{Name: "after a loss was accepted, stores that were not there begin with nothing", File: "leadership.go", With: "m.upTo.epoch() < l.r.row.Alone", Without: "false"},
 	{Name: "a copy acknowledges what is on its disk", File: "replica.go", With: "r.table.high(), r.sure, r.table.known", Without: "r.table.high(), r.table.high(), r.table.known"},

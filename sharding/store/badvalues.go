@@ -102,7 +102,7 @@ func (s *shard) isCurrent(bad *logged.BadValue) bool {
 	return exists && i.Value == bad.Item.Value
 }
 
-// checkLostValues returns an error while the shard has a value that nobody can read.
+// checkLostValues returns an error while the shard has a value that nobody can read, or not in time.
 func (e *engine) checkLostValues(ctx context.Context, s *shard) error {
 	for _, bad := range e.values.Damage.Lost() {
 		if bad.Shard != s.loggedID() || !s.isCurrent(bad) {
@@ -128,7 +128,7 @@ func (e *engine) valueFaults() (lasting, occurred []faultyShard) {
 		if s == nil || !s.isCurrent(bad) {
 			spot, _ := bad.Item.Value.Spot()
 			e.values.Damage.Forget(spot)
-		} else if f, exists := e.faultOf(FaultLostValue, bad); exists {
+		} else if f, exists := e.faultOf(FaultLostValue, bad); exists && !bad.IsSlow {
 			f.key = keyOf(bad)
 			lasting = append(lasting, f)
 		}
@@ -165,5 +165,5 @@ func (e *engine) explain(err error) error {
 		return err
 	}
 	return fsm.Errorf(fsm.Internal, "node", e.node, "cannot read data of key %q from its disk (%v), and no other replica has returned it", keyOf(bad), bad.Cause).
-		WithHint("bring back a node with another replica, or delete or replace the key; see `paceline status`")
+		WithHint("bring back a node with another replica, or discard the key's messages and delete or replace it; see `paceline status`")
 }

@@ -81,14 +81,20 @@ func (c *cleaner) awaitsRelease(ctx context.Context) bool {
 	return c.trim(ctx) != nil || c.heldAt != 0
 }
 
-// oldestHeld returns the oldest record that a frozen table may read; 0 for none. Backups and jobs give way to a disk that is
-// about to be full, and fail.
-func (c *cleaner) oldestHeld() (oldest uint64) {
-	c.e.each(func(s *shard) { oldest = logged.Older(oldest, s.Items().OldestFrozen()) })
-	if held := c.e.values.Holds.Oldest(); held != 0 && !c.e.space.isPressed() {
-		oldest = logged.Older(oldest, held)
+// oldestHeld returns the oldest record that a frozen table may read; 0 for none. If the disk is about to be full, only tables
+// that must be set aside count: copies begin again, and backups and jobs fail.
+func (c *cleaner) oldestHeld() uint64 {
+	var aside, others uint64
+	c.e.each(func(s *shard) {
+		aside = logged.Older(aside, s.Items().OldestAside())
+		others = logged.Older(others, s.Items().OldestCopied())
+	})
+
+	others = logged.Older(others, c.e.values.Holds.Oldest())
+	if others == 0 || c.e.space.isPressed() {
+		return aside
 	}
-	return oldest
+	return logged.Older(aside, others)
 }
 
 // loadOrdinaryValues rewrites the shards of ordinary keyspaces in which a replay has taken keys for durable ones. That puts their
@@ -178,6 +184,7 @@ func (c *cleaner) trim(ctx context.Context) error {
 	if held := c.oldestHeld(); held != 0 && held < keep { // after the needs, so that no table is frozen and replaced in between
 		keep, c.heldAt = held, held
 	}
+	c.e.each(func(s *shard) { s.Items().RestartCopiesBefore(keep) })
 
 	c.e.self.Keeps = max(c.e.self.Keeps, keep)
 	c.e.writer.identify(c.e.self.record()) // a log that loses this record may have lost those before it, too
@@ -210,7 +217,7 @@ func (c *cleaner) compactForSpace(ctx context.Context) (isShort bool) {
 	if free < live || garbage < max(minGarbage, min(live+c.spareLog, free-live-2*diskHeadroom)) {
 		return true
 	}
-	if c.oldestHeld() != 0 && !c.e.space.isPressed() { // the log would have all data twice until the release
+	if c.oldestHeld() != 0 { // the log would have all data twice until the release
 		return true
 	}
 

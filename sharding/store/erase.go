@@ -410,6 +410,8 @@ func (er *eraser) rewrite(ctx context.Context, s *shard) (isRewritten bool, err 
 	isRewritten, err = er.e.cleaner.rewrite(ctx, s, true, pace)
 	if isRewritten {
 		rewritten.Store(before + bytes)
+	} else {
+		rewritten.Store(before)
 	}
 	return isRewritten, err
 }

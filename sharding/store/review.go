@@ -236,7 +236,7 @@ func (e *engine) save(ctx context.Context, list []passedOver) (saved []faultySha
 			if err := e.saveIfItFits(ctx, p); err != nil {
 				e.log.Error("cannot save a replica that may have more than its leader; it accepts no writes until it is saved",
 					"keyspace", p.keyspace, "shard", p.shard, "error", err)
-				return saved
+				continue
 			}
 		}
 

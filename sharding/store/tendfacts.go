@@ -97,7 +97,7 @@ func (o *observer) observeStore(st *fsm.State, s *shard, number uint64, now time
 	store.Streams = s.Streams(number)
 	store.IsUnsteady = o.e.tender.lostLeads.isUnsteady(number, now)
 	if h.link != nil {
-		store.Silence = h.link.silent(now)
+		store.Silence = max(h.link.silent(now), h.link.overflow.silent(now))
 	}
 	return store
 }

@@ -61,6 +61,9 @@ func (p *pair) spend(b *budget) {
 func (r *repair) discardMessages() error {
 	o := r.k.loadOutbox()
 	err := r.eachPair(func(p *pair, b *budget) {
+		if r.Message != "" && r.progress.Messages > 0 { // it was in an earlier pair
+			return
+		}
 		r.progress.Messages += p.discard(MessageID(r.Message), &o, b)
 	})
 

@@ -104,13 +104,15 @@ func (t *turn) checkShare(ctx context.Context, limit int) error {
 // measureReceipts measures the receipts of the key's Idempotency-Keys in bounded steps. The turn has the key, so none is added meanwhile.
 func (t *turn) measureReceipts(ctx context.Context) (total durablekeys.Size, _ error) {
 	for from := ""; ; {
+		var size durablekeys.Size
+		var next string
 		err := t.apply(ctx, func(shard entries.Shard, now time.Time) (entries.Result, error) {
-			var size durablekeys.Size
-			size, from = entries.MeasureClientReceipts(shard, t.Key, from, now)
-			total.Add(size)
+			size, next = entries.MeasureClientReceipts(shard, t.Key, from, now)
 			return entries.Result{}, nil
 		})
-		if err != nil || from == "" {
+
+		total.Add(size)
+		if from = next; err != nil || from == "" {
 			return total, err
 		}
 	}

@@ -49,7 +49,8 @@ type Step struct {
 	MovesMessages bool
 	// IsFollowed says that another turn of the key is waiting. The store may then delay the commit briefly, to share it.
 	IsFollowed bool
-	// Run must not wait. If it fails, its writes are discarded. It runs again if it has read a value that was on the disk.
+	// Run must not wait. If it fails, its writes are discarded. It runs again if it has read a value that was on the disk,
+	// so one that reads such entries ([entries.MayStayOnDisk]) must be safe to repeat.
 	Run func(shard entries.Shard, now time.Time) (entries.Result, error)
 }
 

@@ -228,6 +228,7 @@ func (t *turn) commit(ctx context.Context, view *entries.View, reply *turnjson.R
 	defer t.noteResponses(reply.Respond) // after a refused commit, the calls only read in vain
 	defer t.notePublication(&reply.Effects)
 
+	isNoted := false
 	return blameReply(t.apply(ctx, func(shard entries.Shard, now time.Time) (entries.Result, error) {
 		if owner := entries.OwnerOf(t.cfg.Cluster.State(), t.group, t.Key); owner != nil && !owner.Turns {
 			return entries.Result{}, fsm.Errorf(durablekeys.NoTurns, "", "", "the key has moved to a version without turns")
@@ -235,7 +236,10 @@ func (t *turn) commit(ctx context.Context, view *entries.View, reply *turnjson.R
 		if t.isDiscarded.Load() {
 			return entries.Result{}, fsm.Errorf(fsm.StaleRevision, "", "", "the message was discarded during its turn")
 		}
-		t.noteReceipt() // a refused commit only raises the estimate
+		if !isNoted { // a refused commit only raises the estimate
+			t.noteReceipt()
+			isNoted = true
+		}
 		t.Process = &t.cfg.process
 		return t.Commit(shard, view.Version, &reply.Effects, reply.Response, now)
 	}))

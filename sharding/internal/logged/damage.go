@@ -21,6 +21,8 @@ type BadValue struct {
 	Shard Shard
 	Item  Item
 	Cause error
+	// IsSlow says that the disk has neither returned it in time, nor failed. It is then never an error.
+	IsSlow bool
 
 	at time.Time
 }
@@ -48,21 +50,39 @@ func (d *Damage) note(shard Shard, item Item, cause error) {
 	defer d.mu.Unlock()
 
 	d.newest = max(d.newest, item.Value.spot.Record)
+	if slow := d.lost[item.Value.spot]; slow != nil && slow.IsSlow { // it has failed at last
+		d.lost[item.Value.spot] = &BadValue{Shard: shard, Item: item, Cause: cause, at: time.Now()}
+	}
 	if len(d.found) < maxRemembered {
 		d.found = append(d.found, BadValue{Shard: shard, Item: item, Cause: cause})
 	}
 }
 
+// noteLoss remembers a value that no replica has returned, and returns the error for its reader.
 func (d *Damage) noteLoss(shard Shard, item Item, cause error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
+	spot := item.Value.spot
+	bad := &BadValue{Shard: shard, Item: item, Cause: cause, IsSlow: !isDamage(cause), at: time.Now()}
+	earlier := d.lost[spot]
+	if bad.IsSlow && earlier != nil && !earlier.IsSlow { // it is about to fail again
+		bad.Cause, bad.IsSlow = earlier.Cause, false
+	}
+
+	capacity := maxRemembered
+	if bad.IsSlow { // a slow disk must not hide lost values
+		capacity /= 2
+	}
 	if d.lost == nil {
 		d.lost = map[Spot]*BadValue{}
 	}
-	bad := &BadValue{Shard: shard, Item: item, Cause: cause, at: time.Now()}
-	if spot := item.Value.spot; len(d.lost) < maxRemembered || d.lost[spot] != nil {
+	if earlier != nil || len(d.lost) < capacity {
 		d.lost[spot] = bad
+	}
+
+	if bad.IsSlow {
+		return cause
 	}
 	return bad
 }
@@ -71,7 +91,7 @@ func (d *Damage) recentLoss(spot Spot) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	if bad := d.lost[spot]; bad != nil && time.Since(bad.at) < retryLossAfter {
+	if bad := d.lost[spot]; bad != nil && !bad.IsSlow && time.Since(bad.at) < retryLossAfter {
 		return bad
 	}
 	return nil

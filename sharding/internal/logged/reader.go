@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -49,6 +50,8 @@ type Reader struct {
 	fetch    Fetch
 	blocked  chan struct{}
 	isClosed atomic.Bool
+	// reading has the [*diskRead] of each spot for which the disk has not responded yet.
+	reading sync.Map
 
 	Damage Damage
 	Holds  Holds
@@ -86,11 +89,7 @@ func (r *Reader) LoadOwn(ctx context.Context, shard Shard, item Item) (string, e
 		return text, nil
 	}
 
-	text, err := r.read(ctx, item.Value.spot)
-	if isDamage(err) {
-		r.Damage.note(shard, item, err)
-	}
-	return text, err
+	return r.read(ctx, shard, item)
 }
 
 type result struct {
@@ -132,25 +131,16 @@ func (r *Reader) load(ctx context.Context, shard Shard, item Item) (string, erro
 		return "", err
 	}
 
-	text, err := r.read(ctx, spot)
-	switch {
-	case err == nil:
-		r.Damage.Forget(spot)
-		return text, nil
-	case isDamage(err):
-		r.Damage.note(shard, item, err)
-	case !errors.Is(err, errSlow):
-		return "", err
+	text, err := r.read(ctx, shard, item)
+	if !isDamage(err) && !errors.Is(err, errSlow) {
+		return text, err
 	}
-
 	if value, isFound := r.fetch(ctx, shard, item); isFound && spot.Matches(value) {
 		r.Damage.Forget(spot)
 		return string(value), nil
 	}
-	switch {
-	case !isDamage(err):
-		return "", err
-	case ctx.Err() != nil: // the others may have it
+
+	if ctx.Err() != nil { // the others may have it
 		return "", errSlow
 	}
 	return "", r.Damage.noteLoss(shard, item, err)
@@ -161,8 +151,14 @@ func isDamage(err error) bool {
 	return err != nil && !errors.Is(err, errSlow) && !errors.Is(err, errDropped) && !errors.Is(err, errClosed)
 }
 
+// diskRead is a read that all who need its value share, so that a bad sector takes only one thread.
+type diskRead struct {
+	result
+	done chan struct{}
+}
+
 // read waits for the disk in a goroutine of its own, because nothing can interrupt that.
-func (r *Reader) read(ctx context.Context, spot Spot) (string, error) {
+func (r *Reader) read(ctx context.Context, shard Shard, item Item) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 
@@ -172,19 +168,36 @@ func (r *Reader) read(ctx context.Context, spot Spot) (string, error) {
 		return "", errSlow
 	}
 
-	done := make(chan result, 1)
-	go func() {
-		defer func() { <-r.blocked }()
-		text, err := r.readChecked(spot, func(b []byte) error { return r.log.ReadAt(spot.Record, int(spot.Offset), b) })
-		done <- result{text, err}
-	}()
+	shared, isUnderWay := r.reading.LoadOrStore(item.Value.spot, &diskRead{done: make(chan struct{})})
+	read := shared.(*diskRead)
+	if isUnderWay {
+		<-r.blocked
+	} else {
+		go r.readDisk(shard, item, read)
+	}
 
 	select {
-	case got := <-done:
-		return got.text, r.explain(spot, got.err)
+	case <-read.done:
+		return read.text, read.err
 	case <-ctx.Done():
 		return "", errSlow
 	}
+}
+
+// readDisk notes the outcome itself, because a bad sector may fail long after everybody has stopped waiting.
+func (r *Reader) readDisk(shard Shard, item Item, read *diskRead) {
+	spot := item.Value.spot
+	text, err := r.readChecked(spot, func(b []byte) error { return r.log.ReadAt(spot.Record, int(spot.Offset), b) })
+	read.result = result{text, r.explain(spot, err)}
+	if read.err == nil {
+		r.Damage.Forget(spot)
+	} else if isDamage(read.err) {
+		r.Damage.note(shard, item, read.err)
+	}
+
+	r.reading.Delete(spot)
+	<-r.blocked
+	close(read.done)
 }
 
 // explain replaces an error that is no fault of the disk.
@@ -194,6 +207,8 @@ func (r *Reader) explain(spot Spot, err error) error {
 		return errClosed
 	case err != nil && spot.Record < r.log.First():
 		return errDropped
+	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
+		return errSlow
 	}
 	return err
 }

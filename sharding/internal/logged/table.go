@@ -21,8 +21,11 @@ type Table interface {
 
 	// HasSpots reports whether the table may have values that are not in memory.
 	HasSpots() bool
-	// OldestFrozen returns the oldest record that a copy to a follower, or a table that is to be set aside, may read; 0 for none.
-	OldestFrozen() uint64
+	// OldestAside and OldestCopied return the oldest record that a table to set aside, or a copy to a follower, may read; 0 for none.
+	OldestAside() uint64
+	OldestCopied() uint64
+	// RestartCopiesBefore ends the copies that may read an older record.
+	RestartCopiesBefore(record uint64)
 
 	// Clean writes no piece while reads lacks one of its values.
 	Clean(before int64, force bool, reads *Reads) (isDone bool)
