@@ -109,8 +109,13 @@ func (f *boundedFile) install(opened File) (file, spare File) {
 
 func (f *boundedFile) release() {
 	f.files.mu.Lock()
-	defer f.files.mu.Unlock()
 	f.users--
+	spare := f.files.evict()
+	f.files.mu.Unlock()
+
+	if spare != nil {
+		_ = spare.Close() // all its writes are synced
+	}
 }
 
 func withFile[T any](f *boundedFile, use func(File) (T, error)) (result T, err error) {

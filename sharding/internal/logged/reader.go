@@ -23,7 +23,7 @@ const (
 
 var (
 	errDropped  = fsm.Errorf(fsm.Unavailable, "", "", "the store has deleted the file with a value while it was read").WithHint("try again")
-	errSlow     = fsm.Errorf(fsm.Unavailable, "", "", "the disk has not returned a value within %s, and neither has another replica", patience)
+	errSlow     = fsm.Errorf(fsm.Unavailable, "", "", "the disk has not returned a value in time, and neither has another replica")
 	errClosed   = fsm.Errorf(fsm.Unavailable, "", "", "the store was closed while a value was read").WithHint("try again")
 	errChecksum = errors.New("checksum mismatch")
 )
@@ -131,7 +131,9 @@ func (r *Reader) load(ctx context.Context, shard Shard, item Item) (string, erro
 		return "", err
 	}
 
-	text, err := r.read(ctx, shard, item)
+	firstTry, cancel := context.WithTimeout(ctx, halfOfRest(ctx))
+	defer cancel()
+	text, err := r.read(firstTry, shard, item)
 	if !isDamage(err) && !errors.Is(err, errSlow) {
 		return text, err
 	}
@@ -143,7 +145,21 @@ func (r *Reader) load(ctx context.Context, shard Shard, item Item) (string, erro
 	if ctx.Err() != nil { // the others may have it
 		return "", errSlow
 	}
+	if errors.Is(err, errSlow) {
+		text, err = r.read(ctx, shard, item)
+	}
+	if !isDamage(err) && !errors.Is(err, errSlow) {
+		return text, err
+	}
 	return "", r.Damage.noteLoss(shard, item, err)
+}
+
+// halfOfRest returns how long a request may wait for the disk, so that it has time left for the other replicas.
+func halfOfRest(ctx context.Context) time.Duration {
+	if deadline, has := ctx.Deadline(); has {
+		return time.Until(deadline) / 2
+	}
+	return patience
 }
 
 // isDamage reports whether an error of [Reader.read] says that the disk does not have the value.
