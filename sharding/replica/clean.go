@@ -96,4 +96,8 @@ func (r *Replica) cleanHistory() {
 		rest = rest[len(part):]
 	}
 	c.upTo = t.known
+
+	if !r.keepsHistory { // a follower that lags so far gets another round, as it would without a rewrite
+		t.trim(0, r.limits.Kept)
+	}
 }

@@ -102,7 +102,7 @@ func (d *diskSpace) liveBytes() (live int64) {
 func (d *diskSpace) isPressed() bool {
 	free, isKnown := d.free()
 	live := d.liveBytes()
-	return isKnown && free < live+live/4+2*diskHeadroom
+	return isKnown && free < d.neededToCompact(live, 0)+live/4+2*diskHeadroom
 }
 
 // run measures the disk until ctx ends.

@@ -47,11 +47,12 @@ type eraser struct {
 	copies atomic.Uint64
 
 	// Only the cleaner's goroutine uses these.
-	pass       *erasePass // nil unless the log is marked
-	names      namesWait
-	restsUntil time.Time
-	lag        error     // why the last attempt to catch up has failed
-	fallbackAt time.Time // by the cluster's clock; zero without lag
+	pass         *erasePass // nil unless the log is marked
+	names        namesWait
+	restsUntil   time.Time
+	replacedUpTo uint64    // the mark of the last finished pass
+	lag          error     // why the last attempt to catch up has failed
+	fallbackAt   time.Time // by the cluster's clock; zero without lag
 }
 
 // erasePass is a pass that has marked the log.
@@ -143,11 +144,10 @@ func (er *eraser) begin(ctx context.Context) error {
 	return er.mark(ctx, p)
 }
 
-// isRepairDue reports whether the log still has a record with a bad value, at which its next opening would fail.
+// isRepairDue reports whether the files may still have a bad value, at which the next opening would fail. A trim can leave a
+// dropped record in its file.
 func (er *eraser) isRepairDue() bool {
-	first, _ := er.e.disk.Bounds()
-	bad := er.e.values.Damage.Newest()
-	return bad != 0 && bad >= first && !time.Now().Before(er.restsUntil)
+	return er.e.values.Damage.Newest() > er.replacedUpTo && !time.Now().Before(er.restsUntil)
 }
 
 // beginRepair begins a pass that only replaces the files.
@@ -358,7 +358,7 @@ func (er *eraser) finish(ctx context.Context) error {
 		return errOldRecords
 	}
 
-	er.pass = nil
+	er.pass, er.replacedUpTo = nil, p.mark
 	er.e.space.rewritten.Store(0)
 	er.restsUntil = time.Now().Add(p.worked) // so that forced passes cannot keep the disk busy
 	er.requests.setPercent(0)

@@ -137,24 +137,34 @@ func (r *Reader) load(ctx context.Context, shard Shard, item Item) (string, erro
 	if !isDamage(err) && !errors.Is(err, errSlow) {
 		return text, err
 	}
-	if value, isFound := r.fetch(ctx, shard, item); isFound && spot.Matches(value) {
+
+	asking := ctx
+	if errors.Is(err, errSlow) { // the disk may still deliver, so a silent replica must not take all the time
+		asking, cancel = context.WithTimeout(ctx, halfOfRest(ctx))
+		defer cancel()
+	}
+	if value, isFound := r.fetch(asking, shard, item); isFound && spot.Matches(value) {
 		r.Damage.Forget(spot)
 		return string(value), nil
 	}
 
-	if ctx.Err() != nil { // the others may have it
+	isCutShort := asking.Err() != nil // the others may have it
+	if ctx.Err() != nil {
 		return "", errSlow
 	}
 	if errors.Is(err, errSlow) {
 		text, err = r.read(ctx, shard, item)
 	}
-	if !isDamage(err) && !errors.Is(err, errSlow) {
+	switch {
+	case !isDamage(err) && !errors.Is(err, errSlow):
 		return text, err
+	case isCutShort && isDamage(err):
+		return "", errSlow
 	}
 	return "", r.Damage.noteLoss(shard, item, err)
 }
 
-// halfOfRest returns how long a request may wait for the disk, so that it has time left for the other replicas.
+// halfOfRest returns how long a request may wait for one source, so that it has time left for the next.
 func halfOfRest(ctx context.Context) time.Duration {
 	if deadline, has := ctx.Deadline(); has {
 		return time.Until(deadline) / 2
