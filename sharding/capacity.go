@@ -17,7 +17,7 @@ const (
 	askAgainAfter = 2 * time.Second
 )
 
-// NodeMemory is what a node reports about the memory of its store.
+// NodeMemory is what a node reports about the memory and the disk of its store.
 type NodeMemory struct {
 	// Bytes counts against Limit, which is 0 for none.
 	Bytes, Limit int64
@@ -25,6 +25,10 @@ type NodeMemory struct {
 	Evictable int64
 	// Shards has the bytes of each replica that is not empty, by keyspace and shard.
 	Shards map[string]map[int]int64
+
+	// These are the same for the live data on the node's disk. Nodes have no DiskLimit below feature level 16.
+	DiskBytes, DiskLimit int64
+	DiskShards           map[string]map[int]int64
 }
 
 // MemoryReporter knows the memory of the nodes' stores.

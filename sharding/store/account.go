@@ -28,6 +28,9 @@ type memory struct {
 	// evicts is set once a shard here belongs to a keyspace that evicts.
 	evicts atomic.Bool
 
+	// disk is what the same replicas take in the log. It follows each measurement of the disk.
+	disk atomic.Pointer[diskUse]
+
 	peers                atomic.Pointer[peers]
 	wakeSweep, wakePolls chan struct{}
 
@@ -40,7 +43,7 @@ type keyspaceCounters struct {
 	// held is what all its replicas here take.
 	held atomic.Int64
 	// These count the values in the shards that the store leads, so their sum over all stores is one copy of the keyspace.
-	keys, expiring, bytes, evictable atomic.Int64
+	keys, expiring, bytes, evictable, diskOnly atomic.Int64
 	// shards is how many it leads.
 	shards atomic.Int64
 	// refused counts writes, and evicted keys.
@@ -50,6 +53,7 @@ type keyspaceCounters struct {
 func newMemory() *memory {
 	m := &memory{wakeSweep: make(chan struct{}, 1), wakePolls: make(chan struct{}, 1), keyspaces: map[uint64]*keyspaceCounters{}}
 	m.peers.Store(newPeers(nil))
+	m.disk.Store(&diskUse{})
 	return m
 }
 
@@ -98,7 +102,7 @@ type account struct {
 type footprint struct {
 	bytes, tombstones, evictable, history, backlog int64
 	ledKeys, ledExpiring, ledBytes, ledEvictable   int64
-	ledShards                                      int64
+	ledDiskOnly, ledShards                         int64
 }
 
 // open returns the account of a new shard.
@@ -145,12 +149,16 @@ func (s *shard) countsResident() bool {
 	return s.multi == nil && s.account.memory.countsResident.Load() && s.mayKeepValues()
 }
 
-func (s *shard) footprint() footprint {
-	size := s.memorySize()
-	resident := size
+// countedSize returns what counts as the shard's memory.
+func (s *shard) countedSize() replica.Size {
 	if s.countsResident() {
-		resident = s.ResidentSize()
+		return s.ResidentSize()
 	}
+	return s.memorySize()
+}
+
+func (s *shard) footprint() footprint {
+	size, resident := s.memorySize(), s.countedSize()
 
 	values := int64(size.Bytes - size.TombstoneBytes)
 	f := footprint{bytes: int64(resident.Bytes + resident.IncomingBytes), tombstones: int64(size.TombstoneBytes), history: int64(size.HistoryBytes)}
@@ -169,6 +177,7 @@ func (s *shard) footprint() footprint {
 	if s.speaks() && !s.isReshardTarget() {
 		f.ledKeys, f.ledExpiring = int64(size.Values), int64(size.Expiring)
 		f.ledBytes, f.ledEvictable = values, f.evictable
+		f.ledDiskOnly = int64(size.Bytes - resident.Bytes)
 		f.ledShards = 1
 	}
 	return f
@@ -197,6 +206,7 @@ func (s *shard) recount() {
 	add(&k.expiring, now.ledExpiring-was.ledExpiring)
 	add(&k.bytes, now.ledBytes-was.ledBytes)
 	add(&k.evictable, now.ledEvictable-was.ledEvictable)
+	add(&k.diskOnly, now.ledDiskOnly-was.ledDiskOnly)
 	add(&k.shards, now.ledShards-was.ledShards)
 
 	if m.needsSweep() {

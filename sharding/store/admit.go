@@ -22,7 +22,7 @@ const blindDeletePercent = 110
 // reservePercent is the share of a node's limit that lies on top of it, for small keyspaces.
 const reservePercent = 10
 
-// IsOutOfMemory reports whether a write was refused because of a node's memory limit or a keyspace's quota. It has changed
+// IsOutOfMemory reports whether a write was refused because of a node's memory or disk, or a keyspace's quota. It has changed
 // nothing in its shard.
 func IsOutOfMemory(err error) bool { return fsm.KindOf(err) == fsm.OutOfMemory }
 
@@ -35,7 +35,7 @@ func (e *engine) admit(s *shard, b *begun) {
 
 	growth := s.growth(&b.tx)
 	err := e.refusal(s, growth.plus(b.unearned))
-	if err != nil && !b.isUpkeep && !e.admitsExchange(s, b.exchange) {
+	if err != nil && !b.isUpkeep && !e.admitsExchange(s, b.exchange, growth) {
 		b.reply = reply{err: err}
 		b.tx.Cancel()
 		s.account.keyspace.refused.Add(1)
@@ -131,12 +131,17 @@ func (e *engine) refusal(s *shard, g growth) error {
 	if !g.addsData() {
 		percent = blindDeletePercent
 	}
-	store, isFull := e.fullReplica(s, percent)
-	if !isFull {
-		return nil
+	if store, isFull := e.fullReplica(s, percent); isFull {
+		return e.errFull(s, store)
 	}
 
-	return e.errFull(s, store)
+	if !g.addsToLog() {
+		return nil
+	}
+	if store, isAtLimit := e.replicaAtDiskLimit(s, 100); isAtLimit {
+		return e.errAtDiskLimit(s, store)
+	}
+	return nil
 }
 
 // errFull is the refusal of a write to a shard because of a full store. It names the keyspace that takes most of that store.

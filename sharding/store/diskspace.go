@@ -90,11 +90,7 @@ func diskBytes(keys, bytes int) int64 {
 
 // liveBytes estimates what a compaction writes.
 func (d *diskSpace) liveBytes() (live int64) {
-	d.e.each(func(s *shard) {
-		if s.needs.Oldest() != 0 {
-			live += diskBytes(s.size())
-		}
-	})
+	d.e.each(func(s *shard) { live += s.liveBytes() })
 	return live
 }
 
@@ -132,8 +128,8 @@ func (d *diskSpace) measure(ctx context.Context) (free int64, isFull bool) {
 	rewritten := d.rewritten.Load()
 	isCritical := false
 	free, known := d.free()
+	live := d.count(free, known)
 	if known {
-		live := d.liveBytes()
 		spare := min(free-minFreeDisk, free+d.e.disk.Size()-2*live-diskHeadroom)
 		if !wasCompacting && !d.compacting.Load() { // other files may have taken the space for it
 			spare = min(spare, free-d.neededToCompact(live, rewritten))

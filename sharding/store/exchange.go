@@ -10,15 +10,15 @@ import (
 // A full store accepts an [entries.Exchange], or messages that are answered and timers that renew themselves would keep it
 // full. Exchanges can form a loop, so each resource has a second limit at which they stop.
 const (
-	// multiplyingPercent is the share of a memory limit or a quota from which an exchange may not multiply messages.
+	// multiplyingPercent is the share of a node's limit or a quota from which an exchange may not multiply messages.
 	multiplyingPercent = 110
 	// exchangeHeadroom is the disk space that exchanges leave beside that for a compaction. It is less than
 	// diskHeadroom - minGarbage, so a loop makes enough garbage for a compaction before it stops.
 	exchangeHeadroom = 8 << 20
 )
 
-// admitsExchange reports whether a shard whose memory is full accepts an exchange. The caller has the shard's lock.
-func (e *engine) admitsExchange(s *shard, exchange entries.Exchange) bool {
+// admitsExchange reports whether a shard that has reached a limit or its quota accepts an exchange. The caller has the shard's lock.
+func (e *engine) admitsExchange(s *shard, exchange entries.Exchange, g growth) bool {
 	if exchange != entries.MultiplyingExchange {
 		return exchange == entries.EvenExchange
 	}
@@ -26,6 +26,8 @@ func (e *engine) admitsExchange(s *shard, exchange entries.Exchange) bool {
 	bytes, _ := s.keyspaceTotal()
 	isPastQuota := s.keyspace.QuotaMiB > 0 && reaches(bytes, s.keyspace.Quota(), multiplyingPercent)
 	_, isPastLimit := e.fullReplica(s, multiplyingPercent)
+	_, isPastDiskLimit := e.replicaAtDiskLimit(s, multiplyingPercent)
+	isPastLimit = isPastLimit || (isPastDiskLimit && g.addsToLog())
 	return !isPastQuota && !isPastLimit
 }
 

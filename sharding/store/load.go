@@ -20,6 +20,8 @@ type Load struct {
 	Bytes int    `json:"bytes"`
 	// NominalBytes counts each entry with a fixed overhead, as Bytes does below feature level 15. Releases before 0.7.0 leave it out.
 	NominalBytes int `json:"nominalBytes,omitempty"`
+	// DiskOnlyBytes is the part of Bytes that takes no memory.
+	DiskOnlyBytes int `json:"diskOnlyBytes,omitempty"`
 	// Requests is how many came each second, as an average of the last ten seconds.
 	Requests float64 `json:"requests"`
 	// Used is when the last one came; zero if there was none since the leader took over.
@@ -82,6 +84,7 @@ func (s *Store) serveLoad(_ context.Context, keyspace uint64) ([]Load, error) {
 			size := s.memorySize()
 			l := Load{Shard: s.number, Node: e.node, Keys: size.Values, Bytes: size.Bytes, Used: s.meter.last}
 			_, l.NominalBytes = s.size()
+			l.DiskOnlyBytes = size.Bytes - s.countedSize().Bytes
 			l.Requests = math.Round(s.meter.decayed(now)/loadOver.Seconds()*10) / 10
 			list = append(list, l)
 		}

@@ -29,7 +29,7 @@ const (
 	pollSteps   = 64
 )
 
-// report is what a store says about its memory. The fields are those of [memory].
+// report is what a store says about its memory and its disk. The fields are those of [memory].
 type report struct {
 	Limit      int64                     `json:"limit,omitempty"`
 	Bytes      int64                     `json:"bytes,omitempty"`
@@ -40,6 +40,10 @@ type report struct {
 	Held map[uint64]int64 `json:"held,omitempty"`
 	// Shards has the bytes of the values in each replica, by keyspace and [replica.ID.Place], if they were asked for.
 	Shards map[uint64]map[uint64]int64 `json:"shards,omitempty"`
+
+	// Releases up to 0.7.0 leave out Disk, and DiskShards, which is Shards for the disk.
+	Disk       diskUse                     `json:"disk,omitzero"`
+	DiskShards map[uint64]map[uint64]int64 `json:"diskShards,omitempty"`
 }
 
 // keyspaceReport has the values of [keyspaceCounters].
@@ -48,6 +52,7 @@ type keyspaceReport struct {
 	Expiring  int64 `json:"expiring,omitempty"`
 	Bytes     int64 `json:"bytes,omitempty"`
 	Evictable int64 `json:"evictable,omitempty"`
+	DiskOnly  int64 `json:"diskOnly,omitempty"`
 	Shards    int64 `json:"shards,omitempty"`
 	Refused   int64 `json:"refused,omitempty"`
 	Evicted   int64 `json:"evicted,omitempty"`
@@ -63,12 +68,13 @@ func (m *memory) report() report {
 	defer m.mu.Unlock()
 
 	r := m.totals()
+	r.Disk = *m.disk.Load()
 	r.Keyspaces = make(map[uint64]keyspaceReport, len(m.keyspaces))
 	r.Held = make(map[uint64]int64, len(m.keyspaces))
 	for id, k := range m.keyspaces {
 		r.Held[id] = k.held.Load()
 		r.Keyspaces[id] = keyspaceReport{
-			Keys: k.keys.Load(), Expiring: k.expiring.Load(), Bytes: k.bytes.Load(),
+			Keys: k.keys.Load(), Expiring: k.expiring.Load(), Bytes: k.bytes.Load(), DiskOnly: k.diskOnly.Load(),
 			Evictable: k.evictable.Load(), Shards: k.shards.Load(), Refused: k.refused.Load(), Evicted: k.evicted.Load(),
 		}
 	}
@@ -96,23 +102,31 @@ func (s *Store) serveUsage(_ context.Context, asked rpc.Text) (report, error) {
 	if detail(asked) == recounted {
 		e.each((*shard).recount)
 	}
+	if detail(asked) != counters {
+		e.space.count(e.space.free())
+	}
 
 	r := e.memory.report()
 	if detail(asked) == byShard {
-		r.Shards = e.shardSizes()
+		r.Shards = e.shardSizes((*shard).valuesInMemory)
+		r.DiskShards = e.shardSizes((*shard).liveBytes)
 	}
 	return r, nil
 }
 
-func (e *engine) shardSizes() map[uint64]map[uint64]int64 {
+func (s *shard) valuesInMemory() int64 {
+	f := s.footprint()
+	return f.bytes - f.tombstones
+}
+
+func (e *engine) shardSizes(sizeOf func(*shard) int64) map[uint64]map[uint64]int64 {
 	sizes := map[uint64]map[uint64]int64{}
 	e.each(func(s *shard) {
-		f := s.footprint()
 		if sizes[s.id.Keyspace] == nil {
 			sizes[s.id.Keyspace] = map[uint64]int64{}
 		}
-		if f.bytes > f.tombstones {
-			sizes[s.id.Keyspace][s.id.Place()] = f.bytes - f.tombstones
+		if bytes := sizeOf(s); bytes > 0 {
+			sizes[s.id.Keyspace][s.id.Place()] = bytes
 		}
 	})
 	return sizes

@@ -49,10 +49,13 @@ func (s *Store) EstimateReshard(ctx context.Context, k *fsm.Keyspace, to fsm.Lay
 		return estimate, fsm.Errorf(fsm.Unavailable, "keyspace", k.Name, "has shards whose leader does not respond").
 			WithHint("see `paceline keyspace status %s`, and try again", k.Name)
 	}
+	var diskOnly, onDisk int64
 	for _, load := range loads {
 		if _, isUnchanged := unchanged.Successor(load.Shard, 0); !isUnchanged {
 			estimate.Keys += int64(load.Keys)
 			estimate.Bytes += int64(load.Bytes)
+			diskOnly += int64(load.DiskOnlyBytes)
+			onDisk += diskBytes(load.Keys, load.NominalBytes)
 		}
 	}
 	if estimate.Targets == 0 {
@@ -61,8 +64,12 @@ func (s *Store) EstimateReshard(ctx context.Context, k *fsm.Keyspace, to fsm.Lay
 
 	reports, _ := s.collectReports(ctx, s.cfg.Cluster.State(), recounted)
 	targets := &fsm.Keyspace{Shards: estimate.Targets, Replicas: k.Replicas}
-	estimate.NodeBytes = int64(float64(estimate.Bytes) * shareOfNode(targets, max(1, len(reports))))
+	share := shareOfNode(targets, max(1, len(reports)))
+	estimate.NodeBytes = int64(float64(estimate.Bytes-diskOnly) * share)
 	estimate.Refusal = refusalOfCopy(reports, estimate.NodeBytes)
+	if estimate.Refusal == nil && diskOnly > 0 {
+		estimate.Refusal = refusalOfDisk(reports, int64(float64(onDisk)*share))
+	}
 	return estimate, nil
 }
 
@@ -79,7 +86,7 @@ func refusalOfCopy(reports map[string]report, bytes int64) error {
 	return nil
 }
 
-// BeginReshard begins to give a keyspace a layout, unless the copy would not fit in memory. The cluster's leader does the rest.
+// BeginReshard begins to give a keyspace a layout, unless the copy would not fit. The cluster's leader does the rest.
 func (s *Store) BeginReshard(ctx context.Context, k *fsm.Keyspace, to fsm.Layout) (*fsm.Keyspace, error) {
 	if err := k.CheckReshard(to); err != nil {
 		return nil, err

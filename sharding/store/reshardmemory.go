@@ -19,7 +19,8 @@ func (s *Store) CheckReshardsFit(ctx context.Context, st *fsm.State, nodeBytes i
 		next.Replicas = max(k.Replicas, replicas[name])
 		addedShare := shareOfNode(&next, nodes) - shareOfNode(k, nodes)
 
-		nodeBytes += int64(float64(usageOf(k, reports).Bytes) * addedShare)
+		usage := usageOf(k, reports)
+		nodeBytes += int64(float64(usage.Bytes-usage.DiskOnly) * addedShare)
 		nodeBytes += s.bytesLeftToCopy(ctx, st, &next)
 	}
 	return refusalOfCopy(reports, nodeBytes)

@@ -9,18 +9,21 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/sharding"
+	"github.com/pacelinehq/paceline/sharding/internal/logged"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
 // usageTimeout is how long a node may take to report its memory.
 const usageTimeout = time.Second
 
-// Usage is what a keyspace takes in memory.
+// Usage is what a keyspace takes in memory and on the disks.
 type Usage struct {
 	// Keys counts those that have expired within the last second, too. Expiring is how many have a time to live.
 	Keys, Expiring int64
 	// Bytes is what one copy of all values takes, with their keys and an overhead for each.
 	Bytes int64
+	// DiskOnly is the part of Bytes that takes no memory: large values of durable keys, from feature level 16.
+	DiskOnly int64
 	// Evictable is the part of Bytes that the keyspace's eviction may delete.
 	Evictable int64
 	// Quota is the keyspace's own limit for Bytes; 0 for none.
@@ -34,8 +37,10 @@ type Usage struct {
 	// Nodes are those that have responded, in the order of their names. The shards that Silent ones lead are not counted.
 	Nodes  []NodeUsage
 	Silent []string
-	// Held has what its replicas take on each of those nodes, with tombstones. It is 0 for nodes of releases before 0.7.0.
+	// Held has the memory that its replicas take on each of those nodes, with tombstones. It is 0 for nodes of releases before 0.7.0.
 	Held map[string]int64
+	// HeldOnDisk has their part of [NodeUsage.DiskBytes].
+	HeldOnDisk map[string]int64
 }
 
 // NodeUsage is what the replicas of all keyspaces take on a node.
@@ -43,10 +48,13 @@ type NodeUsage struct {
 	Node string
 	// Bytes counts against Limit, which is 0 for none. Tombstones and Evictable are parts of Bytes.
 	Bytes, Tombstones, Evictable, Limit int64
+	// DiskBytes is about what the keys and values take in the log, without their old versions. Large values of durable keys
+	// are refused from DiskLimit, which is 0 for none.
+	DiskBytes, DiskLimit int64
 }
 
 func (r report) nodeUsage(node string) NodeUsage {
-	return NodeUsage{Node: node, Bytes: r.Bytes, Tombstones: r.Tombstones, Evictable: r.Evictable, Limit: r.Limit}
+	return NodeUsage{Node: node, Bytes: r.Bytes, Tombstones: r.Tombstones, Evictable: r.Evictable, Limit: r.Limit, DiskBytes: r.Disk.Bytes, DiskLimit: r.Disk.Limit}
 }
 
 // Usage asks all nodes what a keyspace takes. While nodes of an earlier release are in the cluster, it has only the
@@ -113,7 +121,7 @@ func (s *Store) collectReports(ctx context.Context, st *fsm.State, d detail) (re
 }
 
 func usageOf(k *fsm.Keyspace, reports map[string]report) Usage {
-	u := Usage{Quota: k.Quota(), Limit: k.Quota(), Eviction: fsm.NoEviction, Held: map[string]int64{}}
+	u := Usage{Quota: k.Quota(), Limit: k.Quota(), Eviction: fsm.NoEviction, Held: map[string]int64{}, HeldOnDisk: map[string]int64{}}
 	if k.Eviction != "" {
 		u.Eviction = k.Eviction
 	}
@@ -123,25 +131,40 @@ func usageOf(k *fsm.Keyspace, reports map[string]report) Usage {
 		u.Keys += part.Keys
 		u.Expiring += part.Expiring
 		u.Bytes += part.Bytes
+		u.DiskOnly += part.DiskOnly
 		u.Evictable += part.Evictable
 		u.Refused += part.Refused
 		u.Evicted += part.Evicted
 		u.Held[node] = reports[node].Held[k.ID]
+		u.HeldOnDisk[node] = reports[node].Disk.Held[k.ID]
 		u.Nodes = append(u.Nodes, reports[node].nodeUsage(node))
 	}
 
 	for _, n := range u.Nodes {
-		if n.Limit == 0 {
+		share := shareOfNode(k, len(u.Nodes))
+		if u.DiskOnly == 0 {
+			u.lowerLimit(n.Bytes, n.Limit, share)
 			continue
 		}
 
-		free := float64(max(0, n.Limit-n.Bytes))
-		fits := max(1, u.Bytes+int64(free/shareOfNode(k, len(u.Nodes))))
-		if u.Limit == 0 || fits < u.Limit {
-			u.Limit = fits
-		}
+		inMemory := float64(max(1, u.Bytes-u.DiskOnly)) / float64(u.Bytes) // new values are taken to be like the present ones
+		u.lowerLimit(n.Bytes, n.Limit, share*inMemory)
+		u.lowerLimit(n.DiskBytes, n.DiskLimit, share)
 	}
 	return u
+}
+
+// lowerLimit lowers Limit to what one of a node's limits allows, of which each byte of the keyspace takes a share.
+func (u *Usage) lowerLimit(used, limit int64, share float64) {
+	if limit == 0 {
+		return
+	}
+
+	free := float64(max(0, limit-used))
+	fits := max(1, u.Bytes+int64(free/share))
+	if u.Limit == 0 || fits < u.Limit {
+		u.Limit = fits
+	}
 }
 
 // shareOfNode is the fraction of a keyspace that each of some nodes holds.
@@ -205,20 +228,24 @@ func (s *Store) NodeMemory(ctx context.Context, st *fsm.State) map[string]shardi
 
 	nodes := map[string]sharding.NodeMemory{}
 	for node, r := range reports {
-		shards, isCurrent := r.shardsByName(st)
-		if isCurrent {
-			nodes[node] = sharding.NodeMemory{Bytes: r.Bytes - r.Tombstones, Limit: r.Limit, Evictable: r.Evictable, Shards: shards}
+		shards, isCurrent := shardsByName(st, r.Shards)
+		diskShards, isDiskCurrent := shardsByName(st, r.DiskShards)
+		if isCurrent && isDiskCurrent {
+			nodes[node] = sharding.NodeMemory{
+				Bytes: r.Bytes - r.Tombstones, Limit: r.Limit, Evictable: r.Evictable, Shards: shards,
+				DiskBytes: r.Disk.Bytes, DiskLimit: r.Disk.Limit, DiskShards: diskShards,
+			}
 		}
 	}
 	return nodes
 }
 
-func (r report) shardsByName(st *fsm.State) (shards map[string]map[int]int64, isCurrent bool) {
+func shardsByName(st *fsm.State, sizes map[uint64]map[uint64]int64) (shards map[string]map[int]int64, isCurrent bool) {
 	shards = map[string]map[int]int64{}
 	for name, k := range st.Keyspaces.All() {
 		shards[name] = map[int]int64{}
 		keyspace := replica.IDOf(k, 0).Keyspace
-		for place, bytes := range r.Shards[keyspace] {
+		for place, bytes := range sizes[keyspace] {
 			id := replica.IDAt(keyspace, place)
 			if id.Generation == k.Generation && id.Division < k.Division() { // it has not seen a split yet
 				return nil, false
@@ -239,8 +266,22 @@ type Need struct {
 	Keys, Bytes int64
 }
 
+// residentLength is about what a table has of an entry whose value stays in the log: a short name, and a spot.
+const residentLength = 32 + logged.SpotBytes
+
+// sizes estimates one copy of the data as quotas count it, and the part of that which takes memory. It cannot tell small values
+// of durable keys from a mix with large ones, and assumes the mix: the stores refuse what turns out not to fit.
+func (n Need) sizes(level int) (whole, resident int64) {
+	meanLength := n.Bytes / max(1, n.Keys) // entries of mixed lengths count as less
+	whole = n.Bytes + n.Keys*entryOverhead(n.Keyspace, meanLength, level >= fsm.LevelTurns)
+	if level < fsm.LevelProducts || !n.Keyspace.IsDurable() {
+		return whole, whole
+	}
+	return whole, min(whole, n.Keys*(residentLength+entryOverhead(n.Keyspace, residentLength, true)))
+}
+
 // CheckFits returns an error for which [IsOutOfMemory] is true if data does not fit into the quotas of its keyspaces,
-// or into the nodes beside all that they hold now. It assumes that keys are spread evenly, and reserves nothing.
+// or into the nodes' memory and disks beside all that they hold now. It assumes that keys are spread evenly, and reserves nothing.
 func (s *Store) CheckFits(ctx context.Context, needs ...Need) error {
 	st := s.cfg.Cluster.State()
 	if st.Level() < fsm.LevelOperations {
@@ -251,15 +292,22 @@ func (s *Store) CheckFits(ctx context.Context, needs ...Need) error {
 	defer cancel()
 	reports, _ := s.collectReports(ctx, st, recounted)
 
-	perNode := int64(0)
+	var perNode, diskPerNode int64
+	hasDiskOnly := false
 	for _, need := range needs {
 		k := need.Keyspace
-		meanLength := need.Bytes / max(1, need.Keys) // entries of mixed lengths count as less
-		bytes := need.Bytes + need.Keys*entryOverhead(k, meanLength, st.Level() >= fsm.LevelTurns)
+		bytes, resident := need.sizes(st.Level())
 		if k.QuotaMiB > 0 && bytes > k.Quota()+maxWriteBytes { // the last write may have passed the quota
 			return fsm.Errorf(fsm.OutOfMemory, "keyspace", k.Name, "needs %d MiB, but its quota is %d MiB", mebibytes(bytes), k.QuotaMiB)
 		}
-		perNode += int64(float64(bytes) * shareOfNode(k, max(1, len(reports))))
+
+		share := shareOfNode(k, max(1, len(reports)))
+		perNode += int64(float64(resident) * share)
+		if !k.InMemory {
+			onDisk := diskBytes(int(need.Keys), int(need.Bytes+need.Keys*replica.EntryOverhead))
+			diskPerNode += int64(float64(onDisk) * share)
+		}
+		hasDiskOnly = hasDiskOnly || resident < bytes
 	}
 
 	for _, node := range slices.Sorted(maps.Keys(reports)) {
@@ -270,7 +318,11 @@ func (s *Store) CheckFits(ctx context.Context, needs ...Need) error {
 				WithHint("delete keys, add nodes, or raise the node's --store-memory")
 		}
 	}
-	return nil
+
+	if !hasDiskOnly {
+		return nil
+	}
+	return refusalOfDisk(reports, diskPerNode)
 }
 
 // mebibytes rounds up.
