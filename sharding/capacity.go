@@ -37,7 +37,7 @@ type MemoryReporter interface {
 	NodeMemory(ctx context.Context, s *fsm.State) map[string]NodeMemory
 }
 
-// Capacity is the memory that plans may still fill. The plans that are made with it use it up.
+// Capacity is the memory and the disk space that plans may still fill. The plans that are made with it use it up.
 type Capacity struct {
 	state   *fsm.State
 	reports map[string]NodeMemory
@@ -47,10 +47,23 @@ type Capacity struct {
 	sizes map[shardName]shardSize
 	// lacksReport is set once a replica was not placed because a node has not reported.
 	lacksReport bool
+	// disk is the same for the disks: its reports have their figures in the place of the memory's.
+	disk *Capacity
 }
 
 // NewCapacity returns the capacity that is left beside the copies which a state has planned.
 func NewCapacity(s *fsm.State, reports map[string]NodeMemory) *Capacity {
+	disks := map[string]NodeMemory{}
+	for node, r := range reports {
+		disks[node] = NodeMemory{Bytes: r.DiskBytes, Limit: r.DiskLimit, Shards: r.DiskShards}
+	}
+
+	c := capacityOf(s, reports)
+	c.disk = capacityOf(s, disks)
+	return c
+}
+
+func capacityOf(s *fsm.State, reports map[string]NodeMemory) *Capacity {
 	c := &Capacity{state: s, reports: reports, planned: map[string]int64{}, sizes: map[shardName]shardSize{}}
 	for node, r := range reports {
 		c.planned[node] = r.Bytes
@@ -109,13 +122,17 @@ func (c *Capacity) sizeOf(name shardName) shardSize {
 	return c.sizes[name]
 }
 
-// fits reports whether a host stays within a percentage of its limit with a shard. An empty shard fits anywhere.
+// fits reports whether a host stays within a percentage of its limits with a shard. The limit of its disk applies to durable keys only.
 func (p *placement) fits(h *host, shard int, percent int64) bool {
 	c := p.capacity
 	if c == nil {
 		return true
 	}
+	return p.fitsInto(c, h, shard, percent) && (!p.keyspace.IsDurable() || p.fitsInto(c.disk, h, shard, percent))
+}
 
+// fitsInto is [placement.fits] for one limit. An empty shard fits anywhere.
+func (p *placement) fitsInto(c *Capacity, h *host, shard int, percent int64) bool {
 	bytes, known := c.need(p.keyspace.Name, shard, h.name)
 	if known && bytes == 0 {
 		return true
@@ -123,7 +140,7 @@ func (p *placement) fits(h *host, shard int, percent int64) bool {
 
 	report, reported := c.reports[h.name]
 	if !known || !reported {
-		c.lacksReport = true
+		p.capacity.lacksReport = true
 		return false
 	}
 	if report.Limit == 0 {
@@ -156,9 +173,13 @@ func (p *placement) fillPercent(replicas int) int64 {
 
 // reserve counts a shard against the capacity of a host that is to get it.
 func (p *placement) reserve(h *host, shard int) {
-	if p.capacity != nil {
-		bytes, _ := p.capacity.need(p.keyspace.Name, shard, h.name)
-		p.capacity.planned[h.name] += bytes
+	if p.capacity == nil {
+		return
+	}
+
+	for _, c := range []*Capacity{p.capacity, p.capacity.disk} {
+		bytes, _ := c.need(p.keyspace.Name, shard, h.name)
+		c.planned[h.name] += bytes
 	}
 }
 
@@ -194,7 +215,7 @@ func copiesData(s *fsm.State, k *fsm.Keyspace, plans []fsm.ReplicaPlan) bool {
 	})
 }
 
-// LimitByMemory has the coordinator put replicas only on nodes that have the memory for them. Call it before [Coordinator.Run].
+// LimitByMemory has the coordinator put replicas only on nodes that have the memory and the disk space for them. Call it before [Coordinator.Run].
 func (c *Coordinator) LimitByMemory(r MemoryReporter) { c.memory = r }
 
 // planReplicas plans a keyspace, and asks for the capacity only if data would be copied. Nodes of earlier releases
