@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -170,12 +171,18 @@ func (s *Store) recoverOnce(ctx context.Context, keyspace string, acceptLoss boo
 		}
 	}
 	if len(changes) > 0 && len(silent) > 0 && !acceptLoss {
+		if err := s.checkNoneOpens(ctx, st, keyspace); err != nil {
+			return recovery{}, err
+		}
 		return recovery{}, fsm.Errorf(fsm.Conflict, "keyspace", keyspace, "has shards whose newest data may be on unreachable %s", strings.Join(silent, ", ")).
 			WithHint("start those nodes with the `store` directory intact, or pass --accept-loss to recover without them; "+
 				"a shard without a surviving replica then comes back EMPTY (now %d of the %d to recover)", lost, len(changes))
 	}
 	if len(changes) == 0 {
-		return recovery{}, checkLeadersRespond(st, keyspace, found)
+		if err = checkLeadersRespond(st, keyspace, found); err != nil {
+			err = cmp.Or(s.checkNoneOpens(ctx, st, keyspace), err)
+		}
+		return recovery{}, err
 	}
 	res, err := s.cfg.Cluster.Propose(ctx, fsm.ChangeReplicas{Keyspace: keyspace, Term: st.Term(), Changes: changes})
 	if err != nil {
@@ -183,6 +190,33 @@ func (s *Store) recoverOnce(ctx context.Context, keyspace string, acceptLoss boo
 	}
 	recovered, _ := res.Value.(int)
 	return recovery{recovered: recovered, skipped: len(changes) - recovered, empty: empty, lost: lost}, nil
+}
+
+// checkNoneOpens returns an error while a store is opening. That reads all its data, so it can take minutes.
+func (s *Store) checkNoneOpens(ctx context.Context, st *fsm.State, keyspace string) error {
+	var opening []string
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for name, n := range st.Nodes.All() {
+		if _, hasFailed := n.Condition(fsm.ConditionStoreDamaged, fsm.ConditionStoreClosed); hasFailed {
+			continue
+		}
+
+		wg.Go(func() {
+			if _, isClosed := s.Probe(ctx, name); isClosed {
+				mu.Lock()
+				defer mu.Unlock()
+				opening = withNode(opening, name)
+			}
+		})
+	}
+	wg.Wait()
+
+	if len(opening) == 0 {
+		return nil
+	}
+	return fsm.Errorf(fsm.Conflict, "keyspace", keyspace, "may have its newest data in a store that is still opening, on %s", strings.Join(opening, ", ")).
+		WithHint("wait until that store has read its data, and run this again if `paceline status` still reports unavailable shards")
 }
 
 // checkLeadersRespond returns an error if shards are led by stores that did not respond. Such shards are
