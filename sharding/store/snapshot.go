@@ -34,7 +34,13 @@ const (
 // Equal revisions of a multi keyspace are in one page. Only keys with the prefix are read. A change of the layout
 // fails it only before the first page. It needs feature level 11.
 func (s *Store) ReadShard(ctx context.Context, k *fsm.Keyspace, shard int, prefix string, take func([]*Entry) error) error {
-	q := pageRequest{keyspace: k.ID, generation: k.Generation, shard: shard, divided: k.Shards, id: replica.IDOf(k, shard), prefix: prefix}
+	return s.readPages(ctx, k, pageRequest{shard: shard, prefix: prefix}, take)
+}
+
+// readPages passes all pages of a request to take. It fills in the request's keyspace.
+func (s *Store) readPages(ctx context.Context, k *fsm.Keyspace, q pageRequest, take func([]*Entry) error) error {
+	shard := q.shard
+	q.keyspace, q.generation, q.divided, q.id = k.ID, k.Generation, k.Shards, replica.IDOf(k, shard)
 	holder := ""
 	tried := 0
 
@@ -144,13 +150,19 @@ type pageRequest struct {
 	prefix     string
 	cursor     uint64
 	offset     int
+	// isByDurableKey asks for the listing of [Store.ReadDurableShard]. Releases up to 0.7.0 ignore it.
+	isByDurableKey bool
 }
 
 func (q *pageRequest) encode() (b []byte) {
 	for _, n := range []uint64{q.keyspace, q.generation, uint64(q.divided), uint64(q.shard), q.id.Place(), q.cursor, uint64(q.offset)} {
 		b = binary.AppendUvarint(b, n)
 	}
-	return replica.AppendText(b, q.prefix)
+	b = replica.AppendText(b, q.prefix)
+	if q.isByDurableKey {
+		b = append(b, 1)
+	}
+	return b
 }
 
 func readPageRequest(raw []byte) (q pageRequest, err error) {
@@ -160,6 +172,7 @@ func readPageRequest(raw []byte) (q pageRequest, err error) {
 	q.id = replica.IDAt(q.keyspace, in.Uint())
 	q.cursor, q.offset = in.Uint(), int(in.Uint())
 	q.prefix = string(in.Bytes())
+	q.isByDurableKey = len(in.B) > 0 && in.Uint() == 1
 
 	if in.Bad || q.offset < 0 {
 		return q, errors.New("cannot decode request")
@@ -262,6 +275,9 @@ func (s *Store) entriesOf(ctx context.Context, q pageRequest) (all listing, fail
 		frozen, behind, err := s.freeze(ctx, q.keyspace, q.generation, q.divided, q.shard)
 		if err != nil || frozen[0] == nil {
 			return all, reply{err: err, behind: max(1, behind)}
+		}
+		if q.isByDurableKey {
+			return frozen[0].table.listDurable(q.prefix, frozen[0].now), reply{}
 		}
 		return frozen[0].table.list(q.prefix, frozen[0].now), reply{}
 	}

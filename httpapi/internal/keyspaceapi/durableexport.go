@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/internal/api"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
@@ -14,6 +15,13 @@ import (
 
 // exportLineBytes is about the size of the keys and values in one line.
 const exportLineBytes = 512 << 10
+
+// durableShards is a [Keys] that reads the entries of a shard in the order of their durable keys.
+type durableShards interface {
+	ReadDurableShard(ctx context.Context, k *fsm.Keyspace, shard int, prefix string, take func([]*store.Entry) error) error
+}
+
+var _ durableShards = (*store.Store)(nil)
 
 func (h *DurableHandlers) exportDurableKeys(ctx context.Context, c *api.Call, keys Keys) error {
 	k, err := keys.Keyspace(ctx, c.Param("keyspace"))
@@ -28,18 +36,18 @@ func (h *DurableHandlers) exportDurableKeys(ctx context.Context, c *api.Call, ke
 	}
 
 	prefix := c.Query.Get("prefix")
-	gatherer := entries.Gatherer{Selects: func(key string) bool { return strings.HasPrefix(key, prefix) }}
-	gather := func(page []*store.Entry) error {
-		for _, e := range page {
-			gatherer.Add(e.Key, e.Value)
-		}
-		return nil
+	x := &export{keys: keys, read: h.keys.bulk.ReadShard}
+	a := assembler{gatherer: entries.Gatherer{Selects: func(key string) bool { return strings.HasPrefix(key, prefix) }}}
+	if h.keys.durable != nil && c.Cluster().State().Level() >= fsm.LevelProducts { // a shard may be larger than memory from then on
+		x.read, x.prefix = h.keys.durable.ReadDurableShard, prefix
+		a.isOrdered = true
 	}
 
 	c.Complete, c.Stale = true, api.Ageless
 	return c.Stream(func(out *api.Stream) error {
 		lines := durableLines{out: out}
-		x := &export{keys: keys, bulk: h.keys.bulk, take: gather, endShard: func() error { return gatherer.Flush(lines.add) }}
+		a.take = lines.add
+		x.take, x.endShard = a.add, a.flush
 		if err := x.run(out.Ctx, k); err != nil {
 			lines.page.Problem = c.Problem(err)
 		} else {
@@ -48,6 +56,29 @@ func (h *DurableHandlers) exportDurableKeys(ctx context.Context, c *api.Call, ke
 		return lines.flush()
 	})
 }
+
+// assembler passes on the whole keys of a shard: each once the next one begins if the entries come in their order, or else all at its end.
+type assembler struct {
+	gatherer  entries.Gatherer
+	take      func(*durablekeys.Whole) error
+	isOrdered bool
+	lastKey   string
+}
+
+func (a *assembler) add(page []*store.Entry) error {
+	for _, e := range page {
+		if key, _ := entries.RoleOf(e.Key); a.isOrdered && key != a.lastKey {
+			a.lastKey = key
+			if err := a.flush(); err != nil {
+				return err
+			}
+		}
+		a.gatherer.Add(e.Key, e.Value)
+	}
+	return nil
+}
+
+func (a *assembler) flush() error { return a.gatherer.Flush(a.take) }
 
 // durableLines packs keys into the lines of an export.
 type durableLines struct {

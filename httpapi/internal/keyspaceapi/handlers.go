@@ -40,6 +40,7 @@ type Handlers struct {
 	binary      binaryDeleter
 	buffers     bufferReserver
 	bulk        bulkKeys
+	durable     durableShards
 	recovery    emptyCounter
 	resharder   resharder
 	usage       usageReporter
@@ -54,6 +55,7 @@ func New(deps Deps) *Handlers {
 	h.binary, _ = deps.Keys.(binaryDeleter)
 	h.buffers, _ = deps.Keys.(bufferReserver)
 	h.bulk, _ = deps.Keys.(bulkKeys)
+	h.durable, _ = deps.Keys.(durableShards)
 	h.recovery, _ = deps.Keys.(emptyCounter)
 	h.resharder, _ = deps.Keys.(resharder)
 	h.usage, _ = deps.Keys.(usageReporter)

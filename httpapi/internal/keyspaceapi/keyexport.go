@@ -65,7 +65,7 @@ func (h *Handlers) exportKeys(ctx context.Context, c *api.Call, keys Keys) error
 			return out.WriteLines(append(line, '\n'))
 		}
 
-		x := &export{keys: keys, bulk: h.bulk, prefix: c.Query.Get("prefix"), endShard: func() error { return nil }}
+		x := &export{keys: keys, read: h.bulk.ReadShard, prefix: c.Query.Get("prefix"), endShard: func() error { return nil }}
 		x.take = func(entries []*store.Entry) error { return send(exportPage(entries)) }
 		if err := x.run(out.Ctx, k); err != nil { // as a line, because a client would repeat a request that has waited long enough
 			return send(client.ExportPage{Problem: c.Problem(err)})
@@ -77,7 +77,7 @@ func (h *Handlers) exportKeys(ctx context.Context, c *api.Call, keys Keys) error
 // export sends each key of a keyspace once, also if the layout changes meanwhile.
 type export struct {
 	keys   Keys
-	bulk   bulkKeys
+	read   func(ctx context.Context, k *fsm.Keyspace, shard int, prefix string, take func([]*store.Entry) error) error
 	prefix string
 	// take gets the pages of a shard, and endShard follows its last.
 	take     func([]*store.Entry) error
@@ -94,7 +94,7 @@ type exportedShards struct {
 func (x *export) run(ctx context.Context, k *fsm.Keyspace) error {
 	for shard := 0; shard < k.Shards; {
 		hasBegun := false
-		failure := x.bulk.ReadShard(ctx, k, shard, x.prefix, func(entries []*store.Entry) error {
+		failure := x.read(ctx, k, shard, x.prefix, func(entries []*store.Entry) error {
 			hasBegun = true
 			return x.take(slices.DeleteFunc(entries, x.wasSent))
 		})

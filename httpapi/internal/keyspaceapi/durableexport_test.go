@@ -1,0 +1,25 @@
+package keyspaceapi
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
+	"github.com/pacelinehq/paceline/sharding/store"
+)
+
+// A key without a head is damaged, so the error shows when the assembler has put it together.
+func TestOrderedKeysAreNotKeptUntilTheEndOfTheShard(t *testing.T) {
+	for _, isOrdered := range []bool{true, false} {
+		a := assembler{isOrdered: isOrdered, take: func(*durablekeys.Whole) error { return nil }}
+		var failures []bool
+		for _, name := range []string{"v{anna}a", "v{anna}b", entries.HeadName("ben")} {
+			failures = append(failures, a.add([]*store.Entry{{Key: name}}) != nil)
+		}
+
+		if !slices.Equal(failures, []bool{false, false, isOrdered}) {
+			t.Errorf("ordered: %t; the pages have failed: %v", isOrdered, failures)
+		}
+	}
+}
