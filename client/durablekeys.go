@@ -23,7 +23,7 @@ type DurableKey struct {
 	// Receipts is the number of its receipts, which keep requests and messages from running twice. Like the next three fields,
 	// it is omitted if it is zero, below feature level 16, in a list of failing or paused keys, and on later pages of a key's values.
 	Receipts int `json:"receipts,omitempty"`
-	// ReceiptBytes is about the memory that they take, with their stored responses.
+	// ReceiptBytes is about their size, with their stored responses.
 	ReceiptBytes int `json:"receiptBytes,omitempty"`
 	// Messages is the number of the waiting messages that it has sent.
 	Messages int `json:"messages,omitempty"`
@@ -106,11 +106,11 @@ type DurableCounts struct {
 	Keys int `json:"keys"`
 	// Messages is the number of waiting messages, including those that are not due yet.
 	Messages int `json:"messages"`
-	// MessageBytes is about the memory that one copy of them takes. Like the next two fields, it is omitted below feature level 16.
+	// MessageBytes is about the size of one copy of them. Like the next two fields, it is omitted below feature level 16.
 	MessageBytes int `json:"messageBytes,omitempty"`
 	// Receipts is the number of receipts, which keep requests and messages from running twice.
 	Receipts int `json:"receipts,omitempty"`
-	// ReceiptBytes is about the memory that one copy of them takes, with their stored responses.
+	// ReceiptBytes is about the size of one copy of them, with their stored responses.
 	ReceiptBytes int `json:"receiptBytes,omitempty"`
 	// Tasks is the number of tasks whose results have not taken effect yet.
 	Tasks int `json:"tasks,omitempty"`

@@ -63,11 +63,11 @@ type ReshardPlan struct {
 	Targets int `json:"targets"`
 	// Keys is how many keys are copied.
 	Keys int64 `json:"keys"`
-	// Bytes is the memory that one copy of these keys takes.
+	// Bytes is the size of one copy of these keys.
 	Bytes int64 `json:"bytes"`
 	// NodeBytes is about how much more memory a node needs until the switch.
 	NodeBytes int64 `json:"nodeBytes"`
-	// Refusal says why the copy does not fit in memory; omitted if it does.
+	// Refusal says why the copy does not fit in memory or on the disks; omitted if it does.
 	Refusal string `json:"refusal,omitempty"`
 	// Hint says what to do about the refusal.
 	Hint string `json:"hint,omitempty"`

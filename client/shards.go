@@ -50,19 +50,21 @@ type KeyspaceStatus struct {
 	Explanation string `json:"explanation"`
 }
 
-// KeyspaceUsage is what a keyspace takes in memory.
+// KeyspaceUsage is what a keyspace takes in memory and on the disks.
 type KeyspaceUsage struct {
 	// Keys is the number of keys.
 	Keys int64 `json:"keys"`
 	// Expiring is the number of keys that have a time to live.
 	Expiring int64 `json:"expiring"`
-	// Bytes is the memory that one copy of all keys and values takes, with an overhead for each key.
+	// Bytes is the size of one copy of all keys and values, with an overhead for each key.
 	Bytes int64 `json:"bytes"`
+	// DiskOnlyBytes is the part of Bytes that takes no memory: the large values of durable keys.
+	DiskOnlyBytes int64 `json:"diskOnlyBytes,omitempty"`
 	// QuotaBytes is the keyspace's quota, if it has one.
 	QuotaBytes int64 `json:"quotaBytes,omitempty"`
 	// Eviction is "noeviction", "volatile-ttl" or "allkeys-random".
 	Eviction string `json:"eviction"`
-	// Refused is the number of writes refused for lack of memory since the nodes started.
+	// Refused is the number of writes refused at the quota or at a node's limit since the nodes started.
 	Refused int64 `json:"refused"`
 	// Evicted is the number of keys evicted since the nodes started.
 	Evicted int64 `json:"evicted"`
@@ -85,6 +87,10 @@ type ShardNode struct {
 	MemoryBytes int64 `json:"memoryBytes,omitempty"`
 	// MemoryLimitBytes is the node's limit for that; omitted if the node did not report one.
 	MemoryLimitBytes int64 `json:"memoryLimitBytes,omitempty"`
+	// DiskBytes is about what the keys and values of all keyspaces take on the node's disk, without their old versions.
+	DiskBytes int64 `json:"diskBytes,omitempty"`
+	// DiskLimitBytes is the value of DiskBytes from which large values of durable keys are refused; omitted if the node did not report one.
+	DiskLimitBytes int64 `json:"diskLimitBytes,omitempty"`
 }
 
 // ShardOwner is an instance that owns shards.

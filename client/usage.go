@@ -69,8 +69,10 @@ type ProcessUsage struct {
 type KeyspaceMemory struct {
 	// Keyspace is the keyspace's name.
 	Keyspace string `json:"keyspace"`
-	// Bytes is the memory that one copy of all keys and values takes, with an overhead for each key. It is 0 for a keyspace with owners.
+	// Bytes is the size of one copy of all keys and values, with an overhead for each key. It is 0 for a keyspace with owners.
 	Bytes int64 `json:"bytes"`
+	// DiskOnlyBytes is the part of Bytes that takes no memory: the large values of durable keys.
+	DiskOnlyBytes int64 `json:"diskOnlyBytes,omitempty"`
 }
 
 // ListKeyspaceUsage lists a page of the keyspaces, with their memory.

@@ -81,7 +81,7 @@ type Keyspace struct {
 	// InMemory stores the data in memory only. A shard loses its data when all nodes with a replica have stopped or,
 	// with one replica, when its node is down for 10 seconds.
 	InMemory bool `json:"inMemory,omitempty"`
-	// QuotaMiB limits the memory that one copy of all keys and values takes, in MiB. By default only the nodes' memory
+	// QuotaMiB limits the size of one copy of all keys and values, in MiB. By default only the nodes' own
 	// limits apply.
 	QuotaMiB int64 `json:"quotaMiB,omitempty"`
 	// Eviction says which keys an in-memory keyspace deletes when memory runs short: "noeviction" (the default: writes

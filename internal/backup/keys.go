@@ -46,7 +46,7 @@ func (r *restorer) checkFits(ctx context.Context) error {
 		return nil
 	}
 
-	r.progress.report("checking", client.BackupPart{Name: "the nodes' memory"})
+	r.progress.report("checking", client.BackupPart{Name: "the nodes' memory and disks"})
 	return r.cfg.Store.CheckFits(ctx, needs...)
 }
 

@@ -23,6 +23,8 @@ type Input struct {
 	Cluster client.ClusterStatus
 	// IsForAdmin lets messages name what only admins may list.
 	IsForAdmin bool
+	// MayNameKeys lets messages name durable keys. It is only for a response to an admin: those names must reach no log or notifier.
+	MayNameKeys bool
 	Evidence
 }
 
@@ -43,10 +45,12 @@ type Evidence struct {
 	// NewestLog is then the running voter with the newest log; "" if none has one.
 	LoglessVoters []string
 	NewestLog     string
-	// KeyspaceBytes has what one copy of each keyspace takes in memory, without the keys that it may evict.
+	// KeyspaceBytes has the size of one copy of each keyspace, without the keys that it may evict.
 	KeyspaceBytes map[string]int64
 	// KeyMemory has what the keyspaces take on each node, by its name.
 	KeyMemory map[string]KeyMemory
+	// KeyDisks has the same for their disks.
+	KeyDisks map[string]KeyDisk
 	// Explain plans a group, which is expensive, and says what it waits for.
 	Explain func(group string) Explanation
 }

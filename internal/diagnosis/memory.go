@@ -20,11 +20,11 @@ type KeyMemory struct {
 	ByKeyspace map[string]int64
 }
 
-// largestKeyspace returns the keyspace with the most memory on a node; nil if the node has not reported it.
-func (d *diagnosis) largestKeyspace(node string) (largest *keyspace) {
+// largestKeyspace returns the keyspace with the most bytes on a node; nil if the node has not reported them.
+func (d *diagnosis) largestKeyspace(byKeyspace map[string]int64) (largest *keyspace) {
 	most := int64(0)
 	for _, k := range d.keyspaces {
-		if bytes := d.KeyMemory[node].ByKeyspace[k.Name]; bytes > most {
+		if bytes := byKeyspace[k.Name]; bytes > most {
 			largest, most = k, bytes
 		}
 	}
@@ -35,19 +35,30 @@ func (d *diagnosis) largestKeyspace(node string) (largest *keyspace) {
 // it has loaded their replacements, which do not count here.
 func restoreWouldNotFit(d *diagnosis) {
 	for _, n := range d.nodes {
-		memory, live := d.KeyMemory[n.name], int64(0)
-		for _, k := range d.keyspaces {
-			if k.Staged == nil {
-				live += memory.ByKeyspace[k.Name]
-			}
-		}
+		const otherwise = "; otherwise, plan to restore into a new cluster, or one keyspace at a time with --only"
+		const message = "a restore into this cluster would not fit: keys take over half of the %d MiB that node %s has for them%s, and a restore loads a backup beside them"
 
-		if memory.Limit > 0 && 2*live > memory.Limit && !n.isDown() {
-			d.report(n.name, time.Time{}, "raise --store-memory or add nodes; otherwise, plan to restore into a new cluster, or one keyspace at a time with --only",
-				"a restore into this cluster would not fit: keys take over half of the %d MiB that node %s has for them, and a restore loads a backup beside them", memory.Limit>>20, n.name)
+		memory, disk := d.KeyMemory[n.name], d.KeyDisks[n.name]
+		switch {
+		case n.isDown():
+		case memory.Limit > 0 && 2*d.liveBytes(memory.ByKeyspace) > memory.Limit:
+			d.report(n.name, time.Time{}, "raise --store-memory or add nodes"+otherwise, message, memory.Limit>>20, n.name, "")
+			return
+		case disk.percent() > 0 && 2*d.liveBytes(disk.ByKeyspace) > disk.Limit:
+			d.report(n.name, time.Time{}, "enlarge the disk or add nodes"+otherwise, message, disk.Limit>>20, n.name, " on its disk")
 			return
 		}
 	}
+}
+
+// liveBytes sums the bytes of the keyspaces that are not staged.
+func (d *diagnosis) liveBytes(byKeyspace map[string]int64) (live int64) {
+	for _, k := range d.keyspaces {
+		if k.Staged == nil {
+			live += byKeyspace[k.Name]
+		}
+	}
+	return live
 }
 
 func (k *keyspace) quotaHint() string {
@@ -86,9 +97,15 @@ func replicasUnplaced(d *diagnosis) {
 		}
 
 		since, hasLasted := d.lasted(unplaced, k.Name, usualCopy)
-		if hasLasted {
-			d.report(k.Name, since, "delete keys, add a node, or raise --store-memory; "+k.statusHint(),
-				"keyspace %s has %d of %d shards with fewer than %d replicas, because no other node has the memory for them", k.Name, k.unplaced, k.Shards, k.Replicas)
+		if !hasLasted {
+			continue
 		}
+
+		lacking, remedy := "memory", "raise --store-memory"
+		if k.IsDurable() {
+			lacking, remedy = "memory and the disk space", "give the nodes more memory or disk space"
+		}
+		d.report(k.Name, since, "delete keys, add a node, or "+remedy+"; "+k.statusHint(),
+			"keyspace %s has %d of %d shards with fewer than %d replicas, because no other node has the %s for them", k.Name, k.unplaced, k.Shards, k.Replicas, lacking)
 	}
 }

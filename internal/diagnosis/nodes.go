@@ -289,7 +289,7 @@ func nodeCondition(d *diagnosis) {
 			}
 			message := strings.Join(messages, "; ")
 			isOfMemory := kind == fsm.ConditionMemoryLow || kind == fsm.ConditionMemoryFull
-			if k := d.largestKeyspace(n.name); isOfMemory && k != nil {
+			if k := d.largestKeyspace(d.KeyMemory[n.name].ByKeyspace); isOfMemory && k != nil {
 				message += "; keyspace " + k.Name + " takes the most"
 				hint += durablekeys.MemoryHint(k.Keyspace)
 			}

@@ -62,6 +62,8 @@ type Report struct {
 	LongQueues map[string]durablekeys.LongQueues `json:"longQueues,omitempty"`
 	// Erasure describes the deleted values of durable keys that the node's files may still have.
 	Erasure durablekeys.ErasureBacklog `json:"erasure,omitzero"`
+	// BadValues describes the values that the node's disk has not returned.
+	BadValues BadValues `json:"badValues,omitzero"`
 	// Instability is what the node has counted of faults that come and go.
 	Instability Instability `json:"instability,omitzero"`
 	// Losses are the changes that the node has given up, until an admin acknowledges them.

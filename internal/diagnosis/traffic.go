@@ -216,7 +216,7 @@ func (d *diagnosis) hasDependencyRecovered(g *group, run failingRun) bool {
 func (d *diagnosis) errorsHint(g *group, run failingRun) string {
 	logs := "check the logs: paceline logs " + g.Name
 	if 2*run.Causes[causeStorageFull] > run.failed() {
-		return "delete keys, or raise the quota or the nodes' --store-memory; `paceline keyspace list` shows the usage, and `paceline durable list " + g.Name + " --biggest 10` its keys"
+		return "delete keys, raise the quota or the nodes' --store-memory, or enlarge their disks; `paceline keyspace list` shows the usage, and `paceline durable list " + g.Name + " --biggest 10` its keys"
 	}
 
 	for _, n := range g.failingAt {

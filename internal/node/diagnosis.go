@@ -96,7 +96,7 @@ func (n *Node) ownReport() diagnosis.Report {
 		FailingAlarms: failingAlarms, LateAlarms: lateAlarms, Messages: messages, Erasure: n.erasureBacklog(),
 		Instability: n.reportInstability(), Losses: n.reportLosses(), LostKeys: n.setAside.Losses(), Clients: n.instanceClients(), Owners: n.seenOwners(),
 		SlowReplicas: n.slowReplicas(), LongQueues: n.longQueues(), PausedKeys: n.pausedKeys(),
-		Tasks: n.troubledTasks(), Closings: n.troubledClosings(),
+		Tasks: n.troubledTasks(), Closings: n.troubledClosings(), BadValues: n.badValues(),
 	}
 }
 
@@ -212,6 +212,7 @@ func (n *Node) evidence(ctx context.Context) diagnosis.Evidence {
 		TransferredTerms: n.cluster.TransferredTerms(),
 		KeyspaceBytes:    keyspaceBytes,
 		KeyMemory:        keyMemory,
+		KeyDisks:         n.keyDisks(),
 		LoglessVoters:    logless,
 		NewestLog:        newestLog,
 	}

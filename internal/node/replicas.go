@@ -6,8 +6,10 @@ import (
 	"path/filepath"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/node/conditions"
 	"github.com/pacelinehq/paceline/internal/node/setaside"
+	"github.com/pacelinehq/paceline/sharding/store"
 )
 
 // replicaChecks returns the checks of the node's replicas. They find nothing below the level that knows their
@@ -22,6 +24,20 @@ func (n *Node) replicaChecks() (checks []conditions.Check) {
 		})
 	}
 	return checks
+}
+
+// badValues goes into the node's report. A condition would be replicated, and the names of keys could not be erased there.
+func (n *Node) badValues() (bad diagnosis.BadValues) {
+	if n.store == nil {
+		return bad
+	}
+
+	for _, f := range n.store.Faults() {
+		if f.Kind == store.FaultBadValue || f.Kind == store.FaultLostValue {
+			bad.Add(f.Keyspace, f.Keys)
+		}
+	}
+	return bad
 }
 
 // openSetAside reads the copies of replicas that may have had writes which the cluster lacks.

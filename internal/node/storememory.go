@@ -68,28 +68,54 @@ func (n *Node) keyMemory() (byKeyspace map[string]int64, byNode map[string]diagn
 	return byKeyspace, byNode
 }
 
-// storeCollector exports the memory of a node's store.
+// keyDisks returns what the keyspaces take on each node's disk.
+func (n *Node) keyDisks() map[string]diagnosis.KeyDisk {
+	if n.store == nil {
+		return nil
+	}
+
+	disks := map[string]diagnosis.KeyDisk{}
+	for name, u := range n.store.RecentUsage() {
+		for _, node := range u.Nodes {
+			disk, has := disks[node.Node]
+			if !has {
+				disk = diagnosis.KeyDisk{Bytes: node.DiskBytes, Limit: node.DiskLimit, ByKeyspace: map[string]int64{}}
+			}
+
+			disk.ByKeyspace[name] = u.HeldOnDisk[node.Node]
+			disk.HasLargeValues = disk.HasLargeValues || (u.DiskOnly > 0 && u.HeldOnDisk[node.Node] > 0)
+			disks[node.Node] = disk
+		}
+	}
+	return disks
+}
+
+// storeCollector exports the memory and the disk space of a node's store.
 type storeCollector struct{ store *store.Store }
 
 var (
 	storeBytes      = prometheus.NewDesc("paceline_store_memory_bytes", "Memory that all replicas on this node take, with tombstones.", nil, nil)
 	storeTombstones = prometheus.NewDesc("paceline_store_tombstone_bytes", "Memory that deleted keys still take on this node.", nil, nil)
 	storeLimit      = prometheus.NewDesc("paceline_store_memory_limit_bytes", "Memory in use from which writes to this node's replicas are refused; 0 for no limit.", nil, nil)
+	storeDisk       = prometheus.NewDesc("paceline_store_disk_bytes", "Disk space that the keys and values of all replicas on this node take, without their old versions.", nil, nil)
+	storeDiskLimit  = prometheus.NewDesc("paceline_store_disk_limit_bytes", "Disk space in use from which large values of durable keys are refused; 0 for no limit.", nil, nil)
 	storeFaults     = prometheus.NewDesc("paceline_store_replica_faults_total",
-		"Replicas on this node that were found with a fault, by kind: lost_writes, waiting, unchecked, set_aside or differs.", []string{"kind"}, nil)
+		"Replicas on this node that were found with a fault, by kind: lost_writes, waiting, unchecked, set_aside, differs, bad_value or lost_value.", []string{"kind"}, nil)
 
 	keyspaceKeys     = prometheus.NewDesc("paceline_keyspace_keys", "Keys in the shards that this node leads.", []string{"keyspace"}, nil)
 	keyspaceExpiring = prometheus.NewDesc("paceline_keyspace_expiring_keys", "Keys with a time to live in the shards that this node leads.", []string{"keyspace"}, nil)
-	keyspaceMemory   = prometheus.NewDesc("paceline_keyspace_bytes", "Memory of the keys and values in the shards that this node leads.", []string{"keyspace"}, nil)
+	keyspaceMemory   = prometheus.NewDesc("paceline_keyspace_bytes", "Size of the keys and values in the shards that this node leads, as quotas count it.", []string{"keyspace"}, nil)
+	keyspaceDiskOnly = prometheus.NewDesc("paceline_keyspace_disk_only_bytes", "The part of paceline_keyspace_bytes that takes no memory.", []string{"keyspace"}, nil)
 	keyspaceQuota    = prometheus.NewDesc("paceline_keyspace_quota_bytes", "The keyspace's quota; 0 for none.", []string{"keyspace"}, nil)
-	keyspaceRefused  = prometheus.NewDesc("paceline_keyspace_refused_writes_total", "Writes that this node has refused because of a memory limit or the quota.", []string{"keyspace"}, nil)
+	keyspaceRefused  = prometheus.NewDesc("paceline_keyspace_refused_writes_total", "Writes that this node has refused because of a node's limit or the quota.", []string{"keyspace"}, nil)
 	keyspaceEvicted  = prometheus.NewDesc("paceline_keyspace_evicted_keys_total", "Keys that this node has evicted.", []string{"keyspace"}, nil)
 )
 
 // Describe implements [prometheus.Collector].
 func (storeCollector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		storeBytes, storeTombstones, storeLimit, storeFaults, keyspaceKeys, keyspaceExpiring, keyspaceMemory, keyspaceQuota, keyspaceRefused, keyspaceEvicted,
+		storeBytes, storeTombstones, storeLimit, storeDisk, storeDiskLimit, storeFaults,
+		keyspaceKeys, keyspaceExpiring, keyspaceMemory, keyspaceDiskOnly, keyspaceQuota, keyspaceRefused, keyspaceEvicted,
 	} {
 		out <- d
 	}
@@ -105,6 +131,8 @@ func (c storeCollector) Collect(out chan<- prometheus.Metric) {
 	gauge(storeBytes, own.Bytes)
 	gauge(storeTombstones, own.Tombstones)
 	gauge(storeLimit, own.Limit)
+	gauge(storeDisk, own.DiskBytes)
+	gauge(storeDiskLimit, own.DiskLimit)
 	for kind, total := range c.store.FaultTotals() {
 		out <- prometheus.MustNewConstMetric(storeFaults, prometheus.CounterValue, float64(total), string(kind))
 	}
@@ -113,6 +141,7 @@ func (c storeCollector) Collect(out chan<- prometheus.Metric) {
 		gauge(keyspaceKeys, u.Keys, name)
 		gauge(keyspaceExpiring, u.Expiring, name)
 		gauge(keyspaceMemory, u.Bytes, name)
+		gauge(keyspaceDiskOnly, u.DiskOnly, name)
 		gauge(keyspaceQuota, u.Quota, name)
 		out <- prometheus.MustNewConstMetric(keyspaceRefused, prometheus.CounterValue, float64(u.Refused), name)
 		out <- prometheus.MustNewConstMetric(keyspaceEvicted, prometheus.CounterValue, float64(u.Evicted), name)

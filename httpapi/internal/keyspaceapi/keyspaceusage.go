@@ -47,11 +47,11 @@ func (h *Handlers) listKeyspaceUsage(c *api.Call) error {
 		}
 	}
 	return api.ListPage(c, p, api.MapRows(listed, func(k *fsm.Keyspace) *client.KeyspaceMemory {
-		return &client.KeyspaceMemory{Keyspace: k.Name, Bytes: usage[k.Name].Bytes}
+		return &client.KeyspaceMemory{Keyspace: k.Name, Bytes: usage[k.Name].Bytes, DiskOnlyBytes: usage[k.Name].DiskOnly}
 	}), nil, nil)
 }
 
-// addUsage adds the memory of a keyspace and its nodes to a status, which is complete enough without it.
+// addUsage adds the memory and the disk space of a keyspace and its nodes to a status, which is complete enough without it.
 func (h *Handlers) addUsage(c *api.Call, st *client.KeyspaceStatus, k *fsm.Keyspace) {
 	if h.usage == nil || k.HasOwners() {
 		return
@@ -63,13 +63,16 @@ func (h *Handlers) addUsage(c *api.Call, st *client.KeyspaceStatus, k *fsm.Keysp
 	}
 
 	st.Usage = &client.KeyspaceUsage{
-		Keys: u.Keys, Expiring: u.Expiring, Bytes: u.Bytes, QuotaBytes: u.Quota, Eviction: u.Eviction, Refused: u.Refused, Evicted: u.Evicted, Silent: u.Silent,
+		Keys: u.Keys, Expiring: u.Expiring, Bytes: u.Bytes, DiskOnlyBytes: u.DiskOnly, QuotaBytes: u.Quota,
+		Eviction: u.Eviction, Refused: u.Refused, Evicted: u.Evicted, Silent: u.Silent,
 	}
 	for _, n := range u.Nodes {
 		at := slices.IndexFunc(st.Nodes, func(row client.ShardNode) bool { return row.Node == n.Node })
 		if at >= 0 {
 			st.Nodes[at].MemoryBytes = n.Bytes
 			st.Nodes[at].MemoryLimitBytes = n.Limit
+			st.Nodes[at].DiskBytes = n.DiskBytes
+			st.Nodes[at].DiskLimitBytes = n.DiskLimit
 		}
 	}
 }

@@ -34,7 +34,7 @@ func (h *Handlers) ReshardRoutes() []*api.Route {
 	return []*api.Route{
 		{ID: "reshard-keyspace", Method: http.MethodPost, Path: path, Tag: tag, Summary: "Begin to change a keyspace's layout online: its number of shards, ranges, directory or strategy",
 			Access: api.Operator, Conditional: true, Body: client.ReshardRequest{}, Answer: fsm.Keyspace{}, Headers: []string{client.HeaderWarning}, ETag: api.ETagOfRow, Handle: h.withKeys(h.reshardKeyspace)},
-		{ID: "plan-reshard", Method: http.MethodPost, Path: path + "/plan", Tag: tag, Summary: "Show which shards, keys and bytes a reshard would move, and whether it fits in memory",
+		{ID: "plan-reshard", Method: http.MethodPost, Path: path + "/plan", Tag: tag, Summary: "Show which shards, keys and bytes a reshard would move, and whether the nodes can hold the copy",
 			Access: api.Operator, Body: client.ReshardRequest{}, Answer: client.ReshardPlan{}, Target: keyspaceTarget, Handle: h.withKeys(h.dryRunReshard)},
 		{ID: "get-reshard", Method: http.MethodGet, Path: path, Tag: tag, Summary: "Get the progress of a keyspace's reshard, or the outcome of its last one",
 			Access: api.Viewer, Read: true, Answer: client.ReshardStatus{}, Handle: h.getReshard},

@@ -36,7 +36,7 @@ func (h *Handlers) getStatus(c *api.Call) error {
 	evidence := h.deps.Evidence(c.Ctx)
 	result := diagnosis.Diagnose(diagnosis.Input{
 		Node: c.Node(), State: s, Now: c.Cluster().Now(), Age: c.Stale, Cluster: cluster, Evidence: evidence,
-		IsForAdmin: c.HasRole(api.Admin),
+		IsForAdmin: c.HasRole(api.Admin), MayNameKeys: c.HasRole(api.Admin),
 	})
 
 	v := &overview{

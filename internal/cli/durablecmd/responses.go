@@ -11,7 +11,7 @@ import (
 )
 
 func durableDropResponses(env *command.Env) *cobra.Command {
-	cmd := env.Verb("drop-responses GROUP", "Free the memory of the responses that a group has stored for Idempotency-Keys",
+	cmd := env.Verb("drop-responses GROUP", "Free the space of the responses that a group has stored for Idempotency-Keys",
 		"paceline durable drop-responses carts", command.Exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			dropped, err := c.DropDurableResponses(ctx, args[0])

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -84,7 +85,7 @@ func keyspaceFields(cmd *cobra.Command) *spec.Fields {
 	f.Integer(cmd, "replicas", "replicas", "number of replicas per shard, 1 to 5 (default 3, or the number of nodes if fewer)")
 	f.Integer(cmd, "min-in-sync", "minInSync", "number of replicas that must have a write on disk (default: --replicas minus 1)")
 	f.Bool(cmd, "in-memory", "inMemory", "keep data in memory only, like a cache; it is lost if all its replicas stop")
-	f.Integer(cmd, "quota", "quotaMiB", "memory for one copy of all keys and values, in MiB or with a unit; 0 for no quota (the default)")
+	f.Integer(cmd, "quota", "quotaMiB", "limit for the size of one copy of all keys and values, in MiB or with a unit; 0 for no quota (the default)")
 	f.Text(cmd, "eviction", "eviction", "with --in-memory, keys to delete when memory runs short: noeviction (the default), volatile-ttl (those that expire soonest) or allkeys-random")
 	f.Text(cmd, "replication", "replication", "replication mode: primary (one replica per shard accepts writes; the default) or multi (all do; the last write wins)")
 	f.Text(cmd, "strategy", "strategy", "sharding strategy: hash (the default), range or directory")
@@ -139,31 +140,37 @@ func keyspaceViewOf(k *fsm.Keyspace) output.View[fsm.Keyspace] {
 }
 
 func keyspaceList(env *command.Env) *cobra.Command {
-	var memory map[string]int64
+	var usage map[string]client.KeyspaceMemory
 	v := keyspaceView
 	v.Columns = append(slices.Clone(v.Columns), output.Column[fsm.Keyspace]{
-		Title: "MEMORY", When: func() bool { return len(memory) > 0 }, Cell: func(k *fsm.Keyspace) string { return limitText(memory[k.Name]) },
+		Title: "MEMORY", When: func() bool { return len(usage) > 0 },
+		Cell: func(k *fsm.Keyspace) string { return limitText(usage[k.Name].Bytes - usage[k.Name].DiskOnlyBytes) },
+	}, output.Column[fsm.Keyspace]{
+		Title: "DISK-ONLY", When: func() bool { return slices.ContainsFunc(slices.Collect(maps.Values(usage)), hasDiskOnly) },
+		Cell: func(k *fsm.Keyspace) string { return limitText(usage[k.Name].DiskOnlyBytes) },
 	})
 
 	list := func(c *client.Client, ctx context.Context, opts ...client.Option) (*client.List[fsm.Keyspace], error) {
 		keyspaces, err := c.ListKeyspaces(ctx, opts...)
 		if err == nil && env.Out.ForPeople() {
-			memory = memoryOfKeyspaces(ctx, c)
+			usage = usageOfKeyspaces(ctx, c)
 		}
 		return keyspaces, err
 	}
 	return command.WithWatch(command.ListAll(env, "list", "List keyspaces, with the memory that one copy of each takes", "paceline keyspace list", v, list))
 }
 
-// memoryOfKeyspaces returns the bytes of the keyspaces that have keys. It ignores errors, because an older node lacks the list.
-func memoryOfKeyspaces(ctx context.Context, c *client.Client) map[string]int64 {
-	memory := map[string]int64{}
+func hasDiskOnly(k client.KeyspaceMemory) bool { return k.DiskOnlyBytes > 0 }
+
+// usageOfKeyspaces returns the sizes of the keyspaces that have keys. It ignores errors, because an older node lacks the list.
+func usageOfKeyspaces(ctx context.Context, c *client.Client) map[string]client.KeyspaceMemory {
+	usage := map[string]client.KeyspaceMemory{}
 	for row, err := range client.Pages(ctx, c.ListKeyspaceUsage, client.WithLimit(command.MaxPage), client.Once()) {
 		if err == nil && row.Bytes > 0 {
-			memory[row.Keyspace] = row.Bytes
+			usage[row.Keyspace] = row
 		}
 	}
-	return memory
+	return usage
 }
 
 func keyspaceDelete(env *command.Env) *cobra.Command {
@@ -233,7 +240,8 @@ func keyspaceStatus(env *command.Env) *cobra.Command {
   REPLICAS  shards for which it has every acknowledged write
   INCOMING  shards that it is still copying
   BEHIND    with --replication multi, shards for which it may be missing writes
-MEMORY is what the keys of all keyspaces take on the node, and its limit (--store-memory).`
+MEMORY is what the keys of all keyspaces take on the node, and its limit (--store-memory).
+DISK is the same for its disk, and is shown if the keyspace has large values of durable keys, which take no memory.`
 	watch = command.WatchFlag(cmd)
 	return env.Complete(cmd, keyspaceNames)
 }
@@ -270,6 +278,9 @@ func showKeyspaceStatus(out *output.Printer, w io.Writer, st *client.KeyspaceSta
 			if st.Usage != nil {
 				_, _ = fmt.Fprintln(w, usageText(st.Usage))
 				nodes.Columns = append(slices.Clip(nodes.Columns), memoryColumn)
+				if st.Usage.DiskOnlyBytes > 0 {
+					nodes.Columns = append(nodes.Columns, diskColumn)
+				}
 			}
 			return output.WriteRows(out, w, nodes, st.Nodes)
 		}
@@ -354,12 +365,18 @@ func emptyShardsNote(r *client.Recovered) string {
 	return note + fmt.Sprintf("; %d came back EMPTY and may have lost data, because no up-to-date replica has survived%s", *r.Lost, lostKeysAdvice)
 }
 
-var memoryColumn = output.Column[client.ShardNode]{Title: "MEMORY", Cell: func(n *client.ShardNode) string {
-	if n.MemoryLimitBytes == 0 {
-		return limitText(n.MemoryBytes)
+var (
+	memoryColumn = output.Column[client.ShardNode]{Title: "MEMORY", Cell: func(n *client.ShardNode) string { return useText(n.MemoryBytes, n.MemoryLimitBytes) }}
+	diskColumn   = output.Column[client.ShardNode]{Title: "DISK", Cell: func(n *client.ShardNode) string { return useText(n.DiskBytes, n.DiskLimitBytes) }}
+)
+
+// useText is a size, with its share of a limit unless that is 0.
+func useText(bytes, limit int64) string {
+	if limit == 0 {
+		return limitText(bytes)
 	}
-	return shareText(n.MemoryBytes, n.MemoryLimitBytes)
-}}
+	return shareText(bytes, limit)
+}
 
 // limitText is a size, or a dash for none.
 func limitText(bytes int64) string {
@@ -380,6 +397,10 @@ func usageText(u *client.KeyspaceUsage) string {
 	if u.QuotaBytes > 0 {
 		memory = shareText(u.Bytes, u.QuotaBytes) + " quota"
 		cause = "at the quota or a node's memory limit" // one counter has both
+	}
+	if u.DiskOnlyBytes > 0 {
+		memory += ", of which " + format.Bytes(u.DiskOnlyBytes) + " are on disk only"
+		cause = "at a quota, or at the limit of a node's memory or disk"
 	}
 
 	parts := []string{format.Count(int(u.Keys), "key") + ", " + memory}

@@ -17,6 +17,13 @@ func TestRefusedWritesNameTheQuota(t *testing.T) {
 	}
 }
 
+func TestUsageNamesWhatIsOnDiskOnly(t *testing.T) {
+	got := keyspacecmd.UsageText(&client.KeyspaceUsage{Keys: 2, Bytes: 3 << 20, DiskOnlyBytes: 2 << 20, Eviction: "noeviction"})
+	if got != "2 keys, 3.0 MiB, of which 2.0 MiB are on disk only" {
+		t.Error(got)
+	}
+}
+
 func TestRecoveryWithLossPointsToTheProcedure(t *testing.T) {
 	none, some := 0, 2
 	for empty, isLoss := range map[*int]bool{nil: true, &none: false, &some: true} {

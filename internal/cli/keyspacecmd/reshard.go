@@ -32,7 +32,7 @@ The file has any of the fields strategy, shards, splits and directory, or is a w
 these are used. What is omitted stays as it is; splits and directory replace all present ones. In a whole document,
 empty ones count as omitted, as they do for apply.
 
-Exit codes: 1 if the reshard was aborted or does not fit in memory, 3 if --wait is over first, 5 if another one is under way.`
+Exit codes: 1 if the reshard was aborted or does not fit on the nodes, 3 if --wait is over first, 5 if another one is under way.`
 
 const reshardExamples = `paceline keyspace reshard orders --shards 20 --dry-run
 paceline keyspace reshard orders --shards 4096

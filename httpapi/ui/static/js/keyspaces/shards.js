@@ -58,20 +58,21 @@ export const moves = (k, map) => map.moving > 0 && h('section', { key: 'moves', 
 export const reshard = r => r && h('section', { key: 'reshard', id: 'reshard' }, h('h2', null, r.endedAt ? 'Last reshard' : `Resharding to ${count(r.shards, 'shard')}`),
   h('p', null, r.state === 'copying' && !r.incomplete && [h('progress', { max: r.keys || 1, value: String(r.copied), 'aria-label': 'Keys copied' }), ' '], sentence(r.explanation)))
 
-/** What the keys of all keyspaces take on a node, and its limit. */
-function memory({ memoryBytes = 0, memoryLimitBytes }) {
-  if (!memoryLimitBytes) return number(memoryBytes ? bytes(memoryBytes) : '–')
-  return number(`${bytes(memoryBytes)} of ${bytes(memoryLimitBytes)}`)
+/** What the keys of all keyspaces take of a node's memory or disk, and its limit. */
+function use(used = 0, limit) {
+  if (!limit) return number(used ? bytes(used) : '–')
+  return number(`${bytes(used)} of ${bytes(limit)}`)
 }
 
 export function holders(k, status) {
   const columns = k.owners ? { shards: '#Shards', leaving: '#Outgoing', coming: '#Incoming', pinned: '#Pinned' }
     : { replicas: '#Replicas', ...k.replication === 'multi' ? { behind: '#Lagging' } : { leads: '#Leaders' }, coming: '#Incoming' }
+  const hasDisk = status.usage?.diskOnlyBytes > 0
   const row = o => h('tr', { key: o.instance ?? o.node },
     h('th', { scope: 'row', class: 'prose' }, o.instance ? [instanceLink(o.instance), h('small', null, `on ${o.node}`)] : o.node),
-    Object.keys(columns).map(field => number(num(o[field] ?? 0))), status.usage && memory(o))
+    Object.keys(columns).map(field => number(num(o[field] ?? 0))), status.usage && use(o.memoryBytes, o.memoryLimitBytes), hasDisk && use(o.diskBytes, o.diskLimitBytes))
   const list = status.nodes ?? status.owners
-  return list.length ? paged('holders', list, 10, page => table('Shard placement', [k.owners ? 'Instance' : 'Node', ...Object.values(columns), ...status.usage ? ['#Memory'] : []], page.map(row)))
+  return list.length ? paged('holders', list, 10, page => table('Shard placement', [k.owners ? 'Instance' : 'Node', ...Object.values(columns), ...status.usage ? ['#Memory'] : [], ...hasDisk ? ['#Disk'] : []], page.map(row)))
     : h('p', { class: 'none' }, 'No shards are assigned yet.')
 }
 

@@ -1,0 +1,61 @@
+package diagnosis
+
+import (
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+)
+
+// diskLimitNearPercent is the share of a disk's limit from which status warns.
+const diskLimitNearPercent = 80
+
+// KeyDisk is a node's disk space for keys and values.
+type KeyDisk struct {
+	// Bytes counts against Limit, which is 0 for none. ByKeyspace has its parts.
+	Bytes, Limit int64
+	ByKeyspace   map[string]int64
+	// HasLargeValues says that a keyspace on the node has values to which the limit applies.
+	HasLargeValues bool
+}
+
+// percent returns how much of the limit is used; 0 while it applies to no value.
+func (k KeyDisk) percent() int64 {
+	if k.Limit == 0 || !k.HasLargeValues {
+		return 0
+	}
+	return k.Bytes * 100 / k.Limit
+}
+
+func diskLimitReached(d *diagnosis) {
+	for _, n := range d.nodes {
+		if d.KeyDisks[n.name].percent() >= 100 {
+			d.reportDiskLimit(n, "keys have reached the limit of its disk, so their shards refuse large values unless enough other replicas have space")
+		}
+	}
+}
+
+func diskLimitNear(d *diagnosis) {
+	for _, n := range d.nodes {
+		if percent := d.KeyDisks[n.name].percent(); percent >= diskLimitNearPercent && percent < 100 {
+			d.reportDiskLimit(n, "keys are close to the limit of its disk")
+		}
+	}
+}
+
+// reportDiskLimit leaves a node to the finding of a disk that is full for all keyspaces.
+func (d *diagnosis) reportDiskLimit(n *node, message string) {
+	if _, isFull := n.condition(fsm.ConditionStoreFull, fsm.ConditionDiskFull); isFull || n.isDown() {
+		d.markUnknown(n.name)
+		return
+	}
+
+	disk := d.KeyDisks[n.name]
+	hint := "delete keys, add nodes, or enlarge the disk of node " + n.name + " to three times its data"
+	largest := ""
+	if k := d.largestKeyspace(disk.ByKeyspace); k != nil {
+		largest = "; keyspace " + k.Name + " takes the most"
+		hint += durablekeys.MemoryHint(k.Keyspace)
+	}
+	d.report(n.name, time.Time{}, hint, "node %s: %s: %d of %d MiB are used%s", n.name, message, disk.Bytes>>20, disk.Limit>>20, largest)
+}
