@@ -1,10 +1,10 @@
-package keyspaceapi
+package keyspaceapi_test
 
 import (
 	"slices"
 	"testing"
 
-	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/httpapi/internal/keyspaceapi"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/sharding/store"
 )
@@ -12,10 +12,10 @@ import (
 // A key without a head is damaged, so the error shows when the assembler has put it together.
 func TestOrderedKeysAreNotKeptUntilTheEndOfTheShard(t *testing.T) {
 	for _, isOrdered := range []bool{true, false} {
-		a := assembler{isOrdered: isOrdered, take: func(*durablekeys.Whole) error { return nil }}
+		add := keyspaceapi.NewAssembler(isOrdered)
 		var failures []bool
 		for _, name := range []string{"v{anna}a", "v{anna}b", entries.HeadName("ben")} {
-			failures = append(failures, a.add([]*store.Entry{{Key: name}}) != nil)
+			failures = append(failures, add([]*store.Entry{{Key: name}}) != nil)
 		}
 
 		if !slices.Equal(failures, []bool{false, false, isOrdered}) {

@@ -1,0 +1,11 @@
+package keyspaceapi
+
+import (
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/sharding/store"
+)
+
+// NewAssembler returns the function to which an export passes the pages of a shard.
+func NewAssembler(isOrdered bool) (add func([]*store.Entry) error) {
+	return (&assembler{isOrdered: isOrdered, take: func(*durablekeys.Whole) error { return nil }}).add
+}
