@@ -70,5 +70,5 @@ func MemoryHint(k *fsm.Keyspace) string {
 	if !k.IsDurableData() {
 		return ""
 	}
-	return fmt.Sprintf("; `paceline durable list %s --biggest 10` shows which values, receipts and messages take the memory, and `paceline durable drop-responses %[1]s` frees stored responses", k.Durable)
+	return fmt.Sprintf("; `paceline durable list %s --biggest 10` shows which values, receipts and messages take the space, and `paceline durable drop-responses %[1]s` frees stored responses", k.Durable)
 }
