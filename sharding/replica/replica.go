@@ -64,7 +64,8 @@ func New(id ID, j Journal, l Limits) *Replica {
 // Replay makes a change that the journal has had, before the replica sees any row. It returns false
 // for one that does not count any more.
 func (r *Replica) Replay(c Change) (made bool) {
-	if made = r.replay(c); made {
+	made = r.replay(c)
+	if made {
 		r.shelve(c)
 	}
 	return made

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -158,12 +157,14 @@ func keyOf(bad *logged.BadValue) string {
 	return bad.Item.Key
 }
 
+// errLostValue names neither the key nor the node, because it reaches logs and the clients of services.
+var errLostValue = fsm.Errorf(fsm.Unavailable, "", "", "stored data cannot be read from a disk, and no other replica has returned it").
+	WithHint("`paceline status` names its key, and says how to repair it")
+
 // explain returns the error of a read for a client.
-func (e *engine) explain(err error) error {
-	bad, isLost := errors.AsType[*logged.BadValue](err)
-	if !isLost {
-		return err
+func explain(err error) error {
+	if logged.IsLost(err) {
+		return errLostValue
 	}
-	return fsm.Errorf(fsm.Internal, "node", e.node, "cannot read data of key %q from its disk (%v), and no other replica has returned it", keyOf(bad), bad.Cause).
-		WithHint("bring back a node with another replica, or discard the key's messages and delete or replace it; see `paceline status`")
+	return err
 }

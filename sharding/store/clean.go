@@ -116,7 +116,7 @@ func (c *cleaner) loadOrdinaryValues(ctx context.Context) {
 // does so while others copy the shard. It calls pace before each piece.
 func (c *cleaner) rewrite(ctx context.Context, s *shard, force bool, pace func(context.Context) error) (isRewritten bool, err error) {
 	if err := c.e.checkLostValues(ctx, s); err != nil { // each attempt would write all pieces before that value again
-		return false, c.e.explain(err)
+		return false, explain(err)
 	}
 
 	s.mu.Lock()
@@ -132,7 +132,7 @@ func (c *cleaner) rewrite(ctx context.Context, s *shard, force bool, pace func(c
 	defer s.mu.Unlock()
 	if err != nil {
 		s.Items().AbandonClean()
-		return false, c.e.explain(err)
+		return false, explain(err)
 	}
 	return s.needs.Oldest() != before, nil
 }

@@ -18,7 +18,6 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/shared/aside"
-	"github.com/pacelinehq/paceline/internal/shared/optional"
 	"github.com/pacelinehq/paceline/sharding/internal/logged"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
@@ -188,51 +187,6 @@ func openEngine(cfg Config, disk Log, progress *atomic.Uint64) (*engine, error) 
 	return e, nil
 }
 
-// replayLog passes each record of a log to take.
-func replayLog(disk Log, take func(at uint64, record []byte) error) error {
-	if log, is := disk.(optional.ReplayedLog); is {
-		return log.Replay(take)
-	}
-
-	first, last := disk.Bounds()
-	for at := first; at <= last && last > 0; at++ {
-		record, err := disk.Read(at)
-		if err != nil {
-			return fmt.Errorf("reading record %d of the store: %w", at, err)
-		}
-		if err := take(at, record); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (e *engine) replay(record []byte, at uint64) error {
-	switch {
-	case len(record) > 0 && record[0] == recordOpened:
-		// A record of an earlier release has neither field, and its log may have deleted values.
-		e.self.Keeps, e.self.Unerased = 0, e.cluster.Now().UnixMilli()
-		return json.Unmarshal(record[1:], &e.self)
-	case len(record) > 0 && record[0] == recordChanges:
-		return replica.ReadNotes(record[1:], func(id replica.ID, c replica.Change) error {
-			s := e.make(id)
-			s.lastNote = notePosition{at, len(record)}
-			if parts := c.Parts(id); parts != nil {
-				e.divide(s, parts, func(to []*replica.Replica) { s.ReplaySplit(c, to) })
-			} else if s.Replay(c) {
-				s.needs = s.needs.After(c, at)
-				s.ForgetReplayed()
-			}
-			return nil
-		})
-	case len(record) > 0 && record[0] == recordMulti:
-		return e.replayMulti(record[1:], at)
-	case len(record) > 0 && record[0] == recordLayout:
-		return errors.Join(e.layouts.replay(record[1:]), e.lineage.replay(record[1:]))
-	}
-	return errors.New("unknown record type")
-}
-
 // make returns a shard, and makes one that is not there.
 func (e *engine) make(id replica.ID) *shard {
 	e.mu.Lock()
@@ -380,46 +334,6 @@ func (e *engine) spread(s *shard) {
 		}
 	}
 	e.tender.activate(s)
-}
-
-// linkKind is one of the ways to a node. Each has calls of its own, so that none delays another.
-type linkKind int
-
-const (
-	// urgentLink is for new entries, and for the copies that writes wait for.
-	urgentLink linkKind = iota
-	copyLink
-	// multiLink is for shards to which every replica takes writes.
-	multiLink
-	// diskLink takes over the urgent pieces whose values must be read from the disk.
-	diskLink
-	linkKinds
-)
-
-// link returns the way to a node for new entries, or for copies.
-func (e *engine) link(node string, streams bool) *link {
-	if streams {
-		return e.linkFor(node, urgentLink)
-	}
-	return e.linkFor(node, copyLink)
-}
-
-func (e *engine) linkFor(node string, kind linkKind) *link {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	all, has := e.links[node]
-	if !has {
-		all = [linkKinds]*link{
-			urgentLink: newLink(node, e.exchange), copyLink: newLink(node, e.copyBulk),
-			multiLink: newLink(node, e.exchangeMulti), diskLink: newLink(node, e.exchange),
-		}
-		all[urgentLink].overflow = all[diskLink]
-		e.links[node] = all
-		for _, l := range all {
-			e.wg.Go(func() { l.run(e.ctx) })
-		}
-	}
-	return all[kind]
 }
 
 func (e *engine) storeOn(node string) uint64 {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"iter"
 
@@ -31,7 +32,7 @@ func (f frozenTable) load(ctx context.Context, items ...item) ([]*Entry, error) 
 // load returns items of a shard as entries. Its caller has no lock.
 func (e *engine) load(ctx context.Context, shard logged.Shard, items []item) ([]*Entry, error) {
 	if err := e.values.Load(ctx, shard, items); err != nil {
-		return nil, e.explain(err)
+		return nil, explain(err)
 	}
 
 	list := make([]*Entry, len(items))
@@ -65,8 +66,6 @@ func (f frozenTable) save(ctx context.Context, origin aside.Origin) error {
 		})
 	}
 
-	if err := f.e.setAside(origin, all); unread == nil {
-		return err
-	}
-	return unread
+	err := f.e.setAside(origin, all)
+	return cmp.Or(unread, err)
 }

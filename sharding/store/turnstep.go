@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"errors"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
@@ -41,7 +42,7 @@ func (d durableKeys) Apply(ctx context.Context, step *turns.Step) (turns.Pending
 	p := &pendingStep{e: e, shard: s, request: request{op: opStep, keyspace: data.ID, id: s.id, key: name, step: step}}
 	p.begun.request = &p.request
 	e.withValues(ctx, &p.begun, func() { durableServer{e}.try(ctx, s, &p.begun) })
-	if fsm.KindOf(p.begun.err) == fsm.Internal && !p.begun.tx.isStarted() { // a value is lost, and a repeat would not find it either
+	if errors.Is(p.begun.err, errLostValue) { // a repeat would not find it either
 		return nil, p.begun.err
 	}
 	if !p.begun.tx.isStarted() {

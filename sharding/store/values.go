@@ -59,7 +59,7 @@ func (e *engine) withValues(ctx context.Context, b *begun, run func()) {
 	for run(); !r.loads.IsComplete(); run() {
 		*b = begun{request: r}
 		if err := r.loads.Load(ctx); err != nil {
-			b.reply = reply{err: e.explain(err)}
+			b.reply = reply{err: explain(err)}
 			return
 		}
 	}

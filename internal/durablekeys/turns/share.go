@@ -112,7 +112,8 @@ func (t *turn) measureReceipts(ctx context.Context) (total durablekeys.Size, _ e
 		})
 
 		total.Add(size)
-		if from = next; err != nil || from == "" {
+		from = next
+		if err != nil || from == "" {
 			return total, err
 		}
 	}

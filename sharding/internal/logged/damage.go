@@ -27,8 +27,9 @@ type BadValue struct {
 	at time.Time
 }
 
+// Error does not name the entry, because no log may have a key.
 func (b *BadValue) Error() string {
-	return fmt.Sprintf("entry %q cannot be read from the disk (%v), and no other replica has returned it", b.Item.Key, b.Cause)
+	return fmt.Sprintf("a value cannot be read from the disk (%v), and no other replica has returned it", b.Cause)
 }
 
 // IsLost reports whether an error is a [*BadValue].

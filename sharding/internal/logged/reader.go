@@ -105,7 +105,8 @@ func (r *Reader) loadAll(ctx context.Context, shard Shard, items []Item) []resul
 		if !isRead {
 			text, isRead = r.readCached(items[n].Value.spot)
 		}
-		if results[n].text = text; !isRead {
+		results[n].text = text
+		if !isRead {
 			uncached = append(uncached, n)
 		}
 	}

@@ -1,0 +1,55 @@
+package store
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/pacelinehq/paceline/internal/shared/optional"
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
+// replayLog passes each record of a log to take.
+func replayLog(disk Log, take func(at uint64, record []byte) error) error {
+	if log, is := disk.(optional.ReplayedLog); is {
+		return log.Replay(take)
+	}
+
+	first, last := disk.Bounds()
+	for at := first; at <= last && last > 0; at++ {
+		record, err := disk.Read(at)
+		if err != nil {
+			return fmt.Errorf("reading record %d of the store: %w", at, err)
+		}
+		if err := take(at, record); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (e *engine) replay(record []byte, at uint64) error {
+	switch {
+	case len(record) > 0 && record[0] == recordOpened:
+		// A record of an earlier release has neither field, and its log may have deleted values.
+		e.self.Keeps, e.self.Unerased = 0, e.cluster.Now().UnixMilli()
+		return json.Unmarshal(record[1:], &e.self)
+	case len(record) > 0 && record[0] == recordChanges:
+		return replica.ReadNotes(record[1:], func(id replica.ID, c replica.Change) error {
+			s := e.make(id)
+			s.lastNote = notePosition{at, len(record)}
+			if parts := c.Parts(id); parts != nil {
+				e.divide(s, parts, func(to []*replica.Replica) { s.ReplaySplit(c, to) })
+			} else if s.Replay(c) {
+				s.needs = s.needs.After(c, at)
+				s.ForgetReplayed()
+			}
+			return nil
+		})
+	case len(record) > 0 && record[0] == recordMulti:
+		return e.replayMulti(record[1:], at)
+	case len(record) > 0 && record[0] == recordLayout:
+		return errors.Join(e.layouts.replay(record[1:]), e.lineage.replay(record[1:]))
+	}
+	return errors.New("unknown record type")
+}
