@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -160,6 +161,12 @@ func keyOf(bad *logged.BadValue) string {
 // errLostValue names neither the key nor the node, because it reaches logs and the clients of services.
 var errLostValue = fsm.Errorf(fsm.Unavailable, "", "", "stored data cannot be read from a disk, and no other replica has returned it").
 	WithHint("`paceline status` names its key, and says how to repair it")
+
+// isLostValue also recognizes the error in the response of another node.
+func isLostValue(err error) bool {
+	refusal, isRefusal := errors.AsType[*fsm.Error](err)
+	return isRefusal && refusal.Message == errLostValue.Message
+}
 
 // explain returns the error of a read for a client.
 func explain(err error) error {

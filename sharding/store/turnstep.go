@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"errors"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
@@ -42,7 +41,7 @@ func (d durableKeys) Apply(ctx context.Context, step *turns.Step) (turns.Pending
 	p := &pendingStep{e: e, shard: s, request: request{op: opStep, keyspace: data.ID, id: s.id, key: name, step: step}}
 	p.begun.request = &p.request
 	e.withValues(ctx, &p.begun, func() { durableServer{e}.try(ctx, s, &p.begun) })
-	if errors.Is(p.begun.err, errLostValue) { // a repeat would not find it either
+	if isLostValue(p.begun.err) { // a repeat would not find it either
 		return nil, p.begun.err
 	}
 	if !p.begun.tx.isStarted() {
