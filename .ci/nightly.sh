@@ -9,7 +9,7 @@ readonly COMPOSE_TESTS=Compose TOUR=ComposeTour CROWDS=Crowds TRANSFERS=Transfer
 readonly DEMOS='Demo|PoolDemo|PortableDemo|ReadmeSession' RESTARTS=RestartsTellTheTruth
 readonly PATRONI=ReplicatedPostgres SENTINEL=ReplicatedRedis GALERA=ReplicatedGalera COMPOSE_FILES=ComposeFiles SHOP=Shop
 readonly STATE_IN_PROXY='OneVisitorsErrors|PlannedMoves'
-readonly STEADY_SHARDS=SteadyShards ALARMS=Alarms CHECKOUT=Checkout LISTENERS=Listeners
+readonly STEADY_SHARDS=SteadyShards ALARMS=Alarms CHECKOUT=Checkout LISTENERS=Listeners ON_DISK=OnDiskOutgrowsMemory
 readonly ROLLOUTS='RandomRollouts|RandomWatches' FLEETS=FullFleets
 
 # nightly_parts is the table of the parts. It calls its argument for each row with:
@@ -52,6 +52,7 @@ nightly_parts() {
   $row alarms 1 e2e 'the limits of alarms, and deploys that break only alarms or only clients' part e2e "$ALARMS"
   $row checkout 1 e2e-all "tasks, late responses and other groups' messages: 5,000 orders under all faults, and examples/checkout" part e2e "$CHECKOUT"
   $row listeners 1 e2e-all "200 WebSockets and event streams under all faults, the chat starters, and a task's progress" part e2e "$LISTENERS"
+  $row on-disk 1 e2e '2.5 GiB of durable keys on nodes of 256 MiB: a kill, a join, a reshard, an export and a restore' part e2e "$ON_DISK"
   $row transfers 1 e2e '201 transfers of leadership' part e2e "$TRANSFERS"
   $row upgrades 1 e2e 'upgrades from every release and in place, the examples of 0.6.0 and 0.7.0, and planted changes of public names' all_upgrades
   $row measure 2 e2e 'failovers, backups and starved nodes; in the second slice, bad deploys' measure_slice
@@ -145,7 +146,7 @@ other_platforms() {
 # The tests without a part of their own are divided by the start of their names into slices of similar length.
 other_e2e() {
   local slices=('[A-F]' '[G-Q]' R 'S[a-h]' 'S[^a-h]|[^A-S]')
-  part e2e "${slices[SLICE - 1]}" "$RESTARTS|$HEALTH|$DEMOS|$COMPOSE_TESTS|$CROWDS|$STATE_IN_PROXY|$STEADY_SHARDS|$ALARMS|$CHECKOUT|$LISTENERS|$TRANSFERS|$UPGRADES|$MEASURE|$BAD_DEPLOYS|$SOAK|$EVENTS|$SYSTEMS"
+  part e2e "${slices[SLICE - 1]}" "$RESTARTS|$HEALTH|$DEMOS|$COMPOSE_TESTS|$CROWDS|$STATE_IN_PROXY|$STEADY_SHARDS|$ALARMS|$CHECKOUT|$LISTENERS|$ON_DISK|$TRANSFERS|$UPGRADES|$MEASURE|$BAD_DEPLOYS|$SOAK|$EVENTS|$SYSTEMS"
 }
 
 all_upgrades() {

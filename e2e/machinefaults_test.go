@@ -4,7 +4,6 @@ package e2e_test
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 func runTool(t testing.TB, argv ...string) string {
@@ -124,21 +124,26 @@ func TestNodeReturnsWithItsDisk(t *testing.T) {
 }
 
 // limitMemory makes a node start in a cgroup with a limit and without swap.
-func (n *node) limitMemory(mib int) {
-	t := n.f.t
-	t.Helper()
-	dir := filepath.Join("/sys/fs/cgroup/memory", filepath.Base(n.f.dir))
-	if err := os.Mkdir(dir, 0o755); err != nil {
-		t.Skipf("needs the memory controller of cgroup v1: %v", err)
-	}
-	t.Cleanup(func() {
-		n.f.shutDown()
-		eventually(t, exitDeadline, "an empty cgroup", func() error { return exec.Command("find", dir, "-depth", "-type", "d", "-delete").Run() })
-	})
+func (n *node) limitMemory(mib int) *harness.MemoryLimit {
+	n.f.t.Helper()
+	limit := n.f.memoryLimit(n.name, mib)
+	n.under = limit.Command()
+	return limit
+}
 
-	must(t, os.WriteFile(filepath.Join(dir, "memory.limit_in_bytes"), fmt.Append(nil, mib<<20), 0))
-	must(t, os.WriteFile(filepath.Join(dir, "memory.swappiness"), []byte("0"), 0))
-	n.under = []string{"sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, dir}
+// memoryLimit creates a cgroup that lasts as long as the test.
+func (f *fleet) memoryLimit(name string, mib int) *harness.MemoryLimit {
+	f.t.Helper()
+	limit, err := harness.NewMemoryLimit(filepath.Base(f.dir)+"-"+name, mib)
+	if err != nil {
+		f.t.Skip(err)
+	}
+
+	f.t.Cleanup(func() {
+		f.shutDown()
+		must(f.t, limit.Remove())
+	})
+	return limit
 }
 
 // forkingHog wants 480 MiB in processes that are each smaller than an agent.
