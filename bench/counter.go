@@ -77,6 +77,9 @@ func openCounterService(args []string) (http.Handler, error) {
 	if len(args) == 1 && args[0] == storeTasks {
 		return serveTurns(replyWithTasks), nil
 	}
+	if len(args) == 1 && args[0] == storeLarge {
+		return serveTurns(replyWithLargeValue), nil
+	}
 	if len(args) == 1 && args[0] == storeListeners {
 		return serveTurns(replyInChat), nil
 	}

@@ -50,6 +50,7 @@ func durableSections() []durableSection {
 		{"checkout", measureCheckout},
 		{"listeners", measureListeners},
 		{"million", measureMillion},
+		{"disk", measureDisk},
 	}
 }
 
@@ -120,12 +121,13 @@ func parseDurable(args []string) (*durableOptions, error) {
 	f.StringVar(&o.haproxy, "haproxy", "haproxy", "the haproxy binary")
 	f.StringVar(&o.redis, "redis", "redis-server", "the redis-server binary")
 	systems := f.String("systems", strings.Join(stacks, ","), "the stacks; paceline has the storage protocol, redis-strict has receipts, three disks and TLS, only the section writes runs all, and listeners runs turns and redis")
-	parts := f.String("run", strings.Join(names, ","), "which sections to run")
+	usual := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == "disk" })
+	parts := f.String("run", strings.Join(usual, ","), "which sections to run; there is also disk, which needs root, half an hour and 35 GB")
 	ofListeners := f.String("listeners", strings.Join(partNames, ","), "which parts of the section listeners to run")
 	f.IntVar(&o.reps, "reps", 5, "how often each load of writes or posts is measured")
 	f.IntVar(&o.posts, "posts", 60, "the posts of one such pass, at 10 a second")
 	f.IntVar(&o.trials, "trials", 2, "how often each fault hits a follower of Raft, and its leader; the section listeners makes half as many trials")
-	f.IntVar(&o.keys, "keys", 1_000_000, "the keys of the section million, which compares them with a tenth")
+	f.IntVar(&o.keys, "keys", 1_000_000, "the keys of the section disk, and of the section million, which compares them with a tenth")
 	f.DurationVar(&o.window, "dur", 1500*time.Millisecond, "how long each load of writes is measured")
 	f.DurationVar(&o.warm, "warm", 200*time.Millisecond, "how long it runs before that")
 	f.StringVar(&o.dir, "dir", os.TempDir(), "where the stores keep their data; a real disk, or fsync costs nothing")

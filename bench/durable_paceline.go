@@ -60,6 +60,8 @@ func startCounterCluster(ctx context.Context, system *paceline, self, dir string
 	switch {
 	case system.hasListeners:
 		c.name, store = stackTurns, storeListeners
+	case system.hasLargeValues:
+		c.name, store = stackTurns, storeLarge
 	case system.hasTasks:
 		c.name, store = stackTurns, storeTasks
 	case system.hasTurns:
@@ -98,7 +100,7 @@ func (c *counterCluster) deploy(ctx context.Context, self, store string) error {
 		"driver": "process", "command": self, "args": []string{"counter", store},
 		"healthCheck": map[string]any{"type": "http", "path": "/healthz", "interval": "1s", "fall": 10},
 	}
-	if store == stackTurns { // older releases refuse the field
+	if store == stackTurns || store == storeLarge { // older releases refuse the field
 		template["turns"] = true
 	}
 	if store == storeListeners {

@@ -117,11 +117,15 @@ func (s *stack) cpu() (time.Duration, error) {
 
 // await repeats a check until it passes.
 func await(ctx context.Context, what string, check func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, churnDeadline)
+	return awaitWithin(ctx, churnDeadline, quickPoll, what, check)
+}
+
+func awaitWithin(ctx context.Context, deadline, every time.Duration, what string, check func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, deadline)
 	defer cancel()
 
 	var last error
-	err := poll(ctx, quickPoll, func() bool {
+	err := poll(ctx, every, func() bool {
 		last = check()
 		return last == nil
 	})

@@ -99,6 +99,21 @@ func TestCounterWithTurns(t *testing.T) {
 	}
 }
 
+func TestCounterWithLargeValues(t *testing.T) {
+	turn := largeTurn{Key: "c1", Method: http.MethodPost, Values: largeValues{4, largeValue("c1", 4)}}
+	got := replyWithLargeValue(t.Context(), turn)
+	if got.Body != 5 || len(got.Values.Data) != largeValueBytes || got.Values.Data == turn.Values.Data {
+		t.Errorf("got a count of %d and a value of %d bytes, want 5 and a new value", got.Body, len(got.Values.Data))
+	}
+
+	for name, data := range map[string]string{"empty": "", "older": largeValue("c1", 3), "another key's": largeValue("c2", 4)} {
+		turn.Values.Data = data
+		if got := replyWithLargeValue(t.Context(), turn); got.Status != http.StatusConflict {
+			t.Errorf("%s value: got status %d", name, got.Status)
+		}
+	}
+}
+
 func TestCounterWithTasks(t *testing.T) {
 	for turn, want := range map[string]string{
 		`{"kind":"request","key":"c1","method":"POST","body":null,"values":{"count":4}}`: `{"values":{"count":5},"body":5}`,

@@ -96,6 +96,24 @@ const (
 	alarmLead     = 3 * time.Second // from setting the first of them to its time
 )
 
+// Bounds of the section on durable keys that outgrow memory.
+const (
+	diskNodeMiB     = 512
+	largeValueBytes = 5 << 10
+
+	importBatch    = 190 // keys, which stay below the 1 MiB of a request
+	importClients  = 6
+	importPatience = 6 * time.Minute  // of one batch; longer than its receipts last
+	bulkDeadline   = 30 * time.Minute // of whatever reads all the data
+
+	warmRounds     = 2 // of as many turns as there are keys, until the cleaner works
+	measuredRounds = 4
+	diskPasses     = 6 // of each load whose CPU time is compared
+
+	upkeepTurnRate = 200              // a second
+	calmTurns      = 15 * time.Second // before a backup or an erasure
+)
+
 // Bounds of the comparison of listeners.
 const (
 	openingClients = 16 // connect at the same time

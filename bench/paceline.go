@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/valyala/fasthttp"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // The names of the systems.
@@ -35,6 +37,10 @@ type paceline struct {
 	hasTasks bool
 	// hasListeners runs the chat with turns instead of a counter.
 	hasListeners bool
+	// hasLargeValues runs the counter with turns whose keys also have a large value.
+	hasLargeValues bool
+	// limits has each node's cgroup; nil for none.
+	limits []*harness.MemoryLimit
 	// certs makes each node's proxy end TLS; nil for plain HTTP.
 	certs *certificates
 }
@@ -74,6 +80,10 @@ func (p *paceline) procs(dir string) ([]*proc, []string, error) {
 		}
 		if p.hasKeysPort {
 			procs[i].args = append(procs[i].args, "--keys-port", fmt.Sprint(ports[portsOfNode*i+5]))
+		}
+		if p.limits != nil {
+			argv := append(p.limits[i].Command(p.path), procs[i].args...)
+			procs[i].binary, procs[i].args = argv[0], argv[1:]
 		}
 	}
 	return procs, endpoints, nil

@@ -82,6 +82,20 @@ func statusMiB(pid int, field string) (float64, error) {
 	return 0, fmt.Errorf("no %s in the status of process %d", field, pid)
 }
 
+// writtenBytes is how much the process has made the kernel write to disks.
+func (p *proc) writtenBytes() (float64, error) {
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", p.Pid()))
+	if err != nil {
+		return 0, err
+	}
+	for line := range strings.Lines(string(text)) {
+		if rest, ok := strings.CutPrefix(line, "write_bytes:"); ok {
+			return strconv.ParseFloat(strings.TrimSpace(rest), 64)
+		}
+	}
+	return 0, fmt.Errorf("the kernel does not count the writes of process %d", p.Pid())
+}
+
 // killInstancesBelow kills the instances of the nodes with their data below dir. A node that stops leaves its
 // instances running, and here nobody comes back for them.
 func killInstancesBelow(dir string) {

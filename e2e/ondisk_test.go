@@ -63,6 +63,7 @@ func TestOnDiskOutgrowsMemory(t *testing.T) {
 	})
 	step("a fourth node", func() {
 		n := f.add("n4", "a")
+		n.flags = []string{"--internal-addr", n.ip}
 		f.limits = append(f.limits, n.limitMemory(nodeMiB))
 		n.start()
 		f.awaitShards(dataShards)

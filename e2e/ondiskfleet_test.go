@@ -35,7 +35,11 @@ type valueFleet struct {
 // newValueFleet starts no node.
 func newValueFleet(t *testing.T, ledger *valueLedger, flags ...string) *valueFleet {
 	tier.RequireProgram(t, python)
-	return &valueFleet{fleet: newFleet(t, 3, append(flags, "--allow-artifacts", "--profile", "wan")...), ledger: ledger}
+	f := &valueFleet{fleet: newFleet(t, 3, append(flags, "--allow-artifacts", "--profile", "wan")...), ledger: ledger}
+	for _, n := range f.nodes {
+		n.flags = []string{"--internal-addr", n.ip}
+	}
+	return f
 }
 
 // limitAll gives each node, and the command line, so much memory.
