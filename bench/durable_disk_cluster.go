@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	mathrand "math/rand/v2"
 	"net/http"
 	"os/exec"
@@ -133,7 +134,8 @@ func (c *diskCluster) run(ctx context.Context, args ...string) error {
 
 	var errs bytes.Buffer
 	cmd := exec.CommandContext(ctx, c.cluster.binary(), append(args, "--endpoint", c.cluster.endpoints[c.api])...)
-	cmd.Dir, cmd.Env, cmd.Stderr = c.cluster.dir, harness.Environment(), &errs
+	cmd.Dir, cmd.Env = c.cluster.dir, harness.Environment()
+	cmd.Stdout, cmd.Stderr = io.Discard, &errs
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("paceline %v: %w: %s", args, err, &errs)
 	}
