@@ -37,6 +37,13 @@ type Disk struct {
 
 	identity []byte
 	records  records // of the node's part of the data
+	// keepsEveryValue has the store leave all values in its records, and padding is added to their size.
+	keepsEveryValue bool
+	padding         int64
+	// readLatency and failsReads affect the reads of records.
+	readLatency time.Duration
+	failsReads  bool
+	counts      ValueStats
 	// losesRecords plants a bug: a crash takes the newest of them.
 	losesRecords bool
 	// failure is the error of every write; nil while the disk works.

@@ -2,7 +2,6 @@ package sim
 
 import (
 	"maps"
-	"slices"
 
 	"github.com/hashicorp/raft"
 )
@@ -36,8 +35,7 @@ func (d *Disk) Image() DiskImage {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	image := DiskImage{stable: d.stable.clone(), identity: d.identity, records: d.records}
-	image.records.list = slices.Clone(d.records.list)
+	image := DiskImage{stable: d.stable.clone(), identity: d.identity, records: d.records.clone()}
 
 	first, _ := d.logs.FirstIndex() // a store in memory has no errors
 	last, _ := d.logs.LastIndex()
@@ -77,6 +75,5 @@ func (d *Disk) RevertStore(image DiskImage) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	d.records = image.records
-	d.records.list = slices.Clone(image.records.list)
+	d.records = image.records.clone()
 }

@@ -89,6 +89,8 @@ func (i *injection) inject() {
 		i.degradeNetwork()
 	case SlowDisk, StallDisk, FullDisk, Freeze:
 		i.degradeDisk()
+	case SlowReads, FailingReads, FlippedBits:
+		i.degradeReads()
 	case FailLaunches:
 		i.failLaunches()
 	case AddNode, RemoveNode:

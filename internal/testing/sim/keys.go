@@ -255,7 +255,7 @@ func (b buggyKeys) Put(ctx context.Context, keyspace, key string, value []byte, 
 
 // notConvergedShards reports shards that are not where they should be.
 func (w *World) notConvergedShards(s *fsm.State, say func(string, ...any)) {
-	for n, row := range slices.Concat(s.ReplicasOf(keyspace), s.ReplicasOf(multiKeyspace), s.ReplicasOf(durableData)) {
+	for n, row := range slices.Concat(s.ReplicasOf(keyspace), s.ReplicasOf(multiKeyspace), s.ReplicasOf(durableData), s.ReplicasOf(valueKeyspace)) {
 		var nodes []string
 		for _, store := range row.InSync {
 			nodes = append(nodes, s.NodeWith(store))

@@ -87,6 +87,7 @@ func (w *World) addMachineWith(prepare func(*machine)) *machine {
 	m.driver = fake.New(driverName, fake.Hooks{Start: m.recordLaunch, Check: w.checkHealth, IgnoresStop: w.volumes.stopsSlowly})
 	m.disk.Observe(func(l *raft.Log) { w.checker.journal.add(m.name, l) })
 	m.disk.Plant(w.opt.Bug)
+	w.chooseValuesOnDisk(m.disk)
 
 	prepare(m)
 	w.machines = append(w.machines, m)
@@ -164,6 +165,9 @@ func (m *machine) start(ctx context.Context) {
 		Network: m.w.net.Host(ip), Storage: m.disk, OpenStore: m.disk.OpenStore, Drivers: []driver.Driver{&crashableDriver{Driver: m.driver, m: m, epoch: epoch}},
 		AuditDir: filepath.Join(m.w.dir, m.name), NoAPI: true, Clock: m.clock, Timing: timing, Wrap: m.wrap, WrapStore: m.wrapStore, Keys: m.secrets,
 		ProbeDisk: m.disk.Probe, VolumeDir: m.volumeDir(), LostLogDir: filepath.Join(m.w.dir, m.name+".lost"), Witness: m, Activity: m.activity,
+	}
+	if m.w.badDisks != nil {
+		m.w.badDisks.customize(m, &env)
 	}
 	if m.w.customize != nil {
 		m.w.customize(m, &cfg, &env)

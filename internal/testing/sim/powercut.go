@@ -216,10 +216,7 @@ func (d *Disk) damageRecords(damage Damage, snapshot int, rng *rand.Rand) (lost 
 	}
 
 	lost = len(r.list) - keep
-	for _, record := range r.list[keep:] {
-		r.bytes -= int64(len(record))
-	}
-	r.list = r.list[:keep]
+	r.truncate(keep)
 	return lost
 }
 

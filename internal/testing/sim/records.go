@@ -2,6 +2,8 @@ package sim
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"syscall"
 
 	"github.com/pacelinehq/paceline/sharding/store"
@@ -12,6 +14,32 @@ type records struct {
 	dropped uint64 // how many were there before those in the list
 	list    [][]byte
 	bytes   int64
+	// flipped has the offset of a bad byte, by the number of its record.
+	flipped map[uint64]int
+}
+
+func (r records) clone() records {
+	r.list, r.flipped = slices.Clone(r.list), maps.Clone(r.flipped)
+	return r
+}
+
+func (r *records) get(at uint64) ([]byte, error) {
+	if at <= r.dropped || at > r.dropped+uint64(len(r.list)) {
+		return nil, fmt.Errorf("there is no record %d", at)
+	}
+	return r.list[at-r.dropped-1], nil
+}
+
+// truncate keeps the oldest records. A log without any begins anew.
+func (r *records) truncate(keep int) {
+	for _, record := range r.list[keep:] {
+		r.bytes -= int64(len(record))
+	}
+	r.list = r.list[:keep]
+	maps.DeleteFunc(r.flipped, func(at uint64, _ int) bool { return at > r.dropped+uint64(keep) })
+	if keep == 0 {
+		*r = records{}
+	}
 }
 
 // lostRecords is how many of the newest records a crash takes from a disk that loses them.
@@ -24,8 +52,7 @@ func (r *records) lose() {
 		if last < 0 || r.list[last][0] == 'o' {
 			return
 		}
-		r.bytes -= int64(len(r.list[last]))
-		r.list = r.list[:last]
+		r.truncate(last)
 	}
 }
 
@@ -45,6 +72,7 @@ func (p processRecords) Append(list [][]byte) error {
 	_ = p.write(func() error {
 		if p.disk.full {
 			err = syscall.ENOSPC
+			p.disk.counts.RefusedAppends++
 			return nil
 		}
 
@@ -70,15 +98,18 @@ func (p processRecords) Bounds() (first, last uint64) {
 	return r.dropped + 1, r.dropped + uint64(len(r.list))
 }
 
-// Read implements [store.Log].
+// Read implements [store.Log]. Like the real log, it checks the whole record.
 func (p processRecords) Read(at uint64) ([]byte, error) {
 	p.disk.mu.Lock()
 	defer p.disk.mu.Unlock()
-	r := &p.disk.records
-	if at <= r.dropped || at > r.dropped+uint64(len(r.list)) {
-		return nil, fmt.Errorf("there is no record %d", at)
+
+	if p.disk.failsReads {
+		return nil, errUnreadable
 	}
-	return r.list[at-r.dropped-1], nil
+	if _, isFlipped := p.disk.records.flipped[at]; isFlipped {
+		return nil, errFlipped
+	}
+	return p.disk.records.get(at)
 }
 
 // DropBefore implements [store.Log].
@@ -88,6 +119,8 @@ func (p processRecords) DropBefore(at uint64) error {
 		for ; r.dropped+1 < at && len(r.list) > 1; r.dropped++ {
 			r.bytes -= int64(len(r.list[0]))
 			r.list = r.list[1:]
+			delete(r.flipped, r.dropped+1)
+			p.disk.counts.DroppedRecords++
 		}
 		return nil
 	})
@@ -97,7 +130,7 @@ func (p processRecords) DropBefore(at uint64) error {
 func (p processRecords) Size() int64 {
 	p.disk.mu.Lock()
 	defer p.disk.mu.Unlock()
-	return p.disk.records.bytes
+	return p.disk.records.bytes + p.disk.padding
 }
 
 // Close implements [store.Log].

@@ -48,6 +48,8 @@ type Stats struct {
 	Turns TurnStats
 	// Reverts counts what a reverted disk has undone.
 	Reverts RevertStats
+	// Values counts what has happened to the values in the stores' logs.
+	Values ValueStats
 	// Pools counts what has happened to the machines of a node pool.
 	Pools PoolStats
 	// Named counts, by kind, how often a node had to name a trouble, and Cleared how often one had to report no problem.
@@ -76,6 +78,7 @@ func (s *Stats) Add(o Stats) {
 	s.Sets.add(o.Sets)
 	s.Durable.add(o.Durable)
 	s.Turns.add(o.Turns)
+	s.Values.add(o.Values)
 	s.Pools.add(o.Pools)
 	s.Transactions.add(o.Transactions)
 	s.Cleared += o.Cleared
@@ -145,6 +148,7 @@ func (w *World) report(schedule []Fault) *Report {
 	for _, m := range w.machines {
 		s.Snapshots += m.disk.snapshots.taken()
 		s.Starts += m.starts
+		s.Values.add(m.disk.valueStats())
 	}
 	for _, o := range r.ops {
 		s.Ops++

@@ -26,6 +26,8 @@ type Revert struct {
 	KeepsDisks bool
 	// IsMultiWriter uses a multi-writer keyspace, whose replicas must lose nothing. It needs IsLate.
 	IsMultiWriter bool
+	// EveryValue is as in [Options].
+	EveryValue bool
 	// Omit leaves checks out of the nodes.
 	Omit safeguard.Set
 	// Verbose is as in [Options].
@@ -59,7 +61,7 @@ type revertRun struct {
 
 // Run simulates the cluster and returns the outcome, like [Run].
 func (o Revert) Run() *Report {
-	w := newWorld(Options{Seed: o.Seed, Nodes: 3, Clients: NoClients, Faults: []FaultKind{}, Verbose: o.Verbose}.withDefaults())
+	w := newWorld(Options{Seed: o.Seed, Nodes: 3, Clients: NoClients, Faults: []FaultKind{}, EveryValue: o.EveryValue, Verbose: o.Verbose}.withDefaults())
 	defer os.RemoveAll(w.dir) //nolint:errcheck // it is a temporary one
 	w.customize = func(m *machine, _ *config.Config, env *node.Environment) {
 		env.SetAsideDir, env.Omit = m.setAsideDir(), o.Omit

@@ -84,6 +84,11 @@ type Options struct {
 	PowerCut Damage
 	// MultiDisk is like PowerCut, for a multi-writer keyspace on three nodes, of which another one is away for a time.
 	MultiDisk Damage
+	// EveryValue has the stores leave every value in their logs. Without it, half of the seeds do that.
+	EveryValue bool
+	// BadDisks adds a keyspace with large values, and ends the load with a power cut that does this to the store of one machine.
+	// It implies EveryValue, is needed for [ValueFaults], and does not go with Keyspace, whose multi-writer keys may be on one disk.
+	BadDisks Damage
 	// Bug is the planted bug, to prove that the checks find it.
 	Bug Bug
 	// Verbose is called with each line of the run's log, if it is not nil.
@@ -127,6 +132,7 @@ type World struct {
 	service        *durableService // nil without [Options.Durable] and [Options.Turns]
 	durable        *durableLoad    // nil without the first
 	turns          *turnLoad       // nil without the second
+	badDisks       *badDisks       // nil without [Options.BadDisks]
 	history        *history
 	netFaults      *netFaults
 	stats          Stats
@@ -172,6 +178,9 @@ func Run(o Options) *Report {
 			wg.Go(func() { w.leakMemory(ctx) })
 		}
 		w.runLoad(ctx, schedule)
+		if o.BadDisks != "" {
+			w.badDisks.cutPower(ctx)
+		}
 		if o.Failover.Kind != "" {
 			w.durable.measureFailover(ctx)
 		}
@@ -198,6 +207,9 @@ func Run(o Options) *Report {
 		}
 		if hasConverged && o.Turns {
 			w.turns.finish(ctx)
+		}
+		if hasConverged && o.BadDisks != "" {
+			w.badDisks.finish(ctx)
 		}
 		if hasConverged && o.Outage != "" {
 			w.checkStatusClears(ctx, healedAt)
@@ -230,6 +242,9 @@ func newWorld(o Options) *World {
 	case o.Turns:
 		w.service = &durableService{w: w}
 		w.turns = newTurnLoad(w)
+	}
+	if o.BadDisks != "" {
+		w.badDisks = newBadDisks(w)
 	}
 	var err error
 	if w.dir, err = os.MkdirTemp("", "paceline-sim-"); err != nil {
@@ -295,6 +310,12 @@ func (w *World) startCluster(ctx context.Context) bool {
 			return false
 		}
 	}
+	if w.badDisks != nil {
+		if err := w.badDisks.ledger.create(ctx); err != nil {
+			w.violate("liveness", "the large values could not be written: %v", err)
+			return false
+		}
+	}
 	w.netFaults.apply()
 	return true
 }
@@ -342,6 +363,9 @@ func (w *World) runLoad(ctx context.Context, schedule []Fault) {
 	}
 	if w.opt.Turns {
 		wg.Go(func() { w.turns.run(load) })
+	}
+	if w.badDisks != nil {
+		wg.Go(func() { w.badDisks.ledger.run(load, 7500) })
 	}
 	wg.Go(func() { w.pushMetrics(load) })
 	wg.Go(func() { w.injectFaults(load, schedule) })
