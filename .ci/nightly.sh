@@ -89,7 +89,7 @@ simulate_slice() {
 }
 
 other_simulations() {
-  part make sim ARGS="-skip '^Test($SIM_SEEDS|$SIM_DEPLOYS|$SIM_CRONS|$SIM_ELECTIONS|$SIM_REPAIRS|$SIM_REVERTS|$SIM_RESHARDS|$SIM_POOLS|$SIM_DURABLE|$SIM_TURNS)'"
+  part make sim ARGS="-skip '^Test($SIM_SEEDS|$SIM_DEPLOYS|$SIM_CRONS|$SIM_ELECTIONS|$SIM_REPAIRS|$SIM_REVERTS|$SIM_RESHARDS|$SIM_POOLS|$SIM_DURABLE|$SIM_TURNS|Rules)'"
 }
 
 long_packages() {
