@@ -133,15 +133,59 @@ func TestShardWaitsLongerForOpeningStore(t *testing.T) {
 	})
 }
 
+// slowReplay is a log that waits before it returns a record.
+type slowReplay struct {
+	*storetest.Disk
+	wait func(at uint64)
+}
+
+func (l slowReplay) Read(at uint64) ([]byte, error) {
+	l.wait(at)
+	return l.Disk.Read(at)
+}
+
+func TestShardWaitsWhileAnOpeningStoreMakesProgress(t *testing.T) {
+	const opening = 8 * time.Minute
+	for name, isStuck := range map[string]bool{"progress": false, "stuck": true} {
+		t.Run(name, func(t *testing.T) {
+			afterPowerCut(t, 2, func(t *testing.T, c cut) {
+				disk := c.disks["n2"]
+				first, last := disk.Bounds()
+				wait := func(at uint64) {
+					if !isStuck {
+						pass(opening / time.Duration(last-first+1))
+					} else if at == first+1 {
+						pass(opening)
+					}
+				}
+				disk.OpenLog = func() (store.Log, error) { return slowReplay{disk, wait}, nil }
+				c.Boot("n2", disk)
+				c.start("n1")
+
+				pass(opening - time.Minute)
+				if hasServed := c.store("n1").FaultTotals()[store.FaultUnchecked] > 0; hasServed != isStuck {
+					t.Errorf("after seven minutes, n1 reports %+v", c.store("n1").Faults())
+				}
+				pass(time.Minute + 10*time.Second)
+				c.wantKeys(cutKeys)
+			})
+		})
+	}
+}
+
+func (c cut) writeToAllShards() {
+	for n := range 10 * shards {
+		c.Until("a write", func() bool {
+			return putWithin(c.t, 5*time.Second, c.Nodes()["n1"], "orders", fmt.Sprint("new", n), "v") == nil
+		})
+	}
+}
+
 func TestBetterCopyThatReturnsLateIsSetAside(t *testing.T) {
 	afterPowerCut(t, 2, func(t *testing.T, c cut) {
 		c.start("n1")
 		pass(25 * time.Second)
-		for n := range 10 * shards {
-			c.Until("a write", func() bool {
-				return putWithin(t, 5*time.Second, c.Nodes()["n1"], "orders", fmt.Sprint("new", n), "v") == nil
-			})
-		}
+		c.writeToAllShards()
 		c.wantFaults("n1", store.FaultUnchecked)
 
 		c.start("n2")

@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -39,7 +40,7 @@ func withLotsAt(t *testing.T, level int, disks []*storetest.Disk, test func(*tes
 		defer w.Close()
 
 		for n, disk := range disks {
-			disk.SpareLog = 64 * mib
+			disk.SpareLog = cmp.Or(disk.SpareLog, 64*mib)
 			w.Start(fmt.Sprint("n", n+1), disk)
 		}
 		w.Node(fsm.Node{Name: "worker"})

@@ -539,7 +539,13 @@ func TestFullStoreKeepsDeletionsAndAlarmsGoing(t *testing.T) {
 		disk *storetest.Disk
 		fill func(*bells)
 	}{
-		"memory": {&storetest.Disk{MemoryLimit: mib}, func(*bells) {}},
+		"memory": {&storetest.Disk{MemoryLimit: mib}, func(b *bells) { // names always stay in memory
+			var named []durablekeys.Value
+			for n := range 3000 {
+				named = append(named, durablekeys.Value{Name: fmt.Sprintf("%0500d", n), JSON: []byte("1")})
+			}
+			b.must(b.update("n1", "many", durablekeys.Change{Values: named}))
+		}},
 		"quota": {&storetest.Disk{}, func(b *bells) {
 			k := *b.keyspace(lotsData)
 			k.QuotaMiB = 1

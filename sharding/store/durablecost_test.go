@@ -10,6 +10,7 @@ import (
 // TestAllocationsOfADurableWrite counts those of all three stores. The limits are about a tenth above what it measures.
 // The race detector would add its own.
 func TestAllocationsOfADurableWrite(t *testing.T) {
+	skipWithEveryValue(t)
 	withLots(t, threeDisks(), func(t *testing.T, w lots) {
 		owner, nodes := w.owner("42"), w.replicas("42")
 		changes := []string{"1", "2"}

@@ -45,3 +45,21 @@ func TestRules(t *testing.T) {
 	fsmtest.CheckRules(t, rules, "Durable|Alarm")
 	fsmtest.CheckRules(t, erasureRules, "Eras")
 }
+
+// valueRules are those of ADR 137.
+var valueRules = []fsmtest.Rule{
+	{Name: "a request runs again with the values that it has lacked", File: "values.go", With: "for run(); !r.loads.IsComplete(); run() {", Without: "for run(); false; run() {"},
+	{Name: "a lost value does not pass as empty", File: "../internal/logged/reads.go", With: "r.err = err", Without: "_ = err"},
+	{Name: "a piece has no unread value", File: "../replica/items.go", With: "if !reads.IsComplete() {", Without: "if false {"},
+	{Name: "a page has no unread value", File: "../internal/logged/reader.go", With: "if result.err != nil {", Without: "if false {"},
+	{Name: "a value matches its checksum", File: "../internal/logged/reader.go", With: "if !spot.Matches(*buffer) {", Without: "if false {"},
+	{Name: "a frozen table holds its records", File: "frozentable.go", With: "Holds.Add(items.Oldest())", Without: "Holds.Add(0)"},
+	{Name: "a trim keeps the records of live values", File: "clean.go", With: "keep = min(keep, n)", Without: "keep = min(keep, n+1)"},
+	{Name: "the cleaner pauses for a hold", File: "clean.go", With: "if c.awaitsRelease(ctx) {", Without: "if false {"},
+	{Name: "a hold gives way to a pressed disk", File: "clean.go", With: "held != 0 && !c.e.space.isPressed()", Without: "held != 0"},
+	{Name: "a rewrite skips no piece", File: "../replica/clean.go", With: "if !isComplete {\n", Without: "if !isComplete {\n\t\tc.behind = walked[len(walked)-1].Key\n"},
+	{Name: "a bad record leaves the log", File: "erase.go", With: "er.pass == nil && er.isRepairDue()", Without: "false"},
+	{Name: "a rebase writes each piece before the next", File: "losthistory.go", With: "g.e.writer.unwritten() >= recordBytes", Without: "false"},
+}
+
+func TestValueRules(t *testing.T) { fsmtest.CheckRules(t, valueRules, "LargeValue") }

@@ -9,6 +9,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
+	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
 
 // fixedReply is a program that allocates nothing.
@@ -22,6 +23,10 @@ func (r fixedReply) SendTurn(_ context.Context, run *durablekeys.Run) error {
 // TestAllocationsOfATurn counts those of the client, the runner and all three stores, without the proxies. The limits are
 // about a tenth above what it measures. The race detector would add its own.
 func TestAllocationsOfATurn(t *testing.T) {
+	if new(storetest.Disk).KeepsEveryValue() {
+		t.Skip("each read of a value from the log allocates")
+	}
+
 	withWorld(t, func(t *testing.T, w *world) {
 		leader := w.Nodes()[w.leader("a")]
 		keys, program := leader.Store.Turns(), fixedReply(`{"values":{"count":1},"body":1}`)

@@ -189,10 +189,11 @@ func TestOneKeysReceiptsLeaveCapacityForOthers(t *testing.T) {
 		limit       func(*world)
 		least, most int // of the responses of 250 KB that the key may store
 	}{
-		"a quota":             {quota(16), 32, 35},
-		"a tiny quota":        {quota(1), 2, 3},
-		"the leader's memory": {func(w *world) { w.limitMemory(w.leader("a"), 16<<20) }, 32, 35},
-		"a follower's memory": {func(w *world) { w.limitMemory(w.follower("a"), 16<<20) }, 32, 35},
+		"a quota":      {quota(16), 32, 35},
+		"a tiny quota": {quota(1), 2, 3},
+		// These responses stay in the log and leave the memory free, so the key may store as much as that has.
+		"the leader's memory": {func(w *world) { w.limitMemory(w.leader("a"), 16<<20) }, 64, 68},
+		"a follower's memory": {func(w *world) { w.limitMemory(w.follower("a"), 16<<20) }, 64, 68},
 		"a nearly full quota": {func(w *world) {
 			quota(16)(w)
 			for _, key := range numbers(64) { // 95 %

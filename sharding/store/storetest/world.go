@@ -341,6 +341,8 @@ type Disk struct {
 	LostLogs map[string]uint64
 	// IsEager has the next process leave every value in the log. So does the variable PACELINE_EVERY_VALUE, for all tests.
 	IsEager bool
+	// IsCached has the system's cache return the values in the log. Without it, each read waits for the disk.
+	IsCached bool
 	// OpenLog, if set, opens another log in the place of this one.
 	OpenLog func() (store.Log, error)
 
@@ -350,6 +352,7 @@ type Disk struct {
 	bytes   int64
 	saved   []string // the keys of replicas that were set aside
 	saveErr error
+	spoiled []*spoilage
 }
 
 // Open returns the log for one process.
