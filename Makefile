@@ -22,8 +22,10 @@ OTHER_PKGS  = $(call except,$(E2E_PKGS) $(MODEL_PKGS) $(SIM_PKG))
 RACE_MARKS := ^[[:space:]]*go [a-z]|\.Go\(|AfterFunc\(|httptest\.New[A-Za-z]*Server|synctest\.Test|tier\.CI
 RACE_PKGS   = $(filter $(shell grep -rlE --include='*.go' '$(RACE_MARKS)' . | sed 's|^\.|github.com/pacelinehq/paceline|; s|/[^/]*$$||' | uniq),$(OTHER_PKGS))
 except      = $(filter-out $(1:.%=github.com/pacelinehq/paceline%),$(shell $(GO) list $(PKGS)))
+# The packages of "make test-every-value".
+STORE_PKGS := ./sharding/store ./sharding/job ./internal/durablekeys/turns
 # The tests that call fsmtest.CheckRules.
-MUTATIONS := ^Test(Capacity|Overlap|Pull|Restore|Rollout|RunFirst|Service|Turn|Watch)?Rules$$
+MUTATIONS := ^Test(Capacity|Overlap|Pull|Restore|Rollout|RunFirst|Service|Turn|Value|Watch)?Rules$$
 # What "make test-packages" and "make models" leave out. SKIP adds a pattern.
 SKIP      :=
 LEFT_OUT   = $(MUTATIONS)$(if $(SKIP),|$(SKIP))
@@ -173,6 +175,9 @@ screenshots: build ## Capture screenshots of a busy cluster's web UI in docs/img
 
 test-packages: bin/testsum ## Run the in-process tests without the race detector; ARGS selects tests
 	@$(TEST) $(JOBS) -skip '$(LEFT_OUT)' $(ARGS) $(OTHER_PKGS)
+
+test-every-value: bin/testsum ## Test stores that leave every value in their log, also small ones; PKGS=./sharding/store selects
+	@export PACELINE_EVERY_VALUE=1; $(TEST) $(JOBS) -skip '$(LEFT_OUT)' $(ARGS) $(if $(filter ./...,$(PKGS)),$(STORE_PKGS),$(PKGS))
 
 test-e2e: bin/testsum ## Test real processes under real faults; ARGS="-run Kill" selects
 	@$(TEST) -count=1 $(ARGS) ./e2e

@@ -94,6 +94,7 @@ other_simulations() {
 
 long_packages() {
   part make test-packages SKIP="^Test($ROLLOUTS|$FLEETS)"
+  step every-value make test-every-value
   step other-models make models SKIP=^TestWalks
 }
 

@@ -292,6 +292,7 @@ func TestKeptShardsAreNotCopied(t *testing.T) {
 }
 
 func TestReshardNeedsMemory(t *testing.T) {
+	skipWithEveryValue(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := storetest.New(t, nil)
 		defer w.Close()

@@ -313,6 +313,7 @@ func TestStaleReplicasYieldToAFullDisk(t *testing.T) {
 
 // The copies are slow here, so that sweeps find stale replicas which the plans have given back.
 func TestStaleReplicasThatArePlannedYieldOnlyToAFullNode(t *testing.T) {
+	skipWithEveryValue(t)
 	for percent, wantsDrop := range map[int64]bool{85: false, 97: true} {
 		t.Run(fmt.Sprint(percent, " percent"), func(t *testing.T) {
 			withAbsence(t, orders, 3, func(t *testing.T, a absence) {

@@ -29,7 +29,7 @@ type large struct {
 	values map[string]string
 }
 
-// skipWithEveryValue skips a test of what stays in memory, if the stores leave every value in the log.
+// skipWithEveryValue skips a test that counts memory or allocations, if the stores leave every value in the log.
 func skipWithEveryValue(t *testing.T) {
 	t.Helper()
 	if new(storetest.Disk).KeepsEveryValue() {
