@@ -178,6 +178,15 @@ func TestBadLargeValueComesFromAnotherReplica(t *testing.T) {
 	}
 }
 
+func TestBadLargeValueThatFailsLateLeavesTheLog(t *testing.T) {
+	withLargeValues(t, threeDisks(), func(_ *testing.T, w *large) {
+		defer w.spoil("alice", storetest.ReadFault{Delay: 30 * time.Second, Err: syscall.EIO}, w.replicas("alice")[0])()
+		w.wantValue("alice")
+		w.awaitHealthyLogs()
+		w.wantValues()
+	})
+}
+
 func TestThreeStoresWithDifferentBadLargeValuesRepairEachOther(t *testing.T) {
 	withLargeValues(t, threeDisks(), func(t *testing.T, w *large) {
 		wantUnchanged := w.watchReplicas()

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -173,4 +174,43 @@ func TestFrozenLargeValueThatIsLostFailsItsReader(t *testing.T) {
 			t.Errorf("the reader has got %q: %v", slices.Sorted(maps.Keys(got)), err)
 		}
 	})
+}
+
+func TestCopyOfLargeValuesHoldsTheLogUnlessTheDiskIsPressed(t *testing.T) {
+	for name, isPressed := range map[string]bool{"free": false, "pressed": true} {
+		t.Run(name, func(t *testing.T) {
+			disk := &storetest.Disk{SpareLog: 1, Free: new(atomic.Int64)}
+			disk.Free.Store(1 << 40)
+			withLargeValues(t, []*storetest.Disk{disk}, func(t *testing.T, w *large) {
+				stuck := make(chan struct{})
+				resume := sync.OnceFunc(func() { close(stuck) })
+				defer resume()
+				w.Nodes()["n1"].Transfer.Store(new(func(bytes int) {
+					if bytes > largeBytes {
+						<-stuck
+					}
+				}))
+				_, frozenAt := disk.Bounds()
+				w.disks = append(w.disks, &storetest.Disk{})
+				w.Start("n2", w.disks[1])
+				pass(time.Second)
+
+				w.makeGarbage()
+				w.makeGarbage()
+				if isPressed {
+					disk.Free.Store(90 * mib)
+				}
+				w.force("first")
+				pass(10 * time.Second)
+				if first, _ := disk.Bounds(); (first > frozenAt) != isPressed {
+					t.Errorf("the copy has begun at record %d, and the log begins at %d", frozenAt, first)
+				}
+
+				disk.Free.Store(1 << 40)
+				resume()
+				w.awaitSettled()
+				w.wantIntact()
+			})
+		})
+	}
 }

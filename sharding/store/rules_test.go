@@ -56,8 +56,10 @@ var valueRules = []fsmtest.Rule{
 	{Name: "a frozen table holds its records", File: "frozentable.go", With: "Holds.Add(items.Oldest())", Without: "Holds.Add(0)"},
 	{Name: "a trim keeps the records of live values", File: "clean.go", With: "keep = min(keep, n)", Without: "keep = min(keep, n+1)"},
 	{Name: "the cleaner pauses for a hold", File: "clean.go", With: "if c.awaitsRelease(ctx) {", Without: "if false {"},
-	{Name: "a hold gives way to a pressed disk", File: "clean.go", With: "held != 0 && !c.e.space.isPressed()", Without: "held != 0"},
+	{Name: "a hold gives way to a pressed disk", File: "clean.go", With: "others == 0 || c.e.space.isPressed()", Without: "others == 0"},
 	{Name: "a rewrite skips no piece", File: "../replica/clean.go", With: "if !isComplete {\n", Without: "if !isComplete {\n\t\tc.behind = walked[len(walked)-1].Key\n"},
+	{Name: "a long rewrite keeps what is committed meanwhile", File: "../replica/clean.go", With: "r.change(Change{kind: add, entries: part})", Without: ""},
+	{Name: "a copy holds its records", File: "clean.go", With: "others = logged.Older(others, s.Items().OldestCopied())", Without: ""},
 	{Name: "a bad record leaves the log", File: "erase.go", With: "er.pass == nil && er.isRepairDue()", Without: "false"},
 	{Name: "a rebase writes each piece before the next", File: "losthistory.go", With: "g.e.writer.unwritten() >= recordBytes", Without: "false"},
 }

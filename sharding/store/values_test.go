@@ -256,6 +256,25 @@ func TestLargeValuesSurvive(t *testing.T) {
 	}
 }
 
+// The shards get more writes during their rewrites than their histories keep.
+func TestLargeValuesSurviveWritesDuringASlowRewrite(t *testing.T) {
+	withLargeValues(t, []*storetest.Disk{{}}, func(_ *testing.T, w *large) {
+		w.disks[0].Spoil("first", storetest.ReadFault{Delay: time.Second})
+		for round := 0; round < 100 && len(w.force("first")) > 0; round++ {
+			for version := range 10 {
+				w.put("hot", fmt.Sprint(round, version))
+				pass(10 * time.Millisecond)
+			}
+			w.put(fmt.Sprint("lot-", 3*round), "second") // old keys at first, and then new ones
+			pass(100 * time.Millisecond)
+		}
+
+		w.erase("first")
+		w.restartAll()
+		w.wantIntact()
+	})
+}
+
 func TestErasedLargeValuesLeaveTheLog(t *testing.T) {
 	withLargeValues(t, threeDisks(), func(t *testing.T, w *large) {
 		w.put("lot-1", "second")
