@@ -29,7 +29,7 @@ func TestJobReadsValuesFromTheLogOrFails(t *testing.T) {
 		}
 
 		disk.Spoil(`{"total":42}`, storetest.ReadFault{FlipsBit: true})
-		if r, err := jobs.Run(t.Context(), "orders", sum, quiet); err == nil || !strings.Contains(err.Error(), "order/42") {
+		if r, err := jobs.Run(t.Context(), "orders", sum, quiet); err == nil || !strings.Contains(err.Error(), "cannot be read from a disk") {
 			t.Errorf("with a lost value, the job has got %+v, %v", r, err)
 		}
 	})

@@ -206,10 +206,15 @@ func TestThreeStoresWithDifferentBadLargeValuesRepairEachOther(t *testing.T) {
 	})
 }
 
-// wantLost checks that alice alone fails, and that the error and the leader's faults name her.
+// isLostValue reports whether an error is that of a lost value. It reaches logs, so it must not name the key.
+func isLostValue(err error) bool {
+	return fsm.KindOf(err) == fsm.Unavailable && strings.Contains(err.Error(), "cannot be read from a disk") && !strings.Contains(err.Error(), "alice")
+}
+
+// wantLost checks that alice alone fails, and that the leader's faults name her.
 func (w *large) wantLost() {
 	w.t.Helper()
-	if _, err := w.read(w.node(), w.owner("alice")); fsm.KindOf(err) != fsm.Internal || !strings.Contains(err.Error(), `"alice"`) {
+	if _, err := w.read(w.node(), w.owner("alice")); !isLostValue(err) {
 		w.t.Fatalf("a read of the lost value has ended with %v", err)
 	}
 

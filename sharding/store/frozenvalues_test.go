@@ -170,7 +170,7 @@ func TestFrozenLargeValueThatIsLostFailsItsReader(t *testing.T) {
 		w.disks[0].Spoil(markOf("alice"), flippedBit)
 		got, err := w.readValues(read, func() {})
 
-		if _, hasAlice := got["alice"]; hasAlice || err == nil || !strings.Contains(err.Error(), `"alice"`) {
+		if _, hasAlice := got["alice"]; hasAlice || !isLostValue(err) {
 			t.Errorf("the reader has got %q: %v", slices.Sorted(maps.Keys(got)), err)
 		}
 	})
