@@ -1,4 +1,4 @@
-package wal
+package wal_test
 
 import (
 	"bytes"
@@ -10,13 +10,18 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+
+	"github.com/pacelinehq/paceline/cluster/wal"
 )
 
-const smallSegment = 64 << 10
+const (
+	smallSegment = 64 << 10
+	allSegments  = 1000
+)
 
 // watchedFiles counts what a log does with its directory. It syncs nothing.
 type watchedFiles struct {
-	Files
+	wal.Files
 	bytesRead, open atomic.Int64
 	// isCached says whether the system's cache has all bytes or none.
 	isCached atomic.Bool
@@ -24,38 +29,38 @@ type watchedFiles struct {
 	failure error
 }
 
-func (w *watchedFiles) Open(name string) (File, error) { return w.watch(name, w.Files.Open) }
+func (w *watchedFiles) Open(name string) (wal.File, error) { return w.watch(name, w.Files.Open) }
 
-func (w *watchedFiles) Create(name string) (File, error) { return w.watch(name, w.Files.Create) }
+func (w *watchedFiles) Create(name string) (wal.File, error) { return w.watch(name, w.Files.Create) }
 
 func (w *watchedFiles) Sync() error { return nil }
 
-func (w *watchedFiles) watch(name string, open func(string) (File, error)) (File, error) {
+func (w *watchedFiles) watch(name string, open func(string) (wal.File, error)) (wal.File, error) {
 	f, err := open(name)
 	if err != nil {
 		return nil, err
 	}
 	w.open.Add(1)
-	return watchedFile{f, w, name}, nil
+
+	readCached := func(b []byte, at int64) bool {
+		_, err := f.ReadAt(b, at)
+		return err == nil && w.isCached.Load()
+	}
+	return wal.CachedFile{File: watchedFile{f, w, name}, ReadCached: readCached}, nil
 }
 
 type watchedFile struct {
-	File
+	wal.File
 	files *watchedFiles
 	name  string
 }
 
 func (f watchedFile) ReadAt(b []byte, at int64) (int, error) {
-	if f.files.failure != nil && f.name == segmentName(2) {
+	if f.files.failure != nil && f.name == wal.SegmentName(2) {
 		return 0, &os.PathError{Op: "read", Path: f.name, Err: f.files.failure}
 	}
 	f.files.bytesRead.Add(int64(len(b)))
 	return f.File.ReadAt(b, at)
-}
-
-func (f watchedFile) readCached(b []byte, at int64) bool {
-	_, err := f.File.ReadAt(b, at)
-	return err == nil && f.files.isCached.Load()
 }
 
 func (f watchedFile) Sync() error { return nil }
@@ -67,29 +72,23 @@ func (f watchedFile) Close() error {
 	return f.File.Close()
 }
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // prepareWatched prepares a log with small segments, of which some may be open.
-func prepareWatched(t *testing.T, dir string, maxOpen int) (UnreadRecords, *watchedFiles) {
-	r, err := PrepareRecords(dir)
-	check(t, err)
-	t.Cleanup(func() { check(t, r.Close()) })
+func prepareWatched(t *testing.T, dir string, maxOpen int) (wal.UnreadRecords, *watchedFiles) {
+	r, err := wal.PrepareRecords(dir)
+	must(t, err)
+	t.Cleanup(func() { must(t, r.Close()) })
 
-	bounded := r.log.files.(*boundedFiles)
-	files := &watchedFiles{Files: bounded.Files}
-	bounded.Files, bounded.limit = files, maxOpen
-	r.log.segmentSize = smallSegment
+	files := &watchedFiles{}
+	r.Adapt(func(own wal.Files) wal.Files {
+		files.Files = own
+		return files
+	}, maxOpen, smallSegment)
 	return r, files
 }
 
 // contentOf returns a record. Some share their span with others, and some are larger than a stride.
 func contentOf(at uint64) []byte {
-	sizes := []int{1, 300, 17, 900, 3 * recordStride, 5, recordStride - recordHeader, 2000, 64}
+	sizes := []int{1, 300, 17, 900, 3 * wal.RecordStride, 5, wal.RecordStride - wal.RecordHeader, 2000, 64}
 	b := make([]byte, sizes[at%uint64(len(sizes))])
 	_, _ = rand.NewChaCha8([32]byte{byte(at), byte(at >> 8)}).Read(b) // never fails
 	return b
@@ -98,17 +97,17 @@ func contentOf(at uint64) []byte {
 // writeRecords returns the directory of a closed log.
 func writeRecords(t *testing.T, count uint64) (dir string) {
 	dir = t.TempDir()
-	r, _ := prepareWatched(t, dir, maxOpenSegments)
-	check(t, r.Replay(nil))
+	r, _ := prepareWatched(t, dir, allSegments)
+	must(t, r.Replay(nil))
 	for at := uint64(1); at < count; at += 2 {
-		check(t, r.Append([][]byte{contentOf(at), contentOf(at + 1)}))
+		must(t, r.Append([][]byte{contentOf(at), contentOf(at + 1)}))
 	}
-	check(t, r.Close())
+	must(t, r.Close())
 	return dir
 }
 
 // forEachPart calls read for the whole of each record, for its ends and for its middle, and compares what that has read.
-func forEachPart(t *testing.T, r *Records, read func(at uint64, offset int, b []byte) error) {
+func forEachPart(t *testing.T, r *wal.Records, read func(at uint64, offset int, b []byte) error) {
 	t.Helper()
 	first, last := r.Bounds()
 	for at := first; at <= last; at++ {
@@ -124,20 +123,20 @@ func forEachPart(t *testing.T, r *Records, read func(at uint64, offset int, b []
 	}
 }
 
-func cachedPartOf(r *Records) func(uint64, int, []byte) error {
+func cachedPartOf(r *wal.Records) func(uint64, int, []byte) error {
 	return func(at uint64, offset int, b []byte) error {
 		if !r.ReadCachedPart(at, offset, b) {
-			return errNotCached
+			return errors.New("not cached")
 		}
 		return nil
 	}
 }
 
 func TestPartsOfRecords(t *testing.T) {
-	r, files := prepareWatched(t, writeRecords(t, 100), maxOpenSegments)
-	check(t, r.Replay(nil))
-	check(t, r.Append([][]byte{contentOf(101), contentOf(102)}))
-	check(t, r.DropBefore(39)) // within a span
+	r, files := prepareWatched(t, writeRecords(t, 100), allSegments)
+	must(t, r.Replay(nil))
+	must(t, r.Append([][]byte{contentOf(101), contentOf(102)}))
+	must(t, r.DropBefore(39)) // within a span
 	forEachPart(t, r.Records, r.ReadPart)
 
 	b := make([]byte, 1)
@@ -162,27 +161,27 @@ func TestPartsOfRecords(t *testing.T) {
 	}
 	wantGone(38)
 	wantGone(103)
-	check(t, r.Close())
+	must(t, r.Close())
 	wantGone(50)
 }
 
 func TestPartOfALargeRecordIsReadAlone(t *testing.T) {
-	r, files := prepareWatched(t, writeRecords(t, 10), maxOpenSegments)
-	check(t, r.Replay(nil))
+	r, files := prepareWatched(t, writeRecords(t, 10), allSegments)
+	must(t, r.Replay(nil))
 
 	before := files.bytesRead.Load()
-	check(t, r.ReadPart(4, recordStride, make([]byte, 100)))
+	must(t, r.ReadPart(4, wal.RecordStride, make([]byte, 100)))
 	if read := files.bytesRead.Load() - before; read != 100 {
 		t.Errorf("a part of 100 bytes has taken %d", read)
 	}
 }
 
 func TestPartsFromTheSystemsCache(t *testing.T) {
-	r, err := OpenRecords(t.TempDir())
-	check(t, err)
-	defer func() { check(t, r.Close()) }()
+	r, err := wal.OpenRecords(t.TempDir())
+	must(t, err)
+	defer func() { must(t, r.Close()) }()
 	for at := uint64(1); at <= 9; at++ {
-		check(t, r.Append([][]byte{contentOf(at)}))
+		must(t, r.Append([][]byte{contentOf(at)}))
 	}
 
 	if !r.ReadCachedPart(1, 0, make([]byte, 1)) {
@@ -198,10 +197,10 @@ func TestPartsFromTheSystemsCache(t *testing.T) {
 
 func TestReplayReadsEachByteAboutOnce(t *testing.T) {
 	const records = 2000
-	r, files := prepareWatched(t, writeRecords(t, records), maxOpenSegments)
+	r, files := prepareWatched(t, writeRecords(t, records), allSegments)
 
 	taken := uint64(0)
-	check(t, r.Replay(func(at uint64, record []byte) error {
+	must(t, r.Replay(func(at uint64, record []byte) error {
 		if taken++; at != taken || !bytes.Equal(record, contentOf(at)) {
 			t.Fatalf("record %d comes as number %d, or is wrong", at, taken)
 		}
@@ -216,17 +215,17 @@ func TestReplayReadsEachByteAboutOnce(t *testing.T) {
 func TestReplayTellsDamageFromOtherErrors(t *testing.T) {
 	dir := writeRecords(t, 100)
 	for failure, want := range map[error]bool{syscall.EIO: true, syscall.ENOMEM: false} {
-		r, files := prepareWatched(t, dir, maxOpenSegments)
+		r, files := prepareWatched(t, dir, allSegments)
 		files.failure = failure
 
 		err := r.Replay(nil)
-		if _, isDamage := errors.AsType[*DamagedError](err); err == nil || isDamage != want {
+		if _, isDamage := errors.AsType[*wal.DamagedError](err); err == nil || isDamage != want {
 			t.Errorf("after %q, the error is %T: %v", failure, err, err)
 		}
 	}
 
 	refusal := errors.New("refused")
-	r, _ := prepareWatched(t, dir, maxOpenSegments)
+	r, _ := prepareWatched(t, dir, allSegments)
 	if err := r.Replay(func(uint64, []byte) error { return refusal }); !errors.Is(err, refusal) {
 		t.Errorf("after its caller's error, the error is %v", err)
 	}
@@ -237,13 +236,13 @@ func TestReplayPassesNoBadPayloadOn(t *testing.T) {
 		dir := writeRecords(t, 100)
 		flipFirstBit(t, dir, bad)
 
-		r, _ := prepareWatched(t, dir, maxOpenSegments)
+		r, _ := prepareWatched(t, dir, allSegments)
 		taken := uint64(0)
 		err := r.Replay(func(at uint64, _ []byte) error {
 			taken = at
 			return nil
 		})
-		if _, isDamage := errors.AsType[*DamagedError](err); !isDamage || taken != bad-1 {
+		if _, isDamage := errors.AsType[*wal.DamagedError](err); !isDamage || taken != bad-1 {
 			t.Errorf("record %d is bad; the replay has ended after %d with %v", bad, taken, err)
 		}
 	}
@@ -252,16 +251,16 @@ func TestReplayPassesNoBadPayloadOn(t *testing.T) {
 // flipFirstBit changes the payload of a record in its file.
 func flipFirstBit(t *testing.T, dir string, at uint64) {
 	masked := contentOf(at)
-	flip(masked)
+	wal.Mask(masked)
 
-	names, err := filepath.Glob(filepath.Join(dir, "*"+segmentSuffix))
-	check(t, err)
+	names, err := filepath.Glob(filepath.Join(dir, "*.seg"))
+	must(t, err)
 	for _, name := range names {
 		content, err := os.ReadFile(name)
-		check(t, err)
+		must(t, err)
 		if n := bytes.Index(content, masked); n >= 0 {
 			content[n] ^= 1
-			check(t, os.WriteFile(name, content, 0o600))
+			must(t, os.WriteFile(name, content, 0o600))
 			return
 		}
 	}
@@ -271,7 +270,7 @@ func flipFirstBit(t *testing.T, dir string, at uint64) {
 func TestOpenSegmentsStayBoundedUnderConcurrentReads(t *testing.T) {
 	const limit, readers, records = 3, 8, 600
 	r, files := prepareWatched(t, writeRecords(t, records), limit)
-	check(t, r.Replay(nil))
+	must(t, r.Replay(nil))
 	if open := files.open.Load(); open > limit {
 		t.Errorf("%d segments are open after the replay", open)
 	}
@@ -296,7 +295,7 @@ func TestOpenSegmentsStayBoundedUnderConcurrentReads(t *testing.T) {
 		})
 	}
 	for at := uint64(records + 1); at < 2*records; at++ {
-		check(t, r.Append([][]byte{contentOf(at)}))
+		must(t, r.Append([][]byte{contentOf(at)}))
 	}
 	wg.Wait()
 
@@ -304,7 +303,7 @@ func TestOpenSegmentsStayBoundedUnderConcurrentReads(t *testing.T) {
 	if open := files.open.Load(); open > limit {
 		t.Errorf("%d segments are open after the reads", open)
 	}
-	check(t, r.Close())
+	must(t, r.Close())
 	if open := files.open.Load(); open != 0 {
 		t.Errorf("%d segments are open after the close", open)
 	}
@@ -314,20 +313,20 @@ func TestOpenSegmentsStayBoundedUnderConcurrentReads(t *testing.T) {
 func TestOpenSegmentsReturnToTheirLimit(t *testing.T) {
 	const limit = 2
 	r, files := prepareWatched(t, writeRecords(t, 300), limit)
-	check(t, r.Replay(nil))
+	must(t, r.Replay(nil))
 
-	var readFrom func(segments []*segment) error
-	readFrom = func(segments []*segment) error {
-		if len(segments) == 0 {
+	var readFrom func(segment int) error
+	readFrom = func(segment int) error {
+		if segment == 3*limit {
 			return nil
 		}
-		return segments[0].File.(*boundedFile).do(func(f File) error {
-			inner := readFrom(segments[1:])
+		return r.UseSegment(segment, func(f wal.File) error {
+			inner := readFrom(segment + 1)
 			_, err := f.ReadAt(make([]byte, 1), 0)
 			return errors.Join(inner, err)
 		})
 	}
-	check(t, readFrom(r.log.segments[:3*limit]))
+	must(t, readFrom(0))
 
 	forEachPart(t, r.Records, r.ReadPart)
 	if open := files.open.Load(); open > limit {

@@ -95,7 +95,8 @@ func readFrozen(w *large, meanwhile func(), take func(*store.Entry)) error {
 func (w *large) readValues(read shardsReader, meanwhile func()) (map[string]string, error) {
 	values := map[string]string{}
 	err := read(w, meanwhile, func(e *store.Entry) {
-		if key, _ := entries.RoleOf(e.Key); strings.HasSuffix(e.Key, "text") {
+		key, _ := entries.RoleOf(e.Key)
+		if strings.HasSuffix(e.Key, "text") {
 			values[key] = e.Value
 		}
 	})

@@ -201,7 +201,7 @@ func TestLargeValuesMeetTheLimitsThatCountThem(t *testing.T) {
 				}
 
 				isRefusedInTime := fsm.KindOf(err) == fsm.OutOfMemory && written >= 15 && written <= 20
-				if c.isRefused && !isRefusedInTime || !c.isRefused && err != nil {
+				if (c.isRefused && !isRefusedInTime) || (!c.isRefused && err != nil) {
 					t.Errorf("write %d has ended with %v", written, err)
 				}
 			})

@@ -10,7 +10,6 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/sharding/store"
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
 
@@ -49,9 +48,7 @@ func (w *world) lostKeys() (keys []string) {
 	pass(3 * time.Second)
 	for _, n := range w.Nodes() {
 		for _, f := range n.Store.Faults() {
-			if f.Kind == store.FaultLostValue {
-				keys = append(keys, f.Keys...)
-			}
+			keys = append(keys, f.Keys...)
 		}
 	}
 	slices.Sort(keys)
