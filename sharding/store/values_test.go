@@ -260,7 +260,8 @@ func TestLargeValuesSurvive(t *testing.T) {
 func TestLargeValuesSurviveWritesDuringASlowRewrite(t *testing.T) {
 	withLargeValues(t, []*storetest.Disk{{}}, func(_ *testing.T, w *large) {
 		w.disks[0].Spoil("first", storetest.ReadFault{Delay: time.Second})
-		for round := 0; round < 100 && len(w.force("first")) > 0; round++ {
+		w.force("first")
+		for round := range 100 {
 			for version := range 10 {
 				w.put("hot", fmt.Sprint(round, version))
 				pass(10 * time.Millisecond)
