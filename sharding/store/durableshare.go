@@ -7,7 +7,7 @@ import "math"
 const leastReceiptShare = 64
 
 // ReceiptLimit implements [entries.Shard]. A key's receipts may take as much as is still free, of the quota and of each
-// replica's memory. So one key gets at most half of what the others leave.
+// replica's memory and disk. So one key gets at most half of what the others leave of the resource that they take.
 func (t durableTx) ReceiptLimit() int {
 	s, e := t.shard, t.engine
 	limit := int64(math.MaxInt64)
@@ -25,6 +25,9 @@ func (t durableTx) ReceiptLimit() int {
 		for _, store := range stores {
 			r := e.estimate(store)
 			tighten(r.Limit, r.Bytes-r.Evictable)
+			if disk := e.diskOf(store); disk.Limit > diskHeadroom { // a smaller disk is full before any key has its share
+				tighten(disk.Limit, disk.Bytes)
+			}
 		}
 	}
 
