@@ -14,7 +14,7 @@ import (
 // Frozen is what a shard had at one moment. Reading it stops nobody, however long that takes. One goroutine may use it at a time.
 type Frozen struct {
 	Shard int
-	table frozenTable
+	table *frozenTable
 	now   int64
 	// isDurable says that it has the entries of durable keys.
 	isDurable bool
@@ -125,7 +125,7 @@ func (s *Store) freeze(ctx context.Context, keyspace, generation uint64, divided
 		if one.keyspace.Generation != generation || one.keyspace.Shards != divided || one.number != n || one.isStaged() {
 			answers[i] = e.behind()
 		} else {
-			list[i] = &Frozen{Shard: n, table: e.freeze(one, one.Freeze()), now: now, isDurable: k.IsDurable()}
+			list[i] = &Frozen{Shard: n, table: new(e.freeze(one, one.Freeze())), now: now, isDurable: k.IsDurable()}
 			c := one.claim()
 			c.answer = &answers[i]
 			claims = append(claims, c)
