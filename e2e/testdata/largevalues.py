@@ -1,5 +1,7 @@
 #!/usr/bin/python3 -S
-"""A program with turns that replaces a key's large value, and responds with the version and the digest of the previous one."""
+"""A program with turns that replaces a key's large value, and responds with the version and the
+digest of the previous one.
+"""
 import hashlib
 import json
 import os
