@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/sys/filetree"
 	"github.com/pacelinehq/paceline/internal/volume/helperrpc"
 )
 
@@ -154,7 +155,7 @@ func (m *Manager) deleteDirectory(ctx context.Context, id Identity) error {
 
 // removeTree removes a directory that lies in one of the node's own, whoever owns its files.
 func (m *Manager) removeTree(ctx context.Context, dir string) error {
-	if err := removeTree(dir); !m.isForHelper(err) {
+	if err := filetree.Remove(dir); !m.isForHelper(err) {
 		return err
 	}
 

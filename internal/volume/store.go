@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/sys/durable"
+	"github.com/pacelinehq/paceline/internal/sys/filetree"
 	"github.com/pacelinehq/paceline/internal/sys/shortage"
 )
 
@@ -279,7 +280,7 @@ func (s *Store) removeDirectories(id Identity) error {
 	entries, err := os.ReadDir(s.dirOf(id))
 	for _, e := range entries {
 		if e.IsDir() {
-			err = errors.Join(err, removeTree(filepath.Join(s.dirOf(id), e.Name())))
+			err = errors.Join(err, filetree.Remove(filepath.Join(s.dirOf(id), e.Name())))
 		}
 	}
 	return err
@@ -334,29 +335,6 @@ func dirHasFiles(path string) (bool, error) {
 		return false, err
 	}
 	return slices.ContainsFunc(names, func(name string) bool { return name != "lost+found" }), nil
-}
-
-// removeTree is [os.RemoveAll], also for directories that their owner has made read-only.
-func removeTree(dir string) error {
-	failure := os.RemoveAll(dir)
-	if !errors.Is(failure, fs.ErrPermission) {
-		return failure
-	}
-
-	_ = os.Chmod(dir, modeClosed) // if this fails, so does the next step
-	root, err := os.OpenRoot(dir)
-	if err != nil {
-		return failure
-	}
-	defer root.Close() //nolint:errcheck // nothing is written to it
-
-	_ = fs.WalkDir(root.FS(), ".", func(name string, e fs.DirEntry, err error) error {
-		if err == nil && e.IsDir() {
-			_ = root.Chmod(name, modeClosed) // what stays closed fails the removal
-		}
-		return nil
-	})
-	return os.RemoveAll(dir)
 }
 
 // makePassable makes a directory that every user may pass through, whatever the umask.
