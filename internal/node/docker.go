@@ -13,7 +13,7 @@ import (
 )
 
 func (n *Node) addDockerDriver() error {
-	c, dir := n.cfg.Docker, filepath.Join(n.cfg.DataDir, "containers")
+	c, dir := n.cfg.Docker, filepath.Join(n.cfg.DataDir, containersDir)
 	if !c.On {
 		if docker.HasRunning(dir) {
 			return fsm.Errorf(fsm.Conflict, "node", n.cfg.Name, "has running containers, which would be left unmanaged without --docker").

@@ -60,7 +60,7 @@ func (n *Node) newProcessDriver() (driver.Driver, error) {
 		return nil, err
 	}
 	cfg := process.Config{
-		Dir: filepath.Join(n.cfg.DataDir, "instances"), Private: []string{n.cfg.DataDir}, AlsoPrivate: n.cfg.BackupDir,
+		Dir: filepath.Join(n.cfg.DataDir, instancesDir), Private: []string{n.cfg.DataDir}, AlsoPrivate: n.cfg.BackupDir,
 		Hidden: n.cfg.HiddenPaths(), ReadOnly: n.cfg.ReadOnlyPaths(),
 		Allow: n.cfg.Allow, AllowEnv: n.cfg.Allows().Environment, UID: uid, GID: gid, Tasks: n.cfg.InstanceTasks, Host: n.cfg.InstanceHost(),
 		Unpacked: n.unpackedDir(), Volumes: n.volumesDir(), PortMin: from, PortMax: to, SelfArgs: n.cfg.SampleArgs, Node: n.row.Resources, API: n.instanceAPI(), Logger: n.log,

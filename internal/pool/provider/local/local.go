@@ -74,9 +74,12 @@ func Install(o Options) (Script, error) {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
 
-	path := filepath.Join(dir, "pool.sh")
-	return Script(path), os.WriteFile(path, []byte(settings+script), 0o700)
+	installed := Installed(dir)
+	return installed, os.WriteFile(string(installed), []byte(settings+script), 0o700)
 }
+
+// Installed returns the script that [Install] writes to a directory.
+func Installed(dir string) Script { return Script(filepath.Join(dir, "pool.sh")) }
 
 // Start starts the machines that an earlier run has left in the directory.
 func (s Script) Start() error { return s.run("start") }

@@ -1,0 +1,9 @@
+//go:build !unix
+
+package devdir
+
+import "os"
+
+func lock(*os.File) bool { return false }
+
+func tryLock(*os.File) bool { return false }
