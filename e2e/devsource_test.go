@@ -72,6 +72,7 @@ has "$(add anna milk)" "*${handler#cart/}* 50[23]"
 cp good $handler
 has "$(add anna jam)" '{"items":*"tea",*"jam"?}* 200'
 end
+has "$(grep -c 'Development Server' log)" 0
 has "$(ls -A cart)" "$files"`)
 		})
 	}

@@ -7,17 +7,16 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/app/devdir"
 	"github.com/pacelinehq/paceline/internal/app/source"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/node"
@@ -32,6 +31,7 @@ const (
 	devPortStride = 10 // between the port bases of two nodes
 	devHTTPPort   = 44 // from the base; config.HTTPPort is the second node's proxy here
 	devReady      = 15 * time.Second
+	devPoolDir    = "pool" // beside the nodes
 )
 
 type devOptions struct {
@@ -41,6 +41,7 @@ type devOptions struct {
 	backupDir string
 	version   string
 	allow     []string
+	hosts     []string
 	docker    bool
 	trust     bool
 	verbose   bool
@@ -48,9 +49,9 @@ type devOptions struct {
 	artifacts bool
 	attach    int
 
-	// path and program are those of `paceline dev PATH`; program is nil without a path.
-	path    string
-	program *source.Program
+	// paths and programs are those of `paceline dev PATH`; programs is nil without a path.
+	paths    []string
+	programs *source.Programs
 
 	machines local.Script // of node pools; "" on a system that cannot run them
 }
@@ -58,22 +59,28 @@ type devOptions struct {
 func devCommand(version string) *cobra.Command {
 	o := devOptions{version: version}
 	cmd := &cobra.Command{
-		Use:   "dev [PATH]",
-		Short: "Run a local development cluster, and a program from its source",
+		Use:   "dev [PATH...]",
+		Short: "Run a local development cluster, and programs from their source",
 		Long: `Run a complete cluster in one process, for development and experiments. The API and web UI listen on
-127.0.0.1:7700, 7710, 7720 and so on, the proxies on 7780, 7781, 7782, and DNS on 7753. Ctrl-C stops the cluster
-and all its instances. Without --data-dir, all data is discarded on exit. To run a second cluster on the same
-machine, use a --port-base that is 100 higher.
+127.0.0.1:7700, 7710, 7720 and so on, the proxies on 7780, 7781, 7782, and DNS on 7753. Ctrl-C or closing the
+terminal stops the cluster and all its instances, and a start cleans up after a dev that was killed. Without
+--data-dir, all data is discarded on exit. To run a second cluster on the same machine, use a --port-base that
+is 100 higher.
 
 With PATH, it also runs that program from its source, as you and with your environment, at http://127.0.0.1:7780.
 PATH is a folder or one executable. The command, its variables and the service's settings come from the folder's
 paceline.yaml, which "paceline new" writes. Without that file, the folder's only executable runs. A Go module is
-built first. The terminal shows the program's output, and a line for each turn with what it has changed.
+built first. The values of the template's secrets come from .env. The terminal shows the program's output, and a
+line for each turn with what it has changed.
+
+Several paths, or several groups in one file, run side by side, each at http://GROUP.localhost:7780. A service
+also accepts its file's hosts and those of --allow-host, but no others, which keeps foreign web pages out.
 
 A save restarts only the program: durable keys stay, new requests wait, and running ones get 2 seconds. If the
-program fails, requests get 503 with its error until the next save. Files in .pacelineignore, *.log, hidden folders,
-node_modules, vendor and venv are not watched. There is one node and one instance, and nothing times out. The
-file's hosts, HTTPS, access rules, checks, secrets, links and volumes do not apply.
+program fails, requests get 503 with its error until the next save. Files in .pacelinewatchignore or
+.pacelineignore, *.log, hidden folders, node_modules, vendor and venv are not watched, but .env is. A data file
+that the program keeps writing is named, and no longer watched. There is one node and one instance, and nothing
+times out. The file's HTTPS, access rules, checks, links and volumes do not apply.
 
 To debug, start the program yourself, and pass its port with --attach. It may wait at a breakpoint for hours.
 A program with durable keys needs turns for that.
@@ -89,6 +96,7 @@ supply a certificate, for example from mkcert, as in the example below. Internal
 On Linux, node pools work too: their machines are agents on this machine, which stop with the cluster.`,
 		Example: `  paceline dev
   paceline dev ./cart                  # restarts the program at each save
+  paceline dev ./cart ./billing        # two services that send to each other
   paceline dev ./cart --attach 8080    # you run it in a debugger, on port 8080
   paceline dev --nodes 5 --data-dir ./dev-data
   paceline dev --port-base 7800
@@ -97,7 +105,7 @@ On Linux, node pools work too: their machines are agents on this machine, which 
   # HTTPS at https://shop.localhost:7743, in another terminal
   cat shop.localhost.pem shop.localhost-key.pem | paceline secret set shop-tls
   paceline deploy shop --command @sample --host shop.localhost --https --https-secret shop-tls`,
-		Args: command.Args(cobra.MaximumNArgs(1)),
+		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 && !cmd.Flags().Changed("nodes") {
 				o.nodes = 1 // with more, the keys' leaders move after the start, which repeats a turn that waits at a breakpoint
@@ -105,15 +113,15 @@ On Linux, node pools work too: their machines are agents on this machine, which 
 			if err := o.check(cmd.Flags().Changed("nodes")); err != nil {
 				return err
 			}
-			if err := o.openProgram(args, cmd.Flags().Changed("attach"), cmd.OutOrStdout()); err != nil {
+			if err := o.openPrograms(args, cmd.Flags().Changed("attach"), cmd.OutOrStdout()); err != nil {
 				return err
 			}
 			if !cmd.Flags().Changed("allow-artifacts") {
-				o.artifacts = o.program == nil // an upload may run as the developer, and could change the program's files
+				o.artifacts = o.programs == nil // an upload may run as the developer, and could change the program's files
 			}
 
-			ctx, cancel := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, os.Interrupt)
-			defer cancel()
+			ctx, release := untilInterrupted(cmd.Context())
+			defer release()
 			return runDev(ctx, o, cmd.OutOrStdout())
 		},
 	}
@@ -123,7 +131,8 @@ On Linux, node pools work too: their machines are agents on this machine, which 
 	cmd.Flags().StringVar(&o.backupDir, "backup-dir", "", "directory in which backup schedules may write; it is created if it does not exist")
 	cmd.Flags().StringSliceVar(&o.allow, "allow", nil, "executable that templates may run (repeatable)")
 	cmd.Flags().BoolVar(&o.artifacts, "allow-artifacts", false, "run uploaded programs, which may be able to change your files (default: only without PATH)")
-	cmd.Flags().IntVar(&o.attach, "attach", 0, "send the requests for PATH to this local `port`, on which you run the program yourself")
+	cmd.Flags().IntVar(&o.attach, "attach", 0, "send the requests for the first PATH to this local `port`, on which you run the program yourself")
+	cmd.Flags().StringSliceVar(&o.hosts, "allow-host", nil, "another `name` that reaches PATH as localhost does, such as that of a tunnel (repeatable)")
 	cmd.Flags().BoolVar(&o.trust, "trust-deployers", false, "also allow root in containers, and code-loading variables")
 	cmd.Flags().BoolVar(&o.docker, "docker", false, "allow any container image on the local Docker engine; unless you are root, this disables the process driver")
 	cmd.Flags().BoolVar(&o.portable, "portable-driver", false, config.PortableDriverUsage)
@@ -152,12 +161,16 @@ func (o *devOptions) check(chosen bool) error {
 }
 
 func runDev(ctx context.Context, o devOptions, out io.Writer) (err error) {
-	dir, err := makeDevDir(o.dataDir)
+	sweepDevs(ctx, o, os.Stderr)
+	temp, err := devdir.Make(o.dataDir)
 	if err != nil {
 		return err
 	}
+	var stopErr error
+	defer func() { err = errors.Join(err, stopErr, closeDevDir(temp, stopErr == nil)) }()
+
+	dir := temp.Nodes()
 	if o.dataDir == "" {
-		defer os.RemoveAll(dir) //nolint:errcheck // a temporary directory
 		defer warnOfTemporaryVolumes(ctx, dir, os.Stderr)()
 	}
 	if o.backupDir, err = makeDevBackupDir(o.backupDir); err != nil {
@@ -169,7 +182,7 @@ func runDev(ctx context.Context, o devOptions, out io.Writer) (err error) {
 
 	began := time.Now()
 	nodes, err := startDev(ctx, o, dir)
-	defer func() { err = errors.Join(err, stopDev(nodes), o.machines.Stop()) }()
+	defer func() { stopErr = errors.Join(stopDev(nodes), o.machines.Stop()) }()
 	if err == nil {
 		err = o.machines.Start()
 	}
@@ -182,22 +195,36 @@ func runDev(ctx context.Context, o devOptions, out io.Writer) (err error) {
 		return nil
 	}
 	if err != nil {
-		return err
+		return withDevPortHint(err, o.base)
 	}
 	fmt.Fprintf(out, "cluster ready in %s (nodes: %d, leader: %s)\n\n", time.Since(began).Round(time.Millisecond), o.nodes, leader)
-	if o.program == nil {
+	if o.programs == nil {
 		fmt.Fprint(out, devHints(nodes[0].API(), nodes[0].Traffic()))
 		err = keepDev(ctx, nodes)
 	} else {
 		fmt.Fprint(out, programHints(o, nodes[0].API()))
-		err = keepDevProgram(ctx, o, nodes)
+		err = keepDevPrograms(ctx, o, nodes, temp.Scratch())
 	}
 	if err != nil {
 		return err
 	}
 	fmt.Fprintln(out, "\nstopping the cluster and its instances …")
+	if advice := o.dataDirAdvice(); advice != "" {
+		fmt.Fprintln(out, "its keys and all other data are discarded; to keep them next time, add "+advice)
+	}
 	return nil
 }
+
+// withDevPortHint replaces the hint for a port that is in use, which names flags of the agent.
+func withDevPortHint(err error, base int) error {
+	refusal, isRefusal := errors.AsType[*fsm.Error](err)
+	if !isRefusal || !strings.Contains(refusal.Error(), "cannot listen") {
+		return err
+	}
+	return refusal.WithHint("another dev or node may be running; stop it, or add --port-base %d", max(base+config.PortSpan, config.DefaultPortBase))
+}
+
+func devNodeName(i int) string { return fmt.Sprintf("n%d", i+1) }
 
 // makeDevBackupDir returns the absolute path that nodes need; "" for no directory.
 func makeDevBackupDir(dir string) (string, error) {
@@ -217,7 +244,7 @@ func installDevMachines(dir string) (local.Script, error) {
 		return "", err
 	}
 
-	script, err := local.Install(local.Options{Dir: filepath.Join(dir, "pool"), Binary: binary, Flags: []string{"--open-api", "--log-format", "text"}})
+	script, err := local.Install(local.Options{Dir: filepath.Join(dir, devPoolDir), Binary: binary, Flags: []string{"--open-api", "--log-format", "text"}})
 	if errors.Is(err, errors.ErrUnsupported) {
 		return "", nil
 	}
@@ -282,8 +309,8 @@ func startDev(ctx context.Context, o devOptions, dir string) ([]*node.Node, erro
 		base := o.base + i*devPortStride
 		joins = append(joins, fmt.Sprintf("127.0.0.1:%d", base+config.GossipPort))
 		cfg := config.Config{
-			Name: fmt.Sprintf("n%d", i+1), Zone: string(rune('a' + i%3)),
-			DataDir: filepath.Join(dir, fmt.Sprintf("n%d", i+1)), PortBase: base,
+			Name: devNodeName(i), Zone: string(rune('a' + i%3)),
+			DataDir: filepath.Join(dir, devNodeName(i)), PortBase: base,
 			TrafficAddr:     fmt.Sprintf("127.0.0.1:%d", o.base+config.TrafficPort+i),
 			BootstrapExpect: min(o.nodes, 5), Join: slices.Clone(joins), Allow: o.allow, AllowArtifacts: o.artifacts, TrustDeployers: o.trust,
 			InstancePorts:  fmt.Sprintf("%d-%d", 20000+i*1000, 20999+i*1000),

@@ -19,48 +19,61 @@ import (
 	"github.com/pacelinehq/paceline/internal/app/source"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/internal/node/config"
 )
 
 const maxPort = 65535
 
-// openProgram reads the program of `paceline dev PATH`, if there is a path.
-func (o *devOptions) openProgram(args []string, hasAttach bool, out io.Writer) (err error) {
+// openPrograms reads the programs of `paceline dev PATH`, if there is a path.
+func (o *devOptions) openPrograms(args []string, hasAttach bool, out io.Writer) (err error) {
 	isClusterPort := o.attach >= o.base && o.attach < o.base+config.PortSpan
 	switch {
 	case len(args) == 0 && hasAttach:
 		return exit.Usagef("--attach needs the program's folder, for its settings").WithHint("for example: paceline dev ./cart --attach 8080")
+	case len(args) == 0 && len(o.hosts) > 0:
+		return exit.Usagef("--allow-host needs a program's folder").WithHint("a service that you deploy takes its hosts from paceline deploy --host")
 	case len(args) == 0:
 		return nil
-	case args[0] == "": // an unset variable must not run the current directory
+	case slices.Contains(args, ""): // an unset variable must not run the current directory
 		return exit.Usagef("PATH is empty").WithHint("for the current directory: paceline dev .")
 	case hasAttach && (o.attach < 1 || o.attach > maxPort || isClusterPort):
 		return exit.Usagef("--attach must be the port on which your program listens: from 1 to %d, and not among the cluster's ports from %d on", maxPort, o.base)
 	}
 
-	o.path = args[0]
-	if err := o.checkApart(); err != nil {
-		return err
+	hosts := make([]string, len(o.hosts))
+	for k, host := range o.hosts {
+		hosts[k] = strings.ToLower(host)
+		if host == "" || host == "*" || strings.ContainsAny(host, ":/ ") {
+			return exit.Usagef("--allow-host %q is not a host name", host).WithHint("omit the scheme and the port, as in shop.test or '*.shop.test'")
+		}
 	}
 
-	o.program, err = source.Open(source.Options{Path: o.path, Attach: o.attach, Out: out})
+	o.paths = args
+	for _, path := range o.paths {
+		if err := o.checkApart(path); err != nil {
+			return err
+		}
+	}
+
+	o.programs, err = source.Open(source.Options{Paths: o.paths, Attach: o.attach, Hosts: hosts, Out: out})
 	return err
 }
 
-// checkApart refuses a directory that the API writes if it is inside PATH, or has PATH inside. The program might run or serve
+// checkApart refuses a directory that the API writes if it is inside a PATH, or has that inside. The program might run or serve
 // what is written there, and a deploy of its folder would upload the cluster's key.
-func (o *devOptions) checkApart() error {
-	path := resolved(filepath.Clean(o.path))
-	for _, dir := range []struct{ flag, path string }{{"--data-dir", o.dataDir}, {"--backup-dir", o.backupDir}} {
+func (o *devOptions) checkApart(named string) error {
+	path := resolved(filepath.Clean(named))
+	for _, dir := range []struct{ use, path string }{{"data", o.dataDir}, {"backup", o.backupDir}} {
 		if dir.path != "" && (isWithin(resolved(dir.path), path) || isWithin(path, resolved(dir.path))) {
-			return exit.Usagef("%s %s overlaps %s, so the API could write the program's files", dir.flag, dir.path, o.path).
-				WithHint("choose a directory beside the program's folder")
+			return exit.Usagef("--%s-dir %s overlaps %s, so the API could write the program's files", dir.use, dir.path, named).
+				WithHint("choose a directory beside the program's folder, such as " + o.suggestedDir(dir.use))
 		}
 	}
 
 	if isWithin(resolved(os.TempDir()), path) {
-		return exit.Usagef("%s contains the temporary directory, which dev writes", o.path).WithHint("move the program into a folder of its own")
+		return exit.Usagef("%s contains the temporary directory, which dev writes", named).WithHint("move the program into a folder of its own")
 	}
 	return nil
 }
@@ -87,39 +100,33 @@ func isWithin(path, dir string) bool {
 	return err == nil && filepath.IsLocal(relative)
 }
 
-// environment returns what a node gets beside its configuration. Only the first one has the program's driver.
+// environment returns what a node gets beside its configuration. Only the first one has the programs' driver.
 func (o *devOptions) environment(i int) (env node.Environment) {
-	if o.program == nil {
+	if o.programs == nil {
 		return env
 	}
 
-	env.ObserveTurn = o.program.ObserveTurn
+	env.ObserveTurn = o.programs.ObserveTurn
 	if i == 0 {
-		env.Drivers = append(env.Drivers, o.program.Driver())
+		env.Drivers = append(env.Drivers, o.programs.Driver())
 	}
 	return env
 }
 
-// keepDevProgram is [keepDev] with a program, which it stops before it returns.
-func keepDevProgram(ctx context.Context, o devOptions, nodes []*node.Node) error {
-	scratch, err := os.MkdirTemp("", "paceline-source-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(scratch) //nolint:errcheck // a temporary directory
-
+// keepDevPrograms is [keepDev] with programs, which it stops before it returns.
+func keepDevPrograms(ctx context.Context, o devOptions, nodes []*node.Node, scratch string) error {
 	first := nodes[0]
 	c, err := client.New(client.Config{Endpoints: []string{first.API()}})
 	if err != nil {
 		return err
 	}
 
-	if err := deleteFormerPrograms(ctx, c, first, o.program); err != nil && ctx.Err() == nil {
+	if err := deleteFormerPrograms(ctx, c, first, o.programs); err != nil && ctx.Err() == nil {
 		return err
 	}
 
 	cluster := source.Cluster{
-		Node: "n1", Zone: "a", API: first.API(), Traffic: first.Traffic(), Scratch: scratch, Client: c,
+		Node: devNodeName(0), Zone: "a", API: first.API(), Traffic: first.Traffic(), Scratch: scratch, Client: c,
 		Keys: net.JoinHostPort(devInternalAddr(0), strconv.Itoa(first.KeysPort())),
 	}
 
@@ -127,7 +134,7 @@ func keepDevProgram(ctx context.Context, o devOptions, nodes []*node.Node) error
 	ended := make(chan error, 1)
 	go func() {
 		defer cancel()
-		ended <- o.program.Run(ctx, cluster)
+		ended <- o.programs.Run(ctx, cluster)
 	}()
 
 	err = keepDev(ctx, nodes)
@@ -135,16 +142,16 @@ func keepDevProgram(ctx context.Context, o devOptions, nodes []*node.Node) error
 	return errors.Join(err, <-ended)
 }
 
-// deleteFormerPrograms deletes the groups that another PATH has left in the data directory, and waits until their routes are free.
-// Their durable keys stay.
-func deleteFormerPrograms(ctx context.Context, c *client.Client, n *node.Node, program *source.Program) error {
+// deleteFormerPrograms deletes the groups that an earlier dev has left in the data directory, and waits until their routes are free.
+// Only a single program keeps its group: several may have exchanged their hosts. All durable keys stay.
+func deleteFormerPrograms(ctx context.Context, c *client.Client, n *node.Node, programs *source.Programs) error {
 	ctx, cancel := context.WithTimeout(ctx, devReady)
 	defer cancel()
 
 	st := n.Cluster().State()
 	for name, g := range st.Groups.All() {
 		t, err := st.TemplateAt(g.Template, g.Version)
-		if err != nil || t.Driver != program.Driver().Name() || name == program.Group() {
+		if err != nil || t.Driver != programs.Driver().Name() || slices.Equal(programs.Groups(), []string{name}) {
 			continue
 		}
 
@@ -153,7 +160,7 @@ func deleteFormerPrograms(ctx context.Context, c *client.Client, n *node.Node, p
 			_, err = c.GetGroup(ctx, name)
 		}
 		if client.CodeOf(err) != fsm.NotFound {
-			return fmt.Errorf("cannot delete group %s, which ran from another PATH: %w", name, cmp.Or(err, ctx.Err()))
+			return fmt.Errorf("cannot delete group %s, which an earlier dev has run: %w", name, cmp.Or(err, ctx.Err()))
 		}
 	}
 	return nil
@@ -161,19 +168,28 @@ func deleteFormerPrograms(ctx context.Context, c *client.Client, n *node.Node, p
 
 // programHints returns the banner of `paceline dev PATH`.
 func programHints(o devOptions, api string) string {
-	deploy := fmt.Sprintf("paceline deploy %s %s --route", o.program.Group(), o.path)
-	if o.program.HasSettings() {
-		deploy = "paceline apply -f " + filepath.Join(o.path, "paceline.yaml") + " --wait"
+	stop := "press Ctrl-C to stop"
+	if advice := o.dataDirAdvice(); advice != "" {
+		stop += ", which discards the keys; " + advice + " would keep them"
 	}
 
 	lines := []string{
 		"open http://" + api + "/ui/ in a browser for the web UI",
-		"to deploy this program to a real cluster: " + deploy,
-		"press Ctrl-C to stop",
+		"to deploy to a real cluster: " + deployCommandOf(o),
+		stop,
 		"", "",
 	}
 	if needsEndpoint(api) {
 		lines = slices.Insert(lines, 1, "to use this cluster in another terminal: export PACELINE_ENDPOINTS="+api)
 	}
 	return strings.Join(lines, "\n")
+}
+
+// deployCommandOf returns the command that deploys the first path.
+func deployCommandOf(o devOptions) string {
+	path := filepath.Clean(o.paths[0])
+	if !o.programs.HasSettings() {
+		return fmt.Sprintf("paceline deploy %s %s --route", o.programs.Groups()[0], output.ShellWord(path))
+	}
+	return "paceline apply -f " + output.ShellWord(filepath.Join(path, "paceline.yaml")) + " --wait"
 }

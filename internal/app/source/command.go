@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/internal/cli/exit"
-	"github.com/pacelinehq/paceline/internal/input/ignorefile"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
@@ -47,7 +46,7 @@ func (p *project) executable(files snapshot) (string, error) {
 	var names []string
 	for _, path := range slices.Sorted(maps.Keys(files)) {
 		name, err := filepath.Rel(p.dir, path)
-		if err == nil && filepath.IsLocal(name) && name != ignorefile.Name && isExecutable(files[path]) {
+		if err == nil && filepath.IsLocal(name) && !slices.Contains(settingFiles, name) && isExecutable(files[path]) {
 			names = append(names, name)
 		}
 	}
@@ -97,7 +96,7 @@ func interpreterOf(path string) []string {
 	return []string{words[0], strings.Join(words[1:], " ")}
 }
 
-// environment returns a child's variables: the developer's, then the file's, and then those of its instance.
+// environment returns a child's variables: the developer's, then the file's, and then its instance's, with the secrets.
 func (p *project) environment(own []string, instance map[string]string, port int) ([]string, error) {
 	// Python would buffer its output, and trust bytecode whose source has the same size and second.
 	values := map[string]string{"PYTHONUNBUFFERED": "1", "PYTHONDONTWRITEBYTECODE": "1"}
@@ -110,7 +109,7 @@ func (p *project) environment(own []string, instance map[string]string, port int
 
 	maps.Copy(values, p.template.Environment)
 	maps.Copy(values, instance)
-	maps.Copy(values, map[string]string{"PORT": strconv.Itoa(port), "PACELINE_ADDRESS": loopback, "PACELINE_ARTIFACT": p.dir, "PWD": p.dir})
+	maps.Copy(values, map[string]string{"PORT": strconv.Itoa(port), "PACELINE_ARTIFACT": p.dir, "PWD": p.dir})
 	if p.template.UserData != "" {
 		values["PACELINE_USER_DATA"] = p.template.UserData
 	}

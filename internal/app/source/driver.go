@@ -21,23 +21,22 @@ const (
 // tokenCharacters matches what a token consists of.
 var tokenCharacters = regexp.MustCompile(`^[\w-]+$`)
 
-// relayDriver runs the one instance of one group, which is a port that leads to the relay. It starts no process. Anybody can
+// relayDriver runs one instance of each program's group, which is a port that leads to its relay. It starts no process. Anybody can
 // write a template, so nothing of a [driver.Spec] but its ID and its token leaves this file.
 type relayDriver struct {
-	group   string
-	handler http.Handler
-	output  *terminal
+	programs *Programs
 
 	mu        sync.Mutex
 	instances map[string]*instance
-	// running is nil between instances, and started fires at each new one.
-	running *instance
+	// running has the instances that have not ended, by group, and started fires at each new one.
+	running map[string]*instance
 	started async.Signal
 }
 
-// instance is a launch of the group's instance. Its driver's mutex guards status.
+// instance is a launch of a group's instance. Its driver's mutex guards status.
 type instance struct {
 	id, token string
+	program   *Program
 	status    driver.Status
 	server    *http.Server
 	ended     chan struct{}
@@ -50,7 +49,7 @@ func (d *relayDriver) Name() string { return driverName }
 func (d *relayDriver) Start(_ context.Context, s driver.Spec) (driver.Status, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if i := d.instances[s.ID]; i != nil && i == d.running {
+	if i := d.instances[s.ID]; i != nil && d.isRunning(i) {
 		return i.status, nil
 	}
 	if err := d.admit(s); err != nil {
@@ -62,28 +61,31 @@ func (d *relayDriver) Start(_ context.Context, s driver.Spec) (driver.Status, er
 		return driver.Status{}, fsm.Errorf(fsm.Unavailable, "driver", driverName, "cannot listen: %v", err)
 	}
 
-	i := &instance{id: s.ID, token: tokenOf(s), server: newServer(d.handler), ended: make(chan struct{})}
+	i := &instance{id: s.ID, token: tokenOf(s), program: d.programs.Find(s.Group), ended: make(chan struct{})}
+	i.server = newServer(refusePages(listener.Addr().String(), i.program.relay))
 	i.status = driver.Status{
 		ID: s.ID, Group: s.Group, Term: s.Term, Phase: driver.Running, Address: listener.Addr().String(), StartedAt: time.Now(),
 		Limits: "none: the program runs from its source",
 	}
 	go func() { _ = i.server.Serve(listener) }() // until Stop
 
-	d.instances[s.ID], d.running = i, i
+	d.instances[s.ID], d.running[s.Group] = i, i
 	d.started.Fire()
 	return i.status, nil
 }
 
-// admit refuses every instance but the one that dev has asked for.
+func (d *relayDriver) isRunning(i *instance) bool { return d.running[i.program.group] == i }
+
+// admit refuses every instance but those that dev has asked for.
 func (d *relayDriver) admit(s driver.Spec) error {
 	namesProgram := s.Command != "" || len(s.Args) > 0 || s.ArtifactDir != "" || s.Image != ""
 	switch {
 	case d.instances[s.ID] != nil:
 		return fsm.Errorf(fsm.Conflict, "instance", s.ID, "has already run")
-	case s.Group != d.group || namesProgram:
-		return fsm.Errorf(fsm.Forbidden, "driver", driverName, "runs only the program that paceline dev was started with, as group %s; a template cannot name another", d.group)
-	case d.running != nil:
-		return fsm.Errorf(fsm.Invalid, "driver", driverName, "runs only one instance of group %s", d.group)
+	case d.programs.Find(s.Group) == nil || namesProgram:
+		return fsm.Errorf(fsm.Forbidden, "driver", driverName, "runs only the programs that paceline dev was started with (%s); a template cannot name another", abridge(d.programs.Groups()))
+	case d.running[s.Group] != nil:
+		return fsm.Errorf(fsm.Invalid, "driver", driverName, "runs only one instance of group %s", s.Group)
 	}
 	return driver.CheckID(s.ID)
 }
@@ -104,11 +106,11 @@ func newServer(handler http.Handler) *http.Server {
 	return &http.Server{Handler: handler, Protocols: protocols, ReadHeaderTimeout: time.Minute, ErrorLog: silentLog}
 }
 
-// current returns the running instance or nil, and a channel that is closed at the next start.
-func (d *relayDriver) current() (*instance, <-chan struct{}) {
+// current returns a group's running instance or nil, and a channel that is closed at the next start of any.
+func (d *relayDriver) current(group string) (*instance, <-chan struct{}) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.running, d.started.Wait()
+	return d.running[group], d.started.Wait()
 }
 
 // Stop implements [driver.Driver]. The program follows when it sees that its instance has ended.
@@ -119,7 +121,7 @@ func (d *relayDriver) Stop(_ context.Context, id string, s driver.StopSpec) (dri
 	if i == nil {
 		return driver.Status{}, driver.Unknown(id)
 	}
-	if i != d.running {
+	if !d.isRunning(i) {
 		return i.status, nil
 	}
 	if err := driver.Fence(id, s.Term, i.status.Term); err != nil {
@@ -128,7 +130,7 @@ func (d *relayDriver) Stop(_ context.Context, id string, s driver.StopSpec) (dri
 
 	_ = i.server.Close() // its error is that of the listener, which is gone either way
 	i.status.Phase, i.status.Exit = driver.Ended, &driver.Exit{Known: true, At: time.Now()}
-	d.running = nil
+	delete(d.running, i.program.group)
 	close(i.ended)
 	return i.status, nil
 }
@@ -172,12 +174,13 @@ func (d *relayDriver) Stats(context.Context, string) (driver.Usage, error) {
 	return driver.Usage{}, fsm.Errorf(fsm.Unavailable, "driver", driverName, "does not measure its program")
 }
 
-// Logs implements [driver.Driver]. All instances have the program's whole output.
+// Logs implements [driver.Driver]. An instance has its program's whole output.
 func (d *relayDriver) Logs(_ context.Context, id string, q driver.LogQuery) (driver.LogChunk, error) {
-	if _, err := d.find(id); err != nil {
+	i, err := d.find(id)
+	if err != nil {
 		return driver.LogChunk{}, err
 	}
-	return d.output.read(q), nil
+	return i.program.terminal.read(q), nil
 }
 
 // Exec implements [driver.Driver]. It refuses, because the command would come from the API.
@@ -189,7 +192,7 @@ func (d *relayDriver) Exec(context.Context, string, []string) error {
 func (d *relayDriver) Remove(_ context.Context, id string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.running != nil && d.running.id == id {
+	if i := d.instances[id]; i != nil && d.isRunning(i) {
 		return fsm.Errorf(fsm.Conflict, "instance", id, "is still running")
 	}
 	delete(d.instances, id)

@@ -65,7 +65,7 @@ func (r *relay) attempt(x *exchange, t *target, leave func()) (isRepeated bool) 
 		return false
 	}
 	if len(t.addresses) == 0 {
-		x.refuse(http.StatusServiceUnavailable, t.failure)
+		x.refuse(http.StatusServiceUnavailable, t.secrets.Text(t.failure))
 		return false
 	}
 
@@ -95,7 +95,8 @@ func (r *relay) attempt(x *exchange, t *target, leave func()) (isRepeated bool) 
 	case errors.Is(err, io.EOF):
 		err = errors.New("it has closed the connection without a response")
 	}
-	x.refuse(http.StatusBadGateway, "the program has failed: "+strings.TrimSpace(err.Error())+"\n\n"+r.output.since(offset))
+	text := "the program has failed: " + strings.TrimSpace(err.Error()) + "\n\n" + r.output.since(offset)
+	x.refuse(http.StatusBadGateway, t.secrets.Text(text))
 	return false
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
@@ -18,7 +19,6 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
-	"github.com/pacelinehq/paceline/internal/input/ignorefile"
 	"github.com/pacelinehq/paceline/internal/sys/procgroup"
 )
 
@@ -51,8 +51,8 @@ type launch struct {
 
 // runForInstance waits for the group's instance, and runs the version while that lasts. It returns the failure, if there is one.
 func (l *launch) runForInstance(ctx context.Context) state {
-	i, started := l.driver.current()
-	for slow := time.After(slowStart); i == nil; i, started = l.driver.current() {
+	i, started := l.driver.current(l.group)
+	for slow := time.After(slowStart); i == nil; i, started = l.driver.current(l.group) {
 		select {
 		case <-started:
 		case <-slow:
@@ -100,7 +100,13 @@ func (l *launch) run(ctx context.Context, i *instance) error {
 	}
 	defer l.ports.Release(port)
 
-	env, err := l.project.environment(os.Environ(), l.variablesOf(i), port)
+	variables, err := l.project.provideSecrets(filepath.Join(l.cluster.Scratch, secretsDir))
+	if err != nil {
+		return err
+	}
+	maps.Copy(variables, l.variablesOf(i))
+
+	env, err := l.project.environment(os.Environ(), variables, port)
 	if err != nil {
 		return err
 	}
@@ -109,7 +115,7 @@ func (l *launch) run(ctx context.Context, i *instance) error {
 
 // build returns the executable, which it first builds from a Go module.
 func (l *launch) build(ctx context.Context) (string, error) {
-	if _, err := ignorefile.Read(l.project.dir); err != nil && l.project.file == "" {
+	if _, err := l.project.watchList(); err != nil {
 		return "", err
 	}
 
@@ -141,6 +147,7 @@ func (l *launch) variablesOf(i *instance) map[string]string {
 	variables := map[string]string{
 		"PACELINE_INSTANCE": i.id, "PACELINE_GROUP": l.group, "PACELINE_NODE": c.Node, "PACELINE_ZONE": c.Zone,
 		"PACELINE_API": "http://" + c.API, "PACELINE_DIR": filepath.Join(c.Scratch, workDir), tokenVariable: i.token,
+		"PACELINE_ADDRESS": l.address,
 	}
 	if l.project.group.Service.IsDurable() {
 		variables[durablekeys.StateVariable] = "http://" + c.Keys + durablekeys.StatePrefix
@@ -220,7 +227,7 @@ func (l *launch) awaitPort(ctx context.Context, port int) {
 	}
 
 	l.spoilt.isStarting.Store(true)
-	addresses := []string{net.JoinHostPort(loopback, strconv.Itoa(port))} // as on a node
+	addresses := []string{net.JoinHostPort(l.address, strconv.Itoa(port)), net.JoinHostPort(loopback, strconv.Itoa(port))}
 	if !awaitListener(ctx, addresses, slowStart) && ctx.Err() == nil {
 		l.spoilt.isStarting.Store(false) // a change is now more likely the developer's fix
 		l.terminal.say("waiting for the program to listen on $PORT, which is %d", port)
@@ -255,7 +262,8 @@ func awaitListener(ctx context.Context, addresses []string, limit time.Duration)
 // announce prints that requests reach this version.
 func (l *launch) announce(state string) {
 	path, _ := l.project.route()
-	l.terminal.say("%s at http://%s%s %s", l.group, l.cluster.Traffic, path, state)
+	_, port, _ := net.SplitHostPort(l.cluster.Traffic) // that of a listener
+	l.terminal.say("%s at http://%s:%s%s %s", l.group, l.announcedHost(), port, path, state)
 }
 
 // loopbackAddresses returns both addresses that a program may take for localhost.

@@ -9,39 +9,29 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
+	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
-	"github.com/pacelinehq/paceline/internal/cli/output"
-	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
 const (
-	// drainTimeout is how long a save waits for the requests that are running.
-	drainTimeout = 2 * time.Second
-	// suspiciousSaves is after how many quick saves in a row the terminal suspects the program of making them.
-	suspiciousSaves = 5
-	// firstPort and lastPort bound the ports of children. They follow those of the nodes' instances.
-	firstPort, lastPort = 28000, 28999
-	// workDir is the program's PACELINE_DIR, in the scratch directory. No group has this name.
+	// drainTimeout is how long a save waits for the requests that are running, and trialDrainTimeout how long if one of them may have made it.
+	drainTimeout      = 2 * time.Second
+	trialDrainTimeout = 10 * time.Second
+	// maxDropNotes bounds the notes about a program that gives each file a new name.
+	maxDropNotes = 20
+	// workDir is the program's PACELINE_DIR, in its scratch directory. No group has this name.
 	workDir = "_work"
 )
 
-// Options are what the command line says about a program.
-type Options struct {
-	// Path is its folder, or its one executable.
-	Path string
-	// Attach is the port on which the developer runs the program; 0 lets dev run it.
-	Attach int
-	Out    io.Writer
-}
-
-// Cluster is the node that has the program's driver.
+// Cluster is the node that has the programs' driver.
 type Cluster struct {
 	Node, Zone string
 	// API, Traffic and Keys are its addresses, as HOST:PORT.
@@ -54,50 +44,53 @@ type Cluster struct {
 
 // Program is a program that runs from its source.
 type Program struct {
-	options  Options
-	group    string
+	options     Options
+	path, group string
+	// hasLocalhost says that its service gets the requests for localhost.
+	hasLocalhost bool
+
 	cluster  Cluster
 	terminal *terminal
 	relay    *relay
 	driver   *relayDriver
 	ports    *driver.Ports
+	address  string
 	retries  retries
 	spoilt   spoiltStarts
+	// loaded is the project whose settings the cluster has, or gets first.
+	loaded atomic.Pointer[project]
 
-	// Only [Program.Run] uses these. applied is what the cluster last got, and omitted what the terminal last noted.
-	watcher watcher
-	applied []client.Description
-	omitted string
-	// servedAt is when the newest version began to start or to serve, and quickSaves counts the versions in a row that lasted only a moment.
-	servedAt   time.Time
-	quickSaves int
+	// Only [Program.run] uses these. applied is what the cluster last got, and notes what the terminal last said about the settings.
+	watcher   watcher
+	writes    ownWrites
+	applied   []client.Description
+	notes     []string
+	dropNotes int
+	// servedAt is when the newest version began to start or to serve, and hasFailed says that requests get its failure.
+	servedAt  time.Time
+	hasFailed bool
 }
 
-// Open reads a program's settings, and fails if it could never start. It runs nothing.
-func Open(o Options) (_ *Program, err error) {
-	o.Path, err = filepath.Abs(o.Path)
-	if err != nil {
-		return nil, err
-	}
-
-	p := &Program{options: o, terminal: newTerminal(o.Out), ports: driver.NewPorts(loopback, firstPort, lastPort, os.Getpid())}
+// newProgram reads the program of a group at an absolute path, and fails if it could never start.
+func newProgram(all *Programs, o Options, path, group string) (*Program, error) {
+	p := &Program{options: o, path: path, group: group, terminal: newTerminal(all.screen), driver: all.driver, ports: all.ports, address: all.address}
+	p.relay = &relay{output: p.terminal, scans: make(chan chan struct{}), stopped: make(chan struct{})}
 	p.retries.open = map[retry]struct{}{}
-	p.watcher = watcher{settings: filepath.Join(o.Path, settingsFile), onlySettings: o.Attach != 0, outputs: outputFiles(o.Out, os.Stderr)}
-	project, err := p.read(io.Discard) // Run prints the warnings
+	p.writes = ownWrites{dropped: &all.dropped, records: map[string]suspicion{}}
+	p.watcher = watcher{settings: filepath.Join(path, settingsFile), onlySettings: o.Attach != 0, outputs: outputFiles(o.Out, os.Stderr)}
+
+	project, err := p.read(io.Discard) // run prints the warnings
 	if err != nil {
 		return nil, err
 	}
 
+	p.loaded.Store(project)
 	p.watcher.follow(project)
 	if o.Attach == 0 && !project.isGo() {
 		if _, err := project.executable(p.watcher.seen); err != nil {
 			return nil, err
 		}
 	}
-
-	p.group = project.group.Name
-	p.relay = &relay{output: p.terminal, scans: make(chan chan struct{}), stopped: make(chan struct{})}
-	p.driver = &relayDriver{group: p.group, handler: p.relay, output: p.terminal, instances: map[string]*instance{}}
 	return p, nil
 }
 
@@ -114,53 +107,51 @@ func outputFiles(writers ...io.Writer) (files []fs.FileInfo) {
 
 // read reads and checks the project as it is now.
 func (p *Program) read(warnings io.Writer) (*project, error) {
-	env := command.NewEnv(nil, output.New(warnings, warnings, os.Getenv, time.Now), os.Getenv, "")
-	project, err := readProject(env, p.options.Path)
+	project, err := readProject(p.path, p.group, warnings)
 	if err != nil {
 		return nil, err
 	}
 
-	if p.group != "" && project.group.Name != p.group {
-		return nil, exit.Usagef("the group's name has changed from %s to %s", p.group, project.group.Name).WithHint("start paceline dev again")
+	if project.group.Name != p.group {
+		return nil, exit.Usagef("%s no longer has group %s", settingsFile, p.group).WithHint("start paceline dev again")
 	}
-	return project, project.check(p.options.Attach != 0)
+	if before := p.watcher.project; before != nil && len(p.driver.programs.list) > 1 && before.prefix() != project.prefix() {
+		return nil, exit.Usagef("the path prefix has changed, which decides what services share localhost").WithHint("start paceline dev again")
+	}
+
+	if p.options.Attach != 0 {
+		return project, project.check(true)
+	}
+	return project, cmp.Or(project.check(false), project.readEnvFile())
 }
 
-// Group returns the name of the program's group.
-func (p *Program) Group() string { return p.group }
-
-// HasSettings reports whether the program has a settings file. It must not be called during [Program.Run].
-func (p *Program) HasSettings() bool { return p.watcher.project.settings != "" }
-
-// Driver returns the driver of the program's instance, for one node.
-func (p *Program) Driver() driver.Driver { return p.driver }
-
-// ObserveTurn prints the line of one of the program's turns, and remembers a failed alarm or message for the next version.
-func (p *Program) ObserveTurn(o turns.Outcome) {
-	if o.Group == p.group {
-		p.retries.note(o)
-		p.terminal.printLine(turnLine(o))
-	}
-}
-
-// Run runs one version of the program after the other, until ctx ends. None of its processes is left when it returns.
-func (p *Program) Run(ctx context.Context, c Cluster) error {
-	p.cluster = c
-	if err := os.MkdirAll(filepath.Join(c.Scratch, workDir), 0o700); err != nil {
-		return err
-	}
-
+// run runs one version of the program after the other, until ctx ends. None of its processes is left when it returns.
+func (p *Program) run(ctx context.Context) {
 	for isSaved := true; ctx.Err() == nil; {
 		isSaved = p.runVersion(ctx, isSaved)
 		p.spoilt.isStarting.Store(false)
 		p.watcher.settle(ctx)
-		p.spoilt.acquit(ctx, &p.watcher)
+		p.restIfSuspected(ctx)
 	}
 
 	stopped := p.target(ctx, nil, errors.New("paceline dev is stopping"))
 	p.relay.open(stopped)
 	close(p.relay.stopped)
-	return nil
+}
+
+// restIfSuspected keeps a program stopped that may have changed its own files. If files change even then, somebody else writes them.
+func (p *Program) restIfSuspected(ctx context.Context) {
+	isSuspected := p.writes.isOnTrial || p.spoilt.isSuspected()
+	p.writes.isOnTrial = false
+	if !isSuspected || !async.Sleep(ctx, rest) {
+		return
+	}
+
+	if changes := p.watcher.changes(); len(changes) > 0 {
+		p.spoilt.count = 0
+		p.writes.acquit(changes)
+		p.watcher.settle(ctx)
+	}
 }
 
 // runVersion runs the program as it is now, until a save or the end of its instance. Requests are held when it returns.
@@ -169,7 +160,7 @@ func (p *Program) runVersion(ctx context.Context, isSaved bool) (isSavedAgain bo
 	var launching async.Group
 	defer launching.Wait()
 	defer end()
-	defer p.relay.drain(ctx, drainTimeout)
+	defer p.drain(ctx)
 	defer p.relay.open(nil)
 
 	states := make(chan state)
@@ -180,7 +171,7 @@ func (p *Program) runVersion(ctx context.Context, isSaved bool) (isSavedAgain bo
 		}
 	}
 
-	p.servedAt = time.Now()
+	p.servedAt, p.hasFailed = time.Now(), false
 	l := &launch{Program: p, began: time.Now(), offset: p.terminal.offset()}
 	l.serve = func(addresses []string, failure error) { report(state{addresses: addresses, failure: failure}) }
 	err := cmp.Or(p.load(ctx, isSaved), p.spoilt.check())
@@ -198,6 +189,15 @@ func (p *Program) runVersion(ctx context.Context, isSaved bool) (isSavedAgain bo
 		return p.serveUntilSave(ctx, states)
 	}
 	return p.serveUntilSave(life, states)
+}
+
+// drain waits for the running requests, for a limited time.
+func (p *Program) drain(ctx context.Context) {
+	limit := drainTimeout
+	if p.writes.isOnTrial {
+		limit = trialDrainTimeout
+	}
+	p.relay.drain(ctx, limit)
 }
 
 // state is a step of a launch: it serves at addresses, or has failed. With neither, its instance has ended.
@@ -234,34 +234,45 @@ func (p *Program) serveUntilSave(ctx context.Context, states <-chan state) (isSa
 	return true
 }
 
-// holdAfterSave reports whether a file has changed, and then holds new requests.
+// holdAfterSave reports whether a file was saved, and then holds new requests.
 func (p *Program) holdAfterSave() bool {
-	changed := p.watcher.changes()
-	if len(changed) == 0 {
+	v := p.judge(p.watcher.changes())
+	if len(v.dropped) > 0 && p.dropNotes < maxDropNotes {
+		p.dropNotes++
+		p.terminal.say("the program seems to write %s, which no longer restarts it; a line !NAME in %s keeps a file watched", p.watcher.describe(v.dropped), watchIgnoreFile)
+	}
+	if len(v.saves) == 0 {
 		return false
 	}
 
 	p.relay.open(nil)
-	files := p.watcher.describe(changed)
+	files := p.watcher.describe(v.saves)
 	p.terminal.say("%s changed", files)
-	if p.spoilt.noteChange(files) {
-		return true
-	}
-
-	p.quickSaves++
-	if time.Since(p.servedAt) > time.Second {
-		p.quickSaves = 0
-	}
-	if p.quickSaves == suspiciousSaves {
-		p.terminal.say("if the program itself writes there, list the file in .pacelineignore")
+	p.spoilt.noteChange(files)
+	if len(v.doubted) > 0 {
+		p.terminal.say("if the program itself writes %s, list that in %s", p.watcher.describe(v.doubted), watchIgnoreFile)
 	}
 	return true
+}
+
+// judge tells saves from the program's own writes. After a failure any change is a save, because it may be the fix.
+func (p *Program) judge(changes []change) (v verdict) {
+	if p.hasFailed {
+		for _, c := range changes {
+			v.saves = append(v.saves, c.path)
+		}
+		return v
+	}
+
+	age, delay := time.Since(p.servedAt), p.watcher.interval()
+	isBusy := p.spoilt.isStarting.Load() || age < afterStart+delay || p.relay.wasBusy(afterRequest+delay)
+	return p.writes.judge(changes, isBusy, age)
 }
 
 // show sends requests to a version, or gives them its failure.
 func (p *Program) show(ctx context.Context, s state) {
 	p.relay.open(p.target(ctx, s.addresses, s.failure))
-	p.servedAt = time.Now()
+	p.servedAt, p.hasFailed = time.Now(), s.failure != nil
 	p.spoilt.isStarting.Store(false)
 	if s.failure != nil {
 		p.terminal.say("%s\ndev: requests get this error until you save a file", describeFailure(s.failure))
@@ -271,6 +282,7 @@ func (p *Program) show(ctx context.Context, s state) {
 func (p *Program) target(life context.Context, addresses []string, failure error) *target {
 	project := p.watcher.project
 	t := &target{addresses: addresses, isAttached: p.options.Attach != 0, hasTurns: project.template.Turns, life: life}
+	t.secrets = project.masker()
 	t.isH2C = project.group.Service != nil && project.group.Service.InstanceProtocol == fsm.InstanceH2C
 
 	if failure != nil {
@@ -288,7 +300,7 @@ func (p *Program) load(ctx context.Context, isSaved bool) error {
 	if err != nil {
 		return err
 	}
-	resources, err := project.resources()
+	resources, err := project.resources(p.hosts(project))
 	if err != nil {
 		return err
 	}
@@ -301,12 +313,35 @@ func (p *Program) load(ctx context.Context, isSaved bool) error {
 		p.applied = resources
 	}
 
-	omitted := abridge(project.omissions())
-	if omitted != "" && omitted != p.omitted {
-		p.terminal.say("note: dev leaves out %s; the program gets the variables of your shell", omitted)
+	notes := p.notesOn(project)
+	for _, note := range notes {
+		if !slices.Contains(p.notes, note) {
+			p.terminal.say("note: %s", note)
+		}
 	}
-	p.omitted = omitted
+	p.notes = notes
 
+	p.loaded.Store(project)
 	p.watcher.follow(project)
 	return nil
+}
+
+// notesOn returns how a project runs differently from what its settings say.
+func (p *Program) notesOn(project *project) (notes []string) {
+	if omitted := abridge(project.omissions()); omitted != "" {
+		notes = append(notes, "dev leaves out "+omitted+"; the program gets the variables of your shell")
+	}
+	if s := project.group.Service; s != nil && s.RouteByShard != nil && strings.EqualFold(s.RouteByShard.Key, "header:Host") {
+		notes = append(notes, "the keys are host names; use NAME."+p.ownHost()+", or accept others with --allow-host")
+	}
+	for _, group := range project.groups {
+		if p.driver.programs.Find(group) == nil {
+			notes = append(notes, "to run the new group "+group+", start paceline dev again")
+		}
+	}
+
+	if p.options.Attach != 0 {
+		return notes
+	}
+	return append(notes, project.secretNotes()...)
 }

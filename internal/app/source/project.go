@@ -2,18 +2,21 @@ package source
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/cli/filecmd"
+	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/cli/spec"
 )
 
@@ -30,12 +33,15 @@ type project struct {
 	template  fsm.Template
 	group     fsm.Group
 	keyspaces []client.Description
-	// others names the file's remaining documents.
-	others []string
+	// groups names all programs of the file, and others its remaining documents.
+	groups, others []string
+	// env has the variables of the file .env.
+	env map[string]string
 }
 
-// readProject reads the program at an absolute path, which is a folder or one executable.
-func readProject(env *command.Env, path string) (*project, error) {
+// readProject reads a program at an absolute path, which is a folder or one executable. If no program there has the group, it
+// reads the first one.
+func readProject(path, group string, warnings io.Writer) (*project, error) {
 	p := &project{}
 	if err := p.locate(path); err != nil {
 		return nil, err
@@ -44,17 +50,18 @@ func readProject(env *command.Env, path string) (*project, error) {
 	settings := filepath.Join(path, settingsFile)
 	if _, err := os.Lstat(settings); p.file != "" || errors.Is(err, fs.ErrNotExist) {
 		name := groupNameOf(path)
-		p.template.Name = name
+		p.template.Name, p.groups = name, []string{name}
 		p.group = fsm.Group{Name: name, Template: name, Service: &fsm.Service{}}
 		return p, nil
 	}
 
 	p.settings = settings
+	env := command.NewEnv(nil, output.New(warnings, warnings, os.Getenv, time.Now), os.Getenv, "")
 	items, err := filecmd.ReadItems(env, []string{settings})
 	if err != nil {
 		return nil, err
 	}
-	if err := p.adopt(items); err != nil {
+	if err := p.adopt(items, group); err != nil {
 		return nil, err
 	}
 
@@ -81,12 +88,18 @@ func (p *project) locate(path string) error {
 	return nil
 }
 
-// adopt takes the one group whose template has a local artifact, that template, and the keyspaces.
-func (p *project) adopt(items []filecmd.Item) error {
-	template, group, err := localPair(p.settings, items)
+// adopt takes a group whose template has a local artifact, that template, and the keyspaces.
+func (p *project) adopt(items []filecmd.Item, name string) error {
+	pairs, err := localPairs(p.settings, items)
 	if err != nil {
 		return err
 	}
+	for _, pair := range pairs {
+		p.groups = append(p.groups, pair.group.Names[0])
+	}
+
+	chosen := pairs[max(0, slices.Index(p.groups, name))]
+	template, group := chosen.template, chosen.group
 	if err := template.Origin.DecodeLocally(&p.template, template.Fields, fsm.KindTemplate); err != nil {
 		return err
 	}
@@ -95,8 +108,9 @@ func (p *project) adopt(items []filecmd.Item) error {
 	}
 
 	for _, i := range items {
+		isProgram := slices.ContainsFunc(pairs, func(pair localPair) bool { return i.Origin == pair.template.Origin || i.Origin == pair.group.Origin })
 		switch {
-		case i.Origin == template.Origin, i.Origin == group.Origin:
+		case isProgram:
 		case i.Kind == fsm.KindKeyspace:
 			fields, err := i.Fields.JSON()
 			if err != nil {
@@ -110,29 +124,27 @@ func (p *project) adopt(items []filecmd.Item) error {
 	return nil
 }
 
-// localPair returns the only group whose template names its artifact by a path, with that template.
-func localPair(file string, items []filecmd.Item) (template, group filecmd.Item, err error) {
-	var names []string
+// localPair is a group whose template names its artifact by a path, with that template.
+type localPair struct{ template, group filecmd.Item }
+
+// localPairs returns the programs of a file, which must have one.
+func localPairs(file string, items []filecmd.Item) (pairs []localPair, err error) {
 	for _, g := range items {
 		n := slices.IndexFunc(items, func(t filecmd.Item) bool { return isLocalTemplate(t) && g.Fields["template"] == t.Names[0] })
 		if g.Kind == fsm.KindGroup && n >= 0 {
-			template, group = items[n], g
-			names = append(names, g.Names[0])
+			pairs = append(pairs, localPair{template: items[n], group: g})
 		}
 	}
 
 	unused := slices.IndexFunc(items, isLocalTemplate)
 	switch {
-	case len(names) == 0 && unused >= 0:
-		err = exit.Usagef("%s has no group that uses %s", file, items[unused]).WithHint("add a group, or correct the template field of yours")
-	case len(names) == 0:
-		err = exit.Usagef("%s has no group that runs a program from this folder", file).
-			WithHint(`add a group whose template has "artifact: ."; a container needs paceline dev --docker, and paceline apply`)
-	case len(names) > 1:
-		err = exit.Usagef("%s has several groups that run a program from this folder (%s), but dev runs one", file, strings.Join(names, ", ")).
-			WithHint("move the others to another file")
+	case len(pairs) > 0:
+		return pairs, nil
+	case unused >= 0:
+		return nil, exit.Usagef("%s has no group that uses %s", file, items[unused]).WithHint("add a group, or correct the template field of yours")
 	}
-	return template, group, err
+	return nil, exit.Usagef("%s has no group that runs a program from this folder", file).
+		WithHint(`add a group whose template has "artifact: ."; a container needs paceline dev --docker, and paceline apply`)
 }
 
 func isLocalTemplate(i filecmd.Item) bool {

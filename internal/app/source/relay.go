@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/instance/redact"
 )
 
 // target is where requests go until the next save or failure.
@@ -16,6 +17,8 @@ type target struct {
 	// isAttached says that the developer starts the program.
 	isAttached      bool
 	hasTurns, isH2C bool
+	// secrets masks the text of errors, which quote the program's output.
+	secrets *redact.Masker
 
 	// life ends when the requests that still run are cut off, and retired is closed when no new ones may begin.
 	life    context.Context
@@ -35,6 +38,10 @@ type relay struct {
 	current *target
 	running int
 	changed async.Signal
+	// lastLeft is when a request has last ended. activeSeconds counts the seconds in which one has begun at the newest target,
+	// of which the last began at activeSince.
+	lastLeft, activeSince time.Time
+	activeSeconds         int
 }
 
 // open sends all further requests to a target; nil holds them.
@@ -46,6 +53,7 @@ func (r *relay) open(t *target) {
 	}
 	if t != nil {
 		t.retired = make(chan struct{})
+		r.activeSeconds = 0
 	}
 
 	r.current = t
@@ -56,6 +64,13 @@ func (r *relay) state() (current *target, running int, changed <-chan struct{}) 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.current, r.running, r.changed.Wait()
+}
+
+// wasBusy reports whether a request has run within the last period, unless requests are so common that this proves nothing.
+func (r *relay) wasBusy(period time.Duration) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.activeSeconds <= maxActiveSeconds && (r.running > 0 || time.Since(r.lastLeft) < period)
 }
 
 // drain waits until no request runs, for a limited time.
@@ -109,7 +124,12 @@ func (r *relay) count(t *target) bool {
 	if r.current != t {
 		return false
 	}
+
 	r.running++
+	if time.Since(r.activeSince) >= time.Second {
+		r.activeSince = time.Now()
+		r.activeSeconds++
+	}
 	return true
 }
 
@@ -117,5 +137,6 @@ func (r *relay) uncount() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.running--
+	r.lastLeft = time.Now()
 	r.changed.Fire()
 }

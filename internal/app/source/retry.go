@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"maps"
@@ -17,7 +18,9 @@ const maxRetried = 1000
 
 // retry is a key whose alarm, task, result or sent message has failed.
 type retry struct {
-	key             string
+	key string
+	// group is that of a message's sender; "" for the program's own.
+	group           string
 	isAlarm, isTask bool
 }
 
@@ -37,7 +40,7 @@ func (r *retries) note(o turns.Outcome) {
 	case "alarm":
 		r.add(retry{key: o.Key, isAlarm: true})
 	case "message":
-		r.add(retry{key: c.From})
+		r.add(retry{key: c.From, group: c.FromGroup})
 	case durablekeys.KindTask, durablekeys.KindResult:
 		r.add(retry{key: o.Key, isTask: true})
 	}
@@ -61,7 +64,7 @@ func (r *retries) take() []retry {
 // makeDue has the cluster deliver all that has failed now. If ctx ends, the next version retries the rest.
 func (r *retries) makeDue(ctx context.Context, c *client.Client, group string) {
 	for _, item := range r.take() {
-		item.makeDue(ctx, c, group)
+		item.makeDue(ctx, c, cmp.Or(item.group, group))
 		if ctx.Err() != nil {
 			r.add(item)
 		}

@@ -3,6 +3,7 @@ package source
 import (
 	"encoding/json"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
@@ -30,10 +31,10 @@ func (p *project) check(isAttached bool) error {
 }
 
 // resources returns what the cluster gets: one instance of a template without a program, and the project's keyspaces.
-func (p *project) resources() ([]client.Description, error) {
+func (p *project) resources(hosts []string) ([]client.Description, error) {
 	template := fsm.Template{Name: p.template.Name, Driver: driverName, Turns: p.template.Turns, Handles: p.template.Handles, HealthCheck: &fsm.HealthCheck{Type: fsm.CheckTCP}}
 	group := fsm.Group{
-		Name: p.group.Name, Template: template.Name, MinSize: 1, MaxSize: 1, Desired: 1, Labels: p.group.Labels, Service: localService(p.group.Service),
+		Name: p.group.Name, Template: template.Name, MinSize: 1, MaxSize: 1, Desired: 1, Labels: p.group.Labels, Service: localService(p.group.Service, hosts),
 		Update: fsm.Update{MaxSurge: new(0), MaxUnavailable: 1, Bake: new(fsm.Duration(0)), Watch: new(fsm.Duration(0)), AutoRollback: new(false)},
 	}
 
@@ -52,15 +53,15 @@ func (p *project) resources() ([]client.Description, error) {
 	}, p.keyspaces...), nil
 }
 
-// localService returns a service for any host on the shared listener, which never times out and never ejects its instance.
-func localService(written *fsm.Service) *fsm.Service {
+// localService returns a service for some hosts on the shared listener, which never times out and never ejects its instance.
+func localService(written *fsm.Service, hosts []string) *fsm.Service {
 	if written == nil {
 		return nil
 	}
 
 	s := *written
 	s.Listeners, s.Internal, s.HTTPS = nil, nil, nil
-	s.Hosts, s.CanonicalHost = nil, ""
+	s.Hosts, s.CanonicalHost = hosts, ""
 	s.AllowFrom, s.BasicAuthSecret = nil, ""
 
 	s.Health.MaxEjectedPercent = new(0)
@@ -83,7 +84,6 @@ func (p *project) omissions() (names []string) {
 		name  string
 		isSet bool
 	}{
-		{"secrets", len(t.Secrets) > 0},
 		{"links", len(t.Links) > 0},
 		{"volumes", len(t.Volumes) > 0},
 		{"runFirst", t.RunFirst != nil},
@@ -102,4 +102,28 @@ func (p *project) route() (path string, isRouted bool) {
 		return "", false
 	}
 	return p.group.Service.PathPrefix, true
+}
+
+// prefix returns the service's path prefix in the spelling in which routes are compared.
+func (p *project) prefix() string {
+	if p.group.Service == nil {
+		return ""
+	}
+	return strings.TrimSuffix(p.group.Service.DecodedPathPrefix(), "/")
+}
+
+// missingToReceive names the settings that the project lacks to get another group's messages; "" for none.
+func (p *project) missingToReceive(sender string) string {
+	var senders, missing []string
+	if s := p.group.Service; s != nil && s.RouteByShard != nil && s.RouteByShard.Senders != nil {
+		senders = *s.RouteByShard.Senders
+	}
+
+	if !slices.Contains(p.template.Handles, fsm.HandlesGroups) {
+		missing = append(missing, "handles: ["+fsm.HandlesGroups+"] in its template")
+	}
+	if !slices.Contains(senders, sender) {
+		missing = append(missing, "senders: ["+sender+"] under routeByShard")
+	}
+	return strings.Join(missing, ", and ")
 }

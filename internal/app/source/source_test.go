@@ -18,14 +18,14 @@ import (
 )
 
 // open returns a program whose group is my-cart, and what it prints.
-func open(t *testing.T) (*source.Program, *strings.Builder) {
+func open(t *testing.T) (*source.Programs, *strings.Builder) {
 	file := filepath.Join(t.TempDir(), "My Cart.sh")
 	if err := os.WriteFile(file, []byte("#!/bin/sh\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 
 	var out strings.Builder
-	p, err := source.Open(source.Options{Path: file, Out: &out})
+	p, err := source.Open(source.Options{Paths: []string{file}, Out: &out})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +116,7 @@ func TestATurnsLine(t *testing.T) {
 	} {
 		p, out := open(t)
 		p.ObserveTurn(o) // of another group
-		o.Group = p.Group()
+		o.Group = "my-cart"
 		p.ObserveTurn(o)
 		if out.String() != want+"\n" {
 			t.Errorf("got  %q\nwant %q", out, want)

@@ -1,13 +1,10 @@
 package source
 
 import (
-	"context"
 	"sync/atomic"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
-	"github.com/pacelinehq/paceline/internal/input/ignorefile"
 )
 
 const (
@@ -18,7 +15,8 @@ const (
 	rest = 2 * time.Second
 )
 
-// spoiltStarts detects a program that changes a watched file before it listens. It would restart for ever, and serve no request.
+// spoiltStarts detects a program that changes a file before it listens, which [ownWrites] never drops.
+// It would restart for ever, and serve no request.
 type spoiltStarts struct {
 	// isStarting says that the program has just started, and does not serve yet. Its launch sets it.
 	isStarting atomic.Bool
@@ -27,25 +25,20 @@ type spoiltStarts struct {
 	files string
 }
 
-// noteChange counts a change of files, and reports whether it has spoilt a start.
-func (s *spoiltStarts) noteChange(files string) bool {
+// noteChange counts a change of files if it has spoilt a start.
+func (s *spoiltStarts) noteChange(files string) {
 	if !s.isStarting.Load() {
 		s.count = 0
-		return false
+		return
 	}
 
 	s.count++
 	s.files = files
-	return true
 }
 
-// acquit waits while a suspected program is stopped. If files change even then, somebody else writes them.
-func (s *spoiltStarts) acquit(ctx context.Context, w *watcher) {
-	isSuspected := s.count >= suspiciousStarts && s.count < maxSpoiltStarts
-	if isSuspected && async.Sleep(ctx, rest) && len(w.changes()) > 0 {
-		s.count = 0
-		w.settle(ctx)
-	}
+// isSuspected reports whether the program should rest before its next start.
+func (s *spoiltStarts) isSuspected() bool {
+	return s.count >= suspiciousStarts && s.count < maxSpoiltStarts
 }
 
 // check fails if the program must not start again.
@@ -54,5 +47,5 @@ func (s *spoiltStarts) check() error {
 		return nil
 	}
 	return exit.Usagef("the program seems to change %s at each start, which restarts it", s.files).
-		WithHint("list the files that it writes in " + ignorefile.Name + ", or write them to $PACELINE_DIR")
+		WithHint("list the files that it writes in " + watchIgnoreFile + ", or write them to $PACELINE_DIR")
 }

@@ -27,13 +27,16 @@ type folder struct {
 	dir, url string
 }
 
-func runScript(t *testing.T, script string) folder {
+func runScript(t *testing.T, script string, files map[string]string) folder {
 	tier.Require(t, tier.CI)
 	t.Parallel()
 	f := folder{t: t, dir: t.TempDir()}
 	f.save("run", "#!/bin/sh\n"+script)
+	for name, text := range files {
+		f.save(name, text)
+	}
 	f.must(os.Chmod(filepath.Join(f.dir, "run"), 0o700))
-	p, err := source.Open(source.Options{Path: f.dir, Out: io.Discard})
+	p, err := source.Open(source.Options{Paths: []string{f.dir}, Out: io.Discard})
 	f.must(err)
 
 	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "{}") }))
@@ -41,7 +44,7 @@ func runScript(t *testing.T, script string) folder {
 	c, err := client.New(client.Config{Endpoints: []string{api.URL}})
 	f.must(err)
 
-	instance, err := p.Driver().Start(t.Context(), driver.Spec{ID: "i1", Group: p.Group()})
+	instance, err := p.Driver().Start(t.Context(), driver.Spec{ID: "i1", Group: p.Groups()[0]})
 	f.must(err)
 	f.url = "http://" + instance.Address
 
@@ -78,18 +81,28 @@ func (f folder) get() string {
 	return string(body)
 }
 
+// await returns the first response that has a text.
+func (f folder) await(want string) (text string) {
+	f.t.Helper()
+	eventually.True(f.t, "a response has "+want, func() bool {
+		text = f.get()
+		return strings.Contains(text, want)
+	})
+	return text
+}
+
 func TestAProgramThatRestartsItselfFails(t *testing.T) {
-	f := runScript(t, "echo $$ > pid\n[ -e .pacelineignore ] && exit 7\nexec sleep 600\n")
-	if text := f.get(); !strings.Contains(text, "change pid at each start") {
+	f := runScript(t, "echo $$ > made.py\n[ -e .pacelinewatchignore ] && exit 7\nexec sleep 600\n", nil)
+	if text := f.get(); !strings.Contains(text, "change made.py at each start") {
 		t.Fatalf("got %q, want an error that names the file", text)
 	}
 
-	f.save(".pacelineignore", "pid\n")
-	eventually.True(t, "the program runs again", func() bool { return strings.Contains(f.get(), "exit status 7") })
+	f.save(".pacelinewatchignore", "made.py\n")
+	f.await("exit status 7")
 }
 
 func TestQuickSavesOfASlowProgramAreNoFailure(t *testing.T) {
-	f := runScript(t, "[ -e last ] && exit 7\nexec sleep 600\n")
+	f := runScript(t, "[ -e last.py ] && exit 7\nexec sleep 600\n", nil)
 	response := make(chan string, 1)
 	go func() { response <- f.get() }()
 
@@ -97,7 +110,7 @@ func TestQuickSavesOfASlowProgramAreNoFailure(t *testing.T) {
 		f.save("version", strconv.Itoa(n))
 		time.Sleep(350 * time.Millisecond) //archtest:ok the pace of an editor that saves by itself; nothing is awaited
 	}
-	f.save("last", "")
+	f.save("last.py", "")
 
 	if text := <-response; !strings.Contains(text, "exit status 7") {
 		t.Errorf("got %q, want the response of the last version", text)

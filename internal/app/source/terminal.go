@@ -3,6 +3,7 @@ package source
 import (
 	"fmt"
 	"io"
+	"regexp"
 	"sync"
 
 	"github.com/pacelinehq/paceline/internal/text/termtext"
@@ -17,34 +18,43 @@ const (
 	quotedLines  = 60
 )
 
+// phpBanner is the line that each worker of `php -S` prints at each start, with a port that requests must not use.
+var phpBanner = regexp.MustCompile(`(?m)^\[.*\] PHP \S+ Development Server \(\S+\) started\n`)
+
 // terminal shows the program's output between the lines of dev, and keeps its end.
 type terminal struct {
-	mu      sync.Mutex
-	out     io.Writer
+	// lines shows the lines of dev, and output the program's, which reach it through escaped.
+	lines   *lineWriter
+	output  *lineWriter
 	escaped io.Writer
-	// isMidLine says that the program's last output has not ended its line.
-	isMidLine bool
+
+	mu sync.Mutex
 	// tail is the end of the output, and dropped the number of bytes before it.
 	tail    []byte
 	dropped int64
 }
 
-func newTerminal(out io.Writer) *terminal {
-	return &terminal{out: out, escaped: termtext.NewLogWriter(out)}
+func newTerminal(s *screen) *terminal {
+	t := &terminal{lines: &lineWriter{screen: s}, output: &lineWriter{screen: s}}
+	t.escaped = termtext.NewLogWriter(t.output)
+	return t
+}
+
+// setPrefix puts a text before each line. It must be called before the first one.
+func (t *terminal) setPrefix(prefix string) {
+	t.lines.prefix = prefix
+	t.output.prefix = prefix
 }
 
 // Write takes output of the program or its build. It never fails, so a closed terminal does not stop the program.
 func (t *terminal) Write(p []byte) (int, error) {
-	if len(p) == 0 {
-		return 0, nil
-	}
+	text := phpBanner.ReplaceAll(p, nil)
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	_, _ = t.escaped.Write(p)
-	t.isMidLine = p[len(p)-1] != '\n'
+	_, _ = t.escaped.Write(text)
 
-	t.tail = append(t.tail, p...)
+	t.tail = append(t.tail, text...)
 	if extra := len(t.tail) - keptOutput; extra > keptOutput {
 		t.tail = append(t.tail[:0], t.tail[extra:]...)
 		t.dropped += int64(extra)
@@ -58,15 +68,7 @@ func (t *terminal) say(format string, args ...any) {
 }
 
 // printLine prints text that is escaped already, on a line of its own.
-func (t *terminal) printLine(line string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.isMidLine {
-		line = "\n" + line
-	}
-	t.isMidLine = false
-	_, _ = fmt.Fprintln(t.out, line)
-}
+func (t *terminal) printLine(line string) { _, _ = fmt.Fprintln(t.lines, line) }
 
 // read responds to a query for the program's output.
 func (t *terminal) read(q driver.LogQuery) driver.LogChunk {

@@ -56,6 +56,7 @@ func firstLineOfBody(response []byte) string {
 // cause is what has caused a turn.
 type cause struct {
 	Kind, Method, Path, From string
+	FromGroup                string
 	FromBase64               []byte
 	// These are those of a task or a result.
 	Name, Error string

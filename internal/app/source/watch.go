@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/input/ignorefile"
 )
 
 const (
@@ -20,14 +19,6 @@ const (
 	quickScan = 5 * time.Millisecond
 	// maxUnquietRounds bounds the wait for files that keep changing.
 	maxUnquietRounds = 20
-)
-
-// The names that never count as a save: those of editors' files, logs, caches and installed packages.
-var (
-	skippedFiles = []string{"*~", ".*.sw?", ".#*", "#*#", "4913", "*.tmp", "*___jb_*___", ".DS_Store", "*.log", "*.pyc"}
-	skippedDirs  = []string{".*", "__pycache__", "node_modules", "vendor", "venv"}
-	// goSources count although an upload may leave them out.
-	goSources = []string{"*.go", "go.mod", "go.sum"}
 )
 
 // snapshot has the watched files, by absolute path.
@@ -64,10 +55,19 @@ type watcher struct {
 	// seen is what the running version has started from, and took how long the last scan took.
 	seen snapshot
 	took time.Duration
+	// list is what the last scan has gone by.
+	list *watchList
 }
 
-// changes returns the paths that differ from those of the running version.
-func (w *watcher) changes() []string { return w.scan().changesSince(w.seen) }
+// changes returns the files that differ from those seen so far, and counts them as seen.
+func (w *watcher) changes() (changes []change) {
+	before := w.seen
+	w.seen = w.scan()
+	for _, path := range w.seen.changesSince(before) {
+		changes = append(changes, change{path: path, isNew: before[path] == nil, isData: w.list.isData(path, w.seen[path])})
+	}
+	return changes
+}
 
 // interval returns the pause between scans, which take at most a fifth of a core.
 func (w *watcher) interval() time.Duration { return max(pollInterval, 4*w.took) }
@@ -76,32 +76,31 @@ func (w *watcher) interval() time.Duration { return max(pollInterval, 4*w.took) 
 func (w *watcher) settle(ctx context.Context) {
 	w.seen = w.scan()
 	for range maxUnquietRounds {
-		if !async.Sleep(ctx, pollInterval) {
-			return
-		}
-
-		before := w.seen
-		w.seen = w.scan()
-		if len(w.seen.changesSince(before)) == 0 {
+		if !async.Sleep(ctx, pollInterval) || len(w.changes()) == 0 {
 			return
 		}
 	}
 }
 
-// follow watches a project that was just read. A save of its settings since the last scan still counts.
+// follow watches a project that was just read. A save of its settings or secrets since the last scan still counts.
 func (w *watcher) follow(p *project) {
-	settings, hadSettings := w.seen[w.settings]
-	isFirst := w.seen == nil
-
+	before := w.seen
 	w.project = p
 	w.seen = w.scan()
-	switch {
-	case hadSettings:
-		w.seen[w.settings] = settings
-	case !isFirst:
-		delete(w.seen, w.settings)
+	if before == nil {
+		return
+	}
+
+	for _, path := range []string{w.settings, w.envPath()} {
+		delete(w.seen, path)
+		if before[path] != nil {
+			w.seen[path] = before[path]
+		}
 	}
 }
+
+// envPath returns where the project's secrets are, or may appear.
+func (w *watcher) envPath() string { return filepath.Join(filepath.Dir(w.settings), envFile) }
 
 // scan lists the project's files. One that cannot be read counts as missing.
 func (w *watcher) scan() snapshot {
@@ -117,16 +116,22 @@ func (w *watcher) scan() snapshot {
 	}
 
 	p := w.project
+	w.list, _ = p.watchList() // a launch reports an invalid file
 	add(w.settings)
 	if w.onlySettings {
 		return files
 	}
+
+	add(w.envPath())
 	if p.file != "" {
 		add(filepath.Join(p.dir, p.file))
 		return files
 	}
 
-	p.walk(add)
+	for _, name := range settingFiles {
+		add(filepath.Join(p.dir, name))
+	}
+	w.list.walk(add)
 	if p.isGo() {
 		delete(files, p.commandPath()) // the developer's own build, for a deploy
 	} else {
@@ -137,39 +142,6 @@ func (w *watcher) scan() snapshot {
 
 func (w *watcher) isOutput(info fs.FileInfo) bool {
 	return slices.ContainsFunc(w.outputs, func(output fs.FileInfo) bool { return os.SameFile(output, info) })
-}
-
-// walk visits the files in the project's directory that belong to the program.
-func (p *project) walk(visit func(path string)) {
-	rules, _ := ignorefile.Read(p.dir) // a launch reports an invalid file
-	visit(filepath.Join(p.dir, ignorefile.Name))
-	isGo := p.isGo()
-
-	_ = fs.WalkDir(os.DirFS(p.dir), ".", func(name string, d fs.DirEntry, err error) error {
-		if err != nil || name == "." {
-			return nil
-		}
-
-		if d.IsDir() {
-			if matchesAny(skippedDirs, d.Name()) || rules.Excludes(name, true) {
-				return fs.SkipDir
-			}
-			return nil
-		}
-
-		isIgnored := rules.Excludes(name, false) && !(isGo && matchesAny(goSources, d.Name()))
-		if !isIgnored && !matchesAny(skippedFiles, d.Name()) {
-			visit(filepath.Join(p.dir, name))
-		}
-		return nil
-	})
-}
-
-func matchesAny(patterns []string, name string) bool {
-	return slices.ContainsFunc(patterns, func(pattern string) bool {
-		isMatch, _ := filepath.Match(pattern, name) // the patterns are constants
-		return isMatch
-	})
 }
 
 // describe names changed files for the terminal.

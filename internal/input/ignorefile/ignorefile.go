@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -34,15 +35,24 @@ var gitRule = ignoreRule{segments: []string{"**", ".git"}, dirsOnly: true}
 
 // Read returns the rules of a directory. They always leave out the ignore file itself, and the directories called .git.
 func Read(dir string) (Rules, error) {
-	text, err := textfile.ReadFile(filepath.Join(dir, Name), maxIgnoreFile)
+	rules, err := ReadFile(filepath.Join(dir, Name))
+	if err != nil {
+		return nil, err
+	}
+	return append(rules, ignoreRule{segments: []string{Name}}, gitRule), nil
+}
+
+// ReadFile returns the rules of any file in this syntax; none if it does not exist. After an invalid line, it returns the
+// valid rules beside the error.
+func ReadFile(file string) (rules Rules, err error) {
+	text, err := textfile.ReadFile(file, maxIgnoreFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		return Rules{gitRule}, nil
+		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
 
-	var rules Rules
 	for k, line := range strings.Split(string(text), "\n") {
 		line = strings.TrimSpace(line)
 		if line == "" || line[0] == '#' {
@@ -50,13 +60,15 @@ func Read(dir string) (Rules, error) {
 		}
 
 		rule, isValid := parseIgnoreRule(line)
-		if !isValid {
-			return nil, fsm.Errorf(fsm.Invalid, "artifact", "", "has an invalid pattern in line %d of %s: %.200q", k+1, Name, line).
+		switch {
+		case isValid:
+			rules = append(rules, rule)
+		case err == nil:
+			err = fsm.Errorf(fsm.Invalid, "artifact", "", "has an invalid pattern in line %d of %s: %.200q", k+1, filepath.Base(file), line).
 				WithHint(`write patterns as in .gitignore, with / between names, and \ before a [, * or ? that is part of a name`)
 		}
-		rules = append(rules, rule)
 	}
-	return append(rules, ignoreRule{segments: []string{Name}}, gitRule), nil
+	return rules, err
 }
 
 func parseIgnoreRule(line string) (rule ignoreRule, isValid bool) {
@@ -96,14 +108,30 @@ func hasWindowsSeparator(segment string) bool {
 }
 
 // Excludes reports whether the last rule that matches an entry leaves it out.
-func (rules Rules) Excludes(name string, isDir bool) (isExcluded bool) {
+func (rules Rules) Excludes(name string, isDir bool) bool {
+	rule, isMatch := rules.last(name, isDir)
+	return isMatch && !rule.isNegated
+}
+
+// Includes reports whether the last rule that matches an entry begins with an exclamation mark.
+func (rules Rules) Includes(name string, isDir bool) bool {
+	rule, _ := rules.last(name, isDir)
+	return rule.isNegated
+}
+
+// last returns the last rule that matches an entry.
+func (rules Rules) last(name string, isDir bool) (_ ignoreRule, isMatch bool) {
+	if len(rules) == 0 {
+		return ignoreRule{}, false
+	}
+
 	names := strings.Split(name, "/")
-	for _, rule := range rules {
+	for _, rule := range slices.Backward(rules) {
 		if (isDir || !rule.dirsOnly) && rule.matches(names) {
-			isExcluded = !rule.isNegated
+			return rule, true
 		}
 	}
-	return isExcluded
+	return ignoreRule{}, false
 }
 
 // matches goes back only to the last "**", so its time is bounded by the product of both lengths.

@@ -103,7 +103,7 @@ var families = []layer{
 var narrower = []layer{
 	// Layers below their family import these, so the family's imports must not come along.
 	{dir: "internal/app/sample"},
-	{dir: "internal/app/source", may: []string{"fsm", "client", "scaling/driver", "internal/cli"}},
+	{dir: "internal/app/source", may: []string{"fsm", "client", "scaling/driver", "internal/cli", "internal/instance/redact"}},
 	{dir: "internal/backup/archive", may: []string{"fsm", "client", "sharding", "cluster/peer", "internal/volume/volumecopy"}},
 	{dir: "internal/backup/backupschedule", may: []string{"fsm", "internal/backup/protection", "internal/cron/calendar"}},
 	{dir: "internal/backup/protection", may: []string{"fsm", "client"}},

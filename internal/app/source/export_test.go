@@ -1,0 +1,45 @@
+package source
+
+import (
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+)
+
+// Hosts returns those of the program's service.
+func (p *Program) Hosts() []string { return p.hosts(p.watcher.project) }
+
+// Watched returns the program's watched files, and those among them that may be dropped.
+func (p *Program) Watched() (all, data []string) {
+	p.watcher.seen = nil
+	for _, c := range p.watcher.changes() {
+		name, _ := filepath.Rel(p.path, c.path)
+		all = append(all, name)
+		if c.isData {
+			data = append(data, name)
+		}
+	}
+	return all, data
+}
+
+// Write is a change of a file. Its program has run for Age, or is stopped.
+type Write struct {
+	Path                             string
+	Age                              time.Duration
+	IsNew, IsCode, IsBusy, IsStopped bool
+}
+
+// Restarts returns how many of some changes are saves.
+func Restarts(writes ...Write) (count int) {
+	w := ownWrites{dropped: new(sync.Map), records: map[string]suspicion{}}
+	for _, write := range writes {
+		changes := []change{{path: write.Path, isNew: write.IsNew, isData: !write.IsCode}}
+		if write.IsStopped {
+			w.acquit(changes)
+		} else if slices.Contains(w.judge(changes, write.IsBusy, write.Age).saves, write.Path) {
+			count++
+		}
+	}
+	return count
+}
