@@ -30,6 +30,8 @@ const StatusNoTasks = 10
 
 // Task is one that a turn starts.
 type Task struct {
+	// ID is set by the turn's commit.
+	ID       string
 	Name     string
 	JSON     []byte
 	Timeout  time.Duration

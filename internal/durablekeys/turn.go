@@ -3,6 +3,7 @@ package durablekeys
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -55,6 +56,18 @@ const (
 	Compressed fsm.Kind = "unsupported_media_type"
 )
 
+// The results of a turn.
+const (
+	// TurnCommitted has taken effect. For a task, it means that the run has ended the task.
+	TurnCommitted = "committed"
+	// TurnRead has responded without a commit, as a GET does.
+	TurnRead = "read"
+	// TurnReplayed had taken effect before, and did not run again.
+	TurnReplayed = "replayed"
+	// TurnFailed has ended with an error, or with a status that commits nothing.
+	TurnFailed = "failed"
+)
+
 // MessageOf returns the text of an error without the resource that it names.
 func MessageOf(err error) string {
 	if e, is := errors.AsType[*fsm.Error](err); is && e.Noun == "" {
@@ -98,6 +111,8 @@ type Run struct {
 	Progress func(line []byte) bool
 	// Handles is that of the instance which has replied. The sender sets it before it calls Accept.
 	Handles []string
+	// Instance has the ID of the instance that got the last attempt. The sender sets it, perhaps after SendTurn has returned an error.
+	Instance atomic.Pointer[string]
 	// Accept checks the program's reply, which it may keep, and returns the status by which the owner's version is judged.
 	// It may be called after SendTurn has returned an error.
 	Accept func(reply []byte) (status int, err error)
@@ -105,6 +120,8 @@ type Run struct {
 
 // Message is one that a turn sends. It is due at At or, if that is zero, after Delay.
 type Message struct {
+	// ID is set by the turn's commit.
+	ID string
 	// Group is the receiver's; "" for the sender's own.
 	Group string
 	To    string

@@ -21,7 +21,7 @@ func (n *Node) newScheduler() error {
 	keys := n.store.Turns()
 	cfg := turns.Config{
 		Cluster: n.cluster, Queue: queue, Store: keys, Caller: keys, Nodes: keys, Alarms: n.store.DurableKeys(),
-		Sender: n.env.TurnSender, AlarmSender: n.env.AlarmSender, Observe: n.env.ObserveTurn,
+		Sender: n.env.TurnSender, AlarmSender: n.env.AlarmSender, Observe: n.observeTurn,
 	}
 	if cfg.AlarmSender == nil && n.proxy != nil {
 		cfg.Sender, cfg.AlarmSender = n.proxy, n.proxy
@@ -43,6 +43,13 @@ func (n *Node) newScheduler() error {
 	}
 	n.scheduler = scheduler.New(scheduler.Config{Store: cfg.Alarms, Queue: queue, Kinds: kinds, Log: n.log})
 	return n.reg.Register(turnCollector{n.scheduler, runner})
+}
+
+// observeTurn gets the outcome of each turn that this node has run.
+func (n *Node) observeTurn(o turns.Outcome) {
+	if n.env.ObserveTurn != nil {
+		n.env.ObserveTurn(o)
+	}
 }
 
 func (n *Node) startScheduler(ctx context.Context) {

@@ -29,6 +29,9 @@ func (x *exchange) deliver() (status int, err error) {
 	var owner string
 	for x.find() {
 		owner = x.up.id
+		if x.shard.turn != nil {
+			x.shard.turn.Instance.Store(&x.up.id)
+		}
 		a = x.attemptAtOwner()
 		took := x.now() - x.attemptAt
 		if x.shard.isBackground() {

@@ -51,11 +51,19 @@ func (s share) check(o outbox) error {
 	return fsm.Errorf(fsm.Exhausted, "", "", "the key would have %d waiting messages of %d bytes; at most %d messages and %d bytes are allowed", o.count, o.bytes, count, bytes)
 }
 
-// send puts messages into the key's outbox.
+// newID returns the ID of a new message or task.
+func newID() string {
+	var id [idLength / 2]byte
+	_, _ = rand.Read(id[:]) // never fails
+	return hex.EncodeToString(id[:])
+}
+
+// send gives messages their IDs, and puts them into the key's outbox.
 func (k *key) send(messages []durablekeys.Message, allowed share) error {
 	o := k.loadOutbox()
 	o.count += len(messages)
-	for _, m := range messages {
+	for n, m := range messages {
+		messages[n].ID = newID()
 		o.bytes += len(m.JSON)
 	}
 	if err := allowed.check(o); err != nil {
@@ -114,10 +122,8 @@ func (p *pair) add(m durablekeys.Message) error {
 		return fsm.Errorf(fsm.Invalid, "", "", "a message is more than %d days ahead", durablekeys.MaxDelay/(24*time.Hour))
 	}
 
-	var id [idLength / 2]byte
-	_, _ = rand.Read(id[:]) // never fails
 	p.sent++
-	p.put(p.rankFor(m), hex.EncodeToString(id[:])+string(m.JSON))
+	p.put(p.rankFor(m), m.ID+string(m.JSON))
 	return nil
 }
 

@@ -1,8 +1,6 @@
 package entries
 
 import (
-	"crypto/rand"
-	"encoding/hex"
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -57,7 +55,9 @@ func (t *Turn) commitTasks(k *key, e *Effects) error {
 		c.count--
 		c.bytes -= result.bodySize
 	}
-	for _, task := range e.Tasks {
+	for n, task := range e.Tasks {
+		task.ID = newID()
+		e.Tasks[n] = task
 		k.startTask(task, *t.Process)
 		c.count++
 		c.bytes += len(task.JSON)
@@ -94,12 +94,9 @@ func (k *key) cancelTasks(names []string) error {
 }
 
 func (k *key) startTask(task durablekeys.Task, by Process) {
-	var id [idLength / 2]byte
-	_, _ = rand.Read(id[:]) // never fails
-
 	t := &Task{k: k, Run: Run{Number: 1, Process: by}, bodySize: len(task.JSON)}
 	t.WaitingTask = durablekeys.WaitingTask{
-		ID: hex.EncodeToString(id[:]), Name: task.Name, Timeout: task.Timeout, Attempts: task.Attempts, Since: k.now, NextTry: k.now,
+		ID: task.ID, Name: task.Name, Timeout: task.Timeout, Attempts: task.Attempts, Since: k.now, NextTry: k.now,
 	}
 	k.shard.Put(t.bodyName(), string(task.JSON))
 	t.save()

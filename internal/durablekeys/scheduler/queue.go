@@ -44,6 +44,8 @@ type Ticket struct {
 	// Owner is the instance whose slot the work has. If IsBound is set, no other may get the work.
 	Owner   string
 	IsBound bool
+	// Entered is when it entered the queue, by this node's clock.
+	Entered time.Time
 	// Turns is set by work that runs several, before it leaves.
 	Turns int
 
@@ -70,7 +72,7 @@ func (q *Queue) Node() string { return q.node }
 // Enter waits until work may run, for at most a time. [Ticket.Leave] must follow a success. Scheduled work is refused if its
 // group is paused meanwhile.
 func (q *Queue) Enter(ctx context.Context, w Work, most time.Duration) (*Ticket, error) {
-	t := &Ticket{Work: w, queue: q}
+	t := &Ticket{Work: w, Entered: time.Now(), queue: q}
 	isGranted := q.add(t) || t.wait(ctx, most)
 	if isGranted && t.isWithdrawn {
 		return nil, fsm.Errorf(durablekeys.Withdrawn, "", "", "the client has left")

@@ -107,7 +107,7 @@ func (d *alarmDelivery) send(ctx context.Context, isLast bool) (status int, err 
 	}
 
 	t := &turn{
-		Turn: entries.Turn{Key: key, Cause: entries.RingingAlarm(d.alarm.ID)}, cfg: &d.cfg, group: group, ticket: d.ticket,
+		Turn: entries.Turn{Key: key, Cause: entries.RingingAlarm(d.alarm.ID)}, cfg: &d.cfg, group: group, ticket: d.ticket, arrived: d.ticket.Entered,
 		id:     derivedID(group, key, d.ticket.Kind, strconv.FormatUint(d.alarm.ID, 10), strconv.FormatInt(d.alarm.At.UnixMilli(), 10)),
 		fields: turnjson.ScheduledFields(d.ticket.Kind, "null"), failingSince: failingSince,
 	}

@@ -3,9 +3,6 @@ package turns
 import (
 	"maps"
 	"sync"
-
-	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
 // Count names a counter of turns.
@@ -22,19 +19,9 @@ type turnCounts struct {
 }
 
 func (c *turnCounts) add(t *turn, err error) {
-	count := Count{Group: t.group, Kind: t.name(), Result: "failed"}
-	switch {
-	case runsAgain(err), fsm.KindOf(err) == durablekeys.Withdrawn: // it runs again, or has not begun
-		return
-	case err != nil:
-	case t.status == 0:
-		count.Result = "replayed"
-	case t.omitsReceipt, t.onlyReads() && t.status < 500:
-		count.Result = "read"
-	case t.commits(t.status):
-		count.Result = "committed"
+	if result := t.result(err); result != "" {
+		c.raise(Count{Group: t.group, Kind: t.name(), Result: result})
 	}
-	c.raise(count)
 }
 
 func (c *turnCounts) raise(count Count) {

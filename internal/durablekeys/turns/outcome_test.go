@@ -1,6 +1,7 @@
 package turns_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -23,8 +24,7 @@ func (w *world) takeOutcomes() string {
 
 	var lines []string
 	for _, o := range w.outcomes {
-		kind := strings.Split(string(o.Fields), `"`)[3]
-		lines = append(lines, fmt.Sprintf("%s %s %d values=%d failed=%t", o.Key, kind, o.Status, len(o.Effects.Values), o.Err != nil))
+		lines = append(lines, fmt.Sprintf("%s %s %d values=%d failed=%t", o.Key, o.Kind, o.Status, len(o.Effects.Values), o.Err != nil))
 	}
 	w.outcomes = nil
 
@@ -50,5 +50,47 @@ func TestOutcomesAreReportedAfterTheirCommit(t *testing.T) {
 
 		w.want(<-result, "200 2")
 		w.want(w.takeOutcomes(), "a request 200 values=3 failed=false")
+	})
+}
+
+// outcomesOf returns the outcomes of a key's turns of a kind.
+func (w *world) outcomesOf(key, kind string) []turns.Outcome {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(w.outcomes), func(o turns.Outcome) bool { return o.Key != key || o.Kind != kind })
+}
+
+func TestAnOutcomeSaysWhereTheTimeHasGone(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.beforeRuns(func(context.Context, turn) error {
+			pass(time.Second)
+			return nil
+		})
+		first, second := w.begin("POST", "a", `{"status": 500}`), w.begin("POST", "a", "")
+		<-first
+		w.delayCalls(w.leader("a"), 100*time.Millisecond)
+		<-second
+
+		list := w.outcomesOf("a", "request")
+		failed, waited := list[0], list[1]
+		w.want(fmt.Sprintln(failed.Result, failed.InQueue, failed.InProgram, failed.Version, failed.JSON != nil), "failed 0s 1s 1 true\n")
+		w.want(fmt.Sprintln(waited.Result, waited.InQueue, waited.InProgram, waited.InCommit >= 100*time.Millisecond, waited.JSON != nil), "committed 1s 1s true false\n")
+	})
+}
+
+func TestAnOutcomeHasTheIDsOfTheTurnsThatItCauses(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.post("a", `{"send": [{"to": "c", "body": 1}, {"to": "b", "body": 2}], "tasks": [{"body": {}}]}`)
+		pass(3 * time.Second)
+
+		request := w.outcomesOf("a", "request")[0]
+		w.want(request.Effects.Send[0].ID, w.outcomesOf("c", "message")[0].ID)
+		w.want(request.Effects.Send[1].ID, w.outcomesOf("b", "message")[0].ID)
+		w.want(request.Effects.Tasks[0].ID, w.outcomesOf("a", "task")[0].ID)
+
+		stored, _ := w.State().DurableData(group)
+		for _, kind := range []string{"request", "task", "result"} {
+			w.want(fmt.Sprint(w.outcomesOf("a", kind)[0].Keyspace), fmt.Sprint(stored.ID))
+		}
 	})
 }

@@ -17,7 +17,7 @@ const batchTime = 50 * time.Millisecond
 // receive releases receipts, and runs the turns of a pair's messages in order until one fails. All steps have one lead, so
 // a message is committed only if those before it are.
 func (r *Runner) receive(ctx context.Context, d *delivery) answer {
-	t := &turn{Turn: entries.Turn{Key: d.To}, cfg: &r.cfg, group: d.group, keyspace: d.keyspace}
+	t := &turn{Turn: entries.Turn{Key: d.To}, cfg: &r.cfg, group: d.group, keyspace: d.keyspace, arrived: time.Now()}
 	if d.origin != nil {
 		t.foreign, t.needs = d, fsm.HandlesGroups
 	}

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"net/http"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
@@ -135,12 +136,16 @@ func (r *Runner) runRequest(ctx context.Context, t *turn, q *request) error {
 	defer r.memory.leave(k, len(q.fields))
 
 	var err error
+	t.arrived = time.Now()
 	if !t.onlyReads() {
 		now := r.cfg.Cluster.Now()
 		t.ticket, err = r.cfg.Queue.Enter(ctx, scheduler.Work{Group: q.group, Key: q.key, ID: q.ticket, Due: now}, q.startBy.Sub(now))
 	}
 	if err == nil {
 		err = t.run(ctx)
+	} else {
+		t.execution = beginExecution(t.arrived)
+		t.noteOutcome(entries.Effects{}, err)
 	}
 
 	if err := r.finish(ctx, t, err); err != nil {

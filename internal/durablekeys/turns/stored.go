@@ -52,7 +52,10 @@ func (r *Runner) write(ctx context.Context, job scheduler.Job, run func(entries.
 
 // scheduledTurn returns the turn of a job that has its key. needs is that of a [durablekeys.Run].
 func (r *Runner) scheduledTurn(job scheduler.Job, ticket *scheduler.Ticket, needs string) *turn {
-	return &turn{Turn: entries.Turn{Key: job.Key}, cfg: &r.cfg, group: job.Group, keyspace: job.Shard.Keyspace, ticket: ticket, needs: needs}
+	return &turn{
+		Turn: entries.Turn{Key: job.Key}, cfg: &r.cfg, group: job.Group, keyspace: job.Shard.Keyspace, needs: needs,
+		ticket: ticket, arrived: ticket.Entered,
+	}
 }
 
 // tries is what a record knows of its deliveries.

@@ -1,7 +1,6 @@
 package turns
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -20,6 +19,8 @@ type taskJob struct {
 	*Runner
 	job scheduler.Job
 	ref entries.TaskRef
+	// execution is that of a task's run.
+	execution execution
 }
 
 func (r *Runner) newTaskJob(job scheduler.Job) *taskJob {
@@ -43,6 +44,7 @@ func (r *Runner) deliverTask(ctx context.Context, job scheduler.Job) scheduler.R
 		return scheduler.Result{Err: err}
 	}
 	defer ticket.Leave(false)
+	j.execution = beginExecution(ticket.Entered)
 
 	// The note comes before the lead is confirmed, so a later leader that asks finds it.
 	defer r.runs.note(j.name())()
@@ -150,6 +152,7 @@ func (j *taskJob) send(ctx context.Context, task *entries.Task, ticket *schedule
 	defer finish()
 
 	run := &durablekeys.Run{Group: group, Key: key, JSON: text, Kind: durablekeys.KindTask, Delivery: d, Needs: fsm.HandlesTasks, Progress: progress, Accept: accept}
+	defer j.execution.measure(run)()
 	if err := j.cfg.Sender.SendTurn(ctx, run); err != nil {
 		return &turnjson.Reply{}, err
 	}
@@ -187,22 +190,5 @@ func isOnTrial(st *fsm.State, instance string) bool {
 		return !i.Release().SameVersion(r.To)
 	default:
 		return !r.From.IsZero() && i.Release() == r.To
-	}
-}
-
-// observeTask counts a run, and passes it to the observer.
-func (j *taskJob) observeTask(task *entries.Task, reply *turnjson.Reply, err error) {
-	count := Count{Group: j.job.Group, Kind: durablekeys.KindTask, Result: "failed"}
-	if err == nil && reply.Status/100 == 2 {
-		count.Result = "committed"
-	}
-	j.counts.raise(count)
-
-	if j.cfg.Observe != nil {
-		ending := cmp.Or(reply.Error, string(reply.Result))
-		j.cfg.Observe(Outcome{
-			Group: j.job.Group, Key: j.job.Key, Fields: turnjson.TaskFields(&task.WaitingTask), Status: reply.Status, Err: err,
-			Response: reply.Response, Ending: ending, GaveUp: reply.Error != "",
-		})
 	}
 }

@@ -29,6 +29,8 @@ type turn struct {
 	id    string
 	// ticket has the key; nil for a turn that only reads.
 	ticket *scheduler.Ticket
+	// arrived is when it began to wait for the key.
+	arrived time.Time
 	// fields describe the cause to the program. failingSince is that of a [durablekeys.Delivery].
 	fields       []byte
 	failingSince time.Time
@@ -48,12 +50,16 @@ type turn struct {
 	// keyspace and lead are those of a [Step]. The first step sets lead, and all later ones must have it.
 	keyspace uint64
 	lead     Lead
+	// readFrom is the ID of the data of the last step; 0 before the first.
+	readFrom uint64
 	// pending is the last step that nobody has waited for; nil for none. Any outcome rests on it.
 	pending Pending
 
 	// status and response are the result. A turn that has taken effect before has the status 0.
 	status   int
 	response []byte
+	// execution is that of the present cause. A batch of messages has one for each.
+	execution execution
 	// unreported are the outcomes that rest on pending, for [Config].Observe.
 	unreported []Outcome
 }
@@ -81,6 +87,7 @@ func (t *turn) commits(status int) bool {
 
 // run reads the key, has the program reply, and applies the reply. It does not wait for the commit.
 func (t *turn) run(ctx context.Context) (err error) {
+	t.execution = beginExecution(t.arrived)
 	var effects entries.Effects
 	defer func() { t.noteOutcome(effects, err) }()
 
@@ -151,13 +158,15 @@ func (t *turn) applyStep(ctx context.Context, step *Step) error {
 	pending, err := t.cfg.Store.Apply(ctx, step)
 	if pending != nil {
 		t.pending, t.lead = pending, pending.Lead()
+		t.readFrom = t.lead.Shard.Keyspace
 	}
 	return err
 }
 
 // wait returns once the turn's outcome can no longer be lost.
 func (t *turn) wait(ctx context.Context) (err error) {
-	defer func() { t.reportOutcomes(err) }()
+	began := time.Now()
+	defer func() { t.reportOutcomes(began, err) }()
 
 	pending := t.pending
 	if pending == nil {
@@ -212,6 +221,7 @@ func (t *turn) ask(ctx context.Context, view *entries.View) (*turnjson.Reply, er
 	if run.Kind != "" {
 		run.Delivery = &durablekeys.Delivery{Group: t.group, Key: t.Key, IsBound: t.ticket.IsBound, Owner: t.ticket.Owner, FailingSince: t.failingSince, IsLast: true}
 	}
+	defer t.execution.measure(run)()
 	if err := t.cfg.Sender.SendTurn(ctx, run); err != nil {
 		return nil, err
 	}

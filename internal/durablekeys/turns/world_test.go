@@ -210,6 +210,7 @@ func (w *world) runUsual(ctx context.Context, run *durablekeys.Run) error {
 		w.t.Errorf("the turn %s: %v", run.JSON, err)
 	}
 	run.Handles = w.handlesOf(run.Key)
+	run.Instance.Store(new("i1"))
 	if run.Needs == fsm.HandlesTasks && w.lacksTasks.Load() {
 		return fsm.Errorf(durablekeys.Unhandled, "", "", "the version does not handle tasks")
 	}
