@@ -105,6 +105,8 @@ func (t *turn) result(err error) string {
 
 // noteOutcome keeps the result of a run until its commit is known. A run that is repeated has none.
 func (t *turn) noteOutcome(effects entries.Effects, err error) {
+	defer func() { t.execution.last = nil }() // a deferred request waits outside the limits of memory
+
 	result := t.result(err)
 	if t.cfg.Observe == nil || result == "" {
 		return
