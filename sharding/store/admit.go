@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/sharding/internal/keytree"
 	"github.com/pacelinehq/paceline/sharding/internal/logged"
 	"github.com/pacelinehq/paceline/sharding/multi"
@@ -124,7 +123,7 @@ func (e *engine) refusal(s *shard, g growth) error {
 
 	if g.values > 0 && s.isAtQuota() {
 		return fsm.Errorf(fsm.OutOfMemory, "keyspace", s.keyspace.Name, "has reached its quota of %d MiB", s.keyspace.QuotaMiB).
-			WithHint("delete keys, or raise the quota, as with `paceline keyspace update %s --quota %d`%s", s.keyspace.Name, 2*s.keyspace.QuotaMiB, durablekeys.MemoryHint(s.keyspace))
+			WithHint("delete keys, or raise the quota, as with `paceline keyspace update %s --quota %d`%s", s.keyspace.Name, 2*s.keyspace.QuotaMiB, e.hook.memoryHint(s.keyspace))
 	}
 
 	percent := int64(100)
@@ -159,7 +158,7 @@ func (e *engine) errFull(s *shard, store uint64) error {
 		share = fmt.Sprintf("; keyspace %s takes %d MiB", largest.Name, mebibytes(most))
 	}
 	return fsm.Errorf(fsm.OutOfMemory, "node", st.NodeWith(store), "has reached its memory limit of %d MiB for keys and values%s", e.estimate(store).Limit>>20, share).
-		WithHint("delete keys, add nodes, or raise the node's --store-memory; see `paceline keyspace status %s`%s", largest.Name, durablekeys.MemoryHint(largest))
+		WithHint("delete keys, add nodes, or raise the node's --store-memory; see `paceline keyspace status %s`%s", largest.Name, e.hook.memoryHint(largest))
 }
 
 func (s *shard) isAtQuota() bool {

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/sharding/internal/logged"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
@@ -129,7 +128,7 @@ func (e *engine) valueFaults() (lasting, occurred []faultyShard) {
 			spot, _ := bad.Item.Value.Spot()
 			e.values.Damage.Forget(spot)
 		} else if f, exists := e.faultOf(FaultLostValue, bad); exists && !bad.IsSlow {
-			f.key = keyOf(bad)
+			f.key = e.hook.keyOf(bad.Item.Key)
 			lasting = append(lasting, f)
 		}
 	}
@@ -148,14 +147,6 @@ func (e *engine) faultOf(kind FaultKind, bad *logged.BadValue) (f faultyShard, e
 		return f, false
 	}
 	return faultyShard{kind: kind, keyspace: s.keyspace.Name, shard: s.number}, true
-}
-
-// keyOf returns the durable key that has a bad value, or else the entry's name.
-func keyOf(bad *logged.BadValue) string {
-	if key, _ := entries.RoleOf(bad.Item.Key); entries.MayStayOnDisk(bad.Item.Key) && key != "" {
-		return key
-	}
-	return bad.Item.Key
 }
 
 // errLostValue names neither the key nor the node, because it reaches logs and the clients of services.

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/internal/shared/rpc"
 )
 
@@ -44,9 +43,6 @@ var (
 	callHold = rpc.Call[uint64, []byte]{Name: "shard-hold"}
 	// callReshard has a store take one step of a reshard.
 	callReshard = rpc.Call[stepRequest, stepResult]{Name: "shard-reshard"}
-
-	// callErase gets the ID of a forced erasure, and returns how far the store has come with it. It needs feature level 15.
-	callErase = rpc.Call[rpc.Text, durablekeys.NodeErasure]{Name: "shard-erase", Timeout: holdsTimeout}
 
 	// The steps of a [durableCut], which need feature level 15.
 	callCutFreeze  = rpc.Call[cutRequest, rpc.None]{Name: "shard-cut-freeze", Timeout: cutCallTimeout}

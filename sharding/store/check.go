@@ -372,7 +372,7 @@ func (c *checker) isBetterFormer(f former, h held, row fsm.Replicas) bool {
 func (e *engine) beganToLead(s *shard) {
 	s.leads.Store(true)
 	e.spread(s)
-	durableServer{e}.see(s)
+	e.hook.see(s)
 	wake(e.resharder.wake)
 }
 

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys"
 )
 
 // Memory does not bound the values that stay in the log, and a full disk stops all keyspaces. So from feature level 16 those
@@ -93,7 +92,7 @@ func (e *engine) errAtDiskLimit(s *shard, store uint64) error {
 
 	share := fmt.Sprintf("keyspace %s takes %d MiB", largest.Name, mebibytes(disk.Held[largest.ID]))
 	return fsm.Errorf(fsm.OutOfMemory, "node", st.NodeWith(store), "has no disk space for more large values: its limit is %d MiB of data, and %s", disk.Limit>>20, share).
-		WithHint("%s; see `paceline keyspace status %s`%s", diskHint, largest.Name, durablekeys.MemoryHint(largest))
+		WithHint("%s; see `paceline keyspace status %s`%s", diskHint, largest.Name, e.hook.memoryHint(largest))
 }
 
 const diskHint = "delete keys, add nodes, or enlarge the node's disk to three times its data"

@@ -84,7 +84,7 @@ func (d durableKeys) List(ctx context.Context, group, prefix, after string, limi
 }
 
 // Agenda implements [scheduler.Store].
-func (d durableKeys) Agenda() *scheduler.Agenda { return d.store.agenda }
+func (d durableKeys) Agenda() *scheduler.Agenda { return d.store.hook.agenda }
 
 // FindDue implements [scheduler.Store].
 func (d durableKeys) FindDue(id replica.ID, from entries.Position, limit int) (found scheduler.Found) {
@@ -148,7 +148,7 @@ func (d durableKeys) Do(ctx context.Context, group string, keyspace uint64, key 
 		return nil, err
 	}
 
-	out := d.store.sendOne(ctx, data.Name, &request{op: opDurable, keyspace: keyspace, key: entries.HeadName(key), durable: step})
+	out := d.store.sendOne(ctx, data.Name, &request{op: opDurable, keyspace: keyspace, key: entries.HeadName(key), hooked: step})
 	return out.raw, out.err
 }
 

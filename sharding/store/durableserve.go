@@ -11,7 +11,10 @@ import (
 )
 
 // durableServer carries out the requests for durable keys in the shards that its store leads.
-type durableServer struct{ e *engine }
+type durableServer struct {
+	e      *engine
+	agenda *scheduler.Agenda
+}
 
 // errOldState is the reply to a request whose epoch this node may not know yet. It never leaves [durableServer.begin].
 var errOldState = errors.New("the state may be older than the request")
@@ -39,8 +42,8 @@ func (d durableServer) try(ctx context.Context, s *shard, b *begun) {
 		return
 	}
 
-	if b.op == opDurable && b.durable.Inspects() {
-		d.inspect(ctx, s, b)
+	if r, isRequest := b.hooked.(*entries.Request); isRequest && r.Inspects() {
+		d.inspect(ctx, s, b, r)
 		return
 	}
 
@@ -59,13 +62,13 @@ func (d durableServer) try(ctx context.Context, s *shard, b *begun) {
 
 // inspect reads a key's committed entries for an operator. No write depends on that read, so it needs no barrier. It refuses
 // a key whose last write an earlier leader may have acknowledged, while this one cannot commit it.
-func (d durableServer) inspect(ctx context.Context, s *shard, b *begun) {
-	if !d.lockForOperator(ctx, s) {
+func (d durableServer) inspect(ctx context.Context, s *shard, b *begun, r *entries.Request) {
+	if !d.e.lockForOperator(ctx, s) {
 		b.reply = d.e.behind()
 		return
 	}
 
-	readsKey := b.durable.Op != entries.Measure
+	readsKey := r.Op != entries.Measure
 	if head, exists := s.Items().Newest(b.key); readsKey && !s.Settled() && exists && !s.IsCommitted(replica.Number(head.Number)) {
 		b.reply = reply{err: fsm.Errorf(fsm.Unavailable, "", "", "the key's last write is not confirmed: shard %d is waiting for its replica on %s", s.number, d.e.stuckOn(s)).
 			WithHint("bring that node back, or add one; or accept fewer replicas: paceline keyspace update %s --min-in-sync %d", s.keyspace.Name, max(1, s.keyspace.MinInSync-1))}
@@ -73,12 +76,6 @@ func (d durableServer) inspect(ctx context.Context, s *shard, b *begun) {
 		return
 	}
 	d.e.carryOut(s, b, true)
-}
-
-// lockForOperator is [shard.lockAsLeader], but does not wait for entries that cannot be committed without a lost replica.
-// One such write would otherwise hide all keys of its shard.
-func (d durableServer) lockForOperator(ctx context.Context, s *shard) bool {
-	return s.lockAsLeaderWhen(ctx, func() bool { return s.Settled() || d.e.stuckOn(s) != "" })
 }
 
 // apply checks the fence, and runs a request in a transaction. The caller has the shard's lock, so the state that admits a
@@ -93,18 +90,19 @@ func (d durableServer) apply(s *shard, b *begun, onlyReads bool) {
 	}
 
 	var result entries.Result
-	if b.op == opStep {
-		result = d.applyStep(s, b)
-	} else {
-		result = d.applyRequest(st, s, b, onlyReads)
+	switch r := b.hooked.(type) {
+	case turnStep:
+		result = d.applyStep(s, b, r.Step)
+	case *entries.Request:
+		result = d.applyRequest(st, s, b, r, onlyReads)
 	}
 	if !b.tx.isStarted() {
 		return
 	}
 
-	b.isUpkeep, b.exchange, b.unearned = result.IsUpkeep, result.Exchange, int64(result.Unearned)
+	b.isUpkeep, b.exchange, b.unearned = result.IsUpkeep, exchangeOf(result.Exchange), int64(result.Unearned)
 	for _, p := range result.Scheduled {
-		d.e.agenda.Note(data.Durable, s.id, p)
+		d.agenda.Note(data.Durable, s.id, p)
 	}
 	if !onlyReads {
 		d.addBarrier(s, b)
@@ -112,14 +110,14 @@ func (d durableServer) apply(s *shard, b *begun, onlyReads bool) {
 }
 
 // applyRequest runs a request of the storage protocol, of an operator or of an alarm's delivery, unless a fence refuses it.
-func (d durableServer) applyRequest(st *fsm.State, s *shard, b *begun, onlyReads bool) entries.Result {
+func (d durableServer) applyRequest(st *fsm.State, s *shard, b *begun, r *entries.Request, onlyReads bool) entries.Result {
 	group := s.keyspace.Durable
-	if epoch := b.durable.StoreEpoch; epoch != 0 && epoch != s.Row().Epoch {
+	if epoch := r.StoreEpoch; epoch != 0 && epoch != s.Row().Epoch {
 		b.reply = reply{err: fsm.Errorf(fsm.Conflict, "keyspace", s.keyspace.Name, "has changed the leader of shard %d during the alarm's delivery", s.number)}
 		return entries.Result{}
 	}
-	if b.durable.IsFenced() {
-		verdict, err := entries.Fence(st, group, b.key, b.durable)
+	if r.IsFenced() {
+		verdict, err := entries.Fence(st, group, b.key, r)
 		if verdict == entries.Unknown && !b.hasNewestState {
 			err = errOldState
 		}
@@ -128,13 +126,13 @@ func (d durableServer) applyRequest(st *fsm.State, s *shard, b *begun, onlyReads
 			return entries.Result{}
 		}
 	}
-	if b.durable.Op == entries.Settle {
-		entries.KeepAlarmForTurn(st, group, b.key, &b.durable.Outcome)
+	if r.Op == entries.Settle {
+		entries.KeepAlarmForTurn(st, group, b.key, &r.Outcome)
 	}
 
 	now := d.e.cluster.Now()
 	b.tx.start(s, now, onlyReads)
-	result, err := entries.Apply(durableTx{&b.tx, s, d.e}, b.key, b.durable, now)
+	result, err := entries.Apply(durableTx{&b.tx, s, d.e}, b.key, r, now)
 	if err != nil {
 		b.tx.Cancel()
 	}
@@ -158,10 +156,13 @@ func (d durableServer) addBarrier(s *shard, b *begun) {
 	b.isUpkeep = true
 }
 
-// see has a shard searched for scheduled work if this store leads it. It is called whenever that may have begun, because a search
-// before then finds nothing. The caller has the shard's lock.
-func (d durableServer) see(s *shard) {
-	if s.Leads() && s.keyspace.IsDurable() && !s.isStaged() {
-		d.e.agenda.Note(s.keyspace.Durable, s.id, scheduler.Everything)
+// exchangeOf translates what a turn says of itself for [engine.admit].
+func exchangeOf(x entries.Exchange) exchange {
+	switch x {
+	case entries.EvenExchange:
+		return evenExchange
+	case entries.MultiplyingExchange:
+		return multiplyingExchange
 	}
+	return noExchange
 }

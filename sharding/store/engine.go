@@ -16,7 +16,6 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/shared/aside"
 	"github.com/pacelinehq/paceline/sharding/internal/logged"
 	"github.com/pacelinehq/paceline/sharding/replica"
@@ -51,9 +50,10 @@ const (
 
 // shard is a replica with its lock.
 type shard struct {
-	id replica.ID
-	w  *writer
-	mu sync.Mutex
+	id   replica.ID
+	w    *writer
+	hook hook
+	mu   sync.Mutex
 	*replica.Replica
 	infallibleReads
 	multi    *merged       // nil unless every replica takes writes; then the replica above is empty
@@ -98,6 +98,7 @@ type engine struct {
 	node     string
 	cluster  Cluster
 	commands Commands
+	hook     hook
 	log      *slog.Logger
 	disk     Log
 	self     identity
@@ -128,7 +129,6 @@ type engine struct {
 	layouts   layouts
 	lineage   *lineage
 	faults    *faultLedger
-	agenda    *scheduler.Agenda
 	cuts      cutParts
 	setAside  func(aside.Origin, iter.Seq[*Entry]) error
 	wakeCheck chan struct{} // a replica may await its check, or be retained
@@ -144,9 +144,9 @@ type engine struct {
 }
 
 // openEngine reads the log, and counts its records in progress.
-func openEngine(cfg Config, disk Log, progress *atomic.Uint64) (*engine, error) {
+func openEngine(cfg Config, h hook, disk Log, progress *atomic.Uint64) (*engine, error) {
 	e := &engine{
-		node: cfg.Node, cluster: cfg.Cluster, commands: cfg.Commands, log: cfg.Logger, disk: disk, writer: newWriter(disk),
+		node: cfg.Node, cluster: cfg.Cluster, commands: cfg.Commands, hook: h, log: cfg.Logger, disk: disk, writer: newWriter(disk),
 		shards: map[replica.ID]*shard{}, links: map[string][linkKinds]*link{},
 		layouts:   layouts{byKeyspace: map[uint64]fsm.StoredLayout{}},
 		wakeCheck: make(chan struct{}, 1),
@@ -193,7 +193,7 @@ func (e *engine) make(id replica.ID) *shard {
 	defer e.mu.Unlock()
 	s := e.shards[id]
 	if s == nil {
-		s = &shard{id: id, w: e.writer, account: e.memory.open(id.Keyspace)}
+		s = &shard{id: id, w: e.writer, hook: e.hook, account: e.memory.open(id.Keyspace)}
 		s.empty()
 		e.shards[id] = s
 	}
@@ -286,7 +286,7 @@ func (e *engine) run(ctx context.Context, open func()) error {
 	}
 	e.space.measure(ctx)
 	open()
-	e.each(durableServer{e}.see)
+	e.each(e.hook.see)
 	failed := make(chan error, 2)
 	e.wg.Go(func() { failed <- e.writer.run(ctx, e.synced, e.appended) })
 	e.wg.Go(func() { failed <- e.watch(ctx) })
@@ -416,11 +416,11 @@ func (e *engine) see(st *fsm.State) error {
 	}
 	isGone := goneFrom(st, live)
 	e.forget(isGone)
-	e.agenda.Forget(isGone)
+	e.hook.forget(isGone)
 	e.seen.Store(st)
 	wake(e.resharder.wake)
 	wake(e.wakeCheck)
-	e.agenda.Wake() // a group may take its alarms and messages again
+	e.hook.wake()
 	e.each(func(s *shard) {
 		if s.Leads() {
 			e.spread(s)
@@ -489,7 +489,7 @@ func (e *engine) seeShard(st *fsm.State, k *fsm.Keyspace, shard int, row fsm.Rep
 	e.tender.lostLeads.see(s.Row(), row, targets)
 	s.See(row, e.number, targets)
 	s.leads.Store(s.Leads())
-	durableServer{e}.see(s)
+	e.hook.see(s)
 }
 
 // each calls f with every shard, whose lock it has.

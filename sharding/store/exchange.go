@@ -4,11 +4,19 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 )
 
-// A full store accepts an [entries.Exchange], or messages that are answered and timers that renew themselves would keep it
-// full. Exchanges can form a loop, so each resource has a second limit at which they stop.
+// exchange says whether a transaction stores no more than it frees, although part of that is deleted later or in another
+// shard. A full store accepts it, or messages that are answered and timers that renew themselves would keep it full.
+type exchange uint8
+
+const (
+	noExchange exchange = iota
+	evenExchange
+	multiplyingExchange // leaves more work than it consumes
+)
+
+// Exchanges can form a loop, so each resource has a second limit at which they stop.
 const (
 	// multiplyingPercent is the share of a node's limit or a quota from which an exchange may not multiply messages.
 	multiplyingPercent = 110
@@ -18,9 +26,9 @@ const (
 )
 
 // admitsExchange reports whether a shard that has reached a limit or its quota accepts an exchange. The caller has the shard's lock.
-func (e *engine) admitsExchange(s *shard, exchange entries.Exchange, g growth) bool {
-	if exchange != entries.MultiplyingExchange {
-		return exchange == entries.EvenExchange
+func (e *engine) admitsExchange(s *shard, kind exchange, g growth) bool {
+	if kind != multiplyingExchange {
+		return kind == evenExchange
 	}
 
 	bytes, _ := s.keyspaceTotal()
@@ -38,8 +46,8 @@ func isCriticalWith(free, neededToCompact int64) bool {
 
 // admitsExchange reports whether a shard that depends on a full disk accepts an exchange. Below feature level 16, no store
 // reports that its disk is critical. The caller has the shard's lock.
-func (d *diskSpace) admitsExchange(s *shard, exchange entries.Exchange) bool {
-	return exchange != entries.NoExchange && d.e.cluster.State().Level() >= fsm.LevelProducts && !slices.ContainsFunc(s.inSync(), d.isCritical)
+func (d *diskSpace) admitsExchange(s *shard, kind exchange) bool {
+	return kind != noExchange && d.e.cluster.State().Level() >= fsm.LevelProducts && !slices.ContainsFunc(s.inSync(), d.isCritical)
 }
 
 func (d *diskSpace) isCritical(store uint64) bool {

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -16,9 +15,9 @@ type Frozen struct {
 	Shard int
 	table *frozenTable
 	now   int64
-	// isDurable says that it has the entries of durable keys.
-	isDurable bool
-	err       error
+	// hook is set if it has the entries of durable keys.
+	hook hook
+	err  error
 }
 
 // Err returns why a scan has ended early: a value of a durable key could not be read from the disk. Later scans yield nothing.
@@ -52,12 +51,12 @@ func (f *Frozen) pass(i item, yield func(*Entry) bool) bool {
 // ScanPrefix yields the values whose keys have a prefix, in no certain order. Of a durable key it yields only the present
 // values, under the names that they would have if the key had never been replaced. Check [Frozen.Err] afterwards.
 func (f *Frozen) ScanPrefix(prefix string, yield func(*Entry) bool) {
-	if !f.isDurable {
+	if f.hook == nil {
 		f.scanItems(prefix, prefix, func(i item) bool { return f.pass(i, yield) })
 		return
 	}
 
-	current, goesOn := entries.Current{Get: f.get}, true
+	current, goesOn := f.hook.currentNames(f.get), true
 	for _, stored := range current.Prefixes(prefix) {
 		f.scanItems(stored, stored, func(i item) bool {
 			name := current.NameOf(i.Key)
@@ -125,7 +124,10 @@ func (s *Store) freeze(ctx context.Context, keyspace, generation uint64, divided
 		if one.keyspace.Generation != generation || one.keyspace.Shards != divided || one.number != n || one.isStaged() {
 			answers[i] = e.behind()
 		} else {
-			list[i] = &Frozen{Shard: n, table: new(e.freeze(one, one.Freeze())), now: now, isDurable: k.IsDurable()}
+			list[i] = &Frozen{Shard: n, table: new(e.freeze(one, one.Freeze())), now: now}
+			if k.IsDurable() {
+				list[i].hook = e.hook
+			}
 			c := one.claim()
 			c.answer = &answers[i]
 			claims = append(claims, c)

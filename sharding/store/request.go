@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
-	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/sharding/internal/logged"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
@@ -25,7 +23,7 @@ const (
 	// opRead and opChange are carried out by [Config.Commands].
 	opRead
 	opChange
-	// opDurable is a step on a durable key, and needs feature level 14. Its key is the name of the head.
+	// opDurable is a step on a durable key, which the [hook] carries out. It needs feature level 14. Its key is the name of the head.
 	opDurable
 	// opStep is a step of a turn. It has the same key, and never leaves its node.
 	opStep
@@ -53,11 +51,11 @@ type request struct {
 	node  string // to which it goes in this round
 	// isForwarded says that another node has sent it.
 	isForwarded bool
-	// durable is the step of opDurable. hasNewestState says that its leader has caught up with the cluster for it.
-	durable        *entries.Request
+	// hooked is the request of opDurable or opStep. hasNewestState says that its leader has caught up with the cluster for it.
+	hooked         hookedRequest
 	hasNewestState bool
-	// step is that of opStep.
-	step *turns.Step
+	// isFollowed says that another write to its key is about to come; see [linger].
+	isFollowed bool
 	// loads has what its leader has read from the log for it; see [engine.withValues].
 	loads *logged.Reads
 }
@@ -70,10 +68,10 @@ func (r *request) isAbandoned(ctx context.Context) bool {
 
 // reads reports whether a request changes nothing, so that it can be sent again.
 func (r *request) reads() bool {
-	if r.op == opStep {
-		return r.step.OnlyReads
+	if r.hooked != nil {
+		return r.hooked.Reads()
 	}
-	return r.op == opGet || r.op == opList || r.op == opRead || (r.op == opDurable && r.durable.Reads())
+	return r.op == opGet || r.op == opList || r.op == opRead
 }
 
 // isOutdated reports whether a request was made for another layout of a keyspace.
@@ -160,7 +158,7 @@ func appendRequest(b []byte, r *request) []byte {
 	}
 	b = replica.AppendText(replica.AppendText(replica.AppendText(b, r.key), r.after), r.value)
 	if r.op == opDurable {
-		return r.durable.Append(b)
+		return r.hooked.Append(b)
 	}
 	if r.condition != nil {
 		b = binary.AppendUvarint(b, *r.condition)
@@ -168,7 +166,7 @@ func appendRequest(b []byte, r *request) []byte {
 	return b
 }
 
-func readRequest(b []byte) (*request, error) {
+func readRequest(b []byte, h hook) (*request, error) {
 	if len(b) == 0 {
 		return nil, errors.New("empty request")
 	}
@@ -190,7 +188,7 @@ func readRequest(b []byte) (*request, error) {
 	r.key, r.after, r.value = string(in.Bytes()), string(in.Bytes()), string(in.Bytes())
 	var err error
 	if r.op == opDurable {
-		r.durable, err = entries.DecodeRequest(in.B)
+		r.hooked, err = h.decode(in.B)
 	} else if !in.Bad && len(in.B) > 0 {
 		r.condition = new(in.Uint())
 	}

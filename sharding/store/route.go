@@ -453,7 +453,7 @@ func (s *Store) serveKeys(ctx context.Context, raw []byte) ([]byte, error) {
 	defer cancel()
 	var list []*request
 	for len(in.B) > 0 {
-		r, err := readRequest(in.Bytes())
+		r, err := readRequest(in.Bytes(), s.hook)
 		if err != nil {
 			return nil, err
 		}

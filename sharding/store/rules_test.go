@@ -8,7 +8,7 @@ import (
 
 // rules are those of durable keys that need a cluster.
 var rules = []fsmtest.Rule{
-	{Name: "only the owner is served", File: "durableserve.go", With: "b.durable.IsFenced()", Without: "false"},
+	{Name: "only the owner is served", File: "durableserve.go", With: "r.IsFenced()", Without: "false"},
 	{Name: "an old epoch is refused", File: "../../internal/durablekeys/entries/fence.go", With: "r.Epoch < shard.Epoch", Without: "false"},
 	{Name: "another instance is refused", File: "../../internal/durablekeys/entries/fence.go", With: "r.Instance != shard.Owner", Without: "false"},
 	{Name: "a leader that is behind catches up", File: "durableserve.go", With: "!b.hasNewestState", Without: "false"},
@@ -17,7 +17,7 @@ var rules = []fsmtest.Rule{
 	{Name: "a recovery renews the epochs", File: "../../fsm/store_replicas.go", With: "c.Changes[n].Alone && k.Staged == nil", Without: "false"},
 	{Name: "full memory admits upkeep", File: "admit.go", With: "!b.isUpkeep", Without: "true"},
 	{Name: "a full disk admits upkeep", File: "diskspace.go", With: "b.isUpkeep", Without: "false"},
-	{Name: "a new leader searches for alarms", File: "durableserve.go", With: "s.Leads()", Without: "false"},
+	{Name: "a new leader searches for alarms", File: "durablehook.go", With: "s.Leads()", Without: "false"},
 	{Name: "an alarm that was passed is found again", File: "../../internal/durablekeys/scheduler/scheduler.go", With: "running.foundAgain[job.Shard] = at", Without: ""},
 	{Name: "a delivery follows its key", File: "../../internal/durablekeys/turns/alarm.go", With: "now.epoch != sent.epoch", Without: "false"},
 	{Name: "a delivery waits for its key's next owner", File: "../../internal/durablekeys/turns/alarm.go", With: "sent.isHeld", Without: "false"},

@@ -8,7 +8,6 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -41,8 +40,8 @@ type begun struct {
 	// isUpkeep admits its writes to a store that is full. They are deletions with their bookkeeping.
 	isUpkeep bool
 	// exchange admits them within further limits.
-	exchange entries.Exchange
-	// unearned is that of an [entries.Result].
+	exchange exchange
+	// unearned is how many of the bytes that it frees make no room for it: a full store has accepted them unchecked.
 	unearned int64
 }
 
@@ -148,8 +147,8 @@ func (e *engine) begin(ctx context.Context, b *begun, newest bool) {
 	case s.multi != nil:
 		e.beginMulti(ctx, s, b)
 		return
-	case r.op == opDurable:
-		durableServer{e}.begin(ctx, s, b)
+	case r.hooked != nil:
+		e.hook.begin(ctx, e, s, b)
 		return
 	}
 
@@ -228,7 +227,7 @@ func (e *engine) carryOut(s *shard, b *begun, onlyReads bool) {
 		return
 	}
 
-	e.setLinger(s, b.op == opStep && b.step.IsFollowed)
+	e.setLinger(s, b.isFollowed)
 	s.Write(tx.writes...)
 	if last := tx.writes[len(tx.writes)-1].Number; !s.IsCommitted(last) {
 		b.done = make(chan bool, 1)
@@ -249,8 +248,8 @@ func (e *engine) apply(s *shard, b *begun, onlyReads bool) {
 	}
 	b.tx.loads = b.loads
 
-	if b.op == opDurable || b.op == opStep {
-		durableServer{e}.apply(s, b, onlyReads)
+	if b.hooked != nil {
+		e.hook.apply(e, s, b, onlyReads)
 	} else {
 		b.tx.start(s, e.cluster.Now(), onlyReads)
 		b.reply = b.request.apply(&b.tx, e.commands)
@@ -273,6 +272,12 @@ func (b *begun) limit() {
 // lockAsLeader locks a shard when this store leads it and may answer reads. Otherwise it returns false.
 func (s *shard) lockAsLeader(ctx context.Context) bool {
 	return s.lockAsLeaderWhen(ctx, func() bool { return s.Settled() })
+}
+
+// lockForOperator is [shard.lockAsLeader], but does not wait for entries that cannot be committed without a lost replica.
+// One such write would otherwise hide all keys of its shard.
+func (e *engine) lockForOperator(ctx context.Context, s *shard) bool {
+	return s.lockAsLeaderWhen(ctx, func() bool { return s.Settled() || e.stuckOn(s) != "" })
 }
 
 // lockAsLeaderWhen locks a shard when this store leads it and a condition holds, which it checks under the lock.
@@ -446,7 +451,7 @@ func (e *engine) lockForListRequest(ctx context.Context, s *shard) bool {
 	s.mu.Unlock()
 
 	if isDurable {
-		return durableServer{e}.lockForOperator(ctx, s)
+		return e.lockForOperator(ctx, s)
 	}
 	return s.lockToList(ctx)
 }

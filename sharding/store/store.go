@@ -13,7 +13,6 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/shared/aside"
 	"github.com/pacelinehq/paceline/internal/shared/rpc"
 	"github.com/pacelinehq/paceline/sharding/replica"
@@ -128,7 +127,7 @@ type Store struct {
 	failures failures
 	faults   faultLedger
 	waiters  waiters
-	agenda   *scheduler.Agenda
+	hook     durableHook
 	buffers  chan struct{} // see [Store.ReserveBuffer]
 	// failure is why the store is closed; see [Store.Failure].
 	failure atomic.Pointer[error]
@@ -140,7 +139,7 @@ type Store struct {
 
 // New returns a store. It answers other nodes from now on.
 func New(cfg Config) *Store {
-	s := &Store{cfg: cfg, saved: map[replica.ID]bool{}, buffers: newBuffers(cfg.MemoryLimit), agenda: scheduler.NewAgenda()}
+	s := &Store{cfg: cfg, saved: map[replica.ID]bool{}, buffers: newBuffers(cfg.MemoryLimit), hook: newDurableHook()}
 	cfg.Cluster.Handle(callReplicate, func(ctx context.Context, raw []byte) ([]byte, error) {
 		e := s.engine.Load()
 		if e == nil {
@@ -309,7 +308,7 @@ func (s *Store) serve(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, disk.Close()) }()
-	e, err := openEngine(s.cfg, disk, &s.replayed)
+	e, err := openEngine(s.cfg, s.hook, disk, &s.replayed)
 	if err != nil {
 		return err
 	}
@@ -319,11 +318,10 @@ func (s *Store) serve(ctx context.Context) (err error) {
 	}
 	e.space.load = s.Load
 	e.faults = &s.faults
-	e.agenda = s.agenda
 	if err := s.checkHistory(ctx, e); err != nil {
 		return err
 	}
-	defer s.agenda.Forget(func(replica.ID) bool { return true }) // the next opening notes the shards that it leads
+	defer s.hook.forget(func(replica.ID) bool { return true }) // the next opening notes the shards that it leads
 	defer s.engine.Store(nil)
 	return e.run(ctx, func() {
 		s.engine.Store(e)

@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 
-	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/sharding/internal/logged"
 )
 
@@ -27,9 +26,9 @@ var _ logged.Journal = (*shard)(nil)
 // Keeps implements [logged.Journal].
 func (s *shard) Keeps(name string, length int) bool {
 	if s.w.keepsEveryValue {
-		return length > 0 && (entries.MayStayOnDisk(name) || !entries.HasKind(name))
+		return length > 0 && (s.hook.mayStayOnDisk(name) || !s.hook.isOwnName(name))
 	}
-	return length > maxResident && s.mayKeepValues() && entries.MayStayOnDisk(name)
+	return length > maxResident && s.mayKeepValues() && s.hook.mayStayOnDisk(name)
 }
 
 // mayKeepValues reports whether the shard may have durable keys. A replay does not know its keyspace yet, and the target of

@@ -33,6 +33,8 @@ func Rules() []Rule {
 			Why: "an arrow against the layers makes a cycle of responsibilities"},
 		{Name: "external-imports", check: checkExternalImports,
 			Why: "a library that only one layer knows can be replaced there"},
+		{Name: "store-hook", check: checkStoreHook,
+			Why: "the store's replication, admission and log must be readable without the rules of durable keys"},
 		{Name: "fsm-imports", check: checkFSMImports,
 			Why: "the replicated state must be computed the same on every node"},
 		{Name: "fsm-clock", check: checkFSMClock,

@@ -17,6 +17,13 @@ import (
 // Turns returns what turns need of the store. It is for Paceline's own use.
 func (s *Store) Turns() turns.Backend { return durableKeys{s} }
 
+// turnStep implements [hookedRequest].
+type turnStep struct{ *turns.Step }
+
+func (s turnStep) Reads() bool { return s.OnlyReads }
+
+func (turnStep) Append([]byte) []byte { panic("a step of a turn never leaves its node") }
+
 // Apply implements [turns.Store].
 func (d durableKeys) Apply(ctx context.Context, step *turns.Step) (turns.Pending, error) {
 	e := d.store.engine.Load()
@@ -38,9 +45,9 @@ func (d durableKeys) Apply(ctx context.Context, step *turns.Step) (turns.Pending
 		return nil, errNotLeader(nil)
 	}
 
-	p := &pendingStep{e: e, shard: s, request: request{op: opStep, keyspace: data.ID, id: s.id, key: name, step: step}}
+	p := &pendingStep{e: e, shard: s, request: request{op: opStep, keyspace: data.ID, id: s.id, key: name, hooked: turnStep{step}, isFollowed: step.IsFollowed}}
 	p.begun.request = &p.request
-	e.withValues(ctx, &p.begun, func() { durableServer{e}.try(ctx, s, &p.begun) })
+	e.withValues(ctx, &p.begun, func() { durableServer{e, d.Agenda()}.try(ctx, s, &p.begun) })
 	if isLostValue(p.begun.err) { // a repeat would not find it either
 		return nil, p.begun.err
 	}
@@ -59,12 +66,12 @@ func errNotLeader(cause error) error {
 }
 
 // applyStep runs a step in a transaction, unless its lead has ended or a backup holds it. The caller has the shard's lock, and leads the shard.
-func (d durableServer) applyStep(s *shard, b *begun) entries.Result {
-	hasLead := b.step.Lead != turns.Lead{}
-	if hasLead && b.step.Lead != d.e.leadOf(s.claim()) {
+func (d durableServer) applyStep(s *shard, b *begun, step *turns.Step) entries.Result {
+	hasLead := step.Lead != turns.Lead{}
+	if hasLead && step.Lead != d.e.leadOf(s.claim()) {
 		return entries.Result{}
 	}
-	if b.step.MovesMessages && d.e.cuts.holdsMessages(b.step.Group) {
+	if step.MovesMessages && d.e.cuts.holdsMessages(step.Group) {
 		b.err = errHeld
 		return entries.Result{}
 	}
@@ -75,7 +82,7 @@ func (d durableServer) applyStep(s *shard, b *begun) entries.Result {
 		_, b.tx.read = s.Has()
 	}
 
-	result, err := b.step.Run(durableTx{&b.tx, s, d.e}, now)
+	result, err := step.Run(durableTx{&b.tx, s, d.e}, now)
 	if err != nil {
 		b.err = err
 		b.tx.Cancel()
