@@ -37,9 +37,13 @@ func (h durableHook) forget(isGone func(replica.ID) bool) { h.agenda.Forget(isGo
 // wake lets the scheduler look whether a group accepts its alarms and messages again.
 func (h durableHook) wake() { h.agenda.Wake() }
 
-func (durableHook) isOwnName(name string) bool { return entries.HasKind(name) }
+func (durableHook) staysOnDisk(name string, length int) bool {
+	return length > entries.MaxResident && entries.MayStayOnDisk(name)
+}
 
-func (durableHook) mayStayOnDisk(name string) bool { return entries.MayStayOnDisk(name) }
+func (durableHook) needsInMemory(name string) bool {
+	return entries.HasKind(name) && !entries.MayStayOnDisk(name)
+}
 
 func (durableHook) keyOf(name string) string {
 	if key, _ := entries.RoleOf(name); entries.MayStayOnDisk(name) && key != "" {

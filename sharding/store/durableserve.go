@@ -163,6 +163,8 @@ func exchangeOf(x entries.Exchange) exchange {
 		return evenExchange
 	case entries.MultiplyingExchange:
 		return multiplyingExchange
+	case entries.LoadingExchange:
+		return loadingExchange
 	}
 	return noExchange
 }

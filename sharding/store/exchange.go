@@ -14,11 +14,12 @@ const (
 	noExchange exchange = iota
 	evenExchange
 	multiplyingExchange // leaves more work than it consumes
+	loadingExchange     // moves bytes from the log into memory
 )
 
 // Exchanges can form a loop, so each resource has a second limit at which they stop.
 const (
-	// multiplyingPercent is the share of a node's limit or a quota from which an exchange may not multiply messages.
+	// multiplyingPercent is the share of a node's limit or a quota from which an exchange may not multiply messages, or load them.
 	multiplyingPercent = 110
 	// exchangeHeadroom is the disk space that exchanges leave beside that for a compaction. It is less than
 	// diskHeadroom - minGarbage, so a loop makes enough garbage for a compaction before it stops.
@@ -27,13 +28,17 @@ const (
 
 // admitsExchange reports whether a shard that has reached a limit or its quota accepts an exchange. The caller has the shard's lock.
 func (e *engine) admitsExchange(s *shard, kind exchange, g growth) bool {
-	if kind != multiplyingExchange {
+	if kind == noExchange || kind == evenExchange {
 		return kind == evenExchange
+	}
+
+	_, isPastLimit := e.fullReplica(s, multiplyingPercent)
+	if kind == loadingExchange {
+		return !isPastLimit || !s.countsResident()
 	}
 
 	bytes, _ := s.keyspaceTotal()
 	isPastQuota := s.keyspace.QuotaMiB > 0 && reaches(bytes, s.keyspace.Quota(), multiplyingPercent)
-	_, isPastLimit := e.fullReplica(s, multiplyingPercent)
 	_, isPastDiskLimit := e.replicaAtDiskLimit(s, multiplyingPercent)
 	isPastLimit = isPastLimit || (isPastDiskLimit && g.addsToLog())
 	return !isPastQuota && !isPastLimit

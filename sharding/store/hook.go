@@ -24,9 +24,10 @@ type hook interface {
 	// wake is called after each change of the keyspaces, their replicas or the stores.
 	wake()
 
-	// isOwnName reports whether an entry has a name that durable keys use, and mayStayOnDisk whether its value may be in the log alone.
-	isOwnName(name string) bool
-	mayStayOnDisk(name string) bool
+	// staysOnDisk reports whether an entry's value is to be in the log alone.
+	staysOnDisk(name string, length int) bool
+	// needsInMemory reports whether durable keys read an entry in a way that cannot load it.
+	needsInMemory(name string) bool
 	// keyOf returns the durable key whose value may stay on the disk under a name, or else that name.
 	keyOf(name string) string
 	// currentNames hides the values that repairs have replaced. get returns an entry of the frozen shard, or "".

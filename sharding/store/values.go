@@ -12,9 +12,6 @@ import (
 // item is an entry whose value may be in the log alone.
 type item = logged.Item
 
-// maxResident is the length of the longest value that always stays in memory. A spot would save little, and cost a read.
-const maxResident = 256
-
 // infallibleReads hides the methods of a replica that would panic at a value in the log. A shard embeds both, so a use of
 // one does not compile. [replica.Replica.Items] has them all.
 type infallibleReads struct {
@@ -26,9 +23,9 @@ var _ logged.Journal = (*shard)(nil)
 // Keeps implements [logged.Journal].
 func (s *shard) Keeps(name string, length int) bool {
 	if s.w.keepsEveryValue {
-		return length > 0 && (s.hook.mayStayOnDisk(name) || !s.hook.isOwnName(name))
+		return length > 0 && !s.hook.needsInMemory(name)
 	}
-	return length > maxResident && s.mayKeepValues() && s.hook.mayStayOnDisk(name)
+	return s.hook.staysOnDisk(name, length) && s.mayKeepValues()
 }
 
 // mayKeepValues reports whether the shard may have durable keys. A replay does not know its keyspace yet, and the target of

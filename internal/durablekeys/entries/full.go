@@ -15,6 +15,8 @@ const (
 	// MultiplyingExchange sends more. The last turn of each message may store a little more than the message took, so a loop
 	// of these could grow. So could turns that keep the outcome of a task, which have this kind too.
 	MultiplyingExchange
+	// LoadingExchange is even, but turns a message that stays on disk into tasks or frames, which take memory.
+	LoadingExchange
 )
 
 // balance is how much more a turn stores than it and its message free. An item is a value, a message or an alarm.
@@ -65,8 +67,12 @@ func (t *Turn) admission(k *key, e *Effects, response []byte, excess int) (isUpk
 	b := t.balanceOf(k, e)
 	b.bytes += excess
 
-	switch _, isStored := t.Cause.(storedCause); {
-	case isStored && !sends && b.isAboutEven():
+	_, isStored := t.Cause.(storedCause)
+	isLast := isStored && !sends && b.isAboutEven()
+	switch {
+	case t.loadsMessage(e) && (isLast || (b.isEven() && b.messages <= 0)):
+		return false, LoadingExchange
+	case isLast:
 		return true, NoExchange
 	case !b.isEven() && t.keepsOnlyOutcome(b, sends):
 		return false, MultiplyingExchange
@@ -78,6 +84,12 @@ func (t *Turn) admission(k *key, e *Effects, response []byte, excess int) (isUpk
 		return false, EvenExchange
 	}
 	return true, NoExchange
+}
+
+// loadsMessage reports whether a turn consumes a large message, and stores entries that are always in memory.
+func (t *Turn) loadsMessage(e *Effects) bool {
+	m, isMessage := t.Cause.(Message)
+	return isMessage && m.size() > MaxResident && len(e.Tasks)+len(e.Publish) > 0
 }
 
 // keepsOnlyOutcome reports whether the turn of a result would be even if the task's outcome counted as freed.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -284,5 +285,45 @@ func TestLostLargeMessageHoldsOnlyItsPair(t *testing.T) {
 		repair()
 		pass(2 * time.Minute)
 		w.wantMessages("b", largeText)
+	})
+}
+
+// A message takes no memory while it waits, but the task that its turn starts does.
+func TestABacklogOnDiskBecomesTasksOnlyAsMemoryAllows(t *testing.T) {
+	const keys, size = 60, 100_000
+	withWorld(t, func(t *testing.T, w *world) {
+		for _, n := range w.Nodes() {
+			n.Disk().MemoryLimit = 2 * mib
+		}
+		w.restartAll()
+		w.setTaskConcurrency(1)
+		w.changeData(func(k *fsm.Keyspace) { k.AlarmsPaused = true })
+		for _, key := range numbers(keys) {
+			w.want(w.post(key, send("order"+key, strings.Repeat("x", size)))[:3], "200")
+		}
+
+		var runs atomic.Int64
+		w.useProgram(senderFunc(func(run *durablekeys.Run) string {
+			run.Handles = []string{fsm.HandlesTasks}
+			switch run.Kind {
+			case durablekeys.KindMessage:
+				return start(1, fmt.Sprintf(`{"body": %q}`, strings.Repeat("x", size-100)))
+			case durablekeys.KindTask:
+				pass(2 * time.Second)
+				runs.Add(1)
+			}
+			return `{}`
+		}))
+		w.changeData(func(k *fsm.Keyspace) { k.AlarmsPaused = false })
+
+		var most int64
+		for second := 0; second < 900 && w.stored("m"+taskEntries) > 0; second++ {
+			pass(time.Second)
+			own, _ := w.Nodes()["n1"].Store.LocalUsage()
+			most = max(most, own.Bytes)
+		}
+		if most < 2*mib || most > 9*mib/2 || runs.Load() != keys {
+			t.Errorf("%d tasks have run, and took up to %d bytes at once", runs.Load(), most)
+		}
 	})
 }
