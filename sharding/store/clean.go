@@ -212,26 +212,70 @@ func (c *cleaner) compactForSpace(ctx context.Context) (isShort bool) {
 		return false
 	}
 
+	if free < live {
+		c.resumeRewrite(ctx, free)
+		return true
+	}
+
 	// The less is free, the less garbage is waited for.
 	garbage := c.e.disk.Size() - live
-	if free < live || garbage < max(minGarbage, min(live+c.spareLog, free-live-2*diskHeadroom)) {
+	if garbage < max(minGarbage, min(live+c.spareLog, free-live-2*diskHeadroom)) {
 		return true
 	}
 	if c.oldestHeld() != 0 { // the log would have all data twice until the release
 		return true
 	}
 
+	c.rewriteUpTo(ctx, c.markLog())
+	return true
+}
+
+// markLog returns the last record, and logs that a rewrite of all shards begins behind it.
+func (c *cleaner) markLog() (last uint64) {
+	_, last = c.e.disk.Bounds()
+	c.e.self.Replaces = last
+	c.e.writer.identify(c.e.self.record())
+	return last
+}
+
+// resumeRewrite finishes a rewrite of all shards that a restart or an error has interrupted, if its rest fits. Its first part
+// has taken the space that a new one would need.
+func (c *cleaner) resumeRewrite(ctx context.Context, free int64) {
+	mark := c.e.self.Replaces
+	if mark == 0 || c.e.eraser.pass != nil || c.oldestHeld() != 0 {
+		return
+	}
+
+	var rest int64
+	c.e.each(func(s *shard) {
+		if s.needs.Oldest() <= mark {
+			rest += s.liveBytes()
+		}
+	})
+	if rest <= free {
+		c.rewriteUpTo(ctx, mark)
+	}
+}
+
+// rewriteUpTo writes the shards anew that need a record up to a mark, and drops those records.
+func (c *cleaner) rewriteUpTo(ctx context.Context, mark uint64) {
 	c.e.space.compacting.Store(true)
 	defer c.e.space.compacting.Store(false)
 
-	_, last := c.e.disk.Bounds()
-	for s := c.oldest(); s != nil && s.needsRecordUpTo(last); s = c.oldest() {
+	hasProgressed := false
+	for s := c.oldest(); s != nil && s.needsRecordUpTo(mark); s = c.oldest() {
 		if isRewritten, _ := c.rewrite(ctx, s, true, c.e.writer.waitRoom); !isRewritten {
-			break
+			if hasProgressed {
+				_ = c.trim(ctx) // the next round tries again
+			}
+			return
 		}
+		hasProgressed = true
 	}
-	_ = c.trim(ctx) // the next round tries again
-	return true
+
+	if c.trim(ctx) == nil && c.heldAt == 0 {
+		c.e.self.Replaces = 0
+	}
 }
 
 // needsRecordUpTo reports whether a shard has not been written anew since a record.

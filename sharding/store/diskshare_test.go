@@ -184,3 +184,51 @@ func TestPlansKeepToTheDisksLimit(t *testing.T) {
 		}
 	})
 }
+
+// tiringDisk is a bounded disk whose writes fail while its log has a size, as if the power went at that moment.
+type tiringDisk struct {
+	boundedDisk
+	failsAt *atomic.Int64
+}
+
+func (d tiringDisk) Append(records [][]byte) error {
+	if size := d.failsAt.Load(); size != 0 && d.Size() >= size {
+		d.failsAt.Store(0)
+		return errors.New("the power has gone")
+	}
+	return d.Disk.Append(records)
+}
+
+func TestAnInterruptedRewriteOfLargeValuesResumes(t *testing.T) {
+	const live = 64 * mib
+	for name, garbage := range map[string]int{"an erasure": 0, "a compaction": 5 * live / 8} {
+		t.Run(name, func(t *testing.T) {
+			disk := tiringDisk{boundedDisk{&storetest.Disk{SpareLog: 64 * mib}, &atomic.Int64{}}, &atomic.Int64{}}
+			disk.total.Store(1000 * mib)
+			disk.OpenLog = func() (store.Log, error) { return disk, nil }
+
+			withLots(t, []*storetest.Disk{disk.Disk}, func(t *testing.T, w lots) {
+				for n := range live / len(json128K) {
+					w.must(w.update("n1", fmt.Sprint("k", n), set(0, "a", strings.ToUpper(json128K))))
+				}
+				if _, err := w.addLargeKeys(garbage / len(json128K)); err != nil {
+					t.Fatal(err)
+				}
+
+				// Once most shards are written again, less is free than all of them take.
+				size := disk.Size()
+				disk.failsAt.Store(size + 7*live/8)
+				disk.total.Store(size + live + 50*mib)
+				if garbage == 0 {
+					erasing{w, []*storetest.Disk{disk.Disk}}.force("once")
+				}
+				w.Until("the rewrite is interrupted", func() bool { return disk.failsAt.Load() == 0 })
+
+				pass(time.Minute)
+				if isFull := w.Nodes()["n1"].Store.DiskIsFull(); isFull || disk.Size() > 3*live/2 {
+					t.Errorf("the log has %d MiB, and the store is full: %v", disk.Size()/mib, isFull)
+				}
+			})
+		})
+	}
+}

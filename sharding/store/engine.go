@@ -40,6 +40,8 @@ type identity struct {
 	Keeps uint64 `json:"keeps,omitempty"`
 	// Unerased is the cluster's time, in Unix milliseconds, from which the log may have deleted values of durable keys; 0 if it has none.
 	Unerased int64 `json:"unerased"`
+	// Replaces is the last record before a rewrite of all shards, which may be unfinished. Earlier releases ignore it.
+	Replaces uint64 `json:"replaces,omitempty"`
 }
 
 // The time between two attempts to attach a store.

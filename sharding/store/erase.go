@@ -166,7 +166,7 @@ func (er *eraser) mark(ctx context.Context, p *erasePass) error {
 	if log, is := er.e.disk.(optional.SegmentedLog); is {
 		log.EndSegment()
 	}
-	_, p.mark = er.e.disk.Bounds()
+	p.mark = er.e.cleaner.markLog()
 
 	p.shards = len(er.needing(p.mark))
 	er.pass = p

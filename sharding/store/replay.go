@@ -31,8 +31,8 @@ func replayLog(disk Log, take func(at uint64, record []byte) error) error {
 func (e *engine) replay(record []byte, at uint64) error {
 	switch {
 	case len(record) > 0 && record[0] == recordOpened:
-		// A record of an earlier release has neither field, and its log may have deleted values.
-		e.self.Keeps, e.self.Unerased = 0, e.cluster.Now().UnixMilli()
+		// A record of an earlier release has none of these fields, and its log may have deleted values.
+		e.self.Keeps, e.self.Replaces, e.self.Unerased = 0, 0, e.cluster.Now().UnixMilli()
 		return json.Unmarshal(record[1:], &e.self)
 	case len(record) > 0 && record[0] == recordChanges:
 		return replica.ReadNotes(record[1:], func(id replica.ID, c replica.Change) error {

@@ -56,6 +56,7 @@ var valueRules = []fsmtest.Rule{
 	{Name: "a frozen table holds its records", File: "frozentable.go", With: "Holds.Add(items.Oldest())", Without: "Holds.Add(0)"},
 	{Name: "a trim keeps the records of live values", File: "clean.go", With: "keep = min(keep, n)", Without: "keep = min(keep, n+1)"},
 	{Name: "the cleaner pauses for a hold", File: "clean.go", With: "if c.awaitsRelease(ctx) {", Without: "if false {"},
+	{Name: "an interrupted rewrite resumes", File: "clean.go", With: "rest <= free", Without: "false"},
 	{Name: "a hold gives way to a pressed disk", File: "clean.go", With: "others == 0 || c.e.space.isPressed()", Without: "others == 0"},
 	{Name: "a rewrite skips no piece", File: "../replica/clean.go", With: "if !isComplete {\n", Without: "if !isComplete {\n\t\tc.behind = walked[len(walked)-1].Key\n"},
 	{Name: "a long rewrite keeps what is committed meanwhile", File: "../replica/clean.go", With: "r.change(Change{kind: add, entries: part})", Without: ""},
