@@ -51,7 +51,7 @@ func (d *diagnosis) reportDiskLimit(n *node, message string) {
 	}
 
 	disk := d.KeyDisks[n.name]
-	hint := "delete keys, add nodes, or enlarge the disk of node " + n.name + " to three times its data"
+	hint := "delete keys, add nodes, or enlarge the disk of node " + n.name + " to four times its data"
 	largest := ""
 	if k := d.largestKeyspace(disk.ByKeyspace); k != nil {
 		largest = "; keyspace " + k.Name + " takes the most"

@@ -92,10 +92,8 @@ func (e *engine) errAtDiskLimit(s *shard, store uint64) error {
 
 	share := fmt.Sprintf("keyspace %s takes %d MiB", largest.Name, mebibytes(disk.Held[largest.ID]))
 	return fsm.Errorf(fsm.OutOfMemory, "node", st.NodeWith(store), "has no disk space for more large values: its limit is %d MiB of data, and %s", disk.Limit>>20, share).
-		WithHint("%s; see `paceline keyspace status %s`%s", diskHint, largest.Name, e.hook.memoryHint(largest))
+		WithHint("delete keys, add nodes, or enlarge the node's disk to four times its data; see `paceline keyspace status %s`%s", largest.Name, e.hook.memoryHint(largest))
 }
-
-const diskHint = "delete keys, add nodes, or enlarge the node's disk to three times its data"
 
 // refusalOfDisk returns an error if one of the nodes would pass its disk's limit with so many more bytes.
 func refusalOfDisk(reports map[string]report, bytes int64) error {
@@ -104,7 +102,8 @@ func refusalOfDisk(reports map[string]report, bytes int64) error {
 		if disk.Limit > 0 && disk.Bytes+bytes > disk.Limit {
 			return fsm.Errorf(fsm.OutOfMemory, "node", node, "would have to store %d MiB beside the %d MiB that it has, but the limit of its disk is %d MiB of data",
 				mebibytes(bytes), mebibytes(disk.Bytes), disk.Limit>>20).
-				WithHint(diskHint)
+				WithHint("delete keys, add nodes, or free %d MiB more on the node's disk; a backup that is being restored takes space there too",
+					mebibytes(2*(disk.Bytes+bytes-disk.Limit)*100/diskLimitPercent))
 		}
 	}
 	return nil
