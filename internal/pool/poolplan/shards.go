@@ -1,6 +1,7 @@
 package poolplan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -72,6 +73,22 @@ func stayingNodes(s *fsm.State, names []string) (nodes []*fsm.Node) {
 	return nodes
 }
 
+// fullResource returns "memory" or "disk space" if the data takes more than a percentage of it; "" otherwise.
+func (l layout) fullResource(percent int64, reports map[string]sharding.NodeMemory, leaving []candidate) string {
+	if l.isFullerThan(percent, reports, leaving) {
+		return "memory"
+	}
+
+	disks := map[string]sharding.NodeMemory{}
+	for node, r := range reports {
+		disks[node] = sharding.NodeMemory{Bytes: r.DiskBytes, Limit: r.DiskLimit}
+	}
+	if slices.ContainsFunc(l.keyspaces, (*fsm.Keyspace).IsDurable) && l.isFullerThan(percent, disks, leaving) {
+		return "disk space"
+	}
+	return ""
+}
+
 // isFullerThan reports whether the data that cannot be evicted takes more than a percentage of the hosts' limits.
 // It includes the data of nodes that are about to leave.
 func (l layout) isFullerThan(percent int64, reports map[string]sharding.NodeMemory, leaving []candidate) bool {
@@ -90,7 +107,7 @@ func (l layout) isFullerThan(percent int64, reports map[string]sharding.NodeMemo
 	return used*100 > limit*percent && limit > 0
 }
 
-// growForReplicas adds nodes for replicas that find none. For memory it adds one at a time, because only a node that
+// growForReplicas adds nodes for replicas that find none. For memory or disk space it adds one at a time, because only a node that
 // has joined says how much it stores.
 func (p *planner) growForReplicas() {
 	l := p.layout()
@@ -103,7 +120,7 @@ func (p *planner) growForReplicas() {
 	if lacking := k.Replicas - p.lastingHosts(l); lacking > 0 {
 		text := fmt.Sprintf("%s has too few nodes for %s", k.Title(), format.Count(k.Replicas, "replica"))
 		for more := true; more && coming < lacking; coming++ {
-			more = p.addNode(p.pools, need{reason: text, lack: text, gain: p.storeGain(0)})
+			more = p.addNode(p.pools, need{reason: text, lack: text, gain: p.storeGain(shardSize{})})
 		}
 		return
 	}
@@ -174,7 +191,7 @@ func (p *planner) storesData(pl *pool) bool {
 }
 
 // storeGain is the gain of a need for a store that can hold a shard of some size.
-func (p *planner) storeGain(bytes int64) func(*pool, *fsm.Node) (int, string) {
+func (p *planner) storeGain(size shardSize) func(*pool, *fsm.Node) (int, string) {
 	return func(pl *pool, _ *fsm.Node) (int, string) {
 		if !p.storesData(pl) {
 			return 0, "does not store keyspaces"
@@ -183,23 +200,25 @@ func (p *planner) storeGain(bytes int64) func(*pool, *fsm.Node) (int, string) {
 			return 1, ""
 		}
 
-		limit := p.Memory[pl.sample.Name].Limit
-		if limit > 0 && bytes*100 > limit*growPercent {
+		switch r := p.Memory[pl.sample.Name]; {
+		case r.Limit > 0 && size.memory*100 > r.Limit*growPercent:
 			return 0, "does not have the memory for a shard"
+		case r.DiskLimit > 0 && size.disk*100 > r.DiskLimit*growPercent:
+			return 0, "does not have the disk space for a shard"
 		}
 		return 1, ""
 	}
 }
 
-// memoryNeed returns the need of replicas for which no store has the memory, or that of stores which are nearly full.
+// memoryNeed returns the need of replicas for which no store has the capacity, or that of stores which are nearly full.
 func (p *planner) memoryNeed(l layout) (need, bool) {
 	copies := 0
 	for _, k := range l.keyspaces {
-		var sizes []int64
+		var sizes []shardSize
 		for shard, target := range l.targets[k.Name] {
 			copies += k.Replicas
 			for range k.Replicas - len(target) {
-				sizes = append(sizes, p.shardBytes(k, shard))
+				sizes = append(sizes, p.sizeOfShard(k, shard))
 			}
 		}
 
@@ -207,21 +226,30 @@ func (p *planner) memoryNeed(l layout) (need, bool) {
 			return need{
 				reason: fmt.Sprintf("%s of %s %s no capacity", format.Count(len(sizes), "replica"), k.Title(), hasOrHave(len(sizes))),
 				lack:   fmt.Sprintf("replicas of %s have no capacity", k.Title()),
-				gain:   p.storeGain(slices.Min(sizes)),
+				gain:   p.storeGain(slices.MinFunc(sizes, compareSizes)),
 			}, true
 		}
 	}
 
-	text := fmt.Sprintf("keyspaces use more than %d%% of the memory that nodes have for them", growPercent)
+	resource := l.fullResource(growPercent, p.Memory, nil)
+	text := fmt.Sprintf("keyspaces use more than %d%% of the %s that nodes have for them", growPercent, resource)
 	canSpread := copies > len(l.hosts)
-	return need{reason: text, lack: text, gain: p.storeGain(0)}, canSpread && l.isFullerThan(growPercent, p.Memory, nil)
+	return need{reason: text, lack: text, gain: p.storeGain(shardSize{})}, canSpread && resource != ""
 }
 
-func (p *planner) shardBytes(k *fsm.Keyspace, shard int) (bytes int64) {
+// shardSize is what a replica takes of a node's limits, in bytes. Only durable keys keep to the disk's limit.
+type shardSize struct{ memory, disk int64 }
+
+func compareSizes(a, b shardSize) int { return cmp.Compare(a.memory+a.disk, b.memory+b.disk) }
+
+func (p *planner) sizeOfShard(k *fsm.Keyspace, shard int) (size shardSize) {
 	for _, report := range p.Memory {
-		bytes = max(bytes, report.Shards[k.Name][shard])
+		size.memory = max(size.memory, report.Shards[k.Name][shard])
+		if k.IsDurable() {
+			size.disk = max(size.disk, report.DiskShards[k.Name][shard])
+		}
 	}
-	return bytes
+	return size
 }
 
 // shardObstacle says what the shards would lose if some nodes were drained, or "".
@@ -252,8 +280,8 @@ func (p *planner) shardObstacle(nodes []candidate) string {
 	}
 
 	isForced := nodes[len(nodes)-1].isForced
-	if !isForced && after.isFullerThan(shrinkPercent, p.Memory, nodes) {
-		return fmt.Sprintf("keyspaces would use more than %d%% of the memory that the other nodes have for them", shrinkPercent)
+	if resource := after.fullResource(shrinkPercent, p.Memory, nodes); !isForced && resource != "" {
+		return fmt.Sprintf("keyspaces would use more than %d%% of the %s that the other nodes have for them", shrinkPercent, resource)
 	}
 	return ""
 }
