@@ -203,7 +203,7 @@ func TestAnInterruptedRewriteOfLargeValuesResumes(t *testing.T) {
 	const live = 64 * mib
 	for name, garbage := range map[string]int{"an erasure": 0, "a compaction": 5 * live / 8} {
 		t.Run(name, func(t *testing.T) {
-			disk := tiringDisk{boundedDisk{&storetest.Disk{SpareLog: 64 * mib}, &atomic.Int64{}}, &atomic.Int64{}}
+			disk := tiringDisk{boundedDisk{&storetest.Disk{MemoryLimit: 8 * mib}, &atomic.Int64{}}, &atomic.Int64{}}
 			disk.total.Store(1000 * mib)
 			disk.OpenLog = func() (store.Log, error) { return disk, nil }
 
@@ -217,8 +217,8 @@ func TestAnInterruptedRewriteOfLargeValuesResumes(t *testing.T) {
 
 				// Once most shards are written again, less is free than all of them take.
 				size := disk.Size()
-				disk.failsAt.Store(size + 7*live/8)
-				disk.total.Store(size + live + 50*mib)
+				disk.failsAt.Store(size + 15*live/16)
+				disk.total.Store(size + live + 57*mib)
 				if garbage == 0 {
 					erasing{w, []*storetest.Disk{disk.Disk}}.force("once")
 				}

@@ -290,7 +290,7 @@ func TestLostLargeMessageHoldsOnlyItsPair(t *testing.T) {
 
 // A message takes no memory while it waits, but the task that its turn starts does.
 func TestABacklogOnDiskBecomesTasksOnlyAsMemoryAllows(t *testing.T) {
-	const keys, size = 60, 100_000
+	const keys, size = 100, 100_000
 	withWorld(t, func(t *testing.T, w *world) {
 		for _, n := range w.Nodes() {
 			n.Disk().MemoryLimit = 2 * mib
@@ -309,8 +309,9 @@ func TestABacklogOnDiskBecomesTasksOnlyAsMemoryAllows(t *testing.T) {
 			case durablekeys.KindMessage:
 				return start(1, fmt.Sprintf(`{"body": %q}`, strings.Repeat("x", size-100)))
 			case durablekeys.KindTask:
-				pass(2 * time.Second)
+				pass(time.Second)
 				runs.Add(1)
+				return `{"result": "paid"}`
 			}
 			return `{}`
 		}))
@@ -322,7 +323,8 @@ func TestABacklogOnDiskBecomesTasksOnlyAsMemoryAllows(t *testing.T) {
 			own, _ := w.Nodes()["n1"].Store.LocalUsage()
 			most = max(most, own.Bytes)
 		}
-		if most < 2*mib || most > 9*mib/2 || runs.Load() != keys {
+		// Each of the three leaders can admit some more before it hears of the others' writes.
+		if most < 2*mib || most > 6*mib || runs.Load() != keys {
 			t.Errorf("%d tasks have run, and took up to %d bytes at once", runs.Load(), most)
 		}
 	})

@@ -106,14 +106,15 @@ func (w *world) memory(shardBytes int64) {
 	}
 }
 
-// durableKeys places a group's 4 shards of durable keys, which each take some bytes of disks with a limit of 1,000.
+// durableKeys places a group's 16 shards of durable keys, which each take some bytes of disks with a limit of 1,000.
 func (w *world) durableKeys(shardBytes int64) {
+	w.Apply(fsm.RaiseLevel{To: fsm.NewestLevel})
 	w.Apply(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))
 	w.Apply(fsm.PutTemplate{Template: fsm.Template{Name: "lots", Driver: "process", Command: fsm.SampleCommand}})
 	service := &fsm.Service{Hosts: []string{"lots.test"}, RouteByShard: &fsm.ShardRoute{Key: "path:1", Durable: true}}
 	w.Apply(fsm.ApplyDescriptions{
 		Groups:    []fsm.PutGroup{{Group: fsm.Group{Name: "lots", Template: "lots", MaxSize: 1, Service: service}}},
-		Keyspaces: []fsm.PutKeyspace{{Keyspace: fsm.Keyspace{Name: "lots", Shards: 4}}, {Keyspace: fsm.Keyspace{Name: "lots-data", Shards: 4}}},
+		Keyspaces: []fsm.PutKeyspace{{Keyspace: fsm.Keyspace{Name: "lots", Shards: 4}}, {Keyspace: fsm.Keyspace{Name: "lots-data", Shards: 16}}},
 	})
 
 	k, _ := w.State().Keyspaces.Get("lots-data")
@@ -393,7 +394,7 @@ func TestShards(t *testing.T) {
 	with := func(setUp, more func(*world)) func(*world) { return func(w *world) { setUp(w); more(w) } }
 	onDisk := func(shardBytes int64) func(*world) { return func(w *world) { w.durableKeys(shardBytes) } }
 	smallPoolDisks := func(w *world) {
-		w.input.Memory["w-1"] = sharding.NodeMemory{Limit: 1000, DiskLimit: 100}
+		w.input.Memory["w-1"] = sharding.NodeMemory{Limit: 1000, DiskLimit: 40}
 		w.down("n0")
 	}
 	oneDown := with(cluster(3, 1, 0, "a", "b", "c"), func(w *world) { w.down("n0") })
@@ -409,10 +410,10 @@ func TestShards(t *testing.T) {
 		{name: "replicas without memory", setUp: with(cluster(3, 70, 0, "", "", "", ""), func(w *world) { w.down("n0") }), want: "+", reason: "12 replicas of keyspace k have no capacity"},
 		{name: "stores are nearly full", setUp: cluster(3, 52, 0, "a", "b", "c"), want: "+", reason: "more than 80%"},
 		{name: "stores are not", setUp: cluster(3, 50, 0, "a", "b", "c")},
-		{name: "disks are nearly full", setUp: with(cluster(3, 1, 0, "a", "b", "c"), onDisk(210)), want: "+", reason: "more than 80% of the disk space"},
-		{name: "disks are not", setUp: with(cluster(3, 1, 0, "a", "b", "c"), onDisk(190))},
-		{name: "disks would be nearly full", setUp: with(cluster(3, 1, 1, "c", "c", "c"), onDisk(170)), waiting: "more than 65% of the disk space"},
-		{name: "the pool's disks are too small", setUp: with(with(cluster(3, 1, 1, "c", "c", "c"), onDisk(170)), smallPoolDisks), waiting: "the disk space for a shard"},
+		{name: "disks are nearly full", setUp: with(cluster(3, 1, 0, "a", "b", "c"), onDisk(52)), want: "+", reason: "more than 80% of the disk space"},
+		{name: "disks are not", setUp: with(cluster(3, 1, 0, "a", "b", "c"), onDisk(49))},
+		{name: "disks would be nearly full", setUp: with(cluster(3, 1, 1, "c", "c", "c"), onDisk(43)), waiting: "more than 65% of the disk space"},
+		{name: "the pool's disks are too small", setUp: with(with(cluster(3, 1, 1, "c", "c", "c"), onDisk(43)), smallPoolDisks), waiting: "the disk space for a shard"},
 	})
 }
 
