@@ -8,6 +8,8 @@ import (
 	"io"
 	"io/fs"
 	"os"
+
+	"github.com/pacelinehq/paceline/internal/input/binfile"
 )
 
 // stampFile fails: only nodes need it, and none runs on this system.
@@ -23,7 +25,7 @@ func packedMode(file string, _ fs.FileInfo) fs.FileMode {
 	defer closeQuietly(f)
 
 	head, _ := io.ReadAll(io.LimitReader(f, tarBlock))
-	if platformOf(head) != "" || bytes.HasPrefix(head, []byte("#!")) {
+	if binfile.Platform(head) != "" || bytes.HasPrefix(head, []byte("#!")) {
 		return readOnly(0o111)
 	}
 

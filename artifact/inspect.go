@@ -1,11 +1,8 @@
 package artifact
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
-	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -16,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/input/binfile"
 )
 
 // hashTree returns a hash of the names, modes and contents below a directory. Rows hold
@@ -76,7 +74,7 @@ func inspect(ctx context.Context, dir string, a *fsm.Artifact) (err error) {
 	}
 	a.Programs, a.Image = map[string]string{}, imageOf(root)
 	for _, name := range programs {
-		a.Programs[name] = platformOf(readHead(root, name, tarBlock))
+		a.Programs[name] = binfile.Platform(readHead(root, name, tarBlock))
 	}
 	return err
 }
@@ -90,26 +88,6 @@ func readHead(root *os.Root, name string, limit int64) []byte {
 	defer closeQuietly(f)
 	b, _ := io.ReadAll(io.LimitReader(f, limit))
 	return b
-}
-
-// Processors by their numbers in ELF, read as little-endian, and in Mach-O.
-var (
-	elfMachines  = map[uint16]string{3: "386", 21: "ppc64le", 22 << 8: "s390x", 40: "arm", 62: "amd64", 183: "arm64", 243: "riscv64", 258: "loong64"}
-	machMachines = map[byte]string{7: "amd64", 12: "arm64"}
-)
-
-// platformOf tells by its first bytes what a binary was built for; "" for other files.
-func platformOf(head []byte) string {
-	switch {
-	case len(head) < 20:
-	case bytes.HasPrefix(head, []byte("\x7fELF")):
-		return "linux/" + cmp.Or(elfMachines[binary.LittleEndian.Uint16(head[18:])], "unknown")
-	case bytes.HasPrefix(head, []byte("\xcf\xfa\xed\xfe")):
-		return "darwin/" + cmp.Or(machMachines[head[4]], "unknown")
-	case bytes.HasPrefix(head, []byte("MZ\x90\x00")):
-		return "windows"
-	}
-	return ""
 }
 
 // imageOf returns the one image of an archive of `docker save`; nil for other files.

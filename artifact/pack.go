@@ -25,14 +25,7 @@ func Pack(ctx context.Context, w io.Writer, source string) (digest string, err e
 	case err != nil:
 		return "", err
 	case info.IsDir():
-		rules, err := ignorefile.Read(source)
-		if err != nil {
-			return "", err
-		}
-		if err := checkImage(ctx, source); err != nil {
-			return "", err
-		}
-		return packDir(ctx, w, source, rules)
+		return PackExcept(ctx, w, source, keepAll)
 	case !info.Mode().IsRegular():
 		return "", invalid("is neither a file nor a directory").WithHint("write it to a file first")
 	case info.Size() > fsm.MaxArtifact:
@@ -49,8 +42,25 @@ func Pack(ctx context.Context, w io.Writer, source string) (digest string, err e
 	if err := checkImage(ctx, dir); err != nil {
 		return "", err
 	}
-	return packDir(ctx, w, dir, nil)
+	return packDir(ctx, w, dir, keepAll)
 }
+
+// PackExcept is [Pack] for a directory. It also leaves out the entries for which isLeftOut is true. Their names are relative to the
+// directory, with slashes, and a link's info is that of the link.
+func PackExcept(ctx context.Context, w io.Writer, dir string, isLeftOut func(name string, info fs.FileInfo) bool) (digest string, err error) {
+	rules, err := ignorefile.Read(dir)
+	if err != nil {
+		return "", err
+	}
+	if err := checkImage(ctx, dir); err != nil {
+		return "", err
+	}
+	return packDir(ctx, w, dir, func(name string, info fs.FileInfo) bool {
+		return rules.Excludes(name, info.IsDir()) || isLeftOut(name, info)
+	})
+}
+
+func keepAll(string, fs.FileInfo) bool { return false }
 
 // PackContent writes one file of any kind as a tar archive, and returns its digest: that of a directory with only this file.
 func PackContent(w io.Writer, name string, content []byte, executable bool) (digest string, err error) {
@@ -77,12 +87,12 @@ func PackContent(w io.Writer, name string, content []byte, executable bool) (dig
 	return digestOf(sum), err
 }
 
-func packDir(ctx context.Context, w io.Writer, dir string, ignored ignorefile.Rules) (string, error) {
+func packDir(ctx context.Context, w io.Writer, dir string, isLeftOut func(string, fs.FileInfo) bool) (string, error) {
 	sum, size := sha256.New(), int64(0)
 	archive := tar.NewWriter(io.MultiWriter(w, sum))
 	err := walk(ctx, dir, func(name string, info fs.FileInfo, link string) (err error) {
 		h := &tar.Header{Name: name, Mode: 0o755, Format: tar.FormatGNU}
-		switch isExcluded := ignored.Excludes(name, info.IsDir()); {
+		switch isExcluded := isLeftOut(name, info); {
 		case name == ".":
 			return nil
 		case isExcluded && info.IsDir():

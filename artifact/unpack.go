@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/input/binfile"
 )
 
 // bareName is the name of an executable that was uploaded without an archive.
@@ -101,7 +102,7 @@ func unpack(ctx context.Context, file, dir, name string, room func(int64) error)
 			return blameInput(err)
 		}
 	case len(head) == tarBlock && string(head[257:262]) == "ustar":
-	case platformOf(head) != "" || bytes.HasPrefix(head, []byte("#!")):
+	case binfile.Platform(head) != "" || bytes.HasPrefix(head, []byte("#!")):
 		return u.add(&tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: 0o755, Size: info.Size()}, in)
 	default:
 		return invalid("is neither an executable nor a tar or tar.gz archive").
@@ -176,9 +177,20 @@ func linkTarget(name, target string) (string, error) {
 		return path.Clean(target), nil
 	}
 	if path.IsAbs(target) || len(target) > maxPath || !fs.ValidPath(path.Join(path.Dir(name), target)) {
-		return "", invalid("contains a link from %q to %.200q, which is outside the archive root", name, target).WithHint("replace the link with the file it points to, or remove it")
+		return "", invalid("contains a link from %q to %.200q, which is outside the archive root", name, target).WithHint("%s", linkRemedy(name))
 	}
 	return path.Clean(target), nil
+}
+
+// linkRemedy says how to replace a link that leaves an artifact. npm and Composer link a local package unless an option makes them copy it.
+func linkRemedy(name string) string {
+	switch {
+	case strings.Contains("/"+name, "/node_modules/"):
+		return "let npm copy local packages: add install-links=true to .npmrc, delete node_modules and package-lock.json, and run npm install"
+	case strings.HasPrefix(name, "vendor/"):
+		return `let Composer copy local packages: add "options": {"symlink": false} to the path repository, delete vendor, and run composer update`
+	}
+	return "replace the link with the file it points to, or remove it"
 }
 
 // claim notes a new entry, and makes the directories on the way to it.

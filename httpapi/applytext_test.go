@@ -59,6 +59,7 @@ func TestMistakesInText(t *testing.T) {
 		"kind: cron\nname: x":                      "line 1: the cron has no group",
 		"kind: group\nname: x\nmaxsize: 3":         "line 3: maxsize",
 		"kind: template\nname: x\nextends: y":      "line 3: extends",
+		"kind: template\nname: x\nbuild: {}":       "line 3: build",
 		"kind: group\nname: x\nname: y":            "line 3:",
 		"kind: group\nname: [x":                    "line ",
 		"\n\nkind: group\nname: x\ntemplate: none": "line 3: ",

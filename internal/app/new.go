@@ -27,11 +27,12 @@ func newCommand() *cobra.Command {
 With --example chat, it is a chat with its page, whose WebSockets stay open through a deploy.
 
 It has a handler, a few lines of web server, a unit test that needs no cluster, and the settings
-in paceline.yaml. It uses only the language's standard library. NAME is also the name of the
-service. If the folder exists, nothing is written.`,
+in paceline.yaml. It uses only the language's standard library; "paceline docs folders" shows how
+to add dependencies. NAME is also the name of the service. If the folder exists, nothing is written.`,
 		Example: `  paceline new cart --lang python
   paceline dev ./cart
   curl localhost:7780/carts/anna/items --json '{"name": "tea"}'
+  paceline deploy ./cart
   paceline new chat --example chat --lang php`,
 		Args:    command.Exactly(1),
 		PreRunE: cli.CheckFormat,
@@ -120,21 +121,16 @@ func checkServiceName(name string) error {
 }
 
 func nextSteps(name string, s starter.Starter) string {
-	deploy := "paceline apply -f " + filepath.Join(name, starter.SettingsFile) + " --wait"
-	if s.Build != "" {
-		deploy = "(cd " + name + " && " + s.Build + ")\n  " + deploy
-	}
-
 	return fmt.Sprintf(`created %[1]s; its logic is in %[2]s
 
-Run it, and %[5]s:
+Run it, and %[4]s:
   paceline dev ./%[1]s
-  %[6]s
+  %[5]s
 
 Test it:
   (cd %[1]s && %[3]s)
 
 Deploy it to a cluster:
-  %[4]s
-`, name, filepath.Join(name, s.Handler), s.Test, deploy, s.Example.Action, s.Example.Try)
+  paceline deploy ./%[1]s
+`, name, filepath.Join(name, s.Handler), s.Test, s.Example.Action, s.Example.Try)
 }

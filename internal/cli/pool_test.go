@@ -12,6 +12,7 @@ import (
 //	machines grow POOL REASON   requests two machines, $M1 and $M2
 //	machines join ID            registers its node
 //	machines fail ID ERROR      records the provider's error
+//	machines platform NODE OS/ARCH  registers a node that runs uploaded programs
 func machines(ts *testscript.TestScript, _ bool, args []string) {
 	c := clusterOf(ts)
 	switch args[0] {
@@ -23,6 +24,8 @@ func machines(ts *testscript.TestScript, _ bool, args []string) {
 		ts.Setenv("M2", ids[1])
 	case "join":
 		c.Node(fsm.Node{Name: args[1], Zone: "a", Resources: fsm.Resources{CPU: 4, MemoryMiB: 8192}})
+	case "platform":
+		c.Node(fsm.Node{Name: args[1], ArtifactPlatform: args[2]})
 	case "fail":
 		c.FailMachine(args[1], args[2]+"\x1b[2J")
 	default:

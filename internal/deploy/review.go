@@ -29,6 +29,31 @@ func ReasonToReview(i fsm.PlanItem) string {
 	return ""
 }
 
+// DroppedRoutes names the hosts, the HTTPS and the shard key that the changes of a group remove. They are those of a plan from the API.
+func DroppedRoutes(changes []fsm.Difference) (lost []string) {
+	for _, c := range changes {
+		switch {
+		case c.Field == "service.https" && c.To == nil:
+			lost = append(lost, "HTTPS")
+		case c.Field == "service.https.secret" && c.To == nil:
+			lost = append(lost, fmt.Sprint("the certificate in secret ", c.From))
+		case c.Field == "service.routeByShard.key" && c.From != nil:
+			lost = append(lost, fmt.Sprint("the shard key ", c.From))
+		case c.Field == "service.routeByShard.durable" && c.From == true:
+			lost = append(lost, "its durable keys")
+		case c.Field == "service.hosts":
+			before, _ := c.From.([]any)
+			after, _ := c.To.([]any)
+			for _, host := range before {
+				if !slices.Contains(after, host) {
+					lost = append(lost, fmt.Sprint("the host ", host))
+				}
+			}
+		}
+	}
+	return lost
+}
+
 func dropsAccessRule(c fsm.Difference) bool {
 	return c.To == nil && (c.Field == "service.allowFrom" || c.Field == "service.basicAuthSecret")
 }

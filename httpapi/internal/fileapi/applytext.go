@@ -82,6 +82,9 @@ func (b *batch) addDocument(decoder *yamlfile.Decoder, doc *yamlfile.Value) erro
 	if line, extends := doc.LineOf(fleetfile.ExtendsField); extends {
 		return &textfile.Error{Line: line, Cause: "extends works only in files", Remedy: "write out the inherited fields, or use paceline apply -f"}
 	}
+	if line, builds := doc.LineOf(fleetfile.BuildField); builds {
+		return &textfile.Error{Line: line, Cause: "build works only in files, because no node runs it", Remedy: "run paceline deploy in the program's folder"}
+	}
 
 	raw, err := json.Marshal(resource.Fields)
 	if err != nil {

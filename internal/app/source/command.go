@@ -31,10 +31,10 @@ func (p *project) commandPath() string {
 	return filepath.Join(p.dir, name)
 }
 
-// isGo reports whether the program must be built: it is a Go module, and its command is the output of a build.
+// isGo reports whether dev builds the program although it has no build step: it is a Go module, and its command is the output of a build.
 func (p *project) isGo() bool {
 	_, err := os.Stat(filepath.Join(p.dir, "go.mod"))
-	return err == nil && p.file == "" && !filepath.IsAbs(p.template.Command) && interpreterOf(p.commandPath()) == nil
+	return err == nil && p.build == nil && p.file == "" && !filepath.IsAbs(p.template.Command) && interpreterOf(p.commandPath()) == nil
 }
 
 // executable returns the file to run. Without a command it is the only executable among the files, as in a deploy.

@@ -11,14 +11,18 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/cli/build"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/sys/dirlock"
 	"github.com/pacelinehq/paceline/internal/sys/procgroup"
 )
 
@@ -89,6 +93,12 @@ func (l *launch) run(ctx context.Context, i *instance) error {
 		return nil
 	}
 
+	unlock, err := l.lockFolder(ctx)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+
 	executable, err := l.build(ctx)
 	if err != nil {
 		return err
@@ -110,13 +120,31 @@ func (l *launch) run(ctx context.Context, i *instance) error {
 	if err != nil {
 		return err
 	}
-	return l.execute(ctx, "the program", l.project.arguments(executable, port), env, func(ctx context.Context) { l.awaitPort(ctx, port) })
+	return l.execute(ctx, "the program", l.project.arguments(executable, port), env, func(ctx context.Context) {
+		unlock()
+		l.awaitPort(ctx, port)
+	})
 }
 
-// build returns the executable, which it first builds from a Go module.
+// lockFolder keeps a deploy from building in the program's folder, for another platform, between this build and this start.
+func (l *launch) lockFolder(ctx context.Context) (unlock func(), err error) {
+	if l.project.build == nil {
+		return func() {}, nil
+	}
+	return dirlock.Lock(ctx, l.project.dir, func() { l.terminal.say("waiting for another build of %s", l.project.dir) })
+}
+
+// build returns the executable, which it first builds if the project has a build or is a Go module.
 func (l *launch) build(ctx context.Context) (string, error) {
 	if _, err := l.project.watchList(); err != nil {
 		return "", err
+	}
+
+	if step := l.project.build; step != nil {
+		l.terminal.say("building: %s", strings.TrimSpace(step.Command))
+		if err := l.runBuild(ctx, step); err != nil {
+			return "", err
+		}
 	}
 
 	if !l.project.isGo() {
@@ -134,11 +162,18 @@ func (l *launch) build(ctx context.Context) (string, error) {
 	l.terminal.say("building with go build")
 	executable := filepath.Join(l.cluster.Scratch, l.group)
 	_ = os.Remove(executable) // go build refuses to replace what a killed build has left
-	err := l.execute(ctx, "go build", []string{"go", "build", "-o", executable, "."}, nil, nil)
-	if end, hasEnded := errors.AsType[*exitError](err); hasEnded && end.state.Success() {
-		return executable, nil
+	step := &build.Step{Dir: l.project.dir}
+	step.Command = "go build -o " + output.ShellWord(executable) + " ."
+	return executable, l.runBuild(ctx, step)
+}
+
+// runBuild builds for this machine. The error of a failed build has its last output.
+func (l *launch) runBuild(ctx context.Context, step *build.Step) error {
+	err := step.Run(ctx, build.ThisPlatform, l.terminal)
+	if failure, hasFailed := errors.AsType[*build.Failure](err); hasFailed {
+		return &exitError{what: "the build", state: failure.State, output: l.terminal.since(l.offset)}
 	}
-	return "", err
+	return err
 }
 
 // variablesOf returns what a node tells an instance about itself.

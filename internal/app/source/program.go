@@ -86,7 +86,7 @@ func newProgram(all *Programs, o Options, path, group string) (*Program, error) 
 
 	p.loaded.Store(project)
 	p.watcher.follow(project)
-	if o.Attach == 0 && !project.isGo() {
+	if o.Attach == 0 && !project.isGo() && project.build == nil {
 		if _, err := project.executable(p.watcher.seen); err != nil {
 			return nil, err
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/build"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/cli/filecmd"
@@ -29,6 +30,9 @@ type project struct {
 	dir, file string
 	// settings is the path of the settings file; "" for none.
 	settings string
+
+	// build is the template's build step; nil for none.
+	build *build.Step
 
 	template  fsm.Template
 	group     fsm.Group
@@ -100,6 +104,7 @@ func (p *project) adopt(items []filecmd.Item, name string) error {
 
 	chosen := pairs[max(0, slices.Index(p.groups, name))]
 	template, group := chosen.template, chosen.group
+	p.build = template.Build
 	if err := template.Origin.DecodeLocally(&p.template, template.Fields, fsm.KindTemplate); err != nil {
 		return err
 	}

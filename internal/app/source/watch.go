@@ -110,7 +110,7 @@ func (w *watcher) scan() snapshot {
 	files := snapshot{}
 	add := func(path string) {
 		info, err := os.Stat(path) // of a link's target
-		if err == nil && info.Mode().IsRegular() && !w.isOutput(info) {
+		if err == nil && info.Mode().IsRegular() && !w.isOutput(info) && !w.project.build.Writes(path) {
 			files[path] = info
 		}
 	}

@@ -21,9 +21,6 @@ import (
 	"github.com/pacelinehq/paceline/internal/sys/durable"
 )
 
-// SettingsFile is the name of the file with a starter's template and group.
-const SettingsFile = "paceline.yaml"
-
 //go:embed all:files
 var files embed.FS
 
@@ -37,7 +34,7 @@ type Language struct {
 	Handler string
 	// Command is the template's command.
 	Command string
-	// Test and Build are shell commands to run in the folder. Build precedes a deploy, and is empty for a script.
+	// Test and Build are shell commands to run in the folder. Build is the template's build command, and is empty for a script.
 	Test, Build string
 }
 
@@ -46,7 +43,7 @@ var Languages = []Language{
 	{Name: "python", Tool: "python3", Handler: "handler.py", Command: "main.py", Test: "python3 -m unittest"},
 	{Name: "node", Tool: "node", Handler: "handler.mjs", Command: "main.mjs", Test: "node --test"},
 	{Name: "php", Tool: "php", Handler: "handler.php", Command: "start", Test: "php handler_test.php"},
-	{Name: "go", Tool: "go", Handler: "handler.go", Command: "bin/server", Test: "go test", Build: "CGO_ENABLED=0 GOOS=linux go build -o bin/server ."},
+	{Name: "go", Tool: "go", Handler: "handler.go", Command: "bin/server", Test: "go test", Build: "CGO_ENABLED=0 go build -trimpath -buildvcs=false -o bin/server ."},
 }
 
 // Example is a service that a starter can have.

@@ -31,9 +31,10 @@ type Connector struct {
 	getenv    func(string) string
 	userAgent string
 
-	warned   atomic.Bool // the warning about a stale response was printed
-	reached  atomic.Bool // a node has accepted a request
-	mustName atomic.Bool // the next client's cluster is to be named
+	warned     atomic.Bool // the warning about a stale response was printed
+	reached    atomic.Bool // a node has accepted a request
+	mustName   atomic.Bool // the next client's cluster is to be named
+	namesLocal atomic.Bool // even if it is local
 }
 
 // AddFlags adds --endpoint, --token and --timeout.
@@ -79,7 +80,11 @@ func (conn *Connector) newClient(named []string, timeout time.Duration) (*client
 	}
 
 	isOfLogin := len(endpoints) > 0 && len(named) == 0 && !conn.HasNamedEndpoints()
-	if name := describeCluster(c.Endpoints(), isOfLogin); conn.mustName.Swap(false) && name != "" {
+	name := describeCluster(c.Endpoints(), isOfLogin)
+	if name == "" && conn.namesLocal.Load() {
+		name = c.Endpoints()[0]
+	}
+	if conn.mustName.Swap(false) && name != "" {
 		conn.out.Notef("using the cluster at %s", name)
 	}
 	return c, nil
@@ -87,6 +92,9 @@ func (conn *Connector) newClient(named []string, timeout time.Duration) (*client
 
 // NameCluster makes the next connection name its cluster on standard error, unless that is local.
 func (conn *Connector) NameCluster() { conn.mustName.Store(true) }
+
+// NameLocalCluster extends [Connector.NameCluster] to a local cluster.
+func (conn *Connector) NameLocalCluster() { conn.namesLocal.Store(true) }
 
 // describeCluster returns the address of a cluster, or "" for a local one. That of a saved login is never local: it may be
 // behind a tunnel, and nothing in the terminal shows it.

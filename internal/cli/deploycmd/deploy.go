@@ -55,8 +55,10 @@ func Command(env *command.Env) *cobra.Command {
 	var build buildFlags
 	var reason *string
 	var detach, dryRun *bool
-	cmd = env.Verb("deploy GROUP [PATH]", "Upload a program and roll it out, rolling back if it fails",
-		"paceline deploy web ./build/web --check-http /healthz --route --min 3\n"+
+	cmd = env.Verb("deploy [GROUP] [PATH]", "Upload a program and roll it out, rolling back if it fails",
+		"paceline deploy                                  # this folder, with its paceline.yaml\n"+
+			"paceline deploy ./cart --dry-run                 # the plan for another folder\n"+
+			"paceline deploy web ./build/web --check-http /healthz --route --min 3\n"+
 			"paceline deploy web ./build/web                  # new version, same settings\n"+
 			"paceline deploy web ./build/web --canary 5%,25%  # compare it with the old one first\n"+
 			"paceline deploy web ./build/web --dry-run        # show what would change\n"+
@@ -70,7 +72,11 @@ func Command(env *command.Env) *cobra.Command {
 			"paceline deploy db --image postgres:17 --volume data:/var/lib/postgresql/data --internal=5432/tcp\n"+
 			"paceline deploy front --image nginx:1.27 --mount ./nginx.conf:/etc/nginx/nginx.conf --volume web/uploads:/srv:ro\n"+
 			"paceline deploy web --env-file .env --check-host example.org --buffer-requests",
-		command.Args(cobra.RangeArgs(1, 2)), func(ctx context.Context, c *client.Client, args []string) error {
+		command.Args(checkForm), func(ctx context.Context, c *client.Client, args []string) error {
+			if dir := folderOf(args); dir != "" {
+				return deployFolder(ctx, env, c, cmd, dir)
+			}
+
 			d := &deployment{out: env.Out, c: c, name: args[0], template: spec.Document{}, group: spec.Document{}, isDryRun: *dryRun, build: &build, follower: follow.New(env.Out, c, cmd)}
 			if err := groupflags.ImplyDurable(cmd); err != nil {
 				return err
@@ -78,7 +84,7 @@ func Command(env *command.Env) *cobra.Command {
 			if err := cmp.Or(templateFields.Fill(cmd, d.template), groupFields.Fill(cmd, d.group)); err != nil {
 				return err
 			}
-			if err := d.prepare(ctx, cmd, args[1:]); err != nil {
+			if err := d.prepare(ctx, env, cmd, args[1:]); err != nil {
 				return err
 			}
 			if err := d.mergeWithRunningTemplate(ctx, cmd); err != nil {
@@ -107,8 +113,15 @@ func Command(env *command.Env) *cobra.Command {
 			}
 			return d.awaitCertificates(ctx, cmd, hosts)
 		})
+	cmd.PreRunE = func(_ *cobra.Command, args []string) error { return prepareFolder(env, args) }
 	cmd.Long = `Upload a program, make it the next version of the group's template, and follow the rollout.
 
+Without GROUP, it deploys what "paceline dev" runs: the current folder, or one such as ./cart. It runs the build
+in the folder's paceline.yaml, shows the plan, and applies that file. Settings that the file omits are reset, but it
+asks before it removes a host, HTTPS or a secret. It never uploads .env. Of the flags below, it accepts only
+--dry-run, --plan, --detach, --wait-watch, --https-wait and --change-volumes.
+
+With GROUP, the settings come from the flags, and paceline.yaml is ignored.
 PATH is an executable, a directory, a tar or tar.gz archive, or the output of "docker save". With --build, it is
 a directory with a Dockerfile, which your own docker command builds, also for --dry-run. The program must
 listen on $PORT. The template and group are created if they do not exist, with one instance unless --min is set.
@@ -132,7 +145,8 @@ interrupted, 5 a newer deploy superseded it, 8 the version is rolled out but a c
 	build.add(cmd)
 	groupflags.Fields(cmd, &groupFields)
 	reason, detach = follow.ReasonFlag(cmd), follow.DetachFlag(cmd)
-	dryRun = cmd.Flags().Bool("dry-run", false, "show what would change, without uploading or changing anything; unlike plan, it exits with 0 if there are changes")
+	dryRun = cmd.Flags().Bool("dry-run", false, "show what would change, without uploading or changing anything in the cluster; unlike plan, it runs a folder's build, and exits with 0 if there are changes")
+	cmd.Flags().String("plan", "", "for a folder, deploy only the plan with this `hash`, and ask nothing; exit with code 5 if the changes would differ")
 	follow.WaitWatchFlag(cmd)
 	httpsWaitFlag(cmd)
 	command.GroupFlags(cmd, spec.DeployFlagGroups)
@@ -141,11 +155,14 @@ interrupted, 5 a newer deploy superseded it, 8 the version is rolled out but a c
 
 // prepare checks the arguments, uploads the program if a path is given, reads the stored group into d.before, and resolves the
 // group's flags against it.
-func (d *deployment) prepare(ctx context.Context, cmd *cobra.Command, paths []string) (err error) {
+func (d *deployment) prepare(ctx context.Context, env *command.Env, cmd *cobra.Command, paths []string) (err error) {
 	if !fsm.ValidName(d.name) {
 		return &exit.UsageError{Text: fmt.Sprintf("invalid group name %q: use lowercase letters, digits and dashes", d.name), Hint: "the group name comes first: paceline deploy web ./build/web"}
 	}
 	if err := cmp.Or(groupflags.CheckInternalSyntax(cmd, paths), d.build.check(cmd, d.name, paths)); err != nil {
+		return err
+	}
+	if err := d.checkPassedOver(ctx, env, cmp.Or(paths...)); err != nil {
 		return err
 	}
 	if len(paths) > 0 {

@@ -100,6 +100,7 @@ settings never are. For example:
 
 A template with "extends: NAME" inherits the fields of another template in the files; null removes
 one. Its artifact may be a path inside the file's directory, such as ./app, which is uploaded.
+Its "build: {command: make, output: [bin]}" first runs in that folder, but only with --build.
 
 A Docker Compose file becomes a template and a group for each service; further files override it.
 Its images are built with your Docker, its missing secrets are created, and --prune deletes only
@@ -137,10 +138,8 @@ func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req c
 
 	planned := plan // the response to the apply lacks the reports on images
 	warnOfPlannedImages(out, planned)
-	if why := f.reasonToReview(plan); why != "" && req.Plan == "" {
-		if err := f.review(ctx, out, plan, why); err != nil {
-			return err
-		}
+	if err := f.review(ctx, out, plan, req.Plan != ""); err != nil {
+		return err
 	}
 	if !req.Reshard && slices.ContainsFunc(plan.Items, func(i fsm.PlanItem) bool { return i.Reshards }) {
 		f.artifacts = nil // skip the uploads: without --reshard, the node will reject the request
@@ -167,11 +166,6 @@ func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req c
 	if err := f.showApplied(out, plan.Items); err != nil {
 		return err
 	}
-	for _, i := range plan.Items {
-		for _, text := range i.Consequences {
-			out.Notef("%s %s: %s", i.Kind, i.Name, text)
-		}
-	}
 	out.WarnUnchecked(trafficcmd.CheckAppliedCertificates(ctx, out, c, plan))
 
 	if beforeWait := f.beforeWait; beforeWait != nil {
@@ -190,10 +184,29 @@ func applyPlan(ctx context.Context, out *output.Printer, c *client.Client, req c
 	return err
 }
 
-// review shows a plan that needs a review, and fails unless the user confirms it.
-func (f *fileFlags) review(ctx context.Context, out *output.Printer, plan *fsm.Plan, why string) error {
-	if err := showPlan(out, plan); err != nil {
+// review shows a plan if it needs a review or is that of a folder. Unless the user has named its hash, it fails for a plan that needs
+// a review and is not confirmed.
+func (f *fileFlags) review(ctx context.Context, out *output.Printer, plan *fsm.Plan, hasHash bool) error {
+	why, err := f.allReasonsToReview(ctx, plan)
+	if err != nil {
 		return err
+	}
+	needsReview := why != "" && !hasHash
+
+	if f.isFolder && !out.ForPeople() { // standard output gets the results
+		out = out.OnStderr()
+	}
+	if needsReview || f.isFolder {
+		if err := showPlan(out, plan); err != nil {
+			return err
+		}
+	}
+
+	if f.isFolder && why != "" && hasHash {
+		out.Notef("confirmed by --plan: %s", why)
+	}
+	if !needsReview {
+		return nil
 	}
 	if f.confirm == nil {
 		return &exit.UsageError{Text: "nothing was changed: " + why, Hint: "to apply this plan, add --plan " + plan.Hash}
@@ -203,15 +216,36 @@ func (f *fileFlags) review(ctx context.Context, out *output.Printer, plan *fsm.P
 	return f.confirm(ctx)
 }
 
-// showApplied prints the results of an apply.
+// allReasonsToReview says why a plan needs a review, including f.furtherReview; "" if it needs none.
+func (f *fileFlags) allReasonsToReview(ctx context.Context, plan *fsm.Plan) (string, error) {
+	why := f.reasonToReview(plan)
+	if f.furtherReview == nil {
+		return why, nil
+	}
+
+	further, err := f.furtherReview(ctx, plan)
+	return strings.Trim(why+"; "+further, "; "), err
+}
+
+// showApplied prints the results of an apply and their consequences, unless the user has just read them as a folder's plan.
 func (f *fileFlags) showApplied(out *output.Printer, items []fsm.PlanItem) error {
-	if f.isQuiet {
-		items = slices.DeleteFunc(slices.Clone(items), func(i fsm.PlanItem) bool { return i.Result == fsm.PlanUnchanged })
-		if len(items) == 0 {
-			return nil
+	if f.isFolder && out.ForPeople() {
+		return nil
+	}
+
+	listed := slices.DeleteFunc(slices.Clone(items), func(i fsm.PlanItem) bool { return f.isQuiet && i.Result == fsm.PlanUnchanged })
+	if len(listed) > 0 || !f.isQuiet {
+		if err := output.WriteList(out, out.Stdout, appliedView, listed, ""); err != nil {
+			return err
 		}
 	}
-	return output.WriteList(out, out.Stdout, appliedView, items, "")
+
+	for _, i := range items {
+		for _, text := range i.Consequences {
+			out.Notef("%s %s: %s", i.Kind, i.Name, text)
+		}
+	}
+	return nil
 }
 
 // awaitGroups waits for the groups among the applied items, for at most wait in all, and returns the first failure.

@@ -103,7 +103,7 @@ func noteSubdirectories(out *output.Printer, f *fleet, paths []string) {
 	for _, i := range f.items {
 		written, _ := i.Fields[artifactField].(string)
 		if written != "" {
-			artifacts = append(artifacts, absolute(filepath.Join(filepath.Dir(i.artifactFile), strings.ReplaceAll(written, `\`, "/"))))
+			artifacts = append(artifacts, i.writtenPath(written))
 		}
 	}
 
@@ -114,6 +114,11 @@ func noteSubdirectories(out *output.Printer, f *fleet, paths []string) {
 			out.NoteLines("note: skipping subdirectory %s; pass it with its own -f to include it", dir)
 		}
 	}
+}
+
+// writtenPath returns the absolute path of an item's artifact, without following links.
+func (i Item) writtenPath(written string) string {
+	return absolute(filepath.Join(filepath.Dir(i.artifactFile), strings.ReplaceAll(written, `\`, "/")))
 }
 
 // isForArtifacts reports whether a directory is an artifact, or holds one and no fleet files.

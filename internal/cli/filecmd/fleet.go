@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/cli/build"
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
 	"github.com/pacelinehq/paceline/internal/cli/spec"
@@ -27,6 +28,8 @@ type Item struct {
 	Kind   string
 	Names  []string // see spec.PathOf
 	Fields spec.Document
+	// Build is a template's build step, which is not among its Fields; nil for none.
+	Build *build.Step
 	// artifactFile is the file in which a template's artifact is written. A path is relative to it.
 	artifactFile string
 }
@@ -107,8 +110,9 @@ func readFleet(env *command.Env, paths []string) (*fleet, error) {
 	if err := resolveTemplates(f.items, &f.reader); err != nil {
 		return nil, err
 	}
-	for _, i := range f.items {
-		if err := i.Origin.CheckEntries(i.Fields); err != nil {
+	for k := range f.items {
+		i := &f.items[k]
+		if err := cmp.Or(i.Origin.CheckEntries(i.Fields), i.takeBuild()); err != nil {
 			return nil, err
 		}
 	}

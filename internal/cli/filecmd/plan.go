@@ -29,6 +29,7 @@ type fileFlags struct {
 	changeVolumes bool
 	reshard       bool
 	pull          bool
+	mayBuild      bool
 	waitsForWatch bool // only apply has --wait-watch
 	compose       composeFlags
 	// isQuiet is [ComposeApply.IsQuiet]. confirm, if set, asks the user about a plan that needs a review, in place of --plan.
@@ -36,6 +37,10 @@ type fileFlags struct {
 	confirm func(context.Context) error
 	// isApply is true for `paceline apply`, and isUp for [ComposeApply]. They print fewer notes than a plan.
 	isApply, isUp bool
+	// isFolder is true for [Folder.Deploy], which always shows its plan, and uploads no .env.
+	isFolder bool
+	// furtherReview, if set, returns another reason why a plan needs a review, or "".
+	furtherReview func(context.Context, *fsm.Plan) (string, error)
 	// beforeWait is [ComposeApply.BeforeWait], until it has been called.
 	beforeWait func(context.Context, []fsm.PlanItem) error
 
@@ -57,6 +62,7 @@ func (f *fileFlags) add(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.changeVolumes, "change-volumes", false, groupflags.ChangeVolumesHelp)
 	cmd.Flags().BoolVar(&f.reshard, "reshard", false, "allow keyspaces to get other shards, splits or directory entries, which moves their keys")
 	_ = cmd.Flags().SetAnnotation("reshard", exit.FieldsAnnotation, []string{"reshard"})
+	cmd.Flags().BoolVar(&f.mayBuild, "build", false, "run the build commands of the templates on this machine; without it, files that have one are refused")
 	cmd.Flags().BoolVar(&f.pull, "pull", false, "resolve the image tags of a Compose project again, instead of keeping their digests")
 	f.compose.add(cmd)
 }
@@ -115,17 +121,19 @@ func (f *fileFlags) request(ctx context.Context, env *command.Env, c *client.Cli
 		return req, err
 	}
 	f.fleet = *read
+	return f.fleetRequest(ctx, env, c, req)
+}
 
-	items := f.fleet.items
-	f.artifacts, err = hashArtifacts(ctx, items)
-	if err != nil {
+// fleetRequest builds and hashes the programs of f.fleet, and adds its resources to a request.
+func (f *fileFlags) fleetRequest(ctx context.Context, env *command.Env, c *client.Client, req client.ApplyRequest) (client.ApplyRequest, error) {
+	if err := f.preparePrograms(ctx, env, c); err != nil {
 		return req, err
 	}
 	for _, p := range f.artifacts {
 		req.Uploads = append(req.Uploads, p.digest)
 	}
 
-	for _, i := range items {
+	for _, i := range f.fleet.items {
 		raw, err := i.Fields.JSON()
 		if err != nil {
 			return req, exit.Usagef("%s: %v", i.source, err)

@@ -57,9 +57,12 @@ func artifactUses(template spec.Document) []artifactUse {
 	return uses
 }
 
+// hashFunc packs the program or the mount at a path, to learn its digest.
+type hashFunc func(path string, isMount bool, pack upload.PackFunc) (localArtifact, error)
+
 // hashArtifacts replaces each local path in the templates' artifact fields with the digest of its content, and returns the artifacts
 // to upload, each once. It uploads nothing.
-func hashArtifacts(ctx context.Context, items []Item) ([]localArtifact, error) {
+func hashArtifacts(ctx context.Context, items []Item, hash hashFunc) ([]localArtifact, error) {
 	type source struct {
 		path    string
 		isMount bool // a mounted archive stays packed, so one path can have two digests
@@ -85,12 +88,7 @@ func hashArtifacts(ctx context.Context, items []Item) ([]localArtifact, error) {
 
 			from := source{path: path, isMount: use.within != ""}
 			if digests[from] == "" {
-				var hashed localArtifact
-				if from.isMount {
-					hashed, err = hashMount(ctx, path)
-				} else {
-					hashed, err = hashPacked(path, upload.PackPath(ctx, path))
-				}
+				hashed, err := hashPath(ctx, path, from.isMount, hash)
 				if err != nil {
 					return nil, errArtifact(i, field, pathInFile, err)
 				}
@@ -101,6 +99,19 @@ func hashArtifacts(ctx context.Context, items []Item) ([]localArtifact, error) {
 		}
 	}
 	return artifacts, nil
+}
+
+// hashPath hashes a program, or a mount. A mounted file stays as it is, even if it is an archive.
+func hashPath(ctx context.Context, path string, isMount bool, hash hashFunc) (localArtifact, error) {
+	if !isMount {
+		return hash(path, false, upload.PackPath(ctx, path))
+	}
+
+	pack, _, err := templateflags.LocalMount{Source: path}.Packer(ctx)
+	if err != nil {
+		return localArtifact{}, err
+	}
+	return hash(path, true, pack)
 }
 
 // artifactPath resolves an artifact's path relative to the file that names it. It refuses a path that leaves the file's directory,
@@ -177,13 +188,44 @@ func uploadArtifacts(ctx context.Context, out *output.Printer, c *client.Client,
 	return nil
 }
 
-// stage keeps the images that a command has built, from its plan until their upload. The zero value is empty.
-type stage struct{ images []*dockerbuild.Built }
+// stage keeps the images and snapshots that a command has made, from its plan until their upload. The zero value is empty.
+type stage struct {
+	images    []*dockerbuild.Built
+	snapshots []*upload.Snapshot
+}
 
 func (s *stage) close() {
 	for _, built := range s.images {
 		built.Close()
 	}
+	for _, snapshot := range s.snapshots {
+		snapshot.Close()
+	}
+}
+
+// snapshot is [hashPacked], but keeps what it has packed for the upload.
+func (s *stage) snapshot(path string, pack upload.PackFunc) (localArtifact, error) {
+	snapshot, err := upload.TakeSnapshot(pack)
+	if err != nil {
+		return localArtifact{}, err
+	}
+
+	s.snapshots = append(s.snapshots, snapshot)
+	return localArtifact{path: path, pack: snapshot.Pack, digest: snapshot.Digest}, nil
+}
+
+// snapshotWithoutEnv is [stage.snapshot] for an artifact that must have no file named .env.
+func (s *stage) snapshotWithoutEnv(path string, pack upload.PackFunc) (localArtifact, error) {
+	hashed, err := s.snapshot(path, pack)
+	if err != nil {
+		return hashed, err
+	}
+
+	names, err := s.snapshots[len(s.snapshots)-1].Find(upload.IsLocalEnv)
+	if len(names) > 0 {
+		err = &fsm.Error{Message: "would upload " + names[0] + ", which nodes store unencrypted", Hint: "leave that file out, and give the template its values as secrets"}
+	}
+	return hashed, err
 }
 
 // image builds an image, and also returns the paths that it declares as volumes.
@@ -214,11 +256,7 @@ func hashPacked(path string, pack upload.PackFunc) (localArtifact, error) {
 
 // hashMount hashes a directory, or one file as it is, even if that is an archive.
 func hashMount(ctx context.Context, path string) (localArtifact, error) {
-	pack, _, err := templateflags.LocalMount{Source: path}.Packer(ctx)
-	if err != nil {
-		return localArtifact{}, err
-	}
-	return hashPacked(path, pack)
+	return hashPath(ctx, path, true, func(path string, _ bool, pack upload.PackFunc) (localArtifact, error) { return hashPacked(path, pack) })
 }
 
 // hashContent hashes an artifact that consists of one file, with this name and text.

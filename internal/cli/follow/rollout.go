@@ -57,13 +57,15 @@ func NextStepHint(r *fsm.Rollout) string {
 	return ""
 }
 
-// programRemedy returns the remedy for a version whose program daemonizes, or listens elsewhere; "" for other rollouts.
+// programRemedy returns the remedy for a version whose program daemonizes, listens elsewhere or was not allowed to start; "" for other rollouts.
 func programRemedy(r *fsm.Rollout) string {
 	switch {
 	case strings.Contains(r.Outcome, phrase.LeftProcesses):
 		return "keep the program in the foreground and deploy again"
 	case strings.Contains(r.Outcome, phrase.ListensElsewhere):
 		return "make the program listen on $PACELINE_ADDRESS and $PORT, and deploy again"
+	case strings.Contains(r.Outcome, phrase.NotAllowed):
+		return "start the nodes with --allow for that executable, or let the command be an uploaded script that runs it"
 	}
 	return ""
 }

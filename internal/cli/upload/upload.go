@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"math"
 	"os"
 	"path"
 	"path/filepath"
@@ -46,18 +45,12 @@ func PackPath(ctx context.Context, path string) PackFunc {
 
 // packToFile packs what is at a path into a scratch file, which the caller closes.
 func packToFile(out *output.Printer, path string, pack PackFunc) (packed *os.File, digest string, err error) {
-	packed, err = os.CreateTemp("", "paceline-upload-") //archtest:ok a scratch file
+	snapshot, err := TakeSnapshot(pack)
 	if err != nil {
-		return nil, "", err
-	}
-	_ = os.Remove(packed.Name()) // now, so that nothing is left after a kill
-
-	if digest, err = pack(packed); err != nil {
-		_ = packed.Close()
 		return nil, "", ErrPacking(path, err)
 	}
-	warnOfEnvFiles(out, path, io.NewSectionReader(packed, 0, math.MaxInt64))
-	return packed, digest, nil
+	snapshot.WarnOfEnvFiles(out, path)
+	return snapshot.file, snapshot.Digest, nil
 }
 
 // DigestOf packs a path and returns its digest, without uploading it. Dry runs use it.

@@ -17,6 +17,19 @@ import (
 // ExtendsField names the template whose fields another one inherits. Only files have it.
 const ExtendsField = "extends"
 
+// BuildField holds a template's [Build]. Only files have it.
+const BuildField = "build"
+
+// Build says how the folder that is a template's artifact is built.
+type Build struct {
+	// Command is a shell command, which runs in that folder.
+	Command string `json:"command"`
+	// Output lists the files and folders that it writes, relative to that folder.
+	Output []string `json:"output"`
+	// Platform is the platform that a deploy builds for; "" for that of the nodes.
+	Platform string `json:"platform"`
+}
+
 // onlyName is the name of the one resource of a kind whose documents have none.
 const onlyName = "cluster"
 
@@ -34,7 +47,7 @@ type Resource struct {
 	Kind string
 	// Names are the parts of its name, such as a policy's group and its own name.
 	Names []string
-	// Fields are the body of its PUT, and [ExtendsField] if the document has it.
+	// Fields are the body of its PUT, and [ExtendsField] and [BuildField] if the document has them.
 	Fields map[string]any
 	Blanks Blanks
 }
@@ -124,6 +137,7 @@ func Type(kind string) reflect.Type {
 	return reflect.TypeFor[struct {
 		fsm.Template
 		Extends string `json:"extends"`
+		Build   *Build `json:"build"`
 	}]()
 }
 

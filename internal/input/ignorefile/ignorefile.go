@@ -134,6 +134,16 @@ func (rules Rules) last(name string, isDir bool) (_ ignoreRule, isMatch bool) {
 	return ignoreRule{}, false
 }
 
+// ExcludesFile reports whether the rules leave out a file, or a directory above it.
+func (rules Rules) ExcludesFile(name string) bool {
+	for k, c := range name {
+		if c == '/' && rules.Excludes(name[:k], true) {
+			return true
+		}
+	}
+	return rules.Excludes(name, false)
+}
+
 // matches goes back only to the last "**", so its time is bounded by the product of both lengths.
 func (r ignoreRule) matches(names []string) bool {
 	segment, name := 0, 0

@@ -8,6 +8,9 @@ const AddressMissing = "does not have the address"
 // PortTaken is part of the reason of an instance that was stopped because a process outside it listened on its port.
 const PortTaken = "another program listens on its port"
 
+// NotAllowed is part of the reason of an instance whose command its node may not run.
+const NotAllowed = "is not on this node's list of allowed executables"
+
 // NoFreePort is part of the reason of an instance whose node has given away all its instance ports.
 const NoFreePort = "no free port in the range"
 

@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/phrase"
 )
 
 // allowList decides what may be executed on this node.
@@ -93,7 +94,7 @@ func executable(command, file string) error {
 }
 
 func notAllowed(command string) *fsm.Error {
-	return fsm.Errorf(fsm.Forbidden, "command", command, "is not on this node's list of allowed executables (--allow)").
+	return fsm.Errorf(fsm.Forbidden, "command", command, phrase.NotAllowed+" (--allow)").
 		WithHint("start the nodes with --allow %s (paceline agent, paceline dev), then: paceline group retry GROUP", command)
 }
 

@@ -20,6 +20,9 @@ function read_turn(): array
 ob_start();
 $reply = '';
 try {
+    if (is_file(__DIR__ . '/vendor/autoload.php')) { // Composer's packages
+        require __DIR__ . '/vendor/autoload.php';
+    }
     require __DIR__ . '/handler.php';
 
     if ($_SERVER['REQUEST_METHOD'] === 'POST') {

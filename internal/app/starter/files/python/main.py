@@ -7,6 +7,7 @@ from http.server import BaseHTTPRequestHandler
 from socket import AF_INET, AF_INET6
 from socketserver import ThreadingTCPServer
 
+import dependencies  # noqa: F401 (it must precede the handler's imports)
 from handler import handle
 
 HOST = os.environ.get("PACELINE_ADDRESS", "127.0.0.1")

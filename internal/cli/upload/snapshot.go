@@ -1,0 +1,96 @@
+package upload
+
+import (
+	"archive/tar"
+	"context"
+	"errors"
+	"io"
+	"math"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+
+	"github.com/pacelinehq/paceline/artifact"
+	"github.com/pacelinehq/paceline/internal/cli/output"
+)
+
+// EnvFile is the name of the file with a developer's secrets.
+const EnvFile = ".env"
+
+// localEnvName matches [EnvFile], its copies from editors and by hand, and the other names for a developer's own variables.
+var localEnvName = regexp.MustCompile(`(?i)^(\.?#|\.)?\.env(rc|~|#|\.(sw.|bak|old|orig|save)|(\..+)?\.local)?$`)
+
+// IsLocalEnv reports whether an entry of an artifact is [EnvFile], or a file like it.
+func IsLocalEnv(h *tar.Header) bool {
+	return h.Typeflag == tar.TypeReg && localEnvName.MatchString(path.Base(h.Name))
+}
+
+// IsExecutable reports whether an entry of an artifact is an executable file.
+func IsExecutable(h *tar.Header) bool { return h.Typeflag == tar.TypeReg && h.Mode&0o111 != 0 }
+
+// PackWithoutEnv is [PackPath] for a directory, without the files of [IsLocalEnv]. If the [EnvFile] in that directory or in
+// settingsDir is a link, it also leaves out the link's target.
+func PackWithoutEnv(ctx context.Context, dir, settingsDir string) PackFunc {
+	return func(w io.Writer) (string, error) {
+		own, _ := os.Stat(filepath.Join(dir, EnvFile)) // without one, SameFile is false
+		ofSettings, _ := os.Stat(filepath.Join(settingsDir, EnvFile))
+
+		return artifact.PackExcept(ctx, w, dir, func(name string, info os.FileInfo) bool {
+			return !info.IsDir() && (localEnvName.MatchString(path.Base(name)) || os.SameFile(own, info) || os.SameFile(ofSettings, info))
+		})
+	}
+}
+
+// Snapshot is a packed artifact in a scratch file, which later changes of its source do not affect.
+type Snapshot struct {
+	Digest string
+	file   *os.File
+}
+
+// TakeSnapshot packs an artifact. The caller closes the result.
+func TakeSnapshot(pack PackFunc) (*Snapshot, error) {
+	file, err := os.CreateTemp("", "paceline-upload-") //archtest:ok a scratch file
+	if err != nil {
+		return nil, err
+	}
+	_ = os.Remove(file.Name()) // now, so that nothing is left after a kill
+
+	digest, err := pack(file)
+	if err != nil {
+		_ = file.Close()
+		return nil, err
+	}
+	return &Snapshot{Digest: digest, file: file}, nil
+}
+
+func (s *Snapshot) content() io.Reader { return io.NewSectionReader(s.file, 0, math.MaxInt64) }
+
+// Pack is a [PackFunc].
+func (s *Snapshot) Pack(w io.Writer) (string, error) {
+	_, err := io.Copy(w, s.content())
+	return s.Digest, err
+}
+
+// Find returns the paths of the entries that match.
+func (s *Snapshot) Find(matches func(*tar.Header) bool) (names []string, err error) {
+	for archive := tar.NewReader(s.content()); ; {
+		h, err := archive.Next()
+		switch {
+		case errors.Is(err, io.EOF):
+			return names, nil
+		case err != nil:
+			return nil, err
+		case matches(h):
+			names = append(names, h.Name)
+		}
+	}
+}
+
+// WarnOfEnvFiles names the files that usually hold passwords, as an upload of source does.
+func (s *Snapshot) WarnOfEnvFiles(out *output.Printer, source string) {
+	warnOfEnvFiles(out, source, s.content())
+}
+
+// Close frees the scratch file.
+func (s *Snapshot) Close() { _ = s.file.Close() }
