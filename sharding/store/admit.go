@@ -34,7 +34,7 @@ func (e *engine) admit(s *shard, b *begun) {
 
 	growth := s.growth(&b.tx)
 	err := e.refusal(s, growth.plus(b.unearned))
-	if err != nil && !b.isUpkeep && !e.admitsExchange(s, b.exchange, growth) {
+	if err != nil && !b.isUpkeep && !e.admitsExchange(s, b, growth) {
 		b.reply = reply{err: err}
 		b.tx.Cancel()
 		s.account.keyspace.refused.Add(1)

@@ -262,18 +262,12 @@ func (c *cleaner) rewriteUpTo(ctx context.Context, mark uint64) {
 	c.e.space.compacting.Store(true)
 	defer c.e.space.compacting.Store(false)
 
-	hasProgressed := false
-	for s := c.oldest(); s != nil && s.needsRecordUpTo(mark); s = c.oldest() {
-		if isRewritten, _ := c.rewrite(ctx, s, true, c.e.writer.waitRoom); !isRewritten {
-			if hasProgressed {
-				_ = c.trim(ctx) // the next round tries again
-			}
-			return
-		}
-		hasProgressed = true
+	isComplete := true
+	for s := c.oldest(); isComplete && s != nil && s.needsRecordUpTo(mark); s = c.oldest() {
+		isComplete, _ = c.rewrite(ctx, s, true, c.e.writer.waitRoom) // the next round tries again
 	}
 
-	if c.trim(ctx) == nil && c.heldAt == 0 {
+	if c.trim(ctx) == nil && isComplete && c.heldAt == 0 {
 		c.e.self.Replaces = 0
 	}
 }

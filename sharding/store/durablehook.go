@@ -10,6 +10,9 @@ import (
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
+// maxResident is the length of the longest value that always stays in memory. A spot would save little, and cost a read.
+const maxResident = 256
+
 // durableHook implements [hook]. It outlasts the openings of its store.
 type durableHook struct{ agenda *scheduler.Agenda }
 
@@ -38,7 +41,7 @@ func (h durableHook) forget(isGone func(replica.ID) bool) { h.agenda.Forget(isGo
 func (h durableHook) wake() { h.agenda.Wake() }
 
 func (durableHook) staysOnDisk(name string, length int) bool {
-	return length > entries.MaxResident && entries.MayStayOnDisk(name)
+	return length > maxResident && entries.MayStayOnDisk(name)
 }
 
 func (durableHook) needsInMemory(name string) bool {

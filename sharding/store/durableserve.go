@@ -163,8 +163,6 @@ func exchangeOf(x entries.Exchange) exchange {
 		return evenExchange
 	case entries.MultiplyingExchange:
 		return multiplyingExchange
-	case entries.LoadingExchange:
-		return loadingExchange
 	}
 	return noExchange
 }

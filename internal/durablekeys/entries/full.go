@@ -10,13 +10,11 @@ type Exchange uint8
 const (
 	// NoExchange is for all other requests.
 	NoExchange Exchange = iota
-	// EvenExchange sends no more messages than it consumes. Full memory always accepts it.
+	// EvenExchange sends no more messages than it consumes. Full memory accepts it, unless it moves bytes from the disk there.
 	EvenExchange
 	// MultiplyingExchange sends more. The last turn of each message may store a little more than the message took, so a loop
 	// of these could grow. So could turns that keep the outcome of a task, which have this kind too.
 	MultiplyingExchange
-	// LoadingExchange is even, but turns a message that stays on disk into tasks or frames, which take memory.
-	LoadingExchange
 )
 
 // balance is how much more a turn stores than it and its message free. An item is a value, a message or an alarm.
@@ -67,12 +65,10 @@ func (t *Turn) admission(k *key, e *Effects, response []byte, excess int) (isUpk
 	b := t.balanceOf(k, e)
 	b.bytes += excess
 
-	_, isStored := t.Cause.(storedCause)
-	isLast := isStored && !sends && b.isAboutEven()
-	switch {
-	case t.loadsMessage(e) && (isLast || (b.isEven() && b.messages <= 0)):
-		return false, LoadingExchange
-	case isLast:
+	switch _, isStored := t.Cause.(storedCause); {
+	case isStored && !sends && b.isAboutEven() && excess > 0 && len(e.Publish) > 0: // its frames take memory, and its message may not
+		return false, EvenExchange
+	case isStored && !sends && b.isAboutEven():
 		return true, NoExchange
 	case !b.isEven() && t.keepsOnlyOutcome(b, sends):
 		return false, MultiplyingExchange
@@ -84,12 +80,6 @@ func (t *Turn) admission(k *key, e *Effects, response []byte, excess int) (isUpk
 		return false, EvenExchange
 	}
 	return true, NoExchange
-}
-
-// loadsMessage reports whether a turn consumes a large message, and stores entries that are always in memory.
-func (t *Turn) loadsMessage(e *Effects) bool {
-	m, isMessage := t.Cause.(Message)
-	return isMessage && m.size() > MaxResident && len(e.Tasks)+len(e.Publish) > 0
 }
 
 // keepsOnlyOutcome reports whether the turn of a result would be even if the task's outcome counted as freed.

@@ -2,9 +2,6 @@ package entries
 
 import "strings"
 
-// MaxResident is the length of the longest value that always stays in memory. Leaving it on disk would save little, and cost a read.
-const MaxResident = 256
-
 // MayStayOnDisk reports whether a store may keep an entry out of its memory: a key's value, a message, or the receipt of an
 // Idempotency-Key. All other entries are small or short-lived, and searches and counts read them under the shard's lock.
 func MayStayOnDisk(name string) bool {

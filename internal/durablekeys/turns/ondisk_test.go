@@ -311,7 +311,9 @@ func TestABacklogOnDiskBecomesTasksOnlyAsMemoryAllows(t *testing.T) {
 			case durablekeys.KindTask:
 				pass(time.Second)
 				runs.Add(1)
-				return `{"result": "paid"}`
+				return fmt.Sprintf(`{"result": %q}`, strings.Repeat("x", 2000))
+			case durablekeys.KindResult:
+				return fmt.Sprintf(`{"values": {"requests": %q}}`, strings.Repeat("x", 1990))
 			}
 			return `{}`
 		}))

@@ -394,8 +394,9 @@ func TestShards(t *testing.T) {
 	with := func(setUp, more func(*world)) func(*world) { return func(w *world) { setUp(w); more(w) } }
 	onDisk := func(shardBytes int64) func(*world) { return func(w *world) { w.durableKeys(shardBytes) } }
 	smallPoolDisks := func(w *world) {
-		w.input.Memory["w-1"] = sharding.NodeMemory{Limit: 1000, DiskLimit: 40}
-		w.down("n0")
+		report := w.input.Memory["w-1"]
+		report.DiskLimit = 40
+		w.input.Memory["w-1"] = report
 	}
 	oneDown := with(cluster(3, 1, 0, "a", "b", "c"), func(w *world) { w.down("n0") })
 	check(t, []planCase{
@@ -413,7 +414,8 @@ func TestShards(t *testing.T) {
 		{name: "disks are nearly full", setUp: with(cluster(3, 1, 0, "a", "b", "c"), onDisk(52)), want: "+", reason: "more than 80% of the disk space"},
 		{name: "disks are not", setUp: with(cluster(3, 1, 0, "a", "b", "c"), onDisk(49))},
 		{name: "disks would be nearly full", setUp: with(cluster(3, 1, 1, "c", "c", "c"), onDisk(43)), waiting: "more than 65% of the disk space"},
-		{name: "the pool's disks are too small", setUp: with(with(cluster(3, 1, 1, "c", "c", "c"), onDisk(43)), smallPoolDisks), waiting: "the disk space for a shard"},
+		{name: "the pool's disks would not help", setUp: with(with(cluster(3, 1, 1, "c", "c", "c"), onDisk(60)), smallPoolDisks), waiting: "the disk space for a shard"},
+		{name: "the pool's disks are too small", setUp: with(with(cluster(3, 1, 1, "c", "c", "c"), onDisk(43)), with(smallPoolDisks, func(w *world) { w.down("n0") })), waiting: "the disk space for a shard"},
 	})
 }
 

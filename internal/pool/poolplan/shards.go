@@ -73,7 +73,9 @@ func stayingNodes(s *fsm.State, names []string) (nodes []*fsm.Node) {
 	return nodes
 }
 
-// fullResource returns "memory" or "disk space" if the data takes more than a percentage of it; "" otherwise.
+const diskSpace = "disk space"
+
+// fullResource returns "memory" or diskSpace if the data takes more than a percentage of it; "" otherwise.
 func (l layout) fullResource(percent int64, reports map[string]sharding.NodeMemory, leaving []candidate) string {
 	if l.isFullerThan(percent, reports, leaving) {
 		return "memory"
@@ -84,7 +86,7 @@ func (l layout) fullResource(percent int64, reports map[string]sharding.NodeMemo
 		disks[node] = sharding.NodeMemory{Bytes: r.DiskBytes, Limit: r.DiskLimit}
 	}
 	if slices.ContainsFunc(l.keyspaces, (*fsm.Keyspace).IsDurable) && l.isFullerThan(percent, disks, leaving) {
-		return "disk space"
+		return diskSpace
 	}
 	return ""
 }
@@ -234,7 +236,12 @@ func (p *planner) memoryNeed(l layout) (need, bool) {
 	resource := l.fullResource(growPercent, p.Memory, nil)
 	text := fmt.Sprintf("keyspaces use more than %d%% of the %s that nodes have for them", growPercent, resource)
 	canSpread := copies > len(l.hosts)
-	return need{reason: text, lack: text, gain: p.storeGain(shardSize{})}, canSpread && resource != ""
+
+	var least shardSize
+	if resource == diskSpace {
+		least.disk = p.smallestOnDisk(l)
+	}
+	return need{reason: text, lack: text, gain: p.storeGain(least)}, canSpread && resource != ""
 }
 
 // shardSize is what a replica takes of a node's limits, in bytes. Only durable keys keep to the disk's limit.
@@ -250,6 +257,18 @@ func (p *planner) sizeOfShard(k *fsm.Keyspace, shard int) (size shardSize) {
 		}
 	}
 	return size
+}
+
+// smallestOnDisk returns the size of the smallest shard of durable keys that is not empty, or 0.
+func (p *planner) smallestOnDisk(l layout) (bytes int64) {
+	for _, k := range l.keyspaces {
+		for shard := range l.targets[k.Name] {
+			if size := p.sizeOfShard(k, shard).disk; size > 0 && (bytes == 0 || size < bytes) {
+				bytes = size
+			}
+		}
+	}
+	return bytes
 }
 
 // shardObstacle says what the shards would lose if some nodes were drained, or "".
