@@ -73,7 +73,7 @@ cp good $handler
 has "$(add anna jam)" '{"items":*"tea",*"jam"?}* 200'
 end
 has "$(grep -c 'Development Server' log)" 0
-has "$(ls -A cart)" "$files"`)
+has "$(ls -A -I bin cart)" "$files" # bin is the output of the build`)
 		})
 	}
 }

@@ -38,7 +38,8 @@ sed -i 's/^from typing.*/&\nfrom shout import shout/; s/\[\*items, name\]/[*item
 
 mv .venv/lib ../lib/packages; mkdir -p .venv/lib/python2.7
 ./main.py 2>&1 | grep -F '.venv is for python2.7, but this machine runs python3'
-rm -r .venv/lib; mv ../lib/packages .venv/lib`},
+rm -r .venv/lib; mv ../lib/packages .venv/lib
+python3 -m unittest 2>&1 | grep -F TEA # the starter's test finds the package, and so notices the edit`},
 
 	"node": {"npm", `
 export npm_config_offline=true npm_config_audit=false npm_config_update_notifier=false npm_config_cache=$PWD/../lib/cache
@@ -68,7 +69,8 @@ composer require local/shout
 refused 'add "options": {"symlink": false} to the path repository, delete vendor, and run composer update'
 sed -i 's/"type": "path"/&, "options": {"symlink": false}/' composer.json
 rm -r vendor
-composer update`},
+composer update
+php handler_test.php 2>&1 | grep -F TEA`},
 
 	"go": {"go", `
 printf 'module example.com/shout\ngo 1.19\n' > ../lib/go.mod

@@ -1,6 +1,9 @@
 <?php
 // Tests of the handler, which need no cluster: php handler_test.php
 
+if (is_file(__DIR__ . '/vendor/autoload.php')) { // Composer's packages
+    require __DIR__ . '/vendor/autoload.php';
+}
 require __DIR__ . '/handler.php';
 
 function turn(array $fields = []): array

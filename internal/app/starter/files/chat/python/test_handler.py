@@ -2,6 +2,7 @@
 import unittest
 from typing import Any
 
+import dependencies  # noqa: F401 (it must precede the handler's imports)
 from handler import handle
 
 
