@@ -222,6 +222,9 @@ func (p *programFolder) build(ctx context.Context, env *command.Env, c *client.C
 		if failure, hasFailed := errors.AsType[*build.Failure](err); hasFailed {
 			return fmt.Errorf("nothing was changed: the build of %s has ended with %s", i.Names[0], failure.State)
 		}
+		if ctx.Err() != nil {
+			return errors.New("nothing was changed: the build was interrupted")
+		}
 		if err != nil {
 			return err
 		}
