@@ -263,7 +263,7 @@ dev ./cart --attach 8080
 has "$(add anna tea)" 'nothing listens on 127.0.0.1:8080* 503'
 
 python3 cart/main.py > entered &
-until_ok curl -f localhost:8080
+until_ok curl -f localhost:8080/healthz
 add anna tea > first & request=$!
 has "$(add clock tea)" '* 200'
 until_ok grep request entered
