@@ -102,6 +102,7 @@ sed -i 's/^turns: true/&\nsecrets: {STRIPE_KEY: {secret: stripe}}/' billing/pace
 as() { get /carts/anna -H "Host: $1" "${@:2}"; }
 
 dev shop billing --data-dir data --allow-host tunnel.test
+shows 'paceline deploy ./shop && paceline deploy ./billing'
 shows 'billing | dev: billing at http://billing.localhost:7780'
 shows 'billing | dev: note: no value is set for STRIPE_KEY'
 has "$(add anna tea)" '"shop" 200'

@@ -69,18 +69,18 @@ is 100 higher.
 
 With PATH, it also runs that program from its source, as you and with your environment, at http://127.0.0.1:7780.
 PATH is a folder or one executable. The command, its variables and the service's settings come from the folder's
-paceline.yaml, which "paceline new" writes. Without that file, the folder's only executable runs. A Go module is
-built first. The values of the template's secrets come from .env. The terminal shows the program's output, and a
-line for each turn with what it has changed.
+paceline.yaml, which "paceline new" writes. Without that file, the folder's only executable runs. Its build, or
+that of a Go module, runs first. The values of the template's secrets come from .env. The terminal shows the
+program's output, and a line for each turn with what it has changed.
 
 Several paths, or several groups in one file, run side by side, each at http://GROUP.localhost:7780. A service
 also accepts its file's hosts and those of --allow-host, but no others, which keeps foreign web pages out.
 
 A save restarts only the program: durable keys stay, new requests wait, and running ones get 2 seconds. If the
-program fails, requests get 503 with its error until the next save. Files in .pacelinewatchignore or
-.pacelineignore, *.log, hidden folders, node_modules, vendor and venv are not watched, but .env is. A data file
-that the program keeps writing is named, and no longer watched. There is one node and one instance, and nothing
-times out. The file's HTTPS, access rules, checks, links and volumes do not apply.
+program fails, requests get 503 with its error until the next save. It watches what a deploy uploads, a
+build's sources and .env, but not *.log, hidden folders, node_modules, vendor, venv, or files in
+.pacelinewatchignore. A data file that the program keeps writing is named, and no longer watched. There is one
+node and one instance, and nothing times out. The file's HTTPS, access rules, checks, links and volumes do not apply.
 
 To debug, start the program yourself, and pass its port with --attach. It may wait at a breakpoint for hours.
 A program with durable keys needs turns for that.

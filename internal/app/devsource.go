@@ -19,7 +19,6 @@ import (
 	"github.com/pacelinehq/paceline/internal/app/source"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
-	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/internal/node/config"
 )
@@ -168,6 +167,11 @@ func deleteFormerPrograms(ctx context.Context, c *client.Client, n *node.Node, p
 
 // programHints returns the banner of `paceline dev PATH`.
 func programHints(o devOptions, api string) string {
+	var deploys []string
+	for _, path := range o.paths {
+		deploys = append(deploys, o.programs.DeployCommand(path))
+	}
+
 	stop := "press Ctrl-C to stop"
 	if advice := o.dataDirAdvice(); advice != "" {
 		stop += ", which discards the keys; " + advice + " would keep them"
@@ -175,7 +179,7 @@ func programHints(o devOptions, api string) string {
 
 	lines := []string{
 		"open http://" + api + "/ui/ in a browser for the web UI",
-		"to deploy to a real cluster: " + deployCommandOf(o),
+		"to deploy to a real cluster: " + strings.Join(deploys, " && "),
 		stop,
 		"", "",
 	}
@@ -183,13 +187,4 @@ func programHints(o devOptions, api string) string {
 		lines = slices.Insert(lines, 1, "to use this cluster in another terminal: export PACELINE_ENDPOINTS="+api)
 	}
 	return strings.Join(lines, "\n")
-}
-
-// deployCommandOf returns the command that deploys the first path.
-func deployCommandOf(o devOptions) string {
-	path := filepath.Clean(o.paths[0])
-	if !o.programs.HasSettings() {
-		return fmt.Sprintf("paceline deploy %s %s --route", o.programs.Groups()[0], output.ShellWord(path))
-	}
-	return "paceline apply -f " + output.ShellWord(filepath.Join(path, "paceline.yaml")) + " --wait"
 }

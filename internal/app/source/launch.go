@@ -169,6 +169,7 @@ func (l *launch) build(ctx context.Context) (string, error) {
 
 // runBuild builds for this machine. The error of a failed build has its last output.
 func (l *launch) runBuild(ctx context.Context, step *build.Step) error {
+	l.spoilt.isBuilding.Store(true)
 	err := step.Run(ctx, build.ThisPlatform, l.terminal)
 	if failure, hasFailed := errors.AsType[*build.Failure](err); hasFailed {
 		return &exitError{what: "the build", state: failure.State, output: l.terminal.since(l.offset)}
@@ -256,6 +257,7 @@ func reasonOf(err error) error {
 
 // awaitPort releases the requests once the child listens. If that takes too long, they fail until it does.
 func (l *launch) awaitPort(ctx context.Context, port int) {
+	l.spoilt.isBuilding.Store(false)
 	if _, isRouted := l.project.route(); !isRouted {
 		l.terminal.say("%s has started; its group has no service, so it gets no requests", l.group)
 		return

@@ -129,7 +129,7 @@ func (p *Program) read(warnings io.Writer) (*project, error) {
 func (p *Program) run(ctx context.Context) {
 	for isSaved := true; ctx.Err() == nil; {
 		isSaved = p.runVersion(ctx, isSaved)
-		p.spoilt.isStarting.Store(false)
+		p.spoilt.endStart()
 		p.watcher.settle(ctx)
 		p.restIfSuspected(ctx)
 	}
@@ -248,7 +248,7 @@ func (p *Program) holdAfterSave() bool {
 	p.relay.open(nil)
 	files := p.watcher.describe(v.saves)
 	p.terminal.say("%s changed", files)
-	p.spoilt.noteChange(files)
+	p.spoilt.noteChange(files, time.Since(p.servedAt))
 	if len(v.doubted) > 0 {
 		p.terminal.say("if the program itself writes %s, list that in %s", p.watcher.describe(v.doubted), watchIgnoreFile)
 	}
@@ -273,7 +273,7 @@ func (p *Program) judge(changes []change) (v verdict) {
 func (p *Program) show(ctx context.Context, s state) {
 	p.relay.open(p.target(ctx, s.addresses, s.failure))
 	p.servedAt, p.hasFailed = time.Now(), s.failure != nil
-	p.spoilt.isStarting.Store(false)
+	p.spoilt.endStart()
 	if s.failure != nil {
 		p.terminal.say("%s\ndev: requests get this error until you save a file", describeFailure(s.failure))
 	}

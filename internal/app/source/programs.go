@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/cli/exit"
+	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
@@ -129,8 +130,24 @@ func (all *Programs) Groups() (names []string) {
 	return names
 }
 
-// HasSettings reports whether the first program has a settings file. It must not be called during [Programs.Run].
-func (all *Programs) HasSettings() bool { return all.list[0].watcher.project.settings != "" }
+// DeployCommand returns the command that deploys the programs of one of the paths.
+func (all *Programs) DeployCommand(path string) string {
+	absolute, _ := filepath.Abs(path) // as in Open
+	p := all.list[slices.IndexFunc(all.list, func(p *Program) bool { return p.path == absolute })]
+
+	path = filepath.Clean(path)
+	if path != "." && filepath.IsLocal(path) { // a bare word would be a group's name
+		path = "./" + path
+	}
+
+	switch {
+	case p.loaded.Load().settings == "":
+		return "paceline deploy " + p.group + " " + output.ShellWord(path) + " --route"
+	case path == ".":
+		return "paceline deploy"
+	}
+	return "paceline deploy " + output.ShellWord(path)
+}
 
 // Driver returns the driver of the programs' instances, for one node.
 func (all *Programs) Driver() driver.Driver { return all.driver }

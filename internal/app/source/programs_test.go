@@ -120,8 +120,8 @@ func TestTheProgramGetsDeclaredSecretsFromTheEnvFile(t *testing.T) {
 
 func TestWhatIsWatched(t *testing.T) {
 	for name, c := range map[string]struct {
-		files         map[string]string
-		watched, data string
+		files                map[string]string
+		build, watched, data string
 	}{
 		"a script": {
 			files: map[string]string{
@@ -139,8 +139,17 @@ func TestWhatIsWatched(t *testing.T) {
 			watched: ".gitignore .pacelineignore go.mod main.go paceline.yaml state.yaml",
 			data:    ".gitignore state.yaml",
 		},
+		"a program with a build": {
+			build: ", build: {command: make, output: [dist, run]}",
+			files: map[string]string{
+				".pacelineignore": "src/\ntarget/", ".gitignore": "target/",
+				"src/main.ts": "", "dist/main.js": "", "run": "", "target/a": "",
+			},
+			watched: ".gitignore .pacelineignore paceline.yaml src/main.ts",
+			data:    ".gitignore",
+		},
 	} {
-		c.files["paceline.yaml"] = template + groupWith("web", "")
+		c.files["paceline.yaml"] = strings.Replace(template, "}", c.build+"}", 1) + groupWith("web", "")
 		programs, _ := openFolder(t, c.files)
 		watched, data := programs.Find("web").Watched()
 		if strings.Join(watched, " ") != c.watched || strings.Join(data, " ") != c.data {

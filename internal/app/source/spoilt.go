@@ -20,20 +20,31 @@ const (
 type spoiltStarts struct {
 	// isStarting says that the program has just started, and does not serve yet. Its launch sets it.
 	isStarting atomic.Bool
-	// count is the number of starts in a row that a change has ended, and files names the last change.
+	// isBuilding says that its build runs, or has just ended.
+	isBuilding atomic.Bool
+	// count is the number of starts in a row that a change has ended, and files names the last change, which came at age.
 	count int
 	files string
+	age   time.Duration
 }
 
-// noteChange counts a change of files if it has spoilt a start.
-func (s *spoiltStarts) noteChange(files string) {
-	if !s.isStarting.Load() {
+// noteChange counts a change of files if it has spoilt a start. A developer may well save during each of several long builds,
+// so there only changes at about the same time are in a row.
+func (s *spoiltStarts) noteChange(files string, age time.Duration) {
+	isSameTime := (age - s.age).Abs() < max(afterStart, age/4)
+	switch {
+	case s.isStarting.Load(), s.isBuilding.Load() && isSameTime:
+		s.count++
+	default:
 		s.count = 0
-		return
 	}
+	s.files, s.age = files, age
+}
 
-	s.count++
-	s.files = files
+// endStart notes that changes no longer spoil a start.
+func (s *spoiltStarts) endStart() {
+	s.isStarting.Store(false)
+	s.isBuilding.Store(false)
 }
 
 // isSuspected reports whether the program should rest before its next start.
@@ -46,6 +57,6 @@ func (s *spoiltStarts) check() error {
 	if s.count < maxSpoiltStarts {
 		return nil
 	}
-	return exit.Usagef("the program seems to change %s at each start, which restarts it", s.files).
-		WithHint("list the files that it writes in " + watchIgnoreFile + ", or write them to $PACELINE_DIR")
+	return exit.Usagef("the program or its build seems to change %s at each start, which restarts it", s.files).
+		WithHint("list the files that it writes in " + watchIgnoreFile + " or in build.output, or write them to $PACELINE_DIR")
 }

@@ -101,6 +101,14 @@ func TestAProgramThatRestartsItselfFails(t *testing.T) {
 	f.await("exit status 7")
 }
 
+func TestABuildThatRestartsItselfFails(t *testing.T) {
+	settings := strings.Replace(template, "}", ", build: {command: 'echo $$ > made.go; exec sleep 600', output: [bin]}}", 1)
+	f := runScript(t, "exit 7\n", map[string]string{"paceline.yaml": settings + groupWith("web", "")})
+	if text := f.get(); !strings.Contains(text, "change made.go at each start") {
+		t.Errorf("got %q, want an error that names the file", text)
+	}
+}
+
 func TestQuickSavesOfASlowProgramAreNoFailure(t *testing.T) {
 	f := runScript(t, "[ -e last.py ] && exit 7\nexec sleep 600\n", nil)
 	response := make(chan string, 1)

@@ -56,11 +56,15 @@ func (p *project) watchList() (*watchList, error) {
 func (l *watchList) skips(name string, d fs.DirEntry) bool {
 	isDir := d.IsDir()
 	switch {
+	case l.project.build.Writes(filepath.Join(l.project.dir, name)):
+		return true
 	case l.own.Includes(name, isDir):
 		return false
 	case l.own.Excludes(name, isDir), isDir && matchesAny(skippedDirs, d.Name()), !isDir && matchesAny(skippedFiles, d.Name()):
 		return true
 	case l.isGo && !isDir && matchesAny(goSources, d.Name()):
+		return false
+	case l.project.build != nil && !l.git.Excludes(name, isDir): // its upload needs no sources
 		return false
 	}
 	return l.upload.Excludes(name, isDir)
