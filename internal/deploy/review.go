@@ -35,7 +35,7 @@ func DroppedRoutes(changes []fsm.Difference) (lost []string) {
 		switch {
 		case c.Field == "service.https" && c.To == nil:
 			lost = append(lost, "HTTPS")
-		case c.Field == "service.https.secret" && c.To == nil:
+		case c.Field == "service.https.secret" && c.From != nil:
 			lost = append(lost, fmt.Sprint("the certificate in secret ", c.From))
 		case c.Field == "service.routeByShard.key" && c.From != nil:
 			lost = append(lost, fmt.Sprint("the shard key ", c.From))

@@ -118,8 +118,8 @@ func Command(env *command.Env) *cobra.Command {
 
 Without GROUP, it deploys what "paceline dev" runs: the current folder, or one such as ./cart. It runs the build
 in the folder's paceline.yaml, shows the plan, and applies that file. Settings that the file omits are reset, but it
-asks before it removes a host, HTTPS or a secret. It never uploads .env. Of the flags below, it accepts only
---dry-run, --plan, --detach, --wait-watch, --https-wait and --change-volumes.
+asks before it removes a host, HTTPS, a variable or a secret. It never uploads .env. Of the flags below, it accepts
+only --dry-run, --plan, --detach, --wait-watch, --https-wait and --change-volumes.
 
 With GROUP, the settings come from the flags, and paceline.yaml is ignored.
 PATH is an executable, a directory, a tar or tar.gz archive, or the output of "docker save". With --build, it is

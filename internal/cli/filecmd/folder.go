@@ -139,8 +139,8 @@ func (d *Folder) showDryRun(ctx context.Context, out *output.Printer, c *client.
 	return nil
 }
 
-// reasonToConfirm names the routes, secrets and turns that a plan takes from running groups; "" if there are none. It refuses a plan
-// that reshards a keyspace.
+// reasonToConfirm names the routes, variables, secrets and turns that a plan takes from running groups; "" if there are none.
+// It refuses a plan that reshards a keyspace.
 func (d *Folder) reasonToConfirm(ctx context.Context, c *client.Client, plan *fsm.Plan) (string, error) {
 	var reasons []string
 	for _, i := range plan.Items {
@@ -163,8 +163,8 @@ func (d *Folder) reasonToConfirm(ctx context.Context, c *client.Client, plan *fs
 	return strings.Join(reasons, "; "), nil
 }
 
-// droppedFromTemplate names the secrets and the turns that a group's instances have, and that its template in the folder lacks. A plan cannot show
-// them, because it compares a template with its newest version, which the group may not run.
+// droppedFromTemplate names the variables, secrets and turns that a group's instances have, and that its template in the folder lacks.
+// A plan cannot show them, because it compares a template with its newest version, which the group may not run.
 func (d *Folder) droppedFromTemplate(ctx context.Context, c *client.Client, group string) (lost []string, err error) {
 	templates := d.Items(fsm.KindTemplate)
 	at := slices.IndexFunc(templates, func(t Item) bool {
@@ -184,8 +184,14 @@ func (d *Folder) droppedFromTemplate(ctx context.Context, c *client.Client, grou
 	}
 
 	next := templates[at].Fields
+	variables, secrets := spec.ObjectAt(next, "environment"), spec.ObjectAt(next, "secrets")
+	for _, name := range slices.Sorted(maps.Keys(running.Environment)) { // those of --env-file are often passwords
+		if variables[name] == nil && secrets[name] == nil {
+			lost = append(lost, "the variable "+name)
+		}
+	}
 	for _, name := range slices.Sorted(maps.Keys(running.Secrets)) {
-		if spec.ObjectAt(next, "secrets")[name] == nil {
+		if secrets[name] == nil {
 			lost = append(lost, "the secret "+name)
 		}
 	}
