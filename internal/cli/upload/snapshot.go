@@ -18,8 +18,18 @@ import (
 // EnvFile is the name of the file with a developer's secrets.
 const EnvFile = ".env"
 
-// localEnvName matches [EnvFile], its copies from editors and by hand, and the other names for a developer's own variables.
-var localEnvName = regexp.MustCompile(`(?i)^(\.?#|\.)?\.env(rc|~|#|\.(sw.|bak|old|orig|save)|(\..+)?\.local)?$`)
+var (
+	// localEnvName matches [EnvFile], and the other names for a developer's own variables.
+	localEnvName = withCopies(`\.envrc|\.env((\..+)?\.local)?`)
+	// npmSettingsName matches the file with a registry's token, which no node needs.
+	npmSettingsName = withCopies(`\.npmrc`)
+)
+
+// withCopies returns a pattern for some file names, and for the names of their copies, from editors and by hand.
+func withCopies(names string) *regexp.Regexp {
+	const suffixes = `~|#|___jb_.*|[ ._-]+(sw.|kate-swp|un~|~\d+~|tmp|bak|backup|old|orig|save|copy)[ .\d]*`
+	return regexp.MustCompile(`(?i)^(\.?#|\.)?(` + names + `)(` + suffixes + `)?$`)
+}
 
 // IsLocalEnv reports whether an entry of an artifact is [EnvFile], or a file like it.
 func IsLocalEnv(h *tar.Header) bool {
@@ -29,15 +39,16 @@ func IsLocalEnv(h *tar.Header) bool {
 // IsExecutable reports whether an entry of an artifact is an executable file.
 func IsExecutable(h *tar.Header) bool { return h.Typeflag == tar.TypeReg && h.Mode&0o111 != 0 }
 
-// PackWithoutEnv is [PackPath] for a directory, without the files of [IsLocalEnv]. If the [EnvFile] in that directory or in
-// settingsDir is a link, it also leaves out the link's target.
+// PackWithoutEnv is [PackPath] for a directory, without .npmrc and the files of [IsLocalEnv]. If the [EnvFile] in that directory
+// or in settingsDir is a link, it also leaves out the link's target.
 func PackWithoutEnv(ctx context.Context, dir, settingsDir string) PackFunc {
 	return func(w io.Writer) (string, error) {
 		own, _ := os.Stat(filepath.Join(dir, EnvFile)) // without one, SameFile is false
 		ofSettings, _ := os.Stat(filepath.Join(settingsDir, EnvFile))
 
 		return artifact.PackExcept(ctx, w, dir, func(name string, info os.FileInfo) bool {
-			return !info.IsDir() && (localEnvName.MatchString(path.Base(name)) || os.SameFile(own, info) || os.SameFile(ofSettings, info))
+			isPrivate := localEnvName.MatchString(path.Base(name)) || npmSettingsName.MatchString(path.Base(name))
+			return !info.IsDir() && (isPrivate || os.SameFile(own, info) || os.SameFile(ofSettings, info))
 		})
 	}
 }
