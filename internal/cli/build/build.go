@@ -26,6 +26,8 @@ const (
 	// ThisPlatform is the platform of the developer's machine.
 	ThisPlatform = runtime.GOOS + "/" + runtime.GOARCH
 
+	shell = "/bin/sh"
+
 	// stopTimeout is between TERM and KILL.
 	stopTimeout = time.Second
 	// outputDelay is how long an exit waits for the output of processes that the build has left behind.
@@ -74,7 +76,7 @@ func (f *Failure) Error() string { return fmt.Sprintf("the build has ended with 
 // Run builds the folder for a platform such as linux/amd64, and writes the command's output to out. None of the build's
 // processes is left when it returns. The caller holds the folder's lock (see package dirlock) until it has used the result.
 func (s *Step) Run(ctx context.Context, platform string, out io.Writer) error {
-	cmd := exec.Command("/bin/sh", "-ec", s.Command) // with -e, a script stops at its first failed command
+	cmd := exec.Command(shell, "-ec", withChecks(ctx, s.Command))
 	cmd.Dir, cmd.Env = s.Dir, environment(platform)
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = out, out, outputDelay
 
@@ -99,6 +101,25 @@ func (s *Step) Run(ctx context.Context, platform string, out io.Writer) error {
 		return &Failure{State: cmd.ProcessState}
 	}
 	return ctx.Err()
+}
+
+// withChecks returns a script that also stops after a line such as "tsc && chmod +x main.js" has failed, which sh -e passes over.
+// The lines keep their numbers.
+func withChecks(ctx context.Context, script string) string {
+	var checked, command string
+	for line := range strings.Lines(script) {
+		if command != "" && isComplete(ctx, command) {
+			checked += command + "(exit $?); "
+			command = ""
+		}
+		command += line
+	}
+	return checked + command
+}
+
+// isComplete reports whether lines end outside any quote, here-document and compound command. The shell only parses them.
+func isComplete(ctx context.Context, lines string) bool {
+	return exec.CommandContext(ctx, shell, "-nc", "{ :\n"+lines+"}").Run() == nil
 }
 
 // environment returns the developer's variables, with those that name the platform. Paceline's own are left out, because they
