@@ -10,13 +10,13 @@ import (
 // Hosts returns those of the program's service.
 func (p *Program) Hosts() []string { return p.hosts(p.watcher.project) }
 
-// Watched returns the program's watched files, and those among them that may be dropped.
+// Watched returns the program's watched files, and the data files among them.
 func (p *Program) Watched() (all, data []string) {
 	p.watcher.seen = nil
 	for _, c := range p.watcher.changes() {
 		name, _ := filepath.Rel(p.path, c.path)
 		all = append(all, name)
-		if c.isData {
+		if c.kind == dataFile {
 			data = append(data, name)
 		}
 	}
@@ -25,16 +25,16 @@ func (p *Program) Watched() (all, data []string) {
 
 // Write is a change of a file. Its program has run for Age, or is stopped.
 type Write struct {
-	Path                             string
-	Age                              time.Duration
-	IsNew, IsCode, IsBusy, IsStopped bool
+	Path                     string
+	Age                      time.Duration
+	IsNew, IsBusy, IsStopped bool
 }
 
 // Restarts returns how many of some changes are saves.
 func Restarts(writes ...Write) (count int) {
 	w := ownWrites{dropped: new(sync.Map), records: map[string]suspicion{}}
 	for _, write := range writes {
-		changes := []change{{path: write.Path, isNew: write.IsNew, isData: !write.IsCode}}
+		changes := []change{{path: write.Path, isNew: write.IsNew, kind: kindByName(write.Path)}}
 		if write.IsStopped {
 			w.acquit(changes)
 		} else if slices.Contains(w.judge(changes, write.IsBusy, write.Age).saves, write.Path) {

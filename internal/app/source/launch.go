@@ -257,13 +257,16 @@ func reasonOf(err error) error {
 
 // awaitPort releases the requests once the child listens. If that takes too long, they fail until it does.
 func (l *launch) awaitPort(ctx context.Context, port int) {
+	l.spoilt.isStarting.Store(true)
 	l.spoilt.isBuilding.Store(false)
 	if _, isRouted := l.project.route(); !isRouted {
 		l.terminal.say("%s has started; its group has no service, so it gets no requests", l.group)
+		if async.Sleep(ctx, afterStart) { // no port shows when its start has ended
+			l.spoilt.isStarting.Store(false)
+		}
 		return
 	}
 
-	l.spoilt.isStarting.Store(true)
 	addresses := []string{net.JoinHostPort(l.address, strconv.Itoa(port)), net.JoinHostPort(loopback, strconv.Itoa(port))}
 	if !awaitListener(ctx, addresses, slowStart) && ctx.Err() == nil {
 		l.spoilt.isStarting.Store(false) // a change is now more likely the developer's fix

@@ -2,6 +2,7 @@ package source
 
 import (
 	"maps"
+	"math"
 	"path/filepath"
 	"sync"
 	"time"
@@ -17,19 +18,40 @@ const (
 	// sameAge is by how much the times of a program's timer differ between two starts.
 	sameAge = 300 * time.Millisecond
 
-	// A change that is not suspect sets a file's strikes to cleared. At dropStrikes, a data file is no longer watched.
-	cleared     = -1
-	dropStrikes = 2
+	// A change that is not suspect sets a file's strikes to cleared.
+	cleared = -1
 	// hintStrikes is after how many suspect changes the terminal asks about a file that is never dropped.
 	hintStrikes = 5
 )
+
+// fileKind says how likely it is that the program has written a file.
+type fileKind int
+
+const (
+	// codeFile is never dropped, because an edit that is not served is worse than a restart.
+	codeFile fileKind = iota
+	// documentFile is usually the developer's, but a program may keep its state in YAML, or render a page.
+	documentFile
+	dataFile
+)
+
+// dropStrikes returns at how many strikes a file of this kind is no longer watched.
+func (k fileKind) dropStrikes() int {
+	switch k {
+	case dataFile:
+		return 2
+	case documentFile:
+		return 4
+	default:
+		return math.MaxInt
+	}
+}
 
 // change is a file that differs from the one that the running version has started with.
 type change struct {
 	path  string
 	isNew bool
-	// isData says that the file may be dropped.
-	isData bool
+	kind  fileKind
 }
 
 // suspicion is the record of a file, or of the new files in a folder.
@@ -59,7 +81,7 @@ type ownWrites struct {
 func (w *ownWrites) judge(changes []change, isBusy bool, age time.Duration) (v verdict) {
 	next := map[string]suspicion{} // a folder gets one strike, however many files are new
 	for _, c := range changes {
-		if _, isDropped := w.dropped.Load(c.path); isDropped && c.isData {
+		if _, isDropped := w.dropped.Load(c.path); isDropped && c.kind != codeFile {
 			continue
 		}
 
@@ -70,11 +92,11 @@ func (w *ownWrites) judge(changes []change, isBusy bool, age time.Duration) (v v
 		}
 
 		switch {
-		case c.isData && strikes >= dropStrikes:
+		case strikes >= c.kind.dropStrikes():
 			w.dropped.Store(c.path, true)
 			v.dropped = append(v.dropped, c.path)
 			continue
-		case c.isData && strikes == dropStrikes-1:
+		case strikes == c.kind.dropStrikes()-1:
 			w.isOnTrial = true
 		case strikes > 0 && strikes%hintStrikes == 0:
 			v.doubted = append(v.doubted, c.path)
@@ -88,7 +110,7 @@ func (w *ownWrites) judge(changes []change, isBusy bool, age time.Duration) (v v
 
 // keys returns the records that a change counts for. A program may give each file that it writes a new name.
 func (c change) keys() []string {
-	if c.isNew && c.isData {
+	if c.isNew && c.kind != codeFile {
 		return []string{c.path, filepath.Dir(c.path)}
 	}
 	return []string{c.path}

@@ -142,18 +142,18 @@ func TestWhatIsWatched(t *testing.T) {
 		"a program with a build": {
 			build: ", build: {command: make, output: [dist, run]}",
 			files: map[string]string{
-				".pacelineignore": "src/\ntarget/", ".gitignore": "target/",
-				"src/main.ts": "", "dist/main.js": "", "run": "", "target/a": "",
+				".pacelineignore": "src/\ntarget/\n*.json\nuploads/", ".gitignore": "target/",
+				"tsconfig.json": "", "db.json": "", "uploads/a.png": "", "src/main.ts": "", "dist/main.js": "", "run": "", "target/a": "",
 			},
-			watched: ".gitignore .pacelineignore paceline.yaml src/main.ts",
-			data:    ".gitignore",
+			watched: ".gitignore .pacelineignore paceline.yaml src/main.ts tsconfig.json",
+			data:    ".gitignore tsconfig.json",
 		},
 	} {
 		c.files["paceline.yaml"] = strings.Replace(template, "}", c.build+"}", 1) + groupWith("web", "")
 		programs, _ := openFolder(t, c.files)
 		watched, data := programs.Find("web").Watched()
 		if strings.Join(watched, " ") != c.watched || strings.Join(data, " ") != c.data {
-			t.Errorf("%s: watched are %q, and %q may be dropped", name, watched, data)
+			t.Errorf("%s: watched are %q, and %q are data", name, watched, data)
 		}
 	}
 }
@@ -176,7 +176,8 @@ func TestOwnWritesStopRestartingTheProgram(t *testing.T) {
 		"by the developer":                 {writes{idle(5), idle(9), idle(4), idle(30)}, 4},
 		"by the developer, beside traffic": {writes{busy, idle(9), busy, busy, idle(4), busy}, 6},
 		"by an editor that saves itself":   {writes{busy, rested, busy, busy, rested, busy}, 4},
-		"code, under constant traffic":     {slices.Repeat(writes{{Path: "/a/main.py", IsCode: true, IsBusy: true}}, 9), 9},
+		"code, under constant traffic":     {slices.Repeat(writes{{Path: "/a/main.py", IsBusy: true}}, 9), 9},
+		"a page, at each request":          {slices.Repeat(writes{{Path: "/a/out.html", IsBusy: true}}, 9), 3},
 	} {
 		if got := source.Restarts(c.writes...); got != c.restarts {
 			t.Errorf("%s: %d restarts, want %d", name, got, c.restarts)

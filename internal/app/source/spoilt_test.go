@@ -109,6 +109,19 @@ func TestABuildThatRestartsItselfFails(t *testing.T) {
 	}
 }
 
+func TestABuildThatRestartsAWorkerFails(t *testing.T) {
+	settings := strings.Replace(template, "}", ", build: {command: 'echo $$ > made.go', output: [bin]}}", 1)
+	f := runScript(t, "exec sleep 600\n", map[string]string{"paceline.yaml": settings + "---\n{kind: group, name: web, template: web, minSize: 1, maxSize: 1}"})
+	f.await("change made.go at each start")
+}
+
+func TestAProgramMayKeepItsStateInYAML(t *testing.T) {
+	f := runScript(t, "for _ in $(seq 20); do date > state.yaml; sleep 0.1; done\nexit 7\n", nil)
+	if text := f.get(); !strings.Contains(text, "exit status 7") {
+		t.Errorf("got %q, want the end of a program that was left to run", text)
+	}
+}
+
 func TestQuickSavesOfASlowProgramAreNoFailure(t *testing.T) {
 	f := runScript(t, "[ -e last.py ] && exit 7\nexec sleep 600\n", nil)
 	response := make(chan string, 1)

@@ -64,7 +64,7 @@ func (w *watcher) changes() (changes []change) {
 	before := w.seen
 	w.seen = w.scan()
 	for _, path := range w.seen.changesSince(before) {
-		changes = append(changes, change{path: path, isNew: before[path] == nil, isData: w.list.isData(path, w.seen[path])})
+		changes = append(changes, change{path: path, isNew: before[path] == nil, kind: w.list.kindOf(path, w.seen[path])})
 	}
 	return changes
 }

@@ -19,11 +19,12 @@ var (
 	skippedDirs  = []string{".*", "__pycache__", "node_modules", "vendor", "venv"}
 	// settingFiles are watched whatever a list says.
 	settingFiles = []string{settingsFile, envFile, ignorefile.Name, watchIgnoreFile}
-	// goSources are watched although an upload may leave them out.
-	goSources = []string{"*.go", "go.mod", "go.sum"}
-	// sourceExtensions are those of files that a developer edits. Such a file is a program's data only if .gitignore names it.
-	sourceExtensions = strings.Fields(`.c .cc .cjs .cpp .cs .css .ejs .erb .ex .exs .go .graphql .h .hbs .htm .html .j2 .java .jinja .js .jsx .kt .lua
-		.mjs .mod .mts .php .pl .proto .pug .py .rb .rs .scss .sh .sql .svelte .swift .tmpl .toml .ts .tsx .twig .vue .yaml .yml .zig`)
+	// manifests are sources of a build, like code.
+	manifests = []string{"go.sum", "Cargo.*", "package*.json", "tsconfig*.json", "Makefile"}
+	// codeExtensions and documentExtensions are those of files that a developer edits.
+	codeExtensions = strings.Fields(`.c .cc .cjs .cpp .cs .ejs .erb .ex .exs .go .graphql .h .hbs .j2 .java .jinja .js .jsx .kt .lua
+		.mjs .mod .mts .php .pl .proto .pug .py .rb .rs .scss .sh .svelte .swift .tmpl .ts .tsx .twig .vue .zig`)
+	documentExtensions = strings.Fields(`.css .htm .html .sql .toml .yaml .yml`)
 )
 
 // watchList decides which files in a project's directory are watched.
@@ -31,12 +32,12 @@ type watchList struct {
 	project *project
 	// own, upload and git are the rules of the three ignore files.
 	own, upload, git ignorefile.Rules
-	isGo             bool
+	isBuilt          bool
 }
 
 // watchList reads the project's ignore files. The list is usable after an error too.
 func (p *project) watchList() (*watchList, error) {
-	l := &watchList{project: p, isGo: p.isGo()}
+	l := &watchList{project: p, isBuilt: p.build != nil || p.isGo()}
 	if p.file != "" {
 		return l, nil
 	}
@@ -62,10 +63,10 @@ func (l *watchList) skips(name string, d fs.DirEntry) bool {
 		return false
 	case l.own.Excludes(name, isDir), isDir && matchesAny(skippedDirs, d.Name()), !isDir && matchesAny(skippedFiles, d.Name()):
 		return true
-	case l.isGo && !isDir && matchesAny(goSources, d.Name()):
-		return false
-	case l.project.build != nil && !l.git.Excludes(name, isDir): // its upload needs no sources
-		return false
+	case l.isBuilt && (isDir || kindByName(name) == codeFile || matchesAny(manifests, d.Name())): // its upload needs no sources
+		return l.git.Excludes(name, isDir) && l.upload.Excludes(name, isDir)
+	case l.isBuilt: // the walk has entered folders that the upload leaves out
+		return l.upload.ExcludesFile(name)
 	}
 	return l.upload.Excludes(name, isDir)
 }
@@ -89,20 +90,30 @@ func (l *watchList) walk(visit func(path string)) {
 	})
 }
 
-// isData reports whether a file may be one that the program writes. info is nil for a file that is gone.
-func (l *watchList) isData(path string, info fs.FileInfo) bool {
+// kindOf returns the kind of a watched file. info is nil for a file that is gone.
+func (l *watchList) kindOf(path string, info fs.FileInfo) fileKind {
 	p := l.project
 	name, _ := filepath.Rel(p.dir, path) // both are absolute
 	name = filepath.ToSlash(name)
-	isSource := slices.Contains(sourceExtensions, strings.ToLower(filepath.Ext(path)))
 
 	switch {
-	case path == p.commandPath(), info != nil && isExecutable(info), slices.Contains(settingFiles, filepath.Base(path)):
-		return false
-	case isSource && !l.git.Excludes(name, false):
-		return false
+	case path == p.commandPath(), info != nil && isExecutable(info), slices.Contains(settingFiles, filepath.Base(path)), l.own.Includes(name, false):
+		return codeFile
+	case l.git.Excludes(name, false):
+		return dataFile
 	}
-	return !l.own.Includes(name, false)
+	return kindByName(name)
+}
+
+func kindByName(name string) fileKind {
+	extension := strings.ToLower(filepath.Ext(name))
+	switch {
+	case slices.Contains(codeExtensions, extension):
+		return codeFile
+	case slices.Contains(documentExtensions, extension):
+		return documentFile
+	}
+	return dataFile
 }
 
 func matchesAny(patterns []string, name string) bool {
