@@ -212,6 +212,9 @@ func (c *cleaner) compactForSpace(ctx context.Context) (isShort bool) {
 		return false
 	}
 
+	if s := c.oldest(); s != nil && c.e.checkLostValues(ctx, s) != nil { // each attempt would only add records
+		return true
+	}
 	if free < live {
 		c.resumeRewrite(ctx, free)
 		return true

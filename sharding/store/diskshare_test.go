@@ -199,6 +199,31 @@ func (d tiringDisk) Append(records [][]byte) error {
 	return d.Disk.Append(records)
 }
 
+func TestAShortDiskDoesNotGrowWhileNoShardCanBeRewritten(t *testing.T) {
+	const live = 16 * mib
+	disk := boundedDisk{&storetest.Disk{SpareLog: 64 * mib}, &atomic.Int64{}}
+	disk.total.Store(1000 * mib)
+	disk.OpenLog = func() (store.Log, error) { return disk, nil }
+
+	withLots(t, []*storetest.Disk{disk.Disk}, func(t *testing.T, w lots) {
+		w.must(w.update("n1", "first", set(0, "a", strings.ToUpper(json128K))))
+		for _, letter := range []string{"a", "b", "c", "d"} {
+			for n := range live / len(json128K) {
+				w.must(w.update("n1", fmt.Sprint("k", n), set(0, "a", strings.ReplaceAll(json128K, "x", letter))))
+			}
+		}
+		defer disk.Spoil("XXXX", flippedBit)()
+		disk.total.Store(disk.Size() + live + 50*mib)
+		pass(time.Minute)
+
+		_, before := disk.Bounds()
+		pass(time.Minute)
+		if _, last := disk.Bounds(); last != before {
+			t.Errorf("the log has got %d records without a write", last-before)
+		}
+	})
+}
+
 func TestAnInterruptedRewriteOfLargeValuesResumes(t *testing.T) {
 	const live = 64 * mib
 	for name, garbage := range map[string]int{"an erasure": 0, "a compaction": 5 * live / 8} {

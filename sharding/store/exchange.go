@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/sharding/internal/keytree"
 )
 
 // exchange says whether a transaction stores no more than it frees, although part of that is deleted later or in another
@@ -22,8 +21,9 @@ const (
 	// multiplyingPercent is the share of a node's limit or a quota from which an exchange may not multiply messages.
 	multiplyingPercent = 110
 	// loadingPercent is the share of a node's limit from which an exchange may not move bytes from the log into memory. It is
-	// lower, so that the results of the tasks that have filled the memory are still accepted.
-	loadingPercent = 105
+	// lower, so that the results of the tasks that have filled the memory are still accepted. One growing keyspace cannot
+	// reach it through the reserve.
+	loadingPercent = 100 + reservePercent*3/4
 	// exchangeHeadroom is the disk space that exchanges leave beside that for a compaction. It is less than
 	// diskHeadroom - minGarbage, so a loop makes enough garbage for a compaction before it stops.
 	exchangeHeadroom = 8 << 20
@@ -57,7 +57,7 @@ func (s *shard) loadsIntoMemory(tx *Tx) bool {
 	}
 
 	inMemory := func(name string, length int) int {
-		if length <= keytree.MaxPacked || s.Keeps(name, length) {
+		if length <= maxResident || s.Keeps(name, length) {
 			return 0
 		}
 		return length

@@ -64,9 +64,10 @@ func (t *Turn) admission(k *key, e *Effects, response []byte, excess int) (isUpk
 
 	b := t.balanceOf(k, e)
 	b.bytes += excess
+	hasLargeFrames := excess > 0 && len(e.Publish) > 0 // they take memory, and what the turn frees may not
 
 	switch _, isStored := t.Cause.(storedCause); {
-	case isStored && !sends && b.isAboutEven() && excess > 0 && len(e.Publish) > 0: // its frames take memory, and its message may not
+	case isStored && !sends && b.isAboutEven() && hasLargeFrames:
 		return false, EvenExchange
 	case isStored && !sends && b.isAboutEven():
 		return true, NoExchange
@@ -76,7 +77,7 @@ func (t *Turn) admission(k *key, e *Effects, response []byte, excess int) (isUpk
 		return false, NoExchange
 	case b.messages > 0:
 		return false, MultiplyingExchange
-	case sends || k.head.alarm.id != 0:
+	case sends || k.head.alarm.id != 0 || hasLargeFrames:
 		return false, EvenExchange
 	}
 	return true, NoExchange

@@ -80,6 +80,20 @@ func TestTurnsThatAFullStoreAccepts(t *testing.T) {
 	}
 }
 
+func TestAnAlarmThatPublishesALargeValueIsNoUpkeep(t *testing.T) {
+	s := newShard(t)
+	s.mustTake(openingOf("ann"), entries.Effects{Accepts: true})
+	s.mustTake(entries.Turn{Key: "a"}, sets(strings.Repeat("1", 5000), "x"))
+
+	effects := sets("", "x")
+	effects.Publish = []durablekeys.AddressedFrame{{Frame: durablekeys.Frame{Data: make([]byte, 5000)}}}
+	s.mustTake(entries.Turn{Key: "a", Cause: s.ringNewAlarm("a")}, effects)
+
+	if s.result.IsUpkeep || s.result.Exchange != entries.EvenExchange {
+		t.Errorf("it is upkeep: %v, and an exchange of kind %d", s.result.IsUpkeep, s.result.Exchange)
+	}
+}
+
 func (s *shard) ringNewAlarm(key string) entries.RingingAlarm {
 	s.t.Helper()
 	s.mustTake(entries.Turn{Key: key}, entries.Effects{Alarm: &durablekeys.AlarmChange{At: s.now}})

@@ -331,3 +331,37 @@ func TestABacklogOnDiskBecomesTasksOnlyAsMemoryAllows(t *testing.T) {
 		}
 	})
 }
+
+func TestOverfullMemoryTakesNoTaskThatItsMessageKeptOnDisk(t *testing.T) {
+	for size, want := range map[int]int64{100: 1, 300: 0} {
+		t.Run(fmt.Sprint(size, " bytes"), func(t *testing.T) {
+			withWorld(t, func(t *testing.T, w *world) {
+				w.changeData(func(k *fsm.Keyspace) { k.AlarmsPaused = true })
+				w.want(w.post("a", send("order", strings.Repeat("x", size+100)))[:3], "200")
+				for _, n := range w.Nodes() {
+					n.Disk().MemoryLimit = 1
+				}
+				w.restartAll()
+
+				var runs atomic.Int64
+				w.useProgram(senderFunc(func(run *durablekeys.Run) string {
+					run.Handles = []string{fsm.HandlesTasks}
+					switch run.Kind {
+					case durablekeys.KindMessage:
+						return start(1, fmt.Sprintf(`{"body": %q}`, strings.Repeat("x", size)))
+					case durablekeys.KindTask:
+						runs.Add(1)
+						return `{"result": "paid"}`
+					}
+					return `{}`
+				}))
+				w.changeData(func(k *fsm.Keyspace) { k.AlarmsPaused = false })
+				pass(10 * time.Second)
+
+				if got := runs.Load(); got != want {
+					t.Errorf("%d tasks have run, want %d", got, want)
+				}
+			})
+		})
+	}
+}
