@@ -146,7 +146,7 @@ func (d *Folder) reasonToConfirm(ctx context.Context, c *client.Client, plan *fs
 	for _, i := range plan.Items {
 		if i.Reshards {
 			return "", exit.Usagef("nothing was changed: keyspace %s would get another layout, which moves its keys", i.Name).
-				WithHint("to allow that: paceline apply -f " + output.ShellWord(d.Settings) + " --build --reshard")
+				WithHint("change its layout first, with paceline keyspace reshard " + i.Name + ", and then deploy again")
 		}
 		if i.Kind != fsm.KindGroup || i.Result != fsm.PlanChanged {
 			continue

@@ -221,7 +221,7 @@ func (s *stage) snapshotWithoutEnv(path string, pack upload.PackFunc) (localArti
 		return hashed, err
 	}
 
-	names, err := s.snapshots[len(s.snapshots)-1].Find(upload.IsLocalEnv)
+	names, err := s.snapshots[len(s.snapshots)-1].Find(upload.IsPrivate)
 	if len(names) > 0 {
 		err = &fsm.Error{Message: "would upload " + names[0] + ", which nodes store unencrypted", Hint: "leave that file out, and give the template its values as secrets"}
 	}

@@ -10,6 +10,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"strings"
 
 	"github.com/pacelinehq/paceline/artifact"
 	"github.com/pacelinehq/paceline/internal/cli/output"
@@ -18,28 +19,20 @@ import (
 // EnvFile is the name of the file with a developer's secrets.
 const EnvFile = ".env"
 
-var (
-	// localEnvName matches [EnvFile], and the other names for a developer's own variables.
-	localEnvName = withCopies(`\.envrc|\.env((\..+)?\.local)?`)
-	// npmSettingsName matches the file with a registry's token, which no node needs.
-	npmSettingsName = withCopies(`\.npmrc`)
-)
+// privateName matches the names of a developer's own variables and of npm's registry token, and those of their copies, from
+// editors and by hand.
+var privateName = regexp.MustCompile(`(?i)^(\.?#|\.)?\.(npmrc|envrc|env((\..+)?\.local)?)` +
+	`(~|#|___jb_.*|[ ._-]+(sw.|kate-swp|un~|~\d+~|tmp|bak|backup|old|orig|save|copy)[ .\d]*)?$`)
 
-// withCopies returns a pattern for some file names, and for the names of their copies, from editors and by hand.
-func withCopies(names string) *regexp.Regexp {
-	const suffixes = `~|#|___jb_.*|[ ._-]+(sw.|kate-swp|un~|~\d+~|tmp|bak|backup|old|orig|save|copy)[ .\d]*`
-	return regexp.MustCompile(`(?i)^(\.?#|\.)?(` + names + `)(` + suffixes + `)?$`)
-}
-
-// IsLocalEnv reports whether an entry of an artifact is [EnvFile], or a file like it.
-func IsLocalEnv(h *tar.Header) bool {
-	return h.Typeflag == tar.TypeReg && localEnvName.MatchString(path.Base(h.Name))
+// IsPrivate reports whether an entry of an artifact is [EnvFile], or a file like it. Those of published packages are not.
+func IsPrivate(h *tar.Header) bool {
+	return h.Typeflag == tar.TypeReg && privateName.MatchString(path.Base(h.Name)) && !strings.Contains(h.Name, "node_modules/")
 }
 
 // IsExecutable reports whether an entry of an artifact is an executable file.
 func IsExecutable(h *tar.Header) bool { return h.Typeflag == tar.TypeReg && h.Mode&0o111 != 0 }
 
-// PackWithoutEnv is [PackPath] for a directory, without .npmrc and the files of [IsLocalEnv]. If the [EnvFile] in that directory
+// PackWithoutEnv is [PackPath] for a directory, without the files of [IsPrivate]. If the [EnvFile] in that directory
 // or in settingsDir is a link, it also leaves out the link's target.
 func PackWithoutEnv(ctx context.Context, dir, settingsDir string) PackFunc {
 	return func(w io.Writer) (string, error) {
@@ -47,8 +40,7 @@ func PackWithoutEnv(ctx context.Context, dir, settingsDir string) PackFunc {
 		ofSettings, _ := os.Stat(filepath.Join(settingsDir, EnvFile))
 
 		return artifact.PackExcept(ctx, w, dir, func(name string, info os.FileInfo) bool {
-			isPrivate := localEnvName.MatchString(path.Base(name)) || npmSettingsName.MatchString(path.Base(name))
-			return !info.IsDir() && (isPrivate || os.SameFile(own, info) || os.SameFile(ofSettings, info))
+			return !info.IsDir() && (privateName.MatchString(path.Base(name)) || os.SameFile(own, info) || os.SameFile(ofSettings, info))
 		})
 	}
 }
