@@ -91,15 +91,17 @@ func (d *deployment) checkTurns(ctx context.Context, found passedOver, path stri
 // findSettings looks in the directories near a path for settings that describe the program there, or else the group.
 func (d *deployment) findSettings(env *command.Env, path string) (found passedOver) {
 	dirs := []string{".", d.name}
+	var above []string
 	if path != "" { // a command such as bin/server is two levels below its settings
-		dirs = append([]string{path, filepath.Join(path, ".."), filepath.Join(path, "..", "..")}, dirs...)
+		above = []string{filepath.Join(path, ".."), filepath.Join(path, "..", "..")}
+		dirs = slices.Concat([]string{path}, above, dirs)
 	}
 
 	quiet := command.NewEnv(nil, output.New(io.Discard, io.Discard, env.Getenv, env.Out.Now), env.Getenv, env.Version)
 	for _, dir := range slices.DeleteFunc(dirs, func(dir string) bool { return !filecmd.HasSettings(dir) }) {
 		folder, err := filecmd.ReadFolder(quiet, dir)
 		if err != nil {
-			if dir == path {
+			if dir == path || (slices.Contains(above, dir) && !isDirectory(path)) {
 				d.out.Notef("warning: cannot check whether this program needs --turns: %v", err)
 			}
 			continue

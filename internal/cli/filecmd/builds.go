@@ -260,6 +260,7 @@ func (p *programFolder) preflight(ctx context.Context, env *command.Env, c *clie
 	}
 
 	check := upload.Preflight{Dir: p.path, Command: first.Command(), BuiltFor: p.builtFor, VirtualEnv: env.Getenv("VIRTUAL_ENV")}
+	check.HasPythonPath = spec.ObjectAt(first.Fields, "environment")["PYTHONPATH"] != nil
 	if first.Build != nil {
 		check.BuildOutput = first.Build.Output
 	}
@@ -270,7 +271,14 @@ func (p *programFolder) preflight(ctx context.Context, env *command.Env, c *clie
 func (p *programFolder) checkCommands() error {
 	rules, _ := ignorefile.Read(p.path) // packing reports an invalid file
 	for _, i := range p.templates {
-		if i.Fields["driver"] == fsm.DriverDocker || !fsm.InArtifact(i.Command()) {
+		if i.Fields["driver"] == fsm.DriverDocker {
+			continue
+		}
+		if i.Command() == "" && !p.hasBuild() && upload.IsGoModule(p.path) { // dev builds it, so any binary there may be old
+			return exit.Usagef("%s: %s is a Go module, but has no command and no build", i.Origin, i).
+				WithHint("add these lines to it: command: bin/server, and " + upload.GoBuildSetting("bin/server"))
+		}
+		if !fsm.InArtifact(i.Command()) {
 			continue
 		}
 

@@ -25,8 +25,8 @@ import (
 const (
 	// mostFindings is how many files of one kind a preflight names.
 	mostFindings = 5
-	// maxPythonSettings bounds a .pth file or a pyvenv.cfg that a preflight reads.
-	maxPythonSettings = 64 << 10
+	// maxPythonFile bounds a script, a .pth file or a pyvenv.cfg that a preflight reads.
+	maxPythonFile = 1 << 20
 )
 
 var (
@@ -38,6 +38,8 @@ var (
 
 	absoluteLine   = regexp.MustCompile(`(?m)^/`)
 	systemPackages = regexp.MustCompile(`(?mi)^include-system-site-packages\s*=\s*true`)
+	// loadsPackages matches a script that may find a virtualenv's packages by itself.
+	loadsPackages = regexp.MustCompile(`import dependencies|site-packages|addsitedir|sys\.path`)
 
 	// packageMarkers are the paths that show installed packages at the top of a folder.
 	packageMarkers = []string{".venv/pyvenv.cfg", "venv/pyvenv.cfg", "node_modules", "vendor/autoload.php"}
@@ -79,6 +81,8 @@ type Preflight struct {
 	BuiltFor string
 	// VirtualEnv is the developer's active virtualenv, or "".
 	VirtualEnv string
+	// HasPythonPath says that the template sets PYTHONPATH.
+	HasPythonPath bool
 }
 
 // Warn prints the findings. It passes over what it cannot read, which packing reports.
@@ -124,7 +128,7 @@ func (p Preflight) warnings(platforms func() []string) (warnings []string) {
 		}
 	}
 	warnings = append(warnings, abridge(localPackages, "packages stay on this machine")...)
-	return slices.Concat(warnings, p.ignoredPackages(rules), p.ignoredOutput(rules), p.outsideVirtualEnv(), p.staleGoBinary())
+	return slices.Concat(warnings, p.ignoredPackages(rules), p.ignoredOutput(rules), p.unusedVirtualEnv(), p.composerTokens(rules), p.staleGoBinary())
 }
 
 // abridge keeps the first findings, and counts the others.
@@ -160,17 +164,12 @@ func (p Preflight) foreignLibraries(libraries []string, platform string) (warnin
 
 // localPythonPackages reports a file of a virtualenv that refers to packages on the developer's machine.
 func (p Preflight) localPythonPackages(name string) []string {
-	has := func(pattern *regexp.Regexp) bool {
-		text, _ := textfile.ReadFile(filepath.Join(p.Dir, name), maxPythonSettings)
-		return pattern.Match(text)
-	}
-
 	dir, base := path.Dir(name), path.Base(name)
 	isPathFile := path.Base(dir) == "site-packages" && path.Ext(base) == ".pth"
 	switch {
-	case base == "pyvenv.cfg" && has(systemPackages):
+	case base == "pyvenv.cfg" && p.matches(name, systemPackages):
 		return []string{dir + " was created with --system-site-packages, so the nodes need those packages too"}
-	case isPathFile && (strings.HasPrefix(base, "__editable__") || has(absoluteLine)):
+	case isPathFile && (strings.HasPrefix(base, "__editable__") || p.matches(name, absoluteLine)):
 		return []string{name + " refers to a package by its path on this machine; install it without -e, so that it is uploaded"}
 	}
 	return nil
@@ -184,7 +183,7 @@ func (p Preflight) ignoredPackages(rules ignorefile.Rules) (warnings []string) {
 
 	for _, marker := range packageMarkers {
 		top, _, _ := strings.Cut(marker, "/")
-		if _, err := os.Stat(filepath.Join(p.Dir, marker)); err == nil && rules.Excludes(top, true) {
+		if exists(p.Dir, marker) && rules.Excludes(top, true) {
 			warnings = append(warnings, ignorefile.Name+" leaves out "+top+", so the nodes do not get its packages")
 		}
 	}
@@ -202,23 +201,60 @@ func (p Preflight) ignoredOutput(rules ignorefile.Rules) []string {
 	return []string{ignorefile.Name + " leaves out " + strings.Join(p.BuildOutput, " and ") + ", so the nodes do not get what the build writes"}
 }
 
-// outsideVirtualEnv reports an active virtualenv that a Python program uses under dev, but that is not in its folder.
-func (p Preflight) outsideVirtualEnv() []string {
+// unusedVirtualEnv reports a virtualenv that a Python program may use under dev, but does not get on the nodes.
+func (p Preflight) unusedVirtualEnv() []string {
+	const advice = `; see Dependencies in "paceline docs folders"`
 	own, _ := fs.Glob(os.DirFS(p.Dir), "*/pyvenv.cfg")
-	if p.VirtualEnv == "" || path.Ext(p.Command) != ".py" || len(own) > 0 {
+	top, _, _ := strings.Cut(path.Clean(p.Command), "/")
+
+	switch {
+	case slices.Contains(own, top+"/pyvenv.cfg"):
+		return []string{p.Command + " refers to its virtualenv by paths on this machine, which the nodes lack" + advice}
+	case path.Ext(p.Command) != ".py":
+	case len(own) == 0 && p.VirtualEnv != "":
+		return []string{"the active virtualenv " + p.VirtualEnv + " is not uploaded; install the program's packages into one in its folder: python3 -m venv .venv"}
+	case len(own) > 0 && !p.HasPythonPath && !p.matches(p.Command, loadsPackages):
+		return []string{"the nodes run " + p.Command + " with their own python3, which does not load " + path.Dir(own[0]) + advice}
+	}
+	return nil
+}
+
+// composerTokens reports the file in which Composer keeps the tokens of registries, if it is uploaded.
+func (p Preflight) composerTokens(rules ignorefile.Rules) []string {
+	const name = "auth.json"
+	if !exists(p.Dir, "composer.json") || !exists(p.Dir, name) || rules.ExcludesFile(name) {
 		return nil
 	}
-	return []string{"the active virtualenv " + p.VirtualEnv + " is not uploaded; install the program's packages into one in its folder: python3 -m venv .venv"}
+	return []string{"the upload includes Composer's " + name + ", which nodes store unencrypted; list it in " + ignorefile.Name}
+}
+
+// matches reports whether a small file in the folder has a pattern.
+func (p Preflight) matches(name string, pattern *regexp.Regexp) bool {
+	text, _ := textfile.ReadFile(filepath.Join(p.Dir, name), maxPythonFile)
+	return pattern.Match(text)
+}
+
+func exists(dir, name string) bool {
+	_, err := os.Stat(filepath.Join(dir, name))
+	return err == nil
+}
+
+// IsGoModule reports whether a directory is the root of a Go module.
+func IsGoModule(dir string) bool { return exists(dir, "go.mod") }
+
+// GoBuildSetting returns the line of a template that builds a Go module's command.
+func GoBuildSetting(command string) string {
+	return fmt.Sprintf(`build: {command: "CGO_ENABLED=0 go build -trimpath -buildvcs=false -o %[1]s .", output: [%[1]s]}`, command)
 }
 
 // staleGoBinary reports a Go module whose command is a binary that is older than its source, or is missing.
 func (p Preflight) staleGoBinary() []string {
-	if _, err := os.Stat(filepath.Join(p.Dir, "go.mod")); err != nil || p.BuiltFor != "" || !fsm.InArtifact(p.Command) {
+	if !IsGoModule(p.Dir) || p.BuiltFor != "" || !fsm.InArtifact(p.Command) {
 		return nil
 	}
 
 	name := path.Clean(p.Command)
-	remedy := fmt.Sprintf(`build it, or let each deploy do so with this line in its template: build: {command: "CGO_ENABLED=0 go build -trimpath -buildvcs=false -o %[1]s .", output: [%[1]s]}`, name)
+	remedy := "build it, or let each deploy do so with this line in its template: " + GoBuildSetting(name)
 	if p.BuildOutput != nil {
 		remedy = "paceline deploy without a group runs its build"
 	}
