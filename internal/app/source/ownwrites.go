@@ -4,6 +4,7 @@ import (
 	"maps"
 	"math"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 )
@@ -30,7 +31,7 @@ type fileKind int
 const (
 	// codeFile is never dropped, because an edit that is not served is worse than a restart.
 	codeFile fileKind = iota
-	// documentFile is usually the developer's, but a program may keep its state in YAML, or render a page.
+	// documentFile is usually the developer's or their compiler's. But a program may keep its state in YAML, or render a page.
 	documentFile
 	dataFile
 )
@@ -75,6 +76,8 @@ type ownWrites struct {
 	records map[string]suspicion
 	// isOnTrial says that a file's next suspect change drops it. The program rests first, so that an editor can clear the file.
 	isOnTrial bool
+	// followsCode says that the last save had code. A compiler that watches it, such as tsc --watch, writes next.
+	followsCode bool
 }
 
 // judge decides on the changes of one scan. isBusy says that the program has just started or handled a request.
@@ -88,6 +91,9 @@ func (w *ownWrites) judge(changes []change, isBusy bool, age time.Duration) (v v
 		strikes := cleared
 		for _, key := range c.keys() {
 			next[key] = w.records[key].after(isBusy, age)
+			if c.kind == documentFile && w.followsCode {
+				next[key] = suspicion{strikes: cleared}
+			}
 			strikes = max(strikes, next[key].strikes)
 		}
 
@@ -105,6 +111,9 @@ func (w *ownWrites) judge(changes []change, isBusy bool, age time.Duration) (v v
 	}
 
 	maps.Copy(w.records, next)
+	if len(v.saves) > 0 {
+		w.followsCode = slices.ContainsFunc(changes, func(c change) bool { return c.kind == codeFile })
+	}
 	return v
 }
 

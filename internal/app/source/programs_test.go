@@ -133,10 +133,10 @@ func TestWhatIsWatched(t *testing.T) {
 		},
 		"a Go module": {
 			files: map[string]string{
-				".pacelineignore": "*.go\nout.html", ".gitignore": "\\.odd\nstate.yaml\n",
-				"go.mod": "", "main.go": "", "run": "", "out.html": "", "state.yaml": "",
+				".pacelineignore": "*.go\nout.html", ".gitignore": "\\.odd\nstate.yaml\nmade.js\n",
+				"go.mod": "", "made.js": "", "main.go": "", "run": "", "out.html": "", "state.yaml": "",
 			},
-			watched: ".gitignore .pacelineignore go.mod main.go paceline.yaml state.yaml",
+			watched: ".gitignore .pacelineignore go.mod made.js main.go paceline.yaml state.yaml",
 			data:    ".gitignore state.yaml",
 		},
 		"a program with a build": {
@@ -177,6 +177,7 @@ func TestOwnWritesStopRestartingTheProgram(t *testing.T) {
 		"by the developer, beside traffic": {writes{busy, idle(9), busy, busy, idle(4), busy}, 6},
 		"by an editor that saves itself":   {writes{busy, rested, busy, busy, rested, busy}, 4},
 		"code, under constant traffic":     {slices.Repeat(writes{{Path: "/a/main.py", IsBusy: true}}, 9), 9},
+		"by a compiler, after each save":   {slices.Repeat(writes{{Path: "/a/main.scss"}, {Path: "/a/main.css", IsBusy: true}}, 9), 18},
 		"a page, at each request":          {slices.Repeat(writes{{Path: "/a/out.html", IsBusy: true}}, 9), 3},
 	} {
 		if got := source.Restarts(c.writes...); got != c.restarts {

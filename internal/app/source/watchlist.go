@@ -99,10 +99,12 @@ func (l *watchList) kindOf(path string, info fs.FileInfo) fileKind {
 	switch {
 	case path == p.commandPath(), info != nil && isExecutable(info), slices.Contains(settingFiles, filepath.Base(path)), l.own.Includes(name, false):
 		return codeFile
-	case l.git.Excludes(name, false):
-		return dataFile
+	case !l.git.Excludes(name, false):
+		return kindByName(name)
+	case kindByName(name) == codeFile: // a compiler's output, or the program's cache
+		return documentFile
 	}
-	return kindByName(name)
+	return dataFile
 }
 
 func kindByName(name string) fileKind {
