@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/sys/filetree"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
@@ -31,7 +32,7 @@ func alone(t *testing.T, script string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), 12*settleDeadline)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "unshare", "--net", "--pid", "--fork", "--mount-proc", "--kill-child", "bash", "-ec", "ip link set lo up\n"+script)
-	cmd.Dir, cmd.Env = dir, append(environment(), "PATH="+dir+":"+os.Getenv("PATH"), "HOME="+dir)
+	cmd.Dir, cmd.Env = dir, append(environment(), "PATH="+dir+":"+os.Getenv("PATH"), "HOME="+dir, "TMPDIR="+ownTempDir(t))
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Setsid:    true,            // as the nodes of other tests: Linux shares CPU time by session
 		Pdeathsig: syscall.SIGKILL, // a test binary that times out cancels nothing, and unshare ignores SIGTERM
@@ -45,6 +46,15 @@ func alone(t *testing.T, script string) string {
 		t.Fatalf("%v:\n%s", err, out.String())
 	}
 	return out.String()
+}
+
+// ownTempDir returns a replacement for /tmp, in which a dev finds no leftovers of other tests, and leaves none for them.
+func ownTempDir(t *testing.T) string {
+	dir, err := os.MkdirTemp("", "e2e-") // other users cannot enter a t.TempDir
+	must(t, err)
+	t.Cleanup(func() { must(t, filetree.Remove(dir)) })
+	must(t, os.Chmod(dir, 0o777|os.ModeSticky))
+	return dir
 }
 
 // within is a shell function that tries a command until it succeeds.
