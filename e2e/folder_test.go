@@ -97,7 +97,7 @@ func TestStartersDeployWithADependency(t *testing.T) {
 		}
 	}
 
-	for _, lang := range []string{"python", "node", "php", "go"} {
+	for _, lang := range []string{"node", "php", "go", "python"} { // a deploy after Python's would ask about its variable
 		t.Run(lang, func(t *testing.T) {
 			tier.RequireProgram(t, starterTools[lang])
 			tier.RequireProgram(t, firstDependencies[lang].installer)

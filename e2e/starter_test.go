@@ -30,7 +30,7 @@ func deployStarters(t *testing.T, writer string) {
 	f.reachesNewestLevel()
 
 	var items []string
-	for _, lang := range []string{"python", "node", "php", "go"} {
+	for _, lang := range []string{"node", "php", "go", "python"} { // a deploy after Python's would ask about its variable
 		t.Run(lang, func(t *testing.T) {
 			tier.RequireProgram(t, starterTools[lang])
 			followStarter(t, f, writer, "1e3", "--lang", lang) // YAML would read this name as a number
