@@ -51,6 +51,7 @@ nightly_parts() {
   $row steady-shards 1 nftables 'no false failover of shards, for ten minutes beside busy loops and ten with packet loss' part e2e "$STEADY_SHARDS"
   $row alarms 1 e2e 'the limits of alarms, and deploys that break only alarms or only clients' part e2e "$ALARMS"
   $row checkout 1 e2e-all "tasks, late responses and other groups' messages: 5,000 orders under all faults, and examples/checkout" part e2e "$CHECKOUT"
+  $row traces 1 - "a checkout as one trace, in a program with OpenTelemetry's library" test_traces
   $row listeners 1 e2e-all "200 WebSockets and event streams under all faults, the chat starters, and a task's progress" part e2e "$LISTENERS"
   $row on-disk 1 e2e '2.5 GiB of durable keys on nodes of 256 MiB: a kill, a join, a reshard, an export and a restore' part e2e "$ON_DISK"
   $row transfers 1 e2e '201 transfers of leadership' part e2e "$TRANSFERS"

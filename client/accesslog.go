@@ -30,6 +30,10 @@ type AccessRecord struct {
 	Instance string `json:"instance,omitempty"`
 	// Shard is the shard of the request's key, if the service routes by shard.
 	Shard *int `json:"shard,omitempty"`
+	// TraceID is the ID of the trace in the request's traceparent header; omitted unless that is valid.
+	TraceID string `json:"traceId,omitempty"`
+	// TurnID is the id that the program of a durable key gets in the request's turn; omitted for other requests.
+	TurnID string `json:"turnId,omitempty"`
 	// Reason says why the proxy responded itself, or why the response broke off.
 	Reason string `json:"reason,omitempty"`
 	// UserAgent is cut to 256 bytes.
@@ -50,6 +54,8 @@ type AccessLogQuery struct {
 	Client string `json:"client,omitempty"`
 	// Path is what the path begins with.
 	Path string `json:"path,omitempty"`
+	// TraceID is the ID of a trace: 32 hexadecimal digits, in lower case.
+	TraceID string `json:"traceId,omitempty"`
 	// Limit is the maximum number of records; 100 when it is 0.
 	Limit int `json:"limit,omitempty"`
 }
@@ -66,7 +72,7 @@ type AccessLog struct {
 
 // ListAccessLog lists the requests to a group's service, newest first. It needs the same right as [Client.InstanceLogs].
 func (c *Client) ListAccessLog(ctx context.Context, group string, q AccessLogQuery, opts ...Option) (*AccessLog, error) {
-	filters := []Option{WithFilter("status", q.Status), WithFilter("client", q.Client), WithFilter("path", q.Path)}
+	filters := []Option{WithFilter("status", q.Status), WithFilter("client", q.Client), WithFilter("path", q.Path), WithFilter("trace", q.TraceID)}
 	for name, at := range map[string]time.Time{"since": q.Since, "until": q.Until} {
 		if !at.IsZero() {
 			filters = append(filters, WithFilter(name, strconv.FormatInt(at.UnixMilli(), 10)))

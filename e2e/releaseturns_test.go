@@ -218,6 +218,8 @@ func (n *node) takeTurn(r turnRequest) (turnResponse, error) {
 	request.Header.Set("Content-Type", cmp.Or(r.contentType, "application/json"))
 	if r.idempotencyKey != "" {
 		request.Header.Set("Idempotency-Key", r.idempotencyKey)
+		// A trace must neither disturb the calls between releases, nor be stored while the level allows a rollback.
+		request.Header.Set("Traceparent", "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01")
 	}
 
 	response, err := n.http.Do(request)

@@ -104,7 +104,7 @@ func TestAccessLogPagesAndScope(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 
-	for _, query := range []string{"?status=4", "?status=6xx", "?client=shop.example.com"} {
+	for _, query := range []string{"?status=4", "?status=6xx", "?client=shop.example.com", "?trace=4bf92f"} {
 		problem(t, a.do("GET", path+query, "", asAdmin), 422, fsm.Invalid)
 	}
 	problem(t, a.do("GET", "/v1/groups/none/access-log", "", asAdmin), 404, fsm.NotFound)

@@ -108,6 +108,7 @@ func someRequests() *httpapitest.AccessLogs {
 		{
 			Time: at, Node: "n1", Client: "192.0.2.1", User: "anna", Method: "GET", Host: "shop.test", Path: "/cart",
 			Status: 200, Bytes: 12, DurationMs: 1.5, Instance: "01JB7QK3ZN", UserAgent: "curl/8",
+			TraceID: "4bf92f3577b34da6a3ce929d0e0e4736", TurnID: "9c1185a5c5e9fc54612808977ee8f548",
 		},
 	}}
 }

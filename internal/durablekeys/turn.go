@@ -90,6 +90,12 @@ type Client interface {
 	HasLeft() bool
 }
 
+// LoggedClient is a [Client] whose request has a record in an access log.
+type LoggedClient interface {
+	// NoteTurn gets the ID of the request's turn, before that is sent.
+	NoteTurn(id string)
+}
+
 // TurnSender is what the leader of a stored shard needs of its proxy.
 type TurnSender interface {
 	// SendTurn posts a turn to the owner of its key. It returns nil once run.Accept has accepted the reply. The kind of
@@ -100,8 +106,10 @@ type TurnSender interface {
 // Run is one run of a turn in the program.
 type Run struct {
 	Group, Key string
-	// JSON is the turn as the program gets it.
-	JSON []byte
+	// JSON is the turn as the program gets it, and ID is the one in it.
+	JSON  []byte
+	ID    string
+	Trace Trace
 	// Kind names the scheduled work that the turn is for, and Delivery describes it. They are "" and nil for a client's request.
 	Kind     string
 	Delivery *Delivery
@@ -129,3 +137,6 @@ type Message struct {
 	At    time.Time
 	Delay time.Duration
 }
+
+// IsDelayed reports whether the message names a time or a delay.
+func (m Message) IsDelayed() bool { return !m.At.IsZero() || m.Delay > 0 }

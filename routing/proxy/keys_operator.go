@@ -98,8 +98,9 @@ func (o *operatorCall) takeTurn(x *exchange) (status int, err error) {
 		return 0, fsm.Errorf(fsm.Unavailable, "node", x.p.cfg.Node, "has no store")
 	}
 
-	response, err := x.p.cfg.Turns.TakeTurn(o.ctx, x.t.group, x.shard.key, x.appendRequestHead(nil), x.w.body, nil)
+	response, err := x.p.cfg.Turns.TakeTurn(o.ctx, x.t.group, x.shard.key, x.appendRequestHead(nil), x.w.body, turnClient{shard: &x.shard})
 	if fsm.KindOf(err) == durablekeys.NoTurns {
+		x.shard.turnID = ""
 		x.step = x.attempts.Next(retry.RefusedByOwner, retry.Allowance{})
 	}
 	if fsm.KindOf(err) == durablekeys.Accepted { // its sender must repeat it with the same Idempotency-Key

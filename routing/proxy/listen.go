@@ -54,7 +54,7 @@ func (x *exchange) listen() (again, isDone bool) {
 	}
 
 	x.w.toInstance = x.appendRequestHead(x.w.toInstance[:0])
-	response, listener, err := x.p.cfg.Listeners.Open(x.p.life, x.t.group, x.shard.key, x.w.toInstance, turnClient{x.watched})
+	response, listener, err := x.p.cfg.Listeners.Open(x.p.life, x.t.group, x.shard.key, x.w.toInstance, x.turnClient())
 	if listener == nil {
 		return x.settleTurn(response, err)
 	}

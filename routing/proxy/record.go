@@ -9,6 +9,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/durablekeys"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/internal/problem"
 )
@@ -42,6 +43,8 @@ type AccessRecord struct {
 	HasShard bool
 	// Reason is why the proxy has responded itself, or why the response broke off.
 	Reason string
+	// TraceID is from the request's traceparent, if that is valid. TurnID is set if the request was a turn of a durable key.
+	TraceID, TurnID string
 }
 
 // record ends a client's request that was admitted. It counts the request, and logs it.
@@ -77,7 +80,7 @@ func (x *exchange) log() {
 	}
 
 	r := x.w.record(x.client, x.status, x.reason)
-	r.Bytes = x.received
+	r.Bytes, r.TurnID = x.received, x.shard.turnID
 	r.Shard, r.HasShard = x.shard.tenure.shard, x.shard.tenure.keyspace != ""
 	if x.up != nil {
 		r.Instance = x.up.Instance
@@ -141,12 +144,22 @@ func (w *work) record(client netip.Addr, status int, reason string) AccessRecord
 	v, req := &w.visit, &w.req
 	r := AccessRecord{
 		Client: client, User: v.user, Method: req.Method, Host: req.Host, Path: req.Path, UserAgent: http1.Lookup(req.Fields, "User-Agent"),
-		Status: status, Duration: v.from.now() - v.began, Reason: reason,
+		Status: status, Duration: v.from.now() - v.began, Reason: reason, TraceID: traceOf(req).ID(),
 	}
 	if v.t != nil {
 		r.Group, r.GroupCreated = v.t.group, v.t.created
 	}
 	return r
+}
+
+func traceOf(req *http1.Request) durablekeys.Trace {
+	var values []string
+	for i := range req.Fields {
+		if f := &req.Fields[i]; http1.EqualName(f.Name, durablekeys.TraceHeader) {
+			values = append(values, string(f.Value))
+		}
+	}
+	return durablekeys.ParseTrace(values...)
 }
 
 func (r *AccessRecord) attrs() []slog.Attr {
@@ -160,6 +173,12 @@ func (r *AccessRecord) attrs() []slog.Attr {
 	}
 	if r.HasShard {
 		attrs = append(attrs, slog.Int("shard", r.Shard))
+	}
+	if r.TraceID != "" {
+		attrs = append(attrs, slog.String("trace", r.TraceID))
+	}
+	if r.TurnID != "" {
+		attrs = append(attrs, slog.String("turn", r.TurnID))
 	}
 	return attrs
 }

@@ -25,6 +25,7 @@ type shardState struct {
 	isCounted bool                  // see countShardRequest
 	delivery  *durablekeys.Delivery // of the alarm or message that the request brings; nil for a client's
 	turn      *durablekeys.Run      // nil unless the request is a run of a turn
+	turnID    string                // for the access log; "" unless the request is a turn or a run of one
 	// isOperator says that an operator has sent the request through the API. It suits either protocol.
 	isOperator bool
 

@@ -30,6 +30,7 @@ func (p *Proxy) SendTurn(ctx context.Context, run *durablekeys.Run) error {
 	}
 
 	r := &ownRequest{ctx: ctx, head: t.turnHead(run), body: run.JSON, shard: shardState{key: run.Key, turn: run, delivery: run.Delivery}, run: (*exchange).deliver}
+	r.shard.turnID = run.ID
 	r.isRelayed, r.shard.isCounted = run.Delivery == nil, run.Delivery == nil
 	_, err = p.sendOwn(t, r)
 	return err
@@ -37,9 +38,12 @@ func (p *Proxy) SendTurn(ctx context.Context, run *durablekeys.Run) error {
 
 // turnHead returns the head of a turn's request, without the fields of its shard.
 func (t *target) turnHead(run *durablekeys.Run) []byte {
-	head := append(make([]byte, 0, 160), "POST / HTTP/1.1\r\n"...)
+	head := append(make([]byte, 0, 160+2*len(run.Trace)), "POST / HTTP/1.1\r\n"...)
 	head = http1.AppendField(head, "Host", t.ownHostFor(run.Key))
 	head = append(append(append(head, "User-Agent: paceline-"...), cmp.Or(run.Kind, "turn")...), "\r\n"...)
+	if run.Trace != "" {
+		head = http1.AppendField(head, durablekeys.TraceHeader, run.Trace)
+	}
 	head = http1.AppendField(head, "Content-Type", "application/json")
 	head = header.AppendNumber(head, "Content-Length", uint64(len(run.JSON)))
 	return append(head, "\r\n"...)

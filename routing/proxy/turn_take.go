@@ -68,7 +68,7 @@ func (x *exchange) takeTurn() (again, isDone bool) {
 	}
 
 	x.w.toInstance = x.appendRequestHead(x.w.toInstance[:0])
-	return x.settleTurn(x.p.cfg.Turns.TakeTurn(x.p.life, x.t.group, x.shard.key, x.w.toInstance, body, turnClient{x.watched}))
+	return x.settleTurn(x.p.cfg.Turns.TakeTurn(x.p.life, x.t.group, x.shard.key, x.w.toInstance, body, x.turnClient()))
 }
 
 // settleTurn is the end of [exchange.takeTurn], for a turn's response or error.
@@ -82,6 +82,7 @@ func (x *exchange) settleTurn(response []byte, err error) (again, isDone bool) {
 		x.isAccepted = true
 		return x.replyError(turnProblem(err)), true
 	case fsm.KindOf(err) == durablekeys.NoTurns, fsm.KindOf(err) == durablekeys.Unhandled:
+		x.shard.turnID = ""
 		x.attempts.IsSharded = x.t.shards != nil // buffering has reset the attempts
 		x.step = x.attempts.Next(retry.RefusedByOwner, retry.Allowance{})
 		return false, false
@@ -91,8 +92,17 @@ func (x *exchange) settleTurn(response []byte, err error) (again, isDone bool) {
 	return x.replyError(turnProblem(err)), true
 }
 
-// turnClient implements [durablekeys.Client].
-type turnClient struct{ requester }
+// turnClient implements [durablekeys.Client] and [durablekeys.LoggedClient].
+type turnClient struct {
+	requester
+	shard *shardState
+}
+
+var _ durablekeys.LoggedClient = turnClient{}
+
+func (x *exchange) turnClient() turnClient { return turnClient{x.watched, &x.shard} }
+
+func (c turnClient) NoteTurn(id string) { c.shard.turnID = id }
 
 func (c turnClient) HasLeft() bool { return c.requester != nil && c.hasLeft() }
 

@@ -26,7 +26,8 @@ type turnFleet struct {
 }
 
 // TakeTurn implements [durablekeys.TurnTaker].
-func (f *turnFleet) TakeTurn(ctx context.Context, _, key string, head, body []byte, _ durablekeys.Client) ([]byte, error) {
+func (f *turnFleet) TakeTurn(ctx context.Context, _, key string, head, body []byte, client durablekeys.Client) ([]byte, error) {
+	client.(durablekeys.LoggedClient).NoteTurn("turn-of-" + key)
 	if taker := f.taker.Load(); taker != nil {
 		return (*taker)(head, body)
 	}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/netip"
 	"regexp"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
@@ -21,7 +22,10 @@ type AccessLogs interface {
 // maxAccessRecords bounds what one request fetches from each node, whatever its cursor says.
 const maxAccessRecords = 2000
 
-var statusFilterPattern = regexp.MustCompile(`^(|0|[1-5](\d\d|xx))$`)
+var (
+	statusFilterPattern = regexp.MustCompile(`^(|0|[1-5](\d\d|xx))$`)
+	traceFilterPattern  = regexp.MustCompile(`^(|[0-9a-f]{32})$`)
+)
 
 // AccessLogRoutes returns the route of the access log.
 func (h *Handlers) AccessLogRoutes() []*api.Route {
@@ -34,6 +38,7 @@ func (h *Handlers) AccessLogRoutes() []*api.Route {
 				{Name: "status", Kind: "string", Doc: "Only responses with this status, such as 404, or of this class, such as 5xx."},
 				{Name: "client", Kind: "string", Doc: "Only requests from this IP address or CIDR range."},
 				{Name: "path", Kind: "string", Doc: "Only requests whose path begins with this text."},
+				{Name: "trace", Kind: "string", Doc: "Only requests of the trace with this ID, which has 32 hexadecimal digits."},
 			},
 			Answer: client.AccessLog{}, Handle: h.listAccessLog},
 	}
@@ -73,6 +78,7 @@ func (h *Handlers) listAccessLog(c *api.Call) error {
 
 func accessLogQuery(c *api.Call) (client.AccessLogQuery, error) {
 	q := client.AccessLogQuery{Since: c.Query.Since(), Status: c.Query.Get("status"), Client: c.Query.Get("client"), Path: c.Query.Get("path")}
+	q.TraceID = strings.ToLower(c.Query.Get("trace"))
 	if until := c.Query.Number64("until"); until != 0 {
 		q.Until = time.UnixMilli(until)
 	}
@@ -84,6 +90,8 @@ func accessLogQuery(c *api.Call) (client.AccessLogQuery, error) {
 		return q, api.InvalidField("query", "", "status", "must be a status such as 404, or a class such as 5xx")
 	case q.Client != "" && notAddr != nil && notRange != nil:
 		return q, api.InvalidField("query", "", "client", "must be an IP address, or a range such as 203.0.113.0/24")
+	case !traceFilterPattern.MatchString(q.TraceID):
+		return q, api.InvalidField("query", "", "trace", "must be 32 hexadecimal digits, such as the second part of a traceparent header")
 	}
 	return q, nil
 }

@@ -46,7 +46,8 @@ func accessLogFlags(out *output.Printer, cmd *cobra.Command) *accessLog {
 	cmd.Flags().StringVar(&l.query.Status, "status", "", "with --access, only responses with a status such as 404, or of a class such as 5xx")
 	cmd.Flags().StringVar(&l.query.Client, "client", "", "with --access, only requests from an IP address or CIDR range")
 	cmd.Flags().StringVar(&l.query.Path, "path", "", "with --access, only requests whose path begins with this text")
-	for _, flag := range []string{"status", "client", "path"} {
+	cmd.Flags().StringVar(&l.query.TraceID, "trace", "", "with --access, only the requests and turns of the trace with this ID")
+	for _, flag := range []string{"status", "client", "path", "trace"} {
 		_ = cmd.Flags().SetAnnotation(flag, exit.FieldsAnnotation, []string{flag})
 		command.CompleteNothing(cmd, flag)
 	}
@@ -60,7 +61,7 @@ func (l *accessLog) isWanted() bool { return l.hasAccessFlag || l.query != (clie
 func (l *accessLog) run(ctx context.Context, c *client.Client, group string, o client.LogOptions) error {
 	switch {
 	case !l.hasAccessFlag:
-		return exit.Usagef("--status, --client and --path need --access")
+		return exit.Usagef("--status, --client, --path and --trace need --access")
 	case o.Tail < 0 || o.Tail > maxAccessRecords:
 		return exit.Usagef("--tail must be between 1 and %d with --access", maxAccessRecords)
 	}
@@ -180,16 +181,25 @@ func (l *accessLog) print(r *client.AccessRecord) error {
 		l.out.NoteLines("-- node %s could not record %s before the next one", r.Node, format.Count(int(r.Skipped), "request"))
 	}
 
-	shard := ""
-	if r.Shard != nil {
-		shard = fmt.Sprintf(" shard=%d", *r.Shard)
-	}
-	reason := ""
-	if r.Reason != "" {
-		reason = fmt.Sprintf(" (%s)", r.Reason)
-	}
-	_, err := output.Printf(l.out.Stdout, "%s %s %s %s %s %s%s %d %dB %.1fms %s %s%s%s\n",
+	_, err := output.Printf(l.out.Stdout, "%s %s %s %s %s %s%s %d %dB %.1fms %s %s%s\n",
 		r.Time.UTC().Format("2006-01-02T15:04:05.000Z"), r.Node, r.Client, output.Dash(r.User), r.Method, r.Host, r.Path,
-		r.Status, r.Bytes, r.DurationMs, output.Dash(output.ShortID(r.Instance)), strconv.Quote(r.UserAgent), shard, reason)
+		r.Status, r.Bytes, r.DurationMs, output.Dash(output.ShortID(r.Instance)), strconv.Quote(r.UserAgent), detailsOf(r))
 	return err
+}
+
+// detailsOf returns the end of a record's line, with the fields that only some records have.
+func detailsOf(r *client.AccessRecord) (text string) {
+	if r.Shard != nil {
+		text += fmt.Sprintf(" shard=%d", *r.Shard)
+	}
+	if r.TraceID != "" {
+		text += " trace=" + r.TraceID
+	}
+	if r.TurnID != "" {
+		text += " turn=" + r.TurnID
+	}
+	if r.Reason != "" {
+		text += " (" + r.Reason + ")"
+	}
+	return text
 }

@@ -25,6 +25,7 @@ type shard struct {
 	offset   clockoffset.Offset
 	written  []string // by the last request
 	result   entries.Result
+	isFull   bool
 }
 
 func newShard(t *testing.T) *shard {
@@ -81,7 +82,7 @@ func (s *shard) ClockOffset() clockoffset.Offset { return s.offset }
 
 func (s *shard) ReceiptLimit() int { return 0 }
 
-func (s *shard) IsFull() bool { return false }
+func (s *shard) IsFull() bool { return s.isFull }
 
 func (s *shard) names() (live []string) {
 	s.Scan("", "", func(name, _ string) bool {

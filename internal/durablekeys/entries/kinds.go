@@ -48,12 +48,17 @@ func (e *Effects) IsEmpty() bool {
 
 // schedule stores the work that a turn asks for, apart from its alarm.
 func (t *Turn) schedule(k *key, e *Effects) error {
+	trace := t.StoredTrace
+	if trace != "" && k.shard.IsFull() { // it could turn a turn that frees memory into one that takes some
+		trace = ""
+	}
+
 	if len(e.Send) > 0 {
-		if err := k.send(e.Send, t.outboxShare(e)); err != nil {
+		if err := k.send(e.Send, t.outboxShare(e), trace); err != nil {
 			return err
 		}
 	}
-	return t.commitTasks(k, e)
+	return t.commitTasks(k, e, trace)
 }
 
 // scheduled returns the number and the size of that work, by which a full store judges the turn.

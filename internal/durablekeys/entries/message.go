@@ -59,7 +59,7 @@ func newID() string {
 }
 
 // send gives messages their IDs, and puts them into the key's outbox.
-func (k *key) send(messages []durablekeys.Message, allowed share) error {
+func (k *key) send(messages []durablekeys.Message, allowed share, trace durablekeys.Trace) error {
 	o := k.loadOutbox()
 	o.count += len(messages)
 	for n, m := range messages {
@@ -78,7 +78,7 @@ func (k *key) send(messages []durablekeys.Message, allowed share) error {
 		for n < len(byReceiver) && compareReceivers(byReceiver[n], byReceiver[0]) == 0 {
 			n++
 		}
-		if err := k.sendTo(byReceiver[0].Group, byReceiver[0].To, byReceiver[:n]); err != nil {
+		if err := k.sendTo(byReceiver[0].Group, byReceiver[0].To, byReceiver[:n], trace); err != nil {
 			return err
 		}
 		byReceiver = byReceiver[n:]
@@ -90,7 +90,7 @@ func compareReceivers(a, b durablekeys.Message) int {
 	return cmp.Or(strings.Compare(a.Group, b.Group), strings.Compare(a.To, b.To))
 }
 
-func (k *key) sendTo(group, to string, messages []durablekeys.Message) error {
+func (k *key) sendTo(group, to string, messages []durablekeys.Message, trace durablekeys.Trace) error {
 	p, err := k.loadPair(receiverID(group, to))
 	if err != nil {
 		return err
@@ -99,7 +99,7 @@ func (k *key) sendTo(group, to string, messages []durablekeys.Message) error {
 	p.group, p.to = group, to
 	p.clock = max(p.clock, k.now.UnixMilli())
 	for _, m := range messages {
-		if err := p.add(m); err != nil {
+		if err := p.add(m, trace); err != nil {
 			return err
 		}
 	}
@@ -117,13 +117,17 @@ func (k *key) sendTo(group, to string, messages []durablekeys.Message) error {
 	return nil
 }
 
-func (p *pair) add(m durablekeys.Message) error {
+func (p *pair) add(m durablekeys.Message, trace durablekeys.Trace) error {
 	if m.At.Sub(p.k.now) > durablekeys.MaxDelay {
 		return fsm.Errorf(fsm.Invalid, "", "", "a message is more than %d days ahead", durablekeys.MaxDelay/(24*time.Hour))
 	}
 
 	p.sent++
-	p.put(p.rankFor(m), m.ID+string(m.JSON))
+	at := p.rankFor(m)
+	if !m.IsDelayed() { // a timer that renews itself would make an endless trace
+		at = at.withTrace(trace)
+	}
+	p.put(at, m.ID+string(m.JSON))
 	return nil
 }
 
@@ -180,10 +184,11 @@ func (p *pair) postponeEarly() {
 
 // Message is a stored message.
 type Message struct {
-	ID   MessageID
-	JSON string
-	Due  time.Time
-	rank rank
+	ID    MessageID
+	JSON  string
+	Due   time.Time
+	Trace durablekeys.Trace
+	rank  rank
 }
 
 // Batch is one delivery of a pair.

@@ -14,7 +14,7 @@ import (
 //
 //	o{FROM}                  the number and size of all its messages
 //	p{FROM}RECEIVER          the pair's record
-//	m{FROM}RECEIVER RANK    a message: its ID and its JSON. RANK is its due time and its number in the pair
+//	m{FROM}RECEIVER RANK    a message: its ID and its JSON. RANK is its due time, its number in the pair, and any trace
 //	d TIME {FROM}RECEIVER    nothing; it orders a shard's pairs by their next delivery
 
 // FirstPair comes before the positions of all pairs.
@@ -57,9 +57,25 @@ func (p rank) byCalendar() (_ rank, hasMark bool) {
 	return rank(rest), hasMark
 }
 
+// traceMark precedes the trace at the end of a rank, from feature level 16. The digits before it are unique in their pair, so
+// a trace never decides an order. See ADR 140.
+const traceMark = "~"
+
+func (p rank) withTrace(trace durablekeys.Trace) rank {
+	if trace == "" {
+		return p
+	}
+	return p + traceMark + rank(trace)
+}
+
+func (p rank) trace() durablekeys.Trace {
+	_, text, _ := strings.Cut(string(p), traceMark)
+	return durablekeys.ParseTrace(text)
+}
+
 func (p rank) time() time.Time { return Position(duePairKind + p).Time() }
 
-// number returns the digits that count the pair's messages up to this one.
+// number returns a text that sorts the pair's messages as they were sent.
 func (p rank) number() string { return string(p[min(len(p), timeDigits):]) }
 
 func (p rank) due() int64 { return p.time().UnixMilli() }
@@ -197,13 +213,17 @@ func (p *pair) scan(yield func(lazyMessage) bool) {
 	})
 }
 
-// lazyMessage is a stored message without its ID and its JSON.
+// lazyMessage is a stored message without its ID, its JSON and its trace.
 type lazyMessage struct {
 	Message
 	value LazyValue
 }
 
-func (m lazyMessage) read() Message { return messageAt(m.rank, m.value.Read()) }
+func (m lazyMessage) read() Message {
+	whole := messageAt(m.rank, m.value.Read())
+	whole.Trace = m.rank.trace()
+	return whole
+}
 
 func (m lazyMessage) size() int { return max(0, m.value.Size()-idLength) }
 

@@ -45,6 +45,8 @@ type Task struct {
 	durablekeys.WaitingTask
 	Run     Run
 	Crashes durablekeys.Crashes
+	// Trace is that of the turn that has started the task.
+	Trace durablekeys.Trace
 	// Time is the calendar's, when a run begins.
 	Time time.Time
 
@@ -89,6 +91,9 @@ func (k *key) parseTask(id, stored string) (*Task, error) {
 	t.Run = Run{Number: in.Uint(), Process: Process{Node: string(in.Bytes()), ID: string(in.Bytes())}}
 	t.Crashes = durablekeys.Crashes{Count: int(in.Uint()), Release: durablekeys.ReleaseID(in.Uint())}
 	t.bodySize, t.hasTimedOut = int(in.Uint()), in.Uint() != 0
+	if len(in.B) > 0 {
+		t.Trace = durablekeys.ParseTrace(string(in.Bytes()))
+	}
 	if in.Bad {
 		return nil, errDamaged()
 	}
@@ -103,7 +108,11 @@ func (t *Task) save() {
 	b := appendNumbers(appendWaitingTask(nil, &t.WaitingTask), t.Run.Number)
 	b = replica.AppendText(replica.AppendText(b, t.Run.Process.Node), t.Run.Process.ID)
 	b = appendNumbers(b, uint64(t.Crashes.Count), uint64(t.Crashes.Release), uint64(t.bodySize))
-	t.k.shard.Put(t.k.taskName(t.ID), string(appendFlag(b, t.hasTimedOut)))
+	b = appendFlag(b, t.hasTimedOut)
+	if t.Trace != "" {
+		b = replica.AppendText(b, string(t.Trace))
+	}
+	t.k.shard.Put(t.k.taskName(t.ID), string(b))
 
 	next := t.position()
 	if next == t.stored {

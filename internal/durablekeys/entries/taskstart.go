@@ -37,7 +37,7 @@ func (k *key) saveTaskCount(c taskCount) {
 }
 
 // commitTasks counts the result that a turn has consumed, cancels the earlier tasks that it names, and starts the new ones.
-func (t *Turn) commitTasks(k *key, e *Effects) error {
+func (t *Turn) commitTasks(k *key, e *Effects, trace durablekeys.Trace) error {
 	result, isResult := t.Cause.(*Task)
 	if !isResult && !e.HasTasks() {
 		return nil
@@ -58,7 +58,7 @@ func (t *Turn) commitTasks(k *key, e *Effects) error {
 	for n, task := range e.Tasks {
 		task.ID = newID()
 		e.Tasks[n] = task
-		k.startTask(task, *t.Process)
+		k.startTask(task, *t.Process, trace)
 		c.count++
 		c.bytes += len(task.JSON)
 	}
@@ -93,8 +93,8 @@ func (k *key) cancelTasks(names []string) error {
 	})
 }
 
-func (k *key) startTask(task durablekeys.Task, by Process) {
-	t := &Task{k: k, Run: Run{Number: 1, Process: by}, bodySize: len(task.JSON)}
+func (k *key) startTask(task durablekeys.Task, by Process, trace durablekeys.Trace) {
+	t := &Task{k: k, Run: Run{Number: 1, Process: by}, Trace: trace, bodySize: len(task.JSON)}
 	t.WaitingTask = durablekeys.WaitingTask{
 		ID: task.ID, Name: task.Name, Timeout: task.Timeout, Attempts: task.Attempts, Since: k.now, NextTry: k.now,
 	}

@@ -109,6 +109,11 @@ func (r *Request) OnlyReads() bool { return r.method == "GET" || r.method == "HE
 // IsOperators reports whether the request comes from `paceline durable send`.
 func (r *Request) IsOperators() bool { return r.isOperator }
 
+// Trace returns the client's trace.
+func (r *Request) Trace() durablekeys.Trace {
+	return durablekeys.ParseTrace(r.values(durablekeys.TraceHeader)...)
+}
+
 // Fields returns the members of the turn that describe the request.
 func (r *Request) Fields() []byte { return r.fieldsAs("request") }
 

@@ -75,7 +75,7 @@ func (c *Client) TakeTurn(ctx context.Context, group, key string, head, body []b
 		return nil, err
 	}
 
-	r.fields = parsed.Fields()
+	r.fields, r.trace = parsed.Fields(), parsed.Trace()
 	switch level := c.cluster.State().Level(); {
 	case parsed.OnlyReads():
 		r.id = randomID()
@@ -120,6 +120,10 @@ func (c *Client) giveOwnReceipt(r *request) (free func()) {
 
 // send repeats a request, and returns the last answer with the response or the error that its client gets.
 func (c *Client) send(ctx context.Context, r *request, client durablekeys.Client) answer {
+	if logged, is := client.(durablekeys.LoggedClient); is {
+		logged.NoteTurn(r.id)
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, r.patience+answerSlack)
 	defer cancel()
 	r.watch = c.watch(ctx, r, client)

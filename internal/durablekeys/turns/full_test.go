@@ -30,6 +30,7 @@ func (r replier) SendTurn(_ context.Context, run *durablekeys.Run) error {
 		return err
 	}
 
+	t.Trace = run.Trace
 	reply := t.Body
 	if !isPost(t) {
 		reply = []byte(r(t))

@@ -114,7 +114,7 @@ func (t *turn) noteOutcome(effects entries.Effects, err error) {
 
 	o := Outcome{
 		Group: t.group, Key: t.Key, Keyspace: t.dataID(), ID: t.id, Kind: t.name(), Fields: t.fields, OnlyReads: t.onlyReads(),
-		Result: result, Status: t.status, Response: t.response, Err: err,
+		Result: result, Status: t.status, Response: t.response, Err: err, TraceID: t.trace.ID(),
 	}
 	if result == durablekeys.TurnCommitted {
 		o.Effects = effects
@@ -161,7 +161,7 @@ func (j *taskJob) observeTask(task *entries.Task, reply *turnjson.Reply, err err
 	o := Outcome{
 		Group: j.job.Group, Key: j.job.Key, Keyspace: j.job.Shard.Keyspace, ID: task.ID, Kind: durablekeys.KindTask,
 		Fields: turnjson.TaskFields(&task.WaitingTask), Result: result, Status: reply.Status, Response: reply.Response, Err: err,
-		Ending: cmp.Or(reply.Error, string(reply.Result)), GaveUp: reply.Error != "",
+		Ending: cmp.Or(reply.Error, string(reply.Result)), GaveUp: reply.Error != "", TraceID: task.Trace.ID(),
 	}
 	j.execution.complete(&o, j.cfg.Cluster)
 	j.cfg.Observe(o)

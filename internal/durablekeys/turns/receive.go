@@ -77,7 +77,7 @@ func (r *Runner) runMessages(ctx context.Context, t *turn, d *delivery) (deliver
 		}
 
 		t.Cause, t.StartBy, t.status = m, d.StartBy, 0
-		t.id, t.fields = string(m.ID), d.fieldsOf(m)
+		t.id, t.fields, t.trace = string(m.ID), d.fieldsOf(m), m.Trace
 		err := r.running.run(ctx, t, m.ID)
 		r.counts.add(t, err)
 		t.ticket.Turns++

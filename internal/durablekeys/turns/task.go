@@ -152,6 +152,7 @@ func (j *taskJob) send(ctx context.Context, task *entries.Task, ticket *schedule
 	defer finish()
 
 	run := &durablekeys.Run{Group: group, Key: key, JSON: text, Kind: durablekeys.KindTask, Delivery: d, Needs: fsm.HandlesTasks, Progress: progress, Accept: accept}
+	run.ID, run.Trace = task.ID, task.Trace
 	defer j.execution.measure(run)()
 	if err := j.cfg.Sender.SendTurn(ctx, run); err != nil {
 		return &turnjson.Reply{}, err

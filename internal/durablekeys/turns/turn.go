@@ -27,6 +27,7 @@ type turn struct {
 	cfg   *Config
 	group string
 	id    string
+	trace durablekeys.Trace
 	// ticket has the key; nil for a turn that only reads.
 	ticket *scheduler.Ticket
 	// arrived is when it began to wait for the key.
@@ -207,6 +208,7 @@ func (t *turn) ask(ctx context.Context, view *entries.View) (*turnjson.Reply, er
 
 	var reply *turnjson.Reply
 	run := &durablekeys.Run{Group: t.group, Key: t.Key, JSON: turnjson.Encode(t.id, t.Key, view.Time, t.fields, view), Kind: t.kind(), Needs: t.needs}
+	run.ID, run.Trace = t.id, t.trace
 	run.Accept = func(text []byte) (status int, err error) {
 		if reply, err = turnjson.ParseReply(text, maxResponse); err == nil {
 			err = cmp.Or(t.fitLate(reply), reply.FitTasks(run.Handles, onlyReads), reply.FitListeners(run.Handles, t.name(), t.listener),
@@ -250,9 +252,17 @@ func (t *turn) commit(ctx context.Context, view *entries.View, reply *turnjson.R
 			t.noteReceipt()
 			isNoted = true
 		}
-		t.Process = &t.cfg.process
+		t.Process, t.StoredTrace = &t.cfg.process, t.traceToStore()
 		return t.Commit(shard, view.Version, &reply.Effects, reply.Response, now)
 	}))
+}
+
+// traceToStore returns the turn's trace, unless some node may not know stored traces.
+func (t *turn) traceToStore() durablekeys.Trace {
+	if t.trace == "" || t.cfg.Cluster.State().Level() < fsm.LevelProducts {
+		return ""
+	}
+	return t.trace
 }
 
 // blameReply makes an error about a limit one of the program, and not of its client.

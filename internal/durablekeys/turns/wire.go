@@ -33,6 +33,7 @@ type request struct {
 	receipt entries.Receipt
 	startBy time.Time
 	fields  []byte // see turnjson.Request.Fields
+	trace   durablekeys.Trace
 	// mayOmitReceipt allows no receipt for a reply that only asks for another request. Its sender reads answer.omitsReceipt.
 	mayOmitReceipt bool
 	// ticket is random but never 0, and names this copy in its key's queue. A client's repeat has the same id.
@@ -73,15 +74,18 @@ func numberOf(flag bool) uint64 {
 
 func readText(in *replica.Reader) string { return string(in.Bytes()) }
 
+func readTrace(in *replica.Reader) durablekeys.Trace { return durablekeys.ParseTrace(readText(in)) }
+
 func readTime(in *replica.Reader) time.Time { return time.UnixMilli(int64(in.Uint())) }
 
 func (r *request) encode() []byte {
-	b := append(make([]byte, 0, 192+len(r.key)+len(r.fields)), callsRequest)
+	b := append(make([]byte, 0, 192+len(r.key)+len(r.fields)+len(r.trace)), callsRequest)
 	b = appendTexts(b, r.group, r.key, r.id, r.receipt.Name, r.receipt.Fingerprint)
 	b = appendNumbers(b, r.receipt.Number, uint64(r.receipt.Keep), uint64(r.startBy.UnixMilli()))
 	b = replica.AppendText(b, r.fields)
 	b = appendNumbers(appendTexts(b, r.receipt.OtherFingerprint), numberOf(r.mayOmitReceipt), r.ticket, uint64(r.deadline.UnixMilli()))
-	return appendNumbers(appendTexts(b, r.listener), r.frame, r.keyspace)
+	b = appendNumbers(appendTexts(b, r.listener), r.frame, r.keyspace)
+	return appendTexts(b, string(r.trace))
 }
 
 func (r *request) encodeWithdrawal() []byte {
@@ -97,6 +101,7 @@ func readRequest(in *replica.Reader) *request {
 		r.receipt.OtherFingerprint, r.mayOmitReceipt, r.ticket = readText(in), in.Uint() != 0, in.Uint()
 		r.deadline = readTime(in)
 		r.listener, r.frame, r.keyspace = readText(in), in.Uint(), in.Uint()
+		r.trace = readTrace(in)
 	}
 	return r
 }
@@ -124,7 +129,12 @@ func (d *delivery) encode() []byte {
 	for _, id := range d.Release {
 		b = appendTexts(b, string(id))
 	}
-	return appendNumbers(b, uint64(d.Crashes.Count), uint64(d.since.UnixMilli()), numberOf(d.hasTimedOut), numberOf(d.WasPaused))
+	b = appendNumbers(b, uint64(d.Crashes.Count), uint64(d.since.UnixMilli()), numberOf(d.hasTimedOut), numberOf(d.WasPaused))
+
+	for _, m := range d.Messages {
+		b = appendTexts(b, string(m.Trace))
+	}
+	return b
 }
 
 func readDelivery(in *replica.Reader) *delivery {
@@ -142,6 +152,9 @@ func readDelivery(in *replica.Reader) *delivery {
 	if len(in.B) > 0 { // release 0.7.0 ends here
 		d.since, d.hasTimedOut = readTime(in), in.Uint() != 0
 		d.WasPaused = in.Uint() != 0
+		for n := range d.Messages {
+			d.Messages[n].Trace = readTrace(in)
+		}
 	}
 	return d
 }

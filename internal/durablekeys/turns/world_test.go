@@ -184,6 +184,9 @@ type turn struct {
 	Name, Task, Error string
 	Attempt           int
 	Result            json.RawMessage
+
+	// Trace comes beside the JSON.
+	Trace durablekeys.Trace `json:"-"`
 }
 
 // state counts a key's requests and alarms, and has the bodies of its messages.
@@ -209,6 +212,10 @@ func (w *world) runUsual(ctx context.Context, run *durablekeys.Run) error {
 	if err := json.Unmarshal(run.JSON, &t); err != nil {
 		w.t.Errorf("the turn %s: %v", run.JSON, err)
 	}
+	if run.ID != t.ID {
+		w.t.Errorf("the run of the turn %s has the ID %q", run.JSON, run.ID)
+	}
+	t.Trace = run.Trace
 	run.Handles = w.handlesOf(run.Key)
 	run.Instance.Store(new("i1"))
 	if run.Needs == fsm.HandlesTasks && w.lacksTasks.Load() {

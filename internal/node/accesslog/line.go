@@ -25,6 +25,8 @@ const (
 	fieldReason
 	fieldUserAgent
 	fieldShard // empty for none; lines of release 0.5.0 and earlier end before it
+	fieldTrace // lines of release 0.7.0 and earlier end before it
+	fieldTurn
 	numFields
 )
 
@@ -49,7 +51,11 @@ func appendLine(b []byte, at, skipped int64, r *proxy.AccessRecord) []byte {
 	if r.HasShard {
 		b = strconv.AppendInt(b, int64(r.Shard), 10)
 	}
-	return append(b, '\n')
+	b = appendText(append(b, '\t'), r.TraceID, maxText)
+	b = appendText(b, r.TurnID, maxText)
+
+	b[len(b)-1] = '\n'
+	return b
 }
 
 // appendText appends a field and its tab. Control characters become spaces, so that no client can forge a field or a line.
@@ -100,6 +106,6 @@ func (l *line) record(node string) client.AccessRecord {
 		Method: string(l[fieldMethod]), Host: string(l[fieldHost]), Path: string(l[fieldPath]),
 		Status: int(l.number(fieldStatus)), Bytes: l.number(fieldBytes), DurationMs: float64(l.number(fieldDuration)) / 1000,
 		Instance: string(l[fieldInstance]), Reason: string(l[fieldReason]), UserAgent: string(l[fieldUserAgent]), Skipped: l.number(fieldSkipped),
-		Shard: l.shard(),
+		Shard: l.shard(), TraceID: string(l[fieldTrace]), TurnID: string(l[fieldTurn]),
 	}
 }

@@ -103,6 +103,9 @@ func (s *search) selects(l *line) bool {
 	if !bytes.HasPrefix(l[fieldStatus], []byte(strings.TrimSuffix(s.Status, "xx"))) || !bytes.HasPrefix(l[fieldPath], []byte(s.Path)) {
 		return false
 	}
+	if s.TraceID != "" && string(l[fieldTrace]) != s.TraceID {
+		return false
+	}
 	if s.Client == "" {
 		return true
 	}

@@ -144,18 +144,31 @@ func TestShardsAreRecorded(t *testing.T) {
 		t.Fatalf("got %+v", got)
 	}
 
-	// Release 0.5.0 wrote the same line without its last field.
+	// Release 0.5.0 wrote the same line without its last fields.
 	paths, _ := n.files("web")
 	text, err := os.ReadFile(paths[0])
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(paths[0], []byte(strings.Replace(string(text), "curl\t0\n", "curl\n", 1)), 0o600); err != nil {
+	if err := os.WriteFile(paths[0], []byte(strings.Replace(string(text), "curl\t0\t\t\n", "curl\n", 1)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	n.restart()
 	if got := n.list("web", client.AccessLogQuery{}); len(got) != 1 || got[0].Shard != nil || got[0].UserAgent != "curl" {
 		t.Errorf("of an earlier release, got %+v", got)
+	}
+}
+
+func TestTracesAndTurnsAreRecorded(t *testing.T) {
+	n := newNode(t)
+	n.RecordAccess(proxy.AccessRecord{Group: "web", GroupCreated: created, TraceID: "a1", TurnID: "b1"})
+	n.RecordAccess(proxy.AccessRecord{Group: "web", GroupCreated: created, TraceID: "a2"})
+	n.RecordAccess(proxy.AccessRecord{Group: "web", GroupCreated: created, TurnID: "a1"})
+	n.Flush()
+
+	got := n.list("web", client.AccessLogQuery{TraceID: "a1"})
+	if len(got) != 1 || got[0].TraceID != "a1" || got[0].TurnID != "b1" || got[0].Shard != nil {
+		t.Errorf("got %+v", got)
 	}
 }
 

@@ -14,6 +14,7 @@ import { bytes, count, ms, names, stamp } from '../words.js'
  * @typedef {{
  *   time: string, node: string, status: number, method: string, host?: string, path: string, client?: string, user?: string, userAgent?: string,
  *   durationMs: number, bytes?: number, instance?: string, shard?: number, reason?: string, skipped?: number,
+ *   traceId?: string, turnId?: string,
  * }} Request
  */
 
@@ -37,7 +38,7 @@ export function accessLog(name) {
       back,
       headline('', title, isOff ? 'This service does not record new requests: accessLog is off in its settings.' : 'Recent requests on all nodes, newest first.'),
       h('div', { key: 'filters', class: 'acts filters' }, serviceChoice(services, g),
-        choice('status', 'Status', 'All statuses', STATUSES), search('path', 'Path begins with'), search('client', 'Client address or range')),
+        choice('status', 'Status', 'All statuses', STATUSES), search('path', 'Path begins with'), search('client', 'Client address or range'), search('trace', 'Trace ID')),
       may('list-access-log', g.name) ? log(g) : h('p', { class: 'none' }, `The access log requires the operator role for ${g.name}, like its other logs.`),
     ],
   }
@@ -48,14 +49,14 @@ export function accessLog(name) {
  * @param {Group} chosen
  */
 function serviceChoice(services, chosen) {
-  const onchange = (/** @type {{ target: HTMLSelectElement }} */ e) => go(`/ui/access-log/${e.target.value}?${query('status', 'path', 'client')}`)
+  const onchange = (/** @type {{ target: HTMLSelectElement }} */ e) => go(`/ui/access-log/${e.target.value}?${query('status', 'path', 'client', 'trace')}`)
   return h('select', { key: 'service', 'aria-label': 'Service', value: chosen.name, onchange },
     services.map(({ name }) => h('option', { key: name, value: name }, name)))
 }
 
 /** @param {Group} g */
 function log(g) {
-  const filter = query('status', 'path', 'client', 'cursor')
+  const filter = query('status', 'path', 'client', 'trace', 'cursor')
   const reading = read(`/v1/groups/${g.name}/access-log?limit=100&${filter}`, { every: param('cursor') ? 60_000 : 3000, load })
   const missing = reading.value?.missing
 
@@ -90,6 +91,8 @@ const row = memo((/** @type {Request} */ r) => h('tr', { key: r.node + r.time },
   h('td', { class: statusStyle(r.status) }, r.status || 'none'),
   h('td', { class: 'wraps wider' }, h('code', null, `${r.method} ${r.host ?? ''}${r.path}`),
     r.reason && h('small', null, r.reason),
+    r.traceId && h('small', null, 'trace ', h('a', { href: `${location.pathname}?trace=${encodeURIComponent(r.traceId)}` }, r.traceId)),
+    r.turnId && h('small', null, 'turn ' + r.turnId),
     r.skipped && h('small', null, `${count(r.skipped, 'earlier request was', 'earlier requests were')} not recorded`)),
   h('td', { class: 'wraps' }, r.client ?? '–', r.user && ` (${r.user})`, r.userAgent && h('small', { class: 'agent', title: r.userAgent }, r.userAgent)),
   h('td', { class: 'n' }, ms(r.durationMs)),
