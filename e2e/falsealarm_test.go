@@ -21,7 +21,7 @@ import (
 )
 
 // timedAlerts measure the machine that runs the test, which may well be slow.
-const timedAlerts = "PacelineSlowHeartbeats|PacelineSlowDisk"
+const timedAlerts = "PacelineSlowHeartbeats|PacelineSlowDisk|PacelineSlowCommits|PacelineKeysBusy"
 
 // One round of work between two scrapes is repeated each minute of promtool's virtual time. No alert may even be
 // pending then, however long it would have to last to fire.
@@ -30,7 +30,8 @@ func TestNoAlertOnAHealthyCluster(t *testing.T) {
 	tier.RequireProgram(t, "promtool")
 	t.Parallel()
 
-	f := running(t, 3)
+	s := runningWithDurableKeys(t, 3)
+	f := s.fleet
 	for _, command := range []string{
 		"deploy web --command @sample --cpu 0.1 --min 2 --max 2 --host shop.test", "keyspace create carts --shards 16",
 	} {
@@ -42,7 +43,7 @@ func TestNoAlertOnAHealthyCluster(t *testing.T) {
 	// A round is repeated if the load of the machine has disturbed it, as by an election. A wrong rule fails them all.
 	eventually(t, settleDeadline, "a round without an alert", func() error {
 		before := scrapeAll(t, f)
-		if err := workWithMistakes(f); err != nil {
+		if err := errors.Join(workOnDurableKeys(s, `"hello"`), workWithMistakes(f)); err != nil {
 			return err
 		}
 		return checkNoAlert(t, before, scrapeAll(t, f))
@@ -95,11 +96,9 @@ type scrapedSample struct {
 	isCounter bool
 }
 
-// scrapeAll returns the series that the alert rules name, with the labels that Prometheus adds.
+// scrapeAll returns the series that the alert rules or the dashboard name, with the labels that Prometheus adds.
 func scrapeAll(t *testing.T, f *fleet) map[string]scrapedSample {
-	rules, err := os.ReadFile(alertsFile)
-	must(t, err)
-
+	queries := fmt.Sprint(deployedQueries(t))
 	samples := map[string]scrapedSample{}
 	for _, n := range f.nodes {
 		target := fmt.Sprintf(`{job="paceline",instance=%q`, n.name)
@@ -115,7 +114,7 @@ func scrapeAll(t *testing.T, f *fleet) map[string]scrapedSample {
 				isCounter = slices.Contains([]string{"counter", "histogram"}, fields[3])
 			}
 			name, _, _ := strings.Cut(fields[0], "{")
-			if name == "#" || !strings.Contains(string(rules), name) {
+			if name == "#" || !strings.Contains(queries, name) {
 				continue
 			}
 
@@ -123,14 +122,31 @@ func scrapeAll(t *testing.T, f *fleet) map[string]scrapedSample {
 			value, err := strconv.ParseFloat(last, 64)
 			must(t, err)
 			labels := strings.Trim(strings.TrimSuffix(line[len(name):], " "+last+"\n"), "{}")
+			labels = strings.Replace(labels, `instance="`, `exported_instance="`, 1)
 			samples[name+target+","+labels+"}"] = scrapedSample{value, isCounter}
 		}
 	}
 	return samples
 }
 
-// checkNoAlert has promtool evaluate the rules on counters that go on as between two scrapes, and on the last gauges.
 func checkNoAlert(t *testing.T, before, after map[string]scrapedSample) error {
+	return evaluate(t, before, after,
+		promCase{`ALERTS{alertname!~"` + timedAlerts + `"}`, nil},
+		// The rules have had something to ignore.
+		promCase{`count(rate(paceline_cluster_proposals_total{outcome="rejected"}[2m]) > 0)`, []float64{3}},
+		promCase{`sum(increase(paceline_cluster_leader_gains_total[15m])) > bool 4`, []float64{1}},
+		promCase{`sum(increase(paceline_listeners_closed_total[15m])) > bool 0`, []float64{1}},
+	)
+}
+
+// promCase is an expression, with the values of the series without labels that it must return.
+type promCase struct {
+	expr string
+	want []float64
+}
+
+// evaluate has promtool run the rules and check some cases, on counters that go on as between two scrapes, and on the last gauges.
+func evaluate(t *testing.T, before, after map[string]scrapedSample, cases ...promCase) error {
 	type object = map[string]any
 	const minutes = 20 // more than the longest range of a rule
 
@@ -143,22 +159,23 @@ func checkNoAlert(t *testing.T, before, after map[string]scrapedSample) error {
 		input = append(input, object{"series": series, "values": fmt.Sprintf("%f+%fx%d", s.value, step, minutes)})
 	}
 
-	expect := func(expr string, samples ...object) object {
-		return object{"expr": expr, "eval_time": fmt.Sprint(minutes, "m"), "exp_samples": samples}
+	var tests []object
+	for _, c := range cases {
+		var samples []object
+		for _, value := range c.want {
+			samples = append(samples, object{"value": value})
+		}
+		tests = append(tests, object{"expr": c.expr, "eval_time": fmt.Sprint(minutes, "m"), "exp_samples": samples})
 	}
+
 	rules, err := filepath.Abs(alertsFile)
 	must(t, err)
 	text, err := json.Marshal(object{"rule_files": []string{rules}, "tests": []object{{
-		"interval": "1m", "input_series": input, "promql_expr_test": []object{
-			expect(`ALERTS{alertname!~"` + timedAlerts + `"}`),
-			// The rules have had something to ignore.
-			expect(`count(rate(paceline_cluster_proposals_total{outcome="rejected"}[2m]) > 0)`, object{"value": 3}),
-			expect(`sum(increase(paceline_cluster_leader_gains_total[15m])) > bool 4`, object{"value": 1}),
-		},
+		"interval": "1m", "input_series": input, "promql_expr_test": tests,
 	}}})
 	must(t, err)
 
-	file := filepath.Join(t.TempDir(), "healthy_test.yml") // JSON is YAML
+	file := filepath.Join(t.TempDir(), "scraped_test.yml") // JSON is YAML
 	must(t, os.WriteFile(file, text, 0o600))
 	if out, err := exec.CommandContext(t.Context(), "promtool", "test", "rules", file).CombinedOutput(); err != nil {
 		return fmt.Errorf("%w: %s", err, out)

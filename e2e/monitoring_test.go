@@ -88,12 +88,12 @@ func namesOf(scrape string) exportedNames {
 	return names
 }
 
-// addLossFindings adds the finding codes of lost changes, as the reference lists them. One node cannot have these findings.
-func (names exportedNames) addLossFindings(t *testing.T) {
-	page, err := os.ReadFile("../docs/reference/monitoring.md")
+// addListed adds values of a label that this node does not have, if a table in a page of the reference lists them.
+func (names exportedNames) addListed(t *testing.T, page, values, label string) {
+	text, err := os.ReadFile("../docs/reference/" + page + ".md")
 	must(t, err)
-	for _, m := range regexp.MustCompile("(?m)^\\| `(changes_\\w+)` ").FindAllSubmatch(page, -1) {
-		names["paceline_status_finding code="+string(m[1])] = true
+	for _, m := range regexp.MustCompile("(?m)^\\| `("+values+")` ").FindAllSubmatch(text, -1) {
+		names[label+"="+string(m[1])] = true
 	}
 }
 
@@ -124,12 +124,13 @@ func (names exportedNames) lacks(q promQuery) (used []string) {
 func TestMonitoringNames(t *testing.T) {
 	inCI(t)
 	t.Parallel()
-	n, queries := running(t, 1).nodes[0], deployedQueries(t)
+	s := runningWithDurableKeys(t, 1)
+	n, queries := s.nodes[0], deployedQueries(t)
 	setExpiringCertificate(t, n, "shop-tls", "shop.test")
 	for _, command := range []string{
 		"deploy web --command @sample --cpu 0.1 --host shop.test --https-secret shop-tls --https-wait 0 --detach",
 		"deploy blog --command @sample --cpu 0.1 --host blog.test --detach",
-		"keyspace create carts --shards 16", "keyspace create files --shards 16 --owners web",
+		"keyspace create carts --shards 16 --quota 1", "keyspace create files --shards 16 --owners web",
 		"deploy db --command @sample --cpu 0.1 --volume data --detach", // it is in no backup
 		"deploy broken --command @sample --cpu 1000 --detach",          // a problem, for paceline_status_finding
 	} {
@@ -137,6 +138,9 @@ func TestMonitoringNames(t *testing.T) {
 			t.Fatalf("%s: %s", command, out)
 		}
 	}
+	_, err := n.cli().PutKey(t.Context(), "carts", "large", make([]byte, 900<<10), 0) // for quota_low
+	must(t, err)
+
 	var names exportedNames
 	eventually(t, settleDeadline, "the node exports all names", func() error { // an instance's use comes with its first samples
 		visit, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.traffic()+"/", nil)
@@ -145,6 +149,9 @@ func TestMonitoringNames(t *testing.T) {
 		page, err := n.http.Do(visit) // a group's histogram comes with its first request
 		must(t, err)
 		must(t, page.Body.Close())
+		if err := workOnDurableKeys(s, `"bug"`); err != nil {
+			return err
+		}
 
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.api()+"/metrics", nil)
 		must(t, err)
@@ -152,7 +159,8 @@ func TestMonitoringNames(t *testing.T) {
 		must(t, err)
 		scrape, err := readAll(res.Body, nil)
 		names = namesOf(string(scrape))
-		names.addLossFindings(t)
+		names.addListed(t, "monitoring", `changes_\w+|memory_low|disk_limit_near`, "paceline_status_finding code")
+		names.addListed(t, "turns", `gap|lost`, "paceline_listeners_closed_total reason")
 		for _, q := range queries {
 			if missing := names.lacks(q); len(missing) > 0 {
 				err = errors.Join(err, fmt.Errorf("%s: there is no %q", q.Expr, missing))
@@ -172,6 +180,8 @@ func TestMonitoringNames(t *testing.T) {
 			t.Errorf("%v has one wrong name, found %q", planted, missing)
 		}
 	}
+
+	t.Run("durable keys have data", func(t *testing.T) { testDurableData(t, s, queries) })
 }
 
 // Prometheus parses each expression, and each alert fires at its fault and not before.

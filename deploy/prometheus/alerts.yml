@@ -188,3 +188,82 @@ groups:
         annotations:
           summary: "Status reports {{ $labels.code }} {{ $labels.name }}"
           description: "Run `paceline status` for the details and the remedy."
+  - name: paceline-durable-keys
+    # Work that keeps failing, and a store that is full, also fire PacelineStatusProblem.
+    rules:
+      - alert: PacelineTurnsFail
+        # PacelineRequestsFail covers requests and openings.
+        expr: >-
+          sum by (job, group, kind) (rate(paceline_turns_total{kind!~"request|open",result="failed"}[5m]))
+          / sum by (job, group, kind) (rate(paceline_turns_total[5m])) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the {{ $labels.kind }} turns of {{ $labels.group }} are failing"
+          description: "Run `paceline logs {{ $labels.group }} --access` for the errors, and `paceline durable list {{ $labels.group }} --failing` for the keys whose work is retried."
+      - alert: PacelineTurnsParked
+        expr: sum by (job, group, kind) (paceline_turns_parked) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Some {{ $labels.kind }} turns of {{ $labels.group }} have crashed their owners, and are parked"
+          description: "Run `paceline durable list {{ $labels.group }} --failing`. They wait until you deploy a new version, or run `paceline durable retry`."
+      - alert: PacelineKeysBusy
+        expr: histogram_quantile(0.99, sum by (job, group, le) (rate(paceline_turns_phase_seconds_bucket{kind="request",phase="queue"}[5m]))) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests to {{ $labels.group }} wait for their keys"
+          description: "Run `paceline durable list {{ $labels.group }} --busiest`."
+      - alert: PacelineSlowCommits
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(paceline_turns_phase_seconds_bucket{phase="commit"}[5m]))) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Turns at {{ $labels.instance }} wait long for their commits"
+          description: "Check the disks of this node and its replicas, and the network between them. `paceline status` names a slow replica."
+      - alert: PacelineMessagesLate
+        expr: max by (job, group) (paceline_messages_delay_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Messages of {{ $labels.group }} are {{ $value | humanizeDuration }} late"
+          description: "Their receivers are busy, or the receiving group's --alarm-concurrency is reached. See `paceline status`."
+      - alert: PacelineAlarmsLate
+        expr: max by (job, group) (paceline_alarm_delay_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Alarms of {{ $labels.group }} are {{ $value | humanizeDuration }} late"
+          description: "Add instances, or raise the group's --alarm-concurrency. See `paceline status`."
+      - alert: PacelineTasksLate
+        expr: max by (job, group, kind) (paceline_tasks_delay_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} turns of {{ $labels.group }} are {{ $value | humanizeDuration }} late"
+          description: "Add instances, or raise the group's --task-concurrency for tasks and its --alarm-concurrency for results. See `paceline status`."
+      - alert: PacelineListenersDropped
+        expr: >-
+          sum by (job, group) (rate(paceline_listeners_closed_total{reason=~"failed|gap|lost"}[5m]))
+          / sum by (job, group) (rate(paceline_listeners_closed_total[5m])) > 0.05
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the listeners of {{ $labels.group }} end with a failure"
+          description: "Run `paceline logs {{ $labels.group }} --access`, which has the reason of each, and `paceline status`."
+      - alert: PacelineStoreNearlyFull
+        # Unlike paceline_store_memory_bytes, these findings leave out keys that can be evicted.
+        expr: max by (job, code, name) (paceline_status_finding{code=~"memory_low|disk_limit_near|quota_low"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Keys are close to a limit of {{ $labels.name }} ({{ $labels.code }})"
+          description: "Writes are refused at the limit. Run `paceline status` for the remedy."
+      - alert: PacelineErasureOverdue
+        expr: paceline_erasure_backlog_seconds > 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not erased deleted values of durable keys for {{ $value | humanizeDuration }}"
+          description: "Run `paceline status` for the obstacle, which is often a lack of disk space."

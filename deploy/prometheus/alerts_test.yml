@@ -205,3 +205,89 @@ tests:
       - *quiet
       - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineVolumeUnprotected"})', eval_time: 24h, exp_samples: []}
       - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineVolumeUnprotected"})', eval_time: 26h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_turns_total{group="bank",kind="message",result="committed"}', values: 0+100x60}
+      - {series: 'paceline_turns_total{group="bank",kind="message",result="failed"}', values: 0+1x30 40+10x29}
+      - {series: 'paceline_turns_total{group="bank",kind="request",result="failed"}', values: 0+100x60}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineTurnsFail"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_turns_parked{group="bank",kind="alarm"}', values: 0x30 1x30}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineTurnsParked"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_turns_phase_seconds_bucket{group="bank",kind="request",phase="queue",le="0.5"}', values: 0+100x30 3000x29}
+      - {series: 'paceline_turns_phase_seconds_bucket{group="bank",kind="request",phase="queue",le="10"}', values: 0+100x60}
+      - {series: 'paceline_turns_phase_seconds_bucket{group="bank",kind="request",phase="queue",le="+Inf"}', values: 0+100x60}
+      - {series: 'paceline_turns_phase_seconds_bucket{group="bank",kind="task",phase="queue",le="0.5"}', values: 0x60}
+      - {series: 'paceline_turns_phase_seconds_bucket{group="bank",kind="task",phase="queue",le="10"}', values: 0+100x60}
+      - {series: 'paceline_turns_phase_seconds_bucket{group="bank",kind="task",phase="queue",le="+Inf"}', values: 0+100x60}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineKeysBusy"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_turns_phase_seconds_bucket{instance="n1",phase="commit",le="0.25"}', values: 0+100x30 3000x29}
+      - {series: 'paceline_turns_phase_seconds_bucket{instance="n1",phase="commit",le="10"}', values: 0+100x60}
+      - {series: 'paceline_turns_phase_seconds_bucket{instance="n1",phase="commit",le="+Inf"}', values: 0+100x60}
+      - {series: 'paceline_turns_phase_seconds_bucket{instance="n1",phase="program",le="0.25"}', values: 0x60}
+      - {series: 'paceline_turns_phase_seconds_bucket{instance="n1",phase="program",le="10"}', values: 0+100x60}
+      - {series: 'paceline_turns_phase_seconds_bucket{instance="n1",phase="program",le="+Inf"}', values: 0+100x60}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineSlowCommits"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_messages_delay_seconds{group="bank"}', values: 30x30 90x30}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineMessagesLate"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_alarm_delay_seconds{group="bank"}', values: 30x30 90x30}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineAlarmsLate"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_tasks_delay_seconds{group="bank",kind="task"}', values: 30x30 90x30}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineTasksLate"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_listeners_closed_total{group="chat",reason="client"}', values: 0+100x60}
+      - {series: 'paceline_listeners_closed_total{group="chat",reason="lost"}', values: 0x20 500x39}
+      - {series: 'paceline_listeners_closed_total{group="chat",reason="failed"}', values: 0+1x30 40+10x29}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineListenersDropped"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_status_finding{severity="warning",code="memory_low",name="n1"}', values: _x31 1x30}
+      - {series: 'paceline_status_finding{severity="warning",code="disk_limit_near",name="n2"}', values: _x31 1x30}
+      - {series: 'paceline_status_finding{severity="warning",code="quota_low",name="bank-data"}', values: _x31 1x30}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineStoreNearlyFull"})', eval_time: 1h, exp_samples: [{value: 3}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_erasure_backlog_seconds', values: 84600+60x60}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineErasureOverdue"})', eval_time: 1h, exp_samples: [{value: 1}]}

@@ -23,6 +23,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/backup"
 	"github.com/pacelinehq/paceline/internal/cert/certstore"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/keymetrics"
 	"github.com/pacelinehq/paceline/internal/durablekeys/listeners"
 	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
@@ -152,6 +153,7 @@ type Node struct {
 	monitor      *conditions.Monitor
 	trail        *audit.Trail         // nil without a directory
 	scheduler    *scheduler.Scheduler // nil without a store
+	keyMetrics   *keymetrics.Metrics  // nil without a store
 	turnClient   *turns.Client        // nil without a store
 	keyListeners *listeners.Client
 	hub          *listeners.Hub

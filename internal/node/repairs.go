@@ -11,7 +11,8 @@ func (n *Node) Repairs() durablekeys.Repairer {
 	if n.store == nil {
 		return nil
 	}
-	return repair.Repairer{Cluster: n.cluster, Store: n.store.Repairs(), Releaser: turns.Releaser{Cluster: n.cluster, Caller: n.store.Turns()}}
+	releaser := turns.Releaser{Cluster: n.cluster, Caller: n.store.Turns()}
+	return n.keyMetrics.CountRepairs(repair.Repairer{Cluster: n.cluster, Store: n.store.Repairs(), Releaser: releaser})
 }
 
 func (n *Node) pausedKeys() map[string]int {

@@ -10,6 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster/wal"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/keymetrics"
 	"github.com/pacelinehq/paceline/internal/durablekeys/listeners"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/internal/shared/aside"
@@ -51,7 +52,8 @@ func (n *Node) newStore() error {
 	n.turnClient = turns.NewClient(n.cluster, n.store.Turns())
 	n.keyListeners = listeners.NewClient(n.cluster, n.turnClient)
 	n.jobs = job.New(job.Config{Node: n.cfg.Name, Cluster: storeCluster{n.cluster}, Store: n.store})
-	return errors.Join(n.reg.Register(storeCollector{n.store}), n.reg.Register(listenerCollector{n.keyListeners}))
+	n.keyMetrics = keymetrics.New(n.cluster, n.erasureBacklog)
+	return errors.Join(n.reg.Register(storeCollector{n.store}), n.reg.Register(n.keyMetrics), n.reg.Register(listenerCollector{n.keyListeners}))
 }
 
 // lostIndexes implements [store.Config.LostLogs].

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -84,6 +85,9 @@ var (
 		[]string{"group", "kind", "result"}, nil)
 	turnsWaiting  = prometheus.NewDesc("paceline_turns_waiting", "Turns that wait at this node for another turn of their key.", []string{"group"}, nil)
 	turnsDeferred = prometheus.NewDesc("paceline_turns_deferred", "Deferred requests whose clients wait at this node for a later turn's response.", []string{"group"}, nil)
+	turnsParked   = prometheus.NewDesc("paceline_turns_parked",
+		"Alarms, messages, results and closing turns that have crashed their owners, and wait at this node for the next version or a retry, up to 1,000 of each kind.",
+		[]string{"group", "kind"}, nil)
 
 	alarmDeliveries = prometheus.NewDesc("paceline_alarm_deliveries_total",
 		"Alarms of durable keys that this node has sent to their owners, by result: delivered or failed.", []string{"group", "result"}, nil)
@@ -101,10 +105,13 @@ var (
 		"For how long the oldest message has been due that this node has not delivered yet, leaving out those that fail.", []string{"group"}, nil)
 )
 
+// parkableKinds leaves out tasks, which end with their last attempt.
+var parkableKinds = []string{durablekeys.KindAlarm, durablekeys.KindMessage, durablekeys.KindResult, durablekeys.KindClose}
+
 // Describe implements [prometheus.Collector].
 func (turnCollector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		turnsTotal, turnsWaiting, turnsDeferred, alarmDeliveries, alarmsInFlight, alarmsFailing, alarmDelay,
+		turnsTotal, turnsWaiting, turnsDeferred, turnsParked, alarmDeliveries, alarmsInFlight, alarmsFailing, alarmDelay,
 		messagesDelivered, messagesFailed, messagesFailing, messagesDuePairs, messagesDelay,
 		tasksRunning, tasksFailing, tasksDelay, closingsFailing,
 	} {
@@ -128,6 +135,10 @@ func (c turnCollector) Collect(out chan<- prometheus.Metric) {
 	waiting := map[string]int{}
 	for topic, r := range c.scheduler.Reports() {
 		waiting[topic.Group] += r.Waiting
+		if slices.Contains(parkableKinds, topic.Kind) {
+			gauge(turnsParked, float64(r.Parked), topic.Group, topic.Kind)
+		}
+
 		switch topic.Kind {
 		case durablekeys.KindAlarm:
 			counter(alarmDeliveries, r.Delivered, topic.Group, "delivered")

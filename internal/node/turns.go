@@ -47,6 +47,7 @@ func (n *Node) newScheduler() error {
 
 // observeTurn gets the outcome of each turn that this node has run.
 func (n *Node) observeTurn(o turns.Outcome) {
+	n.keyMetrics.ObserveTurn(&o)
 	if n.env.ObserveTurn != nil {
 		n.env.ObserveTurn(o)
 	}

@@ -51,6 +51,8 @@ type Report struct {
 	TimedOut, Moved int
 	// Unhandled counts the work that waits for a version that handles its kind.
 	Unhandled int
+	// Parked counts the work that is not sent, because it has crashed too many owners.
+	Parked int
 }
 
 // Failing is work that keeps failing. Its keys are those of [entries.Due], and need not be UTF-8.
@@ -175,6 +177,8 @@ func (r *Report) addTally(t *tally, isLed func(key string) bool) {
 		}
 		if !isLed(f.Key) {
 			r.Moved++
+		} else if f.Status == durablekeys.StatusParked {
+			r.Parked++
 		}
 	}
 }

@@ -26,6 +26,7 @@ func (w *world) reportOf(kind string) (sum scheduler.Report) {
 		sum.Delivered += r.Delivered
 		sum.Failed += r.Failed
 		sum.Failing += r.Failing
+		sum.Parked += r.Parked
 		sum.Examples = append(sum.Examples, r.Examples...)
 		sum.Jobs += r.Jobs
 		sum.Running += r.Running

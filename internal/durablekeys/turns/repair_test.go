@@ -223,6 +223,9 @@ func TestWhatKeepsCrashingItsOwnersIsParked(t *testing.T) {
 				if s := w.state(bystander); s.Alarms+len(s.Messages) != 1 {
 					t.Errorf("the bystander has %+v", s)
 				}
+				if r := w.reportOf(kind); r.Parked != 1 {
+					t.Errorf("the nodes report %+v", r)
+				}
 
 				w.repair(durablekeys.Repair{Key: "killer", Action: c.retry})
 				wantRuns(runs, 2*durablekeys.MaxCrashes)
@@ -232,8 +235,8 @@ func TestWhatKeepsCrashingItsOwnersIsParked(t *testing.T) {
 				w.Report(entries.OwnerOf(w.State(), group, "killer").ID, fsm.Failed, "")
 				w.Run(group, "next", "worker", "127.0.0.1:1", fsm.Healthy)
 				pass(2 * time.Minute)
-				if s := w.state("killer"); s.Alarms+len(s.Messages) != 1 {
-					t.Errorf("under the next release, the key has %+v", s)
+				if s := w.state("killer"); s.Alarms+len(s.Messages) != 1 || w.reportOf(kind).Parked > 0 {
+					t.Errorf("under the next release, the key has %+v, and the nodes report %+v", s, w.reportOf(kind))
 				}
 			})
 		})

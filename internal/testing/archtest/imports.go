@@ -121,6 +121,7 @@ var narrower = []layer{
 	{dir: "internal/instance/witness"},
 	{dir: "internal/durablekeys/scheduler", may: []string{"fsm", "sharding", "sharding/replica"}},
 	{dir: "internal/durablekeys/entries", may: []string{"fsm", "sharding"}},
+	{dir: "internal/durablekeys/keymetrics", may: []string{"fsm"}},
 	{dir: "internal/durablekeys/keyserver", may: []string{"fsm", "internal/durablekeys"}},
 	{dir: "internal/durablekeys/listeners", may: []string{"fsm", "sharding"}, testsMay: []string{"sharding/store/storetest"}},
 	{dir: "internal/durablekeys/repair", may: []string{"fsm", "sharding", "sharding/replica"}},
