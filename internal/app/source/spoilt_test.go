@@ -109,10 +109,10 @@ func TestABuildThatRestartsItselfFails(t *testing.T) {
 	}
 }
 
-func TestABuildThatRestartsAWorkerFails(t *testing.T) {
-	settings := strings.Replace(template, "}", ", build: {command: 'echo $$ > made.go', output: [bin]}}", 1)
-	f := runScript(t, "exec sleep 600\n", map[string]string{"paceline.yaml": settings + "---\n{kind: group, name: web, template: web, minSize: 1, maxSize: 1}"})
-	f.await("change made.go at each start")
+func TestAWorkerThatRestartsItselfFails(t *testing.T) {
+	settings := template + "---\n{kind: group, name: web, template: web, minSize: 1, maxSize: 1}"
+	f := runScript(t, "echo $$ > made.py\nexec sleep 600\n", map[string]string{"paceline.yaml": settings})
+	f.await("change made.py at each start")
 }
 
 func TestAProgramMayKeepItsStateInYAML(t *testing.T) {
