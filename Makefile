@@ -242,8 +242,8 @@ sim-reshards: ## Simulate reshards with faults at every step (SEEDS runs), and w
 test-ansible: bin/testsum ## Test deploy/ansible with three machines; needs ansible-playbook and root
 	@$(call testsum,nightly) -count=1 -run TestAnsible ./e2e
 
-test-systemd: bin/testsum ## Test the unit under Debian 12 and 13, and upgrades in place; needs root, debootstrap and systemd-nspawn; VM=1 adds cgroup v2 in QEMU
-	@$(call testsum,nightly) -count=1 -timeout 40m -run '^TestSystemd$(if $(VM),,(UpgradeInPlace)?$$)' ./e2e
+test-systemd: bin/testsum ## Test the unit under Debian 12 and 13, upgrades in place, and the isolation; needs root, debootstrap and systemd-nspawn; VM=1 adds cgroup v2 in QEMU
+	@$(call testsum,nightly) -count=1 -timeout 40m -run '^TestSystemd$(if $(VM),,(UpgradeInPlace|Isolation)?$$)' ./e2e
 
 test-install: bin/testsum ## Run the demo from the .deb, from the archive and from go install; needs the same
 	@$(call testsum,nightly) -count=1 -timeout 40m -run '^TestInstall$$' ./e2e

@@ -28,22 +28,22 @@ type debian struct {
 	dir string
 }
 
-// newDebian prepares a machine of a release. The first use of a release downloads it.
-func newDebian(t *testing.T, suite string) *debian {
+// newDebian prepares a machine of a release, with further packages. The first use of both downloads them.
+func newDebian(t *testing.T, suite string, packages ...string) *debian {
 	t.Helper()
 	needs(t, "debootstrap", "systemd-nspawn", "unshare", "flock")
 
 	d := &debian{t: t, suite: suite, dir: t.TempDir()}
-	d.root = d.cached("debian-root.sh")
+	d.root = d.cached("debian-root.sh", packages...)
 	d.add("testdata/systemd/.", ".")
 
 	return d
 }
 
 // cached returns the path that a script in tools prints for the machine's release.
-func (d *debian) cached(script string) string {
+func (d *debian) cached(script string, args ...string) string {
 	d.t.Helper()
-	cmd := exec.CommandContext(d.t.Context(), "../tools/"+script, d.suite)
+	cmd := exec.CommandContext(d.t.Context(), "../tools/"+script, append([]string{d.suite}, args...)...)
 	cmd.Stderr = os.Stderr
 
 	out, err := cmd.Output()

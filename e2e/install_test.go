@@ -14,6 +14,8 @@ import (
 const (
 	installModule  = "github.com/pacelinehq/paceline"
 	installVersion = "v0.0.1-test"
+	// distName is the name of the archive and the package, without an extension.
+	distName = "paceline_" + installVersion + "_linux_" + runtime.GOARCH
 )
 
 // TestInstall runs the demo outside the checkout, after each way to install Paceline.
@@ -23,16 +25,14 @@ func TestInstall(t *testing.T) {
 
 	const demo = "paceline demo"
 
-	dist := t.TempDir()
-	runIn(t, "..", nil, "make", "dist", "DIST="+dist, "PLATFORMS=linux/"+runtime.GOARCH, "VERSION="+installVersion)
+	dist := makeDist(t)
 	runIn(t, dist, nil, "sha256sum", "--check", "SHA256SUMS")
-	name := "paceline_" + installVersion + "_linux_" + runtime.GOARCH
 	installed := goInstall(t)
 
 	// The demos mostly wait, so they run together, but only after everything is built.
 	t.Run("package", func(t *testing.T) {
 		d := newDebian(t, "bookworm")
-		d.add(filepath.Join(dist, name+".deb"), "paceline.deb")
+		d.add(filepath.Join(dist, distName+".deb"), "paceline.deb")
 
 		t.Parallel()
 		d.inContainer("package.sh", installVersion, demo)
@@ -40,7 +40,7 @@ func TestInstall(t *testing.T) {
 
 	t.Run("archive", func(t *testing.T) {
 		dir := t.TempDir()
-		runIn(t, dir, nil, "tar", "--strip-components=1", "-xzf", filepath.Join(dist, name+".tar.gz"))
+		runIn(t, dir, nil, "tar", "--strip-components=1", "-xzf", filepath.Join(dist, distName+".tar.gz"))
 		checkArchive(t, dir)
 
 		t.Parallel()
@@ -51,6 +51,14 @@ func TestInstall(t *testing.T) {
 		t.Parallel()
 		runInstalled(t, installed, demo)
 	})
+}
+
+// makeDist builds the archive and the package for this computer, and returns their directory.
+func makeDist(t *testing.T) string {
+	t.Helper()
+	dist := t.TempDir()
+	runIn(t, "..", nil, "make", "dist", "DIST="+dist, "PLATFORMS=linux/"+runtime.GOARCH, "VERSION="+installVersion)
+	return dist
 }
 
 // checkArchive looks for what an unpacked archive has besides the binary.

@@ -146,7 +146,7 @@ func (s service) command() (*exec.Cmd, error) {
 	}
 	uid, _ := strconv.Atoi(u.Uid)
 	gid, _ := strconv.Atoi(u.Gid)
-	for dir, mode := range map[string]fs.FileMode{"/var/lib/" + s.last("StateDirectory"): 0o700, "/run/" + s.last("RuntimeDirectory"): 0o711} {
+	for dir, mode := range map[string]fs.FileMode{strings.TrimPrefix(s.last("ReadWritePaths"), "-"): 0o700, "/run/" + s.last("RuntimeDirectory"): 0o711} {
 		if err := errors.Join(os.MkdirAll(dir, mode), os.Chown(dir, uid, gid)); err != nil {
 			return nil, err
 		}

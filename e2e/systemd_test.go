@@ -5,6 +5,7 @@ package e2e_test
 import (
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"testing"
 )
@@ -36,15 +37,35 @@ func TestSystemdUpgradeInPlace(t *testing.T) {
 	self, err := os.Executable()
 	must(t, err)
 	d.add(self, "e2e.test")
-
-	const pack = `{ ldd "$1"/postgres "$1"/initdb "$1"/psql | awk '$2 == "=>" {sub("^/lib", "/usr/lib", $3); print $3}' | sort -u
-		echo "$1"; ls "$1"/../lib/*.so | xargs realpath; echo /usr/share/postgresql/15; } | tar -chf "$2" -T -`
-	out, err := exec.Command("sh", "-ec", pack, "-", postgresBin, d.dir+"/check/postgres.tar").CombinedOutput()
-	if err != nil {
-		t.Fatalf("cannot pack PostgreSQL: %v: %s", err, out)
-	}
+	d.addPostgres()
 
 	d.inContainer("upgrade.sh")
+}
+
+// TestSystemdIsolation installs the package on a machine with a Docker engine of its own, and runs testdata/systemd/isolation.sh.
+func TestSystemdIsolation(t *testing.T) {
+	full(t)
+	needs(t, "make", "ldd", postgresBin+"/postgres")
+	d := newDebian(t, "bookworm", "docker.io", "python3", "curl")
+
+	d.add(filepath.Join(makeDist(t), distName+".deb"), "paceline.deb")
+	d.addPostgres("/usr/bin/sh", "/usr/bin/grep")
+	d.inContainer("isolation.sh")
+}
+
+// addPostgres packs this computer's PostgreSQL and further programs, with their libraries, as /check/postgres.tar.
+func (d *debian) addPostgres(programs ...string) {
+	d.t.Helper()
+	const pack = `bin=$1 archive=$2
+		shift 2
+		{ ldd "$bin"/postgres "$bin"/initdb "$bin"/psql "$@" | grep -o '[[:space:]]/lib[^ ]*' | sed 's|.|/usr|' | sort -u
+		printf '%s\n' "$bin" "$@"; ls "$bin"/../lib/*.so | xargs realpath; echo /usr/share/postgresql/15; } | tar -chf "$archive" -T -`
+
+	args := append([]string{"-ec", pack, "-", postgresBin, d.dir + "/check/postgres.tar"}, programs...)
+	out, err := exec.Command("sh", args...).CombinedOutput()
+	if err != nil {
+		d.t.Fatalf("cannot pack PostgreSQL: %v: %s", err, out)
+	}
 }
 
 // withUnit returns a machine with the binary under test and the files of deploy/systemd.

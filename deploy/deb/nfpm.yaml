@@ -25,6 +25,7 @@ contents:
   - {src: "${ARCHIVE}/paceline", dst: /usr/bin/paceline, expand: true}
   - {src: "${ARCHIVE}/paceline.service", dst: /usr/lib/systemd/system/paceline.service, expand: true}
   - {src: "${ARCHIVE}/systemd/paceline.tmpfiles", dst: /usr/lib/tmpfiles.d/paceline.conf, expand: true}
+  - {src: "${ARCHIVE}/systemd/root.conf", dst: /usr/share/paceline/root.conf, expand: true}
   # It may come to hold an invitation, and only systemd reads it.
   - {src: deploy/deb/paceline.env, dst: /etc/paceline/paceline.env, type: config|noreplace, file_info: {mode: 0600}}
 

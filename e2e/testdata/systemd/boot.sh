@@ -23,6 +23,12 @@ if [ "$kind" = emulator ]; then
 		-append "root=/dev/nvme0n1 rootwait rw init=/lib/systemd/systemd console=ttyS0 quiet panic=-1 mitigations=off $options"
 fi
 
+# A Docker engine of the machine's own needs to create containers in it.
+nesting=
+if [ -x "$root/usr/sbin/dockerd" ]; then
+	nesting="--capability=CAP_NET_ADMIN,CAP_BPF --system-call-filter=@keyring --system-call-filter=bpf"
+fi
+
 # The container gets a new group of cgroup v2 as its root, also where the host uses version 1.
 mount -t tmpfs tmpfs /run
 mkdir /run/cgroup
@@ -36,6 +42,6 @@ chmod 755 "$group"
 	exec unshare --cgroup --pid --fork --mount-proc --kill-child \
 		sh -ec 'mount -t tmpfs tmpfs /sys/fs/cgroup; mount -t cgroup2 cgroup2 /sys/fs/cgroup; exec "$@"' - \
 		env SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 systemd-nspawn --quiet --boot --directory "$dir/root" --machine debian \
-		--register=no --keep-unit --private-network --link-journal=no --resolv-conf=off --console=read-only \
+		--register=no --keep-unit --private-network --link-journal=no --resolv-conf=off --console=read-only $nesting \
 		--system-call-filter='landlock_create_ruleset landlock_add_rule landlock_restrict_self' -- $options
 )

@@ -100,15 +100,14 @@ equal "$(property StartLimitIntervalUSec)" 0
 
 step "a node that runs as root starts instances as another user"
 paceline group delete writer --wait=5m
-install -D -m 644 /dev/stdin /etc/systemd/system/paceline.service.d/root.conf <<END
-[Service]
-User=root
-Group=root
-StateDirectoryMode=0711
-CapabilityBoundingSet=CAP_SETUID CAP_SETGID CAP_CHOWN CAP_KILL CAP_DAC_OVERRIDE
-AmbientCapabilities=CAP_SETUID
-Environment=PACELINE_INSTANCE_USER=paceline
-END
+paceline deploy keeper /root/writer --check none --no-service --volume data --timeout 5m
+volume=$(echo /var/lib/paceline/volumes/keeper.*/data)
+install -o 70 -g 70 /dev/null "$volume/of-a-database"
+install -m 644 /dev/null /var/lib/paceline/tokens
+ln -s /etc/outside /var/lib/paceline/link
+install -o paceline -m 644 /dev/null /etc/outside
+
+install -D -m 644 /check/systemd/root.conf /etc/systemd/system/paceline.service.d/root.conf
 systemctl daemon-reload
 systemctl restart paceline
 eventually paceline health --ready
@@ -120,5 +119,34 @@ pid=$(output | awk 'NR == 1 {print $2}')
 equal "$(stat -c %U "/proc/$pid")" paceline
 equal "$(grep -E '^Cap(Inh|Prm|Eff|Amb)' "/proc/$pid/status" | cut -f2 | sort -u)" 0000000000000000
 if [ "${1:-}" = limits ]; then limited "$pid"; fi
+
+step "the switch has kept the owners of volumes, and followed no link"
+equal "$(stat -c %U /var/lib/paceline "$volume/../volume.json" "$volume" /etc/outside | xargs)" "root root paceline paceline"
+equal "$(stat -c %u:%g "$volume/of-a-database")" 70:70
+equal "$(stat -c %a /var/lib/paceline/tokens /etc/outside | xargs)" "600 644"
+paceline group restart keeper --timeout 5m
+
+step "a start closes a file that has been added to the data directory"
+install -m 644 /dev/null /var/lib/paceline/agent.yaml
+systemctl restart paceline
+equal "$(stat -c %a /var/lib/paceline{,/agent.yaml} | xargs)" "711 600"
+
+step "a switch waits until the operator has changed the owner of a linked directory"
+systemctl stop paceline
+mv /var/lib/paceline/volumes /srv/volumes
+ln -s /srv/volumes /var/lib/paceline/volumes
+rm /etc/systemd/system/paceline.service.d/root.conf
+printf '[Service]\nReadWritePaths=/srv/volumes\n' >/etc/systemd/system/paceline.service.d/volumes.conf
+systemctl daemon-reload
+systemctl start paceline && false
+refused() { journalctl -u paceline | grep 'paceline/volumes is a link'; }
+eventually refused
+systemctl stop paceline
+equal "$(stat -c %U /var/lib/paceline)" root
+
+eval "$(paceline docs reference/cluster | sed -n 's/^ *sudo \(find .* chown -h\) root:/\1 paceline:/p')"
+systemctl start paceline
+eventually paceline health --ready
+equal "$(stat -c %u:%g "$volume/of-a-database") $(stat -c %U "$volume/../volume.json")" "70:70 paceline"
 
 finish

@@ -64,7 +64,7 @@ if grep -qx 'docker: "true"' /var/lib/paceline/agent.yaml; then
   usermod -aG docker paceline || fail "the leader runs with --docker, but the image lacks Docker"
 fi
 
-# Only root can run instances as another user.
+# Only root can run instances as another user. These are the rights of root.conf, which an image may lack.
 if [ -n "$instance_user" ]; then
   case $instance_user in
   [0-9]*) ;;
@@ -73,7 +73,7 @@ if [ -n "$instance_user" ]; then
 
   mkdir -p /etc/systemd/system/paceline.service.d
   printf '%s\n' '[Service]' User=root Group=root StateDirectoryMode=0711 AmbientCapabilities=CAP_SETUID \
-    'CapabilityBoundingSet=CAP_SETUID CAP_SETGID CAP_CHOWN CAP_KILL CAP_DAC_OVERRIDE' \
+    'CapabilityBoundingSet=CAP_SETUID CAP_SETGID CAP_CHOWN CAP_FOWNER CAP_FSETID CAP_KILL CAP_DAC_OVERRIDE' RestrictSUIDSGID=no \
     >/etc/systemd/system/paceline.service.d/instance-user.conf
 fi
 
