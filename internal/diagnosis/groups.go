@@ -434,7 +434,7 @@ func instanceUserDiffers(d *diagnosis) {
 		if len(differing) > 0 {
 			c := differing[0]
 			d.report(g.Name, time.Time{},
-				fmt.Sprintf("give uid %d access to the program's files, or set the nodes' --instance-user; then: paceline group restart %s", c.Next, g.Name),
+				fmt.Sprintf("give uid %d access to the program's files, or change the --instance-user of nodes that run as root; then: paceline group restart %s", c.Next, g.Name),
 				"group %s has %s running as uid %d, but its next launch will run as uid %d", g.Name, format.Count(len(differing), "instance"), c.Current, c.Next)
 		}
 	}

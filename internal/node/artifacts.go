@@ -7,6 +7,8 @@ import (
 
 	"github.com/pacelinehq/paceline/artifact"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/deploy/permit"
+	"github.com/pacelinehq/paceline/internal/volume"
 	"github.com/pacelinehq/paceline/scaling/agent"
 )
 
@@ -56,7 +58,11 @@ func (n *Node) exposedKeys() (doors []string) {
 		}
 		if d.Exposes(c.DataDir) {
 			return []string{"uploaded programs can read this node's keys, because they run as the node's user and Landlock is not enforced; " +
-				"run the node as root with --instance-user, or on Linux 5.19 or later with a --data-dir such as /var/lib/paceline"}
+				"run the node on Linux 5.19 or later with a --data-dir such as /var/lib/paceline, or as root (" + permit.RootDropIn + ")"}
+		}
+		if confiner, canTell := each.(volume.Confiner); canTell && c.Docker.On && !confiner.Confines() {
+			doors = append(doors, "uploaded programs can read the files of containers that have their user, because Landlock is not enforced; "+
+				"run the node on Linux 5.19 or later with a --data-dir such as /var/lib/paceline")
 		}
 		for flag, file := range c.SecretFiles() {
 			if file != "" && d.Exposes(file) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
@@ -37,7 +38,7 @@ func (n *Node) newDrivers() error {
 	}
 	for _, d := range n.drivers {
 		if d.Name() == process.Name && n.cfg.ExposesDockerSocket() {
-			n.log.Warn("process driver disabled, because the instance user can open the Docker socket; set an --instance-user without access to it")
+			n.log.Warn("process driver disabled, because the instance user can open the Docker socket; " + config.DockerSocketRemedy)
 			continue
 		}
 		n.row.Drivers = append(n.row.Drivers, d.Name())

@@ -112,6 +112,31 @@ func TestExposedKeysAreNamed(t *testing.T) {
 	}
 }
 
+// otherUser is a driver whose instances do not have the node's user.
+type otherUser struct {
+	driver.Driver
+	hasLandlock bool
+}
+
+func (otherUser) Exposes(string) bool { return false }
+func (d otherUser) Confines() bool    { return d.hasLandlock }
+
+func TestContainersWithoutLandlockAreNamed(t *testing.T) {
+	n := startOne(t, "", node.Environment{})
+	engine := config.Docker{On: true, Socket: filepath.Join(t.TempDir(), "docker.sock")}
+
+	for _, c := range []struct {
+		docker             config.Docker
+		hasLandlock, warns bool
+	}{{engine, false, true}, {engine, true, false}, {config.Docker{}, false, false}} {
+		cfg := config.Config{AllowArtifacts: true, InstanceUser: "4711", Docker: c.docker}
+		doors := strings.Join(n.DoorsWith(cfg, otherUser{hasLandlock: c.hasLandlock}), "\n")
+		if strings.Contains(doors, "the files of containers") != c.warns {
+			t.Errorf("%+v: got %q", c, doors)
+		}
+	}
+}
+
 // A directory that is not listed could be opened by --allow, or by moving it to another disk.
 func TestEveryDataDirectoryIsHidden(t *testing.T) {
 	cfg := config.Config{DataDir: startOne(t, "", node.Environment{}).DataDir()}

@@ -17,6 +17,9 @@ import (
 // All stands for every image, or for every variable.
 const All = "*"
 
+// RootDropIn says how a node under systemd becomes root. A node that is not root does not start with another --instance-user.
+const RootDropIn = "under systemd, add the drop-in root.conf: paceline docs install"
+
 // Refusal is why a node may not launch a template.
 type Refusal struct {
 	// Reason is said of the node, as in "does not allow image nginx".
@@ -87,11 +90,11 @@ func Refuses(n *fsm.Node, t *fsm.Template) (r Refusal, refuses bool) {
 func driverFlags(driver string) string {
 	switch driver {
 	case fsm.DriverDocker:
-		return "--docker"
+		return "--docker, and as root to keep running processes (" + RootDropIn + ")"
 	case fsm.DriverWebhook:
 		return "--webhook-url"
 	case "process":
-		return "an --instance-user that cannot open Docker's socket"
+		return "root as the user, and an --instance-user that cannot open Docker's socket (" + RootDropIn + ")"
 	}
 	return "a program that has this driver"
 }

@@ -79,3 +79,14 @@ func TestAPublicNodeRefusesTheFurtherPortOfACheck(t *testing.T) {
 		}
 	}
 }
+
+// A node that is not root does not start with --instance-user, nor with both --docker and --allow.
+func TestTheRemedyForAMissingDriverNamesTheDropIn(t *testing.T) {
+	for has, wanted := range map[string]string{"docker": "process", "process": "docker"} {
+		node := &fsm.Node{Drivers: []string{has}, Allows: &fsm.NodeAllows{}}
+		r, _ := permit.Refuses(node, &fsm.Template{Driver: wanted})
+		if !strings.Contains(r.Flags, "root.conf") {
+			t.Errorf("for the %s driver: %q", wanted, r.Flags)
+		}
+	}
+}

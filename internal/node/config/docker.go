@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/deploy/permit"
 	"github.com/pacelinehq/paceline/internal/sys/fileowner"
 	"github.com/pacelinehq/paceline/internal/sys/ulimit"
 	"github.com/pacelinehq/paceline/scaling/driver/docker"
@@ -60,6 +61,9 @@ func (c *Docker) check(bad reportFunc) {
 		}
 	}
 }
+
+// DockerSocketRemedy is the remedy for a node of which [Config.ExposesDockerSocket] is true.
+const DockerSocketRemedy = "run the node as root, with an --instance-user that cannot open it (" + permit.RootDropIn + ")"
 
 // ExposesDockerSocket reports whether processes that run as instances could open the engine's socket, which would make them root.
 // With --trust-deployers, an engine counts that the node does not use.

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/deploy/permit"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
 
@@ -74,7 +75,7 @@ func (c *Config) ProcessUser(log *slog.Logger) (uid, gid int, err error) {
 	}
 	if why := process.CanRunAs(uid, gid); why != nil {
 		return 0, 0, fsm.Errorf(fsm.Invalid, "instance user", cmp.Or(c.InstanceUser, nobody), "cannot be used: %v", why).
-			WithHint("run the node as root with these capabilities, or run it as the instance user and omit --instance-user")
+			WithHint("run the node as root with the capabilities to switch users (%s), or run it as the instance user and omit --instance-user", permit.RootDropIn)
 	}
 	return uid, gid, nil
 }

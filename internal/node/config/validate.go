@@ -87,7 +87,7 @@ func (c *Config) Normalise() error {
 	c.Pools.check(bad)
 	c.Prometheus.check(bad)
 	if len(c.Allow) > 0 && c.ExposesDockerSocket() {
-		bad("allow", "would give programs root access, because their user can open the Docker socket; set an --instance-user without access to it")
+		bad("allow", "would give programs root access, because their user can open the Docker socket; %s", DockerSocketRemedy)
 	}
 	c.checkBackupDir(bad)
 	if c.DebugAddr != "" && !IsLoopback(c.DebugAddr) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/internal/deploy/permit"
 	"github.com/pacelinehq/paceline/internal/shared/rpc"
 	"github.com/pacelinehq/paceline/scaling/agent"
 	"github.com/pacelinehq/paceline/scaling/driver/docker"
@@ -91,7 +92,7 @@ func (i *Images) ResolvePrivateImage(ctx context.Context, image string, login *f
 	}
 	if len(nodes) == 0 {
 		return "", fsm.Errorf(fsm.Conflict, "image", image, "cannot be resolved: no node has the docker driver").
-			WithHint("start a node with --docker and --docker-allow-image, or specify the image by digest")
+			WithHint("specify the image by digest, or start a node with --docker and --docker-allow-image, and as root to keep running processes (%s)", permit.RootDropIn)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
