@@ -70,9 +70,9 @@ func (d *Dir) in(f func(*os.Root) error) (err error) {
 
 	base, err := os.OpenRoot(d.base)
 	if err != nil {
-		return err
+		return withHint(err, os.Geteuid())
 	}
-	defer func() { err = errors.Join(withHint(err), base.Close()) }()
+	defer func() { err = errors.Join(withHint(err, os.Geteuid()), base.Close()) }()
 
 	if err := base.MkdirAll(d.sub, 0o700); err != nil {
 		return err
@@ -84,9 +84,13 @@ func (d *Dir) in(f func(*os.Root) error) (err error) {
 	return errors.Join(f(dir), dir.Close())
 }
 
-func withHint(err error) error {
-	if errors.Is(err, syscall.EROFS) {
+// withHint adds the remedy to an error that a node with this uid got from the directory.
+func withHint(err error, uid int) error {
+	switch {
+	case errors.Is(err, syscall.EROFS):
 		return fmt.Errorf("%w; under systemd, add the directory to the unit's ReadWritePaths=", err)
+	case errors.Is(err, fs.ErrPermission) && uid == 0:
+		return fmt.Errorf("%w; an NFS server treats root as its anonymous user, so export the share with anonuid= and the uid of the directory's owner", err)
 	}
 	return err
 }
