@@ -7,7 +7,7 @@ readonly UPGRADES='RollingUpgrade|StopAllUpgrade|HeldUpgrade|UpgradeInPlace|Olde
 readonly SOAK=HealthyHour EVENTS=Events SYSTEMS='Systemd|Install|Ansible' RESTORES=RestoresUnderFaults
 readonly COMPOSE_TESTS=Compose TOUR=ComposeTour CROWDS=Crowds TRANSFERS=Transfers HEALTH='AbsentAgent|Overload'
 readonly DEMOS='Demo|PoolDemo|PortableDemo|ReadmeSession' RESTARTS=RestartsTellTheTruth
-readonly PATRONI=ReplicatedPostgres SENTINEL=ReplicatedRedis GALERA=ReplicatedGalera COMPOSE_FILES=ComposeFiles SHOP=Shop
+readonly PATRONI=ReplicatedPostgres SENTINEL=ReplicatedRedis GALERA=ReplicatedGalera COMPOSE_FILES='(ComposeFiles|ThreeMachinesGuide)' SHOP=Shop
 readonly STATE_IN_PROXY='OneVisitorsErrors|PlannedMoves'
 readonly STEADY_SHARDS=SteadyShards ALARMS=Alarms CHECKOUT=Checkout LISTENERS=Listeners ON_DISK=OnDiskOutgrowsMemory
 readonly ROLLOUTS='RandomRollouts|RandomWatches' FLEETS=FullFleets
@@ -63,7 +63,7 @@ nightly_parts() {
   $row browser 1 browser 'every page of the web UI, on a wide screen and by the Tab key' stage_browser
 
   $row apps 1 apps "routing, certificates, backups and the Redis port, with other people's programs" test_apps "$RESTORES|$PATRONI|$SENTINEL|$GALERA|$COMPOSE_FILES|$SHOP"
-  $row compose-files 1 e2e 'three products under Docker Compose and under Paceline' part apps "$COMPOSE_FILES"
+  $row compose-files 1 e2e 'three products under Docker Compose and under Paceline, and docs/three-machines.md' part apps "$COMPOSE_FILES"
   $row shop 1 e2e 'volumes and backups, with a shop on PostgreSQL' part apps "$SHOP"
   $row restores 1 e2e 'a fault at each step of loading a dump into a running instance' part apps "$RESTORES/dump"
   $row restores-stopped 1 e2e 'the same for restores before the instance starts' part apps "$RESTORES" /dump

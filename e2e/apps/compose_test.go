@@ -81,10 +81,8 @@ func TestComposeFiles(t *testing.T) {
 	}
 	runOn(dockerCompose, h.all[:1])
 
-	g := readGuide(t, h)
-	g.formCluster(t)
+	readGuide(t, h).formCluster(t)
 	runOn(paceline, h.all)
-	t.Run("guide", g.deploy)
 }
 
 // trial takes one product through its life on one platform.

@@ -21,40 +21,65 @@ import (
 	"github.com/letsencrypt/pebble/v2/db"
 	"github.com/letsencrypt/pebble/v2/va"
 	"github.com/letsencrypt/pebble/v2/wfe"
+
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 const (
 	guidePage = "../../docs/three-machines.md"
 	// guideCommands is what the page promises, for all machines together.
-	guideCommands = 12
+	guideCommands = 17
 )
 
-// guide executes the blocks of the manual's page for new users. Only the addresses of the CA and of S3 are replaced.
+// guide executes the blocks of the manual's page for new users. Only the addresses of the CA and of S3, and the
+// directory of root.conf, are replaced.
 type guide struct {
 	hosts *hosts
-	// first, others and last are its scripts; file and variables are the project's.
-	first, others, last string
-	file, variables     string
+	// These are its blocks, in their order.
+	first, others, setUp                   string
+	newCart, settings, deployCart, session string
+	file, variables, apply                 string
 
 	directory, endpoint string
 	bucket              *s3mem.Backend
 }
 
+// TestThreeMachinesGuide takes the cart from `paceline new` to HTTPS and a backup, and then adds the containers.
+func TestThreeMachinesGuide(t *testing.T) {
+	tier.Require(t, tier.Nightly)
+	skipUnlessSelected(t, "compose")
+	tier.RequireProgram(t, "/usr/bin/python3")
+	h := startHosts(interruptible(t), t)
+	g := readGuide(t, h)
+
+	units, err := filepath.Abs("../../deploy/systemd")
+	must(t, err)
+	g.startNodes(t, func(script string) string { return strings.Replace(script, "/usr/share/paceline", units, 1) })
+	g.configure(t)
+	g.runCart(t)
+	g.runContainers(t)
+	g.checkBackup(t)
+}
+
 func readGuide(t *testing.T, h *hosts) *guide {
 	page, err := os.ReadFile(guidePage)
 	must(t, err)
+
+	g := &guide{hosts: h}
+	fields := []*string{&g.first, &g.others, &g.setUp, &g.newCart, &g.settings, &g.deployCart, &g.session, &g.file, &g.variables, &g.apply}
 	blocks := regexp.MustCompile("(?s)```\\w+\n(.*?)```").FindAllStringSubmatch(string(page), -1)
-	if len(blocks) != 5 {
-		t.Fatalf("%s has %d blocks, want 5", guidePage, len(blocks))
+	if len(blocks) != len(fields) {
+		t.Fatalf("%s has %d blocks, want %d", guidePage, len(blocks), len(fields))
 	}
-	g := &guide{hosts: h, first: blocks[0][1], others: blocks[1][1], file: blocks[2][1], variables: blocks[3][1], last: blocks[4][1]}
-
-	typed := regexp.MustCompile(`(?s)<<END\n.*?\nEND`).ReplaceAllString(g.first+g.others+g.others+g.last, "")
-	if commands := strings.Count(typed, "\n"); commands > guideCommands || strings.ContainsAny(typed, ";&|") {
-		t.Errorf("%s has %d lines of commands, want at most %d simple ones", guidePage, commands, guideCommands)
+	for k, block := range blocks {
+		*fields[k] = block[1]
 	}
 
-	g.startServers(t)
+	scripts := g.first + g.others + g.others + g.setUp + g.newCart + g.deployCart + g.apply
+	typed := regexp.MustCompile(`(?s)<<END\n.*?\nEND|\\\n`).ReplaceAllString(scripts, "")
+	if commands := strings.Count(typed, "\n"); commands != guideCommands || strings.ContainsAny(typed, ";&|") {
+		t.Errorf("%s has %d lines of commands, want %d simple ones", guidePage, commands, guideCommands)
+	}
 	return g
 }
 
@@ -82,50 +107,101 @@ func (g *guide) startServers(t *testing.T) {
 	g.directory, g.endpoint = serve(front.Handler())+wfe.DirectoryPath, serve(gofakes3.New(g.bucket).Server())
 }
 
-// formCluster runs all commands but the apply.
+// formCluster starts the guide's nodes for containers alone, as docs/install.md says: without root.
 func (g *guide) formCluster(t *testing.T) {
-	invitation := regexp.MustCompile(`plj1-\S+`)
-	printed := invitation.FindString(g.hosts.workstation().run(t, g.first))
-	for _, m := range g.hosts.all[1:] {
-		m.run(t, invitation.ReplaceAllLiteralString(strings.Replace(g.others, "10.0.0.2", m.ip, 1), printed))
-	}
-
-	var beforeApply string
-	beforeApply, g.last, _ = strings.Cut(g.last, "\n")
-	g.hosts.workstation().run(t, "mkdir shop; cd shop\n"+beforeApply)
+	dropIn := regexp.MustCompile(`(?m)^.*root\.conf$`)
+	g.startNodes(t, func(script string) string {
+		return dropIn.ReplaceAllLiteralString(script, "sudo usermod -aG docker paceline")
+	})
+	g.hosts.workstation().run(t, "sudo paceline cluster recovery-key recovery.key")
 }
 
-func (g *guide) deploy(t *testing.T) {
+// startNodes runs the first two steps, after adapt has changed their scripts.
+func (g *guide) startNodes(t *testing.T, adapt func(script string) string) {
+	g.startServers(t)
+
+	invitation := regexp.MustCompile(`plj1-\S+`)
+	printed := invitation.FindString(g.hosts.workstation().run(t, adapt(g.first)))
+	for _, m := range g.hosts.all[1:] {
+		m.run(t, invitation.ReplaceAllLiteralString(strings.Replace(adapt(g.others), "10.0.0.2", m.ip, 1), printed))
+	}
+}
+
+// configure sets up certificates and backups.
+func (g *guide) configure(t *testing.T) {
+	script := strings.Replace(g.setUp, "--acme-email", "--acme-directory "+g.directory+" --acme-email", 1)
+	script = regexp.MustCompile(`--s3-endpoint \S+`).ReplaceAllLiteralString(script, "--s3-endpoint "+g.endpoint)
+	if !strings.Contains(script, g.directory) || !strings.Contains(script, g.endpoint) {
+		t.Fatalf("%s: cannot replace the CA and S3", guidePage)
+	}
+	g.hosts.workstation().run(t, "echo of-the-access-key >s3-key.txt\n"+script)
+}
+
+// runCart deploys the starter, sends the guide's request, and reads the cart through each node.
+func (g *guide) runCart(t *testing.T) {
+	h := g.hosts
+	h.workstation().run(t, g.newCart)
+
+	file := filepath.Join(h.dir, "cart", "paceline.yaml")
+	settings, err := os.ReadFile(file)
+	must(t, err)
+	edited := strings.Replace(string(settings), "\nservice:\n", "\nservice:\n"+g.settings, 1)
+	must(t, os.WriteFile(file, []byte(edited), 0o644))
+	h.workstation().run(t, g.deployCart)
+
+	request, want, _ := strings.Cut(strings.TrimSpace(strings.TrimPrefix(g.session, "$ ")), "\n")
+	if got := h.all[2].run(t, "CURL_CA_BUNDLE=root.pem "+request); got != want {
+		t.Errorf("%s: got %q, want %q", request, got, want)
+	}
+	g.awaitOnEachNode(t, "cart.example.com", "/carts/anna", want)
+}
+
+func (g *guide) runContainers(t *testing.T) {
 	h := g.hosts
 	h.needImages(t, "tools", "postgres")
 	for _, m := range h.all {
 		m.run(t, "docker tag official/postgres postgres:17")
 	}
 
-	file := strings.Replace(g.file, "acme: {", "acme: {directory: '"+g.directory+"', ", 1)
-	file = regexp.MustCompile(`endpoint: \S+`).ReplaceAllLiteralString(file, "endpoint: "+g.endpoint)
-	if !strings.Contains(file, g.directory) || !strings.Contains(file, g.endpoint) {
-		t.Fatalf("%s: cannot replace the CA and S3 in its Compose file", guidePage)
-	}
-
 	dir := filepath.Join(h.dir, "shop")
 	must(t, os.CopyFS(dir, os.DirFS(filepath.Join("testdata", "compose", "guide"))))
-	must(t, os.WriteFile(filepath.Join(dir, "compose.yaml"), []byte(file), 0o600))
+	must(t, os.WriteFile(filepath.Join(dir, "compose.yaml"), []byte(g.file), 0o600))
 	must(t, os.WriteFile(filepath.Join(dir, ".env"), []byte(g.variables), 0o600))
-	h.workstation().run(t, "cd shop\n"+g.last)
+	h.workstation().run(t, "cd shop\n"+g.apply)
 
-	for _, m := range h.all {
-		must(t, poll(h.ctx, patience, func() error {
-			_, err := h.workstation().try("curl -fsS --cacert root.pem --resolve shop.example.com:443:" + m.ip + " https://shop.example.com/cgi-bin/answer | grep -x 42")
+	g.awaitOnEachNode(t, "shop.example.com", "/cgi-bin/answer", "42")
+}
+
+// awaitOnEachNode waits until every node returns a line by HTTPS.
+func (g *guide) awaitOnEachNode(t *testing.T, host, path, line string) {
+	for _, m := range g.hosts.all {
+		script := fmt.Sprintf("curl -fsS --cacert root.pem --resolve %[1]s:443:%s https://%[1]s%[3]s | grep -Fx '%s'", host, m.ip, path, line)
+		must(t, poll(g.hosts.ctx, patience, func() error {
+			_, err := g.hosts.workstation().try(script)
 			return err
 		}))
 	}
+}
 
-	h.workstation().run(t, "sudo paceline backup schedule run shop-nightly")
+// checkBackup runs the schedule, and restores a deleted cart from the object in the bucket.
+func (g *guide) checkBackup(t *testing.T) {
+	desk := g.hosts.workstation()
+	desk.run(t, "sudo paceline backup schedule run nightly")
+	desk.run(t, `paceline volume list -o json | grep '"state": *"saved"'`)
+
 	saved, err := g.bucket.ListBucket("backups", nil, gofakes3.ListBucketPage{})
 	must(t, err)
 	if len(saved.Contents) != 1 {
-		t.Errorf("the bucket has %d objects, want one backup", len(saved.Contents))
+		t.Fatalf("the bucket has %d objects, want one backup", len(saved.Contents))
 	}
-	h.workstation().run(t, `paceline volume list -o json | grep '"state": *"saved"'`)
+	object, err := g.bucket.GetObject("backups", saved.Contents[0].Key, nil)
+	must(t, err)
+	content, err := io.ReadAll(object.Contents)
+	must(t, err)
+	must(t, os.WriteFile(filepath.Join(g.hosts.dir, "nightly.backup"), content, 0o600))
+
+	desk.run(t, `sudo paceline durable delete cart anna
+		test "$(curl -fsS --cacert root.pem https://cart.example.com/carts/anna)" = '{"items": []}'
+		sudo paceline durable restore cart nightly.backup anna --recovery-key-file recovery.key --yes`)
+	g.awaitOnEachNode(t, "cart.example.com", "/carts/anna", `{"items": ["tea"]}`)
 }

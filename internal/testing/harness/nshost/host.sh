@@ -26,7 +26,7 @@ mount --bind "$dir/lib" /var/lib
 mount --bind "$dir/opt" /opt
 mount --bind "$dir/sbin" /usr/local/sbin
 rm -rf /etc/docker /etc/paceline /etc/hosts /etc/resolv.conf
-printf '127.0.0.1 localhost %s\n10.0.0.254 example.com\n10.0.0.1 shop.example.com\n' "$name" >/etc/hosts
+printf '127.0.0.1 localhost %s\n10.0.0.254 example.com\n10.0.0.1 shop.example.com cart.example.com\n' "$name" >/etc/hosts
 echo 'nameserver 127.0.0.1' >/etc/resolv.conf
 
 echo "$systemctl" >/usr/local/sbin/systemctl
