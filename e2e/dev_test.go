@@ -107,18 +107,34 @@ func TestReadmeSession(t *testing.T) {
 	}
 }
 
-// TestReadmeSessionOfTheCart runs the handler and the commands of the README's first screen.
+// TestReadmeSessionOfTheCart runs the handler and the commands of the README's first screen, in their order.
+// A function does what its reader does while `dev` runs, and at the prompt of `login`.
 func TestReadmeSessionOfTheCart(t *testing.T) {
 	full(t)
 	tier.RequireProgram(t, python)
 	blocks := strings.Split(repositoryFile(t, "README.md"), "```")
-	handler := strings.TrimPrefix(blocks[1], "python\n")
-	create, deploy, _ := strings.Cut(strings.TrimPrefix(blocks[3], "sh\n"), "\n")
+	handler, commands := strings.TrimPrefix(blocks[1], "python\n"), strings.TrimPrefix(blocks[3], "sh\n")
+	request := captures("`(curl .*?)`", blocks[4])[0]
 
-	out := alone(t, `
-		paceline dev >dev.log 2>&1 &
-		until paceline health --ready; do sleep 0.1; done
-		`+create+"\ncat >cart/handler.py <<'END'\n"+handler+"END\n"+deploy+"curl localhost:7781/carts/anna")
+	out := alone(t, within+`
+ip address add 10.0.0.1/32 dev lo
+paceline() {
+  case $1 in
+  dev)
+    cat >handler.py <<'END'
+`+handler+`END
+    env paceline "$@" >../dev.log 2>&1 &
+    until_ok curl -f localhost:7780/carts/anna
+    `+request+`
+    kill -INT $!; wait $! ;;
+  login)
+    HOME=$HOME/node env paceline agent --data-dir ~/data --advertise 10.0.0.1 --allow-artifacts >../node.log 2>&1 &
+    until_ok env paceline health --ready
+    PACELINE_DATA_DIR=~/data env paceline token create anna --role admin | grep -o 'pl_[^ ]*' | env paceline "$@" ;;
+  *) env paceline "$@" ;;
+  esac
+}
+`+commands+strings.Replace(request, "localhost", "10.0.0.1", 1))
 	if !strings.HasSuffix(out, `["tea"]`) || strings.Count(out, `["tea"]`) != 2 {
 		t.Errorf("the output is\n%s", out)
 	}

@@ -17,7 +17,11 @@ func TestGettingStartedGuide(t *testing.T) {
 	// Instances search the system's directories, not the test's PATH.
 	tier.RequireProgram(t, python)
 
-	out := runGuide(t, "../docs/getting-started.md", "")
+	// The README's reader has logged in to a cluster, which must get none of these commands.
+	const login = `export PACELINE_LOGIN_FILE=$PWD/login.json
+echo '{"endpoints": ["https://127.0.0.1:17700"], "token": "of-production"}' >login.json
+`
+	out := runGuide(t, "../docs/getting-started.md", login)
 
 	if !strings.Contains(out, `{"items": ["tea", "MILK"]}`) {
 		t.Errorf("the edited cart is missing in\n%s", out)
