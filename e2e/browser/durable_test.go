@@ -87,6 +87,10 @@ func (a application) cancelAnAlarm() {
 	  await click('#durable-keys', 'List keys')
 	  await until('one key', () => all('.key-link').length === 1)
 	  await click('#durable-keys', 'anna')
+	  await see('#key-values', /total/)
+	  history.back()
+	  await until('the list again', () => all('.key-link').length === 1)
+	  await click('#durable-keys', 'anna')
 
 	  await see('#key-values', /total 9007199254740993/)
 	  await seeAsText('#key-values')

@@ -28,6 +28,9 @@ onForget(() => { choice = noChoice('') })
 /** The address at which the choice was made, or '' for the next one. Whoever comes from another page gets the list. */
 let chosenAt = ''
 
+// A key that is opened from the list gets an entry in the browser's history, so that Back returns to the list.
+addEventListener('popstate', () => { choice.opened = undefined })
+
 /**
  * Has a group's tab of keys show one key.
  * @param {string} group
@@ -101,14 +104,20 @@ function allKeys(k, choose) {
     choose({ prefix: choice.typed, cursor: '' })
   }
   const oninput = (/** @type {{ target: HTMLInputElement }} */ e) => { choice.typed = e.target.value }
-  const openTyped = () => choice.typed ? choose({ opened: firstPages({ key: choice.typed }) }) : document.getElementById('key-prefix')?.focus()
+
+  /** @param {import('./names.js').Name} name */
+  const open = name => {
+    history.pushState(null, '', location.href)
+    choose({ opened: firstPages(name) })
+  }
+  const openTyped = () => choice.typed ? open({ key: choice.typed }) : document.getElementById('key-prefix')?.focus()
 
   /** @param {Failing} m */
   const failure = m => h('p', null, 'to ', drawName({ key: m.to, keyBase64: m.toBase64 }), m.toGroup ? ` in group ${m.toGroup}, ` : ', ', describeFailures(m))
 
   /** @param {Key} key */
   const row = key => h('tr', { key: `${key.keyBase64 ?? ''}/${key.key}` },
-    h('th', { scope: 'row' }, h('button', { type: 'button', class: 'key-link', onclick: () => choose({ opened: firstPages(key) }) }, drawName(key))),
+    h('th', { scope: 'row' }, h('button', { type: 'button', class: 'key-link', onclick: () => open(key) }, drawName(key))),
     [num(key.revision), num(key.count), bytes(key.bytes)].map(text => h('td', { class: 'n' }, text)),
     h('td', { class: key.alarm?.failures ? 'short wraps' : null }, key.alarm ? describeAlarm(key.alarm) : '–'),
     failing ? h('td', { class: 'wraps' }, key.outbox?.failing.map(failure) ?? '–') : null)
