@@ -21,10 +21,7 @@ import (
 func writeLedgerChat(f *fleet) string {
 	dir := filepath.Join(f.dir, "ledgerchat")
 	must(f.t, os.CopyFS(dir, os.DirFS("testdata/ledgerchat")))
-
-	server, err := os.ReadFile(filepath.Join("..", starterFolder, "main.py"))
-	must(f.t, err)
-	must(f.t, os.WriteFile(filepath.Join(dir, "main.py"), server, 0o755))
+	must(f.t, os.WriteFile(filepath.Join(dir, "main.py"), []byte(starterServer(f.t)), 0o755))
 	return dir
 }
 

@@ -37,7 +37,7 @@ func runningWithDurableKeys(t *testing.T, nodes int) *installation {
 	f := newFleet(t, nodes)
 	s := &installation{fleet: f, t: t, files: filepath.Join(f.dir, "files")}
 	s.write("programs/handler.py", monitoredHandler)
-	program := s.write("programs/main.py", "#!"+python+"\n"+repositoryFile(t, starterFolder+"/main.py"))
+	program := s.write("programs/main.py", "#!"+python+"\n"+starterServer(t))
 	for _, n := range f.nodes {
 		n.flags = []string{"--allow", program, "--internal-addr", n.ip}
 	}

@@ -26,6 +26,11 @@ import (
 // starterFolder has the Python starter in the source of a release.
 const starterFolder = "internal/app/starter/files/python"
 
+// starterServer returns the starter's main.py as one file, for a handler that needs no packages.
+func starterServer(t testing.TB) string {
+	return strings.Replace(repositoryFile(t, starterFolder+"/main.py"), "import dependencies", "", 1)
+}
+
 // startHandler starts a node whose group "app" runs a handler behind the web server of the Python starter.
 func startHandler(t *testing.T, server, handler string, size int) *installation {
 	return startHandlerWith(t, "", server, handler, size)
@@ -95,7 +100,7 @@ echo '{}' | gzip | post gzip --data-binary @- -H 'Content-Type: application/json
 func TestStandardClientsWithAnIdempotencyKey(t *testing.T) {
 	t.Parallel()
 	full(t)
-	s := startHandler(t, repositoryFile(t, starterFolder+"/main.py"), exchangesHandler, 1)
+	s := startHandler(t, starterServer(t), exchangesHandler, 1)
 	want := regexp.MustCompile(`(?s)^1 200 \n2 200 \n3 200 \n4 200 \n5 200 \n5 200 true\n.*compressed JSON.* 415 \n$`)
 
 	for program, args := range map[string][]string{"curl": {"sh", "-ec", curlExchanges}, "node": {"node", "testdata/exchanges.mjs"}} {
@@ -157,7 +162,7 @@ func TestTheGuidesPaymentChargesOnce(t *testing.T) {
 	defer server.Close()
 
 	code := captures("(?s)## Call the outside.*?```python\n(.*?)```", repositoryFile(t, "docs/durable-keys.md"))[0]
-	s := startHandlerWith(t, "handles: [tasks], ", repositoryFile(t, starterFolder+"/main.py"), fmt.Sprintf(chargeFunction, server.URL)+code, 1)
+	s := startHandlerWith(t, "handles: [tasks], ", starterServer(t), fmt.Sprintf(chargeFunction, server.URL)+code, 1)
 	s.settled("app-data", 1)
 
 	const order = `{"total": 500}`

@@ -27,7 +27,7 @@ func TestAGroupSendsToAnotherOnceItIsListed(t *testing.T) {
 	s.reachesNewestLevel()
 
 	s.write("programs/handler.py", relayHandler)
-	template := "turns: true, handles: [groups], command: " + s.write("programs/main.py", "#!"+python+"\n"+repositoryFile(t, starterFolder+"/main.py")) + ", " + patientCheck
+	template := "turns: true, handles: [groups], command: " + s.write("programs/main.py", "#!"+python+"\n"+starterServer(t)) + ", " + patientCheck
 	const route = "routeByShard: {key: 'path:2', durable: true}"
 	s.deploy("app", template, 1, route)
 	s.deploy("billing", template, 1, "hosts: [billing.test], "+route)

@@ -72,7 +72,7 @@ func startDeferring(t *testing.T, nodes int, timeout string) gated {
 	s.reachesNewestLevel()
 
 	s.write("programs/handler.py", deferringHandler)
-	program := s.write("programs/main.py", "#!"+python+"\n"+repositoryFile(t, starterFolder+"/main.py"))
+	program := s.write("programs/main.py", "#!"+python+"\n"+starterServer(t))
 	s.deploy("app", "turns: true, command: "+program+", "+patientCheck, nodes, durableRoute+", timeouts: {request: "+timeout+"}")
 	s.settled("app-data", nodes)
 	return gated{s}

@@ -50,7 +50,7 @@ func startGated(t *testing.T, nodes, size int, template, alarms string) gated {
 
 	s.write("programs/handler.py", gatedHandler)
 	must(t, os.Chmod(s.write("programs/runs", ""), 0o666))
-	program := s.write("programs/main.py", "#!"+python+"\n"+repositoryFile(t, starterFolder+"/main.py"))
+	program := s.write("programs/main.py", "#!"+python+"\n"+starterServer(t))
 	s.deploy("app", "turns: true, command: "+program+", "+template+patientCheck, size, "routeByShard: {key: 'path:2', durable: true, alarms: {"+alarms+"}}")
 	s.settled("app-data", nodes)
 	return gated{s}
