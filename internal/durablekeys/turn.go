@@ -66,7 +66,12 @@ const (
 	TurnReplayed = "replayed"
 	// TurnFailed has ended with an error, or with a status that commits nothing.
 	TurnFailed = "failed"
+	// TurnUnknown may have been committed. If it was, its repeat is replayed. The counters of turns have it as failed.
+	TurnUnknown = "unknown"
 )
+
+// KindRequest is the kind of the turn for a client's request.
+const KindRequest = "request"
 
 // MessageOf returns the text of an error without the resource that it names.
 func MessageOf(err error) string {

@@ -57,7 +57,7 @@ func TestHosts(t *testing.T) {
 
 func TestEachLineNamesItsGroup(t *testing.T) {
 	programs, out := openFolder(t, map[string]string{"paceline.yaml": template + groupWith("shop", "") + groupWith("billing", "")})
-	programs.ObserveTurn(turns.Outcome{Group: "billing", Key: "anna", Fields: turnjson.ScheduledFields("alarm", "null"), Status: 200})
+	programs.ObserveTurn(turns.Outcome{Group: "billing", Key: "anna", Cause: turnjson.Cause{Kind: "alarm"}, Status: 200})
 	if !strings.HasPrefix(out.String(), "billing | turn anna: ") {
 		t.Errorf("got %q", out)
 	}

@@ -36,7 +36,7 @@ func (r *retries) note(o turns.Outcome) {
 		return
 	}
 
-	switch c := causeOf(o.Fields); c.Kind {
+	switch c := o.Cause; c.Kind {
 	case "alarm":
 		r.add(retry{key: o.Key, isAlarm: true})
 	case "message":

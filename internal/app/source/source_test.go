@@ -1,6 +1,7 @@
 package source_test
 
 import (
+	"encoding/json"
 	"errors"
 	"os"
 	"path/filepath"
@@ -114,6 +115,10 @@ func TestATurnsLine(t *testing.T) {
 		`turn a\nb: message from \u001b[2J → 500; no change`:             {Key: "a\nb", Fields: turnjson.MessageFields("\x1b[2J", "1"), Status: 500},
 		"turn " + strings.Repeat("ä", 120) + "…: alarm → 200; no change": {Key: strings.Repeat("ä", 200), Fields: turnjson.ScheduledFields("alarm", "null"), Status: 200},
 	} {
+		if err := json.Unmarshal([]byte("{"+string(o.Fields)+"}"), &o.Cause); err != nil {
+			t.Fatal(err)
+		}
+
 		p, out := open(t)
 		p.ObserveTurn(o) // of another group
 		o.Group = "my-cart"

@@ -18,16 +18,12 @@ import (
 	"github.com/pacelinehq/paceline/internal/text/termtext"
 )
 
-// maxShown is how many characters a turn's line shows of a key, a path or a value.
-const maxShown = 120
-
-// shownID is how many characters it shows of a listener's ID.
-const shownID = 8
-
 // turnLine describes a turn in one line, such as: turn anna: POST /carts/anna/items → 200; set items = ["tea"].
 func turnLine(o turns.Outcome) string {
-	c, result := causeOf(o.Fields), strconv.Itoa(o.Status)
+	c, result := o.Cause, strconv.Itoa(o.Status)
 	switch {
+	case o.Result == durablekeys.TurnUnknown:
+		result += ", but its commit was not confirmed"
 	case o.Err != nil:
 		result = "failed: " + o.Err.Error()
 	case o.GaveUp:
@@ -43,7 +39,7 @@ func turnLine(o turns.Outcome) string {
 	default:
 		result += "; " + cmp.Or(describeEffects(o.Effects), "no change")
 	}
-	return termtext.Field(fmt.Sprintf("turn %s: %s → %s", shorten(o.Key), c.describe(), result))
+	return termtext.Field(fmt.Sprintf("turn %s: %s → %s", shorten(o.Key), describeCause(c, o.Fields), result))
 }
 
 // firstLineOfBody returns that of a response. In an error of dev, the program's output follows it, which is on the screen already.
@@ -53,50 +49,16 @@ func firstLineOfBody(response []byte) string {
 	return fmt.Sprintf("%.500s", line)
 }
 
-// cause is what has caused a turn.
-type cause struct {
-	Kind, Method, Path, From string
-	FromGroup                string
-	FromBase64               []byte
-	// These are those of a task or a result.
-	Name, Error string
-	Attempt     int
-	// These are those of a listener's turns. A binary frame has Base64.
-	Listener, Reason, Text string
-	Base64                 []byte
-}
-
-func causeOf(fields []byte) (c cause) {
-	_ = json.Unmarshal(slices.Concat([]byte("{"), fields, []byte("}")), &c) // Paceline has written it
-	c.From = cmp.Or(string(c.FromBase64), c.From)
-	return c
-}
-
-func (c cause) describe() string {
+// describeCause adds to a cause what the history leaves out: a frame, or the error in a result.
+func describeCause(c turnjson.Cause, fields []byte) string {
 	switch {
-	case c.Kind == durablekeys.KindOpen:
-		return fmt.Sprintf("open %s as %s", shorten(c.Path), describeListeners(c.Listener))
-	case c.Kind == durablekeys.KindFrame && c.Base64 != nil:
-		return fmt.Sprintf("frame from %s: %s", describeListeners(c.Listener), describeFrame(durablekeys.Frame{Data: c.Base64, IsBinary: true}))
 	case c.Kind == durablekeys.KindFrame:
-		return fmt.Sprintf("frame from %s: %s", describeListeners(c.Listener), shorten(c.Text))
-	case c.Kind == durablekeys.KindClose:
-		return fmt.Sprintf("close of %s (%s)", describeListeners(c.Listener), c.Reason)
-	case c.Method != "":
-		return c.Method + " " + shorten(c.Path)
-	case c.From != "":
-		return "message from " + shorten(c.From)
-	case c.Kind == durablekeys.KindTask:
-		return fmt.Sprintf("%s, attempt %d", describeTask(c.Name), c.Attempt)
+		return c.String() + ": " + describeFrame(turnjson.FrameOf(fields))
 	case c.Kind == durablekeys.KindResult && c.Error != "":
-		return fmt.Sprintf("result of %s (error: %s)", describeTask(c.Name), shorten(c.Error))
-	case c.Kind == durablekeys.KindResult:
-		return "result of " + describeTask(c.Name)
+		return fmt.Sprintf("%s (error: %s)", c, shorten(c.Error))
 	}
-	return c.Kind
+	return c.String()
 }
-
-func describeTask(name string) string { return strings.TrimSpace("task " + shorten(name)) }
 
 func describeEffects(e entries.Effects) string {
 	var set, deleted, receivers, parts []string
@@ -140,10 +102,10 @@ func describeEffects(e entries.Effects) string {
 func describeTasks(e entries.Effects) (parts []string) {
 	var cancelled, started []string
 	for _, name := range e.Cancel {
-		cancelled = append(cancelled, describeTask(name))
+		cancelled = append(cancelled, turnjson.DescribeTask(name))
 	}
 	for _, t := range e.Tasks {
-		started = append(started, describeTask(t.Name))
+		started = append(started, turnjson.DescribeTask(t.Name))
 	}
 
 	if len(cancelled) > 0 {
@@ -190,7 +152,7 @@ func describeListeners(ids ...string) string {
 	if len(ids) > 1 {
 		return format.Count(len(ids), "listener")
 	}
-	return fmt.Sprintf("listener %.*s", shownID, ids[0])
+	return turnjson.DescribeListener(ids[0])
 }
 
 // describeDue returns when an alarm or a message is due, after a space; "" for at once.
@@ -210,13 +172,4 @@ func compact(value []byte) string {
 	return b.String()
 }
 
-func shorten(text string) string {
-	count := 0
-	for at := range text {
-		if count == maxShown {
-			return text[:at] + "…"
-		}
-		count++
-	}
-	return text
-}
+func shorten(text string) string { return turnjson.Abbreviate(text) }

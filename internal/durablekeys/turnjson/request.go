@@ -115,7 +115,7 @@ func (r *Request) Trace() durablekeys.Trace {
 }
 
 // Fields returns the members of the turn that describe the request.
-func (r *Request) Fields() []byte { return r.fieldsAs("request") }
+func (r *Request) Fields() []byte { return r.fieldsAs(durablekeys.KindRequest) }
 
 func (r *Request) fieldsAs(kind string) []byte {
 	path, query, _ := strings.Cut(r.target, "?")

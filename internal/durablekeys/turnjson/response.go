@@ -28,6 +28,15 @@ func IsFailure(response []byte) bool { return len(response) > statusAt && respon
 // IsSuccess reports whether a [Reply.Response] has a 2xx status.
 func IsSuccess(response []byte) bool { return len(response) > statusAt && response[statusAt] == '2' }
 
+// StatusOf returns the status of a [Reply.Response], or 0.
+func StatusOf(response []byte) int {
+	if len(response) < statusAt+3 {
+		return 0
+	}
+	status, _ := strconv.Atoi(string(response[statusAt : statusAt+3])) // this package has written it
+	return status
+}
+
 // binaryType is the default Content-Type of a body in base64.
 const binaryType = "application/octet-stream"
 

@@ -40,7 +40,7 @@ func (r *Runner) deliverClosing(ctx context.Context, job scheduler.Job) schedule
 		return scheduler.Result{Err: err}
 	}
 
-	t.Cause, t.listener = l, l.ID
+	t.Cause, t.listener, t.origin.Reason = l, l.ID, string(l.Reason)
 	t.id, t.fields = derivedID(durablekeys.KindClose, l.ID), turnjson.CloseFields(l.ID, l.Reason)
 	result := r.runStored(ctx, t, tries{since: l.Since, failures: l.Failures, crashes: l.Crashes})
 	switch {

@@ -93,7 +93,7 @@ func (t *turn) name() string {
 	case t.listener != "":
 		return durablekeys.KindFrame
 	}
-	return "request"
+	return durablekeys.KindRequest
 }
 
 // notePublication wakes the polls of the turn's key.

@@ -2,6 +2,7 @@ package turns
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -17,7 +18,8 @@ type Outcome struct {
 	Keyspace uint64
 	// ID and Kind are those that the program gets. TraceID is "" for a turn without a trace.
 	ID, Kind, TraceID string
-	// Fields are the members of the turn's JSON that describe its cause, without braces.
+	// Cause is what has caused it. Fields are the members of the turn's JSON that describe that, with the body, and without braces.
+	Cause  turnjson.Cause
 	Fields []byte
 	// JSON is what the program got in the last run. It is nil unless the turn has failed, or its task GaveUp.
 	JSON []byte
@@ -37,13 +39,18 @@ type Outcome struct {
 	Status int
 	// Response is the reply as a response of HTTP/1.1.
 	Response []byte
-	// Effects are empty unless they are committed.
+	// Effects are empty unless they are committed, or may be.
 	Effects entries.Effects
+	// Changed are those of their values whose bytes differ from what the turn has got, or are in a folder.
+	Changed []durablekeys.Value
 	Err     error
 	// Ending is the JSON of the result that a task has replied, or its error if it GaveUp.
 	Ending string
 	GaveUp bool
 }
+
+// HasFailed reports whether the turn has failed, or its task has given up.
+func (o *Outcome) HasFailed() bool { return o.Result == durablekeys.TurnFailed || o.GaveUp }
 
 // execution measures one turn, from its arrival to its last run.
 type execution struct {
@@ -73,7 +80,7 @@ func (e *execution) complete(o *Outcome, cluster Cluster) {
 		return
 	}
 
-	if o.Result == durablekeys.TurnFailed || o.GaveUp {
+	if o.HasFailed() {
 		o.JSON = e.last.JSON
 	}
 	if id := e.last.Instance.Load(); id != nil {
@@ -104,7 +111,7 @@ func (t *turn) result(err error) string {
 }
 
 // noteOutcome keeps the result of a run until its commit is known. A run that is repeated has none.
-func (t *turn) noteOutcome(effects entries.Effects, err error) {
+func (t *turn) noteOutcome(seen *entries.View, effects entries.Effects, err error) {
 	defer func() { t.execution.last = nil }() // a deferred request waits outside the limits of memory
 
 	result := t.result(err)
@@ -116,11 +123,34 @@ func (t *turn) noteOutcome(effects entries.Effects, err error) {
 		Group: t.group, Key: t.Key, Keyspace: t.dataID(), ID: t.id, Kind: t.name(), Fields: t.fields, OnlyReads: t.onlyReads(),
 		Result: result, Status: t.status, Response: t.response, Err: err, TraceID: t.trace.ID(),
 	}
+	o.Cause = t.describeCause()
 	if result == durablekeys.TurnCommitted {
-		o.Effects = effects
+		o.Effects, o.Changed = effects, changedValues(seen, effects.Values)
 	}
 	t.execution.complete(&o, t.cfg.Cluster)
 	t.unreported = append(t.unreported, o)
+}
+
+// describeCause completes the turn's cause.
+func (t *turn) describeCause() turnjson.Cause {
+	c := t.origin
+	c.Kind, c.Listener = t.name(), t.listener
+	if c.Kind == durablekeys.KindRequest || c.Kind == durablekeys.KindOpen {
+		c.Method, c.Path = turnjson.TargetOf(t.fields)
+	}
+	return c
+}
+
+// changedValues leaves out the values that a program has only sent back.
+func changedValues(seen *entries.View, values []durablekeys.Value) []durablekeys.Value {
+	isSentBack := func(v durablekeys.Value) bool {
+		isKnown := !seen.IsTooLarge && entries.FolderOf(v.Name) == ""
+		return isKnown && seen.Find(v.Name) == string(v.JSON)
+	}
+	if !slices.ContainsFunc(values, isSentBack) {
+		return values
+	}
+	return slices.DeleteFunc(slices.Clone(values), isSentBack)
 }
 
 // dataID returns the ID of the data that the turn has read, or else of its group's present data.
@@ -139,8 +169,12 @@ func (t *turn) reportOutcomes(waitBegan time.Time, waitErr error) {
 	waited := time.Since(waitBegan)
 	for _, o := range t.unreported {
 		o.InCommit = waited
-		if waitErr != nil {
-			o.Result, o.Err, o.Effects = durablekeys.TurnFailed, waitErr, entries.Effects{}
+		switch {
+		case waitErr == nil, o.Result == durablekeys.TurnFailed:
+		case o.Result == durablekeys.TurnCommitted: // the next leader may have its writes
+			o.Result, o.Err = durablekeys.TurnUnknown, waitErr
+		default: // it has changed nothing, and what it has read may be lost
+			continue
 		}
 		t.cfg.Observe(o)
 	}
@@ -163,6 +197,7 @@ func (j *taskJob) observeTask(task *entries.Task, reply *turnjson.Reply, err err
 		Fields: turnjson.TaskFields(&task.WaitingTask), Result: result, Status: reply.Status, Response: reply.Response, Err: err,
 		Ending: cmp.Or(reply.Error, string(reply.Result)), GaveUp: reply.Error != "", TraceID: task.Trace.ID(),
 	}
+	o.Cause = turnjson.Cause{Kind: durablekeys.KindTask, Name: task.Name, Attempt: task.Used + 1}
 	j.execution.complete(&o, j.cfg.Cluster)
 	j.cfg.Observe(o)
 }

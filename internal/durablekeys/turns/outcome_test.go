@@ -2,16 +2,28 @@ package turns_test
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
+	"weak"
 
+	"github.com/pacelinehq/paceline/internal/durablekeys"
+	"github.com/pacelinehq/paceline/internal/durablekeys/turnjson"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 )
 
 func (w *world) observe(o turns.Outcome) {
+	var sent turnjson.Cause
+	err := json.Unmarshal([]byte("{"+string(o.Fields)+"}"), &sent)
+	if (err != nil || o.Cause != sent) && utf8.ValidString(o.Cause.From+o.Cause.Path) {
+		w.t.Errorf("the outcome has the cause %+v, but the program got %+v (%v)", o.Cause, sent, err)
+	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.outcomes = append(w.outcomes, o)
@@ -92,5 +104,49 @@ func TestAnOutcomeHasTheIDsOfTheTurnsThatItCauses(t *testing.T) {
 		for _, kind := range []string{"request", "task", "result"} {
 			w.want(fmt.Sprint(w.outcomesOf("a", kind)[0].Keyspace), fmt.Sprint(stored.ID))
 		}
+	})
+}
+
+func TestAValueThatIsOnlySentBackHasNotChanged(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.post("a", `{"values": {"same": 1, "other": 1, "deleted": 1}}`)
+		w.post("a", `{"values": {"same": 1, "other": 2, "deleted": null, "missing": null, "folder/a": 1}}`)
+
+		var names []string
+		for _, v := range w.outcomesOf("a", "request")[1].Changed {
+			names = append(names, v.Name)
+		}
+		w.want(strings.Join(slices.Sorted(slices.Values(names)), " "), "deleted folder/a other")
+	})
+}
+
+func TestATurnWhoseCommitIsNotConfirmedKeepsItsEffects(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		leader := w.leader("a")
+		w.delayCalls(leader, 300*time.Millisecond)
+		result := w.begin("POST", "a", send("b", "hello"))
+		pass(100 * time.Millisecond)
+		w.kill(leader)
+		<-result
+
+		first := w.outcomesOf("a", "request")[0]
+		w.want(fmt.Sprintln(first.Result, len(first.Effects.Send)), "unknown 1\n")
+	})
+}
+
+func TestADeferredRequestDoesNotKeepItsTurn(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		var sent weak.Pointer[durablekeys.Run]
+		var program durablekeys.TurnSender = senderFunc(func(run *durablekeys.Run) string {
+			sent = weak.Make(run)
+			return `{"defer": true}`
+		})
+		w.program.Store(&program)
+		result := w.begin("POST", "a", "")
+		pass(time.Second)
+
+		runtime.GC()
+		w.want(fmt.Sprint(len(w.outcomesOf("a", "request")), sent.Value() == nil), "1 true")
+		<-result
 	})
 }

@@ -69,6 +69,11 @@ func (r *Runner) runMessages(ctx context.Context, t *turn, d *delivery) (deliver
 	if d.Failures > 0 {
 		t.failingSince = d.Messages[0].Due
 	}
+	t.origin.From = d.From
+	if d.origin != nil {
+		t.origin.FromGroup = d.origin.group
+	}
+
 	began := time.Now()
 	for _, m := range d.Messages {
 		hasHadItsTime := time.Since(began) > batchTime && !t.ticket.WouldBePassed(m.Due)

@@ -37,6 +37,7 @@ func (r *Runner) deliverResult(ctx context.Context, job scheduler.Job) scheduler
 
 	t.Cause, t.id, t.fields = task, derivedID(durablekeys.KindResult, task.ID), turnjson.ResultFields(&task.WaitingTask)
 	t.trace = task.Trace
+	t.origin = turnjson.Cause{Name: task.Name, Task: task.ID, Error: task.Error}
 	result := r.runStored(ctx, t, tries{since: task.Since, failures: task.Failures, crashes: task.Crashes})
 	switch {
 	case isUnhandled(result.Err):

@@ -145,7 +145,7 @@ func (r *Runner) runRequest(ctx context.Context, t *turn, q *request) error {
 		err = t.run(ctx)
 	} else {
 		t.execution = beginExecution(t.arrived)
-		t.noteOutcome(entries.Effects{}, err)
+		t.noteOutcome(nil, entries.Effects{}, err)
 	}
 
 	if err := r.finish(ctx, t, err); err != nil {

@@ -36,6 +36,8 @@ type turn struct {
 	fields       []byte
 	failingSince time.Time
 	needs        string // see [durablekeys.Run]
+	// origin has what the fields say of a message, a result or a closing, so that no observer must parse them.
+	origin turnjson.Cause
 	// listener is the ID of the one that the turn opens, closes or has a frame of; "" for none.
 	listener string
 	// foreign is nil unless the turn is for a delivery from another group.
@@ -89,8 +91,9 @@ func (t *turn) commits(status int) bool {
 // run reads the key, has the program reply, and applies the reply. It does not wait for the commit.
 func (t *turn) run(ctx context.Context) (err error) {
 	t.execution = beginExecution(t.arrived)
+	var seen *entries.View
 	var effects entries.Effects
-	defer func() { t.noteOutcome(effects, err) }()
+	defer func() { t.noteOutcome(seen, effects, err) }()
 
 	var queries []durablekeys.Query
 	for conflicts := 0; conflicts < maxConflicts; {
@@ -125,7 +128,7 @@ func (t *turn) run(ctx context.Context) (err error) {
 		if !t.commits(reply.Status) {
 			return nil
 		}
-		effects = reply.Effects
+		seen, effects = view, reply.Effects
 		if err := t.commit(ctx, view, reply); fsm.KindOf(err) != fsm.StaleRevision {
 			return err
 		}

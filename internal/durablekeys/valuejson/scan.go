@@ -34,27 +34,36 @@ func IsEmptyArray(value []byte) bool {
 
 // Members yields the quoted names and the values of a valid JSON object, as they are written.
 func Members(object []byte) iter.Seq2[[]byte, []byte] {
+	return BareMembers(bytes.TrimPrefix(object, []byte("{")))
+}
+
+// BareMembers is [Members] for an object without its opening brace, or without both.
+func BareMembers(members []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
 		var name []byte
-		start, depth := 1, 0
-		for at := 1; at < len(object); at++ {
-			switch c := object[at]; {
+		start, depth := 0, 0
+		for at := 0; at < len(members); at++ {
+			switch c := members[at]; {
 			case c == '"':
-				at = endOfString(object, at)
+				at = endOfString(members, at)
 			case c == '{' || c == '[':
 				depth++
 			case depth > 0 && (c == '}' || c == ']'):
 				depth--
 			case depth > 0:
 			case c == ':':
-				name = bytes.TrimSpace(object[start:at])
+				name = bytes.TrimSpace(members[start:at])
 				start = at + 1
 			case name != nil && (c == ',' || c == '}'):
-				if !yield(name, bytes.TrimSpace(object[start:at])) {
+				if !yield(name, bytes.TrimSpace(members[start:at])) {
 					return
 				}
-				start = at + 1
+				name, start = nil, at+1
 			}
+		}
+
+		if name != nil {
+			yield(name, bytes.TrimSpace(members[start:]))
 		}
 	}
 }
