@@ -75,6 +75,7 @@ var access = map[string]httpapi.Access{
 	"get-session-stats": httpapi.Viewer, "get-session": httpapi.Viewer, "route-session": httpapi.Operator, "delete-session": httpapi.Operator,
 	"list-keyspaces": httpapi.Viewer, "get-keyspace": httpapi.Viewer, "get-keyspace-status": httpapi.Viewer, "list-shards": httpapi.Viewer, "lookup-key": httpapi.Viewer,
 	"put-keyspace": httpapi.Deployer, "patch-keyspace": httpapi.Deployer, "delete-keyspace": httpapi.Deployer,
+	"list-durable-turns": httpapi.Viewer, "save-durable-turn": httpapi.Deployer,
 	"erase-durable-values": httpapi.Deployer, "drop-durable-responses": httpapi.Deployer,
 
 	"list-durable-keys": httpapi.Viewer, "get-durable-key": httpapi.Viewer, "count-durable-keys": httpapi.Viewer, "rank-durable-keys": httpapi.Viewer,
@@ -102,6 +103,7 @@ var access = map[string]httpapi.Access{
 
 // dataRoutes take a right to the data of a keyspace, whatever the role is.
 var dataRoutes = map[string]string{
+	"list-durable-turns": "read", "save-durable-turn": "write",
 	"erase-durable-values": "write", "drop-durable-responses": "write",
 
 	"list-durable-keys": "read", "get-durable-key": "read", "rank-durable-keys": "read",

@@ -78,6 +78,8 @@ type Config struct {
 	DurableCounter durablekeys.Counter
 	// DurableRanker finds the busiest durable keys; nil refuses that as unavailable.
 	DurableRanker durablekeys.Ranker
+	// TurnHistory has the recent turns of durable keys; nil refuses them as unavailable.
+	TurnHistory durablekeys.TurnHistory
 	// Repairs changes durable keys for operators; nil refuses that as unavailable.
 	Repairs durablekeys.Repairer
 	// Eraser removes deleted values of durable keys from the nodes' files; nil refuses that as unavailable.

@@ -56,7 +56,7 @@ func newAPI(t testing.TB, change ...func(*httpapi.Config)) *api {
 		Logs: httpapitest.Logs{Text: "one\ntwo\nthree\n"}, Traffic: httpapitest.Traffic{}, Keys: httpapitest.Keys{}, Jobs: httpapitest.Jobs{}, Audit: &httpapitest.Audit{}, WriteTimeout: patience,
 		AccessLogs: &httpapitest.AccessLogs{}, DurableKeys: durablekeystest.Inspector{}, DurableSender: &durablekeystest.Sender{}, Repairs: &durablekeystest.Repairer{},
 		Eraser: durablekeystest.Eraser{{Node: "n1", IsConfirmed: true}}, DurableCounter: durablekeystest.Inspector{}, DurableRanker: durablekeystest.Inspector{},
-		Logger: slog.New(slog.NewTextHandler(a.log, nil)),
+		TurnHistory: durablekeystest.TurnHistory{}, Logger: slog.New(slog.NewTextHandler(a.log, nil)),
 		Output: func(context.Context, *fsm.Instance) (client.InstanceOutput, error) {
 			return client.InstanceOutput{}, nil
 		},

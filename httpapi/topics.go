@@ -114,6 +114,7 @@ func (t *topics) addKinds(cfg Config) {
 	t.keyspaces = keyspaceapi.New(keyspaceapi.Deps{
 		Keys: cfg.Keys, Jobs: cfg.Jobs, ShardLoads: cfg.ShardLoads, DurableKeys: cfg.DurableKeys, Evidence: evidenceOf(cfg), WriteTimeout: cfg.WriteTimeout,
 		DurableSender: cfg.DurableSender, Repairs: cfg.Repairs, Eraser: cfg.Eraser, Counter: cfg.DurableCounter, Ranker: cfg.DurableRanker, SetAside: cfg.SetAside,
+		TurnHistory: cfg.TurnHistory,
 	})
 	t.notifiers = notifierapi.New(notifierapi.Deps{Notifiers: cfg.Notifiers})
 	t.scaling = scalingapi.New(scalingapi.Deps{Metrics: cfg.Metrics, History: cfg.History, Forecast: cfg.Forecast, Actual: cfg.Actual})
@@ -179,6 +180,7 @@ func (t *topics) routes() []*api.Route {
 		t.keyspaces.Durable().KeyRoutes(),
 		t.keyspaces.Durable().SendRoutes(),
 		t.keyspaces.Durable().RepairRoutes(),
+		t.keyspaces.Durable().TurnRoutes(),
 		t.keyspaces.ErasureRoutes(),
 		t.keyspaces.ReshardRoutes(),
 		t.keyspaces.KeyExportRoutes(),

@@ -26,6 +26,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys/keymetrics"
 	"github.com/pacelinehq/paceline/internal/durablekeys/listeners"
 	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
+	"github.com/pacelinehq/paceline/internal/durablekeys/turnhistory"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 	"github.com/pacelinehq/paceline/internal/node/accesslog"
 	"github.com/pacelinehq/paceline/internal/node/conditions"
@@ -155,6 +156,7 @@ type Node struct {
 	scheduler    *scheduler.Scheduler // nil without a store
 	keyMetrics   *keymetrics.Metrics  // nil without a store
 	turnClient   *turns.Client        // nil without a store
+	turnHistory  *turnhistory.History
 	keyListeners *listeners.Client
 	hub          *listeners.Hub
 	accessLog    *accesslog.Store // nil without a directory or a proxy
@@ -239,7 +241,7 @@ func New(cfg config.Config, env Environment) (n *Node, err error) {
 		n.cfg.APIAddr = n.listen.Addr().String()
 	}
 	for _, build := range []func() error{
-		n.openLostLogs, n.openSetAside, n.newCluster, n.newRemotes, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newInternalPorts, n.newDNS, n.newRedis,
+		n.openLostLogs, n.openSetAside, n.newCluster, n.newRemotes, n.newTurnHistory, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newInternalPorts, n.newDNS, n.newRedis,
 		n.listenAdded, n.newVolumes, n.newMover, n.newVolumeFiles, n.newLoops, n.newMonitor, n.serveRemotes, n.newBackups, n.newScheduler, n.newDiagnostics, n.newNotifications, n.newACME, n.newCron, n.newBackupSchedules, n.newNodePools, n.newAPI,
 	} {
 		if err := build(); err != nil {
@@ -413,6 +415,7 @@ func (n *Node) newAPI() (err error) {
 		ShardLoads:      n.remote.shardLoads,
 		DurableKeys:     n.DurableKeys(),
 		DurableRanker:   n.remote.busyKeys,
+		TurnHistory:     n.remote.turns,
 		DurableCounter:  n.DurableCounter(),
 		Repairs:         n.Repairs(),
 		Eraser:          n.eraser(),

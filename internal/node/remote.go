@@ -35,6 +35,7 @@ type remotes struct {
 	tallies      *remote.Tallies
 	metrics      *remote.Metrics
 	traffic      *remote.Traffic
+	turns        *remote.TurnHistories
 	usage        *remote.Usage
 	volumes      *remote.Volumes
 	witness      *remote.Witness
@@ -53,6 +54,7 @@ func (n *Node) newRemotes() error {
 	r.inFlight = remote.NewInFlight(n.cluster)
 	r.losses = remote.NewLosses(n.cluster)
 	r.metrics = remote.NewMetrics(n.cluster)
+	r.turns = remote.NewTurnHistories(n.cluster)
 	r.ports = remote.NewPorts(n.cluster)
 	r.redis = remote.NewRedisAddresses(n.cfg.Name, n.cluster, n.ownRedisAddress)
 	r.samples = remote.NewSamples(n.cluster)

@@ -47,7 +47,7 @@ func (n *Node) newStore() error {
 	n.store = store.New(store.Config{
 		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: seen, Commands: n.commands, Logger: n.log, Open: open,
 		MemoryLimit: limit, MaxInheritedLimit: maxInherited,
-		Directory: directory, SaveCopy: saveCopy, SetAsidePaths: n.setAsidePaths, LostLogs: n.lostIndexes,
+		Directory: directory, SaveCopy: saveCopy, SetAsidePaths: n.setAsidePaths, LostLogs: n.lostIndexes, OnErasure: n.turnHistory.Clear,
 	})
 	n.turnClient = turns.NewClient(n.cluster, n.store.Turns())
 	n.keyListeners = listeners.NewClient(n.cluster, n.turnClient)

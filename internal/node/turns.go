@@ -7,13 +7,21 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys/listeners"
 	"github.com/pacelinehq/paceline/internal/durablekeys/repair"
 	"github.com/pacelinehq/paceline/internal/durablekeys/scheduler"
+	"github.com/pacelinehq/paceline/internal/durablekeys/turnhistory"
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 )
+
+// newTurnHistory makes the history of the turns that this node runs.
+func (n *Node) newTurnHistory() error {
+	n.turnHistory = turnhistory.New(n.cluster)
+	return nil
+}
 
 // newScheduler makes what runs the work of the durable keys whose stored shards this node leads.
 func (n *Node) newScheduler() error {
 	queue := scheduler.NewQueue(n.cluster, n.cfg.Name)
 	n.remote.busyKeys.Serve(queue.Busiest) // a node without a store has none
+	n.remote.turns.Serve(n.turnHistory, n.store != nil)
 	if n.store == nil {
 		return nil
 	}
@@ -47,6 +55,7 @@ func (n *Node) newScheduler() error {
 
 // observeTurn gets the outcome of each turn that this node has run.
 func (n *Node) observeTurn(o turns.Outcome) {
+	n.turnHistory.Add(o)
 	n.keyMetrics.ObserveTurn(&o)
 	if n.env.ObserveTurn != nil {
 		n.env.ObserveTurn(o)
@@ -57,6 +66,7 @@ func (n *Node) startScheduler(ctx context.Context) {
 	if n.scheduler != nil {
 		n.wg.Go(func() { n.scheduler.Run(ctx) })
 		n.wg.Go(func() { n.hub.Run(ctx) })
+		n.wg.Go(func() { n.turnHistory.Run(ctx) })
 	}
 }
 

@@ -110,6 +110,9 @@ func (s *Store) serveErase(_ context.Context, id rpc.Text) (durablekeys.NodeEras
 	}
 
 	response := e.eraser.requests.ask(string(id), e.eraser.copies.Load())
+	if response.IsConfirmed && s.cfg.OnErasure != nil {
+		s.cfg.OnErasure()
+	}
 	if s.cfg.SetAsidePaths != nil {
 		response.SetAside = s.cfg.SetAsidePaths()
 	}

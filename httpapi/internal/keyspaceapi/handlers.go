@@ -28,6 +28,7 @@ type Deps struct {
 	WriteTimeout time.Duration
 
 	DurableSender durablekeys.OperatorSender // nil on a node without a proxy
+	TurnHistory   durablekeys.TurnHistory    // may be nil
 }
 
 // Handlers serves the routes of this package.

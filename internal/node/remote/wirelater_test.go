@@ -47,6 +47,7 @@ func newLaterWire() *wire {
 	remote.NewBusyKeys(w).Serve(func(durablekeys.LoadQuery) []durablekeys.KeyLoad {
 		return []durablekeys.KeyLoad{{Key: []byte("a"), Turns: 1, Waited: 2, Queued: 3}}
 	})
+	remote.NewTurnHistories(w).Serve(historyWithAFailure(), true)
 	remote.NewUsage(w).Serve(local{})
 	remote.NewVolumes(w).ServeSync(func(string, string, uint64) error { return nil })
 	return w
@@ -67,6 +68,8 @@ func TestWireFormatOfLaterCalls(t *testing.T) {
 	_, _ = w.Call(ctx, "n2", "diagnosis-report", []byte(`{"after":1,"last":2}`))
 	_, _ = w.Call(ctx, "n2", "shard-requests", []byte(`{"over":5,"keyspaces":["rooms"]}`))
 	_, _ = w.Call(ctx, "n2", "busy-keys", []byte(`{"group":"lots","prefix":"YQ==","byWaiting":true,"limit":1}`))
+	_, _ = w.Call(ctx, "n2", "turn-history", []byte(`{"keyspace":7,"key":"YQ=="}`))
+	_, _ = w.Call(ctx, "n2", "saved-turn", []byte(`{"keyspace":7,"key":"YQ==","id":"m1"}`))
 
 	want := []string{
 		"demand {} -> \x00",
@@ -79,6 +82,10 @@ func TestWireFormatOfLaterCalls(t *testing.T) {
 		`diagnosis-report {"after":1,"last":2} -> {"clock":"2030-01-01T12:00:00Z"}`,
 		`shard-requests {"over":5,"keyspaces":["rooms"]} -> {"reports":{"rooms":{"layout":{"created":1,"generation":2,"shards":4},"span":5,"requests":{"3":9}}}}`,
 		`busy-keys {"group":"lots","prefix":"YQ==","byWaiting":true,"limit":1} -> [{"key":"YQ==","turns":1,"waited":2,"queued":3}]`,
+		`turn-history {"keyspace":7,"key":"YQ=="} -> {"records":[{"key":"YQ==","count":1,"first":"2030-01-01T12:00:00Z","time":"2030-01-01T12:00:00Z",` +
+			`"id":"m1","kind":"message","version":2,"cause":"message from b","by":{"kind":"message","id":"m1","key":"Yg=="},"queue":3,"program":4,"commit":5,` +
+			`"result":"failed","status":500,"size":2,"savable":true}],"since":"2030-01-01T12:00:00Z"}`,
+		`saved-turn {"keyspace":7,"key":"YQ==","id":"m1"} -> {"time":"2030-01-01T12:00:00Z","json":"e30="}`,
 	}
 	if !slices.Equal(w.calls, want) {
 		t.Errorf("got the calls\n%q, want\n%q", w.calls, want)

@@ -125,6 +125,7 @@ var narrower = []layer{
 	{dir: "internal/durablekeys/keyserver", may: []string{"fsm", "internal/durablekeys"}},
 	{dir: "internal/durablekeys/listeners", may: []string{"fsm", "sharding"}, testsMay: []string{"sharding/store/storetest"}},
 	{dir: "internal/durablekeys/repair", may: []string{"fsm", "sharding", "sharding/replica"}},
+	{dir: "internal/durablekeys/turnhistory", may: []string{"fsm", "sharding/replica"}},
 	{dir: "internal/durablekeys/turnjson", may: []string{"fsm", "internal/durablekeys"}},
 	{dir: "internal/durablekeys/turns", may: []string{"fsm", "sharding/replica"}, testsMay: []string{"sharding/store/storetest"}},
 	{dir: "internal/shared/clockoffset", may: []string{"fsm"}},
