@@ -52,6 +52,7 @@ type devOptions struct {
 	// paths and programs are those of `paceline dev PATH`; programs is nil without a path.
 	paths    []string
 	programs *source.Programs
+	replay   devReplay
 
 	machines local.Script // of node pools; "" on a system that cannot run them
 }
@@ -98,6 +99,7 @@ On Linux, node pools work too: their machines are agents on this machine, which 
   paceline dev ./cart                  # restarts the program at each save
   paceline dev ./cart ./billing        # two services that send to each other
   paceline dev ./cart --attach 8080    # you run it in a debugger, on port 8080
+  paceline dev ./cart --replay turn-6f1c0e4d.json
   paceline dev --nodes 5 --data-dir ./dev-data
   paceline dev --port-base 7800
   paceline dev --allow /usr/bin/python3
@@ -114,6 +116,9 @@ On Linux, node pools work too: their machines are agents on this machine, which 
 				return err
 			}
 			if err := o.openPrograms(args, cmd.Flags().Changed("attach"), cmd.OutOrStdout()); err != nil {
+				return err
+			}
+			if err := o.replay.open(cmd, o.programs); err != nil {
 				return err
 			}
 			if !cmd.Flags().Changed("allow-artifacts") {
@@ -136,6 +141,7 @@ On Linux, node pools work too: their machines are agents on this machine, which 
 	cmd.Flags().BoolVar(&o.trust, "trust-deployers", false, "also allow root in containers, and code-loading variables")
 	cmd.Flags().BoolVar(&o.docker, "docker", false, "allow any container image on the local Docker engine; unless you are root, this disables the process driver")
 	cmd.Flags().BoolVar(&o.portable, "portable-driver", false, config.PortableDriverUsage)
+	o.replay.addFlags(cmd)
 	cmd.Flags().BoolVarP(&o.verbose, "verbose", "v", false, "show the nodes' info logs as well as warnings")
 	return cmd
 }
@@ -196,6 +202,9 @@ func runDev(ctx context.Context, o devOptions, out io.Writer) (err error) {
 	}
 	if err != nil {
 		return withDevPortHint(err, o.base)
+	}
+	if o.replay.turn != nil {
+		return keepDevPrograms(ctx, o, nodes, temp.Scratch())
 	}
 	fmt.Fprintf(out, "cluster ready in %s (nodes: %d, leader: %s)\n\n", time.Since(began).Round(time.Millisecond), o.nodes, leader)
 	if o.programs == nil {

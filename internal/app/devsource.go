@@ -136,9 +136,11 @@ func keepDevPrograms(ctx context.Context, o devOptions, nodes []*node.Node, scra
 		ended <- o.programs.Run(ctx, cluster)
 	}()
 
+	awaitReplay := o.replay.start(ctx, cancel)
+
 	err = keepDev(ctx, nodes)
 	cancel()
-	return errors.Join(err, <-ended)
+	return errors.Join(err, <-ended, awaitReplay())
 }
 
 // deleteFormerPrograms deletes the groups that an earlier dev has left in the data directory, and waits until their routes are free.

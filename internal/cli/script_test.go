@@ -111,6 +111,7 @@ func setup(e *testscript.Env, change func(*httpapi.Config)) error {
 		config.DurableCounter = durablekeystest.Inspector{}
 		config.DurableSender = &durablekeystest.Sender{}
 		config.Repairs = &durablekeystest.Repairer{}
+		config.TurnHistory = durablekeystest.TurnHistory{}
 		config.Eraser = drainedAreDown{cluster}
 		change(&config)
 		s, err := httpapi.New(config)

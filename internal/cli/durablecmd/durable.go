@@ -23,7 +23,7 @@ import (
 func Command(env *command.Env) *cobra.Command {
 	cmd := command.Noun("durable", "Inspect and repair the durable keys of a group", durableList(env), durableGet(env),
 		durableSet(env), durableDelete(env), durableErase(env), durableRing(env), durableCancel(env), durableMessages(env), durableRetry(env), durableDiscard(env),
-		durableTasks(env), durableRetryTasks(env), durableCancelTasks(env),
+		durableTasks(env), durableRetryTasks(env), durableCancelTasks(env), durableTurns(env), durableSaveTurn(env),
 		durablePause(env), durableResume(env), durableRestore(env), durableExport(env), durableImport(env), durableSend(env), durableDropResponses(env))
 	cmd.Long = cmd.Short + `.
 

@@ -30,3 +30,5 @@ check('an item needs a name', $reply['status'], 400);
 
 $reply = handle(turn(['kind' => 'alarm', 'values' => ['items' => ['tea']]]));
 check('the alarm empties the cart', $reply['values'], ['items' => null]);
+
+require __DIR__ . '/saved_turns_test.php';
