@@ -28,7 +28,7 @@ import (
 )
 
 var (
-	screenshotsDir  = flag.String("screenshots", "", "directory for the pictures of TestScreenshots and TestChatStarter")
+	screenshotsDir  = flag.String("screenshots", "", "directory for the pictures of TestScreenshots, TestChatStarter and TestFollowACreditToItsPayment")
 	screenshotsLoad = flag.Duration("screenshots.load", 150*time.Second, "how long load fills the charts before the pictures are taken")
 )
 

@@ -1,4 +1,4 @@
-// The page of one durable key: its owner, alarm, values, waiting messages and tasks.
+// The page of one durable key: its owner, alarm, values, waiting messages, tasks and recent turns.
 import { h } from '../dom.js'
 import { table } from '../parts.js'
 import { refresh, state } from '../store.js'
@@ -6,6 +6,7 @@ import { bytes, clock, count, day, now, num, short, stamp } from '../words.js'
 import { drawName, escaped } from './names.js'
 import { button, drawReading, pageQuery, pager, readOnce } from './reading.js'
 import { addValue, cancelAlarm, cancelTask, deleteKey, deleteValue, discardAllMessages, discardMessage, editValue, pauseKey, resumeKey, retryMessages, retryTasks, ringAlarm } from './repairs.js'
+import { turnsPart } from './turns.js'
 
 /**
  * @typedef {import('./counts.js').Keyspace} Keyspace
@@ -19,8 +20,8 @@ import { addValue, cancelAlarm, cancelTask, deleteKey, deleteValue, discardAllMe
  * @typedef {Sizes & { revision: number, count: number, bytes: number, alarm?: Alarm, paused?: boolean, tasks?: number, listeners?: number, values: Value[], next?: string }} KeyState
  * @typedef {Tries & { id: string, name?: string, json: string, ended?: boolean, result?: string, error?: string, attempts: number, failedAttempts?: number }} Task
  * @typedef {{ items: Message[], next?: string }} Messages
- * @typedef {{ name: Name, valueCursor: string, messageCursor: string }} Opened a key, and the pages of it that are shown
- * @typedef {(opened: Opened | undefined) => void} Open shows a key, or the list of keys
+ * @typedef {{ name: Name, valueCursor: string, messageCursor: string, followed?: import('./turns.js').Followed }} Opened a key, and the pages of it that are shown
+ * @typedef {(opened: Opened | undefined, group?: string) => void} Open shows a key, which may be another group's, or the list of keys
  */
 
 const MOST_SHOWN = 2000 // characters of a value or a message
@@ -53,6 +54,11 @@ export function keyPage(k, opened, open) {
   const waiting = /** @type {Messages | undefined} */ (outbox.value?.body)
 
   const target = { keyspace: k.name, group: k.durable ?? '', name, revision: s?.revision ?? 0 }
+
+  /** @type {import('./turns.js').Follow} */
+  const follow = (link, isToCause) => open({ ...firstPages(link), followed: { id: link.id, isToCause } }, link.group)
+  const turns = readOnce(`/v1/keyspaces/${k.name}/durable-turns?key=${escaped(name)}`)
+
   return [
     h('div', { class: 'durable-head' }, h('h2', null, 'Key ', drawName(name)),
       h('div', { class: 'acts' }, button('All keys', () => open(undefined)), button('Read again', refresh),
@@ -70,6 +76,7 @@ export function keyPage(k, opened, open) {
     ]),
     h('section', { id: 'key-messages' }, drawReading(outbox, (/** @type {Messages} */ page) => messagesPart(target, page, opened, open))),
     Boolean(s?.tasks) && h('section', { id: 'key-tasks' }, drawReading(pageOf('durable-tasks', ''), (/** @type {{ items: Task[], next?: string }} */ page) => tasksPart(target, page))),
+    h('section', { id: 'key-turns' }, drawReading(turns, (/** @type {import('./turns.js').Turns} */ list) => turnsPart(name, list, opened.followed, follow))),
   ]
 }
 

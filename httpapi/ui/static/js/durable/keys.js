@@ -1,6 +1,7 @@
 // The durable keys of a group: their counts, their list, and the way to one of them.
 import { act } from '../act.js'
 import { h } from '../dom.js'
+import { go } from '../navigation.js'
 import { param, setParams, table } from '../parts.js'
 import { onForget, refresh, whyNot } from '../store.js'
 import { bytes, num, stamp } from '../words.js'
@@ -71,13 +72,23 @@ export function durableKeys(k, draw) {
     draw()
   }
 
+  /** @type {import('./key.js').Open} */
+  const show = (opened, other = group) => {
+    if (other === group) return choose({ opened })
+
+    choice = { ...noChoice(other), opened }
+    chosenAt = ''
+    refresh()
+    go(`/ui/groups/${encodeURIComponent(other)}/keys`)
+  }
+
   const denied = whyNot('list-durable-keys', k.name)
   const isOpen = !denied && choice.opened
   return h('section', { id: 'durable-keys' },
     !isOpen && [h('h2', null, 'Durable keys'), countsLine(group)],
     k.alarmsPaused && h('div', { class: 'acts' }, h('p', { class: 'short' }, 'Alarms and messages are paused.'), resumeAlarms(k)),
     denied ? h('p', { class: 'none' }, `${denied} Reading keys needs a token with `, h('code', null, `--data ${k.name}:r`), '.')
-      : choice.opened ? keyPage(k, choice.opened, opened => choose({ opened })) : allKeys(k, choose))
+      : choice.opened ? keyPage(k, choice.opened, show) : allKeys(k, choose))
 }
 
 /** @param {Keyspace} k */
