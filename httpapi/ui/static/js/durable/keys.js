@@ -15,7 +15,8 @@ import { button, drawReading, pageQuery, pager, readOnce } from './reading.js'
  * @typedef {import('./key.js').Alarm} Alarm
  * @typedef {import('./key.js').Opened} Opened
  * @typedef {import('./key.js').Tries & { to: string, toBase64?: string, toGroup?: string }} Failing
- * @typedef {import('./names.js').Name & { revision: number, count: number, bytes: number, alarm?: Alarm, outbox?: { failing: Failing[] } }} Key
+ * @typedef {import('./names.js').Name} Name
+ * @typedef {Name & { revision: number, count: number, bytes: number, alarm?: Alarm, outbox?: { failing: Failing[] } }} Key
  * @typedef {{ group: string, typed: string, prefix: string, cursor: string, opened?: Opened }} Choice
  */
 
@@ -116,7 +117,7 @@ function allKeys(k, choose) {
   }
   const oninput = (/** @type {{ target: HTMLInputElement }} */ e) => { choice.typed = e.target.value }
 
-  /** @param {import('./names.js').Name} name */
+  /** @param {Name} name */
   const open = name => {
     history.pushState(null, '', location.href)
     choose({ opened: firstPages(name) })
