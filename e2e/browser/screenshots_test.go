@@ -95,12 +95,31 @@ func captureFailover(t *testing.T) {
 	must(t, chromedp.Do(f.tab, chromedp.EmulateViewport(1280, 1080)))
 
 	f.sendTraffic()
+	sendToDurableKeys(t, f.cluster)
+	f.cluster.run("cluster", "transfer-leadership", "n1")
 	<-time.After(*screenshotsLoad / 2)
-	f.killLeader()
+	drive(t, f.tab, `state.moves.list = []`)
+	f.cluster.kill("n1")
+	f.see("h1", "^Node n1 is down")
 	<-time.After(10 * time.Second) // the replacements start
 
 	drive(t, f.tab, `document.activeElement.blur()`)
 	saveScreenshot(t, f.tab, filepath.Join(*screenshotsDir, "ui-failover.png"))
+}
+
+// sendToDurableKeys deploys a durable service, and counts in 500 of its keys until the test ends. The requests go to n2,
+// which survives.
+func sendToDurableKeys(t *testing.T, c *trio) {
+	c.run("deploy", "counters", "--command", "@sample", "--host", "counters.example", "--shard-key", "path:2", "--durable",
+		"--cpu", "0.1", "--memory", "32", "--min", "3", "--bake", "1s")
+
+	var load sync.WaitGroup
+	t.Cleanup(load.Wait)
+	load.Go(func() {
+		swingLoad(t.Context(), 40, http.MethodPost, "counters.example", func() string {
+			return fmt.Sprintf("http://%s/counters/page-%d", c.procs["n2"].Traffic(), rand.N(500))
+		})
+	})
 }
 
 // swingLoad sends requests until ctx ends, at a rate that swings around a mean.
