@@ -192,10 +192,11 @@ groups:
     # Work that keeps failing, and a store that is full, also fire PacelineStatusProblem.
     rules:
       - alert: PacelineTurnsFail
-        # PacelineRequestsFail covers requests and openings.
+        # PacelineRequestsFail covers requests and openings. The floor leaves out the retries of one message in a quiet group.
         expr: >-
           sum by (job, group, kind) (rate(paceline_turns_total{kind!~"request|open",result="failed"}[5m]))
           / sum by (job, group, kind) (rate(paceline_turns_total[5m])) > 0.05
+          and sum by (job, group, kind) (rate(paceline_turns_total[5m])) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -210,6 +210,7 @@ tests:
       - {series: 'paceline_turns_total{group="bank",kind="message",result="committed"}', values: 0+100x60}
       - {series: 'paceline_turns_total{group="bank",kind="message",result="failed"}', values: 0+1x30 40+10x29}
       - {series: 'paceline_turns_total{group="bank",kind="request",result="failed"}', values: 0+100x60}
+      - {series: 'paceline_turns_total{group="quiet",kind="message",result="failed"}', values: 0+1x60}
       - *up
     promql_expr_test:
       - *quiet

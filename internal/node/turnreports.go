@@ -81,7 +81,7 @@ type turnCollector struct {
 
 var (
 	turnsTotal = prometheus.NewDesc("paceline_turns_total",
-		"Turns that this node has run, by kind (request, message, alarm, task, result, open, frame or close) and result: committed, read, replayed from a receipt, or failed.",
+		"Turns that this node has run, by kind (request, message, alarm, task, result, open, frame or close) and result: committed, read, replayed from a receipt, or failed. A task that gives up with an error is committed.",
 		[]string{"group", "kind", "result"}, nil)
 	turnsWaiting  = prometheus.NewDesc("paceline_turns_waiting", "Turns that wait at this node for another turn of their key.", []string{"group"}, nil)
 	turnsDeferred = prometheus.NewDesc("paceline_turns_deferred", "Deferred requests whose clients wait at this node for a later turn's response.", []string{"group"}, nil)

@@ -58,7 +58,7 @@ func New(cluster Cluster, backlog func() durablekeys.ErasureBacklog) *Metrics {
 		series:  map[turnKind]phaseSeries{},
 		phases: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "paceline_turns_phase_seconds",
-			Help:    "Time that this node's turns have spent in each phase: in the queue for their key and a slot, in the program, and waiting for their commit. A GET or HEAD has only the second, and a task has no commit.",
+			Help:    "Time that this node's turns have spent in each phase: in the queue for their key and a slot, in the program, and waiting for their commit. A GET or HEAD has only the second. A task, and a turn that writes nothing, have no commit.",
 			Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10, 60, 600},
 		}, []string{"group", "kind", "phase"}),
 		repairs: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -71,15 +71,15 @@ func New(cluster Cluster, backlog func() durablekeys.ErasureBacklog) *Metrics {
 // ObserveTurn records the phases that a turn has had. The waits that it has skipped would hide the slow ones of others.
 func (m *Metrics) ObserveTurn(o *turns.Outcome) {
 	series := m.seriesOf(turnKind{o.Group, o.Kind})
-	hasRun := o.InProgram > 0
+	skipsCommit := o.Result == durablekeys.TurnFailed || o.Result == durablekeys.TurnRead || o.Result == durablekeys.TurnReplayed
 
 	if !o.OnlyReads {
 		series.queue.Observe(o.InQueue.Seconds())
 	}
-	if hasRun {
+	if o.InProgram > 0 {
 		series.program.Observe(o.InProgram.Seconds())
 	}
-	if hasRun && !o.OnlyReads && series.commit != nil {
+	if !skipsCommit && series.commit != nil {
 		series.commit.Observe(o.InCommit.Seconds())
 	}
 }

@@ -74,13 +74,14 @@ func TestSeriesFollowAGroupsData(t *testing.T) {
 
 	data, _ := c.State().DurableData("bank")
 	m.CountRepairs(repairer{}).Repair(t.Context(), data, make([]durablekeys.Repair, 3))
-	m.ObserveTurn(&turns.Outcome{Group: "bank", Key: "anna", Kind: "request", InQueue: time.Second, InProgram: 2 * time.Second, InCommit: 3 * time.Second})
+	m.ObserveTurn(&turns.Outcome{Group: "bank", Key: "anna", Kind: "request", Result: "committed", InQueue: time.Second, InProgram: 2 * time.Second, InCommit: 3 * time.Second})
 	m.ObserveTurn(&turns.Outcome{Group: "bank", Key: "anna", Kind: "task", InProgram: 4 * time.Second})
-	m.ObserveTurn(&turns.Outcome{Group: "bank", Key: "anna", Kind: "request", OnlyReads: true, InQueue: 1, InProgram: 5 * time.Second, InCommit: 1})
-	m.ObserveTurn(&turns.Outcome{Group: "bank", Key: "anna", Kind: "request", InQueue: 30 * time.Second, InCommit: 1}) // the queue has refused it
+	m.ObserveTurn(&turns.Outcome{Group: "bank", Key: "anna", Kind: "request", Result: "read", OnlyReads: true, InQueue: 1, InProgram: 5 * time.Second, InCommit: 1})
+	m.ObserveTurn(&turns.Outcome{Group: "bank", Key: "anna", Kind: "request", Result: "failed", InQueue: 30 * time.Second, InCommit: 1}) // the queue has refused it
+	m.ObserveTurn(&turns.Outcome{Group: "bank", Key: "anna", Kind: "request", Result: "failed", InProgram: time.Second, InCommit: 1})
 	backlog = durablekeys.ErasureBacklog{Since: c.Now().Add(-time.Hour)}
 	wantSeries(t, m, map[string]float64{
-		"paceline_turns_phase_seconds bank request queue": 31, "paceline_turns_phase_seconds bank request program": 7,
+		"paceline_turns_phase_seconds bank request queue": 31, "paceline_turns_phase_seconds bank request program": 8,
 		"paceline_turns_phase_seconds bank request commit": 3, "paceline_turns_phase_seconds bank task program": 4, "paceline_turns_phase_seconds bank task queue": 0,
 		"paceline_repairs_total bank ok": 1, "paceline_repairs_total bank failed": 2, "paceline_erasure_backlog_seconds": 3600,
 	})
@@ -98,7 +99,7 @@ func TestSeriesFollowAGroupsData(t *testing.T) {
 	})
 }
 
-var committed = turns.Outcome{Group: "bank", Kind: "request", InQueue: time.Microsecond, InProgram: time.Millisecond, InCommit: time.Millisecond}
+var committed = turns.Outcome{Group: "bank", Kind: "request", Result: "committed", InQueue: time.Microsecond, InProgram: time.Millisecond, InCommit: time.Millisecond}
 
 func TestObservingATurnAllocatesNothing(t *testing.T) {
 	m := keymetrics.New(nil, nil)
