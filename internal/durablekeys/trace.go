@@ -15,35 +15,54 @@ const (
 
 // ParseTrace returns the trace of a request, given its values of [TraceHeader]. It is "" unless there is exactly one, which is valid.
 func ParseTrace(values ...string) Trace {
-	if len(values) != 1 || len(values[0]) < traceLength {
+	if len(values) != 1 || !isTraceparent(values[0]) {
 		return ""
 	}
 
-	text, rest := values[0][:traceLength], values[0][traceLength:]
-	version, traceID, parentID, flags := text[:2], text[3:35], text[36:52], text[53:]
-	hasDashes := text[2] == '-' && text[35] == '-' && text[52] == '-'
-	if !hasDashes || !isHex(version) || !isTraceID(traceID) || !isTraceID(parentID) || !isHex(flags) {
-		return ""
-	}
-
-	switch {
-	case version == "00" && rest == "":
+	text := values[0]
+	if text[:2] == "00" {
 		return Trace(strings.Clone(text)) // it must not keep a request's head in memory
-	case version == "00", version == "ff", rest != "" && rest[0] != '-':
-		return ""
 	}
 
 	// The standard has a later version passed on as the known one, with only the flag for sampling.
-	isSampled := strings.IndexByte(hexDigits, flags[1])%2 == 1
+	isSampled := strings.IndexByte(hexDigits, text[traceLength-1])%2 == 1
 	if isSampled {
-		return Trace("00-" + traceID + "-" + parentID + "-01")
+		return Trace("00" + text[2:53] + "01")
 	}
-	return Trace("00-" + traceID + "-" + parentID + "-00")
+	return Trace("00" + text[2:53] + "00")
 }
 
-func isHex(text string) bool { return strings.Trim(text, hexDigits) == "" }
+// TraceIDIn returns the part of a value of [TraceHeader] that is the trace's ID; nil if the value is invalid.
+func TraceIDIn(value []byte) []byte {
+	if !isTraceparent(value) {
+		return nil
+	}
+	return value[3:35]
+}
 
-func isTraceID(text string) bool { return isHex(text) && strings.Trim(text, "0") != "" }
+func isTraceparent[T string | []byte](text T) bool {
+	if len(text) < traceLength {
+		return false
+	}
+
+	version, traceID, parentID, flags, rest := text[:2], text[3:35], text[36:52], text[53:traceLength], text[traceLength:]
+	hasDashes := text[2] == '-' && text[35] == '-' && text[52] == '-'
+	hasValidEnd := len(rest) == 0 || (string(version) != "00" && rest[0] == '-')
+	return hasDashes && hasValidEnd && isHex(version) && string(version) != "ff" && isID(traceID) && isID(parentID) && isHex(flags)
+}
+
+func isHex[T string | []byte](text T) bool { return hasOnly(text, hexDigits) }
+
+func isID[T string | []byte](text T) bool { return isHex(text) && !hasOnly(text, "0") }
+
+func hasOnly[T string | []byte](text T, allowed string) bool {
+	for n := range len(text) {
+		if strings.IndexByte(allowed, text[n]) < 0 {
+			return false
+		}
+	}
+	return true
+}
 
 // ID returns the 32 hexadecimal digits that name the whole trace; "" for none.
 func (t Trace) ID() string {

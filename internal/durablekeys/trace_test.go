@@ -33,6 +33,9 @@ func TestParseTrace(t *testing.T) {
 		if got := durablekeys.ParseTrace(header); got != want {
 			t.Errorf("%q gives %q, want %q", header, got, want)
 		}
+		if id := durablekeys.TraceIDIn([]byte(header)); string(id) != want.ID() {
+			t.Errorf("%q has the ID %q", header, id)
+		}
 	}
 
 	for n := range len(valid) {

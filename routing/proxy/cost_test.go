@@ -9,6 +9,7 @@ import (
 	"golang.org/x/net/http2"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
 func respondsWithoutAllocating(c *rawConn) {
@@ -33,8 +34,8 @@ func TestAllocationsOfARequest(t *testing.T) {
 			t.Errorf("a request allocates %v times, want at most %v", got, most)
 		}
 	}
-	asker := func(t *testing.T, to io.Writer, from io.Reader) func() {
-		request, response := []byte(get), make([]byte, len(smallResponse))
+	asker := func(t *testing.T, head string, to io.Writer, from io.Reader) func() {
+		request, response := []byte(head), make([]byte, len(smallResponse))
 		return func() {
 			_, err := to.Write(request)
 			must(t, err)
@@ -47,13 +48,25 @@ func TestAllocationsOfARequest(t *testing.T) {
 		f := newFleet(t, fsm.Service{})
 		f.script("i1", respondsWithoutAllocating)
 		c := dial(t, f.addr)
-		check(t, 0, asker(t, c, c.r))
+		check(t, 0, asker(t, get, c, c.r))
+	})
+	t.Run("logged with a trace", func(t *testing.T) {
+		log, cl := make(accessLog, 1), newCluster(t)
+		cl.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
+		cl.Group("web", &fsm.Service{})
+		f := newFleetOf(t, cl, withConfig(func(c *proxy.Config) { c.Recorder = log }))
+		f.script("i1", respondsWithoutAllocating)
+		c := dial(t, f.addr)
+		check(t, 0, asker(t, getOf("/", "Traceparent: "+traceparent), c, c.r))
+		if len(log) == 0 || len((<-log).TraceID) == 0 {
+			t.Error("no record has the trace")
+		}
 	})
 	t.Run("TLS", func(t *testing.T) {
 		s := newSite(t, secure("a.test"))
 		s.script("i1", respondsWithoutAllocating)
 		c := s.dialTLS("a.test")
-		check(t, 2, asker(t, c, c.r))
+		check(t, 2, asker(t, get, c, c.r))
 	})
 	t.Run("HTTP2", func(t *testing.T) {
 		s := newSite(t, secure("a.test"))

@@ -43,8 +43,10 @@ type AccessRecord struct {
 	HasShard bool
 	// Reason is why the proxy has responded itself, or why the response broke off.
 	Reason string
-	// TraceID is from the request's traceparent, if that is valid. TurnID is set if the request was a turn of a durable key.
-	TraceID, TurnID string
+	// TraceID is from the request's traceparent, if that is valid.
+	TraceID []byte
+	// TurnID is set if the request was a turn of a durable key.
+	TurnID string
 }
 
 // record ends a client's request that was admitted. It counts the request, and logs it.
@@ -144,7 +146,7 @@ func (w *work) record(client netip.Addr, status int, reason string) AccessRecord
 	v, req := &w.visit, &w.req
 	r := AccessRecord{
 		Client: client, User: v.user, Method: req.Method, Host: req.Host, Path: req.Path, UserAgent: http1.Lookup(req.Fields, "User-Agent"),
-		Status: status, Duration: v.from.now() - v.began, Reason: reason, TraceID: traceOf(req).ID(),
+		Status: status, Duration: v.from.now() - v.began, Reason: reason, TraceID: traceIDOf(req),
 	}
 	if v.t != nil {
 		r.Group, r.GroupCreated = v.t.group, v.t.created
@@ -152,14 +154,21 @@ func (w *work) record(client netip.Addr, status int, reason string) AccessRecord
 	return r
 }
 
-func traceOf(req *http1.Request) durablekeys.Trace {
-	var values []string
+// traceIDOf returns nil unless a request has exactly one traceparent, which is valid.
+func traceIDOf(req *http1.Request) []byte {
+	var value []byte
+	count := 0
 	for i := range req.Fields {
 		if f := &req.Fields[i]; http1.EqualName(f.Name, durablekeys.TraceHeader) {
-			values = append(values, string(f.Value))
+			value = f.Value
+			count++
 		}
 	}
-	return durablekeys.ParseTrace(values...)
+
+	if count != 1 {
+		return nil
+	}
+	return durablekeys.TraceIDIn(value)
 }
 
 func (r *AccessRecord) attrs() []slog.Attr {
@@ -174,8 +183,8 @@ func (r *AccessRecord) attrs() []slog.Attr {
 	if r.HasShard {
 		attrs = append(attrs, slog.Int("shard", r.Shard))
 	}
-	if r.TraceID != "" {
-		attrs = append(attrs, slog.String("trace", r.TraceID))
+	if len(r.TraceID) > 0 {
+		attrs = append(attrs, slog.String("trace", string(r.TraceID)))
 	}
 	if r.TurnID != "" {
 		attrs = append(attrs, slog.String("turn", r.TurnID))

@@ -16,15 +16,27 @@ const (
 )
 
 // newLoggedFleet has the owner i1, which has the storage protocol, and the instance n, which has turns.
-func newLoggedFleet(t *testing.T, program http.HandlerFunc) (*turnFleet, accessLog) {
-	f, log := &turnFleet{}, make(accessLog, 1)
+func newLoggedFleet(t *testing.T, program http.HandlerFunc) (*turnFleet, idLog) {
+	f, log := &turnFleet{}, make(idLog, 1)
 	f.keysFleet = newKeysFleet(t, unhurried(fsm.Service{}), replies(200, "plain"), withoutProbes(), withConfig(func(c *proxy.Config) { c.Turns, c.Recorder = f, log }))
 	f.Must(fsm.RaiseLevel{To: fsm.NewestLevel})
 	f.addTurns(program)
 	return f, log
 }
 
-func (l accessLog) wantIDs(t *testing.T, trace, turn string) {
+// idLog gets copies of the IDs in each record, whose bytes are the proxy's.
+type idLog chan loggedIDs
+
+type loggedIDs struct{ TraceID, TurnID string }
+
+func (l idLog) RecordAccess(r proxy.AccessRecord) {
+	select {
+	case l <- loggedIDs{string(r.TraceID), r.TurnID}:
+	default:
+	}
+}
+
+func (l idLog) wantIDs(t *testing.T, trace, turn string) {
 	t.Helper()
 	if got := <-l; got.TraceID != trace || got.TurnID != turn {
 		t.Errorf("the record has the trace %q and the turn %q, want %q and %q", got.TraceID, got.TurnID, trace, turn)

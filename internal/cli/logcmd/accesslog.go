@@ -46,7 +46,7 @@ func accessLogFlags(out *output.Printer, cmd *cobra.Command) *accessLog {
 	cmd.Flags().StringVar(&l.query.Status, "status", "", "with --access, only responses with a status such as 404, or of a class such as 5xx")
 	cmd.Flags().StringVar(&l.query.Client, "client", "", "with --access, only requests from an IP address or CIDR range")
 	cmd.Flags().StringVar(&l.query.Path, "path", "", "with --access, only requests whose path begins with this text")
-	cmd.Flags().StringVar(&l.query.TraceID, "trace", "", "with --access, only the requests and turns of the trace with this ID")
+	cmd.Flags().StringVar(&l.query.TraceID, "trace", "", "with --access, only this group's requests and turns in the trace with this ID")
 	for _, flag := range []string{"status", "client", "path", "trace"} {
 		_ = cmd.Flags().SetAnnotation(flag, exit.FieldsAnnotation, []string{flag})
 		command.CompleteNothing(cmd, flag)

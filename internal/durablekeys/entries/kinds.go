@@ -49,7 +49,8 @@ func (e *Effects) IsEmpty() bool {
 // schedule stores the work that a turn asks for, apart from its alarm.
 func (t *Turn) schedule(k *key, e *Effects) error {
 	trace := t.StoredTrace
-	if trace != "" && k.shard.IsFull() { // it could turn a turn that frees memory into one that takes some
+	storesTrace := trace != "" && len(e.Send)+len(e.Tasks) > 0
+	if storesTrace && k.shard.IsFull() { // it could turn a turn that frees memory into one that takes some
 		trace = ""
 	}
 

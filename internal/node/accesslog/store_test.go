@@ -161,8 +161,8 @@ func TestShardsAreRecorded(t *testing.T) {
 
 func TestTracesAndTurnsAreRecorded(t *testing.T) {
 	n := newNode(t)
-	n.RecordAccess(proxy.AccessRecord{Group: "web", GroupCreated: created, TraceID: "a1", TurnID: "b1"})
-	n.RecordAccess(proxy.AccessRecord{Group: "web", GroupCreated: created, TraceID: "a2"})
+	n.RecordAccess(proxy.AccessRecord{Group: "web", GroupCreated: created, TraceID: []byte("a1"), TurnID: "b1"})
+	n.RecordAccess(proxy.AccessRecord{Group: "web", GroupCreated: created, TraceID: []byte("a2")})
 	n.RecordAccess(proxy.AccessRecord{Group: "web", GroupCreated: created, TurnID: "a1"})
 	n.Flush()
 
