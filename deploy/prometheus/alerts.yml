@@ -201,7 +201,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the {{ $labels.kind }} turns of {{ $labels.group }} are failing"
-          description: "Run `paceline logs {{ $labels.group }} --access` for the errors, and `paceline durable list {{ $labels.group }} --failing` for the keys whose work is retried."
+          description: "Run `paceline durable turns {{ $labels.group }}` for the errors, and `paceline durable list {{ $labels.group }} --failing` for the keys whose work is retried."
       - alert: PacelineTurnsParked
         expr: sum by (job, group, kind) (paceline_turns_parked) > 0
         for: 2m
