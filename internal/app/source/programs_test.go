@@ -136,16 +136,16 @@ func TestWhatIsWatched(t *testing.T) {
 				".pacelineignore": "*.go\nout.html", ".gitignore": "\\.odd\nstate.yaml\nmade.js\n",
 				"go.mod": "", "made.js": "", "main.go": "", "run": "", "out.html": "", "state.yaml": "",
 			},
-			watched: ".gitignore .pacelineignore go.mod made.js main.go paceline.yaml state.yaml",
+			watched: ".gitignore .pacelineignore go.mod made.js main.go out.html paceline.yaml state.yaml",
 			data:    ".gitignore state.yaml",
 		},
 		"a program with a build": {
 			build: ", build: {command: make, output: [dist, run]}",
 			files: map[string]string{
 				".pacelineignore": "src/\ntarget/\n*.json\nuploads/", ".gitignore": "target/",
-				"tsconfig.json": "", "db.json": "", "uploads/a.png": "", "src/main.ts": "", "dist/main.js": "", "run": "", "target/a": "",
+				"tsconfig.json": "", "db.json": "", "uploads/a.png": "", "src/main.ts": "", "src/style.css": "", "dist/main.js": "", "run": "", "target/a": "",
 			},
-			watched: ".gitignore .pacelineignore paceline.yaml src/main.ts tsconfig.json",
+			watched: ".gitignore .pacelineignore paceline.yaml src/main.ts src/style.css tsconfig.json",
 			data:    ".gitignore tsconfig.json",
 		},
 	} {

@@ -63,7 +63,7 @@ func (l *watchList) skips(name string, d fs.DirEntry) bool {
 		return false
 	case l.own.Excludes(name, isDir), isDir && matchesAny(skippedDirs, d.Name()), !isDir && matchesAny(skippedFiles, d.Name()):
 		return true
-	case l.isBuilt && (isDir || kindByName(name) == codeFile || matchesAny(manifests, d.Name())): // its upload needs no sources
+	case l.isBuilt && (isDir || kindByName(name) != dataFile || matchesAny(manifests, d.Name())): // its upload needs no sources
 		return l.git.Excludes(name, isDir) && l.upload.Excludes(name, isDir)
 	case l.isBuilt: // the walk has entered folders that the upload leaves out
 		return l.upload.ExcludesFile(name)
