@@ -26,6 +26,8 @@ type cleaner struct {
 	spareLog int64
 	// heldAt is the record at which a frozen table has stopped the last trim; 0 for none.
 	heldAt uint64
+	// trimmedTo is the oldest record that the last successful trim has kept.
+	trimmedTo uint64
 }
 
 // run cleans until ctx ends.
@@ -195,8 +197,11 @@ func (c *cleaner) trim(ctx context.Context) error {
 	err := c.e.disk.DropBefore(keep)
 	if err != nil {
 		c.e.log.Warn("cannot truncate the store's log", "error", err)
+		return err
 	}
-	return err
+
+	c.trimmedTo = keep
+	return nil
 }
 
 // compactForSpace takes the place of the usual cleaning on a disk where that might not fit, and reports whether it does.
@@ -212,7 +217,10 @@ func (c *cleaner) compactForSpace(ctx context.Context) (isShort bool) {
 		return false
 	}
 
-	if s := c.oldest(); s != nil && c.e.checkLostValues(ctx, s) != nil { // each attempt would only add records
+	if s := c.oldest(); s != nil && c.e.checkLostValues(ctx, s) != nil { // each rewrite would only add records
+		if !s.needsRecordUpTo(c.trimmedTo) {
+			_ = c.trim(ctx) // the next round tries again
+		}
 		return true
 	}
 	if free < live {
