@@ -13,6 +13,9 @@ import { turnsPart } from './turns.js'
  * @typedef {import('./names.js').Name} Name
  * @typedef {import('./repairs.js').Target} Target
  * @typedef {import('./repairs.js').Value} Value
+ * @typedef {import('./turns.js').Follow} Follow
+ * @typedef {import('./turns.js').Followed} Followed
+ * @typedef {import('./turns.js').Turns} Turns
  * @typedef {{ nextTry?: string, failures?: number, lastError?: string }} Tries
  * @typedef {Tries & { at: string }} Alarm
  * @typedef {Tries & { id: string, to: string, toBase64?: string, toGroup?: string, json: string, due: string }} Message
@@ -20,7 +23,7 @@ import { turnsPart } from './turns.js'
  * @typedef {Sizes & { revision: number, count: number, bytes: number, alarm?: Alarm, paused?: boolean, tasks?: number, listeners?: number, values: Value[], next?: string }} KeyState
  * @typedef {Tries & { id: string, name?: string, json: string, ended?: boolean, result?: string, error?: string, attempts: number, failedAttempts?: number }} Task
  * @typedef {{ items: Message[], next?: string }} Messages
- * @typedef {{ name: Name, valueCursor: string, messageCursor: string, followed?: import('./turns.js').Followed }} Opened a key, and the pages of it that are shown
+ * @typedef {{ name: Name, valueCursor: string, messageCursor: string, followed?: Followed }} Opened a key, and the pages of it that are shown
  * @typedef {(opened: Opened | undefined, group?: string) => void} Open shows a key, which may be another group's, or the list of keys
  */
 
@@ -55,7 +58,7 @@ export function keyPage(k, opened, open) {
 
   const target = { keyspace: k.name, group: k.durable ?? '', name, revision: s?.revision ?? 0 }
 
-  /** @type {import('./turns.js').Follow} */
+  /** @type {Follow} */
   const follow = (link, isToCause) => open({ ...firstPages(link), followed: { id: link.id, isToCause } }, link.group)
   const turns = readOnce(`/v1/keyspaces/${k.name}/durable-turns?key=${escaped(name)}`)
 
@@ -76,7 +79,7 @@ export function keyPage(k, opened, open) {
     ]),
     h('section', { id: 'key-messages' }, drawReading(outbox, (/** @type {Messages} */ page) => messagesPart(target, page, opened, open))),
     Boolean(s?.tasks) && h('section', { id: 'key-tasks' }, drawReading(pageOf('durable-tasks', ''), (/** @type {{ items: Task[], next?: string }} */ page) => tasksPart(target, page))),
-    h('section', { id: 'key-turns' }, drawReading(turns, (/** @type {import('./turns.js').Turns} */ list) => turnsPart(name, list, opened.followed, follow))),
+    h('section', { id: 'key-turns' }, drawReading(turns, (/** @type {Turns} */ list) => turnsPart(name, list, opened.followed, follow))),
   ]
 }
 

@@ -13,6 +13,7 @@ import { button, drawReading, pageQuery, pager, readOnce } from './reading.js'
 /**
  * @typedef {import('./counts.js').Keyspace} Keyspace
  * @typedef {import('./key.js').Alarm} Alarm
+ * @typedef {import('./key.js').Open} Open
  * @typedef {import('./key.js').Opened} Opened
  * @typedef {import('./key.js').Tries & { to: string, toBase64?: string, toGroup?: string }} Failing
  * @typedef {import('./names.js').Name} Name
@@ -73,7 +74,7 @@ export function durableKeys(k, draw) {
     draw()
   }
 
-  /** @type {import('./key.js').Open} */
+  /** @type {Open} */
   const show = (opened, other = group) => {
     if (other === group) return choose({ opened })
 
