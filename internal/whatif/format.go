@@ -25,7 +25,7 @@ func Heading(b *client.Backtest) string {
 
 // Table returns the cells of a backtest's table, the titles first.
 func Table(b *client.Backtest) [][]string {
-	rows := [][]string{{"", "instance-hours", "cost", "above capacity", "violations", "changes", "reversals"}}
+	rows := [][]string{{"", "instance-hours", "cost", "above capacity", "violations", "changes", "turns"}}
 	for _, r := range b.Runs {
 		rows = append(rows, []string{
 			r.Name, Hours(r.InstanceHours), Money(r.Cost), Percent(r.AboveCapacity), Percent(r.Violations),
