@@ -167,7 +167,7 @@ func (g *folderGroup) readAfter(ctx context.Context, cmd *cobra.Command) (err er
 // conclude says how clients reach a new group, and waits for the certificates.
 func (g *folderGroup) conclude(ctx context.Context, cmd *cobra.Command) error {
 	if g.before == nil && g.after.Service != nil && g.out.ForPeople() {
-		if err := cmp.Or(g.printAccess(ctx, g.after), groupcmd.PrintInternal(g.out, g.after)); err != nil {
+		if err := cmp.Or(g.printAccess(ctx, g.after), groupcmd.PrintInternal(g.out, g.after), g.printCurl(ctx, g.after.Service)); err != nil {
 			return err
 		}
 	}

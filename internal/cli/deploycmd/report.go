@@ -1,6 +1,7 @@
 package deploycmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -29,6 +30,34 @@ func (d *deployment) printRoute(ctx context.Context, s *fsm.Service) error {
 		return d.out.Say("every node routes to this group: %s", groupcmd.Routes(s))
 	}
 	return d.out.Say("every node routes to this group: %s (%s)", groupcmd.Routes(s), describeSharedPorts(nodes))
+}
+
+// printCurl prints a command that tries a new service, if there is one.
+func (d *deployment) printCurl(ctx context.Context, s *fsm.Service) error {
+	nodes, _ := command.AllPages(ctx, d.c.ListNodes) // the deploy has succeeded either way
+	if curl := curlCommand(s, nodes); curl != "" {
+		return d.out.Say("try it: %s", curl)
+	}
+	return nil
+}
+
+// curlCommand returns a request for the root of a service at a node's shared port. It returns "" if no node has that port, or if
+// the service needs another port, a path or a login.
+func curlCommand(s *fsm.Service, nodes []fsm.Node) string {
+	isShared := func(l fsm.Listener) bool { return l.Port == 0 }
+	isAtSharedPort := !s.IsInternal() && !s.HasHTTPS() && slices.ContainsFunc(s.WithDefaults().Listeners, isShared)
+	needsMore := s.RouteByShard != nil || len(s.PathPrefix) > 1 || s.BasicAuthSecret != ""
+	k := slices.IndexFunc(nodes, func(n fsm.Node) bool { return n.Traffic != "" && n.State == fsm.NodeStateReady })
+	if !isAtSharedPort || needsMore || k < 0 {
+		return ""
+	}
+
+	url := "'http://" + nodes[k].Traffic + "/'"
+	if len(s.Hosts) == 0 {
+		return "curl " + url
+	}
+	host := strings.Replace(cmp.Or(s.CanonicalHost, s.Hosts[0]), "*", "www", 1)
+	return "curl -H 'Host: " + host + "' " + url
 }
 
 // missingKeyspace returns the name of the keyspace by which a service routes, if that keyspace does not exist. It returns ""

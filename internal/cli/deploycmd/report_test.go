@@ -26,3 +26,31 @@ func TestADeployNamesTheNodesOwnPorts(t *testing.T) {
 		}
 	}
 }
+
+func TestAFolderIsTriedOnlyWithARequestThatReachesIt(t *testing.T) {
+	nodes := []fsm.Node{
+		{Traffic: "gone:7780", State: fsm.NodeStateDown},
+		{State: fsm.NodeStateReady},
+		{Traffic: "10.0.0.1:7780", State: fsm.NodeStateReady},
+	}
+	for _, c := range []struct {
+		service fsm.Service
+		want    string
+	}{
+		{fsm.Service{}, "curl 'http://10.0.0.1:7780/'"},
+		{fsm.Service{Hosts: []string{"*.a.test"}}, "curl -H 'Host: www.a.test' 'http://10.0.0.1:7780/'"},
+		{fsm.Service{Hosts: []string{"a.test", "b.test"}, CanonicalHost: "b.test"}, "curl -H 'Host: b.test' 'http://10.0.0.1:7780/'"},
+		{fsm.Service{Hosts: []string{"a.test"}, HTTPS: &fsm.HTTPS{}}, ""},
+		{fsm.Service{Listeners: []fsm.Listener{{Port: 9000}}}, ""},
+		{fsm.Service{PathPrefix: "/api"}, ""},
+		{fsm.Service{BasicAuthSecret: "logins"}, ""},
+	} {
+		if got := deploycmd.CurlCommand(&c.service, nodes); got != c.want {
+			t.Errorf("%+v: got %q, want %q", c.service, got, c.want)
+		}
+	}
+
+	if got := deploycmd.CurlCommand(&fsm.Service{}, nodes[:2]); got != "" {
+		t.Errorf("got %q, although no node routes", got)
+	}
+}
