@@ -44,6 +44,7 @@ func TestDevRefusesWhatCannotRun(t *testing.T) {
 	for args, want := range map[string]string{
 		"missing":                        "paceline new NAME",
 		"none":                           "has no executable file",
+		"./none":                         "paceline docs folders",
 		"two":                            "several executable files: a, b",
 		"tcp":                            "passes on only HTTP",
 		"tcp/paceline.yaml":              "name its folder",

@@ -51,7 +51,7 @@ func (p *project) executable(files snapshot) (string, error) {
 		}
 	}
 
-	hint := "name the program in " + settingsFile + ", as the command of its template; paceline new NAME writes an example"
+	hint := "name the program in " + settingsFile + ", as the command of its template; paceline docs folders has examples"
 	switch len(names) {
 	case 0:
 		return "", exit.Usagef("%s has no executable file", p.dir).WithHint("use chmod +x, or " + hint)
