@@ -198,7 +198,7 @@ var preparations = []struct {
 	{"get-keyspace-load", func(f *fixture) {
 		f.succeed(http.MethodPatch, "/v1/groups/web", `{"service":{"routeByShard":{"keyspace":"orders","key":"path:1"}}}`)
 	}},
-	{"change-durable-keys drop-durable-responses send-to-durable-keys", func(f *fixture) {
+	{"change-durable-keys drop-durable-responses save-durable-turn send-to-durable-keys", func(f *fixture) {
 		service := &fsm.Service{Hosts: []string{"auction.test"}, RouteByShard: &fsm.ShardRoute{Key: "path:2", Durable: true}}
 		f.cluster.Must(fsm.PutGroup{Group: fsm.Group{Name: "auction", Template: "web", MaxSize: 1, Service: service}})
 	}},

@@ -85,16 +85,20 @@ func viewTurn(group string, r *durablekeys.TurnRecord) client.DurableTurn {
 }
 
 func (h *DurableHandlers) saveDurableTurn(c *api.Call) error {
-	key := c.Query.Get("key")
+	key, id := c.Query.Get("key"), c.Query.Get("id")
 	if err := cmp.Or(h.checkTurnHistory(c), durablekeys.CheckKey(key)); err != nil {
 		return err
 	}
+	if id == "" {
+		return fsm.Errorf(fsm.Invalid, "id", "", "is required")
+	}
+
 	data, err := h.dataToRepair(c)
 	if err != nil {
 		return err
 	}
 
-	q := durablekeys.TurnQuery{Keyspace: data.ID, Key: []byte(key), ID: c.Query.Get("id")}
+	q := durablekeys.TurnQuery{Keyspace: data.ID, Key: []byte(key), ID: id}
 	saved, missing := h.deps.TurnHistory.SavedTurn(c.Ctx, q)
 	if saved.JSON == nil {
 		list, _ := h.deps.TurnHistory.Turns(c.Ctx, q)

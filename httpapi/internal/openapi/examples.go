@@ -107,7 +107,7 @@ var Examples = map[string]Example{
 	"get-durable-key":        {Params: map[string]string{"keyspace": "auction-data", "key": "alice"}},
 	"put-key":                {Body: `{"total": 42}`},
 	"list-durable-turns":     {Params: map[string]string{"keyspace": "auction-data", "key": "alice"}},
-	"save-durable-turn":      {Params: map[string]string{"keyspace": "auction-data", "key": "alice", "id": "6f1c0e4d9a7b43f2a1c5d8e0b3f79a26"}},
+	"save-durable-turn":      {Params: map[string]string{"keyspace": "auction-data", "key": "stock", "id": "cc00000000000003"}},
 	"list-durable-tasks":     {Params: map[string]string{"keyspace": "auction-data", "key": "alice"}},
 	"list-durable-messages":  {Params: map[string]string{"keyspace": "auction-data", "key": "alice"}},
 	"export-durable-keys":    {Params: map[string]string{"keyspace": "auction-data"}},
