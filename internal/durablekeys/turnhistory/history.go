@@ -112,7 +112,7 @@ func identityOf(o *turns.Outcome) string {
 	case hasCommitted:
 		return ""
 	case isFromClient && o.Err != nil && o.JSON == nil: // or a full queue would evict the failure that has filled it
-		return o.Cause.String() + shortError(o.Err)
+		return o.Kind + turnjson.Abbreviate(o.Cause.Method) + turnjson.Abbreviate(o.Cause.Path) + shortError(o.Err)
 	}
 	return o.ID + o.Result + strconv.Itoa(o.Version)
 }

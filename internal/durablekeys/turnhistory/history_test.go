@@ -163,8 +163,8 @@ func TestRefusedRequestsShareARecord(t *testing.T) {
 	f.Add(f.failed("anna", 1))
 	for n := range 100 {
 		o := f.failed("anna", 1)
-		o.Cause = turnjson.Cause{Method: "POST", Path: fmt.Sprint("/", n/99)}
-		o.Kind, o.JSON, o.Err = "request", nil, errors.New("the key's turn has not come in time")
+		o.Cause = turnjson.Cause{Kind: "open", Method: "GET", Path: fmt.Sprint("/", n/99), Listener: fmt.Sprint(n)}
+		o.Kind, o.JSON, o.Err = "open", nil, errors.New("the key's turn has not come in time")
 		f.Add(o)
 	}
 
