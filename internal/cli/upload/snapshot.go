@@ -24,6 +24,9 @@ const EnvFile = ".env"
 var privateName = regexp.MustCompile(`(?i)^(\.?#|\.)?\.(npmrc|envrc|env((\..+)?\.local)?)` +
 	`(~|#|___jb_.*|[ ._-]+(sw.|kate-swp|un~|~\d+~|tmp|bak|backup|old|orig|save|copy)[ .\d]*)?$`)
 
+// savedTurnName matches the files of `paceline durable save-turn`, which have a customer's data.
+var savedTurnName = regexp.MustCompile(`^turn-[0-9a-f]{8}\.json$`)
+
 // IsPrivate reports whether an entry of an artifact is [EnvFile], or a file like it. Those of published packages are not.
 func IsPrivate(h *tar.Header) bool {
 	return h.Typeflag == tar.TypeReg && privateName.MatchString(path.Base(h.Name)) && !strings.Contains(h.Name, "node_modules/")
@@ -32,7 +35,7 @@ func IsPrivate(h *tar.Header) bool {
 // IsExecutable reports whether an entry of an artifact is an executable file.
 func IsExecutable(h *tar.Header) bool { return h.Typeflag == tar.TypeReg && h.Mode&0o111 != 0 }
 
-// PackWithoutEnv is [PackPath] for a directory, without the files of [IsPrivate]. If the [EnvFile] in that directory
+// PackWithoutEnv is [PackPath] for a directory, without saved turns and the files of [IsPrivate]. If the [EnvFile] in that directory
 // or in settingsDir is a link, it also leaves out the link's target.
 func PackWithoutEnv(ctx context.Context, dir, settingsDir string) PackFunc {
 	return func(w io.Writer) (string, error) {
@@ -40,7 +43,8 @@ func PackWithoutEnv(ctx context.Context, dir, settingsDir string) PackFunc {
 		ofSettings, _ := os.Stat(filepath.Join(settingsDir, EnvFile))
 
 		return artifact.PackExcept(ctx, w, dir, func(name string, info os.FileInfo) bool {
-			return !info.IsDir() && (privateName.MatchString(path.Base(name)) || os.SameFile(own, info) || os.SameFile(ofSettings, info))
+			hasPrivateName := privateName.MatchString(path.Base(name)) || savedTurnName.MatchString(path.Base(name))
+			return !info.IsDir() && (hasPrivateName || os.SameFile(own, info) || os.SameFile(ofSettings, info))
 		})
 	}
 }

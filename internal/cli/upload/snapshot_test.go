@@ -11,11 +11,11 @@ import (
 )
 
 func TestAFolderIsPackedWithoutPrivateFiles(t *testing.T) {
-	uploaded := []string{".env.example", ".environment", "env.js"}
+	uploaded := []string{".env.example", ".environment", "env.js", "turn-order.json"}
 	private := []string{
 		".env", ".envrc", ".env.local", ".env.test.local", ".npmrc",
 		".env~", ".env.local~", ".npmrc~", "#.env#", "#.npmrc#", ".env.~1~", ".env.swp", ".env.local.swo", "..env.swp", "..env.un~", ".npmrc.swp",
-		".env.save.1", ".env___jb_old___", ".env.backup", ".env copy 2", ".env - Copy", ".env_old",
+		".env.save.1", ".env___jb_old___", ".env.backup", ".env copy 2", ".env - Copy", ".env_old", "turn-6f1c0e4d.json",
 	}
 
 	dir := t.TempDir()
