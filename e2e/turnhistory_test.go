@@ -78,6 +78,8 @@ func TestFromACustomersKeyToAFailingTest(t *testing.T) {
 		order(s, customer, fmt.Sprintf(`{"order": "order-%d", "quantity": %d}`, n, (n+60)%100), http.StatusOK)
 	}
 
+	s.expectCommand(4, "durable turns shpo anna", "did you mean shop")
+
 	// The three commands of the guide.
 	dir := t.TempDir()
 	env := []string{"PATH=" + pathWithBinary(t), "PACELINE_ENDPOINTS=" + s.nodes[1].api()}

@@ -49,6 +49,7 @@ var exceptions = []struct{ commands, lacks, reason string }{
 	{"api", "completion of PATH", "any path of the API"},
 	{"backup.extract", "completion of volume/GROUP", "only the encrypted file knows its volumes"},
 	{"durable.restore", "completion of KEY", "only the encrypted file knows its keys"},
+	{"durable.save-turn", "completion of ID", "the ID is optional, and durable turns prints the whole command"},
 	{"durable.set", "completion of JSON", "any values"},
 	{"group.scale", "completion of SIZE", "any number"},
 	{"keyspace.lookup", "completion of KEY", "any key has a shard, also one that does not exist"},

@@ -122,6 +122,21 @@ func (w *walk) fetch(ctx context.Context, at place) {
 	}
 }
 
+// laterSuccesses returns, by ID, when failed turns have succeeded in a later try. It checks the newest first.
+func (w *walk) laterSuccesses(ctx context.Context, failures []client.DurableTurn) map[string]time.Time {
+	successes := map[string]time.Time{}
+	for _, f := range slices.Backward(failures) {
+		turns, _ := w.read(ctx, placeOf(&f))
+		for _, t := range turns {
+			hasSucceeded := t.Result != durablekeys.TurnFailed && t.Result != durablekeys.TurnUnknown
+			if t.ID == f.ID && hasSucceeded && t.Time.After(f.Time) {
+				successes[f.ID] = t.Time
+			}
+		}
+	}
+	return successes
+}
+
 // chainOf returns the causes of a turn, its tries, and its effects.
 func (w *walk) chainOf(ctx context.Context, turn *client.DurableTurn) (chain []client.DurableTurn) {
 	for cause := w.causeOf(ctx, turn); cause != nil && !w.visited[cause]; cause = w.causeOf(ctx, cause) {

@@ -194,6 +194,7 @@ func (w *erasureWatch) showResult() error {
 		}
 	}
 
+	text.WriteString("\nEach node that has confirmed has also cleared its history of turns, for all keys and groups.\n")
 	text.WriteString("\nThese places may still have the values:\n")
 	for _, place := range w.last.Remaining {
 		text.WriteString("- " + output.EscapeField(place.Description) + "\n")

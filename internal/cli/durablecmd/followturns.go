@@ -36,7 +36,7 @@ type follower struct {
 func followTurns(ctx context.Context, out *output.Printer, c *client.Client, at place) error {
 	f := &follower{out: out, printed: map[try]bool{}}
 	for isFirst := true; isFirst || async.Sleep(ctx, followEvery); isFirst = false {
-		list, err := c.ListDurableTurns(ctx, at.group, at.key)
+		list, err := turnsOf(ctx, c, at)
 		switch {
 		case ctx.Err() != nil: // an interrupt is how it ends
 			return nil

@@ -65,16 +65,26 @@ It needs the role deployer for the group and --data GROUP-data:rw, and the audit
 
 // failedTurn returns the turn that the arguments name.
 func failedTurn(ctx context.Context, env *command.Env, c *client.Client, args []string) (*client.DurableTurn, error) {
-	list, err := c.ListDurableTurns(ctx, args[0], args[1])
+	at := place{args[0], args[1]}
+	list, err := turnsOf(ctx, c, at)
 	if err != nil {
 		return nil, err
 	}
 	noteMissing(env.Out, list.MissingNodes)
 
-	failures := slices.DeleteFunc(list.Turns, func(t client.DurableTurn) bool { return t.Result != durablekeys.TurnFailed })
+	id := ""
+	if len(args) > 2 {
+		named, err := findTurn(ctx, c, at, list.Turns, args[2])
+		if err != nil {
+			return nil, err
+		}
+		id = named.ID
+	}
+
+	failures := slices.DeleteFunc(list.Turns, func(t client.DurableTurn) bool { return t.Result != durablekeys.TurnFailed || (id != "" && t.ID != id) })
 	switch {
-	case len(args) > 2:
-		return findTurn(failures, args[2], "failed turn")
+	case len(failures) == 0 && id != "":
+		return nil, fsm.Errorf(fsm.NotFound, "", "", "the turn has not failed, and nodes keep only the JSON of failed turns")
 	case len(failures) == 0:
 		return nil, fsm.Errorf(fsm.NotFound, "", "", "the key's history has no failed turn").
 			WithHint("a message fails at its receiver; `paceline durable turns %s` lists the failed turns of all keys", args[0])

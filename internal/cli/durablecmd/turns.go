@@ -149,29 +149,65 @@ func describeDetails(t *client.DurableTurn, isWhole bool) string {
 
 // listTurns prints the turns of a key, and for people also the failures that those have led to.
 func listTurns(ctx context.Context, out *output.Printer, c *client.Client, at place) error {
-	list, err := c.ListDurableTurns(ctx, at.group, at.key)
+	list, err := turnsOf(ctx, c, at)
 	if err != nil {
 		return err
 	}
-	if err := writeTurns(out, turnView(out, at.group, at.key == ""), list); err != nil || !out.ForPeople() {
+	switch {
+	case !out.ForPeople():
+		return writeTurns(out, turnView(out, at.group, at.key == ""), list)
+	case at.key == "":
+		return showFailures(ctx, out, c, at, list)
+	}
+
+	if err := writeTurns(out, turnView(out, at.group, false), list); err != nil {
 		return err
 	}
-
-	out.Notef("the present nodes have all their turns since %s", out.Moment(list.Since))
-	failures := openFailures(list.Turns)
-	if at.key != "" {
-		w := newWalk(c, at, list)
-		caused := w.failuresCausedBy(ctx, at)
-		if len(caused) > 0 {
-			_, _ = fmt.Fprint(out.Stdout, "\nThis key has led to failed turns of other keys:\n") // the table reports a failed write
-			err = output.WriteTable(out, out.Stdout, turnView(out, at.group, true), caused)
+	if len(list.Turns) == 0 {
+		if _, err := c.GetDurableKey(ctx, at.group, at.key, "", client.WithLimit(1)); client.CodeOf(err) == fsm.NotFound {
+			out.Notef("the key has no values either; check its spelling")
 		}
-		w.explainGaps(out)
-		failures = append(failures, caused...)
+	}
+	noteSince(out, list)
+
+	w := newWalk(c, at, list)
+	caused := w.failuresCausedBy(ctx, at)
+	if len(caused) > 0 {
+		_, _ = fmt.Fprint(out.Stdout, "\nThis key has led to failed turns of other keys:\n") // the table reports a failed write
+		err = output.WriteTable(out, out.Stdout, turnView(out, at.group, true), caused)
+	}
+	w.explainGaps(out)
+
+	suggestSaving(out, append(openFailures(list.Turns), caused...))
+	return err
+}
+
+// showFailures prints the failed turns of all keys for people, and says which have succeeded since.
+func showFailures(ctx context.Context, out *output.Printer, c *client.Client, at place, list *client.DurableTurns) error {
+	w := newWalk(c, at, list)
+	successes := w.laterSuccesses(ctx, list.Turns)
+
+	view := turnView(out, at.group, true)
+	view.Columns = slices.Insert(view.Columns, len(view.Columns)-1, output.Column[client.DurableTurn]{
+		Title: "SUCCEEDED", IsOptional: true, Cell: func(t *client.DurableTurn) string {
+			if at, exists := successes[t.ID]; exists {
+				return out.Stamp(at)
+			}
+			return ""
+		},
+	})
+	err := writeTurns(out, view, list)
+	noteSince(out, list)
+	if len(w.gaps) > 0 {
+		out.Notef("not all of these turns were checked for a later success")
 	}
 
-	suggestSaving(out, failures)
+	suggestSaving(out, slices.DeleteFunc(openFailures(list.Turns), func(t client.DurableTurn) bool { return !successes[t.ID].IsZero() }))
 	return err
+}
+
+func noteSince(out *output.Printer, list *client.DurableTurns) {
+	out.Notef("the present nodes have all their turns since %s", out.Moment(list.Since))
 }
 
 func writeTurns(out *output.Printer, view output.View[client.DurableTurn], list *client.DurableTurns) error {
@@ -199,43 +235,24 @@ func suggestSaving(out *output.Printer, failures []client.DurableTurn) {
 			continue
 		}
 
-		words := []string{t.Group, output.ShellWord(t.Key), shortID(&t)}
+		group := t.Group
 		if strings.HasPrefix(t.Key, "-") {
-			words = slices.Insert(words, 0, "--")
+			group = "-- " + group
 		}
 		if t.KeyBase64 == "" && output.EscapeField(t.Key) == t.Key { // the line would name another key
-			out.Notef("to save the failed turn for a test: paceline durable save-turn %s", strings.Join(words, " "))
+			out.Notef("to save the failed turn for a test: paceline durable save-turn %s %s %s", group, output.ShellWord(t.Key), shortID(&t))
 		}
 		return
 	}
 }
 
-// findTurn returns the last of the turns whose ID has a prefix.
-func findTurn(turns []client.DurableTurn, prefix, noun string) (*client.DurableTurn, error) {
-	var found *client.DurableTurn
-	for n, t := range turns {
-		if !strings.HasPrefix(t.ID, prefix) {
-			continue
-		}
-		if found != nil && found.ID != t.ID {
-			return nil, exit.Usagef("the IDs of several turns begin with %q", prefix).WithHint("`paceline durable turns` shows whole IDs with -o wide")
-		}
-		found = &turns[n]
-	}
-
-	if found == nil {
-		return nil, fsm.Errorf(fsm.NotFound, "", "", "the key's history has no %s whose ID begins with %q", noun, prefix)
-	}
-	return found, nil
-}
-
 // showChain prints a turn between its causes and its effects.
 func showChain(ctx context.Context, out *output.Printer, c *client.Client, at place, id string) error {
-	list, err := c.ListDurableTurns(ctx, at.group, at.key)
+	list, err := turnsOf(ctx, c, at)
 	if err != nil {
 		return err
 	}
-	turn, err := findTurn(list.Turns, id, "turn")
+	turn, err := findTurn(ctx, c, at, list.Turns, id)
 	if err != nil {
 		noteMissing(out, list.MissingNodes)
 		return err
