@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -161,11 +162,15 @@ func (s *shard) hasSpots() bool {
 	return s.Items().HasSpots()
 }
 
-// oldest returns the shard that needs the oldest record.
+// oldest returns the shard that needs the oldest record. Of several, it always returns the same one.
 func (c *cleaner) oldest() (oldest *shard) {
 	at := uint64(0)
 	c.e.each(func(s *shard) {
-		if n := s.needs.Oldest(); n != 0 && (at == 0 || n < at) {
+		n := s.needs.Oldest()
+		if n == 0 {
+			return
+		}
+		if at == 0 || cmp.Or(cmp.Compare(n, at), cmp.Compare(s.id.Keyspace, oldest.id.Keyspace), cmp.Compare(s.id.Place(), oldest.id.Place())) < 0 {
 			oldest, at = s, n
 		}
 	})
