@@ -584,8 +584,14 @@ func (s *State) keyspacesOf(group string) (names []string) {
 
 // shardRowKey is the key of the row with a shard.
 func shardRowKey(keyspace string, shard int) string {
-	first := strconv.Itoa(shard / shardsInRow * shardsInRow)
-	return keyspace + "/" + "00000"[min(len(first), 5):] + first
+	return string(appendShardRowKey(make([]byte, 0, 32), keyspace, shard)) // inlined, so that a lookup allocates nothing
+}
+
+func appendShardRowKey(b []byte, keyspace string, shard int) []byte {
+	first := strconv.AppendInt(make([]byte, 0, 20), int64(shard/shardsInRow*shardsInRow), 10)
+	b = append(b, keyspace...)
+	b = append(b, "/00000"[:1+max(0, 5-len(first))]...)
+	return append(b, first...)
 }
 
 // keepKeyspaces puts the keyspaces whose data the nodes keep in the place of those that a snapshot had: it

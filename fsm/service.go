@@ -289,14 +289,19 @@ func (s Service) WithDefaults() Service {
 		s.Retry.Statuses = []int{502, 503, 504}
 	}
 	s.Limits.MaxQueue = cmp.Or(s.Limits.MaxQueue, 1024)
-	t := &s.Timeouts
+	s.Timeouts = s.Timeouts.WithDefaults()
+	return s
+}
+
+// WithDefaults returns the timeouts with the default of each that is omitted.
+func (t Timeouts) WithDefaults() Timeouts {
 	t.Connect = t.Connect.Or(time.Second)
 	t.Request = t.Request.Or(30 * time.Second)
 	t.Idle = t.Idle.Or(time.Minute)
 	t.Stall = t.Stall.Or(30 * time.Second)
 	t.Tunnel = t.Tunnel.Or(time.Hour)
 	t.Queue = t.Queue.Or(10 * time.Second)
-	return s
+	return t
 }
 
 // validate checks every field and how they fit together.

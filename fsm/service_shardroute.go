@@ -113,7 +113,7 @@ func (s *State) ShardWait(k *Keyspace) time.Duration {
 	if r.Durable {
 		release = max(release, leastDurableWait)
 	}
-	return r.Wait.Or(release + g.Service.WithDefaults().Timeouts.Queue.Std()).Std()
+	return r.Wait.Or(release + g.Service.Timeouts.WithDefaults().Queue.Std()).Std()
 }
 
 // shardRoute returns the route of a group, which may be nil, or nil if it has none.

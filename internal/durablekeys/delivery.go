@@ -107,5 +107,5 @@ type Failure struct {
 
 // AlarmTimeout returns how long the handler of an alarm may take in a service with durable keys.
 func AlarmTimeout(s *fsm.Service) time.Duration {
-	return s.RouteByShard.Alarms.Timeout.Or(s.WithDefaults().Timeouts.Request.Std()).Std()
+	return s.RouteByShard.Alarms.Timeout.Or(s.Timeouts.WithDefaults().Request.Std()).Std()
 }

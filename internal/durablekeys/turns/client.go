@@ -102,7 +102,7 @@ func (c *Client) newRequest(group, key string) (*request, error) {
 		return nil, err
 	}
 
-	wait, timeout := ownerWait(st, group), service.WithDefaults().Timeouts.Request.Std()
+	wait, timeout := ownerWait(st, group), service.Timeouts.WithDefaults().Request.Std()
 	return &request{
 		group: group, key: key, ticket: mathrand.Uint64() | 1<<63, deadline: c.cluster.Now().Add(timeout),
 		service: service, wait: wait, patience: wait + timeout,
