@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
+	"strings"
 )
 
 // Number is that of an entry: the epoch in which it was written, and a count. So a new leader's
@@ -107,8 +108,11 @@ func (r *Reader) entry() *Entry {
 
 	// One allocation holds both texts.
 	key, value := r.Bytes(), r.Bytes()
-	both := string(key) + string(value)
-	e.Key, e.Value = both[:len(key)], both[len(key):]
+	var both strings.Builder
+	both.Grow(len(key) + len(value))
+	both.Write(key)
+	both.Write(value)
+	e.Key, e.Value = both.String()[:len(key)], both.String()[len(key):]
 	return e
 }
 

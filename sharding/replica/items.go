@@ -3,6 +3,7 @@ package replica
 import (
 	"maps"
 	"math"
+	"slices"
 
 	"github.com/pacelinehq/paceline/sharding/internal/keytree"
 	"github.com/pacelinehq/paceline/sharding/internal/logged"
@@ -113,7 +114,8 @@ func (p *progress) oldestSpot() uint64 {
 // shelve replaces the large values of a change by their spots, once the change is applied and the journal has it.
 func (r *Replica) shelve(c Change) {
 	journal, canRead := r.journal.(logged.Journal)
-	if !canRead || len(c.entries) == 0 {
+	isKept := func(e *Entry) bool { return journal.Keeps(e.Key, len(e.Value)) }
+	if !canRead || !slices.ContainsFunc(c.entries, isKept) {
 		return
 	}
 
@@ -127,7 +129,7 @@ func (r *Replica) shelve(c Change) {
 	for n := len(c.entries) - 1; n >= 0; n-- {
 		e := c.entries[n]
 		start := end - len(e.Value)
-		if len(e.Value) <= logged.MaxLength && start <= math.MaxInt32 && journal.Keeps(e.Key, len(e.Value)) {
+		if len(e.Value) <= logged.MaxLength && start <= math.MaxInt32 && isKept(e) {
 			t.shelve(e, logged.SpotOf(e.Value, record, start))
 		}
 		end -= e.encodedLen()

@@ -6,6 +6,9 @@ import (
 	"github.com/pacelinehq/paceline/sharding/internal/keytree"
 )
 
+// reusedRecent is the largest capacity that a table keeps for its next writes once it has no recent entries.
+const reusedRecent = 8
+
 // table has the keys of a shard, as one replica knows them.
 type table struct {
 	keys *keytree.Tree
@@ -195,6 +198,11 @@ func (t *table) trim(to Number, most int) {
 		t.from = t.recent[n].Number
 	}
 	clear(t.recent[:n]) // or the array would keep replaced values alive
+	if n == len(t.recent) && max(cap(t.recent), cap(t.replaced)) <= reusedRecent {
+		t.recent, t.replaced = t.recent[:0], t.replaced[:0]
+		return
+	}
+
 	t.recent, t.replaced = t.recent[n:], t.replaced[n:]
 	if n > 0 && len(t.recent) < cap(t.recent)/4 {
 		t.recent, t.replaced = slices.Clone(t.recent), slices.Clone(t.replaced) // let go of the arrays
