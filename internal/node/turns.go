@@ -54,11 +54,11 @@ func (n *Node) newScheduler() error {
 }
 
 // observeTurn gets the outcome of each turn that this node has run.
-func (n *Node) observeTurn(o turns.Outcome) {
+func (n *Node) observeTurn(o *turns.Outcome) {
 	n.turnHistory.Add(o)
-	n.keyMetrics.ObserveTurn(&o)
+	n.keyMetrics.ObserveTurn(o)
 	if n.env.ObserveTurn != nil {
-		n.env.ObserveTurn(o)
+		n.env.ObserveTurn(*o)
 	}
 }
 

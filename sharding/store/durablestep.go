@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/durablekeys"
@@ -117,9 +118,17 @@ func (p *pendingStep) Wait(ctx context.Context) error {
 	b := &p.begun
 	defer p.e.announce(b.id.Keyspace, b.tx.writes)
 
-	isSure := b.done == nil || wait(ctx, b.done)
+	// Every turn waits here, and a timer costs less than a context.
+	deadline := time.Now().Add(turns.StoreTimeout)
+	timer := time.NewTimer(turns.StoreTimeout)
+	defer timer.Stop()
+
+	isSure := b.done == nil || wait(ctx, b.done, timer.C)
 	var confirmed reply
 	if isSure && b.needsConfirmation() {
+		ctx, cancel := context.WithDeadline(ctx, deadline)
+		defer cancel()
+
 		c := b.claim
 		c.answer = &confirmed
 		p.e.confirm(ctx, []claim{c})

@@ -120,7 +120,7 @@ func (e *engine) restorePrimary(ctx context.Context, s *shard, after replica.Num
 	e.spread(s)
 	s.mu.Unlock()
 
-	if !wait(ctx, done) {
+	if !wait(ctx, done, nil) {
 		return e.behind()
 	}
 	return reply{}

@@ -80,7 +80,7 @@ func (e *engine) do(ctx context.Context, list []*request, out []reply) {
 			if !b.onDisk && e.writer.flush(ctx) != nil {
 				b.reply = reply{err: errUnknown()}
 			}
-		} else if b.done != nil && !wait(ctx, b.done) {
+		} else if b.done != nil && !wait(ctx, b.done, nil) {
 			b.reply = e.behind()
 			if b.tx.changed {
 				b.reply = reply{err: errUnknown()}
@@ -123,11 +123,13 @@ func errUnknown() error {
 		WithHint("read the key before retrying the write")
 }
 
-// wait returns when done is told, and whether that was true.
-func wait(ctx context.Context, done <-chan bool) bool {
+// wait returns when done is told, and whether that was true. timeout may be nil.
+func wait(ctx context.Context, done <-chan bool, timeout <-chan time.Time) bool {
 	select {
 	case ok := <-done:
 		return ok
+	case <-timeout:
+		return false
 	case <-ctx.Done():
 		return false
 	}

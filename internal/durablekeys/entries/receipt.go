@@ -67,7 +67,7 @@ func (k *key) receipt(r *Receipt) (stored storedReceipt, exists bool, err error)
 
 func parseReceipt(value string) (stored storedReceipt, err error) {
 	const longestStart = 128 // of the fields before the response, which is not copied
-	start := []byte(value[:min(len(value), longestStart)])
+	start := append(make([]byte, 0, longestStart), value[:min(len(value), longestStart)]...)
 	in := replica.Reader{B: start}
 	stored = storedReceipt{number: in.Uint(), expires: int64(in.Uint()), fingerprint: string(in.Bytes())}
 	if in.Bad {

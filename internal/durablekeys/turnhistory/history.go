@@ -74,13 +74,13 @@ func (h *History) Clear() {
 }
 
 // Add records a turn, unless it is a successful GET or HEAD.
-func (h *History) Add(o turns.Outcome) {
+func (h *History) Add(o *turns.Outcome) {
 	if o.OnlyReads && !o.HasFailed() {
 		return
 	}
 
 	var scratch [512]byte
-	record := &entry{data: bytes.Clone(appendRecord(scratch[:0], &o)), identity: identityOf(&o), last: o.Time.UnixNano()}
+	record := &entry{data: bytes.Clone(appendRecord(scratch[:0], o)), identity: identityOf(o), last: o.Time.UnixNano()}
 
 	var input *entry
 	if o.JSON != nil && len(o.JSON) <= durablekeys.MaxSavedTurn {

@@ -32,6 +32,8 @@ func newFixture(t testing.TB) *fixture {
 	return &fixture{History: turnhistory.New(cluster), t: t, cluster: cluster}
 }
 
+func (f *fixture) Add(o turns.Outcome) { f.History.Add(&o) }
+
 // committed returns the outcome of a new message from anna, which has changed a value.
 func (f *fixture) committed(key string) turns.Outcome {
 	f.count++

@@ -31,14 +31,13 @@ type field struct{ name, value string }
 
 // ParseRequest reads a request whose head the proxy has written, so that it is well-formed. The result points into body.
 func ParseRequest(head, body []byte) (*Request, error) {
-	line, rest, _ := strings.Cut(string(head), "\r\n")
-	r := &Request{body: body}
+	line, rest, _ := strings.Cut(withLowerNames(head), "\r\n")
+	r := &Request{body: body, fields: make([]field, 0, strings.Count(rest, "\n"))}
 	r.method, line, _ = strings.Cut(line, " ")
 	r.target, _, _ = strings.Cut(line, " ")
 
 	for line := range strings.SplitSeq(rest, "\r\n") {
 		name, value, isField := strings.Cut(line, ":")
-		name = strings.ToLower(name)
 		r.isOperator = r.isOperator || strings.EqualFold(name, durablekeys.OperatorHeader)
 		if isField && !strings.HasPrefix(name, "paceline-shard") {
 			r.fields = append(r.fields, field{name, strings.TrimLeft(value, " ")})
@@ -50,6 +49,23 @@ func ParseRequest(head, body []byte) (*Request, error) {
 		return nil, err
 	}
 	return r, r.readBody()
+}
+
+// withLowerNames returns a head with the names of its fields, which are ASCII, in lower case.
+func withLowerNames(head []byte) string {
+	const usualHead = 1 << 10
+	text := append(make([]byte, 0, usualHead), head...)
+
+	_, fields, _ := bytes.Cut(text, []byte("\n"))
+	for line := range bytes.Lines(fields) {
+		name, _, _ := bytes.Cut(line, []byte(":"))
+		for n, c := range name {
+			if 'A' <= c && c <= 'Z' {
+				name[n] += 'a' - 'A'
+			}
+		}
+	}
+	return string(text)
 }
 
 func (r *Request) values(name string) (values []string) {

@@ -73,7 +73,7 @@ func (d *delivery) address(ctx context.Context, cluster Cluster) (isLinked bool,
 
 	data := linkedData(cluster.State(), d.group, d.ToGroup)
 	if data == nil && len(d.Release) > 0 { // this node may be behind
-		ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+		ctx, cancel := context.WithTimeout(ctx, StoreTimeout)
 		defer cancel()
 
 		st, err := cluster.StrongState(ctx)

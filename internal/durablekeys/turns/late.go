@@ -79,7 +79,7 @@ func (t *turn) awaitResponse(ctx context.Context, receipt *entries.Receipt, dead
 
 // readLate returns a request's committed response, or a deferral.
 func (t *turn) readLate(ctx context.Context, receipt *entries.Receipt) (response string, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, StoreTimeout)
 	defer cancel()
 
 	read := func(shard entries.Shard, now time.Time) (_ entries.Result, err error) {

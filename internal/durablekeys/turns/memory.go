@@ -52,8 +52,9 @@ func (q *requestMemory) add(k keyID, bytes int) {
 
 // addTo changes a count, and forgets one that is 0.
 func addTo[K comparable](counts map[K]int, k K, n int) {
-	counts[k] += n
-	if counts[k] == 0 {
+	if sum := counts[k] + n; sum != 0 {
+		counts[k] = sum
+	} else {
 		delete(counts, k)
 	}
 }

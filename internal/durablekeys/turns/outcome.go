@@ -119,7 +119,7 @@ func (t *turn) noteOutcome(seen *entries.View, effects entries.Effects, err erro
 		return
 	}
 
-	o := Outcome{
+	o := &Outcome{
 		Group: t.group, Key: t.Key, Keyspace: t.dataID(), ID: t.id, Kind: t.name(), Fields: t.fields, OnlyReads: t.onlyReads(),
 		Result: result, Status: t.status, Response: t.response, Err: err, TraceID: t.trace.ID(),
 	}
@@ -127,7 +127,7 @@ func (t *turn) noteOutcome(seen *entries.View, effects entries.Effects, err erro
 	if result == durablekeys.TurnCommitted {
 		o.Effects, o.Changed = effects, changedValues(seen, effects.Values)
 	}
-	t.execution.complete(&o, t.cfg.Cluster)
+	t.execution.complete(o, t.cfg.Cluster)
 	t.unreported = append(t.unreported, o)
 }
 
@@ -192,12 +192,12 @@ func (j *taskJob) observeTask(task *entries.Task, reply *turnjson.Reply, err err
 		return
 	}
 
-	o := Outcome{
+	o := &Outcome{
 		Group: j.job.Group, Key: j.job.Key, Keyspace: j.job.Shard.Keyspace, ID: task.ID, Kind: durablekeys.KindTask,
 		Fields: turnjson.TaskFields(&task.WaitingTask), Result: result, Status: reply.Status, Response: reply.Response, Err: err,
 		Ending: cmp.Or(reply.Error, string(reply.Result)), GaveUp: reply.Error != "", TraceID: task.Trace.ID(),
 	}
 	o.Cause = turnjson.Cause{Kind: durablekeys.KindTask, Name: task.Name, Attempt: task.Used + 1}
-	j.execution.complete(&o, j.cfg.Cluster)
+	j.execution.complete(o, j.cfg.Cluster)
 	j.cfg.Observe(o)
 }

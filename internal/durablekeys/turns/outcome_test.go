@@ -17,7 +17,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys/turns"
 )
 
-func (w *world) observe(o turns.Outcome) {
+func (w *world) observe(o *turns.Outcome) {
 	var sent turnjson.Cause
 	err := json.Unmarshal([]byte("{"+string(o.Fields)+"}"), &sent)
 	if (err != nil || o.Cause != sent) && utf8.ValidString(o.Cause.From+o.Cause.Path) {
@@ -26,7 +26,7 @@ func (w *world) observe(o turns.Outcome) {
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.outcomes = append(w.outcomes, o)
+	w.outcomes = append(w.outcomes, *o)
 }
 
 // takeOutcomes describes the outcomes since its last call, sorted.

@@ -64,6 +64,23 @@ func TestNoResponseRestsOnAnUncommittedTurn(t *testing.T) {
 	})
 }
 
+func TestAWaitForACommitIsBounded(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.changeData(func(k *fsm.Keyspace) { k.MinInSync = 3 })
+		pass(time.Second)
+		w.kill(w.follower("a"))
+
+		began := time.Now()
+		result := make(chan string, 1)
+		go func() { result <- w.ask(w.leader("a"), "POST", "a", "") }()
+		pass(turns.StoreTimeout + time.Second)
+
+		first := w.outcomesOf("a", "request")[0]
+		w.want(fmt.Sprintln(first.Result, first.InCommit, first.Arrived.Sub(began)), "unknown 30s 0s\n")
+		w.want(<-result, string(fsm.UnknownOutcome))
+	})
+}
+
 func TestASlowTurnDelaysNeitherAGETNorOtherKeys(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		release := w.holdRuns(func(t turn) bool { return t.Key == "a" && isPost(t) })

@@ -30,7 +30,7 @@ type Config struct {
 	Alarms      scheduler.Store
 	AlarmSender durablekeys.AlarmSender
 	// Observe, unless it is nil, gets the outcome of each turn once that is final. The turn's response waits for it.
-	Observe func(Outcome)
+	Observe func(*Outcome)
 
 	// [NewRunner] sets these, which the turns of all kinds share.
 	estimates *estimates

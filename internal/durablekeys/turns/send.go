@@ -32,7 +32,7 @@ func (r *Runner) deliverMessages(ctx context.Context, job scheduler.Job) schedul
 // collect returns a pair's next batch once it is committed, and this node is known to lead its shard. An old leader could
 // otherwise send messages whose receipts have expired. It gives the step that lead.
 func (r *Runner) collect(ctx context.Context, step *Step, to entries.ReceiverID) (batch *entries.Batch, err error) {
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, StoreTimeout)
 	defer cancel()
 
 	step.Run = func(shard entries.Shard, now time.Time) (result entries.Result, err error) {
@@ -97,14 +97,14 @@ func (r *Runner) send(ctx context.Context, d *delivery) entries.BatchOutcome {
 func turnTimeout(st *fsm.State, group string) time.Duration {
 	service, err := serviceOf(st, group)
 	if err != nil {
-		return storeTimeout
+		return StoreTimeout
 	}
-	return ownerWait(st, group) + durablekeys.AlarmTimeout(service) + storeTimeout
+	return ownerWait(st, group) + durablekeys.AlarmTimeout(service) + StoreTimeout
 }
 
 // settle does not wait for the commit: the pair's next collect does, and the next leader finds the pair itself.
 func (r *Runner) settle(ctx context.Context, step Step, batch *entries.Batch, o entries.BatchOutcome) error {
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, StoreTimeout)
 	defer cancel()
 
 	step.Run = func(shard entries.Shard, now time.Time) (entries.Result, error) {

@@ -11,6 +11,9 @@ import (
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
+// StoreTimeout bounds the wait for a commit.
+const StoreTimeout = 30 * time.Second
+
 // Backend is all that a node's store offers for turns.
 type Backend interface {
 	Store
@@ -69,6 +72,7 @@ type Pending interface {
 	KeepLead() (release func())
 	// Wait returns nil once the step and all before it in its lead are committed, and the node is known to have led the shard.
 	// Its error has the kind UnknownOutcome if the step's own writes may still take effect. Call it at most once.
+	// It gives up after [StoreTimeout].
 	Wait(ctx context.Context) error
 }
 

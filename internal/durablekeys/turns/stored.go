@@ -44,7 +44,7 @@ func stepOf(job scheduler.Job, run func(entries.Shard, time.Time) (entries.Resul
 
 // write applies a step on a job's key, and does not wait for its commit: the next leader finds the work itself.
 func (r *Runner) write(ctx context.Context, job scheduler.Job, run func(entries.Shard, time.Time) (entries.Result, error)) error {
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, StoreTimeout)
 	defer cancel()
 	_, err := r.cfg.Store.Apply(ctx, stepOf(job, run))
 	return err

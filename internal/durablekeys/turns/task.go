@@ -57,7 +57,7 @@ func (r *Runner) deliverTask(ctx context.Context, job scheduler.Job) scheduler.R
 
 // commitStep applies a step, and waits until it and all that it has read are committed.
 func (r *Runner) commitStep(ctx context.Context, step *Step) error {
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, StoreTimeout)
 	defer cancel()
 
 	pending, err := r.cfg.Store.Apply(ctx, step)

@@ -14,12 +14,8 @@ import (
 	"github.com/pacelinehq/paceline/internal/durablekeys/turnjson"
 )
 
-const (
-	// maxConflicts is how often a turn runs again because the storage protocol has changed its key meanwhile.
-	maxConflicts = 10
-	// storeTimeout bounds the wait for a commit.
-	storeTimeout = 30 * time.Second
-)
+// maxConflicts is how often a turn runs again because the storage protocol has changed its key meanwhile.
+const maxConflicts = 10
 
 // turn is a request or scheduled work at the leader of its key's stored shard.
 type turn struct {
@@ -64,7 +60,7 @@ type turn struct {
 	// execution is that of the present cause. A batch of messages has one for each.
 	execution execution
 	// unreported are the outcomes that rest on pending, for [Config].Observe.
-	unreported []Outcome
+	unreported []*Outcome
 }
 
 func (t *turn) onlyReads() bool { return t.Cause == nil }
@@ -177,9 +173,6 @@ func (t *turn) wait(ctx context.Context) (err error) {
 		return nil
 	}
 	t.pending = nil
-
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
-	defer cancel()
 	return pending.Wait(ctx)
 }
 
