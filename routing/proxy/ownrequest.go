@@ -18,7 +18,7 @@ import (
 // ownRequest is a request that Paceline makes itself, such as an alarm. It has no connection, so it skips the stages
 // accept, match and admit, and its exchange has no [downstream].
 type ownRequest struct {
-	ctx   context.Context // ends the waits for an instance
+	ctx   context.Context // ends the waits for an instance, and a relayed attempt
 	head  []byte          // of HTTP/1.1, with a Content-Length
 	body  []byte
 	shard shardState // for a service that routes by shard
@@ -39,9 +39,17 @@ func (p *Proxy) ownTarget(group string) (*target, error) {
 }
 
 // sendOwn is the one way in for such a request. It returns the result of r.run, or the error of r.ctx if that ends first.
-// An attempt that has begun then goes on without its caller, as it does when a client leaves.
+// An attempt that has begun then goes on without its caller, as it does when a client leaves. Only that of a relayed
+// request is cut off, at the latest when its dial has ended: it has no effect but its reply, and is spared a goroutine.
 func (p *Proxy) sendOwn(t *target, r *ownRequest) (int, error) {
-	if t.stamp.maintenance != nil && !r.isRelayed && !r.shard.isOperator {
+	if r.isRelayed {
+		status, err := p.runOwn(t, r)
+		if err != nil && r.ctx.Err() != nil {
+			return 0, r.ctx.Err()
+		}
+		return status, err
+	}
+	if t.stamp.maintenance != nil && !r.shard.isOperator {
 		return 0, fsm.Errorf(fsm.Unavailable, "group", t.group, "is in maintenance")
 	}
 
@@ -87,6 +95,7 @@ func (p *Proxy) runOwn(t *target, r *ownRequest) (status int, err error) {
 	x.watched, x.w, x.began, x.claim, x.shard = r, w, now, &r.claim, r.shard
 	x.begin(from, t, &w.req, from.peer, now)
 	if r.isRelayed {
+		defer context.AfterFunc(r.ctx, r.claim.Abort)()
 		return r.run(x)
 	}
 

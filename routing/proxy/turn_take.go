@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"time"
 
@@ -14,7 +13,6 @@ import (
 	"github.com/pacelinehq/paceline/routing/internal/header"
 	"github.com/pacelinehq/paceline/routing/internal/problem"
 	"github.com/pacelinehq/paceline/routing/internal/retry"
-	"github.com/pacelinehq/paceline/routing/internal/timed"
 )
 
 // A client's request for an owner with turns is not sent to that owner. This proxy admits, counts and logs it, and passes it to
@@ -108,11 +106,9 @@ func (c turnClient) HasLeft() bool { return c.requester != nil && c.hasLeft() }
 
 // turnBody returns the request's whole body, or else a refusal or the error of reading it.
 func (x *exchange) turnBody() (body []byte, refusal *problem.Response, err error) {
-	tooLarge := &problem.Response{Status: http.StatusRequestEntityTooLarge, Code: "too_large",
-		Message: fmt.Sprintf("the body of a request may have at most %d MiB; nothing was changed", durablekeys.MaxRequest>>20)}
 	switch {
 	case x.req.Body == http1.BodyLength && x.req.Length > durablekeys.MaxRequest:
-		return nil, tooLarge, nil
+		return nil, turnTooLarge(), nil
 	case x.isBuffered || retry.IsBodyKept(x.req):
 	case x.bodyCopy != nil: // it was streamed to the last owner, which has refused it
 		return nil, &problem.Response{Status: http.StatusServiceUnavailable, Code: "unavailable", Cause: problem.CauseNoInstance,
@@ -120,7 +116,7 @@ func (x *exchange) turnBody() (body []byte, refusal *problem.Response, err error
 	default:
 		err = x.bufferBody(durablekeys.MaxRequest)
 		if bad, isBad := errors.AsType[*http1.Error](err); isBad && bad.Status == http.StatusRequestEntityTooLarge {
-			return nil, tooLarge, nil
+			return nil, turnTooLarge(), nil
 		}
 		if err != nil {
 			return nil, nil, err
@@ -136,15 +132,22 @@ func (x *exchange) turnBody() (body []byte, refusal *problem.Response, err error
 	return whole.Bytes(), nil, err
 }
 
+func turnTooLarge() *problem.Response {
+	return &problem.Response{Status: http.StatusRequestEntityTooLarge, Code: "too_large",
+		Message: fmt.Sprintf("the body of a request may have at most %d MiB; nothing was changed", durablekeys.MaxRequest>>20)}
+}
+
 // replyTurn sends a turn's response as that of an instance is sent, and reports whether the client may send another request.
 func (x *exchange) replyTurn(response []byte) bool {
 	if len(response) > smallHead {
 		x.claim.Charge(memory(int64(len(response))))
 	}
 
-	source := memoryConn{Reader: bytes.NewReader(response)}
-	c := &upConn{Socket: timed.Socket{Conn: source, Clock: x.p.clock}, inst: x.up.instance, reader: http1.NewReader(source, header.ResponseLimits())}
-	defer c.reader.Release()
+	source := openMemoryConn(response)
+	defer source.release()
+
+	c := &source.up
+	c.Clock, c.inst = x.p.clock, x.up.instance
 	if err := c.reader.ReadResponse(x.req.Method, &c.resp); err != nil {
 		x.err = err
 		return x.replyError(turnProblem(fsm.Errorf(fsm.UnknownOutcome, "", "", "%s", invalidResponse(err))))
@@ -152,7 +155,7 @@ func (x *exchange) replyTurn(response []byte) bool {
 
 	x.status, x.latency = c.resp.Status, x.now()-x.began
 	if !header.Has(c.resp.Fields, "Date") {
-		header.Set(&c.resp, "Date", time.Now().UTC().AppendFormat(nil, http.TimeFormat))
+		header.Set(&c.resp, "Date", time.Now().UTC().AppendFormat(source.date[:0], http.TimeFormat))
 	}
 	if x.t.shapesResponses {
 		x.shapeResponse(&c.resp)
@@ -165,18 +168,6 @@ func (x *exchange) replyTurn(response []byte) bool {
 	x.err = err
 	return again && err == nil
 }
-
-// memoryConn is a connection from which a response in memory is read. It has no other use.
-type memoryConn struct {
-	net.Conn
-	Reader *bytes.Reader
-}
-
-// Read implements [net.Conn].
-func (c memoryConn) Read(b []byte) (int, error) { return c.Reader.Read(b) }
-
-// SetReadDeadline implements [net.Conn].
-func (memoryConn) SetReadDeadline(time.Time) error { return nil }
 
 // turnProblem returns the response for the error of a turn.
 func turnProblem(err error) problem.Response {

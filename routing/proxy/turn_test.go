@@ -230,6 +230,24 @@ func TestATurnsResponseHasOneDate(t *testing.T) {
 	}
 }
 
+func TestATurnsResponseHasNothingOfEarlierOnes(t *testing.T) {
+	f := newTurnFleet(t, fsm.Service{}, echoesTurn)
+	for _, unread := range []string{
+		"HTTP/1.1 204 X\r\nSecret: 1\r\n\r\nHTTP/1.1 200 X\r\nContent-Length: 6\r\n\r\nsecret",
+		"HTTP/1.1 200 X\r\nSecret: 1\r\nContent-Length: many\r\n\r\nsecret",
+	} {
+		for range 10 {
+			f.takeWith(func(_, _ []byte) ([]byte, error) { return []byte(unread), nil })
+			f.ask(getOf("/lots/a"))
+
+			f.takeWith(func(_, _ []byte) ([]byte, error) { return turnResponse("201", "text/plain", "mine"), nil })
+			if got := f.ask(getOf("/lots/a")); got.StatusCode != http.StatusCreated || got.Header["Secret"] != nil {
+				t.Fatalf("after %q, the response is %d %v", unread, got.StatusCode, got.Header)
+			}
+		}
+	}
+}
+
 func decodedBody(t *testing.T, resp *http.Response) (body string, isCompressed bool) {
 	defer resp.Body.Close()
 	raw, err := io.ReadAll(resp.Body)

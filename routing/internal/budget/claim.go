@@ -168,7 +168,7 @@ func (c *Claim) Watch(blocker io.Closer) {
 	}
 }
 
-// IsShed reports whether the budget has ended the holder. The claim then holds nothing, and can take nothing.
+// IsShed reports whether the budget or [Claim.Abort] has ended the holder. The claim then holds nothing, and can take nothing.
 func (c *Claim) IsShed() bool { return c.isShed.Load() }
 
 // shedIf ends the holder if it is still what a census has seen, and reports whether it did.
@@ -182,11 +182,24 @@ func (c *Claim) shedIf(seen *entry, action Action) bool {
 		return false
 	}
 
+	c.shedLocked()
+	return true
+}
+
+// Abort ends the holder as the budget would, for a reason of its own. It does nothing after [Claim.Close].
+func (c *Claim) Abort() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.holder != nil {
+		c.shedLocked()
+	}
+}
+
+func (c *Claim) shedLocked() {
 	c.isShed.Store(true)
 	c.holder.Shed()
 	if c.blocker != nil {
 		_ = c.blocker.Close()
 	}
 	c.endLocked()
-	return true
 }
