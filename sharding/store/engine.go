@@ -67,6 +67,7 @@ type shard struct {
 	lastNote notePosition
 	progress progress
 	linger   linger
+	notice   commitNotice
 	// runningTurns counts those of messages and alarms that rest on this leader.
 	runningTurns atomic.Int32
 	meter        meter
@@ -314,7 +315,9 @@ func (e *engine) synced(s *shard, place uint64) {
 		return
 	}
 	s.Synced(place)
-	s.recount() // large values have left the table since their note
+	if s.Items().HasSpots() {
+		s.recount() // large values have left the table since their note
+	}
 	if s.Leads() {
 		e.spread(s)
 		e.tender.wakeIfDrained(s)

@@ -41,3 +41,13 @@ func (s *Store) JudgedShards(ctx context.Context) (judged []int) {
 func (s *Store) CopiesFit(ctx context.Context, free int64) bool {
 	return s.engine.Load().space.copiesFit(ctx, free)
 }
+
+// Uncommitted returns how many of the store's replicas have entries that they do not know to be committed.
+func (s *Store) Uncommitted() (replicas int) {
+	s.engine.Load().each(func(s *shard) {
+		if s.Pending() > 0 {
+			replicas++
+		}
+	})
+	return replicas
+}

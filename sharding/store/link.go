@@ -66,11 +66,14 @@ func (l *link) add(list ...*shard) {
 	}
 }
 
+// usualQueue bounds the capacity with which a link's next queue begins.
+const usualQueue = 64
+
 // take returns the shards that may have something for the node.
 func (l *link) take() (list []*shard) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	list, l.queue = l.queue, nil
+	list, l.queue = l.queue, make([]*shard, 0, min(len(l.queue), usualQueue))
 	clear(l.queued)
 	return list
 }
@@ -205,7 +208,7 @@ func (e *engine) takeMessage(ctx context.Context, l *link, s *shard, store uint6
 	var reads *logged.Reads
 	for {
 		s.mu.Lock()
-		if store != 0 && s.Owes(store) {
+		if store != 0 && s.hasMessageFor(store) {
 			if reads == nil && !s.Streams(store) {
 				reads = e.values.Begin(s.loggedID())
 			}

@@ -97,6 +97,7 @@ func (t *tender) step(st *fsm.State, s *shard) (c fsm.ReplicaChange, due bool) {
 		return c, false
 	}
 
+	t.awaitQuiet(s)
 	hasUnsent := t.sendMissing(st, s)
 	now := time.Now()
 	if epoch := s.Row().Epoch; s.progress.epoch != epoch {
@@ -153,7 +154,7 @@ func (s *shard) beginChange(d insync.Decision) (c fsm.ReplicaChange, due bool) {
 // sendMissing queues the shard for every store that lacks something, and reports whether any does.
 func (t *tender) sendMissing(st *fsm.State, s *shard) (hasUnsent bool) {
 	for _, store := range st.Stores.All() {
-		if store.Node != "" && s.Owes(store.Number) {
+		if store.Node != "" && s.hasMessageFor(store.Number) {
 			hasUnsent = true
 			t.e.link(store.Node, s.urgent(store.Number)).add(s)
 		}

@@ -206,6 +206,7 @@ func (s *Store) serveFresh(ctx context.Context, raw []byte) ([]byte, error) {
 
 // inform sends a store what it does not know of a shard. The caller has the shard's lock.
 func (e *engine) inform(s *shard, store uint64) {
+	s.hurryNotice()
 	if node := e.seen.Load().NodeWith(store); node != "" {
 		e.link(node, s.urgent(store)).add(s)
 	}

@@ -15,8 +15,9 @@ import (
 const (
 	// recordBytes is about the size of a record of the log.
 	recordBytes = 1 << 20
-	// firstRecordBytes is the capacity with which a record begins.
-	firstRecordBytes = 4 << 10
+	// A record begins with a capacity from minRecordCapacity to maxRecordCapacity.
+	minRecordCapacity = 1 << 10
+	maxRecordCapacity = 128 << 10
 	// maxUnwritten is how much may wait for the disk before writes wait, too. It is less under a low memory limit.
 	maxUnwritten = 16 << 20
 	// After a write to the disk for at least gatherFrom shards, the next one waits for others, for gatherFactor
@@ -49,6 +50,8 @@ type writer struct {
 	place   uint64 // of the newest change
 	written uint64 // the place up to which all is on the disk, and the shards know it
 	touched map[*shard]struct{}
+	// expected is the likely size of the next append, until its first record has begun. Growing that would copy it many times.
+	expected int
 }
 
 func newWriter(log Log) *writer {
@@ -103,7 +106,8 @@ func (w *writer) noteMulti(s *shard, c multi.Change) (place uint64) {
 func (w *writer) record(kind byte) int {
 	last := len(w.records) - 1
 	if last < 0 || len(w.records[last]) > recordBytes || w.records[last][0] != kind {
-		w.records = append(w.records, append(make([]byte, 0, firstRecordBytes), kind))
+		capacity := min(max(w.expected, minRecordCapacity), maxRecordCapacity)
+		w.records, w.expected = append(w.records, append(make([]byte, 0, capacity), kind)), 0
 		last++
 	}
 	return last
@@ -230,6 +234,9 @@ func (w *writer) write(synced func(*shard, uint64), appended func(took time.Dura
 	done := batch{bytes: w.bytes, shards: len(touched)}
 	w.records, w.next, w.bytes, w.touched = nil, w.next+uint64(len(records)), 0, map[*shard]struct{}{}
 	w.writing = records
+	if done.bytes > 0 {
+		w.expected = done.bytes + done.bytes/4
+	}
 	w.mu.Unlock()
 	if len(records) == 0 {
 		return batch{}, nil

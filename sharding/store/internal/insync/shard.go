@@ -33,7 +33,7 @@ type Shard struct {
 	IsJoining     bool // a join was proposed, and its outcome is unknown
 	IsHandingOver bool // a hand-over was proposed, and writes wait for its outcome
 	IsExhausted   bool // the epoch is running out of entry numbers
-	HasUnsent     bool // a store still lacks entries or the commit number
+	HasUnsent     bool // a store still lacks entries, or a commit number that is due
 
 	ExpectsSplit  bool // a split was announced a moment ago
 	IsHeld        bool // writes are held for a split
