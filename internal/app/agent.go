@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"runtime"
 	"syscall"
 	"time"
 
@@ -112,12 +113,16 @@ func runAgent(ctx context.Context, cfg config.Config, warnings []string) (err er
 	ctx, cancel := signal.NotifyContext(ctx, syscall.SIGTERM, os.Interrupt)
 	defer cancel()
 	memlimit.Detect().LimitRuntime()
+	if cfg.DebugAddr == "" {
+		runtime.MemProfileRate = 0 // nobody can read the samples
+	}
 	go tuneGC(ctx, func() storeLoad {
 		n := p.Node()
 		if n == nil {
 			return storeLoad{}
 		}
-		return storeLoad{bytes: uint64(n.StoredBytes()), isCopying: n.IsCopyingShards()}
+		inMemory, onDisk := n.StoredBytes()
+		return storeLoad{bytes: uint64(inMemory), diskBytes: uint64(onDisk), isCopying: n.IsCopyingShards()}
 	})
 	_ = node.Prioritise() // most nodes may not, and run as any program does
 	if err := credentials.AcceptInvitation(ctx, &cfg); err != nil {

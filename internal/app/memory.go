@@ -14,7 +14,8 @@ import (
 // the first far too often and doubles the second for nothing. The heap may
 // grow by what is allocated in four seconds, within bounds, or by a share of what
 // lives, if that is more. The upper bound is 32 MiB until 96 MiB are [marked]. A larger heap
-// takes so long to collect that each further such byte adds a byte to the bound.
+// takes so long to collect that each further such byte adds a byte to the bound. A store with
+// values on its disk gets [valuesHeadroom].
 const (
 	gcHeadroomMin = 2 << 20  // bytes
 	gcHeadroomMax = 32 << 20 // bytes
@@ -35,9 +36,9 @@ const (
 
 // storeLoad is what the collector's pace needs to know of a node's store.
 type storeLoad struct {
-	// bytes is what its entries take.
-	bytes     uint64
-	isCopying bool
+	// bytes is what its entries take in memory, and diskBytes what they take in its log.
+	bytes, diskBytes uint64
+	isCopying        bool
 }
 
 // tuneGC keeps the collector's pace fitting until ctx ends. A GOGC in the
@@ -69,7 +70,8 @@ func tuneGC(ctx context.Context, observe func() storeLoad) {
 		store := observe()
 		mostStored = max(mostStored, store.bytes)
 		work := marked(live, mostStored) // the live heap has dropped entries until the next collection
-		room := loadHeadroom(work, slices.Max(rates))
+		forValues := valuesHeadroom(live, store.diskBytes, slices.Max(rates))
+		room := max(loadHeadroom(work, slices.Max(rates)), forValues)
 
 		cycles := samples[2].Value.Uint64()
 		if store.isCopying {
@@ -89,7 +91,8 @@ func tuneGC(ctx context.Context, observe func() storeLoad) {
 		hasLoadEnded := room < most/2 && most > work*gcShare/100
 		hasShrunk := largest > gcLargeHeap && live < largest/2
 		hasDropped := mostStored-store.bytes > max(gcLargeDrop, live/8)
-		if (hasLoadEnded || hasShrunk || hasDropped) && !wouldDelayRequests(work, total-before) {
+		isBusy := wouldDelayRequests(work, total-before) || (forValues > 0 && total-before > gcQuietRate)
+		if (hasLoadEnded || hasShrunk || hasDropped) && !isBusy {
 			debug.FreeOSMemory()
 			most, largest, mostStored = 0, 0, 0 // the first two were computed from a live heap that may have included the load
 		}
@@ -115,4 +118,10 @@ func wouldDelayRequests(live, rate uint64) bool { return live > gcLargeHeap && r
 func loadHeadroom(live, rate uint64) uint64 {
 	bound := gcHeadroomMax + max(live, gcCheapHeap) - gcCheapHeap
 	return min(max(gcSeconds*rate, gcHeadroomMin), bound)
+}
+
+// valuesHeadroom is [loadHeadroom] for a store whose values are mostly on its disk, and 0 for any other. Each of those
+// large values passes through the heap several times, so a load may double that, within Go's memory limit.
+func valuesHeadroom(live, onDisk, rate uint64) uint64 {
+	return min(gcSeconds*rate, live, onDisk-min(onDisk, 2*live))
 }

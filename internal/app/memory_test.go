@@ -175,6 +175,54 @@ func TestHeadroomUnderLoad(t *testing.T) {
 	}
 }
 
+func TestALoadOnValuesOnDiskMayDoubleTheHeap(t *testing.T) {
+	if ranInOwnProcess(t) {
+		return
+	}
+
+	debug.SetGCPercent(-1)
+	data := make([]byte, 50<<20)
+	defer runtime.KeepAlive(data)
+
+	synctest.Test(t, func(t *testing.T) {
+		runtime.GC()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var onDisk atomic.Uint64
+		go app.TuneGCOnDisk(ctx, onDisk.Load)
+		<-time.After(time.Second / 2) // in virtual time
+
+		// load returns by how much the heap may grow after some seconds, and the forced collections so far.
+		load := func(seconds, mibPerSecond int) (percent, forced uint64) {
+			for range seconds {
+				for range mibPerSecond {
+					runtime.KeepAlive(make([]byte, 1<<20))
+				}
+				<-time.After(time.Second)
+			}
+			samples := []metrics.Sample{{Name: "/gc/gogc:percent"}, {Name: "/gc/cycles/forced:gc-cycles"}}
+			metrics.Read(samples)
+			return samples[0].Value.Uint64(), samples[1].Value.Uint64()
+		}
+
+		onDisk.Store(50 << 20)
+		percent, before := load(2, 30)
+		if percent > 70 {
+			t.Errorf("with all values in memory, the heap may grow by %d %%", percent)
+		}
+		onDisk.Store(1 << 30)
+		if percent, _ := load(2, 30); percent != 100 {
+			t.Errorf("with most values on disk, the heap may grow by %d %%", percent)
+		}
+		if _, forced := load(15, 4); forced != before {
+			t.Errorf("%d forced collections while a lighter load went on", forced-before)
+		}
+		if percent, forced := load(15, 0); percent > 35 || forced == before {
+			t.Errorf("at rest, the heap may grow by %d %%, after %d forced collections", percent, forced-before)
+		}
+	})
+}
+
 func TestALargeHeapMayDoubleDuringCopies(t *testing.T) {
 	if ranInOwnProcess(t) {
 		return

@@ -138,12 +138,12 @@ func (n *Node) DurableKeys() durablekeys.Inspector {
 // IsCopyingShards reports whether the node is sending copies of shards to others.
 func (n *Node) IsCopyingShards() bool { return n.store != nil && n.store.IsCopying() }
 
-// StoredBytes returns what the entries of the node's store take in memory.
-func (n *Node) StoredBytes() int64 {
+// StoredBytes returns what the entries of the node's store take in memory, and in its log.
+func (n *Node) StoredBytes() (inMemory, onDisk int64) {
 	if n.store == nil {
-		return 0
+		return 0, 0
 	}
 
 	own, _ := n.store.LocalUsage()
-	return own.Bytes
+	return own.Bytes, own.DiskBytes
 }
