@@ -50,6 +50,8 @@ type diskSpace struct {
 	compacting atomic.Bool
 	// rewritten is how much of the live data an erasure has written again, and the log holds twice until that ends.
 	rewritten atomic.Int64
+	// wasPressed is [diskSpace.isPressed] at the last measurement.
+	wasPressed atomic.Bool
 	// refusesCopies is set while the store is full, and what it would have to copy does not fit.
 	refusesCopies atomic.Bool
 
@@ -97,8 +99,11 @@ func (d *diskSpace) liveBytes() (live int64) {
 // isPressed reports whether a compaction will soon no longer fit.
 func (d *diskSpace) isPressed() bool {
 	free, isKnown := d.free()
-	live := d.liveBytes()
-	return isKnown && free < d.neededToCompact(live, 0)+live/4+2*diskHeadroom
+	return isKnown && d.isPressedWith(free, d.liveBytes())
+}
+
+func (d *diskSpace) isPressedWith(free, live int64) bool {
+	return free < d.neededToCompact(live, 0)+live/4+2*diskHeadroom
 }
 
 // run measures the disk until ctx ends.
@@ -138,6 +143,7 @@ func (d *diskSpace) measure(ctx context.Context) (free int64, isFull bool) {
 		isCritical = isFull && isCriticalWith(free, d.neededToCompact(live, rewritten))
 	}
 
+	d.wasPressed.Store(known && d.isPressedWith(free, live))
 	d.critical.Store(isCritical)
 	if isFull != wasFull {
 		d.full.Store(isFull)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/durablekeys/entries"
 	"github.com/pacelinehq/paceline/internal/shared/optional"
 	"github.com/pacelinehq/paceline/sharding/replica"
@@ -27,6 +28,14 @@ const (
 
 	// After failing to catch up for fallbackAfter, a store erases what it can, so that one keyspace's fault keeps no other's values.
 	fallbackAfter = 2 * time.Hour
+
+	// After each piece, a pass rests eraseRest times as long as that took, and maxEraseRest at most. A busy node takes longer,
+	// and so gets more rest.
+	eraseRest    = 3
+	maxEraseRest = 100 * time.Millisecond
+	// All its rests together take at most dailyRests, or forcedRests while an operator waits.
+	dailyRests  = time.Hour
+	forcedRests = 5 * time.Minute
 
 	// catchUpRounds is how often one attempt asks the leaders, whose shards may change hands meanwhile.
 	catchUpRounds = 3
@@ -69,7 +78,10 @@ type erasePass struct {
 	names   timeSpan  // of the tombstones of values when it had caught up
 	mark    uint64    // the last record that may have a deleted value
 	shards  int       // how many needed a record up to the mark
-	worked  time.Duration
+	// took is the time of its steps so far, and rested the part of that between pieces.
+	took, rested time.Duration
+	// resumed is when it has last gone back to work.
+	resumed time.Time
 }
 
 // step begins a pass if one is due, and takes it as far as it can. It runs in the cleaner's goroutine, so no rewrite that
@@ -144,11 +156,11 @@ func (er *eraser) begin(ctx context.Context) error {
 	return er.mark(ctx, p)
 }
 
-// isRepairDue reports whether the files may still have a bad value, at which the next opening would fail. A trim can leave a
+// hasDamage reports whether the files may still have a bad value, at which the next opening would fail. A trim can leave a
 // dropped record in its file.
-func (er *eraser) isRepairDue() bool {
-	return er.e.values.Damage.Newest() > er.replacedUpTo && !time.Now().Before(er.restsUntil)
-}
+func (er *eraser) hasDamage() bool { return er.e.values.Damage.Newest() > er.replacedUpTo }
+
+func (er *eraser) isRepairDue() bool { return er.hasDamage() && !time.Now().Before(er.restsUntil) }
 
 // beginRepair begins a pass that only replaces the files.
 func (er *eraser) beginRepair(ctx context.Context) error {
@@ -342,8 +354,9 @@ func (er *eraser) askLeaders(ctx context.Context, nodes []string) map[string]uin
 func (er *eraser) finish(ctx context.Context) error {
 	p := er.pass
 	began, before := time.Now(), er.e.space.rewritten.Load()
+	p.resumed = began
 	err := er.rewriteAll(ctx, p)
-	p.worked += time.Since(began)
+	p.took += time.Since(began)
 	if err != nil && er.e.space.rewritten.Load() == before {
 		return err
 	}
@@ -360,7 +373,7 @@ func (er *eraser) finish(ctx context.Context) error {
 
 	er.pass, er.replacedUpTo = nil, p.mark
 	er.e.space.rewritten.Store(0)
-	er.restsUntil = time.Now().Add(p.worked) // so that forced passes cannot keep the disk busy
+	er.restsUntil = time.Now().Add(p.took - p.rested) // so that forced passes cannot keep the disk busy
 	er.requests.setPercent(0)
 	if !p.isFallback {
 		er.complete(p)
@@ -404,7 +417,12 @@ func (er *eraser) rewrite(ctx context.Context, s *shard) (isRewritten bool, err 
 	pace := func(ctx context.Context) error {
 		rewritten.Store(before + min(bytes, pieces*pieceBytes))
 		pieces++
-		return er.e.writer.flush(ctx)
+		if err := er.e.writer.flush(ctx); err != nil {
+			return err
+		}
+
+		er.rest(ctx)
+		return ctx.Err()
 	}
 
 	isRewritten, err = er.e.cleaner.rewrite(ctx, s, true, pace)
@@ -414,6 +432,26 @@ func (er *eraser) rewrite(ctx context.Context, s *shard) (isRewritten bool, err 
 		rewritten.Store(before)
 	}
 	return isRewritten, err
+}
+
+// rest leaves the processors and the disk to clients for a while, after a piece.
+func (er *eraser) rest(ctx context.Context) {
+	p, budget := er.pass, dailyRests
+	switch {
+	case er.hasDamage(): // a restart would fail meanwhile
+		budget = 0
+	case er.requests.newestNumber() > p.request: // that must wait for another pass
+		budget = 0
+	case er.e.space.wasPressed.Load(): // nothing shortens the log during a pass
+		budget = 0
+	case er.requests.isWaiting():
+		budget = forcedRests
+	}
+
+	rest := max(0, min(eraseRest*time.Since(p.resumed), maxEraseRest, budget-p.rested))
+	async.Sleep(ctx, rest)
+	p.rested += rest
+	p.resumed = time.Now()
 }
 
 // needing returns the shards that need a record up to a mark, those with the oldest records first.
@@ -438,7 +476,7 @@ func (er *eraser) complete(p *erasePass) {
 	if !p.keepsNames {
 		er.requests.serve(p)
 	}
-	er.e.log.Info("erased the deleted values of durable keys from the store's files", "shards", p.shards, "took", p.worked.Round(time.Millisecond))
+	er.e.log.Info("erased the deleted values of durable keys from the store's files", "shards", p.shards, "took", p.took.Round(time.Millisecond))
 }
 
 // noteMessage counts a leader's message that fills a new replica of durable keys, or replaces one. The caller has the shard's lock.

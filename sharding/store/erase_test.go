@@ -481,6 +481,51 @@ func TestErasureFinishesOnATightDiskUnderWrites(t *testing.T) {
 	})
 }
 
+// timedLog notes when each append of a whole piece began.
+type timedLog struct {
+	boundedLog
+	pieces chan time.Time
+}
+
+func (l timedLog) Append(records [][]byte) error {
+	if len(slices.Concat(records...)) > mib/4 {
+		l.pieces <- time.Now()
+	}
+	return l.boundedLog.Append(records)
+}
+
+func TestAnErasureRestsUnlessTheDiskIsShort(t *testing.T) {
+	const values = 16
+	for spare, want := range map[int64]time.Duration{1024 * mib: 80 * time.Millisecond, 60 * mib: 20 * time.Millisecond} {
+		log := timedLog{boundedLog: boundedLog{&storetest.Disk{}, new(atomic.Int64)}}
+		log.size.Store(1 << 30)
+		log.OpenLog = func() (store.Log, error) {
+			log.pieces = make(chan time.Time, 4*values)
+			return log, nil
+		}
+
+		withSecrets(t, []*storetest.Disk{log.Disk}, func(t *testing.T, w erasing) {
+			for n := range values {
+				w.must(w.update("n1", fmt.Sprint("large", n), set(0, "large", `"`+strings.Repeat("x", mib/2)+`"`)))
+				<-log.pieces
+			}
+			log.size.Store(2*log.Size() + spare)
+			pass(2 * time.Second) // the store measures its disk
+			w.erase("id")
+
+			var gaps []time.Duration
+			for last := <-log.pieces; len(log.pieces) > 0; {
+				next := <-log.pieces
+				gaps, last = append(gaps, next.Sub(last)), next
+			}
+			slices.Sort(gaps)
+			if len(gaps) != values-1 || gaps[len(gaps)/4].Round(10*time.Millisecond) != want {
+				t.Errorf("with %d MiB to spare, the pieces of 20ms began after %v; want %v", spare/mib, gaps, want)
+			}
+		})
+	}
+}
+
 // brokenLog fails to drop records, or stops appending after some appends, as if its node had lost power.
 type brokenLog struct {
 	*storetest.Disk

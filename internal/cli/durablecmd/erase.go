@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	// eraseWait is how long the command waits for the nodes without --wait. They keep tombstones for up to 10 minutes.
-	eraseWait = 15 * time.Minute
+	// eraseWait is how long the command waits for the nodes without --wait. They keep tombstones for up to 10 minutes, and rest for up to 5.
+	eraseWait = 20 * time.Minute
 	// erasePause is the time between two requests, each of which waits at the server.
 	erasePause = 200 * time.Millisecond
 )
@@ -56,11 +56,11 @@ happens, also after the group's keyspace was deleted.
 A node first waits until it can drop the names of the deleted values too: for about 10 seconds, or for 10 minutes while
 a replica is missing.
 
-The command waits for 15 minutes by default, and fails unless every node has confirmed. You can safely run it again.
+The command waits for 20 minutes by default, and fails unless every node has confirmed. You can safely run it again.
 It lists the places that it cannot reach, such as backups.`
 	cmd.Flags().BoolVar(&discards, "discard-messages", false, "first discard the waiting messages that the keys have sent; by default they make the command fail")
 	wait = await.Flag(cmd, "every node has confirmed")
-	cmd.Flags().Lookup("wait").NoOptDefVal = "15m"
+	cmd.Flags().Lookup("wait").NoOptDefVal = "20m"
 	return env.Complete(cmd, durableGroupNames, durableKeyNames)
 }
 
