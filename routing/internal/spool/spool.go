@@ -37,7 +37,7 @@ const (
 var (
 	ErrFull    = errors.New("too many uploads are being buffered")
 	ErrNoFile  = errors.New("the node is at its capacity for traffic")
-	ErrDiskLow = errors.New("the disk is almost full")
+	ErrDiskLow = fmt.Errorf("the disk is almost full: less than %d MiB is free", minFreeBytes>>20)
 )
 
 // Error is a failure of this node to keep a body. Neither the client nor an instance is at fault.
