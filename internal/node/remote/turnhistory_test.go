@@ -19,7 +19,7 @@ func (clusterAtNoon) Now() time.Time { return noon }
 
 func historyWithAFailure() *turnhistory.History {
 	h := turnhistory.New(clusterAtNoon{})
-	h.Add(turns.Outcome{
+	h.Add(&turns.Outcome{
 		Key: "a", Keyspace: 7, ID: "m1", Kind: "message", Cause: turnjson.Cause{Kind: "message", From: "b"}, JSON: []byte("{}"), Version: 2,
 		Arrived: noon, Time: noon, InQueue: 3, InProgram: 4, InCommit: 5, Result: durablekeys.TurnFailed, Status: 500,
 	})
