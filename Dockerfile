@@ -1,7 +1,7 @@
 # Compiles Paceline inside a Go image, so that a fresh clone needs only Docker.
 # Dockerfile.local builds the same image without a registry.
 
-ARG GO_IMAGE=golang:1.26
+ARG GO_IMAGE=golang:1.27
 
 FROM ${GO_IMAGE} AS build
 WORKDIR /src

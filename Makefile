@@ -51,8 +51,7 @@ FUZZ    ?= routing/http1:FuzzRequest routing/http1:FuzzResponse routing/http1:Fu
            internal/input/textfile:FuzzRead internal/text/termtext:FuzzWriter internal/input/kvfile:FuzzReader internal/volume/volumecopy:FuzzStream \
            $(if $(filter nightly,$(TIER)), fsm:FuzzEntry fsm/affinity:FuzzDecode httpapi:FuzzPutTemplate sharding/resp/internal/luascript:FuzzParsers \
              internal/durablekeys/keyserver:FuzzValues internal/durablekeys/turnjson:FuzzTurn)
-# A number of inputs, not a time: when the time is up, Go 1.26 may report a
-# "context deadline exceeded" that is no finding (golang/go#75804). The nightly parts set it in .ci/nightly.sh.
+# A number of inputs, such as 1000x, or a time, such as 30s. The nightly parts set it in .ci/nightly.sh.
 FUZZTIME ?= $(if $(filter nightly,$(TIER)),10000000x,100000x)
 
 BUILD := CGO_ENABLED=0 $(GO) build -trimpath -tags '$(TAGS)' -ldflags '$(LDFLAGS)'
@@ -209,7 +208,7 @@ stress: BASE ?= $(shell git merge-base HEAD @{upstream} 2>/dev/null || echo HEAD
 stress: bin/testsum ## Run the tests that your change has added or touched 20 times beside a busy loop; BASE=HEAD~3 names the commit before it
 	@PACELINE_TIER=$(TIER) tools/stress.sh '$(BASE)' $(or $(COUNT),20) -tags '$(TAGS)' -vet=off -timeout 6h $(ARGS)
 
-fuzz: ## Fuzz each target with FUZZTIME inputs (100000x)
+fuzz: ## Fuzz each target with 100,000 inputs; FUZZTIME=30s or FUZZTIME=1000x sets another length
 	@set -e; for t in $(FUZZ); do echo "fuzz $$t"; \
 		$(GO) test -tags '$(TAGS)' -vet=off -run '^$$' -fuzz "^$${t#*:}$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 100x ./$${t%:*}; done
 

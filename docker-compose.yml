@@ -45,7 +45,7 @@ services:
     build:
       context: .
       args:
-        GO_IMAGE: ${PACELINE_GO_IMAGE:-golang:1.26}
+        GO_IMAGE: ${PACELINE_GO_IMAGE:-golang:1.27}
     restart: "no"
     network_mode: none
     command: [keygen, --if-missing, /keys/cluster.key]

@@ -1,7 +1,6 @@
 package cluster_test
 
 import (
-	"runtime"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -25,10 +24,6 @@ var networks sync.Map
 // Such a test only computes, so it must not call t.Parallel: it would starve the tests in real time.
 // Those are the tests that use sockets themselves, and a few that put real sockets under load.
 func virtual(t *testing.T, test func(*testing.T)) {
-	// The race detector of Go 1.26 can crash when two threads receive from overdue tickers of one bubble.
-	// One thread also needs less CPU time.
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-
 	// Virtual time does not shorten an fsync, and a node that is killed within this process needs none.
 	if usage, err := disk.Usage(memoryDir); err == nil && usage.Free > 1<<30 {
 		t.Setenv("GOTMPDIR", memoryDir) // for t.TempDir

@@ -2,10 +2,9 @@ package fsm
 
 import (
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"reflect"
-
-	jsonv2 "github.com/go-json-experiment/json"
 )
 
 // Command is one change of the state. Apply must be a pure function of the
@@ -36,9 +35,8 @@ type Result struct {
 // decoder makes a command from its body. It may overwrite spare, which is nil or an earlier result of any decoder.
 type decoder func(body []byte, spare Command) (Command, error)
 
-// decodeJSON reads what json.Marshal of this package wrote. It is the decoder
-// that the standard library has from Go 1.27 on, which takes half the time of
-// the older one; every replica decodes every command and many rows.
+// decodeJSON reads what json.Marshal of this package wrote. Unlike json.Unmarshal,
+// it reads its input only once; every replica decodes every command and many rows.
 func decodeJSON(raw []byte, v any) error { return jsonv2.Unmarshal(raw, v) }
 
 // as is the decoder of one command type. It returns a *C, and reuses a spare of that type. That is safe

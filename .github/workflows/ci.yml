@@ -34,7 +34,7 @@ jobs:
     # The tests install Debian 12's packages, and create namespaces and mounts. The container gets the host's Docker socket,
     # but not its files or loopback. The tests of containers are skipped, because the image has no docker program.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init
     strategy:
       fail-fast: false

@@ -1,13 +1,14 @@
 module github.com/pacelinehq/paceline/e2e/redis
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/bsm/redislock v0.10.0
 	github.com/go-redis/redis_rate/v10 v10.0.1
+	// v4.18.2 needs a version of github.com/redis/rueidis/rueidiscompat that we cannot download.
 	github.com/go-redsync/redsync/v4 v4.18.1
 	github.com/pacelinehq/paceline v0.0.0
-	github.com/redis/go-redis/v9 v9.23.0
+	github.com/redis/go-redis/v9 v9.24.1
 	github.com/ulule/limiter/v3 v3.11.2
 )
 
@@ -15,7 +16,7 @@ require (
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/pkg/errors v0.9.1 // indirect
 	go.uber.org/atomic v1.12.0 // indirect
-	golang.org/x/sys v0.50.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
 )
 
 replace github.com/pacelinehq/paceline => ../..

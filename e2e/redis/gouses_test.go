@@ -48,9 +48,7 @@ func writeKeys(t *testing.T, c redis.Cmdable) (keys []string) {
 
 func scanKeys(ctx context.Context, c *redis.Client) (keys []string, err error) {
 	scan := c.Scan(ctx, 0, "key:*", 0).Iterator()
-	for scan.Next(ctx) {
-		keys = append(keys, scan.Val())
-	}
+	keys = slices.Collect(scan.Vals(ctx))
 	return keys, scan.Err()
 }
 

@@ -82,8 +82,8 @@ func TestLogsSinceAndTimestamps(t *testing.T) {
 	)
 	endpoint := serveLog(t, timedLog{})
 	for args, want := range map[string]string{
-		"logs 000001":                                        timedText,
-		"logs 000001 --timestamps":                           stamped,
+		"logs 000001":              timedText,
+		"logs 000001 --timestamps": stamped,
 		"logs 000001 --since 1960-01-01 --timestamps":        stamped,
 		"logs 000001 --since 2020-01-01 --timestamps -f":     stamped,
 		"instance logs 000001 --since 10m":                   "one hour later\n",

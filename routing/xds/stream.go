@@ -92,7 +92,7 @@ type guard struct{ s *Server }
 func (guard) OnStreamOpen(context.Context, int64, string) error { return nil }
 
 // OnStreamClosed implements sotw.Callbacks.
-func (guard) OnStreamClosed(int64, *corev3.Node) {}
+func (guard) OnStreamClosed(context.Context, int64, *corev3.Node) {}
 
 // OnStreamResponse implements sotw.Callbacks.
 func (g guard) OnStreamResponse(_ context.Context, _ int64, _ *discoveryv3.DiscoveryRequest, resp *discoveryv3.DiscoveryResponse) {
@@ -102,7 +102,7 @@ func (g guard) OnStreamResponse(_ context.Context, _ int64, _ *discoveryv3.Disco
 }
 
 // OnStreamRequest implements sotw.Callbacks. An error ends the stream.
-func (g guard) OnStreamRequest(_ int64, req *discoveryv3.DiscoveryRequest) error {
+func (g guard) OnStreamRequest(_ context.Context, _ int64, req *discoveryv3.DiscoveryRequest) error {
 	s := g.s
 	label, ok := labelOf(req.GetTypeUrl())
 	switch names := req.GetResourceNames(); {

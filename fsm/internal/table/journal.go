@@ -1,9 +1,8 @@
 package table
 
 import (
+	jsonv2 "encoding/json/v2"
 	"fmt"
-
-	jsonv2 "github.com/go-json-experiment/json"
 )
 
 // Change is one row that a command wrote or removed. It holds the rows as

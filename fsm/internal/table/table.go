@@ -4,11 +4,11 @@ package table
 
 import (
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"iter"
 	"strings"
 
-	jsonv2 "github.com/go-json-experiment/json"
 	"github.com/tidwall/btree"
 	"github.com/zeebo/xxh3"
 

@@ -2,12 +2,11 @@ package yamlfile
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/pacelinehq/paceline/internal/input/textfile"
 )

@@ -3,13 +3,13 @@ package luascript
 import (
 	"sync"
 
-	"github.com/hashicorp/golang-lru/simplelru"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
 // Cache keeps the most recently used values, up to a number and a total size. It is safe for concurrent use.
 type Cache[V any] struct {
 	mu       sync.Mutex
-	entries  *simplelru.LRU
+	entries  *simplelru.LRU[string, cacheEntry[V]]
 	bytes    int
 	maxBytes int
 }
@@ -22,7 +22,7 @@ type cacheEntry[V any] struct {
 // NewCache returns an empty cache. maxEntries must be positive.
 func NewCache[V any](maxEntries, maxBytes int) *Cache[V] {
 	c := &Cache[V]{maxBytes: maxBytes}
-	c.entries, _ = simplelru.NewLRU(maxEntries, func(_, evicted any) { c.bytes -= evicted.(cacheEntry[V]).bytes })
+	c.entries, _ = simplelru.NewLRU(maxEntries, func(_ string, evicted cacheEntry[V]) { c.bytes -= evicted.bytes })
 	return c
 }
 
@@ -48,10 +48,7 @@ func (c *Cache[V]) Get(key string) (value V, found bool) {
 	defer c.mu.Unlock()
 
 	entry, found := c.entries.Get(key)
-	if !found {
-		return value, false
-	}
-	return entry.(cacheEntry[V]).value, true
+	return entry.value, found
 }
 
 // Clear removes all values.
