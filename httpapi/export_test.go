@@ -58,6 +58,9 @@ func PutBodies() (types []reflect.Type) {
 	return types
 }
 
+// Table returns the routes.
+var Table = table
+
 // Document renders the OpenAPI document.
 func Document() ([]byte, error) { return openapi.Render(table()) }
 

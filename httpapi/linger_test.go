@@ -1,9 +1,11 @@
 package httpapi_test
 
 import (
+	"bufio"
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"testing"
 	"testing/synctest"
@@ -103,5 +105,65 @@ func TestARefusedUploadIsNotAskedForAndDelaysNoShutdown(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second) // of the bubble
 		defer cancel()
 		must(t, a.server.Shutdown(ctx))
+	})
+}
+
+// uploadThenRead sends 24 MiB in chunks over a socket, which cannot hold them, and only then reads the response.
+func uploadThenRead(t *testing.T, addr, method, path string, headers ...string) int {
+	t.Helper()
+	conn, err := net.Dial("tcp", addr)
+	must(t, err)
+	defer conn.Close()
+	must(t, conn.SetDeadline(time.Now().Add(patience)))
+
+	l := &line{t, conn, bufio.NewReader(conn)}
+	l.ask(method, path, append(headers, "Transfer-Encoding: chunked")...)
+	chunk := fmt.Appendf(nil, "%x\r\n%s\r\n", 1<<20, make([]byte, 1<<20))
+	for range 24 {
+		_, err := conn.Write(chunk)
+		must(t, err)
+	}
+	_, err = io.WriteString(conn, "0\r\n\r\n")
+	must(t, err)
+
+	return l.status()
+}
+
+func TestEveryRouteRespondsToALargeUpload(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	serveOn(t, newAPI(t, func(c *httpapi.Config) { c.TokenFile = tokenFile(t, goodTokens) }), l)
+	addr := l.Addr().String()
+
+	for _, r := range httpapi.Table() {
+		if r.Method == http.MethodGet {
+			continue
+		}
+		t.Run(r.ID, func(t *testing.T) {
+			path := none.Replace(r.Path)
+			if got := uploadThenRead(t, addr, r.Method, path); got != http.StatusUnauthorized {
+				t.Errorf("without a token: got %d", got)
+			}
+
+			// The other routes have a limit of their own, look for their resource first, or ignore a body.
+			got := uploadThenRead(t, addr, r.Method, path, asAdmin)
+			readsJSONFirst := r.Body != nil && r.ID != "import-keys"
+			if readsJSONFirst && got != http.StatusRequestEntityTooLarge {
+				t.Errorf("with a token: got %d", got)
+			}
+		})
+	}
+
+	t.Run("a success that ignores its body", func(t *testing.T) {
+		for _, path := range []string{"/v1/groups", "/openapi.json"} {
+			if got := uploadThenRead(t, addr, "GET", path, asAdmin); got != http.StatusOK {
+				t.Errorf("%s: got %d", path, got)
+			}
+		}
+	})
+	t.Run("a client that does not wait for 100 Continue", func(t *testing.T) {
+		if got := uploadThenRead(t, addr, "PUT", "/v1/groups/web", "Expect: 100-continue"); got != http.StatusUnauthorized {
+			t.Errorf("got %d", got)
+		}
 	})
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/sys/fairlimit"
+	"github.com/pacelinehq/paceline/internal/sys/linger"
 )
 
 // Call is one request. Its exported methods are what a handler may do.
@@ -93,16 +94,17 @@ var (
 
 // serve runs one request: the only layer between the router and a handler.
 func (s *Server) serve(gc *gin.Context, r *Route) {
-	begun := time.Now()
 	c := &Call{s: s, gin: gc, Route: r, Ctx: gc.Request.Context(), Caller: nobody, Stale: -1, Complete: s.cfg.Cluster.Confirmed()}
+	body := linger.Watch(gc.Writer, gc.Request)
+	s.respond(c)
+	finishBody(c, body) // outside the metrics, because the client's pace says nothing about the server
+}
+
+// respond writes the response to a request, and counts and logs it.
+func (s *Server) respond(c *Call) {
+	begun, gc, r := time.Now(), c.gin, c.Route
 	m := s.metrics.of(r)
 	m.inFlight.Inc()
-	isRefused := false
-	defer func() { // last, because the client's pace says nothing about the server
-		if isRefused {
-			linger(c)
-		}
-	}()
 	defer func() { // also when the connection is cut on purpose
 		m.inFlight.Dec()
 		status := gc.Writer.Status()
@@ -118,7 +120,6 @@ func (s *Server) serve(gc *gin.Context, r *Route) {
 	gc.Writer.Header()[client.HeaderRequestID] = []string{c.requestID}
 	if err := runCall(c); err != nil {
 		fail(c, err)
-		isRefused = true
 	}
 }
 

@@ -92,13 +92,8 @@ const (
 	DefaultRetryAfter = time.Second
 )
 
-// The bounds of discarding the body of a refused request.
-const (
-	LingerBytes   = 64 << 20
-	LingerTimeout = 30 * time.Second
-	LingerPause   = 2 * time.Second        // also the longest delay of a shutdown
-	LingerStream  = 500 * time.Millisecond // of HTTP/2, which has no need to read it
-)
+// LingerStream is how long an HTTP/2 stream with an unread body stays open after its response.
+const LingerStream = 500 * time.Millisecond
 
 // The pace of GET /v1/state.
 const (

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/sys/linger"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -103,7 +104,10 @@ func newServer(handler http.Handler) *http.Server {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
 	protocols.SetUnencryptedHTTP2(true)
-	return &http.Server{Handler: handler, Protocols: protocols, ReadHeaderTimeout: time.Minute, ErrorLog: silentLog}
+	return &http.Server{
+		Handler: linger.Handler(handler), Protocols: protocols, ReadHeaderTimeout: time.Minute, ErrorLog: silentLog,
+		DisableClientPriority: true, // the proxy's connection carries the requests of all clients
+	}
 }
 
 // current returns a group's running instance or nil, and a channel that is closed at the next start of any.

@@ -122,13 +122,8 @@ func (x *exchange) forward(t *target, leave func()) (err error) {
 	defer context.AfterFunc(t.life, cancel)()
 
 	request := x.request.WithContext(ctx)
-	switch {
-	case x.turn != nil:
+	if x.turn != nil {
 		request.Body = io.NopCloser(bytes.NewReader(x.turn))
-	case request.ContentLength > 0:
-		// The transport reads once more after the last byte. If the response has begun by then, the server has closed
-		// the body, and that read's error would cut the response off.
-		request.Body = io.NopCloser(io.LimitReader(request.Body, request.ContentLength))
 	}
 
 	proxy := httputil.ReverseProxy{

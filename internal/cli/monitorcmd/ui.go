@@ -26,6 +26,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli/command"
 	"github.com/pacelinehq/paceline/internal/cli/output"
 	"github.com/pacelinehq/paceline/internal/signin"
+	"github.com/pacelinehq/paceline/internal/sys/linger"
 )
 
 // uiHeaderTime is how long a browser may take for the head of a request.
@@ -79,7 +80,7 @@ func (u UI) Start(ctx context.Context, c *client.Client) (<-chan error, error) {
 	if !u.NoOpen {
 		openBrowser(link)
 	}
-	s := &http.Server{Handler: gateway, ReadHeaderTimeout: uiHeaderTime, ErrorLog: log.New(u.Err, "", 0)}
+	s := &http.Server{Handler: linger.Handler(gateway), ReadHeaderTimeout: uiHeaderTime, ErrorLog: log.New(u.Err, "", 0)}
 	context.AfterFunc(ctx, func() { _ = s.Close() })
 	ended := make(chan error, 1)
 	go func() { ended <- s.Serve(l) }()
