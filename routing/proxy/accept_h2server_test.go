@@ -11,6 +11,7 @@ import (
 	"net/textproto"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -214,7 +215,11 @@ func outcome(t *testing.T, fr *http2.Framer) string {
 // were well, and a target or host that could confuse an instance is refused.
 func TestHostileStreams(t *testing.T) {
 	f := newFleet(t, fsm.Service{})
-	f.handler("i1", echo)
+	var seen sync.Map
+	f.handler("i1", func(w http.ResponseWriter, r *http.Request) {
+		seen.Store(r.Header.Get("Case"), true)
+		echo(w, r)
+	})
 	for _, tt := range []struct {
 		name       string
 		path, host string
@@ -232,22 +237,18 @@ func TestHostileStreams(t *testing.T) {
 		{"user in the host", "/", "a@b", nil, "", "reset"},
 		{"short body", "/", "a.test", []string{"10"}, "abc", "reset"},
 		{"long body", "/", "a.test", []string{"2"}, "abc", "reset"},
-		{"length without a body", "/", "a.test", []string{"10"}, "", "400"},
-		{"two lengths", "/", "a.test", []string{"3", "3"}, "abc", "400"},
+		{"length without a body", "/", "a.test", []string{"10"}, "", "reset"},
+		{"two equal lengths", "/", "a.test", []string{"3", "3"}, "abc", "200"},
+		{"two different lengths", "/", "a.test", []string{"3", "0"}, "abc", "reset"},
+		{"two different lengths without a body", "/", "a.test", []string{"0", "3"}, "", "reset"},
 		{"length that is none", "/", "a.test", []string{"+3"}, "abc", "400 or reset"},
 		{"fragment in the path", "/a#b", "a.test", nil, "", "400"},
 		{"asterisk", "*", "a.test", nil, "", "400 or reset"},
 		{"no host", "/", "", nil, "", "400 or reset"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			before := f.p.Answers("web", "i1")
-			defer func() {
-				if f.p.Answers("web", "i1") != before && tt.want == "400" {
-					t.Error("the instance was asked")
-				}
-			}()
 			fr, head := h2frames(t, f)
-			fields := []string{":method", "POST", ":scheme", "http", ":path", tt.path, ":authority", tt.host}
+			fields := []string{":method", "POST", ":scheme", "http", ":path", tt.path, ":authority", tt.host, "case", tt.name}
 			for _, l := range tt.lengths {
 				fields = append(fields, "content-length", l)
 			}
@@ -257,6 +258,11 @@ func TestHostileStreams(t *testing.T) {
 			}
 			if got := outcome(t, fr); !strings.Contains(tt.want, got) {
 				t.Errorf("got %s, want %s", got, tt.want)
+			}
+
+			hasValidHead := tt.want == "200" || tt.name == "short body" || tt.name == "long body"
+			if _, isSeen := seen.Load(tt.name); isSeen && !hasValidHead {
+				t.Error("the instance has seen the request")
 			}
 		})
 	}

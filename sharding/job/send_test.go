@@ -13,7 +13,7 @@ func TestALineHoldsAnyKeyAndValue(t *testing.T) {
 		{"a", "text", `{"key":"a","value":"text"}`},
 		{"a", "", `{"key":"a","value":""}`},
 		{"a", "\xff", `{"key":"a","base64":"/w=="}`},
-		{"a\xff", "text", `{"key":"a\ufffd","keyBase64":"Yf8=","value":"text"}`},
+		{"a\xff", "text", `{"key":"a` + "\ufffd" + `","keyBase64":"Yf8=","value":"text"}`},
 	} {
 		got, err := json.Marshal(job.LineOf(&store.Entry{Key: c.key, Value: c.value}))
 		if err != nil || string(got) != c.want {

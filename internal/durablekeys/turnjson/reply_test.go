@@ -19,13 +19,13 @@ func parse(text string) (*turnjson.Reply, error) {
 func effects(r *turnjson.Reply) string {
 	var parts []string
 	for _, v := range r.Values {
-		parts = append(parts, fmt.Sprintf("%s=%s", v.Name, v.JSON))
+		parts = append(parts, fmt.Sprintf("%s=%s", v.Name, string(v.JSON)))
 	}
 	if a := r.Alarm; a != nil {
 		parts = append(parts, fmt.Sprintf("alarm(%t %s)", a.Cancel, due(a.At, a.Delay)))
 	}
 	for _, m := range r.Send {
-		parts = append(parts, fmt.Sprintf("send(%q %s %s)", m.To, m.JSON, due(m.At, m.Delay)))
+		parts = append(parts, fmt.Sprintf("send(%q %s %s)", m.To, string(m.JSON), due(m.At, m.Delay)))
 	}
 	if q := r.Read; q != nil {
 		parts = append(parts, fmt.Sprintf("read(%q %q %q %d)", q.Names, q.Prefix, q.After, q.Limit))

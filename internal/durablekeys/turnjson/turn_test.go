@@ -59,7 +59,7 @@ func TestTurns(t *testing.T) {
 		{mustRequest(t, "PUT /", "\xff").Fields(), entries.View{},
 			`"kind":"request","method":"PUT","path":"/","query":"","headers":{},"body":null,"text":null,"base64":"/w=="` + noState},
 		{turnjson.MessageFields("b\xff", "[1]"), entries.View{},
-			`"kind":"message",` + noRequest + `"from":"b\ufffd","fromBase64":"Yv8=","body":[1]` + noState},
+			`"kind":"message",` + noRequest + `"from":"b` + "\ufffd" + `","fromBase64":"Yv8=","body":[1]` + noState},
 		{turnjson.ScheduledFields("alarm", "null"), entries.View{IsTooLarge: true},
 			`"kind":"alarm",` + noRequest + `"body":null,"alarm":null,"values":null,"folders":[],"reads":[]}`},
 		{turnjson.ScheduledFields("alarm", "null"), full,
