@@ -39,6 +39,11 @@ func newH2Server(p *Proxy) *h2server {
 		Handler: s, Protocols: &protocols, ReadHeaderTimeout: p.timing.head, IdleTimeout: defaultIdle, MaxHeaderBytes: header.MaxHead,
 		ErrorLog:                     slog.NewLogLogger(p.log.Handler(), slog.LevelDebug),
 		DisableGeneralOptionsHandler: true,
+		// Each cookie is a field of its own, so only the size limits a head. A field counts as at least 32 bytes.
+		MaxHeaderValueCount: header.MaxHead / 32,
+		// A load balancer may share a connection among clients, and a stream that waited for an urgent one
+		// would hold its instance until it timed out.
+		DisableClientPriority: true,
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams: frames.MaxStreams, MaxReadFrameSize: maxFrame, MaxReceiveBufferPerStream: frames.StreamWindow, MaxReceiveBufferPerConnection: frames.ConnWindow,
 		},

@@ -15,12 +15,15 @@ import (
 func (s *Server) newHTTPServer() *http.Server {
 	unused := &unusedConns{conns: map[net.Conn]struct{}{}}
 	server := &http.Server{
-		Handler:           s,
-		ReadHeaderTimeout: limits.HeaderTimeout,
-		ReadTimeout:       limits.BodyTimeout,
-		WriteTimeout:      limits.AnswerTimeout,
-		IdleTimeout:       limits.IdleTimeout,
-		MaxHeaderBytes:    limits.MaxHeaderBytes,
+		Handler:             s,
+		ReadHeaderTimeout:   limits.HeaderTimeout,
+		ReadTimeout:         limits.BodyTimeout,
+		WriteTimeout:        limits.AnswerTimeout,
+		IdleTimeout:         limits.IdleTimeout,
+		MaxHeaderBytes:      limits.MaxHeaderBytes,
+		MaxHeaderValueCount: limits.MaxHeaderFields,
+		// An event stream that waited for an urgent download would miss its write deadline.
+		DisableClientPriority: true,
 		// A stream's deadline cannot interrupt a write to a connection that nobody reads.
 		HTTP2:       &http.HTTP2Config{WriteByteTimeout: limits.AnswerTimeout},
 		ErrorLog:    slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),

@@ -54,6 +54,7 @@ const (
 	StreamTimeout    = 10 * time.Second // one write of a stream
 	BulkWriteTimeout = 5 * time.Minute  // the reader of a backup or an export may stall, as the other end of a pipe does
 	MaxHeaderBytes   = 16 << 10
+	MaxHeaderFields  = 500
 	MaxQueryBytes    = 4 << 10
 	MaxRequestIDLen  = 64
 	MaxTokenFile     = 4 << 20
